@@ -171,9 +171,9 @@ func largestKafka(c kafkaapi.Call, i int) kmsg.Request {
 	if i%2 == 1 {
 		return validKafka(kafkatest.Sample(c.Key, c.Max, fmt.Sprint("evil.kafka-", i), 1, 1), i)
 	}
-	for n := kafkaapi.EntriesMax / 8; ; n /= 2 {
+	for n := kafkaapi.EntriesMin / 8; ; n /= 2 {
 		q := kafkatest.Sample(c.Key, c.Max, evilTopic, n, 1)
-		if n == 1 || len(kafkatest.Frame(q, 0)) <= cmp.Or(c.BytesMax, kafkaapi.BytesMaxDefault) {
+		if n == 1 || len(kafkatest.Frame(q, 0)) <= cmp.Or(c.BytesMax, 2<<20) {
 			return q
 		}
 	}

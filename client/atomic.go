@@ -24,8 +24,8 @@ type AtomicRecord struct {
 }
 
 // PublishAtomic stores all records or none. Readers see them when all of them are durable. They may go to up to 128
-// partitions of any topics that the client may publish to, and have the size of the largest record. The acks are in the order of the
-// records.
+// partitions of any topics that the client may publish to, and fit into the largest record. The acks are in the
+// order of the records.
 //
 // Errors are those of Publish, and *OffsetError if ExpectOffset does not hold. Retries of the client never store a
 // record twice.

@@ -57,11 +57,17 @@ type TopicSpec struct {
 	MaxMessageBytes uint64 `json:"max_message_bytes"`
 	// KafkaConfigs has no effect. It keeps what Kafka's clients have set and the other settings cannot say, so that they
 	// read it back: NAME=VALUE, separated by spaces.
-	KafkaConfigs string `json:"kafka_configs" max:"1024"`
+	KafkaConfigs string `json:"kafka_configs" max:"2048"`
 
 	// Queue deletes the records that all groups of the topic have acknowledged, Kafka's too. Dead records stay until they
 	// are purged. Without a group nothing is deleted. The limits above still apply.
 	Queue bool `json:"queue"`
+
+	// MaxEventAhead refuses records whose event time is further ahead of the broker's clock, unless AppendTime is set.
+	// 0 means no limit.
+	MaxEventAhead time.Duration `json:"max_event_ahead"`
+	// KafkaCompression is the codec in which Kafka's clients get the records: gzip, snappy, lz4 or zstd. "" means none.
+	KafkaCompression string `json:"kafka_compression" max:"16"`
 }
 
 // MarshalJSON writes durations as text.

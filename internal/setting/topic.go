@@ -33,10 +33,14 @@ var Topic = newTable("topic", checkTopic,
 		Kafka: "max.compaction.lag.ms", Doc: "Compaction starts when a record has this age, however little it gains."},
 	Setting{Number: 10, Name: "max_message_bytes", Type: Size, Limit: true, Since: 1, Kafka: "max.message.bytes",
 		Doc: "Larger records are refused; from Kafka's clients, larger batches."},
-	Setting{Number: 11, Name: "kafka_configs", Type: Text, Max: 1024, Since: 1,
+	Setting{Number: 11, Name: "kafka_configs", Type: Text, Max: 2048, Since: 1,
 		Doc: "Configs without an effect that Kafka's clients have set, and read back."},
 	Setting{Number: 12, Name: "queue", Type: Bool, Since: 1,
 		Doc: "Delete the records that all groups of the topic have acknowledged."},
+	Setting{Number: 13, Name: "max_event_ahead", Type: Duration, Limit: true, Since: 1,
+		Kafka: "message.timestamp.after.max.ms", Doc: "Records whose event time is further in the future are refused."},
+	Setting{Number: 14, Name: "kafka_compression", Type: Choice, Choices: []string{"gzip", "snappy", "lz4", "zstd"},
+		Since: 1, Kafka: "compression.type", Doc: "Kafka's clients get the records in this codec."},
 )
 
 func checkTopic(s *protocol.TopicSpec) error {

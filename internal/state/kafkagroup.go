@@ -13,12 +13,12 @@ import (
 
 // Limits of the groups of Kafka clients.
 const (
-	KafkaMembersMax       = 1_000     // of one group
-	KafkaProtocolsMax     = 16        // of one member
-	KafkaNameBytesMax     = 255       // an id of a member, instance or client; a host; a name of a protocol
-	KafkaMemberBytesMax   = 256 << 10 // the metadata of all protocols of a member; also its assignment
-	KafkaChainBytesMax    = 64 << 10  // the certificates of a member
-	KafkaMetadataBytesMax = 4 << 10   // of a committed offset
+	KafkaMembersMax       = 1_000    // of one group
+	KafkaProtocolsMax     = 16       // of one member
+	KafkaNameBytesMax     = 255      // an id of a member, instance or client; a host; a name of a protocol
+	KafkaMemberBytesMax   = 4 << 20  // the metadata of all protocols of a member; also its assignment
+	KafkaChainBytesMax    = 64 << 10 // the certificates of a member
+	KafkaMetadataBytesMax = 4 << 10  // of a committed offset
 )
 
 // Times after which a Kafka group without members forgets. Time in which the whole cluster was stopped does not count.

@@ -1,6 +1,7 @@
 package batch
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 )
@@ -10,6 +11,8 @@ type Limits struct {
 	RecordBytes int // one encoded record
 	Records     int // of one blob
 	Bytes       int // of one blob
+
+	EventMs int64 // the latest event time, in Unix milliseconds; 0 = any
 }
 
 // DefaultLimits are the limits of docs/design.md section 4.
@@ -18,6 +21,17 @@ func DefaultLimits() Limits { return Limits{RecordBytes: 8 << 20, Records: 65535
 // Headers is how many headers a record may have: one for every 64 bytes of the largest record, and at least 1,024. An
 // encoded header can have 2 bytes and a decoded one has 40, so a reader needs no more for them than for the record.
 func (l *Limits) Headers() int { return max(l.RecordBytes/64, 1024) }
+
+// ErrEventAhead is the cause of the *FormatError for an event time beyond Limits.EventMs.
+var ErrEventAhead = errors.New("it is further in the future than max_event_ahead (message.timestamp.after.max.ms) " +
+	"of the topic allows; check the publisher's clock")
+
+func (l *Limits) checkEventTime(ms int64) error {
+	if l.EventMs != 0 && ms > l.EventMs {
+		return &FormatError{fmt.Sprintf("event time %d", ms), ErrEventAhead}
+	}
+	return nil
+}
 
 // LimitError reports a record or blob that exceeds a limit.
 type LimitError struct {

@@ -90,7 +90,7 @@ func TestCheckFaults(t *testing.T) {
 func TestLargestRecord(t *testing.T) {
 	lim := batch.DefaultLimits()
 	for extra, ok := range map[int]bool{0: true, 1: false} {
-		r := batch.Record{Body: make([]byte, 1<<20-9+extra)} // array, nil, nil, bin32 head of 5, body, nil
+		r := batch.Record{Body: make([]byte, 8<<20-9+extra)} // array, nil, nil, bin32 head of 5, body, nil
 		_, err := batch.Scan(blobOf(r), lim)
 		if (err == nil) != ok || (batch.Check(&r, &lim) == nil) != ok {
 			t.Errorf("record of %d: %v", len(blobOf(r)), err)

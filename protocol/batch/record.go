@@ -91,8 +91,8 @@ func MaxRecordLen(r *Record) int {
 	return n
 }
 
-// Check returns the first violation of lim as a *LimitError, or a *FormatError for a header name. Clients call it
-// before they queue a record.
+// Check returns the first violation of lim as a *LimitError, or a *FormatError for a header name or a time.
+// Clients call it before they queue a record.
 func Check(r *Record, lim *Limits) error {
 	if len(r.Headers) > lim.Headers() {
 		return &LimitError{"headers", len(r.Headers), lim.Headers()}
@@ -110,5 +110,5 @@ func Check(r *Record, lim *Limits) error {
 			return &LimitError{"record bytes", n, lim.RecordBytes}
 		}
 	}
-	return nil
+	return lim.checkEventTime(r.EventTime.UnixMilli())
 }

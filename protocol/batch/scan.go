@@ -93,7 +93,7 @@ func (info *Info) scanRecord(c *codec.Cursor, lim *Limits) error {
 	if n := c.Off() - start; n > lim.RecordBytes {
 		return &LimitError{"record bytes", n, lim.RecordBytes}
 	}
-	return nil
+	return lim.checkEventTime(eventMs)
 }
 
 // addTTL reads a time to live. 0 is invalid, because "none" is encoded as nil.

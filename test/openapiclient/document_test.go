@@ -66,7 +66,7 @@ func TestSettingsComeFromTheTable(t *testing.T) {
 		for _, row := range rows {
 			p := s.Properties[row.Name].Value
 			if !strings.HasPrefix(p.Description, row.Doc) || strings.Contains(p.Description, "no limit") != row.Limit ||
-				len(p.Enum) != len(row.Choices) {
+				len(slices.DeleteFunc(slices.Clone(p.Enum), func(v any) bool { return v == "" })) != len(row.Choices) {
 				t.Errorf("%s.%s is %q with the values %v, want %+v", name, row.Name, p.Description, p.Enum, row)
 			}
 			if change && (p.Default != nil || p.Type.Includes("null") || slices.Contains(s.Required, row.Name)) {

@@ -2,10 +2,16 @@
 package recordbatchtest
 
 import (
+	"bytes"
+	"compress/gzip"
 	"encoding/binary"
 	"hash/crc32"
+	"io"
 	"testing"
 
+	"github.com/klauspost/compress/snappy"
+	"github.com/klauspost/compress/zstd"
+	"github.com/pierrec/lz4/v4"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -43,7 +49,7 @@ type Record struct {
 	Headers        []kmsg.Header
 }
 
-// Decode reads uncompressed batches, and returns the offset at which a client continues.
+// Decode reads batches, and returns the offset at which a client continues.
 func Decode(t testing.TB, raw []byte) (records []Record, next int64) {
 	t.Helper()
 	for len(raw) > 0 {
@@ -53,6 +59,7 @@ func Decode(t testing.TB, raw []byte) (records []Record, next int64) {
 			t.Fatalf("the batch at offset %d is invalid: %v", b.FirstOffset, err)
 		}
 		raw, next = raw[lengthEnd+b.Length:], b.FirstOffset+int64(b.LastOffsetDelta)+1
+		b.Records = decompress(t, b.Attributes&0x07, b.Records)
 		for range b.NumRecords {
 			var r kmsg.Record
 			size, n := binary.Varint(b.Records)
@@ -68,4 +75,29 @@ func Decode(t testing.TB, raw []byte) (records []Record, next int64) {
 		}
 	}
 	return records, next
+}
+
+func decompress(t testing.TB, codec int16, packed []byte) (plain []byte) {
+	var err error
+	switch codec {
+	case 0:
+		return packed
+	case 1:
+		var r io.Reader
+		if r, err = gzip.NewReader(bytes.NewReader(packed)); err == nil {
+			plain, err = io.ReadAll(r)
+		}
+	case 2:
+		plain, err = snappy.DecodeStrict(nil, packed)
+	case 3:
+		plain, err = io.ReadAll(lz4.NewReader(bytes.NewReader(packed)))
+	default:
+		r, _ := zstd.NewReader(bytes.NewReader(packed), zstd.WithDecoderConcurrency(1))
+		defer r.Close()
+		plain, err = io.ReadAll(r)
+	}
+	if err != nil {
+		t.Fatalf("codec %d: %v", codec, err)
+	}
+	return plain
 }

@@ -24,9 +24,12 @@ func withAPIVersions(calls []api.Call) []api.Call {
 				kmsg.ApiVersionsResponseApiKey{ApiKey: int16(c.Key), MinVersion: c.Min, MaxVersion: c.Max})
 		}
 		const kip890 = "transaction.version" // at level 2, clients add no partitions, and get an epoch for each transaction
-		a.SupportedFeatures = []kmsg.ApiVersionsResponseSupportedFeature{{Name: kip890, MinVersion: 1, MaxVersion: 2}}
+		const release, level = "metadata.version", api.MetadataVersionLevel
+		a.SupportedFeatures = []kmsg.ApiVersionsResponseSupportedFeature{{Name: kip890, MinVersion: 1, MaxVersion: 2},
+			{Name: release, MinVersion: level, MaxVersion: level}}
 		a.FinalizedFeatures = []kmsg.ApiVersionsResponseFinalizedFeature{
-			{Name: kip890, MinVersionLevel: 2, MaxVersionLevel: 2}}
+			{Name: kip890, MinVersionLevel: 2, MaxVersionLevel: 2},
+			{Name: release, MinVersionLevel: level, MaxVersionLevel: level}}
 		a.FinalizedFeaturesEpoch = 0
 	}
 	calls = append(calls, api.Call{Key: kmsg.ApiVersions, Keeps: request.KeepsMemory, Max: apiVersionsMax,

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -67,10 +68,10 @@ func TestBadRequestsAreLogged(t *testing.T) {
 		for want, sent := range map[string]string{
 			"SASLHandshake.*not supported": frame(&kmsg.SASLHandshakeRequest{}),
 			"only versions 0 to 12":        frame(&kmsg.MetadataRequest{Version: 13}),
-			"the limit is 262144":          "\xff\xff\xff\xff" + whole[4:12],
+			"the limit is 33554432":        "\xff\xff\xff\xff" + whole[4:12],
 			"shorter than its header":      "\x00\x00\x00\x01" + whole[4:12],
 			"longer than the request":      whole[:len(whole)-1] + "\x01",
-			"more than 32768":              frame(&kmsg.DeleteTopicsRequest{Version: 5, TopicNames: make([]string, 32769)}),
+			"more than 524288":             frame(&kmsg.DeleteTopicsRequest{Version: 5, TopicNames: make([]string, 524289)}),
 		} {
 			k := kafkatest.Dial(t, c.Nodes["n1"], "a")
 			io.WriteString(k.Conn, sent)
@@ -94,6 +95,77 @@ func TestRequestMustFitTheMemory(t *testing.T) {
 		io.WriteString(k.Conn, "\x02\x00\x00\x00"+string(kafkatest.Frame(&kmsg.ProduceRequest{Version: 7}, 1)[4:12]))
 		wantClosed(t, k, time.Second)
 		log.want(t, "client/a.*the limit is 16777216")
+	})
+}
+
+// TestLargeRequestGetsAnError: clients would repeat the request for ever if they only lost their connection.
+func TestLargeRequestGetsAnError(t *testing.T) {
+	var log brokerLog
+	limits := session.DefaultLimits()
+	limits.MemoryBytes = 256 << 20
+	inBubble(t, brokertest.Options{Change: log.attach, Limits: limits}, func(t *testing.T, c *brokertest.Cluster) {
+		k := kafkatest.Dial(t, c.Nodes["n1"], "a")
+		for want, q := range map[string]kmsg.Request{
+			"the limit is 2097152": &kmsg.JoinGroupRequest{
+				Protocols: []kmsg.JoinGroupRequestProtocol{{Metadata: make([]byte, 2<<20)}}},
+			"more than 32768": sample(kmsg.Fetch, 12, 1, 33_000),
+		} {
+			if text := asText(kafkatest.Do[kmsg.Response](k, q)); !strings.Contains(text, `"ErrorCode":42`) {
+				t.Errorf("%T: %.300s", q, text)
+			}
+			log.want(t, "client/a.*"+want)
+		}
+		createSampleTopic(k)
+	})
+}
+
+// TestRequestsCanNameAllTopics uses long names, and as many partitions as an identity may have with 1 GiB.
+func TestRequestsCanNameAllTopics(t *testing.T) {
+	const topics, partitions = 3000, 4
+	limits := session.DefaultLimits()
+	limits.MemoryBytes = 1 << 30
+	inBubble(t, brokertest.Options{Limits: limits}, func(t *testing.T, c *brokertest.Cluster) {
+		k := kafkatest.Dial(t, c.Nodes["n1"], "a")
+		do := func(q kmsg.Request) kmsg.Response {
+			t.Helper()
+			a := kafkatest.Do[kmsg.Response](k, q)
+			if found := regexp.MustCompile(`"ErrorCode":[^0].{0,200}`).FindString(asText(a)); found != "" {
+				t.Fatalf("%T: %s", q, found)
+			}
+			return a
+		}
+		create, metadata := &kmsg.CreateTopicsRequest{Version: 2}, &kmsg.MetadataRequest{Version: 9}
+		fetch, commit := &kmsg.FetchRequest{Version: 8}, &kmsg.OffsetCommitRequest{Version: 8, Group: "g"}
+		offsets, subscription := &kmsg.OffsetFetchRequest{Version: 7, Group: "g"}, kmsg.ConsumerMemberMetadata{}
+		for i := range topics {
+			name := fmt.Sprintf("%0200d", i)
+			create.Topics = append(create.Topics,
+				kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: partitions, ReplicationFactor: -1})
+			metadata.Topics = append(metadata.Topics, kmsg.MetadataRequestTopic{Topic: &name})
+			read, done := kmsg.FetchRequestTopic{Topic: name}, kmsg.OffsetCommitRequestTopic{Topic: name}
+			for p := range int32(partitions) {
+				read.Partitions = append(read.Partitions, kmsg.FetchRequestTopicPartition{Partition: p})
+				done.Partitions = append(done.Partitions, kmsg.OffsetCommitRequestTopicPartition{Partition: p, LeaderEpoch: -1})
+			}
+			fetch.Topics, commit.Topics = append(fetch.Topics, read), append(commit.Topics, done)
+			offsets.Topics = append(offsets.Topics, kmsg.OffsetFetchRequestTopic{Topic: name, Partitions: []int32{3}})
+			subscription.Topics = append(subscription.Topics, name)
+		}
+		do(create)
+		do(metadata)
+		do(fetch)
+		encoded := subscription.AppendTo(nil)
+		member := do(&kmsg.JoinGroupRequest{Version: 3, Group: "g", ProtocolType: "consumer", SessionTimeoutMillis: 60_000,
+			RebalanceTimeoutMillis: 60_000, Protocols: []kmsg.JoinGroupRequestProtocol{
+				{Name: "range", Metadata: encoded}, {Name: "sticky", Metadata: encoded}}}).(*kmsg.JoinGroupResponse)
+		do(&kmsg.SyncGroupRequest{Group: "g", Generation: member.Generation, MemberID: member.MemberID,
+			GroupAssignment: []kmsg.SyncGroupRequestGroupAssignment{
+				{MemberID: member.MemberID, MemberAssignment: make([]byte, 2*len(encoded))}}})
+		commit.Generation, commit.MemberID = member.Generation, member.MemberID
+		do(commit)
+		if got := do(offsets).(*kmsg.OffsetFetchResponse).Topics[topics-1].Partitions[0].Offset; got != 0 {
+			t.Errorf("the last committed offset is %d", got)
+		}
 	})
 }
 

@@ -89,7 +89,7 @@ func TestRepeatedNamesCostLittle(t *testing.T) {
 			m.check(t, frame, 512<<10+entries*8*api.EntryBytes, 0)
 		}
 		promise := kafkatest.Frame(sample(call.Key, call.Max, 0, 0), 1) // of bytes that never come
-		binary.BigEndian.PutUint32(promise, uint32(cmp.Or(call.BytesMax, api.BytesMaxDefault)))
+		binary.BigEndian.PutUint32(promise, uint32(cmp.Or(call.BytesMax, 32<<20)))
 		m.check(t, promise, 512<<10, 10*time.Millisecond)
 	}
 }

@@ -4,7 +4,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-var topicPartitions = structs(text, array(fixed(4)))
+var (
+	topicPartitions = structs(text, array(fixed(4)))
+	acl             = []field{fixed(1), text, since(1, fixed(1)), text, text, fixed(2)}
+)
 
 // layouts has the fields of each request in the supported versions, for the scanner. A test compares them with kmsg.
 var layouts = map[kmsg.Key][]field{
@@ -56,6 +59,11 @@ var layouts = map[kmsg.Key][]field{
 	kmsg.IncrementalAlterConfigs: {structs(fixed(1), text, structs(text, fixed(1), text)), fixed(1)},
 	kmsg.DescribeLogDirs:         {topicPartitions},
 	kmsg.DescribeCluster:         {fixed(1), since(1, fixed(1))},
+
+	kmsg.DescribeQuorum: {structs(text, structs(fixed(4)))},
+	kmsg.DescribeACLs:   acl,
+	kmsg.CreateACLs:     {structs(acl...)},
+	kmsg.DeleteACLs:     {structs(acl...)},
 
 	kmsg.AlterConfigs:               {structs(fixed(1), text, structs(text, text)), fixed(1)},
 	kmsg.DeleteRecords:              {structs(text, structs(fixed(12))), fixed(4)},

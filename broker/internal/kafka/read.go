@@ -97,11 +97,23 @@ func (c *conn) lookUp(h header) (*api.Call, error) {
 	case h.bodyBytes < 0:
 		return nil, h.refuse(protocol.CodeMalformed, "it is shorter than its header")
 	}
-	if most := min(call.BytesMax, c.Caller().Limits.RequestBytes()); h.bodyBytes > int64(most) {
-		return nil, h.refuse(protocol.CodeTooLarge, "it has %d bytes, and the limit is %d; send smaller requests",
-			h.bodyBytes, most)
-	}
 	return call, nil
+}
+
+// refuseLarge answers a request that is too large, because clients take a closed connection for a passing fault. That
+// needs an answer with an error for the whole request. unread is the part of the body that has not been read.
+func (c *conn) refuseLarge(h header, e *exchange, unread int64, why error) error {
+	a := h.key.Response()
+	a.SetVersion(h.version)
+	if h.key == kmsg.ApiVersions || unread > api.FrameBytesMax || !failWhole(a, api.InvalidRequest) {
+		return why
+	}
+	c.tls.SetReadDeadline(deadline(int(unread)))
+	_, err := io.CopyN(io.Discard, c.tls, unread)
+	e.answer = a
+	e.request.Release()
+	e.request.Explain(api.InvalidRequest, why)
+	return err
 }
 
 // read reads the body of a request and starts it.
@@ -109,6 +121,10 @@ func (c *conn) read(h header, e *exchange) error {
 	call, err := c.lookUp(h)
 	if err != nil {
 		return err
+	}
+	if most := c.BytesMax(call); h.bodyBytes > int64(most) {
+		return c.refuseLarge(h, e, h.bodyBytes, h.refuse(protocol.CodeTooLarge,
+			"it has %d bytes, and the limit is %d; send smaller requests", h.bodyBytes, most))
 	}
 	e.request.Right = call.Right
 	if err := e.request.ReserveFrame(int(h.bodyBytes)); err != nil {
@@ -126,7 +142,9 @@ func (c *conn) read(h header, e *exchange) error {
 		return nil
 	}
 	q, entries, err := decode(h, body, e.request)
-	if err != nil {
+	if fail := request.As(err); fail != nil && fail.Code() == protocol.CodeTooLarge {
+		return c.refuseLarge(h, e, 0, err)
+	} else if err != nil {
 		return err
 	}
 	// ApiVersions needs no right. Clients take a connection that ends at it for a sign of an old broker.
@@ -141,13 +159,13 @@ func (c *conn) read(h header, e *exchange) error {
 func decode(h header, body []byte, r *api.Request) (_ kmsg.Request, entries int, _ error) {
 	q := h.key.Request()
 	q.SetVersion(h.version)
-	s := scanner{rest: body, version: h.version}
+	s := scanner{rest: body, version: h.version, most: int64(r.EntriesMax())}
 	r.ClientID = s.header(q.IsFlexible())
 	fields := s.rest
 	switch s.fields(layouts[h.key]); {
-	case s.entries > api.EntriesMax:
+	case s.entries > s.most:
 		return nil, 0, h.refuse(protocol.CodeTooLarge,
-			"it lists more than %d topics, partitions or other entries; send smaller requests", api.EntriesMax)
+			"it lists more than %d topics, partitions or other entries; send smaller requests", s.most)
 	case s.failed:
 		return nil, 0, h.refuse(protocol.CodeMalformed, "a field is longer than the request")
 	}

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"reflect"
@@ -21,7 +22,7 @@ var routineCodes = []int16{
 	api.OffsetNotAvailable, api.FetchSessionIDNotFound, api.CoordinatorNotAvailable, api.NotCoordinator,
 	api.MemberIDRequired, api.UnknownMemberID, api.IllegalGeneration, api.RebalanceInProgress,
 	api.ElectionNotNeeded, api.NoReassignmentInProgress, api.FencedLeaderEpoch,
-	api.UnstableOffsetCommit, api.OperationNotAttempted, api.TransactionalIDNotFound,
+	api.UnstableOffsetCommit, api.OperationNotAttempted, api.TransactionalIDNotFound, api.SecurityDisabled,
 
 	api.TopicAuthorizationFailed, api.GroupAuthorizationFailed, // session has logged these, with the rule
 }
@@ -94,6 +95,15 @@ func (s *shape) errors(v reflect.Value, name string, yield func(code int16, name
 			l.errors(elements.Index(i), name, yield)
 		}
 	}
+}
+
+// failWhole gives an answer an error for the whole request, if its version has one.
+func failWhole(a kmsg.Response, code int16) bool {
+	v, without := reflect.ValueOf(a).Elem(), a.AppendTo(nil)
+	if field := shapeOf(v.Type()).code; field >= 0 {
+		v.Field(field).SetInt(int64(code))
+	}
+	return !bytes.Equal(without, a.AppendTo(nil))
 }
 
 // subjectOf returns the group or the transactional id that a request is about, if there is only one.

@@ -44,7 +44,7 @@ var (
 	// These requests need no right. They must not show a name that the caller may not use.
 	open = []kmsg.Key{kmsg.ApiVersions, kmsg.DescribeCluster, kmsg.DescribeLogDirs, kmsg.ListGroups,
 		kmsg.ConsumerGroupHeartbeat, kmsg.ShareGroupHeartbeat,
-		kmsg.ListPartitionReassignments,
+		kmsg.ListPartitionReassignments, kmsg.DescribeQuorum, kmsg.DescribeACLs, kmsg.CreateACLs, kmsg.DeleteACLs,
 		kmsg.ListTransactions, kmsg.DescribeTransactions} // the last two for those who observe
 )
 

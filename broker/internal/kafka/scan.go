@@ -3,8 +3,6 @@ package kafka
 import (
 	"encoding/binary"
 	"math"
-
-	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 )
 
 // scanner walks over a request and counts its entries, without allocating. kmsg has no such limit, and one byte of a
@@ -14,6 +12,7 @@ type scanner struct {
 	version  int16
 	flexible bool  // lengths are varints, and each struct ends with tagged fields
 	entries  int64 // elements of arrays, and tagged fields
+	most     int64 // entries
 	failed   bool
 }
 
@@ -49,7 +48,7 @@ func (s *scanner) length(bytes int64) int64 {
 
 func (s *scanner) count(entries int64) {
 	s.entries += entries
-	s.failed = s.failed || s.entries > api.EntriesMax
+	s.failed = s.failed || s.entries > s.most
 }
 
 // header reads the variable part of the request's header, and returns the client id.

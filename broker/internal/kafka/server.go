@@ -1,7 +1,6 @@
 package kafka
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"fmt"
@@ -39,7 +38,6 @@ func New(o Options) *Server {
 	o.Logger = o.Logger.With("listener", identity.KafkaPort.String())
 	s := &Server{options: o, calls: map[kmsg.Key]*api.Call{}}
 	for _, c := range Calls() {
-		c.BytesMax = cmp.Or(c.BytesMax, api.BytesMaxDefault)
 		s.calls[c.Key] = &c
 		o.Broker.ExpectRequest("KAFKA_" + c.Key.Name())
 	}

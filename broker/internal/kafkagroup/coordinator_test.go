@@ -204,9 +204,9 @@ func TestKafkaMembersAreLimited(t *testing.T) {
 			return n
 		}
 		for range 2 {
-			got := fmt.Sprint(accepted("a", 1, 256<<10), accepted("b", 20, 254<<10), accepted("c", 1, 254<<10),
+			got := fmt.Sprint(accepted("a", 1, 4<<20), accepted("b", 20, 254<<10), accepted("c", 1, 254<<10),
 				accepted("d", 1, 0))
-			if got != "0 128 16 1000" {
+			if got != "0 128 40 1000" {
 				f.Errorf("accepted: %s", got)
 			}
 			f.pass(sessionTimeout)

@@ -21,8 +21,9 @@ const (
 	// A longer one is cut, not refused: it is max.poll.interval.ms, which many programs set as high as they can.
 	rebalanceTimeoutMsMax = 30 * 60 * 1000
 
-	groupBytesMax    = 4 << 20  // the members of a group; their assignments may have as much again
-	identityBytesMax = 32 << 20 // the members of an identity in all groups, without assignments
+	groupBytesMax      = 10 << 20 // the members of a group
+	generationBytesMax = 15 << 20 // the same with their assignments, which must fit into one command
+	identityBytesMax   = 32 << 20 // the members of an identity in all groups, without assignments
 )
 
 // memory counts the bytes of each identity's members. The state has a limit of its own, but a member is there only

@@ -147,8 +147,8 @@ func (g *group) assign(ctx context.Context, s Sync) error {
 			return limitReached(state.KafkaMemberBytesMax, "bytes in the assignment of a member")
 		}
 	}
-	if next.Bytes() > 2*groupBytesMax {
-		return limitReached(2*groupBytesMax, "bytes for the members and assignments of a group")
+	if next.Bytes() > generationBytesMax {
+		return limitReached(generationBytesMax, "bytes for the members and assignments of a group")
 	}
 	if err := g.store(ctx, next, s.Principal); err != nil {
 		return err

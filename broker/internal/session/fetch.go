@@ -59,11 +59,13 @@ type Fetched struct {
 
 // FetchEncoder writes the records of all parts into one output.
 type FetchEncoder interface {
+	// BeginPart begins the records of a partition. compression is the setting kafka_compression of its topic.
+	BeginPart(compression string)
 	// Add appends a record, unless the output would then have more than most bytes.
 	Add(at topic.Offset, m *batch.Meta, r *batch.Record, most int) bool
 	// EndPart ends a part that has all records of the offsets from..next-1. The output stays within most bytes.
 	EndPart(from, next topic.Offset, most int)
-	// Len is the length of the output.
+	// Len is the length of the output. Within a part it can shrink.
 	Len() int
 	// Reset frees the output.
 	Reset()
@@ -117,9 +119,6 @@ func (m *Fetch) Run(a *Access) (release func()) {
 
 func (f *fetching) run() *request.Error {
 	c := f.c
-	if most := c.Node.Limits.PartitionsPerSubscription; len(f.Parts) > most {
-		return request.LimitReached("partitions_per_subscription", most)
-	}
 	if fail := c.follow(len(f.Parts)); fail != nil {
 		return fail
 	}

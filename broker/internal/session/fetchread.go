@@ -55,6 +55,7 @@ func (f *fetching) readPart(t *state.Topic, p *FetchPart, buf *[]byte) *request.
 	if p.Offset < p.Low || p.Offset > p.End {
 		return errOutOfRange
 	}
+	f.Encoder.BeginPart(t.Spec.KafkaCompression)
 	p.From = f.Encoder.Len()
 	most := min(p.From+min(p.MaxBytes, fetchBytesMax), f.MaxBytes, fetchBytesMax)
 	for fits := buf != nil; fits && fail == nil && p.next < p.until && f.mayRead(most); {

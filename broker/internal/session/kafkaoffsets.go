@@ -1,7 +1,6 @@
 package session
 
 import (
-	"fmt"
 	"iter"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
@@ -69,13 +68,6 @@ func (g *KafkaGroup) Commit(ref kafkagroup.MemberRef, offsets []state.CommittedO
 
 func (g *KafkaGroup) commitCommand(ref kafkagroup.MemberRef, offsets []state.CommittedOffset) (
 	cmd *state.CommitOffsets, err error) {
-	if len(offsets) > state.PositionsMax {
-		fail := request.New(protocol.CodeLimit,
-			fmt.Sprintf("one commit can have %d offsets; commit fewer at a time", state.PositionsMax)).
-			WithLimit("group_partitions")
-		g.caller.failed(fail)
-		return nil, fail
-	}
 	cmd = &state.CommitOffsets{Group: g.name, Offsets: offsets, By: string(g.caller.Peer.Principal)}
 	if ref.Generation >= 0 {
 		cmd.Member = ref.ID

@@ -3,6 +3,7 @@ package session
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/internal/state"
@@ -10,15 +11,21 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
 
-// batchLimits are those of the node, for records that the smallest node can hold: every node stores and delivers them.
-func (n *Node) batchLimits() batch.Limits {
-	l := n.Limits.Batch()
-	l.RecordBytes = min(l.RecordBytes, batchBytesFor(int(n.Replica.View().LeastMemory())))
-	return l
+// RecordBytes is the largest record that may be stored. The smallest node decides, because every node holds it.
+func (a *Access) RecordBytes() int { return a.caller.Node.recordBytes() }
+
+func (n *Node) recordBytes() int {
+	return min(n.Limits.RecordBytes, batchBytesFor(int(n.Replica.View().LeastMemory())))
 }
 
-// BatchLimits returns the limits of the records that may be stored.
-func (a *Access) BatchLimits() batch.Limits { return a.caller.Node.batchLimits() }
+// batchLimits returns the limits of a blob for a topic, except max_message_bytes.
+func (n *Node) batchLimits(t *state.Topic) batch.Limits {
+	l := n.Limits.Batch()
+	if l.RecordBytes = n.recordBytes(); t.Spec.MaxEventAhead > 0 && !t.Spec.AppendTime {
+		l.EventMs = time.Now().UnixMilli() + t.Spec.MaxEventAhead.Milliseconds()
+	}
+	return l
+}
 
 // checkMessageBytes applies a topic's max_message_bytes to a record, or to the batch of a Kafka producer.
 func checkMessageBytes(t *state.Topic, what string, bytes int) *request.Error {

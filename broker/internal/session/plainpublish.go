@@ -48,7 +48,7 @@ func (p *publication) answerPlain(r *state.Result, index uint64, fail *request.E
 
 // CheckRecord refuses a record that would make its batch fail. It is for front ends that build batches.
 func (a *Access) CheckRecord(t *state.Topic, r *batch.Record) *request.Error {
-	limits := a.BatchLimits()
+	limits := a.caller.Node.batchLimits(t)
 	limits.RecordBytes = min(limits.RecordBytes, limits.Bytes)
 	if err := batch.Check(r, &limits); err != nil {
 		return a.RequestError(err)

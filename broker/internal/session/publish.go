@@ -138,7 +138,7 @@ func checkBatch(n *Node, t *state.Topic, m *protocol.PublishBatch) (b state.Publ
 	case m.Expects && m.Expect < 0:
 		return b, request.Invalid("the batch expects offset %d, but offsets start at 0", m.Expect)
 	}
-	info, err := batch.Scan(m.Records, n.batchLimits())
+	info, err := batch.Scan(m.Records, n.batchLimits(t))
 	if err != nil {
 		return b, request.From(n.Logger, err)
 	}

@@ -26,6 +26,8 @@ var usage = map[string]string{
 
 	"compact_within":    "with --compact: compact when a record has this `age`, however little that gains",
 	"max_message_bytes": "refuse records, and batches of Kafka clients, beyond this `size`",
+	"max_event_ahead":   "refuse records whose event time is more than this `time` in the future",
+	"kafka_compression": "send records to Kafka clients in this `codec`: gzip, snappy, lz4 or zstd",
 	"kafka_configs":     "`text` with configs that have no effect, for Kafka clients to read back",
 }
 

@@ -97,7 +97,7 @@ func TestLifeOfATopic(t *testing.T) {
 	want(dry.create(-1, -1, ""), 0)
 	want(c.remove(), api.UnknownTopicOrPartition)
 
-	spec, described = state.Spec{Partitions: 2, MaxAge: 5 * time.Second}, "delete 5000"
+	spec, described = state.Spec{Partitions: 2, MaxAge: 5 * time.Second, KafkaConfigs: "replicas=1"}, "delete 5000"
 	want(c.create(2, 1, "retention.ms=5000"), 0)
 	want(c.create(2, 1, "retention.ms=5000"), api.TopicAlreadyExists)
 	want(c.grow(2), api.InvalidPartitions)

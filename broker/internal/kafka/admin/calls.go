@@ -28,11 +28,15 @@ func Calls() []api.Call {
 			Handler: api.Handle(alterConfigs)},
 		{Key: kmsg.ElectLeaders, Keeps: request.KeepsMemory, Max: 2, Right: session.Describing,
 			Handler: api.Handle(electLeaders)},
-		{Key: kmsg.AlterPartitionAssignments, Keeps: request.KeepsMemory, Right: session.Managing,
+		{Key: kmsg.AlterPartitionAssignments, Keeps: request.KeepsChange, Right: session.Managing,
 			Handler: api.Handle(reassign)},
 		{Key: kmsg.ListPartitionReassignments, Keeps: request.KeepsMemory, Handler: api.Handle(listReassignments)},
 		{Key: kmsg.DescribeLogDirs, Keeps: request.KeepsMemory, Max: 4, Handler: api.Handle(describeLogDirs)},
 		{Key: kmsg.DescribeCluster, Keeps: request.KeepsMemory, Max: 1, Handler: api.Handle(describeCluster)},
+		{Key: kmsg.DescribeQuorum, Keeps: request.KeepsMemory, Max: 1, Handler: api.Handle(describeQuorum)},
+		{Key: kmsg.DescribeACLs, Keeps: request.KeepsMemory, Max: 3, Handler: api.Handle(describeACLs)},
+		{Key: kmsg.CreateACLs, Keeps: request.KeepsMemory, Max: 3, Handler: api.Handle(createACLs)},
+		{Key: kmsg.DeleteACLs, Keeps: request.KeepsMemory, Max: 3, Handler: api.Handle(deleteACLs)},
 	}
 }
 

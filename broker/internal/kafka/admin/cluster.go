@@ -30,3 +30,22 @@ func describeCluster(_ context.Context, r *api.Request, q *kmsg.DescribeClusterR
 		a.Brokers = append(a.Brokers, kmsg.DescribeClusterResponseBroker{NodeID: b.ID, Host: b.Host, Port: b.Port})
 	}
 }
+
+// describeQuorum names the voters and their leader. Consoles conclude that there is a ZooKeeper if they cannot ask. How
+// far each node is, is for those who may observe, so it is unknown here.
+func describeQuorum(_ context.Context, r *api.Request, q *kmsg.DescribeQuorumRequest, a *kmsg.DescribeQuorumResponse) {
+	const metadataLog = "__cluster_metadata"
+	if len(q.Topics) != 1 || q.Topics[0].Topic != metadataLog || len(q.Topics[0].Partitions) != 1 ||
+		q.Topics[0].Partitions[0].Partition != 0 {
+		a.ErrorCode = api.UnknownTopicOrPartition
+		return
+	}
+	p := kmsg.DescribeQuorumResponseTopicPartition{LeaderID: r.Leader().ID, LeaderEpoch: r.LeaderEpoch(),
+		HighWatermark: -1}
+	for b := range r.Caller().KafkaBrokers {
+		p.CurrentVoters = append(p.CurrentVoters, kmsg.DescribeQuorumResponseTopicPartitionReplicaState{
+			ReplicaID: b.Number, LogEndOffset: -1, LastFetchTimestamp: -1, LastCaughtUpTimestamp: -1})
+	}
+	a.Topics = []kmsg.DescribeQuorumResponseTopic{
+		{Topic: metadataLog, Partitions: []kmsg.DescribeQuorumResponseTopicPartition{p}}}
+}

@@ -14,6 +14,7 @@ import (
 
 const (
 	cleanupPolicy = "cleanup.policy"
+	minInSync     = "min.insync.replicas"
 	timestampType = "message.timestamp.type"
 )
 
@@ -46,13 +47,18 @@ func (c topicConfig) atMostDefault(why string) topicConfig {
 	return c.because(why)
 }
 
+func (c topicConfig) upTo(most int64) topicConfig {
+	c.most = most
+	return c
+}
+
 func (c topicConfig) because(why string) topicConfig {
 	c.why = "; " + why
 	return c
 }
 
 // messageBytes is the default of max.message.bytes. As in Kafka, it adds the offset and the length of a batch.
-func messageBytes(c *session.Access) int64 { return int64(c.BatchLimits().RecordBytes) + 12 }
+func messageBytes(c *session.Access) int64 { return int64(c.RecordBytes()) + 12 }
 
 // configTable lists the configs of topics.
 type configTable []topicConfig
@@ -60,29 +66,37 @@ type configTable []topicConfig
 func newConfigTable(c *session.Access) configTable {
 	const long, integer = kmsg.ConfigTypeLong, kmsg.ConfigTypeInt
 	const text, flag = kmsg.ConfigTypeString, kmsg.ConfigTypeBoolean
-	const never, anyTime = math.MaxInt64, "records can have any timestamp"
+	const never, unpackedMax, notThrottled = math.MaxInt64, math.MaxInt32 - 8, "partitions never move"
 	return configTable{
 		// These are settings of Waxwing; see setting.Setting.Kafka.
 		choice(cleanupPolicy, kmsg.ConfigTypeList, "delete", "compact", "compact,delete", "delete,compact"),
+		choice("compression.type", text, "producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"),
 		number("delete.retention.ms", long, 86_400_000, 0),
 		number("max.compaction.lag.ms", long, never, 1),
 		number("max.message.bytes", integer, messageBytes(c), 0).atMostDefault(
 			"for more, raise limits.record_bytes and limits.batch_bytes of the brokers"),
+		number("message.timestamp.after.max.ms", long, never, 0),
 		choice(timestampType, text, "CreateTime", "LogAppendTime"),
 		number("min.compaction.lag.ms", long, 0, 0),
 		number("retention.bytes", long, -1, -1),
 		number("retention.ms", long, -1, -1),
 
 		// These are always true.
-		number("message.timestamp.after.max.ms", long, never, never).because(anyTime),
-		number("message.timestamp.before.max.ms", long, never, never).because(anyTime),
-		number("min.insync.replicas", integer, int64(nodeCount(c)/2+1), 1).atMostDefault(
+		choice("errors.deadletterqueue.group.enable", flag, "false").because("there are no share groups"),
+		choice("follower.replication.throttled.replicas", kmsg.ConfigTypeList, "", "*").because(notThrottled),
+		choice("leader.replication.throttled.replicas", kmsg.ConfigTypeList, "", "*").because(notThrottled),
+		number("max.decompressed.message.bytes", integer, unpackedMax, unpackedMax).atMostDefault(
+			"the limits of the brokers apply"),
+		number("message.timestamp.before.max.ms", long, never, never).because("records can be of any age"),
+		number(minInSync, integer, int64(nodeCount(c)/2+1), 1).atMostDefault(
 			"a write is acknowledged when a majority of the nodes has it"),
 		choice("remote.storage.enable", flag, "false").because("there is no tiered storage"),
 		choice("unclean.leader.election.enable", flag, "false").because("a node that lacks records never leads"),
 
 		// These tune Kafka's files, and change nothing that a client can rely on.
-		choice("compression.type", text, "producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"),
+		number("compression.gzip.level", integer, -1, -1).upTo(9),
+		number("compression.lz4.level", integer, 9, 1).upTo(17),
+		number("compression.zstd.level", integer, 3, -131072).upTo(22),
 		number("file.delete.delay.ms", long, 60_000, 0),
 		number("flush.messages", long, 1, 1),
 		number("flush.ms", long, 0, 0),
@@ -93,6 +107,14 @@ func newConfigTable(c *session.Access) configTable {
 		number("segment.index.bytes", integer, 10<<20, 4),
 		number("segment.jitter.ms", long, 0, 0),
 		number("segment.ms", long, 604_800_000, 1),
+
+		// As on Kafka, these have no effect without remote.storage.enable.
+		number("local.retention.bytes", long, -2, -2),
+		number("local.retention.ms", long, -2, -2),
+		number("remote.copy.lag.bytes", long, -1, -1),
+		number("remote.copy.lag.ms", long, 0, -1),
+		choice("remote.log.copy.disable", flag, "false", "true"),
+		choice("remote.log.delete.on.disable", flag, "false", "true"),
 	}
 }
 
@@ -128,8 +150,7 @@ func (c *topicConfig) parse(value string) (string, error) {
 		return "", api.Errorf(api.InvalidConfig, "%s is %.100q; use a number from %d to %d%s", c.name, value, c.least,
 			c.most, c.why)
 	} else if !slices.Contains(c.choices, text) {
-		return "", api.Errorf(api.InvalidConfig, "%s is %.100q; use %s%s", c.name, value,
-			strings.Join(c.choices, " or "), c.why)
+		return "", api.Errorf(api.InvalidConfig, "%s is %.100q; use one of %q%s", c.name, value, c.choices, c.why)
 	}
 	return text, nil
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -18,7 +19,7 @@ import (
 type config = kmsg.DescribeConfigsResponseResourceConfig
 
 // resourceEntries is what the settings of one resource cost.
-const resourceEntries = 16
+const resourceEntries = 24
 
 func describeConfigs(_ context.Context, r *api.Request, q *kmsg.DescribeConfigsRequest,
 	a *kmsg.DescribeConfigsResponse) {
@@ -67,7 +68,11 @@ func configsOf(l *lookup, table configTable, asked *kmsg.DescribeConfigsRequestR
 func (t configTable) describe(spec protocol.TopicSpec) []config {
 	list, set := make([]config, len(t)), t.read(spec)
 	for i, c := range t {
-		list[i] = newConfig(c.name, c.kind, cmp.Or(set[c.name], c.initial), set[c.name] != "")
+		value, isSet := set[c.name]
+		if c.name == minInSync { // otherwise tools would warn of too few replicas
+			c.initial = strconv.Itoa(placementOf(spec).atMost(int(c.most)))
+		}
+		list[i] = newConfig(c.name, c.kind, cmp.Or(value, c.initial), isSet)
 	}
 	return list
 }
@@ -77,11 +82,13 @@ func brokerConfigs(c *session.Access, names []string) []config {
 	list := []config{
 		readOnly("default.replication.factor", kmsg.ConfigTypeInt, nodeCount(c)),
 		readOnly("delete.topic.enable", kmsg.ConfigTypeBoolean, true),
+		readOnly("inter.broker.protocol.version", kmsg.ConfigTypeString, api.MetadataVersion),
 		readOnly("log.cleanup.policy", kmsg.ConfigTypeList, "delete"),
 		readOnly("log.retention.ms", kmsg.ConfigTypeLong, -1),
 		readOnly("message.max.bytes", kmsg.ConfigTypeInt, messageBytes(c)),
 		readOnly("min.insync.replicas", kmsg.ConfigTypeInt, nodeCount(c)/2+1),
 		readOnly("num.partitions", kmsg.ConfigTypeInt, 1),
+		readOnly("process.roles", kmsg.ConfigTypeList, "broker,controller"),
 	}
 	if slices.Contains(names, probe.RefusalsConfig) {
 		lines := c.RecentRefusals()

@@ -119,9 +119,34 @@ func (f found) describe(p kmsg.MetadataResponseTopicPartition) kmsg.MetadataResp
 	}
 	t.Topic, t.TopicID = new(string(f.topic.Name)), api.TopicID(f.topic.Incarnation)
 	t.Partitions = make([]kmsg.MetadataResponseTopicPartition, len(f.topic.Partitions))
+	asked := placementOf(f.topic.Spec)
 	for i := range t.Partitions {
-		p.Partition = int32(i)
-		t.Partitions[i] = p
+		if period := max(len(asked.cycle), 1); i < period {
+			t.Partitions[i] = narrow(p, asked.replicas(i, p.Replicas))
+		} else {
+			t.Partitions[i] = t.Partitions[i-period]
+		}
+		t.Partitions[i].Partition = int32(i)
 	}
 	return t
+}
+
+// narrow describes a partition that has only some of all replicas. The first one in sync is named as its leader: any
+// node serves it.
+func narrow(all kmsg.MetadataResponseTopicPartition, replicas []int32) kmsg.MetadataResponseTopicPartition {
+	if slices.Equal(replicas, all.Replicas) {
+		return all
+	}
+	p := kmsg.MetadataResponseTopicPartition{Leader: all.Leader, LeaderEpoch: all.LeaderEpoch, Replicas: replicas}
+	for _, id := range replicas {
+		if slices.Contains(all.ISR, id) {
+			p.ISR = append(p.ISR, id)
+		} else {
+			p.OfflineReplicas = append(p.OfflineReplicas, id)
+		}
+	}
+	if len(p.ISR) > 0 {
+		p.Leader = p.ISR[0]
+	}
+	return p
 }

@@ -8,19 +8,20 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/broker/internal/mux"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// Every node stores every partition, and the raft leader is its preferred leader. So there is never anything to move or
-// to elect, and the requests in this file say so.
+// Every node stores every partition, and serves it. So there is never anything to move or to elect: a reassignment
+// only changes which nodes are named.
 
 var (
-	errNoElection = api.Errorf(api.ElectionNotNeeded, "the raft leader leads every partition")
+	errNoElection = api.Errorf(api.ElectionNotNeeded, "the first replica that is in sync leads")
 	errNotMoving  = api.Errorf(api.NoReassignmentInProgress, "partitions never move")
-	errCannotMove = api.Errorf(api.InvalidReplicaAssignment, "every node stores every partition, and the raft leader "+
-		"is the first replica; to change that, use `waxwing cluster`")
 	errAssignment = api.Errorf(api.InvalidReplicaAssignment,
-		"assign each new partition once, to brokers that exist; or assign none, because every node stores all of them")
+		"assign each partition once, to equally many brokers that exist; or assign none: every node stores all of them")
 )
 
 func electLeaders(_ context.Context, r *api.Request, q *kmsg.ElectLeadersRequest, a *kmsg.ElectLeadersResponse) {
@@ -48,29 +49,49 @@ func listReassignments(context.Context, *api.Request, *kmsg.ListPartitionReassig
 	*kmsg.ListPartitionReassignmentsResponse) {
 }
 
-// reassign accepts only the replicas that a partition has.
-func reassign(_ context.Context, r *api.Request, q *kmsg.AlterPartitionAssignmentsRequest,
+// reassign is complete when it is answered.
+func reassign(ctx context.Context, r *api.Request, q *kmsg.AlterPartitionAssignmentsRequest,
 	a *kmsg.AlterPartitionAssignmentsResponse) {
 	l := &lookup{caller: r.Caller()}
-	replicas := replicasOf(l.caller, r.Leader().ID)
+	repeated := repeats(q.Topics, func(t *kmsg.AlterPartitionAssignmentsRequestTopic) string { return t.Topic })
 	for _, asked := range q.Topics {
 		t, missing := l.managed(asked.Topic)
+		missing = cmp.Or(missing, repeated(&asked))
+		errs, changes := make([]error, len(asked.Partitions)), map[int32][]int32{}
+		for i, p := range asked.Partitions {
+			if errs[i] = checkPartition(t, missing, p.Partition); p.Replicas == nil {
+				errs[i] = cmp.Or(errs[i], errNotMoving)
+			} else if errs[i] = cmp.Or(errs[i], checkAssignment(l.caller, p.Replicas)); errs[i] == nil {
+				changes[p.Partition] = p.Replicas
+			}
+		}
+		var stored error
+		if len(changes) > 0 {
+			stored = place(ctx, r, t, changes)
+		}
 		answers := make([]kmsg.AlterPartitionAssignmentsResponseTopicPartition, len(asked.Partitions))
 		for i, p := range asked.Partitions {
-			err := checkPartition(t, missing, p.Partition)
-			if p.Replicas == nil {
-				err = cmp.Or(err, errNotMoving)
-			} else if !slices.Equal(p.Replicas, replicas) {
-				err = cmp.Or(err, errCannotMove)
-			}
 			answers[i].Partition = p.Partition
-			answers[i].ErrorCode, answers[i].ErrorMessage = firstOutcome(i, err)
+			answers[i].ErrorCode, answers[i].ErrorMessage = firstOutcome(i, cmp.Or(errs[i], stored))
 		}
 		a.Topics = append(a.Topics, kmsg.AlterPartitionAssignmentsResponseTopic{Topic: asked.Topic, Partitions: answers})
 	}
 }
 
-// replicasOf returns the replicas of every partition. The leader is the first, which Kafka calls the preferred one.
+// place stores other replicas for some partitions of a topic.
+func place(ctx context.Context, r *api.Request, t *state.Topic, changes map[int32][]int32) error {
+	list, same := placementOf(t.Spec).list(len(t.Partitions), replicasOf(r.Caller(), r.Leader().ID)), true
+	for partition, replicas := range changes {
+		same, list[partition] = same && slices.Equal(list[partition], replicas), replicas
+	}
+	spec, err := assigned(list).in(t.Spec)
+	if err == nil && !same {
+		_, err = mux.Call[*protocol.Topic](ctx, r.Session, alteration(string(t.Name), t.Spec, spec))
+	}
+	return err
+}
+
+// replicasOf returns all nodes as replicas. The leader is the first, which Kafka calls the preferred one.
 func replicasOf(c *session.Access, leader int32) (list []int32) {
 	for b := range c.KafkaBrokers {
 		list = append(list, b.Number)
@@ -79,10 +100,10 @@ func replicasOf(c *session.Access, leader int32) (list []int32) {
 	return slices.Concat(list[first:], list[:first])
 }
 
-// checkAssignment checks the replicas that a client wants for a new partition. It gets them, and all others.
+// checkAssignment checks the replicas that a client wants for a partition.
 func checkAssignment(c *session.Access, asked []int32) error {
 	known := slices.DeleteFunc(replicasOf(c, -1), func(id int32) bool { return !slices.Contains(asked, id) })
-	if len(asked) == 0 || len(known) != len(asked) {
+	if len(asked) == 0 || len(asked) > replicasMax || len(known) != len(asked) {
 		return errAssignment
 	}
 	return nil

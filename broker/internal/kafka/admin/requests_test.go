@@ -162,7 +162,7 @@ func TestNothingToMoveOrElect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := brokertest.StartCluster(t, brokertest.Options{AllPorts: true, Memory: true, Nodes: 3})
 		k := kafkatest.Dial(t, cluster.Nodes["n1"], "a")
-		console{k: k, topic: "orders"}.create(3, 1, "")
+		console{k: k, topic: "orders"}.create(3, 3, "")
 		var p kmsg.MetadataResponseTopicPartition
 		for _, id := range []string{"n2", "n3"} {
 			if err := cluster.Native("a").Cluster().TransferLeader(t.Context(), id); err != nil {
@@ -181,7 +181,7 @@ func TestNothingToMoveOrElect(t *testing.T) {
 		for _, a := range kafkatest.Do[*kmsg.AlterPartitionAssignmentsResponse](k, &kmsg.AlterPartitionAssignmentsRequest{
 			Topics: []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: "orders",
 				Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: p.Replicas},
-					{Partition: 1, Replicas: p.Replicas[:2]}, {Partition: 2}, {Partition: 3}}}}}).Topics[0].Partitions {
+					{Partition: 1, Replicas: []int32{7}}, {Partition: 2}, {Partition: 3}}}}}).Topics[0].Partitions {
 			codes = append(codes, a.ErrorCode)
 		}
 		moving := kafkatest.Do[*kmsg.ListPartitionReassignmentsResponse](k, &kmsg.ListPartitionReassignmentsRequest{})

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strconv"
@@ -34,6 +35,8 @@ func (t configTable) implied(spec protocol.TopicSpec) configs {
 		switch p := v.Pointer().(type) {
 		case *bool:
 			set[v.Kafka] = whenTrue[v.Kafka]
+		case *string:
+			set[v.Kafka] = *p
 		case *uint64:
 			set[v.Kafka] = strconv.FormatUint(*p, 10)
 		case *time.Duration:
@@ -96,6 +99,10 @@ func (t configTable) settings(spec protocol.TopicSpec, set configs) (protocol.To
 		switch p := v.Pointer().(type) { // 0 would stand for the default
 		case *bool:
 			*p = strings.Contains(text, whenTrue[v.Kafka])
+		case *string:
+			if slices.Contains(v.Choices, text) {
+				*p = text
+			}
 		case *uint64:
 			*p = uint64(max(n, 1))
 		case *time.Duration:
@@ -119,10 +126,12 @@ func (t configTable) write(spec protocol.TopicSpec, set configs) (protocol.Topic
 	implied := t.implied(spec)
 	var rest []string
 	for _, name := range slices.Sorted(maps.Keys(set)) {
-		if set[name] != implied[name] {
+		if value, ok := implied[name]; !ok || value != set[name] {
 			rest = append(rest, name+"="+set[name])
 		}
 	}
+	replicas := placementOf(spec)
 	spec.KafkaConfigs = strings.Join(rest, " ")
-	return spec, err
+	spec, tooLong := replicas.in(spec)
+	return spec, cmp.Or(err, tooLong)
 }

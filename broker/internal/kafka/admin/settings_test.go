@@ -62,13 +62,17 @@ func TestSettingsReadBackAsTheyWereSet(t *testing.T) {
 			"cleanup.policy=compact message.timestamp.type=CreateTime": {Compact: true, TombstoneAge: day},
 			"cleanup.policy=compact,delete retention.ms=172800000":     {Compact: true, TombstoneAge: day, MaxAge: 2 * day},
 
-			"cleanup.policy=delete,compact delete.retention.ms=0":     {Compact: true, TombstoneAge: time.Millisecond},
-			"cleanup.policy=compact retention.bytes=5 retention.ms=9": {Compact: true, TombstoneAge: day},
-			"delete.retention.ms=7 max.compaction.lag.ms=9":           {},
-			"retention.bytes=0 retention.ms=0":                        {MaxAge: time.Millisecond, MaxBytes: 1},
-			"compression.type=lz4 min.cleanable.dirty.ratio=0.01":     {},
-			"max.message.bytes=1048588 min.insync.replicas=1":         {MaxMessageBytes: 1048588},
-			"retention.ms=9223372036854775807":                        {MaxAge: 1<<63 - 1},
+			"cleanup.policy=delete,compact delete.retention.ms=0": {Compact: true,
+				TombstoneAge: time.Millisecond},
+			"cleanup.policy=compact retention.bytes=5 retention.ms=9":              {Compact: true, TombstoneAge: day},
+			"delete.retention.ms=7 max.compaction.lag.ms=9":                        {},
+			"retention.bytes=0 retention.ms=0":                                     {MaxAge: time.Millisecond, MaxBytes: 1},
+			"compression.type=lz4 min.cleanable.dirty.ratio=0.01":                  {KafkaCompression: "lz4"},
+			"compression.type=uncompressed leader.replication.throttled.replicas=": {},
+			"max.message.bytes=5242880 message.timestamp.after.max.ms=3600000": {MaxMessageBytes: 5 << 20,
+				MaxEventAhead: time.Hour},
+			"max.message.bytes=1048588 min.insync.replicas=1": {MaxMessageBytes: 1048588},
+			"retention.ms=9223372036854775807":                {MaxAge: 1<<63 - 1},
 		} {
 			check := func(how string, code int16) {
 				t.Helper()
@@ -95,7 +99,7 @@ func TestSettingsThatWouldBeContradictedAreRefused(t *testing.T) {
 	withConsole(t, func(t *testing.T, c console, _ *client.Client) {
 		c.create(1, 1, "")
 		for _, settings := range []string{"min.insync.replicas=2", "max.message.bytes=10485760", "segment.bytes=many",
-			"unclean.leader.election.enable=true", "message.timestamp.after.max.ms=1000", "remote.storage.enable=true",
+			"unclean.leader.election.enable=true", "message.timestamp.before.max.ms=1000", "remote.storage.enable=true",
 			"compression.type=brotli", "min.cleanable.dirty.ratio=2", "min.cleanable.dirty.ratio=NaN", "cleanup.policy=",
 			"cleanup.policy=compact min.compaction.lag.ms=9 max.compaction.lag.ms=8", "max.compaction.lag.ms=0"} {
 			got := []int16{console{k: c.k, topic: "new"}.create(1, 1, settings), c.alter(settings), c.replace(settings)}
@@ -162,6 +166,28 @@ func TestMaxMessageBytes(t *testing.T) {
 		if !strings.Contains(fmt.Sprint(err), "max_message_bytes") {
 			t.Errorf("a record of 1001 bytes: %v", err)
 		}
+	})
+}
+
+func TestTimestampsFromTheFutureAreRefused(t *testing.T) {
+	withConsole(t, func(t *testing.T, c console, native *client.Client) {
+		c.create(1, 1, "message.timestamp.after.max.ms=3600000")
+		publish := func(ahead time.Duration, want int16) {
+			t.Helper()
+			at := time.Now().Add(ahead)
+			raw := recordbatchtest.Encode(kmsg.RecordBatch{ProducerID: -1, FirstTimestamp: at.UnixMilli()}, nil, kmsg.Record{})
+			got := kafkatest.Do[*kmsg.ProduceResponse](c.k, &kmsg.ProduceRequest{Version: 9, Acks: -1,
+				Topics: []kmsg.ProduceRequestTopic{{Topic: c.topic,
+					Partitions: []kmsg.ProduceRequestTopicPartition{{Records: raw}}}}}).Topics[0].Partitions[0]
+			_, err := native.Publish(t.Context(), c.topic, client.Record{EventTime: at})
+			if got.ErrorCode != want || strings.Contains(fmt.Sprint(err), "max_event_ahead") != (want != 0) {
+				t.Errorf("%v ahead: code %d, and for the native client %v; want code %d", ahead, got.ErrorCode, err, want)
+			}
+		}
+		publish(59*time.Minute, 0)
+		publish(61*time.Minute, api.InvalidTimestamp)
+		c.alter("message.timestamp.type=LogAppendTime")
+		publish(61*time.Minute, 0)
 	})
 }
 

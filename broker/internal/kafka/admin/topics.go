@@ -38,22 +38,28 @@ func createTopics(_ context.Context, r *api.Request, q *kmsg.CreateTopicsRequest
 		t := kmsg.NewCreateTopicsResponseTopic()
 		t.Topic = all[i].Name
 		if t.ErrorCode, t.ErrorMessage = outcome(cmp.Or[error](errs[i], all[i].Fail)); t.ErrorCode == 0 {
-			describeNew(l.caller, table, all[i].Spec, &t)
+			describeNew(l.caller, all[i].Spec, &t)
+			if !q.ValidateOnly || i < r.EntriesMax()/resourceEntries { // no limit on topics bounds these
+				t.Configs = newConfigs(table, all[i].Spec)
+			}
 		}
 		a.Topics = append(a.Topics, t)
 	}
 }
 
-func describeNew(c *session.Access, table configTable, spec protocol.TopicSpec, a *kmsg.CreateTopicsResponseTopic) {
-	a.NumPartitions, a.ReplicationFactor = int32(spec.Partitions), int16(nodeCount(c))
+func describeNew(c *session.Access, spec protocol.TopicSpec, a *kmsg.CreateTopicsResponseTopic) {
+	a.NumPartitions, a.ReplicationFactor = int32(spec.Partitions), int16(placementOf(spec).atMost(nodeCount(c)))
 	if t := c.Topic(topic.Name(a.Topic)); t != nil {
 		a.TopicID = api.TopicID(t.Incarnation)
 	}
-	list := table.describe(spec)
-	a.Configs = make([]kmsg.CreateTopicsResponseTopicConfig, len(list))
-	for i, c := range list {
-		a.Configs[i] = kmsg.CreateTopicsResponseTopicConfig{Name: c.Name, Value: c.Value, Source: int8(c.Source)}
+}
+
+func newConfigs(table configTable, spec protocol.TopicSpec) []kmsg.CreateTopicsResponseTopicConfig {
+	list := make([]kmsg.CreateTopicsResponseTopicConfig, len(table))
+	for i, c := range table.describe(spec) {
+		list[i] = kmsg.CreateTopicsResponseTopicConfig{Name: c.Name, Value: c.Value, Source: int8(c.Source)}
 	}
+	return list
 }
 
 // newSpec checks a new topic and returns its settings.
@@ -61,7 +67,7 @@ func newSpec(l *lookup, table configTable, t *kmsg.CreateTopicsRequestTopic) (sp
 	if _, err := l.managed(t.Topic); !errors.Is(err, errUnknownTopic) {
 		return spec, cmp.Or(err, errTopicExists)
 	}
-	partitions, err := partitionsOf(l.caller, t)
+	spec, err := partitionsOf(l.caller, t)
 	if err != nil {
 		return spec, err
 	}
@@ -71,32 +77,35 @@ func newSpec(l *lookup, table configTable, t *kmsg.CreateTopicsRequestTopic) (sp
 			return spec, err
 		}
 	}
-	return table.write(protocol.TopicSpec{Partitions: uint32(partitions)}, set)
+	return table.write(spec, set)
 }
 
 var errPartitions = api.Errorf(api.InvalidPartitions, "a topic has 1 to %d partitions", setting.PartitionsMax)
 
-// partitionsOf returns the number of partitions of a new topic, and checks its replicas.
-func partitionsOf(c *session.Access, t *kmsg.CreateTopicsRequestTopic) (int, error) {
-	assigned, replicas := len(t.ReplicaAssignment), int(t.ReplicationFactor)
-	partitions := max(int(t.NumPartitions), assigned, 1)
+// partitionsOf returns the settings for the partitions and replicas of a new topic.
+func partitionsOf(c *session.Access, t *kmsg.CreateTopicsRequestTopic) (spec protocol.TopicSpec, _ error) {
+	count, factor := len(t.ReplicaAssignment), int(t.ReplicationFactor)
+	spec.Partitions = uint32(max(int(t.NumPartitions), count, 1))
 	switch {
-	case assigned > 0 && (t.NumPartitions != -1 || replicas != -1):
-		return 0, api.Errorf(api.InvalidRequest, "with an assignment, give -1 as partitions and replication factor")
-	case replicas == 0 || replicas < -1 || replicas > nodeCount(c):
-		return 0, api.Errorf(api.InvalidReplicationFactor,
+	case count > 0 && (t.NumPartitions != -1 || factor != -1):
+		return spec, api.Errorf(api.InvalidRequest, "with an assignment, give -1 as partitions and replication factor")
+	case factor == 0 || factor < -1 || factor > nodeCount(c):
+		return spec, api.Errorf(api.InvalidReplicationFactor,
 			"every node stores every topic, and this cluster has %d; ask for at most that many replicas, or -1", nodeCount(c))
-	case t.NumPartitions == 0 || t.NumPartitions < -1 || partitions > setting.PartitionsMax:
-		return 0, errPartitions
+	case t.NumPartitions == 0 || t.NumPartitions < -1 || spec.Partitions > setting.PartitionsMax:
+		return spec, errPartitions
+	case count == 0:
+		return placement{factor: factor}.in(spec)
 	}
-	seen := make([]bool, assigned)
+	list := make([][]int32, count)
 	for _, p := range t.ReplicaAssignment {
-		if uint(p.Partition) >= uint(assigned) || seen[p.Partition] || checkAssignment(c, p.Replicas) != nil {
-			return 0, errAssignment
+		if uint(p.Partition) >= uint(count) || list[p.Partition] != nil || checkAssignment(c, p.Replicas) != nil ||
+			len(p.Replicas) != len(t.ReplicaAssignment[0].Replicas) {
+			return spec, errAssignment
 		}
-		seen[p.Partition] = true
+		list[p.Partition] = p.Replicas
 	}
-	return partitions, nil
+	return assigned(list).in(spec)
 }
 
 func deleteTopics(ctx context.Context, r *api.Request, q *kmsg.DeleteTopicsRequest, a *kmsg.DeleteTopicsResponse) {
@@ -139,10 +148,9 @@ func createPartitions(ctx context.Context, r *api.Request, q *kmsg.CreatePartiti
 	l := &lookup{caller: r.Caller()}
 	repeated := repeats(q.Topics, func(t *kmsg.CreatePartitionsRequestTopic) string { return t.Topic })
 	for _, asked := range q.Topics {
-		err := cmp.Or(repeated(&asked), checkGrowth(l, &asked))
-		if err == nil && !q.ValidateOnly {
-			_, err = mux.Call[*protocol.Topic](ctx, r.Session, &protocol.TopicAlter{Name: asked.Topic,
-				Spec: protocol.TopicSpec{Partitions: uint32(asked.Count)}})
+		change, err := growth(r, l, &asked)
+		if err = cmp.Or(repeated(&asked), err); err == nil && !q.ValidateOnly {
+			_, err = mux.Call[*protocol.Topic](ctx, r.Session, change)
 		}
 		t := kmsg.CreatePartitionsResponseTopic{Topic: asked.Topic}
 		t.ErrorCode, t.ErrorMessage = outcome(err)
@@ -150,26 +158,32 @@ func createPartitions(ctx context.Context, r *api.Request, q *kmsg.CreatePartiti
 	}
 }
 
-func checkGrowth(l *lookup, asked *kmsg.CreatePartitionsRequestTopic) error {
+// growth checks that a topic can get more partitions, and returns the request for it.
+func growth(r *api.Request, l *lookup, asked *kmsg.CreatePartitionsRequestTopic) (*protocol.TopicAlter, error) {
 	t, err := l.managed(asked.Topic)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	spec, more := t.Spec, int(asked.Count)-len(t.Partitions)
 	spec.Partitions = uint32(asked.Count)
-	switch {
+	switch wrong := setting.CheckPartitions(t.Name, t.Spec.Partitions, &spec); {
 	case more <= 0:
-		return api.Errorf(api.InvalidPartitions, "the topic has %d partitions; ask for more", len(t.Partitions))
+		return nil, api.Errorf(api.InvalidPartitions, "the topic has %d partitions; ask for more", len(t.Partitions))
 	case asked.Count > setting.PartitionsMax:
-		return errPartitions
-	case len(asked.Assignment) > 0 && len(asked.Assignment) != more:
-		return errAssignment
+		return nil, errPartitions
+	case wrong != nil:
+		return nil, api.Errorf(api.InvalidPartitions, "%v", wrong)
+	case len(asked.Assignment) == 0:
+		return alteration(asked.Topic, t.Spec, spec), nil
+	case len(asked.Assignment) != more:
+		return nil, errAssignment
 	}
+	list := placementOf(spec).list(len(t.Partitions), replicasOf(l.caller, r.Leader().ID))
 	for _, p := range asked.Assignment {
-		err = cmp.Or(err, checkAssignment(l.caller, p.Replicas))
+		if list = append(list, p.Replicas); checkAssignment(l.caller, p.Replicas) != nil || len(p.Replicas) != len(list[0]) {
+			return nil, errAssignment
+		}
 	}
-	if wrong := setting.CheckPartitions(t.Name, t.Spec.Partitions, &spec); wrong != nil {
-		return api.Errorf(api.InvalidPartitions, "%v", wrong)
-	}
-	return err
+	spec, err = assigned(list).in(spec)
+	return alteration(asked.Topic, t.Spec, spec), err
 }

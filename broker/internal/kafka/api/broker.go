@@ -5,6 +5,13 @@ import (
 	"strconv"
 )
 
+// The release of Kafka that consoles show, by name and as a level of the feature metadata.version: the first with the
+// transactions of KIP-890.
+const (
+	MetadataVersion      = "4.0-IV3"
+	MetadataVersionLevel = 25
+)
+
 // Broker is a node as Kafka clients see it.
 type Broker struct {
 	ID   int32

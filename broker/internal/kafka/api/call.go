@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -12,10 +13,23 @@ import (
 
 // Limits of one request.
 const (
-	BytesMaxDefault = 256 << 10
-	EntriesMax      = 32 << 10 // topics, partitions and other elements of arrays together
-	EntryBytes      = 512      // the memory that is reserved for an entry and its part of the answer
+	FrameBytesMax = 100 << 20 // Kafka's default, up to which franz-go and sarama fill a Produce
+	EntriesMin    = 32 << 10  // what every node takes: topics, partitions and other elements of arrays together
+	EntryBytes    = 512       // the memory that is reserved for an entry and its part of the answer
+
+	listedBytes = 64 // that a request may have for each entry
 )
+
+// EntriesMax is how many entries a request may have. As the limits of topics and partitions do, it grows with the
+// memory, so that a request can name all of them.
+func (c *Conn) EntriesMax() int {
+	return min(max(c.Caller().Limits.RequestBytes()/EntryBytes, EntriesMin), 16*EntriesMin)
+}
+
+// BytesMax is the size of the largest request of a kind.
+func (c *Conn) BytesMax(call *Call) int {
+	return min(cmp.Or(call.BytesMax, c.EntriesMax()*listedBytes), c.Caller().Limits.RequestBytes())
+}
 
 // Call is one row of the table of requests. Its key also needs a row in broker/internal/kafka/layout.go.
 type Call struct {
@@ -23,7 +37,7 @@ type Call struct {
 	Keeps          request.Keeps
 	Min, Max       int16         // versions
 	ListedFromZero bool          // ApiVersions says that Min is 0
-	BytesMax       int           // 0 = BytesMaxDefault
+	BytesMax       int           // 0 = by the limit of entries; see Conn.BytesMax
 	Right          session.Right // what Request.Caller checks on each name; zero = it needs none
 	Handler        Handler
 }

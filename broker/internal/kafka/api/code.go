@@ -25,6 +25,7 @@ const (
 	InvalidCommitOffsetSize            = 28
 	TopicAuthorizationFailed           = 29
 	GroupAuthorizationFailed           = 30
+	InvalidTimestamp                   = 32
 	UnsupportedVersion                 = 35
 	TopicAlreadyExists                 = 36
 	InvalidPartitions                  = 37
@@ -39,6 +40,7 @@ const (
 	InvalidProducerIDMapping           = 49
 	InvalidTransactionTimeout          = 50
 	TransactionalIDAuthorizationFailed = 53
+	SecurityDisabled                   = 54
 	OperationNotAttempted              = 55
 	KafkaStorageError                  = 56
 	UnknownProducerID                  = 59

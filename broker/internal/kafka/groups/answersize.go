@@ -4,23 +4,26 @@ import "github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 
 const (
 	answerBytesFree = 64 << 10
-	answerBytesMax  = api.EntriesMax * api.EntryBytes
+	answerBytesStep = api.EntriesMin * api.EntryBytes // it reserves so much at a time
 )
 
-var errAnswerSize = api.Errorf(api.InvalidRequest, "the answer would exceed %d bytes; ask for less", answerBytesMax)
+var errAnswerSize = api.Errorf(api.InvalidRequest, "the answer would be too large for this node; ask for less")
 
 // answerSize limits an answer that can be much larger than its request. What does not fit gets an error.
 type answerSize struct {
-	request *api.Request
-	bytes   int
+	request         *api.Request
+	bytes, reserved int
 }
 
 // add counts bytes before they are allocated. An answer that becomes large waits for the identity's budget.
 func (s *answerSize) add(n int) {
-	if s.bytes <= answerBytesFree && s.bytes+n > answerBytesFree && s.request.ReserveEntries(api.EntriesMax) != nil {
-		n += answerBytesMax // the session has ended
+	if s.bytes += n; s.bytes > max(answerBytesFree, s.reserved) && !s.tooLarge() {
+		if s.reserved += answerBytesStep; s.request.ReserveEntries(api.EntriesMin) != nil {
+			s.bytes += s.most() // the session has ended
+		}
 	}
-	s.bytes += n
 }
 
-func (s *answerSize) tooLarge() bool { return s.bytes > answerBytesMax }
+func (s *answerSize) most() int { return max(answerBytesStep, s.request.EntriesMax()*api.EntryBytes/4) }
+
+func (s *answerSize) tooLarge() bool { return s.bytes > s.most() }

@@ -17,7 +17,7 @@ func Calls() []api.Call {
 		{Key: kmsg.FindCoordinator, Keeps: request.KeepsMemory, Max: 4, Right: session.FindingGroup,
 			Handler: api.Handle(findCoordinator)},
 		{Key: kmsg.JoinGroup, Keeps: request.KeepsChange, Max: 9, Right: consume, Handler: api.Handle(joinGroup)},
-		{Key: kmsg.SyncGroup, Keeps: request.KeepsProgress, Max: 5, BytesMax: 1 << 20, Right: consume,
+		{Key: kmsg.SyncGroup, Keeps: request.KeepsProgress, Max: 5, Right: consume,
 			Handler: api.Handle(syncGroup)},
 		{Key: kmsg.Heartbeat, Keeps: request.KeepsMemory, Max: 4, Right: consume, Handler: api.Handle(heartbeat)},
 		{Key: kmsg.LeaveGroup, Keeps: request.KeepsChange, Max: 5, Right: session.LeavingGroup,

@@ -129,7 +129,7 @@ func refusals(t *testing.T, c *brokertest.Cluster, _ *client.Client) {
 	want(t, m.commit("missing", 0, ""), api.UnknownTopicOrPartition)
 	want(t, m.commit("orders", 0, strings.Repeat("x", 4097)), api.OffsetMetadataTooLarge)
 	want(t, m.commit("orders", 0, strings.Repeat("x", 4096)), 0)
-	want(t, m.offsets(slices.Repeat([]string{"orders"}, 4096)...), "error 42")
+	want(t, m.offsets(slices.Repeat([]string{"orders"}, 16<<10)...), "error 42")
 	m.group = "\xff"
 	want(t, m.join(), api.InvalidGroupID)
 }

@@ -23,7 +23,10 @@ func joinGroup(ctx context.Context, r *api.Request, q *kmsg.JoinGroupRequest, a 
 	var m kafkagroup.Membership
 	g, err := session.OpenKafkaGroup(r.Caller(), q.Group)
 	if err == nil {
-		m, err = g.Join(ctx, joinOf(r, q))
+		j := joinOf(r, q)
+		q.Protocols = nil
+		r.Release() // the other members need the budget while this one waits for them; the group counts its metadata
+		m, err = g.Join(ctx, j)
 	}
 	if a.ErrorCode, a.MemberID = explain(r, err), cmp.Or(m.MemberID, q.MemberID); err != nil {
 		return

@@ -2,6 +2,7 @@ package groups
 
 import (
 	"context"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -17,6 +18,9 @@ var (
 	errMetadataSize = api.Errorf(api.OffsetMetadataTooLarge, "an offset can have %d bytes of metadata",
 		state.KafkaMetadataBytesMax)
 )
+
+// offsetsAtOnce fit into one command with all their metadata. As on Kafka, a commit is atomic only for each partition.
+const offsetsAtOnce = 3_000
 
 func offsetCommit(_ context.Context, r *api.Request, q *kmsg.OffsetCommitRequest, a *kmsg.OffsetCommitResponse) {
 	commit(r, q, a, nil, func(g *session.KafkaGroup, m kafkagroup.MemberRef, offsets []state.CommittedOffset) error {
@@ -68,13 +72,21 @@ func commit(r *api.Request, q *kmsg.OffsetCommitRequest, a *kmsg.OffsetCommitRes
 	if err == nil {
 		g, err = session.OpenKafkaGroup(r.Caller(), q.Group)
 	}
+	storeAll := func(ref kafkagroup.MemberRef, offsets []state.CommittedOffset) error {
+		for some := range slices.Chunk(offsets, offsetsAtOnce) {
+			if err := store(g, ref, some); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
 	if err == nil {
 		switch ref, offsets := memberRef(q.MemberID, q.InstanceID, q.Generation), checkOffsets(r, g, q, a); {
 		case len(offsets) == 0:
 		case q.Generation < 0:
-			err = g.AuditMoves(offsets, api.ConnState[session.OutsideCommits](r), func() error { return store(g, ref, offsets) })
+			err = g.AuditMoves(offsets, api.ConnState[session.OutsideCommits](r), func() error { return storeAll(ref, offsets) })
 		default:
-			err = store(g, ref, offsets)
+			err = storeAll(ref, offsets)
 		}
 	}
 	outcome := code(err)

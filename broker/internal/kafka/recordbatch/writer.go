@@ -16,7 +16,7 @@ const PublisherHeader = batch.ReservedPrefix + "publisher"
 
 var outputs = sync.Pool{New: func() any { return new([]byte) }}
 
-// Writer writes stored records as uncompressed record batches. A record without an event time gets its append time,
+// Writer writes stored records as record batches. A record without an event time gets its append time,
 // and its batch says so. The zero value is ready.
 type Writer struct {
 	Publisher   bool  // each record gets PublisherHeader, which no publisher can set
@@ -25,17 +25,19 @@ type Writer struct {
 
 	out    []byte
 	pooled *[]byte
+	codec  uint16 // of the current part
 	open   openBatch
 }
 
 // openBatch is the batch whose header is not written yet.
 type openBatch struct {
-	start         int // in the output
-	count         int // 0 = no batch is open
-	base, last    topic.Offset
-	baseMs, maxMs int64
-	appendTime    bool
-	control       bool
+	start             int // in the output
+	count             int // 0 = no batch is open
+	base, last        topic.Offset
+	baseMs, maxMs     int64
+	appendTime        bool
+	control           bool
+	publisher, origin string // of the first record
 }
 
 // takes reports whether a record can join the batch. Some clients read both deltas as 32 bits.
@@ -45,11 +47,35 @@ func (b *openBatch) takes(at topic.Offset, ms int64, appendTime bool) bool {
 		(delta == 0 || !appendTime && delta == int64(int32(delta)))
 }
 
+// packsWith reports whether a record may be compressed together with the open batch. The size of what is compressed
+// together shows how alike it is, so a publisher could guess at the records of another one (CRIME, CVE-2012-4929).
+func (w *Writer) packsWith(m *batch.Meta) bool {
+	return len(w.out)-w.open.start < packedBytesMax && m.Publisher == w.open.publisher && originOf(m) == w.open.origin
+}
+
+// originOf returns the first publisher of a dead letter, or "".
+func originOf(m *batch.Meta) string {
+	if m.Origin == nil {
+		return ""
+	}
+	return m.Origin.Publisher
+}
+
+// zstdVersion is the version of Fetch from which clients know zstd (KIP-110).
+const zstdVersion = 10
+
+// BeginPart begins the batches of one partition. They are compressed if compression names a codec, and that pays off.
+func (w *Writer) BeginPart(compression string) {
+	if w.codec = codecs[compression]; w.codec == codecZstd && w.Version < zstdVersion {
+		w.codec = codecNone
+	}
+}
+
 // Add appends a record, unless the output would then have more than most bytes. Offsets rise within a part.
 func (w *Writer) Add(at topic.Offset, m *batch.Meta, r *batch.Record, most int) bool {
 	ms, appendTime := m.Timestamp(r)
 	var timeDelta, offsetDelta int64
-	joins := w.open.takes(at, ms, appendTime)
+	joins := w.open.takes(at, ms, appendTime) && (w.codec == codecNone || w.packsWith(m))
 	if joins {
 		timeDelta, offsetDelta = ms-w.open.baseMs, int64(at-w.open.base)
 	} else {
@@ -61,7 +87,8 @@ func (w *Writer) Add(at topic.Offset, m *batch.Meta, r *batch.Record, most int) 
 		return false
 	}
 	if !joins {
-		w.begin(openBatch{base: at, baseMs: ms, maxMs: ms, appendTime: appendTime})
+		w.begin(openBatch{base: at, baseMs: ms, maxMs: ms, appendTime: appendTime, publisher: m.Publisher,
+			origin: originOf(m)})
 	}
 	out := append(binary.AppendVarint(w.out, int64(size)), 0)
 	out = binary.AppendVarint(binary.AppendVarint(out, timeDelta), offsetDelta)
@@ -137,16 +164,23 @@ func (w *Writer) begin(b openBatch) {
 
 // finish writes the header of the open batch. It has no producer.
 func (w *Writer) finish() {
-	b, raw := w.open, w.out[w.open.start:]
+	b, attributes := w.open, uint16(0)
+	if records := w.out[b.start+headerBytes:]; w.codec != codecNone && len(records) >= packedBytesMin {
+		if packed := packInPlace(w.codec, records); packed != nil {
+			w.out, attributes = w.out[:b.start+headerBytes+len(packed)], w.codec
+		}
+	}
+	raw := w.out[b.start:]
 	be.PutUint64(raw, uint64(b.base))
 	be.PutUint32(raw[lengthAt:], uint32(len(raw)-leaderEpochAt))
 	be.PutUint32(raw[leaderEpochAt:], uint32(w.LeaderEpoch))
 	raw[magicAt] = magic
 	if b.appendTime {
-		be.PutUint16(raw[attributesAt:], appendTimeBit)
+		attributes |= appendTimeBit
 	} else if b.control {
-		be.PutUint16(raw[attributesAt:], controlBit|transactionalBit)
+		attributes |= controlBit | transactionalBit
 	}
+	be.PutUint16(raw[attributesAt:], attributes)
 	be.PutUint32(raw[lastDeltaAt:], uint32(b.last-b.base))
 	be.PutUint64(raw[baseTimeAt:], uint64(b.baseMs))
 	be.PutUint64(raw[maxTimeAt:], uint64(b.maxMs))

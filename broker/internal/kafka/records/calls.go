@@ -8,24 +8,17 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 )
 
-// Limits of requests.
-const (
-	produceBytesMax = 100 << 20 // Kafka's default, up to which franz-go and sarama fill a request
-	readBytesMax    = 4 << 20   // 10,000 topics with the longest names
-)
-
 // Calls returns the rows of this package in the table of requests.
 func Calls() []api.Call {
 	return []api.Call{
-		{Key: kmsg.Produce, Keeps: request.KeepsRecords, Min: 3, Max: 12, ListedFromZero: true, BytesMax: produceBytesMax,
-			Right:   session.Publishing,
-			Handler: api.Pipeline(produce)},
-		{Key: kmsg.Fetch, Keeps: request.KeepsMemory, Min: 4, Max: 12, BytesMax: readBytesMax, Right: session.Subscribing,
+		{Key: kmsg.Produce, Keeps: request.KeepsRecords, Min: 3, Max: 12, ListedFromZero: true,
+			BytesMax: api.FrameBytesMax, Right: session.Publishing, Handler: api.Pipeline(produce)},
+		{Key: kmsg.Fetch, Keeps: request.KeepsMemory, Min: 4, Max: 12, Right: session.Subscribing,
 			Handler: api.Handle(fetch)},
-		{Key: kmsg.ListOffsets, Keeps: request.KeepsMemory, Min: 1, Max: 7, BytesMax: readBytesMax,
+		{Key: kmsg.ListOffsets, Keeps: request.KeepsMemory, Min: 1, Max: 7,
 			Right:   session.ListingOffsets,
 			Handler: api.Handle(listOffsets)},
-		{Key: kmsg.OffsetForLeaderEpoch, Keeps: request.KeepsMemory, Min: 2, Max: 4, BytesMax: readBytesMax,
+		{Key: kmsg.OffsetForLeaderEpoch, Keeps: request.KeepsMemory, Min: 2, Max: 4,
 			Right:   session.ListingOffsets,
 			Handler: api.Handle(offsetForLeaderEpoch)},
 	}

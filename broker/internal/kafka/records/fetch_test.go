@@ -122,6 +122,42 @@ func TestPublisherHeader(t *testing.T) {
 	})
 }
 
+func TestFetchIsCompressedIfTheTopicSaysSo(t *testing.T) {
+	inBubble(t, brokertest.Options{}, func(t *testing.T, s *scene) {
+		other := kafkatest.Dial(t, s.Nodes["n1"], "other")
+		for codec, name := range []string{"", "gzip", "snappy", "lz4", "zstd"} {
+			topic := "t" + name
+			_, err := s.native.Topics().Create(t.Context(), topic, client.TopicSpec{KafkaCompression: name})
+			must(t, err)
+			for _, k := range []*kafkatest.Client{s.kafka, s.kafka, other, s.kafka} {
+				produce(k, topic, zstdBatch(values(10, 1000)...))
+			}
+			produce(s.kafka, topic, plain(values(600, 1000)...))
+			p := fetch(t, s.kafka, topic, 0)
+			var counts []int32
+			for raw := p.RecordBatches; len(raw) > 0; {
+				var b kmsg.RecordBatch
+				must(t, b.ReadFrom(raw))
+				if raw, counts = raw[12+b.Length:], append(counts, b.NumRecords); int(b.Attributes&7) != codec {
+					t.Errorf("%q: a batch has the attributes %x", name, b.Attributes)
+				}
+			}
+			if len(p.records) != 640 || len(p.records[639].Value) != 1000 {
+				t.Errorf("%q: %d records", name, len(p.records))
+			}
+			if name != "" && (len(p.RecordBatches) > 64_000 || counts[0] != 20 || counts[1] != 10) {
+				t.Errorf("%s: %d bytes in batches of %v records; each should have one publisher", name, len(p.RecordBatches),
+					counts)
+			}
+		}
+		old := fetchRequest(0, 8<<20, "tzstd")
+		old.Version = 9
+		if p := partsOf(t, kafkatest.Do[kmsg.Response](s.kafka, old))[0]; len(p.RecordBatches) < 640_000 {
+			t.Errorf("a client from before zstd gets %d bytes", len(p.RecordBatches))
+		}
+	})
+}
+
 func TestFetchLimitsAndWaits(t *testing.T) {
 	inBubble(t, brokertest.Options{}, func(t *testing.T, s *scene) {
 		produce(s.kafka, "a", plain(values(10, 1000)...))

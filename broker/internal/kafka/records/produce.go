@@ -125,14 +125,14 @@ func (p *producing) propose(name string, raw []byte, answer *kmsg.ProduceRespons
 	b.BytesMax = parsed.ConvertedBytes(p.caller.Limits.ProduceBytes())
 	var converter *recordbatch.Converter // it is large, so it is not held while the batch waits for the budget
 	var refusal error                    // it is reported only to those who may publish
-	b.Convert = func() ([]protocol.PlainBatch, error) {
+	b.Convert = func(limits batch.Limits) ([]protocol.PlainBatch, error) {
 		if refusal = err; err != nil {
 			return nil, request.Invalid("%v", err)
 		}
 		if converter == nil {
 			converter = converters.Get().(*recordbatch.Converter)
 		}
-		blobs, err := converter.Convert(&parsed, new(p.caller.BatchLimits()), b.BytesMax)
+		blobs, err := converter.Convert(&parsed, &limits, b.BytesMax)
 		if e, ok := errors.AsType[*recordbatch.RecordError](err); ok {
 			refusal = refuseRecord(e, parsed.Count(), answer)
 		}
@@ -152,14 +152,17 @@ func (p *producing) propose(name string, raw []byte, answer *kmsg.ProduceRespons
 	}
 }
 
-// refuseRecord names the record in the answer. After MESSAGE_TOO_LARGE, Java splits a batch of several records and sends
-// the parts, without an end if they do not get smaller. So only a record that is alone gets that code.
+// refuseRecord names the record in the answer. After MESSAGE_TOO_LARGE, Java splits a batch of several records and
+// sends the parts, without an end if they do not get smaller. So only a record that is alone gets that code.
 func refuseRecord(e *recordbatch.RecordError, count int, a *kmsg.ProduceResponseTopicPartition) error {
 	if _, large := errors.AsType[*batch.LimitError](e); large && count == 1 {
 		return api.Errorf(api.MessageTooLarge, "%v", e)
 	}
 	a.ErrorRecords = []kmsg.ProduceResponseTopicPartitionErrorRecord{
 		{RelativeOffset: int32(e.Index), ErrorMessage: api.Text(e.Err)}}
+	if errors.Is(e, batch.ErrEventAhead) {
+		return api.Errorf(api.InvalidTimestamp, "%v", e)
+	}
 	return api.Errorf(api.InvalidRecord, "%v", e)
 }
 

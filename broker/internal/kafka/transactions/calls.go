@@ -14,7 +14,7 @@ func Calls() []api.Call {
 	return []api.Call{
 		{Key: kmsg.InitProducerID, Keeps: request.KeepsProgress, Max: 5, Right: transact,
 			Handler: api.Handle(initProducerID)},
-		{Key: kmsg.AddPartitionsToTxn, Keeps: request.KeepsProgress, Max: 3, BytesMax: 4 << 20, Right: transact,
+		{Key: kmsg.AddPartitionsToTxn, Keeps: request.KeepsProgress, Max: 3, Right: transact,
 			Handler: api.Handle(addPartitions)},
 		{Key: kmsg.AddOffsetsToTxn, Keeps: request.KeepsProgress, Max: 4, Right: session.Consuming,
 			Handler: api.Handle(addOffsets)},

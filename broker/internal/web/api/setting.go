@@ -27,7 +27,11 @@ func (d *schemas) setting(owner reflect.Type, f reflect.StructField, name string
 	}
 	switch p = d.ofType(f.Type); {
 	case v.Type == setting.Choice:
-		p = d.fieldEnum(owner, f, v.Choices)
+		choices := v.Choices
+		if v.Default == "" { // then it may have none
+			choices = append([]string{""}, choices...)
+		}
+		p = d.fieldEnum(owner, f, choices)
 	case v.Type == setting.Size && d.body != "":
 		text := &schema{Type: "string", Description: "Such as 512MiB or 10GB."}
 		p = d.ref("Size", &schema{AnyOf: []*schema{d.ref("Bytes", p), d.ref("SizeText", text)}})

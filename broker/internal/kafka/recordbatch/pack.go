@@ -1,0 +1,81 @@
+package recordbatch
+
+import (
+	"bytes"
+	"io"
+	"sync"
+
+	"github.com/klauspost/compress/gzip"
+	"github.com/klauspost/compress/s2"
+	"github.com/klauspost/compress/zstd"
+	"github.com/pierrec/lz4/v4"
+)
+
+// codecs has the compressions by their names in compression.type.
+var codecs = map[string]uint16{"gzip": codecGzip, "snappy": codecSnappy, "lz4": codecLZ4, "zstd": codecZstd}
+
+// Sizes of the records of a batch that is compressed.
+const (
+	packedBytesMin = 128
+	packedBytesMax = 256 << 10 // it may be exceeded by one record
+)
+
+// packer compresses at the fastest level of each codec. It makes an encoder when it first needs it.
+type packer struct {
+	out  bytes.Buffer
+	gzip *gzip.Writer
+	lz4  *lz4.Writer
+	zstd *zstd.Encoder
+}
+
+var packers = sync.Pool{New: func() any { return new(packer) }}
+
+// packInPlace overwrites plain with its compressed form and returns that, or nil if it would be no smaller.
+func packInPlace(codec uint16, plain []byte) []byte {
+	p := packers.Get().(*packer)
+	defer packers.Put(p)
+	p.out.Reset()
+	if packed, err := p.pack(codec, plain); err == nil && len(packed) < len(plain) {
+		return append(plain[:0], packed...)
+	}
+	return nil
+}
+
+func (p *packer) pack(codec uint16, plain []byte) (_ []byte, err error) {
+	if codec == codecSnappy { // one block, which clients take as well as the framing of snappy-java
+		p.out.Grow(s2.MaxEncodedLen(len(plain)))
+		return s2.EncodeSnappy(p.out.AvailableBuffer(), plain), nil
+	}
+	w, err := p.begin(codec, len(plain))
+	if err == nil {
+		_, err = w.Write(plain)
+	}
+	if err == nil {
+		err = w.Close()
+	}
+	return p.out.Bytes(), err
+}
+
+// begin returns an encoder that writes to p.out.
+func (p *packer) begin(codec uint16, size int) (_ io.WriteCloser, err error) {
+	switch codec {
+	case codecGzip:
+		if p.gzip == nil {
+			p.gzip, _ = gzip.NewWriterLevel(nil, gzip.BestSpeed) // only an invalid level is an error
+		}
+		p.gzip.Reset(&p.out)
+		return p.gzip, nil
+	case codecLZ4:
+		if p.lz4 == nil {
+			p.lz4 = lz4.NewWriter(nil)
+		}
+		p.lz4.Reset(&p.out)
+		return p.lz4, p.lz4.Apply(lz4.BlockSizeOption(lz4.Block64Kb), lz4.ChecksumOption(false))
+	}
+	if p.zstd == nil { // only invalid options are an error
+		p.zstd, _ = zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1),
+			zstd.WithWindowSize(packedBytesMax), zstd.WithLowerEncoderMem(true), zstd.WithEncoderCRC(false))
+	}
+	p.zstd.ResetContentSize(&p.out, int64(size)) // without the size, kafka-python unpacks at most 1 MiB
+	return p.zstd, nil
+}
