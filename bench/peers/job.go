@@ -35,11 +35,17 @@ var allJobs = []job{
 // String is the name of the job in the flag -jobs, where commas separate the names.
 func (j job) String() string { return strings.ReplaceAll(j.name, ",", "") }
 
-// options make one pass over the records, without a warm-up. The other systems do not compress.
+// shares reports whether members share the records.
+func (j job) shares() bool {
+	return j.scenario == bench.Group || j.scenario == bench.E2E || j.scenario == bench.Jobs
+}
+
+// options make one pass over the records, without a warm-up. NATS and Redis do not compress.
 func (j job) options(s *settings, k kind) bench.Options {
 	o := bench.Defaults(j.scenario)
 	o.Conns, o.Members, o.Window, o.Group = j.conns, j.members, j.window, j.scenario == bench.E2E
-	o.Messages, o.Duration, o.Warmup, o.Size, o.DisableCompression = s.records, 0, 0, s.size, true
+	o.Messages, o.Duration, o.Warmup, o.Size, o.DisableCompression = s.records, 0, 0, s.size, !s.compress
+	o.Partitions, o.Payload = s.partitions, bench.Content(s.payload)
 	switch {
 	case j.scenario == bench.Jobs:
 		o.Messages, o.Duration = 0, s.steady

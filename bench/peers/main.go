@@ -9,7 +9,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -23,7 +22,6 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/bench"
-	"github.com/waxwing-mq/waxwing/internal/launch"
 	"github.com/waxwing-mq/waxwing/internal/units"
 )
 
@@ -46,16 +44,20 @@ func exit(err error) {
 
 // settings are the flags.
 type settings struct {
-	rounds  int
-	records uint64
-	slow    uint64
-	steady  time.Duration
-	delay   time.Duration
-	size    int
-	systems string
-	jobs    string
-	scratch string
-	binary  string
+	rounds     int
+	records    uint64
+	slow       uint64
+	steady     time.Duration
+	delay      time.Duration
+	warmup     time.Duration
+	size       int
+	partitions int
+	payload    string
+	compress   bool
+	systems    string
+	jobs       string
+	scratch    string
+	binary     string
 }
 
 func (s *settings) parse(args []string, stderr io.Writer) error {
@@ -65,9 +67,14 @@ func (s *settings) parse(args []string, stderr io.Writer) error {
 	f.Uint64Var(&s.records, "records", 500_000, "records of a pipelined job, all connections together")
 	f.Uint64Var(&s.slow, "slow", 2_000, "records of each publisher that sends one at a time")
 	f.Var((*units.Duration)(&s.delay), "delay", "add this round trip between the nodes, such as 10ms")
-	s.steady, s.size = 5*time.Second, 256
+	s.steady, s.warmup, s.size = 5*time.Second, time.Minute, 256
+	f.Var((*units.Duration)(&s.warmup), "warmup",
+		"how long systems with Kafka's protocol first repeat the jobs unmeasured")
 	f.Var((*units.Duration)(&s.steady), "steady", "how long 1,000 records a second are published and read, or jobs last")
-	f.Var((*units.Size)(&s.size), "size", "bytes of a record's body, at least 40; random")
+	f.Var((*units.Size)(&s.size), "size", "bytes of a record's body, at least 40")
+	f.StringVar(&s.payload, "payload", string(bench.Random), "what bodies have: random, json or logs")
+	f.BoolVar(&s.compress, "compress", false, "the clients of Waxwing and Kafka compress with zstd")
+	f.IntVar(&s.partitions, "partitions", 1, "of the topic, for Waxwing and Kafka")
 	f.StringVar(&s.systems, "systems", "waxwing-3,nats-3",
 		"which of "+strings.Join(names(kinds), ", ")+"; separated by commas")
 	f.StringVar(&s.jobs, "jobs", strings.Join(names(allJobs), ","), "which jobs")
@@ -133,16 +140,42 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) (err erro
 			return err
 		}
 	}
-	results := make([][]*bench.Result, len(chosen)) // by system and job
+	if slices.ContainsFunc(chosen, func(k kind) bool { return k.kafka }) && slices.ContainsFunc(jobs, job.shares) {
+		jobs = slices.DeleteFunc(jobs, job.shares)
+		missing = append(missing, fmt.Sprint("jobs with members are LEFT OUT: ", errKafkaGroups))
+	}
+	results, err := s.compare(ctx, dir, chosen, jobs, stderr)
+	if err != nil {
+		return err
+	}
+	defer fmt.Fprintln(stdout, strings.Join(missing, "\n"))
+	return write(stdout, results)
+}
+
+// compare returns the results by system and job.
+func (s *settings) compare(ctx context.Context, dir string, chosen []kind, jobs []job, log io.Writer) (
+	[][]*bench.Result, error) {
+	results, all := make([][]*bench.Result, len(chosen)), make([]*contender, len(chosen))
+	for i, k := range chosen {
+		all[i] = &contender{kind: k, settings: s, dir: filepath.Join(dir, fmt.Sprint(i))}
+		defer all[i].stop()
+		for until := time.Now().Add(s.warmup); k.kafka && len(jobs) > 0 && time.Now().Before(until); {
+			fmt.Fprintf(log, "warming up %s\n", k.name)
+			for _, j := range jobs {
+				if _, err := all[i].do(ctx, j); err != nil {
+					return nil, err
+				}
+			}
+		}
+	}
 	for round := range s.rounds {
 		for n, j := range jobs {
-			for i, k := range chosen {
-				fmt.Fprintf(stderr, "round %d of %d: %s on %s\n", round+1, s.rounds, j.name, k.name)
-				r, err := s.once(ctx, dir, k, j)
+			for i, c := range all {
+				fmt.Fprintf(log, "round %d of %d: %s on %s\n", round+1, s.rounds, j.name, c.name)
+				r, err := c.do(ctx, j)
 				if err != nil {
-					return fmt.Errorf("%s on %s: %w", j.name, k.name, err)
-				}
-				if round == 0 {
+					return nil, err
+				} else if round == 0 {
 					results[i] = append(results[i], r)
 				} else {
 					results[i][n].Runs = append(results[i][n].Runs, r.Runs...)
@@ -150,8 +183,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) (err erro
 			}
 		}
 	}
-	defer fmt.Fprintln(stdout, strings.Join(missing, "\n"))
-	return write(stdout, results)
+	return results, nil
 }
 
 // write prints each result, and then compares the main figures of the first system with those of each other one.
@@ -173,53 +205,4 @@ func write(w io.Writer, results [][]*bench.Result) error {
 		fmt.Fprintln(w)
 	}
 	return nil
-}
-
-// once runs a job on fresh servers, which are gone afterwards: no system pays for another's data or background work.
-func (s *settings) once(ctx context.Context, dir string, k kind, j job) (_ *bench.Result, err error) {
-	at, err := os.MkdirTemp(dir, k.name+"-")
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(at)) }()
-	var running servers
-	defer running.stop()
-	if err := running.prepare(at, k.nodes); err != nil {
-		return nil, err
-	}
-	var notes []string
-	if s.delay > 0 {
-		if k.nodes == 1 {
-			return nil, errors.New("-delay is between nodes, and this system has only one")
-		}
-		stop, err := launch.Delay(s.delay).Separate(running.nodes)
-		defer stop()
-		if err != nil {
-			return nil, err
-		}
-		notes = append(notes, fmt.Sprintf("the nodes have an added round trip of %v", s.delay))
-	}
-	starting, cancel := context.WithTimeout(ctx, startWait)
-	defer cancel()
-	sys, err := k.start(starting, s, &running)
-	if err != nil {
-		return nil, err
-	}
-	r, err := bench.Run(ctx, &bench.Target{Name: k.name, Client: sys.client, Other: sys.other, Nodes: running.measured(),
-		Own: true, SameMachine: true, Notes: notes}, j.options(s, k))
-	if err = cmp.Or(err, context.Cause(ctx)); err != nil {
-		return nil, err
-	}
-	if r.Conditions.Durability = k.durability; j.scenario != bench.Jobs { // that has a row for each mix
-		r.Runs[0].Rows[0].Name = j.name
-	}
-	if sys.other != nil {
-		state, err := running.handshake(ctx)
-		if err != nil {
-			return nil, err
-		}
-		r.Conditions.Broker = sys.version
-		r.Conditions.SetTLS(state)
-	}
-	return r, nil
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/bench"
+	"github.com/waxwing-mq/waxwing/test/apachekafka"
 )
 
 // TestMain is a nats-server where a test starts this program as one.
@@ -67,6 +68,26 @@ func TestThreeNodes(t *testing.T) {
 	}
 	if got := strings.Count(table, "medians of 2 runs"); got != len(systems)*len(jobs) {
 		t.Errorf("%d results have both rounds in\n%s", got, table)
+	}
+}
+
+// TestKafkasProtocol runs the jobs without members, twice on the same servers.
+func TestKafkasProtocol(t *testing.T) {
+	systems := []string{"waxwing-3-kafka", "kafka-3"}
+	if err := apachekafka.Need(); err != nil {
+		t.Skip(err)
+	}
+	table, log, err := runPeers(t, "-systems", strings.Join(systems, ","), "-warmup", "1ms", "-partitions", "3",
+		"-payload", "json", "-compress")
+	if err != nil {
+		t.Fatalf("%v\n%s", err, log)
+	}
+	for _, j := range allJobs {
+		for _, name := range systems {
+			if hasResult(t, table, j.name, name) == j.shares() {
+				t.Errorf("%q of %s should be there: %v\n%s", j.name, name, !j.shares(), table)
+			}
+		}
 	}
 }
 

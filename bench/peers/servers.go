@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"net/netip"
@@ -51,13 +52,13 @@ func (s *servers) measured() (list []bench.Node) {
 	return list
 }
 
-// handshake returns the TLS settings that a client gets from the first server.
-func (s *servers) handshake(ctx context.Context) (state tls.ConnectionState, _ error) {
+// handshake returns the TLS settings that a client gets at an address, or else from the first server.
+func (s *servers) handshake(ctx context.Context, address string) (state tls.ConnectionState, _ error) {
 	config, err := s.client.PlainTLS()
 	if err != nil {
 		return state, err
 	}
-	c, err := (&tls.Dialer{Config: config}).DialContext(ctx, "tcp", s.nodes[0].Client)
+	c, err := (&tls.Dialer{Config: config}).DialContext(ctx, "tcp", cmp.Or(address, s.nodes[0].Client))
 	if err != nil {
 		return state, err
 	}

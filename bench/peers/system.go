@@ -9,6 +9,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/bench"
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/test/apachekafka"
 )
 
 // system is a running broker or cluster.
@@ -16,6 +17,10 @@ type system struct {
 	other   bench.Broker   // nil = Waxwing
 	client  client.Options // of Waxwing
 	version string         // of another broker
+	address string         // where that serves; "" = the first node's client address
+
+	// renew gives the next job an empty topic, or with nil only removes the last. Kafka's protocol has it.
+	renew func(context.Context, *job) error
 }
 
 // kind is a system that can be started.
@@ -23,7 +28,8 @@ type kind struct {
 	name       string
 	durability string
 	nodes      int
-	prefetch   int // of a worker with real jobs; 0 = it needs none
+	kafka      bool // its client is franz-go
+	prefetch   int  // of a worker with real jobs; 0 = it needs none
 	start      func(context.Context, *settings, *servers) (system, error)
 	need       func() error // says what this machine lacks; nil = no requirements
 }
@@ -31,6 +37,12 @@ type kind struct {
 var kinds = []kind{
 	{name: "waxwing-3", durability: "fsynced by a majority of 3", nodes: 3, start: startWaxwing},
 	{name: "waxwing-1", durability: "fsynced on 1 node", nodes: 1, start: startWaxwing},
+	{name: "waxwing-3-kafka", durability: "fsynced by a majority of 3", nodes: 3, kafka: true,
+		start: startWaxwingForKafka},
+	{name: "kafka-3", durability: "fsynced by all 3 (flush.messages=1)", nodes: 3, kafka: true, start: kafkaKind(true),
+		need: apachekafka.Need},
+	{name: "kafka-3-default", durability: "page cache of all 3", nodes: 3, kafka: true, start: kafkaKind(false),
+		need: apachekafka.Need},
 	{name: "nats-3", durability: "raft log fsynced by a majority of 3 (sync_interval: always)",
 		nodes: 3, prefetch: jetstream.DefaultMaxMessages, start: natsKind(true, false)},
 	{name: "nats-3-prefetch-1", durability: "as nats-3", nodes: 3, prefetch: 1, start: natsKind(true, false)},

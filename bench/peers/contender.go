@@ -1,0 +1,101 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+
+	"github.com/waxwing-mq/waxwing/bench"
+	"github.com/waxwing-mq/waxwing/internal/launch"
+)
+
+// contender is a system in a comparison. Each job gets fresh servers, so that no system pays for another's data or
+// background work. Only a JVM needs minutes to reach its speed: with Kafka's protocol, each job gets a fresh topic.
+type contender struct {
+	kind
+	settings *settings
+	dir      string
+
+	running *servers // nil = stopped
+	system  system
+	undelay func() // may be nil
+}
+
+// do runs a job once.
+func (c *contender) do(ctx context.Context, j job) (r *bench.Result, err error) {
+	starting, cancel := context.WithTimeout(ctx, startWait)
+	defer cancel()
+	if c.running == nil {
+		err = c.launch(starting)
+	}
+	if err == nil && c.kafka {
+		err = c.system.renew(starting, &j)
+	}
+	if err == nil {
+		r, err = c.measure(ctx, j)
+	}
+	if err == nil && c.kafka {
+		err = c.system.renew(ctx, nil)
+	} else {
+		err = errors.Join(err, c.stop())
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s on %s: %w", j.name, c.name, err)
+	}
+	return r, nil
+}
+
+func (c *contender) launch(ctx context.Context) (err error) {
+	c.running = new(servers)
+	if err := c.running.prepare(c.dir, c.nodes); err != nil {
+		return err
+	}
+	if delay := c.settings.delay; delay > 0 {
+		if c.nodes == 1 || c.kafka {
+			return errors.New("-delay is for three nodes of Waxwing with its own client, or of NATS")
+		}
+		if c.undelay, err = launch.Delay(delay).Separate(c.running.nodes); err != nil {
+			return err
+		}
+	}
+	c.system, err = c.start(ctx, c.settings, c.running)
+	return err
+}
+
+// stop ends the servers, and removes their data.
+func (c *contender) stop() error {
+	if c.undelay != nil {
+		c.undelay()
+	}
+	if c.running != nil {
+		c.running.stop()
+	}
+	c.running, c.undelay = nil, nil
+	return os.RemoveAll(c.dir)
+}
+
+func (c *contender) measure(ctx context.Context, j job) (*bench.Result, error) {
+	target := &bench.Target{Name: c.name, Client: c.system.client, Other: c.system.other, Nodes: c.running.measured(),
+		Own: true, SameMachine: true}
+	if delay := c.settings.delay; delay > 0 {
+		target.Notes = []string{fmt.Sprintf("the nodes have an added round trip of %v", delay)}
+	}
+	r, err := bench.Run(ctx, target, j.options(c.settings, c.kind))
+	if err = cmp.Or(err, context.Cause(ctx)); err != nil {
+		return nil, err
+	}
+	if r.Conditions.Durability = c.durability; j.scenario != bench.Jobs { // that has a row for each mix
+		r.Runs[0].Rows[0].Name = j.name
+	}
+	if c.system.other != nil {
+		state, err := c.running.handshake(ctx, c.system.address)
+		if err != nil {
+			return nil, err
+		}
+		r.Conditions.Broker = c.system.version
+		r.Conditions.SetTLS(state)
+	}
+	return r, nil
+}
