@@ -234,3 +234,34 @@ func TestKafkaMembersShareTheMemory(t *testing.T) {
 		}
 	})
 }
+
+func TestStaticMemberStaysUntilItsSessionEnds(t *testing.T) {
+	inBubble(t, func(f *fixture) {
+		a, b := f.stable("a", "b")
+		c := f.consumer("", "range")
+		c.join()
+		b.join()
+		f.pass(rebalanceTimeout, a) // the leader never joins
+		f.want(errors.Join(b.poll(), c.poll()), nil)
+		if b.last.LeaderID != b.ID || len(b.last.Members) != 3 {
+			f.Fatalf("%s leads %d members, want %s with 3", b.last.LeaderID, len(b.last.Members), b.ID)
+		}
+		f.want(errors.Join(b.sync(), c.sync()), nil)
+		f.want(a.commit(), kafkagroup.ErrGeneration)
+		f.want(errors.Join(a.join(), a.sync()), nil)
+		if string(a.last.Assignment) != a.ID {
+			f.Fatalf("the late member got the assignment %q", a.last.Assignment)
+		}
+		f.wantGroup(kafkagroup.Stable, 3, 3)
+
+		f.want(c.leave(), nil)
+		f.pass(3*rebalanceTimeout, a, b) // nobody joins, so nobody can assign
+		f.wantGroup(kafkagroup.PreparingRebalance, 3, 2)
+		f.want(b.join(), errWaiting)
+		f.want(errors.Join(a.join(), b.poll()), nil)
+		f.pass(rebalanceTimeout, a, b) // the leader never assigns
+		f.wantGroup(kafkagroup.PreparingRebalance, 4, 2)
+		f.pass(sessionTimeout)
+		f.wantGroup(kafkagroup.Empty, 5, 0)
+	})
+}

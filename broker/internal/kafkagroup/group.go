@@ -138,17 +138,20 @@ func (g *group) nextTimeout() time.Duration {
 	return next
 }
 
-// expireMembers removes the members that are silent, or that have not taken part in a rebalance in time.
+// expireMembers removes the members that are silent, and the dynamic ones that have not taken part in a rebalance in
+// time. A static member stays until its session ends.
 func (g *group) expireMembers() {
 	now := time.Now()
 	late := g.rebalancing() && !now.Before(g.deadline)
-	if g.remove(ErrUnknownMember, func(m *member) bool {
+	removed := g.remove(ErrUnknownMember, func(m *member) bool {
+		gone := m.waiting == nil && (late && m.InstanceID == "" || !now.Before(m.expires))
 		if m.waiting == nil && late {
-			g.coordinator.logger.Warn("a member of a Kafka group has missed a rebalance and is removed", "group", g.name,
-				"identity", m.Principal, "member", m.ID, "timeout", millis(m.RebalanceTimeoutMs))
+			g.coordinator.logger.Warn("a member of a Kafka group has missed a rebalance", "group", g.name,
+				"identity", m.Principal, "member", m.ID, "timeout", millis(m.RebalanceTimeoutMs), "removed", gone)
 		}
-		return m.waiting == nil && (late || !now.Before(m.expires))
-	}) {
+		return gone
+	})
+	if removed || late {
 		g.rebalance("a member has timed out")
 	}
 }

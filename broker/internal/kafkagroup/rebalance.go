@@ -31,13 +31,23 @@ func (g *group) enter(p Phase) {
 	g.phase, g.deadline = p, time.Now().Add(millis(timeoutMs))
 }
 
-// advance begins the next generation once all members have joined.
+// advance begins the next generation once all members have joined. After the deadline it goes on without static
+// members, which get an assignment for what they last asked for.
 func (g *group) advance(ctx context.Context) {
 	if len(g.members) > 0 && time.Now().Before(g.notBefore) {
 		return
 	}
 	g.notBefore = time.Time{}
-	if g.phase != PreparingRebalance || slices.ContainsFunc(g.members, func(m *member) bool { return m.waiting == nil }) {
+	late := !time.Now().Before(g.deadline)
+	awaited := func(m *member) bool { return m.waiting == nil && (!late || m.InstanceID == "") }
+	if g.phase != PreparingRebalance || slices.ContainsFunc(g.members, awaited) {
+		return
+	}
+	if i := slices.IndexFunc(g.members, func(m *member) bool { return m.waiting != nil }); i >= 0 {
+		g.members[0], g.members[i] = g.members[i], g.members[0] // only a member that has joined can lead
+	} else if len(g.members) > 0 {
+		g.enter(PreparingRebalance)
+		g.deadline = g.deadline.Add(retryDelay) // a client may choose a timeout of 1 ms
 		return
 	}
 	stored, exists := g.stored()
