@@ -411,6 +411,14 @@ func (g *Replica) Leader() (id string, self bool) {
 // IsLeader says whether this node leads and has applied everything that earlier leaders committed. It never waits.
 func (g *Replica) IsLeader() bool { return g.node.Leader().Get().Ready }
 
+// ElectionTimeout is Peers.Election.
+func (g *Replica) ElectionTimeout() time.Duration {
+	if g.options.Peers == nil {
+		return ElectionDefault
+	}
+	return g.options.Peers.Election
+}
+
 // SingleNode says that the cluster has no other node: nobody else changes its state.
 func (g *Replica) SingleNode() bool { return g.options.Peers == nil && g.options.peers == nil }
 

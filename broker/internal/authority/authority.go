@@ -58,6 +58,9 @@ type Authority struct {
 	confirmed atomic.Pointer[time.Time] // when the last confirmation was requested; nil = it does not count any more
 	single    bool                      // the only node: nobody else changes anything
 
+	led    atomic.Pointer[context.Context] // see Led
+	endLed func()                          // Owned by leaderLoop.
+
 	syncing     sync.Mutex // One Sync at a time.
 	revocations uint64     // Guarded by syncing. Version of the list that identity has.
 }
@@ -66,6 +69,7 @@ type Authority struct {
 func New(o Options) *Authority {
 	a := &Authority{options: o, ready: make(chan struct{}), single: o.Replica.SingleNode()}
 	a.policy.Store(policy.DenyAll(0))
+	a.renewLed()
 	return a
 }
 
@@ -123,6 +127,9 @@ func (a *Authority) Started() bool {
 
 // Run confirms the versions with the leader until ctx ends.
 func (a *Authority) Run(ctx context.Context) {
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	watching.Go(func() { a.leaderLoop(ctx) })
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {

@@ -70,7 +70,7 @@ func (c *conn) run(ctx context.Context) {
 	c.Session.Close(session.Traffic{Requests: c.requests, ReceivedBytes: c.received, SentBytes: c.sent})
 }
 
-// close follows the end of the session. A node without a quorum resets the connection, so that the client tries another
+// close follows the end of the session. A node without a leader resets the connection, so that the client tries another
 // node. If a new connection ends in order, franz-go concludes that it has the wrong settings, and gives up.
 func (c *conn) close() {
 	why := request.As(context.Cause(c.Session.Context()))

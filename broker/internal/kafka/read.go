@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"io"
@@ -148,8 +149,10 @@ func (c *conn) read(h header, e *exchange) error {
 		return err
 	}
 	// ApiVersions needs no right. Clients take a connection that ends at it for a sign of an old broker.
-	if err := c.Session.CheckQuorum(); err != nil && h.key != kmsg.ApiVersions {
-		return err
+	if h.key != kmsg.ApiVersions {
+		if err := cmp.Or(c.Session.CheckQuorum(), c.Session.RequireLeader()); err != nil {
+			return err
+		}
 	}
 	c.start(call.Handler, e, q, entries)
 	return nil

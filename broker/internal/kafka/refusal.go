@@ -21,7 +21,7 @@ var routineCodes = []int16{
 	api.LeaderNotAvailable, api.RequestTimedOut, api.NotEnoughReplicas, api.NotEnoughReplicasAfterAppend,
 	api.OffsetNotAvailable, api.FetchSessionIDNotFound, api.CoordinatorNotAvailable, api.NotCoordinator,
 	api.MemberIDRequired, api.UnknownMemberID, api.IllegalGeneration, api.RebalanceInProgress,
-	api.ElectionNotNeeded, api.NoReassignmentInProgress, api.FencedLeaderEpoch,
+	api.NotLeaderOrFollower, api.ElectionNotNeeded, api.NoReassignmentInProgress, api.FencedLeaderEpoch,
 	api.UnstableOffsetCommit, api.OperationNotAttempted, api.TransactionalIDNotFound, api.SecurityDisabled,
 
 	api.TopicAuthorizationFailed, api.GroupAuthorizationFailed, // session has logged these, with the rule

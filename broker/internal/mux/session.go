@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"sync"
 	"sync/atomic"
 
 	"github.com/waxwing-mq/waxwing/broker"
@@ -31,6 +32,7 @@ type Session struct {
 	ctx        context.Context
 	cancel     context.CancelCauseFunc
 	statusOnly bool
+	watching   sync.Once     // for RequireLeader
 	sending    chan struct{} // cap 1: held while a request is passed to inner
 	lastID     atomic.Uint64 // of requests and streams
 	out        output
@@ -90,6 +92,20 @@ func (s *Session) CheckQuorum() error {
 	if s.statusOnly || !s.inner.Caller().Node.Authority.Valid() {
 		return authority.ErrNoQuorum
 	}
+	return nil
+}
+
+// RequireLeader fails on a node without a leader; see authority.Authority.Led. Once it has succeeded, the session ends
+// when the node loses its leader.
+func (s *Session) RequireLeader() error {
+	led := s.inner.Caller().Node.Authority.Led()
+	if led.Err() != nil {
+		return authority.ErrNoLeader
+	}
+	s.watching.Do(func() {
+		stop := context.AfterFunc(led, func() { s.End(authority.ErrNoLeader) })
+		context.AfterFunc(s.ctx, func() { stop() })
+	})
 	return nil
 }
 

@@ -20,7 +20,7 @@ import (
 // links can isolate one node from the others.
 type links struct {
 	mu       sync.Mutex
-	conns    map[string][]net.Conn // by the address of either end
+	conns    map[string][]net.Conn // by the address of either end, and by "from " and that of the dialler
 	isolated string
 }
 
@@ -33,9 +33,11 @@ func (l *links) install(o *node.Options) {
 		}
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		l.conns[from], l.conns[to] = append(l.conns[from], conn), append(l.conns[to], conn)
-		if l.isolated == from || l.isolated == to {
-			conn.Close()
+		for _, end := range []string{from, to, "from " + from} {
+			l.conns[end] = append(l.conns[end], conn)
+			if l.isolated == end {
+				conn.Close()
+			}
 		}
 		return conn, nil
 	}
@@ -51,7 +53,7 @@ func (l *links) isolate(address string) {
 }
 
 // TestLeaderIsLost isolates the leader while batches are on their way. The producer repeats all of them at another
-// node, and a consumer comes back to the old leader with an offset that it does not have.
+// node. The old leader must not tell a consumer that its offset is out of range.
 func TestLeaderIsLost(t *testing.T) {
 	lane.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -76,8 +78,6 @@ func TestLeaderIsLost(t *testing.T) {
 		if a := send(old, 2, 3)[0]; a.ErrorCode != api.NotEnoughReplicasAfterAppend && a.ErrorCode != api.NotEnoughReplicas {
 			t.Errorf("without a majority: %+v", a)
 		}
-		lagging := make(chan part, 1)
-		go func() { lagging <- fetch(t, old, "t", 5) }()
 		for send(other, 0, 5)[4].ErrorCode != 0 {
 			time.Sleep(100 * time.Millisecond)
 		}
@@ -90,8 +90,69 @@ func TestLeaderIsLost(t *testing.T) {
 				t.Errorf("offset %d has record %d", i, r.Value[0])
 			}
 		}
-		if p := <-lagging; p.ErrorCode != api.OffsetNotAvailable {
-			t.Errorf("the old leader: %+v", p)
+		if q := fetchRequest(5, 1<<20, "t"); old.Send(q) == nil {
+			if a, err := old.Receive(q); err == nil {
+				t.Errorf("the old leader answers %+v", a)
+			}
+		}
+	})
+}
+
+// A client that loses its connection asks another node who leads. No error code does that for every request.
+func TestNodeWithoutLeaderSendsClientsElsewhere(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := &links{conns: map[string][]net.Conn{}}
+		c := brokertest.StartCluster(t, brokertest.Options{AllPorts: true, Nodes: 3, Memory: true, Change: l.install})
+		leader := c.AwaitLeader()
+		produce(kafkatest.Dial(t, leader, "a"), "t", plain(kmsg.Record{}))
+		waiting := fetchRequest(1, 1<<20, "t")
+		waiting.MinBytes, waiting.MaxWaitMillis = 1, 60_000
+		requests := []kmsg.Request{waiting, produceRequest("t", plain(kmsg.Record{})), &kmsg.MetadataRequest{Version: 9},
+			&kmsg.FindCoordinatorRequest{CoordinatorKey: "g"}, &kmsg.HeartbeatRequest{Group: "g", MemberID: "m"}}
+		staysUntil := func(q kmsg.Request, end time.Time) bool {
+			for k := kafkatest.Dial(t, leader, "a"); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
+				if k.Send(q) != nil {
+					return false
+				}
+				if _, err := k.Receive(q); err != nil {
+					return time.Now().After(end)
+				}
+			}
+			return true
+		}
+		l.isolate(leader.PeerAddr())
+		var clients sync.WaitGroup
+		for _, q := range requests {
+			clients.Go(func() {
+				if staysUntil(q, time.Now().Add(2*time.Second)) || staysUntil(q, time.Now().Add(time.Millisecond)) {
+					t.Errorf("a client stays with %T", q)
+				}
+			})
+		}
+		clients.Wait()
+		kafkatest.Do[*kmsg.ApiVersionsResponse](kafkatest.Dial(t, leader, "a"), &kmsg.ApiVersionsRequest{})
+		l.isolate("")
+		time.Sleep(5 * time.Second)
+		if !staysUntil(requests[2], time.Now().Add(5*time.Second)) {
+			t.Error("the node has a leader again, and still sends clients away")
+		}
+	})
+}
+
+// The node hears its leader, but its own links fail.
+func TestNodeThatCannotForwardSendsProducersElsewhere(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := &links{conns: map[string][]net.Conn{}}
+		c := brokertest.StartCluster(t, brokertest.Options{AllPorts: true, Nodes: 3, Memory: true, Change: l.install})
+		defer l.isolate("")
+		c.AwaitLeader()
+		follower := c.Followers()[0]
+		k := kafkatest.Dial(t, follower, "a")
+		produce(k, "t", plain(kmsg.Record{}))
+		l.isolate("from " + follower.PeerAddr())
+		synctest.Wait()
+		if a := produce(k, "t", plain(kmsg.Record{})); a.ErrorCode != api.NotLeaderOrFollower {
+			t.Errorf("got %+v, want NOT_LEADER_OR_FOLLOWER", a)
 		}
 	})
 }

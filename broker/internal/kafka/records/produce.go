@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -196,6 +197,10 @@ func (o outcome) fill() {
 	}
 }
 
+// elsewhere has the errors that another node may not give. NOT_LEADER_OR_FOLLOWER makes clients look for that node, but
+// it also says that nothing was written.
+var elsewhere = []protocol.Code{protocol.CodeNotLeader, protocol.CodeNoQuorum, protocol.CodeShutdown}
+
 func produceCode(err error) int16 {
 	_, malformed := errors.AsType[*batch.FormatError](err)
 	switch fail := request.As(err); {
@@ -205,6 +210,8 @@ func produceCode(err error) int16 {
 		return api.InvalidRecord
 	case fail != nil && fail.Code() == protocol.CodeConflict:
 		return api.UnknownProducerID
+	case fail != nil && api.Code(err) == api.NotEnoughReplicas && slices.Contains(elsewhere, fail.Code()):
+		return api.NotLeaderOrFollower
 	}
 	return api.Code(err)
 }
