@@ -274,6 +274,16 @@ groups:
             cause. For `storage_quota`, lower the retention of the topics or raise their quota in the policy. The rule
             leaves out the limits that slow clients down instead of refusing them.
 
+      - alert: WaxwingTransactionalIDsForgotten
+        expr: sum by (namespace, job) (increase(waxwing_transactional_ids_forgotten_total[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Transactional ids are forgotten early, so old savepoints of Flink cannot be resumed"
+          description: >-
+            The leader logs "transactional id forgotten" with the identity, and how long the id was idle. Older
+            savepoints of that identity fail to commit; running jobs go on. Give each job its own identity, take
+            checkpoints less often, or give the smallest node 2 GiB.
+
       - alert: WaxwingGroupLagging
         expr: max by (namespace, job, group) (waxwing_group_lag_seconds) > 900
         for: 5m

@@ -312,6 +312,20 @@ tests:
         eval_time: 20m
         exp_samples: []
 
+  - name: the leader forgets transactional ids, and then has room again
+    interval: 1m
+    input_series:
+      - {series: 'waxwing_transactional_ids_forgotten_total{job="waxwing", instance="a"}', values: 0 0 3x25}
+      - {series: 'waxwing_transactional_ids_forgotten_total{job="waxwing", instance="b"}', values: 7x27}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="WaxwingTransactionalIDsForgotten", job="waxwing"}', value: 1}
+      - expr: *firing
+        eval_time: 25m
+        exp_samples: []
+
   - name: a group is stuck, and all nodes report it
     interval: 1m
     input_series:

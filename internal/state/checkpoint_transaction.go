@@ -20,7 +20,7 @@ func (t *Transaction) item(f *codec.Fields) {
 	t.Owner.fields(f)
 	t.ProducerEpoch.fields(f)
 	t.before.fields(f)
-	codec.UintMax(f, &t.TimeoutMs, timeMsMax)
+	codec.UintMax(f, &t.TimeoutMs, uint64(TransactionTimeoutMax.Milliseconds()))
 	codec.UintMax(f, &t.Phase, uint64(TransactionAborted))
 	codec.UintMax(f, &t.ChangedMs, timeMsMax)
 	codec.Uint(f, &t.ChangedIndex)
@@ -75,13 +75,12 @@ func (r *restorer) transaction(c *codec.Cursor) error {
 		if t = new(Transaction); read(c, t.item) {
 			ok = r.lastTransaction == nil || t.key() > r.lastTransaction.key()
 			r.lastTransaction = t
-			r.m.setTransaction(t)
+			r.m.next.putTransaction(t)
 		}
 	case tag == transactionPartTag:
 		var at Position
 		if read(c, transactionPartItem(&at)) {
 			ok = t.Phase == TransactionOpen && at.Offset >= NoRecords && t.parts.append(at.Partition, at)
-			r.m.usage.transactionBytes.add(t.Owner.Principal, transactionPartBytes)
 		}
 		if at.Offset != NoRecords {
 			r.m.next.addOpen(t, at)
@@ -90,7 +89,6 @@ func (r *restorer) transaction(c *codec.Cursor) error {
 		var name topic.Name
 		if read(c, transactionGroupItem(&name)) {
 			ok = t.Phase == TransactionOpen && t.groups.append(name, name)
-			r.m.usage.transactionBytes.add(t.Owner.Principal, transactionGroupBytes)
 		}
 	}
 	if !ok {

@@ -21,6 +21,7 @@ type Result struct {
 	Limit             string            // StatusLimit: which one, as docs/limits.md names it
 	Topic             *Topic            // create and alter: the topic as it is now; read-only
 	Transaction       *Transaction      // as it is now; only on the leader, because AppendResult leaves it out
+	Forgotten         *Transaction      // the id that made room for it; likewise
 	Offsets           []topic.Offset    // positions in the command: of items that Settle left out, or of topics created
 	Batches           []BatchResult     // publish: one for each batch
 }

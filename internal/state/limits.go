@@ -49,9 +49,13 @@ type Limits struct {
 	// can have half of them.
 	IdempotentBatches int
 
-	// Transactional ids (default 100,000), and memory for the partitions and groups of open transactions and for aborted
-	// ranges, in bytes (default 256 MiB). One principal can have half of each.
+	// Open transactions (default 100,000), and memory for their partitions and groups and for aborted ranges, in bytes
+	// (default 256 MiB). One principal can have half of each.
 	Transactions, TransactionBytes int
+
+	// TransactionalIDs is how many ids without an open transaction are remembered; default 160,000. One principal can
+	// have half of them.
+	TransactionalIDs int
 
 	GroupParked int // parked records of a group in one partition; default 10,000
 
@@ -83,6 +87,7 @@ func (l Limits) withDefaults() Limits {
 	fill(&l.Lineages, 100_000)
 	fill(&l.Groups, 50_000)
 	fill(&l.Transactions, 100_000)
+	fill(&l.TransactionalIDs, 160_000)
 	fill(&l.TransactionBytes, 256<<20)
 	fill(&l.GroupParked, 10_000)
 	fill(&l.Scheduled, 1_000_000)

@@ -71,6 +71,8 @@ func (m *Machine) fitLimits() {
 			*limit = max(1, int(uint64(*limit)*least/MemoryBytesFull))
 		}
 	}
+	const idsFull = 2 << 30 // they are small; more of them would only make each checkpoint larger
+	l.TransactionalIDs = max(1, int(uint64(l.TransactionalIDs)*min(least, idsFull)/idsFull))
 	m.limits, m.producers.limits = l, l
 }
 

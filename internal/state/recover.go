@@ -100,7 +100,9 @@ func (m *Machine) endMemberships() {
 // retireTransactions aborts the open transactions, and retires all ids. An idle one may have begun a transaction in the
 // lost entries.
 func (m *Machine) retireTransactions(e *Effects) {
-	for _, old := range slices.Collect(m.next.Transactions()) {
+	before := m.next
+	m.next.freeze()
+	for old := range before.Transactions() {
 		t := *old
 		if old.Phase == TransactionOpen {
 			t = *m.finish(old, TransactionAborted, e)

@@ -36,7 +36,7 @@ func anyTopic(t *rapid.T) *state.Topic {
 
 // TestResult: a result comes back as it was, every field of it.
 func TestResult(t *testing.T) {
-	if n := reflect.TypeFor[state.Result]().NumField(); n != 18 { // only the leader gets Transaction
+	if n := reflect.TypeFor[state.Result]().NumField(); n != 19 { // only the leader gets Transaction and Forgotten
 		t.Fatalf("a result has %d fields; does the encoding have them all?", n)
 	}
 	if n := reflect.TypeFor[state.Topic]().NumField(); n != 7 {

@@ -105,21 +105,20 @@ func transactionKey(id topic.Name, principal string) string { return string(id) 
 
 func (t *Transaction) key() string { return transactionKey(t.ID, t.Owner.Principal) }
 
-// idleKey sorts by identity and then by age.
-func (t *Transaction) idleKey() string {
-	return t.Owner.Principal + "\x00" + pairKey(0, t.ChangedIndex) + string(t.ID)
-}
-
 // Transaction looks up a transactional id of an identity.
 func (v *View) Transaction(id topic.Name, principal string) (*Transaction, bool) {
-	return v.transactions.get(transactionKey(id, principal))
+	if stored, ok := v.transactions.get(transactionKey(id, principal)); ok {
+		return v.expand(stored), true
+	}
+	return nil, false
 }
 
 // TransactionsNamed yields what all identities have under a transactional id.
 func (v *View) TransactionsNamed(id topic.Name) iter.Seq[*Transaction] {
 	return func(yield func(*Transaction) bool) {
-		for key, t := range v.transactions.entries(transactionKey(id, "")) {
-			if !strings.HasPrefix(key, transactionKey(id, "")) || t.ID == id && !yield(t) {
+		prefix := transactionKey(id, "")
+		for key, stored := range v.transactions.entries(prefix) {
+			if !strings.HasPrefix(key, prefix) || key[len(prefix):] == stored.principal() && !yield(v.expand(stored)) {
 				return
 			}
 		}
@@ -127,7 +126,15 @@ func (v *View) TransactionsNamed(id topic.Name) iter.Seq[*Transaction] {
 }
 
 // Transactions yields the transactional ids of all identities, by id and principal.
-func (v *View) Transactions() iter.Seq[*Transaction] { return v.transactions.all() }
+func (v *View) Transactions() iter.Seq[*Transaction] {
+	return func(yield func(*Transaction) bool) {
+		for id := range v.transactions.all() {
+			if !yield(v.expand(id)) {
+				return
+			}
+		}
+	}
+}
 
 // TransactionCounts returns the number of Transactions, of the open ones, and of the aborted ranges of offsets.
 func (v *View) TransactionCounts() (ids, open, aborted int) {
@@ -165,7 +172,7 @@ func newProducer(f *codec.Fields, id *int64) {
 
 // InitTransactions gives a transactional id a new epoch, which fences its earlier producers, and aborts its open
 // transaction. A producer that names its current epoch gets a new one only if it is not fenced itself (KIP-360). The
-// Result has Transaction.
+// Result has Transaction and Forgotten.
 type InitTransactions struct {
 	TransactionRef
 	NewProducer int64

@@ -9,10 +9,12 @@ import (
 
 func (m *Machine) onInitTransactions(c *InitTransactions, e *Effects) Result {
 	old, exists := m.next.Transaction(c.ID, c.By.Principal)
+	var forgotten *Transaction
 	switch {
 	case !exists:
-		if r, ok := m.roomForTransactionalID(c.By.Principal); !ok {
-			return r
+		if id := m.usage.idleIDs.surplus(c.By.Principal, m.limits.TransactionalIDs); id != nil {
+			forgotten = m.next.expand(id)
+			m.dropTransaction(id)
 		}
 		old = &Transaction{ID: c.ID, Owner: Certificate{Principal: c.By.Principal}}
 	case c.Producer != 0 && old.retired:
@@ -28,19 +30,9 @@ func (m *Machine) onInitTransactions(c *InitTransactions, e *Effects) Result {
 	}
 	t.nextEpoch(c.NewProducer)
 	t.before, t.TimeoutMs = c.ProducerEpoch, c.TimeoutMs
-	return m.setTransaction(t)
-}
-
-// roomForTransactionalID makes room by forgetting the identity's own id that has been idle for the longest time. Some
-// programs use each id only once.
-func (m *Machine) roomForTransactionalID(who string) (Result, bool) {
-	r, ok := m.usage.transactions.check(who, 1, m.limits.Transactions, half(m.limits.Transactions), LimitTransactions,
-		"open transactions")
-	if t, found := m.next.idleTransactions.first(who + "\x00"); !ok && found && t.Owner.Principal == who {
-		m.dropTransaction(t)
-		return Result{}, true
-	}
-	return r, ok
+	r := m.setTransaction(t)
+	r.Forgotten = forgotten
+	return r
 }
 
 func (t *Transaction) nextEpoch(newProducer int64) {
@@ -92,6 +84,12 @@ func (m *Machine) opened(t *Transaction, by *Certificate) *Transaction {
 
 // roomToGrow checks whether an open copy may replace a transaction.
 func (m *Machine) roomToGrow(old, t *Transaction) (Result, bool) {
+	if old.Phase != TransactionOpen {
+		if r, ok := m.usage.transactions.check(t.Owner.Principal, 1, m.limits.Transactions, half(m.limits.Transactions),
+			LimitTransactions, "open transactions"); !ok {
+			return r, false
+		}
+	}
 	r, ok := m.usage.transactionBytes.check(t.Owner.Principal, t.bytes()-old.bytes(), m.limits.TransactionBytes,
 		half(m.limits.TransactionBytes), LimitTransactionBytes, "bytes for open transactions and aborted ones")
 	if !ok {
@@ -257,37 +255,37 @@ func (m *Machine) finish(old *Transaction, phase TransactionPhase, e *Effects) *
 
 // setTransaction adds or replaces a transactional id.
 func (m *Machine) setTransaction(t *Transaction) Result {
-	key := t.key()
 	r := Result{Transaction: t}
-	if old, ok := m.next.transactions.get(key); ok {
-		if m.dropTransaction(old); old.Phase == TransactionOpen && t.Phase != TransactionOpen {
+	if old, ok := m.next.transactions.get(t.key()); ok {
+		if m.dropTransaction(old); old.phase == TransactionOpen && t.Phase != TransactionOpen {
 			r.Count = 1
 		}
 	}
-	if m.next.transactions.set(key, t); t.Phase == TransactionOpen {
-		m.next.openTransactions.set(key, t)
+	if id := m.next.putTransaction(t); t.Phase == TransactionOpen {
+		m.usage.transaction(t, 1)
 	} else {
-		m.next.idleTransactions.set(t.idleKey(), t)
+		m.usage.idleIDs.add(id)
 	}
-	m.usage.transaction(t, 1)
 	return r
 }
 
-func (m *Machine) dropTransaction(t *Transaction) {
-	m.next.transactions.delete(t.key())
-	m.next.openTransactions.delete(t.key())
-	m.next.idleTransactions.delete(t.idleKey())
-	m.usage.transaction(t, -1)
+func (m *Machine) dropTransaction(id *transactionalID) {
+	if id.phase == TransactionOpen {
+		m.usage.transaction(m.next.expand(id), -1)
+		m.next.openTransactions.delete(id.key)
+	} else {
+		m.usage.idleIDs.remove(id)
+	}
+	m.next.transactions.delete(id.key)
 }
 
 // dropOldTransactions forgets the ids that have been idle for too long or whose identity is revoked, and the aborted
 // ranges without records.
 func (m *Machine) dropOldTransactions() {
-	idle, beforeMs := m.next.idleTransactions, m.next.ExpiryMs(m.next.timeMs, TransactionalIDTTL)
-	m.next.idleTransactions.freeze()
-	for t := range idle.all() {
-		if t.ChangedMs < beforeMs || m.next.IdentityRevoked(t.Owner.Principal) {
-			m.dropTransaction(t)
+	idle, beforeMs := m.usage.idleIDs.byAge, m.next.ExpiryMs(m.next.timeMs, TransactionalIDTTL)
+	for who := range idle { // their order changes nothing
+		for len(idle[who]) > 0 && (idle[who][0].changedMs < beforeMs || m.next.IdentityRevoked(who)) {
+			m.dropTransaction(idle[who][0])
 		}
 	}
 	m.next.abortedRanges.deleteFunc(func(a *transactionRange) bool {

@@ -3,6 +3,7 @@ package state_test
 import (
 	"fmt"
 	"maps"
+	"runtime"
 	"slices"
 	"testing"
 	"time"
@@ -164,7 +165,7 @@ func TestCommittedAgainstAModel(t *testing.T) {
 }
 
 func TestTransactionsAreLimited(t *testing.T) {
-	limits := state.Limits{Transactions: 32, TransactionBytes: 2 * 16 * 128}
+	limits := state.Limits{Transactions: 32, TransactionalIDs: 32, TransactionBytes: 2 * 16 * 128}
 	l := newLog(t, limits)
 	id := l.create("a", 1)[0]
 	idle := l.transactional("x", "idle")
@@ -175,8 +176,9 @@ func TestTransactionsAreLimited(t *testing.T) {
 		l.is(open[i].init()|open[i].produce(id), state.StatusOK)
 	}
 	l.restart(limits)
-	l.is(idle.produce(id), state.StatusNoProducer)
-	l.is(idle.init(), state.StatusLimit)
+	if r := l.apply(idle.produceCommand(id))[0]; r.Limit != state.LimitTransactions {
+		t.Errorf("one transaction too many: got %+v", r)
+	}
 	other := l.transactional("y", "0")
 	l.is(other.init()|other.produce(id)|other.end(true), state.StatusOK)
 
@@ -198,6 +200,36 @@ func TestTransactionsAreLimited(t *testing.T) {
 	if n, _, _ := l.m.View().TransactionCounts(); n != 1 {
 		t.Errorf("%d ids are left; only the open one should be", n)
 	}
+}
+
+func TestOldestIdleIDMakesRoom(t *testing.T) {
+	limits := state.Limits{TransactionalIDs: 32}
+	l := newLog(t, limits)
+	part := l.create("a", 1)[0]
+	forgets := func(who string, id int, want string) {
+		t.Helper()
+		r := l.apply(state.Encode(&state.InitTransactions{NewProducer: 1,
+			TransactionRef: l.transactional(who, topic.Name(fmt.Sprint(id))).TransactionRef}))[0]
+		var got string
+		if r.Forgotten != nil {
+			got = r.Forgotten.Owner.Principal + string(r.Forgotten.ID)
+		}
+		if r.Status != state.StatusOK || got != want {
+			t.Fatalf("id %d of %s: %v, and %q is forgotten; want %q", id, who, r.Status, got, want)
+		}
+	}
+	open := l.transactional("x", "open")
+	l.is(open.init()|open.produce(part), state.StatusOK)
+	for id := 16; id > 0; id-- {
+		forgets("y", id, "")
+		forgets("x", id, "")
+	}
+	forgets("x", 16, "") // it is the newest now
+	l.restart(limits)
+	forgets("x", 17, "x15")
+	forgets("z", 1, "x14")
+	forgets("z", 2, "y16")
+	l.is(open.end(true), state.StatusOK)
 }
 
 // A producer whose sequences were forgotten could commit a repeat, or a transaction with a gap.
@@ -276,4 +308,47 @@ func TestOffsetIsUnstableUntilEachTransactionHasEnded(t *testing.T) {
 			t.Fatalf("after %d transactions the offset is %v, unstable: %t", n+1, o, g.Unstable(a))
 		}
 	}
+}
+
+// Flink uses an id for each checkpoint, and repeats the commit of its savepoint when it resumes.
+func TestFinishedIDsAreSmallAndMany(t *testing.T) {
+	const ids, bytesMax, flink = 40_000, 300, "spiffe://example.org/client/flink-orders"
+	l := newLog(t, state.Limits{})
+	l.apply(state.Encode(&state.SetMemory{Node: "n1", Bytes: 1 << 30}))
+	part := l.create("a", 1)[0]
+	checkpoint := func(n int) *transactional {
+		return l.transactional(flink, topic.Name(fmt.Sprint("orders-to-warehouse-sink-0-", n)))
+	}
+	var savepoints []transactional
+	for n, keepsEpoch := range []bool{true, false} {
+		p := checkpoint(n)
+		p.keepsEpoch = keepsEpoch
+		l.is(p.init()|p.produce(part), state.StatusOK)
+		savepoints = append(savepoints, *p)
+		l.is(p.end(true), state.StatusOK)
+	}
+	heap := func() int {
+		var s runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&s)
+		return int(s.HeapAlloc)
+	}
+	before := heap()
+	for n := len(savepoints); n < ids; n++ {
+		l.is(checkpoint(n).init(), state.StatusOK)
+	}
+	each := (heap() - before) / ids
+	t.Logf("an id takes %d bytes of heap", each)
+	if each > bytesMax {
+		t.Errorf("an id takes %d bytes of heap, want at most %d", each, bytesMax)
+	}
+	l.restart(state.Limits{})
+	for _, p := range savepoints {
+		l.is(p.end(true), state.StatusOK)
+	}
+	l.is(checkpoint(ids).init(), state.StatusOK)
+	l.is(savepoints[0].end(true), state.StatusNoProducer) // not "fenced", which Flink ignores
+	l.is(savepoints[1].end(true), state.StatusOK)
+	l.is(checkpoint(0).init(), state.StatusOK) // Flink probes ids
+	l.is(savepoints[0].end(true), state.StatusNoProducer)
 }

@@ -1,5 +1,7 @@
 package state
 
+import "slices"
+
 // usage says what identities hold of everything that clients can make grow, besides producers. All of it follows from
 // the state.
 //
@@ -10,7 +12,7 @@ package state
 //	cursors                       members of groups: Limits.GroupBytes and its neighbours, GroupParked
 //	kafkaGroups                   who may consume: the limits of groups and of cursors
 //	scheduled, due                publishers of delayed records: Limits.Scheduled, ScheduledBytes
-//	transactions, their ranges    transactional producers: Limits.Transactions, TransactionBytes
+//	transactions, their ranges    transactional producers: Limits.Transactions, TransactionalIDs, TransactionBytes
 //	producers                     publishers: Limits.Producers, Windows, Batches; the identity with most loses some
 //	policy, revocations           admins alone: Limits.PolicyBytes, Revocations
 //	members, tickets              nodes and admins alone: membersMax, a few ticket keys
@@ -22,8 +24,9 @@ type usage struct {
 	topics, partitions, groups, groupBytes, scheduled, scheduledBytes *shares
 	transactions, transactionBytes                                    *shares
 
-	uses  map[GroupID]*groupUse
-	grown []*groupUse // by the current entry
+	idleIDs idleIDs
+	uses    map[GroupID]*groupUse
+	grown   []*groupUse // by the current entry
 }
 
 // groupUse is what one group uses of the limits.
@@ -36,7 +39,7 @@ type groupUse struct {
 func newUsage() usage {
 	return usage{topics: newShares(), partitions: newShares(), groups: newShares(), groupBytes: newShares(),
 		scheduled: newShares(), scheduledBytes: newShares(), transactions: newShares(), transactionBytes: newShares(),
-		uses: map[GroupID]*groupUse{}}
+		idleIDs: idleIDs{newShares(), map[string][]*transactionalID{}}, uses: map[GroupID]*groupUse{}}
 }
 
 func (h *usage) addGroup(g *Group) {
@@ -96,6 +99,13 @@ func (h *usage) count(v *View) {
 	for s := range v.Schedule(0) {
 		h.schedule(s, 1)
 	}
+	for _, id := range slices.SortedFunc(v.transactions.all(), (*transactionalID).compareAge) {
+		if id.phase == TransactionOpen {
+			h.transaction(v.expand(id), 1)
+		} else {
+			h.idleIDs.add(id)
+		}
+	}
 }
 
 // kafkaGroup counts a Kafka group: n is 1 when it is added, -1 when it is removed.
@@ -104,7 +114,7 @@ func (h *usage) kafkaGroup(g *KafkaGroup, n int) {
 	h.groupBytes.add(g.CreatedBy, n*g.bytes)
 }
 
-// transaction counts a transactional id: n is 1 when it is added, -1 when it is removed.
+// transaction counts an open transaction: n is 1 when it is added, -1 when it is removed.
 func (h *usage) transaction(t *Transaction, n int) {
 	h.transactions.add(t.Owner.Principal, n)
 	h.transactionBytes.add(t.Owner.Principal, n*t.bytes())

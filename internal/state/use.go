@@ -36,9 +36,7 @@ func (m *Machine) Uses(topics, partitions int) []Use {
 		halved(LimitIdempotencyKeys, m.keys.batches, l.IdempotentBatches),
 		of(LimitScheduled, h.scheduled, l.Scheduled, l.PrincipalScheduled),
 		of(LimitScheduledBytes, h.scheduledBytes, l.ScheduledBytes, l.PrincipalScheduledBytes),
-		// Idle ids make room for new ones, so only open transactions reach the limit.
-		{LimitTransactions, l.Transactions, half(l.Transactions), m.next.openTransactions.len,
-			mostOf(m.next.openTransactions.all(), func(t *Transaction) string { return t.Owner.Principal })},
+		halved(LimitTransactions, h.transactions, l.Transactions),
 		halved(LimitTransactionBytes, h.transactionBytes, l.TransactionBytes),
 		{"tokens", l.Tokens, half(l.Tokens), m.next.tokens.len,
 			mostOf(m.next.tokens.all(), func(t *Token) string { return t.Creator.Principal })},

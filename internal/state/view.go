@@ -56,10 +56,10 @@ type View struct {
 	scheduledByOffset btree[topic.Offset, *Scheduled]  // by At
 	scheduledFor      btree[topic.PartitionID, uint64] // how many, by Target
 
-	transactions, openTransactions btree[string, *Transaction]      // by transactionKey
-	idleTransactions               btree[string, *Transaction]      // the others, by idleKey
-	openRanges                     btree[string, *transactionRange] // by partition and first offset
-	abortedRanges                  btree[string, *transactionRange] // by abortedKey
+	transactions     btree[string, *transactionalID]  // by transactionKey
+	openTransactions btree[string, *Transaction]      // the open ones in full
+	openRanges       btree[string, *transactionRange] // by partition and first offset
+	abortedRanges    btree[string, *transactionRange] // by abortedKey
 }
 
 // freeze lets v be copied: later changes of v or of the copy do not reach the other.
@@ -82,7 +82,6 @@ func (v *View) freeze() {
 	v.scheduledFor.freeze()
 	v.transactions.freeze()
 	v.openTransactions.freeze()
-	v.idleTransactions.freeze()
 	v.openRanges.freeze()
 	v.abortedRanges.freeze()
 }

@@ -28,6 +28,7 @@ type Metrics struct {
 	Denied         *prometheus.CounterVec
 	Scheduled      *prometheus.CounterVec
 	Transactions   *prometheus.CounterVec
+	ForgottenIDs   prometheus.Counter
 	SnapshotBytes  prometheus.Counter
 	Responders     prometheus.Gauge
 	Calls          *prometheus.CounterVec
@@ -61,7 +62,9 @@ func NewMetrics(r prometheus.Registerer, n *Node) *Metrics {
 		Denied:         vector("waxwing_denied_total", "Requests denied by policy, by verb.", "verb"),
 		Scheduled: vector("waxwing_scheduled_total",
 			"Attempts to deliver due records, by outcome: delivered, held.", "outcome"),
-		Transactions:  vector("waxwing_transactions_total", "Transactions that have ended, by outcome.", "outcome"),
+		Transactions: vector("waxwing_transactions_total", "Transactions that have ended, by outcome.", "outcome"),
+		ForgottenIDs: counter("waxwing_transactional_ids_forgotten_total",
+			"Transactional ids that were forgotten early, to make room for new ones."),
 		SnapshotBytes: counter("waxwing_snapshot_bytes_total", "Bytes of snapshots sent."),
 		Responders: auto.NewGauge(prometheus.GaugeOpts{Name: "waxwing_responders",
 			Help: "Responders that are connected to this node."}),

@@ -67,6 +67,9 @@ func (t *Transaction) Init(timeout time.Duration) (*state.Transaction, *request.
 	r, fail := t.propose(state.Encode(&state.InitTransactions{TransactionRef: t.ref, NewProducer: newProducerID(),
 		TimeoutMs: timeout.Milliseconds()}))
 	t.count(&r, "fenced")
+	if r.Forgotten != nil {
+		t.caller.Node.noteForgotten(r.Forgotten)
+	}
 	return r.Transaction, fail
 }
 
@@ -242,6 +245,15 @@ func (n *Node) AbortTransactions(ctx context.Context) {
 		}
 		aborting.Wait()
 		checkedIndex = upTo
+	}
+}
+
+// noteForgotten counts and logs that a transactional id has made room for another one.
+func (n *Node) noteForgotten(t *state.Transaction) {
+	n.Metrics.ForgottenIDs.Inc()
+	if skipped, ok := n.LogLimiter.Allow(t.Owner.Principal, "transactional id forgotten"); ok {
+		n.Logger.Warn("transactional id forgotten", "transactional_id", t.ID, "identity", t.Owner.Principal,
+			"idle", time.Duration(n.Replica.LogTimeMs()-t.ChangedMs)*time.Millisecond, "suppressed", skipped)
 	}
 }
 

@@ -37,21 +37,25 @@ func listTransactions(_ context.Context, r *api.Request, q *kmsg.ListTransaction
 		return
 	}
 	slices.Sort(q.ProducerIDFilters)
-	var list []*state.Transaction
-	nowMs := c.LogTimeMs()
-	for t := range c.Transactions {
+	nowMs, count := c.LogTimeMs(), 0
+	listed := func(t *state.Transaction) bool {
 		_, named := slices.BinarySearch(q.ProducerIDFilters, t.Producer)
-		if (named || len(q.ProducerIDFilters) == 0) && (wanted[states[t.Phase]] || len(wanted) == 0) &&
-			(q.DurationFilterMillis < 0 || t.Phase == state.TransactionOpen && nowMs-t.ChangedMs > q.DurationFilterMillis) {
-			list = append(list, t)
+		return (named || len(q.ProducerIDFilters) == 0) && (wanted[states[t.Phase]] || len(wanted) == 0) &&
+			(q.DurationFilterMillis < 0 || t.Phase == state.TransactionOpen && nowMs-t.ChangedMs > q.DurationFilterMillis)
+	}
+	for t := range c.Transactions { // a list of them would take much memory while the request waits for it
+		if listed(t) {
+			count++
 		}
 	}
-	if r.ReserveEntries(len(list)) != nil {
+	if r.ReserveEntries(count) != nil {
 		return
 	}
-	for _, t := range list {
-		a.TransactionStates = append(a.TransactionStates, kmsg.ListTransactionsResponseTransactionState{
-			TransactionalID: string(t.ID), ProducerID: t.Producer, TransactionState: states[t.Phase]})
+	for t := range c.Transactions {
+		if listed(t) {
+			a.TransactionStates = append(a.TransactionStates, kmsg.ListTransactionsResponseTransactionState{
+				TransactionalID: string(t.ID), ProducerID: t.Producer, TransactionState: states[t.Phase]})
+		}
 	}
 }
 
