@@ -128,7 +128,7 @@ func (s *Server) Run(ctx context.Context) error {
 	work.Go(func() { s.node.Replica.Leadership().Lead(ctx, s.node.KafkaGroups.Lead) })
 	work.Go(func() { s.node.Replica.Leadership().Lead(ctx, s.node.AbortTransactions) })
 	work.Go(func() { s.calls.Run(ctx) })
-	work.Go(func() { s.node.Activity.Run(ctx, s.node.Replica.View, s.node.Store) })
+	work.Go(func() { s.node.Activity.Run(ctx, s.node.Replica.View, s.node.Store, s.node.Groups) })
 	work.Go(func() { s.node.Authority.Run(ctx) })
 	l := leadership{announced: s.leader()}
 	s.followLeader(&l)

@@ -143,6 +143,14 @@ func (c *Cursor) Pending(end topic.Offset) uint64 {
 	return uint64(end-c.AckFloor) - c.SettledCount() + uint64(c.PendingReplayCount())
 }
 
+// Unsettled is the number of offsets in [from, end) that were never settled. from is at least AckFloor.
+func (c *Cursor) Unsettled(from, end topic.Offset) uint64 {
+	if c.acked == nil || from-c.base > math.MaxUint32 {
+		return uint64(end - from)
+	}
+	return uint64(end-from) - c.acked.CardinalityInRange(uint64(from-c.base), uint64(end-c.base))
+}
+
 // above returns c without the records below low, which retention has deleted. Unsettled and parked ones among them
 // count as lost.
 func (c *Cursor) above(low topic.Offset) *Cursor {

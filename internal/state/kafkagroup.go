@@ -147,11 +147,6 @@ func (o *CommittedOffset) bytes() int {
 	return structs + len(o.Metadata)
 }
 
-// Lag is the number of readable offsets from the committed one on.
-func (o *CommittedOffset) Lag(p *Partition) uint64 {
-	return uint64(max(p.Next-max(o.Offset, p.Low), 0))
-}
-
 // Offset returns what the group has committed in a partition.
 func (g *KafkaGroup) Offset(id topic.PartitionID) (*CommittedOffset, bool) { return g.offsets.get(id) }
 

@@ -62,12 +62,12 @@ var components = []component{
 	{"client", 3},
 	{"identity/workload", 3}, // not below client, which must not depend on grpc-go
 	{"broker/internal/request", 3.1},
-	{"broker/internal/activity", 3.1},
 	{"broker/internal/quota", 3.1},
 	{"broker/internal/authority", 3.2},
 	{"broker/internal/group", 3.3},
 	{"broker/internal/kafkagroup", 3.3},
 	{"broker/internal/issuer", 3.3},
+	{"broker/internal/activity", 3.4},
 	{"broker/internal/session", 3.5},
 	{"broker/internal/manage", 3.6},
 	{"broker/internal/call", 3.6},

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/group"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -14,6 +15,7 @@ const stepsMax = 200_000
 // LagMeter counts the records that groups have not settled.
 type LagMeter struct {
 	View    *state.View
+	Reader  *group.LagReader      // of View
 	Include func(topic.Name) bool // which topics count
 
 	steps int
@@ -39,7 +41,7 @@ func (m *LagMeter) KafkaLag(g *state.KafkaGroup) (lag uint64, complete bool) {
 			break
 		}
 		if p, _ := m.View.Partition(o.Partition); m.Include(p.Topic) {
-			lag += o.Lag(&p)
+			lag += m.Reader.Kafka(o).Records
 		}
 	}
 	return lag, m.steps < stepsMax
@@ -67,10 +69,7 @@ func (m *LagMeter) candidates(pattern string, visit func(*state.Topic)) {
 func (m *LagMeter) topicLag(g *state.Group, t *state.Topic) (lag uint64) {
 	m.steps += len(t.Partitions)
 	for _, id := range t.Partitions {
-		p, _ := m.View.Partition(id)
-		if cursor, ok := m.View.Cursor(g.ID, id); ok {
-			lag += cursor.Pending(p.Next)
-		}
+		lag += m.Reader.Native(g, id).Records
 	}
 	return lag
 }

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/group"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -48,7 +49,7 @@ func (s *Sampler) Report() Report {
 }
 
 // Run takes samples until ctx ends.
-func (s *Sampler) Run(ctx context.Context, view func() *state.View, log *storage.Log) {
+func (s *Sampler) Run(ctx context.Context, view func() *state.View, log *storage.Log, groups *group.Coordinators) {
 	before, since := view(), time.Now()
 	before.Topics("", func(t *state.Topic) bool { // the start has appended the raft log again
 		appended(log, t)
@@ -57,19 +58,20 @@ func (s *Sampler) Run(ctx context.Context, view func() *state.View, log *storage
 	for range tick.Every(ctx, interval) {
 		after, now := view(), time.Now()
 		if seconds := now.Sub(since).Seconds(); seconds >= 1 { // after a pause, two ticks can come at once
-			s.sample(log, before, after, now, seconds)
+			s.sample(log, groups, before, after, now, seconds)
 			before, since = after, now
 		}
 	}
 }
 
-func (s *Sampler) sample(log *storage.Log, before, after *state.View, now time.Time, seconds float64) {
+func (s *Sampler) sample(log *storage.Log, groups *group.Coordinators, before, after *state.View, now time.Time,
+	seconds float64) {
 	history := s.Report().History
 	next, sample := &Report{}, Sample{Time: now, Out: float64(s.Delivered.Swap(0)) / seconds}
 	if len(history) > 0 && before.Applied() == after.Applied() {
 		sample.Lag = history[len(history)-1].Lag
 	} else {
-		next.Rates, sample.Lag = rates(before, after, seconds), totalLag(after)
+		next.Rates, sample.Lag = rates(before, after, seconds), totalLag(after, groups)
 		next.Bytes = make(map[topic.Name]uint64, len(next.Rates))
 		for name := range next.Rates {
 			t, _ := after.Topic(name)
@@ -105,8 +107,8 @@ func appended(log *storage.Log, t *state.Topic) (bytes uint64) {
 	return bytes
 }
 
-func totalLag(view *state.View) (total uint64) {
-	meter := LagMeter{View: view, Include: func(topic.Name) bool { return true }}
+func totalLag(view *state.View, groups *group.Coordinators) (total uint64) {
+	meter := LagMeter{View: view, Reader: groups.LagReader(view), Include: func(topic.Name) bool { return true }}
 	for g := range view.Groups("") {
 		lag, complete := meter.Lag(g)
 		total += lag

@@ -54,6 +54,8 @@ type Coordinators struct {
 	linkNeeded atomic.Bool                // a member wants to register with another node
 	link       atomic.Pointer[leaderLink] // nil = none is open
 
+	lagScans lagScans
+
 	mu      sync.Mutex
 	closed  bool                           // Guarded by mu.
 	term    uint64                         // Guarded by mu. 0 = this node does not lead.
@@ -65,7 +67,7 @@ type Coordinators struct {
 
 // New makes the coordinators of a node.
 func New(o Options) *Coordinators {
-	c := &Coordinators{options: o, reached: make(chan struct{})}
+	c := &Coordinators{options: o, reached: make(chan struct{}), lagScans: lagScans{byKey: map[lagPosition]lagScan{}}}
 	c.connector = peer.NewReconnector(peer.ReconnectorOptions{Target: c.linkTarget, Serve: c.serveLeaderLink,
 		Dial: func(ctx context.Context, to peer.Node) (*peer.Conn, error) {
 			return o.Replica.OpenLink(ctx, to, protocol.PeerGroup)

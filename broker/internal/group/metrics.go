@@ -3,13 +3,13 @@ package group
 import (
 	"cmp"
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/waxwing-mq/waxwing/internal/state"
-	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 const (
@@ -23,16 +23,20 @@ type groupMetrics struct {
 	c *Coordinators
 
 	pending, age, inFlight, retries, dead, times *prometheus.Desc
-
-	appended appendTimes
 }
 
 // groupFigures are the values of one label.
 type groupFigures struct {
 	pending, inFlight, retries, dead uint64
 	times                            settleTimes
-	backlogs                         []backlog
-	ageMs                            int64 // of the oldest backlog
+	ageMs                            int64 // of the oldest pending record
+}
+
+// scrape collects the positions of groups, to measure their lag.
+type scrape struct {
+	*LagReader
+	left      int      // positions that it may still look at
+	positions []func() // each adds one lag to its figures
 }
 
 // Collector exports the state of all groups to Prometheus.
@@ -40,7 +44,7 @@ func (c *Coordinators) Collector() prometheus.Collector {
 	desc := func(name, help string) *prometheus.Desc {
 		return prometheus.NewDesc("waxwing_group_"+name, help, []string{"group"}, nil)
 	}
-	return &groupMetrics{c: c, pending: desc("pending_records", "Records that a group has not settled."),
+	return &groupMetrics{c: c, pending: desc("pending_records", "Readable records that a group has not settled."),
 		age:      desc("lag_seconds", "Age of the oldest record that a group has not settled; 0 if there is none."),
 		inFlight: desc("in_flight_records", "Records that members of a group hold; on the leader."),
 		retries:  desc("redeliveries_total", "Deliveries of a group that failed."),
@@ -74,14 +78,15 @@ func (m *groupMetrics) figures() map[string]*groupFigures {
 	m.c.mu.Lock()
 	tables := maps.Clone(m.c.byGroup)
 	m.c.mu.Unlock()
-	figures, left := map[string]*groupFigures{otherGroups: {}}, groupPartitions
+	figures := map[string]*groupFigures{otherGroups: {}}
+	s := &scrape{LagReader: m.c.LagReader(view), left: groupPartitions}
 	for i, g := range groups {
 		f := figures[otherGroups]
 		if i < groupSeries {
 			f = &groupFigures{}
 			figures[string(g.Name)] = f
 		}
-		f.positions(view, g, &left)
+		s.addGroup(f, g)
 		if l := tables[g.ID]; l != nil {
 			l.mu.Lock()
 			f.inFlight += uint64(l.table.InFlight())
@@ -89,66 +94,46 @@ func (m *groupMetrics) figures() map[string]*groupFigures {
 			l.mu.Unlock()
 		}
 	}
-	addKafkaGroups(view, figures, &left)
-	m.addAges(figures)
+	s.addKafkaGroups(figures)
+	for _, i := range rand.Perm(len(s.positions)) { // so that busy groups cannot use up the reads of every scrape
+		s.positions[i]()
+	}
 	return figures
 }
 
-// addAges sets the age of each label's oldest backlog.
-func (m *groupMetrics) addAges(figures map[string]*groupFigures) {
-	times := map[backlog]int64{}
-	for _, f := range figures {
-		for _, b := range f.backlogs {
-			times[b] = 0
-		}
-	}
-	m.appended.fill(m.c.options.Store, times)
-	nowMs := m.c.options.Replica.LogTimeMs()
-	for _, f := range figures {
-		for _, b := range f.backlogs {
-			if times[b] != 0 {
-				f.ageMs = max(f.ageMs, nowMs-times[b])
-			}
-		}
-	}
-}
-
 // addKafkaGroups adds the lag of Kafka groups. They get the series that native groups have left, by name.
-func addKafkaGroups(view *state.View, figures map[string]*groupFigures, left *int) {
-	for g := range view.KafkaGroups("") {
+func (s *scrape) addKafkaGroups(figures map[string]*groupFigures) {
+	for g := range s.view.KafkaGroups("") {
 		f := figures[otherGroups]
 		if len(figures) <= groupSeries && g.Name != otherGroups {
 			f = &groupFigures{}
 			figures[string(g.Name)] = f
 		}
 		for o := range g.Offsets() {
-			if *left--; *left < 0 {
+			if s.left--; s.left < 0 {
 				break
 			}
-			part, _ := view.Partition(o.Partition)
-			f.addLag(o.Lag(&part), &part, o.Offset)
+			s.positions = append(s.positions, func() { f.addLag(s.Kafka(o), s.nowMs) })
 		}
 	}
 }
 
-// addLag adds the records of a partition that a group has not settled. It has settled all below floor.
-func (f *groupFigures) addLag(records uint64, p *state.Partition, floor topic.Offset) {
-	f.pending += records
-	if floor = max(floor, p.Low); records > 0 && floor < p.Next {
-		f.backlogs = append(f.backlogs, backlog{p.ID, floor})
+func (f *groupFigures) addLag(lag Lag, nowMs int64) {
+	f.pending += lag.Records
+	if lag.OldestMs != 0 {
+		f.ageMs = max(f.ageMs, nowMs-lag.OldestMs)
 	}
 }
 
-// positions adds the positions from the state until the budget left is used up.
-func (f *groupFigures) positions(view *state.View, g *state.Group, left *int) {
-	view.TopicsOf(&g.Spec, func(t *state.Topic) bool {
+// addGroup adds the positions of a native group.
+func (s *scrape) addGroup(f *groupFigures, g *state.Group) {
+	s.view.TopicsOf(&g.Spec, func(t *state.Topic) bool {
 		for _, id := range t.Partitions {
-			if *left--; *left < 0 {
+			if s.left--; s.left < 0 {
 				return false
 			}
-			part, _ := view.Partition(id)
-			if c, ok := view.Cursor(g.ID, id); ok {
-				f.addLag(c.Pending(part.Next), &part, c.AckFloor)
+			if c, ok := s.view.Cursor(g.ID, id); ok {
+				s.positions = append(s.positions, func() { f.addLag(s.Native(g, id), s.nowMs) })
 				f.retries += c.Retries
 				f.dead += c.Dead
 			}

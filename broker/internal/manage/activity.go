@@ -35,7 +35,7 @@ type GroupLag struct {
 func TopicGroups(c *session.Caller, t topic.Name, yield func(GroupLag) bool) {
 	view, subject := c.Node.Replica.View(), c.Subject()
 	found := false
-	meter := activity.LagMeter{View: view, Include: func(name topic.Name) bool {
+	meter := activity.LagMeter{View: view, Reader: c.Node.Groups.LagReader(view), Include: func(name topic.Name) bool {
 		found = found || name == t
 		return name == t
 	}}
@@ -64,7 +64,8 @@ func TopicGroups(c *session.Caller, t topic.Name, yield func(GroupLag) bool) {
 // match, and ends when yield returns false.
 func GroupLags(c *session.Caller, from string, match func(topic.Name) bool, yield func(GroupLag) bool) {
 	view, subject := c.Node.Replica.View(), c.Subject()
-	meter := activity.LagMeter{View: view, Include: func(t topic.Name) bool { return session.MayUse(subject, t) }}
+	meter := activity.LagMeter{View: view, Reader: c.Node.Groups.LagReader(view),
+		Include: func(t topic.Name) bool { return session.MayUse(subject, t) }}
 	for name, g := range allGroups(view, from) {
 		if !match(name) || !session.DescribingGroup.Decide(subject, name).Allow {
 			continue

@@ -2,6 +2,7 @@ package manage
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -142,7 +143,9 @@ func measureGroup(c *session.Caller, name topic.Name) (protocol.Message, *reques
 	m, fail := groupAnswer(c, 0, false, name)
 	if fail == nil {
 		answer := m.(*protocol.ConsumerGroup)
-		answer.Info.Lag = measureLag(c.Node, view, answer.Info.Positions)
+		reader := c.Node.Groups.LagReader(view)
+		answer.Info.Lag = measureLag(c.Node, view, answer.Info.Positions,
+			func(id topic.PartitionID) group.Lag { return reader.Native(g, id) })
 		answer.Info.Lag.Dead = countDead(c, view, g, answer.Info.Positions)
 		answer.Info.Members = c.Node.Groups.Leases(c.Context(), g)
 	}
@@ -254,32 +257,20 @@ func groupInfo(g *state.Group) protocol.GroupInfo {
 		Kind: protocol.GroupNative, Paused: g.Paused, GroupSpec: g.Spec}
 }
 
-// measureLag sums up the positions of a group, after adding the times of their oldest records.
-func measureLag(n *session.Node, view *state.View, list []protocol.GroupPosition) *protocol.GroupLag {
-	addOldestTimes(n, view, list)
-	lag := &protocol.GroupLag{}
-	for _, p := range list {
-		lag.Records += p.Pending
-		lag.Seconds = max(lag.Seconds, float64(p.AgeMs)/1000)
-	}
-	return lag
-}
-
-// oldestReads is the number of partitions whose oldest unsettled record is read for one answer.
-const oldestReads = 64
-
-// addOldestTimes adds the times at which the oldest unsettled records were appended.
-func addOldestTimes(n *session.Node, view *state.View, list []protocol.GroupPosition) {
-	var buf []byte
-	for i, reads := 0, 0; i < len(list) && reads < oldestReads; i++ {
+// measureLag adds the lag to each position of a group, and sums it up.
+func measureLag(n *session.Node, view *state.View, list []protocol.GroupPosition,
+	measure func(topic.PartitionID) group.Lag) *protocol.GroupLag {
+	sum := &protocol.GroupLag{}
+	for _, i := range rand.Perm(len(list)) { // so that busy partitions cannot use up the reads of every answer
 		p := &list[i]
-		t, ok := view.Topic(topic.Name(p.Topic))
-		if !ok || int(p.Partition) >= len(t.Partitions) || p.AckFloor < 0 || p.AckFloor >= p.End {
-			continue
+		if t, ok := view.Topic(topic.Name(p.Topic)); ok && int(p.Partition) < len(t.Partitions) {
+			lag := measure(t.Partitions[p.Partition])
+			if p.Pending = lag.Records; lag.OldestMs != 0 {
+				p.Oldest, p.AgeMs = codec.TimeOf(lag.OldestMs), max(n.Replica.LogTimeMs()-lag.OldestMs, 0)
+			}
 		}
-		reads++
-		if ms := group.AppendTime(n.Store, t.Partitions[p.Partition], topic.Offset(p.AckFloor), &buf); ms != 0 {
-			p.Oldest, p.AgeMs = codec.TimeOf(ms), max(n.Replica.LogTimeMs()-ms, 0)
-		}
+		sum.Records += p.Pending
+		sum.Seconds = max(sum.Seconds, float64(p.AgeMs)/1000)
 	}
+	return sum
 }

@@ -5,6 +5,7 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/group"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
@@ -77,12 +78,16 @@ func kafkaGroupAnswer(c *session.Caller, view *state.View, g *state.KafkaGroup) 
 			break
 		}
 		a.Info.Positions = append(a.Info.Positions, protocol.GroupPosition{Topic: string(p.Topic), Partition: p.Index,
-			AckFloor: int64(o.Offset), End: int64(p.Next), Pending: o.Lag(&p)})
+			AckFloor: int64(o.Offset), End: int64(p.Next)})
 	}
 	slices.SortFunc(a.Info.Positions, func(a, b protocol.GroupPosition) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	})
-	a.Info.Lag = measureLag(c.Node, view, a.Info.Positions)
+	reader := c.Node.Groups.LagReader(view)
+	a.Info.Lag = measureLag(c.Node, view, a.Info.Positions, func(id topic.PartitionID) group.Lag {
+		o, _ := g.Offset(id)
+		return reader.Kafka(o)
+	})
 	for _, m := range g.Members[:min(len(g.Members), protocol.GroupMembersMax)] {
 		a.Info.Members.List = append(a.Info.Members.List, protocol.GroupMember{Identity: m.Principal})
 	}
