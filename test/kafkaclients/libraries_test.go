@@ -5,9 +5,11 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/waxwing-mq/waxwing/test/apachekafka"
 	"github.com/waxwing-mq/waxwing/test/kafkaclients/driver"
 	"github.com/waxwing-mq/waxwing/test/processtest"
 )
@@ -21,6 +23,7 @@ type library struct {
 	rereads bool              // it reads only in a group, so after an error it goes back to the committed offset
 
 	checksEpochs bool // it notices a restore without a group (KIP-320)
+	commitsAlone bool // if its group has forgotten it, it commits its position as if it were no member
 }
 
 // python is the interpreter that sees Debian's packages.
@@ -68,27 +71,61 @@ func libraries(t *testing.T) []library {
 	}
 }
 
-// optionalLibraries are the clients that neither Debian nor Go provides. The environment says where they are.
-func optionalLibraries(t *testing.T) (list []library) {
-	if classpath := os.Getenv("KAFKA_CLASSPATH"); classpath != "" {
-		dir := t.TempDir()
-		out, err := exec.Command("javac", "-cp", classpath, "-d", dir, "driver/java/Driver.java").CombinedOutput()
-		if err != nil {
-			t.Fatalf("javac: %v\n%s", err, out)
-		}
-		list = append(list, library{name: "java", checksEpochs: true,
-			command: []string{"java", "-cp", dir + ":" + classpath, "Driver"}})
+// fetchedLibraries are the clients that neither Debian nor Go provides. The folders of their drivers pin the versions.
+func fetchedLibraries(t *testing.T) []library { return []library{java(t), aiokafka(t), kafkajs(t)} }
+
+// java has these jars in its class path, too.
+func java(t *testing.T, jars ...string) library {
+	if apachekafka.Need() != nil {
+		return library{name: "java", missing: "default-jdk-headless maven"}
 	}
-	if modules := os.Getenv("KAFKA_NODE_PATH"); modules != "" {
-		const codec = "KafkaJS only has gzip"
-		list = append(list, library{name: "kafkajs", rereads: true,
-			command: []string{"env", "NODE_PATH=" + modules, "node", "driver/node/driver.js"},
-			lacks: map[string]string{"snappy": codec, "lz4": codec, "zstd": codec,
-				"null-header":        "KafkaJS cannot send a header without a value",
-				"transaction":        "KafkaJS reads only in the group whose offsets this row sets",
-				"denied-transaction": "KafkaJS retries every error of FindCoordinator and then reports one of its own"}})
+	classpath, err := apachekafka.Compile(t.Context(), "driver/java", t.TempDir())
+	if err != nil {
+		t.Fatal(err)
 	}
-	return list
+	return library{name: "java", checksEpochs: true, command: slices.Concat([]string{"java"}, apachekafka.QuickJVM,
+		[]string{"-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
+			"-cp", strings.Join(append(jars, classpath), ":"), "Driver"})}
+}
+
+func aiokafka(t *testing.T) library {
+	dir := t.TempDir()
+	l := library{name: "aiokafka", missing: unlessRuns("python3-pip", python, "-m", "pip", "--version"),
+		command: []string{"env", "PYTHONPATH=" + dir, python, "-B", "driver/python/aio_kafka.py"}, commitsAlone: true}
+	if l.missing == "" {
+		mustRun(t, python, "-m", "pip", "install", "--no-deps", "--target", dir, "-r", "driver/python/requirements.txt")
+	}
+	return l
+}
+
+func kafkajs(t *testing.T) library {
+	const codec = "KafkaJS only has gzip"
+	dir := copyOf(t, "driver/node")
+	l := library{name: "kafkajs", command: []string{"node", filepath.Join(dir, "driver.js")}, rereads: true,
+		missing: unlessRuns("nodejs npm", "npm", "--version"),
+		lacks: map[string]string{"snappy": codec, "lz4": codec, "zstd": codec, "no-lag": commitsRecords,
+			"null-header":        "KafkaJS cannot send a header without a value",
+			"transaction":        "KafkaJS reads only in the group whose offsets this row sets",
+			"denied-transaction": "KafkaJS retries every error of FindCoordinator and then reports one of its own"}}
+	if l.missing == "" {
+		mustRun(t, "npm", "ci", "--prefix", dir, "--ignore-scripts", "--no-audit")
+	}
+	return l
+}
+
+// copyOf returns a copy of a folder, in which a build may leave its files.
+func copyOf(t *testing.T, folder string) string {
+	dir := t.TempDir()
+	if err := os.CopyFS(dir, os.DirFS(folder)); err != nil {
+		t.Fatal(err)
+	}
+	return dir
+}
+
+func mustRun(t *testing.T, command string, args ...string) {
+	if out, err := exec.CommandContext(t.Context(), command, args...).CombinedOutput(); err != nil {
+		t.Fatalf("%s %v: %v\n%s", command, args, err, out)
+	}
 }
 
 // unlessRuns returns packages if the command fails.

@@ -65,7 +65,7 @@ var longRows = []row{
 // wait, so more run at once than t.Parallel would allow.
 func TestMatrix(t *testing.T) {
 	lane.Slow(t)
-	all := append(libraries(t), optionalLibraries(t)...)
+	all := append(libraries(t), fetchedLibraries(t)...)
 	m := &matrix{cluster: processtest.Start(t, processtest.Options{Nodes: 3, Kafka: true, Binary: processtest.Build(t),
 		Policy: []byte(matrixPolicy)})}
 	m.native = m.cluster.Dial(t, m.cluster.ClientOptions(nativeName, 0))

@@ -2,6 +2,7 @@ package clients
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/waxwing-mq/waxwing/test/kafkaclients/driver"
@@ -9,7 +10,7 @@ import (
 
 // newProtocol asks for group.protocol=consumer, or for a share group. The client must say that it cannot have one.
 func newProtocol(c *cell) {
-	if c.library.name != "confluent-kafka-go" && c.library.name != "franz-go" {
+	if !slices.Contains([]string{"confluent-kafka-go", "franz-go", "java"}, c.library.name) {
 		c.Skip("the client only has classic groups")
 	}
 	c.create(c.topic, 1)

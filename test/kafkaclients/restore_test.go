@@ -25,8 +25,10 @@ var restoreRows = []struct {
 	name string
 	test func(c *cell, next func())
 }{
-	{"group", func(c *cell, next func()) { restoredReader(c, next, driver.Join, true) }},
-	{"no-group", func(c *cell, next func()) { restoredReader(c, next, driver.Consume, c.library.checksEpochs) }},
+	{"group", func(c *cell, next func()) { restoredReader(c, next, driver.Join, !c.library.commitsAlone) }},
+	{"no-group", func(c *cell, next func()) {
+		restoredReader(c, next, driver.Consume, c.library.checksEpochs || c.library.rereads)
+	}},
 	{"idempotent", restoredProducer},
 	{"open-transaction", restoredTransaction},
 }
@@ -34,7 +36,7 @@ var restoreRows = []struct {
 // TestMatrixAfterARestore restores a backup under running clients.
 func TestMatrixAfterARestore(t *testing.T) {
 	lane.Slow(t)
-	all, binary := append(libraries(t), optionalLibraries(t)...), processtest.Build(t)
+	all, binary := append(libraries(t), fetchedLibraries(t)...), processtest.Build(t)
 	m := &matrix{cluster: processtest.Start(t, processtest.Options{Nodes: 1, Kafka: true, Binary: binary,
 		Policy: []byte(matrixPolicy)})}
 	m.native = m.cluster.Dial(t, m.cluster.ClientOptions(nativeName, 0))

@@ -46,7 +46,7 @@ type Job struct {
 	Compression   string // none, gzip, snappy, lz4 or zstd
 	Idempotent    bool
 	ReadCommitted bool
-	NewProtocol   bool  // Join uses group.protocol=consumer in librdkafka, and a share group in franz-go
+	NewProtocol   bool  // Join uses group.protocol=consumer in librdkafka and Java, and a share group in franz-go
 	LastPartition int32 // the drivers that have Transform also Consume the partitions up to this one
 
 	// For Transform.
@@ -56,6 +56,8 @@ type Job struct {
 
 	// Librdkafka has the same settings as properties, for the clients that are built on this library.
 	Librdkafka map[string]string
+	// Java has properties that override those of the Java driver.
+	Java map[string]string
 }
 
 // Record is a Kafka record. Nil differs from empty.

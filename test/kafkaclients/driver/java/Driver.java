@@ -8,6 +8,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Properties;
 import java.util.Scanner;
+import java.util.StringJoiner;
 import org.apache.kafka.clients.consumer.ConsumerGroupMetadata;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.consumer.OffsetAndMetadata;
@@ -21,6 +22,7 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
 /** The driver for Apache Kafka's own client. ../driver.go describes jobs, records and events. */
 public class Driver {
     static final ObjectMapper JSON = new ObjectMapper();
+    static final String TIMEOUT_MS = "240000";
 
     public static void main(String[] args) throws Exception {
         JsonNode job = JSON.readTree(args[0]);
@@ -46,6 +48,10 @@ public class Driver {
         p.put("ssl.truststore.location", job.get("CA").asText());
         p.put("ssl.keystore.type", "PEM");
         p.put("ssl.keystore.location", keystore.toString());
+        p.put("max.block.ms", TIMEOUT_MS);
+        p.put("delivery.timeout.ms", TIMEOUT_MS);
+        p.put("default.api.timeout.ms", TIMEOUT_MS);
+        job.get("Java").properties().forEach(e -> p.put(e.getKey(), e.getValue().asText()));
         return p;
     }
 
@@ -78,7 +84,7 @@ public class Driver {
         Properties p = config(job);
         String topic = job.get("Topic").asText();
         p.put("transactional.id", topic);
-        p.put("transaction.timeout.ms", 240000);
+        p.put("transaction.timeout.ms", TIMEOUT_MS);
         var producer = new KafkaProducer<>(p, new ByteArraySerializer(), new ByteArraySerializer());
         producer.initTransactions();
         var input = new Scanner(System.in);
@@ -119,9 +125,13 @@ public class Driver {
         }
         if (join) {
             p.put("group.id", topic);
+            p.put("auto.commit.interval.ms", 300);
+        }
+        if (job.get("NewProtocol").asBoolean()) {
+            p.put("group.protocol", "consumer");
+        } else {
             p.put("session.timeout.ms", 6000);
             p.put("heartbeat.interval.ms", 300);
-            p.put("auto.commit.interval.ms", 300);
         }
         var consumer = new KafkaConsumer<>(p, new ByteArrayDeserializer(), new ByteArrayDeserializer());
         if (join) {
@@ -149,6 +159,10 @@ public class Driver {
     }
 
     static ObjectNode event(String kind, Exception e) {
-        return JSON.createObjectNode().put("Kind", kind).put("Error", e == null ? "" : e.toString());
+        var causes = new StringJoiner(": ");
+        for (Throwable cause = e; cause != null; cause = cause.getCause()) {
+            causes.add(cause.toString());
+        }
+        return JSON.createObjectNode().put("Kind", kind).put("Error", causes.toString());
     }
 }
