@@ -9,7 +9,8 @@ STATIC   = CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LDFLAGS)'
 # The parts of each check, the cheap ones first. Each is a target; PARTS='a b' runs only those.
 CHECK   := fmt tidy vet demo test smoke
 FULL    := workflows style staticcheck errcheck vuln house static race modules kafka browser soak compose fuzz
-NIGHTLY := vuln race-long cross test-peers test-release kubernetes kafka-clients s3 soak-long fuzz-long
+NIGHTLY := vuln race-long cross test-peers test-release kubernetes kafka-clients kafka-programs s3
+NIGHTLY += soak-long fuzz-long
 
 # The tests of lane 2 that a merge needs: the scripts of the command line, kill -9, a power cut, a failover to a
 # standby, a restore from the archive, and a Kafka client.
@@ -65,7 +66,7 @@ fix: ## applies go mod tidy, go fix and gofmt to all modules
 # A module that only pins the version of a program has no packages.
 if_packages = test -z "$$($(GO) list -C $(1) ./... 2>/dev/null)" ||
 
-packages: ## installs the Debian packages for FOR=check, full or compose; needs root
+packages: ## installs the Debian packages for FOR=check, full, nightly or compose; needs root
 	@.ci/install $(or $(FOR),full)
 
 report:
@@ -168,6 +169,9 @@ kubernetes: ## the Helm chart on a real Kubernetes, which is compiled first; nee
 
 kafka-clients: ## the matrix of Kafka clients, and the whole test suite of franz-go
 	WAXWING_LANE=3 $(GO) test -C test/kafkaclients -count=1 -v -timeout 1h .
+
+kafka-programs: ## Streams, Spring, Debezium, Flink and MirrorMaker, which Maven fetches first
+	WAXWING_LANE=3 $(GO) test -C test/kafkaclients -count=1 -v -timeout 1h ./programs
 
 s3: ## the archive against a real S3 server, which is compiled first
 	$(GO) vet -C test/s3 .

@@ -12,7 +12,8 @@ jobs:
     strategy:
       fail-fast: false
       matrix: # the parts of NIGHTLY in the Makefile; together they would exceed the time of one job
-        part: [vuln, race-long, cross, test-peers, test-release, kubernetes, kafka-clients, s3, soak-long, fuzz-long]
+        part: [vuln, race-long, cross, test-peers, test-release, kubernetes, kafka-clients, kafka-programs, s3,
+          soak-long, fuzz-long]
     container:
       image: golang:1.26-bookworm
       options: --privileged # power cuts and small disks mount file systems
@@ -24,5 +25,5 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - run: make packages FOR=full
+      - run: make packages FOR=nightly
       - run: make nightly PARTS=${{ matrix.part }} VULN=required
