@@ -126,13 +126,13 @@ func TestG02WindowOutlives(t *testing.T) {
 func TestO05Atomic(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{})
 	c := n.Dial(t, "orders")
-	big := batch.AppendRecord(nil, &batch.Record{Body: make([]byte, 1<<19)})
+	big := batch.AppendRecord(nil, &batch.Record{Body: make([]byte, 4<<20)})
 	part := func(topic string, records []byte) protocol.PublishBatch {
 		return protocol.PublishBatch{Topic: topic, Count: 1, Records: records}
 	}
 	if m := c.Request(&protocol.Publish{Atomic: true,
 		Batches: []protocol.PublishBatch{part("a", big), part("b", big)}}); brokertest.Code(m) != protocol.CodeTooLarge {
-		t.Errorf("more than 1 MiB: %+v", m)
+		t.Errorf("more than 8 MiB: %+v", m)
 	}
 	if m := c.Request(&protocol.Publish{Atomic: true}); brokertest.Code(m) != protocol.CodeInvalid {
 		t.Errorf("no part: %+v", m)

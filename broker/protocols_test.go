@@ -108,6 +108,10 @@ func sameOperations(t *testing.T) []sameOperation {
 		{"", orders, &kmsg.ElectLeadersRequest{
 			Topics: []kmsg.ElectLeadersRequestTopic{{Topic: "orders", Partitions: []int32{0}}}}, ""},
 		{"", &protocol.Ping{}, &kmsg.ListPartitionReassignmentsRequest{}, ""},
+		{"", &protocol.Ping{}, &kmsg.DescribeQuorumRequest{}, ""},
+		{"", &protocol.Ping{}, &kmsg.DescribeACLsRequest{}, ""},
+		{"", &protocol.Ping{}, &kmsg.CreateACLsRequest{}, ""},
+		{"", &protocol.Ping{}, &kmsg.DeleteACLsRequest{}, ""},
 		{"", of(protocol.KindTopicAlter, "orders"), &kmsg.AlterPartitionAssignmentsRequest{
 			Topics: []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: "orders",
 				Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{}}}}}, "make a change that cannot succeed"},

@@ -125,7 +125,7 @@ func TestRequestRules(t *testing.T) {
 				protocol.CodeInvalid},
 			"a time to live": {&protocol.Request{Topic: "prices", TimeoutMs: 1000,
 				Record: batch.AppendRecord(nil, &batch.Record{TTL: time.Second})}, protocol.CodeInvalid},
-			"a long record": {askFor("prices", strings.Repeat("x", 1<<20)), protocol.CodeTooLarge},
+			"a long record": {askFor("prices", strings.Repeat("x", 8<<20)), protocol.CodeTooLarge},
 			"no window":     {&protocol.Respond{Sub: 2, Pattern: "prices"}, protocol.CodeInvalid},
 			"a window of a million": {&protocol.Respond{Sub: 2, Pattern: "prices", Window: 1_000_000},
 				protocol.CodeInvalid},
@@ -144,7 +144,7 @@ func TestRequestRules(t *testing.T) {
 		for name, m := range map[string]*protocol.Answer{
 			"no record":     {Call: call.Call},
 			"two records":   {Call: call.Call, Record: two},
-			"a long record": {Call: call.Call, Record: recordOf(strings.Repeat("x", 1<<20))},
+			"a long record": {Call: call.Call, Record: recordOf(strings.Repeat("x", 8<<20))},
 			"both":          {Call: call.Call, Record: recordOf("a"), Failed: true},
 		} {
 			if code, _ := errorOf(t, prices.Request(m)); code != protocol.CodeInvalid && code != protocol.CodeTooLarge {

@@ -69,9 +69,9 @@ func TestAtomic(t *testing.T) {
 	if _, err := c.PublishAtomic(t.Context(), many...); !errors.Is(err, client.ErrTooLarge) {
 		t.Errorf("200 partitions: %v", err)
 	}
-	half := strings.Repeat("x", 600<<10)
+	half := strings.Repeat("x", 5<<20)
 	if _, err := c.PublishAtomic(t.Context(), to("a", half), to("three", half)); !errors.Is(err, client.ErrTooLarge) {
-		t.Errorf("1.2 MiB: %v", err)
+		t.Errorf("10 MiB: %v", err)
 	}
 	if got := strings.Join(bodiesOf(t, c, "a"), ""); got != "123" {
 		t.Errorf("topic a holds %q", got)

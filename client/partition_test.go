@@ -149,10 +149,10 @@ func TestPublishLimits(t *testing.T) {
 		w := newFixture(t)
 		w.broker.create("orders", 1)
 		c := w.dial()
-		big := strings.Repeat("x", 1<<20)
+		big := strings.Repeat("x", 8<<20)
 		for name, r := range map[string]client.Record{
 			"body":        {Body: []byte(big)},
-			"key":         {Key: make([]byte, 32<<10+1)},
+			"key":         {Key: []byte(big)},
 			"headers":     {Headers: client.Headers{{Name: "a", Value: []byte(big)}}},
 			"not UTF-8":   {Headers: client.Headers{{Name: "\xff"}}},
 			"negative":    {TTL: -1},

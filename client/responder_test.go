@@ -45,7 +45,7 @@ func TestRequest(t *testing.T) {
 			case "fail":
 				return client.Record{}, errors.New("not for sale")
 			case "long":
-				return client.Record{Body: make([]byte, 2<<20)}, nil
+				return client.Record{Body: make([]byte, 9<<20)}, nil
 			}
 			return echo(ctx, q)
 		})
@@ -67,7 +67,7 @@ func TestRequest(t *testing.T) {
 			t.Errorf("%s: %v", body, err)
 		}
 	}
-	if _, err := shop.Request(t.Context(), "prices.eu", client.Record{Body: make([]byte, 2<<20)}); !errors.Is(err,
+	if _, err := shop.Request(t.Context(), "prices.eu", client.Record{Body: make([]byte, 9<<20)}); !errors.Is(err,
 		client.ErrTooLarge) {
 		t.Errorf("a long request: %v", err)
 	}

@@ -23,7 +23,7 @@ type Options struct {
 	Settings map[string]string // of all nodes; they override the others
 }
 
-// Start starts the nodes and waits until they serve. The caller kills the processes, also those that come with an error.
+// Start starts the nodes and waits until they serve. The caller kills the processes, also after an error.
 func Start(ctx context.Context, o Options) (processes []*launch.Process, _ error) {
 	classpath, err := Classpath(ctx, POM)
 	if err != nil {

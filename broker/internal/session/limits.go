@@ -81,7 +81,7 @@ func batchBytesFor(memory int) int {
 func (l Limits) Fitted() Limits {
 	initial := batch.DefaultLimits()
 	if l.BatchBytes == initial.Bytes {
-		l.BatchBytes = min(l.BatchBytes, l.WindowBytes, batchBytesFor(l.MemoryBytes))
+		l.BatchBytes = min(l.BatchBytes, max(l.WindowBytes, UsualBatchBytes), batchBytesFor(l.MemoryBytes))
 	}
 	if l.RecordBytes == initial.RecordBytes {
 		l.RecordBytes = min(l.RecordBytes, l.BatchBytes)

@@ -196,7 +196,7 @@ func badLines(f *fixture) {
 	f.must(f.native.Topics().Create(f.t.Context(), "table", client.TopicSpec{Compact: true}))
 	var got []string
 	for _, l := range f.lines(f.postLines("table", "{\"key\":\"a\"}\r\n\n{\n{}\n"+`{"key":"a","partition":1}
-		{"key":"`+strings.Repeat("k", 513)+`"}
+		{"key":"`+strings.Repeat("k", 2<<10)+`"}
 		{"key":"a","expect_offset":1}
 		{"key":"a","body":null}`)) {
 		got = append(got, fmt.Sprint(l.Line, " ", cmp.Or(l.Error.Code, fmt.Sprint(l.Offset))))
