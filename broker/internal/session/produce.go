@@ -3,6 +3,7 @@ package session
 import (
 	"cmp"
 	"errors"
+	"sync"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/authority"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
@@ -179,15 +180,21 @@ func (b *ProduceBatch) check(p *publication, r Right, j cluster.AuthVersion) (cm
 
 // encode returns the encoded command, and the size of its plain records.
 func (b *ProduceBatch) encode(c Compressors, cmd *state.Publish, overhead int) (_ []byte, count recordCount) {
-	size, compress := overhead, b.Compress
+	var compressing sync.WaitGroup // it is most of the work of a connection, so it gets the other cores
 	for i := range cmd.Batches {
 		part := &cmd.Batches[i]
 		count.records += int(part.Info.Count)
 		count.bytes += len(part.Records)
-		if compress {
-			part.Records, compress = c.Compress(part.Records)
+		if compress := func() { part.Records, _ = c.Compress(part.Records) }; b.Compress && i < len(cmd.Batches)-1 {
+			compressing.Go(compress)
+		} else if b.Compress {
+			compress()
 		}
-		size += state.BatchOverheadBytes + len(part.Records)
+	}
+	compressing.Wait()
+	size := overhead
+	for i := range cmd.Batches {
+		size += state.BatchOverheadBytes + len(cmd.Batches[i].Records)
 	}
 	whole := state.Produce{Oldest: b.Oldest, Adds: b.Adds, Publish: *cmd}
 	if b.Transaction != nil {
