@@ -19,7 +19,7 @@ const (
 	Stable              Phase = "Stable"
 )
 
-// Description is a group at one moment. Its assignments are valid in the phase Stable.
+// Description is a group at one moment. During a rebalance, its assignments are the earlier ones or none.
 type Description struct {
 	Name  topic.Name
 	Phase Phase

@@ -172,7 +172,7 @@ func (c *consumer) heartbeat() error { return c.f.Heartbeat("g", c.ref()) }
 func (c *consumer) leave() error     { _, err := c.f.Leave("g", c.ref()); return err }
 
 func (c *consumer) commit() error {
-	generation, err := c.f.CommitGeneration("g", c.ref())
+	generation, err := c.f.CommitGeneration("g", c.ref(), false)
 	if err != nil {
 		return err
 	}

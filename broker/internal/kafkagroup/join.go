@@ -134,7 +134,7 @@ func (g *group) replace(ctx context.Context, m *member, j *Join, waiting chan an
 	before, _ := m.Metadata(g.protocol)
 	now, supported := j.Metadata(g.protocol)
 	leaderID := g.members[0].ID
-	m.reply(answer{err: ErrFencedInstance})
+	m.reply(answer{Membership{MemberID: m.ID}, ErrFencedInstance})
 	j.Assignment = m.Assignment
 	g.update(m, j.KafkaMember)
 	if g.phase != Stable || !supported || g.vote() != g.protocol || !j.SameInput(before, now) {

@@ -112,8 +112,8 @@ func (g *group) current(ref MemberRef) (*member, error) {
 	switch {
 	case err != nil:
 		return nil, err
-	case ref.ID == "":
-		return nil, ErrUnknownMember
+	case ref.ID == "": // only its instance id has matched
+		return nil, ErrFencedInstance
 	case ref.Generation != g.generation:
 		return nil, ErrGeneration
 	}
@@ -158,8 +158,9 @@ func (c *Coordinator) Leave(name topic.Name, ref MemberRef) (owner string, err e
 }
 
 // CommitGeneration checks that a member may commit offsets now, and returns the generation for state.CommitOffsets.
-// That is an earlier one than the member's if a rebalance was interrupted.
-func (c *Coordinator) CommitGeneration(name topic.Name, ref MemberRef) (generation int, err error) {
+// That is an earlier one than the member's until its assignments are stored. As in Kafka, only a transaction may commit
+// while the group waits for them.
+func (c *Coordinator) CommitGeneration(name topic.Name, ref MemberRef, transaction bool) (generation int, err error) {
 	err = c.do(name, func(_ context.Context, g *group) error {
 		stored, ok := g.stored()
 		if !ok && len(g.members) == 0 {
@@ -168,7 +169,7 @@ func (c *Coordinator) CommitGeneration(name topic.Name, ref MemberRef) (generati
 		if _, err := g.current(ref); err != nil {
 			return err
 		}
-		if !ok || g.phase == CompletingRebalance {
+		if !ok || g.phase == CompletingRebalance && !transaction {
 			return ErrRebalancing
 		}
 		generation = min(stored.Generation, g.generation)

@@ -18,6 +18,9 @@ func (g *group) rebalance(reason string) {
 	g.coordinator.logger.Debug("Kafka group rebalances", "group", g.name, "generation", g.generation, "reason", reason)
 	for _, m := range g.members {
 		m.reply(answer{err: ErrRebalancing})
+		if g.phase == CompletingRebalance {
+			m.Assignment = nil
+		}
 	}
 	g.enter(PreparingRebalance)
 }

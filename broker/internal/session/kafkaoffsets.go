@@ -42,7 +42,7 @@ func (c *Caller) partitionsOf(text string, check func(topic.Name) *request.Error
 // Commit stores offsets in partitions that CommitPartitions has returned. A negative generation says that the caller is
 // no member; the group must then have none.
 func (g *KafkaGroup) Commit(ref kafkagroup.MemberRef, offsets []state.CommittedOffset) error {
-	cmd, err := g.commitCommand(ref, offsets)
+	cmd, err := g.commitCommand(ref, offsets, false)
 	if err == nil && ref.Generation < 0 {
 		err = g.caller.Node.KafkaGroups.CheckOutsider(g.name, g.own(ref))
 	}
@@ -66,12 +66,12 @@ func (g *KafkaGroup) Commit(ref kafkagroup.MemberRef, offsets []state.CommittedO
 	}
 }
 
-func (g *KafkaGroup) commitCommand(ref kafkagroup.MemberRef, offsets []state.CommittedOffset) (
+func (g *KafkaGroup) commitCommand(ref kafkagroup.MemberRef, offsets []state.CommittedOffset, transaction bool) (
 	cmd *state.CommitOffsets, err error) {
 	cmd = &state.CommitOffsets{Group: g.name, Offsets: offsets, By: string(g.caller.Peer.Principal)}
 	if ref.Generation >= 0 {
 		cmd.Member = ref.ID
-		cmd.Generation, err = g.caller.Node.KafkaGroups.CommitGeneration(g.name, g.own(ref))
+		cmd.Generation, err = g.caller.Node.KafkaGroups.CommitGeneration(g.name, g.own(ref), transaction)
 	}
 	return cmd, err
 }

@@ -97,7 +97,7 @@ func (t *Transaction) AddGroup(g *KafkaGroup) *request.Error {
 // Commit is KafkaGroup.Commit for offsets that count once the transaction commits; see state.StageOffsets.
 func (t *Transaction) Commit(g *KafkaGroup, ref kafkagroup.MemberRef, offsets []state.CommittedOffset,
 	adds bool) error {
-	commit, err := g.commitCommand(ref, offsets)
+	commit, err := g.commitCommand(ref, offsets, true)
 	if err == kafkagroup.ErrRebalancing { // transactional producers do not expect it
 		err = kafkagroup.ErrGeneration
 	}

@@ -49,11 +49,13 @@ func describeMembers(c *session.Access, d *kafkagroup.Description) (list []kmsg.
 		a := kmsg.DescribeGroupsResponseGroupMember{MemberID: m.ID, InstanceID: nullable(m.InstanceID),
 			ClientID: m.ClientID, ClientHost: "/" + m.Host}
 		switch metadata, _ := m.Metadata(d.Protocol); {
-		case d.Phase != kafkagroup.Stable:
 		case m.Principal == string(c.Peer.Principal):
 			a.ProtocolMetadata, a.MemberAssignment = metadata, m.Assignment
 		case d.ProtocolType == state.ConsumerProtocol:
 			a.ProtocolMetadata, a.MemberAssignment = filterMetadata(metadata, hidden), filterAssignment(m.Assignment, hidden)
+		}
+		if d.Phase != kafkagroup.Stable { // the protocol is not settled
+			a.ProtocolMetadata = nil
 		}
 		list = append(list, a)
 	}
