@@ -195,8 +195,12 @@ func (m *Machine) onEndTransaction(c *EndTransaction, e *Effects) Result {
 	}
 	old, r := m.transactionOf(&c.TransactionRef)
 	if old == nil && c.NewEpoch && c.Producer != 0 {
-		if t, ok := m.next.Transaction(c.ID, c.By.Principal); ok && t.before == c.ProducerEpoch && t.Phase == outcome {
+		switch t, ok := m.next.Transaction(c.ID, c.By.Principal); {
+		case !ok || t.before != c.ProducerEpoch || t.Phase == TransactionEmpty:
+		case t.Phase == outcome:
 			return Result{Transaction: t}
+		default: // not StatusFenced: Flink would ignore that it has lost a transaction
+			return noTransaction("the transaction of %q has ended the other way", c.ID)
 		}
 	}
 	switch {

@@ -63,4 +63,5 @@ const (
 	UnknownTopicID                     = 100
 	TransactionalIDNotFound            = 105
 	UnsupportedEndpointType            = 115
+	TransactionAbortable               = 120
 )

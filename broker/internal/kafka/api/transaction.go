@@ -29,6 +29,15 @@ func OfTransactionalID(fail *request.Error) error {
 	return fail
 }
 
+// Abortable is for versions that know TRANSACTION_ABORTABLE (KIP-890). If a partition or a group is not in the open
+// transaction, their producer can abort and go on, whereas INVALID_TXN_STATE may end it.
+func Abortable(err error) error {
+	if Code(err) == InvalidTxnState {
+		return &codeError{TransactionAbortable, *Text(err)}
+	}
+	return err
+}
+
 // TransactionCode is Code for a request to the coordinator of a transaction. All of them can be repeated.
 func (r *Request) TransactionCode(err error) int16 {
 	if Temporary(err) {

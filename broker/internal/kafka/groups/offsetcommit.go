@@ -49,7 +49,11 @@ func txnOffsetCommit(_ context.Context, r *api.Request, q *kmsg.TxnOffsetCommitR
 	t, refusal := r.Transaction(q.TransactionalID, q.ProducerID, q.ProducerEpoch)
 	commit(r, plain, &answer, refusal,
 		func(g *session.KafkaGroup, m kafkagroup.MemberRef, offsets []state.CommittedOffset) error {
-			return t.Commit(g, m, offsets, q.Version >= 5)
+			err := t.Commit(g, m, offsets, q.Version >= 5)
+			if q.Version >= 4 {
+				return api.Abortable(err)
+			}
+			return err
 		})
 	a.Topics = make([]kmsg.TxnOffsetCommitResponseTopic, len(answer.Topics))
 	for i, t := range answer.Topics {

@@ -30,7 +30,7 @@ type producing struct {
 
 	request         *api.Request
 	transactionalID *string
-	adds            bool // a batch adds its partition to the transaction (KIP-890)
+	version         int16
 
 	unpacked session.Unpacked
 }
@@ -49,7 +49,7 @@ func produce(ctx context.Context, r *api.Request, q *kmsg.ProduceRequest, a *kms
 		batches += len(t.Partitions)
 	}
 	p := &producing{r.Caller(), api.ConnState[oldestBatches](r), make(chan outcome, batches), r, q.TransactionID,
-		q.Version >= 12, 0}
+		q.Version, 0}
 	for _, t := range q.Topics {
 		answers := make([]kmsg.ProduceResponseTopicPartition, len(t.Partitions))
 		a.Topics = append(a.Topics, kmsg.ProduceResponseTopic{Topic: t.Topic, Partitions: answers})
@@ -110,7 +110,7 @@ func (p *producing) propose(name string, raw []byte, answer *kmsg.ProduceRespons
 		Received: len(raw), Request: &p.unpacked}
 	var at place
 	if parsed.Transactional && err == nil {
-		b.Adds = p.adds
+		b.Adds = p.version >= 12 // KIP-890
 		if b.Transaction, err = p.request.Transaction(*cmp.Or(p.transactionalID, new("")), parsed.Producer,
 			parsed.Epoch); err != nil {
 			p.outcomes <- outcome{answer: answer, err: err}
@@ -175,6 +175,9 @@ func (p *producing) finish(ctx context.Context, silent bool) error {
 		select {
 		case o := <-p.outcomes:
 			o.err = gaps.answer(o.place, o.err)
+			if p.version >= 11 {
+				o.err = api.Abortable(o.err)
+			}
 			o.fill()
 			first = cmp.Or(first, o.err)
 		case <-ctx.Done():

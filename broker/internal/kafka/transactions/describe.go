@@ -69,7 +69,7 @@ func describeTransactions(_ context.Context, r *api.Request, q *kmsg.DescribeTra
 			continue
 		}
 		seen[id] = true
-		d := kmsg.DescribeTransactionsResponseTransactionState{TransactionalID: id, StartTimestamp: -1}
+		d := kmsg.DescribeTransactionsResponseTransactionState{TransactionalID: id}
 		switch t, fail := c.Transaction(id); {
 		case fail != nil || behind != nil:
 			d.ErrorCode = r.TransactionCode(api.OfTransactionalID(cmp.Or(fail, behind)))
@@ -86,7 +86,7 @@ func describeTransactions(_ context.Context, r *api.Request, q *kmsg.DescribeTra
 
 func describe(r *api.Request, t *state.Transaction, d *kmsg.DescribeTransactionsResponseTransactionState) {
 	d.State, d.TimeoutMillis = states[t.Phase], int32(t.TimeoutMs)
-	d.ProducerID, d.ProducerEpoch = t.Producer, int16(t.Epoch)
+	d.ProducerID, d.ProducerEpoch, d.StartTimestamp = t.Producer, int16(t.Epoch), -1
 	if t.Phase == state.TransactionOpen {
 		d.StartTimestamp = t.ChangedMs
 	}

@@ -25,7 +25,7 @@ func code(r *api.Request, err error, knowsFenced bool) int16 {
 // initProducerID gives a producer without a transactional id a random id. Such ids belong to an identity, so nothing is
 // stored and no right is needed.
 func initProducerID(_ context.Context, r *api.Request, q *kmsg.InitProducerIDRequest, a *kmsg.InitProducerIDResponse) {
-	if q.TransactionalID == nil || *q.TransactionalID == "" {
+	if q.TransactionalID == nil {
 		a.ProducerID = rand.Int64()
 		return
 	}

@@ -229,7 +229,7 @@ func TestFencing(t *testing.T) {
 		lost, late := *p, *p // the first does not get the answer; the requests of the second are delayed
 		lost.Client, late.Client = kafkatest.Dial(t, w.Leader(), "app"), kafkatest.Dial(t, w.Leader(), "app")
 		want(t, p.End(true)|lost.End(true), 0)
-		want(t, fmt.Sprint(lost.Epoch, late.End(false)), fmt.Sprint(p.Epoch, api.ProducerFenced))
+		want(t, fmt.Sprint(lost.Epoch, late.End(false)), fmt.Sprint(p.Epoch, api.InvalidTxnState))
 		want(t, p.Produce("a", "open-1"), 0)
 		want(t, fmt.Sprint(late.End(true), late.Produce("b", "x")), "90 47")
 		w.wantRead("a", "3=committed-1 ", 5)
@@ -246,10 +246,10 @@ func TestClientsWithoutKIP890(t *testing.T) {
 	inWorld(t, brokertest.Options{Nodes: 3}, func(t *testing.T, w *world) {
 		p := w.producer("app", "p")
 		p.Old = true
-		want(t, p.Produce("a", "x"), api.InvalidTxnState)
+		want(t, p.Produce("a", "x"), api.TransactionAbortable)
 		want(t, p.Add("missing"), api.UnknownTopicOrPartition)
 		want(t, p.Add("a")|p.Add("b")|p.Produce("a", "aborted-1")|p.End(false)|p.End(false), 0)
-		want(t, fmt.Sprint(p.End(true), p.Produce("a", "late")), "48 48")
+		want(t, fmt.Sprint(p.End(true), p.Produce("a", "late")), "48 120")
 		want(t, p.Add("a")|p.Produce("a", "committed-1"), 0)
 
 		// A node that was paused must not pass on what it finds in its sockets.
@@ -299,7 +299,7 @@ func TestBrokerAborts(t *testing.T) {
 				w.wantRead("a", "1=plain ", 3)
 				want(t, other.End(true), 0)
 				if name == "timeout" { // nobody has taken the id over, so the producer can go on
-					want(t, fmt.Sprint(p.Produce("a", "x"), p.End(true), p.End(false), p.Produce("a", "y")), "47 90 0 0")
+					want(t, fmt.Sprint(p.Produce("a", "x"), p.End(true), p.End(false), p.Produce("a", "y")), "47 48 0 0")
 				}
 			})
 		})
@@ -447,7 +447,7 @@ func TestOperatorsSeeAndAbortTransactions(t *testing.T) {
 
 		want(t, errors.Is(w.native.AbortTransaction(ctx, "shop/1", ""), client.ErrInvalid), true)
 		leader.Do("DELETE", "/v1/transactions/shop%2F1?identity=spiffe://test.example/client/app", "").Want(200)
-		want(t, p.End(true), api.ProducerFenced)
+		want(t, p.End(true), api.InvalidTxnState)
 		w.wantRead("a", "0=committed-1 ", 5)
 		leader.Do("GET", "/metrics", "").Want(200, "aborted_ranges 1", `transactions_total{outcome="admin"} 1`,
 			`transactions_total{outcome="committed"} 1`)
