@@ -96,7 +96,11 @@ func (t configTable) edit(set configs, e *edit) error {
 	case c.kind != kmsg.ConfigTypeList:
 		return api.Errorf(api.InvalidConfig, "%s is not a list; set the whole value", c.name)
 	default:
-		list := strings.Split(cmp.Or(set[c.name], c.initial), ",")
+		value, isSet := set[c.name]
+		if !isSet {
+			value = c.initial
+		}
+		list := strings.Fields(strings.ReplaceAll(value, ",", " "))
 		for item := range strings.SplitSeq(strings.ReplaceAll(*e.Value, " ", ""), ",") {
 			if e.Op == kmsg.IncrementalAlterConfigOpSubtract {
 				list = slices.DeleteFunc(list, func(s string) bool { return s == item })

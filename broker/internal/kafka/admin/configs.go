@@ -69,7 +69,7 @@ func newConfigTable(c *session.Access) configTable {
 	const never, unpackedMax, notThrottled = math.MaxInt64, math.MaxInt32 - 8, "partitions never move"
 	return configTable{
 		// These are settings of Waxwing; see setting.Setting.Kafka.
-		choice(cleanupPolicy, kmsg.ConfigTypeList, "delete", "compact", "compact,delete", "delete,compact"),
+		choice(cleanupPolicy, kmsg.ConfigTypeList, "delete", "compact", "compact,delete", "delete,compact", ""),
 		choice("compression.type", text, "producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"),
 		number("delete.retention.ms", long, 86_400_000, 0),
 		number("max.compaction.lag.ms", long, never, 1),
@@ -78,7 +78,7 @@ func newConfigTable(c *session.Access) configTable {
 		number("message.timestamp.after.max.ms", long, never, 0),
 		choice(timestampType, text, "CreateTime", "LogAppendTime"),
 		number("min.compaction.lag.ms", long, 0, 0),
-		number("retention.bytes", long, -1, -1),
+		number("retention.bytes", long, -1, math.MinInt64),
 		number("retention.ms", long, -1, -1),
 
 		// These are always true.

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -72,7 +71,10 @@ func (t configTable) describe(spec protocol.TopicSpec) []config {
 		if c.name == minInSync { // otherwise tools would warn of too few replicas
 			c.initial = strconv.Itoa(placementOf(spec).atMost(int(c.most)))
 		}
-		list[i] = newConfig(c.name, c.kind, cmp.Or(value, c.initial), isSet)
+		if !isSet {
+			value = c.initial
+		}
+		list[i] = newConfig(c.name, c.kind, value, isSet)
 	}
 	return list
 }

@@ -19,8 +19,20 @@ import (
 // settings, changes them as Kafka would, and turns them into settings again (docs/decisions/0571).
 type configs map[string]string
 
-// deletes reports whether the cleanup policy lets retention, and clients, delete the oldest records.
-func (set configs) deletes() bool { return set[cleanupPolicy] != "compact" }
+// deletes reports whether the cleanup policy lets retention delete the oldest records.
+func (set configs) deletes() bool {
+	policy, ok := set[cleanupPolicy]
+	return !ok || strings.Contains(policy, "delete")
+}
+
+// checkLags refuses lags that contradict each other, also before the topic is compacted.
+func (set configs) checkLags() error {
+	least, _ := strconv.ParseInt(set["min.compaction.lag.ms"], 10, 64)
+	if most, err := strconv.ParseInt(set["max.compaction.lag.ms"], 10, 64); err == nil && most < least {
+		return api.Errorf(api.InvalidConfig, "max.compaction.lag.ms must be at least min.compaction.lag.ms")
+	}
+	return nil
+}
 
 // whenTrue has the value of each config that stands for a Bool setting.
 var whenTrue = map[string]string{cleanupPolicy: "compact", timestampType: "LogAppendTime"}
@@ -133,5 +145,5 @@ func (t configTable) write(spec protocol.TopicSpec, set configs) (protocol.Topic
 	replicas := placementOf(spec)
 	spec.KafkaConfigs = strings.Join(rest, " ")
 	spec, tooLong := replicas.in(spec)
-	return spec, cmp.Or(err, tooLong)
+	return spec, cmp.Or(err, set.checkLags(), tooLong)
 }

@@ -100,7 +100,8 @@ func TestSettingsThatWouldBeContradictedAreRefused(t *testing.T) {
 		c.create(1, 1, "")
 		for _, settings := range []string{"min.insync.replicas=2", "max.message.bytes=10485760", "segment.bytes=many",
 			"unclean.leader.election.enable=true", "message.timestamp.before.max.ms=1000", "remote.storage.enable=true",
-			"compression.type=brotli", "min.cleanable.dirty.ratio=2", "min.cleanable.dirty.ratio=NaN", "cleanup.policy=",
+			"compression.type=brotli", "min.cleanable.dirty.ratio=2", "min.cleanable.dirty.ratio=NaN", "cleanup.policy=,",
+			"min.compaction.lag.ms=9 max.compaction.lag.ms=8",
 			"cleanup.policy=compact min.compaction.lag.ms=9 max.compaction.lag.ms=8", "max.compaction.lag.ms=0"} {
 			got := []int16{console{k: c.k, topic: "new"}.create(1, 1, settings), c.alter(settings), c.replace(settings)}
 			if fmt.Sprint(got) != "[40 40 40]" || c.configs(false) != "" {
@@ -122,7 +123,8 @@ func TestAppendSubtractAndNativeChanges(t *testing.T) {
 		want(c.create(1, 1, "retention.ms=1000"), 0, "retention.ms=1000", time.Second)
 		want(c.alter("retention.ms+=1"), api.InvalidConfig, "retention.ms=1000", time.Second)
 		want(c.alter("retention.ms=1 retention.ms=2"), api.InvalidRequest, "retention.ms=1000", time.Second)
-		want(c.alter("cleanup.policy-=delete"), api.InvalidConfig, "retention.ms=1000", time.Second)
+		want(c.alter("cleanup.policy-=delete"), 0, "cleanup.policy= retention.ms=1000", 0)
+		want(c.alter("cleanup.policy+=delete"), 0, "cleanup.policy=delete retention.ms=1000", time.Second)
 		want(c.alter("cleanup.policy+=compact"), 0, "cleanup.policy=delete,compact retention.ms=1000", time.Second)
 		want(c.alter("cleanup.policy-=delete"), 0, "cleanup.policy=compact retention.ms=1000", 0)
 		want(c.alter("cleanup.policy+=compact,delete"), 0, "cleanup.policy=compact,delete retention.ms=1000", time.Second)
