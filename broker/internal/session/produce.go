@@ -29,7 +29,7 @@ type ProduceBatch struct {
 
 	// Convert returns the records as plain blobs of at most BytesMax bytes together. It is called once the caller has
 	// the right to publish, and these bytes fit its budget. If they are too few, it may be called again with more.
-	Convert  func(batch.Limits) ([]protocol.PlainBatch, error)
+	Convert  func(limits batch.Limits, compacted bool) ([]protocol.PlainBatch, error)
 	BytesMax int // at most Limits.ProduceBytes
 	Received int // its bytes in the request
 	Request  *Unpacked
@@ -156,7 +156,7 @@ func (b *ProduceBatch) check(p *publication, r Right, j cluster.AuthVersion) (cm
 	if fail := checkMessageBytes(ts[0].topic, "batch", b.Received); fail != nil {
 		return cmd, fail
 	}
-	blobs, err := b.Convert(c.Node.batchLimits(ts[0].topic))
+	blobs, err := b.Convert(c.Node.batchLimits(ts[0].topic), ts[0].topic.Spec.Compact)
 	if b.unpacked = 0; err != nil {
 		if b.Compress { // it is unknown how far it got
 			b.unpacked = b.BytesMax

@@ -14,6 +14,8 @@ const blobBytes = 256 << 10 // as the native client builds them
 
 // Converter converts record batches to blobs. The zero value is ready. One goroutine uses it at a time.
 type Converter struct {
+	NeedsKeys bool // the topic is compacted; the error then names the first record without a key
+
 	unpacker unpacker
 	record   batch.Record
 	names    batch.Names
@@ -99,6 +101,9 @@ func (c *Converter) readRecord(raw []byte, b *Batch, lim *batch.Limits) error {
 	}
 	if in.failed || headers < 0 || len(in.rest) > 0 {
 		return invalid("its fields do not match its length")
+	}
+	if c.NeedsKeys && r.Key == nil {
+		return invalid("the topic is compacted, so every record needs a key")
 	}
 	return batch.Check(r, lim)
 }

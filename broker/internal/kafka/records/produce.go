@@ -126,13 +126,14 @@ func (p *producing) propose(name string, raw []byte, answer *kmsg.ProduceRespons
 	b.BytesMax = parsed.ConvertedBytes(p.caller.Limits.ProduceBytes())
 	var converter *recordbatch.Converter // it is large, so it is not held while the batch waits for the budget
 	var refusal error                    // it is reported only to those who may publish
-	b.Convert = func(limits batch.Limits) ([]protocol.PlainBatch, error) {
+	b.Convert = func(limits batch.Limits, compacted bool) ([]protocol.PlainBatch, error) {
 		if refusal = err; err != nil {
 			return nil, request.Invalid("%v", err)
 		}
 		if converter == nil {
 			converter = converters.Get().(*recordbatch.Converter)
 		}
+		converter.NeedsKeys = compacted
 		blobs, err := converter.Convert(&parsed, &limits, b.BytesMax)
 		if e, ok := errors.AsType[*recordbatch.RecordError](err); ok {
 			refusal = refuseRecord(e, parsed.Count(), answer)
