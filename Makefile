@@ -168,7 +168,7 @@ kubernetes: ## the Helm chart on a real Kubernetes, which is compiled first; nee
 	WAXWING_LANE=3 $(GO) test -C test/kubernetes -count=1 -v -timeout 2h .
 
 kafka-clients: ## the matrix of Kafka clients, and the whole test suite of franz-go
-	WAXWING_LANE=3 $(GO) test -C test/kafkaclients -count=1 -v -timeout 1h .
+	WAXWING_LANE=3 $(GO) test -C test/kafkaclients -count=1 -v -timeout 1h ./...
 
 kafka-programs: ## Streams, Spring, Debezium, Flink and MirrorMaker, which Maven fetches first
 	WAXWING_LANE=3 $(GO) test -C test/kafkaclients -count=1 -v -timeout 1h ./programs

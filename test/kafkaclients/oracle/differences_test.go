@@ -1,0 +1,127 @@
+package oracle
+
+// difference is one in which Waxwing deliberately answers otherwise than Kafka.
+type difference struct {
+	page  string // the bold text of its item in docs/kafka.md; "" = no program acts on it
+	why   string
+	forks bool // the states of the brokers differ from here on, so later steps cannot be compared
+	// lines match "v13 STEP (SITUATION) FIELD: Kafka VALUE, Waxwing VALUE". The situation is the state of the
+	// actor's transaction or group before the step. A script must show each of them.
+	lines []string
+}
+
+var differences = []difference{
+	// Producers.
+	{page: "A batch never overtakes one that was refused",
+		why:   "the producer may send the first one again, and it would then be lost as out of order",
+		forks: true, lines: []string{
+			`produce.* \(unknown, follows a refusal.*ErrorCode: Kafka OK, Waxwing OUT_OF_ORDER_SEQ`}},
+	{page: "A repeated batch is recognised among the last 16",
+		why:   "its offset is the true answer, and an error would make the producer write it again under a new epoch",
+		lines: []string{`produce.* \(repeats.*ErrorCode: Kafka OUT_OF_ORDER_SEQUENCE_NUMBER, Waxwing OK`}},
+	{page: "An unknown producer goes on at any sequence, also with KIP-890",
+		why:   "Kafka refuses the batch, and then commits the transaction without it",
+		forks: true, lines: []string{
+			`^v1[23] [pq] .*produce.* \(unknown.*ErrorCode: Kafka OUT_OF_ORDER_SEQUENCE_NUMBER, Waxwing OK`}},
+	{page: "A late batch does not block the next transaction",
+		why:   "Kafka waits for the refused batch although it has stored it before, so the producer needs a new epoch",
+		forks: true, lines: []string{
+			`[pq] produce.* \(follows a refusal, in sequence.*ErrorCode: Kafka OUT_OF_ORDER_SEQUENCE_NUMBER, Waxwing OK`}},
+	{page: "Header names that start with `waxwing-` are refused",
+		why:   "readers can trust the headers that the broker adds",
+		forks: true, lines: []string{`shape=reserved .*ErrorCode: Kafka OK, Waxwing INVALID_RECORD`}},
+	{why: "no client sends it. Sequences in and outside transactions are kept apart, so it cannot harm the transaction",
+		forks: true, lines: []string{`produce outside .*Ongoing\) .*ErrorCode: Kafka INVALID_TXN_STATE, Waxwing OK`}},
+	{why: "Kafka takes the record's own time for the time of appending, which the first answer did not",
+		lines: []string{`produce .*repeats.*LogAppendTime: Kafka some, Waxwing -1$`}},
+	{why: "clients read the start of the log only with UNKNOWN_PRODUCER_ID; Kafka adds it to some other refusals",
+		lines: []string{`produce .*refused.*\.LogStartOffset: Kafka \d+, Waxwing -1$`}},
+
+	// Readers.
+	{page: "The first leader epoch is 1",
+		why: "sarama and kafka-go send 0 for none. Committed offsets have the current epoch",
+		lines: []string{`LeaderEpoch: Kafka 0, Waxwing 1$`, `(offsets|OffsetFetch) .*LeaderEpoch: Kafka -1, Waxwing 1$`,
+			`OffsetForLeaderEpoch first .*(EndOffset|LeaderEpoch): Kafka -1, Waxwing 1$`}},
+	{page: "A search by time finds only records",
+		why:   "Kafka also finds the marker of a transaction, which has the broker's time and which no program can read",
+		lines: []string{`list time=2 marker .*(Offset|Timestamp|LeaderEpoch): Kafka \d+, Waxwing -1$`}},
+	{why: "old clients pass an aborted record at offset 0 once more is stable; docs/decisions/0560 says why",
+		lines: []string{`^v(\d|10) c fetch .*committed .* \.Next: Kafka 1, Waxwing 0$`}},
+	{why: "after DeleteRecords in an open transaction, Kafka names a stable offset that it would refuse to fetch",
+		lines: []string{`(fetch|list) committed.* trimmed .*Offset: Kafka 0, Waxwing 2$`}},
+
+	// Transactions.
+	{page: "A transaction takes an offset only where it has records",
+		why:   "one entry of the log ends it everywhere, so no partition needs a marker to learn of that",
+		forks: true, lines: []string{`a partition without records.*\) end\d.*\.Offset: `}},
+	{page: "A fenced producer stays fenced",
+		why:   "Kafka aborts the open transaction before it looks at the epoch in InitProducerId",
+		forks: true, lines: []string{
+			`init.* \(fenced, Ongoing.*\) transaction: Kafka CompleteAbort, Waxwing Ongoing$`}},
+	{page: "A fenced producer stays fenced",
+		why:   "Kafka takes it for a repeated InitProducerId and hands out the current epoch, although that has been used",
+		forks: true, lines: []string{
+			`init.* \(fenced, (Complete|Ongoing).*\) .ErrorCode: Kafka OK, Waxwing (PRODUCER_FENCED|INVALID_PRODUCER_EPOCH)`}},
+	{page: "A refused batch or offset opens no transaction",
+		why:   "Kafka adds the partition first, and would then commit a transaction that has none of its records",
+		forks: true, lines: []string{
+			`^v1[23] .*(produce|stage).* transaction: Kafka Ongoing, Waxwing (Empty|Complete\w+)$`}},
+	{why: "an InitProducerId that gets no new epoch changes nothing, so a repeated EndTxn still learns the outcome",
+		forks: true, lines: []string{`init.*Complete\w+\) transaction: Kafka Empty, Waxwing Complete\w+$`}},
+	{why: "librdkafka retries INVALID_REQUEST for ever, so every invalid id is answered like a denied one",
+		lines: []string{`InitProducerID empty .*: Kafka INVALID_REQUEST, Waxwing TRANSACTIONAL_ID_AUTHORIZATION_FAILED`}},
+	{why: "a finished transaction keeps only what a repeated commit needs, so that many ids fit into memory",
+		lines: []string{`transaction \(Complete\w+\) .*StartTimestamp: Kafka some, Waxwing -1$`}},
+	{why: "no coordinator writes markers, so a partition describes a producer by its last batch",
+		lines: []string{`producers .*CoordinatorEpoch: Kafka 0, Waxwing -1$`,
+			`^v1[23] c producers .*(LastSequence: Kafka -1|ProducerEpoch: Kafka #2), Waxwing #?1$`}},
+
+	// Groups.
+	{page: "A member cannot commit before its first assignment",
+		why:   "it has no partitions, so its offsets could only overwrite those of their owners",
+		forks: true, lines: []string{
+			`store .*\(PreparingRebalance, no assignment yet\) .*ErrorCode: Kafka OK, Waxwing REBALANCE_IN_PROGRESS`,
+			`stage member=a .*\(no assignment yet.*.*ErrorCode: Kafka OK, Waxwing ILLEGAL_GENERATION`}},
+	{page: "A static member that restarts with other topics starts a rebalance",
+		why:   "on Kafka it keeps its old partitions, and nobody reads the new topics",
+		forks: true, lines: []string{
+			`join restart u/0 \(Stable\) (group|s.Generation|s.SkipAssignment|s.LeaderID|s.Members): `}},
+	{page: "A member's own earlier assignors do not count against it",
+		why:   "on Kafka, the only member of a group cannot change its assignor until its old session has ended",
+		forks: true, lines: []string{`a join protocols=other .*: Kafka INCONSISTENT_GROUP_PROTOCOL, Waxwing OK`}},
+	{page: "`session.timeout.ms` may be as short as 1 s",
+		why:   "Kafka's operators can lower its minimum of 6 s; there is no such setting here, and their programs must work",
+		forks: true, lines: []string{
+			`join session=5999 .*ErrorCode: Kafka INVALID_SESSION_TIMEOUT, Waxwing (OK|MEMBER_ID_REQ)`}},
+	{why: "a request that is refused stores nothing; Kafka keeps an empty group for some minutes",
+		lines: []string{`join protocols=none .* group: Kafka Empty, Waxwing Dead$`}},
+	{why: "Kafka goes on showing the client id of a static member's first process",
+		lines: []string{`group .*Members\[[ij]\].ClientID: `}},
+	{why: "groups have no settings to describe or alter",
+		lines: []string{`DescribeGroups .*AuthorizedOperations: Kafka 3400, Waxwing 328$`}},
+
+	// Topics.
+	{page: "A compacted topic cannot get more partitions",
+		why:   "keys would move, and their old values would stay in the old partition for ever",
+		forks: true, lines: []string{`CreatePartitions compacted .*ErrorCode: Kafka OK, Waxwing INVALID_PARTITIONS`}},
+	{page: "Some defaults of topics differ",
+		why: "a default says what the broker does, and that is the same for all protocols",
+		lines: []string{`\[retention.ms\].Value: Kafka 604800000, Waxwing -1$`,
+			`\[max.message.bytes\].Value: Kafka 1048588, Waxwing 8388620$`,
+			`\[message.timestamp.after.max.ms\].Value: Kafka 3600000, Waxwing 9223372036854775807$`,
+			`\[flush.(messages|ms)\].Value: Kafka 9223372036854775807, Waxwing [01]$`}},
+	{page: "A setting that Waxwing would not honour is refused",
+		why:   "a program must not rely on a promise that nobody keeps",
+		forks: true, lines: []string{refusedSetting("min.insync.replicas=2"),
+			refusedSetting("unclean.leader.election.enable=true"), refusedSetting("message.timestamp.before.max.ms=1000")}},
+	{why: "these tune Kafka's files and have no effect here. Kafka 3 accepts such a small segment, too",
+		forks: true, lines: []string{
+			`set (segment.bytes=1000|compression.gzip.level=0) .*ErrorCode: Kafka INVALID_CONFIG, Waxwing OK`}},
+	{why: "the defaults of topics do not come from settings of the brokers",
+		lines: []string{`ConfigSynonyms: Kafka .cleanup.policy log.cleanup.policy., Waxwing .cleanup.policy.$`,
+			`\[min.insync.replicas\].Source: Kafka (3|DYNAMIC_DEFAULT_BROKER_CONFIG), Waxwing (5|DEFAULT_CONFIG)$`}},
+}
+
+func refusedSetting(setting string) string {
+	return "set " + setting + " .*ErrorCode: Kafka OK, Waxwing INVALID_CONFIG"
+}

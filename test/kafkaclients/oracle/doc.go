@@ -1,0 +1,3 @@
+// Package oracle sends the same sequences of requests to Apache Kafka and to Waxwing, and compares the answers.
+// differences_test.go lists the deliberate differences; any other fails the test.
+package oracle
