@@ -43,7 +43,7 @@ func smallestMemory(t *testing.T) int {
 	return mib << 20
 }
 
-// smallNodes are nodes in cgroups with the smallest memory. Their configuration does not mention it.
+// smallNodes are nodes in cgroups with little memory. Their configuration does not mention it.
 type smallNodes struct {
 	*processtest.Cluster
 	t      *testing.T
@@ -56,9 +56,13 @@ type smallNodes struct {
 }
 
 func newSmallNodes(t *testing.T, o processtest.Options) *smallNodes {
+	return newNodesWith(t, smallestMemory(t), o)
+}
+
+func newNodesWith(t *testing.T, memory int, o processtest.Options) *smallNodes {
 	s := &smallNodes{t: t, groups: map[string]*processtest.Cgroup{}}
 	for i := range max(o.Nodes, 1) {
-		s.groups[fmt.Sprint("n", i+1)] = processtest.NewCgroup(t, smallestMemory(t))
+		s.groups[fmt.Sprint("n", i+1)] = processtest.NewCgroup(t, memory)
 	}
 	if lane.RaceDetector() || os.Getenv("WAXWING_BINARY") != "" { // the detector needs several times the memory
 		o.Binary = processtest.Build(t)
@@ -147,7 +151,7 @@ const (
 func (s *smallNodes) burst(topic string, nodes, bodyBytes, bytes int) int {
 	s.t.Helper()
 	var publishers sync.WaitGroup
-	each, random := bytes/bodyBytes/smallIdentities, make([]byte, 2<<20)
+	each, random := bytes/bodyBytes/smallIdentities, make([]byte, 1<<20+bodyBytes)
 	rand.Read(random)
 	for i := range smallIdentities {
 		c := s.dial(fmt.Sprint("client-", i), i%nodes)
@@ -169,10 +173,10 @@ func (s *smallNodes) burst(topic string, nodes, bodyBytes, bytes int) int {
 
 // burstOthers publishes large records to the first node over HTTPS and Kafka, eight at a time for each identity. It
 // repeats those that are refused.
-func (s *smallNodes) burstOthers(topic string, rounds int) {
+func (s *smallNodes) burstOthers(topic string, bodyBytes, rounds int) {
 	s.t.Helper()
 	var publishers sync.WaitGroup
-	body := make([]byte, largestBody-1024)
+	body := make([]byte, bodyBytes-1024)
 	rand.Read(body)
 	produce := &kmsg.ProduceRequest{Version: 7, Acks: -1, Topics: []kmsg.ProduceRequestTopic{{Topic: topic,
 		Partitions: []kmsg.ProduceRequestTopicPartition{{Records: recordbatchtest.Encode(
@@ -357,7 +361,7 @@ func TestSmallestMemory(t *testing.T) {
 	stop := s.read("large")
 	small := s.burst("small", 3, 256, bytes/lane.Pick(0, 8, 2))
 	s.passed("small records and readers")
-	s.burstOthers("others", lane.Pick(0, 1, 3))
+	s.burstOthers("others", largestBody, lane.Pick(0, 1, 3))
 	s.passed("HTTPS, Kafka and readers")
 	s.kill("n3")
 	large += s.burst("large", 2, largestBody, bytes*3/2)
@@ -374,6 +378,32 @@ func TestSmallestMemory(t *testing.T) {
 	s.passed("restart")
 	s.wantRecords("large", 0, large)
 	s.wantRecords("small", 1, small)
+}
+
+// TestLargestRecordsFitMemory: three nodes with 1 GiB take records of 8 MiB in all protocols, serve slow readers, catch
+// up and restart.
+func TestLargestRecordsFitMemory(t *testing.T) {
+	lane.Need(t, 3, "O-07")
+	const body = 8<<20 - 64
+	s := newNodesWith(t, 1<<30, processtest.Options{Nodes: 3, HTTPS: true, Kafka: true})
+	s.start(s.IDs...)
+	s.createTopic("large", smallPartitions)
+	s.createTopic("others", 1)
+	large := s.burst("large", 3, body, 3*smallIdentities*body)
+	s.passed("native")
+	stop := s.read("large")
+	s.kill("n3")
+	s.burstOthers("others", body, 1)
+	s.passed("HTTPS, Kafka and readers")
+	s.start("n3")
+	large += s.burst("large", 2, body, smallIdentities*body)
+	s.wantRecords("large", 2, large)
+	s.passed("catch-up")
+	stop()
+	s.kill(s.IDs...)
+	s.start(s.IDs...)
+	s.wantRecords("large", 0, large)
+	s.passed("restart")
 }
 
 // TestSmallNodeFollowsLargeOnes: a node with the smallest memory catches up with nodes that have no limit.
