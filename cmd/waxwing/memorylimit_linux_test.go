@@ -432,6 +432,33 @@ func TestReplayFitsMemory(t *testing.T) {
 	s.wantRecords("large", 0, records)
 }
 
+// TestDeadLettersFitMemory: a member leaves with more records than the node has memory, and all die at once.
+func TestDeadLettersFitMemory(t *testing.T) {
+	lane.Need(t, 2, "O-07")
+	s := newSmallNodes(t, processtest.Options{})
+	s.start("n1")
+	s.createTopic("large", smallPartitions)
+	s.createTopic("dead", 1)
+	records, c := s.burst("large", 1, largestBody, 300<<20), s.dial("admin", 0)
+	_, _, err := c.Groups().Create(s.ctx, "g", client.GroupSpec{Topics: []string{"large"}, AckWait: time.Hour,
+		MaxDeliver: 1, DeadLetter: "dead"}, client.Earliest())
+	s.must(err)
+	member, err := c.OpenConsumer(s.ctx, "g", client.ConsumeOptions{Window: records})
+	s.must(err)
+	for range records {
+		_, err := member.Next(s.ctx)
+		s.must(err)
+	}
+	s.must(member.Close())
+	dead, err := c.Subscribe(s.ctx, client.SubscribeOptions{Topics: []string{"dead"}, From: client.Earliest()})
+	s.must(err)
+	for range records {
+		_, err := dead.Next(s.ctx)
+		s.must(err)
+	}
+	s.passed("dead letters")
+}
+
 // TestStalledRequestsFitMemory: 50 HTTP/2 connections open 32 requests each, with many headers. They never finish a
 // body, and take no answer. The node survives, and serves another identity.
 func TestStalledRequestsFitMemory(t *testing.T) {

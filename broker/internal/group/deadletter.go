@@ -70,6 +70,11 @@ func (w *deadLetterWriter) propose(l *coordinator, by identity.Principal, spki [
 		}
 		all.expect()
 		l.proposeOne(by, spki, items[:n], all.take)
+		for _, s := range items[:n] { // the command has the records, and the items stay until the last one is answered
+			if s.Op == state.SettleDead {
+				s.DeadLetter.Records = nil
+			}
+		}
 		items = items[n:]
 	}
 	all.take(nil, 0)
