@@ -20,6 +20,12 @@ type config = kmsg.DescribeConfigsResponseResourceConfig
 // resourceEntries is what the settings of one resource cost.
 const resourceEntries = 24
 
+// othersMax limits the answers of one request that the limit on topics does not: for brokers, and for a topic again.
+const othersMax = 256
+
+var errManyOthers = api.Errorf(api.InvalidRequest, "a request can ask %d times for a broker or for a topic again",
+	othersMax)
+
 func describeConfigs(_ context.Context, r *api.Request, q *kmsg.DescribeConfigsRequest,
 	a *kmsg.DescribeConfigsResponse) {
 	if r.ReserveEntries(resourceEntries*len(q.Resources)) != nil {
@@ -27,6 +33,7 @@ func describeConfigs(_ context.Context, r *api.Request, q *kmsg.DescribeConfigsR
 	}
 	l, table := &lookup{caller: r.Caller()}, newConfigTable(r.Caller())
 	answered := map[string]bool{} // the answer is far larger than the question, so a repeated one gets no second
+	topics, others := map[string]bool{}, 0
 	for _, asked := range q.Resources {
 		question := fmt.Sprintf("%d %q %q", asked.ResourceType, asked.ResourceName, asked.ConfigNames)
 		if answered[question] {
@@ -34,6 +41,11 @@ func describeConfigs(_ context.Context, r *api.Request, q *kmsg.DescribeConfigsR
 		}
 		answered[question] = true
 		list, err := configsOf(l, table, &asked)
+		if asked.ResourceType == kmsg.ConfigResourceTypeTopic && !topics[asked.ResourceName] {
+			topics[asked.ResourceName] = true
+		} else if others++; others > othersMax {
+			list, err = nil, errManyOthers
+		}
 		if len(asked.ConfigNames) > 0 {
 			list = slices.DeleteFunc(list, func(c config) bool { return !slices.Contains(asked.ConfigNames, c.Name) })
 		}

@@ -51,6 +51,27 @@ func (c console) replace(settings string) int16 {
 		Resources: []kmsg.AlterConfigsRequestResource{r}}).Resources[0].ErrorCode
 }
 
+// TestDescribeConfigsBoundsItsAnswer: a question has a few bytes, and its answer takes thousands.
+func TestDescribeConfigsBoundsItsAnswer(t *testing.T) {
+	withConsole(t, func(t *testing.T, c console, _ *client.Client) {
+		c.create(1, -1, "")
+		q := &kmsg.DescribeConfigsRequest{Version: 4}
+		for i := range 1000 {
+			q.Resources = append(q.Resources,
+				kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: fmt.Sprint(i)},
+				kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: c.topic,
+					ConfigNames: []string{fmt.Sprint(i)}})
+		}
+		codes := map[int16]int{}
+		for _, r := range kafkatest.Do[*kmsg.DescribeConfigsResponse](c.k, q).Resources {
+			codes[r.ErrorCode]++
+		}
+		if codes[0] != 257 || codes[api.InvalidRequest] != 2000-257 {
+			t.Errorf("answers by code: %v", codes)
+		}
+	})
+}
+
 func TestSettingsReadBackAsTheyWereSet(t *testing.T) {
 	const day = 24 * time.Hour
 	withConsole(t, func(t *testing.T, c console, native *client.Client) {
