@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"regexp"
+	"runtime"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -116,6 +117,43 @@ func TestLargeRequestGetsAnError(t *testing.T) {
 			log.want(t, "client/a.*"+want)
 		}
 		createSampleTopic(k)
+	})
+}
+
+// TestWaitingRequestsKeepNoPadding: a join or a fetch gives its reservation back while it waits, for as long as its
+// client likes.
+func TestWaitingRequestsKeepNoPadding(t *testing.T) {
+	heap := func() int {
+		var m runtime.MemStats
+		synctest.Wait()
+		runtime.GC()
+		runtime.GC() // for the pools
+		runtime.ReadMemStats(&m)
+		return int(m.HeapAlloc)
+	}
+	inBubble(t, brokertest.Options{}, func(t *testing.T, c *brokertest.Cluster) {
+		padding, k := strings.Repeat("x", 4<<20), kafkatest.Dial(t, c.Nodes["n1"], "a")
+		kafkatest.Do[kmsg.Response](k, &kmsg.CreateTopicsRequest{
+			Topics: []kmsg.CreateTopicsRequestTopic{{Topic: "empty", NumPartitions: 1, ReplicationFactor: -1}}})
+		join := &kmsg.JoinGroupRequest{Version: 9, Group: "g", ProtocolType: "any", SessionTimeoutMillis: 60_000,
+			InstanceID: new("silent"), Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range"}}}
+		kafkatest.Do[kmsg.Response](k, join)
+		join.Reason = &padding
+		fetch := &kmsg.FetchRequest{Version: 12, MinBytes: 1, MaxWaitMillis: 10_000, Rack: padding,
+			Topics: []kmsg.FetchRequestTopic{{Topic: "empty",
+				Partitions: []kmsg.FetchRequestTopicPartition{{CurrentLeaderEpoch: -1}}}}}
+		for _, q := range []kmsg.Request{join, fetch} {
+			before := heap()
+			for i := range 10 {
+				join.InstanceID = new(fmt.Sprint(i))
+				if err := kafkatest.Dial(t, c.Nodes["n1"], "a").Send(q); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if kept := heap() - before; kept > 5*len(padding) {
+				t.Errorf("ten of %T keep %d MiB", q, kept>>20)
+			}
+		}
 	})
 }
 

@@ -48,7 +48,7 @@ type Request struct {
 
 	releaseFrame, releaseEntries, releaseHeld func()
 	deferred                                  []func()
-	entries                                   int
+	frameBytes, entries                       int
 	reasons                                   map[int16]error
 }
 
@@ -80,7 +80,7 @@ const freeBytes = 64 << 10
 
 // ReserveFrame waits until the bytes of the request fit the identity's budget. The connection calls it.
 func (r *Request) ReserveFrame(bytes int) (err error) {
-	if bytes > freeBytes {
+	if r.frameBytes = bytes; bytes > freeBytes {
 		r.releaseFrame, err = r.Session.Reserve(r.Session.Context(), bytes)
 	}
 	return err
@@ -99,6 +99,11 @@ func (r *Request) ReserveEntries(n int) (err error) {
 		}
 	}
 	return in.AwaitRoom()
+}
+
+// Padded reports whether the request is larger than so many partitions explain, each in a topic of its own.
+func (r *Request) Padded(partitions int) bool {
+	return r.frameBytes+r.entries*listedBytes > freeBytes+partitions*EntryBytes
 }
 
 // Release gives the reservations back early. A handler must call it before Session.Reserve.

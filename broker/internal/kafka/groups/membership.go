@@ -24,7 +24,8 @@ func joinGroup(ctx context.Context, r *api.Request, q *kmsg.JoinGroupRequest, a 
 	g, err := session.OpenKafkaGroup(r.Caller(), q.Group)
 	if err == nil {
 		j := joinOf(r, q)
-		q.Protocols = nil
+		// Its other fields can be large, or point into the frame.
+		*q = kmsg.JoinGroupRequest{MemberID: q.MemberID}
 		r.Release() // the other members need the budget while this one waits for them; the group counts its metadata
 		m, err = g.Join(ctx, j)
 	}

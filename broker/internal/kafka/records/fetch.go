@@ -39,6 +39,9 @@ func fetch(_ context.Context, r *api.Request, q *kmsg.FetchRequest, a *kmsg.Fetc
 				Offset: topic.Offset(p.FetchOffset), MaxBytes: int(max(p.PartitionMaxBytes, 0))})
 		}
 	}
+	if r.Padded(len(f.Parts)) { // nothing would count the rest
+		f.Wait = 0
+	}
 	r.Release() // the client chooses how long it waits; meanwhile its parts count as positions
 	r.Hold(f.Run(r.Caller()))
 	r.Defer(r.Session.CountUnsent(len(refusals) * api.EntryBytes))
