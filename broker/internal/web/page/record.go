@@ -17,6 +17,9 @@ const (
 	hexBytesMax  = 4 << 10
 )
 
+// headersMax is how many headers are shown.
+const headersMax = 100
+
 type recordPage struct {
 	Topic          string
 	Partition      uint32
@@ -29,16 +32,17 @@ type recordPage struct {
 	Confirm        string // URL for replay and purge
 	Commands       []string
 
-	Key       string
-	Headers   [][2]string
-	TTL       time.Duration
-	EventTime time.Time
-	Bytes     uint64
-	Tombstone bool
-	As        string // json, text or hex
-	JSON      *jsonNode
-	Text      string
-	Shortened bool
+	Key         string
+	Headers     [][2]string
+	MoreHeaders int
+	TTL         time.Duration
+	EventTime   time.Time
+	Bytes       uint64
+	Tombstone   bool
+	As          string // json, text or hex
+	JSON        *jsonNode
+	Text        string
+	Shortened   bool
 }
 
 func loadRecord(v *visit) (data any, err error) {
@@ -77,7 +81,8 @@ func (p *recordPage) show(r *batch.Record, as string) any {
 		return download(bytes.Clone(r.Body))
 	}
 	p.Key, p.TTL, p.EventTime = oneLine(r.Key, 1024), r.TTL, r.EventTime
-	for _, h := range r.Headers {
+	p.MoreHeaders = max(len(r.Headers)-headersMax, 0)
+	for _, h := range r.Headers[:min(len(r.Headers), headersMax)] {
 		p.Headers = append(p.Headers, [2]string{oneLine([]byte(h.Name), 256), oneLine(h.Value, 1024)})
 	}
 	p.Bytes, p.Tombstone, p.JSON = uint64(len(r.Body)), r.Body == nil, parseJSON(r.Body)

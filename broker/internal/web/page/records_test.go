@@ -86,6 +86,17 @@ func hostileRecords(t *testing.T, s *pagetest.Site, ops *webtest.Client) {
 	}
 }
 
+func TestRecordPageLimitsHeaders(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := pagetest.New(t, brokertest.Options{Memory: true})
+		s.Publish("many", client.Record{Headers: make(client.Headers, 100_000)})
+		if page := get(s.Client("ops"), "record?topic=many&offset=0").Want(200).Body; len(page) > 100e3 ||
+			!strings.Contains(page, "99,900 more") {
+			t.Errorf("the page has %d bytes, or does not say what it leaves out", len(page))
+		}
+	})
+}
+
 func TestSearchContinuesAfterItsLimit(t *testing.T) {
 	lane.Slow(t)
 	synctest.Test(t, func(t *testing.T) { // so that a slow machine does not reach the time limit of a page
