@@ -23,6 +23,7 @@ import (
 const (
 	mediaCloudEvent = "application/cloudevents+json"
 	attributePrefix = "ce_"
+	attributesMax   = 1024 // each is compared with those before it
 )
 
 func isBinaryEvent(h http.Header) bool { return h["Ce-Specversion"] != nil }
@@ -115,8 +116,8 @@ func (s *single) addAttribute(name, value string) (err error) {
 		return fmt.Errorf("the name of the CloudEvent attribute %.64q may only have a-z and 0-9", name)
 	case s.Headers.Values(header) != nil || !utf8.ValidString(value):
 		return fmt.Errorf("the CloudEvent attribute %.64q must have one value, in UTF-8", name)
-	case len(s.Headers) >= s.headersMax:
-		return &batch.LimitError{What: "headers", Got: len(s.Headers) + 1, Max: s.headersMax}
+	case len(s.Headers) >= attributesMax:
+		return fmt.Errorf("a CloudEvent can have %d attributes", attributesMax)
 	}
 	s.addHeader(header, value)
 	return err

@@ -208,6 +208,16 @@ func badLines(f *fixture) {
 	f.postLines("table", strings.Repeat("x", 600<<10)+"\n"+`{"key":"b"}`).Want(200, `{"line":1,"error"`, `"offset":2`)
 }
 
+func TestCloudEventHasFewAttributes(t *testing.T) {
+	inBubble(t, brokertest.Options{}, func(f *fixture) {
+		event := []byte(`{"specversion":"1.0","id":"1","source":"/a","type":"t"`)
+		for i := range 1024 {
+			event = fmt.Appendf(event, `,"a%d":1`, i)
+		}
+		f.post("events", string(event)+"}", "Content-Type", "application/cloudevents+json").Want(400, "1024 attributes")
+	})
+}
+
 func cloudEvents(f *fixture) {
 	const required = `{"specversion":"1.0","id":"1","source":"/a b","type":"t",`
 	structured := func(rest string) webtest.Response {
