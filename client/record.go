@@ -21,7 +21,7 @@ type Record struct {
 	// Key chooses the partition: records of one key keep their order. Nil means no
 	// key; an empty key is a key.
 	Key []byte
-	// Headers are sent with the body, at most 1,024 entries and 64 KiB by default.
+	// Headers are sent with the body, at most one for every 64 bytes of the largest record.
 	Headers Headers
 	// Body is the payload, any bytes. Nil makes the record a tombstone, which says that its key was deleted; an empty
 	// body is []byte{}. A whole encoded record has at most 8 MiB by default, and less on a node with little memory.
