@@ -67,7 +67,7 @@ func (s *settings) parse(args []string, stderr io.Writer) error {
 	f.Uint64Var(&s.records, "records", 500_000, "records of a pipelined job, all connections together")
 	f.Uint64Var(&s.slow, "slow", 2_000, "records of each publisher that sends one at a time")
 	f.Var((*units.Duration)(&s.delay), "delay", "add this round trip between the nodes, such as 10ms")
-	s.steady, s.warmup, s.size = 5*time.Second, time.Minute, 256
+	s.steady, s.warmup, s.size = 5*time.Second, 2*time.Minute, 256
 	f.Var((*units.Duration)(&s.warmup), "warmup",
 		"how long systems with Kafka's protocol first repeat the jobs unmeasured")
 	f.Var((*units.Duration)(&s.steady), "steady", "how long 1,000 records a second are published and read, or jobs last")
