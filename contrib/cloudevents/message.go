@@ -65,7 +65,11 @@ func (m *Message) ReadBinary(_ context.Context, w binding.BinaryWriter) error {
 	if m.version == nil {
 		return binding.ErrNotBinary
 	}
-	for _, header := range m.record.Headers.Keys() {
+	names := m.record.Headers.Keys()
+	if len(names) > attributesMax {
+		return fmt.Errorf("the record has %d headers, and an event at most %d attributes", len(names), attributesMax)
+	}
+	for _, header := range names {
 		if err := m.readHeader(header, w); err != nil {
 			return fmt.Errorf("header %q: %w", header, err)
 		}
@@ -75,6 +79,9 @@ func (m *Message) ReadBinary(_ context.Context, w binding.BinaryWriter) error {
 	}
 	return w.SetData(bytes.NewReader(m.record.Body))
 }
+
+// attributesMax bounds the work for one event, as the broker does on its HTTPS port.
+const attributesMax = 1024
 
 func (m *Message) readHeader(header string, w binding.BinaryWriter) error {
 	if header == contentTypeHeader {

@@ -129,10 +129,19 @@ func (s *Session) Close(t session.Traffic) {
 // Reserve waits until a request of this size fits the identity's budget. Call it before the memory is allocated, and
 // never while holding another reservation. ctx must end with the session.
 func (s *Session) Reserve(ctx context.Context, bytes int) (release func(), err error) {
-	if release, err = s.inner.Caller().Input.Acquire(ctx, bytes); err != nil {
+	keep, err := s.ReserveAtMost(ctx, bytes)
+	if err != nil {
+		return nil, err
+	}
+	return func() { keep(0) }, nil
+}
+
+// ReserveAtMost is Reserve for a request of unknown size. keep lowers the reservation, and 0 ends it.
+func (s *Session) ReserveAtMost(ctx context.Context, bytes int) (keep func(bytes int), err error) {
+	if keep, err = s.inner.Caller().Input.Acquire(ctx, bytes); err != nil {
 		return nil, s.interrupted(ctx, protocol.OutcomeRejected)
 	}
-	return release, nil
+	return keep, nil
 }
 
 // CountUnsent counts bytes as not read by the client, until sent is called.

@@ -28,11 +28,17 @@ func (in *Input) Reserve(bytes int) (waited time.Duration, err error) {
 	return waited, err
 }
 
-// Acquire is Reserve for a front end that reads several requests at once. Any goroutine may call it.
-func (in *Input) Acquire(ctx context.Context, bytes int) (release func(), err error) {
+// Acquire is Reserve for a front end that reads several requests at once. Any goroutine may call it. keep lowers the
+// reservation to so many bytes, and 0 ends it.
+func (in *Input) Acquire(ctx context.Context, bytes int) (keep func(bytes int), err error) {
 	budget := in.receiving()
 	reserved, _, err := in.acquire(ctx, budget, bytes)
-	return func() { budget.Release(reserved) }, err
+	return func(bytes int) {
+		if bytes < reserved {
+			budget.Release(reserved - bytes)
+			reserved = bytes
+		}
+	}, err
 }
 
 // receiving returns the budget for a large request. It asks the policy each time, because a connection outlives it.

@@ -7,10 +7,14 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"regexp"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/klauspost/compress/zstd"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
@@ -158,5 +162,35 @@ func TestStalledClients(t *testing.T) {
 		root.Do("GET", "/metrics", "").Want(200, "\nwaxwing_subscriptions 2\n")
 		time.Sleep(10 * time.Second)
 		root.Do("GET", "/metrics", "").Want(200, "\nwaxwing_subscriptions 0\n")
+	})
+}
+
+// TestSmallBodiesOfUnknownSizeShareTheBudget: while they wait for a majority, they hold their size and not the limit.
+func TestSmallBodiesOfUnknownSizeShareTheBudget(t *testing.T) {
+	const requests = 8
+	limits := session.DefaultLimits()
+	limits.MemoryBytes = 1 << 30
+	inBubble(t, brokertest.Options{Nodes: 3, Limits: limits}, func(t *testing.T, c *brokertest.Cluster) {
+		leader, root := c.AwaitLeader(), webtest.Dial(t, c.Leader(), "root")
+		root.Do("POST", "/v1/topics/t/records", "x").Want(200)
+		h, body := webtest.Dial(t, leader, "a"), string(zstd.EncodeTo(nil, []byte("x")))
+		h.Do("POST", "/v1/topics/t/records", "x").Want(200)
+		for _, n := range c.Followers() {
+			c.Peers.Hold(leader.ID, n.ID)
+		}
+		var all sync.WaitGroup
+		for range requests {
+			all.Go(func() { h.Do("POST", "/v1/topics/t/records", body, "Content-Encoding", "zstd").Want(200) })
+		}
+		synctest.Wait()
+		if used := regexp.MustCompile(`part="receiving"} (.*)`).FindStringSubmatch(root.Do("GET", "/metrics",
+			"").Body); used == nil ||
+			!strings.HasPrefix(used[1], "0.00") {
+			t.Errorf("they use this much of the memory for receiving: %q", used)
+		}
+		for _, n := range c.Followers() {
+			c.Peers.Release(leader.ID, n.ID)
+		}
+		all.Wait()
 	})
 }

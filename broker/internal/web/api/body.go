@@ -44,18 +44,17 @@ func (r *Request) ReadBody(most int) (body []byte, err error) {
 		}
 		source = io.NopCloser(io.MultiReader(bytes.NewReader(head), source))
 	}
-	reserved := size + r.encoding.memoryBytes
-	if l := r.Session.Caller().Limits; l.MemoryBytes > 0 { // a handler converts up to a batch at a time
-		reserved += bodyCopies * min(size, l.BatchBytes)
-	}
-	if r.release, err = r.Session.Reserve(r.Context(), reserved); err != nil {
+	keep, err := r.Session.ReserveAtMost(r.Context(), r.memoryOf(size)+r.encoding.memoryBytes)
+	if err != nil {
 		return nil, err
 	}
+	r.release = func() { keep(0) }
 	if known {
 		body = make([]byte, size)
 		_, err = io.ReadFull(r.Body, body)
 	} else {
 		body, err = r.encoding.readAll(source, most)
+		keep(r.memoryOf(cap(body)))
 	}
 	switch _, tooLarge := errors.AsType[*http.MaxBytesError](err); {
 	case tooLarge:
@@ -66,6 +65,14 @@ func (r *Request) ReadBody(most int) (body []byte, err error) {
 		return nil, bodyIncomplete(err)
 	}
 	return body, nil
+}
+
+// memoryOf returns what a body takes until it is stored.
+func (r *Request) memoryOf(bytes int) int {
+	if l := r.Session.Caller().Limits; l.MemoryBytes > 0 { // a handler converts up to a batch at a time
+		return bytes + bodyCopies*min(bytes, l.BatchBytes)
+	}
+	return bytes
 }
 
 func bodyIncomplete(err error) error {
