@@ -89,11 +89,23 @@ func java(t *testing.T, jars ...string) library {
 }
 
 func aiokafka(t *testing.T) library {
+	const requirements = "driver/python/requirements.txt"
 	dir := t.TempDir()
 	l := library{name: "aiokafka", missing: unlessRuns("python3-pip", python, "-m", "pip", "--version"),
 		command: []string{"env", "PYTHONPATH=" + dir, python, "-B", "driver/python/aio_kafka.py"}, commitsAlone: true}
-	if l.missing == "" {
-		mustRun(t, python, "-m", "pip", "install", "--no-deps", "--target", dir, "-r", "driver/python/requirements.txt")
+	if l.missing != "" {
+		return l
+	}
+	cache, err := os.UserCacheDir() // as with Maven and npm, only the first run needs a network
+	if err != nil {
+		t.Fatal(err)
+	}
+	wheels := filepath.Join(cache, "waxwing-wheels")
+	install := []string{"-m", "pip", "install", "--no-deps", "--no-index", "--find-links", wheels, "--target", dir,
+		"-r", requirements}
+	if exec.CommandContext(t.Context(), python, install...).Run() != nil {
+		mustRun(t, python, "-m", "pip", "download", "--no-deps", "--dest", wheels, "-r", requirements)
+		mustRun(t, python, install...)
 	}
 	return l
 }
@@ -108,7 +120,7 @@ func kafkajs(t *testing.T) library {
 			"transaction":        "KafkaJS reads only in the group whose offsets this row sets",
 			"denied-transaction": "KafkaJS retries every error of FindCoordinator and then reports one of its own"}}
 	if l.missing == "" {
-		mustRun(t, "npm", "ci", "--prefix", dir, "--ignore-scripts", "--no-audit")
+		mustRun(t, "npm", "ci", "--prefix", dir, "--ignore-scripts", "--no-audit", "--prefer-offline")
 	}
 	return l
 }
