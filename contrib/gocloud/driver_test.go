@@ -15,7 +15,7 @@ import (
 
 func TestEachSendHasItsOwnOutcome(t *testing.T) {
 	topic := waxwinggocloud.OpenTopic(waxwingtest.New(t).Client(t, "shop"), "orders", waxwinggocloud.TopicOptions{})
-	bodies := map[gcerrors.ErrorCode][]byte{gcerrors.OK: nil, gcerrors.InvalidArgument: make([]byte, 2<<20)}
+	bodies := map[gcerrors.ErrorCode][]byte{gcerrors.OK: nil, gcerrors.InvalidArgument: make([]byte, 9<<20)}
 	var wg sync.WaitGroup
 	for range 20 {
 		for want, body := range bodies {

@@ -73,7 +73,7 @@ func TestSpans(t *testing.T) {
 	require.Equal(t, process.SpanContext(), trace.SpanContextFromContext(inHandler))
 	require.Equal(t, "tenant=a", baggage.FromContext(inHandler).String())
 
-	_, err = tracer.Publish(ctx, c, "orders", client.Record{Body: make([]byte, 2<<20)})
+	_, err = tracer.Publish(ctx, c, "orders", client.Record{Body: make([]byte, 9<<20)})
 	require.ErrorIs(t, err, client.ErrTooLarge)
 	require.Equal(t, "too_large", attributes(spans.Ended()[2])["error.type"])
 }

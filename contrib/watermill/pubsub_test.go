@@ -60,7 +60,7 @@ func TestRecords(t *testing.T) {
 	messages := subscribe(t, sub, "orders")
 	pub := waxwingwatermill.NewPublisher(c, waxwingwatermill.PublisherOptions{
 		Key: func(_ string, m *message.Message) []byte { return []byte(m.UUID) }})
-	err := pub.Publish("orders", message.NewMessage("large", make([]byte, 2<<20)), message.NewMessage("empty", nil))
+	err := pub.Publish("orders", message.NewMessage("large", make([]byte, 9<<20)), message.NewMessage("empty", nil))
 	require.ErrorIs(t, err, client.ErrTooLarge)
 	require.ErrorContains(t, err, "message large")
 	m := <-messages

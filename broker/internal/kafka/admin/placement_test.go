@@ -57,7 +57,7 @@ func TestReplicasReadBack(t *testing.T) {
 		}
 		want := func(got, code int16, replicas string) {
 			t.Helper()
-			var text string
+			var all []byte
 			for _, p := range c.partitions() {
 				if p.Leader != p.Replicas[0] {
 					t.Errorf("the preferred replica does not lead: %+v", p)
@@ -65,10 +65,10 @@ func TestReplicasReadBack(t *testing.T) {
 				for i := range p.Replicas {
 					p.Replicas[i] -= base
 				}
-				text += fmt.Sprint(p.Replicas)
+				all = fmt.Append(all, p.Replicas)
 			}
-			if got != code || text != replicas {
-				t.Errorf("code %d, replicas %s; want %d, %s", got, text, code, replicas)
+			if got != code || string(all) != replicas {
+				t.Errorf("code %d, replicas %s; want %d, %s", got, all, code, replicas)
 			}
 		}
 		want(c.createAssigned(ids(1, 2), ids(3)), api.InvalidReplicaAssignment, "")
