@@ -168,6 +168,7 @@ func (r *overtakeRun) round() {
 	victim := order[0]
 	slow := r.slowClasses([]string{victim, "n4", pick()}[:1+r.random.IntN(3)])
 	r.note("slow: %v", slow)
+	voters := len(r.ids) // a message can outlast the rounds
 	var mu sync.Mutex
 	random := rand.New(rand.NewPCG(r.random.Uint64(), 1)) // Guarded by mu.
 	r.setDelay(func(m message) error {
@@ -175,7 +176,7 @@ func (r *overtakeRun) round() {
 		wait := slow[messageClass{m.from, m.kind, answer, answer}] + slow[messageClass{m.to, m.kind, !answer, answer}]
 		mu.Lock()
 		part, lost := 0.5+random.Float64()/2, wait > 0 && random.IntN(20) == 0
-		if m.kind == votes && answer && random.IntN(len(r.ids)) > 2 { // so that elections wait for their last vote
+		if m.kind == votes && answer && random.IntN(voters) > 2 { // so that elections wait for their last vote
 			part = 0
 		}
 		mu.Unlock()
