@@ -24,6 +24,7 @@ func TestDeadLetterWaitsForDescriptors(t *testing.T) {
 			s.Stop(id)
 			s.Start(id)
 		}
+		time.Sleep(5 * time.Second)                 // every node has stored the term, for which it needs a descriptor
 		d := next(t, s.member(s.Followers()[0], 1)) // the follower reads it for the member, the leader for the letter
 		restore := processtest.LimitFiles(t, 0)
 		err := d.Term(t.Context(), "bad")
