@@ -95,7 +95,8 @@ func (b *double) lease(to doubleMember, name string, stored []byte, attempt uint
 		b.t.Error(err)
 		return
 	}
-	to.conn.send(0, &protocol.Leased{Sub: to.sub, Topic: name, Incarnation: 1, ID: 1, Offset: int64(s.BaseOffset),
-		Count: s.Count, Attempt: attempt, TimeMs: s.TimeMs, Publisher: s.Publisher, SPKI: s.SPKI[:],
-		Records: s.Records})
+	to.conn.send(0, &protocol.Leased{Sub: to.sub, Runs: []protocol.Run{{Topic: name, Incarnation: 1, ID: 1,
+		Offset: int64(s.BaseOffset),
+		Count:  s.Count, Attempt: attempt, TimeMs: s.TimeMs, Publisher: s.Publisher, SPKI: s.SPKI,
+		Records: s.Records}}})
 }

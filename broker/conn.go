@@ -290,7 +290,8 @@ func (c *conn) finish(fail *request.Error) {
 		c.cancel(io.EOF)
 		return
 	}
-	event := &protocol.Event{Type: protocol.EventClosing, Code: fail.Code(), Text: fail.Text()}
+	event := &protocol.Event{Type: protocol.EventClosing, Code: fail.Code(), Text: fail.Text(),
+		Retry: fail.Code().Retryable()}
 	if fail.Code() == protocol.CodeShutdown {
 		c.out.finishWith(event)
 	} else {

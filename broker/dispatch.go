@@ -11,7 +11,7 @@ import (
 
 // dispatch decodes a frame and passes it to the session. An error ends the connection.
 func (c *conn) dispatch(body []byte) error {
-	kind, id, err := protocol.Peek(body)
+	kind, id, err := protocol.PeekRequest(body)
 	if err != nil {
 		return malformed(err)
 	}
@@ -19,14 +19,14 @@ func (c *conn) dispatch(body []byte) error {
 	if kind == protocol.KindPublish {
 		publish := publishes.Get().(*protocol.Publish)
 		defer recycle(publish)
-		_, err = protocol.DecodePublish(body, publish)
 		m = publish
 	} else if _, ok := requests[kind]; ok {
-		_, m, err = protocol.Decode(body)
+		m = protocol.New(kind)
 	} else {
 		return c.session.unknownKind(kind, id)
 	}
-	if wrong, ok := errors.AsType[*codec.FieldError](err); ok { // the frame itself is sound, so the connection can go on
+	err = protocol.DecodeRequest(body, m)
+	if wrong, ok := errors.AsType[*codec.FieldError](err); ok && id != 0 { // the connection can go on after an answer
 		c.caller.Answer(id, nil, badField(wrong))
 		return nil
 	}
@@ -55,5 +55,5 @@ func badField(wrong *codec.FieldError) *request.Error {
 	if errors.Is(wrong, codec.ErrUnknownField) {
 		return request.Rejected(protocol.CodeUnsupported, wrong.Error()+"; leave it out, or upgrade the broker")
 	}
-	return request.Invalid("%v", wrong)
+	return request.Invalid("%v; see PROTOCOL.md", wrong)
 }

@@ -101,10 +101,10 @@ func TestP08IllegalFrames(t *testing.T) {
 			protocol.CodeMalformed},
 		"HELLO again": {protocol.AppendFrame(nil, &protocol.Hello{Versions: []uint64{1}}, 9),
 			protocol.CodeMalformed},
-		"a broker's frame":   {protocol.AppendFrame(nil, &protocol.Published{}, 9), protocol.CodeMalformed},
-		"publish cut short":  {raw(0x93, 16, 1, 0xa1), protocol.CodeMalformed},
-		"bytes behind":       {raw(0x93, 6, 1, 5, 0), protocol.CodeMalformed},
-		"non-minimal length": {raw(0x93, 0xcc, 6, 1, 5), protocol.CodeMalformed},
+		"a broker's frame":  {protocol.AppendFrame(nil, &protocol.Published{}, 9), protocol.CodeMalformed},
+		"publish cut short": {raw(0x93, 16, 1, 0xa1), protocol.CodeMalformed},
+		"bytes behind":      {raw(0x93, 6, 1, 5, 0), protocol.CodeMalformed},
+		"a wrong CREDIT":    {raw(0x93, 27, 0, 5), protocol.CodeMalformed},
 	} {
 		r := n.Dial(t, "hostile")
 		if _, err := r.Write(c.frame); err != nil {
@@ -120,6 +120,12 @@ func TestP08IllegalFrames(t *testing.T) {
 	}
 	if m := r.Receive(); brokertest.Code(m) != protocol.CodeUnsupported {
 		t.Errorf("unknown kind: %#v", m)
+	}
+	if _, err := r.Write(raw(0x93, 6, 8, 0xc0)); err != nil {
+		t.Fatal(err)
+	}
+	if m, ok := r.Receive().(*protocol.Error); !ok || !strings.Contains(m.Text, `"payload"`) {
+		t.Errorf("PING with nil: %#v", m)
 	}
 	if m := r.Publish("t", 0, "x"); m.Kind() != protocol.KindPublished {
 		t.Errorf("after an unknown kind: %#v", m)

@@ -110,7 +110,9 @@ func TestO03MemberThatReadsNothing(t *testing.T) {
 		}
 		for got := 0; got < records; {
 			if d, ok := r.Receive().(*protocol.Leased); ok {
-				got += int(d.Count)
+				for _, run := range d.Runs {
+					got += int(run.Count)
+				}
 			}
 		}
 	})

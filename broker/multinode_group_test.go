@@ -10,12 +10,12 @@ import (
 )
 
 // lease receives until a record of a group comes.
-func lease(t *testing.T, r *brokertest.Raw) *protocol.Leased {
+func lease(t *testing.T, r *brokertest.Raw) *protocol.Run {
 	t.Helper()
 	for {
 		switch m := r.Receive().(type) {
 		case *protocol.Leased:
-			return m
+			return &m.Runs[0]
 		case *protocol.Event:
 			if m.Type != protocol.EventLeader {
 				t.Fatalf("%+v", m)

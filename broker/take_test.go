@@ -63,11 +63,11 @@ func (k taker) publish(partition uint32, bodies ...string) {
 func (k taker) take(most uint32, wait time.Duration) (leases []protocol.TakeSettlement, records []string) {
 	k.t.Helper()
 	m := k.must(&protocol.Take{Group: k.group, Max: most, WaitMs: uint64(wait.Milliseconds())}).(*protocol.Taken)
-	for _, p := range m.Parts {
+	for _, p := range m.Runs {
 		var r batch.Record
 		for all, at := batch.Records(p.Records), p.Offset; all.Next(&r); at++ {
 			records = append(records, fmt.Sprintf("%.2s/%d", r.Body, p.Attempt))
-			leases = append(leases, protocol.TakeSettlement{GroupID: m.GroupID, Resets: p.Resets,
+			leases = append(leases, protocol.TakeSettlement{GroupID: m.GroupID, Resets: m.Resets,
 				Settlement: protocol.Settlement{ID: p.ID, Offset: at, Count: 1, Attempt: p.Attempt}})
 		}
 	}
@@ -144,7 +144,7 @@ func takeWaits(k taker) {
 	waiting.Send(&protocol.Take{Sub: 1, Group: k.group, Max: 5, WaitMs: 60_000})
 	time.Sleep(time.Second)
 	k.publish(0, "b")
-	if m, ok := waiting.Receive().(*protocol.Taken); !ok || len(m.Parts) != 1 || time.Since(began) > 5*time.Second {
+	if m, ok := waiting.Receive().(*protocol.Taken); !ok || len(m.Runs) != 1 || time.Since(began) > 5*time.Second {
 		k.t.Fatalf("took %+v after %v", m, time.Since(began))
 	}
 }

@@ -81,7 +81,8 @@ func (s *Server) refuse(t *tls.Conn, peer *identity.Peer, fail *request.Error) {
 }
 
 func sendRefusal(t *tls.Conn, peer *identity.Peer, fail *request.Error) {
-	m := protocol.Refused{Code: fail.Code(), Text: fail.Text(), Identity: string(peer.Principal)}
+	m := protocol.Refused{Code: fail.Code(), Text: fail.Text(), Identity: string(peer.Principal),
+		Retry: fail.Code().Retryable()}
 	t.SetDeadline(time.Now().Add(refuseTimeout))
 	t.Write(protocol.AppendFrame(nil, &m, 0))
 	t.CloseWrite()
@@ -97,21 +98,22 @@ func (c *conn) hello() *request.Error {
 		return request.New(protocol.CodeMalformed,
 			fmt.Sprintf("the first frame must be HELLO and arrive within %v: %v", helloTimeout, err))
 	}
-	if kind, _, err := protocol.Peek(body); err != nil || kind != protocol.KindHello {
+	kind, id, err := protocol.PeekRequest(body)
+	if err != nil || kind != protocol.KindHello {
 		return request.New(protocol.CodeMalformed, fmt.Sprintf("the first frame must be HELLO, not %v",
 			kind))
 	}
-	id, m, err := protocol.Decode(body)
-	if err != nil {
+	hello := new(protocol.Hello)
+	if err := protocol.DecodeRequest(body, hello); err != nil {
 		return malformed(err)
 	}
-	hello := m.(*protocol.Hello)
 	version := format.Wire.Choose(hello.Versions...)
 	if version == 0 {
 		return request.New(protocol.CodeUnsupported,
 			fmt.Sprintf("this broker supports protocol version %d, but the client offers %v; use a client version that "+
 				"supports it", format.Wire.Newest(), hello.Versions))
 	}
+	c.caller.ReadsPlain = slices.Contains(hello.Features, protocol.FeaturePlain)
 	c.caller.ReadsZstd = slices.Contains(hello.Features, protocol.FeatureZstd)
 	c.caller.ReadsShort = slices.Contains(hello.Features, protocol.FeatureShortBatches)
 	c.caller.BatchVersion = format.BatchFor(version)
@@ -138,6 +140,9 @@ func (c *conn) welcomeMessage(version uint64, statusOnly bool) *protocol.Welcome
 	}
 	if c.caller.ReadsZstd {
 		features = append(features, protocol.FeatureZstd)
+	}
+	if c.caller.ReadsPlain {
+		features = append(features, protocol.FeaturePlain)
 	}
 	if c.caller.ReadsShort {
 		features = append(features, protocol.FeatureShortBatches)

@@ -104,6 +104,11 @@ func (list *partErrors) take(part int) (m *protocol.Error) {
 	return m
 }
 
+// errTwin replaces the answer that a batch is a repeat, if this process has never sent it before.
+var errTwin = protocol.Error{Code: protocol.CodeInvalid, Outcome: protocol.OutcomeRejected,
+	Text: "a copy of this process has published other records with the same producer ID, as after the restore of a " +
+		"snapshot of its memory; create a new client in each copy"}
+
 // onPublished gives each batch of a frame its outcome.
 func (p *producer) onPublished(s *session, id uint64, m *protocol.Published) error {
 	s.sawApplied(m.Applied)
@@ -120,6 +125,8 @@ func (p *producer) onPublished(s *session, id uint64, m *protocol.Published) err
 	for i, b := range batches {
 		if failure := failures.take(i); failure != nil {
 			p.rejectLocked(b, failure)
+		} else if m.Batches[i].Duplicate && !b.unknown {
+			p.rejectLocked(b, &errTwin)
 		} else {
 			p.acceptLocked(b, m.Batches[i:i+len(b.parts)])
 		}

@@ -74,8 +74,8 @@ func TestDeliveriesStayInTheirCluster(t *testing.T) {
 			}
 			c.send(id, &protocol.OK{})
 			if w.broker.cluster == "test" {
-				c.send(0, &protocol.Leased{Sub: join.Sub, Topic: "orders", ID: 1, Count: 1, Attempt: 1,
-					SPKI: make([]byte, 32), AckWaitMs: 1 << 30, Records: batch.AppendRecord(nil, &batch.Record{})})
+				c.send(0, &protocol.Leased{Sub: join.Sub, AckWaitMs: 1 << 30, Runs: []protocol.Run{
+					{Topic: "orders", ID: 1, Count: 1, Attempt: 1, Records: batch.AppendRecord(nil, &batch.Record{})}}})
 			}
 			return true
 		})
@@ -118,4 +118,23 @@ func TestUnknownCode(t *testing.T) {
 			})
 		}
 	}
+}
+
+// TestFirstAttemptIsNoDuplicate: the broker has the record of a copy of this process, and not this one.
+func TestFirstAttemptIsNoDuplicate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newFixture(t)
+		w.broker.create("orders", 1)
+		w.answerWith(func(c *fakeConn, id uint64, m protocol.Message) bool {
+			_, ok := m.(*protocol.Publish)
+			if ok {
+				c.send(id, &protocol.Published{Batches: []protocol.PublishedBatch{{Duplicate: true}}})
+			}
+			return ok
+		})
+		_, err := w.dial().Publish(t.Context(), "orders", client.Record{})
+		if _, ok := errors.AsType[*client.RejectedError](err); !ok {
+			t.Errorf("got %v, want a rejection", err)
+		}
+	})
 }

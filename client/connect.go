@@ -170,7 +170,8 @@ func readWelcome(frames *protocol.FrameReader, addr string) (*protocol.Welcome, 
 		}
 		return m, nil
 	case *protocol.Refused:
-		return nil, &RefusedError{Server: addr, Code: m.Code, Text: m.Text, Identity: m.Identity}
+		return nil, &RefusedError{Server: addr, Code: m.Code, Text: m.Text, Identity: m.Identity,
+			forGood: !m.Code.Known() && !m.Retry}
 	}
 	return nil, fmt.Errorf("the first frame is a %v, not WELCOME; is this a Waxwing client port?", m.Kind())
 }

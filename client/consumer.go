@@ -388,21 +388,31 @@ func (k *Consumer) onLeased(s *session, m *protocol.Leased) error {
 	if k.err != nil || k.sess != s {
 		return nil
 	}
-	if len(m.SPKI) != 32 || k.held.Len()+int(m.Count) > k.window+consumeWindowMax || int(m.Count) > len(m.Records) {
-		return fmt.Errorf("leased: %d records and a key hash of %d bytes: %w", m.Count, len(m.SPKI), errOvershoot)
+	k.resets = m.Resets
+	k.setAckWaitLocked(time.Duration(m.AckWaitMs) * time.Millisecond)
+	defer k.wakeLocked()
+	for i := range m.Runs {
+		if err := k.addRunLocked(&m.Runs[i]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (k *Consumer) addRunLocked(m *protocol.Run) error {
+	if k.held.Len()+int(m.Count) > k.window+consumeWindowMax || int(m.Count) > len(m.Records) {
+		return fmt.Errorf("leased: %d records: %w", m.Count, errOvershoot)
 	}
 	var origin *Origin
 	for _, o := range m.Origin {
 		origin = &Origin{o.Topic, o.Partition, o.Offset, when(o.TimeMs), o.Publisher, o.SPKI, o.Reason, o.Count}
 	}
-	k.resets = m.Resets
-	k.setAckWaitLocked(time.Duration(m.AckWaitMs) * time.Millisecond)
 	records, deliveries := batch.Records(m.Records), make([]Delivery, m.Count)
 	for i := range int64(m.Count) {
 		d := &deliveries[i]
 		*d = Delivery{consumer: k, id: m.ID, resetCount: k.resetCount, Attempt: m.Attempt,
 			Message: Message{Topic: m.Topic, Partition: m.Partition, Incarnation: m.Incarnation, Offset: m.Offset + i,
-				Time: when(m.TimeMs), Publisher: m.Publisher, PublisherSPKI: [32]byte(m.SPKI),
+				Time: when(m.TimeMs), Publisher: m.Publisher, PublisherSPKI: m.SPKI,
 				PolicyVersion: m.PolicyVer,
 				Origin:        origin}}
 		var r batch.Record
@@ -422,7 +432,6 @@ func (k *Consumer) onLeased(s *session, m *protocol.Leased) error {
 		k.held.Set(d.id, d.Offset, d)
 		k.queue = append(k.queue, d)
 	}
-	k.wakeLocked()
 	return nil
 }
 

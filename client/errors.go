@@ -184,6 +184,8 @@ type RefusedError struct {
 	Code     protocol.Code
 	Text     string
 	Identity string // the identity that the broker saw, "" if it saw none
+
+	forGood bool // this version does not know the code, and the broker advises against another try
 }
 
 // Error says which broker refused whom and why.

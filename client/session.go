@@ -335,7 +335,7 @@ func (s *session) onEvent(m *protocol.Event) {
 		}
 		return
 	}
-	closed, reason := m.Type == protocol.EventSubClosed, &protocol.Error{Code: m.Code, Text: m.Text}
+	closed, reason := m.Type == protocol.EventSubClosed, &protocol.Error{Code: m.Code, Text: m.Text, Retry: m.Retry}
 	switch st := s.stream(m.Sub).(type) {
 	case *Subscription:
 		st.onEvent(s, m)

@@ -320,7 +320,7 @@ func (s *Subscription) onEvent(sess *session, m *protocol.Event) {
 	}
 	s.mu.Unlock()
 	if m.Type == protocol.EventSubClosed && !ended {
-		s.onRefused(sess, &protocol.Error{Code: m.Code, Text: m.Text})
+		s.onRefused(sess, &protocol.Error{Code: m.Code, Text: m.Text, Retry: m.Retry})
 	}
 }
 

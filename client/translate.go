@@ -47,6 +47,9 @@ func final(err error) bool {
 	if !ok {
 		return false
 	}
+	if r.forGood {
+		return true
+	}
 	switch r.Code {
 	case protocol.CodeIdentity, protocol.CodeRevoked, protocol.CodeDenied, protocol.CodeUnsupported:
 		return true

@@ -83,3 +83,6 @@ func (o Outcome) String() string {
 	}
 	return fmt.Sprintf("outcome_%d", uint8(o))
 }
+
+// Known reports whether this version has the code.
+func (c Code) Known() bool { return codeNames[c] != "" }

@@ -137,6 +137,7 @@ type Refused struct {
 	Code     Code
 	Text     string
 	Identity string // what the broker saw, "" if nothing
+	Retry    bool   // as in Error
 }
 
 func (*Refused) Kind() Kind { return KindRefused }
@@ -144,6 +145,7 @@ func (m *Refused) fields(f *codec.Fields) {
 	codec.Uint(f, &m.Code)
 	f.Text(&m.Text, textBytes)
 	f.Text(&m.Identity, identityBytes)
+	f.Bool(&m.Retry)
 }
 
 // Error answers a request that failed.
@@ -207,6 +209,7 @@ type Event struct {
 	Value     uint64
 	Code      Code
 	Text      string
+	Retry     bool // as in Error
 }
 
 func (*Event) Kind() Kind { return KindEvent }
@@ -218,6 +221,7 @@ func (m *Event) fields(f *codec.Fields) {
 	codec.Uint(f, &m.Value)
 	codec.Uint(f, &m.Code)
 	f.Text(&m.Text, textBytes)
+	f.Bool(&m.Retry)
 }
 
 // Ping asks for a Pong with the same payload.

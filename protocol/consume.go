@@ -85,44 +85,53 @@ func (m *Demand) fields(f *codec.Fields) {
 	heldFields(f, &m.HasHeld, &m.Held)
 }
 
-// Leased delivers consecutive records of one batch to the member, which holds them until it settles them.
+// Leased delivers records to the member, which holds them until it settles them.
 type Leased struct {
-	Sub         uint64
+	Sub       uint64
+	Resets    uint64 // how often the group was reset
+	AckWaitMs uint64 // how long it may hold them, unless it asks for more time
+	Runs      []Run
+}
+
+func (*Leased) Kind() Kind { return KindLeased }
+func (m *Leased) fields(f *codec.Fields) {
+	f.Uints(&m.Sub, &m.Resets, &m.AckWaitMs)
+	codec.Structs(f, &m.Runs, RunsMax, (*Run).fields)
+}
+
+// RunsMax is how many runs a frame can have.
+const RunsMax = 4096
+
+// Run has consecutive records of one batch.
+type Run struct {
 	Topic       string
 	Partition   uint32
 	Incarnation uint64
 	ID          uint64 // of the partition
 	Offset      int64  // of the first record
 	Count       uint32
-	Attempt     uint64 // number of the delivery, from 1
+	Attempt     uint64 // number of the delivery in a group, from 1; 0 in a subscription
 	TimeMs      int64
 	Publisher   string
-	SPKI        []byte
+	SPKI        [32]byte
 	PolicyVer   uint64
-	Resets      uint64   // how often the group was reset
-	AckWaitMs   uint64   // how long it may hold them, unless it asks for more time
 	Origin      []Origin // where the broker has moved the records from; none = they were published here
-	Records     []byte   // last field, bin
+	Records     []byte
 }
 
-func (*Leased) Kind() Kind { return KindLeased }
-func (m *Leased) fields(f *codec.Fields) {
-	codec.Uint(f, &m.Sub)
-	codec.Str(f, &m.Topic, topic.MaxBytes)
-	codec.Uint(f, &m.Partition)
-	codec.Uint(f, &m.Incarnation)
-	codec.Uint(f, &m.ID)
-	f.Int(&m.Offset)
-	codec.Uint(f, &m.Count)
-	codec.Uint(f, &m.Attempt)
-	f.Int(&m.TimeMs)
-	codec.Str(f, &m.Publisher, identityBytes)
-	f.Bin(&m.SPKI, 32)
-	codec.Uint(f, &m.PolicyVer)
-	codec.Uint(f, &m.Resets)
-	codec.Uint(f, &m.AckWaitMs)
-	codec.Structs(f, &m.Origin, originsMax, (*Origin).fields)
-	f.Bin(&m.Records, leasedBytes)
+func (r *Run) fields(f *codec.Fields) {
+	codec.Str(f, &r.Topic, topic.MaxBytes)
+	codec.Uint(f, &r.Partition)
+	f.Uints(&r.Incarnation, &r.ID)
+	f.Int(&r.Offset)
+	codec.Uint(f, &r.Count)
+	codec.Uint(f, &r.Attempt)
+	f.Int(&r.TimeMs)
+	codec.Str(f, &r.Publisher, identityBytes)
+	f.Fixed(r.SPKI[:])
+	codec.Uint(f, &r.PolicyVer)
+	codec.Structs(f, &r.Origin, originsMax, (*Origin).fields)
+	f.Bin(&r.Records, leasedBytes)
 }
 
 // Origin says where records came from that the broker itself moved. The header of a stored batch has the same fields.

@@ -60,7 +60,6 @@ func document(t *testing.T) map[string][]row {
 		}
 	}
 	tables["Error"] = tables["4 ERROR"] // also a part of other answers
-	tables["Leased"] = tables["89 LEASED"]
 	return tables
 }
 

@@ -92,14 +92,18 @@ func Decode(body []byte) (uint64, Message, error) {
 	if m == nil {
 		return id, nil, &UnknownKindError{kind, id}
 	}
-	fields := func(f *codec.Fields) { f.Tagged(m, kinds[kind].strict) }
-	if p, ok := m.(positional); ok {
-		fields = p.fields
-	}
-	if _, err := decodeFrame(body, kind, fields); err != nil {
+	if _, err := decodeFrame(body, kind, fieldsOf(m)); err != nil {
 		return id, nil, err
 	}
 	return id, m, nil
+}
+
+// fieldsOf returns what reads the fields of a message.
+func fieldsOf(m Message) func(*codec.Fields) {
+	if p, ok := m.(positional); ok {
+		return p.fields
+	}
+	return func(f *codec.Fields) { f.Tagged(m, kinds[m.Kind()].strict) }
 }
 
 // DecodePublish decodes into m. It allocates only for topics that differ from those in m, so reuse m. Records is a
@@ -121,17 +125,21 @@ func DecodeDeliver(body []byte, m *Deliver) (uint64, error) {
 
 // decodeFrame reads a body of the wanted kind. It is as strict as codec.Scan.
 func decodeFrame(body []byte, want Kind, fields func(*codec.Fields)) (id uint64, err error) {
-	err = codec.ReadAll(body, func(f *codec.Fields) {
-		f.Struct(func(f *codec.Fields) {
-			var kind Kind
-			codec.Uint(f, &kind)
-			codec.Uint(f, &id)
-			f.Require(kind == want, codec.ErrType)
-			fields(f)
-		})
-	})
-	if err != nil {
+	if err = codec.ReadAll(body, frameFields(want, &id, fields)); err != nil {
 		return id, malformed(want, err)
 	}
 	return id, nil
+}
+
+// frameFields returns what reads a whole body.
+func frameFields(want Kind, id *uint64, fields func(*codec.Fields)) func(*codec.Fields) {
+	return func(f *codec.Fields) {
+		f.Struct(func(f *codec.Fields) {
+			var kind Kind
+			codec.Uint(f, &kind)
+			codec.Uint(f, id)
+			f.Require(kind == want, codec.ErrType)
+			fields(f)
+		})
+	}
 }

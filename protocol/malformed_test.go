@@ -30,7 +30,7 @@ func raw(t testing.TB, text string) []byte {
 type invalid struct {
 	Name string `json:"name"`
 	Body string `json:"body"` // hex, without the length
-	Code string `json:"code"` // unsupported for an unknown kind or key, invalid for a wrong value of a key, or malformed
+	Code string `json:"code"` // unsupported for an unknown kind or key, invalid for a wrong field, or malformed
 }
 
 var invalids = []invalid{
@@ -43,24 +43,23 @@ var invalids = []invalid{
 	{"negative id", "9306ff00", "malformed"},
 	{"unknown kind 9", "920901", "unsupported"},
 	{"unknown kind 255", "92ccff01", "unsupported"},
-	{"PING without payload", "920601", "malformed"},
-	{"PING with a str", "930601a161", "malformed"},
-	{"PING with a negative payload", "930601ff", "malformed"},
-	{"PING with a non-minimal payload", "930601cc01", "malformed"},
-	{"PING with a float", "930601ca3f800000", "malformed"},
+	{"PING without payload", "920601", "invalid"},
+	{"PING with a str", "930601a161", "invalid"},
+	{"PING with a negative payload", "930601ff", "invalid"},
+	{"PING with a fraction", "930601ca3fc00000", "invalid"},
+	{"PING with NaN", "930601ca7fc00000", "invalid"},
+	{"PING with a float of 2^53", "930601cb4340000000000000", "invalid"},
 	{"PING with an extension", "930601d40100", "malformed"},
 	{"PING and another byte", "930601" + "00" + "00", "malformed"},
-	{"PING, unknown field with a bad str", "94060100a1ff", "malformed"},
-	{"PING, unknown field with duplicate keys", "9406010082a161c0a161c0", "malformed"},
-	{"PING, unknown field nested 8 deep", "94060100" + strings.Repeat("91", 8) + "c0", "malformed"},
+	{"PING, unknown field with a bad str", "94060100a1ff", "invalid"},
+	{"PING, unknown field with duplicate keys", "9406010082a161c0a161c0", "invalid"},
+	{"PING, unknown field nested 9 deep", "94060100" + strings.Repeat("91", 9) + "c0", "malformed"},
 	{"PING, 62 unknown fields too many", "dc0041" + "0601" + strings.Repeat("00", 63), "malformed"},
-	{"array16 for 3 fields", "dc0003060100", "malformed"},
-	{"PING with a timestamp", "930601d6ff00000001", "malformed"},
-	{"TOPIC_GET without its map", "922101", "malformed"},
-	{"TOPIC_GET with a key twice", "93210182" + key("name") + "a161" + key("name") + "a162", "malformed"},
-	{"TOPIC_GET with a number as key", "9321018100a161", "malformed"},
-	{"TOPIC_GET with a bad str", "93210181" + key("name") + "a1ff", "malformed"},
-	{"TOPIC_GET with a non-minimal number", "93210181" + key("after") + "cc01", "malformed"},
+	{"PING with a timestamp", "930601d6ff00000001", "invalid"},
+	{"TOPIC_GET without its map", "922101", "invalid"},
+	{"TOPIC_GET with a key twice", "93210182" + key("name") + "a161" + key("name") + "a162", "invalid"},
+	{"TOPIC_GET with a number as key", "9321018100a161", "invalid"},
+	{"TOPIC_GET with a bad str", "93210181" + key("name") + "a1ff", "invalid"},
 	{"TOPIC_GET with an unknown key", "93210181" + key("Name") + "a161", "unsupported"},
 	{"TOPIC_GET with nil as map", "932101c0", "invalid"},
 	{"TOPIC_GET with an array as map", "93210192a16100", "invalid"},
@@ -75,14 +74,14 @@ var invalids = []invalid{
 	{"TOPIC_ALTER with 65 names", "93230181" + key("reset") + "dc0041" + strings.Repeat("a0", 65), "invalid"},
 	{"REVOKE in the year 10000", "93380181" + key("entry") + "81" + key("at") + "c70cff000000000000003afff44180",
 		"invalid"},
-	{"UNSUBSCRIBE with nil", "931c01c0", "malformed"},
+	{"UNSUBSCRIBE with nil", "931c01c0", "invalid"},
 	{"HELLO with 17 versions", "950101dc0011" + strings.Repeat("01", 17) + "a090", "malformed"},
 	{"HELLO claims 2^32-1 versions", "950101ddffffffffa090", "malformed"},
 	{"CREDIT with a field missing", "941b000101", "malformed"},
-	{"PUBLISH with a producer of 15 bytes", "951001c40f" + strings.Repeat("00", 15) + "c290", "malformed"},
+	{"PUBLISH with a producer of 15 bytes", "951001c40f" + strings.Repeat("00", 15) + "c290", "invalid"},
 	{"PUBLISH with a partition over 32 bits", publishHead + "919aa174cf000000010000000000000000c20001c400",
-		"malformed"},
-	{"PUBLISH with records as str", publishHead + "919aa1740000000000c20001a161", "malformed"},
+		"invalid"},
+	{"PUBLISH with records as str", publishHead + "919aa1740000000000c20001a161", "invalid"},
 	{"PUBLISH claims 2^32-1 batches", publishHead + "ddffffffff", "malformed"},
 	{"FORWARD claims 2^32-1 commands", "957201" + "0000" + "ddffffffff", "malformed"},
 	{"FORWARD with 4097 commands", "957201" + "0000" + "dc1001" + strings.Repeat("c400", 4097), "malformed"},
@@ -120,8 +119,11 @@ func TestInvalid(t *testing.T) {
 	for _, c := range invalids {
 		b := raw(t, c.Body)
 		_, m, err := protocol.Decode(b)
-		if m != nil || codeOf(err) != c.Code {
-			t.Errorf("%s: %T, %v; want %s", c.Name, m, err, c.Code)
+		if m != nil || codeOf(err) == "none" {
+			t.Errorf("%s: %T, %v", c.Name, m, err)
+		}
+		if _, err := fromClient(b); answerTo(b, err) != c.Code {
+			t.Errorf("%s from a client: %v; want %s", c.Name, err, c.Code)
 		}
 		var p protocol.Publish
 		if _, err := protocol.DecodePublish(b, &p); !errors.Is(err, protocol.ErrMalformed) {

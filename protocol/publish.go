@@ -136,8 +136,8 @@ type ResolvedTopic struct {
 
 // A client can publish one batch before it has read Welcome, to the topic that Welcome will describe.
 const (
-	IncarnationWelcomed = 1<<64 - 1 // stands for the incarnation in Welcome.Topic; no topic has it
-	PartitionHashed     = 1 << 31   // with it, the other bits of that batch's partition are a hash
+	IncarnationWelcomed = codec.SafeIntMax // stands for the incarnation in Welcome.Topic; no topic has it
+	PartitionHashed     = 1 << 31          // with it, the other bits of that batch's partition are a hash
 )
 
 // Route returns the partition for a batch with IncarnationWelcomed: the one that it names, or its hash modulo the

@@ -12,6 +12,7 @@ const (
 	KindSubscribe   Kind = 24 // (KindSubscribed)
 	KindSubscribed  Kind = 25
 	KindDeliver     Kind = 26 // broker, request id 0
+	KindRecords     Kind = 30 // broker, request id 0
 	KindCredit      Kind = 27 // client, no answer, request id 0
 	KindUnsubscribe Kind = 28 // (KindOK)
 )
@@ -20,13 +21,14 @@ var subscribeKinds = []kindInfo{
 	kindOf[Subscribe]("SUBSCRIBE"),
 	kindOf[Subscribed]("SUBSCRIBED"),
 	kindOf[Deliver]("DELIVER"),
+	kindOf[Records]("RECORDS"),
 	kindOf[Credit]("CREDIT"),
 	kindOf[Unsubscribe]("UNSUBSCRIBE"),
 }
 
 // AfterLinearizable as After asks for a linearizable answer: one that shows everything that was acknowledged, to any
 // client, before the request came.
-const AfterLinearizable = math.MaxUint64
+const AfterLinearizable = codec.SafeIntMax
 
 // StartKind says where a subscription starts.
 type StartKind uint8
@@ -186,4 +188,38 @@ func (*Unsubscribe) Kind() Kind { return KindUnsubscribe }
 func (m *Unsubscribe) fields(f *codec.Fields) {
 	codec.Uint(f, &m.Sub)
 	heldFields(f, &m.HasHeld, &m.Held)
+}
+
+// FeaturePlain makes subscriptions send Records instead of Deliver.
+const FeaturePlain = "plain"
+
+// Records is Deliver for a client that does not read stored batches. It has only the records that are to be handed out.
+type Records struct {
+	Sub            uint64
+	Bytes, Records uint64 // what it costs in credit
+	Runs           []Run
+	Positions      []Position // after the runs
+}
+
+// Position is how far a subscription is in a partition.
+type Position struct {
+	Topic       string
+	Partition   uint32
+	Incarnation uint64
+	Next, End   int64 // as in DeliverPart
+}
+
+func (p *Position) fields(f *codec.Fields) {
+	codec.Str(f, &p.Topic, topic.MaxBytes)
+	codec.Uint(f, &p.Partition)
+	codec.Uint(f, &p.Incarnation)
+	f.Int(&p.Next)
+	f.Int(&p.End)
+}
+
+func (*Records) Kind() Kind { return KindRecords }
+func (m *Records) fields(f *codec.Fields) {
+	f.Uints(&m.Sub, &m.Bytes, &m.Records)
+	codec.Structs(f, &m.Runs, RunsMax, (*Run).fields)
+	codec.Structs(f, &m.Positions, FramePartitionsMax, (*Position).fields)
 }

@@ -49,14 +49,15 @@ func (m *Take) fields(f *codec.Fields) {
 
 // Taken answers Take.
 type Taken struct {
-	GroupID uint64
-	Parts   []Leased
+	GroupID           uint64
+	Resets, AckWaitMs uint64 // as in Leased
+	Runs              []Run
 }
 
 func (*Taken) Kind() Kind { return KindTaken }
 func (m *Taken) fields(f *codec.Fields) {
-	codec.Uint(f, &m.GroupID)
-	codec.Structs(f, &m.Parts, TakeMax, (*Leased).fields)
+	f.Uints(&m.GroupID, &m.Resets, &m.AckWaitMs)
+	codec.Structs(f, &m.Runs, TakeMax, (*Run).fields)
 }
 
 // TakeSettlement settles one detached lease.

@@ -8,6 +8,7 @@
 // Integers and lengths are in their shortest form, and nothing follows the value. One value
 // therefore has one encoding, so that two parsers never read one message differently. Floats
 // and timestamps, the only extension type, pass the scan too; only management messages use them.
+// Clients may write other forms, which the broker rewrites first (AppendCanonical).
 //
 // Source: the msgpack specification, github.com/msgpack/msgpack/blob/master/spec.md.
 package codec

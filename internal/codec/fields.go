@@ -19,6 +19,8 @@ type Fields struct {
 	in      Cursor // what is read
 	n       int    // fields visited in the current array
 	have    int    // fields that the array has, when reading
+
+	path []int // with ReadLenient: the number of the current field in each open struct; it stays after an error
 }
 
 // visitors are reused. A *Fields is passed to functions that the compiler does not know, so each new one would be an
@@ -60,6 +62,20 @@ func ReadAll(b []byte, visit func(*Fields)) error {
 	return c.Err()
 }
 
+// ReadLenient is ReadAll for what a client has sent: it cuts and repairs texts for people. After an error, path has the
+// index of the wrong field in each struct around it, the outermost first.
+func ReadLenient(b []byte, visit func(*Fields)) (path []int, err error) {
+	err = ReadAll(b, func(f *Fields) {
+		f.path = []int{}
+		visit(f)
+		path = f.path
+	})
+	return path, err
+}
+
+// tracing reports whether path follows the fields.
+func (f *Fields) tracing() bool { return f.path != nil && f.in.err == nil }
+
 // ReadStruct reads what AppendStruct wrote. Additional fields or bytes are an error.
 func ReadStruct(b []byte, visit func(*Fields)) error {
 	return ReadAll(b, func(f *Fields) { f.Exact(visit) })
@@ -82,8 +98,12 @@ func (f *Fields) Struct(visit func(*Fields)) (skipped int) {
 	n, have := f.n, f.have
 	f.n = 0
 	if f.reading {
-		f.have = f.in.Array(FieldsMax)
-		visit(f)
+		if f.have = f.in.Array(FieldsMax); f.tracing() {
+			f.path = append(f.path, 0)
+		}
+		if visit(f); f.tracing() {
+			f.path = f.path[:len(f.path)-1]
+		}
 		if skipped = max(f.have-f.n, 0); f.in.Err() == nil {
 			for range skipped {
 				f.in.Skip()
@@ -113,6 +133,9 @@ func setCount(b []byte, at, n int) []byte {
 
 // next counts a field. Reading fails if the array has no more.
 func (f *Fields) next() {
+	if f.tracing() && f.have != math.MaxInt { // not the values of a list
+		f.path[len(f.path)-1] = f.n
+	}
 	if f.n++; f.reading && f.n > f.have {
 		f.in.Fail(ErrCount)
 	}
@@ -179,12 +202,17 @@ func Str[T ~string](f *Fields, v *T, most int) {
 
 // Text visits a text for people. The writer cuts it to most bytes.
 func (f *Fields) Text(v *string, most int) {
-	if f.reading {
+	switch {
+	case !f.reading:
+		f.next()
+		f.out = AppendStr(f.out, CutText(*v, most))
+	case f.path == nil:
 		Str(f, v, most)
-		return
+	default:
+		f.next()
+		text := f.in.bytes(classStr, math.MaxInt32)
+		*v = CutText(string(text[:min(len(text), most+utf8.UTFMax)]), most)
 	}
-	f.next()
-	f.out = AppendStr(f.out, CutText(*v, most))
 }
 
 // validText replaces bytes that are not valid UTF-8, which a reader would refuse.

@@ -72,7 +72,7 @@ type head struct {
 	next  int // offset of the first byte after the head
 }
 
-// readHead decodes the head at b[off:], checking minimal form but no contents.
+// readHead decodes the head at b[off:], checking minimal form but no contents. With ErrMinimal the head is valid.
 func readHead(b []byte, off int) (head, error) {
 	if off >= len(b) {
 		return head{}, ErrShort
@@ -214,10 +214,9 @@ func signedHead(h head, size uint8) (head, error) {
 	shift := 64 - 8*uint(size)
 	v := int64(h.arg<<shift) >> shift
 	least := [...]int64{1: -1 << 5, 2: -1 << 7, 4: -1 << 15, 8: -1 << 31}[size]
-	if v >= least {
+	if h.neg, h.arg = v < 0, uint64(v); v >= least {
 		return h, ErrMinimal
 	}
-	h.neg, h.arg = true, uint64(v)
 	return h, nil
 }
 

@@ -42,6 +42,8 @@ type shape struct {
 	most   int               // bytes or values
 	elem   *shape            // of a list
 	fields map[string]*shape // of a struct; nil for a key that must not be used
+
+	durations bool // it is or contains a time.Duration
 }
 
 var shapes sync.Map // by reflect.Type
@@ -58,7 +60,7 @@ func newShape(t reflect.Type, limits string) *shape {
 	if t.Kind() == reflect.Pointer {
 		t = t.Elem()
 	}
-	s := &shape{typ: t, most: math.MaxInt32}
+	s := &shape{typ: t, most: math.MaxInt32, durations: t == durationType}
 	most, inner, _ := strings.Cut(limits, ",")
 	if n, err := strconv.Atoi(most); err == nil {
 		s.most = n
@@ -66,13 +68,15 @@ func newShape(t reflect.Type, limits string) *shape {
 	switch {
 	case t.Kind() == reflect.Slice && t.Elem().Kind() != reflect.Uint8:
 		s.elem = newShape(t.Elem(), inner)
+		s.durations = s.elem.durations
 	case t.Kind() == reflect.Struct && t != timeType:
 		s.fields = map[string]*shape{}
 		for _, f := range reflect.VisibleFields(t) {
 			if f.Anonymous {
 				s.fields[f.Name] = nil // the library would decode the embedded struct from it, unchecked
 			} else {
-				s.fields[TagName(f)] = newShape(f.Type, f.Tag.Get("max"))
+				field := newShape(f.Type, f.Tag.Get("max"))
+				s.fields[TagName(f)], s.durations = field, s.durations || field.durations
 			}
 		}
 	}
@@ -110,6 +114,10 @@ func (c *checker) check(s *shape) *FieldError {
 		c.Bool()
 	case zero.CanUint():
 		c.UintMax(math.MaxUint64 >> (64 - t.Bits()))
+	case t == durationType:
+		if c.Int(); c.err != nil {
+			c.err = fmt.Errorf("%w; give whole milliseconds: 0, or at least 1ms", c.err)
+		}
 	case zero.CanInt():
 		if zero.OverflowInt(c.Int()) {
 			c.Fail(ErrRange)

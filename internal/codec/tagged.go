@@ -2,8 +2,10 @@ package codec
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"reflect"
 	"time"
 
@@ -13,6 +15,7 @@ import (
 // Tagged visits the struct that v points to as a map. The keys are the names in the tags `msgpack`, or else `json`.
 //
 // The writer leaves out fields with the zero value, and replaces bytes of strings that are not valid UTF-8.
+// Durations are whole milliseconds.
 //
 // The reader needs a zero struct. The result shares no memory with the input. Its times are in UTC and whole
 // milliseconds, and its lists are never nil. Before anything is allocated, each value must fit the type of its field
@@ -20,7 +23,11 @@ import (
 // `max:"64,255"`. Keys that v lacks are skipped, unless strict is set. These errors are a *FieldError.
 func (f *Fields) Tagged(v any, strict bool) {
 	if f.next(); !f.reading {
+		start := len(f.out)
 		f.out = appendTagged(f.out, v)
+		if s := shapeOf(reflect.TypeOf(v).Elem()); s.durations {
+			f.out = rescale(f.out[:start], new(NewCursor(bytes.Clone(f.out[start:]))), s, appendMilliseconds)
+		}
 		return
 	}
 	start := f.in.off
@@ -55,8 +62,12 @@ func encodeTagged(dst []byte, v any) []byte {
 
 func checkAndDecode(b []byte, v any, strict bool) error {
 	c := checker{Cursor: NewCursor(b), strict: strict, budget: budgetBytes + budgetPerByte*len(b)}
-	if err := c.check(shapeOf(reflect.TypeOf(v).Elem())); err != nil {
+	s := shapeOf(reflect.TypeOf(v).Elem())
+	if err := c.check(s); err != nil {
 		return err
+	}
+	if s.durations {
+		b = rescale(nil, new(NewCursor(b)), s, appendNanoseconds)
 	}
 	if err := decodeTagged(b, v); err != nil {
 		return &FieldError{Err: err}
@@ -76,7 +87,46 @@ func decodeTagged(b []byte, v any) error {
 	return nil
 }
 
-var timeType = reflect.TypeFor[time.Time]()
+// rescale copies a valid value and converts its durations. The library takes them for integers, and could only be told
+// otherwise for the whole program.
+func rescale(dst []byte, c *Cursor, s *shape, convert func([]byte, int64) []byte) []byte {
+	switch start := c.off; {
+	case s == nil || !s.durations:
+		c.Skip()
+		return append(dst, c.b[start:c.off]...)
+	case s.elem != nil:
+		n := c.Array(math.MaxInt32)
+		for dst = AppendArray(dst, n); n > 0; n-- {
+			dst = rescale(dst, c, s.elem, convert)
+		}
+	case s.fields != nil:
+		n := c.Map(mapPairsMax)
+		for dst = AppendMap(dst, n); n > 0; n-- {
+			key := string(c.Str(math.MaxInt32))
+			dst = rescale(AppendStr(dst, key), c, s.fields[key], convert)
+		}
+	default:
+		return convert(dst, c.Int())
+	}
+	return dst
+}
+
+// appendMilliseconds writes less than one as a fraction, which the reader refuses: 0 would stand for a default.
+func appendMilliseconds(dst []byte, nanoseconds int64) []byte {
+	if ms := time.Duration(nanoseconds).Milliseconds(); ms != 0 || nanoseconds == 0 {
+		return AppendInt(dst, ms)
+	}
+	return binary.BigEndian.AppendUint64(append(dst, tagF64), math.Float64bits(float64(nanoseconds)/1e6))
+}
+
+func appendNanoseconds(dst []byte, ms int64) []byte {
+	if ms < 0 {
+		return AppendInt(dst, max(ms, -durationMsMax)*int64(time.Millisecond))
+	}
+	return AppendInt(dst, int64(DurationOf(uint64(ms))))
+}
+
+var timeType, durationType = reflect.TypeFor[time.Time](), reflect.TypeFor[time.Duration]()
 
 // normalize makes a value the same in every time zone, and fit for JSON.
 func normalize(v reflect.Value) {

@@ -26,7 +26,10 @@ func (c *Cursor) Next(r *Record) bool {
 	if !c.c.More() {
 		return false
 	}
-	timed := beginRecord(&c.c)
+	more := c.c.Array(codec.FieldsMax) - fields
+	if more < 0 {
+		c.c.Fail(codec.ErrCount)
+	}
 	r.Key = binOrNil(&c.c)
 	r.Headers = r.Headers[:0]
 	if !c.c.Nil() {
@@ -37,8 +40,11 @@ func (c *Cursor) Next(r *Record) bool {
 	if !c.c.Nil() {
 		r.TTL = time.Duration(c.c.UintMax(ttlMsMax)) * time.Millisecond
 	}
-	if timed {
+	if more > 0 && !c.c.Nil() {
 		r.EventTime = EventTime(c.c.Int())
+	}
+	for ; more > 1; more-- { // fields of later versions
+		c.c.Skip()
 	}
 	c.n++
 	return c.c.Err() == nil

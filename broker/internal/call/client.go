@@ -64,7 +64,7 @@ func (c *Client) request(id uint64, m *protocol.Request) *request.Error {
 	if timeout == 0 || timeout > requestTimeoutMax {
 		return request.Invalid("the timeout is %v; it must be from 1 ms to %v", timeout, requestTimeoutMax)
 	}
-	if fail := c.checkRecord(m.Record); fail != nil {
+	if fail := c.checkRecord(&m.Record); fail != nil {
 		return fail
 	}
 	if fail := c.reserveRequest(); fail != nil {

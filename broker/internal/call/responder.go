@@ -130,7 +130,8 @@ func (rt *Router) Recheck() {
 		c.caller.RemoveStream(b.sub, b.responder)
 		fail := c.caller.Denied(policy.Consume, b.entry.Pattern.String(), b.decision)
 		c.caller.Output.Push(&protocol.Event{Type: protocol.EventSubClosed, Sub: b.sub, Code: fail.Code(),
-			Text: fail.Text()}, 0)
+			Text:  fail.Text(),
+			Retry: fail.Code().Retryable()}, 0)
 	}
 	for _, w := range rt.deniedRequests() {
 		rt.failReply(w, responderDenied(w.topic))

@@ -179,7 +179,7 @@ func (c *Client) acceptAnswer(m *protocol.Answer) *request.Error {
 
 func (c *Client) checkAnswer(m *protocol.Answer) *request.Error {
 	if !m.Failed {
-		return c.checkRecord(m.Record)
+		return c.checkRecord(&m.Record)
 	}
 	if len(m.Record) > 0 {
 		return request.Invalid("an answer must have either a record or an error, not both")
@@ -187,13 +187,13 @@ func (c *Client) checkAnswer(m *protocol.Answer) *request.Error {
 	return nil
 }
 
-// checkRecord checks the record of a request or a reply against the limits of all records.
-func (c *Client) checkRecord(record []byte) *request.Error {
-	if batch.IsCompressed(record) {
+// checkRecord checks the record of a request or a reply against the limits of all records. It may rewrite it.
+func (c *Client) checkRecord(record *[]byte) *request.Error {
+	if batch.IsCompressed(*record) {
 		return request.Invalid("the record of a request or answer cannot be compressed")
 	}
-	info, err := batch.Scan(record, c.router.node.Limits.Batch())
-	switch {
+	plain, info, err := batch.ScanLenient(*record, c.router.node.Limits.Batch())
+	switch *record = plain; {
 	case err != nil:
 		return request.From(c.router.node.Logger, err)
 	case info.Count != 1:

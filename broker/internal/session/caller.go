@@ -24,6 +24,7 @@ type Caller struct {
 	Lifetime   *Lifetime
 	ReadsZstd  bool // else its subscriptions get batches unpacked; set before its first request
 	ReadsShort bool // else its subscriptions get every batch in full; set before its first request
+	ReadsPlain bool // subscriptions send it protocol.Records
 
 	BatchVersion uint8 // the newest format of stored batches that it reads; 0 = any. Set before the first request.
 

@@ -32,12 +32,13 @@ type consumer struct {
 	resets      uint64        // the group's reset count when this member joined
 	settleSlots chan struct{} // one per SETTLE without an answer
 
-	emit func(*protocol.Leased) // gets the records, which are valid until it returns
+	emit func(*protocol.Run) // gets the records, which are valid until the buffer is released
 
 	// Owned by loop.
 	reader        Reader
-	full          bool      // emit accepts no more records
-	registerAfter time.Time // earliest time of the next registration
+	runs          []protocol.Run // that push has collected for the next frame
+	full          bool           // emit accepts no more records
+	registerAfter time.Time      // earliest time of the next registration
 
 	sending sync.Mutex // keeps the client's settlements in order
 
@@ -158,6 +159,7 @@ func (k *consumer) runOnce() *request.Error {
 			return nil
 		}
 		fail = k.deliver(&g.Range, registration, buf)
+		k.flush()
 		release()
 		if fail != nil {
 			return fail
@@ -279,15 +281,8 @@ func (k *consumer) busy() bool {
 // compaction has removed, are settled instead.
 func (k *consumer) send(part *state.Partition, b *batch.Batch, g *lease.Range) {
 	var expired []protocol.Settlement
-	m := protocol.Leased{Sub: k.id, Topic: string(part.Topic), Partition: part.Index,
-		Incarnation: uint64(part.Incarnation), ID: uint64(part.ID),
-		Attempt: g.Attempt, TimeMs: b.TimeMs, Publisher: b.Publisher, SPKI: b.SPKI[:], PolicyVer: b.PolicyVersion,
-		Resets:    k.resets,
-		AckWaitMs: uint64(k.ackWait().Milliseconds())}
-	if o := b.Origin; o != nil {
-		m.Origin = []protocol.Origin{{Topic: o.Topic, Partition: o.Partition, Offset: int64(o.Offset), TimeMs: o.TimeMs,
-			Publisher: o.Publisher, SPKI: o.SPKI, Reason: o.Reason, Count: o.Count}}
-	}
+	m := newRun(part, b)
+	m.Attempt = g.Attempt
 	flush := func() {
 		if m.Count > 0 {
 			k.emit(&m)
@@ -328,14 +323,27 @@ func (k *consumer) send(part *state.Partition, b *batch.Batch, g *lease.Range) {
 	}
 }
 
-// push sends records to the client.
-func (k *consumer) push(m *protocol.Leased) {
+// leasedRuns is how many runs share a frame.
+const leasedRuns = 128
+
+// push adds records to the next frame for the client.
+func (k *consumer) push(m *protocol.Run) {
 	k.hold(m)
-	k.c.Output.Push(m, 0)
 	k.countDelivered(m)
+	if k.runs = append(k.runs, *m); len(k.runs) == leasedRuns {
+		k.flush()
+	}
 }
 
-func (k *consumer) countDelivered(m *protocol.Leased) {
+func (k *consumer) flush() {
+	if len(k.runs) > 0 {
+		k.c.Output.Push(&protocol.Leased{Sub: k.id, Resets: k.resets, AckWaitMs: uint64(k.ackWait().Milliseconds()),
+			Runs: k.runs}, 0)
+		k.runs = nil
+	}
+}
+
+func (k *consumer) countDelivered(m *protocol.Run) {
 	k.c.countDelivered(credit{records: int64(m.Count), bytes: int64(len(m.Records))})
 }
 

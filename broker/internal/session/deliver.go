@@ -86,6 +86,7 @@ type delivery struct {
 	cursors []*cursor // one for each part
 	bytes   int       // of the frame
 	cost    credit
+	runs    runs // for a client that ReadsPlain
 }
 
 // serve fills one frame from the partitions that have records, and reports whether there were any. It reads each
@@ -94,7 +95,7 @@ func (s *subscription) serve(buffer *[]byte) (served bool, fail *request.Error) 
 	var d delivery
 	*buffer = (*buffer)[:0]
 	portion := s.c.portion(deliverBytes)
-	for len(d.parts) < protocol.FramePartitionsMax && max(d.bytes, len(*buffer)) < portion/2 {
+	for len(d.parts) < protocol.FramePartitionsMax && max(d.bytes, len(*buffer)) < portion/2 && !d.runs.full() {
 		cur, most := s.next(d.cost)
 		if cur == nil {
 			break
@@ -115,6 +116,14 @@ func (s *subscription) serve(buffer *[]byte) (served bool, fail *request.Error) 
 			s.send(&d)
 			d = delivery{}
 		}
+		if s.c.ReadsPlain {
+			before := d.runs
+			if fail := d.runs.add(&s.reader, cur, &part); fail != nil {
+				d.runs = before
+				s.send(&d)
+				return true, s.onReadError(cur, fail)
+			}
+		}
 		d.parts, d.cursors = append(d.parts, part), append(d.cursors, cur)
 		d.bytes += partOverheadBytes + len(part.Topic) + len(part.Batches)
 		d.cost.bytes += int64(len(part.Batches))
@@ -130,7 +139,7 @@ func (s *subscription) read(cur *cursor, most int, buffer *[]byte) (protocol.Del
 	var next topic.Offset
 	var records uint32
 	var fail *request.Error
-	if s.c.ReadsZstd {
+	if s.c.ReadsZstd && !s.c.ReadsPlain {
 		stored, next, fail = s.reader.Read(cur.id, cur.next, most, buffer)
 	} else {
 		stored, next, fail = s.reader.readUnpacked(cur.id, cur.next, most, buffer)
@@ -152,11 +161,15 @@ func (s *subscription) send(d *delivery) {
 	}
 	n := s.c.Node
 	if s.reader.InForce() {
-		m := &protocol.Deliver{Sub: s.id, TimeMs: n.Replica.LogTimeMs(), Parts: d.parts}
-		if s.c.ReadsShort && d.cost.records > 1 {
-			shorten(m)
+		if s.c.ReadsPlain {
+			s.c.Output.Push(d.runs.frame(s.id, d.parts, d.cost), 0)
+		} else {
+			m := &protocol.Deliver{Sub: s.id, TimeMs: n.Replica.LogTimeMs(), Parts: d.parts}
+			if s.c.ReadsShort && d.cost.records > 1 {
+				shorten(m)
+			}
+			s.c.Output.Deliver(m)
 		}
-		s.c.Output.Deliver(m)
 		s.spend(d.cost)
 		s.c.countDelivered(d.cost)
 		for i, cur := range d.cursors {

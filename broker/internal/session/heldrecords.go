@@ -28,7 +28,7 @@ type pendingSettlement struct {
 
 // hold notes the records of a delivery. Records that expired are forgotten when a client holds twice its window, or
 // memory is short.
-func (k *consumer) hold(m *protocol.Leased) {
+func (k *consumer) hold(m *protocol.Run) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	now := time.Now()

@@ -138,7 +138,7 @@ func checkBatch(n *Node, t *state.Topic, m *protocol.PublishBatch) (b state.Publ
 	case m.Expects && m.Expect < 0:
 		return b, request.Invalid("the batch expects offset %d, but offsets start at 0", m.Expect)
 	}
-	info, err := batch.Scan(m.Records, n.batchLimits(t))
+	records, info, err := batch.ScanLenient(m.Records, n.batchLimits(t))
 	if err != nil {
 		return b, request.From(n.Logger, err)
 	}
@@ -148,12 +148,12 @@ func checkBatch(n *Node, t *state.Topic, m *protocol.PublishBatch) (b state.Publ
 	if info.Count != m.Count {
 		return b, request.Invalid("the batch has %d records, but the frame says %d", info.Count, m.Count)
 	}
-	if fail := n.checkStorage(t.Name, len(m.Records)); fail != nil {
+	if fail := n.checkStorage(t.Name, len(records)); fail != nil {
 		return b, fail
 	}
 	return state.PublishBatch{Partition: t.Partitions[m.Partition], Incarnation: t.Incarnation, Epoch: m.Epoch,
 		Sequence: m.Sequence, Acked: m.Acked, Expects: m.Expects, Expect: topic.Offset(m.Expect), Info: info,
-		Records: m.Records}, nil
+		Records: records}, nil
 }
 
 // answer joins the outcomes of the command with those of the batches that were refused before.

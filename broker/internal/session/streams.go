@@ -80,7 +80,8 @@ func (s *stream) mayDeliver() bool {
 // report tells the client why the broker has ended the stream.
 func (s *stream) report(fail *request.Error) {
 	s.c.Node.Metrics.Failed(fail)
-	s.c.Output.Push(&protocol.Event{Type: protocol.EventSubClosed, Sub: s.id, Code: fail.Code(), Text: fail.Text()}, 0)
+	s.c.Output.Push(&protocol.Event{Type: protocol.EventSubClosed, Sub: s.id, Code: fail.Code(), Text: fail.Text(),
+		Retry: fail.Code().Retryable()}, 0)
 }
 
 // Signal implements Stream.

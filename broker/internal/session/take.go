@@ -13,10 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-const (
-	takenBytesMax       = 1 << 20 // of an answer, unless its first part is larger
-	leasedOverheadBytes = 256     // the most that a LEASED takes besides its texts and records
-)
+const takenBytesMax = 1 << 20 // of an answer, unless its first part is larger
 
 // take is a member of a group for one request. It collects the records that it is leased, detaches their leases, and
 // leaves.
@@ -24,7 +21,7 @@ type take struct {
 	*consumer
 
 	// Owned by run.
-	parts []protocol.Leased
+	parts []protocol.Run
 	bytes int // of parts; they count as unsent
 }
 
@@ -39,7 +36,8 @@ func (c *Caller) Take(id uint64, m *protocol.Take) error {
 	t.start(func() {
 		fail := t.run(wait)
 		t.release() // the client may use the number again once it has the answer
-		c.Answer(id, &protocol.Taken{GroupID: uint64(t.groupID), Parts: t.parts}, fail)
+		c.Answer(id, &protocol.Taken{GroupID: uint64(t.groupID), Resets: t.resets,
+			AckWaitMs: uint64(t.ackWait().Milliseconds()), Runs: t.parts}, fail)
 		c.Account.Unsent.Sent(t.bytes)
 	})
 	return nil
@@ -124,11 +122,8 @@ func (t *take) current() (_ group.Registration, idle bool) {
 }
 
 // add copies records into the answer until it is full.
-func (t *take) add(m *protocol.Leased) {
-	size := leasedOverheadBytes + len(m.Topic) + len(m.Publisher) + len(m.Records)
-	for _, o := range m.Origin {
-		size += len(o.Topic) + len(o.Publisher) + len(o.Reason)
-	}
+func (t *take) add(m *protocol.Run) {
+	size := overheadOf(m) + len(m.Records)
 	// The coordinator leases more than the window if leases expire meanwhile.
 	if t.window -= int(m.Count); t.window < 0 || t.bytes > 0 && t.bytes+size > takenBytesMax {
 		t.full = true
@@ -137,7 +132,7 @@ func (t *take) add(m *protocol.Leased) {
 		return
 	}
 	part := *m
-	part.SPKI, part.Records = bytes.Clone(m.SPKI), bytes.Clone(m.Records)
+	part.Records = bytes.Clone(m.Records)
 	t.parts = append(t.parts, part)
 	t.bytes += size
 	t.c.Account.Unsent.Add(size)
@@ -161,7 +156,7 @@ func (t *take) detach() (int, *request.Error) {
 }
 
 // firstRecords shortens parts to count records.
-func firstRecords(parts []protocol.Leased, count int) []protocol.Leased {
+func firstRecords(parts []protocol.Run, count int) []protocol.Run {
 	for i := range parts {
 		if count == 0 {
 			return parts[:i]

@@ -39,19 +39,19 @@ func checkNodeCount(n int) error {
 }
 
 // runCluster runs each broker in its own process until all have ended or ctx ends.
-func runCluster(ctx context.Context, a *cli.App, dir, listen string, count int, files *Files) error {
+func runCluster(ctx context.Context, a *cli.App, o options, files *Files) error {
 	var ports launch.Ports
 	defer ports.Close()
-	nodes, err := loadNodes(dir, listen, count, &ports)
+	nodes, err := loadNodes(o.dir, o.listen, o.nodes, &ports)
 	if err != nil {
 		return err
 	}
-	running := make([]*launch.Process, 0, count)
+	running := make([]*launch.Process, 0, o.nodes)
 	defer func() { StopAll(running) }()
 	for i, n := range nodes.Nodes {
 		n.Kafka = kafkaAddress(nodes.Nodes[0].Client, i)
-		conf := filepath.Join(dir, n.ID+".yaml")
-		settings := files.Settings(filepath.Join(dir, n.ID), n, nodes.Nodes, a.Flags.Verbose)
+		conf := filepath.Join(o.dir, n.ID+".yaml")
+		settings := files.Settings(filepath.Join(o.dir, n.ID), n, nodes.Nodes, a.Flags.Verbose)
 		if err := writeConfig(conf, settings); err != nil {
 			return err
 		}
@@ -69,7 +69,7 @@ func runCluster(ctx context.Context, a *cli.App, dir, listen string, count int, 
 			return err
 		}
 	}
-	if err := introduceCluster(a, nodes, running, files); err != nil {
+	if err := introduceCluster(a, o, nodes, running, files); err != nil {
 		return err
 	}
 	return watchNodes(ctx, a, nodes, running)
@@ -114,15 +114,16 @@ func StopAll(running []*launch.Process) {
 }
 
 // introduceCluster selects the context and prints what to try next.
-func introduceCluster(a *cli.App, nodes *nodeList, running []*launch.Process, f *Files) error {
+func introduceCluster(a *cli.App, o options, nodes *nodeList, running []*launch.Process, f *Files) error {
 	var servers, kafka []string
+	var list []runningNode
 	for i, n := range nodes.Nodes {
 		servers, kafka = append(servers, n.Client), append(kafka, running[i].Ready.Kafka)
+		list = append(list, runningNode{n.ID, running[i].PID(), n.Client, running[i].Ready.HTTPS, kafka[i]})
 		a.Infof("node %s on %s, pid %d", n.ID, n.Client, running[i].PID())
 	}
-	text := fmt.Sprintf("%d brokers. The context \"dev\" is selected. ^C stops them all. If you kill one, the others "+
-		"continue.", len(running))
-	if err := f.introduce(a, servers, running[0].Ready.HTTPS, strings.Join(kafka, ","), text); err != nil {
+	text := fmt.Sprintf("%d brokers. ^C stops them all. If you kill one, the others continue.", len(running))
+	if err := f.introduce(a, o, list, text); err != nil {
 		return err
 	}
 	return launch.Announce(launch.Ready{PID: os.Getpid(), Node: NodeName, Client: strings.Join(servers, ","),

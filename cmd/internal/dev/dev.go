@@ -2,6 +2,7 @@ package dev
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
@@ -38,9 +39,15 @@ const (
 	certificateTTL = 365 * 24 * time.Hour
 )
 
+// options are the flags.
+type options struct {
+	dir, listen string
+	nodes       int
+	noContext   bool
+}
+
 func NewCommand(a *cli.App) *cobra.Command {
-	var dir, listen string
-	var nodes int
+	var o options
 	c := &cobra.Command{
 		Use:   "dev",
 		Short: "Run a broker for development, with its own certificates and a policy that allows everything",
@@ -55,43 +62,47 @@ one if that is taken or --listen has another port; the kcat commands that are pr
 
 With --nodes 3, three brokers run as a cluster on ports 7420, 7430 and 7440, each in its own process,
 in the folder .waxwing-dev-3. You can kill one of them, and the others continue. A broker that was
-killed starts again with the next 'waxwing dev --nodes 3'.`,
+killed starts again with the next 'waxwing dev --nodes 3'.
+
+For the tests of a program, use -o json --no-context --listen 127.0.0.1:0 and a temporary --dir. Once the
+brokers serve, one line of JSON has their addresses and the files of the client.`,
 		Args: cli.Args(cobra.NoArgs),
-		RunE: func(c *cobra.Command, _ []string) error { return runDev(c.Context(), a, dir, listen, nodes) },
+		RunE: func(c *cobra.Command, _ []string) error { return runDev(c.Context(), a, o) },
 	}
-	c.Flags().StringVar(&dir, "dir", "", "folder for data and certificates (default .waxwing-dev, or .waxwing-dev-NODES)")
-	c.Flags().StringVar(&listen, "listen", "127.0.0.1:"+cli.ClientPort,
+	c.Flags().StringVar(&o.dir, "dir", "",
+		"folder for data and certificates (default .waxwing-dev, or .waxwing-dev-NODES)")
+	c.Flags().StringVar(&o.listen, "listen", "127.0.0.1:"+cli.ClientPort,
 		"HOST:PORT for clients; it must be a loopback address, and port 0 chooses a free one")
-	c.Flags().IntVar(&nodes, "nodes", 1, "number of brokers: 1, 3 or 5")
+	c.Flags().IntVar(&o.nodes, "nodes", 1, "number of brokers: 1, 3 or 5")
+	c.Flags().BoolVar(&o.noContext, "no-context", false, "leave your contexts alone")
 	return c
 }
 
 // runDev prepares the data folder and runs the broker or the cluster.
-func runDev(ctx context.Context, a *cli.App, dir, listen string, nodes int) error {
-	if err := errors.Join(checkLoopback(listen), checkNodeCount(nodes)); err != nil {
+func runDev(ctx context.Context, a *cli.App, o options) (err error) {
+	if err := errors.Join(checkLoopback(o.listen), checkNodeCount(o.nodes)); err != nil {
 		return err
 	}
 	cli.SetUmask()
-	dir, err := folder(dir, nodes)
-	if err != nil {
+	if o.dir, err = folder(o.dir, o.nodes); err != nil {
 		return err
 	}
-	files, err := Prepare(dir, NodeNames(nodes))
+	files, err := Prepare(o.dir, NodeNames(o.nodes))
 	if err != nil {
-		return fmt.Errorf("prepare %s: %w", dir, err)
+		return fmt.Errorf("prepare %s: %w", o.dir, err)
 	}
 	stop, err := files.startRenewal(ctx, a)
 	if err != nil {
 		return err
 	}
 	defer stop()
-	if nodes > 1 {
-		return runCluster(ctx, a, dir, listen, nodes, files)
+	if o.nodes > 1 {
+		return runCluster(ctx, a, o, files)
 	}
-	if _, err := os.Stat(filepath.Join(dir, nodesFile)); err == nil {
-		return cli.UsageError("%s belongs to a cluster; start it with --nodes", dir)
+	if _, err := os.Stat(filepath.Join(o.dir, nodesFile)); err == nil {
+		return cli.UsageError("%s belongs to a cluster; start it with --nodes", o.dir)
 	}
-	return serveDev(ctx, a, dir, listen, files)
+	return serveDev(ctx, a, o, files)
 }
 
 // folder returns the absolute path of dir, or creates the default folder. That is often inside a git repository, which
@@ -121,17 +132,17 @@ func explainPort(err error) error {
 }
 
 // serveDev runs the broker.
-func serveDev(ctx context.Context, a *cli.App, dir, listen string, files *Files) error {
-	self := launch.Node{ID: NodeName, Client: listen, Peer: "127.0.0.1:0", HTTPS: cli.HTTPSAddress(listen),
-		Kafka: kafkaAddress(listen, 0)}
+func serveDev(ctx context.Context, a *cli.App, o options, files *Files) error {
+	self := launch.Node{ID: NodeName, Client: o.listen, Peer: "127.0.0.1:0", HTTPS: cli.HTTPSAddress(o.listen),
+		Kafka: kafkaAddress(o.listen, 0)}
 	noEnv := func(string) string { return "" }
-	c, err := config.Load("", noEnv, files.Settings(filepath.Join(dir, dataDir), self, nil, a.Flags.Verbose))
+	c, err := config.Load("", noEnv, files.Settings(filepath.Join(o.dir, dataDir), self, nil, a.Flags.Verbose))
 	if err != nil {
 		return err
 	}
 	err = serve.Run(ctx, a, c, func() (*config.Config, error) { return c, nil }, func(n *node.Node) error {
-		return files.introduce(a, []string{n.ClientAddr()}, n.HTTPSAddr(), n.KafkaAddr(),
-			"Broker on "+n.ClientAddr()+`. The context "dev" is selected. ^C stops the broker.`)
+		return files.introduce(a, o, []runningNode{{NodeName, os.Getpid(), n.ClientAddr(), n.HTTPSAddr(), n.KafkaAddr()}},
+			"Broker on "+n.ClientAddr()+". ^C stops it.")
 	})
 	if errors.Is(err, storage.ErrDiskTooSmall) {
 		err = fmt.Errorf("%w; the settings of dev are fixed: choose a folder on a larger disk with --dir", err)
@@ -145,21 +156,44 @@ const (
 	segmentBytes = 32 << 20
 )
 
+// runningNode is a broker in the output for -o json.
+type runningNode struct {
+	ID     string `json:"id"`
+	PID    int    `json:"pid"`
+	Client string `json:"client"`
+	HTTPS  string `json:"https"`
+	Kafka  string `json:"kafka"`
+}
+
 // introduce selects the context, and prints a text about the brokers and what to try next.
-func (f *Files) introduce(a *cli.App, servers []string, https, kafka, text string) error {
-	entry := cli.ContextEntry{Servers: servers, Cert: f.ClientCert, Key: f.ClientKey, CA: f.Roots}
-	if err := a.SaveContext(devContext, entry); err != nil {
-		return err
+func (f *Files) introduce(a *cli.App, o options, nodes []runningNode, text string) error {
+	var servers, kafka []string
+	for _, n := range nodes {
+		servers, kafka = append(servers, n.Client), append(kafka, n.Kafka)
 	}
-	kcat, err := f.kcatCommands(kafka)
+	program := invocation()
+	if o.noContext {
+		program += fmt.Sprintf(" -s %s --cert %s --key %s --ca %s", strings.Join(servers, ","), quote(f.ClientCert),
+			quote(f.ClientKey), quote(f.Roots))
+	} else {
+		text += ` The context "dev" is selected.`
+		entry := cli.ContextEntry{Servers: servers, Cert: f.ClientCert, Key: f.ClientKey, CA: f.Roots}
+		if err := a.SaveContext(devContext, entry); err != nil {
+			return err
+		}
+	}
+	if a.Flags.Output == "json" { // one line, so that a program need not wait for more
+		return json.NewEncoder(a.Stdout).Encode(map[string]any{"servers": servers, "cert": f.ClientCert,
+			"key": f.ClientKey, "ca": f.Roots, "dir": o.dir, "nodes": nodes})
+	}
+	kcat, err := f.kcatCommands(strings.Join(kafka, ","))
 	if err != nil {
 		return err
 	}
-	program := invocation()
 	a.Infof("Data and certificates are in %s.", filepath.Dir(f.Policy))
 	a.Infof("%s Try in other terminals:", text)
 	curl := fmt.Sprintf("curl --cert %s --key %s --cacert %s %s", quote(f.ClientCert), quote(f.ClientKey), quote(f.Roots),
-		quote("https://"+https+"/v1/topics/greetings.en/records"))
+		quote("https://"+nodes[0].HTTPS+"/v1/topics/greetings.en/records"))
 	_, err = fmt.Fprintf(a.Stdout, "%s sub 'greetings.>'\necho hello | %s pub greetings.en\n%s\n%s", program, program,
 		curl, kcat)
 	return err

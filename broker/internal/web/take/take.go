@@ -51,7 +51,7 @@ func take(w http.ResponseWriter, r *api.Request) error {
 		return err
 	}
 	unsent := 0
-	for _, p := range answer.Parts {
+	for _, p := range answer.Runs {
 		unsent += len(p.Topic) + len(p.Publisher) + len(p.Records)
 	}
 	defer r.Session.CountUnsent(unsent)()
@@ -70,8 +70,8 @@ func writeTaken(w io.Writer, r *api.Request, m *protocol.Taken) (err error) {
 	encoder := recordjson.Encoder{Drain: write}
 	var record batch.Record
 	out, comma := []byte(`{"records":[`), ""
-	for i := range m.Parts {
-		p := &m.Parts[i]
+	for i := range m.Runs {
+		p := &m.Runs[i]
 		meta := metaOf(p)
 		encoder.Begin(p.Topic, p.Partition, meta)
 		records := batch.Records(p.Records)
@@ -84,9 +84,9 @@ func writeTaken(w io.Writer, r *api.Request, m *protocol.Taken) (err error) {
 			} else if hidden {
 				break
 			}
-			l := lease{m.GroupID, p.Resets, p.ID, uint64(at), p.Attempt}
+			l := lease{m.GroupID, m.Resets, p.ID, uint64(at), p.Attempt}
 			out = fmt.Appendf(out, `%s{"lease":%q,"attempt":%d,"ack_wait_ms":%d,`, comma, l.token(r), p.Attempt,
-				p.AckWaitMs)
+				m.AckWaitMs)
 			out, comma = write(append(encoder.Append(out, at, &record), '}')), ","
 		}
 	}
@@ -95,15 +95,15 @@ func writeTaken(w io.Writer, r *api.Request, m *protocol.Taken) (err error) {
 }
 
 // recheck checks the rights again, because a slow client can make an answer last for minutes.
-func recheck(r *api.Request, p *protocol.Leased, meta *batch.Meta) (hidden bool, _ *request.Error) {
+func recheck(r *api.Request, p *protocol.Run, meta *batch.Meta) (hidden bool, _ *request.Error) {
 	if fail := r.Caller.Check(r.PathValue("group")); fail != nil {
 		return false, fail
 	}
 	return r.Caller.Recheck(topic.Name(p.Topic), meta)
 }
 
-func metaOf(p *protocol.Leased) *batch.Meta {
-	m := &batch.Meta{TimeMs: p.TimeMs, Publisher: p.Publisher, SPKI: [32]byte(p.SPKI), PolicyVersion: p.PolicyVer}
+func metaOf(p *protocol.Run) *batch.Meta {
+	m := &batch.Meta{TimeMs: p.TimeMs, Publisher: p.Publisher, SPKI: p.SPKI, PolicyVersion: p.PolicyVer}
 	for _, o := range p.Origin {
 		m.Origin = &batch.Origin{Topic: o.Topic, Partition: o.Partition, Offset: topic.Offset(o.Offset),
 			TimeMs: o.TimeMs, Publisher: o.Publisher, SPKI: o.SPKI, Reason: o.Reason, Count: o.Count}

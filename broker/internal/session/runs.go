@@ -1,0 +1,93 @@
+package session
+
+import (
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// runBytes is about what a run takes besides its texts and records.
+const runBytes = 128
+
+// newRun returns a run of a batch, without records.
+func newRun(p *state.Partition, b *batch.Batch) protocol.Run {
+	r := protocol.Run{Topic: string(p.Topic), Partition: p.Index, Incarnation: uint64(p.Incarnation), ID: uint64(p.ID),
+		TimeMs: b.TimeMs, Publisher: b.Publisher, SPKI: b.SPKI, PolicyVer: b.PolicyVersion}
+	if o := b.Origin; o != nil {
+		r.Origin = []protocol.Origin{{Topic: o.Topic, Partition: o.Partition, Offset: int64(o.Offset), TimeMs: o.TimeMs,
+			Publisher: o.Publisher, SPKI: o.SPKI, Reason: o.Reason, Count: o.Count}}
+	}
+	return r
+}
+
+// overheadOf returns what a run takes besides its records.
+func overheadOf(r *protocol.Run) int {
+	size := runBytes + len(r.Topic) + len(r.Publisher)
+	for _, o := range r.Origin {
+		size += runBytes + len(o.Topic) + len(o.Publisher) + len(o.Reason)
+	}
+	return size
+}
+
+// runs are the records of a RECORDS frame. Gaps can make a run of every record, so their overhead has a limit.
+type runs struct {
+	list     []protocol.Run
+	overhead int
+}
+
+func (r *runs) full() bool { return r.overhead >= protocol.RunsMax*runBytes }
+
+// add adds the records of a part from the cursor on, and lowers part.Next if some do not fit. Its batches are plain.
+func (r *runs) add(reader *Reader, cur *cursor, part *protocol.DeliverPart) (fail *request.Error) {
+	p := state.Partition{ID: cur.id, Topic: cur.key.name, Index: cur.key.partition, Incarnation: cur.key.incarnation}
+	var b batch.Batch
+	for stored := part.Batches; len(stored) > 0 && fail == nil; {
+		if stored, fail = reader.Parse(stored, &b); fail != nil {
+			break
+		}
+		left, err := r.addBatch(reader, &p, &b, cur.next)
+		if fail = reader.damaged(err); left >= 0 {
+			part.Next = int64(left)
+			break
+		}
+	}
+	return fail
+}
+
+// addBatch returns the offset of the first record that did not fit, or -1.
+func (r *runs) addBatch(reader *Reader, p *state.Partition, b *batch.Batch, from topic.Offset) (topic.Offset, error) {
+	var record batch.Record
+	var last *protocol.Run
+	var names batch.Names
+	records, offsets := names.Records(b.Records), b.Offsets()
+	for begin, end := 0, 0; records.Next(&record); end = len(b.Records) - len(records.Rest()) {
+		at := offsets.Next()
+		if at < from || reader.expired(b, &record) {
+			continue
+		}
+		if last == nil || last.Offset+int64(last.Count) != int64(at) {
+			if r.full() {
+				return at, nil
+			}
+			r.list = append(r.list, newRun(p, b))
+			last, begin = &r.list[len(r.list)-1], end
+			last.Offset = int64(at)
+			r.overhead += overheadOf(last)
+		}
+		last.Count++
+		last.Records = b.Records[begin : len(b.Records)-len(records.Rest())]
+	}
+	return -1, records.Err()
+}
+
+// frame returns the frame for the parts from which the runs were made.
+func (r *runs) frame(sub uint64, parts []protocol.DeliverPart, cost credit) *protocol.Records {
+	m := &protocol.Records{Sub: sub, Bytes: uint64(cost.bytes), Records: uint64(cost.records), Runs: r.list}
+	for _, p := range parts {
+		m.Positions = append(m.Positions,
+			protocol.Position{Topic: p.Topic, Partition: p.Partition, Incarnation: p.Incarnation, Next: p.Next, End: p.End})
+	}
+	return m
+}
