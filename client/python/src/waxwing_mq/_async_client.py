@@ -1,0 +1,200 @@
+"""The client for asyncio."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
+from datetime import datetime
+from typing import Any, Self, TypeVar, Unpack
+
+from . import _manage
+from ._connection import Session
+from ._manage import GroupInfo, GroupSettings, TopicInfo, TopicSettings
+from ._member import ConsumeOptions, Member
+from ._process import CLOSE_SECONDS, BaseClient, Core
+from ._producer import Receipt
+from ._responder import Responder, request
+from ._single import Packed
+from ._subscription import AsyncSubscription, Feed, SubscribeOptions
+from ._wire import Fields
+from ._worker import WorkerOptions
+from .records import (
+    Ack,
+    Data,
+    Delivery,
+    Duration,
+    Headers,
+    Record,
+    Reply,
+    Request,
+    Response,
+    Scheduled,
+    Start,
+    fields_of,
+)
+
+T = TypeVar("T")
+
+
+def _run(core: Core, work: Coroutine[Any, Any, T]) -> Awaitable[T]:
+    return asyncio.wrap_future(core.engine.submit(work))
+
+
+class AsyncClient(BaseClient):
+    """Any number of tasks, event loops and forked processes may use one client."""
+
+    _sent = 0
+
+    async def connect(self) -> Session:
+        """Connects now. Without this call, the first use does."""
+        core = self._core()
+        return await _run(core, core.session())
+
+    async def publish(
+        self,
+        topic: str,
+        body: Data,
+        *,
+        key: Data = None,
+        headers: Headers | None = None,
+        ttl: Duration | None = None,
+        event_time: datetime | None = None,
+        partition: int | None = None,
+        idempotency_key: str | None = None,
+        expect_offset: int | None = None,
+    ) -> Ack:
+        """Returns when the record is stored. Otherwise it raises RejectedError or UnknownOutcomeError.
+
+        For ten minutes, a call with the same `idempotency_key` stores nothing again. With `expect_offset` the record is
+        stored only at that offset. Such records do not wait for earlier ones of `send`.
+        """
+        core, record = self._core(), fields_of(body, key, headers, ttl, event_time)
+        if idempotency_key is not None or expect_offset is not None:
+            return await _run(
+                core, core.singles.one(Packed.of(topic, record, partition, expect_offset), idempotency_key)
+            )
+        receipt = core.producer.add(topic, record, partition, True) or await self._add(topic, record, partition, True)
+        return await receipt
+
+    async def send(
+        self,
+        topic: str,
+        body: Data,
+        *,
+        key: Data = None,
+        headers: Headers | None = None,
+        ttl: Duration | None = None,
+        event_time: datetime | None = None,
+        partition: int | None = None,
+    ) -> Receipt:
+        """Queues a record. It waits only for a topic that is new to the client, and while the buffer is full.
+
+        The receipt has the outcome. A failure is also logged, and `flush` or `close` raises it if no receipt has.
+        """
+        producer, record = self._core().producer, fields_of(body, key, headers, ttl, event_time)
+        self._sent += 1
+        if not self._sent % 1024:  # A loop of sends must not starve the event loop.
+            await asyncio.sleep(0)
+        return producer.add(topic, record, partition, False) or await self._add(topic, record, partition, False)
+
+    async def _add(self, topic: str, record: Fields, partition: int | None, watched: bool) -> Receipt:
+        core = self._core()
+        deadline = core.engine.deadline()
+        while not (receipt := core.producer.add(topic, record, partition, watched)):
+            await _run(core, core.producer.prepare(topic, deadline))
+        return receipt
+
+    async def flush(self) -> None:
+        """Waits for the outcome of everything that `send` has queued, and raises if a record has failed."""
+        core = self._core()
+        await _run(core, core.flush())
+
+    async def publish_atomic(self, records: Iterable[Record]) -> list[Ack]:
+        """Stores all records or none. They may go to 128 partitions of any topics."""
+        core = self._core()
+        return await _run(core, core.singles.atomic([Packed.of_record(record) for record in records]))
+
+    async def schedule(
+        self,
+        topic: str,
+        body: Data,
+        *,
+        when: Duration | datetime,
+        key: Data = None,
+        headers: Headers | None = None,
+        ttl: Duration | None = None,
+        partition: int | None = None,
+        idempotency_key: str | None = None,
+    ) -> Scheduled:
+        """Lets the broker publish a record after a delay, or at a time, within a year."""
+        core, record = self._core(), Packed.of(topic, fields_of(body, key, headers, ttl), partition)
+        return await _run(core, core.singles.schedule(record, when, idempotency_key))
+
+    def subscribe(self, topics: str | Sequence[str], **options: Unpack[SubscribeOptions]) -> AsyncSubscription:
+        """Reads all records of topics or patterns. Use it with `async with`."""
+        return AsyncSubscription(Feed(self._core().engine, topics, options), self)
+
+    async def consume(
+        self, group: str, handler: Callable[[Delivery], object], **options: Unpack[ConsumeOptions]
+    ) -> None:
+        """Calls the handler for the records of a group, until the task is cancelled, or the client is closed.
+
+        If the handler returns, the record is acknowledged. If it raises, the record comes again; see Retry and Reject.
+        An async handler runs in this event loop, and any other in threads.
+        """
+        await Member(self._core().engine, group, options).run_async(handler)
+
+    async def request(
+        self, topic: str, body: Data, *, key: Data = None, headers: Headers | None = None, timeout: float | None = None
+    ) -> Reply:
+        """Asks one responder, at most once. Nothing is stored."""
+        core, record = self._core(), Packed.of(topic, fields_of(body, key, headers))
+        return await _run(core, request(core.engine, topic, record.blob, timeout))
+
+    async def respond(
+        self,
+        pattern: str,
+        handler: Callable[[Request], Awaitable[Data | Response] | Data | Response],
+        **options: Unpack[WorkerOptions],
+    ) -> None:
+        """Answers requests with what the handler returns. It runs and stops like `consume`."""
+        await Responder(self._core().engine, pattern, options).run_async(handler)
+
+    async def create_topic(self, name: str, *, exist_ok: bool = False, **settings: Unpack[TopicSettings]) -> TopicInfo:
+        """Repeating it with the same settings succeeds. Other settings are a ConflictError, unless `exist_ok`."""
+        core = self._core()
+        return await _run(core, _manage.create_topic(core.engine, name, exist_ok, settings))
+
+    async def describe_topic(self, name: str) -> TopicInfo:
+        core = self._core()
+        return await _run(core, _manage.describe_topic(core.engine, name))
+
+    async def create_group(
+        self,
+        name: str,
+        topics: str | Sequence[str],
+        *,
+        start: Start = "earliest",
+        exist_ok: bool = False,
+        **settings: Unpack[GroupSettings],
+    ) -> GroupInfo:
+        """Repeating it with the same settings succeeds. Other settings are a ConflictError, unless `exist_ok`."""
+        core = self._core()
+        return await _run(core, _manage.create_group(core.engine, name, topics, start, exist_ok, settings))
+
+    async def describe_group(self, name: str) -> GroupInfo:
+        core = self._core()
+        return await _run(core, _manage.describe_group(core.engine, name))
+
+    async def close(self, timeout: float = CLOSE_SECONDS) -> None:
+        """Stops the workers, waits up to `timeout` seconds for queued records, and raises if one has failed.
+
+        In a handler it returns at once, and closing goes on.
+        """
+        if core := self._begin_close(timeout):
+            await core.signal.wait(lambda: core.closed)
+            core.producer.report()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()

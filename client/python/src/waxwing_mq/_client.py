@@ -1,0 +1,191 @@
+"""The blocking client."""
+
+from collections.abc import Callable, Coroutine, Iterable, Sequence
+from datetime import datetime
+from typing import Any, Self, TypeVar, Unpack
+
+from . import _manage
+from ._connection import Session
+from ._manage import GroupInfo, GroupSettings, TopicInfo, TopicSettings
+from ._member import ConsumeOptions, Member
+from ._process import CLOSE_SECONDS, BaseClient, Core
+from ._producer import Receipt
+from ._responder import Responder, request
+from ._single import Packed
+from ._subscription import Feed, SubscribeOptions, Subscription
+from ._wire import Fields
+from ._worker import WorkerOptions
+from .records import (
+    Ack,
+    Data,
+    Delivery,
+    Duration,
+    Headers,
+    Record,
+    Reply,
+    Request,
+    Response,
+    Scheduled,
+    Start,
+    fields_of,
+)
+
+T = TypeVar("T")
+
+
+def _run(core: Core, work: Coroutine[Any, Any, T]) -> T:
+    return core.engine.submit(work).result()
+
+
+class Client(BaseClient):
+    """Any number of threads and forked processes may use one client."""
+
+    def connect(self) -> Session:
+        """Connects now. Without this call, the first use does."""
+        core = self._core()
+        return _run(core, core.session())
+
+    def publish(
+        self,
+        topic: str,
+        body: Data,
+        *,
+        key: Data = None,
+        headers: Headers | None = None,
+        ttl: Duration | None = None,
+        event_time: datetime | None = None,
+        partition: int | None = None,
+        idempotency_key: str | None = None,
+        expect_offset: int | None = None,
+    ) -> Ack:
+        """Returns when the record is stored. Otherwise it raises RejectedError or UnknownOutcomeError.
+
+        For ten minutes, a call with the same `idempotency_key` stores nothing again. With `expect_offset` the record is
+        stored only at that offset. Such records do not wait for earlier ones of `send`.
+        """
+        core, record = self._core(), fields_of(body, key, headers, ttl, event_time)
+        if idempotency_key is not None or expect_offset is not None:
+            return _run(core, core.singles.one(Packed.of(topic, record, partition, expect_offset), idempotency_key))
+        receipt = core.producer.add(topic, record, partition, True) or self._add(topic, record, partition, True)
+        return receipt.result()
+
+    def send(
+        self,
+        topic: str,
+        body: Data,
+        *,
+        key: Data = None,
+        headers: Headers | None = None,
+        ttl: Duration | None = None,
+        event_time: datetime | None = None,
+        partition: int | None = None,
+    ) -> Receipt:
+        """Queues a record. It waits only for a topic that is new to the client, and while the buffer is full.
+
+        The receipt has the outcome. A failure is also logged, and `flush` or `close` raises it if no receipt has.
+        """
+        producer, record = self._core().producer, fields_of(body, key, headers, ttl, event_time)
+        return producer.add(topic, record, partition, False) or self._add(topic, record, partition, False)
+
+    def _add(self, topic: str, record: Fields, partition: int | None, watched: bool) -> Receipt:
+        core = self._core()
+        deadline = core.engine.deadline()
+        while not (receipt := core.producer.add(topic, record, partition, watched)):
+            _run(core, core.producer.prepare(topic, deadline))
+        return receipt
+
+    def flush(self) -> None:
+        """Waits for the outcome of everything that `send` has queued, and raises if a record has failed."""
+        core = self._core()
+        _run(core, core.flush())
+
+    def publish_atomic(self, records: Iterable[Record]) -> list[Ack]:
+        """Stores all records or none. They may go to 128 partitions of any topics."""
+        core = self._core()
+        return _run(core, core.singles.atomic([Packed.of_record(record) for record in records]))
+
+    def schedule(
+        self,
+        topic: str,
+        body: Data,
+        *,
+        when: Duration | datetime,
+        key: Data = None,
+        headers: Headers | None = None,
+        ttl: Duration | None = None,
+        partition: int | None = None,
+        idempotency_key: str | None = None,
+    ) -> Scheduled:
+        """Lets the broker publish a record after a delay, or at a time, within a year."""
+        core, record = self._core(), Packed.of(topic, fields_of(body, key, headers, ttl), partition)
+        return _run(core, core.singles.schedule(record, when, idempotency_key))
+
+    def subscribe(self, topics: str | Sequence[str], **options: Unpack[SubscribeOptions]) -> Subscription:
+        """Reads all records of topics or patterns."""
+        core = self._core()
+        feed = Feed(core.engine, topics, options)
+        subscription = Subscription(feed, self)  # If the wait is interrupted, its destructor ends the feed.
+        _run(core, feed.open())
+        return subscription
+
+    def consume(self, group: str, handler: Callable[[Delivery], object], **options: Unpack[ConsumeOptions]) -> None:
+        """Calls the handler for the records of a group, until a signal stops it, or the client is closed.
+
+        If the handler returns, the record is acknowledged. If it raises, the record comes again; see Retry and Reject.
+        Handlers run in threads.
+        """
+        Member(self._core().engine, group, options).run(handler)
+
+    def request(
+        self, topic: str, body: Data, *, key: Data = None, headers: Headers | None = None, timeout: float | None = None
+    ) -> Reply:
+        """Asks one responder, at most once. Nothing is stored."""
+        core, record = self._core(), Packed.of(topic, fields_of(body, key, headers))
+        return _run(core, request(core.engine, topic, record.blob, timeout))
+
+    def respond(
+        self, pattern: str, handler: Callable[[Request], Data | Response], **options: Unpack[WorkerOptions]
+    ) -> None:
+        """Answers requests with what the handler returns. It runs and stops like `consume`."""
+        Responder(self._core().engine, pattern, options).run(handler)
+
+    def create_topic(self, name: str, *, exist_ok: bool = False, **settings: Unpack[TopicSettings]) -> TopicInfo:
+        """Repeating it with the same settings succeeds. Other settings are a ConflictError, unless `exist_ok`."""
+        core = self._core()
+        return _run(core, _manage.create_topic(core.engine, name, exist_ok, settings))
+
+    def describe_topic(self, name: str) -> TopicInfo:
+        core = self._core()
+        return _run(core, _manage.describe_topic(core.engine, name))
+
+    def create_group(
+        self,
+        name: str,
+        topics: str | Sequence[str],
+        *,
+        start: Start = "earliest",
+        exist_ok: bool = False,
+        **settings: Unpack[GroupSettings],
+    ) -> GroupInfo:
+        """Repeating it with the same settings succeeds. Other settings are a ConflictError, unless `exist_ok`."""
+        core = self._core()
+        return _run(core, _manage.create_group(core.engine, name, topics, start, exist_ok, settings))
+
+    def describe_group(self, name: str) -> GroupInfo:
+        core = self._core()
+        return _run(core, _manage.describe_group(core.engine, name))
+
+    def close(self, timeout: float = CLOSE_SECONDS) -> None:
+        """Stops the workers, waits up to `timeout` seconds for queued records, and raises if one has failed.
+
+        In a handler it returns at once, and closing goes on.
+        """
+        if core := self._begin_close(timeout):
+            core.signal.block(lambda: core.closed)
+            core.producer.report()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()

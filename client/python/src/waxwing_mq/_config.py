@@ -1,0 +1,107 @@
+"""Settings from arguments, the environment and the contexts of the command line, in that order."""
+
+import json
+import os
+import sys
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, Literal, TypedDict
+
+from .errors import ConfigError
+
+Pem = str | bytes | os.PathLike[str]
+"""The name of a file, or PEM text."""
+
+
+class Options(TypedDict, total=False):
+    """What is not given here comes from the WAXWING_ variables, or else from the context of the command line."""
+
+    servers: str | Sequence[str]
+    cert: Pem
+    key: Pem
+    ca: Pem
+    context: str
+    server_name: str
+    server_trust_domain: str
+    key_mode: Literal["private", "any"]
+    timeout: float
+    """Seconds for which a call waits and tries again; 30 by default."""
+    buffer_bytes: int
+    """Unacknowledged records beyond which publishing waits; 8 MiB by default."""
+
+
+@dataclass(frozen=True)
+class Config:
+    servers: list[tuple[str, int]]
+    cert: Pem
+    key: Pem = field(repr=False)
+    ca: Pem
+    server_name: str
+    trust_domain: str
+    any_key_mode: bool
+    timeout: float
+    buffer_bytes: int
+
+
+def resolve(options: Options) -> Config:
+    context = _context(options.get("context") or os.environ.get("WAXWING_CONTEXT", ""))
+
+    def setting(name: str, variable: str = "") -> Any:
+        return options.get(name) or os.environ.get(f"WAXWING_{variable or name.upper()}") or context.get(name) or ""
+
+    if not (servers := setting("servers", "SERVER")):
+        raise ConfigError("no servers: pass servers=, set WAXWING_SERVER, or run 'waxwing context use NAME'")
+    if os.environ.get("WAXWING_WORKLOAD_API") and not (options.get("cert") or os.environ.get("WAXWING_CERT")):
+        raise ConfigError("this client cannot use WAXWING_WORKLOAD_API: write the files with spiffe-helper")
+    for name in ("cert", "key", "ca"):
+        if not setting(name):
+            raise ConfigError(f"no {name}: pass {name}=, set WAXWING_{name.upper()}, or select a context with files")
+    if (mode := setting("key_mode")) not in ("", "private", "any"):
+        raise ConfigError(f"key mode {mode!r}: use private or any")
+    return Config(
+        servers=[_address(s.strip()) for s in (servers.split(",") if isinstance(servers, str) else servers)],
+        cert=setting("cert"),
+        key=setting("key"),
+        ca=setting("ca"),
+        server_name=setting("server_name"),
+        trust_domain=setting("server_trust_domain"),
+        any_key_mode=mode == "any",
+        timeout=options.get("timeout", 30),
+        buffer_bytes=options.get("buffer_bytes", 8 << 20),
+    )
+
+
+def _address(text: str) -> tuple[str, int]:
+    host, colon, port = text.rpartition(":")
+    if not colon or (":" in host and not host.endswith("]")):
+        host, port = text, "7420"
+    if not host or not port.isdecimal() or int(port) > 65535:
+        raise ConfigError(f"server {text!r}: write HOST or HOST:PORT")
+    return host.strip("[]"), int(port)
+
+
+def _contexts_file() -> Path:
+    if folder := os.environ.get("WAXWING_CONFIG_DIR"):
+        return Path(folder, "contexts.json")
+    home = os.path.expanduser("~")
+    folders = {"darwin": f"{home}/Library/Application Support", "win32": os.environ.get("APPDATA")}
+    folder = folders.get(sys.platform) or os.environ.get("XDG_CONFIG_HOME") or f"{home}/.config"
+    return Path(folder, "waxwing", "contexts.json")
+
+
+def _context(name: str) -> dict[str, Any]:
+    file = _contexts_file()
+    try:
+        contexts = json.loads(file.read_bytes())
+    except FileNotFoundError:
+        contexts = {}
+    except (OSError, ValueError) as error:
+        raise ConfigError(f"{file}: {error}; correct or remove the file") from error
+    if contexts.get("version", 1) != 1:
+        raise ConfigError(f"{file}: format version {contexts['version']}, but this client knows 1; upgrade it")
+    name = name or contexts.get("current", "")
+    named: dict[str, dict[str, Any]] = contexts.get("contexts") or {}
+    if name and name not in named:
+        raise ConfigError(f"context {name!r} does not exist; see: waxwing context ls")
+    return named.get(name, {})

@@ -1,0 +1,324 @@
+"""The thread that owns a client's connection: dialing, failover, renewal, retries and closing.
+
+Nothing here runs a program's code. So a blocked handler or event loop delays neither pings nor leases.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+import itertools
+import os
+import random
+import selectors
+import socket
+import threading
+from collections.abc import Callable, Coroutine
+from contextlib import suppress
+from time import monotonic
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from . import _wire as wire
+from ._config import Config
+from ._connection import TICK, Connection, log
+from ._signal import Signal
+from ._tls import Credentials, stamp
+from ._wire import Fields
+from .errors import ClosedError, ConfigError, Failure, RefusedError, UnavailableError, WaxwingError, unknown
+
+if TYPE_CHECKING:
+    from ._stream import Stream
+
+T = TypeVar("T")
+
+_DIAL_SECONDS = 5
+_RETIRE_SECONDS = 300  # The longest time for which a request can be open.
+
+
+def pause(failures: int, most: float = 1) -> float:
+    return min(0.05 * 2.0 ** min(failures, 10), most) * random.uniform(0.5, 1)
+
+
+class Engine:
+    """Other threads call only `soon` and `submit`, and read attributes."""
+
+    def __init__(self, config: Config) -> None:
+        self.config = config
+        self.pid = os.getpid()
+        self._stamp = stamp(config)
+        self._credentials = Credentials(config)
+        self.connection: Connection | None = None
+        self.connections: set[Connection] = set()  # With those that are being opened or retired.
+        self.streams: dict[int, Stream] = {}
+        self.stream_ids = itertools.count(1)
+        self.changed = Signal()
+        self.problem = "no broker has answered"
+        self.refusal: RefusedError | None = None  # Why dialing has stopped. The next call starts it again.
+        self.frame_bytes = self.record_bytes = self.batch_bytes = 0
+        self.throttled_until = 0.0
+        self.on_tick: Callable[[], None] = lambda: None
+        self.on_change: Callable[[], None] = lambda: None
+        self.closed = False
+        self._closing = threading.Lock()  # Nothing is submitted once closed is set.
+        self._servers = random.sample(config.servers, len(config.servers))
+        self._addresses: dict[tuple[str, int], list[str]] = {}
+        self._fences: dict[str, Fields] = {}
+        self._dialing: asyncio.Task[None] | None = None
+        self._failures = 0
+        self._connected_at: float | None = None
+        self._tasks: set[asyncio.Task[Any]] = set()
+        # A forked child shares an epoll instance with its parent, and could remove the parent's sockets from it.
+        self.loop = asyncio.SelectorEventLoop(getattr(selectors, "PollSelector", selectors.SelectSelector)())
+        self.loop.call_soon(self._tick, 1)
+        threading.Thread(target=self._run, name="waxwing", daemon=True).start()
+
+    def _run(self) -> None:
+        self.loop.run_forever()
+        self.loop.close()
+
+    def soon(self, function: Callable[..., object], *arguments: object) -> None:
+        if self.pid == os.getpid():
+            with suppress(RuntimeError):  # The loop is closed.
+                self.loop.call_soon_threadsafe(function, *arguments)
+
+    def submit(self, work: Coroutine[Any, Any, T]) -> concurrent.futures.Future[T]:
+        with self._closing:
+            if self.closed:
+                work.close()
+                raise ClosedError("the client is closed")
+            return asyncio.run_coroutine_threadsafe(work, self.loop)
+
+    def spawn(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+        task = self.loop.create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        return task
+
+    def _tick(self, number: int) -> None:
+        self.loop.call_later(TICK, self._tick, number + 1)
+        if number % 4 == 0:
+            self._reload()
+        for connection in list(self.connections):
+            if hasattr(connection, "session"):
+                connection.tick(bool(self.streams))
+        for stream in list(self.streams.values()):
+            stream.tick()
+        self.on_tick()
+
+    def _reload(self) -> None:
+        now = stamp(self.config)
+        if now == self._stamp:
+            return
+        self._stamp = now
+        try:
+            credentials = Credentials(self.config)
+        except ConfigError as error:
+            log.warning("the previous certificate stays in use: %s", error)
+            return
+        if credentials.texts != self._credentials.texts:
+            self._credentials = credentials
+            if self.connection:
+                self.dial()
+
+    def dial(self) -> None:
+        """Starts to connect, unless there is a connection with the newest certificate."""
+        if not self.closed and not self._is_current() and (not self._dialing or self._dialing.done()):
+            self.refusal = None
+            self._dialing = self.spawn(self._dial_loop())
+
+    def _is_current(self) -> bool:
+        return self.connection is not None and self.connection.credentials is self._credentials
+
+    async def _dial_loop(self) -> None:
+        while not self._is_current():
+            if self._failures:  # A member of a group has only 5 s to come back.
+                await asyncio.sleep(pause(self._failures, 1 if self._failures < 12 else 5))
+            self._failures += 1
+            self._reload()
+            if (refusal := await self._dial_each()) and not self.connection:
+                self.refusal = refusal
+                for stream in list(self.streams.values()):
+                    stream.end(RefusedError(f"{stream.what}: {refusal}", refusal.code))
+                self._notify()
+                return
+
+    async def _dial_each(self) -> RefusedError | None:
+        """Tries each address once. Returns a refusal if waiting cannot help."""
+        refusal, distrusted = None, 0
+        for _ in self._servers[:]:
+            server = self._servers.pop(0)
+            self._servers.append(server)
+            refused = False
+            for address in await self._look_up(server):
+                try:
+                    self._adopt(await self._open(server, address))
+                    return None
+                except Exception as error:
+                    problem = f"{server[0]}:{server[1]}: {str(error) or 'no answer'}"
+                    if not refused:  # A refusal says more than the host's next address, on which nothing listens.
+                        self.problem = problem
+                    if isinstance(error, RefusedError) and not error.retryable:
+                        refusal, refused = RefusedError(problem, error.code), True
+                        if error.code:
+                            return refusal
+            distrusted += refused
+        log.warning("cannot connect: %s", self.problem)
+        # If TLS has worked before, a renewal may repair it.
+        return refusal if distrusted == len(self._servers) and self._connected_at is None else None
+
+    async def _look_up(self, server: tuple[str, int]) -> list[str]:
+        """Keeps the last addresses if the name cannot be resolved, as is the case while the interpreter exits."""
+        try:
+            async with asyncio.timeout(_DIAL_SECONDS):
+                found = await self.loop.getaddrinfo(*server, type=socket.SOCK_STREAM)
+            self._addresses[server] = list({str(entry[4][0]) for entry in found})
+        except (OSError, RuntimeError, UnicodeError) as error:
+            self.problem = f"look up {server[0]}: {error!r}"
+        addresses = self._addresses.get(server, [])
+        return random.sample(addresses, len(addresses))
+
+    async def _open(self, server: tuple[str, int], address: str) -> Connection:
+        connection = Connection(server, self._credentials, self._on_push, self._on_end)
+        self.connections.add(connection)
+        try:
+            async with asyncio.timeout(_DIAL_SECONDS):
+                await self.loop.create_connection(lambda: connection, address, server[1])
+                if isinstance(welcome := await connection.welcome, Exception):
+                    raise welcome
+                await self._check_fences(connection, welcome)
+            if "plain" not in welcome[10]:
+                raise RefusedError("the broker is too old for this client; upgrade it", "unsupported")
+            if connection.ended:
+                raise connection.ended
+        except BaseException:
+            connection.end(ConnectionError("given up"))
+            raise
+        self.frame_bytes, self.batch_bytes, self.record_bytes = welcome[9][:3]
+        return connection
+
+    async def _check_fences(self, connection: Connection, welcome: Fields) -> None:
+        """Tells a cluster that another one has replaced it. Only the cluster itself decides whether that counts."""
+        replaced_by, fences = welcome[14:16] or ("", [])
+        for fence in fences:
+            self._keep_fence(fence)
+        if not replaced_by and (fence := self._fences.get(connection.session.cluster)):
+            answer = await connection.ask(wire.FENCE, fence, _DIAL_SECONDS)
+            if not isinstance(answer, Failure) or answer.code not in ("invalid", "conflict"):
+                replaced_by = fence[1]
+        if replaced_by:
+            raise ConnectionError(f"an administrator has replaced this cluster with {replaced_by}; connect to that one")
+
+    def _keep_fence(self, fence: Fields) -> None:
+        self._fences[fence[0]] = fence[:5]
+        if len(self._fences) > 32:
+            del self._fences[next(iter(self._fences))]
+
+    def _adopt(self, connection: Connection) -> None:
+        old, self.connection, self._connected_at = self.connection, connection, monotonic()
+        self.problem = "the broker has not answered"
+        log.info("connected to %s as %s", connection.session.node, connection.session.identity)
+        for stream in list(self.streams.values()):
+            stream.attach()
+        self._notify()
+        if old:
+            self._failures = 0
+            self.loop.call_later(1, self._retire, old, monotonic() + _RETIRE_SECONDS)
+
+    def _retire(self, old: Connection, deadline: float) -> None:
+        if (old.pending or old.calls) and monotonic() < deadline:
+            self.loop.call_later(TICK, self._retire, old, deadline)
+        else:
+            old.end(ConnectionError("the certificate was renewed"))
+
+    def _on_end(self, connection: Connection) -> None:
+        self.connections.discard(connection)
+        if connection is not self.connection:
+            return
+        self.connection = None
+        if self.closed:
+            return
+        self.problem = f"the connection to {connection.session.node} has ended: {connection.ended}"
+        log.warning("%s", self.problem)
+        if monotonic() - (self._connected_at or 0) > 1:
+            self._failures = 0
+        for stream in list(self.streams.values()):
+            stream.detach()
+        self.dial()
+
+    def _on_push(self, connection: Connection, kind: int, fields: Fields) -> None:
+        if kind == wire.FENCE:
+            self._keep_fence(fields)
+        elif kind == wire.EVENT and fields[0] == wire.THROTTLED:
+            self.throttled_until = monotonic() + 3
+        elif kind in (wire.EVENT, wire.RECORDS, wire.LEASED, wire.CALL):
+            stream = self.streams.get(fields[1 if kind == wire.EVENT else 0])
+            if stream:
+                stream.on_push(connection, kind, fields)
+
+    def _notify(self) -> None:
+        self.on_change()
+        self.changed.notify()
+
+    def deadline(self, timeout: float | None = None) -> float:
+        return monotonic() + (self.config.timeout if timeout is None else timeout)
+
+    def give_up(self, what: str, doubt: bool = False, last: Failure | None = None) -> WaxwingError:
+        """The error of a call that cannot go on."""
+        why = last.text if last and self.connection else self.problem
+        error: WaxwingError = UnavailableError(f"timed out: {why}", last.code if last else "timeout", True)
+        if self.closed:
+            error = ClosedError("the client is closed")
+        elif self.refusal:
+            error = self.refusal
+        if doubt:
+            return unknown(what, error, error.code)
+        return type(error)(f"{what}: {error}", error.code, error.retryable)
+
+    async def connected(self, deadline: float) -> Connection | None:
+        if not self.connection:
+            self.dial()
+            await self.changed.wait(lambda: self.connection or self.refusal or self.closed, deadline - monotonic())
+        return self.connection if monotonic() < deadline else None
+
+    async def call(
+        self,
+        what: str,
+        kind: int,
+        fields: Fields | Callable[[], Fields],
+        deadline: float,
+        *,
+        write: bool = False,
+        once: bool = False,
+    ) -> tuple[Fields, bool]:
+        """Repeats a request until it has an answer. Also returns whether an earlier attempt may have succeeded."""
+        doubt, last = False, None
+        for failures in itertools.count():
+            if not (connection := await self.connected(deadline)):
+                break
+            answer = await connection.ask(kind, fields() if callable(fields) else fields, deadline - monotonic())
+            if isinstance(answer, list):
+                return answer, doubt
+            last = answer
+            if answer and (once if answer.unknown else not answer.retry):
+                raise answer.error(what, doubt)
+            doubt |= write and (answer is None or answer.unknown)
+            if doubt and once:
+                raise unknown(what, connection.ended or "no answer in time")
+            await self.changed.wait(lambda: self.closed, min(pause(failures), deadline - monotonic()))
+        raise self.give_up(what, doubt, last)
+
+    async def shut_down(self) -> None:
+        """Fails what still waits, and ends the connections. The loop stops once the callers have their errors."""
+        with self._closing:
+            self.closed = True
+        if self._dialing:
+            self._dialing.cancel()
+        for stream in list(self.streams.values()):
+            stream.end(None)
+        for connection in list(self.connections):
+            connection.end(ConnectionError("the client is closed"))
+        self._notify()
+        await asyncio.sleep(0)
+        while others := asyncio.all_tasks() - {asyncio.current_task()}:
+            await asyncio.wait(others)
+        self.loop.call_soon(self.loop.call_soon, self.loop.stop)

@@ -1,0 +1,125 @@
+"""The life of a client in one process: it starts at the first use, and ends at exit at the latest."""
+
+from __future__ import annotations
+
+import asyncio
+import atexit
+import os
+import threading
+import weakref
+from contextlib import suppress
+from typing import Unpack
+
+from ._config import Options, resolve
+from ._connection import Session
+from ._engine import Engine
+from ._producer import Producer
+from ._signal import Signal
+from ._single import Singles
+from ._worker import handling
+from .errors import ClosedError
+
+CLOSE_SECONDS = 5
+
+
+class Core:
+    """What a client has in one process."""
+
+    def __init__(self, options: Options) -> None:
+        self.engine = Engine(resolve(options))
+        self.producer = Producer(self.engine)
+        self.singles = Singles(self.producer)
+        self.signal = Signal()
+        self.closed = False
+        self._closing: asyncio.Task[None] | None = None
+        _cores.add(self)
+
+    async def session(self) -> Session:
+        if connection := await self.engine.connected(self.engine.deadline()):
+            return connection.session
+        raise self.engine.give_up("connect")
+
+    async def flush(self) -> None:
+        await self.producer.drain()
+        self.producer.report()
+
+    def close(self, timeout: float = CLOSE_SECONDS, grace: float | None = None) -> None:
+        """Any thread starts closing."""
+        self.engine.soon(self._start_closing, timeout, grace)
+
+    def _start_closing(self, timeout: float, grace: float | None) -> None:
+        self._closing = self._closing or self.engine.spawn(self._close(timeout, grace))
+
+    async def _close(self, timeout: float, grace: float | None) -> None:
+        try:
+            await asyncio.gather(*(stream.stop(grace) for stream in self.engine.streams.values()))
+            self.producer.closing = True  # Only now, because handlers may publish.
+            self.producer.room.notify()
+            with suppress(TimeoutError):
+                async with asyncio.timeout(timeout):
+                    await self.producer.drain()
+                    await self.singles.drain()
+            await self.engine.shut_down()
+        finally:
+            self.closed = True
+            _cores.discard(self)
+            self.signal.notify()
+
+
+class BaseClient:
+    def __init__(self, **options: Unpack[Options]) -> None:
+        """Touches neither files nor the network, so a module can create its client when it is imported."""
+        if unknown := options.keys() - Options.__optional_keys__:
+            raise TypeError(f"unknown options: {', '.join(sorted(unknown))}")
+        self._options = options
+        self._started: Core | None = None
+        self._closed = False
+
+    def _core(self) -> Core:
+        core = self._started
+        if core and core.engine.pid == os.getpid():
+            return core
+        with _starting.setdefault(os.getpid(), threading.Lock()):
+            if not self._started or self._started.engine.pid != os.getpid():
+                if self._closed:
+                    raise ClosedError("the client is closed")
+                self._started = Core(self._options)
+                weakref.finalize(self, self._started.close).atexit = False
+            return self._started
+
+    def _begin_close(self, timeout: float) -> Core | None:
+        """Returns what the caller must wait for. A handler would wait for itself."""
+        with _starting.setdefault(os.getpid(), threading.Lock()):
+            self._closed, core = True, self._started
+        if not core or core.engine.pid != os.getpid():
+            return None
+        core.close(timeout)
+        return None if handling.get() is core.engine else core
+
+
+_cores: set[Core] = set()  # In a child it also keeps those of the parent, so that no destructor touches them.
+_starting: dict[int, threading.Lock] = {}  # By process, since a fork may copy a lock that is held.
+
+
+@atexit.register
+def _close_all() -> None:
+    """Sends what is buffered. The producer logs the records that are left."""
+    cores = [core for core in _cores.copy() if core.engine.pid == os.getpid()]
+    for core in cores:
+        core.close(grace=0)
+    for core in cores:
+        core.signal.block(lambda core=core: core.closed, 3 * CLOSE_SECONDS)  # type: ignore[misc]
+
+
+def _drop_inherited_sockets() -> None:
+    """Without this, a child would keep its parent's connection open after the parent has died. Nothing is sent."""
+    with open(os.devnull) as null:
+        for core in _cores:
+            for connection in core.engine.connections:
+                if hasattr(connection, "transport") and not connection.transport.is_closing():
+                    os.dup2(null.fileno(), connection.transport.get_extra_info("socket").fileno(), inheritable=False)
+            core.engine.connections.clear()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_drop_inherited_sockets)

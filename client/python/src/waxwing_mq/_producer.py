@@ -1,0 +1,362 @@
+"""Pipelined publishing. Callers fill batches in their own threads; the engine's thread sends them.
+
+A partition has one batch in flight, and the next one grows meanwhile. So order needs no further rule.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import os
+import random
+import threading
+from collections import deque
+from collections.abc import Generator
+from functools import partial
+from time import monotonic
+from typing import Any
+
+import msgpack
+
+from . import _wire as wire
+from ._connection import Answer, log
+from ._engine import Engine, pause
+from ._signal import Signal
+from ._wire import Fields
+from .errors import ClosedError, Failure, NotFoundError, RejectedError, WaxwingError, copied
+from .records import Ack, time_of
+
+_BATCH_BYTES = 1 << 20
+_RECORD_OVERHEAD = 64  # The memory of a record beyond its bytes. It also keeps a batch below 65,535 records.
+_TOPIC_SECONDS = 30  # After this time an idle topic is forgotten, and a busy one is asked for new partitions.
+
+
+class Topic:
+    def __init__(self, name: str, incarnation: int, partitions: int) -> None:
+        self.name, self.incarnation, self.count = name, incarnation, partitions
+        self.partitions: dict[int, Partition] = {}
+        self.keyless = random.getrandbits(31)  # Moves on with each batch that is sent.
+        self.resolved = monotonic()
+
+    def choose(self, key: bytes | None, partition: int | None) -> int:
+        if partition is None:
+            return (self.keyless if key is None or self.count == 1 else wire.key_hash(key)) % self.count
+        if not 0 <= partition < self.count:
+            self.resolved = -_TOPIC_SECONDS  # It may have grown.
+            raise NotFoundError(f"publish to {self.name}: it has only {self.count} partitions", "not_found")
+        return partition
+
+
+class Partition:
+    def __init__(self, topic: Topic, number: int) -> None:
+        self.topic, self.number = topic, number
+        self.batches: deque[Batch] = deque()
+        self.producer = b""  # Empty: the next batch starts an epoch.
+        self.epoch = self.sequence = 0
+
+
+class Batch:
+    def __init__(self, partition: Partition, deadline: float) -> None:
+        self.partition, self.deadline = partition, deadline
+        self.records: list[bytes] = []
+        self.size = 0
+        self.open = True
+        self.numbered = self.flying = self.done = False
+        self.doubt = False  # An earlier attempt may be in the log.
+        self.watched = True  # Each record has a caller that waits for it.
+        self.failures, self.not_before = 0, 0.0
+        self.last: Failure | None = None
+        self.signal = Signal()
+        # Once it is done, one of these holds.
+        self.offset = self.time_ms = 0
+        self.error: WaxwingError | None = None
+        self.halves: tuple[int, Batch, Batch] | None = None
+
+    @property
+    def what(self) -> str:
+        return f"publish to {self.partition.topic.name}"
+
+    def is_done(self) -> bool:
+        return self.done
+
+
+class Receipt:
+    """The outcome of a record that was sent. Await it, or call `result`. Cancelling does not take the record back."""
+
+    __slots__ = ("_batch", "_index", "_producer")
+
+    def __init__(self, producer: Producer, batch: Batch, index: int) -> None:
+        self._producer, self._batch, self._index = producer, batch, index
+
+    def done(self) -> bool:
+        while self._batch.done and self._batch.halves:
+            middle, first, second = self._batch.halves
+            self._batch, self._index = (first, self._index) if self._index < middle else (second, self._index - middle)
+        return self._batch.done and not self._batch.halves
+
+    def result(self) -> Ack:
+        """Blocks until the record is stored, or raises RejectedError or UnknownOutcomeError."""
+        while not self.done():
+            self._producer.check_process()
+            self._batch.signal.block(self._batch.is_done)
+        batch = self._batch
+        if error := batch.error:
+            self._producer.unreported.pop(batch, None)
+            raise type(error)(str(error), error.code, error.retryable)
+        partition = batch.partition
+        return Ack(partition.topic.name, partition.number, batch.offset + self._index, time_of(batch.time_ms))
+
+    async def _wait(self) -> Ack:
+        while not self.done():
+            self._producer.check_process()
+            await self._batch.signal.wait(self._batch.is_done)
+        return self.result()
+
+    def __await__(self) -> Generator[Any, None, Ack]:
+        return self._wait().__await__()
+
+
+class Producer:
+    def __init__(self, engine: Engine) -> None:
+        self.engine = engine
+        engine.on_tick, engine.on_change = self._tick, self._on_change
+        self.id = os.urandom(16)
+        self.room = Signal()
+        self.closing = False
+        self.unreported: dict[Batch, WaxwingError] = {}  # Failures of `send` that no caller has seen.
+        self._epochs = itertools.count(1)
+        self._resolving: dict[str, asyncio.Task[Topic]] = {}
+        self._limit = engine.config.buffer_bytes
+        self._lock = threading.Lock()
+        # Guarded by _lock, as are all partitions and batches.
+        self._pack = msgpack.Packer().pack
+        self._topics: dict[str, Topic] = {}
+        self._busy: dict[Partition, None] = {}
+        self._size = 0
+        self._woken = False
+
+    def check_process(self) -> None:
+        if self.engine.pid != os.getpid():
+            raise ClosedError("the record belongs to the parent process, and only that learns its outcome")
+
+    def add(self, name: str, record: Fields, number: int | None, watched: bool) -> Receipt | None:
+        """Any thread queues a record. After None it awaits `prepare`, and tries again."""
+        with self._lock:
+            topic = self._topics.get(name)
+            if topic is None or self._size >= self._limit or self.closing:
+                return None
+            blob = self._pack(record)
+            size = len(blob) + _RECORD_OVERHEAD
+            if size > self.engine.record_bytes:
+                self.check_size(f"publish to {name}", len(blob), self.engine.record_bytes)
+            number = topic.choose(record[0], number)
+            partition = topic.partitions.get(number) or topic.partitions.setdefault(number, Partition(topic, number))
+            batch = partition.batches[-1] if partition.batches else None
+            if not batch or not batch.open or batch.size + size > min(_BATCH_BYTES, self.engine.batch_bytes):
+                batch = Batch(partition, self.engine.deadline())
+                partition.batches.append(batch)
+                self._busy[partition] = None
+                if not self._woken and len(partition.batches) == 1:
+                    self._woken = True
+                    self.engine.soon(self._send)
+            batch.records.append(blob)
+            batch.size += size
+            self._size += size
+            if not watched:
+                batch.watched = False
+            return Receipt(self, batch, len(batch.records) - 1)
+
+    @staticmethod
+    def check_size(what: str, size: int, limit: int) -> None:
+        if size > limit:
+            raise Failure(5, f"{size} bytes are more than the broker's limit of {limit}").error(what)
+
+    async def prepare(self, name: str, deadline: float) -> None:
+        await self.topic(name, deadline)
+        while not await self.room.wait(lambda: self._size < self._limit or self.closing, deadline - monotonic()):
+            if (deadline := self.engine.throttled_until) < monotonic():
+                raise self.engine.give_up(f"publish to {name}: wait for room in the buffer")
+
+    async def topic(self, name: str, deadline: float) -> Topic:
+        if self.closing:
+            raise ClosedError(f"publish to {name}: the client is closed")
+        if topic := self._topics.get(name):
+            return topic
+        task = self._refresh(name)
+        await asyncio.wait([task], timeout=deadline - monotonic() + 0.1)
+        if not task.done():
+            raise self.engine.give_up(f"publish to {name}")
+        return task.result()
+
+    def _refresh(self, name: str) -> asyncio.Task[Topic]:
+        if name not in self._resolving:
+            self._resolving[name] = task = self.engine.spawn(self._resolve(name))
+            task.add_done_callback(lambda _: self._resolving.pop(name).exception())
+        return self._resolving[name]
+
+    async def _resolve(self, name: str) -> Topic:
+        engine, what = self.engine, f"publish to {name}"
+        answer, _ = await engine.call(what, wire.TOPIC_RESOLVE, [[name], True, wire.LINEARIZABLE], engine.deadline())
+        incarnation, count = answer[1][0][:2]
+        with self._lock:
+            topic = self._topics.get(name)
+            if not topic or topic.incarnation != incarnation:
+                topic = self._topics[name] = Topic(name, incarnation, count)
+            topic.count = count
+        return topic
+
+    def forget(self, topic: Topic) -> None:
+        """The next record asks for the topic again."""
+        if self._topics.get(topic.name) is topic:
+            del self._topics[topic.name]
+
+    def _send(self) -> None:
+        """Sends the first batch of each partition that has none in flight, in few frames."""
+        connection, now = self.engine.connection, monotonic()
+        frames: list[tuple[bytes, list[Batch], list[Fields]]] = []
+        with self._lock:
+            self._woken = False
+            if not connection:
+                if self._busy:
+                    self.engine.dial()
+                return
+            room = 0
+            for partition in self._busy:
+                batch, topic = partition.batches[0], partition.topic
+                if batch.flying or batch.not_before > now:
+                    continue
+                if not batch.numbered and partition.producer != self.id:
+                    partition.producer, partition.epoch, partition.sequence = self.id, next(self._epochs), 0
+                batch.open, batch.numbered, batch.flying = False, True, True
+                topic.keyless += topic.keyless % topic.count == partition.number
+                room -= batch.size + 512
+                if room < 0 or frames[-1][0] != partition.producer or len(frames[-1][1]) == 1024:
+                    frames.append((partition.producer, [], []))
+                    room = min(self.engine.frame_bytes, 2 * _BATCH_BYTES) - batch.size - 1024
+                place = [topic.name, partition.number, topic.incarnation]
+                numbers = [partition.epoch, partition.sequence, partition.sequence]
+                frames[-1][1].append(batch)
+                frames[-1][2].append([*place, *numbers, False, 0, len(batch.records), b"".join(batch.records)])
+        for producer, batches, fields in frames:
+            connection.request(wire.PUBLISH, [producer, False, fields], partial(self._on_answer, batches))
+
+    def _on_answer(self, batches: list[Batch], answer: Answer) -> None:
+        results: list[Answer] = [answer] * len(batches)
+        if isinstance(answer, list):
+            results = answer[1]
+            for error in answer[2]:
+                results[error[7]] = Failure.of(error)
+        with self._lock:
+            for batch, result in zip(batches, results, strict=True):
+                batch.flying = False
+                if not batch.done:
+                    self._on_result_locked(batch, result)
+        self._send()
+        self._notify(batches)
+
+    def _on_result_locked(self, batch: Batch, result: Answer) -> None:
+        partition = batch.partition
+        if isinstance(result, list):
+            if result[3] and not batch.doubt:
+                self.id = os.urandom(16)
+                self._finish_locked(batch, copied(batch.what))
+                return
+            batch.offset, batch.time_ms = result[1:3]
+            partition.sequence += len(batch.records)
+            self._finish_locked(batch, None)
+        elif result is None:
+            batch.doubt = True
+        elif result.unknown or result.retry:
+            batch.doubt |= result.unknown
+            self._retry_locked(batch, result)
+        elif result.code in ("sequence", "fenced") and not batch.doubt:  # The ID is forgotten, or a copy uses it.
+            if partition.producer == self.id:
+                self.id = os.urandom(16)
+            batch.numbered = False
+            self._retry_locked(batch, result)
+        elif result.code in ("invalid", "too_large") and len(batch.records) > 1 and not batch.doubt:
+            self._split_locked(batch)
+        else:
+            if result.code in ("recreated", "not_found"):
+                self.forget(partition.topic)
+            self._finish_locked(batch, result.error(batch.what, batch.doubt))
+
+    def _retry_locked(self, batch: Batch, failure: Failure) -> None:
+        wait = pause(batch.failures)
+        batch.last, batch.failures, batch.not_before = failure, batch.failures + 1, monotonic() + wait
+        self.engine.loop.call_later(wait + 0.001, self._send)
+
+    def _split_locked(self, batch: Batch) -> None:
+        """Sends each half alone, so that a bad record does not fail the records of other callers."""
+        partition, middle = batch.partition, len(batch.records) // 2
+        first, second = Batch(partition, batch.deadline), Batch(partition, batch.deadline)
+        partition.batches.popleft()
+        for half, records in (second, batch.records[middle:]), (first, batch.records[:middle]):
+            half.records, half.open, half.watched = records, False, batch.watched
+            half.size = sum(map(len, records)) + len(records) * _RECORD_OVERHEAD
+            partition.batches.appendleft(half)
+        batch.halves, batch.records, batch.done = (middle, first, second), [], True
+
+    def _finish_locked(self, batch: Batch, error: WaxwingError | None) -> None:
+        """The batch is the first of its partition."""
+        partition = batch.partition
+        partition.batches.popleft()
+        if not partition.batches:
+            del self._busy[partition]
+        if error:
+            partition.producer = b""
+            if not batch.watched:
+                self.engine.loop.call_soon(log.error, "%d records are not acknowledged: %s", len(batch.records), error)
+                if len(self.unreported) < 1000:
+                    self.unreported[batch] = error
+        self._size -= batch.size
+        batch.error, batch.records, batch.done = error, [], True
+
+    def _notify(self, batches: list[Batch]) -> None:
+        for batch in batches:
+            batch.signal.notify()
+        self.room.notify()
+
+    def _on_change(self) -> None:
+        if self.engine.closed or self.engine.refusal:
+            self._expire(float("inf"))
+        else:
+            self._send()
+
+    def _expire(self, now: float) -> None:
+        failed = []
+        with self._lock:
+            for partition in list(self._busy):
+                while partition.batches and (batch := partition.batches[0]).deadline <= now:
+                    self._finish_locked(batch, self.engine.give_up(batch.what, batch.doubt or batch.flying, batch.last))
+                    failed.append(batch)
+                # A record that joined an old batch would get only the rest of its time.
+                if partition.batches and partition.batches[-1].deadline - now < self.engine.config.timeout * 0.95:
+                    partition.batches[-1].open = False
+        if failed:
+            self._send()
+            self._notify(failed)
+
+    def _tick(self) -> None:
+        now = monotonic()
+        if now > self.engine.throttled_until:
+            self._expire(now)
+        with self._lock:
+            for topic in [t for t in self._topics.values() if now - t.resolved > _TOPIC_SECONDS]:
+                if any(p.batches for p in topic.partitions.values()):
+                    topic.resolved = now
+                    self._refresh(topic.name)
+                else:
+                    self.forget(topic)
+
+    async def drain(self) -> None:
+        """Waits for the outcome of the records that are queued now."""
+        with self._lock:
+            last = [Receipt(self, p.batches[-1], len(p.batches[-1].records) - 1) for p in self._busy]
+        await self.room.wait(lambda: all(receipt.done() for receipt in last))
+
+    def report(self) -> None:
+        """Raises a failure that no caller has seen; an unknown outcome comes first."""
+        errors, self.unreported = list(self.unreported.copy().values()), {}
+        if errors:
+            raise min(errors, key=lambda error: isinstance(error, RejectedError))

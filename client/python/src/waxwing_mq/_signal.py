@@ -1,0 +1,73 @@
+"""A condition that threads and the tasks of any event loop can wait for."""
+
+import asyncio
+import threading
+from collections.abc import Callable
+from contextlib import suppress
+from time import monotonic
+
+
+class Signal:
+    """Change the state first, then call notify. A waiter registers before it looks at the state, so no lock is needed.
+
+    A waiter that is cancelled or times out takes nothing and leaves nothing behind.
+    """
+
+    __slots__ = ("_waiters",)
+
+    def __init__(self) -> None:
+        self._waiters: dict[threading.Lock | asyncio.Future[None], bool] = {}
+
+    def notify(self) -> None:
+        loops: dict[asyncio.AbstractEventLoop, list[asyncio.Future[None]]] = {}
+        for waiter in self._waiters.copy():
+            if not self._waiters.pop(waiter, False):
+                continue
+            if isinstance(waiter, asyncio.Future):
+                loops.setdefault(waiter.get_loop(), []).append(waiter)
+            else:
+                waiter.release()
+        for loop, futures in loops.items():
+            with suppress(RuntimeError):  # The loop is closed.
+                loop.call_soon_threadsafe(_wake, *futures)
+
+    def block(self, ready: Callable[[], object], timeout: float | None = None) -> bool:
+        """Blocks the thread until `ready()` is true. Returns False after the timeout."""
+        deadline = None if timeout is None else monotonic() + timeout
+        while True:
+            lock = threading.Lock()
+            lock.acquire()
+            self._waiters[lock] = True
+            try:
+                if ready():
+                    return True
+                if not lock.acquire(timeout=-1 if deadline is None else max(deadline - monotonic(), 0)):
+                    return bool(ready())
+            finally:
+                self._waiters.pop(lock, False)
+
+    async def wait(self, ready: Callable[[], object], timeout: float | None = None) -> bool:
+        """The same for a task."""
+        loop = asyncio.get_running_loop()
+        deadline = None if timeout is None else monotonic() + timeout
+        while True:
+            future, timer = loop.create_future(), None
+            self._waiters[future] = True
+            try:
+                if ready():
+                    return True
+                if deadline is not None:
+                    if (left := deadline - monotonic()) <= 0:
+                        return False
+                    timer = loop.call_later(left, _wake, future)
+                await future
+            finally:
+                self._waiters.pop(future, False)
+                if timer:
+                    timer.cancel()
+
+
+def _wake(*futures: asyncio.Future[None]) -> None:
+    for future in futures:
+        if not future.done():
+            future.set_result(None)

@@ -1,0 +1,258 @@
+"""Runs a program's handlers, in its own event loop or in threads, for groups and for responders."""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import inspect
+import signal
+import threading
+from abc import abstractmethod
+from collections import deque
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager, suppress
+from time import monotonic
+from typing import Any, Generic, TypedDict, TypeVar
+
+from ._connection import log
+from ._engine import Engine
+from ._stream import Stream
+
+Job = TypeVar("Job")
+
+LEAVE_SECONDS = 3  # For the last answers of a worker that stops.
+handling: contextvars.ContextVar[Engine | None] = contextvars.ContextVar("waxwing_handling", default=None)
+
+
+class WorkerOptions(TypedDict, total=False):
+    concurrency: int
+    """Handlers that run at once: 1 for a group and 16 for a responder by default."""
+    grace: float
+    """Seconds for which running handlers may go on after a stop; 10 by default."""
+    handle_signals: bool
+    """Stop and return at SIGTERM or SIGINT. It works only in the main thread."""
+
+
+class Slot(Generic[Job]):
+    """One task or thread that runs handlers."""
+
+    def __init__(self) -> None:
+        self.job: Job | None = None
+        self.since = 0.0
+        self.abandoned = False  # The worker no longer waits for this job.
+        self.task: asyncio.Task[None] | None = None
+        self.cancelled = False
+
+    def interrupt(self) -> None:
+        if self.task:
+            with suppress(RuntimeError):  # The loop is closed.
+                self.task.get_loop().call_soon_threadsafe(self._cancel, self.job)
+
+    def _cancel(self, job: Job | None) -> None:
+        if self.task and self.job is job and not self.cancelled:
+            self.cancelled = True
+            self.task.cancel()
+
+
+class Worker(Stream, Generic[Job]):
+    def __init__(self, engine: Engine, what: str, options: WorkerOptions, concurrency: int) -> None:
+        super().__init__(engine, what)
+        if not 1 <= (concurrency := options.get("concurrency", concurrency)) <= 10_000:
+            raise ValueError(f"concurrency is {concurrency}; it must be from 1 to 10,000")
+        self.options = options
+        self.slots: list[Slot[Job]] = [Slot() for _ in range(concurrency)]
+        self.stopping = False
+        self.lock = threading.Lock()  # Guards the queue and the slots.
+        self.queue: deque[Job] = deque()
+
+    @abstractmethod
+    def finish(self, slot: Slot[Job], job: Job, result: Any, error: BaseException | None) -> None:
+        """The handler's thread reports its outcome, and frees the slot."""
+
+    @abstractmethod
+    async def withdraw(self) -> None:
+        """Makes sure that no more jobs are queued."""
+
+    @abstractmethod
+    async def leave(self) -> None:
+        """Sends the last outcomes."""
+
+    def _take(self, slot: Slot[Job]) -> Job | None:
+        with self.lock:
+            if not self.queue:
+                return None
+            slot.job, slot.since, slot.abandoned = self.queue.popleft(), monotonic(), False
+            return slot.job
+
+    def _ready(self) -> bool:
+        return bool(self.queue) or self.ended
+
+    def _is_idle(self) -> bool:
+        with self.lock:
+            return not self.queue and all(slot.job is None for slot in self.slots)
+
+    async def stop(self, grace: float | None = None) -> None:
+        if self.stopping:
+            await self.signal.wait(lambda: self.ended)
+            return
+        self.stopping = True
+        try:
+            await self.withdraw()
+            grace = self.options.get("grace", 10) if grace is None else grace
+            if not await self.signal.wait(lambda: self.ended or self._is_idle(), grace):
+                log.warning("%s: handlers are still running after %g s, and are interrupted", self.what, grace)
+                self.interrupt_all()
+                await self.signal.wait(self._is_idle, 1)
+            await self.leave()
+        finally:
+            self.end(None)
+
+    def interrupt_all(self) -> None:
+        with self.lock:
+            self.queue.clear()
+            for slot in self.slots:
+                if slot.job is not None:
+                    self.interrupt_locked(slot, slot.job)
+
+    def interrupt_locked(self, slot: Slot[Job], job: Job) -> None:
+        slot.interrupt()
+
+    def end(self, error: BaseException | None) -> None:
+        super().end(error)
+        self.interrupt_all()
+
+    def request_stop(self) -> None:
+        """For any thread, and for signal handlers."""
+        self.engine.soon(lambda: self.end(None) if self.engine.closed else self.engine.spawn(self.stop()))
+
+    def _thread(self, slot: Slot[Job], handler: Callable[[Job], Any], loop: asyncio.AbstractEventLoop | None) -> None:
+        handling.set(self.engine)
+        while not self.ended:
+            if (job := self._take(slot)) is None:
+                self.signal.block(self._ready)
+                continue
+            try:
+                result = handler(job)
+                if result is not None and inspect.isawaitable(result):  # Such as from a lambda. The work is not done.
+                    if not loop:
+                        raise TypeError("the handler has returned an awaitable; use AsyncClient")
+                    result = asyncio.run_coroutine_threadsafe(_awaited(result), loop).result()
+            except BaseException as error:
+                self.finish(slot, job, None, error)
+                if not isinstance(error, Exception):  # Such as sys.exit: the caller of the worker raises it.
+                    self.error = error
+                    self.request_stop()
+                    return
+            else:
+                self.finish(slot, job, result, None)
+
+    async def _task(self, slot: Slot[Job], handler: Callable[[Job], Awaitable[Any]]) -> None:
+        handling.set(self.engine)
+        assert slot.task
+        turn = 0.0
+        while not self.ended:
+            if (job := self._take(slot)) is None:
+                await self.signal.wait(self._ready)
+                continue
+            try:
+                result = await handler(job)
+            except BaseException as error:
+                if slot.task.cancelling() > slot.cancelled:  # Not by this worker: the event loop ends.
+                    self.request_stop()
+                    with self.lock:
+                        self.interrupt_locked(slot, job)
+                    self.finish(slot, job, None, error)
+                    raise
+                self.finish(slot, job, None, error)
+                if not isinstance(error, Exception | asyncio.CancelledError):
+                    self.error = error
+                    self.request_stop()
+                    return
+            else:
+                self.finish(slot, job, result, None)
+            if slot.cancelled:
+                slot.cancelled = False
+                slot.task.uncancel()
+            if slot.since > turn:  # A handler that never waits must not starve the event loop.
+                await asyncio.sleep(0)
+                turn = monotonic() + 0.005
+
+    def _start_threads(self, handler: Callable[[Job], Any], loop: asyncio.AbstractEventLoop | None) -> None:
+        for slot in self.slots:
+            arguments = self._thread, slot, handler, loop
+            threading.Thread(target=contextvars.copy_context().run, args=arguments, name=self.what, daemon=True).start()
+
+    def run(self, handler: Callable[[Job], Any]) -> None:
+        if inspect.iscoroutinefunction(handler):
+            raise TypeError("the handler is async; use AsyncClient")
+        with self._signals():
+            try:
+                self._start_threads(handler, None)
+                self.engine.submit(self.open()).result()
+                self.signal.block(lambda: self.ended)
+            finally:
+                self._stop_from_caller()
+                self.signal.block(lambda: self.ended or self.engine.closed)
+        if self.error:
+            raise self.error
+
+    async def run_async(self, handler: Callable[[Job], Any]) -> None:
+        with self._signals():
+            try:
+                if inspect.iscoroutinefunction(handler) or inspect.iscoroutinefunction(type(handler).__call__):
+                    for slot in self.slots:
+                        slot.task = asyncio.create_task(self._task(slot, handler), name=self.what)
+                else:
+                    self._start_threads(handler, asyncio.get_running_loop())
+                await asyncio.wrap_future(self.engine.submit(self.open()))
+                await self.signal.wait(lambda: self.ended)
+            finally:
+                self._stop_from_caller()
+                await self.signal.wait(lambda: self.ended)
+        if self.error:
+            raise self.error
+
+    def _stop_from_caller(self) -> None:
+        self.request_stop()
+        if self.engine.closed:  # The engine may have stopped before it knew this worker.
+            self.ended = True
+            self.signal.notify()
+
+    @contextmanager
+    def _signals(self) -> Iterator[None]:
+        if not self.options.get("handle_signals"):
+            yield
+            return
+        if not _signalled:
+            _previous.update({n: signal.signal(n, _on_signal) for n in (signal.SIGTERM, signal.SIGINT)})
+        _signalled.add(self)
+        try:
+            yield
+        finally:
+            _signalled.discard(self)
+            if not _signalled:
+                _restore_signals()
+
+
+# Signal handlers belong to the process, so all workers share them.
+_signalled: set[Worker[Any]] = set()
+_previous: dict[int, Any] = {}
+
+
+def _on_signal(*_: object) -> None:
+    _restore_signals()  # A second signal ends the process.
+    for worker in list(_signalled):
+        worker.request_stop()
+
+
+def _restore_signals() -> None:
+    while _previous:
+        signal.signal(*_previous.popitem())
+
+
+async def _awaited(result: Awaitable[Any]) -> Any:
+    return await result
+
+
+def reason_of(error: BaseException) -> str:
+    return f"{type(error).__name__}: {error}"

@@ -1,0 +1,150 @@
+"""The exceptions. A write that does not return was either rejected, or its outcome is unknown."""
+
+from __future__ import annotations
+
+from typing import Any
+
+
+class WaxwingError(Exception):
+    """The base of all errors. `code` is a name from docs/errors.md, or "" if the broker has said nothing."""
+
+    def __init__(self, text: str, code: str = "", retryable: bool = False) -> None:
+        super().__init__(text)
+        self.code = code
+        self.retryable = retryable
+        """It is safe to repeat the call, and it may succeed after a pause."""
+
+
+class ConfigError(WaxwingError):
+    """The servers, the context or the certificate files cannot be used."""
+
+
+class RejectedError(WaxwingError):
+    """Nothing was done: the record will never appear, and no responder got the request."""
+
+
+class UnknownOutcomeError(WaxwingError):
+    """The write may appear once, or never. Repeat it only with an idempotency key, or if twice does no harm."""
+
+
+class DeniedError(RejectedError):
+    """The policy does not allow it."""
+
+
+class NotFoundError(RejectedError):
+    """The topic, partition or group does not exist."""
+
+
+class ConflictError(RejectedError):
+    """The expected offset is wrong, the idempotency key was used for another record, or other settings exist."""
+
+    next_offset = 0
+    """After a wrong expected offset: the offset that the record would get."""
+
+
+class NoRespondersError(RejectedError):
+    """Nobody answers requests on this topic."""
+
+
+class UnavailableError(RejectedError):
+    """No broker did it in time."""
+
+
+class RefusedError(RejectedError):
+    """The broker refuses this client's certificate, or the client refuses the broker's."""
+
+
+class ClosedError(RejectedError):
+    """The client or the subscription is closed."""
+
+
+class ResponderError(WaxwingError):
+    """A responder got the request and failed."""
+
+
+class StuckError(WaxwingError):
+    """Every handler of a worker has passed its time limit and does not return."""
+
+
+class Retry(Exception):
+    """Raise it in a handler to get the record again after `delay` seconds, or else after the group's back-off."""
+
+    def __init__(self, reason: str = "", delay: float | None = None) -> None:
+        super().__init__(reason)
+        self.delay = delay
+
+
+class Reject(Exception):
+    """Raise it in a handler, with a reason, for a record that must never be delivered again."""
+
+
+_CODES: dict[int, tuple[str, type[RejectedError], str]] = {
+    1: ("internal", RejectedError, "read the broker's log"),
+    2: ("malformed", RejectedError, "report this fault of the client"),
+    3: ("unsupported", RejectedError, "upgrade the brokers"),
+    4: ("invalid", RejectedError, ""),
+    5: ("too_large", RejectedError, "send less, or raise the limit"),
+    6: ("limit", RejectedError, ""),
+    7: ("identity", RejectedError, "run: waxwing cert inspect FILE --identity"),
+    8: ("revoked", RejectedError, "get a new certificate with a new key"),
+    9: ("denied", DeniedError, "run 'waxwing policy explain', and ask an administrator for the right"),
+    10: ("not_found", NotFoundError, "create it, or correct the name"),
+    11: ("exists", ConflictError, "use it as it is, alter it, or choose another name"),
+    12: ("recreated", RejectedError, "publish again if you want the new topic"),
+    13: ("sequence", RejectedError, ""),
+    14: ("fenced", RejectedError, ""),
+    15: ("conflict", ConflictError, "read the current state, and decide again"),
+    18: ("full", RejectedError, "free disk space on the brokers"),
+    19: ("overloaded", RejectedError, ""),
+    20: ("not_leader", RejectedError, ""),
+    21: ("no_quorum", RejectedError, "start enough nodes for a majority"),
+    22: ("not_caught_up", RejectedError, ""),
+    23: ("unknown_outcome", RejectedError, ""),
+    24: ("corrupt", RejectedError, "read the broker's log"),
+    25: ("trimmed", RejectedError, ""),
+    26: ("out_of_range", RejectedError, 'start at "earliest" or "latest"'),
+    27: ("shutdown", RejectedError, ""),
+    28: ("expired", RejectedError, "renew the certificate; 'waxwing cert agent' does it in time"),
+    29: ("timeout", RejectedError, ""),
+    33: ("stale", RejectedError, ""),
+    34: ("no_responders", NoRespondersError, "start a responder, or check its right 'consume'"),
+}
+_TEMPORARY = {19, 20, 21, 22, 27, 28, 29, 33}
+
+
+class Failure:
+    """What the broker says in ERROR, REFUSED or EVENT."""
+
+    def __init__(self, number: int, text: str, retry: bool = False, unknown: bool = False) -> None:
+        self.code, self._type, advice = _CODES.get(number, (f"code_{number}", RejectedError, ""))
+        self.text = f"{text} ({self.code})" + (f"; {advice}" if advice else "")
+        self.retry = retry or number in _TEMPORARY
+        self.unknown = unknown
+        self.next_offset = 0
+
+    @classmethod
+    def of(cls, fields: list[Any]) -> Failure:
+        """Reads the fields of ERROR."""
+        failure = cls(fields[0], fields[2], fields[9], fields[1] == 2)
+        failure.next_offset = fields[8]
+        return failure
+
+    def error(self, what: str, doubt: bool = False) -> WaxwingError:
+        """`doubt` says that an earlier attempt may have succeeded."""
+        if doubt or self.unknown:
+            return unknown(what, self.text, self.code)
+        error = self._type(f"{what}: {self.text}", self.code, self.retry or self.code in ("full", "no_responders"))
+        if isinstance(error, ConflictError):
+            error.next_offset = self.next_offset
+        return error
+
+
+def unknown(what: str, why: object, code: str = "") -> UnknownOutcomeError:
+    return UnknownOutcomeError(
+        f"{what}: {why}; it may or may not have happened, so repeat it only if that is safe", code
+    )
+
+
+def copied(what: str) -> RejectedError:
+    text = f"{what}: not stored, because a copy of this process has used the same producer ID; publish it again"
+    return RejectedError(text, "sequence", True)

@@ -1,0 +1,260 @@
+"""What programs publish, and what they get."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Mapping
+from dataclasses import KW_ONLY, dataclass
+from datetime import UTC, datetime, timedelta
+from typing import Any, Literal, NamedTuple
+
+from ._wire import Fields, milliseconds, unix_ms
+
+Data = bytes | bytearray | memoryview | str | None
+"""Text is sent as UTF-8. None differs from empty: no key, or a tombstone."""
+Headers = Mapping[str, Data] | Iterable[tuple[str, Data]]
+Duration = float | timedelta
+"""A number is seconds."""
+
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+
+
+def time_of(ms: int) -> datetime:
+    return _EPOCH + timedelta(milliseconds=ms)
+
+
+def _bytes(data: Data) -> bytes | None:
+    if isinstance(data, str):
+        return data.encode()
+    if data is None or isinstance(data, bytes):
+        return data
+    if isinstance(data, bytearray | memoryview):
+        return bytes(data)
+    raise TypeError(f"a body, key or header must be bytes, str or None, not {type(data).__name__}; try json.dumps")
+
+
+def fields_of(
+    body: Data, key: Data, headers: Headers | None, ttl: Duration | None = None, event_time: datetime | None = None
+) -> Fields:
+    record: Fields = [key if key is None else _bytes(key), None, body if type(body) is bytes else _bytes(body), None]
+    if headers:
+        flat: Fields = []
+        for name, value in headers.items() if isinstance(headers, Mapping) else headers:
+            if not isinstance(name, str) or name[:8].lower() == "waxwing-":
+                raise ValueError(f"header {name!r}: a name must be a str that does not begin with 'waxwing-'")
+            flat += name, _bytes(value)
+        record[1] = flat or None
+    if ttl is not None:
+        record[3] = max(milliseconds(ttl), 1)
+    if event_time is not None:
+        record.append(unix_ms(event_time))
+    return record
+
+
+@dataclass(frozen=True, slots=True)
+class Record:
+    """One record of `publish_atomic`."""
+
+    topic: str
+    body: Data
+    _: KW_ONLY
+    key: Data = None
+    headers: Headers | None = None
+    ttl: Duration | None = None
+    event_time: datetime | None = None
+    partition: int | None = None
+    expect_offset: int | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Response:
+    """A responder returns it to send headers or a key with the body."""
+
+    body: Data
+    _: KW_ONLY
+    key: Data = None
+    headers: Headers | None = None
+
+
+class Ack(NamedTuple):
+    """The record is on the disks of a majority. `duplicate`: an earlier call with its idempotency key has stored it."""
+
+    topic: str
+    partition: int
+    offset: int
+    time: datetime
+    duplicate: bool = False
+
+
+class Scheduled(NamedTuple):
+    """The record waits in the broker. `due` is None for a duplicate that was already published."""
+
+    topic: str
+    id: int
+    due: datetime | None
+    duplicate: bool
+
+
+class Cursor(NamedTuple):
+    """A position from which a subscription can continue."""
+
+    topic: str
+    partition: int
+    incarnation: int
+    offset: int
+
+
+class Origin(NamedTuple):
+    """Where a dead letter comes from."""
+
+    topic: str
+    partition: int
+    offset: int
+    time: datetime
+    publisher: str
+    reason: str
+    attempts: int
+
+
+class Notice(NamedTuple):
+    """A subscription misses records."""
+
+    kind: Literal["gap", "recreated", "denied", "limited"]
+    topic: str
+    text: str
+
+
+@dataclass(frozen=True)
+class Last:
+    """Starts at the last records of each partition."""
+
+    records: int
+
+
+Start = Literal["latest", "earliest"] | int | datetime | timedelta | Last
+"""An int is an offset, and needs exactly one partition. A timedelta is how long ago."""
+
+
+def start_of(start: Start) -> tuple[int, int]:
+    match start:
+        case "latest" | "earliest":
+            return int(start == "earliest"), 0
+        case int():
+            return 2, start
+        case datetime():
+            return 3, unix_ms(start)
+        case Last():
+            return 4, start.records
+        case timedelta():
+            return 5, milliseconds(start)
+    raise ValueError(f'start {start!r}: use "latest", "earliest", an offset, a datetime, a timedelta or Last(n)')
+
+
+class Content:
+    """Key, headers and body."""
+
+    __slots__ = ("_record",)
+    _record: tuple[bytes | None, Fields | None, bytes | None, int | None, *tuple[int | None, ...]]
+
+    @property
+    def key(self) -> bytes | None:
+        return self._record[0]
+
+    @property
+    def body(self) -> bytes | None:
+        """None is a tombstone."""
+        return self._record[2]
+
+    @property
+    def headers(self) -> list[tuple[str, bytes | None]]:
+        flat = self._record[1] or []
+        return list(zip(flat[::2], flat[1::2], strict=True))
+
+    @property
+    def event_time(self) -> datetime | None:
+        ms = next(iter(self._record[4:]), None)
+        return None if ms is None else time_of(ms)
+
+    def header(self, name: str) -> bytes | None:
+        """The value of the first header with this name."""
+        return next((value for found, value in self.headers if found == name), None)
+
+    def text(self) -> str:
+        return (self.body or b"").decode()
+
+    def json(self) -> Any:
+        return json.loads(self.body or b"")
+
+
+class Message(Content):
+    """A stored record. The records of a run share everything but their content and offset."""
+
+    __slots__ = ("_run", "offset")
+
+    def __init__(self, run: Any, offset: int, record: Any) -> None:
+        self._run: tuple[str, int, int, int, int, int, int, int, str, bytes, int, list[Fields]] = run
+        self.offset = offset
+        self._record = record
+
+    @property
+    def topic(self) -> str:
+        return self._run[0]
+
+    @property
+    def partition(self) -> int:
+        return self._run[1]
+
+    @property
+    def time(self) -> datetime:
+        """When the broker appended it."""
+        return time_of(self._run[7])
+
+    @property
+    def publisher(self) -> str:
+        """The identity that published it, verified by the broker."""
+        return self._run[8]
+
+    @property
+    def publisher_spki(self) -> bytes:
+        """The SHA-256 of the publisher's public key."""
+        return self._run[9]
+
+    @property
+    def origin(self) -> Origin | None:
+        for o in self._run[11]:
+            return Origin(o[0], o[1], o[2], time_of(o[3]), o[4], o[6], o[7])
+        return None
+
+    @property
+    def cursor(self) -> Cursor:
+        """The position after this record."""
+        return Cursor(*self._run[:3], self.offset + 1)
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} {self.topic}/{self.partition}@{self.offset}>"
+
+
+class Delivery(Message):
+    """A record that a member of a group holds."""
+
+    lease_lost = False
+    """Another member may get the record. An async handler is then cancelled; a blocking one should look here."""
+
+    @property
+    def attempt(self) -> int:
+        """The number of this delivery, from 1."""
+        return self._run[6]
+
+
+class Request(Content):
+    """What a responder gets. `publisher` is the verified identity of the caller."""
+
+    def __init__(self, topic: str, publisher: str, record: Any) -> None:
+        self.topic, self.publisher, self._record = topic, publisher, record
+
+
+class Reply(Content):
+    """What the caller gets. `responder` is the verified identity that has answered."""
+
+    def __init__(self, responder: str, record: Any) -> None:
+        self.responder, self._record = responder, record

@@ -1,0 +1,163 @@
+import json
+import shutil
+import socket
+import ssl
+import threading
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+
+import msgpack
+import pytest
+from support import PATIENCE, Proxy, background, cli, issue, until
+
+import waxwing_mq as mq
+from waxwing_mq import Client
+from waxwing_mq._config import resolve
+from waxwing_mq.testing import Broker
+
+
+def test_arguments_win_over_variables_and_those_over_contexts(
+    waxwing_broker: Broker, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for variable in waxwing_broker.env:
+        monkeypatch.delenv(variable)
+    monkeypatch.setenv("WAXWING_CONFIG_DIR", str(tmp_path))
+    client = Client()
+    with pytest.raises(mq.ConfigError, match="WAXWING_SERVER"):
+        client.connect()
+    other = {"servers": ["a", "[::1]:1", "::2"], "cert": "c", "key": "k", "ca": "r"}
+    contexts = {"version": 1, "current": "dev", "contexts": {"dev": waxwing_broker.options, "other": other}}
+    (tmp_path / "contexts.json").write_text(json.dumps(contexts))
+    with client:
+        client.connect()
+    monkeypatch.setenv("WAXWING_CONTEXT", "other")
+    monkeypatch.setenv("WAXWING_CERT", "variable")
+    monkeypatch.setenv("WAXWING_KEY", "variable")
+    config = resolve({"key": "argument"})
+    assert config.servers == [("a", 7420), ("::1", 1), ("::2", 7420)]
+    assert (config.ca, config.cert, config.key) == ("r", "variable", "argument")
+    with pytest.raises(mq.ConfigError, match="context ls"):
+        resolve({"context": "missing"})
+
+
+def test_certificates_may_be_text_and_sessions_resume(waxwing_broker: Broker, proxy: Proxy) -> None:
+    cert, key, ca = (Path(waxwing_broker.env[f"WAXWING_{part}"]) for part in ("CERT", "KEY", "CA"))
+    with Client(servers=proxy.address, cert=cert.read_text(), key=key.read_bytes(), ca=ca.read_text()) as client:
+        assert not client.connect().resumed
+        for _ in range(2):
+            before = client.connect()
+            proxy.cut()
+            until(lambda: client.connect() is not before)  # noqa: B023
+            assert client.connect().resumed
+
+
+def test_each_step_of_connecting_fails_with_advice(waxwing_broker: Broker, tmp_path: Path) -> None:
+    cli(waxwing_broker, "pki", "init", tmp_path / "pki", "--trust-domain", "dev.waxwing.local")
+    stranger = issue(waxwing_broker, "stranger", tmp_path, pki=tmp_path / "pki")
+    public = Path(shutil.copy(waxwing_broker.env["WAXWING_KEY"], tmp_path / "public.key"))
+    public.chmod(0o644)
+    cases: list[tuple[mq.Options, type[Exception], str]] = [
+        ({"cert": "missing.crt"}, mq.ConfigError, "missing.crt"),
+        ({"key": stranger["key"]}, mq.ConfigError, "waxwing doctor"),
+        ({"key": public}, mq.ConfigError, "chmod 600"),
+        ({"servers": "nowhere.invalid", "timeout": 1}, mq.UnavailableError, "timed out"),
+        ({"servers": "127.0.0.1:1", "timeout": 2}, mq.UnavailableError, "127.0.0.1:1"),
+        ({"ca": tmp_path / "roots.crt"}, mq.RefusedError, "certificate verify failed"),
+        ({"server_name": "other.example"}, mq.RefusedError, "mismatch"),
+        ({"server_name": "cn:*dev"}, mq.RefusedError, "check server_name"),
+        ({"server_trust_domain": "other.example"}, mq.RefusedError, "server_trust_domain"),
+        (stranger, mq.RefusedError, "waxwing doctor"),
+        (issue(waxwing_broker, "node", tmp_path / "n", "--role", "broker", "--dns", "n"), mq.RefusedError, "identity"),
+    ]
+    for options, error, text in cases:
+        with Client(**options) as client, pytest.raises(error, match=text):
+            client.publish("any", "")
+    with Client(key=public, key_mode="any") as client:
+        client.connect()
+
+
+def test_the_new_key_of_an_interrupted_renewal_is_used(waxwing_broker: Broker, tmp_path: Path) -> None:
+    files = issue(waxwing_broker, "halfway", tmp_path)
+    (tmp_path / "halfway.key").rename(tmp_path / "halfway.key.new")
+    shutil.copy(waxwing_broker.env["WAXWING_KEY"], tmp_path / "halfway.key")
+    with Client(**files) as client:
+        assert client.connect().identity.endswith("/halfway")
+
+
+def test_a_denied_call_says_what_to_do(waxwing_broker: Broker, tmp_path: Path, name: str) -> None:
+    policy = (waxwing_broker.dir / "dev/policy.yaml").read_text()
+    deny = f"    deny:\n      - verbs: [publish]\n        topics: [{name}]\n    allow:\n"
+    (tmp_path / "policy.yaml").write_text(policy.replace("    allow:\n", deny))
+    cli(waxwing_broker, "policy", "apply", "-f", tmp_path / "policy.yaml", "--yes")
+    with Client() as client, pytest.raises(mq.DeniedError, match="policy explain"):
+        client.publish(name, "")
+
+
+class Script:
+    """A server that answers as a broker of today cannot: with news of a later version, or as a replaced cluster."""
+
+    def __init__(self, broker: Broker, answer: Callable[[int, int], list[list[object]]]) -> None:
+        cert = next(p for p in (broker.dir / "dev/pki").glob("*.crt") if p.stem not in ("ca", "me", "roots"))
+        self.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        self.tls.load_cert_chain(cert, cert.with_suffix(".key"))
+        self.tls.set_alpn_protocols(["waxwing/1"])
+        self.answer = answer
+        self.listener = socket.create_server(("127.0.0.1", 0))
+        self.address = f"127.0.0.1:{self.listener.getsockname()[1]}"
+        threading.Thread(target=self._serve, daemon=True).start()
+
+    def _serve(self) -> None:
+        with suppress(OSError):
+            while True:
+                with self.tls.wrap_socket(self.listener.accept()[0], True) as peer, peer.makefile("rb") as frames:
+                    while size := int.from_bytes(frames.read(4)):
+                        for frame in self.answer(*msgpack.unpackb(frames.read(size))[:2]):
+                            peer.sendall(len(body := msgpack.packb(frame)).to_bytes(4) + body)
+
+
+def welcome(cluster: str, fences: list[object]) -> list[object]:
+    limits = [1 << 20] * 7
+    return [2, 1, 1, "n", cluster, "", "", "me", False, 0, 1, limits, ["plain"], "", "", [0, 0], "", fences, "new"]
+
+
+def test_a_later_broker_may_add_fields_kinds_events_and_codes(waxwing_broker: Broker) -> None:
+    retries = [True, False, True]
+
+    def answer(kind: int, number: int) -> list[list[object]]:
+        if kind == 1:
+            return [welcome("c", []), [250, 0, "news"], [5, 0, 99, 1, "", 0, 0, 0, "", False, "new"]]
+        if kind == 24 and retries:
+            return [[4, number, 999, 0, "from the future", "", "", 0, 0, 0, 0, retries.pop(), "new"]]
+        if kind == 24:
+            record = msgpack.packb([None, None, b"body", None, None, "new"])
+            run = ["t", 0, 1, 1, 0, 1, 0, 0, "p", bytes(32), 1, [], record, "new"]
+            records = [30, 0, 2, 9, 1, [run], [["t", 0, 1, 1, 1, "new"]], "new"]
+            return [[25, number, 1, [["t", 0, 1, 0, 0, "new"]], "new"], records]
+        return []
+
+    script = Script(waxwing_broker, answer)
+    with script.listener, Client(servers=script.address) as client:
+        with pytest.raises(mq.RejectedError, match="from the future"):
+            client.subscribe("t")
+        assert len(retries) == 1
+        message = client.subscribe("t").next(PATIENCE)
+        assert (message.body, message.event_time) == (b"body", None)
+
+
+def test_a_replaced_cluster_gets_its_fence_and_nothing_else(waxwing_broker: Broker) -> None:
+    kinds = []
+
+    def answer(kind: int, number: int) -> list[list[object]]:
+        kinds.append(kind)
+        if kinds == [1]:
+            return [welcome("new", [["old", "new", 1, b"", b""]])]
+        if kind == 33 and len(kinds) == 2:
+            return [[5, 0, 2, 0, "", 0, 0, 27, "the node stops", True]]
+        return [welcome("old", []) if kind == 1 else [8, number, 0]]
+
+    script = Script(waxwing_broker, answer)
+    with script.listener, Client(servers=script.address) as client:
+        call = background(lambda: client.describe_topic("t"))
+        until(lambda: len(kinds) >= 6)
+    assert kinds[:6] == [1, 33, 1, 149, 1, 149] and isinstance(call.exception(PATIENCE), mq.ClosedError)
