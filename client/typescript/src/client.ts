@@ -1,0 +1,198 @@
+import { type ConsumeOptions, Consumer, type Handler } from "./consumer.js";
+import { failure, WaxwingError, whole } from "./errors.js";
+import { Link } from "./link.js";
+import { Groups, Topics } from "./manage.js";
+import type { ClientOptions } from "./options.js";
+import { Outbox } from "./outbox.js";
+import { type Ack, Producer } from "./producer.js";
+import { type Bytes, bytesOf, encodeRecord, hashKey, Received, type RecordOptions } from "./record.js";
+import { Answerer, type RequestHandler, type Responder, type RespondOptions } from "./responder.js";
+import type { Stream } from "./stream.js";
+import { type SubscribeOptions, Subscriber, type Subscription } from "./subscription.js";
+import { type CallOptions, checkTimeout } from "./wait.js";
+import { decoder, Kind, type RecordFields } from "./wire.js";
+import { type Part, type Scheduled, Writer } from "./writer.js";
+
+interface Placement extends RecordOptions {
+  /** Default: the partition of the key, or any. */
+  partition?: number | undefined;
+  /** Store the record only if it gets this offset. Otherwise the code is `conflict`. */
+  expectOffset?: number | undefined;
+}
+
+export interface PublishOptions extends Placement, CallOptions {
+  /** For ten minutes, a repeat with this key by the same identity stores nothing, even from another process. */
+  idempotencyKey?: string | undefined;
+}
+
+export interface AtomicRecord extends Placement {
+  topic: string;
+  body: Bytes;
+}
+
+/** `delay` is in milliseconds. */
+export type ScheduleOptions = Omit<PublishOptions, "expectOffset"> &
+  ({ delay: number; at?: undefined } | { at: Date | number; delay?: undefined });
+
+export type RequestOptions = Pick<RecordOptions, "key" | "headers"> & CallOptions;
+
+/**
+ * A client of a Waxwing cluster. Creating one reads no file and opens no connection: it connects at its first use, and
+ * again whenever it must. It keeps the process alive only while it has work.
+ */
+export class Client implements AsyncDisposable {
+  readonly topics: Topics;
+  readonly groups: Groups;
+  readonly #link: Link;
+  readonly #outbox: Outbox;
+  readonly #producer: Producer;
+  readonly #writer: Writer;
+  #closing: Promise<void> | undefined;
+
+  constructor(options: ClientOptions = {}) {
+    this.#link = new Link({ ...options });
+    this.#outbox = new Outbox(whole("bufferBytes", options.bufferBytes ?? 64 << 20, 1));
+    this.#producer = new Producer(this.#link, this.#outbox);
+    this.#writer = new Writer(this.#link, this.#outbox);
+    this.topics = new Topics(this.#link);
+    this.groups = new Groups(this.#link);
+  }
+
+  /** Connects now, to find wrong settings early. It returns the identity that the broker sees. */
+  connect(options: CallOptions = {}): Promise<string> {
+    return this.#link.run("connect", false, options, async (wait) => {
+      await this.#link.connected(wait);
+      return this.#link.identity;
+    });
+  }
+
+  /**
+   * Stores a record exactly once, or fails with an `outcome`. Calls that overlap share batches, and keep their order
+   * within a partition. A call with `idempotencyKey` or `expectOffset` travels alone, and may pass others.
+   */
+  publish(topic: string, body: Bytes, options: PublishOptions = {}): Promise<Ack> {
+    try {
+      const part = partOf(topic, body, options);
+      const { idempotencyKey, expectOffset } = options;
+      if (idempotencyKey !== undefined && expectOffset !== undefined) {
+        throw new WaxwingError("invalid", "use either idempotencyKey or expectOffset");
+      }
+      if (idempotencyKey !== undefined) return this.#writer.keyed(part, idempotencyKey, options);
+      if (expectOffset !== undefined) return this.#writer.atomic([part], options).then((acks) => acks[0] as Ack);
+      return this.#producer.publish(topic, part, options);
+    } catch (error) {
+      return Promise.reject(failure(`publish to ${topic}`, error, "rejected"));
+    }
+  }
+
+  /** Stores all records or none, in up to 128 partitions of any topics. */
+  publishAtomic(records: readonly AtomicRecord[], options: CallOptions = {}): Promise<Ack[]> {
+    try {
+      const parts = records.map((record) => partOf(record.topic, record.body, record));
+      return parts.length === 0 ? Promise.resolve([]) : this.#writer.atomic(parts, options);
+    } catch (error) {
+      return Promise.reject(failure("publish", error, "rejected"));
+    }
+  }
+
+  /** Lets the broker publish a record later, within a year. */
+  schedule(topic: string, body: Bytes, options: ScheduleOptions): Promise<Scheduled> {
+    try {
+      const at = options.at === undefined ? 0 : whole("at", Number(options.at), 1);
+      const delay = at ? 0 : whole("delay", Math.ceil(options.delay as number));
+      return this.#writer.schedule(partOf(topic, body, options), at, delay, options);
+    } catch (error) {
+      return Promise.reject(failure(`publish to ${topic}`, error, "rejected"));
+    }
+  }
+
+  /** Waits until at most half of `bufferBytes` is used. A loop that does not await its publishes awaits this. */
+  async drain(): Promise<void> {
+    if (this.#outbox.crowded) await this.#outbox.changed.within(Infinity, () => !this.#outbox.crowded);
+  }
+
+  /** Reads topics or patterns. After a lost connection it continues without loss or repetition. */
+  async subscribe(topics: string | readonly string[], options: SubscribeOptions = {}): Promise<Subscription> {
+    return this.#open(new Subscriber(this.#link, [topics].flat(), options), options.signal);
+  }
+
+  /**
+   * Handles the records of a consumer group, each at least once. It resolves after `options.signal` or `close` has
+   * stopped it, and rejects if it cannot go on, for example because the group was deleted.
+   */
+  async consume(group: string, handler: Handler, options: ConsumeOptions = {}): Promise<void> {
+    const consumer = new Consumer(this.#link, group, handler, options);
+    try {
+      await this.#open(consumer, options.signal);
+    } catch (error) {
+      if (options.signal?.aborted || consumer.ended?.code === "closed") return;
+      throw error;
+    }
+    await consumer.done();
+  }
+
+  /** Asks one responder, at most once. The `publisher` of the reply is the responder. */
+  request(topic: string, body: Bytes, options: RequestOptions = {}): Promise<Received> {
+    const timeout = Math.min(options.timeout ?? this.#link.timeout, 300_000);
+    return this.#link.run(`request to ${topic}`, true, { ...options, timeout }, async (wait) => {
+      type Reply = [
+        responder: string,
+        spki: unknown,
+        policy: number,
+        failed: boolean,
+        text: string,
+        record: Uint8Array,
+      ];
+      const fields = [topic, Math.ceil(timeout) || 1, encodeRecord(body, options)];
+      const [responder, , , failed, text, record] = await this.#link.ask<Reply>(wait, [Kind.request, ...fields], true);
+      if (!failed) return new Received(decoder.decode(record) as RecordFields, responder);
+      wait.uncertain = true; // the handler may have done a part of its work
+      throw new WaxwingError("handler_failed", `${responder} answered: ${text}`);
+    });
+  }
+
+  /** Answers the requests to a topic or pattern. It resolves when the broker has accepted the responder. */
+  async respond(pattern: string, handler: RequestHandler, options: RespondOptions = {}): Promise<Responder> {
+    return this.#open(new Answerer(this.#link, pattern, handler, options), options.signal);
+  }
+
+  async #open<T extends Stream>(stream: T, signal: AbortSignal | undefined): Promise<T> {
+    if (this.#closing) throw failure(stream.what, closed());
+    await stream.open({ signal });
+    return stream;
+  }
+
+  /**
+   * Stops all handlers gracefully, and then waits for open publishes: by default for 5,000 ms. Those that are left fail
+   * with the code `closed`.
+   */
+  async close({ timeout = 5000 }: { timeout?: number | undefined } = {}): Promise<void> {
+    this.#closing ??= this.#close(checkTimeout("timeout", timeout));
+    await this.#closing;
+  }
+
+  async #close(timeout: number): Promise<void> {
+    await Promise.all([...this.#link.streams.values()].map((stream) => stream.stop()));
+    await this.#outbox.changed.within(timeout, () => this.#outbox.count === 0);
+    const left = this.#outbox.count;
+    if (left > 0) this.#link.warn(new WaxwingError("closed", `closed with ${left} unacknowledged publishes`));
+    this.#link.close(closed());
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+}
+
+function closed(): WaxwingError {
+  return new WaxwingError("closed", "the client is closed");
+}
+
+function partOf(topic: string, body: Bytes, options: Placement): Part {
+  const { key, partition, expectOffset } = options;
+  if (typeof topic !== "string") throw new WaxwingError("invalid", "the topic must be a string");
+  if (partition !== undefined) whole("partition", partition, 0, 2 ** 31 - 1);
+  const keyBytes = bytesOf("key", key ?? null);
+  const bytes = encodeRecord(body, options, keyBytes);
+  return { topic, bytes, hash: keyBytes ? hashKey(keyBytes) : undefined, partition, expectOffset };
+}

@@ -1,0 +1,82 @@
+import { createPrivateKey, X509Certificate } from "node:crypto";
+import { existsSync, readFileSync, statSync } from "node:fs";
+import { checkServerIdentity, createSecureContext, type PeerCertificate, type SecureContext } from "node:tls";
+import { textOf } from "./errors.js";
+import { type Target, wrong } from "./options.js";
+
+/** One consistent set of certificate, key and roots. */
+export interface Credentials {
+  text: string;
+  context: SecureContext;
+  trustDomain: string | undefined;
+  /** TLS tickets by server. They belong here, because a ticket resumes the certificate that it was made with. */
+  tickets: Map<string, Buffer>;
+}
+
+/** Reads the files, and returns `current` if nothing has changed. */
+export function loadCredentials(target: Target, current?: Credentials): Credentials {
+  try {
+    const cert = read("certificate", target.cert, target.certFile);
+    const ca = read("CA certificate", target.ca, target.caFile);
+    if (current?.text === cert + ca) return current;
+    const leaf = parse("certificate", cert);
+    parse("CA certificate", ca);
+    const context = createSecureContext({ cert, key: readKey(target, leaf), ca, minVersion: "TLSv1.3" });
+    const own = /^spiffe:\/\/([^/]+)/.exec(spiffeIds(leaf.subjectAltName)[0] ?? "")?.[1];
+    return { text: cert + ca, context, trustDomain: target.trustDomain || own, tickets: new Map() };
+  } catch (error) {
+    throw wrong(`load certificates: ${textOf(error)}`);
+  }
+}
+
+function read(what: string, text: string | Buffer | undefined, file: string | undefined): string {
+  if (text) return text.toString();
+  if (file) return readFileSync(file, "utf8");
+  throw new Error(`the ${what} is missing; set WAXWING_CERT, WAXWING_KEY and WAXWING_CA, or select a context`);
+}
+
+function parse(what: string, pem: string): X509Certificate {
+  if (pem.includes("-----BEGIN CERTIFICATE")) return new X509Certificate(pem);
+  throw new Error(`the ${what} is not PEM text; the options for file names are certFile, keyFile and caFile`);
+}
+
+/** During a renewal, the key of the certificate may still be in KEY.new. */
+function readKey({ key, keyFile, keyMode }: Target, leaf: X509Certificate): string {
+  const renewing = !key && keyFile && existsSync(`${keyFile}.new`);
+  for (const file of renewing ? [`${keyFile}.new`, keyFile] : [key ? undefined : keyFile]) {
+    if (file && keyMode !== "any" && process.platform !== "win32" && statSync(file).mode & 0o007) {
+      throw new Error(`all users can read the private key; run 'chmod 600 ${file}', or set WAXWING_KEY_MODE=any`);
+    }
+    const pem = read("private key", key, file);
+    if (leaf.checkPrivateKey(createPrivateKey(pem))) return pem;
+  }
+  throw new Error("the private key does not belong to the certificate");
+}
+
+/** Returns all URIs if one of them claims to be a SPIFFE ID. Node escapes the commas within a name. */
+function spiffeIds(altNames = ""): string[] {
+  const uris = altNames.split(", ").flatMap((name) => (name.startsWith("URI:") ? [name.slice(4)] : []));
+  return uris.some((uri) => /spiffe/i.test(uri)) ? uris : [];
+}
+
+/** Checks the name of a server, and that it is not a client. Without a SPIFFE ID, only the name can be checked. */
+export function checkBroker(name: string, cert: PeerCertificate, trustDomain: string | undefined): Error | undefined {
+  const mismatch = name.startsWith("cn:") ? checkCommonName(name.slice(3), cert) : checkHost(name, cert);
+  const ids = spiffeIds(cert.subjectaltname);
+  if (mismatch || ids.length === 0) return mismatch;
+  const domain = /^spiffe:\/\/([a-z0-9._-]+)\/broker\/(?!\.\.?$)[\w.-]+$/.exec(ids.join(" "))?.[1];
+  if (domain && domain === (trustDomain ?? domain)) return undefined;
+  return new Error(`the server is ${ids.join(" and ")}, not spiffe://${trustDomain ?? "TRUST-DOMAIN"}/broker/NODE`);
+}
+
+/** Node would also accept the host as the common name, which the CA may not have checked. */
+function checkHost(host: string, cert: PeerCertificate): Error | undefined {
+  return checkServerIdentity(host, { ...cert, subject: { ...cert.subject, CN: "" } });
+}
+
+function checkCommonName(pattern: string, cert: PeerCertificate): Error | undefined {
+  const name = cert.subjectaltname || typeof cert.subject.CN !== "string" ? "" : cert.subject.CN;
+  const suffix = pattern.replace(/^\*/, "");
+  const matches = suffix === pattern ? name === pattern : name !== suffix && name.endsWith(suffix);
+  return suffix && matches ? undefined : new Error(`the server's certificate is not only for the name cn:${pattern}`);
+}

@@ -1,0 +1,127 @@
+import { inspect } from "node:util";
+
+/** The codes of docs/errors.md, from number 1. */
+// biome-ignore format: one name on each line would fill a screen
+const brokerCodes = [
+  "internal", "malformed", "unsupported", "invalid", "too_large", "limit", "identity", "revoked", "denied", "not_found",
+  "exists", "recreated", "sequence", "fenced", "conflict", "policy_invalid", "lockout", "full", "overloaded",
+  "not_leader", "no_quorum", "not_caught_up", "unknown_outcome", "corrupt", "trimmed", "out_of_range", "shutdown",
+  "expired", "timeout", "not_member", "wrong_cluster", "wrong_node", "stale", "no_responders", "moved", "apart",
+] as const;
+
+/** A code of the broker, or of this client. A code that is newer than this client is `code_NUMBER`. */
+export type Code =
+  | (typeof brokerCodes)[number]
+  | `code_${number}`
+  | "aborted"
+  | "buffer_full"
+  | "closed"
+  | "connection"
+  | "handler_failed"
+  | "handler_timeout"
+  | "lease_lost"
+  | "options"
+  | "tls";
+
+/** What became of a write that failed. `rejected`: it will never appear. `unknown`: it may appear once, or never. */
+export type Outcome = "rejected" | "unknown";
+
+const transientCodes: Code[] = [
+  "connection",
+  "expired",
+  "no_quorum",
+  "not_caught_up",
+  "not_leader",
+  "overloaded",
+  "shutdown",
+  "stale",
+  "timeout",
+  "unknown_outcome",
+];
+
+const advice: { [code in Code]?: string } = {
+  denied: "run 'waxwing policy explain', and ask an admin for the right",
+  identity: "run 'waxwing cert inspect FILE --identity'",
+  revoked: "get a new certificate with a new key",
+  expired: "renew the certificate, for example with 'waxwing cert agent'",
+  not_found: "create it, or correct the name",
+  tls: "run 'waxwing doctor'",
+};
+
+interface Details {
+  outcome?: Outcome | undefined;
+  nextOffset?: number | undefined;
+  transient?: boolean | undefined;
+  cause?: unknown;
+}
+
+/** Every error of this package. Branch on `code` and `outcome`; the message is for people. */
+export class WaxwingError extends Error {
+  override readonly name = "WaxwingError";
+  readonly code: Code;
+  /** Set for every publish and request. */
+  readonly outcome: Outcome | undefined;
+  /** After a `conflict` of `expectOffset`: the offset that the record would get. */
+  readonly nextOffset: number | undefined;
+  /** @internal The client itself tries again. */
+  readonly transient: boolean;
+
+  constructor(code: Code, message: string, details: Details = {}) {
+    super(message, details.cause === undefined ? {} : { cause: details.cause });
+    this.code = code;
+    this.outcome = details.outcome;
+    this.nextOffset = details.nextOffset;
+    this.transient = details.transient === true || transientCodes.includes(code);
+  }
+
+  /** It is safe to repeat the call, and that may succeed after a pause. */
+  get retryable(): boolean {
+    const later = this.transient || ["buffer_full", "full", "no_responders"].includes(this.code);
+    return later && this.outcome !== "unknown";
+  }
+}
+
+/** Makes the error of an ERROR, REFUSED or EVENT frame. */
+export function brokerError(number: number, text: string, details: Details): WaxwingError {
+  return advised(brokerCodes[number - 1] ?? `code_${number}`, text, details);
+}
+
+export function advised(code: Code, text: string, details: Details): WaxwingError {
+  return new WaxwingError(code, advice[code] ? `${text}; ${advice[code]}` : text, details);
+}
+
+/** Says which call an error has ended, and with which outcome. Any other error than ours is a wrong argument. */
+export function failure(what: string, error: unknown, outcome?: Outcome): WaxwingError {
+  const ours = error instanceof WaxwingError ? error : new WaxwingError("invalid", textOf(error), { cause: error });
+  const note = outcome === "unknown" ? " (it may or may not have happened)" : "";
+  return new WaxwingError(ours.code, `${what}: ${ours.message}${note}`, { ...ours, cause: ours.cause, outcome });
+}
+
+/** Describes whatever was thrown, in valid UTF-8 of a size that every frame can carry. */
+export function textOf(error: unknown): string {
+  const message = (error as Error | undefined)?.message;
+  const text = typeof message === "string" ? message : typeof error === "string" ? error : inspect(error);
+  return Buffer.from(text.slice(0, 1000)).toString();
+}
+
+/** A handler throws this to get its record again after `delay` milliseconds, instead of the group's back-off. */
+export class Retry extends Error {
+  override readonly name = "Retry";
+  readonly delay: number;
+
+  constructor(reason: string, options: { delay: number }) {
+    super(reason);
+    this.delay = whole("delay", options.delay, 0, 365 * 86_400_000);
+  }
+}
+
+/** A handler throws this if its record can never be handled. The record is dead at once. */
+export class Reject extends Error {
+  override readonly name = "Reject";
+}
+
+/** Checks a number of the caller. */
+export function whole(name: string, value: number, min = 0, max = Number.MAX_SAFE_INTEGER): number {
+  if (Number.isInteger(value) && value >= min && value <= max) return value;
+  throw new WaxwingError("invalid", `${name} is ${value}; it must be a whole number from ${min} to ${max}`);
+}

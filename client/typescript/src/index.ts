@@ -1,0 +1,12 @@
+export type { AtomicRecord, PublishOptions, RequestOptions, ScheduleOptions } from "./client.js";
+export { Client } from "./client.js";
+export type { ConsumeOptions, Delivery, Handler } from "./consumer.js";
+export { type Code, type Outcome, Reject, Retry, WaxwingError } from "./errors.js";
+export type * from "./manage.js";
+export type { ClientOptions } from "./options.js";
+export type { Ack } from "./producer.js";
+export type { Bytes, Message, Origin, Received, RecordOptions } from "./record.js";
+export type { Call, Reply, RequestHandler, Responder, RespondOptions } from "./responder.js";
+export type { Start, SubscribeOptions, Subscription } from "./subscription.js";
+export type { CallOptions } from "./wait.js";
+export type { Scheduled } from "./writer.js";

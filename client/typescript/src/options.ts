@@ -1,0 +1,101 @@
+import { readFileSync } from "node:fs";
+import { homedir } from "node:os";
+import { join } from "node:path";
+import { textOf, WaxwingError } from "./errors.js";
+
+/** What is missing comes from the variables of the command `waxwing`, and then from its context. */
+export interface ClientOptions {
+  /** HOST:PORT of the nodes. Default: WAXWING_SERVER. */
+  servers?: readonly string[] | string | undefined;
+  /** The client follows changes of these files. Default: WAXWING_CERT, WAXWING_KEY and WAXWING_CA. */
+  certFile?: string | undefined;
+  keyFile?: string | undefined;
+  caFile?: string | undefined;
+  /** PEM text, in place of a file. */
+  cert?: string | Buffer | undefined;
+  key?: string | Buffer | undefined;
+  ca?: string | Buffer | undefined;
+  /** The name in the broker's certificate. Default: WAXWING_SERVER_NAME, or the host that is dialed. */
+  serverName?: string | undefined;
+  /** Of the brokers. Default: WAXWING_SERVER_TRUST_DOMAIN, or that of the client. */
+  trustDomain?: string | undefined;
+  /** `any` accepts a key file that all users can read. Default: WAXWING_KEY_MODE, or `private`. */
+  keyMode?: "private" | "any" | undefined;
+  /** A name from `waxwing context ls`. Default: WAXWING_CONTEXT, or the selected one. */
+  context?: string | undefined;
+  /** Milliseconds that a call may take, including all retries. Default: 30,000. */
+  timeout?: number | undefined;
+  /** The most memory for records that are not yet acknowledged. Default: 64 MiB. */
+  bufferBytes?: number | undefined;
+  /** Gets problems that no call reports: failed handlers, lost leases, lost connections. Default: console.warn. */
+  onWarning?: ((warning: WaxwingError) => void) | undefined;
+}
+
+export interface Server {
+  host: string;
+  port: number;
+}
+
+export type Target = Omit<ClientOptions, "servers"> & { servers: Server[] };
+
+type Setting = "cert" | "key" | "ca" | "server_name" | "server_trust_domain" | "key_mode" | "workload_api";
+type Context = { servers?: string[] } & { [name in Setting]?: string };
+
+export function resolveTarget(o: ClientOptions): Target {
+  // Complete options are not mixed with settings that were meant for other brokers.
+  const complete = o.servers && (o.cert || o.certFile) && (o.key || o.keyFile) && (o.ca || o.caFile) && !o.context;
+  const env = complete ? {} : process.env;
+  const context = complete ? {} : readContext(o.context || env.WAXWING_CONTEXT);
+  const setting = (name: Setting) => env[`WAXWING_${name.toUpperCase()}`] || context[name];
+  const servers = String(o.servers || env.WAXWING_SERVER || context.servers || "");
+  const keyMode = o.keyMode || setting("key_mode") || "private";
+  if (!servers) throw wrong("no servers; set WAXWING_SERVER, or select a context with 'waxwing context use NAME'");
+  if (keyMode !== "private" && keyMode !== "any") throw wrong(`key mode "${keyMode}": use private or any`);
+  const fromApi = env.WAXWING_WORKLOAD_API || (context.workload_api && !env.WAXWING_CERT);
+  if (fromApi && !o.cert && !o.certFile) {
+    throw wrong("this client cannot use the SPIFFE Workload API; let spiffe-helper write files, and name those");
+  }
+  return {
+    ...o,
+    servers: servers.split(",").map(parseServer),
+    certFile: o.certFile || setting("cert"),
+    keyFile: o.keyFile || setting("key"),
+    caFile: o.caFile || setting("ca"),
+    serverName: o.serverName || setting("server_name"),
+    trustDomain: o.trustDomain || setting("server_trust_domain"),
+    keyMode,
+  };
+}
+
+function parseServer(text: string): Server {
+  const [, host = text.trim(), port = "7420"] = /^(\[.*\]|[^:]*):(\d+)$/.exec(text.trim()) ?? [];
+  if (!host || host.includes("/") || Number(port) > 65535) throw wrong(`the server "${text}" is not HOST:PORT`);
+  return { host: host.replace(/^\[|\]$/g, ""), port: Number(port) };
+}
+
+function readContext(name: string | undefined): Context {
+  let all: { version: number; current?: string; contexts?: Record<string, Context> } = { version: 1 };
+  let file = "";
+  try {
+    file = join(process.env.WAXWING_CONFIG_DIR || join(userConfigDir(), "waxwing"), "contexts.json");
+    all = JSON.parse(readFileSync(file, "utf8"));
+  } catch (error) {
+    const missing = !file || (error as NodeJS.ErrnoException).code === "ENOENT"; // a user may have no home
+    if (!missing) throw wrong(`${file}: ${textOf(error)}; correct or remove the file`);
+  }
+  if (all.version !== 1) throw wrong(`${file} has format version ${all.version}; this client knows 1`);
+  const chosen = name || all.current;
+  const context = chosen ? all.contexts?.[chosen] : {};
+  if (!context) throw wrong(`context "${chosen}" does not exist; see: waxwing context ls`);
+  return context;
+}
+
+function userConfigDir(): string {
+  if (process.platform === "win32") return process.env.APPDATA ?? homedir();
+  if (process.platform === "darwin") return join(homedir(), "Library", "Application Support");
+  return process.env.XDG_CONFIG_HOME || join(homedir(), ".config");
+}
+
+export function wrong(text: string): WaxwingError {
+  return new WaxwingError("options", text);
+}

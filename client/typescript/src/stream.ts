@@ -1,0 +1,139 @@
+import { clearTimeout, setTimeout } from "node:timers";
+import type { Connection } from "./connection.js";
+import { failure, WaxwingError } from "./errors.js";
+import type { Link, User } from "./link.js";
+import { backoff, type CallOptions, Condition, onAbort } from "./wait.js";
+import { type Event, EventType, errorOfEvent, Kind, type Request } from "./wire.js";
+
+const warnAfter = 30; // refusals in a row: about 10 s, longer than an election
+
+let lastId = 0;
+
+/** What subscriptions, group members and responders share: they register again over each new connection. */
+export abstract class Stream implements User {
+  readonly link: Link;
+  readonly what: string;
+  readonly changed = new Condition();
+  /** Each registration has its own, so that late frames of an earlier one find no stream. */
+  id = 0;
+  connection: Connection | undefined;
+  accepted = false;
+  ended: WaxwingError | undefined;
+  protected opened = false;
+  #failures = 0;
+  #retry: NodeJS.Timeout | undefined;
+  #reason: WaxwingError | undefined;
+  #unwatch: (() => void) | undefined;
+
+  constructor(link: Link, what: string) {
+    this.link = link;
+    this.what = what;
+  }
+
+  /** Returns the frame that registers the stream. */
+  protected abstract register(connection: Connection): Request;
+  protected onAccepted(_answer: unknown[]): void {}
+  abstract onFrame(connection: Connection, kind: number, fields: unknown[]): void;
+  /** Finishes the work that has begun, and ends. It never rejects. */
+  abstract stop(): Promise<void>;
+
+  /** Waits until the broker has accepted the stream. From then on, the signal stops it. */
+  async open(options: CallOptions): Promise<void> {
+    await this.link.run(this.what, false, options, async (wait) => {
+      try {
+        if (wait.ended) throw wait.ended;
+        this.link.hold(this);
+        this.#renumber();
+        if (this.link.connection) this.onConnected(this.link.connection);
+        while (!this.opened) {
+          await this.link.connected(wait);
+          if (this.ended) throw this.ended;
+          wait.reason = this.#reason;
+          if (!this.opened) await wait.on(this.changed);
+        }
+      } catch (error) {
+        this.end(error as WaxwingError);
+        throw error;
+      }
+    });
+    if (options.signal?.aborted) void this.stop();
+    else if (options.signal && !this.ended) this.#unwatch = onAbort(options.signal, () => void this.stop());
+  }
+
+  #renumber(): void {
+    this.link.streams.delete(this.id);
+    this.id = ++lastId;
+    this.link.streams.set(this.id, this);
+  }
+
+  onConnected(connection: Connection): void {
+    this.detach();
+    this.#renumber();
+    this.connection = connection;
+    const id = this.id;
+    const request = this.register(connection);
+    if (this.ended) return;
+    connection.ask<unknown[]>(request, (answer) => {
+      if (id !== this.id || this.connection !== connection) return;
+      if (answer instanceof WaxwingError) return this.onRefused(answer);
+      this.accepted = this.opened = true;
+      this.#failures = 0;
+      this.onAccepted(answer);
+      this.changed.wake();
+    });
+  }
+
+  onLost(): void {
+    this.detach();
+    this.changed.wake();
+  }
+
+  protected detach(): void {
+    clearTimeout(this.#retry);
+    this.connection = undefined;
+    this.accepted = false;
+  }
+
+  onEvent(connection: Connection, event: Event): void {
+    if (connection === this.connection && event[0] === EventType.subClosed) this.onRefused(errorOfEvent(event));
+  }
+
+  protected onRefused(error: WaxwingError, again = error.transient || error.outcome === "unknown"): void {
+    if (!again) this.end(error);
+    if (this.ended) return;
+    this.unsubscribe();
+    this.detach();
+    this.#reason = error;
+    if (this.#failures === warnAfter) this.link.warn(failure(`${this.what}: still trying`, error));
+    this.#retry = setTimeout(
+      () => this.link.connection && this.onConnected(this.link.connection),
+      backoff(this.#failures++, 500),
+    );
+    this.changed.wake();
+  }
+
+  protected unsubscribe(): void {
+    this.connection?.ask([Kind.unsubscribe, this.id], () => {});
+  }
+
+  end(error: WaxwingError): void {
+    if (this.ended) return;
+    this.ended = error;
+    this.unsubscribe();
+    this.detach();
+    this.#unwatch?.();
+    this.link.streams.delete(this.id);
+    this.link.release(this);
+    this.changed.wake();
+  }
+
+  /** Resolves after a stop, and rejects after any other end. */
+  async done(): Promise<void> {
+    await this.changed.within(Infinity, () => this.ended !== undefined);
+    if (this.ended?.code !== "closed") throw failure(this.what, this.ended);
+  }
+}
+
+export function stopped(): WaxwingError {
+  return new WaxwingError("closed", "it was closed");
+}

@@ -1,0 +1,229 @@
+import type { Connection } from "./connection.js";
+import { failure, WaxwingError, whole } from "./errors.js";
+import type { Link } from "./link.js";
+import { Queue } from "./queue.js";
+import { Message, recordsOf } from "./record.js";
+import { Stream, stopped } from "./stream.js";
+import { aborted, type CallOptions, Wait } from "./wait.js";
+import { type Event, EventType, Kind, linearizable, type RecordFields, type Request, type Run } from "./wire.js";
+
+/** Where reading begins in each partition. `offset` needs exactly one partition. Times are in milliseconds. */
+export type Start =
+  "latest" | "earliest" | { offset: number } | { time: Date | number } | { last: number } | { ago: number };
+
+export function startOf(from: Start): [start: number, value: number] {
+  if (from === "latest") return [0, 0];
+  if (from === "earliest") return [1, 0];
+  if ("offset" in from) return [2, whole("offset", from.offset)];
+  if ("time" in from) return [3, whole("time", Number(from.time))];
+  return "last" in from ? [4, whole("last", from.last)] : [5, whole("ago", from.ago)];
+}
+
+export interface SubscribeOptions {
+  /** Default: `latest`. */
+  from?: Start | undefined;
+  /** Reads only this partition of each topic. */
+  partition?: number | undefined;
+  /** Ends after the records that existed at the start. */
+  stopAtEnd?: boolean | undefined;
+  /** Closes the subscription. */
+  signal?: AbortSignal | undefined;
+  /** Is told when records will not come: `trimmed`, `recreated`, `denied`, `limit`. Without it, reading throws. */
+  onGap?: ((gap: WaxwingError) => void) | undefined;
+}
+
+/** The records of some topics, in the order of each partition. Leaving a `for await` loop closes it. */
+export interface Subscription extends AsyncIterable<Message>, AsyncDisposable {
+  /** Returns the next record, or undefined at the end. A read that is aborted or times out takes no record. */
+  read(options?: CallOptions): Promise<Message | undefined>;
+  close(): Promise<void>;
+}
+
+type Position = [topic: string, partition: number, incarnation: number, next: number, end: number];
+type Records = [sub: number, bytes: number, records: number, runs: Run[], positions: Position[]];
+
+const windowBytes = 4 << 20;
+const windowRecords = 1 << 20; // more than half a window of the smallest records, so only bytes limit
+
+export class Subscriber extends Stream implements Subscription {
+  readonly #patterns: readonly string[];
+  readonly #options: SubscribeOptions;
+  readonly #start: [number, number];
+  /** What was received, by partition. */
+  readonly #cursors = new Map<string, [topic: string, partition: number, incarnation: number, next: number]>();
+  /** With stopAtEnd: the partitions that have not reached their end. */
+  #ends: Map<string, number> | undefined;
+  /** A number follows the runs of a frame, and is its cost in bytes. */
+  readonly #queue = new Queue<Run | WaxwingError | number>();
+  #run: Run | undefined;
+  #records: RecordFields[] = [];
+  #index = 0;
+  #buffered = 0;
+  #credit = 0;
+  #spentRecords = 0;
+  #cluster: string | undefined;
+
+  constructor(link: Link, patterns: readonly string[], options: SubscribeOptions) {
+    super(link, `subscribe to ${patterns.join(", ")}`);
+    this.#patterns = patterns;
+    this.#options = options;
+    this.#start = startOf(options.from ?? "latest");
+    whole("partition", options.partition ?? 0, 0, 2 ** 31 - 1);
+  }
+
+  protected register({ cluster }: Connection): Request {
+    if ((this.#cluster ?? cluster) !== cluster) {
+      this.end(new WaxwingError("wrong_cluster", "the cluster was replaced, and offsets may differ; subscribe again"));
+    }
+    const { partition } = this.#options;
+    // Partitions without a cursor were created since the start, so none of their records may be skipped.
+    const start = this.#cluster === undefined ? this.#start : startOf("earliest");
+    this.#credit = Math.max(windowBytes - this.#buffered, 0);
+    this.#spentRecords = 0;
+    const fields = [...start, this.#credit, windowRecords, [...this.#cursors.values()], linearizable];
+    return [Kind.subscribe, this.id, this.#patterns, ...fields, partition !== undefined, partition ?? 0];
+  }
+
+  protected override onAccepted([, assignments]: unknown[]): void {
+    const positions = assignments as Position[];
+    if (this.#options.stopAtEnd) this.#ends ??= new Map(positions.map((p) => [keyOf(p[0], p[1]), p[4]]));
+    this.#cluster = this.connection?.cluster;
+    // A cursor that exists stays, so that the event about a gap or a deleted topic survives another reconnect.
+    this.#advance(positions.filter((p) => !this.#cursors.has(keyOf(p[0], p[1]))));
+    this.#grant();
+  }
+
+  onFrame(connection: Connection, kind: number, fields: unknown[]): void {
+    if (connection !== this.connection || kind !== Kind.records) return;
+    const [, bytes, records, runs, positions] = fields as Records;
+    for (const run of runs) {
+      const end = this.#ends ? (this.#ends.get(keyOf(run[0], run[1])) ?? 0) : Infinity;
+      run[5] = Math.min(run[5], end - run[4]);
+      if (run[5] > 0) this.#queue.push(run);
+    }
+    this.#queue.push(bytes);
+    this.#buffered += bytes;
+    this.#credit -= bytes;
+    this.#spentRecords += records;
+    this.#advance(positions);
+    this.changed.wake();
+  }
+
+  #advance(positions: Position[]): void {
+    for (const [topic, partition, incarnation, next] of positions) {
+      const key = keyOf(topic, partition);
+      this.#cursors.set(key, [topic, partition, incarnation, next]);
+      if (next >= (this.#ends?.get(key) ?? Infinity)) this.#ends?.delete(key);
+    }
+    if (this.#ends?.size === 0) this.end(stopped());
+  }
+
+  override onEvent(connection: Connection, event: Event): void {
+    if (connection !== this.connection) return;
+    const [type, , topic, partition, value, , text] = event;
+    const cursor = this.#cursors.get(keyOf(topic, partition));
+    if (type === EventType.assigned && cursor?.[2] !== value) {
+      this.#advance([[topic, partition, value, 0, 0]]);
+    } else if (type === EventType.gap) {
+      this.#queue.push(new WaxwingError("trimmed", `retention removed ${topic}/${partition} below offset ${value}`));
+      if (cursor) this.#advance([[topic, partition, cursor[2], value, 0]]);
+    } else if (type === EventType.recreated) {
+      if (this.#forget(topic, value)) this.#queue.push(new WaxwingError("recreated", `topic ${topic} was deleted`));
+    } else if (type === EventType.denied) {
+      this.#forget(topic);
+      this.#queue.push(new WaxwingError("denied", `the policy no longer allows reading ${topic}`));
+    } else if (type === EventType.limited) {
+      this.#queue.push(new WaxwingError("limit", `${value} new partitions are left out: ${text}`));
+    }
+    super.onEvent(connection, event);
+    this.#advance([]);
+    this.changed.wake();
+  }
+
+  #forget(topic: string, incarnation?: number): boolean {
+    const before = this.#cursors.size;
+    for (const [key, cursor] of this.#cursors) {
+      if (cursor[0] !== topic || cursor[2] !== (incarnation ?? cursor[2])) continue;
+      this.#cursors.delete(key);
+      this.#ends?.delete(key);
+    }
+    return this.#cursors.size < before;
+  }
+
+  #grant(): void {
+    const bytes = windowBytes - this.#buffered - this.#credit;
+    if (!this.accepted || (bytes < windowBytes / 2 && this.#spentRecords < windowRecords / 2)) return;
+    this.connection?.tell([Kind.credit, this.id, Math.max(bytes, 0), this.#spentRecords]);
+    this.#credit += Math.max(bytes, 0);
+    this.#spentRecords = 0;
+  }
+
+  /** Returns a record that has arrived. Runs are decoded only here, so waiting records take just their bytes. */
+  #take(): Message | undefined {
+    while (!this.#run || this.#index === this.#run[5]) {
+      const item = this.#queue.shift();
+      if (item === undefined) return undefined;
+      if (typeof item === "number") {
+        this.#buffered -= item;
+        this.#grant();
+      } else if (item instanceof WaxwingError) {
+        if (!this.#options.onGap) throw failure(this.what, item);
+        this.#options.onGap(item);
+      } else {
+        [this.#run, this.#records, this.#index] = [item, recordsOf(item), 0];
+      }
+    }
+    return new Message(this.#records[this.#index] as RecordFields, this.#run, this.#index++);
+  }
+
+  async read({ signal, timeout = Infinity }: CallOptions = {}): Promise<Message | undefined> {
+    if (signal?.aborted) throw failure(this.what, aborted(signal));
+    let wait: Wait | undefined;
+    try {
+      for (;;) {
+        const message = this.#take();
+        if (message) return message;
+        if (this.ended) return void (await this.done());
+        wait ??= new Wait(timeout, signal);
+        await wait.on(this.changed);
+      }
+    } finally {
+      wait?.dispose();
+    }
+  }
+
+  [Symbol.asyncIterator](): AsyncIterator<Message, undefined> {
+    const finish = async () => {
+      await this.stop();
+      return { done: true, value: undefined } as const;
+    };
+    const next = async () => {
+      try {
+        const value = this.#take() ?? (await this.read());
+        return value ? { value } : finish();
+      } catch (error) {
+        await this.stop();
+        throw error;
+      }
+    };
+    return { next, return: finish };
+  }
+
+  async stop(): Promise<void> {
+    this.#queue.keep(() => false);
+    this.#run = undefined;
+    this.end(stopped());
+  }
+
+  close(): Promise<void> {
+    return this.stop();
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.stop();
+  }
+}
+
+function keyOf(topic: string, partition: number): string {
+  return `${partition} ${topic}`;
+}

@@ -1,0 +1,71 @@
+import { spawn } from "node:child_process";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { createInterface } from "node:readline";
+import { clearTimeout, setTimeout } from "node:timers";
+
+export interface BrokerOptions {
+  /** Default: 1. */
+  nodes?: 1 | 3 | 5 | undefined;
+  /** The program. Default: WAXWING_BINARY, or `waxwing` on the PATH. */
+  binary?: string | undefined;
+}
+
+export interface Broker extends AsyncDisposable {
+  /** For `new Client`. */
+  options: { servers: string[]; certFile: string; keyFile: string; caFile: string };
+  /** The same as variables, for other processes. */
+  env: Record<"WAXWING_SERVER" | "WAXWING_CERT" | "WAXWING_KEY" | "WAXWING_CA" | "WAXWING_CONFIG_DIR", string>;
+  /** Has the data and the CA. */
+  dir: string;
+  nodes: { id: string; pid: number; client: string; https: string; kafka: string }[];
+  /** Ends the broker, and removes its folder. */
+  stop(): Promise<void>;
+}
+
+type Ready = Pick<Broker, "nodes"> & { servers: string[]; cert: string; key: string; ca: string };
+
+const startMs = 120_000;
+
+/** Starts a real broker on free ports. It allows everything, and leaves the user's contexts alone. */
+export async function startBroker({ nodes = 1, binary }: BrokerOptions = {}): Promise<Broker> {
+  const program = binary || process.env.WAXWING_BINARY || "waxwing";
+  const dir = mkdtempSync(join(tmpdir(), "waxwing-"));
+  const args = ["dev", "-o", "json", "--no-context", "--dir", dir, "--listen", "127.0.0.1:0", "--nodes", `${nodes}`];
+  const inherited = Object.entries(process.env).filter(([name]) => !name.startsWith("WAXWING_"));
+  const child = spawn(program, args, { stdio: ["ignore", "pipe", "pipe"], env: Object.fromEntries(inherited) });
+  const kill = () => child.kill();
+  process.once("exit", kill);
+  let log = "";
+  child.stderr.on("data", (text) => {
+    log = (log + text).slice(-4000);
+  });
+  const ended = new Promise<string>((resolve) => {
+    child.on("error", (error) => resolve(`${error.message}; install waxwing, or set WAXWING_BINARY`));
+    child.on("close", () => resolve(log));
+  });
+  const stop = async () => {
+    process.off("exit", kill);
+    kill();
+    await ended;
+    rmSync(dir, { recursive: true, force: true });
+  };
+  const timer = setTimeout(kill, startMs);
+  try {
+    const line = await new Promise<string>((resolve, reject) => {
+      createInterface(child.stdout).once("line", resolve);
+      void ended.then((why) => reject(new Error(`start ${program} dev: ${why}`)));
+    });
+    const { servers, cert, key, ca, nodes } = JSON.parse(line) as Ready;
+    const files = { WAXWING_CERT: cert, WAXWING_KEY: key, WAXWING_CA: ca };
+    const env = { WAXWING_SERVER: servers.join(), ...files, WAXWING_CONFIG_DIR: dir };
+    const options = { servers, certFile: cert, keyFile: key, caFile: ca };
+    return { options, env, dir, nodes, stop, [Symbol.asyncDispose]: stop };
+  } catch (error) {
+    await stop();
+    throw error;
+  } finally {
+    clearTimeout(timer);
+  }
+}

@@ -1,0 +1,119 @@
+import { clearTimeout, setTimeout } from "node:timers";
+import { WaxwingError, whole } from "./errors.js";
+
+export interface CallOptions {
+  /** Ends the call with the code `aborted`. A write that was sent may still happen. */
+  signal?: AbortSignal | undefined;
+  /** Milliseconds, including all retries. Default: the client's. */
+  timeout?: number | undefined;
+}
+
+const watchers = new WeakMap<AbortSignal, Set<() => void>>();
+
+/** Calls back until the returned function is called. Any number of calls share one listener of their signal. */
+export function onAbort(signal: AbortSignal, callback: () => void): () => void {
+  const set = watchers.get(signal) ?? new Set();
+  if (!watchers.has(signal)) {
+    watchers.set(signal, set);
+    signal.addEventListener("abort", () => {
+      for (const watcher of set) watcher();
+    });
+  }
+  set.add(callback);
+  return () => set.delete(callback);
+}
+
+export function aborted(signal: AbortSignal): WaxwingError {
+  return new WaxwingError("aborted", "aborted by its signal", { cause: signal.reason });
+}
+
+export function checkTimeout(name: string, ms: number): number {
+  return ms === Infinity ? ms : whole(name, Math.ceil(ms), 0, 2 ** 31 - 1);
+}
+
+/** The pause after so many failures: from 50 ms to `most`, with jitter. */
+export function backoff(failures: number, most = 2000): number {
+  return Math.min(50 * 2 ** failures, most) * (0.5 + Math.random() / 2);
+}
+
+/** The time limit and the signal of one call. Unlike Promise.race, it leaves nothing behind when the call ends. */
+export class Wait {
+  ended: WaxwingError | undefined;
+  /** An attempt of this call may have reached the log. */
+  uncertain = false;
+  /** Why the last attempt has failed. */
+  reason: WaxwingError | undefined;
+  #interrupt: ((error: WaxwingError) => void) | undefined;
+  readonly #timer: NodeJS.Timeout | undefined;
+  readonly #unwatch: (() => void) | undefined;
+
+  constructor(timeout: number, signal?: AbortSignal) {
+    if (checkTimeout("timeout", timeout) !== Infinity) {
+      this.#timer = setTimeout(() => this.end(timedOut(this.reason)), timeout);
+    }
+    if (signal?.aborted) this.end(aborted(signal));
+    else if (signal) this.#unwatch = onAbort(signal, () => this.end(aborted(signal)));
+  }
+
+  end(error: WaxwingError): void {
+    this.ended ??= error;
+    this.#interrupt?.(error);
+  }
+
+  /** Waits until `start` has called back. */
+  until<T>(start: (resolve: (value: T) => void) => void): Promise<T> {
+    return new Promise((resolve, reject) => {
+      if (this.ended) return reject(this.ended);
+      this.#interrupt = reject;
+      start(resolve);
+    });
+  }
+
+  /** Waits for the next `wake` of a condition. */
+  async on(condition: Condition): Promise<void> {
+    let waiter = () => {};
+    try {
+      await this.until<void>((resolve) => {
+        waiter = resolve;
+        condition.waiters.add(resolve);
+      });
+    } finally {
+      condition.waiters.delete(waiter);
+    }
+    if (this.ended) throw this.ended;
+  }
+
+  sleep(ms: number): Promise<void> {
+    return this.until((resolve) => setTimeout(resolve, ms).unref());
+  }
+
+  dispose(): void {
+    clearTimeout(this.#timer);
+    this.#unwatch?.();
+  }
+}
+
+export function timedOut(reason: WaxwingError | undefined): WaxwingError {
+  return new WaxwingError("timeout", reason ? `timed out: ${reason.message}` : "timed out", { cause: reason });
+}
+
+export class Condition {
+  readonly waiters = new Set<() => void>();
+
+  wake(): void {
+    for (const waiter of this.waiters) waiter();
+  }
+
+  wakeOne(): void {
+    const [first] = this.waiters;
+    if (first && this.waiters.delete(first)) first();
+  }
+
+  /** Waits for a test to pass, and says whether it has in time. */
+  async within(timeout: number, test: () => boolean): Promise<boolean> {
+    const wait = new Wait(timeout);
+    while (!test() && !wait.ended) await wait.on(this).catch(() => {});
+    wait.dispose();
+    return test();
+  }
+}

@@ -1,0 +1,190 @@
+import { createHash, randomBytes } from "node:crypto";
+import { WaxwingError, whole } from "./errors.js";
+import type { Link } from "./link.js";
+import type { Outbox } from "./outbox.js";
+import { type Ack, type Outgoing, partitionOf, sharedProducer, topicKnownMs } from "./producer.js";
+import { type CallOptions, Condition, type Wait } from "./wait.js";
+import { Kind, linearizable, type Published, type Resolved, type Stored } from "./wire.js";
+
+export interface Scheduled {
+  id: number;
+  topic: string;
+  /** When it is published, in Unix milliseconds. 0 if it is a duplicate of one that has been published. */
+  due: number;
+  /** An earlier call with the same `idempotencyKey` has scheduled it. */
+  duplicate: boolean;
+}
+
+export interface Part extends Outgoing {
+  topic: string;
+  expectOffset: number | undefined;
+}
+
+type Layout = [incarnation: number, partitions: number];
+
+const producersMax = 16;
+const topicsMax = 1024;
+const none = Buffer.alloc(16);
+
+/** Makes the writes that need a request of their own: atomic, scheduled, or with an idempotency key. */
+export class Writer {
+  readonly #link: Link;
+  readonly #outbox: Outbox;
+  readonly #topics = new Map<string, { layout: Layout; until: number }>();
+  readonly #idle: { id: Buffer; epoch: number }[] = [];
+  readonly #freed = new Condition();
+  #inUse = 0;
+
+  constructor(link: Link, outbox: Outbox) {
+    this.#link = link;
+    this.#outbox = outbox;
+  }
+
+  atomic(parts: Part[], options: CallOptions): Promise<Ack[]> {
+    return this.#write(parts, options, async (wait) => {
+      const keyless = randomBytes(4).readUInt32BE();
+      const batches = new Map<string, { incarnation: number; partition: number; parts: [Part, ...Part[]] }>();
+      for (const part of parts) {
+        const [incarnation, partitions] = await this.#layout(wait, part.topic);
+        const partition = partitionOf(part, partitions, keyless);
+        const batch = batches.get(`${partition} ${part.topic}`);
+        if (part.expectOffset !== undefined && partitions > 1 && (part.partition ?? part.hash) === undefined) {
+          throw new WaxwingError("invalid", "expectOffset needs a key or a partition");
+        }
+        if (part.expectOffset !== undefined && batch) {
+          throw new WaxwingError("invalid", "only the first record of a partition can expect an offset");
+        }
+        if (batch) batch.parts.push(part);
+        else batches.set(`${partition} ${part.topic}`, { incarnation, partition, parts: [part] });
+      }
+      const stored = await this.#numbered(wait, async (id, epoch) => {
+        const fields = [...batches.values()].map(({ incarnation, partition, parts }) => {
+          const [{ topic, expectOffset }] = parts;
+          const expect = [expectOffset !== undefined, whole("expectOffset", expectOffset ?? 0)];
+          const blob = Buffer.concat(parts.map((part) => part.bytes));
+          return [topic, partition, incarnation, epoch, 0, 0, ...expect, parts.length, blob];
+        });
+        const [, stored] = await this.#link.ask<Published>(wait, [Kind.publish, id, true, fields]);
+        if (stored[0]?.[3] && !wait.uncertain) throw sharedProducer();
+        return stored;
+      });
+      const acks = new Map<Part, Ack>();
+      for (const [i, { partition, parts }] of [...batches.values()].entries()) {
+        const [, first, timestamp] = stored[i] as Stored;
+        for (const [n, part] of parts.entries()) {
+          acks.set(part, { topic: part.topic, partition, offset: first + n, timestamp, duplicate: false });
+        }
+      }
+      return parts.map((part) => acks.get(part) as Ack);
+    });
+  }
+
+  /** Key, digest, partition and memo are those of the HTTPS API, so a repeat may come through either. */
+  keyed(part: Part, idempotencyKey: string, options: CallOptions): Promise<Ack> {
+    const { topic, bytes } = part;
+    // The broker knows a key for ten minutes, so a later retry could store the record again.
+    const timeout = Math.min(options.timeout ?? this.#link.timeout, 300_000);
+    return this.#write([part], { ...options, timeout }, async (wait) => {
+      const key = keyOf("1", idempotencyKey);
+      const digest = digestOf(`${topic} ${part.partition ?? -1}`, bytes);
+      const [incarnation, partitions] = await this.#layout(wait, topic);
+      const first = partitionOf(part, partitions, key.readUInt32BE());
+      const [, duplicate, timestamp, memo, [offset]] = await this.#link.ask<
+        [number, boolean, number, number, [number]]
+      >(wait, [Kind.plainPublish, topic, incarnation, key, digest, memoOf(partitions, first), [[first, 1, bytes]]]);
+      const partition = partitionOf(part, Math.floor(memo / 2 ** 32) || 1, key.readUInt32BE());
+      return { topic, partition, offset, timestamp, duplicate: duplicate && !wait.uncertain };
+    });
+  }
+
+  schedule(part: Part, at: number, delay: number, options: CallOptions & { idempotencyKey?: string | undefined }) {
+    const { topic, bytes } = part;
+    return this.#write([part], options, async (wait): Promise<Scheduled> => {
+      const key = options.idempotencyKey === undefined ? none : keyOf("0", options.idempotencyKey);
+      const digest = key === none ? none : digestOf(`"${topic}" due ${at} ${delay} in ${part.partition ?? -1}`, bytes);
+      const [incarnation, partitions] = await this.#layout(wait, topic);
+      const partition = partitionOf(part, partitions, randomBytes(4).readUInt32BE());
+      return this.#numbered(wait, async (producer, epoch) => {
+        const fields = [topic, partition, incarnation, at, delay, producer, epoch, 0, key, digest, bytes];
+        const [id, due, repeat] = await this.#link.ask<[number, number, boolean]>(wait, [Kind.schedule, ...fields]);
+        const duplicate = repeat && !wait.uncertain;
+        if (duplicate && key === none) throw sharedProducer();
+        return { id, topic, due, duplicate };
+      });
+    });
+  }
+
+  #write<T>(parts: Part[], options: CallOptions, write: (wait: Wait) => Promise<T>): Promise<T> {
+    const bytes = parts.reduce((sum, part) => sum + part.bytes.length, 0);
+    const topics = [...new Set(parts.map((part) => part.topic))];
+    return this.#link.run(`publish to ${topics.join(", ")}`, true, options, async (wait) => {
+      this.#outbox.add(bytes);
+      try {
+        return await write(wait).catch((error) => {
+          if (error.code !== "recreated" && error.code !== "not_found") throw error;
+          for (const topic of topics) this.#topics.delete(topic);
+          if (wait.uncertain) throw error;
+          return write(wait);
+        });
+      } finally {
+        this.#outbox.remove(bytes);
+      }
+    });
+  }
+
+  async #layout(wait: Wait, topic: string): Promise<Layout> {
+    const known = this.#topics.get(topic);
+    if (known && known.until > performance.now()) return known.layout;
+    try {
+      const [, [layout]] = await this.#link.ask<Resolved>(wait, [Kind.topicResolve, [topic], true, linearizable]);
+      if (this.#topics.size >= topicsMax) this.#topics.clear();
+      this.#topics.set(topic, { layout, until: performance.now() + topicKnownMs });
+      return layout;
+    } finally {
+      wait.uncertain = false; // no record was sent
+    }
+  }
+
+  /** Lends a producer ID to one request. Each request has its own epoch, so its sequences begin at 0. */
+  async #numbered<T>(wait: Wait, write: (id: Buffer, epoch: number) => Promise<T>): Promise<T> {
+    try {
+      while (this.#inUse >= producersMax) await wait.on(this.#freed);
+    } catch (error) {
+      this.#freed.wakeOne(); // it may have been this call's turn
+      throw error;
+    }
+    const producer = this.#idle.pop() ?? { id: randomBytes(16), epoch: 0 };
+    this.#inUse++;
+    try {
+      return await write(producer.id, ++producer.epoch);
+    } catch (error) {
+      if ((error as WaxwingError).code === "fenced") producer.id = randomBytes(16);
+      throw error;
+    } finally {
+      this.#idle.push(producer);
+      this.#inUse--;
+      this.#freed.wakeOne();
+    }
+  }
+}
+
+function digestOf(label: string, content: string | Buffer): Buffer {
+  return createHash("sha256").update(`${label}\n`).update(content).digest().subarray(0, 16);
+}
+
+function keyOf(label: string, key: string): Buffer {
+  whole("the length of idempotencyKey", Buffer.byteLength(key), 1, 255);
+  return digestOf(label, key);
+}
+
+/** The number of partitions, and the CRC-32 of the partition and the count of the only batch. */
+function memoOf(partitions: number, partition: number): number {
+  const shape = Buffer.from([0, 0, 0, 0, 0, 0, 0, 1]);
+  shape.writeUInt32BE(partition);
+  let crc = -1;
+  for (const byte of shape) {
+    crc ^= byte;
+    for (let bit = 0; bit < 8; bit++) crc = (crc >>> 1) ^ (crc & 1 ? 0xedb88320 : 0);
+  }
+  return partitions * 2 ** 32 + (~crc >>> 0);
+}

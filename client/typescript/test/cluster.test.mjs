@@ -1,0 +1,69 @@
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { startBroker } from "waxwing-mq/testing";
+import { binary, cli, clientOf, fill, range, settled, test, texts, until } from "./support.mjs";
+
+/** Starts three nodes, and returns them with the leader first. */
+async function start(t) {
+  const broker = await startBroker({ nodes: 3 });
+  t.after(broker.stop);
+  const { leader } = JSON.parse(await cli(broker, "cluster", "status", "-o", "json"));
+  const nodes = broker.nodes.toSorted((a, b) => (b.id === leader) - (a.id === leader));
+  assert.equal(nodes[0].id, leader);
+  return { broker, nodes, servers: nodes.map((node) => node.client) };
+}
+
+test("nothing is lost or doubled while one node after the other is killed and restarted", async (t) => {
+  const { broker, nodes, servers } = await start(t);
+  const client = clientOf(t, broker, { servers });
+  await fill(client, "t", []);
+  const [subscription, handled, acks] = [await client.subscribe("t"), new Set(), []];
+  void client.consume("t", async (d) => handled.add(d.text()), { concurrency: 4 });
+  const publisher = setInterval(() => range(10).map(() => acks.push(client.publish("t", `${acks.length}`))), 5);
+  const progress = (goal) => until("records are handled", () => handled.size > goal);
+  const restarted = [];
+  try {
+    for (const node of nodes.slice(0, 2)) {
+      await progress(acks.length);
+      process.kill(node.pid, "SIGKILL");
+      await progress(acks.length);
+      restarted.push(spawn(binary, ["serve", "-c", `${broker.dir}/${node.id}.yaml`], { stdio: "ignore" }));
+    }
+    clearInterval(publisher);
+    const want = range(acks.length);
+    assert.deepEqual(
+      (await Promise.all(acks)).map((ack) => `${ack.offset}`),
+      want,
+    );
+    assert.deepEqual(await texts(client, "t"), want);
+    for (const i of want) assert.equal((await subscription.read()).text(), i);
+    await settled(client, "t");
+    assert.equal(handled.size, want.length);
+  } finally {
+    clearInterval(publisher);
+    await Promise.all(restarted.map((child) => child.kill("SIGKILL") && once(child, "exit")));
+  }
+});
+
+test("an idle worker and a publisher leave a frozen node", async (t) => {
+  const { broker, nodes, servers } = await start(t);
+  const [worker, publisher] = [clientOf(t, broker, { servers }), clientOf(t, broker, { servers })];
+  await fill(publisher, "t", ["before"]);
+  const got = [];
+  void worker.consume("t", (d) => got.push(d.text()));
+  await settled(worker, "t");
+  process.kill(nodes[0].pid, "SIGSTOP");
+  // The client counts ticks of 250 ms, so these slow down with it on a loaded machine.
+  let ticks = 0;
+  const ticker = setInterval(() => worker.warnings.length === 0 && ticks++, 250);
+  try {
+    assert.equal((await publisher.publish("t", "after")).offset, 1);
+    await until("the worker has moved", () => got.includes("after"));
+    assert.match(worker.warnings[0].message, /does not answer/);
+    assert.ok(ticks <= 60, `it took ${ticks / 4} s`);
+  } finally {
+    clearInterval(ticker);
+    process.kill(nodes[0].pid, "SIGKILL");
+  }
+});

@@ -1,0 +1,223 @@
+import assert from "node:assert/strict";
+import { X509Certificate } from "node:crypto";
+import { once } from "node:events";
+import { chmodSync, copyFileSync, readFileSync, writeFileSync } from "node:fs";
+import { createServer } from "node:net";
+import { after } from "node:test";
+import tls from "node:tls";
+import { encode } from "@msgpack/msgpack";
+import { startBroker } from "waxwing-mq/testing";
+import { cli, clientOf, fill, issue, listen, program, proxyOf, range, settled, test, until } from "./support.mjs";
+
+const broker = await startBroker();
+after(broker.stop);
+const pem = ({ certFile, keyFile }) => ({ cert: readFileSync(certFile), key: readFileSync(keyFile) });
+
+/** A TLS server with a certificate of the broker's CA. */
+function impostor(t, files, onSocket, ALPNProtocols = ["waxwing/1"]) {
+  return listen(
+    t,
+    tls.createServer({ ...pem(files), ALPNProtocols }, (socket) => onSocket(socket.on("error", () => {}))),
+  );
+}
+
+function frame(...fields) {
+  const body = encode(fields);
+  return Buffer.concat([Buffer.from([0, 0, body.length >> 8, body.length]), body]);
+}
+
+const brokerFiles = await issue(broker, "fake", "--role", "broker", "--ip", "127.0.0.1");
+const limits = [1e6, 1e6, 1e6, 1000, 1e6, 10, "new"];
+const welcome = (cluster, ...more) =>
+  frame(2, 1, 1, "n", cluster, "", "", "me", false, 0, 0, limits, ["plain"], "", "", [0, 0], ...more);
+
+test("options come before variables, and those before the context", async (t) => {
+  const [a, b] = [await issue(broker, "a"), await issue(broker, "b")];
+  const context = (files) => ({
+    servers: broker.options.servers,
+    cert: files.certFile,
+    key: files.keyFile,
+    ca: broker.options.caFile,
+  });
+  const contexts = { version: 1, current: "a", contexts: { a: context(a), b: context(b) } };
+  writeFileSync(`${broker.dir}/a/contexts.json`, JSON.stringify(contexts));
+  const who = (env, options) => {
+    const source = `console.log(await new Client(${JSON.stringify(options ?? {})}).connect().catch((e) => e.message))`;
+    return program(t, { WAXWING_CONFIG_DIR: `${broker.dir}/a`, ...env }, source).line();
+  };
+  const envOfB = { WAXWING_CERT: b.certFile, WAXWING_KEY: b.keyFile };
+  assert.match(await who({}), /client\/a$/);
+  assert.match(await who({ WAXWING_CONTEXT: "b" }), /client\/b$/);
+  assert.match(await who(envOfB), /client\/b$/);
+  assert.match(await who(envOfB, a), /client\/a$/);
+  assert.match(await who({ WAXWING_CONTEXT: "c" }), /"c" does not exist/);
+  assert.match(
+    await clientOf(t, broker, { ...pem(b), ca: readFileSync(broker.options.caFile) }).connect(),
+    /client\/b$/,
+  );
+});
+
+test("each step of connecting fails with an error that can be caught", async (t) => {
+  const open = await issue(broker, "open");
+  chmodSync(open.keyFile, 0o644);
+  const other = `${broker.dir}/other`;
+  await cli(broker, "pki", "init", other, "--trust-domain", "other.example");
+  const fake = (bytes, ...alpn) => impostor(t, brokerFiles, (socket) => socket.end(bytes), ...alpn);
+  const cases = [
+    [{ certFile: "/no/such" }, "options", /no such file/],
+    [{ keyFile: brokerFiles.keyFile }, "options", /does not belong/],
+    [{ cert: "me.crt" }, "options", /certFile/],
+    [open, "options", /chmod 600/],
+    [{ servers: "https://x:1" }, "options", /HOST:PORT/],
+    [{ caFile: `${other}/roots.crt` }, "tls", /refused the server/],
+    [{ serverName: "elsewhere.example" }, "tls", /elsewhere.example/],
+    [{ trustDomain: "other.example" }, "tls", /not spiffe:\/\/other.example\/broker/],
+    [{ servers: await fake("", null) }, "tls", /not a Waxwing port/],
+    [brokerFiles, "identity", /cert inspect/],
+    [{ servers: "127.0.0.1:1" }, "connection", /ECONNREFUSED/],
+    [
+      {
+        servers: await listen(
+          t,
+          createServer((socket) => socket.resetAndDestroy()),
+        ),
+      },
+      "connection",
+      /ECONNRESET|disconnected/,
+    ],
+    [{ servers: await fake(Buffer.from([255, 255, 255, 255])) }, "connection", /read a frame/],
+    [{ servers: await fake(frame(2, 1)) }, "connection", /connect to/],
+    [{ servers: await fake(welcome("old", "new", [])) }, "connection", /fenced/],
+  ];
+  for (const [options, code, message] of cases) {
+    const client = clientOf(t, broker, options);
+    const error = await Promise.race([
+      client.publish("never", "").catch((error) => error),
+      until("it fails", () => client.warnings.length > 0 || client.failed).then(() => client.warnings[0]),
+    ]);
+    client.failed = true;
+    assert.match(error.message, message);
+    assert.equal(error.code, code, error.message);
+    await client.close({ timeout: 0 });
+  }
+  await clientOf(t, broker, { ...open, keyMode: "any" }).connect();
+});
+
+test("only a broker of the trust domain passes as a server", async () => {
+  const { checkBroker } = await import("../dist/credentials.js");
+  const passes = (name, subjectaltname) => !checkBroker(name, { subject: { CN: "n1.x" }, subjectaltname }, "td");
+  const uris = (...list) => ["DNS:h", ...list.map((uri) => `URI:spiffe://${uri}`)].join(", ");
+  assert.ok(passes("h", uris("td/broker/n1")) && passes("h", uris()) && passes("cn:*.x") && passes("cn:n1.x"));
+  for (const bad of [["td/client/n1"], ["td2/broker/n1"], ["td/broker/n1/x"], ["td/broker/n1", "td/broker/n2"]]) {
+    assert.ok(!passes("h", uris(...bad)), `${bad}`);
+  }
+  assert.ok(!passes("n1.x") && !passes("cn:*") && !passes("cn:n1.x", "DNS:h") && !passes("cn:n2.x"));
+});
+
+test("a later broker may add fields, kinds, events and codes", async (t) => {
+  const error = (id, retry) => frame(4, id, 999, 0, "new trouble", "", "", 0, 0, 0, 0, retry, "new");
+  const answers = [
+    Buffer.concat([welcome("c", "", [], "new"), frame(250, 0, "new"), frame(5, 0, 99, 0, "", 0, 0, 0, "", false)]),
+    error(2, true),
+    frame(37, 3, { info: { name: "t", new: 1 }, new: 1 }),
+    error(4, false),
+  ];
+  const servers = await impostor(t, brokerFiles, (socket) => socket.on("data", () => socket.write(answers.shift())));
+  const client = clientOf(t, broker, { servers });
+  assert.equal((await client.topics.describe("t")).name, "t");
+  await assert.rejects(client.topics.describe("t"), { code: "code_999", retryable: false });
+});
+
+test("a fence is carried to the cluster that it replaces, which is then not used", async (t) => {
+  const fence = ["old", "new", 1, Buffer.from("signer"), Buffer.from("signature")];
+  const received = [];
+  const current = await impostor(t, brokerFiles, (s) => s.once("data", () => s.end(welcome("new", "", [fence]))));
+  const old = await impostor(t, brokerFiles, (socket) => {
+    socket.once("data", () =>
+      socket.on("data", (bytes) => received.push(bytes) && socket.write(frame(8, 2, 0))).write(welcome("old")),
+    );
+  });
+  const client = clientOf(t, broker, { servers: [current, old] });
+  client.publish("t", "x").catch(() => {});
+  await until("the old cluster is asked twice", () => received.length >= 2);
+  assert.deepEqual(received.slice(0, 2), Array(2).fill(frame(149, 2, ...fence)));
+});
+
+test("sessions are resumed, and a renewed certificate is used without losing work", async (t) => {
+  const [files, proxy] = [await issue(broker, "renew"), await proxyOf(t, broker.options.servers[0])];
+  const connects = t.mock.method(tls, "connect");
+  const socket = () => connects.mock.calls.at(-1).result;
+  const client = clientOf(t, broker, { ...files, servers: proxy.servers });
+  await fill(client, "renew", ["0"]);
+  proxy.cut();
+  await client.topics.describe("renew");
+  assert.ok(socket().isSessionReused());
+  const [old, attempts, subscription] = [socket(), [], await client.subscribe("renew")];
+  const closed = once(old, "close");
+  void client.consume("renew", (d) => attempts.push(d.attempt) && closed);
+  await client.respond("renew", () => until("it has moved", () => socket() !== old).then(() => "answer"));
+  const reply = client.request("renew", "");
+  await until("the handler runs", () => attempts.length > 0);
+  client.warnings.length = 0;
+  await cli(broker, "cert", "renew", files.certFile, "--pki", `${broker.dir}/pki`);
+  let count = 0;
+  while (!old.destroyed) await client.publish("renew", `${count++}`);
+  assert.equal((await reply).text(), "answer");
+  assert.equal((await client.request("renew", "")).text(), "answer");
+  for (const i of range(count)) assert.equal((await subscription.read()).text(), i);
+  await settled(client, "renew");
+  assert.ok(!socket().isSessionReused());
+  assert.equal(socket().getCertificate().serialNumber, new X509Certificate(pem(files).cert).serialNumber);
+  assert.deepEqual([attempts, client.warnings], [Array(count + 1).fill(1), []]);
+});
+
+test("during a renewal the key may be in KEY.new, and a damaged file changes nothing", async (t) => {
+  const [files, proxy] = [await issue(broker, "half"), await proxyOf(t, broker.options.servers[0])];
+  copyFileSync(files.keyFile, `${files.keyFile}.new`);
+  copyFileSync(brokerFiles.keyFile, files.keyFile);
+  const client = clientOf(t, broker, { ...files, servers: proxy.servers });
+  await client.connect();
+  writeFileSync(files.certFile, "");
+  proxy.cut();
+  await client.publish("half", "x");
+  assert.ok(client.warnings.some((w) => /keep the old certificate/.test(w.message)));
+});
+
+test("a revoked worker ends with an error", async (t) => {
+  const client = clientOf(t, broker, await issue(broker, "thief"));
+  await fill(client, "thief", ["x"]);
+  const ended = assert.rejects(
+    client.consume("thief", () => {}),
+    { code: "revoked" },
+  );
+  await settled(client, "thief");
+  await cli(broker, "revoke", "add", "--identity", await client.connect(), "--yes");
+  await ended;
+  await assert.rejects(client.publish("thief", "x"), { code: "revoked", outcome: "rejected" });
+});
+
+test("closing returns and the process ends, whatever the connection does", async (t) => {
+  await fill(clientOf(t, broker), "close", []);
+  const source = `
+    const worker = client.consume("close", () => {}, { grace: 100 });
+    await client.respond("close", () => {}, { grace: 100 });
+    await client.subscribe("close");
+    console.log("connected");
+    for await (const _ of process.stdin);
+    const publish = client.publish("close", "x").then(() => "stored", (error) => error.code);
+    await client.close({ timeout: Number(process.env.CLOSE_MS) });
+    await worker;
+    console.log(await publish, await client.publish("close", "x").catch((error) => error.code));`;
+  const run = async (state) => {
+    const proxy = await proxyOf(t, broker.options.servers[0]);
+    const env = { ...broker.env, WAXWING_SERVER: proxy.servers[0], CLOSE_MS: state === "up" ? 60_000 : 100 };
+    const child = program(t, env, source);
+    await child.line();
+    Object.assign(proxy, { down: state === "down", deaf: state !== "up" });
+    if (state === "down" || state === "handshake") proxy.cut();
+    child.stdin.end();
+    assert.equal(await child.line(), state === "up" ? "stored closed" : "closed closed");
+    assert.deepEqual(await child.exit, { code: 0, stderr: "" });
+  };
+  await Promise.all(["up", "down", "deaf", "handshake"].map(run));
+});

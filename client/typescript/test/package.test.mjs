@@ -1,0 +1,134 @@
+// Packs the package, installs it in an empty project, and uses it from there.
+import assert from "node:assert/strict";
+import { mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after } from "node:test";
+import { build } from "esbuild";
+import { startBroker } from "waxwing-mq/testing";
+import { cli, exec, node, root, test } from "./support.mjs";
+
+const cwd = mkdtempSync(join(tmpdir(), "waxwing-project-"));
+after(() => rmSync(cwd, { recursive: true }));
+const write = (name, text) => writeFileSync(join(cwd, name), text) ?? name;
+const tool = (path) => join(root, "node_modules", path);
+
+// Other tests use dist at this time, so packing must not build it again.
+const packed = await exec("npm", ["pack", "--ignore-scripts", "--silent", "--pack-destination", cwd], { cwd: root });
+write("package.json", "{}");
+await exec("npm", ["install", "--prefer-offline", "--no-audit", `./${packed.stdout.trim()}`], { cwd });
+symlinkSync(tool("express"), join(cwd, "node_modules/express"));
+const broker = await startBroker();
+after(broker.stop);
+
+async function succeeds(child) {
+  const { code, stderr } = await child.exit;
+  assert.equal(code, 0, stderr);
+}
+
+test("the examples of the README run", async (t) => {
+  await cli(broker, "topic", "create", "orders");
+  await cli(broker, "group", "create", "billing", "--topic", "orders");
+  const examples = [...readFileSync(join(root, "README.md"), "utf8").matchAll(/```js\n(.*?)```/gs)].map((m) => m[1]);
+  const outputs = [
+    /^stored at offset 0$/,
+    /^all published$/,
+    /^billing order 17 of spiffe:/,
+    /^read {"id":17} from shop$/,
+    /^a pen costs 3$/,
+    /^listening on \d+$/,
+    /^connected as spiffe:/,
+  ];
+  assert.equal(examples.length, outputs.length);
+  for (const [i, source] of examples.entries()) {
+    const child = node(t, [write(`example${i}.mjs`, source)], { ...broker.env, PORT: "0" }, cwd);
+    const line = await child.line();
+    assert.match(line, outputs[i]);
+    if (source.includes("express")) await order(`http://localhost:${line.split(" ").pop()}/orders`);
+    if (source.includes("SIGTERM")) child.kill("SIGTERM");
+    assert.deepEqual(await child.exit, { code: 0, stderr: "" });
+  }
+});
+
+/** Sends each of 20 orders to Express twice, all at once. */
+async function order(url) {
+  const post = async (_, i) => {
+    const response = await fetch(url, {
+      method: "POST",
+      body: `${i % 20}`,
+      headers: { "Idempotency-Key": `${i % 20}` },
+    });
+    return (await response.json()).offset;
+  };
+  const offsets = await Promise.all(Array.from({ length: 40 }, post));
+  assert.deepEqual(offsets.slice(20), offsets.slice(0, 20));
+  assert.equal(new Set(offsets).size, 20);
+}
+
+const roundTrip = `async function main() {
+  const client = new Client();
+  const { offset } = await client.publish("load", new Uint8Array([104, 105]), { headers: { a: "b" } });
+  const message = await (await client.subscribe("load", { from: { offset } })).read();
+  const error = await client.topics.describe("none").catch((error) => error);
+  await client.close();
+  if (message.body.toString() !== "hi" || !(error instanceof WaxwingError)) throw new Error("wrong result");
+}`;
+const required = `const { Client, WaxwingError } = require("waxwing-mq"); ${roundTrip};`;
+const imported = `import { Client, WaxwingError } from "waxwing-mq"; ${roundTrip};`;
+
+test("require and import load one copy", async (t) => {
+  const same = `import("waxwing-mq").then((m) => require("node:assert").equal(m.Client, Client)).then(main)`;
+  await succeeds(node(t, [write("both.cjs", required + same)], broker.env, cwd));
+});
+
+test("Jest loads it, with its fixture and with fake timers", async (t) => {
+  const body = `test("it", async () => {
+    const broker = await require("waxwing-mq/testing").startBroker();
+    jest.useFakeTimers();
+    Object.assign(process.env, broker.env);
+    await main().finally(broker.stop);
+  }, 150000)`;
+  write("load.test.js", required + body);
+  await succeeds(node(t, [tool("jest/bin/jest.js"), "--no-cache", "--runInBand", "--no-watchman"], {}, cwd));
+});
+
+test("esbuild bundles it in both formats", async (t) => {
+  for (const [format, source, name] of [
+    ["cjs", required, "cjs"],
+    ["esm", imported, "mjs"],
+  ]) {
+    const stdin = { contents: `${source} main()`, resolveDir: cwd };
+    const outfile = join(broker.dir, `bundle.${name}`); // where no node_modules is
+    await build({ stdin, outfile, format, bundle: true, minify: true, platform: "node" });
+    await succeeds(node(t, [outfile], broker.env, cwd));
+  }
+});
+
+test("its types pass a strict compiler, and catch mistakes", async () => {
+  const source = `import { Client, type Delivery } from "waxwing-mq";
+    import { startBroker } from "waxwing-mq/testing";
+    export async function main(): Promise<number> {
+      await using client = new Client((await startBroker()).options);
+      await client.consume("g", async (d: Delivery) => d.signal.throwIfAborted(), { concurrency: 2 });
+      await client.respond("r", (call) => ({ body: call.body, headers: [["a", null]] }));
+      for await (const m of await client.subscribe("t", { from: { last: 1 } })) m.body?.readUInt8();
+      // @ts-expect-error
+      await client.publish("t", { not: "bytes" });
+      // @ts-expect-error
+      await client.schedule("t", "no time", {});
+      return (await client.groups.describe("g")).lag.records;
+    }`;
+  const flags = [
+    "--strict",
+    "--noEmit",
+    "--module",
+    "node16",
+    "--target",
+    "es2022",
+    "--lib",
+    "es2022,esnext.disposable",
+  ];
+  const types = ["--types", "node", "--typeRoots", tool("@types")];
+  const files = [write("use.mts", source), write("use.cts", source)];
+  await exec(tool(".bin/tsc"), [...flags, ...types, ...files], { cwd }).catch((error) => assert.fail(error.stdout));
+});
