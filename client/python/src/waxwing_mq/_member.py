@@ -56,9 +56,8 @@ class Member(Worker[Delivery]):
         with self.lock:
             self.queue.clear()
             held = self._held_locked()
-        after = 0 if self.opened else wire.LINEARIZABLE
-        fields = [self.id, self._group, self._member, self._window, held, self._resets, after, self.epoch + 1, True]
-        return wire.CONSUME, fields
+        member = [self.id, self._group, self._member, self._window]
+        return wire.CONSUME, [*member, held, self._resets, wire.LINEARIZABLE, self.epoch + 1, True]
 
     def _running_locked(self) -> list[tuple[Slot[Delivery], Delivery]]:
         return [(slot, slot.job) for slot in self.slots if slot.job and not slot.abandoned]

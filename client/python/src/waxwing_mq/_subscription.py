@@ -64,10 +64,10 @@ class Feed(Stream):
         self._cluster = cluster
         self._credit = [max(window - held, 0) for window, held in zip(self._window, self._held, strict=True)]
         # Partitions that were created meanwhile are read from their first record.
-        start, after = ((1, 0), 0) if self.opened else (self._start, wire.LINEARIZABLE)
+        start = start_of("earliest") if self.opened else self._start
         cursors = list(self._positions.values())[:10_000]
         only = ["partition" in self._options, self._options.get("partition", 0)]
-        return wire.SUBSCRIBE, [self.id, self._patterns, *start, *self._credit, cursors, after, *only]
+        return wire.SUBSCRIBE, [self.id, self._patterns, *start, *self._credit, cursors, wire.LINEARIZABLE, *only]
 
     def on_refused(self, failure: Failure) -> None:
         if failure.code == "recreated" and self._positions:
