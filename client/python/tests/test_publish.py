@@ -1,8 +1,11 @@
 import asyncio
 import json
 import random
+import ssl
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from datetime import UTC, datetime, timedelta
+from http.client import HTTPSConnection
 from pathlib import Path
 
 import pytest
@@ -154,6 +157,17 @@ def test_an_idempotency_key_holds_across_clients_and_new_partitions(
         assert again == [ack._replace(duplicate=True) for ack in first]
         with pytest.raises(mq.ConflictError):
             other.publish(name, "another", idempotency_key=f"{name}0")
+
+
+def test_an_idempotency_key_means_the_same_over_https(waxwing: Client, waxwing_broker: Broker, name: str) -> None:
+    waxwing.create_topic(name, partitions=7)
+    ack = waxwing.publish(name, "once", idempotency_key=name)
+    tls = ssl.create_default_context(cafile=waxwing_broker.env["WAXWING_CA"])
+    tls.load_cert_chain(waxwing_broker.env["WAXWING_CERT"], waxwing_broker.env["WAXWING_KEY"])
+    with closing(HTTPSConnection(waxwing_broker.nodes[0]["https"], context=tls)) as https:
+        https.request("POST", f"/v1/topics/{name}/records", b"once", {"Idempotency-Key": name})
+        again = json.load(https.getresponse())
+    assert (again["partition"], again["offset"], again["duplicate"]) == (ack.partition, ack.offset, True)
 
 
 def test_an_atomic_batch_is_stored_whole_or_not_at_all(waxwing: Client, name: str) -> None:

@@ -41,10 +41,11 @@ class Packed(NamedTuple):
         return -1 if self.partition is None else self.partition
 
 
-def _key_of(idempotency_key: str) -> bytes:
+def _key_of(label: str, idempotency_key: str) -> bytes:
+    """The labels are those of the HTTPS API."""
     if not 0 < len(key := idempotency_key.encode()) <= 255:
         raise ValueError("an idempotency key has 1 to 255 bytes")
-    return wire.digest("0", key)
+    return wire.digest(label, key)
 
 
 class Singles:
@@ -143,7 +144,7 @@ class Singles:
             return (await self.atomic([record]))[0]
         if record.expect is not None:
             raise ValueError("use either expect_offset or idempotency_key; each of them prevents a second record")
-        key, deadline = _key_of(idempotency_key), self._engine.deadline(min(self._engine.config.timeout, 300))
+        key, deadline = _key_of("1", idempotency_key), self._engine.deadline(min(self._engine.config.timeout, 300))
         topic = await self._topic(record, deadline)
         spread = int.from_bytes(key[:4]) if record.key is None else wire.key_hash(record.key)
         number = spread % topic.count if record.partition is None else topic.choose(None, record.partition)
@@ -161,7 +162,7 @@ class Singles:
         key = digest = bytes(16)
         if idempotency_key is not None:
             label = f"{json.dumps(record.topic)} due {due} {delay} in {record.named_partition}"
-            key, digest = _key_of(idempotency_key), wire.digest(label, record.blob)
+            key, digest = _key_of("0", idempotency_key), wire.digest(label, record.blob)
         deadline = self._engine.deadline()
         topic = await self._topic(record, deadline)
         place = [topic.name, topic.choose(record.key, record.partition), topic.incarnation]
