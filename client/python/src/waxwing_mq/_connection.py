@@ -83,7 +83,7 @@ class Connection(asyncio.Protocol):
                 self.credentials.check_broker(self._tls)
                 self._secure = True
                 self.send(wire.HELLO, [[1], "waxwing-mq-python", ["plain"], ""], 1)
-            while self._incoming.pending and (text := self._tls.read(1 << 16)):
+            while self._incoming.pending and (text := self._tls.read(1 << 14)):
                 self._buffer += text
         except ssl.SSLWantReadError:
             pass
