@@ -97,9 +97,8 @@ def test_a_renewal_disturbs_nothing_and_a_revocation_ends_everything(
         assert [subscription.next(PATIENCE).text() for _ in range(2)] == ["0", "1"] and responds(client, name)
 
         cli(cluster, "revoke", "add", "--identity", before.identity, "--yes")
-        for worker in *workers, background(subscription.next):
-            with pytest.raises(mq.RefusedError, match="revoked"):
-                worker.result(PATIENCE)
+        for error in *(w.exception(PATIENCE) for w in workers), background(subscription.next).exception(PATIENCE):
+            assert isinstance(error, mq.RefusedError) and error.code == "revoked"
         with pytest.raises(mq.RefusedError, match="revoked"):
             client.publish(name, "")
 

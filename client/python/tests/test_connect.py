@@ -85,6 +85,19 @@ def test_the_new_key_of_an_interrupted_renewal_is_used(waxwing_broker: Broker, t
         assert client.connect().identity.endswith("/halfway")
 
 
+def test_a_subscription_outlives_a_certificate_that_is_renewed_late(
+    waxwing: Client, waxwing_broker: Broker, name: str, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    files, pki = issue(waxwing_broker, name, tmp_path), waxwing_broker.dir / "dev/pki"
+    with Client(**files) as client, client.subscribe(name) as subscription:
+        cli(waxwing_broker, "cert", "renew", tmp_path / f"{name}.crt", "--pki", pki, "--ttl", "3s")
+        until(lambda: "cannot connect" in caplog.text)
+        assert "expired" in caplog.text
+        waxwing.publish(name, "meanwhile")
+        issue(waxwing_broker, name, tmp_path, "--force")
+        assert subscription.next(PATIENCE).text() == "meanwhile"
+
+
 def test_a_denied_call_says_what_to_do(waxwing_broker: Broker, tmp_path: Path, name: str) -> None:
     policy = (waxwing_broker.dir / "dev/policy.yaml").read_text()
     deny = f"    deny:\n      - verbs: [publish]\n        topics: [{name}]\n    allow:\n"

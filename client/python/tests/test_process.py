@@ -29,7 +29,8 @@ def run(*command: str | Path, cwd: Path | None = None) -> subprocess.CompletedPr
 
 def test_forked_children_publish_and_the_parent_goes_on(waxwing: Client, name: str) -> None:
     source = f"""
-        import os, sys, waxwing_mq
+        import os, sys, warnings, waxwing_mq
+        warnings.filterwarnings("ignore", ".*multi-threaded")
         client = waxwing_mq.Client()
         subscription = client.subscribe("{name}")
         client.publish("{name}", "parent")
