@@ -8,7 +8,7 @@ STATIC   = CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LDFLAGS)'
 
 # The parts of each check, the cheap ones first. Each is a target; PARTS='a b' runs only those.
 CHECK   := fmt tidy vet demo test smoke
-FULL    := workflows style staticcheck errcheck vuln house static race modules kafka browser soak compose fuzz
+FULL    := workflows style staticcheck errcheck vuln house static race modules clients kafka browser soak compose fuzz
 NIGHTLY := vuln race-long cross test-peers test-release kubernetes kafka-clients kafka-programs s3
 NIGHTLY += soak-long fuzz-long
 
@@ -129,6 +129,11 @@ test_module = $(GO) vet -C $(1) ./... && WAXWING_LANE=2 $(TEST) -C $(1) -timeout
 
 modules: report ## the nested modules that have no part of their own
 	@failed=0; for m in $(MODULES); do $(call test_module,$$m) || failed=1; done; exit $$failed
+
+clients: ## the Python and TypeScript libraries: lint, types, and tests with real brokers
+	$(GO) build -o $(BIN)/waxwing-clients ./cmd/waxwing
+	WAXWING_BINARY=$(abspath $(BIN)/waxwing-clients) client/python/check
+	WAXWING_BINARY=$(abspath $(BIN)/waxwing-clients) client/typescript/check
 
 kafka: report ## the matrix of Kafka clients
 	$(call test_module,test/kafkaclients)
