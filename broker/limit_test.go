@@ -283,9 +283,8 @@ func TestO05Patterns(t *testing.T) {
 	if m := r.Request(&protocol.Subscribe{Sub: 2}); brokertest.Code(m) != protocol.CodeInvalid {
 		t.Errorf("none: %#v", m)
 	}
-	r.Send(&protocol.Subscribe{Sub: 3, Patterns: patterns(65)})
-	if last := r.WaitEnd(); brokertest.Code(last) != protocol.CodeMalformed { // a list that PROTOCOL.md does not know
-		t.Errorf("one more: %#v", last)
+	if m := r.Request(&protocol.Subscribe{Sub: 3, Patterns: patterns(65)}); brokertest.Code(m) != protocol.CodeInvalid {
+		t.Errorf("one more: %#v", m)
 	}
 }
 

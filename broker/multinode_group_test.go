@@ -9,13 +9,18 @@ import (
 	"github.com/waxwing-mq/waxwing/test/brokertest"
 )
 
-// lease receives until a record of a group comes.
+// lease receives until records of a group come, and returns the first run.
 func lease(t *testing.T, r *brokertest.Raw) *protocol.Run {
+	t.Helper()
+	return &leaseRuns(t, r)[0]
+}
+
+func leaseRuns(t *testing.T, r *brokertest.Raw) []protocol.Run {
 	t.Helper()
 	for {
 		switch m := r.Receive().(type) {
 		case *protocol.Leased:
-			return &m.Runs[0]
+			return m.Runs
 		case *protocol.Event:
 			if m.Type != protocol.EventLeader {
 				t.Fatalf("%+v", m)

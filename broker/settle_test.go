@@ -26,10 +26,11 @@ func TestSettleRuns(t *testing.T) {
 		t.Fatalf("%#v", m)
 	}
 	r.Send(&protocol.Consume{Sub: 1, Group: "billing", Member: [16]byte{1}, Window: 8})
-	first := lease(t, r)
-	for got := first.Count; got < 8; {
-		got += lease(t, r).Count
+	var runs []protocol.Run // one for each publish
+	for len(runs) < 8 {
+		runs = append(runs, leaseRuns(t, r)...)
 	}
+	first := runs[0]
 	settle := func(items ...protocol.Settlement) protocol.Message {
 		t.Helper()
 		for i := range items {

@@ -57,7 +57,7 @@ func (pool producerPool) schedule(r *api.Request) (*protocol.ScheduledRecord, er
 	if key, err := r.IdempotencyKey(); err != nil {
 		return nil, err
 	} else if key != "" {
-		m.Key = api.DigestOf("0", []byte(key)) // as for a publish, so that one key cannot be used for both
+		m.Key = api.DigestOf("0", []byte(key))
 		m.Digest = api.DigestOf(fmt.Sprintf("%q due %d %d in %d", m.Topic, m.DueMs, m.DelayMs, line.PartitionIn(m.Topic)),
 			m.Records)
 	}
