@@ -135,8 +135,15 @@ func TestStandbyPage(t *testing.T) {
 	}
 	j.some(300)
 
-	if c, err := s.tryDial("orders"); err == nil || !strings.Contains(err.Error(), "is fenced") {
-		t.Fatalf("a client reaches the old site: %v, %v", c != nil, err)
+	fenced, cancel := context.WithTimeout(t.Context(), time.Minute) // a follower learns it later than the leader
+	defer cancel()
+	for range tick.NowAndEvery(fenced, 100*time.Millisecond) {
+		if _, err = s.tryDial("orders"); err != nil && strings.Contains(err.Error(), "is fenced") {
+			break
+		}
+	}
+	if fenced.Err() != nil {
+		t.Fatalf("a client reaches the old site, or gets another error: %v", err)
 	}
 
 	for _, id := range threeNames {
