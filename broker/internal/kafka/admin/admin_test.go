@@ -2,6 +2,7 @@ package admin_test
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -125,4 +126,30 @@ func TestLogDirsHaveSizes(t *testing.T) {
 	if size := dir.Topics[0].Partitions[0].Size; size < 1000 || size > 1500 || dir.TotalBytes <= 0 {
 		t.Errorf("a record of 1000 bytes: %+v", dir)
 	}
+}
+
+func TestConsolesLearnOfACLsVersionAndQuorum(t *testing.T) {
+	withConsole(t, func(t *testing.T, c console, _ *client.Client) {
+		acls := kafkatest.Do[*kmsg.DescribeACLsResponse](c.k, &kmsg.DescribeACLsRequest{Version: 3})
+		created := kafkatest.Do[*kmsg.CreateACLsResponse](c.k,
+			&kmsg.CreateACLsRequest{Creations: make([]kmsg.CreateACLsRequestCreation, 1)})
+		deleted := kafkatest.Do[*kmsg.DeleteACLsResponse](c.k,
+			&kmsg.DeleteACLsRequest{Filters: make([]kmsg.DeleteACLsRequestFilter, 1)})
+		if acls.ErrorCode != api.SecurityDisabled || created.Results[0].ErrorCode != api.SecurityDisabled ||
+			deleted.Results[0].ErrorCode != api.SecurityDisabled {
+			t.Errorf("%+v, %+v, %+v", acls, created, deleted)
+		}
+		features := kafkatest.Do[*kmsg.ApiVersionsResponse](c.k, &kmsg.ApiVersionsRequest{Version: 3}).FinalizedFeatures
+		if !slices.ContainsFunc(features, func(f kmsg.ApiVersionsResponseFinalizedFeature) bool {
+			return f.Name == "metadata.version"
+		}) {
+			t.Errorf("the features have no version: %+v", features)
+		}
+		quorum := kafkatest.Do[*kmsg.DescribeQuorumResponse](c.k, &kmsg.DescribeQuorumRequest{
+			Topics: []kmsg.DescribeQuorumRequestTopic{
+				{Topic: "__cluster_metadata", Partitions: make([]kmsg.DescribeQuorumRequestTopicPartition, 1)}}})
+		if p := quorum.Topics[0].Partitions[0]; len(p.CurrentVoters) != 1 || p.CurrentVoters[0].ReplicaID != p.LeaderID {
+			t.Errorf("the quorum of one node: %+v", p)
+		}
+	})
 }
