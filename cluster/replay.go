@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
+	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -95,15 +96,22 @@ func (g *Replica) paceRead(index uint64) {
 }
 
 // PreviewRevocations returns the state of a replica with every revocation and removal on its disk, also those that it
-// cannot apply without a quorum. It reads the log after the last applied entry: up to about one segment.
+// cannot apply without a quorum. It reads the log after the last applied entry: up to about one segment. A
+// replica that stops returns an *OutcomeError with ErrShutdown.
 func PreviewRevocations(g *Replica) (*state.View, error) {
-	view := g.View()
 	first, last, err := g.log.Bounds()
+	view := g.View() // after the bounds, so that it has the entries that were compacted
 	for i := max(first, view.Applied()+1); err == nil && i <= last; i++ {
 		var l raft.Log
 		if err = g.log.GetLog(i, &l); err == nil && l.Type == raft.LogCommand && !g.fsm.skipped.Contains(&l) {
 			view = view.PreviewRevocations(g.options.Limits, l.Data)
 		}
+	}
+	switch nowFirst, nowLast, _ := g.log.Bounds(); {
+	case errors.Is(err, raft.ErrLogNotFound) && (nowFirst != first || nowLast != last): // compacted, or cut by a leader
+		return PreviewRevocations(g)
+	case errors.Is(err, raftlog.ErrClosed):
+		return nil, propose.RejectedBy(ErrShutdown)
 	}
 	return view, err
 }

@@ -28,6 +28,9 @@ var (
 
 	// ErrDiskUnreadable says that the disk does not return what was written.
 	ErrDiskUnreadable = errors.New("the disk cannot be read")
+
+	// ErrClosed is returned after Close.
+	ErrClosed = wal.ErrClosed
 )
 
 // Options of a Log.
