@@ -73,7 +73,7 @@ func (s *replicated) compare(b *testing.B, records int, work func(c *client.Clie
 func consumeOne(b *testing.B, c *client.Client, topic string, spec client.GroupSpec, window, records int) {
 	b.Helper()
 	spec.Topics = []string{topic}
-	if _, _, err := c.Groups().Create(b.Context(), topic, spec, client.Earliest()); err != nil {
+	if _, err := c.Groups().Create(b.Context(), topic, spec, client.Earliest()); err != nil {
 		b.Fatal(err)
 	}
 	k, err := c.OpenConsumer(b.Context(), topic, client.ConsumeOptions{Window: window})

@@ -96,7 +96,7 @@ func BenchmarkGroup(b *testing.B) {
 	if _, err := publisher.Topics().Create(b.Context(), "bench.group", client.TopicSpec{}); err != nil {
 		b.Fatal(err)
 	}
-	if _, _, err := member.Groups().Create(b.Context(), "bench", client.GroupSpec{Topics: []string{"bench.group"}},
+	if _, err := member.Groups().Create(b.Context(), "bench", client.GroupSpec{Topics: []string{"bench.group"}},
 		client.Earliest()); err != nil {
 		b.Fatal(err)
 	}

@@ -27,13 +27,17 @@ func (w *waxwing) Dial(ctx context.Context) (Conn, error) {
 func (w *waxwing) Close(ctx context.Context) error { return w.client.Close(ctx) }
 
 func (w *waxwing) CreateGroup(ctx context.Context, name string) error {
-	_, _, err := w.client.Groups().Create(ctx, name, client.GroupSpec{Topics: []string{w.pattern}}, client.Earliest())
+	_, err := w.client.Groups().Create(ctx, name, client.GroupSpec{Topics: []string{w.pattern}}, client.Earliest())
 	return err
 }
 
 // Pause is a command of the log, so the answer includes everything published and settled before.
 func (w *waxwing) Pause(ctx context.Context, group string, paused bool) (unsettled uint64, err error) {
-	info, err := w.client.Groups().Pause(ctx, group, paused)
+	change := w.client.Groups().Resume
+	if paused {
+		change = w.client.Groups().Pause
+	}
+	info, err := change(ctx, group)
 	for _, p := range info.Positions {
 		unsettled += p.Pending + p.Parked + p.Lost
 	}

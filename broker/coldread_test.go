@@ -90,7 +90,7 @@ func TestColdReadsHoldUpNoLeases(t *testing.T) {
 		c := clientAt(t, n, "c")
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		_, _, err := c.Groups().Create(ctx, "g",
+		_, err := c.Groups().Create(ctx, "g",
 			client.GroupSpec{Topics: []string{"cold"}, AckWait: time.Second, MaxDeliver: 1}, client.Earliest())
 		noError(t, err)
 		sub, err := c.Subscribe(ctx, client.SubscribeOptions{Topics: []string{"cold"}, From: client.Earliest()})

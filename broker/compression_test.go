@@ -109,7 +109,7 @@ func TestCompressedStoppedMember(t *testing.T) {
 			r.Request(&protocol.Publish{Batches: []protocol.PublishBatch{{Topic: "t", Sequence: i, Count: 1, Records: blob}}})
 		}
 		spec := client.GroupSpec{Topics: []string{"t"}}
-		if _, _, err := dial(t, n, "c").Groups().Create(t.Context(), "g", spec, client.Earliest()); err != nil {
+		if _, err := dial(t, n, "c").Groups().Create(t.Context(), "g", spec, client.Earliest()); err != nil {
 			t.Fatal(err)
 		}
 		r.Send(&protocol.Consume{Sub: 1, Group: "g", Member: [16]byte{1}, Window: 100})

@@ -67,7 +67,7 @@ func wantOffsets(t *testing.T, what string, got []int64, want ...int64) {
 
 func createGroup(t *testing.T, n *brokertest.Node, name string, spec client.GroupSpec) {
 	t.Helper()
-	if _, _, err := n.Cluster.Native("admin").Groups().Create(t.Context(), name, spec, client.Earliest()); err != nil {
+	if _, err := n.Cluster.Native("admin").Groups().Create(t.Context(), name, spec, client.Earliest()); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -127,7 +127,7 @@ func TestErasedOriginalIsGone(t *testing.T) {
 		}
 		_, err := c.Publish(t.Context(), "orders", client.Record{Body: []byte("soon gone"), TTL: time.Second})
 		must(err)
-		_, _, err = c.Groups().Create(t.Context(), "g", client.GroupSpec{Topics: []string{"orders"}, DeadLetter: "dead"},
+		_, err = c.Groups().Create(t.Context(), "g", client.GroupSpec{Topics: []string{"orders"}, DeadLetter: "dead"},
 			client.Earliest())
 		must(err)
 		k, err := c.OpenConsumer(t.Context(), "g", client.ConsumeOptions{})

@@ -357,7 +357,7 @@ func TestNoTenantExhaustsANode(t *testing.T) {
 	s.admin, s.good = s.dial("admin"), s.dial(victim)
 	_, err := s.good.Topics().Create(ctx, "good.jobs", client.TopicSpec{MaxRecords: 10})
 	s.must("create", err)
-	_, _, err = s.good.Groups().Create(ctx, "good.workers", client.GroupSpec{Topics: []string{"good.jobs"}},
+	_, err = s.good.Groups().Create(ctx, "good.workers", client.GroupSpec{Topics: []string{"good.jobs"}},
 		client.Earliest())
 	s.must("create", err)
 	_, err = s.dial(evil).Topics().Create(ctx, evilTopic, client.TopicSpec{Partitions: evilPartitions})
@@ -426,7 +426,8 @@ func (s *siege) wantLevelDisk(rows []row) {
 // removeTenant lets a new connection of the admin end the tenant, and waits until it holds nothing.
 func (s *siege) removeTenant() {
 	admin := s.dial("admin")
-	_, err := admin.Revocations().Add(s.ctx, client.Revocation{Identity: "spiffe://test.example/client/" + evil}, false)
+	_, err := admin.Revocations().Add(s.ctx, client.Revocation{Identity: "spiffe://test.example/client/" + evil},
+		client.RevokeOptions{})
 	s.must("revoke", err)
 	for g, err := range admin.Groups().List(s.ctx) {
 		if s.must("list", err); strings.HasPrefix(g.Name, "evil.") {

@@ -53,7 +53,7 @@ func TestLargestRecord(t *testing.T) {
 	first("later")
 
 	groups := c.Groups()
-	_, _, err = groups.Create(ctx, "g", client.GroupSpec{Topics: []string{"plain"}, DeadLetter: "dead"},
+	_, err = groups.Create(ctx, "g", client.GroupSpec{Topics: []string{"plain"}, DeadLetter: "dead"},
 		client.Earliest())
 	fails(err)
 	k, err := c.OpenConsumer(ctx, "g", client.ConsumeOptions{})

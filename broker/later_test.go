@@ -22,7 +22,7 @@ func TestDeadLettersNeedTheRightsOfReaderAndChooser(t *testing.T) {
 		_, err := admin.Topics().Create(ctx, "orders", client.TopicSpec{})
 		noError(t, err)
 		fillTopic(t, admin, "orders", 2, 1)
-		_, _, err = clientAt(t, n, "chooser").Groups().Create(ctx, "g",
+		_, err = clientAt(t, n, "chooser").Groups().Create(ctx, "g",
 			client.GroupSpec{Topics: []string{"orders"}, DeadLetter: "dead"}, client.Earliest())
 		noError(t, err)
 		k, err := admin.OpenConsumer(ctx, "g", client.ConsumeOptions{})
@@ -31,7 +31,8 @@ func TestDeadLettersNeedTheRightsOfReaderAndChooser(t *testing.T) {
 			d, err := k.Next(ctx)
 			noError(t, err)
 			noError(t, d.Term(ctx, "wrong"))
-			_, err = admin.Revocations().Add(ctx, client.Revocation{Identity: n.PKI.Client("chooser").ID}, false)
+			_, err = admin.Revocations().Add(ctx, client.Revocation{Identity: n.PKI.Client("chooser").ID},
+				client.RevokeOptions{})
 			noError(t, err)
 		}
 		for name, want := range map[string]int{"admin": 1, "reader": 0} {
@@ -54,7 +55,7 @@ func TestDelayedRecordsOfARevokedPublisherAreHeld(t *testing.T) {
 			h.Do("POST", "/v1/topics/orders/scheduled?due=10s", `{"body":"`+body+`"}`).Want(200)
 		}
 		for _, r := range []client.Revocation{{SPKI: hex.EncodeToString(key[:])}, {Identity: n.PKI.Client("thief").ID}} {
-			_, err := admin.Revocations().Add(ctx, r, false)
+			_, err := admin.Revocations().Add(ctx, r, client.RevokeOptions{})
 			noError(t, err)
 		}
 		tick.Pause(ctx, 20*time.Second)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/test/brokertest"
@@ -377,7 +378,7 @@ func TestListsComeInPages(t *testing.T) {
 			}
 		}
 	}
-	list, err := c.Revocations().List(t.Context())
+	list, err := client.Collect(c.Revocations().List(t.Context()))
 	if err != nil || len(list) != entries {
 		t.Errorf("%d revocations, %v", len(list), err)
 	}

@@ -275,7 +275,7 @@ func TestReadQuotaMakesNoDeadLetters(t *testing.T) {
 	withAllPorts(t, brokertest.Options{Policy: noisyMay("read: 4KiB/s")}, func(t *testing.T, n *brokertest.Node) {
 		other := clientAt(t, n, "other")
 		fillTopic(t, other, "t", 20, 4<<10)
-		_, _, err := other.Groups().Create(t.Context(), "g",
+		_, err := other.Groups().Create(t.Context(), "g",
 			client.GroupSpec{Topics: []string{"t"}, AckWait: 3 * time.Second, MaxDeliver: 1}, client.Earliest())
 		noError(t, err)
 		k, err := clientAt(t, n, "noisy").OpenConsumer(t.Context(), "g", client.ConsumeOptions{Window: 20})
@@ -305,7 +305,7 @@ func TestReadQuotaHoldsForDeadRecords(t *testing.T) {
 		const records, size = 20, 10 << 10
 		other := clientAt(t, n, "other")
 		fillTopic(t, other, "t", records, size)
-		_, _, err := other.Groups().Create(t.Context(), "g", client.GroupSpec{Topics: []string{"t"}}, client.Earliest())
+		_, err := other.Groups().Create(t.Context(), "g", client.GroupSpec{Topics: []string{"t"}}, client.Earliest())
 		noError(t, err)
 		k, err := other.OpenConsumer(t.Context(), "g", client.ConsumeOptions{})
 		noError(t, err)
@@ -433,7 +433,7 @@ func TestGroupListHasLagMembersAndDeadRecords(t *testing.T) {
 		fillTopic(t, c, "t", 5, 1)
 		for i, deadLetter := range []string{"dead", "dead", ""} {
 			name := fmt.Sprint("g", i)
-			_, _, err := c.Groups().Create(t.Context(), name,
+			_, err := c.Groups().Create(t.Context(), name,
 				client.GroupSpec{Topics: []string{"t"}, DeadLetter: deadLetter}, client.Earliest())
 			noError(t, err)
 			k, err := c.OpenConsumer(t.Context(), name, client.ConsumeOptions{})

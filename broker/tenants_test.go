@@ -139,7 +139,7 @@ func TestDeadLettersKeepToTheStorageQuota(t *testing.T) {
 	withAllPorts(t, o, func(t *testing.T, n *brokertest.Node) {
 		c, ctx := clientAt(t, n, "other"), t.Context()
 		fillTopic(t, c, "orders", 20, 10<<10)
-		_, _, err := c.Groups().Create(ctx, "g", client.GroupSpec{Topics: []string{"orders"}, DeadLetter: "dead"},
+		_, err := c.Groups().Create(ctx, "g", client.GroupSpec{Topics: []string{"orders"}, DeadLetter: "dead"},
 			client.Earliest())
 		noError(t, err)
 		k, err := c.OpenConsumer(ctx, "g", client.ConsumeOptions{})
@@ -207,7 +207,7 @@ func TestLeasesShareTheMemory(t *testing.T) {
 		noError(t, c.Flush(t.Context()))
 		for i := range 10 {
 			name := fmt.Sprint("g", i)
-			_, _, err := c.Groups().Create(t.Context(), name, client.GroupSpec{Topics: []string{"jobs"}}, client.Earliest())
+			_, err := c.Groups().Create(t.Context(), name, client.GroupSpec{Topics: []string{"jobs"}}, client.Earliest())
 			noError(t, err)
 			mustSucceed(t, r, &protocol.Consume{Sub: uint64(i), Group: name, Window: 10_000})
 			synctest.Wait()
@@ -234,7 +234,7 @@ func TestClaimsAndTakesShareTheMemory(t *testing.T) {
 			c.PublishAsync(t.Context(), "jobs", client.Record{})
 		}
 		noError(t, c.Flush(t.Context()))
-		_, _, err := c.Groups().Create(t.Context(), "g", client.GroupSpec{Topics: []string{"jobs"}}, client.Earliest())
+		_, err := c.Groups().Create(t.Context(), "g", client.GroupSpec{Topics: []string{"jobs"}}, client.Earliest())
 		noError(t, err)
 		jobs, _ := broker.Node(n.Broker).Replica.View().Topic("jobs")
 		for i := range int64(7) {
@@ -284,7 +284,7 @@ func TestScatteredClaimsShareTheMemory(t *testing.T) {
 		before := heap()
 		for i := range 20 {
 			name := fmt.Sprint("g", i)
-			_, _, err := c.Groups().Create(t.Context(), name, client.GroupSpec{Topics: []string{"jobs"}}, client.Earliest())
+			_, err := c.Groups().Create(t.Context(), name, client.GroupSpec{Topics: []string{"jobs"}}, client.Earliest())
 			noError(t, err)
 			r.Send(&protocol.Consume{Sub: uint64(i), Group: name, Window: 1, Held: held})
 			r.Send(&protocol.Consume{Sub: uint64(100 + i), Group: "g0", Window: 1, Held: held, Member: [16]byte{1, byte(i)}})

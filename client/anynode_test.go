@@ -18,7 +18,7 @@ func (s *testCluster) createClusterGroup(records int, spec client.GroupSpec) *cl
 	}
 	publishMany(s.t, c, records)
 	spec.Topics = []string{"orders"}
-	if _, _, err := c.Groups().Create(s.t.Context(), "billing", spec, client.Earliest()); err != nil {
+	if _, err := c.Groups().Create(s.t.Context(), "billing", spec, client.Earliest()); err != nil {
 		s.t.Fatal(err)
 	}
 	return c

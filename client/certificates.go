@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"iter"
 
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -37,19 +38,17 @@ func (m *Certificates) CreateToken(ctx context.Context, spec TokenSpec) (Token, 
 // PendingToken describes a token without its secret, and says who has created it.
 type PendingToken = protocol.PendingToken
 
-// ListTokens returns the tokens that are neither used, removed nor expired.
-func (m *Certificates) ListTokens(ctx context.Context) (list []PendingToken, err error) {
-	for from := ""; ; {
+// ListTokens iterates over the tokens that are neither used, removed nor expired. An error ends it.
+func (m *Certificates) ListTokens(ctx context.Context) iter.Seq2[PendingToken, error] {
+	return pages(func(from *string) ([]PendingToken, bool, error) {
 		page, err := call[*protocol.Tokens](ctx, m.c, "list tokens", "", again,
-			&protocol.TokenList{After: protocol.AfterLinearizable, From: from})
+			&protocol.TokenList{After: protocol.AfterLinearizable, From: *from})
 		if err != nil {
-			return nil, err
+			return nil, false, err
 		}
-		list = append(list, page.Entries...)
-		if from = page.Next; from == "" {
-			return list, nil
-		}
-	}
+		*from = page.Next
+		return page.Entries, page.Next != "", nil
+	})
 }
 
 // RemoveToken makes a token unusable. It takes the ID, or the text of the token. The error is ErrConflict if the token
@@ -68,17 +67,16 @@ func (m *Certificates) RemoveToken(ctx context.Context, id string) error {
 // Revocations.Add; that also revokes its earlier and later renewals.
 type Certificate = protocol.CertInfo
 
-// List returns the certificates, each one followed by its renewals. Expired ones disappear after a while.
-func (m *Certificates) List(ctx context.Context) (list []Certificate, err error) {
-	for from := ""; ; {
+// List iterates over the certificates, each one followed by its renewals. Expired ones disappear after a while. An
+// error ends it.
+func (m *Certificates) List(ctx context.Context) iter.Seq2[Certificate, error] {
+	return pages(func(from *string) ([]Certificate, bool, error) {
 		page, err := call[*protocol.Certs](ctx, m.c, "list certificates", "", again,
-			&protocol.CertList{After: protocol.AfterLinearizable, From: from})
+			&protocol.CertList{After: protocol.AfterLinearizable, From: *from})
 		if err != nil {
-			return nil, err
+			return nil, false, err
 		}
-		list = append(list, page.Entries...)
-		if from = page.Next; from == "" {
-			return list, nil
-		}
-	}
+		*from = page.Next
+		return page.Entries, page.Next != "", nil
+	})
 }

@@ -338,11 +338,28 @@ func (c *Client) identity() string {
 	return c.last.welcome.Identity
 }
 
-// Welcome returns the broker's latest WELCOME: node, cluster, version, limits, and the identity as it sees it.
-func (c *Client) Welcome() protocol.Welcome {
+// Limits are the sizes and counts that a broker accepts.
+type Limits = protocol.Limits
+
+// Welcome is what a broker has told the client when it connected.
+type Welcome struct {
+	Node, Cluster string    // their IDs
+	Leader        string    // the leader's address for clients; "" = unknown
+	Broker        string    // the version of its program
+	Identity      string    // of the client, as the broker sees it
+	Resumed       bool      // the TLS session was resumed
+	Expires       time.Time // of the client's certificate; the broker then ends the connection
+	Limits        Limits
+	ReplacedBy    string // the cluster that has fenced this one; see Options.AcceptFenced
+}
+
+// Welcome describes the latest connection.
+func (c *Client) Welcome() Welcome {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.last.welcome
+	w := &c.last.welcome
+	return Welcome{Node: w.Node, Cluster: w.Cluster, Leader: w.Leader, Broker: w.Broker, Identity: w.Identity,
+		Resumed: w.Resumed, Expires: time.UnixMilli(w.ExpiresMs), Limits: w.Limits, ReplacedBy: w.ReplacedBy}
 }
 
 // ConnectionState returns the TLS state of the connection, and false when there is

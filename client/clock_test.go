@@ -26,7 +26,7 @@ func TestLogTimeAhead(t *testing.T) {
 					if _, err := c.Topics().Create(t.Context(), "jobs", client.TopicSpec{}); err != nil {
 						t.Fatal(err)
 					}
-					if _, _, err := c.Groups().Create(t.Context(), "billing",
+					if _, err := c.Groups().Create(t.Context(), "billing",
 						client.GroupSpec{Topics: []string{"jobs"}},
 						client.Earliest()); err != nil {
 						t.Fatal(err)
@@ -40,7 +40,7 @@ func TestLogTimeAhead(t *testing.T) {
 					}
 					publish(t, c, "jobs", client.Record{Body: []byte("1")})
 					k := openConsumer(t, c, 1)
-					next(t, k).NackDelay(time.Minute)
+					next(t, k).NackWith(client.NackOptions{Delay: new(time.Minute)})
 					began := time.Now()
 					if err := k.Flush(t.Context()); err != nil {
 						t.Fatal(err)

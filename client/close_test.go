@@ -24,7 +24,7 @@ func TestCloseClosesEverything(t *testing.T) {
 		if _, err := c.Subscribe(t.Context(), client.SubscribeOptions{Topics: []string{"jobs"}}); err != nil {
 			t.Fatal(err)
 		}
-		if _, _, err := c.Groups().Create(t.Context(), "workers", client.GroupSpec{Topics: []string{"jobs"}},
+		if _, err := c.Groups().Create(t.Context(), "workers", client.GroupSpec{Topics: []string{"jobs"}},
 			client.Earliest()); err != nil {
 			t.Fatal(err)
 		}

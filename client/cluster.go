@@ -53,10 +53,15 @@ func (m *Cluster) JoinStandby(ctx context.Context, node, address string) error {
 	return m.change(ctx, "cluster join", node, again, &protocol.MemberJoin{Node: node, Address: address, Standby: true})
 }
 
-// Remove removes a node from the cluster; its data folder is refused for ever. Repeating it is harmless. With force
-// it removes the node even if the cluster then stops until other nodes return. It needs the right "admin".
-func (m *Cluster) Remove(ctx context.Context, node string, force bool) error {
-	return m.change(ctx, "cluster remove", node, again, &protocol.MemberRemove{Node: node, Force: force})
+// RemoveOptions are the options of Cluster.Remove.
+type RemoveOptions struct {
+	Force bool // even if the cluster then stops until other nodes return
+}
+
+// Remove removes a node from the cluster; its data folder is refused for ever. Repeating it is harmless. It needs the
+// right "admin".
+func (m *Cluster) Remove(ctx context.Context, node string, o RemoveOptions) error {
+	return m.change(ctx, "cluster remove", node, again, &protocol.MemberRemove{Node: node, Force: o.Force})
 }
 
 // Replace makes a member that runs with an empty data folder a new member under its name; the old folder is refused for

@@ -160,7 +160,7 @@ func TestCompactedGroups(t *testing.T) {
 		put(t, c, append(slices.Repeat([]string{"a=3"}, 50), "a=4")...)
 		open := func(name string, spec client.GroupSpec, window int) *client.Consumer {
 			spec.Topics = []string{"orders"}
-			_, _, err := c.Groups().Create(t.Context(), name, spec, client.Earliest())
+			_, err := c.Groups().Create(t.Context(), name, spec, client.Earliest())
 			k, errOpen := c.OpenConsumer(t.Context(), name, client.ConsumeOptions{Window: window})
 			if err = errors.Join(err, errOpen); err != nil {
 				t.Fatal(err)
@@ -352,7 +352,7 @@ func TestCompactedCompressed(t *testing.T) {
 			CAPEM: n.PKI.RootsPEM(), ServerName: "localhost", Dialer: n.Cluster.DialContext, DisableCompression: true}),
 			client.Earliest(), want)
 		spec := client.GroupSpec{Topics: []string{"orders"}}
-		if _, _, err := c.Groups().Create(t.Context(), "billing", spec, client.Earliest()); err != nil {
+		if _, err := c.Groups().Create(t.Context(), "billing", spec, client.Earliest()); err != nil {
 			t.Fatal(err)
 		}
 		k := openConsumer(t, c, 10)

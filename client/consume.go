@@ -102,7 +102,7 @@ func (w *workers) handle(ctx, working context.Context, d *Delivery) error {
 	case ctx.Err() != nil || work.Err() != nil: // the stop or the lost lease may be the cause
 		d.Release()
 	default:
-		d.NackReason(err.Error())
+		d.NackWith(NackOptions{Reason: err.Error()})
 		w.failing.Lock()
 		defer w.failing.Unlock()
 		if err := w.onError(d, err); err != nil {

@@ -23,7 +23,7 @@ func TestConsumeSlowHandler(t *testing.T) {
 		}
 		publishMany(t, c, 5)
 		spec := client.GroupSpec{Topics: []string{"orders"}, AckWait: time.Second, MaxDeliver: 2}
-		if _, _, err := c.Groups().Create(t.Context(), "billing", spec, client.Earliest()); err != nil {
+		if _, err := c.Groups().Create(t.Context(), "billing", spec, client.Earliest()); err != nil {
 			t.Fatal(err)
 		}
 		ctx, cancel := context.WithCancel(t.Context())
@@ -133,7 +133,7 @@ func TestCleanStopIsNoFailedDelivery(t *testing.T) {
 			t.Fatal(err)
 		}
 		spec := client.GroupSpec{Topics: []string{"orders"}, MaxDeliver: 1}
-		if _, _, err := c.Groups().Create(t.Context(), "billing", spec, client.Earliest()); err != nil {
+		if _, err := c.Groups().Create(t.Context(), "billing", spec, client.Earliest()); err != nil {
 			t.Fatal(err)
 		}
 		for _, test := range []struct {

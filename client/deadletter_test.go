@@ -45,7 +45,7 @@ func settleAll(t *testing.T, k *client.Consumer, n int, dead ...int64) {
 // again to this group alone, as often as it dies; and a purge deletes it from there.
 func TestDeadLetter(t *testing.T) {
 	node, admin := groupFixture(t, 4, client.GroupSpec{Backoff: atOnce, DeadLetter: "orders.dead", MaxDeliver: 2})
-	if _, _, err := admin.Groups().Create(t.Context(), "audit", client.GroupSpec{Topics: []string{"orders"}},
+	if _, err := admin.Groups().Create(t.Context(), "audit", client.GroupSpec{Topics: []string{"orders"}},
 		client.Earliest()); err != nil {
 		t.Fatal(err)
 	}
@@ -123,7 +123,7 @@ func TestDeadLetterDenied(t *testing.T) {
 	lane.Slow(t)
 	node, admin := groupFixture(t, 2, client.GroupSpec{DeadLetter: "dead"})
 	settleAll(t, openConsumer(t, admin, 1), 2, 0)
-	if _, _, err := admin.Groups().Create(t.Context(), "undertaker", client.GroupSpec{Topics: []string{"dead"}},
+	if _, err := admin.Groups().Create(t.Context(), "undertaker", client.GroupSpec{Topics: []string{"dead"}},
 		client.Earliest()); err != nil {
 		t.Fatal(err)
 	}
@@ -193,7 +193,7 @@ func TestDeadLetterRights(t *testing.T) {
 	grant("orders")
 	c := dialNode(t, nodeOptions(node, "maker"))
 	create := func() error {
-		_, _, err := c.Groups().Create(t.Context(), "billing",
+		_, err := c.Groups().Create(t.Context(), "billing",
 			client.GroupSpec{Topics: []string{"orders"}, DeadLetter: "dead"}, client.Earliest())
 		return err
 	}

@@ -21,7 +21,7 @@ func TestDefaults(t *testing.T) {
 		}
 		spec := client.GroupSpec{Topics: []string{"orders"}}
 		for name, from := range map[string]client.Start{"billing": {}, "latest": client.Latest()} {
-			info, _, err := c.Groups().Create(t.Context(), name, spec, from)
+			info, err := c.Groups().Create(t.Context(), name, spec, from)
 			if err != nil || (info.Positions[0].Pending == 0) != (name == "latest") {
 				t.Fatalf("%+v, %v", info, err)
 			}

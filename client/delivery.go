@@ -47,24 +47,25 @@ func (d *Delivery) AckSync(ctx context.Context) error {
 }
 
 // Nack returns the record. It is delivered again, to any member, after the group's backoff.
-func (d *Delivery) Nack() { d.NackReason("") }
+func (d *Delivery) Nack() { d.NackWith(NackOptions{}) }
 
-// NackReason is Nack with the error that the program had. The group shows its first 200 bytes while the record waits.
-// If this was the last delivery that the group allows, the dead record keeps 512 bytes. Everybody who may consume the
-// record sees them.
-func (d *Delivery) NackReason(reason string) {
-	item := d.item(protocol.SettleNack)
-	item.Reason = reason
-	d.settle(item, nil)
+// NackOptions are the options of Delivery.NackWith.
+type NackOptions struct {
+	// Reason is the error that the program had. The group shows its first 200 bytes while the record waits. If this
+	// was the last delivery that the group allows, the dead record keeps 512 bytes. Everybody who may consume the
+	// record sees them.
+	Reason string
+
+	Delay *time.Duration // from 0 (at once) to a year; nil = the group's backoff
 }
 
-// NackDelay is Nack with another delay, from 0 (at once) to a year.
-func (d *Delivery) NackDelay(delay time.Duration) { d.NackReasonDelay("", delay) }
-
-// NackReasonDelay is NackReason and NackDelay in one.
-func (d *Delivery) NackReasonDelay(reason string, delay time.Duration) {
+// NackWith is Nack with a reason or another delay.
+func (d *Delivery) NackWith(o NackOptions) {
 	item := d.item(protocol.SettleNack)
-	item.Reason, item.HasDelay, item.DelayMs = reason, true, uint64(max(delay.Milliseconds(), 0))
+	item.Reason = o.Reason
+	if o.Delay != nil {
+		item.HasDelay, item.DelayMs = true, uint64(max(o.Delay.Milliseconds(), 0))
+	}
 	d.settle(item, nil)
 }
 

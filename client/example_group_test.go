@@ -136,7 +136,7 @@ func ExampleClient_OpenConsumer() {
 	}
 	for _, d := range deliveries {
 		fmt.Printf("%s\n", d.Body)
-		d.Ack() // or Nack, NackDelay, Term
+		d.Ack() // or Nack, NackWith, Term
 	}
 	if err := consumer.Flush(ctx); err != nil { // waits until the acks are durable
 		log.Fatal(err)

@@ -33,7 +33,8 @@ func groupFixture(t *testing.T, n int, spec client.GroupSpec) (*brokertest.Node,
 	}
 	publishMany(t, c, n)
 	spec.Topics = []string{"orders"}
-	if _, created, err := c.Groups().Create(t.Context(), "billing", spec, client.Earliest()); err != nil || !created {
+	if _, created, err := c.Groups().CreateIfMissing(t.Context(), "billing", spec,
+		client.Earliest()); err != nil || !created {
 		t.Fatal(created, err)
 	}
 	return node, c
@@ -178,7 +179,7 @@ func TestGroupDenied(t *testing.T) {
 	if _, err := c.Publish(t.Context(), "secret", client.Record{Body: []byte("s")}); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := c.Groups().Create(t.Context(), "all", client.GroupSpec{Topics: []string{">"}},
+	if _, err := c.Groups().Create(t.Context(), "all", client.GroupSpec{Topics: []string{">"}},
 		client.Earliest()); err != nil {
 		t.Fatal(err)
 	}
@@ -217,7 +218,7 @@ func TestGroupFailover(t *testing.T) {
 			t.Fatal(err)
 		}
 		publishMany(t, c, records)
-		if _, _, err := c.Groups().Create(t.Context(), "billing", client.GroupSpec{Topics: []string{"orders"}},
+		if _, err := c.Groups().Create(t.Context(), "billing", client.GroupSpec{Topics: []string{"orders"}},
 			client.Earliest()); err != nil {
 			t.Fatal(err)
 		}

@@ -17,7 +17,7 @@ func TestGroupMembers(t *testing.T) {
 		}
 		publishMany(t, c, 20)
 		published := time.Now()
-		if _, _, err := c.Groups().Create(t.Context(), "billing", client.GroupSpec{Topics: []string{"orders"}},
+		if _, err := c.Groups().Create(t.Context(), "billing", client.GroupSpec{Topics: []string{"orders"}},
 			client.Earliest()); err != nil {
 			t.Fatal(err)
 		}

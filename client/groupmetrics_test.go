@@ -18,7 +18,7 @@ func TestGroupMetrics(t *testing.T) {
 		}
 	}
 	for i := range 110 {
-		if _, _, err := c.Groups().Create(t.Context(), fmt.Sprint("g", i), client.GroupSpec{Topics: []string{"orders"}},
+		if _, err := c.Groups().Create(t.Context(), fmt.Sprint("g", i), client.GroupSpec{Topics: []string{"orders"}},
 			client.Earliest()); err != nil {
 			t.Fatal(err)
 		}
@@ -68,7 +68,7 @@ func TestLagAgeOfManyPartitions(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, topics := range map[string][]string{"both": {"orders", "wide"}, "newer": {"wide"}} {
-		if _, _, err := c.Groups().Create(ctx, name, client.GroupSpec{Topics: topics}, client.Earliest()); err != nil {
+		if _, err := c.Groups().Create(ctx, name, client.GroupSpec{Topics: topics}, client.Earliest()); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -142,7 +142,7 @@ func TestGroupFilter(t *testing.T) {
 		}
 		spec := client.GroupSpec{Topics: []string{"orders"},
 			Filters: []client.HeaderFilter{{Name: "size", Value: []byte("l")}, {Name: "region", Value: []byte("eu")}}}
-		if _, _, err := c.Groups().Create(t.Context(), "billing", spec, client.Earliest()); err != nil {
+		if _, err := c.Groups().Create(t.Context(), "billing", spec, client.Earliest()); err != nil {
 			t.Fatal(err)
 		}
 		k := openConsumer(t, c, 10)

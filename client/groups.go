@@ -42,12 +42,17 @@ func (c *Client) Groups() *Groups { return &Groups{c: c} }
 // Topics.Local.
 func (g *Groups) Local() *Groups { return &Groups{g.c, true} }
 
-// Create creates a group and reports whether it is new. If a group with the same settings exists, Create succeeds; with
-// other settings the error is ErrExists. from says where the group starts in existing partitions; Start{} is
-// Earliest. It consumes new partitions from their first record.
+// Create creates a group. If one with the same settings exists, Create succeeds; with other settings the error is
+// ErrExists. from says where the group starts in existing partitions; Start{} is Earliest. It consumes new partitions
+// from their first record.
 //
 // If a topic is missing, the error is ErrNotFound. A pattern may match nothing yet.
-func (g *Groups) Create(ctx context.Context, name string, spec GroupSpec, from Start) (GroupInfo, bool, error) {
+func (g *Groups) Create(ctx context.Context, name string, spec GroupSpec, from Start) (GroupInfo, error) {
+	info, _, err := g.create(ctx, name, spec, from)
+	return info, err
+}
+
+func (g *Groups) create(ctx context.Context, name string, spec GroupSpec, from Start) (GroupInfo, bool, error) {
 	m := &protocol.GroupCreate{Name: name, Spec: spec}
 	m.Start, m.Value = cmp.Or(from, Earliest()).wire()
 	return g.call(ctx, "create group", name, m)
@@ -57,7 +62,7 @@ func (g *Groups) Create(ctx context.Context, name string, spec GroupSpec, from S
 // it at every start, also after an operator has altered the group. It needs the rights of Create and of Get.
 func (g *Groups) CreateIfMissing(ctx context.Context, name string, spec GroupSpec, from Start) (GroupInfo, bool,
 	error) {
-	info, created, err := g.Create(ctx, name, spec, from)
+	info, created, err := g.create(ctx, name, spec, from)
 	if errors.Is(err, ErrExists) {
 		info, err = g.Get(ctx, name)
 	}
@@ -96,29 +101,26 @@ func (g *Groups) ListWithLag(ctx context.Context) iter.Seq2[GroupInfo, error] {
 }
 
 func (g *Groups) list(ctx context.Context, lag bool) iter.Seq2[GroupInfo, error] {
-	return func(yield func(GroupInfo, error) bool) {
-		from := ""
-		for more := true; more; {
-			page, err := call[*protocol.ConsumerGroups](ctx, g.c, "list groups", "", again,
-				&protocol.GroupList{From: from, Lag: lag, After: g.c.after(g.local)})
-			if err != nil {
-				yield(GroupInfo{}, err)
-				return
-			}
-			for i := range page.Groups {
-				from = page.Groups[i].Name
-				if !yield(page.Groups[i], nil) {
-					return
-				}
-			}
-			more = page.More && len(page.Groups) > 0
+	return pages(func(from *string) ([]GroupInfo, bool, error) {
+		page, err := call[*protocol.ConsumerGroups](ctx, g.c, "list groups", "", again,
+			&protocol.GroupList{From: *from, Lag: lag, After: g.c.after(g.local)})
+		if err != nil || len(page.Groups) == 0 {
+			return nil, false, err
 		}
-	}
+		*from = page.Groups[len(page.Groups)-1].Name
+		return page.Groups, page.More, nil
+	})
 }
 
-// Pause stops deliveries, or resumes them if paused is false. Members may still settle the records that they hold.
-func (g *Groups) Pause(ctx context.Context, name string, paused bool) (GroupInfo, error) {
-	info, _, err := g.call(ctx, "pause group", name, &protocol.GroupPause{Name: name, Paused: paused})
+// Pause stops deliveries. Members may still settle the records that they hold.
+func (g *Groups) Pause(ctx context.Context, name string) (GroupInfo, error) {
+	info, _, err := g.call(ctx, "pause group", name, &protocol.GroupPause{Name: name, Paused: true})
+	return info, err
+}
+
+// Resume ends a pause.
+func (g *Groups) Resume(ctx context.Context, name string) (GroupInfo, error) {
+	info, _, err := g.call(ctx, "resume group", name, &protocol.GroupPause{Name: name})
 	return info, err
 }
 

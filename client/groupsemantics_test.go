@@ -16,11 +16,11 @@ import (
 func TestGroupEnsured(t *testing.T) {
 	_, c := groupFixture(t, 0, client.GroupSpec{MaxDeliver: 3})
 	spec := client.GroupSpec{Topics: []string{"orders"}, MaxDeliver: 3}
-	if info, created, err := c.Groups().Create(t.Context(), "billing", spec, client.Latest()); err != nil || created ||
-		info.Name != "billing" {
-		t.Errorf("the same again: %+v, %v, %v", info, created, err)
+	if info, err := c.Groups().Create(t.Context(), "billing", spec,
+		client.Latest()); err != nil || info.Name != "billing" {
+		t.Errorf("the same again: %+v, %v", info, err)
 	}
-	if _, _, err := c.Groups().Create(t.Context(), "billing", client.GroupSpec{Topics: []string{"orders"}},
+	if _, err := c.Groups().Create(t.Context(), "billing", client.GroupSpec{Topics: []string{"orders"}},
 		client.Earliest()); !errors.Is(err, client.ErrExists) {
 		t.Errorf("with other settings: %v", err)
 	}

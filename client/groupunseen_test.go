@@ -53,7 +53,7 @@ func TestGroupSlowProgram(t *testing.T) {
 		}
 		publishMany(t, c, 20)
 		spec := client.GroupSpec{Topics: []string{"orders"}, AckWait: time.Second}
-		if _, _, err := c.Groups().Create(t.Context(), "billing", spec, client.Earliest()); err != nil {
+		if _, err := c.Groups().Create(t.Context(), "billing", spec, client.Earliest()); err != nil {
 			t.Fatal(err)
 		}
 		k := openConsumer(t, s.dial(s.follower()), 15)

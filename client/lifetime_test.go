@@ -27,7 +27,7 @@ func lifetimes(t *testing.T, keyOrder bool) {
 	if keyOrder {
 		spec.Order = client.OrderKey
 	}
-	if _, _, err := c.Groups().Create(t.Context(), "billing", spec, client.Earliest()); err != nil {
+	if _, err := c.Groups().Create(t.Context(), "billing", spec, client.Earliest()); err != nil {
 		t.Fatal(err)
 	}
 	k := openConsumer(t, c, 3)
@@ -37,7 +37,7 @@ func lifetimes(t *testing.T, keyOrder bool) {
 			t.Fatalf("got record %d, want %d", d.Offset, i)
 		}
 		if i == 0 {
-			d.NackDelay(2 * ttl)
+			d.NackWith(client.NackOptions{Delay: new(2 * ttl)})
 		} else if err := d.Term(t.Context(), "cannot be read"); err != nil {
 			t.Fatal(err)
 		}

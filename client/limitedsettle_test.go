@@ -22,7 +22,7 @@ func TestLimitedSettlement(t *testing.T) {
 		if err := c.Flush(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if _, _, err := c.Groups().Create(t.Context(), "billing",
+		if _, err := c.Groups().Create(t.Context(), "billing",
 			client.GroupSpec{Topics: []string{"orders"}, MaxDeliver: 1}, client.Earliest()); err != nil {
 			t.Fatal(err)
 		}

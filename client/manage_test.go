@@ -83,7 +83,7 @@ func TestManagementCalls(t *testing.T) {
 		"revoke a serial": {
 			func(ctx context.Context, c *client.Client) (any, error) {
 				_, err := c.Revocations().Add(ctx, client.Revocation{Serial: "0a", Issuer: "CN=x", Reason: "lost"},
-					true)
+					client.RevokeOptions{Force: true})
 				return nil, err
 			},
 			&protocol.Revoke{Force: true,
@@ -103,25 +103,31 @@ func TestManagementCalls(t *testing.T) {
 			&protocol.Storage{Info: storage}, storage,
 		},
 		"storage extents": {
-			func(ctx context.Context, c *client.Client) (any, error) { return c.Storage().Extents(ctx, "1-1") },
+			func(ctx context.Context, c *client.Client) (any, error) {
+				return client.Collect(c.Storage().Extents(ctx, "1-1"))
+			},
 			&protocol.StorageExtents{Segment: "1-1"},
 			&protocol.Extents{Extents: []protocol.ExtentInfo{{Partition: 1, Base: 2, Next: 3, Bytes: 4,
 				First: at, Last: at}}},
 			[]client.SegmentExtent{{Partition: 1, Base: 2, Next: 3, Bytes: 4, First: at, Last: at}},
 		},
 		"storage verify": {
-			func(ctx context.Context, c *client.Client) (any, error) { return c.Storage().Verify(ctx, "1-1", 7) },
+			func(ctx context.Context, c *client.Client) (any, error) {
+				return c.Storage().Verify(ctx, "1-1", client.VerifyOptions{BytesPerSecond: 7})
+			},
 			&protocol.StorageVerify{Segment: "1-1", BytesPerSecond: 7},
 			&protocol.StorageVerified{Segment: protocol.SegmentInfo{Name: "1-1", State: protocol.SegmentSealed}},
 			client.SegmentInfo{Name: "1-1", State: client.SegmentSealed},
 		},
 		"storage scrub": {
-			func(ctx context.Context, c *client.Client) (any, error) { return c.Storage().Scrub(ctx, true) },
+			func(ctx context.Context, c *client.Client) (any, error) { return c.Storage().StartScrub(ctx) },
 			&protocol.StorageScrub{Start: true}, &protocol.StorageScrubbed{Scrub: protocol.ScrubInfo{Due: 3}},
 			client.ScrubInfo{Due: 3},
 		},
 		"list revocations": {
-			func(ctx context.Context, c *client.Client) (any, error) { return c.Revocations().List(ctx) },
+			func(ctx context.Context, c *client.Client) (any, error) {
+				return client.Collect(c.Revocations().List(ctx))
+			},
 			&protocol.RevokeList{After: protocol.AfterLinearizable},
 			&protocol.Revocations{Entries: []protocol.Revocation{revoked}},
 			[]client.Revocation{{Serial: "0a", Issuer: "CN=x", Reason: "lost", By: "me", At: at}},
@@ -204,7 +210,7 @@ func TestStoragePages(t *testing.T) {
 		if err != nil || len(info.Segments) != 3 || info.Segments[2].First != 5 {
 			t.Errorf("%+v, %v", info, err)
 		}
-		extents, err := c.Storage().Extents(t.Context(), "x")
+		extents, err := client.Collect(c.Storage().Extents(t.Context(), "x"))
 		if err != nil || len(extents) != 3 || extents[2].Partition != 32 {
 			t.Errorf("%+v, %v", extents, err)
 		}
@@ -223,7 +229,7 @@ func TestRevocationPages(t *testing.T) {
 			fc.send(id, &protocol.Revocations{Entries: []protocol.Revocation{entry, entry}, More: len(skips) < 3})
 			return true
 		}
-		list, err := c.Revocations().List(t.Context())
+		list, err := client.Collect(c.Revocations().List(t.Context()))
 		if err != nil || len(list) != 6 {
 			t.Errorf("%d entries, %v", len(list), err)
 		}

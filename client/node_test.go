@@ -293,7 +293,7 @@ func TestNodeRevoked(t *testing.T) {
 	publishMany(t, c, 10)
 	sub := subscribe(t, c, client.SubscribeOptions{})
 	entry := client.Revocation{Identity: "spiffe://test.example/client/orders", Reason: "lost laptop"}
-	if _, err := admin.Revocations().Add(t.Context(), entry, false); err != nil {
+	if _, err := admin.Revocations().Add(t.Context(), entry, client.RevokeOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	_, err := sub.Next(t.Context())
@@ -303,7 +303,7 @@ func TestNodeRevoked(t *testing.T) {
 	if _, err = c.Publish(t.Context(), "orders", client.Record{}); err == nil {
 		t.Error("a revoked client published")
 	}
-	list, err := admin.Revocations().List(t.Context())
+	list, err := client.Collect(admin.Revocations().List(t.Context()))
 	if err != nil || len(list) != 1 || list[0].Identity != entry.Identity || list[0].Reason != entry.Reason ||
 		list[0].At.IsZero() {
 		t.Errorf("list: %+v, %v", list, err)

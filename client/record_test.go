@@ -87,7 +87,7 @@ func TestRecordsStayAsTheyAre(t *testing.T) {
 func joinNewGroup(t *testing.T, c *client.Client, name string, spec client.GroupSpec) *client.Consumer {
 	t.Helper()
 	spec.Topics = []string{"orders"}
-	_, _, err := c.Groups().Create(t.Context(), name, spec, client.Earliest())
+	_, err := c.Groups().Create(t.Context(), name, spec, client.Earliest())
 	noError(t, err)
 	k, err := c.OpenConsumer(t.Context(), name, client.ConsumeOptions{Window: 1})
 	noError(t, err)

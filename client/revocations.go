@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"iter"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -23,16 +24,9 @@ func (c *Client) Revocations() *Revocations { return &Revocations{c: c} }
 // Local returns a Revocations whose List reads the state of the connected node; see Topics.Local.
 func (r *Revocations) Local() *Revocations { return &Revocations{r.c, true} }
 
-// Add adds a revocation. Matching connections are closed within a second on every node. Adding an existing entry
-// changes nothing. Force allows cutting off the caller or a majority of the nodes, which otherwise is ErrLockout. An
-// entry may also name something that the broker has never seen; check its spelling.
-func (r *Revocations) Add(ctx context.Context, entry Revocation, force bool) (Revoked, error) {
-	return r.AddWith(ctx, entry, RevokeOptions{Force: force})
-}
-
-// RevokeOptions are the options of Revocations.AddWith.
+// RevokeOptions are the options of Revocations.Add.
 type RevokeOptions struct {
-	Force bool // as in Add
+	Force bool // allows cutting off the caller or a majority of the nodes, which otherwise is ErrLockout
 
 	// Descendants also revokes the certificates and removes the tokens that the entry has authorised, and all that
 	// these have authorised in turn. With Since, only what the entry has authorised at that time or later counts.
@@ -42,8 +36,9 @@ type RevokeOptions struct {
 	DryRun bool // only report what would happen
 }
 
-// AddWith is Add with more options.
-func (r *Revocations) AddWith(ctx context.Context, entry Revocation, o RevokeOptions) (Revoked, error) {
+// Add adds a revocation. Matching connections are closed within a second on every node. Adding an existing entry
+// changes nothing. An entry may also name something that the broker has never seen; check its spelling.
+func (r *Revocations) Add(ctx context.Context, entry Revocation, o RevokeOptions) (Revoked, error) {
 	return r.change(ctx, "add revocation",
 		&protocol.Revoke{Entry: entry, Force: o.Force, Descendants: o.Descendants, Since: o.Since, DryRun: o.DryRun})
 }
@@ -63,18 +58,15 @@ func (r *Revocations) change(ctx context.Context, op string, m *protocol.Revoke)
 	return value(call[*Revoked](ctx, r.c, op, target, again, m))
 }
 
-// List returns all entries, with every change that was acknowledged before the call; see Local.
-func (r *Revocations) List(ctx context.Context) ([]Revocation, error) {
-	var entries []Revocation
-	for {
-		m := &protocol.RevokeList{After: r.c.after(r.local), Skip: uint32(len(entries))}
-		page, err := call[*protocol.Revocations](ctx, r.c, "list revocations", "", again, m)
-		if err != nil {
-			return nil, err
+// List iterates over all entries, with every change that was acknowledged before the call; see Local. An error ends it.
+func (r *Revocations) List(ctx context.Context) iter.Seq2[Revocation, error] {
+	return pages(func(skip *uint32) ([]Revocation, bool, error) {
+		page, err := call[*protocol.Revocations](ctx, r.c, "list revocations", "", again,
+			&protocol.RevokeList{After: r.c.after(r.local), Skip: *skip})
+		if err != nil || len(page.Entries) == 0 {
+			return nil, false, err
 		}
-		entries = append(entries, page.Entries...)
-		if !page.More || len(page.Entries) == 0 {
-			return entries, nil
-		}
-	}
+		*skip += uint32(len(page.Entries))
+		return page.Entries, page.More, nil
+	})
 }

@@ -49,27 +49,22 @@ func (c *Client) Schedule(ctx context.Context, topicName string, r Record, at Wh
 	return Scheduled{ID: uint64(done.Offset), Topic: topicName, Partition: done.Partition, Due: done.Time}, nil
 }
 
-// Schedules iterates over the scheduled records of the caller, or of all publishers if all is set, which needs the
-// right "admin". It loads one page at a time. An error ends it.
-func (c *Client) Schedules(ctx context.Context, all bool) iter.Seq2[Scheduled, error] {
-	return func(yield func(Scheduled, error) bool) {
-		from := uint64(0)
-		for more := true; more; {
-			page, err := call[*protocol.Schedules](ctx, c, "list scheduled records", "", again,
-				&protocol.ScheduleList{From: from, All: all, After: c.after(false)})
-			if err != nil {
-				yield(Scheduled{}, err)
-				return
-			}
-			for _, r := range page.Records {
-				from = r.ID + 1
-				if !yield(r, nil) {
-					return
-				}
-			}
-			more = page.More && len(page.Records) > 0
+// SchedulesOptions are the options of Client.Schedules.
+type SchedulesOptions struct {
+	All bool // of all publishers, which needs the right "admin"
+}
+
+// Schedules iterates over the scheduled records of the caller. It loads one page at a time. An error ends it.
+func (c *Client) Schedules(ctx context.Context, o SchedulesOptions) iter.Seq2[Scheduled, error] {
+	return pages(func(from *uint64) ([]Scheduled, bool, error) {
+		page, err := call[*protocol.Schedules](ctx, c, "list scheduled records", "", again,
+			&protocol.ScheduleList{From: *from, All: o.All, After: c.after(false)})
+		if err != nil || len(page.Records) == 0 {
+			return nil, false, err
 		}
-	}
+		*from = page.Records[len(page.Records)-1].ID + 1
+		return page.Records, page.More, nil
+	})
 }
 
 // CancelScheduled removes a scheduled record. If it was published or cancelled before, the error is ErrNotFound.

@@ -16,7 +16,7 @@ import (
 // waiting lists the scheduled records.
 func waiting(t *testing.T, c *client.Client, all bool) (list []client.Scheduled) {
 	t.Helper()
-	for s, err := range c.Schedules(t.Context(), all) {
+	for s, err := range c.Schedules(t.Context(), client.SchedulesOptions{All: all}) {
 		if err != nil {
 			t.Fatal(err)
 		}

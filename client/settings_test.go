@@ -23,7 +23,7 @@ func TestImpossibleSettings(t *testing.T) {
 	for _, d := range []time.Duration{-time.Second, 500 * time.Microsecond} {
 		refused("1ms", errOf(topics.Create(t.Context(), "t", client.TopicSpec{MaxAge: d})))
 		refused("1ms", errOf(topics.Alter(t.Context(), "orders", client.TopicSpec{MaxAge: d})))
-		_, _, err := groups.Create(t.Context(), "g", client.GroupSpec{Topics: []string{"orders"}, AckWait: d}, client.Start{})
+		_, err := groups.Create(t.Context(), "g", client.GroupSpec{Topics: []string{"orders"}, AckWait: d}, client.Start{})
 		refused("1ms", err)
 		refused("1ms", errOf(groups.Alter(t.Context(), "billing", client.GroupSpec{Backoff: []time.Duration{0, d}})))
 	}
@@ -113,7 +113,7 @@ func TestParkedRecordsOfALeftTopic(t *testing.T) {
 func TestNewTopicsNeedTheRightToDeadLetters(t *testing.T) {
 	node := brokertest.Start(t, brokertest.Options{Policy: brokertest.PolicyFor("eve", "manage", "billing")})
 	admin, eve := dialNode(t, nodeOptions(node, "admin")), dialNode(t, nodeOptions(node, "eve"))
-	_, _, err := admin.Groups().Create(t.Context(), "billing",
+	_, err := admin.Groups().Create(t.Context(), "billing",
 		client.GroupSpec{Topics: []string{"orders.*"}, DeadLetter: "shared"}, client.Start{})
 	check(t, err)
 	same := client.GroupSpec{Topics: []string{"orders.*"}, MaxDeliver: 3}

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"iter"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -61,46 +62,49 @@ func (s *Storage) Status(ctx context.Context) (StorageInfo, error) {
 	}
 }
 
-// Extents lists what a segment holds of each partition. It needs the right "observe". ErrNotFound means that the
-// segment was deleted or merged.
-func (s *Storage) Extents(ctx context.Context, segment string) ([]SegmentExtent, error) {
-	var list []SegmentExtent
-	for from := uint64(0); ; {
+// Extents iterates over what a segment holds of each partition. It needs the right "observe". An error ends it;
+// ErrNotFound means that the segment was deleted or merged.
+func (s *Storage) Extents(ctx context.Context, segment string) iter.Seq2[SegmentExtent, error] {
+	return pages(func(from *uint64) ([]SegmentExtent, bool, error) {
 		page, err := call[*protocol.Extents](ctx, s.c, "storage extents", segment, again,
-			&protocol.StorageExtents{Segment: segment, From: from})
-		if err != nil {
-			return nil, err
+			&protocol.StorageExtents{Segment: segment, From: *from})
+		if err != nil || len(page.Extents) == 0 {
+			return nil, false, err
 		}
-		for _, e := range page.Extents {
-			list = append(list, e)
-			from = e.Partition + 1
-		}
-		if !page.More || len(page.Extents) == 0 {
-			return list, nil
-		}
-	}
+		*from = page.Extents[len(page.Extents)-1].Partition + 1
+		return page.Extents, page.More, nil
+	})
 }
 
 // verifyTimeout bounds the reading of one segment when ctx does not.
 const verifyTimeout = 30 * time.Minute
 
-// Verify reads a whole segment now, at most bytesPerSecond (0 = no limit), and returns the result: Error says what is
-// wrong. A segment that is not sealed is described, but not read. Verify needs the right "admin", because it loads the
-// disk. ErrNotFound means that the segment was deleted or merged.
-func (s *Storage) Verify(ctx context.Context, segment string, bytesPerSecond uint64) (SegmentInfo, error) {
+// VerifyOptions are the options of Storage.Verify.
+type VerifyOptions struct {
+	BytesPerSecond uint64 // 0 = no limit
+}
+
+// Verify reads a whole segment now, and returns the result: Error says what is wrong. A segment that is not sealed is
+// described, but not read. Verify needs the right "admin", because it loads the disk. ErrNotFound means that the
+// segment was deleted or merged.
+func (s *Storage) Verify(ctx context.Context, segment string, o VerifyOptions) (SegmentInfo, error) {
 	ctx, cancel := withDefaultTimeout(ctx, verifyTimeout)
 	defer cancel()
 	answer, err := call[*protocol.StorageVerified](ctx, s.c, "storage verify", segment, again,
-		&protocol.StorageVerify{Segment: segment, BytesPerSecond: bytesPerSecond})
+		&protocol.StorageVerify{Segment: segment, BytesPerSecond: o.BytesPerSecond})
 	if err != nil {
 		return SegmentInfo{}, err
 	}
 	return answer.Segment, nil
 }
 
-// Scrub returns the scrub's progress. If start is set, all sealed segments are read again now, in the background. It
-// needs the right "admin".
-func (s *Storage) Scrub(ctx context.Context, start bool) (ScrubInfo, error) {
+// StartScrub reads all sealed segments again now, in the background. It needs the right "admin".
+func (s *Storage) StartScrub(ctx context.Context) (ScrubInfo, error) { return s.scrub(ctx, true) }
+
+// ScrubStatus returns the scrub's progress. It needs the right "admin".
+func (s *Storage) ScrubStatus(ctx context.Context) (ScrubInfo, error) { return s.scrub(ctx, false) }
+
+func (s *Storage) scrub(ctx context.Context, start bool) (ScrubInfo, error) {
 	answer, err := call[*protocol.StorageScrubbed](ctx, s.c, "storage scrub", "", again,
 		&protocol.StorageScrub{Start: start})
 	if err != nil {

@@ -53,24 +53,15 @@ func (t *Topics) Get(ctx context.Context, name string) (TopicInfo, error) {
 // List iterates over the topics that match the pattern and that the caller may see, in name order, a page at a time.
 // The pattern ">" matches all. An error ends it.
 func (t *Topics) List(ctx context.Context, pattern string) iter.Seq2[TopicInfo, error] {
-	return func(yield func(TopicInfo, error) bool) {
-		from := ""
-		for more := true; more; {
-			m := &protocol.TopicList{Pattern: pattern, From: from, After: t.c.after(t.local)}
-			page, err := call[*protocol.Topics](ctx, t.c, "list topics", pattern, again, m)
-			if err != nil {
-				yield(TopicInfo{}, err)
-				return
-			}
-			for i := range page.Topics {
-				from = page.Topics[i].Name
-				if !yield(page.Topics[i], nil) {
-					return
-				}
-			}
-			more = page.More && len(page.Topics) > 0
+	return pages(func(from *string) ([]TopicInfo, bool, error) {
+		page, err := call[*protocol.Topics](ctx, t.c, "list topics", pattern, again,
+			&protocol.TopicList{Pattern: pattern, From: *from, After: t.c.after(t.local)})
+		if err != nil || len(page.Topics) == 0 {
+			return nil, false, err
 		}
-	}
+		*from = page.Topics[len(page.Topics)-1].Name
+		return page.Topics, page.More, nil
+	})
 }
 
 // Alter changes the settings that are not zero in spec, and returns the topic as it is then. To give a setting its

@@ -14,22 +14,15 @@ type TransactionInfo = protocol.TransactionInfo
 // Transactions iterates over the open transactions with records in a topic ("" = all), by id. Those of other identities
 // need the right "observe" or "admin". An error ends the iteration.
 func (c *Client) Transactions(ctx context.Context, topic string) iter.Seq2[TransactionInfo, error] {
-	return func(yield func(TransactionInfo, error) bool) {
-		for from, more := "", true; more; {
-			page, err := call[*protocol.Transactions](ctx, c, "list transactions", topic, again,
-				&protocol.TransactionList{Topic: topic, From: from, After: c.after(false)})
-			if err != nil {
-				yield(TransactionInfo{}, err)
-				return
-			}
-			for _, t := range page.Entries {
-				if !yield(t, nil) {
-					return
-				}
-			}
-			from, more = page.Next, page.Next != ""
+	return pages(func(from *string) ([]TransactionInfo, bool, error) {
+		page, err := call[*protocol.Transactions](ctx, c, "list transactions", topic, again,
+			&protocol.TransactionList{Topic: topic, From: *from, After: c.after(false)})
+		if err != nil {
+			return nil, false, err
 		}
-	}
+		*from = page.Next
+		return page.Entries, page.Next != "", nil
+	})
 }
 
 // AbortTransaction aborts the transaction that is open under a transactional id; if there is none, the error is

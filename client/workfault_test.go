@@ -173,7 +173,7 @@ func TestLateAckCountsForASuspect(t *testing.T) {
 		q.add(2, 0)
 		k := openConsumer(t, q.admin, 0)
 		held := []*client.Delivery{next(t, k), next(t, k)}
-		check(t, errOf(q.admin.Groups().Pause(t.Context(), "billing", true)))
+		check(t, errOf(q.admin.Groups().Pause(t.Context(), "billing")))
 		time.Sleep(time.Minute)
 		for _, d := range held {
 			check(t, d.AckSync(t.Context()))

@@ -364,7 +364,7 @@ func TestHandlerEndsWithItsLease(t *testing.T) {
 		"silence":       {func(q *workQueue, w *worker) { q.Clients.Hold(w.name, "n1.client") }, 6 * time.Second},
 		"revoked": {func(q *workQueue, _ *worker) {
 			check(q.t, errOf(q.admin.Revocations().Add(q.t.Context(),
-				client.Revocation{Identity: "spiffe://test.example/client/a"}, false)))
+				client.Revocation{Identity: "spiffe://test.example/client/a"}, client.RevokeOptions{})))
 		}, time.Second},
 		"reset": {func(q *workQueue, _ *worker) {
 			plan, err := q.admin.Groups().PlanReset(q.t.Context(), "billing", client.GroupReset{To: client.Earliest()})
@@ -400,7 +400,7 @@ func TestGroupShowsItsJobs(t *testing.T) {
 		q.add(1, time.Hour)
 		q.work(q.connect("a", nil), client.ConsumeOptions{}, func(_ context.Context, d *client.Delivery) error {
 			if d.Offset == 0 {
-				d.NackReasonDelay("no database", time.Minute)
+				d.NackWith(client.NackOptions{Reason: "no database", Delay: new(time.Minute)})
 			}
 			return nil
 		})

@@ -111,7 +111,7 @@ func (g *goldenNode) describe() (b []byte) {
 	for info, err := range g.c.Groups().List(ctx) {
 		b = g.describeGroup(b, must(g.c.Groups().Get(ctx, must(info, err).Name)))
 	}
-	for s, err := range g.c.Schedules(ctx, true) {
+	for s, err := range g.c.Schedules(ctx, client.SchedulesOptions{All: true}) {
 		b = fmt.Appendf(b, "scheduled %d for %s at %d by %s\n", must(s, err).ID, s.Topic, s.Due.UnixMilli(), s.Publisher)
 	}
 	return b

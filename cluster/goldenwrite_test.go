@@ -91,10 +91,10 @@ func (g *goldenNode) fill(prefix string) {
 
 	g.consume(prefix+".parks", client.GroupSpec{Topics: []string{fields}, MaxDeliver: 5, MaxInFlight: 100})
 	g.consume(prefix+".copies", client.GroupSpec{Topics: []string{fields}, DeadLetter: prefix + ".dead"})
-	_, _, err := g.c.Groups().Create(ctx, prefix+".paused", client.GroupSpec{Topics: []string{table},
+	_, err := g.c.Groups().Create(ctx, prefix+".paused", client.GroupSpec{Topics: []string{table},
 		Order: client.OrderKey, Filters: []client.HeaderFilter{{Name: "a", Value: []byte{0, 0xff}}}}, client.Latest())
 	g.check(err)
-	must(g.c.Groups().Pause(ctx, prefix+".paused", true))
+	must(g.c.Groups().Pause(ctx, prefix+".paused"))
 
 	for _, delay := range []time.Duration{0, 1000 * time.Hour} {
 		must(g.c.Schedule(ctx, prefix+".later", client.Record{Body: fmt.Append(nil, delay)}, client.Delay(delay)))
@@ -109,7 +109,7 @@ func (g *goldenNode) fill(prefix string) {
 func (g *goldenNode) consume(name string, spec client.GroupSpec) {
 	ctx := g.t.Context()
 	spec.AckWait, spec.Backoff = time.Minute, []time.Duration{time.Hour}
-	_, _, err := g.c.Groups().Create(ctx, name, spec, client.Earliest())
+	_, err := g.c.Groups().Create(ctx, name, spec, client.Earliest())
 	g.check(err)
 	k := must(g.c.OpenConsumer(ctx, name, client.ConsumeOptions{}))
 	defer k.Close()

@@ -28,7 +28,6 @@ const TrustDomain = identitytest.TrustDomain
 // Options change a broker. The zero value is what New uses.
 type Options struct {
 	Policy string       // YAML document; "" = every client may do everything, and publishing creates topics
-	Limits node.Limits  // zero fields have the defaults
 	HTTPS  bool         // also serve metrics and health
 	Logger *slog.Logger // nil = no log
 }
@@ -118,7 +117,6 @@ func start(o Options, dir string, onFatal func(error)) (*Broker, error) {
 		Storage: storage.Options{GuardBytes: storage.GuardMin(storage.SegmentBytesDefault)},
 		Replica: cluster.Options{LogFileBytes: logFileBytes, Election: election, StallReject: stallTimeout,
 			StallEnd: stallTimeout},
-		Limits:      o.Limits,
 		FirstPolicy: func() ([]byte, error) { return document, nil },
 		Logger:      o.Logger,
 		OnFatal:     onFatal,

@@ -184,7 +184,7 @@ func (c *issuingCluster) enrolled(name string) client.Options {
 func (c *issuingCluster) revoke(r client.Revocation) {
 	c.t.Helper()
 	wantError(c.t, c.asAdmin("admin", func(conn *client.Client) error {
-		_, err := conn.Revocations().Add(c.t.Context(), r, false)
+		_, err := conn.Revocations().Add(c.t.Context(), r, client.RevokeOptions{})
 		return err
 	}), nil)
 }
@@ -193,7 +193,7 @@ func (c *issuingCluster) revoke(r client.Revocation) {
 func (c *issuingCluster) issued() map[string]client.Certificate {
 	bySerial := map[string]client.Certificate{}
 	wantError(c.t, c.asAdmin("admin", func(conn *client.Client) error {
-		list, err := conn.Certificates().List(c.t.Context())
+		list, err := client.Collect(conn.Certificates().List(c.t.Context()))
 		for _, cert := range list {
 			bySerial[cert.Serial] = cert
 		}

@@ -33,7 +33,7 @@ func TestThiefCannotRenewAway(t *testing.T) {
 				r = client.Revocation{SPKI: stolen.SPKI}
 			}
 			wantError(t, c.as(thief, func(conn *client.Client) error {
-				_, err := conn.Revocations().Add(t.Context(), r, false)
+				_, err := conn.Revocations().Add(t.Context(), r, client.RevokeOptions{})
 				return err
 			}), client.ErrLockout)
 			c.revoke(r)
@@ -100,7 +100,7 @@ func TestNoRenewalOfRevokedNodes(t *testing.T) {
 		oldKey := identity.SPKIHash(leaf(t, nodes["key"].CertFile))
 		wantError(t, client.Renew(t.Context(), nodes["key"]), nil)
 		wantError(t, c.asAdmin("admin", func(conn *client.Client) error {
-			return conn.Cluster().Remove(t.Context(), "n3", false)
+			return conn.Cluster().Remove(t.Context(), "n3", client.RemoveOptions{})
 		}), nil)
 		c.revoke(client.Revocation{SPKI: fmt.Sprintf("%x", oldKey)})
 		c.revoke(client.Revocation{Identity: "spiffe://test.example/broker/identity"})
@@ -144,7 +144,7 @@ func TestClientRenewsItself(t *testing.T) {
 	}
 	wantError(t, err, nil)
 	defer conn.Close(context.Background())
-	for i, first := int64(0), conn.Welcome().ExpiresMs; conn.Welcome().ExpiresMs == first; i++ {
+	for i, first := int64(0), conn.Welcome().Expires; conn.Welcome().Expires.Equal(first); i++ {
 		ack, err := conn.Publish(t.Context(), "orders", client.Record{})
 		if err != nil || int64(ack.Offset) != i {
 			t.Fatalf("record %d: %+v, %v", i, ack, err)

@@ -57,7 +57,7 @@ func (c *issuingCluster) childOf(creator client.Options, spec client.TokenSpec) 
 
 func (c *issuingCluster) revokeWith(r client.Revocation, o client.RevokeOptions) (done client.Revoked, err error) {
 	err = c.asAdmin("admin", func(conn *client.Client) (err error) {
-		done, err = conn.Revocations().AddWith(c.t.Context(), r, o)
+		done, err = conn.Revocations().Add(c.t.Context(), r, o)
 		return err
 	})
 	return done, err
@@ -136,10 +136,11 @@ func TestIssuersSeeOnlyTheirIdentities(t *testing.T) {
 
 		wantError(t, c.as(team, func(conn *client.Client) error {
 			api, ctx := conn.Certificates(), t.Context()
-			if list, err := api.ListTokens(ctx); len(list) != 1 || list[0].ID != unused.ID || list[0].By != clients+"team" {
+			if list, err := client.Collect(api.ListTokens(ctx)); len(list) != 1 || list[0].ID != unused.ID ||
+				list[0].By != clients+"team" {
 				t.Errorf("tokens: %+v, %v", list, err)
 			}
-			if list, err := api.List(ctx); len(list) != 1 || list[0].Identity != clients+"orders" {
+			if list, err := client.Collect(api.List(ctx)); len(list) != 1 || list[0].Identity != clients+"orders" {
 				t.Errorf("certificates: %+v, %v", list, err)
 			}
 			wantError(t, api.RemoveToken(ctx, foreign), client.ErrNotFound)
@@ -288,13 +289,13 @@ func TestThiefCannotHideADescendant(t *testing.T) {
 		backdoor.Serial = serial(t, c.childOf(thief, orders).CertFile)
 		wantError(t, c.as(thief, func(conn *client.Client) error {
 			_, err := conn.Revocations().Add(t.Context(),
-				client.Revocation{Serial: backdoor.Serial, Issuer: backdoor.Issuer, Reason: "routine"}, false)
+				client.Revocation{Serial: backdoor.Serial, Issuer: backdoor.Issuer, Reason: "routine"}, client.RevokeOptions{})
 			return err
 		}), nil)
 		_, err := c.revokeWith(client.Revocation{Identity: clients + "thief"}, client.RevokeOptions{Descendants: true})
 		wantError(t, err, nil)
 		wantError(t, c.asAdmin("admin", func(conn *client.Client) error {
-			list, err := conn.Revocations().List(t.Context())
+			list, err := client.Collect(conn.Revocations().List(t.Context()))
 			if slices.ContainsFunc(list, func(r client.Revocation) bool { return r.By != clients+"admin" }) {
 				t.Errorf("an entry still looks like the thief's: %+v", list)
 			}

@@ -93,7 +93,7 @@ func newHistory(t *testing.T) *history {
 
 	publish()
 	seal()
-	_, _, err = c.Groups().Create(ctx, "billing", client.GroupSpec{Topics: []string{"orders"}}, client.Earliest())
+	_, err = c.Groups().Create(ctx, "billing", client.GroupSpec{Topics: []string{"orders"}}, client.Earliest())
 	check(t, err)
 	consumer := must(c.OpenConsumer(ctx, "billing", client.ConsumeOptions{Window: 1}))
 	check(t, errors.Join(must(consumer.Next(ctx)).AckSync(ctx), consumer.Close()))
@@ -113,8 +113,8 @@ func newHistory(t *testing.T) *history {
 
 	publish()
 	check(t, c.Topics().Delete(ctx, "orders"))
-	must(c.Revocations().Add(ctx, client.Revocation{Identity: thief}, true))
-	must(c.Revocations().Add(ctx, client.Revocation{SPKI: h.stolen.Key()}, true))
+	must(c.Revocations().Add(ctx, client.Revocation{Identity: thief}, client.RevokeOptions{Force: true}))
+	must(c.Revocations().Add(ctx, client.Revocation{SPKI: h.stolen.Key()}, client.RevokeOptions{Force: true}))
 	n.SetPolicy(t, brokertest.Policy+"# changed\n")
 	must(c.Publish(ctx, "last", client.Record{}))
 	n.Cluster.Stop(n.ID)
@@ -375,7 +375,7 @@ func TestRestoreFromTheArchive(t *testing.T) {
 			}
 			n := brokertest.Start(t, brokertest.Options{Dir: dir, PKI: h.node.PKI})
 			c := n.Cluster.Native("orders")
-			_, _, err := c.Groups().Create(t.Context(), "new", client.GroupSpec{Topics: []string{"orders"}}, client.Earliest())
+			_, err := c.Groups().Create(t.Context(), "new", client.GroupSpec{Topics: []string{"orders"}}, client.Earliest())
 			check(t, err)
 			consumer := must(c.OpenConsumer(t.Context(), "new", client.ConsumeOptions{Window: 1}))
 			sub := must(c.Subscribe(t.Context(), client.SubscribeOptions{Topics: []string{"orders"}, From: client.Earliest()}))

@@ -147,7 +147,7 @@ func TestErase(t *testing.T) {
 		}
 	}
 	waiting := 0
-	for _, err := range s.c.Schedules(ctx, false) {
+	for _, err := range s.c.Schedules(ctx, client.SchedulesOptions{}) {
 		must(nil, err)
 		waiting++
 	}

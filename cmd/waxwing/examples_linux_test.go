@@ -94,7 +94,7 @@ func createTopicAndGroup(t *testing.T, c *client.Client, name string, ackWait ti
 		t.Fatal(err)
 	}
 	spec := client.GroupSpec{Topics: []string{name}, AckWait: ackWait, Backoff: []time.Duration{0}}
-	if _, _, err := c.Groups().Create(t.Context(), name, spec, client.Start{}); err != nil {
+	if _, err := c.Groups().Create(t.Context(), name, spec, client.Start{}); err != nil {
 		t.Fatal(err)
 	}
 }

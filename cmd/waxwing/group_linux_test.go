@@ -85,7 +85,7 @@ func TestG01KillNine(t *testing.T) {
 	if _, err := admin.Topics().Create(t.Context(), "orders", client.TopicSpec{}); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := admin.Groups().Create(t.Context(), "billing", client.GroupSpec{Topics: []string{"orders"},
+	if _, err := admin.Groups().Create(t.Context(), "billing", client.GroupSpec{Topics: []string{"orders"},
 		AckWait: 1e9}, client.Earliest()); err != nil {
 		t.Fatal(err)
 	}

@@ -440,7 +440,7 @@ func TestDeadLettersFitMemory(t *testing.T) {
 	s.createTopic("large", smallPartitions)
 	s.createTopic("dead", 1)
 	records, c := s.burst("large", 1, largestBody, 300<<20), s.dial("admin", 0)
-	_, _, err := c.Groups().Create(s.ctx, "g", client.GroupSpec{Topics: []string{"large"}, AckWait: time.Hour,
+	_, err := c.Groups().Create(s.ctx, "g", client.GroupSpec{Topics: []string{"large"}, AckWait: time.Hour,
 		MaxDeliver: 1, DeadLetter: "dead"}, client.Earliest())
 	s.must(err)
 	member, err := c.OpenConsumer(s.ctx, "g", client.ConsumeOptions{Window: records})

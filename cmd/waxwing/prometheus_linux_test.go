@@ -181,7 +181,7 @@ func TestPrometheus(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, from := range map[string]client.Start{"behind": client.Earliest(), "current": client.Latest()} {
-		if _, _, err := c.Groups().Create(ctx, name, client.GroupSpec{Topics: []string{"orders"}}, from); err != nil {
+		if _, err := c.Groups().Create(ctx, name, client.GroupSpec{Topics: []string{"orders"}}, from); err != nil {
 			t.Fatal(err)
 		}
 	}

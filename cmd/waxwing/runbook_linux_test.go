@@ -138,7 +138,7 @@ func (s *runbookSite) startServices() {
 	s.check(agent.Start())
 	t.Cleanup(func() { agent.Wait() }) // the test's context has killed it
 	s.must("topic", "create", "orders")
-	_, _, err := billing.Groups().Create(t.Context(), "billing", client.GroupSpec{Topics: []string{"orders"}},
+	_, err := billing.Groups().Create(t.Context(), "billing", client.GroupSpec{Topics: []string{"orders"}},
 		client.Start{})
 	s.check(err)
 	s.stopPublishing = tick.Start(t.Context(), func(ctx context.Context) {

@@ -57,7 +57,7 @@ func TestScheduleKillNine(t *testing.T) {
 		}
 	}
 	work.Wait()
-	for waits, err := range c.Schedules(t.Context(), false) {
+	for waits, err := range c.Schedules(t.Context(), client.SchedulesOptions{}) {
 		t.Errorf("still there: %+v, %v", waits, err)
 	}
 	if info, err := c.Topics().Get(t.Context(), "later"); err != nil || info.Offsets[0].Next != records {

@@ -29,7 +29,7 @@ func open(t *testing.T, c *client.Client, name string) *waxwingcloudevents.Proto
 	_, err := c.Topics().Create(t.Context(), name, client.TopicSpec{})
 	require.NoError(t, err)
 	group := client.GroupSpec{Topics: []string{name}, AckWait: time.Hour, Backoff: []time.Duration{0}}
-	_, _, err = c.Groups().Create(t.Context(), name, group, client.Earliest())
+	_, err = c.Groups().Create(t.Context(), name, group, client.Earliest())
 	require.NoError(t, err)
 	p, err := waxwingcloudevents.Open(t.Context(), c, waxwingcloudevents.Options{Topic: name, Group: name})
 	require.NoError(t, err)

@@ -35,7 +35,7 @@ func (d *delivery) Finish(result error) error {
 	if protocol.IsACK(result) {
 		FromContext(d.ctx).Ack()
 	} else {
-		FromContext(d.ctx).NackReason(result.Error())
+		FromContext(d.ctx).NackWith(client.NackOptions{Reason: result.Error()})
 	}
 	return nil
 }

@@ -46,7 +46,7 @@ func (h harness) CreateSubscription(ctx context.Context, _ driver.Topic, _ strin
 	error) {
 	group := rand.Text()
 	spec := client.GroupSpec{Topics: []string{h.topic}, AckWait: time.Hour, Backoff: []time.Duration{0}}
-	_, _, err := h.client.Groups().Create(ctx, group, spec, client.Earliest())
+	_, err := h.client.Groups().Create(ctx, group, spec, client.Earliest())
 	return waxwinggocloud.NewSubscription(h.client, group, waxwinggocloud.SubscriptionOptions{}), func() {}, err
 }
 

@@ -35,7 +35,7 @@ func TestKeyAndShutdown(t *testing.T) {
 	topic := waxwinggocloud.OpenTopic(c, "orders", waxwinggocloud.TopicOptions{KeyName: "customer"})
 	check(topic.Send(ctx, &pubsub.Message{Metadata: map[string]string{"customer": "ada"}}))
 	check(topic.Shutdown(ctx))
-	_, _, err := c.Groups().Create(ctx, "billing", client.GroupSpec{Topics: []string{"orders"}}, client.Earliest())
+	_, err := c.Groups().Create(ctx, "billing", client.GroupSpec{Topics: []string{"orders"}}, client.Earliest())
 	check(err)
 	sub := waxwinggocloud.OpenSubscription(c, "billing", waxwinggocloud.SubscriptionOptions{})
 	m, err := sub.Receive(ctx)

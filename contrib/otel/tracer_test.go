@@ -45,7 +45,7 @@ func TestSpans(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, []string{"tracestate"}, r.Headers.Keys())
 
-	_, _, err = c.Groups().Create(ctx, "billing", client.GroupSpec{Topics: []string{"orders"}}, client.Earliest())
+	_, err = c.Groups().Create(ctx, "billing", client.GroupSpec{Topics: []string{"orders"}}, client.Earliest())
 	require.NoError(t, err)
 	busy := errors.New("busy")
 	var inHandler context.Context

@@ -133,7 +133,7 @@ bindings:
 	(<-messages).Ack()
 
 	_, err = ops.Revocations().Add(t.Context(), client.Revocation{Identity: "spiffe://test.example/client/billing"},
-		false)
+		client.RevokeOptions{})
 	require.NoError(t, err)
 	require.Nil(t, <-messages)
 }

@@ -56,7 +56,7 @@ func TestProxy(t *testing.T) {
 	}
 
 	entry := client.Revocation{Identity: "spiffe://test.example/client/shop"}
-	if _, err := s.Ops.Revocations().Add(t.Context(), entry, false); err != nil {
+	if _, err := s.Ops.Revocations().Add(t.Context(), entry, client.RevokeOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	_, err := proxy.Open(t.Context(), proxy.Options{Brokers: []string{s.Nodes["n1"].HTTPSAddr()},

@@ -65,7 +65,7 @@ func revoked(c *cell) {
 	producer, consumer := c.start("producer", driver.Job{Action: driver.Produce}, plain(0)), c.consumer()
 	c.produceUntil(producer, "a record was read", func() bool { return consumer.count(driver.Read) > 0 })
 	for _, p := range []*process{producer, consumer} {
-		_, err := c.native.Revocations().Add(c.ctx, client.Revocation{Identity: identityOf(p.name)}, false)
+		_, err := c.native.Revocations().Add(c.ctx, client.Revocation{Identity: identityOf(p.name)}, client.RevokeOptions{})
 		c.must(err)
 	}
 	secret, sent := c.publish(c.topic, 0, plain(-1)), len(producer.sent)

@@ -100,7 +100,7 @@ func Orders(count int) (records []client.Record) {
 
 // Group creates a group.
 func (s *Site) Group(name, pattern, deadLetterTopic string) {
-	_, _, err := s.Ops.Groups().Create(s.t.Context(), name,
+	_, err := s.Ops.Groups().Create(s.t.Context(), name,
 		client.GroupSpec{Topics: []string{pattern}, DeadLetter: deadLetterTopic}, client.Start{})
 	s.must(err)
 }

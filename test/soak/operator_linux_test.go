@@ -64,7 +64,7 @@ func (l *load) create() {
 	} {
 		spec.AckWait, spec.Backoff = ackWait, []time.Duration{100 * time.Millisecond}
 		l.await("create the group "+name, func(ctx context.Context) error {
-			_, _, err := l.admin.Groups().Create(ctx, name, spec, client.Earliest())
+			_, err := l.admin.Groups().Create(ctx, name, spec, client.Earliest())
 			return err
 		})
 	}
@@ -151,9 +151,10 @@ func saveSnapshot(n *nemesis) {
 }
 
 func pauseGroup(n *nemesis) {
-	for _, paused := range []bool{true, false} {
+	for _, change := range []func(*client.Groups, context.Context, string) (client.GroupInfo, error){
+		(*client.Groups).Pause, (*client.Groups).Resume} {
 		n.await("pause or resume", func(ctx context.Context) error {
-			_, err := n.admin.Groups().Pause(ctx, handlers, paused)
+			_, err := change(n.admin.Groups(), ctx, handlers)
 			return err
 		})
 		tick.Pause(n.ctx, n.upTo(2*time.Second))
@@ -177,7 +178,7 @@ func (l *load) abortTransactions() {
 // scrub makes a node check its segments. It logs damage, which fails the test.
 func scrub(n *nemesis) {
 	n.await("scrub", func(ctx context.Context) error {
-		_, err := n.admin.Storage().Scrub(ctx, true)
+		_, err := n.admin.Storage().StartScrub(ctx)
 		return err
 	})
 }

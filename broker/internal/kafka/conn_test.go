@@ -217,7 +217,7 @@ func TestSessionsEnd(t *testing.T) {
 		wantClosed(t, kafkatest.Dial(t, c.Nodes["n1"], "thief"), time.Second)
 		log.want(t, "refused.*thief.*connections_per_identity")
 		entry := client.Revocation{Identity: "spiffe://test.example/client/thief"}
-		if _, err := c.Native("root").Revocations().Add(t.Context(), entry, false); err != nil {
+		if _, err := c.Native("root").Revocations().Add(t.Context(), entry, client.RevokeOptions{}); err != nil {
 			t.Fatal(err)
 		}
 		wantClosed(t, thief, time.Second)

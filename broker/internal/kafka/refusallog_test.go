@@ -31,7 +31,7 @@ func TestEachRevokedClientOfAHostIsLogged(t *testing.T) {
 		}})
 		for _, name := range []string{"orders", "billing"} {
 			who := "spiffe://test.example/client/" + name
-			_, err := c.Native("admin").Revocations().Add(t.Context(), client.Revocation{Identity: who}, false)
+			_, err := c.Native("admin").Revocations().Add(t.Context(), client.Revocation{Identity: who}, client.RevokeOptions{})
 			if err != nil {
 				t.Fatal(err)
 			}

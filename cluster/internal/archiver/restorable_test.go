@@ -77,7 +77,7 @@ func TestTheHistoriesOfANodeAndItsCopyAreNotMixed(t *testing.T) {
 
 func (s *site) revoke(r client.Revocation) {
 	s.t.Helper()
-	_, err := s.client.Revocations().Add(s.t.Context(), r, true)
+	_, err := s.client.Revocations().Add(s.t.Context(), r, client.RevokeOptions{Force: true})
 	s.check(err)
 }
 
@@ -256,8 +256,8 @@ func TestDestructiveCommandsAreListedWithTheirAuthor(t *testing.T) {
 		s, ctx := startSite(t, 0), t.Context()
 		first := s.status().Restorable
 		_, purged := s.client.Topics().Purge(ctx, "orders")
-		_, _, created := s.client.Groups().Create(ctx, "g", client.GroupSpec{Topics: []string{"orders"}}, client.Earliest())
-		_, paused := s.client.Groups().Pause(ctx, "g", true)
+		_, created := s.client.Groups().Create(ctx, "g", client.GroupSpec{Topics: []string{"orders"}}, client.Earliest())
+		_, paused := s.client.Groups().Pause(ctx, "g")
 		s.check(errors.Join(purged, created, paused, s.client.Groups().Delete(ctx, "g")))
 		s.erase()
 		last := s.awaitComplete().Restorable

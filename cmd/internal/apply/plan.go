@@ -127,7 +127,7 @@ func (p *plan) compareGroup(name string, want *declared[client.GroupSpec]) {
 		if exists {
 			return errorOf(p.c.Groups().Alter(ctx, name, d.spec, d.names...))
 		}
-		_, _, err := p.c.Groups().Create(ctx, name, d.spec, want.from)
+		_, err := p.c.Groups().Create(ctx, name, d.spec, want.from)
 		return err
 	}}
 	if d.spec.DeadLetter != "" || len(d.spec.Topics) > 0 {

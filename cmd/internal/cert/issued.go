@@ -21,7 +21,7 @@ func newCertList(a *cli.App) *cobra.Command {
 	return &cobra.Command{Use: "ls", Short: "List the certificates that the brokers have issued or renewed",
 		Args: cli.Args(cobra.NoArgs),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, _ []string) error {
-			list, err := c.Certificates().List(ctx)
+			list, err := client.Collect(c.Certificates().List(ctx))
 			if err != nil {
 				return err
 			}
@@ -117,7 +117,7 @@ func withIssuer(ctx context.Context, c *client.Client, r client.Revocation) (cli
 	if r.Issuer != "" {
 		return r, nil
 	}
-	list, err := c.Certificates().List(ctx)
+	list, err := client.Collect(c.Certificates().List(ctx))
 	if err != nil {
 		return r, err
 	}

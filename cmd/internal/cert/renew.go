@@ -146,7 +146,7 @@ func askRevoked(ctx context.Context, a *cli.App, file string, text []byte) error
 	}
 	var list []client.Revocation
 	err = a.WithClient(ctx, func(ctx context.Context, c *client.Client) (err error) {
-		list, err = c.Revocations().List(ctx)
+		list, err = client.Collect(c.Revocations().List(ctx))
 		return err
 	})
 	if err != nil {

@@ -90,11 +90,11 @@ func (o *revokeOptions) run(ctx context.Context, a *cli.App,
 		var foreseen client.Revoked
 		if dry := o.RevokeOptions; o.Force && !o.DryRun { // who cuts off its own connection gets no answer
 			dry.DryRun = true
-			if foreseen, err = c.Revocations().AddWith(ctx, e, dry); err != nil {
+			if foreseen, err = c.Revocations().Add(ctx, e, dry); err != nil {
 				return err
 			}
 		}
-		done, err := c.Revocations().AddWith(ctx, e, o.RevokeOptions)
+		done, err := c.Revocations().Add(ctx, e, o.RevokeOptions)
 		if foreseen.CutsCaller && errors.Is(err, client.ErrRevoked) {
 			done, err = foreseen, nil
 		}
@@ -168,7 +168,7 @@ func newRevokeRemove(a *cli.App) *cobra.Command {
 
 // removeRevocation removes an entry. A missing entry is an error, so that a typo does not look like success.
 func removeRevocation(ctx context.Context, c *client.Client, e client.Revocation) error {
-	list, err := c.Revocations().List(ctx)
+	list, err := client.Collect(c.Revocations().List(ctx))
 	if err != nil {
 		return err
 	}
@@ -186,7 +186,7 @@ func removeRevocation(ctx context.Context, c *client.Client, e client.Revocation
 func newRevokeList(a *cli.App) *cobra.Command {
 	return &cobra.Command{Use: "ls", Short: "List the revocations", Args: cli.Args(cobra.NoArgs),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, _ []string) error {
-			list, err := c.Revocations().List(ctx)
+			list, err := client.Collect(c.Revocations().List(ctx))
 			if err != nil {
 				return err
 			}

@@ -139,7 +139,7 @@ func retire(ctx context.Context, a *cli.App, c *client.Client, authority *ca.Aut
 	for _, cert := range old {
 		// Never forced: cutting off the caller or the cluster is a decision for 'revoke add --force'.
 		_, err := c.Revocations().Add(ctx, client.Revocation{SPKI: fmt.Sprintf("%x", identity.SPKIHash(cert)),
-			Reason: "retired CA"}, false)
+			Reason: "retired CA"}, client.RevokeOptions{})
 		if err != nil {
 			return fmt.Errorf("retire %s: %w", cert.Subject, err)
 		}
@@ -170,7 +170,7 @@ func printUsers(a *cli.App, users []oldUser) error {
 func oldUsers(ctx context.Context, c *client.Client, authority *ca.Authority) (users []oldUser, err error) {
 	status, statusErr := c.Cluster().Status(ctx)
 	connections, silent, clientsErr := c.Cluster().Clients(ctx)
-	issued, err := c.Certificates().List(ctx)
+	issued, err := client.Collect(c.Certificates().List(ctx))
 	if err := cmp.Or(statusErr, clientsErr, err); err != nil {
 		return nil, err
 	}

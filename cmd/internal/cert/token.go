@@ -35,7 +35,7 @@ func newTokenList(a *cli.App) *cobra.Command {
 	return &cobra.Command{Use: "ls", Short: "List the tokens that can still be used, and who has created them",
 		Args: cli.Args(cobra.NoArgs),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, _ []string) error {
-			list, err := c.Certificates().ListTokens(ctx)
+			list, err := client.Collect(c.Certificates().ListTokens(ctx))
 			if err != nil {
 				return err
 			}

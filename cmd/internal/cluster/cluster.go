@@ -269,7 +269,7 @@ removed.`,
 					a.Infof("there is no other member")
 				}
 				for _, node := range list {
-					if err := c.Cluster().Remove(ctx, node, force); err != nil {
+					if err := c.Cluster().Remove(ctx, node, client.RemoveOptions{Force: force}); err != nil {
 						return err
 					}
 					if err := afterRemoval(ctx, a, c, node, revoke); err != nil {
@@ -296,7 +296,7 @@ func afterRemoval(ctx context.Context, a *cli.App, c *client.Client, node string
 	own, err := url.Parse(c.Welcome().Identity)
 	if err == nil {
 		entry := client.Revocation{Identity: "spiffe://" + own.Host + "/broker/" + node, Reason: "removed from the cluster"}
-		_, err = c.Revocations().Add(ctx, entry, false)
+		_, err = c.Revocations().Add(ctx, entry, client.RevokeOptions{})
 	}
 	if err != nil {
 		return fmt.Errorf("node %s is removed, but not revoked: %w", node, err)

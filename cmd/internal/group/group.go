@@ -42,7 +42,10 @@ there is only one partition), -1h for records of the last hour, or a time such a
 				return err
 			}
 			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				info, created, err := c.Groups().Create(ctx, name, s.Spec, from)
+				info, created, err := c.Groups().CreateIfMissing(ctx, name, s.Spec, from)
+				if err == nil && !created { // other settings are an error
+					info, err = c.Groups().Create(ctx, name, s.Spec, from)
+				}
 				if err != nil {
 					return err
 				}
@@ -109,13 +112,13 @@ func newGroupRemove(a *cli.App) *cobra.Command {
 }
 
 func newGroupPause(a *cli.App, word string, paused bool) *cobra.Command {
-	short := "Stop deliveries to a group"
+	short, change := "Stop deliveries to a group", (*client.Groups).Pause
 	if !paused {
-		short = "Resume deliveries to a paused group"
+		short, change = "Resume deliveries to a paused group", (*client.Groups).Resume
 	}
 	return &cobra.Command{Use: word + " GROUP", Short: short, Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, list []string) error {
-			_, err := c.Groups().Pause(ctx, list[0], paused)
+			_, err := change(c.Groups(), ctx, list[0])
 			return err
 		})}
 }

@@ -75,7 +75,7 @@ delivered when it was due, HELD shows the reason. The broker retries.`,
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, _ []string) error {
 			list := []client.Scheduled{}
 			t := &cli.Table{Head: []string{"ID", "TOPIC", "DUE", "PUBLISHER", "HELD"}}
-			for s, err := range c.Schedules(ctx, all) {
+			for s, err := range c.Schedules(ctx, client.SchedulesOptions{All: all}) {
 				if err != nil {
 					return err
 				}

@@ -104,7 +104,8 @@ func run(ctx context.Context, a *cli.App, o *SubOptions, d *client.Delivery) {
 		d.Release()
 	default:
 		a.Infof("record %d of %s: %s: %v", d.Offset, d.Topic, o.exec, err)
-		d.NackReason(strings.TrimSuffix(fmt.Sprintf("%v: %s", err, bytes.TrimSpace(complaint.tail)), ": "))
+		d.NackWith(client.NackOptions{Reason: strings.TrimSuffix(fmt.Sprintf("%v: %s", err, bytes.TrimSpace(complaint.tail)),
+			": ")})
 	}
 }
 

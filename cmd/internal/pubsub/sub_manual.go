@@ -78,7 +78,7 @@ func (m *manualAcks) settle(ctx context.Context, line string) error {
 		if delay, err = units.ParseDuration(rest); err != nil || delay < 0 {
 			return fmt.Errorf("%q: give a delay such as 30s", line)
 		}
-		d.NackReasonDelay(reason, delay)
+		d.NackWith(client.NackOptions{Reason: reason, Delay: new(delay)})
 	case word == "term" && rest != "":
 		err = d.Term(ctx, rest)
 	default:

@@ -48,7 +48,7 @@ func storageStatus(ctx context.Context, a *cli.App, c *client.Client, extents bo
 		return err
 	}
 	for i := 0; extents && i < len(info.Segments); i++ {
-		if info.Segments[i].Extents, err = c.Storage().Extents(ctx, info.Segments[i].Name); err != nil {
+		if info.Segments[i].Extents, err = client.Collect(c.Storage().Extents(ctx, info.Segments[i].Name)); err != nil {
 			return err
 		}
 	}
@@ -121,13 +121,17 @@ Without this command, the node checks each segment once per storage.scrub_interv
 const scrubPollInterval = time.Second
 
 func storageScrub(ctx context.Context, a *cli.App, c *client.Client, start, wait bool) error {
-	s, err := c.Storage().Scrub(ctx, start)
+	first := c.Storage().ScrubStatus
+	if start {
+		first = c.Storage().StartScrub
+	}
+	s, err := first(ctx)
 	for err == nil && wait && s.Due > 0 {
 		a.Infof("%d of %d segments left, %s", s.Due, s.Sealed, cli.Bytes(s.DueBytes))
 		if !tick.Pause(ctx, scrubPollInterval) {
 			return context.Cause(ctx)
 		}
-		s, err = c.Storage().Scrub(ctx, false)
+		s, err = c.Storage().ScrubStatus(ctx)
 	}
 	if err != nil {
 		return err

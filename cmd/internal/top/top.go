@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"iter"
 	"slices"
 	"strings"
 	"time"
@@ -82,13 +81,13 @@ type view struct {
 }
 
 func load(ctx context.Context, c *client.Client) (v view, err error) {
-	if v.Topics, err = collect(c.Topics().List(ctx, ">")); err != nil {
+	if v.Topics, err = client.Collect(c.Topics().List(ctx, ">")); err != nil {
 		return v, err
 	}
 	slices.SortStableFunc(v.Topics, func(a, b client.TopicInfo) int {
 		return cmp.Or(cmp.Compare(b.BytesPerSecond, a.BytesPerSecond), cmp.Compare(b.Bytes, a.Bytes))
 	})
-	if v.Groups, err = collect(c.Groups().ListWithLag(ctx)); err != nil {
+	if v.Groups, err = client.Collect(c.Groups().ListWithLag(ctx)); err != nil {
 		return v, err
 	}
 	slices.SortStableFunc(v.Groups, func(a, b client.GroupInfo) int { return cmp.Compare(b.Lag.Records, a.Lag.Records) })
@@ -102,17 +101,6 @@ func load(ctx context.Context, c *client.Client) (v view, err error) {
 	}
 	slices.SortFunc(v.Traffic, protocol.BusiestFirst)
 	return v, err
-}
-
-func collect[T any](items iter.Seq2[T, error]) ([]T, error) {
-	list := []T{}
-	for item, err := range items {
-		if err != nil {
-			return nil, err
-		}
-		list = append(list, item)
-	}
-	return list, nil
 }
 
 // screen returns what replaces the content of a terminal. It overwrites each line, so nothing flickers.

@@ -136,11 +136,11 @@ func refusals(t *testing.T, c *brokertest.Cluster, _ *client.Client) {
 
 func bothKinds(t *testing.T, c *brokertest.Cluster, ops *client.Client) {
 	ctx, groups, spec := t.Context(), ops.Groups(), client.GroupSpec{Topics: []string{"orders"}}
-	_, _, err := groups.Create(ctx, "billing", spec, client.Earliest())
+	_, err := groups.Create(ctx, "billing", spec, client.Earliest())
 	want(t, errors.Is(err, client.ErrExists), true)
 	_, err = ops.OpenConsumer(ctx, "billing", client.ConsumeOptions{})
 	want(t, strings.Contains(fmt.Sprint(err), "is a Kafka group"), true)
-	_, _, err = groups.Create(ctx, "jobs", spec, client.Earliest())
+	_, err = groups.Create(ctx, "jobs", spec, client.Earliest())
 	want(t, err, nil)
 	m := connect(t, c.Nodes["n1"], "ops", "jobs")
 	want(t, fmt.Sprint(m.join(), m.commit("orders", 0, ""), m.delete()), "23 23 69")
@@ -204,7 +204,7 @@ func revokedMember(t *testing.T, c *brokertest.Cluster, ops *client.Client) {
 	time.Sleep(6 * time.Second)
 	want(t, m.describe().State, "Stable")
 	_, err := ops.Revocations().Add(t.Context(),
-		client.Revocation{Identity: "spiffe://test.example/client/stolen"}, false)
+		client.Revocation{Identity: "spiffe://test.example/client/stolen"}, client.RevokeOptions{})
 	want(t, err, nil)
 	time.Sleep(6 * time.Second)
 	want(t, m.describe().State, "Empty")
@@ -315,7 +315,7 @@ func TestAnyTextIsAGroupID(t *testing.T) {
 		for i, id := range ids {
 			want(t, connect(t, c.Nodes["n1"], fmt.Sprint("c", i), id).delete(), 0)
 		}
-		_, _, err = ops.Groups().Create(t.Context(), "a b", client.GroupSpec{Topics: []string{"orders"}}, client.Earliest())
+		_, err = ops.Groups().Create(t.Context(), "a b", client.GroupSpec{Topics: []string{"orders"}}, client.Earliest())
 		want(t, errors.Is(err, client.ErrInvalid), true)
 	})
 }

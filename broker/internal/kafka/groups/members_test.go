@@ -69,7 +69,7 @@ func TestRevokedCertificateEndsItsMembershipAtOnce(t *testing.T) {
 		revoke := func(cert *ca.Issued) {
 			key := identity.SPKIHash(cert.Leaf)
 			_, err := c.Native("ops").Revocations().Add(t.Context(),
-				client.Revocation{SPKI: hex.EncodeToString(key[:])}, false)
+				client.Revocation{SPKI: hex.EncodeToString(key[:])}, client.RevokeOptions{})
 			want(t, err, nil)
 			time.Sleep(100 * time.Millisecond)
 		}

@@ -248,7 +248,7 @@ func TestRightsEndWhileAFetchWaits(t *testing.T) {
 		ctx := t.Context()
 		s.publish("secret", client.Record{})
 		s.publish("dead", client.Record{})
-		_, _, err := s.native.Groups().Create(ctx, "g", client.GroupSpec{Topics: []string{"secret"}, DeadLetter: "dead"},
+		_, err := s.native.Groups().Create(ctx, "g", client.GroupSpec{Topics: []string{"secret"}, DeadLetter: "dead"},
 			client.Earliest())
 		must(t, err)
 		member, err := s.native.OpenConsumer(ctx, "g", client.ConsumeOptions{})
@@ -277,7 +277,8 @@ func TestRightsEndWhileAFetchWaits(t *testing.T) {
 		}
 
 		answer = s.poll(1, 2, "dead")
-		_, err = s.native.Revocations().Add(ctx, client.Revocation{Identity: "spiffe://test.example/client/kafka"}, true)
+		_, err = s.native.Revocations().Add(ctx, client.Revocation{Identity: "spiffe://test.example/client/kafka"},
+			client.RevokeOptions{Force: true})
 		must(t, err)
 		s.publish("dead", client.Record{})
 		if p, _ := answer(); p != nil {

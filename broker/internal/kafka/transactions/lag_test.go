@@ -15,7 +15,7 @@ import (
 
 // startGroups creates the groups native and kafka at the start of topic a.
 func (w *world) startGroups() {
-	_, _, err := w.native.Groups().Create(w.t.Context(), "native", client.GroupSpec{Topics: []string{"a"}},
+	_, err := w.native.Groups().Create(w.t.Context(), "native", client.GroupSpec{Topics: []string{"a"}},
 		client.Earliest())
 	want(w.t, err, nil)
 	a := kafkatest.Do[*kmsg.OffsetCommitResponse](kafkatest.Dial(w.t, w.AwaitLeader(), "app"), &kmsg.OffsetCommitRequest{
@@ -64,7 +64,7 @@ func TestLagLeavesOutWhatIsFilteredOrSettled(t *testing.T) {
 	inWorld(t, brokertest.Options{}, func(t *testing.T, w *world) {
 		ctx := t.Context()
 		for name, filters := range map[string][]client.HeaderFilter{"all": nil, "none": {{Name: "kind"}}} {
-			_, _, err := w.native.Groups().Create(ctx, name, client.GroupSpec{Topics: []string{"a"}, Filters: filters},
+			_, err := w.native.Groups().Create(ctx, name, client.GroupSpec{Topics: []string{"a"}, Filters: filters},
 				client.Earliest())
 			want(t, err, nil)
 		}

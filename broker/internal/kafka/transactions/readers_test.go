@@ -15,7 +15,7 @@ func TestNewGroupGetsAllOfAnOpenTransaction(t *testing.T) {
 		ctx, p := t.Context(), w.producer("app", "p")
 		w.publish("a", "before")
 		want(t, p.Produce("a", "debit"), 0)
-		_, _, err := w.native.Groups().Create(ctx, "g", client.GroupSpec{Topics: []string{"a"}}, client.Latest())
+		_, err := w.native.Groups().Create(ctx, "g", client.GroupSpec{Topics: []string{"a"}}, client.Latest())
 		want(t, err, nil)
 		want(t, p.Produce("a", "credit")|p.End(true), 0)
 		consumer, err := w.native.OpenConsumer(ctx, "g", client.ConsumeOptions{})

@@ -205,7 +205,7 @@ func TestKafkaConsumersNoticeARecovery(t *testing.T) {
 func TestOtherClientsNoticeARecovery(t *testing.T) {
 	onEveryWayBack(t, func(t *testing.T, w *world, way string) {
 		ctx, reader := t.Context(), w.Native("reader")
-		_, _, err := reader.Groups().Create(ctx, "n", client.GroupSpec{Topics: []string{"a"}}, client.Earliest())
+		_, err := reader.Groups().Create(ctx, "n", client.GroupSpec{Topics: []string{"a"}}, client.Earliest())
 		want(t, err, nil)
 		sub, err := reader.Subscribe(ctx, client.SubscribeOptions{Topics: []string{"a"}})
 		want(t, err, nil)

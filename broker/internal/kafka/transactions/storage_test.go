@@ -106,7 +106,7 @@ func TestNoDeadLetterOfAnUncommittedRecord(t *testing.T) {
 	inWorld(t, brokertest.Options{}, func(t *testing.T, w *world) {
 		p := w.producer("app", "p")
 		want(t, p.Produce("a", "aborted-1")|p.End(false)|p.Produce("a", "open-1"), 0)
-		_, _, err := w.native.Groups().Create(t.Context(), "g", client.GroupSpec{Topics: []string{"a"}, DeadLetter: "b"},
+		_, err := w.native.Groups().Create(t.Context(), "g", client.GroupSpec{Topics: []string{"a"}, DeadLetter: "b"},
 			client.Earliest())
 		info, _ := w.native.Topics().Get(t.Context(), "a")
 		want(t, err, nil)

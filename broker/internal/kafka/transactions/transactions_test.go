@@ -155,7 +155,7 @@ func TestWaitingReadersWakeWhenATransactionEnds(t *testing.T) {
 		readers := map[string]func(context.Context) (*client.Message, error){"subscription": sub.Next}
 		for name, spec := range map[string]client.GroupSpec{"plain": {}, "ordered": {Order: client.OrderKey}} {
 			spec.Topics = []string{"a"}
-			_, _, err = w.native.Groups().Create(ctx, name, spec, client.Earliest())
+			_, err = w.native.Groups().Create(ctx, name, spec, client.Earliest())
 			want(t, err, nil)
 			consumer, err := w.native.OpenConsumer(ctx, name, client.ConsumeOptions{})
 			want(t, err, nil)
@@ -266,7 +266,7 @@ func TestClientsWithoutKIP890(t *testing.T) {
 func TestBrokerAborts(t *testing.T) {
 	revoke := func(entry func(*x509.Certificate) client.Revocation) func(*world, *x509.Certificate) {
 		return func(w *world, leaf *x509.Certificate) {
-			_, err := w.native.Revocations().Add(w.t.Context(), entry(leaf), false)
+			_, err := w.native.Revocations().Add(w.t.Context(), entry(leaf), client.RevokeOptions{})
 			want(w.t, err, nil)
 		}
 	}

@@ -76,7 +76,7 @@ func ratesAndLag(t *testing.T, s *pagetest.Site, ops *webtest.Client) {
 	s.Publish("orders.secret", pagetest.Orders(100)...)
 	s.Group("billing", "orders.>", "")
 	spec := client.GroupSpec{Topics: []string{"*.eu", "orders.eu"}} // both match, but it counts once
-	if _, _, err := s.Ops.Groups().Create(t.Context(), "audit", spec, client.Start{}); err != nil {
+	if _, err := s.Ops.Groups().Create(t.Context(), "audit", spec, client.Start{}); err != nil {
 		t.Fatal(err)
 	}
 	get(ops, "record?topic=orders.eu").Want(200)
@@ -186,7 +186,7 @@ func revoked(t *testing.T, s *pagetest.Site, _ *webtest.Client) {
 	billing := s.Client("billing")
 	get(billing, "groups").Want(200)
 	entry := client.Revocation{Identity: "spiffe://test.example/client/billing"}
-	if _, err := s.Ops.Revocations().Add(t.Context(), entry, false); err != nil {
+	if _, err := s.Ops.Revocations().Add(t.Context(), entry, client.RevokeOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	if r, err := billing.HTTP.Get(billing.URL + "/groups"); err == nil { // else the connection has ended already

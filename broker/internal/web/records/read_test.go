@@ -177,7 +177,7 @@ func TestSlowReader(t *testing.T) {
 		}
 		stop("revoked", func() {
 			f.must(f.native.Revocations().Add(f.t.Context(),
-				client.Revocation{Identity: "spiffe://test.example/client/revoked"}, false))
+				client.Revocation{Identity: "spiffe://test.example/client/revoked"}, client.RevokeOptions{}))
 		})
 		f.wantRead("big", "key=none", "") // credit is returned up to the end
 		stop("denied", func() { f.deny("big") })

@@ -127,7 +127,7 @@ func newNativeLeaser(f fixture) leaser {
 }
 
 func (l nativeLeaser) take(most int) (got []string) {
-	l.native.Groups().Pause(l.Context(), l.name, false)
+	l.native.Groups().Resume(l.Context(), l.name)
 	for len(got) < most {
 		list, _ := l.consumer.Fetch(l.Context(), most-len(got), time.Millisecond)
 		if len(list) == 0 {
@@ -138,7 +138,7 @@ func (l nativeLeaser) take(most int) (got []string) {
 			l.held[got[len(got)-1]] = d
 		}
 	}
-	l.native.Groups().Pause(l.Context(), l.name, true)
+	l.native.Groups().Pause(l.Context(), l.name)
 	time.Sleep(200 * time.Millisecond) // for the recall
 	return got
 }
@@ -156,7 +156,7 @@ func (l nativeLeaser) settle(action, delivery string) bool {
 	case "nack":
 		d.Nack()
 	case "later":
-		d.NackReasonDelay("why", 30*time.Second)
+		d.NackWith(client.NackOptions{Reason: "why", Delay: new(30 * time.Second)})
 	case "release":
 		d.Release()
 	}

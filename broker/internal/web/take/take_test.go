@@ -48,7 +48,7 @@ func (f fixture) create(name, deadLetter string) {
 	}
 	spec := client.GroupSpec{Topics: []string{name}, AckWait: time.Hour, Backoff: []time.Duration{time.Hour},
 		DeadLetter: deadLetter}
-	if _, _, err := f.native.Groups().Create(f.Context(), name, spec, client.Start{}); err != nil {
+	if _, err := f.native.Groups().Create(f.Context(), name, spec, client.Start{}); err != nil {
 		f.Fatal(err)
 	}
 }
