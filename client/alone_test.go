@@ -7,15 +7,17 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/test/brokertest"
 )
 
 // TestCallerWritesRecordThatIsAlone: a program that waits for each record writes it itself, but only where that can
 // neither block it nor split a burst.
 func TestCallerWritesRecordThatIsAlone(t *testing.T) {
-	cluster := brokertest.NewCluster(t, brokertest.Options{})
-	cluster.Start(cluster.IDs...)
-	c, records := cluster.Native("orders"), 0
+	options, stop := devBroker()
+	defer stop()
+	c, err := client.Dial(t.Context(), options)
+	check(t, err)
+	defer c.Close(t.Context())
+	records := 0
 	// Each record has its own body. The result says who wrote the last one.
 	byCaller := func(padding int) bool {
 		t.Helper()
@@ -52,13 +54,11 @@ func TestCallerWritesRecordThatIsAlone(t *testing.T) {
 		t.Error("the caller wrote the first record after a burst")
 	}
 
-	cert := cluster.PKI.Client("orders")
-	c, err := client.Dial(t.Context(), client.Options{CertPEM: cert.CertPEM, KeyPEM: cert.KeyPEM,
-		CAPEM: cluster.PKI.RootsPEM(), ServerName: "localhost", Servers: []string{cluster.Leader().Addr},
-		Dialer: func(ctx context.Context, network, address string) (net.Conn, error) {
-			conn, err := cluster.DialContext(ctx, network, address)
-			return struct{ net.Conn }{conn}, err
-		}})
+	options.Dialer = func(ctx context.Context, network, address string) (net.Conn, error) {
+		conn, err := new(net.Dialer).DialContext(ctx, network, address)
+		return struct{ net.Conn }{conn}, err
+	}
+	c, err = client.Dial(t.Context(), options)
 	check(t, err)
 	defer c.Close(t.Context())
 	for range 10 {

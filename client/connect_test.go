@@ -12,6 +12,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/test/clienttest"
 )
 
 func TestDialRefused(t *testing.T) {
@@ -127,7 +128,7 @@ func TestReconnectResumes(t *testing.T) {
 func TestReconnectBacksOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newFixture(t)
-		w.wrapConns(func(c net.Conn) net.Conn { return &breakingConn{Conn: c, left: 6000} })
+		w.wrapConns(func(c net.Conn) net.Conn { return clienttest.Breaking(c, 6000) })
 		w.broker.onFrame = func(fc *fakeConn, id uint64, m protocol.Message) bool {
 			if _, hello := m.(*protocol.Hello); !hello {
 				return false

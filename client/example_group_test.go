@@ -10,18 +10,14 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/waxwingtest"
 )
 
 // A service consumes in a group. Start it several times, and the instances share the records.
 func Example() {
-	broker, err := waxwingtest.Start(waxwingtest.Options{})
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer broker.Close()
+	options, stopBroker := devBroker() // in production: client.OptionsFromEnv
+	defer stopBroker()
 	ctx := context.Background()
-	c, err := client.Dial(ctx, broker.ClientOptions("shop")) // in production: client.OptionsFromEnv
+	c, err := client.Dial(ctx, options)
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -48,19 +44,16 @@ func Example() {
 	if !errors.Is(err, context.Canceled) {
 		log.Fatal(err)
 	}
-	// Output: 3 apples from spiffe://test.example/client/shop
+	// Output: 3 apples from spiffe://dev.waxwing.local/client/me
 }
 
 // A failure does not end Consume. The record returns after the backoff, and becomes a dead letter with the last error
 // after MaxDeliver deliveries. OnError sees each failure.
 func ExampleClient_Consume() {
-	broker, err := waxwingtest.Start(waxwingtest.Options{})
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer broker.Close()
+	options, stopBroker := devBroker() // in production: client.OptionsFromEnv
+	defer stopBroker()
 	ctx := context.Background()
-	c, err := client.Dial(ctx, broker.ClientOptions("shop")) // in production: client.OptionsFromEnv
+	c, err := client.Dial(ctx, options)
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -80,11 +73,11 @@ func ExampleClient_Consume() {
 
 	running, stop := signal.NotifyContext(ctx, os.Interrupt)
 	defer stop()
-	options := client.ConsumeOptions{OnError: func(d *client.Delivery, err error) error {
+	consume := client.ConsumeOptions{OnError: func(d *client.Delivery, err error) error {
 		fmt.Printf("attempt %d: %v\n", d.Attempt, err)
 		return nil // continue
 	}}
-	err = c.Consume(running, "billing", options, func(_ context.Context, d *client.Delivery) error {
+	err = c.Consume(running, "billing", consume, func(_ context.Context, d *client.Delivery) error {
 		if d.Attempt == 1 {
 			return errors.New("the database is busy")
 		}
@@ -102,13 +95,10 @@ func ExampleClient_Consume() {
 
 // A Consumer lets the program fetch many records at once, and settle each one itself.
 func ExampleClient_OpenConsumer() {
-	broker, err := waxwingtest.Start(waxwingtest.Options{})
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer broker.Close()
+	options, stopBroker := devBroker() // in production: client.OptionsFromEnv
+	defer stopBroker()
 	ctx := context.Background()
-	c, err := client.Dial(ctx, broker.ClientOptions("shop")) // in production: client.OptionsFromEnv
+	c, err := client.Dial(ctx, options)
 	if err != nil {
 		log.Fatal(err)
 	}

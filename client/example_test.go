@@ -9,17 +9,12 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/waxwingtest"
 )
 
 // A subscription reads all records of its topics, and the broker keeps no position for it.
 func ExampleClient_Subscribe() {
-	broker, err := waxwingtest.Start(waxwingtest.Options{})
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer broker.Close()
-	options := broker.ClientOptions("orders") // in production: client.OptionsFromEnv
+	options, stopBroker := devBroker() // in production: client.OptionsFromEnv
+	defer stopBroker()
 	ctx := context.Background()
 
 	c, err := client.Dial(ctx, options)
@@ -48,18 +43,14 @@ func ExampleClient_Subscribe() {
 	}
 	// Output:
 	// stored at offset 0
-	// 3 apples from spiffe://test.example/client/orders
+	// 3 apples from spiffe://dev.waxwing.local/client/me
 }
 
 // Records that are published without waiting are sent together. Keep the futures, or call Flush, to learn their
 // outcomes.
 func ExampleClient_PublishAsync() {
-	broker, err := waxwingtest.Start(waxwingtest.Options{})
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer broker.Close()
-	options := broker.ClientOptions("orders") // in production: client.OptionsFromEnv
+	options, stopBroker := devBroker() // in production: client.OptionsFromEnv
+	defer stopBroker()
 	ctx := context.Background()
 	c, err := client.Dial(ctx, options)
 	if err != nil {
@@ -81,12 +72,8 @@ func ExampleClient_PublishAsync() {
 }
 
 func ExampleClient_SubscribeFunc() {
-	broker, err := waxwingtest.Start(waxwingtest.Options{})
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer broker.Close()
-	options := broker.ClientOptions("orders") // in production: client.OptionsFromEnv
+	options, stopBroker := devBroker() // in production: client.OptionsFromEnv
+	defer stopBroker()
 	ctx := context.Background()
 	c, err := client.Dial(ctx, options)
 	if err != nil {
@@ -147,12 +134,8 @@ func ExampleUnknownOutcomeError() {
 
 // Events tell what the client does on its own.
 func ExampleOptions_onEvent() {
-	broker, err := waxwingtest.Start(waxwingtest.Options{})
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer broker.Close()
-	options := broker.ClientOptions("orders") // in production: client.OptionsFromEnv
+	options, stopBroker := devBroker() // in production: client.OptionsFromEnv
+	defer stopBroker()
 	connected := make(chan string, 1)
 	options.OnEvent = func(e client.Event) {
 		switch e := e.(type) {
@@ -168,16 +151,12 @@ func ExampleOptions_onEvent() {
 	}
 	defer c.Close(context.Background())
 	fmt.Println("connected to node", <-connected)
-	// Output: connected to node n1
+	// Output: connected to node dev
 }
 
 func ExampleClient_Topics() {
-	broker, err := waxwingtest.Start(waxwingtest.Options{})
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer broker.Close()
-	options := broker.ClientOptions("orders") // in production: client.OptionsFromEnv
+	options, stopBroker := devBroker() // in production: client.OptionsFromEnv
+	defer stopBroker()
 	ctx := context.Background()
 	c, err := client.Dial(ctx, options)
 	if err != nil {
@@ -202,12 +181,8 @@ func ExampleClient_Topics() {
 }
 
 func ExampleClient_WhoAmI() {
-	broker, err := waxwingtest.Start(waxwingtest.Options{})
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer broker.Close()
-	options := broker.ClientOptions("orders") // in production: client.OptionsFromEnv
+	options, stopBroker := devBroker() // in production: client.OptionsFromEnv
+	defer stopBroker()
 	ctx := context.Background()
 	c, err := client.Dial(ctx, options)
 	if err != nil {
@@ -219,19 +194,15 @@ func ExampleClient_WhoAmI() {
 		log.Fatal(err)
 	}
 	fmt.Println(me.Principal)
-	// Output: spiffe://test.example/client/orders
+	// Output: spiffe://dev.waxwing.local/client/me
 }
 
 // A failure of TLS says what is wrong, with which certificate, and what to do.
 func ExampleTLSError() {
-	broker, err := waxwingtest.Start(waxwingtest.Options{})
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer broker.Close()
-	options := broker.ClientOptions("orders") // in production: client.OptionsFromEnv
+	options, stopBroker := devBroker() // in production: client.OptionsFromEnv
+	defer stopBroker()
 	options.ServerName = "elsewhere.example.org"
-	_, err = client.Dial(context.Background(), options)
+	_, err := client.Dial(context.Background(), options)
 	if failed, ok := errors.AsType[*client.TLSError](err); ok {
 		fmt.Println(failed.What)
 		fmt.Println("expected:", failed.Expected)
@@ -253,13 +224,10 @@ func ExampleHeaders() {
 }
 
 func ExampleClient_Request() {
-	broker, err := waxwingtest.Start(waxwingtest.Options{})
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer broker.Close()
+	options, stopBroker := devBroker() // in production: client.OptionsFromEnv
+	defer stopBroker()
 	ctx := context.Background()
-	c, err := client.Dial(ctx, broker.ClientOptions("shop")) // in production: client.OptionsFromEnv
+	c, err := client.Dial(ctx, options)
 	if err != nil {
 		log.Fatal(err)
 	}

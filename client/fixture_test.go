@@ -2,13 +2,13 @@ package client_test
 
 import (
 	"context"
-	"fmt"
 	"net"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/test/clienttest"
 	"github.com/waxwing-mq/waxwing/test/memnet"
 )
 
@@ -72,36 +72,6 @@ func (w *fixture) dial(change ...func(*client.Options)) *client.Client {
 	return c
 }
 
-// breakingConn is a connection that breaks after some bytes have gone either way.
-type breakingConn struct {
-	net.Conn
-	mu   sync.Mutex
-	left int // guarded by mu
-}
-
-func (f *breakingConn) countBytes(n int) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.left -= n; f.left <= 0 {
-		f.Conn.Close()
-	}
-}
-
-func (f *breakingConn) Read(b []byte) (int, error) {
-	n, err := f.Conn.Read(b)
-	f.countBytes(n)
-	return n, err
-}
-
-func (f *breakingConn) Write(b []byte) (int, error) {
-	n, err := f.Conn.Write(b)
-	f.countBytes(n)
-	return n, err
-}
-
-// body returns the body of record i.
-func body(i int) []byte { return fmt.Appendf(nil, "record %06d", i) }
-
 // wantRecords checks that a partition holds records 0 to n-1 once and in order.
 func (w *fixture) wantRecords(topic string, n int) {
 	w.t.Helper()
@@ -116,15 +86,15 @@ func (w *fixture) wantRecords(topic string, n int) {
 	}
 }
 
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-// errOf returns the error among the results of a call.
-func errOf(results ...any) error {
-	err, _ := results[len(results)-1].(error)
-	return err
-}
+var (
+	check         = clienttest.Check
+	errOf         = clienttest.ErrOf
+	body          = clienttest.Body
+	publishMany   = clienttest.PublishMany
+	publishRounds = clienttest.PublishRounds
+	subscribe     = clienttest.Subscribe
+	readAll       = clienttest.ReadAll
+	wantBodies    = clienttest.WantBodies
+	replace       = clienttest.Replace
+	startLoad     = clienttest.StartLoad
+)

@@ -11,10 +11,12 @@ import (
 // TestIdleTopics: the producer forgets a topic that it does not use. A later record there is no duplicate.
 func TestIdleTopics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, c := memoryNode(t)
-		publish(t, c, "idle", client.Record{})
+		w := newFixture(t)
+		w.broker.autoCreate = true
+		c := w.dial()
+		check(t, errOf(c.Publish(t.Context(), "idle", client.Record{})))
 		for range 4 {
-			publish(t, c, "busy", client.Record{})
+			check(t, errOf(c.Publish(t.Context(), "busy", client.Record{})))
 			time.Sleep(160 * time.Second)
 		}
 		if known, active := c.ProducerTopics(); known != 1 || active != 0 {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
-	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,26 +13,8 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/test/clienttest"
 )
-
-// publishRounds publishes to the topics t.0, t.1 and so on, and calls between after each round. Every record must get
-// the offset of its round.
-func publishRounds(t *testing.T, c *client.Client, topics, rounds int, between func(round int)) {
-	t.Helper()
-	var futures []*client.Future
-	for round := range rounds {
-		for i := range topics {
-			futures = append(futures, c.PublishAsync(t.Context(), fmt.Sprint("t.", i), client.Record{Body: body(round)}))
-		}
-		between(round)
-	}
-	for i, f := range futures {
-		ack, err := f.Wait(t.Context())
-		if err != nil || ack.Offset != int64(i/topics) || ack.Topic != fmt.Sprint("t.", i%topics) {
-			t.Fatalf("record %d: %+v, %v", i, ack, err)
-		}
-	}
-}
 
 // answerSlowly makes the broker take a second for each request, and returns their count by kind.
 func (w *fixture) answerSlowly() map[protocol.Kind]int {
@@ -72,7 +53,7 @@ func TestManyTopicsThroughFailures(t *testing.T) {
 		w := newFixture(t)
 		w.broker.autoCreate = true
 		random, later := rand.New(rand.NewPCG(1, 2)), 0
-		w.wrapConns(func(c net.Conn) net.Conn { return &breakingConn{Conn: c, left: 30_000} })
+		w.wrapConns(func(c net.Conn) net.Conn { return clienttest.Breaking(c, 30_000) })
 		w.answerWith(func(c *fakeConn, id uint64, m protocol.Message) bool {
 			p, ok := m.(*protocol.Publish)
 			if !ok {
@@ -102,24 +83,6 @@ func TestManyTopicsThroughFailures(t *testing.T) {
 		if synctest.Wait(); later == 0 || w.broker.duplicates == 0 || w.broker.hellos < 2 {
 			t.Errorf("%d failures inside frames, %d repeats, %d connections", later, w.broker.duplicates, w.broker.hellos)
 		}
-	})
-}
-
-// TestManyTopicsThroughFailover: a follower forwards the frames while the leader stops and the connection breaks.
-func TestManyTopicsThroughFailover(t *testing.T) {
-	withCluster(t, func(t *testing.T, s *testCluster) {
-		follower := s.follower()
-		c := s.dial(follower, func(o *client.Options) { o.StayOnServer, o.WindowBytes = true, 4<<10 })
-		publishRounds(t, c, 50, 30, func(round int) {
-			switch round {
-			case 10:
-				s.Kill(s.IDs[slices.IndexFunc(s.IDs, func(id string) bool { return s.Nodes[id] == s.Leader() })])
-			case 20:
-				s.mu.Lock()
-				defer s.mu.Unlock()
-				s.conns[follower.Addr][0].Close()
-			}
-		})
 	})
 }
 

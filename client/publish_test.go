@@ -9,6 +9,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/test/clienttest"
 	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
@@ -27,30 +28,6 @@ func TestPublish(t *testing.T) {
 	})
 }
 
-// publishMany publishes n records and waits for all; acks must be in order.
-func publishMany(t *testing.T, c *client.Client, n int) (duplicates int) {
-	t.Helper()
-	futures := make([]*client.Future, n)
-	for i := range n {
-		futures[i] = c.PublishAsync(t.Context(), "orders", client.Record{Body: body(i)})
-	}
-	for i, f := range futures {
-		ack, err := f.Wait(t.Context())
-		if err != nil {
-			t.Errorf("record %d: %v", i, err)
-			return
-		}
-		if ack.Offset != int64(i) {
-			t.Errorf("record %d has offset %d", i, ack.Offset)
-			return
-		}
-		if ack.Duplicate {
-			duplicates++
-		}
-	}
-	return duplicates
-}
-
 // smallBatches makes many batches out of few records.
 func smallBatches(o *client.Options) { o.BatchBytes, o.WindowBytes = 512, 16<<10 }
 
@@ -61,7 +38,7 @@ func TestPublishThroughCuts(t *testing.T) {
 		w.broker.create("orders", 1)
 		seed := lane.Seed(t)
 		rnd := rand.New(rand.NewPCG(seed, 0))
-		w.wrapConns(func(c net.Conn) net.Conn { return &breakingConn{Conn: c, left: 8_000 + rnd.IntN(60_000)} })
+		w.wrapConns(func(c net.Conn) net.Conn { return clienttest.Breaking(c, 8_000+rnd.IntN(60_000)) })
 		c := w.dial(smallBatches)
 		const n = 20_000
 		publishMany(t, c, n)

@@ -13,47 +13,9 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/test/brokertest"
+	"github.com/waxwing-mq/waxwing/test/clienttest"
 	"github.com/waxwing-mq/waxwing/test/lane"
 )
-
-// readAll reads until the end and returns the bodies.
-func readAll(t *testing.T, sub *client.Subscription) []string {
-	t.Helper()
-	var bodies []string
-	for m, err := range sub.Messages(t.Context()) {
-		if err != nil {
-			t.Fatalf("after %d messages: %v", len(bodies), err)
-		}
-		bodies = append(bodies, string(m.Body))
-	}
-	return bodies
-}
-
-func wantBodies(t *testing.T, got []string, from, to int) {
-	t.Helper()
-	if len(got) != to-from {
-		t.Fatalf("%d messages, want %d", len(got), to-from)
-	}
-	for i, b := range got {
-		if b != string(body(from+i)) {
-			t.Fatalf("message %d is %q", i, b)
-		}
-	}
-}
-
-func subscribe(t *testing.T, c *client.Client, opts client.SubscribeOptions) *client.Subscription {
-	t.Helper()
-	if opts.Topics == nil {
-		opts.Topics = []string{"orders"}
-	}
-	sub, err := c.Subscribe(t.Context(), opts)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { sub.Close() })
-	return sub
-}
 
 func TestSubscribe(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -109,7 +71,7 @@ func TestSubscribeThroughCuts(t *testing.T) {
 		publishMany(t, c, n)
 		seed := lane.Seed(t)
 		rnd := rand.New(rand.NewPCG(seed, 0))
-		w.wrapConns(func(c net.Conn) net.Conn { return &breakingConn{Conn: c, left: 8_000 + rnd.IntN(100_000)} })
+		w.wrapConns(func(c net.Conn) net.Conn { return clienttest.Breaking(c, 8_000+rnd.IntN(100_000)) })
 		reader := w.dial()
 		sub := subscribe(t, reader,
 			client.SubscribeOptions{From: client.Earliest(), StopAtEnd: true, WindowBytes: 32 << 10})
@@ -343,20 +305,4 @@ func TestSubscribeBadOptions(t *testing.T) {
 			}
 		}
 	})
-}
-
-// TestSubscribeMissingTopic: a subscription to a topic that does not exist waits for it, and creates nothing.
-func TestSubscribeMissingTopic(t *testing.T) {
-	node := brokertest.Start(t, brokertest.Options{})
-	c := dialNode(t, nodeOptions(node, "orders"))
-	sub := subscribe(t, c, client.SubscribeOptions{Topics: []string{"later"}})
-	if _, err := c.Topics().Get(t.Context(), "later"); !errors.Is(err, client.ErrNotFound) {
-		t.Errorf("reading has created the topic: %v", err)
-	}
-	if _, err := c.Publish(t.Context(), "later", client.Record{Body: []byte("x")}); err != nil {
-		t.Fatal(err)
-	}
-	if m, err := sub.Next(t.Context()); err != nil || m.Offset != 0 {
-		t.Errorf("got %+v, %v", m, err)
-	}
 }

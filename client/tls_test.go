@@ -1,12 +1,9 @@
 package client_test
 
 import (
-	"context"
 	"crypto/tls"
 	"errors"
-	"os"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -142,53 +139,9 @@ func TestT17RotationUnderLoad(t *testing.T) {
 	for serial := first; serial == first; {
 		w.broker.cut()
 		serial = <-serials
-		<-load.acked
+		<-load.Acked
 	}
-	w.wantRecords("orders", load.stop())
-}
-
-func replace(t *testing.T, path string, text []byte) {
-	t.Helper()
-	if err := os.WriteFile(path+".new", text, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Rename(path+".new", path); err != nil {
-		t.Fatal(err)
-	}
-}
-
-// load publishes until it is stopped and fails the test if one record fails.
-type load struct {
-	t       *testing.T
-	ended   atomic.Bool
-	records chan int
-	acked   chan struct{} // receives when a record is acknowledged; closed at the end
-}
-
-func startLoad(t *testing.T, c *client.Client) *load {
-	l := &load{t: t, records: make(chan int, 1), acked: make(chan struct{})}
-	go func() {
-		defer close(l.acked)
-		n := 0
-		for ; !l.ended.Load(); n++ {
-			if _, err := c.Publish(context.Background(), "orders", client.Record{Body: body(n)}); err != nil {
-				t.Errorf("record %d: %v", n, err)
-				break
-			}
-			select {
-			case l.acked <- struct{}{}:
-			default:
-			}
-		}
-		l.records <- n
-	}()
-	return l
-}
-
-// stop returns how many records were acknowledged.
-func (l *load) stop() int {
-	l.ended.Store(true)
-	return <-l.records
+	w.wantRecords("orders", load.Stop())
 }
 
 // The certificate of a connection may expire; the client then reconnects, as with any other loss.

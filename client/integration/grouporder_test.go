@@ -1,0 +1,200 @@
+package integration
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/client"
+)
+
+// orderChecker checks that the records of a key are worked on one at a time and in order. Bodies are numbers from 0,
+// for each key.
+type orderChecker struct {
+	t    *testing.T
+	left sync.WaitGroup // records that are not done
+
+	mu   sync.Mutex
+	busy map[string]bool
+	done map[string]int
+}
+
+func (l *orderChecker) begin(d *client.Delivery) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.busy[string(d.Key)] {
+		l.t.Errorf("record %s of key %s while another one is worked on", d.Body, d.Key)
+	}
+	if want := strconv.Itoa(l.done[string(d.Key)]); string(d.Body) != want {
+		l.t.Errorf("record %s of key %s, delivery %d; %s is next", d.Body, d.Key, d.Attempt, want)
+	}
+	l.busy[string(d.Key)] = true
+}
+
+func (l *orderChecker) end(d *client.Delivery, done bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.busy[string(d.Key)] = false; done {
+		l.done[string(d.Key)]++
+	}
+}
+
+// work takes records until the member ends. Every third one fails at first.
+func (l *orderChecker) work(k *client.Consumer) {
+	for d, err := range k.Deliveries(context.Background()) { // until Close
+		if err != nil {
+			l.t.Error(err)
+			return
+		}
+		l.begin(d)
+		if d.Offset%3 == 0 && d.Attempt == 1 {
+			l.end(d, false)
+			d.Nack()
+			continue
+		}
+		l.end(d, true)
+		if err := d.AckSync(l.t.Context()); err != nil {
+			l.t.Error(err)
+		}
+		l.left.Done()
+	}
+}
+
+// publishKeys publishes records of each key in turn, one key having as many as all others together.
+func publishKeys(t *testing.T, c *client.Client, records, keys int) {
+	t.Helper()
+	var futures []*client.Future
+	next := make([]int, keys)
+	for i := range records {
+		key := 0
+		if i%2 == 1 {
+			key = i / 2 % keys
+		}
+		futures = append(futures,
+			c.PublishAsync(t.Context(), "orders",
+				client.Record{Key: fmt.Append(nil, "key", key), Body: strconv.AppendInt(nil, int64(next[key]), 10)}))
+		next[key]++
+	}
+	for _, f := range futures {
+		if _, err := f.Wait(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// TestGroupKeyOrder (O-08): the records of a key are worked on one at a time and in order, also when they fail, and
+// when members come and go.
+func TestGroupKeyOrder(t *testing.T) {
+	const records, keys = 400, 7
+	node, c := groupFixture(t, 0, client.GroupSpec{Backoff: atOnce, Order: client.OrderKey})
+	publishKeys(t, c, records, keys)
+	l := &orderChecker{t: t, busy: map[string]bool{}, done: map[string]int{}}
+	l.left.Add(records)
+	var members sync.WaitGroup
+	defer members.Wait()
+	for m := range 4 {
+		k := openConsumer(t, dialNode(t, nodeOptions(node, fmt.Sprintf("member%d", m))), 20)
+		if m == 0 { // it leaves while it holds records
+			d := next(t, k)
+			l.begin(d)
+			l.end(d, false)
+			k.Close()
+			continue
+		}
+		members.Go(func() { l.work(k) })
+		defer k.Close()
+	}
+	l.left.Wait()
+	if info, err := c.Groups().Get(t.Context(), "billing"); err != nil || info.Order != client.OrderKey ||
+		info.Positions[0].Pending != 0 {
+		t.Errorf("%+v, %v", info, err)
+	}
+}
+
+// TestGroupTotalOrder: with one record in flight, members take turns, and what failed comes again before anything else.
+func TestGroupTotalOrder(t *testing.T) {
+	const records = 60
+	node, c := groupFixture(t, 0, client.GroupSpec{Backoff: atOnce, MaxInFlight: 1})
+	publishKeys(t, c, records, 1)
+	l := &orderChecker{t: t, busy: map[string]bool{}, done: map[string]int{}}
+	l.left.Add(records)
+	var members sync.WaitGroup
+	defer members.Wait()
+	for m := range 3 {
+		k := openConsumer(t, dialNode(t, nodeOptions(node, fmt.Sprintf("member%d", m))), 20)
+		members.Go(func() { l.work(k) })
+		defer k.Close()
+	}
+	l.left.Wait()
+}
+
+// TestGroupFilter: only records with the headers are delivered, and the others are settled all the same, also by the
+// next leader.
+func TestGroupFilter(t *testing.T) {
+	withCluster(t, func(t *testing.T, s *testCluster) {
+		const records = 3_000
+		c := s.dial(s.Leader())
+		if _, err := c.Topics().Create(t.Context(), "orders", client.TopicSpec{}); err != nil {
+			t.Fatal(err)
+		}
+		spec := client.GroupSpec{Topics: []string{"orders"},
+			Filters: []client.HeaderFilter{{Name: "size", Value: []byte("l")}, {Name: "region", Value: []byte("eu")}}}
+		if _, err := c.Groups().Create(t.Context(), "billing", spec, client.Earliest()); err != nil {
+			t.Fatal(err)
+		}
+		k := openConsumer(t, c, 10)
+		for round := range 2 {
+			publishSizes(t, c, records)
+			for i := range records / 1_000 {
+				if d := next(t, k); d.Offset%records != int64(i)*1_000+500 {
+					t.Fatalf("record %d was delivered", d.Offset)
+				} else if err := d.AckSync(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+			}
+			time.Sleep(time.Second) // records after the last one are settled in the background
+			if info, err := c.Groups().Get(t.Context(), "billing"); err != nil || info.Positions[0].Pending != 0 ||
+				info.Positions[0].Retries != 0 {
+				t.Errorf("%+v, %v", info, err)
+			}
+			if round == 0 {
+				s.killLeader()
+			}
+		}
+	})
+}
+
+// killLeader ends the node that leads.
+func (s *testCluster) killLeader() {
+	for _, id := range s.IDs {
+		if n := s.Nodes[id]; n == s.Leader() {
+			s.Kill(id)
+			s.cut(n.Addr)
+			return
+		}
+	}
+}
+
+// publishSizes publishes records with headers; one of a thousand is large, and one nearly.
+func publishSizes(t *testing.T, c *client.Client, records int) {
+	t.Helper()
+	var futures []*client.Future
+	for i := range records {
+		h := client.Headers{{Name: "region", Value: []byte("eu")}}
+		switch i % 1_000 {
+		case 500:
+			h = append(h, client.Header{Name: "size", Value: []byte("l")})
+		case 501:
+			h = append(h, client.Header{Name: "size", Value: []byte("xl")})
+		}
+		futures = append(futures, c.PublishAsync(t.Context(), "orders", client.Record{Headers: h}))
+	}
+	for _, f := range futures {
+		if _, err := f.Wait(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
