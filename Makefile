@@ -37,7 +37,7 @@ ARITHMETIC := crypto/ecdh $(patsubst %,crypto/internal/fips140/%/...,edwards2551
 RACE       := $(TEST) -race $(ARITHMETIC:%=-gcflags=%=-race=false)
 RACE_ENV   := CGO_ENABLED=1 GORACE=atexit_sleep_ms=0
 
-.PHONY: build man release check full nightly fix packages report mutants bench peers clean $(CHECK) $(FULL) $(NIGHTLY)
+.PHONY: build man release version check full nightly fix packages report mutants bench peers clean $(CHECK) $(FULL) $(NIGHTLY)
 
 build: ## the binary, for this machine
 	$(GO) build -trimpath -ldflags '$(LDFLAGS)' -o $(BIN)/waxwing ./cmd/waxwing
@@ -45,9 +45,15 @@ build: ## the binary, for this machine
 man: ## the man pages and completions
 	$(GO) run ./cmd/internal/man $(VERSION) $(BIN)
 
-release: ## everything that users install, in dist/; PLATFORMS=linux/amd64 builds less
+LIBRARIES ?= python npm java
+
+release: ## everything that users install, in dist/; PLATFORMS=linux/amd64 and LIBRARIES= build less
 	rm -rf dist
-	$(GO) run -C deploy/release . -version '$(VERSION)' $(if $(PLATFORMS),-platforms '$(PLATFORMS)')
+	$(GO) run -C deploy/release . -version '$(VERSION)' -libraries '$(LIBRARIES)' \
+		$(if $(PLATFORMS),-platforms '$(PLATFORMS)')
+
+version: ## writes VERSION=v1.2.3 into the binary, the chart, the Go modules and the libraries
+	$(GO) run -C deploy/release . -version '$(VERSION)' version
 
 check: ## what a merge needs, with fixed seeds
 	@WAXWING_TEST_SEED=1 RAPID_SEED=1 .ci/parts $(or $(PARTS),$(CHECK))

@@ -11,13 +11,10 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/serve"
 )
 
-// version is set by the linker.
-var version = "dev"
-
 func main() {
 	ctx, stop := signals()
 	context.AfterFunc(ctx, stop) // a second signal kills
-	a := &cli.App{Version: version, Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, Env: os.Getenv,
+	a := &cli.App{Version: programVersion(), Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, Env: os.Getenv,
 		HangUp: serve.CloseSockets, Exit: os.Exit}
 	os.Exit(run(ctx, a, os.Args[1:]))
 }

@@ -50,7 +50,7 @@ func program() {
 	os.Setenv(asProgram, "1")
 	ctx, stop := signals()
 	defer stop()
-	a := &cli.App{Version: version, Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, Env: os.Getenv,
+	a := &cli.App{Version: programVersion(), Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr, Env: os.Getenv,
 		HangUp: serve.CloseSockets, Exit: os.Exit}
 	if os.Getenv(staysAlive) != "" {
 		a.Exit = func(int) { select {} }

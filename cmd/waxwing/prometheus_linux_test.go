@@ -188,7 +188,7 @@ func TestPrometheus(t *testing.T) {
 	m.await(`count(waxwing_group_lag_seconds{group="behind"} > 0 < 3600) == 3`)
 	m.await(`count(waxwing_group_lag_seconds{group="current"} == 0) == 3`)
 	m.await(`count(waxwing_tls_certificate_lifetime_seconds == 3600) == 3`)
-	m.await(`count(waxwing_build_info{version="dev"}) == 3`)
+	m.await(`count(waxwing_build_info{version="` + release + `"}) == 3`)
 	rules := map[string]string{}
 	for _, r := range alertRules(t) {
 		rules[r.Alert] = r.Expr

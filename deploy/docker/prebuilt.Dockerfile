@@ -1,4 +1,4 @@
-# The image of release.Dockerfile, from a binary that exists already. It needs no other image:
+# An image for local use, from a binary that exists already. It has no licence notices, and needs no other image:
 #
 #   CGO_ENABLED=0 GOOS=linux go build -o bin/waxwing-linux ./cmd/waxwing
 #   docker build -f deploy/docker/prebuilt.Dockerfile .

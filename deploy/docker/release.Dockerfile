@@ -7,9 +7,10 @@ COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
 RUN CGO_ENABLED=0 go build -trimpath -ldflags '-s -w' -o /waxwing ./cmd/waxwing
+RUN go run -C deploy/release . notices >/THIRD_PARTY_NOTICES
 
 FROM scratch
-COPY --from=build /waxwing /waxwing
+COPY --from=build /waxwing /src/LICENSE /THIRD_PARTY_NOTICES /
 # A named volume takes over the owner and mode of the folder it covers.
 COPY --chown=65532:65532 deploy/docker/empty /data
 COPY --chown=65532:65532 deploy/docker/empty /ca

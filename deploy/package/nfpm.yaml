@@ -22,6 +22,7 @@ contents:
   - {src: "${SHARE}/completions/waxwing.zsh", dst: /usr/share/zsh/site-functions/_waxwing, expand: true,
      file_info: *plain, packager: rpm}
   - {src: LICENSE, dst: /usr/share/doc/waxwing/copyright, file_info: *plain}
+  - {src: "${NOTICES}", dst: /usr/share/doc/waxwing/THIRD_PARTY_NOTICES, expand: true, file_info: *plain}
 scripts:
   postinstall: deploy/package/postinstall.sh
   preremove: deploy/package/preremove.sh

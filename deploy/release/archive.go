@@ -2,7 +2,6 @@ package main
 
 import (
 	"archive/tar"
-	"bytes"
 	"cmp"
 	"compress/gzip"
 	"errors"
@@ -40,6 +39,18 @@ func readTree(dir string) (files []file, err error) {
 	return files, err
 }
 
+// writeTree writes files below a folder, with the same mode under every umask.
+func writeTree(dir string, files []file) error {
+	for _, f := range files {
+		name := filepath.Join(dir, f.name)
+		err := cmp.Or(os.MkdirAll(filepath.Dir(name), 0o755), os.WriteFile(name, f.data, 0o644), os.Chmod(name, 0o644))
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // writeTar writes the files below a folder, which is "" or ends in a slash.
 func (r *release) writeTar(to io.Writer, folder string, files []file) error {
 	w := tar.NewWriter(to)
@@ -75,7 +86,8 @@ func (r *release) writeTarGz(name, folder string, files []file) error {
 func (r *release) writeArchive(b binary) error {
 	files, err := readTree(r.share())
 	program, programErr := os.ReadFile(b.path)
-	files, err = append(files, file{name: "waxwing", data: program, mode: 0o755}), cmp.Or(err, programErr)
+	files, err = append(files, file{name: "waxwing", data: program, mode: 0o755},
+		file{name: noticesName, data: notices(b.modules)}), cmp.Or(err, programErr)
 	names := []string{"LICENSE", "README.md"}
 	if b.os == "linux" {
 		names = append(names, "deploy/package/waxwing.service", "deploy/package/waxwing.yaml", "deploy/package/policy.yaml")
@@ -93,14 +105,13 @@ func (r *release) writeArchive(b binary) error {
 
 // writeChart writes what `helm package` would, without the cost of compiling Helm.
 func (r *release) writeChart() error {
-	files, err := readTree("deploy/helm/waxwing")
+	const dir = "deploy/helm/waxwing/"
+	files, err := readTracked(r.version, dir, "LICENSE")
 	if err != nil {
 		return err
 	}
 	for i, f := range files {
-		if f.name == "Chart.yaml" {
-			files[i].data = bytes.ReplaceAll(f.data, []byte("0.0.0-dev"), []byte(r.version))
-		}
+		files[i].name = strings.TrimPrefix(f.name, dir)
 	}
 	return r.writeTarGz(filepath.Join(r.out, "waxwing-"+r.version+".tgz"), "waxwing/", files)
 }
@@ -109,7 +120,8 @@ func (r *release) writePackages(b binary) error {
 	if b.os != "linux" {
 		return nil
 	}
-	variables := map[string]string{"VERSION": r.version, "ARCH": b.arch, "BINARY": b.path, "SHARE": r.share()}
+	variables := map[string]string{"VERSION": r.version, "ARCH": b.arch, "BINARY": b.path, "SHARE": r.share(),
+		"NOTICES": b.notices}
 	for format := range strings.FieldsSeq("deb rpm") {
 		config, err := nfpm.ParseFileWithEnvMapping("deploy/package/nfpm.yaml", func(v string) string { return variables[v] })
 		if err != nil {

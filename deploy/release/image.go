@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"io"
 	"os"
 	"path/filepath"
@@ -46,13 +47,15 @@ func (r *release) writeImage(binaries []binary) error {
 	return create(r.path("image.oci.tar"), func(w io.Writer) error { return r.writeTar(w, "", files) })
 }
 
-// image has the same content as that of deploy/docker.
+// image has the same content as that of deploy/docker/release.Dockerfile.
 func (r *release) image(b binary) (v1.Image, error) {
 	program, err := os.ReadFile(b.path)
-	if err != nil {
+	licence, licenceErr := os.ReadFile("LICENSE")
+	if err := cmp.Or(err, licenceErr); err != nil {
 		return nil, err
 	}
-	files := []file{{name: "waxwing", data: program, mode: 0o755}}
+	files := []file{{name: "waxwing", data: program, mode: 0o755}, {name: "LICENSE", data: licence},
+		{name: noticesName, data: notices(b.modules)}}
 	for _, folder := range []string{"ca/", "data/", "pki/", "tmp/"} { // a Docker volume takes over the owner
 		files = append(files, file{name: folder, mode: 0o755, owner: 65532})
 	}

@@ -24,8 +24,22 @@ func main() {
 	out := flag.String("out", "dist", "folder for the files, from the root; it must be empty or missing")
 	version := flag.String("version", "", "such as v1.2.3; anything else becomes 0.0.0-dev.TIME.COMMIT")
 	platforms := flag.String("platforms", "linux/amd64 linux/arm64 darwin/amd64 darwin/arm64", "OS/ARCH ...")
+	libraries := flag.String("libraries", "", "some of: python npm java")
 	flag.Parse()
-	if err := run(*root, *out, *version, strings.Fields(*platforms)); err != nil {
+	err := os.Chdir(*root)
+	switch {
+	case err != nil:
+	case flag.Arg(0) == "version": // sets it in the sources
+		err = setVersion(*version)
+	case flag.Arg(0) == "notices": // prints those of this platform
+		var modules []module
+		if modules, err = new(release).linkedModules("", ""); err == nil {
+			_, err = os.Stdout.Write(notices(modules))
+		}
+	default:
+		err = run(*out, *version, strings.Fields(*platforms), strings.Fields(*libraries))
+	}
+	if err != nil {
 		fmt.Fprintln(os.Stderr, "release:", err)
 		os.Exit(1)
 	}
@@ -38,14 +52,15 @@ type release struct {
 }
 
 // binary is the program for one platform.
-type binary struct{ os, arch, path string }
+type binary struct {
+	os, arch, path string
+	modules        []module
+	notices        string // the path of their text
+}
 
 var semantic = regexp.MustCompile(`^v?(\d+\.\d+\.\d+(-(alpha|beta|rc)\.?\d+)?)$`)
 
-func run(root, out, version string, platforms []string) error {
-	if err := os.Chdir(root); err != nil {
-		return err
-	}
+func run(out, version string, platforms, libraries []string) error {
 	if old, _ := os.ReadDir(out); len(old) > 0 {
 		return fmt.Errorf("%s is not empty; remove it, or choose another folder", out)
 	}
@@ -68,6 +83,11 @@ func run(root, out, version string, platforms []string) error {
 	defer os.RemoveAll(r.work)
 	if err := cmp.Or(os.MkdirAll(out, 0o755), r.writeShare()); err != nil {
 		return err
+	}
+	for _, name := range libraries {
+		if err := r.writeLibrary(name); err != nil {
+			return err
+		}
 	}
 	var binaries []binary
 	for _, platform := range platforms {
@@ -106,8 +126,13 @@ func (r *release) goCommand(goos, arch string, args ...string) ([]byte, error) {
 
 func (r *release) build(platform string) (binary, error) {
 	goos, arch, _ := strings.Cut(platform, "/")
-	b := binary{goos, arch, filepath.Join(r.work, goos+"-"+arch)}
-	_, err := r.goCommand(goos, arch, "build", "-ldflags=-s -w -buildid= -X main.version=v"+r.version, "-o", b.path,
+	path := filepath.Join(r.work, goos+"-"+arch)
+	modules, err := r.linkedModules(goos, arch)
+	b := binary{goos, arch, path, modules, path + ".notices"}
+	if err := cmp.Or(err, os.WriteFile(b.notices, notices(modules), 0o644)); err != nil {
+		return b, err
+	}
+	_, err = r.goCommand(goos, arch, "build", "-ldflags=-s -w -buildid= -X main.version=v"+r.version, "-o", b.path,
 		"./cmd/waxwing")
 	return b, err
 }

@@ -3,11 +3,13 @@ package main
 import (
 	"context"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -40,14 +42,15 @@ const native = "linux/" + runtime.GOARCH
 
 // TestReleaseIsReproducible builds in the project, and in a copy with other times, modes and settings.
 func TestReleaseIsReproducible(t *testing.T) {
+	need(t, "python3", "npm", "mvn")
 	first, second := t.TempDir(), t.TempDir()
-	shell(t, ".", "go run . -version v1.2.3 -out "+first)
-	shell(t, "../..", fmt.Sprintf(`umask 077; git clone -q --no-checkout . %[1]s
+	shell(t, ".", "go run . -version v1.2.3 -libraries 'python npm java' -out "+first)
+	shell(t, "../..", fmt.Sprintf(`umask 077; git clone -q --no-checkout . %[1]s; git -C %[1]s reset -q
 		git ls-files -co --exclude-standard | tar c -T - | tar x --touch --no-same-permissions -C %[1]s
 		cd %[1]s; TZ=Asia/Tokyo GOARM64=v9.0 GOFLAGS="$GOFLAGS -tags=other" make release VERSION=v1.2.3`, second))
 	sums := shell(t, first, "sha256sum --quiet -c SHA256SUMS; cat SHA256SUMS")
-	if again := shell(t, second, "cat dist/SHA256SUMS"); again != sums || strings.Count(sums, "\n") != 14 {
-		t.Errorf("want the same 14 files twice, got\n%s\nand\n%s", sums, again)
+	if again := shell(t, second, "cat dist/SHA256SUMS"); again != sums || strings.Count(sums, "\n") != 17 {
+		t.Errorf("want the same 17 files twice, got\n%s\nand\n%s", sums, again)
 	}
 	for _, c := range []struct{ program, script, want string }{
 		{"tar", "tar xOf *_linux_" + runtime.GOARCH + ".tar.gz --wildcards '*/waxwing' >w; chmod +x w; ./w version",
@@ -55,6 +58,17 @@ func TestReleaseIsReproducible(t *testing.T) {
 		{"file", "tar xOf *_darwin_arm64.tar.gz --wildcards '*/waxwing' | file -", "Mach-O 64-bit arm64"},
 		{"tar", "tar xOf waxwing-1.2.3.tgz waxwing/Chart.yaml", "appVersion: 1.2.3"},
 		{"jq", "jq -r '.components[].purl' *_linux_arm64.cdx.json", "pkg:golang/github.com/hashicorp/raft@v"},
+		{"jq", `jq -r '.components[] | .name + " " + .licenses[].license.id' *_linux_arm64.cdx.json`,
+			"github.com/hashicorp/raft MPL-2.0"},
+		{"tar", "tar xOf *_darwin_arm64.tar.gz --wildcards '*/THIRD_PARTY_NOTICES'", "Mozilla Public License"},
+		{"dpkg", "dpkg -c *_arm64.deb", "/usr/share/doc/waxwing/THIRD_PARTY_NOTICES"},
+		{"rpm", "rpm -qpl *amd64.rpm", "/usr/share/doc/waxwing/THIRD_PARTY_NOTICES"},
+		{"tar", "mkdir i; tar xf *.oci.tar -C i; for b in i/blobs/*/*; do tar tf $b || true; done", "THIRD_PARTY_NOTICES"},
+		{"python3", `python3 -m venv v; v/bin/pip -q install *.whl; v/bin/python -c 'import waxwing_mq'
+			cat v/lib/*/site-packages/waxwing_mq-1.2.3.dist-info/licenses/LICENSE`, "Apache License"},
+		{"npm", `npm install --prefix . ./waxwing-mq-1.2.3.tgz; node -e 'require("waxwing-mq")'
+			cat node_modules/waxwing-mq/LICENSE`, "Apache License"},
+		{"jar", "jar tf waxwing-kafka-1.2.3.jar", "META-INF/LICENSE"},
 		{"rpm", "rpm -K --nosignature *arm64.rpm; rpm -qp --qf '%{ARCH} %{VERSION}' *arm64.rpm", "aarch64 1.2.3"},
 		{"rpm", "rpm -qpc *amd64.rpm", "/etc/waxwing/waxwing.yaml"},
 		{"skopeo", "skopeo --override-arch arm64 inspect --config oci-archive:waxwing_1.2.3_image.oci.tar", `"arm64"`},
@@ -113,5 +127,32 @@ func TestDebUnderSystemd(t *testing.T) {
 		--console=pipe systemd.run=/test systemd.run_success_action=exit systemd.run_failure_action=exit || true; cat log`)
 	if !strings.HasSuffix(log, "\nall passed\n") {
 		t.Error(log)
+	}
+}
+
+// TestNoticesCoverTheBinary compares them with what the linker has recorded.
+func TestNoticesCoverTheBinary(t *testing.T) {
+	text := shell(t, ".", "go run . notices")
+	linked := shell(t, "../..", fmt.Sprintf(`CGO_ENABLED=0 go build -trimpath -o %[1]s ./cmd/waxwing
+		go version -m %[1]s | awk '$1 == "dep" { print $2, $3 }'`, filepath.Join(t.TempDir(), "waxwing")))
+	for module := range strings.Lines(linked) {
+		if !strings.Contains(text, "\n==== "+strings.TrimSpace(module)+" (") {
+			t.Errorf("no notice of %s", module)
+		}
+	}
+	if got, want := strings.Count(text, "\n==== "), strings.Count(linked, "\n")+1; got != want {
+		t.Errorf("notices of %d modules, want %d with the standard library", got, want)
+	}
+}
+
+func TestSetVersion(t *testing.T) {
+	clone := t.TempDir()
+	left := shell(t, ".", fmt.Sprintf(`git clone -q ../.. %[1]s
+		go run . -root %[1]s -version v7.8.9 version; go run . -root %[1]s -version v7.8.10 version
+		cd %[1]s; ! git grep -F 7.8.9 -- $(git diff --name-only) || exit 1; git diff --name-only`, clone))
+	for _, name := range append(slices.Collect(maps.Keys(versionIn)), "contrib/otel/go.mod") {
+		if !strings.Contains(left, name+"\n") {
+			t.Errorf("%s has not changed", name)
+		}
 	}
 }

@@ -1,0 +1,21 @@
+package main
+
+import (
+	"cmp"
+	"runtime/debug"
+)
+
+// release is the latest version in this source; `make version` sets it.
+const release = "v0.1.0-rc.1"
+
+// version is set by the linker.
+var version string
+
+// programVersion returns the version that the linker has set, or that `go install` has fetched. A build in a clone has
+// that of its source.
+func programVersion() string {
+	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Sum != "" {
+		return cmp.Or(version, info.Main.Version)
+	}
+	return cmp.Or(version, release)
+}

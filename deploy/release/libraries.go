@@ -1,0 +1,38 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"path/filepath"
+)
+
+// libraries are built with the tools of their language: script runs in a copy of dir, and writes to $OUT.
+var libraries = map[string]struct{ dir, script string }{
+	"python": {"client/python", `python3 -m pip wheel --quiet --disable-pip-version-check --no-deps -w "$OUT" .`},
+	"npm": {"client/typescript",
+		`npm ci --silent --ignore-scripts --no-audit --no-fund && npm pack --silent --pack-destination "$OUT"`},
+	"java": {"contrib/kafka-java", `mkdir -p src/main/resources/META-INF && cp LICENSE src/main/resources/META-INF &&
+		mvn -B -q -Dmaven.test.skip -Dproject.build.outputTimestamp="$SOURCE_DATE_EPOCH" package >&2 &&
+		cp target/waxwing-kafka.jar "$OUT/waxwing-kafka-$VERSION.jar"`},
+}
+
+func (r *release) writeLibrary(name string) error {
+	library, ok := libraries[name]
+	if !ok {
+		return fmt.Errorf("there is no library %q; choose among python, npm and java", name)
+	}
+	files, err := readTracked(r.version, library.dir)
+	licence, licenceErr := os.ReadFile("LICENSE")
+	out, outErr := filepath.Abs(r.out)
+	files = append(files, file{name: library.dir + "/LICENSE", data: licence})
+	if err := cmp.Or(err, licenceErr, outErr, writeTree(r.work, files)); err != nil {
+		return err
+	}
+	env := []string{"OUT=" + out, "VERSION=" + r.version, "TZ=UTC", fmt.Sprint("SOURCE_DATE_EPOCH=", r.time.Unix()),
+		"DIR=" + filepath.Join(r.work, library.dir)}
+	if _, err := output(env, "sh", "-ec", `umask 022; cd "$DIR"; `+library.script); err != nil {
+		return fmt.Errorf("%w; install its tools, or leave out %s with LIBRARIES", err, name)
+	}
+	return nil
+}

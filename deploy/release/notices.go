@@ -1,0 +1,114 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/google/licensecheck"
+)
+
+// module is somebody else's code in a binary.
+type module struct {
+	path, version string
+	licences      []string // SPDX identifiers
+	notices       []file   // named from the module's root
+}
+
+var noticeName = regexp.MustCompile(`(?i)^(licen[cs]e|copying|notice|patents)([._-].*)?$`)
+
+// linkedModules returns the modules of the binary for a platform, by path. Each has the notices in the folders from its
+// linked packages up to its root. A module without a known licence is an error.
+func (r *release) linkedModules(goos, arch string) ([]module, error) {
+	list, err := r.goCommand(goos, arch, "list", "-deps", "-json=Dir,Module", "./cmd/waxwing")
+	goEnv, goErr := output(nil, "go", "env", "GOROOT", "GOVERSION")
+	if err := cmp.Or(err, goErr); err != nil {
+		return nil, err
+	}
+	goRoot, goVersion, _ := strings.Cut(strings.TrimSpace(string(goEnv)), "\n")
+	modules, seen := map[string]*module{}, map[string]bool{}
+	for packages := json.NewDecoder(bytes.NewReader(list)); packages.More(); {
+		var p struct {
+			Dir    string
+			Module struct {
+				Path, Version, Dir string
+				Main               bool
+			}
+		}
+		if err := packages.Decode(&p); err != nil {
+			return nil, err
+		}
+		of := p.Module
+		if of.Main {
+			continue
+		} else if of.Path == "" {
+			of.Path, of.Version, of.Dir = "stdlib", strings.TrimPrefix(goVersion, "go"), goRoot
+		}
+		m := cmp.Or(modules[of.Path], &module{path: of.Path, version: of.Version})
+		modules[of.Path] = m
+		for dir := p.Dir; !seen[dir] && strings.HasPrefix(dir, of.Dir); dir = filepath.Dir(dir) {
+			seen[dir] = true
+			if err := m.addNotices(of.Dir, dir); err != nil {
+				return nil, err
+			}
+		}
+	}
+	var sorted []module
+	for _, path := range slices.Sorted(maps.Keys(modules)) {
+		m := modules[path]
+		if len(m.licences) == 0 {
+			return nil, fmt.Errorf("%s %s has no licence that is known; it must not be released", path, m.version)
+		}
+		slices.Sort(m.licences)
+		m.licences = slices.Compact(m.licences)
+		sorted = append(sorted, *m)
+	}
+	return sorted, nil
+}
+
+func (m *module) addNotices(root, dir string) error {
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		if e.IsDir() || !noticeName.MatchString(e.Name()) || filepath.Ext(e.Name()) == ".go" {
+			continue
+		}
+		name := filepath.Join(dir, e.Name())
+		text, err := os.ReadFile(name)
+		if err != nil {
+			return err
+		}
+		m.notices = append(m.notices, file{name: filepath.ToSlash(name[len(root)+1:]), data: text})
+		for _, match := range licensecheck.Scan(text).Match {
+			if !match.IsURL && match.ID != "GooglePatentClause" { // which has no SPDX identifier
+				m.licences = append(m.licences, match.ID)
+			}
+		}
+	}
+	return nil
+}
+
+const noticesName = "THIRD_PARTY_NOTICES"
+
+// notices returns the text of noticesName.
+func notices(modules []module) []byte {
+	text := []byte(`Waxwing contains the following Go modules, unchanged. Each has its own licence.
+You get the source of one with: go mod download -json PATH@VERSION. That of stdlib is part of Go.
+`)
+	for _, m := range modules {
+		text = fmt.Appendf(text, "\n\n==== %s %s (%s)\n", m.path, m.version, strings.Join(m.licences, ", "))
+		for _, f := range m.notices {
+			text = fmt.Appendf(text, "\n---- %s\n\n%s", f.name, f.data)
+		}
+	}
+	return text
+}
