@@ -89,7 +89,7 @@ func (m *module) addNotices(root, dir string) error {
 		}
 		m.notices = append(m.notices, file{name: filepath.ToSlash(name[len(root)+1:]), data: text})
 		for _, match := range licensecheck.Scan(text).Match {
-			if !match.IsURL && match.ID != "GooglePatentClause" { // which has no SPDX identifier
+			if !match.IsURL && !strings.HasPrefix(match.ID, "GooglePatent") { // these have no SPDX identifier
 				m.licences = append(m.licences, match.ID)
 			}
 		}
