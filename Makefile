@@ -20,7 +20,7 @@ FUZZTIME ?= 2s
 SOAKTIME ?= 3m
 
 ALL_MODULES = $(dir $(shell git ls-files '*go.mod'))
-MODULES    := $(dir $(wildcard contrib/*/go.mod)) test/kubernetes test/openapiclient
+MODULES    := $(dir $(wildcard contrib/*/go.mod)) test/compat test/kubernetes test/openapiclient
 
 # All checks share one build of each package, without debug information. `make vet` runs all of vet, so go test need
 # not run a part of it. No test result comes from the cache. docs/decisions/0270-time-of-the-checks.md has the reasons.

@@ -1,0 +1,184 @@
+// Package compat tests what docs/compatibility.md promises to Go programs.
+package compat
+
+import (
+	"go/token"
+	"go/types"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"golang.org/x/exp/apidiff"
+	"golang.org/x/tools/go/packages"
+)
+
+const (
+	project = "github.com/waxwing-mq/waxwing"
+	root    = "../.."
+)
+
+func run(t *testing.T, dir string, env []string, script string) string {
+	t.Helper()
+	c := exec.CommandContext(t.Context(), "bash", "-ec", "set -o pipefail; "+script)
+	c.Dir, c.Env = dir, append(os.Environ(), env...)
+	out, err := c.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%s: %v\n%s", script, err, out)
+	}
+	return string(out)
+}
+
+// api is the promised part of the project: client, waxwingtest, the types that they expose, and their constants.
+type api struct {
+	packages map[string]*types.Package // by folder
+	names    map[string]bool           // FOLDER.NAME
+	visited  map[*types.Named]bool
+}
+
+func loadAPI(t *testing.T, dir string) *api {
+	t.Helper()
+	mode := packages.NeedName | packages.NeedTypes | packages.NeedSyntax | packages.NeedImports | packages.NeedDeps
+	loaded, err := packages.Load(&packages.Config{Dir: dir, Mode: mode}, "./client", "./waxwingtest")
+	if err != nil || packages.PrintErrors(loaded) > 0 {
+		t.Fatalf("load %s: %v", dir, err)
+	}
+	a := &api{map[string]*types.Package{}, map[string]bool{}, map[*types.Named]bool{}}
+	for _, p := range loaded {
+		for _, name := range p.Types.Scope().Names() {
+			if o := p.Types.Scope().Lookup(name); o.Exported() {
+				a.add(o)
+				a.expose(o.Type())
+			}
+		}
+	}
+	return a
+}
+
+// add adds a name, unless it is of the standard library.
+func (a *api) add(o types.Object) {
+	if o.Pkg() != nil && strings.Contains(o.Pkg().Path(), ".") {
+		folder := strings.TrimPrefix(o.Pkg().Path(), project+"/")
+		a.packages[folder], a.names[folder+"."+o.Name()] = o.Pkg(), true
+	}
+}
+
+func (a *api) expose(t types.Type) {
+	switch t := types.Unalias(t).(type) {
+	case *types.Named:
+		for argument := range t.TypeArgs().Types() {
+			a.expose(argument)
+		}
+		if a.add(t.Obj()); strings.HasPrefix(t.String(), project) && !a.visited[t.Origin()] {
+			a.visited[t.Origin()] = true
+			a.exposeMembers(t)
+		}
+	case *types.Struct:
+		for f := range t.Fields() {
+			if f.Exported() || f.Embedded() {
+				a.expose(f.Type())
+			}
+		}
+	case *types.Interface:
+		for m := range t.Methods() {
+			a.expose(m.Type())
+		}
+	case *types.Signature:
+		for _, v := range slices.AppendSeq(slices.Collect(t.Params().Variables()), t.Results().Variables()) {
+			a.expose(v.Type())
+		}
+	case *types.Map:
+		a.expose(t.Key())
+		a.expose(t.Elem())
+	case interface{ Elem() types.Type }:
+		a.expose(t.Elem())
+	}
+}
+
+func (a *api) exposeMembers(t *types.Named) {
+	a.expose(t.Underlying())
+	for m := range t.Methods() {
+		if m.Exported() && m.Name() != "Kind" { // which only the codec needs
+			a.expose(m.Type())
+		}
+	}
+	scope := t.Obj().Pkg().Scope()
+	for _, name := range scope.Names() {
+		if c, ok := scope.Lookup(name).(*types.Const); ok && c.Exported() && c.Type() == t {
+			a.add(c)
+		}
+	}
+}
+
+// subject finds the name that a message of apidiff is about: "(*Client).Dial: removed" is about Client.
+var subject = regexp.MustCompile(`^[(*]*(\w+)`)
+
+// breaches returns the changes after which a program that uses old may not compile.
+func breaches(old, now *api) (list []string) {
+	for folder, before := range old.packages {
+		after := now.packages[folder]
+		if after == nil {
+			list = append(list, folder+" is no longer exposed")
+			continue
+		}
+		for _, c := range apidiff.Changes(before, after).Changes {
+			if m := subject.FindStringSubmatch(c.Message); !c.Compatible && (m == nil || old.names[folder+"."+m[1]]) {
+				list = append(list, folder+"."+c.Message)
+			}
+		}
+	}
+	slices.Sort(list)
+	return list
+}
+
+func TestNoInternalTypeShows(t *testing.T) {
+	a := loadAPI(t, root)
+	public := []string{"client", "waxwingtest", "protocol", "protocol/batch", "protocol/topic", "identity"}
+	for _, name := range slices.Sorted(maps.Keys(a.names)) {
+		dot := strings.LastIndex(name, ".")
+		embedded := name == "client.reader" // programs only see its methods
+		if !slices.Contains(public, name[:dot]) || !token.IsExported(name[dot+1:]) && !embedded {
+			t.Errorf("the API exposes %s", name)
+		}
+	}
+	t.Logf("%d names", len(a.names))
+}
+
+// checkout returns a folder with the files of a commit.
+func checkout(t *testing.T, commit string) string {
+	t.Helper()
+	dir := t.TempDir()
+	run(t, root, nil, "git archive "+commit+" | tar x -C "+dir)
+	return dir
+}
+
+func TestAPIOfThePreviousRelease(t *testing.T) {
+	commit := "HEAD"
+	for _, b := range breaches(loadAPI(t, checkout(t, commit)), loadAPI(t, root)) {
+		t.Error(b)
+	}
+}
+
+func TestBreachesAreSeen(t *testing.T) {
+	dir := checkout(t, "HEAD")
+	old := loadAPI(t, dir)
+	for name, text := range map[string]string{"client": "func Added() {}", "protocol": "func (*Token) Added() {}\n" +
+		"func (*TopicCreate) Added() {}"} {
+		file := filepath.Join(dir, name, "added.go")
+		if err := os.WriteFile(file, []byte("package "+name+"\n"+text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	added := loadAPI(t, dir)
+	if got := breaches(old, added); got != nil {
+		t.Errorf("additions: %q", got)
+	}
+	want := []string{"client.Added: removed", "protocol.(*Token).Added: removed"} // TopicCreate is not exposed
+	if got := breaches(added, old); !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
