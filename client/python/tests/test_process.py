@@ -186,3 +186,55 @@ def test_the_readme_runs_in_a_fresh_environment(waxwing: Client, tmp_path: Path)
 def test_the_test_of_the_readme_passes(tmp_path: Path) -> None:
     (tmp_path / "test_orders.py").write_text(TEST)
     assert "1 passed" in run(sys.executable, "-m", "pytest", cwd=tmp_path).stdout
+
+
+def test_a_thread_connects_after_the_main_thread_has_ended(name: str) -> None:
+    source = f"""
+        import threading, waxwing_mq
+        def work():
+            threading.main_thread().join()
+            print(waxwing_mq.Client(timeout=20).publish("{name}", "").offset)
+        threading.Thread(target=work).start()
+    """
+    with running(*program(source)) as process:
+        assert line(process) == "0"
+
+
+def test_a_child_of_multiprocessing_sends_its_records_at_exit(waxwing: Client, name: str) -> None:
+    source = f"""
+        import multiprocessing, waxwing_mq
+        client = waxwing_mq.Client()
+        def work():
+            for i in range(1000):
+                client.send("{name}", str(i))
+        multiprocessing.get_context("fork").Process(target=work).start()
+    """
+    with running(*program(source)) as process:
+        assert process.wait(PATIENCE) == 0
+    assert len(bodies(waxwing, name)) == 1000
+
+
+def test_a_signal_handler_may_close_the_client_in_the_middle_of_a_send(waxwing: Client, name: str) -> None:
+    source = f"""
+        import signal, sys, waxwing_mq
+        client = waxwing_mq.Client()
+        signal.signal(signal.SIGTERM, lambda *_: (client.close(), sys.exit(0)))
+        client.send("{name}", "before")
+        client._core().producer._pack = lambda _: signal.raise_signal(signal.SIGTERM)
+        client.send("{name}", "interrupted")
+    """
+    with running(*program(source)) as process:
+        assert process.wait(PATIENCE) == 0
+    assert bodies(waxwing, name) == ["before"]
+
+
+def test_a_signal_stops_a_worker_that_has_never_had_a_connection(name: str) -> None:
+    source = """
+        import logging, sys, waxwing_mq
+        logging.basicConfig(stream=sys.stdout)
+        waxwing_mq.Client(servers="127.0.0.1:1", timeout=3600).consume("g", print, handle_signals=True)
+    """
+    with running(*program(source)) as process:
+        assert "cannot connect" in line(process)
+        process.terminate()
+        assert process.wait(PATIENCE) == 0

@@ -167,12 +167,15 @@ class Engine:
         return refusal if distrusted == len(self._servers) and self._connected_at is None else None
 
     async def _look_up(self, server: tuple[str, int]) -> list[str]:
-        """Keeps the last addresses if the name cannot be resolved, as is the case while the interpreter exits."""
+        """Keeps the last addresses if the name cannot be resolved."""
         try:
-            async with asyncio.timeout(_DIAL_SECONDS):
-                found = await self.loop.getaddrinfo(*server, type=socket.SOCK_STREAM)
+            try:
+                async with asyncio.timeout(_DIAL_SECONDS):
+                    found = await self.loop.getaddrinfo(*server, type=socket.SOCK_STREAM)
+            except RuntimeError:  # Executors take no work once the main thread has ended, but other threads go on.
+                found = socket.getaddrinfo(*server, type=socket.SOCK_STREAM)
             self._addresses[server] = list({str(entry[4][0]) for entry in found})
-        except (OSError, RuntimeError, UnicodeError) as error:
+        except (OSError, UnicodeError) as error:
             self.problem = f"look up {server[0]}: {error!r}"
         addresses = self._addresses.get(server, [])
         return random.sample(addresses, len(addresses))

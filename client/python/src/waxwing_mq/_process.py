@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import atexit
 import os
+import sys
 import threading
 import weakref
 from contextlib import suppress
@@ -33,6 +34,8 @@ class Core:
         self.closed = False
         self._closing: asyncio.Task[None] | None = None
         _cores.add(self)
+        if (children := sys.modules.get("multiprocessing")) and children.parent_process():  # It skips atexit.
+            children.util.Finalize(None, _close_all, exitpriority=0)
 
     async def session(self) -> Session:
         if connection := await self.engine.connected(self.engine.deadline()):
@@ -88,13 +91,13 @@ class BaseClient:
             return self._started
 
     def _begin_close(self, timeout: float) -> Core | None:
-        """Returns what the caller must wait for. A handler would wait for itself."""
+        """Returns what the caller must wait for. A handler would wait for itself, and so might one of a signal."""
         with _starting.setdefault(os.getpid(), threading.Lock()):
             self._closed, core = True, self._started
         if not core or core.engine.pid != os.getpid():
             return None
         core.close(timeout)
-        return None if handling.get() is core.engine else core
+        return None if handling.get() is core.engine or core.producer.is_interrupted() else core
 
 
 _cores: set[Core] = set()  # In a child it also keeps those of the parent, so that no destructor touches them.

@@ -127,7 +127,7 @@ class Producer:
         self._epochs = itertools.count(1)
         self._resolving: dict[str, asyncio.Task[Topic]] = {}
         self._limit = engine.config.buffer_bytes
-        self._lock = threading.Lock()
+        self._lock = threading.RLock()  # Only because it knows its owner.
         # Guarded by _lock, as are all partitions and batches.
         self._pack = msgpack.Packer().pack
         self._topics: dict[str, Topic] = {}
@@ -138,6 +138,10 @@ class Producer:
     def check_process(self) -> None:
         if self.engine.pid != os.getpid():
             raise ClosedError("the record belongs to the parent process, and only that learns its outcome")
+
+    def is_interrupted(self) -> bool:
+        """Whether the caller is a signal handler that runs in the middle of `add`."""
+        return bool(self._lock._is_owned())  # type: ignore[attr-defined]
 
     def add(self, name: str, record: Fields, number: int | None, watched: bool) -> Receipt | None:
         """Any thread queues a record. After None it awaits `prepare`, and tries again."""

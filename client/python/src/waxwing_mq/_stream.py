@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 from abc import ABC, abstractmethod
-from time import monotonic
 
 from . import _wire as wire
 from ._connection import Answer, Connection
@@ -49,15 +48,14 @@ class Stream(ABC):
             raise ClosedError(f"{self.what}: it belongs to the parent process; open another one after the fork")
 
     async def open(self) -> None:
-        engine, deadline = self.engine, self.engine.deadline()
+        """Returns without an error if the stream is stopped first."""
+        engine = self.engine
         try:
-            if await engine.connected(deadline) and not self.ended:
+            if not engine.closed and not self.ended:
                 engine.streams[self.id] = self
+                engine.dial()
                 self.attach()
-                await self.signal.wait(lambda: self.opened or self.ended, deadline - monotonic())
-        except Exception as error:  # Such as an argument that msgpack cannot encode.
-            self.detach()
-            self.end(error)
+                await self.signal.wait(lambda: self.opened or self.ended, engine.config.timeout)
         finally:
             if not self.opened:
                 self.end(engine.give_up(self.what, last=self._last))
@@ -71,7 +69,11 @@ class Stream(ABC):
         kind, fields = self.registration(connection)
         self.connection, self.accepted = connection, None
         self.epoch = epoch = self.epoch + 1
-        connection.request(kind, fields, lambda answer: self._on_answer(epoch, answer))
+        try:
+            connection.request(kind, fields, lambda answer: self._on_answer(epoch, answer))
+        except (TypeError, ValueError, OverflowError) as error:  # An argument that msgpack cannot encode.
+            self.detach()
+            self.end(error)
 
     def detach(self) -> None:
         self.connection = self.accepted = None
