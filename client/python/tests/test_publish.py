@@ -92,7 +92,7 @@ def test_a_lost_answer_stores_nothing_twice(waxwing: Client, proxy: Proxy, name:
         proxy.cut()
         stored = bodies(waxwing, name)
         assert [stored[call.result(PATIENCE).offset] for call in calls] == ["plain", "keyed", "atomic"]
-        assert scheduled.result(PATIENCE).duplicate
+        assert not scheduled.result(PATIENCE).duplicate and not calls[1].result().duplicate
     assert bodies(waxwing, name) == stored
 
 
@@ -167,6 +167,14 @@ def test_an_idempotency_key_means_the_same_over_https(waxwing: Client, waxwing_b
     with closing(HTTPSConnection(waxwing_broker.nodes[0]["https"], context=tls)) as https:
         https.request("POST", f"/v1/topics/{name}/records", b"once", {"Idempotency-Key": name})
         again = json.load(https.getresponse())
+        for key in numbers(4):
+            scheduled = waxwing.schedule(name, key, when=0, idempotency_key=name + key)
+            body, headers = json.dumps({"body": key}), {"Idempotency-Key": name + key}
+            https.request("POST", f"/v1/topics/{name}/scheduled?due=0s", body, headers)
+            repeat = json.load(https.getresponse())
+            assert repeat["id"] == scheduled.id
+            with waxwing.subscribe(name, start="earliest") as records:
+                assert next(m for m in records if m.text() == key).partition == repeat["partition"]
     assert (again["partition"], again["offset"], again["duplicate"]) == (ack.partition, ack.offset, True)
 
 
@@ -190,13 +198,36 @@ def test_delay_and_time_to_live(waxwing: Client, name: str) -> None:
     assert bodies(waxwing, name) == ["later"]
 
 
-def test_a_recreated_topic_is_reported_once(waxwing: Client, waxwing_broker: Broker, name: str) -> None:
+@pytest.mark.parametrize("before, after", [(1, 5), (5, 2)])
+def test_records_follow_a_topic_that_was_created_again(
+    waxwing: Client, waxwing_broker: Broker, name: str, before: int, after: int
+) -> None:
+    def create(partitions: int) -> None:
+        cli(waxwing_broker, "topic", "rm", name, "--yes")
+        waxwing.create_topic(name, partitions=partitions)
+
+    waxwing.create_topic(name, partitions=before)
     waxwing.publish(name, "old")
-    cli(waxwing_broker, "topic", "rm", name, "--yes")
-    waxwing.create_topic(name)
-    with pytest.raises(mq.RejectedError, match="recreated"):
-        waxwing.publish(name, "new")
-    assert waxwing.publish(name, "new").offset == 0
+    create(after)
+    named, missing = waxwing.send(name, "named", key="k", partition=0), waxwing.send(name, "missing", partition=7)
+    receipts = [waxwing.send(name, body, key=body[-1]) for body in numbers(3000)]
+    with pytest.raises(mq.NotFoundError):
+        waxwing.flush()
+    assert all(receipt.done() for receipt in [missing, *receipts]) and named.result().partition == 0
+    stored = {(m.partition, m.offset): m.text() for m in waxwing.subscribe(name, start="earliest", stop_at_end=True)}
+    places = [receipt.result()[1:3] for receipt in receipts]
+    assert [stored[place] for place in places] == numbers(3000) and len(stored) == 3001
+    for key in range(10):
+        assert places[key::10] == sorted(places[key::10])
+        assert {place[0] for place in places[key::10]} == {key_hash(b"%d" % key) % after}
+    create(1)
+    assert waxwing.publish(name, "keyed", idempotency_key=name).offset == 0
+
+
+def test_a_new_partition_can_be_named_at_once(waxwing: Client, waxwing_broker: Broker, name: str) -> None:
+    waxwing.publish(name, "")
+    cli(waxwing_broker, "topic", "alter", name, "--partitions", "2", "--yes")
+    assert waxwing.publish(name, "", partition=1).partition == 1
 
 
 def test_threads_and_event_loops_share_a_client(name: str) -> None:

@@ -7,12 +7,14 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import operator
 import os
 import random
 import threading
 from collections import deque
 from collections.abc import Generator
 from functools import partial
+from math import inf
 from time import monotonic
 from typing import Any
 
@@ -23,7 +25,7 @@ from ._connection import Answer, log
 from ._engine import Engine, pause
 from ._signal import Signal
 from ._wire import Fields
-from .errors import ClosedError, Failure, NotFoundError, RejectedError, WaxwingError, copied
+from .errors import ClosedError, Failure, RejectedError, WaxwingError, copied
 from .records import Ack, time_of
 
 _BATCH_BYTES = 1 << 20
@@ -37,14 +39,21 @@ class Topic:
         self.partitions: dict[int, Partition] = {}
         self.keyless = random.getrandbits(31)  # Moves on with each batch that is sent.
         self.resolved = monotonic()
+        self.stale = False  # The broker has not found it, or one of its partitions. New records wait for its answer.
 
     def choose(self, key: bytes | None, partition: int | None) -> int:
         if partition is None:
             return (self.keyless if key is None or self.count == 1 else wire.key_hash(key)) % self.count
-        if not 0 <= partition < self.count:
-            self.resolved = -_TOPIC_SECONDS  # It may have grown.
-            raise NotFoundError(f"publish to {self.name}: it has only {self.count} partitions", "not_found")
+        if not 0 <= operator.index(partition) < 2**31:
+            raise ValueError(f"partition is {partition}; partitions count from 0")
         return partition
+
+    def heads(self) -> list[Batch]:
+        return [partition.batches[0] for partition in self.partitions.values() if partition.batches]
+
+
+class Placed(bytes):
+    """A record whose caller has named its partition."""
 
 
 class Partition:
@@ -64,13 +73,13 @@ class Batch:
         self.numbered = self.flying = self.done = False
         self.doubt = False  # An earlier attempt may be in the log.
         self.watched = True  # Each record has a caller that waits for it.
-        self.failures, self.not_before = 0, 0.0
+        self.failures, self.not_before = 0, 0.0  # inf: it waits until its topic is resolved again.
         self.last: Failure | None = None
         self.signal = Signal()
         # Once it is done, one of these holds.
         self.offset = self.time_ms = 0
         self.error: WaxwingError | None = None
-        self.halves: tuple[int, Batch, Batch] | None = None
+        self.moved: list[Receipt] = []  # Its records are in other batches now.
 
     @property
     def what(self) -> str:
@@ -78,6 +87,9 @@ class Batch:
 
     def is_done(self) -> bool:
         return self.done
+
+    def has_outcomes(self) -> bool:
+        return self.done and all(receipt.done() for receipt in self.moved)
 
 
 class Receipt:
@@ -89,10 +101,10 @@ class Receipt:
         self._producer, self._batch, self._index = producer, batch, index
 
     def done(self) -> bool:
-        while self._batch.done and self._batch.halves:
-            middle, first, second = self._batch.halves
-            self._batch, self._index = (first, self._index) if self._index < middle else (second, self._index - middle)
-        return self._batch.done and not self._batch.halves
+        while (done := self._batch.done) and self._batch.moved:
+            other = self._batch.moved[self._index]
+            self._batch, self._index = other._batch, other._index
+        return done
 
     def result(self) -> Ack:
         """Blocks until the record is stored, or raises RejectedError or UnknownOutcomeError."""
@@ -147,28 +159,32 @@ class Producer:
         """Any thread queues a record. After None it awaits `prepare`, and tries again."""
         with self._lock:
             topic = self._topics.get(name)
-            if topic is None or self._size >= self._limit or self.closing:
+            if topic is None or topic.stale or self._size >= self._limit or self.closing:
                 return None
             blob = self._pack(record)
-            size = len(blob) + _RECORD_OVERHEAD
-            if size > self.engine.record_bytes:
+            if len(blob) > self.engine.record_bytes:
                 self.check_size(f"publish to {name}", len(blob), self.engine.record_bytes)
-            number = topic.choose(record[0], number)
-            partition = topic.partitions.get(number) or topic.partitions.setdefault(number, Partition(topic, number))
-            batch = partition.batches[-1] if partition.batches else None
-            if not batch or not batch.open or batch.size + size > min(_BATCH_BYTES, self.engine.batch_bytes):
-                batch = Batch(partition, self.engine.deadline())
-                partition.batches.append(batch)
-                self._busy[partition] = None
-                if not self._woken and len(partition.batches) == 1:
-                    self._woken = True
-                    self.engine.soon(self._send)
-            batch.records.append(blob)
-            batch.size += size
-            self._size += size
-            if not watched:
-                batch.watched = False
-            return Receipt(self, batch, len(batch.records) - 1)
+            if number is not None:
+                blob = Placed(blob)
+            return self._append_locked(topic, topic.choose(record[0], number), blob, watched)
+
+    def _append_locked(self, topic: Topic, number: int, blob: bytes, watched: bool) -> Receipt:
+        size = len(blob) + _RECORD_OVERHEAD
+        partition = topic.partitions.get(number) or topic.partitions.setdefault(number, Partition(topic, number))
+        batch = partition.batches[-1] if partition.batches else None
+        if not batch or not batch.open or batch.size + size > min(_BATCH_BYTES, self.engine.batch_bytes):
+            batch = Batch(partition, self.engine.deadline())
+            partition.batches.append(batch)
+            self._busy[partition] = None
+            if not self._woken and len(partition.batches) == 1:
+                self._woken = True
+                self.engine.soon(self._send)
+        batch.records.append(blob)
+        batch.size += size
+        self._size += size
+        if not watched:
+            batch.watched = False
+        return Receipt(self, batch, len(batch.records) - 1)
 
     @staticmethod
     def check_size(what: str, size: int, limit: int) -> None:
@@ -184,7 +200,7 @@ class Producer:
     async def topic(self, name: str, deadline: float) -> Topic:
         if self.closing:
             raise ClosedError(f"publish to {name}: the client is closed")
-        if topic := self._topics.get(name):
+        if (topic := self._topics.get(name)) and not topic.stale:
             return topic
         task = self._refresh(name)
         await asyncio.wait([task], timeout=deadline - monotonic() + 0.1)
@@ -195,24 +211,53 @@ class Producer:
     def _refresh(self, name: str) -> asyncio.Task[Topic]:
         if name not in self._resolving:
             self._resolving[name] = task = self.engine.spawn(self._resolve(name))
-            task.add_done_callback(lambda _: self._resolving.pop(name).exception())
+            task.add_done_callback(lambda _: task.exception())  # Nobody may wait for it.
         return self._resolving[name]
 
     async def _resolve(self, name: str) -> Topic:
-        engine, what = self.engine, f"publish to {name}"
-        answer, _ = await engine.call(what, wire.TOPIC_RESOLVE, [[name], True, wire.LINEARIZABLE], engine.deadline())
-        incarnation, count = answer[1][0][:2]
+        engine, fields = self.engine, [[name], True, wire.LINEARIZABLE]
+        try:
+            answer, _ = await engine.call(f"publish to {name}", wire.TOPIC_RESOLVE, fields, engine.deadline())
+            incarnation, count = answer[1][0][:2]
+            old = self._topics.get(name)
+            if old and old.incarnation == incarnation:
+                old.count, old.stale = count, False
+                return old
+            return await self._replace(old, Topic(name, incarnation, count))
+        finally:
+            del self._resolving[name]
+            self._fail_waiting(name)
+
+    async def _replace(self, old: Topic | None, topic: Topic) -> Topic:
+        """Moves the records of a deleted topic to the new one, in order. None of them may be stored already."""
+        if old:
+            with self._lock:
+                old.stale = True
+            await self.room.wait(lambda: all(batch.not_before == inf for batch in old.heads()))
+        moved = []
         with self._lock:
-            topic = self._topics.get(name)
-            if not topic or topic.incarnation != incarnation:
-                topic = self._topics[name] = Topic(name, incarnation, count)
-            topic.count = count
+            self._topics[topic.name] = topic
+            while old and (heads := old.heads()):
+                for batch in heads:
+                    for blob in batch.records:
+                        named = batch.partition.number if isinstance(blob, Placed) else None
+                        number = topic.choose(msgpack.unpackb(blob)[0], named)
+                        batch.moved.append(self._append_locked(topic, number, blob, batch.watched))
+                    self._finish_locked(batch, None)
+                moved += heads
+        self._notify(moved)
         return topic
 
-    def forget(self, topic: Topic) -> None:
-        """The next record asks for the topic again."""
-        if self._topics.get(topic.name) is topic:
-            del self._topics[topic.name]
+    def _fail_waiting(self, name: str) -> None:
+        """No other topic has taken these batches, so the broker's refusal stands."""
+        with self._lock:
+            topic = self._topics.get(name)
+            failed = [batch for batch in topic.heads() if batch.not_before == inf] if topic else []
+            for batch in failed:
+                assert batch.last
+                self._finish_locked(batch, batch.last.error(batch.what))
+        self._send()
+        self._notify(failed)
 
     def _send(self) -> None:
         """Sends the first batch of each partition that has none in flight, in few frames."""
@@ -280,9 +325,10 @@ class Producer:
             self._retry_locked(batch, result)
         elif result.code in ("invalid", "too_large") and len(batch.records) > 1 and not batch.doubt:
             self._split_locked(batch)
+        elif result.code in ("recreated", "not_found") and not batch.doubt:
+            batch.last, batch.not_before, partition.topic.stale = result, inf, True
+            self._refresh(partition.topic.name)
         else:
-            if result.code in ("recreated", "not_found"):
-                self.forget(partition.topic)
             self._finish_locked(batch, result.error(batch.what, batch.doubt))
 
     def _retry_locked(self, batch: Batch, failure: Failure) -> None:
@@ -299,7 +345,8 @@ class Producer:
             half.records, half.open, half.watched = records, False, batch.watched
             half.size = sum(map(len, records)) + len(records) * _RECORD_OVERHEAD
             partition.batches.appendleft(half)
-        batch.halves, batch.records, batch.done = (middle, first, second), [], True
+        batch.moved = [Receipt(self, half, i) for half in (first, second) for i in range(len(half.records))]
+        batch.records, batch.done = [], True
 
     def _finish_locked(self, batch: Batch, error: WaxwingError | None) -> None:
         """The batch is the first of its partition."""
@@ -323,7 +370,7 @@ class Producer:
 
     def _on_change(self) -> None:
         if self.engine.closed or self.engine.refusal:
-            self._expire(float("inf"))
+            self._expire(inf)
         else:
             self._send()
 
@@ -347,17 +394,18 @@ class Producer:
             self._expire(now)
         with self._lock:
             for topic in [t for t in self._topics.values() if now - t.resolved > _TOPIC_SECONDS]:
-                if any(p.batches for p in topic.partitions.values()):
+                if topic.heads():
                     topic.resolved = now
                     self._refresh(topic.name)
                 else:
-                    self.forget(topic)
+                    del self._topics[topic.name]
 
     async def drain(self) -> None:
         """Waits for the outcome of the records that are queued now."""
         with self._lock:
-            last = [Receipt(self, p.batches[-1], len(p.batches[-1].records) - 1) for p in self._busy]
-        await self.room.wait(lambda: all(receipt.done() for receipt in last))
+            batches = [batch for partition in self._busy for batch in partition.batches]
+        for batch in batches:
+            await self.room.wait(batch.has_outcomes)
 
     def report(self) -> None:
         """Raises a failure that no caller has seen; an unknown outcome comes first."""

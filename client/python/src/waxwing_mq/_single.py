@@ -6,9 +6,9 @@ import os
 import secrets
 import struct
 import zlib
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from datetime import datetime
-from typing import NamedTuple, Self
+from typing import Any, NamedTuple, ParamSpec, Self, TypeVar
 
 import msgpack
 
@@ -17,6 +17,11 @@ from ._producer import Producer, Topic
 from ._wire import Fields
 from .errors import RejectedError, copied
 from .records import Ack, Duration, Record, Scheduled, fields_of, time_of
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+_STALE = "recreated", "not_found"
 
 
 class Packed(NamedTuple):
@@ -42,10 +47,24 @@ class Packed(NamedTuple):
 
 
 def _key_of(label: str, idempotency_key: str) -> bytes:
-    """The labels are those of the HTTPS API."""
+    """See "Idempotency keys" in PROTOCOL.md."""
     if not 0 < len(key := idempotency_key.encode()) <= 255:
         raise ValueError("an idempotency key has 1 to 255 bytes")
     return wire.digest(label, key)
+
+
+def _follows_topics(write: Callable[P, Coroutine[Any, Any, T]]) -> Callable[P, Coroutine[Any, Any, T]]:
+    """Tries once more if the client's knowledge of a topic may have been out of date."""
+
+    async def twice(*arguments: P.args, **keywords: P.kwargs) -> T:
+        try:
+            return await write(*arguments, **keywords)
+        except RejectedError as error:
+            if error.code not in _STALE:
+                raise
+        return await write(*arguments, **keywords)
+
+    return twice
 
 
 class Singles:
@@ -70,9 +89,9 @@ class Singles:
         try:
             return await self._engine.call(what, kind, fields, deadline, write=True)
         except RejectedError as error:
-            if error.code == "recreated":
+            if error.code in _STALE:
                 for topic in topics:
-                    self._producer.forget(topic)
+                    topic.stale = True
             raise
         finally:
             self._calls -= 1
@@ -80,8 +99,8 @@ class Singles:
 
     async def _numbered(
         self, kind: int, build: Callable[[bytes, int], Fields], topics: Sequence[Topic], deadline: float, keyed: bool
-    ) -> Fields:
-        """Sends a request as the only one of a new epoch."""
+    ) -> tuple[Fields, bool]:
+        """Sends a request as the only one of a new epoch. Also returns whether an earlier call has done the same."""
         what = "publish to " + ", ".join(topic.name for topic in topics)
         async with self._slots:
             producer, epoch = self._idle.pop() if self._idle else (os.urandom(16), 0)
@@ -99,8 +118,9 @@ class Singles:
                 raise copied(what)
             if epoch < 2**52:
                 self._idle.append((producer, epoch))
-            return answer
+            return answer, duplicate and not doubt
 
+    @_follows_topics
     async def atomic(self, records: Sequence[Packed]) -> list[Ack]:
         if not records:
             return []
@@ -135,10 +155,11 @@ class Singles:
             ]
             return [producer, True, parts]
 
-        answer = await self._numbered(wire.PUBLISH, build, list(topics.values()), deadline, False)
+        answer, _ = await self._numbered(wire.PUBLISH, build, list(topics.values()), deadline, False)
         stored = dict(zip(batches, answer[1], strict=True))
         return [Ack(*place, stored[place][1] + index, time_of(stored[place][2])) for place, index in places]
 
+    @_follows_topics
     async def one(self, record: Packed, idempotency_key: str | None) -> Ack:
         if idempotency_key is None:
             return (await self.atomic([record]))[0]
@@ -151,12 +172,13 @@ class Singles:
         digest = wire.digest(f"{topic.name} {record.named_partition}", record.blob)
         memo = topic.count << 32 | zlib.crc32(struct.pack(">II", number, 1))  # As the HTTPS API writes it.
         fields = [topic.name, topic.incarnation, key, digest, memo, [[number, 1, record.blob]]]
-        answer, _ = await self._call(f"publish to {topic.name}", wire.PLAIN_PUBLISH, fields, [topic], deadline)
+        answer, doubt = await self._call(f"publish to {topic.name}", wire.PLAIN_PUBLISH, fields, [topic], deadline)
         _, duplicate, time_ms, memo, offsets = answer[:5]
         if record.partition is None:  # The topic may have grown since the first call.
             number = spread % max(memo >> 32, 1)
-        return Ack(topic.name, number, offsets[0], time_of(time_ms), duplicate)
+        return Ack(topic.name, number, offsets[0], time_of(time_ms), duplicate and not doubt)
 
+    @_follows_topics
     async def schedule(self, record: Packed, when: Duration | datetime, idempotency_key: str | None) -> Scheduled:
         due, delay = (max(wire.unix_ms(when), 1), 0) if isinstance(when, datetime) else (0, wire.milliseconds(when))
         key = digest = bytes(16)
@@ -165,11 +187,12 @@ class Singles:
             key, digest = _key_of("0", idempotency_key), wire.digest(label, record.blob)
         deadline = self._engine.deadline()
         topic = await self._topic(record, deadline)
-        place = [topic.name, topic.choose(record.key, record.partition), topic.incarnation]
+        spread = key if record.key is None and idempotency_key else record.key
+        place = [topic.name, topic.choose(spread, record.partition), topic.incarnation]
         topic.keyless += 1
 
         def build(producer: bytes, epoch: int) -> Fields:
             return [*place, due, delay, producer, epoch, 0, key, digest, record.blob]
 
-        answer = await self._numbered(wire.SCHEDULE, build, [topic], deadline, idempotency_key is not None)
-        return Scheduled(topic.name, answer[0], time_of(answer[1]) if answer[1] else None, answer[2])
+        answer, duplicate = await self._numbered(wire.SCHEDULE, build, [topic], deadline, idempotency_key is not None)
+        return Scheduled(topic.name, answer[0], time_of(answer[1]) if answer[1] else None, duplicate)

@@ -90,7 +90,7 @@ _CODES: dict[int, tuple[str, type[RejectedError], str]] = {
     9: ("denied", DeniedError, "run 'waxwing policy explain', and ask an administrator for the right"),
     10: ("not_found", NotFoundError, "create it, or correct the name"),
     11: ("exists", ConflictError, "use it as it is, alter it, or choose another name"),
-    12: ("recreated", RejectedError, "publish again if you want the new topic"),
+    12: ("recreated", RejectedError, ""),
     13: ("sequence", RejectedError, ""),
     14: ("fenced", RejectedError, ""),
     15: ("conflict", ConflictError, "read the current state, and decide again"),
