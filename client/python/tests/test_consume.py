@@ -3,7 +3,10 @@ import queue
 import sys
 import threading
 import time
+from collections.abc import Callable, Iterator
 from contextlib import suppress
+from datetime import timedelta
+from typing import Any
 
 import pytest
 from support import PATIENCE, Proxy, background, bodies, cli, fill, numbers, settled, until
@@ -233,3 +236,46 @@ def test_requests_have_four_outcomes(waxwing: Client, name: str) -> None:
         await responder
 
     asyncio.run(main())
+
+
+def test_a_worker_survives_whatever_a_handler_raises(waxwing: Client, name: str) -> None:
+    class Unprintable(Exception):
+        def __str__(self) -> str:
+            raise ValueError
+
+    def handle(record: Delivery) -> None:
+        if record.attempt == 1:
+            raise mq.Retry("soon", delay=timedelta(milliseconds=1))
+        if record.attempt == 2:
+            raise mq.Retry("soon", delay="1")  # type: ignore[arg-type]
+        if record.attempt == 3:
+            raise Unprintable
+
+    fill(waxwing, name, 1, backoff=[0.001], max_deliver=10)
+    with Client(timeout=timedelta(minutes=1)) as client:
+        background(lambda: client.consume(name, handle, time_limit=timedelta(hours=1), grace=timedelta(seconds=1)))
+        settled(waxwing, name)
+
+
+def test_wrong_options_and_handlers_are_refused_before_they_get_a_record(name: str) -> None:
+    def generator(record: Delivery) -> Iterator[None]:
+        yield
+
+    client: Any = Client()
+    calls: dict[str, Callable[[], object]] = {
+        "concurency": lambda: client.consume(name, print, concurency=8),
+        "time_limit": lambda: client.consume(name, print, time_limit=0),
+        "grace": lambda: client.consume(name, print, grace="10s"),
+        "must be a function": lambda: client.consume(name, None),
+        "yield": lambda: client.consume(name, generator),
+        "offset": lambda: client.subscribe(name, offset=3),
+        "buffer_bytes": lambda: client.subscribe(name, buffer_bytes=0),
+        "timeout": lambda: Client(timeout=-1),
+        "ttl": lambda: client.publish(name, "", ttl=0),
+        "partition": lambda: client.publish(name, "", partition=0.5),
+        "retention": lambda: client.create_topic(name, retention=1),
+    }
+    with client:
+        for text, call in calls.items():
+            with pytest.raises((TypeError, ValueError), match=text):
+                call()

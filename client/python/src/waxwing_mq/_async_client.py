@@ -143,7 +143,13 @@ class AsyncClient(BaseClient):
         await Member(self._core().engine, group, options).run_async(handler)
 
     async def request(
-        self, topic: str, body: Data, *, key: Data = None, headers: Headers | None = None, timeout: float | None = None
+        self,
+        topic: str,
+        body: Data,
+        *,
+        key: Data = None,
+        headers: Headers | None = None,
+        timeout: Duration | None = None,
     ) -> Reply:
         """Asks one responder, at most once. Nothing is stored."""
         core, record = self._core(), Packed.of(topic, fields_of(body, key, headers))

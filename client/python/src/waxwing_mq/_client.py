@@ -137,7 +137,13 @@ class Client(BaseClient):
         Member(self._core().engine, group, options).run(handler)
 
     def request(
-        self, topic: str, body: Data, *, key: Data = None, headers: Headers | None = None, timeout: float | None = None
+        self,
+        topic: str,
+        body: Data,
+        *,
+        key: Data = None,
+        headers: Headers | None = None,
+        timeout: Duration | None = None,
     ) -> Reply:
         """Asks one responder, at most once. Nothing is stored."""
         core, record = self._core(), Packed.of(topic, fields_of(body, key, headers))

@@ -3,11 +3,13 @@
 import json
 import os
 import sys
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from datetime import timedelta
 from pathlib import Path
 from typing import Any, Literal, TypedDict
 
+from ._wire import seconds
 from .errors import ConfigError
 
 Pem = str | bytes | os.PathLike[str]
@@ -25,7 +27,7 @@ class Options(TypedDict, total=False):
     server_name: str
     server_trust_domain: str
     key_mode: Literal["private", "any"]
-    timeout: float
+    timeout: float | timedelta
     """Seconds for which a call waits and tries again; 30 by default."""
     buffer_bytes: int
     """Unacknowledged records beyond which publishing waits; 8 MiB by default."""
@@ -42,6 +44,23 @@ class Config:
     any_key_mode: bool
     timeout: float
     buffer_bytes: int
+
+
+_SECONDS = "timeout", "grace", "time_limit"
+
+
+def checked(options: Mapping[str, Any], known: Any) -> dict[str, Any]:
+    """Checks keyword arguments against their TypedDict, which Python does not. None means "not given"."""
+    if unknown := options.keys() - known.__optional_keys__:
+        names = ", ".join(sorted(known.__optional_keys__))
+        raise TypeError(f"unknown option {', '.join(sorted(unknown))}; there are: {names}")
+    given = {name: value for name, value in options.items() if value is not None}
+    for name, value in given.items():
+        if name in _SECONDS:
+            given[name] = seconds(name, value, zero=name == "grace")
+        elif name in ("buffer_bytes", "concurrency", "window") and (not isinstance(value, int) or value < 1):
+            raise ValueError(f"{name} is {value!r}; it must be a whole number from 1")
+    return given
 
 
 def resolve(options: Options) -> Config:
@@ -67,7 +86,7 @@ def resolve(options: Options) -> Config:
         server_name=setting("server_name"),
         trust_domain=setting("server_trust_domain"),
         any_key_mode=mode == "any",
-        timeout=options.get("timeout", 30),
+        timeout=seconds("timeout", options.get("timeout", 30)),
         buffer_bytes=options.get("buffer_bytes", 8 << 20),
     )
 

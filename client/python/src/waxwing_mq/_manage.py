@@ -8,6 +8,7 @@ from datetime import timedelta
 from typing import Any, Literal, TypedDict
 
 from . import _wire as wire
+from ._config import checked
 from ._engine import Engine
 from .errors import ConflictError
 from .records import Duration, Start, start_of
@@ -70,10 +71,10 @@ class GroupInfo:
 
 def _spec(settings: Mapping[str, Any]) -> dict[str, Any]:
     spec: dict[str, Any] = {
-        name: wire.milliseconds(value) if name in _DURATIONS else value for name, value in settings.items()
+        name: wire.milliseconds(name, value) if name in _DURATIONS else value for name, value in settings.items()
     }
     if "backoff" in spec:
-        spec["backoff"] = [wire.milliseconds(delay) for delay in spec["backoff"]]
+        spec["backoff"] = [wire.milliseconds("backoff", delay) for delay in spec["backoff"]]
     if "filter_headers" in spec:
         spec["filter_headers"] = [
             {"name": name, "nil": value is None, "value": value.encode() if isinstance(value, str) else value or b""}
@@ -119,7 +120,7 @@ def _group(info: dict[str, Any]) -> GroupInfo:
 
 
 async def create_topic(engine: Engine, name: str, exist_ok: bool, settings: TopicSettings) -> TopicInfo:
-    spec = _spec(settings)
+    spec = _spec(checked(settings, TopicSettings))
     return _topic(await _ask(engine, "create topic", wire.TOPIC_CREATE, name=name, spec=spec, if_not_exists=exist_ok))
 
 
@@ -130,7 +131,7 @@ async def describe_topic(engine: Engine, name: str) -> TopicInfo:
 async def create_group(
     engine: Engine, name: str, topics: str | Sequence[str], start: Start, exist_ok: bool, settings: GroupSettings
 ) -> GroupInfo:
-    spec = _spec(settings) | {"topics": [topics] if isinstance(topics, str) else list(topics)}
+    spec = _spec(checked(settings, GroupSettings)) | {"topics": [topics] if isinstance(topics, str) else list(topics)}
     kind, value = start_of(start)
     try:
         info = await _ask(engine, "create group", wire.GROUP_CREATE, name=name, spec=spec, start=kind, value=value)

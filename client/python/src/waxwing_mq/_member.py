@@ -9,12 +9,13 @@ from time import monotonic
 from typing import Any
 
 from . import _wire as wire
+from ._config import checked
 from ._connection import Answer, Connection, log
 from ._engine import Engine
 from ._wire import Fields
 from ._worker import LEAVE_SECONDS, Slot, Worker, WorkerOptions, reason_of
 from .errors import Failure, Reject, Retry, StuckError
-from .records import Delivery
+from .records import Delivery, Duration
 
 _ACK, _NACK, _REJECT, _EXTEND, _RELEASE = range(1, 6)
 _REJOIN_SECONDS = 5  # For this long the broker keeps the records of a member without a connection.
@@ -24,7 +25,7 @@ _YEAR = 365 * 86_400
 
 
 class ConsumeOptions(WorkerOptions, total=False):
-    time_limit: float
+    time_limit: Duration
     """Seconds after which a handler has failed, and its lease is no longer extended; 900 by default."""
     window: int
     """The most records that the worker holds; 4,096 by default. The broker sends only what will start soon."""
@@ -34,10 +35,10 @@ class Member(Worker[Delivery]):
     """It holds the records that are queued, in a slot that is not abandoned, or in a settlement without an answer."""
 
     def __init__(self, engine: Engine, group: str, options: ConsumeOptions) -> None:
-        super().__init__(engine, f"consume {group}", options, 1)
+        super().__init__(engine, f"consume {group}", checked(options, ConsumeOptions), 1)
         self._group, self._member = group, os.urandom(16)
-        self._window = max(options.get("window", 4096), len(self.slots))
-        self._time_limit = options.get("time_limit", 900)
+        self._window = max(self.options.get("window", 4096), len(self.slots))
+        self._time_limit: float = self.options.get("time_limit", 900)
         self._cluster, self._resets = "", 0
         self._ack_wait = 0.0
         self._timer: asyncio.TimerHandle | None = None
@@ -201,11 +202,11 @@ class Member(Worker[Delivery]):
     def finish(self, slot: Slot[Delivery], job: Delivery, result: Any, error: BaseException | None) -> None:
         op, reason, delay = _ACK, "", None
         if isinstance(error, Reject):
-            op, reason = _REJECT, str(error)
+            op, reason = _REJECT, reason_of(error)
         elif error is not None and job.lease_lost:  # The interruption may be the cause.
             op = _RELEASE
         elif isinstance(error, Retry):
-            op, reason, delay = _NACK, str(error), error.delay
+            op, reason, delay = _NACK, reason_of(error), error.delay
         elif error is not None:
             op, reason = _NACK, reason_of(error)
             log.warning("%s: attempt %d of %r has failed", self.what, job.attempt, job, exc_info=error)
@@ -229,7 +230,7 @@ class Member(Worker[Delivery]):
             if last[2] + last[3] == job.offset and last[0] == op and last[1] == partition and last[4] == attempt:
                 last[3] += 1
                 return
-        delay_ms = wire.milliseconds(min(delay, _YEAR)) if delay and delay > 0 else 0
+        delay_ms = wire.milliseconds("delay", min(delay, _YEAR)) if delay and delay > 0 else 0
         self._outbox.append([op, partition, job.offset, 1, attempt, delay is not None, delay_ms, wire.cut(reason, 512)])
 
     def _send(self) -> None:

@@ -9,9 +9,9 @@ import sys
 import threading
 import weakref
 from contextlib import suppress
-from typing import Unpack
+from typing import Unpack, cast
 
-from ._config import Options, resolve
+from ._config import Options, checked, resolve
 from ._connection import Session
 from ._engine import Engine
 from ._producer import Producer
@@ -72,9 +72,7 @@ class Core:
 class BaseClient:
     def __init__(self, **options: Unpack[Options]) -> None:
         """Touches neither files nor the network, so a module can create its client when it is imported."""
-        if unknown := options.keys() - Options.__optional_keys__:
-            raise TypeError(f"unknown options: {', '.join(sorted(unknown))}")
-        self._options = options
+        self._options = cast(Options, checked(options, Options))
         self._started: Core | None = None
         self._closed = False
 

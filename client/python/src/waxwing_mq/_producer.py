@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import itertools
-import operator
 import os
 import random
 import threading
@@ -44,8 +43,8 @@ class Topic:
     def choose(self, key: bytes | None, partition: int | None) -> int:
         if partition is None:
             return (self.keyless if key is None or self.count == 1 else wire.key_hash(key)) % self.count
-        if not 0 <= operator.index(partition) < 2**31:
-            raise ValueError(f"partition is {partition}; partitions count from 0")
+        if not isinstance(partition, int) or not 0 <= partition < 2**31:
+            raise ValueError(f"partition is {partition!r}; it must be a whole number from 0")
         return partition
 
     def heads(self) -> list[Batch]:

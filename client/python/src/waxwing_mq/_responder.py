@@ -8,16 +8,18 @@ from typing import Any
 import msgpack
 
 from . import _wire as wire
+from ._config import checked
 from ._connection import Connection, log
 from ._engine import Engine
 from ._producer import Producer
 from ._wire import Fields
 from ._worker import LEAVE_SECONDS, Slot, Worker, WorkerOptions, reason_of
 from .errors import Failure, RejectedError, ResponderError
-from .records import Reply, Request, Response, fields_of
+from .records import Duration, Reply, Request, Response, fields_of
 
 
-async def request(engine: Engine, topic: str, record: bytes, timeout: float | None) -> Reply:
+async def request(engine: Engine, topic: str, record: bytes, timeout: Duration | None) -> Reply:
+    timeout = None if timeout is None else wire.seconds("timeout", timeout)
     what, deadline = f"request to {topic}", engine.deadline(timeout)
     if not await engine.connected(deadline):
         raise engine.give_up(what)
@@ -42,7 +44,7 @@ class Call(Request):
 
 class Responder(Worker[Call]):
     def __init__(self, engine: Engine, pattern: str, options: WorkerOptions) -> None:
-        super().__init__(engine, f"respond to {pattern}", options, 16)
+        super().__init__(engine, f"respond to {pattern}", checked(options, WorkerOptions), 16)
         self._pattern = pattern
         self._old: list[Connection] = []  # They get requests until the new connection does.
         self._unanswered = 0

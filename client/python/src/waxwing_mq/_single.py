@@ -180,7 +180,8 @@ class Singles:
 
     @_follows_topics
     async def schedule(self, record: Packed, when: Duration | datetime, idempotency_key: str | None) -> Scheduled:
-        due, delay = (max(wire.unix_ms(when), 1), 0) if isinstance(when, datetime) else (0, wire.milliseconds(when))
+        due = max(wire.unix_ms(when), 1) if isinstance(when, datetime) else 0
+        delay = 0 if isinstance(when, datetime) else wire.milliseconds("when", when)
         key = digest = bytes(16)
         if idempotency_key is not None:
             label = f"{json.dumps(record.topic)} due {due} {delay} in {record.named_partition}"

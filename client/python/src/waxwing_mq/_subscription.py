@@ -9,9 +9,10 @@ from collections import deque
 from collections.abc import Callable, Generator, Iterable, Sequence
 from concurrent.futures import Future
 from time import monotonic
-from typing import Any, Self, TypedDict
+from typing import Any, Self, TypedDict, cast
 
 from . import _wire as wire
+from ._config import checked
 from ._connection import Connection, log
 from ._engine import Engine
 from ._stream import Stream
@@ -40,7 +41,7 @@ class Feed(Stream):
     def __init__(self, engine: Engine, topics: str | Sequence[str], options: SubscribeOptions) -> None:
         self._patterns = [topics] if isinstance(topics, str) else list(topics)
         super().__init__(engine, "subscribe to " + ", ".join(self._patterns))
-        self._options = options
+        self._options = options = cast(SubscribeOptions, checked(options, SubscribeOptions))
         self._start = start_of(options.get("start", "latest"))
         self._window = options.get("buffer_bytes", 4 << 20), _WINDOW_RECORDS
         self._held = [0, 0]  # Bytes and records in the queue.

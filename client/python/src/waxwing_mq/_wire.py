@@ -23,12 +23,18 @@ FRAME_BYTES_MAX = 17 << 20
 Fields = list[Any]
 
 
-def milliseconds(duration: float | timedelta) -> int:
+def seconds(name: str, duration: float | timedelta, zero: bool = False) -> float:
+    """Checks a duration of the caller. One beyond a century, such as infinity, is cut to that."""
+    value = duration.total_seconds() if isinstance(duration, timedelta) else duration
+    if not isinstance(value, int | float) or not (value >= 0 if zero else value > 0):
+        raise ValueError(f"{name} is {duration!r}; give seconds or a timedelta, {'from' if zero else 'above'} 0")
+    return min(value, 100 * 365 * 86_400)
+
+
+def milliseconds(name: str, duration: float | timedelta, zero: bool = True) -> int:
     """Only zero becomes zero, which often means "no limit"."""
-    seconds = duration.total_seconds() if isinstance(duration, timedelta) else duration
-    if seconds < 0:
-        raise ValueError(f"the duration {duration} is negative")
-    return max(round(seconds * 1000), int(seconds > 0))
+    value = seconds(name, duration, zero)
+    return max(round(value * 1000), int(value > 0))
 
 
 def unix_ms(time: datetime) -> int:

@@ -17,6 +17,8 @@ from typing import Any, Generic, TypedDict, TypeVar
 from ._connection import log
 from ._engine import Engine
 from ._stream import Stream
+from .errors import Reject, Retry
+from .records import Duration
 
 Job = TypeVar("Job")
 
@@ -27,7 +29,7 @@ handling: contextvars.ContextVar[Engine | None] = contextvars.ContextVar("waxwin
 class WorkerOptions(TypedDict, total=False):
     concurrency: int
     """Handlers that run at once: 1 for a group and 16 for a responder by default."""
-    grace: float
+    grace: Duration
     """Seconds for which running handlers may go on after a stop; 10 by default."""
     handle_signals: bool
     """Stop and return at SIGTERM or SIGINT. It works only in the main thread."""
@@ -55,7 +57,7 @@ class Slot(Generic[Job]):
 
 
 class Worker(Stream, Generic[Job]):
-    def __init__(self, engine: Engine, what: str, options: WorkerOptions, concurrency: int) -> None:
+    def __init__(self, engine: Engine, what: str, options: dict[str, Any], concurrency: int) -> None:
         super().__init__(engine, what)
         if not 1 <= (concurrency := options.get("concurrency", concurrency)) <= 10_000:
             raise ValueError(f"concurrency is {concurrency}; it must be from 1 to 10,000")
@@ -183,6 +185,7 @@ class Worker(Stream, Generic[Job]):
             threading.Thread(target=contextvars.copy_context().run, args=arguments, name=self.what, daemon=True).start()
 
     def run(self, handler: Callable[[Job], Any]) -> None:
+        _check_handler(handler)
         if inspect.iscoroutinefunction(handler):
             raise TypeError("the handler is async; use AsyncClient")
         with self._signals():
@@ -197,6 +200,7 @@ class Worker(Stream, Generic[Job]):
             raise self.error
 
     async def run_async(self, handler: Callable[[Job], Any]) -> None:
+        _check_handler(handler)
         with self._signals():
             try:
                 if inspect.iscoroutinefunction(handler) or inspect.iscoroutinefunction(type(handler).__call__):
@@ -254,5 +258,13 @@ async def _awaited(result: Awaitable[Any]) -> Any:
     return await result
 
 
+def _check_handler(handler: object) -> None:
+    """With such a handler every record would fail, or be acknowledged although no line of it has run."""
+    if not callable(handler) or inspect.isgeneratorfunction(handler) or inspect.isasyncgenfunction(handler):
+        raise TypeError(f"the handler is {handler!r}; it must be a function, without yield")
+
+
 def reason_of(error: BaseException) -> str:
-    return f"{type(error).__name__}: {error}"
+    with suppress(Exception):  # Its __str__ may be faulty, too.
+        return str(error) if isinstance(error, Retry | Reject) else f"{type(error).__name__}: {error}"
+    return type(error).__name__

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
 from typing import Any
 
 
@@ -69,9 +70,9 @@ class StuckError(WaxwingError):
 class Retry(Exception):
     """Raise it in a handler to get the record again after `delay` seconds, or else after the group's back-off."""
 
-    def __init__(self, reason: str = "", delay: float | None = None) -> None:
+    def __init__(self, reason: str = "", delay: float | timedelta | None = None) -> None:
         super().__init__(reason)
-        self.delay = delay
+        self.delay = delay.total_seconds() if isinstance(delay, timedelta) else None if delay is None else float(delay)
 
 
 class Reject(Exception):

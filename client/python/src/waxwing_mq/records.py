@@ -45,7 +45,7 @@ def fields_of(
             flat += name, _bytes(value)
         record[1] = flat or None
     if ttl is not None:
-        record[3] = max(milliseconds(ttl), 1)
+        record[3] = milliseconds("ttl", ttl, zero=False)
     if event_time is not None:
         record.append(unix_ms(event_time))
     return record
@@ -146,7 +146,7 @@ def start_of(start: Start) -> tuple[int, int]:
         case Last():
             return 4, start.records
         case timedelta():
-            return 5, milliseconds(start)
+            return 5, milliseconds("start", start)
     raise ValueError(f'start {start!r}: use "latest", "earliest", an offset, a datetime, a timedelta or Last(n)')
 
 
