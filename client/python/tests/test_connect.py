@@ -1,8 +1,11 @@
+import base64
 import json
 import shutil
 import socket
 import ssl
+import subprocess
 import threading
+import traceback
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
@@ -110,8 +113,10 @@ def test_a_denied_call_says_what_to_do(waxwing_broker: Broker, tmp_path: Path, n
 class Script:
     """A server that answers as a broker of today cannot: with news of a later version, or as a replaced cluster."""
 
-    def __init__(self, broker: Broker, answer: Callable[[int, int], list[list[object]]]) -> None:
-        cert = next(p for p in (broker.dir / "dev/pki").glob("*.crt") if p.stem not in ("ca", "me", "roots"))
+    def __init__(
+        self, broker: Broker, answer: Callable[[int, int], list[list[object]]], cert: Path | None = None
+    ) -> None:
+        cert = cert or next(p for p in (broker.dir / "dev/pki").glob("*.crt") if p.stem not in ("ca", "me", "roots"))
         self.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         self.tls.load_cert_chain(cert, cert.with_suffix(".key"))
         self.tls.set_alpn_protocols(["waxwing/1"])
@@ -174,3 +179,59 @@ def test_a_replaced_cluster_gets_its_fence_and_nothing_else(waxwing_broker: Brok
         call = background(lambda: client.describe_topic("t"))
         until(lambda: len(kinds) >= 6)
     assert kinds[:6] == [1, 33, 1, 149, 1, 149] and isinstance(call.exception(PATIENCE), mq.ClosedError)
+
+
+@pytest.mark.parametrize(
+    "names",
+    [
+        "URI:spiffe://dev.waxwing.local/broker/n1",
+        "URI:spiffe://dev.waxwing.local/client/n1",
+        "URI:spiffe://dev.waxwing.local/broker/n1/x",
+        "URI:spiffe://dev.waxwing.local.example/broker/n1",
+        "URI:SPIFFE://dev.waxwing.local/client/n1",
+        "URI:spiffe://dev.waxwing.local/broker/n1,URI:spiffe://dev.waxwing.local/client/n1",
+    ],
+)
+def test_only_a_broker_of_the_trust_domain_gets_a_frame(waxwing_broker: Broker, tmp_path: Path, names: str) -> None:
+    if not shutil.which("openssl"):
+        pytest.skip("the program openssl is missing")
+    command = "openssl req -x509 -newkey ed25519 -nodes -subj /CN=n1 -keyout n1.key -out n1.crt -addext"
+    subprocess.run([*command.split(), f"subjectAltName=IP:127.0.0.1,{names}"], cwd=tmp_path, check=True)
+    script = Script(waxwing_broker, lambda *_: [welcome("c", [])], tmp_path / "n1.crt")
+    with script.listener, Client(servers=script.address, ca=tmp_path / "n1.crt") as client:
+        if names.endswith("waxwing.local/broker/n1"):
+            client.connect()
+        else:
+            with pytest.raises(mq.RefusedError, match=r"not spiffe://dev\.waxwing\.local/broker/NODE"):
+                client.connect()
+
+
+def test_complete_arguments_take_nothing_from_other_brokers(
+    waxwing_broker: Broker, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("WAXWING_SERVER_NAME", "production.example")
+    monkeypatch.setenv("WAXWING_CONTEXT", "production")
+    with waxwing_broker.client() as client:
+        client.connect()
+
+
+def test_a_key_that_is_not_pem_stays_out_of_errors(waxwing_broker: Broker) -> None:
+    key = base64.b64encode(Path(waxwing_broker.env["WAXWING_KEY"]).read_bytes()).decode()
+    with pytest.raises(mq.ConfigError) as error:
+        Client(key=key).connect()
+    assert key[60:90] not in "".join(traceback.format_exception(error.value))
+
+
+def test_a_renewal_that_could_not_be_read_is_tried_again(
+    waxwing_broker: Broker, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    def no_descriptors(_: object) -> bytes:
+        raise OSError("too many open files")
+
+    with Client(**issue(waxwing_broker, "busy", tmp_path)) as client:
+        before = client.connect()
+        with monkeypatch.context() as patch:
+            patch.setattr("waxwing_mq._tls._read", no_descriptors)
+            issue(waxwing_broker, "busy", tmp_path, "--force")
+            until(lambda: "too many open files" in caplog.text)
+        until(lambda: client.connect() is not before)

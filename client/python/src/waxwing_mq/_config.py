@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import sys
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -46,6 +47,7 @@ class Config:
     buffer_bytes: int
 
 
+_BASE64 = re.compile(r"[A-Za-z0-9+/=\s]{64,}")
 _SECONDS = "timeout", "grace", "time_limit"
 
 
@@ -64,24 +66,30 @@ def checked(options: Mapping[str, Any], known: Any) -> dict[str, Any]:
 
 
 def resolve(options: Options) -> Config:
-    context = _context(options.get("context") or os.environ.get("WAXWING_CONTEXT", ""))
+    # Complete arguments are not mixed with settings that were meant for other brokers.
+    complete = all(options.get(name) for name in ("servers", "cert", "key", "ca")) and not options.get("context")
+    env: Mapping[str, str] = {} if complete else os.environ
+    context = {} if complete else _context(options.get("context") or env.get("WAXWING_CONTEXT", ""))
 
     def setting(name: str, variable: str = "") -> Any:
-        return options.get(name) or os.environ.get(f"WAXWING_{variable or name.upper()}") or context.get(name) or ""
+        return options.get(name) or env.get(f"WAXWING_{variable or name.upper()}") or context.get(name) or ""
 
     if not (servers := setting("servers", "SERVER")):
         raise ConfigError("no servers: pass servers=, set WAXWING_SERVER, or run 'waxwing context use NAME'")
-    if os.environ.get("WAXWING_WORKLOAD_API") and not (options.get("cert") or os.environ.get("WAXWING_CERT")):
-        raise ConfigError("this client cannot use WAXWING_WORKLOAD_API: write the files with spiffe-helper")
+    from_api = env.get("WAXWING_WORKLOAD_API") or (context.get("workload_api") and not env.get("WAXWING_CERT"))
+    if from_api and not options.get("cert"):
+        raise ConfigError("this client cannot use the SPIFFE Workload API; let spiffe-helper write files")
     for name in ("cert", "key", "ca"):
         if not setting(name):
             raise ConfigError(f"no {name}: pass {name}=, set WAXWING_{name.upper()}, or select a context with files")
+    if isinstance(key := setting("key"), str) and _BASE64.fullmatch(key) and not os.path.exists(key):
+        raise ConfigError("the key is neither a file nor PEM text; if it is base64, decode it")  # Do not show it.
     if (mode := setting("key_mode")) not in ("", "private", "any"):
         raise ConfigError(f"key mode {mode!r}: use private or any")
     return Config(
         servers=[_address(s.strip()) for s in (servers.split(",") if isinstance(servers, str) else servers)],
         cert=setting("cert"),
-        key=setting("key"),
+        key=key,
         ca=setting("ca"),
         server_name=setting("server_name"),
         trust_domain=setting("server_trust_domain"),

@@ -45,7 +45,7 @@ class Engine:
     def __init__(self, config: Config) -> None:
         self.config = config
         self.pid = os.getpid()
-        self._stamp = stamp(config)
+        self._stamp, self._unreadable = stamp(config), ""
         self._credentials = Credentials(config)
         self.connection: Connection | None = None
         self.connections: set[Connection] = set()  # With those that are being opened or retired.
@@ -109,12 +109,14 @@ class Engine:
         now = stamp(self.config)
         if now == self._stamp:
             return
-        self._stamp = now
         try:
             credentials = Credentials(self.config)
         except ConfigError as error:
-            log.warning("the previous certificate stays in use: %s", error)
+            if str(error) != self._unreadable:
+                log.warning("the previous certificate stays in use: %s", error)
+            self._unreadable = str(error)
             return
+        self._stamp, self._unreadable = now, ""
         if credentials.texts != self._credentials.texts:
             self._credentials = credentials
             if self.connection:
