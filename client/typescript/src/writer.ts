@@ -3,6 +3,7 @@ import { WaxwingError, whole } from "./errors.js";
 import type { Link } from "./link.js";
 import type { Outbox } from "./outbox.js";
 import { type Ack, type Outgoing, partitionOf, sharedProducer, topicKnownMs } from "./producer.js";
+import { hashKey } from "./record.js";
 import { type CallOptions, Condition, type Wait } from "./wait.js";
 import { Kind, linearizable, type Published, type Resolved, type Stored } from "./wire.js";
 
@@ -57,7 +58,7 @@ export class Writer {
         if (batch) batch.parts.push(part);
         else batches.set(`${partition} ${part.topic}`, { incarnation, partition, parts: [part] });
       }
-      const stored = await this.#numbered(wait, async (id, epoch) => {
+      const stored = await this.#numbered(wait, 1, async (id, epoch) => {
         const fields = [...batches.values()].map(({ incarnation, partition, parts }) => {
           const [{ topic, expectOffset }] = parts;
           const expect = [expectOffset !== undefined, whole("expectOffset", expectOffset ?? 0)];
@@ -79,7 +80,7 @@ export class Writer {
     });
   }
 
-  /** Key, digest, partition and memo are those of the HTTPS API, so a repeat may come through either. */
+  /** Key, digest, partition and memo follow "Idempotency keys" in PROTOCOL.md, so a repeat may come over HTTPS. */
   keyed(part: Part, idempotencyKey: string, options: CallOptions): Promise<Ack> {
     const { topic, bytes } = part;
     // The broker knows a key for ten minutes, so a later retry could store the record again.
@@ -103,8 +104,9 @@ export class Writer {
       const key = options.idempotencyKey === undefined ? none : keyOf("0", options.idempotencyKey);
       const digest = key === none ? none : digestOf(`"${topic}" due ${at} ${delay} in ${part.partition ?? -1}`, bytes);
       const [incarnation, partitions] = await this.#layout(wait, topic);
-      const partition = partitionOf(part, partitions, randomBytes(4).readUInt32BE());
-      return this.#numbered(wait, async (producer, epoch) => {
+      const partition = partitionOf(part, partitions, hashKey(key === none ? randomBytes(4) : key));
+      // With a key, a duplicate is a success. So a copy of this process must not use this epoch for another key.
+      return this.#numbered(wait, 1 + key.readUInt32BE(), async (producer, epoch) => {
         const fields = [topic, partition, incarnation, at, delay, producer, epoch, 0, key, digest, bytes];
         const [id, due, repeat] = await this.#link.ask<[number, number, boolean]>(wait, [Kind.schedule, ...fields]);
         const duplicate = repeat && !wait.uncertain;
@@ -146,7 +148,7 @@ export class Writer {
   }
 
   /** Lends a producer ID to one request. Each request has its own epoch, so its sequences begin at 0. */
-  async #numbered<T>(wait: Wait, write: (id: Buffer, epoch: number) => Promise<T>): Promise<T> {
+  async #numbered<T>(wait: Wait, epochs: number, write: (id: Buffer, epoch: number) => Promise<T>): Promise<T> {
     try {
       while (this.#inUse >= producersMax) await wait.on(this.#freed);
     } catch (error) {
@@ -156,12 +158,13 @@ export class Writer {
     const producer = this.#idle.pop() ?? { id: randomBytes(16), epoch: 0 };
     this.#inUse++;
     try {
-      return await write(producer.id, ++producer.epoch);
+      producer.epoch += epochs;
+      return await write(producer.id, producer.epoch);
     } catch (error) {
       if ((error as WaxwingError).code === "fenced") producer.id = randomBytes(16);
       throw error;
     } finally {
-      this.#idle.push(producer);
+      if (producer.epoch < 2 ** 52) this.#idle.push(producer);
       this.#inUse--;
       this.#freed.wakeOne();
     }

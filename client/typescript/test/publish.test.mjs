@@ -100,6 +100,12 @@ test("a repeat with an idempotency key may come over HTTPS", async (t) => {
   assert.deepEqual([repeat.partition, repeat.offset, repeat.duplicate], [ack.partition, ack.offset, true]);
   const { id } = await client.schedule("web", "x", { delay: 3_600_000, idempotencyKey: "later" });
   assert.equal((await post("scheduled?due=1h", `{"body":"x"}`, "later")).id, id);
+  for (const key of range(4)) {
+    await client.schedule("web", key, { delay: 0, idempotencyKey: key });
+    const { partition } = await post("scheduled?due=0s", `{"body":"${key}"}`, key);
+    await until("it is due", async () => (await texts(client, "web")).includes(key));
+    assert.ok((await texts(client, "web", { partition })).includes(key));
+  }
 });
 
 test("an atomic batch with a wrong offset stores nothing", async (t) => {
@@ -265,4 +271,15 @@ test("after minutes without a sign of the broker, a publish does not wait for th
   t.mock.method(Date, "now", () => now() + 300_000);
   assert.equal((await client.publish("minutes", "after")).offset, 1);
   assert.deepEqual(client.warnings, []);
+});
+
+test("a copy with the same producer ID loses no scheduled record that has an idempotency key", async (t) => {
+  const { randomBytes } = crypto;
+  const [a, b, id] = [clientOf(t, broker), clientOf(t, broker), randomBytes(16)];
+  let copies = 2;
+  t.mock.method(crypto, "randomBytes", (n) => (n === 16 && copies-- > 0 ? id : randomBytes(n)));
+  const schedule = (client, body) => client.schedule("copy.keyed", body, { delay: 0, idempotencyKey: `copy ${body}` });
+  const first = await schedule(a, "a");
+  const second = await schedule(b, "b").catch((error) => (error.retryable ? schedule(b, "b") : error));
+  assert.deepEqual([second.duplicate, second.id > first.id], [false, true]);
 });
