@@ -9,7 +9,7 @@ import { type Bytes, bytesOf, encodeRecord, hashKey, Received, type RecordOption
 import { Answerer, type RequestHandler, type Responder, type RespondOptions } from "./responder.js";
 import type { Stream } from "./stream.js";
 import { type SubscribeOptions, Subscriber, type Subscription } from "./subscription.js";
-import { type CallOptions, checkTimeout } from "./wait.js";
+import { type CallOptions, callOptions, checkOptions, checkTimeout } from "./wait.js";
 import { decoder, Kind, type RecordFields } from "./wire.js";
 import { type Part, type Scheduled, Writer } from "./writer.js";
 
@@ -36,6 +36,15 @@ export type ScheduleOptions = Omit<PublishOptions, "expectOffset"> &
 
 export type RequestOptions = Pick<RecordOptions, "key" | "headers"> & CallOptions;
 
+// biome-ignore format: a table
+const clientOptions = [
+  "servers", "certFile", "keyFile", "caFile", "cert", "key", "ca", "serverName", "trustDomain", "keyMode", "context",
+  "timeout", "bufferBytes", "onWarning",
+] as const;
+const recordOptions = ["key", "headers", "ttl", "eventTime", "partition"] as const;
+const publishOptions = [...recordOptions, ...callOptions, "expectOffset", "idempotencyKey"] as const;
+const atomicFields = ["topic", "body", ...recordOptions, "expectOffset"] as const;
+
 /**
  * A client of a Waxwing cluster. Creating one reads no file and opens no connection: it connects at its first use, and
  * again whenever it must. It keeps the process alive only while it has work.
@@ -50,6 +59,7 @@ export class Client implements AsyncDisposable {
   #closing: Promise<void> | undefined;
 
   constructor(options: ClientOptions = {}) {
+    checkOptions(options, clientOptions);
     this.#link = new Link({ ...options });
     this.#outbox = new Outbox(whole("bufferBytes", options.bufferBytes ?? 64 << 20, 1));
     this.#producer = new Producer(this.#link, this.#outbox);
@@ -72,6 +82,7 @@ export class Client implements AsyncDisposable {
    */
   publish(topic: string, body: Bytes, options: PublishOptions = {}): Promise<Ack> {
     try {
+      checkOptions(options, publishOptions);
       const part = partOf(topic, body, options);
       const { idempotencyKey, expectOffset } = options;
       if (idempotencyKey !== undefined && expectOffset !== undefined) {
@@ -88,6 +99,8 @@ export class Client implements AsyncDisposable {
   /** Stores all records or none, in up to 128 partitions of any topics. */
   publishAtomic(records: readonly AtomicRecord[], options: CallOptions = {}): Promise<Ack[]> {
     try {
+      checkOptions(options, callOptions);
+      for (const record of records) checkOptions(record, atomicFields);
       const parts = records.map((record) => partOf(record.topic, record.body, record));
       return parts.length === 0 ? Promise.resolve([]) : this.#writer.atomic(parts, options);
     } catch (error) {
@@ -98,6 +111,10 @@ export class Client implements AsyncDisposable {
   /** Lets the broker publish a record later, within a year. */
   schedule(topic: string, body: Bytes, options: ScheduleOptions): Promise<Scheduled> {
     try {
+      checkOptions(options, ["delay", "at", ...recordOptions, ...callOptions, "idempotencyKey"]);
+      if ((options.at === undefined) === (options.delay === undefined)) {
+        throw new WaxwingError("invalid", "give either delay or at");
+      }
       const at = options.at === undefined ? 0 : whole("at", Number(options.at), 1);
       const delay = at ? 0 : whole("delay", Math.ceil(options.delay as number));
       return this.#writer.schedule(partOf(topic, body, options), at, delay, options);
@@ -135,6 +152,7 @@ export class Client implements AsyncDisposable {
   request(topic: string, body: Bytes, options: RequestOptions = {}): Promise<Received> {
     const timeout = Math.min(options.timeout ?? this.#link.timeout, 300_000);
     return this.#link.run(`request to ${topic}`, true, { ...options, timeout }, async (wait) => {
+      checkOptions(options, ["key", "headers", ...callOptions]);
       type Reply = [
         responder: string,
         spki: unknown,

@@ -6,8 +6,8 @@ import type { Link } from "./link.js";
 import { Queue } from "./queue.js";
 import { Message, recordsOf } from "./record.js";
 import { Op, type Settlement, Settlements } from "./settlements.js";
-import { Stream, stopped } from "./stream.js";
-import { checkTimeout } from "./wait.js";
+import { checkHandler, Stream, stopped } from "./stream.js";
+import { checkOptions, checkTimeout } from "./wait.js";
 import { type Event, EventType, Kind, linearizable, type RecordFields, type Request, type Run } from "./wire.js";
 
 export interface ConsumeOptions {
@@ -90,7 +90,8 @@ export class Consumer extends Stream {
 
   constructor(link: Link, group: string, handler: Handler, options: ConsumeOptions) {
     super(link, `consume ${group}`);
-    if (typeof handler !== "function") throw new WaxwingError("invalid", "the handler must be a function");
+    checkHandler(handler);
+    checkOptions(options, ["concurrency", "signal", "grace", "handlerTimeout"]);
     this.#group = group;
     this.#handler = handler;
     this.#concurrency = whole("concurrency", options.concurrency ?? 1, 1, windowMax);

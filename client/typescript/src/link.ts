@@ -181,7 +181,7 @@ export class Link {
     this.#connecting = true;
     do {
       await (this.#failures++ > 0 ? sleep(backoff(this.#failures - 2), null, { ref: false }) : null);
-      const errors = await this.#tryAll().catch((error) => [failure("connect", error)]);
+      const errors = await this.#tryAll().catch((error) => [failure("settings", error)]);
       if (errors.length === 0 || this.closed) continue;
       // A client that has been connected outlasts TLS errors: its certificate may be about to be renewed.
       const hopeless = !this.identity && errors.every((error) => error.code === "tls");

@@ -1,4 +1,4 @@
-import { readFileSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
 import { homedir } from "node:os";
 import { join } from "node:path";
 import { textOf, WaxwingError } from "./errors.js";
@@ -55,12 +55,21 @@ export function resolveTarget(o: ClientOptions): Target {
   if (fromApi && !o.cert && !o.certFile) {
     throw wrong("this client cannot use the SPIFFE Workload API; let spiffe-helper write files, and name those");
   }
+  const keyFile = o.keyFile || setting("key");
+  if (!o.key && keyFile && /^[A-Za-z0-9+/=\s]{64,}$/.test(keyFile) && !existsSync(keyFile)) {
+    throw wrong("the key is neither a file nor PEM text; if it is base64, decode it"); // do not show it
+  }
+  const [certFile, caFile] = [o.certFile || setting("cert"), o.caFile || setting("ca")];
+  const pem = (name: string | undefined) => (name?.includes("-----BEGIN") ? name : undefined);
   return {
     ...o,
     servers: servers.split(",").map(parseServer),
-    certFile: o.certFile || setting("cert"),
-    keyFile: o.keyFile || setting("key"),
-    caFile: o.caFile || setting("ca"),
+    certFile,
+    keyFile,
+    caFile,
+    cert: o.cert || pem(certFile),
+    key: o.key || pem(keyFile),
+    ca: o.ca || pem(caFile),
     serverName: o.serverName || setting("server_name"),
     trustDomain: o.trustDomain || setting("server_trust_domain"),
     keyMode,

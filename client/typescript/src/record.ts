@@ -1,3 +1,4 @@
+import { isUint8Array } from "node:util/types";
 import { WaxwingError, whole } from "./errors.js";
 import { decoder, encode, type Limits, type RecordFields, type Run } from "./wire.js";
 
@@ -17,7 +18,7 @@ export interface RecordOptions {
 
 export function bytesOf(name: string, value: Bytes): Uint8Array | null {
   if (typeof value === "string") return Buffer.from(value);
-  if (value === null || ArrayBuffer.isView(value)) return value;
+  if (value === null || isUint8Array(value)) return value;
   throw new WaxwingError(
     "invalid",
     `the ${name} must be a string, a Uint8Array or null; use JSON.stringify for objects`,

@@ -3,8 +3,8 @@ import type { Connection } from "./connection.js";
 import { failure, textOf, WaxwingError, whole } from "./errors.js";
 import type { Link } from "./link.js";
 import { type Bytes, encodeRecord, Received, type RecordOptions, tooLarge } from "./record.js";
-import { Stream, stopped } from "./stream.js";
-import { checkTimeout, timedOut } from "./wait.js";
+import { checkHandler, Stream, stopped } from "./stream.js";
+import { checkOptions, checkTimeout, timedOut } from "./wait.js";
 import { decoder, Kind, type RecordFields, type Request } from "./wire.js";
 
 /** A request. Its `publisher` is the caller. */
@@ -50,6 +50,8 @@ export class Answerer extends Stream implements Responder {
 
   constructor(link: Link, pattern: string, handler: RequestHandler, options: RespondOptions) {
     super(link, `respond to ${pattern}`);
+    checkHandler(handler);
+    checkOptions(options, ["concurrency", "signal", "grace"]);
     this.#pattern = pattern;
     this.#handler = handler;
     this.#concurrency = whole("concurrency", options.concurrency ?? 64, 1, 10_000);

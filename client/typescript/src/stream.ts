@@ -1,4 +1,5 @@
 import { clearTimeout, setTimeout } from "node:timers";
+import { isGeneratorFunction } from "node:util/types";
 import type { Connection } from "./connection.js";
 import { failure, WaxwingError } from "./errors.js";
 import type { Link, User } from "./link.js";
@@ -132,6 +133,12 @@ export abstract class Stream implements User {
     await this.changed.within(Infinity, () => this.ended !== undefined);
     if (this.ended?.code !== "closed") throw failure(this.what, this.ended);
   }
+}
+
+/** Otherwise every record would fail, or be acknowledged although no line of the handler has run. */
+export function checkHandler(handler: unknown): void {
+  if (typeof handler === "function" && !isGeneratorFunction(handler)) return;
+  throw new WaxwingError("invalid", "the handler must be a function, and not a generator");
 }
 
 export function stopped(): WaxwingError {

@@ -4,7 +4,7 @@ import type { Link } from "./link.js";
 import { Queue } from "./queue.js";
 import { Message, recordsOf } from "./record.js";
 import { Stream, stopped } from "./stream.js";
-import { aborted, type CallOptions, Wait } from "./wait.js";
+import { aborted, type CallOptions, checkOptions, Wait } from "./wait.js";
 import { type Event, EventType, Kind, linearizable, type RecordFields, type Request, type Run } from "./wire.js";
 
 /** Where reading begins in each partition. `offset` needs exactly one partition. Times are in milliseconds. */
@@ -14,9 +14,13 @@ export type Start =
 export function startOf(from: Start): [start: number, value: number] {
   if (from === "latest") return [0, 0];
   if (from === "earliest") return [1, 0];
-  if ("offset" in from) return [2, whole("offset", from.offset)];
-  if ("time" in from) return [3, whole("time", Number(from.time))];
-  return "last" in from ? [4, whole("last", from.last)] : [5, whole("ago", from.ago)];
+  if (typeof from === "object" && from !== null && Object.keys(from).length === 1) {
+    if ("offset" in from) return [2, whole("offset", from.offset)];
+    if ("time" in from) return [3, whole("time", Number(from.time))];
+    if ("last" in from) return [4, whole("last", from.last)];
+    if ("ago" in from) return [5, whole("ago", from.ago)];
+  }
+  throw new WaxwingError("invalid", 'from must be "latest", "earliest", { offset }, { time }, { last } or { ago }');
 }
 
 export interface SubscribeOptions {
@@ -65,6 +69,7 @@ export class Subscriber extends Stream implements Subscription {
 
   constructor(link: Link, patterns: readonly string[], options: SubscribeOptions) {
     super(link, `subscribe to ${patterns.join(", ")}`);
+    checkOptions(options, ["from", "partition", "stopAtEnd", "signal", "onGap"]);
     this.#patterns = patterns;
     this.#options = options;
     this.#start = startOf(options.from ?? "latest");

@@ -27,6 +27,23 @@ export function aborted(signal: AbortSignal): WaxwingError {
   return new WaxwingError("aborted", "aborted by its signal", { cause: signal.reason });
 }
 
+/** Plain JavaScript has no compiler that would notice a misspelt option. */
+export function checkOptions<T extends object>(options: T, names: readonly (keyof T)[]): void {
+  if (typeof options !== "object") throw new WaxwingError("invalid", "the options must be an object");
+  for (const name in options) {
+    const value = options[name];
+    if (value === undefined) continue;
+    if (!names.includes(name)) {
+      throw new WaxwingError("invalid", `unknown option "${name}"; there are: ${names.join(", ")}`);
+    }
+    if (name === "signal" && value && typeof (value as Partial<AbortSignal>).aborted !== "boolean") {
+      throw new WaxwingError("invalid", "signal must be an AbortSignal, such as controller.signal");
+    }
+  }
+}
+
+export const callOptions = ["signal", "timeout"] as const;
+
 export function checkTimeout(name: string, ms: number): number {
   return ms === Infinity ? ms : whole(name, Math.ceil(ms), 0, 2 ** 31 - 1);
 }

@@ -221,3 +221,40 @@ test("closing returns and the process ends, whatever the connection does", async
   };
   await Promise.all(["up", "down", "deaf", "handshake"].map(run));
 });
+
+test("variables may hold PEM text, and no error shows a key", async (t) => {
+  const { cert, key } = pem(broker.options);
+  const connect = (WAXWING_KEY) => {
+    const env = { ...broker.env, WAXWING_CERT: `${cert}`, WAXWING_KEY };
+    return program(t, env, "console.log(JSON.stringify(await client.connect().catch((e) => e.message)))").line();
+  };
+  assert.match(await connect(`${key}`), /^"spiffe:/);
+  assert.match(await connect(key.toString("base64")), /^"connect: .*if it is base64, decode it"$/);
+});
+
+test("wrong options and handlers are refused, and nothing is done", async (t) => {
+  const client = clientOf(t, broker);
+  await fill(client, "wrong", []);
+  const stop = { signal: AbortSignal.timeout(30_000) };
+  const calls = {
+    'option "server"': async () => clientOf(t, broker, { server: "other:7420" }),
+    'option "delay"': () => client.publish("wrong", "x", { delay: 60_000 }),
+    'option "idempotencyKey"': () => client.publishAtomic([{ topic: "wrong", body: "x", idempotencyKey: "k" }]),
+    'option "expectOffset"': () => client.schedule("wrong", "x", { delay: 0, expectOffset: 9 }),
+    "either delay or at": () => client.schedule("wrong", "x", { delay: 60_000, at: 1 }),
+    AbortSignal: () => client.publish("wrong", "x", { signal: new AbortController() }),
+    Uint8Array: () => client.publish("wrong", "x", { key: new DataView(new ArrayBuffer(8)) }),
+    'option "start"': () => client.subscribe("wrong", { start: "earliest" }),
+    '"latest", "earliest"': () => client.subscribe("wrong", { from: "beginning" }),
+    'option "concurency"': () => client.consume("wrong", () => {}, { concurency: 8, ...stop }),
+    "not a generator": () => client.consume("wrong", async function* () {}, stop),
+    "must be a function": () => client.respond("wrong", undefined),
+    'option "timeoutMs"': () => client.request("wrong", "x", { timeoutMs: 1 }),
+  };
+  const failures = await Promise.all(Object.values(calls).map((call) => call().catch((error) => error)));
+  const missed = Object.keys(calls).filter(
+    (text, i) => failures[i]?.code !== "invalid" || !failures[i].message.includes(text),
+  );
+  assert.deepEqual(missed, []);
+  assert.equal((await client.topics.describe("wrong")).records, 0);
+});

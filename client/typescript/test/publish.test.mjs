@@ -25,7 +25,9 @@ test("empty, null, binary and large values come back as they were", async (t) =>
   const values = [null, Buffer.alloc(0), Buffer.from([0, 0xff, 0xc1]), Buffer.from("Zürich 🐦")];
   const records = values.map((v) => ({ key: v, body: v, headers: ["a", "a", ""].map((name) => [name, v]) }));
   records.push({ key: null, body: crypto.randomBytes(3 << 20), headers: [] });
-  await Promise.all(records.map((r) => client.publish("values", r.body, { ...r, ttl: 2 ** 40, eventTime: -1 })));
+  await Promise.all(
+    records.map(({ body, ...r }) => client.publish("values", body, { ...r, ttl: 2 ** 40, eventTime: -1 })),
+  );
   const got = await readAll(client, "values");
   assert.deepEqual(
     got.map(({ key, body, headers }) => ({ key, body, headers })),
