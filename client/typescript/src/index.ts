@@ -5,7 +5,7 @@ export { type Code, type Outcome, Reject, Retry, WaxwingError } from "./errors.j
 export type * from "./manage.js";
 export type { ClientOptions } from "./options.js";
 export type { Ack } from "./producer.js";
-export type { Bytes, Message, Origin, Received, RecordOptions } from "./record.js";
+export type { Bytes, Cursor, Message, Origin, Received, RecordOptions } from "./record.js";
 export type { Call, Reply, RequestHandler, Responder, RespondOptions } from "./responder.js";
 export type { Start, SubscribeOptions, Subscription } from "./subscription.js";
 export type { CallOptions } from "./wait.js";

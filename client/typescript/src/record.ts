@@ -123,6 +123,14 @@ export interface Origin {
   attempts: number;
 }
 
+/** A position from which a subscription can continue. It survives JSON. */
+export interface Cursor {
+  topic: string;
+  partition: number;
+  incarnation: number;
+  offset: number;
+}
+
 /** A record of a topic. */
 export class Message extends Received {
   readonly topic: string;
@@ -131,18 +139,25 @@ export class Message extends Received {
   /** When the broker appended it, in Unix milliseconds. */
   readonly timestamp: number;
   readonly origin: Origin | undefined;
+  readonly #incarnation: number;
 
   /** @internal */
   constructor(record: RecordFields, run: Run, index: number) {
     super(record, run[8]);
     this.topic = run[0];
     this.partition = run[1];
+    this.#incarnation = run[2];
     this.offset = run[4] + index;
     this.timestamp = run[7];
     if (run[11][0]) {
       const [topic, partition, offset, timestamp, publisher, , reason, attempts] = run[11][0];
       this.origin = { topic, partition, offset, timestamp, publisher, reason, attempts };
     }
+  }
+
+  /** The position after this record. */
+  get cursor(): Cursor {
+    return { topic: this.topic, partition: this.partition, incarnation: this.#incarnation, offset: this.offset + 1 };
   }
 }
 

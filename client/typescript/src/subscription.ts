@@ -2,7 +2,7 @@ import type { Connection } from "./connection.js";
 import { failure, WaxwingError, whole } from "./errors.js";
 import type { Link } from "./link.js";
 import { Queue } from "./queue.js";
-import { Message, recordsOf } from "./record.js";
+import { type Cursor, Message, recordsOf } from "./record.js";
 import { Stream, stopped } from "./stream.js";
 import { aborted, type CallOptions, checkOptions, Wait } from "./wait.js";
 import { type Event, EventType, Kind, linearizable, type RecordFields, type Request, type Run } from "./wire.js";
@@ -26,6 +26,8 @@ export function startOf(from: Start): [start: number, value: number] {
 export interface SubscribeOptions {
   /** Default: `latest`. */
   from?: Start | undefined;
+  /** Where these partitions continue, in place of `from`. The last cursor of a partition counts. */
+  cursors?: Iterable<Cursor> | undefined;
   /** Reads only this partition of each topic. */
   partition?: number | undefined;
   /** Ends after the records that existed at the start. */
@@ -43,7 +45,7 @@ export interface Subscription extends AsyncIterable<Message>, AsyncDisposable {
   close(): Promise<void>;
 }
 
-type Position = [topic: string, partition: number, incarnation: number, next: number, end: number];
+type Position = [topic: string, partition: number, incarnation: number, next: number, end?: number];
 type Records = [sub: number, bytes: number, records: number, runs: Run[], positions: Position[]];
 
 const windowBytes = 4 << 20;
@@ -54,7 +56,7 @@ export class Subscriber extends Stream implements Subscription {
   readonly #options: SubscribeOptions;
   readonly #start: [number, number];
   /** What was received, by partition. */
-  readonly #cursors = new Map<string, [topic: string, partition: number, incarnation: number, next: number]>();
+  readonly #cursors = new Map<string, Position>();
   /** With stopAtEnd: the partitions that have not reached their end. */
   #ends: Map<string, number> | undefined;
   /** A number follows the runs of a frame, and is its cost in bytes. */
@@ -69,11 +71,14 @@ export class Subscriber extends Stream implements Subscription {
 
   constructor(link: Link, patterns: readonly string[], options: SubscribeOptions) {
     super(link, `subscribe to ${patterns.join(", ")}`);
-    checkOptions(options, ["from", "partition", "stopAtEnd", "signal", "onGap"]);
+    checkOptions(options, ["from", "cursors", "partition", "stopAtEnd", "signal", "onGap"]);
     this.#patterns = patterns;
     this.#options = options;
     this.#start = startOf(options.from ?? "latest");
     whole("partition", options.partition ?? 0, 0, 2 ** 31 - 1);
+    for (const { topic, partition, incarnation, offset } of options.cursors ?? []) {
+      this.#advance([[topic, partition, incarnation, whole("the offset of a cursor", offset)]]);
+    }
   }
 
   protected register({ cluster }: Connection): Request {
@@ -91,10 +96,17 @@ export class Subscriber extends Stream implements Subscription {
 
   protected override onAccepted([, assignments]: unknown[]): void {
     const positions = assignments as Position[];
-    if (this.#options.stopAtEnd) this.#ends ??= new Map(positions.map((p) => [keyOf(p[0], p[1]), p[4]]));
+    if (this.#cluster === undefined) {
+      // The broker's events about the caller's cursors would come too late for stopAtEnd.
+      const incarnations = new Map(positions.map((p) => [p[0], p[2]]));
+      for (const [topic, , incarnation] of this.#cursors.values()) {
+        if (incarnation !== incarnations.get(topic)) this.#onDeleted(topic, incarnation);
+      }
+      if (this.#options.stopAtEnd) this.#ends = new Map(positions.map((p) => [keyOf(p[0], p[1]), p[4] ?? 0]));
+    }
     this.#cluster = this.connection?.cluster;
     // A cursor that exists stays, so that the event about a gap or a deleted topic survives another reconnect.
-    this.#advance(positions.filter((p) => !this.#cursors.has(keyOf(p[0], p[1]))));
+    this.#advance(positions.map((p) => this.#cursors.get(keyOf(p[0], p[1])) ?? p));
     this.#grant();
   }
 
@@ -128,12 +140,12 @@ export class Subscriber extends Stream implements Subscription {
     const [type, , topic, partition, value, , text] = event;
     const cursor = this.#cursors.get(keyOf(topic, partition));
     if (type === EventType.assigned && cursor?.[2] !== value) {
-      this.#advance([[topic, partition, value, 0, 0]]);
+      this.#advance([[topic, partition, value, 0]]);
     } else if (type === EventType.gap) {
       this.#queue.push(new WaxwingError("trimmed", `retention removed ${topic}/${partition} below offset ${value}`));
-      if (cursor) this.#advance([[topic, partition, cursor[2], value, 0]]);
+      if (cursor) this.#advance([[topic, partition, cursor[2], value]]);
     } else if (type === EventType.recreated) {
-      if (this.#forget(topic, value)) this.#queue.push(new WaxwingError("recreated", `topic ${topic} was deleted`));
+      this.#onDeleted(topic, value);
     } else if (type === EventType.denied) {
       this.#forget(topic);
       this.#queue.push(new WaxwingError("denied", `the policy no longer allows reading ${topic}`));
@@ -143,6 +155,10 @@ export class Subscriber extends Stream implements Subscription {
     super.onEvent(connection, event);
     this.#advance([]);
     this.changed.wake();
+  }
+
+  #onDeleted(topic: string, incarnation: number): void {
+    if (this.#forget(topic, incarnation)) this.#queue.push(new WaxwingError("recreated", `topic ${topic} was deleted`));
   }
 
   #forget(topic: string, incarnation?: number): boolean {

@@ -298,3 +298,21 @@ test("requests get replies, failures and timeouts", async (t) => {
   await responder.done();
   await assert.rejects(client.request("ask.echo", ""), { code: "no_responders" });
 });
+
+test("a subscription continues at the cursors of an earlier one", async (t) => {
+  const client = clientOf(t, broker);
+  await client.topics.create("resume", { partitions: 3 });
+  await Promise.all(range(9).map((i) => client.publish("resume", i, { partition: i % 3 })));
+  const all = await readAll(client, "resume");
+  const after = (...bodies) => JSON.parse(JSON.stringify(bodies.map((b) => all.find((m) => m.text() === b).cursor)));
+  assert.deepEqual((await texts(client, "resume", { cursors: after("0", "3", "7") })).sort(), ["2", "5", "6", "8"]);
+  assert.deepEqual(await texts(client, "resume", { cursors: after("6", "7", "8") }), []);
+  await cli(broker, "topic", "purge", "resume", "--yes");
+  await assert.rejects(texts(client, "resume", { cursors: after("0") }), { code: "trimmed" });
+  await cli(broker, "topic", "rm", "resume", "--yes");
+  await assert.rejects(texts(client, "resume", { cursors: after("0") }), { code: "recreated" });
+  await client.publish("resume", "new");
+  const gaps = [];
+  const onGap = (gap) => gaps.push(gap.code);
+  assert.deepEqual([await texts(client, "resume", { cursors: after("0"), onGap }), gaps], [["new"], ["recreated"]]);
+});
