@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"cmp"
 	"errors"
 	"reflect"
 	"regexp"
@@ -41,7 +42,8 @@ func DecodeRequest(body []byte, m Message) error {
 		return nil
 	}
 	if _, named := errors.AsType[*codec.FieldError](err); !named {
-		err = &codec.FieldError{Field: fieldName(m, path), Err: err}
+		// Without the position, which is one in the rewritten frame.
+		err = &codec.FieldError{Field: fieldName(m, path), Err: cmp.Or(errors.Unwrap(err), err)}
 	}
 	return malformed(kind, err)
 }

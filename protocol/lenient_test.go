@@ -83,6 +83,20 @@ func TestWrongFieldIsNamed(t *testing.T) {
 	}
 }
 
+func TestWrongFieldSaysWhatIsWrong(t *testing.T) {
+	for text, want := range map[string]string{
+		"94180101" + "dc0041" + strings.Repeat("a161", 65):  `field "patterns": it has 65 values; give at most 64`,
+		"94180101" + "91da0100" + strings.Repeat("61", 256): `field "patterns": it has 256 bytes; give at most 255`,
+		"935a01" + "01":   `field "items": it is missing`,
+		settleHead + "01": `field "reason": msgpack value has the wrong type`,
+	} {
+		_, err := fromClient(raw(t, text))
+		if wrong, ok := errors.AsType[*codec.FieldError](err); !ok || wrong.Error() != want {
+			t.Errorf("%v, want %s", err, want)
+		}
+	}
+}
+
 // FuzzDecodeRequest looks for a body that the client port takes, but whose message another reader would not.
 func FuzzDecodeRequest(f *testing.F) {
 	for _, k := range protocol.Kinds() {

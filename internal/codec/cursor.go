@@ -78,7 +78,11 @@ func (c *Cursor) count(want class, most, valuesEach int) int {
 	if !ok {
 		return 0
 	}
-	if n > uint64(most) || n*uint64(valuesEach) > uint64(len(c.b)-next) {
+	switch {
+	case n > uint64(most):
+		c.Fail(tooMany(n, most, "values"))
+		return 0
+	case n*uint64(valuesEach) > uint64(len(c.b)-next):
 		c.Fail(ErrCount)
 		return 0
 	}
@@ -213,7 +217,7 @@ func (c *Cursor) bytes(want class, most int) []byte {
 	case !ok:
 		return nil
 	case n > uint64(most):
-		c.Fail(ErrCount)
+		c.Fail(tooMany(n, most, "bytes"))
 		return nil
 	case n > uint64(len(c.b)-next):
 		c.Fail(ErrShort)

@@ -137,7 +137,7 @@ func (f *Fields) next() {
 		f.path[len(f.path)-1] = f.n
 	}
 	if f.n++; f.reading && f.n > f.have {
-		f.in.Fail(ErrCount)
+		f.in.Fail(limitError("it is missing"))
 	}
 }
 

@@ -199,15 +199,19 @@ func (c *checker) checkTime() {
 	c.off = h.next
 }
 
-// limitError reports a string or list that is longer than its field allows.
+// limitError reports a string or list that is longer than its field allows, or a missing field.
 type limitError string
 
 func (e limitError) Error() string { return string(e) }
 func (limitError) Unwrap() error   { return ErrCount }
 
+func tooMany(n uint64, most int, unit string) error {
+	return limitError(fmt.Sprintf("it has %d %s; give at most %d", n, unit, most))
+}
+
 func (c *checker) limit(n, most int, unit string) {
 	if n > most && c.err == nil {
-		c.err = limitError(fmt.Sprintf("it has %d %s; give at most %d", n, unit, most))
+		c.err = tooMany(uint64(n), most, unit)
 	}
 }
 
