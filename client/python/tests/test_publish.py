@@ -290,3 +290,11 @@ def test_topics_and_groups_are_created_and_described(waxwing: Client, name: str)
     assert group.settings["filter_headers"] == {"a": b"b", "c": None}
     with pytest.raises(mq.NotFoundError, match="create it"):
         waxwing.describe_group("missing")
+
+
+def test_reading_and_closing_take_a_timedelta(waxwing: Client, name: str) -> None:
+    client = Client()
+    receipts = [client.send(name, body) for body in numbers(1000)]
+    client.close(timeout=timedelta(seconds=PATIENCE))
+    assert all(receipt.done() for receipt in receipts)
+    assert waxwing.subscribe(name, start="earliest").next(timedelta(seconds=PATIENCE)).offset == 0

@@ -190,7 +190,7 @@ class AsyncClient(BaseClient):
         core = self._core()
         return await _run(core, _manage.describe_group(core.engine, name))
 
-    async def close(self, timeout: float = CLOSE_SECONDS) -> None:
+    async def close(self, timeout: Duration = CLOSE_SECONDS) -> None:
         """Stops the workers, waits up to `timeout` seconds for queued records, and raises if one has failed.
 
         In a handler it returns at once, and closing goes on.

@@ -181,7 +181,7 @@ class Client(BaseClient):
         core = self._core()
         return _run(core, _manage.describe_group(core.engine, name))
 
-    def close(self, timeout: float = CLOSE_SECONDS) -> None:
+    def close(self, timeout: Duration = CLOSE_SECONDS) -> None:
         """Stops the workers, waits up to `timeout` seconds for queued records, and raises if one has failed.
 
         In a handler it returns at once, and closing goes on.

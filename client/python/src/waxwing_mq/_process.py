@@ -17,8 +17,10 @@ from ._engine import Engine
 from ._producer import Producer
 from ._signal import Signal
 from ._single import Singles
+from ._wire import seconds
 from ._worker import handling
 from .errors import ClosedError
+from .records import Duration
 
 CLOSE_SECONDS = 5
 
@@ -88,8 +90,9 @@ class BaseClient:
                 weakref.finalize(self, self._started.close).atexit = False
             return self._started
 
-    def _begin_close(self, timeout: float) -> Core | None:
+    def _begin_close(self, timeout: Duration) -> Core | None:
         """Returns what the caller must wait for. A handler would wait for itself, and so might one of a signal."""
+        timeout = seconds("timeout", timeout, zero=True)
         with _starting.setdefault(os.getpid(), threading.Lock()):
             self._closed, core = True, self._started
         if not core or core.engine.pid != os.getpid():

@@ -18,7 +18,7 @@ from ._engine import Engine
 from ._stream import Stream
 from ._wire import Fields
 from .errors import ClosedError, Failure
-from .records import Cursor, Message, Notice, Start, start_of
+from .records import Cursor, Duration, Message, Notice, Start, start_of
 
 _WINDOW_RECORDS = 32_768
 
@@ -208,12 +208,12 @@ class Subscription:
     def __init__(self, feed: Feed, client: object) -> None:
         self._feed, self._client = feed, client  # The client closes when nothing refers to it.
 
-    def next(self, timeout: float | None = None) -> Message:
+    def next(self, timeout: Duration | None = None) -> Message:
         """Raises TimeoutError after `timeout` seconds, and ClosedError at the end."""
-        feed, deadline = self._feed, None if timeout is None else monotonic() + timeout
+        feed, deadline = self._feed, None if timeout is None else monotonic() + wire.seconds("timeout", timeout, True)
         while (message := feed.take()) is None:
             if not feed.signal.block(feed.ready, deadline and deadline - monotonic()):
-                raise TimeoutError(f"{feed.what}: no record for {timeout} s")
+                raise TimeoutError(f"{feed.what}: no record in time")
         return message
 
     def close(self) -> None:
@@ -251,13 +251,13 @@ class AsyncSubscription:
         self._opening = self._opening or self._feed.engine.submit(self._feed.open())
         return self._opening
 
-    async def next(self, timeout: float | None = None) -> Message:
+    async def next(self, timeout: Duration | None = None) -> Message:
         """Raises TimeoutError after `timeout` seconds, and ClosedError at the end."""
-        feed, deadline = self._feed, None if timeout is None else monotonic() + timeout
+        feed, deadline = self._feed, None if timeout is None else monotonic() + wire.seconds("timeout", timeout, True)
         self._open()
         while (message := feed.take()) is None:
             if not await feed.signal.wait(feed.ready, deadline and deadline - monotonic()):
-                raise TimeoutError(f"{feed.what}: no record for {timeout} s")
+                raise TimeoutError(f"{feed.what}: no record in time")
         return message
 
     def close(self) -> None:
