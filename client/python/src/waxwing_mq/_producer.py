@@ -130,7 +130,6 @@ class Receipt:
 class Producer:
     def __init__(self, engine: Engine) -> None:
         self.engine = engine
-        engine.on_tick, engine.on_change = self._tick, self._on_change
         self.id = os.urandom(16)
         self.room = Signal()
         self.closing = False
@@ -145,6 +144,7 @@ class Producer:
         self._busy: dict[Partition, None] = {}
         self._size = 0
         self._woken = False
+        engine.on_tick, engine.on_change = self._tick, self._on_change  # Last, because its thread runs already.
 
     def check_process(self) -> None:
         if self.engine.pid != os.getpid():
