@@ -64,6 +64,10 @@ def test_missing_records_are_reported(waxwing: Client, waxwing_broker: Broker, n
     cursor = waxwing.subscribe(name, start="earliest").next(PATIENCE).cursor
     cli(waxwing_broker, "topic", "purge", name, "--yes")
     waxwing.publish(name, "after the gap")
+    with waxwing.subscribe(name, cursors=[cursor]) as subscription:
+        with pytest.raises(mq.MissedRecordsError, match="1 to 2"):
+            subscription.next()
+        assert subscription.next().offset == 3
     notices: list[mq.Notice] = []
     with waxwing.subscribe(name, cursors=[cursor], on_notice=notices.append) as subscription:
         assert subscription.next(PATIENCE).offset == 3

@@ -13,11 +13,11 @@ from typing import Any, Self, TypedDict, cast
 
 from . import _wire as wire
 from ._config import checked
-from ._connection import Connection, log
+from ._connection import Connection
 from ._engine import Engine
 from ._stream import Stream
 from ._wire import Fields
-from .errors import ClosedError, Failure
+from .errors import ClosedError, Failure, MissedRecordsError
 from .records import Cursor, Duration, Message, Notice, Start, start_of
 
 _WINDOW_RECORDS = 32_768
@@ -34,7 +34,7 @@ class SubscribeOptions(TypedDict, total=False):
     buffer_bytes: int
     """What the broker may send in advance; 4 MiB by default."""
     on_notice: Callable[[Notice], object]
-    """The reader calls it where records are missing. By default a warning is logged."""
+    """The reader calls it where records are missing. Without it, that read raises MissedRecordsError."""
 
 
 class Feed(Stream):
@@ -194,7 +194,7 @@ class Feed(Stream):
         elif on_notice := self._options.get("on_notice"):
             on_notice(item)
         else:
-            log.warning("%s: %s: %s", self.what, item.topic, item.text)
+            raise MissedRecordsError(f"{self.what}: {item.topic}: {item.text}; read on, or pass on_notice")
 
     def discard(self) -> None:
         """Any thread ends it."""

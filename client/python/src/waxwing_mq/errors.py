@@ -59,6 +59,10 @@ class ClosedError(RejectedError):
     """The client or the subscription is closed."""
 
 
+class MissedRecordsError(WaxwingError):
+    """A subscription without `on_notice` misses records, for example after retention. Reading may continue."""
+
+
 class ResponderError(WaxwingError):
     """A responder got the request and failed."""
 
