@@ -217,6 +217,41 @@ func TestDevKeepsItsFolder(t *testing.T) {
 	}
 }
 
+// TestDevForPrograms: the fixtures of the libraries read one line of JSON, and the user's contexts stay as they are.
+func TestDevForPrograms(t *testing.T) {
+	lane.Slow(t)
+	for _, nodes := range []int{1, 3} {
+		d := newCommandLine(t)
+		p, lines := d.dev("-o", "json", "--no-context", "--dir", "kept", "--nodes", strconv.Itoa(nodes))
+		var ready struct {
+			Servers            []string
+			Cert, Key, CA, Dir string
+			Nodes              []struct {
+				ID, Client, HTTPS, Kafka string
+				PID                      int
+			}
+		}
+		if err := json.Unmarshal([]byte(lines[0]), &ready); err != nil || len(lines) != 1 ||
+			len(ready.Servers) != nodes || len(ready.Nodes) != nodes || !cli.SameFile(ready.Dir, d.path("kept")) {
+			t.Fatalf("printed %q, want one line with the folder and %d nodes: %v", lines, nodes, err)
+		}
+		for i, n := range ready.Nodes {
+			if n.Client != ready.Servers[i] || n.HTTPS == "" || n.Kafka == "" || n.PID <= 0 ||
+				(n.PID == p.PID()) != (nodes == 1) {
+				t.Errorf("node %d of %q is %+v", i, ready.Servers, n)
+			}
+			out := d.must("whoami", "-s", n.Client, "--cert", ready.Cert, "--key", ready.Key, "--ca", ready.CA)
+			if !regexp.MustCompile(`node\s+` + n.ID + `\s`).MatchString(out) {
+				t.Errorf("%s is not node %q: %s", n.Client, n.ID, out)
+			}
+		}
+		if _, err := os.Stat(d.path("config/contexts.json")); !errors.Is(err, os.ErrNotExist) {
+			t.Errorf("with --no-context, contexts.json must not exist: %v", err)
+		}
+		p.Kill()
+	}
+}
+
 // TestDevNodes runs three brokers, kills the leader and continues without it. A second start on the same folder has all
 // records.
 func TestDevNodes(t *testing.T) {
