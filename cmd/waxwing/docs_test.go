@@ -1,7 +1,10 @@
 package main
 
 import (
+	"bufio"
+	"cmp"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -316,6 +319,34 @@ func TestReadmeCommands(t *testing.T) {
 	}
 	if !regexp.MustCompile(`orders\.eu.*client/orders.*\s+hello`).MatchString(out.String()) {
 		t.Errorf("no command shows the message and its publisher:\n%s", &out)
+	}
+}
+
+// TestReadmeWorker compiles the Go worker of the README, and runs it. The libraries test the other two.
+func TestReadmeWorker(t *testing.T) {
+	lane.Need(t, 2, "the Go compiler")
+	w := newPageCommands(t)
+	w.write("main.go", `package main
+		import ("context"; "fmt"; "github.com/waxwing-mq/waxwing/client")
+		func main() { panic(work(context.Background())) }
+		func work(ctx context.Context) error {`+blockWith(t, "README.md", "c.Consume(").text+"}")
+	build := exec.CommandContext(t.Context(), "go", "build", "-o", w.path("worker"), w.path("main.go"))
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	w.broker, _ = w.dev()
+	for _, line := range blockWith(t, "README.md", "waxwing group create").script() {
+		w.step(line)
+	}
+	worker := w.command(w.path("worker"))
+	worker.Stderr = t.Output()
+	out, err := worker.StdoutPipe()
+	if err = cmp.Or(err, worker.Start()); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { worker.Wait() })
+	if line, err := bufio.NewReader(out).ReadString('\n'); !strings.HasPrefix(line, "billing 3 apples for spiffe://") {
+		t.Errorf("the worker printed %q, %v", line, err)
 	}
 }
 

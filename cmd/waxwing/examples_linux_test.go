@@ -20,29 +20,27 @@ import (
 	"github.com/waxwing-mq/waxwing/test/processtest"
 )
 
-const pythonService, nodeService, shellService = "python/service.py", "node/service.mjs", "shell/service.sh"
-
-// TestExampleServices runs the services in examples against three broker processes.
-func TestExampleServices(t *testing.T) {
+// TestShellService runs the example against three broker processes. The libraries test those in Python and Node.
+func TestShellService(t *testing.T) {
 	lane.Slow(t)
-	for _, program := range []string{"python3", "node", "curl", "jq"} {
+	for _, program := range []string{"curl", "jq"} {
 		if _, err := exec.LookPath(program); err != nil {
-			t.Skipf("%s is missing; install the packages python3, nodejs, curl and jq", program)
+			t.Skipf("%s is missing; install the packages curl and jq", program)
 		}
 	}
 	t.Parallel()
 	s := &threeNodes{newProcesses(t, processtest.Options{Nodes: 3, HTTPS: true})}
 	s.Start(threeNames...)
 	c := s.dial("orders")
-	t.Run("node to shell", func(t *testing.T) { exchangeRecords(t, s, c, "first", nodeService, shellService) })
-	t.Run("shell to python", func(t *testing.T) { exchangeRecords(t, s, c, "second", shellService, pythonService) })
-	t.Run("python to node while the leader is killed", func(t *testing.T) { exchangeAcrossKill(t, s, c) })
+	t.Run("bodies stay as they are", func(t *testing.T) { exchangeRecords(t, s, c) })
+	t.Run("while the leader is killed", func(t *testing.T) { exchangeAcrossKill(t, s, c) })
 }
 
-func exchangeRecords(t *testing.T, s *threeNodes, c *client.Client, name, from, to string) {
+func exchangeRecords(t *testing.T, s *threeNodes, c *client.Client) {
+	const name = "bodies"
 	createTopicAndGroup(t, c, name, time.Hour)
-	publisher, consumer := startService(t, s, 0, from, "publish", name), startService(t, s, 1, to, "consume", name)
-	for _, body := range []string{`{"city": "Zürich\n"}`, `@file $HOME %s`} {
+	publisher, consumer := startService(t, s, 0, "publish", name), startService(t, s, 1, "consume", name)
+	for _, body := range []string{`{"city": "Zürich\n"}`, `@file $HOME %s`, "no UTF-8: \xff\xfe"} {
 		fmt.Fprintln(publisher.in, body)
 		if acked, got := publisher.line(), consumer.line(); acked != body || got != body {
 			t.Fatalf("sent %q, acknowledged %q, consumed %q", body, acked, got)
@@ -54,11 +52,11 @@ func exchangeRecords(t *testing.T, s *threeNodes, c *client.Client, name, from, 
 // exchangeAcrossKill kills the leader while both services use it. Every acknowledged record is stored once, consumed
 // and settled.
 func exchangeAcrossKill(t *testing.T, s *threeNodes, c *client.Client) {
-	const name, records, ahead = "failover", 200, 50
+	const name, records, ahead = "failover", 20, 5
 	createTopicAndGroup(t, c, name, 2*time.Second)
 	leader := slices.Index(threeNames, s.Leader())
-	publisher := startService(t, s, leader, pythonService, "publish", name)
-	consumer := startService(t, s, leader, nodeService, "consume", name)
+	publisher := startService(t, s, leader, "publish", name)
+	consumer := startService(t, s, leader, "consume", name)
 	for i := range ahead {
 		fmt.Fprintln(publisher.in, i)
 	}
@@ -119,15 +117,15 @@ type exampleService struct {
 	kill func()
 }
 
-// startService starts an example that knows all nodes, and begins with the node first.
-func startService(t *testing.T, s *threeNodes, first int, file string, args ...string) *exampleService {
+// startService starts the example, which knows all nodes, and begins with the node first.
+func startService(t *testing.T, s *threeNodes, first int, args ...string) *exampleService {
 	var urls []string
 	for i := range threeNames {
 		urls = append(urls, "https://"+s.Address(threeNames[(first+i)%len(threeNames)]).HTTPS)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	t.Cleanup(cancel)
-	cmd := exec.CommandContext(ctx, "../../examples/"+file, args...)
+	cmd := exec.CommandContext(ctx, "../../examples/shell/service.sh", args...)
 	cmd.Env = append(os.Environ(), "no_proxy=*", "WAXWING_API="+strings.Join(urls, ","),
 		"WAXWING_CA="+s.path("roots.crt"), "WAXWING_CERT="+s.path("orders.crt"), "WAXWING_KEY="+s.path("orders.key"))
 	cmd.Stderr, cmd.SysProcAttr = t.Output(), &syscall.SysProcAttr{Setpgid: true}

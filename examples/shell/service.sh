@@ -41,7 +41,7 @@ publish() {
 
 # handle does the work of the service, for the record on standard input. A record can come more than once.
 handle() {
-  jq -r .body
+  jq -r '.body_base64 // (.body // "" | @base64)' | base64 -d && echo
 }
 
 consume() {

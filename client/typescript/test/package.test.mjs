@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { after } from "node:test";
 import { build } from "esbuild";
 import { startBroker } from "waxwing-mq/testing";
-import { cli, exec, node, root, test } from "./support.mjs";
+import { cli, clientOf, exec, fill, node, root, settled, test } from "./support.mjs";
 
 const cwd = mkdtempSync(join(tmpdir(), "waxwing-project-"));
 after(() => rmSync(cwd, { recursive: true }));
@@ -48,6 +48,37 @@ test("the examples of the README run", async (t) => {
     if (source.includes("SIGTERM")) child.kill("SIGTERM");
     assert.deepEqual(await child.exit, { code: 0, stderr: "" });
   }
+});
+
+const frontWorker = /```ts\n(.*?)```/s.exec(readFileSync(join(root, "../../README.md"), "utf8"))[1];
+
+test("the worker of the project's README runs", async (t) => {
+  const own = await startBroker(); // the other README has a group of the same name
+  t.after(own.stop);
+  const client = clientOf(t, own);
+  await client.publish("orders", "3 apples");
+  await client.groups.create("billing", { topics: ["orders"] });
+  const worker = node(t, [write("worker.mjs", frontWorker)], own.env, cwd);
+  assert.match(await worker.line(), /^billing 3 apples for spiffe:/);
+  worker.kill("SIGTERM");
+  assert.deepEqual(await worker.exit, { code: 0, stderr: "" });
+  await settled(client, "billing");
+});
+
+test("the example service keeps a binary body, and finishes a handler that outlasts the ack wait", async (t) => {
+  const client = clientOf(t, broker);
+  await fill(client, "example", [], { ackWait: 2000 });
+  const source = readFileSync(join(root, "../../examples/node/service.mjs"), "utf8");
+  const slow = source.replace(/\/\/ Do your own work.*/, "await new Promise((done) => setTimeout(done, 4000));");
+  assert.notEqual(slow, source);
+  const run = (...args) =>
+    exec(process.execPath, args, { cwd, env: { ...process.env, ...broker.env }, encoding: "hex" });
+  const publisher = run(write("service.mjs", source), "publish", "example");
+  publisher.child.stdin.end("ff00fe0a", "hex");
+  assert.deepEqual(await publisher, { stdout: "ff00fe0a", stderr: "" });
+  const consumer = run(write("slow.mjs", slow), "consume", "example");
+  await Promise.race([settled(client, "example"), consumer]).finally(() => consumer.child.kill());
+  assert.deepEqual(await consumer, { stdout: "ff00fe0a", stderr: "" });
 });
 
 /** Sends each of 20 orders to Express twice, all at once. */
@@ -129,6 +160,6 @@ test("its types pass a strict compiler, and catch mistakes", async () => {
     "es2022,esnext.disposable",
   ];
   const types = ["--types", "node", "--typeRoots", tool("@types")];
-  const files = [write("use.mts", source), write("use.cts", source)];
+  const files = [write("use.mts", source), write("use.cts", source), write("worker.mts", frontWorker)];
   await exec(tool(".bin/tsc"), [...flags, ...types, ...files], { cwd }).catch((error) => assert.fail(error.stdout));
 });
