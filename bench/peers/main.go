@@ -3,6 +3,7 @@
 // of its own, so that no other broker's client becomes a dependency of Waxwing.
 //
 //	go run . -rounds 5
+//	go run . -languages python,node -records 100000    # the libraries of Waxwing and NATS; see library.go
 //
 // Figures of a shared or small machine say little by themselves; the ratios of one run say more. The client and all
 // servers share the machine and its disk.
@@ -56,11 +57,14 @@ type settings struct {
 	compress   bool
 	systems    string
 	jobs       string
+	languages  string
 	scratch    string
 	binary     string
 }
 
-func (s *settings) parse(args []string, stderr io.Writer) error {
+const languageFlags = "languages rounds records slow size delay scratch waxwing"
+
+func (s *settings) parse(args []string, stderr io.Writer) (err error) {
 	f := flag.NewFlagSet("peers", flag.ContinueOnError)
 	f.SetOutput(stderr)
 	f.IntVar(&s.rounds, "rounds", 3, "how often each system does each job; the tables have medians")
@@ -78,6 +82,8 @@ func (s *settings) parse(args []string, stderr io.Writer) error {
 	f.StringVar(&s.systems, "systems", "waxwing-3,nats-3",
 		"which of "+strings.Join(names(kinds), ", ")+"; separated by commas")
 	f.StringVar(&s.jobs, "jobs", strings.Join(names(allJobs), ","), "which jobs")
+	f.StringVar(&s.languages, "languages", "",
+		"compare the libraries of Waxwing and NATS for python, node or both, in place of -systems and -jobs")
 	f.StringVar(&s.scratch, "scratch", os.TempDir(), "folder for the data of all servers; its disk is measured")
 	f.StringVar(&s.binary, "waxwing", "", "waxwing binary; \"\" = built from this checkout")
 	if err := f.Parse(args); err != nil {
@@ -86,7 +92,12 @@ func (s *settings) parse(args []string, stderr io.Writer) error {
 	if s.rounds < 1 || s.records < 8 || s.slow < 1 || f.NArg() > 0 {
 		return errors.New("-rounds and -slow are at least 1, -records at least 8; there are no arguments besides flags")
 	}
-	return nil
+	f.Visit(func(set *flag.Flag) {
+		if s.languages != "" && !slices.Contains(strings.Fields(languageFlags), set.Name) {
+			err = fmt.Errorf("-%s does not go with -languages; these flags do: %s", set.Name, languageFlags)
+		}
+	})
+	return err
 }
 
 func names[T fmt.Stringer](all []T) (list []string) {
@@ -139,6 +150,9 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) (err erro
 		if err := build(ctx, s.binary); err != nil {
 			return err
 		}
+	}
+	if s.languages != "" {
+		return s.compareLibraries(ctx, dir, stdout, stderr)
 	}
 	if slices.ContainsFunc(chosen, func(k kind) bool { return k.kafka }) && slices.ContainsFunc(jobs, job.shares) {
 		jobs = slices.DeleteFunc(jobs, job.shares)

@@ -2,9 +2,11 @@ package main
 
 import (
 	"bytes"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -128,5 +130,41 @@ func TestWithoutRedis(t *testing.T) {
 	if _, _, err := runPeers(t, "-waxwing", binary, "-systems", "redis-1"); err == nil ||
 		!strings.Contains(err.Error(), "none of the systems") {
 		t.Errorf("with nothing to run: %v", err)
+	}
+}
+
+// TestLibraries runs every job with each library for a moment. The programs verify the records.
+func TestLibraries(t *testing.T) {
+	for _, language := range []string{"python", "node"} {
+		t.Run(language, func(t *testing.T) {
+			var table, log bytes.Buffer
+			err := run(t.Context(), []string{"-languages", language, "-rounds", "1", "-records", "160", "-slow", "10",
+				"-scratch", t.TempDir()}, &table, &log)
+			for _, l := range libraries {
+				if l.language == language {
+					t.Run(l.name, func(t *testing.T) {
+						if missing := l.check(t.Context()); missing != nil {
+							t.Skip(missing)
+						}
+						jobs := []string{"pipelined", "one at a time", "group"}
+						if l.name == "nats-core" || l.name == "nats.js" {
+							jobs = append(jobs, "fast batch")
+						}
+						for _, job := range jobs {
+							if err != nil || !regexp.MustCompile(l.name+" +"+job+" +[1-9]").Match(table.Bytes()) {
+								t.Fatalf("no rate for %q: %v\n%s%s", job, err, &table, &log)
+							}
+						}
+					})
+				}
+			}
+		})
+	}
+}
+
+func TestLanguagesRefuseFlagsThatTheyWouldIgnore(t *testing.T) {
+	err := run(t.Context(), []string{"-languages", "node", "-partitions", "3"}, io.Discard, io.Discard)
+	if err == nil || !strings.Contains(err.Error(), "-partitions does not go with -languages") {
+		t.Errorf("got %v", err)
 	}
 }

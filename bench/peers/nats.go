@@ -47,7 +47,8 @@ func natsKind(always, fast bool) func(context.Context, *settings, *servers) (sys
 		if err := n.await(ctx); err != nil {
 			return system{}, err
 		}
-		return system{other: n, version: "NATS " + server.VERSION}, n.createStream(ctx)
+		err := n.createStream(ctx)
+		return system{other: n, version: "NATS " + server.VERSION, leader: n.leader.Client}, err
 	}
 }
 

@@ -18,6 +18,7 @@ type system struct {
 	client  client.Options // of Waxwing
 	version string         // of another broker
 	address string         // where that serves; "" = the first node's client address
+	leader  string         // the client address of the node that leads, for Waxwing and NATS
 
 	// renew gives the next job an empty topic, or with nil only removes the last. Kafka's protocol has it.
 	renew func(context.Context, *job) error

@@ -30,7 +30,7 @@ func startWaxwing(ctx context.Context, with *settings, s *servers) (system, erro
 	o := client.Options{CertFile: s.client.Cert, KeyFile: s.client.Key, CAFile: s.client.CA, RequestTimeout: startWait,
 		Servers: []string{s.nodes[0].Client}}
 	if len(s.nodes) == 1 {
-		return system{client: o}, nil
+		return system{client: o, leader: o.Servers[0]}, nil
 	}
 	err := retry(ctx, func() error {
 		c, err := client.Dial(ctx, o)
@@ -44,5 +44,5 @@ func startWaxwing(ctx context.Context, with *settings, s *servers) (system, erro
 		o.Servers = []string{c.Welcome().Leader}
 		return nil
 	})
-	return system{client: o}, err
+	return system{client: o, leader: o.Servers[0]}, err
 }
