@@ -175,7 +175,7 @@ var (
 // the harness that all other tests use.
 var starters = map[string][]string{
 	"node.Start":   {"test/brokertest", "waxwingtest"},
-	"launch.Start": {"test/processtest", "internal/launch"},
+	"launch.Start": {"test/processtest", "internal/launch", "client/main_test.go"}, // examples have no testing.T
 	"launch.Spawn": {"test/processtest", "internal/launch"},
 }
 
