@@ -136,10 +136,11 @@ test_module = $(GO) vet -C $(1) ./... && WAXWING_LANE=2 $(TEST) -C $(1) -timeout
 modules: report ## the nested modules that have no part of their own
 	@failed=0; for m in $(MODULES); do $(call test_module,$$m) || failed=1; done; exit $$failed
 
-clients: ## the Python and TypeScript libraries: lint, types, and tests with real brokers
+clients: ## the Python and TypeScript libraries: lint, types, their own tests, and the suite that they share with Go
 	$(GO) build -o $(BIN)/waxwing-clients ./cmd/waxwing
 	WAXWING_BINARY=$(abspath $(BIN)/waxwing-clients) client/python/check
 	WAXWING_BINARY=$(abspath $(BIN)/waxwing-clients) client/typescript/check
+	WAXWING_BINARY=$(abspath $(BIN)/waxwing-clients) $(GO) test -v -timeout 1h -parallel 4 ./test/clients -clients
 
 kafka: report ## the matrix of Kafka clients
 	$(call test_module,test/kafkaclients)

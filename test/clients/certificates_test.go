@@ -1,0 +1,124 @@
+package clients_test
+
+import (
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/test/clients"
+)
+
+// outliveCertificates runs the load until the first certificates have expired.
+func outliveCertificates(s *scene) {
+	const lifetime = 24 * time.Second
+	var programs []*clients.Program
+	expiry := map[string]time.Time{}
+	for _, l := range s.languages {
+		expiry[l.Name] = time.Now().Add(lifetime - time.Second) // certificates have whole seconds
+		s.must(s.cluster.Issue(ca.Request{Name: s.nameOf(l), TTL: lifetime}))
+		o, dir := s.options(l, "n1"), s.TempDir() // a renewal locks the folder
+		for _, file := range []*string{&o.Files.Cert, &o.Files.Key} {
+			moved := filepath.Join(dir, filepath.Base(*file))
+			s.must(os.Rename(*file, moved))
+			*file = moved
+		}
+		agent := exec.CommandContext(s.Context(), s.binary, "cert", "agent")
+		agent.Env, agent.Stderr = o.Environment(), s.Output()
+		s.must(agent.Start())
+		s.Cleanup(func() { _ = agent.Wait() }) // it is killed
+		programs = append(programs, s.start(l, o))
+	}
+	expired := time.Now().Add(lifetime + time.Second)
+	l := s.startLoad(programs)
+	tick.Pause(s.ctx, time.Until(expired))
+	l.awaitProgress()
+	l.finish()
+	for _, r := range l.readers {
+		// A slow machine may renew too late. Then the connection ends, and records may come again.
+		firsts, handled := s.firstOfEachKey(s.name, r.Language), r.handled.all()
+		inTime := len(firsts) > 1 && firsts[1].Time.Before(expiry[r.Name])
+		s.Logf("%s has published with %d keys; renewed in time: %v", r.Name, len(firsts), inTime)
+		if inTime && len(handled) > len(placesOf(handled)) {
+			s.Errorf("%s has handled %d records %d times", r.Name, len(placesOf(handled)), len(handled))
+		}
+	}
+}
+
+// firstOfEachKey returns the first record that a language has published with each of its keys.
+func (s *scene) firstOfEachKey(topic string, l clients.Language) (firsts []*client.Message) {
+	stored, seen := s.stored(topic), map[[32]byte]bool{}
+	slices.SortStableFunc(stored, func(a, b *client.Message) int { return a.Time.Compare(b.Time) })
+	for _, m := range stored {
+		if m.Publisher == s.identityOf(l) && !seen[m.PublisherSPKI] {
+			firsts, seen[m.PublisherSPKI] = append(firsts, m), true
+		}
+	}
+	return firsts
+}
+
+// replaceCertificate writes new files, and waits until the program uses them, although the old ones are valid.
+func (s *scene) replaceCertificate(p *clients.Program) {
+	topic := s.name + ".keys"
+	s.createTopic(topic, 1)
+	s.mustDo(p, publish(topic, ""))
+	s.must(s.cluster.Issue(ca.Request{Name: s.nameOf(p.Language)}))
+	s.await("the new certificate", func() error {
+		s.mustDo(p, publish(topic, ""))
+		if len(s.firstOfEachKey(topic, p.Language)) < 2 {
+			return errors.New("it publishes with the old one")
+		}
+		return nil
+	})
+}
+
+// revokeKeys revokes the keys of programs under load. All calls must say so, and work again with a new certificate.
+func revokeKeys(s *scene) {
+	l, programs := s.newLoad(), s.startAll()
+	calls := map[string]*clients.Call{}
+	for _, p := range programs {
+		var read, handled inbox
+		s.createGroup(s.nameOf(p.Language)+"-revoked", client.GroupSpec{})
+		calls["subscription of "+p.Name] = p.Subscribe(s.name, read.add)
+		calls["worker of "+p.Name] = p.Consume(s.nameOf(p.Language)+"-revoked", 1, handled.acknowledge)
+		l.write(p, 0).awaitAck()
+		s.awaitCount(p.Name, &read, 1)
+		s.awaitCount(p.Name, &handled, 1)
+	}
+	for _, p := range programs {
+		key := hex.EncodeToString(s.firstOfEachKey(s.name, p.Language)[0].PublisherSPKI[:])
+		_, err := s.admin.Revocations().Add(s.ctx, client.Revocation{SPKI: key}, client.RevokeOptions{})
+		s.must(err)
+	}
+	for who, call := range calls {
+		if r := call.Wait(s.ctx); r.Code != "revoked" {
+			s.Errorf("the %s has ended with the code %q, want revoked: %v", who, r.Code, r.Err())
+		}
+	}
+	for _, w := range l.writers {
+		s.await("the refusal of "+w.label, func() error {
+			if !slices.Contains(w.failed(), "revoked") {
+				return fmt.Errorf("it has failed with %q", slices.Compact(w.failed()))
+			}
+			return nil
+		})
+		// If this one were stored, the check would find that nobody has written it.
+		if r := s.do(w.program, publish(s.name, "revoked")); r.Outcome != clients.Rejected || r.Code != "revoked" {
+			s.Errorf("%s published with the outcome %s and the code %q, want rejected and revoked", w.label, r.Outcome, r.Code)
+		}
+		s.must(s.cluster.Issue(ca.Request{Name: s.nameOf(w.program.Language)}))
+	}
+	for _, w := range l.writers {
+		w.awaitAck()
+		l.read(w.program)
+	}
+	l.awaitProgress()
+	l.finish()
+}

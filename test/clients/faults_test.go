@@ -1,0 +1,200 @@
+package clients_test
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/test/clients"
+)
+
+const (
+	leader   = "n1"
+	follower = "n2"
+	relayed  = "n3" // programs that begin there go through a relay
+)
+
+// fault happens under load, while all programs are connected to one node.
+type fault struct {
+	name string
+	node string
+	run  func(*load)
+}
+
+var faults = []fault{
+	{"lost-answers", relayed, func(l *load) { l.muted.Store(true) }},
+	{"kill-own-leader", leader, killWaitingLeader},
+	{"kill-other-leader", follower, func(l *load) { l.kill(leader) }},
+	{"kill-own-follower", follower, func(l *load) { l.kill(follower) }},
+	{"freeze-own-leader", leader, func(l *load) { l.freeze(leader) }},
+	{"freeze-other-leader", follower, func(l *load) { l.freeze(leader) }},
+	{"freeze-own-follower", follower, func(l *load) { l.freeze(follower) }},
+	{"rolling-restart", leader, restartEach},
+	{"outage", leader, outlastTimeouts},
+	{"freeze-programs", follower, freezePrograms},
+}
+
+func (f fault) test(s *scene) {
+	s.begin()
+	s.Cleanup(s.heal)
+	s.await("the leader", func() error { return s.admin.Cluster().TransferLeader(s.ctx, leader) })
+	var programs []*clients.Program
+	for _, l := range s.languages {
+		programs = append(programs, s.startAt(l, f.node))
+	}
+	l := s.startLoad(programs)
+	f.run(l)
+	l.awaitProgress()
+	l.finish()
+}
+
+// startAt starts a program until it connects to a node, because a library may choose any.
+func (s *scene) startAt(l clients.Language, node string) *clients.Program {
+	o := s.options(l, node)
+	if node == relayed {
+		o.Servers = []string{s.relay(o.Servers[0]), s.cluster.Address(follower).Client} // Go would publish to the leader
+	}
+	for {
+		p := s.start(l, o)
+		list, _, err := s.admin.Cluster().Clients(s.ctx)
+		s.must(err)
+		if slices.ContainsFunc(list, func(c client.Connection) bool {
+			return c.Principal == s.identityOf(l) && c.Node == node
+		}) {
+			return p
+		}
+		p.Kill()
+	}
+}
+
+// relay returns another address of a server. While the scene is muted, requests arrive there and answers are lost. So
+// each library must send records again that are certainly stored.
+func (s *scene) relay(server string) string {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	s.must(err)
+	s.Cleanup(func() { listener.Close() })
+	forward := func(program net.Conn) { // it ends with the program
+		defer program.Close()
+		node, err := net.Dial("tcp", server)
+		if err != nil {
+			return
+		}
+		go func() {
+			defer node.Close()
+			_, _ = io.Copy(node, program)
+		}()
+		for buffer := make([]byte, 32<<10); err == nil; {
+			var n int
+			if n, err = node.Read(buffer); err == nil && !s.muted.Load() {
+				_, err = program.Write(buffer[:n])
+			}
+		}
+	}
+	go func() {
+		for program, err := listener.Accept(); err == nil; program, err = listener.Accept() {
+			go forward(program)
+		}
+	}()
+	return listener.Addr().String()
+}
+
+// heal continues and starts the nodes that a fault has left behind.
+func (s *scene) heal() {
+	var ended []string
+	for id, p := range s.cluster.Processes() {
+		if p.Signal(syscall.SIGCONT) != nil {
+			ended = append(ended, id)
+		}
+	}
+	s.cluster.Start(ended...)
+}
+
+func (l *load) signal(signal syscall.Signal, ids ...string) {
+	for _, id := range ids {
+		l.must(l.cluster.Process(id).Signal(signal))
+	}
+}
+
+func (l *load) kill(id string) {
+	l.cluster.Kill(id)
+	l.awaitProgress()
+	l.heal()
+}
+
+// freeze stops a node until everybody has moved. When it continues, it reads the records that were sent again.
+func (l *load) freeze(id string) {
+	l.signal(syscall.SIGSTOP, id)
+	l.awaitProgress()
+	l.heal()
+}
+
+// killWaitingLeader kills the leader while it waits for its followers. Some of the open records are then stored.
+func killWaitingLeader(l *load) {
+	l.signal(syscall.SIGSTOP, "n2", "n3")
+	l.awaitOpen()
+	l.cluster.Kill(leader)
+	l.signal(syscall.SIGCONT, "n2", "n3")
+	l.awaitProgress()
+	l.heal()
+}
+
+func restartEach(l *load) {
+	for _, id := range l.cluster.IDs {
+		l.must(l.cluster.Process(id).Stop(l.ctx))
+		l.heal()
+		l.awaitProgress()
+	}
+}
+
+// outlastTimeouts adds impatient writers, and has no node until some of their records have failed: first those that
+// were sent, and then those that never were.
+func outlastTimeouts(l *load) {
+	const timeout = 2 * time.Second
+	var impatient []*writer
+	for _, language := range l.languages {
+		o := l.options(language, leader)
+		o.Timeout = timeout
+		impatient = append(impatient, l.write(l.start(language, o), 0))
+	}
+	l.awaitProgress()
+	l.signal(syscall.SIGSTOP, "n2", "n3")
+	l.awaitOpen()
+	for _, id := range l.cluster.IDs {
+		l.cluster.Kill(id)
+	}
+	for _, w := range impatient {
+		l.await("failures of "+w.label, func() error {
+			if n := len(w.failed()); n <= openMax {
+				return fmt.Errorf("it has only %d", n)
+			}
+			return nil
+		})
+	}
+	l.heal()
+}
+
+// freezePrograms stops the programs while their node is killed, until their groups have forgotten them.
+func freezePrograms(l *load) {
+	for _, r := range l.readers {
+		l.must(r.Signal(syscall.SIGSTOP))
+	}
+	l.cluster.Kill(follower)
+	for _, r := range l.readers {
+		l.await("the group to forget "+r.Name, func() error {
+			info, err := l.admin.Groups().Get(l.ctx, l.nameOf(r.Language))
+			if err == nil && (!info.Members.Known || info.Members.Count > 0) {
+				err = errors.New("it is a member")
+			}
+			return err
+		})
+	}
+	l.heal()
+	for _, r := range l.readers {
+		l.must(r.Signal(syscall.SIGCONT))
+	}
+}

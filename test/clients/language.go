@@ -1,0 +1,51 @@
+package clients
+
+import (
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// Language is a library, and the command that runs its program.
+type Language struct {
+	Name    string
+	command []string
+}
+
+// Go builds the program of the Go library.
+func Go(t testing.TB) Language {
+	t.Helper()
+	binary := filepath.Join(t.TempDir(), "golang")
+	run(t, "go", "build", "-C", root(t), "-ldflags=-s -w", "-o", binary, "./test/clients/golang")
+	return Language{"go", []string{binary}}
+}
+
+// Foreign installs the Python and TypeScript libraries in their folders. Only the first time needs a network.
+func Foreign(t testing.TB) []Language {
+	t.Helper()
+	python, typescript := root(t)+"/client/python/", root(t)+"/client/typescript/"
+	run(t, python+"check", "--install")
+	run(t, typescript+"check", "--install")
+	return []Language{
+		{"python", []string{python + ".venv/bin/python", python + "tests/program.py"}},
+		{"typescript", []string{"node", typescript + "test/program.mjs"}},
+	}
+}
+
+func root(t testing.TB) string {
+	t.Helper()
+	return run(t, "go", "list", "-m", "-f", "{{.Dir}}", "github.com/waxwing-mq/waxwing")
+}
+
+func run(t testing.TB, command string, args ...string) string {
+	t.Helper()
+	var stderr strings.Builder
+	cmd := exec.CommandContext(t.Context(), command, args...)
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("%v: %v; `make packages` installs the tools\n%s%s", cmd, err, out, &stderr)
+	}
+	return strings.TrimSpace(string(out))
+}

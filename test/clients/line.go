@@ -1,0 +1,100 @@
+package clients
+
+import (
+	"fmt"
+
+	"github.com/waxwing-mq/waxwing/client"
+)
+
+// Op is what a program is to do.
+type Op string
+
+// These end with one Result that has an outcome. Records of Publish keep the order of their commands.
+const (
+	Connect  Op = "connect"
+	Publish  Op = "publish"
+	Atomic   Op = "atomic" // a batch of one record
+	Schedule Op = "schedule"
+	Request  Op = "request"
+)
+
+// These write a Result without an outcome for each message, until they fail or are stopped.
+const (
+	Subscribe Op = "subscribe" // from the earliest record
+	Consume   Op = "consume"
+	Respond   Op = "respond"
+	Stop      Op = "stop" // gracefully stops the one with the same ID
+)
+
+// These end the handler whose number is their ID, unless its library has interrupted it.
+const (
+	Return Op = "return" // a responder returns the record
+	Fail   Op = "fail"   // with an ordinary error
+	Retry  Op = "retry"  // after the delay
+	Reject Op = "reject"
+)
+
+// Record has null and empty values as they are. In JSON, bytes are base64.
+type Record struct {
+	Key       []byte          `json:"key"`
+	Body      []byte          `json:"body"`
+	Headers   []client.Header `json:"headers,omitempty"`
+	EventTime int64           `json:"event_time,omitempty"` // in Unix milliseconds
+}
+
+// Command is a line to a program.
+type Command struct {
+	ID   int64  `json:"id"`
+	Op   Op     `json:"op"`
+	Name string `json:"name,omitempty"` // of the topic or group, or a pattern
+	Record
+	Partition      *uint32 `json:"partition,omitempty"`
+	ExpectOffset   *int64  `json:"expect_offset,omitempty"`
+	IdempotencyKey string  `json:"idempotency_key,omitempty"` // the Go library has none
+	TTL            int64   `json:"ttl,omitempty"`             // in milliseconds
+	Delay          int64   `json:"delay,omitempty"`           // in milliseconds
+	Concurrency    int     `json:"concurrency,omitempty"`
+	Reason         string  `json:"reason,omitempty"`
+}
+
+// The outcomes of a command, as in package history.
+const (
+	OK       = "ok"
+	Rejected = "rejected" // or any failure of a call that writes nothing
+	Unknown  = "unknown"
+)
+
+// Result is a line from a program: the end of a command, or a message.
+type Result struct {
+	ID      int64  `json:"id"`
+	Outcome string `json:"outcome"`
+	Code    string `json:"code"` // of docs/errors.md, if the broker has named one
+	Error   string `json:"error"`
+
+	Topic     string `json:"topic"`
+	Partition uint32 `json:"partition"`
+	Offset    int64  `json:"offset"` // of a scheduled record: its ID
+	Duplicate bool   `json:"duplicate"`
+	Record
+	Publisher string  `json:"publisher"` // of a reply: the responder
+	Origin    *Origin `json:"origin"`
+	Attempt   uint64  `json:"attempt"`
+	Handler   int64   `json:"handler"` // the number of a handler that waits for a command
+}
+
+// Origin is where a dead letter comes from.
+type Origin struct {
+	Topic     string `json:"topic"`
+	Offset    int64  `json:"offset"`
+	Publisher string `json:"publisher"`
+	Reason    string `json:"reason"`
+	Attempts  uint64 `json:"attempts"`
+}
+
+// Err returns nil if the outcome is OK.
+func (r Result) Err() error {
+	if r.Outcome == OK {
+		return nil
+	}
+	return fmt.Errorf("%s: %s", r.Outcome, r.Error)
+}
