@@ -16,7 +16,7 @@ import (
 
 // The consumer groups of events.
 const (
-	handlers = "handlers" // with native and HTTPS members
+	handlers = "handlers" // with members in Go, Python, TypeScript and over HTTPS
 	pipeline = "pipeline" // with Kafka members
 )
 

@@ -47,16 +47,18 @@ func runJobs(identity string, concurrency int) func(*worker) {
 	o := client.ConsumeOptions{Concurrency: concurrency, OnError: func(*client.Delivery, error) error { return nil }}
 	return func(w *worker) {
 		for range w.every(time.Second) {
-			w.progress(w.native[identity].Consume(w.until, jobs, o, w.runJob))
+			w.progress(w.native[identity].Consume(w.until, jobs, o, func(ctx context.Context, d *client.Delivery) error {
+				return w.runJob(ctx, d.Offset, d.Body)
+			}))
 		}
 	}
 }
 
-func (w *worker) runJob(ctx context.Context, d *client.Delivery) error {
-	takes, err := time.ParseDuration(string(d.Body))
+func (w *worker) runJob(ctx context.Context, offset int64, body []byte) error {
+	takes, err := time.ParseDuration(string(body))
 	w.jobs.mu.Lock()
-	if w.jobs.runs[d.Offset]++; w.jobs.runs[d.Offset] > 1 && err == nil {
-		w.jobs.repeated = append(w.jobs.repeated, d.Offset)
+	if w.jobs.runs[offset]++; w.jobs.runs[offset] > 1 && err == nil {
+		w.jobs.repeated = append(w.jobs.repeated, offset)
 	}
 	w.jobs.mu.Unlock()
 	tick.Pause(ctx, takes)

@@ -8,8 +8,11 @@ import (
 	"github.com/waxwing-mq/waxwing/test/history"
 )
 
-// protocols are the names of the three protocols, of the identities that use them, and of their readers.
+// protocols are the names of the three protocols, and of the identities that use them.
 var protocols = []string{"native", "https", "kafka"}
+
+// followers are the readers that read everything.
+var followers = append([]string{"python", "typescript"}, protocols...)
 
 // journal collects what the clients of one cluster see. Any goroutine may use it.
 type journal struct {
@@ -27,7 +30,7 @@ type journal struct {
 func newJournal(kept Logs) *journal {
 	j := &journal{Recorder: history.NewRecorder(), kept: kept, follows: map[string]Logs{},
 		positions: map[[2]string]int64{}, groups: map[string]*history.GroupRecorder{}}
-	for _, reader := range protocols {
+	for _, reader := range followers {
 		j.follows[reader] = clip(kept)
 	}
 	return j
@@ -67,7 +70,7 @@ func (j *journal) followed(partition string) int64 {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	var offsets []int64
-	for _, reader := range protocols {
+	for _, reader := range followers {
 		offsets = append(offsets, j.positions[[2]string{reader, partition}])
 	}
 	return slices.Min(offsets)

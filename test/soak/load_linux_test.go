@@ -14,6 +14,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/test/clients"
 )
 
 // workloads are the clients. Each runs until its context ends, and calls progress whenever it has achieved something.
@@ -27,26 +28,34 @@ var workloads = []struct {
 	{"https writer", true, writeEvents("https", publishHTTPS)},
 	{"kafka writer", true, writeEvents("kafka", publishKafka)},
 	{"guest writer", true, writeEvents("guest", publishNative)},
+	{"python writer", true, writeEvents("python", publishProgram)},
+	{"typescript writer", true, writeEvents("typescript", publishProgram)},
 	{"price writer", true, writePrices},
 	{"throttled writer", true, writeBulk},
 	{"job writer", true, writeJobs},
 	{"job worker-1", false, runJobs("native", 1)},
 	{"job worker-2", false, runJobs("https", 4)},
+	{"python job worker", false, runProgramJobs("python")},
+	{"typescript job worker", false, runProgramJobs("typescript")},
 	{"native reader", false, followNative},
 	{"https reader", false, followHTTPS},
 	{"kafka reader", false, followKafka},
+	{"python reader", false, followProgram("python")},
+	{"typescript reader", false, followProgram("typescript")},
 	{"node reader", false, readNodes},
 	{"end reader", false, readEnds},
 	{"price reader", false, readPrices},
 	{"native member", false, consumeNative},
 	{"https member", false, consumeHTTPS},
+	{"python member", false, consumeProgram("python")},
+	{"typescript member", false, consumeProgram("typescript")},
 	{"pipeline-1", false, transform},
 	{"pipeline-2", false, transform},
 	{"trimmer", false, trim},
 }
 
 // identities are those of all clients.
-var identities = []string{"admin", "native", "https", "kafka", "guest", "bulk"}
+var identities = []string{"admin", "native", "https", "kafka", "guest", "bulk", "python", "typescript"}
 
 // load is the clients of one cluster.
 type load struct {
@@ -57,6 +66,8 @@ type load struct {
 	admin   *client.Client
 	kafka   *kgo.Client
 	jobs    jobLog
+
+	programs map[string]*clients.Program // by language, which is also the identity
 
 	partitions atomic.Uint32 // of events
 	behind     atomic.Bool   // writers wait for the slowest reader, so that a slow machine needs no more disk
@@ -79,7 +90,8 @@ func (s *stage) end() {
 
 // newLoad connects to a cluster.
 func newLoad(s *site, members []string) *load {
-	l := &load{site: s, members: members, native: map[string]*client.Client{}, kafka: s.dialKafka(members)}
+	l := &load{site: s, members: members, native: map[string]*client.Client{}, kafka: s.dialKafka(members),
+		programs: map[string]*clients.Program{}}
 	for i, name := range identities {
 		first := i % len(members)
 		ids := slices.Concat(members[first:], members[:first])
@@ -89,6 +101,7 @@ func newLoad(s *site, members []string) *load {
 		l.native[name] = s.dial(name, ids)
 	}
 	l.admin = l.native["admin"]
+	l.startPrograms()
 	l.writers.ctx, l.writers.stop = context.WithCancel(s.ctx)
 	l.readers.ctx, l.readers.stop = context.WithCancel(s.ctx)
 	return l
@@ -118,6 +131,7 @@ func (l *load) close() {
 	l.writers.end()
 	l.readers.end()
 	l.kafka.Close()
+	l.closePrograms()
 	for _, c := range l.native {
 		closeClient(c)
 	}

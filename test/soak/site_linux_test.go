@@ -22,6 +22,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/internal/launch"
 	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/test/clients"
 	"github.com/waxwing-mq/waxwing/test/logtest"
 	"github.com/waxwing-mq/waxwing/test/processtest"
 )
@@ -50,6 +51,7 @@ type site struct {
 	https  map[string]*httpsClient // by identity
 	key    string                  // the current line of the key file
 
+	languages     []clients.Language
 	standbyConfig []byte    // without the settings for its renewal
 	issued        time.Time // when issue last ran
 	stopping      sync.Map  // has the processes that may end
@@ -57,7 +59,8 @@ type site struct {
 
 // newSite writes all files.
 func newSite(t *testing.T) *site {
-	s := &site{t: t, binary: processtest.Build(t), https: map[string]*httpsClient{}, key: newKey()}
+	s := &site{t: t, binary: processtest.Build(t), https: map[string]*httpsClient{}, key: newKey(),
+		languages: clients.Foreign(t)}
 	s.ctx, s.cancel = context.WithCancel(t.Context())
 	dir, err := os.MkdirTemp("", "waxwing-soak-")
 	s.must(err)
