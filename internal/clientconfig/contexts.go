@@ -10,7 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/format"
 )
 
-// Entry is a named set of servers and certificates.
+// Entry is a named set of servers and certificates. A relative path begins at the folder of the file.
 type Entry struct {
 	Servers    []string `json:"servers"`
 	Cert       string   `json:"cert"`
@@ -21,6 +21,7 @@ type Entry struct {
 	TrustDomain string `json:"server_trust_domain,omitempty"`
 	KeyMode     string `json:"key_mode,omitempty"`
 	WorkloadAPI string `json:"workload_api,omitempty"`
+	Renew       bool   `json:"renew,omitempty"` // commands renew the certificate when it is due
 }
 
 // Who may read the file of a private key.
@@ -34,20 +35,25 @@ type Contexts struct {
 	Version int              `json:"version"`
 	Current string           `json:"current"`
 	Named   map[string]Entry `json:"contexts"`
+
+	dir string // of the file
 }
 
 const contextsVersion = 1
 
+// FileName is the name of the file of contexts.
+const FileName = "contexts.json"
+
 // File is contexts.json in the user's config folder, or in $WAXWING_CONFIG_DIR.
 func File(getenv func(string) string) (string, error) {
 	if dir := getenv("WAXWING_CONFIG_DIR"); dir != "" {
-		return filepath.Join(dir, "contexts.json"), nil
+		return filepath.Join(dir, FileName), nil
 	}
 	dir, err := os.UserConfigDir()
 	if err != nil {
 		return "", fmt.Errorf("find the folder of contexts: %w; set WAXWING_CONFIG_DIR", err)
 	}
-	return filepath.Join(dir, "waxwing", "contexts.json"), nil
+	return filepath.Join(dir, "waxwing", FileName), nil
 }
 
 // Load reads the file. A missing file means no contexts.
@@ -57,6 +63,7 @@ func Load(getenv func(string) string) (*Contexts, error) {
 	if err != nil { // without a home folder there are no contexts; flags and environment may say everything
 		return c, nil
 	}
+	c.dir = filepath.Dir(name)
 	text, err := os.ReadFile(name)
 	if errors.Is(err, os.ErrNotExist) {
 		return c, nil
@@ -78,6 +85,14 @@ func Load(getenv func(string) string) (*Contexts, error) {
 		c.Named = map[string]Entry{}
 	}
 	return c, nil
+}
+
+// path returns where a file of an Entry is.
+func (c *Contexts) path(name string) string {
+	if name == "" || filepath.IsAbs(name) {
+		return name
+	}
+	return filepath.Join(c.dir, name)
 }
 
 // ErrNoContext says that no context has a name.

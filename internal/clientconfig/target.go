@@ -30,6 +30,7 @@ type Target struct {
 	TrustDomain Value `json:"server_trust_domain"`
 	KeyMode     Value `json:"key_mode"`
 	WorkloadAPI Value `json:"workload_api"`
+	Renew       bool  `json:"renew,omitempty"` // the context asks for it, and all three files are its own
 }
 
 // Resolve chooses each setting: flag (f) before environment before context. An empty name selects the default context.
@@ -55,9 +56,9 @@ func (c *Contexts) Resolve(name string, getenv func(string) string, f Entry) (_ 
 	t := &Target{
 		Context:    name,
 		Servers:    resolve(strings.Join(f.Servers, ","), "--server", "WAXWING_SERVER", strings.Join(e.Servers, ",")),
-		Cert:       resolve(f.Cert, "--cert", "WAXWING_CERT", e.Cert),
-		Key:        resolve(f.Key, "--key", "WAXWING_KEY", e.Key),
-		CA:         resolve(f.CA, "--ca", "WAXWING_CA", e.CA),
+		Cert:       resolve(f.Cert, "--cert", "WAXWING_CERT", c.path(e.Cert)),
+		Key:        resolve(f.Key, "--key", "WAXWING_KEY", c.path(e.Key)),
+		CA:         resolve(f.CA, "--ca", "WAXWING_CA", c.path(e.CA)),
 		ServerName: resolve(f.ServerName, "--server-name", "WAXWING_SERVER_NAME", e.ServerName),
 
 		TrustDomain: resolve(f.TrustDomain, "--server-trust-domain", "WAXWING_SERVER_TRUST_DOMAIN", e.TrustDomain),
@@ -68,6 +69,7 @@ func (c *Contexts) Resolve(name string, getenv func(string) string, f Entry) (_ 
 		return nil, fmt.Errorf("%s: key mode %q: use %s or %s", mode.Origin, mode.Value, KeyModePrivate, KeyModeAny)
 	}
 	t.chooseSource()
+	t.Renew = e.Renew && t.Cert.rank == 1 && t.Key.rank == 1 && t.CA.rank == 1
 	return t, nil
 }
 

@@ -5,11 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 
 	"github.com/spf13/cobra"
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/internal/clientconfig"
 )
 
 func newCertEnroll(a *cli.App) *cobra.Command {
@@ -21,6 +23,8 @@ func newCertEnroll(a *cli.App) *cobra.Command {
 		Long: `Create a key, and get its certificate from a broker in exchange for a token of 'waxwing token create'.
 The key never leaves this machine. The token decides the identity, and names the root certificate
 that the broker must have. NAME is only the name of the files (default: tls).
+
+A folder without contexts gets one, so with WAXWING_CONFIG_DIR=DIR commands need no flags.
 
 With --if-missing, an expired certificate is renewed, and the token is used only if that fails.
 Keep the certificate current with 'waxwing cert agent'.`,
@@ -58,5 +62,19 @@ func enroll(ctx context.Context, a *cli.App, name, token string, to *destination
 	if err := client.Enroll(ctx, o, token); err != nil {
 		return errors.Join(renewErr, err)
 	}
+	if err := saveContext(to.dir, name, o); err != nil {
+		return fmt.Errorf("%s was written, but not its context: %w", files.Cert, err)
+	}
 	return printFiles(a, files, to.roots())
+}
+
+// saveContext writes a context into the folder of its certificate, unless that has contexts already.
+func saveContext(dir, name string, o client.Options) error {
+	dir, err := filepath.Abs(dir)
+	if err != nil || !missing(filepath.Join(dir, clientconfig.FileName)) {
+		return err
+	}
+	in := func(file string) string { return filepath.Join(dir, filepath.Base(file)) }
+	return cli.SaveContextIn(dir, name, cli.ContextEntry{Servers: o.Servers, Cert: in(o.CertFile), Key: in(o.KeyFile),
+		CA: in(o.CAFile), ServerName: o.ServerName, TrustDomain: o.TrustDomain, Renew: true})
 }

@@ -48,12 +48,24 @@ func (a *App) Connect(ctx context.Context, dial Dial) (*client.Client, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, o.DialTimeout)
 	defer cancel()
-	a.warnExpiry(o.CertFile)
+	o.Renew = a.Renews()
+	if !o.Renew {
+		a.warnExpiry(o.CertFile)
+	}
 	c, err := dial(ctx, o)
+	if o.Renew && err == nil { // it warns only if the renewal has failed
+		a.warnExpiry(o.CertFile)
+	}
 	if errors.Is(err, client.ErrOptions) {
 		return nil, fmt.Errorf("%w; see: waxwing context show", err)
 	}
 	return c, err
+}
+
+// Renews reports whether the certificate is that of a context whose commands renew it.
+func (a *App) Renews() bool {
+	r, err := a.ResolveTarget()
+	return err == nil && r.Renew
 }
 
 // ClientOptions returns the client options from the flags, the environment and the context.

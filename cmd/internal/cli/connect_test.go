@@ -61,7 +61,7 @@ func TestSettingsFromEverywhere(t *testing.T) {
 		return a
 	}
 	home := map[string]string{"WAXWING_CONFIG_DIR": t.TempDir()}
-	if err := app(home, flags...).contextAdd("shop"); err != nil {
+	if err := app(home, flags...).contextAdd("shop", false); err != nil {
 		t.Fatal(err)
 	}
 	for from, a := range map[string]*App{"flags": app(nil, flags...), "variables": app(env), "context": app(home)} {

@@ -83,11 +83,19 @@ func (a *App) SaveContext(name string, e ContextEntry) error {
 	})
 }
 
+// SaveContextIn is SaveContext for the contexts that WAXWING_CONFIG_DIR=dir selects.
+func SaveContextIn(dir, name string, e ContextEntry) error {
+	there := App{Env: func(key string) string { return map[string]string{"WAXWING_CONFIG_DIR": dir}[key] }}
+	return there.SaveContext(name, e)
+}
+
 func NewContextCommand(a *App) *cobra.Command {
+	var renews bool
 	add := &cobra.Command{Use: "add NAME",
 		Short: "Add or replace a context (set -s, --cert, --key and --ca), and select it",
 		Args:  Args(cobra.ExactArgs(1)),
-		RunE:  func(_ *cobra.Command, list []string) error { return a.contextAdd(list[0]) }}
+		RunE:  func(_ *cobra.Command, list []string) error { return a.contextAdd(list[0], renews) }}
+	add.Flags().BoolVar(&renews, "renew", false, "commands have the brokers renew the certificate when it is due")
 	ls := &cobra.Command{Use: "ls", Short: "List the contexts", Args: Args(cobra.NoArgs),
 		RunE: func(*cobra.Command, []string) error {
 			return a.contextList()
@@ -119,16 +127,16 @@ func (a *App) completeContexts(*cobra.Command, []string, string) ([]string, cobr
 	return slices.Sorted(maps.Keys(c.Named)), cobra.ShellCompDirectiveNoFileComp
 }
 
-func (a *App) contextAdd(name string) error {
+func (a *App) contextAdd(name string, renews bool) error {
 	f := &a.Flags
 	if len(f.Servers) == 0 || f.workloadAPI == "" && (f.Cert == "" || f.Key == "" || f.CA == "") {
 		return UsageError("context add: -s, --cert, --key and --ca are required, or -s and --workload-api")
 	}
 	e := ContextEntry{Servers: f.Servers, ServerName: f.serverName, TrustDomain: f.trustDomain, KeyMode: f.keyMode,
-		WorkloadAPI: f.workloadAPI}
+		WorkloadAPI: f.workloadAPI, Renew: renews}
 	if f.workloadAPI != "" {
-		if f.Cert+f.Key+f.CA != "" {
-			return UsageError("context add: --workload-api replaces --cert, --key and --ca; omit them")
+		if f.Cert+f.Key+f.CA != "" || renews {
+			return UsageError("context add: --workload-api replaces --cert, --key, --ca and --renew; omit them")
 		}
 		if err := workload.CheckAddress(f.workloadAPI); err != nil {
 			return UsageError("context add: --workload-api: %w", err)

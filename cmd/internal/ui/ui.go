@@ -11,9 +11,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/proxy"
+	"github.com/waxwing-mq/waxwing/internal/renew"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 func NewCommand(a *cli.App) *cobra.Command {
@@ -42,6 +45,13 @@ rights.`,
 func run(ctx context.Context, a *cli.App, o proxy.Options, browser bool) error {
 	if o.Bind != "" && (net.ParseIP(o.Bind) == nil || o.Port == 0) {
 		return cli.UsageError("ui: --bind needs an IP address, and the published port as --port")
+	}
+	if own, err := a.ClientOptions(); err == nil && a.Renews() {
+		again := func(ctx context.Context) error { return client.Renew(ctx, own) }
+		failed := func(err error) { a.Infof("%s was not renewed: %v", own.CertFile, err) }
+		_, _ = renew.IfDue(ctx, own.CertFile, again) // it may have expired; Run reports a failure
+		stop := tick.Start(ctx, func(ctx context.Context) { renew.Run(ctx, own.CertFile, again, failed) })
+		defer stop()
 	}
 	if len(o.Brokers) > 0 {
 		a.Flags.Servers = o.Brokers // no other server is needed
