@@ -10,6 +10,8 @@ umask: 0o022
 contents:
   - {src: "${BINARY}", dst: /usr/bin/waxwing, expand: true, file_info: {mode: 0o755}}
   - {src: deploy/package/waxwing.service, dst: /usr/lib/systemd/system/waxwing.service, file_info: &plain {mode: 0o644}}
+  - {src: deploy/package/waxwing-cert-agent@.service, dst: /usr/lib/systemd/system/waxwing-cert-agent@.service,
+     file_info: *plain}
   - {src: deploy/package/waxwing.yaml, dst: /etc/waxwing/waxwing.yaml, type: config|noreplace, file_info: *plain}
   - {src: deploy/package/policy.yaml, dst: /etc/waxwing/policy.yaml, type: config|noreplace, file_info: *plain}
   - {src: "${SHARE}/man1/*", dst: /usr/share/man/man1/, expand: true, file_info: *plain}

@@ -8,4 +8,5 @@ if [ -d /run/systemd/system ]; then
   systemctl daemon-reload
   # On Debian, the first one obeys policy-rc.d.
   "$(command -v deb-systemd-invoke || echo systemctl)" try-restart waxwing.service
+  systemctl try-restart 'waxwing-cert-agent@*'
 fi

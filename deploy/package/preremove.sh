@@ -3,4 +3,6 @@
 set -e
 if [ "$1" = remove ] || [ "$1" = 0 ] && [ -d /run/systemd/system ]; then
   systemctl disable --now waxwing
+  systemctl stop 'waxwing-cert-agent@*'
+  systemctl disable waxwing-cert-agent@.service
 fi

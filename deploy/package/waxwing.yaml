@@ -1,5 +1,5 @@
 # Configuration of a Waxwing broker. `waxwing config init` prints all settings, and `waxwing config check FILE` checks
-# this file. install.md of the documentation creates the files that it names.
+# this file. `waxwing cluster init` writes one that replaces it, and the files that it names.
 node: {id: node-1, data_dir: /var/lib/waxwing}
 trust_domain: example.org
 tls: {cert: /etc/waxwing/tls/node-1.crt, key: /etc/waxwing/tls/node-1.key, ca: /etc/waxwing/tls/roots.crt}

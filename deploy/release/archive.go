@@ -90,7 +90,8 @@ func (r *release) writeArchive(b binary) error {
 		file{name: noticesName, data: notices(b.modules)}), cmp.Or(err, programErr)
 	names := []string{"LICENSE", "README.md"}
 	if b.os == "linux" {
-		names = append(names, "deploy/package/waxwing.service", "deploy/package/waxwing.yaml", "deploy/package/policy.yaml")
+		names = append(names, "deploy/package/waxwing.service", "deploy/package/waxwing.yaml", "deploy/package/policy.yaml",
+			"deploy/package/waxwing-cert-agent@.service")
 	}
 	for _, name := range names {
 		text, readErr := os.ReadFile(name)
