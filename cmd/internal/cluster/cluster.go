@@ -18,9 +18,9 @@ import (
 )
 
 func NewCommand(a *cli.App) *cobra.Command {
-	return cli.CommandGroup("cluster", "Show, add and remove the nodes of a cluster", newClusterStatus(a),
-		newClusterMembers(a), newClusterJoin(a), newClusterReplace(a), newClusterRemove(a), newClusterTransfer(a),
-		newClusterAcceptClock(a), newClusterFinalize(a), newClusterRecover(a), newClusterFence(a),
+	return cli.CommandGroup("cluster", "Set up a cluster, and show, add and remove its nodes", newClusterInit(a),
+		newClusterStatus(a), newClusterMembers(a), newClusterJoin(a), newClusterReplace(a), newClusterRemove(a),
+		newClusterTransfer(a), newClusterAcceptClock(a), newClusterFinalize(a), newClusterRecover(a), newClusterFence(a),
 		newClusterUnfence(a))
 }
 
