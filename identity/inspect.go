@@ -138,6 +138,12 @@ func (s *Source) CheckHost(host string) error {
 	return nil
 }
 
+// HostNames returns the ServerNames of the certificate that clients see.
+func (s *Source) HostNames() []string {
+	files := s.current.Load().files
+	return ServerNames(cmp.Or(files.server, files.cert).Leaf)
+}
+
 func usageText(u x509.ExtKeyUsage) string {
 	switch u {
 	case x509.ExtKeyUsageClientAuth:

@@ -31,7 +31,7 @@ func (n *Node) advertisedKafka() string {
 	}
 	host, port, _ := net.SplitHostPort(n.KafkaAddr())
 	if n.options.AdvertiseClient != "" || net.ParseIP(host).IsUnspecified() {
-		host, _, _ = net.SplitHostPort(n.advertised())
+		host, _, _ = net.SplitHostPort(n.advertised)
 	}
 	return cmp.Or(n.options.AdvertiseKafka, net.JoinHostPort(host, port))
 }

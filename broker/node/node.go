@@ -59,13 +59,14 @@ type Node struct {
 	opened  atomic.Pointer[Store]
 	serving atomic.Pointer[broker.Server]
 
-	listeners listeners
-	stopKafka func() // ends its connections and waits for them; nil = it does not run
-	work      sync.WaitGroup
-	cancel    context.CancelFunc
-	stopping  sync.Once
-	stopped   chan struct{} // closed when stopErr is set
-	stopErr   error
+	listeners  listeners
+	advertised string // where clients reach this node
+	stopKafka  func() // ends its connections and waits for them; nil = it does not run
+	work       sync.WaitGroup
+	cancel     context.CancelFunc
+	stopping   sync.Once
+	stopped    chan struct{} // closed when stopErr is set
+	stopErr    error
 }
 
 // heapLive adds to Go's metrics the memory that the last collection found in use, without later garbage.
@@ -110,6 +111,7 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 	if err := n.listen(); err != nil {
 		return nil, err
 	}
+	n.advertised = cmp.Or(o.AdvertiseClient, n.defaultAddress())
 	background, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	n.cancel = cancel
 	if o.Source == nil {
@@ -259,7 +261,7 @@ func (n *Node) peers() *cluster.PeerOptions {
 	}
 	p := *n.options.Peers
 	p.Audit, p.Identity, p.Listener, p.Software, p.Client = n.audit.logger, n.identity, n.listeners.peer,
-		n.options.Version, n.advertised()
+		n.options.Version, n.advertised
 	p.Handshakes = n.options.Limits.NewLimiter()
 	return &p
 }
@@ -270,15 +272,10 @@ func (n *Node) info() cluster.NodeInfo {
 		CertUntil: n.identity.Status().NotAfter})
 }
 
-// advertised is where clients reach this node.
-func (n *Node) advertised() string {
-	return cmp.Or(n.options.AdvertiseClient, n.listeners.client.Addr().String())
-}
-
 // serveClients starts the broker, and refuses other nodes if this one is alone.
 func (n *Node) serveClients(background context.Context) (err error) {
 	n.broker, err = broker.New(broker.Options{NodeID: n.options.ID, Version: n.options.Version,
-		AdvertiseClient: n.advertised(), Issuer: n.issuer,
+		AdvertiseClient: n.advertised, Issuer: n.issuer,
 		Replica: n.store.Replica, Log: n.store.Log, Identity: n.identity, Limits: n.options.Limits,
 		Logger: n.log,
 		Audit:  n.audit.logger, Registerer: n.registry})

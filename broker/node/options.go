@@ -23,7 +23,7 @@ type Options struct {
 	Version string // of the program, as clients and other nodes see it
 
 	Listen          Addresses
-	AdvertiseClient string // HOST:PORT by which clients reach the node; "" = where it listens
+	AdvertiseClient string // HOST:PORT by which clients reach the node; "" = a host that it listens on
 	AdvertiseKafka  string // the same for Kafka clients; "" = its Kafka port at the host for other clients
 
 	Identity identity.Options     // certificate files

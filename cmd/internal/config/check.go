@@ -97,6 +97,8 @@ func (k *configChecker) addresses() {
 		{"listen.kafka", c.ListenKafka, true}, {"advertise.kafka", c.AdvertiseKafka, true}} {
 		if err := checkAddress(l.value); err != nil && (l.value != "" || !l.may) {
 			k.problem(l.key, "%v", err)
+		} else if strings.HasPrefix(l.key, "advertise.") && l.value != "" && !isReachable(l.value) {
+			k.problem(l.key, "%q: nobody can connect there; give the HOST:PORT by which others reach this node", l.value)
 		}
 	}
 	k.kafkaHost()
@@ -162,14 +164,19 @@ func (k *configChecker) cluster(misread map[string]bool) {
 	}
 }
 
+// isReachable reports whether an address is one to connect to, and not only one to listen on.
+func isReachable(address string) bool {
+	host, port, err := net.SplitHostPort(address)
+	return err == nil && host != "" && !net.ParseIP(host).IsUnspecified() && port != "" && port != "0"
+}
+
 // ParseNode reads ID@HOST:PORT.
 func ParseNode(s string) (cluster.Node, error) {
 	id, address, ok := strings.Cut(s, "@")
 	if !ok || id == "" {
 		return cluster.Node{}, fmt.Errorf("%q is not ID@HOST:PORT", s)
 	}
-	host, port, err := net.SplitHostPort(address)
-	if err != nil || host == "" || port == "" || port == "0" {
+	if !isReachable(address) {
 		return cluster.Node{}, fmt.Errorf("%q is not an ID@HOST:PORT that other nodes can reach", s)
 	}
 	if err := checkAddress(address); err != nil {

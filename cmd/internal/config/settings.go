@@ -34,7 +34,8 @@ func (c *Config) nodeSettings() []setting {
 		{key: "listen.kafka", text: &c.ListenKafka, example: "0.0.0.0:9093",
 			doc: "Address for Kafka clients, over mutual TLS; empty = none."},
 		{key: "advertise.client", text: &c.AdvertiseClient, example: "node-1.example.org:7420",
-			doc: "HOST:PORT at which clients reach this node (default: listen.client)."},
+			doc: "HOST:PORT at which clients reach this node (default: listen.client; if that has no host, the " +
+				"node's host in cluster.join or in its certificate)."},
 		{key: "advertise.peer", text: &c.AdvertisePeer, example: "node-1.example.org:7421",
 			doc: "HOST:PORT at which other nodes reach this node."},
 		{key: "advertise.kafka", text: &c.AdvertiseKafka, example: "node-1.example.org:9093",
