@@ -526,7 +526,7 @@ func TestSeveralStrangers(t *testing.T) {
 		b.startAll()
 		b.ready(b.ids...)
 		raftLink := peer.Key{Group: peer.GroupName, Purpose: protocol.PeerRaft}
-		if _, err := b.nodes["n2"].Replica.Links().Dial(t.Context(), "n1", f.address("n1"),
+		if _, err := b.nodes["n2"].Replica.Links().Dial(peer.WithoutFallback(t.Context()), "n1", f.address("n1"),
 			raftLink); refusedWith(err) != protocol.CodeWrongCluster {
 			t.Errorf("a node of another cluster: %v", err)
 		}

@@ -55,7 +55,8 @@ type PeerOptions struct {
 
 	// Join lists nodes, including this one. A node without a log accepts only these nodes and the members that they
 	// name. The Expect nodes that begin a cluster must all list exactly the same nodes; 0 = this node waits to be added
-	// to a cluster. Once the node has a log, it uses the list only to ask for the members.
+	// to a cluster. Once the node has a log, it asks them for the members, and tries their addresses if the
+	// recorded ones fail.
 	Join            []Node
 	BootstrapExpect int
 
@@ -198,7 +199,7 @@ func (g *Replica) connect(c *raft.Config) (*peers, error) {
 		Cluster:   func() string { return cmp.Or(g.View().ClusterID(), n.promises.Known().Cluster) },
 		Bootstrap: func() string { return join.Bootstrap(g.node) }, Member: g.checkHello, Features: g.features,
 		Handlers: handlers(g), Dial: p.Dial, Logger: log, Audit: p.Audit, Registerer: g.options.Registerer,
-		Handshakes: p.Handshakes})
+		Handshakes: p.Handshakes, Configured: p.Join})
 	n.control = &control.Client{Links: n.links, Node: g.node, Clock: &g.clock}
 	n.transport = transport.New(transport.Options{Links: n.links, Node: g.node, Promises: n.promises,
 		Address: raftnode.Address(g.options.NodeID, join.Address(g.options.NodeID)), Metrics: g.metrics.transport,

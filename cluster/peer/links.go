@@ -63,6 +63,9 @@ type Options struct {
 	// closed.
 	Handlers map[Key]func(*Conn)
 
+	// Configured are the addresses in this node's configuration. Dial falls back on them.
+	Configured []Node
+
 	Dial       func(ctx context.Context, network, address string) (net.Conn, error) // nil = TCP
 	Handshakes *accept.Limiter                                                      // nil = the default limits
 	Logger     *slog.Logger
@@ -95,6 +98,8 @@ type Links struct {
 	conns     map[*Conn]struct{}    // Guarded by mu.
 	raw       map[net.Conn]struct{} // Guarded by mu. Accepted, and still in the handshake.
 	accepted  map[string]int        // Guarded by mu. Links by node.
+	dialed    map[string]string     // Guarded by mu. By node: IP:PORT of the last link to it.
+	heard     map[string]string     // Guarded by mu. By node: IP of the last link from it.
 }
 
 // New makes links; nothing is dialed or accepted yet.
@@ -115,7 +120,8 @@ func New(o Options) *Links {
 	}
 	return &Links{options: o, log: o.Logger, metrics: newMetrics(o.Registerer),
 		warnings: rate.NewLimiter(warningsPerSecond, warningsPerSecond),
-		conns:    map[*Conn]struct{}{}, raw: map[net.Conn]struct{}{}, accepted: map[string]int{}}
+		conns:    map[*Conn]struct{}{}, raw: map[net.Conn]struct{}{}, accepted: map[string]int{},
+		dialed: map[string]string{}, heard: map[string]string{}}
 }
 
 // Run checks all open links again after each change of certificates or revocations, until ctx ends.
@@ -306,6 +312,7 @@ func (l *Links) add(c *Conn, accepted bool) error {
 		c.accepted = true
 	}
 	l.conns[c] = struct{}{}
+	l.rememberLocked(c)
 	c.expiry = time.AfterFunc(time.Until(c.peer.NotAfter), c.expire)
 	l.metrics.links.Set(float64(len(l.conns)))
 	return nil
@@ -365,27 +372,6 @@ func (l *Links) Shutdown(ctx context.Context) error {
 	case <-ctx.Done():
 		return fmt.Errorf("shut down peer links: %w", context.Cause(ctx))
 	}
-}
-
-// Dial opens a link to a node. An error is a *RefusedError if the other node said why, a TLS or network error
-// otherwise; ctx bounds all of it.
-func (l *Links) Dial(ctx context.Context, node, address string, key Key) (*Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout+helloTimeout)
-	defer cancel()
-	raw, err := l.options.Dial(ctx, "tcp", address)
-	if err != nil {
-		return nil, fmt.Errorf("dial node %s: %w", node, err)
-	}
-	stop := context.AfterFunc(ctx, func() { raw.Close() })
-	c, err := l.hello(ctx, raw, node, key)
-	if !stop() && err == nil {
-		c.Close()
-		err = context.Cause(ctx)
-	}
-	if err != nil {
-		return nil, errors.Join(fmt.Errorf("dial node %s at %s: %w", node, address, err), raw.Close())
-	}
-	return c, nil
 }
 
 // hello does the TLS handshake on a dialed connection, sends PEER_HELLO and waits for PEER_WELCOME.

@@ -185,7 +185,8 @@ func (c *Changer) change(ctx context.Context, m *protocol.MemberChange) (uint64,
 // join adds a node, even one that was removed, or changes the address of a member. With ActionStandby the node
 // becomes a standby.
 func (c *Changer) join(ctx context.Context, m *protocol.MemberChange) (uint64, error) {
-	if host, port, err := net.SplitHostPort(m.Address); err != nil || host == "" || port == "" || port == "0" {
+	if host, port, err := net.SplitHostPort(m.Address); err != nil || host == "" || port == "" || port == "0" ||
+		net.ParseIP(host).IsUnspecified() {
 		return 0, refusal(protocol.CodeInvalid, "%q is no HOST:PORT by which other nodes reach node %s", m.Address,
 			m.Node)
 	}
@@ -240,6 +241,7 @@ func (c *Changer) checkJoin(ctx context.Context, m *protocol.MemberChange, disk 
 	if m.Node == c.options.Node.ID() {
 		return nil
 	}
+	ctx = peer.WithoutFallback(ctx)
 	_, err := c.options.Control.State(ctx, raftnode.DiskAddress(m.Node, disk, m.Address))
 	if isFinal(err) {
 		return refusal(protocol.CodeConflict, "node %s cannot join: %v", m.Node, err)

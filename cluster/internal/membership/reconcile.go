@@ -12,6 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/leadership"
 	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
+	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
@@ -168,7 +169,7 @@ func (r *Reconciler) isCaughtUp(ctx context.Context, s raft.Server) (bool, error
 		return false, nil
 	}
 	last := r.options.Node.Raft().LastIndex()
-	answer, err := r.options.Control.State(ctx, s.Address)
+	answer, err := r.options.Control.State(peer.WithoutFallback(ctx), s.Address) // a voter needs a true address
 	if err != nil {
 		return false, fmt.Errorf("node %s does not vote yet: %w", s.ID, err)
 	}

@@ -46,10 +46,10 @@ func (c *Changer) replace(ctx context.Context, node, by string) (uint64, error) 
 	return index, err
 }
 
-// probe returns nil if a member answers with its disk.
+// probe returns nil if a member answers at its recorded address with its disk.
 func (c *Changer) probe(ctx context.Context, m *protocol.MemberInfo) (err error) {
 	if m.ID != c.options.Node.ID() {
-		_, err = c.options.Control.State(ctx, raftnode.DiskAddress(m.ID, m.Disk, m.Peer))
+		_, err = c.options.Control.State(peer.WithoutFallback(ctx), raftnode.DiskAddress(m.ID, m.Disk, m.Peer))
 	}
 	return err
 }

@@ -1,0 +1,162 @@
+package peer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// fallbackAfter is how long an address is tried alone. A silent DNS server or a vanished host takes seconds to fail,
+// which is longer than an election may wait (docs/decisions/0821).
+const fallbackAfter = 100 * time.Millisecond
+
+type noFallback struct{}
+
+// WithoutFallback returns a context in which Dial tries only the address that it is given. It is for callers that ask
+// whether a node is there.
+func WithoutFallback(ctx context.Context) context.Context {
+	return context.WithValue(ctx, noFallback{}, true)
+}
+
+// Dial opens a link to a node. If the address fails or is slow, it also tries where the node was last known and where
+// it is configured: the certificate and the hello prove the node, not the address. An error is a *RefusedError if the
+// other node said why, a TLS or network error otherwise; ctx bounds all of it.
+func (l *Links) Dial(ctx context.Context, node, address string, key Key) (*Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout+helloTimeout)
+	defer cancel()
+	d := &dial{links: l, node: node, key: key}
+	addresses := []string{address}
+	if key.Purpose != protocol.PeerFence && ctx.Value(noFallback{}) == nil { // a fence goes to another cluster
+		addresses = l.addresses(node, address)
+	}
+	if len(addresses) == 1 {
+		return d.at(ctx, address)
+	}
+	return d.race(ctx, addresses)
+}
+
+// addresses returns where a node may be, beginning with the given address.
+func (l *Links) addresses(node, given string) []string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	list := []string{given}
+	add := func(address string) {
+		if address != "" && !slices.Contains(list, address) {
+			list = append(list, address)
+		}
+	}
+	add(l.dialed[node])
+	for _, n := range l.options.Configured {
+		if n.ID == node {
+			add(n.Address)
+		}
+	}
+	if _, port, err := net.SplitHostPort(given); err == nil && l.heard[node] != "" {
+		add(net.JoinHostPort(l.heard[node], port))
+	}
+	return list
+}
+
+// rememberLocked notes where the node of a new link is.
+func (l *Links) rememberLocked(c *Conn) {
+	remote := c.RemoteAddr().String()
+	switch {
+	case c.key.Purpose == protocol.PeerFence:
+	case c.accepted:
+		l.heard[c.Node()], _, _ = net.SplitHostPort(remote)
+	default:
+		l.dialed[c.Node()] = remote
+	}
+}
+
+// dial is one call of Dial.
+type dial struct {
+	links   *Links
+	node    string
+	key     Key
+	reached sync.Map // has each IP:PORT that has accepted a connection
+}
+
+var errReached = errors.New("another address leads to the same port")
+
+// race tries the addresses in order. The next one begins after a failure or after fallbackAfter, and the first link
+// wins.
+func (d *dial) race(ctx context.Context, addresses []string) (*Conn, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	won, failed := make(chan *Conn, 1), make(chan struct{}, len(addresses))
+	errs := make([]error, len(addresses))
+	var attempts sync.WaitGroup
+	for i := 0; i == 0 || i < len(addresses) && ctx.Err() == nil; i++ {
+		attempts.Go(func() {
+			var c *Conn
+			if c, errs[i] = d.at(ctx, addresses[i]); errs[i] != nil {
+				failed <- struct{}{}
+				return
+			}
+			select {
+			case won <- c:
+				cancel()
+			default:
+				c.Close()
+			}
+		})
+		select {
+		case <-failed:
+		case <-time.After(fallbackAfter):
+		case <-ctx.Done():
+		}
+	}
+	attempts.Wait()
+	if len(won) > 0 {
+		return <-won, nil
+	}
+	return nil, oneError(errs)
+}
+
+// oneError joins the errors of a race. Callers can branch on that of the first address, and on a node's refusal. Any
+// program may listen at an outdated address, so other errors are only text.
+func oneError(errs []error) error {
+	errs = slices.DeleteFunc(errs, func(err error) bool { return err == nil || errors.Is(err, errReached) })
+	all := errs[0]
+	for _, err := range errs[1:] {
+		if _, refused := errors.AsType[*RefusedError](err); refused {
+			all = fmt.Errorf("%w; %w", all, err)
+		} else if !strings.Contains(all.Error(), err.Error()) {
+			all = fmt.Errorf("%w; %v", all, err)
+		}
+	}
+	return all
+}
+
+// at opens a link at one address. A name and its IP address get only one handshake.
+func (d *dial) at(ctx context.Context, address string) (*Conn, error) {
+	if _, reached := d.reached.Load(address); reached {
+		return nil, errReached
+	}
+	raw, err := d.links.options.Dial(ctx, "tcp", address)
+	if err != nil {
+		return nil, fmt.Errorf("dial node %s: %w", d.node, err)
+	}
+	if _, reached := d.reached.LoadOrStore(raw.RemoteAddr().String(), true); reached {
+		raw.Close()
+		return nil, errReached
+	}
+	stop := context.AfterFunc(ctx, func() { raw.Close() })
+	c, err := d.links.hello(ctx, raw, d.node, d.key)
+	if !stop() && err == nil {
+		c.Close()
+		err = context.Cause(ctx)
+	}
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("dial node %s at %s: %w", d.node, address, err), raw.Close())
+	}
+	return c, nil
+}
