@@ -32,6 +32,7 @@ var testedCommands = []struct {
 	{"docs/backup.md", `^\$ waxwing archive `, "TestArchivePage"},
 	{"docs/runbooks/nodes.md", `^\$ waxwing cluster `, "TestR04Processes"},
 	{"docs/runbooks/lost-majority.md", `^\$ waxwing (cluster|serve) `, "TestB04Processes"},
+	{"docs/cluster.md", `^\$ `, "TestClusterPage"},
 	{"docs/compose.md", `.`, ".ci/compose"},
 	{"docs/apply.md", `^\$ waxwing `, "TestApplyPage"},
 	{"docs/audit.md", `^waxwing audit verify `, "TestAuditFile"},

@@ -14,13 +14,33 @@ import (
 	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
-// TestEnrolmentPage follows docs/enrolment.md, and then makes mistakes.
+// TestEnrolmentPage sets up an issuing node by hand, follows docs/enrolment.md, and then makes mistakes.
 func TestEnrolmentPage(t *testing.T) {
 	lane.Slow(t)
 	const page = "docs/enrolment.md"
 	w := newPageCommands(t)
-	w.write("waxwing.yaml", blockWith(t, page, "trust_domain:").text)
-	w.write("policy.yaml", blockWith(t, page, "bindings:").text)
+	w.write("waxwing.yaml", `node: {id: n1, data_dir: data}
+trust_domain: example.org
+tls: {cert: n1/n1.crt, key: n1/n1.key, ca: n1/roots.crt}
+issuer: {file: issuer.pem, passphrase_file: passphrase, hosts: ["*.example.org"]}
+policy: {file: policy.yaml}`)
+	w.write("policy.yaml", `bindings:
+  - identity: spiffe://example.org/client/admin
+    allow:
+      - {verbs: [admin, observe]}
+      - {verbs: [issue], identities: ["spiffe://example.org/client/*", "spiffe://example.org/broker/*"]}
+  - identity: spiffe://example.org/client/orders
+    allow:
+      - {verbs: [publish], topics: ["orders.>"]}`)
+	for line := range strings.Lines(`waxwing pki init pki --trust-domain example.org
+waxwing cert issue n1 --pki pki --role broker --dns localhost -o n1
+waxwing cert issue admin --pki pki -o admin
+waxwing pki export pki issuer.pem --passphrase-file passphrase
+waxwing serve -c waxwing.yaml
+waxwing context add admin -s localhost:7420 --cert admin/admin.crt --key admin/admin.key --ca admin/roots.crt
+waxwing cert enroll --server localhost:7420 --token "$(waxwing token create --identity orders)" --dir orders`) {
+		w.step(line)
+	}
 	for _, block := range blocksOf(t, page) {
 		for _, line := range block.script() {
 			w.step(line)

@@ -107,6 +107,12 @@ func TestDebUnderSystemd(t *testing.T) {
 		%s %s
 		test -s /usr/share/man/man1/waxwing-pub.1
 		(. /usr/share/bash-completion/completions/waxwing; complete -p waxwing)
+		useradd --system orders
+		token=$(waxwing token create --identity admin --cert-ttl 30s)
+		waxwing cert enroll --token $token --dir /var/lib/waxwing-orders
+		systemctl enable --now waxwing-cert-agent@orders
+		cp /var/lib/waxwing-orders/tls.crt /first; while cmp /first /var/lib/waxwing-orders/tls.crt; do sleep 1; done
+		runuser -u orders -- env WAXWING_CONFIG_DIR=/var/lib/waxwing-orders waxwing whoami
 		systemctl reload waxwing
 		echo '# mine' >>/etc/waxwing/waxwing.yaml
 		apt-get install -y /new/*.deb
@@ -117,6 +123,7 @@ func TestDebUnderSystemd(t *testing.T) {
 		grep mine /etc/waxwing/waxwing.yaml
 		%s
 		test ! -e /proc/$pid -a ! -e /usr/bin/waxwing -a ! -L /etc/systemd/system/multi-user.target.wants/waxwing.service
+		test -z "$(pgrep -u orders)" -a ! -L /etc/systemd/system/multi-user.target.wants/waxwing-cert-agent@orders.service
 		test -e /etc/waxwing/tls/node-1.key -a -n "$(ls /var/lib/waxwing)"
 		%s
 		echo all passed`, blocks...)
