@@ -126,7 +126,7 @@ func TestR04Processes(t *testing.T) {
 			role(c, "n4") == "leader"
 	})
 	for _, m := range c.Members {
-		if m.Error != "" || m.PID != s.Process(m.ID).PID() || m.Term == 0 || m.Applied == 0 || m.Version != version ||
+		if m.Error != "" || m.PID != s.Process(m.ID).PID() || m.Term == 0 || m.Applied == 0 || m.Version != release ||
 			m.DiskFree == 0 || m.ContactMs < 0 {
 			t.Errorf("%+v", m)
 		}
