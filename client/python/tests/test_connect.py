@@ -39,7 +39,7 @@ def test_arguments_win_over_variables_and_those_over_contexts(
     monkeypatch.setenv("WAXWING_KEY", "variable")
     config = resolve({"key": "argument"})
     assert config.servers == [("a", 7420), ("::1", 1), ("::2", 7420)]
-    assert (config.ca, config.cert, config.key) == ("r", "variable", "argument")
+    assert (config.ca, config.cert, config.key) == (str(tmp_path / "r"), "variable", "argument")
     with pytest.raises(mq.ConfigError, match="context ls"):
         resolve({"context": "missing"})
 

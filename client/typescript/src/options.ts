@@ -1,6 +1,6 @@
 import { existsSync, readFileSync } from "node:fs";
 import { homedir } from "node:os";
-import { join } from "node:path";
+import { dirname, join, resolve as resolvePath } from "node:path";
 import { textOf, WaxwingError } from "./errors.js";
 
 /** What is missing comes from the variables of the command `waxwing`, and then from its context. */
@@ -96,6 +96,9 @@ function readContext(name: string | undefined): Context {
   const chosen = name || all.current;
   const context = chosen ? all.contexts?.[chosen] : {};
   if (!context) throw wrong(`context "${chosen}" does not exist; see: waxwing context ls`);
+  for (const key of ["cert", "key", "ca"] as const) {
+    if (context[key]) context[key] = resolvePath(dirname(file), context[key]);
+  }
   return context;
 }
 

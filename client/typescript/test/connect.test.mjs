@@ -3,6 +3,7 @@ import { X509Certificate } from "node:crypto";
 import { once } from "node:events";
 import { chmodSync, copyFileSync, readFileSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
+import { basename } from "node:path";
 import { after } from "node:test";
 import tls from "node:tls";
 import { encode } from "@msgpack/msgpack";
@@ -40,6 +41,7 @@ test("options come before variables, and those before the context", async (t) =>
     ca: broker.options.caFile,
   });
   const contexts = { version: 1, current: "a", contexts: { a: context(a), b: context(b) } };
+  contexts.contexts.a.cert = basename(a.certFile); // from the folder of the file
   writeFileSync(`${broker.dir}/a/contexts.json`, JSON.stringify(contexts));
   const who = (env, options) => {
     const source = `console.log(await new Client(${JSON.stringify(options ?? {})}).connect().catch((e) => e.message))`;

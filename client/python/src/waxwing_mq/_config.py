@@ -131,4 +131,5 @@ def _context(name: str) -> dict[str, Any]:
     named: dict[str, dict[str, Any]] = contexts.get("contexts") or {}
     if name and name not in named:
         raise ConfigError(f"context {name!r} does not exist; see: waxwing context ls")
-    return named.get(name, {})
+    context = named.get(name, {})
+    return context | {key: str(file.parent / context[key]) for key in ("cert", "key", "ca") if context.get(key)}
