@@ -152,12 +152,14 @@ func TestNoInternalTypeShows(t *testing.T) {
 func checkout(t *testing.T, commit string) string {
 	t.Helper()
 	dir := t.TempDir()
-	run(t, root, nil, "git archive "+commit+" | tar x -C "+dir)
+	run(t, root, nil, "git archive "+commit+" | tar x -C "+dir+" # a shallow clone needs: git fetch --unshallow")
 	return dir
 }
 
+// TestAPIOfThePreviousRelease compares with the last commit in testdata/formats/RELEASES, or else with HEAD.
 func TestAPIOfThePreviousRelease(t *testing.T) {
-	commit := "HEAD"
+	commit := run(t, root, nil, `awk '/^[0-9]/ && $4 != "-" { c = $4 } END { printf "%s", c ? c : "HEAD" }' \
+		testdata/formats/RELEASES`)
 	for _, b := range breaches(loadAPI(t, checkout(t, commit)), loadAPI(t, root)) {
 		t.Error(b)
 	}
