@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -72,4 +73,20 @@ func (e *Export) writeCheckpoint(s *segment) error {
 		}
 	}
 	return nil
+}
+
+// JoinDescriptions returns the description in a segment's part, with the checkpoint of the one in a checkpoint's part.
+// Two nodes may have exported them, which have arranged or compressed the same batches differently. An error means
+// that one is damaged, unless it wraps ErrNewer.
+func JoinDescriptions(ofSegment, ofCheckpoint []byte) ([]byte, error) {
+	m, err := parseSummary(ofSegment)
+	last, lastErr := parseSummary(ofCheckpoint)
+	if err = cmp.Or(err, lastErr); err != nil {
+		return nil, err
+	}
+	if want := listed(last); !want.is(m) {
+		return nil, fmt.Errorf("it has %+v, the checkpoint is of %+v", listed(m), want)
+	}
+	m.Chunks, m.ChunkSum = last.Chunks, last.ChunkSum
+	return m.append(nil), nil
 }

@@ -43,12 +43,12 @@ func (e *Extent) bytesFrom(low topic.Offset) uint64 {
 }
 
 // Digest is a checksum of a set of batches. It does not depend on their order or on how they are grouped into values,
-// so replicas with the same batches have the same digest. It is the sum, modulo 2^64, of each batch's XXH64 and of a
-// mixed form of it. It detects faults, but not deliberate changes.
+// so replicas with the same batches have the same digest. It is the sum, modulo 2^64, of the XXH64 of each batch's
+// canonical form and of a mixed form of that. It detects faults, but not deliberate changes.
 type Digest [2]uint64
 
 func (s *Digest) add(raw []byte) {
-	h := xxhash.Sum64(raw)
+	h := xxhash.Sum64(batch.Canonical(raw))
 	s[0] += h
 	s[1] += bits.RotateLeft64(h*0x9e3779b97f4a7c15, 31) * 0xbf58476d1ce4e5b9
 }

@@ -39,7 +39,7 @@ type Listing struct {
 }
 
 // ListedSegment describes one sealed segment. If two have the same numbers, entries, counts and Sum, they contain the
-// same batches, even if the nodes have arranged them differently on disk.
+// same batches, even if the nodes have arranged or compressed them differently on disk. Bytes may then differ, too.
 type ListedSegment struct {
 	plan.ID
 	From                    uint64 // raft index of its first entry
@@ -66,7 +66,7 @@ func (e *ListedSegment) is(m *Summary) bool { return e.same(listed(m)) }
 
 // same reports whether two segments have the same batches and the same checkpoint.
 func (e *ListedSegment) same(o ListedSegment) bool {
-	if o.Disk = e.Disk; e.State == 0 || o.State == 0 { // a backup keeps only the last checkpoint
+	if o.Bytes, o.Disk = e.Bytes, e.Disk; e.State == 0 || o.State == 0 { // a backup keeps only the last checkpoint
 		o.State = e.State
 	}
 	return *e == o

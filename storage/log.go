@@ -18,6 +18,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/internal/background"
 	"github.com/waxwing-mq/waxwing/internal/keyring"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
@@ -166,6 +167,8 @@ type Log struct {
 	repairs   repairs
 	saving    sync.Mutex    // held while the file SCRUB is written
 	verifying chan struct{} // cap 1. Held by VerifySegment.
+
+	compressor batch.Compressor // Guarded by compactor.mu.
 }
 
 // sealQueue is how many segments can wait to be sealed. When it is full, the writer waits and, once the queue of

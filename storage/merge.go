@@ -103,7 +103,6 @@ func (b *builder) abandon() error {
 // copyBatches copies the batches that a merge keeps, one partition after the other.
 func (l *Log) copyBatches(ctx context.Context, b *builder, m *plan.Merge, segments []*segment) error {
 	c := copier{log: l, to: b}
-	var compressor batch.Compressor
 	for _, s := range segments {
 		if keptBytes(m, s) > s.summary.Load().Contents.Bytes/wantedPart {
 			s.readWhole(s.summary.Load())
@@ -113,7 +112,7 @@ func (l *Log) copyBatches(ctx context.Context, b *builder, m *plan.Merge, segmen
 		c.remover = nil
 		if list := m.Removals.Of(id); len(list) > 0 || len(segments) > 1 || m.EraseMs > 0 {
 			c.remover = list.Remover() // it also joins the inputs' empty batches
-			if c.remover.Compressor = &compressor; m.EraseMs > 0 {
+			if c.remover.Compressor = &l.compressor; m.EraseMs > 0 {
 				c.remover.From, c.remover.ExpiredMs = m.Low(id), m.EraseMs
 			}
 		}

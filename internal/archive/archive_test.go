@@ -231,13 +231,13 @@ func TestAForgedSegmentCannotEndItself(t *testing.T) {
 	stream := func(kinds ...snapshot.Kind) io.Reader {
 		var w snapshot.Writer
 		b := w.Begin(nil, &snapshot.Head{Cluster: "A", Node: "n1", Index: 5, Term: 1,
-			Segments: []snapshot.Segment{{First: 1, Last: 1, From: 1, Index: 5}}})
+			Segments: []snapshot.Segment{{First: 1, Last: 1, From: 1, Index: 3}, {First: 2, Last: 2, From: 4, Index: 5}}})
 		for _, k := range kinds {
 			b = w.Chunk(b, k)
 		}
 		return bytes.NewReader(w.End(b))
 	}
-	b := archive.Base{Index: 5, From: 5, Segments: []archive.Segment{{Name: "A/segment/1"}}}
+	b := archive.Base{Index: 5, From: 5, Segments: []archive.Segment{{Name: "A/segment/1"}, {Name: "A/segment/2"}}}
 	s.put(b.Name("A"), must(s.writer.Base(b, stream(snapshot.KindSegment, snapshot.KindState))))
 	for _, end := range []snapshot.Kind{snapshot.KindSegment, snapshot.KindState} {
 		s.put("A/segment/1", must(s.writer.Seal("A/segment/1", stream(snapshot.KindSegment, end))))

@@ -12,6 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/archive/bucket"
 	"github.com/waxwing-mq/waxwing/internal/snapshot"
 	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/storage"
 )
 
 // Stream joins a base and its segment objects to the chunks of a backup. It implements snapshot.Source. An object is
@@ -214,7 +215,12 @@ func (s *Stream) nextChunk() (c snapshot.Chunk, err error) {
 		case c.Kind == snapshot.KindState || first != (c.Kind == snapshot.KindSegment): // would end it unverified
 			return c, &ObjectError{segment.Name, fmt.Errorf("%w: it is not one segment", ErrCorrupt)}
 		case first && s.next == len(s.segments)-1:
-			return s.fromBase() // the same description, but with the checkpoint
+			c.Payload, err = storage.JoinDescriptions(c.Payload, s.rest[0].Payload)
+			if err != nil && !errors.Is(err, storage.ErrNewer) {
+				err = fmt.Errorf("%w: %w", ErrCorrupt, err)
+			}
+			s.rest = s.rest[1:]
+			return c, about(segment.Name, err)
 		case c.Kind != snapshot.KindIndex:
 			if s.bytes += uint64(len(c.Payload)); s.Progress != nil {
 				s.Progress(s.bytes)

@@ -12,7 +12,7 @@ const (
 )
 
 // Compressor compresses blobs. The zero value is ready, and takes about 1 MiB from its first use on. One goroutine uses
-// it at a time. Replicas must get the same output from it when they merge (docs/decisions/0330).
+// it at a time. Its output may change with the version of zstd.
 type Compressor struct{ encoder *zstd.Encoder }
 
 // Append appends the compressed form of a plain blob if that is at least a fifth smaller, and reports whether it did.

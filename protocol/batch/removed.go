@@ -1,6 +1,7 @@
 package batch
 
 import (
+	"bytes"
 	"fmt"
 	"math"
 
@@ -80,8 +81,8 @@ func (m *Meta) withoutRemoved(blob []byte) ([]byte, error) {
 const emptyCountMax = math.MaxInt32
 
 // Remover rewrites consecutive batches of a partition without some of their records, of which no byte stays. Adjacent
-// batches that have no record left become one. Its output is part of the segment format, because all replicas must
-// write the same bytes. So is that of the Compressor (docs/decisions/0330).
+// batches that have no record left become one. The Canonical form of its output is part of the segment format,
+// because replicas compare it.
 type Remover struct {
 	// NextRemoved returns the first offset to remove from at on. Calls have ascending offsets.
 	NextRemoved func(at topic.Offset) topic.Offset
@@ -151,14 +152,30 @@ func (w *Remover) remove(b *Batch) error {
 		if w.Compressor == nil {
 			w.Compressor = new(Compressor)
 		}
-		if packed, ok := w.Compressor.Append(nil, all); ok && len(packed) < len(kept) {
-			kept = packed
+		if packed, ok := w.Compressor.Append(nil, all); ok && len(packed)+len(repackedMark) < len(kept) {
+			kept = append(packed, repackedMark...)
 		}
 	}
 	cut := uint32(base - b.BaseOffset)
 	b.BaseOffset, b.Count, b.BaseSequence = base, b.Count-cut, b.BaseSequence+uint64(cut)
 	b.Removed, b.Records, b.MinTTLMs = removed.Runs(), kept, minTTLMs
 	return err
+}
+
+// repackedMark ends a blob that a Remover has compressed. It is an empty skippable frame, so decoders ignore it.
+const repackedMark = "\x51\x2a\x4d\x18\x00\x00\x00\x00"
+
+// Canonical returns the form of a stored batch that is the same on all replicas. That is the batch itself, unless a
+// Remover has compressed it: then it is unpacked, because versions of zstd differ (docs/decisions/0830).
+func Canonical(stored []byte) []byte {
+	if !bytes.HasSuffix(stored, []byte(repackedMark)) {
+		return stored
+	}
+	var b Batch
+	if _, err := Parse(stored, &b); err != nil || b.Unpack() != nil {
+		return stored // it is damaged, which its reader reports
+	}
+	return AppendVersion(nil, b.Version(), &b.Meta, b.Records)
 }
 
 // addEmpty adds a batch to the empty one. That gets the latest time, so times still never decrease.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"hash/crc32"
 	"math"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -66,7 +65,7 @@ func TestRemoverModel(t *testing.T) {
 				}
 			}
 			out, err := without(stored, gone...)
-			if err != nil || len(out) > len(stored)+4*int(end) {
+			if err != nil || len(out) > len(stored)+4*int(end)+5*8 {
 				t.Fatalf("%d bytes became %d: %v", len(stored), len(out), err)
 			}
 			stored, want = out, slices.DeleteFunc(want, func(at topic.Offset) bool { return slices.Contains(gone, at) })
@@ -117,8 +116,8 @@ func TestRemoverBytes(t *testing.T) {
 	}
 }
 
-// TestRemoverCompresses: no byte of a removed record stays in a compressed batch. Replicas of different versions must
-// compress alike, so another version of the encoder needs a new cluster version (docs/decisions/0330).
+// TestRemoverCompresses: no byte of a removed record stays in a compressed batch. Replicas compare its canonical
+// form, so that must never change.
 func TestRemoverCompresses(t *testing.T) {
 	w := batch.Remover{From: 10, NextRemoved: func(at topic.Offset) topic.Offset { return max(at, 499) }}
 	out, err := w.Append(nil, storedAt(0, 500, true))
@@ -134,10 +133,8 @@ func TestRemoverCompresses(t *testing.T) {
 		bytes.Contains(plain, bodyAt(499)) {
 		t.Errorf("the blob has removed records: %v", err)
 	}
-	module, err := os.ReadFile("../../go.mod")
-	sum := crc32.ChecksumIEEE(out)
-	if sum != 0xab713be8 || !bytes.Contains(module, []byte("klauspost/compress v1.20.1\n")) {
-		t.Errorf("the encoder has changed: its output has the checksum %#x (%v)", sum, err)
+	if sum := crc32.ChecksumIEEE(batch.Canonical(out)); sum != 0xd080f854 {
+		t.Errorf("the canonical form has changed: its checksum is %#x", sum)
 	}
 }
 
