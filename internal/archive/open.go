@@ -53,8 +53,8 @@ func open(in io.Reader, trust *identity.SignerTrust) (*Object, error) {
 	}
 	rest, ok := bytes.CutPrefix(prefix, []byte(snapshot.EncryptedMagic))
 	switch {
-	case ok && rest[0] > version:
-		return nil, fmt.Errorf("archive format version %d, this program knows %d: %w", rest[0], version, format.ErrNewer)
+	case ok && rest[0] > format.Archive.Newest():
+		return nil, format.Archive.Check(int(rest[0]))
 	case !ok || binary.BigEndian.Uint32(rest[1:]) > headBytesMax:
 		return nil, fmt.Errorf("%w: it begins with %x", ErrCorrupt, prefix)
 	}

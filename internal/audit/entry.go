@@ -39,7 +39,8 @@ const (
 
 // link is the place of a line in the chain.
 type link struct {
-	Seq     uint64     `json:"seq"` // from 1
+	Version int        `json:"version,omitempty"` // in the head: of format.AuditLog; none = 1
+	Seq     uint64     `json:"seq"`               // from 1
 	Prev    string     `json:"prev,omitempty"`
 	Signer  []byte     `json:"signer,omitempty"` // if it is new, at a start, in the first line of a file, and in the head
 	Found   *foundHead `json:"found,omitempty"`  // at a start, unless there was no head with a valid signature

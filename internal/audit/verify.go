@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/format"
 )
 
 // problemsMax is how many problems a Report lists.
@@ -54,7 +55,7 @@ type verifier struct {
 func Verify(dir, node string, trust identity.SignerTrust, known []string) (Report, error) {
 	head, headSigner, headErr := readHead(dir) // first, so that the files have all that it names
 	names, err := dayFiles(dir)
-	if err != nil {
+	if err = cmp.Or(err, format.AuditLog.Check(head.Chain.Version)); err != nil {
 		return Report{}, err
 	}
 	v := &verifier{Report: Report{Node: cmp.Or(node, head.Node), Problems: []string{}}, trust: trust,

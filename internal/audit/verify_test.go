@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
+	"encoding/base64"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -16,6 +18,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/internal/audit"
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
@@ -265,4 +268,18 @@ func TestChangesWaitForTheDisk(t *testing.T) {
 			t.Errorf("got %d lines, want the start and two changes", r.Lines)
 		}
 	})
+}
+
+func TestANewerLogIsNotDamaged(t *testing.T) {
+	dir, source := t.TempDir(), identitytest.New(t).Source("n1")
+	head := fmt.Appendf(nil, `{"event":"head","chain":{"version":2,"signer":"%s"}`,
+		base64.StdEncoding.EncodeToString(source.Signer().Bytes()))
+	signature, err := source.Signer().Sign(head)
+	head = fmt.Appendf(head, ",\"sig\":\"%s\"}\n", base64.StdEncoding.EncodeToString(signature))
+	if err = errors.Join(err, os.WriteFile(filepath.Join(dir, "head.json"), head, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	if report, err := audit.Verify(dir, "n1", source.SignerTrust(), nil); !errors.Is(err, format.ErrNewer) {
+		t.Errorf("got %+v, %v", report, err)
+	}
 }

@@ -35,9 +35,13 @@ var (
 	Backup        = define("backup")
 	DataFolder    = define("data folder") // node.json, the files of the raft log, and the other small files
 	Configuration = define("configuration")
+	Archive       = define("archive")   // its objects and their names, and encrypted backups
+	AuditLog      = define("audit log") // the signed log of changes
+	Token         = define("token")     // for enrolment, and the cursors, leases and page tokens of HTTPS
 
 	// All lists them in the order of the table in PROTOCOL.md.
-	All = []Format{Wire, PeerLink, Command, Checkpoint, Batch, Segment, Manifest, Backup, DataFolder, Configuration}
+	All = []Format{Wire, PeerLink, Command, Checkpoint, Batch, Segment, Manifest, Backup, DataFolder, Configuration,
+		Archive, AuditLog, Token}
 )
 
 func define(name string, raisedAt ...ClusterVersion) Format {

@@ -7,6 +7,7 @@ import (
 	"hash/crc32"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -38,9 +39,12 @@ func encodeToken(clusterID, kind string, payload []byte) string {
 func decodeToken(clusterID, kind, text string) ([]byte, error) {
 	b, err := base64.RawURLEncoding.DecodeString(text)
 	end := len(b) - crc32.Size
-	if err != nil || end < 2 || b[0] != tokenVersion || 2+int(b[1]) > end ||
+	if err != nil || end < 2 || b[0] == 0 || 2+int(b[1]) > end ||
 		binary.BigEndian.Uint32(b[end:]) != tokenChecksum(kind, b[:end]) {
 		return nil, request.Invalid("%.32q is no valid %s; send it back exactly as you got it", text, kind)
+	}
+	if err := format.Token.Check(int(b[0])); err != nil {
+		return nil, request.Invalid("the %s cannot be used on this node: %v", kind, err)
 	}
 	start := 2 + int(b[1])
 	if from := string(b[2:start]); from != clusterID {

@@ -3,6 +3,7 @@ package api
 import (
 	"encoding/base64"
 	"encoding/binary"
+	"strings"
 	"testing"
 )
 
@@ -24,5 +25,13 @@ func TestTokens(t *testing.T) {
 		if _, err := decodeToken("one", "lease", text); err == nil || ProblemOf(err).Status != 400 {
 			t.Errorf("%q: %v", text, err)
 		}
+	}
+}
+
+func TestANewerTokenSaysSo(t *testing.T) {
+	b := []byte{tokenVersion + 1, 0}
+	text := base64.RawURLEncoding.EncodeToString(binary.BigEndian.AppendUint32(b, tokenChecksum("cursor", b)))
+	if _, err := decodeToken("", "cursor", text); err == nil || !strings.Contains(err.Error(), "a newer waxwing") {
+		t.Errorf("got %v", err)
 	}
 }
