@@ -21,6 +21,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/clustertest"
+	"github.com/waxwing-mq/waxwing/test/golden"
 	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
@@ -63,7 +64,7 @@ func TestU02NewerFormats(t *testing.T) {
 		"the checkpoint": {newerCheckpoint, "checkpoint format version 2, this program knows 1", false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			dir := unpackGolden(t, goldenFolder(format.Latest))
+			dir := golden.Unpack(t, filepath.Join(golden.Set(t, format.Latest), "alone.tar.gz"))
 			c.change(t, dir)
 			before := filesOf(t, dir)
 			ctx, cancel := context.WithTimeout(t.Context(), clustertest.Patience)
@@ -211,4 +212,12 @@ func filesOf(t *testing.T, dir string) map[string]uint32 {
 		t.Fatal(err)
 	}
 	return sums
+}
+
+// must returns a value, or panics.
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
 }

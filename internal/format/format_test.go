@@ -50,6 +50,18 @@ func TestTable(t *testing.T) {
 	}
 }
 
+// TestAllIsComplete: the table and the golden set follow All, so a format that it lacks would escape both.
+func TestAllIsComplete(t *testing.T) {
+	source, err := os.ReadFile("format.go")
+	names := map[string]bool{}
+	for _, f := range format.All {
+		names[f.Name] = true
+	}
+	if defined := strings.Count(string(source), "= define("); err != nil || defined != len(names) {
+		t.Errorf("%d formats are defined, All has %d: %v", defined, len(names), err)
+	}
+}
+
 // TestHeader: every first byte is readable, damaged or newer, and never two of these.
 func TestHeader(t *testing.T) {
 	damaged := errors.New("damaged")

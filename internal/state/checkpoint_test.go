@@ -2,14 +2,10 @@ package state_test
 
 import (
 	"bytes"
-	"encoding/hex"
 	"errors"
-	"flag"
 	"fmt"
 	"iter"
-	"os"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 
@@ -91,92 +87,6 @@ func TestCheckpoint(t *testing.T) {
 		if m.Digest() != restored.Digest() {
 			t.Fatalf("seed %d: the states went apart", seed)
 		}
-	}
-}
-
-// TestCheckpointGolden guards the format: later versions must read what earlier ones wrote.
-func TestCheckpointGolden(t *testing.T) {
-	cmds := every()[:13] // the kinds that the golden files know
-	alone := [][]byte{cmds[0], cmds[1], cmds[2], cmds[3], cmds[4], cmds[5], cmds[7], cmds[8]}
-	t.Run("alone", func(t *testing.T) { goldenCheckpoint(t, "testdata/checkpoint.hex", alone) })
-	t.Run("members", func(t *testing.T) {
-		goldenCheckpoint(t, "testdata/checkpoint-members.hex", append(alone, cmds[9], cmds[10]))
-	})
-	t.Run("tickets", func(t *testing.T) {
-		goldenCheckpoint(t, "testdata/checkpoint-tickets.hex", append(alone, cmds[9:]...))
-	})
-	t.Run("groups", func(t *testing.T) {
-		goldenCheckpoint(t, "testdata/checkpoint-groups.hex", append(alone, goldenGroups(t)...))
-	})
-	t.Run("time", func(t *testing.T) {
-		goldenCheckpoint(t, "testdata/checkpoint-time.hex",
-			append(alone, state.Encode(&state.AdvanceTime{ToMs: 1_700_000_060_000})))
-	})
-	t.Run("schedule", func(t *testing.T) {
-		goldenCheckpoint(t, "testdata/checkpoint-schedule.hex",
-			append(alone, later(2, "spiffe://x/client/a", 0, 1_700_000_060_000),
-				later(3, "spiffe://x/client/a", 1, 1_700_000_050_000),
-				state.Encode(&state.PostponeScheduled{ID: 1, NextMs: 1_700_000_090_000, Reason: "no right"})))
-	})
-}
-
-// goldenGroups makes groups whose checkpoint has every kind of item.
-func goldenGroups(t *testing.T) [][]byte {
-	all := groupSpec(">")
-	all.Topics = fullSpec().Topics
-	settle := state.Settle{Group: "billing", ID: 1, Items: []state.Settlement{
-		{Op: state.SettleAck, Partition: 2, Offset: 0, Count: 2},
-		{Op: state.SettleAck, Partition: 2, Offset: 5, Count: 2},
-		{Op: state.SettleAck, Partition: 2, Offset: 300, Count: 1},
-		{Op: state.SettleRetry, Partition: 2, Offset: 3, Count: 1, Attempt: 2, DelayMs: 500},
-		{Op: state.SettleDead, Partition: 2, Offset: 4, Count: 1, Attempt: 4,
-			DeadLetter: &state.DeadLetter{Reason: "kept"}},
-	}}
-	return [][]byte{
-		publish(2, "w", 1, 0, 0, 400),
-		state.Encode(&state.CreateGroup{Name: "billing", Spec: fullSpec(), By: "spiffe://x/client/a"}),
-		state.Encode(
-			&state.CreateGroup{Name: "audit", Spec: all,
-				Starts: []state.Position{{Partition: 1, Offset: 2}, {Partition: 2, Offset: 350}},
-				By:     "spiffe://x/client/a"}),
-		state.Encode(&state.PauseGroup{Name: "audit", Paused: true}),
-		state.Encode(&settle),
-	}
-}
-
-func goldenCheckpoint(t *testing.T, path string, cmds [][]byte) {
-	m := state.New(state.Limits{})
-	var e state.Effects
-	if err := m.Apply(7, entryOf(cmds...), &e); err != nil {
-		t.Fatal(err)
-	}
-	var text strings.Builder
-	for _, c := range encoded(m.Checkpoint()) {
-		text.WriteString(hexLines(c) + "\n")
-	}
-	if flag.Lookup("update").Value.String() == "true" {
-		if err := os.WriteFile(path, []byte(text.String()), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	want, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if text.String() != string(want) {
-		t.Errorf("checkpoints are encoded differently now:\n%s\nwas\n%s", text.String(), want)
-	}
-	var chunks [][]byte
-	for part := range strings.SplitSeq(strings.TrimSpace(string(want)), "\n\n") {
-		b, err := hex.DecodeString(strings.ReplaceAll(part, "\n", ""))
-		if err != nil {
-			t.Fatal(err)
-		}
-		chunks = append(chunks, b)
-	}
-	restored, err := state.Restore(state.Limits{}, from(chunks))
-	if err != nil || restored.Digest() != m.Digest() {
-		t.Errorf("the golden checkpoint restores to something else: %v", err)
 	}
 }
 

@@ -385,7 +385,7 @@ func TestDigestBuilds(t *testing.T) {
 	}
 	for env, flags := range builds {
 		args := append([]string{"test", "-count=1", "-vet=off", "-run",
-			"^(TestDigestGolden|TestCheckpointGolden|TestDeterminism|TestCheckpoint|TestScenarios)$"}, flags...)
+			"^(TestDigestGolden|TestDeterminism|TestCheckpoint|TestScenarios)$"}, flags...)
 		cmd := exec.CommandContext(t.Context(), "go", append(args, ".")...)
 		cmd.Env = append(os.Environ(), strings.Fields(env)...)
 		out, err := cmd.CombinedOutput()
@@ -403,10 +403,9 @@ func TestDigestBuilds(t *testing.T) {
 // of its goroutines.
 func TestDigestProcesses(t *testing.T) {
 	for range lane.Pick(3, 8, 100) {
-		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run", "^(TestDigestGolden|TestCheckpointGolden)$",
-			"-test.v")
+		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run", "^TestDigestGolden$", "-test.v")
 		out, err := cmd.CombinedOutput()
-		if err != nil || bytes.Count(out, []byte("\n--- PASS: ")) != 2 {
+		if err != nil || bytes.Count(out, []byte("\n--- PASS: ")) != 1 {
 			t.Fatalf("%v\n%s", err, out)
 		}
 	}

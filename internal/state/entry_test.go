@@ -2,10 +2,7 @@ package state_test
 
 import (
 	"bytes"
-	"encoding/hex"
 	"errors"
-	"flag"
-	"os"
 	"runtime"
 	"slices"
 	"strings"
@@ -130,34 +127,6 @@ func entryOf(cmds ...[]byte) []byte {
 		b = state.AppendCommand(b, c)
 	}
 	return b
-}
-
-// TestGoldenEntry guards the format of entries: later versions must read what earlier ones wrote.
-func TestGoldenEntry(t *testing.T) {
-	const path = "testdata/entry.hex"
-	got := hexLines(entryOf(every()...))
-	if flag.Lookup("update").Value.String() == "true" {
-		if err := os.WriteFile(path, []byte(got), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	want, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got != string(want) {
-		t.Errorf("entries are encoded differently now:\n%s\nwas\n%s", got, want)
-	}
-}
-
-func hexLines(b []byte) string {
-	var s strings.Builder
-	for len(b) > 0 {
-		n := min(32, len(b))
-		s.WriteString(hex.EncodeToString(b[:n]) + "\n")
-		b = b[n:]
-	}
-	return s.String()
 }
 
 // TestRecode: decode and encode give the same bytes, for every kind.

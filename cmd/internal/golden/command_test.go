@@ -1,0 +1,304 @@
+package golden
+
+import (
+	"bytes"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/storage/plan"
+	"github.com/waxwing-mq/waxwing/test/golden"
+)
+
+// commandLog applies entries of one command each. Its text has a line for each: the kind, the entry, the result, a
+// checksum of the stored batches, and the digest of the checkpoint after it.
+type commandLog struct {
+	t       *testing.T
+	machine *state.Machine
+	text    []byte
+	kinds   map[uint64]bool
+}
+
+func newCommandLog(t *testing.T) *commandLog {
+	return &commandLog{t: t, machine: state.New(state.Limits{}), kinds: map[uint64]bool{}}
+}
+
+// apply goes on with a machine that was restored from the checkpoint.
+func (l *commandLog) apply(kind uint64, entry []byte) state.Result {
+	l.t.Helper()
+	var e state.Effects
+	accept(l.t, l.machine.Apply(l.machine.View().Applied()+1, entry, &e))
+	r, stored := e.Results[0], crc32.NewIEEE()
+	if l.kinds[kind] = true; r.Status != state.StatusOK {
+		l.t.Errorf("%s: %v: %s", state.Describe(entry).Commands[0], r.Status, r.Text)
+	}
+	for _, a := range e.Appends {
+		stored.Write(a.Raw)
+	}
+	digest := l.machine.Digest()
+	l.text = fmt.Appendf(l.text, "%d %x %x %08x %x\n", kind, entry, state.AppendResult(nil, &r), stored.Sum32(),
+		digest[:8])
+	restored, err := state.Restore(state.Limits{}, func(yield func([]byte, error) bool) {
+		for chunk := range l.machine.Checkpoint().Chunks() {
+			if !yield(bytes.Clone(chunk), nil) {
+				return
+			}
+		}
+	})
+	if err != nil || restored.Digest() != digest {
+		l.t.Fatalf("the checkpoint after a command of kind %d is not read as it was written: %v", kind, err)
+	}
+	l.machine = restored
+	return r
+}
+
+const firstEntryMs = 946_684_800_000
+
+func (l *commandLog) do(cmd []byte) state.Result {
+	l.t.Helper()
+	v := l.machine.View()
+	header := v.AppendEntryHeader(nil, firstEntryMs+1000*int64(v.Applied()))
+	return l.apply(state.CommandKind(cmd), state.AppendCommand(header, cmd))
+}
+
+func writeCommands(t *testing.T, to string) { save(to, "commands.log", everyCommand(t).text) }
+
+// checkCommands: old entries have the same effects. Entries of the latest version are still written in the same way,
+// because the previous release must read them, and there is one of each kind.
+func checkCommands(t *testing.T, file string) {
+	l := newCommandLog(t)
+	for line := range strings.Lines(string(read(file))) {
+		var kind uint64
+		var entry string
+		must(fmt.Sscan(line, &kind, &entry))
+		l.apply(kind, must(hex.DecodeString(entry)))
+	}
+	if same(t, file, l.text); filepath.Dir(file) != golden.Set(t, format.Latest) {
+		return
+	}
+	same(t, file, everyCommand(t).text)
+	for kind := uint64(1); kind < 256; kind++ {
+		if unknown := errors.Is(state.Check([]byte{1, byte(kind)}), format.ErrNewer); !unknown && !l.kinds[kind] {
+			t.Errorf("the set has no command of kind %d; add one to everyCommand", kind)
+		}
+	}
+}
+
+const (
+	someone = "spiffe://test.example/client/a"
+	dayMs   = 24 * 3600 * 1000
+)
+
+// everyCommand applies each kind of command with success.
+func everyCommand(t *testing.T) *commandLog {
+	l := newCommandLog(t)
+	l.do(state.Encode(&state.Init{ClusterID: "one", Number: 5, Version: format.Latest}))
+	l.do(state.Encode(&state.FinalizeUpgrade{Version: format.Latest}))
+	l.members()
+	l.rights()
+	spec := state.Spec{Partitions: 2, MaxAge: 1000 * time.Hour, MaxBytes: 1 << 33, MaxRecords: 70_000}
+	l.do(state.Encode(&state.CreateTopic{Name: "orders", Spec: spec, IfNotExists: true, By: someone, TopicsMax: 10,
+		PartitionsMax: 1000}))
+	l.do(state.Encode(&state.CreateTopics{Names: []topic.Name{"dead", "table"}, By: someone, TopicsMax: 10,
+		Specs: []state.Spec{spec, {Partitions: 1, Compact: true, MinAge: time.Second, TombstoneAge: time.Hour}}}))
+	l.do(state.Encode(&state.AlterTopic{Name: "orders", Spec: state.Spec{Partitions: 3}, Reset: []string{"max_bytes"},
+		By: someone, PartitionsMax: 90}))
+	orders, dead, table := l.partition("orders"), l.partition("dead"), l.partition("table")
+	l.do(state.AppendPublish(nil, new(publish(1, orders, 10))))
+	atomic := publish(2, orders, 1)
+	atomic.Atomic, atomic.Batches = true, append(atomic.Batches, publish(2, table, 4).Batches...)
+	atomic.Batches[0].Expects, atomic.Batches[0].Expect = true, 10
+	l.do(state.AppendPublish(nil, &atomic))
+	l.do(state.AppendPlainPublish(nil, &state.PlainPublish{Key: [16]byte{1}, Digest: [16]byte{2}, Memo: 3,
+		Publish: publish(0, orders, 1)}))
+	l.groups(orders, dead)
+	l.schedules(orders)
+	l.kafka(orders)
+	l.segments(orders, table)
+	l.do(state.Encode(&state.AdvanceTime{ToMs: firstEntryMs + dayMs/2}))
+	l.recovery()
+	l.do(state.Encode(&state.DeleteGroup{Name: "billing", By: someone}))
+	l.do(state.Encode(&state.DeleteTopic{Name: "orders", By: someone}))
+	return l
+}
+
+func (l *commandLog) partition(name topic.Name) topic.PartitionID {
+	found, ok := l.machine.View().Topic(name)
+	if !ok {
+		l.t.Fatalf("no topic %s", name)
+	}
+	return found.Partitions[0]
+}
+
+func publish(producer byte, to topic.PartitionID, records int) state.Publish {
+	record := batch.AppendRecord(nil, &batch.Record{Key: []byte("k"), Body: []byte("body"), TTL: 100 * time.Hour,
+		EventTime: time.UnixMilli(1234)})
+	info := batch.Info{Count: uint32(records), Flags: batch.HasTTL | batch.HasEventTime, MinTTLMs: 360_000_000,
+		MaxEventMs: 1234}
+	return state.Publish{Producer: [16]byte{producer}, Principal: someone, SPKI: [32]byte{4}, PolicyVersion: 1,
+		Batches: []state.PublishBatch{{Partition: to, Info: info, Records: bytes.Repeat(record, records)}}}
+}
+
+func (l *commandLog) members() {
+	for _, n := range threeNodes {
+		l.do(state.Encode(&state.SetMember{Member: state.Member{Node: n, Disk: "disk-" + n, Peer: n + ":7421",
+			Client: n + ":7420", Software: "1.0"}}))
+	}
+	l.do(state.Encode(&state.SetStandby{Node: "n4", Peer: "n4:7421"}))
+	l.do(state.Encode(&state.ReplaceMember{Node: "n3", Old: "disk-n3", Disk: "new", Peer: "n3:7421", By: someone}))
+	l.do(state.Encode(&state.RemoveMember{Node: "n2", By: someone}))
+	l.do(state.Encode(&state.SetEncryptionKey{Node: "n1", Key: state.EncryptionKey{5, 6}}))
+	l.do(state.Encode(&state.SetTicketKey{Number: l.machine.View().TicketNumber() + 1,
+		Copies: []state.TicketCopy{{Node: "n1", To: state.EncryptionKey{5, 6}, Ciphertext: []byte("sealed")}}}))
+	l.do(state.Encode(&state.SetKafkaAddress{Node: "n1", Address: "n1:9093"}))
+	l.do(state.Encode(&state.SetMemory{Node: "n1", Bytes: 1 << 32}))
+}
+
+// certificate is number n of a lineage.
+func certificate(lineage, n int) state.Certificate {
+	serial := fmt.Sprintf("77786c31%016x%016x", lineage, n)
+	return state.Certificate{Principal: someone, Serial: serial, Issuer: "CN=ca", SPKI: serial[8:] + serial[8:],
+		ExpiresMs: firstEntryMs + dayMs, Digest: serial[8:] + serial[8:]}
+}
+
+func (l *commandLog) rights() {
+	l.do(state.Encode(&state.SetPolicy{Reset: true, Document: []byte("roles: {}"), By: someone}))
+	for n := range byte(3) {
+		l.do(state.Encode(&state.CreateToken{Token: state.Token{Hash: [32]byte{n + 1}, Principal: someone,
+			Hosts: []string{"a"}, LifetimeMs: dayMs, LastDayMs: firstEntryMs + 9*dayMs, NoRenew: n == 1,
+			Creator: certificate(9, 0), CreatorCAs: [][32]byte{{8}}, CreatedMs: firstEntryMs,
+			ExpiresMs: firstEntryMs + dayMs}}))
+	}
+	l.do(state.Encode(&state.IssueCertificate{Token: [32]byte{1}, Certificate: certificate(1, 0)}))
+	l.do(state.Encode(&state.IssueCertificate{Previous: certificate(1, 0), Certificate: certificate(1, 1)}))
+	l.do(state.Encode(&state.RemoveToken{Hash: [32]byte{2}, By: someone}))
+	l.do(state.Encode(&state.Revoke{By: someone,
+		Entry: state.Revocation{Kind: state.RevokeSerial, Value: "0a", Issuer: "CN=ca", Reason: "lost"}}))
+	l.do(state.Encode(&state.RevokeSince{SinceMs: firstEntryMs, Revoke: state.Revoke{By: someone,
+		Entry: state.Revocation{Kind: state.RevokeIdentity, Value: "spiffe://test.example/client/thief"}}}))
+}
+
+func (l *commandLog) groups(orders, dead topic.PartitionID) {
+	at := func(offset topic.Offset) state.Position { return state.Position{Partition: orders, Offset: offset} }
+	l.do(state.Encode(&state.CreateGroup{Name: "billing", Starts: []state.Position{at(1)}, By: someone, GroupsMax: 300,
+		Spec: state.GroupSpec{Topics: []string{"orders", "bills.>"}, Order: protocol.OrderKey, AckWait: time.Minute,
+			MaxDeliver: 5, Backoff: []time.Duration{time.Second, time.Hour}, DeadLetter: "dead", MaxInFlight: 1_000,
+			Filters: []protocol.HeaderFilter{{Name: "region", Value: []byte("eu")}}}}))
+	g, ok := l.machine.View().Group("billing")
+	if !ok {
+		l.t.FailNow()
+	}
+	l.do(state.Encode(&state.AlterGroup{Name: g.Name, Spec: state.GroupSpec{MaxDeliver: 7}, By: someone,
+		Reset: []string{"max_in_flight"}}))
+	l.do(state.Encode(&state.ResetGroup{Name: g.Name, ID: g.ID, Starts: []state.Position{at(0)}, By: someone}))
+	l.do(state.Encode(&state.DetachLeases{Group: g.Name, ID: g.ID, Resets: 1, Holder: state.HolderOf(someone),
+		Items: []state.Lease{{Partition: orders, Offset: 9, Attempt: 1}}}))
+	letter := publish(0, dead, 1).Batches[0]
+	l.do(state.Encode(&state.Settle{Group: g.Name, ID: g.ID, Resets: 1, By: someone, SPKI: [32]byte{3}, PolicyVersion: 1,
+		Items: []state.Settlement{
+			{Op: state.SettleAck, Partition: orders, Offset: 6, Count: 2},
+			{Op: state.SettleRetry, Partition: orders, Offset: 1, Count: 1, Attempt: 3, DelayMs: 500},
+			{Op: state.SettleDead, Partition: orders, Offset: 2, Count: 1, Attempt: 4,
+				DeadLetter: &state.DeadLetter{Reason: "parked"}},
+			{Op: state.SettleDead, Partition: orders, Offset: 3, Count: 1, Attempt: 4,
+				DeadLetter: &state.DeadLetter{Reason: "bad", Target: dead, Info: letter.Info, Records: letter.Records,
+					Origin: batch.Origin{Topic: "orders", Offset: 3, TimeMs: 1 << 39, Publisher: someone}}}}}))
+	l.do(state.Encode(&state.ReplayDead{Group: g.Name, ID: g.ID, By: someone, Items: []state.ReplayItem{{Record: at(2)}}}))
+	l.do(state.Encode(&state.PurgeDead{Group: g.Name, ID: g.ID, DeadLetter: "dead", By: someone,
+		Items: []state.Span{{Position: state.Position{Partition: dead}, Count: 1}}}))
+	l.do(state.Encode(&state.PauseGroup{Name: g.Name, Paused: true, By: someone}))
+}
+
+func (l *commandLog) schedules(orders topic.PartitionID) {
+	var ids []topic.Offset
+	for n := range byte(3) {
+		ids = append(ids, l.do(state.AppendSchedule(nil, &state.Schedule{DelayMs: 300, Key: [16]byte{10 + n},
+			Digest: [16]byte{1}, Publish: publish(10+n, orders, 1)})).Offset)
+	}
+	b := publish(0, orders, 1).Batches[0]
+	l.do(state.Encode(&state.PublishScheduled{ID: ids[0], PolicyVersion: 1, Info: b.Info, SPKI: [32]byte{4},
+		Records: b.Records}))
+	l.do(state.Encode(&state.CancelScheduled{ID: ids[1], Admin: someone}))
+	l.do(state.Encode(&state.PostponeScheduled{ID: ids[2], NextMs: firstEntryMs + dayMs, Reason: "no right"}))
+	l.do(state.Encode(&state.RequeueScheduled{ID: ids[2], PolicyVersion: 1, Info: b.Info, SPKI: [32]byte{4},
+		Records: b.Records}))
+}
+
+func (l *commandLog) kafka(orders topic.PartitionID) {
+	offsets := []state.CommittedOffset{{Partition: orders, Offset: 2, Metadata: []byte("note"), TTLMs: dayMs}}
+	l.do(state.Encode(&state.SetGeneration{Group: "members", By: someone, KafkaGeneration: state.KafkaGeneration{
+		Generation: 1, ProtocolType: "consumer", Protocol: "range", Members: []state.KafkaMember{{ID: "m",
+			InstanceID: "i", Principal: someone, Chain: []byte{9}, ClientID: "c", Host: "h", SessionTimeoutMs: 10_000,
+			RebalanceTimeoutMs: 20_000, Protocols: []state.KafkaProtocol{{Name: "range", Metadata: []byte{2}}},
+			Assignment: []byte{1}}}}}))
+	l.do(state.Encode(&state.CommitOffsets{Group: "members", Generation: 1, Member: "m", Offsets: offsets, By: someone}))
+	commit := state.CommitOffsets{Group: "empty", Offsets: offsets, By: someone}
+	l.do(state.Encode(&state.ResetOffsets{CommitOffsets: commit}))
+	l.do(state.Encode(&state.DeleteOffsets{Group: "empty", Offsets: offsets, By: someone}))
+	l.do(state.Encode(&commit))
+	l.do(state.Encode(&state.DeleteKafkaGroup{Group: "empty", By: someone}))
+
+	ref := state.TransactionRef{ID: "id", By: certificate(1, 1)}
+	current := func() *state.Transaction {
+		t, ok := l.machine.View().Transaction(ref.ID, someone)
+		if !ok {
+			l.t.FailNow()
+		}
+		return t
+	}
+	produce := func() {
+		ref.ProducerEpoch = current().ProducerEpoch
+		p := publish(0, orders, 2)
+		p.Producer, p.Batches[0].Epoch = state.KafkaProducer(ref.Producer, true), uint64(ref.Epoch)
+		l.do(state.Encode(&state.AddToTransaction{TransactionRef: ref, Partitions: []topic.PartitionID{orders},
+			Group: "empty"}))
+		l.do(state.AppendProduce(nil, &state.Produce{Oldest: true, Transaction: &ref, Publish: p}))
+	}
+	l.do(state.Encode(&state.InitTransactions{TransactionRef: ref, NewProducer: 5, TimeoutMs: 60_000}))
+	produce()
+	l.do(state.Encode(&state.StageOffsets{TransactionRef: ref, Commit: commit}))
+	l.do(state.Encode(&state.EndTransaction{TransactionRef: ref, Commit: true, NewEpoch: true, NewProducer: 6}))
+	produce()
+	l.do(state.Encode(&state.AbortTransaction{ID: ref.ID, Principal: someone, Index: current().ChangedIndex,
+		NewProducer: 7, By: someone}))
+}
+
+func (l *commandLog) segments(orders, table topic.PartitionID) {
+	l.do(state.Encode(&state.Trim{Offsets: []state.LowOffset{{Partition: orders, Low: 1}}}))
+	l.do(state.Encode(&state.PurgeTopic{Name: "orders", By: someone,
+		Trim: state.Trim{Offsets: []state.LowOffset{{Partition: orders, Low: 2}}}}))
+	for range 4 {
+		l.do(state.Encode(&state.RotateSegment{Segment: l.machine.View().Segment()}))
+	}
+	l.do(state.Encode(&state.BeginErase{Compact: true, By: someone}))
+	round := l.machine.View().Applied()
+	var removed batch.RunBuilder
+	removed.Add(0, 3)
+	l.do(state.Encode(&state.Merge{Output: plan.ID{First: 1, Last: 1, Generation: 1}, EraseMs: firstEntryMs,
+		Inputs: []plan.ID{{First: 1, Last: 1}}, Lows: []plan.Low{{Partition: orders, Offset: 2}},
+		Removals: plan.Removals{{Partition: table, End: 4, Offsets: removed.Runs()}}}))
+	l.do(state.Encode(&state.MarkClean{Below: []state.Position{{Partition: table, Offset: 4}}}))
+	l.do(state.Encode(&state.EndErase{Index: round}))
+}
+
+func (l *commandLog) recovery() {
+	fence := func(old, next string) []byte {
+		return state.Encode(&state.AddFence{By: someone,
+			Fence: protocol.Fence{Old: old, New: next, Epoch: 9, Signer: []byte{1}, Signature: []byte{2}}})
+	}
+	l.do(state.Encode(&state.Recover{From: "one", Cluster: "two", Node: "n4", Lost: []string{"n1", "n5"}, Epoch: 9}))
+	l.do(fence("one", "two"))
+	l.do(state.Encode(&state.SettleFence{Old: "one", Gone: true}))
+	l.do(fence("two", "three"))
+	l.do(state.Encode(&state.Unfence{By: someone}))
+}
