@@ -19,6 +19,7 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+          fetch-depth: 0 # the upgrade test builds the previous release
       - run: make packages FOR=full
       - run: make full VULN=required
   compose: # the container has no Docker engine

@@ -25,5 +25,6 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+          fetch-depth: 0 # the upgrade test builds the previous release
       - run: make packages FOR=nightly
       - run: make nightly PARTS=${{ matrix.part }} VULN=required

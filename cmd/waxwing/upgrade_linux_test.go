@@ -32,7 +32,7 @@ import (
 func TestU01RollingUpgrade(t *testing.T) {
 	lane.Need(t, 2, "U-01")
 	t.Parallel()
-	u := newUpgrade(t)
+	u := newUpgrade(t, newCommandLine(t).program, build(t, ".", "-tags=nextformats"))
 	before, after := format.Latest, format.Latest+1
 	finalize := []string{"cluster", "finalize-upgrade", fmt.Sprint(after), "-y"}
 
@@ -63,7 +63,7 @@ func TestU01RollingUpgrade(t *testing.T) {
 	u.load.check()
 	u.expect(cli.ExitOK, "load", u.next, "sub", recordedTopic, "--from", "tail:1", "-n", "1") // a new client
 
-	u.sameSegments()
+	u.sameSegments(3)
 	found := u.filesWithTheNewField()
 	for _, name := range []string{"node.json", ".wal", ".vlog", ".sst", "SEALED", "MANIFEST", "backup"} {
 		if !found[name] {
@@ -84,18 +84,13 @@ func TestU01RollingUpgrade(t *testing.T) {
 // upgrade is a cluster under load, with two programs to run on.
 type upgrade struct {
 	*threeNodes
-	old, next string // the programs
-	load      *recordedLoad
+	old, next  string // the programs
+	load       *recordedLoad
+	oldClients *oldClients // may be nil
 }
 
-func newUpgrade(t *testing.T) *upgrade {
-	u := &upgrade{threeNodes: newThreeNodes(t), old: newCommandLine(t).program}
-	u.next = u.path("waxwing-next")
-	build := exec.CommandContext(t.Context(), "go", "build", "-tags", "nextformats", "-buildvcs=false", "-o", u.next, ".")
-	build.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build the new program: %v\n%s", err, out)
-	}
+func newUpgrade(t *testing.T, old, next string) *upgrade {
+	u := &upgrade{threeNodes: newThreeNodes(t), old: old, next: next}
 	for _, name := range threeNames {
 		u.start(u.old, name)
 	}
@@ -121,7 +116,9 @@ func (u *upgrade) stop(name string) {
 func (u *upgrade) restart(program string, names ...string) {
 	u.t.Helper()
 	for _, name := range names {
+		wait := u.oldClients.send() // these are on their way while the node stops
 		u.stop(name)
+		wait()
 		u.load.some()
 		u.start(program, name)
 		u.Await(name)
@@ -133,6 +130,7 @@ func (u *upgrade) restart(program string, names ...string) {
 // work waits for new records, and saves a backup through a node. That seals a segment.
 func (u *upgrade) work(name string) {
 	u.t.Helper()
+	u.oldClients.send()()
 	u.load.some()
 	os.Remove(u.path("backup"))
 	u.expect(cli.ExitOK, "", u.next, "snapshot", "save", "backup", "--server", u.Process(name).Ready.Client)
@@ -142,10 +140,7 @@ func (u *upgrade) work(name string) {
 func (u *upgrade) expect(code int, text, program string, args ...string) {
 	u.t.Helper()
 	u.eventually(func(ctx context.Context) error {
-		cmd := exec.CommandContext(ctx, program, args...)
-		cmd.Dir = u.Dir
-		cmd.Env = append(os.Environ(), asProgram+"=1", "WAXWING_CONFIG_DIR=config", "WAXWING_SERVER="+u.client(0),
-			"WAXWING_CERT=load0.crt", "WAXWING_KEY=load0.key", "WAXWING_CA=roots.crt")
+		cmd := u.command(ctx, program, args...)
 		out, err := cmd.CombinedOutput()
 		got := cmd.ProcessState.ExitCode()
 		if got == code && strings.Contains(string(out), text) {
@@ -157,6 +152,14 @@ func (u *upgrade) expect(code int, text, program string, args ...string) {
 		}
 		return err
 	})
+}
+
+func (u *upgrade) command(ctx context.Context, program string, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, program, args...)
+	cmd.Dir = u.Dir
+	cmd.Env = append(os.Environ(), asProgram+"=1", "WAXWING_CONFIG_DIR=config", "WAXWING_SERVER="+u.client(0),
+		"WAXWING_CERT=load0.crt", "WAXWING_KEY=load0.key", "WAXWING_CA=roots.crt")
+	return cmd
 }
 
 // eventually repeats a step that an election or a lagging node can make fail.
@@ -213,10 +216,10 @@ func (u *upgrade) oldProgramIsRefused(name string) {
 }
 
 // sameSegments waits until all nodes have the same segments. They never will if they switched at different records.
-func (u *upgrade) sameSegments() {
+func (u *upgrade) sameSegments(nodes int) {
 	u.expect(cli.ExitOK, "", u.next, "snapshot", "save", "last-backup")
 	var clients []*client.Client
-	for i := range threeNames {
+	for i := range nodes {
 		clients = append(clients, u.dialOnly("load0", i))
 	}
 	u.eventually(func(ctx context.Context) error {

@@ -1,0 +1,163 @@
+package main
+
+import (
+	"bufio"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/test/golden"
+	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/processtest"
+)
+
+// TestU01UpgradeFromRelease moves three nodes and a standby from the previous release to this source, one of them back
+// and forth, and finalizes the upgrade if it can. Clients of both versions publish and read all the time.
+func TestU01UpgradeFromRelease(t *testing.T) {
+	lane.Need(t, 2, "U-01")
+	t.Parallel()
+	u := newUpgrade(t, buildPreviousRelease(t), newCommandLine(t).program)
+	u.Add("n4", threeNames...)
+	u.start(u.old, "n4")
+	u.expect(cli.ExitOK, "", u.old, "cluster", "join", u.member("n4"), "--standby", "--wait")
+	u.Await("n4")
+	old := u.startOldClients()
+	standby := func(program string) {
+		u.stop("n4")
+		u.work("n1")
+		u.start(program, "n4")
+		u.Await("n4")
+	}
+
+	u.restart(u.next, "n1")
+	standby(u.next) // it follows both programs
+	u.restart(u.next, "n2")
+	u.restart(u.old, "n1")
+	u.expect(cli.ExitOK, "", u.old, "snapshot", "verify", "backup") // as a new client has saved it
+	u.restart(u.next, "n3")
+	standby(u.old)
+	u.restart(u.next, "n1")
+	standby(u.next)
+	if clusterVersionOf(t, u.old) < int(format.Latest) {
+		u.expect(cli.ExitOK, "", u.next, "cluster", "finalize-upgrade", fmt.Sprint(format.Latest), "-y")
+	}
+	u.work("n2")
+
+	u.expect(cli.ExitOK, "standby", u.old, "cluster", "status")
+	u.load.check()
+	u.sameSegments(4)
+	u.expect(cli.ExitOK, old.end(), u.old, "sub", oldTopic, "--from", "earliest", "--stop-at-end", "-o", "raw", "--local",
+		"--server", u.client(3))
+}
+
+// fromVariable names the commit to upgrade from. The default is the last in testdata/formats/RELEASES, or else HEAD.
+const fromVariable = "WAXWING_UPGRADE_FROM"
+
+// buildPreviousRelease builds a commit in a folder of the test. With -trimpath, the build cache has every package that
+// has not changed since.
+func buildPreviousRelease(t *testing.T) (program string) {
+	commit, root, dir := "HEAD", golden.Root(t), t.TempDir()
+	for _, r := range golden.Releases(t) {
+		commit = cmp.Or(r.Commit, commit)
+	}
+	commit = cmp.Or(os.Getenv(fromVariable), commit)
+	hash, err := exec.CommandContext(t.Context(), "git", "-C", root, "rev-parse", "--verify", commit+"^{commit}").Output()
+	if err != nil {
+		end := t.Skipf
+		if os.Getenv(fromVariable) != "" || os.Getenv("CI") != "" {
+			end = t.Fatalf
+		}
+		end("U-01: git does not find the commit %s (%v); in a shallow clone, run: git fetch --unshallow", commit, err)
+	}
+	t.Logf("upgrading from %s", hash)
+	for _, args := range [][]string{{"git", "-C", root, "archive", "-o", dir + "/source.tar", commit},
+		{"tar", "-C", dir, "-xf", dir + "/source.tar"}} {
+		if out, err := exec.CommandContext(t.Context(), args[0], args[1:]...).CombinedOutput(); err != nil {
+			t.Fatalf("%v: %v\n%s", args, err, out)
+		}
+	}
+	return build(t, dir+"/cmd/waxwing", "-trimpath")
+}
+
+// build compiles the program in a folder, with the GOFLAGS of the test.
+func build(t *testing.T, dir, flag string) (program string) {
+	program = t.TempDir() + "/waxwing"
+	processtest.Go(t, []string{"CGO_ENABLED=0"}, "build", "-C", dir, flag, "-buildvcs=false", "-o", program, ".")
+	return program
+}
+
+func clusterVersionOf(t *testing.T, program string) int {
+	var about map[string]string
+	out, err := exec.CommandContext(t.Context(), program, "version", "-o", "json").Output()
+	err = cmp.Or(err, json.Unmarshal(out, &about))
+	version, parseErr := strconv.Atoi(about["cluster_version_max"])
+	if err = cmp.Or(err, parseErr); err != nil {
+		t.Fatalf("the version is %s: %v", out, err)
+	}
+	return version
+}
+
+const oldTopic = "old"
+
+// oldClients are one pub and one sub of the old program, which run through the whole upgrade.
+type oldClients struct {
+	t     *testing.T
+	pub   *exec.Cmd
+	lines io.WriteCloser
+	sent  strings.Builder
+	read  *bufio.Reader
+}
+
+// startOldClients makes them part of every restart.
+func (u *upgrade) startOldClients() *oldClients {
+	servers := strings.Join([]string{u.client(0), u.client(1), u.client(2)}, ",")
+	u.expect(cli.ExitOK, "", u.old, "topic", "create", oldTopic)
+	pub := u.command(u.t.Context(), u.old, "pub", oldTopic, "--lines", "--server", servers)
+	sub := u.command(u.t.Context(), u.old, "sub", oldTopic, "--from", "earliest", "-o", "raw", "--server", servers)
+	pub.Stderr, sub.Stderr = os.Stderr, os.Stderr
+	lines, inErr := pub.StdinPipe()
+	read, outErr := sub.StdoutPipe()
+	if err := cmp.Or(inErr, outErr, pub.Start(), sub.Start()); err != nil {
+		u.t.Fatal(err)
+	}
+	u.t.Cleanup(func() { pub.Wait(); sub.Wait() })
+	u.oldClients = &oldClients{t: u.t, pub: pub, lines: lines, read: bufio.NewReader(read)}
+	return u.oldClients
+}
+
+// send gives pub ten lines, and returns a function that waits until sub has printed exactly those. c may be nil.
+func (c *oldClients) send() (wait func()) {
+	if c == nil {
+		return func() {}
+	}
+	start := c.sent.Len()
+	for range 10 {
+		fmt.Fprintln(&c.sent, "line at", c.sent.Len())
+	}
+	want := c.sent.String()[start:]
+	if _, err := io.WriteString(c.lines, want); err != nil {
+		c.t.Fatalf("the old pub has ended: %v", err)
+	}
+	return func() {
+		got := make([]byte, len(want))
+		if _, err := io.ReadFull(c.read, got); err != nil || string(got) != want {
+			c.t.Fatalf("the old sub prints %q, want %q: %v", got, want, err)
+		}
+	}
+}
+
+// end returns all lines, which were all acknowledged.
+func (c *oldClients) end() string {
+	if err := cmp.Or(c.lines.Close(), c.pub.Wait()); err != nil {
+		c.t.Fatalf("the old pub: %v", err)
+	}
+	return c.sent.String()
+}
