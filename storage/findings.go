@@ -90,6 +90,9 @@ func (l *Log) loadScrub(sealed []*segment) {
 		if f.checked.After(now) { // a clock was wrong; the next check must not wait for that time
 			f.checked = now
 		}
+		if f.damage != "" {
+			f.postpone()
+		}
 		l.scrub.note(s, func(now *finding) { *now = f })
 		if f.damage != "" {
 			l.repairs.wake()

@@ -19,13 +19,13 @@ const (
 	ScrubBytesPerSecondMin     = 1 << 20
 	ScrubIntervalDefault       = 24 * time.Hour
 
-	scrubAgain = 10 * time.Second // delay after a check that could not be completed
+	scrubAgain = 10 * time.Second // delay after a check that could not be completed, and after new damage
 )
 
 // scrub checks sealed segments in the background, starting with the one whose last check is the oldest. The results are
 // saved in the file SCRUB, so that they survive a restart.
 type scrub struct {
-	signal chan struct{} // cap 1. A pass was requested, or a segment was sealed.
+	signal chan struct{} // cap 1. A pass was requested, or a segment was sealed or found damaged.
 
 	mu    sync.Mutex
 	asked time.Time // Guarded by mu. When a pass was last requested.
@@ -39,6 +39,24 @@ type finding struct {
 	damage    string // "" = none
 	held      bool   // the raft log still has its entries, and must keep them
 	repairing bool   // its records are being fetched from another node
+
+	// A read error can pass, so a damaged segment is checked again, each time after twice the pause.
+	again time.Time
+	pause time.Duration
+}
+
+// postpone sets the next check of a damaged segment.
+func (f *finding) postpone() {
+	f.pause = min(max(2*f.pause, scrubAgain), ScrubIntervalDefault)
+	f.again = time.Now().Add(f.pause)
+}
+
+// next returns when the segment is checked, unless a pass is requested.
+func (f *finding) next(interval time.Duration) time.Time {
+	if at := f.checked.Add(interval); f.damage == "" || at.Before(f.again) {
+		return at
+	}
+	return f.again
 }
 
 func (c *scrub) init() { c.signal = make(chan struct{}, 1) }
@@ -93,16 +111,17 @@ func (l *Log) scrubLoop(ctx context.Context) {
 // due returns the segment to check now, or nil and the time until the next check.
 func (l *Log) due(now time.Time) (oldest *segment, in time.Duration) {
 	var last finding
+	interval := l.options.ScrubInterval
 	for _, s := range sealedOf(l.set.segments()) {
 		f := l.scrub.finding(s)
-		if oldest == nil || f.due && !last.due || f.due == last.due && f.checked.Before(last.checked) {
+		if oldest == nil || f.due && !last.due || f.due == last.due && f.next(interval).Before(last.next(interval)) {
 			oldest, last = s, f
 		}
 	}
 	if oldest == nil {
-		return nil, l.options.ScrubInterval
+		return nil, interval
 	}
-	if in = last.checked.Add(l.options.ScrubInterval).Sub(now); last.due || in <= 0 {
+	if in = last.next(interval).Sub(now); last.due || in <= 0 {
 		return oldest, 0
 	}
 	return nil, in
@@ -132,7 +151,10 @@ func (l *Log) check(ctx context.Context, s *segment, limit *rate.Limiter) error 
 		l.markIntact(s, began)
 	case errors.Is(err, ErrCorrupt):
 		l.markDamaged(s, err)
-		l.scrub.note(s, func(f *finding) { f.checked, f.due = time.Now(), f.due && l.scrub.asked.After(began) })
+		l.scrub.note(s, func(f *finding) {
+			f.checked, f.due = time.Now(), f.due && l.scrub.asked.After(began)
+			f.postpone()
+		})
 	default:
 		return err
 	}
@@ -164,6 +186,9 @@ func (l *Log) markDamaged(s *segment, err error) {
 	}
 	held := l.isHead(s)
 	before := l.scrub.note(s, func(f *finding) {
+		if f.damage == "" {
+			f.postpone()
+		}
 		f.held = f.held || f.damage == "" && held
 		f.damage = fmt.Sprint(err)
 	})
@@ -171,6 +196,7 @@ func (l *Log) markDamaged(s *segment, err error) {
 		return
 	}
 	l.repairs.wake()
+	l.scrub.wake()
 	l.saveScrub()
 	l.options.Logger.Error("a segment is damaged: records in it are refused, not skipped", "segment", s.name(), "dir",
 		s.dir, "error", err, "do", l.advice(held))

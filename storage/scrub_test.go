@@ -132,6 +132,43 @@ func TestScrubSchedule(t *testing.T) {
 	})
 }
 
+// TestPassingReadError: a segment that the disk gives correctly again soon counts as whole, also after a restart.
+func TestPassingReadError(t *testing.T) {
+	lane.Slow(t)
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		sealedDir(t, dir)
+		o := storage.Options{Dir: dir, TailBytes: 1}
+		l, stop := running(t, o)
+		defer func() { stop() }()
+		flip := func() { flipIn(t, dir, second, "000001.vlog", 500_000, 0x10) } // in a record of partition 3
+		for _, c := range []struct {
+			lasts, within time.Duration
+			restart       bool
+		}{{0, 15 * time.Second, false}, {time.Minute, 2 * time.Minute, false}, {time.Hour, time.Minute, true}} {
+			flip()
+			if _, err := readAll(l, 3, 0); !errors.Is(err, storage.ErrCorrupt) {
+				t.Fatalf("read of a flipped bit: %v", err)
+			}
+			time.Sleep(c.lasts)
+			synctest.Wait()
+			if l.CheckSegments() == nil {
+				t.Fatalf("damage is forgotten within %v", c.lasts)
+			}
+			if c.restart {
+				stop()
+				l, stop = running(t, o)
+			}
+			flip()
+			time.Sleep(c.within)
+			synctest.Wait()
+			if _, err := readAll(l, 3, 0); err != nil || l.CheckSegments() != nil {
+				t.Fatalf("%v after an error of %v: read: %v; check: %v", c.within, c.lasts, err, l.CheckSegments())
+			}
+		}
+	})
+}
+
 // TestScrubAtOnce: a pass that is asked for at the very moment of the last check reads everything again.
 func TestScrubAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
