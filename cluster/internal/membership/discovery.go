@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -33,14 +35,19 @@ func (d *Discovery) Run(ctx context.Context) {
 	logged := ""
 	source := d.options.Node.Leader()
 	for l := range source.Changes(ctx) {
+		began := time.Now()
 		for l.ID == "" && tick.Pause(ctx, discoveryInterval) && source.Get() == l {
 			if d.directory.join.Bootstrap(d.options.Node) != "" {
 				continue
 			}
 			err := d.discover(ctx)
-			if text := fmt.Sprint(d.advice(), err); err != nil && ctx.Err() == nil && text != logged {
+			level := slog.LevelWarn
+			if time.Since(began) < raftlog.StartPatience {
+				level = slog.LevelInfo
+			}
+			if text := fmt.Sprint(level, d.advice(), err); err != nil && ctx.Err() == nil && text != logged {
 				logged = text
-				d.options.Logger.Warn("this node hears of no leader; "+d.advice(), "error", err)
+				d.options.Logger.Log(ctx, level, "this node hears of no leader; "+d.advice(), "error", err)
 			}
 		}
 	}

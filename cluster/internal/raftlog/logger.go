@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
@@ -15,9 +16,13 @@ import (
 // HCLogger passes the log lines of HashiCorp's libraries to slog.
 func HCLogger(log *slog.Logger) hclog.Logger {
 	l := hclog.NewInterceptLogger(&hclog.LoggerOptions{Output: io.Discard, Level: hclog.Off})
-	l.RegisterSink(slogSink{log})
+	l.RegisterSink(slogSink{log, time.Now()})
 	return l
 }
+
+// StartPatience is how long missing nodes and a missing leader are no reason for a warning. Nodes never start at the
+// same moment, and an election takes seconds.
+const StartPatience = 10 * time.Second
 
 // Fetching is in the error with which a node declines a snapshot while it fetches the segments. That is the normal
 // course of a catch-up. The leader only gets the text.
@@ -38,7 +43,10 @@ var aboutLinks = []string{"failed to appendEntries to", "failed to heartbeat to"
 	"failed to start pipeline replication to"}
 
 // slogSink is an hclog sink.
-type slogSink struct{ log *slog.Logger }
+type slogSink struct {
+	log   *slog.Logger
+	began time.Time
+}
 
 // Accept takes one line. Operators rarely want to read what raft logs at level info.
 func (s slogSink) Accept(name string, level hclog.Level, msg string, args ...any) {
@@ -51,6 +59,9 @@ func (s slogSink) Accept(name string, level hclog.Level, msg string, args ...any
 	case level >= hclog.Error && slices.Contains(aboutLinks, msg),
 		msg == "failed to get log" && slices.Contains(args, any(raft.ErrLogNotFound)): // a follower needs a snapshot
 		to = slog.LevelWarn
+		if time.Since(s.began) < StartPatience {
+			to = slog.LevelInfo
+		}
 	case level >= hclog.Error:
 		to = slog.LevelError
 	case level == hclog.Warn: // a single node starts each election with a warning
