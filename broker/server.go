@@ -44,10 +44,11 @@ type Options struct {
 	Logger          *slog.Logger
 	Audit           *slog.Logger // who did what: package audit
 	Registerer      prometheus.Registerer
+	Waiting         func() error // says what the node waits for before Begin
 }
 
-// Server serves clients. Make it with New, keep it going with Run, and give it listeners
-// with Serve. Its methods may be used by many goroutines.
+// Server serves clients. Make it with New, and give it listeners with Serve. Once the replica is ready, call Begin
+// and keep it going with Run. Its methods may be used by many goroutines.
 type Server struct {
 	node            *session.Node
 	advertiseClient string
@@ -60,7 +61,7 @@ type Server struct {
 	conns     map[*conn]struct{}        // Guarded by mu.
 }
 
-// New builds a server and loads the policy and the revocations from the state.
+// New builds a server. Until Begin it only tells the status of the cluster.
 func New(o Options) (*Server, error) {
 	if o.Limits == (session.Limits{}) {
 		o.Limits = session.DefaultLimits()
@@ -84,7 +85,7 @@ func New(o Options) (*Server, error) {
 		conns:           map[*conn]struct{}{},
 	}
 	n.Authority = authority.New(authority.Options{Replica: o.Replica, Identity: o.Identity, Logger: o.Logger,
-		Revoked: n.Recheck, Restored: n.WakeStreams, Compiled: n.EnforceRequirements,
+		Revoked: n.Recheck, Restored: n.WakeStreams, Compiled: n.EnforceRequirements, Waiting: o.Waiting,
 		Synced: func(view *state.View) {
 			n.WakeStreams()
 			n.Groups.Refresh(view)
@@ -102,13 +103,18 @@ func New(o Options) (*Server, error) {
 	s.calls = call.NewRouter(n)
 	n.Seen, n.Lost = s.calls.Seen, s.calls.Lost
 	n.EnforceRequirements(n.Authority.Policy())
-	n.Authority.Sync()
-	o.Replica.ServeLinks(protocol.PeerGroup, n.Groups.ServeNode)
-	o.Replica.ServeLinks(protocol.PeerRequest, s.calls.ServeNode)
-	o.Replica.ServeFences(func(ctx context.Context, node string, f *protocol.Fence) protocol.Message {
+	return s, nil
+}
+
+// Begin loads the policy and the revocations from the state, and serves other nodes.
+func (s *Server) Begin() {
+	n := s.node
+	n.Authority.Begin()
+	n.Replica.ServeLinks(protocol.PeerGroup, n.Groups.ServeNode)
+	n.Replica.ServeLinks(protocol.PeerRequest, s.calls.ServeNode)
+	n.Replica.ServeFences(func(ctx context.Context, node string, f *protocol.Fence) protocol.Message {
 		return manage.AddFenceOfNode(ctx, n, node, f)
 	})
-	return s, nil
 }
 
 // Authority returns the policy and the revocation list in force.

@@ -470,7 +470,7 @@ func (g *Replica) ChangeMembers(ctx context.Context, j AuthVersion, c *protocol.
 // 2 s has none.
 func (g *Replica) Members(ctx context.Context) *protocol.Cluster {
 	c := g.lister.List(ctx)
-	c.Advice = g.Advice()
+	c.Advice = cmp.Or(g.Advice(), c.Advice)
 	describeFences(c, g.View())
 	return c
 }

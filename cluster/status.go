@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -74,6 +75,8 @@ func (g *Replica) figures() protocol.NodeFigures {
 		f.Stuck = status.Stuck.Error()
 	} else if _, removed := g.oldKeys(); len(removed) > 0 {
 		f.Stuck = "it still needs the encryption key " + removed[0] + "; put it back before a restart"
+	} else if err := g.options.Log.CheckSegments(); err != nil {
+		f.Stuck, _, _ = strings.Cut(err.Error(), "\n")
 	}
 	switch last := g.node.Raft().LastContact(); {
 	case status.Leader == status.Node:

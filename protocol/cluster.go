@@ -56,7 +56,7 @@ type Cluster struct {
 	Leader  string          `json:"leader" doc:"Empty if that node knows of none."`
 	Members []MemberInfo    `json:"members" doc:"By id."`
 	Removed []RemovedMember `json:"removed" doc:"They can join again only with an empty disk."`
-	Advice  string          `json:"advice" doc:"What to do if too many disks are lost; empty otherwise."`
+	Advice  string          `json:"advice" doc:"What to do if there is no leader or too many disks are lost."`
 
 	Epoch      uint32   `json:"epoch" doc:"Every recovery and restore raises it."`
 	Ancestor   string   `json:"ancestor" doc:"The cluster that this one was recovered or restored from."`

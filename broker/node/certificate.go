@@ -143,7 +143,7 @@ func (n *Node) atIssuingNodes() client.Options {
 
 // authority returns the policy and the revocation list in force; nil before clients are served.
 func (n *Node) authority() *authority.Authority {
-	if b := n.serving.Load(); b != nil {
+	if b := n.serving.Load(); b != nil && b.Authority().Begun() {
 		return b.Authority()
 	}
 	return nil

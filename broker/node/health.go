@@ -7,8 +7,11 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/web"
+	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // checks are the conditions of readiness. HTTPS serves before the other parts exist, so each check looks for its part.
@@ -32,27 +35,33 @@ func (n *Node) checks() []web.Check {
 	}
 }
 
-// replicaError says what the replica waits for; nil once it was ready and while it votes or is a standby.
+// replicaError says what the replica waits for, and what to do. Once it was ready, an election is no reason.
 func (n *Node) replicaError() error {
-	store := n.opened.Load()
+	store, a := n.opened.Load(), n.authority()
 	if store == nil {
 		return errors.New("storage and the raft log are being opened")
 	}
-	switch s, advice := store.Replica.Status(), store.Replica.Advice(); {
-	case s.Ready && (store.Replica.Votes() || store.Replica.View().IsStandby(s.Node)):
+	s := store.Replica.Status()
+	member := s.Ready && (store.Replica.Votes() || store.Replica.View().IsStandby(s.Node))
+	switch advice := store.Replica.Advice(); {
+	case member && (a == nil || a.Valid() || !a.Started()):
 		return nil
-	case s.Ready:
-		return errors.New("the node does not vote yet: it is catching up")
-	case advice != "" && s.Leader == "":
+	case s.Leader == "" && advice != "":
 		return errors.New("no leader: " + advice)
-	case s.Last == 0 && s.Leader == "":
-		return errors.New("the log is empty: the node waits for the others of cluster.join, or to be added to a cluster")
-	case s.Leader == "":
-		return errors.New("no leader: there is no majority yet")
+	case s.Leader == "" && s.Last == 0:
+		return errors.New("the log is empty: the node waits for the others of cluster.join, or to be added to a " +
+			"cluster; start them all, or run 'waxwing cluster join'; its own log names the nodes that it cannot reach")
+	case s.Leader == "" && n.options.Peers != nil:
+		return errors.New("no leader: a majority of the voters must run and reach each other's peer port; " +
+			"'waxwing cluster status' shows which do not answer")
 	case s.Stuck != nil:
 		return fmt.Errorf("the node cannot catch up: %w", s.Stuck)
+	case !s.Ready:
+		return errors.New("the log is being replayed; 'waxwing cluster status' shows the progress")
+	case !member:
+		return errors.New("the node does not vote yet: it is catching up; 'waxwing cluster status' shows the progress")
 	}
-	return errors.New("the log is being replayed")
+	return nil // "clients" reports it
 }
 
 // clientsError says why clients are not served. An election is no reason: writes wait up to 10 s for a leader.
@@ -65,15 +74,20 @@ func (n *Node) clientsError() error {
 
 func (n *Node) certificateError() error {
 	if end := n.identity.Status().NotAfter; time.Now().After(end) {
-		return fmt.Errorf("the node's certificate ended at %s", end.UTC().Format("2006-01-02T15:04:05.000Z07:00"))
+		return fmt.Errorf("the node's certificate ended at %s; renew it or replace its files",
+			end.UTC().Format("2006-01-02T15:04:05.000Z07:00"))
 	}
 	return nil
 }
 
-// policy is the policy in force; nil before clients are served.
-func (n *Node) policy() *policy.Policy {
-	if a := n.authority(); a != nil {
-		return a.Policy()
+var errOpening = request.New(protocol.CodeNoQuorum, "the node is starting")
+
+// policyFor is the policy that decides whether a client may read metrics and health.
+func (n *Node) policyFor(client *identity.Peer) (*policy.Policy, *request.Error) {
+	b := n.serving.Load()
+	if b == nil {
+		return nil, errOpening
 	}
-	return nil
+	fail := b.Authority().CheckDisk(client)
+	return b.Authority().Policy(), fail
 }

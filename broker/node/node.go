@@ -18,7 +18,6 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker"
 	"github.com/waxwing-mq/waxwing/broker/internal/issuer"
-	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/broker/internal/web"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
@@ -122,12 +121,18 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 	if err := n.startStore(ctx, background); err != nil {
 		return nil, err
 	}
+	accept, err := n.openBroker(background)
+	if err != nil {
+		return nil, err
+	}
+	if err := n.awaitReplay(ctx); err != nil {
+		return nil, err
+	}
 	if err := n.ensurePolicy(ctx); err != nil {
 		return nil, err
 	}
-	if err := n.serveClients(background); err != nil {
-		return nil, err
-	}
+	n.runBroker(background)
+	accept()
 	if err := n.broker.Authority().Ready(ctx); err != nil {
 		return nil, err
 	}
@@ -180,13 +185,12 @@ func (n *Node) serveHTTPS(background context.Context) {
 	if n.listeners.https == nil {
 		return
 	}
-	n.web = web.New(web.Options{NodeID: n.options.ID, Identity: n.identity, Monitors: session.NewMonitors(n.policy),
-		Gatherer: n.registry,
-		Broker:   n.serving.Load, Limits: n.options.Limits, Checks: n.checks(), Logger: n.log, Audit: n.audit.logger})
+	n.web = web.New(web.Options{NodeID: n.options.ID, Identity: n.identity, Monitors: n.policyFor, Gatherer: n.registry,
+		Broker: n.serving.Load, Limits: n.options.Limits, Checks: n.checks(), Logger: n.log, Audit: n.audit.logger})
 	n.run("https", func() error { return n.web.Serve(background, n.listeners.https) })
 }
 
-// startStore opens storage and replica and waits for the replay.
+// startStore opens storage and replica.
 func (n *Node) startStore(ctx, background context.Context) (err error) {
 	s, r := n.options.Storage, n.options.Replica
 	s.Replicated, s.Logger, s.Registerer, s.OnFatal = n.options.Peers != nil, n.log, n.registry, n.options.OnFatal
@@ -210,7 +214,7 @@ func (n *Node) startStore(ctx, background context.Context) (err error) {
 	if n.options.OnFailover != nil && n.options.Peers != nil {
 		n.work.Go(func() { n.failoverLoop(background) })
 	}
-	return n.awaitReplay(ctx)
+	return nil
 }
 
 // failoverLoop offers the data folder to a recovery while this node has no vote and knows no leader. It cannot ask for
@@ -228,30 +232,14 @@ func (n *Node) failoverLoop(ctx context.Context) {
 	}
 }
 
-// awaitReplay waits until the replica is ready. Meanwhile clients are told what the node waits for.
+// awaitReplay waits until the replica is ready.
 func (n *Node) awaitReplay(ctx context.Context) error {
 	if n.options.Peers == nil {
 		var cancel context.CancelFunc
 		ctx, cancel = tick.WithTimeout(ctx, replayTimeout, errors.New("the log was not replayed in time"))
 		defer cancel()
 	}
-	stopRefusing := tick.Start(ctx, n.refuseClients)
-	defer stopRefusing()
 	return n.store.Replica.WaitReady(ctx)
-}
-
-// refuseAfter is how long clients wait for a node that starts. Then they are told why it does not serve.
-const refuseAfter = 10 * time.Second
-
-// refuseClients tells clients what the node waits for, until ctx ends.
-func (n *Node) refuseClients(ctx context.Context) {
-	if !tick.Pause(ctx, refuseAfter) {
-		return
-	}
-	if l, ok := n.listeners.client.(broker.DeadlineListener); ok {
-		admit := session.AdmitWhileStarting(n.identity, n.issuer, n.options.Limits, n.log, n.audit.logger)
-		logEnd(n.log, "clients", broker.RefuseClients(ctx, l, n.identity, admit, n.replicaError))
-	}
 }
 
 // peers completes the options of a cluster; nil = the node is alone.
@@ -272,25 +260,37 @@ func (n *Node) info() cluster.NodeInfo {
 		CertUntil: n.identity.Status().NotAfter})
 }
 
-// serveClients starts the broker, and refuses other nodes if this one is alone.
-func (n *Node) serveClients(background context.Context) (err error) {
+// acceptAfter is how long clients wait for a node that starts. Then they are told why it does not serve. Before that
+// their handshakes would be wasted, because the node has no ticket keys yet.
+const acceptAfter = 10 * time.Second
+
+// openBroker makes the broker. It accepts clients after acceptAfter, or when accept is called.
+func (n *Node) openBroker(background context.Context) (accept func(), err error) {
 	n.broker, err = broker.New(broker.Options{NodeID: n.options.ID, Version: n.options.Version,
 		AdvertiseClient: n.advertised, Issuer: n.issuer,
 		Replica: n.store.Replica, Log: n.store.Log, Identity: n.identity, Limits: n.options.Limits,
-		Logger: n.log,
-		Audit:  n.audit.logger, Registerer: n.registry})
+		Logger: n.log, Audit: n.audit.logger, Registerer: n.registry, Waiting: n.replicaError})
 	if err != nil {
-		return err
+		return nil, err
 	}
 	n.serving.Store(n.broker)
+	waiting, accept := context.WithCancel(background)
+	n.run("clients", func() error {
+		tick.Pause(waiting, acceptAfter)
+		return n.broker.Serve(background, n.listeners.client)
+	})
+	return accept, nil
+}
+
+// runBroker starts the work of the broker, and refuses other nodes if this one is alone.
+func (n *Node) runBroker(background context.Context) {
+	n.broker.Begin()
 	n.run("broker", func() error { return n.broker.Run(background) })
-	n.run("clients", func() error { return n.broker.Serve(background, n.listeners.client) })
 	if n.listeners.peer != nil && n.options.Peers == nil { // else the replica has the listener
 		n.refuser = n.newRefuser()
 		n.run("peer links", func() error { return n.refuser.Run(background) })
 		n.run("peers", func() error { return n.refuser.Serve(background, n.listeners.peer) })
 	}
-	return nil
 }
 
 var errSingleNode = errors.New("this node is not part of a cluster: it was started without cluster.join")

@@ -11,8 +11,8 @@ groups:
           summary: "Prometheus cannot scrape {{ $labels.instance }}"
           description: >-
             Run `waxwing cluster status`. If the node answers there, the fault is in the scrape: the page Targets of
-            Prometheus shows the error, often an expired certificate or a missing right `observe`. A node also refuses
-            scrapes while it starts. If its process has ended, the exit code and the last line of its log say why
+            Prometheus shows the error, often an expired certificate or a missing right `observe`. A node with an empty
+            disk refuses scrapes. If its process has ended, the exit code and the last line of its log say why
             (docs/cli.md). Of three nodes only one may be down, so postpone maintenance of the others.
 
       - alert: WaxwingNodeNotReady

@@ -1,6 +1,6 @@
 package state
 
-// PreviewRevocations returns v with the revocations, members and issued certificates of a later entry, and
+// PreviewRevocations returns v with the revocations, policy, members and issued certificates of a later entry, and
 // nothing else of it. A node without a quorum cannot apply the end of its log, but must respect what is revoked there.
 func (v *View) PreviewRevocations(l Limits, b []byte) *View {
 	in, err := openEntry(b)
@@ -9,7 +9,7 @@ func (v *View) PreviewRevocations(l Limits, b []byte) *View {
 		cmd, more, _ = in.next() // what Apply cannot read revokes nothing
 		switch kind(CommandKind(cmd)) {
 		case kindRevoke, kindRevokeSince, kindRemoveMember, kindReplaceMember, kindCreateToken, kindRemoveToken,
-			kindIssueCertificate, kindSetStandby, kindSetMember: // they use only the view
+			kindIssueCertificate, kindSetStandby, kindSetMember, kindSetPolicy: // they use only the view
 			m := &Machine{limits: l.withDefaults(), next: *v}
 			m.next.timeMs = max(m.next.timeMs, in.timeMs)
 			_, _ = m.command(cmd, &Effects{})

@@ -45,6 +45,9 @@ type Options struct {
 
 	// Restored is called when the node may serve clients again.
 	Restored func()
+
+	// Waiting says what the node waits for before Begin. Any goroutine may call it.
+	Waiting func() error
 }
 
 // Authority holds the policy and the revocation list in force. It is safe for concurrent use.
@@ -54,6 +57,7 @@ type Authority struct {
 	err     atomic.Pointer[error] // why the policy in the state does not compile; nil = it does
 	revoked atomic.Uint64         // version of the revocation list that every connection was checked against
 
+	begun     atomic.Bool               // see Begin
 	ready     chan struct{}             // closed at the first confirmation
 	confirmed atomic.Pointer[time.Time] // when the last confirmation was requested; nil = it does not count any more
 	single    bool                      // the only node: nobody else changes anything
@@ -61,11 +65,13 @@ type Authority struct {
 	led    atomic.Pointer[context.Context] // see Led
 	endLed func()                          // Owned by leaderLoop.
 
-	syncing     sync.Mutex // One Sync at a time.
-	revocations uint64     // Guarded by syncing. Version of the list that identity has.
+	syncing     sync.Mutex      // One Sync at a time.
+	revocations uint64          // Guarded by syncing. Version of the list that identity has.
+	document    state.PolicyDoc // Guarded by syncing. Of policy.
+	disk        onDisk          // Guarded by syncing.
 }
 
-// New makes an authority that denies everything until Sync.
+// New makes an authority that denies everything until Begin or CheckDisk.
 func New(o Options) *Authority {
 	a := &Authority{options: o, ready: make(chan struct{}), single: o.Replica.SingleNode()}
 	a.policy.Store(policy.DenyAll(0))

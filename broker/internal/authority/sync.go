@@ -1,6 +1,7 @@
 package authority
 
 import (
+	"bytes"
 	"fmt"
 
 	"github.com/waxwing-mq/waxwing/identity"
@@ -10,10 +11,16 @@ import (
 )
 
 // Sync puts the state's policy and revocation list in force. Concurrent calls wait for each other, so an older list
-// never replaces a newer one.
+// never replaces a newer one. Before Begin it does nothing.
 func (a *Authority) Sync() {
 	a.syncing.Lock()
 	defer a.syncing.Unlock()
+	if a.begun.Load() {
+		a.syncLocked()
+	}
+}
+
+func (a *Authority) syncLocked() {
 	view := a.options.Replica.View()
 	a.syncPolicy(view.Policy())
 	a.syncRevocations(view)
@@ -33,10 +40,14 @@ func (a *Authority) CatchUp() (changed bool) {
 
 // syncPolicy compiles a new document. If it does not compile on this node, everything is denied.
 func (a *Authority) syncPolicy(d state.PolicyDoc) {
-	if d.Version <= a.Policy().Version() {
+	if d.Version == a.document.Version && bytes.Equal(d.Document, a.document.Document) {
 		return
 	}
-	p, err := policy.Compile(d.Document, d.Version)
+	a.document = d
+	p, err := policy.DenyAll(0), error(nil)
+	if d.Version > 0 { // else the first policy was on the disk, and was never committed
+		p, err = policy.Compile(d.Document, d.Version)
+	}
 	if err != nil {
 		err = fmt.Errorf("policy version %d does not compile on this node, everything is denied: %w", d.Version, err)
 		a.options.Logger.Error("policy cannot be used", "error", err)

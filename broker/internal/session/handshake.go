@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"net"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/issuer"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/accept"
 )
@@ -31,9 +30,9 @@ func (l *Limits) NewLimiter() *accept.Limiter {
 // Admission is the type of Node.AdmitHandshake.
 type Admission func(net.Conn, identity.Port) *PendingConn
 
-// AdmitWhileStarting returns an AdmitHandshake for a port that answers before the broker exists. i may be nil.
-func AdmitWhileStarting(source *identity.Source, i *issuer.Issuer, l Limits, logger, auditLog *slog.Logger) Admission {
-	n := &Node{Identity: source, Issuer: i, Handshakes: NewHandshakes(l), Logger: logger, LogLimiter: &LogLimiter{},
+// AdmitWhileStarting returns an AdmitHandshake for a port that answers before the broker exists.
+func AdmitWhileStarting(source *identity.Source, l Limits, logger, auditLog *slog.Logger) Admission {
+	n := &Node{Identity: source, Handshakes: NewHandshakes(l), Logger: logger, LogLimiter: &LogLimiter{},
 		Audit: auditLog}
 	n.Metrics = NewMetrics(nil, n)
 	return n.AdmitHandshake

@@ -56,8 +56,8 @@ func (n *Node) Connect(ctx context.Context, peer identity.Peer, t Transport) (*C
 func (l *Lifetime) Admit(ctx context.Context, client string, statusOnly bool) *request.Error {
 	c := l.caller
 	l.statusOnly.Store(statusOnly)
-	if !statusOnly && (c.Node.Authority.Ready(ctx) != nil || !c.Node.Authority.Valid()) {
-		return authority.ErrNoQuorum
+	if fail := l.checkQuorum(ctx); fail != nil {
+		return fail
 	}
 	if s, err := c.Subject(), c.Node.Replica.Fenced(); err != nil && !s.Has(policy.Admin).Allow &&
 		!s.Has(policy.Observe).Allow {
@@ -69,6 +69,18 @@ func (l *Lifetime) Admit(ctx context.Context, client string, statusOnly bool) *r
 	l.client = Printable(client)
 	l.admittedMs.Store(time.Now().UnixMilli())
 	return nil
+}
+
+func (l *Lifetime) checkQuorum(ctx context.Context) *request.Error {
+	a := l.caller.Node.Authority
+	if l.statusOnly.Load() {
+		return a.CheckDisk(&l.caller.Peer)
+	}
+	fail := a.Starting()
+	if fail == nil && (a.Ready(ctx) != nil || !a.Valid()) {
+		return authority.ErrNoQuorum
+	}
+	return fail
 }
 
 // Begin records that the session of an admitted caller starts.

@@ -75,24 +75,25 @@ func MayUse(subject *policy.Subject, name topic.Name) bool {
 }
 
 // Monitors decides who may read metrics and health. It needs no Caller, because a node answers these requests even
-// while it serves no sessions.
-type Monitors struct{ policy func() *policy.Policy }
+// while it serves no sessions. The function returns the policy for a client, or why there is none.
+type Monitors func(client *identity.Peer) (*policy.Policy, *request.Error)
 
-// NewMonitors decides by the policy that current returns, which is nil while the policy is unknown.
-func NewMonitors(current func() *policy.Policy) Monitors { return Monitors{current} }
-
-// Known reports whether Decide can be asked.
-func (m Monitors) Known() bool { return m.policy() != nil }
-
-// Decide decides on a request of a client, or of a node. Only the node with the ID self is allowed; "" = none is.
-func (m Monitors) Decide(peer *identity.Peer, self string) policy.Decision {
+// Decide decides on a request of a client, or of a node. Only the node with the ID self is allowed; "" = none is. It
+// fails while the node knows no policy.
+func (m Monitors) Decide(peer *identity.Peer, self string) (policy.Decision, *request.Error) {
 	if peer.Role == identity.RoleBroker {
 		return policy.Decision{Allow: self != "" && peer.Node == self,
-			Reason: "a node's own certificate may ask for /livez and /readyz only"}
+			Reason: "a node's own certificate may ask for /livez and /readyz only"}, nil
 	}
-	p := m.policy()
+	p, fail := m(peer)
+	switch {
+	case fail != nil && fail.Code() == protocol.CodeNoQuorum:
+		return policy.Decision{}, fail
+	case fail != nil:
+		return policy.Decision{Reason: fail.Text()}, nil
+	}
 	if _, fail := ValidUntil(p, peer); fail != nil {
-		return policy.Decision{Version: p.Version(), Reason: fail.Text()}
+		return policy.Decision{Version: p.Version(), Reason: fail.Text()}, nil
 	}
-	return p.For(string(peer.Principal)).Has(policy.Observe)
+	return p.For(string(peer.Principal)).Has(policy.Observe), nil
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // refusedInTLS counts, audits and logs a handshake that failed; the peer got an alert.
@@ -37,6 +38,9 @@ func (n *Node) Refused(remote string, peer *identity.Peer, fail *request.Error) 
 	who := string(peer.Principal)
 	n.Audit.Info("refused", append(peer.Who(), "port", peer.Port().String(), "remote", remote,
 		"code", fail.Code().String(), "reason", fail.Text())...)
+	if fail.Code() == protocol.CodeNoQuorum && !n.Authority.Started() { // that is part of every start
+		return
+	}
 	if skipped, ok := n.LogLimiter.Allow(who, fail.Code().String()); ok {
 		n.Logger.Warn("connection refused", "identity", Printable(who), "remote", remote,
 			"code", fail.Code().String(), "reason", Printable(fail.Text()), "suppressed", skipped)

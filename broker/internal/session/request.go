@@ -32,6 +32,12 @@ var allowedWithoutQuorum = map[protocol.Kind]bool{
 // Accept counts a request and reports whether this node may serve it now. If not, Accept has answered it.
 func (c *Caller) Accept(kind protocol.Kind, id uint64) bool {
 	c.Node.Metrics.Requests.WithLabelValues(kind.String()).Inc()
+	if kind == protocol.KindClusterStatus { // the disk may have changed since the caller was admitted
+		if fail := c.Node.Authority.CheckDisk(&c.Peer); fail != nil {
+			c.Answer(id, nil, fail)
+			return false
+		}
+	}
 	if allowedWithoutQuorum[kind] || c.Node.Authority.Valid() {
 		return true
 	}

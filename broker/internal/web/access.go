@@ -25,20 +25,19 @@ func (s *Server) guard(need access, page http.HandlerFunc) http.HandlerFunc {
 			s.refuse(w, r, &peer, policy.Decision{Reason: err.Error()})
 			return
 		}
-		if peer.Role != identity.RoleBroker && !s.options.Monitors.Known() {
-			http.Error(w, "the node is starting, and does not know the policy yet; its own certificate may ask for /livez "+
-				"and /readyz", http.StatusServiceUnavailable)
-			return
-		}
 		self := ""
 		if need == observersOrSelf {
 			self = s.options.NodeID
 		}
-		if d := s.options.Monitors.Decide(&peer, self); !d.Allow {
+		switch d, unknown := s.options.Monitors.Decide(&peer, self); {
+		case unknown != nil:
+			http.Error(w, unknown.Text()+". The node does not know the policy yet; its own certificate may ask for /livez "+
+				"and /readyz", http.StatusServiceUnavailable)
+		case !d.Allow:
 			s.refuse(w, r, &peer, d)
-			return
+		default:
+			page(w, r)
 		}
-		page(w, r)
 	}
 }
 

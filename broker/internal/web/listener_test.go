@@ -17,11 +17,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/waxwing-mq/waxwing/broker"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/broker/internal/web"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/memnet"
 )
 
@@ -49,12 +51,12 @@ func newTestServer(t *testing.T, checks ...web.Check) *testServer {
 	}
 	limits := session.DefaultLimits()
 	limits.HandshakesAtOnce = 32
-	monitors := session.NewMonitors(func() *policy.Policy {
+	monitors := func(*identity.Peer) (*policy.Policy, *request.Error) {
 		if s.unknown.Load() {
-			return nil
+			return nil, request.New(protocol.CodeNoQuorum, "the node is starting")
 		}
-		return p
-	})
+		return p, nil
+	}
 	server := web.New(web.Options{NodeID: "n1", Identity: s.pki.Source("n1"), Monitors: monitors,
 		Broker: func() *broker.Server { return nil }, Limits: limits, Checks: checks,
 		Gatherer: prometheus.NewRegistry(), Logger: slog.New(slog.NewJSONHandler(&s.log, nil))})

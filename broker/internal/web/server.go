@@ -70,7 +70,7 @@ func New(o Options) *Server {
 	o.Audit = cmp.Or(o.Audit, slog.New(slog.DiscardHandler))
 	s := &Server{options: o, refused: newRefusalLog()}
 	s.router = s.routes()
-	s.admit = session.AdmitWhileStarting(o.Identity, nil, o.Limits, o.Logger, o.Audit)
+	s.admit = session.AdmitWhileStarting(o.Identity, o.Limits, o.Logger, o.Audit)
 	s.sessionless.counts, s.refusedBytes.counts = map[identity.Principal]int{}, map[identity.Principal]int{}
 	s.http = &http.Server{
 		Handler:           http.HandlerFunc(s.handle),

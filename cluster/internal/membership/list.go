@@ -68,7 +68,35 @@ func (l *Lister) List(ctx context.Context) *protocol.Cluster {
 			m.BehindMs = endMs - m.AppliedMs
 		}
 	}
+	if c.Leader == "" {
+		c.Advice = adviceWithoutLeader(c.Members)
+	}
 	return c
+}
+
+// adviceWithoutLeader says why a node knows no leader, as far as the answers of the members show, and what to do.
+func adviceWithoutLeader(members []protocol.MemberInfo) string {
+	var silent []string
+	voters := 0
+	for _, m := range members {
+		if m.Leader != "" {
+			return fmt.Sprintf("node %s has the leader %s; if this lasts, check that the leader reaches the peer port of "+
+				"this node, and that this node is a member", m.ID, m.Leader)
+		}
+		if m.Voter {
+			voters++
+		}
+		if m.Voter && m.Error != "" {
+			silent = append(silent, m.ID)
+		}
+	}
+	if answer := voters - len(silent); answer <= voters/2 && len(silent) > 0 {
+		return fmt.Sprintf("%d of %d voters answer, and %d are needed; start %s, or check the network to their peer "+
+			"ports. Only if their disks are lost, see 'waxwing cluster recover --help'", answer, voters, voters/2+1,
+			strings.Join(silent, ", "))
+	}
+	return "a majority answers, so an election may be running; if this lasts, check that the voters reach each other's " +
+		"peer ports, and read their logs"
 }
 
 // fill asks a node for its figures.

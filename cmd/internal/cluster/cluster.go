@@ -80,7 +80,7 @@ func newClusterStatus(a *cli.App) *cobra.Command {
 		Short: "Show the state of each node: role, term, applied log, contact with the leader, certificate, disk",
 		Long: `Show the state of each node. The connected node asks the others, for at most 2 s. If a node does not
 answer, its values are missing and ERROR has the reason. ERROR also says why a node that answers
-cannot write, merge, erase or catch up.
+cannot write, merge, erase or catch up, and names damaged data.
 
 LAG is the number of raft entries that a node is behind the leader, and BEHIND_MS the time from the
 last entry that it has applied to the newest one. TO_FETCH is the size of the segments that it must
@@ -128,8 +128,7 @@ func withCluster(ctx context.Context, a *cli.App, tabulate func(*client.ClusterI
 			}
 			if info.Leader == "" {
 				return &cli.ExitError{Code: cli.ExitNoQuorum,
-					Err: fmt.Errorf("no quorum: node %s knows no leader; %s", info.Node,
-						cmp.Or(info.Advice, "check the nodes that do not answer"))}
+					Err: fmt.Errorf("no quorum: node %s knows no leader; %s", info.Node, info.Advice)}
 			}
 			return nil
 		})

@@ -18,6 +18,7 @@ const (
 type overviewPage struct {
 	Nodes          []nodeCard
 	Unhealthy      int
+	Advice         string // what to do about a cluster without a leader
 	NodesProblem   *problem
 	Archive        *protocol.ArchiveStatus // nil = there is none
 	Unavailable    *problem                // why there is nothing but the nodes
@@ -92,7 +93,7 @@ func newOverview(v *visit) *overviewPage {
 		p.NodesProblem = problemOf(err)
 		return p
 	}
-	p.Archive = status.Archive()
+	p.Archive, p.Advice = status.Archive(), status.Advice
 	for _, m := range status.Members {
 		card := nodeCard{m, nodeWarning(&m), 100 * m.DiskFree / max(m.DiskTotal, 1)}
 		if p.Nodes = append(p.Nodes, card); card.Warning != "" {

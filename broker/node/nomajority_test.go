@@ -1,0 +1,180 @@
+package node_test
+
+import (
+	"bytes"
+	"context"
+	"log/slog"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
+	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/webtest"
+)
+
+// startLater starts a node without waiting until it serves. stop ends it.
+func startLater(t *testing.T, c *brokertest.Cluster, id string) (stop func()) {
+	ctx, cancel := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	o := c.NodeOptions(id)
+	running.Go(func() {
+		if n, err := c.Open(ctx, o); err == nil {
+			<-ctx.Done()
+			n.Close()
+		}
+	})
+	return func() { cancel(); running.Wait() }
+}
+
+// askStatus returns the answer to CLUSTER_STATUS, or the refusal of the connection.
+func askStatus(t *testing.T, n *brokertest.Node, name string, features ...string) protocol.Message {
+	c := n.Connect(t, n.PKI.Client(name))
+	defer c.Close()
+	c.Send(&protocol.Hello{Versions: []uint64{protocol.Version}, Features: features})
+	if m := c.Receive(); m.Kind() != protocol.KindWelcome {
+		return m
+	}
+	if m := c.Request(&protocol.TopicList{}); brokertest.Code(m) != protocol.CodeNoQuorum {
+		t.Errorf("%s lists topics without a majority: %+v", name, m)
+	}
+	return c.Request(&protocol.ClusterStatus{})
+}
+
+// TestStatusOfANodeThatStartsWithoutAMajority: it answers by the policy and the revocations at the end of its log,
+// which it cannot apply, and by the cluster's once it has caught up.
+func TestStatusOfANodeThatStartsWithoutAMajority(t *testing.T) {
+	lane.Slow(t)
+	policy := func(observer string) []byte {
+		return []byte(`bindings:
+  - {identity: spiffe://test.example/client/root, allow: [{verbs: [admin, observe]}]}
+  - {identity: spiffe://test.example/client/thief, allow: [{verbs: [observe]}]}
+  - {identity: spiffe://test.example/client/` + observer + `, allow: [{verbs: [observe]}]}`)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		c := brokertest.StartCluster(t, brokertest.Options{Nodes: 3, Memory: true, AllPorts: true,
+			Policy: string(policy("former"))})
+		n1 := c.Nodes["n1"]
+		change := func(n *brokertest.Node, m protocol.Message) {
+			root := n.Dial(t, "root")
+			defer root.Close()
+			if answer := root.Request(m); answer.Kind() == protocol.KindError {
+				t.Fatalf("%v: %+v", m.Kind(), answer)
+			}
+		}
+		change(n1, &protocol.PolicyApply{Expect: 1, Document: policy("ops")})
+		change(n1, &protocol.Revoke{Entry: protocol.Revocation{Identity: "spiffe://test.example/client/thief"}})
+		for _, id := range c.IDs {
+			c.Kill(id)
+		}
+		c.Start("n2", "n3")
+		change(c.Nodes["n2"], &protocol.PolicyApply{Expect: 2, Document: policy("next")}) // n1 misses this
+		c.Kill("n2")
+		c.Kill("n3")
+
+		defer startLater(t, c, "n1")()
+		time.Sleep(15 * time.Second)
+		status, ok := askStatus(t, n1, "ops", "no_quorum").(*protocol.Cluster)
+		if !ok || status.Leader != "" || !strings.Contains(status.Advice, "1 of 3 voters") ||
+			!strings.Contains(status.Advice, "start n2, n3") {
+			t.Fatalf("status: %+v", status)
+		}
+		get := func(name, path string) webtest.Response { return webtest.Dial(t, n1, name).Do("GET", path, "") }
+		get("ops", "/v1/cluster").Want(200, "start n2, n3")
+		get("ops", "/").Want(200, "start n2, n3")
+		get("ops", "/readyz").Want(503, "no leader", "waxwing cluster status")
+		get("ops", "/metrics").Want(200, "waxwing_ready 0")
+		get("root", "/v1/topics").Want(503)
+		for name, want := range map[string]protocol.Code{"former": protocol.CodeDenied, "next": protocol.CodeDenied,
+			"thief": protocol.CodeRevoked} {
+			if m := askStatus(t, n1, name, "no_quorum"); brokertest.Code(m) != want {
+				t.Errorf("%s: got %+v, want %v", name, m, want)
+			}
+			for _, path := range []string{"/v1/cluster", "/readyz", "/metrics"} {
+				if r := get(name, path); r.Status != 401 && r.Status != 403 {
+					t.Errorf("%s gets %s: %+v", name, path, r)
+				}
+			}
+		}
+		if m, ok := askStatus(t, n1, "root").(*protocol.Refused); !ok || m.Code != protocol.CodeNoQuorum ||
+			!strings.Contains(m.Text, "does not serve clients yet: no leader") {
+			t.Errorf("a client that wants more than the status: %+v", m)
+		}
+
+		c.Start("n2", "n3")
+		time.Sleep(30 * time.Second)
+		get("next", "/readyz").Want(200)
+		get("ops", "/v1/cluster").Want(403)
+
+		c.Kill("n2")
+		c.Kill("n3")
+		time.Sleep(20 * time.Second)
+		get("next", "/readyz").Want(503, "[-] replica: no leader", "waxwing cluster status")
+
+	})
+}
+
+// TestEmptyNodeTellsNoStatus: without a policy on its disk, nobody has the right observe.
+func TestEmptyNodeTellsNoStatus(t *testing.T) {
+	lane.Slow(t)
+	synctest.Test(t, func(t *testing.T) {
+		c := brokertest.NewCluster(t, brokertest.Options{Nodes: 3, Memory: true})
+		defer startLater(t, c, "n1")()
+		time.Sleep(15 * time.Second)
+		n1 := &brokertest.Node{Addr: brokertest.Address("n1"), Cluster: c, PKI: c.PKI}
+		if m, ok := askStatus(t, n1, "root", "no_quorum").(*protocol.Refused); !ok || m.Code != protocol.CodeNoQuorum ||
+			!strings.Contains(m.Text, "cluster.join") {
+			t.Errorf("got %+v, want a refusal that says what the node waits for", m)
+		}
+	})
+}
+
+// TestHealthyStartWarnsOfNothing: nodes do not start at the same moment, and an election takes seconds. A node that
+// stays alone does warn.
+func TestHealthyStartWarnsOfNothing(t *testing.T) {
+	lane.Slow(t)
+	synctest.Test(t, func(t *testing.T) {
+		var said lockedBuffer
+		c := brokertest.NewCluster(t, brokertest.Options{Nodes: 3, Memory: true,
+			Logger: slog.New(slog.NewTextHandler(&said, &slog.HandlerOptions{Level: slog.LevelWarn}))})
+		for _, start := range []string{"first", "second"} {
+			stop := startLater(t, c, "n1")
+			time.Sleep(4 * time.Second)
+			c.Start("n2", "n3")
+			time.Sleep(time.Minute)
+			if text := said.take(); text != "" {
+				t.Errorf("the %s start warns:\n%s", start, text)
+			}
+			stop()
+			c.Kill("n2")
+			c.Kill("n3")
+			said.take()
+		}
+		defer startLater(t, c, "n1")()
+		time.Sleep(15 * time.Second)
+		if text := said.take(); !strings.Contains(text, "hears of no leader") {
+			t.Errorf("a node without a majority says:\n%s", text)
+		}
+	})
+}
+
+type lockedBuffer struct {
+	mu   sync.Mutex
+	text bytes.Buffer
+}
+
+func (b *lockedBuffer) Write(p []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.text.Write(p)
+}
+
+func (b *lockedBuffer) take() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	defer b.text.Reset()
+	return b.text.String()
+}
