@@ -80,7 +80,7 @@ func (r *handshakeRun) modes(ctx, interrupted context.Context) (list []reuseMode
 	}
 	baseline := ""
 	stop = func() error { return nil }
-	bare := r.o.Scenario == Handshake // also measure connections without a record
+	bare := r.o.Scenario == Handshake && !r.o.Brief // also measure connections without a record
 	if r.target.StartBaseline != nil && bare {
 		if baseline, r.baselineUsage, stop, err = r.target.StartBaseline(ctx); err != nil {
 			return nil, nil, err
@@ -92,8 +92,7 @@ func (r *handshakeRun) modes(ctx, interrupted context.Context) (list []reuseMode
 		}
 		for _, reuse := range r.o.Reuse {
 			add := func(job, what string, servers []string, baseline string) {
-				list = append(list, reuseMode{fmt.Sprintf("%s %s %s", what, kex, reuse), kex, reuse, job, servers,
-					baseline})
+				list = append(list, reuseMode{modeName(what, kex, reuse), kex, reuse, job, servers, baseline})
 			}
 			add(jobPublish, "publish", leader, "")
 			if !bare {
@@ -114,6 +113,10 @@ func (r *handshakeRun) modes(ctx, interrupted context.Context) (list []reuseMode
 		err = errors.Join(err, stop())
 	}
 	return list, stop, err
+}
+
+func modeName(what string, kex handshake.Kex, reuse handshake.Reuse) string {
+	return fmt.Sprintf("%s %s %s", what, kex, reuse)
 }
 
 // servers returns the leader, which gets the records, and all servers that share a name, between which a TLS session

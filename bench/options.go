@@ -49,6 +49,7 @@ type Options struct {
 	Kex []handshake.Kex // for Handshake: key exchanges to measure
 	// for Handshake: modes to measure. With Pub and Latency, each record then waits for the one before
 	Reuse []handshake.Reuse
+	Brief bool // for Handshake: measure only what Result.WriteSummary shows
 
 	Seed uint64 // for payloads and sizes
 	Runs int    // number of repetitions

@@ -64,15 +64,26 @@ func writeMatrix(w io.Writer, rows []*spreadRow, columns [][2]string) error {
 	for _, row := range rows {
 		fmt.Fprintf(t, "\n%s\t", row.name)
 		for _, c := range columns {
-			cell := "-"
-			if s := row.find(c[0]); s != nil {
-				cell = number(s.Median)
-			}
-			fmt.Fprintf(t, "%s\t", cell)
+			fmt.Fprintf(t, "%s\t", row.cell(c[0]))
 		}
 	}
-	fmt.Fprintln(t)
+	fmt.Fprint(t, "\n\n", handshakeLegend)
 	return t.Flush()
+}
+
+const handshakeLegend = `Rows: "publish" sends a record, "connect" ends at WELCOME, and "bare TLS" uses a
+server with only crypto/tls. "none" makes full handshakes, "ticket" resumes, "conn" stays open.
+Columns: us are microseconds of CPU, and B are bytes, for each handshake; with "conn", CPU for each
+record. "trips" are round trips, with --delay. "resumed" and "by broker" are the share of resumed
+handshakes as clients and brokers count it. The last two compare with bare TLS.
+`
+
+// cell returns the median of a figure, or a dash.
+func (r *spreadRow) cell(name string) string {
+	if s := r.find(name); s != nil {
+		return number(s.Median)
+	}
+	return "-"
 }
 
 // verdict describes the result of the verification.

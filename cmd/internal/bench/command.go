@@ -61,9 +61,9 @@ record is fsynced on a majority of the nodes.
   NAME         the existing brokers of this context
 The default is the broker from -s, --context or the environment and, if there is none, dev3.
 
-Every result states its conditions. Each record carries a number and a checksum. If a record was
-lost, duplicated, changed or out of order, the command prints "NO RESULT", and the exit code is 1.
-^C prints the results so far, and the exit code is 130.`
+Every result states its conditions, that of handshake with -v. Each record carries a number and a
+checksum. If a record was lost, duplicated, changed or out of order, the command prints "NO RESULT",
+and the exit code is 1. ^C prints the results so far, and the exit code is 130.`
 	return c
 }
 
@@ -73,6 +73,10 @@ func scenario(a *cli.App, s bench.Scenario, short string) *cobra.Command {
 	var f runFlags
 	c := &cobra.Command{Use: string(s), Short: short, Args: cli.Args(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
+			o.Brief = s == bench.Handshake && !a.Flags.Verbose && isTable(a)
+			if o.Brief && !c.Flags().Changed("kex") {
+				f.kex = f.kex[:1]
+			}
 			return runBench(c.Context(), a, &f, o)
 		}}
 	if s == bench.Jobs {
@@ -248,7 +252,7 @@ func runBench(ctx context.Context, a *cli.App, f *runFlags, o bench.Options) (er
 		fmt.Fprint(a.Stderr, "\r\x1b[K")
 	}
 	if r != nil && len(r.Runs) > 0 {
-		err = errors.Join(err, writeResult(a, r), writeFiles(a, f, r))
+		err = errors.Join(err, writeResult(a, &o, r), writeFiles(a, f, r))
 	}
 	if err == nil && ctx.Err() != nil {
 		err = &cli.ExitError{Code: cli.ExitInterrupt, Err: nil}
@@ -271,7 +275,7 @@ func progress(a *cli.App) func(string) {
 }
 
 // writeResult prints a result in the format of -o.
-func writeResult(a *cli.App, r *bench.Result) error {
+func writeResult(a *cli.App, o *bench.Options, r *bench.Result) error {
 	switch a.Flags.Output {
 	case "json":
 		return a.PrintJSON(r)
@@ -280,8 +284,20 @@ func writeResult(a *cli.App, r *bench.Result) error {
 	case "csv":
 		return r.WriteCSV(a.Stdout)
 	}
+	if o.Scenario == bench.Handshake {
+		if err := r.WriteSummary(a.Stdout, o.Kex); err != nil {
+			return err
+		}
+		if o.Brief {
+			a.Infof("-v measures more, and states all conditions")
+			return nil
+		}
+		fmt.Fprintln(a.Stdout)
+	}
 	return r.WriteTable(a.Stdout)
 }
+
+func isTable(a *cli.App) bool { return a.Flags.Output == "" || a.Flags.Output == "table" }
 
 // checkOutput checks the format before anything is measured.
 func checkOutput(a *cli.App) error {

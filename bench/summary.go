@@ -1,0 +1,62 @@
+package bench
+
+import (
+	"fmt"
+	"io"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/waxwing-mq/waxwing/internal/handshake"
+)
+
+var reuseNames = map[handshake.Reuse]string{handshake.None: "full handshake for each record",
+	handshake.Ticket: "resumed handshake for each record", handshake.Conn: "kept connection"}
+
+var summaryColumns = [][2]string{{"message rate", "records/s"}, {"latency p50", "p50 ms"}, {"latency p99", "p99 ms"},
+	{"server CPU", "broker CPU us"}}
+
+// WriteSummary writes what reuse is worth according to a result of Handshake: a row for each way to publish, and one
+// sentence. It does so for each key exchange. The lines fit 100 columns, unless the verification has failed.
+func (r *Result) WriteSummary(w io.Writer, exchanges []handshake.Kex) error {
+	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	rows := map[string]*spreadRow{}
+	for _, row := range r.spreads() {
+		rows[row.name] = row
+	}
+	for _, kex := range exchanges {
+		fmt.Fprintf(t, "%d clients, key exchange %s", r.Conditions.Conns, kex)
+		for _, c := range summaryColumns {
+			fmt.Fprintf(t, "\t%13s", c[1])
+		}
+		rates := map[handshake.Reuse]float64{}
+		for _, reuse := range []handshake.Reuse{handshake.None, handshake.Ticket, handshake.Conn} {
+			row := rows[modeName(jobPublish, kex, reuse)]
+			if row == nil {
+				continue
+			}
+			fmt.Fprintf(t, "\n%s", reuseNames[reuse])
+			for _, c := range summaryColumns {
+				fmt.Fprintf(t, "\t%13s", row.cell(c[0]))
+			}
+			rates[reuse] = row.find("message rate").Median
+		}
+		fmt.Fprintf(t, "\n\n%s", worth(rates))
+	}
+	fmt.Fprintf(t, "Verified: %s\n", strings.ReplaceAll(r.verdict(), "; ", ";\n"))
+	return t.Flush()
+}
+
+// worth compares the rates with that of full handshakes; "" if there is nothing to compare.
+func worth(rates map[handshake.Reuse]float64) string {
+	full, resumed, kept := rates[handshake.None], rates[handshake.Ticket], rates[handshake.Conn]
+	switch {
+	case full == 0 || resumed == 0 && kept == 0:
+		return ""
+	case kept == 0:
+		return fmt.Sprintf("Resuming gives %.1f times the rate of full handshakes.\n\n", resumed/full)
+	case resumed == 0:
+		return fmt.Sprintf("Keeping the connection gives %.1f times the rate of full handshakes.\n\n", kept/full)
+	}
+	return fmt.Sprintf("Resuming gives %.1f times the rate of full handshakes, and keeping the connection %.1f times.\n\n",
+		resumed/full, kept/full)
+}
