@@ -152,7 +152,7 @@ soak: ## all features at once, under random faults for SOAKTIME; SOAKENDING=fail
 	$(GO) vet -C test/soak .
 	$(GO) test -C test/soak -v -timeout 0 . -soak.time $(SOAKTIME) -soak.ending '$(SOAKENDING)'
 
-compose: static ## the compose file, with the real binary, where there is a Docker engine
+compose: static ## the compose file, with the real binary; as root it starts a Docker engine if none runs
 	@.ci/compose
 
 fuzz: ## every fuzz target for FUZZTIME

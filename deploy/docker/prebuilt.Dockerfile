@@ -4,8 +4,10 @@
 #   docker build -f deploy/docker/prebuilt.Dockerfile .
 #
 # It is a file of its own because Docker without buildx also builds the stages that a target does not need.
+# An empty image cannot run a check, so the hint is a step: builders print it next to their error.
 FROM scratch
 ARG BINARY=bin/waxwing-linux
+ARG IF_THE_NEXT_STEP_FAILS="first run: CGO_ENABLED=0 GOOS=linux go build -o bin/waxwing-linux ./cmd/waxwing"
 COPY ${BINARY} /waxwing
 # A named volume takes over the owner and mode of the folder it covers.
 COPY --chown=65532:65532 deploy/docker/empty /data
