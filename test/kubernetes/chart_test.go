@@ -79,6 +79,8 @@ func (c *cluster) checkValues() {
 		"--set external.enabled=true,kafka.enabled=true,image.pullSecrets={a} --set-literal external.host={pod}.mq.test",
 		"-f archive.yaml --set repair.pod=x-0,repair.args={a},repair.secret=a --set-literal 'archive.ca=BEGIN CERTIFICATE'",
 		"-f archive.yaml --set archive.secret=,encryption.secret=,encryption.keyCommand={a},serviceAccount.annotations.a=b",
+		"-f archive.yaml --set restore.secret=a,restore.args={--at=-1h},service.annotations.a=b,commonLabels.a=b," +
+			"extraEnvFrom[0].secretRef.name=a",
 		// No Go module has the definition of a ClusterSPIFFEID.
 		"--set certificates.source=spire,policy.roles.a.allow[0].verbs={observe} | " +
 			`sed '/^# Source.*certificates.yaml/,/^---/d'`,
@@ -89,6 +91,9 @@ func (c *cluster) checkValues() {
 		"archive.url=s3://logs":            "archive.recipients",
 		"archive.keep=1d":                  "archive.recipients",
 		"config.encryption.key_file=a":     "the chart sets config.encryption.key_file",
+		"restore.secret=a":                 "archive.url",
+		"restore.args={--at=-1h}":          "restore.secret",
+		"extraEnv[0].name=WAXWING_NODE_ID": "the chart sets WAXWING_NODE_ID",
 		"replicas=4":                       "replicas",
 		"storage.sise=1Gi":                 "sise",
 		"external.enabled=true":            "external.host",

@@ -40,7 +40,15 @@ func NewCommand(a *cli.App) *cobra.Command {
 			}
 			return nil
 		}}
-	c := cli.CommandGroup("kubernetes", "What the jobs of the Helm chart run", certificates, claims)
+	noClaims := &cobra.Command{Use: "no-claims CLAIM...", Short: "Fail if one of these volumes exists",
+		Args: cli.Args(cobra.MinimumNArgs(1)), RunE: func(c *cobra.Command, list []string) error {
+			k, err := openAPI(a.Env)
+			if err != nil {
+				return err
+			}
+			return k.checkNoClaims(c.Context(), list)
+		}}
+	c := cli.CommandGroup("kubernetes", "What the jobs of the Helm chart run", certificates, claims, noClaims)
 	c.Hidden = true
 	return c
 }

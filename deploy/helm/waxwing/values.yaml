@@ -9,7 +9,7 @@ trustDomain: cluster.local
 # The DNS domain of Kubernetes.
 clusterDomain: cluster.local
 
-# Default: the name of the release, followed by -waxwing unless it contains that.
+# Default: the name of the release, followed by -waxwing (or the alias of a dependency) unless it contains that.
 fullnameOverride: ""
 
 image:
@@ -53,6 +53,12 @@ archive:
   secret: "" # an existing Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; or use serviceAccount.annotations
   ca: "" # the CA of a private store, as PEM
 
+# Restores from an archive instead of running brokers. Set it for one install only, as docs/kubernetes.md shows.
+restore:
+  secret: "" # an existing Secret with archive.key, the private key, and ca.crt, the roots of the archived cluster
+  url: "" # default: archive.url
+  args: [] # more flags of `waxwing archive restore`, such as --at=2026-11-24T10:00:00Z
+
 serviceAccount: # of the nodes
   annotations: {} # such as {eks.amazonaws.com/role-arn: "arn:aws:iam::123456789012:role/waxwing"}
 
@@ -81,7 +87,18 @@ nodeSelector: {}
 tolerations: []
 affinity: {}
 priorityClassName: ""
+
+commonLabels: {} # of all objects and pods
+commonAnnotations: {}
+podLabels: {} # of all pods, including those of jobs
 podAnnotations: {}
+service: {annotations: {}}
+
+# More for the nodes, and for the jobs that open their volumes; in the form that a pod has.
+extraEnv: []
+extraEnvFrom: []
+extraVolumes: []
+extraVolumeMounts: []
 
 # On OpenShift, set runAsUser, runAsGroup and fsGroup to null.
 podSecurityContext:

@@ -8,6 +8,7 @@ version=$(go list -C programs -m -f '{{.Version}}' k8s.io/kubernetes)
 IFS=. read -r major minor _ <<<"${version#v}"
 go build -C programs -ldflags "-s -w -X $v.gitVersion=$version -X $v.gitMajor=$major -X $v.gitMinor=$minor" \
   -o "$programs/" tool ./coredns
+go build -C ../s3 -o "$programs/" tool # an S3 server
 mkdir -p "$dir/bin" "$dir/crds"
 ln -s "$programs"/* "$dir/bin"
 mv "$dir/bin/server" "$dir/bin/etcd"

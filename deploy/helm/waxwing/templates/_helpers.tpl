@@ -1,11 +1,12 @@
+{{/* As a dependency with an alias, .Chart.Name is that alias. So one release can have several clusters. */}}
 {{- define "waxwing.name" -}}
-{{- $name := ternary .Release.Name (print .Release.Name "-waxwing") (contains "waxwing" .Release.Name) -}}
+{{- $name := ternary .Release.Name (print .Release.Name "-" .Chart.Name) (contains .Chart.Name .Release.Name) -}}
 {{- .Values.fullnameOverride | default $name | trunc 39 | trimSuffix "-" -}}
 {{- end }}
 
 {{- define "waxwing.labels" -}}
 app.kubernetes.io/name: waxwing
-app.kubernetes.io/instance: {{ .Release.Name }}
+app.kubernetes.io/instance: {{ ternary .Release.Name (include "waxwing.name" .) (eq .Chart.Name "waxwing") | quote }}
 {{- end }}
 
 {{- define "waxwing.brokerLabels" -}}
@@ -18,23 +19,31 @@ app.kubernetes.io/component: broker
 app.kubernetes.io/component: job
 {{- end }}
 
-{{/* (list $ SUFFIX): the name, namespace and labels of an object. */}}
+{{/* (list $ SUFFIX [ANNOTATIONS [LABELS]]): the metadata of an object. The last two are dicts. */}}
 {{- define "waxwing.metadata" -}}
-{{- $ := first . -}}
-name: {{ include "waxwing.name" $ }}{{ last . }}
+{{- $ := first . }}{{ $given := concat . (list dict dict) -}}
+{{- $labels := dict "app.kubernetes.io/version" (trunc 63 $.Chart.AppVersion) "app.kubernetes.io/managed-by" $.Release.Service -}}
+name: {{ include "waxwing.name" $ }}{{ index . 1 }}
 namespace: {{ $.Release.Namespace }}
-labels:
-  {{- include "waxwing.labels" $ | nindent 2 }}
-  app.kubernetes.io/version: {{ $.Chart.AppVersion | trunc 63 | quote }}
-  app.kubernetes.io/managed-by: {{ $.Release.Service }}
+labels: {{ merge (include "waxwing.labels" $ | fromYaml) $labels (index $given 3) $.Values.commonLabels | toJson }}
+annotations: {{ merge dict (index $given 2) $.Values.commonAnnotations | toJson }}
 {{- end }}
 
-{{/* (list EVENTS WEIGHT): the annotations of a hook. */}}
+{{/* (list $ SUFFIX EVENTS WEIGHT): the metadata of a hook. */}}
 {{- define "waxwing.hook" -}}
-annotations:
-  helm.sh/hook: {{ first . }}
-  helm.sh/hook-weight: {{ last . | quote }}
-  helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+{{- $annotations := dict "helm.sh/hook" (index . 2) "helm.sh/hook-weight" (toString (last .))
+      "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" -}}
+{{ include "waxwing.metadata" (list (first .) (index . 1) $annotations) }}
+{{- end }}
+
+{{/* What the jobs of hooks have in common. Without Helm nothing deletes them, and a job cannot be changed. */}}
+{{- define "waxwing.hookJob" }}ttlSecondsAfterFinished: 300{{ end }}
+
+{{/* (list $ LABELS [ANNOTATIONS]): the metadata of a pod. LABELS names a template. */}}
+{{- define "waxwing.podMetadata" -}}
+{{- $ := first . -}}
+labels: {{ merge (include (index . 1) $ | fromYaml) $.Values.podLabels $.Values.commonLabels | toJson }}
+annotations: {{ merge dict (index (append . dict) 2) $.Values.podAnnotations $.Values.commonAnnotations | toJson }}
 {{- end }}
 
 {{/* The address of the Service, and the domain below which each pod has its name. */}}
@@ -96,10 +105,19 @@ resources: {requests: {cpu: 50m, memory: 64Mi}, limits: {memory: 256Mi}}
 
 {{/* What a container needs that opens a data folder or the bucket: variables, mounts and volumes. */}}
 {{- define "waxwing.credentials" -}}
-envFrom: [{{ with .Values.archive.secret }}{secretRef: {name: {{ quote . }}}}{{ end }}]
+envFrom:
+  {{- with .Values.archive.secret }}
+  - secretRef: {name: {{ quote . }}}
+  {{- end }}
+  {{- include "waxwing.items" .Values.extraEnvFrom | indent 2 }}
 {{- end }}
 {{- define "waxwing.dataEnv" -}}
 {{- if .Values.archive.ca }}- {name: SSL_CERT_FILE, value: /config/archive-ca.crt}{{ end }}
+{{- range .Values.extraEnv }}
+{{- if regexMatch "^WAXWING_(NODE|CLUSTER_(JOIN|BOOTSTRAP))" .name }}
+{{- fail (printf "the chart sets %s; remove it from extraEnv" .name) }}
+{{- end }}{{ end }}
+{{- include "waxwing.items" .Values.extraEnv }}
 {{- end }}
 {{- define "waxwing.dataMounts" -}}
 - {name: data, mountPath: /data}
@@ -107,11 +125,31 @@ envFrom: [{{ with .Values.archive.secret }}{secretRef: {name: {{ quote . }}}}{{ 
 {{- if .Values.encryption.secret }}
 - {name: keys, mountPath: /keys, readOnly: true} # with a subPath, it would not get new keys
 {{- end }}
+{{- include "waxwing.items" .Values.extraVolumeMounts }}
 {{- end }}
 {{- define "waxwing.dataVolumes" -}}
 - {name: config, configMap: {name: {{ include "waxwing.name" . }}}}
 {{- with .Values.encryption.secret }}
 - {name: keys, secret: {secretName: {{ quote . }}, defaultMode: 288, items: [{key: keys, path: keys}]}} # 0440
+{{- end }}
+{{- include "waxwing.items" .Values.extraVolumes }}
+{{- end }}
+{{- define "waxwing.items" }}{{ range . }}
+- {{ toJson . }}
+{{- end }}{{ end }}
+
+{{/* The variables with which a command for a stopped node finds the keys of its volume. */}}
+{{- define "waxwing.keysEnv" -}}
+{{- if .Values.encryption.secret }}- {name: WAXWING_ENCRYPTION_KEY_FILE, value: /keys/keys}{{ end }}
+{{- with .Values.encryption.keyCommand }}- {name: WAXWING_ENCRYPTION_KEY_COMMAND, value: {{ join "," . | quote }}}{{ end }}
+{{- end }}
+
+{{/* What each node's claim asks for. */}}
+{{- define "waxwing.claim" -}}
+accessModes: [ReadWriteOnce]
+resources: {requests: {storage: {{ .Values.storage.size }}}}
+{{- with .Values.storage.className }}
+storageClassName: {{ . }}
 {{- end }}
 {{- end }}
 
@@ -143,9 +181,9 @@ volumeMounts:
   {{- end }}
 {{- end }}
 
-{{/* (list $ SUFFIX HOOK RULES): a service account with a role. HOOK is its annotations, or "". */}}
+{{/* (list $ SUFFIX RULES [EVENTS WEIGHT]): a service account with a role. With events, these are hooks. */}}
 {{- define "waxwing.account" -}}
-{{- $metadata := print (include "waxwing.metadata" (slice . 0 2)) "\n" (index . 2) | nindent 2 -}}
+{{- $metadata := include (ternary "waxwing.hook" "waxwing.metadata" (gt (len .) 3)) (concat (slice . 0 2) (rest (rest (rest .)))) | nindent 2 -}}
 {{- $name := print (include "waxwing.name" (first .)) (index . 1) }}
 ---
 apiVersion: v1
@@ -155,7 +193,7 @@ metadata: {{- $metadata }}
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata: {{- $metadata }}
-rules: {{ toJson (last .) }}
+rules: {{ toJson (index . 2) }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

@@ -1,10 +1,14 @@
+{{/* Whether the cluster is being installed. For a dependency that can happen in an upgrade of the release. */}}
+{{- define "waxwing.isNew" -}}
+{{ or .Release.IsInstall (empty (lookup "apps/v1" "StatefulSet" .Release.Namespace (include "waxwing.name" .))) }}
+{{- end }}
+
 {{/* (list $ ACCOUNT): the job that creates and renews the Secrets of Waxwing's own CA. */}}
 {{- define "waxwing.certificatesJob" -}}
 {{- $ := first . -}}
 backoffLimit: 4
 template:
-  metadata:
-    labels: {{- include "waxwing.labels" $ | nindent 6 }}
+  metadata: {{- include "waxwing.podMetadata" (list $ "waxwing.labels") | nindent 4 }}
   spec:
     {{- include "waxwing.pod" $ | nindent 4 }}
     restartPolicy: Never
@@ -12,7 +16,7 @@ template:
     containers:
       - name: certificates
         {{- include "waxwing.command" $ | nindent 8 }}
-        {{- $create := printf "--create=%t" (and $.Release.IsInstall (eq (last .) "-setup")) }}
+        {{- $create := printf "--create=%t" (and (eq (last .) "-setup") (include "waxwing.isNew" $ | eq "true")) }}
         {{- $hosts := $.Values.certificates.hosts }}
         {{- range include "waxwing.hosts" (list $ "*") | fromJsonArray }}
         {{- $hosts = append $hosts (regexReplaceAll `^.*\*[^.]*` . "*") }}{{/* only a whole domain can be permitted */}}
@@ -44,16 +48,15 @@ template:
 {{- $read := merge (dict "resourceNames" (list $issuer) "verbs" (list "get")) $write }}
 {{- /* Only this account can read the root, and only during the first install. */}}
 {{- $create := merge (dict "resourceNames" (list $issuer (print $name "-root"))) $write }}
-{{- $setup := list (ternary $create $read .Release.IsInstall) $renew }}
-{{- include "waxwing.account" (list . "-setup" (include "waxwing.hook" (list "pre-install,pre-upgrade" -20)) $setup) }}
+{{- $setup := list (ternary $create $read (include "waxwing.isNew" . | eq "true")) $renew }}
+{{- include "waxwing.account" (list . "-setup" $setup "pre-install,pre-upgrade" -20) }}
 ---
 apiVersion: batch/v1
 kind: Job
-metadata:
-  {{- include "waxwing.metadata" (list . "-setup") | nindent 2 }}
-  {{- include "waxwing.hook" (list "pre-install,pre-upgrade" -10) | nindent 2 }}
+metadata: {{- include "waxwing.hook" (list . "-setup" "pre-install,pre-upgrade" -10) | nindent 2 }}
 spec: {{- include "waxwing.certificatesJob" (list . "-setup") | nindent 2 }}
-{{- include "waxwing.account" (list . "-renew" "" (list $read $renew)) }}
+  {{ include "waxwing.hookJob" . }}
+{{- include "waxwing.account" (list . "-renew" (list $read $renew)) }}
 ---
 apiVersion: batch/v1
 kind: CronJob
@@ -96,7 +99,8 @@ apiVersion: spire.spiffe.io/v1alpha1
 kind: ClusterSPIFFEID
 metadata:
   name: {{ $.Release.Namespace }}-{{ $name }}-{{ $component }}
-  labels: {{- include "waxwing.labels" $ | nindent 4 }}
+  labels: {{ merge (include "waxwing.labels" $ | fromYaml) $.Values.commonLabels | toJson }}
+  annotations: {{ toJson $.Values.commonAnnotations }}
 spec:
   {{- with $given.spireClassName }}
   className: {{ . }}

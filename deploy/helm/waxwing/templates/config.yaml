@@ -70,18 +70,17 @@ data:
   {{- with .Values.archive.ca }}
   archive-ca.crt: {{ quote . }}
   {{- end }}
-{{- if .Values.policy }}
+{{- if and .Values.policy (not .Values.restore.secret) }}
 ---
 apiVersion: batch/v1
 kind: Job
 metadata: # brokers read the file only at the first start
-  {{- include "waxwing.metadata" (list . "-policy") | nindent 2 }}
-  {{- include "waxwing.hook" (list "post-upgrade,post-rollback" 0) | nindent 2 }}
+  {{- include "waxwing.hook" (list . "-policy" "post-upgrade,post-rollback" 0) | nindent 2 }}
 spec:
   backoffLimit: 4
+  {{ include "waxwing.hookJob" . }}
   template:
-    metadata:
-      labels: {{- include "waxwing.jobLabels" . | nindent 8 }}
+    metadata: {{- include "waxwing.podMetadata" (list . "waxwing.jobLabels") | nindent 6 }}
     spec:
       {{- include "waxwing.pod" . | nindent 6 }}
       restartPolicy: Never

@@ -2,7 +2,7 @@
 {{- $ports := include "waxwing.ports" . | fromJson }}
 apiVersion: v1
 kind: Service
-metadata: {{- include "waxwing.metadata" (list . "") | nindent 2 }}
+metadata: {{- include "waxwing.metadata" (list . "" .Values.service.annotations) | nindent 2 }}
 spec:
   selector: {{- include "waxwing.brokerLabels" . | nindent 4 }}
   ports:
@@ -12,9 +12,7 @@ spec:
 ---
 apiVersion: v1
 kind: Service
-metadata:
-  {{- include "waxwing.metadata" (list . "-nodes") | nindent 2 }}
-    app.kubernetes.io/component: broker
+metadata: {{- include "waxwing.metadata" (list . "-nodes" dict (dict "app.kubernetes.io/component" "broker")) | nindent 2 }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true # nodes must find each other to become ready
@@ -31,9 +29,8 @@ spec:
 ---
 apiVersion: v1
 kind: Service
-metadata:
-  {{- include "waxwing.metadata" (list $ (printf "-%d" $index)) | nindent 2 }}
-  annotations: {{ toJson $external.annotations | replace "{pod}" $pod }}
+{{- $annotations := toJson $external.annotations | replace "{pod}" $pod | fromJson }}
+metadata: {{- include "waxwing.metadata" (list $ (printf "-%d" $index) $annotations) | nindent 2 }}
 spec:
   type: {{ $external.type }}
   selector: {statefulset.kubernetes.io/pod-name: {{ $pod }}}
@@ -86,11 +83,7 @@ spec:
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
-metadata:
-  {{- include "waxwing.metadata" (list . "") | nindent 2 }}
-    {{- range $key, $value := .Values.serviceMonitor.labels }}
-    {{ $key }}: {{ quote $value }}
-    {{- end }}
+metadata: {{- include "waxwing.metadata" (list . "" dict .Values.serviceMonitor.labels) | nindent 2 }}
 spec:
   jobLabel: app.kubernetes.io/name
   selector:

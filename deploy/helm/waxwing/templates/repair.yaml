@@ -3,11 +3,11 @@
 apiVersion: batch/v1
 kind: Job
 metadata: # for `helm template`; as a test hook, no install or upgrade runs it
-  {{- include "waxwing.metadata" (list $ "-repair") | nindent 2 }}
-  {{- include "waxwing.hook" (list "test" 0) | nindent 2 }}
+  {{- include "waxwing.hook" (list $ "-repair" "test" 0) | nindent 2 }}
 spec:
   backoffLimit: 0
   template:
+    metadata: {{- include "waxwing.podMetadata" (list $ "waxwing.labels") | nindent 6 }}
     spec:
       {{- include "waxwing.pod" $ | nindent 6 }}
       restartPolicy: Never
@@ -21,12 +21,7 @@ spec:
           {{- include "waxwing.credentials" $ | nindent 10 }}
           env:
             {{- include "waxwing.dataEnv" $ | nindent 12 }}
-            {{- if $.Values.encryption.secret }}
-            - {name: WAXWING_ENCRYPTION_KEY_FILE, value: /keys/keys}
-            {{- end }}
-            {{- with $.Values.encryption.keyCommand }}
-            - {name: WAXWING_ENCRYPTION_KEY_COMMAND, value: {{ join "," . | quote }}}
-            {{- end }}
+            {{- include "waxwing.keysEnv" $ | nindent 12 }}
           volumeMounts:
             {{- include "waxwing.dataMounts" $ | nindent 12 }}
             {{- if $.Values.repair.secret }}

@@ -9,18 +9,15 @@ whenScaled: Delete would also delete all records after `kubectl scale --replicas
 {{- $keep := list }}{{ range until $replicas }}{{ $keep = append $keep (printf "%s-%d" $name .) }}{{ end }}
 {{- $claims := list }}{{ range untilStep $replicas $now 1 }}{{ $claims = append $claims (printf "data-%s-%d" $name .) }}{{ end }}
 {{- $rule := dict "apiGroups" (list "") "resources" (list "persistentvolumeclaims") "verbs" (list "delete") "resourceNames" $claims }}
-{{- include "waxwing.account" (list . "-shrink" (include "waxwing.hook" (list "pre-upgrade" -5)) (list $rule)) }}
+{{- include "waxwing.account" (list . "-shrink" (list $rule) "pre-upgrade" -5) }}
 ---
 apiVersion: batch/v1
 kind: Job
-metadata:
-  {{- include "waxwing.metadata" (list . "-shrink") | nindent 2 }}
-  {{- include "waxwing.hook" (list "pre-upgrade" 0) | nindent 2 }}
+metadata: {{- include "waxwing.hook" (list . "-shrink" "pre-upgrade" 0) | nindent 2 }}
 spec:
   backoffLimit: 4
   template:
-    metadata:
-      labels: {{- include "waxwing.jobLabels" . | nindent 8 }}
+    metadata: {{- include "waxwing.podMetadata" (list . "waxwing.jobLabels") | nindent 6 }}
     spec:
       {{- include "waxwing.pod" . | nindent 6 }}
       restartPolicy: Never

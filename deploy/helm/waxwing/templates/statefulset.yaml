@@ -3,8 +3,7 @@
 {{- $external := .Values.external }}
 apiVersion: v1
 kind: ServiceAccount
-metadata: {{- include "waxwing.metadata" (list . "") | nindent 2 }}
-  annotations: {{ toJson .Values.serviceAccount.annotations }}
+metadata: {{- include "waxwing.metadata" (list . "" .Values.serviceAccount.annotations) | nindent 2 }}
 automountServiceAccountToken: false
 ---
 apiVersion: policy/v1
@@ -19,7 +18,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata: {{- include "waxwing.metadata" (list . "") | nindent 2 }}
 spec:
-  replicas: {{ .Values.replicas }}
+  replicas: {{ ternary .Values.replicas 0 (empty .Values.restore.secret) }}
   serviceName: {{ $name }}-nodes
   podManagementPolicy: Parallel # no node is ready without a majority
   minReadySeconds: 5
@@ -29,16 +28,10 @@ spec:
     - apiVersion: v1
       kind: PersistentVolumeClaim
       metadata: {name: data}
-      spec:
-        accessModes: [ReadWriteOnce]
-        resources: {requests: {storage: {{ .Values.storage.size }}}}
-        {{- with .Values.storage.className }}
-        storageClassName: {{ . }}
-        {{- end }}
+      spec: {{- include "waxwing.claim" . | nindent 8 }}
   template:
-    metadata:
-      labels: {{- include "waxwing.brokerLabels" . | nindent 8 }}
-      annotations: {{ merge (dict "checksum/config" (print (include "waxwing.config" .) .Values.archive.ca (.Values.serviceAccount.annotations | default "") | sha256sum)) .Values.podAnnotations | toJson }}
+    {{- $config := print (include "waxwing.config" .) .Values.archive.ca (.Values.serviceAccount.annotations | default "") }}
+    metadata: {{- include "waxwing.podMetadata" (list . "waxwing.brokerLabels" (dict "checksum/config" (sha256sum $config))) | nindent 6 }}
     spec:
       {{- include "waxwing.pod" . | nindent 6 }}
       serviceAccountName: {{ $name }}
