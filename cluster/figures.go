@@ -1,12 +1,9 @@
 package cluster
 
 import (
-	"cmp"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-
-	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // figures are the metrics that are computed on demand.
@@ -28,9 +25,9 @@ func newFigures(g *Replica) *figures {
 		applyLag: prometheus.NewDesc("waxwing_raft_apply_lag_entries",
 			"Entries that are committed, as far as this node knows, and not applied here.", nil, nil),
 		leaderContact: prometheus.NewDesc("waxwing_raft_leader_contact_seconds",
-			"Time since this node heard from the leader; 0 on the leader.", nil, nil),
+			"Time since this node heard from the leader, or since its start; 0 on the leader.", nil, nil),
 		peerContact: prometheus.NewDesc("waxwing_raft_peer_contact_seconds",
-			"On the leader: time since a node has answered.", []string{"peer"}, nil),
+			"On the leader: time since a node has answered, or since the election.", []string{"peer"}, nil),
 		peerLag: prometheus.NewDesc("waxwing_raft_peer_lag_entries",
 			"On the leader: entries that a node did not have in its log when it last answered.", []string{"peer"}, nil),
 		clockAhead: prometheus.NewDesc("waxwing_clock_ahead_seconds",
@@ -63,58 +60,65 @@ func (f *figures) Describe(ch chan<- *prometheus.Desc) {
 	}
 }
 
-// Collect looks them up. There are none before raft has started.
+// Collect looks them up, and leaves out those that this node does not know. There are none before raft has started.
 func (f *figures) Collect(ch chan<- prometheus.Metric) {
 	g := f.g
 	if g.node.Running() == nil {
 		return
 	}
-	leads := g.node.IsLeader()
 	gauge := func(d *prometheus.Desc, v float64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
 	}
-	gauge(f.term, float64(g.node.Raft().CurrentTerm()))
-	if g.clock.NowMs() > 0 {
-		gauge(f.clockAhead, float64(g.timeSync.OwnAheadMs())/1000)
-	}
+	status, leads := g.Status(), g.node.IsLeader()
+	gauge(f.term, float64(status.Term))
+	gauge(f.leads, map[bool]float64{true: 1}[leads])
 	gauge(f.full, map[bool]float64{true: 1}[g.reclaimer.Full()])
-	gauge(f.unfenced, float64(len(unfenced(g.View()))))
-	_, age, _ := g.eraser.Status()
-	gauge(f.unerased, age.Seconds())
 	old, removed := g.oldKeys()
 	gauge(f.oldKeys, float64(old))
 	gauge(f.removedKeys, float64(len(removed)))
-	archive := cmp.Or(g.archiver.Status(), &protocol.ArchiveStatus{})
-	gapEndMs := max(archive.GapTo.UnixMilli(), 0)
-	if archive.GapOpen() {
-		gapEndMs = g.clock.NowMs()
+	if status.Ready { // before, log time and the state are those of an old checkpoint
+		gauge(f.clockAhead, float64(g.timeSync.OwnAheadMs())/1000)
+		_, age, _ := g.eraser.Status()
+		gauge(f.unerased, age.Seconds())
 	}
-	gauge(f.archiveAge, float64(archive.AgeMs)/1000)
-	gauge(f.archiveGap, float64(gapEndMs)/1000)
-	gauge(f.archiveFailing, map[bool]float64{true: 1}[archive.Error != ""])
-	committed, applied := g.node.LastApplicable(g.node.CommitIndex()), g.fsm.applied()
-	gauge(f.applyLag, float64(max(committed, applied)-applied))
+	if status.Ready && status.Leader != "" {
+		gauge(f.unfenced, float64(len(unfenced(g.View()))))
+	}
+	if status.Leader != "" {
+		committed, applied := g.node.LastApplicable(g.node.CommitIndex()), g.fsm.applied()
+		gauge(f.applyLag, float64(max(committed, applied)-applied))
+	}
+	if s := g.archiver.Status(); s != nil {
+		gauge(f.archiveFailing, map[bool]float64{true: 1}[s.Error != ""])
+		if leads && s.Restorable > 0 {
+			gauge(f.archiveAge, float64(s.AgeMs)/1000)
+		}
+		if leads && s.GapOpen() {
+			gauge(f.archiveGap, float64(g.clock.NowMs())/1000)
+		} else if leads && s.Restorable > 0 {
+			gauge(f.archiveGap, float64(max(s.GapTo.UnixMilli(), 0))/1000)
+		}
+	}
+	followed := later(g.node.Raft().LastContact(), g.opened) // on a leader: shortly before it was elected
 	if !leads {
-		gauge(f.leads, 0)
-		gauge(f.leaderContact, since(g.node.Raft().LastContact(), g.opened))
+		gauge(f.leaderContact, time.Since(followed).Seconds())
 		return
 	}
-	gauge(f.leads, 1)
 	gauge(f.leaderContact, 0)
-	last := g.node.Raft().LastIndex()
 	for _, s := range g.node.Servers() {
 		if node := string(s.ID); node != g.options.NodeID && g.network.progress != nil {
 			p := g.network.progress.Of(node)
-			gauge(f.peerContact, since(p.At, g.opened), node)
-			gauge(f.peerLag, float64(max(last, p.Last)-p.Last), node)
+			gauge(f.peerContact, time.Since(later(p.At, followed)).Seconds(), node)
+			if p.Follows(status.Term, 0) {
+				gauge(f.peerLag, float64(max(status.Last, p.Last)-p.Last), node)
+			}
 		}
 	}
 }
 
-// since returns the time since at, or since the start if at is not set.
-func since(at, start time.Time) float64 {
-	if at.IsZero() {
-		at = start
+func later(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
 	}
-	return time.Since(at).Seconds()
+	return b
 }

@@ -24,7 +24,7 @@ type metrics struct {
 	tickets  prometheus.Gauge
 
 	conflicts prometheus.Counter
-	divergent prometheus.Gauge
+	divergent *prometheus.GaugeVec // absent until there was a comparison
 	transport *transport.Metrics
 }
 
@@ -54,9 +54,9 @@ func newMetrics(r prometheus.Registerer) *metrics {
 			Help: "The cluster's ticket keys that this node has opened; 0 = its sessions resume on itself only."}),
 		conflicts: auto.NewCounter(prometheus.CounterOpts{Name: "waxwing_cluster_history_conflicts_total",
 			Help: "Comparisons in which this node and another one had applied different entries."}),
-		divergent: auto.NewGauge(prometheus.GaugeOpts{Name: "waxwing_cluster_divergent_segments",
+		divergent: auto.NewGaugeVec(prometheus.GaugeOpts{Name: "waxwing_cluster_divergent_segments",
 			Help: "Sealed segments that hold other batches here than on another node, at the last comparison: one of the " +
-				"nodes is wrong."}),
+				"nodes is wrong."}, nil),
 	}
 }
 

@@ -19,7 +19,7 @@ type metrics struct {
 	deleted       prometheus.Counter
 	repaired      prometheus.Counter
 	sealSeconds   prometheus.Histogram
-	checkpoint    prometheus.Gauge
+	checkpoint    *prometheus.GaugeVec // absent until a segment is sealed
 }
 
 // newMetrics makes the metrics and registers them. r may be nil.
@@ -65,8 +65,8 @@ func newMetrics(r prometheus.Registerer, l *Log) metrics {
 		sealSeconds: auto.NewHistogram(prometheus.HistogramOpts{Name: "waxwing_storage_seal_seconds",
 			Help:    "Time from the rotation of a segment until it is sealed, read-back included.",
 			Buckets: prometheus.ExponentialBuckets(0.01, 2, 12)}),
-		checkpoint: auto.NewGauge(prometheus.GaugeOpts{Name: "waxwing_storage_checkpoint_bytes",
-			Help: "Size of the replicated state in the segment that was sealed last."}),
+		checkpoint: auto.NewGaugeVec(prometheus.GaugeOpts{Name: "waxwing_storage_checkpoint_bytes",
+			Help: "Size of the replicated state in the segment that was sealed last."}, nil),
 	}
 }
 

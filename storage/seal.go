@@ -57,7 +57,7 @@ func (l *Log) seal(s sealing, until untilRoom) error {
 	step("seal.checkpoint", func() (err error) {
 		m.Chunks, m.ChunkSum, err = b.writeCheckpoint(s.rotation.Checkpoint, until)
 		if m.Chunks > 0 { // most merges write none
-			l.metrics.checkpoint.Set(float64(b.checkpointBytes))
+			l.metrics.checkpoint.WithLabelValues().Set(float64(b.checkpointBytes))
 		}
 		return err
 	})

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"log/slog"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -129,6 +130,50 @@ func TestEmptyNodeTellsNoStatus(t *testing.T) {
 			!strings.Contains(m.Text, "cluster.join") {
 			t.Errorf("got %+v, want a refusal that says what the node waits for", m)
 		}
+	})
+}
+
+// TestUnknownValuesAreAbsent: no metric shows 0, or an old value, for what a node cannot know.
+func TestUnknownValuesAreAbsent(t *testing.T) {
+	lane.Slow(t)
+	synctest.Test(t, func(t *testing.T) {
+		c := brokertest.StartCluster(t, brokertest.Options{Nodes: 3, Memory: true, AllPorts: true})
+		absent := func(when string, n *brokertest.Node, names ...string) {
+			t.Helper()
+			text := webtest.Dial(t, n, "root").Do("GET", "/metrics", "").Want(200).Body
+			for _, name := range names {
+				if strings.Contains(text, "\nwaxwing_"+name) {
+					t.Errorf("%s: %s has waxwing_%s", when, n.ID, name)
+				}
+			}
+		}
+		first, follower := c.Leader(), c.Followers()[0]
+		absent("at first", first, "archive_", "cluster_divergent_segments", "storage_checkpoint_bytes")
+		absent("as a follower", follower, "group_in_flight_records", "group_settle_seconds")
+
+		time.Sleep(2 * time.Minute)
+		for _, n := range c.Followers() { // so that it cannot transfer leadership
+			c.Peers.Hold(first.ID, n.ID)
+			c.Peers.Hold(n.ID, first.ID)
+		}
+		time.Sleep(20 * time.Second)
+		c.Kill(first.ID)
+		leader, last := c.Leader(), c.Followers()[0]
+		absent("after the leader was killed", leader, `raft_peer_lag_entries{peer="`+first.ID)
+		text := webtest.Dial(t, leader, "root").Do("GET", "/metrics", "").Want(200, `peer_lag_entries{peer="`+last.ID).Body
+		if !regexp.MustCompile(`peer_contact_seconds{peer="` + first.ID + `"} [1-4]\d\b`).MatchString(text) {
+			t.Errorf("want the time since the election: %q", regexp.MustCompile(`.*peer_contact.*`).FindAllString(text, -1))
+		}
+
+		c.Kill(leader.ID)
+		time.Sleep(20 * time.Second)
+		ofCluster := []string{"group_", "transactions_open", "transactions_aborted", "transaction_oldest",
+			"scheduled_records", "limit_used_ratio", "raft_apply_lag", "cluster_unfenced"}
+		absent("without a majority", last, ofCluster...)
+		c.Kill(last.ID)
+		defer startLater(t, c, last.ID)()
+		time.Sleep(20 * time.Second)
+		absent("after a start without a majority", last, append(ofCluster, "clock_ahead", "storage_unerased")...)
 	})
 }
 

@@ -309,6 +309,8 @@ func TestMetricsAreDocumented(t *testing.T) {
 		}
 	}
 	lazy := map[string]bool{"waxwing_certificate_requests_total": true, "waxwing_memory_used_ratio": true,
+		"waxwing_archive_age_seconds": true, "waxwing_archive_gap_end_seconds": true, "waxwing_archive_failing": true,
+		"waxwing_cluster_divergent_segments": true, "waxwing_storage_checkpoint_bytes": true,
 		"waxwing_raft_peer_contact_seconds": true, "waxwing_raft_peer_lag_entries": true} // of a leader with others
 	for _, m := range regexp.MustCompile("`(waxwing_\\w+)").FindAllStringSubmatch(string(doc), -1) {
 		if !served[m[1]] && !lazy[m[1]] {

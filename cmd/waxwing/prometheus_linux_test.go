@@ -170,8 +170,14 @@ func (m *monitored) awaitAnswer(expr string, some bool) {
 // ofTheMachine are alerts that a busy or full machine rightly fires.
 var ofTheMachine = []string{"WaxwingDiskSlow", "WaxwingDiskStalled", "WaxwingFrequentElections"}
 
+// unknownHere reports whether a documented metric is rightly absent in a young cluster without an archive.
+func unknownHere(t *testing.T, name string) bool {
+	return regexp.MustCompile(`_archive_|_divergent_`).MatchString(name) &&
+		strings.Contains(deployFile(t, "../docs/metrics.md"), "`"+name+"`")
+}
+
 // TestPrometheus scrapes a healthy cluster with certificates of an hour. No alert's condition holds, and every query of
-// the dashboard has an answer. Then the cluster loses its majority.
+// the dashboard has an answer, except those of the archive. Then the cluster loses its majority, which shows in red.
 func TestPrometheus(t *testing.T) {
 	lane.Slow(t)
 	t.Parallel()
@@ -193,7 +199,9 @@ func TestPrometheus(t *testing.T) {
 	for _, r := range alertRules(t) {
 		rules[r.Alert] = r.Expr
 		for _, name := range regexp.MustCompile(`waxwing_\w+(\{.*?\})?`).FindAllString(r.Expr, -1) {
-			m.await(name) // otherwise a misspelt rule would count as silent
+			if !unknownHere(t, name) {
+				m.await(name) // otherwise a misspelt rule would count as silent
+			}
 		}
 		if !slices.Contains(ofTheMachine, r.Alert) {
 			m.awaitAnswer(r.Expr, false)
@@ -209,16 +217,37 @@ func TestPrometheus(t *testing.T) {
 	m.await(`ALERTS{alertname="WaxwingLimitReached", alertstate="firing", limit="partitions"}`)
 
 	var dashboard struct {
-		Panels []struct{ Targets []struct{ Expr string } }
+		Panels []struct {
+			Title       string
+			Targets     []struct{ Expr string }
+			Options     struct{ ColorMode string }
+			FieldConfig struct {
+				Defaults struct {
+					Thresholds struct {
+						Steps []struct {
+							Color string
+							Value float64
+						}
+					}
+				}
+			}
+		}
 	}
 	if err := json.Unmarshal([]byte(deployFile(t, "grafana/waxwing.json")), &dashboard); err != nil {
 		t.Fatal(err)
 	}
 	variables, queries := strings.NewReplacer("$job", "waxwing", "$namespace", ".*", "$__rate_interval", "1h"), 0
+	coloured := map[string]string{} // by title and colour: the query that has an answer while the panel looks so
 	for _, panel := range dashboard.Panels {
 		for _, target := range panel.Targets {
-			m.await(variables.Replace(target.Expr))
+			m.awaitAnswer(variables.Replace(target.Expr), !strings.Contains(target.Expr, "waxwing_archive_"))
 			queries++
+		}
+		if steps := panel.FieldConfig.Defaults.Thresholds.Steps; panel.Options.ColorMode == "background" {
+			expr := variables.Replace(panel.Targets[0].Expr)
+			coloured[panel.Title+" "+steps[0].Color] = fmt.Sprintf("(%s) < %v", expr, steps[1].Value)
+			coloured[panel.Title+" "+steps[1].Color] = fmt.Sprintf("(%s) >= %v", expr, steps[1].Value)
+			m.await(coloured[panel.Title+" green"])
 		}
 	}
 	if queries < 20 {
@@ -226,7 +255,9 @@ func TestPrometheus(t *testing.T) {
 	}
 
 	m.Kill("n2")
+	m.await(coloured["Nodes down or not ready red"])
 	m.Kill("n3")
+	m.await(coloured["Leader red"])
 	m.await("count(" + rules["WaxwingNodeDown"] + ") == 2")
 	if lane.Current() >= 3 { // these take 15 s
 		m.await(rules["WaxwingNoLeader"])

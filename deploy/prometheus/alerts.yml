@@ -168,9 +168,20 @@ groups:
         annotations:
           summary: "A restore from the archive would lose the last {{ $value | humanizeDuration }}"
           description: >-
-            `waxwing cluster status` says why uploads fail. Without an error, the first base is still being uploaded, or
-            the bucket is slower than the publishers. Act before the raft log is trimmed, which leaves a gap
-            (docs/runbooks/archive.md).
+            `waxwing cluster status` says why uploads fail. Without an error, the bucket is slower than the publishers.
+            Act before the raft log is trimmed, which leaves a gap (docs/runbooks/archive.md).
+
+      - alert: WaxwingArchiveUnusable
+        expr: |-
+          count by (namespace, job) (waxwing_archive_failing)
+          unless count by (namespace, job) (waxwing_archive_age_seconds)
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The leader knows of nothing that can be restored from the archive"
+          description: >-
+            `waxwing cluster status` says why the bucket cannot be read or written. Without an error, the first base is
+            still being uploaded (docs/runbooks/archive.md).
 
       - alert: WaxwingArchiveGap
         expr: time() - max by (namespace, job) (waxwing_archive_gap_end_seconds) < 3600

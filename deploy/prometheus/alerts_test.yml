@@ -193,6 +193,18 @@ tests:
           - {labels: '{alertname="WaxwingArchiveFailing", job="waxwing"}', value: 1}
           - {labels: '{alertname="WaxwingArchiveGap", job="waxwing"}', value: 1}
 
+  - name: one archive has no base yet, and another is complete
+    interval: 1m
+    input_series:
+      - {series: 'waxwing_archive_failing{job="waxwing", instance="a"}', values: 0x10}
+      - {series: 'waxwing_archive_failing{job="waxwing-2", instance="a"}', values: 0x10}
+      - {series: 'waxwing_archive_age_seconds{job="waxwing-2", instance="a"}', values: 0x10}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="WaxwingArchiveUnusable", job="waxwing"}', value: 1}
+
   - name: a clock is behind
     interval: 1m
     input_series:

@@ -30,6 +30,8 @@ type groupFigures struct {
 	pending, inFlight, retries, dead uint64
 	times                            settleTimes
 	ageMs                            int64 // of the oldest pending record
+	aged                             bool  // the time of a pending record was read
+	leftOut                          bool  // the scrape did not get to all partitions
 }
 
 // scrape collects the positions of groups, to measure their lag.
@@ -61,13 +63,21 @@ func (m *groupMetrics) Describe(ch chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (m *groupMetrics) Collect(ch chan<- prometheus.Metric) {
+	_, leads := m.c.options.Replica.Leader()
 	for label, f := range m.figures() {
+		if leads {
+			ch <- prometheus.MustNewConstMetric(m.inFlight, prometheus.GaugeValue, float64(f.inFlight), label)
+			ch <- prometheus.MustNewConstHistogram(m.times, f.times.count, f.times.seconds, f.times.cumulated(), label)
+		}
+		if f.leftOut {
+			continue
+		}
 		ch <- prometheus.MustNewConstMetric(m.pending, prometheus.GaugeValue, float64(f.pending), label)
-		ch <- prometheus.MustNewConstMetric(m.age, prometheus.GaugeValue, float64(f.ageMs)/1000, label)
-		ch <- prometheus.MustNewConstMetric(m.inFlight, prometheus.GaugeValue, float64(f.inFlight), label)
 		ch <- prometheus.MustNewConstMetric(m.retries, prometheus.CounterValue, float64(f.retries), label)
 		ch <- prometheus.MustNewConstMetric(m.dead, prometheus.CounterValue, float64(f.dead), label)
-		ch <- prometheus.MustNewConstHistogram(m.times, f.times.count, f.times.seconds, f.times.cumulated(), label)
+		if f.pending == 0 || f.aged {
+			ch <- prometheus.MustNewConstMetric(m.age, prometheus.GaugeValue, float64(f.ageMs)/1000, label)
+		}
 	}
 }
 
@@ -111,6 +121,7 @@ func (s *scrape) addKafkaGroups(figures map[string]*groupFigures) {
 		}
 		for o := range g.Offsets() {
 			if s.left--; s.left < 0 {
+				f.leftOut = true
 				break
 			}
 			s.positions = append(s.positions, func() { f.addLag(s.Kafka(o), s.nowMs) })
@@ -121,7 +132,7 @@ func (s *scrape) addKafkaGroups(figures map[string]*groupFigures) {
 func (f *groupFigures) addLag(lag Lag, nowMs int64) {
 	f.pending += lag.Records
 	if lag.OldestMs != 0 {
-		f.ageMs = max(f.ageMs, nowMs-lag.OldestMs)
+		f.ageMs, f.aged = max(f.ageMs, nowMs-lag.OldestMs), true
 	}
 }
 
@@ -130,6 +141,7 @@ func (s *scrape) addGroup(f *groupFigures, g *state.Group) {
 	s.view.TopicsOf(&g.Spec, func(t *state.Topic) bool {
 		for _, id := range t.Partitions {
 			if s.left--; s.left < 0 {
+				f.leftOut = true
 				return false
 			}
 			if c, ok := s.view.Cursor(g.ID, id); ok {

@@ -74,24 +74,40 @@ func NewMetrics(r prometheus.Registerer, n *Node) *Metrics {
 			Help:    "Time from a client's request to its answer.",
 			Buckets: prometheus.ExponentialBuckets(0.0001, 4, 12)}),
 	}
-	auto.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_scheduled_records",
+	ofState := prometheus.NewRegistry()
+	autoOfState := promauto.With(ofState)
+	autoOfState.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_scheduled_records",
 		Help: "Records that wait to be delivered."},
 		func() float64 { return float64(n.Replica.View().ScheduleCount()) })
-	auto.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_transactions_open", Help: "Open transactions."},
+	autoOfState.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_transactions_open", Help: "Open transactions."},
 		func() float64 { _, open, _ := n.Replica.View().TransactionCounts(); return float64(open) })
-	auto.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_transactions_aborted_ranges",
+	autoOfState.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_transactions_aborted_ranges",
 		Help: "Partitions of aborted transactions whose records are not deleted yet."},
 		func() float64 { _, _, aborted := n.Replica.View().TransactionCounts(); return float64(aborted) })
-	auto.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_transaction_oldest_seconds",
+	autoOfState.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_transaction_oldest_seconds",
 		Help: "Age of the oldest open transaction."}, n.oldestTransaction)
 	auto.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_snapshots",
 		Help: "Open snapshots. Their records keep their disk space."},
 		func() float64 { return float64(len(n.Snapshots)) })
 	m.startAtZero()
 	if r != nil {
-		r.MustRegister(n.Groups.Collector(), expiryCollector{n}, usesCollector{n})
+		ofState.MustRegister(n.Groups.Collector(), usesCollector{n})
+		r.MustRegister(expiryCollector{n}, whileServing{ofState, n})
 	}
 	return m
+}
+
+// whileServing leaves out the metrics of the replicated state while this node's copy may be outdated.
+type whileServing struct {
+	prometheus.Collector
+	node *Node
+}
+
+// Collect implements prometheus.Collector.
+func (w whileServing) Collect(ch chan<- prometheus.Metric) {
+	if w.node.Authority.Valid() {
+		w.Collector.Collect(ch)
+	}
 }
 
 // countedLimits are the labels of Metrics.Limits. A test compares them with docs/limits.md.

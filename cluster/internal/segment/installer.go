@@ -35,8 +35,8 @@ type Options struct {
 	Dial   func(ctx context.Context, to raft.Server) (net.Conn, error)
 	Logger *slog.Logger
 
-	CompareEvery time.Duration    // between two comparisons of sealed segments with those of other nodes
-	Divergent    prometheus.Gauge // segments that differ
+	CompareEvery time.Duration        // between two comparisons of sealed segments with those of other nodes
+	Divergent    *prometheus.GaugeVec // segments that differ
 }
 
 // Installer brings this node up to date when it is too far behind the leader's raft log. raft sends a list of sealed

@@ -217,7 +217,9 @@ func (r *Repairer) compare(ctx context.Context, sources []source) (disputed map[
 		}
 	}
 	r.differ = differ
-	r.options.Divergent.Set(float64(len(segments)))
+	if len(sources) > 0 {
+		r.options.Divergent.WithLabelValues().Set(float64(len(segments)))
+	}
 	disputed = map[string]bool{}
 	for i, a := range sources {
 		for _, b := range sources[i+1:] {
