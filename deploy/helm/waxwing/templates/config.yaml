@@ -80,7 +80,8 @@ spec:
   backoffLimit: 4
   {{ include "waxwing.hookJob" . }}
   template:
-    metadata: {{- include "waxwing.podMetadata" (list . "waxwing.jobLabels") | nindent 6 }}
+    {{- /* Without Helm, the checksum makes a new policy fail, and not be ignored, while the last job exists. */}}
+    metadata: {{- include "waxwing.podMetadata" (list . "waxwing.jobLabels" (dict "checksum/policy" (toJson $policy | sha256sum))) | nindent 6 }}
     spec:
       {{- include "waxwing.pod" . | nindent 6 }}
       restartPolicy: Never
