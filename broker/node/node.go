@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"github.com/waxwing-mq/waxwing/broker"
+	"github.com/waxwing-mq/waxwing/broker/internal/authority"
 	"github.com/waxwing-mq/waxwing/broker/internal/issuer"
 	"github.com/waxwing-mq/waxwing/broker/internal/web"
 	"github.com/waxwing-mq/waxwing/cluster"
@@ -260,11 +261,11 @@ func (n *Node) info() cluster.NodeInfo {
 		CertUntil: n.identity.Status().NotAfter})
 }
 
-// acceptAfter is how long clients wait for a node that starts. Then they are told why it does not serve. Before that
-// their handshakes would be wasted, because the node has no ticket keys yet.
-const acceptAfter = 10 * time.Second
+// statusAfter is when a node that starts and finds no leader accepts clients, so that it can tell its status. Otherwise
+// it lets them wait, because their handshakes cannot be resumed until it has the ticket keys.
+const statusAfter = 3 * time.Second
 
-// openBroker makes the broker. It accepts clients after acceptAfter, or when accept is called.
+// openBroker makes the broker. It accepts clients when accept is called, or when they have waited long enough.
 func (n *Node) openBroker(background context.Context) (accept func(), err error) {
 	n.broker, err = broker.New(broker.Options{NodeID: n.options.ID, Version: n.options.Version,
 		AdvertiseClient: n.advertised, Issuer: n.issuer,
@@ -276,7 +277,9 @@ func (n *Node) openBroker(background context.Context) (accept func(), err error)
 	n.serving.Store(n.broker)
 	waiting, accept := context.WithCancel(background)
 	n.run("clients", func() error {
-		tick.Pause(waiting, acceptAfter)
+		if tick.Pause(waiting, statusAfter) && n.store.Replica.Status().Leader != "" {
+			tick.Pause(waiting, authority.StartPatience-statusAfter)
+		}
 		return n.broker.Serve(background, n.listeners.client)
 	})
 	return accept, nil

@@ -77,12 +77,17 @@ func TestStatusOfANodeThatStartsWithoutAMajority(t *testing.T) {
 		c.Kill("n3")
 
 		defer startLater(t, c, "n1")()
-		time.Sleep(15 * time.Second)
+		time.Sleep(time.Second)
+		asked := time.Now()
 		status, ok := askStatus(t, n1, "ops", "no_quorum").(*protocol.Cluster)
 		if !ok || status.Leader != "" || !strings.Contains(status.Advice, "1 of 3 voters") ||
 			!strings.Contains(status.Advice, "start n2, n3") {
 			t.Fatalf("status: %+v", status)
 		}
+		if took := time.Since(asked); took > 5*time.Second { // of these, 2 s are for the nodes that do not answer
+			t.Errorf("just after the start, the status takes %v", took)
+		}
+		time.Sleep(15 * time.Second)
 		get := func(name, path string) webtest.Response { return webtest.Dial(t, n1, name).Do("GET", path, "") }
 		get("ops", "/v1/cluster").Want(200, "start n2, n3")
 		get("ops", "/").Want(200, "start n2, n3")

@@ -57,6 +57,7 @@ type Authority struct {
 	err     atomic.Pointer[error] // why the policy in the state does not compile; nil = it does
 	revoked atomic.Uint64         // version of the revocation list that every connection was checked against
 
+	created   time.Time
 	begun     atomic.Bool               // see Begin
 	ready     chan struct{}             // closed at the first confirmation
 	confirmed atomic.Pointer[time.Time] // when the last confirmation was requested; nil = it does not count any more
@@ -73,7 +74,7 @@ type Authority struct {
 
 // New makes an authority that denies everything until Begin or CheckDisk.
 func New(o Options) *Authority {
-	a := &Authority{options: o, ready: make(chan struct{}), single: o.Replica.SingleNode()}
+	a := &Authority{options: o, created: time.Now(), ready: make(chan struct{}), single: o.Replica.SingleNode()}
 	a.policy.Store(policy.DenyAll(0))
 	a.renewLed()
 	return a

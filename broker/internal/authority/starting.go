@@ -1,6 +1,7 @@
 package authority
 
 import (
+	"context"
 	"fmt"
 	"time"
 
@@ -9,6 +10,9 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
+
+// StartPatience is how long clients wait for a node that starts. Then they are told why it does not serve.
+const StartPatience = 10 * time.Second
 
 // diskInterval is the least time between two reads of the log. One can take a second, and any client can cause it.
 const diskInterval = 5 * time.Second
@@ -33,10 +37,14 @@ func (a *Authority) Begin() {
 // Begun reports whether Begin has returned.
 func (a *Authority) Begun() bool { return a.begun.Load() }
 
-// Starting returns nil after Begin. Until then it returns the refusal for clients, which says what the node waits for.
-func (a *Authority) Starting() *request.Error {
-	if a.begun.Load() {
+// Await returns nil if the node serves clients, or else their refusal. It waits for a node that is about to serve,
+// or that has started less than StartPatience ago, at most until ctx ends.
+func (a *Authority) Await(ctx context.Context) *request.Error {
+	if (a.begun.Load() || time.Since(a.created) < StartPatience) && a.Ready(ctx) == nil && a.Valid() {
 		return nil
+	}
+	if a.begun.Load() {
+		return ErrNoQuorum
 	}
 	return notYet(a.options.Waiting())
 }

@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/authority"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/policy"
@@ -76,11 +75,7 @@ func (l *Lifetime) checkQuorum(ctx context.Context) *request.Error {
 	if l.statusOnly.Load() {
 		return a.CheckDisk(&l.caller.Peer)
 	}
-	fail := a.Starting()
-	if fail == nil && (a.Ready(ctx) != nil || !a.Valid()) {
-		return authority.ErrNoQuorum
-	}
-	return fail
+	return a.Await(ctx)
 }
 
 // Begin records that the session of an admitted caller starts.
