@@ -31,7 +31,7 @@ func WithoutFallback(ctx context.Context) context.Context {
 func (l *Links) Dial(ctx context.Context, node, address string, key Key) (*Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout+helloTimeout)
 	defer cancel()
-	d := &dial{links: l, node: node, key: key}
+	d := &dial{links: l, node: node, given: address, key: key}
 	addresses := []string{address}
 	if key.Purpose != protocol.PeerFence && ctx.Value(noFallback{}) == nil { // a fence goes to another cluster
 		addresses = l.addresses(node, address)
@@ -80,6 +80,7 @@ func (l *Links) rememberLocked(c *Conn) {
 type dial struct {
 	links   *Links
 	node    string
+	given   string // the caller's address; the others are fallbacks
 	key     Key
 	reached sync.Map // has each IP:PORT that has accepted a connection
 }
@@ -150,7 +151,7 @@ func (d *dial) at(ctx context.Context, address string) (*Conn, error) {
 		return nil, errReached
 	}
 	stop := context.AfterFunc(ctx, func() { raw.Close() })
-	c, err := d.links.hello(ctx, raw, d.node, d.key)
+	c, err := d.links.hello(ctx, raw, d.node, d.key, address != d.given)
 	if !stop() && err == nil {
 		c.Close()
 		err = context.Cause(ctx)

@@ -83,3 +83,15 @@ func TestDistantNodeGetsOneLink(t *testing.T) {
 		}
 	})
 }
+
+// TestEmptyTwinIsNoFallback: a node has moved far away, and its old host starts again with an empty folder.
+func TestEmptyTwinIsNoFallback(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *world) {
+		w.start("n2", func(o *peer.Options) { o.Cluster = func() string { return "" } })
+		n1 := w.start("n1", func(o *peer.Options) { o.Configured = []peer.Node{{ID: "n2", Address: "n2"}} })
+		if c, err := n1.Dial(t.Context(), "n2", "elsewhere", raftLinks); err == nil {
+			t.Errorf("reached %+v", c.Hello())
+		}
+		w.dial(n1, "n2") // at its recorded address, it has lost its disk
+	})
+}

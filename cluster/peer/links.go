@@ -374,8 +374,9 @@ func (l *Links) Shutdown(ctx context.Context) error {
 	}
 }
 
-// hello does the TLS handshake on a dialed connection, sends PEER_HELLO and waits for PEER_WELCOME.
-func (l *Links) hello(ctx context.Context, raw net.Conn, node string, key Key) (*Conn, error) {
+// hello does the TLS handshake on a dialed connection, sends PEER_HELLO and waits for PEER_WELCOME. At a
+// fallback address an empty node does not count: a host that the node has left may have started again.
+func (l *Links) hello(ctx context.Context, raw net.Conn, node string, key Key, fallback bool) (*Conn, error) {
 	guard := identity.Guard(raw)
 	t := tls.Client(guard, l.options.Identity.DialConfig(node))
 	if err := tlsHandshake(ctx, t); err != nil {
@@ -406,6 +407,9 @@ func (l *Links) hello(ctx context.Context, raw net.Conn, node string, key Key) (
 		Group: key.Group, Purpose: key.Purpose, Disk: w.Disk, Software: w.Software, Features: w.Features,
 		Client: w.Client, VersionMax: w.VersionMax, Bootstrap: w.Bootstrap, EncryptionKey: w.EncryptionKey,
 		Start: w.Start}
+	if fallback && IsEmpty(answer) {
+		return nil, errors.New("a node with this name and an empty data folder runs there")
+	}
 	if err := l.checkNode(&peer, answer); err != nil {
 		return nil, err
 	}
