@@ -13,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/renew"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -106,11 +107,19 @@ func (c *Client) renewCertificate(ctx context.Context) error {
 func (c *Client) renewBeforeDial(ctx context.Context) error {
 	ctx, cancel := share(ctx, 2)
 	defer cancel()
-	_, err := renew.IfDue(ctx, c.opts.CertFile, c.renewCertificate)
-	if err != nil && time.Now().After(c.source.Leaf().NotAfter) {
-		return fmt.Errorf("renew the expired certificate %s: %w", c.opts.CertFile, err)
+	expired := func() bool { return time.Now().After(c.source.Leaf().NotAfter) }
+	for wait := (backoff{}); ; {
+		_, err := renew.IfDue(ctx, c.opts.CertFile, c.renewCertificate)
+		if expired() {
+			err = cmp.Or(err, c.source.Reload()) // another process may have renewed it
+		}
+		if err == nil || !expired() {
+			return nil
+		}
+		if !errors.Is(err, renew.ErrBusy) || !tick.Pause(ctx, wait.next()) {
+			return fmt.Errorf("renew the expired certificate %s: %w", c.opts.CertFile, err)
+		}
 	}
-	return nil
 }
 
 func (c *Client) renewLoop(ctx context.Context) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"sync"
 	"testing"
 	"time"
 
@@ -112,6 +113,26 @@ func TestNoRenewalOfRevokedNodes(t *testing.T) {
 		wantError(t, client.Renew(t.Context(), nodes["identity"]), client.ErrRevoked)
 		wantError(t, client.Renew(t.Context(), nodes["key"]), client.ErrRevoked)
 		wantText(t, client.Renew(t.Context(), nodes["n3"]), "was removed")
+	})
+}
+
+// TestClientsShareAnExpiredCertificate: one of them renews it, and the others wait for that.
+func TestClientsShareAnExpiredCertificate(t *testing.T) {
+	withCluster(t, one, day, func(t *testing.T, c *issuingCluster) {
+		service := c.enrolled("orders")
+		time.Sleep(2 * time.Hour)
+		service.Renew = true
+		var all sync.WaitGroup
+		for range 8 {
+			all.Go(func() {
+				if conn, err := client.Dial(t.Context(), service); err != nil {
+					t.Error(err)
+				} else {
+					conn.Close(t.Context())
+				}
+			})
+		}
+		all.Wait()
 	})
 }
 
