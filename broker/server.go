@@ -168,7 +168,8 @@ func (s *Server) Run(ctx context.Context) error {
 // fails. It speaks TLS itself.
 func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	if !s.addListener(l) {
-		return l.Close()
+		l.Close() // its owner may have done so
+		return nil
 	}
 	err := accept.Loop(ctx, l, s.node.Logger, func(raw net.Conn) { s.admit(ctx, raw) })
 	if s.isClosing() || ctx.Err() != nil {

@@ -99,6 +99,9 @@ func TestStatusOfANodeThatStartsWithoutAMajority(t *testing.T) {
 			if m := askStatus(t, n1, name, "no_quorum"); brokertest.Code(m) != want {
 				t.Errorf("%s: got %+v, want %v", name, m, want)
 			}
+			if m, ok := askStatus(t, n1, name).(*protocol.Refused); !ok || strings.Contains(m.Text, "no leader") {
+				t.Errorf("%s learns what the node waits for: %+v", name, m)
+			}
 			for _, path := range []string{"/v1/cluster", "/readyz", "/metrics"} {
 				if r := get(name, path); r.Status != 401 && r.Status != 403 {
 					t.Errorf("%s gets %s: %+v", name, path, r)
@@ -119,7 +122,6 @@ func TestStatusOfANodeThatStartsWithoutAMajority(t *testing.T) {
 		c.Kill("n3")
 		time.Sleep(20 * time.Second)
 		get("next", "/readyz").Want(503, "[-] replica: no leader", "waxwing cluster status")
-
 	})
 }
 
@@ -227,4 +229,14 @@ func (b *lockedBuffer) take() string {
 	defer b.mu.Unlock()
 	defer b.text.Reset()
 	return b.text.String()
+}
+
+// TestStopBeforeClientsAreAccepted: the harness fails a test whose nodes log an error.
+func TestStopBeforeClientsAreAccepted(t *testing.T) {
+	c := brokertest.NewCluster(t, brokertest.Options{Nodes: 3})
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	defer cancel()
+	if _, err := c.Open(ctx, c.NodeOptions("n1")); err == nil {
+		t.Error("one node of three has started")
+	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -38,13 +39,18 @@ func (a *Authority) Begin() {
 func (a *Authority) Begun() bool { return a.begun.Load() }
 
 // Await returns nil if the node serves clients, or else their refusal. It waits for a node that is about to serve,
-// or that has started less than StartPatience ago, at most until ctx ends.
-func (a *Authority) Await(ctx context.Context) *request.Error {
+// or that has started less than StartPatience ago, at most until ctx ends. If the node has a policy, only a client
+// with the right observe learns what it waits for.
+func (a *Authority) Await(ctx context.Context, client *identity.Peer) *request.Error {
 	if (a.begun.Load() || time.Since(a.created) < StartPatience) && a.Ready(ctx) == nil && a.Valid() {
 		return nil
 	}
 	if a.begun.Load() {
 		return ErrNoQuorum
+	}
+	fail := a.CheckDisk(client)
+	if p := a.Policy(); p.Version() > 0 && (fail != nil || !p.For(string(client.Principal)).Has(policy.Observe).Allow) {
+		return ErrNoQuorum // also if it is revoked: the disk may be outdated
 	}
 	return notYet(a.options.Waiting())
 }

@@ -75,7 +75,7 @@ func (l *Lifetime) checkQuorum(ctx context.Context) *request.Error {
 	if l.statusOnly.Load() {
 		return a.CheckDisk(&l.caller.Peer)
 	}
-	return a.Await(ctx)
+	return a.Await(ctx, &l.caller.Peer)
 }
 
 // Begin records that the session of an admitted caller starts.
