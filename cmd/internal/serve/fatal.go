@@ -32,7 +32,7 @@ func fatalReason(err error) fatalError {
 	case errors.Is(err, format.ErrNewer):
 		return fatalError{cli.ExitNewer, "this program is too old for the data: start the node with a newer one"}
 	case errors.Is(err, keyring.ErrNoKey):
-		return fatalError{cli.ExitUsage, "an encryption key is missing: add it and start the node again"}
+		return fatalError{cli.ExitConfig, "an encryption key is missing: add it and start the node again"}
 	case durable.IsDiskFull(err):
 		return fatalError{cli.ExitFull, "the disk is full: free some space and start the node again"}
 	case errors.Is(err, cluster.ErrStalled):
@@ -52,7 +52,7 @@ func fatalReason(err error) fatalError {
 	case errors.Is(err, storage.ErrFailed):
 		return fatalError{cli.ExitStorage, "writing a segment failed: the next start writes it again from the raft log"}
 	}
-	return fatalError{cli.ExitRaftLog, "writing the raft log failed: the next start reads the log again"}
+	return fatalError{cli.ExitRaftLog, "the raft log cannot be written or applied: the next start reads it again"}
 }
 
 // logTimeout limits how long writing the last log line may take: the reader of the log may hang, too.
@@ -120,6 +120,8 @@ func StartError(err error) error {
 		return &cli.ExitError{Code: cli.ExitRemoved, Err: err}
 	}
 	switch r := fatalReason(err); {
+	case r.code == cli.ExitConfig: // which main makes of it for serve
+		return &cli.ExitError{Code: cli.ExitUsage, Err: err}
 	case r.code != cli.ExitRaftLog:
 		return &cli.ExitError{Code: r.code, Err: err}
 	case errors.Is(err, syscall.EIO), errors.Is(err, syscall.EROFS), errors.Is(err, cluster.ErrFailed):

@@ -18,6 +18,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/internal/keyring"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
@@ -35,6 +36,7 @@ func TestStopCodes(t *testing.T) {
 		{fmt.Errorf("raft log: read entry 5: %w: %w", cluster.ErrDiskUnreadable, syscall.EIO), 74},
 		{fmt.Errorf("raft log: read entry 5: %w", cluster.ErrCorrupt), 74},
 		{datadir.ErrOutdated, 74},
+		{keyring.ErrNoKey, 78},
 		{fmt.Errorf("%w: seal segment 1: %w", storage.ErrFailed, storage.ErrCorrupt), 74},
 		{fmt.Errorf("raft log: next file: %w", syscall.ENOSPC), 75},
 		{fmt.Errorf("raft log: read entry 5: %w: %w", cluster.ErrDiskUnreadable, syscall.ENOMEM), 70},
