@@ -100,6 +100,7 @@ func skipEntry(a *cli.App, dir string, keys *keyring.Ring, index uint64) (err er
 	if err := e.Skip(cli.Operator()); err != nil {
 		return err
 	}
+	a.AuditOffline(dir, e.Node, "storage skip-entry", fmt.Sprintf("entry %d, sha256 %s", index, j.SHA256), nil)
 	a.Infof("node %s will skip entry %d; run the same command on every other node before any of them starts", e.Node,
 		index)
 	return nil
