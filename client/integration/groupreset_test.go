@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/test/brokertest"
+	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
 // TestGroupReset: a plan says what a reset would do and changes nothing; the reset does it once, and the group goes on
@@ -98,5 +100,22 @@ func TestGroupAlter(t *testing.T) {
 	}
 	if _, err := c.Groups().Alter(t.Context(), "billing", client.GroupSpec{}); err == nil {
 		t.Error("nothing to change: no error")
+	}
+}
+
+func TestTooManyOwnPositions(t *testing.T) {
+	lane.Slow(t)
+	c := dialNode(t, nodeOptions(brokertest.Start(t, brokertest.Options{}), "orders"))
+	const partitions = 3_334
+	for _, name := range []string{"t.a", "t.b", "t.c"} {
+		check(t, errOf(c.Topics().Create(t.Context(), name, client.TopicSpec{Partitions: partitions})))
+		for i := range uint32(2 * partitions) {
+			c.PublishAsync(t.Context(), name, client.Record{}, client.ToPartition(i/2))
+		}
+	}
+	check(t, c.Flush(t.Context()))
+	_, err := c.Groups().Create(t.Context(), "g", client.GroupSpec{Topics: []string{"t.*"}}, client.Tail(1))
+	if !errors.Is(err, client.ErrLimit) {
+		t.Errorf("got %v, want ErrLimit", err)
 	}
 }

@@ -130,7 +130,7 @@ func (m *Metrics) startAtZero() {
 	}
 	start(m.Limits, countedLimits...)
 	start(m.Handshakes, "full", "resumed")
-	start(m.Scheduled, "delivered", "held", "dropped")
+	start(m.Scheduled, "delivered", "held")
 	start(m.Transactions, "committed", "aborted", "fenced", "timeout", "revoked", "denied", "admin")
 	start(m.Calls, "answered", "failed")
 	start(m.Refusals, "limit_"+string(accept.ErrAtOnce), "limit_"+string(accept.ErrPerSecond))

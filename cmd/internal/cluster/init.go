@@ -41,7 +41,7 @@ func newClusterInit(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "init DIR HOST... --trust-domain NAME",
 		Short: "Write the certificates and the configuration of a new cluster: a folder for each host",
 		Long: `Write the certificates and the configuration of a new cluster into the new folder DIR. A HOST is the
-DNS name or IP address by which nodes and clients reach a machine. Name 1, 3 or 5 of them.
+DNS name or IP address by which nodes and clients reach a machine. Name an odd number, usually 3.
 
   DIR/hosts/HOST   copy its content to /etc/waxwing on that host
   DIR/admin        the only identity with rights; use it with WAXWING_CONFIG_DIR=DIR/admin
