@@ -25,12 +25,12 @@ func TestOptionsFromEnvAndContext(t *testing.T) {
 		}
 	}
 	check(t, os.WriteFile(filepath.Join(dir, "contexts.json"), []byte(`{"version": 1, "current": "shop", "contexts": {
-		"shop": {"servers": ["a:1"], "cert": "c", "key": "k", "ca": "r", "server_name": "n", "server_trust_domain": "d"},
+		"shop": {"servers": ["a:1"], "cert": "c", "key": "/k", "ca": "/r", "server_name": "n", "server_trust_domain": "d"},
 		"spire": {"servers": ["a:1"], "workload_api": "unix:///agent"}}}`), 0o600))
 	t.Setenv("WAXWING_SERVER", "b, c:2")
 	t.Setenv("WAXWING_KEY_MODE", "any")
-	want := client.Options{Servers: []string{"a:1"}, CertFile: "c", KeyFile: "k", CAFile: "r", ServerName: "n",
-		TrustDomain: "d"}
+	want := client.Options{Servers: []string{"a:1"}, CertFile: filepath.Join(dir, "c"), KeyFile: "/k", CAFile: "/r",
+		ServerName: "n", TrustDomain: "d"}
 	if got, err := client.OptionsFromContext(""); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("context: %+v, %v", got, err)
 	}

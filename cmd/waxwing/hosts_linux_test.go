@@ -39,7 +39,8 @@ type machine struct {
 
 // machineScript prepares a machine, and keeps it until its input ends. Its arguments are an empty folder, the program
 // and the folder of stand-ins.
-const machineScript = `mount --make-rprivate /
+const machineScript = `umask 022 # a command that another test runs in this process may have changed it
+mount --make-rprivate /
 mount -t tmpfs tmpfs "$1"
 for dir in etc usr; do
   mkdir "$1/$dir" "$1/$dir.work"
@@ -52,8 +53,7 @@ echo nameserver 10.7.0.250 >/etc/resolv.conf
 echo 127.0.0.1 localhost >/etc/hosts
 echo hosts: files dns >/etc/nsswitch.conf
 install "$3"/* /usr/local/bin
-touch /usr/local/bin/waxwing
-mount --bind "$2" /usr/local/bin/waxwing
+install "$2" /usr/local/bin/waxwing
 ip link set lo up
 echo ready
 exec cat`
@@ -183,7 +183,7 @@ func (s *machines) serveDNS() {
 func (m *machine) try(script string) (string, error) {
 	project, _ := filepath.Abs("../..")
 	c := m.command("nsenter", "-t", fmt.Sprint(m.pid), "-n", "-m", "-p", "sh", "-ec",
-		`cd "$MACHINES/.."; unset WAXWING_CONFIG_DIR TMPDIR; `+m.prelude+script)
+		`umask 022; cd "$MACHINES/.."; unset WAXWING_CONFIG_DIR TMPDIR; `+m.prelude+script)
 	c.Env = append(c.Env, "PROJECT="+project, "MACHINES="+m.path("machines"), "HOME=/run",
 		"PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin")
 	var stderr strings.Builder

@@ -10,7 +10,8 @@ RUN CGO_ENABLED=0 go build -trimpath -ldflags '-s -w' -o /waxwing ./cmd/waxwing
 RUN go run -C deploy/release . notices >/THIRD_PARTY_NOTICES
 
 FROM scratch
-COPY --from=build /waxwing /src/LICENSE /THIRD_PARTY_NOTICES /
+COPY --from=build /src/LICENSE /THIRD_PARTY_NOTICES /
+COPY --from=build /waxwing /waxwing
 # A named volume takes over the owner and mode of the folder it covers.
 COPY --chown=65532:65532 deploy/docker/empty /data
 COPY --chown=65532:65532 deploy/docker/empty /ca
