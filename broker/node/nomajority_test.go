@@ -233,6 +233,7 @@ func (b *lockedBuffer) take() string {
 
 // TestStopBeforeClientsAreAccepted: the harness fails a test whose nodes log an error.
 func TestStopBeforeClientsAreAccepted(t *testing.T) {
+	lane.Slow(t)
 	c := brokertest.NewCluster(t, brokertest.Options{Nodes: 3})
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
