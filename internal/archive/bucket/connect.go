@@ -10,6 +10,7 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"net/url"
@@ -65,7 +66,8 @@ func openS3(u *url.URL) (*s3, error) {
 	}
 	s.md5 = checksum == "md5"
 	s.client, err = minio.NewCore(base.Host, &minio.Options{Secure: base.Scheme == "https", Region: s.region,
-		BucketLookup: style, Creds: credentials.New(&chain{}), Transport: realLists{newTransport(timeout)}, MaxRetries: 3})
+		BucketLookup: style, Creds: credentials.New(&chain{}), MaxRetries: 3,
+		Transport: realLists{readableLocks{newTransport(timeout)}}})
 	if err != nil {
 		return nil, errors.New("the endpoint's host is neither a name nor an address")
 	}
@@ -117,6 +119,23 @@ func (t realLists) RoundTrip(r *http.Request) (*http.Response, error) {
 		return nil, errors.Join(errors.New("the answer is not that of an S3 store"), answer.Body.Close())
 	}
 	answer.Body = readCloser{body, answer.Body}
+	return answer, nil
+}
+
+// readableLocks renames the element in which versitygw tells an object's lock. minio-go knows only Amazon's name.
+type readableLocks struct{ http.RoundTripper }
+
+func (t readableLocks) RoundTrip(r *http.Request) (*http.Response, error) {
+	answer, err := t.RoundTripper.RoundTrip(r)
+	if err != nil || answer.StatusCode != http.StatusOK || !r.URL.Query().Has("retention") {
+		return answer, err
+	}
+	text, err := io.ReadAll(io.LimitReader(answer.Body, 64<<10))
+	if err = errors.Join(err, answer.Body.Close()); err != nil {
+		return nil, err
+	}
+	text = bytes.ReplaceAll(text, []byte("ObjectLockRetention"), []byte("Retention"))
+	answer.Body, answer.ContentLength = io.NopCloser(bytes.NewReader(text)), int64(len(text))
 	return answer, nil
 }
 

@@ -14,7 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/archive/bucket"
 )
 
-// The answers are those that Amazon documents. test/s3 asks a real server.
+// The answers are those that Amazon documents, and one of versitygw 1.8. test/s3 asks a real server.
 func TestOnlyLocksThatAreTooShortAreExtended(t *testing.T) {
 	t.Setenv("AWS_ACCESS_KEY_ID", "id")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
@@ -29,7 +29,7 @@ func TestOnlyLocksThatAreTooShortAreExtended(t *testing.T) {
 			refuse(http.StatusNotFound, "ObjectLockConfigurationNotFoundError")
 		case name == "forbidden":
 			refuse(http.StatusForbidden, "AccessDenied")
-		case name == "locked":
+		case name == "locked", name == "versitygw":
 			fmt.Fprint(w, "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention>"+
 				"<Mode>COMPLIANCE</Mode><Days>7</Days></DefaultRetention></Rule></ObjectLockConfiguration>")
 		case name == "missing":
@@ -42,12 +42,16 @@ func TestOnlyLocksThatAreTooShortAreExtended(t *testing.T) {
 			refuse(http.StatusNotFound, "NoSuchObjectLockConfiguration")
 		default:
 			until := time.Now().AddDate(0, 0, map[string]int{"short": 7, "long": 8}[name])
-			fmt.Fprintf(w, "<Retention><Mode>GOVERNANCE</Mode><RetainUntilDate>%s</RetainUntilDate></Retention>",
-				until.Format(time.RFC3339))
+			element := "Retention"
+			if strings.HasPrefix(r.URL.Path, "/versitygw/") {
+				element = "ObjectLockRetention"
+			}
+			fmt.Fprintf(w, "<%s><Mode>GOVERNANCE</Mode><RetainUntilDate>%s</RetainUntilDate></%[1]s>",
+				element, until.Format(time.RFC3339))
 		}
 	}))
 	defer store.Close()
-	for _, name := range []string{"plain", "forbidden", "locked"} {
+	for _, name := range []string{"plain", "forbidden", "locked", "versitygw"} {
 		b := open(t, "s3://"+name+"?endpoint="+store.URL).(bucket.Locker)
 		err := b.ExtendLocks(t.Context(), []string{"missing", "short", "long", "unlocked"}, 12*time.Hour)
 		if (err != nil) != (name == "forbidden") {
@@ -59,7 +63,7 @@ func TestOnlyLocksThatAreTooShortAreExtended(t *testing.T) {
 	for name := range extended {
 		got = append(got, name)
 	}
-	if want := []string{"short GOVERNANCE", "unlocked COMPLIANCE"}; !slices.Equal(got, want) {
+	if want := slices.Repeat([]string{"short GOVERNANCE", "unlocked COMPLIANCE"}, 2); !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
