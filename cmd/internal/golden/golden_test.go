@@ -39,6 +39,8 @@ var files = []struct {
 	{"frames.log", checkFrames, []format.Format{format.Wire, format.PeerLink}},
 	{"listing.bin", checkListing, []format.Format{format.PeerLink}},
 	{"fence.json", checkFence, []format.Format{format.Wire}},
+	{"policy-reset.json", checkPolicyReset, []format.Format{format.DataFolder}},
+	{"revocation-reset.json", checkRevocationReset, []format.Format{format.DataFolder}},
 	{"enrolment.token", checkToken, []format.Format{format.Token}},
 	{"session-go.json", native.check, []format.Format{format.Wire}},
 	{"session-plain.json", native.check, []format.Format{format.Wire}},

@@ -5,12 +5,14 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
+	"os"
 	"path/filepath"
 	"reflect"
 	"regexp"
 	"strings"
 	"testing"
 
+	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/config"
 	"github.com/waxwing-mq/waxwing/identity"
@@ -65,6 +67,44 @@ func writeSmallFiles(t *testing.T, to string) {
 	fence := protocol.Fence{Old: "old", New: "new", Epoch: 2, Signer: signer.Bytes()}
 	fence.Signature = must(signer.Sign(fence.Statement()))
 	save(to, "fence.json", must(json.Marshal(fence)))
+
+	d := must(datadir.LockOnly(to))
+	check(d.SetPolicyReset(&datadir.PolicyReset{Document: dataKeys().NewCipher().SealFile([]byte(resetPolicy)),
+		Replaces: new(uint64(7))}))
+	check(d.SetRevocationReset(&revocationReset))
+	check(d.Close())
+	check(os.Remove(filepath.Join(to, datadir.LockFile)))
+}
+
+const resetPolicy = "version: 1\n"
+
+var revocationReset = datadir.RevocationReset{SinceMs: 1, UntilMs: 2,
+	Revoke: protocol.Revocation{Serial: "1f", Issuer: "CN=issuing", Reason: "stolen"}}
+
+// folderWith returns a data folder that has nothing but a copy of the file.
+func folderWith(t *testing.T, file string) *datadir.Dir {
+	dir := t.TempDir()
+	save(dir, filepath.Base(file), read(file))
+	d := must(datadir.LockOnly(dir))
+	t.Cleanup(func() { check(d.Close()) })
+	return d
+}
+
+// checkPolicyReset: the node that finds a reset may run a later release than the command that has left it.
+func checkPolicyReset(t *testing.T, file string) {
+	got, err := folderWith(t, file).PolicyReset()
+	if err != nil || got == nil || got.Replaces == nil || *got.Replaces != 7 {
+		t.Fatalf("the reset is read as %+v: %v", got, err)
+	}
+	if document, _, err := dataKeys().OpenFile(got.Document); err != nil || string(document) != resetPolicy {
+		t.Errorf("the policy is read as %q: %v", document, err)
+	}
+}
+
+func checkRevocationReset(t *testing.T, file string) {
+	if got, err := folderWith(t, file).RevocationReset(); err != nil || got == nil || *got != revocationReset {
+		t.Errorf("the reset is read as %+v: %v", got, err)
+	}
 }
 
 func checkToken(t *testing.T, file string) {

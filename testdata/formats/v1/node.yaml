@@ -26,7 +26,7 @@ listen:
   # kafka: 0.0.0.0:9093
 
 advertise:
-  # HOST:PORT at which clients reach this node (default: listen.client). (WAXWING_ADVERTISE_CLIENT)
+  # HOST:PORT at which clients reach this node (default: listen.client; if that has no host, the node's host in cluster.join or in its certificate). (WAXWING_ADVERTISE_CLIENT)
   # client: node-1.example.org:7420
   # HOST:PORT at which other nodes reach this node. (WAXWING_ADVERTISE_PEER)
   # peer: node-1.example.org:7421
