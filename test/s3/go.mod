@@ -11,7 +11,7 @@ require (
 	github.com/hashicorp/raft v1.8.0
 	github.com/hashicorp/raft-wal v0.4.1
 	github.com/minio/minio-go/v7 v7.4.1
-	github.com/waxwing-mq/waxwing v0.1.0-rc.1
+	github.com/waxwing-mq/waxwing v0.1.0
 )
 
 require (
