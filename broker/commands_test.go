@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/test/brokertest"
@@ -61,7 +62,7 @@ func commandFrames(r *brokertest.Raw) []protocol.Message {
 			Reason: "lost"}},
 		&protocol.PolicyApply{Expect: 1, Document: []byte(brokertest.Policy)},
 		&protocol.ScheduleCancel{ID: first},
-		&protocol.UpgradeFinalize{Version: 1},
+		&protocol.UpgradeFinalize{Version: uint8(format.Latest)},
 		&protocol.GroupDelete{Name: "filtered"},
 		&protocol.TopicDelete{Name: "elsewhere"},
 	}

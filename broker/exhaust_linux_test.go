@@ -32,6 +32,7 @@ import (
 	webapi "github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/archive"
 	"github.com/waxwing-mq/waxwing/internal/probe"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -136,14 +137,18 @@ func largestNative(t *testing.T, k protocol.Kind, i int) protocol.Message {
 }
 
 func nativeRow(t *testing.T, k protocol.Kind) row {
-	return row{k.String(), broker.KeepsOf(k), func(ctx context.Context, s *siege, conf *tls.Config) func(int) error {
+	return nativeRowOf(k.String(), k, func(i int) protocol.Message { return largestNative(t, k, i) })
+}
+
+func nativeRowOf(name string, k protocol.Kind, nth func(int) protocol.Message) row {
+	return row{name, broker.KeepsOf(k), func(ctx context.Context, s *siege, conf *tls.Config) func(int) error {
 		conf.NextProtos = []string{identity.ALPNClient}
 		conn := s.connect(ctx, s.Process("n1").Ready.Client, conf)
 		conn.Write(protocol.AppendFrame(nil, &protocol.Hello{Versions: []uint64{protocol.Version}}, 1))
 		frames := protocol.NewFrameReader(conn, 32<<20)
 		return func(i int) error {
 			id := uint64(i + 2)
-			_, err := conn.Write(protocol.AppendFrame(nil, largestNative(t, k, i), id))
+			_, err := conn.Write(protocol.AppendFrame(nil, nth(i), id))
 			if answer, isFree := free[k]; isFree && answer == 0 {
 				return err
 			}
@@ -201,10 +206,14 @@ func validKafka(q kmsg.Request, i int) kmsg.Request {
 }
 
 func kafkaRow(c kafkaapi.Call) row {
-	return row{"Kafka " + c.Key.Name(), c.Keeps, func(ctx context.Context, s *siege, conf *tls.Config) func(int) error {
+	return kafkaRowOf(c.Key.Name(), c.Keeps, func(i int) kmsg.Request { return largestKafka(c, i) })
+}
+
+func kafkaRowOf(name string, keeps request.Keeps, nth func(int) kmsg.Request) row {
+	return row{"Kafka " + name, keeps, func(ctx context.Context, s *siege, conf *tls.Config) func(int) error {
 		conn := s.connect(ctx, s.Process("n1").Ready.Kafka, conf)
 		return func(i int) error {
-			q := largestKafka(c, i)
+			q := nth(i)
 			_, err := conn.Write(kafkatest.Frame(q, 0))
 			if err == nil {
 				_, err = probe.ReadAnswer(conn, q.ResponseKind())
@@ -345,17 +354,21 @@ func (s *siege) changesBy(who string) int {
 func TestNoTenantExhaustsANode(t *testing.T) {
 	lane.Need(t, 2, "starts a node in a cgroup")
 	cgroup, dir := processtest.NewCgroup(t, 256<<20), t.TempDir()
+	_, recipient, err := archive.GenerateKey()
+	noError(t, err)
 	ctx, stop := context.WithCancelCause(t.Context())
 	s := &siege{t: t, ctx: ctx, dir: dir, cgroup: cgroup, changes: 1,
 		Cluster: processtest.New(t, processtest.Options{HTTPS: true, Kafka: true,
 			Binary: processtest.Build(t), Dir: dir, Policy: []byte(tenantsPolicy), Settings: map[string]string{
 				"limits.failures_per_second": "1000000",
+				"archive.url":                "file://" + t.TempDir(),
+				"archive.recipients":         recipient,
 				"storage.segment_bytes":      "16MiB"}})}
 	node := s.SpawnWith("n1", cgroup.Options())
 	go func() { <-node.Done(); stop(errors.New("the node has ended")) }()
 	s.must("start", s.AwaitReady(ctx, "n1"))
 	s.admin, s.good = s.dial("admin"), s.dial(victim)
-	_, err := s.good.Topics().Create(ctx, "good.jobs", client.TopicSpec{MaxRecords: 10})
+	_, err = s.good.Topics().Create(ctx, "good.jobs", client.TopicSpec{MaxRecords: 10})
 	s.must("create", err)
 	_, err = s.good.Groups().Create(ctx, "good.workers", client.GroupSpec{Topics: []string{"good.jobs"}},
 		client.Earliest())
@@ -363,6 +376,7 @@ func TestNoTenantExhaustsANode(t *testing.T) {
 	_, err = s.dial(evil).Topics().Create(ctx, evilTopic, client.TopicSpec{Partitions: evilPartitions})
 	s.must("create", err)
 
+	s.tryOldRecords()
 	rows := allRows(t)
 	firstRemoval := slices.IndexFunc(rows, func(r row) bool { return r.phase() == removing })
 	for _, r := range rows[:firstRemoval] {
@@ -403,6 +417,50 @@ func (s *siege) try(r row) {
 	if r.keeps&request.KeepsLog == 0 && logged >= times/2 || r.keeps&request.KeepsAudit == 0 && changes > 0 {
 		s.t.Errorf("%s keeps more than it declares: %d commands, and %d changes", r.name, logged, changes)
 	}
+}
+
+// tryOldRecords lets the tenant read, in all protocols, from more partitions in the bucket than fit into the memory.
+func (s *siege) tryOldRecords() {
+	const name, partitions = "unlimited.evil", 300
+	_, err := s.admin.Topics().Create(s.ctx, name, client.TopicSpec{Partitions: partitions, Tiered: true,
+		LocalAge: time.Second})
+	s.must("create", err)
+	tenant, began := s.dial(evil), time.Now()
+	for i := range uint32(partitions) {
+		_, err := tenant.Publish(s.ctx, name, client.Record{Body: []byte(largestBody())}, client.ToPartition(i))
+		s.must("publish", err)
+	}
+	for range tick.NowAndEvery(s.ctx, 100*time.Millisecond) {
+		info, err := s.admin.Topics().Get(s.ctx, name)
+		if s.must("offload", err); info.Bytes == 0 {
+			break
+		}
+	}
+	fetch := kmsg.NewPtrFetchRequest()
+	fetch.Version, fetch.Topics = 12, []kmsg.FetchRequestTopic{{Topic: name}}
+	search := &kmsg.ListOffsetsRequest{Version: 7, Topics: []kmsg.ListOffsetsRequestTopic{{Topic: name}}}
+	for p := range int32(partitions) {
+		fetch.Topics[0].Partitions = append(fetch.Topics[0].Partitions, kmsg.FetchRequestTopicPartition{Partition: p,
+			CurrentLeaderEpoch: -1, PartitionMaxBytes: 1 << 30})
+		search.Topics[0].Partitions = append(search.Topics[0].Partitions, kmsg.ListOffsetsRequestTopicPartition{
+			Partition: p, CurrentLeaderEpoch: -1, Timestamp: began.UnixMilli()})
+	}
+	read := webapi.Call{Name: "old records", Method: "GET", Path: "/v1/topics/" + name + "/records"}
+	for _, r := range []row{
+		kafkaRowOf("old Fetch", request.KeepsMemory, func(int) kmsg.Request { return fetch }),
+		kafkaRowOf("old ListOffsets", request.KeepsMemory, func(int) kmsg.Request { return search }),
+		nativeRowOf("old SUBSCRIBE", protocol.KindSubscribe, func(i int) protocol.Message {
+			return &protocol.Subscribe{Sub: uint64(i + 1), Patterns: []string{name}, Start: protocol.StartTime,
+				Value: began.UnixMilli(), CreditBytes: 1 << 30, CreditRecords: 1 << 30}
+		}),
+		webRow(read),
+	} {
+		before := s.metric("waxwing_tier_downloaded_bytes_total")
+		if s.try(r); s.metric("waxwing_tier_downloaded_bytes_total") == before {
+			s.t.Errorf("%s has not reached the bucket", r.name)
+		}
+	}
+	s.must("delete", s.admin.Topics().Delete(s.ctx, name))
 }
 
 // wantLevelDisk repeats the requests that write records, until a round of them adds next to nothing.

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/internal/setting"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/brokertest"
@@ -17,8 +18,9 @@ func TestSettingOfTheNextClusterVersion(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	added.Since++
-	t.Cleanup(func() { added.Since-- })
+	since := added.Since
+	added.Since = format.Latest + 1
+	t.Cleanup(func() { added.Since = since })
 	c := brokertest.Start(t, brokertest.Options{}).Dial(t, "admin")
 	c.Request(&protocol.TopicCreate{Name: "a"})
 	current := c.Request(&protocol.PolicyGet{}).(*protocol.Policy)

@@ -23,6 +23,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/web"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/internal/audit"
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -166,7 +167,7 @@ func sameOperations(t *testing.T) []sameOperation {
 		{"removeMember", &protocol.MemberRemove{Node: "n4"}, nil, ""},
 		{"transferLeader", &protocol.LeaderTransfer{Node: "n2"}, nil, ""},
 		{"acceptClock", &protocol.ClockAccept{}, nil, ""},
-		{"finalizeUpgrade", &protocol.UpgradeFinalize{Version: 1}, nil, ""},
+		{"finalizeUpgrade", &protocol.UpgradeFinalize{Version: uint8(format.Latest)}, nil, ""},
 		{"getStorage", &protocol.StorageStatus{}, &kmsg.DescribeLogDirsRequest{}, "see sizes on the disk"},
 		{"listExtents", &protocol.StorageExtents{Segment: "1"}, nil, ""},
 		{"verifySegment", &protocol.StorageVerify{Segment: "1"}, nil, ""},

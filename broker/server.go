@@ -28,7 +28,6 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/accept"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/storage"
 )
 
 // Options are the parts of a node that the broker works with.
@@ -37,7 +36,6 @@ type Options struct {
 	Version         string // of the program, told to clients
 	AdvertiseClient string // HOST:PORT by which clients reach this node
 	Replica         *cluster.Replica
-	Log             *storage.Log
 	Identity        *identity.Source
 	Issuer          *issuer.Issuer // required if Identity has the option Issues
 	Limits          session.Limits // zero = session.DefaultLimits
@@ -71,11 +69,12 @@ func New(o Options) (*Server, error) {
 	}
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	o.Audit = cmp.Or(o.Audit, slog.New(slog.DiscardHandler))
-	n := &session.Node{ID: o.NodeID, Version: o.Version, Replica: o.Replica, Store: o.Log, Identity: o.Identity,
-		Limits: o.Limits, Accounts: session.NewAccounts(o.Limits, o.Registerer),
+	n := &session.Node{ID: o.NodeID, Version: o.Version, Replica: o.Replica, Store: o.Replica.Records(),
+		Identity: o.Identity,
+		Limits:   o.Limits, Accounts: session.NewAccounts(o.Limits, o.Registerer),
 		Snapshots: make(chan struct{}, manage.SnapshotsMax),
 		Issuer:    o.Issuer, Handshakes: session.NewHandshakes(o.Limits), Compressors: session.NewCompressors(),
-		Usage: quota.NewUsage(), Storage: &quota.Storage{View: o.Replica.View, Log: o.Log},
+		Usage: quota.NewUsage(), Storage: &quota.Storage{View: o.Replica.View, Log: o.Replica.Records()},
 		Logger: o.Logger, LogLimiter: &session.LogLimiter{}, Audit: o.Audit}
 	n.Unpacked.BytesMax = o.Limits.MemoryBytes / 64
 	s := &Server{
@@ -91,7 +90,7 @@ func New(o Options) (*Server, error) {
 			n.Groups.Refresh(view)
 			s.calls.Recheck()
 		}})
-	n.Groups = group.New(group.Options{NodeID: o.NodeID, Replica: o.Replica, Store: o.Log, Authority: n.Authority,
+	n.Groups = group.New(group.Options{NodeID: o.NodeID, Replica: o.Replica, Store: n.Store, Authority: n.Authority,
 		Identity: o.Identity, Quotas: n.Storage, Logger: o.Logger, Connected: n.WakeStreams,
 		Share:  n.Accounts.GroupShare,
 		Failed: func(fail *request.Error) { n.Metrics.Failed(fail) }})

@@ -34,6 +34,7 @@ bindings:
   - identity: spiffe://test.example/client/evil
     allow:
       - {verbs: [publish, subscribe, consume, manage], topics: ["evil.>"], groups: ["evil.>"]}
+      - {verbs: [publish, subscribe], topics: [unlimited.evil]}
       - {verbs: [transact], transactional_ids: ["evil.>"]}
   - identity: spiffe://test.example/client/good
     allow: [{verbs: [publish, consume, manage], topics: ["good.>"], groups: ["good.>"]}]

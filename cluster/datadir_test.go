@@ -16,7 +16,7 @@ import (
 
 func TestLockRefuses(t *testing.T) {
 	for name, c := range map[string]struct{ meta, want string }{
-		"newer format": {`{"version":2,"node":"n1"}`, "newer waxwing"},
+		"newer format": {`{"version":200,"node":"n1"}`, "newer waxwing"},
 		"other node":   {`{"version":1,"node":"n2","disk":"D"}`, `belongs to node "n2"`},
 		"no disk":      {`{"version":1,"node":"n1"}`, "names no disk"},
 		"no version":   {`{"node":"n1"}`, "format version 0"},

@@ -279,10 +279,10 @@ func (f *fsm) restoreFrom(h storage.Head) error {
 	return nil
 }
 
-// rangesOf returns the first and the next offset of each partition.
+// rangesOf returns the first local and the next offset of each partition.
 func rangesOf(view *state.View) (list []storage.PartitionRange) {
 	for p := range view.Partitions() {
-		list = append(list, storage.PartitionRange{Partition: p.ID, Low: p.Low, Next: p.Next})
+		list = append(list, storage.PartitionRange{Partition: p.ID, Low: p.Local(), Next: p.Next})
 	}
 	return list
 }

@@ -12,7 +12,7 @@ import (
 // FuzzNodeFile (P-04): a data folder with any node.json is refused, or belongs to the node that the file names.
 func FuzzNodeFile(f *testing.F) {
 	seeds := []string{`{"version":1,"node":"n1","disk":"D","parts":["raft","storage"]}`, `{"version":1,"node":"n1"}`,
-		`{"version":1,"node":"n2","disk":"D"}`, `{"version":2,"node":"n1"}`, `{"version":0}`, `{`, ``, `null`, `[1]`,
+		`{"version":1,"node":"n2","disk":"D"}`, `{"version":200,"node":"n1"}`, `{"version":0}`, `{`, ``, `null`, `[1]`,
 		`{"version":1e99}`}
 	if len(seeds) != 10 {
 		f.Fatalf("%d seeds", len(seeds))

@@ -3,6 +3,7 @@ package cluster_test
 import (
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -78,7 +79,7 @@ func TestU04MixedCluster(t *testing.T) {
 			}
 		}
 		n.fill(t, p, 0, 20)
-		refused(": node n3 runs a program that knows only version 1, so upgrade it", f.ids...)
+		refused(fmt.Sprintf(": node n3 runs a program that knows only version %d, so upgrade it", format.Latest), f.ids...)
 		f.stop("n3")
 		f.start("n3", upgraded)
 		f.ready(f.ids...).fill(t, p, 20, 40)

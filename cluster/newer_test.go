@@ -36,32 +36,32 @@ func TestU02NewerFormats(t *testing.T) {
 	}{
 		"node.json": {func(t *testing.T, dir string) {
 			edit(t, filepath.Join(dir, "node.json"), func(b []byte) []byte {
-				return bytes.Replace(b, []byte(`"version":1`), []byte(`"version":2`), 1)
+				return bytes.Replace(b, fmt.Appendf(nil, `"version":%d`, format.Latest), []byte(`"version":9`), 1)
 			})
-		}, "node.json: data folder format version 2, this program knows 1", false},
+		}, "node.json: " + unknown(format.DataFolder), false},
 		"raft/START": {func(t *testing.T, dir string) {
-			edit(t, filepath.Join(dir, "raft", "START"), func(b []byte) []byte { return append([]byte("2"), b[1:]...) })
-		}, "START: data folder format version 2, this program knows 1", false},
+			edit(t, filepath.Join(dir, "raft", "START"), func(b []byte) []byte { return append([]byte("9"), b[1:]...) })
+		}, "START: " + unknown(format.DataFolder), false},
 		"SEALED of the newest segment": {func(t *testing.T, dir string) {
 			edit(t, slices.Max(sealedFiles(t, dir)), newer)
-		}, "segment format version 2, this program knows 1: a newer waxwing wrote it", false},
+		}, unknown(format.Segment), false},
 		"SEALED of a merged segment": {func(t *testing.T, dir string) {
 			edit(t, sealedFiles(t, dir)[0], newer)
-		}, "segment format version 2, this program knows 1: a newer waxwing wrote it", false},
+		}, unknown(format.Segment), false},
 		"MANIFEST": {func(t *testing.T, dir string) {
 			edit(t, filepath.Join(dir, "storage", "MANIFEST"), newer)
-		}, "manifest format version 2, this program knows 1", false},
+		}, unknown(format.Manifest), false},
 		"raft/META": {func(t *testing.T, dir string) {
 			edit(t, filepath.Join(dir, "raft", "META"), newer)
-		}, "version 2", false},
+		}, unknown(format.DataFolder), false},
 		"raft/MARK": {func(t *testing.T, dir string) {
 			edit(t, filepath.Join(dir, "raft", "MARK"), newer)
-		}, "version 2", false},
+		}, unknown(format.DataFolder), false},
 		"an entry of the raft log": {func(t *testing.T, dir string) { newerEntry(t, dir, false) },
 			"format version 2, this program knows 1", false},
 		"commands of an entry": {func(t *testing.T, dir string) { newerEntry(t, dir, true) },
-			"command format version 2, this program knows 1", true},
-		"the checkpoint": {newerCheckpoint, "checkpoint format version 2, this program knows 1", false},
+			unknown(format.Command), true},
+		"the checkpoint": {newerCheckpoint, unknown(format.Checkpoint), false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := golden.Unpack(t, filepath.Join(golden.Set(t, format.Latest), "alone.tar.gz"))
@@ -101,9 +101,14 @@ func TestU02NewerFormats(t *testing.T) {
 	}
 }
 
+// unknown is the text about version 9 of a format.
+func unknown(f format.Format) string {
+	return fmt.Sprintf("%s format version 9, this program knows %d: a newer waxwing wrote it", f.Name, f.Newest())
+}
+
 // newer raises the version in a file that starts with a version byte and ends with a CRC-32C.
 func newer(b []byte) []byte {
-	b[0]++
+	b[0] = 9
 	b = b[:len(b)-4]
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)))
 }
@@ -145,7 +150,7 @@ func newerEntry(t *testing.T, dir string, inside bool) {
 		}
 		l.Data, l.Extensions = bytes.Clone(l.Data), bytes.Clone(l.Extensions)
 		if inside {
-			l.Data[0]++
+			l.Data[0] = 9
 			l.Extensions = nil
 			l = *raftlog.WithChecksum(&l)
 		} else {
@@ -170,7 +175,7 @@ func newerCheckpoint(t *testing.T, dir string) {
 		}
 		chunks = append(chunks, bytes.Clone(chunk))
 	}
-	chunks[0][0]++
+	chunks[0][0] = 9
 	h.Point.Index++ // an entry that the raft log has
 	if err := log.Rotate(storage.Rotation{Number: h.Number + 1, Point: h.Point,
 		Checkpoint: slices.Values(chunks)}); err != nil {

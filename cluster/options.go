@@ -77,7 +77,9 @@ type Options struct {
 	Election time.Duration   // election timeout of a single node (50 ms); PeerOptions has that of a cluster
 	NodeInfo func() NodeInfo // what others may know of the program; nil = nothing
 
-	Archive *ArchiveOptions // nil = there is no archive
+	Archive        *ArchiveOptions // nil = there is no archive
+	TierCacheBytes int             // for records from the bucket (tier.CacheBytesDefault)
+	TierUploads    int             // at a time, each with 12 MiB (TierUploadsDefault)
 
 	// Recovering is for cluster/recovery: a pending recovery is no error, and the replica only seals what is in its log.
 	Recovering bool

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
 )
 
@@ -24,6 +25,12 @@ func (g *Replica) resetPolicy(ctx context.Context) (done bool, err error) {
 	if g.View().IsStandby(g.options.NodeID) {
 		g.options.Logger.Error("waxwing policy reset waits for a failover: this node is a standby; run it on a voter")
 		return true, nil
+	}
+	if p, err := policy.Compile(document, 1); err == nil {
+		if err := g.CheckPolicy(p, p); err != nil { // the way back in needs no archive
+			g.options.Logger.Error("the policy of waxwing policy reset is dropped", "reason", err)
+			return true, g.dir.RemovePolicyReset()
+		}
 	}
 	auth, _ := g.fsm.authVersion()
 	if reset.Replaces == nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/leadership"
 	"github.com/waxwing-mq/waxwing/cluster/internal/logtime"
 	"github.com/waxwing-mq/waxwing/cluster/internal/membership"
+	"github.com/waxwing-mq/waxwing/cluster/internal/offloader"
 	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
@@ -24,6 +25,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/segment"
 	"github.com/waxwing-mq/waxwing/cluster/leader"
 	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/internal/tier"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -57,7 +59,9 @@ type Replica struct {
 	merger    *retention.Merger
 	reclaimer *retention.Reclaimer
 	eraser    *retention.Eraser
-	archiver  *archiver.Archiver      // nil = there is no archive
+	archiver  *archiver.Archiver // nil = there is no archive
+	records   *tier.Log
+	offloader *offloader.Offloader    // nil = there is no archive
 	noRoom    atomic.Pointer[refusal] // the last one
 	unchecked unchecked
 
@@ -220,8 +224,9 @@ func (g *Replica) startRaft() (err error) {
 		Limits: g.options.Log.Scheduler().PublishLimits}
 	g.merger = &retention.Merger{Log: g.options.Log, Node: g.node, View: g.View, Propose: g.ProposeAndWait,
 		AppliedBytes: g.fsm.replayed.Load, Expiring: forecast.Expiring, Logger: log}
+	g.openTier()
 	g.reclaimer = &retention.Reclaimer{Retention: g.retention, Merger: g.merger, Rotator: g.rotator, Trimmer: trimmer,
-		Queued: g.queue.Bytes, Others: n.health.OtherDisks}
+		Queued: g.queue.Bytes, Others: n.health.OtherDisks, Offloading: g.offloader.Freeing}
 	g.eraser = &retention.Eraser{Within: g.options.EraseWithin, Retention: g.retention, Rotator: g.rotator,
 		Trimmer: trimmer, DeleteUnused: g.installer.DeleteUnused,
 		Submit: func(ctx context.Context, cmd []byte) error {
@@ -235,7 +240,7 @@ func (g *Replica) startRaft() (err error) {
 		g.archiver = archiver.New(archiver.Options{Settings: *s, Node: g.node, Control: n.control, Log: g.options.Log,
 			RaftLog: g.log, Skipped: g.fsm.skipped.Contains, Logger: log, View: g.View, NowMs: g.clock.NowMs,
 			Applied: g.fsm.applied, AppliedBytes: g.fsm.replayed.Load, WaitApplied: g.fsm.wait, Rotate: g.Rotate,
-			ActiveEmpty: g.fsm.active.Empty, ErasureLate: g.eraser.Late})
+			ActiveEmpty: g.fsm.active.Empty, ErasureLate: g.eraser.Late, Tier: g.offloader.Lead})
 	}
 
 	err = g.node.Start(conf, g.fsm, segment.SnapshotStore{Log: g.options.Log, Installer: g.installer,
@@ -280,6 +285,7 @@ func (g *Replica) Run(ctx context.Context) error {
 	wg.Go(func() { g.queue.Run(ctx) })
 	wg.Go(func() { g.stall.run(ctx) })
 	wg.Go(func() { g.reads.Run(ctx) })
+	wg.Go(func() { g.records.Run(ctx) })
 	if !g.options.Recovering {
 		wg.Go(func() { g.reclaimer.Run(ctx) }) // a start may need the space
 	}

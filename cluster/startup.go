@@ -101,7 +101,7 @@ func (s *startup) covered(context.Context) (bool, error) {
 // reportMissing names the first topic that lacks records. That is an error unless other nodes can provide them.
 func (s *startup) reportMissing(view *state.View) error {
 	for p := range view.Partitions() {
-		if err := s.options.Log.CheckCoverage(p.ID, p.Low, p.Next); err != nil {
+		if err := s.options.Log.CheckCoverage(p.ID, p.Local(), p.Next); err != nil {
 			if !s.canRepair {
 				return fmt.Errorf("topic %s, %w; restore the data folder from a backup", p.Topic, err)
 			}

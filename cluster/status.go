@@ -71,6 +71,7 @@ func (g *Replica) figures() protocol.NodeFigures {
 		f.Keys = append(f.Keys, id.String())
 	}
 	f.Archive, f.ArchiveSettings = g.archiver.Status(), g.archiver.SettingsID()
+	f.Tier = g.TierStatus()
 	if status.Stuck != nil {
 		f.Stuck = status.Stuck.Error()
 	} else if _, removed := g.oldKeys(); len(removed) > 0 {

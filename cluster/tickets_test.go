@@ -142,7 +142,7 @@ func TestTicketKeysLostKey(t *testing.T) {
 		}
 		f.same()
 		f.stop("n2")
-		newer := []byte("{\"version\":2,\"key\":\"AAAA\"}")
+		newer := []byte("{\"version\":200,\"key\":\"AAAA\"}")
 		if err := os.WriteFile(file, newer, 0o600); err != nil {
 			t.Fatal(err)
 		}

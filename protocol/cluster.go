@@ -139,6 +139,18 @@ type NodeFigures struct {
 	Archive *ArchiveStatus `json:"archive,omitempty" doc:"From the leader, or from a node whose leader does not archive."`
 
 	ArchiveSettings string `json:"archive_settings,omitempty" doc:"Equal on nodes with the same archive settings."`
+
+	Tier *TierStatus `json:"tier,omitempty" doc:"Missing if no topic is tiered, and the bucket has no records."`
+}
+
+// TierStatus says where the records of tiered topics are, as one node sees it.
+type TierStatus struct {
+	Bytes        uint64 `json:"bytes" doc:"Of the records that only the bucket has."`
+	LocalBytes   uint64 `json:"local_bytes" doc:"Of the records of tiered topics on this node's disk."`
+	BacklogBytes uint64 `json:"backlog_bytes" doc:"From the leader: of local records that are due to move."`
+	Marker       string `json:"marker" doc:"The ID of the tier, if this node has found it in its bucket."`
+	Error        string `json:"error" doc:"Why reading, offloading or sweeping fails; empty if none does."`
+	Advice       string `json:"advice" doc:"From the leader: why objects of a former cluster are not swept."`
 }
 
 // ArchiveStatus says what can be restored from the archive. Its times are log time.

@@ -68,6 +68,12 @@ type TopicSpec struct {
 	MaxEventAhead time.Duration `json:"max_event_ahead"`
 	// KafkaCompression is the codec in which Kafka's clients get the records: gzip, snappy, lz4 or zstd. "" means none.
 	KafkaCompression string `json:"kafka_compression" max:"16"`
+
+	// Tiered moves old records from the disks to the archive's bucket, where readers still get them. Without it, those
+	// that are there stay there.
+	Tiered bool `json:"tiered"`
+	// LocalAge is the age at which records move. With 0 they move when a disk is half full.
+	LocalAge time.Duration `json:"local_age"`
 }
 
 // MarshalJSON writes durations as text.
@@ -181,6 +187,7 @@ type TopicInfo struct {
 	BytesPerSecond   uint64          `json:"bytes_per_second" doc:"Stored, in a recent interval of 5 seconds."`
 	RecordsPerSecond float64         `json:"records_per_second" doc:"In the same interval."`
 	Offsets          []PartitionInfo `json:"offsets" doc:"One for each partition."`
+	TieredBytes      uint64          `json:"tiered_bytes" doc:"Only in the bucket, after compression."`
 }
 
 // MarshalJSON writes durations as text.

@@ -23,10 +23,10 @@ func (l *Log) Trim(id topic.PartitionID, low topic.Offset) {
 	l.compactor.wake()
 }
 
-// LowOffsetByAge returns the first offset that was appended at or after beforeMs (unix ms), but at least the
-// partition's current low offset. Append times never decrease, so it skips segments by their extents and uses a binary
-// search in one segment.
-func (l *Log) LowOffsetByAge(id topic.PartitionID, beforeMs int64) (topic.Offset, error) {
+// LowOffsetByAge returns the offset after the last record here that was appended before beforeMs (unix ms), or 0 if
+// there is none: records below the low offset may live on elsewhere. Append times never decrease, so it skips segments
+// by their extents and uses a binary search in one segment.
+func (l *Log) LowOffsetByAge(id topic.PartitionID, beforeMs int64) (cut topic.Offset, err error) {
 	p := l.part(id)
 	if p == nil {
 		return 0, nil
@@ -37,15 +37,21 @@ func (l *Log) LowOffsetByAge(id topic.PartitionID, beforeMs int64) (topic.Offset
 		switch {
 		case e.Next <= low:
 		case e.LastMs < beforeMs:
-			low = e.Next
+			cut = e.Next
 		case e.FirstMs >= beforeMs:
-			return max(low, e.Base), nil
+			return cut, nil
 		default:
-			return l.searchCold(id, max(low, e.Base), e.Next, beforeMs)
+			at, err := l.searchCold(id, max(low, e.Base), e.Next, beforeMs)
+			if at > max(low, e.Base) {
+				cut = at
+			}
+			return cut, err
 		}
 	}
-	_, first, _ := p.searchTail(beforeMs) // the remaining records are only in memory
-	return min(max(low, first), end), nil
+	if low, first, found := p.searchTail(beforeMs); found && first > low { // the remaining records are only in memory
+		cut = max(cut, min(first, end))
+	}
+	return cut, nil
 }
 
 // withoutOld drops the segments before the last one in which a partition has only records from before a time.
@@ -63,7 +69,8 @@ func withoutOld(list []*segment, id topic.PartitionID, beforeMs int64) []*segmen
 }
 
 // LowOffsetBySize returns the low offset that keeps at least keep bytes of the newest batches, as Kafka does, and at
-// most one value of about 256 KiB more. Short batches count in full, by an estimate. keep must not be 0.
+// most one value of about 256 KiB more. Short batches count in full, by an estimate. It returns 0 if the log has no
+// more than that. keep must not be 0.
 func (l *Log) LowOffsetBySize(id topic.PartitionID, keep uint64) (topic.Offset, error) {
 	p := l.part(id)
 	if p == nil {
@@ -81,7 +88,10 @@ func (l *Log) LowOffsetBySize(id topic.PartitionID, keep uint64) (topic.Offset, 
 	}
 	within := func(s *segment, e Extent, keep uint64) (topic.Offset, error) {
 		at, err := l.boundary(p, s, boundaryQuery{s.ID, e, keep})
-		return max(low, at), err
+		if at <= low {
+			at = 0
+		}
+		return at, err
 	}
 	for _, s := range slices.Backward(unsealed) {
 		if e, ok := s.extent(id); ok && e.Next > low && e.Bytes > left {
@@ -100,7 +110,7 @@ func (l *Log) LowOffsetBySize(id topic.PartitionID, keep uint64) (topic.Offset, 
 		}
 		break
 	}
-	return low, nil
+	return 0, nil
 }
 
 // extentsIn yields the extents of a partition in lists of segments.

@@ -227,14 +227,21 @@ func TestLows(t *testing.T) {
 		for i := len(all) - 1; i >= 0 && all[i].TimeMs >= before && all[i].End() > low; i-- {
 			want = all[i].Base
 		}
-		if got, err := l.LowOffsetByAge(1, before); err != nil || got != max(want, low) {
-			t.Fatalf("seed %d: age %d: low %d, want %d; %v", seed, before, got, max(want, low), err)
+		if want <= low {
+			want = 0 // what is below low may be in the tier, and must not be cut
+		}
+		if got, err := l.LowOffsetByAge(1, before); err != nil || got != want {
+			t.Fatalf("seed %d: age %d: low %d, want %d; %v", seed, before, got, want, err)
 		}
 		keep := uint64(1 + r.IntN(40_000))
 		got, err := l.LowOffsetBySize(1, keep)
 		if err != nil {
 			t.Fatal(err)
 		}
+		if got > 0 && got <= low {
+			t.Fatalf("seed %d: size %d: a cut at %d, where no record exceeds the limit", seed, keep, got)
+		}
+		got = max(got, low)
 		const value = 256 << 10
 		var kept, readable uint64
 		for _, b := range all {

@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/lane"
@@ -418,8 +419,10 @@ func TestFindingsFile(t *testing.T) {
 		}
 	}
 	l.Close()
-	if err := storage.WriteNewer(filepath.Join(dir, "SCRUB")); err != nil {
-		t.Fatal(err)
+	for range format.DataFolder.Newest() { // it is written in the first version
+		if err := storage.WriteNewer(filepath.Join(dir, "SCRUB")); err != nil {
+			t.Fatal(err)
+		}
 	}
 	if _, err := storage.Open(storage.Options{Dir: dir}); !errors.Is(err, storage.ErrNewer) {
 		t.Fatalf("a newer file would be overwritten: %v", err)

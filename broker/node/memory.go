@@ -8,6 +8,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/internal/tier"
 	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/storage"
 )
@@ -33,6 +34,8 @@ func (o *Options) fitMemory() error {
 	s.SealAtOnce = all < 1<<30
 	r.AppendEntries = min(cluster.AppendEntriesDefault, all/32/session.UsualBatchBytes, all/16/l.BatchBytes)
 	r.CleanerKeys = min(cluster.CleanerKeysDefault, all/1024)
+	r.TierCacheBytes = min(tier.CacheBytesDefault, all/16)
+	r.TierUploads = min(cluster.TierUploadsDefault, max(all/(128<<20), 1))
 	l.Connections = min(l.Connections, all/(256<<10))
 	l.ConnectionsPerIdentity = min(l.ConnectionsPerIdentity, all/(512<<10))
 	l.HandshakesAtOnce = min(l.HandshakesAtOnce, all/(2<<20))

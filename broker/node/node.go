@@ -269,7 +269,7 @@ const statusAfter = 3 * time.Second
 func (n *Node) openBroker(background context.Context) (accept func(), err error) {
 	n.broker, err = broker.New(broker.Options{NodeID: n.options.ID, Version: n.options.Version,
 		AdvertiseClient: n.advertised, Issuer: n.issuer,
-		Replica: n.store.Replica, Log: n.store.Log, Identity: n.identity, Limits: n.options.Limits,
+		Replica: n.store.Replica, Identity: n.identity, Limits: n.options.Limits,
 		Logger: n.log, Audit: n.audit.logger, Registerer: n.registry, Waiting: n.replicaError})
 	if err != nil {
 		return nil, err

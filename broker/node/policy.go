@@ -9,6 +9,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/audit"
+	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
@@ -52,6 +53,11 @@ func (n *Node) setFirstPolicy(ctx context.Context) error {
 	doc, err := n.options.FirstPolicy()
 	if err != nil {
 		return err
+	}
+	if p, err := policy.Compile(doc, 1); err == nil && n.store.Replica.Leadership().Get().Self { // a follower may lag
+		if err := n.store.Replica.CheckPolicy(p, nil); err != nil {
+			return optionsError{fmt.Errorf("policy.file: %w", err)}
+		}
 	}
 	set := &state.SetPolicy{Document: doc, By: "policy.file of " + n.options.ID}
 	r, _, err := n.store.Replica.ProposeAndWait(ctx, state.Encode(set))

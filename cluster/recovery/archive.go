@@ -192,7 +192,7 @@ func VerifyArchive(ctx context.Context, o ArchiveOptions) (_ *ArchiveReport, err
 	}
 	for old := range atBase.Partitions() { // the log has all other records
 		if now, ok := p.machine.View().Partition(old.ID); ok {
-			if err := contents.CheckCoverage(old.ID, min(now.Low, old.Next), old.Next); err != nil {
+			if err := contents.CheckCoverage(old.ID, min(now.Local(), old.Next), old.Next); err != nil {
 				return nil, fmt.Errorf("topic %s, %w", old.Topic, err)
 			}
 		}
@@ -306,7 +306,7 @@ func (r *archiveRestorer) extend(ctx context.Context, log *storage.Log) (err err
 	}
 	view := r.machine.View()
 	for p := range view.Partitions() {
-		if err := log.CheckCoverage(p.ID, p.Low, p.Next); err != nil {
+		if err := log.CheckCoverage(p.ID, p.Local(), p.Next); err != nil {
 			return fmt.Errorf("topic %s, %w", p.Topic, err)
 		}
 	}

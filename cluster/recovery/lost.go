@@ -29,7 +29,7 @@ func (p *replayer) replaceLost() error {
 	}
 	var partitions []storage.PartitionRange
 	for part := range view.Partitions() {
-		partitions = append(partitions, storage.PartitionRange{Partition: part.ID, Low: part.Low, Next: part.Next})
+		partitions = append(partitions, storage.PartitionRange{Partition: part.ID, Low: part.Local(), Next: part.Next})
 	}
 	var segments []storage.SnapshotSegment
 	err = p.stream.Describe(func(s archive.Segment, description []byte, lost bool) {
@@ -49,8 +49,8 @@ func (p *replayer) replaceLost() error {
 // lostRecords returns the parts of ranges that are not deleted in a state anyway.
 func lostRecords(view *state.View, ranges []storage.PartitionRange) (list []LostRecords) {
 	for _, r := range ranges {
-		if p, ok := view.Partition(r.Partition); ok && p.Low < r.Next {
-			list = append(list, LostRecords{p.Topic, p.Index, max(p.Low, r.Low), r.Next - 1})
+		if p, ok := view.Partition(r.Partition); ok && p.Local() < r.Next {
+			list = append(list, LostRecords{p.Topic, p.Index, max(p.Local(), r.Low), r.Next - 1})
 		}
 	}
 	slices.SortFunc(list, func(a, b LostRecords) int {

@@ -46,7 +46,7 @@ func (s *Survivor) verify(ctx context.Context, report func(storage.SegmentStatus
 		if base, there := s.tails[p.ID]; there {
 			tail = plan.Span{Base: int64(base), Next: int64(p.Next)}
 		}
-		if gap, _, missing := plan.MissingRange(int64(p.Low), int64(p.Next), spans[p.ID], tail); missing {
+		if gap, _, missing := plan.MissingRange(int64(p.Local()), int64(p.Next), spans[p.ID], tail); missing {
 			return fmt.Errorf("topic %s, partition %d: records %d to %d are missing, and %w", p.Topic, p.Index,
 				gap.Base, gap.Next-1, errSurvivorDamaged)
 		}

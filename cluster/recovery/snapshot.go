@@ -44,7 +44,7 @@ func VerifySnapshot(ctx context.Context, in io.Reader) (*SnapshotReport, error) 
 		Topics: view.TopicCount(), Revocations: len(view.Revocations()), Policy: view.Policy().Version}
 	for p := range view.Partitions() {
 		report.Partitions++
-		if err := contents.CheckCoverage(p.ID, p.Low, p.Next); err != nil {
+		if err := contents.CheckCoverage(p.ID, p.Local(), p.Next); err != nil {
 			return nil, fmt.Errorf("topic %s, %w", p.Topic, err)
 		}
 	}

@@ -14,10 +14,12 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/dev"
 	"github.com/waxwing-mq/waxwing/internal/launch"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/lane"
 	"github.com/waxwing-mq/waxwing/test/processtest"
 )
@@ -298,6 +300,53 @@ func TestDevNodes(t *testing.T) {
 	}
 	if err := p.Stop(t.Context()); err != nil {
 		t.Errorf("stopped with %v", err)
+	}
+}
+
+// TestDevArchive runs the commands of docs/tiering.md, and reads a tiered record after a start without the flag.
+func TestDevArchive(t *testing.T) {
+	lane.Slow(t)
+	page, err := os.ReadFile("../../docs/tiering.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, nodes := range []string{"1", "3"} {
+		d, flags := newCommandLine(t), []string{"--dir", "odd #1? 100%", "--nodes", nodes}
+		p, _ := d.dev(flags...)
+		d.must("pub", "orders", "old")
+		if out, _ := d.run("topic", "alter", "orders", "--tiered"); !strings.Contains(out, "waxwing dev with --archive") {
+			t.Errorf("without an archive: %s", out)
+		}
+		if err := p.Stop(t.Context()); err != nil {
+			t.Errorf("stopped with %v", err)
+		}
+		p, _ = d.dev(append(flags, "--archive")...)
+		for _, m := range regexp.MustCompile(`(?m)^waxwing (topic [^#\n]*)`).FindAllSubmatch(page, -1) {
+			d.must(strings.Fields(string(m[1]))...)
+		}
+		d.must("topic", "alter", "orders", "--local-age", "1s")
+		for !regexp.MustCompile(`tiered_bytes\t[1-9]`).MatchString(d.must("topic", "show", "orders")) {
+			tick.Pause(t.Context(), 250*time.Millisecond)
+		}
+		if out := d.must("export"); !strings.Contains(out, "tiered: true\n    local_age: 1h\n") {
+			t.Errorf("exported:\n%s", out)
+		}
+		apply := d.command(d.program, "apply", "-f", "-")
+		apply.Stdin = strings.NewReader("topics: {events: {}, new: {tiered: true, local_age: 1d}}")
+		if out, code := d.finish(apply); code != cli.ExitOK || !strings.Contains(out, "tiered: true -> false") {
+			t.Errorf("apply: exit code %d: %s", code, out)
+		}
+		if out := d.must("topic", "alter", "orders", "--tiered=false"); !strings.Contains(out, "stay in the bucket") {
+			t.Errorf("turning it off: %s", out)
+		}
+		if err := p.Stop(t.Context()); err != nil {
+			t.Errorf("stopped with %v", err)
+		}
+		p, _ = d.dev(flags...)
+		if out := d.must("sub", "orders", "--from", "earliest", "--stop-at-end", "-o", "raw"); out != "old\n" {
+			t.Errorf("%s nodes: read %q", nodes, out)
+		}
+		p.Kill()
 	}
 }
 

@@ -50,6 +50,7 @@ var testedCommands = []struct {
 	{"docs/tls.md", `^waxwing `, "TestDevPages"},
 	{"docs/compacted-topics.md", `^waxwing `, "TestDevPages"},
 	{"docs/work-queues.md", `^waxwing `, "TestDevPages"},
+	{"docs/tiering.md", `^waxwing topic `, "TestDevArchive"},
 	{"docs/policy.md", `^\$ waxwing `, "TestDevPages"},
 }
 

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -36,8 +37,10 @@ func newProcesses(t *testing.T, o processtest.Options) *brokerProcess {
 	if o.Authority, err = ca.New(siteTrustDomain); err != nil {
 		t.Fatal(err)
 	}
-	o.Env, o.Settings = []string{asProgram + "=1"}, map[string]string{"storage.segment_bytes": "1048576",
+	settings := map[string]string{"storage.segment_bytes": "1048576",
 		"storage.guard_bytes": fmt.Sprint(storage.GuardMin(storage.SegmentBytesMin))}
+	maps.Copy(settings, o.Settings)
+	o.Env, o.Settings = []string{asProgram + "=1"}, settings
 	return &brokerProcess{processtest.New(t, o), t}
 }
 

@@ -24,6 +24,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/launch"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/processtest"
 )
 
 // TestU01RollingUpgrade follows docs/operations.md while clients of the old version publish and read: to the new
@@ -32,7 +33,7 @@ import (
 func TestU01RollingUpgrade(t *testing.T) {
 	lane.Need(t, 2, "U-01")
 	t.Parallel()
-	u := newUpgrade(t, newCommandLine(t).program, build(t, ".", "-tags=nextformats"))
+	u := newUpgrade(t, newCommandLine(t).program, build(t, ".", "-tags=nextformats"), nil)
 	before, after := format.Latest, format.Latest+1
 	finalize := []string{"cluster", "finalize-upgrade", fmt.Sprint(after), "-y"}
 
@@ -89,8 +90,9 @@ type upgrade struct {
 	oldClients *oldClients // may be nil
 }
 
-func newUpgrade(t *testing.T, old, next string) *upgrade {
-	u := &upgrade{threeNodes: newThreeNodes(t), old: old, next: next}
+func newUpgrade(t *testing.T, old, next string, settings map[string]string) *upgrade {
+	nodes := &threeNodes{newProcesses(t, processtest.Options{Nodes: 3, Settings: settings})}
+	u := &upgrade{threeNodes: nodes, old: old, next: next}
 	for _, name := range threeNames {
 		u.start(u.old, name)
 	}

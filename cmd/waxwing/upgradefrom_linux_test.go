@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"cmp"
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -10,21 +11,35 @@ import (
 	"os/exec"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+	"github.com/waxwing-mq/waxwing/internal/archive"
 	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/internal/tier"
 	"github.com/waxwing-mq/waxwing/test/golden"
 	"github.com/waxwing-mq/waxwing/test/lane"
 	"github.com/waxwing-mq/waxwing/test/processtest"
 )
 
 // TestU01UpgradeFromRelease moves three nodes and a standby from the previous release to this source, one of them back
-// and forth, and finalizes the upgrade if it can. Clients of both versions publish and read all the time.
+// and forth, and finalizes the upgrade if it can. Clients of both versions publish and read all the time. Then the
+// records of the old program move to the bucket.
 func TestU01UpgradeFromRelease(t *testing.T) {
 	lane.Need(t, 2, "U-01")
 	t.Parallel()
-	u := newUpgrade(t, buildPreviousRelease(t), newCommandLine(t).program)
+	bucket := t.TempDir()
+	key, public, err := archive.GenerateKey()
+	if err != nil {
+		t.Fatal(err)
+	}
+	u := newUpgrade(t, buildPreviousRelease(t), newCommandLine(t).program,
+		map[string]string{"archive.url": "file://" + bucket, "archive.recipients": public})
+	u.write("archive.key", key)
+	oldVersion := clusterVersionOf(t, u.old)
 	u.Add("n4", threeNames...)
 	u.start(u.old, "n4")
 	u.expect(cli.ExitOK, "", u.old, "cluster", "join", u.member("n4"), "--standby", "--wait")
@@ -38,24 +53,89 @@ func TestU01UpgradeFromRelease(t *testing.T) {
 	}
 
 	u.restart(u.next, "n1")
+	if oldVersion == 1 {
+		u.expect(cli.ExitFailure, "tiered", u.next, "topic", "alter", oldTopic, "--tiered", "--server", u.client(1))
+		u.expect(cli.ExitFailure, "finalize-upgrade 2", u.next, "topic", "alter", oldTopic, "--tiered")
+	}
+	midway := time.Now()
 	standby(u.next) // it follows both programs
 	u.restart(u.next, "n2")
+	after := old.sent.Len()
 	u.restart(u.old, "n1")
-	u.expect(cli.ExitOK, "", u.old, "snapshot", "verify", "backup") // as a new client has saved it
+	u.expect(cli.ExitOK, "", u.old, "snapshot", "verify", "backup", decrypt) // as a new client has saved it
 	u.restart(u.next, "n3")
 	standby(u.old)
 	u.restart(u.next, "n1")
 	standby(u.next)
-	if clusterVersionOf(t, u.old) < int(format.Latest) {
+	u.expect(cli.ExitOK, "", u.old, "archive", "verify", "file://"+bucket, decrypt) // both programs have written it
+	if oldVersion < int(format.Latest) {
 		u.expect(cli.ExitOK, "", u.next, "cluster", "finalize-upgrade", fmt.Sprint(format.Latest), "-y")
+		u.work("n2")
+		u.expect(cli.ExitNewer, "a newer waxwing", u.old, "snapshot", "restore", "backup", decrypt, "--data-dir", "restored",
+			"--node-id", "n1")
+		if left, _ := os.ReadDir(u.path("restored")); len(left) > 0 {
+			t.Errorf("the old program has begun to restore a new backup: %v", left)
+		}
 	}
-	u.work("n2")
-
-	u.expect(cli.ExitOK, "standby", u.old, "cluster", "status")
-	u.load.check()
 	u.sameSegments(4)
+
+	u.tier(recordedTopic, oldTopic)
+	u.expect(cli.ExitOK, "standby", u.old, "cluster", "status")
+	u.expect(cli.ExitOK, oldTopic, u.old, "topic", "ls")
+	u.load.check()
+	u.outlastBucket(bucket, midway, after)
 	u.expect(cli.ExitOK, old.end(), u.old, "sub", oldTopic, "--from", "earliest", "--stop-at-end", "-o", "raw", "--local",
 		"--server", u.client(3))
+}
+
+const decrypt = "--decrypt-key=archive.key"
+
+// tier makes topics tiered, and waits until most of the records that they have now are only in the bucket.
+func (u *upgrade) tier(topics ...string) {
+	for _, name := range topics {
+		u.expect(cli.ExitOK, "", u.next, "topic", "alter", name, "--tiered", "--local-age", "1s")
+	}
+	c := u.dialOnly("load0", 0)
+	for _, name := range topics {
+		var before uint64
+		u.eventually(func(ctx context.Context) error {
+			info, err := c.Topics().Get(ctx, name)
+			if before = cmp.Or(before, info.Bytes+info.TieredBytes); err == nil && info.TieredBytes < before*9/10 {
+				err = fmt.Errorf("%d of %d bytes of topic %s have moved", info.TieredBytes, before, name)
+			}
+			return err
+		})
+	}
+}
+
+// outlastBucket takes the tier away while old clients begin to read it, for longer than a request waits. One
+// searches for a time, after which the lines from a position on were sent.
+func (u *upgrade) outlastBucket(bucket string, since time.Time, position int) {
+	folder, all := bucket+"/tier", u.oldClients.sent.String()
+	u.expect(cli.ExitOK, "", u.old, "group", "create", oldTopic, "readers", "--from", "earliest")
+	if err := cmp.Or(os.Rename(folder, folder+".away"), os.WriteFile(folder, nil, 0o600)); err != nil {
+		u.t.Fatal(err)
+	}
+	var readers sync.WaitGroup
+	defer readers.Wait()
+	read := func(node int, want string, args ...string) {
+		readers.Go(func() {
+			args = append([]string{"sub", "-o", "raw", "--stop-at-end", "--server", u.client(node)}, args...)
+			out, err := u.command(u.t.Context(), u.old, args...).CombinedOutput()
+			if err != nil || !strings.Contains(string(out), want) {
+				u.t.Errorf("the old %v: %v\n%s", args, err, out)
+			}
+		})
+	}
+	read(0, all, oldTopic, "--from", "earliest")
+	read(1, all[position:], oldTopic, "--from", since.Format(time.RFC3339Nano))
+	read(2, all, "-g", "readers")
+	u.Process("n1").AwaitLog("cannot be read from the bucket")
+	tick.Pause(u.t.Context(), 2*tier.Patience)
+	u.oldClients.send()()
+	if err := cmp.Or(os.Remove(folder), os.Rename(folder+".away", folder)); err != nil {
+		u.t.Error(err)
+	}
 }
 
 // fromVariable names the commit to upgrade from. The default is the last in testdata/formats/RELEASES, or else HEAD.

@@ -81,6 +81,9 @@ func (r Reader) Catalogs(ctx context.Context, cluster string) (list []*Catalog, 
 func (r Reader) nextFolder(ctx context.Context, after string) (string, error) {
 	for o, err := range r.Bucket.List(ctx, "", after) {
 		folder, _, _ := strings.Cut(o.Name, "/")
+		if folder == "tier" { // it may have millions of objects
+			return r.nextFolder(ctx, folder+"/\x7f")
+		}
 		if err != nil || strings.HasPrefix(o.Name, BasePrefix(folder)) || strings.HasPrefix(o.Name, LogPrefix(folder)) {
 			return folder, err
 		}

@@ -14,7 +14,7 @@ const (
 	First  ClusterVersion = 1
 	Latest ClusterVersion = released + trial
 
-	released = 1
+	released = 2
 )
 
 // Format is one encoding. Its versions count from 1.
@@ -27,21 +27,22 @@ type Format struct {
 var (
 	Wire          = define("client protocol")
 	PeerLink      = define("peer protocol")
-	Command       = define("command") // raft entries, their commands and the results
-	Checkpoint    = define("checkpoint")
+	Command       = define("command", 2) // raft entries, their commands and the results
+	Checkpoint    = define("checkpoint", 2)
 	Batch         = define("stored batch")
 	Segment       = define("segment") // SEALED, and the keys and values that it describes
 	Manifest      = define("manifest")
 	Backup        = define("backup")
-	DataFolder    = define("data folder") // node.json, the files of the raft log, and the other small files
+	DataFolder    = define("data folder", 2) // node.json, the files of the raft log, and the other small files
 	Configuration = define("configuration")
 	Archive       = define("archive")   // its objects and their names, and encrypted backups
 	AuditLog      = define("audit log") // the signed log of changes
 	Token         = define("token")     // for enrolment, and the cursors, leases and page tokens of HTTPS
+	Tier          = define("tier")      // the objects with offloaded records, and their names
 
 	// All lists them in the order of the table in PROTOCOL.md.
 	All = []Format{Wire, PeerLink, Command, Checkpoint, Batch, Segment, Manifest, Backup, DataFolder, Configuration,
-		Archive, AuditLog, Token}
+		Archive, AuditLog, Token, Tier}
 )
 
 func define(name string, raisedAt ...ClusterVersion) Format {

@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"slices"
 	"time"
 
 	"go.yaml.in/yaml/v4"
@@ -19,6 +20,7 @@ type Spec = protocol.TopicSpec
 type autoRule struct {
 	topics []topic.Pattern
 	spec   Spec
+	since  format.ClusterVersion // of the newest setting that it names; an older program refuses also its zero value
 }
 
 func (p *parser) autoCreate(n *yaml.Node) {
@@ -27,7 +29,10 @@ func (p *parser) autoCreate(n *yaml.Node) {
 		before := len(p.problems)
 		fields := []field{{"topics", func(n *yaml.Node) { p.autoTopics(n, &a.topics) }}}
 		for v := range setting.Topic.Values(&a.spec) {
-			fields = append(fields, field{v.Name, func(n *yaml.Node) { p.setting(n, v) }})
+			fields = append(fields, field{v.Name, func(n *yaml.Node) {
+				a.since = max(a.since, v.Since)
+				p.setting(n, v)
+			}})
 		}
 		p.fields(item, "an auto_create rule", fields...)
 		if complete := a.spec; len(p.problems) == before {
@@ -84,10 +89,15 @@ func (p *parser) age(n *yaml.Node, what string) uint64 {
 	return uint64(d.Milliseconds())
 }
 
-// Since returns the lowest cluster version that has all settings of the auto_create rules, or 0 if there is no rule.
+// Since returns the lowest cluster version that has all settings of the auto_create rules, or 0 if they have none.
 func (p *Policy) Since() (version format.ClusterVersion) {
 	for _, a := range p.auto {
-		version = max(version, setting.Topic.Since(&a.spec, nil))
+		version = max(version, a.since)
 	}
 	return version
+}
+
+// Tiers reports whether an auto_create rule makes tiered topics.
+func (p *Policy) Tiers() bool {
+	return slices.ContainsFunc(p.auto, func(a autoRule) bool { return a.spec.Tiered })
 }

@@ -41,6 +41,10 @@ var Topic = newTable("topic", checkTopic,
 		Kafka: "message.timestamp.after.max.ms", Doc: "Records whose event time is further in the future are refused."},
 	Setting{Number: 14, Name: "kafka_compression", Type: Choice, Choices: []string{"gzip", "snappy", "lz4", "zstd"},
 		Since: 1, Kafka: "compression.type", Doc: "Kafka's clients get the records in this codec."},
+	Setting{Number: 15, Name: "tiered", Type: Bool, Since: 2, Kafka: "remote.storage.enable",
+		Doc: "Move old records to the archive's bucket, where readers still get them."},
+	Setting{Number: 16, Name: "local_age", Type: Duration, With: "tiered", Since: 2, Kafka: "local.retention.ms",
+		Doc: "Records move at this age. Without it, they move when a disk is half full."},
 )
 
 func checkTopic(s *protocol.TopicSpec) error {
@@ -49,6 +53,12 @@ func checkTopic(s *protocol.TopicSpec) error {
 	}
 	if s.Compact && s.Queue {
 		return errors.New("a compacted topic keeps the latest record of each key, so it cannot be a queue")
+	}
+	if s.Tiered && s.Compact {
+		return errors.New("compaction rewrites old records, so a compacted topic cannot be tiered")
+	}
+	if s.Tiered && s.Queue {
+		return errors.New("a queue deletes what is acknowledged, so it cannot be tiered; use a group on a plain topic")
 	}
 	if s.Compact && s.MaxRecords > 0 {
 		return errors.New("max_records counts offsets, so it would delete keys of a compacted topic that has few " +

@@ -54,6 +54,8 @@ import (
 //	29 erasure     one item; not there before the first deletion or round
 //	33 memory      node id and bytes, in the order of their commands; not there if there are none
 //	55 fencing     one item; not there if there never was a fence
+//	60 tiers       first one item: the Tiering; then a partition id and its tier, by id; not there if nothing was ever
+//	               offloaded
 //	7 end          one item: the number of chunks before it
 //
 // Equal states make equal chunks.
@@ -91,6 +93,7 @@ const (
 	chunkStandbys     chunkKind = 47
 	chunkFencing      chunkKind = 55
 	chunkAncestors    chunkKind = 48
+	chunkTiers        chunkKind = 60
 )
 
 // Tags of items in a chunk of producers.
@@ -191,6 +194,7 @@ func (c *Checkpoint) Chunks() iter.Seq[[]byte] {
 		}
 		addAll(&w, chunkMemory, slices.Values(v.memories), func(s SetMemory) itemFields { return s.fields })
 		c.fencing(&w)
+		c.tiers(&w)
 		w.begin(chunkEnd)
 		w.put(numbers(&w.count))
 		w.flush()

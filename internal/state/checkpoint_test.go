@@ -9,6 +9,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -224,7 +225,7 @@ func TestRestoreRefuses(t *testing.T) {
 	}
 	newer := slices.Clone(good)
 	newer[0] = bytes.Clone(newer[0])
-	newer[0][0] = 2
+	newer[0][0] = format.Checkpoint.Newest() + 1
 	if _, err := state.Restore(crowded, from(newer)); !errors.Is(err, state.ErrVersion) {
 		t.Errorf("a newer version: %v", err)
 	}

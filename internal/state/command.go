@@ -86,7 +86,18 @@ const (
 	kindUnfence           kind = 112
 	kindPurgeTopic        kind = 120
 	kindResetOffsets      kind = 121
+	kindBeginTiering      kind = 130
+	kindChangeTiers       kind = 131
+	kindMarkTiers         kind = 132
 )
+
+// version returns the version of format.Command that added the kind.
+func (k kind) version() byte {
+	if k >= kindBeginTiering {
+		return 2
+	}
+	return commandVersion
+}
 
 // command is what an entry holds. Its fields method lists the fields for writing and reading.
 type command interface {
@@ -157,6 +168,9 @@ var handlers = [...]handler{
 	kindSetTicketKey:     handle("add a ticket key", (*Machine).onSetTicketKey, 0),
 	kindRecover:          handle("recover the cluster", (*Machine).onRecover, 0),
 	kindSettleFence:      handle("settle a fence", (*Machine).onSettleFence, 0),
+	kindBeginTiering:     handle("begin the tier", (*Machine).onBeginTiering, 0),
+	kindChangeTiers:      handle("change tiers", (*Machine).onChangeTiers, 0),
+	kindMarkTiers:        handle("mark the tiers", (*Machine).onMarkTiers, 0),
 
 	kindSetKafkaAddress: ofNode("set the Kafka address of a node", (*Machine).onSetKafkaAddress,
 		func(c *SetKafkaAddress) string { return c.Node }),
@@ -338,7 +352,7 @@ func Encode(c command) []byte {
 }
 
 func encode(k kind, c command) []byte {
-	return codec.AppendStruct([]byte{commandVersion, byte(k)}, c.fields)
+	return codec.AppendStruct([]byte{k.version(), byte(k)}, c.fields)
 }
 
 // decode reads the fields of a command, which must be exactly those that c has.
@@ -359,7 +373,7 @@ func splitHead(cmd []byte) (kind, []byte, error) {
 	switch {
 	case len(cmd) < 2:
 		return 0, nil, fmt.Errorf("%w: a command of %d bytes", ErrMalformed, len(cmd))
-	case cmd[0] != commandVersion:
+	case cmd[0] != kind(cmd[1]).version() && (cmd[0] != commandVersion || rowOf(cmd).name != ""):
 		return 0, nil, versionError(cmd[0])
 	}
 	return kind(cmd[1]), cmd[2:], nil

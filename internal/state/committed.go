@@ -45,7 +45,7 @@ func (m *Machine) forgetAborted(part *partition, end topic.Offset) {
 			m.next.abortedRanges.delete(key)
 			m.usage.transactionBytes.add(a.Principal, -transactionPartBytes)
 			c := &part.cleaning
-			if c.ForgottenMerges != MergesUndone || part.low >= c.ForgottenBelow {
+			if c.ForgottenMerges != MergesUndone || part.local() >= c.ForgottenBelow {
 				c.ForgottenMerges = m.next.layout.Generation
 			}
 			c.ForgottenBelow = max(c.ForgottenBelow, a.End)

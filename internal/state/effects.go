@@ -63,7 +63,7 @@ type Effects struct {
 	Results        []Result
 	Appends        []Append
 	Dropped        []topic.PartitionID // partitions that are gone: their records may be deleted
-	Trimmed        []LowOffset         // partitions whose first readable offset rose
+	Trimmed        []LowOffset         // partitions whose records the disks need only from there on
 	SegmentRotated bool                // the active segment ends after this entry
 	SegmentsMerged bool                // a merge has changed the layout
 	Change         Change

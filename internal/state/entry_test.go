@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -22,7 +23,7 @@ func every() [][]byte {
 	records, _ := blob(2, "body")
 	one, _ := blob(1, "body")
 	spec := state.Spec{Partitions: 2, MaxAge: 1 << 40 * time.Millisecond, MaxBytes: 1 << 33, MaxRecords: 70_000}
-	return [][]byte{
+	return append([][]byte{
 		state.Encode(&state.Init{ClusterID: "cluster-1"}),
 		state.Encode(
 			&state.CreateTopic{Name: "orders.eu", Spec: spec, IfNotExists: true, By: "spiffe://x/client/a",
@@ -111,6 +112,17 @@ func every() [][]byte {
 		state.Encode(&state.CreateTopics{Names: []topic.Name{"bills.eu", "bills.us"}, Specs: []state.Spec{spec, spec},
 			By: "spiffe://x/client/a", TopicsMax: 10, PartitionsMax: 1000}),
 		state.Encode(&state.PauseGroup{Name: "billing", Paused: true}),
+	}, commandsOfVersion2()...)
+}
+
+func commandsOfVersion2() [][]byte {
+	part := state.TierPart{TierObject: state.TierObject{Cluster: "cluster-1", At: 1, Random: 1 << 60}, Pos: 300, Size: 9}
+	return [][]byte{
+		state.Encode(&state.BeginTiering{ID: "marker"}),
+		state.Encode(&state.ChangeTiers{ID: "marker", At: 1, Changes: []state.TierChange{{Partition: 1, Low: 1,
+			Tier: state.Tier{End: 2, Head: part, Bytes: 1 << 33, FirstMs: 1, LastMs: 2, MaxMs: 3}}}}),
+		state.Encode(&state.MarkTiers{ID: "marker", Add: state.TierMark{Index: 1, TimeMs: 2, Part: part},
+			Forget: []uint64{300}, Swept: 1}),
 	}
 }
 
@@ -199,17 +211,17 @@ func TestMalformed(t *testing.T) {
 		b[at] = to
 		return b
 	}
-	publish := every()[2]
+	publish, newer := every()[2], format.Command.Newest()+1
 	for _, c := range []struct {
 		name string
 		b    []byte
 		want error
 	}{
 		{"entry version 0", flip(whole, 0, 0), state.ErrMalformed},
-		{"entry version 2", flip(whole, 0, 2), state.ErrVersion},
+		{"newer entry", flip(whole, 0, newer), state.ErrVersion},
 		{"time negative", flip(whole, 1, 0x80), state.ErrMalformed},
 		{"time far away", flip(whole, 2, 0x01), state.ErrMalformed},
-		{"command version 2", entryOf(flip(publish, 0, 2)), state.ErrVersion},
+		{"newer command", entryOf(flip(publish, 0, newer)), state.ErrVersion},
 		{"upgrade to a newer program", entryOf(state.Encode(&state.FinalizeUpgrade{Version: 200})),
 			state.ErrVersion},
 		{"cluster of a newer program", entryOf(state.Encode(&state.Init{ClusterID: "c", Version: 200})),
@@ -223,6 +235,7 @@ func TestMalformed(t *testing.T) {
 	}
 	for name, cmd := range map[string][]byte{
 		"command version 0": flip(publish, 0, 0), "kind 0": flip(publish, 1, 0),
+		"version of a later kind": flip(publish, 0, 2), "version before the kind": flip(commandsOfVersion2()[0], 0, 1),
 		"kind of other fields": flip(publish, 1, 3),
 		"too many fields":      flip(publish, 2, 0x9d), "empty command": nil,
 	} {

@@ -83,10 +83,10 @@ func (r *restorer) erasure(c *codec.Cursor) error {
 	return nil
 }
 
-// Low returns the first readable offset of a partition, or the highest possible offset if it does not exist.
-func (v *View) Low(id topic.PartitionID) topic.Offset {
+// Local is Partition.Local, or the highest possible offset if it does not exist.
+func (v *View) Local(id topic.PartitionID) topic.Offset {
 	if p, ok := v.parts.get(id); ok {
-		return p.Low
+		return p.Local()
 	}
 	return math.MaxInt64
 }

@@ -39,6 +39,7 @@ type partition struct {
 	name        topic.Name
 	index       uint32
 	cleaning    Cleaning
+	tier        *Tier
 	dirty       bool
 	producers   []*producer // those with a window here, in no order
 }
@@ -149,5 +150,5 @@ func (m *Machine) publishView() {
 
 func (p *partition) snapshot() *Partition {
 	return &Partition{ID: p.id, Topic: p.name, Incarnation: p.incarnation, Index: p.index, Low: p.low,
-		Cleaning: p.cleaning}
+		Tier: p.tier, Cleaning: p.cleaning}
 }

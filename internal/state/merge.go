@@ -30,9 +30,9 @@ func segmentFields(id *plan.ID, f *codec.Fields) { f.Uints(&id.First, &id.Last, 
 
 func (m *Machine) onMerge(c *Merge, e *Effects) Result {
 	for _, low := range c.Lows {
-		if part := m.parts[low.Partition]; part != nil && low.Offset > part.low {
+		if part := m.parts[low.Partition]; part != nil && low.Offset > part.local() {
 			return Result{Status: StatusConflict, Text: fmt.Sprintf("partition %d is readable from offset %d, not %d",
-				part.id, part.low, low.Offset)}
+				part.id, part.local(), low.Offset)}
 		}
 	}
 	if c.EraseMs > m.next.timeMs {

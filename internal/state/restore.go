@@ -26,6 +26,7 @@ type restorer struct {
 	homes       map[topic.PartitionID]*partition // of partitions that a topic lists and that were not described yet
 	lastName    string
 	lastID      topic.PartitionID
+	lastTier    topic.PartitionID
 	lastKafka   *KafkaGroup
 	lastKeyNode string // of the last encryption key
 	lastStandby string
@@ -146,6 +147,7 @@ var chunkSpecs = []chunkSpec{
 	{kind: chunkErasure, read: (*restorer).erasure, optional: true, once: true},
 	{kind: chunkMemory, read: (*restorer).memory, optional: true},
 	{kind: chunkFencing, read: (*restorer).fencing, optional: true, once: true},
+	{kind: chunkTiers, first: (*restorer).tiering, read: (*restorer).tier, optional: true},
 	{kind: chunkEnd, read: (*restorer).last, once: true},
 }
 

@@ -106,12 +106,12 @@ func TestResultBounds(t *testing.T) {
 		state.ErrMalformed) {
 		t.Errorf("a topic of 4,097 partitions: %v", err)
 	}
-	for name, b := range map[string][]byte{"a later version": {2, 0x98}, "version 0": {0, 0x98}, "nothing": nil} {
+	for name, b := range map[string][]byte{"a later version": {200, 0x98}, "version 0": {0, 0x98}, "nothing": nil} {
 		if _, err := state.DecodeResult(b); err == nil {
 			t.Errorf("%s is taken", name)
 		}
 	}
-	if _, err := state.DecodeResult([]byte{2}); !errors.Is(err, state.ErrVersion) {
+	if _, err := state.DecodeResult([]byte{200}); !errors.Is(err, state.ErrVersion) {
 		t.Errorf("a later version: %v", err)
 	}
 }

@@ -37,4 +37,9 @@ func TestNewSettingWaitsForTheUpgrade(t *testing.T) {
 			t.Errorf("command %d has the new setting, and would be proposed", i)
 		}
 	}
+	for _, cmd := range commandsOfVersion2() {
+		if !m.View().NeedsUpgrade(cmd) {
+			t.Errorf("%q would be proposed in cluster version 1", nameOf(cmd))
+		}
+	}
 }

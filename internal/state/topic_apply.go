@@ -14,7 +14,7 @@ func (m *Machine) onCreateTopic(c *CreateTopic, e *Effects) Result {
 		return Result{Status: StatusInvalid, Text: err.Error()}
 	}
 	spec := c.Spec
-	if err := setting.Topic.Complete(&spec, m.next.clusterVersion); err != nil {
+	if err := cmp.Or(setting.Topic.Complete(&spec, m.next.clusterVersion), m.checkTiered(c.Name, nil, &spec)); err != nil {
 		return Result{Status: StatusInvalid, Text: err.Error()}
 	}
 	if t, ok := m.next.Topic(c.Name); ok {
@@ -82,6 +82,7 @@ func (m *Machine) onAlterTopic(c *AlterTopic, e *Effects) Result {
 	if err == nil && spec.Queue && !old.Spec.Queue {
 		err = m.checkNewQueue(old)
 	}
+	err = cmp.Or(err, m.checkTiered(t.Name, t.Partitions, &t.Spec))
 	if err := cmp.Or(err, setting.CheckPartitions(t.Name, have, &t.Spec)); err != nil {
 		r.Status, r.Text = StatusInvalid, err.Error()
 		return r

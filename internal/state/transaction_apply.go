@@ -294,7 +294,7 @@ func (m *Machine) dropOldTransactions() {
 	}
 	m.next.abortedRanges.deleteFunc(func(a *transactionRange) bool {
 		part := m.parts[a.Partition]
-		gone := part == nil || a.End <= part.low
+		gone := part == nil || a.End <= part.local()
 		if gone {
 			m.usage.transactionBytes.add(a.Principal, -transactionPartBytes)
 		}

@@ -27,6 +27,7 @@ type View struct {
 	layout          plan.Layout
 	erasure         Erasure
 	fencing         Fencing
+	tiering         Tiering
 	nextPartition   topic.PartitionID
 	nextIncarnation topic.Incarnation
 	topics          btree[topic.Name, *Topic]
@@ -94,6 +95,7 @@ type Partition struct {
 	Index       uint32       // its number in the topic, from 0
 	Low         topic.Offset // first readable offset
 	Next        topic.Offset // offset that the next record gets
+	Tier        *Tier        // nil = the disks have all its records
 	Cleaning
 }
 

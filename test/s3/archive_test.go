@@ -40,6 +40,13 @@ type site struct {
 
 // startSite starts a cluster, which has no archive if url is empty.
 func startSite(t testing.TB, binary string, nodes int, url string, more map[string]string) *site {
+	s := newSite(t, processtest.Options{Nodes: nodes, Binary: binary}, url, more)
+	s.Start(s.IDs...)
+	return s
+}
+
+// newSite writes the files of a cluster.
+func newSite(t testing.TB, o processtest.Options, url string, more map[string]string) *site {
 	key, err := age.GenerateX25519Identity()
 	must(t, err)
 	settings := map[string]string{}
@@ -47,9 +54,10 @@ func startSite(t testing.TB, binary string, nodes int, url string, more map[stri
 		settings["archive.url"], settings["archive.recipients"] = url, key.Recipient().String()
 	}
 	maps.Copy(settings, more)
-	c := processtest.Start(t, processtest.Options{Nodes: nodes, Binary: binary, Settings: settings})
+	o.Settings = settings
+	c := processtest.New(t, o)
 	must(t, os.WriteFile(c.File("age.key"), []byte(key.String()+"\n"), 0o600))
-	return &site{c, t, binary, url}
+	return &site{c, t, o.Binary, url}
 }
 
 func (s *site) dial(first int) *client.Client { return s.Dial(s.t, s.ClientOptions("tester", first)) }

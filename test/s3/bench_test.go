@@ -62,8 +62,8 @@ func cpuSeconds(t testing.TB, processes ...*launch.Process) (sum float64) {
 // are all busy. The CPU-seconds of the nodes are for a million records, and include the time until the archive has
 // caught up, which is behind-s.
 func BenchmarkPublishWithArchive(b *testing.B) {
-	store, binary, figures := startStore(b), processtest.Build(b), map[string][]float64{}
-	add := func(unit string, v float64) { figures[unit] = append(figures[unit], v) }
+	store, binary, figures := startStore(b), processtest.Build(b), medians{}
+	add := figures.add
 	millions := float64(*records) / 1e6
 	run := func(name, url string) (seconds, server float64) {
 		s := startSite(b, binary, 3, url, nil)
@@ -93,8 +93,17 @@ func BenchmarkPublishWithArchive(b *testing.B) {
 		add("rate-ratio", without/with)
 		add("rate-ratio-apart", without/(with-server/float64(runtime.NumCPU())))
 	}
+	figures.report(b)
+}
+
+// medians collects the figures of all rounds of a benchmark, by unit.
+type medians map[string][]float64
+
+func (m medians) add(unit string, v float64) { m[unit] = append(m[unit], v) }
+
+func (m medians) report(b *testing.B) {
 	b.ReportMetric(0, "ns/op")
-	for unit, values := range figures {
+	for unit, values := range m {
 		b.Logf("%s: %.2f", unit, values)
 		b.ReportMetric(slices.Sorted(slices.Values(values))[len(values)/2], unit)
 	}

@@ -11,6 +11,7 @@ require (
 	github.com/hashicorp/raft v1.8.0
 	github.com/hashicorp/raft-wal v0.4.1
 	github.com/minio/minio-go/v7 v7.4.1
+	github.com/twmb/franz-go/pkg/kmsg v1.15.1
 	github.com/waxwing-mq/waxwing v0.1.0
 )
 

@@ -32,6 +32,7 @@ func freezeStandby(l *load, index uint64, wait time.Duration) {
 	})
 	tick.Pause(l.ctx, wait)
 	l.kill(standby)
+	l.linkTier("bucket", "frozen")
 }
 
 func failOver(s *site, _ uint64) {

@@ -48,10 +48,12 @@ quotas:
 // create creates the topics and the native groups.
 func (l *load) create() {
 	for name, spec := range map[string]client.TopicSpec{
-		events:      {Partitions: 2},
-		debits:      {Partitions: outputPartitions},
+		events:      {Partitions: 2, Tiered: true, LocalAge: localAge},
+		debits:      {Partitions: outputPartitions, Tiered: true, LocalAge: localAge},
 		credits:     {Partitions: outputPartitions},
-		deadLetters: {},
+		deadLetters: {Tiered: true, LocalAge: localAge},
+		forever:     {Tiered: true, LocalAge: localAge},
+		bounded:     {Tiered: true, LocalAge: localAge, MaxBytes: boundedBytes, MaxAge: time.Hour},
 		jobs:        {Queue: true},
 		prices:      {Compact: true, TombstoneAge: time.Minute},
 		bulk:        {MaxAge: 5 * time.Second},

@@ -63,6 +63,7 @@ func soak(t *testing.T, seed uint64, e ending) {
 	s.kill(voters...)
 
 	s.configureStandby(s.issuerSettings())
+	s.linkTier("frozen", "bucket")
 	e.recover(s, index)
 	s.spawn(standby)
 	recovered := newLoad(s, []string{standby})

@@ -9,8 +9,8 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/internal/tier"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
-	"github.com/waxwing-mq/waxwing/storage"
 )
 
 const (
@@ -49,7 +49,7 @@ func (s *Sampler) Report() Report {
 }
 
 // Run takes samples until ctx ends.
-func (s *Sampler) Run(ctx context.Context, view func() *state.View, log *storage.Log, groups *group.Coordinators) {
+func (s *Sampler) Run(ctx context.Context, view func() *state.View, log *tier.Log, groups *group.Coordinators) {
 	before, since := view(), time.Now()
 	before.Topics("", func(t *state.Topic) bool { // the start has appended the raft log again
 		appended(log, t)
@@ -64,7 +64,7 @@ func (s *Sampler) Run(ctx context.Context, view func() *state.View, log *storage
 	}
 }
 
-func (s *Sampler) sample(log *storage.Log, groups *group.Coordinators, before, after *state.View, now time.Time,
+func (s *Sampler) sample(log *tier.Log, groups *group.Coordinators, before, after *state.View, now time.Time,
 	seconds float64) {
 	history := s.Report().History
 	next, sample := &Report{}, Sample{Time: now, Out: float64(s.Delivered.Swap(0)) / seconds}
@@ -100,7 +100,7 @@ func rates(before, after *state.View, seconds float64) map[topic.Name]float64 {
 }
 
 // appended returns the bytes that a topic has got since the last call.
-func appended(log *storage.Log, t *state.Topic) (bytes uint64) {
+func appended(log *tier.Log, t *state.Topic) (bytes uint64) {
 	for _, id := range t.Partitions {
 		bytes += log.DrainAppended(id)
 	}

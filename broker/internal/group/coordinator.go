@@ -13,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/rows"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/internal/tier"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -241,7 +242,8 @@ func (m *member) GiveBack(g lease.Range, after time.Duration) {
 // loop leases records until the coordinator ends.
 func (l *coordinator) loop() {
 	defer l.all.forget(l)
-	watch, ahead := &partitionWatch{store: l.options.Store, signal: l.signal}, &lookahead{}
+	watch := &partitionWatch{store: l.options.Store, signal: l.signal}
+	ahead := &lookahead{downloads: map[topic.PartitionID]*tier.Pending{}}
 	defer watch.cancel()
 	defer ahead.cancel(l.options.Store)
 	timer := time.NewTimer(time.Hour)
@@ -309,7 +311,7 @@ func (l *coordinator) runOnce(watch *partitionWatch, ahead *lookahead) (again ti
 		l.reportIdleLocked()
 	default:
 		l.leaseLocked(now, view)
-		if blind, look = l.unmarkedLocked(now, view); !look {
+		if blind, look = l.unmarkedLocked(now, view, ahead); !look && !ahead.expects() {
 			l.reportIdleLocked()
 		}
 	}
@@ -320,7 +322,7 @@ func (l *coordinator) runOnce(watch *partitionWatch, ahead *lookahead) (again ti
 	l.endDeliveries(lost, causeLost)
 	l.endDeliveries(expired, causeLate)
 	if look {
-		again = earlier(again, l.lookAhead(ahead, &g.Spec, blind))
+		again = earlier(again, l.lookAhead(ahead, g, blind))
 	}
 	return earlier(again, l.settleSkipped()), true
 }

@@ -16,9 +16,9 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/internal/tier"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
-	"github.com/waxwing-mq/waxwing/storage"
 )
 
 // RetryDelay is the time between two tries to reach a coordinator, or to read records that this node could not read.
@@ -28,7 +28,7 @@ const RetryDelay = 100 * time.Millisecond
 type Options struct {
 	NodeID    string
 	Replica   *cluster.Replica
-	Store     *storage.Log
+	Store     *tier.Log
 	Authority *authority.Authority
 	Identity  *identity.Source
 	Quotas    *quota.Storage
@@ -244,6 +244,9 @@ func (c *Coordinators) newTable(g *state.Group) *lease.Table {
 	t.When = c.timeOfLog
 	t.RemovedBelow = func(id topic.PartitionID) topic.Offset {
 		p, _ := c.options.Replica.View().Partition(id)
+		if p.Tier != nil { // so that none is leased while the bucket does not give it
+			return max(p.RemovedBelow, p.Tier.End)
+		}
 		return p.RemovedBelow
 	}
 	return t

@@ -5,12 +5,14 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/internal/tier"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -41,7 +43,7 @@ func (l *coordinator) deadLetterWriterFor(items []state.Settlement) *deadLetterW
 		return nil
 	}
 	w := &deadLetterWriter{options: l.options, view: view, group: g,
-		records: RecordReader{Log: l.options.Store, View: view}}
+		records: RecordReader{Log: l.options.Store, View: view, By: g.CreatedBy}}
 	// The identity that chose the topic must still have the right to publish there.
 	subject := l.options.Authority.Policy().For(g.DeadLetterBy)
 	t, ok := view.Topic(g.Spec.DeadLetterTopic())
@@ -55,12 +57,23 @@ func (l *coordinator) deadLetterWriterFor(items []state.Settlement) *deadLetterW
 // after the last answer.
 func (w *deadLetterWriter) propose(l *coordinator, by identity.Principal, spki [32]byte, items []state.Settlement,
 	done func(*request.Error, uint64)) {
-	all := &pendingProposals{open: 1, done: done}
+	w.proposeRest(l, by, spki, items, &pendingProposals{open: 1, done: done}, time.Now())
+}
+
+// proposeRest goes on in the background if a record must first come from the bucket.
+func (w *deadLetterWriter) proposeRest(l *coordinator, by identity.Principal, spki [32]byte, items []state.Settlement,
+	all *pendingProposals, began time.Time) {
 	for len(items) > 0 {
 		n, bytes := 0, 0
 		for ; n < len(items) && bytes < deadLetterCommandBytes; n++ {
 			if s := &items[n]; s.Op == state.SettleDead {
-				if err := w.address(s); err != nil { // the leases go on, so the records are settled later
+				err := w.address(s)
+				if p := tier.AsPending(err); p != nil && n > 0 {
+					break
+				} else if p != nil && time.Since(began) < tier.Patience {
+					p.Then(func() { w.proposeRest(l, by, spki, items, all, began) })
+					return
+				} else if err != nil { // the leases go on, so the records are settled later
 					l.onProposed(items, false, nil, 0)
 					all.take(request.From(l.options.Logger, err), 0)
 					return
@@ -110,7 +123,7 @@ func (a *pendingProposals) take(fail *request.Error, index uint64) {
 }
 
 // address fills in the dead letter of a record. A record that cannot be copied is parked in its topic, unless the
-// cause is a shortage: then address returns the error.
+// cause is a shortage or the bucket: then address returns the error.
 func (w *deadLetterWriter) address(s *state.Settlement) error {
 	part, ok := w.view.Partition(s.Partition)
 	if w.target == nil || !ok {
@@ -120,7 +133,7 @@ func (w *deadLetterWriter) address(s *state.Settlement) error {
 	switch {
 	case errors.Is(err, storage.ErrTrimmed), errors.Is(err, storage.ErrClosed): // the state knows that it is gone
 		return nil
-	case durable.IsShortage(err):
+	case durable.IsShortage(err), tier.AsPending(err) != nil:
 		return err
 	case errors.Is(err, ErrCompacted):
 		return nil

@@ -5,10 +5,10 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/internal/tier"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
-	"github.com/waxwing-mq/waxwing/storage"
 )
 
 const (
@@ -30,7 +30,7 @@ type Lag struct {
 // records, and the next reader continues there. One goroutine uses it.
 type LagReader struct {
 	view  *state.View
-	store *storage.Log
+	store *tier.Log
 	scans *lagScans
 	nowMs int64
 
@@ -110,6 +110,10 @@ func (r *LagReader) measure(at lagPosition, cursor *state.Cursor) Lag {
 	if at.floor >= end {
 		return Lag{}
 	}
+	if t := p.Tier; t != nil && at.floor < t.End { // a metric must not download, so the time is an estimate
+		part := float64(at.floor-p.Low) / float64(t.End-p.Low)
+		return Lag{Records: cursor.Unsettled(at.floor, end), OldestMs: t.FirstMs + int64(part*float64(t.LastMs-t.FirstMs))}
+	}
 	known := r.scans.get(at)
 	s := known
 	switch {
@@ -136,10 +140,7 @@ func (r *LagReader) mayRead() bool { return r.reads < lagReads && r.bytes < lagB
 // read continues a scan, and reports whether it got further. Damage is reported by those who deliver the records.
 func (r *LagReader) read(p *state.Partition, s *lagScan, g *state.Group, cursor *state.Cursor) bool {
 	from := s.next
-	if from < p.ForgottenBelow && !r.store.HasMerged(p.ForgottenMerges) { // ReadCommitted would pause
-		return false
-	}
-	rest, _, scanned, err := ReadCommitted(r.view, r.store, p.ID, from, lagCountBytes, r.buf[:0])
+	rest, _, scanned, err := r.store.ReadLocal(r.view, p.ID, from, lagCountBytes, r.buf[:0])
 	r.buf, r.reads, r.bytes = rest, r.reads+1, r.bytes+scanned
 	for b := new(batch.Batch); len(rest) > 0 && err == nil && (s.next == from || r.bytes < lagBytes); {
 		if rest, err = batch.Parse(rest, b); err == nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/internal/tier"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -31,10 +32,30 @@ func needsLookahead(spec *state.GroupSpec) bool {
 type lookahead struct {
 	buf    []byte
 	waiter *storage.Waiter // for a record that is not readable yet; nil = none
+
+	downloads map[topic.PartitionID]*tier.Pending // for which partitions wait
+}
+
+// waits reports whether a partition waits for the bucket.
+func (a *lookahead) waits(id topic.PartitionID) bool {
+	if p := a.downloads[id]; p != nil && p.IsDone() {
+		delete(a.downloads, id)
+	}
+	return a.downloads[id] != nil
+}
+
+// expects reports whether records are about to arrive from the bucket.
+func (a *lookahead) expects() bool {
+	for id, p := range a.downloads {
+		if a.waits(id) && p.Cause == nil {
+			return true
+		}
+	}
+	return false
 }
 
 // unmarkedLocked returns a record that was not read yet and that a member could take.
-func (l *coordinator) unmarkedLocked(now time.Time, view *state.View) (r lease.Record, ok bool) {
+func (l *coordinator) unmarkedLocked(now time.Time, view *state.View, a *lookahead) (r lease.Record, ok bool) {
 	if !l.table.AwaitsMarks() || len(l.skipped.list) >= state.SettleItemsMax {
 		return r, false
 	}
@@ -45,7 +66,8 @@ func (l *coordinator) unmarkedLocked(now time.Time, view *state.View) (r lease.R
 			continue
 		}
 		if may := l.allowedPartitions(m.Principal, view); may != nil {
-			if r, ok = l.table.Unmarked(l.source(view), may); ok {
+			ready := func(id topic.PartitionID) bool { return !a.waits(id) && may(id) }
+			if r, ok = l.table.Unmarked(l.source(view), ready); ok {
 				return r, true
 			}
 		}
@@ -55,12 +77,17 @@ func (l *coordinator) unmarkedLocked(now time.Time, view *state.View) (r lease.R
 
 // lookAhead reads the records from r on, and marks them in the table. It returns when to read again. Zero means that a
 // signal follows.
-func (l *coordinator) lookAhead(a *lookahead, spec *state.GroupSpec, r lease.Record) (again time.Time) {
+func (l *coordinator) lookAhead(a *lookahead, g *state.Group, r lease.Record) (again time.Time) {
 	a.cancel(l.options.Store)
-	buf, _, _, err := ReadCommitted(l.options.Replica.View(), l.options.Store, r.Partition, r.Offset, lookaheadBytes,
+	buf, _, _, err := l.options.Store.Read(l.options.Replica.View(), g.CreatedBy, r.Partition, r.Offset, lookaheadBytes,
 		a.buf[:0])
 	a.buf = buf
-	switch {
+	switch pending := tier.AsPending(err); {
+	case pending != nil: // other partitions go on meanwhile
+		a.downloads[r.Partition] = pending
+		pending.Then(l.signal)
+		l.signal()
+		return time.Time{}
 	case errors.Is(err, storage.ErrTrimmed), errors.Is(err, storage.ErrClosed): // the state will know
 		return time.Now().Add(RetryDelay)
 	case err == nil && len(buf) == 0: // the state has it before it is readable
@@ -75,7 +102,7 @@ func (l *coordinator) lookAhead(a *lookahead, spec *state.GroupSpec, r lease.Rec
 	}
 	var marks []lease.Marked
 	if err == nil {
-		marks, err = l.marks(spec, buf, r)
+		marks, err = l.marks(&g.Spec, buf, r)
 	}
 	if err != nil {
 		l.options.Logger.Error("records of a group cannot be read", "group", l.name, "partition", r.Partition, "offset",
@@ -132,7 +159,7 @@ func (l *coordinator) skipRemoved(buf []byte, r lease.Record) bool {
 	return true
 }
 
-func (a *lookahead) cancel(log *storage.Log) {
+func (a *lookahead) cancel(log *tier.Log) {
 	if a.waiter != nil {
 		log.RemoveWaiter(a.waiter)
 		a.waiter = nil

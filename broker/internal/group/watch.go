@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/internal/tier"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -12,7 +13,7 @@ import (
 
 // partitionWatch tells a coordinator's loop which partitions have new records, so that idle ones cost nothing.
 type partitionWatch struct {
-	store  *storage.Log
+	store  *tier.Log
 	signal func()
 
 	// Owned by the loop.

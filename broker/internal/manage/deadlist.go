@@ -1,6 +1,7 @@
 package manage
 
 import (
+	"context"
 	"encoding/hex"
 	"errors"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/internal/tier"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -60,8 +62,10 @@ func ListDeadRecords(c *session.Caller, m *protocol.DeadList) (protocol.Message,
 	if fail := c.After(view.Applied()); fail != nil { // a record is known before it is readable
 		return nil, fail
 	}
+	ctx, cancel := c.Patience()
+	defer cancel()
 	p := &deadLetterPage{node: c.Node, view: view, group: g, reader: c.NewReader(policy.Consume),
-		records: group.RecordReader{Log: c.Node.Store, View: view},
+		records: group.RecordReader{Log: c.Node.Store, View: view, By: string(c.Peer.Principal)},
 		answer:  &protocol.DeadRecords{}, most: pageOf(m.Max, deadPageMax), bodies: m.Bodies, bytesMax: bytesMax}
 	for _, text := range g.Spec.Topics { // whether or not there is such a topic, or a dead record
 		if pattern, err := topic.ParsePattern(text); err != nil || !c.Subject().DecidePattern(policy.Consume, pattern).Allow {
@@ -76,7 +80,7 @@ func ListDeadRecords(c *session.Caller, m *protocol.DeadList) (protocol.Message,
 		case uint64(id) == m.ID:
 			from = topic.Offset(m.Offset)
 		}
-		if more, fail := p.partition(id, from); fail != nil {
+		if more, fail := p.partition(ctx, id, from); fail != nil {
 			return nil, fail
 		} else if more {
 			break
@@ -106,20 +110,21 @@ func deadPartitions(view *state.View, g *state.Group) (ids []topic.PartitionID) 
 }
 
 // partition adds a partition's dead records, and reports whether the page is full.
-func (p *deadLetterPage) partition(id topic.PartitionID, from topic.Offset) (full bool, fail *request.Error) {
+func (p *deadLetterPage) partition(ctx context.Context, id topic.PartitionID, from topic.Offset) (full bool,
+	fail *request.Error) {
 	part, _ := p.view.Partition(id)
 	cur, _ := p.view.Cursor(p.group.ID, id)
 	switch {
 	case !p.reader.May(part.Topic):
 		return false, nil
 	case part.Topic == p.group.Spec.DeadLetterTopic():
-		return p.addDeadLetters(&part, cur, max(from, cur.AckFloor))
+		return p.addDeadLetters(ctx, &part, cur, max(from, cur.AckFloor))
 	}
 	for at, parked := range cur.ParkedFrom(from) {
 		if p.full() {
 			return p.stop(id, at), nil
 		}
-		b, raw, err := p.records.At(id, at)
+		b, raw, err := p.recordAt(ctx, id, at)
 		if errors.Is(err, storage.ErrTrimmed) {
 			continue
 		} else if errors.Is(err, group.ErrCompacted) {
@@ -137,7 +142,7 @@ func (p *deadLetterPage) partition(id topic.PartitionID, from topic.Offset) (ful
 }
 
 // addDeadLetters adds the group's own dead letters of a partition.
-func (p *deadLetterPage) addDeadLetters(part *state.Partition, cur *state.Cursor,
+func (p *deadLetterPage) addDeadLetters(ctx context.Context, part *state.Partition, cur *state.Cursor,
 	from topic.Offset) (full bool, fail *request.Error) {
 	var buf, rest []byte
 	for seen := 0; from < part.Next; {
@@ -145,7 +150,7 @@ func (p *deadLetterPage) addDeadLetters(part *state.Partition, cur *state.Cursor
 			return p.stop(part.ID, from), nil
 		}
 		buf = buf[:0]
-		rest, _, fail = p.reader.Read(part.ID, from, deadReadBytes, &buf)
+		rest, _, fail = p.reader.ReadWaiting(ctx, part.ID, from, deadReadBytes, &buf)
 		if fail != nil && fail.Code() != protocol.CodeTrimmed {
 			return p.refuse(part.ID, from, fail)
 		} else if len(rest) == 0 {
@@ -161,14 +166,14 @@ func (p *deadLetterPage) addDeadLetters(part *state.Partition, cur *state.Cursor
 			}
 			if from = b.End(); group.MovedFrom(&b, part.Topic) && state.GroupID(b.Epoch) == p.group.ID &&
 				!cur.Settled(b.BaseOffset) && !p.reader.Hides(&b.Meta) {
-				p.addDeadLetter(part, &b)
+				p.addDeadLetter(ctx, part, &b)
 			}
 		}
 	}
 	return false, nil
 }
 
-func (p *deadLetterPage) addDeadLetter(part *state.Partition, b *batch.Batch) {
+func (p *deadLetterPage) addDeadLetter(ctx context.Context, part *state.Partition, b *batch.Batch) {
 	o := b.Origin
 	r := &protocol.DeadRecord{Topic: o.Topic, Partition: o.Partition, Offset: int64(o.Offset), Attempts: o.Count,
 		Died: codec.TimeOf(b.TimeMs), Reason: o.Reason, Published: codec.TimeOf(o.TimeMs), Gone: true,
@@ -177,7 +182,7 @@ func (p *deadLetterPage) addDeadLetter(part *state.Partition, b *batch.Batch) {
 			DeadLetterOffset: int64(b.BaseOffset)}}
 	t, ok := p.view.Topic(topic.Name(o.Topic))
 	if ok && t.CreatedMs <= o.TimeMs && int(o.Partition) < len(t.Partitions) { // else the topic was recreated
-		if from, _ := p.view.Partition(t.Partitions[o.Partition]); o.Offset >= from.Low && !p.isRemoved(&from, b) {
+		if from, _ := p.view.Partition(t.Partitions[o.Partition]); o.Offset >= from.Low && !p.isRemoved(ctx, &from, b) {
 			r.Item.ID, r.Gone = uint64(from.ID), !p.group.Spec.Matches(from.Topic)
 		}
 	}
@@ -185,13 +190,20 @@ func (p *deadLetterPage) addDeadLetter(part *state.Partition, b *batch.Batch) {
 }
 
 // isRemoved reports whether the original of a dead letter was compacted away, or has expired and was erased.
-func (p *deadLetterPage) isRemoved(part *state.Partition, letter *batch.Batch) bool {
+func (p *deadLetterPage) isRemoved(ctx context.Context, part *state.Partition, letter *batch.Batch) bool {
 	var r batch.Record
 	if c := batch.Records(letter.Records); letter.Origin.Offset >= part.RemovedBelow && c.Next(&r) && r.TTL == 0 {
 		return false
 	}
-	_, _, err := p.records.At(part.ID, letter.Origin.Offset)
+	_, _, err := p.recordAt(ctx, part.ID, letter.Origin.Offset)
 	return errors.Is(err, group.ErrCompacted)
+}
+
+// recordAt is group.RecordReader.At that waits for the bucket.
+func (p *deadLetterPage) recordAt(ctx context.Context, id topic.PartitionID, at topic.Offset) (b *batch.Batch,
+	raw []byte, err error) {
+	err = tier.Await(ctx, func() error { b, raw, err = p.records.At(id, at); return err })
+	return b, raw, err
 }
 
 func (p *deadLetterPage) add(r *protocol.DeadRecord, raw []byte) {

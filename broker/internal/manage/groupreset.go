@@ -1,6 +1,8 @@
 package manage
 
 import (
+	"slices"
+
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
@@ -49,33 +51,34 @@ func ResetGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupReset
 func plannedMoves(c *session.Caller, view *state.View, spec *state.GroupSpec, m *protocol.GroupReset,
 	plan *protocol.GroupPlan, from func(state.Partition) topic.Offset) (starts []state.Position, fail *request.Error) {
 	subject := c.Subject()
+	var ids []topic.PartitionID
 	view.TopicsOf(spec, func(t *state.Topic) bool {
 		if m.Topic != "" && m.Topic != string(t.Name) || !session.MayUse(subject, t.Name) {
 			return true
 		}
 		for i, id := range t.Partitions {
-			if m.HasPartition && m.Partition != uint32(i) {
-				continue
+			if !m.HasPartition || m.Partition == uint32(i) {
+				ids = append(ids, id)
 			}
-			var to topic.Offset
-			part, _ := view.Partition(id)
-			if to, fail = c.Node.StartOf(m.Start, m.Value, id, part); fail != nil {
-				return false
-			}
-			if len(starts) == state.PositionsMax {
-				fail = tooManyPositions()
-				return false
-			}
-			starts = append(starts, state.Position{Partition: id, Offset: to})
-			by := int64(to - from(part))
-			plan.Moves = append(plan.Moves, protocol.GroupMove{Topic: string(t.Name), Partition: uint32(i),
-				From: int64(from(part)), To: int64(to), End: int64(part.Next), Again: max(-by, 0), Skipped: max(by, 0)})
 		}
 		return true
 	})
+	if len(ids) > state.PositionsMax {
+		return nil, tooManyPositions()
+	}
+	found := c.Starts(m.Start, m.Value, slices.Values(ids))
+	for _, id := range ids {
+		part, _ := view.Partition(id)
+		to, fail := found.Of(part)
+		if fail != nil {
+			return nil, fail
+		}
+		starts = append(starts, state.Position{Partition: id, Offset: to})
+		by := int64(to - from(part))
+		plan.Moves = append(plan.Moves, protocol.GroupMove{Topic: string(part.Topic), Partition: part.Index,
+			From: int64(from(part)), To: int64(to), End: int64(part.Next), Again: max(-by, 0), Skipped: max(by, 0)})
+	}
 	switch {
-	case fail != nil:
-		return nil, fail
 	case len(starts) == 0:
 		return nil,
 			request.Invalid("group %s has no such partition; to list its partitions, run: waxwing group show %s",

@@ -83,6 +83,7 @@ func startPositions(c *session.Caller, cmd *state.CreateGroup, m *protocol.Group
 		return nil
 	}
 	view, matched := c.Node.Replica.View(), 0
+	starts := c.Starts(m.Start, m.Value, slices.Values(group.Partitions(view, &state.Group{Spec: cmd.Spec})))
 	view.TopicsOf(&cmd.Spec, func(t *state.Topic) bool {
 		known := session.MayUse(c.Subject(), t.Name) // otherwise an error would reveal that the topic exists
 		if known {
@@ -92,8 +93,8 @@ func startPositions(c *session.Caller, cmd *state.CreateGroup, m *protocol.Group
 		}
 		for _, id := range t.Partitions {
 			p, _ := view.Partition(id)
-			at, wrong := c.Node.StartOf(m.Start, m.Value, id, p)
-			if wrong != nil && known {
+			at, wrong := starts.Of(p)
+			if wrong != nil && (known || wrong == request.ErrPending) {
 				fail = wrong
 				return false
 			}

@@ -27,13 +27,12 @@ func ApplyPolicy(c *session.Caller, j cluster.AuthVersion, m *protocol.PolicyApp
 	if fail != nil {
 		return nil, fail
 	}
-	if version := c.Node.Replica.View().ClusterVersion(); next.Since() > version {
-		return nil, request.Rejected(protocol.CodePolicyInvalid, fmt.Sprintf("an auto_create rule has a setting of cluster "+
-			"version %d, but the cluster has version %d; finalize the upgrade first", next.Since(), version))
-	}
 	current, fail := policyAt(c, m.Expect)
 	if fail != nil {
 		return nil, fail
+	}
+	if err := c.Node.Replica.CheckPolicy(next, current); err != nil {
+		return nil, request.Rejected(protocol.CodePolicyInvalid, err.Error())
 	}
 	if err := next.LocksOut(current, string(c.Peer.Principal), session.Connection(&c.Peer)); err != nil && !m.Force {
 		return nil, request.Rejected(protocol.CodeLockout, err.Error()+"; use force to apply it nevertheless")

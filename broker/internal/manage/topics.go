@@ -82,6 +82,9 @@ func ListTopics(c *session.Caller, m *protocol.TopicList) (protocol.Message, *re
 // AlterTopic changes settings.
 func AlterTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicAlter) (protocol.Message, *request.Error) {
 	name := topic.Name(m.Name)
+	if fail := c.CheckSettings(name, m.Spec); fail != nil {
+		return nil, fail
+	}
 	reset, err := setting.Topic.CheckChange(&m.Spec, m.Reset, c.Node.Replica.View().ClusterVersion())
 	if err != nil {
 		return nil, request.Invalid("%v", err)
@@ -162,7 +165,8 @@ func topicInfo(c *session.Caller, t *state.Topic) protocol.TopicInfo {
 		Created: codec.TimeOf(t.CreatedMs), CreatedBy: t.CreatedBy, TopicSpec: t.Spec,
 		MaxBytesTotal: total(t.Spec.MaxBytes, t), MaxRecordsTotal: total(t.Spec.MaxRecords, t)}
 	view, recent := c.Node.Replica.View(), c.Node.Activity.Report()
-	info.Bytes, info.BytesPerSecond = c.Node.Storage.TopicBytes(t), recent.Bytes[t.Name]
+	info.Bytes, info.TieredBytes = c.Node.Storage.TopicBytes(t)
+	info.BytesPerSecond = recent.Bytes[t.Name]
 	info.RecordsPerSecond = recent.Rates[t.Name]
 	for n, id := range t.Partitions {
 		p, _ := view.Partition(id)

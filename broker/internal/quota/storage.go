@@ -7,8 +7,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/internal/tier"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
-	"github.com/waxwing-mq/waxwing/storage"
 )
 
 const (
@@ -20,7 +20,7 @@ const (
 // measures when it is asked. Many goroutines may use it.
 type Storage struct {
 	View func() *state.View
-	Log  *storage.Log
+	Log  *tier.Log
 
 	mu     sync.Mutex
 	policy *policy.Policy                  // Guarded by mu. That of usages.
@@ -81,17 +81,19 @@ func (s *Storage) measure(q *policy.StorageQuota) (bytes uint64) {
 	before := q.Prefix[:max(len(q.Prefix)-1, 0)] // Topics begins after this name
 	s.View().Topics(before, func(t *state.Topic) bool {
 		if q.Covers(t.Name) {
-			bytes += s.TopicBytes(t)
+			local, tiered := s.TopicBytes(t)
+			bytes += local + tiered
 		}
 		return string(t.Name) < q.Prefix || strings.HasPrefix(string(t.Name), q.Prefix)
 	})
 	return bytes
 }
 
-// TopicBytes returns the stored bytes of a topic.
-func (s *Storage) TopicBytes(t *state.Topic) (bytes uint64) {
+// TopicBytes returns the stored bytes of a topic: on this node's disk, and in the bucket.
+func (s *Storage) TopicBytes(t *state.Topic) (local, tiered uint64) {
 	for _, id := range t.Partitions {
-		bytes += s.Log.PartitionBytes(id)
+		here, there := s.Log.PartitionBytes(id)
+		local, tiered = local+here, tiered+there
 	}
-	return bytes
+	return local, tiered
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/internal/tier"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -83,6 +84,10 @@ func (fail *Error) WithPart(part uint32, next topic.Offset) *Error {
 var ErrShutdown = &Error{code: protocol.CodeShutdown,
 	text: "the node is stopping; connect to another node, or try again"}
 
+// ErrPending answers a tier.Pending. The cause is for the log and the status, because it names the bucket.
+var ErrPending = Rejected(protocol.CodeNotCaughtUp,
+	"the records are not deleted, but this node cannot read them yet: the bucket may be down; try again")
+
 func Invalid(format string, args ...any) *Error {
 	return &Error{code: protocol.CodeInvalid, text: fmt.Sprintf(format, args...)}
 }
@@ -117,6 +122,8 @@ func From(log *slog.Logger, err error) *Error {
 		return known
 	case errors.As(err, &outcome):
 		return fromOutcome(outcome)
+	case tier.AsPending(err) != nil:
+		return ErrPending
 	case errors.As(err, &limit):
 		return &Error{code: protocol.CodeTooLarge, text: limit.Error(), limit: recordLimits[limit.What]}
 	case errors.As(err, &format):

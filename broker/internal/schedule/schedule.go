@@ -120,7 +120,7 @@ func (d *Deliverer) dueCommand(view *state.View, r *state.Scheduled, nowMs int64
 
 // storedRecord reads a scheduled record.
 func (d *Deliverer) storedRecord(home topic.PartitionID, at topic.Offset) (b batch.Batch, err error) {
-	raw, _, _, err := d.node.Store.Read(home, at, 1, nil)
+	raw, _, _, err := d.node.Store.Read(nil, "", home, at, 1, nil)
 	if err != nil {
 		return b, err
 	}

@@ -118,7 +118,8 @@ func (a *Access) AutoCreates(name topic.Name) bool {
 
 // PartitionBytes is the size on this node's disk of a partition of a topic from Topic or Topics.
 func (a *Access) PartitionBytes(t *state.Topic, partition int) int64 {
-	return int64(a.caller.Node.Store.PartitionBytes(t.Partitions[partition]))
+	local, _ := a.caller.Node.Store.PartitionBytes(t.Partitions[partition])
+	return int64(local)
 }
 
 // PartitionRange is the first and the next offset of a partition of a topic from Topic or Topics.

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"sync"
@@ -164,9 +165,25 @@ func (k *consumer) runOnce() *request.Error {
 		if fail != nil {
 			return fail
 		}
+		k.awaitDownload(&g, registration)
 		k.putBack(g, registration)
 	}
 	return nil
+}
+
+// awaitDownload waits briefly if the records of a lease are on their way from the bucket. If they do not come, it gives
+// the lease back, which does not count as a delivery.
+func (k *consumer) awaitDownload(g *pendingLease, registration group.Registration) {
+	p := k.reader.pending
+	if p == nil || g.Count == 0 {
+		return
+	}
+	ctx, cancel := context.WithDeadline(k.ctx, g.since.Add(min(refusedDelay, k.ackWait()/4)))
+	defer cancel()
+	if p.Cause != nil || !p.Wait(ctx) {
+		registration.GiveBack(g.Range, refusedDelay)
+		g.Count = 0
+	}
 }
 
 // giveBackThrottled returns the leases that have waited for the read quota for a quarter of their time. If they
@@ -240,6 +257,8 @@ func (k *consumer) deliver(g *lease.Range, registration group.Registration, buff
 	switch {
 	case !k.reader.InForce():
 		giveBack(g.Count, 0)
+		return nil
+	case fail == request.ErrPending:
 		return nil
 	case fail == errTrimmed, fail == errGone, fail == nil && len(stored) == 0: // the state and the store will agree
 		giveBack(g.Count, group.RetryDelay)

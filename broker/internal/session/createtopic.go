@@ -2,6 +2,7 @@ package session
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"strings"
 	"sync/atomic"
@@ -15,9 +16,33 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
+// CheckSettings refuses settings of a topic that cannot work in this cluster; see cluster.Replica.CheckSettings.
+func (c *Caller) CheckSettings(name topic.Name, spec state.Spec) *request.Error {
+	err := c.Node.Replica.CheckSettings(name, &spec)
+	if err != nil && !errors.Is(err, cluster.ErrNoArchive) && c.After(protocol.AfterLinearizable) == nil {
+		err = c.Node.Replica.CheckSettings(name, &spec) // the upgrade may just have been finalized
+	}
+	if errors.Is(err, cluster.ErrNoArchive) {
+		return request.Rejected(protocol.CodeInvalid, err.Error())
+	} else if err != nil {
+		return request.Rejected(protocol.CodeUnsupported, err.Error())
+	}
+	return nil
+}
+
+// CheckSettings is Caller.CheckSettings.
+func (a *Access) CheckSettings(name topic.Name, spec state.Spec) *request.Error {
+	return a.caller.CheckSettings(name, spec)
+}
+
 // CreateTopic creates a topic. Check the right first.
 func (c *Caller) CreateTopic(j cluster.AuthVersion, name topic.Name, spec state.Spec, ifNotExists bool) (state.Result,
 	uint64, *request.Error) {
+	if _, exists := c.Node.Replica.View().Topic(name); !exists {
+		if fail := c.CheckSettings(name, spec); fail != nil {
+			return state.Result{}, 0, fail
+		}
+	}
 	lim := &c.Node.Limits
 	return c.Do(j, state.Encode(&state.CreateTopic{Name: name, Spec: spec, IfNotExists: ifNotExists,
 		By: string(c.Peer.Principal), TopicsMax: uint64(lim.Topics), PartitionsMax: uint64(lim.Partitions)}))
@@ -51,7 +76,7 @@ type creation struct {
 // Afterwards none is missing, unless it returns an error, which applies to the whole request.
 func (ts targets) createMissing(c *Caller, j cluster.AuthVersion) *request.Error {
 	current := c.Node.Authority.Policy()
-	list, topics := ts.creations(current)
+	list, topics := ts.creations(c, current)
 	if topics == 0 {
 		return nil
 	}
@@ -79,8 +104,8 @@ func (ts targets) createMissing(c *Caller, j cluster.AuthVersion) *request.Error
 	return nil
 }
 
-// creations lists the missing targets with the settings that auto_create gives them. Those without a rule get an error.
-func (ts targets) creations(p *policy.Policy) (list []*creation, topics int) {
+// creations lists the missing targets with the settings that auto_create gives them. The others get an error.
+func (ts targets) creations(c *Caller, p *policy.Policy) (list []*creation, topics int) {
 	for i := range ts {
 		t := &ts[i]
 		if !t.missing() {
@@ -89,6 +114,9 @@ func (ts targets) creations(p *policy.Policy) (list []*creation, topics int) {
 		spec, ok := p.AutoCreate(t.name)
 		if !ok {
 			t.fail = topicNotFound(t.name)
+			continue
+		}
+		if t.fail = c.CheckSettings(t.name, spec); t.fail != nil {
 			continue
 		}
 		if topics%protocol.FramePartitionsMax == 0 {

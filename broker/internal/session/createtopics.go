@@ -10,7 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// NewTopic is a request whose settings passed the checks of package setting, and its outcome.
+// NewTopic is a request whose settings passed the checks of package setting and CheckSettings, and its outcome.
 type NewTopic struct {
 	protocol.TopicCreate
 	Fail *request.Error // CodeExists, too, if the topic exists with the same settings

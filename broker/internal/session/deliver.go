@@ -37,7 +37,7 @@ func (s *subscription) loop() {
 		s.report(fail)
 	}
 	for _, cur := range s.cursors {
-		s.c.Node.Store.RemoveWaiter(&cur.waiter)
+		s.stopWaiting(cur)
 	}
 	s.c.Account.unfollow(len(s.cursors))
 	s.c.Node.Metrics.Subscriptions.Dec()
@@ -77,6 +77,13 @@ func (s *subscription) await(cur *cursor) {
 	}
 }
 
+func (s *subscription) stopWaiting(cur *cursor) {
+	s.c.Node.Store.RemoveWaiter(&cur.waiter)
+	if cur.stopPending != nil {
+		cur.stopPending()
+	}
+}
+
 // partOverheadBytes is the most that a part of a DELIVER takes besides its topic's name and its batches.
 const partOverheadBytes = 48
 
@@ -104,7 +111,10 @@ func (s *subscription) serve(buffer *[]byte) (served bool, fail *request.Error) 
 			continue
 		}
 		part, fail := s.read(cur, min(most, portion-len(*buffer)), buffer)
-		if fail != nil {
+		if fail == request.ErrPending {
+			cur.stopPending = s.reader.pending.Then(cur.waiter.Wake)
+			continue
+		} else if fail != nil {
 			s.send(&d)
 			return true, s.onReadError(cur, fail)
 		}
@@ -199,8 +209,9 @@ func (s *subscription) onReadError(cur *cursor, fail *request.Error) *request.Er
 		return nil
 	case errTrimmed:
 		p, _ := s.c.Node.Replica.View().Partition(cur.id)
-		if p.Low = max(p.Low, s.c.Node.Store.LowOffset(cur.id)); p.Low <= cur.next {
-			break
+		if p.Low <= cur.next { // its topic was deleted just now
+			s.leave(cur)
+			return nil
 		}
 		s.c.Output.Push(&protocol.Event{Type: protocol.EventGap, Sub: s.id, Topic: string(cur.key.name),
 			Partition: cur.key.partition, Value: uint64(p.Low), Code: protocol.CodeTrimmed}, 0)

@@ -9,6 +9,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/authority"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/internal/tier"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -51,10 +52,11 @@ type Fetched struct {
 	Stable   topic.Offset // see state.View.Stable
 	From, To int          // its bytes in the output of the encoder
 
-	id     topic.PartitionID
-	next   topic.Offset // after the last one that was read
-	until  topic.Offset // End or Stable
-	passed int          // stored bytes of the batches that it has read to their end
+	id      topic.PartitionID
+	next    topic.Offset  // after the last one that was read
+	until   topic.Offset  // End or Stable
+	pending *tier.Pending // its next records are on their way from the bucket
+	passed  int           // stored bytes of the batches that it has read to their end
 }
 
 // FetchEncoder writes the records of all parts into one output.
@@ -191,8 +193,11 @@ func (f *fetching) await(ctx context.Context, hasRoom bool) {
 func (f *fetching) watch() (stop func()) {
 	log, signal := f.c.Node.Store, f.Signal
 	waiters := make(map[topic.PartitionID]*storage.Waiter, len(f.Parts)) // a request may repeat a partition
+	var downloads []func() bool
 	for i := range f.Parts {
-		if p := &f.Parts[i]; waiters[p.id] == nil {
+		if p := &f.Parts[i]; p.pending != nil {
+			downloads = append(downloads, p.pending.Then(signal))
+		} else if waiters[p.id] == nil {
 			waiters[p.id] = &storage.Waiter{Partition: p.id, From: p.next, Wake: signal}
 			if !f.Uncommitted {
 				waiters[p.id].From = f.c.Node.wakeFrom(p.id, p.next)
@@ -205,6 +210,9 @@ func (f *fetching) watch() (stop func()) {
 	return func() {
 		for _, w := range waiters {
 			log.RemoveWaiter(w)
+		}
+		for _, stop := range downloads {
+			stop()
 		}
 	}
 }

@@ -92,7 +92,9 @@ func (f *fetching) countUnsent() {
 func (f *fetching) read(p *FetchPart, buf *[]byte, most int) (fits bool, fail *request.Error) {
 	*buf = (*buf)[:0]
 	stored, next, fail := f.reader.Read(p.id, p.next, min(most-f.Encoder.Len(), deliverBytes), buf)
-	if next <= p.next {
+	if p.pending = f.reader.pending; p.pending != nil {
+		return false, nil
+	} else if next <= p.next {
 		return false, fail
 	}
 	f.scanned += f.reader.Scanned()

@@ -15,9 +15,9 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/tier"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
-	"github.com/waxwing-mq/waxwing/storage"
 )
 
 // Node is what the callers of one node share.
@@ -25,7 +25,7 @@ type Node struct {
 	ID          string
 	Version     string // of the program
 	Replica     *cluster.Replica
-	Store       *storage.Log
+	Store       *tier.Log
 	Identity    *identity.Source
 	Issuer      *issuer.Issuer // nil = this node issues no certificates
 	Handshakes  Handshakes

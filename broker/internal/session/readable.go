@@ -28,7 +28,7 @@ func (c *Caller) readableTopic(r Right, text string) (*state.Topic, *request.Err
 func (n *Node) readable(t *state.Topic, partition uint32) (state.Partition, *request.Error) {
 	if uint64(partition) < uint64(len(t.Partitions)) {
 		if p, ok := n.Replica.View().Partition(t.Partitions[partition]); ok {
-			p.Low, p.Next = max(p.Low, n.Store.LowOffset(p.ID)), n.Store.NextOffset(p.ID)
+			p.Next = n.Store.NextOffset(p.ID)
 			return p, nil
 		}
 	}

@@ -2,12 +2,14 @@ package session
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/group"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/internal/tier"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -36,6 +38,7 @@ type Reader struct {
 	from      topic.Offset
 	nowMs     int64 // log time
 	scanned   int
+	pending   *tier.Pending // if it has failed with request.ErrPending
 }
 
 // NewReader returns a reader for a caller that reads with the right subscribe or consume.
@@ -59,19 +62,18 @@ func (r *Reader) InForce() bool {
 	return !a.CatchUp() && a.Policy() == r.policy
 }
 
-// Read appends batches to *buf and returns them, with the offset at which to continue; see storage.Log.Read. It
+// Read appends batches to *buf and returns them, with the offset at which to continue; see tier.Log.Read. It
 // returns only what is committed; see state.View.Committed.
 func (r *Reader) Read(id topic.PartitionID, from topic.Offset, most int, buf *[]byte) (stored []byte,
 	next topic.Offset, fail *request.Error) {
 	n, start := r.c.Node, len(*buf)
-	var err error
-	if r.uncommitted {
-		*buf, next, _, err = n.Store.Read(id, from, most, *buf)
-		r.scanned = len(*buf) - start
-	} else {
-		*buf, next, r.scanned, err = group.ReadCommitted(n.Replica.View(), n.Store, id, from, most, *buf)
+	var view *state.View
+	if !r.uncommitted {
+		view = n.Replica.View()
 	}
-	if err != nil {
+	var err error
+	*buf, next, r.scanned, err = n.Store.Read(view, string(r.c.Peer.Principal), id, from, most, *buf)
+	if r.pending = tier.AsPending(err); err != nil {
 		return nil, from, n.ReadError(id, from, err)
 	}
 	r.partition, r.from, r.nowMs = id, from, n.Replica.LogTimeMs()
@@ -79,6 +81,22 @@ func (r *Reader) Read(id topic.PartitionID, from topic.Offset, most int, buf *[]
 		r.c.auditRead(id)
 	}
 	return (*buf)[start:], next, nil
+}
+
+// ReadWaiting is Read that waits for the bucket, until that fails or ctx ends.
+func (r *Reader) ReadWaiting(ctx context.Context, id topic.PartitionID, from topic.Offset, most int,
+	buf *[]byte) (stored []byte, next topic.Offset, fail *request.Error) {
+	for {
+		stored, next, fail = r.Read(id, from, most, buf)
+		if r.pending == nil || r.pending.Cause != nil || !r.pending.Wait(ctx) {
+			return stored, next, fail
+		}
+	}
+}
+
+// Patience returns the context in which one request waits for the bucket.
+func (c *Caller) Patience() (context.Context, context.CancelFunc) {
+	return context.WithTimeout(c.ctx, tier.Patience)
 }
 
 // Scanned returns the stored bytes that the last Read has passed, which is more than it returns if some are aborted.

@@ -1,7 +1,10 @@
 package session
 
 import (
+	"context"
 	"fmt"
+	"iter"
+	"sync"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/internal/state"
@@ -62,11 +65,59 @@ func (c *Caller) Credit(_ uint64, credit *protocol.Credit) error {
 	return nil
 }
 
-// StartOf is the offset at which a new subscription, or a new group, begins in a partition.
-func (n *Node) StartOf(start protocol.StartKind, value int64, id topic.PartitionID, p state.Partition) (topic.Offset,
-	*request.Error) {
-	log := n.Store
-	end := log.NextOffset(id)
+// searchesMax is how many partitions of one request are searched in the bucket at a time.
+const searchesMax = 16
+
+// Starts knows where a new subscription, or a new group, begins in each partition.
+type Starts struct {
+	c     *Caller
+	start protocol.StartKind
+	value int64
+	found sync.Map // of startFound, by partition
+}
+
+type startFound struct {
+	at  topic.Offset
+	err error
+}
+
+// Starts returns the starts of a request. If that names a time, it searches those of the partitions that have records
+// in the bucket side by side.
+func (c *Caller) Starts(start protocol.StartKind, value int64, partitions iter.Seq[topic.PartitionID]) *Starts {
+	if start == protocol.StartAgo {
+		start, value = protocol.StartTime, c.Node.Replica.LogTimeMs()-min(max(value, 0), 1<<50)
+	}
+	s, view := &Starts{c: c, start: start, value: value}, c.Node.Replica.View()
+	if start != protocol.StartTime || view.Tiering().ID == "" {
+		return s
+	}
+	ctx, cancel := c.Patience()
+	defer cancel()
+	var searching sync.WaitGroup
+	slots := make(chan struct{}, searchesMax)
+	for id := range partitions {
+		if p, _ := view.Partition(id); p.Tier != nil {
+			slots <- struct{}{}
+			searching.Go(func() { s.search(ctx, id); <-slots })
+		}
+	}
+	searching.Wait()
+	return s
+}
+
+func (s *Starts) search(ctx context.Context, id topic.PartitionID) (topic.Offset, error) {
+	found, ok := s.found.Load(id)
+	if !ok {
+		at, err := s.c.Node.Store.OffsetAt(ctx, string(s.c.Peer.Principal), id, s.value)
+		found, _ = s.found.LoadOrStore(id, startFound{at, err})
+	}
+	return found.(startFound).at, found.(startFound).err
+}
+
+// Of returns the start in a partition.
+func (s *Starts) Of(p state.Partition) (topic.Offset, *request.Error) {
+	n, id, start, value := s.c.Node, p.ID, s.start, s.value
+	end := n.Store.NextOffset(id)
 	switch start {
 	case protocol.StartLatest:
 		return n.stableEnd(id), nil
@@ -77,11 +128,8 @@ func (n *Node) StartOf(start protocol.StartKind, value int64, id topic.Partition
 			return 0, request.Invalid("cannot start at the last %d records; the number must be positive", value)
 		}
 		return max(p.Low, n.stableEnd(id)-topic.Offset(value)), nil
-	case protocol.StartTime, protocol.StartAgo:
-		if start == protocol.StartAgo {
-			value = n.Replica.LogTimeMs() - min(max(value, 0), 1<<50)
-		}
-		at, err := log.OffsetAt(id, value)
+	case protocol.StartTime:
+		at, err := s.search(s.c.ctx, id)
 		if err != nil {
 			return 0, n.ReadError(id, p.Low, err)
 		}

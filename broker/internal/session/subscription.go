@@ -58,6 +58,8 @@ type cursor struct {
 	waiter  storage.Waiter
 	queued  bool // Guarded by subscription.mu. It is in ready.
 	removed bool // Owned by loop.
+
+	stopPending func() bool // Owned by loop. Ends its last wait for the bucket; may be nil.
 }
 
 func newSubscription(c *Caller, m *protocol.Subscribe, patterns []topic.Pattern) *subscription {
@@ -92,6 +94,13 @@ func (s *subscription) begin(m *protocol.Subscribe) *request.Error {
 	}
 	var fail *request.Error
 	room := s.assignmentRoom(m)
+	starts := s.c.Starts(m.Start, m.Value, func(yield func(topic.PartitionID) bool) {
+		room := s.assignmentRoom(m)
+		s.eachPartition(view, func(key cursorKey, id topic.PartitionID) bool {
+			_, isPinned := pinned[key]
+			return isPinned || !room.take(key) || yield(id)
+		})
+	})
 	s.eachPartition(view, func(key cursorKey, id topic.PartitionID) bool {
 		p, _ := view.Partition(id)
 		at, ok := pinned[key]
@@ -104,7 +113,7 @@ func (s *subscription) begin(m *protocol.Subscribe) *request.Error {
 			return true
 		}
 		if !ok {
-			if at, fail = s.c.Node.StartOf(m.Start, m.Value, id, p); fail != nil {
+			if at, fail = starts.Of(p); fail != nil {
 				return false
 			}
 		} else if end := s.c.Node.Store.NextOffset(id); at < 0 || at > end {
@@ -210,7 +219,7 @@ func (s *subscription) add(key cursorKey, id topic.PartitionID, at topic.Offset)
 // remove forgets a cursor.
 func (s *subscription) remove(cur *cursor) {
 	cur.removed = true
-	s.c.Node.Store.RemoveWaiter(&cur.waiter)
+	s.stopWaiting(cur)
 	delete(s.cursors, cur.key)
 	s.c.Account.unfollow(1)
 }

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"context"
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
@@ -31,8 +32,10 @@ func (t ReadableTopic) AwaitSearch() *request.Error {
 }
 
 // Search returns the offset and the timestamp of the first record that the caller can read and whose timestamp is at
-// least ms; see batch.Meta.Timestamp. Both are -1 if there is none. uncommitted is as in a Fetch.
-func (t ReadableTopic) Search(index uint32, ms int64, uncommitted bool) (offset, timeMs int64, _ *request.Error) {
+// least ms; see batch.Meta.Timestamp. Both are -1 if there is none. uncommitted is as in a Fetch. It waits for
+// the bucket until ctx ends.
+func (t ReadableTopic) Search(ctx context.Context, index uint32, ms int64, uncommitted bool) (offset, timeMs int64,
+	_ *request.Error) {
 	p, fail := t.Partition(index)
 	if fail != nil {
 		return -1, -1, fail
@@ -50,7 +53,7 @@ func (t ReadableTopic) Search(index uint32, ms int64, uncommitted bool) (offset,
 	for _, least := range slices.Backward(slices.Compact(bounds)) {
 		s.least = least
 		for i := 0; i < len(spans) && fail == nil && !s.done(); i++ {
-			fail = s.searchSpan(spans[i])
+			fail = s.searchSpan(ctx, spans[i])
 		}
 		if fail == errTrimmed { // just now; the client must ask again
 			return -1, -1, errBehind
@@ -79,25 +82,23 @@ type timeSearch struct {
 
 func (s *timeSearch) done() bool { return s.at >= 0 && (s.first || s.least < 0) } // the bound can overflow
 
-func (s *timeSearch) searchSpan(span storage.TimeSpan) *request.Error {
-	if span.MaxMs < s.least {
-		return nil
-	}
+func (s *timeSearch) searchSpan(ctx context.Context, span storage.TimeSpan) *request.Error {
 	n := s.reader.c.Node
-	from, err := n.Store.SearchFrom(s.id, span, s.least)
-	if err != nil {
-		return n.ReadError(s.id, span.Base, err)
-	}
 	var b batch.Batch
-	for from < span.Next && span.MaxMs >= s.least && !s.done() {
-		if s.reader.c.ctx.Err() != nil {
+	for from := span.Base; from < span.Next && span.MaxMs >= s.least && !s.done(); {
+		var err error
+		if from, err = n.Store.SearchFrom(ctx, s.id, span, from, s.least); err != nil {
+			return n.ReadError(s.id, span.Base, err)
+		} else if from >= span.Next {
+			break
+		} else if s.reader.c.ctx.Err() != nil {
 			return request.ErrShutdown
 		} else if s.scanned > searchBytesMax {
 			return errSearchTooLong
 		}
 		s.buf = s.buf[:0]
-		stored, next, fail := s.reader.Read(s.id, from, deliverBytes, &s.buf)
-		if next <= from && (fail != nil || from >= s.reader.c.Node.stableEnd(s.id)) { // else the node is still merging
+		stored, next, fail := s.reader.ReadWaiting(ctx, s.id, from, deliverBytes, &s.buf)
+		if next <= from {
 			return fail
 		}
 		s.scanned += s.reader.Scanned()

@@ -283,6 +283,8 @@ def test_topics_and_groups_are_created_and_described(waxwing: Client, name: str)
     with pytest.raises(mq.ConflictError):
         waxwing.create_topic(name, partitions=3)
     assert waxwing.create_topic(name, partitions=3, exist_ok=True).partitions == 2
+    with pytest.raises(mq.WaxwingError, match="has no archive"):
+        waxwing.create_topic(f"{name}.tiered", tiered=True, local_age=timedelta(hours=1))
     waxwing.create_group(name, name, ack_wait=1.5, backoff=[1, 2], filter_headers={"a": "b", "c": None})
     group = waxwing.create_group(name, name, exist_ok=True)
     assert (group.topics, group.pending, group.settings["ack_wait"]) == ([name], 1, timedelta(seconds=1.5))

@@ -21,6 +21,10 @@ export interface TopicSettings {
   /** Delete the records that all groups have settled. */
   queue: boolean;
   appendTime: boolean;
+  /** Move old records to the archive's bucket, where readers still get them. */
+  tiered: boolean;
+  /** Records move at this age. Default: when a disk is half full. */
+  localAge: number;
 }
 
 export interface TopicInfo extends TopicSettings {
@@ -28,6 +32,8 @@ export interface TopicInfo extends TopicSettings {
   createdBy: string;
   records: number;
   bytes: number;
+  /** Of the records that only the bucket has. They do not count in `bytes`. */
+  tieredBytes: number;
   /** The first readable offset of each partition, and the one that the next record gets. */
   offsets: { partition: number; low: number; next: number }[];
 }
@@ -77,7 +83,7 @@ export interface CreateGroupOptions extends CreateOptions, Partial<GroupSettings
 const topicShape: TopicInfo = {
   name: "", createdBy: "", partitions: 0, maxAge: 0, maxBytes: 0, maxRecords: 0, maxMessageBytes: 0, maxEventAhead: 0,
   compact: false, minAge: 0, tombstoneAge: 0, compactWithin: 0, queue: false, appendTime: false, records: 0, bytes: 0,
-  offsets: [{ partition: 0, low: 0, next: 0 }],
+  tiered: false, localAge: 0, tieredBytes: 0, offsets: [{ partition: 0, low: 0, next: 0 }],
 };
 // biome-ignore format: a table
 const groupShape: GroupInfo = {

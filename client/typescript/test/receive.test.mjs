@@ -18,6 +18,8 @@ test("topics and groups are created and described", async (t) => {
   const topic = await client.topics.create("made", { ifMissing: true });
   assert.deepEqual([topic.maxAge, topic.compact, topic.offsets[0]], [maxAge, false, { partition: 0, low: 0, next: 0 }]);
   await assert.rejects(client.topics.create("typo", { maxage: 1 }), /maxage/);
+  assert.deepEqual([topic.tiered, topic.localAge, topic.tieredBytes], [false, 0, 0]);
+  await assert.rejects(client.topics.create("old", { tiered: true, localAge: 1000 }), /has no archive/);
   await assert.rejects(client.topics.describe("typo"), { code: "not_found" });
   await client.groups.create("made", { topics: ["made"], backoff: [1500], order: "key", filterHeaders: { a: "b" } });
   const group = await client.groups.create("made", { topics: ["made"], ifMissing: true });

@@ -62,6 +62,9 @@ type Options struct {
 	Rotate      func(context.Context) error
 	ActiveEmpty func() bool // nothing but merges has happened since the last rotation
 	ErasureLate func() bool // erasure cannot wait for the archive any longer
+
+	// Tier writes the tier until its context ends. It runs while this node leads and is the bucket's only writer.
+	Tier func(context.Context)
 }
 
 // Archiver is the part of a replica that writes the archive. Its methods may be used by many goroutines.
@@ -140,6 +143,9 @@ func (a *Archiver) upload(ctx context.Context) error {
 	defer tick.Start(ctx, func(ctx context.Context) { restart(a.scrubLoop(ctx)) })()
 	defer tick.Start(ctx, a.baseLoop)()
 	defer tick.Start(ctx, a.lockLoop)()
+	defer tick.Start(ctx, func(ctx context.Context) {
+		_ = a.detach(ctx, func() error { a.Tier(ctx); return nil }) // fails only when ctx ends
+	})()
 	return a.sweepLoop(ctx)
 }
 

@@ -172,3 +172,6 @@ func (a *Archiver) compareLoop(ctx context.Context) {
 
 // msOf is the inverse of codec.TimeOf.
 func msOf(t time.Time) int64 { return max(t.UnixMilli(), 0) }
+
+// Halted reports whether this node leads, but has not been able to take up the archive. It is false for a nil archiver.
+func (a *Archiver) Halted() bool { return a != nil && a.Node.IsLeader() && !a.current().surveyed }

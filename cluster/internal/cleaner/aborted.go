@@ -54,7 +54,7 @@ func (c *Cleaner) removeAborted(ctx context.Context, view *state.View, sealed st
 	for e := range sealed.Extents.All() {
 		p, exists := view.Partition(e.Partition)
 		span := spans[e.Partition]
-		from, end := max(span.From, p.Low, reached[p.ID]), min(span.End, e.Next)
+		from, end := max(span.From, p.Local(), reached[p.ID]), min(span.End, e.Next)
 		if !exists || from >= end {
 			continue
 		}

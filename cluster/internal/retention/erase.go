@@ -47,7 +47,7 @@ type Eraser struct {
 
 // Readable returns which records can be read in a state, at a log time.
 func Readable(view *state.View, atMs int64) *storage.Readable {
-	return &storage.Readable{AtMs: atMs, Low: view.Low, Sparse: view.SchedulePartition(), Has: view.IsScheduledAt}
+	return &storage.Readable{AtMs: atMs, Low: view.Local, Sparse: view.SchedulePartition(), Has: view.IsScheduledAt}
 }
 
 // Status returns the entry before which this node has erased all deletions, the age of the oldest deletion that it has

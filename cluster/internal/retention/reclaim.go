@@ -25,12 +25,13 @@ const (
 // trims its raft log. The leader also applies retention, merges, and rotates until deleted records are in old segments.
 // A disk counts as full only if that does not help.
 type Reclaimer struct {
-	Retention *Retention
-	Merger    *Merger
-	Rotator   *Rotator
-	Trimmer   *LogTrimmer
-	Queued    func() int               // bytes of commands that are not applied yet
-	Others    func() protocol.NodeFull // what the other nodes have reported, taken together
+	Retention  *Retention
+	Merger     *Merger
+	Rotator    *Rotator
+	Trimmer    *LogTrimmer
+	Queued     func() int               // bytes of commands that are not applied yet
+	Others     func() protocol.NodeFull // what the other nodes have reported, taken together
+	Offloading func() bool              // records are on their way to the bucket, to make room
 
 	// Owned by Run.
 	retained uint64    // Merger.AppliedBytes when retention was last applied
@@ -120,7 +121,7 @@ func (r *Reclaimer) reclaim(ctx context.Context) (busy bool, err error) {
 	} else if others.Full {
 		r.Trimmer.TrimAll() // that node may have no room for the entries that it lacks, but for the segments
 	}
-	busy = r.Queued() >= reclaimBytesMin && log.Stuck() == nil || log.Freeing()
+	busy = r.Queued() >= reclaimBytesMin && log.Stuck() == nil || log.Freeing() || r.Offloading()
 	if !r.Merger.Node.Leader().Get().Ready {
 		return busy, nil
 	}

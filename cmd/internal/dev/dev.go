@@ -44,6 +44,7 @@ type options struct {
 	dir, listen string
 	nodes       int
 	noContext   bool
+	archive     bool
 }
 
 func NewCommand(a *cli.App) *cobra.Command {
@@ -64,6 +65,9 @@ With --nodes 3, three brokers run as a cluster on ports 7420, 7430 and 7440, eac
 in the folder .waxwing-dev-3. You can kill one of them, and the others continue. A broker that was
 killed starts again with the next 'waxwing dev --nodes 3'.
 
+With --archive, the brokers keep an archive of the last hour in the folder's "bucket", so that topics can be
+tiered. The folder remembers this. Snapshots are then encrypted for its archive.key.
+
 For the tests of a program, use -o json --no-context --listen 127.0.0.1:0 and a temporary --dir. Once the
 brokers serve, one line of JSON has their addresses and the files of the client.`,
 		Args: cli.Args(cobra.NoArgs),
@@ -75,6 +79,7 @@ brokers serve, one line of JSON has their addresses and the files of the client.
 		"HOST:PORT for clients; it must be a loopback address, and port 0 chooses a free one")
 	c.Flags().IntVar(&o.nodes, "nodes", 1, "number of brokers: 1, 3 or 5")
 	c.Flags().BoolVar(&o.noContext, "no-context", false, "leave your contexts alone")
+	c.Flags().BoolVar(&o.archive, "archive", false, "keep an archive in a folder, which tiered topics need")
 	return c
 }
 
@@ -88,6 +93,9 @@ func runDev(ctx context.Context, a *cli.App, o options) (err error) {
 		return err
 	}
 	files, err := Prepare(o.dir, NodeNames(o.nodes))
+	if err == nil {
+		err = files.prepareArchive(o.dir, o.archive)
+	}
 	if err != nil {
 		return fmt.Errorf("prepare %s: %w", o.dir, err)
 	}
@@ -235,6 +243,7 @@ type Files struct {
 	Issuer, Passphrase    string                 // set by startRenewal
 
 	authority *ca.Authority
+	archive   map[string]string // its settings; set by prepareArchive
 }
 
 // NodeNames returns the names of count nodes.

@@ -2,10 +2,17 @@ package dev
 
 import (
 	"cmp"
+	"errors"
+	"fmt"
 	"maps"
+	"net/url"
+	"os"
+	"path/filepath"
+	"regexp"
 	"strconv"
 
 	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/internal/archive"
 	"github.com/waxwing-mq/waxwing/internal/launch"
 )
 
@@ -26,10 +33,33 @@ func (f *Files) Settings(dataDir string, n launch.Node, all []launch.Node, verbo
 		"log.level":              "warn",
 	}
 	maps.Copy(s, n.Settings(all))
+	maps.Copy(s, f.archive)
 	if verbose {
 		s["log.level"] = "info"
 	}
 	return s
+}
+
+// prepareArchive makes a folder the bucket. Once that is done it needs no flag: it may have the only copy of records.
+func (f *Files) prepareArchive(dir string, wanted bool) error {
+	folder, keyFile := filepath.Join(dir, "bucket"), filepath.Join(dir, "archive.key")
+	if _, err := os.Stat(folder); errors.Is(err, os.ErrNotExist) && !wanted {
+		return nil
+	}
+	key, _, err := archive.GenerateKey()
+	if err != nil {
+		return err
+	} else if err := cmp.Or(os.MkdirAll(folder, 0o700), writeOnce(keyFile, key)); err != nil {
+		return err
+	}
+	key, err = os.ReadFile(keyFile)
+	public := regexp.MustCompile(`age1\w+`).Find(key)
+	if public == nil {
+		return cmp.Or(err, fmt.Errorf("%s names no public key; delete it, and dev makes a new one", keyFile))
+	}
+	f.archive = map[string]string{"archive.url": (&url.URL{Scheme: "file", Path: folder}).String(),
+		"archive.recipients": string(public), "archive.keep": "1h"}
+	return nil
 }
 
 // writeConfig writes settings as a configuration file.

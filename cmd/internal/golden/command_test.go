@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -17,7 +16,6 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage/plan"
-	"github.com/waxwing-mq/waxwing/test/golden"
 )
 
 // commandLog applies entries of one command each. Its text has a line for each: the kind, the entry, the result, a
@@ -67,14 +65,19 @@ const firstEntryMs = 946_684_800_000
 func (l *commandLog) do(cmd []byte) state.Result {
 	l.t.Helper()
 	v := l.machine.View()
+	if v.NeedsUpgrade(cmd) {
+		l.t.Errorf("cluster version %d does not have the command %x", v.ClusterVersion(), cmd)
+	}
 	header := v.AppendEntryHeader(nil, firstEntryMs+1000*int64(v.Applied()))
 	return l.apply(state.CommandKind(cmd), state.AppendCommand(header, cmd))
 }
 
-func writeCommands(t *testing.T, to string) { save(to, "commands.log", everyCommand(t).text) }
+func writeCommands(t *testing.T, to string) {
+	save(to, "commands.log", everyCommand(t, format.Latest).text)
+}
 
-// checkCommands: old entries have the same effects. Entries of the latest version are still written in the same way,
-// because the previous release must read them, and there is one of each kind.
+// checkCommands: old entries have the same effects. A cluster of their version still writes them in the same way,
+// because its release must read them. The latest set has one of each kind.
 func checkCommands(t *testing.T, file string) {
 	l := newCommandLog(t)
 	for line := range strings.Lines(string(read(file))) {
@@ -83,11 +86,10 @@ func checkCommands(t *testing.T, file string) {
 		must(fmt.Sscan(line, &kind, &entry))
 		l.apply(kind, must(hex.DecodeString(entry)))
 	}
-	if same(t, file, l.text); filepath.Dir(file) != golden.Set(t, format.Latest) {
-		return
-	}
-	same(t, file, everyCommand(t).text)
-	for kind := uint64(1); kind < 256; kind++ {
+	version := l.machine.View().ClusterVersion()
+	same(t, file, l.text)
+	same(t, file, everyCommand(t, version).text)
+	for kind := uint64(1); kind < 256 && version == format.Latest; kind++ {
 		if unknown := errors.Is(state.Check([]byte{1, byte(kind)}), format.ErrNewer); !unknown && !l.kinds[kind] {
 			t.Errorf("the set has no command of kind %d; add one to everyCommand", kind)
 		}
@@ -99,11 +101,11 @@ const (
 	dayMs   = 24 * 3600 * 1000
 )
 
-// everyCommand applies each kind of command with success.
-func everyCommand(t *testing.T) *commandLog {
+// everyCommand applies each kind of command of a cluster version with success.
+func everyCommand(t *testing.T, version format.ClusterVersion) *commandLog {
 	l := newCommandLog(t)
-	l.do(state.Encode(&state.Init{ClusterID: "one", Number: 5, Version: format.Latest}))
-	l.do(state.Encode(&state.FinalizeUpgrade{Version: format.Latest}))
+	l.do(state.Encode(&state.Init{ClusterID: "one", Number: 5, Version: version}))
+	l.do(state.Encode(&state.FinalizeUpgrade{Version: version}))
 	l.members()
 	l.rights()
 	spec := state.Spec{Partitions: 2, MaxAge: 1000 * time.Hour, MaxBytes: 1 << 33, MaxRecords: 70_000}
@@ -125,6 +127,9 @@ func everyCommand(t *testing.T) *commandLog {
 	l.schedules(orders)
 	l.kafka(orders)
 	l.segments(orders, table)
+	if version >= 2 {
+		l.tiers(orders)
+	}
 	l.do(state.Encode(&state.AdvanceTime{ToMs: firstEntryMs + dayMs/2}))
 	l.recovery()
 	l.do(state.Encode(&state.DeleteGroup{Name: "billing", By: someone}))
@@ -289,6 +294,21 @@ func (l *commandLog) segments(orders, table topic.PartitionID) {
 		Removals: plan.Removals{{Partition: table, End: 4, Offsets: removed.Runs()}}}))
 	l.do(state.Encode(&state.MarkClean{Below: []state.Position{{Partition: table, Offset: 4}}}))
 	l.do(state.Encode(&state.EndErase{Index: round}))
+}
+
+func (l *commandLog) tiers(orders topic.PartitionID) {
+	l.do(state.Encode(&state.AlterTopic{Name: "orders", Spec: state.Spec{Tiered: true, LocalAge: time.Hour}, By: someone}))
+	l.do(state.Encode(&state.BeginTiering{ID: "marker"}))
+	at := l.machine.View().Applied()
+	part := state.TierPart{TierObject: state.TierObject{Cluster: "one", At: at, Random: 1 << 60}, Pos: 300, Size: 70_000,
+		Sum: [32]byte{1}}
+	if r := l.do(state.Encode(&state.ChangeTiers{ID: "marker", At: at, Changes: []state.TierChange{{Partition: orders,
+		Low: 2, Tier: state.Tier{End: 10, Key: state.TierKey{2}, Head: part, Bytes: 1 << 33, FirstMs: firstEntryMs,
+			LastMs: firstEntryMs + 1, MaxMs: firstEntryMs + 2}}}})); r.Count != 1 {
+		l.t.Errorf("the tier has not changed: %+v", r)
+	}
+	l.do(state.Encode(&state.MarkTiers{ID: "marker", Forget: []uint64{1}, Swept: 1,
+		Add: state.TierMark{Index: at + 1, TimeMs: firstEntryMs, Key: state.TierKey{3}, Part: part}}))
 }
 
 func (l *commandLog) recovery() {

@@ -35,6 +35,7 @@ var files = []struct {
 	{"alone.wsnap", checkBackup, []format.Format{format.Backup}},
 	{"cluster.wsnap", checkEncryptedBackup, []format.Format{format.Archive}},
 	{"archive.tar.gz", checkArchive, []format.Format{format.Archive}},
+	{"tier.tar.gz", checkTier, []format.Format{format.Tier, format.Checkpoint}},
 	{"commands.log", checkCommands, []format.Format{format.Command, format.Checkpoint}},
 	{"frames.log", checkFrames, []format.Format{format.Wire, format.PeerLink}},
 	{"listing.bin", checkListing, []format.Format{format.PeerLink}},
@@ -96,7 +97,7 @@ func write(t *testing.T, set string) {
 		t.Fatalf("%s is released, and cannot be written again; a change of a format needs a new cluster version", set)
 	}
 	dir := t.TempDir()
-	for _, step := range []func(*testing.T, string){writeAlone, writeCluster, writeCommands, writeFrames,
+	for _, step := range []func(*testing.T, string){writeAlone, writeCluster, writeTier, writeCommands, writeFrames,
 		writeSmallFiles} {
 		synctest.Test(t, func(t *testing.T) { step(t, dir) })
 	}

@@ -22,6 +22,8 @@ var usage = map[string]string{
 	"min_age":       "with --compact: a record replaces older ones only at this `age`, such as 1h",
 	"tombstone_age": "with --compact: keep tombstones at least this `time` (default 24h)",
 	"queue":         "delete the records that all groups of the topic have acknowledged",
+	"tiered":        "move old records to the archive's bucket, where readers still get them",
+	"local_age":     "with --tiered: move records at this `age`, such as 1h (default: when a disk is half full)",
 	"append_time":   "show Kafka clients the append time of new records, not their event time",
 
 	"compact_within":    "with --compact: compact when a record has this `age`, however little that gains",
@@ -89,8 +91,8 @@ func newTopicList(a *cli.App) *cobra.Command {
 				}
 				topics = append(topics, info)
 				t.Add(info.Name, info.Partitions, info.Records, orUnlimited(info.MaxAge),
-					orUnlimited(cli.Bytes(info.MaxBytesTotal)), orUnlimited(info.MaxRecordsTotal), cli.Bytes(info.Bytes),
-					cli.Bytes(info.BytesPerSecond))
+					orUnlimited(cli.Bytes(info.MaxBytesTotal)), orUnlimited(info.MaxRecordsTotal),
+					cli.Bytes(info.Bytes+info.TieredBytes), cli.Bytes(info.BytesPerSecond))
 			}
 			return a.Print(topics, t)
 		})}
@@ -129,6 +131,9 @@ func newTopicAlter(a *cli.App) *cobra.Command {
 				}
 				if info.Compact && (info.MaxAge > 0 || info.MaxBytes > 0) {
 					a.Infof("note: max_age and max_bytes also delete the latest record of a key; set them to 0 to keep all keys")
+				}
+				if !info.Tiered && info.TieredBytes > 0 {
+					a.Infof("note: %v of its records stay in the bucket, and readable", cli.Bytes(info.TieredBytes))
 				}
 				return showTopic(a, &info)
 			})
@@ -184,6 +189,8 @@ func showTopic(a *cli.App, i *client.TopicInfo) error {
 		case !setting.Topic.Applies(&i.TopicSpec, v), v.Type == setting.Text && v.IsZero():
 		case v.Limit && v.IsZero():
 			t.Add(v.Name, "unlimited")
+		case v.Name == "local_age" && v.IsZero():
+			t.Add(v.Name, "until a disk is half full")
 		case v.Name == "max_bytes":
 			t.Add(v.Name, cli.Bytes(i.MaxBytes), "per partition")
 			t.Add("max_bytes_total", cli.Bytes(i.MaxBytesTotal))
@@ -198,6 +205,9 @@ func showTopic(a *cli.App, i *client.TopicInfo) error {
 	}
 	t.Add("records", i.Records)
 	t.Add("bytes", cli.Bytes(i.Bytes))
+	if i.Tiered || i.TieredBytes > 0 {
+		t.Add("tiered_bytes", cli.Bytes(i.TieredBytes))
+	}
 	t.Add("bytes_per_second", cli.Bytes(i.BytesPerSecond))
 	for _, p := range i.Offsets {
 		text := fmt.Sprintf("offsets %d to %d", p.Low, p.Next)

@@ -103,7 +103,7 @@ func newTransport(timeout time.Duration) *http.Transport {
 	}
 	// A dialer turns HTTP/2 off, so a connection has one request at a time.
 	return &http.Transport{Proxy: http.ProxyFromEnvironment, DialContext: dial, DisableCompression: true,
-		MaxIdleConnsPerHost: 16, IdleConnTimeout: timeout / 2, TLSClientConfig: &tls.Config{RootCAs: roots()}}
+		MaxIdleConnsPerHost: 64, IdleConnTimeout: timeout / 2, TLSClientConfig: &tls.Config{RootCAs: roots()}}
 }
 
 // realLists refuses a list that is none, such as the page of a proxy. minio-go would take it for the list's end.

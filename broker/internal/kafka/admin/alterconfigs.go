@@ -73,10 +73,14 @@ func alterAll(ctx context.Context, r *api.Request, list []resource, validateOnly
 			}
 		}
 		spec, err := table.write(t.Spec, set)
-		if err == nil && !validateOnly && spec != t.Spec {
+		if err != nil || spec == t.Spec {
+			return err
+		} else if !validateOnly {
 			_, err = mux.Call[*protocol.Topic](ctx, r.Session, alteration(asked.ResourceName, t.Spec, spec))
+		} else if fail := l.caller.CheckSettings(t.Name, spec); fail != nil {
+			err = fail
 		}
-		return err
+		return invalidConfig(err)
 	}
 	for i := range list {
 		errs = append(errs, alter(&list[i]))

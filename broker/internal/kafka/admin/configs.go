@@ -15,6 +15,7 @@ import (
 const (
 	cleanupPolicy = "cleanup.policy"
 	minInSync     = "min.insync.replicas"
+	remoteStorage = "remote.storage.enable"
 	timestampType = "message.timestamp.type"
 )
 
@@ -72,12 +73,14 @@ func newConfigTable(c *session.Access) configTable {
 		choice(cleanupPolicy, kmsg.ConfigTypeList, "delete", "compact", "compact,delete", "delete,compact", ""),
 		choice("compression.type", text, "producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"),
 		number("delete.retention.ms", long, 86_400_000, 0),
+		number("local.retention.ms", long, -2, -2),
 		number("max.compaction.lag.ms", long, never, 1),
 		number("max.message.bytes", integer, messageBytes(c), 0).atMostDefault(
 			"for more, raise limits.record_bytes and limits.batch_bytes of the brokers"),
 		number("message.timestamp.after.max.ms", long, never, 0),
 		choice(timestampType, text, "CreateTime", "LogAppendTime"),
 		number("min.compaction.lag.ms", long, 0, 0),
+		choice(remoteStorage, flag, "false", "true"),
 		number("retention.bytes", long, -1, math.MinInt64),
 		number("retention.ms", long, -1, -1),
 
@@ -90,7 +93,6 @@ func newConfigTable(c *session.Access) configTable {
 		number("message.timestamp.before.max.ms", long, never, never).because("records can be of any age"),
 		number(minInSync, integer, int64(nodeCount(c)/2+1), 1).atMostDefault(
 			"a write is acknowledged when a majority of the nodes has it"),
-		choice("remote.storage.enable", flag, "false").because("there is no tiered storage"),
 		choice("unclean.leader.election.enable", flag, "false").because("a node that lacks records never leads"),
 
 		// These tune Kafka's files, and change nothing that a client can rely on.
@@ -103,16 +105,15 @@ func newConfigTable(c *session.Access) configTable {
 		number("index.interval.bytes", integer, 4096, 0),
 		{name: "min.cleanable.dirty.ratio", kind: kmsg.ConfigTypeDouble, initial: "0.5", most: 1},
 		choice("preallocate", flag, "false", "true"),
+		number("remote.copy.lag.bytes", long, -1, -1),
+		number("remote.copy.lag.ms", long, 0, -1),
 		number("segment.bytes", integer, 1<<30, 14),
 		number("segment.index.bytes", integer, 10<<20, 4),
 		number("segment.jitter.ms", long, 0, 0),
 		number("segment.ms", long, 604_800_000, 1),
 
-		// As on Kafka, these have no effect without remote.storage.enable.
+		// As on Kafka, these have no effect without remote.storage.enable. With it, see notWithTiering.
 		number("local.retention.bytes", long, -2, -2),
-		number("local.retention.ms", long, -2, -2),
-		number("remote.copy.lag.bytes", long, -1, -1),
-		number("remote.copy.lag.ms", long, 0, -1),
 		choice("remote.log.copy.disable", flag, "false", "true"),
 		choice("remote.log.delete.on.disable", flag, "false", "true"),
 	}

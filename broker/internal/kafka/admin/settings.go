@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/internal/setting"
@@ -34,8 +35,30 @@ func (set configs) checkLags() error {
 	return nil
 }
 
+// checkLocalRetention refuses, as Kafka does, to keep records on the disks for longer than at all.
+func (set configs) checkLocalRetention(spec protocol.TopicSpec) error {
+	if spec.Tiered && spec.MaxAge > 0 && (spec.LocalAge > spec.MaxAge || set["local.retention.ms"] == "-1") {
+		return api.Errorf(api.InvalidConfig, "local.retention.ms must be at most retention.ms, or -2")
+	}
+	return nil
+}
+
+// notWithTiering has the configs whose promise a tiered topic would break, and what to do instead.
+var notWithTiering = map[string]string{
+	"local.retention.bytes":        "records move when a disk is half full, or at the age of local.retention.ms",
+	"remote.log.copy.disable":      "with " + remoteStorage + "=false no more records move, and all stay readable",
+	"remote.log.delete.on.disable": "records stay in the bucket until retention or DeleteRecords deletes them",
+}
+
+// againstTiering returns the names of notWithTiering whose values promise something, sorted.
+func (set configs) againstTiering() []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(notWithTiering)), func(name string) bool {
+		return set[name] == "" || set[name] == "false" || set[name][0] == '-'
+	})
+}
+
 // whenTrue has the value of each config that stands for a Bool setting.
-var whenTrue = map[string]string{cleanupPolicy: "compact", timestampType: "LogAppendTime"}
+var whenTrue = map[string]string{cleanupPolicy: "compact", timestampType: "LogAppendTime", remoteStorage: "true"}
 
 // implied returns the configs that say what the settings of a topic do.
 func (t configTable) implied(spec protocol.TopicSpec) configs {
@@ -70,6 +93,11 @@ func (t configTable) read(spec protocol.TopicSpec) configs {
 	for pair := range strings.FieldsSeq(spec.KafkaConfigs) {
 		name, value, _ := strings.Cut(pair, "=")
 		_ = t.set(all, name, &value) // a native client may have written anything
+	}
+	if spec.Tiered { // they were set before a native client turned it on
+		for _, name := range all.againstTiering() {
+			delete(all, name)
+		}
 	}
 	if same, err := t.settings(spec, all); err == nil && same == spec {
 		return all
@@ -132,9 +160,25 @@ func (t configTable) settings(spec protocol.TopicSpec, set configs) (protocol.To
 	return spec, nil
 }
 
+// invalidConfig gives the refusal of settings the code that Kafka's clients expect. Other errors stay as they are.
+func invalidConfig(err error) error {
+	if fail := request.As(err); fail != nil && (fail.Code() == protocol.CodeInvalid ||
+		fail.Code() == protocol.CodeUnsupported) {
+		return api.Errorf(api.InvalidConfig, "%s", fail.Text())
+	}
+	return err
+}
+
 // write is settings, and keeps in KafkaConfigs what they do not imply.
 func (t configTable) write(spec protocol.TopicSpec, set configs) (protocol.TopicSpec, error) {
+	wasTiered := spec.Tiered
 	spec, err := t.settings(spec, set)
+	if wasTiered || spec.Tiered {
+		for _, name := range set.againstTiering() {
+			err = cmp.Or(err, api.Errorf(api.InvalidConfig, "%s cannot be set on a tiered topic; %s", name,
+				notWithTiering[name]))
+		}
+	}
 	implied := t.implied(spec)
 	var rest []string
 	for _, name := range slices.Sorted(maps.Keys(set)) {
@@ -145,5 +189,5 @@ func (t configTable) write(spec protocol.TopicSpec, set configs) (protocol.Topic
 	replicas := placementOf(spec)
 	spec.KafkaConfigs = strings.Join(rest, " ")
 	spec, tooLong := replicas.in(spec)
-	return spec, cmp.Or(err, set.checkLags(), tooLong)
+	return spec, cmp.Or(err, set.checkLags(), set.checkLocalRetention(spec), tooLong)
 }

@@ -77,7 +77,12 @@ func newSpec(l *lookup, table configTable, t *kmsg.CreateTopicsRequestTopic) (sp
 			return spec, err
 		}
 	}
-	return table.write(spec, set)
+	if spec, err = table.write(spec, set); err != nil {
+		return spec, err
+	} else if fail := l.caller.CheckSettings(topic.Name(t.Topic), spec); fail != nil {
+		return spec, invalidConfig(fail)
+	}
+	return spec, nil
 }
 
 var errPartitions = api.Errorf(api.InvalidPartitions, "a topic has 1 to %d partitions", setting.PartitionsMax)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/internal/tier"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -23,6 +24,8 @@ const (
 func listOffsets(ctx context.Context, r *api.Request, q *kmsg.ListOffsetsRequest, a *kmsg.ListOffsetsResponse) {
 	c := r.Caller()
 	behind := c.After(protocol.AfterLinearizable)
+	patience, cancel := context.WithTimeout(ctx, tier.Patience) // clients ask again for the partitions that are left
+	defer cancel()
 	searched := map[topic.PartitionID]bool{}
 	for _, asked := range q.Topics {
 		t, fail := c.ReadableTopic(asked.Topic)
@@ -33,7 +36,7 @@ func listOffsets(ctx context.Context, r *api.Request, q *kmsg.ListOffsetsRequest
 			answer.Partition, answer.ErrorCode = p.Partition, r.Explain(readCode(cmp.Or(behind, fail)), fail)
 			answer.ErrorCode = cmp.Or(answer.ErrorCode, checkEpoch(r, p.CurrentLeaderEpoch))
 			if answer.ErrorCode == 0 && ctx.Err() == nil {
-				answer.ErrorCode = findOffset(r, t, p.Timestamp, q.IsolationLevel == readUncommitted, searched, answer)
+				answer.ErrorCode = findOffset(patience, r, t, p.Timestamp, q.IsolationLevel == readUncommitted, searched, answer)
 			}
 			if answer.ErrorCode == 0 && answer.Offset >= 0 {
 				answer.LeaderEpoch = r.LeaderEpoch()
@@ -47,7 +50,7 @@ func listOffsets(ctx context.Context, r *api.Request, q *kmsg.ListOffsetsRequest
 }
 
 // findOffset fills in the answer for one partition. A search reads from disk, so each partition gets only one.
-func findOffset(r *api.Request, t session.ReadableTopic, ms int64, uncommitted bool,
+func findOffset(ctx context.Context, r *api.Request, t session.ReadableTopic, ms int64, uncommitted bool,
 	searched map[topic.PartitionID]bool, a *kmsg.ListOffsetsResponseTopicPartition) (code int16) {
 	p, fail := t.Partition(uint32(a.Partition))
 	switch {
@@ -70,7 +73,7 @@ func findOffset(r *api.Request, t session.ReadableTopic, ms int64, uncommitted b
 		if ms == timeMax {
 			ms = session.LargestTimestamp
 		}
-		a.Offset, a.Timestamp, fail = t.Search(p.Index, ms, uncommitted)
+		a.Offset, a.Timestamp, fail = t.Search(ctx, p.Index, ms, uncommitted)
 	}
 	return r.Explain(readCode(fail), fail)
 }

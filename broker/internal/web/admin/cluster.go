@@ -33,7 +33,7 @@ func clusterCalls() []api.Call {
 			Right: "admin", Summary: "Set log time to the nodes' clocks after a stop of more than 7 days"}),
 		jsonBodyCall(finalizeUpgrade, api.Call{Name: "finalizeUpgrade", Method: "POST", Keeps: request.KeepsChange,
 			Path:  path + "/finalize-upgrade",
-			Right: "admin", Summary: "Raise the cluster version", Example: api.Example{Body: `{"version":1}`}}),
+			Right: "admin", Summary: "Raise the cluster version", Example: api.Example{Body: `{"version":2}`}}),
 	}
 }
 

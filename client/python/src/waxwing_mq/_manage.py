@@ -13,7 +13,7 @@ from ._engine import Engine
 from .errors import ConflictError
 from .records import Duration, Start, start_of
 
-_DURATIONS = {"max_age", "min_age", "tombstone_age", "compact_within", "max_event_ahead", "ack_wait"}
+_DURATIONS = {"max_age", "min_age", "tombstone_age", "compact_within", "max_event_ahead", "local_age", "ack_wait"}
 
 
 class TopicSettings(TypedDict, total=False):
@@ -31,6 +31,8 @@ class TopicSettings(TypedDict, total=False):
     min_age: Duration
     tombstone_age: Duration
     compact_within: Duration
+    tiered: bool
+    local_age: Duration
 
 
 class GroupSettings(TypedDict, total=False):
@@ -54,6 +56,8 @@ class TopicInfo:
     offsets: dict[int, range]
     """The offsets that can be read in each partition."""
     settings: TopicSettings
+    tiered_bytes: int = 0
+    """Of the records that only the bucket has. They do not count in bytes."""
 
 
 @dataclass(frozen=True)
@@ -102,7 +106,8 @@ async def _ask(engine: Engine, what: str, kind: int, **keys: Any) -> dict[str, A
 def _topic(info: dict[str, Any]) -> TopicInfo:
     offsets = {p.get("partition", 0): range(p.get("low", 0), p.get("next", 0)) for p in info.get("offsets", ())}
     settings = _settings(info, TopicSettings.__optional_keys__)
-    return TopicInfo(info["name"], info["partitions"], info.get("records", 0), info.get("bytes", 0), offsets, settings)
+    records, local, tiered = (info.get(name, 0) for name in ("records", "bytes", "tiered_bytes"))
+    return TopicInfo(info["name"], info["partitions"], records, local, offsets, settings, tiered)
 
 
 def _group(info: dict[str, Any]) -> GroupInfo:

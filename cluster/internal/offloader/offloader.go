@@ -1,0 +1,283 @@
+package offloader
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/internal/failpoint"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/internal/tier"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// UploadsDefault is the default of Options.Uploads.
+const UploadsDefault = 16
+
+const (
+	pollEvery = 250 * time.Millisecond
+	planPart  = 20 // looking for work takes at most this part of the time
+	retryMin  = time.Second
+	retryMax  = 10 * time.Second
+)
+
+// Options of an Offloader.
+type Options struct {
+	Log     *tier.Log // with a bucket
+	View    func() *state.View
+	NowMs   func() int64 // log time
+	Propose func(ctx context.Context, cmd []byte) (state.Result, uint64, error)
+	Logger  *slog.Logger
+
+	Keep        time.Duration // of the archive
+	RetainEvery time.Duration // between two checks of the limits of topics
+	Uploads     int           // at a time; each holds 12 MiB
+
+	OtherDiskShort func() bool
+	// Finders returns how many voters there are, and how many others than this node find a marker in their bucket.
+	Finders func(ctx context.Context, id string) (voters, others int)
+}
+
+// Offloader is the part of a leader that writes the tier. Its methods may be used by many goroutines.
+type Offloader struct {
+	Options
+	backlog atomic.Uint64
+	urgent  atomic.Bool // a disk needs the space that the current round frees
+
+	mu       sync.Mutex
+	problems [jobs]error // Guarded by mu. Why each job last failed; nil = it did not.
+	advice   string      // Guarded by mu.
+}
+
+type job int
+
+const (
+	offloading job = iota
+	retaining
+	marking
+	sweeping
+	jobs
+)
+
+// New makes an offloader.
+func New(o Options) *Offloader {
+	o.Uploads = cmp.Or(o.Uploads, UploadsDefault)
+	return &Offloader{Options: o}
+}
+
+// term is the work of one leader.
+type term struct {
+	*Offloader
+	shared   string              // the ID of the tier, once a majority has found its marker
+	retained time.Time           // when the limits of topics were last applied
+	looked   time.Time           // when it last looked for overdue records
+	erasing  []topic.PartitionID // that are still to be looked at before the next mark; nil = none is begun
+}
+
+// Lead works until ctx ends, which it must when this node no longer leads, or is not the only writer of its archive.
+func (o *Offloader) Lead(ctx context.Context) {
+	defer func() {
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		o.problems, o.advice = [jobs]error{}, ""
+		o.backlog.Store(0)
+	}()
+	defer tick.Start(ctx, o.sweepLoop)()
+	t := &term{Offloader: o}
+	for pause, retry := pollEvery, retryMin; tick.Pause(ctx, pause); {
+		var failed bool
+		if pause, failed = t.step(ctx); failed {
+			pause, retry = retry, min(2*retry, retryMax)
+		} else {
+			retry = retryMin
+		}
+	}
+}
+
+// step does all that changes tiers, one job after the other, so that the changes do not overtake each other. It returns
+// the pause before the next step.
+func (t *term) step(ctx context.Context) (pause time.Duration, failed bool) {
+	if t.View().Fencing().ReplacedBy != "" {
+		return retryMax, false
+	}
+	if time.Since(t.retained) >= t.RetainEvery {
+		t.report(ctx, retaining, t.retain(ctx))
+		t.retained = time.Now()
+	}
+	began := time.Now()
+	r, planErr := t.plan()
+	pause = max(pollEvery, planPart*time.Since(began))
+	moved, err := t.offload(ctx, r)
+	t.report(ctx, offloading, cmp.Or(err, planErr))
+	if t.markDue() {
+		failed := t.mark(ctx)
+		t.report(ctx, marking, failed)
+		err = cmp.Or(err, failed)
+	}
+	if moved > 0 || len(t.erasing) > 0 && err == nil {
+		return 0, false
+	}
+	return pause, err != nil
+}
+
+// offload uploads the records of a round, and lets the disks drop them. It returns in how many partitions it has.
+func (t *term) offload(ctx context.Context, r round) (int, error) {
+	if len(r.ends) == 0 {
+		return 0, nil
+	}
+	t.urgent.Store(r.urgent)
+	defer t.urgent.Store(false)
+	if err := t.checkShared(ctx); err != nil {
+		return 0, err
+	}
+	return t.change(ctx, r.partitions(), func(w *tier.Writer, p *state.Partition) (*state.TierChange, error) {
+		if r.ends[p.ID] <= p.Local() {
+			return nil, nil
+		}
+		task := t.Log.Scheduler().Task(t.isBehind)
+		return w.Append(ctx, p, r.ends[p.ID], func(from topic.Offset, most int, dst []byte) ([]byte, error) {
+			if task.Yield(); ctx.Err() != nil { // the log may be closed
+				return nil, context.Cause(ctx)
+			}
+			dst, _, _, err := t.Log.ReadLocal(w.View, p.ID, from, most, dst)
+			return dst, err
+		})
+	})
+}
+
+// isBehind reports whether uploads must run at full speed.
+func (o *Offloader) isBehind() bool {
+	s := o.Log.Space()
+	return o.urgent.Load() || s.Free < s.Total/4
+}
+
+// checkShared makes sure that the bucket has the marker, and that a majority of the voters has the same bucket. A
+// folder that only the leader sees would turn three copies into one.
+func (t *term) checkShared(ctx context.Context) error {
+	id, err := t.View().Tiering().ID, tier.ErrNoMarker
+	if id != "" {
+		err = t.Log.Store.CheckMarker(ctx, id)
+	}
+	if _, partitions := t.View().TierBytes(); partitions == 0 && errors.Is(err, tier.ErrNoMarker) {
+		id = rand.Text()
+		err = failpoint.Step("tier.marker", func() error {
+			return t.Log.Store.Bucket.Put(ctx, tier.MarkerName(id), strings.NewReader(markerText))
+		})
+		if err == nil {
+			_, err = t.propose(ctx, state.Encode(&state.BeginTiering{ID: id}))
+		}
+	}
+	for tries := 0; err == nil && t.shared != id; tries++ {
+		switch voters, others := t.Finders(ctx, id); {
+		case others+1 > voters/2:
+			t.shared = id
+		case tries == findTries || !tick.Pause(ctx, pollEvery):
+			err = fmt.Errorf("only %d of %d voters find %s in the bucket of their archive.url; give all the same one",
+				others+1, voters, tier.MarkerName(id))
+		}
+	}
+	return err
+}
+
+const (
+	markerText = "The folder tier has the only copy of records of a Waxwing cluster. Do not delete anything in it.\n"
+	findTries  = 20 // other nodes look for a new marker once a second
+)
+
+// change makes the changes of partitions side by side, and commits those that succeed. They apply together, so that
+// whole segments die instead of being merged. It returns how many have applied.
+func (t *term) change(ctx context.Context, ids []topic.PartitionID,
+	of func(*tier.Writer, *state.Partition) (*state.TierChange, error)) (applied int, err error) {
+	w := &tier.Writer{Store: t.Log.Store, View: t.View(), NowMs: t.NowMs()}
+	var mu sync.Mutex
+	var changes []state.TierChange
+	failed := each(ctx, t.Uploads, slices.Values(ids), func(id topic.PartitionID) error {
+		p, exists := w.View.Partition(id)
+		if !exists {
+			return nil
+		}
+		c, err := of(w, &p)
+		if now, exists := t.View().Partition(id); err != nil && exists && now.Low <= p.Local() { // else a trim came first
+			return fmt.Errorf("topic %s, partition %d: %w", p.Topic, p.Index, err)
+		} else if err == nil && c != nil {
+			mu.Lock()
+			defer mu.Unlock()
+			changes = append(changes, *c)
+		}
+		return nil
+	})
+	if len(changes) > 0 { // a mount may have gone meanwhile
+		err = t.Log.Store.CheckMarker(ctx, w.View.Tiering().ID)
+	}
+	for some := range slices.Chunk(changes, state.TierChangesMax) {
+		if err == nil {
+			var r state.Result
+			r, err = t.propose(ctx, state.Encode(&state.ChangeTiers{ID: w.View.Tiering().ID, At: w.View.Applied(),
+				Changes: some}))
+			applied += int(r.Count)
+		}
+	}
+	return applied, cmp.Or(err, failed)
+}
+
+func (o *Offloader) propose(ctx context.Context, cmd []byte) (r state.Result, _ error) {
+	err := failpoint.Step("tier.propose", func() (err error) {
+		if err = context.Cause(ctx); err == nil {
+			r, _, err = o.Propose(ctx, cmd)
+		}
+		return err
+	})
+	if err == nil && !r.Status.Done() {
+		err = errors.New(r.Text)
+	}
+	return r, err
+}
+
+// report notes how a step has ended, and logs when a job begins or ceases to fail.
+func (o *Offloader) report(ctx context.Context, j job, err error) {
+	if ctx.Err() != nil {
+		return
+	}
+	o.mu.Lock()
+	before := o.problems[j]
+	o.problems[j] = err
+	o.mu.Unlock()
+	if err != nil && before == nil {
+		o.Logger.Warn("tiering fails", "error", err)
+	} else if err == nil && before != nil {
+		o.Logger.Info("tiering goes on", "after", before)
+	}
+}
+
+// Freeing reports whether space on the disks is about to be freed. It is false for a nil offloader.
+func (o *Offloader) Freeing() bool {
+	if o == nil || !o.urgent.Load() {
+		return false
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.problems[offloading] == nil
+}
+
+// Describe adds what the leader knows to a status. Both may be nil.
+func (o *Offloader) Describe(s *protocol.TierStatus) {
+	if o == nil || s == nil {
+		return
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	s.BacklogBytes, s.Advice = o.backlog.Load(), o.advice
+	if err := cmp.Or(o.problems[:]...); err != nil {
+		s.Error = err.Error()
+	}
+}

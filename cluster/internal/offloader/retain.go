@@ -1,0 +1,59 @@
+package offloader
+
+import (
+	"context"
+	"math"
+
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/internal/tier"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// slackPart is the part of a limit by which a tier may exceed it. Finding a cut costs requests.
+const slackPart = 100
+
+// retain applies the limits of age and size where they end in the bucket. Other cuts need no bucket, and are left to
+// package retention.
+func (t *term) retain(ctx context.Context) error {
+	view, nowMs := t.View(), t.NowMs()
+	if view.Tiering().ID == "" {
+		return nil
+	}
+	var due []topic.PartitionID
+	for p := range view.Partitions() {
+		if p.Tier == nil {
+			continue
+		}
+		spec := &view.TopicByIncarnation(p.Incarnation).Spec
+		local, tiered := t.Log.PartitionBytes(p.ID)
+		if spec.MaxAge > 0 && p.Tier.FirstMs < view.ExpiryMs(nowMs, spec.MaxAge)-spec.MaxAge.Milliseconds()/slackPart ||
+			spec.MaxBytes > 0 && local+tiered > spec.MaxBytes+spec.MaxBytes/slackPart {
+			due = append(due, p.ID)
+		}
+	}
+	_, err := t.change(ctx, due, func(w *tier.Writer, p *state.Partition) (*state.TierChange, error) {
+		if p.Tier == nil {
+			return nil, nil
+		}
+		return t.cut(ctx, w, *p)
+	})
+	return err
+}
+
+// cut returns the change that deletes what is beyond the limits, or nil.
+func (t *term) cut(ctx context.Context, w *tier.Writer, p state.Partition) (c *state.TierChange, err error) {
+	old, spec, keep := p, &w.View.TopicByIncarnation(p.Incarnation).Spec, uint64(math.MaxUint64)
+	c = tier.ChangeOf(&p)
+	if spec.MaxAge > 0 {
+		if p.Low, c.Tier.FirstMs, err = t.Log.TimeInTier(ctx, "", &p, w.View.ExpiryMs(w.NowMs, spec.MaxAge)); err != nil {
+			return nil, err
+		}
+	}
+	if local, _ := t.Log.PartitionBytes(p.ID); spec.MaxBytes > 0 {
+		keep = spec.MaxBytes - min(local, spec.MaxBytes)
+	}
+	if c.Low, c.Tier.Bytes, err = t.Log.Store.Keep(ctx, &p, keep); err != nil || c.Low == old.Low && c.Tier == *old.Tier {
+		return nil, err
+	}
+	return c, nil
+}

@@ -1,0 +1,46 @@
+package cluster
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/setting"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// ErrNoArchive refuses tiering. The state machine cannot, because the archive is a setting of each node.
+var ErrNoArchive = errors.New("a tiered topic keeps old records in the archive's bucket, but this node has no " +
+	"archive; set archive.url on every node, or start waxwing dev with --archive")
+
+// CheckSettings says why a topic cannot get the settings of a request here: ErrNoArchive, or the cluster version lacks
+// one. A topic that is tiered already needs no archive, so that it can still be changed without one.
+func (g *Replica) CheckSettings(name topic.Name, spec *state.Spec) error {
+	for v := range setting.Topic.Values(spec) {
+		if !v.IsZero() && v.Since > g.View().ClusterVersion() {
+			return g.needsVersion("the setting "+v.Name, v.Since)
+		}
+	}
+	if t, exists := g.View().Topic(name); spec.Tiered && g.options.Archive == nil && !(exists && t.Spec.Tiered) {
+		return ErrNoArchive
+	}
+	return nil
+}
+
+// CheckPolicy is CheckSettings for the auto_create rules of a policy that replaces current, which may be nil.
+func (g *Replica) CheckPolicy(next, current *policy.Policy) error {
+	if next.Since() > g.View().ClusterVersion() {
+		return g.needsVersion("a setting of an auto_create rule", next.Since())
+	}
+	if next.Tiers() && g.options.Archive == nil && (current == nil || !current.Tiers()) {
+		return fmt.Errorf("auto_create: %w", ErrNoArchive)
+	}
+	return nil
+}
+
+func (g *Replica) needsVersion(what string, version format.ClusterVersion) error {
+	return fmt.Errorf("%s needs cluster version %d, but the cluster has version %d; upgrade all nodes, then run: "+
+		"waxwing cluster finalize-upgrade %[2]d", what, version, g.View().ClusterVersion())
+}

@@ -1,0 +1,305 @@
+package tier
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math"
+	"sync"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/internal/archive/bucket"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/storage"
+)
+
+// CacheBytesDefault is the default of Options.CacheBytes.
+const CacheBytesDefault = 256 << 20
+
+const (
+	listsPart   = 8                      // of the cache
+	catchUp     = 100 * time.Millisecond // for a state that is behind its disk, or a disk behind its state
+	markerEvery = 30 * time.Second       // between two looks for the marker, unless it is missing
+	markerRetry = time.Second
+	problemFor  = time.Minute // the status shows a failed download so long
+)
+
+// Options of a Log.
+type Options struct {
+	Local      *storage.Log
+	View       func() *state.View
+	Bucket     bucket.Bucket // nil = the node has none
+	CacheBytes int
+	Logger     *slog.Logger
+}
+
+// Log is a storage.Log whose readers also get the records in the bucket. It replaces every method that would take "not
+// on this disk" for "deleted". Many goroutines may use it.
+type Log struct {
+	*storage.Log
+	Store *Store
+
+	view   func() *state.View
+	cache  *cache
+	logger *slog.Logger
+
+	mu        sync.Mutex
+	marker    string    // Guarded by mu. The ID that was found in the bucket.
+	markerErr error     // Guarded by mu.
+	readErr   error     // Guarded by mu. Of the last download that has failed.
+	readErrAt time.Time // Guarded by mu.
+	failures  uint64    // Guarded by mu. Of downloads.
+}
+
+// NewLog returns a log. It downloads until Run returns.
+func NewLog(o Options) *Log {
+	bytes := cmp.Or(o.CacheBytes, CacheBytesDefault)
+	l := &Log{Log: o.Local, Store: NewStore(o.Bucket, o.View, bytes/listsPart), view: o.View,
+		logger: cmp.Or(o.Logger, slog.New(slog.DiscardHandler))}
+	l.cache = newCache(l.Store, bytes-bytes/listsPart, l.downloaded)
+	return l
+}
+
+// Read is storage.Log.Read for the whole partition. With a view it returns only what is committed in that; see
+// state.View.Committed. by is the identity whose share of the cache a download takes. scanned counts the stored bytes
+// that it has read. It never waits: the error may be a *Pending. It is storage.ErrTrimmed only below the state's Low.
+func (l *Log) Read(view *state.View, by string, id topic.PartitionID, from topic.Offset, most int,
+	dst []byte) (out []byte, next topic.Offset, scanned int, err error) {
+	if view == nil {
+		out, next, _, err = l.Log.Read(id, from, most, dst)
+		scanned = len(out) - len(dst)
+	} else {
+		out, next, scanned, err = l.ReadLocal(view, id, from, most, dst)
+	}
+	if !errors.Is(err, storage.ErrTrimmed) {
+		return out, next, scanned, err
+	}
+	switch p, exists := l.view().Partition(id); {
+	case !exists:
+		return dst, from, 0, storage.ErrClosed
+	case from < p.Low:
+		return dst, from, 0, err
+	case from >= p.Local(): // after an install, the disk lacks what later entries delete or offload
+		return dst, from, 0, pendingFor(catchUp, nil)
+	default:
+		out, next, err = l.cache.read(by, &p, from, most, dst)
+		return out, next, len(out) - len(dst), err
+	}
+}
+
+// ReadLocal is Read for the disk alone: records in the bucket give storage.ErrTrimmed, too. view must not be nil.
+func (l *Log) ReadLocal(view *state.View, id topic.PartitionID, from topic.Offset, most int,
+	dst []byte) (out []byte, next topic.Offset, scanned int, err error) {
+	if from >= view.Stable(id) && from < view.NextOffset(id) {
+		return dst, from, 0, nil
+	}
+	p, _ := view.Partition(id)
+	if from < p.Local() { // the view may have forgotten which of these records are aborted
+		return dst, from, 0, storage.ErrTrimmed
+	}
+	if from < p.ForgottenBelow && !l.HasMerged(p.ForgottenMerges) {
+		if p.ForgottenMerges == state.MergesUndone {
+			return dst, from, 0, fmt.Errorf("%w: a repair has brought back aborted records below offset %d, which cannot be "+
+				"told from committed ones", storage.ErrCorrupt, p.ForgottenBelow)
+		}
+		l.Scheduler().Hurry()
+		return dst, from, 0, pendingFor(catchUp, nil)
+	}
+	if out, next, _, err = l.Log.Read(id, from, most, dst); err != nil {
+		return dst, from, 0, err
+	}
+	scanned = len(out) - len(dst)
+	if out, next, err = view.Committed(id, out, len(dst), next); err != nil {
+		return dst, from, 0, fmt.Errorf("%w: %w", storage.ErrCorrupt, err)
+	}
+	return out, max(next, from), scanned, nil
+}
+
+// PaceRead is storage.Log.PaceRead. Reads from the bucket wait as those of sealed segments do.
+func (l *Log) PaceRead(id topic.PartitionID, from topic.Offset, bytes int) time.Duration {
+	if bytes > 0 && l.view().Tiering().ID != "" && from < l.LowOffset(id) {
+		return l.Scheduler().ColdRead(bytes)
+	}
+	return l.Log.PaceRead(id, from, bytes)
+}
+
+// PartitionBytes returns the size of a partition's readable batches on this disk, and in the bucket.
+func (l *Log) PartitionBytes(id topic.PartitionID) (local, tiered uint64) {
+	p, _ := l.view().Partition(id)
+	if p.Tier == nil {
+		return l.Log.PartitionBytes(id), 0
+	}
+	stale := l.LowOffset(id) < p.Tier.End // for a moment the disk still counts what has just moved
+	if local = l.Log.PartitionBytes(id); stale {
+		local -= min(local, p.Tier.Bytes)
+	}
+	return local, p.Tier.Bytes
+}
+
+// OffsetAt is storage.Log.OffsetAt for the whole partition. It waits as Await does, and its errors are those of Read.
+func (l *Log) OffsetAt(ctx context.Context, by string, id topic.PartitionID, timeMs int64) (at topic.Offset, _ error) {
+	err := Await(ctx, func() (err error) {
+		p, exists := l.view().Partition(id)
+		if p.Tier != nil && timeMs <= p.Tier.LastMs {
+			at, _, err = l.TimeInTier(ctx, by, &p, timeMs)
+			return err
+		}
+		at, err = l.Log.OffsetAt(id, timeMs)
+		if exists && l.LowOffset(id) > p.Local() && (err != nil || at <= l.LowOffset(id)) { // it may have just moved
+			return pendingFor(catchUp, nil)
+		}
+		return err
+	})
+	return at, err
+}
+
+// TimeInTier returns the first offset in the tier of a partition that was appended at or after a time, and a time
+// before which no record from there on was appended. If there is none, it returns the end of the tier.
+func (l *Log) TimeInTier(ctx context.Context, by string, p *state.Partition, timeMs int64) (at topic.Offset,
+	atMs int64, err error) {
+	if timeMs <= p.Tier.FirstMs {
+		return p.Low, p.Tier.FirstMs, nil
+	} else if timeMs > p.Tier.LastMs {
+		return p.Tier.End, p.Tier.LastMs, nil
+	}
+	at, err = l.findBlock(ctx, p, p.Low, func(e *entry) bool { return e.lastMs >= timeMs })
+	var buf []byte
+	var b batch.Batch
+	for err == nil && at < p.Tier.End {
+		err = Await(ctx, func() (err error) { buf, _, err = l.cache.read(by, p, at, blockBytes/4, buf[:0]); return err })
+		for rest := buf; len(rest) > 0 && err == nil; at = b.End() {
+			if rest, err = batch.Parse(rest, &b); err == nil && b.TimeMs >= timeMs {
+				return at, b.TimeMs, nil
+			}
+		}
+	}
+	return at, p.Tier.LastMs, err
+}
+
+// findBlock is Store.findBlock with the patience and the errors of a read.
+func (l *Log) findBlock(ctx context.Context, p *state.Partition, from topic.Offset,
+	match func(*entry) bool) (topic.Offset, error) {
+	limited, cancel := tick.WithTimeout(ctx, Patience, nil)
+	defer cancel()
+	at, err := l.Store.findBlock(limited, p, from, match)
+	if ctx.Err() == nil {
+		l.downloaded(err)
+	}
+	if err != nil && !errors.Is(err, storage.ErrCorrupt) {
+		return from, pendingFor(retryAfter, err)
+	}
+	return at, err
+}
+
+// TimeSpans is storage.Log.TimeSpans, with one span before them for all records that are not on the disk.
+func (l *Log) TimeSpans(id topic.PartitionID) []storage.TimeSpan {
+	spans := l.Log.TimeSpans(id)
+	local := l.LowOffset(id)
+	if len(spans) > 0 {
+		local = spans[0].Base
+	}
+	p, _ := l.view().Partition(id)
+	if local <= p.Low {
+		return spans
+	}
+	old := storage.TimeSpan{Base: p.Low, Next: local, MaxMs: math.MaxInt64}
+	if p.Local() >= local {
+		old.MaxMs = p.Tier.MaxMs
+	}
+	return append([]storage.TimeSpan{old}, spans...)
+}
+
+// SearchFrom is storage.Log.SearchFrom for a search that has come to an offset of a span. In the bucket it skips all
+// blocks without a match, so call it before each read.
+func (l *Log) SearchFrom(ctx context.Context, id topic.PartitionID, s storage.TimeSpan, from topic.Offset,
+	timeMs int64) (topic.Offset, error) {
+	p, _ := l.view().Partition(id)
+	switch {
+	case from >= p.Low && from < p.Local():
+		return l.findBlock(ctx, &p, from, func(e *entry) bool { return e.maxMs >= timeMs })
+	case from > s.Base || from < l.LowOffset(id):
+		return from, nil
+	}
+	return l.Log.SearchFrom(id, s, timeMs)
+}
+
+// Run looks for the marker of the tier until ctx ends. It then ends all downloads.
+func (l *Log) Run(ctx context.Context) {
+	defer l.cache.close()
+	l.cache.running.Go(func() { l.markerLoop(ctx) })
+	<-ctx.Done()
+}
+
+func (l *Log) markerLoop(ctx context.Context) {
+	var found string
+	var at time.Time
+	for now := range tick.NowAndEvery(ctx, markerRetry) {
+		id := l.view().Tiering().ID
+		if id == "" || id == found && now.Sub(at) < markerEvery {
+			continue
+		}
+		limited, cancel := context.WithTimeout(ctx, downloadTimeout)
+		err := l.Store.CheckMarker(limited, id)
+		cancel()
+		if found, at = id, now; err != nil {
+			found = ""
+		}
+		l.mu.Lock()
+		l.marker, l.markerErr = found, err
+		l.mu.Unlock()
+	}
+}
+
+// downloaded notes how a download has ended.
+func (l *Log) downloaded(err error) {
+	if err == nil || l.cache.ctx.Err() != nil {
+		return
+	}
+	l.mu.Lock()
+	news := time.Since(l.readErrAt) > problemFor
+	l.readErr, l.readErrAt, l.failures = err, time.Now(), l.failures+1
+	l.mu.Unlock()
+	if news {
+		l.logger.Warn("old records cannot be read from the bucket; their readers wait", "error", err)
+	}
+}
+
+// Failures returns how many downloads have failed.
+func (l *Log) Failures() uint64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.failures
+}
+
+// TierStatus describes the tier without asking the bucket. It returns nil if no topic is tiered or has records there.
+func (l *Log) TierStatus() *protocol.TierStatus {
+	view, s, tiered := l.view(), new(protocol.TierStatus), false
+	view.Topics("", func(t *state.Topic) bool {
+		for i := 0; i < len(t.Partitions) && t.Spec.Tiered; i++ {
+			local, _ := l.PartitionBytes(t.Partitions[i])
+			s.LocalBytes, tiered = s.LocalBytes+local, true
+		}
+		return true
+	})
+	var partitions int
+	if s.Bytes, partitions = view.TierBytes(); !tiered && partitions == 0 {
+		return nil
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	switch s.Marker = l.marker; {
+	case l.Store.Bucket == nil:
+		s.Error = ErrNoBucket.Error()
+	case l.markerErr != nil:
+		s.Error = l.markerErr.Error()
+	case l.readErr != nil && time.Since(l.readErrAt) < problemFor:
+		s.Error = l.readErr.Error()
+	}
+	return s
+}

@@ -1,0 +1,202 @@
+package tier
+
+import (
+	"cmp"
+	"container/list"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/waxwing-mq/waxwing/internal/archive/bucket"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/storage"
+)
+
+const (
+	listReadsMax = 32  // at a time
+	entryBytes   = 192 // of memory
+)
+
+// Errors of a node that cannot reach the tier.
+var (
+	ErrNoBucket = errors.New("this node has no archive.url, which tiered topics need")
+	ErrNoMarker = errors.New("the bucket of archive.url is not the one with this cluster's old records: it lacks")
+)
+
+// Store reads and writes the objects in a bucket. Its methods wait for the bucket, and many goroutines may use them.
+// An object that is missing or damaged gives an error that wraps storage.ErrCorrupt.
+type Store struct {
+	Bucket bucket.Bucket // nil = there is none
+	view   func() *state.View
+
+	downloaded, uploaded atomic.Uint64
+	listReads            chan struct{} // has an element for each one that runs
+
+	mu        sync.Mutex
+	lists     map[[32]byte]*list.Element // Guarded by mu. Of recent, by sum.
+	recent    list.List                  // Guarded by mu. Of cachedList, the one that was used longest ago first.
+	listBytes int                        // Guarded by mu. What the cache may still take.
+}
+
+type cachedList struct {
+	sum     [32]byte
+	entries []entry
+}
+
+// NewStore returns a store that caches so many bytes of lists. view has the ID of the tier.
+func NewStore(b bucket.Bucket, view func() *state.View, listBytes int) *Store {
+	return &Store{Bucket: b, view: view, listReads: make(chan struct{}, listReadsMax),
+		lists: map[[32]byte]*list.Element{}, listBytes: listBytes}
+}
+
+// Transferred returns the bytes that the store has downloaded and uploaded.
+func (s *Store) Transferred() (down, up uint64) { return s.downloaded.Load(), s.uploaded.Load() }
+
+// CheckMarker returns nil if the bucket has the marker of a tier, and an error that wraps ErrNoMarker if it has not.
+func (s *Store) CheckMarker(ctx context.Context, id string) error {
+	if s.Bucket == nil {
+		return ErrNoBucket
+	}
+	body, err := s.Bucket.Get(ctx, MarkerName(id), 0, -1)
+	if errors.Is(err, bucket.ErrNotFound) {
+		return fmt.Errorf("%w %s; give every node the same bucket, with all of its folder tier", ErrNoMarker,
+			MarkerName(id))
+	} else if err != nil {
+		return err
+	}
+	return body.Close()
+}
+
+// parts downloads adjacent parts of one object with one request, and yields their contents. These share buf if it has
+// room for all of them; otherwise each is valid until the next.
+func (s *Store) parts(ctx context.Context, id topic.PartitionID, key *state.TierKey, run []entry,
+	buf []byte) iter.Seq2[[]byte, error] {
+	return func(yield func([]byte, error) bool) {
+		first, last := run[0].part, run[len(run)-1].part
+		name := Name(id, first.TierObject)
+		aead, err := cipherFor(key, name)
+		if err != nil {
+			yield(nil, err)
+			return
+		}
+		body, err := s.get(ctx, name, first.Pos, last.Pos+last.Size-first.Pos)
+		if err != nil {
+			yield(nil, err)
+			return
+		}
+		defer body.Close()
+		var spare []byte
+		for _, e := range run {
+			var b []byte
+			if size := int(e.part.Size); size <= len(buf) {
+				b, buf = buf[:size:size], buf[size:]
+			} else {
+				spare = slices.Grow(spare[:0], size)
+				b = spare[:size]
+			}
+			err := s.readPart(body, b, &e.part)
+			if err == nil {
+				if b, err = aead.Open(b[:0], nil, b, nil); err != nil {
+					err = fmt.Errorf("%w: %w", storage.ErrCorrupt, err)
+				}
+			}
+			if err != nil {
+				yield(nil, fmt.Errorf("read %s at %d: %w", name, e.part.Pos, err))
+				return
+			} else if !yield(b, nil) {
+				return
+			}
+		}
+	}
+}
+
+// get takes a missing object for damage only in the right bucket.
+func (s *Store) get(ctx context.Context, name string, pos, size int64) (io.ReadCloser, error) {
+	if s.Bucket == nil {
+		return nil, ErrNoBucket
+	}
+	body, err := s.Bucket.Get(ctx, name, pos, size)
+	if errors.Is(err, bucket.ErrNotFound) {
+		return nil, cmp.Or(s.CheckMarker(ctx, s.view().Tiering().ID), fmt.Errorf("%w: %w", storage.ErrCorrupt, err))
+	}
+	return body, err
+}
+
+// readPart fills b. Unlike io.ReadFull, it tells an object that is too short from a connection that has broken.
+func (s *Store) readPart(body io.Reader, b []byte, part *state.TierPart) error {
+	for rest := b; len(rest) > 0; {
+		n, err := body.Read(rest)
+		s.downloaded.Add(uint64(n))
+		if rest = rest[n:]; len(rest) > 0 && err == io.EOF {
+			return fmt.Errorf("%w: the object is too short", storage.ErrCorrupt)
+		} else if len(rest) > 0 && err != nil {
+			return err
+		}
+	}
+	if sha256.Sum256(b) != part.Sum {
+		return fmt.Errorf("%w: its SHA-256 differs", storage.ErrCorrupt)
+	}
+	return nil
+}
+
+// part downloads one part.
+func (s *Store) part(ctx context.Context, id topic.PartitionID, key *state.TierKey,
+	p state.TierPart) (content []byte, err error) {
+	for content, err = range s.parts(ctx, id, key, []entry{{part: p}}, nil) {
+	}
+	return content, err
+}
+
+// list returns the entries of a list. The caller must not change them.
+func (s *Store) list(ctx context.Context, p *state.Partition, at state.TierPart) ([]entry, error) {
+	if entries := s.cached(at.Sum); entries != nil {
+		return entries, nil
+	}
+	select {
+	case s.listReads <- struct{}{}:
+		defer func() { <-s.listReads }()
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+	content, err := s.part(ctx, p.ID, &p.Tier.Key, at)
+	if err != nil {
+		return nil, err
+	}
+	entries, err := parseList(content, at.TierObject)
+	if err == nil {
+		s.cache(at.Sum, entries)
+	}
+	return entries, err
+}
+
+func (s *Store) cached(sum [32]byte) []entry {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	e := s.lists[sum]
+	if e == nil {
+		return nil
+	}
+	s.recent.MoveToBack(e)
+	return e.Value.(cachedList).entries
+}
+
+func (s *Store) cache(sum [32]byte, entries []entry) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.lists[sum] != nil {
+		return
+	}
+	s.lists[sum] = s.recent.PushBack(cachedList{sum, entries})
+	for s.listBytes -= (cap(entries) + 1) * entryBytes; s.listBytes < 0; {
+		old := s.recent.Remove(s.recent.Front()).(cachedList)
+		delete(s.lists, old.sum)
+		s.listBytes += (cap(old.entries) + 1) * entryBytes
+	}
+}
