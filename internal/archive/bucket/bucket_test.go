@@ -61,6 +61,17 @@ func TestFolderSortsAsS3AndRemovesWhatCrashesLeft(t *testing.T) {
 	}
 }
 
+func TestFolderReadsNothingBeforeTheStartOfAList(t *testing.T) {
+	dir := t.TempDir()
+	for i := range 500 {
+		must(t, os.MkdirAll(fmt.Sprint(dir, "/a/b/", i), 0o700))
+	}
+	b := open(t, "file://"+dir)
+	if n := testing.AllocsPerRun(1, func() { buckettest.Names(t, b, "", "a/\x7f") }); n > 500 {
+		t.Errorf("%v allocations, so it has read the folders that it should pass over", n)
+	}
+}
+
 // noAmazon hides the environment and the files of whoever runs the test.
 func noAmazon(t *testing.T) {
 	for _, v := range os.Environ() {

@@ -108,6 +108,7 @@ func (f folder) walk(ctx context.Context, dir, prefix, after string, visit func(
 	for _, e := range entries {
 		switch name := dir + e.Name(); {
 		case !validName(name):
+		case e.IsDir() && name+"/" < after && !strings.HasPrefix(after, name+"/"): // all its objects come too early
 		case e.IsDir():
 			names = append(names, name+"/") // with the slash, it sorts as its objects do
 		case name > after && strings.HasPrefix(name, prefix):
