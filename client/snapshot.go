@@ -29,6 +29,9 @@ type Snapshot struct {
 	Records uint64
 	Bytes   uint64 // of the stream
 	SHA256  string // of what the stream holds, hex; its last 32 bytes. "" if it is encrypted
+
+	// TieredRecords counts the records that it lacks, because only the bucket has them.
+	TieredRecords uint64
 }
 
 // SnapshotOptions change how a snapshot is saved.
@@ -40,6 +43,10 @@ type SnapshotOptions struct {
 	// The default is the node's archive.recipients, if it has any. The client cannot check such a stream; `waxwing
 	// snapshot verify` can. Snapshot.Records then counts deleted records, too, and Node and Taken are not set.
 	Recipients []string
+
+	// WithoutTier accepts a snapshot that lacks the records of tiered topics which only the bucket has. Without it, a
+	// cluster that has such records refuses with ErrInvalid.
+	WithoutTier bool
 }
 
 // SaveSnapshot writes a copy of everything the broker has stored to w: records with their publishers, topics, policy,
@@ -56,7 +63,8 @@ func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer, o SnapshotOption
 	}
 	s.calls.Add(1)
 	defer s.calls.Add(-1)
-	opened, err := ask[*protocol.Snapshot](ctx, s, snapshotOpenTimeout, &protocol.SnapshotOpen{Recipients: o.Recipients})
+	opened, err := ask[*protocol.Snapshot](ctx, s, snapshotOpenTimeout,
+		&protocol.SnapshotOpen{Recipients: o.Recipients, WithoutTier: o.WithoutTier})
 	if err != nil {
 		return Snapshot{}, fmt.Errorf("save snapshot: %w", err)
 	}
@@ -80,6 +88,7 @@ func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer, o SnapshotOption
 		_, _ = s.ask(closing, &protocol.SnapshotClose{Token: opened.Token}) // or it ends by itself
 		return Snapshot{}, fmt.Errorf("save snapshot: %w", err)
 	}
+	saved.TieredRecords = opened.TieredRecords
 	return saved, nil
 }
 

@@ -14,11 +14,16 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
+// Snapshot is the stream of a snapshot.
+type Snapshot struct {
+	*storage.Export
+	TieredRecords uint64 // that it lacks, because only the bucket has them; counted in the state that it holds
+}
+
 // Snapshot ends the active segment and returns all segments up to it as a stream. So it has every record that was
-// acknowledged before the call, and none that is published later, or was deleted or had expired by then.
-// It waits until the segment is sealed. The files of
-// the stream stay until the export is closed.
-func (g *Replica) Snapshot(ctx context.Context, program string) (*storage.Export, error) {
+// acknowledged before the call, and none that is published later, or was deleted, tiered or expired by then. It
+// waits until the segment is sealed. The files of the stream stay until the export is closed.
+func (g *Replica) Snapshot(ctx context.Context, program string) (*Snapshot, error) {
 	defer g.options.Log.PauseCompaction()() // trims after the rotation must not reach the stream
 	number, err := g.rotateNow(ctx)
 	if err == nil {
@@ -29,13 +34,21 @@ func (g *Replica) Snapshot(ctx context.Context, program string) (*storage.Export
 	}
 	head := snapshot.Head{Cluster: g.View().ClusterID(), Node: g.options.NodeID, Program: program,
 		TimeMs: time.Now().UnixMilli(), Version: format.Backup.At(g.View().ClusterVersion())}
-	return g.options.Log.Pin().Export(number, head, func(chunks iter.Seq2[[]byte, error]) (*storage.Readable, error) {
+	s := new(Snapshot)
+	readable := func(chunks iter.Seq2[[]byte, error]) (*storage.Readable, error) {
 		m, err := state.Restore(g.options.Limits, chunks)
 		if err != nil {
 			return nil, err
 		}
+		for p := range m.View().Partitions() {
+			s.TieredRecords += uint64(p.Local() - p.Low)
+		}
 		return retention.Readable(m.View(), m.View().TimeMs()), nil
-	})
+	}
+	if s.Export, err = g.options.Log.Pin().Export(number, head, readable); err != nil {
+		return nil, err
+	}
+	return s, nil
 }
 
 // ArchiveRecipients returns the keys that the archive is encrypted for, or nil if there is no archive.

@@ -25,11 +25,18 @@ type SnapshotOpen struct {
 	// Recipients are public keys of age. With them, the node encrypts and signs the stream. The default is the
 	// recipients of its archive, if it has one.
 	Recipients []string `json:"recipients" max:"16,2048"`
+	// WithoutTier accepts a snapshot that lacks the records which only the bucket has. Otherwise that is refused.
+	WithoutTier bool `json:"without_tier"`
 }
 
 func (*SnapshotOpen) Kind() Kind { return KindSnapshotOpen }
 
-func (*SnapshotOpen) AuditDetail() (resource, detail string) { return "snapshot", "" }
+func (m *SnapshotOpen) AuditDetail() (resource, detail string) {
+	if m.WithoutTier {
+		return "snapshot", "without the tier"
+	}
+	return "snapshot", ""
+}
 
 // Snapshot answers SnapshotOpen.
 type Snapshot struct {
@@ -37,6 +44,8 @@ type Snapshot struct {
 	Index   uint64 `json:"index"` // raft index: everything up to it is in the snapshot
 	Records uint64 `json:"records"`
 	Bytes   uint64 `json:"bytes"` // of stored batches; the stream is somewhat longer
+
+	TieredRecords uint64 `json:"tiered_records"` // that it lacks, because only the bucket has them
 }
 
 func (*Snapshot) Kind() Kind { return KindSnapshot }

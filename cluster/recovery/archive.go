@@ -37,7 +37,10 @@ type ArchiveOptions struct {
 
 	TrustRevoked []string // values of revocations that do not count for the signers of objects
 
-	// Progress is called often: with ArchiveSegments and bytes, then with ArchiveLog and entries. It may be nil.
+	Tier TierCheck // of VerifyArchive; default: TierContents
+
+	// Progress is called often: with ArchiveSegments and bytes, then with ArchiveLog and entries, then with ArchiveTier
+	// and bytes. It may be nil.
 	Progress func(step ArchiveStep, done, total uint64)
 }
 
@@ -48,6 +51,7 @@ type ArchiveStep int
 const (
 	ArchiveSegments ArchiveStep = iota
 	ArchiveLog
+	ArchiveTier
 )
 
 // ArchiveReport describes the state at an entry of an archive.
@@ -62,7 +66,8 @@ type ArchiveReport struct {
 	RevocationsGap   bool // later entries are missing, and may have had more of them
 
 	PolicyChanges []archive.Change // came after the entry, so a restore takes them back
-	Lost          []LostRecords    // were in segment objects that are ignored
+	Lost          []Range          // were in segment objects that are ignored
+	Tier          *TierReport      // nil = the entry has no records in the tier
 
 	Cluster string // id of the new cluster; only after a restore
 	Resumed bool   // it has continued an earlier restore
@@ -173,6 +178,7 @@ func (p *replayer) checkpoint() (c *state.Checkpoint) {
 }
 
 // VerifyArchive reads and checks everything that RestoreArchive would, and applies the log in memory. It needs no disk.
+// It then checks the tier. With ErrTierDamaged it returns the report, too.
 func VerifyArchive(ctx context.Context, o ArchiveOptions) (_ *ArchiveReport, err error) {
 	p := &replayer{ArchiveOptions: o}
 	if p.base, err = o.Catalog.BaseFor(o.Index); err == nil {
@@ -198,12 +204,16 @@ func VerifyArchive(ctx context.Context, o ArchiveOptions) (_ *ArchiveReport, err
 		}
 	}
 	p.checkpoint()
-	return &p.report, nil
+	if err = p.checkTier(ctx, cmp.Or(o.Tier, TierContents)); err != nil && !errors.Is(err, ErrTierDamaged) {
+		return nil, err
+	}
+	return &p.report, err
 }
 
 // RestoreArchive is like Restore, for an entry of an archive; to.File is not used. Revocations of later entries are
 // kept. After an error or a crash no node starts on the folder, and another RestoreArchive to the same or a later entry
-// continues after the last sealed segment. Any other restore begins anew.
+// continues after the last sealed segment. Any other restore begins anew. Of the tier it checks only the marker, and
+// does not fail without it: the folder is right, and the nodes may get another bucket.
 func RestoreArchive(ctx context.Context, o ArchiveOptions, to RestoreOptions) (_ *ArchiveReport, err error) {
 	if to.NodeID == "" {
 		return nil, errors.New("restore: no node id")
@@ -231,7 +241,7 @@ func RestoreArchive(ctx context.Context, o ArchiveOptions, to RestoreOptions) (_
 		return nil, fmt.Errorf("restore into %s: %w", to.Dir, err)
 	}
 	r.report.Cluster, r.report.Descendant = r.out.Cluster, r.out.Descendant
-	return &r.report, nil
+	return &r.report, r.checkTier(ctx, TierMarker)
 }
 
 // archiveRestorer writes a data folder from an archive.

@@ -367,7 +367,7 @@ func TestRestoreFromTheArchive(t *testing.T) {
 			for _, i := range lost {
 				h.reader.Ignore = append(h.reader.Ignore, h.base.Segments[i].Name)
 			}
-			want := []recovery.LostRecords{{Topic: "orders", First: topic.Offset(lost[0]), Last: topic.Offset(slices.Max(lost))}}
+			want := []recovery.Range{{Topic: "orders", First: topic.Offset(lost[0]), Last: topic.Offset(slices.Max(lost))}}
 			dir := t.TempDir()
 			restored, verified := must(h.restore(t, h.index, dir)), must(recovery.VerifyArchive(t.Context(), h.at(t, h.index)))
 			if !slices.Equal(restored.Lost, want) || !slices.Equal(verified.Lost, want) {

@@ -42,6 +42,8 @@ type Descendant struct {
 	Ends    []PartitionEnd `json:"ends"`    // by topic and partition
 	Aborted []string       `json:"aborted"` // transactional ids whose transaction was open
 	Retired int            `json:"retired"` // transactional ids, with these
+
+	Tiered *Tiered `json:"tier,omitempty"` // what it reads from the bucket of the old cluster
 }
 
 // PartitionEnd is the first offset of a partition that may have another record in the old cluster than in the new one.
@@ -55,7 +57,7 @@ type PartitionEnd struct {
 func descendantOf(view *state.View) *Descendant {
 	parent := view.Ancestors()[len(view.Ancestors())-1]
 	d := &Descendant{Epoch: view.Epoch(), Time: time.UnixMilli(parent.TimeMs).UTC(), Ends: []PartitionEnd{},
-		Aborted: []string{}}
+		Aborted: []string{}, Tiered: tieredOf(view)}
 	for p := range view.Partitions() {
 		if end, _ := parent.End(p.ID); p.ID != view.SchedulePartition() {
 			d.Ends = append(d.Ends, PartitionEnd{string(p.Topic), p.Index, int64(end)})

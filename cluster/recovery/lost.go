@@ -10,12 +10,16 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
-// LostRecords are offsets that have no records after a restore, because a segment object was ignored.
-type LostRecords struct {
+// Range is a range of offsets in a partition.
+type Range struct {
 	Topic     topic.Name   `json:"topic"`
 	Partition uint32       `json:"partition"`
 	First     topic.Offset `json:"first"`
 	Last      topic.Offset `json:"last"`
+}
+
+func (r Range) compare(o Range) int {
+	return cmp.Or(cmp.Compare(r.Topic, o.Topic), cmp.Compare(r.Partition, o.Partition), cmp.Compare(r.First, o.First))
 }
 
 // replaceLost gives the stream placeholders for the segments that it lacks.
@@ -46,15 +50,13 @@ func (p *replayer) replaceLost() error {
 	return err
 }
 
-// lostRecords returns the parts of ranges that are not deleted in a state anyway.
-func lostRecords(view *state.View, ranges []storage.PartitionRange) (list []LostRecords) {
+// lostRecords returns the parts of ranges that are neither deleted nor tiered in a state.
+func lostRecords(view *state.View, ranges []storage.PartitionRange) (list []Range) {
 	for _, r := range ranges {
 		if p, ok := view.Partition(r.Partition); ok && p.Local() < r.Next {
-			list = append(list, LostRecords{p.Topic, p.Index, max(p.Local(), r.Low), r.Next - 1})
+			list = append(list, Range{p.Topic, p.Index, max(p.Local(), r.Low), r.Next - 1})
 		}
 	}
-	slices.SortFunc(list, func(a, b LostRecords) int {
-		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition), cmp.Compare(a.First, b.First))
-	})
+	slices.SortFunc(list, Range.compare)
 	return list
 }

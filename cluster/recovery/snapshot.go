@@ -20,7 +20,8 @@ type SnapshotReport struct {
 	Topics      int
 	Partitions  int
 	Revocations int
-	Policy      uint64 // version
+	Policy      uint64  // version
+	Tiered      *Tiered // what it lacks; nil = nothing
 }
 
 // VerifySnapshot reads a snapshot to its end and checks all of it: the checksums of the file, every batch, every
@@ -41,7 +42,8 @@ func VerifySnapshot(ctx context.Context, in io.Reader) (*SnapshotReport, error) 
 	}
 	view := m.View()
 	report := &SnapshotReport{Head: *r.Head(), Digest: r.Digest(), Contents: contents.Contents,
-		Topics: view.TopicCount(), Revocations: len(view.Revocations()), Policy: view.Policy().Version}
+		Topics: view.TopicCount(), Revocations: len(view.Revocations()), Policy: view.Policy().Version,
+		Tiered: tieredOf(view)}
 	for p := range view.Partitions() {
 		report.Partitions++
 		if err := contents.CheckCoverage(p.ID, p.Local(), p.Next); err != nil {

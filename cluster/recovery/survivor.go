@@ -80,6 +80,7 @@ type SurvivorPartition struct {
 	Topic       string
 	Partition   uint32
 	First, Next int64
+	Tiered      int64 // so many of the first ones are only in the bucket
 }
 
 // OpenSurvivor locks and checks the folder of a stopped node. Nothing in it is changed; report is called with each
@@ -313,6 +314,6 @@ func (s *Survivor) removed(view *state.View) (list []string) {
 func (s *Survivor) partitions(view *state.View) {
 	for p := range view.Partitions() {
 		s.Report.Partitions = append(s.Report.Partitions, SurvivorPartition{string(p.Topic), p.Index, int64(p.Low),
-			int64(p.Next)})
+			int64(p.Next), int64(p.Local() - p.Low)})
 	}
 }

@@ -147,7 +147,7 @@ func addPartition(n *nemesis) {
 func saveSnapshot(n *nemesis) {
 	n.await("save a snapshot", func(context.Context) error {
 		_ = os.Remove(n.File("backup"))
-		return n.waxwing("snapshot", "save", "backup")
+		return n.waxwing("snapshot", "save", "backup", "--without-tier")
 	})
 	n.must(n.waxwing("snapshot", "verify", "backup", "--decrypt-key", "archive.key"))
 }

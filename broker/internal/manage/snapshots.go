@@ -76,8 +76,12 @@ func (t *Snapshots) Open(_ uint64, m *protocol.SnapshotOpen) (protocol.Message, 
 		<-c.Node.Snapshots
 		return nil, snapshotError(c, err)
 	}
-	head, s := export.Head(), &openSnapshot{export: export, stream: export}
-	if recipients != nil {
+	head, s := export.Head(), &openSnapshot{export: export.Export, stream: export}
+	if export.TieredRecords > 0 && !m.WithoutTier {
+		err = request.Invalid("a snapshot would lack the tiered records that only the bucket has (%d); use the "+
+			"archive, or accept that with 'waxwing snapshot save --without-tier' (HTTPS: ?without_tier). A client "+
+			"without that option needs an upgrade", export.TieredRecords)
+	} else if recipients != nil {
 		w := archive.Writer{Cluster: head.Cluster, Node: head.Node, Recipients: recipients, Signer: c.Node.Identity.Signer()}
 		s.stream, err = w.Snapshot(head.Index, export)
 	}
@@ -92,7 +96,8 @@ func (t *Snapshots) Open(_ uint64, m *protocol.SnapshotOpen) (protocol.Message, 
 	records, bytes := head.Totals()
 	c.Node.Logger.Info("snapshot opened", "by", c.Peer.Principal, "index", head.Index, "segments", len(head.Segments),
 		"bytes", bytes)
-	return &protocol.Snapshot{Token: s.token, Index: head.Index, Records: records, Bytes: bytes}, nil
+	return &protocol.Snapshot{Token: s.token, Index: head.Index, Records: records, Bytes: bytes,
+		TieredRecords: export.TieredRecords}, nil
 }
 
 // add registers a snapshot. It returns false if the connection has ended.

@@ -135,6 +135,7 @@ type foundPartJSON struct {
 	Partition uint32 `json:"partition"`
 	First     int64  `json:"first"`
 	Next      int64  `json:"next"`
+	Tiered    int64  `json:"tiered,omitempty"` // so many of the first records are only in the bucket
 }
 
 type recoveredJSON struct {
@@ -195,11 +196,15 @@ func (j *SurvivorJSON) table() *cli.Table {
 			add("partition", "%d more, shown with -o json", len(j.Partitions)-i)
 			break
 		}
-		if p.First == p.Next {
+		switch {
+		case p.First == p.Next:
 			add("partition", "%s/%d: empty, the next offset is %d", p.Topic, p.Partition, p.Next)
-			continue
+		case p.Tiered > 0:
+			add("partition", "%s/%d: offsets %d to %d; up to %d only in the bucket", p.Topic, p.Partition, p.First, p.Next-1,
+				p.First+p.Tiered-1)
+		default:
+			add("partition", "%s/%d: offsets %d to %d", p.Topic, p.Partition, p.First, p.Next-1)
 		}
-		add("partition", "%s/%d: offsets %d to %d", p.Topic, p.Partition, p.First, p.Next-1)
 	}
 	return t
 }

@@ -27,7 +27,7 @@ func AddMinEpoch(c *cobra.Command, epoch *state.Epoch) {
 // shown limits the lists; -o json has all.
 const shown = 50
 
-// Advise says what is left to do for the programs that cannot notice the new cluster.
+// Advise says what is left to do for the programs that cannot notice the new cluster, and for tiered records.
 func Advise(a *cli.App, d *recovery.Descendant) {
 	a.Infof(`
 The new cluster has leader epoch %d. New records get offsets that lost ones may have had. The Go client, HTTPS
@@ -42,6 +42,26 @@ cursors, Kafka groups and Kafka consumers that check leader epochs notice that. 
 		list(a, d.Aborted, strconv.Quote)
 	}
 	a.Infof("See docs/runbooks/lost-tail.md.")
+	if d.Tiered == nil {
+		return
+	}
+	a.Infof("")
+	ListTiered(a, "The data folder", d.Tiered)
+	a.Infof(`- Give every node the archive.url of the old cluster, or one with a copy of its folder tier. It must have
+  %s. Never delete anything in that folder.
+- If this cluster replaces the old one, run 'waxwing cluster fence' once it serves. Never do that in a rehearsal.
+- Without a fence it can read these records only while the old cluster keeps their objects. If that one still runs,
+  it may delete them once %s is longer ago than its archive.keep.
+See docs/tiering.md.`, d.Tiered.Marker, cli.FormatTime(d.Time))
+}
+
+// ListTiered names the records that a file or folder lacks.
+func ListTiered(a *cli.App, what string, t *recovery.Tiered) {
+	a.Infof("%s lacks %s of tiered topics (%v), which only the bucket has:", what, cli.Plural(int(t.Records), "record"),
+		cli.Bytes(t.Bytes))
+	list(a, t.Ranges, func(r recovery.Range) string {
+		return fmt.Sprintf("%s/%d: offsets %d to %d", r.Topic, r.Partition, r.First, r.Last)
+	})
 }
 
 func list[T any](a *cli.App, items []T, line func(T) string) {

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -131,10 +132,13 @@ func (f *archiveFlags) options(c *cobra.Command, a *cli.App, url string) (o reco
 func startProgress(a *cli.App, o *recovery.ArchiveOptions) *cli.Progress {
 	progress := a.StartProgress("reading the base")
 	o.Progress = func(step recovery.ArchiveStep, done, total uint64) {
-		if step == recovery.ArchiveSegments {
+		switch step {
+		case recovery.ArchiveSegments:
 			progress.SetBytes("segments", done, total)
-		} else {
+		case recovery.ArchiveLog:
 			progress.Setf("log: %d of %d entries", done, total)
+		case recovery.ArchiveTier:
+			progress.SetBytes("tier", done, total)
 		}
 	}
 	return progress
@@ -168,11 +172,12 @@ func showArchive(a *cli.App, o recovery.ArchiveOptions, r *recovery.ArchiveRepor
 		RevocationsGap   bool   `json:"revocations_gap,omitempty"`
 		Digest           string `json:"state_digest"`
 
-		PolicyChanges []archive.Change       `json:"policy_changes_taken_back,omitempty"`
-		Lost          []recovery.LostRecords `json:"lost,omitempty"`
-		Recovered     *recovery.Descendant   `json:"recovered,omitempty"`
+		PolicyChanges []archive.Change     `json:"policy_changes_taken_back,omitempty"`
+		Lost          []recovery.Range     `json:"lost,omitempty"`
+		Recovered     *recovery.Descendant `json:"recovered,omitempty"`
+		Tier          *recovery.TierReport `json:"tier,omitempty"`
 	}{o.Catalog.Cluster, r.Cluster, dir, r.Resumed, r.Base, o.Index, cli.FormatTime(time.UnixMilli(r.TimeMs)), r.Topics,
-		r.Partitions, r.LaterRevocations, r.RevocationsGap, r.Digest, r.PolicyChanges, r.Lost, r.Descendant}
+		r.Partitions, r.LaterRevocations, r.RevocationsGap, r.Digest, r.PolicyChanges, r.Lost, r.Descendant, r.Tier}
 	t := &cli.Table{}
 	t.Add("cluster", j.Cluster)
 	if j.NewCluster != "" {
@@ -184,11 +189,35 @@ func showArchive(a *cli.App, o recovery.ArchiveOptions, r *recovery.ArchiveRepor
 	t.Add("partitions", j.Partitions)
 	t.Add("later revocations", j.LaterRevocations)
 	t.Add("state digest", j.Digest)
+	if r.Tier != nil {
+		addTier(a, t, r.Tier)
+	}
 	return a.Print(j, t)
+}
+
+var tierChecks = map[recovery.TierCheck]string{
+	recovery.TierMarker:   "only the marker; 'archive verify' checks the objects",
+	recovery.TierSizes:    "that the objects exist, and their sizes; the records were not read",
+	recovery.TierContents: "the objects with all their records",
+}
+
+// addTier adds what was checked of the tier to a table, and warns of what is wrong with it.
+func addTier(a *cli.App, t *cli.Table, r *recovery.TierReport) {
+	t.Add("tiered records", r.Records)
+	t.Add("tiered bytes", cli.Bytes(r.Bytes))
+	t.Add("checked in the tier", tierChecks[r.Checked])
+	if r.MarkerError != "" {
+		fmt.Fprintf(a.Stderr, "warning: no tiered record can be read: %s\n", r.MarkerError)
+	}
+	for _, d := range r.Damaged {
+		fmt.Fprintf(a.Stderr, "warning: offsets %d to %d of topic %s, partition %d cannot be read: %s %s\n", d.First, d.Last,
+			d.Topic, d.Partition, d.Object, d.Problem)
+	}
 }
 
 func newArchiveVerify(a *cli.App) *cobra.Command {
 	var f archiveFlags
+	var sizesOnly bool
 	c := &cobra.Command{
 		Use:   "verify URL --decrypt-key FILE",
 		Short: "Prove that a restore would work, without writing anything",
@@ -196,12 +225,19 @@ func newArchiveVerify(a *cli.App) *cobra.Command {
 signatures and every batch, and apply the log. Exit code 0 means that the entry can be restored.
 
 Without --at and --before, it verifies the newest entry, and also that no older base lacks a segment.
-Gaps in the past are printed as warnings.`,
+Gaps in the past are printed as warnings.
+
+It then downloads and checks all tiered records of that entry, and names those that cannot be read.
+With --tier-sizes-only it reads only the lists of their objects, and checks that each object exists
+and is long enough.`,
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: func(c *cobra.Command, list []string) error {
 			o, err := f.options(c, a, list[0])
 			if err != nil {
 				return err
+			}
+			if sizesOnly {
+				o.Tier = recovery.TierSizes
 			}
 			whole := f.at == "" && f.before == 0
 			progress := startProgress(a, &o)
@@ -212,19 +248,22 @@ Gaps in the past are printed as warnings.`,
 			if err == nil {
 				report, err = recovery.VerifyArchive(c.Context(), o)
 			}
-			if progress.Stop(); err != nil {
+			if progress.Stop(); report == nil {
 				return withAdvice(err)
+			} else if err != nil {
+				err = fmt.Errorf("%w; put them back from a copy of the bucket, see docs/runbooks/archive.md", err)
 			}
 			if whole {
 				for _, g := range gapsOf(o.Catalog) {
 					fmt.Fprintf(a.Stderr, "warning: entries %d to %d cannot be restored\n", g.First, g.Last)
 				}
 			}
-			return showArchive(a, o, report, "")
+			return cmp.Or(showArchive(a, o, report, ""), err)
 		},
 	}
 	f.add(c)
 	f.addEntry(c)
+	c.Flags().BoolVar(&sizesOnly, "tier-sizes-only", false, "do not download tiered records; check the sizes of objects")
 	return c
 }
 
@@ -239,7 +278,7 @@ func newArchiveRestore(a *cli.App) *cobra.Command {
 cluster ID. It has the topics, records, groups, policy and producers of the newest
 entry, or of the one that --at or --before selects. Certificates that were revoked later stay revoked.
 Open transactions are aborted, and the command prints what is left to do for clients. Start it
-with 'waxwing serve'.
+with 'waxwing serve'. Tiered records are not copied: the new cluster reads them in the bucket.
 
 The signatures are checked with the roots of --ca, -c or the context. DIR is encrypted with
 --encryption-key-file, or else with the key of -c. It must be empty or not exist yet; its parent

@@ -47,7 +47,9 @@ type snapshotJSON struct {
 	NewCluster  string             `json:"new_cluster,omitempty"`
 	DataDir     string             `json:"data_dir,omitempty"`
 
-	Recovered *recovery.Descendant `json:"recovered,omitempty"`
+	TieredRecords uint64               `json:"tiered_records,omitempty"` // that the file lacks
+	Tier          *recovery.Tiered     `json:"tier,omitempty"`           // the same, if it was verified
+	Recovered     *recovery.Descendant `json:"recovered,omitempty"`
 }
 
 // headJSON converts the header of a snapshot.
@@ -63,6 +65,9 @@ func reportJSON(name string, r *recovery.SnapshotReport) *snapshotJSON {
 	j := headJSON(name, &r.Head)
 	j.SHA256, j.Verified, j.Records = r.Digest, true, r.Contents.Records
 	j.Topics, j.Partitions, j.Policy, j.Revocations = &r.Topics, &r.Partitions, &r.Policy, &r.Revocations
+	if j.Tier = r.Tiered; j.Tier != nil {
+		j.TieredRecords = j.Tier.Records
+	}
 	return j
 }
 
@@ -77,6 +82,9 @@ func showSnapshot(a *cli.App, j *snapshotJSON) error {
 	t.Add("taken", j.Taken)
 	t.Add("index", j.Index)
 	t.Add("records", j.Records)
+	if j.TieredRecords > 0 {
+		t.Add("lacks", cli.Plural(int(j.TieredRecords), "tiered record"))
+	}
 	for _, v := range []struct {
 		name  string
 		value *int
@@ -99,8 +107,9 @@ func showSnapshot(a *cli.App, j *snapshotJSON) error {
 // saveFlags are the flags of snapshot save.
 type saveFlags struct {
 	keyFlags
-	force      bool
-	recipients []string
+	force       bool
+	withoutTier bool
+	recipients  []string
 }
 
 func newSnapshotSave(a *cli.App) *cobra.Command {
@@ -111,6 +120,10 @@ func newSnapshotSave(a *cli.App) *cobra.Command {
 		Long: `Write a backup of a running broker to FILE. It contains all records that were acknowledged before
 the command started, with their publishers, offsets and times, as well as topics, policy,
 revocations, and the producer state that prevents duplicates. This needs the right 'backup'.
+
+It lacks the records of tiered topics that only the bucket has. If there are any, the broker refuses
+unless you give --without-tier. A cluster that is restored from the file reads them in the bucket. But
+from archive.keep after the backup on, this cluster may delete objects that the restored one needs.
 
 The backup is written to FILE.tmp, which is renamed to FILE after it was fsynced, read back and
 verified. If FILE is -, the backup goes to standard output and is verified while it is written. Its
@@ -126,6 +139,7 @@ output.`,
 		}),
 	}
 	c.Flags().BoolVar(&f.force, "force", false, "replace FILE if it exists")
+	c.Flags().BoolVar(&f.withoutTier, "without-tier", false, "accept that FILE lacks the records that only the bucket has")
 	c.Flags().StringArrayVar(&f.recipients, "recipient", nil,
 		"encrypt for this public `key` from 'archive keygen', and sign; repeatable")
 	f.add(c)
@@ -151,7 +165,7 @@ func saveSnapshot(ctx context.Context, a *cli.App, c *client.Client, name string
 	fill := func(w io.Writer) (err error) {
 		buffered := bufio.NewWriterSize(w, 1<<20)
 		saved, err = c.SaveSnapshot(ctx, buffered, client.SnapshotOptions{Recipients: f.recipients,
-			Progress: func(done, total uint64) { progress.SetBytes("saving", done, total) }})
+			WithoutTier: f.withoutTier, Progress: func(done, total uint64) { progress.SetBytes("saving", done, total) }})
 		return errors.Join(err, buffered.Flush())
 	}
 	if name == "-" {
@@ -163,6 +177,9 @@ func saveSnapshot(ctx context.Context, a *cli.App, c *client.Client, name string
 		}
 		progress.Infof("snapshot of cluster %s at index %d: %d records, %s, sha256 %s", saved.Cluster, saved.Index,
 			saved.Records, cli.Bytes(saved.Bytes), cli.Or(saved.SHA256, "unknown, as it is encrypted"))
+		if saved.TieredRecords > 0 {
+			progress.Infof("it lacks %s", cli.Plural(int(saved.TieredRecords), "tiered record"))
+		}
 		return nil
 	}
 	var j *snapshotJSON
@@ -195,7 +212,7 @@ func saveSnapshot(ctx context.Context, a *cli.App, c *client.Client, name string
 	if err != nil {
 		return err
 	}
-	j.Bytes = saved.Bytes
+	j.Bytes, j.TieredRecords = saved.Bytes, saved.TieredRecords
 	return showSnapshot(a, j)
 }
 
@@ -269,7 +286,8 @@ func newSnapshotVerify(a *cli.App) *cobra.Command {
 		Long: `Read a whole backup and check it: the checksums of the file and of every batch, that no record is
 missing, and that the state matches the records. If FILE is -, the backup is read from standard
 input. Exit code 0 means that the backup can be restored. An encrypted backup needs --decrypt-key,
-and its signature is checked with the roots of --ca, -c or the context.`,
+and its signature is checked with the roots of --ca, -c or the context. The command lists the
+tiered records that the backup lacks. It does not check that the bucket still has them.`,
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: func(c *cobra.Command, list []string) error {
 			in := a.Stdin
@@ -286,6 +304,9 @@ and its signature is checked with the roots of --ca, -c or the context.`,
 			progress.Stop()
 			if err != nil {
 				return fmt.Errorf("%s: %w", list[0], err)
+			}
+			if report.Tiered != nil {
+				losttail.ListTiered(a, "The file", report.Tiered)
 			}
 			return showSnapshot(a, reportJSON(list[0], report))
 		},

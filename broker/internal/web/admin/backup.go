@@ -18,12 +18,18 @@ const (
 func backupCalls() []api.Call {
 	return []api.Call{{Name: "saveSnapshot", Method: "POST", Keeps: request.KeepsChange, Path: "/v1/snapshots",
 		Right: "backup", Handle: saveSnapshot,
+		Params: []api.Param{{Name: "without_tier", Type: api.Boolean,
+			Doc: "Accept that it lacks the records which only the bucket has."}},
 		Summary: "Download a backup, for waxwing snapshot restore", Answer: api.Content{mediaBytes: nil}}}
 }
 
 func saveSnapshot(w http.ResponseWriter, r *api.Request) error {
+	withoutTier, err := r.Bool("without_tier")
+	if err != nil {
+		return err
+	}
 	connection := r.Session.Context() // a snapshot must be closed even if the request was cancelled
-	opened, err := mux.Call[*protocol.Snapshot](connection, r.Session, &protocol.SnapshotOpen{})
+	opened, err := mux.Call[*protocol.Snapshot](connection, r.Session, &protocol.SnapshotOpen{WithoutTier: withoutTier})
 	if err != nil {
 		return err
 	}
