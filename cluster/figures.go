@@ -13,6 +13,8 @@ type figures struct {
 	leads, term, applyLag, leaderContact, peerContact, peerLag, clockAhead, unerased, full *prometheus.Desc
 
 	archiveAge, archiveGap, archiveFailing, oldKeys, removedKeys, unfenced *prometheus.Desc
+
+	tierBytes, tierLocal, tierBacklog, tierFailing, tierFailures, tierDown, tierUp *prometheus.Desc
 }
 
 var _ prometheus.Collector = (*figures)(nil)
@@ -48,6 +50,16 @@ func newFigures(g *Replica) *figures {
 			"On the leader: Unix time at which the last gap in the archive ended, or now if it is open; 0 = none.", nil, nil),
 		archiveFailing: prometheus.NewDesc("waxwing_archive_failing",
 			"On the leader: 1 while uploading to the archive, or deleting from it, fails.", nil, nil),
+		tierBytes: prometheus.NewDesc("waxwing_tier_bytes", "Records that only the bucket has.", nil, nil),
+		tierLocal: prometheus.NewDesc("waxwing_tier_local_bytes", "Records of tiered topics on this disk.", nil, nil),
+		tierBacklog: prometheus.NewDesc("waxwing_tier_backlog_bytes",
+			"On the leader: local records that are due to move to the bucket.", nil, nil),
+		tierFailing: prometheus.NewDesc("waxwing_tier_failing",
+			"1 while this node cannot read, offload or sweep the tier.", nil, nil),
+		tierFailures: prometheus.NewDesc("waxwing_tier_download_failures_total",
+			"Downloads for readers that have failed.", nil, nil),
+		tierDown: prometheus.NewDesc("waxwing_tier_downloaded_bytes_total", "Read from the tier.", nil, nil),
+		tierUp:   prometheus.NewDesc("waxwing_tier_uploaded_bytes_total", "Written to the tier.", nil, nil),
 	}
 }
 
@@ -55,7 +67,7 @@ func newFigures(g *Replica) *figures {
 func (f *figures) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{f.leads, f.term, f.applyLag, f.leaderContact, f.peerContact, f.peerLag,
 		f.clockAhead, f.unerased, f.full, f.archiveAge, f.archiveGap, f.archiveFailing, f.oldKeys, f.removedKeys,
-		f.unfenced} {
+		f.unfenced, f.tierBytes, f.tierLocal, f.tierBacklog, f.tierFailing, f.tierFailures, f.tierDown, f.tierUp} {
 		ch <- d
 	}
 }
@@ -80,6 +92,7 @@ func (f *figures) Collect(ch chan<- prometheus.Metric) {
 		gauge(f.clockAhead, float64(g.timeSync.OwnAheadMs())/1000)
 		_, age, _ := g.eraser.Status()
 		gauge(f.unerased, age.Seconds())
+		f.collectTier(ch, status.Leader != "", leads)
 	}
 	if status.Ready && status.Leader != "" {
 		gauge(f.unfenced, float64(len(unfenced(g.View()))))
@@ -113,6 +126,29 @@ func (f *figures) Collect(ch chan<- prometheus.Metric) {
 				gauge(f.peerLag, float64(max(status.Last, p.Last)-p.Last), node)
 			}
 		}
+	}
+}
+
+// collectTier asks no bucket. Without a leader, the state may be too old to say what the bucket has.
+func (f *figures) collectTier(ch chan<- prometheus.Metric, hasLeader, leads bool) {
+	g, s := f.g, f.g.TierStatus()
+	if s == nil {
+		return
+	}
+	send := func(d *prometheus.Desc, kind prometheus.ValueType, v uint64) {
+		ch <- prometheus.MustNewConstMetric(d, kind, float64(v))
+	}
+	down, up := g.records.Store.Transferred()
+	send(f.tierDown, prometheus.CounterValue, down)
+	send(f.tierUp, prometheus.CounterValue, up)
+	send(f.tierFailures, prometheus.CounterValue, g.records.Failures())
+	send(f.tierFailing, prometheus.GaugeValue, map[bool]uint64{true: 1}[s.Error != ""])
+	send(f.tierLocal, prometheus.GaugeValue, s.LocalBytes)
+	if hasLeader {
+		send(f.tierBytes, prometheus.GaugeValue, s.Bytes)
+	}
+	if leads && g.offloader != nil && !g.archiver.Halted() {
+		send(f.tierBacklog, prometheus.GaugeValue, s.BacklogBytes)
 	}
 }
 

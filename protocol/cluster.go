@@ -153,6 +153,32 @@ type TierStatus struct {
 	Advice       string `json:"advice" doc:"From the leader: why objects of a former cluster are not swept."`
 }
 
+// TierSummary is what all nodes report about the tier.
+type TierSummary struct {
+	TierStatus          // of Node
+	Node       string   // the leader, or else the first node that reports a tier
+	HasBacklog bool     // BacklogBytes is known
+	Errors     []string // of all nodes, each with the ID of its node
+}
+
+// Tier returns nil if no node reports a tier.
+func (c *Cluster) Tier() *TierSummary {
+	var s TierSummary
+	for _, m := range c.Members {
+		if m.Tier != nil && (s.Node == "" || m.ID == c.Leader) {
+			s.TierStatus, s.Node = *m.Tier, m.ID
+		}
+		if m.Tier != nil && m.Tier.Error != "" {
+			s.Errors = append(s.Errors, "node "+m.ID+": "+m.Tier.Error)
+		}
+	}
+	if s.Node == "" {
+		return nil
+	}
+	s.HasBacklog = s.Node == c.Leader && (s.BacklogBytes > 0 || s.Error == "") // a leader that fails may not have looked
+	return &s
+}
+
 // ArchiveStatus says what can be restored from the archive. Its times are log time.
 type ArchiveStatus struct {
 	Restorable     uint64    `json:"restorable" doc:"Raft index of the newest entry that can be restored; 0 if none."`

@@ -172,7 +172,7 @@ var ofTheMachine = []string{"WaxwingDiskSlow", "WaxwingDiskStalled", "WaxwingFre
 
 // unknownHere reports whether a documented metric is rightly absent in a young cluster without an archive.
 func unknownHere(t *testing.T, name string) bool {
-	return regexp.MustCompile(`_archive_|_divergent_`).MatchString(name) &&
+	return regexp.MustCompile(`_archive_|_tier_|_divergent_`).MatchString(name) &&
 		strings.Contains(deployFile(t, "../docs/metrics.md"), "`"+name+"`")
 }
 
@@ -240,7 +240,8 @@ func TestPrometheus(t *testing.T) {
 	coloured := map[string]string{} // by title and colour: the query that has an answer while the panel looks so
 	for _, panel := range dashboard.Panels {
 		for _, target := range panel.Targets {
-			m.awaitAnswer(variables.Replace(target.Expr), !strings.Contains(target.Expr, "waxwing_archive_"))
+			name := regexp.MustCompile(`waxwing_\w+`).FindString(target.Expr)
+			m.awaitAnswer(variables.Replace(target.Expr), !unknownHere(t, name))
 			queries++
 		}
 		if steps := panel.FieldConfig.Defaults.Thresholds.Steps; panel.Options.ColorMode == "background" {

@@ -68,6 +68,7 @@ groups:
             Free space is less than twice the guard, below which publishes are refused. Find the large topics and those
             without retention with `waxwing topic ls`, and limit them with `waxwing topic alter NAME --max-age 7d` or
             `--max-bytes`. Or enlarge the disks. Every node stores every topic, so more nodes add no space.
+            Tiered topics make room by themselves, unless `waxwing cluster status` says that the tier fails.
 
       - alert: WaxwingDiskFull
         expr: waxwing_storage_full == 1
@@ -78,7 +79,8 @@ groups:
           description: >-
             The node has freed all that it can. Once a majority is full, publishes are refused; reading continues. Lower
             the retention of large topics, remove a topic, or enlarge the disk. Never delete files in the data folder.
-            Publishing resumes by itself.
+            With tiered topics, first see in `waxwing cluster status` why their records do not move. Publishing resumes
+            by itself.
 
       - alert: WaxwingDiskSlow
         expr: histogram_quantile(0.99, rate(waxwing_raft_append_seconds_bucket[5m])) > 0.1
@@ -201,6 +203,28 @@ groups:
           description: >-
             `waxwing cluster status` says why. Without new bases a restore takes longer and longer, and without
             deletions records outlive `archive.keep` (docs/runbooks/archive.md).
+
+      - alert: WaxwingTierFailing
+        expr: waxwing_tier_failing > 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot read or write the old records of tiered topics"
+          description: >-
+            `waxwing cluster status` says why. Readers of old records may wait, and the disks may fill up. The bucket
+            has the only copy, so delete nothing there, and do not change its URL (docs/runbooks/archive.md).
+
+      - alert: WaxwingTierBehind
+        expr: |-
+          max by (namespace, job) (waxwing_tier_backlog_bytes)
+          > max by (namespace, job) (waxwing_tier_backlog_bytes offset 10m)
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanize1024 }}B are due to move to the bucket, and that keeps growing"
+          description: >-
+            `waxwing cluster status` says why offloading fails. Without an error, the bucket is slower than the
+            publishers. Publishes are refused once the disks are full (docs/runbooks/archive.md).
 
       - alert: WaxwingClockSkew
         expr: abs(waxwing_clock_ahead_seconds) > 5

@@ -205,6 +205,29 @@ tests:
         exp_samples:
           - {labels: '{alertname="WaxwingArchiveUnusable", job="waxwing"}', value: 1}
 
+  - name: a standby lacks the tier; a download of another node has failed once
+    interval: 1m
+    input_series:
+      - {series: 'waxwing_tier_failing{job="waxwing", instance="a"}', values: 1x15}
+      - {series: 'waxwing_tier_failing{job="waxwing", instance="b"}', values: 0x9 1 1 0x3}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 11m
+        exp_samples:
+          - {labels: '{alertname="WaxwingTierFailing", job="waxwing", instance="a"}', value: 1}
+
+  - name: a backlog grows under two leaders; another shrinks after a large topic became tiered
+    interval: 1m
+    input_series:
+      - {series: 'waxwing_tier_backlog_bytes{job="waxwing", instance="a"}', values: 0+100x24 stale}
+      - {series: 'waxwing_tier_backlog_bytes{job="waxwing", instance="b"}', values: _x25 2500+100x25}
+      - {series: 'waxwing_tier_backlog_bytes{job="waxwing-2", instance="a"}', values: 0x10 9000-100x40}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="WaxwingTierBehind", job="waxwing"}', value: 1}
+
   - name: a clock is behind
     interval: 1m
     input_series:

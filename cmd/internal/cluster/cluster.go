@@ -62,6 +62,22 @@ func archiveLine(s *protocol.ArchiveStatus) string {
 	return line
 }
 
+// tierLines has the sizes, and then a line for each problem.
+func tierLines(s *protocol.TierSummary) []string {
+	lines := []string{fmt.Sprintf("tier: %v in the bucket, %v on the disk of %s", cli.Bytes(s.Bytes),
+		cli.Bytes(s.LocalBytes), s.Node)}
+	if s.HasBacklog {
+		lines[0] += fmt.Sprintf(", %v due to move", cli.Bytes(s.BacklogBytes))
+	}
+	for _, problem := range s.Errors {
+		lines = append(lines, "tier: it fails on "+cli.Printable(problem))
+	}
+	if s.Advice != "" {
+		lines = append(lines, "tier: "+cli.Printable(s.Advice))
+	}
+	return lines
+}
+
 func membersTable(c *client.ClusterInfo) *cli.Table {
 	t := &cli.Table{Head: []string{"NODE", "ROLE", "VOTER", "PEER", "CLIENT", "DISK", "CHANGED"}}
 	for _, m := range c.Members {
@@ -89,7 +105,8 @@ ahead of log time, the time on which a majority of the nodes agrees.
 CLUSTER_VERSION decides which formats a node writes; see 'waxwing cluster finalize-upgrade --help'.
 
 With an archive, a last line on standard error says up to which entry it can restore, how long
-ago that was current, and whether it has a gap or fails.
+ago that was current, and whether it has a gap or fails. With tiered topics, the lines before it say
+how much of them is in the bucket, on a disk, and due to move, and why the tier fails on any node.
 
 Exit code 7 means that the connected node knows no leader. The table is printed nevertheless.`,
 		Args: cli.Args(cobra.NoArgs),
@@ -123,6 +140,9 @@ func withCluster(ctx context.Context, a *cli.App, tabulate func(*client.ClusterI
 			}
 			warnOfKeys(a, info.Members)
 			warnOfFences(a, &info)
+			if s := info.Tier(); s != nil && a.Flags.Output != "json" {
+				a.Infof("%s", strings.Join(tierLines(s), "\n"))
+			}
 			if s := info.Archive(); s != nil && a.Flags.Output != "json" {
 				a.Infof("%s", archiveLine(s))
 			}

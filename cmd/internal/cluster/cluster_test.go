@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -25,6 +26,24 @@ func TestAllBut(t *testing.T) {
 		got := strings.Join(list, " ")
 		if err == nil && got != want || err != nil && (want == "" || !strings.Contains(err.Error(), want)) {
 			t.Errorf("all but %s: %q, %v; want %q", keep, got, err, want)
+		}
+	}
+}
+
+func TestTierLines(t *testing.T) {
+	for leader, want := range map[string]string{
+		"n2": "2 B on the disk of n2, 7 B due to move\ntier: it fails on node n3: no marker\ntier: not swept",
+		"n3": "3 B on the disk of n3\ntier: it fails on node n3: no marker",
+		"":   "1 B on the disk of n1\ntier: it fails on node n3: no marker",
+	} {
+		info := &client.ClusterInfo{Leader: leader, Members: []protocol.MemberInfo{{ID: "n0", Error: "no answer"}}}
+		for i, s := range []protocol.TierStatus{{}, {BacklogBytes: 7, Advice: "not swept"}, {Error: "no marker"}} {
+			s.Bytes, s.LocalBytes = 9, uint64(i+1)
+			info.Members = append(info.Members,
+				protocol.MemberInfo{ID: fmt.Sprint("n", i+1), NodeFigures: protocol.NodeFigures{Tier: &s}})
+		}
+		if got := strings.Join(tierLines(info.Tier()), "\n"); got != "tier: 9 B in the bucket, "+want {
+			t.Errorf("leader %q: got %q, want it to end with %q", leader, got, want)
 		}
 	}
 }

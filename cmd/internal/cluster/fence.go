@@ -20,7 +20,10 @@ the new cluster after a real failover, and never after a rehearsal.
 The statement is signed with your key. The nodes and Go clients of the new cluster carry it to the
 old one, which then refuses all records, and all clients but those with the right "admin" or
 "observe". It counts while your certificate is valid and an admin's in the old cluster; otherwise
-run the command again. 'waxwing cluster status' warns until the old cluster has confirmed it.`,
+run the command again. 'waxwing cluster status' warns until the old cluster has confirmed it.
+
+With tiered topics, this cluster also takes over the old one's objects in the bucket. The old one then
+deletes none, even if the statement never reaches it.`,
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
 			question := "Stop the old cluster from taking writes, as soon as it can be reached?"
@@ -29,10 +32,13 @@ run the command again. 'waxwing cluster status' warns until the old cluster has 
 				if err == nil && gone {
 					err = c.Cluster().FenceGone(ctx, old)
 				}
-				if err == nil {
-					a.Infof("cluster %s is fenced as soon as a node or a Go client of this cluster reaches it", old)
+				if err != nil {
+					return err
 				}
-				return err
+				a.Infof("cluster %s is fenced as soon as a node or a Go client of this cluster reaches it", old)
+				noteIfTiered(ctx, a, c, "this cluster takes over its tiered records. Once you no longer need its archive, "+
+					"delete the folder "+old+"/ in the bucket, but nothing in tier/")
+				return nil
 			})
 		},
 	}
@@ -46,7 +52,8 @@ func newClusterUnfence(a *cli.App) *cobra.Command {
 		Short: "Let a fenced cluster serve again",
 		Long: `Let a fenced cluster serve again. Run it against the old cluster, after you have stopped the new
 one: nothing merges what the two have taken. That cluster cannot fence this one again. As after a
-recovery, open transactions are aborted and Kafka groups lose their members.`,
+recovery, open transactions are aborted and Kafka groups lose their members. Tiered records may be
+missing if you have deleted this cluster's archive meanwhile.`,
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
 			question := "Let this cluster take writes again, although another one has replaced it?"
@@ -55,9 +62,17 @@ recovery, open transactions are aborted and Kafka groups lose their members.`,
 					return err
 				}
 				a.Infof("the cluster serves again")
+				noteIfTiered(ctx, a, c, "the other cluster may have deleted tiered records; check with: waxwing archive verify")
 				return nil
 			})
 		},
+	}
+}
+
+// noteIfTiered prints a note if the cluster has records in the bucket, and the caller may know that.
+func noteIfTiered(ctx context.Context, a *cli.App, c *client.Client, note string) {
+	if info, err := c.Cluster().Status(ctx); err == nil && info.Tier() != nil && info.Tier().Bytes > 0 {
+		a.Infof("%s", note)
 	}
 }
 

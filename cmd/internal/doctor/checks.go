@@ -202,3 +202,22 @@ func (e *examination) rights(ctx context.Context) (string, *problem) {
 	}
 	return finding, nil
 }
+
+// tier finds out why old records do not arrive.
+func (e *examination) tier(ctx context.Context) (string, *problem) {
+	// A denied request would be a line in the audit log.
+	if d, err := e.client.Policy().Explain(ctx, "", "observe", ""); err != nil || !d.Allow {
+		return "", nil
+	}
+	info, err := e.client.Cluster().Status(ctx)
+	switch s := info.Tier(); {
+	case err != nil:
+		return "", &problem{err.Error(), "try again"}
+	case s == nil:
+		return "", nil
+	case len(s.Errors) > 0:
+		return "", &problem{strings.Join(s.Errors, "; "), "follow docs/runbooks/archive.md"}
+	default:
+		return fmt.Sprintf("%v in the bucket; no node reports an error", cli.Bytes(s.Bytes)), nil
+	}
+}

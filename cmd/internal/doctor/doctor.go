@@ -31,7 +31,7 @@ type examination struct {
 }
 
 // checks are the steps in the order in which a connection takes them. Each returns what it found, or a problem that
-// makes the later ones pointless.
+// makes the later ones pointless. One that does not apply returns neither.
 var checks = []struct {
 	name string
 	run  func(*examination, context.Context) (string, *problem)
@@ -44,6 +44,7 @@ var checks = []struct {
 	{"broker", (*examination).dial},
 	{"rights", (*examination).rights},
 	{"kafka", (*examination).kafkaPort},
+	{"tier", (*examination).tier},
 }
 
 // result is the outcome of one check.
@@ -62,7 +63,8 @@ func NewCommand(a *cli.App) *cobra.Command {
 		Short: "Find out why a connection to a broker fails, and what to do",
 		Long: `Check a connection step by step: settings, certificate, address, network, TLS, the broker's answer,
 and rights. The command stops at the first step that fails and prints what to do next. Like every
-other command, it uses the current context.`,
+other command, it uses the current context. With the right 'observe' it also checks that every
+node can use the bucket of tiered topics.`,
 		Example: `  waxwing doctor
   waxwing doctor --publish orders.eu
   waxwing doctor --kafka localhost:9093`,
@@ -101,7 +103,9 @@ func (e *examination) run(ctx context.Context) (results []result) {
 		if p != nil {
 			return append(results, result{Check: c.name, Finding: p.what, Next: p.next})
 		}
-		results = append(results, result{Check: c.name, OK: true, Finding: finding})
+		if finding != "" {
+			results = append(results, result{Check: c.name, OK: true, Finding: finding})
+		}
 	}
 	return results
 }

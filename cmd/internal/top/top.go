@@ -121,10 +121,10 @@ func (v *view) lines(height int) []string {
 		frameLines+min(len(v.Topics), most)+min(len(v.Traffic), most)+min(len(v.Groups), most) > height {
 		most--
 	}
-	topics := &cli.Table{Head: []string{"TOPIC", "IN/S", "RECORDS/S", "STORED", "RECORDS"}}
+	topics := &cli.Table{Head: []string{"TOPIC", "IN/S", "RECORDS/S", "STORED", "TIERED", "RECORDS"}}
 	for _, t := range v.Topics[:min(len(v.Topics), most)] {
 		topics.Add(t.Name, cli.Bytes(t.BytesPerSecond), fmt.Sprintf("%.1f", t.RecordsPerSecond), cli.Bytes(t.Bytes),
-			t.Records)
+			cli.Bytes(t.TieredBytes), t.Records)
 	}
 	identities := &cli.Table{Head: []string{"IDENTITY", "PUBLISH/S", "READ/S", "CONNS", "THROTTLED"}}
 	for _, t := range v.Traffic[:min(len(v.Traffic), most)] {

@@ -84,15 +84,15 @@ func newTopicList(a *cli.App) *cobra.Command {
 			}
 			topics := []client.TopicInfo{}
 			t := &cli.Table{Head: []string{"NAME", "PARTITIONS", "RECORDS", "MAX AGE", "MAX BYTES IN ALL",
-				"MAX RECORDS IN ALL", "STORED", "IN/S"}}
+				"MAX RECORDS IN ALL", "STORED", "TIERED", "IN/S"}}
 			for info, err := range topicsAs(c, local).List(ctx, pattern) {
 				if err != nil {
 					return err
 				}
 				topics = append(topics, info)
 				t.Add(info.Name, info.Partitions, info.Records, orUnlimited(info.MaxAge),
-					orUnlimited(cli.Bytes(info.MaxBytesTotal)), orUnlimited(info.MaxRecordsTotal),
-					cli.Bytes(info.Bytes+info.TieredBytes), cli.Bytes(info.BytesPerSecond))
+					orUnlimited(cli.Bytes(info.MaxBytesTotal)), orUnlimited(info.MaxRecordsTotal), cli.Bytes(info.Bytes),
+					cli.Bytes(info.TieredBytes), cli.Bytes(info.BytesPerSecond))
 			}
 			return a.Print(topics, t)
 		})}

@@ -21,6 +21,7 @@ type overviewPage struct {
 	Advice         string // what to do about a cluster without a leader
 	NodesProblem   *problem
 	Archive        *protocol.ArchiveStatus // nil = there is none
+	Tier           *protocol.TierSummary   // the same
 	Unavailable    *problem                // why there is nothing but the nodes
 	Charts         []historyChart
 	HasTopics      bool
@@ -93,7 +94,7 @@ func newOverview(v *visit) *overviewPage {
 		p.NodesProblem = problemOf(err)
 		return p
 	}
-	p.Archive, p.Advice = status.Archive(), status.Advice
+	p.Archive, p.Tier, p.Advice = status.Archive(), status.Tier(), status.Advice
 	for _, m := range status.Members {
 		card := nodeCard{m, nodeWarning(&m), 100 * m.DiskFree / max(m.DiskTotal, 1)}
 		if p.Nodes = append(p.Nodes, card); card.Warning != "" {
@@ -113,6 +114,8 @@ func nodeWarning(m *protocol.MemberInfo) string {
 		return "Disk full"
 	case f.Stuck != "":
 		return "Stuck"
+	case f.Tier != nil && f.Tier.Error != "":
+		return "Tier fails"
 	case f.ToFetch > 0 || f.Lag > behindEntries:
 		return "Catching up"
 	}
