@@ -25,7 +25,8 @@ const (
 const triesMax = 16
 
 var errOtherWriter = errors.New("another cluster with this ID writes to the archive, or this one was started from an " +
-	"old copy of its data folders; nothing is uploaded or deleted: give one of them another archive.url")
+	"old copy of its data folders; nothing is uploaded or deleted: stop the copy, or give one of them another " +
+	"archive.url, with a copy of the folder tier if the bucket has one; see docs/runbooks/archive.md")
 
 // survey reads from the bucket where to go on: the newest base, and the end of the log that continues it. With lost,
 // segments of that base are missing. Anybody can make a name, so both count only if a node has signed them.

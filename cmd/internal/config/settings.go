@@ -190,7 +190,7 @@ func (c *Config) archiveSettings() []setting {
 		{key: "archive.url", text: &c.ArchiveURL, example: "s3://bucket/prefix",
 			doc: "Where the leader keeps a continuous archive: s3://BUCKET/PREFIX, or file:///FOLDER that all nodes share; " +
 				"empty = none. It must be the same on every node. Credentials for S3 come from the usual AWS variables, " +
-				"files or roles."},
+				"files or roles. Its folder tier has the only copy of tiered records, so another URL needs a copy of that."},
 		{key: "archive.recipients", list: &c.ArchiveKeys, example: "[age1...]",
 			doc: "Public keys of age for which the archive is encrypted. Each of their private keys can restore it; keep " +
 				"those off the nodes."},

@@ -45,7 +45,8 @@ encryption:
   secret: "" # an existing Secret whose entry `keys` has one key per line; the nodes notice changes
   keyCommand: [] # prints the same; it needs an image of your own that has the program
 
-# The continuous archive (docs/backup.md).
+# The continuous archive (docs/backup.md). The folder tier/ below its URL has the only copy of the old records of tiered
+# topics. Do not change the URL without copying that.
 archive:
   url: "" # such as s3://bucket/prefix?region=eu-west-1
   recipients: [] # public keys of age
@@ -56,7 +57,7 @@ archive:
 # Restores from an archive instead of running brokers. Set it for one install only, as docs/kubernetes.md shows.
 restore:
   secret: "" # an existing Secret with archive.key, the private key, and ca.crt, the roots of the archived cluster
-  url: "" # default: archive.url
+  url: "" # default: archive.url; the nodes read tiered records from archive.url in any case
   args: [] # more flags of `waxwing archive restore`, such as --at=2026-11-24T10:00:00Z
 
 serviceAccount: # of the nodes
