@@ -46,6 +46,9 @@ type TierKey [32]byte
 // Format prints nothing of the key.
 func (TierKey) Format(f fmt.State, _ rune) { fmt.Fprint(f, "(key)") }
 
+// MarshalText keeps the key out of logs in JSON.
+func (TierKey) MarshalText() ([]byte, error) { return []byte("(key)"), nil }
+
 // Tier describes the records of a partition that only the bucket has: those from Partition.Low to End-1. Its size does
 // not depend on how many they are.
 type Tier struct {

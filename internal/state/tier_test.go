@@ -1,0 +1,247 @@
+package state_test
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// tierLog is the log of a cluster with a bucket, and with 100 records in the tiered topic a.
+type tierLog struct {
+	*log
+	id topic.PartitionID
+}
+
+func newTierLog(t *testing.T) *tierLog {
+	l := &tierLog{log: newLog(t, state.Limits{})}
+	l.apply(state.Encode(&state.Init{ClusterID: "first", Number: 1, Version: format.Latest}))
+	l.id = l.create("a", 1)[0]
+	l.is(l.alter(state.Spec{Tiered: true}), state.StatusOK)
+	l.apply(publish(l.id, "p", 1, 0, 0, 100))
+	l.want(state.StatusOK, state.Encode(&state.BeginTiering{ID: "bucket"}))
+	return l
+}
+
+func (l *tierLog) alter(spec state.Spec, reset ...string) state.Status {
+	return l.apply(state.Encode(&state.AlterTopic{Name: "a", Spec: spec, Reset: reset}))[0].Status
+}
+
+func (l *tierLog) purge(low topic.Offset) {
+	l.apply(state.Encode(&state.Trim{Offsets: []state.LowOffset{{Partition: l.id, Low: low}}}))
+}
+
+// offload returns the command of a leader that has begun to upload now. Each record has 10 bytes.
+func (l *tierLog) offload(end topic.Offset) *state.ChangeTiers {
+	p, _ := l.m.View().Partition(l.id)
+	c := state.TierChange{Partition: l.id, Low: p.Low, Tier: state.Tier{End: end, Bytes: 10 * uint64(end-p.Low),
+		Head: state.TierPart{Sum: [32]byte{byte(l.n), byte(end)}}}}
+	if p.Tier != nil {
+		c.Before = p.Tier.Head.Sum
+	}
+	return &state.ChangeTiers{ID: "bucket", At: l.n, Changes: []state.TierChange{c}}
+}
+
+func (l *tierLog) mark(index uint64, forget ...uint64) state.Status {
+	cmd := &state.MarkTiers{ID: "bucket", Add: state.TierMark{Index: index}, Forget: forget}
+	return l.apply(state.Encode(cmd))[0].Status
+}
+
+// describe says where the records are.
+func (l *tierLog) describe() string {
+	p, exists := l.m.View().Partition(l.id)
+	switch {
+	case !exists:
+		return "gone"
+	case p.Tier == nil:
+		return fmt.Sprintf("local from %d", p.Low)
+	}
+	return fmt.Sprintf("%d bytes from %d, local from %d", p.Tier.Bytes, p.Low, p.Local())
+}
+
+// A leader has read the state, in which 0 to 19 are in the bucket, and uploads up to 59.
+func TestAChangeOfATierAppliesOnlyToWhatItsWriterSaw(t *testing.T) {
+	const before, after = "200 bytes from 0, local from 20", "600 bytes from 0, local from 60"
+	type change = *state.ChangeTiers
+	for name, c := range map[string]struct {
+		meanwhile func(*tierLog, change)
+		want      string
+	}{
+		"nothing happens":          {func(*tierLog, change) {}, after},
+		"it is repeated":           {func(l *tierLog, c change) { l.apply(state.Encode(c)) }, after},
+		"a purge in the tier":      {func(l *tierLog, _ change) { l.purge(15) }, "450 bytes from 15, local from 60"},
+		"a purge of the tier":      {func(l *tierLog, _ change) { l.purge(30) }, "local from 30"},
+		"a purge of all":           {func(l *tierLog, _ change) { l.purge(100) }, "local from 100"},
+		"it is no longer tiered":   {func(l *tierLog, _ change) { l.alter(state.Spec{}, "tiered") }, before},
+		"a mark":                   {func(l *tierLog, _ change) { l.purge(0); l.mark(l.n) }, before},
+		"a mark of the same state": {func(l *tierLog, _ change) { l.mark(l.n) }, after},
+		"another leader is first": {func(l *tierLog, _ change) { l.apply(state.Encode(l.offload(40))) },
+			"400 bytes from 0, local from 40"},
+		"the topic is deleted": {func(l *tierLog, _ change) { l.apply(state.Encode(&state.DeleteTopic{Name: "a"})) },
+			"gone"},
+		"it is purged and compacted": {func(l *tierLog, c change) {
+			l.purge(20)
+			l.is(l.alter(state.Spec{Compact: true}, "tiered"), state.StatusOK)
+			c.Changes[0].Before = [32]byte{}
+		}, "local from 20"},
+		"a transaction is open": {func(l *tierLog, c change) {
+			p := l.transactional("x", "id")
+			l.is(p.init()|p.produce(l.id), state.StatusOK)
+			c.Changes[0].Tier.End = 102
+		}, before},
+
+		"another bucket":            {func(_ *tierLog, c change) { c.ID = "other" }, before},
+		"no bucket":                 {func(_ *tierLog, c change) { c.ID = "" }, before},
+		"no head":                   {func(_ *tierLog, c change) { c.Changes[0].Before = [32]byte{} }, before},
+		"an end before the old one": {func(_ *tierLog, c change) { c.Changes[0].Tier.End = 19 }, before},
+		"an end after all records":  {func(_ *tierLog, c change) { c.Changes[0].Tier.End = 101 }, before},
+		"a start after its end":     {func(_ *tierLog, c change) { c.Changes[0].Low = 61 }, before},
+		"a first tier with a gap": {func(l *tierLog, c change) {
+			l.purge(20)
+			c.Changes[0].Before, c.Changes[0].Low = [32]byte{}, 21
+		}, "local from 20"},
+		"the most bytes": {func(l *tierLog, c change) { l.purge(15); c.Changes[0].Tier.Bytes = math.MaxUint64 },
+			fmt.Sprint(uint64(3<<62-1), " bytes from 15, local from 60")},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := newTierLog(t)
+			l.apply(state.Encode(l.offload(20)))
+			cmd := l.offload(60)
+			c.meanwhile(l, cmd)
+			was, local := l.describe(), l.m.View().Local(l.id)
+			r := l.apply(state.Encode(cmd))[0]
+			if got := l.describe(); got != c.want || (r.Count == 1) != (got != was) {
+				t.Errorf("got %q and %+v, want %q", got, r, c.want)
+			}
+			for _, trim := range l.e.Trimmed {
+				local = max(local, trim.Low)
+			}
+			if want := l.m.View().Local(l.id); local != want {
+				t.Errorf("the disks keep the records from %d, want %d", local, want)
+			}
+			l.restart(state.Limits{})
+		})
+	}
+}
+
+func TestOffloadingDeletesNothing(t *testing.T) {
+	l := newTierLog(t)
+	first := l.offload(60)
+	l.purge(0)
+	l.apply(state.Encode(first))
+	if e := l.m.View().Erasure(); e.DeletedMs != 0 {
+		t.Errorf("an offload asks for erasure: %+v", e)
+	}
+	l.is(l.alter(state.Spec{}, "tiered"), state.StatusOK)
+	l.is(l.alter(state.Spec{Compact: true}), state.StatusInvalid)
+	l.is(l.alter(state.Spec{Queue: true}), state.StatusInvalid)
+	l.want(state.StatusInvalid, state.Encode(&state.CreateTopic{Name: "$own", Spec: state.Spec{Tiered: true}}))
+	for _, id := range []string{"", "other"} {
+		l.want(state.StatusConflict, state.Encode(&state.BeginTiering{ID: id}))
+	}
+	l.want(state.StatusOK, state.Encode(&state.BeginTiering{ID: "bucket"}))
+	l.recover(0)
+
+	cut := l.offload(60) // retention works in a topic that is no longer tiered
+	cut.Changes[0].Low, cut.Changes[0].Tier.Bytes = 50, 77
+	l.apply(state.Encode(cut))
+	if got := l.describe(); got != "77 bytes from 50, local from 60" || l.m.View().Erasure().DeletedMs == 0 {
+		t.Errorf("after a cut: %s, %+v", got, l.m.View().Erasure())
+	}
+	l.purge(60)
+	l.want(state.StatusOK, state.Encode(&state.BeginTiering{ID: "other"}))
+	l.want(state.StatusConflict, state.Encode(l.offload(80)))
+}
+
+func TestAMarkCountsOnlyIfNoTierHasChanged(t *testing.T) {
+	l := newTierLog(t)
+	wantMarks := func(want ...uint64) {
+		t.Helper()
+		var got []uint64
+		for _, m := range l.m.View().Tiering().Marks {
+			got = append(got, m.Index)
+		}
+		if !slices.Equal(got, want) {
+			t.Fatalf("got the marks %v, want %v", got, want)
+		}
+		l.restart(state.Limits{})
+	}
+	stale := l.n
+	l.apply(state.Encode(l.offload(20)))
+	l.is(l.mark(stale), state.StatusConflict)
+	l.is(l.mark(l.n+1), state.StatusConflict)
+	l.want(state.StatusConflict, state.Encode(&state.MarkTiers{ID: "other", Add: state.TierMark{Index: l.n}}))
+	wantMarks()
+
+	var all []uint64
+	for range state.TierMarksMax {
+		all = append(all, l.n)
+		l.is(l.mark(l.n), state.StatusOK)
+	}
+	earlier, last := l.m.View(), all[len(all)-1]
+	l.is(l.mark(l.n), state.StatusConflict)
+	l.is(l.mark(last, all[1]), state.StatusConflict)
+	wantMarks(all...)
+	next := l.n
+	l.is(l.mark(next, all[:len(all)-2]...), state.StatusOK)
+	wantMarks(all[len(all)-2], last, next)
+	l.apply(state.Encode(&state.MarkTiers{ID: "bucket", Forget: []uint64{last, next}, Swept: math.MaxUint64}))
+	l.apply(state.Encode(&state.MarkTiers{ID: "bucket", Swept: 1}))
+	wantMarks(all[len(all)-2], next)
+	if swept, old := l.m.View().Tiering().Swept, earlier.Tiering().Marks[0].Index; swept != next || old != all[0] {
+		t.Errorf("swept is %d, want %d; an earlier view begins with mark %d, want %d", swept, next, old, all[0])
+	}
+	l.recover(0)
+	wantMarks()
+}
+
+func TestKeysOfTiersAreNeverPrinted(t *testing.T) {
+	key := state.TierKey(bytes.Repeat([]byte{'y'}, 32))
+	change := state.ChangeTiers{Changes: []state.TierChange{{Tier: state.Tier{Key: key}}}}
+	mark := state.MarkTiers{Add: state.TierMark{Key: key}}
+	entry := entryOf(state.Encode(&change), state.Encode(&mark))
+	for _, v := range []any{key, &key, change, &mark, state.Describe(entry)} {
+		text, _ := json.Marshal(v)
+		all := fmt.Sprintf("%s %v %+[2]v %#[2]v %[2]s %[2]x %[2]d", text, v)
+		for _, shown := range []string{"yy", "121 121", "121,121", "0x79", "7979"} {
+			if strings.Contains(all, shown) {
+				t.Errorf("a %T shows its key: %s", v, all)
+			}
+		}
+	}
+}
+
+func TestTiersTakeLittleOfACheckpoint(t *testing.T) {
+	const partitions, nowMs = 10_000, 1_800_000_000_000
+	l := newTierLog(t)
+	cmd := &state.ChangeTiers{ID: "bucket"}
+	for i := range partitions / 100 {
+		r := l.apply(state.Encode(&state.CreateTopic{Name: topic.Name(fmt.Sprint("t", i)), By: fmt.Sprint(i),
+			Spec: state.Spec{Partitions: 100, Tiered: true}}))[0]
+		for _, id := range r.Topic.Partitions {
+			l.apply(publish(id, fmt.Sprint(i), 1, 0, 0, 1))
+			cmd.Changes = append(cmd.Changes, state.TierChange{Partition: id, Tier: state.Tier{End: 1, Bytes: 1 << 40,
+				FirstMs: nowMs, LastMs: nowMs, MaxMs: nowMs, Head: state.TierPart{Pos: 1 << 16, Size: 1 << 16,
+					TierObject: state.TierObject{Cluster: strings.Repeat("C", 26), At: 1 << 40, Random: 1 << 63}}}})
+		}
+	}
+	size := func() int { return len(slices.Concat(encoded(l.m.Checkpoint())...)) }
+	before := size()
+	for some := range slices.Chunk(cmd.Changes, state.TierChangesMax) {
+		l.apply(state.Encode(&state.ChangeTiers{ID: cmd.ID, Changes: some}))
+	}
+	l.restart(state.Limits{})
+	const largeEnds = 8 * partitions // the offsets here have one byte
+	more := size() - before + largeEnds
+	t.Logf("%d tiers add %d bytes", partitions, more)
+	if _, n := l.m.View().TierBytes(); n != partitions || more > 2_000_000 {
+		t.Errorf("%d tiers add %d bytes, want %d tiers in 2 MB", n, more, partitions)
+	}
+}
