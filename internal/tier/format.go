@@ -21,6 +21,7 @@ import (
 //	tier/CLUSTER/PARTITION/AT-RANDOM  a data object or a list object; in partition 0, a mark
 //	tier/marker/ID                    ties the bucket to state.Tiering
 //	tier/heir/CLUSTER/EPOCH           has the ID of the cluster that has taken over the objects of CLUSTER
+//	tier/copy/CLUSTER                 says that two clusters have this ID
 //
 // An object is a row of parts, and then the size of the last one. A part is a message of AES-256-GCM, whose key is
 // derived from the key of the partition and the object's name (HKDF, RFC 5869):
@@ -43,6 +44,9 @@ func MarkerName(id string) string { return folder + "marker/" + id }
 
 // HeirPrefix begins the names of the claims to a cluster's objects.
 func HeirPrefix(cluster string) string { return folder + "heir/" + cluster + "/" }
+
+// CopyName returns the name of the object that says that a cluster has a copy.
+func CopyName(cluster string) string { return folder + "copy/" + cluster }
 
 // Name returns the name of an object. Names sort by partition.
 func Name(id topic.PartitionID, o state.TierObject) string {

@@ -41,10 +41,13 @@ type Writer struct {
 	Store *Store
 	View  *state.View
 	NowMs int64 // log time; records that have expired by then are left out
+
+	objectBytes, pageEntries int // tests lower them; 0 = the constant
 }
 
 // Append uploads the records of a partition from its first local one to end-1, and returns the change that makes them
-// a part of its tier. A batch ends at end.
+// a part of its tier. A batch ends at end. If only some of the records can be read or stored, the change has those, so
+// that no attempt uploads them again.
 func (w *Writer) Append(ctx context.Context, p *state.Partition, end topic.Offset, src Source) (*state.TierChange,
 	error) {
 	c := ChangeOf(p)
@@ -59,7 +62,7 @@ func (w *Writer) Append(ctx context.Context, p *state.Partition, end topic.Offse
 		head = readable(old, p.Low)
 	}
 	tables, firstMs, err := w.putData(ctx, c, p.Local(), end, src)
-	if err != nil {
+	if len(tables) == 0 {
 		return nil, err
 	}
 	for _, table := range tables {
@@ -68,7 +71,7 @@ func (w *Writer) Append(ctx context.Context, p *state.Partition, end topic.Offse
 	c.Tier.FirstMs = cmp.Or(c.Tier.FirstMs, firstMs)
 	return c, w.putHead(ctx, c, func(o *object) []entry {
 		for _, table := range tables {
-			head = o.fold(append(head, table))
+			head = o.fold(append(head, table), cmp.Or(w.pageEntries, pageEntries))
 		}
 		return head
 	})
@@ -91,8 +94,8 @@ func readable(list []entry, low topic.Offset) []entry {
 }
 
 // fold moves the last entries of a head into a page if they fill one.
-func (o *object) fold(head []entry) []entry {
-	for n := len(head) - pageEntries; n >= 0 && head[n].level == head[len(head)-1].level; n = len(head) - pageEntries {
+func (o *object) fold(head []entry, page int) []entry {
+	for n := len(head) - page; n >= 0 && head[n].level == head[len(head)-1].level; n = len(head) - page {
 		head = append(head[:n], o.list(head[n].level+1, head[n:]))
 	}
 	return head
@@ -108,8 +111,10 @@ func (w *Writer) Erase(ctx context.Context, p *state.Partition, yield func()) (*
 		if err != nil {
 			return nil, err
 		}
-		lists = append(lists, readable(list, p.Low))
-		path = append(path, lists[len(lists)-1][0])
+		if list = readable(list, p.Low); len(list) == 0 {
+			return nil, fmt.Errorf("%w: no list of partition %d has offset %d", storage.ErrCorrupt, p.ID, p.Low)
+		}
+		lists, path = append(lists, list), append(path, list[0])
 	}
 	first := path[len(path)-1]
 	if first.base >= p.Low {
@@ -152,24 +157,33 @@ func (w *Writer) putHead(ctx context.Context, c *state.TierChange, entries func(
 	})
 }
 
-// putData uploads data objects with the records from..end-1. It returns their tables, and the first append time.
+// putData uploads data objects with the records from..end-1. It returns their tables and the first append time, also
+// with an error.
 func (w *Writer) putData(ctx context.Context, c *state.TierChange, from, end topic.Offset,
 	src Source) (tables []entry, firstMs int64, err error) {
-	blocks := blocker{src: src, from: from, end: end, nowMs: w.NowMs}
+	blocks, most := blocker{src: src, from: from, end: end, nowMs: w.NowMs}, int64(cmp.Or(w.objectBytes, objectBytes))
 	for blocks.from < end && err == nil {
+		var whole entry
+		var readErr error
 		err = w.put(ctx, "tier.data", c.Partition, &c.Tier.Key, func(o *object) error {
 			var table []entry
-			for blocks.from < end && o.size < objectBytes && len(table) < entriesMax && o.err == nil {
+			for blocks.from < end && o.size < most && len(table) < entriesMax && o.err == nil {
 				e, block, err := blocks.next()
-				if err != nil {
-					return err
+				if readErr = err; err != nil {
+					break
 				}
 				e.part = o.add(block)
 				table = append(table, e)
 			}
-			tables = append(tables, o.list(levelTable, table))
+			if len(table) == 0 {
+				return readErr
+			}
+			whole = o.list(levelTable, table)
 			return nil
 		})
+		if err == nil {
+			tables, err = append(tables, whole), readErr
+		}
 	}
 	return tables, blocks.firstMs, err
 }
