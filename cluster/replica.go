@@ -240,7 +240,8 @@ func (g *Replica) startRaft() (err error) {
 		g.archiver = archiver.New(archiver.Options{Settings: *s, Node: g.node, Control: n.control, Log: g.options.Log,
 			RaftLog: g.log, Skipped: g.fsm.skipped.Contains, Logger: log, View: g.View, NowMs: g.clock.NowMs,
 			Applied: g.fsm.applied, AppliedBytes: g.fsm.replayed.Load, WaitApplied: g.fsm.wait, Rotate: g.Rotate,
-			ActiveEmpty: g.fsm.active.Empty, ErasureLate: g.eraser.Late, Tier: g.offloader.Lead})
+			ActiveEmpty: g.fsm.active.Empty, ErasureLate: g.eraser.Late, Tier: g.offloader.Lead,
+			Dispute: g.offloader.Dispute})
 	}
 
 	err = g.node.Start(conf, g.fsm, segment.SnapshotStore{Log: g.options.Log, Installer: g.installer,

@@ -32,10 +32,9 @@ func (g *Replica) openTier() {
 // Records returns the log from which clients read: this node's disk, and the tier before it.
 func (g *Replica) Records() *tier.Log { return g.records }
 
-// TierStatus describes the tier as this node sees it. It is nil if no topic is tiered, or has records in the bucket.
+// TierStatus describes the tier as this node sees it. It is nil if there is nothing to say about it.
 func (g *Replica) TierStatus() *protocol.TierStatus {
-	s := g.records.TierStatus()
-	g.offloader.Describe(s)
+	s := g.offloader.Describe(g.records.TierStatus())
 	if a := g.archiver.Status(); s != nil && s.Error == "" && g.archiver.Halted() && a != nil && a.Error != "" {
 		s.Error = "nothing is offloaded until the archive works: " + a.Error
 	}

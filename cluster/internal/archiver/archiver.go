@@ -65,6 +65,8 @@ type Options struct {
 
 	// Tier writes the tier until its context ends. It runs while this node leads and is the bucket's only writer.
 	Tier func(context.Context)
+	// Dispute is called instead when there is another writer.
+	Dispute func(context.Context)
 }
 
 // Archiver is the part of a replica that writes the archive. Its methods may be used by many goroutines.
@@ -131,6 +133,9 @@ func (a *Archiver) lead(ctx context.Context) {
 		})
 		a.report(ctx, surveying, why)
 		tick.Pause(ctx, retryMin)
+	}
+	if ctx.Err() == nil {
+		_ = a.detach(ctx, func() error { a.Dispute(ctx); return nil }) // fails only when ctx ends
 	}
 	<-ctx.Done()
 }

@@ -53,6 +53,7 @@ type Offloader struct {
 	Options
 	backlog atomic.Uint64
 	urgent  atomic.Bool // a disk needs the space that the current round frees
+	damaged sync.Map    // has each state.TierObject that a sweep could not read, so that the next one reads it again
 
 	mu       sync.Mutex
 	problems [jobs]error // Guarded by mu. Why each job last failed; nil = it did not.
@@ -118,7 +119,9 @@ func (t *term) step(ctx context.Context) (pause time.Duration, failed bool) {
 	r, planErr := t.plan()
 	pause = max(pollEvery, planPart*time.Since(began))
 	moved, err := t.offload(ctx, r)
-	t.report(ctx, offloading, cmp.Or(err, planErr))
+	if t.report(ctx, offloading, cmp.Or(err, planErr)); err != nil {
+		t.looked = time.Time{} // or the next round would lack the overdue records, and seem to succeed
+	}
 	if t.markDue() {
 		failed := t.mark(ctx)
 		t.report(ctx, marking, failed)
@@ -269,15 +272,21 @@ func (o *Offloader) Freeing() bool {
 	return o.problems[offloading] == nil
 }
 
-// Describe adds what the leader knows to a status. Both may be nil.
-func (o *Offloader) Describe(s *protocol.TierStatus) {
-	if o == nil || s == nil {
-		return
+// Describe adds what the leader knows to a status, and returns it. Both may be nil. Without a status it makes one if it
+// has something to say: objects may wait for a sweep after the last tiered topic is gone.
+func (o *Offloader) Describe(s *protocol.TierStatus) *protocol.TierStatus {
+	if o == nil {
+		return s
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	s.BacklogBytes, s.Advice = o.backlog.Load(), o.advice
-	if err := cmp.Or(o.problems[:]...); err != nil {
+	err := cmp.Or(o.problems[:]...)
+	if s == nil && err == nil && o.advice == "" {
+		return nil
+	}
+	s = cmp.Or(s, new(protocol.TierStatus))
+	if s.BacklogBytes, s.Advice = o.backlog.Load(), o.advice; err != nil {
 		s.Error = err.Error()
 	}
+	return s
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/archive/bucket"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/internal/tier"
 )
 
@@ -22,40 +23,53 @@ import (
 
 // ownership says whose objects this cluster may delete.
 type ownership struct {
-	clusters []string
-	advice   string // why it may not delete those of an ancestor
+	claimed  []string // this cluster, and the ancestors whose heir it is
+	clusters []string // those of them whose objects no other cluster or archive needs
+	advice   string   // why it may not delete those of an ancestor
 }
 
-// ownership claims what the fences allow, and returns what it owns. It fails if it does not even own its own objects.
+// ownership claims what the fences allow, and returns what it owns, also with an error.
 func (o *Offloader) ownership(ctx context.Context) (own ownership, _ error) {
 	view := o.View()
+	self := view.ClusterID()
 	if err := o.Log.Store.CheckMarker(ctx, view.Tiering().ID); err != nil {
 		return own, err
 	}
-	switch heir, epoch, err := o.heir(ctx, view.ClusterID()); {
+	switch heir, epoch, err := o.heir(ctx, self); {
 	case err != nil:
 		return own, err
-	case heir != "" && epoch >= view.Epoch(): // undoing a fence raises the epoch
+	case heir != "" && epoch >= view.Epoch():
 		return own, fmt.Errorf("cluster %.64q has taken over the tier, so this one deletes nothing; if that one is gone "+
-			"for good, delete %s from the bucket", heir, tier.HeirPrefix(view.ClusterID()))
+			"for good, delete %s from the bucket", heir, tier.HeirPrefix(self))
 	case view.Fencing().ReplacedBy != "":
 		return own, errors.New("this cluster is fenced, so it deletes nothing")
+	case heir != "" && heir != self: // undoing its fence has raised the epoch, by two or more
+		if err := o.putClaim(ctx, claimName(self, view.Epoch()-1), self); err != nil {
+			return own, err
+		}
 	}
-	own.clusters = []string{view.ClusterID()}
-	claimed, restorable := slices.Clone(own.clusters), ""
+	own.claimed = []string{self}
+	if name, err := o.first(ctx, tier.CopyName(self)); err != nil {
+		return own, err
+	} else if name != "" {
+		return own, fmt.Errorf("a copy of this cluster has run with the same bucket, and may need other objects, so none "+
+			"is deleted; when only one of the two is left, delete %s from the bucket", name)
+	}
+	own.clusters = []string{self}
+	restorable := ""
 	for _, a := range slices.Backward(view.Ancestors()) {
-		if slices.Contains(claimed, a.Cluster) {
+		if slices.Contains(own.claimed, a.Cluster) {
 			continue
 		}
-		why, err := o.claim(ctx, view, a, claimed)
+		why, err := o.claim(ctx, view, a, own.claimed)
 		if err != nil {
 			return own, err
 		} else if why == "" {
-			claimed = append(claimed, a.Cluster)
+			own.claimed = append(own.claimed, a.Cluster)
 		}
-		if base, err := o.first(ctx, archive.BasePrefix(a.Cluster)); err != nil {
+		if base, err := o.oldestBase(ctx, a.Cluster); err != nil {
 			return own, err
-		} else if base != "" && restorable == "" {
+		} else if base > 0 && restorable == "" {
 			restorable = a.Cluster
 		}
 		if why == "" && restorable != "" {
@@ -85,11 +99,7 @@ func (o *Offloader) claim(ctx context.Context, view *state.View, a *state.Ancest
 	}
 	heir, epoch, err := o.heir(ctx, a.Cluster)
 	if err == nil && (heir == "" || epoch < a.Epoch) {
-		name := fmt.Sprintf("%s%010d", tier.HeirPrefix(a.Cluster), a.Epoch)
-		err = failpoint.Step("tier.claim", func() error {
-			return o.Log.Store.Bucket.Put(ctx, name, strings.NewReader(offers[i].New))
-		})
-		if err == nil || errors.Is(err, bucket.ErrExists) {
+		if err = o.putClaim(ctx, claimName(a.Cluster, a.Epoch), offers[i].New); err == nil {
 			heir, _, err = o.heir(ctx, a.Cluster)
 		}
 	}
@@ -99,6 +109,37 @@ func (o *Offloader) claim(ctx context.Context, view *state.View, a *state.Ancest
 	return fmt.Sprintf("cluster %.64q has taken them over; if that one is gone for good, delete %s from the bucket", heir,
 		tier.HeirPrefix(a.Cluster)), nil
 }
+
+func claimName(cluster string, epoch state.Epoch) string {
+	return fmt.Sprintf("%s%010d", tier.HeirPrefix(cluster), epoch)
+}
+
+// putClaim writes an object, unless another cluster or an earlier attempt has done so.
+func (o *Offloader) putClaim(ctx context.Context, name, text string) error {
+	err := failpoint.Step("tier.claim", func() error { return o.Log.Store.Bucket.Put(ctx, name, strings.NewReader(text)) })
+	if errors.Is(err, bucket.ErrExists) {
+		return nil
+	}
+	return err
+}
+
+// Dispute stops the sweeps of a copy of this cluster, which may be the one that goes on writing the archive. Call it
+// when the archive has another writer. It tries until it succeeds or ctx ends.
+func (o *Offloader) Dispute(ctx context.Context) {
+	for range tick.NowAndEvery(ctx, retryMax) {
+		view := o.View()
+		if view.Tiering().ID == "" {
+			return
+		}
+		// A deposed leader takes its successor for another writer, too, but cannot commit this empty command.
+		_, err := o.propose(ctx, state.Encode(&state.MarkTiers{ID: view.Tiering().ID}))
+		if err == nil && o.putClaim(ctx, tier.CopyName(view.ClusterID()), copyText) == nil {
+			return
+		}
+	}
+}
+
+const copyText = "Two clusters with this ID have used this bucket. Delete this object when only one of them is left.\n"
 
 // heir returns the cluster with the newest claim to the objects of another one, or "", and the epoch that it replaces.
 func (o *Offloader) heir(ctx context.Context, cluster string) (heir string, _ state.Epoch, _ error) {
@@ -122,6 +163,16 @@ func (o *Offloader) heir(ctx context.Context, cluster string) (heir string, _ st
 	defer body.Close()
 	id, err := io.ReadAll(body)
 	return string(id), state.Epoch(epoch), err
+}
+
+// oldestBase returns the entry of the oldest base in the archive of a cluster, or 0.
+func (o *Offloader) oldestBase(ctx context.Context, cluster string) (uint64, error) {
+	for object, err := range o.Log.Store.Bucket.List(ctx, archive.BasePrefix(cluster), "") {
+		if base, ok := archive.ParseBase(object.Name); ok || err != nil {
+			return base.Index, err
+		}
+	}
+	return 0, nil
 }
 
 // first returns the first name with a prefix, or "".

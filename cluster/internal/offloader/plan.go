@@ -39,6 +39,7 @@ func (r round) partitions() []topic.PartitionID { return slices.Sorted(maps.Keys
 // candidate is a partition of a tiered topic.
 type candidate struct {
 	local topic.Offset
+	limit topic.Offset  // records from here on cannot move yet, so they must not fill the round
 	age   time.Duration // Spec.LocalAge
 	end   topic.Offset  // of what is due
 	bytes uint64
@@ -51,7 +52,7 @@ func (t *term) plan() (round, error) {
 	view.Topics("", func(topic *state.Topic) bool {
 		for i := 0; i < len(topic.Partitions) && topic.Spec.Tiered; i++ {
 			p, _ := view.Partition(topic.Partitions[i])
-			all[p.ID] = &candidate{local: p.Local(), age: topic.Spec.LocalAge}
+			all[p.ID] = &candidate{local: p.Local(), limit: view.Stable(p.ID), age: topic.Spec.LocalAge}
 			sealedBytes += t.Log.SealedBytes(p.ID)
 		}
 		return true
@@ -69,9 +70,11 @@ func (t *term) plan() (round, error) {
 		fits := due < roundBytes
 		for e := range s.Extents.Of(ids) {
 			c := all[e.Partition]
-			if e.Next <= c.local || !(c.age > 0 && e.LastMs < nowMs-c.age.Milliseconds() ||
+			if e.Next <= c.local || max(e.Base, c.local) >= c.limit || !(c.age > 0 && e.LastMs < nowMs-c.age.Milliseconds() ||
 				forSpace && (need >= nearlyFull || need == halfFull && c.age == 0)) {
 				continue
+			} else if s.Damaged {
+				c.limit = min(c.limit, e.Next)
 			}
 			bytes := plan.Live(int64(e.Base), int64(e.Next), int64(c.local), e.Bytes)
 			if backlog += bytes; fits {
@@ -91,7 +94,7 @@ func (t *term) plan() (round, error) {
 		if c.bytes >= max(least, 1) {
 			r.ends[id] = max(r.ends[id], c.end)
 		}
-		if r.ends[id] = min(r.ends[id], view.Stable(id)); r.ends[id] <= c.local {
+		if r.ends[id] = min(r.ends[id], c.limit); r.ends[id] <= c.local {
 			delete(r.ends, id)
 			backlog -= c.bytes
 		}

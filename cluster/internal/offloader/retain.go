@@ -49,8 +49,13 @@ func (t *term) cut(ctx context.Context, w *tier.Writer, p state.Partition) (c *s
 			return nil, err
 		}
 	}
-	if local, _ := t.Log.PartitionBytes(p.ID); spec.MaxBytes > 0 {
-		keep = spec.MaxBytes - min(local, spec.MaxBytes)
+	if spec.MaxBytes > 0 {
+		local, _ := t.Log.PartitionBytes(p.ID)
+		counted, err := t.Log.CountBytes(p.ID) // the estimate is too high if the records that have moved were larger
+		if err != nil {
+			return nil, err
+		}
+		keep = spec.MaxBytes - min(local, counted, spec.MaxBytes)
 	}
 	if c.Low, c.Tier.Bytes, err = t.Log.Store.Keep(ctx, &p, keep); err != nil || c.Low == old.Low && c.Tier == *old.Tier {
 		return nil, err

@@ -12,7 +12,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/internal/archive"
 	"github.com/waxwing-mq/waxwing/internal/archive/bucket"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/state"
@@ -30,32 +29,44 @@ const (
 
 // sweepLoop claims the objects of ancestors as soon as there is a fence, and sweeps after each mark, until ctx ends.
 func (o *Offloader) sweepLoop(ctx context.Context) {
-	var claimed []state.FenceOffer
-	for pause := sweepPoll; tick.Pause(ctx, pause); {
-		view, began := o.View(), time.Now()
-		s, offers := view.Tiering(), view.Fencing().Offers
-		due := s.LastMark().Index > s.Swept
-		if s.ID == "" || view.Fencing().ReplacedBy != "" || !due && slices.EqualFunc(offers, claimed, sameFence) {
-			if pause = sweepPoll; s.ID == "" {
-				o.report(ctx, sweeping, nil)
-			}
+	var offers []state.FenceOffer // of the last pass
+	var retryAt time.Time
+	succeeded, pause := false, sweepPoll
+	for began := range tick.Every(ctx, sweepPoll) {
+		view := o.View()
+		s, fences := view.Tiering(), view.Fencing()
+		idle, due := s.ID == "" || fences.ReplacedBy != "", s.LastMark().Index > s.Swept
+		if idle || !slices.EqualFunc(fences.Offers, offers, sameFence) {
+			offers, retryAt, succeeded, pause = fences.Offers, time.Time{}, false, sweepPoll
+		}
+		if idle {
+			o.report(ctx, sweeping, nil)
+		}
+		if idle || succeeded && !due || time.Now().Before(retryAt) {
 			continue
 		}
-		own, err := o.ownership(ctx)
-		if err == nil {
-			o.mu.Lock()
-			claimed, o.advice = offers, own.advice
-			o.mu.Unlock()
-		}
-		if err == nil && due {
-			err = o.sweep(ctx, own.clusters)
-		}
-		if o.report(ctx, sweeping, err); err != nil && due {
-			pause = min(max(2*pause, 4*time.Since(began)), max(o.markEvery()/8, sweepPoll))
+		err := o.pass(ctx, due)
+		if o.report(ctx, sweeping, err); err == nil {
+			succeeded, pause = true, sweepPoll
 		} else {
-			pause = sweepPoll
+			pause = min(max(2*pause, 4*time.Since(began)), o.markEvery()/8)
+			succeeded, retryAt = false, time.Now().Add(pause)
 		}
 	}
+}
+
+// pass finds out what this cluster owns, and then sweeps if that is due.
+func (o *Offloader) pass(ctx context.Context, due bool) error {
+	own, err := o.ownership(ctx)
+	if err == nil {
+		o.mu.Lock()
+		o.advice = own.advice
+		o.mu.Unlock()
+	}
+	if due && len(own.claimed) > 0 {
+		err = cmp.Or(err, o.sweep(ctx, own))
+	}
+	return err
 }
 
 func sameFence(a, b state.FenceOffer) bool { return a.Old == b.Old && a.New == b.New }
@@ -64,7 +75,7 @@ func sameFence(a, b state.FenceOffer) bool { return a.Old == b.Old && a.New == b
 type sweep struct {
 	*Offloader
 	view   *state.View // from before the listing, so the bucket has all that it names
-	owned  []string
+	own    ownership
 	mark   *state.TierMark   // the newest one that no restore goes behind; nil = nothing is deleted
 	marked []state.Partition // at mark
 	chance float64           // that an object is read
@@ -72,8 +83,8 @@ type sweep struct {
 
 // sweep checks that the objects of all readable records are there, extends their locks, and deletes the others once no
 // restore needs them.
-func (o *Offloader) sweep(ctx context.Context, owned []string) (err error) {
-	s := &sweep{Offloader: o, view: o.View(), owned: owned}
+func (o *Offloader) sweep(ctx context.Context, own ownership) (err error) {
+	s := &sweep{Offloader: o, view: o.View(), own: own}
 	bytes, _ := s.view.TierBytes()
 	s.chance = scrubBytes * float64(o.markEvery()) / float64(markEveryMax) / float64(bytes)
 	done := &state.MarkTiers{ID: s.view.Tiering().ID, Swept: s.view.Tiering().LastMark().Index}
@@ -91,17 +102,13 @@ func (o *Offloader) sweep(ctx context.Context, owned []string) (err error) {
 // findMark reads the newest mark that is older than Keep and than every base, and returns it with all before it. The
 // age counts as well, because somebody else may have deleted bases.
 func (s *sweep) findMark(ctx context.Context) (spent []uint64, _ error) {
-	name, err := s.first(ctx, archive.BasePrefix(s.view.ClusterID()))
+	oldest, err := s.oldestBase(ctx, s.view.ClusterID())
 	if err != nil {
 		return nil, err
 	}
-	oldest, ok := archive.ParseBase(name)
-	if name != "" && !ok {
-		return nil, fmt.Errorf("%.200q is no base of the archive; delete it", name)
-	}
 	beforeMs := s.view.ExpiryMs(s.NowMs(), s.Keep)
 	for _, m := range slices.Backward(s.view.Tiering().Marks) {
-		if m.Index > oldest.Index || m.TimeMs > beforeMs {
+		if m.Index > oldest || m.TimeMs > beforeMs {
 			continue
 		}
 		if spent = append(spent, m.Index); s.mark != nil {
@@ -214,7 +221,8 @@ func (s *sweep) partition(ctx context.Context, l listed) error {
 	}
 	maps.DeleteFunc(l.sizes, func(o state.TierObject, _ int64) bool {
 		_, isNeeded := needed[o]
-		return isNeeded || !slices.Contains(s.owned, o.Cluster) || o.Cluster == s.view.ClusterID() && o.At >= s.mark.Index
+		isNew := o.Cluster == s.view.ClusterID() && o.At >= s.mark.Index
+		return isNeeded || isNew || !slices.Contains(s.own.clusters, o.Cluster)
 	})
 	i, wasTiered := slices.BinarySearchFunc(s.marked, l.id, func(p state.Partition, id topic.PartitionID) int {
 		return cmp.Compare(p.ID, id)
@@ -245,7 +253,7 @@ func (s *sweep) check(ctx context.Context, p *state.Partition, l listed, needed 
 		if l.sizes[o] < size && slices.Contains(clusters, o.Cluster) {
 			failed = fmt.Errorf("%w: %s is missing or too short; put it back, or purge its records", storage.ErrCorrupt,
 				tier.Name(p.ID, o))
-		} else if slices.Contains(s.owned, o.Cluster) || len(s.view.Fencing().Offers) > 0 {
+		} else if slices.Contains(s.own.claimed, o.Cluster) {
 			names = append(names, tier.Name(p.ID, o))
 		}
 	}
@@ -257,8 +265,15 @@ func (s *sweep) check(ctx context.Context, p *state.Partition, l listed, needed 
 		return failed
 	}
 	task := s.Log.Scheduler().Task(nil)
-	_, err := store.Verify(ctx, p, func(state.TierObject) bool { return rand.Float64() < s.chance },
-		func(int) { task.Yield() })
+	var last state.TierObject
+	_, err := store.Verify(ctx, p, func(o state.TierObject) bool {
+		_, again := s.damaged.Load(o)
+		last = o
+		return again || rand.Float64() < s.chance
+	}, func(int) { task.Yield() })
+	if errors.Is(err, storage.ErrCorrupt) {
+		s.damaged.Store(last, nil)
+	}
 	return err
 }
 
@@ -269,7 +284,8 @@ func (s *sweep) delete(ctx context.Context, id topic.PartitionID, objects []stat
 		if !slices.Contains(own.clusters, objects[i].Cluster) {
 			continue
 		}
-		err = failpoint.Step("tier.delete", func() error { return s.Log.Store.Bucket.Delete(ctx, tier.Name(id, objects[i])) })
+		name := tier.Name(id, objects[i])
+		err = failpoint.Step("tier.delete", func() error { return s.Log.Store.Bucket.Delete(ctx, name) })
 		if errors.Is(err, bucket.ErrLocked) {
 			err = nil
 		}

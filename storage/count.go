@@ -1,0 +1,37 @@
+package storage
+
+import (
+	"errors"
+
+	"github.com/dgraph-io/badger/v4"
+
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// CountBytes is PartitionBytes for a caller that deletes by the result: it looks into the segment whose first records
+// are trimmed. It leaves out the value with the last trimmed record, and the whole segment if that is being merged.
+func (l *Log) CountBytes(id topic.PartitionID) (uint64, error) {
+	low := l.LowOffset(id)
+	bytes := l.PartitionBytes(id)
+	s, e := l.set.find(id, low)
+	if s == nil || low == e.Base {
+		return bytes, nil
+	}
+	bytes -= min(bytes, e.bytesFrom(low))
+	db, err := s.enter()
+	if errors.Is(err, errGone) {
+		return bytes, nil
+	} else if err != nil {
+		return 0, l.noteDamage(s, err)
+	}
+	defer s.leave()
+	err = s.view(db, func(txn *badger.Txn) error {
+		it := txn.NewIterator(badger.IteratorOptions{Prefix: key(id, 0)[:8]})
+		defer it.Close()
+		for it.Seek(key(id, low)); it.Valid() && baseOf(it.Item().Key()) < e.Next; it.Next() {
+			bytes += fullBytes(it.Item())
+		}
+		return nil
+	})
+	return bytes, l.noteDamage(s, err)
+}
