@@ -199,12 +199,15 @@ var elsewhere = map[string]string{
 	"snapshot.rename": aSnapshot, "snapshot.syncdir": aSnapshot,
 	"restore.mkdir": aRestore, "restore.mark": aRestore, "restore.segments": aRestore, "restore.log": aRestore,
 	"restore.node": aRestore, "restore.unmark": aRestore, "restore.syncdir": aRestore,
+	"tier.marker": aTier, "tier.data": aTier, "tier.list": aTier, "tier.mark": aTier, "tier.propose": aTier,
+	"tier.claim": aTier, "tier.delete": aTier,
 }
 
 const (
 	anInstall = "TestC03InstallFaults"
 	aSnapshot = "TestSaveFaults of cmd/waxwing"
 	aRestore  = "TestRestoreFaults"
+	aTier     = "TestTierFaultAtEachStep of cluster/internal/archiver"
 )
 
 // TestC05FaultAtEachStep: injects each fault into a real process at each persistent step. The next start succeeds and

@@ -18,6 +18,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/internal/archive"
 	"github.com/waxwing-mq/waxwing/internal/archive/bucket"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -121,10 +122,15 @@ type site struct {
 func newSite(t *testing.T, nodes int) *site {
 	s := &site{t: t, data: t.TempDir(), folder: t.TempDir(), without: map[string]bool{}}
 	s.newKey()
+	return s.open(nodes, nil)
+}
+
+// open completes a site that has its folders and keys.
+func (s *site) open(nodes int, pki *identitytest.PKI) *site {
 	folder, err := bucket.Open("file://" + s.folder)
 	s.check(err)
 	s.bucket = &faulty{Bucket: folder, counts: map[string]int{}}
-	s.Cluster = brokertest.NewCluster(t, brokertest.Options{Nodes: nodes, Memory: true, Dir: s.data,
+	s.Cluster = brokertest.NewCluster(s.t, brokertest.Options{Nodes: nodes, Memory: true, Dir: s.data, PKI: pki,
 		Change: func(o *node.Options) {
 			o.Storage.SegmentBytes, o.Replica.Election = 4<<20, time.Second // less to do for each base, and each second
 			if !s.without[o.ID] {

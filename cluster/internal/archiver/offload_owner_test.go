@@ -1,0 +1,395 @@
+package archiver_test
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/node"
+	"github.com/waxwing-mq/waxwing/internal/archive"
+	"github.com/waxwing-mq/waxwing/internal/archive/bucket"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/internal/tier"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/test/buckettest"
+	"github.com/waxwing-mq/waxwing/test/lane"
+)
+
+// X-04: no single mistake deletes the only copy.
+
+func (s tiered) newFolder() bucket.Bucket {
+	b, err := bucket.Open("file://" + s.t.TempDir())
+	s.check(err)
+	return b
+}
+
+func TestAnotherBucketGetsNoRecords(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := startTiered(t, 0)
+		other := s.newFolder()
+		s.change = func(o *node.Options) { o.Replica.Archive.Bucket = other }
+		s.restart()
+		s.write("a", 5, 1000)
+		time.Sleep(keep)
+		s.awaitError("is not the one with this cluster's old records")
+		if got, p := buckettest.Names(t, other, "tier/", ""), s.partition("a"); len(got) > 0 || p.Local() != 20 {
+			t.Errorf("the other bucket has %q, and the partition is %+v", got, p)
+		}
+		s.change = nil
+		s.restart()
+		s.awaitMoved("a")
+		s.wantRecords("a", 0, 25)
+	})
+}
+
+func TestWithoutOldRecordsTheTierFollowsTheArchive(t *testing.T) {
+	lane.Slow(t)
+	synctest.Test(t, func(t *testing.T) {
+		s := startTiered(t, 0)
+		s.purge("a", 20)
+		s.remove("b")
+		other := s.newFolder()
+		s.change = func(o *node.Options) { o.Replica.Archive.Bucket = other }
+		s.restart()
+		s.write("a", 5, 1000)
+		s.awaitMoved("a")
+		s.change = nil
+		s.restart()
+		s.write("a", 5, 1000)
+		time.Sleep(keep / 2)
+		if s.awaitError("is not the one"); s.partition("a").Tier.End != 25 {
+			t.Errorf("the tier is in two buckets: %+v", s.partition("a").Tier)
+		}
+	})
+}
+
+func TestAFolderThatOnlyTheLeaderSeesGetsNoRecords(t *testing.T) {
+	lane.Slow(t)
+	synctest.Test(t, func(t *testing.T) {
+		s := tiered{newSite(t, 3)}
+		s.change = func(o *node.Options) { o.Replica.Archive.Bucket = s.newFolder() }
+		s.Start(s.IDs...)
+		s.create("a", moveSoon)
+		s.write("a", 5, 1000)
+		for range 2 {
+			s.awaitError("only 1 of 3 voters")
+			time.Sleep(keep / 2)
+			s.check(s.client.Cluster().TransferLeader(t.Context(), s.Followers()[0].ID))
+			time.Sleep(time.Second)
+		}
+		if p := s.partition("a"); p.Tier != nil {
+			t.Fatalf("the records have moved: %+v", p.Tier)
+		}
+		s.change = nil
+		for _, id := range s.IDs {
+			s.Stop(id)
+			s.Start(id)
+		}
+		s.awaitMoved("a")
+		s.wantRecords("a", 0, 5)
+	})
+}
+
+// writesOnlyItsOwn fails the test if a cluster changes an object of another one.
+func (s tiered) writesOnlyItsOwn() {
+	id := s.view().ClusterID()
+	s.bucket.set(func(_ context.Context, r request) error {
+		own := strings.HasPrefix(strings.TrimPrefix(r.name, "tier/"), id+"/")
+		if !own && r.verb != "get" && r.verb != "list" {
+			s.t.Errorf("%s %s", r.verb, r.name)
+		}
+		return r.do()
+	})
+}
+
+// The trap: two clusters write to one bucket after a recovery. Even the old archive is deleted here.
+func TestARehearsalChangesNothingOfTheOldCluster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := startTiered(t, 0)
+		id, rehearsal := s.view().ClusterID(), s.restore(false)
+		rehearsal.writesOnlyItsOwn()
+		rehearsal.wantRecords("a", 0, 20)
+		rehearsal.awaitAdvice("only as long as that one keeps them")
+		s.Stop("n1")
+		s.check(os.RemoveAll(s.path(id)))
+		rehearsal.purge("a", 5)
+		rehearsal.remove("b")
+		rehearsal.write("a", 5, 1000)
+		time.Sleep(sweptWithin)
+		rehearsal.wantRecords("a", 5, 25)
+		s.Start("n1")
+		s.wantRecords("a", 0, 20)
+		s.wantRecords("b", 0, 20)
+	})
+}
+
+// The old cluster is a single node, so no fence reaches it.
+func TestOneOfTwoRestoresTakesOverTheObjects(t *testing.T) {
+	lane.Slow(t)
+	synctest.Test(t, func(t *testing.T) {
+		old := startTiered(t, 0)
+		id, objects := old.view().ClusterID(), old.needed(old.view())
+		heir, other := old.restore(false), old.restore(false)
+		heir.fence()
+		other.fence()
+		time.Sleep(3 * time.Second)
+		if strings.Contains(heir.tierStatus().Advice, "has taken them over") {
+			heir, other = other, heir
+		}
+		heir.awaitAdvice("the archive of cluster " + id + " may need them")
+		other.awaitAdvice("has taken them over")
+		other.writesOnlyItsOwn()
+		for _, s := range []tiered{old, other} {
+			s.remove("a")
+			s.remove("b")
+		}
+		heir.remove("b")
+		time.Sleep(sweptWithin)
+		old.awaitError("has taken over the tier")
+		heir.wantKept(objects)
+
+		heir.restart() // a new leader knows the advice before its first sweep
+		time.Sleep(3 * time.Second)
+		if advice := heir.tierStatus().Advice; !strings.Contains(advice, "delete its folder "+id+"/") {
+			t.Errorf("the advice is %q", advice)
+		}
+		old.Stop("n1")
+		heir.check(os.RemoveAll(heir.path(id)))
+		heir.awaitSwept(id)
+		heir.wantRecords("a", 0, 20)
+	})
+}
+
+func (s tiered) unfence(by tiered) {
+	s.propose(state.Encode(&state.AddFence{Fence: protocol.Fence{Old: s.view().ClusterID(), New: by.view().ClusterID(),
+		Epoch: uint32(by.view().Epoch())}}))
+	time.Sleep(2 * time.Second)
+	s.propose(state.Encode(&state.Unfence{}))
+	s.client = nil
+}
+
+func TestUndoingAFenceTakesTheObjectsBack(t *testing.T) {
+	lane.Slow(t)
+	synctest.Test(t, func(t *testing.T) {
+		old := startTiered(t, 0)
+		id, heir := old.view().ClusterID(), old.restore(false)
+		heir.fence()
+		heir.awaitAdvice("may need them")
+		heir.remove("a")
+		old.unfence(heir)
+		time.Sleep(5 * time.Second)
+		old.Stop("n1")
+		old.check(os.RemoveAll(old.path(id))) // as the advice has said
+		time.Sleep(sweptWithin)
+		old.Start("n1")
+		old.wantRecords("a", 0, 20)
+		old.remove("b")
+		old.awaitSwept()
+
+		old.awaitArchived()
+		next := old.restore(false)
+		next.fence()
+		next.awaitAdvice("may need them")
+		old.awaitError("has taken over the tier")
+	})
+}
+
+func TestUndoingAFenceNamesWhatIsMissing(t *testing.T) {
+	lane.Slow(t)
+	synctest.Test(t, func(t *testing.T) {
+		old := startTiered(t, 0)
+		id, heir := old.view().ClusterID(), old.restore(false)
+		old.Stop("n1")
+		old.check(os.RemoveAll(old.path(id)))
+		heir.fence()
+		heir.remove("b")
+		heir.awaitSwept(id)
+		old.Start("n1")
+		old.unfence(heir)
+		old.awaitError("topic b, partition 0")
+		if text := old.tierStatus().Error; !strings.Contains(text, tier.Prefix(id)) || !strings.Contains(text, "purge") {
+			t.Errorf("the error is %q", text)
+		}
+		old.wantRecords("a", 0, 20)
+		old.purge("b", 20)
+		old.awaitSwept()
+	})
+}
+
+// The copy starts first, so it goes on with the archive, and the original does not.
+func TestACopyOfTheDataFoldersDeletesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := startTiered(t, 0)
+		clone, name := s.sibling(), tier.CopyName(s.view().ClusterID())
+		s.Stop("n1")
+		s.check(os.CopyFS(clone.data, os.DirFS(s.data)))
+		clone.Start("n1")
+		clone.remove("b")
+		clone.publish(10)
+		clone.awaitArchived()
+		s.Start("n1")
+		s.write("a", 5, 1000)
+		s.awaitError("old copy")
+		time.Sleep(sweptWithin)
+		s.wantRecords("a", 0, 25)
+		s.wantRecords("b", 0, 20)
+		if p := s.partition("a"); p.Local() != 20 {
+			t.Errorf("both write the tier: %+v", p.Tier)
+		}
+		clone.awaitError("delete " + name)
+		s.Stop("n1")
+		s.check(os.Remove(s.path(name)))
+		clone.awaitSwept()
+	})
+}
+
+// Somebody with the bucket's secret, such as a revoked node, writes what it likes, and deletes the old bases.
+func TestForgedObjectsMakeNoSweepDeleteRecords(t *testing.T) {
+	lane.Slow(t)
+	synctest.Test(t, func(t *testing.T) {
+		s := startTiered(t, 0)
+		s.guardRestores(nil)
+		id, a := s.view().ClusterID(), s.partition("a").ID
+		s.remove("b")
+		time.Sleep(keep / 2)
+		for _, file := range s.objects("base") {
+			s.check(os.Remove(file))
+		}
+		s.forge(archive.BasePrefix(id)+"-stray", archive.Base{Index: 1 << 40, From: 1 << 40}.Name(id),
+			tier.Name(0, state.TierObject{Cluster: id, At: 1}), tier.Name(a, state.TierObject{Cluster: id, At: 1}),
+			tier.Name(a+100, state.TierObject{Cluster: id}), tier.Name(a, state.TierObject{Cluster: "other"}))
+		s.awaitSwept()
+
+		claim := tier.HeirPrefix(id) + fmt.Sprintf("%010d", 99)
+		buckettest.Put(t, s.bucket.Bucket, claim, []byte("thief"))
+		s.awaitError(`cluster "thief" has taken over`)
+		s.write("a", 5, 1000)
+		s.awaitMoved("a")
+		s.check(os.Remove(s.path(claim)))
+		s.awaitSwept()
+		s.wantRecords("a", 0, 25)
+	})
+}
+
+func TestADeletedArchiveShortensNothing(t *testing.T) {
+	lane.Slow(t)
+	synctest.Test(t, func(t *testing.T) {
+		s := startTiered(t, 0)
+		s.guardRestores(nil)
+		s.remove("b")
+		time.Sleep(keep / 2)
+		synctest.Wait()
+		s.check(os.RemoveAll(s.path(s.view().ClusterID())))
+		s.awaitSwept()
+		s.restore(false).wantRecords("a", 0, 20)
+	})
+}
+
+func TestNeededObjectsStayLockedAndLockedGarbageWaits(t *testing.T) {
+	lane.Slow(t)
+	synctest.Test(t, func(t *testing.T) {
+		s := startTiered(t, 0)
+		objects, l := s.needed(s.view()), &locking{faulty: s.bucket}
+		s.remove("b")
+		s.change = func(o *node.Options) { o.Replica.Archive.Bucket = l }
+		s.restart()
+		s.bucket.set(locked("tier/"))
+		time.Sleep(sweptWithin)
+		needed := append(s.needed(s.view()), tier.MarkerName(s.view().Tiering().ID))
+		for _, name := range append(objects, needed...) {
+			if _, extended := l.extended.Load(name); extended != slices.Contains(needed, name) {
+				t.Errorf("the lock of %s is extended: %v", name, extended)
+			}
+		}
+		if status := s.tierStatus(); status.Error != "" {
+			t.Errorf("the status is %+v", status)
+		}
+		s.bucket.set(nil)
+		s.awaitSwept()
+	})
+}
+
+func TestRecordsStayLocalWhileTheBucketReturnsOtherBytes(t *testing.T) {
+	lane.Slow(t)
+	synctest.Test(t, func(t *testing.T) {
+		s := startTiered(t, 0)
+		objects := filepath.Dir(s.needed(s.view())[0])
+		s.bucket.set(func(_ context.Context, r request) error {
+			err := r.do()
+			if err == nil && r.is("put", objects) {
+				err = flip(s.path(r.name))
+			}
+			return err
+		})
+		s.write("a", 5, 1000)
+		if s.awaitError("other bytes"); s.partition("a").Tier.End != 20 {
+			t.Errorf("the tier is %+v", s.partition("a").Tier)
+		}
+		s.bucket.set(nil)
+		s.awaitMoved("a")
+		s.awaitSwept()
+		s.wantRecords("a", 0, 25)
+	})
+}
+
+// flip changes the first byte of a file, or changes it back.
+func flip(file string) error {
+	b, err := os.ReadFile(file)
+	if err != nil {
+		return err
+	}
+	b[0] ^= 1
+	return os.WriteFile(file, b, 0o600)
+}
+
+func TestAListThatCannotBeReadKeepsAllObjectsOfItsPartition(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := startTiered(t, 0)
+		a, all := s.partition("a"), s.needed(s.view())
+		head := s.path(tier.Name(a.ID, a.Tier.Head.TierObject))
+		s.check(flip(head))
+		s.restart()
+		s.remove("b")
+		s.write("a", 5, 1000)
+		s.awaitMoved("a")
+		time.Sleep(sweptWithin)
+		s.awaitError("topic a, partition 0")
+		if missing := s.missing(all); !slices.Equal(missing, all[len(all)/2:]) {
+			t.Errorf("of %q, these are deleted: %q; want those of b", all, missing)
+		}
+		s.check(flip(head))
+		s.wantRecords("a", 0, 25)
+	})
+}
+
+// A sweep reads each of these objects with a chance of 44%.
+func TestDamageThatASweepHasFoundStaysReported(t *testing.T) {
+	lane.Slow(t)
+	synctest.Test(t, func(t *testing.T) {
+		s := startTiered(t, 0)
+		before := s.needed(s.view())
+		s.write("a", 1, 800_000)
+		s.awaitMoved("a")
+		a := s.partition("a")
+		damaged := slices.DeleteFunc(s.needed(s.view()), func(name string) bool {
+			return slices.Contains(before, name) || name == tier.Name(a.ID, a.Tier.Head.TierObject)
+		})[0]
+		s.check(flip(s.path(damaged)))
+		for i := 0; i < 3000 && !strings.Contains(s.tierStatus().Error, damaged); i++ {
+			time.Sleep(time.Second)
+		}
+		for range 60 {
+			if time.Sleep(time.Second); !strings.Contains(s.tierStatus().Error, damaged) {
+				t.Fatalf("the status is %+v", s.tierStatus())
+			}
+		}
+		s.check(flip(s.path(damaged)))
+		s.until("the error to end", func() bool { return s.tierStatus().Error == "" })
+	})
+}
