@@ -296,7 +296,7 @@ func (l *Log) TierStatus() *protocol.TierStatus {
 	switch s.Marker = l.marker; {
 	case l.Store.Bucket == nil:
 		s.Error = ErrNoBucket.Error()
-	case l.markerErr != nil:
+	case l.markerErr != nil && partitions > 0: // otherwise the leader makes a new one when it needs it
 		s.Error = l.markerErr.Error()
 	case l.readErr != nil && time.Since(l.readErrAt) < problemFor:
 		s.Error = l.readErr.Error()
