@@ -6,7 +6,7 @@ import (
 )
 
 // release is the latest version in this source; `make version` sets it.
-const release = "v0.1.0"
+const release = "v0.2.0-alpha.1"
 
 // version is set by the linker.
 var version string

@@ -7,7 +7,7 @@ replace github.com/waxwing-mq/waxwing => ../..
 require (
 	github.com/chromedp/cdproto v0.161.4
 	github.com/chromedp/chromedp v0.24.8
-	github.com/waxwing-mq/waxwing v0.1.0
+	github.com/waxwing-mq/waxwing v0.2.0-alpha.1
 )
 
 require (
