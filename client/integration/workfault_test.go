@@ -6,6 +6,7 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
@@ -161,6 +162,7 @@ func TestForgedHeldRecordBlocksNoJob(t *testing.T) {
 		}
 		liar := q.Nodes["n1"].Dial(t, "liar")
 		liar.Request(join)
+		synctest.Wait() // the answer comes before the coordinator has the claim
 		q.start("b")
 		q.after(time.Second, 0)
 		liar.Conn.Close()

@@ -157,6 +157,7 @@ func (s *site) awaitTiered(names ...string) {
 	for end := time.Now().Add(5 * time.Minute); len(names) > 0; time.Sleep(500 * time.Millisecond) {
 		local := uint64(0)
 		for _, n := range s.Nodes {
+			s.must(n.Replica.WaitApplied(s.t.Context(), s.Leader().Replica.View().Applied()))
 			local += n.StoredBytes(topic.Name(names[0]))
 		}
 		if local == 0 {
