@@ -40,6 +40,23 @@ func (s *Store) Check(ctx context.Context, contents bool, progress func(done uin
 	return c.damage, context.Cause(ctx)
 }
 
+// Sample is Check with contents, for those data objects of one partition whose names wanted selects. It uses only the
+// caller's goroutine. With damage it also returns an error, which wraps storage.ErrCorrupt.
+func (s *Store) Sample(ctx context.Context, p *state.Partition, wanted func(object string) bool,
+	progress func(done uint64)) ([]Damage, error) {
+	c := &checker{Store: s, progress: progress}
+	err := s.walk(ctx, p, headOf(p), func(e *entry) error {
+		if e.level != levelTable || !wanted(Name(p.ID, e.part.TierObject)) {
+			return nil
+		}
+		return c.data(ctx, p, *e)
+	})
+	if len(c.damage) > 0 {
+		err = fmt.Errorf("%w: %s %s", storage.ErrCorrupt, c.damage[0].Object, c.damage[0].Problem)
+	}
+	return c.damage, err
+}
+
 type checker struct {
 	*Store
 	contents bool

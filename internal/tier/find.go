@@ -103,32 +103,3 @@ func (s *Store) Objects(ctx context.Context, p *state.Partition, sizes map[state
 		return nil
 	})
 }
-
-// Verify reads and checks the data objects of a partition that wanted selects, and returns their number. It tells
-// progress about the stored bytes of each block.
-func (s *Store) Verify(ctx context.Context, p *state.Partition, wanted func(state.TierObject) bool,
-	progress func(bytes int)) (objects int, err error) {
-	next := p.Low
-	err = s.walk(ctx, p, headOf(p), func(e *entry) error {
-		if e.level != levelTable {
-			return nil
-		}
-		from := next
-		if next = e.next; !wanted(e.part.TierObject) {
-			return nil
-		}
-		objects++
-		blocks, err := s.findOffset(ctx, p, *e, levelBlock, from)
-		if err != nil {
-			return err
-		}
-		for block, err := range s.parts(ctx, p.ID, &p.Tier.Key, blocks, nil) {
-			if err != nil {
-				return err
-			}
-			progress(len(block))
-		}
-		return nil
-	})
-	return objects, err
-}

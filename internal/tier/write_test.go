@@ -303,7 +303,7 @@ func TestDamageIsAnErrorAndNeverAGap(t *testing.T) {
 	}
 	verify := func() error {
 		m.forget()
-		_, err := m.Store.Verify(t.Context(), &m.p, func(state.TierObject) bool { return true }, func(int) {})
+		_, err := m.Store.Sample(t.Context(), &m.p, func(string) bool { return true }, func(uint64) {})
 		return err
 	}
 	all, sizes := m.needed()

@@ -62,8 +62,8 @@ func (s tiered) live() {
 		s.remove("b")
 	}
 	s.until("the purged records to go", func() bool {
-		p, stored := s.partition("a"), 0
-		_, err := s.store(s.view()).Verify(s.t.Context(), &p, everyObject, func(bytes int) { stored += bytes })
+		p, stored := s.partition("a"), uint64(0)
+		_, err := s.store(s.view()).Sample(s.t.Context(), &p, everyObject, func(done uint64) { stored = done })
 		s.check(err)
 		return stored < 2000
 	})
@@ -160,6 +160,9 @@ func faultAtStep(t *testing.T, point string, action failpoint.Action, n int) {
 		s.check(failpoint.Step(point, func() error { return nil })) // it fails if the fault was never met
 	}
 	s.wantRecords("a", 5, 6)
+	if markers := buckettest.Names(t, s.bucket.Bucket, tier.MarkerName(""), ""); len(markers) != 1 {
+		t.Errorf("the bucket has the markers %q", markers)
+	}
 }
 
 // At each kind of step the leader is cut off, and goes on when another node has done the same work.

@@ -148,12 +148,12 @@ func (s tiered) wantRecords(name string, low, next topic.Offset) {
 		}
 	}
 	if p := s.partition(name); p.Tier != nil {
-		_, err := s.store(s.view()).Verify(s.t.Context(), &p, everyObject, func(int) {})
+		_, err := s.store(s.view()).Sample(s.t.Context(), &p, everyObject, func(uint64) {})
 		s.check(err)
 	}
 }
 
-func everyObject(state.TierObject) bool { return true }
+func everyObject(string) bool { return true }
 
 // store reads the bucket without its faults.
 func (s tiered) store(view *state.View) *tier.Store {

@@ -53,7 +53,7 @@ type Offloader struct {
 	Options
 	backlog atomic.Uint64
 	urgent  atomic.Bool // a disk needs the space that the current round frees
-	damaged sync.Map    // has each state.TierObject that a sweep could not read, so that the next one reads it again
+	damaged sync.Map    // the []tier.Damage that the last sweep found, by topic.PartitionID
 
 	mu       sync.Mutex
 	problems [jobs]error // Guarded by mu. Why each job last failed; nil = it did not.
@@ -172,12 +172,11 @@ func (t *term) checkShared(ctx context.Context) error {
 		err = t.Log.Store.CheckMarker(ctx, id)
 	}
 	if _, partitions := t.View().TierBytes(); partitions == 0 && errors.Is(err, tier.ErrNoMarker) {
-		id = rand.Text()
-		err = failpoint.Step("tier.marker", func() error {
-			return t.Log.Store.Bucket.Put(ctx, tier.MarkerName(id), strings.NewReader(markerText))
-		})
-		if err == nil {
-			_, err = t.propose(ctx, state.Encode(&state.BeginTiering{ID: id}))
+		id = rand.Text() // a new one, because another bucket may have the marker of the last
+		if _, err = t.propose(ctx, state.Encode(&state.BeginTiering{ID: id})); err == nil {
+			err = failpoint.Step("tier.marker", func() error {
+				return t.Log.Store.Bucket.Put(ctx, tier.MarkerName(id), strings.NewReader(markerText))
+			})
 		}
 	}
 	for tries := 0; err == nil && t.shared != id; tries++ {

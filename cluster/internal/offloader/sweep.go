@@ -57,8 +57,11 @@ func (o *Offloader) sweepLoop(ctx context.Context) {
 
 // pass finds out what this cluster owns, and then sweeps if that is due.
 func (o *Offloader) pass(ctx context.Context, due bool) error {
+	_, partitions := o.View().TierBytes()
 	own, err := o.ownership(ctx)
-	if err == nil {
+	if partitions == 0 && errors.Is(err, tier.ErrNoMarker) { // it is about to be written, or replaced
+		return nil
+	} else if err == nil {
 		o.mu.Lock()
 		o.advice = own.advice
 		o.mu.Unlock()
@@ -264,15 +267,22 @@ func (s *sweep) check(ctx context.Context, p *state.Partition, l listed, needed 
 	if failed != nil {
 		return failed
 	}
+	return s.scrub(ctx, p)
+}
+
+// scrub reads a few objects of a partition, and those that were damaged the last time.
+func (s *sweep) scrub(ctx context.Context, p *state.Partition) error {
+	noted, _ := s.damaged.Load(p.ID)
+	before, _ := noted.([]tier.Damage)
 	task := s.Log.Scheduler().Task(nil)
-	var last state.TierObject
-	_, err := store.Verify(ctx, p, func(o state.TierObject) bool {
-		_, again := s.damaged.Load(o)
-		last = o
-		return again || rand.Float64() < s.chance
-	}, func(int) { task.Yield() })
-	if errors.Is(err, storage.ErrCorrupt) {
-		s.damaged.Store(last, nil)
+	damage, err := s.Log.Store.Sample(ctx, p, func(object string) bool {
+		return rand.Float64() < s.chance ||
+			slices.ContainsFunc(before, func(d tier.Damage) bool { return d.Object == object })
+	}, func(uint64) { task.Yield() })
+	if len(damage) > 0 {
+		s.damaged.Store(p.ID, damage)
+	} else if err == nil {
+		s.damaged.Delete(p.ID)
 	}
 	return err
 }
