@@ -94,10 +94,10 @@ type Flow struct {
 // PeerUsage tells another node what identities with a publish quota have published since the last such message.
 type PeerUsage struct {
 	Identities []Usage          `json:"identities"`
-	Compacted  []CompactedLimit `json:"compacted,omitempty"` // from the leader, while compaction is behind
+	Compacted  []CompactedLimit `json:"compacted,omitempty"` // from the leader, while it has a backlog
 }
 
-// CompactedLimit is how fast each identity may publish to a compacted topic.
+// CompactedLimit is how fast each identity may publish to a topic whose compaction or tiering is behind.
 type CompactedLimit struct {
 	Topic          string `json:"topic"`
 	BytesPerSecond uint64 `json:"bytes_per_second"`

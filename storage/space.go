@@ -22,7 +22,12 @@ type Space struct {
 func (s Space) Full() bool { return s.Free < s.Guard }
 
 // Short reports whether the disk is close to its guard. Whatever can be freed should then be freed at once.
-func (s Space) Short() bool { return s.Free < s.Guard+s.Guard/2 }
+func (s Space) Short() bool { return s.Free < s.shortBelow() }
+
+// Room returns the bytes that can be written before the disk is Short.
+func (s Space) Room() uint64 { return s.Free - min(s.shortBelow(), s.Free) }
+
+func (s Space) shortBelow() uint64 { return s.Guard + s.Guard/2 }
 
 // Reserve subtracts bytes that will be written soon from the free space.
 func (s *Space) Reserve(bytes uint64) { s.Free -= min(bytes, s.Free) }

@@ -17,7 +17,7 @@ import (
 const usageEvery = 50 * time.Millisecond
 
 // usageLoop tells the other nodes what identities with a quota have published here. A node without a link misses that,
-// so the quota then fails open. The same holds for the leader's limit on compacted topics.
+// so the quota then fails open. The same holds for the leader's limits on topics with a backlog.
 func (rt *Router) usageLoop(ctx context.Context) {
 	scheduler := rt.node.Store.Scheduler()
 	for {

@@ -21,26 +21,29 @@ func checkCompacted(t *state.Topic, info batch.Info) *request.Error {
 	return nil
 }
 
-// compactedLimit returns the rate that holds for a topic while compaction is behind; 0 = none. Other topics have none,
-// and neither has a caller without the right, who must not learn of the topic.
-func (c *Caller) compactedLimit(name topic.Name) uint64 {
+// backlogLimit returns the rate that holds for a topic while its compaction or tiering is behind; 0 = none. Other
+// topics have none, and neither has a caller without the right, who must not learn of the topic.
+func (c *Caller) backlogLimit(name topic.Name) uint64 {
 	rate := c.Node.Store.Scheduler().PublishLimit(string(name))
 	if rate == 0 {
 		return 0
 	}
-	if t, ok := c.Node.Replica.View().Topic(name); !ok || !t.Spec.Compact ||
+	if t, ok := c.Node.Replica.View().Topic(name); !ok || !t.Spec.Compact && !t.Spec.Tiered ||
 		!c.Node.Authority.Policy().For(string(c.Peer.Principal)).Decide(policy.Publish, name).Allow {
 		return 0
 	}
 	return rate
 }
 
-// paceCompacted is PacePublish for compactedLimit.
-func (c *Caller) paceCompacted(name topic.Name, bytes int) error {
-	rate, meter := c.compactedLimit(name), &c.Account.compacted
+// paceBacklog is PacePublish for backlogLimit.
+func (c *Caller) paceBacklog(name topic.Name, bytes int) error {
+	rate, meter := c.backlogLimit(name), &c.Account.backlog
 	if rate == 0 {
 		return nil
 	}
-	return c.awaitTurn(meter, meter.Take(rate, int64(bytes)), func() uint64 { return c.compactedLimit(name) },
-		"compaction_backlog")
+	limit := "compaction_backlog"
+	if t, ok := c.Node.Replica.View().Topic(name); ok && t.Spec.Tiered {
+		limit = "tier_backlog"
+	}
+	return c.awaitTurn(meter, meter.Take(rate, int64(bytes)), func() uint64 { return c.backlogLimit(name) }, limit)
 }

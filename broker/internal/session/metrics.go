@@ -118,7 +118,7 @@ var countedLimits = []string{
 	"partitions_per_identity", "leases_per_identity", "topics", "partitions", "groups", "group_bytes",
 	"group_partitions", "kafka_members", "parked_records", "idempotency_keys", "scheduled", "scheduled_bytes",
 	"tokens", "certificates", "renewals", "revocations", "snapshots", "publish_quota", "read_quota", "storage_quota",
-	"transactions", "transaction_bytes", "compaction_backlog", "group_memory", "changes_per_day",
+	"transactions", "transaction_bytes", "compaction_backlog", "tier_backlog", "group_memory", "changes_per_day",
 }
 
 // startAtZero creates every series. Prometheus does not see the first increase of one that appears with it.

@@ -67,7 +67,7 @@ func Produce(a *Access, b *ProduceBatch, done func(Produced)) {
 
 // produce either returns an error or proposes the batch.
 func produce(c *Caller, r Right, b *ProduceBatch, done func(Produced)) *request.Error {
-	if c.paceCompacted(topic.Name(b.Topic), b.Received) != nil { // first, so that other topics do not wait behind it
+	if c.paceBacklog(topic.Name(b.Topic), b.Received) != nil { // first, so that other topics do not wait behind it
 		return request.ErrShutdown
 	}
 	if b.Compress && c.rates().publish.Bytes > 0 { // else all that wait with their small sizes would pass at once

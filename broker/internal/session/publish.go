@@ -193,7 +193,7 @@ func (p *publication) answer(r *state.Result, index uint64, fail *request.Error)
 
 // propose proposes what a caller publishes, and answers when it is committed. command checks the request and encodes
 // it; nil means that nothing is left to propose. answer gets the outcome. size is the most that the command takes,
-// without the principal, and records are the bytes for the quota. propose waits only for compaction, the quota and the
+// without the principal, and records are the bytes for the quota. propose waits only for a backlog, the quota and the
 // window, so that the publishes of a connection keep their order.
 func (p *publication) propose(id uint64, m *protocol.Publish, size, records int,
 	command func(cluster.AuthVersion) ([]byte, *request.Error),
@@ -202,7 +202,7 @@ func (p *publication) propose(id uint64, m *protocol.Publish, size, records int,
 	for i := range m.Batches {
 		if b := &m.Batches[i]; c.Node.Store.Scheduler().PublishLimit(b.Topic) > 0 {
 			bytes := min(batch.UnpackedLen(b.Records), c.Node.Limits.FrameBytes())
-			if err := c.paceCompacted(topic.Name(b.Topic), bytes); err != nil {
+			if err := c.paceBacklog(topic.Name(b.Topic), bytes); err != nil {
 				return err
 			}
 		}

@@ -12,12 +12,13 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
-// The disk has 512 MiB, of which another file takes a part.
-func TestRecordsMoveWhenTheDiskNeedsSpace(t *testing.T) {
+// withSmallDisk runs a node on a disk of 512 MiB. leave lets another file take all but so much of it.
+func withSmallDisk(t *testing.T, test func(s tiered, leave func(mib int64))) {
 	lane.Slow(t)
 	disk := t.TempDir()
 	if err := syscall.Mount("tmpfs", disk, "tmpfs", 0, "mode=0700,size=512m"); err != nil {
@@ -25,7 +26,6 @@ func TestRecordsMoveWhenTheDiskNeedsSpace(t *testing.T) {
 	}
 	defer syscall.Unmount(disk, syscall.MNT_DETACH)
 	synctest.Test(t, func(t *testing.T) {
-		const size = 1_000_000
 		s := tiered{newSite(t, 0)}
 		s.change = func(o *node.Options) { o.DataDir, o.Storage.GuardBytes = filepath.Join(disk, "data"), 0 }
 		s.Start("n1")
@@ -33,12 +33,19 @@ func TestRecordsMoveWhenTheDiskNeedsSpace(t *testing.T) {
 		s.check(err)
 		defer filler.Close()
 		var filled int64
-		leave := func(mib int64) {
+		test(s, func(mib int64) {
 			time.Sleep(time.Second)
 			filled += int64(s.Leader().Log.Space().Free) - mib<<20
 			s.check(syscall.Fallocate(int(filler.Fd()), 0, 0, filled))
 			time.Sleep(5 * time.Second)
-		}
+		})
+	})
+}
+
+func TestRecordsMoveWhenTheDiskNeedsSpace(t *testing.T) {
+	withSmallDisk(t, func(s tiered, leave func(mib int64)) {
+		const size = 1_000_000
+		t := s.t
 		s.create("a", client.TopicSpec{Tiered: true})
 		s.create("week", client.TopicSpec{Tiered: true, LocalAge: 7 * 24 * time.Hour})
 		s.write("week", 8, size)
@@ -46,13 +53,14 @@ func TestRecordsMoveWhenTheDiskNeedsSpace(t *testing.T) {
 		if leave(266); s.partition("a").Tier != nil {
 			t.Errorf("records have moved from a disk with %+v", s.Leader().Log.Space())
 		}
-		if leave(246); s.partition("a").Tier == nil || s.partition("a").Tier.End > 25 || s.partition("week").Tier != nil {
+		if leave(246); s.partition("a").Tier == nil || s.partition("a").Tier.End > 32 || s.partition("week").Tier != nil {
 			t.Errorf("on a half full disk the tiers are %+v and %+v", s.partition("a").Tier, s.partition("week").Tier)
 		}
 
 		s.refuse("tier/")
 		leave(100)
 		accepted := s.partition("a").Next
+		var err error
 		for err == nil {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			if _, err = s.client.Publish(ctx, "a", client.Record{Body: bodyAt("a", accepted, size)}); err == nil {
@@ -72,5 +80,27 @@ func TestRecordsMoveWhenTheDiskNeedsSpace(t *testing.T) {
 		s.write("a", 150, size) // more than is free
 		s.wantRecords("a", 0, accepted+topic.Offset(150))
 		s.wantRecords("week", 0, 8)
+	})
+}
+
+// A publish waits only 10 s for space, and a round takes longer here.
+func TestPublishersThatOutrunTheBucketAreSlowedAndNotRefused(t *testing.T) {
+	withSmallDisk(t, func(s tiered, leave func(mib int64)) {
+		const size, records = 1_000_000, 250
+		s.create("a", client.TopicSpec{Tiered: true})
+		leave(250)
+		s.bucket.set(func(ctx context.Context, r request) error {
+			if r.is("put", "tier/") {
+				tick.Pause(ctx, 8*time.Second)
+			}
+			return r.do()
+		})
+		for range records {
+			s.write("a", 1, size)
+			time.Sleep(50 * time.Millisecond)
+		}
+		if p := s.partition("a"); p.Local() < records/3 {
+			s.t.Errorf("only %d records have moved", p.Local())
+		}
 	})
 }

@@ -29,6 +29,10 @@ const (
 	planPart  = 20 // looking for work takes at most this part of the time
 	retryMin  = time.Second
 	retryMax  = 10 * time.Second
+
+	longRound      = 500 * time.Millisecond // less than background.Lease, so a limit outlasts the change of rounds
+	roomSeconds    = 10                     // an identity takes at least so long to fill the room on the disk
+	publishRateMin = 256 << 10              // bytes per second
 )
 
 // Options of an Offloader.
@@ -51,9 +55,10 @@ type Options struct {
 // Offloader is the part of a leader that writes the tier. Its methods may be used by many goroutines.
 type Offloader struct {
 	Options
-	backlog atomic.Uint64
-	urgent  atomic.Bool // a disk needs the space that the current round frees
-	damaged sync.Map    // the []tier.Damage that the last sweep found, by topic.PartitionID
+	backlog   atomic.Uint64
+	urgent    atomic.Bool   // a disk needs the space that the current round frees
+	freesFrom atomic.Uint64 // the active segment from which a short disk may make records move; 0 = none ever does
+	damaged   sync.Map      // the []tier.Damage that the last sweep found, by topic.PartitionID
 
 	mu       sync.Mutex
 	problems [jobs]error // Guarded by mu. Why each job last failed; nil = it did not.
@@ -92,6 +97,7 @@ func (o *Offloader) Lead(ctx context.Context) {
 		defer o.mu.Unlock()
 		o.problems, o.advice = [jobs]error{}, ""
 		o.backlog.Store(0)
+		o.freesFrom.Store(0)
 	}()
 	defer tick.Start(ctx, o.sweepLoop)()
 	t := &term{Offloader: o}
@@ -109,6 +115,7 @@ func (o *Offloader) Lead(ctx context.Context) {
 // the pause before the next step.
 func (t *term) step(ctx context.Context) (pause time.Duration, failed bool) {
 	if t.View().Fencing().ReplacedBy != "" {
+		t.freesFrom.Store(0)
 		return retryMax, false
 	}
 	if time.Since(t.retained) >= t.RetainEvery {
@@ -140,6 +147,7 @@ func (t *term) offload(ctx context.Context, r round) (int, error) {
 	}
 	t.urgent.Store(r.urgent)
 	defer t.urgent.Store(false)
+	defer tick.Start(ctx, t.slowPublishers)()
 	if err := t.checkShared(ctx); err != nil {
 		return 0, err
 	}
@@ -156,6 +164,27 @@ func (t *term) offload(ctx context.Context, r round) (int, error) {
 			return dst, err
 		})
 	})
+}
+
+// slowPublishers limits the publishes to tiered topics during a long round, until ctx ends. Publishers that are faster
+// than the bucket then wait, before the disk gets short. That would not help while the bucket fails.
+func (o *Offloader) slowPublishers(ctx context.Context) {
+	if o.isFailing() || !tick.Pause(ctx, longRound) {
+		return
+	}
+	scheduler := o.Log.Scheduler()
+	for range tick.NowAndEvery(ctx, pollEvery) {
+		rate := max(o.Log.Space().Room()/roomSeconds, publishRateMin)
+		if float64(rate) > 2*scheduler.Rate() && len(scheduler.PublishLimits()) == 0 { // publishers that wait seem slow
+			continue
+		}
+		o.View().Topics("", func(t *state.Topic) bool {
+			if t.Spec.Tiered {
+				scheduler.Limit(string(t.Name), rate)
+			}
+			return true
+		})
+	}
 }
 
 // isBehind reports whether uploads must run at full speed.
@@ -261,14 +290,20 @@ func (o *Offloader) report(ctx context.Context, j job, err error) {
 	}
 }
 
-// Freeing reports whether space on the disks is about to be freed. It is false for a nil offloader.
+// Freeing reports whether a disk that is short of space may soon get some. It is false for a nil offloader.
 func (o *Offloader) Freeing() bool {
-	if o == nil || !o.urgent.Load() {
+	if o == nil || o.isFailing() {
 		return false
 	}
+	from := o.freesFrom.Load()
+	return from > 0 && o.View().Segment() >= from
+}
+
+// isFailing reports whether the last round has failed.
+func (o *Offloader) isFailing() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.problems[offloading] == nil
+	return o.problems[offloading] != nil
 }
 
 // Describe adds what the leader knows to a status, and returns it. Both may be nil. Without a status it makes one if it

@@ -59,6 +59,7 @@ func (t *term) plan() (round, error) {
 	})
 	if len(all) == 0 {
 		t.backlog.Store(0)
+		t.freesFrom.Store(0)
 		return round{}, nil
 	}
 	segments, _ := t.Log.Sealed()
@@ -100,6 +101,11 @@ func (t *term) plan() (round, error) {
 		}
 	}
 	t.backlog.Store(backlog)
+	if need == short && len(r.ends) == 0 {
+		t.freesFrom.Store(view.Segment() + 1)
+	} else {
+		t.freesFrom.Store(1)
+	}
 	return r, err
 }
 
