@@ -18,6 +18,7 @@ const (
 	recheck  = 20 * time.Millisecond  // a longer pause is taken in steps, and ends with its reason
 
 	readBytesPerCore = 1 << 30                // per second, with encrypting and sending
+	remoteWeight     = 4                      // a byte from the bucket is also received, hashed and decrypted twice
 	readBurst        = 50 * time.Millisecond  // unused time that readers may use later
 	readWaitMax      = 100 * time.Millisecond // after one read
 
@@ -121,14 +122,19 @@ func (s *Scheduler) PublishLimits() map[string]uint64 {
 
 // ColdRead counts bytes that a client gets from a sealed segment, and returns how long it should wait for more. Each
 // reader may be twice as fast as all publishers together, whatever the share, so that it catches up with them.
-func (s *Scheduler) ColdRead(bytes int) time.Duration {
+func (s *Scheduler) ColdRead(bytes int) time.Duration { return s.read(bytes, 1) }
+
+// RemoteRead is ColdRead for bytes that come from the bucket.
+func (s *Scheduler) RemoteRead(bytes int) time.Duration { return s.read(bytes, remoteWeight) }
+
+func (s *Scheduler) read(bytes int, weight time.Duration) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
 	if now.Sub(s.appendedAt) > idleAfter {
 		return 0
 	}
-	cost := time.Duration(bytes) * time.Second / readBytesPerCore * readPart / s.cores
+	cost := time.Duration(bytes) * time.Second / readBytesPerCore * readPart * weight / s.cores
 	most := time.Duration(min(float64(bytes)/(2*s.rate), readWaitMax.Seconds()) * float64(time.Second))
 	debt := min(max(s.readsPaid.Sub(now), -readBurst)+cost, readWaitMax)
 	s.readsPaid = now.Add(debt)

@@ -20,7 +20,7 @@ type tierLog struct {
 	id topic.PartitionID
 }
 
-func newTierLog(t *testing.T) *tierLog {
+func newTierLog(t testing.TB) *tierLog {
 	l := &tierLog{log: newLog(t, state.Limits{})}
 	l.apply(state.Encode(&state.Init{ClusterID: "first", Number: 1, Version: format.Latest}))
 	l.id = l.create("a", 1)[0]
@@ -218,9 +218,11 @@ func TestKeysOfTiersAreNeverPrinted(t *testing.T) {
 	}
 }
 
-func TestTiersTakeLittleOfACheckpoint(t *testing.T) {
-	const partitions, nowMs = 10_000, 1_800_000_000_000
-	l := newTierLog(t)
+const manyTiers = 10_000
+
+// manyPartitions makes manyTiers partitions, and returns a function that gives each a tier of a terabyte.
+func (l *tierLog) manyPartitions() (offload func()) {
+	const partitions, nowMs = manyTiers, 1_800_000_000_000
 	cmd := &state.ChangeTiers{ID: "bucket"}
 	for i := range partitions / 100 {
 		r := l.apply(state.Encode(&state.CreateTopic{Name: topic.Name(fmt.Sprint("t", i)), By: fmt.Sprint(i),
@@ -232,11 +234,37 @@ func TestTiersTakeLittleOfACheckpoint(t *testing.T) {
 					TierObject: state.TierObject{Cluster: strings.Repeat("C", 26), At: 1 << 40, Random: 1 << 63}}}})
 		}
 	}
+	return func() {
+		for some := range slices.Chunk(cmd.Changes, state.TierChangesMax) {
+			l.apply(state.Encode(&state.ChangeTiers{ID: cmd.ID, Changes: some}))
+		}
+	}
+}
+
+// BenchmarkRestoreTiers measures all that tiers add to a start, which asks the bucket nothing.
+func BenchmarkRestoreTiers(b *testing.B) {
+	l := newTierLog(b)
+	offload := l.manyPartitions()
+	restore := func(b *testing.B) {
+		list := encoded(l.m.Checkpoint())
+		for b.Loop() {
+			if _, err := state.Restore(state.Limits{}, from(list)); err != nil {
+				b.Fatal(err)
+			}
+		}
+	}
+	b.Run("local", restore)
+	offload()
+	b.Run("tiered", restore)
+}
+
+func TestTiersTakeLittleOfACheckpoint(t *testing.T) {
+	const partitions = manyTiers
+	l := newTierLog(t)
+	offload := l.manyPartitions()
 	size := func() int { return len(slices.Concat(encoded(l.m.Checkpoint())...)) }
 	before := size()
-	for some := range slices.Chunk(cmd.Changes, state.TierChangesMax) {
-		l.apply(state.Encode(&state.ChangeTiers{ID: cmd.ID, Changes: some}))
-	}
+	offload()
 	l.restart(state.Limits{})
 	const largeEnds = 8 * partitions // the offsets here have one byte
 	more := size() - before + largeEnds

@@ -121,10 +121,10 @@ func (l *Log) ReadLocal(view *state.View, id topic.PartitionID, from topic.Offse
 	return out, max(next, from), scanned, nil
 }
 
-// PaceRead is storage.Log.PaceRead. Reads from the bucket wait as those of sealed segments do.
+// PaceRead is storage.Log.PaceRead. Reads from the bucket wait, too.
 func (l *Log) PaceRead(id topic.PartitionID, from topic.Offset, bytes int) time.Duration {
 	if bytes > 0 && l.view().Tiering().ID != "" && from < l.LowOffset(id) {
-		return l.Scheduler().ColdRead(bytes)
+		return l.Scheduler().RemoteRead(bytes)
 	}
 	return l.Log.PaceRead(id, from, bytes)
 }
