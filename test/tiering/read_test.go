@@ -136,7 +136,10 @@ func TestOldRecordsBecomeDeadLettersAndAreListed(t *testing.T) {
 			d, err := s.join(group, client.GroupSpec{Topics: []string{"events"}, DeadLetter: target}).Next(ctx)
 			s.must(err)
 			evict()
-			s.must(d.Term(ctx, "no"))
+			before := s.bucket.reads.Load()
+			if s.must(d.Term(ctx, "no")); target != "" && s.bucket.reads.Load() == before {
+				s.t.Error("the dead letter was copied without a download")
+			}
 			s.awaitTiered("dead")
 			evict()
 			var list []*client.DeadRecord
@@ -187,6 +190,11 @@ func TestABucketThatIsDownIsNeverAGap(t *testing.T) {
 		}
 		if at, code := s.listOffset("events.old", time.Now().UnixMilli()); code != 0 || at != -1 {
 			s.t.Errorf("a search among recent records gives offset %d and code %d", at, code)
+		}
+		began := time.Now()
+		webtest.Dial(s.t, s.node, "admin").Do("GET", "/topic?name=events.old", "").Want(200, "bucket")
+		if took := time.Since(began); took > 5*time.Second {
+			s.t.Errorf("the topic's page takes %v", took)
 		}
 		if status := s.node.Replica.TierStatus(); !strings.Contains(status.Error, errDown.Error()) {
 			s.t.Errorf("the status is %+v", status)

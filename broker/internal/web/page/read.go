@@ -1,9 +1,14 @@
 package page
 
 import (
+	"context"
 	"errors"
+	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/mux"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -14,6 +19,7 @@ const (
 	firstCreditBytes = 16 << 10
 	creditBytes      = 256 << 10
 	creditRecords    = 1 << 40 // only bytes limit a read
+	bucketWait       = 3 * time.Second
 )
 
 var errReadLimit = errors.New("the page has read as much as it may")
@@ -48,7 +54,7 @@ func (t *topicReader) read(partition uint32, from, end int64, f recordFunc) erro
 		}
 		var m protocol.Message
 		var used int
-		if m, err = stream.Next(v.ctx); err == nil {
+		if m, err = t.next(stream); err == nil {
 			used, err = r.take(m)
 		}
 		if t.bytes += max(used, firstCreditBytes); err == nil && r.from < r.end {
@@ -56,6 +62,20 @@ func (t *topicReader) read(partition uint32, from, end int64, f recordFunc) erro
 		}
 	}
 	return err
+}
+
+// next waits for a message. A bucket that is down must not hold up the rest of the page for long.
+func (t *topicReader) next(stream *mux.Stream) (protocol.Message, error) {
+	if t.topic.TieredBytes == 0 {
+		return stream.Next(t.visit.ctx)
+	}
+	ctx, cancel := tick.WithTimeout(t.visit.ctx, bucketWait, request.ErrPending)
+	defer cancel()
+	m, err := stream.Next(ctx)
+	if err != nil && errors.Is(context.Cause(ctx), request.ErrPending) {
+		err = request.ErrPending
+	}
+	return m, err
 }
 
 // offsetRange is what a read still waits for.
