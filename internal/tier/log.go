@@ -39,8 +39,8 @@ type Options struct {
 	Logger     *slog.Logger
 }
 
-// Log is a storage.Log whose readers also get the records in the bucket. It replaces every method that would take "not
-// on this disk" for "deleted". Many goroutines may use it.
+// Log is a storage.Log whose readers also get the records in the bucket. LowOffset is still that of the disk: only
+// the state's Low tells what is deleted. Many goroutines may use it.
 type Log struct {
 	*storage.Log
 	Store *Store
