@@ -98,7 +98,7 @@ func (c *Caller) Starts(start protocol.StartKind, value int64, partitions iter.S
 	for id := range partitions {
 		if p, _ := view.Partition(id); p.Tier != nil {
 			slots <- struct{}{}
-			searching.Go(func() { s.search(ctx, id); <-slots })
+			searching.Go(func() { _, _ = s.search(ctx, id); <-slots }) // Of gets the result
 		}
 	}
 	searching.Wait()
