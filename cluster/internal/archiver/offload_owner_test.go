@@ -69,6 +69,21 @@ func TestWithoutOldRecordsTheTierFollowsTheArchive(t *testing.T) {
 	})
 }
 
+func TestDeletedRecordsAreSweptWhenTheirBucketComesBack(t *testing.T) {
+	lane.Slow(t)
+	synctest.Test(t, func(t *testing.T) {
+		s := startTiered(t, 0)
+		time.Sleep(keep / 2)
+		s.remove("a")
+		s.remove("b")
+		s.check(os.Rename(s.path("tier"), s.path("away")))
+		time.Sleep(keep)
+		s.awaitError("is not the one")
+		s.check(os.Rename(s.path("away"), s.path("tier")))
+		s.awaitSwept()
+	})
+}
+
 func TestAFolderThatOnlyTheLeaderSeesGetsNoRecords(t *testing.T) {
 	lane.Slow(t)
 	synctest.Test(t, func(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 
 const (
 	markEveryMax = 24 * time.Hour
+	lostAfter    = 7 // missed marks; until then a bucket may come back, so that its deleted records are swept
 	erasesEach   = 4 // partitions for each upload, between two rounds
 )
 
@@ -36,8 +37,10 @@ func (t *term) mark(ctx context.Context) error {
 	if _, partitions := t.View().TierBytes(); partitions == 0 {
 		t.erasing = nil
 	}
-	switch err := t.Log.Store.CheckMarker(ctx, t.View().Tiering().ID); {
-	case errors.Is(err, tier.ErrNoMarker) && t.erasing == nil: // nothing is left there, so it is no loss
+	before := t.View().Tiering()
+	switch err := t.Log.Store.CheckMarker(ctx, before.ID); {
+	case errors.Is(err, tier.ErrNoMarker) && t.erasing == nil && // no record is left there, so it is no loss
+		t.NowMs()-before.LastMark().TimeMs > lostAfter*t.markEvery().Milliseconds():
 		_, err = t.propose(ctx, state.Encode(&state.BeginTiering{}))
 		return err
 	case err != nil:

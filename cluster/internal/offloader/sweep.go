@@ -58,8 +58,9 @@ func (o *Offloader) sweepLoop(ctx context.Context) {
 // pass finds out what this cluster owns, and then sweeps if that is due.
 func (o *Offloader) pass(ctx context.Context, due bool) error {
 	_, partitions := o.View().TierBytes()
+	unused := partitions == 0 && len(o.View().Tiering().Marks) == 0
 	own, err := o.ownership(ctx)
-	if partitions == 0 && errors.Is(err, tier.ErrNoMarker) { // it is about to be written, or replaced
+	if unused && errors.Is(err, tier.ErrNoMarker) { // it is about to be written, or replaced
 		return nil
 	} else if err == nil {
 		o.mu.Lock()
