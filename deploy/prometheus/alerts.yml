@@ -298,7 +298,7 @@ groups:
         expr: |-
           sum by (namespace, job, limit) (
             increase(waxwing_limit_reached_total{
-              limit!~"in_flight_bytes|publish_quota|read_quota|compaction_backlog"}[15m])
+              limit!~"in_flight_bytes|publish_quota|read_quota|compaction_backlog|tier_backlog"}[15m])
           ) > 0
         labels: {severity: warning}
         annotations:

@@ -27,7 +27,8 @@ type Account struct {
 	rates           atomic.Pointer[rates] // never nil
 	published, read quota.Meter
 	unpacked        quota.Meter // of Kafka batches, beyond freeRatio
-	backlog         quota.Meter // of publishes to topics whose compaction or tiering is behind
+	compacted       quota.Meter // of publishes to compacted topics, while compaction is behind
+	tiered          quota.Meter // the same for tiered topics
 
 	Unsent       *Unsent      // bytes that clients have not read yet
 	OpenRequests atomic.Int64 // requests to others without an answer

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"github.com/waxwing-mq/waxwing/broker/internal/quota"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
@@ -21,29 +22,33 @@ func checkCompacted(t *state.Topic, info batch.Info) *request.Error {
 	return nil
 }
 
-// backlogLimit returns the rate that holds for a topic while its compaction or tiering is behind; 0 = none. Other
-// topics have none, and neither has a caller without the right, who must not learn of the topic.
-func (c *Caller) backlogLimit(name topic.Name) uint64 {
+// backlogLimit returns the rate that holds for a topic while its compaction or tiering is behind, and its meter;
+// 0 = none. Other topics have none, and neither has a caller without the right, who must not learn of the topic.
+func (c *Caller) backlogLimit(name topic.Name) (uint64, *quota.Meter) {
 	rate := c.Node.Store.Scheduler().PublishLimit(string(name))
 	if rate == 0 {
-		return 0
+		return 0, nil
 	}
-	if t, ok := c.Node.Replica.View().Topic(name); !ok || !t.Spec.Compact && !t.Spec.Tiered ||
-		!c.Node.Authority.Policy().For(string(c.Peer.Principal)).Decide(policy.Publish, name).Allow {
-		return 0
+	switch t, ok := c.Node.Replica.View().Topic(name); {
+	case !ok || !c.Node.Authority.Policy().For(string(c.Peer.Principal)).Decide(policy.Publish, name).Allow:
+	case t.Spec.Compact:
+		return rate, &c.Account.compacted
+	case t.Spec.Tiered:
+		return rate, &c.Account.tiered
 	}
-	return rate
+	return 0, nil
 }
 
 // paceBacklog is PacePublish for backlogLimit.
 func (c *Caller) paceBacklog(name topic.Name, bytes int) error {
-	rate, meter := c.backlogLimit(name), &c.Account.backlog
+	rate, meter := c.backlogLimit(name)
 	if rate == 0 {
 		return nil
 	}
 	limit := "compaction_backlog"
-	if t, ok := c.Node.Replica.View().Topic(name); ok && t.Spec.Tiered {
+	if meter == &c.Account.tiered {
 		limit = "tier_backlog"
 	}
-	return c.awaitTurn(meter, meter.Take(rate, int64(bytes)), func() uint64 { return c.backlogLimit(name) }, limit)
+	rateNow := func() uint64 { rate, _ := c.backlogLimit(name); return rate }
+	return c.awaitTurn(meter, meter.Take(rate, int64(bytes)), rateNow, limit)
 }

@@ -39,8 +39,8 @@ func (b *ProduceBatch) chargeUnpacked(c *Caller) {
 	if more := b.unpacked - b.Received; more > 0 {
 		c.chargePublish(more)
 		c.Account.published.Count(int64(more))
-		if rate := c.backlogLimit(topic.Name(b.Topic)); rate > 0 {
-			c.Account.backlog.Take(rate, int64(more))
+		if rate, meter := c.backlogLimit(topic.Name(b.Topic)); rate > 0 {
+			meter.Take(rate, int64(more))
 		}
 	}
 	if excess := b.unpacked - freeRatio*b.Received; excess > 0 {

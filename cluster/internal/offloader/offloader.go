@@ -13,12 +13,14 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/internal/background"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/internal/tier"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/storage"
 )
 
 // UploadsDefault is the default of Options.Uploads.
@@ -30,7 +32,7 @@ const (
 	retryMin  = time.Second
 	retryMax  = 10 * time.Second
 
-	longRound      = 500 * time.Millisecond // less than background.Lease, so a limit outlasts the change of rounds
+	longStep       = 500 * time.Millisecond // less than background.Lease, so a limit outlasts the change of steps
 	roomSeconds    = 10                     // an identity takes at least so long to fill the room on the disk
 	publishRateMin = 256 << 10              // bytes per second
 )
@@ -57,6 +59,7 @@ type Offloader struct {
 	Options
 	backlog   atomic.Uint64
 	urgent    atomic.Bool   // a disk needs the space that the current round frees
+	stuck     atomic.Bool   // the last round has moved nothing, and not just because of damage
 	freesFrom atomic.Uint64 // the active segment from which a short disk may make records move; 0 = none ever does
 	damaged   sync.Map      // the []tier.Damage that the last sweep found, by topic.PartitionID
 
@@ -88,6 +91,9 @@ type term struct {
 	retained time.Time           // when the limits of topics were last applied
 	looked   time.Time           // when it last looked for overdue records
 	erasing  []topic.PartitionID // that are still to be looked at before the next mark; nil = none is begun
+
+	limitedAt time.Time // when publishers were last slowed down
+	wanted    float64   // the most bytes per second that they have published since that began
 }
 
 // Lead works until ctx ends, which it must when this node no longer leads, or is not the only writer of its archive.
@@ -98,6 +104,7 @@ func (o *Offloader) Lead(ctx context.Context) {
 		o.problems, o.advice = [jobs]error{}, ""
 		o.backlog.Store(0)
 		o.freesFrom.Store(0)
+		o.stuck.Store(false)
 	}()
 	defer tick.Start(ctx, o.sweepLoop)()
 	t := &term{Offloader: o}
@@ -105,6 +112,7 @@ func (o *Offloader) Lead(ctx context.Context) {
 		var failed bool
 		if pause, failed = t.step(ctx); failed {
 			pause, retry = retry, min(2*retry, retryMax)
+			o.freesFrom.Store(0)
 		} else {
 			retry = retryMin
 		}
@@ -118,19 +126,21 @@ func (t *term) step(ctx context.Context) (pause time.Duration, failed bool) {
 		t.freesFrom.Store(0)
 		return retryMax, false
 	}
+	defer tick.Start(ctx, t.slowPublishers)()
 	if time.Since(t.retained) >= t.RetainEvery {
-		t.report(ctx, retaining, t.retain(ctx))
+		t.report(ctx, retaining, t.aside(ctx, t.retain))
 		t.retained = time.Now()
 	}
 	began := time.Now()
 	r, planErr := t.plan()
 	pause = max(pollEvery, planPart*time.Since(began))
 	moved, err := t.offload(ctx, r)
+	t.stuck.Store(err != nil && moved == 0 && !errors.Is(err, storage.ErrCorrupt))
 	if t.report(ctx, offloading, cmp.Or(err, planErr)); err != nil {
 		t.looked = time.Time{} // or the next round would lack the overdue records, and seem to succeed
 	}
 	if t.markDue() {
-		failed := t.mark(ctx)
+		failed := t.aside(ctx, t.mark)
 		t.report(ctx, marking, failed)
 		err = cmp.Or(err, failed)
 	}
@@ -140,6 +150,12 @@ func (t *term) step(ctx context.Context) (pause time.Duration, failed bool) {
 	return pause, err != nil
 }
 
+// aside runs a job that frees no disk space. If it takes long, nobody waits for the next round.
+func (t *term) aside(ctx context.Context, job func(context.Context) error) error {
+	defer time.AfterFunc(pollEvery, func() { t.freesFrom.Store(0) }).Stop()
+	return job(ctx)
+}
+
 // offload uploads the records of a round, and lets the disks drop them. It returns in how many partitions it has.
 func (t *term) offload(ctx context.Context, r round) (int, error) {
 	if len(r.ends) == 0 {
@@ -147,7 +163,6 @@ func (t *term) offload(ctx context.Context, r round) (int, error) {
 	}
 	t.urgent.Store(r.urgent)
 	defer t.urgent.Store(false)
-	defer tick.Start(ctx, t.slowPublishers)()
 	if err := t.checkShared(ctx); err != nil {
 		return 0, err
 	}
@@ -166,21 +181,25 @@ func (t *term) offload(ctx context.Context, r round) (int, error) {
 	})
 }
 
-// slowPublishers limits the publishes to tiered topics during a long round, until ctx ends. Publishers that are faster
+// slowPublishers limits the publishes to tiered topics during a long step, until ctx ends. Publishers that are faster
 // than the bucket then wait, before the disk gets short. That would not help while the bucket fails.
-func (o *Offloader) slowPublishers(ctx context.Context) {
-	if o.isFailing() || !tick.Pause(ctx, longRound) {
+func (t *term) slowPublishers(ctx context.Context) {
+	if t.stuck.Load() || !tick.Pause(ctx, longStep) {
 		return
 	}
-	scheduler := o.Log.Scheduler()
-	for range tick.NowAndEvery(ctx, pollEvery) {
-		rate := max(o.Log.Space().Room()/roomSeconds, publishRateMin)
-		if float64(rate) > 2*scheduler.Rate() && len(scheduler.PublishLimits()) == 0 { // publishers that wait seem slow
+	scheduler := t.Log.Scheduler()
+	for now := range tick.NowAndEvery(ctx, pollEvery) {
+		if now.Sub(t.limitedAt) > 2*background.Lease {
+			t.wanted = 0
+		}
+		rate := max(t.Log.Space().Room()/roomSeconds, publishRateMin)
+		if t.wanted = max(t.wanted, scheduler.Rate()); float64(rate) > 2*t.wanted {
 			continue
 		}
-		o.View().Topics("", func(t *state.Topic) bool {
-			if t.Spec.Tiered {
-				scheduler.Limit(string(t.Name), rate)
+		t.limitedAt = now
+		t.View().Topics("", func(topic *state.Topic) bool {
+			if topic.Spec.Tiered {
+				scheduler.Limit(string(topic.Name), rate)
 			}
 			return true
 		})
@@ -292,18 +311,11 @@ func (o *Offloader) report(ctx context.Context, j job, err error) {
 
 // Freeing reports whether a disk that is short of space may soon get some. It is false for a nil offloader.
 func (o *Offloader) Freeing() bool {
-	if o == nil || o.isFailing() {
+	if o == nil || o.stuck.Load() {
 		return false
 	}
 	from := o.freesFrom.Load()
 	return from > 0 && o.View().Segment() >= from
-}
-
-// isFailing reports whether the last round has failed.
-func (o *Offloader) isFailing() bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.problems[offloading] != nil
 }
 
 // Describe adds what the leader knows to a status, and returns it. Both may be nil. Without a status it makes one if it
