@@ -57,7 +57,7 @@ type Locker interface {
 }
 
 // Open returns the bucket of file:///FOLDER or s3://BUCKET/PREFIX. It makes no request, and its errors do not quote the
-// URL. A folder is created by the first Put.
+// URL. A folder is created by the first Put, and only by that.
 //
 // An S3 URL takes these parameters:
 //
@@ -77,7 +77,7 @@ func Open(address string) (Bucket, error) {
 		return nil, errors.New("the bucket's URL must not hold credentials; set AWS_ACCESS_KEY_ID and " +
 			"AWS_SECRET_ACCESS_KEY")
 	case u.Scheme == "file" && u.Host == "" && u.RawQuery == "" && path.IsAbs(u.Path):
-		return folder(path.Clean(u.Path)), nil
+		return &folder{root: path.Clean(u.Path)}, nil
 	case u.Scheme == "s3":
 		b, err := openS3(u)
 		if err != nil {

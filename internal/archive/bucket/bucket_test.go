@@ -243,3 +243,19 @@ func TestHangingRequestsFail(t *testing.T) {
 		}
 	}
 }
+
+// What is put into the mount point of a share is hidden when the share is back.
+func TestAFolderThatHasVanishedIsNotMadeAgain(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "share", "bucket")
+	b, err := bucket.Open("file://" + dir)
+	put := func(name string) error { return b.Put(t.Context(), name, strings.NewReader("text")) }
+	if err = errors.Join(err, put("first"), os.Rename(dir, dir+"-away")); err != nil {
+		t.Fatal(err)
+	}
+	if err := put("second"); err == nil || !strings.Contains(err.Error(), "vanished") {
+		t.Errorf("without its folder, a put gives %v", err)
+	}
+	if err := errors.Join(os.Rename(dir+"-away", dir), put("second")); err != nil {
+		t.Error(err)
+	}
+}

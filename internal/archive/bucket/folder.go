@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/durable"
@@ -22,19 +23,26 @@ const (
 )
 
 // folder is a bucket with a file for each object. Several machines may share it.
-type folder string
+type folder struct {
+	root string
+	used atomic.Bool // it has had an object put, so the root is not made again
+}
 
-func (f folder) path(name string) string { return filepath.Join(string(f), name) }
+func (f *folder) path(name string) string { return filepath.Join(f.root, name) }
 
-func (f folder) Put(ctx context.Context, name string, body io.Reader) (err error) {
+func (f *folder) Put(ctx context.Context, name string, body io.Reader) (err error) {
 	defer describe(&err, "put", name)
 	if err := check(ctx, name); err != nil {
 		return err
+	}
+	if _, err := os.Stat(f.root); f.used.Load() && errors.Is(err, fs.ErrNotExist) {
+		return errors.New("the bucket's folder has vanished; mount it again, or create it if its objects are lost")
 	}
 	dir := filepath.Dir(f.path(name))
 	if err := cmp.Or(makeDir(f.path(incoming)), makeDir(dir)); err != nil {
 		return err
 	}
+	f.used.Store(true)
 	f.sweep()
 	file, err := os.CreateTemp(f.path(incoming), "")
 	if err != nil {
@@ -66,7 +74,7 @@ func makeDir(dir string) error {
 }
 
 // sweep removes what crashes have left. If it fails, the next Put tries again.
-func (f folder) sweep() {
+func (f *folder) sweep() {
 	entries, _ := os.ReadDir(f.path(incoming))
 	for _, e := range entries {
 		if info, err := e.Info(); err == nil && time.Since(info.ModTime()) > abandoned {
@@ -75,7 +83,7 @@ func (f folder) sweep() {
 	}
 }
 
-func (f folder) Get(ctx context.Context, name string, offset, length int64) (_ io.ReadCloser, err error) {
+func (f *folder) Get(ctx context.Context, name string, offset, length int64) (_ io.ReadCloser, err error) {
 	defer describe(&err, "get", name)
 	if err := cmp.Or(check(ctx, name), checkRange(offset, length)); err != nil {
 		return nil, err
@@ -92,14 +100,14 @@ func (f folder) Get(ctx context.Context, name string, offset, length int64) (_ i
 	return readCloser{reader(ctx, file, length), file}, nil
 }
 
-func (f folder) List(ctx context.Context, prefix, after string) iter.Seq2[Object, error] {
+func (f *folder) List(ctx context.Context, prefix, after string) iter.Seq2[Object, error] {
 	return listing(prefix, func(visit func(Object) error) error {
 		return f.walk(ctx, "", prefix, after, visit)
 	})
 }
 
 // walk visits the objects below dir, which is empty or ends with a slash.
-func (f folder) walk(ctx context.Context, dir, prefix, after string, visit func(Object) error) error {
+func (f *folder) walk(ctx context.Context, dir, prefix, after string, visit func(Object) error) error {
 	entries, err := os.ReadDir(f.path(dir))
 	if err != nil {
 		return unlessMissing(err)
@@ -132,7 +140,7 @@ func (f folder) walk(ctx context.Context, dir, prefix, after string, visit func(
 	return nil
 }
 
-func (f folder) Delete(ctx context.Context, name string) (err error) {
+func (f *folder) Delete(ctx context.Context, name string) (err error) {
 	defer describe(&err, "delete", name)
 	if err := check(ctx, name); err != nil {
 		return err
