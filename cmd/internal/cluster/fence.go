@@ -36,8 +36,8 @@ deletes none, even if the statement never reaches it.`,
 					return err
 				}
 				a.Infof("cluster %s is fenced as soon as a node or a Go client of this cluster reaches it", old)
-				noteIfTiered(ctx, a, c, "this cluster takes over its tiered records. Once you no longer need its archive, "+
-					"delete the folder "+old+"/ in the bucket, but nothing in tier/")
+				noteIfTiered(ctx, a, c, "this cluster takes over its tiered records, unless another one has them, or its "+
+					"fence was undone. waxwing cluster status tells, and names what you may then delete in the bucket")
 				return nil
 			})
 		},
