@@ -52,7 +52,8 @@ func (g *Replica) markerFinders(ctx context.Context, id string) (voters, others 
 		}
 		asking.Go(func() {
 			answer, err := g.network.control.State(ctx, s.Address)
-			if err == nil && answer.Figures.Tier != nil && answer.Figures.Tier.Marker == id {
+			if err == nil && answer.Figures.Tier != nil && answer.Figures.Tier.Marker == id &&
+				answer.Figures.ArchiveSettings == g.archiver.SettingsID() { // a copy of the bucket has the marker, too
 				found.Add(1)
 			}
 		})

@@ -48,6 +48,27 @@ func TestAnotherBucketGetsNoRecords(t *testing.T) {
 	})
 }
 
+// The marker was copied, too, so only the settings show that the tier would be split.
+func TestALeaderWithACopyOfTheBucketMovesNothing(t *testing.T) {
+	lane.Slow(t)
+	synctest.Test(t, func(t *testing.T) {
+		s, dir := startTiered(t, 3), t.TempDir()
+		s.check(os.CopyFS(filepath.Join(dir, "tier"), os.DirFS(s.path("tier"))))
+		other, err := bucket.Open("file://" + dir)
+		s.check(err)
+		id := s.Followers()[0].ID
+		s.change = func(o *node.Options) { o.Replica.Archive.Bucket, o.Replica.Archive.URL = other, "file://"+dir }
+		s.Stop(id)
+		s.Start(id)
+		s.check(s.client.Cluster().TransferLeader(t.Context(), id))
+		s.write("a", 5, 1000)
+		s.purge("a", 5)
+		time.Sleep(keep)
+		s.wantRecords("a", 5, 25)
+		s.awaitError("only 1 of 3 voters")
+	})
+}
+
 func TestWithoutOldRecordsTheTierFollowsTheArchive(t *testing.T) {
 	lane.Slow(t)
 	synctest.Test(t, func(t *testing.T) {

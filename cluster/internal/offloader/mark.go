@@ -46,6 +46,11 @@ func (t *term) mark(ctx context.Context) error {
 	case err != nil:
 		return err
 	}
+	if len(t.erasing) > 0 {
+		if err := t.checkShared(ctx); err != nil {
+			return err
+		}
+	}
 	some := t.erasing[:min(len(t.erasing), erasesEach*t.Uploads)]
 	_, err := t.change(ctx, some, func(w *tier.Writer, p *state.Partition) (*state.TierChange, error) {
 		if p.Tier == nil {

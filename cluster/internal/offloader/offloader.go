@@ -50,7 +50,7 @@ type Options struct {
 	Uploads     int           // at a time; each holds 12 MiB
 
 	OtherDiskShort func() bool
-	// Finders returns how many voters there are, and how many others than this node find a marker in their bucket.
+	// Finders returns how many voters there are, and how many others have this node's settings, and find a marker.
 	Finders func(ctx context.Context, id string) (voters, others int)
 }
 
@@ -88,6 +88,7 @@ func New(o Options) *Offloader {
 type term struct {
 	*Offloader
 	shared   string              // the ID of the tier, once a majority has found its marker
+	sharedAt time.Time           // when it last has
 	retained time.Time           // when the limits of topics were last applied
 	looked   time.Time           // when it last looked for overdue records
 	erasing  []topic.PartitionID // that are still to be looked at before the next mark; nil = none is begun
@@ -227,12 +228,12 @@ func (t *term) checkShared(ctx context.Context) error {
 			})
 		}
 	}
-	for tries := 0; err == nil && t.shared != id; tries++ {
+	for tries := 0; err == nil && (t.shared != id || time.Since(t.sharedAt) > findEvery); tries++ {
 		switch voters, others := t.Finders(ctx, id); {
 		case others+1 > voters/2:
-			t.shared = id
+			t.shared, t.sharedAt = id, time.Now()
 		case tries == findTries || !tick.Pause(ctx, pollEvery):
-			err = fmt.Errorf("only %d of %d voters find %s in the bucket of their archive.url; give all the same one",
+			err = fmt.Errorf("only %d of %d voters find %s in the same bucket; give all the same archive settings",
 				others+1, voters, tier.MarkerName(id))
 		}
 	}
@@ -241,7 +242,8 @@ func (t *term) checkShared(ctx context.Context) error {
 
 const (
 	markerText = "The folder tier has the only copy of records of a Waxwing cluster. Do not delete anything in it.\n"
-	findTries  = 20 // other nodes look for a new marker once a second
+	findTries  = 20               // other nodes look for a new marker once a second
+	findEvery  = 10 * time.Second // they may have been given another bucket; one that is cut off costs 2 s each time
 )
 
 // change makes the changes of partitions side by side, and commits those that succeed. They apply together, so that
