@@ -455,9 +455,13 @@ func (s *siege) tryOldRecords() {
 		}),
 		webRow(read),
 	} {
-		before := s.metric("waxwing_tier_downloaded_bytes_total")
-		if s.try(r); s.metric("waxwing_tier_downloaded_bytes_total") == before {
-			s.t.Errorf("%s has not reached the bucket", r.name)
+		// What the last row has downloaded, and not read, fills the tenant's share of the cache for some seconds.
+		const downloaded, triesMax = "waxwing_tier_downloaded_bytes_total", 20
+		for before, tries := s.metric(downloaded), 0; s.metric(downloaded) == before; tries++ {
+			if tries == triesMax {
+				s.t.Fatalf("%s has not reached the bucket", r.name)
+			}
+			s.try(r)
 		}
 	}
 	s.must("delete", s.admin.Topics().Delete(s.ctx, name))
