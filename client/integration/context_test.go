@@ -58,7 +58,7 @@ func openAll(t *testing.T, s *testCluster) (o opened) {
 	}
 	check(t, errors.Join(errOf(future.Wait(t.Context())), errOf(o.sub.Next(t.Context())), o.table.Sync(t.Context()),
 		errOf(o.client.Request(t.Context(), "echo", client.Record{}))))
-	list, err := o.consumer.Fetch(t.Context(), 1, 0)
+	list, err := o.consumer.Fetch(t.Context(), 1, time.Minute) // the record may just have been recalled
 	if len(list) != 1 {
 		t.Fatal(list, err)
 	}
