@@ -279,7 +279,7 @@ func (w *Writer) put(ctx context.Context, point string, id topic.PartitionID, ke
 		filled <- err
 	}()
 	err = failpoint.Step(point, func() error { return w.Store.Bucket.Put(ctx, name, in) })
-	_ = in.Close() // a pipe returns no error
+	_ = in.Close()                        // a pipe returns no error
 	if errors.Is(err, bucket.ErrExists) { // the name is random, so the first answer was lost
 		err = nil
 	}
