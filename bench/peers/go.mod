@@ -6,10 +6,10 @@ replace github.com/waxwing-mq/waxwing => ../..
 
 require (
 	github.com/nats-io/nats-server/v2 v2.15.2
-	github.com/nats-io/nats.go v1.55.0
-	github.com/redis/go-redis/v9 v9.23.0
+	github.com/nats-io/nats.go v1.56.0
+	github.com/redis/go-redis/v9 v9.24.1
 	github.com/synadia-io/orbit.go/jetstreamext v0.3.2
-	github.com/twmb/franz-go v1.22.4
+	github.com/twmb/franz-go v1.22.5
 	github.com/twmb/franz-go/pkg/kadm v1.20.1
 	github.com/waxwing-mq/waxwing v0.2.0-alpha.1
 )

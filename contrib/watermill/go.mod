@@ -5,7 +5,7 @@ go 1.26.6
 replace github.com/waxwing-mq/waxwing => ../..
 
 require (
-	github.com/ThreeDotsLabs/watermill v1.5.2
+	github.com/ThreeDotsLabs/watermill v1.5.3
 	github.com/stretchr/testify v1.12.1
 	github.com/waxwing-mq/waxwing v0.2.0-alpha.1
 )

@@ -5,8 +5,8 @@ go 1.26.6
 replace github.com/waxwing-mq/waxwing => ../..
 
 require (
-	github.com/chromedp/cdproto v0.161.4
-	github.com/chromedp/chromedp v0.24.8
+	github.com/chromedp/cdproto v0.162.7
+	github.com/chromedp/chromedp v0.25.0
 	github.com/waxwing-mq/waxwing v0.2.0-alpha.1
 )
 

@@ -3,9 +3,9 @@ module github.com/waxwing-mq/waxwing/test/compat
 go 1.26.6
 
 require (
-	golang.org/x/exp v0.0.0-20260529124908-c761662dc8c9
-	golang.org/x/mod v0.43.0
-	golang.org/x/tools v0.52.0
+	golang.org/x/exp v0.0.0-20261211212107-2c960c75c82f
+	golang.org/x/mod v0.44.0
+	golang.org/x/tools v0.54.0
 )
 
-require golang.org/x/sync v0.24.0 // indirect
+require golang.org/x/sync v0.25.0 // indirect

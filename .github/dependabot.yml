@@ -1,0 +1,35 @@
+version: 2
+updates:
+  - package-ecosystem: gomod
+    directories: ["/", "/**/*"]
+    schedule: { interval: weekly }
+    groups:
+      go: # The nested modules must follow the main one, so they change in one pull request.
+        patterns: ["*"]
+        # Each of these gets a pull request of its own, because its upgrade repeats the fault tests.
+        exclude-patterns: ["github.com/dgraph-io/badger*", "github.com/hashicorp/raft*"]
+  - package-ecosystem: pip
+    directories: [/client/python, /bench/peers/libraries, /test/kafkaclients/driver/python]
+    schedule: { interval: weekly }
+    groups:
+      python: { patterns: ["*"] }
+  - package-ecosystem: npm
+    directories: [/client/typescript, /bench/peers/libraries, /test/kafkaclients/driver/node]
+    schedule: { interval: weekly }
+    groups:
+      node: { patterns: ["*"] }
+  - package-ecosystem: maven
+    directories:
+      - /contrib/kafka-java
+      - /test/apachekafka
+      - /test/kafkaclients/driver/java
+      - /test/kafkaclients/programs/testdata/*
+    schedule: { interval: weekly }
+    groups:
+      java: { patterns: ["*"] }
+  - package-ecosystem: docker # A new Go is proposed here. A test then names the other places that pin it.
+    directory: /deploy/docker
+    schedule: { interval: weekly }
+  - package-ecosystem: github-actions
+    directory: /
+    schedule: { interval: weekly }
