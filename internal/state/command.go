@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/internal/format"
 )
 
 // A command:
@@ -21,7 +22,6 @@ import (
 // A kind never changes its fields, nor the values that they may have: both decide results. A change needs a new kind.
 // Only the settings of topics and groups can be added to: each has a number, and the cluster version that added it.
 // A command carries the version of format.Command that added its kind.
-const commandVersion = 1
 
 // kind says what a command does. Values are stable for ever.
 type kind byte
@@ -91,14 +91,6 @@ const (
 	kindMarkTiers         kind = 132
 )
 
-// version returns the version of format.Command that added the kind.
-func (k kind) version() byte {
-	if k >= kindBeginTiering {
-		return 2
-	}
-	return commandVersion
-}
-
 // command is what an entry holds. Its fields method lists the fields for writing and reading.
 type command interface {
 	fields(f *codec.Fields)
@@ -111,6 +103,7 @@ type handler struct {
 	empty func() command // makes a command to read into
 	apply func(m *Machine, c command, e *Effects) Result
 	flags flags
+	since format.ClusterVersion // the cluster version that added the kind
 
 	change func(command) *DescribedChange // of an administrative change; it returns nil if this one is routine
 	node   func(command) string           // of a command in which a node describes itself
@@ -135,7 +128,37 @@ const (
 
 // handlers is the one table of commands: kind -> type -> apply. A command with which a person destroys or administers
 // something has a row made by change, so that the archive lists it.
-var handlers = [...]handler{
+var handlers = tableOf(map[format.ClusterVersion]map[kind]handler{
+	1: addedInVersion1,
+	2: addedInVersion2,
+})
+
+// tableOf indexes the rows by their kind, and notes the cluster version in each.
+func tableOf(versions map[format.ClusterVersion]map[kind]handler) (table [256]handler) {
+	for version, rows := range versions {
+		for k, row := range rows {
+			if table[k].since != 0 {
+				panic(fmt.Sprintf("cluster versions %d and %d both add command kind %d", table[k].since, version, k))
+			}
+
+			row.since = version
+			table[k] = row
+		}
+	}
+
+	return table
+}
+
+// addedInVersion2 has the commands that a cluster refuses until its upgrade from 0.1.0 is finalized.
+var addedInVersion2 = map[kind]handler{
+	kindBeginTiering: handle("begin the tier", (*Machine).onBeginTiering, 0),
+	kindChangeTiers:  handle("change tiers", (*Machine).onChangeTiers, 0),
+	kindMarkTiers:    handle("mark the tiers", (*Machine).onMarkTiers, 0),
+}
+
+// addedInVersion1 has the commands of 0.1.0. It never gets another row, because a node of that release stops at a
+// command that it does not know.
+var addedInVersion1 = map[kind]handler{
 	kindPublish: {name: "publish", flags: aboutData, checkInPlace: checkPublish, applyInPlace: (*Machine).publish},
 	kindProduce: {name: "produce", flags: aboutData, checkInPlace: checkProduce, applyInPlace: (*Machine).produce},
 	kindPlainPublish: {name: "plain publish", flags: aboutData, checkInPlace: checkPlainPublish,
@@ -168,9 +191,6 @@ var handlers = [...]handler{
 	kindSetTicketKey:     handle("add a ticket key", (*Machine).onSetTicketKey, 0),
 	kindRecover:          handle("recover the cluster", (*Machine).onRecover, 0),
 	kindSettleFence:      handle("settle a fence", (*Machine).onSettleFence, 0),
-	kindBeginTiering:     handle("begin the tier", (*Machine).onBeginTiering, 0),
-	kindChangeTiers:      handle("change tiers", (*Machine).onChangeTiers, 0),
-	kindMarkTiers:        handle("mark the tiers", (*Machine).onMarkTiers, 0),
 
 	kindSetKafkaAddress: ofNode("set the Kafka address of a node", (*Machine).onSetKafkaAddress,
 		func(c *SetKafkaAddress) string { return c.Node }),
@@ -270,12 +290,13 @@ func ofNode[C any, P pointerTo[C]](name string, on func(*Machine, P, *Effects) R
 }
 
 // rowOf returns the row of an encoded command, which is empty for an unknown kind.
-func rowOf(cmd []byte) *handler {
-	if k := CommandKind(cmd); k < uint64(len(handlers)) {
-		return &handlers[k]
-	}
-	return &handlers[0]
-}
+func rowOf(cmd []byte) *handler { return &handlers[CommandKind(cmd)] }
+
+// CommandSince returns the cluster version that added a kind of command, or 0 if this program does not know the kind.
+func CommandSince(kind byte) format.ClusterVersion { return handlers[kind].since }
+
+// version returns the version of format.Command that added the kind.
+func (k kind) version() byte { return format.Command.At(handlers[k].since) }
 
 // IsAboutData reports whether a command is one that programs cause when they publish and consume, including the
 // creation of topics and groups. Such a command administers nothing, and deletes nothing that was published.
@@ -336,7 +357,7 @@ func handlerOf(k kind) (*handler, error) {
 	switch {
 	case k == 0:
 		return nil, fmt.Errorf("%w: command kind 0", ErrMalformed)
-	case int(k) >= len(handlers) || handlers[k].name == "":
+	case handlers[k].name == "":
 		return nil, fmt.Errorf("command kind %d is unknown: %w", k, ErrVersion)
 	}
 	return &handlers[k], nil
@@ -365,18 +386,25 @@ func decode(body []byte, k kind, c command) error {
 
 // appendHead starts a publish of n fields.
 func appendHead(dst []byte, k kind, n int) []byte {
-	return codec.AppendArray(append(dst, commandVersion, byte(k)), n)
+	return codec.AppendArray(append(dst, k.version(), byte(k)), n)
 }
 
 // splitHead checks version and size and returns kind and fields.
 func splitHead(cmd []byte) (kind, []byte, error) {
-	switch {
-	case len(cmd) < 2:
+	if len(cmd) < 2 {
 		return 0, nil, fmt.Errorf("%w: a command of %d bytes", ErrMalformed, len(cmd))
-	case cmd[0] != kind(cmd[1]).version() && (cmd[0] != commandVersion || rowOf(cmd).name != ""):
-		return 0, nil, versionError(cmd[0])
 	}
-	return kind(cmd[1]), cmd[2:], nil
+
+	version, k := cmd[0], kind(cmd[1])
+
+	// An unknown kind may come with any version that this program knows. handlerOf then reports it as newer, so that
+	// the node stops and does not skip what other nodes apply.
+	unknown := handlers[k].since == 0 && version >= 1 && version <= format.Command.Newest()
+	if version != k.version() && !unknown {
+		return 0, nil, versionError(version)
+	}
+
+	return k, cmd[2:], nil
 }
 
 // Check reports whether cmd is a command that Apply can read. The leader asks before it proposes a command, because

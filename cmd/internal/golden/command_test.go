@@ -3,7 +3,6 @@ package golden
 import (
 	"bytes"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"hash/crc32"
 	"strings"
@@ -77,7 +76,7 @@ func writeCommands(t *testing.T, to string) {
 }
 
 // checkCommands: old entries have the same effects. A cluster of their version still writes them in the same way,
-// because its release must read them. The latest set has one of each kind.
+// because its release must read them. A set has exactly the kinds that are declared for its version.
 func checkCommands(t *testing.T, file string) {
 	l := newCommandLog(t)
 	for line := range strings.Lines(string(read(file))) {
@@ -89,9 +88,14 @@ func checkCommands(t *testing.T, file string) {
 	version := l.machine.View().ClusterVersion()
 	same(t, file, l.text)
 	same(t, file, everyCommand(t, version).text)
-	for kind := uint64(1); kind < 256 && version == format.Latest; kind++ {
-		if unknown := errors.Is(state.Check([]byte{1, byte(kind)}), format.ErrNewer); !unknown && !l.kinds[kind] {
-			t.Errorf("the set has no command of kind %d; add one to everyCommand", kind)
+
+	for kind := range uint64(256) {
+		since := state.CommandSince(byte(kind))
+		declared := since != 0 && since <= version
+		if declared != l.kinds[kind] {
+			t.Errorf("command kind %d is declared for cluster version %d; is it in the set of version %d: %t. "+
+				"A new kind belongs to the unreleased version, and needs a line in everyCommand",
+				kind, since, version, l.kinds[kind])
 		}
 	}
 }
