@@ -195,3 +195,18 @@ func TestTrimKeepsScheduled(t *testing.T) {
 		t.Errorf("trimmed to %v; restore: %v", l.e.Trimmed, err)
 	}
 }
+
+func TestScheduledBytesAreLimitedExactly(t *testing.T) {
+	record, _ := blob(1, "body")
+	for limit, want := range map[int]state.Status{
+		2*len(record) + 1: state.StatusOK,
+		2 * len(record):   state.StatusOK,
+		2*len(record) - 1: state.StatusLimit,
+	} {
+		l := newLog(t, state.Limits{PrincipalScheduledBytes: limit})
+		target := l.create("orders", 1)[0]
+
+		l.want(state.StatusOK, later(target, "a", 0, l.at))
+		l.want(want, later(target, "a", 1, l.at))
+	}
+}

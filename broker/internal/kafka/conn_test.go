@@ -8,6 +8,7 @@ import (
 	"os"
 	"regexp"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -325,6 +326,37 @@ func TestStandbyIsNoBroker(t *testing.T) {
 			if p := a.Topics[0].Partitions[0]; len(a.Brokers) != 2 || len(p.Replicas) != 2 || p.Leader < 0 ||
 				strings.Contains(asText(a), standby.ID+".client") {
 				t.Errorf("%s: %s", n.ID, asText(a))
+			}
+		}
+	})
+}
+
+// TestRequestsBelowAtAndAboveTheirLimits uses the smallest node, which takes 2 MiB and 32,768 entries in a request.
+func TestRequestsBelowAtAndAboveTheirLimits(t *testing.T) {
+	withEntries := func(count int) []byte {
+		return kafkatest.Frame(&kmsg.DescribeGroupsRequest{Groups: make([]string, count)}, 1)
+	}
+	withBytes := func(size int) []byte {
+		q := &kmsg.DescribeGroupsRequest{Groups: slices.Repeat([]string{strings.Repeat("x", 30_000)}, size/30_000+1)}
+		excess := len(kafkatest.Frame(q, 1)) - 12 - size // the fixed part of the header does not count
+		q.Groups[0] = q.Groups[0][excess:]
+
+		return kafkatest.Frame(q, 1)
+	}
+
+	limits := session.DefaultLimits()
+	limits.MemoryBytes, limits.RecordBytes, limits.BatchBytes = 256<<20, 1<<20, 1<<20
+	inBubble(t, brokertest.Options{Limits: limits}, func(t *testing.T, c *brokertest.Cluster) {
+		for limit, request := range map[int]func(int) []byte{32_768: withEntries, 2 << 20: withBytes} {
+			for size := limit - 1; size <= limit+1; size++ {
+				k := kafkatest.Dial(t, c.Nodes["n1"], "a")
+				k.Conn.Write(request(size))
+
+				_, err := k.Conn.Read(make([]byte, 1))
+				if answered := err == nil; answered != (size <= limit) {
+					t.Errorf("size %d with a limit of %d: answered is %t, %v", size, limit, answered, err)
+				}
+				k.Conn.Close()
 			}
 		}
 	})
