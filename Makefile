@@ -28,6 +28,11 @@ SHARED := $(CHECK) $(FULL) race-long soak-long fuzz-long
 $(SHARED): export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath -gcflags=all=-dwarf=false -vet=off -count=1
 $(SHARED): export CGO_ENABLED := 0
 
+# Everything that users install, and every slower check, uses the toolchain that go.mod pins. The parts of `make check`
+# use whichever Go the environment selects.
+TOOLCHAIN := $(shell sed -n 's/^toolchain //p' go.mod)
+build release fix mutants $(FULL) $(NIGHTLY): export GOTOOLCHAIN := $(TOOLCHAIN)
+
 # TEST is go test, with a line for each test that was skipped.
 TEST := $(BIN)/report $(GO) test
 
@@ -116,9 +121,9 @@ errcheck: ## errors that the program drops; tools/errcheck.txt has the exception
 	$(GO) build -C tools -o $(CURDIR)/$(BIN)/ github.com/kisielk/errcheck
 	$(BIN)/errcheck -ignoretests -exclude tools/errcheck.txt $$($(GO) list ./... | grep -v /test/)
 
-vuln: ## skipped where the vulnerability database cannot be reached, unless VULN=required
-	$(GO) build -C tools -o $(CURDIR)/$(BIN)/ golang.org/x/vuln/cmd/govulncheck
-	@.ci/vuln $(BIN)/govulncheck
+vuln: ## known vulnerabilities in the program
+	$(GO) build -ldflags=-w -o $(BIN)/waxwing-symbols ./cmd/waxwing
+	@.ci/vuln $(BIN)/waxwing-symbols
 
 house: report ## the structure of the project, its comments and lines, and its types on other platforms
 	WAXWING_LANE=2 $(TEST) ./test/house

@@ -2,6 +2,8 @@ module github.com/waxwing-mq/waxwing
 
 go 1.26.6
 
+toolchain go1.27.3
+
 require (
 	filippo.io/age v1.4.0
 	github.com/HdrHistogram/hdrhistogram-go v1.4.0

@@ -21,7 +21,7 @@ jobs:
           persist-credentials: false
           fetch-depth: 0 # the upgrade test builds the previous release
       - run: make packages FOR=full
-      - run: make full VULN=required
+      - run: make full
   compose: # the container has no Docker engine
     runs-on: ubuntu-latest
     timeout-minutes: 30

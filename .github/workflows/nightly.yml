@@ -27,4 +27,4 @@ jobs:
           persist-credentials: false
           fetch-depth: 0 # the upgrade test builds the previous release
       - run: make packages FOR=nightly
-      - run: make nightly PARTS=${{ matrix.part }} VULN=required
+      - run: make nightly PARTS=${{ matrix.part }}

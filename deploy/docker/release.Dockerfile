@@ -1,7 +1,7 @@
 # A static binary on an empty file system. It pulls the Go image and compiles inside:
 #
 #   docker build -f deploy/docker/release.Dockerfile .
-FROM golang:1.26 AS build
+FROM golang:1.27.3 AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download

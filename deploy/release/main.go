@@ -84,21 +84,26 @@ func run(out, version string, platforms, libraries []string) error {
 	if err := cmp.Or(os.MkdirAll(out, 0o755), r.writeShare()); err != nil {
 		return err
 	}
-	for _, name := range libraries {
-		if err := r.writeLibrary(name); err != nil {
-			return err
-		}
-	}
+
+	// All programs are built and scanned first, so that a refused release leaves no file.
 	var binaries []binary
 	for _, platform := range platforms {
 		b, err := r.build(platform)
-		if err == nil {
-			err = errors.Join(r.writeArchive(b), r.writePackages(b), r.writeSBOM(b))
-		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", platform, err)
 		}
 		binaries = append(binaries, b)
+	}
+
+	for _, b := range binaries {
+		if err := errors.Join(r.writeArchive(b), r.writePackages(b), r.writeSBOM(b)); err != nil {
+			return fmt.Errorf("%s/%s: %w", b.os, b.arch, err)
+		}
+	}
+	for _, name := range libraries {
+		if err := r.writeLibrary(name); err != nil {
+			return err
+		}
 	}
 	if err := errors.Join(r.writeImage(binaries), r.writeChart()); err != nil {
 		return err
@@ -132,9 +137,30 @@ func (r *release) build(platform string) (binary, error) {
 	if err := cmp.Or(err, os.WriteFile(b.notices, notices(modules), 0o644)); err != nil {
 		return b, err
 	}
+
+	if err := r.scan(b); err != nil {
+		return b, err
+	}
+
 	_, err = r.goCommand(goos, arch, "build", "-ldflags=-s -w -buildid= -X main.version=v"+r.version, "-o", b.path,
 		"./cmd/waxwing")
 	return b, err
+}
+
+// scan fails if the program has a known vulnerability. It links a copy with the symbol table that the scanner needs.
+func (r *release) scan(b binary) error {
+	withSymbols := b.path + ".symbols"
+	if _, err := r.goCommand(b.os, b.arch, "build", "-ldflags=-w", "-o", withSymbols, "./cmd/waxwing"); err != nil {
+		return err
+	}
+
+	scanner := exec.Command(".ci/vuln", withSymbols)
+	scanner.Stdout, scanner.Stderr = os.Stderr, os.Stderr
+	if err := scanner.Run(); err != nil {
+		return fmt.Errorf("the program has not passed the scan for vulnerabilities; update what it names above: %w", err)
+	}
+
+	return nil
 }
 
 // share is the folder with man1 and completions.

@@ -163,3 +163,25 @@ func TestSetVersion(t *testing.T) {
 		}
 	}
 }
+
+// TestReleaseRefusesAnAdvisory gives the scanner a database with one advisory, about a function that every node calls.
+func TestReleaseRefusesAnAdvisory(t *testing.T) {
+	const advisory = `{"id": "GO-2000-0001", "modified": "2000-01-01T00:00:00Z", "database_specific": {}, "affected": [{
+		"package": {"name": "github.com/hashicorp/raft", "ecosystem": "Go"},
+		"ranges": [{"type": "SEMVER", "events": [{"introduced": "0"}]}],
+		"ecosystem_specific": {"imports": [{"path": "github.com/hashicorp/raft", "symbols": ["NewRaft"]}]}}]}`
+
+	database, out := t.TempDir(), t.TempDir()
+	if err := os.WriteFile(filepath.Join(database, "GO-2000-0001.json"), []byte(advisory), 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	said := shell(t, ".", fmt.Sprintf("! VULNDB=file://%s go run . -platforms %s -out %s", database, native, out))
+	if !strings.Contains(said, "GO-2000-0001") {
+		t.Errorf("the release has failed without naming the advisory:\n%s", said)
+	}
+
+	if left := shell(t, out, "ls"); left != "" {
+		t.Errorf("the refused release has left files:\n%s", left)
+	}
+}
