@@ -168,7 +168,7 @@ func TestT07Resumption(t *testing.T) {
 		roots(pki.RootsPEM())
 		s, client, node := open(), newResumingClient(t, cert), newResumingClient(t, pki.Broker("n2").TLS())
 		client.visitTwice(s)
-		if p, err := client.visit(s, identity.WebPort, "h2", false); err != nil || p.Principal != ordersID {
+		if p, err := client.visit(s, identity.WebPort, identity.ALPNHTTP, false); err != nil || p.Principal != ordersID {
 			t.Errorf("https: %q, %v", p.Principal, err)
 		}
 		if _, err := client.visit(s, identity.PeerPort, identity.ALPNPeer, false); err == nil {

@@ -35,7 +35,7 @@ func (s *Source) newConfig(n *snapshot, port Port, ticketKeys [][32]byte) *tls.C
 		Certificates:           []tls.Certificate{n.certificate()},
 		ClientAuth:             tls.RequireAndVerifyClientCert,
 		ClientCAs:              n.trust.roots,
-		NextProtos:             port.protocols(),
+		NextProtos:             port.served(),
 		SessionTicketsDisabled: port != ClientPort,
 		VerifyConnection:       func(cs tls.ConnectionState) error { return s.verify(port, cs) },
 	}
@@ -68,7 +68,7 @@ func (s *Source) refuse(port Port, cs tls.ConnectionState) error {
 		return &RefusedError{Reason: ReasonALPN,
 			Detail: fmt.Sprintf("the client did not offer a supported protocol (ALPN %q); this port speaks %v",
 				cs.NegotiatedProtocol,
-				port.protocols())}
+				port.served())}
 	}
 	_, err := s.examine(port, cs.PeerCertificates)
 	return err

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/internal/toolchain"
 )
 
 // Port is one of a node's ports.
@@ -46,6 +47,15 @@ func (s Port) protocols() []string {
 		return nil // Kafka clients send none
 	}
 	return []string{ALPNH2, ALPNHTTP}
+}
+
+// served are the ALPN protocols that a node offers on a port.
+func (s Port) served() []string {
+	if s == WebPort && !toolchain.ServesHTTP2() {
+		return []string{ALPNHTTP}
+	}
+
+	return s.protocols()
 }
 
 // speaks reports whether a port accepts a negotiated protocol. On the HTTPS port, none means HTTP/1.1.

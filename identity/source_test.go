@@ -103,7 +103,7 @@ func TestT14T15Roles(t *testing.T) {
 	} {
 		config := c.config.Clone()
 		config.NextProtos = map[identity.Port][]string{identity.ClientPort: {identity.ALPNClient},
-			identity.PeerPort: {identity.ALPNPeer}, identity.WebPort: {"h2"}}[c.port]
+			identity.PeerPort: {identity.ALPNPeer}, identity.WebPort: {identity.ALPNHTTP}}[c.port]
 		m := runHandshake(source.ServerConfig(c.port), config)
 		if (m.serverErr != nil) != c.inTLS {
 			t.Errorf("%s: handshake: %v", name, m.serverErr)

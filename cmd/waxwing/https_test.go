@@ -85,7 +85,7 @@ func TestT14T15HTTPS(t *testing.T) {
 			}
 		}
 	}
-	s.refusesStrangers(s.process().Ready.HTTPS, "h2", nil)
+	s.refusesStrangers(s.process().Ready.HTTPS, identity.ALPNHTTP, nil)
 	s.refusesStrangers(s.process().Ready.Peer, identity.ALPNPeer, nil)
 	s.refusesStrangers(s.process().Ready.Peer, identity.ALPNPeer, s.certificate("orders")) // of the same CA
 }
@@ -147,7 +147,7 @@ func TestRefusalsAreLogged(t *testing.T) {
 	s.issue(ca.Request{Name: "stranger"})
 	for what, port := range map[string]struct{ message, address, alpn string }{
 		"client": {`"msg":"handshake refused","remote"`, s.process().Ready.Client, identity.ALPNClient},
-		"https":  {`"msg":"handshake refused","listener":"https"`, s.process().Ready.HTTPS, "h2"},
+		"https":  {`"msg":"handshake refused","listener":"https"`, s.process().Ready.HTTPS, identity.ALPNHTTP},
 	} {
 		for reason, try := range map[string]func() error{
 			"untrusted": func() error {

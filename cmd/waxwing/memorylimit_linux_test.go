@@ -29,6 +29,7 @@ import (
 	"github.com/waxwing-mq/waxwing/test/lane"
 	"github.com/waxwing-mq/waxwing/test/processtest"
 	"github.com/waxwing-mq/waxwing/test/recordbatchtest"
+	"github.com/waxwing-mq/waxwing/test/webtest"
 )
 
 // smallestMemory reads the least memory of a node from the sizing table.
@@ -462,6 +463,7 @@ func TestDeadLettersFitMemory(t *testing.T) {
 // TestStalledRequestsFitMemory: 50 HTTP/2 connections open 32 requests each, with many headers. They never finish a
 // body, and take no answer. The node survives, and serves another identity.
 func TestStalledRequestsFitMemory(t *testing.T) {
+	webtest.NeedHTTP2(t)
 	lane.Need(t, 2, "O-07")
 	const policy = `bindings:
   - {identity: spiffe://test.example/client/admin, allow: [{verbs: [observe]}, {verbs: [manage], topics: [">"]}]}

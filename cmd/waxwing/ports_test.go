@@ -44,7 +44,7 @@ func TestT03EveryPort(t *testing.T) {
 	var wg sync.WaitGroup
 	for port, at := range map[string]struct{ address, alpn string }{
 		"client": {ready.Client, identity.ALPNClient}, "peer": {ready.Peer, identity.ALPNPeer}, "https": {ready.HTTPS,
-			"h2"}, "kafka": {ready.Kafka, "kafka"},
+			identity.ALPNHTTP}, "kafka": {ready.Kafka, "kafka"},
 	} {
 		for name, hello := range map[string]string{
 			"plain HTTP":        "GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n",

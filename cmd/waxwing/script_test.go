@@ -13,6 +13,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/internal/toolchain"
 	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
@@ -33,6 +34,12 @@ func TestScripts(t *testing.T) {
 			e.Setenv("GORACE", raceNoSleep)
 			e.Values[brokerKey{}] = newBrokerProcess(t)
 			return nil
+		},
+		Condition: func(name string) (bool, error) {
+			if name != "http2" {
+				return false, fmt.Errorf("unknown condition %q", name)
+			}
+			return toolchain.ServesHTTP2(), nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
 			"broker":      scriptBroker,

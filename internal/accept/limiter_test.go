@@ -40,7 +40,7 @@ func TestFloodKeepsNoOtherHostOut(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				pki, l := identitytest.New(t), accept.NewLimiter(limits[0], limits[1])
-				source, conf := pki.Source("n1"), pki.ClientConfig(pki.Client("c"), identity.ALPNH2)
+				source, conf := pki.Source("n1"), pki.ClientConfig(pki.Client("c"), identity.ALPNHTTP)
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
 				var served, refused atomic.Int64

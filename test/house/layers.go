@@ -99,6 +99,7 @@ var components = []component{
 	{"internal/principal", -1},
 	{"internal/rows", -1},
 	{"internal/tick", -1},
+	{"internal/toolchain", -1},
 	{"internal/units", -1},
 	{"internal/accept", 1.5},
 	{"internal/background", -0.5},

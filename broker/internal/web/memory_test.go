@@ -48,6 +48,7 @@ func TestRightComesBeforeTheBody(t *testing.T) {
 // TestOpenRequestsCountAgainstTheirIdentity: also without a memory limit, and also if the handler has only its answer
 // left to send.
 func TestOpenRequestsCountAgainstTheirIdentity(t *testing.T) {
+	webtest.NeedHTTP2(t)
 	o := brokertest.Options{Change: func(o *node.Options) {
 		o.Limits = node.DefaultLimits()
 		o.Limits.InFlightBytes, o.Limits.WindowBytes = 1<<20, 1<<20

@@ -17,6 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/toolchain"
 )
 
 // Limits of one request. The server closes the connection of a client that exceeds them.
@@ -72,7 +73,13 @@ func New(o Options) *Server {
 	s.router = s.routes()
 	s.admit = session.AdmitWhileStarting(o.Identity, o.Limits, o.Logger, o.Audit)
 	s.sessionless.counts, s.refusedBytes.counts = map[identity.Principal]int{}, map[identity.Principal]int{}
+
+	protocols := new(http.Protocols)
+	protocols.SetHTTP1(true)
+	protocols.SetHTTP2(toolchain.ServesHTTP2())
+
 	s.http = &http.Server{
+		Protocols:         protocols,
 		Handler:           http.HandlerFunc(s.handle),
 		ReadHeaderTimeout: headerTimeout,
 		IdleTimeout:       idleTimeout,

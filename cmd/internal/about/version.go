@@ -9,6 +9,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/internal/toolchain"
 )
 
 func NewVersionCommand(a *cli.App) *cobra.Command {
@@ -23,8 +24,13 @@ func NewVersionCommand(a *cli.App) *cobra.Command {
 					}
 				}
 			}
+
+			if !toolchain.ServesHTTP2() {
+				v["warning"] = toolchain.NoHTTP2Reason()
+			}
+
 			t := &cli.Table{}
-			for _, k := range []string{"version", "commit", "go", "platform", "cluster_version_max"} {
+			for _, k := range []string{"version", "commit", "go", "platform", "cluster_version_max", "warning"} {
 				if v[k] != "" {
 					t.Add(k, v[k])
 				}

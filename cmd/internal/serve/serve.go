@@ -20,6 +20,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/config"
 	"github.com/waxwing-mq/waxwing/internal/launch"
 	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/internal/toolchain"
 )
 
 func NewCommand(a *cli.App) *cobra.Command {
@@ -89,6 +90,11 @@ func Run(ctx context.Context, a *cli.App, c *config.Config, reread func() (*conf
 	fail := FailStop(a, log)
 	stdlog.SetFlags(0)
 	stdlog.SetOutput(stdLogWriter{log, fail})
+
+	if !toolchain.ServesHTTP2() {
+		log.Warn(toolchain.NoHTTP2Reason())
+	}
+
 	o := NodeOptions(a.Version, c, log, fail)
 	o.Limits.MemoryBytes = limitMemory(c.Limits.MemoryBytes, a.Env, log)
 	if o.Issuer, err = c.Issuer(nil); err != nil {
