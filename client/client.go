@@ -45,6 +45,11 @@ type Client struct {
 	stop context.CancelFunc // ends the loops
 	wg   sync.WaitGroup     // the loops
 
+	failuresMu sync.Mutex // taken after all other locks
+	// Guarded by failuresMu. These are the failures that nobody has seen.
+	failedRecords     failureSet
+	failedSettlements failureSet
+
 	mu sync.Mutex
 	// Guarded by mu.
 	sess          *session      // nil while disconnected
@@ -373,9 +378,15 @@ func (c *Client) ConnectionState() (tls.ConnectionState, bool) {
 // Close publishes buffered records and waits for the answers until ctx ends. Then it closes subscriptions and
 // connection, and waits for every goroutine of the client. Unanswered records end with ErrClosed, as
 // *UnknownOutcomeError if they were sent. Close may be called more than once.
+//
+// Close returns an error if a record of PublishAsync or a settlement has failed, however long ago, and no call has
+// returned that failure.
 func (c *Client) Close(ctx context.Context) error {
+	reportRecords := c.beginReport(&c.failedRecords)
+	reportSettlements := c.beginReport(&c.failedSettlements)
+
 	c.producer.refuseNew()
-	err := c.producer.flush(ctx)
+	err := c.producer.awaitOutcomes(ctx)
 
 	c.mu.Lock()
 	first := !c.closed
@@ -397,7 +408,12 @@ func (c *Client) Close(ctx context.Context) error {
 	}
 	c.stop()
 	c.wg.Wait()
-	if err != nil && first {
+
+	if !first {
+		err = nil
+	}
+	err = errors.Join(err, reportRecords(), reportSettlements())
+	if err != nil {
 		return fmt.Errorf("close: %w", err)
 	}
 	return nil

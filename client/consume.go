@@ -23,14 +23,16 @@ const (
 // Consume continues (ConsumeOptions.OnError). If that was its last delivery, the dead record keeps the text of the
 // error. fn may take as long as it needs: the record stays with this member meanwhile. If it is lost nevertheless, the
 // context of fn ends with the cause ErrLeaseLost (see Delivery.KeepAliveContext), and an error of fn does not count.
-// An acknowledgement that did not count is logged (Options.Logger).
+// An acknowledgement that did not count is logged (Options.Logger). The acknowledgement does not wait for records of
+// PublishAsync: fn must return the error of Flush, called with its context.
 //
 // To stop, end ctx. The context of fn has the values of ctx, and ends ConsumeOptions.Grace later. If fn fails after the
 // end of ctx, or ignores the end of its own context for a second, or Client.Close is called meanwhile, the record
 // returns to the group and this delivery does not count. Neither do the records that fn never got.
 //
 // Consume returns with the error of ctx, with an error that ends the membership, or with nil after Client.Close. It
-// first waits for all calls of fn, and then up to 5 s until their acknowledgements are durable.
+// first waits for all calls of fn, and then up to 5 s until their acknowledgements are durable. If they are not,
+// Client.Close returns an error.
 func (c *Client) Consume(ctx context.Context, group string, o ConsumeOptions,
 	fn func(context.Context, *Delivery) error) error {
 	setDefault(&o.Concurrency, 1)
@@ -57,6 +59,7 @@ func (c *Client) Consume(ctx context.Context, group string, o ConsumeOptions,
 	}
 	w.run(ctx, working)
 	others.Wait()
+	k.markEndSeen(w.err)
 	return w.err
 }
 
@@ -91,7 +94,7 @@ func (w *workers) run(ctx, working context.Context) {
 func (w *workers) handle(ctx, working context.Context, d *Delivery) error {
 	work, stop := d.keepAlive(working, true)
 	defer stop() // also after a panic, which is a failed delivery
-	switch err := w.fn(work, d); {
+	switch err := w.fn(withHandlerScope(work), d); {
 	case err == nil:
 		d.settle(d.item(protocol.SettleAck), func(err error) {
 			if errors.Is(err, ErrStaleDelivery) {

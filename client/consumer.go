@@ -59,6 +59,8 @@ type Consumer struct {
 	opened chan struct{} // closed when the first CONSUME is accepted or the consumer ends
 	wake   chan struct{} // closed and replaced when queue or err changed; guarded by mu
 
+	failures failureSet // of settlements; guarded by Client.failuresMu
+
 	mu sync.Mutex
 	// Guarded by mu.
 	sess       *session // where it is a member, or asks to be one; nil = nowhere
@@ -77,6 +79,8 @@ type Consumer struct {
 	resetCount int        // how often the held records were dropped because of a reset
 	waiting    []settling // not sent
 	inFlight   int        // SETTLE frames without an answer
+	toReport   int        // those of them with a settlement that needsReport
+	unanswered error      // not nil if the consumer has ended without the answer to such a settlement
 	err        error
 	refused    error
 }
@@ -92,7 +96,7 @@ func (c *Client) openConsumer(ctx context.Context, group string, window, slots i
 		return nil, err
 	}
 	k := &Consumer{client: c, group: group, window: window, slots: slots, opened: make(chan struct{}),
-		wake: make(chan struct{})}
+		wake: make(chan struct{}), failures: failureSet{parent: &c.failedSettlements}}
 	rand.Read(k.member[:])
 	if _, err := c.register(k, &k.id); err != nil {
 		return nil, fmt.Errorf("%s: %w", k.where(), err)
@@ -253,16 +257,19 @@ func (k *Consumer) wakeLocked() {
 
 // Close ends the membership. Records that are held but not settled are delivered to other members. Records that Next or
 // Fetch never returned do not count as delivered. Close waits for settlements in flight, at most
-// Options.RequestTimeout.
+// Options.RequestTimeout. It returns an error if one has failed and Flush has not said so.
 func (k *Consumer) Close() error {
 	ctx, cancel := k.client.bounded(context.Background())
 	defer cancel()
-	return k.closeWithin(ctx)
+
+	report := k.client.beginReport(&k.failures)
+	err := k.closeWithin(ctx)
+	return errors.Join(err, report())
 }
 
-// closeWithin is Close with a limit: it waits until ctx ends.
+// closeWithin ends the membership, and waits for answers until ctx ends. The caller reports failed settlements.
 func (k *Consumer) closeWithin(ctx context.Context) error {
-	err := k.Flush(ctx)
+	err := k.awaitAnswers(ctx)
 	if s, bye := k.finish(ErrClosed); s != nil {
 		_, _ = s.ask(ctx, bye)
 	}
@@ -270,8 +277,27 @@ func (k *Consumer) closeWithin(ctx context.Context) error {
 	return err
 }
 
-// Flush waits until every settlement has its answer. Acknowledged records are then durable on a majority.
+// Flush waits until every settlement has its answer. If it returns nil, the acknowledgements are durable on a majority,
+// except those that came after their lease had ended: only AckSync reports these.
+//
+// It returns an error if the broker has refused an Ack or a Nack since the last Flush. If the consumer has ended and
+// one stayed unanswered, every call returns an *UnknownOutcomeError.
 func (k *Consumer) Flush(ctx context.Context) error {
+	report := k.client.beginReport(&k.failures)
+	if err := k.awaitAnswers(ctx); err != nil {
+		return err
+	}
+	if err := report(); err != nil {
+		return err
+	}
+
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.unanswered
+}
+
+// awaitAnswers waits until every settlement has its answer, or the consumer has ended.
+func (k *Consumer) awaitAnswers(ctx context.Context) error {
 	for {
 		k.mu.Lock()
 		idle, wake := k.err != nil || len(k.waiting) == 0 && k.inFlight == 0, k.wake
@@ -304,6 +330,10 @@ func (k *Consumer) finish(err error) (*session, *protocol.Unsubscribe) {
 	}
 	k.err = err
 	s, waiting := k.sess, k.waiting
+	if k.toReport > 0 || slices.ContainsFunc(waiting, settling.needsReport) {
+		k.leaveUnansweredLocked()
+		k.addFailure(k.unanswered)
+	}
 	k.dropQueueLocked(0)
 	for d := range k.alive.records {
 		if d.handled && err == ErrClosed {

@@ -22,6 +22,7 @@ type Delivery struct {
 	// Guarded by consumer.mu.
 	state   deliveryState
 	handled bool // by Consume
+	settled bool // by the program, so that a further settlement means nothing
 }
 
 type deliveryState uint8
@@ -92,7 +93,7 @@ func (d *Delivery) wait(ctx context.Context, item protocol.Settlement) error {
 	ctx, cancel := d.consumer.client.bounded(ctx)
 	defer cancel()
 	answer := make(chan error, 1)
-	d.settle(item, func(err error) { answer <- err })
+	d.submit(settling{resetCount: d.resetCount, item: item, awaited: true, done: func(err error) { answer <- err }})
 	select {
 	case err := <-answer:
 		return err

@@ -96,6 +96,7 @@ func (p *producer) adopt(s *session, f *firstRecord) {
 	p.activateLocked(t)
 	b, q := p.newBatchLocked(t.name, batch.MaxRecordLen(&f.record)), t.parts[partition]
 	f.future = b.add(0, &f.record)
+	f.future.assign(p.client.scopeOf(f.dialing))
 	q.push(b)
 	s.pubs[id] = []*pubBatch{q.pop()}
 	p.used, p.sent = b.bytes(), 1

@@ -53,6 +53,9 @@
 // stored (an Ack), not stored (DeniedError, RejectedError, or an error that matches ErrTimeout or ErrClosed), or
 // unknown (UnknownOutcomeError).
 //
+// No failure of PublishAsync is dropped. [Future.Wait] or [Client.Flush] returns it, and otherwise [Client.Close]. With
+// the context of a handler, Flush reports only the records of that run of the handler.
+//
 // PublishAtomic stores records of several topics together or not at all. With ExpectOffset a record is stored only if
 // nobody else has written to the partition. Schedule publishes a record later. Publishing creates a missing topic if
 // the policy says so, unless Options.DisableAutoCreate is set.

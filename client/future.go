@@ -11,8 +11,12 @@ import (
 // Future is the pending result of one PublishAsync. Futures of one partition are completed in the order of its records.
 type Future struct {
 	batch *pubBatch
-	part  uint32 // of the batch
 	index uint32 // position in the part
+	part  uint16 // of the batch
+
+	// Guarded by Client.failuresMu once the batch is done. Both are false unless it is a record of PublishAsync.
+	unseen        bool // Wait has not returned its failure
+	unseenInScope bool // Wait has not returned its failure in the scope that published it
 }
 
 // Done is closed when the outcome is known; Wait then returns at once.
@@ -23,22 +27,27 @@ func (f *Future) Done() <-chan struct{} { return f.batch.done.channel() }
 // record is still in flight; Wait may be called again.
 func (f *Future) Wait(ctx context.Context) (Ack, error) {
 	b := f.batch
-	if b.done.completed() {
-		return f.outcome()
+	if !b.done.completed() {
+		select {
+		case <-b.done.channel():
+		case <-ctx.Done():
+			return Ack{}, b.unknownOutcome(errors.Join(ended(ctx), b.lastError()))
+		}
 	}
-	select {
-	case <-b.done.channel():
-		return f.outcome()
-	case <-ctx.Done():
-		return Ack{}, b.unknownOutcome(errors.Join(ended(ctx), b.lastError()))
+
+	if b.err != nil {
+		f.markSeen(ctx)
 	}
+	return f.outcome()
 }
 
 // failed returns a future that has already failed.
-func failed(topicName string, err error) *Future {
-	b := &pubBatch{parts: []protocol.PublishBatch{{Topic: topicName}}, err: err}
-	b.done.complete()
-	return &Future{batch: b}
+func (p *producer) failed(topicName string, err error, scope *failureSet) *Future {
+	b := &pubBatch{producer: p, parts: []protocol.PublishBatch{{Topic: topicName}}, err: err}
+	f := &Future{batch: b}
+	f.assign(scope)
+	b.complete()
+	return f
 }
 
 // outcome returns the record's result. The batch must be done.

@@ -81,7 +81,7 @@ func (k *Consumer) extendAllLocked() {
 	}
 	for d := range k.alive.records {
 		if d.state == started {
-			k.queueLocked(&settling{d.resetCount, d.item(protocol.SettleExtend), nil})
+			k.queueLocked(&settling{resetCount: d.resetCount, item: d.item(protocol.SettleExtend)})
 			k.expectLocked(max(k.ackWait-k.ackWait/keepAliveParts, protocol.RejoinTime))
 		}
 	}

@@ -80,7 +80,8 @@ func (p *producer) queues(yield func(*batchQueue) bool) {
 }
 
 // add copies the record into the open batch of its partition. It waits only for room in the window.
-func (p *producer) add(ctx context.Context, name string, r *batch.Record, opt PublishOption) (*Future, error) {
+func (p *producer) add(ctx context.Context, name string, r *batch.Record, opt PublishOption,
+	scope *failureSet) (*Future, error) {
 	n := batch.MaxRecordLen(r)
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -113,6 +114,7 @@ func (p *producer) add(ctx context.Context, name string, r *batch.Record, opt Pu
 	p.single = p.used == 0
 	before := b.bytes()
 	f := b.add(0, r)
+	f.assign(scope)
 	p.used += b.bytes() - before
 	if b.queue != nil && !(alone && p.writeAloneLocked(b.queue)) {
 		p.gathered += n
@@ -318,20 +320,20 @@ func (p *producer) failAll(err error) {
 	p.wakeAllLocked()
 }
 
-// flush waits for every record that was added before.
-func (p *producer) flush(ctx context.Context) error {
-	var first error
+// awaitOutcomes waits until every record that was added before is stored or has failed.
+func (p *producer) awaitOutcomes(ctx context.Context) error {
 	for _, b := range p.unresolved() {
 		select {
 		case <-b.done.channel():
 		case <-ctx.Done():
 			return ended(ctx)
 		}
-		if first == nil {
-			first = b.err
-		}
 	}
-	return first
+
+	// Batches that were merged into these complete a moment later, under the same lock.
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return nil
 }
 
 // unresolved returns all batches without an outcome.

@@ -29,11 +29,12 @@ type pubBatch struct {
 	// Written before done completes, read after.
 	stored []protocol.PublishedBatch // one for each part
 	err    error
+	scopes []scopeRange // of the records of PublishAsync, in order
 
 	// Guarded by producer.mu.
 	parts    []protocol.PublishBatch
 	schedule *protocol.Schedule // when the one record is due; nil = at once
-	producer *producer          // nil in a failed future; never changes
+	producer *producer          // never changes
 	queue    *batchQueue        // nil while its topic is not resolved
 	merged   []*pubBatch        // batches whose records were moved into this one
 	futures  []Future
@@ -49,12 +50,14 @@ type pubBatch struct {
 	onePart    [1]protocol.PublishBatch
 	oneStored  [1]protocol.PublishedBatch
 	twoFutures [2]Future
+	oneScope   [1]scopeRange
 }
 
 // newBatchLocked returns an empty batch of one part, with room for n bytes.
 func (p *producer) newBatchLocked(topicName string, n int) *pubBatch {
 	b := &pubBatch{producer: p, born: time.Now()}
 	b.parts, b.stored, b.futures = b.onePart[:], b.oneStored[:0], b.twoFutures[:0]
+	b.scopes = b.oneScope[:0]
 	b.parts[0].Topic, b.parts[0].Records = topicName, p.blobLocked(n)
 	return b
 }
@@ -67,7 +70,7 @@ func (b *pubBatch) add(part int, r *batch.Record) *Future {
 		// existing futures keep the full slab alive
 		b.futures = make([]Future, 0, min(futuresPerSlab, max(1, int(p.Count))))
 	}
-	b.futures = append(b.futures, Future{batch: b, part: uint32(part), index: p.Count})
+	b.futures = append(b.futures, Future{batch: b, part: uint16(part), index: p.Count})
 	p.Count++
 	return &b.futures[len(b.futures)-1]
 }
@@ -108,9 +111,6 @@ func (b *pubBatch) unknownOutcome(err error) error {
 
 // lastError is why the latest attempt failed, nil if none did.
 func (b *pubBatch) lastError() error {
-	if b.producer == nil {
-		return nil
-	}
 	mu := &b.producer.mu
 	mu.Lock()
 	defer mu.Unlock()

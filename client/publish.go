@@ -24,37 +24,63 @@ func (c *Client) Publish(ctx context.Context, topicName string, r Record, opts .
 		}
 		return acks[0], nil
 	}
-	return c.PublishAsync(ctx, topicName, r, opts...).Wait(ctx)
+
+	f, err := c.enqueue(ctx, topicName, r, opts, nil)
+	if err != nil {
+		return Ack{}, err
+	}
+	return f.Wait(ctx)
 }
 
 // PublishAsync queues a record and returns without waiting for the broker, so that many are sent together. It waits
-// only while Options.WindowBytes of records are unacknowledged; ctx bounds that wait and nothing else. A new topic is
+// only while Options.WindowBytes of records are unacknowledged; ctx bounds that wait and no later one. A new topic is
 // looked up in the background. The record's slices may be reused at once.
 //
-// Wait for every future or call Flush, because errors are reported there. Records of one partition are stored in the
-// order of the calls.
+// Wait for every future or call Flush, because errors are reported there. Close reports those that nobody has seen. In
+// a handler, pass the handler's context to all three of PublishAsync, Wait and Flush. Records of one partition are
+// stored in the order of the calls.
 func (c *Client) PublishAsync(ctx context.Context, topicName string, r Record, opts ...PublishOption) *Future {
-	if err := checkContext(ctx, "publish", topicName); err != nil {
-		return failed(topicName, err)
-	}
-	opt := optionsOf(opts)
-	if opt.atomic() {
-		return failed(topicName,
-			&RejectedError{Op: "publish", Resource: topicName, Code: protocol.CodeInvalid,
-				Text: "ExpectOffset and ExpectIncarnation need Publish and PublishAtomic; nothing was sent"})
-	}
-	rec := batch.Record(r)
-	f, err := c.producer.add(ctx, topicName, &rec, opt)
+	scope := c.scopeOf(ctx)
+	f, err := c.enqueue(ctx, topicName, r, opts, scope)
 	if err != nil {
-		return failed(topicName, err)
+		return c.producer.failed(topicName, err, scope)
 	}
 	return f
 }
 
-// Flush waits until every record that was published before has its outcome, and
-// returns the first error among those that had none yet.
+// enqueue gives a record to the producer. The scope is nil if the caller waits for the outcome.
+func (c *Client) enqueue(ctx context.Context, topicName string, r Record, opts []PublishOption,
+	scope *failureSet) (*Future, error) {
+	if err := checkContext(ctx, "publish", topicName); err != nil {
+		return nil, err
+	}
+	opt := optionsOf(opts)
+	if opt.atomic() {
+		return nil, &RejectedError{Op: "publish", Resource: topicName, Code: protocol.CodeInvalid,
+			Text: "ExpectOffset and ExpectIncarnation need Publish and PublishAtomic; nothing was sent"}
+	}
+
+	rec := batch.Record(r)
+	return c.producer.add(ctx, topicName, &rec, opt, scope)
+}
+
+// Flush waits until every record that was published before has its outcome. It returns nil only if each earlier record
+// of PublishAsync in its scope is stored, or Future.Wait or Flush has already returned the failure in that scope.
+//
+// If ctx is or derives from the context of a handler of Consume or Respond, the scope is that run of the handler: the
+// records that were published with such a context. Otherwise the scope is the whole client. A handler still gets its
+// failures after a Flush of the whole client has returned them.
+//
+// One error stands for all failures, and is an *UnknownOutcomeError if one of them is. Concurrent calls in one scope
+// all return an error.
 func (c *Client) Flush(ctx context.Context) error {
-	if err := c.producer.flush(ctx); err != nil {
+	report := c.beginReport(c.scopeOf(ctx))
+	err := c.producer.awaitOutcomes(ctx)
+	if err == nil {
+		err = report()
+	}
+
+	if err != nil {
 		return fmt.Errorf("flush: %w", err)
 	}
 	return nil

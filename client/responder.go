@@ -185,7 +185,7 @@ func (r *Responder) answer(ctx context.Context, s *session, number uint64, call 
 	var err error
 	select {
 	case r.slots <- struct{}{}:
-		record, err = r.handle(ctx, call)
+		record, err = r.handle(withHandlerScope(ctx), call)
 		<-r.slots
 	case <-ctx.Done():
 		err = ctx.Err()

@@ -1,6 +1,8 @@
 package client
 
 import (
+	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -11,6 +13,13 @@ type settling struct {
 	resetCount int // of the delivery
 	item       protocol.Settlement
 	done       func(error) // nil if nobody waits
+	awaited    bool        // a call of the program returns the outcome
+}
+
+// needsReport says whether Flush or Close must report it if the settlement fails. A lost extension or release undoes
+// no work.
+func (w settling) needsReport() bool {
+	return !w.awaited && w.item.Op != protocol.SettleExtend && w.item.Op != protocol.SettleRelease
 }
 
 // Limits on settlements sent at once.
@@ -28,9 +37,21 @@ func (w *settling) complete(err error) {
 
 // settle queues a settlement of a record. done may be nil.
 func (d *Delivery) settle(item protocol.Settlement, done func(error)) {
-	k, w := d.consumer, settling{d.resetCount, item, done}
+	d.submit(settling{resetCount: d.resetCount, item: item, done: done})
+}
+
+func (d *Delivery) submit(w settling) {
+	k, item := d.consumer, w.item
 	k.mu.Lock()
 	err, stale := k.err, d.resetCount != k.resetCount
+	if err != nil && w.needsReport() && !d.settled && !d.handled { // Consume gives its records back when it ends
+		k.leaveUnansweredLocked()
+		if err != ErrClosed { // after Close the program knows that its records have returned, so only Flush fails
+			k.addFailure(k.unanswered)
+		}
+	}
+	d.settled = d.settled || item.Op != protocol.SettleExtend
+
 	switch {
 	case item.Op == protocol.SettleRelease && d.state != started: // it may have come again, with the same number
 		stale = true
@@ -116,8 +137,38 @@ func (k *Consumer) nextFrameLocked() []settling {
 	if k.waiting = k.waiting[n:]; len(k.waiting) == 0 {
 		k.waiting = nil
 	}
-	k.inFlight++
+	k.countInFlightLocked(sent, +1)
 	return sent
+}
+
+func (k *Consumer) countInFlightLocked(frame []settling, by int) {
+	k.inFlight += by
+	if slices.ContainsFunc(frame, settling.needsReport) {
+		k.toReport += by
+	}
+}
+
+// leaveUnansweredLocked notes that a settlement will get no answer, because the consumer has ended.
+func (k *Consumer) leaveUnansweredLocked() {
+	k.unanswered = &UnknownOutcomeError{Op: "settle", Resource: k.group,
+		Err: fmt.Errorf("settlements without an answer, whose records may be delivered again: %w", k.err)}
+}
+
+func (k *Consumer) addFailure(err error) {
+	k.client.failuresMu.Lock()
+	defer k.client.failuresMu.Unlock()
+	k.failures.add(err, 1)
+}
+
+// markEndSeen is called with the error of Consume. If that says why the membership has ended, it also stands for the
+// settlements that were lost with it.
+func (k *Consumer) markEndSeen(err error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.err != nil && errors.Is(err, k.err) {
+		report := k.client.beginReport(&k.failures)
+		_ = report()
+	}
 }
 
 // onSettled handles an answer. Settlements that the broker may not have got are sent again, which is harmless.
@@ -139,7 +190,7 @@ func (k *Consumer) onSettled(s *session, sent []settling, m protocol.Message, er
 		}
 	}
 	stale := k.staleOf(m)
-	k.forgetSettled(sent, stale)
+	k.forgetSettled(sent, stale, err)
 	number := uint64(0)
 	for i := range sent {
 		w := &sent[i]
@@ -156,7 +207,7 @@ func (k *Consumer) onSettled(s *session, sent []settling, m protocol.Message, er
 // sendAgain puts settlements back to the front of the queue, until the consumer is a member again.
 func (k *Consumer) sendAgain(s *session, sent []settling) {
 	k.mu.Lock()
-	k.inFlight--
+	k.countInFlightLocked(sent, -1)
 	end, old := k.err, 0
 	for old < len(sent) && sent[old].resetCount != k.resetCount { // the group was reset since; they are in front
 		old++
@@ -180,12 +231,17 @@ func (k *Consumer) sendAgain(s *session, sent []settling) {
 	}
 }
 
-// forgetSettled forgets the records that are settled, and those whose lease could not be extended.
-func (k *Consumer) forgetSettled(sent []settling, stale map[uint64]bool) {
+// forgetSettled forgets the records that are settled, and those whose lease could not be extended. refusal is
+// nil unless the broker has refused the frame.
+func (k *Consumer) forgetSettled(sent []settling, stale map[uint64]bool, refusal error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.inFlight--
+	k.countInFlightLocked(sent, -1)
 	k.confirmedLocked()
+	if refusal != nil && k.err == nil && slices.ContainsFunc(sent, settling.needsReport) {
+		k.addFailure(refusal)
+	}
+
 	number := uint64(0)
 	for i := range sent {
 		item := &sent[i].item

@@ -69,14 +69,14 @@ func (b *pubBatch) merge(other *pubBatch) {
 
 // completeWithMerged completes the futures of b, and of the batches that were merged into it.
 func (b *pubBatch) completeWithMerged() {
-	b.done.complete()
+	b.complete()
 	for _, other := range b.merged {
 		if other.err = b.err; b.err == nil {
 			stored := b.stored[0]
 			stored.Offset += other.stored[0].Offset
 			other.stored[0] = stored
 		}
-		other.done.complete()
+		other.complete()
 	}
 	b.merged = nil
 }

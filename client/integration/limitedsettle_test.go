@@ -45,6 +45,10 @@ func TestLimitedSettlement(t *testing.T) {
 			took > 11*time.Second {
 			t.Errorf("record %d came after %v, delivery %d", again.Offset, took, again.Attempt)
 		}
+		again.Nack()
+		wantRejected(t, "Flush after a Nack that there is no room for", k.Flush(t.Context()))
+		again = nextSoon(t, k)
+
 		for r, err := range c.Groups().PeekDeadRecords(t.Context(), "billing") {
 			if err != nil {
 				t.Fatal(err)

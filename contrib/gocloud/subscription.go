@@ -3,6 +3,7 @@ package waxwinggocloud
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync/atomic"
@@ -13,6 +14,7 @@ import (
 	"gocloud.dev/pubsub/driver"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // SubscriptionOptions change how messages are received.
@@ -90,7 +92,14 @@ func (s *subscription) settle(ctx context.Context, ids []driver.AckID, how func(
 	for _, id := range ids {
 		how(id.(*client.Delivery))
 	}
-	return s.consumer.Load().Flush(ctx)
+
+	err := s.consumer.Load().Flush(ctx)
+	if rejected, ok := errors.AsType[*client.RejectedError](err); ok && rejected.Code == protocol.CodeLimit {
+		// The group has no room for a dead record, and delivers it again. An error would end the subscription for good.
+		// The client has reported it as a LimitedEvent.
+		return nil
+	}
+	return err
 }
 
 func (*subscription) CanNack() bool { return true }

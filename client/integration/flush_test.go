@@ -1,0 +1,215 @@
+package integration
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"runtime"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/client"
+)
+
+// tooLarge is a record that the broker refuses for the topic "small".
+var tooLarge = client.Record{Body: make([]byte, 2000)}
+
+// withSmallTopic runs a test with the topic "small", and with the group "billing", which has 16 records.
+func withSmallTopic(t *testing.T, test func(t *testing.T, c *client.Client)) {
+	synctest.Test(t, func(t *testing.T) {
+		_, c := memoryNode(t)
+		_, err := c.Topics().Create(t.Context(), "small", client.TopicSpec{MaxMessageBytes: 1000})
+		check(t, err)
+
+		publishMany(t, c, 16)
+		_, err = c.Groups().Create(t.Context(), "billing", client.GroupSpec{Topics: []string{"orders"}}, client.Earliest())
+		check(t, err)
+		test(t, c)
+	})
+}
+
+func wantRejected(t *testing.T, call string, err error) {
+	t.Helper()
+	if _, ok := errors.AsType[*client.RejectedError](err); !ok {
+		t.Errorf("%s returned %v, want a RejectedError", call, err)
+	}
+}
+
+func TestFlushAndCloseReportEarlierFailures(t *testing.T) {
+	withSmallTopic(t, func(t *testing.T, c *client.Client) {
+		ctx := t.Context()
+		failHundred := func(topic string, seen int) {
+			var futures []*client.Future
+			for i := range 100 { // With different keys, the records of a new topic are merged later.
+				futures = append(futures, c.PublishAsync(ctx, topic, client.Record{Key: body(i), Body: tooLarge.Body}))
+			}
+			for i := range 2 * seen { // Waiting twice counts once.
+				_, err := futures[i/2].Wait(ctx)
+				wantRejected(t, "Wait", err)
+			}
+			time.Sleep(time.Second)
+		}
+
+		for _, topic := range []string{"small", "not a name"} {
+			for _, seen := range []int{99, 0} {
+				failHundred(topic, seen)
+				wantRejected(t, fmt.Sprintf("Flush after %d seen failures of %q", seen, topic), c.Flush(ctx))
+				check(t, c.Flush(ctx))
+			}
+
+			failHundred(topic, 100)
+			_, err := c.Publish(ctx, topic, tooLarge)
+			wantRejected(t, "Publish", err)
+			check(t, c.Flush(ctx))
+		}
+
+		failHundred("small", 0)
+		wantRejected(t, "Close", c.Close(ctx))
+		check(t, c.Close(ctx))
+	})
+}
+
+func TestFlushOfAHandlerReportsItsOwnRecords(t *testing.T) {
+	withSmallTopic(t, func(t *testing.T, c *client.Client) {
+		handle := func(ctx context.Context, d *client.Delivery) error {
+			ctx, cancel := context.WithCancel(ctx)
+			defer cancel()
+
+			fails := d.Offset%2 == 1
+			if fails {
+				c.PublishAsync(ctx, "small", tooLarge)
+			}
+			if d.Offset == 1 { // Neither call is in the handler's scope.
+				_, err := c.PublishAsync(ctx, "small", tooLarge).Wait(t.Context())
+				wantRejected(t, "Wait", err)
+				wantRejected(t, "Flush of the whole client", c.Flush(t.Context()))
+			}
+
+			time.Sleep(time.Second)
+			if err := c.Flush(ctx); (err != nil) != fails {
+				t.Errorf("Flush for record %d returned %v, want an error: %t", d.Offset, err, fails)
+			}
+			return nil
+		}
+
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		err := c.Consume(ctx, "billing", client.ConsumeOptions{Concurrency: 8}, handle)
+		if !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("Consume returned %v, want the end of its context", err)
+		}
+		check(t, c.Close(t.Context()))
+	})
+}
+
+func TestCloseReportsWhatAHandlerDidNotFlush(t *testing.T) {
+	withSmallTopic(t, func(t *testing.T, c *client.Client) {
+		respond(t, c, "prices", client.RespondOptions{}, func(ctx context.Context, call *client.Call) (client.Record, error) {
+			if len(call.Body) == 0 {
+				return client.Record{}, c.Flush(ctx)
+			}
+			<-c.PublishAsync(ctx, "small", call.Record).Done()
+			return client.Record{}, nil
+		})
+
+		for _, request := range []client.Record{tooLarge, {}} {
+			_, err := c.Request(t.Context(), "prices", request)
+			check(t, err)
+		}
+		wantRejected(t, "Close", c.Close(t.Context()))
+	})
+}
+
+func TestConcurrentFlushesAllFail(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node, c := memoryNode(t)
+		node.Close()
+		c.PublishAsync(t.Context(), "not a name", client.Record{})
+		c.PublishAsync(t.Context(), "orders", client.Record{}) // It keeps the flushes waiting.
+
+		var flushes sync.WaitGroup
+		for range 4 {
+			flushes.Go(func() { wantRejected(t, "Flush", c.Flush(t.Context())) })
+		}
+		flushes.Wait()
+		check(t, c.Flush(t.Context()))
+	})
+}
+
+func TestUnflushedFailuresTakeNoMemory(t *testing.T) {
+	withSmallTopic(t, func(t *testing.T, c *client.Client) {
+		objects := func() int {
+			var stats runtime.MemStats
+			runtime.GC()
+			runtime.ReadMemStats(&stats)
+			return int(stats.HeapObjects)
+		}
+
+		const records = 50_000
+		before := objects()
+		for i := range records {
+			c.PublishAsync(t.Context(), fmt.Sprint("not a name ", i), client.Record{})
+		}
+		if kept := objects() - before; kept > records/2 {
+			t.Errorf("%d failures keep %d objects, want a few", records, kept)
+		}
+		wantRejected(t, "Flush", c.Flush(t.Context()))
+	})
+}
+
+func TestFlushAndCloseReportUnansweredSettlements(t *testing.T) {
+	withSmallTopic(t, func(t *testing.T, c *client.Client) {
+		ctx := t.Context()
+		flushed, closed, forgotten := openConsumer(t, c, 1), openConsumer(t, c, 1), openConsumer(t, c, 1)
+		held := []*client.Delivery{next(t, flushed), next(t, closed), next(t, forgotten)}
+		check(t, c.Groups().Delete(ctx, "billing"))
+		time.Sleep(5 * time.Second)
+		check(t, flushed.Flush(ctx))
+
+		for _, d := range held {
+			d.Ack()
+		}
+		for i, err := range []error{flushed.Flush(ctx), flushed.Flush(ctx), closed.Close(), c.Close(ctx)} {
+			if !errors.Is(err, client.ErrNotFound) {
+				t.Errorf("call %d returned %v, want ErrNotFound", i, err)
+			}
+		}
+		check(t, flushed.Close())
+	})
+}
+
+func TestAckAfterCloseFailsOnlyFlush(t *testing.T) {
+	withSmallTopic(t, func(t *testing.T, c *client.Client) {
+		k := openConsumer(t, c, 1)
+		d := next(t, k)
+		check(t, k.Close())
+
+		d.Ack()
+		check(t, c.Close(t.Context()))
+		if err := k.Flush(t.Context()); !errors.Is(err, client.ErrClosed) {
+			t.Errorf("Flush returned %v, want ErrClosed", err)
+		}
+	})
+}
+
+func TestFlushFailsIfTheConsumerEndsMeanwhile(t *testing.T) {
+	withCluster(t, func(t *testing.T, s *testCluster) {
+		s.createClusterGroup(1, client.GroupSpec{})
+		k := s.member(s.follower(), 1)
+		d := next(t, k)
+		for _, node := range s.Nodes {
+			s.vanish(node)
+			defer s.reappear(node)
+		}
+
+		d.Ack()
+		var closing sync.WaitGroup
+		closing.Go(func() { k.Close() })
+		if err := k.Flush(t.Context()); !errors.Is(err, client.ErrClosed) {
+			t.Errorf("Flush returned %v, want ErrClosed", err)
+		}
+		closing.Wait()
+	})
+}

@@ -1,0 +1,119 @@
+package client
+
+import (
+	"context"
+	"sort"
+	"sync"
+)
+
+// handlerScope is the context of one run of a handler. The failures of records that are published with it are kept
+// apart, so that the flush of another handler neither gets them nor takes them away.
+type handlerScope struct {
+	context.Context
+
+	mu       sync.Mutex
+	failures map[*Client]*failureSet // Guarded by mu. A handler may publish through any client.
+}
+
+type scopeKey struct{}
+
+func withHandlerScope(ctx context.Context) context.Context { return &handlerScope{Context: ctx} }
+
+// Value lets derived contexts find the scope.
+func (s *handlerScope) Value(key any) any {
+	if key == (scopeKey{}) {
+		return s
+	}
+	return s.Context.Value(key)
+}
+
+// scopeOf returns the failed records of the handler that ctx belongs to, or else those of the client.
+func (c *Client) scopeOf(ctx context.Context) *failureSet {
+	s, ok := ctx.Value(scopeKey{}).(*handlerScope)
+	if !ok {
+		return &c.failedRecords
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.failures == nil {
+		s.failures = map[*Client]*failureSet{}
+	}
+	if s.failures[c] == nil {
+		s.failures[c] = &failureSet{parent: &c.failedRecords}
+	}
+	return s.failures[c]
+}
+
+// scopeRange is a range of records in a batch that one scope has published.
+type scopeRange struct {
+	scope      *failureSet
+	first, end uint32
+
+	own, shared *tally // where they were counted when the batch failed
+}
+
+// assign notes who must learn of it if the latest record of its batch fails. A nil scope says that the caller waits.
+func (f *Future) assign(scope *failureSet) {
+	if scope == nil {
+		return
+	}
+	f.unseen, f.unseenInScope = true, true
+
+	b := f.batch
+	if len(b.scopes) > 0 {
+		last := &b.scopes[len(b.scopes)-1]
+		if last.scope == scope && last.end == f.index {
+			last.end++
+			return
+		}
+	}
+	b.scopes = append(b.scopes, scopeRange{scope: scope, first: f.index, end: f.index + 1})
+}
+
+// complete wakes those who wait for the batch. It counts failures first, so that no flush misses them.
+func (b *pubBatch) complete() {
+	if b.err == nil {
+		clear(b.scopes) // a future must not keep the scopes of other records alive
+		b.done.complete()
+		return
+	}
+
+	c := b.producer.client
+	c.failuresMu.Lock()
+	for i := range b.scopes {
+		r := &b.scopes[i]
+		r.own = r.scope.add(b.err, int(r.end-r.first))
+		r.shared = r.own.shared
+	}
+	c.failuresMu.Unlock()
+	b.done.complete()
+}
+
+// markSeen notes that Wait returns the record's failure in the scope of ctx.
+func (f *Future) markSeen(ctx context.Context) {
+	b, c := f.batch, f.batch.producer.client
+	caller := c.scopeOf(ctx)
+
+	c.failuresMu.Lock()
+	defer c.failuresMu.Unlock()
+	if !f.unseenInScope {
+		return
+	}
+
+	r := &b.scopes[sort.Search(len(b.scopes), func(i int) bool { return b.scopes[i].end > f.index })]
+	if r.own.count == 0 { // a flush of its scope has reported it
+		return
+	}
+
+	if f.unseen && r.shared != nil && r.shared == r.own.shared {
+		r.shared.count--
+		r.own.sharedCount--
+	}
+	f.unseen = false
+
+	if r.scope == caller || r.scope == caller.parent {
+		f.unseenInScope = false
+		r.own.count--
+	}
+}
