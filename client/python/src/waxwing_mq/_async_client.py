@@ -1,6 +1,8 @@
 """The client for asyncio."""
 
 import asyncio
+import inspect
+import sys
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 from datetime import datetime
 from typing import Any, Self, TypeVar, Unpack
@@ -12,6 +14,7 @@ from ._member import ConsumeOptions, Member
 from ._process import CLOSE_SECONDS, BaseClient, Core
 from ._producer import Receipt
 from ._responder import Responder, request
+from ._scope import Failures, Scope, current_scope
 from ._single import Packed
 from ._subscription import AsyncSubscription, Feed, SubscribeOptions
 from ._wire import Fields
@@ -32,10 +35,24 @@ from .records import (
 )
 
 T = TypeVar("T")
+F = TypeVar("F", bound=Callable[..., Any])
 
 
 def _run(core: Core, work: Coroutine[Any, Any, T]) -> Awaitable[T]:
     return asyncio.wrap_future(core.engine.submit(work))
+
+
+def _coroutine_function(function: F) -> F:
+    """Lets frameworks and mocks know that they must await what a plain function returns.
+
+    `send` and `flush` need the scope of their caller. The body of an `async def` would look for it too late, because
+    `gather` and `wait_for` run that in a new task.
+    """
+    if sys.version_info >= (3, 12):
+        inspect.markcoroutinefunction(function)
+    else:  # In Python 3.11 this flag does not change how the function runs.
+        function.__code__ = function.__code__.replace(co_flags=function.__code__.co_flags | inspect.CO_COROUTINE)
+    return function
 
 
 class AsyncClient(BaseClient):
@@ -71,10 +88,11 @@ class AsyncClient(BaseClient):
             return await _run(
                 core, core.singles.one(Packed.of(topic, record, partition, expect_offset), idempotency_key)
             )
-        receipt = core.producer.add(topic, record, partition, True) or await self._add(topic, record, partition, True)
+        receipt = core.producer.add(topic, record, partition, None) or await self._add(topic, record, partition, None)
         return await receipt
 
-    async def send(
+    @_coroutine_function
+    def send(
         self,
         topic: str,
         body: Data,
@@ -84,28 +102,43 @@ class AsyncClient(BaseClient):
         ttl: Duration | None = None,
         event_time: datetime | None = None,
         partition: int | None = None,
-    ) -> Receipt:
+    ) -> Coroutine[Any, Any, Receipt]:
         """Queues a record. It waits only for a topic that is new to the client, and while the buffer is full.
 
         The receipt has the outcome. A failure is also logged, and `flush` or `close` raises it if no receipt has.
         """
-        producer, record = self._core().producer, fields_of(body, key, headers, ttl, event_time)
+        return self._send(current_scope(), topic, partition, (body, key, headers, ttl, event_time))
+
+    async def _send(self, scope: Scope, topic: str, partition: int | None, content: tuple[Any, ...]) -> Receipt:
+        producer, record = self._core().producer, fields_of(*content)
         self._sent += 1
         if not self._sent % 1024:  # A loop of sends must not starve the event loop.
             await asyncio.sleep(0)
-        return producer.add(topic, record, partition, False) or await self._add(topic, record, partition, False)
 
-    async def _add(self, topic: str, record: Fields, partition: int | None, watched: bool) -> Receipt:
+        failures = producer.failures_of(scope)
+        return producer.add(topic, record, partition, failures) or await self._add(topic, record, partition, failures)
+
+    async def _add(self, topic: str, record: Fields, partition: int | None, failures: Failures | None) -> Receipt:
         core = self._core()
         deadline = core.engine.deadline()
-        while not (receipt := core.producer.add(topic, record, partition, watched)):
+        while not (receipt := core.producer.add(topic, record, partition, failures)):
             await _run(core, core.producer.prepare(topic, deadline))
         return receipt
 
-    async def flush(self) -> None:
-        """Waits for the outcome of everything that `send` has queued, and raises if a record has failed."""
+    @_coroutine_function
+    def flush(self) -> Coroutine[Any, Any, None]:
+        """Waits for everything that `send` has queued. Raises a failure that the caller's scope has not been told of.
+
+        A scope is one run of a handler with the tasks that it starts, or else the calling task or thread.
+        """
+        return self._flush(current_scope())
+
+    async def _flush(self, scope: Scope) -> None:
         core = self._core()
-        await _run(core, core.flush())
+        report = core.producer.begin_flush(scope)
+        await asyncio.sleep(0)  # Flushes that were started together all begin before the first one reports.
+        await _run(core, core.producer.drain())
+        report()
 
     async def publish_atomic(self, records: Iterable[Record]) -> list[Ack]:
         """Stores all records or none. They may go to 128 partitions of any topics."""
@@ -191,13 +224,14 @@ class AsyncClient(BaseClient):
         return await _run(core, _manage.describe_group(core.engine, name))
 
     async def close(self, timeout: Duration = CLOSE_SECONDS) -> None:
-        """Stops the workers, waits up to `timeout` seconds for queued records, and raises if one has failed.
+        """Stops the workers, waits up to `timeout` seconds for queued records, and raises any unseen failure.
 
         In a handler it returns at once, and closing goes on.
         """
         if core := self._begin_close(timeout):
+            report = core.producer.begin_close()
             await core.signal.wait(lambda: core.closed)
-            core.producer.report()
+            report()
 
     async def __aenter__(self) -> Self:
         return self

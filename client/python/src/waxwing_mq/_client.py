@@ -11,6 +11,7 @@ from ._member import ConsumeOptions, Member
 from ._process import CLOSE_SECONDS, BaseClient, Core
 from ._producer import Receipt
 from ._responder import Responder, request
+from ._scope import Failures, current_scope
 from ._single import Packed
 from ._subscription import Feed, SubscribeOptions, Subscription
 from ._wire import Fields
@@ -66,7 +67,7 @@ class Client(BaseClient):
         core, record = self._core(), fields_of(body, key, headers, ttl, event_time)
         if idempotency_key is not None or expect_offset is not None:
             return _run(core, core.singles.one(Packed.of(topic, record, partition, expect_offset), idempotency_key))
-        receipt = core.producer.add(topic, record, partition, True) or self._add(topic, record, partition, True)
+        receipt = core.producer.add(topic, record, partition, None) or self._add(topic, record, partition, None)
         return receipt.result()
 
     def send(
@@ -85,19 +86,25 @@ class Client(BaseClient):
         The receipt has the outcome. A failure is also logged, and `flush` or `close` raises it if no receipt has.
         """
         producer, record = self._core().producer, fields_of(body, key, headers, ttl, event_time)
-        return producer.add(topic, record, partition, False) or self._add(topic, record, partition, False)
+        failures = producer.failures_of(current_scope())
+        return producer.add(topic, record, partition, failures) or self._add(topic, record, partition, failures)
 
-    def _add(self, topic: str, record: Fields, partition: int | None, watched: bool) -> Receipt:
+    def _add(self, topic: str, record: Fields, partition: int | None, failures: Failures | None) -> Receipt:
         core = self._core()
         deadline = core.engine.deadline()
-        while not (receipt := core.producer.add(topic, record, partition, watched)):
+        while not (receipt := core.producer.add(topic, record, partition, failures)):
             _run(core, core.producer.prepare(topic, deadline))
         return receipt
 
     def flush(self) -> None:
-        """Waits for the outcome of everything that `send` has queued, and raises if a record has failed."""
+        """Waits for everything that `send` has queued. Raises a failure that the caller's scope has not been told of.
+
+        A scope is one run of a handler with the tasks that it starts, or else the calling task or thread.
+        """
         core = self._core()
-        _run(core, core.flush())
+        report = core.producer.begin_flush(current_scope())
+        _run(core, core.producer.drain())
+        report()
 
     def publish_atomic(self, records: Iterable[Record]) -> list[Ack]:
         """Stores all records or none. They may go to 128 partitions of any topics."""
@@ -182,13 +189,14 @@ class Client(BaseClient):
         return _run(core, _manage.describe_group(core.engine, name))
 
     def close(self, timeout: Duration = CLOSE_SECONDS) -> None:
-        """Stops the workers, waits up to `timeout` seconds for queued records, and raises if one has failed.
+        """Stops the workers, waits up to `timeout` seconds for queued records, and raises any unseen failure.
 
         In a handler it returns at once, and closing goes on.
         """
         if core := self._begin_close(timeout):
+            report = core.producer.begin_close()
             core.signal.block(lambda: core.closed)
-            core.producer.report()
+            report()
 
     def __enter__(self) -> Self:
         return self

@@ -44,10 +44,6 @@ class Core:
             return connection.session
         raise self.engine.give_up("connect")
 
-    async def flush(self) -> None:
-        await self.producer.drain()
-        self.producer.report()
-
     def close(self, timeout: float = CLOSE_SECONDS, grace: float | None = None) -> None:
         """Any thread starts closing."""
         self.engine.soon(self._start_closing, timeout, grace)

@@ -11,7 +11,7 @@ import os
 import random
 import threading
 from collections import deque
-from collections.abc import Generator
+from collections.abc import Callable, Generator
 from functools import partial
 from math import inf
 from time import monotonic
@@ -22,9 +22,10 @@ import msgpack
 from . import _wire as wire
 from ._connection import Answer, log
 from ._engine import Engine, pause
+from ._scope import FailedRecord, Failures, Scope, Tally, current_scope
 from ._signal import Signal
 from ._wire import Fields
-from .errors import ClosedError, Failure, RejectedError, WaxwingError, copied
+from .errors import ClosedError, Failure, WaxwingError, copied
 from .records import Ack, time_of
 
 _BATCH_BYTES = 1 << 20
@@ -67,11 +68,11 @@ class Batch:
     def __init__(self, partition: Partition, deadline: float) -> None:
         self.partition, self.deadline = partition, deadline
         self.records: list[bytes] = []
+        self.scopes: list[Failures | None] = []  # One for each record; None if its caller waits for it.
         self.size = 0
         self.open = True
         self.numbered = self.flying = self.done = False
         self.doubt = False  # An earlier attempt may be in the log.
-        self.watched = True  # Each record has a caller that waits for it.
         self.failures, self.not_before = 0, 0.0  # inf: it waits until its topic is resolved again.
         self.last: Failure | None = None
         self.signal = Signal()
@@ -79,6 +80,7 @@ class Batch:
         self.offset = self.time_ms = 0
         self.error: WaxwingError | None = None
         self.moved: list[Receipt] = []  # Its records are in other batches now.
+        self.failed: dict[int, FailedRecord] = {}  # With an error: the records of `send`, by index.
 
     @property
     def what(self) -> str:
@@ -112,8 +114,9 @@ class Receipt:
             self._batch.signal.block(self._batch.is_done)
         batch = self._batch
         if error := batch.error:
-            self._producer.unreported.pop(batch, None)
-            raise type(error)(str(error), error.code, error.retryable)
+            if record := batch.failed.get(self._index):
+                self._producer.mark_seen(record)
+            raise _copy_of(error)
         partition = batch.partition
         return Ack(partition.topic.name, partition.number, batch.offset + self._index, time_of(batch.time_ms))
 
@@ -133,7 +136,7 @@ class Producer:
         self.id = os.urandom(16)
         self.room = Signal()
         self.closing = False
-        self.unreported: dict[Batch, WaxwingError] = {}  # Failures of `send` that no caller has seen.
+        self._unseen = Failures()  # Failures of `send` that no caller has seen.
         self._epochs = itertools.count(1)
         self._resolving: dict[str, asyncio.Task[Topic]] = {}
         self._limit = engine.config.buffer_bytes
@@ -154,7 +157,7 @@ class Producer:
         """Whether the caller is a signal handler that runs in the middle of `add`."""
         return bool(self._lock._is_owned())  # type: ignore[attr-defined]
 
-    def add(self, name: str, record: Fields, number: int | None, watched: bool) -> Receipt | None:
+    def add(self, name: str, record: Fields, number: int | None, scope: Failures | None) -> Receipt | None:
         """Any thread queues a record. After None it awaits `prepare`, and tries again."""
         with self._lock:
             topic = self._topics.get(name)
@@ -165,9 +168,9 @@ class Producer:
                 self.check_size(f"publish to {name}", len(blob), self.engine.record_bytes)
             if number is not None:
                 blob = Placed(blob)
-            return self._append_locked(topic, topic.choose(record[0], number), blob, watched)
+            return self._append_locked(topic, topic.choose(record[0], number), blob, scope)
 
-    def _append_locked(self, topic: Topic, number: int, blob: bytes, watched: bool) -> Receipt:
+    def _append_locked(self, topic: Topic, number: int, blob: bytes, scope: Failures | None) -> Receipt:
         size = len(blob) + _RECORD_OVERHEAD
         partition = topic.partitions.get(number) or topic.partitions.setdefault(number, Partition(topic, number))
         batch = partition.batches[-1] if partition.batches else None
@@ -181,8 +184,9 @@ class Producer:
         batch.records.append(blob)
         batch.size += size
         self._size += size
-        if not watched:
-            batch.watched = False
+        batch.scopes.append(scope)
+        if scope:
+            scope.has_sent = True
         return Receipt(self, batch, len(batch.records) - 1)
 
     @staticmethod
@@ -238,10 +242,10 @@ class Producer:
             self._topics[topic.name] = topic
             while old and (heads := old.heads()):
                 for batch in heads:
-                    for blob in batch.records:
+                    for blob, scope in zip(batch.records, batch.scopes, strict=True):
                         named = batch.partition.number if isinstance(blob, Placed) else None
                         number = topic.choose(msgpack.unpackb(blob)[0], named)
-                        batch.moved.append(self._append_locked(topic, number, blob, batch.watched))
+                        batch.moved.append(self._append_locked(topic, number, blob, scope))
                     self._finish_locked(batch, None)
                 moved += heads
         self._notify(moved)
@@ -339,13 +343,14 @@ class Producer:
         """Sends each half alone, so that a bad record does not fail the records of other callers."""
         partition, middle = batch.partition, len(batch.records) // 2
         first, second = Batch(partition, batch.deadline), Batch(partition, batch.deadline)
+        first.scopes, second.scopes = batch.scopes[:middle], batch.scopes[middle:]
         partition.batches.popleft()
         for half, records in (second, batch.records[middle:]), (first, batch.records[:middle]):
-            half.records, half.open, half.watched = records, False, batch.watched
+            half.records, half.open = records, False
             half.size = sum(map(len, records)) + len(records) * _RECORD_OVERHEAD
             partition.batches.appendleft(half)
         batch.moved = [Receipt(self, half, i) for half in (first, second) for i in range(len(half.records))]
-        batch.records, batch.done = [], True
+        batch.records, batch.scopes, batch.done = [], [], True
 
     def _finish_locked(self, batch: Batch, error: WaxwingError | None) -> None:
         """The batch is the first of its partition."""
@@ -355,12 +360,13 @@ class Producer:
             del self._busy[partition]
         if error:
             partition.producer = b""
-            if not batch.watched:
+            for index, scope in enumerate(batch.scopes):
+                if scope:
+                    batch.failed[index] = FailedRecord(error, scope, self._unseen)
+            if batch.failed:
                 self.engine.loop.call_soon(log.error, "%d records are not acknowledged: %s", len(batch.records), error)
-                if len(self.unreported) < 1000:
-                    self.unreported[batch] = error
         self._size -= batch.size
-        batch.error, batch.records, batch.done = error, [], True
+        batch.error, batch.records, batch.scopes, batch.done = error, [], [], True
 
     def _notify(self, batches: list[Batch]) -> None:
         for batch in batches:
@@ -406,8 +412,35 @@ class Producer:
         for batch in batches:
             await self.room.wait(batch.has_outcomes)
 
-    def report(self) -> None:
-        """Raises a failure that no caller has seen; an unknown outcome comes first."""
-        errors, self.unreported = list(self.unreported.copy().values()), {}
-        if errors:
-            raise min(errors, key=lambda error: isinstance(error, RejectedError))
+    def failures_of(self, scope: Scope) -> Failures:
+        return scope.failures_in(self._unseen)
+
+    def mark_seen(self, record: FailedRecord) -> None:
+        if self.engine.pid != os.getpid():  # A fork may have copied the lock while it was held.
+            return
+
+        with self._lock:
+            record.mark_seen(self.failures_of(current_scope()))
+
+    def begin_flush(self, scope: Scope) -> Callable[[], None]:
+        """Returns the function that raises a failure once the records have their outcomes."""
+        failures = self.failures_of(scope)
+        if not failures.has_sent and not scope.is_handler:
+            # The caller can only be flushing for others, as a hook at shutdown does.
+            failures = self._unseen
+        return partial(self._report, failures, failures.reported)
+
+    def begin_close(self) -> Callable[[], None]:
+        """The same for all failures that nobody has seen."""
+        return partial(self._report, self._unseen, self._unseen.reported)
+
+    def _report(self, failures: Failures, before: Tally | None) -> None:
+        with self._lock:
+            error = failures.report(before)
+        if error:
+            raise _copy_of(error)
+
+
+def _copy_of(error: WaxwingError) -> WaxwingError:
+    """Each caller raises an error of its own, because raising adds the caller's frames to it."""
+    return type(error)(str(error), error.code, error.retryable)

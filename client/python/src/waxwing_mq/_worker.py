@@ -16,6 +16,7 @@ from typing import Any, Generic, TypedDict, TypeVar
 
 from ._connection import log
 from ._engine import Engine
+from ._scope import Scope, handler_scope
 from ._stream import Stream
 from .errors import Reject, Retry
 from .records import Duration
@@ -133,6 +134,8 @@ class Worker(Stream, Generic[Job]):
             if (job := self._take(slot)) is None:
                 self.signal.block(self._ready)
                 continue
+
+            handler_scope.set(Scope(is_handler=True))
             try:
                 result = handler(job)
                 if result is not None and inspect.isawaitable(result):  # Such as from a lambda. The work is not done.
@@ -156,6 +159,8 @@ class Worker(Stream, Generic[Job]):
             if (job := self._take(slot)) is None:
                 await self.signal.wait(self._ready)
                 continue
+
+            handler_scope.set(Scope(is_handler=True))
             try:
                 result = await handler(job)
             except BaseException as error:

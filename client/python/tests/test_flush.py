@@ -1,0 +1,153 @@
+"""Who learns of a record of `send` that has failed."""
+
+import asyncio
+import gc
+import inspect
+import logging
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+
+import pytest
+from support import PATIENCE, background, fill, responds, settled, until
+
+import waxwing_mq as mq
+from waxwing_mq import AsyncClient, Client
+
+TOO_LARGE = "x" * 2000
+
+
+@pytest.fixture
+def small(waxwing: Client, name: str) -> str:
+    """A topic for which the broker refuses TOO_LARGE."""
+    waxwing.create_topic(f"{name}.small", max_message_bytes=1000)
+    return f"{name}.small"
+
+
+def result_of(job: mq.Delivery) -> str:
+    return TOO_LARGE if job.offset % 2 else "fits"
+
+
+def test_each_blocking_handler_gets_its_own_failure(waxwing: Client, name: str, small: str) -> None:
+    fill(waxwing, name, 100)
+    flushed: set[int] = set()
+
+    def handle(job: mq.Delivery) -> None:
+        client.send(small, result_of(job))
+        with suppress(mq.RejectedError):
+            client.flush()
+            flushed.add(job.offset)
+
+    with Client() as client:
+        background(lambda: client.consume(name, handle, concurrency=8))
+        settled(waxwing, name)
+
+    assert flushed == set(range(0, 100, 2))
+
+
+def test_a_handler_gets_the_failures_of_its_tasks_in_any_client(waxwing: Client, name: str, small: str) -> None:
+    fill(waxwing, name, 100)
+    source, sink = AsyncClient(), AsyncClient()
+    flushed: set[int] = set()
+
+    async def send(job: mq.Delivery) -> None:
+        await sink.send(small, result_of(job))
+
+    async def handle(job: mq.Delivery) -> None:
+        await asyncio.create_task(send(job))
+        with suppress(mq.RejectedError):
+            await sink.flush()
+            flushed.add(job.offset)
+
+    async def main() -> None:
+        async with sink, source:
+            worker = asyncio.create_task(source.consume(name, handle, concurrency=8))
+            await asyncio.to_thread(settled, waxwing, name)
+        await worker
+
+    asyncio.run(main())
+    assert flushed == set(range(0, 100, 2))
+
+
+def test_what_a_handler_leaves_is_raised_by_close_and_not_in_the_next_run(
+    waxwing: Client, name: str, small: str
+) -> None:
+    client = Client()
+
+    def handle(request: mq.Request) -> None:
+        if request.body:
+            client.send(small, request.body)
+        else:
+            client.flush()
+
+    background(lambda: client.respond(name, handle, concurrency=1))
+    until(lambda: responds(waxwing, name))
+    waxwing.request(name, TOO_LARGE)
+    waxwing.request(name, "")
+
+    with pytest.raises(mq.RejectedError, match="too_large"):
+        client.close()
+
+
+def test_no_other_thread_takes_a_failure_away(waxwing: Client, small: str) -> None:
+    receipt = waxwing.send(small, TOO_LARGE)
+    with ThreadPoolExecutor(1) as other:
+        other.submit(waxwing.send, small, "fits").result()
+        other.submit(waxwing.flush).result()
+
+    assert isinstance(background(waxwing.flush).exception(PATIENCE), mq.RejectedError)  # It has sent nothing.
+    assert isinstance(background(receipt.result).exception(PATIENCE), mq.RejectedError)
+    with pytest.raises(mq.RejectedError):
+        waxwing.flush()
+    waxwing.flush()
+
+
+def test_concurrent_flushes_of_a_task_all_fail(small: str) -> None:
+    async def bystander(client: AsyncClient) -> None:
+        await client.send(small, "fits")
+        await client.flush()
+
+    async def main() -> None:
+        async with AsyncClient() as client:
+            assert inspect.iscoroutinefunction(client.send) and inspect.iscoroutinefunction(client.flush)
+            await asyncio.gather(client.send(small, "fits"), client.send(small, TOO_LARGE))
+            await asyncio.create_task(bystander(client))
+
+            flushes = [asyncio.wait_for(client.flush(), PATIENCE) for _ in range(3)]
+            outcomes = await asyncio.gather(*flushes, return_exceptions=True)
+            assert [type(outcome) for outcome in outcomes] == [mq.RejectedError] * 3
+
+            await asyncio.gather(await client.send(small, TOO_LARGE), return_exceptions=True)
+            await client.flush()
+
+    asyncio.run(main())
+
+
+def test_a_receipt_reports_only_its_own_record(waxwing: Client, name: str) -> None:
+    receipts = [waxwing.send(name, "", partition=7) for _ in range(100)]  # Whole batches fail.
+    for receipt in (receipts[:50] + receipts[51:]) * 2:
+        with pytest.raises(mq.NotFoundError):
+            receipt.result()
+
+    with pytest.raises(mq.NotFoundError):
+        waxwing.flush()
+
+
+def test_unseen_failures_are_all_counted_and_take_no_memory(small: str, caplog: pytest.LogCaptureFixture) -> None:
+    def errors_in_memory() -> int:
+        gc.collect()
+        return sum(type(thing) is mq.RejectedError for thing in gc.get_objects())
+
+    caplog.set_level(logging.CRITICAL, "waxwing_mq")
+    client = Client()
+    before = errors_in_memory()
+    receipts = [client.send(small, TOO_LARGE) for _ in range(1100)]
+    until(receipts[-1].done)
+
+    for receipt in receipts[:1000]:
+        with pytest.raises(mq.RejectedError):
+            receipt.result()
+    receipts.clear()
+
+    assert errors_in_memory() - before < 10
+    with pytest.raises(mq.RejectedError):
+        client.close()
