@@ -1,3 +1,4 @@
+import { setImmediate } from "node:timers/promises";
 import { type ConsumeOptions, Consumer, type Handler } from "./consumer.js";
 import { failure, WaxwingError, whole } from "./errors.js";
 import { Link } from "./link.js";
@@ -182,7 +183,7 @@ export class Client implements AsyncDisposable {
 
   /**
    * Stops all handlers gracefully, and then waits for open publishes: by default for 5,000 ms. Those that are left fail
-   * with the code `closed`.
+   * with the code `closed`. An earlier failure that nobody handles is reported as an unhandled rejection by then.
    */
   async close({ timeout = 5000 }: { timeout?: number | undefined } = {}): Promise<void> {
     this.#closing ??= this.#close(checkTimeout("timeout", timeout));
@@ -192,6 +193,10 @@ export class Client implements AsyncDisposable {
   async #close(timeout: number): Promise<void> {
     await Promise.all([...this.#link.streams.values()].map((stream) => stream.stop()));
     await this.#outbox.changed.within(timeout, () => this.#outbox.count === 0);
+
+    // Node reports unhandled rejections only between turns. A process.exit right after closing would hide them.
+    await setImmediate();
+
     const left = this.#outbox.count;
     if (left > 0) this.#link.warn(new WaxwingError("closed", `closed with ${left} unacknowledged publishes`));
     this.#link.close(closed());

@@ -224,6 +224,19 @@ test("closing returns and the process ends, whatever the connection does", async
   await Promise.all(["up", "down", "deaf", "handshake"].map(run));
 });
 
+test("a failed publish that nobody has seen is reported before closing returns", async (t) => {
+  await clientOf(t, broker).topics.create("unseen", { maxMessageBytes: 1000 });
+  for (const options of ["{}", `{ idempotencyKey: "k" }`, "{ misspelt: 1 }"]) {
+    const source = `
+      client.publish("unseen", "x".repeat(2000), ${options});
+      await client.close({ timeout: 60_000 });
+      process.exit(0);`;
+    const { code, stderr } = await program(t, broker.env, source).exit;
+    assert.equal(code, 1, options);
+    assert.match(stderr, /publish to unseen/);
+  }
+});
+
 test("variables may hold PEM text, and no error shows a key", async (t) => {
   const { cert, key } = pem(broker.options);
   const connect = (WAXWING_KEY) => {
