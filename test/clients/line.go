@@ -13,6 +13,7 @@ type Op string
 const (
 	Connect  Op = "connect"
 	Publish  Op = "publish"
+	Send     Op = "send"   // publishes, and never looks at the outcome
 	Atomic   Op = "atomic" // a batch of one record
 	Schedule Op = "schedule"
 	Request  Op = "request"
@@ -32,6 +33,9 @@ const (
 	Fail   Op = "fail"   // with an ordinary error
 	Retry  Op = "retry"  // after the delay
 	Reject Op = "reject"
+
+	// Forward sends the record and flushes, and fails if that does. TypeScript has no flush, and awaits the record.
+	Forward Op = "forward"
 )
 
 // Record has null and empty values as they are. In JSON, bytes are base64.

@@ -41,6 +41,8 @@ func TestClients(t *testing.T) {
 		{"failing-handler", failDeliveries},
 		{"crashing-handler", crashWorkers},
 		{"stopping-worker", stopWorkers},
+		{"flushing-handlers", flushInHandlers},
+		{"unseen-failure", closeAfterUnseenFailure},
 		{"values", exchangeValues},
 		{"partitions", choosePartitions},
 		{"idempotency-key", repeatWithKeys},

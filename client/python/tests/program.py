@@ -76,6 +76,9 @@ async def handle(command: Line, message: mq.Delivery | mq.Request) -> mq.Respons
             raise mq.Retry(end["reason"], delay=end["delay"] / 1000)
         case "reject":
             raise mq.Reject(end["reason"])
+        case "forward":
+            await client.send(end["name"], **record_of(end))
+            await client.flush()
     return mq.Response(**content_of(end))
 
 
@@ -90,6 +93,8 @@ async def call(command: Line) -> Line:
             async with in_order:
                 receipt = await client.send(name, **record_of(command))
             return acked(await receipt)
+        case "send":
+            await client.send(name, **record_of(command))
         case "atomic":
             return acked((await client.publish_atomic([mq.Record(name, **record_of(command))]))[0])
         case "schedule":
@@ -126,7 +131,7 @@ async def main() -> None:
     async with asyncio.TaskGroup() as group, client:
         async for line in lines:
             command = json.loads(line)
-            if command["op"] in ("return", "fail", "retry", "reject"):
+            if command["op"] in ("return", "fail", "retry", "reject", "forward"):
                 if not (handler := handlers.pop(command["id"])).cancelled():
                     handler.set_result(command)
             elif command["op"] != "stop":

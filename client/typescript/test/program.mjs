@@ -45,6 +45,7 @@ async function handle(command, message) {
   if (end.op === "fail") throw new Error(end.reason);
   if (end.op === "retry") throw new Retry(end.reason, { delay: end.delay });
   if (end.op === "reject") throw new Reject(end.reason);
+  if (end.op === "forward") await client.publish(end.name, decoded(end.body));
   return recordOf(end);
 }
 
@@ -68,6 +69,8 @@ async function call(command) {
       return { publisher: await client.connect() };
     case "publish":
       return client.publish(topic, body, options);
+    case "send":
+      return void client.publish(topic, body, options);
     case "atomic":
       return (await client.publishAtomic([recordOf(command)]))[0];
     case "schedule": {
@@ -93,7 +96,7 @@ async function run(command) {
 for await (const line of createInterface({ input: process.stdin })) {
   const command = JSON.parse(line);
   if (command.op === "stop") stops.get(command.id).abort();
-  else if (["return", "fail", "retry", "reject"].includes(command.op)) handlers.get(command.id)?.(command);
+  else if (["return", "fail", "retry", "reject", "forward"].includes(command.op)) handlers.get(command.id)?.(command);
   else void run(command);
 }
 await client.close();

@@ -60,6 +60,9 @@ func (p *program) begin(c clients.Command) {
 			ack, err := future.Wait(ctx)
 			p.end(c, acked(ack), err)
 		}()
+	case clients.Send:
+		p.client.PublishAsync(ctx, c.Name, recordOf(c))
+		p.end(c, clients.Result{}, nil)
 	case clients.Atomic, clients.Schedule, clients.Request:
 		go func() {
 			r, err := p.call(ctx, c)
@@ -154,8 +157,12 @@ func (p *program) handle(ctx context.Context, c clients.Command, r clients.Resul
 	p.write(c, r)
 	select {
 	case end := <-ended:
-		if end.Op == clients.Fail {
+		switch end.Op {
+		case clients.Fail:
 			return end, errors.New(end.Reason)
+		case clients.Forward:
+			p.client.PublishAsync(ctx, end.Name, recordOf(end))
+			return end, p.client.Flush(ctx)
 		}
 		return end, nil
 	case <-ctx.Done():

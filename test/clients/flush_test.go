@@ -1,0 +1,72 @@
+package clients_test
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/test/clients"
+)
+
+// createSmallTopic creates a topic, and returns a command with a record that the broker refuses for it.
+func (s *scene) createSmallTopic(op clients.Op) clients.Command {
+	refused := publish(s.name+".small", strings.Repeat("x", 2000))
+	refused.Op = op
+
+	_, err := s.admin.Topics().Create(s.ctx, refused.Name, client.TopicSpec{MaxMessageBytes: 1000})
+	s.must(err)
+	return refused
+}
+
+// flushInHandlers has eight handlers that each send a result and flush. The broker refuses every other result. Exactly
+// those jobs must fail.
+func flushInHandlers(s *scene) {
+	const jobs = 100
+	s.sideBySide(func(s *scene, l, _ clients.Language) {
+		p, results, dead := s.startOne(l), s.name+".results", s.name+".dead"
+		refused := s.createSmallTopic(clients.Forward)
+		for _, topic := range []string{s.name, results, dead} {
+			s.createTopic(topic, 1)
+		}
+		s.createGroup(s.name, client.GroupSpec{MaxDeliver: 1, DeadLetter: dead})
+		for i := range jobs {
+			s.admin.PublishAsync(s.ctx, s.name, client.Record{Body: fmt.Append(nil, i)})
+		}
+		s.must(s.admin.Flush(s.ctx))
+
+		stop := s.watch("the worker", p.Consume(s.name, 8, func(job clients.Result) clients.Command {
+			if job.Offset%2 == 1 {
+				return refused
+			}
+			return clients.Command{Op: clients.Forward, Name: results, Record: job.Record}
+		}))
+		s.awaitSettled(s.name)
+		stop()
+
+		letters := s.stored(dead)
+		if stored := len(s.stored(results)); stored != jobs/2 || len(letters) != jobs/2 {
+			s.Errorf("got %d results and %d failed jobs, want %d of each", stored, len(letters), jobs/2)
+		}
+		for _, letter := range letters {
+			if letter.Origin.Offset%2 == 0 {
+				s.Errorf("job %s failed with the error of another: %s", letter.Body, letter.Origin.Reason)
+			}
+		}
+		s.must(p.Close(s.ctx)) // Every failure was seen.
+	})
+}
+
+// closeAfterUnseenFailure has a program that never looks at a record that has failed. It must not exit with 0.
+func closeAfterUnseenFailure(s *scene) {
+	s.sideBySide(func(s *scene, l, _ clients.Language) {
+		p := s.startOne(l)
+		refused := s.createSmallTopic(clients.Send)
+		s.mustDo(p, refused)
+		s.do(p, publish(refused.Name, "")) // The first record has its outcome before this one.
+
+		if p.Close(s.ctx) == nil {
+			s.Error("the program exited with 0, want a failure")
+		}
+		s.must(s.ctx.Err())
+	})
+}
