@@ -67,13 +67,13 @@ func (l *coordinator) dealLocked(now time.Time, view *state.View, wants func(m *
 // records at once, only the least busy one is kept waiting for a suspect.
 func (l *coordinator) handsLocked(now time.Time, wants func(m *member, active int) int) (hands []hand, room int) {
 	var drains *member
-	least := WindowMax + 1
+	least := 0 // active leases of drains; undone settlements can take them beyond any window
 	for _, m := range l.members {
 		if !m.takes() || l.table.Isolated(now, m.Name) {
 			continue
 		}
 		held, active := l.table.Held(m.Name)
-		if active < least || active == least && m.turn < drains.turn {
+		if drains == nil || active < least || active == least && m.turn < drains.turn {
 			drains, least = m, active
 		}
 		if n := min(wants(m, active), m.Window-held); n > 0 {

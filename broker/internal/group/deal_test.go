@@ -1,0 +1,26 @@
+package group
+
+import (
+	"testing"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// A member has more leases than its window if late settlements were undone.
+func TestMembersAroundTheLargestWindow(t *testing.T) {
+	for leases := WindowMax - 1; leases <= WindowMax+2; leases++ {
+		now := time.Now()
+		m := &member{Member: Member{Window: WindowMax}}
+		c := &coordinator{table: lease.New(time.Minute, 0), members: map[lease.Member]*member{m.Name: m}}
+		for offset := range topic.Offset(leases) {
+			c.table.Register(now, m.Name, lease.Record{Partition: 1, Offset: offset}, 1, true)
+		}
+
+		_, room := c.handsLocked(now, func(*member, int) int { return WindowMax })
+		if want := max(WindowMax-leases, 0); room != want {
+			t.Errorf("a member with %d leases has room for %d, want %d", leases, room, want)
+		}
+	}
+}
