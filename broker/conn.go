@@ -226,6 +226,9 @@ func (c *conn) writeLoop() {
 			return
 		}
 		c.out.giveBack(buf)
+		if c.out.finished() {
+			c.finish(nil)
+		}
 		if wanted {
 			c.caller.WakeStreams()
 		}

@@ -39,15 +39,28 @@ func newOutbox() outbox {
 	return outbox{wake: make(chan struct{}, 1), taken: make(chan struct{}, 1)}
 }
 
-// Push appends a frame and wakes the writer.
+// Push appends a frame and wakes the writer. It sends no message that the client would have to refuse: an error
+// replaces such an answer. Any other such message would leave a gap in a stream, so it ends the connection.
 func (o *outbox) Push(m protocol.Message, id uint64) {
 	o.mu.Lock()
 	if !o.ended {
-		o.buf = protocol.AppendFrame(o.room(), m, id)
+		var err error
+		o.buf, err = protocol.AppendCheckedFrame(o.room(), m, id, protocol.BrokerFrameBytesMax)
+		if err != nil {
+			o.buf = protocol.AppendFrame(o.buf, protocol.UnsentAnswer(err), id)
+			o.ended = id == 0
+		}
 		o.countLocked()
 	}
 	o.mu.Unlock()
 	tick.Wake(o.wake)
+}
+
+// finished reports whether the last frame of the connection has been taken.
+func (o *outbox) finished() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.ended && len(o.buf) == 0
 }
 
 // countIn makes waiting bytes count against the limit of an identity.

@@ -72,6 +72,9 @@ func (g *Replica) figures() protocol.NodeFigures {
 	}
 	f.Archive, f.ArchiveSettings = g.archiver.Status(), g.archiver.SettingsID()
 	f.Tier = g.TierStatus()
+	if g.network.links != nil {
+		f.BreakingLinks = g.network.links.Breaking()
+	}
 	if status.Stuck != nil {
 		f.Stuck = status.Stuck.Error()
 	} else if _, removed := g.oldKeys(); len(removed) > 0 {

@@ -141,6 +141,8 @@ type NodeFigures struct {
 	ArchiveSettings string `json:"archive_settings,omitempty" doc:"Equal on nodes with the same archive settings."`
 
 	Tier *TierStatus `json:"tier,omitempty" doc:"Missing if no topic is tiered, and the bucket has no records."`
+
+	BreakingLinks string `json:"breaking_links,omitempty" doc:"Which of its links to other nodes keep breaking, and why."`
 }
 
 // TierStatus says where the records of tiered topics are, as one node sees it.

@@ -60,7 +60,7 @@ func (m *Consume) fields(f *codec.Fields) {
 	codec.Str(f, &m.Group, topic.MaxBytes)
 	f.Fixed(m.Member[:])
 	codec.Uint(f, &m.Window)
-	codec.Structs(f, &m.Held, heldMax, (*HeldRecord).fields)
+	codec.Structs(f, &m.Held, HeldMax, (*HeldRecord).fields)
 	codec.Uint(f, &m.Resets)
 	codec.Uint(f, &m.After)
 	codec.Uint(f, &m.Epoch)
@@ -202,7 +202,7 @@ type Settle struct {
 func (*Settle) Kind() Kind { return KindSettle }
 func (m *Settle) fields(f *codec.Fields) {
 	codec.Uint(f, &m.Sub)
-	codec.Structs(f, &m.Items, settlementsMax, (*Settlement).fields)
+	codec.Structs(f, &m.Items, SettlementsMax, (*Settlement).fields)
 }
 
 // Settled answers Settle. Stale lists the records that had been delivered again in the meantime, so that their
@@ -222,6 +222,6 @@ func (m *Settled) fields(f *codec.Fields) {
 func heldFields(f *codec.Fields, has *bool, held *[]HeldRecord) {
 	if !f.Missing() {
 		f.Bool(has)
-		codec.Structs(f, held, heldMax, (*HeldRecord).fields)
+		codec.Structs(f, held, HeldMax, (*HeldRecord).fields)
 	}
 }

@@ -44,20 +44,49 @@ func malformed(kind Kind, err error) error {
 // AppendFrame appends the frame of m, including its length. The client chooses the request id; the answer repeats it.
 // It is 0 for messages that are not answers.
 func AppendFrame(dst []byte, m Message, id uint64) []byte {
-	start, kind := len(dst), m.Kind()
-	dst = codec.AppendFields(append(dst, 0, 0, 0, 0), func(f *codec.Fields) {
-		f.Struct(func(f *codec.Fields) {
-			codec.Uint(f, &kind)
-			codec.Uint(f, &id)
-			if p, ok := m.(positional); ok {
-				p.fields(f)
-			} else {
-				f.Tagged(m, false)
-			}
-		})
-	})
+	start := len(dst)
+	dst = codec.AppendFields(append(dst, 0, 0, 0, 0), func(f *codec.Fields) { writeBody(f, m, id) })
 	binary.BigEndian.PutUint32(dst[start:], uint32(len(dst)-start-frameHead))
 	return dst
+}
+
+// ErrOverLimit is wrapped by the errors of AppendCheckedFrame.
+var ErrOverLimit = errors.New("the message exceeds a limit of its receiver")
+
+// AppendCheckedFrame is AppendFrame for a sender that must keep the limits of its receiver: those of each field, and
+// bytesMax for the whole frame. If m exceeds one, it appends nothing.
+func AppendCheckedFrame(dst []byte, m Message, id uint64, bytesMax int) ([]byte, error) {
+	out, err := codec.AppendChecked(append(dst, 0, 0, 0, 0), func(f *codec.Fields) { writeBody(f, m, id) })
+	if err != nil {
+		return dst, fmt.Errorf("%w: %v: %w", ErrOverLimit, m.Kind(), err)
+	}
+
+	size := len(out) - len(dst) - frameHead
+	if size > bytesMax {
+		return dst, fmt.Errorf("%w: %v has %d bytes, and the limit is %d", ErrOverLimit, m.Kind(), size, bytesMax)
+	}
+
+	binary.BigEndian.PutUint32(out[len(dst):], uint32(size))
+	return out, nil
+}
+
+// UnsentAnswer takes the place of an answer that AppendCheckedFrame has refused. The request may have been carried out.
+func UnsentAnswer(err error) *Error {
+	return &Error{Code: CodeTooLarge, Outcome: OutcomeUnknown,
+		Text: fmt.Sprintf("the answer was not sent: %v; ask for less at once", err)}
+}
+
+func writeBody(f *codec.Fields, m Message, id uint64) {
+	kind := m.Kind()
+	f.Struct(func(f *codec.Fields) {
+		codec.Uint(f, &kind)
+		codec.Uint(f, &id)
+		if p, ok := m.(positional); ok {
+			p.fields(f)
+		} else {
+			f.Tagged(m, false)
+		}
+	})
 }
 
 // Peek reads only the kind and the request id of a frame's body.

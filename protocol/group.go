@@ -34,10 +34,10 @@ var groupKinds = []kindInfo{
 
 // Limits of the messages of consumer groups.
 const (
-	settlementsMax = 1_000
+	SettlementsMax = 1_000 // items of a SETTLE
 	deadReasonMax  = 1_024
 	SettledMax     = 10_000 // records that a SETTLE may name, all items together
-	heldMax        = 10_000
+	HeldMax        = 10_000 // records that a message lists as held by a member
 	leasedBytes    = RecordBytesMax
 	originsMax     = 3 // one, so far
 )

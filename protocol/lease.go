@@ -27,8 +27,18 @@ var leaseKinds = []kindInfo{
 // LeaseFrameBytesMax caps the frames on a link of purpose group, leaseRangesMax the ranges of one LeaseAssign.
 const (
 	LeaseFrameBytesMax = 2 << 20
-	leaseRangesMax     = 10_000
+	leaseRangesMax     = HeldMax // each has a record, and no member gets more records than this
 )
+
+// leaseListMax is the limit of a list that a follower sends to the leader. A node of release 0.1.0 accepts only sendMax
+// items, but may send more. So the limit for reading is higher than that for writing.
+func leaseListMax(f *codec.Fields, sendMax int) int {
+	const readMax = 60_000
+	if f.Reading() {
+		return readMax
+	}
+	return sendMax
+}
 
 // LeaseJoin registers a client of the sender as a member of a group at the coordinator. Registration identifies the
 // member on this link.
@@ -58,7 +68,7 @@ func (m *LeaseJoin) fields(f *codec.Fields) {
 	codec.Str(f, &m.Principal, identityBytes)
 	f.Bin(&m.SPKI, 32)
 	codec.Uint(f, &m.Window)
-	codec.Structs(f, &m.Held, heldMax, (*HeldRecord).fields)
+	codec.Structs(f, &m.Held, leaseListMax(f, HeldMax), (*HeldRecord).fields)
 	codec.Uint(f, &m.Epoch)
 	f.Bool(&m.Buffers)
 }
@@ -75,7 +85,7 @@ func (*LeaseLeave) Kind() Kind { return KindLeaseLeave }
 func (m *LeaseLeave) fields(f *codec.Fields) {
 	codec.Uint(f, &m.Registration)
 	f.Bool(&m.Lost)
-	codec.Structs(f, &m.Held, heldMax, (*HeldRecord).fields)
+	codec.Structs(f, &m.Held, leaseListMax(f, HeldMax), (*HeldRecord).fields)
 }
 
 // LeaseSettle settles deliveries of a member. The answer is Settled or Error.
@@ -89,7 +99,7 @@ func (*LeaseSettle) Kind() Kind { return KindLeaseSettle }
 func (m *LeaseSettle) fields(f *codec.Fields) {
 	codec.Uint(f, &m.Registration)
 	codec.Uint(f, &m.RevocationVer)
-	codec.Structs(f, &m.Items, settlementsMax, (*Settlement).fields)
+	codec.Structs(f, &m.Items, leaseListMax(f, SettlementsMax), (*Settlement).fields)
 }
 
 // LeaseReturn returns records that never reached the member.

@@ -19,6 +19,9 @@ const CursorsMax = 10_000
 // HelloBytesMax limits the first frame of a connection, when the broker does not know the client yet.
 const HelloBytesMax = 8 << 10
 
+// BrokerFrameBytesMax is the largest frame that a broker sends to a client. Every client must accept that size.
+const BrokerFrameBytesMax = RecordBytesMax + 1<<20
+
 // DefaultLimits are the limits of a broker with the default configuration and enough memory.
 func DefaultLimits() Limits {
 	return Limits{

@@ -2,6 +2,7 @@ package integration
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -106,16 +107,23 @@ func TestGroupAlter(t *testing.T) {
 func TestTooManyOwnPositions(t *testing.T) {
 	lane.Slow(t)
 	c := dialNode(t, nodeOptions(brokertest.Start(t, brokertest.Options{}), "orders"))
-	const partitions = 3_334
-	for _, name := range []string{"t.a", "t.b", "t.c"} {
+	total := uint32(0)
+	for _, partitions := range []uint32{3_333, 3_333, 3_333, 1, 1} {
+		total += partitions
+		name := fmt.Sprint("t.", total)
 		check(t, errOf(c.Topics().Create(t.Context(), name, client.TopicSpec{Partitions: partitions})))
-		for i := range uint32(2 * partitions) {
+		for i := range 2 * partitions {
 			c.PublishAsync(t.Context(), name, client.Record{}, client.ToPartition(i/2))
 		}
-	}
-	check(t, c.Flush(t.Context()))
-	_, err := c.Groups().Create(t.Context(), "g", client.GroupSpec{Topics: []string{"t.*"}}, client.Tail(1))
-	if !errors.Is(err, client.ErrLimit) {
-		t.Errorf("got %v, want ErrLimit", err)
+		check(t, c.Flush(t.Context()))
+
+		var want error
+		if total > 10_000 {
+			want = client.ErrLimit
+		}
+		_, err := c.Groups().Create(t.Context(), name, client.GroupSpec{Topics: []string{"t.*"}}, client.Tail(1))
+		if !errors.Is(err, want) {
+			t.Errorf("%d partitions: got %v, want %v", total, err, want)
+		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/identity"
@@ -20,6 +21,7 @@ type Conn struct {
 	accepted bool        // Guarded by Links.mu. Counted in Links.accepted.
 	expiry   *time.Timer // Guarded by Links.mu. nil until it is registered.
 	once     sync.Once
+	closed   atomic.Bool // by this node
 	closeErr error
 }
 
@@ -44,6 +46,7 @@ func (c *Conn) Hello() *protocol.PeerHello { return c.hello }
 // Close ends the link. It may be called by several goroutines.
 func (c *Conn) Close() error {
 	c.once.Do(func() {
+		c.closed.Store(true)
 		c.links.remove(c)
 		// Not tls.Conn.Close: it waits to send its closing alert, and the other end may not be reading.
 		c.closeErr = c.Conn.(*tls.Conn).NetConn().Close()

@@ -2,12 +2,15 @@ package peer
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/tick"
@@ -42,18 +45,25 @@ var (
 // notifications (Notify). Messages arrive in the order in which they were sent. The dialing node pings, so both ends
 // notice when the other one has vanished. Link does not reconnect; Reconnector does.
 //
+// A link never sends a message that exceeds a limit of the other node. Such a request fails, and such an answer is
+// replaced by an error. For notifications, see LinkOptions.Independent.
+//
 // Methods may be called from many goroutines. Only Run and Call wait for the network.
 type Link struct {
 	conn    *Conn
 	options LinkOptions
 	wake    chan struct{} // cap 1: there is something to send
 	spare   sync.Pool     // of *[]byte: buffers that were sent; an idle link loses them
+	heard   atomic.Bool   // bytes have arrived from the other node
+
+	lastPong time.Time // Owned by readLoop.
 
 	mu      sync.Mutex
 	drained *sync.Cond                // of mu. buffers were taken, or Run is to return.
 	buffers []*[]byte                 // Guarded by mu. Frames that wait to be sent.
 	queued  int                       // Guarded by mu. Bytes of buffers.
 	ended   bool                      // Guarded by mu.
+	failure error                     // Guarded by mu. Why writeLoop must end the link.
 	lastID  uint64                    // Guarded by mu. Of the last request.
 	pending map[uint64]pendingRequest // Guarded by mu. Requests without an answer.
 }
@@ -62,6 +72,13 @@ type Link struct {
 type LinkOptions struct {
 	// FrameBytesMax is the size of the largest frame that may arrive.
 	FrameBytesMax int
+
+	// SendBytesMax is FrameBytesMax of the other node. 0 means that both are equal.
+	SendBytesMax int
+
+	// Independent says that the messages belong to different clients, so that one can fail alone. The link then skips a
+	// message that it cannot decode, and a notification that exceeds a limit. Otherwise these end the link.
+	Independent bool
 
 	// QueueBytesMax stops reading while this many bytes wait to be sent, so that a node whose answers are not read gets
 	// no more requests handled. 0 = never. Only the accepting node may set it: if both ends stopped, neither would go
@@ -81,6 +98,7 @@ type pendingRequest struct {
 
 // NewLink makes a link over an open connection. Nothing is sent or read before Run.
 func NewLink(c *Conn, o LinkOptions) *Link {
+	o.SendBytesMax = cmp.Or(o.SendBytesMax, o.FrameBytesMax)
 	l := &Link{conn: c, options: o, wake: make(chan struct{}, 1), pending: map[uint64]pendingRequest{}}
 	l.spare.New = func() any { return new([]byte) }
 	l.drained = sync.NewCond(&l.mu)
@@ -106,13 +124,25 @@ func (l *Link) Notify(m protocol.Message) { l.Reply(0, m) }
 // Reply answers the request with this id.
 func (l *Link) Reply(id uint64, m protocol.Message) {
 	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.sendLocked(id, m)
+	refused := l.sendLocked(id, m)
+	unsent := refused
+	if refused != nil && id != 0 {
+		unsent = l.sendLocked(id, protocol.UnsentAnswer(refused))
+	}
+	if unsent != nil && !l.options.Independent {
+		l.failure = unsent
+		tick.Wake(l.wake)
+	}
+	l.mu.Unlock()
+
+	if refused != nil {
+		l.conn.links.noteRefusedMessage(l.conn, refused)
+	}
 }
 
 // Request sends a request. done is called exactly once: with the answer, which is valid until done returns, or with
 // ErrLinkLost or ErrNotSent. It must not block, since the link reads nothing meanwhile. An answer may be a
-// *protocol.Error.
+// *protocol.Error, which this node makes itself if the request exceeds a limit of the other one.
 func (l *Link) Request(m protocol.Message, done func(answer protocol.Message, err error)) {
 	l.request(m, pendingRequest{done: done})
 }
@@ -143,11 +173,21 @@ func (l *Link) request(m protocol.Message, r pendingRequest) (id uint64) {
 		r.done(nil, ErrNotSent)
 		return 0
 	}
-	defer l.mu.Unlock()
+
 	l.lastID++
-	l.pending[l.lastID] = r
-	l.sendLocked(l.lastID, m)
-	return l.lastID
+	id = l.lastID
+	err := l.sendLocked(id, m)
+	if err == nil {
+		l.pending[id] = r
+	}
+	l.mu.Unlock()
+
+	if err != nil {
+		l.conn.links.noteRefusedMessage(l.conn, err)
+		r.done(&protocol.Error{Code: protocol.CodeTooLarge, Outcome: protocol.OutcomeRejected,
+			Text: fmt.Sprintf("the request was not passed to node %s: %v; send less at once", l.Node(), err)}, nil)
+	}
+	return id
 }
 
 // forget drops a request. It is false if the request has its answer already, or is about to get it.
@@ -164,18 +204,24 @@ func (l *Link) take(id uint64) (pendingRequest, bool) {
 	return r, ok
 }
 
-func (l *Link) sendLocked(id uint64, m protocol.Message) {
+// sendLocked queues a message, unless it exceeds a limit of the other node.
+func (l *Link) sendLocked(id uint64, m protocol.Message) error {
 	if l.ended {
-		return
+		return nil
 	}
 	if n := len(l.buffers); n == 0 || len(*l.buffers[n-1]) >= bufferBytes {
 		l.buffers = append(l.buffers, l.spare.Get().(*[]byte))
 	}
 	buf := l.buffers[len(l.buffers)-1]
-	before := len(*buf)
-	*buf = protocol.AppendFrame(*buf, m, id)
-	l.queued += len(*buf) - before
+	extended, err := protocol.AppendCheckedFrame(*buf, m, id, l.options.SendBytesMax)
+	if err != nil {
+		return err
+	}
+
+	l.queued += len(extended) - len(*buf)
+	*buf = extended
 	tick.Wake(l.wake)
+	return nil
 }
 
 // Run exchanges messages until the link fails, Close is called or ctx ends, and returns why. Then the connection is
@@ -183,19 +229,44 @@ func (l *Link) sendLocked(id uint64, m protocol.Message) {
 func (l *Link) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer context.AfterFunc(ctx, l.stop)()
+
+	var first sync.Once
+	fail := func(err error) {
+		first.Do(func() {
+			if ctx.Err() == nil && l.isBreak(err) {
+				l.conn.links.noteBreak(l.conn, err)
+			}
+			cancel(err)
+		})
+	}
+
 	var work sync.WaitGroup
 	work.Go(func() {
 		if err := l.writeLoop(ctx); err != nil {
-			cancel(err)
+			fail(err)
 		}
 	})
 	if !l.conn.accepted {
 		work.Go(func() { l.pingLoop(ctx) })
 	}
-	cancel(l.readLoop(ctx))
+	fail(l.readLoop(ctx))
 	l.Close()
 	work.Wait()
 	return context.Cause(ctx)
+}
+
+// isBreak reports whether the end of a link that should stay open was an accident.
+func (l *Link) isBreak(err error) bool {
+	switch {
+	case !slices.Contains(lastingPurposes, l.conn.key.Purpose), l.conn.closed.Load():
+		return false
+	case l.conn.accepted && errors.Is(err, ErrClosed):
+		// The dialing node closes a link that it no longer needs.
+		return false
+	default:
+		// A node that is still starting closes links before it has sent anything.
+		return l.heard.Load() || errors.Is(err, os.ErrDeadlineExceeded)
+	}
 }
 
 // stop makes readLoop return, whatever it waits for.
@@ -232,10 +303,14 @@ func (l *Link) writeLoop(ctx context.Context) error {
 			return nil
 		}
 		l.mu.Lock()
-		buffers := l.buffers
+		buffers, failure := l.buffers, l.failure
 		l.buffers, l.queued = nil, 0
 		l.drained.Broadcast()
 		l.mu.Unlock()
+		if failure != nil {
+			return failure
+		}
+
 		for _, buf := range buffers {
 			if err := l.write(buf); err != nil {
 				return err
@@ -257,11 +332,35 @@ func (l *Link) write(buf *[]byte) error {
 	return nil
 }
 
+// linkReader reads the connection of a link. It keeps the link open for as long as bytes arrive, so that a large record
+// on a slow network ends no link.
+type linkReader struct{ link *Link }
+
+func (r linkReader) Read(b []byte) (int, error) {
+	l, now := r.link, time.Now()
+	if l.conn.accepted && now.Sub(l.lastPong) > linkTimeout/2 {
+		// The pings of the other node wait behind its data, so it needs another sign of life.
+		l.pong(0)
+	}
+
+	l.conn.SetReadDeadline(now.Add(linkTimeout))
+	n, err := l.conn.Read(b)
+	if n > 0 {
+		l.heard.Store(true)
+	}
+	return n, err
+}
+
+func (l *Link) pong(id uint64) {
+	l.lastPong = time.Now()
+	l.Reply(id, &protocol.Pong{})
+}
+
 func (l *Link) readLoop(ctx context.Context) error {
 	defer l.end()
-	frames := protocol.NewFrameReader(l.conn, l.options.FrameBytesMax)
+	l.lastPong = time.Now()
+	frames := protocol.NewFrameReader(linkReader{l}, l.options.FrameBytesMax)
 	for l.awaitRoom(ctx) {
-		l.conn.SetReadDeadline(time.Now().Add(linkTimeout))
 		body, err := frames.Next()
 		if errors.Is(err, io.EOF) {
 			return ErrClosed
@@ -293,11 +392,11 @@ func (l *Link) awaitRoom(ctx context.Context) bool {
 func (l *Link) onFrame(body []byte) error {
 	id, m, err := protocol.Decode(body)
 	if err != nil {
-		return err
+		return l.onUndecodable(body, err)
 	}
 	switch m.(type) {
 	case *protocol.Ping:
-		l.Reply(id, &protocol.Pong{})
+		l.pong(id)
 		return nil
 	case *protocol.Pong:
 		return nil
@@ -309,6 +408,35 @@ func (l *Link) onFrame(body []byte) error {
 		return fmt.Errorf("the other node sent %v", m.Kind())
 	}
 	return l.options.OnMessage(id, m)
+}
+
+// onUndecodable lets a message fail alone, if the link can go on without it. A node of release 0.1.0 does not check the
+// limits of what it sends.
+func (l *Link) onUndecodable(body []byte, cause error) error {
+	_, id, err := protocol.Peek(body)
+	if err != nil || !l.options.Independent {
+		return cause
+	}
+
+	l.conn.links.noteRefusedMessage(l.conn, cause)
+	if id == 0 {
+		return nil
+	}
+
+	refusal := &protocol.Error{Code: protocol.CodeInvalid, Outcome: protocol.OutcomeRejected,
+		Text: fmt.Sprintf("a message of node %s cannot be read: %v; upgrade all nodes to one release", l.Node(), cause)}
+	if l.conn.accepted {
+		l.Reply(id, refusal)
+		return nil
+	}
+
+	// The message was an answer, so the other node may have carried out the request.
+	refusal.Outcome = protocol.OutcomeUnknown
+	request, waits := l.take(id)
+	if waits {
+		request.done(refusal, nil)
+	}
+	return nil
 }
 
 // onAnswer completes a request, unless its caller has given up.

@@ -119,7 +119,7 @@ func TestReconnector(t *testing.T) {
 			Target: func() peer.Node { return to }, PauseMin: time.Second, PauseMax: 4 * time.Second,
 			Dial: n1.Links.Dialer(raftLinks),
 			Serve: func(ctx context.Context, c *peer.Conn) error {
-				return peer.NewLink(c, peer.LinkOptions{}).Run(ctx)
+				return peer.NewLink(c, peer.LinkOptions{FrameBytesMax: 1 << 10}).Run(ctx)
 			}})
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan struct{})

@@ -92,14 +92,15 @@ type Links struct {
 	work     sync.WaitGroup
 
 	mu        sync.Mutex
-	closing   bool                  // Guarded by mu.
-	suspended error                 // Guarded by mu. Why links are refused; nil = they are allowed.
-	listener  net.Listener          // Guarded by mu.
-	conns     map[*Conn]struct{}    // Guarded by mu.
-	raw       map[net.Conn]struct{} // Guarded by mu. Accepted, and still in the handshake.
-	accepted  map[string]int        // Guarded by mu. Links by node.
-	dialed    map[string]string     // Guarded by mu. By node: IP:PORT of the last link to it.
-	heard     map[string]string     // Guarded by mu. By node: IP of the last link from it.
+	closing   bool                      // Guarded by mu.
+	suspended error                     // Guarded by mu. Why links are refused; nil = they are allowed.
+	listener  net.Listener              // Guarded by mu.
+	conns     map[*Conn]struct{}        // Guarded by mu.
+	raw       map[net.Conn]struct{}     // Guarded by mu. Accepted, and still in the handshake.
+	accepted  map[string]int            // Guarded by mu. Links by node.
+	dialed    map[string]string         // Guarded by mu. By node: IP:PORT of the last link to it.
+	heard     map[string]string         // Guarded by mu. By node: IP of the last link from it.
+	breaks    map[linkName]recentBreaks // Guarded by mu.
 }
 
 // New makes links; nothing is dialed or accepted yet.
@@ -121,7 +122,7 @@ func New(o Options) *Links {
 	return &Links{options: o, log: o.Logger, metrics: newMetrics(o.Registerer),
 		warnings: rate.NewLimiter(warningsPerSecond, warningsPerSecond),
 		conns:    map[*Conn]struct{}{}, raw: map[net.Conn]struct{}{}, accepted: map[string]int{},
-		dialed: map[string]string{}, heard: map[string]string{}}
+		dialed: map[string]string{}, heard: map[string]string{}, breaks: map[linkName]recentBreaks{}}
 }
 
 // Run checks all open links again after each change of certificates or revocations, until ctx ends.

@@ -11,6 +11,8 @@ import (
 type metrics struct {
 	links    prometheus.Gauge
 	refusals *prometheus.CounterVec
+
+	breaks, refusedMessages *prometheus.CounterVec
 }
 
 func newMetrics(r prometheus.Registerer) *metrics {
@@ -20,6 +22,14 @@ func newMetrics(r prometheus.Registerer) *metrics {
 			Help: "Open links to other nodes, accepted and dialed."}),
 		refusals: auto.NewCounterVec(prometheus.CounterOpts{Name: "waxwing_peer_refused_total",
 			Help: "Links refused by this node, by reason."}, []string{"reason"}),
+		breaks: auto.NewCounterVec(prometheus.CounterOpts{Name: "waxwing_peer_link_breaks_total",
+			Help: "Links to other nodes that ended by accident, by purpose."}, []string{"purpose"}),
+		refusedMessages: auto.NewCounterVec(prometheus.CounterOpts{Name: "waxwing_peer_link_refused_messages_total",
+			Help: "Messages between nodes that exceeded a limit or could not be decoded."}, []string{"purpose"}),
+	}
+	for _, purpose := range lastingPurposes {
+		m.breaks.WithLabelValues(purpose.String())
+		m.refusedMessages.WithLabelValues(purpose.String())
 	}
 	m.refusals.WithLabelValues("tls")
 	for _, code := range protocol.Codes() {

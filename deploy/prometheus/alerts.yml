@@ -37,6 +37,17 @@ groups:
             which nodes answer, also without a leader. Bring them back with their disks; then nothing is lost. Only if
             their disks are gone, follow docs/runbooks/lost-majority.md.
 
+      - alert: WaxwingPeerLinkBreaks
+        expr: increase(waxwing_peer_link_breaks_total[5m]) >= 5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.purpose }} links of {{ $labels.instance }} keep breaking"
+          description: >-
+            Publishes, consumer groups or requests that pass between two nodes are interrupted again and again. Run
+            `waxwing cluster status`: the column ERROR names the other node and the last cause. Check the network
+            between their peer ports. If one of them runs release 0.1.0, upgrade it.
+
       - alert: WaxwingPeerUnreachable
         expr: waxwing_raft_peer_contact_seconds > 10
         for: 3m

@@ -55,6 +55,17 @@ tests:
         exp_samples:
           - {labels: '{alertname="WaxwingPeerUnreachable", job="waxwing", peer="a"}', value: 1}
 
+  - name: a link that keeps breaking, and one that a rolling restart breaks
+    interval: 1m
+    input_series:
+      - {series: 'waxwing_peer_link_breaks_total{job="waxwing", purpose="group"}', values: 0+10x10}
+      - {series: 'waxwing_peer_link_breaks_total{job="waxwing", purpose="request"}', values: 0 1 2x8}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="WaxwingPeerLinkBreaks", job="waxwing"}', value: 1}
+
   - name: more elections than a rolling restart causes
     interval: 1m
     input_series:

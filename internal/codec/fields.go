@@ -1,6 +1,7 @@
 package codec
 
 import (
+	"fmt"
 	"math"
 	"slices"
 	"strings"
@@ -21,6 +22,9 @@ type Fields struct {
 	have    int    // fields that the array has, when reading
 
 	path []int // with ReadLenient: the number of the current field in each open struct; it stays after an error
+
+	checking bool  // AppendChecked is writing
+	exceeded error // the first limit of the reader that a written field exceeds
 }
 
 // visitors are reused. A *Fields is passed to functions that the compiler does not know, so each new one would be an
@@ -36,6 +40,28 @@ func AppendFields(dst []byte, visit func(*Fields)) []byte {
 	*f = Fields{}
 	visitors.Put(f)
 	return dst
+}
+
+// AppendChecked is AppendFields for a writer that must keep the limits of its reader. If a field exceeds its limit, it
+// appends nothing and returns an error.
+func AppendChecked(dst []byte, visit func(*Fields)) ([]byte, error) {
+	var exceeded error
+	out := AppendFields(dst, func(f *Fields) {
+		f.checking = true
+		visit(f)
+		exceeded = f.exceeded
+	})
+	if exceeded != nil {
+		return dst, exceeded
+	}
+	return out, nil
+}
+
+// checkLimit notes that the field which is being written is larger than the reader allows.
+func (f *Fields) checkLimit(what string, size, most uint64) {
+	if size > most && f.checking && f.exceeded == nil {
+		f.exceeded = fmt.Errorf("%s is %d, and the limit is %d", what, size, most)
+	}
 }
 
 // ReadFields reads the fields that visit lists.
@@ -157,10 +183,11 @@ func (f *Fields) Require(ok bool, err error) {
 // Uint visits an unsigned integer of any width.
 func Uint[T ~uint8 | ~uint16 | ~uint32 | ~uint64](f *Fields, v *T) { UintMax(f, v, uint64(^T(0))) }
 
-// UintMax visits an integer from 0 to most. Only the reader checks the limit.
+// UintMax visits an integer from 0 to most. The reader and AppendChecked check the limit.
 func UintMax[T ~uint8 | ~uint16 | ~uint32 | ~uint64 | ~int | ~int64](f *Fields, v *T, most uint64) {
 	f.next()
 	if !f.reading {
+		f.checkLimit("a number", uint64(*v), most)
 		f.out = AppendUint(f.out, uint64(*v))
 		return
 	}
@@ -192,7 +219,9 @@ func (f *Fields) Bool(v *bool) {
 func Str[T ~string](f *Fields, v *T, most int) {
 	f.next()
 	if !f.reading {
-		f.out = AppendStr(f.out, validText(string(*v)))
+		text := validText(string(*v))
+		f.checkLimit("the length of a name", uint64(len(text)), uint64(most))
+		f.out = AppendStr(f.out, text)
 		return
 	}
 	if b := f.in.Str(most); string(*v) != string(b) { // where values repeat nothing is allocated
@@ -241,6 +270,7 @@ func (f *Fields) Bin(v *[]byte, most int) {
 func (f *Fields) BinInPlace(v *[]byte, most int) {
 	f.next()
 	if !f.reading {
+		f.checkLimit("the size of a binary field", uint64(len(*v)), uint64(most))
 		f.out = AppendBin(f.out, *v)
 		return
 	}
@@ -284,6 +314,7 @@ func List[T any](f *Fields, vs *[]T, most int, visit func(*Fields, *T)) {
 	f.next()
 	n, have := f.n, f.have
 	if !f.reading {
+		f.checkLimit("the length of a list", uint64(len(*vs)), uint64(most))
 		f.out = AppendArray(f.out, len(*vs))
 		for i := range *vs {
 			visit(f, &(*vs)[i])
@@ -311,7 +342,8 @@ func Packed[T any](f *Fields, vs *[]T, most int, visit func(*T, *Fields)) {
 				visit(&(*vs)[i], f)
 			}
 		})
-		f.BinInPlace(&packed, 0)
+		f.checkLimit("the length of a list", uint64(len(*vs)), uint64(most))
+		f.BinInPlace(&packed, math.MaxInt32)
 		return
 	}
 	var packed []byte

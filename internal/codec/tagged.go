@@ -28,6 +28,9 @@ func (f *Fields) Tagged(v any, strict bool) {
 		if s := shapeOf(reflect.TypeOf(v).Elem()); s.durations {
 			f.out = rescale(f.out[:start], new(NewCursor(bytes.Clone(f.out[start:]))), s, appendMilliseconds)
 		}
+		if f.checking && f.exceeded == nil {
+			f.exceeded = checkTagged(f.out[start:], shapeOf(reflect.TypeOf(v).Elem()), strict)
+		}
 		return
 	}
 	start := f.in.off
@@ -60,10 +63,18 @@ func encodeTagged(dst []byte, v any) []byte {
 	return out.Bytes()
 }
 
-func checkAndDecode(b []byte, v any, strict bool) error {
+// checkTagged checks the types and limits of an encoded struct, without decoding it.
+func checkTagged(b []byte, s *shape, strict bool) error {
 	c := checker{Cursor: NewCursor(b), strict: strict, budget: budgetBytes + budgetPerByte*len(b)}
-	s := shapeOf(reflect.TypeOf(v).Elem())
 	if err := c.check(s); err != nil {
+		return err
+	}
+	return nil
+}
+
+func checkAndDecode(b []byte, v any, strict bool) error {
+	s := shapeOf(reflect.TypeOf(v).Elem())
+	if err := checkTagged(b, s, strict); err != nil {
 		return err
 	}
 	if s.durations {

@@ -84,7 +84,8 @@ func (rt *Router) addPeer(node peer.Node) *peerRequester {
 
 // serve uses a link until it ends.
 func (a *peerRequester) serve(ctx context.Context, c *peer.Conn) error {
-	l := peer.NewLink(c, peer.LinkOptions{FrameBytesMax: protocol.RequestFrameBytesMax, OnMessage: a.onResponders})
+	l := peer.NewLink(c, peer.LinkOptions{FrameBytesMax: protocol.RequestFrameBytesMax, Independent: true,
+		OnMessage: a.onResponders})
 	rt := a.router
 	rt.mu.Lock()
 	a.link, a.entries = l, map[string]*Entry[*peerRequester]{}

@@ -17,6 +17,9 @@ import (
 type peerResponder struct {
 	router *Router
 	link   *peer.Link
+
+	// Guarded by Router.mu. The patterns whose change waits for room on the link, and whether each was added.
+	postponed map[string]bool
 }
 
 // patternsPerFrame keeps RESPONDERS frames inside their limit.
@@ -25,7 +28,8 @@ const patternsPerFrame = 1_000
 // ServeNode serves the requests that another node sends over a link, until the link ends.
 func (rt *Router) ServeNode(c *peer.Conn) {
 	l := &peerResponder{router: rt}
-	l.link = peer.NewLink(c, peer.LinkOptions{FrameBytesMax: protocol.RequestFrameBytesMax, OnMessage: l.onMessage})
+	l.link = peer.NewLink(c, peer.LinkOptions{FrameBytesMax: protocol.RequestFrameBytesMax, Independent: true,
+		OnMessage: l.onMessage})
 	rt.mu.Lock()
 	rt.peerLinks[l] = struct{}{}
 	for list := range slices.Chunk(rt.responders.Patterns(), patternsPerFrame) {
@@ -40,15 +44,53 @@ func (rt *Router) ServeNode(c *peer.Conn) {
 	rt.node.Logger.Debug("link for requests ended", "peer", c.Node(), "error", err)
 }
 
-// announceLocked tells the other nodes which patterns were added or removed. A node that does not read loses its link,
-// and gets the whole list when it reconnects.
-func (rt *Router) announceLocked(m *protocol.Responders) {
+// Announcements wait for announceDelay if the link is congested. They then get more room than answers can fill.
+const (
+	announceDelay     = 100 * time.Millisecond
+	announceLinkBytes = 2*nodeLinkBytes + protocol.RequestFrameBytesMax
+)
+
+// announceLocked tells the other nodes that a pattern was added or removed. Changes that wait for a congested link
+// cancel each other out, so a client cannot pile them up.
+func (rt *Router) announceLocked(pattern string, added bool) {
 	for l := range rt.peerLinks {
-		if l.link.QueuedBytes() >= nodeLinkBytes {
-			l.link.Close()
+		if l.postponed == nil && l.link.QueuedBytes() < nodeLinkBytes {
+			l.announce(pattern, added)
 			continue
 		}
-		l.link.Notify(m)
+
+		if l.postponed == nil {
+			l.postponed = map[string]bool{}
+			time.AfterFunc(announceDelay, l.announcePostponed)
+		}
+		if _, waits := l.postponed[pattern]; waits {
+			delete(l.postponed, pattern)
+		} else {
+			l.postponed[pattern] = added
+		}
+	}
+}
+
+// announcePostponed sends the changes that have waited. A link that has ended has an empty queue, so the retries stop.
+func (l *peerResponder) announcePostponed() {
+	l.router.mu.Lock()
+	defer l.router.mu.Unlock()
+	if l.link.QueuedBytes() >= announceLinkBytes {
+		time.AfterFunc(announceDelay, l.announcePostponed)
+		return
+	}
+
+	for pattern, added := range l.postponed {
+		l.announce(pattern, added)
+	}
+	l.postponed = nil
+}
+
+func (l *peerResponder) announce(pattern string, added bool) {
+	if added {
+		l.link.Notify(&protocol.Responders{Added: []string{pattern}})
+	} else {
+		l.link.Notify(&protocol.Responders{Removed: []string{pattern}})
 	}
 }
 
@@ -76,7 +118,8 @@ func (l *peerResponder) onMessage(id uint64, m protocol.Message) error {
 func (l *peerResponder) onCall(id uint64, m *protocol.PeerCall) error {
 	name, err := topic.ParseName(m.Topic)
 	if err != nil {
-		return err
+		l.answer(id, nil, request.From(l.router.node.Logger, err))
+		return nil
 	}
 	l.router.node.Authority.CatchUp()
 	authVersion := cluster.AuthVersion{Policy: m.PolicyVer, Revocations: m.RevocationVer}

@@ -81,7 +81,7 @@ func (rt *Router) activateResponder(r *responder, id uint64) *request.Error {
 		rt.clients[c] = struct{}{}
 		rt.node.Metrics.Responders.Inc()
 		if rt.responders.Add(&r.entry) {
-			rt.announceLocked(&protocol.Responders{Added: []string{r.entry.Pattern.String()}})
+			rt.announceLocked(r.entry.Pattern.String(), true)
 		}
 		c.caller.Output.Push(&protocol.OK{Applied: rt.node.Replica.View().Applied()}, id)
 	}
@@ -109,7 +109,7 @@ func (rt *Router) deactivateResponderLocked(r *responder) {
 	r.listed = false
 	rt.node.Metrics.Responders.Dec()
 	if rt.responders.Remove(&r.entry) {
-		rt.announceLocked(&protocol.Responders{Removed: []string{r.entry.Pattern.String()}})
+		rt.announceLocked(r.entry.Pattern.String(), false)
 	}
 }
 

@@ -57,7 +57,8 @@ func (c *Coordinators) leaderLink() *leaderLink {
 // serveLeaderLink uses a link until it ends.
 func (c *Coordinators) serveLeaderLink(ctx context.Context, conn *peer.Conn) error {
 	l := &leaderLink{authority: c.options.Authority, registrations: map[uint64]*remoteRegistration{}}
-	l.link = peer.NewLink(conn, peer.LinkOptions{FrameBytesMax: protocol.LeaseFrameBytesMax, OnMessage: l.onMessage})
+	l.link = peer.NewLink(conn, peer.LinkOptions{FrameBytesMax: protocol.LeaseFrameBytesMax, Independent: true,
+		OnMessage: l.onMessage})
 	c.link.Store(l)
 	c.onConnected()
 	err := l.link.Run(ctx)

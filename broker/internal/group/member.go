@@ -14,7 +14,7 @@ import (
 )
 
 // WindowMax is how many records a member can hold.
-const WindowMax = 10_000
+const WindowMax = protocol.HeldMax
 
 // Member is a consumer that wants records of a group.
 type Member struct {

@@ -54,7 +54,7 @@ func (r remoteReceiver) Ended(fail *request.Error) {
 // come back on any node.
 func (c *Coordinators) ServeNode(conn *peer.Conn) {
 	r := &remoteMembers{coordinators: c, members: map[uint64]*member{}}
-	r.link = peer.NewLink(conn, peer.LinkOptions{FrameBytesMax: protocol.LeaseFrameBytesMax,
+	r.link = peer.NewLink(conn, peer.LinkOptions{FrameBytesMax: protocol.LeaseFrameBytesMax, Independent: true,
 		QueueBytesMax: remoteQueueBytes, OnMessage: r.onMessage})
 	err := r.link.Run(context.Background())
 	c.options.Logger.Info("a link to members of groups ended", "peer", conn.Node(), "members", len(r.members), "error",
@@ -75,7 +75,7 @@ func (r *remoteMembers) onMessage(id uint64, m protocol.Message) error {
 			remoteReceiver{r.link, m.Registration}.Ended(fail)
 		}
 	case *protocol.LeaseSettle:
-		return r.settle(id, m)
+		r.settle(id, m)
 	case *protocol.LeaseDetach:
 		r.detach(id, m)
 	case *protocol.PeerTakeSettle:
@@ -140,14 +140,14 @@ func (r *remoteMembers) join(m *protocol.LeaseJoin) *request.Error {
 }
 
 // settle passes a member's settlements to the coordinator.
-func (r *remoteMembers) settle(id uint64, m *protocol.LeaseSettle) error {
+func (r *remoteMembers) settle(id uint64, m *protocol.LeaseSettle) {
 	if fail := CheckSettlements(m.Items); fail != nil {
-		return fail
+		r.reply(id, nil, fail)
+		return
 	}
 	if member := r.requester(id, m.Registration, m.RevocationVer); member != nil {
 		member.Settle(m.Items, func(a *protocol.Settled, fail *request.Error) { r.reply(id, a, fail) })
 	}
-	return nil
 }
 
 // detach moves leases of a member to its identity.

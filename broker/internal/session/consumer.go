@@ -337,8 +337,8 @@ func (k *consumer) send(part *state.Partition, b *batch.Batch, g *lease.Range) {
 		m.Records = b.Records[begin : len(b.Records)-len(records.Rest())]
 	}
 	flush()
-	if len(expired) > 0 {
-		k.settle(expired, func(*protocol.Settled, *request.Error) {})
+	for items := range slices.Chunk(expired, protocol.SettlementsMax) {
+		k.settle(items, func(*protocol.Settled, *request.Error) {})
 	}
 }
 

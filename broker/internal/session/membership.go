@@ -1,6 +1,7 @@
 package session
 
 import (
+	"slices"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
@@ -104,11 +105,19 @@ func (k *consumer) startMembership(p *membership) []protocol.HeldRecord {
 	return k.heldLocked()
 }
 
-// heldLocked lists the records that were sent and are not settled.
+// heldLocked lists the records that were sent and are not settled. A member that lets leases expire can have more
+// of them than a message may list. Those that expire first are then left out, and the coordinator frees them.
 func (k *consumer) heldLocked() []protocol.HeldRecord {
 	list := make([]protocol.HeldRecord, 0, k.held.Len())
 	for p, h := range k.held.All() {
 		list = append(list, protocol.HeldRecord{ID: p.ID, Offset: p.Offset, Attempt: h.attempt})
 	}
-	return list
+	if len(list) <= protocol.HeldMax {
+		return list
+	}
+
+	slices.SortFunc(list, func(a, b protocol.HeldRecord) int {
+		return k.held.Get(b.ID, b.Offset).until.Compare(k.held.Get(a.ID, a.Offset).until)
+	})
+	return list[:protocol.HeldMax]
 }

@@ -55,7 +55,8 @@ func (q *Queue) forward(ctx context.Context, c *peer.Conn) error {
 // exchange sends batches and reads answers. The link outlasts ctx by up to drainTimeout.
 func (q *Queue) exchange(ctx context.Context, c *peer.Conn, l leader.Info) error {
 	link := peer.NewLink(c, peer.LinkOptions{FrameBytesMax: protocol.ForwardedFrameBytesMax,
-		OnMessage: func(_ uint64, m protocol.Message) error { return q.onForwarded(l.ID, m) }})
+		SendBytesMax: protocol.ForwardFrameBytesMax,
+		OnMessage:    func(_ uint64, m protocol.Message) error { return q.onForwarded(l.ID, m) }})
 	open, end := context.WithCancelCause(context.Background())
 	var work sync.WaitGroup
 	defer work.Wait()

@@ -55,7 +55,7 @@ func (s *ForwardServer) Handle(c *peer.Conn) {
 	l := &followerLink{server: s}
 	l.answered = sync.NewCond(&l.mu)
 	l.link = peer.NewLink(c, peer.LinkOptions{FrameBytesMax: protocol.ForwardFrameBytesMax,
-		QueueBytesMax: answersBytesMax, OnMessage: l.onForward})
+		SendBytesMax: protocol.ForwardedFrameBytesMax, QueueBytesMax: answersBytesMax, OnMessage: l.onForward})
 	if err := l.link.Run(context.Background()); !errors.Is(err, peer.ErrClosed) {
 		s.Logger.Info("forwarding link ended", "peer", c.Node(), "error", err)
 	}

@@ -40,9 +40,18 @@ func statusTable(c *client.ClusterInfo) *cli.Table {
 		if m.Error != "" {
 			figures = slices.Repeat([]any{"-"}, len(figures))
 		}
-		t.Add(slices.Concat([]any{m.ID, m.Role}, figures, []any{cli.OrDash(m.Error + m.Stuck)})...)
+		t.Add(slices.Concat([]any{m.ID, m.Role}, figures, []any{cli.OrDash(problemsOf(&m))})...)
 	}
 	return t
+}
+
+// problemsOf returns the column ERROR of a node.
+func problemsOf(m *client.MemberInfo) string {
+	problems := m.Error + m.Stuck
+	if problems != "" && m.BreakingLinks != "" {
+		problems += "; "
+	}
+	return problems + m.BreakingLinks
 }
 
 func archiveLine(s *protocol.ArchiveStatus) string {
@@ -96,7 +105,7 @@ func newClusterStatus(a *cli.App) *cobra.Command {
 		Short: "Show the state of each node: role, term, applied log, contact with the leader, certificate, disk",
 		Long: `Show the state of each node. The connected node asks the others, for at most 2 s. If a node does not
 answer, its values are missing and ERROR has the reason. ERROR also says why a node that answers
-cannot write, merge, erase or catch up, and names damaged data.
+cannot write, merge, erase or catch up, and names damaged data and links that keep breaking.
 
 LAG is the number of raft entries that a node is behind the leader, and BEHIND_MS the time from the
 last entry that it has applied to the newest one. TO_FETCH is the size of the segments that it must

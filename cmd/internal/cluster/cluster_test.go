@@ -61,3 +61,11 @@ func TestArchiveLine(t *testing.T) {
 		}
 	}
 }
+
+func TestStatusShowsBreakingLinks(t *testing.T) {
+	member := protocol.MemberInfo{NodeFigures: protocol.NodeFigures{Stuck: "no space", BreakingLinks: "a link breaks"}}
+	table := fmt.Sprint(statusTable(&client.ClusterInfo{Members: []protocol.MemberInfo{member}}))
+	if !strings.Contains(table, "no space; a link breaks") {
+		t.Errorf("got %s, want both problems", table)
+	}
+}

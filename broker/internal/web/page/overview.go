@@ -114,6 +114,8 @@ func nodeWarning(m *protocol.MemberInfo) string {
 		return "Disk full"
 	case f.Stuck != "":
 		return "Stuck"
+	case f.BreakingLinks != "":
+		return "Links break"
 	case f.Tier != nil && f.Tier.Error != "":
 		return "Tier fails"
 	case f.ToFetch > 0 || f.Lag > behindEntries:
