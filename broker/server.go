@@ -76,6 +76,7 @@ func New(o Options) (*Server, error) {
 		Issuer:    o.Issuer, Handshakes: session.NewHandshakes(o.Limits), Compressors: session.NewCompressors(),
 		Usage: quota.NewUsage(), Storage: &quota.Storage{View: o.Replica.View, Log: o.Replica.Records()},
 		Logger: o.Logger, LogLimiter: &session.LogLimiter{}, Audit: o.Audit}
+	n.Reads = session.NewReadBudget(o.Limits, o.Registerer)
 	n.Unpacked.BytesMax = o.Limits.MemoryBytes / 64
 	s := &Server{
 		node:            n,
@@ -92,6 +93,7 @@ func New(o Options) (*Server, error) {
 		}})
 	n.Groups = group.New(group.Options{NodeID: o.NodeID, Replica: o.Replica, Store: n.Store, Authority: n.Authority,
 		Identity: o.Identity, Quotas: n.Storage, Logger: o.Logger, Connected: n.WakeStreams,
+		Reads:  n.Reads,
 		Share:  n.Accounts.GroupShare,
 		Failed: func(fail *request.Error) { n.Metrics.Failed(fail) }})
 	n.KafkaGroups = kafkagroup.New(o.Replica, n.MayStayMember, o.Limits.MemoryBytes/32, o.Logger)

@@ -65,6 +65,7 @@ var components = []component{
 	{"identity/workload", 3}, // not below client, which must not depend on grpc-go
 	{"broker/internal/request", 3.1},
 	{"broker/internal/quota", 3.1},
+	{"broker/internal/readbudget", 3.1},
 	{"broker/internal/authority", 3.2},
 	{"broker/internal/group", 3.3},
 	{"broker/internal/kafkagroup", 3.3},

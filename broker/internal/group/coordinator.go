@@ -50,6 +50,8 @@ type coordinator struct {
 	spare     int                // bytes for further single records
 	overdrawn bool               // the payer has more than its share
 	idleUntil time.Time
+
+	deadLetters []*deadLetterRequest // Guarded by mu. deadLetterLoop works on the first, and runs while there is one.
 }
 
 var errNotCoordinator = request.Rejected(protocol.CodeNotLeader,

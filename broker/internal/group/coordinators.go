@@ -10,6 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/authority"
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
 	"github.com/waxwing-mq/waxwing/broker/internal/quota"
+	"github.com/waxwing-mq/waxwing/broker/internal/readbudget"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/leader"
@@ -32,6 +33,7 @@ type Options struct {
 	Authority *authority.Authority
 	Identity  *identity.Source
 	Quotas    *quota.Storage
+	Reads     *readbudget.Budget
 	Logger    *slog.Logger
 
 	// Share returns the memory of an identity for the groups that it consumes.
@@ -48,7 +50,7 @@ type Options struct {
 // leader, and otherwise those at the other end of a link to the leader. Their methods may be called by many goroutines.
 type Coordinators struct {
 	options Options
-	work    sync.WaitGroup // loops of coordinators
+	work    sync.WaitGroup // loops of coordinators, also those for dead letters
 
 	connector  *peer.Reconnector
 	linkNeeded atomic.Bool                // a member wants to register with another node

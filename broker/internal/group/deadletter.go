@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/readbudget"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/durable"
@@ -23,7 +24,19 @@ import (
 // 6).
 const deadLetterCommandBytes = 200 << 10
 
-// deadLetterWriter copies dead records to the group's dead-letter topic, for one request.
+// deadLetterReadBytes limits what is read for one command, so that other readers get their turn.
+const deadLetterReadBytes = 16 << 20
+
+// deadLetterRequest is a list of settlements of which some need a dead letter.
+type deadLetterRequest struct {
+	by      identity.Principal
+	spki    [32]byte
+	items   []state.Settlement // that are not proposed yet
+	began   time.Time
+	answers *pendingProposals
+}
+
+// deadLetterWriter copies dead records to the group's dead-letter topic, for one command.
 type deadLetterWriter struct {
 	options *Options
 	view    *state.View
@@ -32,16 +45,23 @@ type deadLetterWriter struct {
 	records RecordReader
 }
 
-// deadLetterWriterFor returns a writer, or nil if none of the items needs a dead letter.
-func (l *coordinator) deadLetterWriterFor(items []state.Settlement) *deadLetterWriter {
+// needsDeadLetters reports whether records must be copied for some of the items.
+func (l *coordinator) needsDeadLetters(items []state.Settlement) bool {
 	if !slices.ContainsFunc(items, func(s state.Settlement) bool { return s.Op == state.SettleDead }) {
-		return nil
+		return false
 	}
+	g, fail := l.group(l.options.Replica.View())
+	return fail == nil && g.Spec.DeadLetterTopic() != ""
+}
+
+// newDeadLetterWriter returns a writer for the group as it is now.
+func (l *coordinator) newDeadLetterWriter() (*deadLetterWriter, *request.Error) {
 	view := l.options.Replica.View()
 	g, fail := l.group(view)
-	if fail != nil || g.Spec.DeadLetterTopic() == "" {
-		return nil
+	if fail != nil {
+		return nil, fail
 	}
+
 	w := &deadLetterWriter{options: l.options, view: view, group: g,
 		records: RecordReader{Log: l.options.Store, View: view, By: g.CreatedBy}}
 	// The identity that chose the topic must still have the right to publish there.
@@ -50,47 +70,115 @@ func (l *coordinator) deadLetterWriterFor(items []state.Settlement) *deadLetterW
 	if ok && !t.Spec.Compact && subject.Decide(policy.Publish, t.Name).Allow && !view.IdentityRevoked(g.DeadLetterBy) {
 		w.target = t
 	}
-	return w
+	return w, nil
 }
 
-// propose sends settlements together with their dead letters, in as many commands as they need. It calls done once,
-// after the last answer.
-func (w *deadLetterWriter) propose(l *coordinator, by identity.Principal, spki [32]byte, items []state.Settlement,
-	done func(*request.Error, uint64)) {
-	w.proposeRest(l, by, spki, items, &pendingProposals{open: 1, done: done}, time.Now())
-}
-
-// proposeRest goes on in the background if a record must first come from the bucket.
-func (w *deadLetterWriter) proposeRest(l *coordinator, by identity.Principal, spki [32]byte, items []state.Settlement,
-	all *pendingProposals, began time.Time) {
-	for len(items) > 0 {
-		n, bytes := 0, 0
-		for ; n < len(items) && bytes < deadLetterCommandBytes; n++ {
-			if s := &items[n]; s.Op == state.SettleDead {
-				err := w.address(s)
-				if p := tier.AsPending(err); p != nil && n > 0 {
-					break
-				} else if p != nil && time.Since(began) < tier.Patience {
-					p.Then(func() { w.proposeRest(l, by, spki, items, all, began) })
-					return
-				} else if err != nil { // the leases go on, so the records are settled later
-					l.onProposed(items, false, nil, 0)
-					all.take(request.From(l.options.Logger, err), 0)
-					return
-				}
-				bytes += len(s.DeadLetter.Records)
-			}
+// queueDeadLetters has a request proposed in the background, after the earlier ones. The caller may be the reader of a
+// link that many members share, which must not wait for memory or the disk. Each item has a lease, which bounds the
+// queue.
+func (l *coordinator) queueDeadLetters(q *deadLetterRequest) {
+	l.mu.Lock()
+	closed := l.closed
+	if closed == nil {
+		l.deadLetters = append(l.deadLetters, q)
+		if len(l.deadLetters) == 1 {
+			l.all.work.Go(func() { l.deadLetterLoop(q) })
 		}
-		all.expect()
-		l.proposeOne(by, spki, items[:n], all.take)
-		for _, s := range items[:n] { // the command has the records, and the items stay until the last one is answered
-			if s.Op == state.SettleDead {
-				s.DeadLetter.Records = nil
-			}
-		}
-		items = items[n:]
 	}
-	all.take(nil, 0)
+	l.mu.Unlock()
+
+	if closed != nil {
+		q.answers.take(closed, 0)
+	}
+}
+
+// deadLetterLoop proposes the queued requests, of which q is the first, until none is left.
+func (l *coordinator) deadLetterLoop(q *deadLetterRequest) {
+	for q != nil {
+		l.proposeDeadLetters(q)
+
+		l.mu.Lock()
+		l.deadLetters = slices.Delete(l.deadLetters, 0, 1)
+		q = nil
+		if len(l.deadLetters) > 0 {
+			q = l.deadLetters[0]
+		}
+		l.mu.Unlock()
+	}
+}
+
+// proposeDeadLetters proposes a request in as many commands as it needs. If a record must first come from the bucket,
+// the rest of the request is queued again when the download has ended.
+func (l *coordinator) proposeDeadLetters(q *deadLetterRequest) {
+	for len(q.items) > 0 {
+		download, fail := l.proposeNextDeadLetters(q)
+		if download != nil && time.Since(q.began) < tier.Patience {
+			download.Then(func() { l.queueDeadLetters(q) })
+			return
+		}
+		if fail != nil {
+			// The leases go on, so the records are settled later.
+			l.onProposed(q.items, false, nil, 0)
+			q.answers.take(fail, 0)
+			return
+		}
+	}
+	q.answers.take(nil, 0)
+}
+
+// proposeNextDeadLetters proposes the first items of a request as one command, and removes them from it. If it fails
+// because a record is in the bucket, it also returns the download.
+func (l *coordinator) proposeNextDeadLetters(q *deadLetterRequest) (*tier.Pending, *request.Error) {
+	// The copies of the records and the encoded command take as much again as the read.
+	readBytes := readbudget.ReadBytes(deadLetterCommandBytes, l.options.Replica.View().LargestBatch())
+	memory, fail := l.reserveRead(2 * readBytes)
+	if fail != nil {
+		return nil, fail
+	}
+
+	w, fail := l.newDeadLetterWriter()
+	if fail != nil {
+		memory.Release()
+		return nil, fail
+	}
+
+	count, copiedBytes, err := w.addressFirst(q.items)
+	if count == 0 {
+		memory.Release()
+		return tier.AsPending(err), request.From(l.options.Logger, err)
+	}
+
+	items := q.items[:count]
+	q.items = q.items[count:]
+	q.answers.expect()
+	l.proposeOne(q.by, q.spki, items, func(fail *request.Error, index uint64) {
+		memory.Release()
+		q.answers.take(fail, index)
+	})
+
+	// From now on only the command has the records, until it is answered.
+	for _, s := range items {
+		if s.Op == state.SettleDead {
+			s.DeadLetter.Records = nil
+		}
+	}
+	memory.Shrink(copiedBytes)
+	return nil, nil
+}
+
+// addressFirst fills in the dead letters of as many items as fit into one command. An error belongs to the next item.
+func (w *deadLetterWriter) addressFirst(items []state.Settlement) (count, copiedBytes int, _ error) {
+	for count < len(items) && copiedBytes < deadLetterCommandBytes && w.records.bytes < deadLetterReadBytes {
+		item := &items[count]
+		if item.Op == state.SettleDead {
+			if err := w.address(item); err != nil {
+				return count, copiedBytes, err
+			}
+			copiedBytes += len(item.DeadLetter.Records)
+		}
+		count++
+	}
+	return count, copiedBytes, nil
 }
 
 // pendingProposals collects the answers to the commands of one request.

@@ -1,9 +1,11 @@
 package group
 
 import (
+	"context"
 	"sync"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/readbudget"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/tier"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -17,6 +19,7 @@ const (
 	lagCountBytes = 32 << 10    // of one read. Behind so many bytes of readable records, each offset counts as a record
 	lagScansMax   = 32 << 10    // that a node remembers, at 130 bytes each
 	lagRecount    = time.Minute // after which compaction may have removed counted records
+	lagPatience   = time.Second // that one LagReader waits for memory, all its reads together
 )
 
 // Lag is what a group has still to read in one partition. Only readable records count: not the end of a transaction,
@@ -29,18 +32,21 @@ type Lag struct {
 // LagReader measures lag in one view, and reads a limited amount for that. Offsets that it does not get to count as
 // records, and the next reader continues there. One goroutine uses it.
 type LagReader struct {
-	view  *state.View
-	store *tier.Log
-	scans *lagScans
-	nowMs int64
+	view   *state.View
+	store  *tier.Log
+	scans  *lagScans
+	memory *readbudget.Reservation
+	nowMs  int64
 
 	reads, bytes int
-	buf          []byte
+	waited       time.Duration
 }
 
 // LagReader returns a reader for one scrape or answer.
 func (c *Coordinators) LagReader(view *state.View) *LagReader {
-	return &LagReader{view: view, store: c.options.Store, scans: &c.lagScans, nowMs: c.options.Replica.LogTimeMs()}
+	memory := c.options.Reads.For("lag", readbudget.ReadBytes(lagCountBytes, view.LargestBatch()))
+	return &LagReader{view: view, store: c.options.Store, scans: &c.lagScans, memory: memory,
+		nowMs: c.options.Replica.LogTimeMs()}
 }
 
 // lagPosition is where a group stands. Groups that read all records from the same offset on have the same one.
@@ -135,13 +141,35 @@ func (r *LagReader) measure(at lagPosition, cursor *state.Cursor) Lag {
 	return s.Lag
 }
 
-func (r *LagReader) mayRead() bool { return r.reads < lagReads && r.bytes < lagBytes }
+func (r *LagReader) mayRead() bool {
+	return r.reads < lagReads && r.bytes < lagBytes && r.waited < lagPatience
+}
+
+// reserve waits for the memory of one read. A scrape must not hang on a busy node, so the wait is short.
+func (r *LagReader) reserve() bool {
+	began := time.Now()
+	ctx, cancel := context.WithTimeout(context.Background(), lagPatience-r.waited)
+	defer cancel()
+
+	acquired := r.memory.Acquire(ctx)
+	r.waited += time.Since(began)
+	return acquired
+}
 
 // read continues a scan, and reports whether it got further. Damage is reported by those who deliver the records.
 func (r *LagReader) read(p *state.Partition, s *lagScan, g *state.Group, cursor *state.Cursor) bool {
+	if !r.reserve() {
+		return false
+	}
+	defer r.memory.Release()
+	pooled := readBuffers.Get().(*[]byte)
+	defer readBuffers.Put(pooled)
+
 	from := s.next
-	rest, _, scanned, err := r.store.ReadLocal(r.view, p.ID, from, lagCountBytes, r.buf[:0])
-	r.buf, r.reads, r.bytes = rest, r.reads+1, r.bytes+scanned
+	rest, _, scanned, err := r.store.ReadLocal(r.view, p.ID, from, lagCountBytes, (*pooled)[:0])
+	*pooled = rest
+	r.reads++
+	r.bytes += scanned
 	for b := new(batch.Batch); len(rest) > 0 && err == nil && (s.next == from || r.bytes < lagBytes); {
 		if rest, err = batch.Parse(rest, b); err == nil {
 			err = r.count(b, s, g, cursor)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
+	"github.com/waxwing-mq/waxwing/broker/internal/readbudget"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/tier"
@@ -30,7 +31,6 @@ func needsLookahead(spec *state.GroupSpec) bool {
 
 // lookahead is the state of a coordinator's reads: it decides by keys and headers. The loop owns it.
 type lookahead struct {
-	buf    []byte
 	waiter *storage.Waiter // for a record that is not readable yet; nil = none
 
 	downloads map[topic.PartitionID]*tier.Pending // for which partitions wait
@@ -79,9 +79,18 @@ func (l *coordinator) unmarkedLocked(now time.Time, view *state.View, a *lookahe
 // signal follows.
 func (l *coordinator) lookAhead(a *lookahead, g *state.Group, r lease.Record) (again time.Time) {
 	a.cancel(l.options.Store)
+
+	memory, closed := l.reserveRead(readbudget.ReadBytes(lookaheadBytes, l.options.Replica.View().LargestBatch()))
+	if closed != nil {
+		return time.Time{}
+	}
+	defer memory.Release()
+	pooled := readBuffers.Get().(*[]byte)
+	defer readBuffers.Put(pooled)
+
 	buf, _, _, err := l.options.Store.Read(l.options.Replica.View(), g.CreatedBy, r.Partition, r.Offset, lookaheadBytes,
-		a.buf[:0])
-	a.buf = buf
+		(*pooled)[:0])
+	*pooled = buf
 	switch pending := tier.AsPending(err); {
 	case pending != nil: // other partitions go on meanwhile
 		a.downloads[r.Partition] = pending
@@ -120,9 +129,6 @@ func (l *coordinator) lookAhead(a *lookahead, g *state.Group, r lease.Record) (a
 	l.skipped.add(r, marks)
 	l.mu.Unlock()
 	l.signal()
-	if cap(a.buf) > 2*lookaheadBytes {
-		a.buf = nil
-	}
 	return time.Time{}
 }
 

@@ -1,10 +1,13 @@
 package group
 
 import (
+	"context"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
+	"github.com/waxwing-mq/waxwing/broker/internal/readbudget"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -73,4 +76,27 @@ func (l *coordinator) idleLocked(now time.Time) time.Time {
 		l.idleUntil = now.Add(idleFor)
 	}
 	return l.idleUntil
+}
+
+// readBuffers holds the buffers of reads. A reader has one only while it has a reservation, so idle groups keep none.
+var readBuffers = sync.Pool{New: func() any { return new([]byte) }}
+
+// reserveRead waits for memory to read records of the group. It fails if the coordinator has ended meanwhile.
+func (l *coordinator) reserveRead(bytes int) (*readbudget.Reservation, *request.Error) {
+	l.mu.Lock()
+	payer := l.payer
+	l.mu.Unlock()
+
+	// The wait needs no deadline: those ahead only wait for the disk and the log, and ended coordinators skip their read.
+	memory := l.options.Reads.For(string(payer), bytes)
+	memory.Acquire(context.Background())
+
+	l.mu.Lock()
+	closed := l.closed
+	l.mu.Unlock()
+	if closed != nil {
+		memory.Release()
+		return nil, closed
+	}
+	return memory, nil
 }

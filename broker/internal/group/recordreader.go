@@ -21,6 +21,7 @@ type RecordReader struct {
 	By    string // the identity that reads
 	buf   []byte
 	batch batch.Batch // parsed from buf; Count 0 = none
+	bytes int         // of all batches that were read, unpacked
 }
 
 // At finds a record: its batch and its bytes, as batch.Scan accepts them. Both are valid until the next call. The error
@@ -50,12 +51,16 @@ func (r *RecordReader) At(id topic.PartitionID, at topic.Offset) (*batch.Batch, 
 func (r *RecordReader) read(id topic.PartitionID, at topic.Offset) error {
 	r.batch.Count = 0
 	buf, _, _, err := r.Log.Read(r.View, r.By, id, at, 1, r.buf[:0])
-	if r.buf = buf; err != nil {
+	if err != nil {
+		r.buf = nil // The caller may now wait for the bucket, without a reservation.
 		return err
 	}
+
+	r.buf = buf
 	if len(buf) == 0 {
 		return fmt.Errorf("%w: record %d of partition %d is not there yet", storage.ErrRange, at, id)
 	}
 	_, err = batch.Parse(buf, &r.batch)
+	r.bytes += batch.UnpackedLen(r.batch.Records)
 	return err
 }

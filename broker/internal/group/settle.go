@@ -210,8 +210,9 @@ func applyMaxDeliver(spec *state.GroupSpec, s state.Settlement) state.Settlement
 // index or the error. It must not block.
 func (l *coordinator) propose(by identity.Principal, spki [32]byte, items []state.Settlement,
 	done func(*request.Error, uint64)) {
-	if w := l.deadLetterWriterFor(items); w != nil {
-		w.propose(l, by, spki, items, done)
+	if l.needsDeadLetters(items) {
+		l.queueDeadLetters(&deadLetterRequest{by: by, spki: spki, items: items, began: time.Now(),
+			answers: &pendingProposals{open: 1, done: done}})
 		return
 	}
 	l.proposeOne(by, spki, items, done)

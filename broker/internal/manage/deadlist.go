@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
+	"github.com/waxwing-mq/waxwing/broker/internal/readbudget"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/internal/codec"
@@ -34,6 +35,8 @@ type deadLetterPage struct {
 	group   *state.Group
 	reader  session.Reader
 	records group.RecordReader
+	caller  *session.Caller
+	memory  *readbudget.Reservation // held from the first read on, except while the page waits for the bucket
 
 	answer          *protocol.DeadRecords
 	most            int
@@ -64,7 +67,13 @@ func ListDeadRecords(c *session.Caller, m *protocol.DeadList) (protocol.Message,
 	}
 	ctx, cancel := c.Patience()
 	defer cancel()
+
+	// A page reads dead letters and their originals, so it may have two batches at once.
+	memory := c.ReadReservation(deadReadBytes + bytesMax + view.LargestBatch())
+	defer memory.Release()
+
 	p := &deadLetterPage{node: c.Node, view: view, group: g, reader: c.NewReader(policy.Consume),
+		caller: c, memory: memory,
 		records: group.RecordReader{Log: c.Node.Store, View: view, By: string(c.Peer.Principal)},
 		answer:  &protocol.DeadRecords{}, most: pageOf(m.Max, deadPageMax), bodies: m.Bodies, bytesMax: bytesMax}
 	for _, text := range g.Spec.Topics { // whether or not there is such a topic, or a dead record
@@ -144,13 +153,12 @@ func (p *deadLetterPage) partition(ctx context.Context, id topic.PartitionID, fr
 // addDeadLetters adds the group's own dead letters of a partition.
 func (p *deadLetterPage) addDeadLetters(ctx context.Context, part *state.Partition, cur *state.Cursor,
 	from topic.Offset) (full bool, fail *request.Error) {
-	var buf, rest []byte
+	var rest []byte
 	for seen := 0; from < part.Next; {
 		if seen > deadScanBytes {
 			return p.stop(part.ID, from), nil
 		}
-		buf = buf[:0]
-		rest, _, fail = p.reader.ReadWaiting(ctx, part.ID, from, deadReadBytes, &buf)
+		rest, _, fail = p.reader.ReadWaiting(ctx, part.ID, from, deadReadBytes, p.memory)
 		if fail != nil && fail.Code() != protocol.CodeTrimmed {
 			return p.refuse(part.ID, from, fail)
 		} else if len(rest) == 0 {
@@ -202,7 +210,17 @@ func (p *deadLetterPage) isRemoved(ctx context.Context, part *state.Partition, l
 // recordAt is group.RecordReader.At that waits for the bucket.
 func (p *deadLetterPage) recordAt(ctx context.Context, id topic.PartitionID, at topic.Offset) (b *batch.Batch,
 	raw []byte, err error) {
-	err = tier.Await(ctx, func() error { b, raw, err = p.records.At(id, at); return err })
+	err = tier.Await(ctx, func() error {
+		if !p.memory.Acquire(p.caller.Context()) {
+			return request.ErrShutdown
+		}
+
+		b, raw, err = p.records.At(id, at)
+		if tier.AsPending(err) != nil {
+			p.memory.Release()
+		}
+		return err
+	})
 	return b, raw, err
 }
 

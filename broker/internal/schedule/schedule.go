@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/readbudget"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
@@ -34,14 +35,14 @@ func (d *Deliverer) Run(ctx context.Context) { d.node.Replica.Leadership().Lead(
 
 func (d *Deliverer) deliverLoop(ctx context.Context) {
 	for range tick.Every(ctx, dueEvery) {
-		for ctx.Err() == nil && d.deliverDue(d.node.Replica.LogTimeMs()) {
+		for ctx.Err() == nil && d.deliverDue(ctx, d.node.Replica.LogTimeMs()) {
 		}
-		d.moveStuck()
+		d.moveStuck(ctx)
 	}
 }
 
 // deliverDue delivers some of the records due at a log time. It returns true if nothing failed and more may be due.
-func (d *Deliverer) deliverDue(nowMs int64) (more bool) {
+func (d *Deliverer) deliverDue(ctx context.Context, nowMs int64) (more bool) {
 	if d.node.Authority.PolicyError() != nil {
 		return false
 	}
@@ -50,8 +51,15 @@ func (d *Deliverer) deliverDue(nowMs int64) (more bool) {
 	list := view.Due(nowMs, dueAtOnce)
 	answers := make(chan bool, dueAtOnce)
 	for _, r := range list {
+		memory := d.reservationFor(r)
+		if !memory.Acquire(ctx) {
+			answers <- false
+			continue
+		}
+
 		authVersion := d.node.Authority.Version()
 		d.node.Replica.Submit(authVersion, d.dueCommand(view, r, nowMs), func(r state.Result, _ uint64, err error) {
+			memory.Release()
 			answers <- err == nil
 		})
 	}
@@ -62,24 +70,38 @@ func (d *Deliverer) deliverDue(nowMs int64) (more bool) {
 	return more
 }
 
+// reservationFor returns the memory for a record and the command that carries it. It is held until the command is
+// answered. One loop serves all publishers, so it must not queue behind the other reads of any of them.
+func (d *Deliverer) reservationFor(r *state.Scheduled) *readbudget.Reservation {
+	return d.node.Reads.For("schedule", readbudget.ReadBytes(0, r.Bytes))
+}
+
 // movedAtOnce is how many records are moved together; each may be as large as a record can be.
 const movedAtOnce = 16
 
 // moveStuck copies long-waiting records forward, away from records that were already delivered.
-func (d *Deliverer) moveStuck() {
+func (d *Deliverer) moveStuck(ctx context.Context) {
 	view := d.node.Replica.View()
 	var moving sync.WaitGroup
 	defer moving.Wait()
 	for _, r := range view.StaleScheduled(movedAtOnce) {
+		memory := d.reservationFor(r)
+		if !memory.Acquire(ctx) {
+			return
+		}
+
 		b, err := d.storedRecord(view.SchedulePartition(), r.At)
 		if err != nil {
+			memory.Release()
 			return // its delivery will report the error
 		}
 		c := state.RequeueScheduled{ID: r.ID, PolicyVersion: b.PolicyVersion, SPKI: b.SPKI, Records: b.Records}
 		c.Info.Flags = b.Flags
 		moving.Add(1)
-		d.node.Replica.Submit(d.node.Authority.Version(), state.Encode(&c),
-			func(state.Result, uint64, error) { moving.Done() })
+		d.node.Replica.Submit(d.node.Authority.Version(), state.Encode(&c), func(state.Result, uint64, error) {
+			memory.Release()
+			moving.Done()
+		})
 	}
 }
 
@@ -103,7 +125,7 @@ func (d *Deliverer) dueCommand(view *state.View, r *state.Scheduled, nowMs int64
 	switch {
 	case err != nil:
 		return hold(fmt.Sprintf("it cannot be read: %v", err))
-	case view.Revoked(&state.Certificate{Principal: r.By, SPKI: hex.EncodeToString(b.SPKI[:])}):
+	case d.node.Replica.View().Revoked(&state.Certificate{Principal: r.By, SPKI: hex.EncodeToString(b.SPKI[:])}):
 		return hold("its publisher was revoked")
 	}
 	c := state.PublishScheduled{ID: r.ID, PolicyVersion: decision.Version, SPKI: b.SPKI, Records: b.Records}

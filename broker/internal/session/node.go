@@ -12,6 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/issuer"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
 	"github.com/waxwing-mq/waxwing/broker/internal/quota"
+	"github.com/waxwing-mq/waxwing/broker/internal/readbudget"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/policy"
@@ -35,6 +36,7 @@ type Node struct {
 	Limits      Limits
 	Snapshots   chan struct{} // one for each open snapshot; its capacity is their limit
 	Accounts    *Accounts
+	Reads       *readbudget.Budget
 	Usage       *quota.Usage
 	Storage     *quota.Storage
 	Compressors Compressors

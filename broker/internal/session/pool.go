@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/readbudget"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -24,14 +25,32 @@ func newPools(l *Limits, r prometheus.Registerer) pools {
 	}
 	part := func(name string, n int) *pool {
 		p := &pool{size: int64(l.MemoryBytes / n)}
-		promauto.With(r).NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_memory_used_ratio",
-			Help:        "How much of a part of the node's memory all clients use. From 0.5 on some wait.",
-			ConstLabels: prometheus.Labels{"part": name}},
-			func() float64 { return float64(p.used.Load()) / float64(p.size) })
+		registerUsedRatio(r, name, func() float64 { return float64(p.used.Load()) / float64(p.size) })
 		return p
 	}
 	return pools{receiving: part("receiving", receivingPart), decoded: part("decoded", 64),
 		publishes: part("publishes", 32), unsent: part("unsent", 16), open: part("open", 16), groups: part("groups", 16)}
+}
+
+// NewReadBudget makes the budget for the reads that a node makes by itself. r may be nil.
+func NewReadBudget(l Limits, r prometheus.Registerer) *readbudget.Budget {
+	budget := readbudget.New(l.MemoryBytes)
+	if l.MemoryBytes > 0 {
+		registerUsedRatio(r, "reads", budget.UsedRatio)
+	}
+	return budget
+}
+
+// ReadReservation returns a reservation for reads of so many bytes that the node makes to answer the caller.
+func (c *Caller) ReadReservation(bytes int) *readbudget.Reservation {
+	largest := c.Node.Replica.View().LargestBatch()
+	return c.Node.Reads.For(string(c.Peer.Principal), readbudget.ReadBytes(bytes, largest))
+}
+
+func registerUsedRatio(r prometheus.Registerer, part string, ratio func() float64) {
+	promauto.With(r).NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_memory_used_ratio",
+		Help:        "How much of a part of the node's memory all clients use. From 0.5 on some wait.",
+		ConstLabels: prometheus.Labels{"part": part}}, ratio)
 }
 
 const receivingPart = 16

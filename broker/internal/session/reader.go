@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/readbudget"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
@@ -83,13 +84,23 @@ func (r *Reader) Read(id topic.PartitionID, from topic.Offset, most int, buf *[]
 	return (*buf)[start:], next, nil
 }
 
-// ReadWaiting is Read that waits for the bucket, until that fails or ctx ends.
+// ReadWaiting is Read that waits for the bucket, until that fails or ctx ends. It acquires memory before it
+// reads, and gives it up while it waits. The caller releases it when it is done with the records.
 func (r *Reader) ReadWaiting(ctx context.Context, id topic.PartitionID, from topic.Offset, most int,
-	buf *[]byte) (stored []byte, next topic.Offset, fail *request.Error) {
+	memory *readbudget.Reservation) (stored []byte, next topic.Offset, fail *request.Error) {
 	for {
-		stored, next, fail = r.Read(id, from, most, buf)
-		if r.pending == nil || r.pending.Cause != nil || !r.pending.Wait(ctx) {
+		if !memory.Acquire(r.c.ctx) {
+			return nil, from, request.ErrShutdown
+		}
+
+		stored, next, fail = r.Read(id, from, most, new([]byte))
+		if r.pending == nil {
 			return stored, next, fail
+		}
+
+		memory.Release()
+		if r.pending.Cause != nil || !r.pending.Wait(ctx) {
+			return nil, next, fail
 		}
 	}
 }

@@ -108,10 +108,25 @@ func (c *Caller) Starts(start protocol.StartKind, value int64, partitions iter.S
 func (s *Starts) search(ctx context.Context, id topic.PartitionID) (topic.Offset, error) {
 	found, ok := s.found.Load(id)
 	if !ok {
-		at, err := s.c.Node.Store.OffsetAt(ctx, string(s.c.Peer.Principal), id, s.value)
+		at, err := s.offsetAt(ctx, id)
 		found, _ = s.found.LoadOrStore(id, startFound{at, err})
 	}
 	return found.(startFound).at, found.(startFound).err
+}
+
+// offsetAt searches a partition for the start time. A search on disk reads whole batches, so it reserves memory. One in
+// the bucket waits for room in the cache of the tier instead.
+func (s *Starts) offsetAt(ctx context.Context, id topic.PartitionID) (topic.Offset, error) {
+	p, _ := s.c.Node.Replica.View().Partition(id)
+	if p.Tier == nil || s.value > p.Tier.LastMs {
+		memory := s.c.ReadReservation(0)
+		if !memory.Acquire(s.c.ctx) {
+			return 0, request.ErrShutdown
+		}
+		defer memory.Release()
+	}
+
+	return s.c.Node.Store.OffsetAt(ctx, string(s.c.Peer.Principal), id, s.value)
 }
 
 // Of returns the start in a partition.

@@ -77,15 +77,24 @@ type timeSearch struct {
 	ms int64
 
 	scanned int
-	buf     []byte
 }
 
 func (s *timeSearch) done() bool { return s.at >= 0 && (s.first || s.least < 0) } // the bound can overflow
 
 func (s *timeSearch) searchSpan(ctx context.Context, span storage.TimeSpan) *request.Error {
 	n := s.reader.c.Node
-	var b batch.Batch
+	memory := s.reader.c.ReadReservation(deliverBytes)
+	defer memory.Release()
+
 	for from := span.Base; from < span.Next && span.MaxMs >= s.least && !s.done(); {
+		// Other readers get their turn between two steps. In the bucket, SearchFrom reads no records, but may wait long.
+		memory.Release()
+		p, _ := n.Replica.View().Partition(s.id)
+		if from >= p.Local() && !memory.Acquire(s.reader.c.ctx) {
+			return request.ErrShutdown
+		}
+
+		var b batch.Batch
 		var err error
 		if from, err = n.Store.SearchFrom(ctx, s.id, span, from, s.least); err != nil {
 			return n.ReadError(s.id, span.Base, err)
@@ -96,8 +105,7 @@ func (s *timeSearch) searchSpan(ctx context.Context, span storage.TimeSpan) *req
 		} else if s.scanned > searchBytesMax {
 			return errSearchTooLong
 		}
-		s.buf = s.buf[:0]
-		stored, next, fail := s.reader.ReadWaiting(ctx, s.id, from, deliverBytes, &s.buf)
+		stored, next, fail := s.reader.ReadWaiting(ctx, s.id, from, deliverBytes, memory)
 		if next <= from {
 			return fail
 		}
