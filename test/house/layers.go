@@ -94,6 +94,7 @@ var components = []component{
 	{"internal/durable", -1},
 	{"internal/failpoint", -1},
 	{"internal/format", -1},
+	{"internal/guard", -1},
 	{"internal/keyring", -1},
 	{"internal/pagecache", -1},
 	{"internal/prefetch", -1},
