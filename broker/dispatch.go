@@ -6,6 +6,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/internal/guard"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -28,6 +29,10 @@ func (c *conn) dispatch(body []byte) error {
 	err = protocol.DecodeRequest(body, m)
 	if wrong, ok := errors.AsType[*codec.FieldError](err); ok && id != 0 { // the connection can go on after an answer
 		c.caller.Answer(id, nil, badField(wrong))
+		return nil
+	}
+	if guard.Panicked(err) && id != 0 {
+		c.caller.Answer(id, nil, request.Invalid("%v", err))
 		return nil
 	}
 	if err != nil {

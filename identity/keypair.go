@@ -6,6 +6,8 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"path/filepath"
+
+	"github.com/waxwing-mq/waxwing/internal/guard"
 )
 
 // NewKeyFile returns the name under which package renew keeps a new key until the certificate is replaced.
@@ -76,7 +78,15 @@ func SigningRequest(keyPEM []byte) ([]byte, error) {
 
 // RequestedKey returns the public key of a certificate signing request (RFC 2986, DER), if the requester has proved
 // that it holds the private key. The names in the request are ignored.
-func RequestedKey(csr []byte) (crypto.PublicKey, error) {
+func RequestedKey(csr []byte) (key crypto.PublicKey, err error) {
+	err = guard.Decode(guard.CertificateRequest, func() error {
+		key, err = requestedKey(csr)
+		return err
+	})
+	return key, err
+}
+
+func requestedKey(csr []byte) (crypto.PublicKey, error) {
 	r, err := x509.ParseCertificateRequest(csr)
 	if err != nil {
 		return nil, err

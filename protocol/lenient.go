@@ -8,13 +8,22 @@ import (
 	"strings"
 
 	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/internal/guard"
 )
 
 // The functions of this file read what clients send, which may be any form that stock msgpack libraries write. Only the
 // client port uses them: everywhere else, a value has one encoding.
 
 // PeekRequest is Peek for a frame from a client.
-func PeekRequest(body []byte) (Kind, uint64, error) {
+func PeekRequest(body []byte) (kind Kind, id uint64, err error) {
+	err = guard.Decode(guard.FrameHeader, func() error {
+		kind, id, err = peekRequest(body)
+		return err
+	})
+	return kind, id, err
+}
+
+func peekRequest(body []byte) (Kind, uint64, error) {
 	kind, id, err := Peek(body)
 	if err == nil {
 		return kind, id, nil
@@ -27,7 +36,17 @@ func PeekRequest(body []byte) (Kind, uint64, error) {
 
 // DecodeRequest decodes a frame from a client into m, which is of its kind. m is empty, or a Publish that is reused as
 // in DecodePublish. Errors wrap ErrMalformed. If the frame is sound msgpack, they also wrap a *codec.FieldError.
+// After a panic they wrap a *guard.PanicError instead, and m is empty.
 func DecodeRequest(body []byte, m Message) error {
+	err := guard.Decode(guard.Frame, func() error { return decodeRequest(body, m) })
+	if guard.Panicked(err) {
+		reflect.ValueOf(m).Elem().SetZero()
+		return malformed(m.Kind(), err)
+	}
+	return err
+}
+
+func decodeRequest(body []byte, m Message) error {
 	kind, fields := m.Kind(), fieldsOf(m)
 	if _, err := decodeFrame(body, kind, fields); err == nil {
 		return nil

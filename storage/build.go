@@ -14,6 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/background"
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
+	"github.com/waxwing-mq/waxwing/internal/guard"
 	"github.com/waxwing-mq/waxwing/internal/pagecache"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -33,7 +34,8 @@ type builder struct {
 	values    values           // of the current write; the next one reuses their memory
 	task      *background.Task // paces writing and sealing; nil = full speed
 
-	checkpointBytes int // written so far
+	checkpointBytes int    // written so far
+	panicsBefore    uint64 // guard.Recovered before the first write
 }
 
 // firstError keeps the first error that Badger has logged, because Badger does not return the errors of its background
@@ -64,7 +66,8 @@ func (l *Log) newBuilder(id plan.ID, ballast int64, spare uint64) (*builder, err
 	defer l.space.Unlock()
 	d := freeFolder(l.options.Dir, id)
 	dir := d.path(l.options.Dir)
-	b := &builder{seg: newSegment(dir, d), room: room{ballast: ballast}, logged: &firstError{}}
+	b := &builder{seg: newSegment(dir, d), room: room{ballast: ballast}, logged: &firstError{},
+		panicsBefore: guard.Recovered()}
 	err := roomFor(l.options.Dir, openBytes(l.options.SegmentBytes, ballast)+spare)
 	if err == nil {
 		err = mkdirForBadger(dir)

@@ -18,6 +18,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/internal/guard"
 	"github.com/waxwing-mq/waxwing/internal/pagecache"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
@@ -64,7 +65,16 @@ func (l *Log) seal(s sealing, until untilRoom) error {
 	b.describe(m)
 	step("seal.close", func() error { return l.closeBuilder(b, until) })
 	step("seal.sync", func() error { return b.sync() })
-	step("seal.verify", func() error { return l.readBack(b.seg, m, b.task) })
+	step("seal.verify", func() error {
+		err := l.readBack(b.seg, m, b.task)
+		if errors.Is(err, errDigestDiffers) && guard.Recovered() > b.panicsBefore {
+			// A panic while a batch is unpacked changes its digest. That is no fault of the disk, and must not stop the
+			// node. Every batch has passed its checksum, and the next scrub compares the digest again.
+			l.options.Logger.Warn("a segment is sealed without a check of its digest", "error", err)
+			return nil
+		}
+		return err
+	})
 	temporary := filepath.Join(b.seg.dir, summaryFile+".tmp")
 	step("seal.summary", func() error {
 		return until(func() error {

@@ -176,20 +176,28 @@ func (v *verifier) closeExtent() error {
 	return nil
 }
 
+var errDigestDiffers = fmt.Errorf("%w: its digest differs", ErrCorrupt)
+
 // end compares the totals.
 func (v *verifier) end() error {
 	if err := v.closeExtent(); err != nil {
 		return err
 	}
+
+	totals := v.got
+	totals.Digest = v.want.Contents.Digest // The digest is compared last, so its error means that all else is right.
 	switch {
 	case v.next != v.want.Extents.Len():
 		return fmt.Errorf("%w: it has %d partitions, but had %d when it was sealed", ErrCorrupt, v.next,
 			v.want.Extents.Len())
-	case v.got != v.want.Contents:
+	case totals != v.want.Contents:
 		return fmt.Errorf("%w: it has %+v, but had %+v when it was sealed", ErrCorrupt, v.got, v.want.Contents)
 	case v.chunks != v.want.Chunks || v.chunks > 0 && v.sum.Sum64() != v.want.ChunkSum:
 		return fmt.Errorf("%w: the checkpoint has changed since it was sealed (%d chunks, originally %d)", ErrCorrupt,
 			v.chunks, v.want.Chunks)
+	case v.got.Digest != v.want.Contents.Digest:
+		return fmt.Errorf("%w: it is %v, but was %v when it was sealed", errDigestDiffers, v.got.Digest,
+			v.want.Contents.Digest)
 	}
 	return nil
 }

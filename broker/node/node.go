@@ -62,6 +62,7 @@ type Node struct {
 	listeners  listeners
 	advertised string // where clients reach this node
 	stopKafka  func() // ends its connections and waits for them; nil = it does not run
+	stopPanics func() // ends the reports of panics
 	work       sync.WaitGroup
 	cancel     context.CancelFunc
 	stopping   sync.Once
@@ -90,6 +91,7 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 	}
 	n.registry.MustRegister(collectors.NewGoCollector(collectors.WithGoCollectorRuntimeMetrics(heapLive)),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	n.stopPanics = n.observePanics()
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, n.Stop())
@@ -335,6 +337,8 @@ func (n *Node) Shutdown(ctx context.Context) error {
 }
 
 func (n *Node) stop(ctx context.Context) error {
+	defer n.stopPanics()
+
 	var errs []error
 	if n.broker != nil {
 		n.store.Replica.TransferLeadership(ctx) // while clients are served: their publishes go to the next leader

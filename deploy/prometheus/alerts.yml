@@ -113,6 +113,16 @@ groups:
             The disk hung. If a write takes 10 s, the broker exits with code 72. No acknowledged record is lost. Read
             the kernel's log for errors of the device, and move the node to another disk if this repeats.
 
+      - alert: WaxwingDecoderPanicked
+        expr: sum without (decoder) (increase(waxwing_decoder_panics_total[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A decoder of {{ $labels.instance }} has panicked"
+          description: >-
+            The node has refused a request, or reported stored records as corrupt, and goes on. This is a bug, and
+            someone may be trying to exploit it. Find "a decoder has panicked" in the log, report the stack as
+            SECURITY.md describes, and upgrade when there is a fix.
+
       - alert: WaxwingDamagedData
         expr: waxwing_storage_damaged_segments > 0
         for: 10m

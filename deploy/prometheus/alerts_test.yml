@@ -128,6 +128,17 @@ tests:
         eval_time: 20m
         exp_samples: []
 
+  - name: a decoder has panicked once
+    interval: 1m
+    input_series:
+      - {series: 'waxwing_decoder_panics_total{job="waxwing", instance="a", decoder="zstd"}', values: 0x5 1x10}
+      - {series: 'waxwing_decoder_panics_total{job="waxwing", instance="b", decoder="zstd"}', values: 0x15}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 11m
+        exp_samples:
+          - {labels: '{alertname="WaxwingDecoderPanicked", job="waxwing", instance="a"}', value: 1}
+
   - name: damage stays; damage that is repaired does not count
     interval: 1m
     input_series:

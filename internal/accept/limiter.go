@@ -15,6 +15,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/guard"
 )
 
 // The default limits of a port.
@@ -166,8 +167,12 @@ type Conn struct {
 	entry *list.Element // Guarded by Limiter.mu. In the list of the phase; nil = it is not pending any more.
 }
 
+// handshakeBoundary covers package tls, which parses the messages and certificates of strangers. It does not cover the
+// callbacks of the config, which change limiters and caches.
+var handshakeBoundary = guard.Boundary{Decoder: guard.TLS, Stateless: []string{"internal/accept.(*Conn).Handshake."}}
+
 // Handshake does the server's part of TLS with a config of identity.Source. The connection stays within the limits, and
-// keeps its deadline, until the caller ends that. An error is a LimitError, or one of package tls.
+// keeps its deadline, until the caller ends that. An error is a LimitError, a *guard.PanicError, or one of package tls.
 func (c *Conn) Handshake(ctx context.Context, conf *tls.Config) (*tls.Conn, error) {
 	next := conf.GetConfigForClient
 	conf.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
@@ -178,7 +183,7 @@ func (c *Conn) Handshake(ctx context.Context, conf *tls.Config) (*tls.Conn, erro
 		return next(hello)
 	}
 	t := tls.Server(c, conf)
-	err := t.HandshakeContext(ctx)
+	err := handshakeBoundary.Run(func() error { return t.HandshakeContext(ctx) })
 	select {
 	case <-c.evicted:
 		return nil, ErrAtOnce

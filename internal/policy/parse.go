@@ -5,6 +5,8 @@ import (
 	"slices"
 
 	"go.yaml.in/yaml/v4"
+
+	"github.com/waxwing-mq/waxwing/internal/guard"
 )
 
 // parser reads a document from YAML nodes. It names rules by their position.
@@ -16,7 +18,20 @@ type parser struct {
 }
 
 // parse reads and checks a whole document. The error is Errors.
-func parse(doc []byte) (*document, error) {
+func parse(doc []byte) (d *document, err error) {
+	err = guard.Decode(guard.Policy, func() error {
+		d, err = parseDocument(doc)
+		return err
+	})
+	if guard.Panicked(err) {
+		var r reader
+		r.problemAt(0, "%v", err)
+		return nil, r.err()
+	}
+	return d, err
+}
+
+func parseDocument(doc []byte) (*document, error) {
 	p := parser{doc: document{roles: map[string]*role{}}}
 	if top := p.root(doc); top != nil {
 		p.fields(top, "the policy",

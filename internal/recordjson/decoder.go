@@ -7,6 +7,7 @@ import (
 	"math"
 	"strings"
 
+	"github.com/waxwing-mq/waxwing/internal/guard"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
 
@@ -45,6 +46,14 @@ type bytesMember struct {
 
 // Decode reads one object. The result shares memory with text, and is valid until the next call.
 func (d *Decoder) Decode(text []byte) (*Line, error) {
+	err := guard.Decode(guard.JSON, func() error { return d.decodeLine(text) })
+	if guard.Panicked(err) {
+		*d = Decoder{Defaults: d.Defaults, HeadersMax: d.HeadersMax}
+	}
+	return &d.line, err
+}
+
+func (d *Decoder) decodeLine(text []byte) error {
 	d.begin(text)
 	l, headers := &d.line, append(d.line.Headers[:0], d.Defaults.Headers...)
 	*l, d.key, d.body = Line{Record: d.Defaults, Partition: -1, Expect: -1}, bytesMember{}, bytesMember{}
@@ -52,7 +61,7 @@ func (d *Decoder) Decode(text []byte) (*Line, error) {
 	d.object(d.member)
 	l.Key = d.either("key", &d.key, l.Key)
 	l.Body = d.either("body", &d.body, []byte{}) // a forgotten body deletes no key
-	return l, d.end()
+	return d.end()
 }
 
 func (d *Decoder) member(name []byte) {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/internal/guard"
 )
 
 // Cursor iterates over the records of a blob. It is safe on any bytes: an error ends the iteration and is returned by
@@ -26,6 +27,21 @@ func (c *Cursor) Next(r *Record) bool {
 	if !c.c.More() {
 		return false
 	}
+
+	err := guard.Decode(guard.StoredRecords, func() error {
+		c.decode(r)
+		return nil
+	})
+	if err != nil {
+		c.c.Fail(err)
+	}
+
+	c.n++
+	return c.c.Err() == nil
+}
+
+// decode reads one record into r.
+func (c *Cursor) decode(r *Record) {
 	more := c.c.Array(codec.FieldsMax) - fields
 	if more < 0 {
 		c.c.Fail(codec.ErrCount)
@@ -46,8 +62,6 @@ func (c *Cursor) Next(r *Record) bool {
 	for ; more > 1; more-- { // fields of later versions
 		c.c.Skip()
 	}
-	c.n++
-	return c.c.Err() == nil
 }
 
 // headers reads the list of headers into r.

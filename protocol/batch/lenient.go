@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/internal/guard"
 )
 
 // ScanLenient is Scan for a blob from the client port. A plain one may have the forms of codec.AppendCanonical, an
@@ -11,18 +12,26 @@ import (
 // memory, unless it had to be rewritten.
 func ScanLenient(blob []byte, lim Limits) (stored []byte, _ Info, _ error) {
 	info, err := Scan(blob, lim)
-	if _, malformed := errors.AsType[*FormatError](err); !malformed || IsCompressed(blob) {
+	if _, malformed := errors.AsType[*FormatError](err); !malformed || IsCompressed(blob) || guard.Panicked(err) {
 		return blob, info, err
 	}
+
 	stored = make([]byte, 0, len(blob))
-	for rest := blob; len(rest) > 0; {
-		start := len(stored)
-		var unreadable error
-		if stored, rest, unreadable = codec.AppendCanonical(stored, rest); unreadable != nil {
-			return blob, info, err
+	unreadable := guardRecords(func() (err error) {
+		for rest := blob; len(rest) > 0; {
+			start := len(stored)
+			stored, rest, err = codec.AppendCanonical(stored, rest)
+			if err != nil {
+				return err
+			}
+			stored = stored[:start+len(withoutEmptyFields(stored[start:]))]
 		}
-		stored = stored[:start+len(withoutEmptyFields(stored[start:]))]
+		return nil
+	})
+	if unreadable != nil {
+		return blob, info, err
 	}
+
 	info, err = Scan(stored, lim)
 	return stored, info, err
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/internal/guard"
 )
 
 // Flags tell readers what a batch contains, so that they need not decode its records.
@@ -51,7 +52,24 @@ func Scan(blob []byte, lim Limits) (Info, error) {
 	return scanPlain(blob, &lim)
 }
 
-func scanPlain(blob []byte, lim *Limits) (info Info, _ error) {
+// guardRecords runs a decoder of a client's records, and turns its panic into a *FormatError.
+func guardRecords(decode func() error) error {
+	err := guard.Decode(guard.Records, decode)
+	if guard.Panicked(err) {
+		return &FormatError{"records", err}
+	}
+	return err
+}
+
+func scanPlain(blob []byte, lim *Limits) (info Info, err error) {
+	err = guardRecords(func() error {
+		info, err = scanRecords(blob, lim)
+		return err
+	})
+	return info, err
+}
+
+func scanRecords(blob []byte, lim *Limits) (info Info, _ error) {
 	c := codec.NewCursor(blob)
 	for c.More() {
 		if int(info.Count) == lim.Records {

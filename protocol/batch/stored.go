@@ -9,6 +9,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/internal/guard"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -121,6 +122,17 @@ type Batch struct {
 // Parse reads the first batch of b into out, checks its CRC and header, and returns what
 // follows it. It allocates only when the publisher differs from the one in out, so reuse out.
 func Parse(b []byte, out *Batch) (rest []byte, err error) {
+	err = guard.Decode(guard.StoredHeader, func() error {
+		rest, err = parseStored(b, out)
+		return err
+	})
+	if guard.Panicked(err) {
+		return nil, fmt.Errorf("%w: %w", ErrCorrupt, err)
+	}
+	return rest, err
+}
+
+func parseStored(b []byte, out *Batch) (rest []byte, err error) {
 	size, err := sizeOf(b)
 	if err != nil {
 		return nil, err

@@ -8,6 +8,8 @@ import (
 	"sync"
 
 	"github.com/klauspost/compress/zstd"
+
+	"github.com/waxwing-mq/waxwing/internal/guard"
 )
 
 // A compressed blob. Its first byte is not valid msgpack, so no plain blob begins with it.
@@ -32,10 +34,13 @@ const (
 // decoderSlack is spare capacity that lets the decoder use its faster way of copying.
 const decoderSlack = 16
 
-// decoder uses the caller's buffer as its window, and fails within one block (128 KiB) after the buffer is full. It
-// starts no goroutines. NewReader fails only for invalid options.
-var decoder, _ = zstd.NewReader(nil, zstd.WithDecoderConcurrency(0), zstd.WithDecodeAllCapLimit(true),
-	zstd.WithDecoderMaxWindow(unpackedBytesMax))
+// decoders use the caller's buffer as their window, and fail within one block (128 KiB) after the buffer is full. They
+// start no goroutines. NewReader fails only for invalid options.
+var decoders = guard.NewPool(guard.Zstd, func() *zstd.Decoder {
+	decoder, _ := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecodeAllCapLimit(true),
+		zstd.WithDecoderMaxWindow(unpackedBytesMax))
+	return decoder
+})
 
 // IsCompressed reports whether a blob is compressed.
 func IsCompressed(blob []byte) bool { return len(blob) > 0 && blob[0] == compressedTag }
@@ -119,12 +124,13 @@ func scanCompressed(blob []byte, lim *Limits) (Info, error) {
 // allHaveTTL reports whether every record has this time to live.
 func allHaveTTL(plain []byte, ms uint64) bool {
 	var r Record
-	for c := Records(plain); c.Next(&r); {
+	c := Records(plain)
+	for c.Next(&r) {
 		if ttlMs(r.TTL) != ms {
 			return false
 		}
 	}
-	return true
+	return c.Err() == nil
 }
 
 // unpackInto unpacks a compressed blob. It overwrites buf if that is large enough.
@@ -134,7 +140,12 @@ func unpackInto(buf, blob []byte) ([]byte, error) {
 		return nil, err
 	}
 	buf = slices.Grow(buf[:0], size+decoderSlack)
-	plain, err := decoder.DecodeAll(blob[framesAt:], buf[:0:size+decoderSlack])
+
+	var plain []byte
+	err = decoders.Decode(func(decoder *zstd.Decoder) (err error) {
+		plain, err = decoder.DecodeAll(blob[framesAt:], buf[:0:size+decoderSlack])
+		return err
+	})
 	if err != nil {
 		return nil, badCompression("%w", err)
 	}

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/waxwing-mq/waxwing/internal/guard"
 )
 
 // alarm matches an error in each format of the log, and advice that only a fault justifies.
@@ -56,7 +58,14 @@ func Logger(t testing.TB, also io.Writer) *slog.Logger {
 // ends. Only one goroutine at a time may write.
 func Writer(t testing.TB, also io.Writer) io.Writer { return &writer{t: t, also: also} }
 
+// PanicWriter is like Writer, but looks only for panics that a node has survived. Expect cannot allow these.
+func PanicWriter(t testing.TB, also io.Writer) io.Writer {
+	return &writer{t: t, also: also, onlyPanics: true}
+}
+
 type writer struct {
+	onlyPanics bool
+
 	t    testing.TB
 	also io.Writer
 	rest []byte // of a line that has not ended yet
@@ -66,7 +75,9 @@ func (w *writer) Write(b []byte) (int, error) {
 	w.rest = append(w.rest, b...)
 	end := bytes.LastIndexByte(w.rest, '\n') + 1
 	for line := range strings.Lines(string(w.rest[:end])) {
-		if alarm.MatchString(line) && !excused.MatchString(line) && !isExpected(w.t, line) {
+		if strings.Contains(line, "a decoder has panicked") && !strings.Contains(line, guard.Injected) {
+			w.t.Errorf("a panic that the test has not injected: %s", line)
+		} else if !w.onlyPanics && alarm.MatchString(line) && !excused.MatchString(line) && !isExpected(w.t, line) {
 			w.t.Errorf("false alarm, or a fault that logtest.Expect must name: %s", line)
 		}
 	}

@@ -158,9 +158,11 @@ func (c *Cluster) SpawnWith(id string, o launch.Options) *launch.Process {
 	if o.Args == nil {
 		o.Args = c.ServeArgs(id)
 	}
-	o.Binary, o.Env, o.Stderr = cmp.Or(o.Binary, c.options.Binary), slices.Concat(o.Env, c.options.Env), c.Log
+	o.Binary, o.Env = cmp.Or(o.Binary, c.options.Binary), slices.Concat(o.Env, c.options.Env)
 	if c.options.Nodes > 1 {
 		o.Stderr = logtest.Writer(c.t, c.Log)
+	} else {
+		o.Stderr = logtest.PanicWriter(c.t, c.Log)
 	}
 	p, err := launch.Spawn(o)
 	must(c.t, err)

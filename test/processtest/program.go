@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/internal/launch"
+	"github.com/waxwing-mq/waxwing/test/logtest"
 )
 
 // Build compiles the broker in the main module, with the versions of libraries that a release has, and returns its
@@ -40,6 +41,7 @@ func Go(t testing.TB, env []string, args ...string) string {
 // the test ends.
 func Launch(t testing.TB, o launch.Options) *launch.Process {
 	t.Helper()
+	o.Stderr = logtest.PanicWriter(t, o.Stderr)
 	p, err := launch.Start(t.Context(), o)
 	must(t, err)
 	t.Cleanup(func() { end(t, strings.Join(o.Args, " "), p) })

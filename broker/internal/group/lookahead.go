@@ -116,7 +116,7 @@ func (l *coordinator) lookAhead(a *lookahead, g *state.Group, r lease.Record) (a
 	if err != nil {
 		l.options.Logger.Error("records of a group cannot be read", "group", l.name, "partition", r.Partition, "offset",
 			r.Offset, "error", err)
-		if errors.Is(err, storage.ErrCorrupt) {
+		if errors.Is(err, storage.ErrCorrupt) || errors.Is(err, batch.ErrCorrupt) {
 			l.reportDamage(r.Partition)
 		}
 		return time.Now().Add(lookaheadRetry)

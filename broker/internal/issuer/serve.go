@@ -8,6 +8,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/guard"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -71,7 +72,12 @@ func readRequest(conn *tls.Conn) (*protocol.CertRequest, *request.Error) {
 	if kind, _, err := protocol.Peek(body); err != nil || kind != protocol.KindCertRequest {
 		return nil, malformed("got " + kind.String()) // no other decoder sees the bytes of an unknown client
 	}
-	_, m, err := protocol.Decode(body)
+
+	var m protocol.Message
+	err = guard.Decode(guard.Frame, func() (err error) {
+		_, m, err = protocol.Decode(body)
+		return err
+	})
 	if err != nil {
 		return nil, malformed(err)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/internal/guard"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -163,9 +164,17 @@ func decode(h header, body []byte, r *api.Request) (_ kmsg.Request, entries int,
 	q := h.key.Request()
 	q.SetVersion(h.version)
 	s := scanner{rest: body, version: h.version, most: int64(r.EntriesMax())}
-	r.ClientID = s.header(q.IsFlexible())
-	fields := s.rest
-	switch s.fields(layouts[h.key]); {
+
+	var fields []byte
+	err := guard.Decode(guard.KafkaRequest, func() error {
+		r.ClientID = s.header(q.IsFlexible())
+		fields = s.rest
+		s.fields(layouts[h.key])
+		return nil
+	})
+	switch {
+	case err != nil:
+		return nil, 0, h.refuse(protocol.CodeMalformed, "%v", err)
 	case s.entries > s.most:
 		return nil, 0, h.refuse(protocol.CodeTooLarge,
 			"it lists more than %d topics, partitions or other entries; send smaller requests", s.most)
@@ -175,7 +184,9 @@ func decode(h header, body []byte, r *api.Request) (_ kmsg.Request, entries int,
 	if err := r.ReserveEntries(int(s.entries)); err != nil {
 		return nil, 0, err
 	}
-	if err := q.ReadFrom(fields[:len(fields)-len(s.rest)]); err != nil {
+
+	err = guard.Decode(guard.KafkaRequest, func() error { return q.ReadFrom(fields[:len(fields)-len(s.rest)]) })
+	if err != nil {
 		return nil, 0, h.refuse(protocol.CodeMalformed, "%v", err)
 	}
 	return q, int(s.entries), nil

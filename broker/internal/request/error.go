@@ -124,6 +124,9 @@ func From(log *slog.Logger, err error) *Error {
 		return fromOutcome(outcome)
 	case tier.AsPending(err) != nil:
 		return ErrPending
+	case errors.Is(err, batch.ErrCorrupt): // It may wrap a FormatError, which would blame the request.
+		log.Error("stored records cannot be decoded", "error", err)
+		return New(protocol.CodeCorrupt, "stored records cannot be decoded; the broker's log has the details")
 	case errors.As(err, &limit):
 		return &Error{code: protocol.CodeTooLarge, text: limit.Error(), limit: recordLimits[limit.What]}
 	case errors.As(err, &format):

@@ -263,10 +263,6 @@ func (k *consumer) deliver(g *lease.Range, registration group.Registration, buff
 	case fail == errTrimmed, fail == errGone, fail == nil && len(stored) == 0: // the state and the store will agree
 		giveBack(g.Count, group.RetryDelay)
 		return nil
-	case fail != nil && fail.Code() == protocol.CodeCorrupt:
-		if giveBack(1, refusedDelay); g.Count > 0 || k.busy() { // an error now would end the leases of intact records
-			return nil
-		}
 	}
 	var b batch.Batch
 	for unpacked := 0; len(stored) > 0 && g.Count > 0 && unpacked < deliverBytes; {
@@ -281,7 +277,18 @@ func (k *consumer) deliver(g *lease.Range, registration group.Registration, buff
 			break
 		}
 		unpacked += len(b.Records)
-		k.send(&part, &b, g)
+		fail = k.reader.damaged(k.send(&part, &b, g))
+		if fail != nil {
+			break
+		}
+	}
+
+	if fail != nil && fail.Code() == protocol.CodeCorrupt {
+		// All leased records of a batch that cannot be unpacked go back at once, so that it is not tried for each of them.
+		giveBack(uint32(max(b.End()-g.Offset, 1)), refusedDelay)
+		if g.Count > 0 || k.busy() { // An error now would end the leases of intact records.
+			return nil
+		}
 	}
 	return fail
 }
@@ -298,7 +305,7 @@ func (k *consumer) busy() bool {
 
 // send sends the leased records of one batch and removes them from the lease. Records that have expired, or that
 // compaction has removed, are settled instead.
-func (k *consumer) send(part *state.Partition, b *batch.Batch, g *lease.Range) {
+func (k *consumer) send(part *state.Partition, b *batch.Batch, g *lease.Range) error {
 	var expired []protocol.Settlement
 	m := newRun(part, b)
 	m.Attempt = g.Attempt
@@ -340,6 +347,7 @@ func (k *consumer) send(part *state.Partition, b *batch.Batch, g *lease.Range) {
 	for items := range slices.Chunk(expired, protocol.SettlementsMax) {
 		k.settle(items, func(*protocol.Settled, *request.Error) {})
 	}
+	return records.Err()
 }
 
 // leasedRuns is how many runs share a frame.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/internal/guard"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -43,7 +44,12 @@ func checkEachRecord(t *state.Topic, limits batch.Limits, check func(batch.Limit
 		return nil
 	}
 	limits.RecordBytes = int(most)
-	if e, ok := errors.AsType[*batch.LimitError](check(limits)); ok && e.Max == limits.RecordBytes {
+
+	err := check(limits)
+	if guard.Panicked(err) {
+		return request.Invalid("%v", err)
+	}
+	if e, ok := errors.AsType[*batch.LimitError](err); ok && e.Max == limits.RecordBytes {
 		return checkMessageBytes(t, "record", e.Got)
 	}
 	return nil

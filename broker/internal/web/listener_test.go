@@ -22,6 +22,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/web"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
+	"github.com/waxwing-mq/waxwing/internal/guard"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/memnet"
@@ -178,17 +179,21 @@ func TestPolicyUnknown(t *testing.T) {
 	})
 }
 
-func TestPanicIsLogged(t *testing.T) {
+func TestPanicOfAHandlerIsReported(t *testing.T) {
+	var stack string
+	stop := guard.Observe(func(p *guard.PanicError) { stack = p.Stack })
+	defer stop()
+
 	synctest.Test(t, func(t *testing.T) {
-		s := newTestServer(t, web.Check{Func: func(context.Context) error { panic("broken invariant") }})
+		s := newTestServer(t, web.Check{Func: func(context.Context) error { panic(guard.Injected) }})
 		conn := tls.Client(s.dial(), &tls.Config{RootCAs: s.pki.Roots(), ServerName: "localhost",
 			Certificates: []tls.Certificate{s.pki.Client("ops").TLS()}})
 		defer conn.Close()
 		io.WriteString(conn, "GET /readyz HTTP/1.1\r\nHost: x\r\n\r\n")
 		answer, _ := io.ReadAll(conn)
 		synctest.Wait()
-		if len(answer) > 0 || !strings.Contains(s.log.String(), "broken invariant") {
-			t.Errorf("the answer is %q, and the log %q", answer, &s.log)
+		if len(answer) > 0 || !strings.Contains(stack, t.Name()) {
+			t.Errorf("the answer is %q, and the stack %q", answer, stack)
 		}
 	})
 }

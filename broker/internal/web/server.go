@@ -5,10 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log"
 	"log/slog"
 	"net"
 	"net/http"
-	"runtime/debug"
 	"sync"
 	"time"
 
@@ -80,11 +80,11 @@ func New(o Options) *Server {
 
 	s.http = &http.Server{
 		Protocols:         protocols,
-		Handler:           http.HandlerFunc(s.handle),
+		Handler:           http.HandlerFunc(s.handleGuarded),
 		ReadHeaderTimeout: headerTimeout,
 		IdleTimeout:       idleTimeout,
 		MaxHeaderBytes:    headerBytes,
-		ErrorLog:          slog.NewLogLogger(o.Logger.Handler(), slog.LevelDebug),
+		ErrorLog:          log.New(errorLog{o.Logger}, "", 0),
 		TLSConfig:         o.Identity.ServerConfig(identity.WebPort),
 		HTTP2: &http.HTTP2Config{MaxConcurrentStreams: streamsMax, MaxReadFrameSize: streamWindowBytes,
 			MaxReceiveBufferPerStream: streamWindowBytes, MaxReceiveBufferPerConnection: streamsMax * streamWindowBytes,
@@ -95,7 +95,6 @@ func New(o Options) *Server {
 
 // handle serves one request. If its connection cannot serve every call, the client is told to open a new one.
 func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
-	defer s.logPanic(r)
 	c := connOf(r)
 	c.handlers.RLock()
 	defer c.handlers.RUnlock()
@@ -106,20 +105,6 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 	handler, release := s.count(c, r)
 	defer release()
 	serveWithDeadlines(handler, w, r)
-}
-
-// logPanic logs the panic of a handler as an error, and aborts the response. Package http would write it to ErrorLog,
-// which has the level debug because clients can fill it.
-func (s *Server) logPanic(r *http.Request) {
-	cause := recover()
-	if cause == nil {
-		return
-	}
-	if cause != http.ErrAbortHandler {
-		s.options.Logger.Error("https handler panicked", "path", identity.Printable(r.URL.Path, 256), "error", cause,
-			"stack", string(debug.Stack()))
-	}
-	panic(http.ErrAbortHandler)
 }
 
 // Serve accepts on a plain listener, speaks TLS on it, and returns when Shutdown was

@@ -4,12 +4,19 @@ import (
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/waxwing-mq/waxwing/internal/guard"
 )
 
 // subscribedTopics reads the metadata of a consumer as version 0, with which all later versions begin.
 func subscribedTopics(metadata []byte) []string {
+	if len(metadata) < 2 {
+		return nil
+	}
+
 	var m kmsg.ConsumerMemberMetadata
-	if len(metadata) < 2 || m.ReadFrom(slices.Concat([]byte{0, 0}, metadata[2:])) != nil {
+	err := guard.Decode(guard.KafkaRequest, func() error { return m.ReadFrom(slices.Concat([]byte{0, 0}, metadata[2:])) })
+	if err != nil {
 		return nil
 	}
 	slices.Sort(m.Topics)
@@ -27,7 +34,8 @@ func filterMetadata(metadata []byte, hidden func(string) bool) []byte {
 // filterAssignment keeps only the partitions of topics that are not hidden.
 func filterAssignment(assignment []byte, hidden func(string) bool) []byte {
 	var a kmsg.ConsumerMemberAssignment
-	if a.ReadFrom(assignment) != nil {
+	err := guard.Decode(guard.KafkaRequest, func() error { return a.ReadFrom(assignment) })
+	if err != nil {
 		return nil
 	}
 	a.Topics = slices.DeleteFunc(a.Topics, func(t kmsg.ConsumerMemberAssignmentTopic) bool { return hidden(t.Topic) })

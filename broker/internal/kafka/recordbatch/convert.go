@@ -2,10 +2,12 @@ package recordbatch
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/internal/guard"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
@@ -37,7 +39,20 @@ func (e *RecordError) Unwrap() error { return e.Err }
 
 // Convert returns the records of b in blobs that have at most most bytes together. They are valid until the next call.
 // Each is within the limits. It leaves out PublisherHeader, so that a program may forward what it has fetched.
-func (c *Converter) Convert(b *Batch, lim *batch.Limits, most int) ([]protocol.PlainBatch, error) {
+func (c *Converter) Convert(b *Batch, lim *batch.Limits, most int) (blobs []protocol.PlainBatch, err error) {
+	err = guard.Decode(guard.KafkaBatch, func() error {
+		blobs, err = c.convert(b, lim, most)
+		return err
+	})
+	if panicked, ok := errors.AsType[*guard.PanicError](err); ok {
+		// Converters are pooled, and the next batch must not meet what the panic has left in this one.
+		*c = Converter{NeedsKeys: c.NeedsKeys}
+		return nil, invalid("%w", panicked)
+	}
+	return blobs, err
+}
+
+func (c *Converter) convert(b *Batch, lim *batch.Limits, most int) ([]protocol.PlainBatch, error) {
 	if len(b.records) > most {
 		return nil, tooLarge(len(b.records), most)
 	}

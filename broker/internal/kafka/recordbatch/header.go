@@ -7,6 +7,7 @@ import (
 	"hash/crc32"
 	"math"
 
+	"github.com/waxwing-mq/waxwing/internal/guard"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
 
@@ -63,7 +64,18 @@ type Batch struct {
 
 // Parse checks the header and the checksum of exactly one batch. The result points into raw. After an error it has
 // the fields that could be read.
-func Parse(raw []byte) (Batch, error) {
+func Parse(raw []byte) (b Batch, err error) {
+	err = guard.Decode(guard.KafkaBatch, func() error {
+		b, err = parse(raw)
+		return err
+	})
+	if guard.Panicked(err) {
+		return Batch{Producer: -1}, invalid("%w", err)
+	}
+	return b, err
+}
+
+func parse(raw []byte) (Batch, error) {
 	switch {
 	case len(raw) > magicAt && raw[magicAt] != magic:
 		return Batch{}, invalid("it has format %d; configure the client for Kafka 0.11 or later", raw[magicAt])

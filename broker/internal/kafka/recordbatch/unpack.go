@@ -10,6 +10,8 @@ import (
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/snappy"
 	"github.com/klauspost/compress/zstd"
+
+	"github.com/waxwing-mq/waxwing/internal/guard"
 )
 
 // Compressions.
@@ -29,8 +31,11 @@ const (
 
 var errTooLarge = errors.New("too large")
 
-// zstdDecoder uses the caller's buffer as its window, and starts no goroutines. Only invalid options are an error.
-var zstdDecoder, _ = zstd.NewReader(nil, zstd.WithDecoderConcurrency(0), zstd.WithDecodeAllCapLimit(true))
+// zstdDecoders use the caller's buffer as their window, and start no goroutines. Only invalid options are an error.
+var zstdDecoders = guard.NewPool(guard.Zstd, func() *zstd.Decoder {
+	decoder, _ := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecodeAllCapLimit(true))
+	return decoder
+})
 
 // unpacker decompresses into a buffer that it keeps.
 type unpacker struct {
@@ -77,9 +82,17 @@ func (u *unpacker) decompress(codec uint16, packed, dst []byte) ([]byte, error) 
 	case codecLZ4:
 		return appendLZ4(dst, packed)
 	case codecZstd:
-		return zstdDecoder.DecodeAll(packed, dst)
+		return appendZstd(dst, packed)
 	}
 	return nil, fmt.Errorf("compression %d is unknown; use gzip, snappy, lz4 or zstd", codec)
+}
+
+func appendZstd(dst, packed []byte) (plain []byte, err error) {
+	err = zstdDecoders.Decode(func(decoder *zstd.Decoder) error {
+		plain, err = decoder.DecodeAll(packed, dst)
+		return err
+	})
+	return plain, err
 }
 
 func appendAll(dst []byte, r io.Reader) ([]byte, error) {

@@ -9,6 +9,7 @@ import (
 	"net/http"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/internal/guard"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -53,7 +54,10 @@ func (r *Request) ReadBody(most int) (body []byte, err error) {
 		body = make([]byte, size)
 		_, err = io.ReadFull(r.Body, body)
 	} else {
-		body, err = r.encoding.readAll(source, most)
+		err = guard.Decode(guard.HTTPBody, func() error {
+			body, err = r.encoding.readAll(source, most)
+			return err
+		})
 		keep(r.memoryOf(cap(body)))
 	}
 	switch _, tooLarge := errors.AsType[*http.MaxBytesError](err); {
@@ -103,7 +107,8 @@ func (r *Request) ReadJSONUpTo(most int, v any) error {
 	}
 	d := json.NewDecoder(bytes.NewReader(body))
 	d.DisallowUnknownFields()
-	if err := d.Decode(v); err != nil {
+	err = guard.Decode(guard.JSON, func() error { return d.Decode(v) })
+	if err != nil {
 		return request.Invalid("the body is not the JSON of this call: %.200s; see %s", err, documentPath)
 	}
 	if _, err := d.Token(); err != io.EOF {

@@ -35,6 +35,7 @@ func encodingOf(h http.Header) (coding, bool) {
 	return e, ok
 }
 
+// openZstd decodes on the goroutine of its caller. A panic on a goroutine of the library would end the process.
 func openZstd(r io.Reader) (io.ReadCloser, error) {
 	d, err := zstd.NewReader(r, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(windowBytesMax))
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -67,7 +68,10 @@ func (r *reader) writeBatch(name topic.Name, p *progress, b *batch.Batch) error 
 		r.out.writeRecord(offset, &record)
 		r.sent++
 	}
-	return records.Err()
+	if records.Err() != nil {
+		return request.Corrupt(name)
+	}
+	return nil
 }
 
 func (r *reader) wanted(b *batch.Batch, record *batch.Record) bool {

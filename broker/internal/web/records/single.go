@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
+	"github.com/waxwing-mq/waxwing/internal/guard"
 	"github.com/waxwing-mq/waxwing/internal/recordjson"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -99,7 +100,7 @@ func (p *publication) readSingle(media string) (*single, error) {
 
 func (s *single) setContent(h http.Header, media string, body []byte) error {
 	if media == mediaCloudEvent {
-		return s.setStructuredEvent(body)
+		return guard.Decode(guard.JSON, func() error { return s.setStructuredEvent(body) })
 	}
 	if s.Body = body; media != "" {
 		s.addHeader(contentType, h.Get("Content-Type"))

@@ -89,6 +89,9 @@ func writeTaken(w io.Writer, r *api.Request, m *protocol.Taken) (err error) {
 				m.AckWaitMs)
 			out, comma = write(append(encoder.Append(out, at, &record), '}')), ","
 		}
+		if records.Err() != nil {
+			return request.Corrupt(topic.Name(p.Topic))
+		}
 	}
 	write(append(out, "]}\n"...))
 	return err

@@ -1,0 +1,47 @@
+package web
+
+import (
+	"log/slog"
+	"net/http"
+	"regexp"
+	"strings"
+
+	"github.com/waxwing-mq/waxwing/internal/guard"
+)
+
+// handlerBoundary takes the place of the recovery in net/http, which goes on after any panic. That is safe while a
+// handler translates messages. But handlers also call into sessions and storage, where a panic must stop the node.
+var handlerBoundary = guard.Boundary{
+	Decoder: guard.HTTP,
+	Abort:   http.ErrAbortHandler,
+	Stateless: []string{"broker/internal/web", "broker/internal/request.", "protocol", "internal/codec.",
+		"internal/position.", "internal/recordjson.", "internal/setting.", "internal/units."},
+}
+
+// handleGuarded aborts the response after a panic. It sends no refusal, because the request may have taken effect.
+func (s *Server) handleGuarded(w http.ResponseWriter, r *http.Request) {
+	err := handlerBoundary.Run(func() error {
+		s.handle(w, r)
+		return nil
+	})
+	if err != nil {
+		panic(http.ErrAbortHandler)
+	}
+}
+
+// recoveredByHTTP matches the message of net/http about a panic while it parsed a request: its value, and its stack.
+var recoveredByHTTP = regexp.MustCompile(`(?s)^http2?: panic serving \S*: ([^\n]*)\n(.*)`)
+
+// errorLog receives the messages of net/http. All but panics have the level debug, because clients can cause them.
+type errorLog struct{ logger *slog.Logger }
+
+func (l errorLog) Write(message []byte) (int, error) {
+	text := strings.TrimSpace(string(message))
+
+	if match := recoveredByHTTP.FindStringSubmatch(text); match != nil {
+		_ = guard.Report(guard.HTTP, match[1], match[2]) // net/http closes the connection.
+	} else {
+		l.logger.Debug(text)
+	}
+	return len(message), nil
+}
