@@ -143,7 +143,7 @@ func nativeRow(t *testing.T, k protocol.Kind) row {
 func nativeRowOf(name string, k protocol.Kind, nth func(int) protocol.Message) row {
 	return row{name, broker.KeepsOf(k), func(ctx context.Context, s *siege, conf *tls.Config) func(int) error {
 		conf.NextProtos = []string{identity.ALPNClient}
-		conn := s.connect(ctx, s.Process("n1").Ready.Client, conf)
+		conn := s.connect(ctx, s.Process(s.target).Ready.Client, conf)
 		conn.Write(protocol.AppendFrame(nil, &protocol.Hello{Versions: []uint64{protocol.Version}}, 1))
 		frames := protocol.NewFrameReader(conn, 32<<20)
 		return func(i int) error {
@@ -211,7 +211,7 @@ func kafkaRow(c kafkaapi.Call) row {
 
 func kafkaRowOf(name string, keeps request.Keeps, nth func(int) kmsg.Request) row {
 	return row{"Kafka " + name, keeps, func(ctx context.Context, s *siege, conf *tls.Config) func(int) error {
-		conn := s.connect(ctx, s.Process("n1").Ready.Kafka, conf)
+		conn := s.connect(ctx, s.Process(s.target).Ready.Kafka, conf)
 		return func(i int) error {
 			q := nth(i)
 			_, err := conn.Write(kafkatest.Frame(q, 0))
@@ -239,7 +239,7 @@ func webRow(c webapi.Call) row {
 			ctx, cancel := context.WithTimeout(ctx, siegeTime)
 			defer cancel()
 			q, _ := http.NewRequestWithContext(ctx, c.Method,
-				"https://"+s.Process("n1").Ready.HTTPS+names.Replace(cmp.Or(e.Path, c.Path)), strings.NewReader(body))
+				"https://"+s.Process(s.target).Ready.HTTPS+names.Replace(cmp.Or(e.Path, c.Path)), strings.NewReader(body))
 			q.Header.Set("Content-Type", cmp.Or(e.ContentType, webapi.MediaJSON))
 			a, err := transport.RoundTrip(q)
 			if err == nil {
@@ -251,15 +251,21 @@ func webRow(c webapi.Call) row {
 	}}
 }
 
-// siege is a node with 256 MiB in a cgroup.
+// siege is one node or three, each with 256 MiB in a cgroup.
 type siege struct {
 	*processtest.Cluster
 	t           *testing.T
-	ctx         context.Context // ends with the node
+	ctx         context.Context // ends with any node
 	admin, good *client.Client
-	dir         string
+	target      string // the node that gets the requests
+	leader      string
+	dir         string // the data folder of the target
 	cgroup      *processtest.Cgroup
 	changes     int // of the tenant, so far
+
+	// Of the current row of tryPrepared.
+	succeeded   atomic.Int64
+	lastFailure atomic.Value
 }
 
 func (s *siege) must(what string, err error) {
@@ -268,7 +274,9 @@ func (s *siege) must(what string, err error) {
 	}
 }
 
-func (s *siege) dial(name string) *client.Client { return s.Dial(s.t, s.ClientOptions(name, 0)) }
+func (s *siege) dial(name string) *client.Client {
+	return s.Dial(s.t, s.ClientOptions(name, slices.Index(s.IDs, s.target)))
+}
 
 // connect returns a connection that stays open until ctx ends.
 func (s *siege) connect(ctx context.Context, address string, conf *tls.Config) *tls.Conn {
@@ -308,10 +316,12 @@ func (s *siege) work(during string) {
 	s.must("settle during "+during, cmp.Or(d.AckSync(s.ctx), k.Close()))
 }
 
-// metric returns the largest value of the series that match.
-func (s *siege) metric(series string) (most float64) {
+// metric returns the largest value of the series that match at the target.
+func (s *siege) metric(series string) float64 { return s.metricOf(s.target, series) }
+
+func (s *siege) metricOf(node, series string) (most float64) {
 	transport := &http.Transport{TLSClientConfig: s.TLS("admin"), DisableKeepAlives: true}
-	q, _ := http.NewRequestWithContext(s.ctx, "GET", "https://"+s.Process("n1").Ready.HTTPS+"/metrics", nil)
+	q, _ := http.NewRequestWithContext(s.ctx, "GET", "https://"+s.Process(node).Ready.HTTPS+"/metrics", nil)
 	a, err := transport.RoundTrip(q)
 	s.must("metrics", err)
 	defer a.Body.Close()
@@ -335,7 +345,7 @@ func (s *siege) changesBy(who string) int {
 	s.must("mark", s.admin.Topics().Delete(s.ctx, mark))
 	for range tick.NowAndEvery(s.ctx, 5*time.Millisecond) {
 		var all []byte
-		files, _ := filepath.Glob(filepath.Join(s.dir, "data", "audit", "changes-*"))
+		files, _ := filepath.Glob(filepath.Join(s.dir, "audit", "changes-*"))
 		for _, name := range files {
 			lines, _ := os.ReadFile(name)
 			all = append(all, lines...)
@@ -352,23 +362,56 @@ func (s *siege) changesBy(who string) int {
 // and as a tenant. The node lives, keeps only what the row declares, and serves another tenant meanwhile. After the
 // tenant is revoked and its topics and groups are removed, nothing of it is left.
 func TestNoTenantExhaustsANode(t *testing.T) {
-	lane.Need(t, 2, "starts a node in a cgroup")
-	cgroup, dir := processtest.NewCgroup(t, 256<<20), t.TempDir()
+	lane.Need(t, 2, "starts nodes in cgroups")
+	t.Run("alone", func(t *testing.T) { startSiege(t, 0).run() })
+	t.Run("follower", func(t *testing.T) { startSiege(t, 3).run() })
+}
+
+// startSiege starts a cluster whose target is a follower, or with nodes = 0 a node that is alone.
+func startSiege(t *testing.T, nodes int) *siege {
+	var cgroups []*processtest.Cgroup
+	for range max(nodes, 1) {
+		cgroups = append(cgroups, processtest.NewCgroup(t, 256<<20))
+	}
 	_, recipient, err := archive.GenerateKey()
 	noError(t, err)
+
 	ctx, stop := context.WithCancelCause(t.Context())
-	s := &siege{t: t, ctx: ctx, dir: dir, cgroup: cgroup, changes: 1,
-		Cluster: processtest.New(t, processtest.Options{HTTPS: true, Kafka: true,
-			Binary: processtest.Build(t), Dir: dir, Policy: []byte(tenantsPolicy), Settings: map[string]string{
+	t.Cleanup(func() { stop(nil) })
+	s := &siege{t: t, ctx: ctx, changes: 1,
+		Cluster: processtest.New(t, processtest.Options{Nodes: nodes, HTTPS: true, Kafka: true,
+			Binary: processtest.Build(t), Policy: []byte(tenantsPolicy), Settings: map[string]string{
 				"limits.failures_per_second": "1000000",
 				"archive.url":                "file://" + t.TempDir(),
 				"archive.recipients":         recipient,
 				"storage.segment_bytes":      "16MiB"}})}
-	node := s.SpawnWith("n1", cgroup.Options())
-	go func() { <-node.Done(); stop(errors.New("the node has ended")) }()
-	s.must("start", s.AwaitReady(ctx, "n1"))
+	for i, id := range s.IDs {
+		node := s.SpawnWith(id, cgroups[i].Options())
+		go func() {
+			<-node.Done()
+			stop(errors.New("node " + id + " has ended"))
+		}()
+	}
+	for _, id := range s.IDs {
+		s.must("start", s.AwaitReady(ctx, id))
+	}
+
+	s.leader, s.target, s.dir = "n1", "n1", s.File("data")
+	if nodes > 0 {
+		s.leader = s.Leader()
+		if s.leader == "n1" {
+			s.target = "n2"
+		}
+		s.dir = s.File("data-" + s.target)
+	}
+	s.cgroup = cgroups[slices.Index(s.IDs, s.target)]
+	return s
+}
+
+func (s *siege) run() {
+	t, ctx := s.t, s.ctx
 	s.admin, s.good = s.dial("admin"), s.dial(victim)
-	_, err = s.good.Topics().Create(ctx, "good.jobs", client.TopicSpec{MaxRecords: 10})
+	_, err := s.good.Topics().Create(ctx, "good.jobs", client.TopicSpec{MaxRecords: 10})
 	s.must("create", err)
 	_, err = s.good.Groups().Create(ctx, "good.workers", client.GroupSpec{Topics: []string{"good.jobs"}},
 		client.Earliest())
@@ -377,6 +420,7 @@ func TestNoTenantExhaustsANode(t *testing.T) {
 	s.must("create", err)
 
 	s.tryOldRecords()
+	s.tryPrepared()
 	rows := allRows(t)
 	firstRemoval := slices.IndexFunc(rows, func(r row) bool { return r.phase() == removing })
 	for _, r := range rows[:firstRemoval] {
@@ -405,10 +449,10 @@ func (s *siege) try(r row) {
 		_, err := s.admin.Topics().Purge(s.ctx, evilTopic)
 		s.must("purge", err)
 	}
-	before := s.metric(commands)
+	before := s.metricOf(s.leader, commands)
 	s.repeat(ctx, r, "stranger", 8)
 	answered := s.repeat(ctx, r, evil, times)
-	logged := int(s.metric(commands) - before) // some are those of retention
+	logged := int(s.metricOf(s.leader, commands) - before) // some are those of retention
 	s.work(r.name)
 	changes := s.changesBy(evil) - s.changes
 	s.changes += changes
@@ -504,10 +548,12 @@ func (s *siege) removeTenant() {
 	const held = `waxwing_\w+_used_ratio{(?:part=|limit="(?:topics|partitions|group|scheduled|transaction)).*}`
 	ctx, cancel := context.WithTimeout(s.ctx, 2*time.Minute)
 	defer cancel()
+	var used float64
 	for range tick.NowAndEvery(ctx, 100*time.Millisecond) {
-		if s.metric(held) < 0.005 {
+		used = max(s.metric(held), s.metricOf(s.leader, held))
+		if used < 0.005 {
 			return
 		}
 	}
-	s.t.Errorf("%.3f of a limit or of a part of the memory is still used", s.metric(held))
+	s.t.Errorf("%.3f of a limit or of a part of the memory is still used", used)
 }

@@ -36,6 +36,7 @@ bindings:
       - {verbs: [publish, subscribe, consume, manage], topics: ["evil.>"], groups: ["evil.>"]}
       - {verbs: [publish, subscribe], topics: [unlimited.evil]}
       - {verbs: [transact], transactional_ids: ["evil.>"]}
+      - {verbs: [issue], identities: ["spiffe://test.example/client/evil/*"]}
   - identity: spiffe://test.example/client/good
     allow: [{verbs: [publish, consume, manage], topics: ["good.>"], groups: ["good.>"]}]
 quotas:
