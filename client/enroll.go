@@ -43,7 +43,12 @@ func Enroll(ctx context.Context, opts Options, token string) error {
 	if roots == nil {
 		r.verified = func(presented []*x509.Certificate) error {
 			root := identity.CertificatesPEM(t.FindRoot(presented))
-			return cmp.Or(durable.ReplaceFile(opts.CAFile, root), os.Chmod(opts.CAFile, 0o644))
+			err := durable.ReplaceFile(opts.CAFile, root)
+			if err != nil {
+				return err
+			}
+
+			return os.Chmod(opts.CAFile, 0o644)
 		}
 	}
 	return r.holder(ctx).Enroll()

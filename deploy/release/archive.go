@@ -43,7 +43,17 @@ func readTree(dir string) (files []file, err error) {
 func writeTree(dir string, files []file) error {
 	for _, f := range files {
 		name := filepath.Join(dir, f.name)
-		err := cmp.Or(os.MkdirAll(filepath.Dir(name), 0o755), os.WriteFile(name, f.data, 0o644), os.Chmod(name, 0o644))
+		err := os.MkdirAll(filepath.Dir(name), 0o755)
+		if err != nil {
+			return err
+		}
+
+		err = os.WriteFile(name, f.data, 0o644)
+		if err != nil {
+			return err
+		}
+
+		err = os.Chmod(name, 0o644)
 		if err != nil {
 			return err
 		}

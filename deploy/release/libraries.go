@@ -26,9 +26,15 @@ func (r *release) writeLibrary(name string) error {
 	licence, licenceErr := os.ReadFile("LICENSE")
 	out, outErr := filepath.Abs(r.out)
 	files = append(files, file{name: library.dir + "/LICENSE", data: licence})
-	if err := cmp.Or(err, licenceErr, outErr, writeTree(r.work, files)); err != nil {
+	if err := cmp.Or(err, licenceErr, outErr); err != nil {
 		return err
 	}
+
+	err = writeTree(r.work, files)
+	if err != nil {
+		return err
+	}
+
 	env := []string{"OUT=" + out, "VERSION=" + r.version, "TZ=UTC", fmt.Sprint("SOURCE_DATE_EPOCH=", r.time.Unix()),
 		"DIR=" + filepath.Join(r.work, library.dir)}
 	if _, err := output(env, "sh", "-ec", `umask 022; cd "$DIR"; `+library.script); err != nil {

@@ -5,7 +5,6 @@
 package main
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"errors"
 	"flag"
@@ -81,7 +80,14 @@ func run(out, version string, platforms, libraries []string) error {
 		return err
 	}
 	defer os.RemoveAll(r.work)
-	if err := cmp.Or(os.MkdirAll(out, 0o755), r.writeShare()); err != nil {
+
+	err = os.MkdirAll(out, 0o755)
+	if err != nil {
+		return err
+	}
+
+	err = r.writeShare()
+	if err != nil {
 		return err
 	}
 
@@ -134,7 +140,12 @@ func (r *release) build(platform string) (binary, error) {
 	path := filepath.Join(r.work, goos+"-"+arch)
 	modules, err := r.linkedModules(goos, arch)
 	b := binary{goos, arch, path, modules, path + ".notices"}
-	if err := cmp.Or(err, os.WriteFile(b.notices, notices(modules), 0o644)); err != nil {
+	if err != nil {
+		return b, err
+	}
+
+	err = os.WriteFile(b.notices, notices(modules), 0o644)
+	if err != nil {
 		return b, err
 	}
 

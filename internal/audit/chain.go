@@ -2,7 +2,6 @@ package audit
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -193,15 +192,26 @@ func (c *chain) writeHead() error {
 	old := c.expire(names)
 	head, err := chained(c.log.line(eventHead),
 		link{Seq: c.end.seq, Prev: c.end.hash, Signer: c.end.signer.Bytes(), Expired: c.expired}, c.end.signer)
-	if err = cmp.Or(err, durable.ReplaceFile(filepath.Join(c.dir, headFile), head)); err != nil {
+	if err != nil {
 		return err
 	}
+
+	err = durable.ReplaceFile(filepath.Join(c.dir, headFile), head)
+	if err != nil {
+		return err
+	}
+
 	c.stale = false
 	c.log.options.Logger.Info("audit log signed", "seq", c.end.seq, "head", c.end.hash)
+
+	// Deleting a file after an older one has stayed would leave a gap in the chain.
 	for _, name := range names[:old] {
-		err = cmp.Or(err, os.Remove(filepath.Join(c.dir, name)))
+		err = os.Remove(filepath.Join(c.dir, name))
+		if err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }
 
 // expire returns how many of the files can go. The newest expired file that ends with a signed line stays, to prove

@@ -43,7 +43,11 @@ func NewSite(dir, trustDomain string) (*Site, error) {
 		return nil, err
 	}
 	s := &Site{Dir: dir, Authority: authority}
-	return s, cmp.Or(os.MkdirAll(dir, 0o700), os.WriteFile(s.File(ca.RootsFile), authority.RootsPEM(), 0o644))
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return s, err
+	}
+
+	return s, os.WriteFile(s.File(ca.RootsFile), authority.RootsPEM(), 0o644)
 }
 
 // File returns a path in the site's folder.

@@ -76,7 +76,11 @@ func (f Files) replace(key func() ([]byte, error), chain func(keyPEM []byte) ([]
 	if err != nil {
 		return err
 	}
-	return cmp.Or(f.begin(keyPEM, chain), f.finish())
+
+	// The certificate may have been replaced although begin fails, and then the key must follow it.
+	beginErr := f.begin(keyPEM, chain)
+	finishErr := f.finish()
+	return cmp.Or(beginErr, finishErr)
 }
 
 // begin writes the new key beside the old one, and replaces the certificate.

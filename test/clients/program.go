@@ -57,7 +57,11 @@ func (l Language) Start(o Options) (*Program, error) {
 	p.cmd.Env, p.cmd.Stderr = o.Environment(), o.Log
 	input, inputErr := p.cmd.StdinPipe()
 	output, outputErr := p.cmd.StdoutPipe()
-	if err := cmp.Or(inputErr, outputErr, p.cmd.Start()); err != nil {
+	err := cmp.Or(inputErr, outputErr)
+	if err == nil {
+		err = p.cmd.Start()
+	}
+	if err != nil {
 		return nil, fmt.Errorf("start the %s program: %w", l.Name, err)
 	}
 	p.input = input

@@ -68,7 +68,9 @@ func (o *Offloader) pass(ctx context.Context, due bool) error {
 		o.mu.Unlock()
 	}
 	if due && len(own.claimed) > 0 {
-		err = cmp.Or(err, o.sweep(ctx, own))
+		// The claimed objects need their checks and locks even after an error. own says which may be deleted.
+		sweepErr := o.sweep(ctx, own)
+		err = cmp.Or(err, sweepErr)
 	}
 	return err
 }
@@ -263,7 +265,10 @@ func (s *sweep) check(ctx context.Context, p *state.Partition, l listed, needed 
 	}
 	if locker, ok := store.Bucket.(bucket.Locker); ok {
 		names = append(names, tier.MarkerName(s.view.Tiering().ID))
-		failed = cmp.Or(failed, locker.ExtendLocks(ctx, names, 2*markEveryMax))
+
+		// One missing object must not let the locks of the others run out.
+		lockErr := locker.ExtendLocks(ctx, names, 2*markEveryMax)
+		failed = cmp.Or(failed, lockErr)
 	}
 	if failed != nil {
 		return failed

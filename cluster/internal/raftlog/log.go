@@ -1,7 +1,6 @@
 package raftlog
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -345,7 +344,12 @@ const EndsFile = "\x01"
 func (s *Log) StoreLogs(ls []*raft.Log) error {
 	if i := slices.IndexFunc(ls, func(l *raft.Log) bool { return string(l.Extensions) == EndsFile }); i >= 0 {
 		if i+1 < len(ls) {
-			return cmp.Or(s.StoreLogs(ls[:i+1]), s.StoreLogs(ls[i+1:]))
+			err := s.StoreLogs(ls[:i+1])
+			if err != nil {
+				return err
+			}
+
+			return s.StoreLogs(ls[i+1:])
 		}
 		s.endFile.Store(s.options.Room == nil || s.options.Room() == nil)
 	}

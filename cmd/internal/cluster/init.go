@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -175,9 +174,18 @@ func (s *setup) write(dir string) error {
 		servers = append(servers, net.JoinHostPort(host, cli.ClientPort))
 	}
 	admin := filepath.Join(dir, "admin")
-	return cmp.Or(writeIdentity(admin, authority, ca.Request{Name: "admin", TTL: s.adminTTL}), s.writePolicy(admin),
-		cli.SaveContextIn(admin, "admin",
-			cli.ContextEntry{Servers: servers, Cert: "admin.crt", Key: "admin.key", CA: ca.RootsFile, Renew: true}))
+	err = writeIdentity(admin, authority, ca.Request{Name: "admin", TTL: s.adminTTL})
+	if err != nil {
+		return err
+	}
+
+	err = s.writePolicy(admin)
+	if err != nil {
+		return err
+	}
+
+	return cli.SaveContextIn(admin, "admin",
+		cli.ContextEntry{Servers: servers, Cert: "admin.crt", Key: "admin.key", CA: ca.RootsFile, Renew: true})
 }
 
 func (s *setup) writeHost(dir string, authority *ca.Authority, i int) error {
@@ -186,9 +194,22 @@ func (s *setup) writeHost(dir string, authority *ca.Authority, i int) error {
 		r.DNS, r.IPs = nil, []net.IP{ip}
 	}
 	tls := filepath.Join(dir, "tls")
-	return cmp.Or(writeIdentity(tls, authority, r),
-		authority.ExportFile(filepath.Join(tls, "issuer.pem"), filepath.Join(tls, "passphrase")),
-		ca.WriteFile(filepath.Join(dir, "waxwing.yaml"), s.configuration(i), 0o644), s.writePolicy(dir))
+	err := writeIdentity(tls, authority, r)
+	if err != nil {
+		return err
+	}
+
+	err = authority.ExportFile(filepath.Join(tls, "issuer.pem"), filepath.Join(tls, "passphrase"))
+	if err != nil {
+		return err
+	}
+
+	err = ca.WriteFile(filepath.Join(dir, "waxwing.yaml"), s.configuration(i), 0o644)
+	if err != nil {
+		return err
+	}
+
+	return s.writePolicy(dir)
 }
 
 // writeIdentity creates a folder with NAME.crt, NAME.key and the roots.
@@ -198,8 +219,17 @@ func writeIdentity(dir string, authority *ca.Authority, r ca.Request) error {
 		return err
 	}
 	files := renew.Files{Cert: filepath.Join(dir, r.Name+".crt"), Key: filepath.Join(dir, r.Name+".key")}
-	return cmp.Or(os.MkdirAll(dir, 0o700), files.Write(issued.CertPEM, issued.KeyPEM),
-		ca.WriteFile(filepath.Join(dir, ca.RootsFile), authority.RootsPEM(), 0o644))
+	err = os.MkdirAll(dir, 0o700)
+	if err != nil {
+		return err
+	}
+
+	err = files.Write(issued.CertPEM, issued.KeyPEM)
+	if err != nil {
+		return err
+	}
+
+	return ca.WriteFile(filepath.Join(dir, ca.RootsFile), authority.RootsPEM(), 0o644)
 }
 
 const nodeConfiguration = `# 'waxwing config init' prints all settings; 'waxwing config check FILE' checks this file.

@@ -49,9 +49,18 @@ func (f *Files) prepareArchive(dir string, wanted bool) error {
 	key, _, err := archive.GenerateKey()
 	if err != nil {
 		return err
-	} else if err := cmp.Or(os.MkdirAll(folder, 0o700), writeOnce(keyFile, key)); err != nil {
+	}
+
+	err = os.MkdirAll(folder, 0o700)
+	if err != nil {
 		return err
 	}
+
+	err = writeOnce(keyFile, key)
+	if err != nil {
+		return err
+	}
+
 	key, err = os.ReadFile(keyFile)
 	public := regexp.MustCompile(`age1\w+`).Find(key)
 	if public == nil {

@@ -39,9 +39,13 @@ func (f *folder) Put(ctx context.Context, name string, body io.Reader) (err erro
 		return errors.New("the bucket's folder has vanished; mount it again, or create it if its objects are lost")
 	}
 	dir := filepath.Dir(f.path(name))
-	if err := cmp.Or(makeDir(f.path(incoming)), makeDir(dir)); err != nil {
-		return err
+	for _, needed := range []string{f.path(incoming), dir} {
+		err := makeDir(needed)
+		if err != nil {
+			return err
+		}
 	}
+
 	f.used.Store(true)
 	f.sweep()
 	file, err := os.CreateTemp(f.path(incoming), "")
