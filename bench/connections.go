@@ -25,6 +25,7 @@ type idleClients struct {
 	*job
 	clients  []*idleClient
 	recorder *recorder
+	limits   limitsReached
 }
 
 // idleClient is one idle client.
@@ -100,10 +101,13 @@ func (d *idleClients) open(ctx, interrupted context.Context, victim *Node) (Row,
 		}
 		opened, samples = append(opened, float64(len(d.clients))), append(samples, w)
 	}
+	if len(d.clients) == 0 {
+		withMemory = false // there is nothing to divide it by
+	}
 	h := d.recorder.take()
-	row := Row{Name: "open", histograms: map[string]*hdrhistogram.Histogram{"open": h}}
-	row.Figures = append(row.Figures, Figure{"opened", "connections", float64(d.o.Conns)},
-		Figure{"open rate", "connections/s", float64(d.o.Conns) / took.Seconds()})
+	row := Row{Name: "open", histograms: map[string]*hdrhistogram.Histogram{"open": h}, CappedBy: d.limits.list()}
+	row.Figures = append(row.Figures, Figure{"opened", "connections", float64(len(d.clients))},
+		Figure{"open rate", "connections/s", float64(len(d.clients)) / took.Seconds()})
 	row.Figures = append(row.Figures, latencyFigures("welcomed after", h)...)
 	if withMemory {
 		row.Figures = append(row.Figures, memoryFigures(opened, samples)...)
@@ -119,7 +123,13 @@ func (d *idleClients) openTo(interrupted context.Context, count int, victim *Nod
 	errs := inParallel(list, func(i int, _ *idleClient) (err error) {
 		slots <- struct{}{}
 		defer func() { <-slots }()
-		list[i], err = d.dialIdle(interrupted, d.serversFor(first+i, victim))
+		list[i], err = dialWithinLimits(d.job, &d.limits, func() (*idleClient, error) {
+			return d.dialIdle(interrupted, d.serversFor(first+i, victim))
+		})
+		if strings.HasPrefix(limitOf(err), "limits.connections") {
+			return nil // the row shows how many connections the limit allows
+		}
+
 		d.recorder.record(time.Since(began))
 		return err
 	})

@@ -19,7 +19,7 @@ import (
 // WriteGobench writes one line for each row and run in the format of Go benchmarks, for benchstat.
 func (r *Result) WriteGobench(w io.Writer) error {
 	fmt.Fprintf(w, "goos: %s\ngoarch: %s\npkg: waxwing/bench\n", runtime.GOOS, runtime.GOARCH)
-	for _, line := range r.Conditions.lines() {
+	for _, line := range r.headLines() {
 		if line[0] != "note" {
 			fmt.Fprintf(w, "%s: %s\n", strings.ToLower(line[0]), line[1])
 		}
@@ -46,7 +46,7 @@ func hyphenated(text string) string {
 
 // WriteCSV writes one line for each figure, after the conditions as comments.
 func (r *Result) WriteCSV(w io.Writer) error {
-	for _, line := range append([][2]string{{"bench", string(r.Scenario)}}, append(r.Conditions.lines(),
+	for _, line := range append([][2]string{{"bench", string(r.Scenario)}}, append(r.headLines(),
 		[2]string{"verified", r.verdict()})...) {
 		if _, err := fmt.Fprintf(w, "# %s: %s\n", line[0], line[1]); err != nil {
 			return err

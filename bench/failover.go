@@ -85,6 +85,17 @@ func runFailover(ctx context.Context, j *job, interrupted context.Context) (*Run
 	if err != nil {
 		return nil, err
 	}
+	if victim == nil {
+		// The user was asked to kill the leader. Without that, the longest gap would pass for a very fast failover.
+		current, err := j.leader(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if current == leader {
+			return nil, fmt.Errorf("failover: node %s is still the leader, so nothing was measured; kill it within "+
+				"--duration", leader)
+		}
+	}
 	if victim != nil && victim.Restart != nil {
 		if err := victim.Restart(ctx); err != nil {
 			return nil, err

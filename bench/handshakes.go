@@ -57,6 +57,9 @@ func runHandshake(ctx context.Context, j *job, interrupted context.Context) (_ *
 			break
 		}
 		rows, err := r.measure(ctx, w)
+		if interrupted.Err() != nil && limitOf(err) != "" {
+			break
+		}
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", w.name, err)
 		}
@@ -127,7 +130,7 @@ func (r *handshakeRun) servers(ctx context.Context) (leader, all []string, err e
 		return nil, nil, err
 	}
 	all = clientconfig.SplitServers(strings.Join(r.target.Client.Servers, ",")) // adds missing ports
-	l, err := d.Dial(ctx, all[0])
+	l, err := dialWithinLimits(r.job, nil, func() (*handshake.Connection, error) { return d.Dial(ctx, all[0]) })
 	if err != nil {
 		return nil, nil, err
 	}
@@ -168,7 +171,7 @@ func (j *job) awaitTickets(ctx context.Context, all []string) error {
 	}
 	j.o.progress("waiting until nodes share their ticket keys")
 	for resumed, n := 0, 0; resumed < 2*len(all); n++ {
-		l, err := d.Dial(ctx, all[n%len(all)])
+		l, err := dialWithinLimits(j, nil, func() (*handshake.Connection, error) { return d.Dial(ctx, all[n%len(all)]) })
 		if err != nil {
 			return err
 		}

@@ -53,7 +53,8 @@ func newJob(ctx, interrupted context.Context, t *Target, o *Options) (_ *job, er
 			err = errors.Join(err, j.close(ctx))
 		}
 	}()
-	if w.client, err = client.Dial(interrupted, w.options); err != nil {
+	w.client, err = dialWithinLimits(j, nil, func() (*client.Client, error) { return client.Dial(interrupted, w.options) })
+	if err != nil {
 		return nil, err
 	}
 	j.broker, j.admin, j.clients = w, w.client, []Conn{w}
@@ -73,7 +74,7 @@ const topicPrefix = "bench."
 
 // dial opens a connection.
 func (j *job) dial(ctx context.Context) (Conn, error) {
-	c, err := j.broker.Dial(ctx)
+	c, err := dialWithinLimits(j, nil, func() (Conn, error) { return j.broker.Dial(ctx) })
 	if err != nil {
 		return nil, err
 	}

@@ -19,6 +19,7 @@ type handshakeCounts struct {
 	messages                           atomic.Uint64
 	sent, received                     atomic.Int64
 	recorder                           *recorder
+	limits                             limitsReached
 }
 
 // handshakeWorker is a worker with one connection at a time.
@@ -199,6 +200,9 @@ func (s *handshakeWorker) work(ctx context.Context, got *handshakeCounts, due ti
 		if err := l.Publish(unsent...); err != nil {
 			return err
 		}
+		if l.Throttled {
+			got.limits.add(publishQuota)
+		}
 		s.acked[s.stream]++
 		got.messages.Add(1)
 	}
@@ -214,7 +218,9 @@ func (s *handshakeWorker) connect(ctx context.Context, got *handshakeCounts,
 	if s.mode.job == jobBaseline {
 		l, err = s.dialer.DialBaseline(ctx, addr)
 	} else {
-		l, err = s.dialer.Dial(ctx, addr, behind...)
+		l, err = dialWithinLimits(s.job, &got.limits, func() (*handshake.Connection, error) {
+			return s.dialer.Dial(ctx, addr, behind...)
+		})
 	}
 	if err != nil {
 		return nil, err
@@ -236,6 +242,7 @@ func (l *measurement) row(baseline *measurement) Row {
 	h := l.got.recorder.take()
 	n, messages := l.got.connections.Load(), l.got.messages.Load()
 	row := Row{Name: l.mode.name, histograms: map[string]*hdrhistogram.Histogram{l.mode.name: h}}
+	row.CappedBy = l.got.limits.list()
 	add := func(name, unit string, value float64) { row.Figures = append(row.Figures, Figure{name, unit, value}) }
 	if l.mode.job == jobPublish {
 		add("published", "messages", float64(messages))

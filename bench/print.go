@@ -15,7 +15,7 @@ import (
 func (r *Result) WriteTable(w io.Writer) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintf(t, "bench\t%s\n", r.Scenario)
-	for _, line := range r.Conditions.lines() {
+	for _, line := range r.headLines() {
 		fmt.Fprintf(t, "%s\t%s\n", line[0], line[1])
 	}
 	fmt.Fprintf(t, "verified\t%s\n", r.verdict())
@@ -65,6 +65,9 @@ func writeMatrix(w io.Writer, rows []*spreadRow, columns [][2]string) error {
 		fmt.Fprintf(t, "\n%s\t", row.name)
 		for _, c := range columns {
 			fmt.Fprintf(t, "%s\t", row.cell(c[0]))
+		}
+		if len(row.limits) > 0 {
+			fmt.Fprint(t, "  ", row.cappedBy())
 		}
 	}
 	fmt.Fprint(t, "\n\n", handshakeLegend)
@@ -137,6 +140,7 @@ func (s *spread) bounds() string {
 type spreadRow struct {
 	name    string
 	spreads []*spread
+	limits  []string // Row.CappedBy of all runs
 }
 
 // spreads groups the figures of all runs by row and name, in their original order.
@@ -148,6 +152,7 @@ func (r *Result) spreads() []*spreadRow {
 			if i < 0 {
 				i, rows = len(rows), append(rows, &spreadRow{name: row.Name})
 			}
+			rows[i].limits = append(rows[i].limits, row.CappedBy...)
 			for _, f := range row.Figures {
 				rows[i].add(f)
 			}

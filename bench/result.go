@@ -31,6 +31,9 @@ type Row struct {
 	Name    string   `json:"name"`
 	Figures []Figure `json:"figures"`
 
+	// CappedBy names the limits of the brokers that were reached. The figures then show the limit, not the brokers.
+	CappedBy []string `json:"capped_by,omitempty"`
+
 	histograms map[string]*hdrhistogram.Histogram // by kind
 }
 

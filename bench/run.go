@@ -72,9 +72,16 @@ func runOnce(ctx, interrupted context.Context, t *Target, o *Options, r *Result,
 			return nil, err
 		}
 	}
+
+	stopWatching := j.watchQuotas(interrupted)
 	run, err := do(ctx, j, interrupted)
+	quotas := stopWatching()
 	if err != nil { // also if nothing could be read back: unverified figures are invalid
 		return nil, err
+	}
+
+	for i := range run.Rows {
+		run.Rows[i].CappedBy = append(run.Rows[i].CappedBy, quotas...)
 	}
 	return run, run.Verified.Err()
 }

@@ -16,13 +16,15 @@ var summaryColumns = [][2]string{{"message rate", "records/s"}, {"latency p50", 
 	{"server CPU", "broker CPU us"}}
 
 // WriteSummary writes what reuse is worth according to a result of Handshake: a row for each way to publish, and one
-// sentence. It does so for each key exchange. The lines fit 100 columns, unless the verification has failed.
+// sentence. It does so for each key exchange. The lines fit 100 columns, unless the verification has failed or a
+// limit was reached.
 func (r *Result) WriteSummary(w io.Writer, exchanges []handshake.Kex) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	rows := map[string]*spreadRow{}
 	for _, row := range r.spreads() {
 		rows[row.name] = row
 	}
+	fmt.Fprintf(t, "Target: %s\n\n", r.Conditions.Target)
 	for _, kex := range exchanges {
 		fmt.Fprintf(t, "%d clients, key exchange %s", r.Conditions.Conns, kex)
 		for _, c := range summaryColumns {
@@ -37,6 +39,12 @@ func (r *Result) WriteSummary(w io.Writer, exchanges []handshake.Kex) error {
 			fmt.Fprintf(t, "\n%s", reuseNames[reuse])
 			for _, c := range summaryColumns {
 				fmt.Fprintf(t, "\t%13s", row.cell(c[0]))
+			}
+
+			// A capped rate says nothing about the cost of a handshake, so it is not compared.
+			if len(row.limits) > 0 {
+				fmt.Fprint(t, "  ", row.cappedBy())
+				continue
 			}
 			rates[reuse] = row.find("message rate").Median
 		}

@@ -64,6 +64,7 @@ type Connection struct {
 	Welcome        protocol.Welcome // empty for the baseline server
 	Resumed        bool             // as the client sees it
 	Sent, Received int64            // bytes of TCP payload until WELCOME, including the ticket
+	Throttled      bool             // the broker has delayed a record for its quota
 
 	conn   *tls.Conn
 	frames *protocol.FrameReader
@@ -126,6 +127,10 @@ func (d *Dialer) Dial(ctx context.Context, addr string, behind ...protocol.Messa
 			l.Welcome, l.Sent, l.Received = *w, raw.sent, raw.received
 			return l, nil
 		}
+		if refused, ok := m.(*protocol.Refused); ok {
+			conn.Close()
+			return nil, &client.RefusedError{Server: addr, Code: refused.Code, Text: refused.Text, Identity: refused.Identity}
+		}
 		err = unexpected(m)
 	}
 	conn.Close()
@@ -151,7 +156,17 @@ func (l *Connection) ask(requests ...protocol.Message) (protocol.Message, error)
 		if err != nil {
 			return nil, err
 		}
-		if _, ok := answer.(*protocol.Event); !ok {
+
+		switch m := answer.(type) {
+		case *protocol.Event:
+			l.Throttled = l.Throttled || m.Type == protocol.EventThrottled
+		case *protocol.Ping:
+			// A connection that waits for its quota is silent for long enough to be asked.
+			_, err = l.conn.Write(protocol.AppendFrame(nil, &protocol.Pong{Payload: m.Payload}, 0))
+			if err != nil {
+				return nil, err
+			}
+		default:
 			return answer, nil
 		}
 	}
