@@ -10,6 +10,9 @@ import (
 	"os"
 	"os/signal"
 	"runtime/debug"
+	"strings"
+	"sync"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -30,7 +33,7 @@ func NewCommand(a *cli.App) *cobra.Command {
 		Short: "Run a configured broker",
 		Long: `Run a broker until SIGTERM or ^C. A second signal kills it. SIGHUP reloads certificates, revocation
 lists, identity.issuers, issuer.file, issuer.hosts, the encryption keys and the log level, and
-reopens the audit log.
+reopens the audit log. Other changes need a restart, and the log names them.
 
 Every key of the configuration file can also be set by an environment variable or a flag. Flags
 override the environment, and the environment overrides the file. 'waxwing config init' lists all
@@ -95,6 +98,10 @@ func Run(ctx context.Context, a *cli.App, c *config.Config, reread func() (*conf
 		log.Warn(toolchain.NoHTTP2Reason())
 	}
 
+	for _, name := range config.UnknownVariables(os.Environ()) {
+		log.Warn("this variable is no setting, and has no effect; see: waxwing config init", "variable", name)
+	}
+
 	o := NodeOptions(a.Version, c, log, fail)
 	o.Limits.MemoryBytes = limitMemory(c.Limits.MemoryBytes, a.Env, log)
 	if o.Issuer, err = c.Issuer(nil); err != nil {
@@ -114,7 +121,9 @@ func Run(ctx context.Context, a *cli.App, c *config.Config, reread func() (*conf
 	o.Storage.Keys = &keys.ring
 	starting, ready := context.WithCancel(ctx)
 	defer ready()
+	var reloadPending atomic.Bool               // a node that is starting takes only keys, and the rest once it runs
 	onSignal(starting, syscall.SIGHUP, func() { // a node may wait for a key to catch up
+		reloadPending.Store(true)
 		c, err := reread()
 		if err == nil {
 			err = keys.load(ctx, c)
@@ -128,14 +137,31 @@ func Run(ctx context.Context, a *cli.App, c *config.Config, reread func() (*conf
 		return cmp.Or(failoverOf(ctx), StartError(err))
 	}
 	debug.FreeOSMemory() // the replay held a whole segment in memory
-	onSignal(ctx, syscall.SIGHUP, func() {
-		if err := errors.Join(n.Reload(), reloadConfig(ctx, n, level, keys, reread)); err != nil {
+	var reloading sync.Mutex
+	reload := func() {
+		reloading.Lock()
+		defer reloading.Unlock()
+
+		filesErr := n.Reload()
+		next, err := reread()
+		if err == nil {
+			if changed := c.NeedRestart(next); len(changed) > 0 {
+				log.Warn("these changes take effect only after a restart", "settings", strings.Join(changed, ","))
+			}
+			err = reloadConfig(ctx, n, level, keys, next)
+		}
+
+		if err := errors.Join(filesErr, err); err != nil {
 			log.Error("reload failed; the previous settings stay in force", "error", err)
 			return
 		}
 		log.Info("reload")
-	})
+	}
+	onSignal(ctx, syscall.SIGHUP, reload)
 	ready()
+	if reloadPending.Load() {
+		reload()
+	}
 	onSignal(ctx, syscall.SIGUSR1, freeMemory)
 	r := ReadyOf(n, c.NodeID)
 	log.Info("serving", "version", a.Version, "node", r.Node, "client", r.Client, "peer", r.Peer, "https", r.HTTPS,
@@ -189,12 +215,7 @@ func onSignal(ctx context.Context, s os.Signal, handle func()) {
 }
 
 // reloadConfig applies the settings that can change while a node runs.
-func reloadConfig(ctx context.Context, n *node.Node, level *slog.LevelVar, keys *keyLoader,
-	reread func() (*config.Config, error)) error {
-	c, err := reread()
-	if err != nil {
-		return err
-	}
+func reloadConfig(ctx context.Context, n *node.Node, level *slog.LevelVar, keys *keyLoader, c *config.Config) error {
 	listErr := n.SetIssuers(c.Issuers) // first, because it may have to allow the new CA
 	authority, err := c.Issuer(n.Issuer())
 	if err == nil {
