@@ -271,6 +271,10 @@ func TestBenchFailoverContext(t *testing.T) {
 	defer cmd.Process.Kill() // fails if it has ended
 	killed := ""
 	for lines := bufio.NewScanner(asks); lines.Scan(); {
+		if strings.HasPrefix(lines.Text(), "target: ") {
+			continue
+		}
+
 		m := regexp.MustCompile(`now kill the leader, (\S+) `).FindStringSubmatch(lines.Text())
 		if m == nil {
 			t.Errorf("it says %s", lines.Text())

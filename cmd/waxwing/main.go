@@ -29,6 +29,8 @@ func signals() (context.Context, context.CancelFunc) {
 
 // run runs one command line and returns its exit code.
 func run(ctx context.Context, a *cli.App, args []string) int {
+	a.WatchOutput()
+
 	c := root.NewCommand(a)
 	c.SetArgs(args)
 	c.SetIn(a.Stdin)

@@ -76,8 +76,7 @@ func run(ctx context.Context, a *cli.App, changes []*change, dryRun bool) (err e
 	if a.Flags.Output == "json" {
 		defer func() { err = cmp.Or(err, a.PrintJSON(append([]*change{}, changes...))) }()
 	} else if _, err := io.WriteString(a.Stdout, describe(changes)); err != nil {
-		// Not wrapped: a closed pipe would count as success.
-		return fmt.Errorf("nothing was changed, because the changes could not be printed: %v", err)
+		return fmt.Errorf("nothing was changed, because the changes could not be printed: %w", err)
 	}
 	count := cli.Plural(len(changes), "change")
 	switch {

@@ -59,7 +59,8 @@ record is fsynced on a majority of the nodes.
   dev1, dev3   start one or three brokers on this machine, and stop them afterwards
   self         run a broker inside the benchmark process
   NAME         the existing brokers of this context
-The default is the broker from -s, --context or the environment and, if there is none, dev3.
+The default is the broker from -s, --context or the environment and, if there is none, dev3. The
+current context gets this load only if you name it. A row that a limit has capped names the limit.
 
 Every result states its conditions, that of handshake with -v. Each record carries a number and a
 checksum. If a record was lost, duplicated, changed or out of order, the command prints "NO RESULT",

@@ -110,7 +110,10 @@ func runAll(ctx context.Context, a *cli.App, f *runFlags, base bench.Options, re
 		}
 	}
 	if len(results) > 0 {
-		err = errors.Join(err, bench.WriteReport(report, results))
+		writeErr := bench.WriteReport(report, results)
+		if writeErr != nil {
+			return errors.Join(err, writeErr)
+		}
 		a.Infof("wrote %s and %s", filepath.Join(report, bench.ReportPage), filepath.Join(report, bench.ReportRaw))
 	}
 	if err == nil && ctx.Err() != nil {

@@ -40,6 +40,12 @@ func openTarget(ctx context.Context, a *cli.App, f *runFlags, handshakes bool) (
 			return nil, nil, cli.UsageError("--profile: %w", err)
 		}
 	}
+
+	err := announceTarget(a, f)
+	if err != nil {
+		return nil, nil, err
+	}
+
 	t, stop, err := startBrokers(ctx, a, f)
 	if err != nil {
 		return nil, nil, err
@@ -60,6 +66,49 @@ func openTarget(ctx context.Context, a *cli.App, f *runFlags, handshakes bool) (
 		return nil, nil, errors.Join(err, stop())
 	}
 	return t, func() error { return errors.Join(p.End(), stop()) }, nil
+}
+
+// ownTargets describes the values of --against for which the benchmark starts brokers.
+var ownTargets = map[string]string{
+	"dev1": "one temporary broker on this machine",
+	"dev3": "three temporary brokers on this machine",
+	"self": "a temporary broker in this process",
+}
+
+// announceTarget says which brokers are about to be measured, and which flags do not apply to them.
+func announceTarget(a *cli.App, f *runFlags) error {
+	description, own := ownTargets[f.against]
+	if own {
+		a.Infof("target: %s, %s", f.against, description)
+
+		configured, err := a.ResolveTarget()
+		if err == nil && configured.Context != "" {
+			a.Infof("to measure your configured cluster instead, use --against %s", configured.Context)
+		} else {
+			a.Infof("to measure existing brokers instead, use --against CONTEXT, or -s HOST:PORT alone")
+		}
+	} else {
+		chosen := *a
+		chosen.Flags.Context = cmp.Or(f.against, a.Flags.Context)
+		configured, err := chosen.ResolveTarget()
+		if err != nil {
+			return err
+		}
+		a.Infof("target: %s (%s)", configured.Servers.Value, configured.Servers.Origin)
+	}
+
+	warnIf := func(unused bool, flag string) {
+		if unused {
+			a.Warnf("%s has no effect with this target; see: waxwing bench --help", flag)
+		}
+	}
+	warnIf(own && len(a.Flags.Servers) > 0, "--server")
+	warnIf(own && a.Flags.Cert != "", "--cert")
+	warnIf(own && len(f.metrics) > 0, "--metrics")
+	warnIf(!own && f.dir != "", "--dir")
+	warnIf(f.against != "" && a.Flags.Context != "" && a.Flags.Context != f.against, "--context")
+
+	return nil
 }
 
 // delayMax is the largest --delay. With more, nodes would not keep a leader at the default election timeout.
@@ -109,8 +158,14 @@ func contextTarget(a *cli.App, f *runFlags) (*bench.Target, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &bench.Target{Name: cmp.Or(a.Flags.Context, strings.Join(o.Servers, ",")), Client: o,
-		SameMachine: f.sameMachine || onThisMachine(o.Servers)}
+
+	// Addresses in a flag or in the environment override those of the context.
+	name := a.Flags.Context
+	if name == "" || len(a.Flags.Servers) > 0 || a.Env("WAXWING_SERVER") != "" {
+		name = strings.Join(o.Servers, ",")
+	}
+
+	t := &bench.Target{Name: name, Client: o, SameMachine: f.sameMachine || onThisMachine(o.Servers)}
 	for _, address := range f.metrics {
 		m, err := newMetrics(o, address)
 		if err != nil {

@@ -76,7 +76,7 @@ func runAgent(ctx context.Context, a *cli.App, files []string, f agentFlags) err
 				err := step(ctx, a)
 				if now := r.contents(); !bytes.Equal(now, announced) {
 					if err := f.announce(ctx, a, r.files); err != nil {
-						a.Infof("%s has changed, but %v", r.files.Cert, err)
+						a.Warnf("%s has changed, but %v", r.files.Cert, err)
 					} else {
 						announced = now
 					}
@@ -88,7 +88,7 @@ func runAgent(ctx context.Context, a *cli.App, files []string, f agentFlags) err
 			return func(err error) {
 				turn <- struct{}{}
 				defer func() { <-turn }()
-				a.Infof("%s %s: %v", r.files.Cert, what, err)
+				a.Warnf("%s %s: %v", r.files.Cert, what, err)
 			}
 		}
 		atStart := make(chan struct{}, 1)

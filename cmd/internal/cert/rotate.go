@@ -3,6 +3,7 @@ package cert
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -94,8 +95,11 @@ The command needs the rights 'admin' and 'observe', and reads no key from DIR.`,
 				if err != nil {
 					return err
 				}
-				if len(users) == 0 || time.Now().After(end) || !tick.Pause(ctx, time.Second) {
+				if len(users) == 0 || time.Now().After(end) {
 					return printUsers(a, users)
+				}
+				if !tick.Pause(ctx, time.Second) {
+					return errors.Join(printUsers(a, users), context.Cause(ctx))
 				}
 			}
 		})}

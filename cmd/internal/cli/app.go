@@ -12,6 +12,7 @@ type App struct {
 	Exit           func(code int) // ends the process at once, for fatal errors only
 
 	Flags GlobalFlags
+	Work  Work // of the command that runs
 }
 
 // GlobalFlags are the global flags.

@@ -37,6 +37,16 @@ func (a *App) Timeout() (time.Duration, error) {
 	return d, nil
 }
 
+// SlowRequest returns the context for one request that the client allows more time than others, such as a change of
+// members. --timeout limits it nevertheless. WAXWING_TIMEOUT does not, because it is set for ordinary requests.
+func (a *App) SlowRequest(ctx context.Context) (context.Context, context.CancelFunc) {
+	timeout, err := a.Timeout()
+	if err != nil || a.Flags.timeout == "" {
+		return context.WithCancel(ctx)
+	}
+	return context.WithTimeout(ctx, timeout)
+}
+
 // Dial is client.Dial, or a function that adapts its options or does more.
 type Dial func(context.Context, client.Options) (*client.Client, error)
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"syscall"
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/internal/format"
@@ -50,10 +49,9 @@ func (e *ExitError) Unwrap() error { return e.Err }
 
 // Report prints an error and returns the exit code.
 func (a *App) Report(ctx context.Context, err error) int {
+	err = a.withOutputError(err)
 	code := ExitCode(ctx, err)
-	if errors.Is(err, syscall.EPIPE) { // the reader closed the pipe
-		return ExitOK
-	}
+
 	if exit, ok := errors.AsType[*ExitError](err); err == nil || ok && exit.Err == nil {
 		return code
 	}

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"os"
 	"strconv"
 	"strings"
 	"time"
@@ -148,7 +147,7 @@ func width(stream any) int {
 
 // Size returns the columns and rows of a terminal, or zeros.
 func Size(stream any) (columns, rows int) {
-	f, ok := stream.(*os.File)
+	f, ok := FileOf(stream)
 	if !ok {
 		return 0, 0
 	}
@@ -201,9 +200,14 @@ func (a *App) Infof(format string, values ...any) {
 	}
 }
 
+// Warnf says on standard error that something was not done as the user asked. -q does not hide that.
+func (a *App) Warnf(format string, values ...any) {
+	fmt.Fprintf(a.Stderr, format+"\n", values...)
+}
+
 // IsTerminal reports whether a stream is a terminal.
 func IsTerminal(stream any) bool {
-	f, ok := stream.(*os.File)
+	f, ok := FileOf(stream)
 	return ok && term.IsTerminal(int(f.Fd()))
 }
 

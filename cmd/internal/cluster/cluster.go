@@ -209,7 +209,10 @@ node stays a standby until it is removed.`,
 				if standby {
 					join, role = c.Cluster().JoinStandby, "it is a standby"
 				}
-				if err := join(ctx, n.ID, n.Address); err != nil {
+				request, cancel := a.SlowRequest(ctx)
+				defer cancel()
+
+				if err := join(request, n.ID, n.Address); err != nil {
 					return err
 				}
 				a.Infof("node %s is expected at %s; %s; see: waxwing cluster status", n.ID, n.Address, role)
@@ -239,7 +242,10 @@ A majority must be in contact without this node, and no other node may be catchi
 cluster.replace_lost_nodes the leader does all this by itself.`,
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, list []string) error {
-			if err := c.Cluster().Replace(ctx, list[0]); err != nil {
+			request, cancel := a.SlowRequest(ctx)
+			defer cancel()
+
+			if err := c.Cluster().Replace(request, list[0]); err != nil {
 				return err
 			}
 			a.Infof("node %s is a member with its new disk; it votes once it has caught up, unless it is a standby",
@@ -297,7 +303,10 @@ removed.`,
 					a.Infof("there is no other member")
 				}
 				for _, node := range list {
-					if err := c.Cluster().Remove(ctx, node, client.RemoveOptions{Force: force}); err != nil {
+					request, cancel := a.SlowRequest(ctx)
+					err := c.Cluster().Remove(request, node, client.RemoveOptions{Force: force})
+					cancel()
+					if err != nil {
 						return err
 					}
 					if err := afterRemoval(ctx, a, c, node, revoke); err != nil {
@@ -382,7 +391,10 @@ of the stop.`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			question := "Set log time to the time of the nodes' clocks? This cannot be undone."
 			return a.WithConfirmation(c.Context(), question, func(ctx context.Context, c *client.Client) error {
-				if err := c.Cluster().AcceptClock(ctx); err != nil {
+				request, cancel := a.SlowRequest(ctx)
+				defer cancel()
+
+				if err := c.Cluster().AcceptClock(request); err != nil {
 					return err
 				}
 				a.Infof("log time now follows the clocks")
@@ -398,7 +410,10 @@ func newClusterTransfer(a *cli.App) *cobra.Command {
 		Short: "Transfer leadership to NODE, or to the node with the newest log",
 		Args:  cli.Args(cobra.MaximumNArgs(1)),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, list []string) error {
-			err := c.Cluster().TransferLeader(ctx, cmp.Or(list...))
+			request, cancel := a.SlowRequest(ctx)
+			defer cancel()
+
+			err := c.Cluster().TransferLeader(request, cmp.Or(list...))
 			if _, unknown := errors.AsType[*client.UnknownOutcomeError](err); unknown {
 				return fmt.Errorf("%w; 'waxwing cluster status' shows the leader", err)
 			}

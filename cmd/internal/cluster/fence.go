@@ -28,9 +28,12 @@ deletes none, even if the statement never reaches it.`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			question := "Stop the old cluster from taking writes, as soon as it can be reached?"
 			return a.WithConfirmation(c.Context(), question, func(ctx context.Context, c *client.Client) error {
-				old, err := c.Cluster().Fence(ctx)
+				request, cancel := a.SlowRequest(ctx)
+				defer cancel()
+
+				old, err := c.Cluster().Fence(request)
 				if err == nil && gone {
-					err = c.Cluster().FenceGone(ctx, old)
+					err = c.Cluster().FenceGone(request, old)
 				}
 				if err != nil {
 					return err
@@ -58,7 +61,10 @@ missing if you have deleted this cluster's archive meanwhile.`,
 		RunE: func(c *cobra.Command, _ []string) error {
 			question := "Let this cluster take writes again, although another one has replaced it?"
 			return a.WithConfirmation(c.Context(), question, func(ctx context.Context, c *client.Client) error {
-				if err := c.Cluster().Unfence(ctx); err != nil {
+				request, cancel := a.SlowRequest(ctx)
+				defer cancel()
+
+				if err := c.Cluster().Unfence(request); err != nil {
 					return err
 				}
 				a.Infof("the cluster serves again")

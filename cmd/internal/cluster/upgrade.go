@@ -30,7 +30,10 @@ It can be repeated.`,
 			}
 			question := fmt.Sprintf("Switch to cluster version %d? This cannot be undone.", version)
 			return a.WithConfirmation(c.Context(), question, func(ctx context.Context, c *client.Client) error {
-				if err := c.Cluster().FinalizeUpgrade(ctx, uint8(version)); err != nil {
+				request, cancel := a.SlowRequest(ctx)
+				defer cancel()
+
+				if err := c.Cluster().FinalizeUpgrade(request, uint8(version)); err != nil {
 					return err
 				}
 				a.Infof("the cluster version is %d", version)

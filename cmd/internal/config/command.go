@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -57,6 +58,9 @@ func NewCommand(a *cli.App) *cobra.Command {
 				if err := errors.Join(checkFiles(a, c), issuerErr, checkPolicyFile(a, c)); err != nil {
 					return err
 				}
+			}
+			for _, name := range UnknownVariables(os.Environ()) {
+				a.Warnf("warning: the variable %s is no setting, and has no effect; see: waxwing config init", name)
 			}
 			a.Infof("%s: valid", list[0])
 			return nil

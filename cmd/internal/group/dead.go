@@ -36,6 +36,14 @@ func (f *deadFilter) flags(c *cobra.Command) {
 	p.IntVar(&f.partition, "partition", -1, "only records of this partition")
 	p.Int64Var(&f.offset, "offset", -1, "only the record with this offset")
 	p.IntVarP(&f.count, "count", "n", 0, "at most `N` records")
+
+	c.PreRunE = func(c *cobra.Command, _ []string) error {
+		// Such a value would select every record.
+		if f.partition < -1 || f.offset < -1 || f.count < 0 {
+			return cli.UsageError("dlq %s: --partition, --offset and -n must not be negative", c.Name())
+		}
+		return nil
+	}
 }
 
 // of yields the selected records. If the caller lacks the right to see some of them, it prints a note.
@@ -45,7 +53,7 @@ func (f *deadFilter) of(a *cli.App, all iter.Seq2[*client.DeadRecord, error]) it
 		for r, err := range all {
 			switch {
 			case errors.Is(err, client.ErrHidden):
-				a.Infof("note: %v", err)
+				a.Warnf("note: %v", err)
 				return
 			case err != nil:
 				yield(nil, err)
@@ -136,7 +144,7 @@ A record that is no longer in its topic cannot be replayed. If it has a dead let
 			}
 			n, err := c.Groups().Replay(ctx, list[0], records...)
 			if gone := uint64(len(records)) - n; err == nil && gone > 0 {
-				a.Infof("%d records were not replayed: they are no longer in their topic, or were replayed already",
+				a.Warnf("%d records were not replayed: they are no longer in their topic, or were replayed already",
 					gone)
 			}
 			return errors.Join(counted(a, "replayed", n), err)

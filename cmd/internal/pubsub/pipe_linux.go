@@ -4,21 +4,21 @@ import (
 	"context"
 	"io"
 	"os"
-	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 // pipePoll is how often a full pipe is polled.
 const pipePoll = 100 * time.Microsecond
 
-// awaitReader waits until the program behind a pipe has read everything. If that program has ended, it returns EPIPE.
-// For other outputs it returns at once.
+// awaitReader waits until the program behind a pipe has read everything. If that program has ended, it returns
+// cli.ErrOutputClosed. For other outputs it returns at once.
 func awaitReader(ctx context.Context, out io.Writer) error {
-	f, ok := out.(*os.File)
+	f, ok := cli.FileOf(out)
 	if !ok {
 		return nil
 	}
@@ -34,7 +34,7 @@ func awaitReader(ctx context.Context, out io.Writer) error {
 			return nil
 		}
 		if pollErr == nil && poll[0].Revents&unix.POLLERR != 0 {
-			return syscall.EPIPE
+			return cli.ErrOutputClosed
 		}
 	}
 	return context.Cause(ctx)

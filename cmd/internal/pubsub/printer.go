@@ -55,6 +55,7 @@ func (p *Printer) Print(m *client.Message) error {
 	return err
 }
 
+// Flush writes what is buffered. If that fails, cli.App.Report makes the command fail.
 func (p *Printer) Flush() { _ = p.Out.Flush() }
 
 // Pretty prints a message for people: one line of metadata, then the body. Control characters are escaped, so that a

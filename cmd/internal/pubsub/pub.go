@@ -114,6 +114,8 @@ func (o *pubOptions) check(body []string) error {
 		return cli.UsageError("pub: -n must be at least 1, and does not work with --lines, --jsonl or --atomic")
 	case o.tombstone && (input || o.file != "" || len(body) > 0):
 		return cli.UsageError(`pub: --tombstone takes no body and no input; in JSON lines, write "body": null`)
+	case o.partition < -1 || o.expect < -1:
+		return cli.UsageError("pub: --partition and --expect-offset must not be negative")
 	case o.rate < 0:
 		return cli.UsageError("pub: --rate must not be negative")
 	}
@@ -226,7 +228,7 @@ func newPublishing(ctx context.Context, a *cli.App, c *client.Client, o *pubOpti
 // send publishes the whole input.
 func (p *publishing) send(ctx context.Context, in *input) error {
 	defer close(p.futures)
-	limiter := rate.NewLimiter(rate.Limit(p.o.rate), 1)
+	limiter := p.o.limiter()
 	for n := 1; ; n++ {
 		select {
 		case <-p.aborted:
@@ -240,10 +242,8 @@ func (p *publishing) send(ctx context.Context, in *input) error {
 		if err != nil || item == nil {
 			return err
 		}
-		if p.o.rate > 0 {
-			if err := limiter.Wait(ctx); err != nil {
-				return err
-			}
+		if err := limiter.Wait(ctx); err != nil {
+			return err
 		}
 		p.futures <- sent{item.number, p.c.PublishAsync(ctx, p.o.topic, item.record, item.options()...)}
 	}
@@ -300,6 +300,11 @@ func (p *publishing) finish(ctx context.Context) error {
 		text += fmt.Sprintf("; not sent: %s %d and everything after it", p.o.unit(), p.unread)
 	}
 	return &cli.ExitError{Code: code, Err: errors.New(text)}
+}
+
+// limiter returns a limiter for --rate.
+func (o *pubOptions) limiter() *rate.Limiter {
+	return rate.NewLimiter(cmp.Or(rate.Limit(o.rate), rate.Inf), 1)
 }
 
 // stream reports whether the input is a stream of lines.

@@ -44,11 +44,19 @@ func publishScheduled(ctx context.Context, a *cli.App, c *client.Client, o *pubO
 	if err != nil {
 		return err
 	}
+
+	limiter := o.limiter()
 	for {
 		item, err := in.next(ctx)
 		if err != nil || item == nil {
 			return err
 		}
+
+		err = limiter.Wait(ctx)
+		if err != nil {
+			return err
+		}
+
 		s, err := c.Schedule(ctx, o.topic, item.record, when, item.options()...)
 		if err != nil {
 			return fmt.Errorf("%s %d: %w", o.unit(), item.number, err)

@@ -196,7 +196,7 @@ func Subscribe(ctx context.Context, a *cli.App, o *SubOptions) error {
 			a.Infof("there is no topic %s yet", strings.Join(o.Topics, " or "))
 		}
 		shown, err := print(ctx, a, sub, o, quiet)
-		return ending(ctx, err, shown)
+		return ending(ctx, c, err, shown)
 	})
 }
 
@@ -209,10 +209,14 @@ func print(ctx context.Context, a *cli.App, sub *client.Subscription, o *SubOpti
 		if err != nil {
 			return shown, err
 		}
-		quiet.restart()
+
+		// Waiting for a slow reader is not waiting for a record.
+		quiet.Stop()
 		if err := p.Print(m); err != nil {
 			return shown, err
 		}
+		quiet.restart()
+
 		if shown++; o.Count > 0 && shown == o.Count {
 			return shown, nil
 		}
@@ -221,14 +225,27 @@ func print(ctx context.Context, a *cli.App, sub *client.Subscription, o *SubOpti
 }
 
 // ending converts the end of a subscription into an exit code.
-func ending(ctx context.Context, err error, shown int) error {
+func ending(ctx context.Context, c *client.Client, err error, shown int) error {
 	if !errors.Is(context.Cause(ctx), errIdle) {
 		return err
 	}
-	if shown > 0 {
-		return nil
+	if errors.Is(err, errNotSettled) {
+		return err
 	}
-	return &cli.ExitError{Code: cli.ExitTimeout, Err: errors.New("no record arrived within --wait")}
+	if shown == 0 {
+		return &cli.ExitError{Code: cli.ExitTimeout, Err: errors.New("no record arrived within --wait")}
+	}
+
+	// Silence means that there are no more records only if a broker could have sent them.
+	_, connected := c.ConnectionState()
+	if connected {
+		_, err = c.WhoAmI(context.WithoutCancel(ctx))
+	}
+	if !connected || err != nil {
+		return &cli.ExitError{Code: cli.ExitConnect,
+			Err: errors.New("no broker answered at the end of --wait, so records may be missing; try: waxwing doctor")}
+	}
+	return nil
 }
 
 // idleTimer ends a context with errIdle when nothing has arrived for a while.

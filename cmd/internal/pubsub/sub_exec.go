@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -44,6 +45,7 @@ func execute(ctx context.Context, a *cli.App, k *client.Consumer, o *SubOptions,
 			quiet.Stop() // a member that works is not idle
 		}
 	}
+	var ackFailed atomic.Bool
 	slots, begun := make(chan struct{}, o.concurrency), 0
 	for ; o.Count == 0 || begun < o.Count; begun++ {
 		slots <- struct{}{}
@@ -55,18 +57,29 @@ func execute(ctx context.Context, a *cli.App, k *client.Consumer, o *SubOptions,
 		}
 		count(1)
 		commands.Go(func() {
-			run(ctx, &shared, o, d)
+			err := run(ctx, &shared, o, d)
+			if err != nil {
+				shared.Warnf("record %d of %s: %v", d.Offset, d.Topic, err)
+				ackFailed.Store(true)
+			}
+
 			count(-1)
 			<-slots
 		})
+	}
+	commands.Wait()
+
+	// If the group has settled everything, a later delivery has made up for the failure.
+	if ackFailed.Load() && !errors.Is(context.Cause(ctx), errSettled) {
+		return begun, errNotSettled
 	}
 	return begun, nil
 }
 
 // sharedWriter returns a writer that several commands can use. A file is passed on as it is.
 func sharedWriter(mu *sync.Mutex, w io.Writer) io.Writer {
-	if _, ok := w.(*os.File); ok {
-		return w
+	if f, ok := cli.FileOf(w); ok {
+		return f
 	}
 	return lockedWriter{mu, w}
 }
@@ -83,7 +96,8 @@ func (w lockedWriter) Write(p []byte) (int, error) {
 }
 
 // run runs the command for a record. The exit code decides between ack and nack, unless ctx or the lease has ended.
-func run(ctx context.Context, a *cli.App, o *SubOptions, d *client.Delivery) {
+// It returns an error if the command has succeeded and the acknowledgement has not.
+func run(ctx context.Context, a *cli.App, o *SubOptions, d *client.Delivery) error {
 	lease, stop := d.KeepAliveContext(context.WithoutCancel(ctx))
 	complaint := tailWriter{next: a.Stderr}
 	err := runWithGrace(ctx, lease, a, o, d, &complaint)
@@ -93,9 +107,11 @@ func run(ctx context.Context, a *cli.App, o *SubOptions, d *client.Delivery) {
 	stop()
 	switch {
 	case err == nil:
-		if err := d.AckSync(context.WithoutCancel(ctx)); errors.Is(err, client.ErrStaleDelivery) {
-			a.Infof("record %d of %s: acknowledged too late; it is delivered again", d.Offset, d.Topic)
+		err = d.AckSync(context.WithoutCancel(ctx))
+		if errors.Is(err, client.ErrStaleDelivery) {
+			return errors.New("acknowledged too late; it is delivered again")
 		}
+		return err
 	case errors.Is(context.Cause(lease), client.ErrLeaseLost):
 		a.Infof("record %d of %s: stopped, because %v", d.Offset, d.Topic, client.ErrLeaseLost)
 		d.Release()
@@ -107,6 +123,7 @@ func run(ctx context.Context, a *cli.App, o *SubOptions, d *client.Delivery) {
 		d.NackWith(client.NackOptions{Reason: strings.TrimSuffix(fmt.Sprintf("%v: %s", err, bytes.TrimSpace(complaint.tail)),
 			": ")})
 	}
+	return nil
 }
 
 // runWithGrace runs the command. Once ctx has ended and the grace period is over, or once lease has ended, the

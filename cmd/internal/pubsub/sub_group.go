@@ -17,6 +17,9 @@ var errSettled = errors.New("everything is settled")
 // endEvery is how often --stop-at-end checks the group.
 const endEvery = 250 * time.Millisecond
 
+// errNotSettled ends a command that could not settle some records. It has printed each reason before.
+var errNotSettled = errors.New("not every record was settled as asked; the group may deliver some again")
+
 // checkGroup checks the flags of sub -g.
 func (o *SubOptions) checkGroup() error {
 	switch {
@@ -81,7 +84,7 @@ func consume(ctx context.Context, a *cli.App, o *SubOptions) error {
 		if errors.Is(err, errSettled) {
 			err = nil
 		}
-		return errors.Join(ending(ctx, err, shown), k.Close())
+		return errors.Join(ending(ctx, c, err, shown), k.Close())
 	})
 }
 
@@ -139,7 +142,9 @@ func handle(ctx context.Context, a *cli.App, k *client.Consumer, o *SubOptions, 
 		if err != nil {
 			return shown, err
 		}
-		quiet.restart()
+
+		// Waiting for a slow reader is not waiting for a record.
+		quiet.Stop()
 		if m != nil {
 			m.hold(d)
 		}
@@ -154,12 +159,15 @@ func handle(ctx context.Context, a *cli.App, k *client.Consumer, o *SubOptions, 
 		if o.ack == "auto" {
 			d.Ack()
 		}
+		quiet.restart()
+
 		if shown++; o.Count > 0 && shown == o.Count {
 			break
 		}
 	}
 	if m != nil {
 		m.wait(ctx)
+		return shown, m.outcome()
 	}
 	return shown, nil
 }

@@ -33,7 +33,7 @@ func printLatest(ctx context.Context, a *cli.App, c *client.Client, o *SubOption
 	if errors.Is(err, errEnough) {
 		return nil
 	}
-	return ending(ctx, err, shown)
+	return ending(ctx, c, err, shown)
 }
 
 // followTable passes records to show until ctx or the table ends. With --stop-at-end it passes only the current ones.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
@@ -18,6 +19,7 @@ import (
 type manualAcks struct {
 	a       *cli.App
 	settled chan struct{} // cap 1: a record has left held
+	failed  atomic.Bool   // a line could not be read or executed
 
 	mu   sync.Mutex
 	held map[string]*client.Delivery // Guarded by mu. By handle.
@@ -40,11 +42,29 @@ func (m *manualAcks) hold(d *client.Delivery) {
 
 // readLoop reads lines until the input ends.
 func (m *manualAcks) readLoop(ctx context.Context) {
-	for lines := bufio.NewScanner(m.a.Stdin); lines.Scan(); {
-		if err := m.settle(ctx, lines.Text()); err != nil {
-			m.a.Infof("%v", err)
-		}
+	lines := bufio.NewScanner(m.a.Stdin)
+	for lines.Scan() {
+		m.report(m.settle(ctx, lines.Text()))
 	}
+
+	if err := lines.Err(); err != nil {
+		m.report(fmt.Errorf("read standard input: %w", err))
+	}
+}
+
+// report prints the error of a line, if there is one. The command goes on, and fails at its end.
+func (m *manualAcks) report(err error) {
+	if err != nil {
+		m.failed.Store(true)
+		m.a.Warnf("%v", err)
+	}
+}
+
+func (m *manualAcks) outcome() error {
+	if m.failed.Load() {
+		return errNotSettled
+	}
+	return nil
 }
 
 const manualUsage = "%q: use ack HANDLE, nack HANDLE [DELAY [REASON]] or term HANDLE REASON"
@@ -84,8 +104,11 @@ func (m *manualAcks) settle(ctx context.Context, line string) error {
 	default:
 		return fmt.Errorf(manualUsage, line)
 	}
+
+	// The command may end as soon as the record is forgotten, so the error comes first.
+	m.report(err)
 	m.forget(handle, d)
-	return err
+	return nil
 }
 
 // forget removes a record from held, unless it was delivered again in the meantime.

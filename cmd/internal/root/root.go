@@ -56,6 +56,9 @@ Exit codes:
 		SilenceUsage:  true,
 		Version:       a.Version,
 		PersistentPreRunE: func(c *cobra.Command, _ []string) error {
+			a.Work = workOf(c)
+			warnOfFormat(a, c)
+
 			if err := identity.CheckGODEBUG(a.Env("GODEBUG")); err != nil {
 				return cli.UsageError("%w", err)
 			}

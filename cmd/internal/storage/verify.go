@@ -76,7 +76,9 @@ func verifyNode(ctx context.Context, a *cli.App, c *client.Client, perSecond uin
 	defer progress.Stop()
 	for i := range info.Segments {
 		progress.Setf("verifying segment %d of %d", i+1, len(info.Segments))
-		s, err := c.Storage().Verify(ctx, info.Segments[i].Name, client.VerifyOptions{BytesPerSecond: perSecond})
+		request, cancel := a.SlowRequest(ctx)
+		s, err := c.Storage().Verify(request, info.Segments[i].Name, client.VerifyOptions{BytesPerSecond: perSecond})
+		cancel()
 		if errors.Is(err, client.ErrNotFound) {
 			progress.Infof("%s was deleted or merged in the meantime", info.Segments[i].Name)
 			continue

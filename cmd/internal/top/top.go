@@ -45,12 +45,21 @@ right 'observe'. In a pipe or with -o json, it prints all rows, once unless -n i
 
 // watch shows count updates; 0 means no end. A live view outlasts errors, because people watch it during failovers.
 func watch(ctx context.Context, a *cli.App, c *client.Client, interval time.Duration, count uint, live bool) error {
+	// An interrupt is the normal end only if no number of updates was asked for.
+	endless := count == 0
+	interrupted := func() error {
+		if endless {
+			return nil
+		}
+		return context.Cause(ctx)
+	}
+
 	for now := range tick.NowAndEvery(ctx, interval) {
 		v, err := load(ctx, c)
 		v.Time = now.UTC()
 		switch {
 		case ctx.Err() != nil:
-			return nil
+			return interrupted()
 		case live:
 			if err != nil {
 				v.note = err.Error()
@@ -66,7 +75,7 @@ func watch(ctx context.Context, a *cli.App, c *client.Client, interval time.Dura
 			return err
 		}
 	}
-	return nil
+	return interrupted()
 }
 
 // view is one update. The lists begin with the busiest.

@@ -48,7 +48,7 @@ func run(ctx context.Context, a *cli.App, o proxy.Options, browser bool) error {
 	}
 	if own, err := a.ClientOptions(); err == nil && a.Renews() {
 		again := func(ctx context.Context) error { return client.Renew(ctx, own) }
-		failed := func(err error) { a.Infof("%s was not renewed: %v", own.CertFile, err) }
+		failed := func(err error) { a.Warnf("%s was not renewed: %v", own.CertFile, err) }
 		_, _ = renew.IfDue(ctx, own.CertFile, again) // it may have expired; Run reports a failure
 		stop := tick.Start(ctx, func(ctx context.Context) { renew.Run(ctx, own.CertFile, again, failed) })
 		defer stop()
@@ -73,7 +73,12 @@ func run(ctx context.Context, a *cli.App, o proxy.Options, browser bool) error {
 		return explain(err)
 	}
 	a.Infof("This address works with your rights; keep it to yourself. ^C stops the proxy.")
-	fmt.Fprintln(a.Stdout, p.URL())
+
+	_, err = fmt.Fprintln(a.Stdout, p.URL())
+	if err != nil {
+		return err
+	}
+
 	if browser && openBrowser(p.OneTimeURL()) != nil {
 		a.Infof("Open it in a browser.")
 	}

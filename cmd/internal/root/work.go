@@ -1,0 +1,50 @@
+package root
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
+)
+
+// These commands only print. A word is the name of a command or of its parent, and several words are a whole path.
+var (
+	streamCommands = []string{"sub", "peek", "top"}
+	reportCommands = []string{"ls", "show", "status", "members", "inspect", "verify", "check", "diff", "explain",
+		"clients", "doctor", "handshake", "req", "whoami", "version", "help", "completion", "bench",
+		"waxwing export", "waxwing config init", cobra.ShellCompRequestCmd}
+)
+
+// workOf says what a command is for. A command that is not listed gets the strictest rule.
+func workOf(c *cobra.Command) cli.Work {
+	named := func(name string) bool {
+		return name == c.Name() || name == c.Parent().Name() || name == c.CommandPath()
+	}
+
+	switch {
+	case c.HasSubCommands(), slices.ContainsFunc(reportCommands, named):
+		return cli.PrintsReport
+	case slices.ContainsFunc(streamCommands, named):
+		return cli.PrintsStream
+	}
+	return cli.Acts
+}
+
+// recordFormats lists the commands that know each of the formats for records.
+var recordFormats = map[string][]string{
+	"pretty": {"sub", "topic peek", "dlq peek", "req"},
+	"raw":    {"sub", "topic peek", "dlq peek", "req", "token create"},
+	"jsonl":  {"sub", "topic peek", "dlq peek", "req", "token create"},
+}
+
+// warnOfFormat warns if a command does not know the format of -o. That is no error, because 0.1.0 accepted it.
+func warnOfFormat(a *cli.App, c *cobra.Command) {
+	commands, forRecords := recordFormats[a.Flags.Output]
+	path := strings.TrimPrefix(c.CommandPath(), "waxwing ")
+
+	if forRecords && !slices.Contains(commands, path) {
+		a.Warnf("-o %s has no effect on %s; use -o table or -o json", a.Flags.Output, path)
+	}
+}
