@@ -152,7 +152,7 @@ func Run(ctx context.Context, a *cli.App, c *config.Config, reread func() (*conf
 		}
 
 		if err := errors.Join(filesErr, err); err != nil {
-			log.Error("reload failed; the previous settings stay in force", "error", err)
+			log.Error("reload failed; what the error names keeps its previous settings", "error", err)
 			return
 		}
 		log.Info("reload")
