@@ -32,7 +32,7 @@ const (
 )
 
 // decoderSlack is spare capacity that lets the decoder use its faster way of copying.
-const decoderSlack = 16
+const decoderSlack = 32
 
 // decoders use the caller's buffer as their window, and fail within one block (128 KiB) after the buffer is full. They
 // start no goroutines. NewReader fails only for invalid options.
