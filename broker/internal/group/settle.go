@@ -24,20 +24,25 @@ const (
 	causeLate = "not settled within the ack wait"
 )
 
+// errSettling answers a settlement whose delivery has an earlier one on its way into the log. That one may still fail,
+// so no success can be reported yet. The caller's node repeats the request, as it does when the coordinator has moved.
+var errSettling = request.Rejected(protocol.CodeStale, "an earlier settlement of the record is not stored yet")
+
 // Settle implements Registration.
 func (m *member) Settle(list []protocol.Settlement, done func(*protocol.Settled, *request.Error)) {
 	items, answer, fail := m.check(list)
-	if fail != nil || len(items) == 0 {
+	if len(items) == 0 {
 		done(answer, fail)
 		return
 	}
-	m.coordinator.propose(m.Principal, m.SPKI, items, func(fail *request.Error, index uint64) {
+	m.coordinator.propose(m.Principal, m.SPKI, items, func(proposalFail *request.Error, index uint64) {
 		answer.Applied = index
-		done(answer, fail)
+		done(answer, cmp.Or(proposalFail, fail))
 	})
 }
 
 // check compares settlements with the member's leases, and marks the records whose settlement is to be proposed.
+// With errSettling it still returns the other records, so that they need not wait.
 func (m *member) check(list []protocol.Settlement) ([]state.Settlement, *protocol.Settled, *request.Error) {
 	l := m.coordinator
 	l.mu.Lock()
@@ -49,6 +54,11 @@ func (m *member) check(list []protocol.Settlement) ([]state.Settlement, *protoco
 	case l.members[m.Name] != m:
 		return nil, nil, errReplaced
 	}
+
+	if slices.ContainsFunc(list, c.isSettling) {
+		fail = errSettling
+	}
+
 	answer, number := &protocol.Settled{}, uint64(0)
 	_, before := l.table.Held(m.Name)
 	for i := range list {
@@ -61,7 +71,7 @@ func (m *member) check(list []protocol.Settlement) ([]state.Settlement, *protoco
 		m.settled(c.now, before-active)
 		l.signal() // the next record need not wait for the log
 	}
-	return c.items, answer, nil
+	return c.items, answer, fail
 }
 
 // check judges the settlements of one request, whichever protocol has carried it. The coordinator's lock is held.
@@ -83,6 +93,22 @@ func (l *coordinator) newCheckLocked(holder lease.Member, by identity.Principal)
 	}
 	return &check{coordinator: l, view: view, spec: &g.Spec, holder: holder, may: l.allowedPartitions(by, view),
 		now: time.Now()}, nil
+}
+
+// isSettling reports whether a settlement would end a delivery whose end an earlier request has proposed.
+func (c *check) isSettling(s protocol.Settlement) bool {
+	if s.Op == protocol.SettleExtend {
+		return false
+	}
+
+	for i := range topic.Offset(s.Count) {
+		r := lease.Record{Partition: topic.PartitionID(s.ID), Offset: topic.Offset(s.Offset) + i}
+		if c.table.IsSettling(c.holder, r, s.Attempt) {
+			return true
+		}
+	}
+
+	return false
 }
 
 // stale takes a settlement, and returns the numbers of its records for which it does not count.

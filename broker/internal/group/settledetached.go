@@ -142,6 +142,13 @@ func (s *detachedSettle) check(by identity.Principal, list []protocol.TakeSettle
 	if fail != nil {
 		return fail
 	}
+
+	for i := range list {
+		if c.isSettling(list[i].Settlement) {
+			return errSettling
+		}
+	}
+
 	l.startLocked(by) // restored leases must expire
 	l.noteTakerLocked(by)
 	for i := range list {

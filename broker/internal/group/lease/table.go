@@ -321,6 +321,12 @@ func (t *Table) Settle(now time.Time, m Member, r Record, attempt uint64, c *sta
 	return Accepted
 }
 
+// IsSettling reports whether the end of a member's delivery is proposed, and its outcome is not known yet.
+func (t *Table) IsSettling(m Member, r Record, attempt uint64) bool {
+	h := t.heldAt(r)
+	return h != nil && h.settling && h.holder.name == m && h.attempt == attempt
+}
+
 // Extend restarts the ack wait of a record.
 func (t *Table) Extend(now time.Time, m Member, r Record, attempt uint64) bool {
 	h := t.heldAt(r)
