@@ -55,7 +55,7 @@ func TestOpenRequestsCountAgainstTheirIdentity(t *testing.T) {
 	}}
 	inBubble(t, o, func(t *testing.T, c *brokertest.Cluster) {
 		var headers []string
-		for i := range 500 {
+		for i := range 480 {
 			headers = append(headers, fmt.Sprint("X-", i), "x")
 		}
 		as := func(name string) *webtest.Client { return webtest.Dial(t, c.Nodes["n1"], name) }
