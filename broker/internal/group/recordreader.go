@@ -3,6 +3,7 @@ package group
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/tier"
@@ -22,6 +23,10 @@ type RecordReader struct {
 	buf   []byte
 	batch batch.Batch // parsed from buf; Count 0 = none
 	bytes int         // of all batches that were read, unpacked
+
+	// The records of batch and their offsets, so that many lookups walk through it only once.
+	offsets []topic.Offset
+	records [][]byte
 }
 
 // At finds a record: its batch and its bytes, as batch.Scan accepts them. Both are valid until the next call. The error
@@ -32,24 +37,20 @@ func (r *RecordReader) At(id topic.PartitionID, at topic.Offset) (*batch.Batch, 
 			return nil, nil, err
 		}
 	}
-	var found []byte
-	err := r.batch.Each(func(offset topic.Offset, _ *batch.Record, raw []byte) bool {
-		if offset == at {
-			found = raw
-		}
-		return offset < at
-	})
-	switch {
-	case err != nil:
-		return nil, nil, fmt.Errorf("%w: partition %d: %w", storage.ErrCorrupt, id, err)
-	case found == nil:
+
+	i, found := slices.BinarySearch(r.offsets, at)
+	if !found {
 		return nil, nil, ErrCompacted
 	}
-	return &r.batch, found, nil
+
+	return &r.batch, r.records[i], nil
 }
 
+// BytesRead returns the unpacked size of all batches that were read so far.
+func (r *RecordReader) BytesRead() int { return r.bytes }
+
 func (r *RecordReader) read(id topic.PartitionID, at topic.Offset) error {
-	r.batch.Count = 0
+	r.batch, r.offsets, r.records = batch.Batch{}, nil, nil
 	buf, _, _, err := r.Log.Read(r.View, r.By, id, at, 1, r.buf[:0])
 	if err != nil {
 		r.buf = nil // The caller may now wait for the bucket, without a reservation.
@@ -61,6 +62,21 @@ func (r *RecordReader) read(id topic.PartitionID, at topic.Offset) error {
 		return fmt.Errorf("%w: record %d of partition %d is not there yet", storage.ErrRange, at, id)
 	}
 	_, err = batch.Parse(buf, &r.batch)
+	if err != nil {
+		r.batch.Count = 0
+		return err
+	}
 	r.bytes += batch.UnpackedLen(r.batch.Records)
-	return err
+
+	err = r.batch.Each(func(offset topic.Offset, _ *batch.Record, raw []byte) bool {
+		r.offsets = append(r.offsets, offset)
+		r.records = append(r.records, raw)
+		return true
+	})
+	if err != nil {
+		r.batch.Count = 0
+		return fmt.Errorf("%w: partition %d: %w", storage.ErrCorrupt, id, err)
+	}
+
+	return nil
 }

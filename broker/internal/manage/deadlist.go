@@ -26,6 +26,8 @@ const (
 	deadBodiesMax = 512 << 10 // or one larger record
 	deadReadBytes = 256 << 10 // per read of the dead-letter topic
 	deadScanBytes = 4 << 20   // of the dead-letter topic, which other groups may share
+
+	deadOriginalsBytes = 64 << 20 // of the batches with the originals, so that other readers get their turn
 )
 
 // deadLetterPage fills one answer to DEAD_LIST.
@@ -233,7 +235,7 @@ func (p *deadLetterPage) add(r *protocol.DeadRecord, raw []byte) {
 }
 
 func (p *deadLetterPage) full() bool {
-	return len(p.answer.Records) >= p.most || p.bytes >= p.bytesMax
+	return len(p.answer.Records) >= p.most || p.bytes >= p.bytesMax || p.records.BytesRead() >= deadOriginalsBytes
 }
 
 // refuse ends the page before a record that cannot be read. Only a page that begins there fails.

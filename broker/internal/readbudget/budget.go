@@ -106,10 +106,13 @@ func (r *Reservation) Shrink(bytes int) {
 	b.grantLocked()
 }
 
-// grantLocked serves the waiting owners in turn. It passes over those that hold a third of the budget.
+// grantLocked serves the waiting owners in turn. It passes over those that would hold more than half of the
+// budget, so that one owner alone never keeps another waiting.
 func (b *Budget) grantLocked() {
 	for {
-		turn := slices.IndexFunc(b.turns, func(owner string) bool { return b.held[owner] < b.size/3 })
+		turn := slices.IndexFunc(b.turns, func(owner string) bool {
+			return b.held[owner]+b.waiting[owner][0].bytes <= b.size/2
+		})
 		if turn < 0 {
 			return
 		}

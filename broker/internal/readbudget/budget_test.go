@@ -33,11 +33,11 @@ func TestBudgetIsNeverExceeded(t *testing.T) {
 			r.Release()
 		}
 
-		if acquireSoon(budget.For("a", 1)) {
-			t.Error("an owner with over a third of the budget got more")
+		if acquireSoon(budget.For("a", 11)) {
+			t.Error("an owner got more than half of the budget")
 		}
 		first.Shrink(10)
-		if !acquireSoon(budget.For("a", 60)) {
+		if !acquireSoon(budget.For("a", 50)) {
 			t.Error("Shrink gave nothing back")
 		}
 	})
@@ -65,6 +65,19 @@ func TestLargeReadGetsItsTurnAmongBusyOwners(t *testing.T) {
 		time.Sleep(time.Hour)
 		if used := budget.UsedRatio(); used != 0 {
 			t.Errorf("%v of the budget is still used", used)
+		}
+	})
+}
+
+func TestOneOwnerLeavesRoomForTheLargestRead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		budget := readbudget.New(memory)
+		for range 3 {
+			acquireSoon(budget.For("greedy", 39))
+		}
+
+		if !acquireSoon(budget.For("other", memory)) {
+			t.Error("one owner has kept another one waiting")
 		}
 	})
 }
