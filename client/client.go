@@ -48,6 +48,8 @@ type Client struct {
 	failuresMu sync.Mutex // taken after all other locks
 	// Guarded by failuresMu. These are the failures that nobody has seen.
 	failedRecords     failureSet
+	failedHandlers    map[*failureSet]bool         // runs with a failed record; some may have ended
+	strays            map[failureKind]strayFailure // the latest of each kind
 	failedSettlements failureSet
 
 	mu sync.Mutex

@@ -94,7 +94,11 @@ func (w *workers) run(ctx, working context.Context) {
 func (w *workers) handle(ctx, working context.Context, d *Delivery) error {
 	work, stop := d.keepAlive(working, true)
 	defer stop() // also after a panic, which is a failed delivery
-	switch err := w.fn(withHandlerScope(work), d); {
+
+	scope := newHandlerScope(work)
+	defer scope.ended.Store(true)
+
+	switch err := w.fn(scope, d); {
 	case err == nil:
 		d.settle(d.item(protocol.SettleAck), func(err error) {
 			if errors.Is(err, ErrStaleDelivery) {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"reflect"
 	"slices"
+	"sync/atomic"
 
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -17,6 +18,11 @@ type failureSet struct {
 	parent   *failureSet
 	tallies  []*tally
 	reported *tally // the latest report; flushes that were running then return it, too
+
+	// These matter only in the set of a handler.
+	handler      *handlerScope
+	hasPublished atomic.Bool
+	straysSeen   uint64 // what strayClock was at its latest flush, or when it began
 }
 
 // tally is the number of unreported failures of one kind, and the first of them.

@@ -71,12 +71,18 @@ func (c *Client) enqueue(ctx context.Context, topicName string, r Record, opts [
 // records that were published with such a context. Otherwise the scope is the whole client. A handler still gets its
 // failures after a Flush of the whole client has returned them.
 //
+// Where a failure may be the caller's, Flush returns it. A handler that has not called PublishAsync with its context
+// gets the failures, during its run, of all records without a handler's context. A Flush of the whole client fails for
+// as long as a running handler has a failure that was not returned in its scope.
+//
 // One error stands for all failures, and is an *UnknownOutcomeError if one of them is. Concurrent calls in one scope
 // all return an error.
 func (c *Client) Flush(ctx context.Context) error {
-	report := c.beginReport(c.scopeOf(ctx))
+	scope := c.scopeOf(ctx)
+	report := c.beginReport(scope)
 	err := c.producer.awaitOutcomes(ctx)
 	if err == nil {
+		c.adoptFailures(scope)
 		err = report()
 	}
 

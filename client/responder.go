@@ -185,7 +185,9 @@ func (r *Responder) answer(ctx context.Context, s *session, number uint64, call 
 	var err error
 	select {
 	case r.slots <- struct{}{}:
-		record, err = r.handle(withHandlerScope(ctx), call)
+		scope := newHandlerScope(ctx)
+		record, err = r.handle(scope, call)
+		scope.ended.Store(true)
 		<-r.slots
 	case <-ctx.Done():
 		err = ctx.Err()

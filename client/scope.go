@@ -2,14 +2,18 @@ package client
 
 import (
 	"context"
+	"maps"
 	"sort"
 	"sync"
+	"sync/atomic"
 )
 
 // handlerScope is the context of one run of a handler. The failures of records that are published with it are kept
 // apart, so that the flush of another handler neither gets them nor takes them away.
 type handlerScope struct {
 	context.Context
+	began uint64 // what strayClock was when the run began
+	ended atomic.Bool
 
 	mu       sync.Mutex
 	failures map[*Client]*failureSet // Guarded by mu. A handler may publish through any client.
@@ -17,7 +21,18 @@ type handlerScope struct {
 
 type scopeKey struct{}
 
-func withHandlerScope(ctx context.Context) context.Context { return &handlerScope{Context: ctx} }
+// strayFailure is the failure of a record that was published without a handler's context. It may still be a handler's.
+type strayFailure struct {
+	err error
+	at  uint64 // by strayClock
+}
+
+// strayClock numbers stray failures. All clients share it, because a run does not know which of them it will use.
+var strayClock atomic.Uint64
+
+func newHandlerScope(ctx context.Context) *handlerScope {
+	return &handlerScope{Context: ctx, began: strayClock.Load()}
+}
 
 // Value lets derived contexts find the scope.
 func (s *handlerScope) Value(key any) any {
@@ -40,9 +55,54 @@ func (c *Client) scopeOf(ctx context.Context) *failureSet {
 		s.failures = map[*Client]*failureSet{}
 	}
 	if s.failures[c] == nil {
-		s.failures[c] = &failureSet{parent: &c.failedRecords}
+		s.failures[c] = &failureSet{parent: &c.failedRecords, handler: s, straysSeen: s.began}
 	}
 	return s.failures[c]
+}
+
+// noteFailureLocked keeps a failure for a handler that passes its context to only one of PublishAsync and Flush.
+func (c *Client) noteFailureLocked(scope *failureSet, err error) {
+	if c.strays == nil {
+		c.strays = map[failureKind]strayFailure{}
+		c.failedHandlers = map[*failureSet]bool{}
+	}
+
+	if scope.handler == nil {
+		c.strays[kindOfFailure(err)] = strayFailure{err: err, at: strayClock.Add(1)}
+	} else if !c.failedHandlers[scope] {
+		c.forgetEndedHandlersLocked()
+		c.failedHandlers[scope] = true
+	}
+}
+
+func (c *Client) forgetEndedHandlersLocked() {
+	maps.DeleteFunc(c.failedHandlers, func(s *failureSet, _ bool) bool { return s.handler.ended.Load() })
+}
+
+// adoptFailures adds to a scope that is being flushed those failures of other scopes that may be the caller's.
+func (c *Client) adoptFailures(scope *failureSet) {
+	c.failuresMu.Lock()
+	defer c.failuresMu.Unlock()
+
+	switch {
+	case scope.handler == nil: // The caller may be any running handler.
+		c.forgetEndedHandlersLocked()
+		for handler := range c.failedHandlers {
+			for _, t := range handler.tallies {
+				if t.count > 0 {
+					scope.add(t.err, 1)
+				}
+			}
+		}
+
+	case !scope.hasPublished.Load(): // The handler can only be flushing records that have another context.
+		for _, stray := range c.strays {
+			if stray.at > scope.straysSeen {
+				scope.add(stray.err, 1)
+			}
+		}
+		scope.straysSeen = strayClock.Load()
+	}
 }
 
 // scopeRange is a range of records in a batch that one scope has published.
@@ -68,6 +128,7 @@ func (f *Future) assign(scope *failureSet) {
 			return
 		}
 	}
+	scope.hasPublished.Store(true)
 	b.scopes = append(b.scopes, scopeRange{scope: scope, first: f.index, end: f.index + 1})
 }
 
@@ -85,6 +146,7 @@ func (b *pubBatch) complete() {
 		r := &b.scopes[i]
 		r.own = r.scope.add(b.err, int(r.end-r.first))
 		r.shared = r.own.shared
+		c.noteFailureLocked(r.scope, b.err)
 	}
 	c.failuresMu.Unlock()
 	b.done.complete()

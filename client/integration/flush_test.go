@@ -104,6 +104,45 @@ func TestFlushOfAHandlerReportsItsOwnRecords(t *testing.T) {
 	})
 }
 
+func TestFlushOfAHandlerThatMixesContexts(t *testing.T) {
+	withSmallTopic(t, func(t *testing.T, c *client.Client) {
+		outside := t.Context()
+		handle := func(ctx context.Context, d *client.Delivery) error {
+			pause := time.Second + time.Duration(d.Offset)*time.Millisecond
+
+			switch {
+			case d.Offset < 3:
+				c.PublishAsync(outside, "small", tooLarge)
+				time.Sleep(pause)
+				wantRejected(t, "Flush of a record without the handler's context", c.Flush(ctx))
+			case d.Offset < 6:
+				c.PublishAsync(ctx, "small", tooLarge)
+				time.Sleep(pause)
+				wantRejected(t, "Flush without the handler's context", c.Flush(outside))
+				return nil
+			case d.Offset < 8:
+				time.Sleep(pause)
+				c.PublishAsync(ctx, "small", client.Record{})
+			}
+
+			// This run has been told, or has records of its own, or began after the failures.
+			err := c.Flush(ctx)
+			if err != nil {
+				t.Errorf("Flush for record %d returned %v, want nil", d.Offset, err)
+			}
+			return nil
+		}
+
+		ctx, cancel := context.WithTimeout(outside, 10*time.Second)
+		defer cancel()
+		err := c.Consume(ctx, "billing", client.ConsumeOptions{Concurrency: 8}, handle)
+		if !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("Consume returned %v, want the end of its context", err)
+		}
+		check(t, c.Flush(outside))
+	})
+}
+
 func TestCloseReportsWhatAHandlerDidNotFlush(t *testing.T) {
 	withSmallTopic(t, func(t *testing.T, c *client.Client) {
 		respond(t, c, "prices", client.RespondOptions{}, func(ctx context.Context, call *client.Call) (client.Record, error) {
