@@ -4,8 +4,10 @@ import asyncio
 import gc
 import inspect
 import logging
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from functools import partial
 
 import pytest
 from support import PATIENCE, background, fill, responds, settled, until
@@ -151,3 +153,109 @@ def test_unseen_failures_are_all_counted_and_take_no_memory(small: str, caplog: 
     assert errors_in_memory() - before < 10
     with pytest.raises(mq.RejectedError):
         client.close()
+
+
+async def flush_fails(client: AsyncClient) -> bool:
+    try:
+        await client.flush()
+    except mq.RejectedError:
+        return True
+    return False
+
+
+@pytest.mark.parametrize("outside", ["send", "flush"])
+def test_a_handler_may_use_a_thread_without_its_context(waxwing: Client, name: str, small: str, outside: str) -> None:
+    fill(waxwing, name, 8)
+    client = Client()
+    all_failed = threading.Barrier(8, timeout=PATIENCE)
+    flushed: set[int] = set()
+
+    def handle(job: mq.Delivery) -> None:
+        if job.offset < 8:
+            send = partial(client.send, small, TOO_LARGE)
+            receipt = pool.submit(send).result() if outside == "send" else send()
+            until(receipt.done)
+            all_failed.wait()
+
+        with suppress(mq.RejectedError):
+            if outside == "flush":
+                pool.submit(client.flush).result()
+            else:
+                client.flush()
+            flushed.add(job.offset)
+
+    with ThreadPoolExecutor(1) as pool:
+        background(lambda: client.consume(name, handle, concurrency=8))
+        settled(waxwing, name)
+        waxwing.publish(name, "after the failures")
+        settled(waxwing, name)
+
+    with suppress(mq.RejectedError):
+        client.close()
+    assert flushed == {8}
+
+
+@pytest.mark.parametrize("sends_too", [False, True])
+def test_each_task_learns_what_its_helper_has_left(small: str, sends_too: bool) -> None:
+    client = AsyncClient()
+    all_sent, in_turn = asyncio.Barrier(8), asyncio.Lock()
+
+    async def helper() -> None:
+        await client.send(small, TOO_LARGE)
+
+    async def request() -> list[bool]:
+        if sends_too:
+            await client.send(small, "fits")
+        await asyncio.create_task(helper())
+        await all_sent.wait()
+
+        async with in_turn:
+            return [await flush_fails(client), await flush_fails(client)]
+
+    async def main() -> None:
+        async with client:
+            assert await asyncio.gather(*(request() for _ in range(8))) == [[True, False]] * 8
+            assert not await asyncio.create_task(flush_fails(client))
+
+    asyncio.run(main())
+
+
+def test_a_helper_may_return_its_receipt(small: str) -> None:
+    async def helper(client: AsyncClient) -> mq.Receipt:
+        return await client.send(small, TOO_LARGE)
+
+    async def main() -> None:
+        async with AsyncClient() as client:
+            receipt = await asyncio.create_task(helper(client))
+            with pytest.raises(mq.RejectedError):
+                await receipt
+            await client.flush()
+
+    asyncio.run(main())
+
+
+def test_each_task_that_flushes_for_others_is_told_once(small: str) -> None:
+    in_turn = asyncio.Lock()
+
+    async def request(client: AsyncClient) -> list[bool]:
+        async with in_turn:
+            return [await flush_fails(client), await flush_fails(client)]
+
+    async def main() -> None:
+        async with AsyncClient() as client:
+            await client.send(small, TOO_LARGE)
+            assert await asyncio.gather(*(request(client) for _ in range(2))) == [[True, False]] * 2
+            assert not await asyncio.create_task(flush_fails(client))
+
+    asyncio.run(main())
+
+
+def test_a_thread_of_asyncio_keeps_no_failure_to_itself(small: str) -> None:
+    async def main() -> None:
+        with Client() as client:
+            client.send(small, "fits")
+            await asyncio.to_thread(client.send, small, TOO_LARGE)
+            with pytest.raises(mq.RejectedError):
+                client.flush()
+
+    asyncio.run(main())

@@ -22,7 +22,7 @@ import msgpack
 from . import _wire as wire
 from ._connection import Answer, log
 from ._engine import Engine, pause
-from ._scope import FailedRecord, Failures, Scope, Tally, current_scope
+from ._scope import ClientFailures, FailedRecord, Failures, Scope, Tally, current_scope
 from ._signal import Signal
 from ._wire import Fields
 from .errors import ClosedError, Failure, WaxwingError, copied
@@ -136,7 +136,7 @@ class Producer:
         self.id = os.urandom(16)
         self.room = Signal()
         self.closing = False
-        self._unseen = Failures()  # Failures of `send` that no caller has seen.
+        self._failures = ClientFailures()
         self._epochs = itertools.count(1)
         self._resolving: dict[str, asyncio.Task[Topic]] = {}
         self._limit = engine.config.buffer_bytes
@@ -362,7 +362,7 @@ class Producer:
             partition.producer = b""
             for index, scope in enumerate(batch.scopes):
                 if scope:
-                    batch.failed[index] = FailedRecord(error, scope, self._unseen)
+                    batch.failed[index] = self._failures.add(error, scope)
             if batch.failed:
                 self.engine.loop.call_soon(log.error, "%d records are not acknowledged: %s", len(batch.records), error)
         self._size -= batch.size
@@ -413,7 +413,7 @@ class Producer:
             await self.room.wait(batch.has_outcomes)
 
     def failures_of(self, scope: Scope) -> Failures:
-        return scope.failures_in(self._unseen)
+        return scope.failures_in(self._failures.unseen)
 
     def mark_seen(self, record: FailedRecord) -> None:
         if self.engine.pid != os.getpid():  # A fork may have copied the lock while it was held.
@@ -425,17 +425,16 @@ class Producer:
     def begin_flush(self, scope: Scope) -> Callable[[], None]:
         """Returns the function that raises a failure once the records have their outcomes."""
         failures = self.failures_of(scope)
-        if not failures.has_sent and not scope.is_handler:
-            # The caller can only be flushing for others, as a hook at shutdown does.
-            failures = self._unseen
         return partial(self._report, failures, failures.reported)
 
     def begin_close(self) -> Callable[[], None]:
         """The same for all failures that nobody has seen."""
-        return partial(self._report, self._unseen, self._unseen.reported)
+        return partial(self._report, self._failures.unseen, self._failures.unseen.reported)
 
     def _report(self, failures: Failures, before: Tally | None) -> None:
         with self._lock:
+            if failures.owner:
+                self._failures.adopt(failures)
             error = failures.report(before)
         if error:
             raise _copy_of(error)

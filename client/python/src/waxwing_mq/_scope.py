@@ -4,13 +4,49 @@ from __future__ import annotations
 
 import asyncio
 import contextvars
+import itertools
 import threading
 from collections.abc import MutableMapping
-from weakref import WeakKeyDictionary
+from weakref import WeakKeyDictionary, WeakSet, ref
 
 from .errors import RejectedError, WaxwingError
 
 Kind = tuple[type[WaxwingError], str]
+
+_SWEEP_SCOPES = 1024  # If nobody flushes, ended scopes are dropped each time that this many more have failed.
+_clock = itertools.count()  # Orders failures and the starts of handlers, in all clients.
+
+
+class Run:
+    """One run of a handler."""
+
+    __slots__ = ("began", "ended")
+
+    def __init__(self) -> None:
+        self.began = next(_clock)
+        self.ended = False
+
+    def __enter__(self) -> None:
+        handler_scope.set(Scope(self))
+
+    def __exit__(self, *_: object) -> None:
+        self.ended = True
+
+
+class Caller:
+    """A task or thread outside handlers. This does not keep it alive."""
+
+    def __init__(self, caller: asyncio.Task[object] | threading.Thread) -> None:
+        self._caller = ref(caller)
+        self.loop = None if isinstance(caller, threading.Thread) else ref(caller.get_loop())
+
+    @property
+    def ended(self) -> bool:
+        caller = self._caller()
+        if isinstance(caller, threading.Thread):
+            # A thread of asyncio.to_thread works for another task with each call.
+            return caller.name.startswith("asyncio_") or caller not in threading.enumerate()
+        return caller is None or caller.done()
 
 
 class Tally:
@@ -30,19 +66,32 @@ class Failures:
     They are counted by kind, so none is forgotten and their memory is bounded. The producer's lock guards them.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, owner: Run | Caller | None = None) -> None:
+        self.owner = owner
         self.has_sent = False
+        self.strays_seen = owner.began if isinstance(owner, Run) else 0  # A time of _clock.
+        self.missed: dict[Kind, WaxwingError] = {}  # What other flushes for the whole client have taken.
         self.reported: Tally | None = None  # The latest report. Flushes that were running then raise it, too.
         self._tallies: dict[Kind, Tally] = {}
 
     def add(self, error: WaxwingError) -> Tally:
-        kind = type(error), error.code
+        kind = _kind_of(error)
         tally = self._tallies.get(kind)
         if not tally or not tally.count:
             tally = self._tallies[kind] = Tally(error)
 
         tally.count += 1
         return tally
+
+    def errors(self) -> list[WaxwingError]:
+        """One unreported failure of each kind."""
+        return [tally.error for tally in self._tallies.values() if tally.count]
+
+    def take(self) -> list[WaxwingError]:
+        """The same, and counts all as reported."""
+        errors = self.errors()
+        self.report(None)
+        return errors
 
     def report(self, before: Tally | None) -> WaxwingError | None:
         """Counts all failures as reported, and returns one. `before` is what `reported` was when the call began."""
@@ -82,23 +131,105 @@ class FailedRecord:
             self._own.shared_count -= 1
         self._seen = True
 
-        if not self._seen_in_scope and (scope is self._scope or _only_awaits_receipt()):
+        sender = self._scope.owner
+        handed_over = isinstance(sender, Caller) and sender.ended
+        if not self._seen_in_scope and (scope is self._scope or handed_over or _only_awaits_receipt()):
             self._seen_in_scope = True
             self._own.count -= 1
+
+
+class ClientFailures:
+    """Decides which failures a flush raises besides those of its scope. The producer's lock guards it.
+
+    Python does not say for whom a task or thread works, so a failure goes to everybody whose it may be.
+    """
+
+    def __init__(self) -> None:
+        self.unseen = Failures()  # What no caller has seen.
+        self._abandoned = Failures()  # What tasks and threads had not been told of when they ended.
+        self._failed: set[Failures] = set()  # The scopes that may have unreported failures.
+        self._sweep_at = _SWEEP_SCOPES
+        self._strays: dict[Kind, tuple[int, WaxwingError]] = {}  # The latest failures outside handlers, with times.
+        self._loops: WeakSet[asyncio.AbstractEventLoop] = WeakSet()  # Where the tasks to be told may run.
+
+    def add(self, error: WaxwingError, scope: Failures) -> FailedRecord:
+        if len(self._failed) >= self._sweep_at:
+            self._sweep()
+        self._failed.add(scope)
+
+        if isinstance(scope.owner, Caller):
+            self._strays[_kind_of(error)] = next(_clock), error
+            self._note_loop(scope.owner)
+        return FailedRecord(error, scope, self.unseen)
+
+    def adopt(self, scope: Failures) -> None:
+        """Adds to a scope that is being flushed those failures of other scopes that may be the caller's."""
+        if isinstance(scope.owner, Caller):
+            self._note_loop(scope.owner)
+            self._sweep()
+            for error in self._abandoned.take():
+                for heir in self._living_scopes() | {scope}:
+                    heir.add(error)
+
+            if not scope.has_sent:
+                self._adopt_all(scope)
+        elif not scope.has_sent:
+            # The handler can only be flushing what a thread or task without its context has sent.
+            for time, error in self._strays.values():
+                if time > scope.strays_seen:
+                    scope.add(error)
+            scope.strays_seen = next(_clock)
+
+    def _adopt_all(self, scope: Failures) -> None:
+        """The caller can only be flushing for others: as a hook at shutdown, or for any running handler."""
+        for error in self.unseen.take():
+            for other in self._living_scopes() | {scope}:
+                other.missed[_kind_of(error)] = error
+
+        errors = list(scope.missed.values())
+        scope.missed.clear()
+        for other in self._failed:
+            if isinstance(other.owner, Run):
+                errors += other.errors()
+
+        for error in errors:
+            scope.add(error)
+
+    def _sweep(self) -> None:
+        """Drops the scopes that have ended or have been told."""
+        ended = {scope for scope in self._failed if scope.owner and scope.owner.ended}
+        for scope in ended:
+            if isinstance(scope.owner, Caller):
+                for error in scope.take():
+                    FailedRecord(error, self._abandoned, self.unseen)
+
+        self._failed = {scope for scope in self._failed - ended if scope.errors()}
+        self._sweep_at = len(self._failed) + _SWEEP_SCOPES
+
+    def _note_loop(self, caller: Caller) -> None:
+        loop = caller.loop() if caller.loop else None
+        if loop:
+            self._loops.add(loop)
+
+    def _living_scopes(self) -> set[Failures]:
+        """Those who start later are not told, or else a task for each web request would fail for ever."""
+        scopes = [_scope_of(thread) for thread in threading.enumerate()]
+        scopes += [_scope_of(task) for loop in self._loops for task in asyncio.all_tasks(loop)]
+        return {scope.failures_in(self.unseen) for scope in scopes}
 
 
 class Scope:
     """A scope may use several clients, such as a handler that forwards records to another cluster."""
 
-    __slots__ = ("_clients", "is_handler")
+    __slots__ = ("_clients", "_owner")
 
-    def __init__(self, is_handler: bool = False) -> None:
-        self.is_handler = is_handler
+    def __init__(self, owner: Run | Caller) -> None:
+        self._owner = owner
         # A task or thread may outlive many clients. The run of a handler is short, and must be cheap to start.
-        self._clients: MutableMapping[Failures, Failures] = {} if is_handler else WeakKeyDictionary()
+        self._clients: MutableMapping[Failures, Failures] = {} if isinstance(owner, Run) else WeakKeyDictionary()
 
     def failures_in(self, client: Failures) -> Failures:
-        return self._clients.get(client) or self._clients.setdefault(client, Failures())
+        return self._clients.get(client) or self._clients.setdefault(client, Failures(self._owner))
 
 
 # The tasks that a handler starts inherit its context, and so its scope.
@@ -110,8 +241,15 @@ def current_scope() -> Scope:
     if scope := handler_scope.get():
         return scope
 
-    owner = _current_task() or threading.current_thread()
-    return _scopes.get(owner) or _scopes.setdefault(owner, Scope())
+    return _scope_of(_current_task() or threading.current_thread())
+
+
+def _scope_of(caller: asyncio.Task[object] | threading.Thread) -> Scope:
+    return _scopes.get(caller) or _scopes.setdefault(caller, Scope(Caller(caller)))
+
+
+def _kind_of(error: WaxwingError) -> Kind:
+    return type(error), error.code
 
 
 def _current_task() -> asyncio.Task[object] | None:

@@ -16,7 +16,7 @@ from typing import Any, Generic, TypedDict, TypeVar
 
 from ._connection import log
 from ._engine import Engine
-from ._scope import Scope, handler_scope
+from ._scope import Run
 from ._stream import Stream
 from .errors import Reject, Retry
 from .records import Duration
@@ -135,13 +135,14 @@ class Worker(Stream, Generic[Job]):
                 self.signal.block(self._ready)
                 continue
 
-            handler_scope.set(Scope(is_handler=True))
             try:
-                result = handler(job)
-                if result is not None and inspect.isawaitable(result):  # Such as from a lambda. The work is not done.
-                    if not loop:
-                        raise TypeError("the handler has returned an awaitable; use AsyncClient")
-                    result = asyncio.run_coroutine_threadsafe(_awaited(result), loop).result()
+                with Run():
+                    result = handler(job)
+                    # A lambda may return an awaitable. Then the work is not done.
+                    if result is not None and inspect.isawaitable(result):
+                        if not loop:
+                            raise TypeError("the handler has returned an awaitable; use AsyncClient")
+                        result = asyncio.run_coroutine_threadsafe(_awaited(result), loop).result()
             except BaseException as error:
                 self.finish(slot, job, None, error)
                 if not isinstance(error, Exception):  # Such as sys.exit: the caller of the worker raises it.
@@ -160,9 +161,9 @@ class Worker(Stream, Generic[Job]):
                 await self.signal.wait(self._ready)
                 continue
 
-            handler_scope.set(Scope(is_handler=True))
             try:
-                result = await handler(job)
+                with Run():
+                    result = await handler(job)
             except BaseException as error:
                 if slot.task.cancelling() > slot.cancelled:  # Not by this worker: the event loop ends.
                     self.request_stop()
