@@ -194,12 +194,12 @@ export class Client implements AsyncDisposable {
     await Promise.all([...this.#link.streams.values()].map((stream) => stream.stop()));
     await this.#outbox.changed.within(timeout, () => this.#outbox.count === 0);
 
-    // Node reports unhandled rejections only between turns. A process.exit right after closing would hide them.
-    await setImmediate();
-
     const left = this.#outbox.count;
     if (left > 0) this.#link.warn(new WaxwingError("closed", `closed with ${left} unacknowledged publishes`));
     this.#link.close(closed());
+
+    // Node reports unhandled rejections only between turns. A process.exit right after closing would hide them.
+    await setImmediate();
   }
 
   [Symbol.asyncDispose](): Promise<void> {

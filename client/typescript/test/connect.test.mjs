@@ -237,6 +237,27 @@ test("a failed publish that nobody has seen is reported before closing returns",
   }
 });
 
+test("a publish that closing gives up on is reported before closing returns", async (t) => {
+  for (const options of ["{}", `{ idempotencyKey: "k" }`]) {
+    const proxy = await proxyOf(t, broker.options.servers[0]);
+    const source = `
+      await client.publish("given-up", "answered");
+      console.log("connected");
+      for await (const _ of process.stdin);
+      client.publish("given-up", "unanswered", ${options});
+      await client.close({ timeout: 50 });
+      process.exit(0);`;
+    const child = program(t, { ...broker.env, WAXWING_SERVER: proxy.servers[0] }, source);
+    await child.line();
+    proxy.deaf = true;
+    child.stdin.end();
+
+    const { code, stderr } = await child.exit;
+    assert.equal(code, 1, options);
+    assert.match(stderr, /publish to given-up/);
+  }
+});
+
 test("variables may hold PEM text, and no error shows a key", async (t) => {
   const { cert, key } = pem(broker.options);
   const connect = (WAXWING_KEY) => {
