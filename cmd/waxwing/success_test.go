@@ -284,6 +284,31 @@ func TestFailedOutput(t *testing.T) {
 	}
 }
 
+// TestExecWithoutAReader checks that a closed output costs no record a delivery, however the command fails of it.
+func TestExecWithoutAReader(t *testing.T) {
+	r := newCommandRunner(t)
+	r.must(t, "topic create t")
+	r.must(t, "pub t x -n 5")
+
+	reader, closedPipe, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	reader.Close()
+	defer closedPipe.Close()
+
+	for group, command := range map[string]string{"signal": "cat", "code": "cat||false --concurrency 3"} {
+		r.must(t, "group create t "+group+" --from earliest --max-deliver 1")
+		sub := "sub --stop-at-end -g " + group
+
+		code, said := r.run(t.Context(), sub+" --exec "+command, "", closedPipe)
+		left := r.must(t, sub+" --exec cat")
+		if code != cli.ExitOK || left != "xxxxx" {
+			t.Errorf("%s: exit code %d and %q left, want 0 and all five records; it said %q", command, code, left, said)
+		}
+	}
+}
+
 // TestNothingIsIgnoredSilently gives commands flags and input that they cannot follow.
 func TestNothingIsIgnoredSilently(t *testing.T) {
 	r := newCommandRunner(t)
@@ -297,6 +322,12 @@ func TestNothingIsIgnoredSilently(t *testing.T) {
 	}{
 		{"dlq purge g --offset -2", "", cli.ExitUsage, "negative"},
 		{"dlq purge g -n -1", "", cli.ExitUsage, "negative"},
+		{"dlq purge g --offset -1", "", cli.ExitUsage, "selects no record"},
+		{"dlq purge g -n 0", "", cli.ExitUsage, "selects no record"},
+		{"dlq purge g --topic=", "", cli.ExitUsage, "selects no record"},
+		{"dlq replay g --partition -1", "", cli.ExitUsage, "selects no record"},
+		{"dlq ls g --offset -1 -n 0", "", cli.ExitOK, ""},
+		{"pub t x --expect-offset -1", "", cli.ExitUsage, "negative"},
 		{"pub t x --expect-offset -2", "", cli.ExitUsage, "negative"},
 		{"sub -g g --ack manual -q", "ack t/0@99\n", cli.ExitFailure, "no open record"},
 		{"topic ls -o jsonl", "", cli.ExitOK, "-o jsonl has no effect"},

@@ -37,10 +37,28 @@ func (f *deadFilter) flags(c *cobra.Command) {
 	p.Int64Var(&f.offset, "offset", -1, "only the record with this offset")
 	p.IntVarP(&f.count, "count", "n", 0, "at most `N` records")
 
+	// The help shows no default of 0. It must not offer -1, which stands for a flag that was not given.
+	p.Lookup("partition").DefValue = "0"
+	p.Lookup("offset").DefValue = "0"
+
 	c.PreRunE = func(c *cobra.Command, _ []string) error {
 		// Such a value would select every record.
 		if f.partition < -1 || f.offset < -1 || f.count < 0 {
 			return cli.UsageError("dlq %s: --partition, --offset and -n must not be negative", c.Name())
+		}
+		if c.Name() == "ls" || c.Name() == "peek" {
+			return nil
+		}
+
+		// A script whose search has found nothing passes these values, and does not mean to change every record.
+		for _, unset := range []struct{ flag, value string }{
+			{"topic", ""}, {"partition", "-1"}, {"offset", "-1"}, {"count", "0"},
+		} {
+			flag := p.Lookup(unset.flag)
+			if flag.Changed && flag.Value.String() == unset.value {
+				return cli.UsageError("dlq %s: --%s %q selects no record; give another value, or omit the flag",
+					c.Name(), unset.flag, unset.value)
+			}
 		}
 		return nil
 	}

@@ -70,6 +70,10 @@ appear once, or never.`,
   waxwing pub --atomic -f bookings.jsonl`,
 		Args: cli.Args(cobra.MaximumNArgs(2)),
 		RunE: func(c *cobra.Command, list []string) error {
+			if c.Flags().Changed("expect-offset") && o.expect < 0 {
+				return cli.UsageError("pub: --expect-offset must not be negative; the first record gets offset 0")
+			}
+
 			o.hasKey = c.Flags().Changed("record-key")
 			if len(list) > 0 {
 				o.topic, list = list[0], list[1:]
@@ -96,6 +100,7 @@ appear once, or never.`,
 	f.BoolVar(&o.plain, "no-compression", false, "never compress batches")
 	f.BoolVar(&o.noCreate, "no-create", false, "fail if the topic is missing, even if the policy would create it")
 	f.Int64Var(&o.expect, "expect-offset", -1, "publish only if the record gets this offset")
+	f.Lookup("expect-offset").DefValue = "0" // The help then shows no default, instead of one that is refused.
 	return c
 }
 
@@ -114,8 +119,8 @@ func (o *pubOptions) check(body []string) error {
 		return cli.UsageError("pub: -n must be at least 1, and does not work with --lines, --jsonl or --atomic")
 	case o.tombstone && (input || o.file != "" || len(body) > 0):
 		return cli.UsageError(`pub: --tombstone takes no body and no input; in JSON lines, write "body": null`)
-	case o.partition < -1 || o.expect < -1:
-		return cli.UsageError("pub: --partition and --expect-offset must not be negative")
+	case o.partition < -1:
+		return cli.UsageError("pub: --partition must not be negative")
 	case o.rate < 0:
 		return cli.UsageError("pub: --rate must not be negative")
 	}

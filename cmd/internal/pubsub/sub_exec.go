@@ -16,6 +16,8 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/recordjson"
@@ -30,6 +32,9 @@ const (
 
 // execute runs the command for each record, several at once if the options say so. It returns their number.
 func execute(ctx context.Context, a *cli.App, k *client.Consumer, o *SubOptions, quiet *idleTimer) (int, error) {
+	ctx, leave := context.WithCancelCause(ctx)
+	defer leave(nil)
+
 	shared, output := *a, new(sync.Mutex)
 	shared.Stdout, shared.Stderr = sharedWriter(output, a.Stdout), sharedWriter(output, a.Stderr)
 	var commands sync.WaitGroup
@@ -57,7 +62,7 @@ func execute(ctx context.Context, a *cli.App, k *client.Consumer, o *SubOptions,
 		}
 		count(1)
 		commands.Go(func() {
-			err := run(ctx, &shared, o, d)
+			err := run(ctx, &shared, o, d, leave)
 			if err != nil {
 				shared.Warnf("record %d of %s: %v", d.Offset, d.Topic, err)
 				ackFailed.Store(true)
@@ -96,11 +101,18 @@ func (w lockedWriter) Write(p []byte) (int, error) {
 }
 
 // run runs the command for a record. The exit code decides between ack and nack, unless ctx or the lease has ended.
-// It returns an error if the command has succeeded and the acknowledgement has not.
-func run(ctx context.Context, a *cli.App, o *SubOptions, d *client.Delivery) error {
+// It returns an error if the command has succeeded and the acknowledgement has not. If standard output has lost its
+// reader, it ends ctx with leave.
+func run(ctx context.Context, a *cli.App, o *SubOptions, d *client.Delivery, leave context.CancelCauseFunc) error {
 	lease, stop := d.KeepAliveContext(context.WithoutCancel(ctx))
 	complaint := tailWriter{next: a.Stderr}
 	err := runWithGrace(ctx, lease, a, o, d, &complaint)
+
+	// The exit code does not show this: some programs die of SIGPIPE, and others fail with a code of their own.
+	if readerHasGone(a.Stdout) {
+		leave(cli.ErrOutputClosed)
+	}
+
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && (!exit.Exited() || exit.ExitCode() > 128) {
 		tick.Pause(ctx, signalDelay) // systemd and terminals signal all processes, in any order
 	}
@@ -124,6 +136,23 @@ func run(ctx context.Context, a *cli.App, o *SubOptions, d *client.Delivery) err
 			": ")})
 	}
 	return nil
+}
+
+// readerHasGone reports whether out is a pipe or a socket whose other end is closed.
+func readerHasGone(out io.Writer) bool {
+	f, ok := cli.FileOf(out)
+	if !ok {
+		return false
+	}
+
+	info, err := f.Stat()
+	if err != nil || info.Mode()&(os.ModeNamedPipe|os.ModeSocket) == 0 {
+		return false
+	}
+
+	poll := []unix.PollFd{{Fd: int32(f.Fd()), Events: unix.POLLOUT}}
+	_, err = unix.Poll(poll, 0)
+	return err == nil && poll[0].Revents&(unix.POLLERR|unix.POLLHUP) != 0
 }
 
 // runWithGrace runs the command. Once ctx has ended and the grace period is over, or once lease has ended, the
