@@ -40,6 +40,14 @@ func (d *Delivery) settle(item protocol.Settlement, done func(error)) {
 	d.submit(settling{resetCount: d.resetCount, item: item, done: done})
 }
 
+// isSettled reports whether the program has ended the delivery.
+func (d *Delivery) isSettled() bool {
+	d.consumer.mu.Lock()
+	defer d.consumer.mu.Unlock()
+
+	return d.settled
+}
+
 func (d *Delivery) submit(w settling) {
 	k, item := d.consumer, w.item
 	k.mu.Lock()
