@@ -52,6 +52,8 @@ type coordinator struct {
 	idleUntil time.Time
 
 	deadLetters []*deadLetterRequest // Guarded by mu. deadLetterLoop works on the first, and runs while there is one.
+
+	repeated []*repeatedSettlement // Guarded by mu.
 }
 
 var errNotCoordinator = request.Rejected(protocol.CodeNotLeader,
@@ -95,6 +97,7 @@ func (l *coordinator) closeLocked(fail *request.Error) {
 		m.Receiver.Ended(fail)
 	}
 	clear(l.members)
+	l.answerRepeatsLocked(ErrNoAnswer)
 	l.signal()
 }
 

@@ -118,7 +118,7 @@ func (l *coordinator) proposeDeadLetters(q *deadLetterRequest) {
 		}
 		if fail != nil {
 			// The leases go on, so the records are settled later.
-			l.onProposed(q.items, false, nil, 0)
+			l.onProposed(q.items, fail, nil, 0)
 			q.answers.take(fail, 0)
 			return
 		}

@@ -105,5 +105,6 @@ func (l *coordinator) onDetached(items []state.Lease, count int) {
 			l.table.Return(r)
 		}
 	}
+	l.answerRepeatsLocked(errNotHeld) // The take had not even returned these leases.
 	l.signal()
 }

@@ -24,42 +24,37 @@ const (
 	causeLate = "not settled within the ack wait"
 )
 
-// errSettling answers a settlement whose delivery has an earlier one on its way into the log. That one may still fail,
-// so no success can be reported yet. The caller's node repeats the request, as it does when the coordinator has moved.
-var errSettling = request.Rejected(protocol.CodeStale, "an earlier settlement of the record is not stored yet")
-
 // Settle implements Registration.
 func (m *member) Settle(list []protocol.Settlement, done func(*protocol.Settled, *request.Error)) {
-	items, answer, fail := m.check(list)
-	if len(items) == 0 {
+	answer := &protocol.Settled{}
+	answers := &pendingProposals{open: 1, done: func(fail *request.Error, index uint64) {
+		answer.Applied = index
 		done(answer, fail)
+	}}
+
+	items, fail := m.check(list, answer, answers)
+	if len(items) == 0 {
+		answers.take(fail, 0)
 		return
 	}
-	m.coordinator.propose(m.Principal, m.SPKI, items, func(proposalFail *request.Error, index uint64) {
-		answer.Applied = index
-		done(answer, cmp.Or(proposalFail, fail))
-	})
+	m.coordinator.propose(m.Principal, m.SPKI, items, answers.take)
 }
 
-// check compares settlements with the member's leases, and marks the records whose settlement is to be proposed.
-// With errSettling it still returns the other records, so that they need not wait.
-func (m *member) check(list []protocol.Settlement) ([]state.Settlement, *protocol.Settled, *request.Error) {
+// check compares settlements with the member's leases, and marks the records whose settlement is to be proposed. It
+// lists the stale ones in answer.
+func (m *member) check(list []protocol.Settlement, answer *protocol.Settled,
+	answers *pendingProposals) ([]state.Settlement, *request.Error) {
 	l := m.coordinator
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	c, fail := l.newCheckLocked(m.Name, m.Principal)
 	switch {
 	case fail != nil:
-		return nil, nil, fail
+		return nil, fail
 	case l.members[m.Name] != m:
-		return nil, nil, errReplaced
+		return nil, errReplaced
 	}
-
-	if slices.ContainsFunc(list, c.isSettling) {
-		fail = errSettling
-	}
-
-	answer, number := &protocol.Settled{}, uint64(0)
+	number := uint64(0)
 	_, before := l.table.Held(m.Name)
 	for i := range list {
 		for _, at := range c.stale(&list[i]) {
@@ -71,7 +66,8 @@ func (m *member) check(list []protocol.Settlement) ([]state.Settlement, *protoco
 		m.settled(c.now, before-active)
 		l.signal() // the next record need not wait for the log
 	}
-	return c.items, answer, fail
+	c.awaitFirstSettlements(answers)
+	return c.items, nil
 }
 
 // check judges the settlements of one request, whichever protocol has carried it. The coordinator's lock is held.
@@ -83,6 +79,8 @@ type check struct {
 	may    func(topic.PartitionID) bool // nil = none
 	now    time.Time
 	items  []state.Settlement // to propose
+
+	repeats []delivery // whose first settlement is on its way
 }
 
 func (l *coordinator) newCheckLocked(holder lease.Member, by identity.Principal) (*check, *request.Error) {
@@ -93,22 +91,6 @@ func (l *coordinator) newCheckLocked(holder lease.Member, by identity.Principal)
 	}
 	return &check{coordinator: l, view: view, spec: &g.Spec, holder: holder, may: l.allowedPartitions(by, view),
 		now: time.Now()}, nil
-}
-
-// isSettling reports whether a settlement would end a delivery whose end an earlier request has proposed.
-func (c *check) isSettling(s protocol.Settlement) bool {
-	if s.Op == protocol.SettleExtend {
-		return false
-	}
-
-	for i := range topic.Offset(s.Count) {
-		r := lease.Record{Partition: topic.PartitionID(s.ID), Offset: topic.Offset(s.Offset) + i}
-		if c.table.IsSettling(c.holder, r, s.Attempt) {
-			return true
-		}
-	}
-
-	return false
 }
 
 // stale takes a settlement, and returns the numbers of its records for which it does not count.
@@ -140,6 +122,10 @@ func (c *check) counts(r lease.Record, s *protocol.Settlement, cur *state.Cursor
 	switch c.table.Settle(c.now, c.holder, r, s.Attempt, cur) {
 	case lease.Stale:
 		return false
+	case lease.Settled:
+		if !cur.Settled(r.Offset) {
+			c.repeats = append(c.repeats, delivery{r, s.Attempt})
+		}
 	case lease.Accepted:
 		if last := len(c.items) - 1; s.Op != protocol.SettleAck || last < 0 || !extends(&c.items[last], r) {
 			c.items = append(c.items, settlementOf(c.spec, s, r))
@@ -252,7 +238,7 @@ func (l *coordinator) proposeOne(by identity.Principal, spki [32]byte, items []s
 	began := time.Now()
 	l.options.Replica.Propose(cmd, func(r state.Result, index uint64, err error) {
 		fail := l.proposalError(&r, err)
-		l.onProposed(items, fail == nil || len(r.Offsets) > 0, r.Offsets, time.Since(began))
+		l.onProposed(items, fail, r.Offsets, time.Since(began))
 		done(fail, index)
 	})
 }
@@ -271,7 +257,10 @@ const limitedRetryDelay = 10 * time.Second
 
 // onProposed updates the table with the result of settlements. leftOut lists the indexes of those that a limit
 // rejected, in ascending order.
-func (l *coordinator) onProposed(items []state.Settlement, ok bool, leftOut []topic.Offset, took time.Duration) {
+func (l *coordinator) onProposed(items []state.Settlement, fail *request.Error, leftOut []topic.Offset,
+	took time.Duration) {
+	ok := fail == nil || len(leftOut) > 0
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.times.observe(took)
@@ -296,5 +285,6 @@ func (l *coordinator) onProposed(items []state.Settlement, ok bool, leftOut []to
 			}
 		}
 	}
+	l.answerRepeatsLocked(fail)
 	l.signal()
 }

@@ -77,21 +77,27 @@ func Await[T any](ctx context.Context, send func(done func(T, *request.Error))) 
 // settleDetached settles on the leader. If done gets an error, nothing was settled.
 func (c *Coordinators) settleDetached(m *protocol.PeerTakeSettle, done func(*protocol.TakeSettled, *request.Error)) {
 	s, fail := c.newDetachedSettle(m)
-	if fail == nil {
-		fail = s.check(identity.Principal(m.Principal), m.Items)
+	if fail != nil {
+		done(nil, fail)
+		return
 	}
+
+	s.answers = &pendingProposals{open: 1, done: func(fail *request.Error, index uint64) {
+		s.answer.Applied = index
+		if fail != nil {
+			s.onFailed(m.Items, fail)
+		}
+		done(&s.answer, nil)
+	}}
+
+	fail = s.check(identity.Principal(m.Principal), m.Items)
 	switch {
 	case fail != nil:
 		done(nil, fail)
 	case len(s.items) == 0:
-		done(&s.answer, nil)
+		s.answers.take(nil, 0)
 	default:
-		s.coordinator.propose(identity.Principal(m.Principal), m.SPKI, s.items, func(fail *request.Error, index uint64) {
-			if s.answer.Applied = index; fail != nil {
-				s.onFailed(m.Items, fail)
-			}
-			done(&s.answer, nil)
-		})
+		s.coordinator.propose(identity.Principal(m.Principal), m.SPKI, s.items, s.answers.take)
 	}
 }
 
@@ -101,6 +107,7 @@ type detachedSettle struct {
 	items       []state.Settlement // to propose
 	counted     []int              // the numbers of the settlements of the request that were not refused
 	answer      protocol.TakeSettled
+	answers     *pendingProposals
 }
 
 func (c *Coordinators) newDetachedSettle(m *protocol.PeerTakeSettle) (*detachedSettle, *request.Error) {
@@ -142,13 +149,6 @@ func (s *detachedSettle) check(by identity.Principal, list []protocol.TakeSettle
 	if fail != nil {
 		return fail
 	}
-
-	for i := range list {
-		if c.isSettling(list[i].Settlement) {
-			return errSettling
-		}
-	}
-
 	l.startLocked(by) // restored leases must expire
 	l.noteTakerLocked(by)
 	for i := range list {
@@ -159,6 +159,7 @@ func (s *detachedSettle) check(by identity.Principal, list []protocol.TakeSettle
 		}
 	}
 	s.items = c.items
+	c.awaitFirstSettlements(s.answers)
 	return nil
 }
 

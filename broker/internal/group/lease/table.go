@@ -38,6 +38,7 @@ type held struct {
 	since, until time.Time
 	mark         Mark
 	settling     bool // its settlement is proposed
+	ended        bool // the broker has ended the delivery, and not its member
 	started      bool // the member's program is known to have it
 	alone        bool // it was the only record that the member got
 	suspect      bool // it must be delivered alone
@@ -313,11 +314,14 @@ func (t *Table) Settle(now time.Time, m Member, r Record, attempt uint64, c *sta
 		h = t.heldAt(r)
 	case h.holder.name != m || h.attempt != attempt:
 		return Stale
+	case h.settling && h.ended:
+		return Stale
 	case h.settling:
 		return Settled // already proposed; the first settlement counts
 	}
 	t.finish(now, h)
 	h.suspect = false // its member has survived it
+	h.ended = false
 	return Accepted
 }
 

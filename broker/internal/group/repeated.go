@@ -1,0 +1,48 @@
+package group
+
+import (
+	"slices"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+)
+
+// delivery identifies one delivery of a record.
+type delivery struct {
+	lease.Record
+	attempt uint64
+}
+
+// repeatedSettlement is a request that has settled deliveries whose first settlement is still on its way into the log.
+// The first one counts, but it may fail, so the request waits for its outcome.
+type repeatedSettlement struct {
+	holder     lease.Member
+	deliveries []delivery // that have no outcome yet
+	answers    *pendingProposals
+}
+
+// awaitFirstSettlements lets the answer to the checked request wait for the settlements that it repeats.
+func (c *check) awaitFirstSettlements(answers *pendingProposals) {
+	if len(c.repeats) > 0 {
+		answers.expect()
+		c.repeated = append(c.repeated, &repeatedSettlement{c.holder, c.repeats, answers})
+	}
+}
+
+// answerRepeatsLocked is called when the table has the outcome of a proposal. fail is nil if all of it was stored.
+func (l *coordinator) answerRepeatsLocked(fail *request.Error) {
+	l.repeated = slices.DeleteFunc(l.repeated, func(r *repeatedSettlement) bool {
+		before := len(r.deliveries)
+		r.deliveries = slices.DeleteFunc(r.deliveries, func(d delivery) bool {
+			return l.closed != nil || !l.table.IsSettling(r.holder, d.Record, d.attempt)
+		})
+
+		failed := fail != nil && len(r.deliveries) < before
+		if !failed && len(r.deliveries) > 0 {
+			return false
+		}
+
+		r.answers.take(fail, 0)
+		return true
+	})
+}
