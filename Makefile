@@ -37,10 +37,11 @@ build release fix mutants $(FULL) $(NIGHTLY): export GOTOOLCHAIN := $(TOOLCHAIN)
 TEST := $(BIN)/report $(GO) test
 
 # The race detector leaves out the arithmetic of TLS handshakes, which shares no memory and is a quarter of the time of
-# many tests.
+# many tests. Packages that are left out must not use Go's specialized allocators: these do not tell the detector that
+# memory is used anew, so it would report races with the previous owner.
 ARITHMETIC := crypto/ecdh $(patsubst %,crypto/internal/fips140/%/...,edwards25519 nistec mlkem bigmod)
 RACE       := $(TEST) -race $(ARITHMETIC:%=-gcflags=%=-race=false)
-RACE_ENV   := CGO_ENABLED=1 GORACE=atexit_sleep_ms=0
+RACE_ENV   := CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 GOEXPERIMENT=nosizespecializedmalloc
 
 .PHONY: build man release version check full nightly fix packages report mutants bench peers clean $(CHECK) $(FULL) $(NIGHTLY)
 
