@@ -134,6 +134,7 @@ func (s *Server) Run(ctx context.Context) error {
 	work.Go(func() { s.node.Groups.Run(ctx) })
 	work.Go(func() { s.node.Replica.Leadership().Lead(ctx, s.node.KafkaGroups.Lead) })
 	work.Go(func() { s.node.Replica.Leadership().Lead(ctx, s.node.AbortTransactions) })
+	work.Go(func() { s.node.Replica.Leadership().Lead(ctx, s.node.ReviewQueues) })
 	work.Go(func() { s.calls.Run(ctx) })
 	work.Go(func() { s.node.Activity.Run(ctx, s.node.Replica.View, s.node.Store, s.node.Groups) })
 	work.Go(func() { s.node.Authority.Run(ctx) })

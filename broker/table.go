@@ -66,6 +66,7 @@ var requests = map[protocol.Kind]operation{
 	protocol.KindTopicAlter:    {keeps: change, right: managing, handle: onWithAuthVersion(manage.AlterTopic)},
 	protocol.KindTopicDelete:   {keeps: change, right: managing, handle: onWithAuthVersion(manage.DeleteTopic)},
 	protocol.KindTopicPurge:    {keeps: change, right: managing, handle: onWithAuthVersion(manage.PurgeTopic)},
+	protocol.KindTopicDetach:   {keeps: change, right: managing, handle: onWithAuthVersion(manage.DetachGroup)},
 	protocol.KindPolicyGet:     {keeps: memory, right: admin, logged: never, handle: on(manage.GetPolicy)},
 	protocol.KindPolicyApply:   {keeps: change, right: admin, handle: onWithAuthVersion(manage.ApplyPolicy)},
 	protocol.KindPolicyExplain: {keeps: memory, right: anybody, handle: on(manage.ExplainPolicy)},

@@ -171,6 +171,8 @@ func (w *walker) request(k protocol.Kind) {
 		delete(w.topics, name)
 		delete(w.spec, name)
 		w.ask(&protocol.TopicDelete{Name: name}, code, protocol.KindOK)
+	case protocol.KindTopicDetach: // of no topic, because the model has no queues
+		w.ask(&protocol.TopicDetach{Name: "a.missing", Group: "g"}, protocol.CodeNotFound, 0)
 	case protocol.KindTopicPurge: // of no topic, because the model has no low offsets
 		w.ask(&protocol.TopicPurge{Name: "a.missing"}, protocol.CodeNotFound, 0)
 	case protocol.KindTopicGet:

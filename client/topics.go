@@ -81,6 +81,13 @@ func (t *Topics) Purge(ctx context.Context, name string) (TopicInfo, error) {
 	return info, err
 }
 
+// Detach makes a queue stop keeping records for a group, so the group may lose those that it has not settled. The group
+// is attached again when an identity with a right on the queue joins or alters it. Detach needs the right "manage" on
+// the queue, and cluster version 2. It fails with ErrNotFound if the group is not attached.
+func (t *Topics) Detach(ctx context.Context, queue, group string) error {
+	return t.c.change(ctx, "detach a group from", queue, once, &protocol.TopicDetach{Name: queue, Group: group})
+}
+
 // call sends a request that is answered with a topic, and reports whether the topic is new.
 func (t *Topics) call(ctx context.Context, op, name string, r repeat, m protocol.Message) (TopicInfo, bool, error) {
 	answer, err := call[*protocol.Topic](ctx, t.c, op, name, r, m)

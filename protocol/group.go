@@ -138,6 +138,8 @@ type GroupInfo struct {
 
 	Retries   GroupRetries   `json:"retries,omitzero" doc:"Failed records that will be delivered again. Not in lists."`
 	Scheduled GroupScheduled `json:"scheduled,omitzero" doc:"Records that will be published to its topics. Not in lists."`
+
+	Unattached []string `json:"unattached,omitempty" doc:"Queues that it matches, but that keep no records for it."`
 }
 
 // GroupRecordsMax is the most records in each list of a GroupInfo.

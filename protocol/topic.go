@@ -14,7 +14,8 @@ const (
 	KindTopicDelete Kind = 36 // (KindOK)
 	KindTopic       Kind = 37
 	KindTopics      Kind = 38
-	KindTopicPurge  Kind = 31 // (KindTopic)
+	KindTopicPurge  Kind = 31  // (KindTopic)
+	KindTopicDetach Kind = 104 // (KindOK)
 )
 
 var topicKinds = []kindInfo{
@@ -24,6 +25,7 @@ var topicKinds = []kindInfo{
 	requestOf[TopicAlter]("TOPIC_ALTER"),
 	requestOf[TopicDelete]("TOPIC_DELETE"),
 	requestOf[TopicPurge]("TOPIC_PURGE"),
+	requestOf[TopicDetach]("TOPIC_DETACH"),
 	answerOf[Topic]("TOPIC"),
 	answerOf[Topics]("TOPICS"),
 }
@@ -59,7 +61,7 @@ type TopicSpec struct {
 	// read it back: NAME=VALUE, separated by spaces.
 	KafkaConfigs string `json:"kafka_configs" max:"2048"`
 
-	// Queue deletes the records that all groups of the topic have acknowledged, Kafka's too. Dead records stay until they
+	// Queue deletes the records that all attached groups have acknowledged, Kafka's too. Dead records stay until they
 	// are purged. Without a group nothing is deleted. The limits above still apply.
 	Queue bool `json:"queue"`
 
@@ -163,6 +165,26 @@ func (m *TopicPurge) AuditDetail() (resource, detail string) {
 	return m.Name, detail
 }
 
+// TopicDetach makes a queue stop keeping records for a group.
+type TopicDetach struct {
+	Name  string `json:"name" max:"255"`
+	Group string `json:"group" max:"255"`
+}
+
+func (*TopicDetach) Kind() Kind { return KindTopicDetach }
+
+func (m *TopicDetach) AuditDetail() (resource, detail string) { return m.Name, "group " + m.Group }
+
+// AttachedGroup is a group for which a queue keeps records.
+type AttachedGroup struct {
+	Name    string    `json:"name"`
+	Kind    GroupKind `json:"kind" enum:"native,kafka"`
+	By      string    `json:"by" doc:"Whose right has attached it. Empty if it is from before cluster version 2."`
+	Empties bool      `json:"empties" doc:"It can empty the queue alone. Otherwise it only holds records back."`
+	Pending uint64    `json:"pending" doc:"Records that it has not settled."`
+	Dead    uint64    `json:"dead" doc:"Dead records that stay until they are replayed or purged."`
+}
+
 // PartitionInfo is the range of one partition: its records have offsets from Low up to, not including, Next.
 type PartitionInfo struct {
 	Partition uint32 `json:"partition" doc:"Its number in the topic, from 0."`
@@ -188,6 +210,9 @@ type TopicInfo struct {
 	RecordsPerSecond float64         `json:"records_per_second" doc:"In the same interval."`
 	Offsets          []PartitionInfo `json:"offsets" doc:"One for each partition."`
 	TieredBytes      uint64          `json:"tiered_bytes" doc:"Only in the bucket, after compression."`
+
+	Attached []AttachedGroup `json:"attached,omitempty" doc:"The groups of a queue that you may see. Not in lists."`
+	Kept     []string        `json:"kept,omitempty" doc:"Why a queue keeps records, for people. Not in lists."`
 }
 
 // MarshalJSON writes durations as text.

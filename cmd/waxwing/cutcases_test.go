@@ -46,6 +46,8 @@ var commandCases = []commandCase{
 	{line: "topic alter $N --max-records 777", setup: "topic create $N", check: "topic show $N -o json", shows: ": 777"},
 	{line: "topic peek $N", setup: withRecords, shows: `(?s)body.*body`},
 	{line: "topic purge $N", setup: withRecords, check: readRecords, lacks: "body"},
+	{line: "topic detach $N $N", setup: "topic create $N --queue; group create $N $N", check: "topic show $N",
+		shows: "no group is attached"},
 	{line: "topic rm $N", setup: "topic create $N", check: "topic ls", lacks: "$N"},
 	{line: "transaction ls -o json", shows: `\[\]`},
 	{line: "transaction abort 12345", impossible: true},

@@ -47,7 +47,7 @@ import (
 //	24 idempotency hash of the principal, key, digest, memo, time, offsets; the oldest first; not there if there are none
 //	26 kafka       node id and Kafka address, by member number; not there if there are none
 //	28 kafka group 0 and a Kafka group, by name; after it 1 and a member, 2 and a committed offset, 3 and an offset of
-//	               an open transaction; not there if there are none
+//	               an open transaction, or 4 and 5 for such offsets that empty a queue; not there if there are none
 //	40 transaction 0 and a transactional id, by id and principal; after it 1 and a partition, 2 and a group; not there
 //	               if there are none
 //	41 aborted     partition, producer, first offset, end, principal; not there if there are none
@@ -56,6 +56,9 @@ import (
 //	55 fencing     one item; not there if there never was a fence
 //	60 tiers       first one item: the Tiering; then a partition id and its tier, by id; not there if nothing was ever
 //	               offloaded
+//	61 queues      name, since when, and whether a review is due; by name; not there if there are none
+//	62 attachments by queue and group; not there if there are none
+//	63 histories   the past users and topics of a group, by name; not there if there are none
 //	7 end          one item: the number of chunks before it
 //
 // Equal states make equal chunks.
@@ -94,6 +97,9 @@ const (
 	chunkFencing      chunkKind = 55
 	chunkAncestors    chunkKind = 48
 	chunkTiers        chunkKind = 60
+	chunkQueues       chunkKind = 61
+	chunkAttachments  chunkKind = 62
+	chunkHistories    chunkKind = 63
 )
 
 // Tags of items in a chunk of producers.
@@ -195,6 +201,7 @@ func (c *Checkpoint) Chunks() iter.Seq[[]byte] {
 		addAll(&w, chunkMemory, slices.Values(v.memories), func(s SetMemory) itemFields { return s.fields })
 		c.fencing(&w)
 		c.tiers(&w)
+		c.attachments(&w)
 		w.begin(chunkEnd)
 		w.put(numbers(&w.count))
 		w.flush()

@@ -13,7 +13,24 @@ const (
 	kafkaMemberTag = 1
 	kafkaOffsetTag = 2
 	kafkaStagedTag = 3
+
+	kafkaConsumedOffsetTag = 4
+	kafkaConsumedStagedTag = 5
 )
+
+// tagField visits the tag of an offset, which also says whether it is consumed.
+func (o *CommittedOffset) tagField(f *codec.Fields, plain, consumed uint64) {
+	got := plain
+	if o.consumed {
+		got = consumed
+	}
+
+	codec.Uint(f, &got)
+	f.Require(got == plain || got == consumed, codec.ErrRange)
+	if f.Reading() {
+		o.consumed = got == consumed
+	}
+}
 
 func (g *KafkaGroup) item(f *codec.Fields) {
 	tag(f, kafkaGroupTag)
@@ -30,13 +47,13 @@ func (m *KafkaMember) item(f *codec.Fields) {
 }
 
 func (o *CommittedOffset) item(f *codec.Fields) {
-	tag(f, kafkaOffsetTag)
+	o.tagField(f, kafkaOffsetTag, kafkaConsumedOffsetTag)
 	o.fields(f)
 	codec.UintMax(f, &o.timeMs, timeMsMax)
 }
 
 func (s *stagedOffset) item(f *codec.Fields) {
-	tag(f, kafkaStagedTag)
+	s.tagField(f, kafkaStagedTag, kafkaConsumedStagedTag)
 	s.fields(f)
 	codec.UintMax(f, &s.timeMs, timeMsMax)
 	codec.UintMax(f, &s.producer, math.MaxInt64)
@@ -70,7 +87,7 @@ func (r *restorer) kafkaItem(c *codec.Cursor) error {
 		return r.kafkaGroup(c)
 	case t == kafkaMemberTag:
 		return r.kafkaMember(c, r.lastKafka)
-	case t == kafkaStagedTag:
+	case t == kafkaStagedTag || t == kafkaConsumedStagedTag:
 		if s := new(stagedOffset); read(c, s.item) {
 			r.lastKafka.stage(s)
 		}

@@ -89,6 +89,12 @@ const (
 	kindBeginTiering      kind = 130
 	kindChangeTiers       kind = 131
 	kindMarkTiers         kind = 132
+
+	kindCreateAttachedGroup kind = 140
+	kindAlterAttachedGroup  kind = 141
+	kindAttachGroup         kind = 142
+	kindDetachGroup         kind = 143
+	kindReviewQueue         kind = 144
 )
 
 // command is what an entry holds. Its fields method lists the fields for writing and reading.
@@ -154,6 +160,15 @@ var addedInVersion2 = map[kind]handler{
 	kindBeginTiering: handle("begin the tier", (*Machine).onBeginTiering, 0),
 	kindChangeTiers:  handle("change tiers", (*Machine).onChangeTiers, 0),
 	kindMarkTiers:    handle("mark the tiers", (*Machine).onMarkTiers, 0),
+
+	kindAttachGroup: handle("attach a group", (*Machine).onAttachGroup, tried|aboutData),
+	kindReviewQueue: handle("review a queue", (*Machine).onReviewQueue, tried|aboutData),
+	kindCreateAttachedGroup: change("create a group", (*Machine).onCreateAttachedGroup, tried|aboutData,
+		func(c *CreateAttachedGroup) *DescribedChange { return changeOf(c.Name, c.By) }),
+	kindAlterAttachedGroup: change("alter a group", (*Machine).onAlterAttachedGroup, tried,
+		func(c *AlterAttachedGroup) *DescribedChange { return changeOf(c.Name, c.By) }),
+	kindDetachGroup: change("detach a group", (*Machine).onDetachGroup, tried,
+		func(c *DetachGroup) *DescribedChange { return changeOf(c.Group+" from "+c.Queue, c.By) }),
 }
 
 // addedInVersion1 has the commands of 0.1.0. It never gets another row, because a node of that release stops at a

@@ -89,7 +89,13 @@ func literals(patterns []string) ([]topic.Name, bool) {
 	return names, true
 }
 
+// onCreateGroup applies the command of cluster version 1. If it arrives just after the upgrade was finalized, it has
+// seen no queue, so all that match are reviewed again.
 func (m *Machine) onCreateGroup(c *CreateGroup, e *Effects) Result {
+	return m.onCreateAttachedGroup(&CreateAttachedGroup{CreateGroup: *c}, e)
+}
+
+func (m *Machine) onCreateAttachedGroup(c *CreateAttachedGroup, e *Effects) Result {
 	if _, err := topic.ParseName(string(c.Name)); err != nil {
 		return Result{Status: StatusInvalid, Text: err.Error()}
 	}
@@ -98,7 +104,7 @@ func (m *Machine) onCreateGroup(c *CreateGroup, e *Effects) Result {
 	}
 	if g, ok := m.next.Group(c.Name); ok {
 		if setting.Group.Same(&g.Spec, &c.Spec) {
-			return Result{Status: StatusOK}
+			return attacher{m}.applyIfRoom(g, c.By, &c.Rights)
 		}
 		return Result{Status: StatusExists,
 			Text: fmt.Sprintf("group %s exists with other settings; alter it, or remove it first", c.Name)}
@@ -111,11 +117,12 @@ func (m *Machine) onCreateGroup(c *CreateGroup, e *Effects) Result {
 	if r, ok := m.usage.groups.check(c.By, 1, all, half(all), LimitGroups, "groups"); !ok {
 		return r
 	}
-	if err := m.checkFilters(&c.Spec, &GroupSpec{}); err != nil {
+	if err := m.next.checkFilters(&c.Spec, &GroupSpec{}, &c.Rights); err != nil {
 		return Result{Status: StatusInvalid, Text: err.Error()}
 	}
-	starts := m.starts(c)
-	if r, ok := m.positionRoom(c.By, len(starts)); !ok || m.trial {
+	starts := m.starts(&c.CreateGroup)
+	plan := m.next.planAttach(c.Name, &c.Spec, c.By, &c.Rights)
+	if r, ok := m.groupBytesRoom(c.By, len(starts)*positionBytes+plan.bytes); !ok || m.trial {
 		return r
 	}
 	g := &Group{Name: c.Name, ID: m.next.nextGroup, CreatedMs: m.next.timeMs, CreatedBy: c.By, DeadLetterBy: c.By,
@@ -124,6 +131,7 @@ func (m *Machine) onCreateGroup(c *CreateGroup, e *Effects) Result {
 	m.usage.addGroup(g)
 	m.place(g, starts, true)
 	m.setGroup(g, e)
+	attacher{m}.apply(plan)
 	return Result{Status: StatusOK, Created: true}
 }
 
@@ -148,21 +156,28 @@ func (m *Machine) starts(c *CreateGroup) (list []Position) {
 	return list
 }
 
+// onAlterGroup applies the command of cluster version 1, as onCreateGroup does.
 func (m *Machine) onAlterGroup(c *AlterGroup, e *Effects) Result {
+	return m.onAlterAttachedGroup(&AlterAttachedGroup{AlterGroup: *c}, e)
+}
+
+func (m *Machine) onAlterAttachedGroup(c *AlterAttachedGroup, e *Effects) Result {
 	old, r, ok := m.group(c.Name)
 	if !ok {
 		return r
 	}
 	spec, err := setting.Group.Alter(&old.Spec, &c.Spec, c.Reset, m.next.clusterVersion)
-	if err := cmp.Or(err, m.checkFilters(&spec, &old.Spec)); err != nil {
+	if err := cmp.Or(err, m.next.checkFilters(&spec, &old.Spec, &c.Rights)); err != nil {
 		return Result{Status: StatusInvalid, Text: err.Error()}
 	}
 	g := *old
 	g.Spec = spec
 	starts := m.addedStarts(old, &g)
-	if r, ok := m.positionRoom(old.CreatedBy, m.newPositions(old, starts)); !ok || m.trial {
+	plan := m.next.planAttach(c.Name, &g.Spec, c.By, &c.Rights)
+	if r, ok := m.groupBytesRoom(old.CreatedBy, m.newPositions(old, starts)*positionBytes+plan.bytes); !ok || m.trial {
 		return r
 	}
+	attacher{m}.apply(plan)
 	newTopics := !slices.Equal(g.Spec.Topics, old.Spec.Topics)
 	if c.Spec.DeadLetter != "" || newTopics { // both decide what the dead-letter topic gets
 		g.DeadLetterBy = c.By
@@ -269,6 +284,7 @@ func (m *Machine) onDeleteGroup(c *DeleteGroup, e *Effects) Result {
 		m.forget(g, t)
 		return true
 	})
+	attacher{m}.forgetGroup(g.Name)
 	m.next.groups.delete(g.Name)
 	m.usage.dropGroup(g)
 	e.Change |= ChangedGroups

@@ -26,7 +26,7 @@ func (m *Machine) onInit(c *Init, _ *Effects) Result {
 	case m.next.clusterID == "":
 		m.next.clusterID = c.ClusterID
 		m.next.setClusterNumber(c.Number)
-		m.next.clusterVersion = max(m.next.clusterVersion, c.Version)
+		m.raiseClusterVersion(c.Version)
 	case m.next.clusterID != c.ClusterID:
 		return Result{Status: StatusConflict, Text: "this is cluster " + m.next.clusterID + " already"}
 	}

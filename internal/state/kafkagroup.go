@@ -132,7 +132,8 @@ type CommittedOffset struct {
 	Metadata  []byte
 	TTLMs     uint64 // 0 = KafkaOffsetTTL
 
-	timeMs int64 // of the commit
+	timeMs   int64 // of the commit
+	consumed bool  // It is in a queue on which its committer had consume or manage.
 }
 
 func (o *CommittedOffset) fields(f *codec.Fields) {
@@ -165,7 +166,7 @@ func (v *View) KafkaGroups(from string) iter.Seq[*KafkaGroup] {
 }
 
 // Expired returns the offsets of a group that have expired at a log time, and whether the whole group has. Those in
-// queues do not expire, because they protect records.
+// queues do not expire, and neither does an attached group, because they protect records.
 func (v *View) Expired(g *KafkaGroup, nowMs int64) (offsets []*CommittedOffset, whole bool) {
 	if len(g.Members) > 0 {
 		return nil, false
@@ -177,5 +178,6 @@ func (v *View) Expired(g *KafkaGroup, nowMs int64) (offsets []*CommittedOffset, 
 		}
 	}
 	unused := g.ChangedMs < v.ExpiryMs(nowMs, KafkaEmptyGroupTTL)
-	return offsets, unused && len(offsets) == g.offsets.len && g.staged.len == 0
+	attached := len(v.attachments.ofGroup(g.Name)) > 0
+	return offsets, unused && !attached && len(offsets) == g.offsets.len && g.staged.len == 0
 }

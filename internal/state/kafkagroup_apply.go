@@ -33,8 +33,15 @@ func (m *Machine) onSetGeneration(c *SetGeneration, _ *Effects) Result {
 		return Result{Status: StatusFenced, Text: fmt.Sprintf("group %s is at generation %d", g.Name, g.Generation)}
 	}
 	g.bytes += c.Bytes() - g.Bytes()
+	before := g.KafkaGeneration
 	g.KafkaGeneration, g.ChangedMs = c.KafkaGeneration, m.next.timeMs
-	return m.setKafkaGroup(g)
+
+	r = m.setKafkaGroup(g)
+	if r.Status.Done() {
+		attacher{m}.rememberMembers(g, &before)
+	}
+
+	return r
 }
 
 // CommitOffsets sets offsets of a Kafka group. A commit with a member is fenced unless By has that member in the stored
@@ -69,10 +76,17 @@ func (m *Machine) onCommitOffsets(c *CommitOffsets, _ *Effects) Result {
 	for _, o := range c.Offsets {
 		if m.parts[o.Partition] != nil {
 			o.timeMs = m.next.timeMs
+			o.consumed = attacher{m}.commitConsumes(g.Name, c.By, o.Partition)
 			g.setOffset(&o)
 		}
 	}
-	return m.setKafkaGroup(g)
+
+	r = m.setKafkaGroup(g)
+	if r.Status.Done() {
+		attacher{m}.rememberUser(g.Name, c.By)
+	}
+
+	return r
 }
 
 // ResetOffsets is a CommitOffsets of an administrator.
@@ -114,6 +128,7 @@ func (m *Machine) onDeleteKafkaGroup(c *DeleteKafkaGroup, _ *Effects) Result {
 	if expired, whole := m.next.Expired(g, m.next.timeMs); c.OnlyExpired && !whole {
 		return m.setKafkaGroup(g.without(expired))
 	}
+	attacher{m}.forgetGroup(g.Name)
 	m.next.kafkaGroups.delete(g.Name)
 	m.usage.kafkaGroup(g, -1)
 	return Result{}

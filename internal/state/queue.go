@@ -3,25 +3,75 @@ package state
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"math"
 	"math/bits"
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// Queue is a topic with the setting Queue, and its groups (docs/decisions/0740).
+// Queue is a topic with the setting Queue, and the groups that count for it (docs/decisions/0740).
 type Queue struct {
 	*Topic
-	view     *View
-	groups   []*Group // also those that have it as their dead-letter topic
-	kafka    []*KafkaGroup
-	consumed bool // a group without filters consumes it
+	view   *View
+	groups []*Group // also those that have it as their dead-letter topic
+	kafka  []*KafkaGroup
 }
 
-// Queues returns the queues that a group without filters consumes, by name.
+// Queues returns the queues that may delete records, by name.
 func (v *View) Queues() (list []*Queue) {
+	if !v.HasAttachments() {
+		list = v.queuesWithMatchingGroups()
+	}
+
+	for review := range v.attachments.reviews.all() {
+		if review.due == 0 {
+			t, _ := v.Topic(review.queue)
+			list = append(list, v.Queue(t))
+		}
+	}
+
+	return slices.DeleteFunc(list, func(q *Queue) bool { return !q.isConsumed() })
+}
+
+// Queue returns a topic that is a queue, with the groups that count for it.
+func (v *View) Queue(t *Topic) *Queue {
+	var names []topic.Name
+	if !v.HasAttachments() {
+		names = v.MatchingGroups(t.Name)
+	}
+	for _, a := range v.attachments.ofQueue(t.Name) {
+		names = append(names, a.Group)
+	}
+
+	q := &Queue{Topic: t, view: v}
+	for _, name := range names {
+		if g, ok := v.Group(name); ok {
+			q.groups = append(q.groups, g)
+		} else if g, ok := v.KafkaGroup(name); ok {
+			q.kafka = append(q.kafka, g)
+		}
+	}
+
+	return q
+}
+
+// isConsumed reports whether a group can empty the queue. The others only hold records back.
+func (q *Queue) isConsumed() bool {
+	return slices.ContainsFunc(q.groups, q.emptiedBy) || slices.ContainsFunc(q.kafka, q.emptiedByKafka)
+}
+
+func (q *Queue) emptiedBy(g *Group) bool { return len(g.Spec.Filters) == 0 && g.Spec.Matches(q.Name) }
+
+func (q *Queue) emptiedByKafka(g *KafkaGroup) bool {
+	return !q.view.HasAttachments() || len(q.view.Attachment(q.Name, g.Name).consumers) > 0
+}
+
+// queuesWithMatchingGroups returns all queues as cluster version 1 sees them, in one pass over the groups.
+func (v *View) queuesWithMatchingGroups() (list []*Queue) {
 	byName := map[topic.Name]*Queue{}
 	v.Topics("", func(t *Topic) bool {
 		if t.Spec.Queue {
@@ -33,22 +83,25 @@ func (v *View) Queues() (list []*Queue) {
 	if len(list) == 0 {
 		return nil
 	}
+
 	for g := range v.Groups("") {
 		for _, q := range matchingQueues(&g.Spec, list, byName) {
-			q.groups, q.consumed = append(q.groups, g), q.consumed || len(g.Spec.Filters) == 0
+			q.groups = append(q.groups, g)
 		}
 		if q := byName[g.Spec.DeadLetterTopic()]; q != nil {
 			q.groups = append(q.groups, g)
 		}
 	}
+
 	for g := range v.KafkaGroups("") {
-		for name := range v.kafkaTopics(g) {
+		for _, name := range v.kafkaTopics(g) {
 			if q := byName[name]; q != nil {
-				q.kafka, q.consumed = append(q.kafka, g), true
+				q.kafka = append(q.kafka, g)
 			}
 		}
 	}
-	return slices.DeleteFunc(list, func(q *Queue) bool { return !q.consumed })
+
+	return list
 }
 
 func matchingQueues(s *GroupSpec, all []*Queue, byName map[topic.Name]*Queue) (list []*Queue) {
@@ -64,26 +117,35 @@ func matchingQueues(s *GroupSpec, all []*Queue, byName map[topic.Name]*Queue) (l
 	return list
 }
 
-// kafkaTopics returns the topics in which a group has an offset, or to which a member has subscribed.
-func (v *View) kafkaTopics(g *KafkaGroup) map[topic.Name]bool {
-	names := map[topic.Name]bool{}
+// kafkaTopics returns the topics in which a group has an offset, or to which its last members have subscribed, sorted.
+func (v *View) kafkaTopics(g *KafkaGroup) []topic.Name {
+	names := append(g.topics(), v.attachments.history(g.Name).topics...)
 	for o := range g.Offsets() {
 		p, _ := v.Partition(o.Partition)
-		names[p.Topic] = true
+		names = append(names, p.Topic)
 	}
+
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// topics returns the topics to which the members have subscribed, sorted.
+func (g *KafkaGeneration) topics() []topic.Name {
+	names := map[topic.Name]bool{}
 	for i := range g.Members {
 		for name := range g.Members[i].Topics(g.ProtocolType) {
 			names[name] = true
 		}
 	}
-	return names
+
+	return slices.Sorted(maps.Keys(names))
 }
 
 // OffsetRange is the offsets from From to End-1.
 type OffsetRange struct{ From, End topic.Offset }
 
 // Needed returns the records of a partition that must be kept, in order: those that a group has not settled, dead ones
-// that can be replayed, and those before the start of all groups. The ranges do not touch, and the last one has no end.
+// that can be replayed, and those that nobody has consumed. The ranges do not touch, and the last one has no end.
 func (q *Queue) Needed(id topic.PartitionID) []OffsetRange {
 	list := []OffsetRange{{q.view.Stable(id), math.MaxInt64}}
 	for _, g := range q.kafka {
@@ -93,16 +155,14 @@ func (q *Queue) Needed(id topic.PartitionID) []OffsetRange {
 		}
 		list = append(list, OffsetRange{from, math.MaxInt64})
 	}
-	start := topic.Offset(math.MaxInt64)
 	for _, g := range q.groups {
 		c, _ := q.view.Cursor(g.ID, id)
-		if list = q.view.appendNeeded(list, g, c); len(g.Spec.Filters) == 0 && g.Spec.Matches(q.Name) {
-			start = min(start, c.start)
-		}
+		list = q.view.appendNeeded(list, g, c)
 	}
-	if p, _ := q.view.Partition(id); len(q.kafka) == 0 && start > p.Low {
-		list = append(list, OffsetRange{p.Low, start})
+	if r := q.unconsumed(id); r.From < r.End {
+		list = append(list, r)
 	}
+
 	slices.SortFunc(list, func(a, b OffsetRange) int { return cmp.Compare(a.From, b.From) })
 	merged := list[:1]
 	for _, r := range list[1:] {
@@ -113,6 +173,75 @@ func (q *Queue) Needed(id topic.PartitionID) []OffsetRange {
 		}
 	}
 	return merged
+}
+
+// unconsumed returns the records of a partition that stay even if no group holds them back: those after the last Kafka
+// commit of a consumer, and before the start of all native groups without filters. The range may be empty.
+func (q *Queue) unconsumed(id topic.PartitionID) OffsetRange {
+	if !q.view.HasAttachments() && len(q.kafka) > 0 { // In cluster version 1, every commit is that of a consumer.
+		return OffsetRange{}
+	}
+
+	p, _ := q.view.Partition(id)
+	r := OffsetRange{From: p.Low, End: math.MaxInt64}
+
+	for _, g := range q.kafka {
+		if o, ok := g.Offset(id); ok && o.consumed {
+			r.From = max(r.From, o.Offset)
+		}
+	}
+	for _, g := range q.groups {
+		if q.emptiedBy(g) {
+			c, _ := q.view.Cursor(g.ID, id)
+			r.End = min(r.End, c.start)
+		}
+	}
+
+	return r
+}
+
+// Unconsumed counts the records that stay even if no group holds them back.
+func (q *Queue) Unconsumed() (count uint64) {
+	for _, id := range q.Partitions {
+		r := q.unconsumed(id)
+		end := min(r.End, q.view.NextOffset(id))
+		count += uint64(max(end-r.From, 0))
+	}
+
+	return count
+}
+
+// Groups describes the groups that count, and what each of them holds back.
+func (q *Queue) Groups() (list []protocol.AttachedGroup) {
+	for _, g := range q.groups {
+		info := protocol.AttachedGroup{Name: string(g.Name), Kind: protocol.GroupNative, Empties: q.emptiedBy(g)}
+		for _, id := range q.Partitions {
+			c, _ := q.view.Cursor(g.ID, id)
+			info.Pending += c.Pending(q.view.NextOffset(id))
+			info.Dead += uint64(c.ParkedCount())
+			for _, letter := range c.letters.from(0) {
+				if q.view.isOpen(g, letter) {
+					info.Dead++
+				}
+			}
+		}
+		list = append(list, info)
+	}
+
+	for _, g := range q.kafka {
+		info := protocol.AttachedGroup{Name: string(g.Name), Kind: protocol.GroupKafka, Empties: q.emptiedByKafka(g)}
+		for _, id := range q.Partitions {
+			p, _ := q.view.Partition(id)
+			from := p.Low
+			if o, ok := g.Offset(id); ok {
+				from = max(from, o.Offset)
+			}
+			info.Pending += uint64(max(p.Next-from, 0))
+		}
+		list = append(list, info)
+	}
+
+	return list
 }
 
 func (v *View) appendNeeded(list []OffsetRange, g *Group, c *Cursor) []OffsetRange {
@@ -153,21 +282,43 @@ func (v *View) inQueue(id topic.PartitionID) bool {
 	return ok && t.Spec.Queue
 }
 
-// checkFilters refuses a group with filters that would become the only one of a queue, which would never empty.
-func (m *Machine) checkFilters(s, before *GroupSpec) (err error) {
+// checkFilters refuses a group with filters that would become the only one of a queue, which would never empty. With
+// attachments it looks only at queues on which the caller has a right, so that a stranger learns nothing.
+func (v *View) checkFilters(s, before *GroupSpec, rights *QueueRights) error {
+	attaches := map[topic.Incarnation]bool{}
+	for _, right := range rights.Queues {
+		attaches[right.Queue] = true
+	}
+
+	for _, t := range v.UnconsumedQueues(s, before) {
+		if !v.HasAttachments() || attaches[t.Incarnation] {
+			return fmt.Errorf("the queue %s needs a group without filters first, since no other gets all its records; "+
+				"or use one queue for each kind of record", t.Name)
+		}
+	}
+
+	return nil
+}
+
+// UnconsumedQueues returns the queues that no group empties, and that are new to a group with filters.
+func (v *View) UnconsumedQueues(s, before *GroupSpec) (queues []*Topic) {
 	if len(s.Filters) == 0 {
 		return nil
 	}
-	consumed := m.next.Queues()
-	m.next.TopicsOf(s, func(t *Topic) bool {
-		if t.Spec.Queue && !before.Matches(t.Name) &&
-			!slices.ContainsFunc(consumed, func(q *Queue) bool { return q.Name == t.Name }) {
-			err = fmt.Errorf("the queue %s needs a group without filters first, since no other gets all its records; "+
-				"or use one queue for each kind of record", t.Name)
+
+	consumed := map[topic.Name]bool{}
+	for _, q := range v.Queues() {
+		consumed[q.Name] = true
+	}
+
+	v.TopicsOf(s, func(t *Topic) bool {
+		if t.Spec.Queue && !before.Matches(t.Name) && !consumed[t.Name] && !v.AwaitsReview(t.Name) {
+			queues = append(queues, t)
 		}
-		return err == nil
+		return true
 	})
-	return err
+
+	return queues
 }
 
 // checkNewQueue refuses to make a topic a queue while it may have the originals of dead letters, since only a queue

@@ -148,6 +148,9 @@ var chunkSpecs = []chunkSpec{
 	{kind: chunkMemory, read: (*restorer).memory, optional: true},
 	{kind: chunkFencing, read: (*restorer).fencing, optional: true, once: true},
 	{kind: chunkTiers, first: (*restorer).tiering, read: (*restorer).tier, optional: true},
+	{kind: chunkQueues, read: (*restorer).queueReview, optional: true},
+	{kind: chunkAttachments, read: (*restorer).attachment, optional: true},
+	{kind: chunkHistories, read: (*restorer).groupHistory, optional: true},
 	{kind: chunkEnd, read: (*restorer).last, once: true},
 }
 
@@ -322,6 +325,9 @@ func (r *restorer) end() error {
 	for id, part := range r.m.parts {
 		v.parts.set(id, part.snapshot())
 		v.nextOffsets.set(id, part.next)
+	}
+	if err := r.checkQueues(); err != nil {
+		return err
 	}
 	r.m.usage.count(v)
 	return r.checkCounts(v)

@@ -25,7 +25,8 @@ func TestCommandsAboutDataDestroyNothing(t *testing.T) {
 		"publish a scheduled record", "cancel a scheduled record", "postpone a scheduled record",
 		"requeue a scheduled record", "plain publish", "detach leases", "produce", "store a generation of a Kafka group",
 		"commit offsets", "create topics", "initialise a transactional producer", "add to a transaction",
-		"commit offsets in a transaction", "end a transaction", "abort a transaction"}
+		"commit offsets in a transaction", "end a transaction", "abort a transaction",
+		"create a group", "attach a group", "review a queue"}
 	if !slices.Equal(got, want) || state.IsAboutData(nil) {
 		t.Errorf("about data are %q, want %q", got, want)
 	}

@@ -110,6 +110,7 @@ func (m *Machine) onDeleteTopic(c *DeleteTopic, e *Effects) Result {
 		return r
 	}
 	m.dropCommittedOffsets(t)
+	attacher{m}.followTopic(t.Name, false)
 	m.next.topics.delete(t.Name)
 	m.next.incarnations.set(t.Incarnation, nil)
 	m.usage.topics.add(t.CreatedBy, -1)
@@ -204,5 +205,6 @@ func (m *Machine) grow(t *Topic) {
 // setTopic stores t in the catalog.
 func (m *Machine) setTopic(t *Topic, e *Effects) {
 	m.next.putTopic(t)
+	attacher{m}.followTopic(t.Name, t.Spec.Queue)
 	e.Change |= ChangedTopics
 }

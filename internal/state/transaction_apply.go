@@ -180,10 +180,12 @@ func (m *Machine) onStageOffsets(c *StageOffsets, _ *Effects) Result {
 	}
 	for _, o := range c.Commit.Offsets {
 		o.timeMs = m.next.timeMs
+		o.consumed = attacher{m}.commitConsumes(name, c.By.Principal, o.Partition)
 		g.stage(&stagedOffset{o, t.Producer})
 	}
 	if r = m.setKafkaGroup(g); r.Status.Done() {
 		m.setTransaction(t)
+		attacher{m}.rememberUser(name, c.By.Principal)
 	}
 	return r
 }

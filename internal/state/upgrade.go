@@ -24,9 +24,19 @@ func (m *Machine) onFinalizeUpgrade(c *FinalizeUpgrade, e *Effects) Result {
 			"the cluster version is %d and cannot go back to %d; restore a backup from before the upgrade",
 			m.next.clusterVersion, c.Version)}
 	}
-	m.next.clusterVersion = c.Version
+	m.raiseClusterVersion(c.Version)
 	e.Change |= ChangedMembers // links are checked again
 	return Result{}
+}
+
+// raiseClusterVersion also converts the state, if the new version needs that.
+func (m *Machine) raiseClusterVersion(to format.ClusterVersion) {
+	hadAttachments := m.next.HasAttachments()
+	m.next.clusterVersion = max(m.next.clusterVersion, to)
+
+	if m.next.HasAttachments() && !hadAttachments {
+		attacher{m}.attachAllThatCount()
+	}
 }
 
 // checkClusterVersion fails for a command that moves the cluster beyond this program.
@@ -53,7 +63,8 @@ func (v *View) NeedsUpgrade(cmd []byte) bool {
 // settingsSince returns the lowest cluster version that has all settings of a command, or 0 if it has none.
 func settingsSince(cmd []byte) format.ClusterVersion {
 	switch k := kind(CommandKind(cmd)); k {
-	case kindCreateTopic, kindCreateTopics, kindAlterTopic, kindCreateGroup, kindAlterGroup:
+	case kindCreateTopic, kindCreateTopics, kindAlterTopic, kindCreateGroup, kindAlterGroup,
+		kindCreateAttachedGroup, kindAlterAttachedGroup:
 		c := handlers[k].empty()
 		if decode(cmd[2:], k, c) == nil {
 			return c.(withSettings).since()

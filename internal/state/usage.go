@@ -11,6 +11,7 @@ import "slices"
 //	groups                        who may manage groups: Limits.Groups
 //	cursors                       members of groups: Limits.GroupBytes and its neighbours, GroupParked
 //	kafkaGroups                   who may consume: the limits of groups and of cursors
+//	attachments                   who may manage or join groups: Limits.GroupBytes
 //	scheduled, due                publishers of delayed records: Limits.Scheduled, ScheduledBytes
 //	transactions, their ranges    transactional producers: Limits.Transactions, TransactionalIDs, TransactionBytes
 //	producers                     publishers: Limits.Producers, Windows, Batches; the identity with most loses some
@@ -92,6 +93,14 @@ func (h *usage) count(v *View) {
 	}
 	for g := range v.KafkaGroups("") {
 		h.kafkaGroup(g, 1)
+	}
+	for a := range v.attachments.byQueue.all() {
+		creator, _ := v.GroupCreator(a.Group)
+		h.groupBytes.add(creator, a.bytes())
+	}
+	for history := range v.attachments.histories.all() {
+		creator, _ := v.GroupCreator(history.group)
+		h.groupBytes.add(creator, history.bytes())
 	}
 	for key, c := range v.cursors.entries("") {
 		h.replace(readCursorKey(key), nil, c)

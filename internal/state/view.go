@@ -52,6 +52,8 @@ type View struct {
 	tickets         []TicketKey            // newest first; never changed in place
 	skipped         []Skipped              // by index; never changed in place
 
+	attachments attachments
+
 	scheduled         btree[topic.Offset, *Scheduled]  // by id
 	due               btree[string, *Scheduled]        // by dueKey
 	scheduledByOffset btree[topic.Offset, *Scheduled]  // by At
@@ -77,6 +79,7 @@ func (v *View) freeze() {
 	v.kafkaGroups.freeze()
 	v.groups.freeze()
 	v.cursors.freeze()
+	v.attachments.freeze()
 	v.scheduled.freeze()
 	v.due.freeze()
 	v.scheduledByOffset.freeze()

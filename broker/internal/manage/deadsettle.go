@@ -15,6 +15,12 @@ import (
 func SettleDeadRecords(c *session.Caller, j cluster.AuthVersion, m *protocol.DeadSettle) (protocol.Message,
 	*request.Error) {
 	name := topic.Name(m.Group)
+
+	// This node must know which queues count the group.
+	if fail := c.After(protocol.AfterLinearizable); fail != nil {
+		return nil, fail.WithOutcome(protocol.OutcomeRejected)
+	}
+
 	g, ok := c.Node.Replica.View().Group(name)
 	switch {
 	case !ok:
@@ -39,6 +45,9 @@ func SettleDeadRecords(c *session.Caller, j cluster.AuthVersion, m *protocol.Dea
 		cmd = state.Encode(&purge)
 	default:
 		return nil, request.Invalid("unknown operation %d for dead records; 1 replays them, 2 purges them", m.Op)
+	}
+	if fail := maySettleDead(c, g, m); fail != nil {
+		return nil, fail
 	}
 	r, index, fail := c.Do(j, cmd)
 	if fail != nil {

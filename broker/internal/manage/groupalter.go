@@ -36,13 +36,20 @@ func AlterGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupAlter
 	if err != nil {
 		return nil, request.Invalid("%v", err)
 	}
+	if fail := mayAlterGroup(c, g, &next); fail != nil {
+		return nil, fail
+	}
 	if m.Spec.DeadLetter != "" || !slices.Equal(next.Topics, g.Spec.Topics) { // new topics bring other dead letters
 		if fail := ensureDeadLetterTopic(c, j, next.DeadLetterTopic()); fail != nil {
 			return nil, fail
 		}
 	}
-	_, index, fail := c.Do(j, state.Encode(&state.AlterGroup{Name: name, Spec: m.Spec, Reset: reset,
-		By: string(c.Peer.Principal)}))
+	cmd := &state.AlterGroup{Name: name, Spec: m.Spec, Reset: reset, By: string(c.Peer.Principal)}
+	encoded, fail := alterCommand(c, cmd, &next, &g.Spec)
+	if fail != nil {
+		return nil, fail
+	}
+	_, index, fail := c.Do(j, encoded)
 	if fail != nil {
 		return nil, fail
 	}

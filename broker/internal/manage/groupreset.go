@@ -15,11 +15,12 @@ import (
 // ResetGroup moves a group to another position, or returns what such a move would change.
 func ResetGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupReset) (protocol.Message, *request.Error) {
 	name := topic.Name(m.Name)
-	if m.Start == protocol.StartLatest {
-		if fail := c.After(protocol.AfterLinearizable); fail != nil {
-			return nil, fail
-		}
+
+	// This node must know the latest records, and which topics are queues.
+	if fail := c.After(protocol.AfterLinearizable); fail != nil {
+		return nil, fail.WithOutcome(protocol.OutcomeRejected)
 	}
+
 	view := c.Node.Replica.View()
 	if g, ok := view.KafkaGroup(name); ok {
 		return resetKafkaGroup(c, j, g, m)
@@ -69,6 +70,9 @@ func plannedMoves(c *session.Caller, view *state.View, spec *state.GroupSpec, m 
 	found := c.Starts(m.Start, m.Value, slices.Values(ids))
 	for _, id := range ids {
 		part, _ := view.Partition(id)
+		if fail := c.RequireOnQueue(part.Topic, topic.Name(m.Name)); fail != nil {
+			return nil, fail
+		}
 		to, fail := found.Of(part)
 		if fail != nil {
 			return nil, fail

@@ -36,7 +36,11 @@ func CreateGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupCrea
 	if fail := ensureDeadLetterTopic(c, j, m.Spec.DeadLetterTopic()); fail != nil {
 		return nil, fail
 	}
-	r, index, fail := c.Do(j, state.Encode(&cmd))
+	encoded, fail := createCommand(c, &cmd, &complete)
+	if fail != nil {
+		return nil, fail
+	}
+	r, index, fail := c.Do(j, encoded)
 	if fail != nil {
 		return nil, fail
 	}
@@ -194,6 +198,7 @@ func ListGroups(c *session.Caller, m *protocol.GroupList) (protocol.Message, *re
 		} else if one, fail := measureGroup(c, name); fail == nil { // else it was just deleted
 			info := one.(*protocol.ConsumerGroup).Info
 			info.Positions, info.Members.List, info.Members.Work = nil, nil, nil
+			info.Unattached = nil
 			answer.Groups = append(answer.Groups, info)
 		}
 	}
@@ -213,6 +218,10 @@ func PauseGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupPause
 // DeleteGroup removes a group. A Kafka group must have no members.
 func DeleteGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupDelete) (protocol.Message, *request.Error) {
 	name := topic.Name(m.Name)
+	if fail := mayRemoveGroup(c, name); fail != nil {
+		return nil, fail
+	}
+
 	cmd := state.Encode(&state.DeleteGroup{Name: name, By: string(c.Peer.Principal)})
 	if _, ok := c.Node.Replica.View().KafkaGroup(name); ok {
 		cmd = state.Encode(&state.DeleteKafkaGroup{Group: name, By: string(c.Peer.Principal)})
@@ -234,6 +243,7 @@ func groupAnswer(c *session.Caller, index uint64, created bool, name topic.Name)
 	}
 	subject := c.Subject()
 	a := &protocol.ConsumerGroup{Applied: max(index, view.Applied()), Created: created, Info: groupInfo(g)}
+	a.Info.Unattached = unattachedQueues(subject, view, name)
 	view.TopicsOf(&g.Spec, func(t *state.Topic) bool {
 		if !session.MayUse(subject, t.Name) {
 			return true

@@ -72,6 +72,7 @@ func committedTopics(subject *policy.Subject, view *state.View, g *state.KafkaGr
 func kafkaGroupAnswer(c *session.Caller, view *state.View, g *state.KafkaGroup) *protocol.ConsumerGroup {
 	subject := c.Subject()
 	a := &protocol.ConsumerGroup{Applied: view.Applied(), Info: anyGroup{kafka: g}.info(subject, view)}
+	a.Info.Unattached = unattachedQueues(subject, view, g.Name)
 	a.Info.Members = protocol.GroupMembers{Known: true, Count: uint64(len(g.Members))}
 	for p, o := range session.VisibleOffsets(subject, view, g) {
 		if len(a.Info.Positions) == state.PositionsMax {
@@ -115,6 +116,9 @@ func resetKafkaGroup(c *session.Caller, j cluster.AuthVersion, g *state.KafkaGro
 	cmd := state.CommitOffsets{Group: g.Name, By: string(c.Peer.Principal)}
 	for _, s := range starts {
 		cmd.Offsets = append(cmd.Offsets, state.CommittedOffset{Partition: s.Partition, Offset: s.Offset})
+	}
+	if fail := c.AttachKafkaGroup(j, g.Name, cmd.Offsets); fail != nil {
+		return nil, fail
 	}
 	if _, plan.Applied, fail = c.Do(j, state.Encode(&state.ResetOffsets{CommitOffsets: cmd})); fail != nil {
 		return nil, fail

@@ -27,6 +27,7 @@ func CreateTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicCrea
 	if fail != nil {
 		return nil, fail
 	}
+	reviewNow(c, name)
 	return topicAnswer(c, index, r.Created, r.Topic), nil
 }
 
@@ -94,6 +95,7 @@ func AlterTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicAlter
 	if fail != nil {
 		return nil, fail
 	}
+	reviewNow(c, name)
 	return topicAnswer(c, index, false, r.Topic), nil
 }
 
@@ -157,7 +159,10 @@ func trimOf(view *state.View, t *state.Topic, list []protocol.PurgeBelow) (trim 
 }
 
 func topicAnswer(c *session.Caller, index uint64, created bool, t *state.Topic) *protocol.Topic {
-	return &protocol.Topic{Applied: index, Created: created, Info: topicInfo(c, t)}
+	answer := &protocol.Topic{Applied: index, Created: created, Info: topicInfo(c, t)}
+	describeQueue(c, &answer.Info)
+
+	return answer
 }
 
 func topicInfo(c *session.Caller, t *state.Topic) protocol.TopicInfo {

@@ -40,6 +40,7 @@ type consumer struct {
 	runs          []protocol.Run // that push has collected for the next frame
 	full          bool           // emit accepts no more records
 	registerAfter time.Time      // earliest time of the next registration
+	attachedUnder uint64         // the version of the policy under which attach has succeeded
 
 	sending sync.Mutex // keeps the client's settlements in order
 
@@ -82,6 +83,9 @@ func (c *Caller) Consume(id uint64, m *protocol.Consume) (protocol.Message, *req
 	k := newConsumer(name, m.Window)
 	k.groupID, k.resets, k.name, k.emit = g.ID, g.Resets, group.NameOf(c.Peer.Principal, m.Member), k.push
 	k.epoch, k.buffers, k.registeredUntil = m.Epoch, m.Buffers, time.Now()
+	if fail := k.attach(c); fail != nil {
+		return nil, fail
+	}
 	if fail := k.open(c, m.Sub, k); fail != nil {
 		return nil, fail
 	}
@@ -137,6 +141,9 @@ func (k *consumer) mayReturn(fail *request.Error) bool {
 // runOnce registers the consumer if necessary, and sends leased records while the outbox has space.
 func (k *consumer) runOnce() *request.Error {
 	if fail := k.register(); fail != nil {
+		return fail
+	}
+	if fail := k.attach(k.c); fail != nil {
 		return fail
 	}
 	k.sendSettlements()

@@ -24,6 +24,10 @@ type KafkaGroup struct {
 	right   Right
 	name    topic.Name
 	version cluster.AuthVersion // under which the request was authorised
+
+	// One request waits for the leader at most once, however many offsets it has.
+	caughtUp     bool
+	catchUpError *request.Error
 }
 
 // OpenKafkaGroup checks the right of the request on a group, which need not exist. A bad name is a *topic.SyntaxError.
@@ -32,7 +36,7 @@ func OpenKafkaGroup(a *Access, text string) (*KafkaGroup, error) {
 	if err != nil {
 		return nil, err
 	}
-	g := &KafkaGroup{a.caller, a.right, name, a.caller.Node.Authority.Version()}
+	g := &KafkaGroup{caller: a.caller, right: a.right, name: name, version: a.caller.Node.Authority.Version()}
 	if err := g.allowed(); err != nil {
 		return nil, err
 	}
@@ -104,6 +108,12 @@ func (g *KafkaGroup) Join(ctx context.Context, j kafkagroup.Join) (kafkagroup.Me
 			return kafkagroup.Membership{}, fail
 		}
 	}
+
+	// A rebalance can take minutes, during which the queues must already keep their records.
+	if fail := g.attach(j.KafkaMember.Topics(j.ProtocolType)); fail != nil {
+		return kafkagroup.Membership{}, fail
+	}
+
 	j.Principal, j.Chain, j.Created = string(g.caller.Peer.Principal), g.caller.Peer.Chain(), g.auditCreation
 	j.Host, _, _ = net.SplitHostPort(g.caller.RemoteAddr)
 	return g.afterWaiting(g.caller.Node.KafkaGroups.Join(ctx, g.name, j))
@@ -113,11 +123,18 @@ func (g *KafkaGroup) Join(ctx context.Context, j kafkagroup.Join) (kafkagroup.Me
 func (g *KafkaGroup) Sync(ctx context.Context, s kafkagroup.Sync) (kafkagroup.Membership, error) {
 	s.MemberRef = g.own(s.MemberRef)
 	m, err := g.afterWaiting(g.caller.Node.KafkaGroups.Sync(ctx, g.name, s))
-	for name := range (&state.KafkaMember{Assignment: m.Assignment}).Topics(m.ProtocolType) {
+	assigned := (&state.KafkaMember{Assignment: m.Assignment}).Topics(m.ProtocolType)
+	for name := range assigned {
 		if fail := g.notDenied(name); fail != nil {
 			return kafkagroup.Membership{}, fail
 		}
 	}
+
+	// A queue may have appeared during the rebalance.
+	if fail := g.attach(assigned); fail != nil {
+		return kafkagroup.Membership{}, fail
+	}
+
 	return m, err
 }
 

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"fmt"
 	"iter"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
@@ -17,8 +18,37 @@ func (g *KafkaGroup) CommitPartitions(text string) ([]topic.PartitionID, *reques
 		if fail := g.caller.Require(Subscribing, name); fail != nil {
 			return fail
 		}
-		return g.notDenied(name)
+		if fail := g.notDenied(name); fail != nil {
+			return fail
+		}
+		return g.caller.RequireOnQueue(name, g.name)
 	})
+}
+
+// CheckOffset refuses an offset beyond the end of a queue, because it would cover jobs that do not exist yet.
+func (g *KafkaGroup) CheckOffset(id topic.PartitionID, offset topic.Offset) *request.Error {
+	replica := g.caller.Node.Replica
+	view := replica.View()
+	p, ok := view.Partition(id)
+	if !ok || offset <= p.Next || !view.TopicByIncarnation(p.Incarnation).Spec.Queue {
+		return nil
+	}
+
+	// The consumer may have read from a node that is ahead of this one.
+	if !g.caughtUp {
+		g.caughtUp = true
+		g.catchUpError = g.caller.After(protocol.AfterLinearizable)
+	}
+	if g.catchUpError != nil {
+		return g.catchUpError
+	}
+
+	if end := replica.View().NextOffset(id); offset > end {
+		return request.Rejected(protocol.CodeOutOfRange, fmt.Sprintf(
+			"partition %d of the queue %s ends at offset %d; commit only what you have read", p.Index, p.Topic, end))
+	}
+
+	return nil
 }
 
 // VisiblePartitions is CommitPartitions for a caller that only reads offsets.
@@ -48,6 +78,9 @@ func (g *KafkaGroup) Commit(ref kafkagroup.MemberRef, offsets []state.CommittedO
 	}
 	if err != nil {
 		return err
+	}
+	if fail := g.attach(g.topicsOf(offsets)); fail != nil {
+		return fail
 	}
 	r, _, fail := g.caller.doWithSameRights(g.version, state.Encode(cmd))
 	if r.Created {

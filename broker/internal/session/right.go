@@ -27,6 +27,10 @@ var (
 	ManagingGroup = Right{Verb: policy.Manage, group: true}
 	LeavingGroup  = Right{Verb: policy.Consume, Or: []policy.Verb{policy.Manage}, group: true}
 
+	// EmptyingQueue is needed for whatever lets a queue delete records. HoldingQueue lets a Kafka group keep them.
+	EmptyingQueue = Right{Verb: policy.Consume, Or: []policy.Verb{policy.Manage}}
+	HoldingQueue  = Right{Verb: policy.Subscribe, Or: []policy.Verb{policy.Consume, policy.Manage}}
+
 	Transacting           = Right{Verb: policy.Transact, group: true}
 	DescribingTransaction = Right{Verb: policy.Transact, Or: []policy.Verb{policy.Observe, policy.Admin}, group: true}
 

@@ -104,6 +104,9 @@ func (t *Transaction) Commit(g *KafkaGroup, ref kafkagroup.MemberRef, offsets []
 	if err != nil {
 		return err
 	}
+	if fail := g.attach(g.topicsOf(offsets)); fail != nil {
+		return fail
+	}
 	r, fail := t.propose(state.Encode(&state.StageOffsets{TransactionRef: t.ref, Adds: adds, Commit: *commit}))
 	switch {
 	case r.Status == state.StatusConflict:

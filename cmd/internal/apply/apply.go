@@ -96,6 +96,7 @@ func run(ctx context.Context, a *cli.App, changes []*change, dryRun bool) (err e
 			return fmt.Errorf("stopped after %d of %s; to continue, apply the files again: %w", i, count, err)
 		}
 		c.Done = true
+		a.WarnUnattached(&c.group)
 	}
 	a.Infof("%s made", count)
 	return nil

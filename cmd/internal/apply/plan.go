@@ -26,6 +26,7 @@ type change struct {
 
 	deadLetter string // the topic to which the caller must be allowed to publish
 	do         func(context.Context) error
+	group      client.GroupInfo // as do has left it, if the change is one of a group
 }
 
 func (c *change) String() string { return strings.TrimSpace(c.Action + " " + c.Kind + " " + c.Name) }
@@ -123,13 +124,15 @@ func (p *plan) compareGroup(name string, want *declared[client.GroupSpec]) {
 			p.problem(want.at, "group %s: topic %s does not exist, or you may not see it; declare it", name, t)
 		}
 	}
-	c := &change{Action: d.action, Kind: "group", Name: name, Details: d.lines, do: func(ctx context.Context) error {
+	c := &change{Action: d.action, Kind: "group", Name: name, Details: d.lines}
+	c.do = func(ctx context.Context) (err error) {
 		if exists {
-			return errorOf(p.c.Groups().Alter(ctx, name, d.spec, d.names...))
+			c.group, err = p.c.Groups().Alter(ctx, name, d.spec, d.names...)
+		} else {
+			c.group, err = p.c.Groups().Create(ctx, name, d.spec, want.from)
 		}
-		_, err := p.c.Groups().Create(ctx, name, d.spec, want.from)
 		return err
-	}}
+	}
 	if d.spec.DeadLetter != "" || len(d.spec.Topics) > 0 {
 		c.deadLetter = want.spec.DeadLetter
 	}

@@ -133,6 +133,7 @@ func everyCommand(t *testing.T, version format.ClusterVersion) *commandLog {
 	l.segments(orders, table)
 	if version >= 2 {
 		l.tiers(orders)
+		l.attachments()
 	}
 	l.do(state.Encode(&state.AdvanceTime{ToMs: firstEntryMs + dayMs/2}))
 	l.recovery()
@@ -313,6 +314,26 @@ func (l *commandLog) tiers(orders topic.PartitionID) {
 	}
 	l.do(state.Encode(&state.MarkTiers{ID: "marker", Forget: []uint64{1}, Swept: 1,
 		Add: state.TierMark{Index: at + 1, TimeMs: firstEntryMs, Key: state.TierKey{3}, Part: part}}))
+}
+
+func (l *commandLog) attachments() {
+	spec := state.GroupSpec{Topics: []string{"jobs"}}
+	l.do(state.Encode(&state.CreateGroup{Name: "early", Spec: spec, By: someone}))
+	queue := l.do(state.Encode(&state.CreateTopic{Name: "jobs", Spec: state.Spec{Queue: true}, By: someone})).Topic
+	seen := l.machine.View().Applied()
+	l.do(state.Encode(&state.ReviewQueue{Queue: "jobs", Seen: seen,
+		Groups: []state.ReviewedGroup{{Group: "early", By: someone}}}))
+
+	rights := state.QueueRights{Seen: seen, Queues: []state.QueueRight{{Queue: queue.Incarnation, Consumes: true}}}
+	l.do(state.Encode(&state.CreateAttachedGroup{Rights: rights,
+		CreateGroup: state.CreateGroup{Name: "late", Spec: spec, By: someone}}))
+	l.do(state.Encode(&state.DetachGroup{Queue: "jobs", Group: "late", By: someone}))
+	l.do(state.Encode(&state.AlterAttachedGroup{Rights: rights,
+		AlterGroup: state.AlterGroup{Name: "late", Spec: state.GroupSpec{MaxDeliver: 2}, By: someone + "2"}}))
+
+	l.do(state.Encode(&state.AttachGroup{Group: "kafka", By: someone, Rights: rights}))
+	l.do(state.Encode(&state.CommitOffsets{Group: "kafka", By: someone,
+		Offsets: []state.CommittedOffset{{Partition: queue.Partitions[0]}}}))
 }
 
 func (l *commandLog) recovery() {

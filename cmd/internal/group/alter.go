@@ -27,6 +27,7 @@ new to it.`,
 				if err != nil {
 					return err
 				}
+				a.WarnUnattached(&info)
 				return showGroup(a, &info)
 			})
 		}}

@@ -52,6 +52,7 @@ there is only one partition), -1h for records of the last hour, or a time such a
 				if !created {
 					a.Infof("group %s exists already", info.Name)
 				}
+				a.WarnUnattached(&info)
 				return showGroup(a, &info)
 			})
 		}}
@@ -95,6 +96,7 @@ func newGroupShow(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			a.WarnUnattached(&info)
 			return showMembers(a, &info)
 		})}
 	cli.LocalFlag(c, &local)

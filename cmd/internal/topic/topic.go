@@ -21,7 +21,7 @@ var usage = map[string]string{
 	"compact":       "keep only the latest record of each key",
 	"min_age":       "with --compact: a record replaces older ones only at this `age`, such as 1h",
 	"tombstone_age": "with --compact: keep tombstones at least this `time` (default 24h)",
-	"queue":         "delete the records that all groups of the topic have acknowledged",
+	"queue":         "delete the records that all attached groups have acknowledged",
 	"tiered":        "move old records to the archive's bucket, where readers still get them",
 	"local_age":     "with --tiered: move records at this `age`, such as 1h (default: when a disk is half full)",
 	"append_time":   "show Kafka clients the append time of new records, not their event time",
@@ -36,7 +36,7 @@ var usage = map[string]string{
 func NewCommand(a *cli.App) *cobra.Command {
 	return cli.CommandGroup("topic", "Create, list, show, change, purge and remove topics",
 		newTopicCreate(a), newTopicList(a), newTopicShow(a), newTopicAlter(a), newTopicPurge(a), newTopicRemove(a),
-		newTopicPeek(a))
+		newTopicPeek(a), newTopicDetach(a))
 }
 
 func newTopicCreate(a *cli.App) *cobra.Command {
@@ -156,6 +156,20 @@ func newTopicPurge(a *cli.App) *cobra.Command {
 		}}
 }
 
+func newTopicDetach(a *cli.App) *cobra.Command {
+	return &cobra.Command{Use: "detach QUEUE GROUP", Short: "Make a queue stop keeping records for a group",
+		Long: `Make a queue stop keeping records for a group. The queue then deletes what its other groups have
+acknowledged. The group is attached again when an identity with a right on the queue joins or alters it.`,
+		Args: cli.Args(cobra.ExactArgs(2)), RunE: func(cmd *cobra.Command, list []string) error {
+			queue, group := list[0], list[1]
+			question := "Let " + queue + " delete records that group " + group + " has not consumed?"
+
+			return a.WithConfirmation(cmd.Context(), question, func(ctx context.Context, c *client.Client) error {
+				return c.Topics().Detach(ctx, queue, group)
+			})
+		}}
+}
+
 func newTopicRemove(a *cli.App) *cobra.Command {
 	return &cobra.Command{Use: "rm NAME", Short: "Remove a topic and its records", Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, list []string) error {
@@ -209,6 +223,16 @@ func showTopic(a *cli.App, i *client.TopicInfo) error {
 		t.Add("tiered_bytes", cli.Bytes(i.TieredBytes))
 	}
 	t.Add("bytes_per_second", cli.Bytes(i.BytesPerSecond))
+	for _, g := range i.Attached {
+		text := fmt.Sprintf("%s (%s): %d pending, %d dead", g.Name, g.Kind, g.Pending, g.Dead)
+		if !g.Empties {
+			text += "; only holds records back"
+		}
+		t.Add("attached", text)
+	}
+	for _, reason := range i.Kept {
+		t.Add("kept", reason)
+	}
 	for _, p := range i.Offsets {
 		text := fmt.Sprintf("offsets %d to %d", p.Low, p.Next)
 		if p.Held > 0 {

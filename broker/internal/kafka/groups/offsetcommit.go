@@ -122,8 +122,14 @@ func checkOffsets(r *api.Request, g *session.KafkaGroup, q *kmsg.OffsetCommitReq
 			case len(text(p.Metadata)) > state.KafkaMetadataBytesMax:
 				answer.ErrorCode = explain(r, errMetadataSize)
 			default:
-				offsets = append(offsets, state.CommittedOffset{Partition: ids[p.Partition],
-					Offset: clampOffset(r, q.Group, ids[p.Partition], &p), Metadata: []byte(text(p.Metadata)), TTLMs: ttlMs})
+				id := ids[p.Partition]
+				offset := clampOffset(r, q.Group, id, &p)
+				if refusal := g.CheckOffset(id, offset); refusal != nil {
+					answer.ErrorCode = explain(r, refusal)
+					continue
+				}
+				offsets = append(offsets,
+					state.CommittedOffset{Partition: id, Offset: offset, Metadata: []byte(text(p.Metadata)), TTLMs: ttlMs})
 			}
 		}
 	}

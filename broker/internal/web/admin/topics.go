@@ -30,6 +30,8 @@ func topicCalls() []api.Call {
 			Right:   "manage",
 			Summary: "Delete the records of a topic, and keep the topic",
 			Example: api.Example{Path: "/v1/topics/payments/purge"}}),
+		jsonCall(detachGroup, api.Call{Name: "detachGroup", Method: "DELETE", Keeps: request.KeepsChange,
+			Path: path + "/groups/{group}", Right: "manage", Summary: "Make a queue stop keeping records for a group"}),
 		jsonCall(deleteTopic, api.Call{Name: "deleteTopic", Method: "DELETE", Keeps: request.KeepsChange, Path: path,
 			Right:   "manage",
 			Summary: "Delete a topic and its records", Example: api.Example{Path: "/v1/topics/payments"}}),
@@ -78,6 +80,10 @@ func alterTopic(r *api.Request, body settingsBody) (none protocol.TopicInfo, err
 
 func purgeTopic(r *api.Request) (protocol.TopicInfo, error) {
 	return askTopic(r, &protocol.TopicPurge{Name: r.PathValue("topic")})
+}
+
+func detachGroup(r *api.Request) (done, error) {
+	return change(r, &protocol.TopicDetach{Name: r.PathValue("topic"), Group: r.PathValue("group")})
 }
 
 func deleteTopic(r *api.Request) (done, error) {

@@ -1,0 +1,226 @@
+package manage
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// attachmentsShown is how many groups the description of a queue lists, and how many queues that of a group.
+const attachmentsShown = 250
+
+// DetachGroup makes a queue stop keeping records for a group.
+func DetachGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicDetach) (protocol.Message, *request.Error) {
+	if fail := c.After(protocol.AfterLinearizable); fail != nil {
+		return nil, fail.WithOutcome(protocol.OutcomeRejected)
+	}
+	if !c.Node.Replica.View().HasAttachments() {
+		return nil, request.Rejected(protocol.CodeUnsupported,
+			"queues count all matching groups until the upgrade is finalized; finalize it, or remove the group")
+	}
+
+	cmd := &state.DetachGroup{Queue: topic.Name(m.Name), Group: topic.Name(m.Group), By: string(c.Peer.Principal)}
+	_, index, fail := c.Do(j, state.Encode(cmd))
+	if fail != nil {
+		return nil, fail
+	}
+
+	return &protocol.OK{Applied: index}, nil
+}
+
+// reviewNow attaches the groups of a topic that has just become a queue, so that the answer can name them.
+func reviewNow(c *session.Caller, name topic.Name) {
+	index := c.Node.ReviewQueue(c.Context(), name)
+	_ = c.After(index) // The topic exists in any case, and its description says if the review is still open.
+}
+
+// createCommand encodes the creation of a group for the cluster's version. spec has the defaults filled in.
+func createCommand(c *session.Caller, cmd *state.CreateGroup, spec *state.GroupSpec) ([]byte, *request.Error) {
+	view := c.Node.Replica.View()
+	if view.HasAttachments() {
+		return state.Encode(&state.CreateAttachedGroup{CreateGroup: *cmd, Rights: c.QueueRights(view, spec)}), nil
+	}
+
+	before := &state.GroupSpec{}
+	if g, exists := view.Group(cmd.Name); exists {
+		before = &g.Spec
+	}
+
+	return state.Encode(cmd), refuseHiddenQueues(c, spec, before)
+}
+
+// alterCommand is createCommand for a change of settings.
+func alterCommand(c *session.Caller, cmd *state.AlterGroup, next, before *state.GroupSpec) ([]byte, *request.Error) {
+	view := c.Node.Replica.View()
+	if view.HasAttachments() {
+		return state.Encode(&state.AlterAttachedGroup{AlterGroup: *cmd, Rights: c.QueueRights(view, next)}), nil
+	}
+
+	return state.Encode(cmd), refuseHiddenQueues(c, next, before)
+}
+
+// refuseHiddenQueues anticipates a refusal of cluster version 1, whose text would tell a stranger the name of a queue.
+func refuseHiddenQueues(c *session.Caller, next, before *state.GroupSpec) *request.Error {
+	if len(next.Filters) == 0 {
+		return nil
+	}
+	if fail := c.After(protocol.AfterLinearizable); fail != nil {
+		return fail.WithOutcome(protocol.OutcomeRejected)
+	}
+
+	for _, queue := range c.Node.Replica.View().UnconsumedQueues(next, before) {
+		if !session.MayUse(c.Subject(), queue.Name) {
+			return request.Invalid("a group with filters cannot have these patterns; name only topics that you may use")
+		}
+	}
+
+	return nil
+}
+
+// requireOnQueues checks the caller's right on each queue that counts a group, if affects selects it.
+func requireOnQueues(c *session.Caller, group topic.Name, affects func(queue topic.Name) bool) *request.Error {
+	for _, queue := range c.Node.Replica.View().CountingQueues(group) {
+		if !affects(queue.Name) {
+			continue
+		}
+		if fail := c.RequireOnQueue(queue.Name, group); fail != nil {
+			return fail
+		}
+	}
+
+	return nil
+}
+
+// mayRemoveGroup checks the rights on the queues that would delete what only this group still needs.
+func mayRemoveGroup(c *session.Caller, name topic.Name) *request.Error {
+	if fail := c.After(protocol.AfterLinearizable); fail != nil {
+		return fail.WithOutcome(protocol.OutcomeRejected)
+	}
+
+	// Without attachments a stranger's group counts, too. Its creator must be able to take it away.
+	view := c.Node.Replica.View()
+	creator, _ := view.GroupCreator(name)
+	if !view.HasAttachments() && creator == string(c.Peer.Principal) {
+		return nil
+	}
+
+	return requireOnQueues(c, name, func(topic.Name) bool { return true })
+}
+
+// mayAlterGroup checks the rights on the queues of which a change gives up records. With another dead-letter topic,
+// the originals of the old dead letters are no longer kept. Filters need no check, because they never change.
+func mayAlterGroup(c *session.Caller, g *state.Group, next *state.GroupSpec) *request.Error {
+	leavesDeadLetters := g.Spec.DeadLetter != "" && g.Spec.DeadLetter != next.DeadLetter
+
+	return requireOnQueues(c, g.Name, func(queue topic.Name) bool {
+		leavesQueue := g.Spec.Matches(queue) && !next.Matches(queue)
+		return leavesDeadLetters || leavesQueue
+	})
+}
+
+// maySettleDead checks the rights on the queues that keep the dead records of a request. A dead letter may stand for a
+// record in any queue of the group, whatever the request claims, and a replay settles it just as a purge does.
+func maySettleDead(c *session.Caller, g *state.Group, m *protocol.DeadSettle) *request.Error {
+	view := c.Node.Replica.View()
+	purged := map[topic.Name]bool{}
+	settlesLetters := false
+
+	for _, item := range m.Items {
+		p, _ := view.Partition(topic.PartitionID(item.ID))
+		purged[p.Topic] = m.Op == protocol.DeadPurge
+		settlesLetters = settlesLetters || item.DeadLetterID != 0
+	}
+
+	return requireOnQueues(c, g.Name, func(queue topic.Name) bool { return settlesLetters || purged[queue] })
+}
+
+// unattachedQueues names the queues that a group matches without being attached, as far as the subject may know them.
+func unattachedQueues(subject *policy.Subject, view *state.View, group topic.Name) (names []string) {
+	if !view.HasAttachments() {
+		return nil
+	}
+
+	for _, queue := range view.MatchingQueues(group) {
+		if view.Attachment(queue.Name, group) == nil && session.MayUse(subject, queue.Name) {
+			names = append(names, string(queue.Name))
+		}
+	}
+
+	return names[:min(len(names), attachmentsShown)]
+}
+
+// describeQueue adds the groups of a queue to its description, and why it keeps records. Its manager sees all groups.
+func describeQueue(c *session.Caller, info *protocol.TopicInfo) {
+	view, subject := c.Node.Replica.View(), c.Subject()
+	t := view.TopicByIncarnation(topic.Incarnation(info.Incarnation))
+	if t == nil || !t.Spec.Queue {
+		return
+	}
+
+	queue := view.Queue(t)
+	groups := queue.Groups()
+	slices.SortStableFunc(groups, func(a, b protocol.AttachedGroup) int {
+		return cmp.Compare(b.Pending+b.Dead, a.Pending+a.Dead)
+	})
+
+	isManager := session.Managing.Decide(subject, t.Name).Allow
+	mayKnow := func(group string) bool {
+		return isManager || session.DescribingGroup.Decide(subject, topic.Name(group)).Allow
+	}
+
+	for _, g := range groups {
+		if a := view.Attachment(t.Name, topic.Name(g.Name)); a != nil {
+			g.By = a.By
+		}
+		if mayKnow(g.Name) && len(info.Attached) < attachmentsShown {
+			info.Attached = append(info.Attached, g)
+		}
+	}
+
+	info.Kept = whyKept(view, queue, groups, mayKnow)
+}
+
+// whyKept explains why a queue keeps records.
+func whyKept(view *state.View, queue *state.Queue, groups []protocol.AttachedGroup,
+	mayKnow func(group string) bool) (reasons []string) {
+	switch {
+	case view.AwaitsReview(queue.Name):
+		return []string{"all records, until the existing groups are attached; if this lasts, see the leader's log"}
+	case len(groups) == 0:
+		return []string{"all records, because no group is attached"}
+	case !slices.ContainsFunc(groups, func(g protocol.AttachedGroup) bool { return g.Empties }):
+		return []string{"all records, until a group without filters consumes them with the right consume"}
+	}
+
+	nameOf := func(g protocol.AttachedGroup) string {
+		if mayKnow(g.Name) {
+			return "group " + g.Name
+		}
+		return "a group that you may not see"
+	}
+
+	slowest := slices.MaxFunc(groups, func(a, b protocol.AttachedGroup) int { return cmp.Compare(a.Pending, b.Pending) })
+	if slowest.Pending > 0 {
+		reasons = append(reasons, fmt.Sprintf("%d that %s has not settled", slowest.Pending, nameOf(slowest)))
+	}
+
+	mostDead := slices.MaxFunc(groups, func(a, b protocol.AttachedGroup) int { return cmp.Compare(a.Dead, b.Dead) })
+	if mostDead.Dead > 0 {
+		reasons = append(reasons, fmt.Sprintf("%d dead in %s, until replayed or purged", mostDead.Dead, nameOf(mostDead)))
+	}
+
+	if count := queue.Unconsumed(); count > 0 {
+		reasons = append(reasons,
+			fmt.Sprintf("%d that no native group covers, and that no Kafka client with consume has committed", count))
+	}
+
+	return reasons
+}

@@ -1,0 +1,147 @@
+package session
+
+import (
+	"iter"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/group"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// rightOnQueue reports whether a subject may attach a group to a queue, and whether it may also empty the queue.
+func rightOnQueue(subject *policy.Subject, queue topic.Name, isKafka bool) (attaches, consumes bool) {
+	consumes = EmptyingQueue.Decide(subject, queue).Allow
+	holds := isKafka && HoldingQueue.Decide(subject, queue).Allow
+
+	return consumes || holds, consumes
+}
+
+// QueueRights lists the queues to which the caller may attach a native group with these settings.
+func (c *Caller) QueueRights(view *state.View, spec *state.GroupSpec) state.QueueRights {
+	return c.rightsAmong(view, view.QueuesOf(spec), false)
+}
+
+func (c *Caller) rightsAmong(view *state.View, queues []*state.Topic, isKafka bool) state.QueueRights {
+	subject := c.Subject()
+	rights := state.QueueRights{Seen: view.Applied()}
+
+	for _, queue := range queues {
+		if attaches, consumes := rightOnQueue(subject, queue.Name, isKafka); attaches {
+			rights.Queues = append(rights.Queues, state.QueueRight{Queue: queue.Incarnation, Consumes: consumes})
+		}
+	}
+
+	return rights
+}
+
+// RequireOnQueue checks that the caller may make a group give up records of a topic, as a reset or a commit does. That
+// needs a right only if the topic is a queue. The error names the queue only if the caller may know it.
+func (c *Caller) RequireOnQueue(name, groupName topic.Name) *request.Error {
+	view := c.Node.Replica.View()
+	if t, ok := view.Topic(name); !ok || !t.Spec.Queue {
+		return nil
+	}
+
+	// The commits of a subscriber delete nothing, so it may move a Kafka group unless that belongs to consumers.
+	right := EmptyingQueue
+	_, isNative := view.Group(groupName)
+	attachment := view.Attachment(name, groupName)
+	if view.HasAttachments() && !isNative && (attachment == nil || attachment.Subscribers) {
+		right = HoldingQueue
+	}
+
+	decision := right.Decide(c.Subject(), name)
+	if decision.Allow {
+		return nil
+	}
+
+	queue := "a queue"
+	if MayUse(c.Subject(), name) {
+		queue = string(name)
+	}
+
+	decision.Reason = "this could make " + queue + " delete jobs, so it needs consume or manage on that queue"
+	return c.Denied(right.Verb, queue, decision)
+}
+
+// attach attaches the consumer's group to the queues on which its identity has the right. It does so again under each
+// new policy, which may have granted more.
+func (k *consumer) attach(c *Caller) *request.Error {
+	version := c.Node.Authority.Version()
+	view := c.Node.Replica.View()
+	if k.attachedUnder == version.Policy || !view.HasAttachments() {
+		return nil
+	}
+
+	g, fail := group.Current(view, k.group, k.groupID, k.resets)
+	if fail != nil {
+		return fail
+	}
+
+	cmd := &state.AttachGroup{Group: g.Name, ID: g.ID, By: string(c.Peer.Principal), Rights: c.QueueRights(view, &g.Spec)}
+	if cmd.Changes(view) {
+		_, _, fail = c.Do(version, state.Encode(cmd))
+	}
+
+	switch {
+	case fail == nil:
+		k.attachedUnder = version.Policy
+	case fail.Code() == protocol.CodeLimit:
+		return fail
+	case k.c != nil: // A member outlasts an election, so its loop tries again.
+		time.AfterFunc(group.RetryDelay, k.Signal)
+	}
+
+	return nil
+}
+
+// attach attaches the Kafka group to those of the topics that are queues on which the caller has a right.
+func (g *KafkaGroup) attach(topics iter.Seq[topic.Name]) *request.Error {
+	c := g.caller
+	view := c.Node.Replica.View()
+
+	found := map[topic.Name]bool{}
+	for name := range topics {
+		if t, ok := view.Topic(name); ok && t.Spec.Queue {
+			found[name] = true
+		}
+	}
+	queues := view.QueuesAmong(slices.Sorted(maps.Keys(found)))
+
+	cmd := &state.AttachGroup{Group: g.name, By: string(c.Peer.Principal), Rights: c.rightsAmong(view, queues, true)}
+	if !cmd.Changes(view) {
+		return nil
+	}
+
+	r, _, fail := c.doWithSameRights(g.version, state.Encode(cmd))
+	if r.Created {
+		g.auditCreation()
+	}
+
+	return fail
+}
+
+// topicsOf yields the topic of each offset.
+func (g *KafkaGroup) topicsOf(offsets []state.CommittedOffset) iter.Seq[topic.Name] {
+	return func(yield func(topic.Name) bool) {
+		view := g.caller.Node.Replica.View()
+		for _, o := range offsets {
+			if p, ok := view.Partition(o.Partition); ok && !yield(p.Topic) {
+				return
+			}
+		}
+	}
+}
+
+// AttachKafkaGroup precedes a reset of a Kafka group, so that the caller's rights count as they do in a commit.
+func (c *Caller) AttachKafkaGroup(j cluster.AuthVersion, name topic.Name, to []state.CommittedOffset) *request.Error {
+	g := &KafkaGroup{caller: c, name: name, version: j}
+	return g.attach(g.topicsOf(to))
+}

@@ -1,0 +1,250 @@
+package state
+
+import (
+	"iter"
+	"slices"
+	"strings"
+
+	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// From cluster version 2 on, a queue counts only the groups that are attached to it (docs/decisions/0890).
+//
+// The state machine knows no policy. So the node that proposes a command lists the queues on which its caller has a
+// right, as of the index that this node has seen. For the groups that exist before a queue does, a review decides:
+//
+//	a topic becomes a queue --> unreviewed: deletes nothing --ReviewQueue--> reviewed
+//	                                 ^                                          |
+//	                                 +-- a group's command had not seen it -----+
+
+// attachmentsSince is the first cluster version with attachments.
+const attachmentsSince format.ClusterVersion = 2
+
+// GroupUsersMax is how many identities a group or an attachment remembers. The oldest one makes room for a new one.
+const GroupUsersMax = 1_000
+
+// Attachment says that a queue keeps its records for a group. It never changes.
+type Attachment struct {
+	Queue, Group topic.Name
+	By           string // who had the right; "" if the group counted before the upgrade was finalized
+
+	// Subscribers says that identities with only subscribe may commit in this Kafka group. Otherwise they could make the
+	// group skip the jobs of those who may consume.
+	Subscribers bool
+
+	consumers []Holder // The commits of these identities let the queue delete records.
+}
+
+// HasConsumer reports whether the Kafka commits of an identity let the queue delete records.
+func (a *Attachment) HasConsumer(principal string) bool {
+	return slices.Contains(a.consumers, HolderOf(principal))
+}
+
+func (a *Attachment) bytes() int {
+	if a == nil {
+		return 0
+	}
+
+	// Each name is also in two keys.
+	const structs = 200
+	return structs + 3*(len(a.Queue)+len(a.Group)) + len(a.By) + len(a.consumers)*len(Holder{})
+}
+
+// queueReview says whether the groups from before a queue are attached to it. It never changes.
+type queueReview struct {
+	queue topic.Name
+	since uint64 // the index at which the topic became a queue
+	due   uint64 // a review must have seen this index; 0 if it is reviewed
+}
+
+// groupHistory is what a review needs to know about the past of a group. It never changes.
+type groupHistory struct {
+	group  topic.Name
+	users  []string     // who has joined or altered it, besides its creator; the oldest first
+	topics []topic.Name // to which the last members of an empty Kafka group had subscribed
+}
+
+func (h *groupHistory) bytes() (n int) {
+	const perItem = 64
+	for _, user := range h.users {
+		n += perItem + len(user)
+	}
+	for _, name := range h.topics {
+		n += perItem + len(name)
+	}
+
+	return n
+}
+
+// attachments is the part of a View that says which groups count for which queue.
+type attachments struct {
+	reviews   btree[topic.Name, *queueReview] // one for each queue
+	histories btree[topic.Name, *groupHistory]
+	byQueue   btree[string, *Attachment] // by namePair(queue, group)
+	byGroup   btree[string, *Attachment] // by namePair(group, queue)
+}
+
+func (s *attachments) freeze() {
+	s.reviews.freeze()
+	s.histories.freeze()
+	s.byQueue.freeze()
+	s.byGroup.freeze()
+}
+
+// namePair is a key that keeps the pairs with the same first name together. A name has at most 255 bytes.
+func namePair(first, second topic.Name) string {
+	return string([]byte{byte(len(first))}) + string(first) + string(second)
+}
+
+// withFirstName returns the attachments whose key is a namePair with that first name.
+func withFirstName(tree *btree[string, *Attachment], first topic.Name) (list []*Attachment) {
+	prefix := namePair(first, "")
+	for key, a := range tree.entries(prefix) {
+		if !strings.HasPrefix(key, prefix) {
+			break
+		}
+		list = append(list, a)
+	}
+
+	return list
+}
+
+func (s *attachments) ofQueue(name topic.Name) []*Attachment { return withFirstName(&s.byQueue, name) }
+func (s *attachments) ofGroup(name topic.Name) []*Attachment { return withFirstName(&s.byGroup, name) }
+
+func (s *attachments) put(a *Attachment) {
+	s.byQueue.set(namePair(a.Queue, a.Group), a)
+	s.byGroup.set(namePair(a.Group, a.Queue), a)
+}
+
+// history returns an empty one if the group has none.
+func (s *attachments) history(group topic.Name) *groupHistory {
+	if h, ok := s.histories.get(group); ok {
+		return h
+	}
+
+	return &groupHistory{group: group}
+}
+
+// HasAttachments reports whether queues count only attached groups. Before that, they count all that match.
+func (v *View) HasAttachments() bool { return v.clusterVersion >= attachmentsSince }
+
+// Attachment returns the attachment of a group to a queue, or nil.
+func (v *View) Attachment(queue, group topic.Name) *Attachment {
+	a, _ := v.attachments.byQueue.get(namePair(queue, group))
+	return a
+}
+
+// AwaitsReview reports whether a queue deletes nothing until a ReviewQueue is applied.
+func (v *View) AwaitsReview(queue topic.Name) bool {
+	review, ok := v.attachments.reviews.get(queue)
+	return ok && review.due != 0
+}
+
+// UnreviewedQueues yields the queues that await a review.
+func (v *View) UnreviewedQueues() iter.Seq[topic.Name] {
+	return func(yield func(topic.Name) bool) {
+		for review := range v.attachments.reviews.all() {
+			if review.due != 0 && !yield(review.queue) {
+				return
+			}
+		}
+	}
+}
+
+// GroupCreator returns who has created a group of either kind. ok is false if there is no such group.
+func (v *View) GroupCreator(name topic.Name) (principal string, ok bool) {
+	if g, ok := v.Group(name); ok {
+		return g.CreatedBy, true
+	}
+	if g, ok := v.KafkaGroup(name); ok {
+		return g.CreatedBy, true
+	}
+
+	return "", false
+}
+
+// GroupUsers returns the identities that have created, altered or joined a group of either kind.
+func (v *View) GroupUsers(name topic.Name) []string {
+	creator, ok := v.GroupCreator(name)
+	if !ok {
+		return nil
+	}
+
+	return append([]string{creator}, v.attachments.history(name).users...)
+}
+
+// QueuesOf returns the queues that a group with these settings consumes, or that get its dead letters.
+func (v *View) QueuesOf(s *GroupSpec) (queues []*Topic) {
+	if v.HasAttachments() && v.attachments.reviews.len == 0 {
+		return nil
+	}
+
+	v.TopicsOf(s, func(t *Topic) bool {
+		if t.Spec.Queue {
+			queues = append(queues, t)
+		}
+		return true
+	})
+
+	return append(queues, v.QueuesAmong([]topic.Name{s.DeadLetterTopic()})...)
+}
+
+// QueuesAmong returns those of the named topics that exist and are queues.
+func (v *View) QueuesAmong(names []topic.Name) (queues []*Topic) {
+	for _, name := range names {
+		if t, ok := v.Topic(name); ok && t.Spec.Queue {
+			queues = append(queues, t)
+		}
+	}
+
+	return queues
+}
+
+// MatchingQueues returns the queues that a group of either kind uses, whether it is attached to them or not.
+func (v *View) MatchingQueues(group topic.Name) []*Topic {
+	if g, ok := v.Group(group); ok {
+		return v.QueuesOf(&g.Spec)
+	}
+	if g, ok := v.KafkaGroup(group); ok {
+		return v.QueuesAmong(v.kafkaTopics(g))
+	}
+
+	return nil
+}
+
+// MatchingGroups returns the groups of both kinds that use a topic, whether they are attached to it or not.
+func (v *View) MatchingGroups(name topic.Name) (groups []topic.Name) {
+	for g := range v.Groups("") {
+		if UsesTopic(&g.Spec, name) {
+			groups = append(groups, g.Name)
+		}
+	}
+	for g := range v.KafkaGroups("") {
+		if slices.Contains(v.kafkaTopics(g), name) {
+			groups = append(groups, g.Name)
+		}
+	}
+
+	return groups
+}
+
+// UsesTopic reports whether a group with these settings consumes a topic, or puts its dead letters there.
+func UsesTopic(s *GroupSpec, name topic.Name) bool {
+	return s.Matches(name) || s.DeadLetterTopic() == name
+}
+
+// CountingQueues returns the queues that keep records for a group of either kind.
+func (v *View) CountingQueues(group topic.Name) []*Topic {
+	if !v.HasAttachments() {
+		return v.MatchingQueues(group)
+	}
+
+	var names []topic.Name
+	for _, a := range v.attachments.ofGroup(group) {
+		names = append(names, a.Queue)
+	}
+
+	return v.QueuesAmong(names)
+}

@@ -1,0 +1,356 @@
+package state
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// attacher changes the attachments of a machine. Their memory counts for the creator of each group.
+type attacher struct{ m *Machine }
+
+// attachPlan is what a command will attach if the limits allow it.
+type attachPlan struct {
+	group   topic.Name
+	spec    *GroupSpec // nil for a Kafka group
+	by      string
+	seen    uint64
+	changed []*Attachment
+	bytes   int // by which the state grows
+}
+
+// planAttach works out the attachments that an identity's rights add or change. spec is nil for a Kafka group.
+func (v *View) planAttach(group topic.Name, spec *GroupSpec, by string, rights *QueueRights) *attachPlan {
+	plan := &attachPlan{group: group, spec: spec, by: by, seen: rights.Seen}
+	isKafka := spec == nil
+
+	for _, right := range rights.Queues {
+		queue := v.TopicByIncarnation(right.Queue)
+		if queue == nil || !queue.Spec.Queue {
+			continue
+		}
+		if !isKafka && !UsesTopic(spec, queue.Name) {
+			continue
+		}
+
+		next := Attachment{Queue: queue.Name, Group: group, By: by, Subscribers: !right.Consumes}
+		old := v.Attachment(queue.Name, group)
+		if old != nil {
+			next = *old
+		}
+
+		switch rightChanged := isKafka && next.HasConsumer(by) != right.Consumes; {
+		case rightChanged && right.Consumes:
+			next.consumers = withNewest(next.consumers, HolderOf(by))
+		case rightChanged:
+			at := slices.Index(next.consumers, HolderOf(by))
+			next.consumers = slices.Concat(next.consumers[:at], next.consumers[at+1:])
+		case old != nil:
+			continue
+		}
+
+		plan.changed = append(plan.changed, &next)
+		plan.bytes += next.bytes() - old.bytes()
+	}
+
+	return plan
+}
+
+// withNewest returns a copy of a list with one more item, and at most GroupUsersMax.
+func withNewest[T any](list []T, item T) []T {
+	dropped := max(len(list)+1-GroupUsersMax, 0)
+	return slices.Concat(list[dropped:], []T{item})
+}
+
+// Changes reports whether the command would change this state. Most joins and commits need no command.
+func (c *AttachGroup) Changes(v *View) bool {
+	if !v.HasAttachments() {
+		return false
+	}
+
+	if c.ID == 0 { // A Kafka group learns its users from its generations and commits.
+		return len(v.planAttach(c.Group, nil, c.By, &c.Rights).changed) > 0
+	}
+
+	g, ok := v.Group(c.Group)
+	if !ok {
+		return false
+	}
+
+	isNewUser := !slices.Contains(v.GroupUsers(c.Group), c.By)
+	return isNewUser || len(v.planAttach(c.Group, &g.Spec, c.By, &c.Rights).changed) > 0
+}
+
+// apply carries out a plan for which there is room. Its group must exist by now.
+func (t attacher) apply(plan *attachPlan) {
+	view := &t.m.next
+	if !view.HasAttachments() {
+		return
+	}
+
+	for _, a := range plan.changed {
+		t.put(a)
+	}
+	t.rememberUser(plan.group, plan.by)
+
+	if plan.spec == nil {
+		return
+	}
+
+	// A queue that the proposer has not seen may have been reviewed without this group or this user.
+	for _, queue := range view.QueuesOf(plan.spec) {
+		review, _ := view.attachments.reviews.get(queue.Name)
+		if review.since > plan.seen {
+			view.attachments.reviews.set(queue.Name, &queueReview{queue.Name, review.since, view.applied})
+		}
+	}
+
+	for _, a := range view.attachments.ofGroup(plan.group) {
+		if !UsesTopic(plan.spec, a.Queue) {
+			t.remove(a)
+		}
+	}
+}
+
+// applyIfRoom checks the limits for an existing native group, and carries out a plan.
+func (t attacher) applyIfRoom(g *Group, by string, rights *QueueRights) Result {
+	plan := t.m.next.planAttach(g.Name, &g.Spec, by, rights)
+
+	r, ok := t.m.groupBytesRoom(g.CreatedBy, plan.bytes)
+	if ok && !t.m.trial {
+		t.apply(plan)
+	}
+
+	return r
+}
+
+func (t attacher) charge(group topic.Name, bytes int) {
+	creator, _ := t.m.next.GroupCreator(group)
+	t.m.usage.groupBytes.add(creator, bytes)
+}
+
+func (t attacher) room(group topic.Name, bytes int) (Result, bool) {
+	creator, _ := t.m.next.GroupCreator(group)
+	return t.m.groupBytesRoom(creator, bytes)
+}
+
+func (t attacher) put(a *Attachment) {
+	old := t.m.next.Attachment(a.Queue, a.Group)
+	t.charge(a.Group, a.bytes()-old.bytes())
+	t.m.next.attachments.put(a)
+
+	if old == nil {
+		t.dropOffsetsBeyondTheEnd(a)
+	}
+}
+
+// dropOffsetsBeyondTheEnd removes the commits of a Kafka group that cover records which do not exist yet. A queue
+// refuses such commits, but these are from before it was one, or from 0.1.0.
+func (t attacher) dropOffsetsBeyondTheEnd(a *Attachment) {
+	g, ok := t.m.next.KafkaGroup(a.Group)
+	if !ok {
+		return
+	}
+
+	var beyond []*CommittedOffset
+	queue, _ := t.m.next.Topic(a.Queue)
+	for _, id := range queue.Partitions {
+		if o, ok := g.Offset(id); ok && o.Offset > t.m.parts[id].next {
+			beyond = append(beyond, o)
+		}
+	}
+
+	t.m.setKafkaGroup(g.without(beyond))
+}
+
+func (t attacher) remove(a *Attachment) {
+	t.charge(a.Group, -a.bytes())
+	t.m.next.attachments.byQueue.delete(namePair(a.Queue, a.Group))
+	t.m.next.attachments.byGroup.delete(namePair(a.Group, a.Queue))
+}
+
+// setHistory stores a history if there is room. It refuses nothing, because a group at its limit needs new members to
+// get below it again.
+func (t attacher) setHistory(h *groupHistory) {
+	state := &t.m.next.attachments
+	growth := h.bytes() - state.history(h.group).bytes()
+	if _, ok := t.room(h.group, growth); !ok {
+		return
+	}
+
+	t.charge(h.group, growth)
+	if h.bytes() == 0 {
+		state.histories.delete(h.group)
+	} else {
+		state.histories.set(h.group, h)
+	}
+}
+
+// rememberUser notes that an identity has used a group.
+func (t attacher) rememberUser(group topic.Name, principal string) {
+	view := &t.m.next
+	if !view.HasAttachments() || t.m.trial {
+		return
+	}
+
+	creator, _ := view.GroupCreator(group)
+	old := view.attachments.history(group)
+	if principal != creator && !slices.Contains(old.users, principal) {
+		t.setHistory(&groupHistory{group, withNewest(old.users, principal), old.topics})
+	}
+}
+
+// rememberMembers notes the members of a Kafka group. If the last ones have just left, it keeps their topics, because
+// a queue may appear while they restart.
+func (t attacher) rememberMembers(g *KafkaGroup, before *KafkaGeneration) {
+	if !t.m.next.HasAttachments() || t.m.trial {
+		return
+	}
+
+	for i := range g.Members {
+		t.rememberUser(g.Name, g.Members[i].Principal)
+	}
+
+	history := *t.m.next.attachments.history(g.Name)
+	if len(g.Members) > 0 {
+		history.topics = nil
+	} else if len(before.Members) > 0 {
+		topics := before.topics()
+		history.topics = slices.Clone(topics[:min(len(topics), PositionsMax)])
+	}
+	t.setHistory(&history)
+}
+
+// forgetGroup is called before a group of either kind is removed.
+func (t attacher) forgetGroup(name topic.Name) {
+	for _, a := range t.m.next.attachments.ofGroup(name) {
+		t.remove(a)
+	}
+	t.setHistory(&groupHistory{group: name})
+}
+
+// followTopic is called whenever a topic is created, altered or removed.
+func (t attacher) followTopic(name topic.Name, isQueue bool) {
+	view := &t.m.next
+	_, wasQueue := view.attachments.reviews.get(name)
+	if !view.HasAttachments() || t.m.trial || isQueue == wasQueue {
+		return
+	}
+
+	if isQueue {
+		view.attachments.reviews.set(name, &queueReview{queue: name, since: view.applied, due: view.applied})
+		return
+	}
+
+	view.attachments.reviews.delete(name)
+	for _, a := range view.attachments.ofQueue(name) {
+		t.remove(a)
+	}
+}
+
+// attachAllThatCount is called once, when the cluster gets attachments. No limit applies, because a group that was left
+// out would lose its records.
+func (t attacher) attachAllThatCount() {
+	view := &t.m.next
+
+	for _, q := range view.queuesWithMatchingGroups() {
+		view.attachments.reviews.set(q.Name, &queueReview{queue: q.Name, since: view.applied})
+		for _, g := range q.groups {
+			t.put(&Attachment{Queue: q.Name, Group: g.Name})
+		}
+		for _, g := range q.kafka {
+			t.put(&Attachment{Queue: q.Name, Group: g.Name, Subscribers: true})
+		}
+	}
+
+	for g := range view.KafkaGroups("") {
+		t.rememberMembers(g, &g.KafkaGeneration)
+	}
+}
+
+// commitConsumes reports whether a commit of an identity in a partition lets a queue delete records.
+func (t attacher) commitConsumes(group topic.Name, by string, id topic.PartitionID) bool {
+	part := t.m.parts[id]
+	if part == nil {
+		return false
+	}
+
+	a := t.m.next.Attachment(part.name, group)
+	return a != nil && a.HasConsumer(by)
+}
+
+func (m *Machine) onAttachGroup(c *AttachGroup, _ *Effects) Result {
+	if c.ID != 0 {
+		g, r, ok := m.groupByID(c.Group, c.ID)
+		if !ok {
+			return r
+		}
+		return attacher{m}.applyIfRoom(g, c.By, &c.Rights)
+	}
+
+	g, r := m.editKafkaGroup(c.Group, c.By)
+	if g == nil {
+		return r
+	}
+
+	plan := m.next.planAttach(c.Group, nil, c.By, &c.Rights)
+	if r, ok := m.groupBytesRoom(g.CreatedBy, plan.bytes); !ok || m.trial {
+		return r
+	}
+
+	r = m.setKafkaGroup(g)
+	attacher{m}.apply(plan)
+
+	return r
+}
+
+func (m *Machine) onDetachGroup(c *DetachGroup, _ *Effects) Result {
+	a := m.next.Attachment(c.Queue, c.Group)
+	if a == nil {
+		return Result{Status: StatusNotFound, Text: fmt.Sprintf(
+			"group %q is not attached to %s; to list its groups, run: waxwing topic show %[2]s", c.Group, c.Queue)}
+	}
+
+	if !m.trial {
+		attacher{m}.remove(a)
+	}
+
+	return Result{}
+}
+
+// onReviewQueue stops at the first group without room. The queue then goes on keeping all its records.
+func (m *Machine) onReviewQueue(c *ReviewQueue, _ *Effects) Result {
+	review, ok := m.next.attachments.reviews.get(c.Queue)
+	if !ok || review.due == 0 || c.Seen < review.due {
+		return Result{}
+	}
+
+	for _, g := range c.Groups {
+		if !m.next.awaitsAttachment(c.Queue, &g) {
+			continue
+		}
+
+		a := &Attachment{Queue: c.Queue, Group: g.Group, By: g.By, Subscribers: g.Subscribers}
+		r, ok := attacher{m}.room(g.Group, a.bytes())
+		if !ok || m.trial {
+			return r
+		}
+		attacher{m}.put(a)
+	}
+
+	if !c.More {
+		m.next.attachments.reviews.set(c.Queue, &queueReview{queue: c.Queue, since: review.since})
+	}
+
+	return Result{}
+}
+
+// awaitsAttachment is false if the group was attached, altered or replaced since the review looked at it.
+func (v *View) awaitsAttachment(queue topic.Name, reviewed *ReviewedGroup) bool {
+	if g, ok := v.Group(reviewed.Group); ok && !UsesTopic(&g.Spec, queue) {
+		return false
+	}
+
+	return v.Attachment(queue, reviewed.Group) == nil && slices.Contains(v.GroupUsers(reviewed.Group), reviewed.By)
+}

@@ -1,0 +1,95 @@
+package state
+
+import (
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+func (r *queueReview) item(f *codec.Fields) {
+	codec.Str(f, &r.queue, topic.MaxBytes)
+	f.Uints(&r.since, &r.due)
+}
+
+func (a *Attachment) item(f *codec.Fields) {
+	codec.Str(f, &a.Queue, topic.MaxBytes)
+	codec.Str(f, &a.Group, topic.MaxBytes)
+	codec.Str(f, &a.By, principalBytesMax)
+	f.Bool(&a.Subscribers)
+	codec.List(f, &a.consumers, GroupUsersMax, func(f *codec.Fields, h *Holder) { f.Fixed(h[:]) })
+}
+
+func (h *groupHistory) item(f *codec.Fields) {
+	codec.Str(f, &h.group, topic.MaxBytes)
+	codec.List(f, &h.users, GroupUsersMax, func(f *codec.Fields, user *string) { codec.Str(f, user, principalBytesMax) })
+	codec.List(f, &h.topics, PositionsMax, func(f *codec.Fields, name *topic.Name) { codec.Str(f, name, topic.MaxBytes) })
+}
+
+func (c *Checkpoint) attachments(w *chunkWriter) {
+	s := &c.view.attachments
+	addAll(w, chunkQueues, s.reviews.all(), func(r *queueReview) itemFields { return r.item })
+	addAll(w, chunkAttachments, s.byQueue.all(), func(a *Attachment) itemFields { return a.item })
+	addAll(w, chunkHistories, s.histories.all(), func(h *groupHistory) itemFields { return h.item })
+}
+
+func (r *restorer) queueReview(c *codec.Cursor) error {
+	review := new(queueReview)
+	if !read(c, review.item) {
+		return nil
+	}
+
+	view := &r.m.next
+	t, exists := view.Topic(review.queue)
+	inOrder := view.attachments.reviews.append(review.queue, review)
+	if !exists || !t.Spec.Queue || !inOrder {
+		return checkpointError("%q is no queue, or is out of order", review.queue)
+	}
+
+	return nil
+}
+
+func (r *restorer) attachment(c *codec.Cursor) error {
+	a := new(Attachment)
+	if !read(c, a.item) {
+		return nil
+	}
+
+	view := &r.m.next
+	_, hasQueue := view.attachments.reviews.get(a.Queue)
+	_, hasGroup := view.GroupCreator(a.Group)
+	if !hasQueue || !hasGroup || view.Attachment(a.Queue, a.Group) != nil {
+		return checkpointError("group %q is attached to %q twice, or one of them does not exist", a.Group, a.Queue)
+	}
+
+	view.attachments.put(a)
+	return nil
+}
+
+func (r *restorer) groupHistory(c *codec.Cursor) error {
+	h := new(groupHistory)
+	if !read(c, h.item) {
+		return nil
+	}
+
+	view := &r.m.next
+	_, exists := view.GroupCreator(h.group)
+	inOrder := view.attachments.histories.append(h.group, h)
+	if !exists || !inOrder {
+		return checkpointError("the history of group %q has no group, or is out of order", h.group)
+	}
+
+	return nil
+}
+
+// checkQueues fails if a queue has no item, because nothing would say for which groups it keeps its records.
+func (r *restorer) checkQueues() (err error) {
+	view := &r.m.next
+	view.Topics("", func(t *Topic) bool {
+		_, listed := view.attachments.reviews.get(t.Name)
+		if t.Spec.Queue && listed != view.HasAttachments() {
+			err = checkpointError("the list of queues does not fit the queue %q", t.Name)
+		}
+		return err == nil
+	})
+
+	return err
+}
