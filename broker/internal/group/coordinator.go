@@ -315,10 +315,17 @@ func (l *coordinator) runOnce(watch *partitionWatch, ahead *lookahead) (again ti
 	case g.Paused:
 		l.reportIdleLocked()
 	default:
+		l.table.Sweep(now, l.source(view))
+		unblocked := l.table.Unblocked()
 		l.leaseLocked(now, view)
-		if blind, look = l.unmarkedLocked(now, view, ahead); !look && !ahead.expects() {
+		blind, look = l.unmarkedLocked(now, view, ahead)
+
+		if l.table.Unblocked() != unblocked {
+			l.signal()
+		} else if !look && !ahead.expects() {
 			l.reportIdleLocked()
 		}
+		again = earlier(again, l.table.NextSweep())
 	}
 	again = earlier(earlier(again, l.recallAt), earlier(l.table.NextExpiry(), l.table.Due(now)))
 	again = earlier(again, l.idleLocked(now))

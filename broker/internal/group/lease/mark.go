@@ -1,7 +1,6 @@
 package lease
 
 import (
-	"container/heap"
 	"hash/maphash"
 	"slices"
 
@@ -51,6 +50,7 @@ func (t *Table) Unmarked(src Source, may func(topic.PartitionID) bool) (Record, 
 			r.Offset = p.again[0]
 		}
 		if r.Offset >= end { // retention was faster
+			t.unblocked++
 			p.moveTo(&t.ready)
 			continue
 		}
@@ -91,7 +91,7 @@ func (t *Table) Learn(r Record, marks []Marked) {
 		at := p.again[0]
 		p.again = p.again[1:]
 		if mark := marks[at-r.Offset].Mark; mark != Skipped && !t.enqueue(p, at, mark) {
-			heap.Push(&t.next, retry{Record{p.id, at}, t.now, mark})
+			t.unblock(Record{p.id, at}, mark)
 		}
 	}
 	if seen := p.next - r.Offset; len(p.marks) == 0 && seen >= 0 && seen < topic.Offset(len(marks)) {

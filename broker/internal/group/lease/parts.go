@@ -86,7 +86,8 @@ func (t *Table) forget(gone map[topic.PartitionID]*part) {
 
 // Wake says that a partition may have new records, or records to replay. Take looks only at such partitions.
 func (t *Table) Wake(id topic.PartitionID) {
-	if p := t.parts[id]; p != nil && p.in == nil {
+	// A partition with full queues takes no new records, but it does take replays.
+	if p := t.parts[id]; p != nil && (p.in == nil || p.in == &t.full) {
 		p.moveTo(&t.ready)
 	}
 }
@@ -112,7 +113,7 @@ func (t *Table) reach(p *part, c *state.Cursor) {
 		case t.marked:
 			p.again = append(p.again, at)
 		default:
-			heap.Push(&t.next, retry{Record{p.id, at}, t.now, Free})
+			t.unblock(Record{p.id, at}, Free)
 		}
 	}
 }

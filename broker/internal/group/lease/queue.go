@@ -45,7 +45,7 @@ func (t *Table) settled(r Record, mark Mark) {
 		return
 	}
 	t.queues[mark] = q[1:]
-	heap.Push(&t.next, retry{q[1], t.now, mark})
+	t.unblock(q[1], mark)
 	if p := t.parts[q[1].Partition]; p != nil {
 		t.dequeued(p)
 	}

@@ -82,6 +82,8 @@ type Table struct {
 	uncounted map[Record]uint64 // the last delivery of each suspect that waits, if that did not count
 	retryLead time.Duration     // see retryLeadMax
 	hiddenDue time.Time         // when Take can lease a record that is not first in its line
+	unblocked uint64            // see Unblocked
+	sweepAt   time.Time         // see Sweep
 
 	// By key: its checked records that may still be unsettled, in order. The first is leased or waiting; the others
 	// follow one by one.

@@ -155,6 +155,7 @@ func (k *taking) nextDue(from *waiting) (_ retry, attempt uint64, ok bool) {
 			}
 		case due.After(k.now): // postponed again since
 			later = append(later, retry{w.Record, due, w.mark})
+			k.lookAgain(due)
 		case !k.May(w.Partition):
 			later = append(later, w)
 		default:
