@@ -7,8 +7,8 @@
 // the settlement, and then calls Done, Return or Undo. Until then, no other member gets the record, and its lease does
 // not expire.
 //
-// If a member falls silent while it holds several records, nobody knows which one is at fault. They become suspects:
-// each is leased to a member that holds nothing else.
+// If a member falls silent or leaves while it holds several records, nobody knows which one is at fault. They become
+// suspects: each is leased to a member that holds nothing else.
 //
 // A marked table (NewMarked) only leases records whose key or headers were checked before (Learn). The mark of a record
 // is its key, or says that no member gets it. Records with the same key are leased one after the other: later ones wait

@@ -18,19 +18,36 @@ func (t *Table) Expire(now time.Time) []Ended {
 	if t.ends.IsZero() || t.ends.After(now) {
 		return nil
 	}
-	list := t.end(now, func(h *held) bool { return !h.until.After(now) }, func(h *held) bool { return t.blame(h, false) })
+
+	silent := map[*holder]bool{}
+	list := t.end(now, func(h *held) bool { return !h.until.After(now) }, func(h *held) bool {
+		silent[h.holder] = true
+		return t.blame(h, false)
+	})
+
 	t.ends = time.Time{}
 	for _, h := range t.held.All() {
 		if !h.settling {
 			t.endAt(h.until)
+
+			// The leases of a stuck member expire one by one. The last one must not look like its only record.
+			h.inDoubt = h.inDoubt || silent[h.holder]
 		}
 	}
 	return list
 }
 
-// Leave marks and returns the records that are leased to a member, in order. All of them count.
+// Leave marks and returns the records that are leased to a member, in order. A program that fails often still leaves
+// in good order, so any of them may be the cause, as after a crash.
 func (t *Table) Leave(now time.Time, m Member) []Ended {
-	return t.end(now, func(h *held) bool { return h.holder.name == m }, func(*held) bool { return true })
+	return t.end(now, func(h *held) bool { return h.holder.name == m }, func(h *held) bool {
+		// Delivering records alone is slow. If none can die, that is worth it only when they are left behind again.
+		harmless := t.MaxDeliver == 0 && h.attempt == 1
+		if !h.suspect && (harmless || h.isOnly()) {
+			return true
+		}
+		return t.blame(h, true)
+	})
 }
 
 // Crash is Leave for a member that has gone without a word.
@@ -38,10 +55,13 @@ func (t *Table) Crash(now time.Time, m Member) []Ended {
 	return t.end(now, func(h *held) bool { return h.holder.name == m }, func(h *held) bool { return t.blame(h, true) })
 }
 
-// blame decides whether a delivery counts that has ended in silence, and whether the record is a suspect from now on. A
+// isOnly reports whether the member cannot have been working on another record.
+func (h *held) isOnly() bool { return h.holder.active == 1 && !h.inDoubt }
+
+// blame decides whether a delivery counts that has ended unsettled, and whether the record is a suspect from now on. A
 // record dies only if it is known to be the one that its member was working on.
 func (t *Table) blame(h *held, crashed bool) (counts bool) {
-	only := h.holder.active == 1
+	only := h.isOnly()
 	switch last := t.MaxDeliver > 0 && h.attempt >= t.MaxDeliver; {
 	case h.alone || h.started && only:
 		h.suspect = crashed

@@ -42,6 +42,7 @@ type held struct {
 	started      bool // the member's program is known to have it
 	alone        bool // it was the only record that the member got
 	suspect      bool // it must be delivered alone
+	inDoubt      bool // another lease of its member has expired, and it was not extended since
 }
 
 // holder is a member that has leases.
@@ -340,6 +341,7 @@ func (t *Table) Extend(now time.Time, m Member, r Record, attempt uint64) bool {
 		return false
 	}
 	h.until, h.started = now.Add(t.ackWait), true
+	h.inDoubt = false
 	return true
 }
 
