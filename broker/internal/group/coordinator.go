@@ -134,9 +134,15 @@ func (l *coordinator) join(m *member, records []protocol.HeldRecord) *request.Er
 		if !g.Spec.Matches(p.Topic) || !subject.Decide(policy.Consume, p.Topic).Allow || at >= view.Stable(id) {
 			continue
 		}
+
+		r := lease.Record{Partition: id, Offset: at}
+		if !l.table.WasLeased(m.Name, r, h.Attempt) && !l.mayInherit(now, g, r, h.Attempt) {
+			continue
+		}
+
 		// Any other delivery is over or never happened.
 		if c, ok := view.Cursor(l.id, id); ok && !c.Settled(at) && h.Attempt == c.Attempt(at).Count+1 {
-			l.table.Register(now, m.Name, lease.Record{Partition: id, Offset: at}, h.Attempt, !m.Buffers)
+			l.table.Register(now, m.Name, r, h.Attempt, !m.Buffers)
 		}
 	}
 	claimed := l.table.RecordBytes() - before // counted now, since more members may come before the loop runs

@@ -56,7 +56,8 @@ type Coordinators struct {
 	linkNeeded atomic.Bool                // a member wants to register with another node
 	link       atomic.Pointer[leaderLink] // nil = none is open
 
-	lagScans lagScans
+	lagScans  lagScans
+	termStart atomic.Pointer[termStart] // nil = no lease of an earlier leader can be claimed
 
 	mu      sync.Mutex
 	closed  bool                           // Guarded by mu.
@@ -139,6 +140,9 @@ func (c *Coordinators) followTerm(l leader.Info) {
 	if term != c.term && !c.closed {
 		c.endAllLocked(errNotCoordinator)
 		c.term, c.since, c.sinceMs = term, time.Now(), c.options.Replica.LogTimeMs()
+		if term != 0 {
+			c.acceptClaims()
+		}
 	}
 }
 

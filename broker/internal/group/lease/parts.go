@@ -80,7 +80,7 @@ func (t *Table) forget(gone map[topic.PartitionID]*part) {
 		*w = slices.DeleteFunc(*w, func(w retry) bool { return gone[w.Partition] != nil })
 		heap.Init(w)
 	}
-	maps.DeleteFunc(t.uncounted, func(r Record, _ uint64) bool { return gone[r.Partition] != nil })
+	maps.DeleteFunc(t.former, func(r Record, _ delivery) bool { return gone[r.Partition] != nil })
 	maps.DeleteFunc(t.queues, func(_ Mark, q []Record) bool { return gone[q[0].Partition] != nil })
 }
 

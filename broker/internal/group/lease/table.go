@@ -45,6 +45,12 @@ type held struct {
 	inDoubt      bool // another lease of its member has expired, and it was not extended since
 }
 
+// delivery says who has got a record.
+type delivery struct {
+	member  Member
+	attempt uint64
+}
+
 // holder is a member that has leases.
 type holder struct {
 	name     Member
@@ -80,11 +86,11 @@ type Table struct {
 	next      waiting // have not failed: returned, replayed, or first in the queue of their key
 	retries   waiting
 	suspects  waiting
-	uncounted map[Record]uint64 // the last delivery of each suspect that waits, if that did not count
-	retryLead time.Duration     // see retryLeadMax
-	hiddenDue time.Time         // when Take can lease a record that is not first in its line
-	unblocked uint64            // see Unblocked
-	sweepAt   time.Time         // see Sweep
+	former    map[Record]delivery // the last delivery of each retry and suspect, which its member may still settle
+	retryLead time.Duration       // see retryLeadMax
+	hiddenDue time.Time           // when Take can lease a record that is not first in its line
+	unblocked uint64              // see Unblocked
+	sweepAt   time.Time           // see Sweep
 
 	// By key: its checked records that may still be unsettled, in order. The first is leased or waiting; the others
 	// follow one by one.
@@ -97,7 +103,7 @@ type Table struct {
 // other.
 func New(ackWait time.Duration, maxInFlight int) *Table {
 	return &Table{ackWait: ackWait, maxInFlight: maxInFlight, holders: map[Member]*holder{},
-		uncounted: map[Record]uint64{}}
+		former: map[Record]delivery{}}
 }
 
 // NewMarked returns a table that only leases records with a mark (Learn), and those with the same key one after the
@@ -135,7 +141,6 @@ func (t *Table) dropIfEmpty(h *holder) {
 // hold adds a lease that is not settling.
 func (t *Table) hold(r Record, h held) {
 	t.held.Set(uint64(r.Partition), int64(r.Offset), h)
-	delete(t.uncounted, r)
 	h.holder.held++
 	h.holder.active++
 	t.endAt(h.until)
@@ -205,7 +210,7 @@ const leaseBytes, LeaseBytesMax = 160, 1400
 // RecordBytes estimates the memory for single records: leased, waiting, queued and marked ones.
 func (t *Table) RecordBytes() int {
 	return max(leaseBytes*t.held.Len(), t.held.Bytes()) +
-		64*(len(t.next)+len(t.retries)+len(t.suspects)+len(t.queues)) + 16*(t.queued+t.marks)
+		64*(len(t.next)+len(t.retries)+len(t.suspects)+len(t.queues)+len(t.former)) + 16*(t.queued+t.marks)
 }
 
 // HasSuspects reports whether records wait to be delivered alone.
@@ -310,7 +315,7 @@ func (t *Table) Settle(now time.Time, m Member, r Record, attempt uint64, c *sta
 			t.Done(r, time.Time{})
 		}
 		return Settled
-	case h == nil && attempt > max(c.Attempt(r.Offset).Count, t.uncounted[r]): // that delivery never happened
+	case h == nil && !t.maySettleLate(m, r, attempt, c):
 		return Stale
 	case h == nil:
 		t.Register(now, m, r, attempt, true)
@@ -326,6 +331,20 @@ func (t *Table) Settle(now time.Time, m Member, r Record, attempt uint64, c *sta
 	h.suspect = false // its member has survived it
 	h.ended = false
 	return Accepted
+}
+
+// WasLeased reports whether the last delivery of a record that has failed went to a member, with this number.
+func (t *Table) WasLeased(m Member, r Record, attempt uint64) bool {
+	return t.former[r] == delivery{m, attempt}
+}
+
+// maySettleLate reports whether a member may settle a record that nobody holds. Of a delivery from before this table,
+// the state only says that it has happened.
+func (t *Table) maySettleLate(m Member, r Record, attempt uint64, c *state.Cursor) bool {
+	if last, known := t.former[r]; known {
+		return last.member == m && attempt <= last.attempt
+	}
+	return attempt <= c.Attempt(r.Offset).Count
 }
 
 // IsSettling reports whether the end of a member's delivery is proposed, and its outcome is not known yet.
@@ -348,9 +367,17 @@ func (t *Table) Extend(now time.Time, m Member, r Record, attempt uint64) bool {
 // Done reports that a settlement was applied. The record is settled or, if due is set, will be delivered again from
 // then on.
 func (t *Table) Done(r Record, due time.Time) {
-	switch h := t.heldAt(r); {
-	case h == nil:
+	h := t.heldAt(r)
+	if h == nil {
+		return
+	}
+	if h.settling && !due.IsZero() { // Without a settlement, the record has never reached the member.
+		t.former[r] = delivery{h.holder.name, h.attempt}
+	}
+
+	switch {
 	case due.IsZero():
+		delete(t.former, r)
 		mark := h.mark
 		t.release(r, h)
 		t.settled(r, mark)
@@ -364,7 +391,7 @@ func (t *Table) Done(r Record, due time.Time) {
 // Return ends a lease whose delivery does not count. The record is leased again before new ones.
 func (t *Table) Return(r Record) {
 	if h := t.heldAt(r); h != nil && h.suspect {
-		t.uncounted[r] = h.attempt
+		t.former[r] = delivery{h.holder.name, h.attempt}
 		t.requeue(&t.suspects, r, h, t.now)
 	} else if h != nil {
 		t.requeue(&t.next, r, h, time.Time{})

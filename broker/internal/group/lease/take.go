@@ -144,7 +144,7 @@ func (k *taking) nextDue(from *waiting) (_ retry, attempt uint64, ok bool) {
 		c, _, ok := k.src(w.Partition)
 		if !ok || c.Settled(w.Offset) {
 			k.settled(w.Record, w.mark)
-			delete(k.uncounted, w.Record)
+			delete(k.former, w.Record)
 			continue
 		}
 		a, h := c.Attempt(w.Offset), k.heldAt(w.Record)

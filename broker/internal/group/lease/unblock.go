@@ -53,7 +53,7 @@ func (t *Table) Sweep(now time.Time, src Source) {
 		}
 
 		t.settled(w.Record, w.mark)
-		delete(t.uncounted, w.Record)
+		delete(t.former, w.Record)
 		return true
 	}
 
