@@ -40,7 +40,7 @@ type Source func(from topic.Offset, most int, dst []byte) ([]byte, error)
 type Writer struct {
 	Store *Store
 	View  *state.View
-	NowMs int64 // log time; records that have expired by then are left out
+	NowMs int64 // log time
 
 	objectBytes, pageEntries int // tests lower them; 0 = the constant
 }
@@ -161,7 +161,8 @@ func (w *Writer) putHead(ctx context.Context, c *state.TierChange, entries func(
 // with an error.
 func (w *Writer) putData(ctx context.Context, c *state.TierChange, from, end topic.Offset,
 	src Source) (tables []entry, firstMs int64, err error) {
-	blocks, most := blocker{src: src, from: from, end: end, nowMs: w.NowMs}, int64(cmp.Or(w.objectBytes, objectBytes))
+	blocks := blocker{src: src, from: from, end: end, expiredMs: w.expiryOf(c.Partition)}
+	most := int64(cmp.Or(w.objectBytes, objectBytes))
 	for blocks.from < end && err == nil {
 		var whole entry
 		var readErr error
@@ -190,9 +191,10 @@ func (w *Writer) putData(ctx context.Context, c *state.TierChange, from, end top
 
 // blocker cuts the batches of a source into blocks.
 type blocker struct {
-	src            Source
-	from, end      topic.Offset
-	nowMs, firstMs int64
+	src       Source
+	from, end topic.Offset
+	expiredMs func(*batch.Batch) int64 // see Writer.expiryOf
+	firstMs   int64
 
 	read, block []byte
 	compressor  batch.Compressor
@@ -206,13 +208,10 @@ func (k *blocker) next() (e entry, block []byte, err error) {
 		if k.read, err = k.src(e.next, blockBytes-len(block), k.read[:0]); err != nil {
 			return e, nil, err
 		}
-		remover := batch.Remover{From: e.next, ExpiredMs: k.nowMs, Compressor: &k.compressor,
-			NextRemoved: func(topic.Offset) topic.Offset { return math.MaxInt64 }}
 		start, before := len(block), e.next
-		if block, err = remover.Append(block, k.read); err != nil {
+		if block, err = k.appendRead(block, e.next); err != nil {
 			return e, nil, fmt.Errorf("%w: %w", storage.ErrCorrupt, err)
 		}
-		block = remover.Flush(block)
 		rest := block[start:]
 		for len(rest) > 0 && e.next < k.end {
 			if rest, err = batch.Parse(rest, &b); err != nil || b.BaseOffset != e.next {
@@ -227,6 +226,28 @@ func (k *blocker) next() (e entry, block []byte, err error) {
 	}
 	e.bytes, k.from, k.block = uint64(len(block)), e.next, block
 	return e, block, nil
+}
+
+// appendRead appends the batches of the last read from an offset on, without the expired records that nobody needs.
+func (k *blocker) appendRead(block []byte, from topic.Offset) (_ []byte, err error) {
+	remover := batch.Remover{From: from, Compressor: &k.compressor,
+		NextRemoved: func(topic.Offset) topic.Offset { return math.MaxInt64 }}
+
+	var b batch.Batch
+	for rest := k.read; len(rest) > 0; {
+		rest, err = batch.Parse(rest, &b)
+		if err != nil {
+			return nil, err
+		}
+
+		remover.ExpiredMs = k.expiredMs(&b)
+		block, err = remover.Append(block, b.Raw)
+		if err != nil {
+			return nil, err
+		}
+	}
+
+	return remover.Flush(block), nil
 }
 
 // object is an object while it is written. After an error it writes nothing more.
