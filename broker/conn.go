@@ -117,7 +117,7 @@ func (c *conn) onLargeFrame(bytes int) error {
 		c.caller.Input.Release()
 		return nil
 	}
-	c.keepAlive.begin(&c.out)
+	c.keepAlive.begin(c)
 	defer c.keepAlive.end()
 	waited, err := c.caller.Input.Reserve(bytes)
 	if waited > 0 {
@@ -175,7 +175,7 @@ func (c *conn) readLoop() error {
 		if err != nil {
 			return frameError(err)
 		}
-		c.keepAlive.begin(&c.out)
+		c.keepAlive.begin(c)
 		if err := c.out.awaitRoom(c.ctx); err != nil {
 			return err
 		}

@@ -11,13 +11,13 @@ import (
 // answer the client's own PINGs, and the client would take the broker for dead.
 const keepAliveInterval = time.Second
 
-// keepAlive sends a PING each second between begin and end. It is for one goroutine.
+// keepAlive sends a PING each second between begin and end, and keeps the client's leases. It is for one goroutine.
 type keepAlive struct {
 	on    atomic.Bool
 	timer *time.Timer
 }
 
-func (l *keepAlive) begin(out *outbox) {
+func (l *keepAlive) begin(c *conn) {
 	l.on.Store(true)
 	if l.timer != nil {
 		l.timer.Reset(keepAliveInterval)
@@ -27,7 +27,10 @@ func (l *keepAlive) begin(out *outbox) {
 	l.timer = time.AfterFunc(keepAliveInterval, func() {
 		<-made
 		if l.on.Load() {
-			out.Push(&protocol.Ping{}, 0)
+			if c.out.Below(writePiece) { // A client that does not read its answers holds itself up.
+				c.caller.KeepLeases()
+			}
+			c.out.Push(&protocol.Ping{}, 0)
 			l.timer.Reset(keepAliveInterval)
 		}
 	})

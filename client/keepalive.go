@@ -111,6 +111,16 @@ func (k *Consumer) confirmedLocked() {
 	}
 }
 
+// onExtended notes that the broker keeps the leases alive while it does not get to the consumer's own extensions.
+func (k *Consumer) onExtended(s *session) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+
+	if k.sess == s {
+		k.confirmedLocked()
+	}
+}
+
 func (k *Consumer) loseAll() {
 	k.mu.Lock()
 	defer k.mu.Unlock()

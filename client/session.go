@@ -344,6 +344,8 @@ func (s *session) onEvent(m *protocol.Event) {
 			go st.onRefused(s, reason)
 		} else if m.Type == protocol.EventRecall {
 			st.onRecall(s)
+		} else if m.Type == protocol.EventExtended {
+			st.onExtended(s)
 		}
 	case *Responder:
 		if closed && !s.retired.Load() {

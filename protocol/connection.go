@@ -198,6 +198,8 @@ const (
 	// publishes wait for their quota of Value bytes per second; repeated at most once a second
 	EventThrottled EventType = 11
 	EventRecall    EventType = 12 // member Sub must drop the records that it has not started, and answer with Demand
+	// the broker has extended the leases of member Sub itself, because it holds up the requests of the connection
+	EventExtended EventType = 13
 )
 
 // Event tells the client something that it did not ask for.

@@ -58,6 +58,7 @@ type consumer struct {
 	closed          bool           // Guarded by mu. The loop has ended.
 	registeredUntil time.Time      // Guarded by mu. When its last registration ended, or when it was opened.
 	recalls         int            // Guarded by mu. Sent to the client, and not answered.
+	keepAfter       time.Time      // Guarded by mu. Earliest time for keepLeases to look at held again.
 }
 
 // pendingLease is a range of leased records that were not sent. They are readable once this node has applied index.

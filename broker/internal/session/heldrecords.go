@@ -15,8 +15,9 @@ const settlesMax = 16
 
 // heldRecord is a record that was sent to the client and is not settled.
 type heldRecord struct {
-	attempt uint64
-	until   time.Time // approximate end of its lease
+	attempt   uint64
+	until     time.Time     // approximate end of its lease
+	prolonged time.Duration // by the broker, since the client last extended it
 }
 
 // pendingSettlement is a SETTLE request of the client without an answer.
@@ -24,6 +25,8 @@ type pendingSettlement struct {
 	items  []protocol.Settlement
 	done   func(*protocol.Settled, *request.Error)
 	sentTo *membership // Guarded by consumer.mu. Where it was sent; nil = not sent yet.
+
+	byBroker bool // It has the extensions of keepLeases.
 }
 
 // hold notes the records of a delivery. Records that expired are forgotten when a client holds twice its window, or
@@ -41,7 +44,7 @@ func (k *consumer) hold(m *protocol.Run) {
 	}
 	until := now.Add(k.ackWait())
 	for i := range int64(m.Count) {
-		k.held.Set(m.ID, m.Offset+i, heldRecord{m.Attempt, until})
+		k.held.Set(m.ID, m.Offset+i, heldRecord{attempt: m.Attempt, until: until})
 	}
 }
 
@@ -120,21 +123,25 @@ func (k *consumer) onSettled(w *pendingSettlement, p *membership, a *protocol.Se
 	}
 	k.pending = slices.DeleteFunc(k.pending, func(o *pendingSettlement) bool { return o == w })
 	if fail == nil || fail.Code() == protocol.CodeLimit { // the member also loses records that a limit refused
-		k.releaseHeldLocked(w.items)
+		k.releaseHeldLocked(w)
 		k.chargeHeldLocked()
 	}
 	k.mu.Unlock()
 	w.done(a, fail)
 }
 
-func (k *consumer) releaseHeldLocked(items []protocol.Settlement) {
+func (k *consumer) releaseHeldLocked(w *pendingSettlement) {
 	until := time.Now().Add(k.ackWait())
-	for i := range items {
-		s := &items[i]
+	for i := range w.items {
+		s := &w.items[i]
 		for at := s.Offset; at < s.Offset+int64(s.Count); at++ {
 			switch h := k.held.Get(s.ID, at); {
 			case h == nil || h.attempt != s.Attempt:
+			case w.byBroker:
+				h.prolonged += until.Sub(h.until)
+				h.until = until
 			case s.Op == protocol.SettleExtend:
+				h.prolonged = 0
 				h.until = until
 			default:
 				k.held.Delete(s.ID, at)

@@ -71,7 +71,9 @@ func (c *Caller) awaitTurn(meter *quota.Meter, ticket quota.Ticket, rateNow func
 			c.toldThrottled = now
 			c.Output.Push(&protocol.Event{Type: protocol.EventThrottled, Value: rate}, 0)
 		}
-		if !tick.Pause(c.ctx, min(wait, quotaRecheck)) {
+
+		keepAgain := c.KeepLeases()
+		if !tick.Pause(c.ctx, min(wait, quotaRecheck, keepAgain)) {
 			return context.Cause(c.ctx)
 		}
 	}

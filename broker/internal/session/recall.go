@@ -80,10 +80,15 @@ func (k *consumer) noteDemand(m *protocol.Demand) (*membership, *protocol.Demand
 // setHeldLocked takes the client's word for the records that it holds. Without memory for them, they are
 // delivered again.
 func (k *consumer) setHeldLocked(list []protocol.HeldRecord, ackWait time.Duration) {
+	before := k.held
 	k.held = rows.Rows[heldRecord]{}
 	until := time.Now().Add(ackWait)
 	for _, h := range list {
-		k.held.Set(h.ID, h.Offset, heldRecord{h.Attempt, until})
+		record := heldRecord{attempt: h.Attempt, until: until}
+		if known := before.Get(h.ID, h.Offset); known != nil && known.attempt == h.Attempt {
+			record = *known // Naming a record does not extend its lease.
+		}
+		k.held.Set(h.ID, h.Offset, record)
 	}
 	if !k.chargeHeldLocked() {
 		k.held = rows.Rows[heldRecord]{}

@@ -6,6 +6,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from datetime import timedelta
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -279,3 +280,27 @@ def test_wrong_options_and_handlers_are_refused_before_they_get_a_record(name: s
         for text, call in calls.items():
             with pytest.raises((TypeError, ValueError), match=text):
                 call()
+
+
+def test_a_job_keeps_its_lease_while_its_publishes_wait_for_the_quota(
+    waxwing: Client, waxwing_broker: Broker, tmp_path: Path, name: str
+) -> None:
+    fill(waxwing, name, 1, ack_wait=3)
+    policy, limited = waxwing_broker.dir / "dev/policy.yaml", tmp_path / "policy.yaml"
+    quota = 'quotas:\n  - {identity: "spiffe://dev.waxwing.local/client/*", publish: 50KiB/s}\n'
+    limited.write_text(policy.read_text() + quota)
+    lost: queue.Queue[bool] = queue.Queue()
+
+    def handle(record: Delivery) -> None:
+        for _ in range(2):  # The second one waits for 10 s, and the extensions wait behind it.
+            waxwing.publish(f"{name}.results", bytes(500 << 10))
+        lost.put(record.lease_lost)
+
+    cli(waxwing_broker, "policy", "apply", "-f", limited, "--yes")
+    try:
+        background(lambda: waxwing.consume(name, handle))
+        assert not lost.get(timeout=PATIENCE)
+        settled(waxwing, name)
+        assert lost.empty()
+    finally:
+        cli(waxwing_broker, "policy", "apply", "-f", policy, "--yes")

@@ -151,7 +151,12 @@ export class Consumer extends Stream {
 
   override onEvent(connection: Connection, event: Event): void {
     super.onEvent(connection, event);
-    if (connection !== this.connection || event[0] !== EventType.recall) return;
+    if (connection !== this.connection) return;
+
+    // The broker keeps the leases while it does not get to our own extensions.
+    if (event[0] === EventType.extended) this.#confirmedAt = performance.now();
+    if (event[0] !== EventType.recall) return;
+
     // On a slow link, the recall comes right behind the records that idle handlers wait for.
     for (let idle = this.#concurrency - this.#running.size; idle > 0 && this.#queue.length > 0; idle--) {
       this.#start(performance.now());

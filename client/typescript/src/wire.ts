@@ -13,6 +13,7 @@ export const Kind = {
 // biome-ignore format: a table
 export const EventType = {
   closing: 2, subClosed: 4, gap: 5, recreated: 6, assigned: 8, denied: 9, limited: 10, throttled: 11, recall: 12,
+  extended: 13,
 } as const;
 
 /** As `after`, it asks for an answer that shows every acknowledged change. */

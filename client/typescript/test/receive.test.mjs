@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { randomInt } from "node:crypto";
 import { once } from "node:events";
+import { readFile, writeFile } from "node:fs/promises";
 import { after } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Reject, Retry } from "waxwing-mq";
@@ -317,4 +318,30 @@ test("a subscription continues at the cursors of an earlier one", async (t) => {
   const gaps = [];
   const onGap = (gap) => gaps.push(gap.code);
   assert.deepEqual([await texts(client, "resume", { cursors: after("0"), onGap }), gaps], [["new"], ["recreated"]]);
+});
+
+test("a job keeps its lease while its publishes wait for the quota", async (t) => {
+  const limited = await startBroker();
+  const client = clientOf(t, limited);
+  t.after(limited.stop);
+  await fill(client, "jobs", ["job"], { ackWait: 3000 });
+
+  const policy = await readFile(`${limited.dir}/policy.yaml`, "utf8");
+  const quota = 'quotas:\n  - {identity: "spiffe://dev.waxwing.local/client/*", publish: 50KiB/s}\n';
+  await writeFile(`${limited.dir}/limited.yaml`, policy + quota);
+  await cli(limited, "policy", "apply", "-f", `${limited.dir}/limited.yaml`, "--yes");
+
+  const lost = [];
+  const stop = new AbortController();
+  const handle = async (job) => {
+    // The second one waits for 10 s, and the extensions wait behind it.
+    await client.publish("results", Buffer.alloc(500 << 10));
+    await client.publish("results", Buffer.alloc(500 << 10));
+    lost.push(job.signal.aborted);
+    stop.abort();
+  };
+  await client.consume("jobs", handle, { signal: stop.signal });
+  await until("the job has run", () => lost.length > 0);
+  assert.deepEqual(lost, [false]);
+  await settled(client, "jobs");
 });

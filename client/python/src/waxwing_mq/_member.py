@@ -121,6 +121,8 @@ class Member(Worker[Delivery]):
             self._on_leased(*fields[1:4])
         elif kind == wire.EVENT and fields[0] == wire.RECALL:
             self._on_recall()
+        elif kind == wire.EVENT and fields[0] == wire.EXTENDED:
+            self._answer_by = None  # The broker keeps the leases while it does not get to our own extensions.
 
     def _demand_locked(self) -> int:
         return 0 if self.stopping else sum(not (slot.job and slot.abandoned) for slot in self.slots)
