@@ -179,7 +179,7 @@ type Settlement struct {
 	Attempt  uint64
 	HasDelay bool   // SettleNack: DelayMs counts; else the back-off of the group
 	DelayMs  uint64 // SettleNack
-	Reason   string // SettleTerm and SettleNack
+	Reason   string // SettleTerm and SettleNack; between nodes also why a SettleAck skips the records
 }
 
 func (s *Settlement) fields(f *codec.Fields) {

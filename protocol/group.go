@@ -111,6 +111,10 @@ type GroupPosition struct {
 	Replayed  uint64    `json:"replayed" doc:"Dead records that wait to be delivered again."`
 	Oldest    time.Time `json:"oldest,omitzero" doc:"Append time of the first pending record, if it was looked up."`
 	AgeMs     int64     `json:"age_ms,omitzero" doc:"How long ago that was."`
+
+	Expired  uint64 `json:"expired,omitzero" doc:"Records whose time to live ended before their first delivery."`
+	Filtered uint64 `json:"filtered,omitzero" doc:"Records that the group's filters left out."`
+	Removed  uint64 `json:"removed,omitzero" doc:"Records that compaction or erasure removed before they were settled."`
 }
 
 // GroupKind says which clients a group belongs to.

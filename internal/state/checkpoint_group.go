@@ -19,6 +19,8 @@ const (
 	countTag   = 6 // the last item: the number of items after the first
 	holderTag  = 7 // of the last cursor: offset and holder of a detached lease
 	letterTag  = 8 // of the last cursor: offset, and the position of its dead letter
+
+	skipCountsTag = 9 // of the last cursor, from cluster version 2 on
 )
 
 // settledItemBytes is where an item of settled ranges ends.
@@ -100,6 +102,9 @@ func settledItem(packed *[]byte) itemFields {
 // items writes the cursor and what is known of its records.
 func (c *Cursor) items(w *chunkWriter, key cursorKey) {
 	w.add(c.item(&key))
+	if c.Skipped != (SkipCounts{}) {
+		w.add(c.Skipped.item)
+	}
 	c.settledItems(w)
 	for at := range c.PendingReplays() {
 		w.add(recordItem(replayTag, &at, replayMark{}.fields))

@@ -89,6 +89,7 @@ const (
 	kindBeginTiering      kind = 130
 	kindChangeTiers       kind = 131
 	kindMarkTiers         kind = 132
+	kindSettleSkipped     kind = 133
 
 	kindCreateAttachedGroup kind = 140
 	kindAlterAttachedGroup  kind = 141
@@ -169,6 +170,7 @@ var addedInVersion2 = map[kind]handler{
 		func(c *AlterAttachedGroup) *DescribedChange { return changeOf(c.Name, c.By) }),
 	kindDetachGroup: change("detach a group", (*Machine).onDetachGroup, tried,
 		func(c *DetachGroup) *DescribedChange { return changeOf(c.Group+" from "+c.Queue, c.By) }),
+	kindSettleSkipped: handle("settle skipped records", (*Machine).onSettleSkipped, aboutData),
 }
 
 // addedInVersion1 has the commands of 0.1.0. It never gets another row, because a node of that release stops at a

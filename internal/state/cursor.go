@@ -18,6 +18,8 @@ type Cursor struct {
 	Dead     uint64 // records that became dead letters or were parked
 	Replays  uint64 // dead records that were replayed
 
+	Skipped SkipCounts // from cluster version 2 on
+
 	start    topic.Offset          // the group has never had the records below it
 	base     topic.Offset          // offset of bit 0 of the bitmap; AckFloor-base fits 32 bits
 	acked    *roaring.Bitmap       // settled records above AckFloor; nil = none

@@ -123,6 +123,8 @@ func commandsOfVersion2() [][]byte {
 			Tier: state.Tier{End: 2, Head: part, Bytes: 1 << 33, FirstMs: 1, LastMs: 2, MaxMs: 3}}}}),
 		state.Encode(&state.MarkTiers{ID: "marker", Add: state.TierMark{Index: 1, TimeMs: 2, Part: part},
 			Forget: []uint64{300}, Swept: 1}),
+		state.Encode(&state.SettleSkipped{Group: "g", ID: 1,
+			Items: []state.Settlement{{Skipped: state.SkipExpired, Partition: 1, Count: 2}}}),
 	}
 }
 

@@ -340,7 +340,7 @@ func (m *Machine) place(g *Group, starts []Position, fresh bool) {
 		}
 		*c = Cursor{AckFloor: floor, Lost: c.Lost, Retries: c.Retries, Dead: c.Dead, Replays: c.Replays, edit: c.edit,
 			parked: c.parked.without(c.edit, floor, part.next), replays: c.replays.without(c.edit, floor, part.next),
-			letters: c.letters.without(c.edit, floor, part.next), start: min(c.start, floor)}
+			letters: c.letters.without(c.edit, floor, part.next), start: min(c.start, floor), Skipped: c.Skipped}
 	}
 }
 

@@ -43,6 +43,8 @@ func (r *restorer) ofGroup(c *codec.Cursor, tag uint64) error {
 		return r.newCursor(c)
 	case r.groups.cursor == nil:
 		return checkpointError("item %d of a cursor without a cursor", tag)
+	case tag == skipCountsTag:
+		return r.skipCounts(c)
 	case tag == settledTag:
 		return r.settled(c)
 	}

@@ -34,6 +34,7 @@ type Settlement struct {
 	DelayMs    uint64 // SettleRetry
 	Reason     string // SettleRetry
 	DeadLetter *DeadLetter
+	Skipped    SkipReason // SettleAck; only the command SettleSkipped carries it
 }
 
 func (s *Settlement) fields(f *codec.Fields) {

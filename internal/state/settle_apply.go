@@ -101,6 +101,10 @@ func (m *Machine) settleOne(g *Group, c *Settle, s *Settlement, e *Effects) (Res
 	}
 	cur, end := m.cursor(g, part), s.Offset+topic.Offset(s.Count)
 	switch s.Op {
+	case SettleAck:
+		if s.Skipped != SkipNone {
+			cur.countSkipped(s.Skipped, s.Offset, end)
+		}
 	case SettleRetry:
 		a := Attempt{s.Attempt, m.next.timeMs + int64(s.DelayMs), m.reasonIfRoom(g, s)}
 		for at := s.Offset; at < end; at++ {

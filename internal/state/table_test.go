@@ -26,7 +26,7 @@ func TestCommandsAboutDataDestroyNothing(t *testing.T) {
 		"requeue a scheduled record", "plain publish", "detach leases", "produce", "store a generation of a Kafka group",
 		"commit offsets", "create topics", "initialise a transactional producer", "add to a transaction",
 		"commit offsets in a transaction", "end a transaction", "abort a transaction",
-		"create a group", "attach a group", "review a queue"}
+		"settle skipped records", "create a group", "attach a group", "review a queue"}
 	if !slices.Equal(got, want) || state.IsAboutData(nil) {
 		t.Errorf("about data are %q, want %q", got, want)
 	}

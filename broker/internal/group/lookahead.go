@@ -110,8 +110,9 @@ func (l *coordinator) lookAhead(a *lookahead, g *state.Group, r lease.Record) (a
 		return time.Time{}
 	}
 	var marks []lease.Marked
+	var reasons []state.SkipReason
 	if err == nil {
-		marks, err = l.marks(&g.Spec, buf, r)
+		marks, reasons, err = l.marks(&g.Spec, buf, r)
 	}
 	if err != nil {
 		l.options.Logger.Error("records of a group cannot be read", "group", l.name, "partition", r.Partition, "offset",
@@ -125,11 +126,32 @@ func (l *coordinator) lookAhead(a *lookahead, g *state.Group, r lease.Record) (a
 	if l.table.Short && len(marks) > lookaheadShort {
 		marks = slices.Clone(marks[:lookaheadShort])
 	}
+	l.skipExpiredLocked(r, marks, reasons)
 	l.table.Learn(r, marks)
-	l.skipped.add(r, marks)
+	l.skipped.add(r, marks, reasons)
 	l.mu.Unlock()
 	l.signal()
 	return time.Time{}
+}
+
+// skipExpiredLocked marks the expired records from one record on as skipped, unless they were delivered in time. A
+// settled record keeps its mark, because it may be replayed.
+func (l *coordinator) skipExpiredLocked(from lease.Record, marks []lease.Marked, reasons []state.SkipReason) {
+	cursor, ok := l.options.Replica.View().Cursor(l.id, from.Partition)
+	if !ok {
+		return
+	}
+
+	for i := range marks {
+		if reasons[i] != state.SkipExpired {
+			continue
+		}
+
+		r := lease.Record{Partition: from.Partition, Offset: from.Offset + topic.Offset(i)}
+		if !cursor.Redelivered(r.Offset) && !cursor.Settled(r.Offset) && !l.table.IsInProgress(r) {
+			marks[i] = lease.Marked{Mark: lease.Skipped}
+		}
+	}
 }
 
 // reportDamage ends the members that wait for a damaged partition and hold no records.
@@ -160,7 +182,7 @@ func (l *coordinator) skipRemoved(buf []byte, r lease.Record) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.table.Skip(r, count)
-	l.skipped.addRange(r, count)
+	l.skipped.addRange(r, count, gapReason(&b))
 	l.signal()
 	return true
 }
@@ -172,34 +194,44 @@ func (a *lookahead) cancel(log *tier.Log) {
 	}
 }
 
-// marks returns the marks of the records in buf, from one record on.
-func (l *coordinator) marks(spec *state.GroupSpec, buf []byte, from lease.Record) (marks []lease.Marked, err error) {
+// marks returns the marks of the records in buf, from one record on, and for each a reason to skip it. Expired records
+// are left to skipExpiredLocked.
+func (l *coordinator) marks(spec *state.GroupSpec, buf []byte, from lease.Record) (marks []lease.Marked,
+	reasons []state.SkipReason, err error) {
 	view := l.options.Replica.View()
 	part, ok := view.Partition(from.Partition)
 	if !ok {
-		return nil, nil // its topic was deleted just now
+		return nil, nil, nil // its topic was deleted just now
 	}
-	known, _ := view.Cursor(l.id, from.Partition)
 	t := view.TopicByIncarnation(part.Incarnation)
+	var b batch.Batch
+
 	// skipTo marks the offsets whose records were removed, and reports whether there is room for more marks.
 	skipTo := func(at topic.Offset) bool {
 		for len(marks) < lookaheadRecords && from.Offset+topic.Offset(len(marks)) < at {
 			marks = append(marks, lease.Marked{Mark: lease.Skipped})
+			reasons = append(reasons, gapReason(&b))
 		}
 		return len(marks) < lookaheadRecords
 	}
-	var b batch.Batch
 	now := l.options.Replica.LogTimeMs()
 	for skipTo(b.End()) && len(buf) > 0 {
 		if buf, err = batch.Parse(buf, &b); err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		err := b.Each(func(at topic.Offset, r *batch.Record, _ []byte) bool {
+			reason := state.SkipNone
+			if b.Expired(r, now) {
+				reason = state.SkipExpired
+			}
+
 			switch {
 			case !skipTo(at):
 				return false
 			case at < from.Offset:
-			case b.Expired(r, now) && !known.Redelivered(at), !matches(spec.Filters, r.Headers):
+				return true
+			case !matches(spec.Filters, r.Headers):
+				reason = state.SkipFiltered
 				marks = append(marks, lease.Marked{Mark: lease.Skipped})
 			case spec.Order == protocol.OrderKey && r.Key != nil:
 				moved := len(t.AddedMs) > 0 && topic.PartitionFor(r.Key, t.PartitionsAt(b.TimeMs)) != part.Index
@@ -207,10 +239,11 @@ func (l *coordinator) marks(spec *state.GroupSpec, buf []byte, from lease.Record
 			default:
 				marks = append(marks, lease.Marked{Mark: lease.Free})
 			}
+			reasons = append(reasons, reason)
 			return true
 		})
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 	}
 	lowest := int64(math.MaxInt64)
@@ -220,7 +253,7 @@ func (l *coordinator) marks(spec *state.GroupSpec, buf []byte, from lease.Record
 			marks[i].Rank = lowest
 		}
 	}
-	return marks, nil
+	return marks, reasons, nil
 }
 
 // rank orders the records of a topic by their append time. Within a millisecond, a record whose key had then moved to

@@ -127,7 +127,8 @@ func (c *check) counts(r lease.Record, s *protocol.Settlement, cur *state.Cursor
 			c.repeats = append(c.repeats, delivery{r, s.Attempt})
 		}
 	case lease.Accepted:
-		if last := len(c.items) - 1; s.Op != protocol.SettleAck || last < 0 || !extends(&c.items[last], r) {
+		last := len(c.items) - 1
+		if s.Op != protocol.SettleAck || last < 0 || !extends(&c.items[last], r, skipReasonOf(s)) {
 			c.items = append(c.items, settlementOf(c.spec, s, r))
 		} else {
 			c.items[last].Count++
@@ -136,15 +137,18 @@ func (c *check) counts(r lease.Record, s *protocol.Settlement, cur *state.Cursor
 	return true
 }
 
-// extends reports whether a record directly follows the acknowledged range s.
-func extends(s *state.Settlement, r lease.Record) bool {
-	return s.Op == state.SettleAck && s.Partition == r.Partition && s.Offset+topic.Offset(s.Count) == r.Offset
+// extends reports whether a record directly follows the acknowledged range s, and is counted like it.
+func extends(s *state.Settlement, r lease.Record, reason state.SkipReason) bool {
+	return s.Op == state.SettleAck && s.Skipped == reason && s.Partition == r.Partition &&
+		s.Offset+topic.Offset(s.Count) == r.Offset
 }
 
 // settlementOf converts a settlement to its form in the log.
 func settlementOf(spec *state.GroupSpec, s *protocol.Settlement, r lease.Record) state.Settlement {
 	out := state.Settlement{Op: state.SettleAck, Partition: r.Partition, Offset: r.Offset, Count: 1, Attempt: s.Attempt}
 	switch s.Op {
+	case protocol.SettleAck:
+		out.Skipped = skipReasonOf(s)
 	case protocol.SettleNack:
 		out.Op, out.Reason = state.SettleRetry, s.Reason
 		if out.DelayMs = backoff(nackDelays(spec), s.Attempt); s.HasDelay {
@@ -233,14 +237,26 @@ func (l *coordinator) propose(by identity.Principal, spki [32]byte, items []stat
 // proposeOne proposes settlements as one command.
 func (l *coordinator) proposeOne(by identity.Principal, spki [32]byte, items []state.Settlement,
 	done func(*request.Error, uint64)) {
-	cmd := state.Encode(&state.Settle{Group: l.name, ID: l.id, Resets: l.resets, By: string(by), SPKI: spki,
-		PolicyVersion: l.options.Authority.Policy().Version(), Items: items})
+	cmd := l.encodeSettlements(by, spki, items)
 	began := time.Now()
 	l.options.Replica.Propose(cmd, func(r state.Result, index uint64, err error) {
 		fail := l.proposalError(&r, err)
 		l.onProposed(items, fail, r.Offsets, time.Since(began))
 		done(fail, index)
 	})
+}
+
+// encodeSettlements returns the command for settlements. Skipped records are not counted in cluster version 1.
+func (l *coordinator) encodeSettlements(by identity.Principal, spki [32]byte, items []state.Settlement) []byte {
+	if countsSkipped(items) {
+		cmd := state.Encode(&state.SettleSkipped{Group: l.name, ID: l.id, Resets: l.resets, Items: items})
+		if !l.options.Replica.View().NeedsUpgrade(cmd) {
+			return cmd
+		}
+	}
+
+	return state.Encode(&state.Settle{Group: l.name, ID: l.id, Resets: l.resets, By: string(by), SPKI: spki,
+		PolicyVersion: l.options.Authority.Policy().Version(), Items: items})
 }
 
 // proposalError is nil if a command took effect.

@@ -255,7 +255,8 @@ func groupAnswer(c *session.Caller, index uint64, created bool, name topic.Name)
 				protocol.GroupPosition{Topic: string(t.Name), Partition: uint32(i), AckFloor: int64(cur.AckFloor),
 					End:     int64(part.Next),
 					Pending: cur.Pending(part.Next), Retries: cur.Retries, Parked: uint64(cur.ParkedCount()),
-					Lost: cur.Lost, Replayed: uint64(cur.PendingReplayCount())})
+					Lost: cur.Lost, Replayed: uint64(cur.PendingReplayCount()),
+					Expired: cur.Skipped.Expired, Filtered: cur.Skipped.Filtered, Removed: cur.Skipped.Removed})
 		}
 		return len(a.Info.Positions) < state.PositionsMax
 	})

@@ -342,7 +342,7 @@ func (k *consumer) send(part *state.Partition, b *batch.Batch, g *lease.Range) e
 		if gone || k.reader.expired(b, &r) && !(known != nil && known.Redelivered(at)) {
 			flush()
 			expired = append(expired, protocol.Settlement{Op: protocol.SettleAck, ID: uint64(part.ID),
-				Offset: int64(at), Count: 1, Attempt: g.Attempt})
+				Offset: int64(at), Count: 1, Attempt: g.Attempt, Reason: skipReason(b, gone)})
 			continue
 		}
 		if m.Count == 0 {
@@ -356,6 +356,24 @@ func (k *consumer) send(part *state.Partition, b *batch.Batch, g *lease.Range) e
 		k.settle(items, func(*protocol.Settled, *request.Error) {})
 	}
 	return records.Err()
+}
+
+// skipReason tells the coordinator how to count a record of a batch that is gone, or else has expired.
+func skipReason(b *batch.Batch, gone bool) string {
+	switch {
+	case !gone:
+		return group.ReasonExpired
+	case b.Flags&batch.Void != 0: // The offset never had a committed record.
+		return ""
+	}
+	return group.ReasonRemoved
+}
+
+// dropSkipReason keeps a client from having its acknowledgement counted as a skipped record.
+func dropSkipReason(s *protocol.Settlement) {
+	if s.Op == protocol.SettleAck {
+		s.Reason = ""
+	}
 }
 
 // leasedRuns is how many runs share a frame.
@@ -394,6 +412,10 @@ func (c *Caller) Settle(id uint64, settle *protocol.Settle) error {
 		c.Answer(id, nil, errNotMember)
 		return nil
 	}
+	for i := range settle.Items {
+		dropSkipReason(&settle.Items[i])
+	}
+
 	select {
 	case k.settleSlots <- struct{}{}:
 	case <-k.ctx.Done():

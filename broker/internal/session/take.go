@@ -48,6 +48,10 @@ func (c *Caller) SettleTaken(m *protocol.TakeSettle) (protocol.Message, *request
 	if len(m.Items) > protocol.TakeMax {
 		return nil, request.Invalid("%d settlements; send at most %d at once", len(m.Items), protocol.TakeMax)
 	}
+	for i := range m.Items {
+		dropSkipReason(&m.Items[i].Settlement)
+	}
+
 	return c.Node.Groups.SettleDetached(c.ctx, &c.Peer, m)
 }
 

@@ -134,6 +134,7 @@ func everyCommand(t *testing.T, version format.ClusterVersion) *commandLog {
 	if version >= 2 {
 		l.tiers(orders)
 		l.attachments()
+		l.skipped(orders)
 	}
 	l.do(state.Encode(&state.AdvanceTime{ToMs: firstEntryMs + dayMs/2}))
 	l.recovery()
@@ -227,6 +228,14 @@ func (l *commandLog) groups(orders, dead topic.PartitionID) {
 	l.do(state.Encode(&state.PurgeDead{Group: g.Name, ID: g.ID, DeadLetter: "dead", By: someone,
 		Items: []state.Span{{Position: state.Position{Partition: dead}, Count: 1}}}))
 	l.do(state.Encode(&state.PauseGroup{Name: g.Name, Paused: true, By: someone}))
+}
+
+func (l *commandLog) skipped(orders topic.PartitionID) {
+	g, _ := l.machine.View().Group("billing")
+	l.do(state.Encode(&state.SettleSkipped{Group: g.Name, ID: g.ID, Resets: g.Resets, Items: []state.Settlement{
+		{Skipped: state.SkipRemoved, Partition: orders, Offset: 2, Count: 1},
+		{Skipped: state.SkipExpired, Partition: orders, Offset: 4, Count: 3},
+		{Skipped: state.SkipFiltered, Partition: orders, Offset: 8, Count: 1}}}))
 }
 
 func (l *commandLog) schedules(orders topic.PartitionID) {

@@ -127,9 +127,10 @@ func newGroupPause(a *cli.App, word string, paused bool) *cobra.Command {
 
 func showGroup(a *cli.App, i *client.GroupInfo) error {
 	t := &cli.Table{Head: []string{"TOPIC", "PARTITION", "ACK FLOOR", "END", "PENDING", "RETRIES", "PARKED",
-		"LOST"}}
+		"LOST", "EXPIRED", "FILTERED", "REMOVED"}}
 	for _, p := range i.Positions {
-		t.Add(p.Topic, p.Partition, p.AckFloor, p.End, p.Pending, p.Retries, p.Parked, p.Lost)
+		t.Add(p.Topic, p.Partition, p.AckFloor, p.End, p.Pending, p.Retries, p.Parked, p.Lost,
+			p.Expired, p.Filtered, p.Removed)
 	}
 	return a.Print(i, t)
 }

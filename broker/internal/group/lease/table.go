@@ -193,6 +193,12 @@ func (t *Table) Held(m Member) (all, active int) {
 	return 0, 0
 }
 
+// IsInProgress reports whether a record is leased, or has failed. The state does not know every such delivery.
+func (t *Table) IsInProgress(r Record) bool {
+	_, failed := t.former[r]
+	return failed || t.heldAt(r) != nil
+}
+
 // Holders yields the members that have leases.
 func (t *Table) Holders() iter.Seq[Member] { return maps.Keys(t.holders) }
 

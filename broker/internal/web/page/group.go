@@ -17,6 +17,8 @@ type groupPage struct {
 	Done         string // what the caller has just confirmed
 	Count        int
 	MayManage    bool
+
+	Expired, Filtered, Removed uint64
 }
 
 func loadGroup(v *visit) (any, error) {
@@ -30,6 +32,9 @@ func loadGroup(v *visit) (any, error) {
 		Done: v.Query("done"), MayManage: v.lacksOn(session.ManagingGroup, answer.Info.Name) == nil}
 	for _, at := range p.Positions {
 		p.LagMax, p.Lost = max(p.LagMax, at.Pending), p.Lost+at.Lost
+		p.Expired += at.Expired
+		p.Filtered += at.Filtered
+		p.Removed += at.Removed
 	}
 	if len(p.Positions) > listRows {
 		slices.SortStableFunc(p.Positions, func(a, b protocol.GroupPosition) int { return cmp.Compare(b.Pending, a.Pending) })

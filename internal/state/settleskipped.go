@@ -1,0 +1,99 @@
+package state
+
+import (
+	"math"
+
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// SkipReason says why the broker settles a record that no member has handled. Values are stable for ever.
+type SkipReason uint8
+
+// Reasons to skip a record.
+const (
+	SkipNone     SkipReason = 0 // nothing is counted: a member has handled the record, or the offset never had one
+	SkipExpired  SkipReason = 1 // its time to live ended before its first delivery
+	SkipFiltered SkipReason = 2 // it does not match the group's filters
+	SkipRemoved  SkipReason = 3 // compaction or erasure has removed it
+)
+
+// SkipCounts are the numbers of records that a group has skipped in a partition, by reason.
+type SkipCounts struct {
+	Expired, Filtered, Removed uint64
+}
+
+func (s *SkipCounts) item(f *codec.Fields) {
+	tag(f, skipCountsTag)
+	f.Uints(&s.Expired, &s.Filtered, &s.Removed)
+}
+
+// SettleSkipped acknowledges records as Settle does, and counts them under their Settlement.Skipped. Records that are
+// settled already are not counted, so the command can be repeated.
+type SettleSkipped struct {
+	Group  topic.Name
+	ID     GroupID
+	Resets uint64
+	Items  []Settlement // all with SettleAck
+}
+
+func (c *SettleSkipped) fields(f *codec.Fields) {
+	codec.Str(f, &c.Group, topic.MaxBytes)
+	codec.Uint(f, &c.ID)
+	codec.Uint(f, &c.Resets)
+	codec.Packed(f, &c.Items, SettleItemsMax, skippedFields)
+}
+
+func skippedFields(s *Settlement, f *codec.Fields) {
+	if f.Reading() {
+		s.Op = SettleAck
+	}
+
+	codec.UintMax(f, &s.Skipped, uint64(SkipRemoved))
+	codec.Uint(f, &s.Partition)
+	codec.UintMax(f, &s.Offset, math.MaxInt64)
+	codec.UintMax(f, &s.Count, settledAheadMax)
+	f.Require(s.Count > 0, codec.ErrCount)
+}
+
+func (m *Machine) onSettleSkipped(c *SettleSkipped, e *Effects) Result {
+	return m.onSettle(&Settle{Group: c.Group, ID: c.ID, Resets: c.Resets, Items: c.Items}, e)
+}
+
+// countSkipped counts those of the records [from, end) that still need a delivery. c must be a copy.
+func (c *Cursor) countSkipped(reason SkipReason, from, end topic.Offset) {
+	var count uint64
+	if end > c.AckFloor {
+		count = c.Unsettled(max(from, c.AckFloor), end)
+	}
+	for at := range c.replays.from(from) {
+		if at >= end {
+			break
+		}
+		count++
+	}
+
+	switch reason {
+	case SkipExpired:
+		c.Skipped.Expired += count
+	case SkipFiltered:
+		c.Skipped.Filtered += count
+	case SkipRemoved:
+		c.Skipped.Removed += count
+	}
+}
+
+// skipCounts reads the counts of the last cursor. A cursor without counts has no such item, so a checkpoint of cluster
+// version 1 has none.
+func (r *restorer) skipCounts(c *codec.Cursor) error {
+	var counts, none SkipCounts
+	if !read(c, counts.item) {
+		return nil
+	}
+	if counts == none || r.groups.cursor.Skipped != none {
+		return checkpointError("the counts of skipped records of group %d are empty or repeated", r.groups.lastKey.group)
+	}
+
+	r.groups.cursor.Skipped = counts
+	return nil
+}
