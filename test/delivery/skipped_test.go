@@ -2,6 +2,7 @@ package delivery
 
 import (
 	"encoding/json"
+	"slices"
 	"testing"
 	"time"
 
@@ -83,5 +84,26 @@ func TestARecordDoesNotExpireWhileAMemberHasIt(t *testing.T) {
 
 		slow.Nack()
 		s.expect(worker, 1, 5*time.Second)
+	})
+}
+
+func TestExpiredRecordsAreSkippedInFewCommits(t *testing.T) {
+	const expired = 3000
+
+	withSite(t, "a member that wants one record", client.GroupSpec{}, func(s *site) {
+		s.publish(slices.Repeat([]client.Record{{TTL: time.Second}}, expired)...)
+		s.publish(client.Record{})
+		time.Sleep(2 * time.Second)
+		before := s.Leader().Replica.View().Applied()
+
+		answer := s.follower.Dial(s.t, "admin").Request(&protocol.Take{Group: "workers", Max: 1, WaitMs: 20_000})
+		if taken, ok := answer.(*protocol.Taken); !ok || len(taken.Runs) != 1 || taken.Runs[0].Offset != expired {
+			s.t.Fatalf("got %+v, want the live record", answer)
+		}
+
+		s.wantSkipped(skipped{Expired: expired, Pending: 1})
+		if commits := s.Leader().Replica.View().Applied() - before; commits > 50 {
+			s.t.Errorf("skipping %d records took %d commits", expired, commits)
+		}
 	})
 }

@@ -127,6 +127,11 @@ func (c *check) counts(r lease.Record, s *protocol.Settlement, cur *state.Cursor
 			c.repeats = append(c.repeats, delivery{r, s.Attempt})
 		}
 	case lease.Accepted:
+		// Expired records come in long runs. A member that wants one record at a time would need a commit for each.
+		if s.Op == protocol.SettleAck && skipReasonOf(s) == state.SkipExpired {
+			c.table.CheckAhead(r.Partition, lookaheadRecords)
+		}
+
 		last := len(c.items) - 1
 		if s.Op != protocol.SettleAck || last < 0 || !extends(&c.items[last], r, skipReasonOf(s)) {
 			c.items = append(c.items, settlementOf(c.spec, s, r))

@@ -66,9 +66,16 @@ func (t *Table) markedBelow(p *part, end topic.Offset) topic.Offset {
 	case t.marked:
 		return end
 	case t.RemovedBelow == nil:
-		return 0
+		return min(p.checkBelow, end)
 	}
-	return min(t.RemovedBelow(p.id), end)
+	return min(max(t.RemovedBelow(p.id), p.checkBelow), end)
+}
+
+// CheckAhead makes the next count new records of a partition need a mark, also in a table that is not marked.
+func (t *Table) CheckAhead(id topic.PartitionID, count int) {
+	if p := t.parts[id]; p != nil {
+		p.checkBelow = p.next + topic.Offset(count)
+	}
 }
 
 // Skip is Learn for count records with the mark Skipped.

@@ -21,6 +21,8 @@ type part struct {
 	again   []topic.Offset // records to replay, below next, without a mark
 	merged  []*part        // the partitions that are read together, with this one
 	in      *partList      // nil = it has no new record
+
+	checkBelow topic.Offset // see CheckAhead
 }
 
 // partList is a queue of partitions. Each is in at most one.
