@@ -45,7 +45,7 @@ func TestRepeatedSettlementWaitsForTheFirst(t *testing.T) {
 	}
 }
 
-// The broker accepts a late acknowledgement, so Consume must send none for a record that its handler has refused.
+// A new leader accepts a late acknowledgement, so Consume must send none for a record that its handler has refused.
 func TestHandlerThatNacksAndReturnsLaterGetsItsRetry(t *testing.T) {
 	withAllPorts(t, brokertest.Options{}, func(t *testing.T, n *brokertest.Node) {
 		createJobs(t, n, protocol.GroupSpec{}, make([]batch.Record, 1))

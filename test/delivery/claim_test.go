@@ -52,3 +52,18 @@ func TestAMemberCannotSettleWhatItNeverGot(t *testing.T) {
 		})
 	}
 }
+
+// In 0.1.0, Consume acknowledges a record when its handler returns, also if the handler has given the record back.
+func TestAnAcknowledgementDoesNotUndoANack(t *testing.T) {
+	withSite(t, "after the nack is stored", client.GroupSpec{}, func(s *site) {
+		s.publish(client.Record{})
+		job := s.expect(s.join(), 0, 10*time.Second)
+		job.NackWith(client.NackOptions{Delay: new(time.Hour)})
+		time.Sleep(time.Second)
+
+		s.must(job.AckSync(s.t.Context()))
+		if p := s.position(); p.Pending != 1 {
+			s.t.Errorf("got %+v, want the record to wait for its retry", p)
+		}
+	})
+}

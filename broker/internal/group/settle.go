@@ -123,7 +123,7 @@ func (c *check) counts(r lease.Record, s *protocol.Settlement, cur *state.Cursor
 	case lease.Stale:
 		return false
 	case lease.Settled:
-		if !cur.Settled(r.Offset) {
+		if c.table.IsSettling(c.holder, r, s.Attempt) {
 			c.repeats = append(c.repeats, delivery{r, s.Attempt})
 		}
 	case lease.Accepted:

@@ -78,7 +78,6 @@ func (t *Table) end(now time.Time, which, counts func(*held) bool) (list []Ended
 	for p, h := range t.held.All() {
 		if !h.settling && which(h) {
 			failed := counts(h)
-			h.ended = true
 			list = append(list, Ended{recordAt(p), h.attempt, failed, h.suspect})
 		}
 	}

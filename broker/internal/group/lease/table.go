@@ -38,17 +38,18 @@ type held struct {
 	since, until time.Time
 	mark         Mark
 	settling     bool // its settlement is proposed
-	ended        bool // the broker has ended the delivery, and not its member
 	started      bool // the member's program is known to have it
 	alone        bool // it was the only record that the member got
 	suspect      bool // it must be delivered alone
 	inDoubt      bool // another lease of its member has expired, and it was not extended since
+	answered     bool // the settlement that is proposed comes from its member
 }
 
 // delivery says who has got a record.
 type delivery struct {
-	member  Member
-	attempt uint64
+	member   Member
+	attempt  uint64
+	answered bool // as in held
 }
 
 // holder is a member that has leases.
@@ -323,25 +324,30 @@ func (t *Table) Settle(now time.Time, m Member, r Record, attempt uint64, c *sta
 		return Settled
 	case h == nil && !t.maySettleLate(m, r, attempt, c):
 		return Stale
+	case h == nil && t.former[r].answered: // The first settlement counts, unless a limit has refused it.
+		if attempt > c.Attempt(r.Offset).Count {
+			return Stale
+		}
+		return Settled
 	case h == nil:
 		t.Register(now, m, r, attempt, true)
 		h = t.heldAt(r)
 	case h.holder.name != m || h.attempt != attempt:
 		return Stale
-	case h.settling && h.ended:
+	case h.settling && !h.answered: // The broker has ended the delivery.
 		return Stale
 	case h.settling:
 		return Settled // already proposed; the first settlement counts
 	}
 	t.finish(now, h)
 	h.suspect = false // its member has survived it
-	h.ended = false
+	h.answered = true
 	return Accepted
 }
 
-// WasLeased reports whether the last delivery of a record that has failed went to a member, with this number.
+// WasLeased reports whether the last delivery of a record went to a member, had this number, and ended unsettled.
 func (t *Table) WasLeased(m Member, r Record, attempt uint64) bool {
-	return t.former[r] == delivery{m, attempt}
+	return t.former[r] == delivery{member: m, attempt: attempt}
 }
 
 // maySettleLate reports whether a member may settle a record that nobody holds. Of a delivery from before this table,
@@ -378,7 +384,7 @@ func (t *Table) Done(r Record, due time.Time) {
 		return
 	}
 	if h.settling && !due.IsZero() { // Without a settlement, the record has never reached the member.
-		t.former[r] = delivery{h.holder.name, h.attempt}
+		t.former[r] = delivery{h.holder.name, h.attempt, h.answered}
 	}
 
 	switch {
@@ -397,7 +403,7 @@ func (t *Table) Done(r Record, due time.Time) {
 // Return ends a lease whose delivery does not count. The record is leased again before new ones.
 func (t *Table) Return(r Record) {
 	if h := t.heldAt(r); h != nil && h.suspect {
-		t.former[r] = delivery{h.holder.name, h.attempt}
+		t.former[r] = delivery{h.holder.name, h.attempt, h.answered}
 		t.requeue(&t.suspects, r, h, t.now)
 	} else if h != nil {
 		t.requeue(&t.next, r, h, time.Time{})
@@ -436,6 +442,7 @@ func (t *Table) HeldIn(r Record, count uint32) iter.Seq[Record] {
 func (t *Table) Undo(now time.Time, r Record) {
 	if h := t.heldAt(r); h != nil {
 		h.setSettling(false)
+		h.answered = false
 		h.until = now.Add(t.ackWait)
 		t.endAt(h.until)
 	}
