@@ -148,7 +148,7 @@ encryption:
   # key_command: [/usr/local/bin/fetch-keys, waxwing]
 
 archive:
-  # Where the leader keeps a continuous archive: s3://BUCKET/PREFIX, or file:///FOLDER that all nodes share; empty = none. It must be the same on every node. Credentials for S3 come from the usual AWS variables, files or roles. (WAXWING_ARCHIVE_URL)
+  # Where the leader keeps a continuous archive: s3://BUCKET/PREFIX, or file:///FOLDER that all nodes share; empty = none. It must be the same on every node. Credentials for S3 come from the usual AWS variables, files or roles. Its folder tier has the only copy of tiered records, so another URL needs a copy of that. (WAXWING_ARCHIVE_URL)
   # url: s3://bucket/prefix
   # Public keys of age for which the archive is encrypted. Each of their private keys can restore it; keep those off the nodes. (WAXWING_ARCHIVE_RECIPIENTS)
   # recipients: [age1...]
