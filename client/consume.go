@@ -99,7 +99,6 @@ func (w *workers) handle(ctx, working context.Context, d *Delivery) error {
 	defer scope.ended.Store(true)
 
 	switch err := w.fn(scope, d); {
-	case err == nil && d.isSettled(): // An acknowledgement that arrives after a Nack would cancel the retry.
 	case err == nil:
 		d.settle(d.item(protocol.SettleAck), func(err error) {
 			if errors.Is(err, ErrStaleDelivery) {

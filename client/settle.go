@@ -40,17 +40,17 @@ func (d *Delivery) settle(item protocol.Settlement, done func(error)) {
 	d.submit(settling{resetCount: d.resetCount, item: item, done: done})
 }
 
-// isSettled reports whether the program has ended the delivery.
-func (d *Delivery) isSettled() bool {
-	d.consumer.mu.Lock()
-	defer d.consumer.mu.Unlock()
-
-	return d.settled
-}
-
 func (d *Delivery) submit(w settling) {
 	k, item := d.consumer, w.item
 	k.mu.Lock()
+
+	// Consume settles a record when its handler returns. If the handler has released it, that could hit the next
+	// delivery, which has the same number.
+	if d.handled && d.settled && !w.awaited {
+		k.mu.Unlock()
+		return
+	}
+
 	err, stale := k.err, d.resetCount != k.resetCount
 	if err != nil && w.needsReport() && !d.settled && !d.handled { // Consume gives its records back when it ends
 		k.leaveUnansweredLocked()

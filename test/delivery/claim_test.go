@@ -1,6 +1,8 @@
 package delivery
 
 import (
+	"context"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -53,7 +55,7 @@ func TestAMemberCannotSettleWhatItNeverGot(t *testing.T) {
 	}
 }
 
-// In 0.1.0, Consume acknowledges a record when its handler returns, also if the handler has given the record back.
+// Consume acknowledges a record when its handler returns, also if the handler has given the record back.
 func TestAnAcknowledgementDoesNotUndoANack(t *testing.T) {
 	withSite(t, "after the nack is stored", client.GroupSpec{}, func(s *site) {
 		s.publish(client.Record{})
@@ -64,6 +66,30 @@ func TestAnAcknowledgementDoesNotUndoANack(t *testing.T) {
 		s.must(job.AckSync(s.t.Context()))
 		if p := s.position(); p.Pending != 1 {
 			s.t.Errorf("got %+v, want the record to wait for its retry", p)
+		}
+	})
+
+	withSite(t, "nor a release", client.GroupSpec{}, func(s *site) {
+		s.publish(client.Record{})
+		ctx, stop := context.WithTimeout(s.t.Context(), 10*time.Second)
+		defer stop()
+
+		// The record returns with the same delivery number while the first handler still runs.
+		var runs atomic.Int32
+		handle := func(ctx context.Context, job *client.Delivery) error {
+			if runs.Add(1) == 1 {
+				job.Release()
+				time.Sleep(time.Second)
+				return nil
+			}
+
+			<-ctx.Done()
+			return ctx.Err()
+		}
+		_ = s.admin.Consume(ctx, "workers", client.ConsumeOptions{Concurrency: 2}, handle)
+
+		if p := s.position(); p.Pending != 1 {
+			s.t.Errorf("got %+v, want the record to be pending", p)
 		}
 	})
 }

@@ -308,7 +308,7 @@ type Verdict uint8
 // Verdicts.
 const (
 	Accepted Verdict = iota // the caller must propose it
-	Settled                 // the record is settled already
+	Settled                 // the record or this delivery is settled already
 	Stale                   // it is for another delivery of the record
 )
 

@@ -39,9 +39,10 @@ type rules struct {
 }
 
 type delivery struct {
-	member  lease.Member
-	attempt uint64
-	until   time.Time
+	member   lease.Member
+	attempt  uint64
+	until    time.Time
+	answered bool // a settlement was accepted, so a further one may change nothing
 }
 
 const ackWait = 30 * time.Second
@@ -167,7 +168,7 @@ func (w *fixture) take(rt *rapid.T) {
 				rt.Fatalf("record %d is delivered before its time", r.Offset)
 			}
 			w.inOrder(r.Offset)
-			w.has[r], w.taken[r] = delivery{m, g.Attempt, w.now.Add(ackWait)}, true
+			w.has[r], w.taken[r] = delivery{m, g.Attempt, w.now.Add(ackWait), false}, true
 		}
 	}
 }
@@ -235,7 +236,7 @@ func (w *fixture) settleDelivery(rt *rapid.T) {
 		who = lease.Member{9}
 	}
 	switch v := w.table.Settle(w.now, who, r, attempt, w.cursor()); {
-	case v == lease.Settled && !w.cursor().Settled(r.Offset) && !w.going[r]:
+	case v == lease.Settled && !w.cursor().Settled(r.Offset) && !w.going[r] && !d.answered:
 		rt.Fatalf("record %d is not settled", r.Offset)
 	case v == lease.Accepted && w.going[r]:
 		rt.Fatalf("record %d is settled twice", r.Offset)
@@ -244,6 +245,9 @@ func (w *fixture) settleDelivery(rt *rapid.T) {
 	case v == lease.Stale && who == d.member && !w.going[r]:
 		rt.Fatalf("record %d: its own member is stale", r.Offset)
 	case v == lease.Accepted:
+		d.answered = true
+		w.has[r] = d
+
 		op, delay := rapid.SampledFrom([]state.SettleOp{state.SettleAck, state.SettleRetry, state.SettleDead}).Draw(rt,
 			"op"), uint64(0)
 		if op == state.SettleRetry {
@@ -358,7 +362,7 @@ func (w *fixture) failover(rt *rapid.T) {
 		r := lease.Record{Partition: w.part, Offset: topic.Offset(i)}
 		if d := has[r]; taken[r] && rapid.Bool().Draw(rt, "registers") {
 			w.table.Register(w.now, d.member, r, d.attempt, false)
-			w.has[r], w.taken[r] = delivery{d.member, d.attempt, w.now.Add(ackWait)}, true
+			w.has[r], w.taken[r] = delivery{d.member, d.attempt, w.now.Add(ackWait), false}, true
 		}
 	}
 }
