@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 func TestOnlyTheCulpritDiesIfItsWorkerCloses(t *testing.T) {
@@ -58,6 +59,27 @@ func TestTheLastLeaseOfAStuckWorkerDoesNotTakeTheBlame(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		if p := s.position(); p.Parked != 0 {
 			s.t.Errorf("got %+v, want no dead record, since either one may be the cause", p)
+		}
+	})
+}
+
+// A watchdog kills a stuck worker while a suspect lies unread in its buffer.
+func TestKillingAStuckWorkerKillsNoJobThatItNeverStarted(t *testing.T) {
+	withSite(t, "fetch", client.GroupSpec{MaxDeliver: 1, AckWait: 2 * time.Second}, func(s *site) {
+		s.publish(make([]client.Record, 100)...)
+		time.Sleep(10 * time.Second)
+
+		_, err := s.join().Fetch(s.t.Context(), 100, time.Second)
+		s.must(err)
+		time.Sleep(5 * time.Second)
+
+		// The worker knows only this node, so it does not come back.
+		s.Kill(s.follower.ID)
+		time.Sleep(10 * time.Second)
+
+		answer := s.Leader().Dial(s.t, "admin").Request(&protocol.GroupGet{Name: "workers"})
+		if p := answer.(*protocol.ConsumerGroup).Info.Positions[0]; p.Parked > 0 {
+			s.t.Errorf("got %+v, want no dead job", p)
 		}
 	})
 }

@@ -309,6 +309,11 @@ func (l *coordinator) runOnce(watch *partitionWatch, ahead *lookahead) (again ti
 	}
 	lost, again := l.removeLostLocked(now)
 	expired := l.table.Expire(now)
+	for _, e := range expired {
+		if m := l.members[e.Member]; m != nil {
+			m.stalled = true
+		}
+	}
 	l.recallLocked(now)
 	if slices.ContainsFunc(slices.Concat(lost, expired), func(e lease.Ended) bool { return e.Suspect }) {
 		l.recallAllLocked(now)

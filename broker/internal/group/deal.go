@@ -77,7 +77,8 @@ func (l *coordinator) handsLocked(now time.Time, wants func(m *member, active in
 			drains, least = m, active
 		}
 		if n := min(wants(m, active), m.Window-held); n > 0 {
-			hands, room = append(hands, hand{m, lease.Taker{Name: m.Name, Buffers: m.Buffers}, n}), room+n
+			hands = append(hands, hand{m, lease.Taker{Name: m.Name, Buffers: m.Buffers, Stalled: m.stalled}, n})
+			room += n
 		}
 	}
 	for i := range hands {

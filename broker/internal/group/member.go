@@ -123,6 +123,7 @@ type member struct {
 	awayUntil time.Time // when it counts as lost; zero = it is connected
 	turn      uint64    // coordinator.turns when it last got records
 	idleSent  bool
+	stalled   bool // as in lease.Taker
 }
 
 // takes reports whether the member can get records now.

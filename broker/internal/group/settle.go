@@ -64,6 +64,7 @@ func (m *member) check(list []protocol.Settlement, answer *protocol.Settled,
 	}
 	if _, active := l.table.Held(m.Name); active < before {
 		m.settled(c.now, before-active)
+		m.stalled = false
 		l.signal() // the next record need not wait for the log
 	}
 	c.awaitFirstSettlements(answers)

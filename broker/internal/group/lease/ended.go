@@ -8,6 +8,7 @@ import (
 // Ended is a delivery that ended without a settlement.
 type Ended struct {
 	Record
+	Member  Member
 	Attempt uint64
 	Counts  bool // as a failed delivery; otherwise the record is to be returned
 	Suspect bool // it will be delivered alone
@@ -63,6 +64,9 @@ func (h *held) isOnly() bool { return h.holder.active == 1 && !h.inDoubt }
 func (t *Table) blame(h *held, crashed bool) (counts bool) {
 	only := h.isOnly()
 	switch last := t.MaxDeliver > 0 && h.attempt >= t.MaxDeliver; {
+	case h.toStalled && !h.started: // Its program is probably still stuck in a record whose lease has expired.
+		h.suspect = true
+		return false
 	case h.alone || h.started && only:
 		h.suspect = crashed
 		return true
@@ -78,7 +82,7 @@ func (t *Table) end(now time.Time, which, counts func(*held) bool) (list []Ended
 	for p, h := range t.held.All() {
 		if !h.settling && which(h) {
 			failed := counts(h)
-			list = append(list, Ended{recordAt(p), h.attempt, failed, h.suspect})
+			list = append(list, Ended{recordAt(p), h.holder.name, h.attempt, failed, h.suspect})
 		}
 	}
 	slices.SortFunc(list, func(a, b Ended) int { return a.compare(b.Record) })

@@ -42,6 +42,7 @@ type held struct {
 	alone        bool // it was the only record that the member got
 	suspect      bool // it must be delivered alone
 	inDoubt      bool // another lease of its member has expired, and it was not extended since
+	toStalled    bool // its member was Taker.Stalled
 	answered     bool // the settlement that is proposed comes from its member
 }
 

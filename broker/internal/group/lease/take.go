@@ -19,6 +19,7 @@ type Taker struct {
 	May     func(topic.PartitionID) bool // whether it can get the records of a partition
 	Buffers bool                         // the records do not count as started until Keep says so
 	Drains  bool                         // while a suspect waits, it gets nothing until it holds nothing
+	Stalled bool                         // it has let a lease expire, and has settled nothing since
 }
 
 // taking is one call of Take.
@@ -67,7 +68,7 @@ func (k *taking) wantsNew() bool {
 
 func (k *taking) give(r Record, attempt uint64, mark Mark) {
 	k.hold(r, held{holder: k.holder, attempt: attempt, since: k.now, until: k.now.Add(k.ackWait), mark: mark,
-		started: !k.Buffers})
+		started: !k.Buffers, toStalled: k.Stalled})
 	k.Room--
 	if last := len(k.ranges) - 1; last >= 0 && k.ranges[last].follows(r, attempt) {
 		k.ranges[last].Count++
