@@ -24,9 +24,9 @@ import (
 const queuePolicy = `
 bindings:
   - identity: "spiffe://test.example/client/*"
-    allow: [{verbs: [manage], topics: ["g.>"]}, {verbs: [consume], topics: ["g.>"], groups: ["g.>"]}]
+    allow: [{verbs: [manage, publish], topics: ["g.>"]}, {verbs: [consume], topics: ["g.>"], groups: ["g.>"]}]
   - identity: spiffe://test.example/client/admin
-    allow: [{verbs: [admin]}, {verbs: [publish, manage], topics: [">"]}]
+    allow: [{verbs: [admin]}, {verbs: [publish, subscribe, manage], topics: [">"]}]
   - {identity: spiffe://test.example/client/worker, allow: [{verbs: [subscribe, consume], topics: [secret]}]}
   - {identity: spiffe://test.example/client/subscriber, allow: [{verbs: [subscribe], topics: [secret]}]}
   - {identity: spiffe://test.example/client/monitor, allow: [{verbs: [describe], topics: [secret]}]}
@@ -173,6 +173,12 @@ func TestOnlyConsumersMakeAQueueDelete(t *testing.T) {
 			q.commit("worker", "g.kafka", 11, commitOutOfRange)
 			q.commit("worker", "g.kafka", 4, committed)
 			q.commit("subscriber", "g.kafka", 10, commitDenied)
+			deletion := kafkatest.Do[kmsg.Response](kafkatest.Dial(q, q.cluster.Leader(), "monitor"),
+				&kmsg.OffsetDeleteRequest{Group: "g.kafka", Topics: []kmsg.OffsetDeleteRequestTopic{
+					{Topic: "secret", Partitions: []kmsg.OffsetDeleteRequestTopicPartition{{}}}}})
+			if kafkaCodes(deletion) == nil {
+				q.Error("a monitor has deleted the offsets of consumers")
+			}
 			q.keeps(10)
 
 			q.work("g.workers", 10)
@@ -207,7 +213,10 @@ func TestSubscriberHoldsAQueueButNeverEmptiesIt(t *testing.T) {
 		q.keeps(10)
 
 		// Neither a consumer that only joins nor a group that starts later has consumed those records.
+		q.commit("admin", "g.kafka", 0, committed)
+		q.commit("subscriber", "g.kafka", 7, committed)
 		q.joinAndLeave("worker", "g.kafka")
+		q.commit("subscriber", "g.kafka", 9, commitDenied)
 		spec := client.GroupSpec{Topics: []string{"secret"}}
 		q.must(q.as("worker").Groups().Create(q.Context(), "g.late", spec, client.Latest()))
 		q.keeps(10)
@@ -250,4 +259,29 @@ func TestQueueRemembersItsGroups(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestStrangerCannotDeleteDeadJobsThroughTheirLetters(t *testing.T) {
+	withQueue(t, 2, func(q queueTest) {
+		ctx, worker, stranger := q.Context(), q.as("worker"), q.as("stranger")
+		q.must(q.as("admin").Topics().Create(ctx, "secret", client.TopicSpec{Queue: true}))
+		q.publish(1)
+
+		// The group gets the queue only after its worker has joined, and is attached all the same.
+		q.must(stranger.Groups().Create(ctx, "g.workers", client.GroupSpec{Topics: []string{"none.>"}}, client.Earliest()))
+		consumer, err := worker.OpenConsumer(ctx, "g.workers", client.ConsumeOptions{})
+		q.must(nil, err)
+		q.must(stranger.Groups().Alter(ctx, "g.workers", client.GroupSpec{Topics: []string{"secret"}}))
+		job, err := consumer.Next(ctx)
+		q.must(nil, err)
+
+		withLetters := client.GroupSpec{DeadLetter: "g.letters"}
+		q.denied(stranger.Groups().Alter(ctx, "g.workers", withLetters))
+		q.must(worker.Groups().Alter(ctx, "g.workers", withLetters))
+		q.must(nil, job.Term(ctx, "wrong"))
+
+		q.denied(stranger.Topics().Purge(ctx, "g.letters"))
+		q.denied(nil, stranger.Topics().Delete(ctx, "g.letters"))
+		q.keeps(1)
+	})
 }

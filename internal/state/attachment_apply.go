@@ -39,6 +39,9 @@ func (v *View) planAttach(group topic.Name, spec *GroupSpec, by string, rights *
 		if old != nil {
 			next = *old
 		}
+		if right.Consumes && !right.KeepsSubscribers {
+			next.Subscribers = false
+		}
 
 		switch rightChanged := isKafka && next.HasConsumer(by) != right.Consumes; {
 		case rightChanged && right.Consumes:
@@ -46,7 +49,7 @@ func (v *View) planAttach(group topic.Name, spec *GroupSpec, by string, rights *
 		case rightChanged:
 			at := slices.Index(next.consumers, HolderOf(by))
 			next.consumers = slices.Concat(next.consumers[:at], next.consumers[at+1:])
-		case old != nil:
+		case old != nil && old.Subscribers == next.Subscribers:
 			continue
 		}
 

@@ -15,11 +15,15 @@ const (
 type QueueRight struct {
 	Queue    topic.Incarnation
 	Consumes bool // It has consume or manage. Otherwise it has only subscribe, which is enough in a Kafka group.
+
+	// KeepsSubscribers says that it acts as the manager of the queue. Any other consumer ends Attachment.Subscribers.
+	KeepsSubscribers bool
 }
 
 func (r *QueueRight) fields(f *codec.Fields) {
 	codec.Uint(f, &r.Queue)
 	f.Bool(&r.Consumes)
+	f.Bool(&r.KeepsSubscribers)
 }
 
 // QueueRights lists the queues to which the author of a command may attach a group.

@@ -218,12 +218,7 @@ func (q *Queue) Groups() (list []protocol.AttachedGroup) {
 		for _, id := range q.Partitions {
 			c, _ := q.view.Cursor(g.ID, id)
 			info.Pending += c.Pending(q.view.NextOffset(id))
-			info.Dead += uint64(c.ParkedCount())
-			for _, letter := range c.letters.from(0) {
-				if q.view.isOpen(g, letter) {
-					info.Dead++
-				}
-			}
+			info.Dead += uint64(c.ParkedCount()) + q.view.openLetters(g, c)
 		}
 		list = append(list, info)
 	}
@@ -242,6 +237,24 @@ func (q *Queue) Groups() (list []protocol.AttachedGroup) {
 	}
 
 	return list
+}
+
+// KeepsOriginals reports whether a queue keeps records because the group can still replay their dead letters.
+func (v *View) KeepsOriginals(queue *Topic, g *Group) bool {
+	return slices.ContainsFunc(queue.Partitions, func(id topic.PartitionID) bool {
+		c, _ := v.Cursor(g.ID, id)
+		return v.openLetters(g, c) > 0
+	})
+}
+
+func (v *View) openLetters(g *Group, c *Cursor) (count uint64) {
+	for _, letter := range c.letters.from(0) {
+		if v.isOpen(g, letter) {
+			count++
+		}
+	}
+
+	return count
 }
 
 func (v *View) appendNeeded(list []OffsetRange, g *Group, c *Cursor) []OffsetRange {

@@ -115,15 +115,36 @@ func mayRemoveGroup(c *session.Caller, name topic.Name) *request.Error {
 	return requireOnQueues(c, name, func(topic.Name) bool { return true })
 }
 
-// mayAlterGroup checks the rights on the queues of which a change gives up records. With another dead-letter topic,
-// the originals of the old dead letters are no longer kept. Filters need no check, because they never change.
+// mayAlterGroup checks the rights on the queues of which a change gives up records. The dead-letter topic decides
+// how long the originals of dead letters are kept. Filters need no check, because they never change.
 func mayAlterGroup(c *session.Caller, g *state.Group, next *state.GroupSpec) *request.Error {
-	leavesDeadLetters := g.Spec.DeadLetter != "" && g.Spec.DeadLetter != next.DeadLetter
+	movesDeadLetters := g.Spec.DeadLetter != next.DeadLetter
 
 	return requireOnQueues(c, g.Name, func(queue topic.Name) bool {
 		leavesQueue := g.Spec.Matches(queue) && !next.Matches(queue)
-		return leavesDeadLetters || leavesQueue
+		return movesDeadLetters || leavesQueue
 	})
+}
+
+// mayDeleteLetters checks the rights on the queues that keep dead records for as long as a topic has their letters.
+func mayDeleteLetters(c *session.Caller, name topic.Name) *request.Error {
+	view := c.Node.Replica.View()
+
+	for g := range view.Groups("") {
+		if g.Spec.DeadLetterTopic() != name {
+			continue
+		}
+
+		fail := requireOnQueues(c, g.Name, func(queue topic.Name) bool {
+			t, ok := view.Topic(queue)
+			return ok && view.KeepsOriginals(t, g)
+		})
+		if fail != nil {
+			return fail
+		}
+	}
+
+	return nil
 }
 
 // maySettleDead checks the rights on the queues that keep the dead records of a request. A dead letter may stand for a

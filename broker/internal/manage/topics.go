@@ -102,6 +102,9 @@ func AlterTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicAlter
 // DeleteTopic removes a topic.
 func DeleteTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicDelete) (protocol.Message, *request.Error) {
 	name := topic.Name(m.Name)
+	if fail := mayDeleteLetters(c, name); fail != nil {
+		return nil, fail
+	}
 	_, index, fail := c.Do(j, state.Encode(
 		&state.DeleteTopic{Name: name, Incarnation: topic.Incarnation(m.Incarnation), By: string(c.Peer.Principal)}))
 	if fail != nil {
@@ -123,6 +126,9 @@ func PurgeTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicPurge
 	}
 	if m.Incarnation != 0 && topic.Incarnation(m.Incarnation) != t.Incarnation {
 		return nil, request.New(protocol.CodeRecreated, "topic "+m.Name+" was deleted and created again")
+	}
+	if fail := mayDeleteLetters(c, name); fail != nil {
+		return nil, fail
 	}
 	trim, fail := trimOf(view, t, m.Below)
 	if fail != nil {

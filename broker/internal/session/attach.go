@@ -72,17 +72,19 @@ func (c *Caller) RequireOnQueue(name, groupName topic.Name) *request.Error {
 }
 
 // attach attaches the consumer's group to the queues on which its identity has the right. It does so again under each
-// new policy, which may have granted more.
+// new policy, which may have granted more, and when the group gets other topics.
 func (k *consumer) attach(c *Caller) *request.Error {
 	version := c.Node.Authority.Version()
 	view := c.Node.Replica.View()
-	if k.attachedUnder == version.Policy || !view.HasAttachments() {
-		return nil
+	g, fail := group.Current(view, k.group, k.groupID, k.resets)
+	if fail != nil || !view.HasAttachments() {
+		return nil // The coordinator ends the members of a group that was reset or removed.
 	}
 
-	g, fail := group.Current(view, k.group, k.groupID, k.resets)
-	if fail != nil {
-		return fail
+	last := k.attachedSpec
+	sameTopics := last != nil && slices.Equal(last.Topics, g.Spec.Topics) && last.DeadLetter == g.Spec.DeadLetter
+	if sameTopics && k.attachedUnder == version.Policy {
+		return nil
 	}
 
 	cmd := &state.AttachGroup{Group: g.Name, ID: g.ID, By: string(c.Peer.Principal), Rights: c.QueueRights(view, &g.Spec)}
@@ -92,7 +94,7 @@ func (k *consumer) attach(c *Caller) *request.Error {
 
 	switch {
 	case fail == nil:
-		k.attachedUnder = version.Policy
+		k.attachedUnder, k.attachedSpec = version.Policy, &g.Spec
 	case fail.Code() == protocol.CodeLimit:
 		return fail
 	case k.c != nil: // A member outlasts an election, so its loop tries again.
@@ -103,7 +105,7 @@ func (k *consumer) attach(c *Caller) *request.Error {
 }
 
 // attach attaches the Kafka group to those of the topics that are queues on which the caller has a right.
-func (g *KafkaGroup) attach(topics iter.Seq[topic.Name]) *request.Error {
+func (g *KafkaGroup) attach(topics iter.Seq[topic.Name], asMember bool) *request.Error {
 	c := g.caller
 	view := c.Node.Replica.View()
 
@@ -116,6 +118,13 @@ func (g *KafkaGroup) attach(topics iter.Seq[topic.Name]) *request.Error {
 	queues := view.QueuesAmong(slices.Sorted(maps.Keys(found)))
 
 	cmd := &state.AttachGroup{Group: g.name, By: string(c.Peer.Principal), Rights: c.rightsAmong(view, queues, true)}
+
+	// A manager who moves a group from outside must not lock out its subscribers.
+	for i, right := range cmd.Rights.Queues {
+		queue := view.TopicByIncarnation(right.Queue)
+		cmd.Rights.Queues[i].KeepsSubscribers = !asMember && Managing.Decide(c.Subject(), queue.Name).Allow
+	}
+
 	if !cmd.Changes(view) {
 		return nil
 	}
@@ -143,5 +152,5 @@ func (g *KafkaGroup) topicsOf(offsets []state.CommittedOffset) iter.Seq[topic.Na
 // AttachKafkaGroup precedes a reset of a Kafka group, so that the caller's rights count as they do in a commit.
 func (c *Caller) AttachKafkaGroup(j cluster.AuthVersion, name topic.Name, to []state.CommittedOffset) *request.Error {
 	g := &KafkaGroup{caller: c, name: name, version: j}
-	return g.attach(g.topicsOf(to))
+	return g.attach(g.topicsOf(to), false)
 }

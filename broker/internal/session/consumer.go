@@ -37,10 +37,11 @@ type consumer struct {
 
 	// Owned by loop.
 	reader        Reader
-	runs          []protocol.Run // that push has collected for the next frame
-	full          bool           // emit accepts no more records
-	registerAfter time.Time      // earliest time of the next registration
-	attachedUnder uint64         // the version of the policy under which attach has succeeded
+	runs          []protocol.Run   // that push has collected for the next frame
+	full          bool             // emit accepts no more records
+	registerAfter time.Time        // earliest time of the next registration
+	attachedUnder uint64           // the version of the policy under which attach has succeeded
+	attachedSpec  *state.GroupSpec // the settings of the group at that time
 
 	sending sync.Mutex // keeps the client's settlements in order
 

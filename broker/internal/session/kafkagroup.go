@@ -110,7 +110,7 @@ func (g *KafkaGroup) Join(ctx context.Context, j kafkagroup.Join) (kafkagroup.Me
 	}
 
 	// A rebalance can take minutes, during which the queues must already keep their records.
-	if fail := g.attach(j.KafkaMember.Topics(j.ProtocolType)); fail != nil {
+	if fail := g.attach(j.KafkaMember.Topics(j.ProtocolType), true); fail != nil {
 		return kafkagroup.Membership{}, fail
 	}
 
@@ -131,7 +131,7 @@ func (g *KafkaGroup) Sync(ctx context.Context, s kafkagroup.Sync) (kafkagroup.Me
 	}
 
 	// A queue may have appeared during the rebalance.
-	if fail := g.attach(assigned); fail != nil {
+	if fail := g.attach(assigned, true); fail != nil {
 		return kafkagroup.Membership{}, fail
 	}
 

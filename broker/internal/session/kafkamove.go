@@ -62,6 +62,14 @@ func (g *KafkaGroup) DeleteOffsets(ids []topic.PartitionID) (err error) {
 	} else if fail := g.caller.mayChange(); fail != nil {
 		return fail
 	}
+
+	// Most consumers without an offset begin at the end, so this is a reset.
+	for name := range g.topicsOf(old) {
+		if fail := g.caller.RequireOnQueue(name, g.name); fail != nil {
+			return fail
+		}
+	}
+
 	cmd := state.Encode(&state.DeleteOffsets{Group: g.name, Offsets: old, By: string(g.caller.Peer.Principal)})
 	if _, _, fail := g.caller.Do(g.version, cmd); fail != nil {
 		err = fail

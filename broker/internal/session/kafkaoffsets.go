@@ -79,7 +79,7 @@ func (g *KafkaGroup) Commit(ref kafkagroup.MemberRef, offsets []state.CommittedO
 	if err != nil {
 		return err
 	}
-	if fail := g.attach(g.topicsOf(offsets)); fail != nil {
+	if fail := g.attach(g.topicsOf(offsets), ref.Generation >= 0); fail != nil {
 		return fail
 	}
 	r, _, fail := g.caller.doWithSameRights(g.version, state.Encode(cmd))

@@ -104,7 +104,7 @@ func (t *Transaction) Commit(g *KafkaGroup, ref kafkagroup.MemberRef, offsets []
 	if err != nil {
 		return err
 	}
-	if fail := g.attach(g.topicsOf(offsets)); fail != nil {
+	if fail := g.attach(g.topicsOf(offsets), ref.Generation >= 0); fail != nil {
 		return fail
 	}
 	r, fail := t.propose(state.Encode(&state.StageOffsets{TransactionRef: t.ref, Adds: adds, Commit: *commit}))
