@@ -42,7 +42,7 @@ func (t *Table) Take(now time.Time, m Taker, src Source) []Range {
 	if k.holder.isolated.After(now) {
 		return nil
 	}
-	if t.retryLead < retryLeadMax {
+	if t.retryLead < retryLeadMax || t.maxInFlight == 1 { // In strict order, new records never go first.
 		k.takeFailed()
 	}
 	k.takeWaiting(&t.next)

@@ -1,0 +1,34 @@
+package lease_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// With one record in flight, new records wait for a retry. If retention deletes it, the next Take must go on, because
+// nothing may cause another one.
+func TestDeletedRetryDoesNotDelayNewRecords(t *testing.T) {
+	cursor := &state.Cursor{}
+	source := func(topic.PartitionID) (*state.Cursor, topic.Offset, bool) { return cursor, 2, true }
+	member := lease.Taker{Name: lease.Member{1}, Room: 1, May: func(topic.PartitionID) bool { return true }}
+	table := lease.New(ackWait, 1)
+	table.SetParts([][]topic.PartitionID{{1}}, source)
+	table.Wake(1)
+
+	// The member spends so long on the first record that new ones would have their turn.
+	now := time.Unix(1000, 0)
+	first := table.Take(now, member, source)[0].Record
+	now = now.Add(5 * time.Second)
+	table.Crash(now, member.Name)
+	table.Done(first, now)
+	cursor.AckFloor = 1
+
+	got := table.Take(now, member, source)
+	if len(got) != 1 || got[0].Offset != 1 {
+		t.Errorf("got %+v, want the record at offset 1", got)
+	}
+}
