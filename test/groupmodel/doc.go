@@ -1,0 +1,22 @@
+// Package groupmodel checks consumer groups against a model. It has only tests.
+//
+// A seed starts three real nodes in virtual time, and draws a few scenarios that share them. A scenario is one topic
+// with its groups and their members. The seed then plays rounds. A round draws some actions, ends all faults, and waits
+// until the broker agrees with the model. Meanwhile the test only reads, so that nothing else wakes the broker.
+//
+//	model_test.go     what is promised to a group; it imports nothing of the broker
+//	check_test.go     compares what the broker shows with the model
+//	world_test.go     the cluster, its faults, and the rounds
+//	scenario_test.go  the settings that are drawn
+//	actions_test.go   the table of actions, and those of operators and tenants
+//	publish_test.go   publishers
+//	member_test.go    what members do with a job; native_test.go and https_test.go have their protocols
+//	kafka_test.go     a Kafka group
+//
+// To add an action, write a method of scenario and give it a row in the table. Tell the model what may happen before
+// sending a request, and what has happened after the answer.
+//
+// A seed fixes the draws, but not the order in which goroutines run. If a failure does not return at once, repeat it:
+//
+//	go test ./test/groupmodel -first-seed 17 -seeds 1 -count 20
+package groupmodel
