@@ -22,6 +22,7 @@ import (
 
 // TestRightComesBeforeTheBody: no call waits for the body of a caller without its right.
 func TestRightComesBeforeTheBody(t *testing.T) {
+	webtest.NeedHTTP2(t) // With HTTP/1.1, net/http discards the start of the body before it answers.
 	inBubble(t, brokertest.Options{Policy: rightsPolicy()}, func(t *testing.T, c *brokertest.Cluster) {
 		h := webtest.Dial(t, c.Nodes["n1"], "nobody")
 		for _, call := range web.Calls() {
