@@ -36,7 +36,7 @@
       </plugin>
       <plugin>
         <artifactId>maven-surefire-plugin</artifactId>
-        <version>3.7.0</version>
+        <version>3.5.6</version>
       </plugin>
       <plugin>
         <artifactId>maven-jar-plugin</artifactId>
