@@ -98,7 +98,9 @@ func (s *scenario) noteErased(g *group, lag, lost uint64) {
 		}
 		least, _ := g.lag(false)
 		if lag < least && (lost > g.lost || g.mayDie(j)) {
+			before := g.lost
 			g.remove(j)
+			g.erased += g.lost - before
 			j.status = open // It may have been another job, so this one can still be delivered.
 			j.retried = false
 		}

@@ -115,6 +115,7 @@ type model struct {
 	readyAt     time.Time // from then on the members are idle, and nothing keeps the broker from serving them
 	unsafeUntil time.Time // until then, faults may take leases from healthy members
 	lost        uint64    // jobs that were certainly unsettled when they were removed
+	erased      uint64    // those of them that stay open, because the model does not know which ones erasure took
 }
 
 func later(a, b time.Time) time.Time {
@@ -336,7 +337,7 @@ func (m *model) lag(exact bool) (least, most uint64) {
 
 // unhandled returns how many jobs are certainly neither acknowledged nor dead. A group without lag must count them.
 func (m *model) unhandled() uint64 {
-	count := m.lost
+	count := m.lost - m.erased // An erased job is counted below, as an open one.
 	for _, j := range m.jobs {
 		expired := j.status == open && !j.ackSent && !m.mayDie(j)
 		if j.confirmed && j.offset >= 0 && (expired || j.status == filteredOut) {

@@ -150,7 +150,7 @@ func (s *scenario) startAtEarliest(g *group) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	g.jobs = nil
-	g.lost = 0
+	g.lost, g.erased = 0, 0
 	for _, r := range s.records {
 		j := g.newJob(r)
 		if isDeleted(r, topic) {
