@@ -2,6 +2,7 @@ package cluster_test
 
 import (
 	"net"
+	"slices"
 	"testing"
 	"time"
 
@@ -82,8 +83,8 @@ func TestInstallMovingTarget(t *testing.T) {
 					}
 					next = c.load(t, p, next)
 					last := c.leader().Replica.Raft().LastIndex()
-					for i := len(behind) - 1; i >= 0; i-- {
-						m := c.nodes[behind[i]]
+					for i, b := range slices.Backward(behind) {
+						m := c.nodes[b]
 						now := m.Replica.ToFetch()
 						if before := left[m.id]; before > 0 && now > before && test.meanwhile == nil {
 							t.Errorf("%s has %d bytes to fetch, had %d", m.id, now, before)

@@ -68,8 +68,7 @@ func (r *resumingClient) visitTwice(source *identity.Source) {
 }
 
 func reasonOf(err error) identity.Reason {
-	var refused *identity.RefusedError
-	if errors.As(err, &refused) {
+	if refused, ok := errors.AsType[*identity.RefusedError](err); ok {
 		return refused.Reason
 	}
 	return ""

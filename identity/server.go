@@ -52,8 +52,7 @@ func (s *Source) newConfig(n *snapshot, port Port, ticketKeys [][32]byte) *tls.C
 // verify is VerifyConnection of a port.
 func (s *Source) verify(port Port, cs tls.ConnectionState) error {
 	err := s.refuse(port, cs)
-	var refused *RefusedError
-	if errors.As(err, &refused) {
+	if refused, ok := errors.AsType[*RefusedError](err); ok {
 		s.options.Metrics.Refused(port, refused.Reason)
 		if port == ClientPort && !refused.ofChain() {
 			return nil // Peer returns the same error, and the broker sends it in a frame

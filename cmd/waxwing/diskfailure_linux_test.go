@@ -301,8 +301,7 @@ func TestD01Stall(t *testing.T) {
 			cancel()
 		}
 	}
-	var unknown *client.UnknownOutcomeError
-	if !errors.As(err, &unknown) {
+	if _, ok := errors.AsType[*client.UnknownOutcomeError](err); !ok {
 		t.Errorf("while the disk hangs: %v; want unknown", err)
 	}
 	book.await(t, "the disk does not answer")

@@ -146,8 +146,7 @@ func scriptMode(ts *testscript.TestScript, neg bool, list []string) {
 
 // exitOf returns the exit code of a failed program.
 func exitOf(err error) string {
-	var exit *exec.ExitError
-	if errors.As(err, &exit) {
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		return strconv.Itoa(exit.ExitCode())
 	}
 	return err.Error()

@@ -3,6 +3,7 @@ package history
 import (
 	"hash/maphash"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/anishathalye/porcupine"
@@ -95,8 +96,8 @@ func (p *prefix) shows(from int64, records []Record) bool {
 	if from+int64(len(records)) != p.end() {
 		return false
 	}
-	for i := len(records) - 1; i >= 0; i-- {
-		if records[i].Value != p.value || records[i].Offset != p.length-1 {
+	for _, record := range slices.Backward(records) {
+		if record.Value != p.value || record.Offset != p.length-1 {
 			return false
 		}
 		p = p.before

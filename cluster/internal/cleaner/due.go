@@ -21,10 +21,10 @@ type extent struct {
 
 // extentsOf returns the readable extents that reach an offset or lie after it, in order. It looks at no older segment.
 func extentsOf(p *partition, segments []storage.Sealed, from topic.Offset) (list []extent) {
-	for i := len(segments) - 1; i >= 0; i-- {
-		e, ok := segments[i].Extents.Find(p.ID)
+	for _, segment := range slices.Backward(segments) {
+		e, ok := segment.Extents.Find(p.ID)
 		if ok && e.Next > p.Low && e.Next >= from {
-			list = append(list, extent{e, segments[i].ID.Last})
+			list = append(list, extent{e, segment.ID.Last})
 		}
 		if ok && e.Base < from {
 			break
