@@ -3,6 +3,7 @@ package state
 import (
 	"iter"
 	"math"
+	"sync"
 
 	"github.com/RoaringBitmap/roaring/v2"
 
@@ -178,12 +179,18 @@ func (c *Cursor) above(low topic.Offset) *Cursor {
 	return n
 }
 
+// cloneMu serializes the cloning of bitmaps. With copy-on-write, Clone writes flags into its source, and many readers
+// of a view may copy the same cursor at once. No other operation on a shared bitmap touches those flags.
+var cloneMu sync.Mutex
+
 // copy returns a cursor that the caller may change. It copies containers of the bitmap when they change.
 func (c *Cursor) copy() *Cursor {
 	n := *c
 	n.edit = new(edit)
 	if n.acked != nil {
+		cloneMu.Lock()
 		n.acked = n.acked.Clone()
+		cloneMu.Unlock()
 	}
 	return &n
 }
