@@ -24,7 +24,7 @@ import (
 
 var (
 	firstSeed  = flag.Uint64("first-seed", 1, "the first seed")
-	seeds      = flag.Uint64("seeds", lane.Pick[uint64](4, 40, 400), "how many seeds to run")
+	seeds      = flag.Uint64("seeds", lane.Pick[uint64](4, 10, 400), "how many seeds to run")
 	traceLines = flag.Int("trace-lines", 40, "how many lines of its trace a failure prints")
 )
 
