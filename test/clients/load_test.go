@@ -154,7 +154,9 @@ func (w *writer) note(number int, r clients.Result, took time.Duration) {
 		return
 	}
 	w.failures = append(w.failures, r.Code)
-	if took < w.timeout && w.ctx.Err() == nil {
+
+	// A record shares the deadline of its batch, which in Python takes records for a twentieth of the timeout.
+	if took < w.timeout-w.timeout/20 && w.ctx.Err() == nil {
 		w.Errorf("record %d of %s has failed after only %v: %v", number, w.label, took, r.Err())
 		w.fail()
 	}
