@@ -433,7 +433,7 @@ func TestReplayFitsMemory(t *testing.T) {
 	s.wantRecords("large", 0, records)
 }
 
-// TestDeadLettersFitMemory: a member leaves with more records than the node has memory, and all die at once.
+// TestDeadLettersFitMemory: a member refuses more records than the node has memory, and all die at once.
 func TestDeadLettersFitMemory(t *testing.T) {
 	lane.Need(t, 2, "O-07")
 	s := newSmallNodes(t, processtest.Options{})
@@ -446,11 +446,21 @@ func TestDeadLettersFitMemory(t *testing.T) {
 	s.must(err)
 	member, err := c.OpenConsumer(s.ctx, "g", client.ConsumeOptions{Window: records})
 	s.must(err)
+
+	var held []*client.Delivery
 	for range records {
-		_, err := member.Next(s.ctx)
+		d, err := member.Next(s.ctx)
 		s.must(err)
+		held = append(held, d)
 	}
+
+	// Closing alone would only make them suspects.
+	for _, d := range held {
+		d.Nack()
+	}
+	s.must(member.Flush(s.ctx))
 	s.must(member.Close())
+
 	dead, err := c.Subscribe(s.ctx, client.SubscribeOptions{Topics: []string{"dead"}, From: client.Earliest()})
 	s.must(err)
 	for range records {
