@@ -438,6 +438,15 @@ func (s *siege) run() {
 
 // try runs the requests of a row, and checks its declaration.
 func (s *siege) try(r row) {
+	// An earlier row can cause commands much later, for example when the members that it has joined to groups time out.
+	// These do not come twice.
+	if s.logsUndeclared(r) && s.logsUndeclared(r) {
+		s.t.Errorf("%s writes commands to the log, and does not declare that", r.name)
+	}
+}
+
+// logsUndeclared runs the requests of a row, and reports whether the log has grown although the row denies that.
+func (s *siege) logsUndeclared(r row) bool {
 	const commands = "waxwing_raft_commands_total"
 	times := 32
 	if r.keeps&request.KeepsState != 0 {
@@ -458,9 +467,11 @@ func (s *siege) try(r row) {
 	s.changes += changes
 	s.t.Logf("%s: %d answers, %d commands, %d changes, %d MiB", r.name, answered, logged, changes,
 		s.cgroup.AnonymousBytes()>>20)
-	if r.keeps&request.KeepsLog == 0 && logged >= times/2 || r.keeps&request.KeepsAudit == 0 && changes > 0 {
-		s.t.Errorf("%s keeps more than it declares: %d commands, and %d changes", r.name, logged, changes)
+	if r.keeps&request.KeepsAudit == 0 && changes > 0 {
+		s.t.Errorf("%s has written %d lines to the log of changes, and does not declare that", r.name, changes)
 	}
+
+	return r.keeps&request.KeepsLog == 0 && logged >= times/2
 }
 
 // tryOldRecords lets the tenant read, in all protocols, from more partitions in the bucket than fit into the memory.

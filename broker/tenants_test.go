@@ -225,19 +225,29 @@ func TestLeasesShareTheMemory(t *testing.T) {
 	})
 }
 
+// restart begins a new term. Only then does a node accept claims to the leases of an earlier leader.
+func restart(n *brokertest.Node) *brokertest.Node {
+	n.Cluster.Stop(n.ID)
+	n.Cluster.Start(n.ID)
+	return n.Cluster.Nodes[n.ID]
+}
+
 // TestClaimsAndTakesShareTheMemory: both make leases that no member has waited for.
 func TestClaimsAndTakesShareTheMemory(t *testing.T) {
 	lane.Slow(t)
 	o := brokertest.Options{Limits: session.DefaultLimits()}
 	o.Limits.MemoryBytes = 256 << 20
 	withAllPorts(t, o, func(t *testing.T, n *brokertest.Node) {
-		c, r := clientAt(t, n, "other"), n.Dial(t, "greedy")
+		c := clientAt(t, n, "other")
 		for range 80_000 {
 			c.PublishAsync(t.Context(), "jobs", client.Record{})
 		}
 		noError(t, c.Flush(t.Context()))
 		_, err := c.Groups().Create(t.Context(), "g", client.GroupSpec{Topics: []string{"jobs"}}, client.Earliest())
 		noError(t, err)
+
+		n = restart(n)
+		r := n.Dial(t, "greedy")
 		jobs, _ := broker.Node(n.Broker).Replica.View().Topic("jobs")
 		for i := range int64(7) {
 			m := &protocol.Consume{Sub: uint64(i), Group: "g", Window: 10_000, Member: [16]byte{byte(i)}}
@@ -267,11 +277,19 @@ func TestScatteredClaimsShareTheMemory(t *testing.T) {
 	o := brokertest.Options{Limits: session.DefaultLimits()}
 	o.Limits.MemoryBytes = 256 << 20
 	withAllPorts(t, o, func(t *testing.T, n *brokertest.Node) {
-		c, r := clientAt(t, n, "other"), n.Dial(t, "greedy")
+		c := clientAt(t, n, "other")
 		for range 160_000 {
 			c.PublishAsync(t.Context(), "jobs", client.Record{})
 		}
 		noError(t, c.Flush(t.Context()))
+		for i := range 20 {
+			_, err := c.Groups().Create(t.Context(), fmt.Sprint("g", i), client.GroupSpec{Topics: []string{"jobs"}},
+				client.Earliest())
+			noError(t, err)
+		}
+
+		n = restart(n)
+		r := n.Dial(t, "greedy")
 		jobs, _ := broker.Node(n.Broker).Replica.View().Topic("jobs")
 		var held []protocol.HeldRecord
 		for at := range int64(10_000) {
@@ -285,15 +303,18 @@ func TestScatteredClaimsShareTheMemory(t *testing.T) {
 		}
 		before := heap()
 		for i := range 20 {
-			name := fmt.Sprint("g", i)
-			_, err := c.Groups().Create(t.Context(), name, client.GroupSpec{Topics: []string{"jobs"}}, client.Earliest())
-			noError(t, err)
-			r.Send(&protocol.Consume{Sub: uint64(i), Group: name, Window: 1, Held: held})
+			r.Send(&protocol.Consume{Sub: uint64(i), Group: fmt.Sprint("g", i), Window: 1, Held: held[:500*(i+1)]})
 			r.Send(&protocol.Consume{Sub: uint64(100 + i), Group: "g0", Window: 1, Held: held, Member: [16]byte{1, byte(i)}})
 			synctest.Wait()
 		}
 		if grown := heap() - before; grown > 32<<20 {
 			t.Errorf("the claims take %v", units.Bytes(grown))
+		}
+
+		g, err := c.Groups().Get(t.Context(), "g0")
+		noError(t, err)
+		if g.Members.InFlight < 500 {
+			t.Errorf("only %d claims were accepted, so the test proves nothing", g.Members.InFlight)
 		}
 	})
 }
