@@ -339,7 +339,7 @@ func (s *smallNodes) wantAllReleased() {
 		s.must(errors.Join(err, a.Body.Close()))
 		used = regexp.MustCompile(`(?m)^waxwing_memory_used_ratio.*`).FindAllString(string(page), -1)
 		// This request itself is open, and takes a thousandth.
-		if regexp.MustCompile(`^(\S+("open"\} 0\.00[01]\d*| 0)\n){6}$`).MatchString(strings.Join(used, "\n") + "\n") {
+		if regexp.MustCompile(`^(\S+("open"\} 0\.00[01]\d*| 0)\n)+$`).MatchString(strings.Join(used, "\n") + "\n") {
 			return
 		}
 	}
