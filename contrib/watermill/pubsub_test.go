@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -131,6 +132,12 @@ bindings:
 	require.NoError(t, pub.Publish("orders", message.NewMessage("1", nil)))
 	messages := subscribe(t, sub, "orders")
 	(<-messages).Ack()
+
+	// Close would report an acknowledgement that the revocation has overtaken.
+	require.Eventually(t, func() bool {
+		g, err := ops.Groups().Get(t.Context(), "billing.orders")
+		return err == nil && g.Positions[0].AckFloor == 1
+	}, time.Minute, 10*time.Millisecond)
 
 	_, err = ops.Revocations().Add(t.Context(), client.Revocation{Identity: "spiffe://test.example/client/billing"},
 		client.RevokeOptions{})
