@@ -10,7 +10,8 @@ type commandCase struct {
 	shows string // a regular expression that the evidence must match
 	lacks string // one that it must not match
 
-	impossible bool // the broker of the test, a single node, cannot do this, so the exit code must never be 0
+	impossible bool   // the broker of the test, a single node, cannot do this, so the exit code must never be 0
+	mayRefuse  string // a reason for which the broker may refuse it, depending on the time
 }
 
 const (
@@ -82,7 +83,8 @@ var commandCases = []commandCase{
 	{line: "cert enroll --token $ID --dir $F", setup: "token create --identity $N", check: "cert inspect $F/tls.crt",
 		shows: "$N"},
 	{line: "cert ls", setup: "token create --identity $N; cert enroll --token $ID --dir $F", shows: "$N"},
-	{line: "cert renew $F/tls.crt", setup: "token create --identity $N; cert enroll --token $ID --dir $F", shows: "$N"},
+	{line: "cert renew $F/tls.crt", setup: "token create --identity $N; cert enroll --token $ID --dir $F", shows: "$N",
+		mayRefuse: tooManyCertificates},
 	{line: "cert revoke $F/tls.crt", setup: "token create --identity $N; cert enroll --token $ID --dir $F",
 		check: "cert ls", shows: "$N.*revoked"},
 	{line: "pki status $F -o json", setup: "pki init $F --trust-domain site.example", shows: `\]`},
@@ -98,7 +100,7 @@ var commandCases = []commandCase{
 	{line: "cluster status", shows: "n1"},
 	{line: "cluster members", shows: "n1"},
 	{line: "cluster finalize-upgrade 200", impossible: true},
-	{line: "cluster accept-clock", shows: "now follows"},
+	{line: "cluster accept-clock", shows: "now follows", mayRefuse: "are not ahead"},
 	{line: "cluster join n2@127.0.0.1:1", impossible: true},
 	{line: "cluster replace n2", impossible: true},
 	{line: "cluster remove n1", impossible: true},

@@ -19,6 +19,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/root"
 	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
@@ -89,12 +90,18 @@ func (r *commandRunner) run(ctx context.Context, line, input string, stdout io.W
 	return code, said.String()
 }
 
+// tooManyCertificates is a limit that has no setting, and that a fast machine reaches.
+const tooManyCertificates = "certificate requests a second"
+
 // must runs a command line that must succeed, and returns its output.
 func (r *commandRunner) must(t *testing.T, line string) string {
 	t.Helper()
 
 	var out strings.Builder
 	code, said := r.run(t.Context(), line, "", &out)
+	for strings.Contains(said, tooManyCertificates) && tick.Pause(t.Context(), time.Second) {
+		code, said = r.run(t.Context(), line, "", &out)
+	}
 	if code != cli.ExitOK {
 		t.Fatalf("%s: exit code %d: %s%s", line, code, &out, said)
 	}
@@ -147,6 +154,7 @@ func (r *commandRunner) try(ctx context.Context, t *testing.T, c commandCase, re
 	what := fmt.Sprintf("%s, cut after step %d: exit code %d", line, relay.cutAfter, code)
 
 	switch {
+	case code != cli.ExitOK && c.mayRefuse != "" && strings.Contains(said, c.mayRefuse):
 	case relay.cutAfter == 0 && (steps == 0 || code != cli.ExitOK && !c.impossible):
 		t.Fatalf("%s after %d steps, although nothing was cut: %s%s", what, steps, &out, said)
 	case code != cli.ExitOK && evidence == "":
