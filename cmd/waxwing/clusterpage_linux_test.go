@@ -141,7 +141,8 @@ func TestAllNodesMove(t *testing.T) {
 	s := newMachines(t, 3)
 	s.startByPage(strings.NewReplacer("n1.example.org", "10.7.0.1", "n2.example.org", "fd07::2", "n3.example.org",
 		"10.7.0.3").Replace)
-	s.admin.sh("waxwing topic create orders; waxwing pub orders before -s '[fd07::2]'")
+	s.admin.sh("waxwing topic create orders")
+	s.admin.await("waxwing pub orders before -s '[fd07::2]'") // A follower learns of the topic a moment later.
 	for i, m := range s.hosts {
 		m.sh("kill -9 $(cat /run/pid); " + addresses([]int{3, 12, 13}[i]))
 	}
