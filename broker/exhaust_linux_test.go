@@ -440,9 +440,13 @@ func (s *siege) run() {
 func (s *siege) try(r row) {
 	// An earlier row can cause commands much later, for example when the members that it has joined to groups time out.
 	// These do not come twice.
-	if s.logsUndeclared(r) && s.logsUndeclared(r) {
-		s.t.Errorf("%s writes commands to the log, and does not declare that", r.name)
+	for range 2 {
+		if !s.logsUndeclared(r) {
+			return
+		}
 	}
+
+	s.t.Errorf("%s writes commands to the log, and does not declare that", r.name)
 }
 
 // logsUndeclared runs the requests of a row, and reports whether the log has grown although the row denies that.
