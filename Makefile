@@ -191,9 +191,10 @@ kafka-clients: ## the matrix of Kafka clients, and the whole test suite of franz
 kafka-programs: ## Streams, Spring, Debezium, Flink and MirrorMaker, which Maven fetches first
 	WAXWING_LANE=3 $(GO) test -C test/kafkaclients -count=1 -v -timeout 1h ./programs
 
-s3: ## the archive against a real S3 server, which is compiled first
+s3: ## the archive and the tier against versitygw, which is compiled first, and against SeaweedFS
 	$(GO) vet -C test/s3 .
 	$(GO) test -C test/s3 -count=1 -v -timeout 1h .
+	@.ci/seaweedfs $(GO) test -C test/s3 -count=1 -v -timeout 1h .
 
 soak-long:
 	@$(MAKE) --no-print-directory soak SOAKTIME=45m

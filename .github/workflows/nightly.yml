@@ -27,4 +27,6 @@ jobs:
           persist-credentials: false
           fetch-depth: 0 # the upgrade test builds the previous release
       - run: make packages FOR=nightly
+      - uses: mamba-org/setup-micromamba@v2 # for SeaweedFS
+        if: matrix.part == 's3'
       - run: make nightly PARTS=${{ matrix.part }}

@@ -87,7 +87,7 @@ func TestDeleteFreesAllVersions(t *testing.T) {
 
 func TestListsPageLazilyWithinTheirPrefix(t *testing.T) {
 	s := startStore(t)
-	p, name := s.startProxy(t), s.newBucket(t, "plain")
+	p, name := s.startProxy(t), s.newBucket(t, "versioned")
 	b := open(t, urlOf(name, p.endpoint))
 	s.call(t, "PUT", name+"/some/prefix2/foreign", "x")
 	var want []string
@@ -118,7 +118,13 @@ func TestDamagedUploadsAreRefused(t *testing.T) {
 	s := startStore(t)
 	p, name := s.startProxy(t), s.newBucket(t, "plain")
 	p.set(func(r *http.Request) fault { return map[string]fault{"PUT": damaged}[r.Method] })
-	for _, query := range []string{"", "&checksum=md5"} {
+
+	queries := []string{"&checksum=md5"}
+	if *seaweedFlag == "" { // SeaweedFS accepts a CRC32C without checking it.
+		queries = append(queries, "")
+	}
+
+	for _, query := range queries {
 		for _, size := range []int{10, large} {
 			err := open(t, urlOf(name, p.endpoint)+query).Put(t.Context(), "x", bytes.NewReader(make([]byte, size)))
 			if !strings.Contains(fmt.Sprint(err), "BadDigest") {

@@ -4,6 +4,7 @@ import (
 	"crypto/md5"
 	"crypto/sha256"
 	"encoding/base64"
+	"flag"
 	"fmt"
 	"io"
 	"net"
@@ -25,6 +26,8 @@ import (
 
 const accessKey, secretKey = "tester", "not-a-secret"
 
+var seaweedFlag = flag.String("seaweedfs", "", "the program weed, to use in place of versitygw")
+
 // store is a running S3 server.
 type store struct {
 	*launch.Process
@@ -41,11 +44,15 @@ func startStore(t testing.TB) *store {
 	t.Cleanup(func() { ports.Close() })
 	address, err := ports.Reserve("127.0.0.1")
 	must(t, err)
-	p, err := launch.Spawn(launch.Options{Binary: processtest.Go(t, nil, "tool", "-n", "versitygw"),
-		Args: []string{"--quiet", "--keep-alive", "--port", address, "--access", accessKey, "--secret", secretKey,
-			"posix", "--versioning-dir", t.TempDir(), t.TempDir()}})
+
+	server := versitygw
+	if *seaweedFlag != "" {
+		server = seaweedFS
+	}
+	p, err := launch.Spawn(server(t, &ports, address))
 	must(t, err)
 	t.Cleanup(p.Kill)
+
 	await(t, "the S3 server", func() error {
 		conn, err := net.Dial("tcp", address)
 		if err != nil {
@@ -53,7 +60,35 @@ func startStore(t testing.TB) *store {
 		}
 		return conn.Close()
 	})
-	return &store{Process: p, endpoint: "http://" + address}
+
+	// SeaweedFS holds the first conditional upload for about 15 s, which is longer than a broker waits.
+	s := &store{Process: p, endpoint: "http://" + address}
+	s.call(t, "PUT", s.newBucket(t, "plain")+"/first", strings.Repeat("x", 1000), "If-None-Match", "*")
+	return s
+}
+
+func versitygw(t testing.TB, _ *launch.Ports, address string) launch.Options {
+	return launch.Options{Binary: processtest.Go(t, nil, "tool", "-n", "versitygw"),
+		Args: []string{"--quiet", "--keep-alive", "--port", address, "--access", accessKey, "--secret", secretKey,
+			"posix", "--versioning-dir", t.TempDir(), t.TempDir()}}
+}
+
+// seaweedFS takes its credentials from the environment.
+func seaweedFS(t testing.TB, ports *launch.Ports, address string) launch.Options {
+	host, port, err := net.SplitHostPort(address)
+	must(t, err)
+
+	args := []string{"-logtostderr", "server", "-dir=" + t.TempDir(), "-ip=" + host, "-ip.bind=" + host, "-s3",
+		"-s3.port=" + port, "-s3.port.iceberg=0", "-master.peers=none", "-master.telemetry=false",
+		"-master.volumeSizeLimitMB=256", "-volume.max=1000"}
+	for _, name := range []string{"master.port", "master.port.grpc", "volume.port", "volume.port.grpc", "filer.port",
+		"filer.port.grpc", "s3.port.grpc"} {
+		reserved, err := ports.Reserve(host)
+		must(t, err)
+		args = append(args, "-"+name+"="+strings.TrimPrefix(reserved, host+":"))
+	}
+
+	return launch.Options{Binary: *seaweedFlag, Args: args}
 }
 
 // call sends a request that the broker never sends, and returns the answer.

@@ -88,6 +88,17 @@ func Open(address string) (Bucket, error) {
 	return nil, errors.New("the bucket's URL must be s3://BUCKET/PREFIX, or file:///FOLDER with three slashes")
 }
 
+// Stat describes one object. It returns ErrNotFound.
+func Stat(ctx context.Context, b Bucket, name string) (Object, error) {
+	for o, err := range b.List(ctx, name, "") {
+		if err != nil || o.Name == name {
+			return o, err
+		}
+	}
+
+	return Object{}, fmt.Errorf("list %s: %w", name, ErrNotFound)
+}
+
 func validName(name string) bool { return fs.ValidPath(name) && !strings.Contains("/"+name, "/.") }
 
 // check refuses a name that could lead out of the bucket, and a call that comes too late.

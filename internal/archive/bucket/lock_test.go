@@ -1,6 +1,7 @@
 package bucket_test
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -65,5 +66,34 @@ func TestOnlyLocksThatAreTooShortAreExtended(t *testing.T) {
 	}
 	if want := slices.Repeat([]string{"short GOVERNANCE", "unlocked COMPLIANCE"}, 2); !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestTheWordsOfARefusalDoNotMakeAnObjectLocked(t *testing.T) {
+	t.Setenv("AWS_ACCESS_KEY_ID", "id")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "secret")
+
+	store := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch name := path.Base(r.URL.Path); {
+		case r.Method == http.MethodHead:
+			w.Header().Set("Last-Modified", time.Now().UTC().Format(http.TimeFormat))
+		case r.Method == http.MethodDelete:
+			w.WriteHeader(http.StatusForbidden)
+			fmt.Fprintf(w, "<Error><Code>AccessDenied</Code><Message>%s</Message></Error>", name)
+		case r.URL.Query().Has("legal-hold"):
+			status := map[bool]string{true: "ON", false: "OFF"}[name == "held"]
+			fmt.Fprintf(w, "<LegalHold><Status>%s</Status></LegalHold>", status)
+		default:
+			until := time.Now().AddDate(0, 0, map[bool]int{true: 1, false: -1}[name == "retained"])
+			fmt.Fprintf(w, "<Retention><RetainUntilDate>%s</RetainUntilDate></Retention>", until.Format(time.RFC3339))
+		}
+	}))
+	defer store.Close()
+
+	b := open(t, "s3://bucket?endpoint="+store.URL)
+	for name, locked := range map[string]bool{"retained": true, "held": true, "not about object lock": false} {
+		if err := b.Delete(t.Context(), name); err == nil || errors.Is(err, bucket.ErrLocked) != locked {
+			t.Errorf("%s: got %v", name, err)
+		}
 	}
 }

@@ -181,19 +181,28 @@ func (s *s3) Get(ctx context.Context, name string, offset, length int64) (_ io.R
 func (s *s3) List(ctx context.Context, prefix, after string) iter.Seq2[Object, error] {
 	return listing(prefix, func(visit func(Object) error) error {
 		options := minio.ListObjectsOptions{Prefix: s.prefix + prefix, Recursive: true, FetchOwner: new(false)}
-		last := after
-		if after != "" {
+
+		// SeaweedFS drops names, or adds some, unless the start lies in a folder that the prefix names
+		// (seaweedfs/seaweedfs#10656, #11321). With versions it repeats the name at which it starts (#10496).
+		isFolder := prefix == "" || strings.HasSuffix(prefix, "/")
+		if after != "" && isFolder && strings.HasPrefix(after, prefix) {
 			options.StartAfter = s.prefix + after
 		}
+
+		last := ""
 		for o := range s.client.ListObjectsIter(ctx, s.bucket, options) {
 			name := strings.TrimPrefix(o.Key, s.prefix)
-			if o.Err != nil {
+			switch {
+			case o.Err != nil:
 				return s.explain(o.Err)
-			} else if !validName(name) { // such as the folders that consoles make
+			case !validName(name): // such as the folders that consoles make
 				continue
-			} else if name <= last {
+			case name < last:
 				return errors.New("the store does not list names in their order")
+			case !strings.HasPrefix(o.Key, options.Prefix) || name <= after || name == last:
+				continue
 			}
+
 			last = name
 			if err := visit(Object{name, o.Size, o.LastModified}); err != nil {
 				return err
@@ -220,14 +229,28 @@ func (s *s3) Delete(ctx context.Context, name string) (err error) {
 		}
 		deleted = o.VersionID
 		err = s.client.RemoveObject(ctx, s.bucket, s.prefix+name, minio.RemoveObjectOptions{VersionID: deleted})
-		// S3 has no code for this. Amazon, Ceph and versitygw use the first words, and MinIO the second.
-		if text := strings.ToLower(minio.ToErrorResponse(err).Message); strings.Contains(text, "object lock") ||
-			strings.Contains(text, "worm protected") {
+		if status(err) != 0 && s.isLocked(ctx, s.prefix+name, deleted) {
 			return ErrLocked
-		} else if deleted == "" || err != nil && status(err) != http.StatusNotFound {
+		}
+		if deleted == "" || err != nil && status(err) != http.StatusNotFound {
 			return s.explain(err)
 		}
 	}
+}
+
+// isLocked reports whether a version has a retention or a legal hold. S3 has no error code for a deletion that object
+// lock refuses, and each store has its own words for it.
+func (s *s3) isLocked(ctx context.Context, key, version string) bool {
+	// S3 takes requests from a client whose clock differs by up to 15 minutes.
+	const clockSkewMax = 15 * time.Minute
+
+	_, until, err := s.client.GetObjectRetention(ctx, s.bucket, key, version)
+	if err == nil && until != nil && time.Since(*until) < clockSkewMax {
+		return true
+	}
+
+	hold, err := s.client.GetObjectLegalHold(ctx, s.bucket, key, minio.GetObjectLegalHoldOptions{VersionID: version})
+	return err == nil && hold != nil && *hold == minio.LegalHoldEnabled
 }
 
 // ExtendLocks implements Locker. A lock that is too short gets twice the spare, so that most calls only read it.
@@ -254,10 +277,21 @@ func (s *s3) ExtendLocks(ctx context.Context, names []string, spare time.Duratio
 			err = s.client.PutObjectRetention(ctx, s.bucket, s.prefix+name,
 				minio.PutObjectRetentionOptions{Mode: own, RetainUntilDate: new(needed.Add(spare).UTC().Truncate(time.Second))})
 		}
-		if err != nil && minio.ToErrorResponse(err).Code != minio.NoSuchKey {
+		if err != nil && !s.isMissing(ctx, s.prefix+name, err) {
 			return fmt.Errorf("extend the lock of %s, which needs s3:GetObjectRetention and s3:PutObjectRetention: %w", name,
 				s.explain(err))
 		}
 	}
 	return nil
+}
+
+// isMissing reports whether a request has failed because its object does not exist. If SeaweedFS is asked for the lock
+// of such an object, it looks for it until the request has timed out.
+func (s *s3) isMissing(ctx context.Context, key string, failure error) bool {
+	if minio.ToErrorResponse(failure).Code == minio.NoSuchKey {
+		return true
+	}
+
+	_, err := s.stat(ctx, key)
+	return status(err) == http.StatusNotFound
 }
