@@ -65,9 +65,6 @@ func (c *Caller) Credit(_ uint64, credit *protocol.Credit) error {
 	return nil
 }
 
-// searchesMax is how many partitions of one request are searched in the bucket at a time.
-const searchesMax = 16
-
 // Starts knows where a new subscription, or a new group, begins in each partition.
 type Starts struct {
 	c     *Caller
@@ -93,12 +90,10 @@ func (c *Caller) Starts(start protocol.StartKind, value int64, partitions iter.S
 	}
 	ctx, cancel := c.Patience()
 	defer cancel()
-	var searching sync.WaitGroup
-	slots := make(chan struct{}, searchesMax)
+	var searching Searches
 	for id := range partitions {
 		if p, _ := view.Partition(id); p.Tier != nil {
-			slots <- struct{}{}
-			searching.Go(func() { _, _ = s.search(ctx, id); <-slots }) // Of gets the result
+			searching.Go(func() { _, _ = s.search(ctx, id) }) // Of gets the result
 		}
 	}
 	searching.Wait()

@@ -7,7 +7,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/tier"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -26,18 +28,29 @@ func listOffsets(ctx context.Context, r *api.Request, q *kmsg.ListOffsetsRequest
 	behind := c.After(protocol.AfterLinearizable)
 	patience, cancel := context.WithTimeout(ctx, tier.Patience) // clients ask again for the partitions that are left
 	defer cancel()
-	searched := map[topic.PartitionID]bool{}
+
+	finder := offsetFinder{uncommitted: q.IsolationLevel == readUncommitted, searched: map[topic.PartitionID]bool{}}
 	for _, asked := range q.Topics {
 		t, fail := c.ReadableTopic(asked.Topic)
-		answers := make([]kmsg.ListOffsetsResponseTopicPartition, len(asked.Partitions))
+		answers := make([]offsetAnswer, len(asked.Partitions))
+
 		for i, p := range asked.Partitions {
 			answer := &answers[i]
 			answer.Default()
 			answer.Partition, answer.ErrorCode = p.Partition, r.Explain(readCode(cmp.Or(behind, fail)), fail)
 			answer.ErrorCode = cmp.Or(answer.ErrorCode, checkEpoch(r, p.CurrentLeaderEpoch))
 			if answer.ErrorCode == 0 && ctx.Err() == nil {
-				answer.ErrorCode = findOffset(patience, r, t, p.Timestamp, q.IsolationLevel == readUncommitted, searched, answer)
+				answer.ErrorCode = finder.find(patience, r, t, p.Timestamp, answer)
 			}
+		}
+
+		a.Topics = append(a.Topics, kmsg.ListOffsetsResponseTopic{Topic: asked.Topic, Partitions: answers})
+	}
+	finder.wait(r)
+
+	for _, t := range a.Topics {
+		for i := range t.Partitions {
+			answer := &t.Partitions[i]
 			if answer.ErrorCode == 0 && answer.Offset >= 0 {
 				answer.LeaderEpoch = r.LeaderEpoch()
 			}
@@ -45,35 +58,74 @@ func listOffsets(ctx context.Context, r *api.Request, q *kmsg.ListOffsetsRequest
 				answer.ErrorCode = api.LeaderNotAvailable
 			}
 		}
-		a.Topics = append(a.Topics, kmsg.ListOffsetsResponseTopic{Topic: asked.Topic, Partitions: answers})
 	}
 }
 
-// findOffset fills in the answer for one partition. A search reads from disk, so each partition gets only one.
-func findOffset(ctx context.Context, r *api.Request, t session.ReadableTopic, ms int64, uncommitted bool,
-	searched map[topic.PartitionID]bool, a *kmsg.ListOffsetsResponseTopicPartition) (code int16) {
+type offsetAnswer = kmsg.ListOffsetsResponseTopicPartition
+
+// offsetFinder finds the offsets of one request.
+type offsetFinder struct {
+	uncommitted bool
+	searched    map[topic.PartitionID]bool // a search reads records, so each partition gets only one
+
+	inBucket session.Searches
+	outcomes []*searchOutcome // of those
+}
+
+type searchOutcome struct {
+	answer *offsetAnswer
+	fail   *request.Error
+}
+
+// find fills in the answer for one partition. If that needs the bucket, it is complete only after wait.
+func (f *offsetFinder) find(ctx context.Context, r *api.Request, t session.ReadableTopic, ms int64,
+	a *offsetAnswer) (code int16) {
 	p, fail := t.Partition(uint32(a.Partition))
 	switch {
 	case fail != nil:
-	case ms == timeLatest && uncommitted:
+	case ms == timeLatest && f.uncommitted:
 		a.Offset = int64(p.Next)
 	case ms == timeLatest:
 		a.Offset = int64(min(p.Next, t.Stable(p.Index)))
 	case ms == timeEarliest:
 		a.Offset = int64(p.Low)
-	case ms < timeMax || searched[p.ID]:
+	case ms < timeMax || f.searched[p.ID]:
 		return api.InvalidRequest
+	case ms == timeMax:
+		fail = f.search(ctx, t, p, session.LargestTimestamp, a)
 	default:
-		if len(searched) == 0 {
-			if fail = t.AwaitSearch(); fail != nil {
-				break
-			}
-		}
-		searched[p.ID] = true
-		if ms == timeMax {
-			ms = session.LargestTimestamp
-		}
-		a.Offset, a.Timestamp, fail = t.Search(ctx, p.Index, ms, uncommitted)
+		fail = f.search(ctx, t, p, ms, a)
 	}
+
 	return r.Explain(readCode(fail), fail)
+}
+
+func (f *offsetFinder) search(ctx context.Context, t session.ReadableTopic, p state.Partition, ms int64,
+	a *offsetAnswer) *request.Error {
+	if len(f.searched) == 0 {
+		if fail := t.AwaitSearch(); fail != nil {
+			return fail
+		}
+	}
+	f.searched[p.ID] = true
+
+	outcome := &searchOutcome{answer: a}
+	search := func() { a.Offset, a.Timestamp, outcome.fail = t.Search(ctx, p.Index, ms, f.uncommitted) }
+	if p.Tier == nil {
+		search()
+		return outcome.fail
+	}
+
+	f.outcomes = append(f.outcomes, outcome)
+	f.inBucket.Go(search)
+	return nil
+}
+
+// wait completes the answers that need the bucket.
+func (f *offsetFinder) wait(r *api.Request) {
+	f.inBucket.Wait()
+
+	for _, o := range f.outcomes {
+		o.answer.ErrorCode = r.Explain(readCode(o.fail), o.fail)
+	}
 }
