@@ -67,6 +67,8 @@ var requests = map[protocol.Kind]operation{
 	protocol.KindTopicDelete:   {keeps: change, right: managing, handle: onWithAuthVersion(manage.DeleteTopic)},
 	protocol.KindTopicPurge:    {keeps: change, right: managing, handle: onWithAuthVersion(manage.PurgeTopic)},
 	protocol.KindTopicDetach:   {keeps: change, right: managing, handle: onWithAuthVersion(manage.DetachGroup)},
+	protocol.KindTopicCheck:    {keeps: memory, right: session.Checking, handle: onWithAuthVersion(manage.CheckTopic)},
+	protocol.KindPolicyCheck:   {keeps: memory, right: admin, logged: never, handle: on(manage.CheckPolicy)},
 	protocol.KindPolicyGet:     {keeps: memory, right: admin, logged: never, handle: on(manage.GetPolicy)},
 	protocol.KindPolicyApply:   {keeps: change, right: admin, handle: onWithAuthVersion(manage.ApplyPolicy)},
 	protocol.KindPolicyExplain: {keeps: memory, right: anybody, handle: on(manage.ExplainPolicy)},
@@ -129,6 +131,10 @@ var requests = map[protocol.Kind]operation{
 	// it is signed
 	protocol.KindFenceGone: {keeps: change, right: admin, handle: onWithAuthVersion(manage.FenceGone)},
 	protocol.KindUnfence:   {keeps: change, right: admin, handle: onWithAuthVersion(manage.Unfence)},
+
+	protocol.KindTierGiveUp:    {keeps: change, right: admin, handle: onWithAuthVersion(manage.GiveUpRecords)},
+	protocol.KindTierRemove:    {keeps: change, right: admin, handle: onWithAuthVersion(manage.RemoveClusterObjects)},
+	protocol.KindArchiveResume: {keeps: change, right: admin, handle: onWithAuthVersion(manage.ResumeDeletions)},
 
 	protocol.KindStorageStatus:  {keeps: memory, right: observing, handle: on(manage.StorageStatus)},
 	protocol.KindStorageExtents: {keeps: memory, right: observing, handle: on(manage.SegmentExtents)},

@@ -31,6 +31,8 @@ func requestOf(t *testing.T, k protocol.Kind, topicName string) protocol.Message
 		return &protocol.TopicCreate{Name: topicName}
 	case protocol.KindTopicGet:
 		return &protocol.TopicGet{Name: topicName}
+	case protocol.KindTopicCheck:
+		return &protocol.TopicCheck{Name: topicName}
 	case protocol.KindTopicAlter:
 		return &protocol.TopicAlter{Name: topicName,
 			Spec: protocol.TopicSpec{MaxRecords: 5}}
@@ -155,7 +157,9 @@ func TestA01EveryKindNeedsItsRight(t *testing.T) {
 			}
 			m := n.Dial(t, "one-verb").Request(request)
 			denied := brokertest.Code(m) == protocol.CodeDenied
-			may := verb == v.String() || k == protocol.KindTopicGet && v.HasResource() && v != policy.Transact ||
+			onTopic := v.HasResource() && v != policy.Transact
+			may := verb == v.String() || k == protocol.KindTopicGet && onTopic ||
+				k == protocol.KindTopicCheck && (onTopic || v == policy.Admin) ||
 				k == protocol.KindGroupGet && v == policy.Consume || v == policy.Issue &&
 				(k == protocol.KindTokenList || k == protocol.KindTokenRemove || k == protocol.KindCertList)
 			if denied == may {

@@ -175,6 +175,8 @@ func (w *walker) request(k protocol.Kind) {
 		w.ask(&protocol.TopicDetach{Name: "a.missing", Group: "g"}, protocol.CodeNotFound, 0)
 	case protocol.KindTopicPurge: // of no topic, because the model has no low offsets
 		w.ask(&protocol.TopicPurge{Name: "a.missing"}, protocol.CodeNotFound, 0)
+	case protocol.KindTopicCheck:
+		w.ask(&protocol.TopicCheck{Name: "a.missing"}, 0, protocol.KindOK)
 	case protocol.KindTopicGet:
 		w.ask(&protocol.TopicGet{Name: name}, code, protocol.KindTopic)
 	case protocol.KindTopicAlter:

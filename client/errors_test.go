@@ -74,7 +74,7 @@ func TestErrorTexts(t *testing.T) {
 		{&client.ConnectError{Server: "a:1", Err: io.EOF},
 			`connect to a:1: EOF; check the address and that the broker is running`},
 		{&client.GapEvent{Topic: "orders", Partition: 1, From: 3, To: 5},
-			`2 records of "orders" partition 1 are gone (offsets 3 to 4 were removed by retention before they were read)`},
+			`2 records of "orders" partition 1 are gone (offsets 3 to 4 were deleted or lost before they were read)`},
 	} {
 		if got := tt.err.Error(); got != tt.want {
 			t.Errorf("got  %s\nwant %s", got, tt.want)

@@ -68,7 +68,7 @@ type AssignedEvent struct {
 // record after the last one received.
 type ResumedEvent struct{}
 
-// GapEvent says that records were removed (by retention) before this subscription
+// GapEvent says that records were deleted, or given up as lost, before this subscription
 // read them: the next one has offset To. It is also the error that Next returns
 // when SubscribeOptions.OnEvent is nil; reading may continue after it.
 type GapEvent struct {
@@ -174,7 +174,7 @@ func (e *ResumedEvent) String() string { return "the subscription resumed after 
 
 // String describes the event.
 func (e *GapEvent) String() string {
-	return fmt.Sprintf("%d records of %q partition %d are gone (offsets %d to %d were removed by retention before "+
+	return fmt.Sprintf("%d records of %q partition %d are gone (offsets %d to %d were deleted or lost before "+
 		"they were read)",
 		e.To-e.From, e.Topic, e.Partition, e.From, e.To-1)
 }

@@ -23,12 +23,28 @@ func (m *Cluster) Fence(ctx context.Context) (old string, err error) {
 		return "", fmt.Errorf("cluster fence: %w: cluster %s was not recovered or restored from another one; connect to "+
 			"the new cluster", ErrConflict, info.ID)
 	}
-	signer := m.c.source.Signer()
-	f := &protocol.Fence{Old: info.Ancestor, New: info.ID, Epoch: info.Epoch, Signer: signer.Bytes()}
-	if f.Signature, err = signer.Sign(f.Statement()); err != nil {
-		return "", fmt.Errorf("cluster fence: %w", err)
+
+	return info.Ancestor, m.fence(ctx, &info, info.Ancestor)
+}
+
+// FenceAncestor is Fence for any cluster that this one comes from, also through several restores.
+func (m *Cluster) FenceAncestor(ctx context.Context, old string) error {
+	info, err := m.Status(ctx)
+	if err != nil {
+		return err
 	}
-	return f.Old, m.change(ctx, "cluster fence", f.Old, again, f)
+
+	return m.fence(ctx, &info, old)
+}
+
+func (m *Cluster) fence(ctx context.Context, info *ClusterInfo, old string) (err error) {
+	signer := m.c.source.Signer()
+	f := &protocol.Fence{Old: old, New: info.ID, Epoch: info.Epoch, Signer: signer.Bytes()}
+	if f.Signature, err = signer.Sign(f.Statement()); err != nil {
+		return fmt.Errorf("cluster fence: %w", err)
+	}
+
+	return m.change(ctx, "cluster fence", f.Old, again, f)
 }
 
 // FenceGone says that an old cluster will never confirm its fence, which ends the alert. The fence is still offered.

@@ -73,6 +73,16 @@ func (t *Topics) Alter(ctx context.Context, name string, spec TopicSpec, reset .
 	return info, err
 }
 
+// TopicCheck describes a call of Topics.Create or Topics.Alter that is not made yet.
+type TopicCheck = protocol.TopicCheck
+
+// Check fails as Create would, or as Alter would if the topic exists. It changes nothing, and needs any right on the
+// topic, or "admin". A broker of 0.1.0 rejects it as unsupported.
+func (t *Topics) Check(ctx context.Context, check TopicCheck) error {
+	_, err := call[*protocol.OK](ctx, t.c, "check topic", check.Name, again, &check)
+	return err
+}
+
 // Purge deletes all records that were acknowledged before the call, and returns the topic as it is then. Offsets are
 // not used again. As after retention, subscribers that are behind get a gap, and groups count records as lost.
 // It needs the right "manage".

@@ -241,7 +241,7 @@ func (g *Replica) startRaft() (err error) {
 			RaftLog: g.log, Skipped: g.fsm.skipped.Contains, Logger: log, View: g.View, NowMs: g.clock.NowMs,
 			Applied: g.fsm.applied, AppliedBytes: g.fsm.replayed.Load, WaitApplied: g.fsm.wait, Rotate: g.Rotate,
 			ActiveEmpty: g.fsm.active.Empty, ErasureLate: g.eraser.Late, Tier: g.offloader.Lead,
-			Dispute: g.offloader.Dispute})
+			Prepare: g.offloader.WriteLineage, Propose: g.ProposeAndWait, Guard: g.offloader.Guard})
 	}
 
 	err = g.node.Start(conf, g.fsm, segment.SnapshotStore{Log: g.options.Log, Installer: g.installer,

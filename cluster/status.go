@@ -28,6 +28,11 @@ func (g *Replica) handleControl(ctx context.Context, h *protocol.PeerHello, m pr
 			m.Full, m.Short, m.Refused = false, false, 0
 		}
 		return g.network.health.OnNodeFull(from, m)
+	case *protocol.TierFind:
+		if err := g.records.Find(ctx, m.Names); err != nil {
+			return &protocol.Error{Code: protocol.CodeNotFound, Text: err.Error()}
+		}
+		return &protocol.OK{}
 	case *protocol.MemberChange:
 		if !g.network.directory.MayAdminister(from) {
 			return &protocol.Error{Code: protocol.CodeNotLeader, Text: propose.NoVote(from)}

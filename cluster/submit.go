@@ -95,3 +95,8 @@ func (g *Replica) ProposeUnlessRefused(ctx context.Context, cmd []byte) (state.R
 	}
 	return g.ProposeAndWait(ctx, cmd)
 }
+
+// RefusesGrowth reports whether the limits have no room for more topics and partitions, as far as this node knows.
+func (g *Replica) RefusesGrowth(growth state.Growth) (state.Result, bool) {
+	return g.fsm.machine.TryGrowth(growth)
+}

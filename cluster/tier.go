@@ -1,11 +1,18 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
+	"slices"
 	"sync"
-	"sync/atomic"
+	"time"
 
+	"github.com/waxwing-mq/waxwing/cluster/internal/doubt"
 	"github.com/waxwing-mq/waxwing/cluster/internal/offloader"
+	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
+	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/tier"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -23,10 +30,14 @@ func (g *Replica) openTier() {
 	if g.records = tier.NewLog(records); o.Archive == nil {
 		return
 	}
+
+	guard := &doubt.Guard{Bucket: o.Archive.Bucket, Keep: o.Archive.Keep, View: g.View, NowMs: g.clock.NowMs,
+		Logger: o.Logger, Propose: g.ProposeAndWait}
 	g.offloader = offloader.New(offloader.Options{Log: g.records, View: g.View, NowMs: g.clock.NowMs,
 		Propose: g.ProposeAndWait, Logger: o.Logger, Keep: o.Archive.Keep, RetainEvery: o.RetainEvery,
 		Uploads: o.TierUploads, OtherDiskShort: func() bool { return g.network.health.OtherDisks().Short },
-		Finders: g.markerFinders})
+		Guard: guard, FoundByMajority: g.foundByMajority,
+		InspectArchive: func(ctx context.Context) error { return g.archiver.Inspect(ctx) }})
 }
 
 // Records returns the log from which clients read: this node's disk, and the tier before it.
@@ -38,26 +49,106 @@ func (g *Replica) TierStatus() *protocol.TierStatus {
 	if a := g.archiver.Status(); s != nil && s.Error == "" && g.archiver.Halted() && a != nil && a.Error != "" {
 		s.Error = "nothing is offloaded until the archive works: " + a.Error
 	}
+	if s != nil && s.Error == "" && g.offloader != nil && g.IsLeader() {
+		if stopped := g.offloader.Guard.Problem(); stopped != nil {
+			s.Error = stopped.Error()
+		}
+	}
 	return s
 }
 
-// markerFinders is offloader.Options.Finders.
-func (g *Replica) markerFinders(ctx context.Context, id string) (voters, others int) {
+// findTimeout is how long a node may take to look for some objects.
+const findTimeout = 20 * time.Second
+
+// foundByMajority is offloader.Options.FoundByMajority.
+func (g *Replica) foundByMajority(ctx context.Context, names []string) error {
+	for some := range slices.Chunk(names, protocol.TierFindMax) {
+		if err := g.askVoters(ctx, some); err != nil {
+			return err
+		}
+	}
+
+	return nil
+}
+
+// askVoters returns as soon as this node and a majority have found the objects.
+func (g *Replica) askVoters(ctx context.Context, names []string) error {
 	var asking sync.WaitGroup
-	var found atomic.Int64
-	all := g.node.Voters()
-	for _, s := range all {
-		if string(s.ID) == g.options.NodeID || g.network.control == nil {
+	defer asking.Wait()
+	ctx, cancel := context.WithTimeout(ctx, findTimeout)
+	defer cancel()
+
+	voters := g.node.Voters()
+	answers := make(chan error, len(voters))
+	for _, s := range voters {
+		if string(s.ID) == g.options.NodeID {
+			answers <- nil // This node looks below, also if it has no vote.
+		} else {
+			asking.Go(func() { answers <- g.network.control.Find(ctx, s.Address, names) })
+		}
+	}
+
+	if err := g.records.Find(ctx, names); err != nil {
+		return err
+	}
+
+	var found int
+	var refusal error
+	for range voters {
+		if err := <-answers; err != nil {
+			refusal = cmp.Or(refusal, err)
 			continue
 		}
-		asking.Go(func() {
-			answer, err := g.network.control.State(ctx, s.Address)
-			if err == nil && answer.Figures.Tier != nil && answer.Figures.Tier.Marker == id &&
-				answer.Figures.ArchiveSettings == g.archiver.SettingsID() { // a copy of the bucket has the marker, too
-				found.Add(1)
-			}
-		})
+
+		found++
+		if found > len(voters)/2 {
+			return nil
+		}
 	}
-	asking.Wait()
-	return len(all), int(found.Load())
+
+	return fmt.Errorf("only %d of %d voters find what node %s has just written; give all nodes the same bucket: %w",
+		found, len(voters), g.options.NodeID, refusal)
+}
+
+// ConfirmLoss returns nil if the cluster's bucket can give none of the records of a range in a partition's tier.
+func (g *Replica) ConfirmLoss(ctx context.Context, p *state.Partition, lost state.OffsetRange) error {
+	if g.offloader == nil {
+		return errNoBucket
+	}
+
+	return g.offloader.ConfirmLoss(ctx, p, lost)
+}
+
+var errNoBucket = errors.New("this node has no archive.url")
+
+// ErrUnknownCluster says that the bucket has no objects of a cluster.
+var ErrUnknownCluster = offloader.ErrUnknownCluster
+
+// RemoveClusterObjects deletes, for some seconds, objects that a restored cluster has left in the bucket. It reports
+// whether there are more. An *OutcomeError says that the leader has not confirmed the caller's right.
+func (g *Replica) RemoveClusterObjects(ctx context.Context, auth AuthVersion, cluster string,
+	withArchive bool) (deleted uint64, more bool, _ error) {
+	if g.offloader == nil {
+		return 0, false, errNoBucket
+	}
+
+	// No command passes the leader, which would refuse one under an old policy.
+	if err := g.ConfirmAuthVersion(ctx, auth); err != nil {
+		return 0, false, propose.RejectedBy(err)
+	}
+
+	return g.offloader.RemoveCluster(ctx, cluster, withArchive)
+}
+
+// Resumption returns the command with which an administrator lets the cluster delete in its bucket again.
+func (g *Replica) Resumption(ctx context.Context, by string) (*state.ResumeDeletions, error) {
+	if g.offloader == nil {
+		return nil, errNoBucket
+	}
+
+	if cmd := state.Encode(&state.ResumeDeletions{}); g.View().NeedsUpgrade(cmd) {
+		return nil, g.needsVersion("this", state.CommandSince(byte(state.CommandKind(cmd))))
+	}
+
+	return g.offloader.Guard.Resumption(ctx, by)
 }

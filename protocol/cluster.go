@@ -3,6 +3,7 @@ package protocol
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/codec"
@@ -152,12 +153,14 @@ type TierStatus struct {
 	BacklogBytes uint64 `json:"backlog_bytes" doc:"From the leader: of local records that are due to move."`
 	Marker       string `json:"marker" doc:"The ID of the tier, if this node has found it in its bucket."`
 	Error        string `json:"error" doc:"Why reading, offloading or sweeping fails; empty if none does."`
-	Advice       string `json:"advice" doc:"From the leader: why objects of a former cluster are not swept."`
+
+	Advice []string   `json:"advice" doc:"From the leader: for each other cluster, why its objects are not swept."`
+	Losses []TierLoss `json:"losses" doc:"The first 100 ranges of records that this node cannot read."`
 }
 
 // TierSummary is what all nodes report about the tier.
 type TierSummary struct {
-	TierStatus          // of Node
+	TierStatus          // of Node, but with the Losses of all nodes
 	Node       string   // the leader, or else the first node that reports a tier
 	HasBacklog bool     // BacklogBytes is known
 	Errors     []string // of all nodes, each with the ID of its node
@@ -166,17 +169,24 @@ type TierSummary struct {
 // Tier returns nil if no node reports a tier.
 func (c *Cluster) Tier() *TierSummary {
 	var s TierSummary
+	var losses []TierLoss
 	for _, m := range c.Members {
 		if m.Tier != nil && (s.Node == "" || m.ID == c.Leader) {
 			s.TierStatus, s.Node = *m.Tier, m.ID
 		}
 		if m.Tier != nil && m.Tier.Error != "" {
 			s.Errors = append(s.Errors, "node "+m.ID+": "+m.Tier.Error)
+			for _, loss := range m.Tier.Losses {
+				if !slices.Contains(losses, loss) {
+					losses = append(losses, loss)
+				}
+			}
 		}
 	}
 	if s.Node == "" {
 		return nil
 	}
+	s.Losses = losses
 	s.HasBacklog = s.Node == c.Leader && (s.BacklogBytes > 0 || s.Error == "") // a leader that fails may not have looked
 	return &s
 }

@@ -107,7 +107,7 @@ type GroupPosition struct {
 	Pending   uint64    `json:"pending" doc:"Records that are not settled."`
 	Retries   uint64    `json:"retries" doc:"Deliveries that failed."`
 	Parked    uint64    `json:"parked" doc:"Dead records that stay in their topic."`
-	Lost      uint64    `json:"lost" doc:"Records that retention deleted before they were settled."`
+	Lost      uint64    `json:"lost" doc:"Records that were deleted or given up before they were settled."`
 	Replayed  uint64    `json:"replayed" doc:"Dead records that wait to be delivered again."`
 	Oldest    time.Time `json:"oldest,omitzero" doc:"Append time of the first pending record, if it was looked up."`
 	AgeMs     int64     `json:"age_ms,omitzero" doc:"How long ago that was."`

@@ -69,6 +69,8 @@ var kinds = tableOf(
 	clusterKinds,
 	chainKinds,
 	fenceKinds,
+	tierKinds,
+	checkKinds,
 	peerKinds,
 	forwardKinds,
 	segmentKinds,

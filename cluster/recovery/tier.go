@@ -16,7 +16,7 @@ var ErrTierDamaged = errors.New("objects of the tier are missing or damaged")
 // Tiered describes the records of a state that only the bucket has. No restore copies them.
 type Tiered struct {
 	Marker  string  `json:"marker"`  // the name of an object in that bucket
-	Records uint64  `json:"records"` // counts offsets
+	Records uint64  `json:"records"` // counts offsets that were not given up
 	Bytes   uint64  `json:"bytes"`
 	Ranges  []Range `json:"ranges"` // by topic and partition
 }
@@ -26,7 +26,7 @@ func tieredOf(view *state.View) *Tiered {
 	t := &Tiered{Marker: tier.MarkerName(view.Tiering().ID)}
 	for p := range view.Partitions() {
 		if p.Tier != nil {
-			t.Records, t.Bytes = t.Records+uint64(p.Tier.End-p.Low), t.Bytes+p.Tier.Bytes
+			t.Records, t.Bytes = t.Records+uint64(p.Tier.End-p.Tier.Gone(p.Low)), t.Bytes+p.Tier.Bytes
 			t.Ranges = append(t.Ranges, Range{p.Topic, p.Index, p.Low, p.Tier.End - 1})
 		}
 	}
@@ -99,7 +99,7 @@ func joinDamage(view *state.View, damage []tier.Damage) (joined []TierDamage) {
 	var all []TierDamage
 	for _, d := range damage {
 		p, _ := view.Partition(d.Partition)
-		all = append(all, TierDamage{Range{p.Topic, p.Index, d.From, d.Next - 1}, d.Object, d.Problem})
+		all = append(all, TierDamage{Range{p.Topic, p.Index, d.From, d.End - 1}, d.Object, d.Problem})
 	}
 	slices.SortFunc(all, func(a, b TierDamage) int { return a.compare(b.Range) })
 	for _, d := range all {

@@ -183,12 +183,8 @@ func TestVerifyNamesAllDamageInTheTier(t *testing.T) {
 		s.wantDamage(recovery.TierContents, "orders/0 1-2 is damaged", "orders/0 6-6 is damaged")
 
 		check(t, errors.Join(os.Remove(second), os.Truncate(third, 1000), os.RemoveAll(s.dir+"/tier/marker")))
-		for _, list := range must(filepath.Glob(filepath.Dir(payments) + "/*")) {
-			if list != payments {
-				check(t, os.WriteFile(list, make([]byte, 1000), 0o600))
-			}
-		}
-		rest := []string{"orders/0 8-9 is missing", "orders/0 10-11 is too short", "payments/0 0-1 is damaged"}
+		check(t, os.Truncate(payments, 0))
+		rest := []string{"orders/0 8-9 is missing", "orders/0 10-11 is too short", "payments/0 0-1 is too short"}
 		s.wantDamage(recovery.TierSizes, append([]string{"marker"}, rest...)...)
 		s.wantDamage("", append([]string{"marker", "orders/0 1-2 is damaged", "orders/0 6-6 is damaged"}, rest...)...)
 

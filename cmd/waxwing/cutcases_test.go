@@ -107,6 +107,9 @@ var commandCases = []commandCase{
 	{line: "cluster transfer-leader n2", impossible: true},
 	{line: "cluster fence", impossible: true},
 	{line: "cluster unfence", impossible: true},
+	{line: "archive resume", impossible: true},
+	{line: "tier give-up missing --offsets 0-1", impossible: true},
+	{line: "tier rm OTHER --with-archive", impossible: true},
 
 	{line: "whoami", shows: "client/me"},
 	{line: "clients", shows: "client/me"},

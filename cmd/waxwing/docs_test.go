@@ -32,6 +32,8 @@ var testedCommands = []struct {
 	{"docs/backup.md", `^\$ waxwing archive `, "TestArchivePage"},
 	{"docs/runbooks/nodes.md", `^\$ waxwing cluster `, "TestR04Processes"},
 	{"docs/runbooks/lost-majority.md", `^\$ waxwing (cluster|serve) `, "TestB04Processes"},
+	{"docs/runbooks/lost-region.md", `^\$ `, "TestLostRegionPage"},
+	{"docs/runbooks/archive.md", `^\$ `, "TestCommandsTellOfTheTier"},
 	{"docs/cluster.md", `^\$ `, "TestClusterPage"},
 	{"docs/compose.md", `.`, ".ci/compose"},
 	{"docs/apply.md", `^\$ waxwing `, "TestApplyPage"},

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/client"
@@ -20,6 +21,8 @@ import (
 type brokerProcess struct {
 	*processtest.Cluster
 	t *testing.T
+
+	said atomic.Pointer[string] // the standard error of the last command of threeNodes
 }
 
 const siteTrustDomain = "site.example"
@@ -41,7 +44,7 @@ func newProcesses(t *testing.T, o processtest.Options) *brokerProcess {
 		"storage.guard_bytes": fmt.Sprint(storage.GuardMin(storage.SegmentBytesMin))}
 	maps.Copy(settings, o.Settings)
 	o.Env, o.Settings = []string{asProgram + "=1"}, settings
-	return &brokerProcess{processtest.New(t, o), t}
+	return &brokerProcess{Cluster: processtest.New(t, o), t: t}
 }
 
 func (s *brokerProcess) path(name string) string { return s.File(name) }

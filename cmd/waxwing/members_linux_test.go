@@ -38,6 +38,7 @@ func (s *threeNodes) waxwing(list ...string) (string, int) {
 	if _, ended := errors.AsType[*exec.ExitError](err); err != nil && !ended {
 		s.t.Fatal(err)
 	}
+	s.said.Store(new(words.String()))
 	if words.Len() > 0 {
 		s.t.Logf("%s: %s", strings.Join(list, " "), words.String())
 	}

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/rogpeppe/go-internal/testscript"
@@ -69,7 +70,7 @@ func scriptBroker(ts *testscript.TestScript, _ bool, list []string) {
 		ts.Check(err)
 		s.write("policy.yaml", text)
 	}
-	s.start()
+	s.start(strings.Fields(ts.Getenv("BROKER_ENV"))...)
 	brokerRuns(ts, s)
 	scriptCertificate(ts, false, []string{"me"})
 	scriptAs(ts, false, []string{"me"})

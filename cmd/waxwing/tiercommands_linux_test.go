@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"regexp"
+	"strings"
 	"testing"
 	"time"
 
@@ -12,7 +13,7 @@ import (
 )
 
 // TestCommandsTellOfTheTier moves a cluster with tiered records to another bucket, as docs/backup.md says, but first
-// forgets the copy. Then it restores and fences it.
+// forgets the copy. Then it restores and fences it, and cleans up as docs/runbooks/archive.md says.
 func TestCommandsTellOfTheTier(t *testing.T) {
 	lane.Slow(t)
 	t.Parallel()
@@ -46,6 +47,13 @@ func TestCommandsTellOfTheTier(t *testing.T) {
 				t.Fatalf("%+v, %+v, %v", tier, info.Archive(), err)
 			}
 		}
+	}
+	clusterID := func() string {
+		info, err := s.dial("admin").Cluster().Status(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		return info.ID
 	}
 	const key = " --decrypt-key key"
 	old, moved, admin := "file://"+w.path("old"), "file://"+w.path("new"), s.ClientFiles("admin")
@@ -81,7 +89,33 @@ func TestCommandsTellOfTheTier(t *testing.T) {
 	says("waxwing archive verify -o json "+moved+key, `"checked": "contents"`)
 
 	s.kill()
+	start("node.data_dir", w.path("a"))
+	await(false)
+	rehearsal := clusterID()
+
+	s.kill()
 	start("node.data_dir", w.path("b"))
 	says("waxwing sub orders --from earliest --stop-at-end", "first")
 	says("waxwing cluster fence -y", "takes over its tiered records")
+
+	const runbook = "docs/runbooks/archive.md"
+	remove := strings.Replace(blockWith(t, runbook, "tier rm").script()[0], "CLUSTER", rehearsal, 1)
+	says("! "+remove, "may still run")
+	w.step("find new -path '*" + rehearsal + "*' -exec touch -d '3 days ago' {} +")
+	says(remove, `deleted \d+ objects`)
+	w.step("! find new -type f | grep " + rehearsal)
+
+	await(false)
+	w.write("new/"+clusterID()+"/stray", "")
+	s.kill()
+	start("node.data_dir", w.path("b"))
+	await(true)
+	says("waxwing cluster status", "archive: .*nothing is deleted.*/stray")
+	says(blockWith(t, runbook, "archive resume").script()[0], "deletions resume")
+	await(false)
+
+	if err := w.broker.Stop(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	says("cat b/audit/changes-*", `TIER_REMOVE.*`+rehearsal+`.*"ok"`, `ARCHIVE_RESUME.*"ok"`)
 }

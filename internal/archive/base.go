@@ -8,6 +8,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
 
@@ -28,7 +29,7 @@ func (s *Segment) fields(f *codec.Fields) {
 // Segment makes a segment object. Its name is new each time, so that two leaders never write the same one. at is
 // the entry that the node has applied; it tells an object that no base will ever name from one that is still new.
 func (w Writer) Segment(id plan.ID, at uint64, export io.Reader) (*Sealed, error) {
-	return w.seal(SegmentPrefix(w.Cluster)+segmentName(id, at)+rand.Text(), nil, export)
+	return w.seal(SegmentPrefix(w.Cluster)+segmentName(id, at)+rand.Text()+WriterSuffix(w.ID), nil, export)
 }
 
 // Base describes the object at which a restore begins. Its content is the stream of storage.Pin.ExportCheckpoint, and
@@ -42,6 +43,7 @@ type Base struct {
 	TimeMs   int64     // log time at From, unix ms
 	Mark     Mark      // at From, which is the end of a log object, or the entry before one
 	Segments []Segment // oldest first
+	Writer   state.WriterID
 
 	GapFromMs, GapToMs int64 // the last period that cannot be restored, for the next leader; 0 = there is none
 

@@ -23,7 +23,7 @@ type Reader struct {
 	Bucket bucket.Bucket
 	Keys   Keys
 	Trust  identity.SignerTrust
-	Ignore []string // names of objects that count as missing
+	Ignore []string // objects that count as missing: their names, or the WriterSuffix of bases and log objects
 }
 
 // Catalog is the archive of one cluster, as the names of its objects describe it. An object is verified only when it
@@ -132,11 +132,16 @@ func listAs[T any](ctx context.Context, c *Catalog, prefix string, parse func(st
 		if err != nil {
 			return nil, err
 		}
-		if v, ok := parse(o.Name); ok && !slices.Contains(c.Ignore, o.Name) {
+		if v, ok := parse(o.Name); ok && !c.ignores(o.Name) {
 			list = append(list, v)
 		}
 	}
 	return list, nil
+}
+
+func (r Reader) ignores(name string) bool {
+	_, writer := CutWriter(name)
+	return slices.Contains(r.Ignore, name) || writer != 0 && slices.Contains(r.Ignore, WriterSuffix(writer))
 }
 
 // periodOf returns what can be restored from a base. It is empty if the log does not reach From.

@@ -28,6 +28,7 @@ type Log struct {
 	Signer        uint64 // the same for objects with the same certificate
 	Changes       bool   // state.HasChanges is true for one of the entries
 	Revokes       bool   // state.HasRevocations, too
+	Writer        state.WriterID
 }
 
 // Entry is an entry of the raft log. The content of a log object is the chain before its first entry, and the
@@ -72,6 +73,7 @@ func (w Writer) Log(entries []Entry, timeMs int64, before state.Chain) (Log, *Se
 		l.Revokes = l.Revokes || l.Changes && e.Applies() && state.HasRevocations(e.Data)
 		size, chain = size+len(e.Data), e.Extend(chain)
 	}
+	l.Writer = w.ID
 	l.Before, l.After = MarkOf(l.First-1, before), MarkOf(l.Last, chain)
 	name := l.Name(w.Cluster)
 	if _, ok := ParseLog(name); !ok || size > LogBytesMax {

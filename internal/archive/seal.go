@@ -15,6 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/snapshot"
+	"github.com/waxwing-mq/waxwing/internal/state"
 )
 
 // Every object has this envelope, integers big-endian:
@@ -60,10 +61,11 @@ func (h *head) fields(f *codec.Fields) {
 
 const nameBytesMax = 512
 
-// Writer makes the objects of one node. All fields must be set.
+// Writer makes the objects of one node. All fields must be set, except ID.
 type Writer struct {
-	Cluster    string // its ID
-	Node       string // the one that Signer names
+	Cluster    string         // its ID
+	ID         state.WriterID // for the names of log and segment objects
+	Node       string         // the one that Signer names
 	Recipients Recipients
 	Signer     *identity.Signer
 }

@@ -22,7 +22,7 @@ var points = []string{
 	"restore.mkdir", "restore.mark", "restore.segments", "restore.log", "restore.node", "restore.unmark",
 	"restore.syncdir",
 	"policyreset.remove",
-	"tier.marker", "tier.data", "tier.list", "tier.mark", "tier.propose", "tier.claim", "tier.delete", // the bucket
+	"tier.marker", "tier.data", "tier.probe", "tier.mark", "tier.propose", "tier.claim", "tier.delete", // the bucket
 }
 
 // Points lists every persistent step of the program.

@@ -59,6 +59,7 @@ import (
 //	61 queues      name, since when, and whether a review is due; by name; not there if there are none
 //	62 attachments by queue and group; not there if there are none
 //	63 histories   the past users and topics of a group, by name; not there if there are none
+//	64 writers     one item; not there before the first one
 //	7 end          one item: the number of chunks before it
 //
 // Equal states make equal chunks.
@@ -100,6 +101,7 @@ const (
 	chunkQueues       chunkKind = 61
 	chunkAttachments  chunkKind = 62
 	chunkHistories    chunkKind = 63
+	chunkWriters      chunkKind = 64
 )
 
 // Tags of items in a chunk of producers.
@@ -202,6 +204,7 @@ func (c *Checkpoint) Chunks() iter.Seq[[]byte] {
 		c.fencing(&w)
 		c.tiers(&w)
 		c.attachments(&w)
+		c.writers(&w)
 		w.begin(chunkEnd)
 		w.put(numbers(&w.count))
 		w.flush()

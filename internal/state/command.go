@@ -90,6 +90,9 @@ const (
 	kindChangeTiers       kind = 131
 	kindMarkTiers         kind = 132
 	kindSettleSkipped     kind = 133
+	kindGiveUpRecords     kind = 134
+	kindBeginWriter       kind = 135
+	kindResumeDeletions   kind = 136
 
 	kindCreateAttachedGroup kind = 140
 	kindAlterAttachedGroup  kind = 141
@@ -161,6 +164,11 @@ var addedInVersion2 = map[kind]handler{
 	kindBeginTiering: handle("begin the tier", (*Machine).onBeginTiering, 0),
 	kindChangeTiers:  handle("change tiers", (*Machine).onChangeTiers, 0),
 	kindMarkTiers:    handle("mark the tiers", (*Machine).onMarkTiers, 0),
+	kindBeginWriter:  handle("begin a writer of the bucket", (*Machine).onBeginWriter, 0),
+	kindGiveUpRecords: change("give up tiered records", (*Machine).onGiveUpRecords, 0,
+		func(c *GiveUpRecords) *DescribedChange { return changeOf(c.Name, c.By) }),
+	kindResumeDeletions: change("resume deletions in the bucket", (*Machine).onResumeDeletions, 0,
+		func(c *ResumeDeletions) *DescribedChange { return changeOf("", c.By) }),
 
 	kindAttachGroup: handle("attach a group", (*Machine).onAttachGroup, tried|aboutData),
 	kindReviewQueue: handle("review a queue", (*Machine).onReviewQueue, tried|aboutData),

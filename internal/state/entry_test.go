@@ -116,11 +116,14 @@ func every() [][]byte {
 }
 
 func commandsOfVersion2() [][]byte {
-	part := state.TierPart{TierObject: state.TierObject{Cluster: "cluster-1", At: 1, Random: 1 << 60}, Pos: 300, Size: 9}
+	part := state.TierPart{TierObject: state.TierObject{Cluster: "cluster-1", At: 1, Random: 1 << 30}, Pos: 300, Size: 9}
 	return [][]byte{
 		state.Encode(&state.BeginTiering{ID: "marker"}),
 		state.Encode(&state.ChangeTiers{ID: "marker", At: 1, Changes: []state.TierChange{{Partition: 1, Low: 1,
-			Tier: state.Tier{End: 2, Head: part, Bytes: 1 << 33, FirstMs: 1, LastMs: 2, MaxMs: 3}}}}),
+			Objects: []state.TierLink{{Base: 1, Next: 2, Table: part, LastMs: 2, MaxMs: 3}}, Bytes: 1 << 33, FirstMs: 1}}}),
+		state.Encode(&state.GiveUpRecords{Name: "a", Partition: 1, Range: state.OffsetRange{From: 1, End: 2}, By: "admin"}),
+		state.Encode(&state.BeginWriter{ID: 1 << 31}),
+		state.Encode(&state.ResumeDeletions{StoredMs: 1 << 40, By: "admin"}),
 		state.Encode(&state.MarkTiers{ID: "marker", Add: state.TierMark{Index: 1, TimeMs: 2, Part: part},
 			Forget: []uint64{300}, Swept: 1}),
 		state.Encode(&state.SettleSkipped{Group: "g", ID: 1,

@@ -141,9 +141,6 @@ func (g *KafkaGeneration) topics() []topic.Name {
 	return slices.Sorted(maps.Keys(names))
 }
 
-// OffsetRange is the offsets from From to End-1.
-type OffsetRange struct{ From, End topic.Offset }
-
 // Needed returns the records of a partition that must be kept, in order: those that a group has not settled, dead ones
 // that can be replayed, and those that nobody has consumed. The ranges do not touch, and the last one has no end.
 func (q *Queue) Needed(id topic.PartitionID) []OffsetRange {

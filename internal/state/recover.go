@@ -61,6 +61,7 @@ func (m *Machine) onRecover(c *Recover, e *Effects) Result {
 	m.beginEpoch(max(c.Epoch, m.next.fencing.epoch+1), e)
 	m.next.clusterID, m.next.fencing = c.Cluster, Fencing{Offers: m.next.fencing.Offers}
 	m.dropTickets(e)
+	m.next.writers = Writers{} // They explain objects under the old ID.
 	for _, gone := range lost {
 		gone.Removed, gone.Standby, gone.EncryptionKey = true, false, EncryptionKey{}
 		m.putMember(gone, e)

@@ -151,6 +151,7 @@ var chunkSpecs = []chunkSpec{
 	{kind: chunkQueues, read: (*restorer).queueReview, optional: true},
 	{kind: chunkAttachments, read: (*restorer).attachment, optional: true},
 	{kind: chunkHistories, read: (*restorer).groupHistory, optional: true},
+	{kind: chunkWriters, read: (*restorer).writers, optional: true, once: true},
 	{kind: chunkEnd, read: (*restorer).last, once: true},
 }
 

@@ -94,7 +94,7 @@ func (m *Machine) trim(part *partition, low topic.Offset, e *Effects) {
 		low = min(low, m.next.oldestScheduled())
 	}
 	if low = min(low, part.next); low > part.low {
-		part.low, part.tier = low, part.tier.trimmed(part.low, low)
+		part.low, part.tier = low, part.tier.Trimmed(low)
 		m.noteDeletion()
 		m.markDirty(part)
 		e.Trimmed = append(e.Trimmed, LowOffset{part.id, low})

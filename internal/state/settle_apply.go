@@ -103,7 +103,7 @@ func (m *Machine) settleOne(g *Group, c *Settle, s *Settlement, e *Effects) (Res
 	switch s.Op {
 	case SettleAck:
 		if s.Skipped != SkipNone {
-			cur.countSkipped(s.Skipped, s.Offset, end)
+			cur.countSkipped(s.Skipped, OffsetRange{s.Offset, end}, part.tier)
 		}
 	case SettleRetry:
 		a := Attempt{s.Attempt, m.next.timeMs + int64(s.DelayMs), m.reasonIfRoom(g, s)}

@@ -60,17 +60,35 @@ func (m *Machine) onSettleSkipped(c *SettleSkipped, e *Effects) Result {
 	return m.onSettle(&Settle{Group: c.Group, ID: c.ID, Resets: c.Resets, Items: c.Items}, e)
 }
 
-// countSkipped counts those of the records [from, end) that still need a delivery. c must be a copy.
-func (c *Cursor) countSkipped(reason SkipReason, from, end topic.Offset) {
-	var count uint64
-	if end > c.AckFloor {
-		count = c.Unsettled(max(from, c.AckFloor), end)
+// undelivered counts the records of a range that still need a delivery.
+func (c *Cursor) undelivered(r OffsetRange) (count uint64) {
+	if r.End > c.AckFloor {
+		count = c.Unsettled(max(r.From, c.AckFloor), r.End)
 	}
-	for at := range c.replays.from(from) {
-		if at >= end {
+
+	for at := range c.replays.from(r.From) {
+		if at >= r.End {
 			break
 		}
 		count++
+	}
+
+	return count
+}
+
+// countSkipped counts the undelivered records of a range. Those that were given up in the tier, which may be nil, count
+// as lost. c must be a copy.
+func (c *Cursor) countSkipped(reason SkipReason, skipped OffsetRange, tier *Tier) {
+	count := c.undelivered(skipped)
+
+	for _, givenUp := range tier.lostFrom(skipped.From) {
+		if givenUp.From >= skipped.End {
+			break
+		}
+
+		lost := c.undelivered(skipped.Overlap(givenUp))
+		c.Lost += lost
+		count -= lost
 	}
 
 	switch reason {

@@ -3,7 +3,6 @@ package state
 import (
 	"fmt"
 	"math"
-	"math/bits"
 	"slices"
 	"strings"
 
@@ -14,14 +13,16 @@ import (
 // Limits of the commands of the tier.
 const (
 	TierChangesMax = 1_000 // about 200 KiB
-	TierMarksMax   = 32
+	TierObjectsMax = 64    // that one change adds
+	TierMarksMax   = 1_100 // one for each day of three years
 )
 
 // TierObject names an object of a partition in the bucket. Package tier has the formats.
 type TierObject struct {
 	Cluster string // that wrote it
 	At      uint64 // the last entry that its writer had applied
-	Random  uint64
+	Writer  WriterID
+	Random  uint32
 }
 
 // TierPart is a range of an object.
@@ -34,7 +35,9 @@ type TierPart struct {
 // Fields visits the part.
 func (p *TierPart) Fields(f *codec.Fields) {
 	codec.Str(f, &p.Cluster, clusterIDBytesMax)
-	f.Uints(&p.At, &p.Random)
+	codec.Uint(f, &p.At)
+	codec.Uint(f, &p.Writer)
+	codec.Uint(f, &p.Random)
 	codec.UintMax(f, &p.Pos, math.MaxUint32)
 	codec.UintMax(f, &p.Size, math.MaxInt32)
 	f.Fixed(p.Sum[:])
@@ -49,37 +52,81 @@ func (TierKey) Format(f fmt.State, _ rune) { fmt.Fprint(f, "(key)") }
 // MarshalText keeps the key out of logs in JSON.
 func (TierKey) MarshalText() ([]byte, error) { return []byte("(key)"), nil }
 
-// Tier describes the records of a partition that only the bucket has: those from Partition.Low to End-1. Its size does
-// not depend on how many they are.
+// Tier describes the records of a partition that only the bucket has: those from Partition.Low to End-1. Its size has a
+// limit that does not depend on how many they are. It is never changed in place.
 type Tier struct {
-	End     topic.Offset
 	Key     TierKey
-	Head    TierPart // the list that leads to all objects
-	Bytes   uint64   // of stored batches; after a purge it is an estimate
-	FirstMs int64    // no record was appended earlier; log time
-	LastMs  int64    // or later
-	MaxMs   int64    // no record has a larger timestamp
+	Links   []TierLink    // the oldest first; there is at least one
+	Lost    []OffsetRange // that an administrator has given up, in order
+	Bytes   uint64        // of stored batches, in whole blocks; too high while Counted differs from Gone
+	Counted topic.Offset  // what Gone returned when Bytes was last counted
+	FirstMs int64         // no record was appended earlier; log time
+
+	// Replaced has the object from which the first one was copied, if it was. That stays in the bucket for a while, and
+	// stands in if a replica of the bucket lacks the copy.
+	Replaced []TierLink
+
+	// These follow from Links.
+	End    topic.Offset
+	LastMs int64 // no record was appended later
+	MaxMs  int64 // no record has a larger timestamp
 }
 
 // Fields visits the tier.
 func (t *Tier) Fields(f *codec.Fields) {
-	codec.UintMax(f, &t.End, math.MaxInt64)
 	f.Fixed(t.Key[:])
-	t.Head.Fields(f)
+	TierLinksFields(f, &t.Links, TierLinksMax)
+	TierLinksFields(f, &t.Replaced, 1)
+	codec.Packed(f, &t.Lost, TierLostMax, (*OffsetRange).fields)
 	codec.Uint(f, &t.Bytes)
+	codec.UintMax(f, &t.Counted, math.MaxInt64)
 	codec.UintMax(f, &t.FirstMs, timeMsMax)
-	codec.UintMax(f, &t.LastMs, timeMsMax)
-	codec.UintMax(f, &t.MaxMs, math.MaxInt64)
+
+	if f.Reading() {
+		t.setLinks(t.Links)
+	}
 }
 
-// trimmed returns the tier after its first offset has risen, or nil if nothing is left. t may be nil.
-func (t *Tier) trimmed(old, low topic.Offset) *Tier {
+// setLinks sets the links, and all that follows from them.
+func (t *Tier) setLinks(links []TierLink) {
+	t.Links = links
+	t.MaxMs = 0
+
+	for i := range links {
+		t.End = links[i].Next
+		t.LastMs = links[i].LastMs
+		t.MaxMs = max(t.MaxMs, links[i].MaxMs)
+	}
+}
+
+// BytesAfter returns the size of the objects that follow one of the tier's objects.
+func (t *Tier) BytesAfter(l *TierLink) uint64 {
+	return t.Links[len(t.Links)-1].TotalBytes - l.TotalBytes
+}
+
+// Trimmed returns the tier after its first offset has risen, or nil if nothing is left. t may be nil.
+//
+// Only the bucket knows the sizes of single blocks. So this subtracts what is certain to be gone, and the leader counts
+// the rest later. An estimate could be too low, and would let a tenant store more than its quota.
+func (t *Tier) Trimmed(low topic.Offset) *Tier {
 	if t == nil || low >= t.End {
 		return nil
 	}
+
+	kept := slices.IndexFunc(t.Links, func(l TierLink) bool { return l.Next > low })
 	rest := *t
-	hi, lo := bits.Mul64(t.Bytes, uint64(t.End-low))
-	rest.Bytes, _ = bits.Div64(hi, lo, uint64(t.End-old))
+	rest.setLinks(t.Links[kept:])
+	rest.Lost = t.lostFrom(low)
+	if kept > 0 {
+		rest.Replaced = nil
+	}
+
+	if first := &t.Links[kept]; first.Base <= low {
+		rest.Bytes = min(t.Bytes, first.Bytes+t.BytesAfter(first))
+	} else if kept > 0 {
+		rest.Bytes = min(t.Bytes, t.BytesAfter(&t.Links[kept-1]))
+	}
+
 	return &rest
 }
 
@@ -160,7 +207,7 @@ func (m *Machine) onBeginTiering(c *BeginTiering, _ *Effects) Result {
 }
 
 // ChangeTiers gives partitions new tiers, whose objects are in the bucket. Where a tier grows, the disks drop the
-// records. A change is left out if its partition is gone, has another head than expected, or is no longer tiered.
+// records. A change is left out if its partition is gone, has another tier than expected, or is no longer tiered.
 // Result.Count is the number of the others.
 type ChangeTiers struct {
 	ID      string // as in Tiering
@@ -168,12 +215,44 @@ type ChangeTiers struct {
 	Changes []TierChange
 }
 
-// TierChange is the new tier of one partition.
+// TierChange changes the tier of one partition.
 type TierChange struct {
 	Partition topic.PartitionID
-	Before    [32]byte     // the sum of the head that it replaces; zero = none
-	Low       topic.Offset // from which the tier counts; records below it are deleted
-	Tier      Tier
+	Key       TierKey
+	Before    topic.Offset // the End of the tier that it changes; 0 = there is none
+	Low       topic.Offset // records below it are deleted
+
+	// Objects continue the tier. Or there is a single one that begins at Low, and is a copy of Replaced.
+	Objects, Replaced []TierLink
+
+	// The new values of the tier.
+	Bytes   uint64
+	Counted topic.Offset
+	FirstMs int64
+}
+
+// Changed returns what becomes of a tier, which may be nil. The result is neither trimmed nor thinned.
+func (c *TierChange) Changed(old *Tier) *Tier {
+	t := &Tier{Key: c.Key, Bytes: c.Bytes, Counted: c.Counted, FirstMs: c.FirstMs}
+	if old != nil {
+		t.Links = old.Links
+		t.Lost = old.Lost
+		t.Replaced = old.Replaced
+	}
+
+	if c.replacesFirst() {
+		later := slices.DeleteFunc(slices.Clone(t.Links), func(l TierLink) bool { return l.Next <= c.Objects[0].Next })
+		t.setLinks(slices.Concat(c.Objects, later))
+		t.Replaced = c.Replaced
+	} else {
+		t.setLinks(slices.Concat(t.Links, c.Objects))
+	}
+
+	return t
+}
+
+func (c *TierChange) replacesFirst() bool {
+	return len(c.Objects) == 1 && c.Objects[0].Next <= c.Before
 }
 
 func (c *ChangeTiers) fields(f *codec.Fields) {
@@ -181,9 +260,14 @@ func (c *ChangeTiers) fields(f *codec.Fields) {
 	codec.Uint(f, &c.At)
 	codec.Packed(f, &c.Changes, TierChangesMax, func(c *TierChange, f *codec.Fields) {
 		codec.Uint(f, &c.Partition)
-		f.Fixed(c.Before[:])
+		f.Fixed(c.Key[:])
+		codec.UintMax(f, &c.Before, math.MaxInt64)
 		codec.UintMax(f, &c.Low, math.MaxInt64)
-		c.Tier.Fields(f)
+		TierLinksFields(f, &c.Objects, TierObjectsMax)
+		TierLinksFields(f, &c.Replaced, 1)
+		codec.Uint(f, &c.Bytes)
+		codec.UintMax(f, &c.Counted, math.MaxInt64)
+		codec.UintMax(f, &c.FirstMs, timeMsMax)
 	})
 }
 
@@ -192,35 +276,54 @@ func (m *Machine) onChangeTiers(c *ChangeTiers, e *Effects) (r Result) {
 		return Result{Status: StatusConflict, Text: "the objects are in another bucket, or may have been swept"}
 	}
 	m.next.tiering.Changed = m.next.applied
+
 	for i := range c.Changes {
 		change := &c.Changes[i]
 		part := m.parts[change.Partition]
 		if part == nil || !m.mayChangeTier(part, change) {
 			continue
 		}
-		if change.Tier.End > part.local() {
-			e.Trimmed = append(e.Trimmed, LowOffset{part.id, change.Tier.End})
+
+		changed := change.Changed(part.tier)
+		if changed.End > part.local() {
+			e.Trimmed = append(e.Trimmed, LowOffset{part.id, changed.End})
 		}
+
 		m.trim(part, change.Low, e)
-		part.tier = change.Tier.trimmed(change.Low, part.low)
+		part.tier = changed.Trimmed(part.low)
 		m.markDirty(part)
 		r.Count++
 	}
+
+	m.thinTiers()
 	return r
 }
 
+// mayChangeTier reports whether a change was made for the tier that the partition has, and leaves no hole in it.
 func (m *Machine) mayChangeTier(part *partition, c *TierChange) bool {
-	var head [32]byte
-	if part.tier != nil {
-		head = part.tier.Head.Sum
-	}
-	if c.Before != head || c.Low > c.Tier.End || c.Tier.End < part.local() {
+	switch {
+	case c.Low > part.local():
 		return false
-	} else if c.Tier.End == part.local() {
-		return true
+	case part.tier == nil && c.Before != 0:
+		return false
+	case part.tier != nil && (c.Before != part.tier.End || c.Key != part.tier.Key):
+		return false
+	case len(c.Objects) == 0:
+		return part.tier != nil
+	case c.replacesFirst():
+		return c.Objects[0].Base == c.Low && c.Low < c.Objects[0].Next
 	}
-	return m.next.TopicByIncarnation(part.incarnation).Spec.Tiered && c.Tier.End <= m.next.Stable(part.id) &&
-		(part.tier != nil || c.Low <= part.low)
+
+	end := max(c.Before, c.Low)
+	for _, object := range c.Objects {
+		if object.Base != end || object.Next <= end {
+			return false
+		}
+		end = object.Next
+	}
+
+	tiered := m.next.TopicByIncarnation(part.incarnation).Spec.Tiered
+	return tiered && end > part.local() && end <= m.next.Stable(part.id)
 }
 
 // MarkTiers adds a mark, unless its Index is 0, and forgets others. It fails if a tier has changed since that entry.

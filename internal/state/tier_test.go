@@ -41,10 +41,14 @@ func (l *tierLog) purge(low topic.Offset) {
 // offload returns the command of a leader that has begun to upload now. Each record has 10 bytes.
 func (l *tierLog) offload(end topic.Offset) *state.ChangeTiers {
 	p, _ := l.m.View().Partition(l.id)
-	c := state.TierChange{Partition: l.id, Low: p.Low, Tier: state.Tier{End: end, Bytes: 10 * uint64(end-p.Low),
-		Head: state.TierPart{Sum: [32]byte{byte(l.n), byte(end)}}}}
+	c := state.TierChange{Partition: l.id, Low: p.Low, Bytes: 10 * uint64(end-p.Low)}
+	object := state.TierLink{Base: p.Local(), Next: end, Bytes: 10 * uint64(end-p.Local()), TotalBytes: 10 * uint64(end)}
 	if p.Tier != nil {
-		c.Before = p.Tier.Head.Sum
+		c.Before = p.Tier.End
+		object.Number = p.Tier.Links[len(p.Tier.Links)-1].Number + 1
+	}
+	if end > p.Local() {
+		c.Objects = []state.TierLink{object}
 	}
 	return &state.ChangeTiers{ID: "bucket", At: l.n, Changes: []state.TierChange{c}}
 }
@@ -76,7 +80,7 @@ func TestAChangeOfATierAppliesOnlyToWhatItsWriterSaw(t *testing.T) {
 	}{
 		"nothing happens":          {func(*tierLog, change) {}, after},
 		"it is repeated":           {func(l *tierLog, c change) { l.apply(state.Encode(c)) }, after},
-		"a purge in the tier":      {func(l *tierLog, _ change) { l.purge(15) }, "450 bytes from 15, local from 60"},
+		"a purge in the tier":      {func(l *tierLog, _ change) { l.purge(15) }, "600 bytes from 15, local from 60"},
 		"a purge of the tier":      {func(l *tierLog, _ change) { l.purge(30) }, "local from 30"},
 		"a purge of all":           {func(l *tierLog, _ change) { l.purge(100) }, "local from 100"},
 		"it is no longer tiered":   {func(l *tierLog, _ change) { l.alter(state.Spec{}, "tiered") }, before},
@@ -89,26 +93,26 @@ func TestAChangeOfATierAppliesOnlyToWhatItsWriterSaw(t *testing.T) {
 		"it is purged and compacted": {func(l *tierLog, c change) {
 			l.purge(20)
 			l.is(l.alter(state.Spec{Compact: true}, "tiered"), state.StatusOK)
-			c.Changes[0].Before = [32]byte{}
+			c.Changes[0].Before = 0
 		}, "local from 20"},
 		"a transaction is open": {func(l *tierLog, c change) {
 			p := l.transactional("x", "id")
 			l.is(p.init()|p.produce(l.id), state.StatusOK)
-			c.Changes[0].Tier.End = 102
+			c.Changes[0].Objects[0].Next = 102
 		}, before},
 
 		"another bucket":            {func(_ *tierLog, c change) { c.ID = "other" }, before},
 		"no bucket":                 {func(_ *tierLog, c change) { c.ID = "" }, before},
-		"no head":                   {func(_ *tierLog, c change) { c.Changes[0].Before = [32]byte{} }, before},
-		"an end before the old one": {func(_ *tierLog, c change) { c.Changes[0].Tier.End = 19 }, before},
-		"an end after all records":  {func(_ *tierLog, c change) { c.Changes[0].Tier.End = 101 }, before},
+		"no tier":                   {func(_ *tierLog, c change) { c.Changes[0].Before = 0 }, before},
+		"an end before the old one": {func(_ *tierLog, c change) { c.Changes[0].Objects[0].Next = 19 }, before},
+		"an end after all records":  {func(_ *tierLog, c change) { c.Changes[0].Objects[0].Next = 101 }, before},
 		"a start after its end":     {func(_ *tierLog, c change) { c.Changes[0].Low = 61 }, before},
 		"a first tier with a gap": {func(l *tierLog, c change) {
 			l.purge(20)
-			c.Changes[0].Before, c.Changes[0].Low = [32]byte{}, 21
+			c.Changes[0].Before, c.Changes[0].Low = 0, 21
 		}, "local from 20"},
-		"the most bytes": {func(l *tierLog, c change) { l.purge(15); c.Changes[0].Tier.Bytes = math.MaxUint64 },
-			fmt.Sprint(uint64(3<<62-1), " bytes from 15, local from 60")},
+		"a hole before its object": {func(_ *tierLog, c change) { c.Changes[0].Objects[0].Base = 21 }, before},
+		"another key":              {func(_ *tierLog, c change) { c.Changes[0].Key[0]++ }, before},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := newTierLog(t)
@@ -150,7 +154,7 @@ func TestOffloadingDeletesNothing(t *testing.T) {
 	l.recover(0)
 
 	cut := l.offload(60) // retention works in a topic that is no longer tiered
-	cut.Changes[0].Low, cut.Changes[0].Tier.Bytes = 50, 77
+	cut.Changes[0].Low, cut.Changes[0].Bytes = 50, 77
 	l.apply(state.Encode(cut))
 	if got := l.describe(); got != "77 bytes from 50, local from 60" || l.m.View().Erasure().DeletedMs == 0 {
 		t.Errorf("after a cut: %s, %+v", got, l.m.View().Erasure())
@@ -204,7 +208,7 @@ func TestAMarkCountsOnlyIfNoTierHasChanged(t *testing.T) {
 
 func TestKeysOfTiersAreNeverPrinted(t *testing.T) {
 	key := state.TierKey(bytes.Repeat([]byte{'y'}, 32))
-	change := state.ChangeTiers{Changes: []state.TierChange{{Tier: state.Tier{Key: key}}}}
+	change := state.ChangeTiers{Changes: []state.TierChange{{Key: key}}}
 	mark := state.MarkTiers{Add: state.TierMark{Key: key}}
 	entry := entryOf(state.Encode(&change), state.Encode(&mark))
 	for _, v := range []any{key, &key, change, &mark, state.Describe(entry)} {
@@ -223,15 +227,20 @@ const manyTiers = 10_000
 // manyPartitions makes manyTiers partitions, and returns a function that gives each a tier of a terabyte.
 func (l *tierLog) manyPartitions() (offload func()) {
 	const partitions, nowMs = manyTiers, 1_800_000_000_000
+	objects := make([]state.TierLink, state.TierLinksMin+2)
+	for i := range objects {
+		objects[i] = state.TierLink{Number: 4000 + uint32(i), Base: topic.Offset(i), Next: topic.Offset(i + 1),
+			Bytes: 1 << 28, TotalBytes: 1 << 40, LastMs: nowMs, MaxMs: nowMs, Table: state.TierPart{Pos: 1 << 28, Size: 1 << 16,
+				TierObject: state.TierObject{Cluster: strings.Repeat("C", 26), At: 1 << 40, Writer: 1 << 31, Random: 1 << 31}}}
+	}
+
 	cmd := &state.ChangeTiers{ID: "bucket"}
 	for i := range partitions / 100 {
 		r := l.apply(state.Encode(&state.CreateTopic{Name: topic.Name(fmt.Sprint("t", i)), By: fmt.Sprint(i),
 			Spec: state.Spec{Partitions: 100, Tiered: true}}))[0]
 		for _, id := range r.Topic.Partitions {
-			l.apply(publish(id, fmt.Sprint(i), 1, 0, 0, 1))
-			cmd.Changes = append(cmd.Changes, state.TierChange{Partition: id, Tier: state.Tier{End: 1, Bytes: 1 << 40,
-				FirstMs: nowMs, LastMs: nowMs, MaxMs: nowMs, Head: state.TierPart{Pos: 1 << 16, Size: 1 << 16,
-					TierObject: state.TierObject{Cluster: strings.Repeat("C", 26), At: 1 << 40, Random: 1 << 63}}}})
+			l.apply(publish(id, fmt.Sprint(i), 1, 0, 0, len(objects)))
+			cmd.Changes = append(cmd.Changes, state.TierChange{Partition: id, Objects: objects, Bytes: 1 << 40, FirstMs: nowMs})
 		}
 	}
 	return func() {
@@ -258,7 +267,7 @@ func BenchmarkRestoreTiers(b *testing.B) {
 	b.Run("tiered", restore)
 }
 
-func TestTiersTakeLittleOfACheckpoint(t *testing.T) {
+func TestTiersTakeABoundedPartOfACheckpoint(t *testing.T) {
 	const partitions = manyTiers
 	l := newTierLog(t)
 	offload := l.manyPartitions()
@@ -266,10 +275,91 @@ func TestTiersTakeLittleOfACheckpoint(t *testing.T) {
 	before := size()
 	offload()
 	l.restart(state.Limits{})
-	const largeEnds = 8 * partitions // the offsets here have one byte
+	const largeEnds = 2 * 8 * state.TierLinksMin * partitions // the offsets here have one byte
 	more := size() - before + largeEnds
 	t.Logf("%d tiers add %d bytes", partitions, more)
-	if _, n := l.m.View().TierBytes(); n != partitions || more > 2_000_000 {
-		t.Errorf("%d tiers add %d bytes, want %d tiers in 2 MB", n, more, partitions)
+	if _, n := l.m.View().TierBytes(); n != partitions || more > 21_000_000 {
+		t.Errorf("%d tiers add %d bytes, want %d tiers in 21 MB", n, more, partitions)
 	}
+}
+
+// Sizes differ so much here that an estimate by offsets would be far too low.
+func TestAPurgeNeverCountsTooFewBytes(t *testing.T) {
+	l := newTierLog(t)
+	l.apply(state.Encode(l.offload(90)))
+
+	large := l.offload(100)
+	change := &large.Changes[0]
+	change.Objects[0].Bytes, change.Objects[0].TotalBytes, change.Bytes = 1_000_000, 1_000_900, 1_000_900
+	l.apply(state.Encode(large))
+
+	for _, step := range []struct{ low, bytes int }{{89, 1_000_900}, {90, 1_000_000}, {99, 1_000_000}} {
+		l.purge(topic.Offset(step.low))
+		if got, want := l.describe(), fmt.Sprintf("%d bytes from %d, local from 100", step.bytes, step.low); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestRecordsStayGivenUpUntilTheyAreDeleted(t *testing.T) {
+	l := newTierLog(t)
+	giveUp := func(want state.Status, from, end topic.Offset) {
+		t.Helper()
+		l.want(want, state.Encode(&state.GiveUpRecords{Partition: l.id, Range: state.OffsetRange{From: from, End: end}}))
+	}
+	wantLost := func(want string) {
+		t.Helper()
+		l.restart(state.Limits{})
+		if p, _ := l.m.View().Partition(l.id); fmt.Sprint(p.Tier.Lost) != want {
+			t.Errorf("%v are given up, want %s", p.Tier.Lost, want)
+		}
+	}
+
+	giveUp(state.StatusConflict, 0, 1)
+	l.apply(state.Encode(l.offload(50)))
+	giveUp(state.StatusConflict, 40, 51)
+	giveUp(state.StatusConflict, 7, 7)
+
+	underWay := l.offload(60)
+	giveUp(state.StatusOK, 40, 50)
+	giveUp(state.StatusOK, 10, 20)
+	giveUp(state.StatusOK, 20, 25)
+	l.apply(state.Encode(underWay))
+	wantLost("[{10 25} {40 50}]")
+
+	l.purge(25)
+	wantLost("[{40 50}]")
+}
+
+func TestAClusterExplainsOnlyTheWritersOfItsHistory(t *testing.T) {
+	l := newTierLog(t)
+	begin := func(id state.WriterID) uint64 {
+		l.apply(state.Encode(&state.BeginWriter{ID: id}))
+		return l.n
+	}
+	want := func(explained bool, id state.WriterID, index uint64) {
+		t.Helper()
+		if got := l.m.View().Writers().Explains(id, index); got != explained {
+			t.Errorf("writer %d at entry %d is explained: %v", id, index, got)
+		}
+	}
+
+	want(true, 0, 1)
+	want(false, 1, 1)
+
+	first, second := begin(1), begin(2)
+	l.restart(state.Limits{})
+	want(true, 0, first-1)
+	want(false, 0, first)
+	want(true, 1, second-1)
+	want(false, 1, second) // The original goes on with its ID after a copy was made.
+	want(true, 2, 1)
+	want(false, 3, 1)
+
+	for id := range state.WriterID(state.WritersMax) {
+		begin(100 + id)
+	}
+	l.restart(state.Limits{})
+	want(true, 2, second) // Objects may outlast the memory of their writer.
+	want(false, 2, l.n)
 }

@@ -15,3 +15,19 @@ func (m *Machine) Try(cmd []byte, nowMs int64) (_ Result, refused bool) {
 	r, err := trial.dispatch(cmd, &Effects{})
 	return r, err == nil && !r.Status.Done()
 }
+
+// Growth is what an identity wants to create.
+type Growth struct {
+	By                       string
+	Topics, Partitions       uint32
+	TopicsMax, PartitionsMax uint64 // as in CreateTopic
+}
+
+// TryGrowth is Try for the limits that several commands would reach together.
+func (m *Machine) TryGrowth(g Growth) (_ Result, refused bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	r, ok := m.room(g.By, int(g.Topics), g.TopicsMax, g.Partitions, g.PartitionsMax, 0)
+	return r, !ok
+}

@@ -28,6 +28,7 @@ type View struct {
 	erasure         Erasure
 	fencing         Fencing
 	tiering         Tiering
+	writers         Writers
 	nextPartition   topic.PartitionID
 	nextIncarnation topic.Incarnation
 	topics          btree[topic.Name, *Topic]

@@ -31,8 +31,8 @@ const (
 	roomPauseEach   = 20 * time.Microsecond // more for each read of the identity that had to wait the last time
 )
 
-// chunk is what one request downloads: adjacent blocks. It is found by its offsets, so a read needs no list, and
-// does not mind if the lists change.
+// chunk is what one request downloads: adjacent blocks. It is found by its offsets, so a read needs no table,
+// and does not mind if the links change.
 type chunk struct {
 	id    topic.PartitionID
 	first topic.Offset // that was asked for
@@ -105,7 +105,8 @@ func (c *cache) close() {
 	tick.Await(ended, 2*time.Second)
 }
 
-// read is storage.Log.Read for an offset in the tier of a partition. by is the identity that pays for a download.
+// read is storage.Log.Read for an offset in the tier of a partition. by is the identity that pays for a download. It
+// ends before the next range that was given up, even if it has these records from an earlier download.
 func (c *cache) read(by string, p *state.Partition, from topic.Offset, most int, dst []byte) ([]byte, topic.Offset,
 	error) {
 	blocks, k, err := c.take(by, p, from)
@@ -113,16 +114,17 @@ func (c *cache) read(by string, p *state.Partition, from topic.Offset, most int,
 		return dst, from, err
 	}
 	start, next := len(dst), from
+	lost := p.Tier.NextLost(from).From
 	for _, b := range blocks {
 		for rest := b.batches; len(rest) > 0 && b.next > from; {
 			base, count, size, err := batch.Peek(rest)
 			if err != nil {
 				return dst[:start], from, fmt.Errorf("%w: %w", storage.ErrCorrupt, err)
-			} else if len(dst) > start && len(dst)-start+size > most {
+			} else if base >= lost || len(dst) > start && len(dst)-start+size > most {
 				return dst, next, nil
 			}
 			if end := base + topic.Offset(count); end > from {
-				dst, next = append(dst, rest[:size]...), end
+				dst, next = append(dst, rest[:size]...), min(end, lost)
 			}
 			rest = rest[size:]
 		}
@@ -159,6 +161,20 @@ func (c *cache) take(by string, p *state.Partition, from topic.Offset) ([]block,
 	return k.blocks, k, nil
 }
 
+// prefetch starts the download of an offset, unless it is here or on its way. It reports whether there was room.
+func (c *cache) prefetch(by string, p *state.Partition, at topic.Offset) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	if c.findLocked(p.ID, at) != nil {
+		return true
+	}
+
+	a := c.accountLocked(by)
+	defer c.forgetLocked(a)
+	return c.startLocked(a, p, at, chunkBytesMin, 1) != nil
+}
+
 // findLocked prefers a chunk that is downloaded, because chunks of different readers may overlap.
 func (c *cache) findLocked(id topic.PartitionID, at topic.Offset) (found *chunk) {
 	for _, k := range c.chunks[id] {
@@ -171,7 +187,7 @@ func (c *cache) findLocked(id topic.PartitionID, at topic.Offset) (found *chunk)
 
 // readAheadLocked makes sure that n chunks follow k, as far as there is room. Sequential readers divide it.
 func (c *cache) readAheadLocked(by string, p *state.Partition, k *chunk, n int) {
-	for ; n > 0 && k.next < p.Tier.End; n-- {
+	for ; n > 0 && k.next < p.Tier.End && !p.Tier.IsLost(k.next); n-- {
 		next := c.findLocked(p.ID, k.next)
 		if next == nil {
 			a := c.accountLocked(by)
@@ -310,17 +326,22 @@ func (c *cache) crowdedLocked(a *account) *Pending {
 func (c *cache) download(a *account, p *state.Partition, k *chunk) (blocks []block, _ error) {
 	ctx, cancel := context.WithTimeoutCause(c.ctx, downloadTimeout, fmt.Errorf("no answer in %v", downloadTimeout))
 	defer cancel()
-	tables, err := c.store.findOffset(ctx, p, headOf(p), levelTable, k.first)
+
+	x := c.store.index(p)
+	object, err := x.objectAt(ctx, k.first)
 	if err != nil {
 		return nil, err
 	}
-	if table := tables[0]; table.part.Pos <= int64(k.want) { // so that small objects are read side by side
-		c.plan(a, p, k, table.next)
+	if object.Table.Pos <= int64(k.want) { // so that small objects are read side by side
+		c.plan(a, p, k, object.Next)
 	}
-	run, err := c.store.findOffset(ctx, p, tables[0], levelBlock, k.first)
+
+	run, err := x.blocks(ctx, object, k.first)
 	if err != nil {
 		return nil, err
 	}
+	run = run[:countWanted(p, run)]
+
 	n, size := 1, int(run[0].part.Size)
 	for ; n < len(run) && size+int(run[n].part.Size) <= k.want; n++ {
 		size += int(run[n].part.Size)
@@ -333,7 +354,8 @@ func (c *cache) download(a *account, p *state.Partition, k *chunk) (blocks []blo
 	}
 	for batches, err := range c.store.parts(ctx, p.ID, &p.Tier.Key, run[:n], make([]byte, size)) {
 		if err != nil {
-			return blocks, err
+			c.store.evict(object.Table.Sum) // If the object is gone, the next read must notice, and look for its original.
+			return blocks, asDamage(p, &run[len(blocks)], err)
 		}
 		blocks = append(blocks, block{run[len(blocks)].next, batches})
 	}
@@ -382,6 +404,9 @@ func (c *cache) end(a *account, k *chunk, blocks []block, err error) {
 	failed := newPending(err)
 	if k.owner, k.pending, k.planned = nil, failed, false; errors.Is(err, storage.ErrCorrupt) {
 		k.damage, k.base, k.next = err, k.first, k.first+1
+	}
+	if damage, ok := errors.AsType[*Damage](err); ok {
+		k.next = damage.End // Readers of its other records need not ask again.
 	}
 	time.AfterFunc(retryAfter, func() {
 		defer failed.finish()

@@ -4,70 +4,118 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path"
+	"maps"
+	"math"
 	"slices"
 	"sync"
 
+	"github.com/waxwing-mq/waxwing/internal/archive/bucket"
 	"github.com/waxwing-mq/waxwing/internal/state"
-	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
 const checksMax = 16 // goroutines of Check
 
-// Damage is a range of records that cannot be read because of one object.
-type Damage struct {
-	Partition  topic.PartitionID
-	From, Next topic.Offset
-	Object     string
-	Problem    string
+// CheckOptions say how a partition is checked. With the zero value, a check follows the links and compares the sizes of
+// all objects.
+type CheckOptions struct {
+	// Reads says of which offsets the blocks of an object are read as well.
+	Reads func(object state.OffsetRange) state.OffsetRange
+
+	// Done is told of each block that was read, and of each object that was not, in one call at a time.
+	Done func(offsets state.OffsetRange, bytes uint64, intact bool)
+
+	Sizes  map[state.TierObject]int64 // from a listing that is newer than the partition's state
+	Listed []string                   // the clusters whose folders Sizes covers; the check lists the others
+	Needed map[state.TierObject]bool  // gets the objects that were found, as in Store.Objects
+
+	within *state.OffsetRange // only objects with some of these offsets are checked; nil = all
 }
 
-// Check finds all damage in the tier of the store's state, in no order. It reads the lists, and compares the sizes of
-// all other objects. With contents it reads those, too. It tells progress, in one call at a time, how many bytes of
-// batches are done. An error means that the bucket has failed, or ctx has ended.
+// ReadAll is the CheckOptions.Reads that selects every block.
+func ReadAll(object state.OffsetRange) state.OffsetRange { return object }
+
+// Check finds all damage in the tier of the store's state, in no order. With contents it reads all objects. It tells
+// progress, in one call at a time, how many bytes of batches are done. An error means that the bucket has failed, or
+// ctx has ended.
 func (s *Store) Check(ctx context.Context, contents bool, progress func(done uint64)) ([]Damage, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	c := &checker{Store: s, contents: contents, progress: progress, fail: cancel, slots: make(chan struct{}, checksMax)}
+
+	c := &checker{store: s, fail: cancel, slots: make(chan struct{}, checksMax)}
+	if contents {
+		c.Reads = ReadAll
+	}
+
+	var done uint64
+	c.Done = func(_ state.OffsetRange, bytes uint64, _ bool) {
+		done += bytes
+		progress(done)
+	}
+
 	for p := range s.view().Partitions() {
 		if p.Tier != nil && ctx.Err() == nil {
 			own := *p
-			c.do(func() error { return c.entry(ctx, &own, headOf(&own), map[string]map[string]int64{}) })
+			c.do(func() error { return c.partition(ctx, &own) })
 		}
 	}
+
 	c.running.Wait()
 	return c.damage, context.Cause(ctx)
 }
 
-// Sample is Check with contents, for those data objects of one partition whose names wanted selects. It uses only the
-// caller's goroutine. With damage it also returns an error, which wraps storage.ErrCorrupt.
-func (s *Store) Sample(ctx context.Context, p *state.Partition, wanted func(object string) bool,
-	progress func(done uint64)) ([]Damage, error) {
-	c := &checker{Store: s, progress: progress}
-	err := s.walk(ctx, p, headOf(p), func(e *entry) error {
-		if e.level != levelTable || !wanted(Name(p.ID, e.part.TierObject)) {
-			return nil
+// CheckPartition is Check for one partition that has a tier. It uses only the caller's goroutine, and returns the
+// damage in order.
+func (s *Store) CheckPartition(ctx context.Context, p *state.Partition, o CheckOptions) ([]Damage, error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+
+	c := &checker{store: s, CheckOptions: o, fail: cancel}
+	c.do(func() error { return c.partition(ctx, p) })
+
+	return c.damage, context.Cause(ctx)
+}
+
+// ErrNotLost refuses to give up a range of records.
+var ErrNotLost = errors.New("these are not exactly the offsets of lost records")
+
+// ConfirmLoss returns nil if no record of a range in a partition's tier can be read now, and if the range cuts through
+// no object or block that is lost as a whole. Otherwise the error wraps ErrNotLost, or is that of the bucket.
+func (s *Store) ConfirmLoss(ctx context.Context, p *state.Partition, lost state.OffsetRange) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+
+	// A mistyped range may have terabytes, so the first readable block ends the check.
+	stopIfIntact := func(offsets state.OffsetRange, _ uint64, intact bool) {
+		if intact {
+			readable := offsets.Overlap(lost)
+			cancel(fmt.Errorf("%w: the offsets %d-%d can be read", ErrNotLost, readable.From, readable.End-1))
 		}
-		return c.data(ctx, p, *e)
-	})
-	if len(c.damage) > 0 {
-		err = fmt.Errorf("%w: %s %s", storage.ErrCorrupt, c.damage[0].Object, c.damage[0].Problem)
 	}
-	return c.damage, err
+
+	damage, err := s.CheckPartition(ctx, p, CheckOptions{Reads: lost.Overlap, Done: stopIfIntact, within: &lost})
+	if err != nil {
+		return err
+	}
+
+	for _, d := range damage {
+		if d.Overlap(lost) != d.OffsetRange {
+			return fmt.Errorf("%w: %v", ErrNotLost, &d)
+		}
+	}
+
+	return nil
 }
 
 type checker struct {
-	*Store
-	contents bool
-	fail     context.CancelCauseFunc
-	slots    chan struct{} // has an element for each goroutine
-	running  sync.WaitGroup
+	CheckOptions
+	store   *Store
+	fail    context.CancelCauseFunc
+	slots   chan struct{} // has an element for each goroutine; nil = there are none
+	running sync.WaitGroup
 
-	mu       sync.Mutex
-	progress func(uint64) // Guarded by mu.
-	done     uint64       // Guarded by mu.
-	damage   []Damage     // Guarded by mu.
+	mu     sync.Mutex
+	damage []Damage // Guarded by mu, as are the calls of Done.
 }
 
 // do runs work in a goroutine if one is free. Otherwise the caller does it, so work may call do.
@@ -77,6 +125,7 @@ func (c *checker) do(work func() error) {
 			c.fail(err)
 		}
 	}
+
 	select {
 	case c.slots <- struct{}{}:
 		c.running.Go(func() { run(); <-c.slots })
@@ -85,81 +134,130 @@ func (c *checker) do(work func() error) {
 	}
 }
 
-// entry checks a table or list, with all that it leads to. listed has the sizes of objects, by folder and name.
-func (c *checker) entry(ctx context.Context, p *state.Partition, e entry, listed map[string]map[string]int64) error {
-	if e.next <= p.Low || ctx.Err() != nil {
-		return nil
+func (c *checker) partition(ctx context.Context, p *state.Partition) error {
+	within := state.OffsetRange{End: math.MaxInt64}
+	if c.within != nil {
+		within = *c.within
 	}
-	name := Name(p.ID, e.part.TierObject)
-	dir, _ := path.Split(name)
-	if listed[dir] == nil {
-		listed[dir] = map[string]int64{}
-		for o, err := range c.Bucket.List(ctx, dir, "") {
-			if err != nil {
-				return err
-			}
-			listed[dir][o.Name] = o.Size
+	reaches := func(l *state.TierLink) bool { return l.Next > within.From }
+
+	stored := &listing{bucket: c.store.Bucket, sizes: map[state.TierObject]int64{}, clusters: slices.Clip(c.Listed)}
+	maps.Copy(stored.sizes, c.Sizes)
+
+	for link, err := range c.store.uncachedIndex(p).objects(ctx, p.Low, reaches) {
+		if err != nil || link.Base >= within.End || ctx.Err() != nil {
+			return err
+		}
+
+		// An object that was given up is still needed, in case its table leads to others.
+		if c.Needed != nil {
+			c.Needed[link.Table.TierObject] = true
+		}
+
+		if err := c.object(ctx, p, link, stored); err != nil {
+			return err
 		}
 	}
-	switch size, exists := listed[dir][name]; {
-	case !exists:
-		c.note(p, e, "is missing")
-	case size < e.part.Pos+e.part.Size+trailerBytes:
-		c.note(p, e, "is too short")
-	case e.level == levelTable && c.contents:
-		c.do(func() error { return c.data(ctx, p, e) })
-	case e.level == levelTable:
-		c.note(p, e, "")
-	default:
-		below, err := c.below(ctx, p, e)
-		for i := 0; i < len(below) && err == nil; i++ {
-			err = c.entry(ctx, p, below[i], listed)
-		}
-		return err
-	}
+
 	return nil
 }
 
-// below returns the entries of a table or list, or none if that is damaged.
-func (c *checker) below(ctx context.Context, p *state.Partition, e entry) ([]entry, error) {
-	list, err := c.list(ctx, p, e.part)
-	if errors.Is(err, storage.ErrCorrupt) {
-		c.note(p, e, "is damaged")
-		return nil, nil
+func (c *checker) object(ctx context.Context, p *state.Partition, link *state.TierLink, stored *listing) error {
+	whole := entryOf(link)
+	if !isWanted(p, whole) {
+		return nil
 	}
-	return list, err
+	if isUnreachable(link) {
+		return c.note(p, whole, errUnreachable)
+	}
+
+	var reads state.OffsetRange
+	if c.Reads != nil {
+		reads = c.Reads(state.OffsetRange{From: max(link.Base, p.Low), End: link.Next})
+	}
+
+	err := stored.check(ctx, p, &link.Table)
+	if err != nil || reads.IsEmpty() {
+		return c.note(p, whole, err)
+	}
+
+	c.do(func() error { return c.blocks(ctx, p, link, reads) })
+	return nil
 }
 
-// data reads the blocks of a table. It goes on after a damaged one, and after a download that has broken off.
-func (c *checker) data(ctx context.Context, p *state.Partition, table entry) error {
-	blocks, err := c.below(ctx, p, table)
-	blocks = slices.DeleteFunc(slices.Clone(blocks), func(e entry) bool { return e.next <= p.Low })
-	for len(blocks) > 0 && err == nil {
+// blocks reads those blocks of an object that have some offsets. It goes on after a damaged one, and after a download
+// that has broken off.
+func (c *checker) blocks(ctx context.Context, p *state.Partition, link *state.TierLink, reads state.OffsetRange) error {
+	blocks, err := c.store.uncachedIndex(p).blocks(ctx, link, reads.From)
+	if err != nil {
+		return c.note(p, entryOf(link), err)
+	}
+	blocks = slices.DeleteFunc(blocks, func(e entry) bool { return e.base >= reads.End })
+
+	for len(blocks) > 0 {
 		before := len(blocks)
-		for _, failed := range c.parts(ctx, p.ID, &p.Tier.Key, blocks, nil) {
-			switch {
-			case failed == nil:
-				c.note(p, blocks[0], "")
-			case errors.Is(failed, storage.ErrCorrupt):
-				c.note(p, blocks[0], "is damaged")
-			case len(blocks) == before:
-				return fmt.Errorf("topic %s, partition %d: %w", p.Topic, p.Index, failed)
-			default:
-				continue // the download has ended
+
+		for _, failed := range c.store.contents(ctx, p, blocks) {
+			err := c.note(p, &blocks[0], failed)
+			if err == nil {
+				blocks = blocks[1:]
+			} else if len(blocks) == before {
+				return fmt.Errorf("topic %s, partition %d: %w", p.Topic, p.Index, err)
 			}
-			blocks = blocks[1:]
 		}
 	}
-	return err
+
+	return nil
 }
 
-// note counts an entry as done, with its problem if it has one.
-func (c *checker) note(p *state.Partition, e entry, problem string) {
+// note counts a block or an object as done, with the error of its check. It returns the error unless that is damage.
+func (c *checker) note(p *state.Partition, e *entry, err error) error {
+	damage, isDamage := errors.AsType[*Damage](asDamage(p, e, err))
+	if err != nil && !isDamage {
+		return err
+	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if problem != "" {
-		c.damage = append(c.damage, Damage{p.ID, max(e.base, p.Low), e.next, Name(p.ID, e.part.TierObject), problem})
+
+	if isDamage {
+		c.damage = append(c.damage, damage.open(p)...)
 	}
-	c.done += e.bytes
-	c.progress(c.done)
+	if c.Done != nil && isWanted(p, e) {
+		c.Done(e.offsets(), e.bytes, !isDamage)
+	}
+
+	return nil
+}
+
+// listing has the sizes of a partition's objects. It lists the folder of a cluster when it first needs that.
+type listing struct {
+	bucket   bucket.Bucket
+	sizes    map[state.TierObject]int64
+	clusters []string
+}
+
+// check returns an error that wraps storage.ErrCorrupt if the object of a part is missing or too short.
+func (l *listing) check(ctx context.Context, p *state.Partition, part *state.TierPart) error {
+	if !slices.Contains(l.clusters, part.Cluster) {
+		for o, err := range l.bucket.List(ctx, PartitionPrefix(part.Cluster, p.ID), "") {
+			if err != nil {
+				return err
+			}
+			if _, object, ok := ParseName(o.Name); ok {
+				l.sizes[object] = o.Size
+			}
+		}
+		l.clusters = append(l.clusters, part.Cluster)
+	}
+
+	size, exists := l.sizes[part.TierObject]
+	switch {
+	case !exists:
+		return fmt.Errorf("%w: %w", storage.ErrCorrupt, bucket.ErrNotFound)
+	case size < part.Pos+part.Size:
+		return errTooShort
+	}
+
+	return nil
 }

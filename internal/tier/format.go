@@ -9,6 +9,7 @@ import (
 	"math"
 	"strings"
 
+	"github.com/waxwing-mq/waxwing/internal/archive"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/internal/state"
@@ -18,23 +19,24 @@ import (
 
 // The names of objects. They lie beside the folders of the archive, so that deleting an old archive spares them.
 //
-//	tier/CLUSTER/PARTITION/AT-RANDOM  a data object or a list object; in partition 0, a mark
+//	tier/CLUSTER/PARTITION/AT-RANDOM  records; in partition 0, a mark or a probe. archive.WriterSuffix follows
 //	tier/marker/ID                    ties the bucket to state.Tiering
 //	tier/heir/CLUSTER/EPOCH           has the ID of the cluster that has taken over the objects of CLUSTER
-//	tier/copy/CLUSTER                 says that two clusters have this ID
+//	tier/lineage/CLUSTER/EVERY        has the ancestors of CLUSTER, which writes a mark every so many ms
 //
-// An object is a row of parts, and then the size of the last one. A part is a message of AES-256-GCM, whose key is
-// derived from the key of the partition and the object's name (HKDF, RFC 5869):
+// An object is a row of parts. A part is a message of AES-256-GCM, whose key is derived from the key of the partition
+// and the object's name (HKDF, RFC 5869):
 //
-//	+-------+--   --+-------+-------+---------+     +----------+--------------------------+--------+
-//	| block |  ...  | block | table | size u32|     | nonce 12 | ciphertext               | tag 16 |
-//	+-------+--   --+-------+-------+---------+     +----------+--------------------------+--------+
-//	| page  |  ...  | page  | head  | size u32|     block: stored batches
-//	+-------+--   --+-------+-------+---------+     table, page, head: version byte, packed entries
-const (
-	folder       = "tier/"
-	trailerBytes = 4
-)
+//	+-------+--   --+-------+-------+     +----------+--------------------------+--------+
+//	| block |  ...  | block | table |     | nonce 12 | ciphertext               | tag 16 |
+//	+-------+--   --+-------+-------+     +----------+--------------------------+--------+
+//
+//	block: stored batches
+//	table: version byte, the links to earlier objects, an entry for each block
+const folder = "tier/"
+
+// LineagePrefix begins the names of the objects in which restored clusters name their ancestors.
+const LineagePrefix = folder + "lineage/"
 
 // Prefix begins the names of the objects that a cluster has written.
 func Prefix(cluster string) string { return folder + cluster + "/" }
@@ -45,32 +47,37 @@ func MarkerName(id string) string { return folder + "marker/" + id }
 // HeirPrefix begins the names of the claims to a cluster's objects.
 func HeirPrefix(cluster string) string { return folder + "heir/" + cluster + "/" }
 
-// CopyName returns the name of the object that says that a cluster has a copy.
-func CopyName(cluster string) string { return folder + "copy/" + cluster }
+// PartitionPrefix begins the names of the objects that a cluster has written for a partition.
+func PartitionPrefix(cluster string, id topic.PartitionID) string {
+	return fmt.Sprintf("%s%016x/", Prefix(cluster), uint64(id))
+}
 
 // Name returns the name of an object. Names sort by partition.
 func Name(id topic.PartitionID, o state.TierObject) string {
-	return fmt.Sprintf("%s%016x/%016x-%016x", Prefix(o.Cluster), uint64(id), o.At, o.Random)
+	return fmt.Sprintf("%s%016x-%08x%s", PartitionPrefix(o.Cluster, id), o.At, o.Random, archive.WriterSuffix(o.Writer))
 }
 
 // ParseName is the inverse of Name. ok is false for any other name.
 func ParseName(name string) (id topic.PartitionID, o state.TierObject, ok bool) {
 	cluster, rest, _ := strings.Cut(strings.TrimPrefix(name, folder), "/")
-	_, _ = fmt.Sscanf(rest, "%x/%x-%x", &id, &o.At, &o.Random)
 	o.Cluster = cluster
+	rest, o.Writer = archive.CutWriter(rest)
+	_, _ = fmt.Sscanf(rest, "%x/%x-%x", &id, &o.At, &o.Random)
+
 	return id, o, Name(id, o) == name
 }
 
-// Levels of entries. A page is one level above its entries.
-const (
-	levelBlock  = 0
-	levelTable  = 1
-	levelFormer = math.MaxUint8 // a head that could not be read when the next one was written
-)
+// table is the last part of an object.
+type table struct {
+	links  []state.TierLink
+	blocks []entry
+}
 
-// entry describes a block, or a list with all that it leads to. It has all offsets from base to next-1.
+// blocksMax limits the blocks of an object. A full object has about a third of that.
+const blocksMax = 4096
+
+// entry describes a block. It has all offsets from base to next-1.
 type entry struct {
-	level      uint8
 	base, next topic.Offset
 	bytes      uint64 // of stored batches
 	lastMs     int64  // the latest append time
@@ -78,52 +85,46 @@ type entry struct {
 	part       state.TierPart
 }
 
+func (e *entry) offsets() state.OffsetRange { return state.OffsetRange{From: e.base, End: e.next} }
+
+// fields leaves out the name of the object, which is that of the table.
 func (e *entry) fields(f *codec.Fields) {
-	codec.Uint(f, &e.level)
 	codec.UintMax(f, &e.base, math.MaxInt64)
 	codec.UintMax(f, &e.next, math.MaxInt64)
 	codec.Uint(f, &e.bytes)
 	f.Int(&e.lastMs)
 	f.Int(&e.maxMs)
-	e.part.Fields(f)
+	codec.UintMax(f, &e.part.Pos, math.MaxUint32)
+	codec.UintMax(f, &e.part.Size, math.MaxInt32)
+	f.Fixed(e.part.Sum[:])
 }
 
-// entriesMax limits a list. A table is the longest: it ends there.
-const entriesMax = 4096
+// entryOf describes a whole object as if it were one block.
+func entryOf(l *state.TierLink) *entry {
+	return &entry{base: l.Base, next: l.Next, bytes: l.Bytes, lastMs: l.LastMs, maxMs: l.MaxMs, part: l.Table}
+}
 
-// summary returns the entry for a list, without its part.
-func summary(level uint8, list []entry) entry {
-	all := entry{level: level, base: list[0].base, next: list[len(list)-1].next}
-	for _, e := range list {
-		all.bytes, all.lastMs, all.maxMs = all.bytes+e.bytes, max(all.lastMs, e.lastMs), max(all.maxMs, e.maxMs)
+func (t *table) fields(f *codec.Fields) {
+	state.TierLinksFields(f, &t.links, state.TierLinksMax+state.TierObjectsMax)
+	codec.Packed(f, &t.blocks, blocksMax, (*entry).fields)
+}
+
+func (t *table) encode(version uint8) []byte {
+	return codec.AppendFields(format.Tier.AppendHeader(nil, version), t.fields)
+}
+
+func parseTable(b []byte, object state.TierObject) (*table, error) {
+	t := new(table)
+	err := parse(b, t.fields)
+
+	for i := range t.blocks {
+		t.blocks[i].part.TierObject = object
 	}
-	return all
+
+	return t, err
 }
 
-// appendList encodes a list of an object. Entries leave that object's name out.
-func appendList(dst []byte, version uint8, own state.TierObject, list []entry) []byte {
-	return codec.AppendFields(format.Tier.AppendHeader(dst, version), func(f *codec.Fields) {
-		codec.Packed(f, &list, entriesMax, func(e *entry, f *codec.Fields) {
-			short := *e
-			if short.part.TierObject == own {
-				short.part.TierObject = state.TierObject{}
-			}
-			short.fields(f)
-		})
-	})
-}
-
-func parseList(b []byte, own state.TierObject) (list []entry, err error) {
-	err = parse(b, func(f *codec.Fields) { codec.Packed(f, &list, entriesMax, (*entry).fields) })
-	for i := range list {
-		if list[i].part.Cluster == "" {
-			list[i].part.TierObject = own
-		}
-	}
-	return list, err
-}
-
-// parse reads a list or a mark. Errors wrap storage.ErrCorrupt or format.ErrNewer.
+// parse reads a table or a mark. Errors wrap storage.ErrCorrupt or format.ErrNewer.
 func parse(b []byte, fields func(*codec.Fields)) error {
 	b, err := format.Tier.CutHeader(b, storage.ErrCorrupt)
 	if err != nil {

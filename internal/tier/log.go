@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"log/slog"
 	"math"
 	"sync"
@@ -23,7 +24,7 @@ import (
 const CacheBytesDefault = 256 << 20
 
 const (
-	listsPart   = 8                      // of the cache
+	tablesPart  = 8                      // of the cache
 	catchUp     = 100 * time.Millisecond // for a state that is behind its disk, or a disk behind its state
 	markerEvery = 30 * time.Second       // between two looks for the marker, unless it is missing
 	markerRetry = time.Second
@@ -43,11 +44,13 @@ type Options struct {
 // the state's Low tells what is deleted. Many goroutines may use it.
 type Log struct {
 	*storage.Log
-	Store *Store
+	Store  *Store
+	Losses *Losses
 
-	view   func() *state.View
-	cache  *cache
-	logger *slog.Logger
+	view    func() *state.View
+	cache   *cache
+	logger  *slog.Logger
+	lookups chan struct{} // has an element for each request of Find
 
 	mu        sync.Mutex
 	marker    string    // Guarded by mu. The ID that was found in the bucket.
@@ -60,15 +63,18 @@ type Log struct {
 // NewLog returns a log. It downloads until Run returns.
 func NewLog(o Options) *Log {
 	bytes := cmp.Or(o.CacheBytes, CacheBytesDefault)
-	l := &Log{Log: o.Local, Store: NewStore(o.Bucket, o.View, bytes/listsPart), view: o.View,
+	l := &Log{Log: o.Local, Store: NewStore(o.Bucket, o.View, bytes/tablesPart), view: o.View,
 		logger: cmp.Or(o.Logger, slog.New(slog.DiscardHandler))}
-	l.cache = newCache(l.Store, bytes-bytes/listsPart, l.downloaded)
+	l.Losses = &Losses{store: l.Store, byPartition: map[topic.PartitionID][]Damage{}}
+	l.lookups = make(chan struct{}, lookupsMax)
+	l.cache = newCache(l.Store, bytes-bytes/tablesPart, l.downloaded)
 	return l
 }
 
 // Read is storage.Log.Read for the whole partition. With a view it returns only what is committed in that; see
 // state.View.Committed. by is the identity whose share of the cache a download takes. scanned counts the stored bytes
 // that it has read. It never waits: the error may be a *Pending. It is storage.ErrTrimmed only below the state's Low.
+// Offsets that were given up come as batches without records.
 func (l *Log) Read(view *state.View, by string, id topic.PartitionID, from topic.Offset, most int,
 	dst []byte) (out []byte, next topic.Offset, scanned int, err error) {
 	if view == nil {
@@ -88,8 +94,39 @@ func (l *Log) Read(view *state.View, by string, id topic.PartitionID, from topic
 	case from >= p.Local(): // after an install, the disk lacks what later entries delete or offload
 		return dst, from, 0, pendingFor(catchUp, nil)
 	default:
-		out, next, err = l.cache.read(by, &p, from, most, dst)
+		out, next, err = l.readTier(by, &p, from, most, dst)
 		return out, next, len(out) - len(dst), err
+	}
+}
+
+// readTier is Read for an offset in the tier of a partition.
+func (l *Log) readTier(by string, p *state.Partition, from topic.Offset, most int, dst []byte) ([]byte, topic.Offset,
+	error) {
+	lost := p.Tier.NextLost(from)
+	if from < lost.From {
+		return l.cache.read(by, p, from, most, dst)
+	}
+
+	lost.From = from
+	return appendLost(dst, p, lost), lost.End, nil
+}
+
+// Prefetch starts the downloads of records that an identity is about to read, as far as the cache has room. A request
+// that needs one record after the other thus waits once for many partitions.
+func (l *Log) Prefetch(by string, records iter.Seq2[topic.PartitionID, topic.Offset]) {
+	view := l.view()
+	begun := map[topic.PartitionID]bool{} // The next record of a partition is likely to come with the first.
+
+	for id, at := range records {
+		p, _ := view.Partition(id)
+		if begun[id] || at < p.Low || at >= p.Local() || p.Tier.IsLost(at) {
+			continue
+		}
+
+		begun[id] = true
+		if !l.cache.prefetch(by, &p, at) {
+			return
+		}
 	}
 }
 
@@ -172,7 +209,11 @@ func (l *Log) TimeInTier(ctx context.Context, by string, p *state.Partition, tim
 	var buf []byte
 	var b batch.Batch
 	for err == nil && at < p.Tier.End {
-		err = Await(ctx, func() (err error) { buf, _, err = l.cache.read(by, p, at, blockBytes/4, buf[:0]); return err })
+		if p.Tier.IsLost(at) { // These records may have matched, so their reader must learn of the gap.
+			return at, timeMs, nil
+		}
+
+		err = Await(ctx, func() (err error) { buf, _, err = l.readTier(by, p, at, blockBytes/4, buf[:0]); return err })
 		for rest := buf; len(rest) > 0 && err == nil; at = b.End() {
 			if rest, err = batch.Parse(rest, &b); err == nil && b.TimeMs >= timeMs {
 				return at, b.TimeMs, nil
@@ -229,10 +270,11 @@ func (l *Log) SearchFrom(ctx context.Context, id topic.PartitionID, s storage.Ti
 	return l.Log.SearchFrom(id, s, timeMs)
 }
 
-// Run looks for the marker of the tier until ctx ends. It then ends all downloads.
+// Run looks for the marker of the tier, and for objects that come back, until ctx ends. It then ends all downloads.
 func (l *Log) Run(ctx context.Context) {
 	defer l.cache.close()
 	l.cache.running.Go(func() { l.markerLoop(ctx) })
+	l.cache.running.Go(func() { l.Losses.recheckLoop(ctx) })
 	<-ctx.Done()
 }
 
@@ -261,6 +303,10 @@ func (l *Log) downloaded(err error) {
 	if err == nil || l.cache.ctx.Err() != nil {
 		return
 	}
+	if damage, ok := errors.AsType[*Damage](err); ok {
+		l.Losses.add(*damage)
+	}
+
 	l.mu.Lock()
 	news := time.Since(l.readErrAt) > problemFor
 	l.readErr, l.readErrAt, l.failures = err, time.Now(), l.failures+1
@@ -291,14 +337,19 @@ func (l *Log) TierStatus() *protocol.TierStatus {
 	if s.Bytes, partitions = view.TierBytes(); !tiered && partitions == 0 {
 		return nil
 	}
+	losses := l.Losses.describe(s)
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	_, wasDamage := errors.AsType[*Damage](l.readErr) // Losses knows whether that is still so.
 	switch s.Marker = l.marker; {
 	case l.Store.Bucket == nil:
 		s.Error = ErrNoBucket.Error()
 	case l.markerErr != nil && partitions > 0: // otherwise the leader makes a new one when it needs it
 		s.Error = l.markerErr.Error()
-	case l.readErr != nil && time.Since(l.readErrAt) < problemFor:
+	case losses != nil:
+		s.Error = losses.Error()
+	case l.readErr != nil && !wasDamage && time.Since(l.readErrAt) < problemFor:
 		s.Error = l.readErr.Error()
 	}
 	return s

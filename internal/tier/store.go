@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	listReadsMax = 32  // at a time
-	entryBytes   = 192 // of memory
+	tableReadsMax = 32  // at a time
+	entryBytes    = 160 // of memory, for a link or a block
 )
 
 // Errors of a node that cannot reach the tier.
@@ -30,6 +30,8 @@ var (
 	ErrNoMarker = errors.New("the bucket of archive.url is not the one with this cluster's old records: it lacks")
 )
 
+var errTooShort = fmt.Errorf("%w: the object is too short", storage.ErrCorrupt)
+
 // Store reads and writes the objects in a bucket. Its methods wait for the bucket, and many goroutines may use them.
 // An object that is missing or damaged gives an error that wraps storage.ErrCorrupt.
 type Store struct {
@@ -37,23 +39,23 @@ type Store struct {
 	view   func() *state.View
 
 	downloaded, uploaded atomic.Uint64
-	listReads            chan struct{} // has an element for each one that runs
+	tableReads           chan struct{} // has an element for each one that runs
 
-	mu        sync.Mutex
-	lists     map[[32]byte]*list.Element // Guarded by mu. Of recent, by sum.
-	recent    list.List                  // Guarded by mu. Of cachedList, the one that was used longest ago first.
-	listBytes int                        // Guarded by mu. What the cache may still take.
+	mu         sync.Mutex
+	tables     map[[32]byte]*list.Element // Guarded by mu. Of recent, by sum.
+	recent     list.List                  // Guarded by mu. Of cachedTable, the one that was used longest ago first.
+	tableBytes int                        // Guarded by mu. What the cache may still take.
 }
 
-type cachedList struct {
-	sum     [32]byte
-	entries []entry
+type cachedTable struct {
+	sum [32]byte
+	*table
 }
 
-// NewStore returns a store that caches so many bytes of lists. view has the ID of the tier.
-func NewStore(b bucket.Bucket, view func() *state.View, listBytes int) *Store {
-	return &Store{Bucket: b, view: view, listReads: make(chan struct{}, listReadsMax),
-		lists: map[[32]byte]*list.Element{}, listBytes: listBytes}
+// NewStore returns a store that caches so many bytes of tables. view has the ID of the tier.
+func NewStore(b bucket.Bucket, view func() *state.View, tableBytes int) *Store {
+	return &Store{Bucket: b, view: view, tableReads: make(chan struct{}, tableReadsMax),
+		tables: map[[32]byte]*list.Element{}, tableBytes: tableBytes}
 }
 
 // Transferred returns the bytes that the store has downloaded and uploaded.
@@ -135,7 +137,7 @@ func (s *Store) readPart(body io.Reader, b []byte, part *state.TierPart) error {
 		n, err := body.Read(rest)
 		s.downloaded.Add(uint64(n))
 		if rest = rest[n:]; len(rest) > 0 && err == io.EOF {
-			return fmt.Errorf("%w: the object is too short", storage.ErrCorrupt)
+			return errTooShort
 		} else if len(rest) > 0 && err != nil {
 			return err
 		}
@@ -154,49 +156,79 @@ func (s *Store) part(ctx context.Context, id topic.PartitionID, key *state.TierK
 	return content, err
 }
 
-// list returns the entries of a list. The caller must not change them.
-func (s *Store) list(ctx context.Context, p *state.Partition, at state.TierPart) ([]entry, error) {
-	if entries := s.cached(at.Sum); entries != nil {
-		return entries, nil
-	}
+// readTable downloads a table.
+func (s *Store) readTable(ctx context.Context, p *state.Partition, at state.TierPart) (*table, error) {
 	select {
-	case s.listReads <- struct{}{}:
-		defer func() { <-s.listReads }()
+	case s.tableReads <- struct{}{}:
+		defer func() { <-s.tableReads }()
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
+
 	content, err := s.part(ctx, p.ID, &p.Tier.Key, at)
 	if err != nil {
 		return nil, err
 	}
-	entries, err := parseList(content, at.TierObject)
-	if err == nil {
-		s.cache(at.Sum, entries)
-	}
-	return entries, err
+
+	return parseTable(content, at.TierObject)
 }
 
-func (s *Store) cached(sum [32]byte) []entry {
+// cachedTable is readTable through the cache. The caller must not change the result.
+func (s *Store) cachedTable(ctx context.Context, p *state.Partition, at state.TierPart) (*table, error) {
+	if t := s.cached(at.Sum); t != nil {
+		return t, nil
+	}
+
+	t, err := s.readTable(ctx, p, at)
+	if err != nil {
+		return nil, err
+	}
+
+	s.cache(at.Sum, t)
+	return t, nil
+}
+
+func (s *Store) cached(sum [32]byte) *table {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	e := s.lists[sum]
+
+	e := s.tables[sum]
 	if e == nil {
 		return nil
 	}
+
 	s.recent.MoveToBack(e)
-	return e.Value.(cachedList).entries
+	return e.Value.(cachedTable).table
 }
 
-func (s *Store) cache(sum [32]byte, entries []entry) {
+func (s *Store) cache(sum [32]byte, t *table) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.lists[sum] != nil {
+
+	if s.tables[sum] != nil {
 		return
 	}
-	s.lists[sum] = s.recent.PushBack(cachedList{sum, entries})
-	for s.listBytes -= (cap(entries) + 1) * entryBytes; s.listBytes < 0; {
-		old := s.recent.Remove(s.recent.Front()).(cachedList)
-		delete(s.lists, old.sum)
-		s.listBytes += (cap(old.entries) + 1) * entryBytes
+	s.tables[sum] = s.recent.PushBack(cachedTable{sum, t})
+	s.tableBytes -= t.memoryBytes()
+
+	for s.tableBytes < 0 {
+		s.evictLocked(s.recent.Front())
 	}
 }
+
+func (s *Store) evict(sum [32]byte) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if e := s.tables[sum]; e != nil {
+		s.evictLocked(e)
+	}
+}
+
+func (s *Store) evictLocked(e *list.Element) {
+	old := s.recent.Remove(e).(cachedTable)
+	delete(s.tables, old.sum)
+	s.tableBytes += old.memoryBytes()
+}
+
+func (t *table) memoryBytes() int { return (cap(t.links) + cap(t.blocks) + 1) * entryBytes }

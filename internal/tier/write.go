@@ -6,7 +6,6 @@ import (
 	"crypto/cipher"
 	"crypto/rand"
 	"crypto/sha256"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -29,7 +28,6 @@ import (
 const (
 	blockBytes  = 256 << 10 // or one larger batch
 	objectBytes = 256 << 20
-	pageEntries = 256 // a head has fewer of each level
 )
 
 // Source appends stored batches from the one that has an offset on: about most bytes, and at least one batch.
@@ -42,7 +40,7 @@ type Writer struct {
 	View  *state.View
 	NowMs int64 // log time
 
-	objectBytes, pageEntries int // tests lower them; 0 = the constant
+	objectBytes int // tests lower it; 0 = the constant
 }
 
 // Append uploads the records of a partition from its first local one to end-1, and returns the change that makes them
@@ -50,143 +48,143 @@ type Writer struct {
 // that no attempt uploads them again.
 func (w *Writer) Append(ctx context.Context, p *state.Partition, end topic.Offset, src Source) (*state.TierChange,
 	error) {
-	c := ChangeOf(p)
-	var head []entry
+	var links []state.TierLink
 	if p.Tier != nil {
-		old, err := w.Store.list(ctx, p, p.Tier.Head)
-		if errors.Is(err, storage.ErrCorrupt) { // the disks must not fill up, and the object may come back
-			old = []entry{headOf(p)}
-		} else if err != nil {
+		links = slices.Clip(p.Tier.Links)
+	}
+
+	c := ChangeOf(p)
+	blocks := &blocker{src: src, from: p.Local(), end: end, expiredMs: w.expiryOf(p.ID)}
+	for blocks.from < end && blocks.err == nil && len(c.Objects) < state.TierObjectsMax {
+		link, err := w.putRecords(ctx, c, links, blocks, int64(cmp.Or(w.objectBytes, objectBytes)))
+		if err != nil && len(c.Objects) == 0 {
 			return nil, err
+		} else if err != nil {
+			break
 		}
-		head = readable(old, p.Low)
+
+		links = append(links, link)
+		c.Objects = append(c.Objects, link)
+		c.Bytes += link.Bytes
 	}
-	tables, firstMs, err := w.putData(ctx, c, p.Local(), end, src)
-	if len(tables) == 0 {
-		return nil, err
-	}
-	for _, table := range tables {
-		c.Tier.Bytes += table.bytes
-	}
-	c.Tier.FirstMs = cmp.Or(c.Tier.FirstMs, firstMs)
-	return c, w.putHead(ctx, c, func(o *object) []entry {
-		for _, table := range tables {
-			head = o.fold(append(head, table), cmp.Or(w.pageEntries, pageEntries))
-		}
-		return head
-	})
+
+	c.FirstMs = cmp.Or(c.FirstMs, blocks.firstMs)
+	return c, nil
 }
 
 // ChangeOf returns the change that leaves the tier of a partition as it is. Without one, it has only a new key.
 func ChangeOf(p *state.Partition) *state.TierChange {
-	c := &state.TierChange{Partition: p.ID, Low: p.Low}
-	if p.Tier != nil {
-		c.Before, c.Tier = p.Tier.Head.Sum, *p.Tier
-	} else {
-		rand.Read(c.Tier.Key[:])
+	if t := p.Tier; t != nil {
+		return &state.TierChange{Partition: p.ID, Key: t.Key, Before: t.End, Low: p.Low, Bytes: t.Bytes,
+			Counted: t.Counted, FirstMs: t.FirstMs}
 	}
+
+	c := &state.TierChange{Partition: p.ID, Low: p.Low, Counted: p.Low}
+	rand.Read(c.Key[:])
 	return c
 }
 
-// readable returns a copy of a list, without the entries below an offset.
-func readable(list []entry, low topic.Offset) []entry {
-	return slices.DeleteFunc(slices.Clone(list), func(e entry) bool { return e.next <= low })
-}
-
-// fold moves the last entries of a head into a page if they fill one.
-func (o *object) fold(head []entry, page int) []entry {
-	for n := len(head) - page; n >= 0 && head[n].level == head[len(head)-1].level; n = len(head) - page {
-		head = append(head[:n], o.list(head[n].level+1, head[n:]))
-	}
-	return head
-}
-
-// Erase replaces the first data object of a partition that has a tier, if that has deleted records. Otherwise it
-// returns nil. It calls yield often.
+// Erase replaces the first object of a partition that has a tier, if that has deleted records. Otherwise it returns
+// nil. It calls yield often.
 func (w *Writer) Erase(ctx context.Context, p *state.Partition, yield func()) (*state.TierChange, error) {
-	path := []entry{headOf(p)} // from the head to the table
-	var lists [][]entry        // of all but the table, without what is deleted
-	for path[len(path)-1].level != levelTable {
-		list, err := w.Store.list(ctx, p, path[len(path)-1].part)
-		if err != nil {
-			return nil, err
-		}
-		if list = readable(list, p.Low); len(list) == 0 {
-			return nil, fmt.Errorf("%w: no list of partition %d has offset %d", storage.ErrCorrupt, p.ID, p.Low)
-		}
-		lists, path = append(lists, list), append(path, list[0])
+	x := w.Store.uncachedIndex(p)
+	first, err := x.objectAt(ctx, p.Low)
+	if err != nil || first.Base >= p.Low {
+		return nil, err
 	}
-	first := path[len(path)-1]
-	if first.base >= p.Low {
-		return nil, nil
-	}
-	blocks, err := w.Store.findOffset(ctx, p, first, levelBlock, p.Low)
+
+	old, err := x.blocks(ctx, first, p.Low)
 	if err != nil {
 		return nil, err
 	}
-	next, stop := iter.Pull2(w.Store.parts(ctx, p.ID, &p.Tier.Key, blocks, nil))
+
+	next, stop := iter.Pull2(w.Store.contents(ctx, p, old))
 	defer stop()
-	c := ChangeOf(p)
-	fresh, firstMs, err := w.putData(ctx, c, p.Low, first.next, func(_ topic.Offset, _ int, dst []byte) ([]byte, error) {
+	source := func(_ topic.Offset, _ int, dst []byte) ([]byte, error) {
 		yield()
 		block, err, _ := next()
 		return append(dst, block...), err
-	})
-	if err != nil {
+	}
+
+	// Nothing comes before the first object, so it needs no links.
+	c := ChangeOf(p)
+	blocks := &blocker{src: source, from: p.Low, end: first.Next, expiredMs: w.expiryOf(p.ID)}
+	fresh, err := w.putRecords(ctx, c, nil, blocks, math.MaxInt64)
+	if err := cmp.Or(err, blocks.err); err != nil {
 		return nil, err
 	}
-	c.Tier.FirstMs = firstMs
-	return c, w.putHead(ctx, c, func(o *object) []entry {
-		for i := len(lists) - 1; i > 0; i-- {
-			fresh = []entry{o.list(path[i].level, append(fresh, lists[i][1:]...))}
-		}
-		head := append(fresh, lists[0][1:]...)
-		c.Tier.Bytes = summary(levelFormer, head).bytes
-		return head
-	})
+
+	fresh.Number, fresh.TotalBytes, fresh.LastMs = first.Number, first.TotalBytes, first.LastMs
+	c.Objects = []state.TierLink{fresh}
+	c.Replaced = []state.TierLink{*first}
+	c.Bytes = fresh.Bytes + p.Tier.BytesAfter(first)
+	c.Counted = p.Low
+	c.FirstMs = blocks.firstMs
+	return c, nil
 }
 
-// putHead uploads a list object, and completes the change with its head.
-func (w *Writer) putHead(ctx context.Context, c *state.TierChange, entries func(*object) []entry) error {
-	return w.put(ctx, "tier.list", c.Partition, &c.Tier.Key, func(o *object) error {
-		list := entries(o)
-		head := o.list(levelFormer, list)
-		c.Tier.End, c.Tier.Head, c.Tier.LastMs, c.Tier.MaxMs = head.next, head.part, head.lastMs, head.maxMs
-		w.Store.cache(head.part.Sum, list) // the next change needs it
-		return nil
-	})
-}
-
-// putData uploads data objects with the records from..end-1. It returns their tables and the first append time, also
-// with an error.
-func (w *Writer) putData(ctx context.Context, c *state.TierChange, from, end topic.Offset,
-	src Source) (tables []entry, firstMs int64, err error) {
-	blocks := blocker{src: src, from: from, end: end, expiredMs: w.expiryOf(c.Partition)}
-	most := int64(cmp.Or(w.objectBytes, objectBytes))
-	for blocks.from < end && err == nil {
-		var whole entry
-		var readErr error
-		err = w.put(ctx, "tier.data", c.Partition, &c.Tier.Key, func(o *object) error {
-			var table []entry
-			for blocks.from < end && o.size < most && len(table) < entriesMax && o.err == nil {
-				e, block, err := blocks.next()
-				if readErr = err; err != nil {
-					break
+// contents yields the batches of adjacent blocks. A block that was given up is not read, and has no records.
+func (s *Store) contents(ctx context.Context, p *state.Partition, blocks []entry) iter.Seq2[[]byte, error] {
+	return func(yield func([]byte, error) bool) {
+		for len(blocks) > 0 {
+			n := countWanted(p, blocks)
+			if n == 0 {
+				if !yield(appendLost(nil, p, blocks[0].offsets()), nil) {
+					return
 				}
-				e.part = o.add(block)
-				table = append(table, e)
+				blocks = blocks[1:]
+				continue
 			}
-			if len(table) == 0 {
-				return readErr
+
+			for batches, err := range s.parts(ctx, p.ID, &p.Tier.Key, blocks[:n], nil) {
+				if !yield(batches, err) || err != nil {
+					return
+				}
 			}
-			whole = o.list(levelTable, table)
-			return nil
-		})
-		if err == nil {
-			tables, err = append(tables, whole), readErr
+			blocks = blocks[n:]
 		}
 	}
-	return tables, blocks.firstMs, err
+}
+
+// putRecords uploads an object with the next blocks, which follows those of some links. The object ends after about
+// bytesMax, or before a block that cannot be read.
+func (w *Writer) putRecords(ctx context.Context, c *state.TierChange, links []state.TierLink, blocks *blocker,
+	bytesMax int64) (state.TierLink, error) {
+	link := state.TierLink{Base: blocks.from}
+	if len(links) > 0 {
+		link.Number = links[len(links)-1].Number + 1
+		link.TotalBytes = links[len(links)-1].TotalBytes
+	}
+
+	t := table{links: links}
+	err := w.put(ctx, "tier.data", c.Partition, &c.Key, func(o *object) error {
+		for blocks.from < blocks.end && o.size < bytesMax && o.err == nil {
+			e, block, err := blocks.next()
+			if err != nil {
+				blocks.err = err
+				break
+			}
+
+			e.part = o.add(block)
+			t.blocks = append(t.blocks, e)
+		}
+		if len(t.blocks) == 0 {
+			return blocks.err
+		}
+
+		link.Table = o.add(t.encode(o.version))
+		return nil
+	})
+
+	for _, e := range t.blocks {
+		link.Next = e.next
+		link.Bytes += e.bytes
+		link.TotalBytes += e.bytes
+		link.LastMs = max(link.LastMs, e.lastMs)
+		link.MaxMs = max(link.MaxMs, e.maxMs)
+	}
+
+	return link, err
 }
 
 // blocker cuts the batches of a source into blocks.
@@ -195,6 +193,7 @@ type blocker struct {
 	from, end topic.Offset
 	expiredMs func(*batch.Batch) int64 // see Writer.expiryOf
 	firstMs   int64
+	err       error // why the next block cannot be read
 
 	read, block []byte
 	compressor  batch.Compressor
@@ -217,7 +216,7 @@ func (k *blocker) next() (e entry, block []byte, err error) {
 			if rest, err = batch.Parse(rest, &b); err != nil || b.BaseOffset != e.next {
 				return e, nil, fmt.Errorf("%w: no intact batch begins at offset %d", storage.ErrCorrupt, e.next)
 			}
-			e.next, e.lastMs, e.maxMs = b.End(), b.TimeMs, max(e.maxMs, b.MaxTimestamp())
+			e.next, e.lastMs, e.maxMs = b.End(), max(e.lastMs, b.TimeMs), max(e.maxMs, b.MaxTimestamp())
 			k.firstMs = cmp.Or(k.firstMs, b.TimeMs)
 		}
 		if block = block[:len(block)-len(rest)]; e.next == before {
@@ -257,24 +256,19 @@ type object struct {
 	aead    cipher.AEAD
 	out     io.Writer
 
-	size, last int64 // of all parts, and of the last one
-	buf        []byte
-	err        error
+	size int64
+	buf  []byte
+	err  error
 }
 
 func (o *object) add(content []byte) state.TierPart {
 	o.buf = o.aead.Seal(o.buf[:0], nil, content, nil)
 	part := state.TierPart{TierObject: o.name, Pos: o.size, Size: int64(len(o.buf)), Sum: sha256.Sum256(o.buf)}
-	if o.size, o.last = o.size+part.Size, part.Size; o.err == nil {
+	o.size += part.Size
+	if o.err == nil {
 		_, o.err = o.out.Write(o.buf)
 	}
 	return part
-}
-
-func (o *object) list(level uint8, entries []entry) entry {
-	e := summary(level, entries)
-	e.part = o.add(appendList(nil, o.version, o.name, entries))
-	return e
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -284,8 +278,9 @@ func (w *Writer) put(ctx context.Context, point string, id topic.PartitionID, ke
 	fill func(*object) error) (err error) {
 	in, out := io.Pipe()
 	sent, back := crc32.New(castagnoli), crc32.New(castagnoli)
-	o := &object{name: state.TierObject{Cluster: w.View.ClusterID(), At: w.View.Applied(), Random: mathrand.Uint64()},
-		version: format.Tier.At(w.View.ClusterVersion()), out: io.MultiWriter(out, sent)}
+	o := &object{version: format.Tier.At(w.View.ClusterVersion()), out: io.MultiWriter(out, sent)}
+	o.name = state.TierObject{Cluster: w.View.ClusterID(), At: w.View.Applied(), Writer: w.View.Writers().Current(),
+		Random: mathrand.Uint32()}
 	name := Name(id, o.name)
 	if o.aead, err = cipherFor(key, name); err != nil {
 		return err
@@ -293,9 +288,6 @@ func (w *Writer) put(ctx context.Context, point string, id topic.PartitionID, ke
 	filled := make(chan error, 1)
 	go func() { // it ends when in is closed
 		err := cmp.Or(fill(o), o.err)
-		if err == nil {
-			err = binary.Write(o.out, binary.BigEndian, uint32(o.last))
-		}
 		out.CloseWithError(err)
 		filled <- err
 	}()
@@ -308,17 +300,27 @@ func (w *Writer) put(ctx context.Context, point string, id topic.PartitionID, ke
 		return err
 	}
 	w.Store.uploaded.Add(uint64(o.size))
-	body, err := w.Store.Bucket.Get(ctx, name, 0, o.size+trailerBytes+1)
+	body, err := w.Store.Bucket.Get(ctx, name, 0, o.size+1)
 	if err != nil {
 		return err
 	}
 	defer body.Close()
 	size, err := io.CopyBuffer(back, body, slices.Grow(o.buf[:0], blockBytes)[:blockBytes])
 	w.Store.downloaded.Add(uint64(size))
-	if err == nil && (size != o.size+trailerBytes || back.Sum32() != sent.Sum32()) {
+	if err == nil && (size != o.size || back.Sum32() != sent.Sum32()) {
 		err = fmt.Errorf("the bucket returns other bytes for %s than it has got", name)
 	}
 	return err
+}
+
+// Probe uploads a small object that nothing needs, and returns its name. A sweep deletes it.
+func (w *Writer) Probe(ctx context.Context) (name string, _ error) {
+	err := w.put(ctx, "tier.probe", 0, new(state.TierKey), func(o *object) error {
+		name = Name(0, o.add(nil).TierObject)
+		return nil
+	})
+
+	return name, err
 }
 
 // partitionFields visits what a mark has of a partition.

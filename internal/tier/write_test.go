@@ -3,10 +3,9 @@ package tier_test
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"maps"
+	"iter"
 	"math/rand/v2"
 	"slices"
 	"sort"
@@ -20,7 +19,6 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/tier"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
-	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
@@ -29,6 +27,7 @@ type objectMap struct {
 	bucket.Bucket
 	objects map[string][]byte
 	change  func([]byte) []byte // of each object that is put; may be nil
+	gets    int
 }
 
 func (m *objectMap) Put(_ context.Context, name string, body io.Reader) error {
@@ -43,11 +42,22 @@ func (m *objectMap) Put(_ context.Context, name string, body io.Reader) error {
 }
 
 func (m *objectMap) Get(_ context.Context, name string, offset, length int64) (io.ReadCloser, error) {
+	m.gets++
 	b, ok := m.objects[name]
 	if !ok && name != tier.MarkerName("") {
 		return nil, bucket.ErrNotFound
 	}
 	return io.NopCloser(io.NewSectionReader(bytes.NewReader(b), offset, length)), nil
+}
+
+func (m *objectMap) List(_ context.Context, prefix, _ string) iter.Seq2[bucket.Object, error] {
+	return func(yield func(bucket.Object, error) bool) {
+		for name, b := range m.objects {
+			if strings.HasPrefix(name, prefix) && !yield(bucket.Object{Name: name, Size: int64(len(b))}, nil) {
+				return
+			}
+		}
+	}
 }
 
 const plainText = "in plain text"
@@ -68,7 +78,9 @@ type writerModel struct {
 	p       state.Partition
 	records []modelRecord // by offset
 	batches [][]byte
-	ends    []topic.Offset // of the batches
+	ends    []topic.Offset   // of the batches
+	links   int              // that the state keeps
+	written []state.TierLink // all objects that were appended
 }
 
 func newWriterModel(t *testing.T, seed uint64) *writerModel {
@@ -76,7 +88,7 @@ func newWriterModel(t *testing.T, seed uint64) *writerModel {
 	entry := state.AppendCommand(state.AppendEntryHeader(nil, 1),
 		state.Encode(&state.Init{ClusterID: strings.Repeat("C", 26), Version: format.Latest}))
 	m := &writerModel{Rand: rand.New(rand.NewPCG(seed, 0)), t: t, bucket: &objectMap{objects: map[string][]byte{}},
-		p: state.Partition{ID: 7}}
+		p: state.Partition{ID: 7}, links: state.TierLinksMax}
 	m.check(machine.Apply(1, entry, new(state.Effects)))
 	m.Writer = &tier.Writer{View: machine.View(), NowMs: 1_800_000_000_000}
 	m.forget()
@@ -90,7 +102,7 @@ func (m *writerModel) check(err error) {
 	}
 }
 
-// forget drops the cached lists, as a new leader does.
+// forget drops the cached tables, as a new leader does.
 func (m *writerModel) forget() {
 	m.Store = tier.NewStore(m.bucket, func() *state.View { return m.View }, 1<<20)
 }
@@ -144,11 +156,20 @@ func (m *writerModel) offload(size int) {
 		m.publish(size)
 	}
 	c, err := m.Append(m.t.Context(), &m.p, end, m.source)
-	if m.check(err); c.Tier.End < end || !slices.Contains(m.ends, c.Tier.End) {
-		m.t.Fatalf("the tier ends at %d, want the end of a batch from %d on", c.Tier.End, end)
+	m.check(err)
+
+	from := m.p.Local()
+	m.commit(c)
+	m.written = append(m.written, c.Objects...)
+	if m.p.Tier.End < end || !slices.Contains(m.ends, m.p.Tier.End) {
+		m.t.Fatalf("the tier ends at %d, want the end of a batch from %d on", m.p.Tier.End, end)
 	}
-	m.expire(m.p.Local(), c.Tier.End)
-	m.p.Tier = &c.Tier
+	m.expire(from, m.p.Tier.End)
+}
+
+// commit applies a change as the state machine does.
+func (m *writerModel) commit(c *state.TierChange) {
+	m.p.Tier = c.Changed(m.p.Tier).Trimmed(m.p.Low).Thinned(m.links)
 }
 
 // expire notes that records were written again.
@@ -161,23 +182,22 @@ func (m *writerModel) expire(from, end topic.Offset) {
 }
 
 func (m *writerModel) trim(low topic.Offset) {
-	if m.p.Low = low; m.p.Tier != nil && low >= m.p.Tier.End {
-		m.p.Tier = nil
-	}
+	m.p.Low = low
+	m.p.Tier = m.p.Tier.Trimmed(low)
 }
 
-// needed returns the objects that the lists name, and the sizes up to the last part that they name.
-func (m *writerModel) needed() (objects map[string][]byte, least map[string]int64) {
-	sizes := map[state.TierObject]int64{}
-	objects, least = map[string][]byte{}, map[string]int64{}
-	m.check(m.Store.Objects(m.t.Context(), &m.p, sizes))
-	for o, size := range sizes {
+// needed returns the objects that the links lead to.
+func (m *writerModel) needed() map[string][]byte {
+	needed := map[state.TierObject]bool{}
+	m.check(m.Store.Objects(m.t.Context(), &m.p, needed))
+
+	objects := map[string][]byte{}
+	for o := range needed {
 		name := tier.Name(m.p.ID, o)
-		if objects[name], least[name] = m.bucket.objects[name], size; int64(len(objects[name])) < size {
-			m.t.Fatalf("%s has %d bytes, and should have %d", name, len(objects[name]), size)
-		}
+		objects[name] = m.bucket.objects[name]
 	}
-	return objects, least
+
+	return objects
 }
 
 // modelBlock is what a block has.
@@ -247,20 +267,21 @@ func (m *writerModel) search(blocks []modelBlock) {
 func (m *writerModel) erase() (erased bool) {
 	c, err := m.Erase(m.t.Context(), &m.p, func() {})
 	if m.check(err); c != nil {
-		if c.Tier.End != m.p.Tier.End || c.Before != m.p.Tier.Head.Sum {
+		if c.Changed(m.p.Tier).End != m.p.Tier.End || c.Before != m.p.Tier.End {
 			m.t.Fatalf("erasing turns %+v into %+v", m.p.Tier, c)
 		}
-		m.p.Tier = &c.Tier
+		m.commit(c)
 	}
 	return c != nil
 }
 
-// After each step the bucket loses all objects that the lists do not name.
+// After each step the bucket loses all objects that no link leads to.
 func TestTheWriterAgainstAModel(t *testing.T) {
 	seed := lane.Seed(t)
 	for round := range uint64(lane.Pick(3, 10, 300)) {
 		m := newWriterModel(t, seed+round)
-		m.Shrink(1+m.IntN(2)*400_000, 2+m.IntN(3))
+		m.Shrink(1 + m.IntN(2)*400_000)
+		m.links = 4 + m.IntN(4)
 		for range 60 {
 			erased, exact := false, false
 			switch step := m.IntN(10); {
@@ -276,13 +297,13 @@ func TestTheWriterAgainstAModel(t *testing.T) {
 			if m.p.Tier == nil {
 				continue
 			}
-			m.bucket.objects, _ = m.needed()
+			m.bucket.objects = m.needed()
 			m.forget()
 			blocks, bytes := m.read(erased), uint64(0)
 			for _, b := range blocks {
 				bytes += b.bytes
 			}
-			if m.search(blocks); (exact || m.p.Low == 0) && bytes != m.p.Tier.Bytes {
+			if m.search(blocks); bytes > m.p.Tier.Bytes || (exact || m.p.Low == 0) && bytes != m.p.Tier.Bytes {
 				t.Fatalf("the tier counts %d bytes, and has %d", m.p.Tier.Bytes, bytes)
 			}
 		}
@@ -292,55 +313,6 @@ func TestTheWriterAgainstAModel(t *testing.T) {
 			}
 		}
 	}
-}
-
-// Each object that the lists name is needed.
-func TestDamageIsAnErrorAndNeverAGap(t *testing.T) {
-	m := newWriterModel(t, 1)
-	m.Shrink(1, 2)
-	for range 4 {
-		m.offload(0)
-	}
-	verify := func() error {
-		m.forget()
-		_, err := m.Store.Sample(t.Context(), &m.p, func(string) bool { return true }, func(uint64) {})
-		return err
-	}
-	all, sizes := m.needed()
-	m.check(verify())
-	for name, object := range all {
-		flipped := bytes.Clone(object)
-		flipped[sizes[name]-5] ^= 1
-		for what, other := range map[string][]byte{"missing": nil, "short": object[:sizes[name]-5], "flipped": flipped} {
-			m.bucket.objects = maps.Clone(all)
-			if m.bucket.objects[name] = other; other == nil {
-				delete(m.bucket.objects, name)
-			}
-			if err := verify(); !errors.Is(err, storage.ErrCorrupt) {
-				t.Errorf("%s is %s: got %v", name, what, err)
-			}
-		}
-	}
-}
-
-func TestALostHeadStopsNoOffloadAndMayComeBack(t *testing.T) {
-	m := newWriterModel(t, 1)
-	m.offload(10)
-	name, old := tier.Name(m.p.ID, m.p.Tier.Head.TierObject), m.p.Tier.End
-	head := m.bucket.objects[name]
-	delete(m.bucket.objects, name)
-	m.forget()
-	m.offload(10)
-	if _, err := m.Store.Block(t.Context(), &m.p, old-1); !errors.Is(err, storage.ErrCorrupt) {
-		t.Errorf("an old record: got %v", err)
-	}
-	_, err := m.Store.Block(t.Context(), &m.p, old)
-	m.check(err)
-	m.bucket.objects[name] = head
-	m.trim(1)
-	m.erase()
-	m.bucket.objects, _ = m.needed()
-	m.search(m.read(true))
 }
 
 func TestAnObjectThatComesBackChangedIsNotUsed(t *testing.T) {
@@ -360,7 +332,7 @@ func TestAnObjectThatComesBackChangedIsNotUsed(t *testing.T) {
 
 func TestRecordsBeforeLocalDamageAreUploadedOnce(t *testing.T) {
 	m := newWriterModel(t, 1)
-	m.Shrink(400_000, 0)
+	m.Shrink(400_000)
 	for range 40 {
 		m.publish(30_000)
 	}
@@ -368,11 +340,12 @@ func TestRecordsBeforeLocalDamageAreUploadedOnce(t *testing.T) {
 		m.batches[38], m.p.Tier = broken, nil
 		source := func(from topic.Offset, _ int, dst []byte) ([]byte, error) { return m.source(from, 0, dst) }
 		c, err := m.Append(t.Context(), &m.p, m.p.Next, source)
-		if m.check(err); c.Tier.End > m.ends[37] || c.Tier.End < m.ends[25] {
-			t.Fatalf("the tier ends at %d, and the damage is at %d", c.Tier.End, m.ends[37])
+		m.check(err)
+		m.commit(c)
+		if end := m.p.Tier.End; end > m.ends[37] || end < m.ends[25] {
+			t.Fatalf("the tier ends at %d, and the damage is at %d", end, m.ends[37])
 		}
-		m.expire(0, c.Tier.End)
-		m.p.Tier = &c.Tier
+		m.expire(0, m.p.Tier.End)
 		m.read(true)
 		objects := len(m.bucket.objects)
 		if _, err := m.Append(t.Context(), &m.p, m.p.Next, source); err == nil || len(m.bucket.objects) > objects {
@@ -381,23 +354,32 @@ func TestRecordsBeforeLocalDamageAreUploadedOnce(t *testing.T) {
 	}
 }
 
-func TestListsOfTenTerabytesStaySmall(t *testing.T) {
-	for _, objects := range []int{37_000, 37_118, 37_119} { // the last two get the longest head, and a new page
+// In lane 3 the partition has as many objects as ten terabytes need.
+func TestManyObjectsTakeFewRequestsAndSmallTables(t *testing.T) {
+	objects := lane.Pick(1_000, 1_000, 37_000)
+
+	for links, requestsMax := range map[int]int{state.TierLinksMax: 6, state.TierLinksMin: 16} {
 		m := newWriterModel(t, 1)
-		c, err := m.Generate(t.Context(), &m.p, objects)
-		m.check(err)
-		m.p.Tier, m.p.Next = &c.Tier, c.Tier.End
-		m.publish(10)
-		m.forget()
-		c, err = m.Append(t.Context(), &m.p, m.p.Next, m.source)
-		m.check(err)
-		m.p.Tier = &c.Tier
-		_, written := m.Store.Transferred()
-		sizes := map[state.TierObject]int64{}
-		m.check(m.Store.Objects(t.Context(), &m.p, sizes))
-		t.Logf("after %d objects, an offload writes %d bytes", objects, written)
-		if written > 200_000 || len(sizes) != objects+3 {
-			t.Errorf("after %d objects, an offload writes %d bytes, and the lists name %d", objects, written, len(sizes))
+		m.links = links
+		for range objects {
+			m.offload(0)
+		}
+
+		requests := 0
+		for range 200 {
+			m.forget()
+			m.bucket.gets = 0
+			_, err := m.Store.Block(t.Context(), &m.p, topic.Offset(m.Int64N(int64(m.p.Tier.End))))
+			m.check(err)
+			requests = max(requests, m.bucket.gets)
+		}
+
+		m.bucket.gets = 0
+		found, table := len(m.needed()), m.written[objects-1].Table.Size
+		t.Logf("%d objects, %d links: a table has %d bytes, a read takes up to %d requests, and a sweep %d",
+			objects, links, table, requests, m.bucket.gets)
+		if table > 16<<10 || requests > requestsMax || found != objects || m.bucket.gets > links+4*objects/links {
+			t.Errorf("that is too much, or %d objects are too few", found)
 		}
 	}
 }

@@ -39,7 +39,7 @@ type farBucket struct {
 	delay atomic.Int64 // of each read
 	down  atomic.Bool
 
-	reads, bytes atomic.Int64 // of the tier's records and lists
+	reads, bytes atomic.Int64 // of the tier's objects
 }
 
 var errDown = errors.New("the bucket is down")
@@ -170,7 +170,7 @@ func (s *site) awaitTiered(names ...string) {
 
 // largestObject returns the file of a topic's largest object.
 func (s *site) largestObject(name string) (path string) {
-	prefix := tier.Name(s.partition(name).ID, s.partition(name).Tier.Head.TierObject)
+	prefix := tier.Name(s.partition(name).ID, s.partition(name).Tier.Links[0].Table.TierObject)
 	files, _ := filepath.Glob(filepath.Join(s.bucket.dir, prefix[:strings.LastIndex(prefix, "/")], "*"))
 	var most int64
 	for _, file := range files {

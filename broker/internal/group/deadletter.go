@@ -145,6 +145,7 @@ func (l *coordinator) proposeNextDeadLetters(q *deadLetterRequest) (*tier.Pendin
 	count, copiedBytes, err := w.addressFirst(q.items)
 	if count == 0 {
 		memory.Release()
+		l.options.Store.Prefetch(w.records.By, q.deadRecords)
 		return tier.AsPending(err), request.From(l.options.Logger, err)
 	}
 
@@ -164,6 +165,15 @@ func (l *coordinator) proposeNextDeadLetters(q *deadLetterRequest) (*tier.Pendin
 	}
 	memory.Shrink(copiedBytes)
 	return nil, nil
+}
+
+// deadRecords yields the records that the request has still to copy.
+func (q *deadLetterRequest) deadRecords(yield func(topic.PartitionID, topic.Offset) bool) {
+	for i := range q.items {
+		if s := &q.items[i]; s.Op == state.SettleDead && !yield(s.Partition, s.Offset) {
+			return
+		}
+	}
 }
 
 // addressFirst fills in the dead letters of as many items as fit into one command. An error belongs to the next item.

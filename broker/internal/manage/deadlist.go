@@ -40,6 +40,9 @@ type deadLetterPage struct {
 	caller  *session.Caller
 	memory  *readbudget.Reservation // held from the first read on, except while the page waits for the bucket
 
+	later   []topic.PartitionID // the partitions after the current one
+	letters []byte              // the dead letters after the current one that are read already
+
 	answer          *protocol.DeadRecords
 	most            int
 	bodies          bool
@@ -83,7 +86,9 @@ func ListDeadRecords(c *session.Caller, m *protocol.DeadList) (protocol.Message,
 			p.answer.Hidden = true
 		}
 	}
-	for _, id := range deadPartitions(view, g) {
+	partitions := deadPartitions(view, g)
+	for i, id := range partitions {
+		p.later = partitions[i+1:]
 		from := topic.Offset(0)
 		switch {
 		case uint64(id) < m.ID:
@@ -136,9 +141,11 @@ func (p *deadLetterPage) partition(ctx context.Context, id topic.PartitionID, fr
 			return p.stop(id, at), nil
 		}
 		b, raw, err := p.recordAt(ctx, id, at)
+		removed := errors.Is(err, group.ErrCompacted)
+		_, objectIsAway := errors.AsType[*tier.Damage](err)
 		if errors.Is(err, storage.ErrTrimmed) {
 			continue
-		} else if errors.Is(err, group.ErrCompacted) {
+		} else if removed || objectIsAway && !p.bodies {
 			b = new(batch.Batch) // it is listed, so that it can be purged
 		} else if err != nil {
 			return p.refuse(id, at, p.node.ReadError(id, at, err))
@@ -146,7 +153,7 @@ func (p *deadLetterPage) partition(ctx context.Context, id topic.PartitionID, fr
 		p.add(&protocol.DeadRecord{Topic: string(part.Topic), Partition: part.Index, Offset: int64(at),
 			Attempts: parked.Count, Died: codec.TimeOf(parked.AtMs), Reason: parked.Reason, Published: codec.TimeOf(b.TimeMs),
 			Publisher: b.Publisher, PublisherSPKI: hex.EncodeToString(b.SPKI[:]),
-			Gone: b.TimeMs == 0 || !p.group.Spec.Matches(part.Topic),
+			Gone: removed || !p.group.Spec.Matches(part.Topic),
 			Item: protocol.DeadItem{ID: uint64(id), Offset: int64(at)}}, raw)
 	}
 	return false, nil
@@ -155,6 +162,9 @@ func (p *deadLetterPage) partition(ctx context.Context, id topic.PartitionID, fr
 // addDeadLetters adds the group's own dead letters of a partition.
 func (p *deadLetterPage) addDeadLetters(ctx context.Context, part *state.Partition, cur *state.Cursor,
 	from topic.Offset) (full bool, fail *request.Error) {
+	p.node.Store.Prefetch(p.records.By, p.upcoming)
+	defer func() { p.letters = nil }()
+
 	var rest []byte
 	for seen := 0; from < part.Next; {
 		if seen > deadScanBytes {
@@ -176,6 +186,7 @@ func (p *deadLetterPage) addDeadLetters(ctx context.Context, part *state.Partiti
 			}
 			if from = b.End(); group.MovedFrom(&b, part.Topic) && state.GroupID(b.Epoch) == p.group.ID &&
 				!cur.Settled(b.BaseOffset) && !p.reader.Hides(&b.Meta) {
+				p.letters = rest
 				p.addDeadLetter(ctx, part, &b)
 			}
 		}
@@ -190,23 +201,70 @@ func (p *deadLetterPage) addDeadLetter(ctx context.Context, part *state.Partitio
 		Publisher: o.Publisher, PublisherSPKI: hex.EncodeToString(o.SPKI[:]), DeadLetterTopic: string(part.Topic),
 		Item: protocol.DeadItem{Offset: int64(o.Offset), DeadLetterID: uint64(part.ID),
 			DeadLetterOffset: int64(b.BaseOffset)}}
-	t, ok := p.view.Topic(topic.Name(o.Topic))
-	if ok && t.CreatedMs <= o.TimeMs && int(o.Partition) < len(t.Partitions) { // else the topic was recreated
-		if from, _ := p.view.Partition(t.Partitions[o.Partition]); o.Offset >= from.Low && !p.isRemoved(ctx, &from, b) {
-			r.Item.ID, r.Gone = uint64(from.ID), !p.group.Spec.Matches(from.Topic)
-		}
+	if from, ok := p.originOf(b); ok && o.Offset >= from.Low && !p.isRemoved(ctx, &from, b) {
+		r.Item.ID, r.Gone = uint64(from.ID), !p.group.Spec.Matches(from.Topic)
 	}
 	p.add(r, b.Records)
 }
 
 // isRemoved reports whether the original of a dead letter was compacted away, or has expired and was erased.
 func (p *deadLetterPage) isRemoved(ctx context.Context, part *state.Partition, letter *batch.Batch) bool {
-	var r batch.Record
-	if c := batch.Records(letter.Records); letter.Origin.Offset >= part.RemovedBelow && c.Next(&r) && r.TTL == 0 {
+	if !mayBeRemoved(part, letter) {
 		return false
 	}
 	_, _, err := p.recordAt(ctx, part.ID, letter.Origin.Offset)
 	return errors.Is(err, group.ErrCompacted)
+}
+
+// mayBeRemoved reports whether only a read tells if the original of a dead letter still exists.
+func mayBeRemoved(part *state.Partition, letter *batch.Batch) bool {
+	var r batch.Record
+	records := batch.Records(letter.Records)
+	at := letter.Origin.Offset
+
+	return at < part.RemovedBelow || part.Tier.IsLost(at) || !records.Next(&r) || r.TTL > 0
+}
+
+// prefetchMax is how many partitions a page looks ahead.
+const prefetchMax = 64
+
+// upcoming yields records of other partitions that the page is likely to read next.
+func (p *deadLetterPage) upcoming(yield func(topic.PartitionID, topic.Offset) bool) {
+	var letter batch.Batch
+	for rest, err := batch.Parse(p.letters, &letter); err == nil; rest, err = batch.Parse(rest, &letter) {
+		from, ok := p.originOf(&letter)
+		if ok && mayBeRemoved(&from, &letter) && !yield(from.ID, letter.Origin.Offset) {
+			return
+		}
+	}
+
+	for _, id := range p.later[:min(len(p.later), prefetchMax)] {
+		cursor, _ := p.view.Cursor(p.group.ID, id)
+		first := cursor.AckFloor
+		for at := range cursor.ParkedFrom(0) {
+			first = at
+			break
+		}
+
+		if !yield(id, first) {
+			return
+		}
+	}
+}
+
+// originOf returns the partition that a dead letter comes from, unless its topic was deleted since.
+func (p *deadLetterPage) originOf(letter *batch.Batch) (state.Partition, bool) {
+	o := letter.Origin
+	if o == nil {
+		return state.Partition{}, false
+	}
+
+	t, ok := p.view.Topic(topic.Name(o.Topic))
+	if !ok || t.CreatedMs > o.TimeMs || int(o.Partition) >= len(t.Partitions) {
+		return state.Partition{}, false
+	}
+
+	return p.view.Partition(t.Partitions[o.Partition])
 }
 
 // recordAt is group.RecordReader.At that waits for the bucket.
@@ -220,6 +278,7 @@ func (p *deadLetterPage) recordAt(ctx context.Context, id topic.PartitionID, at 
 		b, raw, err = p.records.At(id, at)
 		if tier.AsPending(err) != nil {
 			p.memory.Release()
+			p.node.Store.Prefetch(p.records.By, p.upcoming)
 		}
 		return err
 	})

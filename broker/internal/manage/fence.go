@@ -21,7 +21,7 @@ func AddFence(c *session.Caller, j cluster.AuthVersion, m *protocol.Fence) (prot
 	if m.Old != c.Node.Replica.View().ClusterID() && cmd.By != string(c.Peer.Principal) {
 		return nil, request.Invalid("the fence is not for this cluster, and only %s may add it here", cmd.By)
 	}
-	return doFence(c, j, state.Encode(cmd))
+	return doAndConfirm(c, j, state.Encode(cmd))
 }
 
 // AddFenceOfNode is AddFence for a node of the cluster that replaces this one.
@@ -59,15 +59,16 @@ func checkFence(n *session.Node, m *protocol.Fence) (*state.AddFence, *request.E
 
 // FenceGone ends the alert about an old cluster that will never confirm its fence.
 func FenceGone(c *session.Caller, j cluster.AuthVersion, m *protocol.FenceGone) (protocol.Message, *request.Error) {
-	return doFence(c, j, state.Encode(&state.SettleFence{Old: m.Old, Gone: true}))
+	return doAndConfirm(c, j, state.Encode(&state.SettleFence{Old: m.Old, Gone: true}))
 }
 
 // Unfence lets a fenced cluster serve again.
 func Unfence(c *session.Caller, j cluster.AuthVersion, _ *protocol.Unfence) (protocol.Message, *request.Error) {
-	return doFence(c, j, state.Encode(&state.Unfence{By: string(c.Peer.Principal)}))
+	return doAndConfirm(c, j, state.Encode(&state.Unfence{By: string(c.Peer.Principal)}))
 }
 
-func doFence(c *session.Caller, j cluster.AuthVersion, cmd []byte) (protocol.Message, *request.Error) {
+// doAndConfirm answers a command with OK once this node has applied it.
+func doAndConfirm(c *session.Caller, j cluster.AuthVersion, cmd []byte) (protocol.Message, *request.Error) {
 	_, index, fail := c.Do(j, cmd)
 	if fail != nil {
 		return nil, fail

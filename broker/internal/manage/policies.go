@@ -23,20 +23,10 @@ func GetPolicy(c *session.Caller, _ *protocol.PolicyGet) (protocol.Message, *req
 // ApplyPolicy replaces the policy. It compiles the document and runs its tests first, so an invalid one is never
 // proposed.
 func ApplyPolicy(c *session.Caller, j cluster.AuthVersion, m *protocol.PolicyApply) (protocol.Message, *request.Error) {
-	next, fail := checkPolicy(m.Document, m.Expect+1)
-	if fail != nil {
+	if fail := checkPolicyChange(c, m); fail != nil {
 		return nil, fail
 	}
-	current, fail := policyAt(c, m.Expect)
-	if fail != nil {
-		return nil, fail
-	}
-	if err := c.Node.Replica.CheckPolicy(next, current); err != nil {
-		return nil, request.Rejected(protocol.CodePolicyInvalid, err.Error())
-	}
-	if err := next.LocksOut(current, string(c.Peer.Principal), session.Connection(&c.Peer)); err != nil && !m.Force {
-		return nil, request.Rejected(protocol.CodeLockout, err.Error()+"; use force to apply it nevertheless")
-	}
+
 	r, index, fail := c.Do(j, state.Encode(&state.SetPolicy{Expect: m.Expect, Document: m.Document,
 		By: string(c.Peer.Principal)}))
 	if fail != nil {
@@ -46,6 +36,29 @@ func ApplyPolicy(c *session.Caller, j cluster.AuthVersion, m *protocol.PolicyApp
 	c.Node.Authority.Sync()
 	return &protocol.Policy{Applied: index, Version: r.PolicyVersion, ChangedBy: string(c.Peer.Principal),
 		Document: string(m.Document)}, nil
+}
+
+// checkPolicyChange says why a document cannot replace the policy.
+func checkPolicyChange(c *session.Caller, m *protocol.PolicyApply) *request.Error {
+	next, fail := checkPolicy(m.Document, m.Expect+1)
+	if fail != nil {
+		return fail
+	}
+
+	current, fail := policyAt(c, m.Expect)
+	if fail != nil {
+		return fail
+	}
+
+	if err := c.Node.Replica.CheckPolicy(next, current); err != nil {
+		return request.Rejected(protocol.CodePolicyInvalid, err.Error())
+	}
+
+	if err := next.LocksOut(current, string(c.Peer.Principal), session.Connection(&c.Peer)); err != nil && !m.Force {
+		return request.Rejected(protocol.CodeLockout, err.Error()+"; use force to apply it nevertheless")
+	}
+
+	return nil
 }
 
 // policyAt returns the policy that a change would replace. It fails if another version is in force, or if the policy

@@ -82,21 +82,34 @@ func ListTopics(c *session.Caller, m *protocol.TopicList) (protocol.Message, *re
 
 // AlterTopic changes settings.
 func AlterTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicAlter) (protocol.Message, *request.Error) {
+	cmd, fail := alteration(c, m)
+	if fail != nil {
+		return nil, fail
+	}
+
+	r, index, fail := c.Do(j, cmd)
+	if fail != nil {
+		return nil, fail
+	}
+
+	reviewNow(c, topic.Name(m.Name))
+	return topicAnswer(c, index, false, r.Topic), nil
+}
+
+// alteration returns the command that changes the settings of a topic.
+func alteration(c *session.Caller, m *protocol.TopicAlter) ([]byte, *request.Error) {
 	name := topic.Name(m.Name)
 	if fail := c.CheckSettings(name, m.Spec); fail != nil {
 		return nil, fail
 	}
+
 	reset, err := setting.Topic.CheckChange(&m.Spec, m.Reset, c.Node.Replica.View().ClusterVersion())
 	if err != nil {
 		return nil, request.Invalid("%v", err)
 	}
-	r, index, fail := c.Do(j, state.Encode(&state.AlterTopic{Name: name, Spec: m.Spec, Reset: reset,
-		By: string(c.Peer.Principal), PartitionsMax: uint64(c.Node.Limits.Partitions)}))
-	if fail != nil {
-		return nil, fail
-	}
-	reviewNow(c, name)
-	return topicAnswer(c, index, false, r.Topic), nil
+
+	return state.Encode(&state.AlterTopic{Name: name, Spec: m.Spec, Reset: reset, By: string(c.Peer.Principal),
+		PartitionsMax: uint64(c.Node.Limits.Partitions)}), nil
 }
 
 // DeleteTopic removes a topic.

@@ -154,6 +154,9 @@ func (s *subscription) read(cur *cursor, most int, buffer *[]byte) (protocol.Del
 	} else {
 		stored, next, fail = s.reader.readUnpacked(cur.id, cur.next, most, buffer)
 	}
+	if fail == nil && s.lostUntil(cur) > cur.next { // The state is asked last, so it knows all that the read did.
+		fail = errTrimmed
+	}
 	if fail == nil { // if nothing is left, the client still learns the next offset
 		s.pause = max(s.pause, s.c.Node.Store.PaceRead(cur.id, cur.next, s.reader.Scanned()))
 		stored, records, fail = s.reader.deliverable(stored)
@@ -161,6 +164,21 @@ func (s *subscription) read(cur *cursor, most int, buffer *[]byte) (protocol.Del
 	return protocol.DeliverPart{Topic: string(cur.key.name), Partition: cur.key.partition,
 		Incarnation: uint64(cur.key.incarnation), Next: int64(next), End: int64(s.c.Node.stableEnd(cur.id)),
 		Records: records, Batches: stored}, fail
+}
+
+// lostUntil returns the end of the records that were given up, if the cursor is among them. Otherwise it returns 0.
+func (s *subscription) lostUntil(cur *cursor) topic.Offset {
+	view := s.c.Node.Replica.View()
+	if view.Tiering().ID == "" {
+		return 0
+	}
+
+	p, _ := view.Partition(cur.id)
+	if lost := p.Tier.NextLost(cur.next); lost.From <= cur.next {
+		return lost.End
+	}
+
+	return 0
 }
 
 // send sends a frame, and puts its partitions at the end of the queue. If the right to the records may have ended since
@@ -209,13 +227,14 @@ func (s *subscription) onReadError(cur *cursor, fail *request.Error) *request.Er
 		return nil
 	case errTrimmed:
 		p, _ := s.c.Node.Replica.View().Partition(cur.id)
-		if p.Low <= cur.next { // its topic was deleted just now
+		next := max(p.Low, s.lostUntil(cur))
+		if next <= cur.next { // its topic was deleted just now
 			s.leave(cur)
 			return nil
 		}
 		s.c.Output.Push(&protocol.Event{Type: protocol.EventGap, Sub: s.id, Topic: string(cur.key.name),
-			Partition: cur.key.partition, Value: uint64(p.Low), Code: protocol.CodeTrimmed}, 0)
-		cur.next = p.Low
+			Partition: cur.key.partition, Value: uint64(next), Code: protocol.CodeTrimmed}, 0)
+		cur.next = next
 		s.await(cur)
 		return nil
 	}

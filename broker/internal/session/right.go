@@ -37,6 +37,8 @@ var (
 	// Whoever may use a topic or group must be able to see it.
 	Describing = Right{Verb: policy.Describe,
 		Or: []policy.Verb{policy.Subscribe, policy.Publish, policy.Manage, policy.Consume}}
+	// Checking a change of a topic. An admin may ask before it applies the policy that gives it a right there.
+	Checking        = Right{Verb: policy.Describe, Or: append([]policy.Verb{policy.Admin}, Describing.Or...)}
 	DescribingGroup = Right{Verb: policy.Describe, Or: []policy.Verb{policy.Consume}, group: true}
 	// FindingGroup precedes every other request of a Kafka client about a group.
 	FindingGroup = Right{Verb: policy.Describe, Or: []policy.Verb{policy.Consume, policy.Manage}, group: true}
@@ -113,6 +115,8 @@ func namesOf(m protocol.Message) []string {
 	case *protocol.Respond:
 		name = m.Pattern
 	case *protocol.TopicGet:
+		name = m.Name
+	case *protocol.TopicCheck:
 		name = m.Name
 	case *protocol.GroupGet:
 		name = m.Name

@@ -142,7 +142,7 @@ export class Subscriber extends Stream implements Subscription {
     if (type === EventType.assigned && cursor?.[2] !== value) {
       this.#advance([[topic, partition, value, 0]]);
     } else if (type === EventType.gap) {
-      this.#queue.push(new WaxwingError("trimmed", `retention removed ${topic}/${partition} below offset ${value}`));
+      this.#queue.push(new WaxwingError("trimmed", `${topic}/${partition} has a gap before offset ${value}`));
       if (cursor) this.#advance([[topic, partition, cursor[2], value]]);
     } else if (type === EventType.recreated) {
       this.#onDeleted(topic, value);

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/waxwing-mq/waxwing/cluster/internal/control"
+	"github.com/waxwing-mq/waxwing/cluster/internal/doubt"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/identity"
@@ -63,10 +64,13 @@ type Options struct {
 	ActiveEmpty func() bool // nothing but merges has happened since the last rotation
 	ErasureLate func() bool // erasure cannot wait for the archive any longer
 
-	// Tier writes the tier until its context ends. It runs while this node leads and is the bucket's only writer.
+	Propose func(ctx context.Context, cmd []byte) (state.Result, uint64, error)
+	Guard   *doubt.Guard
+
+	// Prepare must succeed in each term before anything is uploaded.
+	Prepare func(context.Context) error
+	// Tier writes the tier until its context ends. It runs while this node leads and archives.
 	Tier func(context.Context)
-	// Dispute is called instead when there is another writer.
-	Dispute func(context.Context)
 }
 
 // Archiver is the part of a replica that writes the archive. Its methods may be used by many goroutines.
@@ -121,8 +125,14 @@ func (a *Archiver) lead(ctx context.Context) {
 	if a.Control != nil {
 		defer tick.Start(ctx, a.compareLoop)()
 	}
+
+	// These steps fail only when ctx ends.
+	_ = a.retry(ctx, surveying, retryMax, func() error { return a.beginWriter(ctx) })
+	_ = a.retry(ctx, surveying, retryMax, func() error { return a.read(ctx, a.Prepare) })
+	defer a.startDetached(ctx, a.Guard.Lead)()
+
 	var why error
-	for !errors.Is(why, errOtherWriter) && ctx.Err() == nil {
+	for ctx.Err() == nil {
 		err := a.retry(ctx, surveying, retryMax, func() error { return a.survey(ctx, errors.Is(why, errSegmentLost)) })
 		if why = err; err == nil {
 			why = a.upload(ctx)
@@ -134,10 +144,6 @@ func (a *Archiver) lead(ctx context.Context) {
 		a.report(ctx, surveying, why)
 		tick.Pause(ctx, retryMin)
 	}
-	if ctx.Err() == nil {
-		_ = a.detach(ctx, func() error { a.Dispute(ctx); return nil }) // fails only when ctx ends
-	}
-	<-ctx.Done()
 }
 
 // upload runs the loops of a leader. It returns why they must begin anew.
@@ -148,16 +154,14 @@ func (a *Archiver) upload(ctx context.Context) error {
 	defer tick.Start(ctx, func(ctx context.Context) { restart(a.scrubLoop(ctx)) })()
 	defer tick.Start(ctx, a.baseLoop)()
 	defer tick.Start(ctx, a.lockLoop)()
-	defer tick.Start(ctx, func(ctx context.Context) {
-		_ = a.detach(ctx, func() error { a.Tier(ctx); return nil }) // fails only when ctx ends
-	})()
+	defer a.startDetached(ctx, a.watchLoop)()
+	defer a.startDetached(ctx, a.Tier)()
 	return a.sweepLoop(ctx)
 }
 
 // needsSurvey reports whether an error says that the bucket is not as the leader thought.
 func needsSurvey(err error) bool {
-	return errors.Is(err, errLost) || errors.Is(err, errDamaged) || errors.Is(err, errOtherWriter) ||
-		errors.Is(err, errSignerRevoked)
+	return errors.Is(err, errLost) || errors.Is(err, errDamaged) || errors.Is(err, errSignerRevoked)
 }
 
 // retry repeats a step until it succeeds, the bucket needs a survey, or ctx ends.
@@ -189,5 +193,6 @@ func (a *Archiver) report(ctx context.Context, j job, err error) {
 func (a *Archiver) cluster() string { return a.View().ClusterID() }
 
 func (a *Archiver) writer() archive.Writer {
-	return archive.Writer{Cluster: a.cluster(), Node: a.Node.ID(), Recipients: a.Recipients, Signer: a.Identity.Signer()}
+	return archive.Writer{Cluster: a.cluster(), ID: a.View().Writers().Current(), Node: a.Node.ID(),
+		Recipients: a.Recipients, Signer: a.Identity.Signer()}
 }

@@ -178,7 +178,8 @@ func (u *baseUpload) putSegment(ctx context.Context, pin *storage.Pin, id plan.I
 		return err
 	}
 	defer export.Close()
-	object, err := u.writer().Segment(id, u.View().Applied(), export)
+	at := u.View().Applied() // The writer must not be older than the entry in the name.
+	object, err := u.writer().Segment(id, at, export)
 	if err != nil {
 		return err
 	}
@@ -221,6 +222,7 @@ func (u *baseUpload) putBase(ctx context.Context, pin *storage.Pin, ids []plan.I
 	if p.gapFromMs > 0 {
 		b.GapFromMs, b.GapToMs = p.gapFromMs, cmp.Or(p.gapToMs, b.TimeMs)
 	}
+	b.Writer = u.View().Writers().Current()
 	object, err := u.writer().Base(b, export)
 	if err == nil {
 		err = u.put(ctx, object, u.task)
@@ -234,6 +236,7 @@ func (u *baseUpload) putBase(ctx context.Context, pin *storage.Pin, ids []plan.I
 	}
 	u.update(func(p *progress) {
 		u.damaged = nil
+		p.lastObject = b.Name(u.cluster())
 		if p.base, p.baseBytes, p.logBytes = b, u.bytes, 0; p.broken && b.Index >= p.resume {
 			p.broken, p.gapFromMs, p.gapToMs, p.uploadedMs = false, b.GapFromMs, b.GapToMs, max(p.uploadedMs, b.TimeMs)
 			p.advance(p.uploadedMs)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/internal/archive"
 	"github.com/waxwing-mq/waxwing/internal/background"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 // Requests to S3 end with their context, and fail by themselves if they make no progress. A system call on a mount that
@@ -45,6 +46,13 @@ func (a *Archiver) detach(ctx context.Context, work func() error) error {
 	case <-time.After(leaveAfter):
 		return context.Cause(ctx)
 	}
+}
+
+// startDetached is tick.Start for a loop that uses the bucket.
+func (a *Archiver) startDetached(ctx context.Context, loop func(context.Context)) (stop func()) {
+	return tick.Start(ctx, func(ctx context.Context) {
+		_ = a.detach(ctx, func() error { loop(ctx); return nil }) // fails only when ctx ends
+	})
 }
 
 // read is detach for a few requests, which must be answered within stuckAfter.

@@ -3,6 +3,8 @@ package archiver_test
 import (
 	"context"
 	"crypto/rand"
+	"os"
+	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
@@ -93,6 +95,7 @@ func TestNodesWithOtherSettingsAreReported(t *testing.T) {
 func (s *site) forge(names ...string) {
 	for _, name := range names {
 		s.check(s.bucket.Bucket.Put(s.t.Context(), name, strings.NewReader("")))
+		s.check(os.Chtimes(filepath.Join(s.folder, name), time.Time{}, time.Now()))
 	}
 	s.forged = append(s.forged, names...)
 }
@@ -104,14 +107,14 @@ func TestForgedNamesReplaceNoUploads(t *testing.T) {
 		s.bucket.set(down)
 		last := s.publish(5)
 		ms := s.Leader().Replica.View().TimeMs()
-		s.forge(archive.Log{First: uploaded + 1, Last: last, TimeMs: ms}.Name(cluster))
+		s.forge(archive.Log{First: uploaded + 1, Last: last, TimeMs: ms, Writer: s.writer()}.Name(cluster))
 		s.restart()
 		s.bucket.set(nil)
 		s.awaitComplete()
 
 		s.bucket.set(down)
 		last = s.publish(5)
-		s.forge(archive.Base{Index: last, From: last, TimeMs: ms}.Name(cluster))
+		s.forge(archive.Base{Index: last, From: last, TimeMs: ms, Writer: s.writer()}.Name(cluster))
 		s.restart()
 		s.bucket.set(nil)
 		if status := s.awaitComplete(); !status.GapFrom.IsZero() {

@@ -81,7 +81,7 @@ func (a *Archiver) checkSigners(ctx context.Context, p *progress, view *state.Vi
 		}
 	}
 	for o, err := range a.Bucket.List(ctx, archive.LogPrefix(a.cluster()), archive.LogsAfter(a.cluster(), after)) {
-		if l, ok := archive.ParseLog(o.Name); ok && l.Last > after && l.Last <= a.Applied() && !seen[l.Signer] {
+		if l, ok := archive.ParseLog(o.Name); ok && l.Last > after && !seen[l.Signer] && a.originOf(o.Name) == ownHistory {
 			seen[l.Signer], err = true, check(o.Name, errSignerRevoked)
 		}
 		if err != nil {

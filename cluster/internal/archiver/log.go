@@ -86,9 +86,11 @@ func (a *Archiver) putLog(ctx context.Context) (more bool, err error) {
 	if more = l.Last < applied; more {
 		now = timeMs
 	}
+	a.Guard.Uploaded()
 	chain := extend(p.chain, entries)
 	a.update(func(p *progress) {
 		p.uploaded, p.uploadedMs, p.chain, p.logBytes = l.Last, timeMs, chain, p.logBytes+size
+		p.lastObject = object.Name
 		p.advance(now)
 	})
 	return more, nil

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/cluster/internal/doubt"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/internal/archive"
@@ -61,12 +62,7 @@ func (s tiered) live() {
 		s.purge("a", 5)
 		s.remove("b")
 	}
-	s.until("the purged records to go", func() bool {
-		p, stored := s.partition("a"), uint64(0)
-		_, err := s.store(s.view()).Sample(s.t.Context(), &p, everyObject, func(done uint64) { stored = done })
-		s.check(err)
-		return stored < 2000
-	})
+	s.until("the purged records to go", func() bool { return s.storedBytes("a") < 2000 })
 	s.awaitSwept(ancestors...)
 }
 
@@ -100,7 +96,7 @@ func TestTierFaultAtEachStep(t *testing.T) {
 	}
 	hits = append(hits, hit{"tier.propose", 2}) // the first is that of the marker
 	if lane.Current() >= 3 {
-		hits = append(hits, hit{"tier.data", 3}, hit{"tier.list", 3}, hit{"tier.delete", 3}, hit{"tier.propose", 3},
+		hits = append(hits, hit{"tier.data", 3}, hit{"tier.delete", 3}, hit{"tier.propose", 3},
 			hit{"tier.propose", 4}, hit{"tier.propose", 5})
 	}
 	for _, h := range hits {
@@ -177,7 +173,7 @@ func TestDeposedLeadersLoseNothingAndLeaveNothing(t *testing.T) {
 		for _, step := range []struct {
 			verb, kind string
 			skip       int32
-		}{{"put", objects, 0}, {"put", objects, 1}, {"get", objects, 1}, {"put", marks, 0}, {"delete", "tier/", 0}} {
+		}{{"put", objects, 0}, {"get", objects, 0}, {"get", objects, 1}, {"put", marks, 0}, {"delete", "tier/", 0}} {
 			var seen atomic.Int32
 			arrive := make(chan struct{})
 			s.bucket.set(func(_ context.Context, r request) error {
@@ -203,7 +199,7 @@ func TestDeposedLeadersLoseNothingAndLeaveNothing(t *testing.T) {
 		}
 		s.awaitSwept()
 		s.wantRecords("a", 0, 30)
-		if got := buckettest.Names(t, s.bucket.Bucket, tier.CopyName(id), ""); len(got) > 0 {
+		if got := buckettest.Names(t, s.bucket.Bucket, doubt.Prefix(id), ""); len(got) > 0 {
 			t.Errorf("a leader took its successor for a copy: %q", got)
 		}
 	})

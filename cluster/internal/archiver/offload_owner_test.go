@@ -48,7 +48,7 @@ func TestAnotherBucketGetsNoRecords(t *testing.T) {
 	})
 }
 
-// The marker was copied, too, so only the settings show that the tier would be split.
+// The marker was copied, too, and the settings look the same.
 func TestALeaderWithACopyOfTheBucketMovesNothing(t *testing.T) {
 	lane.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -57,7 +57,7 @@ func TestALeaderWithACopyOfTheBucketMovesNothing(t *testing.T) {
 		other, err := bucket.Open("file://" + dir)
 		s.check(err)
 		id := s.Followers()[0].ID
-		s.change = func(o *node.Options) { o.Replica.Archive.Bucket, o.Replica.Archive.URL = other, "file://"+dir }
+		s.change = func(o *node.Options) { o.Replica.Archive.Bucket = other }
 		s.Stop(id)
 		s.Start(id)
 		s.check(s.client.Cluster().TransferLeader(t.Context(), id))
@@ -66,6 +66,53 @@ func TestALeaderWithACopyOfTheBucketMovesNothing(t *testing.T) {
 		time.Sleep(keep)
 		s.wantRecords("a", 5, 25)
 		s.awaitError("only 1 of 3 voters")
+
+		if text := s.status().Error; !strings.Contains(text, "the wrong bucket") {
+			t.Errorf("the archive has the error %q", text)
+		}
+
+		// What this node cannot read is no loss.
+		s.check(os.Remove(filepath.Join(dir, s.newestObject("b"))))
+		b := s.partition("b")
+		err = s.Leader().Replica.ConfirmLoss(t.Context(), &b, state.OffsetRange{End: 20})
+		if !strings.Contains(fmt.Sprint(err), "only 1 of 3 voters") {
+			t.Errorf("the node with the copy confirms a loss with %v", err)
+		}
+	})
+}
+
+// The leader has proved before that it shares the bucket. Then its objects go to the folder below a mount point.
+func TestEveryOffloadNeedsAMajorityThatFindsIt(t *testing.T) {
+	lane.Slow(t)
+	synctest.Test(t, func(t *testing.T) {
+		s := tiered{newSite(t, 3)}
+		mounts := map[string]*faulty{}
+		for _, id := range s.IDs {
+			mounts[id] = &faulty{Bucket: s.bucket, folder: s.folder, counts: map[string]int{}}
+		}
+		s.change = func(o *node.Options) { o.Replica.Archive.Bucket = mounts[o.ID] }
+		s.Start(s.IDs...)
+		s.create("a", moveSoon)
+		s.write("a", 5, 1000)
+		s.awaitMoved("a")
+
+		objects := filepath.Dir(s.newestObject("a"))
+		for _, n := range s.Followers() {
+			mounts[n.ID].set(func(_ context.Context, r request) error {
+				if r.is("get", objects) {
+					return bucket.ErrNotFound
+				}
+				return r.do()
+			})
+		}
+		s.write("a", 5, 1000)
+		s.awaitError("only 1 of 3 voters")
+		if end := s.partition("a").Tier.End; end != 5 {
+			t.Errorf("the disks have dropped the records up to %d", end)
+		}
+
+		mounts[s.Followers()[0].ID].set(nil)
+		s.awaitMoved("a")
 	})
 }
 
@@ -136,7 +183,8 @@ func TestAFolderThatOnlyTheLeaderSeesGetsNoRecords(t *testing.T) {
 func (s tiered) writesOnlyItsOwn() {
 	id := s.view().ClusterID()
 	s.bucket.set(func(_ context.Context, r request) error {
-		own := strings.HasPrefix(strings.TrimPrefix(r.name, "tier/"), id+"/")
+		own := strings.HasPrefix(strings.TrimPrefix(r.name, "tier/"), id+"/") ||
+			strings.HasPrefix(r.name, tier.LineagePrefix+id+"/")
 		if !own && r.verb != "get" && r.verb != "list" {
 			s.t.Errorf("%s %s", r.verb, r.name)
 		}
@@ -175,7 +223,7 @@ func TestOneOfTwoRestoresTakesOverTheObjects(t *testing.T) {
 		heir.fence()
 		other.fence()
 		time.Sleep(3 * time.Second)
-		if strings.Contains(heir.tierStatus().Advice, "has taken them over") {
+		if strings.Contains(heir.advice(), "has taken them over") {
 			heir, other = other, heir
 		}
 		heir.awaitAdvice("the archive of cluster " + id + " may need them")
@@ -192,7 +240,7 @@ func TestOneOfTwoRestoresTakesOverTheObjects(t *testing.T) {
 
 		heir.restart() // a new leader knows the advice before its first sweep
 		time.Sleep(3 * time.Second)
-		if advice := heir.tierStatus().Advice; !strings.Contains(advice, "delete its folder "+id+"/") {
+		if advice := heir.advice(); !strings.Contains(advice, "delete its folder "+id+"/") {
 			t.Errorf("the advice is %q", advice)
 		}
 		old.Stop("n1")
@@ -249,39 +297,12 @@ func TestUndoingAFenceNamesWhatIsMissing(t *testing.T) {
 		old.Start("n1")
 		old.unfence(heir)
 		old.awaitError("topic b, partition 0")
-		if text := old.tierStatus().Error; !strings.Contains(text, tier.Prefix(id)) || !strings.Contains(text, "purge") {
+		if text := old.tierStatus().Error; !strings.Contains(text, tier.Prefix(id)) || !strings.Contains(text, "give-up") {
 			t.Errorf("the error is %q", text)
 		}
 		old.wantRecords("a", 0, 20)
 		old.purge("b", 20)
 		old.awaitSwept()
-	})
-}
-
-// The copy starts first, so it goes on with the archive, and the original does not.
-func TestACopyOfTheDataFoldersDeletesNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := startTiered(t, 0)
-		clone, name := s.sibling(), tier.CopyName(s.view().ClusterID())
-		s.Stop("n1")
-		s.check(os.CopyFS(clone.data, os.DirFS(s.data)))
-		clone.Start("n1")
-		clone.remove("b")
-		clone.publish(10)
-		clone.awaitArchived()
-		s.Start("n1")
-		s.write("a", 5, 1000)
-		s.awaitError("old copy")
-		time.Sleep(sweptWithin)
-		s.wantRecords("a", 0, 25)
-		s.wantRecords("b", 0, 20)
-		if p := s.partition("a"); p.Local() != 20 {
-			t.Errorf("both write the tier: %+v", p.Tier)
-		}
-		clone.awaitError("delete " + name)
-		s.Stop("n1")
-		s.check(os.Remove(s.path(name)))
-		clone.awaitSwept()
 	})
 }
 
@@ -300,6 +321,8 @@ func TestForgedObjectsMakeNoSweepDeleteRecords(t *testing.T) {
 		s.forge(archive.BasePrefix(id)+"-stray", archive.Base{Index: 1 << 40, From: 1 << 40}.Name(id),
 			tier.Name(0, state.TierObject{Cluster: id, At: 1}), tier.Name(a, state.TierObject{Cluster: id, At: 1}),
 			tier.Name(a+100, state.TierObject{Cluster: id}), tier.Name(a, state.TierObject{Cluster: "other"}))
+		s.awaitDoubt()
+		s.resume()
 		s.awaitSwept()
 
 		claim := tier.HeirPrefix(id) + fmt.Sprintf("%010d", 99)
@@ -384,23 +407,28 @@ func flip(file string) error {
 	return os.WriteFile(file, b, 0o600)
 }
 
-func TestAListThatCannotBeReadKeepsAllObjectsOfItsPartition(t *testing.T) {
+func TestAnOpenLossKeepsAllObjectsOfItsPartition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := startTiered(t, 0)
-		a, all := s.partition("a"), s.needed(s.view())
-		head := s.path(tier.Name(a.ID, a.Tier.Head.TierObject))
-		s.check(flip(head))
+		deleted, ofB := s.newestObject("a"), s.newestObject("b")
+		s.write("a", 5, 1000)
+		s.awaitMoved("a")
+		s.check(os.Remove(s.path(s.newestObject("a"))))
+
 		s.restart()
+		s.purge("a", 20)
 		s.remove("b")
 		s.write("a", 5, 1000)
 		s.awaitMoved("a")
 		time.Sleep(sweptWithin)
-		s.awaitError("topic a, partition 0")
-		if missing := s.missing(all); !slices.Equal(missing, all[len(all)/2:]) {
-			t.Errorf("of %q, these are deleted: %q; want those of b", all, missing)
+
+		s.awaitError("topic a, partition 0: the offsets 20-24")
+		if missing := s.missing([]string{deleted, ofB}); !slices.Equal(missing, []string{ofB}) {
+			t.Errorf("these are deleted: %q; want the object of b", missing)
 		}
-		s.check(flip(head))
-		s.wantRecords("a", 0, 25)
+
+		s.check(s.native().Cluster().GiveUpRecords(t.Context(), "a", 0, 20, 24))
+		s.until("the sweep", func() bool { return len(s.missing([]string{deleted})) == 1 && s.tierStatus().Error == "" })
 	})
 }
 
@@ -409,13 +437,9 @@ func TestDamageThatASweepHasFoundStaysReported(t *testing.T) {
 	lane.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		s := startTiered(t, 0)
-		before := s.needed(s.view())
 		s.write("a", 1, 800_000)
 		s.awaitMoved("a")
-		a := s.partition("a")
-		damaged := slices.DeleteFunc(s.needed(s.view()), func(name string) bool {
-			return slices.Contains(before, name) || name == tier.Name(a.ID, a.Tier.Head.TierObject)
-		})[0]
+		damaged := s.newestObject("a")
 		s.check(flip(s.path(damaged)))
 		for i := 0; i < 3000 && !strings.Contains(s.tierStatus().Error, damaged); i++ {
 			time.Sleep(time.Second)

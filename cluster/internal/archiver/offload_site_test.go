@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"path/filepath"
 	"slices"
@@ -147,13 +146,31 @@ func (s tiered) wantRecords(name string, low, next topic.Offset) {
 			s.t.Fatalf("%s has the offsets %v of topic %s, want %d to %d", n.ID, got, name, low, next-1)
 		}
 	}
-	if p := s.partition(name); p.Tier != nil {
-		_, err := s.store(s.view()).Sample(s.t.Context(), &p, everyObject, func(uint64) {})
-		s.check(err)
+	if s.partition(name).Tier != nil {
+		s.storedBytes(name)
 	}
 }
 
-func everyObject(string) bool { return true }
+// storedBytes reads all objects of a topic, and returns the size of their batches.
+func (s tiered) storedBytes(name string) (total uint64) {
+	s.t.Helper()
+	p := s.partition(name)
+	damage, err := s.store(s.view()).CheckPartition(s.t.Context(), &p, tier.CheckOptions{Reads: tier.ReadAll,
+		Done: func(_ state.OffsetRange, bytes uint64, _ bool) { total += bytes }})
+	if err != nil || len(damage) > 0 {
+		s.t.Fatalf("topic %s has the damage %v: %v", name, damage, err)
+	}
+
+	return total
+}
+
+// newestObject returns the name of the object with the last tiered records of a topic.
+func (s tiered) newestObject(name string) string {
+	p := s.partition(name)
+	return tier.Name(p.ID, p.Tier.Links[len(p.Tier.Links)-1].Table.TierObject)
+}
+
+func (s tiered) advice() string { return strings.Join(s.tierStatus().Advice, "\n") }
 
 // store reads the bucket without its faults.
 func (s tiered) store(view *state.View) *tier.Store {
@@ -196,20 +213,20 @@ func (s tiered) awaitError(text string) {
 
 func (s tiered) awaitAdvice(text string) {
 	s.t.Helper()
-	s.until("the advice "+text, func() bool { return strings.Contains(s.tierStatus().Advice, text) })
+	s.until("the advice "+text, func() bool { return strings.Contains(s.advice(), text) })
 }
 
 // needed returns the names of the objects that a state needs, in order.
 func (s tiered) needed(view *state.View) (names []string) {
 	store := s.store(view)
 	for p := range view.Partitions() {
-		sizes := map[state.TierObject]int64{}
+		objects := map[state.TierObject]bool{}
 		if p.Tier == nil {
 			continue
-		} else if err := store.Objects(context.Background(), p, sizes); err != nil {
+		} else if err := store.Objects(context.Background(), p, objects); err != nil {
 			s.t.Error(err)
 		}
-		for o := range maps.Keys(sizes) {
+		for o := range objects {
 			names = append(names, tier.Name(p.ID, o))
 		}
 	}
@@ -217,7 +234,7 @@ func (s tiered) needed(view *state.View) (names []string) {
 	return names
 }
 
-// stored returns the names of the objects with records or lists that clusters have written, and counts their marks.
+// stored returns the names of the objects with records that clusters have written, and counts their marks.
 func (s tiered) stored(clusters ...string) (names []string, marks int) {
 	for _, cluster := range clusters {
 		for _, name := range buckettest.Names(s.t, s.bucket.Bucket, tier.Prefix(cluster), "") {
@@ -306,7 +323,8 @@ func (s tiered) sibling() tiered {
 func (s tiered) restore(oldest bool) tiered {
 	s.t.Helper()
 	synctest.Wait()
-	r := archive.Reader{Bucket: s.bucket.Bucket, Keys: s.keys, Trust: s.AwaitLeader().Identity.SignerTrust()}
+	r := archive.Reader{Bucket: s.bucket.Bucket, Keys: s.keys, Trust: s.AwaitLeader().Identity.SignerTrust(),
+		Ignore: s.forged}
 	list, err := r.Catalogs(s.t.Context(), s.view().ClusterID())
 	s.check(err)
 	o, to := recovery.ArchiveOptions{Catalog: list[0], Index: list[0].Newest}, s.sibling()

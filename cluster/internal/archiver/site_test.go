@@ -21,6 +21,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/internal/archive"
 	"github.com/waxwing-mq/waxwing/internal/archive/bucket"
+	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/brokertest"
 )
@@ -40,6 +41,7 @@ func (r request) is(verb, kind string) bool { return r.verb == verb && strings.C
 // faulty is a bucket in a folder. It counts requests, and passes them through a fault.
 type faulty struct {
 	bucket.Bucket
+	folder string
 
 	mu     sync.Mutex
 	fault  func(context.Context, request) error
@@ -73,7 +75,15 @@ func (f *faulty) pass(ctx context.Context, verb, name string, do func() error) e
 }
 
 func (f *faulty) Put(ctx context.Context, name string, body io.Reader) error {
-	return f.pass(ctx, "put", name, func() error { return f.Bucket.Put(ctx, name, body) })
+	return f.pass(ctx, "put", name, func() error {
+		if err := f.Bucket.Put(ctx, name, body); err != nil {
+			return err
+		}
+
+		// The clock of this bucket is the virtual one. A test may have deleted the file already.
+		_ = os.Chtimes(filepath.Join(f.folder, name), time.Time{}, time.Now())
+		return nil
+	})
 }
 
 func (f *faulty) Delete(ctx context.Context, name string) error {
@@ -129,7 +139,7 @@ func newSite(t *testing.T, nodes int) *site {
 func (s *site) open(nodes int, pki *identitytest.PKI) *site {
 	folder, err := bucket.Open("file://" + s.folder)
 	s.check(err)
-	s.bucket = &faulty{Bucket: folder, counts: map[string]int{}}
+	s.bucket = &faulty{Bucket: folder, folder: s.folder, counts: map[string]int{}}
 	s.Cluster = brokertest.NewCluster(s.t, brokertest.Options{Nodes: nodes, Memory: true, Dir: s.data, PKI: pki,
 		Change: func(o *node.Options) {
 			o.Storage.SegmentBytes, o.Replica.Election = 4<<20, time.Second // less to do for each base, and each second
@@ -303,3 +313,6 @@ func (s *site) metric(name string) float64 {
 	s.t.Fatalf("no metric %s: %v", name, err)
 	return 0
 }
+
+// writer returns the ID in the names of the leader's objects. Anybody who lists the bucket knows it.
+func (s *site) writer() state.WriterID { return s.AwaitLeader().Replica.View().Writers().Current() }

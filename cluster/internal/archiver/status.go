@@ -4,10 +4,14 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"math"
 	"time"
 
+	"github.com/hashicorp/raft"
+
+	"github.com/waxwing-mq/waxwing/cluster/internal/control"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/internal/archive"
 	"github.com/waxwing-mq/waxwing/internal/codec"
@@ -32,6 +36,8 @@ type progress struct {
 	chain      state.Chain // of this node, at uploaded
 	logBytes   int64       // uploaded since base
 	wanted     uint64      // a base waits for this entry
+
+	lastObject string // the base or log object that this leader has uploaded last
 
 	revocations uint64 // the version of the list with which the signers were checked
 
@@ -97,6 +103,11 @@ func (a *Archiver) Status() *protocol.ArchiveStatus {
 	problem := problems[following]
 	if leads {
 		problem = cmp.Or(problems[:following]...)
+		if stopped := a.Guard.Problem(); problem == nil {
+			problem = stopped
+		} else if stopped != nil {
+			problem = fmt.Errorf("%w; and %w", problem, stopped)
+		}
 	} else if problem == nil {
 		return nil
 	}
@@ -164,10 +175,31 @@ func (a *Archiver) compareLoop(ctx context.Context) {
 			}
 			if answer, err := a.Control.State(ctx, s.Address); err == nil && answer.Figures.ArchiveSettings != a.SettingsID() {
 				problem = fmt.Errorf("node %s has other archive settings than the leader, or none; give all nodes the same", s.ID)
+			} else if err == nil && s.Suffrage == raft.Voter {
+				problem = cmp.Or(problem, a.compareBucket(ctx, s))
 			}
 		}
 		a.report(ctx, comparing, problem)
 	}
+}
+
+// compareBucket returns an error if a voter does not find this leader's last upload. Equal settings may still lead to a
+// copy of the bucket, or to a share that is not mounted.
+func (a *Archiver) compareBucket(ctx context.Context, voter raft.Server) error {
+	name := a.current().lastObject
+	if name == "" || a.View().NeedsUpgrade(state.Encode(&state.BeginWriter{})) { // 0.1.0 lacks the request.
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, askSeldom)
+	defer cancel()
+
+	err := a.Control.Find(ctx, voter.Address, []string{name})
+	if !errors.Is(err, control.ErrNotFound) {
+		return nil // The status shows a node that does not answer.
+	}
+
+	return fmt.Errorf("%w; it or the leader, %s, may have the wrong bucket", err, a.Node.ID())
 }
 
 // msOf is the inverse of codec.TimeOf.

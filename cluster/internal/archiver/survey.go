@@ -4,14 +4,15 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"math"
 	"slices"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/waxwing-mq/waxwing/cluster/internal/doubt"
 	"github.com/waxwing-mq/waxwing/internal/archive"
+	"github.com/waxwing-mq/waxwing/internal/archive/bucket"
 	"github.com/waxwing-mq/waxwing/internal/state"
 )
 
@@ -24,18 +25,18 @@ const (
 // triesMax is how many of the newest bases, or log objects, are read to find one that a node has signed.
 const triesMax = 16
 
-var errOtherWriter = errors.New("another cluster with this ID writes to the archive, or this one was started from an " +
-	"old copy of its data folders; nothing is uploaded or deleted: stop the copy, or give one of them another " +
-	"archive.url, with a copy of the folder tier if the bucket has one; see docs/runbooks/archive.md")
-
 // survey reads from the bucket where to go on: the newest base, and the end of the log that continues it. With lost,
 // segments of that base are missing. Anybody can make a name, so both count only if a node has signed them.
 func (a *Archiver) survey(ctx context.Context, lost bool) error {
 	var base archive.Base
 	var end logEnd
+	var inDoubt bool
 	err := a.read(ctx, func(ctx context.Context) (err error) {
 		if base, err = a.newestBase(ctx); err == nil && base.Index > 0 {
 			end, err = a.signedEnd(ctx, base)
+		}
+		if err == nil && base.Index > 0 {
+			inDoubt, err = a.mayBeForeign(ctx, base)
 		}
 		return err
 	})
@@ -52,9 +53,14 @@ func (a *Archiver) survey(ctx context.Context, lost bool) error {
 	usable := base.Index > 0 && end.Last >= base.From
 	if !usable {
 		p.skipTo(view)
-	} else if err := a.continueLog(ctx, &p, view, end); err != nil {
+	} else if err := a.continueLog(ctx, &p, view, end); errors.Is(err, errOtherEntries) {
+		inDoubt = true
+		p.skipTo(view)
+	} else if err != nil {
 		return err
 	}
+	lost = lost || inDoubt // The segments of another cluster have the same IDs, but other records.
+
 	err = a.read(ctx, func(ctx context.Context) error { return a.checkSigners(ctx, new(p), view) })
 	if errors.Is(err, errSignerRevoked) {
 		a.Logger.Warn("the archive needs a new base", "reason", err)
@@ -71,6 +77,22 @@ func (a *Archiver) survey(ctx context.Context, lost bool) error {
 	return nil
 }
 
+// mayBeForeign reports whether a base may be that of another cluster, although its name does not show it.
+func (a *Archiver) mayBeForeign(ctx context.Context, b archive.Base) (bool, error) {
+	if b.Writer != 0 {
+		return false, nil
+	}
+
+	err := a.Guard.MayDelete(ctx)
+	if errors.Is(err, doubt.ErrStopped) {
+		return true, nil
+	}
+
+	return false, err
+}
+
+var errOtherEntries = errors.New("the log in the bucket has other entries than this cluster")
+
 // continueLog finds this node's chain at the end of the log in the bucket, and checks that the log has the same.
 func (a *Archiver) continueLog(ctx context.Context, p *progress, view *state.View, end logEnd) (err error) {
 	p.chain, err = a.chainAt(ctx, view, end.Last)
@@ -80,9 +102,25 @@ func (a *Archiver) continueLog(ctx context.Context, p *progress, view *state.Vie
 		p.skipTo(view)
 		return nil
 	case err == nil && archive.MarkOf(end.Last, p.chain) != end.After:
-		return fmt.Errorf("the entries up to %d are not of this log: %w", end.Last, errOtherWriter)
+		name := end.Name(a.cluster())
+		if end.First == 0 {
+			name = p.base.Name(a.cluster())
+		}
+		return cmp.Or(a.suspect(ctx, name), errOtherEntries)
 	}
 	return err
+}
+
+// suspect reports an object to the guard.
+func (a *Archiver) suspect(ctx context.Context, name string) error {
+	return a.read(ctx, func(ctx context.Context) error {
+		o, err := bucket.Stat(ctx, a.Bucket, name)
+		if err != nil {
+			return err
+		}
+
+		return a.Guard.Suspect(ctx, o)
+	})
 }
 
 // dropUnshared leaves the segments in p.base that the next base may name, or none with all. It reports whether the
@@ -110,10 +148,8 @@ func (a *Archiver) newestBase(ctx context.Context) (none archive.Base, _ error) 
 	for back := uint64(lookBack); from > 0; back *= lookFurther {
 		from -= min(from, back)
 		var newest []archive.Base
-		for o, err := range a.Bucket.List(ctx, prefix, archive.Base{Index: from}.Name(a.cluster())) {
-			if b, ok := archive.ParseBase(o.Name); ok && b.From > a.Applied() {
-				err = a.otherWriter(ctx, o.Name)
-			} else if ok {
+		for o, err := range a.listOwn(ctx, prefix, archive.Base{Index: from}.Name(a.cluster())) {
+			if b, ok := archive.ParseBase(o.Name); ok {
 				newest = append(newest[max(len(newest)+1-triesMax, 0):], b)
 			}
 			if err != nil {
@@ -149,11 +185,9 @@ type logEnd struct {
 // logAfter returns the furthest ends of the log after a base, as the names have them. The last one is the furthest.
 func (a *Archiver) logAfter(ctx context.Context, b archive.Base) ([]logEnd, error) {
 	ends := []logEnd{{Log: archive.Log{Last: b.Index, TimeMs: b.TimeMs, After: b.Mark}}}
-	for o, err := range a.Bucket.List(ctx, archive.LogPrefix(a.cluster()), archive.LogsAfter(a.cluster(), b.Index)) {
+	for o, err := range a.listOwn(ctx, archive.LogPrefix(a.cluster()), archive.LogsAfter(a.cluster(), b.Index)) {
 		end := ends[len(ends)-1]
-		if l, ok := archive.ParseLog(o.Name); ok && a.isForeign(l) {
-			err = a.otherWriter(ctx, o.Name)
-		} else if ok && l.First <= end.Last+1 && l.Last > b.Index {
+		if l, ok := archive.ParseLog(o.Name); ok && l.First <= end.Last+1 && l.Last > b.Index {
 			if ends = append(ends, logEnd{l, end.bytes + o.Size}); len(ends) > triesMax {
 				ends = slices.Delete(ends, 1, 2)
 			}
@@ -179,27 +213,6 @@ func (a *Archiver) signedEnd(ctx context.Context, b archive.Base) (logEnd, error
 		}
 	}
 	return ends[0], nil
-}
-
-// isForeign reports whether an object is not of this node's log. A leader has applied all that earlier ones uploaded.
-// The stamp of its last entry is compared if that is still here.
-func (a *Archiver) isForeign(object archive.Log) bool {
-	var l raft.Log
-	if object.Last > a.Applied() {
-		return true
-	} else if a.RaftLog.GetLog(object.Last, &l) != nil || l.Type != raft.LogCommand {
-		return false
-	}
-	own := state.EntryTimeMs(l.Data)
-	return own > 0 && own != object.TimeMs
-}
-
-// otherWriter returns the error for a foreign name, or nil if no node has signed the object.
-func (a *Archiver) otherWriter(ctx context.Context, name string) error {
-	if err := a.checkHead(ctx, name); !a.ignores(err) {
-		return cmp.Or(err, fmt.Errorf("%s is not of this log: %w", name, errOtherWriter))
-	}
-	return nil
 }
 
 // checkHead verifies that a node has written an object.

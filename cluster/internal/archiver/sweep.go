@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/waxwing-mq/waxwing/cluster/internal/doubt"
 	"github.com/waxwing-mq/waxwing/internal/archive"
 	"github.com/waxwing-mq/waxwing/internal/archive/bucket"
 	"github.com/waxwing-mq/waxwing/internal/tick"
@@ -34,6 +35,9 @@ func (a *Archiver) sweepLoop(ctx context.Context) error {
 		if cancel(); needsSurvey(err) {
 			return err
 		}
+		if errors.Is(err, doubt.ErrStopped) {
+			err = nil // The status asks the guard, which knows at once when that ends.
+		}
 		a.report(ctx, sweeping, err)
 	}
 	return context.Cause(ctx)
@@ -46,6 +50,10 @@ type sweeper struct {
 
 // sweep deletes bases first, so that each remaining one has all that it needs.
 func (s *sweeper) sweep(ctx context.Context) error {
+	if err := s.inspectFolder(ctx, ""); err != nil {
+		return err
+	}
+
 	p := s.current()
 	if p.broken && len(p.base.Segments) == 0 {
 		return nil // no base is known to be good
@@ -57,6 +65,14 @@ func (s *sweeper) sweep(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
+	if err := s.Guard.MaySweep(ctx); err != nil {
+		return err
+	}
+	if err := s.deleteAbandoned(ctx); err != nil {
+		return err
+	}
+
 	oldest, err := s.deleteBases(ctx)
 	if err != nil || len(oldest) == 0 {
 		return err
@@ -88,7 +104,7 @@ func (s *sweeper) listSegments(ctx context.Context, newest archive.Base) (others
 		missing[segment.Name] = true
 	}
 	last, n := "", 0
-	for o, err := range s.Bucket.List(ctx, archive.SegmentPrefix(s.cluster()), s.after) {
+	for o, err := range s.listOwn(ctx, archive.SegmentPrefix(s.cluster()), s.after) {
 		if err != nil {
 			return nil, err
 		}
@@ -118,7 +134,7 @@ func (s *sweeper) listSegments(ctx context.Context, newest archive.Base) (others
 func (s *sweeper) deleteBases(ctx context.Context) (oldest []archive.Base, _ error) {
 	beforeMs := s.NowMs() - s.Keep.Milliseconds()
 	var earlier []string
-	for o, err := range s.Bucket.List(ctx, archive.BasePrefix(s.cluster()), "") {
+	for o, err := range s.listOwn(ctx, archive.BasePrefix(s.cluster()), "") {
 		b, ok := archive.ParseBase(o.Name)
 		if ok {
 			b, err = s.readBase(ctx, b)
@@ -137,7 +153,7 @@ func (s *sweeper) deleteBases(ctx context.Context) (oldest []archive.Base, _ err
 			return append(oldest, b), nil
 		}
 		for _, name := range slices.Backward(earlier) { // oldest[0] is the last to go
-			if err := s.Bucket.Delete(ctx, name); !errors.Is(err, bucket.ErrLocked) && err != nil {
+			if err := s.delete(ctx, name); !errors.Is(err, bucket.ErrLocked) && err != nil {
 				return nil, err
 			} else if err != nil && len(oldest) > 0 && name == earlier[0] {
 				return append(oldest, b), nil
@@ -150,10 +166,10 @@ func (s *sweeper) deleteBases(ctx context.Context) (oldest []archive.Base, _ err
 
 // deleteLog deletes the log objects that end at index or before, until one is locked: the next ones are younger.
 func (s *sweeper) deleteLog(ctx context.Context, index uint64) error {
-	for o, err := range s.Bucket.List(ctx, archive.LogPrefix(s.cluster()), "") {
+	for o, err := range s.listOwn(ctx, archive.LogPrefix(s.cluster()), "") {
 		l, ok := archive.ParseLog(o.Name)
 		if ok && l.Last <= index {
-			err = s.Bucket.Delete(ctx, o.Name)
+			err = s.delete(ctx, o.Name)
 		}
 		if errors.Is(err, bucket.ErrLocked) || ok && l.First > index {
 			return nil
@@ -176,7 +192,7 @@ func (s *sweeper) deleteSegments(ctx context.Context, names []string, oldest []a
 	}
 	for _, name := range names {
 		if _, at, ok := archive.ParseSegment(name); ok && at < oldest[0].From && !named[name] {
-			if err := s.Bucket.Delete(ctx, name); err != nil && !errors.Is(err, bucket.ErrLocked) {
+			if err := s.delete(ctx, name); err != nil && !errors.Is(err, bucket.ErrLocked) {
 				return err
 			}
 		}

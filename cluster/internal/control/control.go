@@ -115,6 +115,29 @@ func (c *Client) State(ctx context.Context, to raft.ServerAddress) (*protocol.No
 	return s, nil
 }
 
+// ErrNotFound is a node's answer that it cannot get an object from its bucket.
+var ErrNotFound = errors.New("does not find an object")
+
+// Find returns nil if a node finds objects in its own bucket.
+func (c *Client) Find(ctx context.Context, to raft.ServerAddress, names []string) error {
+	conn, err := raftnode.Dial(ctx, c.Links, to, LinkKey)
+	if err != nil {
+		return err
+	}
+
+	answer, err := Exchange(ctx, conn, &protocol.TierFind{Names: names})
+	switch answer := answer.(type) {
+	case nil:
+		return err
+	case *protocol.OK:
+		return nil
+	case *protocol.Error:
+		return fmt.Errorf("node %s %w: %s", conn.Node(), ErrNotFound, answer.Text)
+	default:
+		return fmt.Errorf("node %s answers with %v", conn.Node(), answer.Kind())
+	}
+}
+
 // ClockAheadMs asks a node how far its wall clock is ahead of log time.
 func (c *Client) ClockAheadMs(ctx context.Context, to raft.ServerAddress) (int64, error) {
 	s, err := c.State(ctx, to)

@@ -46,11 +46,10 @@ func (t *term) mark(ctx context.Context) error {
 	case err != nil:
 		return err
 	}
-	if len(t.erasing) > 0 {
-		if err := t.checkShared(ctx); err != nil {
-			return err
-		}
+	if err := t.prepareBucket(ctx); err != nil {
+		return err
 	}
+
 	some := t.erasing[:min(len(t.erasing), erasesEach*t.Uploads)]
 	_, err := t.change(ctx, some, func(w *tier.Writer, p *state.Partition) (*state.TierChange, error) {
 		if p.Tier == nil {
@@ -67,12 +66,23 @@ func (t *term) mark(ctx context.Context) error {
 		return nil
 	}
 	t.erasing = nil
-	w := &tier.Writer{Store: t.Log.Store, View: t.View(), NowMs: t.NowMs()}
-	s := w.View.Tiering()
-	cmd := &state.MarkTiers{ID: s.ID, Forget: leastUseful(s.Marks)}
-	if cmd.Add, err = w.Mark(ctx); err == nil {
-		_, err = t.propose(ctx, state.Encode(cmd))
+	return t.addMark(ctx)
+}
+
+// addMark uploads a mark and commits it. A sweep follows, which must not check and lock the objects of a wrong bucket.
+func (t *term) addMark(ctx context.Context) error {
+	w := t.writer()
+	mark, err := w.Mark(ctx)
+	if err != nil {
+		return err
 	}
+
+	if err := t.confirm(ctx, []string{tier.Name(0, mark.Part.TierObject)}); err != nil {
+		return err
+	}
+
+	s := w.View.Tiering()
+	_, err = t.propose(ctx, state.Encode(&state.MarkTiers{ID: s.ID, Add: mark, Forget: leastUseful(s.Marks)}))
 	return err
 }
 

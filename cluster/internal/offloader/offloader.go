@@ -3,16 +3,15 @@ package offloader
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/cluster/internal/doubt"
 	"github.com/waxwing-mq/waxwing/internal/background"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/state"
@@ -50,8 +49,12 @@ type Options struct {
 	Uploads     int           // at a time; each holds 12 MiB
 
 	OtherDiskShort func() bool
-	// Finders returns how many voters there are, and how many others have this node's settings, and find a marker.
-	Finders func(ctx context.Context, id string) (voters, others int)
+
+	Guard *doubt.Guard
+	// InspectArchive tells the guard of the foreign objects that the archive has.
+	InspectArchive func(context.Context) error
+	// FoundByMajority returns nil if this node and a majority of the voters find objects, each in its own bucket.
+	FoundByMajority func(ctx context.Context, names []string) error
 }
 
 // Offloader is the part of a leader that writes the tier. Its methods may be used by many goroutines.
@@ -61,11 +64,10 @@ type Offloader struct {
 	urgent    atomic.Bool   // a disk needs the space that the current round frees
 	stuck     atomic.Bool   // the last round has moved nothing, and not just because of damage
 	freesFrom atomic.Uint64 // the active segment from which a short disk may make records move; 0 = none ever does
-	damaged   sync.Map      // the []tier.Damage that the last sweep found, by topic.PartitionID
 
 	mu       sync.Mutex
 	problems [jobs]error // Guarded by mu. Why each job last failed; nil = it did not.
-	advice   string      // Guarded by mu.
+	advice   []string    // Guarded by mu.
 }
 
 type job int
@@ -87,8 +89,7 @@ func New(o Options) *Offloader {
 // term is the work of one leader.
 type term struct {
 	*Offloader
-	shared   string              // the ID of the tier, once a majority has found its marker
-	sharedAt time.Time           // when it last has
+	shared   bool                // a majority has found the last objects of this leader
 	retained time.Time           // when the limits of topics were last applied
 	looked   time.Time           // when it last looked for overdue records
 	erasing  []topic.PartitionID // that are still to be looked at before the next mark; nil = none is begun
@@ -97,17 +98,18 @@ type term struct {
 	wanted    float64   // the most bytes per second that they have published since that began
 }
 
-// Lead works until ctx ends, which it must when this node no longer leads, or is not the only writer of its archive.
+// Lead works until ctx ends, which it must when this node no longer leads.
 func (o *Offloader) Lead(ctx context.Context) {
 	defer func() {
 		o.mu.Lock()
 		defer o.mu.Unlock()
-		o.problems, o.advice = [jobs]error{}, ""
+		o.problems, o.advice = [jobs]error{}, nil
 		o.backlog.Store(0)
 		o.freesFrom.Store(0)
 		o.stuck.Store(false)
 	}()
 	defer tick.Start(ctx, o.sweepLoop)()
+	defer tick.Start(ctx, o.heartbeatLoop)()
 	t := &term{Offloader: o}
 	for pause, retry := pollEvery, retryMin; tick.Pause(ctx, pause); {
 		var failed bool
@@ -164,7 +166,7 @@ func (t *term) offload(ctx context.Context, r round) (int, error) {
 	}
 	t.urgent.Store(r.urgent)
 	defer t.urgent.Store(false)
-	if err := t.checkShared(ctx); err != nil {
+	if err := t.prepareBucket(ctx); err != nil {
 		return 0, err
 	}
 	return t.change(ctx, r.partitions(), func(w *tier.Writer, p *state.Partition) (*state.TierChange, error) {
@@ -213,44 +215,16 @@ func (o *Offloader) isBehind() bool {
 	return o.urgent.Load() || s.Free < s.Total/4
 }
 
-// checkShared makes sure that the bucket has the marker, and that a majority of the voters has the same bucket. A
-// folder that only the leader sees would turn three copies into one.
-func (t *term) checkShared(ctx context.Context) error {
-	id, err := t.View().Tiering().ID, tier.ErrNoMarker
-	if id != "" {
-		err = t.Log.Store.CheckMarker(ctx, id)
-	}
-	if _, partitions := t.View().TierBytes(); partitions == 0 && errors.Is(err, tier.ErrNoMarker) {
-		id = rand.Text() // a new one, because another bucket may have the marker of the last
-		if _, err = t.propose(ctx, state.Encode(&state.BeginTiering{ID: id})); err == nil {
-			err = failpoint.Step("tier.marker", func() error {
-				return t.Log.Store.Bucket.Put(ctx, tier.MarkerName(id), strings.NewReader(markerText))
-			})
-		}
-	}
-	for tries := 0; err == nil && (t.shared != id || time.Since(t.sharedAt) > findEvery); tries++ {
-		switch voters, others := t.Finders(ctx, id); {
-		case others+1 > voters/2:
-			t.shared, t.sharedAt = id, time.Now()
-		case tries == findTries || !tick.Pause(ctx, pollEvery):
-			err = fmt.Errorf("only %d of %d voters find %s in the same bucket; give all the same archive settings",
-				others+1, voters, tier.MarkerName(id))
-		}
-	}
-	return err
+// writer returns a writer for the current state.
+func (o *Offloader) writer() *tier.Writer {
+	return &tier.Writer{Store: o.Log.Store, View: o.View(), NowMs: o.NowMs()}
 }
-
-const (
-	markerText = "The folder tier has the only copy of records of a Waxwing cluster. Do not delete anything in it.\n"
-	findTries  = 20               // other nodes look for a new marker once a second
-	findEvery  = 10 * time.Second // they may have been given another bucket; one that is cut off costs 2 s each time
-)
 
 // change makes the changes of partitions side by side, and commits those that succeed. They apply together, so that
 // whole segments die instead of being merged. It returns how many have applied.
 func (t *term) change(ctx context.Context, ids []topic.PartitionID,
 	of func(*tier.Writer, *state.Partition) (*state.TierChange, error)) (applied int, err error) {
-	w := &tier.Writer{Store: t.Log.Store, View: t.View(), NowMs: t.NowMs()}
+	w := t.writer()
 	var mu sync.Mutex
 	var changes []state.TierChange
 	failed := each(ctx, t.Uploads, slices.Values(ids), func(id topic.PartitionID) error {
@@ -271,6 +245,9 @@ func (t *term) change(ctx context.Context, ids []topic.PartitionID,
 	if len(changes) > 0 { // a mount may have gone meanwhile
 		err = t.Log.Store.CheckMarker(ctx, w.View.Tiering().ID)
 	}
+	if err == nil {
+		err = t.confirm(ctx, newObjects(changes))
+	}
 	for some := range slices.Chunk(changes, state.TierChangesMax) {
 		if err == nil {
 			var r state.Result
@@ -280,6 +257,17 @@ func (t *term) change(ctx context.Context, ids []topic.PartitionID,
 		}
 	}
 	return applied, cmp.Or(err, failed)
+}
+
+// newObjects returns the names of the objects that changes add.
+func newObjects(changes []state.TierChange) (names []string) {
+	for _, c := range changes {
+		for _, link := range c.Objects {
+			names = append(names, tier.Name(c.Partition, link.Table.TierObject))
+		}
+	}
+
+	return names
 }
 
 func (o *Offloader) propose(ctx context.Context, cmd []byte) (r state.Result, _ error) {
@@ -329,7 +317,7 @@ func (o *Offloader) Describe(s *protocol.TierStatus) *protocol.TierStatus {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	err := cmp.Or(o.problems[:]...)
-	if s == nil && err == nil && o.advice == "" {
+	if s == nil && err == nil && len(o.advice) == 0 {
 		return nil
 	}
 	s = cmp.Or(s, new(protocol.TierStatus))

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,7 +12,6 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/archive/bucket"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/state"
-	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/internal/tier"
 )
 
@@ -25,14 +23,14 @@ import (
 type ownership struct {
 	claimed  []string // this cluster, and the ancestors whose heir it is
 	clusters []string // those of them whose objects no other cluster or archive needs
-	advice   string   // why it may not delete those of an ancestor
+	advice   []string // why it may not delete those of each other ancestor
 }
 
-// ownership claims what the fences allow, and returns what it owns, also with an error.
+// ownership claims what the fences allow, and returns what it owns.
 func (o *Offloader) ownership(ctx context.Context) (own ownership, _ error) {
 	view := o.View()
 	self := view.ClusterID()
-	if err := o.Log.Store.CheckMarker(ctx, view.Tiering().ID); err != nil {
+	if err := o.checkMarker(ctx); err != nil {
 		return own, err
 	}
 	switch heir, epoch, err := o.heir(ctx, self); {
@@ -49,12 +47,6 @@ func (o *Offloader) ownership(ctx context.Context) (own ownership, _ error) {
 		}
 	}
 	own.claimed = []string{self}
-	if name, err := o.first(ctx, tier.CopyName(self)); err != nil {
-		return own, err
-	} else if name != "" {
-		return own, fmt.Errorf("a copy of this cluster has run with the same bucket, and may need other objects, so none "+
-			"is deleted; when only one of the two is left, delete %s from the bucket", name)
-	}
 	own.clusters = []string{self}
 	restorable := ""
 	for _, a := range slices.Backward(view.Ancestors()) {
@@ -80,11 +72,23 @@ func (o *Offloader) ownership(ctx context.Context) (own ownership, _ error) {
 			own.clusters = append(own.clusters, a.Cluster)
 		} else if name, err := o.first(ctx, tier.Prefix(a.Cluster)); err != nil {
 			return own, err
-		} else if name != "" && own.advice == "" {
-			own.advice = fmt.Sprintf("the objects of cluster %s are not swept: %s", a.Cluster, why)
+		} else if name != "" {
+			own.advice = append(own.advice,
+				fmt.Sprintf("the objects of cluster %s, in tier/%[1]s/, are not swept: %s", a.Cluster, why))
 		}
 	}
 	return own, nil
+}
+
+// presumedOwnership is for a cluster that cannot prove what it owns. It deletes nothing, but keeps the objects locked.
+func (o *Offloader) presumedOwnership() ownership {
+	view := o.View()
+	own := ownership{claimed: []string{view.ClusterID()}}
+	for _, offer := range view.Fencing().Offers {
+		own.claimed = append(own.claimed, offer.Old)
+	}
+
+	return own
 }
 
 // claim makes one of the clusters that this one has claimed the heir of an ancestor. If it cannot, it says why.
@@ -95,7 +99,7 @@ func (o *Offloader) claim(ctx context.Context, view *state.View, a *state.Ancest
 	})
 	if i < 0 {
 		return "this cluster has no fence for it, and can read them only as long as that one keeps them; if this one " +
-			"replaces it, run: waxwing cluster fence", nil
+			"replaces it, run: waxwing cluster fence --old " + a.Cluster, nil
 	}
 	heir, epoch, err := o.heir(ctx, a.Cluster)
 	if err == nil && (heir == "" || epoch < a.Epoch) {
@@ -123,24 +127,6 @@ func (o *Offloader) putClaim(ctx context.Context, name, text string) error {
 	return err
 }
 
-// Dispute stops the sweeps of a copy of this cluster, which may be the one that goes on writing the archive. Call it
-// when the archive has another writer. It tries until it succeeds or ctx ends.
-func (o *Offloader) Dispute(ctx context.Context) {
-	for range tick.NowAndEvery(ctx, retryMax) {
-		view := o.View()
-		if view.Tiering().ID == "" {
-			return
-		}
-		// A deposed leader takes its successor for another writer, too, but cannot commit this empty command.
-		_, err := o.propose(ctx, state.Encode(&state.MarkTiers{ID: view.Tiering().ID}))
-		if err == nil && o.putClaim(ctx, tier.CopyName(view.ClusterID()), copyText) == nil {
-			return
-		}
-	}
-}
-
-const copyText = "Two clusters with this ID have used this bucket. Delete this object when only one of them is left.\n"
-
 // heir returns the cluster with the newest claim to the objects of another one, or "", and the epoch that it replaces.
 func (o *Offloader) heir(ctx context.Context, cluster string) (heir string, _ state.Epoch, _ error) {
 	prefix, name := tier.HeirPrefix(cluster), ""
@@ -156,13 +142,8 @@ func (o *Offloader) heir(ctx context.Context, cluster string) (heir string, _ st
 	if err != nil {
 		return "", 0, fmt.Errorf("%.200q is no claim; delete it", name)
 	}
-	body, err := o.Log.Store.Bucket.Get(ctx, name, 0, 256)
-	if err != nil {
-		return "", 0, err
-	}
-	defer body.Close()
-	id, err := io.ReadAll(body)
-	return string(id), state.Epoch(epoch), err
+	heir, err = o.readText(ctx, name, 256)
+	return heir, state.Epoch(epoch), err
 }
 
 // oldestBase returns the entry of the oldest base in the archive of a cluster, or 0.

@@ -13,7 +13,7 @@ import (
 const slackPart = 100
 
 // retain applies the limits of age and size where they end in the bucket. Other cuts need no bucket, and are left to
-// package retention.
+// package retention. After those, it counts the bytes that are left.
 func (t *term) retain(ctx context.Context) error {
 	view, nowMs := t.View(), t.NowMs()
 	if view.Tiering().ID == "" {
@@ -27,7 +27,8 @@ func (t *term) retain(ctx context.Context) error {
 		spec := &view.TopicByIncarnation(p.Incarnation).Spec
 		local, tiered := t.Log.PartitionBytes(p.ID)
 		if spec.MaxAge > 0 && p.Tier.FirstMs < view.ExpiryMs(nowMs, spec.MaxAge)-spec.MaxAge.Milliseconds()/slackPart ||
-			spec.MaxBytes > 0 && local+tiered > spec.MaxBytes+spec.MaxBytes/slackPart {
+			spec.MaxBytes > 0 && local+tiered > spec.MaxBytes+spec.MaxBytes/slackPart ||
+			p.Tier.Counted != p.Tier.Gone(p.Low) {
 			due = append(due, p.ID)
 		}
 	}
@@ -42,10 +43,11 @@ func (t *term) retain(ctx context.Context) error {
 
 // cut returns the change that deletes what is beyond the limits, or nil.
 func (t *term) cut(ctx context.Context, w *tier.Writer, p state.Partition) (c *state.TierChange, err error) {
-	old, spec, keep := p, &w.View.TopicByIncarnation(p.Incarnation).Spec, uint64(math.MaxUint64)
+	spec, keep := &w.View.TopicByIncarnation(p.Incarnation).Spec, uint64(math.MaxUint64)
 	c = tier.ChangeOf(&p)
+	oldLow := p.Low
 	if spec.MaxAge > 0 {
-		if p.Low, c.Tier.FirstMs, err = t.Log.TimeInTier(ctx, "", &p, w.View.ExpiryMs(w.NowMs, spec.MaxAge)); err != nil {
+		if p.Low, c.FirstMs, err = t.Log.TimeInTier(ctx, "", &p, w.View.ExpiryMs(w.NowMs, spec.MaxAge)); err != nil {
 			return nil, err
 		}
 	}
@@ -57,8 +59,12 @@ func (t *term) cut(ctx context.Context, w *tier.Writer, p state.Partition) (c *s
 		}
 		keep = spec.MaxBytes - min(local, counted, spec.MaxBytes)
 	}
-	if c.Low, c.Tier.Bytes, err = t.Log.Store.Keep(ctx, &p, keep); err != nil || c.Low == old.Low && c.Tier == *old.Tier {
+
+	c.Low, c.Bytes, err = t.Log.Store.Keep(ctx, &p, keep)
+	c.Counted = p.Tier.Gone(c.Low)
+	if err != nil || c.Low == oldLow && c.Counted == p.Tier.Counted && c.FirstMs == p.Tier.FirstMs {
 		return nil, err
 	}
+
 	return c, nil
 }

@@ -10,8 +10,10 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/cluster/internal/doubt"
 	"github.com/waxwing-mq/waxwing/internal/archive/bucket"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/state"
@@ -25,19 +27,32 @@ const (
 	sweepPoll  = time.Second
 	deleteEach = 256     // objects between two checks of the ownership
 	scrubBytes = 1 << 30 // about so much is read in each sweep, in objects that are chosen at random
+
+	adviseEveryMax = time.Minute
+	adviceMax      = 100 // lines in the status
 )
+
+// errOpenLoss has a sweep repeated, so that a new leader learns of the loss, too.
+var errOpenLoss = errors.New("a partition has an open loss")
 
 // sweepLoop claims the objects of ancestors as soon as there is a fence, and sweeps after each mark, until ctx ends.
 func (o *Offloader) sweepLoop(ctx context.Context) {
 	var offers []state.FenceOffer // of the last pass
-	var retryAt time.Time
+	var retryAt, adviseAt time.Time
 	succeeded, pause := false, sweepPoll
+
 	for began := range tick.Every(ctx, sweepPoll) {
 		view := o.View()
 		s, fences := view.Tiering(), view.Fencing()
 		idle, due := s.ID == "" || fences.ReplacedBy != "", s.LastMark().Index > s.Swept
-		if idle || !slices.EqualFunc(fences.Offers, offers, sameFence) {
+		newFence := !slices.EqualFunc(fences.Offers, offers, sameFence)
+		if idle || newFence {
 			offers, retryAt, succeeded, pause = fences.Offers, time.Time{}, false, sweepPoll
+		}
+
+		if newFence || !began.Before(adviseAt) {
+			o.advise(ctx)
+			adviseAt = began.Add(min(adviseEveryMax, o.markEvery()/4))
 		}
 		if idle {
 			o.report(ctx, sweeping, nil)
@@ -45,13 +60,21 @@ func (o *Offloader) sweepLoop(ctx context.Context) {
 		if idle || succeeded && !due || time.Now().Before(retryAt) {
 			continue
 		}
+
 		err := o.pass(ctx, due)
-		if o.report(ctx, sweeping, err); err == nil {
-			succeeded, pause = true, sweepPoll
+		succeeded = err == nil
+		if succeeded {
+			pause = sweepPoll
 		} else {
 			pause = min(max(2*pause, 4*time.Since(began)), o.markEvery()/8)
-			succeeded, retryAt = false, time.Now().Add(pause)
+			retryAt = time.Now().Add(pause)
 		}
+
+		// The status learns of these two elsewhere, and at once when they end.
+		if errors.Is(err, errOpenLoss) || errors.Is(err, doubt.ErrStopped) {
+			err = nil
+		}
+		o.report(ctx, sweeping, err)
 	}
 }
 
@@ -62,17 +85,18 @@ func (o *Offloader) pass(ctx context.Context, due bool) error {
 	own, err := o.ownership(ctx)
 	if unused && errors.Is(err, tier.ErrNoMarker) { // it is about to be written, or replaced
 		return nil
-	} else if err == nil {
-		o.mu.Lock()
-		o.advice = own.advice
-		o.mu.Unlock()
 	}
-	if due && len(own.claimed) > 0 {
-		// The claimed objects need their checks and locks even after an error. own says which may be deleted.
-		sweepErr := o.sweep(ctx, own)
-		err = cmp.Or(err, sweepErr)
+
+	if err == nil {
+		err = o.WriteLineage(ctx)
+	} else {
+		own = o.presumedOwnership()
 	}
-	return err
+	if !due {
+		return err
+	}
+
+	return cmp.Or(err, o.sweep(ctx, own, err))
 }
 
 func sameFence(a, b state.FenceOffer) bool { return a.Old == b.Old && a.New == b.New }
@@ -85,24 +109,90 @@ type sweep struct {
 	mark   *state.TierMark   // the newest one that no restore goes behind; nil = nothing is deleted
 	marked []state.Partition // at mark
 	chance float64           // that an object is read
+
+	abandoned map[state.TierObject]bool // objects of a copy of this cluster that is gone for long enough
+	metLoss   atomic.Bool
+	metDoubt  atomic.Bool
 }
 
 // sweep checks that the objects of all readable records are there, extends their locks, and deletes the others once no
-// restore needs them.
-func (o *Offloader) sweep(ctx context.Context, own ownership) (err error) {
+// restore needs them. With a reason in stopped it deletes nothing, and does not count as done.
+func (o *Offloader) sweep(ctx context.Context, own ownership, stopped error) (err error) {
 	s := &sweep{Offloader: o, view: o.View(), own: own}
 	bytes, _ := s.view.TierBytes()
 	s.chance = scrubBytes * float64(o.markEvery()) / float64(markEveryMax) / float64(bytes)
 	done := &state.MarkTiers{ID: s.view.Tiering().ID, Swept: s.view.Tiering().LastMark().Index}
-	if done.Forget, err = s.findMark(ctx); err != nil {
-		return err
+
+	// Whatever keeps the sweep from deleting, it still checks and locks.
+	if stopped == nil {
+		stopped = s.inspect(ctx)
 	}
+	if stopped == nil {
+		done.Forget, stopped = s.findMark(ctx)
+	}
+
 	var listErr error
 	err = each(ctx, o.Uploads, s.listing(ctx, &listErr), func(l listed) error { return s.partition(ctx, l) })
-	if err = cmp.Or(listErr, err); err == nil {
-		_, err = o.propose(ctx, state.Encode(done))
+	if err = cmp.Or(listErr, err, stopped); err != nil {
+		return err
 	}
+	if s.metLoss.Load() {
+		return errOpenLoss
+	}
+
+	if s.metDoubt.Load() {
+		return doubt.ErrStopped
+	}
+
+	_, err = o.propose(ctx, state.Encode(done))
 	return err
+}
+
+// inspect tells the guard of all objects under this cluster's ID that its history does not explain. It returns nil if
+// the sweep may delete.
+func (s *sweep) inspect(ctx context.Context) error {
+	if err := s.InspectArchive(ctx); err != nil {
+		return err
+	}
+
+	s.abandoned = map[state.TierObject]bool{}
+	for stored, err := range s.Log.Store.Bucket.List(ctx, tier.Prefix(s.view.ClusterID()), "") {
+		if err != nil {
+			return err
+		}
+
+		_, object, ok := tier.ParseName(stored.Name)
+		if ok && s.explains(object) {
+			continue
+		}
+
+		if err := s.Guard.Suspect(ctx, stored); err != nil {
+			return err
+		}
+		if ok && s.Guard.IsAbandoned(stored) {
+			s.abandoned[object] = true
+		}
+	}
+
+	return s.Guard.MaySweep(ctx)
+}
+
+// explains reports whether this cluster has written an object that lies under its ID.
+func (s *sweep) explains(o state.TierObject) bool {
+	view := s.View() // Offloads go on during the sweep.
+	return o.At <= view.Applied() && view.Writers().Explains(o.Writer, o.At)
+}
+
+// isTooNew reports whether an object must stay, even if neither the mark nor the state leads to it.
+func (s *sweep) isTooNew(o state.TierObject) bool {
+	switch {
+	case o.Cluster != s.view.ClusterID():
+		return false
+	case s.explains(o):
+		return o.At >= s.mark.Index
+	}
+
+	return !s.abandoned[o]
 }
 
 // findMark reads the newest mark that is older than Keep and than every base, and returns it with all before it. The
@@ -135,16 +225,6 @@ type listed struct {
 	sizes map[state.TierObject]int64
 }
 
-// clusters returns this cluster and its ancestors.
-func (s *sweep) clusters() []string {
-	list := []string{s.view.ClusterID()}
-	for _, a := range s.view.Ancestors() {
-		list = append(list, a.Cluster)
-	}
-	slices.Sort(list)
-	return slices.Compact(list)
-}
-
 // listing yields each partition that has a tier or an object, by ID. It ends early after it has set *failed.
 func (s *sweep) listing(ctx context.Context, failed *error) iter.Seq[listed] {
 	return func(yield func(listed) bool) {
@@ -155,7 +235,7 @@ func (s *sweep) listing(ctx context.Context, failed *error) iter.Seq[listed] {
 			}
 		}
 		var folders []*folder
-		for _, cluster := range s.clusters() {
+		for _, cluster := range s.line() {
 			next, stop := iter.Pull2(s.Log.Store.Bucket.List(ctx, tier.Prefix(cluster), ""))
 			defer stop()
 			folders = append(folders, &folder{next: next})
@@ -209,26 +289,29 @@ func (f *folder) advance() error {
 	}
 }
 
-// partition sweeps the objects of one partition. If a list cannot be read or an object is missing, it deletes nothing.
+// partition sweeps the objects of one partition. While that has an open loss, it deletes nothing.
 func (s *sweep) partition(ctx context.Context, l listed) error {
-	needed := map[state.TierObject]int64{}
+	needed := map[state.TierObject]bool{}
 	if l.id == 0 {
 		for _, m := range s.view.Tiering().Marks {
-			needed[m.Part.TierObject] = 0
+			needed[m.Part.TierObject] = true
 		}
 	}
 	if p, _ := s.view.Partition(l.id); p.Tier != nil {
-		if err := s.check(ctx, &p, l, needed); err != nil {
+		hasLoss, err := s.check(ctx, &p, l, needed)
+		if err != nil {
 			return fmt.Errorf("topic %s, partition %d: %w", p.Topic, p.Index, err)
+		}
+		if hasLoss {
+			s.metLoss.Store(true)
+			return nil
 		}
 	}
 	if s.mark == nil {
 		return nil
 	}
 	maps.DeleteFunc(l.sizes, func(o state.TierObject, _ int64) bool {
-		_, isNeeded := needed[o]
-		isNew := o.Cluster == s.view.ClusterID() && o.At >= s.mark.Index
-		return isNeeded || isNew || !slices.Contains(s.own.clusters, o.Cluster)
+		return needed[o] || s.isTooNew(o) || !slices.Contains(s.own.clusters, o.Cluster)
 	})
 	i, wasTiered := slices.BinarySearchFunc(s.marked, l.id, func(p state.Partition, id topic.PartitionID) int {
 		return cmp.Compare(p.ID, id)
@@ -239,7 +322,7 @@ func (s *sweep) partition(ctx context.Context, l listed) error {
 		} else if err != nil {
 			return err
 		}
-		maps.DeleteFunc(l.sizes, func(o state.TierObject, _ int64) bool { return needed[o] > 0 })
+		maps.DeleteFunc(l.sizes, func(o state.TierObject, _ int64) bool { return needed[o] })
 	}
 	for some := range slices.Chunk(slices.Collect(maps.Keys(l.sizes)), deleteEach) {
 		if err := s.delete(ctx, l.id, some); err != nil {
@@ -251,50 +334,45 @@ func (s *sweep) partition(ctx context.Context, l listed) error {
 
 // check finds the objects that a partition needs. It compares them with the listing, extends their locks, and reads a
 // few of them.
-func (s *sweep) check(ctx context.Context, p *state.Partition, l listed, needed map[state.TierObject]int64) error {
-	store, clusters := s.Log.Store, s.clusters()
-	failed := store.Objects(ctx, p, needed)
-	var names []string
-	for o, size := range needed {
-		if l.sizes[o] < size && slices.Contains(clusters, o.Cluster) {
-			failed = fmt.Errorf("%w: %s is missing or too short; put it back, or purge its records", storage.ErrCorrupt,
-				tier.Name(p.ID, o))
-		} else if slices.Contains(s.own.claimed, o.Cluster) {
+func (s *sweep) check(ctx context.Context, p *state.Partition, l listed,
+	needed map[state.TierObject]bool) (hasLoss bool, _ error) {
+	task := s.Log.Scheduler().Task(nil)
+	hasLoss, err := s.Log.Losses.Check(ctx, p, tier.CheckOptions{Sizes: l.sizes, Listed: s.line(), Needed: needed,
+		Reads: s.sample, Done: func(state.OffsetRange, uint64, bool) { task.Yield() }})
+
+	locker, ok := s.Log.Store.Bucket.(bucket.Locker)
+	if !ok {
+		return hasLoss, err
+	}
+
+	// A missing object may hide others, whose locks must not run out while it is away.
+	all := hasLoss || err != nil
+	names := []string{tier.MarkerName(s.view.Tiering().ID)}
+	for o := range l.sizes {
+		if (all || needed[o]) && slices.Contains(s.own.claimed, o.Cluster) {
 			names = append(names, tier.Name(p.ID, o))
 		}
 	}
-	if locker, ok := store.Bucket.(bucket.Locker); ok {
-		names = append(names, tier.MarkerName(s.view.Tiering().ID))
 
-		// One missing object must not let the locks of the others run out.
-		lockErr := locker.ExtendLocks(ctx, names, 2*markEveryMax)
-		failed = cmp.Or(failed, lockErr)
-	}
-	if failed != nil {
-		return failed
-	}
-	return s.scrub(ctx, p)
+	return hasLoss, cmp.Or(err, locker.ExtendLocks(ctx, names, 2*markEveryMax))
 }
 
-// scrub reads a few objects of a partition, and those that were damaged the last time.
-func (s *sweep) scrub(ctx context.Context, p *state.Partition) error {
-	noted, _ := s.damaged.Load(p.ID)
-	before, _ := noted.([]tier.Damage)
-	task := s.Log.Scheduler().Task(nil)
-	damage, err := s.Log.Store.Sample(ctx, p, func(object string) bool {
-		return rand.Float64() < s.chance ||
-			slices.ContainsFunc(before, func(d tier.Damage) bool { return d.Object == object })
-	}, func(uint64) { task.Yield() })
-	if len(damage) > 0 {
-		s.damaged.Store(p.ID, damage)
-	} else if err == nil {
-		s.damaged.Delete(p.ID)
+// sample is the tier.CheckOptions.Reads that selects whole objects at random.
+func (s *sweep) sample(object state.OffsetRange) state.OffsetRange {
+	if rand.Float64() < s.chance {
+		return object
 	}
-	return err
+
+	return state.OffsetRange{}
 }
 
 // delete deletes objects, if the cluster still owns them. Locked ones wait for a later sweep.
 func (s *sweep) delete(ctx context.Context, id topic.PartitionID, objects []state.TierObject) error {
+	if s.Guard.Problem() != nil { // The guard goes on looking during a long sweep.
+		s.metDoubt.Store(true)
+		return nil // The other partitions still need their checks and locks.
+	}
+
 	own, err := s.ownership(ctx)
 	for i := 0; i < len(objects) && err == nil; i++ {
 		if !slices.Contains(own.clusters, objects[i].Cluster) {

@@ -49,6 +49,9 @@ made. Nothing is deleted without --prune.`,
 				if err == nil {
 					err = p.checkRights(ctx, dryRun)
 				}
+				if err == nil {
+					err = p.checkWithBroker(ctx)
+				}
 				if err != nil {
 					return err
 				}

@@ -2,6 +2,7 @@ package apply
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/setting"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -24,7 +26,8 @@ type change struct {
 	Details []string `json:"details,omitempty"`
 	Done    bool     `json:"done"`
 
-	deadLetter string // the topic to which the caller must be allowed to publish
+	deadLetter string                      // the topic to which the caller must be allowed to publish
+	check      func(context.Context) error // asks the broker whether do would fail; may be nil
 	do         func(context.Context) error
 	group      client.GroupInfo // as do has left it, if the change is one of a group
 }
@@ -35,13 +38,21 @@ func (c *change) String() string { return strings.TrimSpace(c.Action + " " + c.K
 type plan struct {
 	*manifest
 	c       *client.Client
+	me      string // the caller's identity
 	have    *resources
 	changes []*change
+
+	newTopics, newPartitions uint32 // of the changes so far
 }
 
 // newPlan compares. prune is the pattern of the names that may be deleted; "" = none.
 func newPlan(ctx context.Context, c *client.Client, m *manifest, prune string) (p *plan, err error) {
-	p = &plan{manifest: m, c: c}
+	me, err := c.WhoAmI(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	p = &plan{manifest: m, c: c, me: me.Principal}
 	if err := p.comparePolicy(ctx); err != nil {
 		return nil, err
 	}
@@ -70,10 +81,10 @@ func (p *plan) comparePolicy(ctx context.Context) error {
 	}
 	now, err := p.c.Policy().Get(ctx)
 	if lines := policycmd.DiffLines(now.Document, string(p.document)); err == nil && len(lines) > 0 {
+		next := client.PolicyChange{Document: p.document, Expect: now.Version}
 		p.changes = append(p.changes, &change{Action: "alter", Kind: "policy", Details: lines,
-			do: func(ctx context.Context) error {
-				return errorOf(p.c.Policy().Apply(ctx, client.PolicyChange{Document: p.document, Expect: now.Version}))
-			}})
+			check: func(ctx context.Context) error { return p.c.Policy().Check(ctx, next) },
+			do:    func(ctx context.Context) error { return errorOf(p.c.Policy().Apply(ctx, next)) }})
 	}
 	return err
 }
@@ -96,7 +107,17 @@ func (p *plan) compareTopic(name string, want *declared[client.TopicSpec]) {
 	} else if err := setting.CheckPartitions(topic.Name(name), old.Partitions, &want.spec); err != nil && exists {
 		p.problem(want.at, "%v", err)
 	} else if len(d.names) > 0 {
+		check := client.TopicCheck{Name: name, Spec: d.spec, Reset: d.names, EarlierTopics: p.newTopics,
+			EarlierPartitions: p.newPartitions}
+		if !exists {
+			p.newTopics++
+		}
+		if !exists || old.CreatedBy == p.me {
+			p.newPartitions += max(want.spec.Partitions, 1) - old.Partitions
+		}
+
 		p.changes = append(p.changes, &change{Action: d.action, Kind: "topic", Name: name, Details: d.lines,
+			check: func(ctx context.Context) error { return p.c.Topics().Check(ctx, check) },
 			do: func(ctx context.Context) error {
 				if exists {
 					return errorOf(p.c.Topics().Alter(ctx, name, d.spec, d.names...))
@@ -125,6 +146,9 @@ func (p *plan) compareGroup(name string, want *declared[client.GroupSpec]) {
 		}
 	}
 	c := &change{Action: d.action, Kind: "group", Name: name, Details: d.lines}
+	if len(want.spec.Filters) > 0 {
+		c.check = func(ctx context.Context) error { return p.checkQueues(ctx, name, &old.GroupSpec, &want.spec) }
+	}
 	c.do = func(ctx context.Context) (err error) {
 		if exists {
 			c.group, err = p.c.Groups().Alter(ctx, name, d.spec, d.names...)
@@ -235,13 +259,13 @@ func (p *plan) prune(pattern string) {
 // checkRights reports the rights that the caller lacks, under the policy of the files if they have one. A dry run only
 // needs to see what the files declare: a list omits everything else, and it would count as missing.
 func (p *plan) checkRights(ctx context.Context, dryRun bool) error {
-	me, err := p.c.WhoAmI(ctx)
+	var err error
 	allowed := func(verb policy.Verb, resource string) bool {
 		if err != nil {
 			return true
 		}
 		if p.policy != nil {
-			d, _ := p.policy.For(me.Principal).Explain(verb, resource) // the names were checked
+			d, _ := p.policy.For(p.me).Explain(verb, resource) // the names were checked
 			return d.Allow
 		}
 		var d client.Decision
@@ -250,7 +274,7 @@ func (p *plan) checkRights(ctx context.Context, dryRun bool) error {
 	}
 	need := func(c *change, resource string, verbs ...policy.Verb) {
 		if !slices.ContainsFunc(verbs, func(v policy.Verb) bool { return allowed(v, resource) }) {
-			p.problem(cli.Origin{}, "%v: %s needs the right %q on %s", c, me.Principal, verbs[0], resource)
+			p.problem(cli.Origin{}, "%v: %s needs the right %q on %s", c, p.me, verbs[0], resource)
 		}
 	}
 	for _, c := range p.changes {
@@ -271,4 +295,34 @@ func (p *plan) checkRights(ctx context.Context, dryRun bool) error {
 		return err
 	}
 	return failure(cli.ExitDenied, p.problems)
+}
+
+// checkWithBroker returns the first refusal that depends on the cluster: on its settings, version, limits or records.
+func (p *plan) checkWithBroker(ctx context.Context) error {
+	for _, c := range p.changes {
+		if c.check == nil {
+			continue
+		}
+
+		err := c.check(ctx)
+		if isUnsupported(err) && !p.brokerChecks(ctx) {
+			return nil
+		}
+		if err != nil {
+			return fmt.Errorf("nothing was changed: %w", err)
+		}
+	}
+
+	return nil
+}
+
+// brokerChecks tells a broker of 0.1.0, which knows no checks, from one that refuses a setting as unsupported.
+func (p *plan) brokerChecks(ctx context.Context) bool {
+	err := p.c.Topics().Check(ctx, client.TopicCheck{}) // Without a name, it is invalid.
+	return !isUnsupported(err)
+}
+
+func isUnsupported(err error) bool {
+	rejected, ok := errors.AsType[*client.RejectedError](err)
+	return ok && rejected.Code == protocol.CodeUnsupported
 }

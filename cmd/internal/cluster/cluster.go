@@ -81,8 +81,12 @@ func tierLines(s *protocol.TierSummary) []string {
 	for _, problem := range s.Errors {
 		lines = append(lines, "tier: it fails on "+cli.Printable(problem))
 	}
-	if s.Advice != "" {
-		lines = append(lines, "tier: "+cli.Printable(s.Advice))
+	for _, l := range s.Losses {
+		lines = append(lines, cli.Printable(fmt.Sprintf("tier: cannot be read: %s --partition %d --offsets %d-%d (%s %s)",
+			l.Topic, l.Partition, l.First, l.Last, l.Object, l.Problem)))
+	}
+	for _, advice := range s.Advice {
+		lines = append(lines, "tier: "+cli.Printable(advice))
 	}
 	return lines
 }

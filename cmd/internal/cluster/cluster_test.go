@@ -37,7 +37,7 @@ func TestTierLines(t *testing.T) {
 		"":   "1 B on the disk of n1\ntier: it fails on node n3: no marker",
 	} {
 		info := &client.ClusterInfo{Leader: leader, Members: []protocol.MemberInfo{{ID: "n0", Error: "no answer"}}}
-		for i, s := range []protocol.TierStatus{{}, {BacklogBytes: 7, Advice: "not swept"}, {Error: "no marker"}} {
+		for i, s := range []protocol.TierStatus{{}, {BacklogBytes: 7, Advice: []string{"not swept"}}, {Error: "no marker"}} {
 			s.Bytes, s.LocalBytes = 9, uint64(i+1)
 			info.Members = append(info.Members,
 				protocol.MemberInfo{ID: fmt.Sprint("n", i+1), NodeFigures: protocol.NodeFigures{Tier: &s}})

@@ -11,6 +11,7 @@ import (
 
 func newClusterFence(a *cli.App) *cobra.Command {
 	var gone bool
+	var old string
 	c := &cobra.Command{
 		Use:   "fence",
 		Short: "After a failover or a restore, keep the old cluster from taking writes",
@@ -31,7 +32,12 @@ deletes none, even if the statement never reaches it.`,
 				request, cancel := a.SlowRequest(ctx)
 				defer cancel()
 
-				old, err := c.Cluster().Fence(request)
+				var err error
+				if old == "" {
+					old, err = c.Cluster().Fence(request)
+				} else {
+					err = c.Cluster().FenceAncestor(request, old)
+				}
 				if err == nil && gone {
 					err = c.Cluster().FenceGone(request, old)
 				}
@@ -46,6 +52,7 @@ deletes none, even if the statement never reaches it.`,
 		},
 	}
 	c.Flags().BoolVar(&gone, "gone", false, "the old cluster is destroyed: do not warn that it has not confirmed")
+	c.Flags().StringVar(&old, "old", "", "`ID` of an earlier cluster, after several restores without a fence")
 	return c
 }
 
@@ -88,6 +95,7 @@ func warnOfFences(a *cli.App, info *client.ClusterInfo) {
 		a.Infof("this cluster is fenced, and takes no writes: cluster %s replaces it", info.ReplacedBy)
 	}
 	for _, old := range info.Unfenced {
-		a.Infof("cluster %s has not confirmed its fence; if it is destroyed, run: waxwing cluster fence --gone", old)
+		a.Infof("cluster %s has not confirmed its fence; if it is destroyed, run: waxwing cluster fence --gone --old %[1]s",
+			old)
 	}
 }

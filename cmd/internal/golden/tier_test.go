@@ -3,6 +3,7 @@ package golden
 import (
 	"os"
 	"path/filepath"
+	"reflect"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -22,7 +23,7 @@ import (
 
 const (
 	tieredTopic = "tiered"
-	tierObjects = 260 // with records: more than a head lists without a page
+	tierObjects = 8 // with records
 )
 
 var (
@@ -71,7 +72,10 @@ func writeTier(t *testing.T, to string) {
 		must(g.c.Publish(ctx, tieredTopic, client.Record{Body: smallBody(i)[80:]}))
 		g.await("an offload", func() bool { p := g.tieredPartition(); return p.Local() == p.Next })
 	}
-	g.await("the sweep of former heads", func() bool { return objects(tier.Prefix(old)+"*") < tierObjects+10 })
+	g.await("the end of earlier marks", func() bool {
+		tiering := g.Replica.View().Tiering()
+		return tiering.Marks[0].Index >= tiering.Changed
+	})
 	check(g.Replica.Rotate(ctx)) // for a checkpoint with the tier
 
 	r := archive.Reader{Bucket: bucketIn(dir), Keys: archive.Keys{archiveKey()}, Trust: trust(t)}
@@ -98,12 +102,17 @@ func checkTier(t *testing.T, file string) {
 	g := startTiered(t, dir, filepath.Join(dir, "data"))
 	tiering, p := g.Replica.View().Tiering(), g.tieredPartition()
 	marked, err := g.Replica.Records().Store.ReadMark(t.Context(), &tiering.Marks[0])
-	if err != nil || len(marked) != 1 || p.Local() != tierObjects || *marked[0].Tier != *p.Tier {
+	if err != nil || len(marked) != 1 || p.Local() != tierObjects || !reflect.DeepEqual(marked[0].Tier, p.Tier) {
 		t.Errorf("the mark has %+v, the state %+v: %v", marked, p, err)
 	}
-	if p.Tier.Head.Size > 10*tierObjects {
-		t.Errorf("the head has %d bytes, so the set has no page; raise tierObjects", p.Tier.Head.Size)
+
+	// With fewer links in the state, those in the bucket are needed.
+	p.Tier = p.Tier.Thinned(tierObjects / 2)
+	found := map[state.TierObject]bool{}
+	if err := g.Replica.Records().Store.Objects(t.Context(), &p, found); err != nil || len(found) != tierObjects {
+		t.Errorf("the links lead to %d objects: %v", len(found), err)
 	}
+
 	if spec := must(g.c.Topics().Get(t.Context(), tieredTopic)).TopicSpec; spec != tieredSpec {
 		t.Errorf("the settings are %+v", spec)
 	}

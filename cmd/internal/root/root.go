@@ -89,6 +89,7 @@ Exit codes:
 		ui.NewCommand(a), about.NewWhoAmICommand(a), cli.NewContextCommand(a))
 	add("admin", topic.NewCommand(a), group.NewCommand(a), group.NewDeadCommand(a), pubsub.NewScheduleCommand(a),
 		policy.NewCommand(a), cert.NewRevokeCommand(a), storage.NewSnapshotCommand(a), storage.NewArchiveCommand(a),
+		storage.NewTierCommand(a),
 		cluster.NewClientsCommand(a))
 	add("admin", apply.NewCommand(a), apply.NewExportCommand(a), top.NewCommand(a), topic.NewTransactionCommand(a))
 	add("node", dev.NewDemoCommand(a), dev.NewCommand(a), serve.NewCommand(a), config.NewCommand(a),

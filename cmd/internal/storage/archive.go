@@ -25,7 +25,7 @@ import (
 // NewArchiveCommand returns waxwing archive.
 func NewArchiveCommand(a *cli.App) *cobra.Command {
 	return cli.CommandGroup("archive", "Restore a cluster from its archive, as it was at any entry",
-		newArchiveKeygen(a), newArchiveList(a), newArchiveVerify(a), newArchiveRestore(a))
+		newArchiveKeygen(a), newArchiveList(a), newArchiveVerify(a), newArchiveRestore(a), newArchiveResume(a))
 }
 
 // archiveFlags select an archive, and an entry in it.
@@ -44,7 +44,8 @@ func (f *archiveFlags) add(c *cobra.Command) {
 	f.keyFlags.add(c)
 	c.Flags().StringVar(&f.cluster, "cluster", "", "`ID` of the cluster, if the bucket has the archives of several")
 	c.Flags().StringVar(&f.history, "history", "", "`ID` of a history, if a copy of a data folder has written another")
-	c.Flags().StringArrayVar(&f.ignore, "ignore", nil, "do without the object with this `name`; repeatable")
+	c.Flags().StringArrayVar(&f.ignore, "ignore", nil,
+		"do without the object with this `name`, or all with an ending such as .w1a2b3c4d; repeatable")
 }
 
 func (f *archiveFlags) addEntry(c *cobra.Command) {

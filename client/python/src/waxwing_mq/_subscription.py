@@ -101,7 +101,7 @@ class Feed(Stream):
         known = self._positions.get((topic, partition))
         if known and known.offset < offset:
             self._positions[topic, partition] = known._replace(offset=offset)
-            text = f"retention has removed the offsets {known.offset} to {offset - 1} of partition {partition}"
+            text = f"the offsets {known.offset} to {offset - 1} of partition {partition} were deleted or lost"
             self._queue.append(Notice("gap", topic, text))
 
     def _leave(self, topic: str, notice: Notice, incarnation: int = 0) -> None:

@@ -1,0 +1,112 @@
+package manage
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// GiveUpRecords declares tiered records lost, if this node confirms that the bucket has none of them.
+func GiveUpRecords(c *session.Caller, j cluster.AuthVersion, m *protocol.TierGiveUp) (protocol.Message,
+	*request.Error) {
+	if fail := c.After(protocol.AfterLinearizable); fail != nil {
+		return nil, fail.WithOutcome(protocol.OutcomeRejected)
+	}
+
+	p, fail := tieredPartition(c, m)
+	if fail != nil {
+		return nil, fail
+	}
+
+	lost := state.OffsetRange{From: topic.Offset(m.First), End: topic.Offset(m.Last) + 1}
+	if err := c.Node.Replica.ConfirmLoss(c.Context(), &p, lost); err != nil {
+		return nil, bucketRefusal("nothing is given up", err)
+	}
+
+	return doAndConfirm(c, j, state.Encode(
+		&state.GiveUpRecords{Name: p.Topic, Partition: p.ID, Range: lost, By: string(c.Peer.Principal)}))
+}
+
+// tieredPartition returns the partition of a request, if its tier has the offsets. Retention may have deleted the first
+// of them since the administrator has looked.
+func tieredPartition(c *session.Caller, m *protocol.TierGiveUp) (p state.Partition, _ *request.Error) {
+	name, err := topic.ParseName(m.Topic)
+	if err != nil {
+		return p, request.From(c.Node.Logger, err)
+	}
+
+	view := c.Node.Replica.View()
+	t, ok := view.Topic(name)
+	if !ok {
+		return p, topicNotFound(name)
+	}
+	if m.Partition >= t.Spec.Partitions {
+		return p, request.New(protocol.CodeNotFound, fmt.Sprintf("topic %s has no partition %d", name, m.Partition))
+	}
+
+	p, _ = view.Partition(t.Partitions[m.Partition])
+	switch {
+	case m.First < 0 || m.Last < m.First:
+		return p, request.Invalid("%d-%d is no range of offsets", m.First, m.Last)
+	case p.Tier == nil:
+		return p, request.Rejected(protocol.CodeOutOfRange, "this partition has no records in the bucket")
+	case m.Last < int64(p.Low) || m.Last >= int64(p.Tier.End):
+		return p, request.Rejected(protocol.CodeOutOfRange,
+			fmt.Sprintf("only the offsets %d-%d of this partition are in the bucket", p.Low, p.Tier.End-1))
+	}
+
+	return p, nil
+}
+
+// RemoveClusterObjects deletes objects that another cluster has left in the bucket.
+func RemoveClusterObjects(c *session.Caller, j cluster.AuthVersion, m *protocol.TierRemove) (protocol.Message,
+	*request.Error) {
+	if fail := c.After(protocol.AfterLinearizable); fail != nil {
+		return nil, fail.WithOutcome(protocol.OutcomeRejected)
+	}
+
+	deleted, more, err := c.Node.Replica.RemoveClusterObjects(c.Context(), j, m.Cluster, m.WithArchive)
+	if deleted > 0 {
+		// The audit log must show these deletions as done. The next request meets the error again.
+		return &protocol.TierRemoved{Objects: deleted, More: more || err != nil}, nil
+	}
+	if _, fromLeader := errors.AsType[*cluster.OutcomeError](err); fromLeader {
+		return nil, request.From(c.Node.Logger, err)
+	}
+	if err != nil {
+		return nil, bucketRefusal("its objects stay", err)
+	}
+
+	return &protocol.TierRemoved{}, nil
+}
+
+// ResumeDeletions lets the cluster delete in its bucket again, after it has met objects of another one with its ID.
+func ResumeDeletions(c *session.Caller, j cluster.AuthVersion, _ *protocol.ArchiveResume) (protocol.Message,
+	*request.Error) {
+	if fail := c.After(protocol.AfterLinearizable); fail != nil {
+		return nil, fail.WithOutcome(protocol.OutcomeRejected)
+	}
+
+	cmd, err := c.Node.Replica.Resumption(c.Context(), string(c.Peer.Principal))
+	if err != nil {
+		return nil, bucketRefusal("nothing has changed", err)
+	}
+
+	return doAndConfirm(c, j, state.Encode(cmd))
+}
+
+// bucketRefusal passes the reason on. The caller is an administrator, who may know about the bucket.
+func bucketRefusal(outcome string, reason error) *request.Error {
+	code := protocol.CodeConflict
+	if errors.Is(reason, cluster.ErrUnknownCluster) {
+		code = protocol.CodeNotFound
+	}
+
+	return request.Rejected(code, outcome+": "+reason.Error())
+}

@@ -1,0 +1,48 @@
+package client
+
+import (
+	"context"
+
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// TierLoss is a range of tiered records that cannot be read. Cluster.Status lists those that each node knows of.
+type TierLoss = protocol.TierLoss
+
+// GiveUpRecords declares the tiered records from the offset first to last lost for good. Subscriptions then get a
+// GapEvent there, and groups count the records as lost. It fails with ErrConflict if one of the records can be read, or
+// if the range has only a part of a lost object or block. Repeating it is harmless. It needs the right "admin".
+func (m *Cluster) GiveUpRecords(ctx context.Context, topic string, partition uint32, first, last int64) error {
+	return m.change(ctx, "tier give-up", topic, again,
+		&protocol.TierGiveUp{Topic: topic, Partition: partition, First: first, Last: last})
+}
+
+// RemoveObjectsOf deletes what another cluster has left in the bucket, and returns the number of objects, also with an
+// error. That cluster must have been restored from this one, or from one that this one has fenced.
+//
+// It fails with ErrConflict if that cluster has written recently, if another one may need its objects, or if it has an
+// archive and withArchive is false. Repeating it goes on where it has stopped. It needs the right "admin".
+func (m *Cluster) RemoveObjectsOf(ctx context.Context, cluster string, withArchive bool) (deleted uint64, _ error) {
+	request := &protocol.TierRemove{Cluster: cluster, WithArchive: withArchive}
+
+	for {
+		limited, cancel := withDefaultTimeout(ctx, changeTimeout)
+		answer, err := call[*protocol.TierRemoved](limited, m.c, "tier rm", cluster, once, request)
+		cancel()
+		if err != nil {
+			return deleted, err
+		}
+
+		deleted += answer.Objects
+		if !answer.More {
+			return deleted, nil
+		}
+	}
+}
+
+// ResumeDeletions declares that no other cluster with this one's ID needs the bucket any more. The cluster then deletes
+// what it does not need, including the objects of that one. It fails with ErrConflict if deletions are not stopped. It
+// needs the right "admin", and cluster version 2.
+func (m *Cluster) ResumeDeletions(ctx context.Context) error {
+	return m.change(ctx, "archive resume", "", once, &protocol.ArchiveResume{})
+}

@@ -1,0 +1,176 @@
+package offloader
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/waxwing-mq/waxwing/internal/archive/bucket"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/internal/tier"
+)
+
+// A cluster knows its ancestors, but not who was restored from it. So each restored cluster names its ancestors in the
+// bucket, one on each line, before it writes anything else.
+
+const lineageBytesMax = 8 << 10
+
+// lineage is what a restored cluster says about itself.
+type lineage struct {
+	ancestors []string      // the oldest first
+	markEvery time.Duration // the longest time for which it may write nothing while it runs
+}
+
+func lineagePrefix(cluster string) string { return tier.LineagePrefix + cluster + "/" }
+
+// ancestors returns the IDs of the clusters that this one comes from, the oldest first.
+func (o *Offloader) ancestors() (ids []string) {
+	view := o.View()
+	for _, a := range view.Ancestors() {
+		if a.Cluster != view.ClusterID() && !slices.Contains(ids, a.Cluster) { // Undoing a fence repeats an ID.
+			ids = append(ids, a.Cluster)
+		}
+	}
+
+	return ids
+}
+
+// WriteLineage names this cluster's ancestors in the bucket, if it has any, unless its tier is in another bucket.
+func (o *Offloader) WriteLineage(ctx context.Context) error {
+	view, ancestors := o.View(), o.ancestors()
+	if len(ancestors) == 0 || view.NeedsUpgrade(state.Encode(&state.BeginTiering{})) {
+		return nil
+	}
+
+	err := o.checkMarker(ctx)
+	if errors.Is(err, tier.ErrNoMarker) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+
+	name := lineagePrefix(view.ClusterID()) + strconv.FormatInt(o.markEvery().Milliseconds(), 10)
+	if _, err := bucket.Stat(ctx, o.Log.Store.Bucket, name); !errors.Is(err, bucket.ErrNotFound) {
+		return err
+	}
+
+	return o.putClaim(ctx, name, strings.Join(ancestors, "\n")+"\n")
+}
+
+// heartbeatLoop shows, until ctx ends, that a restored cluster runs even if it writes no marks. An empty command
+// becomes an object of the archive.
+func (o *Offloader) heartbeatLoop(ctx context.Context) {
+	for range tick.Every(ctx, o.markEvery()) {
+		view := o.View()
+		writesMarks := view.Tiering().ID != "" && view.Fencing().ReplacedBy == ""
+		if !writesMarks && len(o.ancestors()) > 0 {
+			_, _, _ = o.Propose(ctx, state.Encode(&state.Trim{})) // If it fails, the next leader uploads something.
+		}
+	}
+}
+
+// lineages returns the restored clusters of the bucket, by ID.
+func (o *Offloader) lineages(ctx context.Context) (map[string]lineage, error) {
+	all := map[string]lineage{}
+
+	for object, err := range o.Log.Store.Bucket.List(ctx, tier.LineagePrefix, "") {
+		if err != nil {
+			return nil, err
+		}
+
+		cluster, interval, _ := strings.Cut(strings.TrimPrefix(object.Name, tier.LineagePrefix), "/")
+		ms, err := strconv.ParseUint(interval, 10, 32)
+		if err != nil || !isClusterID(cluster) {
+			continue
+		}
+
+		text, err := o.readText(ctx, object.Name, lineageBytesMax)
+		if err != nil {
+			return nil, err
+		}
+
+		all[cluster] = lineage{ancestors: strings.Fields(text),
+			markEvery: max(all[cluster].markEvery, time.Duration(ms)*time.Millisecond)}
+	}
+
+	return all, nil
+}
+
+// isClusterID keeps a forged lineage from naming a folder such as tier/ or tier/marker/.
+func isClusterID(id string) bool {
+	const shortest = 16
+	return len(id) >= shortest && !strings.ContainsFunc(id, func(r rune) bool {
+		return !unicode.IsLetter(r) && !unicode.IsDigit(r)
+	})
+}
+
+// readText returns the beginning of an object.
+func (o *Offloader) readText(ctx context.Context, name string, most int64) (string, error) {
+	body, err := o.Log.Store.Bucket.Get(ctx, name, 0, most)
+	if err != nil {
+		return "", err
+	}
+	defer body.Close()
+
+	text, err := io.ReadAll(body)
+	return string(text), err
+}
+
+// branchPoint returns the last ancestor of another cluster that is this cluster or one of its ancestors, or "".
+func (o *Offloader) branchPoint(other lineage) string {
+	line := o.line()
+	for _, id := range slices.Backward(other.ancestors) {
+		if slices.Contains(line, id) {
+			return id
+		}
+	}
+
+	return ""
+}
+
+// line returns this cluster's ancestors, and then the cluster itself.
+func (o *Offloader) line() []string { return append(o.ancestors(), o.View().ClusterID()) }
+
+// advise finds the clusters whose objects nothing sweeps. It leaves errors to the archiver and the next sweep.
+func (o *Offloader) advise(ctx context.Context) {
+	restored, err := o.lineages(ctx)
+	if err != nil {
+		return
+	}
+
+	var own ownership
+	if len(restored) > 0 {
+		own, err = o.ownership(ctx)
+	}
+	if err != nil || ctx.Err() != nil {
+		return
+	}
+
+	advice := slices.Compact(append(own.advice, o.adviseOnBranches(restored, own)...))
+
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.advice = advice[:min(len(advice), adviceMax)]
+}
+
+// adviseOnBranches names the clusters that were restored from one that this cluster owns. Nothing sweeps their objects
+// once they have stopped.
+func (o *Offloader) adviseOnBranches(all map[string]lineage, own ownership) (advice []string) {
+	for _, id := range slices.Sorted(maps.Keys(all)) {
+		from := o.branchPoint(all[id])
+		if slices.Contains(own.claimed, from) && !slices.Contains(o.line(), id) {
+			advice = append(advice, fmt.Sprintf("the objects of cluster %s, in tier/%[1]s/ and %[1]s/, are not swept: it "+
+				"was restored from cluster %s; if it is gone for good, run: waxwing tier rm %[1]s --with-archive", id, from))
+		}
+	}
+
+	return advice
+}

@@ -1,0 +1,66 @@
+package apply
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// checkQueues refuses a group with filters for a queue that no other group will empty, as a broker would. The broker
+// cannot be asked, because the answer depends on the earlier changes.
+func (p *plan) checkQueues(ctx context.Context, group string, old, want *client.GroupSpec) error {
+	names := slices.AppendSeq(slices.Sorted(maps.Keys(p.topics)), maps.Keys(p.have.topics))
+
+	for _, name := range names {
+		spec, _ := p.topicSpec(name)
+		if !spec.Queue || !want.Matches(topic.Name(name)) || old.Matches(topic.Name(name)) {
+			continue
+		}
+
+		emptied, err := p.mayBeEmptied(ctx, name)
+		if err != nil {
+			return err
+		}
+		if !emptied {
+			return fmt.Errorf("group %s: the queue %s needs a group without filters first; declare one", group, name)
+		}
+	}
+
+	return nil
+}
+
+// mayBeEmptied reports whether a queue may have a group without filters in time. In doubt the broker decides later.
+func (p *plan) mayBeEmptied(ctx context.Context, queue string) (bool, error) {
+	empties := func(g *client.GroupSpec) bool { return len(g.Filters) == 0 && g.Matches(topic.Name(queue)) }
+
+	for _, declared := range p.groups {
+		if empties(&declared.spec) {
+			return true, nil
+		}
+	}
+
+	for _, g := range p.have.groups {
+		if empties(&g.GroupSpec) {
+			return true, nil
+		}
+	}
+
+	old, exists := p.have.topics[queue]
+	if !old.Queue {
+		return exists, nil
+	}
+
+	// Only a manager of the queue is told of all its groups, and not by a broker of 0.1.0.
+	manages, err := p.c.Policy().Explain(ctx, "", policy.Manage.String(), queue)
+	if err != nil || !manages.Allow || !p.brokerChecks(ctx) {
+		return true, err
+	}
+
+	info, err := p.c.Topics().Get(ctx, queue)
+	return len(info.Attached) > 0, err
+}

@@ -1,0 +1,128 @@
+package state
+
+import (
+	"math"
+	"slices"
+
+	"github.com/waxwing-mq/waxwing/internal/codec"
+)
+
+// WritersMax is how many writers a cluster remembers.
+const WritersMax = 1024
+
+// WriterID is in the name of every object that a cluster puts into its bucket. Each leader commits a new random one
+// before it uploads anything. So a copy of the data folders gets IDs that the original does not know, whichever
+// certificates it has (docs/decisions/0857). The ID is 0 until the first one is committed.
+type WriterID uint32
+
+// Writers is what a cluster needs to tell its own objects from those of a copy.
+type Writers struct {
+	Resumed Resumption // the last one
+
+	terms []writerTerm // the oldest first; never changed in place
+}
+
+// writerTerm says from which entry on a cluster has used a writer ID.
+type writerTerm struct {
+	id    WriterID
+	since uint64
+}
+
+// Resumption is an administrator's word that this cluster is the only one left with its ID.
+type Resumption struct {
+	Index    uint64 // of its entry; 0 = there was none
+	TimeMs   int64  // log time
+	StoredMs int64  // by the clock of the bucket; nobody needs the objects that others have stored until then
+}
+
+// Writers returns the writers of the cluster's objects.
+func (v *View) Writers() *Writers { return &v.writers }
+
+// Current returns the ID for new objects. Their names must not mention a later entry than the view has.
+func (w *Writers) Current() WriterID {
+	if len(w.terms) == 0 {
+		return 0
+	}
+
+	return w.terms[len(w.terms)-1].id
+}
+
+// Explains reports whether this cluster's history can have written an object whose name has this writer and entry.
+func (w *Writers) Explains(id WriterID, index uint64) bool {
+	if id == w.Current() {
+		return true
+	}
+
+	// A writer may upload entries from before its term, but none from after it.
+	for i := len(w.terms) - 2; i >= 0 && index < w.terms[i+1].since; i-- {
+		if w.terms[i].id == id {
+			return true
+		}
+	}
+
+	forgotten := len(w.terms) > 0 && index < w.terms[0].since
+	return forgotten
+}
+
+// BeginWriter sets the writer ID for all later objects.
+type BeginWriter struct{ ID WriterID }
+
+func (c *BeginWriter) fields(f *codec.Fields) { codec.Uint(f, &c.ID) }
+
+func (m *Machine) onBeginWriter(c *BeginWriter, _ *Effects) Result {
+	terms := m.next.writers.terms
+	if len(terms) == 0 {
+		terms = []writerTerm{{id: 0, since: 0}}
+	}
+	if len(terms) == WritersMax {
+		terms = terms[1:]
+	}
+
+	m.next.writers.terms = append(slices.Clip(terms), writerTerm{c.ID, m.next.applied})
+	return Result{}
+}
+
+// ResumeDeletions records a Resumption.
+type ResumeDeletions struct {
+	StoredMs int64
+	By       string
+}
+
+func (c *ResumeDeletions) fields(f *codec.Fields) {
+	codec.UintMax(f, &c.StoredMs, math.MaxInt64)
+	codec.Str(f, &c.By, principalBytesMax)
+}
+
+func (m *Machine) onResumeDeletions(c *ResumeDeletions, _ *Effects) Result {
+	m.next.writers.Resumed = Resumption{Index: m.next.applied, TimeMs: m.next.timeMs, StoredMs: c.StoredMs}
+	return Result{}
+}
+
+func (w *Writers) item(f *codec.Fields) {
+	codec.Uint(f, &w.Resumed.Index)
+	codec.UintMax(f, &w.Resumed.TimeMs, timeMsMax)
+	codec.UintMax(f, &w.Resumed.StoredMs, math.MaxInt64)
+	codec.Packed(f, &w.terms, WritersMax, func(t *writerTerm, f *codec.Fields) {
+		codec.Uint(f, &t.id)
+		codec.Uint(f, &t.since)
+	})
+}
+
+func (w *Writers) isEmpty() bool { return len(w.terms) == 0 && w.Resumed.Index == 0 }
+
+// writers writes no chunk if it would be empty.
+func (c *Checkpoint) writers(w *chunkWriter) {
+	if !c.view.writers.isEmpty() {
+		w.begin(chunkWriters)
+		w.put(c.view.writers.item)
+	}
+}
+
+func (r *restorer) writers(c *codec.Cursor) error {
+	writers := &r.m.next.writers
+	if read(c, writers.item) && writers.isEmpty() {
+		return checkpointError("the chunk of writers is empty")
+	}
+
+	return nil
+}
