@@ -71,11 +71,9 @@ func (s *scenario) act() {
 
 func (s *scenario) replayDead(g *group) {
 	for _, d := range s.drawDead(g) {
-		// If the record is removed just now, the replay is skipped, and nothing counts as lost.
 		s.locked(func() {
 			s.logf("replay %v in %s", d.job, g.name)
 			g.replay(d.job)
-			g.jobs[d.job.id].culprit = s.mayRemove(d.job.record)
 		})
 		s.must("replay", func(ctx context.Context) error {
 			return clienttest.ErrOf(s.admin.Groups().Replay(ctx, g.name, d.entry))

@@ -150,7 +150,7 @@ func isDeleted(r *record, topic client.TopicInfo) bool {
 	return r.offset >= 0 && r.offset < topic.Offsets[r.partition].Low
 }
 
-func (s *scenario) mayErase(r *record) bool { return s.erases && r.mayHaveExpired() }
+func (s *scenario) mayErase(r *record) bool { return s.erases && (r.mayHaveExpired() || r.consumed) }
 
 // mayRemove reports whether a record may leave the topic, whatever its groups do.
 func (s *scenario) mayRemove(r *record) bool {

@@ -42,6 +42,7 @@ type record struct {
 
 	sent      time.Time // it was not appended before this time
 	confirmed bool      // the publisher knows that it is stored
+	consumed  bool      // all groups of its queue had settled it before one of them began anew
 	purged    bool      // an operator has purged the topic since
 	place
 }
@@ -89,6 +90,8 @@ type job struct {
 	retried  bool // a failure or a replay is stored, so its time to live does not apply any more
 	replayed bool
 }
+
+func (j *job) mayHang() bool { return j.behaviour == hangs && j.status == open && j.runs > 0 }
 
 // run is one delivery that a member's program has got.
 type run struct {
@@ -243,6 +246,9 @@ func (m *model) finish(r *run, stored bool) {
 	}
 	m.busy--
 	m.allow(0)
+	if r.behaviour == publishes && slices.ContainsFunc(m.jobs, (*job).mayHang) {
+		m.allowExpiry(0) // While the member waited for its quota, the broker has extended its abandoned leases, too.
+	}
 
 	switch {
 	case !stored:
@@ -273,6 +279,10 @@ func (m *model) die(j *job) error {
 // replay notes that an operator is about to replay a dead job.
 func (m *model) replay(j *job) {
 	m.jobs[j.id] = &job{record: j.record, status: open, runs: j.runs, opened: time.Now(), retried: true, replayed: true}
+
+	// If the record is removed just now, the replay is skipped, and nothing counts as lost.
+	// A member may still hang in the job. If it closes, the broker cannot tell that delivery from the replayed one.
+	m.jobs[j.id].culprit = m.mayRemove(j.record) || j.behaviour == hangs
 }
 
 // remove notes that a job has left its topic for a documented reason.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -149,10 +150,22 @@ func (s *scenario) startAtEarliest(g *group) {
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
+	// Erasure also takes the settled records of a queue that lie behind a dead one.
+	for _, r := range s.records {
+		needs := func(other *group) bool {
+			return r.id < len(other.jobs) && (other.owes(other.jobs[r.id]) || other.jobs[r.id].status == dead)
+		}
+		if s.spec.Queue && r.id < len(g.jobs) && !slices.ContainsFunc(s.groups, needs) {
+			r.consumed = true
+		}
+	}
+
 	g.jobs = nil
 	g.lost, g.erased = 0, 0
 	for _, r := range s.records {
 		j := g.newJob(r)
+		j.ackSent = r.consumed && s.erases // The group gets it again, unless it is erased.
 		if isDeleted(r, topic) {
 			j.status = dismissed
 		}
