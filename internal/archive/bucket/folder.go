@@ -35,7 +35,8 @@ func (f *folder) Put(ctx context.Context, name string, body io.Reader) (err erro
 	if err := check(ctx, name); err != nil {
 		return err
 	}
-	if _, err := os.Stat(f.root); f.used.Load() && errors.Is(err, fs.ErrNotExist) {
+	used := f.used.Load() // Read after the look, it could come from a Put that has made the folder in between.
+	if _, err := os.Stat(f.root); used && errors.Is(err, fs.ErrNotExist) {
 		return errors.New("the bucket's folder has vanished; mount it again, or create it if its objects are lost")
 	}
 	dir := filepath.Dir(f.path(name))
