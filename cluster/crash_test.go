@@ -199,7 +199,7 @@ var elsewhere = map[string]string{
 	"snapshot.rename": aSnapshot, "snapshot.syncdir": aSnapshot,
 	"restore.mkdir": aRestore, "restore.mark": aRestore, "restore.segments": aRestore, "restore.log": aRestore,
 	"restore.node": aRestore, "restore.unmark": aRestore, "restore.syncdir": aRestore,
-	"tier.marker": aTier, "tier.data": aTier, "tier.list": aTier, "tier.mark": aTier, "tier.propose": aTier,
+	"tier.marker": aTier, "tier.data": aTier, "tier.probe": aTier, "tier.mark": aTier, "tier.propose": aTier,
 	"tier.claim": aTier, "tier.delete": aTier,
 }
 

@@ -189,7 +189,9 @@ func TestContextOfEveryCall(t *testing.T) {
 				errors.Is(err, client.ErrTimeout) != (end.err == context.DeadlineExceeded) {
 				t.Errorf("%s after %v: %v", name, took, err)
 			}
-			if _, sent := errors.AsType[*client.UnknownOutcomeError](err); sent && end.after == 0 && name != "Future.Wait" {
+
+			reportsEarlierCalls := name == "Future.Wait" || name == "Client.Close"
+			if _, sent := errors.AsType[*client.UnknownOutcomeError](err); sent && end.after == 0 && !reportsEarlierCalls {
 				t.Errorf("%s was sent: %v", name, err)
 			}
 		}
