@@ -10,7 +10,7 @@ import (
 
 const (
 	servingEvery = 100 * time.Millisecond // how often a node checks that its authority and its disk let it serve
-	quorumWait   = 10 * time.Second       // stop serving after this long without a leader (docs/design.md section 3)
+	quorumWait   = 10 * time.Second       // stop serving after this long without a leader (docs/internals/design.md section 3)
 )
 
 // leadership is what a node knows of the leader. Owned by Run.

@@ -367,7 +367,7 @@ func TestOffsetCommitsDoNotFillTheLogOfChanges(t *testing.T) {
 	})
 }
 
-// TestClusterLimitsAreDocumented generates a table of docs/limits.md.
+// TestClusterLimitsAreDocumented generates a table of docs/reference/limits.md.
 func TestClusterLimitsAreDocumented(t *testing.T) {
 	var rows []string
 	for _, memory := range []int{256 << 20, 1 << 30, 8 << 30} {
@@ -387,8 +387,8 @@ func TestClusterLimitsAreDocumented(t *testing.T) {
 			}
 		})
 	}
-	page, err := os.ReadFile("../docs/limits.md")
+	page, err := os.ReadFile("../docs/reference/limits.md")
 	if table := strings.Join(rows, "\n"); !strings.Contains(string(page), "|---|\n"+table+"\n\n") {
-		t.Errorf("docs/limits.md must have these rows (%v):\n%s", err, table)
+		t.Errorf("docs/reference/limits.md must have these rows (%v):\n%s", err, table)
 	}
 }

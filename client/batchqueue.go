@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// The rules of sending (docs/design.md sections 4 and 5).
+// The rules of sending (docs/internals/design.md sections 4 and 5).
 const (
 	eagerBatches = 4        // fewer in flight than this: send whatever is there
 	eagerBytes   = 64 << 10 // a batch of this size is sent without waiting

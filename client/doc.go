@@ -39,7 +39,7 @@
 //
 // Each record is delivered at least once. It is delivered again if its member does not acknowledge it in time. By
 // default, a failed record returns after 1 s, 5 s, 30 s and then every minute. [GroupSpec] sets other delays, a limit
-// of deliveries, and a dead-letter topic. docs/work-queues.md describes long jobs, crashes and stopping.
+// of deliveries, and a dead-letter topic. docs/guides/work-queues.md describes long jobs, crashes and stopping.
 //
 // # Publishing
 //

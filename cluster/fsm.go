@@ -114,7 +114,7 @@ func (f *fsm) applyOne(l *raft.Log, change *state.Change) error {
 			f.logger)
 	})
 	if err != nil && !errors.Is(err, state.ErrVersion) {
-		err = fmt.Errorf("%w; no start gets past it: see docs/bad-entry.md", err)
+		err = fmt.Errorf("%w; no start gets past it: see docs/runbooks/bad-entry.md", err)
 	}
 	if err == nil {
 		err = f.store(l)
@@ -231,7 +231,7 @@ func (f *fsm) authVersion() (AuthVersion, uint64) {
 // Apply is never called: raft uses ApplyBatch.
 func (f *fsm) Apply(l *raft.Log) any { return f.ApplyBatch([]*raft.Log{l})[0] }
 
-// Snapshot refuses: the replica itself trims the log when segments are sealed (docs/design.md section 7).
+// Snapshot refuses: the replica itself trims the log when segments are sealed (docs/internals/design.md section 7).
 func (f *fsm) Snapshot() (raft.FSMSnapshot, error) { return nil, raft.ErrNothingNewToSnapshot }
 
 // Restore reads the state from the newest sealed segment, and ignores the reader. raft calls it before it applies

@@ -132,7 +132,7 @@ type link struct {
 	size     atomic.Int64 // of the last one's stream
 }
 
-// AppendEntriesPipeline: replication is not pipelined (docs/design.md section 8).
+// AppendEntriesPipeline: replication is not pipelined (docs/internals/design.md section 8).
 func (l *link) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
 	return nil, raft.ErrPipelineReplicationNotSupported
 }

@@ -249,7 +249,7 @@ func (g *Replica) startRaft() (err error) {
 	return errors.Join(err, g.fsm.broken) // raft only logs why it could not restore
 }
 
-// raftConfig is docs/design.md section 8.
+// raftConfig is docs/internals/design.md section 8.
 func raftConfig(node string) *raft.Config {
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(node)

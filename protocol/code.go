@@ -1,7 +1,7 @@
 package protocol
 
 // Code is the reason of an ERROR or REFUSED frame. Values are stable for ever;
-// each has a page in docs/errors.md.
+// each has a page in docs/reference/errors.md.
 type Code uint16
 
 // Codes.
@@ -57,7 +57,7 @@ func (c Code) Retryable() bool {
 	return false
 }
 
-// Outcome says what became of a write (docs/design.md section 4).
+// Outcome says what became of a write (docs/internals/design.md section 4).
 type Outcome uint8
 
 // Outcomes.

@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// codeNames are the stable names of codes, in texts, logs and docs/errors.md.
+// codeNames are the stable names of codes, in texts, logs and docs/reference/errors.md.
 var codeNames = map[Code]string{
 	CodeInternal:       "internal",
 	CodeMalformed:      "malformed",

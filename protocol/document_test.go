@@ -211,9 +211,9 @@ func TestExamples(t *testing.T) {
 
 var codeHeading = regexp.MustCompile(`(?m)^## (\d+) (\w+)$`)
 
-// TestErrorsDocument checks that docs/errors.md has a page for every code, and none for another.
+// TestErrorsDocument checks that docs/reference/errors.md has a page for every code, and none for another.
 func TestErrorsDocument(t *testing.T) {
-	text, err := os.ReadFile("../docs/errors.md")
+	text, err := os.ReadFile("../docs/reference/errors.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -225,6 +225,6 @@ func TestErrorsDocument(t *testing.T) {
 		want = append(want, fmt.Sprintf("%d %v", c, c))
 	}
 	if !reflect.DeepEqual(got, want) {
-		t.Errorf("docs/errors.md has %v, the code %v", got, want)
+		t.Errorf("docs/reference/errors.md has %v, the code %v", got, want)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 )
 
-// Limits of the background writer. Small Badger values cost six times the CPU of large ones (docs/design.md section 7),
+// Limits of the background writer. Small Badger values cost six times the CPU of large ones (docs/internals/design.md section 7),
 // so it collects batches and groups those of one partition into larger values.
 const (
 	chunkBytesMin    = 4 << 20         // size at which the batches of few partitions are written

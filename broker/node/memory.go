@@ -13,7 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
-// fitMemory lowers caches, queues and limits to their parts of Limits.MemoryBytes. docs/limits.md has the table.
+// fitMemory lowers caches, queues and limits to their parts of Limits.MemoryBytes. docs/reference/limits.md has the table.
 func (o *Options) fitMemory() error {
 	o.Limits = o.Limits.Fitted()
 	l, all := &o.Limits, o.Limits.MemoryBytes

@@ -17,7 +17,7 @@ import (
 )
 
 // An entry that no node can apply stops all of them, again at each start. The file skip.json lists the entries that a
-// node skips: an operator writes it, on every node, while the node is stopped (docs/bad-entry.md). The log itself does
+// node skips: an operator writes it, on every node, while the node is stopped (docs/runbooks/bad-entry.md). The log itself does
 // not change. An entry is identified by index, term and checksum, so another entry that takes its place is applied.
 const (
 	skipFile    = "skip.json"

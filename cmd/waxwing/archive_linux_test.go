@@ -16,7 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/test/processtest"
 )
 
-// TestArchivePage follows docs/backup.md: it turns the archive on, loses the node, and undoes a topic rm. The restore
+// TestArchivePage follows docs/operations/backup.md: it turns the archive on, loses the node, and undoes a topic rm. The restore
 // is killed twice, and gets the key for its folder only the second time, from a configuration.
 func TestArchivePage(t *testing.T) {
 	lane.Slow(t)
@@ -24,7 +24,7 @@ func TestArchivePage(t *testing.T) {
 	s, w := newBrokerProcess(t), newPageCommands(t)
 	url, index := "file://"+s.path("bucket"), ""
 	page := func(verb string) string {
-		for _, line := range blockWith(t, "docs/backup.md", "$ waxwing archive "+verb).script() {
+		for _, line := range blockWith(t, "docs/operations/backup.md", "$ waxwing archive "+verb).script() {
 			if strings.HasPrefix(line, "waxwing archive "+verb) {
 				return strings.NewReplacer("URL", url, "INDEX", index, "node-1", "n1").Replace(line)
 			}

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	clusterPage = "docs/cluster.md"
+	clusterPage = "docs/operations/cluster.md"
 	isReady     = "waxwing healthcheck -c /etc/waxwing/waxwing.yaml --page /readyz"
 )
 

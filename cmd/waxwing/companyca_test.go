@@ -8,19 +8,19 @@ import (
 	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
-// withCompanyCA runs the openssl commands of docs/certificates.md for a node, and then more in the same shell.
+// withCompanyCA runs the openssl commands of docs/operations/certificates.md for a node, and then more in the same shell.
 func withCompanyCA(t *testing.T, node, more string) *pageCommands {
 	t.Helper()
 	if _, err := exec.LookPath("openssl"); err != nil {
 		t.Skip("openssl is not installed")
 	}
 	w := newPageCommands(t)
-	script := strings.Join(blockWith(t, "docs/certificates.md", "openssl req").script(), "\n")
+	script := strings.Join(blockWith(t, "docs/operations/certificates.md", "openssl req").script(), "\n")
 	w.step("set -e; umask 077\n" + strings.ReplaceAll(script, "n1", node) + "\n" + more)
 	return w
 }
 
-// TestReadmeCompanyCA follows docs/getting-started.md with a company's root and intermediate.
+// TestReadmeCompanyCA follows docs/guides/getting-started.md with a company's root and intermediate.
 func TestReadmeCompanyCA(t *testing.T) {
 	lane.Slow(t)
 	for name, c := range map[string]struct{ file, identity string }{
@@ -49,7 +49,7 @@ func TestReadmeCompanyCA(t *testing.T) {
 // TestCommonNameBroker: neither the broker's certificate nor the client's has anything but a common name.
 func TestCommonNameBroker(t *testing.T) {
 	lane.Slow(t)
-	const page = "docs/certificates.md"
+	const page = "docs/operations/certificates.md"
 	w := withCompanyCA(t, "n1", `openssl req $issue -subj /CN=n1.brokers.example.com \
 		-addext extendedKeyUsage=serverAuth,clientAuth -keyout n1.key -out n1.crt; cat issuing.crt >> n1.crt`)
 	w.write("waxwing.yaml", strings.Replace(w.filled(blockWith(t, page, "trust_domain:").text), "dns", "cn", 1))
@@ -64,7 +64,7 @@ func TestCommonNameBroker(t *testing.T) {
 	}
 }
 
-// certificateSources makes, for each tool of docs/certificates.md that Debian 12 does not package, files with the key
+// certificateSources makes, for each tool of docs/operations/certificates.md that Debian 12 does not package, files with the key
 // type, encoding, names and layout that the tool's documentation describes.
 var certificateSources = []struct{ name, identity, script string }{
 	{"Vault", "dns:vault.services.example.com", `
@@ -115,7 +115,7 @@ func TestCertificateSources(t *testing.T) {
 		policy.WriteString("  - {identity: '" + s.identity + "', allow: [{verbs: [publish], topics: [orders]}]}\n")
 	}
 	w := withCompanyCA(t, "n1", script.String())
-	config := w.filled(blockWith(t, "docs/certificates.md", "trust_domain:").text)
+	config := w.filled(blockWith(t, "docs/operations/certificates.md", "trust_domain:").text)
 	w.write("waxwing.yaml", strings.Replace(config, `cn, match: "*"`, `cn, match: svc-orders`, 1)) // see AD CS there
 	w.write("policy.yaml", policy.String())
 	w.serve()
@@ -129,9 +129,9 @@ func TestClientWithoutUsage(t *testing.T) {
 	lane.Slow(t)
 	w := withCompanyCA(t, "n1", `openssl req $issue -subj /CN=billing -keyout billing.key -out billing.crt
 		cat issuing.crt >> billing.crt`)
-	config := w.filled(blockWith(t, "docs/certificates.md", "trust_domain:").text)
+	config := w.filled(blockWith(t, "docs/operations/certificates.md", "trust_domain:").text)
 	w.write("waxwing.yaml", config)
-	w.write("policy.yaml", blockWith(t, "docs/certificates.md", "bindings:").text)
+	w.write("policy.yaml", blockWith(t, "docs/operations/certificates.md", "bindings:").text)
 	w.step("waxwing cert inspect billing.crt -c waxwing.yaml | grep 'set tls.client_usage: optional'")
 	w.write("waxwing.yaml", strings.Replace(config, "tls: {", "tls: {client_usage: optional, ", 1))
 	w.serve()
@@ -147,10 +147,10 @@ func TestServerCertificateOfAnotherCA(t *testing.T) {
 		openssl req $new $ca -subj /CN=Public -keyout public-ca.key -out public-ca.crt
 		openssl req $new -CA public-ca.crt -CAkey public-ca.key -subj /CN=localhost -addext subjectAltName=DNS:localhost \
 			-addext extendedKeyUsage=serverAuth -keyout public.key -out public.crt`)
-	config := w.filled(blockWith(t, "docs/certificates.md", "trust_domain:").text)
+	config := w.filled(blockWith(t, "docs/operations/certificates.md", "trust_domain:").text)
 	const server = "tls: {server_cert: public.crt, server_key: public.key, "
 	w.write("waxwing.yaml", strings.Replace(config, "tls: {", server, 1))
-	w.write("policy.yaml", blockWith(t, "docs/certificates.md", "bindings:").text)
+	w.write("policy.yaml", blockWith(t, "docs/operations/certificates.md", "bindings:").text)
 	w.serve()
 	w.step("waxwing pub orders.eu hello --cert orders.crt --key orders.key --ca public-ca.crt")
 	w.step("waxwing healthcheck -c waxwing.yaml --listen-https " + w.broker.Ready.HTTPS)

@@ -26,45 +26,49 @@ var testedCommands = []struct {
 	{"README.md", `^go (run ./cmd/waxwing demo|test ./...)`, "make check"},
 	{"README.md", `^go install ./cmd/waxwing`, "make static"},
 	{"README.md", `^(echo .*)?waxwing `, "TestReadmeCommands"},
-	{"docs/getting-started.md", `^waxwing `, "TestReadmeCommands"},
-	{"docs/backup.md", `^waxwing `, "TestReadmeCommands"},
-	{"docs/backup.md", `^\$ (systemctl -H |waxwing .*(n\d\.example\.org|n4\.yaml|cluster status))`, "TestStandbyPage"},
-	{"docs/backup.md", `^\$ waxwing archive `, "TestArchivePage"},
+	{"docs/guides/getting-started.md", `^waxwing `, "TestReadmeCommands"},
+	{"docs/operations/backup.md", `^waxwing `, "TestReadmeCommands"},
+	{"docs/operations/backup.md", `^\$ (systemctl -H |waxwing .*(n\d\.example\.org|n4\.yaml|cluster status))`, "TestStandbyPage"},
+	{"docs/operations/backup.md", `^\$ waxwing archive `, "TestArchivePage"},
 	{"docs/runbooks/nodes.md", `^\$ waxwing cluster `, "TestR04Processes"},
 	{"docs/runbooks/lost-majority.md", `^\$ waxwing (cluster|serve) `, "TestB04Processes"},
 	{"docs/runbooks/lost-region.md", `^\$ `, "TestLostRegionPage"},
 	{"docs/runbooks/archive.md", `^\$ `, "TestCommandsTellOfTheTier"},
-	{"docs/cluster.md", `^\$ `, "TestClusterPage"},
-	{"docs/compose.md", `.`, ".ci/compose"},
-	{"docs/apply.md", `^\$ waxwing `, "TestApplyPage"},
-	{"docs/audit.md", `^waxwing audit verify `, "TestAuditFile"},
-	{"docs/bad-entry.md", `^waxwing storage skip-entry `, "TestBadEntryPage"},
-	{"docs/web-page.md", `^waxwing ui$`, "TestUI"},
-	{"docs/cli.md", `^\$ `, "TestDocumentedCommands"},
-	{"docs/certificates.md", `^\$ `, "TestCertificatePage"},
-	{"docs/enrolment.md", `^\$ `, "TestEnrolmentPage"},
+	{"docs/operations/cluster.md", `^\$ `, "TestClusterPage"},
+	{"docs/guides/compose.md", `.`, ".ci/compose"},
+	{"docs/guides/apply.md", `^\$ waxwing `, "TestApplyPage"},
+	{"docs/operations/audit.md", `^waxwing audit verify `, "TestAuditFile"},
+	{"docs/runbooks/bad-entry.md", `^waxwing storage skip-entry `, "TestBadEntryPage"},
+	{"docs/guides/web-page.md", `^waxwing ui$`, "TestUI"},
+	{"docs/reference/cli.md", `^\$ `, "TestDocumentedCommands"},
+	{"docs/operations/certificates.md", `^\$ `, "TestCertificatePage"},
+	{"docs/operations/enrolment.md", `^\$ `, "TestEnrolmentPage"},
 	{"docs/runbooks/change-root.md", `^\$ `, "TestRunbooks"},
 	{"docs/runbooks/stolen-admin.md", `^\$ `, "TestRunbooks"},
 	{"docs/runbooks/stolen-issuing-key.md", `^\$ `, "TestRunbooks"},
-	{"docs/install.md", `^\$ `, "TestDebUnderSystemd in deploy/release"},
-	{"docs/kubernetes.md", `^\$ `, "TestChart in test/kubernetes"},
-	{"docs/http.md", `.`, "TestHTTPPage in package web"},
-	{"docs/tls.md", `^waxwing `, "TestDevPages"},
-	{"docs/compacted-topics.md", `^waxwing `, "TestDevPages"},
-	{"docs/work-queues.md", `^waxwing `, "TestDevPages"},
-	{"docs/tiering.md", `^waxwing topic `, "TestDevArchive"},
-	{"docs/policy.md", `^\$ waxwing `, "TestDevPages"},
+	{"docs/operations/install.md", `^\$ `, "TestDebUnderSystemd in deploy/release"},
+	{"docs/operations/kubernetes.md", `^\$ `, "TestChart in test/kubernetes"},
+	{"docs/guides/http.md", `.`, "TestHTTPPage in package web"},
+	{"docs/guides/tls.md", `^waxwing `, "TestDevPages"},
+	{"docs/guides/compacted-topics.md", `^waxwing `, "TestDevPages"},
+	{"docs/guides/work-queues.md", `^waxwing `, "TestDevPages"},
+	{"docs/operations/tiering.md", `^waxwing topic `, "TestDevArchive"},
+	{"docs/guides/policy.md", `^\$ waxwing `, "TestDevPages"},
 }
 
 // TestEveryCommandIsTested looks at each command of README.md and docs/.
 func TestEveryCommandIsTested(t *testing.T) {
-	pages, err := filepath.Glob("../../docs/*.md")
+	pages, err := filepath.Glob("../../docs/*/*.md")
 	if err != nil || len(pages) < 10 {
 		t.Fatal(pages, err)
 	}
-	runbooks, _ := filepath.Glob("../../docs/runbooks/*.md")
-	for _, file := range append(append(pages, runbooks...), "../../README.md") {
+	topPages, _ := filepath.Glob("../../docs/*.md")
+	for _, file := range append(append(pages, topPages...), "../../README.md") {
 		page := strings.TrimPrefix(filepath.ToSlash(file), "../../")
+		if strings.HasPrefix(page, "docs/decisions/") {
+			continue
+		}
+
 		for _, block := range blocksOf(t, page) {
 			for _, line := range block.commands() {
 				if !block.excused && !isTested(page, line) {
@@ -91,7 +95,7 @@ func TestDevPages(t *testing.T) {
 	w := newPageCommands(t)
 	w.broker, _ = w.dev()
 	for _, page := range []string{"compacted-topics", "work-queues", "tls", "policy"} {
-		text, err := os.ReadFile("../../docs/" + page + ".md")
+		text, err := os.ReadFile("../../docs/guides/" + page + ".md")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -108,12 +112,12 @@ func TestDevPages(t *testing.T) {
 	}
 }
 
-// TestDocumentedCommands runs all commands of docs/cli.md in order, with real values for the placeholders. Each exit
+// TestDocumentedCommands runs all commands of docs/reference/cli.md in order, with real values for the placeholders. Each exit
 // code must match the page.
 func TestDocumentedCommands(t *testing.T) {
 	lane.Slow(t)
 	t.Parallel()
-	page, err := os.ReadFile("../../docs/cli.md")
+	page, err := os.ReadFile("../../docs/reference/cli.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -132,11 +136,11 @@ func TestDocumentedCommands(t *testing.T) {
 	}
 }
 
-// TestCertificatePage follows docs/certificates.md: a company CA with an intermediate, certificates with DNS names only
+// TestCertificatePage follows docs/operations/certificates.md: a company CA with an intermediate, certificates with DNS names only
 // and with a common name only, and a message from one to the other.
 func TestCertificatePage(t *testing.T) {
 	lane.Slow(t)
-	const page = "docs/certificates.md"
+	const page = "docs/operations/certificates.md"
 	w := withCompanyCA(t, "n1", "")
 	w.write("waxwing.yaml", w.filled(blockWith(t, page, "trust_domain:").text))
 	w.write("policy.yaml", blockWith(t, page, "bindings:").text)
@@ -155,11 +159,11 @@ func TestCertificatePage(t *testing.T) {
 	}
 }
 
-// TestApplyPage follows docs/apply.md.
+// TestApplyPage follows docs/guides/apply.md.
 func TestApplyPage(t *testing.T) {
 	lane.Slow(t)
 	t.Parallel()
-	const page = "docs/apply.md"
+	const page = "docs/guides/apply.md"
 	w := newPageCommands(t)
 	w.broker, _ = w.dev()
 	w.step("mkdir cluster; waxwing policy show > cluster/policy.yaml")
@@ -175,7 +179,7 @@ func TestApplyPage(t *testing.T) {
 	}
 }
 
-// TestBadEntryPage skips the last entry of a node with the command of docs/bad-entry.md, and starts the node again.
+// TestBadEntryPage skips the last entry of a node with the command of docs/runbooks/bad-entry.md, and starts the node again.
 func TestBadEntryPage(t *testing.T) {
 	lane.Slow(t)
 	s, w := newBrokerProcess(t), newPageCommands(t)
@@ -189,7 +193,7 @@ func TestBadEntryPage(t *testing.T) {
 	if last == nil {
 		t.Fatalf("no last entry in %s", report)
 	}
-	line := blockWith(t, "docs/bad-entry.md", "skip-entry").script()[0]
+	line := blockWith(t, "docs/runbooks/bad-entry.md", "skip-entry").script()[0]
 	out := w.step(strings.NewReplacer("/var/lib/waxwing", s.path("data"), "4711", last[1]).Replace(line) + " -y")
 	if !strings.Contains(out, "sha256") || !strings.Contains(out, "will skip entry "+last[1]) {
 		t.Errorf("%s: %s", line, out)
@@ -300,7 +304,7 @@ func (w *pageCommands) serve() {
 	w.broker = p
 }
 
-const gettingStarted = "docs/getting-started.md"
+const gettingStarted = "docs/guides/getting-started.md"
 
 // TestReadmeCommands runs the quick start of the README, and the pages that continue it with own certificates.
 func TestReadmeCommands(t *testing.T) {
@@ -309,7 +313,7 @@ func TestReadmeCommands(t *testing.T) {
 	w.write("waxwing.yaml", blockWith(t, gettingStarted, "trust_domain:").text)
 	w.write("policy.yaml", blockWith(t, gettingStarted, "bindings:").text)
 	var out strings.Builder
-	for _, page := range []string{"README.md", gettingStarted, "docs/backup.md", "BENCHMARKS.md"} {
+	for _, page := range []string{"README.md", gettingStarted, "docs/operations/backup.md", "BENCHMARKS.md"} {
 		for _, block := range blocksOf(t, page) {
 			for _, line := range block.commands() { // those with a prompt have other tests
 				if !block.excused && regexp.MustCompile(`^(echo .*)?waxwing `).MatchString(line) {

@@ -112,7 +112,7 @@ func (s *encrypted) fingerprint(dir string) [sha256.Size]byte {
 	return sha256.Sum256(all)
 }
 
-// TestEncryption follows docs/encryption.md: it turns encryption on in a running cluster, changes the key, and turns
+// TestEncryption follows docs/operations/encryption.md: it turns encryption on in a running cluster, changes the key, and turns
 // it off on one node.
 func TestEncryption(t *testing.T) {
 	lane.Slow(t)

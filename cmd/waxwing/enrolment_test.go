@@ -14,10 +14,10 @@ import (
 	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
-// TestEnrolmentPage sets up an issuing node by hand, follows docs/enrolment.md, and then makes mistakes.
+// TestEnrolmentPage sets up an issuing node by hand, follows docs/operations/enrolment.md, and then makes mistakes.
 func TestEnrolmentPage(t *testing.T) {
 	lane.Slow(t)
-	const page = "docs/enrolment.md"
+	const page = "docs/operations/enrolment.md"
 	w := newPageCommands(t)
 	w.write("waxwing.yaml", `node: {id: n1, data_dir: data}
 trust_domain: example.org

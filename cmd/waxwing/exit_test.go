@@ -58,9 +58,9 @@ func TestExitCodes(t *testing.T) {
 	}
 }
 
-// TestExitCodesAreDocumented checks that docs/cli.md and the help describe each exit code.
+// TestExitCodesAreDocumented checks that docs/reference/cli.md and the help describe each exit code.
 func TestExitCodesAreDocumented(t *testing.T) {
-	page, err := os.ReadFile("../../docs/cli.md")
+	page, err := os.ReadFile("../../docs/reference/cli.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -76,7 +76,7 @@ func TestExitCodesAreDocumented(t *testing.T) {
 		cli.ExitStuck, cli.ExitUnreadable, cli.ExitFull, cli.ExitRemoved, cli.ExitNewer, cli.ExitConfig,
 		cli.ExitInterrupt} {
 		if !strings.Contains(string(page), fmt.Sprintf("\n| %d | ", code)) {
-			t.Errorf("docs/cli.md says nothing of exit code %d", code)
+			t.Errorf("docs/reference/cli.md says nothing of exit code %d", code)
 		}
 		if ownEnd := code >= cli.ExitRaftLog && code <= cli.ExitConfig; ownEnd && strings.Contains(help.String(),
 			"70 to 78") {

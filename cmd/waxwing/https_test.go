@@ -286,7 +286,7 @@ func TestPubDoesNotResolve(t *testing.T) {
 	}
 }
 
-// TestMetricsAreDocumented compares docs/metrics.md with the metrics of a broker.
+// TestMetricsAreDocumented compares docs/operations/metrics.md with the metrics of a broker.
 func TestMetricsAreDocumented(t *testing.T) {
 	s := newBrokerProcess(t)
 	s.write("policy.yaml", []byte(observerPolicy))
@@ -297,7 +297,7 @@ func TestMetricsAreDocumented(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	doc, err := os.ReadFile("../../docs/metrics.md")
+	doc, err := os.ReadFile("../../docs/operations/metrics.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -318,7 +318,7 @@ func TestMetricsAreDocumented(t *testing.T) {
 		}
 	}
 	// Prometheus does not see the first increase of a counter that appears with it.
-	limits, err := os.ReadFile("../../docs/limits.md")
+	limits, err := os.ReadFile("../../docs/reference/limits.md")
 	if err != nil {
 		t.Fatal(err)
 	}

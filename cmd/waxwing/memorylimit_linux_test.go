@@ -35,7 +35,7 @@ import (
 // smallestMemory reads the least memory of a node from the sizing table.
 func smallestMemory(t *testing.T) int {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/operations.md")
+	page, err := os.ReadFile("../../docs/operations/operations.md")
 	m := regexp.MustCompile(`(?m)^\| memory \| at least (\d+) MiB`).FindSubmatch(page)
 	if m == nil {
 		t.Fatalf("the sizing table has no row \"memory | at least N MiB\": %v", err)

@@ -16,7 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/test/processtest"
 )
 
-// standbyPage follows the section of docs/backup.md about the standby.
+// standbyPage follows the section of docs/operations/backup.md about the standby.
 type standbyPage struct {
 	*threeNodes
 	blocks []codeBlock // that are still to be run
@@ -87,7 +87,7 @@ func TestStandbyPage(t *testing.T) {
 	lane.Slow(t)
 	t.Parallel()
 	const shared, missed = 1500, 3
-	page, err := os.ReadFile("../../docs/backup.md")
+	page, err := os.ReadFile("../../docs/operations/backup.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-# Policy of the compose example: every client of its CA may do everything. Start your own from docs/policy.md.
+# Policy of the compose example: every client of its CA may do everything. Start your own from docs/guides/policy.md.
 roles:
   everything:
     allow:

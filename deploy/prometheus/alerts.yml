@@ -13,7 +13,7 @@ groups:
             Run `waxwing cluster status`. If the node answers there, the fault is in the scrape: the page Targets of
             Prometheus shows the error, often an expired certificate or a missing right `observe`. A node with an empty
             disk refuses scrapes. If its process has ended, the exit code and the last line of its log say why
-            (docs/cli.md). Of three nodes only one may be down, so postpone maintenance of the others.
+            (docs/reference/cli.md). Of three nodes only one may be down, so postpone maintenance of the others.
 
       - alert: WaxwingNodeNotReady
         expr: waxwing_ready == 0
@@ -172,7 +172,7 @@ groups:
           summary: "Deleted records are still on the disk of {{ $labels.instance }}"
           description: >-
             `waxwing cluster status` says why erasing cannot go on, usually because the disk is full or a segment is
-            damaged (docs/erasure.md). This rule has the default of `storage.erase_within`; change it with that setting,
+            damaged (docs/operations/erasure.md). This rule has the default of `storage.erase_within`; change it with that setting,
             and remove it if erasure is off.
 
       - alert: WaxwingEncryptionKeyRemoved
@@ -182,7 +182,7 @@ groups:
           summary: "{{ $labels.instance }} needs an encryption key that was removed"
           description: >-
             The key is only in the node's memory. Do not restart the node. Put the key back, or wait until
-            `waxwing storage status` no longer lists it (docs/encryption.md).
+            `waxwing storage status` no longer lists it (docs/operations/encryption.md).
 
       - alert: WaxwingArchiveBehind
         expr: max by (namespace, job) (waxwing_archive_age_seconds) > 60
@@ -303,7 +303,7 @@ groups:
           summary: "{{ $labels.instance }} has lost lines of its audit log"
           description: >-
             The audit log could not be written, or not fast enough. Look for errors in the node's log, and check the
-            disk. The lines before the gap show whether one client caused a flood (docs/audit.md).
+            disk. The lines before the gap show whether one client caused a flood (docs/operations/audit.md).
 
       - alert: WaxwingLimitNear
         expr: max by (namespace, job, limit) (waxwing_limit_used_ratio) > 0.8
@@ -313,7 +313,7 @@ groups:
           summary: "{{ $value | humanizePercentage }} of the limit {{ $labels.limit }} of {{ $labels.job }} is used"
           description: >-
             The cluster, or one identity, will soon be refused more. Remove what is no longer needed. Most limits grow
-            with the memory of the smallest node; docs/limits.md has their values.
+            with the memory of the smallest node; docs/reference/limits.md has their values.
 
       - alert: WaxwingLimitReached
         expr: |-
@@ -325,7 +325,7 @@ groups:
         annotations:
           summary: "Clients of {{ $labels.job }} reach the limit {{ $labels.limit }}"
           description: >-
-            Requests or connections were refused. docs/limits.md says what the limit protects, and whether you can raise
+            Requests or connections were refused. docs/reference/limits.md says what the limit protects, and whether you can raise
             it. `waxwing clients` shows who is connected; a client that leaks connections or subscriptions is the usual
             cause. For `storage_quota`, lower the retention of the topics or raise their quota in the policy. The rule
             leaves out the limits that slow clients down instead of refusing them.

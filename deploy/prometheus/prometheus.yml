@@ -1,4 +1,4 @@
-# Scrapes three nodes. docs/metrics.md says how to get the certificate; its identity needs the right observe.
+# Scrapes three nodes. docs/operations/metrics.md says how to get the certificate; its identity needs the right observe.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

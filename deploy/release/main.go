@@ -1,4 +1,4 @@
-// Command release builds everything that users install; docs/install.md lists the files. `make release` runs it.
+// Command release builds everything that users install; docs/operations/install.md lists the files. `make release` runs it.
 //
 // The same commit and the same version of Go give the same bytes: all times are that of the commit, and nothing depends
 // on the folder, the umask or the machine. It is a module of its own, so that its libraries stay out of the broker.

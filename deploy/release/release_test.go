@@ -82,13 +82,13 @@ func TestReleaseIsReproducible(t *testing.T) {
 	}
 }
 
-// TestDebUnderSystemd runs the commands of docs/install.md in a new Debian, with an upgrade between them.
+// TestDebUnderSystemd runs the commands of docs/operations/install.md in a new Debian, with an upgrade between them.
 func TestDebUnderSystemd(t *testing.T) {
 	need(t, "debootstrap", "systemd-nspawn", "apt-get")
 	if os.Geteuid() != 0 {
 		t.Skip("this needs root")
 	}
-	page, err := os.ReadFile("../../docs/install.md")
+	page, err := os.ReadFile("../../docs/operations/install.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-// Package audit records who did what on a node, in JSON lines. docs/audit.md describes the fields.
+// Package audit records who did what on a node, in JSON lines. docs/operations/audit.md describes the fields.
 //
 // The activity log has every event, and is limited by size. The log of changes has only the changes that took effect,
 // or may have, and is limited by age, so nobody can push a line out of it. Its lines are chained by hash and signed by

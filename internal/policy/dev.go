@@ -4,7 +4,7 @@ import "strings"
 
 // devDocument allows everything to every client of a trust domain.
 const devDocument = `# The policy of "waxwing dev": every client of this trust domain may do everything.
-# For production, write a policy as described in docs/policy.md, and check it with "waxwing policy check".
+# For production, write a policy as described in docs/guides/policy.md, and check it with "waxwing policy check".
 roles:
   everything:
     allow:

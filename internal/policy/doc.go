@@ -1,6 +1,6 @@
 // Package policy decides whether a principal may use a verb on a resource, and reports which rule decides.
 //
-// A policy is one YAML document (docs/policy.md). Compile accepts it completely or not at all, and reports every error
+// A policy is one YAML document (docs/guides/policy.md). Compile accepts it completely or not at all, and reports every error
 // with its line.
 //
 // Invariants:

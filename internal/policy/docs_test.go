@@ -8,9 +8,9 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/policy"
 )
 
-// TestDocumentation: the examples of docs/policy.md compile and pass their own tests.
+// TestDocumentation: the examples of docs/guides/policy.md compile and pass their own tests.
 func TestDocumentation(t *testing.T) {
-	page, err := os.ReadFile("../../docs/policy.md")
+	page, err := os.ReadFile("../../docs/guides/policy.md")
 	if err != nil {
 		t.Fatal(err)
 	}

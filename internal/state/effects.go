@@ -18,7 +18,7 @@ type Result struct {
 	DueMs             int64             // Schedule: when the record is due, in log time
 	Memo              uint64            // PlainPublish: of the first command with the key
 	Text              string            // why not, when Status is not done
-	Limit             string            // StatusLimit: which one, as docs/limits.md names it
+	Limit             string            // StatusLimit: which one, as docs/reference/limits.md names it
 	Topic             *Topic            // create and alter: the topic as it is now; read-only
 	Transaction       *Transaction      // as it is now; only on the leader, because AppendResult leaves it out
 	Forgotten         *Transaction      // the id that made room for it; likewise

@@ -260,7 +260,7 @@ func manyGroups(t testing.TB, n int) *log {
 }
 
 // TestManyGroups (O-06): what an entry costs does not grow with the number of groups, and a group takes no more memory
-// than docs/limits.md says.
+// than docs/reference/limits.md says.
 func TestManyGroups(t *testing.T) {
 	const few = 10
 	many := lane.Pick(2_000, 10_000, 10_000)
@@ -282,7 +282,7 @@ func TestManyGroups(t *testing.T) {
 		t.Errorf("an entry makes %v allocations with %d groups and %v with %d", large, many, small, few)
 	}
 	if bytes > many*groupMemory+memoryConstantly {
-		t.Errorf("a group takes %d bytes, docs/limits.md says at most %d", bytes/many, groupMemory)
+		t.Errorf("a group takes %d bytes, docs/reference/limits.md says at most %d", bytes/many, groupMemory)
 	} else {
 		t.Logf("a group takes %d bytes, at most %d are promised", bytes/many, groupMemory)
 	}
@@ -291,7 +291,7 @@ func TestManyGroups(t *testing.T) {
 		size += len(chunk)
 	}
 	if size > many*groupDisk+memoryConstantly {
-		t.Errorf("a group takes %d bytes of a checkpoint, docs/limits.md says at most %d", size/many, groupDisk)
+		t.Errorf("a group takes %d bytes of a checkpoint, docs/reference/limits.md says at most %d", size/many, groupDisk)
 	}
 }
 

@@ -13,7 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/test/lane"
 )
 
-// What docs/limits.md promises: the maximum bytes in memory and in a checkpoint.
+// What docs/reference/limits.md promises: the maximum bytes in memory and in a checkpoint.
 const (
 	topicMemory      = 1_600 // with its first partition
 	partitionMemory  = 900   // each further one
@@ -40,7 +40,7 @@ func heapOf[T any](build func() T) (kept T, bytes int) {
 	return kept, int(after.HeapAlloc) - int(before.HeapAlloc)
 }
 
-// TestO06Memory checks the memory bounds of docs/limits.md with the maximum number of topics, partitions, producers and
+// TestO06Memory checks the memory bounds of docs/reference/limits.md with the maximum number of topics, partitions, producers and
 // windows.
 func TestO06Memory(t *testing.T) {
 	lane.Slow(t)
@@ -61,7 +61,7 @@ func TestO06Memory(t *testing.T) {
 			topicMemory + partitionMemory + producerMemory + windowMemory + 11*batchMemory},
 	} {
 		if c.got > n*c.most+memoryConstantly {
-			t.Errorf("a %s takes %d bytes, docs/limits.md says at most %d", what, per(c.got), c.most)
+			t.Errorf("a %s takes %d bytes, docs/reference/limits.md says at most %d", what, per(c.got), c.most)
 		} else {
 			t.Logf("a %s takes %d bytes, at most %d are promised", what, per(c.got), c.most)
 		}
@@ -116,7 +116,7 @@ func publishAll(t *testing.T, m *state.Machine, n, index, batches int) {
 	}
 }
 
-// TestO06Checkpoint: this many topics and producers make a checkpoint of the size that docs/limits.md names, which
+// TestO06Checkpoint: this many topics and producers make a checkpoint of the size that docs/reference/limits.md names, which
 // restores to the same state; after it, topics can still be made, altered and deleted.
 func TestO06Checkpoint(t *testing.T) {
 	n := lane.Pick(5_000, 5_000, 100_000)
@@ -141,7 +141,7 @@ func TestO06Checkpoint(t *testing.T) {
 	t.Logf("%d topics and producers: checkpoint of %d bytes (%d each) in %d chunks, captured in %v, restored in %v", n,
 		size, size/n, len(list), captured, time.Since(start))
 	if most := n * (topicDisk + producerDisk); size > most {
-		t.Errorf("the checkpoint has %d bytes, docs/limits.md says at most %d", size, most)
+		t.Errorf("the checkpoint has %d bytes, docs/reference/limits.md says at most %d", size, most)
 	}
 	if restored.Digest() != m.Digest() {
 		t.Error("the checkpoint restores to another state")
@@ -158,9 +158,9 @@ func TestO06Checkpoint(t *testing.T) {
 	}
 }
 
-// TestO06Documented: the numbers above are those of docs/limits.md.
+// TestO06Documented: the numbers above are those of docs/reference/limits.md.
 func TestO06Documented(t *testing.T) {
-	text, err := os.ReadFile("../../docs/limits.md")
+	text, err := os.ReadFile("../../docs/reference/limits.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -173,7 +173,7 @@ func TestO06Documented(t *testing.T) {
 		"- a batch in a window, of the last 64: 48 in memory, ",
 	} {
 		if !strings.Contains(string(text), line) {
-			t.Errorf("docs/limits.md does not have %q", line)
+			t.Errorf("docs/reference/limits.md does not have %q", line)
 		}
 	}
 }

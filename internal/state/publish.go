@@ -108,7 +108,7 @@ func infoFields(f *codec.Fields, info *batch.Info) {
 	}
 }
 
-// countMax limits the records of a batch (docs/design.md section 4).
+// countMax limits the records of a batch (docs/internals/design.md section 4).
 const countMax = 65_535
 
 // publishes is memory for checkPublish.

@@ -106,7 +106,7 @@ func (l *largestFirst) Pop() any {
 	return h
 }
 
-// Names of limits in Result.Limit, as in docs/limits.md.
+// Names of limits in Result.Limit, as in docs/reference/limits.md.
 const (
 	LimitTopics         = "topics"
 	LimitPartitions     = "partitions"

@@ -72,7 +72,7 @@ const (
 type Result struct {
 	ID      int64  `json:"id"`
 	Outcome string `json:"outcome"`
-	Code    string `json:"code"` // of docs/errors.md, if the broker has named one
+	Code    string `json:"code"` // of docs/reference/errors.md, if the broker has named one
 	Error   string `json:"error"`
 
 	Topic     string `json:"topic"`

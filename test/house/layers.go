@@ -115,7 +115,7 @@ type owner struct {
 	by      []string
 }
 
-// owners is the last column of the table in docs/design.md section 1. Tests are free to use a dependency as an oracle,
+// owners is the last column of the table in docs/internals/design.md section 1. Tests are free to use a dependency as an oracle,
 // so only non-test files must follow it.
 var owners = []owner{
 	{imports: "github.com/spf13/cobra", by: []string{"cmd"}},

@@ -9,10 +9,10 @@ import (
 	"time"
 )
 
-// block returns the first code block of docs/kubernetes.md that has a text, without its prompts.
+// block returns the first code block of docs/operations/kubernetes.md that has a text, without its prompts.
 func block(t *testing.T, text string) string {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/kubernetes.md")
+	page, err := os.ReadFile("../../docs/operations/kubernetes.md")
 	for _, m := range regexp.MustCompile("(?s)```\\w*\n(.*?)```").FindAllStringSubmatch(string(page), -1) {
 		if strings.Contains(m[1], text) {
 			return strings.TrimSpace(strings.ReplaceAll("\n"+m[1], "\n$ ", "\n"))
@@ -22,7 +22,7 @@ func block(t *testing.T, text string) string {
 	return ""
 }
 
-// TestChart follows docs/kubernetes.md, while clients publish and consume.
+// TestChart follows docs/operations/kubernetes.md, while clients publish and consume.
 func TestChart(t *testing.T) {
 	c := startCluster(t)
 	if c == nil {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// TestRestore archives an encrypted cluster, and restores it as docs/kubernetes.md says. No attempt may start nodes of
+// TestRestore archives an encrypted cluster, and restores it as docs/operations/kubernetes.md says. No attempt may start nodes of
 // the old cluster beside the new one.
 func TestRestore(t *testing.T) {
 	c := startCluster(t)

@@ -12,7 +12,7 @@ import (
 type Mutant struct {
 	File    string // of the patch
 	Fault   string // what is wrong with the program, in words
-	Rows    string // IDs in docs/tests.md, or "none"
+	Rows    string // IDs in docs/internals/tests.md, or "none"
 	Package string // ./cluster
 	Test    string // TestX, or TestX/sub
 	Lane    string // that the test needs; "" = 1

@@ -1,7 +1,7 @@
 // Package soak runs three brokers and a standby as processes, with all features on, under random faults and operator's
-// actions, and ends with a failover or a restore. `make soak` runs it, and docs/tests.md describes it.
+// actions, and ends with a failover or a restore. `make soak` runs it, and docs/internals/tests.md describes it.
 //
-// Clients write what they see into a journal. History.Check compares that with docs/guarantees.md, and CheckLevels
+// Clients write what they see into a journal. History.Check compares that with docs/reference/guarantees.md, and CheckLevels
 // finds resources that keep growing. Neither knows how fast anything was.
 //
 // To add a feature, add a row to one of the tables: workloads, disruptions, operations, endings or levels. A new kind

@@ -84,7 +84,7 @@ func transfer(n *nemesis) {
 	n.await("transfer to "+to, func(ctx context.Context) error { return n.admin.Cluster().TransferLeader(ctx, to) })
 }
 
-// changeKey follows docs/encryption.md.
+// changeKey follows docs/operations/encryption.md.
 func changeKey(n *nemesis) {
 	old, key, id := n.key, newKey(), ""
 	n.awaitMembers(n.admin, nodes, "one key", func(m *client.MemberInfo) bool { return len(m.Keys) == 1 })

@@ -20,7 +20,7 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
-// deadLetterCommandBytes limits a command with dead letters to about the size of a raft entry (docs/design.md section
+// deadLetterCommandBytes limits a command with dead letters to about the size of a raft entry (docs/internals/design.md section
 // 6).
 const deadLetterCommandBytes = 200 << 10
 

@@ -79,7 +79,7 @@ func (i *Issuer) signNext(who identity.ID, presented []*x509.Certificate, csr []
 	}
 	if end := i.options.Config().CA.Issuer().NotAfter; !end.After(presented[0].NotAfter) && !i.crosses(presented[0]) {
 		return nil, request.Invalid("the issuing CA expires at %s, so a renewal would not last longer; replace the CA "+
-			"as docs/enrolment.md describes", end.UTC().Format(time.RFC3339))
+			"as docs/operations/enrolment.md describes", end.UTC().Format(time.RFC3339))
 	}
 	return i.sign(r, csr)
 }

@@ -45,7 +45,7 @@ func (c *conn) logRefusals(e *exchange) {
 		what := strings.Join(slices.DeleteFunc([]string{key.Name(), session.Printable(e.subject), session.Printable(name)},
 			func(s string) bool { return s == "" }), " ")
 		c.Caller().LogRefused(fmt.Sprintf("%s was refused with error %d", what, code),
-			cmp.Or(message, e.request.Reason(code), "see docs/kafka.md"))
+			cmp.Or(message, e.request.Reason(code), "see docs/guides/kafka.md"))
 	})
 }
 

@@ -16,7 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// This file writes the audit log's lines about connections and administrative changes (docs/audit.md).
+// This file writes the audit log's lines about connections and administrative changes (docs/operations/audit.md).
 
 // auditEnd writes why a connection ended, and what it has carried.
 func (l *Lifetime) auditEnd(t Traffic) {

@@ -22,7 +22,7 @@ import (
 	"github.com/waxwing-mq/waxwing/test/webtest"
 )
 
-// TestHTTPPage runs all commands of docs/http.md in one shell, against three nodes. The first block reaches a node
+// TestHTTPPage runs all commands of docs/guides/http.md in one shell, against three nodes. The first block reaches a node
 // directly. The others pass a proxy, which checks the responses and notes the calls.
 func TestHTTPPage(t *testing.T) {
 	lane.Slow(t)
@@ -31,7 +31,7 @@ func TestHTTPPage(t *testing.T) {
 			t.Skipf("install %s to run this test", tool)
 		}
 	}
-	page, err := os.ReadFile("../../../docs/http.md")
+	page, err := os.ReadFile("../../../docs/guides/http.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -62,7 +62,7 @@ func TestHTTPPage(t *testing.T) {
 	}
 	for _, call := range web.Calls() {
 		if _, ok := used.Load(call.Name); !ok && strings.HasPrefix(call.Path, "/v1/") && call.Name != "whoAmI" {
-			t.Errorf("docs/http.md has no command for %s %s", call.Method, call.Path)
+			t.Errorf("docs/guides/http.md has no command for %s %s", call.Method, call.Path)
 		}
 	}
 }

@@ -1,6 +1,6 @@
 import { inspect } from "node:util";
 
-/** The codes of docs/errors.md, from number 1. */
+/** The codes of docs/reference/errors.md, from number 1. */
 // biome-ignore format: one name on each line would fill a screen
 const brokerCodes = [
   "internal", "malformed", "unsupported", "invalid", "too_large", "limit", "identity", "revoked", "denied", "not_found",

@@ -46,7 +46,7 @@ func NewDirectory(o Options, join *JoinList, promises *transport.Promises, self 
 		hellos: map[string]state.Member{}, lost: map[string]bool{}, versions: map[string]format.ClusterVersion{}}
 }
 
-// CheckHello says why a node may not have a link to this one, or nil (docs/design.md section 2, rule 5). Its name and
+// CheckHello says why a node may not have a link to this one, or nil (docs/internals/design.md section 2, rule 5). Its name and
 // its disk must be in raft's newest configuration, or a member must have named them. A removed node may keep its links
 // as long as raft counts its vote. A node without a log accepts the nodes of its join list. Nodes that are no members
 // (yet) may only ask who belongs to the cluster, and must be known by name unless new nodes are accepted.

@@ -11,7 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// Sizes of group commit (docs/design.md section 6, measured).
+// Sizes of group commit (docs/internals/design.md section 6, measured).
 const (
 	batchBytesMax    = 256 << 10 // a full batch; a larger command is a batch of its own
 	smallInFlightMax = 4         // batches of any size leave while fewer are in flight

@@ -101,7 +101,7 @@ func (s *Log) write(operation, point string, step func() error) error {
 	return s.fail(operation, failpoint.Step(point, step))
 }
 
-// Check compares the bounds of the log with the newest sealed segment (docs/design.md section 8, rule 8) and with the
+// Check compares the bounds of the log with the newest sealed segment (docs/internals/design.md section 8, rule 8) and with the
 // mark, before raft uses it. Only DeleteBefore deletes entries, and raft itself those that were never committed.
 func (s *Log) Check() error {
 	first, last, err := s.Bounds()
@@ -168,7 +168,7 @@ func (s *Log) checkSealed(first, last uint64) error {
 	return nil
 }
 
-// checkInstalled is for a newest segment that came from another node (docs/design.md section 8, rule 8). The log may
+// checkInstalled is for a newest segment that came from another node (docs/internals/design.md section 8, rule 8). The log may
 // begin right after it, or be empty. A log that ends before it, or has another entry there, is from before the install:
 // the node crashed before raft emptied the log. No vote depends on its entries, since the leader had everything that
 // was committed up to the segment.
@@ -289,7 +289,7 @@ func (s *Log) LastIndex() (uint64, error)  { return s.wal.LastIndex() }
 
 // GetLog reads and checks an entry. Below the first index it returns raft.ErrLogNotFound itself: raft-wal would still
 // find deleted entries in its newest file, and raft compares the error with ==. The entry of the sealed point is known
-// even if the log begins after it (docs/design.md section 8, rule 9).
+// even if the log begins after it (docs/internals/design.md section 8, rule 9).
 func (s *Log) GetLog(index uint64, out *raft.Log) error {
 	first, err := s.wal.FirstIndex()
 	if err != nil {
@@ -370,7 +370,7 @@ func (s *Log) StoreLogs(ls []*raft.Log) error {
 var errNeeded = errors.New("raft wants to delete entries that the sealed segments need")
 
 // DeleteRange is called by raft: it deletes entries that were never committed, or empties the log after an install. A
-// deletion that reaches down to the sealed point would lose acknowledged entries (docs/design.md section 8, rule 5).
+// deletion that reaches down to the sealed point would lose acknowledged entries (docs/internals/design.md section 8, rule 5).
 func (s *Log) DeleteRange(from, to uint64) error {
 	if index := s.replacedTo.Swap(0); index > 0 {
 		return s.wipeReplaced(from, to, index)

@@ -17,7 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// Settings of raft's network (docs/design.md section 8).
+// Settings of raft's network (docs/internals/design.md section 8).
 const (
 	rpcTimeout = 10 * time.Second
 	rpcPool    = 3 // idle links kept for each node
@@ -57,7 +57,7 @@ type Intercept func(to raft.ServerID, request, answer any) error
 
 // Transport is raft's network over links between nodes. All outbound requests share one NetworkTransport. Each node
 // that sends requests has an inbound one of its own, so that each request can be checked against the node at the other
-// end of its link: raft itself accepts any name of a sender (docs/design.md section 2, rule 5).
+// end of its link: raft itself accepts any name of a sender (docs/internals/design.md section 2, rule 5).
 //
 // Addresses are NODE/DISK@HOST:PORT (raftnode.DiskAddress).
 type Transport struct {

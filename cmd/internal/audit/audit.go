@@ -92,7 +92,7 @@ func verify(a *cli.App, conf *config.Config, known []string) error {
 		fmt.Fprintln(a.Stderr, cli.Printable(p))
 	}
 	if len(r.Problems) > 0 {
-		return fmt.Errorf("the log of changes in %s is not intact; see above, and docs/audit.md", dir)
+		return fmt.Errorf("the log of changes in %s is not intact; see above, and docs/operations/audit.md", dir)
 	}
 	a.Infof("the log of changes is intact")
 	return nil

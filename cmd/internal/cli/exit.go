@@ -10,7 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// Exit codes. Scripts depend on them; docs/cli.md describes them.
+// Exit codes. Scripts depend on them; docs/reference/cli.md describes them.
 const (
 	ExitOK         = 0
 	ExitFailure    = 1

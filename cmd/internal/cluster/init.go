@@ -47,7 +47,7 @@ DNS name or IP address by which nodes and clients reach a machine. Name an odd n
   DIR/pki          the root's key; it goes to no host, so take it offline
 
 The nodes renew their certificates, and the admin's commands renew the admin's. The CA can certify
-only these hosts and those of --allow-host. docs/cluster.md has all steps.`,
+only these hosts and those of --allow-host. docs/operations/cluster.md has all steps.`,
 		Args: cli.Args(cobra.MinimumNArgs(2)),
 		RunE: func(_ *cobra.Command, args []string) error {
 			err := errors.Join(s.checkFlags(), s.setHosts(args[1:]), setLifetime(&s.ttl, "--ttl", ttl),

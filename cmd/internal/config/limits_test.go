@@ -11,10 +11,10 @@ import (
 	"testing"
 )
 
-// TestLimitsAreDocumented checks docs/limits.md against the configuration and the tests: each key is there with its
+// TestLimitsAreDocumented checks docs/reference/limits.md against the configuration and the tests: each key is there with its
 // default, and each row names tests that exist.
 func TestLimitsAreDocumented(t *testing.T) {
-	text, err := os.ReadFile("../../../docs/limits.md")
+	text, err := os.ReadFile("../../../docs/reference/limits.md")
 	if err != nil {
 		t.Fatal(err)
 	}

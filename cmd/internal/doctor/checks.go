@@ -181,7 +181,7 @@ func (e *examination) rights(ctx context.Context) (string, *problem) {
 	}
 	if allowed == 0 {
 		return "", &problem{"the policy gives no rights to " + who.Principal,
-			"ask an admin to add a binding for this identity: docs/policy.md"}
+			"ask an admin to add a binding for this identity: docs/guides/policy.md"}
 	}
 	for _, wish := range []struct{ verb, topic string }{{"publish", e.publish}, {"subscribe", e.subscribe}} {
 		if wish.topic == "" {

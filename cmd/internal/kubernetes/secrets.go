@@ -42,7 +42,7 @@ func (s secrets) update(ctx context.Context, trustDomain string, clients []strin
 	authority, err := s.load(ctx, "issuer", trustDomain, dir)
 	if errors.Is(err, errNotFound) {
 		if !s.create {
-			return fmt.Errorf("secret %s-issuer is missing; create it from the CA's folder (docs/kubernetes.md)", s.prefix)
+			return fmt.Errorf("secret %s-issuer is missing; create it from the CA's folder (docs/operations/kubernetes.md)", s.prefix)
 		}
 		authority, err = s.createIssuer(ctx, trustDomain, dir)
 	}
@@ -75,7 +75,7 @@ func (s secrets) load(ctx context.Context, suffix, trustDomain, dir string) (*ca
 			"with its secrets and volumes", name, authority.TrustDomain, trustDomain)
 	}
 	if err := authority.CheckHosts(s.hosts); err != nil { // before an upgrade stops a pod that could not start again
-		return nil, fmt.Errorf("secret %s: %w; other hosts need a new root (docs/kubernetes.md)", name, err)
+		return nil, fmt.Errorf("secret %s: %w; other hosts need a new root (docs/operations/kubernetes.md)", name, err)
 	}
 	return authority, nil
 }

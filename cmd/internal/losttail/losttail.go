@@ -52,7 +52,7 @@ cursors, Kafka groups and Kafka consumers that check leader epochs notice that. 
 - If this cluster replaces the old one, run 'waxwing cluster fence' once it serves. Never do that in a rehearsal.
 - Without a fence it can read these records only while the old cluster keeps their objects. If that one still runs,
   it may delete them once %s is longer ago than its archive.keep.
-See docs/tiering.md.`, d.Tiered.Marker, cli.FormatTime(d.Time))
+See docs/operations/tiering.md.`, d.Tiered.Marker, cli.FormatTime(d.Time))
 }
 
 // ListTiered names the records that a file or folder lacks.

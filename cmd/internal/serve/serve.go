@@ -40,7 +40,7 @@ override the environment, and the environment overrides the file. 'waxwing confi
 keys.
 
 Exit codes 70 to 75 mean that the broker exited because the disk failed, does not respond, is full,
-or has damaged data. The last line of the log has the reason, and docs/cli.md has the list of codes.
+or has damaged data. The last line of the log has the reason, and docs/reference/cli.md has the list of codes.
 Exit code 76 means that the node was removed from its cluster, 78 that its configuration is wrong,
 and 2 that it crashed.`,
 		Args: cli.Args(cobra.NoArgs),

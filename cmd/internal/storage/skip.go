@@ -25,7 +25,7 @@ acknowledged. If the error message names a newer version, upgrade the node inste
 All nodes must skip the same entry. Stop them all, run this command on each, and compare the
 checksums that it prints. While only some nodes skip the entry, the states of the nodes differ, and
 they detect and report this. The file skip.json in the data folder records who ran the command and
-when, and each start logs it. See docs/bad-entry.md.`,
+when, and each start logs it. See docs/runbooks/bad-entry.md.`,
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(*cobra.Command, []string) error {
 			if dir == "" || index == 0 {

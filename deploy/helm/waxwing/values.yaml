@@ -1,4 +1,4 @@
-# docs/kubernetes.md explains these values.
+# docs/operations/kubernetes.md explains these values.
 
 # 3, 5 or 7. Change it with `helm upgrade`, which also changes the members, and not with `kubectl scale`.
 replicas: 3
@@ -33,7 +33,7 @@ certificates:
   spireClassName: ""
   spireSocket: spire-agent.sock
 
-# A policy (docs/policy.md). The chart adds the bindings of admin and prometheus. If it is set, each upgrade applies it.
+# A policy (docs/guides/policy.md). The chart adds the bindings of admin and prometheus. If it is set, each upgrade applies it.
 # Leave it empty if you use `waxwing policy apply` or `waxwing apply`.
 policy: {}
 
@@ -45,7 +45,7 @@ encryption:
   secret: "" # an existing Secret whose entry `keys` has one key per line; the nodes notice changes
   keyCommand: [] # prints the same; it needs an image of your own that has the program
 
-# The continuous archive (docs/backup.md). The folder tier/ below its URL has the only copy of the old records of tiered
+# The continuous archive (docs/operations/backup.md). The folder tier/ below its URL has the only copy of the old records of tiered
 # topics. Do not change the URL without copying that.
 archive:
   url: "" # such as s3://bucket/prefix?region=eu-west-1
@@ -54,7 +54,7 @@ archive:
   secret: "" # an existing Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; or use serviceAccount.annotations
   ca: "" # the CA of a private store, as PEM
 
-# Restores from an archive instead of running brokers. Set it for one install only, as docs/kubernetes.md shows.
+# Restores from an archive instead of running brokers. Set it for one install only, as docs/operations/kubernetes.md shows.
 restore:
   secret: "" # an existing Secret with archive.key, the private key, and ca.crt, the roots of the archived cluster
   url: "" # default: archive.url; the nodes read tiered records from archive.url in any case
@@ -120,5 +120,5 @@ serviceMonitor: # for the Prometheus operator; it scrapes with the Secret NAME-c
   interval: 30s
   labels: {}
 
-# A command for the volume of a stopped node. Use it only with `helm template`, as docs/kubernetes.md shows.
+# A command for the volume of a stopped node. Use it only with `helm template`, as docs/operations/kubernetes.md shows.
 repair: {pod: "", args: [], secret: ""} # the entries of the Secret are files in /secret

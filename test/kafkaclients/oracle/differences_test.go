@@ -2,7 +2,7 @@ package oracle
 
 // difference is one in which Waxwing deliberately answers otherwise than Kafka.
 type difference struct {
-	page  string // the bold text of its item in docs/kafka.md; "" = no program acts on it
+	page  string // the bold text of its item in docs/guides/kafka.md; "" = no program acts on it
 	why   string
 	forks bool // the states of the brokers differ from here on, so later steps cannot be compared
 	// lines match "v13 STEP (SITUATION) FIELD: Kafka VALUE, Waxwing VALUE". The situation is the state of the

@@ -168,7 +168,7 @@ func (c *comparison) listed(line string) *difference {
 }
 
 func TestThePageListsTheDifferences(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/kafka.md")
+	page, err := os.ReadFile("../../../docs/guides/kafka.md")
 	must(t, err)
 	_, section, _ := strings.Cut(string(page), "\n### Other answers than Kafka's\n")
 	section, _, _ = strings.Cut(section, "\n#")
@@ -182,7 +182,7 @@ func TestThePageListsTheDifferences(t *testing.T) {
 		}
 	}
 	if !maps.Equal(onPage, listed) {
-		t.Errorf("docs/kafka.md has\n%q\nwant\n%q", slices.Sorted(maps.Keys(onPage)), slices.Sorted(maps.Keys(listed)))
+		t.Errorf("docs/guides/kafka.md has\n%q\nwant\n%q", slices.Sorted(maps.Keys(onPage)), slices.Sorted(maps.Keys(listed)))
 	}
 }
 

@@ -96,7 +96,7 @@ func need(t *testing.T, missing error) {
 // block returns the first code in a language below a heading. section is "PAGE#HEADING".
 func (r *run) block(section, language string) string {
 	page, heading, _ := strings.Cut(section, "#")
-	text, err := os.ReadFile("../../../docs/" + page)
+	text, err := os.ReadFile("../../../docs/guides/" + page)
 	r.must(err)
 	found := regexp.MustCompile("(?s)# " + heading + "\n.*?```" + language + "\n(.*?)```").FindSubmatch(text)
 	if found == nil {

@@ -16,7 +16,7 @@ type Problem struct {
 	Title         string `json:"title"`
 	Status        int    `json:"status"`
 	Detail        string `json:"detail" doc:"What happened, and what to do next."`
-	Code          string `json:"code" doc:"A stable name from docs/errors.md."`
+	Code          string `json:"code" doc:"A stable name from docs/reference/errors.md."`
 	Outcome       string `json:"outcome,omitempty" enum:"rejected,unknown" doc:"Of a write."`
 	Retryable     bool   `json:"retryable" doc:"The same request may succeed after a pause."`
 	Rule          string `json:"rule,omitempty" doc:"The rule that denies; missing if no rule matches."`

@@ -7,7 +7,7 @@ from typing import Any
 
 
 class WaxwingError(Exception):
-    """The base of all errors. `code` is a name from docs/errors.md, or "" if the broker has said nothing."""
+    """The base of all errors. `code` is a name from docs/reference/errors.md, or "" if the broker has said nothing."""
 
     def __init__(self, text: str, code: str = "", retryable: bool = False) -> None:
         super().__init__(text)
