@@ -8,7 +8,7 @@ STATIC   = CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LDFLAGS)'
 
 # The parts of each check, the cheap ones first. Each is a target; PARTS='a b' runs only those.
 CHECK   := fmt tidy vet demo test smoke
-FULL    := workflows style staticcheck errcheck vuln house static race modules clients kafka browser soak compose fuzz
+FULL    := workflows style staticcheck errcheck vuln architecture static race modules clients kafka browser soak compose fuzz
 NIGHTLY := vuln race-long cross test-peers test-release kubernetes kafka-clients kafka-programs s3
 NIGHTLY += soak-long fuzz-long
 
@@ -82,7 +82,7 @@ packages: ## installs the Debian packages for FOR=check, full, nightly or compos
 	@.ci/install $(or $(FOR),full)
 
 report:
-	@$(GO) build -o $(BIN)/ ./test/report
+	@$(GO) build -o $(BIN)/ ./test/harness/report
 
 # The parts of `make check`.
 
@@ -126,8 +126,8 @@ vuln: ## known vulnerabilities in the program
 	$(GO) build -ldflags=-w -o $(BIN)/waxwing-symbols ./cmd/waxwing
 	@.ci/vuln $(BIN)/waxwing-symbols
 
-house: report ## the structure of the project, its comments and lines, and its types on other platforms
-	WAXWING_LANE=2 $(TEST) ./test/house
+architecture: report ## the structure of the project, its comments and lines, and its types on other platforms
+	WAXWING_LANE=2 $(TEST) ./test/architecture
 
 static: ## the static binary for linux/amd64
 	GOOS=linux GOARCH=amd64 $(STATIC) -o $(BIN)/waxwing-linux-amd64 ./cmd/waxwing

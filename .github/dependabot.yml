@@ -21,7 +21,7 @@ updates:
   - package-ecosystem: maven
     directories:
       - /contrib/kafka-java
-      - /test/apachekafka
+      - /test/harness/apachekafka
       - /test/kafkaclients/driver/java
       - /test/kafkaclients/programs/testdata/*
     schedule: { interval: weekly }

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/test/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/processtest"
 )
 
 // trioWait limits how long brokers may take to acknowledge.

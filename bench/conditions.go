@@ -13,7 +13,7 @@ import (
 	"strings"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/internal/handshake"
+	"github.com/waxwing-mq/waxwing/internal/tlsbench"
 )
 
 // Conditions describe how figures were measured. Without them figures mean nothing.
@@ -100,7 +100,7 @@ func (k *Conditions) SetTLS(s tls.ConnectionState) {
 }
 
 // groupsOf returns the TLS groups of the key exchanges. Each row is named after its own.
-func groupsOf(list []handshake.Kex) string {
+func groupsOf(list []tlsbench.Kex) string {
 	var names []string
 	for _, k := range list {
 		names = append(names, k.Group())

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/clientconfig"
-	"github.com/waxwing-mq/waxwing/internal/handshake"
 	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/internal/tlsbench"
 )
 
 // Handshake publishes one record at a time in three modes: with a full handshake for each, with a resumed handshake for
@@ -21,8 +21,8 @@ const Handshake Scenario = "handshake"
 // reuseMode is one way of reusing connections and TLS sessions. Each mode is a row of the result.
 type reuseMode struct {
 	name     string
-	kex      handshake.Kex
-	reuse    handshake.Reuse
+	kex      tlsbench.Kex
+	reuse    tlsbench.Reuse
 	job      string   // purpose of a connection
 	servers  []string // workers use them in turn
 	baseline string   // address of the baseline server to compare with; "" = none
@@ -101,10 +101,10 @@ func (r *handshakeRun) modes(ctx, interrupted context.Context) (list []reuseMode
 			if !bare {
 				continue
 			}
-			if reuse != handshake.Conn {
+			if reuse != tlsbench.Conn {
 				add(jobConnect, "connect", leader, baseline)
 			}
-			if reuse == handshake.Ticket && len(all) > 1 {
+			if reuse == tlsbench.Ticket && len(all) > 1 {
 				add(jobConnect, "connect, other node,", all, "")
 			}
 		}
@@ -118,19 +118,19 @@ func (r *handshakeRun) modes(ctx, interrupted context.Context) (list []reuseMode
 	return list, stop, err
 }
 
-func modeName(what string, kex handshake.Kex, reuse handshake.Reuse) string {
+func modeName(what string, kex tlsbench.Kex, reuse tlsbench.Reuse) string {
 	return fmt.Sprintf("%s %s %s", what, kex, reuse)
 }
 
 // servers returns the leader, which gets the records, and all servers that share a name, between which a TLS session
 // may move.
 func (r *handshakeRun) servers(ctx context.Context) (leader, all []string, err error) {
-	d, err := handshake.NewDialer(r.target.Client, handshake.PQ, false)
+	d, err := tlsbench.NewDialer(r.target.Client, tlsbench.PQ, false)
 	if err != nil {
 		return nil, nil, err
 	}
 	all = clientconfig.SplitServers(strings.Join(r.target.Client.Servers, ",")) // adds missing ports
-	l, err := dialWithinLimits(r.job, nil, func() (*handshake.Connection, error) { return d.Dial(ctx, all[0]) })
+	l, err := dialWithinLimits(r.job, nil, func() (*tlsbench.Connection, error) { return d.Dial(ctx, all[0]) })
 	if err != nil {
 		return nil, nil, err
 	}
@@ -165,13 +165,13 @@ func (j *job) awaitTickets(ctx context.Context, all []string) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, j.o.ReadTimeout,
 		errors.New("nodes do not resume each other's sessions: do clients know them by one name?"))
 	defer cancel()
-	d, err := handshake.NewDialer(j.target.Client, handshake.X25519, true)
+	d, err := tlsbench.NewDialer(j.target.Client, tlsbench.X25519, true)
 	if err != nil {
 		return err
 	}
 	j.o.progress("waiting until nodes share their ticket keys")
 	for resumed, n := 0, 0; resumed < 2*len(all); n++ {
-		l, err := dialWithinLimits(j, nil, func() (*handshake.Connection, error) { return d.Dial(ctx, all[n%len(all)]) })
+		l, err := dialWithinLimits(j, nil, func() (*tlsbench.Connection, error) { return d.Dial(ctx, all[n%len(all)]) })
 		if err != nil {
 			return err
 		}

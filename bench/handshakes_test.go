@@ -14,9 +14,9 @@ import (
 	"github.com/waxwing-mq/waxwing/bench"
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/internal/handshake"
-	"github.com/waxwing-mq/waxwing/test/brokertest"
-	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/internal/tlsbench"
+	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/lane"
 )
 
 // handshakesOf reads the handshakes that a broker has counted.
@@ -60,7 +60,7 @@ func TestHandshakeShares(t *testing.T) {
 		ctx, cancel := context.WithCancel(context.Background())
 		var serving sync.WaitGroup
 		serving.Go(func() {
-			if err := handshake.ServeBaseline(ctx, l, own.Cert, own.Key, own.CA); err != nil {
+			if err := tlsbench.ServeBaseline(ctx, l, own.Cert, own.Key, own.CA); err != nil {
 				t.Error(err)
 			}
 		})
@@ -68,8 +68,8 @@ func TestHandshakeShares(t *testing.T) {
 	}
 	o := bench.Defaults(bench.Handshake)
 	o.Messages, o.Warmup, o.Conns = 50, 0, 2
-	o.Kex = lane.Pick([]handshake.Kex{handshake.PQ}, []handshake.Kex{handshake.PQ, handshake.X25519, handshake.P256},
-		[]handshake.Kex{handshake.PQ, handshake.X25519, handshake.P256})
+	o.Kex = lane.Pick([]tlsbench.Kex{tlsbench.PQ}, []tlsbench.Kex{tlsbench.PQ, tlsbench.X25519, tlsbench.P256},
+		[]tlsbench.Kex{tlsbench.PQ, tlsbench.X25519, tlsbench.P256})
 	r, err := bench.Run(t.Context(), target, o)
 	if err != nil {
 		t.Fatal(err)
@@ -146,9 +146,9 @@ func TestHeadNamesGroup(t *testing.T) {
 		KeyFile: f.Key, CAFile: f.CA}}
 	o := bench.Defaults(bench.Pub)
 	o.Messages, o.Warmup, o.Conns = 4, 0, 1
-	for want, kex := range map[string][]handshake.Kex{"X25519MLKEM768": nil, "X25519": {handshake.X25519},
-		"CurveP256": {handshake.P256}} {
-		o.Kex, o.Reuse = kex, []handshake.Reuse{handshake.Conn}
+	for want, kex := range map[string][]tlsbench.Kex{"X25519MLKEM768": nil, "X25519": {tlsbench.X25519},
+		"CurveP256": {tlsbench.P256}} {
+		o.Kex, o.Reuse = kex, []tlsbench.Reuse{tlsbench.Conn}
 		r, err := bench.Run(t.Context(), target, o)
 		if err != nil {
 			t.Fatal(err)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 
-	"github.com/waxwing-mq/waxwing/internal/handshake"
+	"github.com/waxwing-mq/waxwing/internal/tlsbench"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -26,9 +26,9 @@ type handshakeCounts struct {
 type handshakeWorker struct {
 	*handshakeRun
 	mode     reuseMode
-	dialer   *handshake.Dialer
-	conn     *handshake.Connection // kept between messages with handshake.Conn
-	producer handshake.Producer
+	dialer   *tlsbench.Dialer
+	conn     *tlsbench.Connection // kept between messages with tlsbench.Conn
+	producer tlsbench.Producer
 	stream   uint32
 	payloads *payloadSource
 	turn     int
@@ -138,14 +138,14 @@ func (r *handshakeRun) counters(ctx context.Context, w reuseMode) (full, resumed
 
 // workers creates one worker for each concurrent connection.
 func (r *handshakeRun) workers(w reuseMode) ([]*handshakeWorker, error) {
-	first, err := handshake.NewDialer(r.target.Client, w.kex, w.reuse == handshake.Ticket)
+	first, err := tlsbench.NewDialer(r.target.Client, w.kex, w.reuse == tlsbench.Ticket)
 	if err != nil {
 		return nil, err
 	}
 	var list []*handshakeWorker
 	for n := range r.o.Conns {
 		s := &handshakeWorker{handshakeRun: r, mode: w, dialer: first.Clone(), stream: uint32(r.streams),
-			payloads: newPayloadSource(r.o.Seed, uint64(n), r.o), producer: handshake.Producer{Topic: r.topics[0]}}
+			payloads: newPayloadSource(r.o.Seed, uint64(n), r.o), producer: tlsbench.Producer{Topic: r.topics[0]}}
 		rand.Read(s.producer.ID[:]) // never fails
 		r.streams, r.acked = r.streams+1, append(r.acked, 0)
 		list = append(list, s)
@@ -190,7 +190,7 @@ func (s *handshakeWorker) work(ctx context.Context, got *handshakeCounts, due ti
 			return err
 		}
 		unsent = nil
-		if s.mode.reuse == handshake.Conn {
+		if s.mode.reuse == tlsbench.Conn {
 			s.conn = l
 		} else {
 			defer l.Close()
@@ -212,13 +212,13 @@ func (s *handshakeWorker) work(ctx context.Context, got *handshakeCounts, due ti
 
 // connect opens the next connection and counts it.
 func (s *handshakeWorker) connect(ctx context.Context, got *handshakeCounts,
-	behind []protocol.Message) (l *handshake.Connection, err error) {
+	behind []protocol.Message) (l *tlsbench.Connection, err error) {
 	addr := s.mode.servers[s.turn%len(s.mode.servers)]
 	s.turn++
 	if s.mode.job == jobBaseline {
 		l, err = s.dialer.DialBaseline(ctx, addr)
 	} else {
-		l, err = dialWithinLimits(s.job, &got.limits, func() (*handshake.Connection, error) {
+		l, err = dialWithinLimits(s.job, &got.limits, func() (*tlsbench.Connection, error) {
 			return s.dialer.Dial(ctx, addr, behind...)
 		})
 	}
@@ -259,7 +259,7 @@ func (l *measurement) row(baseline *measurement) Row {
 		add(roundTrips, "round trips", float64(h.ValueAtQuantile(50))/float64(trip))
 	}
 	per, unit := n, "us/handshake"
-	if l.mode.reuse == handshake.Conn {
+	if l.mode.reuse == tlsbench.Conn {
 		per, unit = messages, "us/message"
 	}
 	switch {

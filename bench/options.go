@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/internal/handshake"
+	"github.com/waxwing-mq/waxwing/internal/tlsbench"
 )
 
 // Scenario is what a bench measures.
@@ -46,9 +46,9 @@ type Options struct {
 	Group bool // for E2E: the subscribers are members of one group
 	Hold  int  // unacknowledged records of a member of a group
 
-	Kex []handshake.Kex // for Handshake: key exchanges to measure
+	Kex []tlsbench.Kex // for Handshake: key exchanges to measure
 	// for Handshake: modes to measure. With Pub and Latency, each record then waits for the one before
-	Reuse []handshake.Reuse
+	Reuse []tlsbench.Reuse
 	Brief bool // for Handshake: measure only what Result.WriteSummary shows
 
 	Seed uint64 // for payloads and sizes
@@ -83,8 +83,8 @@ func Defaults(s Scenario) Options {
 		o.Conns, o.Window, o.Duration = 2, 64, 10*time.Second
 	case Handshake:
 		o.Conns, o.Window, o.Duration, o.Warmup = 8, 1, 2*time.Second, 500*time.Millisecond
-		o.Kex, o.Reuse = []handshake.Kex{handshake.PQ, handshake.X25519}, []handshake.Reuse{handshake.None,
-			handshake.Ticket, handshake.Conn}
+		o.Kex, o.Reuse = []tlsbench.Kex{tlsbench.PQ, tlsbench.X25519}, []tlsbench.Reuse{tlsbench.None,
+			tlsbench.Ticket, tlsbench.Conn}
 	}
 	return o
 }

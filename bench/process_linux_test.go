@@ -15,7 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
-	"github.com/waxwing-mq/waxwing/test/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/processtest"
 )
 
 // Sizes. The defaults suit a small machine; BENCHMARKS.md has the values behind the published figures.

@@ -6,11 +6,11 @@ import (
 	"strings"
 	"text/tabwriter"
 
-	"github.com/waxwing-mq/waxwing/internal/handshake"
+	"github.com/waxwing-mq/waxwing/internal/tlsbench"
 )
 
-var reuseNames = map[handshake.Reuse]string{handshake.None: "full handshake for each record",
-	handshake.Ticket: "resumed handshake for each record", handshake.Conn: "kept connection"}
+var reuseNames = map[tlsbench.Reuse]string{tlsbench.None: "full handshake for each record",
+	tlsbench.Ticket: "resumed handshake for each record", tlsbench.Conn: "kept connection"}
 
 var summaryColumns = [][2]string{{"message rate", "records/s"}, {"latency p50", "p50 ms"}, {"latency p99", "p99 ms"},
 	{"server CPU", "broker CPU us"}}
@@ -18,7 +18,7 @@ var summaryColumns = [][2]string{{"message rate", "records/s"}, {"latency p50", 
 // WriteSummary writes what reuse is worth according to a result of Handshake: a row for each way to publish, and one
 // sentence. It does so for each key exchange. The lines fit 100 columns, unless the verification has failed or a
 // limit was reached.
-func (r *Result) WriteSummary(w io.Writer, exchanges []handshake.Kex) error {
+func (r *Result) WriteSummary(w io.Writer, exchanges []tlsbench.Kex) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	rows := map[string]*spreadRow{}
 	for _, row := range r.spreads() {
@@ -30,8 +30,8 @@ func (r *Result) WriteSummary(w io.Writer, exchanges []handshake.Kex) error {
 		for _, c := range summaryColumns {
 			fmt.Fprintf(t, "\t%13s", c[1])
 		}
-		rates := map[handshake.Reuse]float64{}
-		for _, reuse := range []handshake.Reuse{handshake.None, handshake.Ticket, handshake.Conn} {
+		rates := map[tlsbench.Reuse]float64{}
+		for _, reuse := range []tlsbench.Reuse{tlsbench.None, tlsbench.Ticket, tlsbench.Conn} {
 			row := rows[modeName(jobPublish, kex, reuse)]
 			if row == nil {
 				continue
@@ -55,8 +55,8 @@ func (r *Result) WriteSummary(w io.Writer, exchanges []handshake.Kex) error {
 }
 
 // worth compares the rates with that of full handshakes; "" if there is nothing to compare.
-func worth(rates map[handshake.Reuse]float64) string {
-	full, resumed, kept := rates[handshake.None], rates[handshake.Ticket], rates[handshake.Conn]
+func worth(rates map[tlsbench.Reuse]float64) string {
+	full, resumed, kept := rates[tlsbench.None], rates[tlsbench.Ticket], rates[tlsbench.Conn]
 	switch {
 	case full == 0 || resumed == 0 && kept == 0:
 		return ""

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/bench"
-	"github.com/waxwing-mq/waxwing/internal/handshake"
-	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/internal/tlsbench"
+	"github.com/waxwing-mq/waxwing/test/harness/lane"
 )
 
 // TestVerification runs every scenario against a fake broker that is correct or makes one mistake with one record.
@@ -46,7 +46,7 @@ func TestVerification(t *testing.T) {
 					o.Rate = 10_000
 				}
 				if s == bench.Handshake {
-					o.Messages, o.Conns, o.Kex = 60, 1, []handshake.Kex{handshake.X25519}
+					o.Messages, o.Conns, o.Kex = 60, 1, []tlsbench.Kex{tlsbench.X25519}
 				}
 				r, err := bench.Run(t.Context(), newDouble(t, faults[name]()).target(), o)
 				if fault, ok := errors.AsType[*bench.VerificationError](err); ok != (name != "nothing" &&
@@ -99,7 +99,7 @@ func TestUnverified(t *testing.T) {
 		o := bench.Defaults(s)
 		o.Messages, o.Duration, o.Warmup, o.Window = 10, time.Nanosecond, 0, 4
 		if s == bench.Handshake {
-			o.Conns, o.Kex = 1, []handshake.Kex{handshake.X25519}
+			o.Conns, o.Kex = 1, []tlsbench.Kex{tlsbench.X25519}
 		}
 		d := newDouble(t, faults["nothing"]())
 		d.full = true

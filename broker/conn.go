@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -63,7 +63,7 @@ func (s *Server) newConn(t *tls.Conn, peer identity.Peer) *conn {
 }
 
 // addConn opens the session of a connection and registers it, or returns why it is refused.
-func (s *Server) addConn(c *conn) (fail *request.Error) {
+func (s *Server) addConn(c *conn) (fail *apierror.Error) {
 	t := session.Transport{RemoteAddr: c.tls.RemoteAddr().String(), Output: &c.out, End: c.finish}
 	if c.session, fail = s.Connect(c.ctx, c.peer, t); fail != nil {
 		return fail
@@ -74,7 +74,7 @@ func (s *Server) addConn(c *conn) (fail *request.Error) {
 	defer s.mu.Unlock()
 	if s.closing {
 		c.caller.Lifetime.Disconnect()
-		return request.ErrShutdown
+		return apierror.ErrShutdown
 	}
 	s.conns[c] = struct{}{}
 	return nil
@@ -149,13 +149,13 @@ func (c *conn) endDeadlines() {
 
 // serve runs the connection until it ends.
 func (c *conn) serve(ctx context.Context) {
-	stop := context.AfterFunc(ctx, func() { c.finish(request.ErrShutdown) })
+	stop := context.AfterFunc(ctx, func() { c.finish(apierror.ErrShutdown) })
 	defer stop()
 	c.caller.Lifetime.Begin()
 	c.work.Go(c.writeLoop)
 	err := c.readLoop()
 	c.frames.Release()
-	c.finish(request.As(err))
+	c.finish(apierror.As(err))
 	c.session.Finish(func() session.Traffic {
 		c.work.Wait()
 		return session.Traffic{Requests: c.requests, ReceivedBytes: c.received, SentBytes: c.sent}
@@ -199,11 +199,11 @@ func frameError(err error) error {
 	var large *protocol.FrameTooLargeError
 	switch {
 	case errors.As(err, &large):
-		return request.New(protocol.CodeTooLarge, err.Error()).WithLimit("frame_bytes")
+		return apierror.New(protocol.CodeTooLarge, err.Error()).WithLimit("frame_bytes")
 	case errors.Is(err, protocol.ErrMalformed):
 		return malformed(err)
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return request.New(protocol.CodeTimeout,
+		return apierror.New(protocol.CodeTimeout,
 			fmt.Sprintf("a frame was not complete within %v after its first byte; send whole frames",
 				frameTimeout))
 	}
@@ -280,7 +280,7 @@ func (c *conn) reportWriteTimeout(err error) {
 
 // finish ends the connection and its requests, and sends the client the error, if any. Queued frames are sent only when
 // the node shuts down. When finish returns, ctx has ended.
-func (c *conn) finish(fail *request.Error) {
+func (c *conn) finish(fail *apierror.Error) {
 	c.ending.Lock()
 	defer c.ending.Unlock()
 	if c.ended {

@@ -5,7 +5,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
-	"github.com/waxwing-mq/waxwing/test/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 )
 
 // TestA04DenyOnEveryPath: a wildcard subscription whose grant overlaps a deny delivers nothing of the denied topic: no

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"sync"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/guard"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -32,7 +32,7 @@ func (c *conn) dispatch(body []byte) error {
 		return nil
 	}
 	if guard.Panicked(err) && id != 0 {
-		c.caller.Answer(id, nil, request.Invalid("%v", err))
+		c.caller.Answer(id, nil, apierror.Invalid("%v", err))
 		return nil
 	}
 	if err != nil {
@@ -52,13 +52,13 @@ func recycle(m *protocol.Publish) {
 	publishes.Put(m)
 }
 
-func malformed(err error) *request.Error {
-	return request.New(protocol.CodeMalformed, err.Error())
+func malformed(err error) *apierror.Error {
+	return apierror.New(protocol.CodeMalformed, err.Error())
 }
 
-func badField(wrong *codec.FieldError) *request.Error {
+func badField(wrong *codec.FieldError) *apierror.Error {
 	if errors.Is(wrong, codec.ErrUnknownField) {
-		return request.Rejected(protocol.CodeUnsupported, wrong.Error()+"; leave it out, or upgrade the broker")
+		return apierror.Rejected(protocol.CodeUnsupported, wrong.Error()+"; leave it out, or upgrade the broker")
 	}
-	return request.Invalid("%v; see PROTOCOL.md", wrong)
+	return apierror.Invalid("%v; see PROTOCOL.md", wrong)
 }

@@ -25,21 +25,21 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/broker"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka"
 	kafkaapi "github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/web"
 	webapi "github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/archive"
-	"github.com/waxwing-mq/waxwing/internal/probe"
+	"github.com/waxwing-mq/waxwing/internal/kafkaprobe"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/test/kafkatest"
-	"github.com/waxwing-mq/waxwing/test/lane"
-	"github.com/waxwing-mq/waxwing/test/processtest"
-	"github.com/waxwing-mq/waxwing/test/recordbatchtest"
+	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
+	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/recordbatchtest"
 )
 
 const (
@@ -52,7 +52,7 @@ const (
 // row is a row of any of the three tables of requests. open connects, and returns what sends request number i.
 type row struct {
 	name  string
-	keeps request.Keeps
+	keeps apierror.Keeps
 	open  func(ctx context.Context, s *siege, conf *tls.Config) (send func(i int) error)
 }
 
@@ -85,7 +85,7 @@ func allRows(t *testing.T) (rows []row) {
 
 func TestEveryRequestDeclaresWhatItKeeps(t *testing.T) {
 	for _, r := range allRows(t) {
-		if r.keeps&request.KeepsMemory == 0 {
+		if r.keeps&apierror.KeepsMemory == 0 {
 			t.Errorf("%s does not declare what it makes a node keep", r.name)
 		}
 	}
@@ -209,14 +209,14 @@ func kafkaRow(c kafkaapi.Call) row {
 	return kafkaRowOf(c.Key.Name(), c.Keeps, func(i int) kmsg.Request { return largestKafka(c, i) })
 }
 
-func kafkaRowOf(name string, keeps request.Keeps, nth func(int) kmsg.Request) row {
+func kafkaRowOf(name string, keeps apierror.Keeps, nth func(int) kmsg.Request) row {
 	return row{"Kafka " + name, keeps, func(ctx context.Context, s *siege, conf *tls.Config) func(int) error {
 		conn := s.connect(ctx, s.Process(s.target).Ready.Kafka, conf)
 		return func(i int) error {
 			q := nth(i)
 			_, err := conn.Write(kafkatest.Frame(q, 0))
 			if err == nil {
-				_, err = probe.ReadAnswer(conn, q.ResponseKind())
+				_, err = kafkaprobe.ReadAnswer(conn, q.ResponseKind())
 			}
 			return err
 		}
@@ -453,12 +453,12 @@ func (s *siege) try(r row) {
 func (s *siege) logsUndeclared(r row) bool {
 	const commands = "waxwing_raft_commands_total"
 	times := 32
-	if r.keeps&request.KeepsState != 0 {
+	if r.keeps&apierror.KeepsState != 0 {
 		times = 256
 	}
 	ctx, cancel := context.WithCancel(s.ctx)
 	defer cancel()
-	if r.keeps&request.KeepsDisk != 0 && r.phase() == using { // so that the quota does not refuse all of them
+	if r.keeps&apierror.KeepsDisk != 0 && r.phase() == using { // so that the quota does not refuse all of them
 		_, err := s.admin.Topics().Purge(s.ctx, evilTopic)
 		s.must("purge", err)
 	}
@@ -471,11 +471,11 @@ func (s *siege) logsUndeclared(r row) bool {
 	s.changes += changes
 	s.t.Logf("%s: %d answers, %d commands, %d changes, %d MiB", r.name, answered, logged, changes,
 		s.cgroup.AnonymousBytes()>>20)
-	if r.keeps&request.KeepsAudit == 0 && changes > 0 {
+	if r.keeps&apierror.KeepsAudit == 0 && changes > 0 {
 		s.t.Errorf("%s has written %d lines to the log of changes, and does not declare that", r.name, changes)
 	}
 
-	return r.keeps&request.KeepsLog == 0 && logged >= times/2
+	return r.keeps&apierror.KeepsLog == 0 && logged >= times/2
 }
 
 // tryOldRecords lets the tenant read, in all protocols, from more partitions in the bucket than fit into the memory.
@@ -506,8 +506,8 @@ func (s *siege) tryOldRecords() {
 	}
 	read := webapi.Call{Name: "old records", Method: "GET", Path: "/v1/topics/" + name + "/records"}
 	for _, r := range []row{
-		kafkaRowOf("old Fetch", request.KeepsMemory, func(int) kmsg.Request { return fetch }),
-		kafkaRowOf("old ListOffsets", request.KeepsMemory, func(int) kmsg.Request { return search }),
+		kafkaRowOf("old Fetch", apierror.KeepsMemory, func(int) kmsg.Request { return fetch }),
+		kafkaRowOf("old ListOffsets", apierror.KeepsMemory, func(int) kmsg.Request { return search }),
 		nativeRowOf("old SUBSCRIBE", protocol.KindSubscribe, func(i int) protocol.Message {
 			return &protocol.Subscribe{Sub: uint64(i + 1), Patterns: []string{name}, Start: protocol.StartTime,
 				Value: began.UnixMilli(), CreditBytes: 1 << 30, CreditRecords: 1 << 30}
@@ -533,7 +533,7 @@ func (s *siege) wantLevelDisk(rows []row) {
 		ctx, cancel := context.WithCancel(s.ctx)
 		before, delayed := s.metric(published), s.metric("waxwing_scheduled_records")
 		for _, r := range rows {
-			if r.keeps&request.KeepsDisk != 0 {
+			if r.keeps&apierror.KeepsDisk != 0 {
 				s.repeat(ctx, r, evil, 4)
 			}
 		}

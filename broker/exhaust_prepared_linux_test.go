@@ -17,13 +17,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/broker"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/internal/probe"
+	"github.com/waxwing-mq/waxwing/internal/kafkaprobe"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/test/kafkatest"
-	"github.com/waxwing-mq/waxwing/test/recordbatchtest"
+	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
+	"github.com/waxwing-mq/waxwing/test/harness/recordbatchtest"
 )
 
 // evilJobs is a topic, and the group that consumes it.
@@ -38,14 +38,14 @@ func (s *siege) tryPrepared() {
 	tenant := s.dial(evil)
 	defer tenant.Close(s.ctx)
 
-	const everything = request.KeepsChange | request.KeepsRecords
+	const everything = apierror.KeepsChange | apierror.KeepsRecords
 	for _, r := range []row{
 		preparedRow("SETTLE and DEMAND of a member", broker.KeepsOf(protocol.KindSettle), settleAsMember),
 		preparedRow("TAKE_SETTLE with leases", broker.KeepsOf(protocol.KindTakeSettle), settleTaken),
-		preparedRow("HTTPS settle with leases", request.KeepsRecords, settleOverHTTPS),
+		preparedRow("HTTPS settle with leases", apierror.KeepsRecords, settleOverHTTPS),
 		preparedRow("ANSWER of a responder", broker.KeepsOf(protocol.KindAnswer), answerAsResponder),
 		preparedRow("Kafka transaction", everything, runTransaction),
-		preparedRow("Kafka member", request.KeepsChange, actAsKafkaMember),
+		preparedRow("Kafka member", apierror.KeepsChange, actAsKafkaMember),
 		preparedRow("tokens", broker.KeepsOf(protocol.KindTokenCreate), issueTokens),
 	} {
 		s.succeeded.Store(0)
@@ -86,7 +86,7 @@ type conversation struct {
 	joined                     bool
 }
 
-func preparedRow(name string, keeps request.Keeps, talk func(c *conversation, i int)) row {
+func preparedRow(name string, keeps apierror.Keeps, talk func(c *conversation, i int)) row {
 	return row{name, keeps, func(ctx context.Context, s *siege, conf *tls.Config) func(int) error {
 		nativeConf := conf.Clone()
 		nativeConf.NextProtos = []string{identity.ALPNClient}
@@ -159,7 +159,7 @@ func (c *conversation) askKafka(conn *tls.Conn, q kmsg.Request) kmsg.Response {
 		_, c.err = conn.Write(kafkatest.Frame(q, 0))
 	}
 	if c.err == nil {
-		_, c.err = probe.ReadAnswer(conn, answer)
+		_, c.err = kafkaprobe.ReadAnswer(conn, answer)
 	}
 	c.require(!kafkaFailure.MatchString(fmt.Sprintf("%+v", answer)), answer)
 	return answer

@@ -1,7 +1,7 @@
 package broker
 
 import (
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -45,4 +45,4 @@ func FollowPartitions(s *Server, n int) {
 }
 
 // KeepsOf is the declaration in a row of the table.
-func KeepsOf(k protocol.Kind) request.Keeps { return requests[k].keeps }
+func KeepsOf(k protocol.Kind) apierror.Keeps { return requests[k].keeps }

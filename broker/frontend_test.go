@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/test/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 )
 
 // frontEnd is the smallest front end: it has no connection, no frames and no rules.
@@ -31,7 +31,7 @@ func TestFrontEndOnlyTranslates(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	defer cancel(nil)
 	front := frontEnd{answers: make(chan protocol.Message, 1)}
-	transport := session.Transport{RemoteAddr: "front", Output: front, End: func(e *request.Error) { cancel(e) }}
+	transport := session.Transport{RemoteAddr: "front", Output: front, End: func(e *apierror.Error) { cancel(e) }}
 	s, fail := n.Broker.Connect(ctx, peer, transport)
 	if fail != nil {
 		t.Fatal(fail)
@@ -55,7 +55,7 @@ func TestFrontEndOnlyTranslates(t *testing.T) {
 
 	entry := protocol.Revocation{Identity: string(peer.Principal)}
 	n.Dial(t, "admin").Request(&protocol.Revoke{Entry: entry})
-	if fail := request.As(context.Cause(ctx)); fail == nil || fail.Code() != protocol.CodeRevoked {
+	if fail := apierror.As(context.Cause(ctx)); fail == nil || fail.Code() != protocol.CodeRevoked {
 		t.Fatalf("after the revocation the session has ended with %v", fail)
 	}
 	s.Finish(func() session.Traffic { return session.Traffic{} })
@@ -82,7 +82,7 @@ func TestRefusedSessionIsLoggedOnce(t *testing.T) {
 	n.Dial(t, "web") // for a verified peer
 	peer := broker.Node(n.Broker).Callers()[0].Peer
 	s, fail := n.Broker.Connect(t.Context(), peer,
-		session.Transport{RemoteAddr: "slow", Output: frontEnd{}, End: func(*request.Error) {}})
+		session.Transport{RemoteAddr: "slow", Output: frontEnd{}, End: func(*apierror.Error) {}})
 	if fail != nil {
 		t.Fatal(fail)
 	}

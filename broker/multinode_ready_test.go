@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/test/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 )
 
 // TestSeveralReadiness: an election, also one that takes seconds, does not make a node unready, since it goes on

@@ -8,7 +8,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
-	"github.com/waxwing-mq/waxwing/test/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 )
 
 // While the leader has no memory for its own reads, they wait, and hold up neither a link nor a scrape.

@@ -13,14 +13,14 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/authority"
-	"github.com/waxwing-mq/waxwing/broker/internal/call"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
+	"github.com/waxwing-mq/waxwing/broker/internal/authz"
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
 	"github.com/waxwing-mq/waxwing/broker/internal/issuer"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
 	"github.com/waxwing-mq/waxwing/broker/internal/manage"
 	"github.com/waxwing-mq/waxwing/broker/internal/quota"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/reqreply"
 	"github.com/waxwing-mq/waxwing/broker/internal/schedule"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
@@ -50,7 +50,7 @@ type Options struct {
 type Server struct {
 	node            *session.Node
 	advertiseClient string
-	calls           *call.Router
+	calls           *reqreply.Router
 	connections     sync.WaitGroup
 
 	mu        sync.Mutex
@@ -84,7 +84,7 @@ func New(o Options) (*Server, error) {
 		listeners:       map[net.Listener]struct{}{},
 		conns:           map[*conn]struct{}{},
 	}
-	n.Authority = authority.New(authority.Options{Replica: o.Replica, Identity: o.Identity, Logger: o.Logger,
+	n.Authority = authz.New(authz.Options{Replica: o.Replica, Identity: o.Identity, Logger: o.Logger,
 		Revoked: n.Recheck, Restored: n.WakeStreams, Compiled: n.EnforceRequirements, Waiting: o.Waiting,
 		Synced: func(view *state.View) {
 			n.WakeStreams()
@@ -95,13 +95,13 @@ func New(o Options) (*Server, error) {
 		Identity: o.Identity, Quotas: n.Storage, Logger: o.Logger, Connected: n.WakeStreams,
 		Reads:  n.Reads,
 		Share:  n.Accounts.GroupShare,
-		Failed: func(fail *request.Error) { n.Metrics.Failed(fail) }})
+		Failed: func(fail *apierror.Error) { n.Metrics.Failed(fail) }})
 	n.KafkaGroups = kafkagroup.New(o.Replica, n.MayStayMember, o.Limits.MemoryBytes/32, o.Logger)
 	n.Metrics = session.NewMetrics(o.Registerer, n)
 	for kind := range requests {
 		n.Metrics.Requests.WithLabelValues(kind.String())
 	}
-	s.calls = call.NewRouter(n)
+	s.calls = reqreply.NewRouter(n)
 	n.Seen, n.Lost = s.calls.Seen, s.calls.Lost
 	n.EnforceRequirements(n.Authority.Policy())
 	return s, nil
@@ -119,7 +119,7 @@ func (s *Server) Begin() {
 }
 
 // Authority returns the policy and the revocation list in force.
-func (s *Server) Authority() *authority.Authority { return s.node.Authority }
+func (s *Server) Authority() *authz.Authority { return s.node.Authority }
 
 // Run follows policy, topics, revocations and certificates until ctx ends.
 func (s *Server) Run(ctx context.Context) error {
@@ -227,7 +227,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 		if leader != "" && leader != s.advertiseClient {
 			c.out.Push(&protocol.Event{Type: protocol.EventLeader, Text: leader}, 0)
 		}
-		c.finish(request.ErrShutdown)
+		c.finish(apierror.ErrShutdown)
 	}
 	done := make(chan struct{})
 	go func() {

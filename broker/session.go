@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"net"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/call"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/manage"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/reqreply"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/identity"
@@ -21,7 +21,7 @@ import (
 //	Finish, Lifetime.Disconnect
 type Session struct {
 	caller    *session.Caller
-	calls     *call.Client
+	calls     *reqreply.Client
 	snapshots *manage.Snapshots
 }
 
@@ -31,7 +31,7 @@ func (s *Server) AdmitHandshake(raw net.Conn, port identity.Port) *session.Pendi
 }
 
 // Connect opens a session for a peer that has finished its handshake; see session.Node.Connect.
-func (s *Server) Connect(ctx context.Context, peer identity.Peer, t session.Transport) (*Session, *request.Error) {
+func (s *Server) Connect(ctx context.Context, peer identity.Peer, t session.Transport) (*Session, *apierror.Error) {
 	s.calls.AddSeen(&peer)
 	caller, fail := s.node.Connect(ctx, peer, t)
 	if fail != nil {
@@ -41,7 +41,7 @@ func (s *Server) Connect(ctx context.Context, peer identity.Peer, t session.Tran
 }
 
 // Refused counts, audits and logs a peer that got no session.
-func (s *Server) Refused(remote string, peer *identity.Peer, fail *request.Error) {
+func (s *Server) Refused(remote string, peer *identity.Peer, fail *apierror.Error) {
 	s.node.Refused(remote, peer, fail)
 }
 
@@ -68,16 +68,16 @@ func (c *Session) Handle(id uint64, m protocol.Message) error {
 		return r.inline(c, id, m)
 	}
 	return session.Rule{Right: r.right, Logged: r.logged}.Serve(c.caller, id, m,
-		func(j cluster.AuthVersion) (protocol.Message, *request.Error) { return r.handle(c, id, j, m) })
+		func(j cluster.AuthVersion) (protocol.Message, *apierror.Error) { return r.handle(c, id, j, m) })
 }
 
 // unknownKind answers a kind that clients do not send. A kind of a later version gets an error answer; a frame that
 // only brokers send ends the connection.
 func (c *Session) unknownKind(kind protocol.Kind, id uint64) error {
 	if kind.Known() {
-		return request.New(protocol.CodeMalformed, fmt.Sprintf("clients must not send a %v frame", kind))
+		return apierror.New(protocol.CodeMalformed, fmt.Sprintf("clients must not send a %v frame", kind))
 	}
-	c.caller.Answer(id, nil, request.New(protocol.CodeUnsupported,
+	c.caller.Answer(id, nil, apierror.New(protocol.CodeUnsupported,
 		fmt.Sprintf("protocol version %d has no frame kind %d", protocol.Version, kind)))
 	return nil
 }

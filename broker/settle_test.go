@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/test/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 )
 
 // TestSettleRuns: a settlement names consecutive records. The answer lists those that did not count, numbered across

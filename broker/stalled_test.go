@@ -6,7 +6,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/test/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 )
 
 // TestStalledNode: one of three nodes whose disk hangs ends the connections of its clients, so that they go to another

@@ -1,9 +1,9 @@
 package broker
 
 import (
-	"github.com/waxwing-mq/waxwing/broker/internal/call"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/manage"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/reqreply"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/policy"
@@ -26,13 +26,13 @@ var (
 )
 
 // What requests make a node keep. Members of groups keep records, because these can become dead letters.
-const memory, records, change = request.KeepsMemory, request.KeepsRecords, request.KeepsChange
+const memory, records, change = apierror.KeepsMemory, apierror.KeepsRecords, apierror.KeepsChange
 
 const always, never = session.LoggedAlways, session.LoggedNever
 
 // operation is one row of the table.
 type operation struct {
-	keeps  request.Keeps
+	keeps  apierror.Keeps
 	right  session.Right
 	logged session.Logged
 	handle handler       // runs in the background
@@ -41,7 +41,7 @@ type operation struct {
 
 type inlineHandler func(c *Session, id uint64, m protocol.Message) error
 
-type handler func(c *Session, id uint64, j cluster.AuthVersion, m protocol.Message) (protocol.Message, *request.Error)
+type handler func(c *Session, id uint64, j cluster.AuthVersion, m protocol.Message) (protocol.Message, *apierror.Error)
 
 // requests is the one table of what clients may send: kind -> right -> handler. A handler runs only if
 // the caller has the right, so the names in its request are valid.
@@ -110,16 +110,16 @@ var requests = map[protocol.Kind]operation{
 	protocol.KindTake:       {keeps: records, right: consuming, inline: inline(callerOf, (*session.Caller).Take)},
 	protocol.KindTakeSettle: {keeps: records, right: consuming, handle: on((*session.Caller).SettleTaken)},
 
-	protocol.KindRequest: {keeps: memory, right: publishing, inline: inline(callsOf, (*call.Client).Request)},
-	protocol.KindRespond: {keeps: memory, right: session.Responding, handle: onWithID(callsOf, (*call.Client).Respond)},
+	protocol.KindRequest: {keeps: memory, right: publishing, inline: inline(callsOf, (*reqreply.Client).Request)},
+	protocol.KindRespond: {keeps: memory, right: session.Responding, handle: onWithID(callsOf, (*reqreply.Client).Respond)},
 	// answers a request assigned to the caller; the right is checked again
-	protocol.KindAnswer: {keeps: memory, right: anybody, inline: inline(callsOf, (*call.Client).Answer)},
+	protocol.KindAnswer: {keeps: memory, right: anybody, inline: inline(callsOf, (*reqreply.Client).Answer)},
 
 	protocol.KindClusterStatus: {keeps: memory, right: observing, handle: on(manage.ClusterStatus)},
 	protocol.KindClientList: {keeps: memory, right: observing,
-		handle: onWithID(callsOf, (*call.Client).ListClients)},
+		handle: onWithID(callsOf, (*reqreply.Client).ListClients)},
 	protocol.KindTrafficList: {keeps: memory, right: observing,
-		handle: onWithID(callsOf, (*call.Client).ListTraffic)},
+		handle: onWithID(callsOf, (*reqreply.Client).ListTraffic)},
 	protocol.KindMemberJoin:      {keeps: change, right: admin, handle: on(manage.AddMember)},
 	protocol.KindMemberReplace:   {keeps: change, right: admin, handle: on(manage.ReplaceMember)},
 	protocol.KindMemberRemove:    {keeps: change, right: admin, handle: on(manage.RemoveMember)},
@@ -144,16 +144,16 @@ var requests = map[protocol.Kind]operation{
 }
 
 // on adapts a handler of one message type to the table.
-func on[M protocol.Message](h func(*session.Caller, M) (protocol.Message, *request.Error)) handler {
-	return func(c *Session, _ uint64, _ cluster.AuthVersion, m protocol.Message) (protocol.Message, *request.Error) {
+func on[M protocol.Message](h func(*session.Caller, M) (protocol.Message, *apierror.Error)) handler {
+	return func(c *Session, _ uint64, _ cluster.AuthVersion, m protocol.Message) (protocol.Message, *apierror.Error) {
 		return h(c.caller, m.(M))
 	}
 }
 
 // onWithAuthVersion is like on, for a handler that proposes a command, which carries the version that authorised it.
 func onWithAuthVersion[M protocol.Message](
-	h func(*session.Caller, cluster.AuthVersion, M) (protocol.Message, *request.Error)) handler {
-	return func(c *Session, _ uint64, j cluster.AuthVersion, m protocol.Message) (protocol.Message, *request.Error) {
+	h func(*session.Caller, cluster.AuthVersion, M) (protocol.Message, *apierror.Error)) handler {
+	return func(c *Session, _ uint64, j cluster.AuthVersion, m protocol.Message) (protocol.Message, *apierror.Error) {
 		return h(c.caller, j, m.(M))
 	}
 }
@@ -161,14 +161,14 @@ func onWithAuthVersion[M protocol.Message](
 // onWithID is like on, for a handler that answers by itself. part returns the part of the connection that it belongs
 // to.
 func onWithID[P any, M protocol.Message](part func(*Session) P,
-	h func(P, uint64, M) (protocol.Message, *request.Error)) handler {
-	return func(c *Session, id uint64, _ cluster.AuthVersion, m protocol.Message) (protocol.Message, *request.Error) {
+	h func(P, uint64, M) (protocol.Message, *apierror.Error)) handler {
+	return func(c *Session, id uint64, _ cluster.AuthVersion, m protocol.Message) (protocol.Message, *apierror.Error) {
 		return h(part(c), id, m.(M))
 	}
 }
 
 func callerOf(c *Session) *session.Caller      { return c.caller }
-func callsOf(c *Session) *call.Client          { return c.calls }
+func callsOf(c *Session) *reqreply.Client      { return c.calls }
 func snapshotsOf(c *Session) *manage.Snapshots { return c.snapshots }
 
 // inline adapts a handler that runs in the reader to the table. part is as for onWithID.

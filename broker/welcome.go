@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/format"
@@ -45,7 +45,7 @@ func (s *Server) greet(ctx context.Context, raw *session.PendingConn) *conn {
 	}
 	peer, err := s.node.Identity.Peer(t.ConnectionState())
 	if err != nil {
-		s.refuse(t, &peer, request.FromIdentity(err))
+		s.refuse(t, &peer, apierror.FromIdentity(err))
 		return nil
 	}
 	c := s.newConn(t, peer)
@@ -62,25 +62,25 @@ func (s *Server) greet(ctx context.Context, raw *session.PendingConn) *conn {
 }
 
 // introduce answers HELLO, or returns why the client is refused.
-func (c *conn) introduce() *request.Error {
+func (c *conn) introduce() *apierror.Error {
 	fail := c.hello()
 	if fail == nil {
 		return nil
 	}
 	// If the client was revoked meanwhile, report that instead of the failed read.
-	if ended := request.As(context.Cause(c.ctx)); ended != nil {
+	if ended := apierror.As(context.Cause(c.ctx)); ended != nil {
 		return ended
 	}
 	return fail
 }
 
 // refuse tells the peer why it is refused. Nothing that the peer sent after HELLO was interpreted.
-func (s *Server) refuse(t *tls.Conn, peer *identity.Peer, fail *request.Error) {
+func (s *Server) refuse(t *tls.Conn, peer *identity.Peer, fail *apierror.Error) {
 	s.node.Refused(t.RemoteAddr().String(), peer, fail)
 	sendRefusal(t, peer, fail)
 }
 
-func sendRefusal(t *tls.Conn, peer *identity.Peer, fail *request.Error) {
+func sendRefusal(t *tls.Conn, peer *identity.Peer, fail *apierror.Error) {
 	m := protocol.Refused{Code: fail.Code(), Text: fail.Text(), Identity: string(peer.Principal),
 		Retry: fail.Code().Retryable()}
 	t.SetDeadline(time.Now().Add(refuseTimeout))
@@ -90,17 +90,17 @@ func sendRefusal(t *tls.Conn, peer *identity.Peer, fail *request.Error) {
 }
 
 // hello reads HELLO and answers WELCOME.
-func (c *conn) hello() *request.Error {
+func (c *conn) hello() *apierror.Error {
 	c.tls.SetDeadline(time.Now().Add(helloTimeout))
 	defer c.noDeadline()
 	body, err := c.frames.Next()
 	if err != nil {
-		return request.New(protocol.CodeMalformed,
+		return apierror.New(protocol.CodeMalformed,
 			fmt.Sprintf("the first frame must be HELLO and arrive within %v: %v", helloTimeout, err))
 	}
 	kind, id, err := protocol.PeekRequest(body)
 	if err != nil || kind != protocol.KindHello {
-		return request.New(protocol.CodeMalformed, fmt.Sprintf("the first frame must be HELLO, not %v",
+		return apierror.New(protocol.CodeMalformed, fmt.Sprintf("the first frame must be HELLO, not %v",
 			kind))
 	}
 	hello := new(protocol.Hello)
@@ -109,7 +109,7 @@ func (c *conn) hello() *request.Error {
 	}
 	version := format.Wire.Choose(hello.Versions...)
 	if version == 0 {
-		return request.New(protocol.CodeUnsupported,
+		return apierror.New(protocol.CodeUnsupported,
 			fmt.Sprintf("this broker supports protocol version %d, but the client offers %v; use a client version that "+
 				"supports it", format.Wire.Newest(), hello.Versions))
 	}

@@ -12,7 +12,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/test/clienttest"
+	"github.com/waxwing-mq/waxwing/test/harness/clienttest"
 )
 
 func TestDialRefused(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/internal/rows"
+	"github.com/waxwing-mq/waxwing/internal/offsetmap"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
@@ -68,12 +68,12 @@ type Consumer struct {
 	cluster    string   // id of the cluster that delivered the held records
 	accepted   bool     // the broker accepted CONSUME on sess
 	retry      backoff
-	held       rows.Rows[*Delivery] // delivered, and not known to be settled
-	queue      []*Delivery          // the held records that the program has not got
-	working    int                  // held records that it has got and not settled
-	wanted     int                  // records that its calls wait for
-	demand     int                  // what the broker was last told
-	ackWait    time.Duration        // the duration of a lease
+	held       offsetmap.Rows[*Delivery] // delivered, and not known to be settled
+	queue      []*Delivery               // the held records that the program has not got
+	working    int                       // held records that it has got and not settled
+	wanted     int                       // records that its calls wait for
+	demand     int                       // what the broker was last told
+	ackWait    time.Duration             // the duration of a lease
 	alive      keepAlive
 	resets     uint64     // resets of the group when it delivered the held records
 	resetCount int        // how often the held records were dropped because of a reset
@@ -205,7 +205,7 @@ func (k *Consumer) forgetLocked() []settling {
 	old := k.waiting
 	k.resetCount++
 	k.loseAllLocked()
-	k.waiting, k.queue, k.held, k.working = nil, nil, rows.Rows[*Delivery]{}, 0
+	k.waiting, k.queue, k.held, k.working = nil, nil, offsetmap.Rows[*Delivery]{}, 0
 	k.wakeLocked()
 	return old
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
-	"github.com/waxwing-mq/waxwing/test/memnet"
+	"github.com/waxwing-mq/waxwing/test/harness/memnet"
 )
 
 // fakeBroker speaks real frames over real TLS and keeps topics in memory by the rules

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/test/clienttest"
-	"github.com/waxwing-mq/waxwing/test/memnet"
+	"github.com/waxwing-mq/waxwing/test/harness/clienttest"
+	"github.com/waxwing-mq/waxwing/test/harness/memnet"
 )
 
 // fixture is a fake broker, a network to it that can be cut, and a way to dial.

@@ -13,7 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
-	"github.com/waxwing-mq/waxwing/test/clienttest"
+	"github.com/waxwing-mq/waxwing/test/harness/clienttest"
 )
 
 // answerSlowly makes the broker take a second for each request, and returns their count by kind.

@@ -13,8 +13,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/test/clienttest"
-	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/clienttest"
+	"github.com/waxwing-mq/waxwing/test/harness/lane"
 )
 
 func TestSubscribe(t *testing.T) {

@@ -17,8 +17,8 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/divergence"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
-	"github.com/waxwing-mq/waxwing/test/lane"
-	"github.com/waxwing-mq/waxwing/test/logtest"
+	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/logtest"
 )
 
 // forkedLog stores another name in place of the topic "fork.00", under the same index and term.

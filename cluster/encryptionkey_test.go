@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
-	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/lane"
 )
 
 // TestSealKeyFaults: the key of a new folder cannot be written, or its writing seems to fail; the node does not start,

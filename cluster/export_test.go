@@ -16,7 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/cluster/internal/retention"
-	"github.com/waxwing-mq/waxwing/cluster/internal/segment"
+	"github.com/waxwing-mq/waxwing/cluster/internal/segmentsync"
 	"github.com/waxwing-mq/waxwing/cluster/internal/transport"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/identity"
@@ -62,7 +62,7 @@ func OpenWAL(dir string) (*wal.WAL, error) {
 func OutcomeOf(err error) error { return outcomeOf(err) }
 
 // Snapshots is raft's view of a log's sealed segments.
-func Snapshots(log *storage.Log) raft.SnapshotStore { return segment.SnapshotStore{Log: log} }
+func Snapshots(log *storage.Log) raft.SnapshotStore { return segmentsync.SnapshotStore{Log: log} }
 
 // OpenStoreOf is OpenStore beside the segments of a log.
 func OpenStoreOf(dir string, log *storage.Log, fail func(error)) (Store, error) {

@@ -19,7 +19,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/cluster/internal/retention"
-	"github.com/waxwing-mq/waxwing/cluster/internal/segment"
+	"github.com/waxwing-mq/waxwing/cluster/internal/segmentsync"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/tick"
@@ -41,7 +41,7 @@ type fsm struct {
 	logger    *slog.Logger
 	log       *storage.Log
 	active    *retention.ActiveSegment
-	installer *segment.Installer // nil = there are no installs
+	installer *segmentsync.Installer // nil = there are no installs
 	history   divergence.History
 	raftLog   *raftlog.Log
 	metrics   *metrics

@@ -3,8 +3,8 @@ package cluster_test
 import (
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/test/clustertest"
-	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
+	"github.com/waxwing-mq/waxwing/test/harness/lane"
 )
 
 // TestSingleNodeGrows: a single node becomes one of three with the folder that it has, and so does a restored backup.

@@ -25,7 +25,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/cluster/internal/readindex"
-	"github.com/waxwing-mq/waxwing/cluster/internal/segment"
+	"github.com/waxwing-mq/waxwing/cluster/internal/segmentsync"
 	"github.com/waxwing-mq/waxwing/cluster/internal/ticketkey"
 	"github.com/waxwing-mq/waxwing/cluster/internal/transport"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
@@ -224,7 +224,7 @@ func (g *Replica) connect(c *raft.Config) (*peers, error) {
 	n.tickets = ticketkey.New(ticketkey.Options{Node: g.node, View: g.View, Clock: &g.clock,
 		Propose: g.ProposeAndWait, Key: n.key, Identity: p.Identity,
 		Decrypted: g.metrics.tickets, Logger: log})
-	return &peers{transport: n.transport, segments: segment.Dialer(n.links)}, nil
+	return &peers{transport: n.transport, segments: segmentsync.Dialer(n.links)}, nil
 }
 
 // onOutvoted ends a node that has another history than the majority. Its folder stays as it is, because it may have the
@@ -255,7 +255,7 @@ func handlers(g *Replica) map[peer.Key]func(*peer.Conn) {
 		transport.RaftLink:   func(c *peer.Conn) { n.transport.Handle(c) },
 		transport.CommitLink: func(c *peer.Conn) { n.transport.HandleCommitLink(c) },
 		propose.ForwardLink:  func(c *peer.Conn) { g.forwarded.Handle(c) },
-		segment.LinkKey:      func(c *peer.Conn) { g.segments.Handle(c.Node(), c) },
+		segmentsync.LinkKey:  func(c *peer.Conn) { g.segments.Handle(c.Node(), c) },
 		readindex.LinkKey:    func(c *peer.Conn) { g.reads.Handle(c) },
 		divergence.LinkKey:   func(c *peer.Conn) { n.divergence.Handle(c) },
 		control.LinkKey:      func(c *peer.Conn) { control.Serve(c, g.options.Logger, g.handleControl) },

@@ -23,7 +23,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
-	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/lane"
 )
 
 var overtakeSeeds = flag.Int("overtake.seeds", 0, "how many seeds TestMessagesOvertake plays; 0 = as the lane says")

@@ -21,7 +21,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
-	"github.com/waxwing-mq/waxwing/test/logtest"
+	"github.com/waxwing-mq/waxwing/test/harness/logtest"
 )
 
 // replicaSet is several replicas in one process, with real raft, raft-wal, state machine and storage. Only the network

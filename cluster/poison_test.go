@@ -6,7 +6,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/state"
-	"github.com/waxwing-mq/waxwing/test/clustertest"
+	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
 )
 
 // TestPoisonedLog: a command that no node can apply is not proposed. One that an earlier program left in the log is

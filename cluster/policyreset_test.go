@@ -9,7 +9,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/state"
-	"github.com/waxwing-mq/waxwing/test/logtest"
+	"github.com/waxwing-mq/waxwing/test/harness/logtest"
 )
 
 // TestPolicyResetInCluster: a reset on one stopped node reaches all replicas, also if that node has missed changes. If

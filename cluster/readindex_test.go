@@ -7,7 +7,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/test/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 )
 
 // inCluster runs a test with three whole nodes and an empty topic in a bubble. The leader has learned where clients

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/cluster"
-	"github.com/waxwing-mq/waxwing/test/clustertest"
+	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
 )
 
 // TestPreviewOfAStoppedReplica: a renewal may arrive while the node stops. That is no internal error.

@@ -22,7 +22,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/cluster/internal/readindex"
 	"github.com/waxwing-mq/waxwing/cluster/internal/retention"
-	"github.com/waxwing-mq/waxwing/cluster/internal/segment"
+	"github.com/waxwing-mq/waxwing/cluster/internal/segmentsync"
 	"github.com/waxwing-mq/waxwing/cluster/leader"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/tier"
@@ -52,8 +52,8 @@ type Replica struct {
 	timeSync *logtime.Synchronizer
 	reads    *readindex.Finder
 
-	segments  *segment.Server // to other nodes
-	installer *segment.Installer
+	segments  *segmentsync.Server // to other nodes
+	installer *segmentsync.Installer
 	rotator   *retention.Rotator
 	retention *retention.Retention
 	merger    *retention.Merger
@@ -146,7 +146,7 @@ func (g *Replica) open() error {
 		logger: g.options.Logger, log: g.options.Log, raftLog: g.log, metrics: g.metrics,
 		active: retention.NewActiveSegment(g.options.SegmentBytes), fail: g.fail, clock: &g.clock,
 		leads: g.node.IsLeader, dir: g.dir}
-	g.segments = segment.NewServer(g.options.Log, g.options.Logger)
+	g.segments = segmentsync.NewServer(g.options.Log, g.options.Logger)
 	if err := g.startRaft(); err != nil {
 		return err
 	}
@@ -211,7 +211,7 @@ func (g *Replica) startRaft() (err error) {
 
 	trimmer := &retention.LogTrimmer{Log: g.options.Log, RaftLog: g.log, Node: g.node, Pin: g.segments.Pin,
 		Progress: n.progress, Unarchived: func() uint64 { return g.archiver.FirstNeeded() }}
-	g.installer = segment.NewInstaller(segment.Options{Log: g.options.Log, RaftLog: g.log, Node: g.node,
+	g.installer = segmentsync.NewInstaller(segmentsync.Options{Log: g.options.Log, RaftLog: g.log, Node: g.node,
 		Applied: g.fsm.applied, TrimLog: trimmer.TrimAll, Dial: p.segments, Logger: log,
 		CheckInstall: n.divergence.CheckInstall, CompareEvery: g.options.CompareEvery, Divergent: g.metrics.divergent})
 	g.fsm.installer = g.installer
@@ -244,7 +244,7 @@ func (g *Replica) startRaft() (err error) {
 			Prepare: g.offloader.WriteLineage, Propose: g.ProposeAndWait, Guard: g.offloader.Guard})
 	}
 
-	err = g.node.Start(conf, g.fsm, segment.SnapshotStore{Log: g.options.Log, Installer: g.installer,
+	err = g.node.Start(conf, g.fsm, segmentsync.SnapshotStore{Log: g.options.Log, Installer: g.installer,
 		Pin: g.segments.Pin}, p.transport, p.servers)
 	return errors.Join(err, g.fsm.broken) // raft only logs why it could not restore
 }
@@ -328,7 +328,7 @@ func (g *Replica) runLoops(ctx context.Context, wg *sync.WaitGroup) {
 	loops := []func(context.Context){g.log.RunMark, g.timeSync.Run, g.rotator.Run, g.retention.Run, g.merger.Run,
 		g.eraser.Cleaning.Run, g.eraser.Run, func(ctx context.Context) { g.node.Leader().Lead(ctx, g.eraser.Lead) }}
 	if g.installer.CanFetch() {
-		loops = append(loops, segment.NewRepairer(g.installer).Run)
+		loops = append(loops, segmentsync.NewRepairer(g.installer).Run)
 	}
 	if g.network.links != nil {
 		loops = append(loops, func(ctx context.Context) { g.node.Leader().Lead(ctx, g.offerFences) })

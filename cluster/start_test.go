@@ -17,8 +17,8 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/storage"
-	"github.com/waxwing-mq/waxwing/test/clustertest"
-	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
+	"github.com/waxwing-mq/waxwing/test/harness/lane"
 )
 
 // TestStartSaysHowMuch: the log says how much a start replayed, from where, and how long that took.

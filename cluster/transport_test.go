@@ -15,12 +15,12 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
-	"github.com/waxwing-mq/waxwing/cluster/internal/segment"
+	"github.com/waxwing-mq/waxwing/cluster/internal/segmentsync"
 	"github.com/waxwing-mq/waxwing/cluster/internal/transport"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/test/memnet"
+	"github.com/waxwing-mq/waxwing/test/harness/memnet"
 )
 
 // tlsNet has the links of nodes on an in-memory network, with real mutual TLS, PEER_HELLO and raft transport.
@@ -183,7 +183,7 @@ func TestInstallOverTLS(t *testing.T) {
 			return ends[id]
 		}, three...)
 		c.segments.setDial(func(ctx context.Context, from raft.ServerID, to raft.Server) (net.Conn, error) {
-			return segment.Dialer(ends[from].links)(ctx, to)
+			return segmentsync.Dialer(ends[from].links)(ctx, to)
 		})
 		for id, end := range ends {
 			end.group.Store(c.nodes[id].Replica)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
-	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/lane"
 )
 
 // TestReadsAcrossTheLog spreads one partition over a sealed, a sealing and the active segment and the tail in memory,

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/storage"
-	"github.com/waxwing-mq/waxwing/test/lane"
-	"github.com/waxwing-mq/waxwing/test/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/processtest"
 )
 
 // TestMergeWaitsForDescriptors: whichever file a merge cannot open, the error is one after which Run tries again.

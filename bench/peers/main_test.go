@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/bench"
-	"github.com/waxwing-mq/waxwing/test/apachekafka"
+	"github.com/waxwing-mq/waxwing/test/harness/apachekafka"
 )
 
 // TestMain is a nats-server where a test starts this program as one.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/bench"
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/test/apachekafka"
+	"github.com/waxwing-mq/waxwing/test/harness/apachekafka"
 )
 
 // system is a running broker or cluster.

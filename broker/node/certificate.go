@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/authority"
+	"github.com/waxwing-mq/waxwing/broker/internal/authz"
 	"github.com/waxwing-mq/waxwing/broker/internal/issuer"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cluster"
@@ -142,7 +142,7 @@ func (n *Node) atIssuingNodes() client.Options {
 }
 
 // authority returns the policy and the revocation list in force; nil before clients are served.
-func (n *Node) authority() *authority.Authority {
+func (n *Node) authority() *authz.Authority {
 	if b := n.serving.Load(); b != nil && b.Authority().Begun() {
 		return b.Authority()
 	}

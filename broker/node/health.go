@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/web"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/policy"
@@ -80,10 +80,10 @@ func (n *Node) certificateError() error {
 	return nil
 }
 
-var errOpening = request.New(protocol.CodeNoQuorum, "the node is starting")
+var errOpening = apierror.New(protocol.CodeNoQuorum, "the node is starting")
 
 // policyFor is the policy that decides whether a client may read metrics and health.
-func (n *Node) policyFor(client *identity.Peer) (*policy.Policy, *request.Error) {
+func (n *Node) policyFor(client *identity.Peer) (*policy.Policy, *apierror.Error) {
 	b := n.serving.Load()
 	if b == nil {
 		return nil, errOpening

@@ -17,7 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"github.com/waxwing-mq/waxwing/broker"
-	"github.com/waxwing-mq/waxwing/broker/internal/authority"
+	"github.com/waxwing-mq/waxwing/broker/internal/authz"
 	"github.com/waxwing-mq/waxwing/broker/internal/issuer"
 	"github.com/waxwing-mq/waxwing/broker/internal/web"
 	"github.com/waxwing-mq/waxwing/cluster"
@@ -280,7 +280,7 @@ func (n *Node) openBroker(background context.Context) (accept func(), err error)
 	waiting, accept := context.WithCancel(background)
 	n.run("clients", func() error {
 		if tick.Pause(waiting, statusAfter) && n.store.Replica.Status().Leader != "" {
-			tick.Pause(waiting, authority.StartPatience-statusAfter)
+			tick.Pause(waiting, authz.StartPatience-statusAfter)
 		}
 		return n.broker.Serve(background, n.listeners.client)
 	})

@@ -7,7 +7,7 @@ import (
 	"net"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/test/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 )
 
 // serveDNS answers one query over a stream: for any name, 127.0.0.1 to 127.0.0.3 (RFC 1035, section 4).

@@ -22,7 +22,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/lane"
 )
 
 // derivesContext takes a context, but does not wait and returns no error.

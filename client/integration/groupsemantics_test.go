@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/lane"
 )
 
 // TestGroupEnsured: creating a group again succeeds with the same settings and fails with different ones. A missing

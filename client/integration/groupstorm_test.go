@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/test/brokertest"
-	"github.com/waxwing-mq/waxwing/test/history"
-	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/history"
+	"github.com/waxwing-mq/waxwing/test/harness/lane"
 )
 
 // storm is members of a group that come and go on changing nodes, and what they saw.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/lane"
 )
 
 // TestR03Group transfers leadership repeatedly while members on every node work on what is published. Nobody fails and

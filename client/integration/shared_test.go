@@ -2,7 +2,7 @@
 // would then put the broker's libraries into the go.sum of every module that imports the client.
 package integration
 
-import "github.com/waxwing-mq/waxwing/test/clienttest"
+import "github.com/waxwing-mq/waxwing/test/harness/clienttest"
 
 var (
 	check         = clienttest.Check

@@ -16,7 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/test/memnet"
+	"github.com/waxwing-mq/waxwing/test/harness/memnet"
 )
 
 var raftLinks = peer.Key{Group: "0", Purpose: protocol.PeerRaft}

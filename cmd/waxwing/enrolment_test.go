@@ -11,7 +11,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/lane"
 )
 
 // TestEnrolmentPage sets up an issuing node by hand, follows docs/operations/enrolment.md, and then makes mistakes.

@@ -16,8 +16,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/internal/tick"
-	"github.com/waxwing-mq/waxwing/test/lane"
-	"github.com/waxwing-mq/waxwing/test/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/processtest"
 )
 
 // TestShellService runs the example against three broker processes. The libraries test those in Python and Node.

@@ -14,8 +14,8 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/internal/recordjson"
-	"github.com/waxwing-mq/waxwing/test/history"
-	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/history"
+	"github.com/waxwing-mq/waxwing/test/harness/lane"
 )
 
 // members are the member processes of a consumer group.

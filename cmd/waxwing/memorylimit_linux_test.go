@@ -23,13 +23,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/internal/probe"
+	"github.com/waxwing-mq/waxwing/internal/kafkaprobe"
 	"github.com/waxwing-mq/waxwing/internal/tick"
-	"github.com/waxwing-mq/waxwing/test/kafkatest"
-	"github.com/waxwing-mq/waxwing/test/lane"
-	"github.com/waxwing-mq/waxwing/test/processtest"
-	"github.com/waxwing-mq/waxwing/test/recordbatchtest"
-	"github.com/waxwing-mq/waxwing/test/webtest"
+	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
+	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/recordbatchtest"
+	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
 // smallestMemory reads the least memory of a node from the sizing table.
@@ -206,7 +206,7 @@ func (s *smallNodes) burstOthers(topic string, bodyBytes, rounds int) {
 				defer conn.Close()
 				conn.Write(frame)
 				a := &kmsg.ProduceResponse{Version: produce.Version}
-				_, err = probe.ReadAnswer(conn, a)
+				_, err = kafkaprobe.ReadAnswer(conn, a)
 				return err == nil && a.Topics[0].Partitions[0].ErrorCode == 0, err
 			}
 		}
@@ -319,7 +319,7 @@ func fetchSlowly(ctx context.Context, address string, conf *tls.Config, topic st
 	}
 	for err == nil {
 		if _, err = conn.Write(kafkatest.Frame(q, 0)); err == nil {
-			_, err = probe.ReadAnswer(slowReader{conn, ctx, bytes}, q.ResponseKind())
+			_, err = kafkaprobe.ReadAnswer(slowReader{conn, ctx, bytes}, q.ResponseKind())
 		}
 	}
 	return err

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/test/lane"
-	"github.com/waxwing-mq/waxwing/test/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/processtest"
 )
 
 // TestHealthBeforeReady: a node that waits for its cluster reports that it is alive, not ready, and why. Once the other

@@ -9,8 +9,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/internal/tick"
-	"github.com/waxwing-mq/waxwing/test/history"
-	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/history"
+	"github.com/waxwing-mq/waxwing/test/harness/lane"
 )
 
 const recordedTopic = "recorded"

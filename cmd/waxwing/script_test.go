@@ -15,7 +15,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/internal/toolchain"
-	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/lane"
 )
 
 // TestScripts runs the scripts in testdata/script. They have these additional commands: "broker [POLICY]" starts a

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/lane"
 )
 
 var soakTime = flag.Duration("soak.time", 3*time.Minute, "how long S-02 lasts")

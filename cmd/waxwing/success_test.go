@@ -20,7 +20,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/root"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/internal/tick"
-	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/lane"
 )
 
 const operatorPolicy = `bindings:

@@ -11,8 +11,8 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/internal/launch"
-	"github.com/waxwing-mq/waxwing/test/processtest"
-	"github.com/waxwing-mq/waxwing/test/workloadtest"
+	"github.com/waxwing-mq/waxwing/test/harness/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/workloadtest"
 )
 
 // TestWorkloadAPI runs a broker and commands without any certificate file.

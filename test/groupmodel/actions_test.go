@@ -8,7 +8,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/test/clienttest"
+	"github.com/waxwing-mq/waxwing/test/harness/clienttest"
 )
 
 // action is something that can happen in a scenario.

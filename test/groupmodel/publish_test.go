@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/test/clienttest"
-	"github.com/waxwing-mq/waxwing/test/webtest"
+	"github.com/waxwing-mq/waxwing/test/harness/clienttest"
+	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
 // drawRecords returns new records. Only a few of them give trouble, because each of those takes seconds.

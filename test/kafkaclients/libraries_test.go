@@ -9,9 +9,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/test/apachekafka"
+	"github.com/waxwing-mq/waxwing/test/harness/apachekafka"
+	"github.com/waxwing-mq/waxwing/test/harness/processtest"
 	"github.com/waxwing-mq/waxwing/test/kafkaclients/driver"
-	"github.com/waxwing-mq/waxwing/test/processtest"
 )
 
 // library is a Kafka client: a column of the matrix.

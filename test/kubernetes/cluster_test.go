@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/lane"
 )
 
 // dirVariable tells the test that it runs in its namespaces, and names its folder.

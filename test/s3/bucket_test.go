@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/internal/archive/bucket"
-	"github.com/waxwing-mq/waxwing/test/buckettest"
+	"github.com/waxwing-mq/waxwing/internal/bucket"
+	"github.com/waxwing-mq/waxwing/test/harness/buckettest"
 )
 
 const large = 24 << 20 // exactly two parts

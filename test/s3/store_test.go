@@ -19,9 +19,9 @@ import (
 
 	"github.com/minio/minio-go/v7/pkg/signer"
 
-	"github.com/waxwing-mq/waxwing/internal/archive/bucket"
+	"github.com/waxwing-mq/waxwing/internal/bucket"
 	"github.com/waxwing-mq/waxwing/internal/launch"
-	"github.com/waxwing-mq/waxwing/test/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/processtest"
 )
 
 const accessKey, secretKey = "tester", "not-a-secret"

@@ -24,12 +24,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/internal/probe"
+	"github.com/waxwing-mq/waxwing/internal/kafkaprobe"
 	"github.com/waxwing-mq/waxwing/internal/tick"
-	"github.com/waxwing-mq/waxwing/test/buckettest"
-	"github.com/waxwing-mq/waxwing/test/powercut"
-	"github.com/waxwing-mq/waxwing/test/processtest"
-	"github.com/waxwing-mq/waxwing/test/recordbatchtest"
+	"github.com/waxwing-mq/waxwing/test/harness/buckettest"
+	"github.com/waxwing-mq/waxwing/test/harness/powercut"
+	"github.com/waxwing-mq/waxwing/test/harness/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/recordbatchtest"
 )
 
 var tierBytes = flag.Int("tier-bytes", 10<<30, "of the records in BenchmarkTierCapacity")
@@ -125,7 +125,7 @@ func (s *site) readKafka(id string, end int64) {
 		_, err := conn.Write(kmsg.NewRequestFormatter().AppendRequest(nil, q, 0))
 		must(s.t, err)
 		a := q.ResponseKind().(*kmsg.FetchResponse)
-		if _, err := probe.ReadAnswer(conn, a); err != nil || a.Topics[0].Partitions[0].ErrorCode != 0 {
+		if _, err := kafkaprobe.ReadAnswer(conn, a); err != nil || a.Topics[0].Partitions[0].ErrorCode != 0 {
 			s.t.Fatalf("fetch at %d: %+v, %v", seen.next, a, err)
 		}
 		records, _ := recordbatchtest.Decode(s.t, a.Topics[0].Partitions[0].RecordBatches)

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
-	"github.com/waxwing-mq/waxwing/test/history"
+	"github.com/waxwing-mq/waxwing/test/harness/history"
 )
 
 // Stale is the violation of a read that lacks what was acknowledged before it began.

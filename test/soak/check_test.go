@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/test/history"
+	"github.com/waxwing-mq/waxwing/test/harness/history"
 )
 
 const (

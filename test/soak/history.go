@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/waxwing-mq/waxwing/test/history"
+	"github.com/waxwing-mq/waxwing/test/harness/history"
 )
 
 // The topics of a history. Readers follow those that begin with "log.".

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/waxwing-mq/waxwing/test/history"
+	"github.com/waxwing-mq/waxwing/test/harness/history"
 )
 
 // protocols are the names of the three protocols, and of the identities that use them.

@@ -6,7 +6,7 @@ import (
 	"os"
 
 	"github.com/waxwing-mq/waxwing/test/clients"
-	"github.com/waxwing-mq/waxwing/test/history"
+	"github.com/waxwing-mq/waxwing/test/harness/history"
 )
 
 // startPrograms starts one program for each of the Python and TypeScript libraries. All workloads of a language share

@@ -6,11 +6,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/offsetmap"
 	"github.com/waxwing-mq/waxwing/internal/policy"
-	"github.com/waxwing-mq/waxwing/internal/rows"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/internal/tier"
@@ -31,7 +31,7 @@ type coordinator struct {
 	refresh    atomic.Bool   // any partition may have records to replay
 
 	mu      sync.Mutex
-	closed  *request.Error           // Guarded by mu. Why the coordinator has ended.
+	closed  *apierror.Error          // Guarded by mu. Why the coordinator has ended.
 	table   *lease.Table             // Guarded by mu.
 	members map[lease.Member]*member // Guarded by mu.
 	skipped skippedRecords           // Guarded by mu.
@@ -56,19 +56,19 @@ type coordinator struct {
 	repeated []*repeatedSettlement // Guarded by mu.
 }
 
-var errNotCoordinator = request.Rejected(protocol.CodeNotLeader,
+var errNotCoordinator = apierror.Rejected(protocol.CodeNotLeader,
 	"the coordinator of the group has moved to another node")
 
 // ErrReset ends the registrations of a group that was reset.
-var ErrReset = request.New(protocol.CodeNotLeader, "the group was reset; register again")
+var ErrReset = apierror.New(protocol.CodeNotLeader, "the group was reset; register again")
 
 // group returns the current state of the group, or why it can have no coordinator here.
-func (l *coordinator) group(view *state.View) (*state.Group, *request.Error) {
+func (l *coordinator) group(view *state.View) (*state.Group, *apierror.Error) {
 	return Current(view, l.name, l.id, l.resets)
 }
 
 // Current returns a group, unless it was deleted or reset since it had this ID and number of resets.
-func Current(view *state.View, name topic.Name, id state.GroupID, resets uint64) (*state.Group, *request.Error) {
+func Current(view *state.View, name topic.Name, id state.GroupID, resets uint64) (*state.Group, *apierror.Error) {
 	g, ok := view.Group(name)
 	switch {
 	case !ok || g.ID != id:
@@ -82,13 +82,13 @@ func Current(view *state.View, name topic.Name, id state.GroupID, resets uint64)
 func (l *coordinator) signal() { tick.Wake(l.wake) }
 
 // close tells all members that this coordinator has ended, and why.
-func (l *coordinator) close(fail *request.Error) {
+func (l *coordinator) close(fail *apierror.Error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.closeLocked(fail)
 }
 
-func (l *coordinator) closeLocked(fail *request.Error) {
+func (l *coordinator) closeLocked(fail *apierror.Error) {
 	if l.closed != nil {
 		return
 	}
@@ -103,7 +103,7 @@ func (l *coordinator) closeLocked(fail *request.Error) {
 
 // join registers a member with the records that it already holds. A member of the same name is replaced: it has
 // reconnected.
-func (l *coordinator) join(m *member, records []protocol.HeldRecord) *request.Error {
+func (l *coordinator) join(m *member, records []protocol.HeldRecord) *apierror.Error {
 	view, subject := l.options.Replica.View(), l.options.Authority.Policy().For(string(m.Principal))
 	g, fail := l.group(view)
 	if fail != nil {
@@ -171,7 +171,7 @@ func (l *coordinator) startLocked(payer identity.Principal) {
 	l.signal()
 }
 
-var errReplaced = request.New(protocol.CodeConflict, "the member has reconnected over another connection")
+var errReplaced = apierror.New(protocol.CodeConflict, "the member has reconnected over another connection")
 
 // Leave implements Registration. A member that has reconnected stays.
 func (m *member) Leave(delivered []protocol.HeldRecord) {
@@ -225,7 +225,7 @@ func (l *coordinator) removeLostLocked(now time.Time) (ended []lease.Ended, agai
 
 // among returns a check for the deliveries in a list.
 func among(records []protocol.HeldRecord) func(lease.Record, uint64) bool {
-	var claimed rows.Rows[uint64]
+	var claimed offsetmap.Rows[uint64]
 	for _, h := range records {
 		claimed.Set(h.ID, h.Offset, h.Attempt)
 	}

@@ -7,11 +7,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/authority"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
+	"github.com/waxwing-mq/waxwing/broker/internal/authz"
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
 	"github.com/waxwing-mq/waxwing/broker/internal/quota"
 	"github.com/waxwing-mq/waxwing/broker/internal/readbudget"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/leader"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
@@ -30,7 +30,7 @@ type Options struct {
 	NodeID    string
 	Replica   *cluster.Replica
 	Store     *tier.Log
-	Authority *authority.Authority
+	Authority *authz.Authority
 	Identity  *identity.Source
 	Quotas    *quota.Storage
 	Reads     *readbudget.Budget
@@ -40,7 +40,7 @@ type Options struct {
 	Share func(identity.Principal) Share
 
 	// Failed counts an error that no client gets.
-	Failed func(*request.Error)
+	Failed func(*apierror.Error)
 
 	// Connected is called when members of this node can register with a leader.
 	Connected func()
@@ -147,7 +147,7 @@ func (c *Coordinators) followTerm(l leader.Info) {
 }
 
 // endAllLocked ends and forgets all coordinators.
-func (c *Coordinators) endAllLocked(why *request.Error) {
+func (c *Coordinators) endAllLocked(why *apierror.Error) {
 	for _, l := range c.byGroup {
 		l.close(why)
 	}
@@ -159,7 +159,7 @@ func (c *Coordinators) Close() {
 	c.mu.Lock()
 	if !c.closed {
 		c.closed = true
-		c.endAllLocked(request.ErrShutdown)
+		c.endAllLocked(apierror.ErrShutdown)
 	}
 	c.mu.Unlock()
 	c.work.Wait()

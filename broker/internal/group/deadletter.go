@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/readbudget"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/policy"
@@ -55,7 +55,7 @@ func (l *coordinator) needsDeadLetters(items []state.Settlement) bool {
 }
 
 // newDeadLetterWriter returns a writer for the group as it is now.
-func (l *coordinator) newDeadLetterWriter() (*deadLetterWriter, *request.Error) {
+func (l *coordinator) newDeadLetterWriter() (*deadLetterWriter, *apierror.Error) {
 	view := l.options.Replica.View()
 	g, fail := l.group(view)
 	if fail != nil {
@@ -128,7 +128,7 @@ func (l *coordinator) proposeDeadLetters(q *deadLetterRequest) {
 
 // proposeNextDeadLetters proposes the first items of a request as one command, and removes them from it. If it fails
 // because a record is in the bucket, it also returns the download.
-func (l *coordinator) proposeNextDeadLetters(q *deadLetterRequest) (*tier.Pending, *request.Error) {
+func (l *coordinator) proposeNextDeadLetters(q *deadLetterRequest) (*tier.Pending, *apierror.Error) {
 	// The copies of the records and the encoded command take as much again as the read.
 	readBytes := readbudget.ReadBytes(deadLetterCommandBytes, l.options.Replica.View().LargestBatch())
 	memory, fail := l.reserveRead(2 * readBytes)
@@ -146,13 +146,13 @@ func (l *coordinator) proposeNextDeadLetters(q *deadLetterRequest) (*tier.Pendin
 	if count == 0 {
 		memory.Release()
 		l.options.Store.Prefetch(w.records.By, q.deadRecords)
-		return tier.AsPending(err), request.From(l.options.Logger, err)
+		return tier.AsPending(err), apierror.From(l.options.Logger, err)
 	}
 
 	items := q.items[:count]
 	q.items = q.items[count:]
 	q.answers.expect()
-	l.proposeOne(q.by, q.spki, items, func(fail *request.Error, index uint64) {
+	l.proposeOne(q.by, q.spki, items, func(fail *apierror.Error, index uint64) {
 		memory.Release()
 		q.answers.take(fail, index)
 	})
@@ -193,12 +193,12 @@ func (w *deadLetterWriter) addressFirst(items []state.Settlement) (count, copied
 
 // pendingProposals collects the answers to the commands of one request.
 type pendingProposals struct {
-	done func(*request.Error, uint64)
+	done func(*apierror.Error, uint64)
 
 	mu    sync.Mutex
-	open  int            // Guarded by mu. Outstanding answers.
-	err   *request.Error // Guarded by mu. The first one, or one with an unknown outcome.
-	index uint64         // Guarded by mu. The highest one.
+	open  int             // Guarded by mu. Outstanding answers.
+	err   *apierror.Error // Guarded by mu. The first one, or one with an unknown outcome.
+	index uint64          // Guarded by mu. The highest one.
 }
 
 func (a *pendingProposals) expect() {
@@ -207,7 +207,7 @@ func (a *pendingProposals) expect() {
 	a.open++
 }
 
-func (a *pendingProposals) take(fail *request.Error, index uint64) {
+func (a *pendingProposals) take(fail *apierror.Error, index uint64) {
 	a.mu.Lock()
 	a.index, a.open = max(a.index, index), a.open-1
 	if a.err == nil || fail != nil && fail.Outcome() == protocol.OutcomeUnknown {

@@ -5,8 +5,8 @@ import (
 	"maps"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -16,7 +16,7 @@ import (
 // DetachedMax is how many detached leases an identity can have in one group.
 const DetachedMax = 10_000
 
-var errDetachedMax = request.Rejected(protocol.CodeLimit,
+var errDetachedMax = apierror.Rejected(protocol.CodeLimit,
 	fmt.Sprintf("this identity has %d leases in the group, which is the limit; settle some first", DetachedMax)).
 	WithLimit("leases_per_identity")
 
@@ -48,7 +48,7 @@ func (l *coordinator) restoreDetached(g *state.Group) {
 }
 
 // Detach implements Registration.
-func (m *member) Detach(held []protocol.HeldRecord, done func(int, *request.Error)) {
+func (m *member) Detach(held []protocol.HeldRecord, done func(int, *apierror.Error)) {
 	l, holder := m.coordinator, state.HolderOf(string(m.Principal))
 	items, fail := m.transfer(held, lease.Member(holder))
 	if len(items) == 0 {
@@ -70,7 +70,7 @@ func (m *member) Detach(held []protocol.HeldRecord, done func(int, *request.Erro
 }
 
 // transfer moves the member's leases to another name in the table. It stops at the limit, or at a lease that has ended.
-func (m *member) transfer(held []protocol.HeldRecord, to lease.Member) (items []state.Lease, _ *request.Error) {
+func (m *member) transfer(held []protocol.HeldRecord, to lease.Member) (items []state.Lease, _ *apierror.Error) {
 	l := m.coordinator
 	may := l.allowedPartitions(m.Principal, l.options.Replica.View())
 	l.mu.Lock()

@@ -7,22 +7,22 @@ import (
 	"sync"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/authority"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
+	"github.com/waxwing-mq/waxwing/broker/internal/authz"
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-var errLinkLost = request.Unknown(protocol.CodeNotLeader, "the connection to the coordinator of the group was lost")
+var errLinkLost = apierror.Unknown(protocol.CodeNotLeader, "the connection to the coordinator of the group was lost")
 
 // leaderLink is this node's link to the coordinators on the leader. All members that are connected to this node share
 // it.
 type leaderLink struct {
 	link      *peer.Link
-	authority *authority.Authority
+	authority *authz.Authority
 
 	mu            sync.Mutex
 	ended         bool                           // Guarded by mu.
@@ -96,16 +96,16 @@ func (l *leaderLink) register(g *state.Group, m *Member, held []protocol.HeldRec
 }
 
 // Settle implements Registration.
-func (r *remoteRegistration) Settle(items []protocol.Settlement, done func(*protocol.Settled, *request.Error)) {
+func (r *remoteRegistration) Settle(items []protocol.Settlement, done func(*protocol.Settled, *apierror.Error)) {
 	ask(r.leader, &protocol.LeaseSettle{Registration: r.number,
 		RevocationVer: r.leader.authority.Version().Revocations, Items: items}, done)
 }
 
 // Detach implements Registration.
-func (r *remoteRegistration) Detach(held []protocol.HeldRecord, done func(int, *request.Error)) {
+func (r *remoteRegistration) Detach(held []protocol.HeldRecord, done func(int, *apierror.Error)) {
 	m := &protocol.LeaseDetach{Registration: r.number, RevocationVer: r.leader.authority.Version().Revocations,
 		Held: held}
-	ask(r.leader, m, func(a *protocol.Settled, fail *request.Error) {
+	ask(r.leader, m, func(a *protocol.Settled, fail *apierror.Error) {
 		switch {
 		case fail != nil:
 			done(0, fail)
@@ -118,8 +118,8 @@ func (r *remoteRegistration) Detach(held []protocol.HeldRecord, done func(int, *
 }
 
 // settleDetached forwards settlements to the leader. done may keep the answer.
-func (l *leaderLink) settleDetached(m *protocol.PeerTakeSettle, done func(*protocol.TakeSettled, *request.Error)) {
-	ask(l, m, func(a *protocol.TakeSettled, fail *request.Error) {
+func (l *leaderLink) settleDetached(m *protocol.PeerTakeSettle, done func(*protocol.TakeSettled, *apierror.Error)) {
+	ask(l, m, func(a *protocol.TakeSettled, fail *apierror.Error) {
 		if fail == nil {
 			a = &protocol.TakeSettled{Applied: a.Applied, Errors: slices.Clone(a.Errors)}
 		}
@@ -128,14 +128,14 @@ func (l *leaderLink) settleDetached(m *protocol.PeerTakeSettle, done func(*proto
 }
 
 // ask sends a request to the leader. The answer is valid until done returns.
-func ask[A protocol.Message](l *leaderLink, m protocol.Message, done func(A, *request.Error)) {
+func ask[A protocol.Message](l *leaderLink, m protocol.Message, done func(A, *apierror.Error)) {
 	l.link.Request(m, func(answer protocol.Message, _ error) {
 		var none A
 		switch m := answer.(type) {
 		case A:
 			done(m, nil)
 		case *protocol.Error:
-			done(none, request.FromMessage(m))
+			done(none, apierror.FromMessage(m))
 		default:
 			done(none, errLinkLost)
 		}
@@ -194,7 +194,7 @@ func (l *leaderLink) onMessage(_ uint64, m protocol.Message) error {
 	case *protocol.LeaseEnd:
 		if r := l.take(m.Registration); r != nil {
 			r.Leave(nil) // the leader forgets its number
-			r.receiver.Ended(request.New(m.Code, m.Text))
+			r.receiver.Ended(apierror.New(m.Code, m.Text))
 		}
 	default:
 		return fmt.Errorf("the leader sent %v", m.Kind())

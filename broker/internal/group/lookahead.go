@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
 	"github.com/waxwing-mq/waxwing/broker/internal/readbudget"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/tier"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -163,7 +163,7 @@ func (l *coordinator) reportDamage(id topic.PartitionID) {
 	for name, m := range l.members {
 		if may := l.allowedPartitions(m.Principal, view); may != nil && may(id) && m.Window > 0 && !l.holdsLocked(m) {
 			delete(l.members, name)
-			m.Receiver.Ended(request.Corrupt(part.Topic))
+			m.Receiver.Ended(apierror.Corrupt(part.Topic))
 		}
 	}
 }

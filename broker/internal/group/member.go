@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -46,18 +46,18 @@ type Receiver interface {
 	Recall()
 
 	// Ended says that the registration has ended, and why. If Moved(fail), the member should register again.
-	Ended(fail *request.Error)
+	Ended(fail *apierror.Error)
 }
 
 // Registration is a member's entry at the coordinator of its group.
 type Registration interface {
 	// Settle settles records, in the order of calls. done gets the answer once it is in the log. It must not block, and
 	// the answer is valid until it returns.
-	Settle(items []protocol.Settlement, done func(*protocol.Settled, *request.Error))
+	Settle(items []protocol.Settlement, done func(*protocol.Settled, *apierror.Error))
 
 	// Detach moves leases to the member's identity, in order, and the member gets no more. Once that is in the log,
 	// done gets the number of leases that were moved. It must not block.
-	Detach(held []protocol.HeldRecord, done func(int, *request.Error))
+	Detach(held []protocol.HeldRecord, done func(int, *apierror.Error))
 
 	// GiveBack returns records that were never sent. They can be leased again after the given time.
 	GiveBack(g lease.Range, after time.Duration)
@@ -76,35 +76,35 @@ type Registration interface {
 
 // Moved reports whether an error means that the coordinator is moving to another node. The member then registers again,
 // and its client notices nothing.
-func Moved(fail *request.Error) bool {
+func Moved(fail *apierror.Error) bool {
 	return fail.Outcome() == protocol.OutcomeUnknown || fail.Code() == protocol.CodeNotLeader ||
 		fail.Code() == protocol.CodeShutdown || fail.Code() == protocol.CodeStale
 }
 
 // NotFound is the answer when there is no such group.
-func NotFound(name topic.Name) *request.Error {
-	return request.Rejected(protocol.CodeNotFound,
+func NotFound(name topic.Name) *apierror.Error {
+	return apierror.Rejected(protocol.CodeNotFound,
 		fmt.Sprintf("group %s does not exist; to create it, run: waxwing group create %s --topic TOPIC", name,
 			name))
 }
 
 // NotNative is NotFound, unless the view has a Kafka group of that name.
-func NotNative(view *state.View, name topic.Name) *request.Error {
+func NotNative(view *state.View, name topic.Name) *apierror.Error {
 	if _, ok := view.KafkaGroup(name); ok {
-		return request.FromResult(new(state.NotNative(name)))
+		return apierror.FromResult(new(state.NotNative(name)))
 	}
 	return NotFound(name)
 }
 
 // CheckSettlements checks the operations and the number of records.
-func CheckSettlements(items []protocol.Settlement) *request.Error {
+func CheckSettlements(items []protocol.Settlement) *apierror.Error {
 	records := 0
 	for i := range items {
 		if op := items[i].Op; op < protocol.SettleAck || op > protocol.SettleRelease {
-			return request.Invalid("settlement %d: unknown operation %d", i, op)
+			return apierror.Invalid("settlement %d: unknown operation %d", i, op)
 		}
 		if records += int(items[i].Count); items[i].Count == 0 || records > protocol.SettledMax {
-			return request.Invalid("settlement %d has %d records; each needs at least 1, and all together at most %d",
+			return apierror.Invalid("settlement %d has %d records; each needs at least 1, and all together at most %d",
 				i, items[i].Count,
 				protocol.SettledMax)
 		}

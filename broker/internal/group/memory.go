@@ -6,9 +6,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
 	"github.com/waxwing-mq/waxwing/broker/internal/readbudget"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -47,7 +47,7 @@ func (l *coordinator) mayLeaseLocked(m *member) int {
 }
 
 // followTopicsLocked adopts the partitions that the group has now, if there is memory for them.
-func (l *coordinator) followTopicsLocked(view *state.View, g *state.Group, watch *partitionWatch) *request.Error {
+func (l *coordinator) followTopicsLocked(view *state.View, g *state.Group, watch *partitionWatch) *apierror.Error {
 	watch.generation = view.Generation()
 	lists := partitionLists(view, g)
 	count, same := watch.compare(lists)
@@ -55,7 +55,7 @@ func (l *coordinator) followTopicsLocked(view *state.View, g *state.Group, watch
 		return nil
 	}
 	if l.chargeLocked(count) < 0 && count > len(watch.waiters) {
-		return request.Rejected(protocol.CodeLimit, fmt.Sprintf("group %s has %d partitions, and the groups that %s "+
+		return apierror.Rejected(protocol.CodeLimit, fmt.Sprintf("group %s has %d partitions, and the groups that %s "+
 			"consumes take up its share of the leader's memory; consume fewer groups at a time, give them fewer topics, "+
 			"or give the nodes more memory", l.name, count, l.payer)).WithLimit("group_memory")
 	}
@@ -82,7 +82,7 @@ func (l *coordinator) idleLocked(now time.Time) time.Time {
 var readBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // reserveRead waits for memory to read records of the group. It fails if the coordinator has ended meanwhile.
-func (l *coordinator) reserveRead(bytes int) (*readbudget.Reservation, *request.Error) {
+func (l *coordinator) reserveRead(bytes int) (*readbudget.Reservation, *apierror.Error) {
 	l.mu.Lock()
 	payer := l.payer
 	l.mu.Unlock()

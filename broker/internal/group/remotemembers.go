@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/state"
@@ -46,7 +46,7 @@ func (r remoteReceiver) Recall() {
 }
 
 // Ended implements Receiver.
-func (r remoteReceiver) Ended(fail *request.Error) {
+func (r remoteReceiver) Ended(fail *apierror.Error) {
 	r.link.Notify(&protocol.LeaseEnd{Registration: r.number, Code: fail.Code(), Text: fail.Text()})
 }
 
@@ -79,7 +79,7 @@ func (r *remoteMembers) onMessage(id uint64, m protocol.Message) error {
 	case *protocol.LeaseDetach:
 		r.detach(id, m)
 	case *protocol.PeerTakeSettle:
-		r.coordinators.settleDetached(m, func(a *protocol.TakeSettled, fail *request.Error) { r.reply(id, a, fail) })
+		r.coordinators.settleDetached(m, func(a *protocol.TakeSettled, fail *apierror.Error) { r.reply(id, a, fail) })
 	case *protocol.LeaseReturn:
 		if member := r.members[m.Registration]; member != nil {
 			member.GiveBack(fromWireRange(&m.Range), time.Duration(min(m.DelayMs, state.DelayMsMax))*time.Millisecond)
@@ -109,14 +109,14 @@ func (r *remoteMembers) onMessage(id uint64, m protocol.Message) error {
 	return nil
 }
 
-var errRevocationsBehind = request.Rejected(protocol.CodeStale,
+var errRevocationsBehind = apierror.Rejected(protocol.CodeStale,
 	"this node has not applied the latest revocations yet; try again")
 
 // join registers a member that is connected to the other node, or says why not.
-func (r *remoteMembers) join(m *protocol.LeaseJoin) *request.Error {
+func (r *remoteMembers) join(m *protocol.LeaseJoin) *apierror.Error {
 	options := &r.coordinators.options
 	if m.Window == 0 || m.Window > WindowMax || len(m.SPKI) != 32 {
-		return request.Invalid("invalid window of %d records or key hash of %d bytes", m.Window, len(m.SPKI))
+		return apierror.Invalid("invalid window of %d records or key hash of %d bytes", m.Window, len(m.SPKI))
 	}
 	if m.RevocationVer < options.Authority.Version().Revocations {
 		return errRevocationsBehind
@@ -146,7 +146,7 @@ func (r *remoteMembers) settle(id uint64, m *protocol.LeaseSettle) {
 		return
 	}
 	if member := r.requester(id, m.Registration, m.RevocationVer); member != nil {
-		member.Settle(m.Items, func(a *protocol.Settled, fail *request.Error) { r.reply(id, a, fail) })
+		member.Settle(m.Items, func(a *protocol.Settled, fail *apierror.Error) { r.reply(id, a, fail) })
 	}
 }
 
@@ -156,7 +156,7 @@ func (r *remoteMembers) detach(id uint64, m *protocol.LeaseDetach) {
 	if member == nil {
 		return
 	}
-	member.Detach(m.Held, func(count int, fail *request.Error) {
+	member.Detach(m.Held, func(count int, fail *apierror.Error) {
 		answer := &protocol.Settled{}
 		if count < all {
 			answer.Stale = []uint64{uint64(count)}
@@ -178,7 +178,7 @@ func (r *remoteMembers) requester(id, registration, revocationVer uint64) *membe
 	return nil
 }
 
-func (r *remoteMembers) reply(id uint64, answer protocol.Message, fail *request.Error) {
+func (r *remoteMembers) reply(id uint64, answer protocol.Message, fail *apierror.Error) {
 	if fail != nil {
 		answer = fail.Message()
 	}

@@ -3,8 +3,8 @@ package group
 import (
 	"slices"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 )
 
 // delivery identifies one delivery of a record.
@@ -30,7 +30,7 @@ func (c *check) awaitFirstSettlements(answers *pendingProposals) {
 }
 
 // answerRepeatsLocked is called when the table has the outcome of a proposal. fail is nil if all of it was stored.
-func (l *coordinator) answerRepeatsLocked(fail *request.Error) {
+func (l *coordinator) answerRepeatsLocked(fail *apierror.Error) {
 	l.repeated = slices.DeleteFunc(l.repeated, func(r *repeatedSettlement) bool {
 		before := len(r.deliveries)
 		r.deliveries = slices.DeleteFunc(r.deliveries, func(d delivery) bool {

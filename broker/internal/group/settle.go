@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -25,9 +25,9 @@ const (
 )
 
 // Settle implements Registration.
-func (m *member) Settle(list []protocol.Settlement, done func(*protocol.Settled, *request.Error)) {
+func (m *member) Settle(list []protocol.Settlement, done func(*protocol.Settled, *apierror.Error)) {
 	answer := &protocol.Settled{}
-	answers := &pendingProposals{open: 1, done: func(fail *request.Error, index uint64) {
+	answers := &pendingProposals{open: 1, done: func(fail *apierror.Error, index uint64) {
 		answer.Applied = index
 		done(answer, fail)
 	}}
@@ -43,7 +43,7 @@ func (m *member) Settle(list []protocol.Settlement, done func(*protocol.Settled,
 // check compares settlements with the member's leases, and marks the records whose settlement is to be proposed. It
 // lists the stale ones in answer.
 func (m *member) check(list []protocol.Settlement, answer *protocol.Settled,
-	answers *pendingProposals) ([]state.Settlement, *request.Error) {
+	answers *pendingProposals) ([]state.Settlement, *apierror.Error) {
 	l := m.coordinator
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -84,7 +84,7 @@ type check struct {
 	repeats []delivery // whose first settlement is on its way
 }
 
-func (l *coordinator) newCheckLocked(holder lease.Member, by identity.Principal) (*check, *request.Error) {
+func (l *coordinator) newCheckLocked(holder lease.Member, by identity.Principal) (*check, *apierror.Error) {
 	view := l.options.Replica.View()
 	g, fail := l.group(view)
 	if fail = cmp.Or(fail, l.closed); fail != nil {
@@ -192,7 +192,7 @@ func (l *coordinator) endDeliveries(ended []lease.Ended, cause string) {
 			}
 			items = append(items, applyMaxDeliver(&g.Spec, s))
 		}
-		l.propose(l.options.Identity.Self().Principal, [32]byte{}, items, func(fail *request.Error, _ uint64) {
+		l.propose(l.options.Identity.Self().Principal, [32]byte{}, items, func(fail *apierror.Error, _ uint64) {
 			if fail != nil && fail.Code() == protocol.CodeLimit {
 				l.options.Failed(fail)
 			}
@@ -231,7 +231,7 @@ func applyMaxDeliver(spec *state.GroupSpec, s state.Settlement) state.Settlement
 // propose proposes settlements that the table has marked, and updates the table with the result. done gets the log
 // index or the error. It must not block.
 func (l *coordinator) propose(by identity.Principal, spki [32]byte, items []state.Settlement,
-	done func(*request.Error, uint64)) {
+	done func(*apierror.Error, uint64)) {
 	if l.needsDeadLetters(items) {
 		l.queueDeadLetters(&deadLetterRequest{by: by, spki: spki, items: items, began: time.Now(),
 			answers: &pendingProposals{open: 1, done: done}})
@@ -242,7 +242,7 @@ func (l *coordinator) propose(by identity.Principal, spki [32]byte, items []stat
 
 // proposeOne proposes settlements as one command.
 func (l *coordinator) proposeOne(by identity.Principal, spki [32]byte, items []state.Settlement,
-	done func(*request.Error, uint64)) {
+	done func(*apierror.Error, uint64)) {
 	cmd := l.encodeSettlements(by, spki, items)
 	began := time.Now()
 	l.options.Replica.Propose(cmd, func(r state.Result, index uint64, err error) {
@@ -266,11 +266,11 @@ func (l *coordinator) encodeSettlements(by identity.Principal, spki [32]byte, it
 }
 
 // proposalError is nil if a command took effect.
-func (l *coordinator) proposalError(r *state.Result, err error) *request.Error {
+func (l *coordinator) proposalError(r *state.Result, err error) *apierror.Error {
 	if err != nil {
-		return request.From(l.options.Logger, err)
+		return apierror.From(l.options.Logger, err)
 	}
-	return request.FromResult(r)
+	return apierror.FromResult(r)
 }
 
 // limitedRetryDelay is the delay before a record is delivered again if a limit rejected its settlement. That delivery
@@ -279,7 +279,7 @@ const limitedRetryDelay = 10 * time.Second
 
 // onProposed updates the table with the result of settlements. leftOut lists the indexes of those that a limit
 // rejected, in ascending order.
-func (l *coordinator) onProposed(items []state.Settlement, fail *request.Error, leftOut []topic.Offset,
+func (l *coordinator) onProposed(items []state.Settlement, fail *apierror.Error, leftOut []topic.Offset,
 	took time.Duration) {
 	ok := fail == nil || len(leftOut) > 0
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/tick"
@@ -17,19 +17,19 @@ const AnswerTimeout = 15 * time.Second
 
 // Errors of requests that have waited for AnswerTimeout.
 var (
-	ErrUnreachable = request.Rejected(protocol.CodeNoQuorum,
+	ErrUnreachable = apierror.Rejected(protocol.CodeNoQuorum,
 		"the coordinator of the group cannot be reached; try again, or ask another node")
-	ErrNoAnswer = request.Unknown(protocol.CodeUnknownOutcome,
+	ErrNoAnswer = apierror.Unknown(protocol.CodeUnknownOutcome,
 		"the coordinator of the group has not confirmed the request; it is safe to repeat it")
 )
 
 // errNotHeld is the same for every reason, so that a forged lease reveals nothing.
-var errNotHeld = request.Rejected(protocol.CodeConflict,
+var errNotHeld = apierror.Rejected(protocol.CodeConflict,
 	"this identity does not hold the lease, or the record has been delivered again since")
 
 // SettleDetached settles detached leases of a client, here or on the leader, and waits for the result.
 func (c *Coordinators) SettleDetached(ctx context.Context, client *identity.Peer,
-	m *protocol.TakeSettle) (*protocol.TakeSettled, *request.Error) {
+	m *protocol.TakeSettle) (*protocol.TakeSettled, *apierror.Error) {
 	ctx, cancel := context.WithTimeout(ctx, AnswerTimeout)
 	defer cancel()
 	for range tick.NowAndEvery(ctx, RetryDelay) { // the pause after a refused attempt
@@ -40,9 +40,9 @@ func (c *Coordinators) SettleDetached(ctx context.Context, client *identity.Peer
 		forward := &protocol.PeerTakeSettle{RevocationVer: c.options.Authority.Version().Revocations,
 			Principal: string(client.Principal), SPKI: client.SPKI, Group: m.Group, Items: m.Items}
 		if err := c.options.Identity.Recheck(client); err != nil {
-			return nil, request.FromIdentity(err)
+			return nil, apierror.FromIdentity(err)
 		}
-		answer, fail := Await(ctx, func(done func(*protocol.TakeSettled, *request.Error)) {
+		answer, fail := Await(ctx, func(done func(*protocol.TakeSettled, *apierror.Error)) {
 			if link != nil {
 				link.settleDetached(forward, done)
 			} else {
@@ -57,13 +57,13 @@ func (c *Coordinators) SettleDetached(ctx context.Context, client *identity.Peer
 }
 
 // Await sends a request to a coordinator and waits for the answer. Every unknown outcome is ErrNoAnswer.
-func Await[T any](ctx context.Context, send func(done func(T, *request.Error))) (none T, _ *request.Error) {
+func Await[T any](ctx context.Context, send func(done func(T, *apierror.Error))) (none T, _ *apierror.Error) {
 	type result struct {
 		answer T
-		fail   *request.Error
+		fail   *apierror.Error
 	}
 	answered := make(chan result, 1)
-	send(func(answer T, fail *request.Error) { answered <- result{answer, fail} })
+	send(func(answer T, fail *apierror.Error) { answered <- result{answer, fail} })
 	select {
 	case r := <-answered:
 		if r.fail == nil || r.fail.Outcome() != protocol.OutcomeUnknown {
@@ -75,14 +75,14 @@ func Await[T any](ctx context.Context, send func(done func(T, *request.Error))) 
 }
 
 // settleDetached settles on the leader. If done gets an error, nothing was settled.
-func (c *Coordinators) settleDetached(m *protocol.PeerTakeSettle, done func(*protocol.TakeSettled, *request.Error)) {
+func (c *Coordinators) settleDetached(m *protocol.PeerTakeSettle, done func(*protocol.TakeSettled, *apierror.Error)) {
 	s, fail := c.newDetachedSettle(m)
 	if fail != nil {
 		done(nil, fail)
 		return
 	}
 
-	s.answers = &pendingProposals{open: 1, done: func(fail *request.Error, index uint64) {
+	s.answers = &pendingProposals{open: 1, done: func(fail *apierror.Error, index uint64) {
 		s.answer.Applied = index
 		if fail != nil {
 			s.onFailed(m.Items, fail)
@@ -110,7 +110,7 @@ type detachedSettle struct {
 	answers     *pendingProposals
 }
 
-func (c *Coordinators) newDetachedSettle(m *protocol.PeerTakeSettle) (*detachedSettle, *request.Error) {
+func (c *Coordinators) newDetachedSettle(m *protocol.PeerTakeSettle) (*detachedSettle, *apierror.Error) {
 	if fail := checkTakeSettlements(m.Items); fail != nil {
 		return nil, fail
 	}
@@ -131,17 +131,17 @@ func (c *Coordinators) newDetachedSettle(m *protocol.PeerTakeSettle) (*detachedS
 	return &detachedSettle{coordinator: l}, nil
 }
 
-func checkTakeSettlements(list []protocol.TakeSettlement) *request.Error {
+func checkTakeSettlements(list []protocol.TakeSettlement) *apierror.Error {
 	for i := range list {
 		if s := &list[i].Settlement; s.Count != 1 || s.Op < protocol.SettleAck || s.Op > protocol.SettleRelease {
-			return request.Invalid("settlement %d must name one record and a known operation", i)
+			return apierror.Invalid("settlement %d must name one record and a known operation", i)
 		}
 	}
 	return nil
 }
 
 // check compares settlements with the leases of an identity, and marks the records whose settlement is to be proposed.
-func (s *detachedSettle) check(by identity.Principal, list []protocol.TakeSettlement) *request.Error {
+func (s *detachedSettle) check(by identity.Principal, list []protocol.TakeSettlement) *apierror.Error {
 	l := s.coordinator
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -165,7 +165,7 @@ func (s *detachedSettle) check(by identity.Principal, list []protocol.TakeSettle
 
 // onFailed gives the error of a proposal to the settlements that have not taken effect. A limit may refuse only some,
 // and dead letters may need several commands.
-func (s *detachedSettle) onFailed(list []protocol.TakeSettlement, fail *request.Error) {
+func (s *detachedSettle) onFailed(list []protocol.TakeSettlement, fail *apierror.Error) {
 	if fail.Outcome() == protocol.OutcomeUnknown {
 		fail = ErrNoAnswer
 	}
@@ -189,7 +189,7 @@ func tookEffect(s *protocol.Settlement, cur *state.Cursor) bool {
 	}
 }
 
-func (s *detachedSettle) fail(number int, fail *request.Error) {
+func (s *detachedSettle) fail(number int, fail *apierror.Error) {
 	m := fail.Message()
 	m.Part = uint32(number)
 	s.answer.Errors = append(s.answer.Errors, *m)

@@ -3,8 +3,8 @@ package group
 import (
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -91,7 +91,7 @@ func (l *coordinator) settleSkipped() time.Time {
 	items := l.skipped.list[:n:n]
 	l.skipped.list, l.skipped.sending, l.skipped.after = l.skipped.list[n:], true, time.Time{}
 	l.mu.Unlock()
-	l.propose(l.options.Identity.Self().Principal, [32]byte{}, items, func(fail *request.Error, _ uint64) {
+	l.propose(l.options.Identity.Self().Principal, [32]byte{}, items, func(fail *apierror.Error, _ uint64) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		if l.skipped.sending = false; fail != nil {

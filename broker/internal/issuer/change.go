@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/authority"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
+	"github.com/waxwing-mq/waxwing/broker/internal/authz"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
@@ -29,15 +29,15 @@ func (c *Config) Allowed(own *x509.Certificate) ca.Hosts {
 }
 
 // checkHosts refuses DNS names and IP addresses that this node may not certify.
-func (i *Issuer) checkHosts(hosts []string) *request.Error {
+func (i *Issuer) checkHosts(hosts []string) *apierror.Error {
 	config := i.options.Config()
 	allowed := config.Allowed(i.options.Identity.Leaf())
 	if host, found := allowed.Refused(hosts); found {
-		return request.Invalid("this node does not certify %s, only %s; add it to issuer.hosts", host,
+		return apierror.Invalid("this node does not certify %s, only %s; add it to issuer.hosts", host,
 			strings.Join(allowed, " "))
 	}
 	if err := config.CA.CheckHosts(hosts); err != nil {
-		return request.Invalid("%v", err)
+		return apierror.Invalid("%v", err)
 	}
 	return nil
 }
@@ -46,14 +46,14 @@ func (i *Issuer) checkHosts(hosts []string) *request.Error {
 // trusted does not entitle to a certificate of this CA. It must come from this CA or a former one that is not stolen,
 // or be in the log, or be this node's own. After a theft, only clients count that the log had before it: a thief can
 // forge an admin, and so get anything recorded (docs/decisions/0760).
-func (i *Issuer) successor(who identity.ID, presented []*x509.Certificate) (ca.Request, *request.Error) {
+func (i *Issuer) successor(who identity.ID, presented []*x509.Certificate) (ca.Request, *apierror.Error) {
 	config, old := i.options.Config(), presented[0]
 	from, described := config.CA, Describe(who.Principal, old)
 	view := i.options.Replica.View()
 	if who.Role == identity.RoleBroker && !i.knowsRevocations() { // it may not have applied its log yet
 		var err error
 		if view, err = cluster.PreviewRevocations(i.options.Replica); err != nil {
-			return ca.Request{}, request.From(i.options.Logger, err)
+			return ca.Request{}, apierror.From(i.options.Logger, err)
 		}
 	}
 	known, recorded := view.Recorded(&described)
@@ -64,15 +64,15 @@ func (i *Issuer) successor(who identity.ID, presented []*x509.Certificate) (ca.R
 	}
 	r, err := from.Renewal(old)
 	if errors.Is(err, ca.ErrLastDay) {
-		return r, request.New(protocol.CodeDenied, err.Error())
+		return r, apierror.New(protocol.CodeDenied, err.Error())
 	} else if err != nil {
-		return r, request.Invalid("%v", err)
+		return r, apierror.Invalid("%v", err)
 	}
 	r.TTL = min(r.TTL, state.CertificateLifetimeMax)
 	if i.crosses(old) && slices.ContainsFunc(presented[1:], func(c *x509.Certificate) bool {
 		return c.NotBefore.After(config.CA.Issuer().NotBefore)
 	}) {
-		return r, request.Invalid("this node issues from an older CA than %s; give it the new issuer.file", old.Issuer)
+		return r, apierror.Invalid("this node issues from an older CA than %s; give it the new issuer.file", old.Issuer)
 	}
 	hosts := ca.HostsOf(r.DNS, r.IPs)
 	if len(config.Hosts) == 0 {
@@ -111,14 +111,14 @@ func (i *Issuer) mayBeForged(t *state.Token) bool {
 
 // check answers a request without a CSR: it delivers the roots, and says whether to renew now. It changes nothing, and
 // every holder sends it regularly, so it is neither audited nor counted against the limit of renewals.
-func (i *Issuer) check(presented []*x509.Certificate, m *protocol.CertRequest) (*protocol.CertIssued, *request.Error) {
+func (i *Issuer) check(presented []*x509.Certificate, m *protocol.CertRequest) (*protocol.CertIssued, *apierror.Error) {
 	if !i.knowsRevocations() {
-		return nil, authority.ErrNoQuorum
+		return nil, authz.ErrNoQuorum
 	}
 	source := i.options.Identity
 	id, err := source.Renewable(presented)
 	if err != nil {
-		return nil, request.FromIdentity(err)
+		return nil, apierror.FromIdentity(err)
 	}
 	// A certificate that is valid until its last day is denied a successor, but still needs the roots.
 	if _, fail := i.successor(id, presented); fail != nil && fail.Code() != protocol.CodeDenied {

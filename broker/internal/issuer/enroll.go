@@ -6,7 +6,7 @@ import (
 	"path"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/internal/codec"
@@ -17,7 +17,7 @@ import (
 
 // enroll exchanges a token for the certificate that the token describes.
 func (i *Issuer) enroll(ctx context.Context, from net.Addr, conn policy.Connection,
-	m *protocol.CertRequest) (*issued, *request.Error) {
+	m *protocol.CertRequest) (*issued, *apierror.Error) {
 	host, _, _ := net.SplitHostPort(from.String())
 	if fail := i.addresses.allow(host); fail != nil {
 		return nil, fail
@@ -29,13 +29,13 @@ func (i *Issuer) enroll(ctx context.Context, from net.Addr, conn policy.Connecti
 	authVersion, replica := a.Version(), i.options.Replica
 	token, ok := replica.View().UsableToken(identity.Token{Secret: m.Secret}.Hash(), replica.LogTimeMs())
 	if !ok || !a.Policy().For(token.Creator.Principal).DecideIssue(token.Principal).Allow {
-		return nil, request.New(protocol.CodeDenied, state.UnusableToken)
+		return nil, apierror.New(protocol.CodeDenied, state.UnusableToken)
 	}
 	if err := a.Policy().For(token.Principal).Requirements().Check(conn); err != nil {
-		return nil, request.New(protocol.CodeDenied, err.Error())
+		return nil, apierror.New(protocol.CodeDenied, err.Error())
 	}
 	if i.mayBeForged(token) {
-		return nil, request.New(protocol.CodeDenied, "a key of the CA was stolen, so the token's creator may be forged; "+
+		return nil, apierror.New(protocol.CodeDenied, "a key of the CA was stolen, so the token's creator may be forged; "+
 			"create a new token with a certificate of the new CA")
 	}
 	r := requestOf(token)

@@ -13,8 +13,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/authority"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
+	"github.com/waxwing-mq/waxwing/broker/internal/authz"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
@@ -27,7 +27,7 @@ type Options struct {
 	Config     func() *Config
 	Identity   *identity.Source
 	Replica    *cluster.Replica
-	Authority  func() *authority.Authority // returns nil until the node serves clients
+	Authority  func() *authz.Authority // returns nil until the node serves clients
 	Logger     *slog.Logger
 	Audit      *slog.Logger
 	Registerer prometheus.Registerer
@@ -77,19 +77,19 @@ type issued struct {
 }
 
 // sign makes a certificate for the key in csr, and checks that this node would accept it.
-func (i *Issuer) sign(r ca.Request, csr []byte) (*issued, *request.Error) {
+func (i *Issuer) sign(r ca.Request, csr []byte) (*issued, *apierror.Error) {
 	key, err := identity.RequestedKey(csr)
 	if err != nil {
-		return nil, request.Invalid("certificate signing request: %v", err)
+		return nil, apierror.Invalid("certificate signing request: %v", err)
 	}
 	chain, err := i.options.Config().CA.Sign(r, key)
 	if err != nil {
-		return nil, request.From(i.options.Logger, err)
+		return nil, apierror.From(i.options.Logger, err)
 	}
 	chain = i.options.Identity.WithoutRetired(chain)
 	id, err := i.options.Identity.Renewable(chain)
 	if err != nil {
-		return nil, request.FromIdentity(err)
+		return nil, apierror.FromIdentity(err)
 	}
 	return &issued{chain: chain, command: state.IssueCertificate{Certificate: Describe(id.Principal, chain[0])}}, nil
 }
@@ -98,15 +98,15 @@ func (i *Issuer) sign(r ca.Request, csr []byte) (*issued, *request.Error) {
 const quorumTimeout = 3 * time.Second
 
 // catchUp waits until this node has applied everything that was acknowledged before the call.
-func (i *Issuer) catchUp(ctx context.Context) (*authority.Authority, *request.Error) {
+func (i *Issuer) catchUp(ctx context.Context) (*authz.Authority, *apierror.Error) {
 	a := i.options.Authority()
 	if a == nil {
-		return nil, authority.ErrNoQuorum
+		return nil, authz.ErrNoQuorum
 	}
 	ctx, cancel := context.WithTimeout(ctx, quorumTimeout)
 	defer cancel()
 	if index, err := i.options.Replica.ReadIndex(ctx); err != nil || i.options.Replica.WaitApplied(ctx, index) != nil {
-		return nil, authority.ErrNoQuorum
+		return nil, authz.ErrNoQuorum
 	}
 	a.CatchUp()
 	return a, nil
@@ -117,22 +117,22 @@ const recordTries = 3
 
 // record writes a certificate into the log. authVersion is the version under which the request was allowed.
 func (i *Issuer) record(ctx context.Context, authVersion cluster.AuthVersion,
-	c *state.IssueCertificate) *request.Error {
+	c *state.IssueCertificate) *apierror.Error {
 	for try := 1; try <= recordTries; try++ {
 		r, _, err := i.options.Replica.SubmitUnlessRefused(ctx, authVersion, state.Encode(c))
 		if err == nil {
-			return request.FromResult(&r)
+			return apierror.FromResult(&r)
 		}
-		if fail := request.From(i.options.Logger, err); try == 1 && fail.Outcome() != protocol.OutcomeUnknown {
+		if fail := apierror.From(i.options.Logger, err); try == 1 && fail.Outcome() != protocol.OutcomeUnknown {
 			return fail
 		}
 	}
-	return request.Unknown(protocol.CodeUnknownOutcome,
+	return apierror.Unknown(protocol.CodeUnknownOutcome,
 		"the leader did not confirm the certificate; try again, with a new token if this one counts as used")
 }
 
 // report counts a request and writes it into the audit log. attributes say who asked.
-func (i *Issuer) report(kind string, done *issued, fail *request.Error, attributes ...any) {
+func (i *Issuer) report(kind string, done *issued, fail *apierror.Error, attributes ...any) {
 	attributes = append(attributes, "request", kind)
 	if fail != nil {
 		i.requests.WithLabelValues(kind, fail.Code().String()).Inc()

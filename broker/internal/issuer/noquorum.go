@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/tick"
@@ -16,24 +16,24 @@ import (
 
 // allowWithoutQuorum checks the renewal of a node's certificate against this node's disk, and keeps it for Run.
 func (i *Issuer) allowWithoutQuorum(node string, issuers []*x509.Certificate,
-	c *state.IssueCertificate) *request.Error {
+	c *state.IssueCertificate) *apierror.Error {
 	view, err := cluster.PreviewRevocations(i.options.Replica)
 	if err != nil {
-		return request.From(i.options.Logger, err)
+		return apierror.From(i.options.Logger, err)
 	}
 	if member, _ := view.Member(node); member.Removed {
-		return request.New(protocol.CodeIdentity, "node "+node+" was removed from the cluster; join it again first")
+		return apierror.New(protocol.CodeIdentity, "node "+node+" was removed from the cluster; join it again first")
 	}
 	if view.Revoked(&c.Previous) {
-		return request.New(protocol.CodeRevoked, state.RevokedLineage)
+		return apierror.New(protocol.CodeRevoked, state.RevokedLineage)
 	}
 	for _, issuer := range issuers {
 		if described := Describe("", issuer); view.Revoked(&described) {
-			return request.New(protocol.CodeRevoked, "the certificate of its issuer is revoked; get a new certificate")
+			return apierror.New(protocol.CodeRevoked, "the certificate of its issuer is revoked; get a new certificate")
 		}
 	}
 	if own := Describe(i.options.Identity.Self().Principal, i.options.Identity.Leaf()); view.Revoked(&own) {
-		return request.New(protocol.CodeNoQuorum, "this node is revoked; ask another issuing node")
+		return apierror.New(protocol.CodeNoQuorum, "this node is revoked; ask another issuing node")
 	}
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -41,7 +41,7 @@ func (i *Issuer) allowWithoutQuorum(node string, issuers []*x509.Certificate,
 		return old.Certificate.ExpiresMs < time.Now().UnixMilli() || old.Certificate.SPKI == c.Certificate.SPKI
 	})
 	if len(valid) >= unrecordedMax {
-		return request.New(protocol.CodeLimit,
+		return apierror.New(protocol.CodeLimit,
 			"node "+node+" was renewed too often without a quorum; check its clock and its disk")
 	}
 	i.unrecorded[node] = append(valid, c)

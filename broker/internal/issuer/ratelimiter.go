@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -30,10 +30,10 @@ func newRateLimiter() *rateLimiter {
 	return l
 }
 
-func (l *rateLimiter) allow(key string) *request.Error {
+func (l *rateLimiter) allow(key string) *apierror.Error {
 	if l.buckets[maphash.String(l.seed, key)%uint64(len(l.buckets))].Allow() {
 		return nil
 	}
-	return request.New(protocol.CodeOverloaded,
+	return apierror.New(protocol.CodeOverloaded,
 		fmt.Sprintf("%s sends more than %d certificate requests a second; try again later", key, requestsPerSecond))
 }

@@ -5,7 +5,7 @@ import (
 	"crypto/x509"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/policy"
@@ -14,7 +14,7 @@ import (
 
 // RenewOwn renews or checks the certificate of this node, by the same rules as that of another node.
 func (i *Issuer) RenewOwn(ctx context.Context, chain []*x509.Certificate,
-	m *protocol.CertRequest) (*protocol.CertIssued, *request.Error) {
+	m *protocol.CertRequest) (*protocol.CertIssued, *apierror.Error) {
 	if len(m.CSR) == 0 {
 		return i.check(chain, m)
 	}
@@ -28,10 +28,10 @@ func (i *Issuer) RenewOwn(ctx context.Context, chain []*x509.Certificate,
 
 // renew issues the next certificate of a lineage. The requester has proved that it has the key of presented[0].
 func (i *Issuer) renew(ctx context.Context, presented []*x509.Certificate, conn policy.Connection,
-	csr []byte) (*issued, *request.Error) {
+	csr []byte) (*issued, *apierror.Error) {
 	id, err := i.options.Identity.Renewable(presented)
 	if err != nil {
-		return nil, request.FromIdentity(err)
+		return nil, apierror.FromIdentity(err)
 	}
 	if fail := i.identities.allow(string(id.Principal)); fail != nil {
 		return nil, fail
@@ -51,7 +51,7 @@ func (i *Issuer) renew(ctx context.Context, presented []*x509.Certificate, conn 
 	switch {
 	case fail == nil:
 		if _, err := i.options.Identity.Renewable(presented); err != nil { // the log does not check its issuer
-			return nil, request.FromIdentity(err)
+			return nil, apierror.FromIdentity(err)
 		}
 		return done, i.record(ctx, version, &done.command)
 	case id.Role == identity.RoleBroker:
@@ -61,24 +61,24 @@ func (i *Issuer) renew(ctx context.Context, presented []*x509.Certificate, conn 
 }
 
 // mayRenew checks what the policy says about the renewal of a client.
-func mayRenew(s *policy.Subject, conn policy.Connection) *request.Error {
+func mayRenew(s *policy.Subject, conn policy.Connection) *apierror.Error {
 	if !s.HasAnyRight() {
-		return request.New(protocol.CodeDenied, "the policy gives this identity no right, so its certificate is not "+
+		return apierror.New(protocol.CodeDenied, "the policy gives this identity no right, so its certificate is not "+
 			"renewed; ask an admin for a right")
 	}
 	if err := s.Requirements().Check(conn); err != nil {
-		return request.New(protocol.CodeDenied, err.Error())
+		return apierror.New(protocol.CodeDenied, err.Error())
 	}
 	return nil
 }
 
-func (i *Issuer) signNext(who identity.ID, presented []*x509.Certificate, csr []byte) (*issued, *request.Error) {
+func (i *Issuer) signNext(who identity.ID, presented []*x509.Certificate, csr []byte) (*issued, *apierror.Error) {
 	r, fail := i.successor(who, presented)
 	if fail != nil {
 		return nil, fail
 	}
 	if end := i.options.Config().CA.Issuer().NotAfter; !end.After(presented[0].NotAfter) && !i.crosses(presented[0]) {
-		return nil, request.Invalid("the issuing CA expires at %s, so a renewal would not last longer; replace the CA "+
+		return nil, apierror.Invalid("the issuing CA expires at %s, so a renewal would not last longer; replace the CA "+
 			"as docs/operations/enrolment.md describes", end.UTC().Format(time.RFC3339))
 	}
 	return i.sign(r, csr)

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/guard"
 	"github.com/waxwing-mq/waxwing/internal/policy"
@@ -49,7 +49,7 @@ func (i *Issuer) Serve(ctx context.Context, conn *tls.Conn, received func() (evi
 	reply(conn, i.answer(m, done.chain), nil)
 }
 
-func reply(conn *tls.Conn, answer protocol.Message, fail *request.Error) {
+func reply(conn *tls.Conn, answer protocol.Message, fail *apierror.Error) {
 	if fail != nil {
 		answer = &protocol.Refused{Code: fail.Code(), Text: fail.Text()}
 	}
@@ -59,9 +59,9 @@ func reply(conn *tls.Conn, answer protocol.Message, fail *request.Error) {
 	identity.Drain(conn)
 }
 
-func readRequest(conn *tls.Conn) (*protocol.CertRequest, *request.Error) {
-	malformed := func(why any) *request.Error {
-		return request.New(protocol.CodeMalformed, fmt.Sprintf("expected one CERT_REQUEST: %v", why))
+func readRequest(conn *tls.Conn) (*protocol.CertRequest, *apierror.Error) {
+	malformed := func(why any) *apierror.Error {
+		return apierror.New(protocol.CodeMalformed, fmt.Sprintf("expected one CERT_REQUEST: %v", why))
 	}
 	frames := protocol.NewFrameReader(conn, protocol.HelloBytesMax)
 	defer frames.Release()

@@ -7,8 +7,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 )
 
 const apiVersionsMax = 4
@@ -32,7 +32,7 @@ func withAPIVersions(calls []api.Call) []api.Call {
 			{Name: release, MinVersionLevel: level, MaxVersionLevel: level}}
 		a.FinalizedFeaturesEpoch = 0
 	}
-	calls = append(calls, api.Call{Key: kmsg.ApiVersions, Keeps: request.KeepsMemory, Max: apiVersionsMax,
+	calls = append(calls, api.Call{Key: kmsg.ApiVersions, Keeps: apierror.KeepsMemory, Max: apiVersionsMax,
 		BytesMax: 4 << 10,
 		Handler:  api.Handle(list)})
 	slices.SortFunc(calls, func(a, b api.Call) int { return cmp.Compare(a.Key, b.Key) })

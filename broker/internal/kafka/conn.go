@@ -9,9 +9,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -51,20 +51,20 @@ func newConn(s *Server, raw net.Conn, t *tls.Conn, opened *mux.Session) *conn {
 
 // run serves the connection until it or ctx ends.
 func (c *conn) run(ctx context.Context) {
-	stop := context.AfterFunc(ctx, func() { c.Session.End(request.ErrShutdown) })
+	stop := context.AfterFunc(ctx, func() { c.Session.End(apierror.ErrShutdown) })
 	defer stop()
 	context.AfterFunc(c.Session.Context(), c.close)
 	defer c.close()
 	var writer sync.WaitGroup
 	writer.Go(c.writeLoop)
-	fail := request.As(c.readLoop())
+	fail := apierror.As(c.readLoop())
 	if c.running != nil { // it may wait for long; publishes are completed, because acks=0 does not wait for them
 		c.Session.End(fail)
 	}
 	close(c.queue)
 	writer.Wait()
 	c.Session.End(fail)
-	if why := request.As(context.Cause(c.Session.Context())); why != nil && why != request.ErrShutdown {
+	if why := apierror.As(context.Cause(c.Session.Context())); why != nil && why != apierror.ErrShutdown {
 		c.Caller().LogClosed(why, api.Temporary(why)) // the client only sees that the connection is closed
 	}
 	c.Session.Close(session.Traffic{Requests: c.requests, ReceivedBytes: c.received, SentBytes: c.sent})
@@ -73,7 +73,7 @@ func (c *conn) run(ctx context.Context) {
 // close follows the end of the session. A node without a leader resets the connection, so that the client tries another
 // node. If a new connection ends in order, franz-go concludes that it has the wrong settings, and gives up.
 func (c *conn) close() {
-	why := request.As(context.Cause(c.Session.Context()))
+	why := apierror.As(context.Cause(c.Session.Context()))
 	if tcp, ok := c.raw.(*net.TCPConn); ok && why != nil && why.Code() == protocol.CodeNoQuorum {
 		_ = tcp.SetLinger(0)
 	}

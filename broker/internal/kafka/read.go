@@ -9,8 +9,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/internal/guard"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -36,7 +36,7 @@ func (h header) String() string {
 
 // refuse returns the error with which a request ends its connection.
 func (h header) refuse(code protocol.Code, format string, args ...any) error {
-	return request.New(code, "Kafka request "+h.String()+": "+fmt.Sprintf(format, args...))
+	return apierror.New(code, "Kafka request "+h.String()+": "+fmt.Sprintf(format, args...))
 }
 
 // readLoop starts requests until the connection ends.
@@ -144,7 +144,7 @@ func (c *conn) read(h header, e *exchange) error {
 		return nil
 	}
 	q, entries, err := decode(h, body, e.request)
-	if fail := request.As(err); fail != nil && fail.Code() == protocol.CodeTooLarge {
+	if fail := apierror.As(err); fail != nil && fail.Code() == protocol.CodeTooLarge {
 		return c.refuseLarge(h, e, 0, err)
 	} else if err != nil {
 		return err

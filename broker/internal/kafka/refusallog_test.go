@@ -13,9 +13,9 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/internal/probe"
-	"github.com/waxwing-mq/waxwing/test/brokertest"
-	"github.com/waxwing-mq/waxwing/test/kafkatest"
+	"github.com/waxwing-mq/waxwing/internal/kafkaprobe"
+	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
 )
 
 // Revoked Kafka clients reconnect without end. One of them must not hide the others of its host in the log.
@@ -56,7 +56,7 @@ func TestRefusalsAreInTheLogAndInTheReport(t *testing.T) {
 		Change: log.attach}, func(t *testing.T, c *brokertest.Cluster) {
 		k := kafkatest.Dial(t, c.Nodes["n1"], "no-nothing")
 		report := func() string {
-			r, err := probe.Ask(kafkatest.Dial(t, c.Nodes["n1"], "no-nothing").Conn)
+			r, err := kafkaprobe.Ask(kafkatest.Dial(t, c.Nodes["n1"], "no-nothing").Conn)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -95,7 +95,7 @@ func TestRefusalsAreInTheLogAndInTheReport(t *testing.T) {
 				t.Errorf("the report lacks %q: %s", pattern, got)
 			}
 		}
-		if r, err := probe.Ask(kafkatest.Dial(t, c.Nodes["n1"], "outsider").Conn); err != nil || len(r.Refusals) > 0 {
+		if r, err := kafkaprobe.Ask(kafkatest.Dial(t, c.Nodes["n1"], "outsider").Conn); err != nil || len(r.Refusals) > 0 {
 			t.Errorf("the report of another identity: %+v, %v", r, err)
 		}
 	})

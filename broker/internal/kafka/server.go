@@ -11,9 +11,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/broker"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/accept"
 )
@@ -79,7 +79,7 @@ func (s *Server) serve(ctx context.Context, raw net.Conn, t *tls.Conn) {
 	b, remote := s.options.Broker, t.RemoteAddr().String()
 	peer, err := s.options.Identity.PeerAt(identity.KafkaPort, t.ConnectionState())
 	if err != nil {
-		b.Refused(remote, &peer, request.FromIdentity(err))
+		b.Refused(remote, &peer, apierror.FromIdentity(err))
 		return
 	}
 	if opened, err := mux.Open(b, peer, mux.Options{RemoteAddr: remote, Client: "kafka"}); err == nil {

@@ -9,8 +9,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 )
 
 // frames holds buffers for answers of up to pooledBytesMax.
@@ -28,7 +28,7 @@ func (c *conn) writeLoop() {
 		if err == nil {
 			c.write(e)
 		} else if !errors.Is(err, api.ErrNoAnswer) {
-			c.Session.End(cmp.Or(request.As(err), request.Invalid("%v", err)))
+			c.Session.End(cmp.Or(apierror.As(err), apierror.Invalid("%v", err)))
 		}
 		e.request.Close()
 	}

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -197,7 +197,7 @@ func TestKafkaMembersAreLimited(t *testing.T) {
 			c := f.consumer("", "range")
 			c.Principal, c.TwoSteps, c.Protocols[0].Metadata = who, true, make([]byte, metadataBytes)
 			for ; n <= state.KafkaMembersMax; n++ {
-				if _, err := f.Join(f.Context(), topic.Name(fmt.Sprint(who, n%groups)), c.Join); request.As(err) != nil {
+				if _, err := f.Join(f.Context(), topic.Name(fmt.Sprint(who, n%groups)), c.Join); apierror.As(err) != nil {
 					break
 				}
 			}
@@ -224,7 +224,7 @@ func TestKafkaMembersShareTheMemory(t *testing.T) {
 			c, got := f.consumer("", "range"), 0
 			c.Principal, c.TwoSteps, c.Protocols[0].Metadata = fmt.Sprint("id", i), true, make([]byte, 254<<10)
 			for ; got < 200; got++ {
-				if _, err := f.Join(f.Context(), topic.Name(fmt.Sprint(c.Principal, got)), c.Join); request.As(err) != nil {
+				if _, err := f.Join(f.Context(), topic.Name(fmt.Sprint(c.Principal, got)), c.Join); apierror.As(err) != nil {
 					break
 				}
 			}

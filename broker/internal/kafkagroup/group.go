@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -108,7 +108,7 @@ func (g *group) store(ctx context.Context, s state.KafkaGeneration, by string) e
 	if err != nil {
 		return ErrNotCoordinator // clients then look for the coordinator and try again
 	}
-	if fail := request.FromResult(&r); fail != nil {
+	if fail := apierror.FromResult(&r); fail != nil {
 		return fail
 	}
 	return nil

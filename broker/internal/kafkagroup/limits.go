@@ -9,7 +9,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -57,7 +57,7 @@ func (m *memory) room(who string, bytes int) error {
 }
 
 func limitReached(most int, what string) error {
-	return request.Rejected(protocol.CodeLimit,
+	return apierror.Rejected(protocol.CodeLimit,
 		fmt.Sprintf("limit reached: at most %d %s", most, what)).WithLimit("kafka_members")
 }
 
@@ -77,7 +77,7 @@ func (j *Join) check() error {
 		return limitReached(state.KafkaChainBytesMax, "bytes of certificates of a member")
 	case invalid(j.InstanceID) || invalid(j.ProtocolType) ||
 		slices.ContainsFunc(j.Protocols, func(p state.KafkaProtocol) bool { return invalid(p.Name) }):
-		return request.Invalid("instance ids and names of protocols must be UTF-8 of at most %d bytes",
+		return apierror.Invalid("instance ids and names of protocols must be UTF-8 of at most %d bytes",
 			state.KafkaNameBytesMax)
 	}
 	return nil

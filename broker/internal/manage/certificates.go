@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/issuer"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/identity"
@@ -20,7 +20,7 @@ import (
 )
 
 // CreateToken registers an enrolment token. Any node can; only issuing nodes accept it later.
-func CreateToken(c *session.Caller, j cluster.AuthVersion, m *protocol.TokenCreate) (protocol.Message, *request.Error) {
+func CreateToken(c *session.Caller, j cluster.AuthVersion, m *protocol.TokenCreate) (protocol.Message, *apierror.Error) {
 	spec := &m.Spec
 	spec.TTL, spec.Lifetime = cmp.Or(spec.TTL, 10*time.Minute), cmp.Or(spec.Lifetime, 30*24*time.Hour)
 	id, fail := tokenIdentity(spec, c.Node.Identity.TrustDomain())
@@ -32,7 +32,7 @@ func CreateToken(c *session.Caller, j cluster.AuthVersion, m *protocol.TokenCrea
 	}
 	if last := ca.LastDay(c.Peer.Leaf); id == string(c.Peer.Principal) && !last.IsZero() &&
 		(spec.LastDay.IsZero() || spec.LastDay.After(last)) {
-		return nil, request.Invalid("your certificate ends at %s, so a token for yourself needs that last day, or an "+
+		return nil, apierror.Invalid("your certificate ends at %s, so a token for yourself needs that last day, or an "+
 			"earlier one", last.Format(time.RFC3339))
 	}
 	if fail = checkToken(spec); fail == nil {
@@ -43,15 +43,15 @@ func CreateToken(c *session.Caller, j cluster.AuthVersion, m *protocol.TokenCrea
 	}
 	root, ok := c.Node.Identity.RootFingerprint()
 	if !ok {
-		return nil, request.Invalid("the certificate of this node has expired; connect to another node")
+		return nil, apierror.Invalid("the certificate of this node has expired; connect to another node")
 	}
 	t := state.Token{Hash: m.Hash, Principal: id, Hosts: spec.Hosts, LifetimeMs: spec.Lifetime.Milliseconds(),
 		NoRenew: spec.NoRenew, Creator: issuer.Describe(c.Peer.Principal, c.Peer.Leaf),
 		CreatedMs: time.Now().UnixMilli(), ExpiresMs: c.Node.Replica.LogTimeMs() + spec.TTL.Milliseconds()}
 	if t.CreatorCAs = c.Node.Identity.Authorities(&c.Peer); len(t.CreatorCAs) > state.TokenCAsMax {
-		return nil, request.Invalid("your certificate has more than %d CAs above it; use another one", state.TokenCAsMax)
+		return nil, apierror.Invalid("your certificate has more than %d CAs above it; use another one", state.TokenCAsMax)
 	} else if len(t.CreatorCAs) == 0 {
-		return nil, request.Rejected(protocol.CodeDenied, "your certificate is no longer accepted; connect again")
+		return nil, apierror.Rejected(protocol.CodeDenied, "your certificate is no longer accepted; connect again")
 	}
 	if !spec.LastDay.IsZero() {
 		t.LastDayMs = spec.LastDay.UnixMilli()
@@ -65,7 +65,7 @@ func CreateToken(c *session.Caller, j cluster.AuthVersion, m *protocol.TokenCrea
 }
 
 // tokenIdentity returns the SPIFFE ID that a token is for. It must have the role that the request names.
-func tokenIdentity(m *protocol.TokenSpec, trustDomain string) (string, *request.Error) {
+func tokenIdentity(m *protocol.TokenSpec, trustDomain string) (string, *apierror.Error) {
 	uri := m.Identity
 	switch {
 	case strings.Contains(uri, ":"):
@@ -76,10 +76,10 @@ func tokenIdentity(m *protocol.TokenSpec, trustDomain string) (string, *request.
 	}
 	id, err := identity.ParseID(uri, trustDomain)
 	if err != nil {
-		return "", request.Invalid("identity %q: %v; use a name, or a SPIFFE ID of %s", m.Identity, err, trustDomain)
+		return "", apierror.Invalid("identity %q: %v; use a name, or a SPIFFE ID of %s", m.Identity, err, trustDomain)
 	}
 	if m.Broker != (id.Role == identity.RoleBroker) {
-		return "", request.Invalid("%s is the identity of a %v; set that role", uri, id.Role)
+		return "", apierror.Invalid("%s is the identity of a %v; set that role", uri, id.Role)
 	}
 	return uri, nil
 }
@@ -91,30 +91,30 @@ const (
 
 var dnsName = regexp.MustCompile(`^([A-Za-z0-9_-]{1,63}\.)*[A-Za-z0-9_-]{1,63}$`)
 
-func checkToken(m *protocol.TokenSpec) *request.Error {
+func checkToken(m *protocol.TokenSpec) *apierror.Error {
 	switch {
 	case m.TTL < time.Second || m.TTL > state.TokenTTLMax:
-		return request.Invalid("a token must be valid for 1s to %v", state.TokenTTLMax)
+		return apierror.Invalid("a token must be valid for 1s to %v", state.TokenTTLMax)
 	case m.Lifetime < lifetimeMin || m.Lifetime > state.CertificateLifetimeMax:
-		return request.Invalid("a certificate must be valid for %v to %d days", lifetimeMin,
+		return apierror.Invalid("a certificate must be valid for %v to %d days", lifetimeMin,
 			state.CertificateLifetimeMax/(24*time.Hour))
 	case !m.LastDay.IsZero() && (time.Until(m.LastDay) <= 0 || time.Until(m.LastDay) > lastDayMax):
-		return request.Invalid("the last day must be within the next 100 years")
+		return apierror.Invalid("the last day must be within the next 100 years")
 	case m.Broker && len(m.Hosts) == 0:
-		return request.Invalid("a broker's certificate needs the host names or addresses by which clients reach it")
+		return apierror.Invalid("a broker's certificate needs the host names or addresses by which clients reach it")
 	case !m.Broker && len(m.Hosts) > 0:
-		return request.Invalid("only a broker's certificate has host names and addresses")
+		return apierror.Invalid("only a broker's certificate has host names and addresses")
 	}
 	for _, host := range m.Hosts {
 		if net.ParseIP(host) == nil && !dnsName.MatchString(host) {
-			return request.Invalid("%q is neither a DNS name nor an IP address", host)
+			return apierror.Invalid("%q is neither a DNS name nor an IP address", host)
 		}
 	}
 	return nil
 }
 
 // ListCertificates returns the certificates that nodes have issued or renewed, one page at a time.
-func ListCertificates(c *session.Caller, m *protocol.CertList) (protocol.Message, *request.Error) {
+func ListCertificates(c *session.Caller, m *protocol.CertList) (protocol.Message, *apierror.Error) {
 	view, answer, subject, page := c.Node.Replica.View(), &protocol.Certs{}, c.Subject(), pageSize{}
 	for lineage := range view.Lineages(m.From) {
 		if !oversees(subject, lineage[0].Principal) {

@@ -1,7 +1,7 @@
 package manage
 
 import (
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/setting"
@@ -11,11 +11,11 @@ import (
 )
 
 // CheckTopic fails as CreateTopic would, or as AlterTopic would if the topic exists. It changes nothing.
-func CheckTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicCheck) (protocol.Message, *request.Error) {
+func CheckTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicCheck) (protocol.Message, *apierror.Error) {
 	growth := state.Growth{By: string(c.Peer.Principal), Topics: m.EarlierTopics, Partitions: m.EarlierPartitions,
 		TopicsMax: uint64(c.Node.Limits.Topics), PartitionsMax: uint64(c.Node.Limits.Partitions)}
 
-	var fail *request.Error
+	var fail *apierror.Error
 	if old, exists := c.Node.Replica.View().Topic(topic.Name(m.Name)); exists {
 		fail = checkAlteration(c, j, m)
 		if old.CreatedBy == growth.By { // Partitions count for the creator of their topic.
@@ -32,35 +32,35 @@ func CheckTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicCheck
 
 	grows := growth.Partitions != m.EarlierPartitions
 	if r, refused := c.Node.Replica.RefusesGrowth(growth); grows && refused {
-		return nil, request.FromResult(&r)
+		return nil, apierror.FromResult(&r)
 	}
 
 	return &protocol.OK{}, nil
 }
 
-func checkAlteration(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicCheck) *request.Error {
+func checkAlteration(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicCheck) *apierror.Error {
 	cmd, fail := alteration(c, &protocol.TopicAlter{Name: m.Name, Spec: m.Spec, Reset: m.Reset})
 	if fail != nil {
 		return fail
 	}
 
 	if r, refused := c.Node.Replica.Refuses(j, cmd); refused {
-		return request.FromResult(&r)
+		return apierror.FromResult(&r)
 	}
 
 	return nil
 }
 
-func checkCreation(c *session.Caller, m *protocol.TopicCheck) *request.Error {
+func checkCreation(c *session.Caller, m *protocol.TopicCheck) *apierror.Error {
 	if err := setting.Topic.Check(&m.Spec, nil); err != nil {
-		return request.Invalid("%v", err)
+		return apierror.Invalid("%v", err)
 	}
 
 	return c.CheckSettings(topic.Name(m.Name), m.Spec)
 }
 
 // CheckPolicy fails as ApplyPolicy would. It changes nothing.
-func CheckPolicy(c *session.Caller, m *protocol.PolicyCheck) (protocol.Message, *request.Error) {
+func CheckPolicy(c *session.Caller, m *protocol.PolicyCheck) (protocol.Message, *apierror.Error) {
 	if fail := checkPolicyChange(c, (*protocol.PolicyApply)(m)); fail != nil {
 		return nil, fail
 	}

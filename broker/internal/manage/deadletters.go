@@ -3,7 +3,7 @@ package manage
 import (
 	"fmt"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/policy"
@@ -12,12 +12,12 @@ import (
 )
 
 // ensureDeadLetterTopic checks that the client may publish to a dead-letter topic, and creates the topic if necessary.
-func ensureDeadLetterTopic(c *session.Caller, j cluster.AuthVersion, name topic.Name) *request.Error {
+func ensureDeadLetterTopic(c *session.Caller, j cluster.AuthVersion, name topic.Name) *apierror.Error {
 	if name == "" {
 		return nil
 	}
 	if _, err := topic.ParseName(string(name)); err != nil {
-		return request.From(c.Node.Logger, err)
+		return apierror.From(c.Node.Logger, err)
 	}
 	if fail := c.Require(session.Publishing, name); fail != nil {
 		return fail
@@ -25,13 +25,13 @@ func ensureDeadLetterTopic(c *session.Caller, j cluster.AuthVersion, name topic.
 	t, exists := c.Node.Replica.View().Topic(name)
 	spec, auto := c.Node.Authority.Policy().AutoCreate(name)
 	if exists && t.Spec.Compact || !exists && spec.Compact {
-		return request.Invalid("topic %s is compacted, so dead letters would replace each other; choose another topic", name)
+		return apierror.Invalid("topic %s is compacted, so dead letters would replace each other; choose another topic", name)
 	}
 	if exists {
 		return nil
 	}
 	if !auto && !c.Subject().Decide(policy.Manage, name).Allow {
-		return request.Rejected(protocol.CodeNotFound,
+		return apierror.Rejected(protocol.CodeNotFound,
 			fmt.Sprintf("the dead-letter topic %s does not exist, and you may not create it; "+
 				"ask an admin to create it, or choose another topic", name))
 	}

@@ -6,9 +6,9 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
 	"github.com/waxwing-mq/waxwing/broker/internal/readbudget"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/policy"
@@ -50,10 +50,10 @@ type deadLetterPage struct {
 }
 
 // ListDeadRecords shows the dead records of a group, a page at a time: partition after partition, by id.
-func ListDeadRecords(c *session.Caller, m *protocol.DeadList) (protocol.Message, *request.Error) {
+func ListDeadRecords(c *session.Caller, m *protocol.DeadList) (protocol.Message, *apierror.Error) {
 	bytesMax := deadBodiesMax
 	if m.Bodies {
-		var fail *request.Error
+		var fail *apierror.Error
 		if bytesMax, fail = c.AwaitRead(bytesMax); fail != nil {
 			return nil, fail
 		}
@@ -103,7 +103,7 @@ func ListDeadRecords(c *session.Caller, m *protocol.DeadList) (protocol.Message,
 		}
 	}
 	if !p.reader.InForce() {
-		return nil, request.Rejected(protocol.CodeStale, "the policy has changed meanwhile; try again")
+		return nil, apierror.Rejected(protocol.CodeStale, "the policy has changed meanwhile; try again")
 	}
 	if m.Bodies {
 		c.ChargeRead(int64(p.bytes))
@@ -127,7 +127,7 @@ func deadPartitions(view *state.View, g *state.Group) (ids []topic.PartitionID) 
 
 // partition adds a partition's dead records, and reports whether the page is full.
 func (p *deadLetterPage) partition(ctx context.Context, id topic.PartitionID, from topic.Offset) (full bool,
-	fail *request.Error) {
+	fail *apierror.Error) {
 	part, _ := p.view.Partition(id)
 	cur, _ := p.view.Cursor(p.group.ID, id)
 	switch {
@@ -161,7 +161,7 @@ func (p *deadLetterPage) partition(ctx context.Context, id topic.PartitionID, fr
 
 // addDeadLetters adds the group's own dead letters of a partition.
 func (p *deadLetterPage) addDeadLetters(ctx context.Context, part *state.Partition, cur *state.Cursor,
-	from topic.Offset) (full bool, fail *request.Error) {
+	from topic.Offset) (full bool, fail *apierror.Error) {
 	p.node.Store.Prefetch(p.records.By, p.upcoming)
 	defer func() { p.letters = nil }()
 
@@ -272,7 +272,7 @@ func (p *deadLetterPage) recordAt(ctx context.Context, id topic.PartitionID, at 
 	raw []byte, err error) {
 	err = tier.Await(ctx, func() error {
 		if !p.memory.Acquire(p.caller.Context()) {
-			return request.ErrShutdown
+			return apierror.ErrShutdown
 		}
 
 		b, raw, err = p.records.At(id, at)
@@ -298,7 +298,7 @@ func (p *deadLetterPage) full() bool {
 }
 
 // refuse ends the page before a record that cannot be read. Only a page that begins there fails.
-func (p *deadLetterPage) refuse(id topic.PartitionID, at topic.Offset, fail *request.Error) (bool, *request.Error) {
+func (p *deadLetterPage) refuse(id topic.PartitionID, at topic.Offset, fail *apierror.Error) (bool, *apierror.Error) {
 	if len(p.answer.Records) > 0 {
 		return p.stop(id, at), nil
 	}

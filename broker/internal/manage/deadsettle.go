@@ -1,8 +1,8 @@
 package manage
 
 import (
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/state"
@@ -13,7 +13,7 @@ import (
 // SettleDeadRecords replays or purges dead records. It does not check whether the records are dead: whoever manages a
 // group may have any record of its topics delivered to it, as with a reset.
 func SettleDeadRecords(c *session.Caller, j cluster.AuthVersion, m *protocol.DeadSettle) (protocol.Message,
-	*request.Error) {
+	*apierror.Error) {
 	name := topic.Name(m.Group)
 
 	// This node must know which queues count the group.
@@ -26,7 +26,7 @@ func SettleDeadRecords(c *session.Caller, j cluster.AuthVersion, m *protocol.Dea
 	case !ok:
 		return nil, group.NotNative(c.Node.Replica.View(), name)
 	case len(m.Items) == 0:
-		return nil, request.Invalid("the request names no dead records")
+		return nil, apierror.Invalid("the request names no dead records")
 	}
 	var cmd []byte
 	switch m.Op {
@@ -44,7 +44,7 @@ func SettleDeadRecords(c *session.Caller, j cluster.AuthVersion, m *protocol.Dea
 		}
 		cmd = state.Encode(&purge)
 	default:
-		return nil, request.Invalid("unknown operation %d for dead records; 1 replays them, 2 purges them", m.Op)
+		return nil, apierror.Invalid("unknown operation %d for dead records; 1 replays them, 2 purges them", m.Op)
 	}
 	if fail := maySettleDead(c, g, m); fail != nil {
 		return nil, fail

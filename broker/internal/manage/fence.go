@@ -3,7 +3,7 @@ package manage
 import (
 	"context"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/policy"
@@ -13,13 +13,13 @@ import (
 
 // AddFence takes the fence of this cluster from any client: its signature is the authority. It keeps one for an
 // ancestor only if the signer brings it, because every client knows the earlier ones.
-func AddFence(c *session.Caller, j cluster.AuthVersion, m *protocol.Fence) (protocol.Message, *request.Error) {
+func AddFence(c *session.Caller, j cluster.AuthVersion, m *protocol.Fence) (protocol.Message, *apierror.Error) {
 	cmd, fail := checkFence(c.Node, m)
 	if fail != nil {
 		return nil, fail
 	}
 	if m.Old != c.Node.Replica.View().ClusterID() && cmd.By != string(c.Peer.Principal) {
-		return nil, request.Invalid("the fence is not for this cluster, and only %s may add it here", cmd.By)
+		return nil, apierror.Invalid("the fence is not for this cluster, and only %s may add it here", cmd.By)
 	}
 	return doAndConfirm(c, j, state.Encode(cmd))
 }
@@ -33,9 +33,9 @@ func AddFenceOfNode(ctx context.Context, n *session.Node, node string, m *protoc
 	}
 	r, index, err := n.Replica.SubmitUnlessRefused(ctx, j, state.Encode(cmd))
 	if err != nil {
-		return request.From(n.Logger, err).Message()
+		return apierror.From(n.Logger, err).Message()
 	}
-	if fail := request.FromResult(&r); fail != nil {
+	if fail := apierror.FromResult(&r); fail != nil {
 		return fail.Message()
 	}
 	resource, detail := m.AuditDetail()
@@ -45,30 +45,30 @@ func AddFenceOfNode(ctx context.Context, n *session.Node, node string, m *protoc
 }
 
 // checkFence accepts a fence whose signer could connect as an administrator now.
-func checkFence(n *session.Node, m *protocol.Fence) (*state.AddFence, *request.Error) {
+func checkFence(n *session.Node, m *protocol.Fence) (*state.AddFence, *apierror.Error) {
 	signer, err := n.Identity.SignedByClient(m.Signer, m.Statement(), m.Signature)
 	if err != nil {
-		return nil, request.Invalid("the signature of the fence does not count: %s; sign it again: waxwing cluster fence",
+		return nil, apierror.Invalid("the signature of the fence does not count: %s; sign it again: waxwing cluster fence",
 			session.Printable(err.Error()))
 	}
 	if !n.Authority.Policy().For(string(signer)).Has(policy.Admin).Allow {
-		return nil, request.Invalid("the fence is signed by %s, which lacks the right admin here", signer)
+		return nil, apierror.Invalid("the fence is signed by %s, which lacks the right admin here", signer)
 	}
 	return &state.AddFence{Fence: *m, By: string(signer)}, nil
 }
 
 // FenceGone ends the alert about an old cluster that will never confirm its fence.
-func FenceGone(c *session.Caller, j cluster.AuthVersion, m *protocol.FenceGone) (protocol.Message, *request.Error) {
+func FenceGone(c *session.Caller, j cluster.AuthVersion, m *protocol.FenceGone) (protocol.Message, *apierror.Error) {
 	return doAndConfirm(c, j, state.Encode(&state.SettleFence{Old: m.Old, Gone: true}))
 }
 
 // Unfence lets a fenced cluster serve again.
-func Unfence(c *session.Caller, j cluster.AuthVersion, _ *protocol.Unfence) (protocol.Message, *request.Error) {
+func Unfence(c *session.Caller, j cluster.AuthVersion, _ *protocol.Unfence) (protocol.Message, *apierror.Error) {
 	return doAndConfirm(c, j, state.Encode(&state.Unfence{By: string(c.Peer.Principal)}))
 }
 
 // doAndConfirm answers a command with OK once this node has applied it.
-func doAndConfirm(c *session.Caller, j cluster.AuthVersion, cmd []byte) (protocol.Message, *request.Error) {
+func doAndConfirm(c *session.Caller, j cluster.AuthVersion, cmd []byte) (protocol.Message, *apierror.Error) {
 	_, index, fail := c.Do(j, cmd)
 	if fail != nil {
 		return nil, fail

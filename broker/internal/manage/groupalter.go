@@ -3,8 +3,8 @@ package manage
 import (
 	"slices"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/format"
@@ -15,12 +15,12 @@ import (
 )
 
 // AlterGroup changes settings of a group. They apply to its members immediately.
-func AlterGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupAlter) (protocol.Message, *request.Error) {
+func AlterGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupAlter) (protocol.Message, *apierror.Error) {
 	name := topic.Name(m.Name)
 	slices.SortFunc(m.Spec.Filters, protocol.CompareFilters)
 	reset, err := setting.Group.CheckChange(&m.Spec, m.Reset, c.Node.Replica.View().ClusterVersion())
 	if err != nil {
-		return nil, request.Invalid("%v", err)
+		return nil, apierror.Invalid("%v", err)
 	}
 	if fail := c.After(protocol.AfterLinearizable); fail != nil {
 		return nil, fail
@@ -34,7 +34,7 @@ func AlterGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupAlter
 	}
 	next, err := setting.Group.Alter(&g.Spec, &m.Spec, reset, format.Latest) // before a topic is created
 	if err != nil {
-		return nil, request.Invalid("%v", err)
+		return nil, apierror.Invalid("%v", err)
 	}
 	if fail := mayAlterGroup(c, g, &next); fail != nil {
 		return nil, fail

@@ -3,8 +3,8 @@ package manage
 import (
 	"slices"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/state"
@@ -13,7 +13,7 @@ import (
 )
 
 // ResetGroup moves a group to another position, or returns what such a move would change.
-func ResetGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupReset) (protocol.Message, *request.Error) {
+func ResetGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupReset) (protocol.Message, *apierror.Error) {
 	name := topic.Name(m.Name)
 
 	// This node must know the latest records, and which topics are queues.
@@ -50,7 +50,7 @@ func ResetGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupReset
 // plannedMoves adds the new position of each selected partition to the plan. It omits topics that the client may not
 // see. from returns the old position.
 func plannedMoves(c *session.Caller, view *state.View, spec *state.GroupSpec, m *protocol.GroupReset,
-	plan *protocol.GroupPlan, from func(state.Partition) topic.Offset) (starts []state.Position, fail *request.Error) {
+	plan *protocol.GroupPlan, from func(state.Partition) topic.Offset) (starts []state.Position, fail *apierror.Error) {
 	subject := c.Subject()
 	var ids []topic.PartitionID
 	view.TopicsOf(spec, func(t *state.Topic) bool {
@@ -85,11 +85,11 @@ func plannedMoves(c *session.Caller, view *state.View, spec *state.GroupSpec, m 
 	switch {
 	case len(starts) == 0:
 		return nil,
-			request.Invalid("group %s has no such partition; to list its partitions, run: waxwing group show %s",
+			apierror.Invalid("group %s has no such partition; to list its partitions, run: waxwing group show %s",
 				m.Name, m.Name)
 	case m.Start == protocol.StartOffset && len(starts) != 1:
 		return nil,
-			request.Invalid("an offset needs exactly one partition, but %d are selected; name a topic and a partition",
+			apierror.Invalid("an offset needs exactly one partition, but %d are selected; name a topic and a partition",
 				len(starts))
 	}
 	return starts, nil

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/codec"
@@ -19,12 +19,12 @@ import (
 )
 
 // CreateGroup creates a group. It succeeds if the group exists with the same settings.
-func CreateGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupCreate) (protocol.Message, *request.Error) {
+func CreateGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupCreate) (protocol.Message, *apierror.Error) {
 	name := topic.Name(m.Name)
 	slices.SortFunc(m.Spec.Filters, protocol.CompareFilters)
 	complete := m.Spec // the state machine fills in the defaults of the cluster version
 	if err := setting.Group.Complete(&complete, format.Latest); err != nil {
-		return nil, request.Invalid("%v", err)
+		return nil, apierror.Invalid("%v", err)
 	}
 	if fail := requireTopics(c, name, m.Spec.Topics); fail != nil {
 		return nil, fail
@@ -49,7 +49,7 @@ func CreateGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupCrea
 
 // requireTopics refuses to give a group a topic that is missing, which is usually a typing error. The group may keep
 // one that was deleted.
-func requireTopics(c *session.Caller, name topic.Name, topics []string) *request.Error {
+func requireTopics(c *session.Caller, name topic.Name, topics []string) *apierror.Error {
 	if missingTopic(c, name, topics) == nil {
 		return nil
 	}
@@ -60,7 +60,7 @@ func requireTopics(c *session.Caller, name topic.Name, topics []string) *request
 }
 
 // missingTopic skips patterns, and topics that the caller has no right to: an error would reveal which of them exist.
-func missingTopic(c *session.Caller, groupName topic.Name, topics []string) *request.Error {
+func missingTopic(c *session.Caller, groupName topic.Name, topics []string) *apierror.Error {
 	view := c.Node.Replica.View()
 	g, _ := view.Group(groupName)
 	for _, text := range topics {
@@ -77,7 +77,7 @@ func missingTopic(c *session.Caller, groupName topic.Name, topics []string) *req
 
 // startPositions sets where a new group starts. The state machine fills in the first and last offsets; other positions
 // are looked up here.
-func startPositions(c *session.Caller, cmd *state.CreateGroup, m *protocol.GroupCreate) (fail *request.Error) {
+func startPositions(c *session.Caller, cmd *state.CreateGroup, m *protocol.GroupCreate) (fail *apierror.Error) {
 	switch m.Start {
 	case protocol.StartLatest:
 		cmd.Start = state.StartAtEnd
@@ -98,7 +98,7 @@ func startPositions(c *session.Caller, cmd *state.CreateGroup, m *protocol.Group
 		for _, id := range t.Partitions {
 			p, _ := view.Partition(id)
 			at, wrong := starts.Of(p)
-			if wrong != nil && (known || wrong == request.ErrPending) {
+			if wrong != nil && (known || wrong == apierror.ErrPending) {
 				fail = wrong
 				return false
 			}
@@ -112,21 +112,21 @@ func startPositions(c *session.Caller, cmd *state.CreateGroup, m *protocol.Group
 	case fail != nil:
 		return fail
 	case m.Start == protocol.StartOffset && matched != 1:
-		return request.Invalid("a start offset needs exactly one partition, but the group has %d", matched)
+		return apierror.Invalid("a start offset needs exactly one partition, but the group has %d", matched)
 	case len(cmd.Starts) > state.PositionsMax:
 		return tooManyPositions()
 	}
 	return nil
 }
 
-func tooManyPositions() *request.Error {
-	return request.New(protocol.CodeLimit,
+func tooManyPositions() *apierror.Error {
+	return apierror.New(protocol.CodeLimit,
 		fmt.Sprintf("more than %d partitions would start at their own position; start at the earliest or latest "+
 			"record, and then reset one topic at a time", state.PositionsMax)).WithLimit("group_partitions")
 }
 
 // GetGroup shows a group, its positions, and the records that are on their way.
-func GetGroup(c *session.Caller, q *protocol.GroupGet) (protocol.Message, *request.Error) {
+func GetGroup(c *session.Caller, q *protocol.GroupGet) (protocol.Message, *apierror.Error) {
 	m, fail := measureGroup(c, topic.Name(q.Name))
 	view := c.Node.Replica.View()
 	if g, ok := view.Group(topic.Name(q.Name)); ok && fail == nil {
@@ -136,7 +136,7 @@ func GetGroup(c *session.Caller, q *protocol.GroupGet) (protocol.Message, *reque
 }
 
 // measureGroup returns a group with its positions, its lag and its members.
-func measureGroup(c *session.Caller, name topic.Name) (protocol.Message, *request.Error) {
+func measureGroup(c *session.Caller, name topic.Name) (protocol.Message, *apierror.Error) {
 	view := c.Node.Replica.View()
 	if g, ok := view.KafkaGroup(name); ok {
 		return kafkaGroupAnswer(c, view, g), nil
@@ -181,7 +181,7 @@ func countDead(c *session.Caller, view *state.View, g *state.Group, list []proto
 const measuringMax = time.Second
 
 // ListGroups lists the groups that the client may describe, a page at a time.
-func ListGroups(c *session.Caller, m *protocol.GroupList) (protocol.Message, *request.Error) {
+func ListGroups(c *session.Caller, m *protocol.GroupList) (protocol.Message, *apierror.Error) {
 	most := pageOf(m.Max, pageEntriesMax)
 	answer, subject, view := &protocol.ConsumerGroups{}, c.Subject(), c.Node.Replica.View()
 	began := time.Now()
@@ -206,7 +206,7 @@ func ListGroups(c *session.Caller, m *protocol.GroupList) (protocol.Message, *re
 }
 
 // PauseGroup stops or resumes deliveries.
-func PauseGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupPause) (protocol.Message, *request.Error) {
+func PauseGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupPause) (protocol.Message, *apierror.Error) {
 	name := topic.Name(m.Name)
 	_, index, fail := c.Do(j, state.Encode(&state.PauseGroup{Name: name, Paused: m.Paused, By: string(c.Peer.Principal)}))
 	if fail != nil {
@@ -216,7 +216,7 @@ func PauseGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupPause
 }
 
 // DeleteGroup removes a group. A Kafka group must have no members.
-func DeleteGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupDelete) (protocol.Message, *request.Error) {
+func DeleteGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupDelete) (protocol.Message, *apierror.Error) {
 	name := topic.Name(m.Name)
 	if fail := mayRemoveGroup(c, name); fail != nil {
 		return nil, fail
@@ -235,7 +235,7 @@ func DeleteGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupDele
 }
 
 // groupAnswer returns the current state of a group, with its positions in the topics that the client may see.
-func groupAnswer(c *session.Caller, index uint64, created bool, name topic.Name) (protocol.Message, *request.Error) {
+func groupAnswer(c *session.Caller, index uint64, created bool, name topic.Name) (protocol.Message, *apierror.Error) {
 	view := c.Node.Replica.View()
 	g, ok := view.Group(name)
 	if !ok {

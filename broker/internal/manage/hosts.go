@@ -3,14 +3,14 @@ package manage
 import (
 	"strings"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 )
 
 // checkHosts refuses a token that none of the issuing nodes would accept. If none of them answers, the enrolment
 // decides.
-func checkHosts(c *session.Caller, hosts []string) (fail *request.Error) {
+func checkHosts(c *session.Caller, hosts []string) (fail *apierror.Error) {
 	if len(hosts) == 0 {
 		return nil
 	}
@@ -22,7 +22,7 @@ func checkHosts(c *session.Caller, hosts []string) (fail *request.Error) {
 		if !found {
 			return nil
 		}
-		fail = request.Invalid("node %s does not certify %s, only %s; add it to issuer.hosts of the issuing nodes", m.ID,
+		fail = apierror.Invalid("node %s does not certify %s, only %s; add it to issuer.hosts of the issuing nodes", m.ID,
 			host, strings.Join(m.IssuerHosts, " "))
 	}
 	return fail

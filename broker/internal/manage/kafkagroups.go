@@ -5,8 +5,8 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/codec"
@@ -98,7 +98,7 @@ func kafkaGroupAnswer(c *session.Caller, view *state.View, g *state.KafkaGroup) 
 // resetKafkaGroup commits offsets in the topic that m names, or else in the topics that have some. The group must have
 // no members, because they keep their positions in memory.
 func resetKafkaGroup(c *session.Caller, j cluster.AuthVersion, g *state.KafkaGroup,
-	m *protocol.GroupReset) (protocol.Message, *request.Error) {
+	m *protocol.GroupReset) (protocol.Message, *apierror.Error) {
 	view, plan := c.Node.Replica.View(), &protocol.GroupPlan{Kafka: true}
 	spec := &state.GroupSpec{Topics: []string{m.Topic}}
 	if _, err := topic.ParseName(m.Topic); err != nil {

@@ -3,7 +3,7 @@ package manage
 import (
 	"errors"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/identity"
@@ -11,14 +11,14 @@ import (
 )
 
 // ClusterStatus returns the nodes and the state that each of them reports.
-func ClusterStatus(c *session.Caller, _ *protocol.ClusterStatus) (protocol.Message, *request.Error) {
+func ClusterStatus(c *session.Caller, _ *protocol.ClusterStatus) (protocol.Message, *apierror.Error) {
 	return c.Node.Replica.Members(c.Context()), nil
 }
 
 // AddMember adds a node to the cluster, or changes its address.
-func AddMember(c *session.Caller, m *protocol.MemberJoin) (protocol.Message, *request.Error) {
+func AddMember(c *session.Caller, m *protocol.MemberJoin) (protocol.Message, *apierror.Error) {
 	if err := identity.CheckNode(m.Node); err != nil {
-		return nil, request.Invalid("%q is not a valid node ID: %v", session.Printable(m.Node), err)
+		return nil, apierror.Invalid("%q is not a valid node ID: %v", session.Printable(m.Node), err)
 	}
 	action := protocol.ActionJoin
 	if m.Standby {
@@ -28,40 +28,40 @@ func AddMember(c *session.Caller, m *protocol.MemberJoin) (protocol.Message, *re
 }
 
 // RemoveMember removes a node, and refuses its disk for ever.
-func RemoveMember(c *session.Caller, m *protocol.MemberRemove) (protocol.Message, *request.Error) {
+func RemoveMember(c *session.Caller, m *protocol.MemberRemove) (protocol.Message, *apierror.Error) {
 	return changeMembers(c, &protocol.MemberChange{Action: protocol.ActionRemove, Node: m.Node, Force: m.Force})
 }
 
 // ReplaceMember accepts the empty disk of a member in place of its old one.
-func ReplaceMember(c *session.Caller, m *protocol.MemberReplace) (protocol.Message, *request.Error) {
+func ReplaceMember(c *session.Caller, m *protocol.MemberReplace) (protocol.Message, *apierror.Error) {
 	return changeMembers(c, &protocol.MemberChange{Action: protocol.ActionReplace, Node: m.Node})
 }
 
 // TransferLeadership makes another node the leader.
-func TransferLeadership(c *session.Caller, m *protocol.LeaderTransfer) (protocol.Message, *request.Error) {
+func TransferLeadership(c *session.Caller, m *protocol.LeaderTransfer) (protocol.Message, *apierror.Error) {
 	return changeMembers(c, &protocol.MemberChange{Action: protocol.ActionTransfer, Node: m.Node})
 }
 
 // AcceptClock moves log time to the time of the nodes' clocks.
-func AcceptClock(c *session.Caller, _ *protocol.ClockAccept) (protocol.Message, *request.Error) {
+func AcceptClock(c *session.Caller, _ *protocol.ClockAccept) (protocol.Message, *apierror.Error) {
 	return changeMembers(c, &protocol.MemberChange{Action: protocol.ActionClock})
 }
 
 // FinalizeUpgrade raises the cluster version.
-func FinalizeUpgrade(c *session.Caller, m *protocol.UpgradeFinalize) (protocol.Message, *request.Error) {
+func FinalizeUpgrade(c *session.Caller, m *protocol.UpgradeFinalize) (protocol.Message, *apierror.Error) {
 	return changeMembers(c, &protocol.MemberChange{Action: protocol.ActionFinalize, Version: m.Version})
 }
 
 // changeMembers forwards a change to the leader.
-func changeMembers(c *session.Caller, m *protocol.MemberChange) (protocol.Message, *request.Error) {
+func changeMembers(c *session.Caller, m *protocol.MemberChange) (protocol.Message, *apierror.Error) {
 	m.By = string(c.Peer.Principal)
 	index, err := c.Node.Replica.ChangeMembers(c.Context(), c.Node.Authority.Version(), m)
 	if refused, ok := errors.AsType[*cluster.ChangeError](err); ok {
-		return nil, request.Rejected(refused.Code, refused.Text)
+		return nil, apierror.Rejected(refused.Code, refused.Text)
 	}
 	if err != nil {
 		c.Node.Authority.Sync() // this node may have used an old policy
-		return nil, request.From(c.Node.Logger, err)
+		return nil, apierror.From(c.Node.Logger, err)
 	}
 	c.Node.Logger.Info("cluster changed", "action", actions[m.Action], "node", session.Printable(m.Node), "address",
 		session.Printable(m.Address), "force", m.Force, "by", c.Peer.Principal)

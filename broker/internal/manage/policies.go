@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/codec"
@@ -14,7 +14,7 @@ import (
 )
 
 // GetPolicy returns the policy in force.
-func GetPolicy(c *session.Caller, _ *protocol.PolicyGet) (protocol.Message, *request.Error) {
+func GetPolicy(c *session.Caller, _ *protocol.PolicyGet) (protocol.Message, *apierror.Error) {
 	d := c.Node.Replica.View().Policy()
 	return &protocol.Policy{Version: d.Version, ChangedBy: d.By, Changed: codec.TimeOf(d.AtMs),
 		Document: string(d.Document)}, nil
@@ -22,7 +22,7 @@ func GetPolicy(c *session.Caller, _ *protocol.PolicyGet) (protocol.Message, *req
 
 // ApplyPolicy replaces the policy. It compiles the document and runs its tests first, so an invalid one is never
 // proposed.
-func ApplyPolicy(c *session.Caller, j cluster.AuthVersion, m *protocol.PolicyApply) (protocol.Message, *request.Error) {
+func ApplyPolicy(c *session.Caller, j cluster.AuthVersion, m *protocol.PolicyApply) (protocol.Message, *apierror.Error) {
 	if fail := checkPolicyChange(c, m); fail != nil {
 		return nil, fail
 	}
@@ -39,7 +39,7 @@ func ApplyPolicy(c *session.Caller, j cluster.AuthVersion, m *protocol.PolicyApp
 }
 
 // checkPolicyChange says why a document cannot replace the policy.
-func checkPolicyChange(c *session.Caller, m *protocol.PolicyApply) *request.Error {
+func checkPolicyChange(c *session.Caller, m *protocol.PolicyApply) *apierror.Error {
 	next, fail := checkPolicy(m.Document, m.Expect+1)
 	if fail != nil {
 		return fail
@@ -51,11 +51,11 @@ func checkPolicyChange(c *session.Caller, m *protocol.PolicyApply) *request.Erro
 	}
 
 	if err := c.Node.Replica.CheckPolicy(next, current); err != nil {
-		return request.Rejected(protocol.CodePolicyInvalid, err.Error())
+		return apierror.Rejected(protocol.CodePolicyInvalid, err.Error())
 	}
 
 	if err := next.LocksOut(current, string(c.Peer.Principal), session.Connection(&c.Peer)); err != nil && !m.Force {
-		return request.Rejected(protocol.CodeLockout, err.Error()+"; use force to apply it nevertheless")
+		return apierror.Rejected(protocol.CodeLockout, err.Error()+"; use force to apply it nevertheless")
 	}
 
 	return nil
@@ -64,13 +64,13 @@ func checkPolicyChange(c *session.Caller, m *protocol.PolicyApply) *request.Erro
 // policyAt returns the policy that a change would replace. It fails if another version is in force, or if the policy
 // does not let the caller change it. The state machine compares the version again when it applies the change. So a
 // caller that has lost admin in a newer version, which this node has not seen yet, cannot get it back.
-func policyAt(c *session.Caller, version uint64) (*policy.Policy, *request.Error) {
+func policyAt(c *session.Caller, version uint64) (*policy.Policy, *apierror.Error) {
 	if c.Node.Authority.Policy().Version() < version {
 		c.Node.Authority.Sync()
 	}
 	p := c.Node.Authority.Policy()
 	if p.Version() != version {
-		return nil, request.Rejected(protocol.CodeConflict,
+		return nil, apierror.Rejected(protocol.CodeConflict,
 			fmt.Sprintf("the policy has version %d, but the change is for version %d; check what has changed, and "+
 				"apply it again", p.Version(), version))
 	}
@@ -81,10 +81,10 @@ func policyAt(c *session.Caller, version uint64) (*policy.Policy, *request.Error
 }
 
 // checkPolicy compiles a document and runs its tests.
-func checkPolicy(doc []byte, version uint64) (*policy.Policy, *request.Error) {
+func checkPolicy(doc []byte, version uint64) (*policy.Policy, *apierror.Error) {
 	p, err := policy.Compile(doc, version)
 	if err != nil {
-		return nil, request.Rejected(protocol.CodePolicyInvalid, err.Error())
+		return nil, apierror.Rejected(protocol.CodePolicyInvalid, err.Error())
 	}
 	failures := p.Test()
 	if len(failures) == 0 {
@@ -94,12 +94,12 @@ func checkPolicy(doc []byte, version uint64) (*policy.Policy, *request.Error) {
 	for _, f := range failures {
 		lines = append(lines, f.String())
 	}
-	return nil, request.Rejected(protocol.CodePolicyInvalid,
+	return nil, apierror.Rejected(protocol.CodePolicyInvalid,
 		fmt.Sprintf("%d of the document's tests fail: %s", len(failures), strings.Join(lines, "; ")))
 }
 
 // ExplainPolicy returns a decision of the policy and its reason. Only admins may ask about other identities.
-func ExplainPolicy(c *session.Caller, m *protocol.PolicyExplain) (protocol.Message, *request.Error) {
+func ExplainPolicy(c *session.Caller, m *protocol.PolicyExplain) (protocol.Message, *apierror.Error) {
 	who := string(c.Peer.Principal)
 	if m.Identity != "" && m.Identity != who {
 		if fail := c.Has(policy.Admin); fail != nil {
@@ -109,13 +109,13 @@ func ExplainPolicy(c *session.Caller, m *protocol.PolicyExplain) (protocol.Messa
 	}
 	verb, err := policy.ParseVerb(m.Action)
 	if err != nil {
-		return nil, request.Invalid("%v", err)
+		return nil, apierror.Invalid("%v", err)
 	}
 	p := c.Node.Authority.Policy()
 	subject := p.For(who)
 	d, err := subject.Explain(verb, m.Resource)
 	if err != nil {
-		return nil, request.Invalid("%v", err)
+		return nil, apierror.Invalid("%v", err)
 	}
 	answer := &protocol.Decision{Allow: d.Allow, Rule: d.Rule, Line: uint64(d.Line), Version: d.Version, Reason: d.Reason,
 		Require: subject.Requirements().List()}

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/policy"
@@ -18,12 +18,12 @@ import (
 const attachmentsShown = 250
 
 // DetachGroup makes a queue stop keeping records for a group.
-func DetachGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicDetach) (protocol.Message, *request.Error) {
+func DetachGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicDetach) (protocol.Message, *apierror.Error) {
 	if fail := c.After(protocol.AfterLinearizable); fail != nil {
 		return nil, fail.WithOutcome(protocol.OutcomeRejected)
 	}
 	if !c.Node.Replica.View().HasAttachments() {
-		return nil, request.Rejected(protocol.CodeUnsupported,
+		return nil, apierror.Rejected(protocol.CodeUnsupported,
 			"queues count all matching groups until the upgrade is finalized; finalize it, or remove the group")
 	}
 
@@ -43,7 +43,7 @@ func reviewNow(c *session.Caller, name topic.Name) {
 }
 
 // createCommand encodes the creation of a group for the cluster's version. spec has the defaults filled in.
-func createCommand(c *session.Caller, cmd *state.CreateGroup, spec *state.GroupSpec) ([]byte, *request.Error) {
+func createCommand(c *session.Caller, cmd *state.CreateGroup, spec *state.GroupSpec) ([]byte, *apierror.Error) {
 	view := c.Node.Replica.View()
 	if view.HasAttachments() {
 		return state.Encode(&state.CreateAttachedGroup{CreateGroup: *cmd, Rights: c.QueueRights(view, spec)}), nil
@@ -58,7 +58,7 @@ func createCommand(c *session.Caller, cmd *state.CreateGroup, spec *state.GroupS
 }
 
 // alterCommand is createCommand for a change of settings.
-func alterCommand(c *session.Caller, cmd *state.AlterGroup, next, before *state.GroupSpec) ([]byte, *request.Error) {
+func alterCommand(c *session.Caller, cmd *state.AlterGroup, next, before *state.GroupSpec) ([]byte, *apierror.Error) {
 	view := c.Node.Replica.View()
 	if view.HasAttachments() {
 		return state.Encode(&state.AlterAttachedGroup{AlterGroup: *cmd, Rights: c.QueueRights(view, next)}), nil
@@ -68,7 +68,7 @@ func alterCommand(c *session.Caller, cmd *state.AlterGroup, next, before *state.
 }
 
 // refuseHiddenQueues anticipates a refusal of cluster version 1, whose text would tell a stranger the name of a queue.
-func refuseHiddenQueues(c *session.Caller, next, before *state.GroupSpec) *request.Error {
+func refuseHiddenQueues(c *session.Caller, next, before *state.GroupSpec) *apierror.Error {
 	if len(next.Filters) == 0 {
 		return nil
 	}
@@ -78,7 +78,7 @@ func refuseHiddenQueues(c *session.Caller, next, before *state.GroupSpec) *reque
 
 	for _, queue := range c.Node.Replica.View().UnconsumedQueues(next, before) {
 		if !session.MayUse(c.Subject(), queue.Name) {
-			return request.Invalid("a group with filters cannot have these patterns; name only topics that you may use")
+			return apierror.Invalid("a group with filters cannot have these patterns; name only topics that you may use")
 		}
 	}
 
@@ -86,7 +86,7 @@ func refuseHiddenQueues(c *session.Caller, next, before *state.GroupSpec) *reque
 }
 
 // requireOnQueues checks the caller's right on each queue that counts a group, if affects selects it.
-func requireOnQueues(c *session.Caller, group topic.Name, affects func(queue topic.Name) bool) *request.Error {
+func requireOnQueues(c *session.Caller, group topic.Name, affects func(queue topic.Name) bool) *apierror.Error {
 	for _, queue := range c.Node.Replica.View().CountingQueues(group) {
 		if !affects(queue.Name) {
 			continue
@@ -100,7 +100,7 @@ func requireOnQueues(c *session.Caller, group topic.Name, affects func(queue top
 }
 
 // mayRemoveGroup checks the rights on the queues that would delete what only this group still needs.
-func mayRemoveGroup(c *session.Caller, name topic.Name) *request.Error {
+func mayRemoveGroup(c *session.Caller, name topic.Name) *apierror.Error {
 	if fail := c.After(protocol.AfterLinearizable); fail != nil {
 		return fail.WithOutcome(protocol.OutcomeRejected)
 	}
@@ -117,7 +117,7 @@ func mayRemoveGroup(c *session.Caller, name topic.Name) *request.Error {
 
 // mayAlterGroup checks the rights on the queues of which a change gives up records. The dead-letter topic decides
 // how long the originals of dead letters are kept. Filters need no check, because they never change.
-func mayAlterGroup(c *session.Caller, g *state.Group, next *state.GroupSpec) *request.Error {
+func mayAlterGroup(c *session.Caller, g *state.Group, next *state.GroupSpec) *apierror.Error {
 	movesDeadLetters := g.Spec.DeadLetter != next.DeadLetter
 
 	return requireOnQueues(c, g.Name, func(queue topic.Name) bool {
@@ -127,7 +127,7 @@ func mayAlterGroup(c *session.Caller, g *state.Group, next *state.GroupSpec) *re
 }
 
 // mayDeleteLetters checks the rights on the queues that keep dead records for as long as a topic has their letters.
-func mayDeleteLetters(c *session.Caller, name topic.Name) *request.Error {
+func mayDeleteLetters(c *session.Caller, name topic.Name) *apierror.Error {
 	view := c.Node.Replica.View()
 
 	for g := range view.Groups("") {
@@ -149,7 +149,7 @@ func mayDeleteLetters(c *session.Caller, name topic.Name) *request.Error {
 
 // maySettleDead checks the rights on the queues that keep the dead records of a request. A dead letter may stand for a
 // record in any queue of the group, whatever the request claims, and a replay settles it just as a purge does.
-func maySettleDead(c *session.Caller, g *state.Group, m *protocol.DeadSettle) *request.Error {
+func maySettleDead(c *session.Caller, g *state.Group, m *protocol.DeadSettle) *apierror.Error {
 	view := c.Node.Replica.View()
 	purged := map[topic.Name]bool{}
 	settlesLetters := false

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/state"
@@ -13,19 +13,19 @@ import (
 )
 
 // Revoke adds or removes an entry of the revocation list.
-func Revoke(c *session.Caller, j cluster.AuthVersion, m *protocol.Revoke) (protocol.Message, *request.Error) {
+func Revoke(c *session.Caller, j cluster.AuthVersion, m *protocol.Revoke) (protocol.Message, *apierror.Error) {
 	entry, err := state.RevocationOf(&m.Entry)
 	sinceMs := max(m.Since.UnixMilli(), 0)
 	switch {
 	case err != nil:
-		return nil, request.Invalid("%v", err)
+		return nil, apierror.Invalid("%v", err)
 	case !m.Remove && m.Entry.Identity != "" && !strings.Contains(m.Entry.Identity, ":"):
-		return nil, request.Invalid("give the identity in full, such as %.300q",
+		return nil, apierror.Invalid("give the identity in full, such as %.300q",
 			"spiffe://"+c.Node.Identity.TrustDomain()+"/client/"+m.Entry.Identity)
 	case m.Remove && (m.Descendants || m.DryRun):
-		return nil, request.Invalid("entries are removed one at a time, and without a dry run")
+		return nil, apierror.Invalid("entries are removed one at a time, and without a dry run")
 	case !m.Since.IsZero() && (!m.Descendants || time.Until(m.Since) > 0):
-		return nil, request.Invalid("since must be in the past, and needs descendants")
+		return nil, apierror.Invalid("since must be in the past, and needs descendants")
 	}
 	if m.Remove {
 		index, fail := changeRevocations(c, j, m, entry, 0)
@@ -43,7 +43,7 @@ func Revoke(c *session.Caller, j cluster.AuthVersion, m *protocol.Revoke) (proto
 	answer.CutsCaller = c.Node.Authority.CutsOff(question, &c.Peer)
 	for (answer.CutsCaller || !leavesMajority(voters, answer)) && next() { // a node that hangs must not delay it
 	}
-	var fail *request.Error
+	var fail *apierror.Error
 	if !m.Force && !m.DryRun {
 		fail = checkLockout(c, voters, answer)
 	}
@@ -60,7 +60,7 @@ func Revoke(c *session.Caller, j cluster.AuthVersion, m *protocol.Revoke) (proto
 
 // changeRevocations takes a request through the log, and puts the new list in force on this node.
 func changeRevocations(c *session.Caller, j cluster.AuthVersion, m *protocol.Revoke, entry state.Revocation,
-	sinceMs int64) (index uint64, fail *request.Error) {
+	sinceMs int64) (index uint64, fail *apierror.Error) {
 	entry.AtMs = time.Now().UnixMilli()
 	revoke := state.Revoke{Remove: m.Remove, By: string(c.Peer.Principal), Entry: entry}
 	cmd := state.Encode(&revoke)
@@ -94,7 +94,7 @@ func leavesMajority(voters []string, effect *protocol.Revoked) bool {
 }
 
 // checkLockout fails if a revocation cuts off the caller, or nodes that the majority needs.
-func checkLockout(c *session.Caller, voters []string, effect *protocol.Revoked) *request.Error {
+func checkLockout(c *session.Caller, voters []string, effect *protocol.Revoked) *apierror.Error {
 	noMajority := len(effect.CutsNodes) > 0 && !leavesMajority(voters, effect)
 	if !effect.CutsCaller && !noMajority {
 		return nil
@@ -110,7 +110,7 @@ func checkLockout(c *session.Caller, voters []string, effect *protocol.Revoked) 
 	if noMajority {
 		text += ", and leave no majority of nodes that answer"
 	}
-	return request.Rejected(protocol.CodeLockout, text+"; nothing was revoked; use force to do it nevertheless")
+	return apierror.Rejected(protocol.CodeLockout, text+"; nothing was revoked; use force to do it nevertheless")
 }
 
 // withDescendants lists what descends from an entry. The tokens are those from before it was revoked.
@@ -155,7 +155,7 @@ func (p *pageSize) add(texts ...string) (fits bool) {
 }
 
 // ListRevocations returns the revocation list, one page at a time.
-func ListRevocations(c *session.Caller, m *protocol.RevokeList) (protocol.Message, *request.Error) {
+func ListRevocations(c *session.Caller, m *protocol.RevokeList) (protocol.Message, *apierror.Error) {
 	answer, page := &protocol.Revocations{}, pageSize{}
 	list := c.Node.Replica.View().Revocations()
 	for _, r := range list[min(int(m.Skip), len(list)):] {

@@ -1,7 +1,7 @@
 package manage
 
 import (
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/codec"
@@ -12,7 +12,7 @@ import (
 )
 
 // ListScheduled lists the scheduled records of the caller, or of all publishers.
-func ListScheduled(c *session.Caller, m *protocol.ScheduleList) (protocol.Message, *request.Error) {
+func ListScheduled(c *session.Caller, m *protocol.ScheduleList) (protocol.Message, *apierror.Error) {
 	if m.All {
 		if fail := c.Has(policy.Admin); fail != nil {
 			return nil, fail
@@ -40,7 +40,7 @@ func ListScheduled(c *session.Caller, m *protocol.ScheduleList) (protocol.Messag
 
 // CancelScheduled cancels a scheduled record.
 func CancelScheduled(c *session.Caller, j cluster.AuthVersion, m *protocol.ScheduleCancel) (protocol.Message,
-	*request.Error) {
+	*apierror.Error) {
 	cmd := state.CancelScheduled{ID: topic.Offset(min(m.ID, 1<<62)), By: string(c.Peer.Principal)}
 	if c.Subject().Has(policy.Admin).Allow {
 		cmd.By, cmd.Admin = "", cmd.By

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/archive"
@@ -54,18 +54,18 @@ type openSnapshot struct {
 }
 
 // Open starts a new segment, and opens a snapshot of everything before it.
-func (t *Snapshots) Open(_ uint64, m *protocol.SnapshotOpen) (protocol.Message, *request.Error) {
+func (t *Snapshots) Open(_ uint64, m *protocol.SnapshotOpen) (protocol.Message, *apierror.Error) {
 	c := t.caller
 	recipients, err := archive.ParseRecipients(m.Recipients)
 	if len(m.Recipients) == 0 {
 		recipients = c.Node.Replica.ArchiveRecipients()
 	} else if err != nil {
-		return nil, request.Invalid("recipients: %v", err)
+		return nil, apierror.Invalid("recipients: %v", err)
 	}
 	select {
 	case c.Node.Snapshots <- struct{}{}:
 	default:
-		return nil, request.New(protocol.CodeLimit,
+		return nil, apierror.New(protocol.CodeLimit,
 			fmt.Sprintf("the node has %d open snapshots, which is the limit; try again when one has ended",
 				SnapshotsMax)).WithLimit("snapshots")
 	}
@@ -78,7 +78,7 @@ func (t *Snapshots) Open(_ uint64, m *protocol.SnapshotOpen) (protocol.Message, 
 	}
 	head, s := export.Head(), &openSnapshot{export: export.Export, stream: export}
 	if export.TieredRecords > 0 && !m.WithoutTier {
-		err = request.Invalid("a snapshot would lack the tiered records that only the bucket has (%d); use the "+
+		err = apierror.Invalid("a snapshot would lack the tiered records that only the bucket has (%d); use the "+
 			"archive, or accept that with 'waxwing snapshot save --without-tier' (HTTPS: ?without_tier). A client "+
 			"without that option needs an upgrade", export.TieredRecords)
 	} else if recipients != nil {
@@ -122,11 +122,11 @@ func (t *Snapshots) find(token uint64) *openSnapshot {
 }
 
 // Read sends the next part.
-func (t *Snapshots) Read(id uint64, m *protocol.SnapshotRead) (protocol.Message, *request.Error) {
+func (t *Snapshots) Read(id uint64, m *protocol.SnapshotRead) (protocol.Message, *apierror.Error) {
 	c := t.caller
 	s := t.find(m.Token)
 	if s == nil {
-		return nil, request.New(protocol.CodeNotFound,
+		return nil, apierror.New(protocol.CodeNotFound,
 			fmt.Sprintf("this connection has no open snapshot %d; snapshots end with their connection, or when they are "+
 				"not read for %v; open a new one", m.Token, snapshotIdle))
 	}
@@ -152,7 +152,7 @@ func (s *openSnapshot) send(c *session.Caller, id uint64, m *protocol.SnapshotRe
 	defer s.idle.Reset(snapshotIdle)
 	if m.Offset != s.offset || m.Max == 0 {
 		c.Answer(id, nil,
-			request.Invalid("the next offset of the snapshot is %d, so %d bytes at offset %d cannot be read",
+			apierror.Invalid("the next offset of the snapshot is %d, so %d bytes at offset %d cannot be read",
 				s.offset, m.Max, m.Offset))
 		return nil, nil
 	}
@@ -176,7 +176,7 @@ func (s *openSnapshot) send(c *session.Caller, id uint64, m *protocol.SnapshotRe
 }
 
 // Close ends a snapshot.
-func (t *Snapshots) Close(_ uint64, m *protocol.SnapshotClose) (protocol.Message, *request.Error) {
+func (t *Snapshots) Close(_ uint64, m *protocol.SnapshotClose) (protocol.Message, *apierror.Error) {
 	if s := t.find(m.Token); s != nil {
 		t.end(s, "the client closed it")
 	}
@@ -213,21 +213,21 @@ func (t *Snapshots) End() {
 
 // snapshotError returns the reason why a snapshot cannot be opened or read. It has no outcome, because a snapshot
 // writes nothing that a client could see.
-func snapshotError(c *session.Caller, err error) *request.Error {
+func snapshotError(c *session.Caller, err error) *apierror.Error {
 	var outcome *cluster.OutcomeError
 	switch {
 	case errors.Is(err, storage.ErrCorrupt):
 		c.Node.Logger.Error("snapshot met damaged data", "error", err)
-		return request.New(protocol.CodeCorrupt,
+		return apierror.New(protocol.CodeCorrupt,
 			"stored data is damaged, so the snapshot is incomplete; the broker's log has the location")
 	case errors.Is(err, storage.ErrInstalled):
-		return request.New(protocol.CodeNotCaughtUp, storage.ErrInstalled.Error())
+		return apierror.New(protocol.CodeNotCaughtUp, storage.ErrInstalled.Error())
 	case errors.Is(err, storage.ErrClosed), c.Context().Err() != nil:
-		return request.ErrShutdown
+		return apierror.ErrShutdown
 	case errors.Is(err, context.DeadlineExceeded), errors.As(err, &outcome) && outcome.Outcome == cluster.Unknown:
-		return request.New(protocol.CodeTimeout,
+		return apierror.New(protocol.CodeTimeout,
 			fmt.Sprintf("the active segment was not sealed within %v; nothing was changed; try again",
 				snapshotOpenTimeout))
 	}
-	return request.From(c.Node.Logger, err)
+	return apierror.From(c.Node.Logger, err)
 }

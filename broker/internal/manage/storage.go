@@ -3,7 +3,7 @@ package manage
 import (
 	"errors"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -14,7 +14,7 @@ import (
 const extentEntriesMax = 5_000
 
 // StorageStatus lists the segments of this node, one page at a time.
-func StorageStatus(c *session.Caller, m *protocol.StorageStatus) (protocol.Message, *request.Error) {
+func StorageStatus(c *session.Caller, m *protocol.StorageStatus) (protocol.Message, *apierror.Error) {
 	log, replica := c.Node.Store, c.Node.Replica.Status()
 	space := log.Space()
 	answer := &protocol.Storage{Info: protocol.StorageInfo{Node: c.Node.ID, LogFirst: replica.First, LogLast: replica.Last,
@@ -44,7 +44,7 @@ func pageOf(asked uint32, most int) int {
 }
 
 // SegmentExtents lists which records of each partition a segment contains, one page at a time.
-func SegmentExtents(c *session.Caller, m *protocol.StorageExtents) (protocol.Message, *request.Error) {
+func SegmentExtents(c *session.Caller, m *protocol.StorageExtents) (protocol.Message, *apierror.Error) {
 	st, err := c.Node.Store.Segment(m.Segment)
 	if err != nil {
 		return nil, storageError(c, err)
@@ -65,10 +65,10 @@ func SegmentExtents(c *session.Caller, m *protocol.StorageExtents) (protocol.Mes
 }
 
 // VerifySegment reads and checks a whole segment.
-func VerifySegment(c *session.Caller, m *protocol.StorageVerify) (protocol.Message, *request.Error) {
+func VerifySegment(c *session.Caller, m *protocol.StorageVerify) (protocol.Message, *apierror.Error) {
 	perSecond := int64(min(m.BytesPerSecond, 1<<40))
 	if perSecond > 0 && perSecond < storage.ScrubBytesPerSecondMin {
-		return nil, request.Invalid("a rate of %d bytes per second is too low; the minimum is %d, and 0 means no limit",
+		return nil, apierror.Invalid("a rate of %d bytes per second is too low; the minimum is %d, and 0 means no limit",
 			perSecond,
 			storage.ScrubBytesPerSecondMin)
 	}
@@ -80,7 +80,7 @@ func VerifySegment(c *session.Caller, m *protocol.StorageVerify) (protocol.Messa
 }
 
 // Scrub returns the progress of the scrub, and can start a new pass.
-func Scrub(c *session.Caller, m *protocol.StorageScrub) (protocol.Message, *request.Error) {
+func Scrub(c *session.Caller, m *protocol.StorageScrub) (protocol.Message, *apierror.Error) {
 	if m.Start {
 		c.Node.Store.Scrub()
 		c.Node.Logger.Info("scrub of all sealed segments asked for", "by", c.Peer.Principal)
@@ -89,21 +89,21 @@ func Scrub(c *session.Caller, m *protocol.StorageScrub) (protocol.Message, *requ
 }
 
 // Erase begins to take deleted records off the disks of all nodes.
-func Erase(c *session.Caller, _ *protocol.StorageErase) (protocol.Message, *request.Error) {
+func Erase(c *session.Caller, _ *protocol.StorageErase) (protocol.Message, *apierror.Error) {
 	index, err := c.Node.Replica.Erase(c.Context(), c.Node.Authority.Version(), string(c.Peer.Principal))
 	if err != nil {
 		c.Node.Authority.Sync() // this node may have used an old policy
-		return nil, request.From(c.Node.Logger, err)
+		return nil, apierror.From(c.Node.Logger, err)
 	}
 	return &protocol.OK{Applied: index}, nil
 }
 
 // storageError converts errors of requests about segments.
-func storageError(c *session.Caller, err error) *request.Error {
+func storageError(c *session.Caller, err error) *apierror.Error {
 	if errors.Is(err, storage.ErrNoSegment) {
-		return request.New(protocol.CodeNotFound, err.Error()+"; to list the segments, run: waxwing storage status")
+		return apierror.New(protocol.CodeNotFound, err.Error()+"; to list the segments, run: waxwing storage status")
 	}
-	return request.From(c.Node.Logger, err)
+	return apierror.From(c.Node.Logger, err)
 }
 
 func scrubInfo(st storage.ScrubStatus) protocol.ScrubInfo {

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/state"
@@ -14,7 +14,7 @@ import (
 
 // GiveUpRecords declares tiered records lost, if this node confirms that the bucket has none of them.
 func GiveUpRecords(c *session.Caller, j cluster.AuthVersion, m *protocol.TierGiveUp) (protocol.Message,
-	*request.Error) {
+	*apierror.Error) {
 	if fail := c.After(protocol.AfterLinearizable); fail != nil {
 		return nil, fail.WithOutcome(protocol.OutcomeRejected)
 	}
@@ -35,10 +35,10 @@ func GiveUpRecords(c *session.Caller, j cluster.AuthVersion, m *protocol.TierGiv
 
 // tieredPartition returns the partition of a request, if its tier has the offsets. Retention may have deleted the first
 // of them since the administrator has looked.
-func tieredPartition(c *session.Caller, m *protocol.TierGiveUp) (p state.Partition, _ *request.Error) {
+func tieredPartition(c *session.Caller, m *protocol.TierGiveUp) (p state.Partition, _ *apierror.Error) {
 	name, err := topic.ParseName(m.Topic)
 	if err != nil {
-		return p, request.From(c.Node.Logger, err)
+		return p, apierror.From(c.Node.Logger, err)
 	}
 
 	view := c.Node.Replica.View()
@@ -47,17 +47,17 @@ func tieredPartition(c *session.Caller, m *protocol.TierGiveUp) (p state.Partiti
 		return p, topicNotFound(name)
 	}
 	if m.Partition >= t.Spec.Partitions {
-		return p, request.New(protocol.CodeNotFound, fmt.Sprintf("topic %s has no partition %d", name, m.Partition))
+		return p, apierror.New(protocol.CodeNotFound, fmt.Sprintf("topic %s has no partition %d", name, m.Partition))
 	}
 
 	p, _ = view.Partition(t.Partitions[m.Partition])
 	switch {
 	case m.First < 0 || m.Last < m.First:
-		return p, request.Invalid("%d-%d is no range of offsets", m.First, m.Last)
+		return p, apierror.Invalid("%d-%d is no range of offsets", m.First, m.Last)
 	case p.Tier == nil:
-		return p, request.Rejected(protocol.CodeOutOfRange, "this partition has no records in the bucket")
+		return p, apierror.Rejected(protocol.CodeOutOfRange, "this partition has no records in the bucket")
 	case m.Last < int64(p.Low) || m.Last >= int64(p.Tier.End):
-		return p, request.Rejected(protocol.CodeOutOfRange,
+		return p, apierror.Rejected(protocol.CodeOutOfRange,
 			fmt.Sprintf("only the offsets %d-%d of this partition are in the bucket", p.Low, p.Tier.End-1))
 	}
 
@@ -66,7 +66,7 @@ func tieredPartition(c *session.Caller, m *protocol.TierGiveUp) (p state.Partiti
 
 // RemoveClusterObjects deletes objects that another cluster has left in the bucket.
 func RemoveClusterObjects(c *session.Caller, j cluster.AuthVersion, m *protocol.TierRemove) (protocol.Message,
-	*request.Error) {
+	*apierror.Error) {
 	if fail := c.After(protocol.AfterLinearizable); fail != nil {
 		return nil, fail.WithOutcome(protocol.OutcomeRejected)
 	}
@@ -77,7 +77,7 @@ func RemoveClusterObjects(c *session.Caller, j cluster.AuthVersion, m *protocol.
 		return &protocol.TierRemoved{Objects: deleted, More: more || err != nil}, nil
 	}
 	if _, fromLeader := errors.AsType[*cluster.OutcomeError](err); fromLeader {
-		return nil, request.From(c.Node.Logger, err)
+		return nil, apierror.From(c.Node.Logger, err)
 	}
 	if err != nil {
 		return nil, bucketRefusal("its objects stay", err)
@@ -88,7 +88,7 @@ func RemoveClusterObjects(c *session.Caller, j cluster.AuthVersion, m *protocol.
 
 // ResumeDeletions lets the cluster delete in its bucket again, after it has met objects of another one with its ID.
 func ResumeDeletions(c *session.Caller, j cluster.AuthVersion, _ *protocol.ArchiveResume) (protocol.Message,
-	*request.Error) {
+	*apierror.Error) {
 	if fail := c.After(protocol.AfterLinearizable); fail != nil {
 		return nil, fail.WithOutcome(protocol.OutcomeRejected)
 	}
@@ -102,11 +102,11 @@ func ResumeDeletions(c *session.Caller, j cluster.AuthVersion, _ *protocol.Archi
 }
 
 // bucketRefusal passes the reason on. The caller is an administrator, who may know about the bucket.
-func bucketRefusal(outcome string, reason error) *request.Error {
+func bucketRefusal(outcome string, reason error) *apierror.Error {
 	code := protocol.CodeConflict
 	if errors.Is(reason, cluster.ErrUnknownCluster) {
 		code = protocol.CodeNotFound
 	}
 
-	return request.Rejected(code, outcome+": "+reason.Error())
+	return apierror.Rejected(code, outcome+": "+reason.Error())
 }

@@ -1,7 +1,7 @@
 package manage
 
 import (
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/codec"
@@ -16,7 +16,7 @@ func oversees(s *policy.Subject, principal string) bool {
 }
 
 // ListTokens returns the tokens that are neither used, removed nor expired, one page at a time.
-func ListTokens(c *session.Caller, m *protocol.TokenList) (protocol.Message, *request.Error) {
+func ListTokens(c *session.Caller, m *protocol.TokenList) (protocol.Message, *apierror.Error) {
 	answer, subject, page := &protocol.Tokens{}, c.Subject(), pageSize{}
 	for t := range c.Node.Replica.View().Tokens(m.From, c.Node.Replica.LogTimeMs()) {
 		if !oversees(subject, t.Principal) {
@@ -37,16 +37,16 @@ func pendingToken(t *state.Token) protocol.PendingToken {
 }
 
 // RemoveToken makes a token unusable.
-func RemoveToken(c *session.Caller, j cluster.AuthVersion, m *protocol.TokenRemove) (protocol.Message, *request.Error) {
+func RemoveToken(c *session.Caller, j cluster.AuthVersion, m *protocol.TokenRemove) (protocol.Message, *apierror.Error) {
 	if fail := c.After(protocol.AfterLinearizable); fail != nil {
 		return nil, fail
 	}
 	t := c.Node.Replica.View().Token(m.ID)
 	switch {
 	case t == nil || !oversees(c.Subject(), t.Principal):
-		return nil, request.Rejected(protocol.CodeNotFound, "you can see no token with this ID; see: waxwing token ls")
+		return nil, apierror.Rejected(protocol.CodeNotFound, "you can see no token with this ID; see: waxwing token ls")
 	case t.Used:
-		return nil, request.Rejected(protocol.CodeConflict, state.UsedToken)
+		return nil, apierror.Rejected(protocol.CodeConflict, state.UsedToken)
 	case t.Removed:
 		return &protocol.OK{Applied: c.Node.Replica.View().Applied()}, nil
 	}

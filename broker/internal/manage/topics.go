@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/codec"
@@ -15,13 +15,13 @@ import (
 )
 
 // CreateTopic creates a topic, or returns the existing one if the request allows that.
-func CreateTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicCreate) (protocol.Message, *request.Error) {
+func CreateTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicCreate) (protocol.Message, *apierror.Error) {
 	name := topic.Name(m.Name)
 	if m.Auto {
 		return createAutomatically(c, j, name)
 	}
 	if err := setting.Topic.Check(&m.Spec, nil); err != nil {
-		return nil, request.Invalid("%v", err)
+		return nil, apierror.Invalid("%v", err)
 	}
 	r, index, fail := c.CreateTopic(j, name, m.Spec, m.IfNotExists)
 	if fail != nil {
@@ -32,7 +32,7 @@ func CreateTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicCrea
 }
 
 // createAutomatically creates a missing topic if an auto_create rule of the policy covers it.
-func createAutomatically(c *session.Caller, j cluster.AuthVersion, name topic.Name) (protocol.Message, *request.Error) {
+func createAutomatically(c *session.Caller, j cluster.AuthVersion, name topic.Name) (protocol.Message, *apierror.Error) {
 	if t, ok := c.Node.Replica.View().Topic(name); ok {
 		return topicAnswer(c, 0, false, t), nil
 	}
@@ -44,7 +44,7 @@ func createAutomatically(c *session.Caller, j cluster.AuthVersion, name topic.Na
 }
 
 // GetTopic returns one topic.
-func GetTopic(c *session.Caller, m *protocol.TopicGet) (protocol.Message, *request.Error) {
+func GetTopic(c *session.Caller, m *protocol.TopicGet) (protocol.Message, *apierror.Error) {
 	name := topic.Name(m.Name)
 	t, ok := c.Node.Replica.View().Topic(name)
 	if !ok {
@@ -54,13 +54,13 @@ func GetTopic(c *session.Caller, m *protocol.TopicGet) (protocol.Message, *reque
 }
 
 // ListTopics lists the topics that the client may use, one page at a time.
-func ListTopics(c *session.Caller, m *protocol.TopicList) (protocol.Message, *request.Error) {
+func ListTopics(c *session.Caller, m *protocol.TopicList) (protocol.Message, *apierror.Error) {
 	if m.Pattern == "" {
 		m.Pattern = ">"
 	}
 	pattern, err := topic.ParsePattern(m.Pattern)
 	if err != nil {
-		return nil, request.From(c.Node.Logger, err)
+		return nil, apierror.From(c.Node.Logger, err)
 	}
 	most := pageOf(m.Max, pageEntriesMax)
 	answer, bytes := &protocol.Topics{}, 0
@@ -81,7 +81,7 @@ func ListTopics(c *session.Caller, m *protocol.TopicList) (protocol.Message, *re
 }
 
 // AlterTopic changes settings.
-func AlterTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicAlter) (protocol.Message, *request.Error) {
+func AlterTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicAlter) (protocol.Message, *apierror.Error) {
 	cmd, fail := alteration(c, m)
 	if fail != nil {
 		return nil, fail
@@ -97,7 +97,7 @@ func AlterTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicAlter
 }
 
 // alteration returns the command that changes the settings of a topic.
-func alteration(c *session.Caller, m *protocol.TopicAlter) ([]byte, *request.Error) {
+func alteration(c *session.Caller, m *protocol.TopicAlter) ([]byte, *apierror.Error) {
 	name := topic.Name(m.Name)
 	if fail := c.CheckSettings(name, m.Spec); fail != nil {
 		return nil, fail
@@ -105,7 +105,7 @@ func alteration(c *session.Caller, m *protocol.TopicAlter) ([]byte, *request.Err
 
 	reset, err := setting.Topic.CheckChange(&m.Spec, m.Reset, c.Node.Replica.View().ClusterVersion())
 	if err != nil {
-		return nil, request.Invalid("%v", err)
+		return nil, apierror.Invalid("%v", err)
 	}
 
 	return state.Encode(&state.AlterTopic{Name: name, Spec: m.Spec, Reset: reset, By: string(c.Peer.Principal),
@@ -113,7 +113,7 @@ func alteration(c *session.Caller, m *protocol.TopicAlter) ([]byte, *request.Err
 }
 
 // DeleteTopic removes a topic.
-func DeleteTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicDelete) (protocol.Message, *request.Error) {
+func DeleteTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicDelete) (protocol.Message, *apierror.Error) {
 	name := topic.Name(m.Name)
 	if fail := mayDeleteLetters(c, name); fail != nil {
 		return nil, fail
@@ -128,7 +128,7 @@ func DeleteTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicDele
 }
 
 // PurgeTopic deletes the records that were acknowledged before the request.
-func PurgeTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicPurge) (protocol.Message, *request.Error) {
+func PurgeTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicPurge) (protocol.Message, *apierror.Error) {
 	if fail := c.After(protocol.AfterLinearizable); fail != nil {
 		return nil, fail.WithOutcome(protocol.OutcomeRejected)
 	}
@@ -138,7 +138,7 @@ func PurgeTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicPurge
 		return nil, topicNotFound(name)
 	}
 	if m.Incarnation != 0 && topic.Incarnation(m.Incarnation) != t.Incarnation {
-		return nil, request.New(protocol.CodeRecreated, "topic "+m.Name+" was deleted and created again")
+		return nil, apierror.New(protocol.CodeRecreated, "topic "+m.Name+" was deleted and created again")
 	}
 	if fail := mayDeleteLetters(c, name); fail != nil {
 		return nil, fail
@@ -156,7 +156,7 @@ func PurgeTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicPurge
 }
 
 // trimOf returns the command for a purge.
-func trimOf(view *state.View, t *state.Topic, list []protocol.PurgeBelow) (trim state.Trim, _ *request.Error) {
+func trimOf(view *state.View, t *state.Topic, list []protocol.PurgeBelow) (trim state.Trim, _ *apierror.Error) {
 	if len(list) == 0 {
 		for _, id := range t.Partitions {
 			p, _ := view.Partition(id)
@@ -165,11 +165,11 @@ func trimOf(view *state.View, t *state.Topic, list []protocol.PurgeBelow) (trim 
 	}
 	for _, below := range list {
 		if below.Partition >= t.Spec.Partitions {
-			return trim, request.New(protocol.CodeNotFound, fmt.Sprintf("topic %s has no partition %d", t.Name, below.Partition))
+			return trim, apierror.New(protocol.CodeNotFound, fmt.Sprintf("topic %s has no partition %d", t.Name, below.Partition))
 		}
 		p, _ := view.Partition(t.Partitions[below.Partition])
 		if below.Offset < 0 || below.Offset > int64(p.Next) {
-			return trim, request.New(protocol.CodeOutOfRange, fmt.Sprintf("partition %d of topic %s ends at offset %d; "+
+			return trim, apierror.New(protocol.CodeOutOfRange, fmt.Sprintf("partition %d of topic %s ends at offset %d; "+
 				"give an offset from 0 to that", p.Index, t.Name, p.Next))
 		}
 		trim.Offsets = append(trim.Offsets, state.LowOffset{Partition: p.ID, Low: topic.Offset(below.Offset)})
@@ -209,7 +209,7 @@ func total(limit uint64, t *state.Topic) uint64 {
 	return math.MaxInt64
 }
 
-func topicNotFound(name topic.Name) *request.Error {
-	return request.New(protocol.CodeNotFound,
+func topicNotFound(name topic.Name) *apierror.Error {
+	return apierror.New(protocol.CodeNotFound,
 		fmt.Sprintf("topic %s does not exist; to create it, run: waxwing topic create %s", name, name))
 }

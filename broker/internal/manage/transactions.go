@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/codec"
@@ -14,7 +14,7 @@ import (
 )
 
 // ListTransactions returns the open transactions that the caller may see, one page at a time.
-func ListTransactions(c *session.Caller, m *protocol.TransactionList) (protocol.Message, *request.Error) {
+func ListTransactions(c *session.Caller, m *protocol.TransactionList) (protocol.Message, *apierror.Error) {
 	answer, view, subject, page := &protocol.Transactions{}, c.Node.Replica.View(), c.Subject(), pageSize{}
 	for key, t := range view.OpenTransactions(m.From) {
 		if !c.MaySeeTransaction(t) {
@@ -48,7 +48,7 @@ func ListTransactions(c *session.Caller, m *protocol.TransactionList) (protocol.
 
 // AbortTransaction aborts an open transaction without its producer.
 func AbortTransaction(c *session.Caller, j cluster.AuthVersion, m *protocol.TransactionAbort) (protocol.Message,
-	*request.Error) {
+	*apierror.Error) {
 	if fail := c.After(protocol.AfterLinearizable); fail != nil {
 		return nil, fail
 	}
@@ -58,9 +58,9 @@ func AbortTransaction(c *session.Caller, j cluster.AuthVersion, m *protocol.Tran
 		})
 	switch {
 	case len(open) == 0:
-		return nil, request.Rejected(protocol.CodeNotFound, "no such transaction is open; see: waxwing transaction ls")
+		return nil, apierror.Rejected(protocol.CodeNotFound, "no such transaction is open; see: waxwing transaction ls")
 	case len(open) > 1:
-		return nil, request.Rejected(protocol.CodeInvalid,
+		return nil, apierror.Rejected(protocol.CodeInvalid,
 			fmt.Sprintf("%d identities have an open transaction with this id; name one", len(open)))
 	}
 	_, index, fail := c.Do(j, session.AbortCommand(open[0], string(c.Peer.Principal)))

@@ -3,7 +3,7 @@ package manage
 import (
 	"encoding/hex"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -12,7 +12,7 @@ import (
 const rightsMax = 2_000
 
 // WhoAmI returns the identity and the rights of the caller, and the properties of its connection.
-func WhoAmI(c *session.Caller, _ *protocol.WhoAmI) (protocol.Message, *request.Error) {
+func WhoAmI(c *session.Caller, _ *protocol.WhoAmI) (protocol.Message, *apierror.Error) {
 	p := &c.Peer
 	m := &protocol.Identity{
 		Principal: string(p.Principal), Serial: p.Serial, Issuer: p.Issuer, SPKI: hex.EncodeToString(p.SPKI[:]),

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -44,7 +44,7 @@ func (s *Session) Send(ctx context.Context, m protocol.Message) (*Pending, error
 	id, p := s.lastID.Add(1), &Pending{s: s, answered: make(chan struct{})}
 	s.out.expect(id, p)
 	if err := s.inner.Handle(id, m); err != nil {
-		s.End(request.As(err))
+		s.End(apierror.As(err))
 		return nil, s.interrupted(ctx, protocol.OutcomeRejected)
 	}
 	return p, nil
@@ -55,10 +55,10 @@ func (s *Session) Send(ctx context.Context, m protocol.Message) (*Pending, error
 func checked(m protocol.Message) (protocol.Message, error) {
 	decoded, err := decode(encode(m))
 	if wrong, ok := errors.AsType[*codec.FieldError](err); ok {
-		return nil, request.Invalid("%v", wrong)
+		return nil, apierror.Invalid("%v", wrong)
 	}
 	if err != nil {
-		return nil, request.Rejected(protocol.CodeInvalid,
+		return nil, apierror.Rejected(protocol.CodeInvalid,
 			fmt.Sprintf("a name, list or number in the request is too large or invalid (%v)", err))
 	}
 	return decoded, nil
@@ -79,7 +79,7 @@ func (s *Session) lock(ctx context.Context) error {
 
 func (s *Session) unlock() { <-s.sending }
 
-// Wait returns the answer to a request. An ERROR becomes a *request.Error. If ctx or the session ends first, the
+// Wait returns the answer to a request. An ERROR becomes a *apierror.Error. If ctx or the session ends first, the
 // outcome is unknown.
 func Wait[A protocol.Message](ctx context.Context, p *Pending) (answer A, err error) {
 	if !p.wait(ctx) {
@@ -91,7 +91,7 @@ func Wait[A protocol.Message](ctx context.Context, p *Pending) (answer A, err er
 	}
 	switch m := m.(type) {
 	case *protocol.Error:
-		return answer, request.FromMessage(m)
+		return answer, apierror.FromMessage(m)
 	case A:
 		return m, nil
 	}

@@ -10,12 +10,12 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
-	"github.com/waxwing-mq/waxwing/test/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 )
 
 // open opens a session with the certificate of a client.
@@ -127,13 +127,13 @@ func endDropsQueuedRecords(t *testing.T, s *mux.Session) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.End(request.New(protocol.CodeRevoked, ""))
+	s.End(apierror.New(protocol.CodeRevoked, ""))
 	_, next := st.Next(t.Context())
 	_, before := mux.Wait[protocol.Message](t.Context(), waiting)
 	_, after := s.Send(t.Context(), &protocol.WhoAmI{})
 	for want, err := range map[protocol.Outcome]error{protocol.OutcomeNone: next, protocol.OutcomeUnknown: before,
 		protocol.OutcomeRejected: after} {
-		if fail := request.As(err); fail == nil || fail.Code() != protocol.CodeRevoked || fail.Outcome() != want {
+		if fail := apierror.As(err); fail == nil || fail.Code() != protocol.CodeRevoked || fail.Outcome() != want {
 			t.Errorf("%#v, want revoked with the outcome %v", fail, want)
 		}
 	}

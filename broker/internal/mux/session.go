@@ -10,9 +10,9 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker"
 	"github.com/waxwing-mq/waxwing/broker/internal/activity"
-	"github.com/waxwing-mq/waxwing/broker/internal/authority"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
+	"github.com/waxwing-mq/waxwing/broker/internal/authz"
 	"github.com/waxwing-mq/waxwing/broker/internal/manage"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -53,7 +53,7 @@ func Open(server *broker.Server, peer identity.Peer, o Options) (*Session, error
 	return s, nil
 }
 
-func (s *Session) connect(server *broker.Server, peer identity.Peer, o Options) (fail *request.Error) {
+func (s *Session) connect(server *broker.Server, peer identity.Peer, o Options) (fail *apierror.Error) {
 	t := session.Transport{RemoteAddr: o.RemoteAddr, Output: &s.out, End: s.End}
 	if s.inner, fail = server.Connect(s.ctx, peer, t); fail != nil {
 		return fail
@@ -90,27 +90,27 @@ func (s *Session) StatusOnly() bool { return s.statusOnly }
 // CheckQuorum fails while the caller's rights may be outdated.
 func (s *Session) CheckQuorum() error {
 	if s.statusOnly || !s.inner.Caller().Node.Authority.Valid() {
-		return authority.ErrNoQuorum
+		return authz.ErrNoQuorum
 	}
 	return nil
 }
 
-// RequireLeader fails on a node without a leader; see authority.Authority.Led. Once it has succeeded, the session ends
+// RequireLeader fails on a node without a leader; see authz.Authority.Led. Once it has succeeded, the session ends
 // when the node loses its leader.
 func (s *Session) RequireLeader() error {
 	led := s.inner.Caller().Node.Authority.Led()
 	if led.Err() != nil {
-		return authority.ErrNoLeader
+		return authz.ErrNoLeader
 	}
 	s.watching.Do(func() {
-		stop := context.AfterFunc(led, func() { s.End(authority.ErrNoLeader) })
+		stop := context.AfterFunc(led, func() { s.End(authz.ErrNoLeader) })
 		context.AfterFunc(s.ctx, func() { stop() })
 	})
 	return nil
 }
 
 // End ends the session's requests and streams with an error; nil means that the client left. It does not block.
-func (s *Session) End(fail *request.Error) {
+func (s *Session) End(fail *apierror.Error) {
 	if fail == nil {
 		s.cancel(io.EOF)
 		return
@@ -152,12 +152,12 @@ func (s *Session) CountUnsent(bytes int) (sent func()) {
 }
 
 // interrupted returns the error of a call that stopped waiting, because ctx or the session has ended. It wraps a
-// *request.Error and the error of ctx.
+// *apierror.Error and the error of ctx.
 func (s *Session) interrupted(ctx context.Context, outcome protocol.Outcome) error {
 	code := protocol.CodeTimeout
 	if outcome == protocol.OutcomeUnknown {
 		code = protocol.CodeUnknownOutcome
 	}
-	fail := cmp.Or(request.As(context.Cause(s.ctx)), request.New(code, "the request was cancelled, or its time ran out"))
+	fail := cmp.Or(apierror.As(context.Cause(s.ctx)), apierror.New(code, "the request was cancelled, or its time ran out"))
 	return errors.Join(fail.WithOutcome(outcome), ctx.Err())
 }

@@ -3,7 +3,7 @@ package mux
 import (
 	"context"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -46,7 +46,7 @@ func (st *Stream) Next(ctx context.Context) (protocol.Message, error) {
 		if frame := st.advance(); frame != nil {
 			m, err := decode(frame)
 			if e, ok := m.(*protocol.Event); ok && e.Type == protocol.EventSubClosed {
-				return nil, request.New(e.Code, e.Text)
+				return nil, apierror.New(e.Code, e.Text)
 			}
 			return m, err
 		}

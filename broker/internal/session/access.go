@@ -3,7 +3,7 @@ package session
 import (
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/policy"
@@ -38,7 +38,7 @@ func (a Access) For(r Right) *Access {
 }
 
 // Check checks the right of the request on a name. A verb without a resource ignores the name.
-func (a *Access) Check(name string) *request.Error {
+func (a *Access) Check(name string) *apierror.Error {
 	_, fail := a.caller.check(a.right, name)
 	return fail
 }
@@ -50,7 +50,7 @@ func (a *Access) Preview(r Right, name string) policy.Decision {
 }
 
 // After is Caller.After.
-func (a *Access) After(index uint64) *request.Error { return a.caller.After(index) }
+func (a *Access) After(index uint64) *apierror.Error { return a.caller.After(index) }
 
 // Audit is Caller.Audit.
 func (a *Access) Audit(event string, attributes ...any) { a.caller.Audit(event, attributes...) }
@@ -61,9 +61,9 @@ func (a *Access) ExpiresMs() int64 { return a.caller.Lifetime.ExpiresMs() }
 // UnsentFull reports whether the clients of the identity have too many bytes left to read.
 func (a *Access) UnsentFull() bool { return a.caller.Account.Unsent.Full() }
 
-// RequestError converts any error; see request.From.
-func (a *Access) RequestError(err error) *request.Error {
-	return request.From(a.caller.Node.Logger, err)
+// RequestError converts any error; see apierror.From.
+func (a *Access) RequestError(err error) *apierror.Error {
+	return apierror.From(a.caller.Node.Logger, err)
 }
 
 // CountRequest counts a request that is no message of package protocol.
@@ -72,7 +72,7 @@ func (a *Access) CountRequest(kind string) {
 }
 
 // CountFailure counts an error that the front end has found.
-func (a *Access) CountFailure(fail *request.Error) { a.caller.Node.Metrics.Failed(fail) }
+func (a *Access) CountFailure(fail *apierror.Error) { a.caller.Node.Metrics.Failed(fail) }
 
 // Compress is Compressors.Compress.
 func (a *Access) Compress(records []byte) ([]byte, bool) {

@@ -9,9 +9,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/time/rate"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
 	"github.com/waxwing-mq/waxwing/broker/internal/quota"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/identity"
 )
 
@@ -75,16 +75,16 @@ func (s *Accounts) connections(p identity.Principal) int {
 }
 
 // Connect counts a connection of an identity, or returns the limit that is reached.
-func (s *Accounts) Connect(p identity.Principal) (*Account, *request.Error) {
+func (s *Accounts) Connect(p identity.Principal) (*Account, *apierror.Error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
 	a := s.accountLocked(p, now)
 	if !a.connectRate.AllowN(now, 1) {
-		return nil, request.LimitReached("connects_per_second", s.limits.ConnectsPerSecond)
+		return nil, apierror.LimitReached("connects_per_second", s.limits.ConnectsPerSecond)
 	}
 	if most := s.limits.ConnectionsPerIdentity; a.conns >= most {
-		return nil, request.LimitReached("connections_per_identity", most)
+		return nil, apierror.LimitReached("connections_per_identity", most)
 	}
 	a.conns++
 	return a, nil

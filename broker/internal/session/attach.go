@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
@@ -43,7 +43,7 @@ func (c *Caller) rightsAmong(view *state.View, queues []*state.Topic, isKafka bo
 
 // RequireOnQueue checks that the caller may make a group give up records of a topic, as a reset or a commit does. That
 // needs a right only if the topic is a queue. The error names the queue only if the caller may know it.
-func (c *Caller) RequireOnQueue(name, groupName topic.Name) *request.Error {
+func (c *Caller) RequireOnQueue(name, groupName topic.Name) *apierror.Error {
 	view := c.Node.Replica.View()
 	if t, ok := view.Topic(name); !ok || !t.Spec.Queue {
 		return nil
@@ -73,7 +73,7 @@ func (c *Caller) RequireOnQueue(name, groupName topic.Name) *request.Error {
 
 // attach attaches the consumer's group to the queues on which its identity has the right. It does so again under each
 // new policy, which may have granted more, and when the group gets other topics.
-func (k *consumer) attach(c *Caller) *request.Error {
+func (k *consumer) attach(c *Caller) *apierror.Error {
 	version := c.Node.Authority.Version()
 	view := c.Node.Replica.View()
 	g, fail := group.Current(view, k.group, k.groupID, k.resets)
@@ -105,7 +105,7 @@ func (k *consumer) attach(c *Caller) *request.Error {
 }
 
 // attach attaches the Kafka group to those of the topics that are queues on which the caller has a right.
-func (g *KafkaGroup) attach(topics iter.Seq[topic.Name], asMember bool) *request.Error {
+func (g *KafkaGroup) attach(topics iter.Seq[topic.Name], asMember bool) *apierror.Error {
 	c := g.caller
 	view := c.Node.Replica.View()
 
@@ -150,7 +150,7 @@ func (g *KafkaGroup) topicsOf(offsets []state.CommittedOffset) iter.Seq[topic.Na
 }
 
 // AttachKafkaGroup precedes a reset of a Kafka group, so that the caller's rights count as they do in a commit.
-func (c *Caller) AttachKafkaGroup(j cluster.AuthVersion, name topic.Name, to []state.CommittedOffset) *request.Error {
+func (c *Caller) AttachKafkaGroup(j cluster.AuthVersion, name topic.Name, to []state.CommittedOffset) *apierror.Error {
 	g := &KafkaGroup{caller: c, name: name, version: j}
 	return g.attach(g.topicsOf(to), false)
 }

@@ -9,7 +9,7 @@ import (
 	"regexp"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/internal/audit"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -23,7 +23,7 @@ func (l *Lifetime) auditEnd(t Traffic) {
 	c := l.caller
 	reason := "the client left"
 	code := ""
-	if fail, ok := errors.AsType[*request.Error](context.Cause(c.ctx)); ok {
+	if fail, ok := errors.AsType[*apierror.Error](context.Cause(c.ctx)); ok {
 		reason, code = fail.Text(), fail.Code().String()
 	} else if err := context.Cause(c.ctx); !errors.Is(err, io.EOF) {
 		reason = err.Error()
@@ -56,7 +56,7 @@ const (
 )
 
 // auditChange writes the outcome of an administrative request. Denied writes the denials.
-func (r Rule) auditChange(c *Caller, m, answer protocol.Message, d policy.Decision, fail *request.Error) {
+func (r Rule) auditChange(c *Caller, m, answer protocol.Message, d policy.Decision, fail *apierror.Error) {
 	if !r.changes() {
 		return
 	}
@@ -114,11 +114,11 @@ func (c *Caller) changesLeft() int {
 }
 
 // mayChange fails if the identity has made too many changes.
-func (c *Caller) mayChange() *request.Error {
+func (c *Caller) mayChange() *apierror.Error {
 	if c.changesLeft() > 0 {
 		return nil
 	}
-	return request.Rejected(protocol.CodeLimit,
+	return apierror.Rejected(protocol.CodeLimit,
 		fmt.Sprintf("%s has made too many changes: limits.changes_per_day is %d; "+
 			"try again later, or ask the operator to raise it", c.Peer.Principal, c.Node.Limits.ChangesPerDay)).
 		WithLimit("changes_per_day")
@@ -147,7 +147,7 @@ func eventOf(c *Caller, m protocol.Message) string {
 }
 
 // effectOf marks a failed request that may have taken effect, for example because its client left before the answer.
-func effectOf(fail *request.Error) string {
+func effectOf(fail *apierror.Error) string {
 	if fail != nil && (fail.Outcome() == protocol.OutcomeUnknown || fail.Code() == protocol.CodeInternal) {
 		return audit.EffectUnknown
 	}

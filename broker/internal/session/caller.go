@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/policy"
@@ -83,7 +83,7 @@ func (c *Caller) Subject() *policy.Subject {
 }
 
 // Answer sends the answer to a request: the message, or the error.
-func (c *Caller) Answer(id uint64, m protocol.Message, fail *request.Error) {
+func (c *Caller) Answer(id uint64, m protocol.Message, fail *apierror.Error) {
 	if fail != nil {
 		c.failed(fail)
 		c.Output.Push(fail.Message(), id)

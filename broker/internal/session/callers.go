@@ -6,22 +6,22 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/authority"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
+	"github.com/waxwing-mq/waxwing/broker/internal/authz"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // register adds a caller, or returns the limit that is reached.
-func (n *Node) register(ctx context.Context, peer identity.Peer, t Transport) (*Caller, *request.Error) {
+func (n *Node) register(ctx context.Context, peer identity.Peer, t Transport) (*Caller, *apierror.Error) {
 	subject := n.Authority.Policy().For(string(peer.Principal))
 	stranger := peer.Role == identity.RoleClient && n.Authority.Valid() && !subject.HasAnyRight()
 	exempt := peer.Role == identity.RoleBroker || subject.Has(policy.Admin).Allow
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if !n.hasRoomLocked(peer.Principal, stranger, exempt) {
-		return nil, request.LimitReached("connections", n.Limits.Connections)
+		return nil, apierror.LimitReached("connections", n.Limits.Connections)
 	}
 	account, fail := n.Accounts.Connect(peer.Principal)
 	if fail != nil {
@@ -98,7 +98,7 @@ func (n *Node) WakeStreams() {
 func (n *Node) Recheck() {
 	for _, c := range n.Callers() {
 		if refused, ok := errors.AsType[*identity.RefusedError](n.Identity.Recheck(&c.Peer)); ok {
-			c.Lifetime.refuse(request.FromIdentity(refused), string(refused.Reason), Printable(refused.Detail))
+			c.Lifetime.refuse(apierror.FromIdentity(refused), string(refused.Reason), Printable(refused.Detail))
 		}
 	}
 	n.KafkaGroups.Recheck()
@@ -108,13 +108,13 @@ func (n *Node) Recheck() {
 func (n *Node) EndWithoutQuorum() {
 	for _, c := range n.Callers() {
 		if !c.Lifetime.statusOnly.Load() {
-			c.Lifetime.end(authority.ErrNoQuorum)
+			c.Lifetime.end(authz.ErrNoQuorum)
 		}
 	}
 }
 
 // errFenced has the code with which clients of all protocols try the next server.
-func errFenced(why error) *request.Error { return request.New(protocol.CodeNoQuorum, why.Error()) }
+func errFenced(why error) *apierror.Error { return apierror.New(protocol.CodeNoQuorum, why.Error()) }
 
 // EndFenced ends all sessions if this cluster is fenced. Administrators can connect again.
 func (n *Node) EndFenced() {
@@ -126,7 +126,7 @@ func (n *Node) EndFenced() {
 	}
 }
 
-var errStalled = request.Rejected(protocol.CodeOverloaded,
+var errStalled = apierror.Rejected(protocol.CodeOverloaded,
 	"the disk of this node does not answer; connect to another node")
 
 // EndIfStalled ends all sessions while the disk hangs. The node has closed its links then, and other nodes can serve.

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -17,23 +17,23 @@ const StaleTries = 3
 
 // Do sends a command to the leader and waits until this node has applied it, so that the caller's next request sees the
 // change. j is the version under which the request was authorised.
-func (c *Caller) Do(j cluster.AuthVersion, cmd []byte) (state.Result, uint64, *request.Error) {
+func (c *Caller) Do(j cluster.AuthVersion, cmd []byte) (state.Result, uint64, *apierror.Error) {
 	r, index, err := c.Node.Replica.SubmitUnlessRefused(c.ctx, j, cmd)
 	if err != nil && !errors.Is(err, cluster.ErrStaleAuth) {
-		return r, index, request.From(c.Node.Logger, err)
+		return r, index, apierror.From(c.Node.Logger, err)
 	}
 	if fail := c.After(index); fail != nil {
 		if err != nil {
-			return r, index, request.Rejected(fail.Code(), "this node is behind the leader; try again, or ask the leader")
+			return r, index, apierror.Rejected(fail.Code(), "this node is behind the leader; try again, or ask the leader")
 		}
-		return r, index, request.Unknown(fail.Code(), // or clients would repeat it
+		return r, index, apierror.Unknown(fail.Code(), // or clients would repeat it
 			"the leader has made the change, but this node has not applied it in time; check the result later, or "+
 				"ask the leader")
 	}
 	if err != nil {
-		return r, index, request.From(c.Node.Logger, err)
+		return r, index, apierror.From(c.Node.Logger, err)
 	}
-	return r, index, request.FromResult(&r)
+	return r, index, apierror.FromResult(&r)
 }
 
 // afterTimeout is how long a request waits for an index that the client has seen, or for the read index.
@@ -41,7 +41,7 @@ const afterTimeout = 5 * time.Second
 
 // After waits until this node has applied an index, and puts the policy of that index in force. For AfterLinearizable
 // it waits for everything that was acknowledged before the call.
-func (c *Caller) After(index uint64) *request.Error {
+func (c *Caller) After(index uint64) *apierror.Error {
 	if index == 0 {
 		return nil
 	}
@@ -54,7 +54,7 @@ func (c *Caller) After(index uint64) *request.Error {
 		}
 	}
 	if err := c.Node.Replica.WaitApplied(ctx, index); err != nil {
-		return request.New(protocol.CodeNotCaughtUp,
+		return apierror.New(protocol.CodeNotCaughtUp,
 			"this node has not applied the index in the request yet; try again, or ask the leader")
 	}
 	c.Node.Authority.CatchUp()
@@ -62,17 +62,17 @@ func (c *Caller) After(index uint64) *request.Error {
 }
 
 // unconfirmed is the answer to a linearizable read when no leader has confirmed the read index.
-func (n *Node) unconfirmed(err error) *request.Error {
+func (n *Node) unconfirmed(err error) *apierror.Error {
 	switch {
 	case errors.Is(err, cluster.ErrShutdown):
-		return request.ErrShutdown
+		return apierror.ErrShutdown
 	case errors.Is(err, cluster.ErrMixedVersions):
-		return request.From(n.Logger, err)
+		return apierror.From(n.Logger, err)
 	}
 	if !errors.Is(err, cluster.ErrUnconfirmed) { // this request stopped waiting for it
 		err = cluster.ErrUnconfirmed
 	}
-	return request.New(protocol.CodeNoQuorum,
+	return apierror.New(protocol.CodeNoQuorum,
 		fmt.Sprintf("no linearizable answer within %v: %v; try again, connect to another node, "+
 			"or read the local state of this node", afterTimeout, err))
 }

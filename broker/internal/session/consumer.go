@@ -7,12 +7,12 @@ import (
 	"sync"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/offsetmap"
 	"github.com/waxwing-mq/waxwing/internal/policy"
-	"github.com/waxwing-mq/waxwing/internal/rows"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -46,20 +46,20 @@ type consumer struct {
 	sending sync.Mutex // keeps the client's settlements in order
 
 	mu         sync.Mutex
-	membership *membership           // Guarded by mu. nil = not registered.
-	leases     []pendingLease        // Guarded by mu. Not sent; no more records than the window.
-	held       rows.Rows[heldRecord] // Guarded by mu.
-	heldBytes  int                   // Guarded by mu. Of held, as counted in Account.streams.
-	pending    []*pendingSettlement  // Guarded by mu. Without an answer.
+	membership *membership                // Guarded by mu. nil = not registered.
+	leases     []pendingLease             // Guarded by mu. Not sent; no more records than the window.
+	held       offsetmap.Rows[heldRecord] // Guarded by mu.
+	heldBytes  int                        // Guarded by mu. Of held, as counted in Account.streams.
+	pending    []*pendingSettlement       // Guarded by mu. Without an answer.
 	// Guarded by mu. The client is leaving, and has listed the records that its program got:
 	leaving         bool
 	heldByProgram   []protocol.HeldRecord
-	settleAfter     time.Time      // Guarded by mu. Earliest time to send settlements again.
-	ended           *request.Error // Guarded by mu. Why the membership ended.
-	closed          bool           // Guarded by mu. The loop has ended.
-	registeredUntil time.Time      // Guarded by mu. When its last registration ended, or when it was opened.
-	recalls         int            // Guarded by mu. Sent to the client, and not answered.
-	keepAfter       time.Time      // Guarded by mu. Earliest time for keepLeases to look at held again.
+	settleAfter     time.Time       // Guarded by mu. Earliest time to send settlements again.
+	ended           *apierror.Error // Guarded by mu. Why the membership ended.
+	closed          bool            // Guarded by mu. The loop has ended.
+	registeredUntil time.Time       // Guarded by mu. When its last registration ended, or when it was opened.
+	recalls         int             // Guarded by mu. Sent to the client, and not answered.
+	keepAfter       time.Time       // Guarded by mu. Earliest time for keepLeases to look at held again.
 }
 
 // pendingLease is a range of leased records that were not sent. They are readable once this node has applied index.
@@ -70,10 +70,10 @@ type pendingLease struct {
 }
 
 // Consume makes the client a member of a group, at any node.
-func (c *Caller) Consume(id uint64, m *protocol.Consume) (protocol.Message, *request.Error) {
+func (c *Caller) Consume(id uint64, m *protocol.Consume) (protocol.Message, *apierror.Error) {
 	name := topic.Name(m.Group)
 	if m.Window == 0 || m.Window > group.WindowMax {
-		return nil, request.Invalid("the window is %d records; it must be from 1 to %d", m.Window, group.WindowMax)
+		return nil, apierror.Invalid("the window is %d records; it must be from 1 to %d", m.Window, group.WindowMax)
 	}
 	g, fail := findGroup(c, name)
 	if fail != nil {
@@ -101,7 +101,7 @@ func newConsumer(name topic.Name, window uint32) *consumer {
 	return &consumer{group: name, window: int(window), settleSlots: make(chan struct{}, settlesMax)}
 }
 
-func findGroup(c *Caller, name topic.Name) (*state.Group, *request.Error) {
+func findGroup(c *Caller, name topic.Name) (*state.Group, *apierror.Error) {
 	g, ok := c.Node.Replica.View().Group(name)
 	if !ok { // another node may have made it a moment ago
 		if fail := c.After(protocol.AfterLinearizable); fail != nil {
@@ -114,7 +114,7 @@ func findGroup(c *Caller, name topic.Name) (*state.Group, *request.Error) {
 	return g, nil
 }
 
-var errHeldBeforeReset = request.Rejected(protocol.CodeConflict,
+var errHeldBeforeReset = apierror.Rejected(protocol.CodeConflict,
 	"the group was reset after these records were delivered; discard them, and register again")
 
 // Unsubscribe implements Stream.
@@ -134,14 +134,14 @@ func (k *consumer) loop() {
 }
 
 // mayReturn reports whether a member that has ended for this reason, or with its connection, could come back.
-func (k *consumer) mayReturn(fail *request.Error) bool {
+func (k *consumer) mayReturn(fail *apierror.Error) bool {
 	refused, _ := errors.AsType[*identity.RefusedError](k.c.Node.Identity.Recheck(&k.c.Peer))
 	return (refused == nil || refused.Reason != identity.ReasonRevoked) &&
 		(fail == nil || fail.Code() != protocol.CodeDenied)
 }
 
 // runOnce registers the consumer if necessary, and sends leased records while the outbox has space.
-func (k *consumer) runOnce() *request.Error {
+func (k *consumer) runOnce() *apierror.Error {
 	if fail := k.register(); fail != nil {
 		return fail
 	}
@@ -215,7 +215,7 @@ func (k *consumer) giveBackThrottled() {
 }
 
 // next takes the oldest lease and its registration. It returns a nil registration if there is none.
-func (k *consumer) next() (g pendingLease, from group.Registration, fail *request.Error) {
+func (k *consumer) next() (g pendingLease, from group.Registration, fail *apierror.Error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.ended != nil || len(k.leases) == 0 || k.membership.registration == nil {
@@ -248,7 +248,7 @@ func (k *consumer) ackWait() time.Duration {
 }
 
 // deliver sends the first records of a lease, as many as one read returns, and removes them from it.
-func (k *consumer) deliver(g *lease.Range, registration group.Registration, buffer *[]byte) *request.Error {
+func (k *consumer) deliver(g *lease.Range, registration group.Registration, buffer *[]byte) *apierror.Error {
 	giveBack := func(count uint32, after time.Duration) {
 		first := *g
 		first.Count = min(count, g.Count)
@@ -267,7 +267,7 @@ func (k *consumer) deliver(g *lease.Range, registration group.Registration, buff
 	case !k.reader.InForce():
 		giveBack(g.Count, 0)
 		return nil
-	case fail == request.ErrPending:
+	case fail == apierror.ErrPending:
 		return nil
 	case fail == errTrimmed, fail == errGone, fail == nil && len(stored) == 0: // the state and the store will agree
 		giveBack(g.Count, group.RetryDelay)
@@ -354,7 +354,7 @@ func (k *consumer) send(part *state.Partition, b *batch.Batch, g *lease.Range) e
 	}
 	flush()
 	for items := range slices.Chunk(expired, protocol.SettlementsMax) {
-		k.settle(items, func(*protocol.Settled, *request.Error) {})
+		k.settle(items, func(*protocol.Settled, *apierror.Error) {})
 	}
 	return records.Err()
 }
@@ -421,7 +421,7 @@ func (c *Caller) Settle(id uint64, settle *protocol.Settle) error {
 	case k.settleSlots <- struct{}{}:
 	case <-k.ctx.Done():
 	}
-	k.settle(settle.Items, func(answer *protocol.Settled, fail *request.Error) {
+	k.settle(settle.Items, func(answer *protocol.Settled, fail *apierror.Error) {
 		c.Answer(id, answer, fail)
 		select {
 		case <-k.settleSlots:
@@ -431,5 +431,5 @@ func (c *Caller) Settle(id uint64, settle *protocol.Settle) error {
 	return nil
 }
 
-var errNotMember = request.Rejected(protocol.CodeNotLeader,
+var errNotMember = apierror.Rejected(protocol.CodeNotLeader,
 	"this connection is no longer a member of the group; register again, and repeat the settlement")

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/audit"
 	"github.com/waxwing-mq/waxwing/internal/policy"
@@ -17,27 +17,27 @@ import (
 )
 
 // CheckSettings refuses settings of a topic that cannot work in this cluster; see cluster.Replica.CheckSettings.
-func (c *Caller) CheckSettings(name topic.Name, spec state.Spec) *request.Error {
+func (c *Caller) CheckSettings(name topic.Name, spec state.Spec) *apierror.Error {
 	err := c.Node.Replica.CheckSettings(name, &spec)
 	if err != nil && !errors.Is(err, cluster.ErrNoArchive) && c.After(protocol.AfterLinearizable) == nil {
 		err = c.Node.Replica.CheckSettings(name, &spec) // the upgrade may just have been finalized
 	}
 	if errors.Is(err, cluster.ErrNoArchive) {
-		return request.Rejected(protocol.CodeInvalid, err.Error())
+		return apierror.Rejected(protocol.CodeInvalid, err.Error())
 	} else if err != nil {
-		return request.Rejected(protocol.CodeUnsupported, err.Error())
+		return apierror.Rejected(protocol.CodeUnsupported, err.Error())
 	}
 	return nil
 }
 
 // CheckSettings is Caller.CheckSettings.
-func (a *Access) CheckSettings(name topic.Name, spec state.Spec) *request.Error {
+func (a *Access) CheckSettings(name topic.Name, spec state.Spec) *apierror.Error {
 	return a.caller.CheckSettings(name, spec)
 }
 
 // CreateTopic creates a topic. Check the right first.
 func (c *Caller) CreateTopic(j cluster.AuthVersion, name topic.Name, spec state.Spec, ifNotExists bool) (state.Result,
-	uint64, *request.Error) {
+	uint64, *apierror.Error) {
 	if _, exists := c.Node.Replica.View().Topic(name); !exists {
 		if fail := c.CheckSettings(name, spec); fail != nil {
 			return state.Result{}, 0, fail
@@ -49,7 +49,7 @@ func (c *Caller) CreateTopic(j cluster.AuthVersion, name topic.Name, spec state.
 }
 
 // AutoCreate creates a missing topic if an auto_create rule of the policy covers it. Check the right first.
-func (c *Caller) AutoCreate(j cluster.AuthVersion, name topic.Name) (t *state.Topic, created bool, _ *request.Error) {
+func (c *Caller) AutoCreate(j cluster.AuthVersion, name topic.Name) (t *state.Topic, created bool, _ *apierror.Error) {
 	ts := targets{{name: name}}
 	if fail := cmp.Or(ts.createMissing(c, j), ts.firstError()); fail != nil {
 		return nil, false, fail
@@ -74,13 +74,13 @@ type creation struct {
 
 // createMissing creates the missing topics that an auto_create rule covers, and waits until this node has them.
 // Afterwards none is missing, unless it returns an error, which applies to the whole request.
-func (ts targets) createMissing(c *Caller, j cluster.AuthVersion) *request.Error {
+func (ts targets) createMissing(c *Caller, j cluster.AuthVersion) *apierror.Error {
 	current := c.Node.Authority.Policy()
 	list, topics := ts.creations(c, current)
 	if topics == 0 {
 		return nil
 	}
-	ended := request.New(protocol.CodeShutdown, "the session has ended")
+	ended := apierror.New(protocol.CodeShutdown, "the session has ended")
 	if c.Account.creations.Acquire(c.ctx, topics) != nil {
 		return ended
 	}
@@ -151,18 +151,18 @@ func submitCreations(c *Caller, j cluster.AuthVersion, list []*creation, done fu
 }
 
 // awaitCreations waits until this node has applied the answered commands. It fails if one of them has no result.
-func awaitCreations(c *Caller, list []*creation) (fail *request.Error) {
+func awaitCreations(c *Caller, list []*creation) (fail *apierror.Error) {
 	var last uint64
 	for _, cr := range list {
 		if last = max(last, cr.index); cr.err != nil && fail == nil {
-			fail = request.From(c.Node.Logger, cr.err)
+			fail = apierror.From(c.Node.Logger, cr.err)
 		}
 	}
 	if behind := c.After(last); behind != nil {
 		return behind
 	}
 	if fail != nil && fail.Outcome() == protocol.OutcomeUnknown {
-		return request.New(protocol.CodeStale,
+		return apierror.New(protocol.CodeStale,
 			"it is unknown whether a topic was created; no records were published; try again")
 	}
 	return fail
@@ -178,9 +178,9 @@ func (cr *creation) fillTargets(ts targets, view *state.View) {
 		switch t.topic, _ = view.Topic(t.name); {
 		case t.topic != nil:
 		case t.created || cr.result.Status.Done():
-			t.fail = request.New(protocol.CodeStale, "topic "+string(t.name)+" was deleted just now; try again")
+			t.fail = apierror.New(protocol.CodeStale, "topic "+string(t.name)+" was deleted just now; try again")
 		default:
-			t.fail = request.FromResult(&cr.result)
+			t.fail = apierror.FromResult(&cr.result)
 		}
 	}
 }
@@ -204,8 +204,8 @@ func auditAutoCreate(c *Caller, p *policy.Policy, list []*creation) {
 	}
 }
 
-func topicNotFound(name topic.Name) *request.Error {
-	return request.New(protocol.CodeNotFound,
+func topicNotFound(name topic.Name) *apierror.Error {
+	return apierror.New(protocol.CodeNotFound,
 		fmt.Sprintf("topic %s does not exist, and the policy has no auto_create rule for it; create it first",
 			name))
 }

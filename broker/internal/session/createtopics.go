@@ -3,7 +3,7 @@ package session
 import (
 	"slices"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -13,7 +13,7 @@ import (
 // NewTopic is a request whose settings passed the checks of package setting and CheckSettings, and its outcome.
 type NewTopic struct {
 	protocol.TopicCreate
-	Fail *request.Error // CodeExists, too, if the topic exists with the same settings
+	Fail *apierror.Error // CodeExists, too, if the topic exists with the same settings
 
 	decision policy.Decision
 }
@@ -56,7 +56,7 @@ func createSome(c *Caller, r Rule, list []*NewTopic, retry bool) (stale []*NewTo
 		switch _, created := slices.BinarySearch(result.Offsets, topic.Offset(i)); {
 		case known && created:
 		case fail == nil || known && exists:
-			t.Fail = request.New(protocol.CodeExists, "topic "+t.Name+" exists already")
+			t.Fail = apierror.New(protocol.CodeExists, "topic "+t.Name+" exists already")
 		default:
 			t.Fail = fail
 		}

@@ -1,7 +1,7 @@
 package session
 
 import (
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/tick"
@@ -46,7 +46,7 @@ func (s *subscription) loop() {
 // runOnce applies changes of policy and topics, and delivers records as long as the outbox has space. A client that
 // does not read gets neither records nor events. The rights are checked against the current policy before each
 // delivery.
-func (s *subscription) runOnce() *request.Error {
+func (s *subscription) runOnce() *apierror.Error {
 	for s.mayDeliver() {
 		fail := s.refresh()
 		if fail != nil {
@@ -98,7 +98,7 @@ type delivery struct {
 
 // serve fills one frame from the partitions that have records, and reports whether there were any. It reads each
 // partition once, so that the partition's events and records keep their order.
-func (s *subscription) serve(buffer *[]byte) (served bool, fail *request.Error) {
+func (s *subscription) serve(buffer *[]byte) (served bool, fail *apierror.Error) {
 	var d delivery
 	*buffer = (*buffer)[:0]
 	portion := s.c.portion(deliverBytes)
@@ -111,7 +111,7 @@ func (s *subscription) serve(buffer *[]byte) (served bool, fail *request.Error) 
 			continue
 		}
 		part, fail := s.read(cur, min(most, portion-len(*buffer)), buffer)
-		if fail == request.ErrPending {
+		if fail == apierror.ErrPending {
 			cur.stopPending = s.reader.pending.Then(cur.waiter.Wake)
 			continue
 		} else if fail != nil {
@@ -144,11 +144,11 @@ func (s *subscription) serve(buffer *[]byte) (served bool, fail *request.Error) 
 }
 
 // read appends the next batches of a partition to buffer.
-func (s *subscription) read(cur *cursor, most int, buffer *[]byte) (protocol.DeliverPart, *request.Error) {
+func (s *subscription) read(cur *cursor, most int, buffer *[]byte) (protocol.DeliverPart, *apierror.Error) {
 	var stored []byte
 	var next topic.Offset
 	var records uint32
-	var fail *request.Error
+	var fail *apierror.Error
 	if s.c.ReadsZstd && !s.c.ReadsPlain {
 		stored, next, fail = s.reader.Read(cur.id, cur.next, most, buffer)
 	} else {
@@ -220,7 +220,7 @@ func shorten(m *protocol.Deliver) {
 }
 
 // onReadError returns the error of a read if it ends the subscription.
-func (s *subscription) onReadError(cur *cursor, fail *request.Error) *request.Error {
+func (s *subscription) onReadError(cur *cursor, fail *apierror.Error) *apierror.Error {
 	switch fail {
 	case errGone:
 		s.leave(cur)
@@ -250,7 +250,7 @@ func (s *subscription) leave(cur *cursor) {
 }
 
 // refresh applies changes of the policy and the topics.
-func (s *subscription) refresh() *request.Error {
+func (s *subscription) refresh() *apierror.Error {
 	view, current := s.c.Node.Replica.View(), s.c.NewReader(policy.Subscribe)
 	if s.reader.policy != current.policy {
 		s.reader = current
@@ -267,7 +267,7 @@ func (s *subscription) refresh() *request.Error {
 }
 
 // recheck checks patterns and partitions against a new policy.
-func (s *subscription) recheck() *request.Error {
+func (s *subscription) recheck() *apierror.Error {
 	subject := s.reader.subject()
 	for _, pattern := range s.patterns {
 		if d := subject.DecidePattern(policy.Subscribe, pattern); !d.Allow {
@@ -297,7 +297,7 @@ func (s *subscription) dropMissing(view *state.View) {
 // limits.partitions_per_subscription does not apply here, because other clients create these partitions.
 func (s *subscription) join(view *state.View) {
 	leftOut := 0
-	var fail *request.Error
+	var fail *apierror.Error
 	s.eachPartition(view, func(key cursorKey, id topic.PartitionID) bool {
 		if s.cursors[key] != nil {
 			return true

@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -39,7 +39,7 @@ func (l *Lifetime) enforceRequirements() {
 
 // scheduleExpiry sets the timer of a connection, and sends the warning if it is due. It fails if the connection must
 // end now.
-func (l *Lifetime) scheduleExpiry() *request.Error {
+func (l *Lifetime) scheduleExpiry() *apierror.Error {
 	c := l.caller
 	e := &l.expiry
 	e.mu.Lock()

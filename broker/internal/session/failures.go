@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -15,7 +15,7 @@ const (
 )
 
 // failed counts a request error. If it is the client's fault, it counts against the identity's rate.
-func (c *Caller) failed(fail *request.Error) {
+func (c *Caller) failed(fail *apierror.Error) {
 	c.Node.Metrics.Failed(fail)
 	code := fail.Code()
 	if code != protocol.CodeDenied && !code.Retryable() && fail.Outcome() != protocol.OutcomeUnknown {

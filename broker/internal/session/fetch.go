@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/authority"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
+	"github.com/waxwing-mq/waxwing/broker/internal/authz"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/internal/tier"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -47,7 +47,7 @@ type FetchPart struct {
 
 // Fetched is the outcome of a FetchPart. CodeOutOfRange and CodeNotFound are linearizable.
 type Fetched struct {
-	Fail     *request.Error
+	Fail     *apierror.Error
 	Low, End topic.Offset // of the partition
 	Stable   topic.Offset // see state.View.Stable
 	From, To int          // its bytes in the output of the encoder
@@ -119,7 +119,7 @@ func (m *Fetch) Run(a *Access) (release func()) {
 	return f.discard
 }
 
-func (f *fetching) run() *request.Error {
+func (f *fetching) run() *apierror.Error {
 	c := f.c
 	if fail := c.follow(len(f.Parts)); fail != nil {
 		return fail
@@ -138,16 +138,16 @@ func (f *fetching) run() *request.Error {
 }
 
 // poll reads until the answer is good enough, or ctx has ended. It keeps no records while it waits.
-func (f *fetching) poll(ctx context.Context) *request.Error {
+func (f *fetching) poll(ctx context.Context) *apierror.Error {
 	c := f.c
 	for {
 		hadRoom := f.attempt()
 		inForce := f.reader.InForce()
 		switch {
 		case c.ctx.Err() != nil:
-			return request.ErrShutdown
+			return apierror.ErrShutdown
 		case !c.Node.Authority.Valid():
-			return authority.ErrNoQuorum
+			return authz.ErrNoQuorum
 		case !inForce:
 			f.discard()
 		case !f.confirmed && slices.ContainsFunc(f.Parts, FetchPart.mayBeStale):

@@ -4,14 +4,14 @@ import (
 	"math"
 	"sync"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
 
-var errOutOfRange = request.New(protocol.CodeOutOfRange, "the offset is outside the partition")
+var errOutOfRange = apierror.New(protocol.CodeOutOfRange, "the offset is outside the partition")
 
 var unpackBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
@@ -24,7 +24,7 @@ func (f *fetching) attempt() (hadRoom bool) {
 	f.reader = f.c.NewReader(policy.Subscribe)
 	f.reader.uncommitted = f.Uncommitted
 	var t *state.Topic
-	var fail *request.Error
+	var fail *apierror.Error
 	for i := range f.Parts {
 		p := &f.Parts[i]
 		if i == 0 || p.Topic != f.Parts[i-1].Topic {
@@ -42,7 +42,7 @@ func (f *fetching) attempt() (hadRoom bool) {
 }
 
 // readPart encodes the records of a part, as far as they fit. buf may be nil.
-func (f *fetching) readPart(t *state.Topic, p *FetchPart, buf *[]byte) *request.Error {
+func (f *fetching) readPart(t *state.Topic, p *FetchPart, buf *[]byte) *apierror.Error {
 	partition, fail := f.c.Node.readable(t, p.Partition)
 	if fail != nil {
 		return fail
@@ -89,7 +89,7 @@ func (f *fetching) countUnsent() {
 }
 
 // read encodes the next stored batches of a part, and reports whether all of them did fit.
-func (f *fetching) read(p *FetchPart, buf *[]byte, most int) (fits bool, fail *request.Error) {
+func (f *fetching) read(p *FetchPart, buf *[]byte, most int) (fits bool, fail *apierror.Error) {
 	*buf = (*buf)[:0]
 	stored, next, fail := f.reader.Read(p.id, p.next, min(most-f.Encoder.Len(), deliverBytes), buf)
 	if p.pending = f.reader.pending; p.pending != nil {
@@ -116,7 +116,7 @@ func (f *fetching) read(p *FetchPart, buf *[]byte, most int) (fits bool, fail *r
 }
 
 // encodeBatch encodes the records of f.batch from p.next on that have not expired.
-func (f *fetching) encodeBatch(p *FetchPart, most int) (fits bool, fail *request.Error) {
+func (f *fetching) encodeBatch(p *FetchPart, most int) (fits bool, fail *apierror.Error) {
 	b, r := &f.batch, &f.record
 	size := batch.UnpackedLen(b.Records)
 	switch {

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -23,7 +23,7 @@ type heldRecord struct {
 // pendingSettlement is a SETTLE request of the client without an answer.
 type pendingSettlement struct {
 	items  []protocol.Settlement
-	done   func(*protocol.Settled, *request.Error)
+	done   func(*protocol.Settled, *apierror.Error)
 	sentTo *membership // Guarded by consumer.mu. Where it was sent; nil = not sent yet.
 
 	byBroker bool // It has the extensions of keepLeases.
@@ -65,7 +65,7 @@ func (k *consumer) chargeHeldLocked() bool {
 
 // settle passes on what the client settles, in order. done gets the answer once it is in the log, whichever node leads
 // by then.
-func (k *consumer) settle(items []protocol.Settlement, done func(*protocol.Settled, *request.Error)) {
+func (k *consumer) settle(items []protocol.Settlement, done func(*protocol.Settled, *apierror.Error)) {
 	k.mu.Lock()
 	if k.closed {
 		k.mu.Unlock()
@@ -87,7 +87,7 @@ func (k *consumer) sendSettlements() {
 		if w == nil {
 			return
 		}
-		p.registration.Settle(w.items, func(a *protocol.Settled, fail *request.Error) { k.onSettled(w, p, a, fail) })
+		p.registration.Settle(w.items, func(a *protocol.Settled, fail *apierror.Error) { k.onSettled(w, p, a, fail) })
 	}
 }
 
@@ -108,7 +108,7 @@ func (k *consumer) nextSettlement() (*pendingSettlement, *membership) {
 
 // onSettled takes the coordinator's answer. If the coordinator has moved, the settlement is sent again: settling twice
 // changes nothing.
-func (k *consumer) onSettled(w *pendingSettlement, p *membership, a *protocol.Settled, fail *request.Error) {
+func (k *consumer) onSettled(w *pendingSettlement, p *membership, a *protocol.Settled, fail *apierror.Error) {
 	k.mu.Lock()
 	switch {
 	case w.sentTo != p || !slices.Contains(k.pending, w): // it was sent elsewhere since

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -49,7 +49,7 @@ func (k *consumer) keepLeases() (again time.Duration) {
 
 	for items := range slices.Chunk(due, protocol.SettlementsMax) {
 		// Without the event, the client would give up its work because its own extensions get no answer.
-		done := func(answer *protocol.Settled, fail *request.Error) {
+		done := func(answer *protocol.Settled, fail *apierror.Error) {
 			if fail == nil && len(answer.Stale) < len(items) {
 				k.c.Output.Push(&protocol.Event{Type: protocol.EventExtended, Sub: k.id}, 0)
 			}

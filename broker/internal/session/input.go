@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -58,7 +58,7 @@ func (in *Input) AcquireDecoded(ctx context.Context, bytes int) (release func(),
 
 // Open counts the memory that a request takes before it is handled, until release is called. It never waits, because
 // the memory is in use already. Any goroutine may call it.
-func (in *Input) Open(bytes int) (release func(), fail *request.Error) {
+func (in *Input) Open(bytes int) (release func(), fail *apierror.Error) {
 	c := in.caller
 	if bytes = min(bytes, c.Account.requests.max); !c.Account.requests.TryAcquire(bytes) {
 		fail = noMemory(c, "open requests").WithLimit("in_flight_bytes")
@@ -68,7 +68,7 @@ func (in *Input) Open(bytes int) (release func(), fail *request.Error) {
 	return func() { c.Account.requests.Release(bytes) }, nil
 }
 
-var errLargeOfStranger = request.Rejected(protocol.CodeDenied,
+var errLargeOfStranger = apierror.Rejected(protocol.CodeDenied,
 	"this identity has no right, so it may not send large requests; see 'waxwing whoami'")
 
 func (in *Input) acquire(ctx context.Context, budget *Budget, bytes int) (reserved int, waited time.Duration,

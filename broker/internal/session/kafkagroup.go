@@ -6,9 +6,9 @@ import (
 	"iter"
 	"net"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/authority"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
+	"github.com/waxwing-mq/waxwing/broker/internal/authz"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/audit"
 	"github.com/waxwing-mq/waxwing/internal/policy"
@@ -27,7 +27,7 @@ type KafkaGroup struct {
 
 	// One request waits for the leader at most once, however many offsets it has.
 	caughtUp     bool
-	catchUpError *request.Error
+	catchUpError *apierror.Error
 }
 
 // OpenKafkaGroup checks the right of the request on a group, which need not exist. A bad name is a *topic.SyntaxError.
@@ -45,7 +45,7 @@ func OpenKafkaGroup(a *Access, text string) (*KafkaGroup, error) {
 
 func (g *KafkaGroup) allowed() error {
 	if !g.caller.Node.Authority.Valid() {
-		return authority.ErrNoQuorum
+		return authz.ErrNoQuorum
 	}
 	if fail := g.caller.Require(g.right, g.name); fail != nil {
 		return fail
@@ -67,7 +67,7 @@ func (n *Node) MayStayMember(principal string, chain []byte, group topic.Name, t
 
 // notDenied fails if a deny rule keeps the caller from consuming a topic. It needs no allow rule, because members of
 // Kafka groups read with subscribe.
-func (g *KafkaGroup) notDenied(name topic.Name) *request.Error {
+func (g *KafkaGroup) notDenied(name topic.Name) *apierror.Error {
 	if d := g.caller.Subject().Decide(policy.Consume, name); d.Reason == policy.ReasonDenied {
 		return g.caller.Denied(policy.Consume, string(name), d)
 	}
@@ -82,7 +82,7 @@ func (g *KafkaGroup) auditCreation() {
 // refused: what they do is routine once their identity has made half of its changes.
 func (g *KafkaGroup) auditChange(r Right, kind, detail string, err error) {
 	d, outcome := r.Decide(g.caller.Subject(), g.name), []any{"outcome", "ok"}
-	if fail := request.As(err); fail != nil && fail.Outcome() == protocol.OutcomeUnknown {
+	if fail := apierror.As(err); fail != nil && fail.Outcome() == protocol.OutcomeUnknown {
 		outcome = []any{"outcome", fail.Code().String(), "effect", audit.EffectUnknown}
 	} else if err != nil {
 		return
@@ -143,7 +143,7 @@ func (g *KafkaGroup) afterWaiting(m kafkagroup.Membership, err error) (kafkagrou
 	if err := g.allowed(); err != nil {
 		return kafkagroup.Membership{}, err
 	}
-	if fail := request.As(err); fail != nil {
+	if fail := apierror.As(err); fail != nil {
 		g.caller.failed(fail)
 	}
 	return m, err
@@ -180,7 +180,7 @@ func (g *KafkaGroup) Describe() (kafkagroup.Description, error) {
 func ListKafkaGroups(a *Access) (list []kafkagroup.Description, err error) {
 	c := a.caller
 	if id, self := c.Node.Replica.Leader(); id == "" || !c.Node.Authority.Valid() {
-		return nil, authority.ErrNoQuorum
+		return nil, authz.ErrNoQuorum
 	} else if !self {
 		return nil, nil
 	}
@@ -189,7 +189,7 @@ func ListKafkaGroups(a *Access) (list []kafkagroup.Description, err error) {
 		if DescribingGroup.Decide(subject, g.Name).Allow {
 			d, err := c.Node.KafkaGroups.Describe(g.Name)
 			if err != nil {
-				return nil, authority.ErrNoQuorum
+				return nil, authz.ErrNoQuorum
 			}
 			d.Members = nil
 			list = append(list, d)
@@ -202,7 +202,7 @@ func ListKafkaGroups(a *Access) (list []kafkagroup.Description, err error) {
 func (a *Access) KafkaGroupsMax() int { return a.caller.Node.Replica.View().KafkaGroupCount() }
 
 // HasKafkaGroup checks the right of the request on a name, and reports whether a Kafka group has it.
-func (a *Access) HasKafkaGroup(name topic.Name) (exists bool, _ *request.Error) {
+func (a *Access) HasKafkaGroup(name topic.Name) (exists bool, _ *apierror.Error) {
 	if fail := a.caller.Require(a.right, name); fail != nil {
 		return false, fail
 	}

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/internal/audit"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -58,7 +58,7 @@ func (g *KafkaGroup) DeleteOffsets(ids []topic.PartitionID) (err error) {
 	if len(old) == 0 {
 		return nil
 	} else if len(old) > state.PositionsMax {
-		return request.Invalid("one request can delete %d offsets; delete fewer at a time", state.PositionsMax)
+		return apierror.Invalid("one request can delete %d offsets; delete fewer at a time", state.PositionsMax)
 	} else if fail := g.caller.mayChange(); fail != nil {
 		return fail
 	}

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"iter"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -13,8 +13,8 @@ import (
 )
 
 // CommitPartitions returns the partitions of a topic in which the caller may commit offsets. A missing topic has none.
-func (g *KafkaGroup) CommitPartitions(text string) ([]topic.PartitionID, *request.Error) {
-	return g.caller.partitionsOf(text, func(name topic.Name) *request.Error {
+func (g *KafkaGroup) CommitPartitions(text string) ([]topic.PartitionID, *apierror.Error) {
+	return g.caller.partitionsOf(text, func(name topic.Name) *apierror.Error {
 		if fail := g.caller.Require(Subscribing, name); fail != nil {
 			return fail
 		}
@@ -26,7 +26,7 @@ func (g *KafkaGroup) CommitPartitions(text string) ([]topic.PartitionID, *reques
 }
 
 // CheckOffset refuses an offset beyond the end of a queue, because it would cover jobs that do not exist yet.
-func (g *KafkaGroup) CheckOffset(id topic.PartitionID, offset topic.Offset) *request.Error {
+func (g *KafkaGroup) CheckOffset(id topic.PartitionID, offset topic.Offset) *apierror.Error {
 	replica := g.caller.Node.Replica
 	view := replica.View()
 	p, ok := view.Partition(id)
@@ -44,7 +44,7 @@ func (g *KafkaGroup) CheckOffset(id topic.PartitionID, offset topic.Offset) *req
 	}
 
 	if end := replica.View().NextOffset(id); offset > end {
-		return request.Rejected(protocol.CodeOutOfRange, fmt.Sprintf(
+		return apierror.Rejected(protocol.CodeOutOfRange, fmt.Sprintf(
 			"partition %d of the queue %s ends at offset %d; commit only what you have read", p.Index, p.Topic, end))
 	}
 
@@ -52,12 +52,12 @@ func (g *KafkaGroup) CheckOffset(id topic.PartitionID, offset topic.Offset) *req
 }
 
 // VisiblePartitions is CommitPartitions for a caller that only reads offsets.
-func (g *KafkaGroup) VisiblePartitions(text string) ([]topic.PartitionID, *request.Error) {
-	return g.caller.partitionsOf(text, func(name topic.Name) *request.Error { return g.caller.Require(Describing, name) })
+func (g *KafkaGroup) VisiblePartitions(text string) ([]topic.PartitionID, *apierror.Error) {
+	return g.caller.partitionsOf(text, func(name topic.Name) *apierror.Error { return g.caller.Require(Describing, name) })
 }
 
-func (c *Caller) partitionsOf(text string, check func(topic.Name) *request.Error) ([]topic.PartitionID,
-	*request.Error) {
+func (c *Caller) partitionsOf(text string, check func(topic.Name) *apierror.Error) ([]topic.PartitionID,
+	*apierror.Error) {
 	name, err := topic.ParseName(text)
 	if err != nil {
 		return nil, nil

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 )
@@ -14,7 +14,7 @@ import (
 // Lifetime takes a caller from admission to disconnection. Front ends use it; handlers do not.
 type Lifetime struct {
 	caller     *Caller
-	end        func(*request.Error)
+	end        func(*apierror.Error)
 	statusOnly atomic.Bool // it stays connected while the node has no quorum
 	refused    sync.Once   // logs why its certificate is not accepted any more
 	began      time.Time
@@ -30,7 +30,7 @@ type Transport struct {
 	Output     Output
 	// End tells the client why its session is over, and cancels the session's context with that cause. It must not
 	// block, and any goroutine may call it more than once.
-	End func(*request.Error)
+	End func(*apierror.Error)
 }
 
 // Traffic is what a session has carried, as its front end counted it.
@@ -38,21 +38,21 @@ type Traffic struct{ Requests, ReceivedBytes, SentBytes uint64 }
 
 // Connect registers a caller, or returns why it is refused. ctx ends with the connection, and its cause says why. The
 // caller counts against the limits until Disconnect.
-func (n *Node) Connect(ctx context.Context, peer identity.Peer, t Transport) (*Caller, *request.Error) {
+func (n *Node) Connect(ctx context.Context, peer identity.Peer, t Transport) (*Caller, *apierror.Error) {
 	c, fail := n.register(ctx, peer, t)
 	if fail != nil {
 		return nil, fail
 	}
 	if err := n.Identity.Recheck(&c.Peer); err != nil { // a revocation since the handshake missed this caller
 		c.Lifetime.Disconnect()
-		return nil, request.FromIdentity(err)
+		return nil, apierror.FromIdentity(err)
 	}
 	return c, nil
 }
 
 // Admit waits until a starting node is ready, at most until ctx ends, and refuses the caller if the node may not serve
 // it. A statusOnly caller is admitted at once, and may ask for the status of the cluster even without a quorum.
-func (l *Lifetime) Admit(ctx context.Context, client string, statusOnly bool) *request.Error {
+func (l *Lifetime) Admit(ctx context.Context, client string, statusOnly bool) *apierror.Error {
 	c := l.caller
 	l.statusOnly.Store(statusOnly)
 	if fail := l.checkQuorum(ctx); fail != nil {
@@ -70,7 +70,7 @@ func (l *Lifetime) Admit(ctx context.Context, client string, statusOnly bool) *r
 	return nil
 }
 
-func (l *Lifetime) checkQuorum(ctx context.Context) *request.Error {
+func (l *Lifetime) checkQuorum(ctx context.Context) *apierror.Error {
 	a := l.caller.Node.Authority
 	if l.statusOnly.Load() {
 		return a.CheckDisk(&l.caller.Peer)
@@ -88,7 +88,7 @@ func (l *Lifetime) Begin() {
 }
 
 // refuse ends the session because its certificate is not accepted any more. It logs only the first reason.
-func (l *Lifetime) refuse(fail *request.Error, reason, detail string) {
+func (l *Lifetime) refuse(fail *apierror.Error, reason, detail string) {
 	c := l.caller
 	l.refused.Do(func() {
 		c.Node.Logger.Warn("connection ended", "identity", c.Peer.Principal, "remote", c.RemoteAddr, "reason", reason,

@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -35,7 +35,7 @@ func (p *membership) Leased(ranges []lease.Range, index uint64) {
 }
 
 // Ended implements group.Receiver. If the coordinator has moved to another node, the consumer registers there.
-func (p *membership) Ended(fail *request.Error) {
+func (p *membership) Ended(fail *apierror.Error) {
 	p.k.mu.Lock()
 	defer p.k.mu.Unlock()
 	if p.k.membership != p {
@@ -50,7 +50,7 @@ func (p *membership) Ended(fail *request.Error) {
 }
 
 // register registers the consumer with the coordinator, unless it is registered. Only loop calls it.
-func (k *consumer) register() *request.Error {
+func (k *consumer) register() *apierror.Error {
 	k.mu.Lock()
 	over, registered := k.ended, k.membership != nil
 	k.mu.Unlock()
@@ -84,7 +84,7 @@ func (k *consumer) register() *request.Error {
 	return nil
 }
 
-var errStranded = request.New(protocol.CodeNoQuorum,
+var errStranded = apierror.New(protocol.CodeNoQuorum,
 	"this node cannot reach the leader; connect to another one, so that your group keeps your records for you")
 
 // endIfStranded sends a client to another node while it can still keep its records there.

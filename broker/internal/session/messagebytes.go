@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/internal/guard"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -29,16 +29,16 @@ func (n *Node) batchLimits(t *state.Topic) batch.Limits {
 }
 
 // checkMessageBytes applies a topic's max_message_bytes to a record, or to the batch of a Kafka producer.
-func checkMessageBytes(t *state.Topic, what string, bytes int) *request.Error {
+func checkMessageBytes(t *state.Topic, what string, bytes int) *apierror.Error {
 	if most := t.Spec.MaxMessageBytes; most > 0 && uint64(bytes) > most {
-		return request.New(protocol.CodeTooLarge, fmt.Sprintf("the %s has %d bytes, and max_message_bytes "+
+		return apierror.New(protocol.CodeTooLarge, fmt.Sprintf("the %s has %d bytes, and max_message_bytes "+
 			"(max.message.bytes) of topic %s is %d; send less, or raise it", what, bytes, t.Name, most))
 	}
 	return nil
 }
 
 // checkEachRecord is checkMessageBytes for valid records. check is batch.Scan or batch.Check with its first argument.
-func checkEachRecord(t *state.Topic, limits batch.Limits, check func(batch.Limits) error) *request.Error {
+func checkEachRecord(t *state.Topic, limits batch.Limits, check func(batch.Limits) error) *apierror.Error {
 	most := t.Spec.MaxMessageBytes
 	if most == 0 || most >= uint64(limits.RecordBytes) {
 		return nil
@@ -47,7 +47,7 @@ func checkEachRecord(t *state.Topic, limits batch.Limits, check func(batch.Limit
 
 	err := check(limits)
 	if guard.Panicked(err) {
-		return request.Invalid("%v", err)
+		return apierror.Invalid("%v", err)
 	}
 	if e, ok := errors.AsType[*batch.LimitError](err); ok && e.Max == limits.RecordBytes {
 		return checkMessageBytes(t, "record", e.Got)
@@ -56,7 +56,7 @@ func checkEachRecord(t *state.Topic, limits batch.Limits, check func(batch.Limit
 }
 
 // checkBlob is checkEachRecord for a blob.
-func checkBlob(t *state.Topic, limits *Limits, blob []byte) *request.Error {
+func checkBlob(t *state.Topic, limits *Limits, blob []byte) *apierror.Error {
 	return checkEachRecord(t, limits.Batch(), func(l batch.Limits) error {
 		_, err := batch.Scan(blob, l)
 		return err

@@ -4,7 +4,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/accept"
 	"github.com/waxwing-mq/waxwing/internal/policy"
@@ -151,7 +151,7 @@ func (m *Metrics) startAtZero() {
 func (m *Metrics) Refused(reason string) { m.Refusals.WithLabelValues(reason).Inc() }
 
 // Failed counts a request error.
-func (m *Metrics) Failed(fail *request.Error) {
+func (m *Metrics) Failed(fail *apierror.Error) {
 	m.Errors.WithLabelValues(fail.Code().String()).Inc()
 	if fail.Limit() != "" {
 		m.Limits.WithLabelValues(fail.Limit()).Inc()

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/activity"
-	"github.com/waxwing-mq/waxwing/broker/internal/authority"
+	"github.com/waxwing-mq/waxwing/broker/internal/authz"
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
 	"github.com/waxwing-mq/waxwing/broker/internal/issuer"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
@@ -30,7 +30,7 @@ type Node struct {
 	Identity    *identity.Source
 	Issuer      *issuer.Issuer // nil = this node issues no certificates
 	Handshakes  Handshakes
-	Authority   *authority.Authority
+	Authority   *authz.Authority
 	Groups      *group.Coordinators
 	KafkaGroups *kafkagroup.Coordinator
 	Limits      Limits

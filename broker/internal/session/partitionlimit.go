@@ -1,7 +1,7 @@
 package session
 
 import (
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -13,10 +13,10 @@ const PartitionsPerIdentity = 500_000
 const streamBytes, positionBytes = 8 << 10, 300
 
 // follow reserves positions in n more partitions, or returns the limit that is reached.
-func (c *Caller) follow(n int) (fail *request.Error) {
+func (c *Caller) follow(n int) (fail *apierror.Error) {
 	switch a := c.Account; {
 	case a.Partitions.Add(int64(n)) > PartitionsPerIdentity:
-		fail = request.LimitReached("partitions_per_identity", PartitionsPerIdentity)
+		fail = apierror.LimitReached("partitions_per_identity", PartitionsPerIdentity)
 	case !a.streams.TryAcquire(n * positionBytes):
 		fail = noMemory(c, "subscriptions")
 	default:

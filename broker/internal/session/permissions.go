@@ -3,7 +3,7 @@ package session
 import (
 	"fmt"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -11,7 +11,7 @@ import (
 )
 
 // Authorize checks the right of a request's row on all names in the request. The decision is for the audit log.
-func (c *Caller) Authorize(r Right, m protocol.Message) (d policy.Decision, fail *request.Error) {
+func (c *Caller) Authorize(r Right, m protocol.Message) (d policy.Decision, fail *apierror.Error) {
 	if r.Verb == 0 {
 		return policy.Decision{Version: c.Node.Authority.Policy().Version()}, nil
 	}
@@ -27,11 +27,11 @@ func (c *Caller) Authorize(r Right, m protocol.Message) (d policy.Decision, fail
 }
 
 // check checks a right on a name or pattern as the client has sent it.
-func (c *Caller) check(r Right, text string) (policy.Decision, *request.Error) {
+func (c *Caller) check(r Right, text string) (policy.Decision, *apierror.Error) {
 	d, err := r.decideText(c.Subject(), text)
 	switch {
 	case err != nil:
-		return d, request.From(c.Node.Logger, err)
+		return d, apierror.From(c.Node.Logger, err)
 	case !d.Allow:
 		return d, c.Denied(r.Verb, r.resource(text), d)
 	}
@@ -39,7 +39,7 @@ func (c *Caller) check(r Right, text string) (policy.Decision, *request.Error) {
 }
 
 // Require checks a right besides that of the request's row, or checks that one again.
-func (c *Caller) Require(r Right, name topic.Name) *request.Error {
+func (c *Caller) Require(r Right, name topic.Name) *apierror.Error {
 	if d := r.Decide(c.Subject(), name); !d.Allow {
 		return c.Denied(r.Verb, r.resource(string(name)), d)
 	}
@@ -47,11 +47,11 @@ func (c *Caller) Require(r Right, name topic.Name) *request.Error {
 }
 
 // Has is Require for a verb without a resource.
-func (c *Caller) Has(v policy.Verb) *request.Error { return c.Require(Right{Verb: v}, "") }
+func (c *Caller) Has(v policy.Verb) *apierror.Error { return c.Require(Right{Verb: v}, "") }
 
 // Denied makes the answer to a request without the right, and logs it. It is the same whether or not
 // the name exists. Rule, line and version are fields of the answer.
-func (c *Caller) Denied(v policy.Verb, resource string, d policy.Decision) *request.Error {
+func (c *Caller) Denied(v policy.Verb, resource string, d policy.Decision) *apierror.Error {
 	c.Node.Metrics.Denied.WithLabelValues(v.String()).Inc()
 	c.Audit("denied", "verb", v.String(), "resource", resource, "decision", "deny",
 		"rule", d.Rule, "line", d.Line, "policy", d.Version, "reason", d.Reason)
@@ -66,7 +66,7 @@ func (c *Caller) Denied(v policy.Verb, resource string, d policy.Decision) *requ
 		c.Node.Logger.Warn("denied", "identity", who, "verb", v.String(), "resource", Printable(resource), "rule", d.Rule,
 			"line", d.Line, "policy", d.Version, "reason", d.Reason, "suppressed", skipped)
 	}
-	return request.Rejected(protocol.CodeDenied, d.Reason+"; ask an admin for the right").WithDecision(d)
+	return apierror.Rejected(protocol.CodeDenied, d.Reason+"; ask an admin for the right").WithDecision(d)
 }
 
 // MayUse reports whether a subject has any right that lets it see a topic.
@@ -76,11 +76,11 @@ func MayUse(subject *policy.Subject, name topic.Name) bool {
 
 // Monitors decides who may read metrics and health. It needs no Caller, because a node answers these requests even
 // while it serves no sessions. The function returns the policy for a client, or why there is none.
-type Monitors func(client *identity.Peer) (*policy.Policy, *request.Error)
+type Monitors func(client *identity.Peer) (*policy.Policy, *apierror.Error)
 
 // Decide decides on a request of a client, or of a node. Only the node with the ID self is allowed; "" = none is. It
 // fails while the node knows no policy.
-func (m Monitors) Decide(peer *identity.Peer, self string) (policy.Decision, *request.Error) {
+func (m Monitors) Decide(peer *identity.Peer, self string) (policy.Decision, *apierror.Error) {
 	if peer.Role == identity.RoleBroker {
 		return policy.Decision{Allow: self != "" && peer.Node == self,
 			Reason: "a node's own certificate may ask for /livez and /readyz only"}, nil

@@ -3,7 +3,7 @@ package session
 import (
 	"cmp"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -20,7 +20,7 @@ func PlainPublish(c *Caller, id uint64, m *protocol.PlainPublish) error {
 	size, saved, records := publishSize(publish)
 	size += state.PlainPublishOverheadBytes
 	p := &publication{c: c}
-	return p.propose(id, publish, size+saved, records, func(j cluster.AuthVersion) ([]byte, *request.Error) {
+	return p.propose(id, publish, size+saved, records, func(j cluster.AuthVersion) ([]byte, *apierror.Error) {
 		cmd, fail := p.check(j, publish)
 		if fail = cmp.Or(fail, p.targets.firstError()); fail != nil {
 			return nil, fail
@@ -30,8 +30,8 @@ func PlainPublish(c *Caller, id uint64, m *protocol.PlainPublish) error {
 	}, p.answerPlain)
 }
 
-func (p *publication) answerPlain(r *state.Result, index uint64, fail *request.Error) (protocol.Message,
-	*request.Error) {
+func (p *publication) answerPlain(r *state.Result, index uint64, fail *apierror.Error) (protocol.Message,
+	*apierror.Error) {
 	if fail != nil {
 		return nil, fail
 	}
@@ -47,7 +47,7 @@ func (p *publication) answerPlain(r *state.Result, index uint64, fail *request.E
 }
 
 // CheckRecord refuses a record that would make its batch fail. It is for front ends that build batches.
-func (a *Access) CheckRecord(t *state.Topic, r *batch.Record) *request.Error {
+func (a *Access) CheckRecord(t *state.Topic, r *batch.Record) *apierror.Error {
 	limits := a.caller.Node.batchLimits(t)
 	limits.RecordBytes = min(limits.RecordBytes, limits.Bytes)
 	if err := batch.Check(r, &limits); err != nil {

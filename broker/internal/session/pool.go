@@ -9,8 +9,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/readbudget"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -56,12 +56,12 @@ func registerUsedRatio(r prometheus.Registerer, part string, ratio func() float6
 const receivingPart = 16
 
 // noMemory is the error for something that is refused because a pool, or the identity's part of it, is used up.
-func noMemory(c *Caller, what string) *request.Error {
+func noMemory(c *Caller, what string) *apierror.Error {
 	limit := fmt.Sprintf("limits.in_flight_bytes (%d)", c.Node.Limits.InFlightBytes)
 	if bytes := c.Node.Limits.MemoryBytes; bytes > 0 {
 		limit += fmt.Sprintf(" or their share of the memory (%v)", units.Bytes(bytes))
 	}
-	return request.Rejected(protocol.CodeOverloaded, fmt.Sprintf(
+	return apierror.Rejected(protocol.CodeOverloaded, fmt.Sprintf(
 		"%s of %s take up %s on node %s; try again later, or ask the operator to raise it", what, c.Peer.Principal, limit,
 		c.Node.ID))
 }

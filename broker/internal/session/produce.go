@@ -5,8 +5,8 @@ import (
 	"errors"
 	"sync"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/authority"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
+	"github.com/waxwing-mq/waxwing/broker/internal/authz"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -40,7 +40,7 @@ type ProduceBatch struct {
 // Produced says where a ProduceBatch is stored, or why it is not.
 type Produced struct {
 	Offset topic.Offset
-	Fail   *request.Error
+	Fail   *apierror.Error
 
 	AppendMs int64 // -1 unless the topic has the setting append_time
 }
@@ -66,18 +66,18 @@ func Produce(a *Access, b *ProduceBatch, done func(Produced)) {
 }
 
 // produce either returns an error or proposes the batch.
-func produce(c *Caller, r Right, b *ProduceBatch, done func(Produced)) *request.Error {
+func produce(c *Caller, r Right, b *ProduceBatch, done func(Produced)) *apierror.Error {
 	if c.paceBacklog(topic.Name(b.Topic), b.Received) != nil { // first, so that other topics do not wait behind it
-		return request.ErrShutdown
+		return apierror.ErrShutdown
 	}
 	if b.Compress && c.rates().publish.Bytes > 0 { // else all that wait with their small sizes would pass at once
 		if c.Account.unpacking.Acquire(c.ctx, 1) != nil {
-			return request.ErrShutdown
+			return apierror.ErrShutdown
 		}
 		defer c.Account.unpacking.Release(1)
 	}
 	if c.PacePublish(b.Received) != nil {
-		return request.ErrShutdown
+		return apierror.ErrShutdown
 	}
 	defer b.chargeUnpacked(c)
 	if !b.Compress {
@@ -98,13 +98,13 @@ func produce(c *Caller, r Right, b *ProduceBatch, done func(Produced)) *request.
 }
 
 // propose reserves BytesMax, and either returns an error or proposes the batch.
-func (b *ProduceBatch) propose(c *Caller, r Right, done func(Produced)) *request.Error {
+func (b *ProduceBatch) propose(c *Caller, r Right, done func(Produced)) *apierror.Error {
 	n, j := c.Node, c.Node.Authority.Version()
 	overhead := state.ProduceOverheadBytes + state.PublishOverheadBytes + len(c.Peer.Principal)
 	if err := c.window.acquire(c.ctx, overhead+b.BytesMax); errors.Is(err, ErrBudget) {
 		return overBudget(c)
 	} else if err != nil {
-		return request.ErrShutdown
+		return apierror.ErrShutdown
 	}
 	p := &publication{c: c, transaction: b.Transaction}
 	cmd, fail := b.check(p, r, j)
@@ -120,9 +120,9 @@ func (b *ProduceBatch) propose(c *Caller, r Right, done func(Produced)) *request
 	c.window.release(b.BytesMax - count.bytes)
 	n.Replica.SubmitRechecked(j, p.recheck, encoded, func(r state.Result, _ uint64, err error) {
 		c.window.release(overhead + count.bytes)
-		fail := request.FromResult(&r)
+		fail := apierror.FromResult(&r)
 		if err != nil {
-			fail = request.From(n.Logger, err)
+			fail = apierror.From(n.Logger, err)
 		} else if fail == nil {
 			count.countPublished(n.Metrics)
 		}
@@ -135,20 +135,20 @@ func (b *ProduceBatch) propose(c *Caller, r Right, done func(Produced)) *request
 }
 
 // check makes the checks of a publish, and returns the command.
-func (b *ProduceBatch) check(p *publication, r Right, j cluster.AuthVersion) (cmd state.Publish, fail *request.Error) {
+func (b *ProduceBatch) check(p *publication, r Right, j cluster.AuthVersion) (cmd state.Publish, fail *apierror.Error) {
 	c := p.c
 	if c.ctx.Err() != nil { // a revocation ends the session, also in the middle of a request
-		return cmd, request.ErrShutdown
+		return cmd, apierror.ErrShutdown
 	}
 	if !c.Node.Authority.Valid() {
-		return cmd, authority.ErrNoQuorum
+		return cmd, authz.ErrNoQuorum
 	}
 	ts := targets{{name: topic.Name(b.Topic)}}
 	p.targets = ts
 	cmd = state.Publish{Producer: b.Producer, Principal: string(c.Peer.Principal), SPKI: c.Peer.SPKI,
 		PolicyVersion: ts.find(c, r)}
 	if err := c.Node.Replica.CheckSpace(); err != nil {
-		ts.failRest(request.New(protocol.CodeFull, err.Error()))
+		ts.failRest(apierror.New(protocol.CodeFull, err.Error()))
 	}
 	if fail := cmp.Or(ts.createMissing(c, j), ts.firstError()); fail != nil {
 		return cmd, fail
@@ -161,7 +161,7 @@ func (b *ProduceBatch) check(p *publication, r Right, j cluster.AuthVersion) (cm
 		if b.Compress { // it is unknown how far it got
 			b.unpacked = b.BytesMax
 		}
-		return cmd, request.From(c.Node.Logger, err)
+		return cmd, apierror.From(c.Node.Logger, err)
 	}
 	for _, blob := range blobs {
 		b.unpacked += len(blob.Records)

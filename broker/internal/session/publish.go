@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -20,14 +20,14 @@ func (c *Caller) Publish(id uint64, m *protocol.Publish) error {
 		b := &m.Batches[0]
 		partition, ok := c.Welcomed.Route(b.Partition)
 		if !ok {
-			c.Answer(id, nil, request.Rejected(protocol.CodeNotFound, "WELCOME has no such partition; resolve the topic"))
+			c.Answer(id, nil, apierror.Rejected(protocol.CodeNotFound, "WELCOME has no such partition; resolve the topic"))
 			return nil
 		}
 		b.Incarnation, b.Partition = c.Welcomed.Incarnation, partition
 	}
 	size, saved, records := publishSize(m)
 	p := &publication{c: c}
-	return p.propose(id, m, size+saved, records, func(j cluster.AuthVersion) ([]byte, *request.Error) {
+	return p.propose(id, m, size+saved, records, func(j cluster.AuthVersion) ([]byte, *apierror.Error) {
 		cmd, fail := p.check(j, m)
 		if fail != nil || len(cmd.Batches) == 0 {
 			return nil, fail
@@ -66,7 +66,7 @@ func (n recordCount) countPublished(m *Metrics) {
 }
 
 // check returns the command for the batches that pass all checks. An error refuses all batches.
-func (p *publication) check(j cluster.AuthVersion, m *protocol.Publish) (cmd state.Publish, fail *request.Error) {
+func (p *publication) check(j cluster.AuthVersion, m *protocol.Publish) (cmd state.Publish, fail *apierror.Error) {
 	c := p.c
 	if fail := checkPublishSize(c.Node, m); fail != nil {
 		return cmd, fail
@@ -75,7 +75,7 @@ func (p *publication) check(j cluster.AuthVersion, m *protocol.Publish) (cmd sta
 	cmd = state.Publish{Producer: m.Producer, Atomic: m.Atomic, Batches: make([]state.PublishBatch, 0, len(m.Batches))}
 	cmd.Principal, cmd.SPKI, cmd.PolicyVersion = string(c.Peer.Principal), c.Peer.SPKI, p.targets.find(c, Publishing)
 	if err := c.Node.Replica.CheckSpace(); err != nil {
-		p.targets.failRest(request.New(protocol.CodeFull, err.Error()))
+		p.targets.failRest(apierror.New(protocol.CodeFull, err.Error()))
 	}
 	if fail := p.targets.refuseDeleted(c, m.Batches); fail != nil {
 		return cmd, fail
@@ -105,12 +105,12 @@ func (p *publication) check(j cluster.AuthVersion, m *protocol.Publish) (cmd sta
 }
 
 // checkPublishSize checks the limits that apply to all batches together, unpacked.
-func checkPublishSize(n *Node, m *protocol.Publish) *request.Error {
+func checkPublishSize(n *Node, m *protocol.Publish) *apierror.Error {
 	switch {
 	case len(m.Batches) == 0:
-		return request.Invalid("a publish needs at least one batch")
+		return apierror.Invalid("a publish needs at least one batch")
 	case m.Atomic && len(m.Batches) > protocol.AtomicBatchesMax:
-		return request.From(n.Logger, &batch.LimitError{What: "batches of an atomic publish", Got: len(m.Batches),
+		return apierror.From(n.Logger, &batch.LimitError{What: "batches of an atomic publish", Got: len(m.Batches),
 			Max: protocol.AtomicBatchesMax})
 	}
 	bytes, most := 0, n.Limits.FrameBytes()
@@ -121,32 +121,32 @@ func checkPublishSize(n *Node, m *protocol.Publish) *request.Error {
 		bytes += batch.UnpackedLen(m.Batches[i].Records)
 	}
 	if bytes > most {
-		return request.From(n.Logger, &batch.LimitError{What: "batch bytes", Got: bytes, Max: most})
+		return apierror.From(n.Logger, &batch.LimitError{What: "batch bytes", Got: bytes, Max: most})
 	}
 	return nil
 }
 
 // checkBatch finds the partition of a batch and scans its records.
-func checkBatch(n *Node, t *state.Topic, m *protocol.PublishBatch) (b state.PublishBatch, fail *request.Error) {
+func checkBatch(n *Node, t *state.Topic, m *protocol.PublishBatch) (b state.PublishBatch, fail *apierror.Error) {
 	switch {
 	case m.Incarnation != 0 && topic.Incarnation(m.Incarnation) != t.Incarnation:
-		return b, request.New(protocol.CodeRecreated,
+		return b, apierror.New(protocol.CodeRecreated,
 			"topic "+m.Topic+" was deleted and created again; request its description again")
 	case uint64(m.Partition) >= uint64(len(t.Partitions)):
-		return b, request.New(protocol.CodeNotFound,
+		return b, apierror.New(protocol.CodeNotFound,
 			"topic "+m.Topic+" has no such partition; request its description again")
 	case m.Expects && m.Expect < 0:
-		return b, request.Invalid("the batch expects offset %d, but offsets start at 0", m.Expect)
+		return b, apierror.Invalid("the batch expects offset %d, but offsets start at 0", m.Expect)
 	}
 	records, info, err := batch.ScanLenient(m.Records, n.batchLimits(t))
 	if err != nil {
-		return b, request.From(n.Logger, err)
+		return b, apierror.From(n.Logger, err)
 	}
 	if fail := checkCompacted(t, info); fail != nil {
 		return b, fail
 	}
 	if info.Count != m.Count {
-		return b, request.Invalid("the batch has %d records, but the frame says %d", info.Count, m.Count)
+		return b, apierror.Invalid("the batch has %d records, but the frame says %d", info.Count, m.Count)
 	}
 	if fail := n.checkStorage(t.Name, len(records)); fail != nil {
 		return b, fail
@@ -157,9 +157,9 @@ func checkBatch(n *Node, t *state.Topic, m *protocol.PublishBatch) (b state.Publ
 }
 
 // answer joins the outcomes of the command with those of the batches that were refused before.
-func (p *publication) answer(r *state.Result, index uint64, fail *request.Error) (protocol.Message, *request.Error) {
+func (p *publication) answer(r *state.Result, index uint64, fail *apierror.Error) (protocol.Message, *apierror.Error) {
 	if fail == nil && len(r.Batches) != len(p.counts) {
-		fail = request.From(p.c.Node.Logger, fmt.Errorf("%d results for %d batches", len(r.Batches), len(p.counts)))
+		fail = apierror.From(p.c.Node.Logger, fmt.Errorf("%d results for %d batches", len(r.Batches), len(p.counts)))
 		fail = fail.WithOutcome(protocol.OutcomeUnknown)
 	}
 	if fail != nil {
@@ -182,7 +182,7 @@ func (p *publication) answer(r *state.Result, index uint64, fail *request.Error)
 			sum.records += p.counts[next].records
 			sum.bytes += p.counts[next].bytes
 		} else {
-			t.fail = request.FromResult(&state.Result{Status: b.Status, Text: b.Text}).WithPart(uint32(i), b.Offset)
+			t.fail = apierror.FromResult(&state.Result{Status: b.Status, Text: b.Text}).WithPart(uint32(i), b.Offset)
 		}
 		next++
 	}
@@ -196,8 +196,8 @@ func (p *publication) answer(r *state.Result, index uint64, fail *request.Error)
 // without the principal, and records are the bytes for the quota. propose waits only for a backlog, the quota and the
 // window, so that the publishes of a connection keep their order.
 func (p *publication) propose(id uint64, m *protocol.Publish, size, records int,
-	command func(cluster.AuthVersion) ([]byte, *request.Error),
-	answer func(*state.Result, uint64, *request.Error) (protocol.Message, *request.Error)) error {
+	command func(cluster.AuthVersion) ([]byte, *apierror.Error),
+	answer func(*state.Result, uint64, *apierror.Error) (protocol.Message, *apierror.Error)) error {
 	c := p.c
 	for i := range m.Batches {
 		if b := &m.Batches[i]; c.Node.Store.Scheduler().PublishLimit(b.Topic) > 0 {
@@ -230,9 +230,9 @@ func (p *publication) propose(id uint64, m *protocol.Publish, size, records int,
 	}
 	done := func(r state.Result, index uint64, err error) {
 		c.window.release(size)
-		fail := request.FromResult(&r)
+		fail := apierror.FromResult(&r)
 		if err != nil {
-			fail = request.From(c.Node.Logger, err)
+			fail = apierror.From(c.Node.Logger, err)
 		}
 		m, fail := answer(&r, index, fail)
 		c.Answer(id, m, fail)
@@ -246,4 +246,4 @@ func (p *publication) propose(id uint64, m *protocol.Publish, size, records int,
 }
 
 // overBudget is the answer to a publish that got ErrBudget.
-func overBudget(c *Caller) *request.Error { return noMemory(c, "publishes without an answer") }
+func overBudget(c *Caller) *apierror.Error { return noMemory(c, "publishes without an answer") }

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/tick"
@@ -48,7 +48,7 @@ func (n *Node) ReviewQueue(ctx context.Context, queue topic.Name) (index uint64)
 			return 0
 		}
 
-		if fail := request.FromResult(&result); fail != nil {
+		if fail := apierror.FromResult(&result); fail != nil {
 			_, allowed := n.LogLimiter.Allow("", "review of a queue")
 			if allowed {
 				n.Logger.Warn("a queue deletes nothing, because a group cannot be attached", "topic", queue, "error", fail)

@@ -6,8 +6,8 @@ import (
 	"math"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/quota"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/tick"
@@ -135,14 +135,14 @@ func (c *Caller) withinReadQuota() bool {
 
 // AwaitRead waits for the read quota, for a request whose answer has records. It returns how many of most bytes the
 // answer should have. Pass its size to ChargeRead.
-func (c *Caller) AwaitRead(most int) (int, *request.Error) {
+func (c *Caller) AwaitRead(most int) (int, *apierror.Error) {
 	for ticket := c.readTicket.Load(); ; {
 		wait := c.Account.read.Wait(c.rates().read.Bytes, ticket)
 		if wait == 0 {
 			return c.portion(most), nil
 		}
 		if !tick.Pause(c.ctx, min(wait, quotaRecheck)) {
-			return 0, request.ErrShutdown
+			return 0, apierror.ErrShutdown
 		}
 	}
 }
@@ -169,7 +169,7 @@ func (a *Access) Throttle(name string) (policy.Quota, time.Duration) {
 }
 
 // CheckQuota is for a front end that refuses a request rather than let it wait for longer than patience.
-func (a *Access) CheckQuota(name string, patience time.Duration) (wait time.Duration, _ *request.Error) {
+func (a *Access) CheckQuota(name string, patience time.Duration) (wait time.Duration, _ *apierror.Error) {
 	q, wait := a.Throttle(name)
 	if wait <= patience {
 		return 0, nil
@@ -181,7 +181,7 @@ func (a *Access) CheckQuota(name string, patience time.Duration) (wait time.Dura
 }
 
 // checkStorage refuses bytes for a topic whose storage quota is full.
-func (n *Node) checkStorage(name topic.Name, bytes int) *request.Error {
+func (n *Node) checkStorage(name topic.Name, bytes int) *apierror.Error {
 	p := n.Authority.Policy()
 	q, full := n.Storage.Admit(p, name, bytes)
 	if !full {
@@ -192,7 +192,7 @@ func (n *Node) checkStorage(name topic.Name, bytes int) *request.Error {
 		"the quota", name, q.Rule, q.Line, units.Bytes(q.Used), units.Bytes(q.Bytes)))
 }
 
-func quotaError(code protocol.Code, version uint64, q policy.Quota, text string) *request.Error {
-	return request.Rejected(code, text).WithLimit(q.Name + "_quota").
+func quotaError(code protocol.Code, version uint64, q policy.Quota, text string) *apierror.Error {
+	return apierror.Rejected(code, text).WithLimit(q.Name + "_quota").
 		WithDecision(policy.Decision{Rule: q.Rule, Line: int(q.Line), Version: version})
 }

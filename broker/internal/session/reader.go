@@ -6,8 +6,8 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/readbudget"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/tier"
@@ -18,9 +18,9 @@ import (
 )
 
 var (
-	errTrimmed = request.New(protocol.CodeTrimmed, "retention has deleted the records at this offset")
-	errGone    = request.New(protocol.CodeNotCaughtUp, "the topic was deleted, or the node is stopping; try again")
-	errBehind  = request.New(protocol.CodeNotCaughtUp,
+	errTrimmed = apierror.New(protocol.CodeTrimmed, "retention has deleted the records at this offset")
+	errGone    = apierror.New(protocol.CodeNotCaughtUp, "the topic was deleted, or the node is stopping; try again")
+	errBehind  = apierror.New(protocol.CodeNotCaughtUp,
 		"this node does not have the offset, and may be behind; try again, or ask the leader")
 )
 
@@ -39,7 +39,7 @@ type Reader struct {
 	from      topic.Offset
 	nowMs     int64 // log time
 	scanned   int
-	pending   *tier.Pending // if it has failed with request.ErrPending
+	pending   *tier.Pending // if it has failed with apierror.ErrPending
 }
 
 // NewReader returns a reader for a caller that reads with the right subscribe or consume.
@@ -66,7 +66,7 @@ func (r *Reader) InForce() bool {
 // Read appends batches to *buf and returns them, with the offset at which to continue; see tier.Log.Read. It
 // returns only what is committed; see state.View.Committed.
 func (r *Reader) Read(id topic.PartitionID, from topic.Offset, most int, buf *[]byte) (stored []byte,
-	next topic.Offset, fail *request.Error) {
+	next topic.Offset, fail *apierror.Error) {
 	n, start := r.c.Node, len(*buf)
 	var view *state.View
 	if !r.uncommitted {
@@ -87,10 +87,10 @@ func (r *Reader) Read(id topic.PartitionID, from topic.Offset, most int, buf *[]
 // ReadWaiting is Read that waits for the bucket, until that fails or ctx ends. It acquires memory before it
 // reads, and gives it up while it waits. The caller releases it when it is done with the records.
 func (r *Reader) ReadWaiting(ctx context.Context, id topic.PartitionID, from topic.Offset, most int,
-	memory *readbudget.Reservation) (stored []byte, next topic.Offset, fail *request.Error) {
+	memory *readbudget.Reservation) (stored []byte, next topic.Offset, fail *apierror.Error) {
 	for {
 		if !memory.Acquire(r.c.ctx) {
-			return nil, from, request.ErrShutdown
+			return nil, from, apierror.ErrShutdown
 		}
 
 		stored, next, fail = r.Read(id, from, most, new([]byte))
@@ -128,13 +128,15 @@ func (n *Node) wakeFrom(id topic.PartitionID, next topic.Offset) topic.Offset {
 }
 
 // Parse is batch.Parse for what Read has returned.
-func (r *Reader) Parse(stored []byte, b *batch.Batch) (rest []byte, _ *request.Error) {
+func (r *Reader) Parse(stored []byte, b *batch.Batch) (rest []byte, _ *apierror.Error) {
 	rest, err := batch.Parse(stored, b)
 	return rest, r.damaged(err)
 }
 
 // unpack decompresses a batch through the cache of the node.
-func (r *Reader) unpack(b *batch.Batch) *request.Error { return r.damaged(r.c.Node.Unpacked.Unpack(b)) }
+func (r *Reader) unpack(b *batch.Batch) *apierror.Error {
+	return r.damaged(r.c.Node.Unpacked.Unpack(b))
+}
 
 // expired reports whether the time to live of a record had ended when it was read.
 func (r *Reader) expired(b *batch.Batch, record *batch.Record) bool {
@@ -143,7 +145,7 @@ func (r *Reader) expired(b *batch.Batch, record *batch.Record) bool {
 
 // deliverable removes, in place, the batches that Hides hides and those in which every record has expired. It mostly
 // reads only their headers. The rest is in a format that the caller knows.
-func (r *Reader) deliverable(stored []byte) (left []byte, records uint32, _ *request.Error) {
+func (r *Reader) deliverable(stored []byte) (left []byte, records uint32, _ *apierror.Error) {
 	left, records, err := batch.RemoveExpired(stored, r.nowMs, func(from []byte) bool { return !r.May(topic.Name(from)) })
 	if err == nil {
 		left, err = batch.Downgrade(left, r.c.BatchVersion)
@@ -153,7 +155,7 @@ func (r *Reader) deliverable(stored []byte) (left []byte, records uint32, _ *req
 
 // readUnpacked is Read for a client without compression.
 func (r *Reader) readUnpacked(id topic.PartitionID, from topic.Offset, most int, buf *[]byte) (_ []byte,
-	next topic.Offset, fail *request.Error) {
+	next topic.Offset, fail *apierror.Error) {
 	start := len(*buf)
 	rest, next, fail := r.Read(id, from, most, buf)
 	var b batch.Batch
@@ -184,7 +186,7 @@ func (r *Reader) readUnpacked(id topic.PartitionID, from topic.Offset, most int,
 }
 
 // damaged converts an error of package batch about the last read. It returns nil for nil.
-func (r *Reader) damaged(err error) *request.Error {
+func (r *Reader) damaged(err error) *apierror.Error {
 	if err == nil {
 		return nil
 	}
@@ -192,7 +194,7 @@ func (r *Reader) damaged(err error) *request.Error {
 }
 
 // ReadError converts an error of the store for a caller. Damage is logged with its location.
-func (n *Node) ReadError(id topic.PartitionID, at topic.Offset, err error) *request.Error {
+func (n *Node) ReadError(id topic.PartitionID, at topic.Offset, err error) *apierror.Error {
 	switch {
 	case errors.Is(err, storage.ErrTrimmed):
 		return errTrimmed
@@ -201,19 +203,19 @@ func (n *Node) ReadError(id topic.PartitionID, at topic.Offset, err error) *requ
 	case errors.Is(err, storage.ErrRange):
 		return errBehind
 	case !errors.Is(err, storage.ErrCorrupt):
-		return request.From(n.Logger, err)
+		return apierror.From(n.Logger, err)
 	}
 	p, _ := n.Replica.View().Partition(id)
 	if skipped, ok := n.LogLimiter.Allow(string(p.Topic), fmt.Sprint("corrupt ", p.Index)); ok {
 		n.Logger.Error("delivery stopped: stored data is damaged", "topic", p.Topic, "partition", p.Index, "offset", at,
 			"error", err, "suppressed", skipped)
 	}
-	return request.Corrupt(p.Topic)
+	return apierror.Corrupt(p.Topic)
 }
 
 // Recheck is for a front end whose slow client has made a delivered batch wait. It fails if the right to the topic has
 // ended, and reports whether the batch must be left out by now.
-func (a *Access) Recheck(name topic.Name, b *batch.Meta) (hidden bool, _ *request.Error) {
+func (a *Access) Recheck(name topic.Name, b *batch.Meta) (hidden bool, _ *apierror.Error) {
 	r := a.caller.NewReader(a.right.Verb)
 	return r.Hides(b), a.caller.Require(Right{Verb: a.right.Verb}, name)
 }

@@ -3,7 +3,7 @@ package session
 import (
 	"time"
 
-	"github.com/waxwing-mq/waxwing/internal/rows"
+	"github.com/waxwing-mq/waxwing/internal/offsetmap"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -81,7 +81,7 @@ func (k *consumer) noteDemand(m *protocol.Demand) (*membership, *protocol.Demand
 // delivered again.
 func (k *consumer) setHeldLocked(list []protocol.HeldRecord, ackWait time.Duration) {
 	before := k.held
-	k.held = rows.Rows[heldRecord]{}
+	k.held = offsetmap.Rows[heldRecord]{}
 	until := time.Now().Add(ackWait)
 	for _, h := range list {
 		record := heldRecord{attempt: h.Attempt, until: until}
@@ -91,7 +91,7 @@ func (k *consumer) setHeldLocked(list []protocol.HeldRecord, ackWait time.Durati
 		k.held.Set(h.ID, h.Offset, record)
 	}
 	if !k.chargeHeldLocked() {
-		k.held = rows.Rows[heldRecord]{}
+		k.held = offsetmap.Rows[heldRecord]{}
 		k.chargeHeldLocked()
 	}
 }

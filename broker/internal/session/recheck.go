@@ -3,7 +3,7 @@ package session
 import (
 	"slices"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
@@ -38,7 +38,7 @@ func (p *publication) recheck() (cluster.AuthVersion, bool) {
 
 // doWithSameRights is Do for a request that is not handled again if the leader has newer versions. It repeats the
 // command as long as these leave the caller the same rights.
-func (c *Caller) doWithSameRights(j cluster.AuthVersion, cmd []byte) (state.Result, uint64, *request.Error) {
+func (c *Caller) doWithSameRights(j cluster.AuthVersion, cmd []byte) (state.Result, uint64, *apierror.Error) {
 	before := c.Node.Authority.Policy()
 	for known, tries := before.Version() == j.Policy, 1; ; tries++ {
 		r, index, fail := c.Do(j, cmd)

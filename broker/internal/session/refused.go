@@ -3,7 +3,7 @@ package session
 import (
 	"net"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -31,7 +31,7 @@ func (n *Node) refusedInTLS(remote string, port identity.Port, err error) {
 }
 
 // Refused counts, audits and logs a peer that was refused after its handshake.
-func (n *Node) Refused(remote string, peer *identity.Peer, fail *request.Error) {
+func (n *Node) Refused(remote string, peer *identity.Peer, fail *apierror.Error) {
 	n.Metrics.Refused(fail.Code().String())
 	n.Metrics.Failed(fail)
 	n.noteRefusal(peer, fail.Text())
@@ -60,7 +60,7 @@ func (n *Node) refuseByLimit(raw net.Conn, port identity.Port, limit string) {
 }
 
 // LogClosed logs why the broker has ended a Kafka connection. If trying again does not help, RecentRefusals has it too.
-func (a *Access) LogClosed(fail *request.Error, temporary bool) {
+func (a *Access) LogClosed(fail *apierror.Error, temporary bool) {
 	n, who := a.caller.Node, string(a.Peer.Principal)
 	if !temporary {
 		n.noteRefusal(a.Peer, fail.Text())

@@ -1,8 +1,8 @@
 package session
 
 import (
-	"github.com/waxwing-mq/waxwing/broker/internal/authority"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
+	"github.com/waxwing-mq/waxwing/broker/internal/authz"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/audit"
 	"github.com/waxwing-mq/waxwing/internal/policy"
@@ -20,7 +20,7 @@ type Rule struct {
 
 // Handler does the work of one request, which was authorised under version j. If it returns neither an answer nor an
 // error, it has answered by itself.
-type Handler func(j cluster.AuthVersion) (protocol.Message, *request.Error)
+type Handler func(j cluster.AuthVersion) (protocol.Message, *apierror.Error)
 
 // allowedWithoutQuorum are the requests that a status-only caller may send while the node serves nobody. CREDIT and
 // DEMAND have no answer, and get no delivery then.
@@ -41,7 +41,7 @@ func (c *Caller) Accept(kind protocol.Kind, id uint64) bool {
 	if allowedWithoutQuorum[kind] || c.Node.Authority.Valid() {
 		return true
 	}
-	c.Answer(id, nil, authority.ErrNoQuorum.WithOutcome(protocol.OutcomeRejected))
+	c.Answer(id, nil, authz.ErrNoQuorum.WithOutcome(protocol.OutcomeRejected))
 	return false
 }
 
@@ -68,7 +68,7 @@ func (r Rule) Serve(c *Caller, id uint64, m protocol.Message, h Handler) error {
 }
 
 // handle waits for the index that a request names, authorises it and runs it. The decision is for the audit log.
-func (r Rule) handle(c *Caller, m protocol.Message, h Handler) (protocol.Message, policy.Decision, *request.Error) {
+func (r Rule) handle(c *Caller, m protocol.Message, h Handler) (protocol.Message, policy.Decision, *apierror.Error) {
 	var d policy.Decision
 	if read, ok := m.(protocol.ReadRequest); ok {
 		if fail := c.After(read.AfterIndex()); fail != nil {
@@ -85,7 +85,7 @@ func (r Rule) handle(c *Caller, m protocol.Message, h Handler) (protocol.Message
 }
 
 // admit authorises a request, and checks that the caller may make another change if it is one.
-func (r Rule) admit(c *Caller, m protocol.Message) (policy.Decision, *request.Error) {
+func (r Rule) admit(c *Caller, m protocol.Message) (policy.Decision, *apierror.Error) {
 	d, fail := c.Authorize(r.Right, m)
 	if fail == nil && r.changes() && eventOf(c, m) == audit.Change && !c.exists(m) {
 		fail = c.mayChange()

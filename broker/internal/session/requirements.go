@@ -4,7 +4,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -17,15 +17,15 @@ func Connection(peer *identity.Peer) policy.Connection {
 
 // ValidUntil returns when a connection must end under a policy, because its certificate expires or becomes too old. It
 // fails if the connection must end now.
-func ValidUntil(p *policy.Policy, peer *identity.Peer) (time.Time, *request.Error) {
+func ValidUntil(p *policy.Policy, peer *identity.Peer) (time.Time, *apierror.Error) {
 	r, end := p.For(string(peer.Principal)).Requirements(), peer.NotAfter
 	switch err := r.Check(Connection(peer)); {
 	case !time.Now().Before(end):
-		return end, request.New(protocol.CodeExpired, "the certificate has expired; renew it and reconnect")
+		return end, apierror.New(protocol.CodeExpired, "the certificate has expired; renew it and reconnect")
 	case errors.Is(err, policy.ErrCertificateAge): // clients try again, because a renewal may be under way
-		return end, request.New(protocol.CodeExpired, err.Error())
+		return end, apierror.New(protocol.CodeExpired, err.Error())
 	case err != nil:
-		return end, request.New(protocol.CodeDenied, err.Error())
+		return end, apierror.New(protocol.CodeDenied, err.Error())
 	}
 	if tooOld := peer.Leaf.NotBefore.Add(r.MaxAge()); r.MaxAge() != 0 && tooOld.Before(end) {
 		return tooOld, nil

@@ -1,7 +1,7 @@
 package session
 
 import (
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/prefetch"
 	"github.com/waxwing-mq/waxwing/internal/state"
@@ -13,7 +13,7 @@ import (
 type target struct {
 	name  topic.Name // as the caller sent it
 	topic *state.Topic
-	fail  *request.Error
+	fail  *apierror.Error
 
 	created bool // by this request
 }
@@ -24,7 +24,7 @@ func (t *target) missing() bool { return t.topic == nil && t.fail == nil }
 type targets []target
 
 // ResolveTopics describes topics to a publisher. Each name has its own outcome.
-func (c *Caller) ResolveTopics(j cluster.AuthVersion, m *protocol.TopicResolve) (protocol.Message, *request.Error) {
+func (c *Caller) ResolveTopics(j cluster.AuthVersion, m *protocol.TopicResolve) (protocol.Message, *apierror.Error) {
 	ts := make(targets, len(m.Names))
 	for i, name := range m.Names {
 		ts[i].name = topic.Name(name)
@@ -39,7 +39,7 @@ func (c *Caller) ResolveTopics(j cluster.AuthVersion, m *protocol.TopicResolve) 
 		Topics: make([]protocol.ResolvedTopic, len(ts))}
 	for i := range ts {
 		if t := &ts[i]; t.missing() {
-			t.fail = request.New(protocol.CodeNotFound, "topic "+string(t.name)+" does not exist; create it first")
+			t.fail = apierror.New(protocol.CodeNotFound, "topic "+string(t.name)+" does not exist; create it first")
 		} else if t.fail == nil {
 			answer.Topics[i] = protocol.ResolvedTopic{Incarnation: uint64(t.topic.Incarnation),
 				Partitions: t.topic.Spec.Partitions}
@@ -92,7 +92,7 @@ func (ts targets) find(c *Caller, r Right) (policyVersion uint64) {
 	for i := range ts {
 		t := &ts[i]
 		if _, err := topic.ParseName(string(t.name)); err != nil {
-			t.fail = request.From(c.Node.Logger, err)
+			t.fail = apierror.From(c.Node.Logger, err)
 		} else if d := r.Decide(subject, t.name); !d.Allow {
 			t.fail = c.Denied(r.Verb, string(t.name), d)
 		} else if t.topic == nil {
@@ -104,7 +104,7 @@ func (ts targets) find(c *Caller, r Right) (policyVersion uint64) {
 
 // refuseDeleted keeps a batch for a deleted incarnation from creating its topic again. The batch could not be stored
 // there, and the client decides with TOPIC_RESOLVE whether it wants a new topic.
-func (ts targets) refuseDeleted(c *Caller, batches []protocol.PublishBatch) *request.Error {
+func (ts targets) refuseDeleted(c *Caller, batches []protocol.PublishBatch) *apierror.Error {
 	caughtUp := false
 	for i := range ts {
 		t := &ts[i]
@@ -121,7 +121,7 @@ func (ts targets) refuseDeleted(c *Caller, batches []protocol.PublishBatch) *req
 			caughtUp = true
 		}
 		if t.topic, _ = c.Node.Replica.View().Topic(t.name); t.topic == nil {
-			t.fail = request.New(protocol.CodeRecreated,
+			t.fail = apierror.New(protocol.CodeRecreated,
 				"topic "+string(t.name)+" was deleted; request its description again")
 		}
 	}
@@ -129,7 +129,7 @@ func (ts targets) refuseDeleted(c *Caller, batches []protocol.PublishBatch) *req
 }
 
 // failRest gives an error to the targets that have none.
-func (ts targets) failRest(fail *request.Error) {
+func (ts targets) failRest(fail *apierror.Error) {
 	for i := range ts {
 		if ts[i].fail == nil {
 			ts[i].fail = fail
@@ -138,7 +138,7 @@ func (ts targets) failRest(fail *request.Error) {
 }
 
 // firstError returns the error of the first target that has one, or nil.
-func (ts targets) firstError() *request.Error {
+func (ts targets) firstError() *apierror.Error {
 	for i := range ts {
 		if fail := ts[i].fail; fail != nil {
 			return fail.WithPart(uint32(i), 0)

@@ -1,7 +1,7 @@
 package session
 
 import (
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -40,7 +40,7 @@ type runs struct {
 func (r *runs) full() bool { return r.overhead >= protocol.RunsMax*runBytes }
 
 // add adds the records of a part from the cursor on, and lowers part.Next if some do not fit. Its batches are plain.
-func (r *runs) add(reader *Reader, cur *cursor, part *protocol.DeliverPart) (fail *request.Error) {
+func (r *runs) add(reader *Reader, cur *cursor, part *protocol.DeliverPart) (fail *apierror.Error) {
 	p := state.Partition{ID: cur.id, Topic: cur.key.name, Index: cur.key.partition, Incarnation: cur.key.incarnation}
 	var b batch.Batch
 	for stored := part.Batches; len(stored) > 0 && fail == nil; {

@@ -3,7 +3,7 @@ package session
 import (
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -18,9 +18,9 @@ func (c *Caller) Schedule(id uint64, p *protocol.Schedule) error {
 	publish := &protocol.Publish{Producer: p.Producer,
 		Batches: []protocol.PublishBatch{{Topic: p.Topic, Partition: p.Partition, Incarnation: p.Incarnation,
 			Epoch: p.Epoch, Sequence: p.Sequence, Count: 1, Records: p.Records}}}
-	return pub.propose(id, publish, size, n.bytes, func(j cluster.AuthVersion) ([]byte, *request.Error) {
+	return pub.propose(id, publish, size, n.bytes, func(j cluster.AuthVersion) ([]byte, *apierror.Error) {
 		return pub.scheduleCommand(j, p, publish, c.Node.Replica.LogTimeMs())
-	}, func(r *state.Result, index uint64, fail *request.Error) (protocol.Message, *request.Error) {
+	}, func(r *state.Result, index uint64, fail *apierror.Error) (protocol.Message, *apierror.Error) {
 		if fail != nil {
 			return nil, fail
 		}
@@ -31,16 +31,16 @@ func (c *Caller) Schedule(id uint64, p *protocol.Schedule) error {
 }
 
 func (p *publication) scheduleCommand(j cluster.AuthVersion, m *protocol.Schedule, publish *protocol.Publish,
-	nowMs int64) ([]byte, *request.Error) {
+	nowMs int64) ([]byte, *apierror.Error) {
 	if batch.IsCompressed(m.Records) {
-		return nil, request.Invalid("a scheduled record cannot be compressed")
+		return nil, apierror.Invalid("a scheduled record cannot be compressed")
 	}
 	if m.DueMs < 0 || m.DueMs-nowMs > state.ScheduleAheadMax {
-		return nil, request.Invalid("the record is due %s, but records can be delayed by at most a year",
+		return nil, apierror.Invalid("the record is due %s, but records can be delayed by at most a year",
 			time.UnixMilli(m.DueMs).UTC().Format(time.RFC3339))
 	}
 	if m.DelayMs > state.ScheduleAheadMax {
-		return nil, request.Invalid("the delay is %d days, but records can be delayed by at most a year",
+		return nil, apierror.Invalid("the delay is %d days, but records can be delayed by at most a year",
 			m.DelayMs/86_400_000)
 	}
 	cmd, fail := p.check(j, publish)

@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -32,7 +32,7 @@ type stream struct {
 }
 
 // open registers self, which contains s. Unless it fails, start or release must follow.
-func (s *stream) open(c *Caller, id uint64, self Stream) *request.Error {
+func (s *stream) open(c *Caller, id uint64, self Stream) *apierror.Error {
 	*s = stream{c: c, id: id, self: self, wake: make(chan struct{}, 1), done: make(chan struct{})}
 	s.ctx, s.cancel = context.WithCancel(c.ctx)
 	fail := c.AddStream(id, self)
@@ -59,7 +59,7 @@ func (s *stream) start(work func()) {
 }
 
 // repeat calls step now and after each signal, until it fails or the stream ends.
-func (s *stream) repeat(step func() *request.Error) *request.Error {
+func (s *stream) repeat(step func() *apierror.Error) *apierror.Error {
 	for {
 		if fail := step(); fail != nil {
 			return fail
@@ -78,7 +78,7 @@ func (s *stream) mayDeliver() bool {
 }
 
 // report tells the client why the broker has ended the stream.
-func (s *stream) report(fail *request.Error) {
+func (s *stream) report(fail *apierror.Error) {
 	s.c.Node.Metrics.Failed(fail)
 	s.c.Output.Push(&protocol.Event{Type: protocol.EventSubClosed, Sub: s.id, Code: fail.Code(), Text: fail.Text(),
 		Retry: fail.Code().Retryable()}, 0)
@@ -94,16 +94,16 @@ func (s *stream) Unsubscribe(*protocol.Unsubscribe) {
 }
 
 // AddStream registers a stream under its number.
-func (c *Caller) AddStream(id uint64, st Stream) *request.Error {
+func (c *Caller) AddStream(id uint64, st Stream) *apierror.Error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
 	case c.ctx.Err() != nil:
-		return request.ErrShutdown
+		return apierror.ErrShutdown
 	case c.streams[id] != nil:
-		return request.Invalid("subscription %d is already open; choose another number", id)
+		return apierror.Invalid("subscription %d is already open; choose another number", id)
 	case len(c.streams) >= c.Node.Limits.Subscriptions:
-		return request.LimitReached("subscriptions", c.Node.Limits.Subscriptions)
+		return apierror.LimitReached("subscriptions", c.Node.Limits.Subscriptions)
 	case !c.Account.streams.TryAcquire(streamBytes):
 		return noMemory(c, "subscriptions")
 	}
@@ -156,7 +156,7 @@ func (c *Caller) WakeStreams() {
 }
 
 // CloseStream ends a stream at the caller's request. Ending one that has ended already succeeds.
-func (c *Caller) CloseStream(m *protocol.Unsubscribe) (protocol.Message, *request.Error) {
+func (c *Caller) CloseStream(m *protocol.Unsubscribe) (protocol.Message, *apierror.Error) {
 	if st := c.Stream(m.Sub); st != nil {
 		st.Unsubscribe(m)
 	}

@@ -6,7 +6,7 @@ import (
 	"iter"
 	"sync"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -16,7 +16,7 @@ import (
 const patternsMax = 64
 
 // Subscribe opens a subscription. SUBSCRIBED is queued before the first DELIVER.
-func (c *Caller) Subscribe(id uint64, m *protocol.Subscribe) (protocol.Message, *request.Error) {
+func (c *Caller) Subscribe(id uint64, m *protocol.Subscribe) (protocol.Message, *apierror.Error) {
 	patterns, fail := c.patternsOf(m)
 	if fail != nil {
 		return nil, fail
@@ -39,20 +39,20 @@ func (c *Caller) Subscribe(id uint64, m *protocol.Subscribe) (protocol.Message, 
 }
 
 // patternsOf parses the patterns.
-func (c *Caller) patternsOf(m *protocol.Subscribe) ([]topic.Pattern, *request.Error) {
+func (c *Caller) patternsOf(m *protocol.Subscribe) ([]topic.Pattern, *apierror.Error) {
 	if len(m.Patterns) == 0 || len(m.Patterns) > patternsMax {
-		return nil, request.Invalid("a subscription must have 1 to %d patterns, not %d", patternsMax, len(m.Patterns))
+		return nil, apierror.Invalid("a subscription must have 1 to %d patterns, not %d", patternsMax, len(m.Patterns))
 	}
 	var patterns []topic.Pattern
 	for _, text := range m.Patterns {
 		p, err := topic.ParsePattern(text)
 		if err != nil {
-			return nil, request.From(c.Node.Logger, err)
+			return nil, apierror.From(c.Node.Logger, err)
 		}
 		patterns = append(patterns, p)
 	}
 	if m.Start > protocol.StartAgo {
-		return nil, request.Invalid("unknown start kind %d", m.Start)
+		return nil, apierror.Invalid("unknown start kind %d", m.Start)
 	}
 	return patterns, nil
 }
@@ -116,7 +116,7 @@ func (s *Starts) offsetAt(ctx context.Context, id topic.PartitionID) (topic.Offs
 	if p.Tier == nil || s.value > p.Tier.LastMs {
 		memory := s.c.ReadReservation(0)
 		if !memory.Acquire(s.c.ctx) {
-			return 0, request.ErrShutdown
+			return 0, apierror.ErrShutdown
 		}
 		defer memory.Release()
 	}
@@ -125,7 +125,7 @@ func (s *Starts) offsetAt(ctx context.Context, id topic.PartitionID) (topic.Offs
 }
 
 // Of returns the start in a partition.
-func (s *Starts) Of(p state.Partition) (topic.Offset, *request.Error) {
+func (s *Starts) Of(p state.Partition) (topic.Offset, *apierror.Error) {
 	n, id, start, value := s.c.Node, p.ID, s.start, s.value
 	end := n.Store.NextOffset(id)
 	switch start {
@@ -135,7 +135,7 @@ func (s *Starts) Of(p state.Partition) (topic.Offset, *request.Error) {
 		return p.Low, nil
 	case protocol.StartTail:
 		if value < 0 {
-			return 0, request.Invalid("cannot start at the last %d records; the number must be positive", value)
+			return 0, apierror.Invalid("cannot start at the last %d records; the number must be positive", value)
 		}
 		return max(p.Low, n.stableEnd(id)-topic.Offset(value)), nil
 	case protocol.StartTime:
@@ -146,10 +146,10 @@ func (s *Starts) Of(p state.Partition) (topic.Offset, *request.Error) {
 		return max(p.Low, at), nil
 	case protocol.StartOffset:
 		if at := topic.Offset(value); at < 0 || at > end {
-			return 0, request.New(protocol.CodeOutOfRange,
+			return 0, apierror.New(protocol.CodeOutOfRange,
 				fmt.Sprintf("offset %d is outside the partition, which has offsets %d to %d", value, p.Low, end))
 		}
 		return topic.Offset(value), nil
 	}
-	return 0, request.Invalid("unknown start kind %d", start)
+	return 0, apierror.Invalid("unknown start kind %d", start)
 }

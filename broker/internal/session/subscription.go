@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -78,11 +78,11 @@ func newSubscription(c *Caller, m *protocol.Subscribe, patterns []topic.Pattern)
 func clampCredit(n uint64) int64 { return int64(min(n, math.MaxInt64/4)) }
 
 // begin finds the partitions of a new subscription and their start offsets.
-func (s *subscription) begin(m *protocol.Subscribe) *request.Error {
+func (s *subscription) begin(m *protocol.Subscribe) *apierror.Error {
 	view := s.c.Node.Replica.View()
 	if s.ahead(view, m.Cursors) {
 		if !s.c.Node.Replica.IsLeader() {
-			return request.New(protocol.CodeNotCaughtUp,
+			return apierror.New(protocol.CodeNotCaughtUp,
 				"this node has not applied the position of a cursor yet; try again, or ask the leader")
 		}
 		view = s.c.Node.Replica.View()
@@ -92,7 +92,7 @@ func (s *subscription) begin(m *protocol.Subscribe) *request.Error {
 	for _, p := range m.Cursors {
 		pinned[keyOf(p)] = topic.Offset(p.Offset)
 	}
-	var fail *request.Error
+	var fail *apierror.Error
 	room := s.assignmentRoom(m)
 	starts := s.c.Starts(m.Start, m.Value, func(yield func(topic.PartitionID) bool) {
 		room := s.assignmentRoom(m)
@@ -106,7 +106,7 @@ func (s *subscription) begin(m *protocol.Subscribe) *request.Error {
 		at, ok := pinned[key]
 		if !ok && !room.take(key) {
 			if len(m.Cursors) == 0 {
-				fail = request.LimitReached("partitions_per_subscription", s.c.Node.Limits.PartitionsPerSubscription)
+				fail = apierror.LimitReached("partitions_per_subscription", s.c.Node.Limits.PartitionsPerSubscription)
 				return false
 			}
 			s.generation = 0 // it resumes: join adds partitions that were created in the meantime
@@ -117,7 +117,7 @@ func (s *subscription) begin(m *protocol.Subscribe) *request.Error {
 				return false
 			}
 		} else if end := s.c.Node.Store.NextOffset(id); at < 0 || at > end {
-			fail = request.New(protocol.CodeOutOfRange,
+			fail = apierror.New(protocol.CodeOutOfRange,
 				fmt.Sprintf("the cursor for %s has offset %d, which is beyond the end of the partition, %d",
 					key.name, at, end))
 			return false
@@ -128,7 +128,7 @@ func (s *subscription) begin(m *protocol.Subscribe) *request.Error {
 	s.staleCursors = slices.DeleteFunc(slices.Clone(m.Cursors),
 		func(p protocol.Cursor) bool { return s.cursors[keyOf(p)] != nil })
 	if fail == nil && m.Start == protocol.StartOffset && len(m.Cursors) == 0 && len(s.cursors) != 1 {
-		fail = request.Invalid("a start offset needs exactly one partition, but the subscription has %d; name a topic and "+
+		fail = apierror.Invalid("a start offset needs exactly one partition, but the subscription has %d; name a topic and "+
 			"a partition", len(s.cursors))
 	}
 	return fail

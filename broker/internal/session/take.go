@@ -6,8 +6,8 @@ import (
 	"crypto/rand"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -44,9 +44,9 @@ func (c *Caller) Take(id uint64, m *protocol.Take) error {
 }
 
 // SettleTaken settles leases that Take gave to the caller's identity, on any connection.
-func (c *Caller) SettleTaken(m *protocol.TakeSettle) (protocol.Message, *request.Error) {
+func (c *Caller) SettleTaken(m *protocol.TakeSettle) (protocol.Message, *apierror.Error) {
 	if len(m.Items) > protocol.TakeMax {
-		return nil, request.Invalid("%d settlements; send at most %d at once", len(m.Items), protocol.TakeMax)
+		return nil, apierror.Invalid("%d settlements; send at most %d at once", len(m.Items), protocol.TakeMax)
 	}
 	for i := range m.Items {
 		dropSkipReason(&m.Items[i].Settlement)
@@ -55,10 +55,10 @@ func (c *Caller) SettleTaken(m *protocol.TakeSettle) (protocol.Message, *request
 	return c.Node.Groups.SettleDetached(c.ctx, &c.Peer, m)
 }
 
-func newTake(c *Caller, m *protocol.Take) (*take, *request.Error) {
+func newTake(c *Caller, m *protocol.Take) (*take, *apierror.Error) {
 	name := topic.Name(m.Group)
 	if m.Max == 0 || m.Max > protocol.TakeMax || m.WaitMs > protocol.TakeWaitMsMax {
-		return nil, request.Invalid("cannot wait %d ms for %d records; take 1 to %d, and wait at most %d ms",
+		return nil, apierror.Invalid("cannot wait %d ms for %d records; take 1 to %d, and wait at most %d ms",
 			m.WaitMs, m.Max, protocol.TakeMax, protocol.TakeWaitMsMax)
 	}
 	t := &take{consumer: newConsumer(name, m.Max)}
@@ -68,7 +68,7 @@ func newTake(c *Caller, m *protocol.Take) (*take, *request.Error) {
 }
 
 // run leaves the records for the answer in parts. Other records that it was leased do not count as delivered.
-func (t *take) run(wait time.Duration) *request.Error {
+func (t *take) run(wait time.Duration) *apierror.Error {
 	defer t.close(false)
 	g, fail := findGroup(t.c, t.group)
 	if fail != nil {
@@ -88,7 +88,7 @@ func (t *take) run(wait time.Duration) *request.Error {
 
 // collect waits for the first records. It returns without any once the wait has passed and the coordinator has said
 // that there are none.
-func (t *take) collect(wait time.Duration) *request.Error {
+func (t *take) collect(wait time.Duration) *apierror.Error {
 	waited, timeout := time.After(wait), time.After(wait+group.AnswerTimeout)
 	for {
 		switch fail := t.runOnce(); {
@@ -143,7 +143,7 @@ func (t *take) add(m *protocol.Run) {
 }
 
 // detach moves the leases of the collected records to the identity, and returns how many it has moved.
-func (t *take) detach() (int, *request.Error) {
+func (t *take) detach() (int, *apierror.Error) {
 	registration, _ := t.current()
 	if registration == nil || t.ctx.Err() != nil {
 		return 0, nil
@@ -156,7 +156,7 @@ func (t *take) detach() (int, *request.Error) {
 	}
 	ctx, cancel := context.WithTimeout(t.ctx, group.AnswerTimeout)
 	defer cancel()
-	return group.Await(ctx, func(done func(int, *request.Error)) { registration.Detach(held, done) })
+	return group.Await(ctx, func(done func(int, *apierror.Error)) { registration.Detach(held, done) })
 }
 
 // firstRecords shortens parts to count records.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -19,14 +19,14 @@ const searchBytesMax = 1 << 30
 // searchBytesFree is what a search may read before it counts against the read quota. Most searches need less.
 const searchBytesFree = 2 * deliverBytes
 
-var errSearchTooLong = request.New(protocol.CodeLimit, "the search by time has passed 1 GiB of records that have "+
+var errSearchTooLong = apierror.New(protocol.CodeLimit, "the search by time has passed 1 GiB of records that have "+
 	"expired, were aborted or are hidden; search for a later time, or run: waxwing storage erase")
 
 // LargestTimestamp makes ReadableTopic.Search look for the first record with the largest timestamp.
 const LargestTimestamp = -1
 
 // AwaitSearch waits for the read quota. A request calls it only before its first Search, so that it ends in time.
-func (t ReadableTopic) AwaitSearch() *request.Error {
+func (t ReadableTopic) AwaitSearch() *apierror.Error {
 	_, fail := t.caller.AwaitRead(0)
 	return fail
 }
@@ -35,7 +35,7 @@ func (t ReadableTopic) AwaitSearch() *request.Error {
 // least ms; see batch.Meta.Timestamp. Both are -1 if there is none. uncommitted is as in a Fetch. It waits for
 // the bucket until ctx ends.
 func (t ReadableTopic) Search(ctx context.Context, index uint32, ms int64, uncommitted bool) (offset, timeMs int64,
-	_ *request.Error) {
+	_ *apierror.Error) {
 	p, fail := t.Partition(index)
 	if fail != nil {
 		return -1, -1, fail
@@ -81,7 +81,7 @@ type timeSearch struct {
 
 func (s *timeSearch) done() bool { return s.at >= 0 && (s.first || s.least < 0) } // the bound can overflow
 
-func (s *timeSearch) searchSpan(ctx context.Context, span storage.TimeSpan) *request.Error {
+func (s *timeSearch) searchSpan(ctx context.Context, span storage.TimeSpan) *apierror.Error {
 	n := s.reader.c.Node
 	memory := s.reader.c.ReadReservation(deliverBytes)
 	defer memory.Release()
@@ -91,7 +91,7 @@ func (s *timeSearch) searchSpan(ctx context.Context, span storage.TimeSpan) *req
 		memory.Release()
 		p, _ := n.Replica.View().Partition(s.id)
 		if from >= p.Local() && !memory.Acquire(s.reader.c.ctx) {
-			return request.ErrShutdown
+			return apierror.ErrShutdown
 		}
 
 		var b batch.Batch
@@ -101,7 +101,7 @@ func (s *timeSearch) searchSpan(ctx context.Context, span storage.TimeSpan) *req
 		} else if from >= span.Next {
 			break
 		} else if s.reader.c.ctx.Err() != nil {
-			return request.ErrShutdown
+			return apierror.ErrShutdown
 		} else if s.scanned > searchBytesMax {
 			return errSearchTooLong
 		}
@@ -123,7 +123,7 @@ func (s *timeSearch) searchSpan(ctx context.Context, span storage.TimeSpan) *req
 	return nil
 }
 
-func (s *timeSearch) searchBatch(b *batch.Batch, from topic.Offset) *request.Error {
+func (s *timeSearch) searchBatch(b *batch.Batch, from topic.Offset) *apierror.Error {
 	s.scanned += batch.UnpackedLen(b.Records) - len(b.Records)
 	return s.reader.damaged(b.Each(func(at topic.Offset, r *batch.Record, _ []byte) bool {
 		if ms, _ := b.Timestamp(r); at >= from && ms >= s.least && !s.reader.expired(b, r) {

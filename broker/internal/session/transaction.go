@@ -10,9 +10,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/authority"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
+	"github.com/waxwing-mq/waxwing/broker/internal/authz"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
@@ -30,10 +30,10 @@ type Transaction struct {
 }
 
 // OpenTransaction checks the right on a transactional id. producer and epoch are negative if the client has none.
-func OpenTransaction(a *Access, id string, producer int64, epoch int16) (*Transaction, *request.Error) {
+func OpenTransaction(a *Access, id string, producer int64, epoch int16) (*Transaction, *apierror.Error) {
 	c := a.caller
 	if !c.Node.Authority.Valid() {
-		return nil, authority.ErrNoQuorum
+		return nil, authz.ErrNoQuorum
 	}
 	if _, fail := c.check(Transacting, id); fail != nil {
 		return nil, fail
@@ -49,12 +49,12 @@ func OpenTransaction(a *Access, id string, producer int64, epoch int16) (*Transa
 
 func newProducerID() int64 { return 1 + rand.Int64N(math.MaxInt64) }
 
-func (t *Transaction) propose(cmd []byte) (state.Result, *request.Error) {
+func (t *Transaction) propose(cmd []byte) (state.Result, *apierror.Error) {
 	c := t.caller
 	r, _, err := c.Node.Replica.ProposeAndWait(c.ctx, cmd)
-	fail := request.FromResult(&r)
+	fail := apierror.FromResult(&r)
 	if err != nil {
-		fail = request.From(c.Node.Logger, err)
+		fail = apierror.From(c.Node.Logger, err)
 	}
 	if fail != nil {
 		c.failed(fail)
@@ -63,7 +63,7 @@ func (t *Transaction) propose(cmd []byte) (state.Result, *request.Error) {
 }
 
 // Init begins a new epoch; see state.InitTransactions. timeout is at most state.TransactionTimeoutMax.
-func (t *Transaction) Init(timeout time.Duration) (*state.Transaction, *request.Error) {
+func (t *Transaction) Init(timeout time.Duration) (*state.Transaction, *apierror.Error) {
 	r, fail := t.propose(state.Encode(&state.InitTransactions{TransactionRef: t.ref, NewProducer: newProducerID(),
 		TimeoutMs: timeout.Milliseconds()}))
 	t.count(&r, "fenced")
@@ -74,12 +74,12 @@ func (t *Transaction) Init(timeout time.Duration) (*state.Transaction, *request.
 }
 
 // Partitions returns the partitions of a topic that the caller may add. A missing topic has none.
-func (t *Transaction) Partitions(text string) ([]topic.PartitionID, *request.Error) {
-	return t.caller.partitionsOf(text, func(name topic.Name) *request.Error { return t.caller.Require(Publishing, name) })
+func (t *Transaction) Partitions(text string) ([]topic.PartitionID, *apierror.Error) {
+	return t.caller.partitionsOf(text, func(name topic.Name) *apierror.Error { return t.caller.Require(Publishing, name) })
 }
 
 // Add adds partitions from Partitions to the transaction, and opens it if necessary.
-func (t *Transaction) Add(partitions []topic.PartitionID) *request.Error {
+func (t *Transaction) Add(partitions []topic.PartitionID) *apierror.Error {
 	for some := range slices.Chunk(partitions, state.PositionsMax) {
 		if _, fail := t.propose(state.Encode(&state.AddToTransaction{TransactionRef: t.ref, Partitions: some})); fail != nil {
 			return fail
@@ -89,7 +89,7 @@ func (t *Transaction) Add(partitions []topic.PartitionID) *request.Error {
 }
 
 // AddGroup is Add for a group.
-func (t *Transaction) AddGroup(g *KafkaGroup) *request.Error {
+func (t *Transaction) AddGroup(g *KafkaGroup) *apierror.Error {
 	_, fail := t.propose(state.Encode(&state.AddToTransaction{TransactionRef: t.ref, Group: g.name}))
 	return fail
 }
@@ -120,7 +120,7 @@ func (t *Transaction) Commit(g *KafkaGroup, ref kafkagroup.MemberRef, offsets []
 }
 
 // End commits or aborts; see state.EndTransaction.
-func (t *Transaction) End(commit, newEpoch bool) (*state.Transaction, *request.Error) {
+func (t *Transaction) End(commit, newEpoch bool) (*state.Transaction, *apierror.Error) {
 	r, fail := t.propose(state.Encode(&state.EndTransaction{TransactionRef: t.ref, Commit: commit, NewEpoch: newEpoch,
 		NewProducer: newProducerID()}))
 	if commit {
@@ -163,7 +163,7 @@ func (a *Access) Transactions(yield func(*state.Transaction) bool) {
 
 // Transaction checks the right of the request on a transactional id. It returns the caller's own, or else that of
 // another identity which the caller may see, an open one first; nil = there is none.
-func (a *Access) Transaction(id string) (found *state.Transaction, _ *request.Error) {
+func (a *Access) Transaction(id string) (found *state.Transaction, _ *apierror.Error) {
 	if fail := a.Check(id); fail != nil {
 		return nil, fail
 	}
@@ -191,7 +191,7 @@ func (a *Access) PartitionsOf(t *state.Transaction) iter.Seq[state.Partition] {
 }
 
 // Producers returns the Kafka producers that the cluster remembers in a partition.
-func (t ReadableTopic) Producers(index uint32) ([]state.ProducerState, *request.Error) {
+func (t ReadableTopic) Producers(index uint32) ([]state.ProducerState, *apierror.Error) {
 	p, fail := t.Partition(index)
 	if fail != nil {
 		return nil, fail

@@ -1,7 +1,7 @@
 package session
 
 import (
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -14,7 +14,7 @@ const (
 	excessBytesPerSecond = 32 << 20
 )
 
-var errUnpacksTooMuch = request.New(protocol.CodeOverloaded, "the earlier batches of this request have unpacked to "+
+var errUnpacksTooMuch = apierror.New(protocol.CodeOverloaded, "the earlier batches of this request have unpacked to "+
 	"far more than 32 times their size; send this one again, in a smaller request")
 
 // Unpacked counts the bytes that the batches of one request have unpacked to beyond freeRatio.
@@ -22,14 +22,14 @@ type Unpacked int
 
 // admit refuses a compressed batch if its request has unpacked too much, and else waits until the identity has paid for
 // its earlier ones. The first batch of a request is never refused, so a client that repeats the others gets ahead.
-func (u Unpacked) admit(c *Caller) *request.Error {
+func (u Unpacked) admit(c *Caller) *apierror.Error {
 	if int(u) >= c.Node.Limits.ProduceBytes() {
 		return errUnpacksTooMuch
 	}
 	meter := &c.Account.unpacked
 	wait := meter.Wait(excessBytesPerSecond, meter.Take(excessBytesPerSecond, 0))
 	if wait > 0 && !tick.Pause(c.ctx, wait) {
-		return request.ErrShutdown
+		return apierror.ErrShutdown
 	}
 	return nil
 }

@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -22,11 +22,11 @@ import (
 const lastAnswerTimeout = time.Second
 
 var (
-	errStarting = request.New(protocol.CodeNoQuorum,
+	errStarting = apierror.New(protocol.CodeNoQuorum,
 		"the node is starting, and does not serve clients yet; connect to another node, or try again")
-	errNodeCertificate = request.New(protocol.CodeIdentity,
+	errNodeCertificate = apierror.New(protocol.CodeIdentity,
 		"a node's certificate has no client rights; use a client certificate")
-	errClosed = request.New(protocol.CodeShutdown, "the connection is closed")
+	errClosed = apierror.New(protocol.CodeShutdown, "the connection is closed")
 )
 
 // conn is one connection, below TLS.
@@ -87,7 +87,7 @@ func (c *conn) openSession(state tls.ConnectionState) (_ *mux.Session, err error
 	b := c.server.options.Broker()
 	switch c.peer, err = c.server.options.Identity.Peer(state); {
 	case err != nil:
-		return nil, request.FromIdentity(err)
+		return nil, apierror.FromIdentity(err)
 	case c.peer.Role == identity.RoleBroker:
 		return nil, errNodeCertificate
 	case b == nil:
@@ -116,7 +116,7 @@ func (c *conn) awaitEnd(ctx context.Context) {
 		case <-c.closed:
 		case <-c.session.Context().Done():
 		case <-ctx.Done():
-			c.session.End(request.ErrShutdown)
+			c.session.End(apierror.ErrShutdown)
 		}
 	}
 	select {
@@ -162,7 +162,7 @@ func sessionOf(r *http.Request) (*mux.Session, error) {
 		return nil, c.refusal
 	}
 	if err := context.Cause(c.session.Context()); err != nil {
-		return nil, cmp.Or(request.As(err), errClosed)
+		return nil, cmp.Or(apierror.As(err), errClosed)
 	}
 	return c.session, nil
 }

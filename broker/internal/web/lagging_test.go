@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/node"
-	"github.com/waxwing-mq/waxwing/test/brokertest"
-	"github.com/waxwing-mq/waxwing/test/lane"
-	"github.com/waxwing-mq/waxwing/test/webtest"
+	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
 // lossyConn fails large writes while lossy says so. Handshakes and heartbeats still pass.

@@ -17,7 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/waxwing-mq/waxwing/broker"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/broker/internal/web"
 	"github.com/waxwing-mq/waxwing/identity"
@@ -25,7 +25,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/guard"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/test/memnet"
+	"github.com/waxwing-mq/waxwing/test/harness/memnet"
 )
 
 // testServer is a server on an in-memory network in a synctest bubble.
@@ -52,9 +52,9 @@ func newTestServer(t *testing.T, checks ...web.Check) *testServer {
 	}
 	limits := session.DefaultLimits()
 	limits.HandshakesAtOnce = 32
-	monitors := func(*identity.Peer) (*policy.Policy, *request.Error) {
+	monitors := func(*identity.Peer) (*policy.Policy, *apierror.Error) {
 		if s.unknown.Load() {
-			return nil, request.New(protocol.CodeNoQuorum, "the node is starting")
+			return nil, apierror.New(protocol.CodeNoQuorum, "the node is starting")
 		}
 		return p, nil
 	}

@@ -14,7 +14,7 @@ import (
 var handlerBoundary = guard.Boundary{
 	Decoder: guard.HTTP,
 	Abort:   http.ErrAbortHandler,
-	Stateless: []string{"broker/internal/web", "broker/internal/request.", "protocol", "internal/codec.",
+	Stateless: []string{"broker/internal/web", "broker/internal/apierror.", "protocol", "internal/codec.",
 		"internal/position.", "internal/recordjson.", "internal/setting.", "internal/units."},
 }
 

@@ -10,8 +10,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/web"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
-	"github.com/waxwing-mq/waxwing/test/brokertest"
-	"github.com/waxwing-mq/waxwing/test/webtest"
+	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
 var verbs = []string{"publish", "subscribe", "consume", "manage", "describe", "observe", "admin", "backup", "issue"}

@@ -17,8 +17,8 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/archive"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/tier"
-	"github.com/waxwing-mq/waxwing/test/buckettest"
-	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/buckettest"
+	"github.com/waxwing-mq/waxwing/test/harness/lane"
 )
 
 // clone copies the data folder of a single node while that runs, and does not start the copy.

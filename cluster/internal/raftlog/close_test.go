@@ -12,7 +12,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/storage"
-	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/lane"
 )
 
 // TestDeleteBeforeDuringClose: storage trims the log after each seal, also while the replica closes it. raft-wal alone

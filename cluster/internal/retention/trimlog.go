@@ -6,7 +6,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
-	"github.com/waxwing-mq/waxwing/cluster/internal/segment"
+	"github.com/waxwing-mq/waxwing/cluster/internal/segmentsync"
 	"github.com/waxwing-mq/waxwing/cluster/internal/transport"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/storage/plan"
@@ -29,7 +29,7 @@ type LogTrimmer struct {
 	Log      *storage.Log
 	RaftLog  *raftlog.Log
 	Node     *raftnode.Node
-	Pin      *segment.Pin        // of segments that other nodes copy
+	Pin      *segmentsync.Pin    // of segments that other nodes copy
 	Progress *transport.Progress // of other nodes; nil = single node
 
 	Unarchived func() uint64 // archiver.Archiver.FirstNeeded

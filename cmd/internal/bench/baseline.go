@@ -11,8 +11,8 @@ import (
 	"github.com/waxwing-mq/waxwing/bench"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/dev"
-	"github.com/waxwing-mq/waxwing/internal/handshake"
 	"github.com/waxwing-mq/waxwing/internal/launch"
+	"github.com/waxwing-mq/waxwing/internal/tlsbench"
 )
 
 // baselineCommand is the hidden command that runs a plain crypto/tls server in its own process.
@@ -33,7 +33,7 @@ func NewBaselineCommand(a *cli.App) *cobra.Command {
 			if err := launch.Announce(launch.Ready{PID: os.Getpid(), Client: l.Addr().String()}, a.Env); err != nil {
 				return err
 			}
-			return handshake.ServeBaseline(c.Context(), l, list[0], list[1], list[2])
+			return tlsbench.ServeBaseline(c.Context(), l, list[0], list[1], list[2])
 		}}
 }
 

@@ -14,8 +14,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/bench"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/internal/handshake"
 	"github.com/waxwing-mq/waxwing/internal/launch"
+	"github.com/waxwing-mq/waxwing/internal/tlsbench"
 	"github.com/waxwing-mq/waxwing/internal/units"
 )
 
@@ -204,10 +204,10 @@ func (f *runFlags) parse(o *bench.Options) (err error) {
 	case len(f.reuse) == 0:
 		f.reuse = []string{"conn"}
 	}
-	if o.Kex, err = parseAll("--kex", f.kex, handshake.ParseKex); err != nil {
+	if o.Kex, err = parseAll("--kex", f.kex, tlsbench.ParseKex); err != nil {
 		return err
 	}
-	o.Reuse, err = parseAll("--reuse", f.reuse, handshake.ParseReuse)
+	o.Reuse, err = parseAll("--reuse", f.reuse, tlsbench.ParseReuse)
 	return err
 }
 

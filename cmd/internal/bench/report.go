@@ -15,7 +15,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/bench"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/internal/handshake"
+	"github.com/waxwing-mq/waxwing/internal/tlsbench"
 	"github.com/waxwing-mq/waxwing/internal/units"
 )
 
@@ -72,7 +72,7 @@ func plan(base bench.Options, nodes int, only []string) ([]bench.Options, error)
 // runAll measures everything on one set of brokers. After an error or ^C it still writes the results so far.
 func runAll(ctx context.Context, a *cli.App, f *runFlags, base bench.Options, report string,
 	only []string) (err error) {
-	if base.Kex, err = parseAll("--kex", f.kex, handshake.ParseKex); err != nil {
+	if base.Kex, err = parseAll("--kex", f.kex, tlsbench.ParseKex); err != nil {
 		return err
 	}
 	if err := base.Check(); err != nil {

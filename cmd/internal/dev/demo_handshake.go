@@ -6,8 +6,8 @@ import (
 	"net"
 	"strings"
 
+	"github.com/waxwing-mq/waxwing/cmd/internal/tlstrace"
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/internal/tlstrace"
 )
 
 // traceHandshake connects as the orders service, and shows each message of the TLS handshake as it was on the wire.

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/internal/probe"
+	"github.com/waxwing-mq/waxwing/internal/kafkaprobe"
 )
 
 // kafkaPort does what a Kafka client does: it asks one broker for all brokers, and connects to each.
@@ -34,16 +34,16 @@ func (e *examination) kafkaPort(ctx context.Context) (string, *problem) {
 	return "connected to " + strings.Join(first.Brokers, ", ") + "; no recent refusals", nil
 }
 
-func (e *examination) askKafka(ctx context.Context, address string) (probe.Report, error) {
+func (e *examination) askKafka(ctx context.Context, address string) (kafkaprobe.Report, error) {
 	ctx, cancel := context.WithTimeout(ctx, e.options.DialTimeout)
 	defer cancel()
 	host, _, _ := net.SplitHostPort(address)
 	dialer := tls.Dialer{Config: e.source.ConfigFor(host, identity.KafkaPort)}
 	conn, err := dialer.DialContext(ctx, "tcp", address)
 	if err != nil {
-		return probe.Report{}, err
+		return kafkaprobe.Report{}, err
 	}
 	context.AfterFunc(ctx, func() { conn.Close() })
-	report, err := probe.Ask(conn)
+	report, err := kafkaprobe.Ask(conn)
 	return report, cmp.Or(ctx.Err(), err)
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/waxwing-mq/waxwing/internal/format"
-	"github.com/waxwing-mq/waxwing/test/golden"
+	"github.com/waxwing-mq/waxwing/test/harness/golden"
 )
 
 var update = flag.Bool("update", false, "write the golden set of the latest cluster version, unless it is released")

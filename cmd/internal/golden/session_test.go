@@ -23,7 +23,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/test/golden"
+	"github.com/waxwing-mq/waxwing/test/harness/golden"
 )
 
 // step is a line of a recorded session: what a client has sent to the node of alone.tar.gz, and

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/internal/tlstrace"
+	"github.com/waxwing-mq/waxwing/cmd/internal/tlstrace"
 )
 
 // traceJSON is a handshake with -o json.

@@ -14,13 +14,13 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/internal/proxy"
 	"github.com/waxwing-mq/waxwing/internal/renew"
 	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/internal/uiproxy"
 )
 
 func NewCommand(a *cli.App) *cobra.Command {
-	var o proxy.Options
+	var o uiproxy.Options
 	var noBrowser bool
 	c := &cobra.Command{
 		Use:   "ui",
@@ -42,7 +42,7 @@ rights.`,
 	return c
 }
 
-func run(ctx context.Context, a *cli.App, o proxy.Options, browser bool) error {
+func run(ctx context.Context, a *cli.App, o uiproxy.Options, browser bool) error {
 	if o.Bind != "" && (net.ParseIP(o.Bind) == nil || o.Port == 0) {
 		return cli.UsageError("ui: --bind needs an IP address, and the published port as --port")
 	}
@@ -68,7 +68,7 @@ func run(ctx context.Context, a *cli.App, o proxy.Options, browser bool) error {
 	if o.Identity, err = identity.OpenClient(options.Identity()); err != nil {
 		return cli.UsageError("%w; see: waxwing context show", err)
 	}
-	p, err := proxy.Open(ctx, o)
+	p, err := uiproxy.Open(ctx, o)
 	if err != nil {
 		return explain(err)
 	}
@@ -87,10 +87,10 @@ func run(ctx context.Context, a *cli.App, o proxy.Options, browser bool) error {
 
 func explain(err error) error {
 	switch {
-	case errors.Is(err, proxy.ErrUnreachable):
+	case errors.Is(err, uiproxy.ErrUnreachable):
 		return &cli.ExitError{Code: cli.ExitConnect,
 			Err: fmt.Errorf("%w; if listen.https has another address, give it with --https", err)}
-	case errors.Is(err, proxy.ErrRefused):
+	case errors.Is(err, uiproxy.ErrRefused):
 		return &cli.ExitError{Code: cli.ExitConnect, Err: fmt.Errorf("%w; for the reason, run: waxwing doctor", err)}
 	}
 	return err

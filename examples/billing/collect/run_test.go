@@ -5,7 +5,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/examples/billing/collect"
 	"github.com/waxwing-mq/waxwing/examples/orders/publish"
-	"github.com/waxwing-mq/waxwing/test/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 )
 
 // Both services run against a whole node: one reads exactly what the other has published, and both report the same.

@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/internal/launch"
-	"github.com/waxwing-mq/waxwing/test/apachekafka"
-	"github.com/waxwing-mq/waxwing/test/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/apachekafka"
+	"github.com/waxwing-mq/waxwing/test/harness/processtest"
 )
 
 // broker is a cluster of one node.

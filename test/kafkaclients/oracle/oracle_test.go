@@ -13,7 +13,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/test/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/lane"
 )
 
 // A sequence has a version, and each of its requests has the nearest one that both brokers know.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/waxwing-mq/waxwing/internal/probe"
+	"github.com/waxwing-mq/waxwing/internal/kafkaprobe"
 )
 
 // patience only ends a test that hangs.
@@ -163,7 +163,7 @@ func exchange(conn net.Conn, clientID string, q kmsg.Request) (kmsg.Response, er
 	a, deadlineErr := q.ResponseKind(), conn.SetDeadline(time.Now().Add(patience))
 	_, err := conn.Write(kmsg.NewRequestFormatter(kmsg.FormatterClientID(clientID)).AppendRequest(nil, q, 1))
 	if err = cmp.Or(deadlineErr, err); err == nil {
-		_, err = probe.ReadAnswer(conn, a)
+		_, err = kafkaprobe.ReadAnswer(conn, a)
 	}
 	return a, err
 }

@@ -14,7 +14,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/internal/launch"
-	"github.com/waxwing-mq/waxwing/test/apachekafka"
+	"github.com/waxwing-mq/waxwing/test/harness/apachekafka"
 )
 
 // TestMirrorMakerMovesRecordsAndOffsets follows the guide for moving from Kafka.

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/test/processtest"
+	"github.com/waxwing-mq/waxwing/test/harness/processtest"
 )
 
 const (

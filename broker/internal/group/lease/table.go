@@ -6,7 +6,7 @@ import (
 	"maps"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/internal/rows"
+	"github.com/waxwing-mq/waxwing/internal/offsetmap"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -81,7 +81,7 @@ type Table struct {
 	unmarked partList // wait for Learn
 	full     partList // wait for room in the queues
 
-	held    rows.Rows[held]
+	held    offsetmap.Rows[held]
 	ends    time.Time // no lease expires before this; zero = no leases
 	holders map[Member]*holder
 
@@ -121,7 +121,7 @@ func (t *Table) Configure(ackWait time.Duration, maxInFlight int) {
 	t.ackWait, t.maxInFlight = ackWait, maxInFlight
 }
 
-func recordAt(p rows.Place) Record {
+func recordAt(p offsetmap.Place) Record {
 	return Record{topic.PartitionID(p.ID), topic.Offset(p.Offset)}
 }
 

@@ -3,40 +3,40 @@ package admin
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 )
 
 // Calls returns this package's rows of the table.
 func Calls() []api.Call {
 	return []api.Call{
-		{Key: kmsg.Metadata, Keeps: request.KeepsChange, Max: 12, Right: session.Describing, Handler: api.Handle(metadata)},
-		{Key: kmsg.CreateTopics, Keeps: request.KeepsChange, Max: 7, Right: session.Managing,
+		{Key: kmsg.Metadata, Keeps: apierror.KeepsChange, Max: 12, Right: session.Describing, Handler: api.Handle(metadata)},
+		{Key: kmsg.CreateTopics, Keeps: apierror.KeepsChange, Max: 7, Right: session.Managing,
 			Handler: api.Handle(createTopics)},
-		{Key: kmsg.DeleteTopics, Keeps: request.KeepsChange, Max: 6, Right: session.Managing,
+		{Key: kmsg.DeleteTopics, Keeps: apierror.KeepsChange, Max: 6, Right: session.Managing,
 			Handler: api.Handle(deleteTopics)},
-		{Key: kmsg.CreatePartitions, Keeps: request.KeepsChange, Max: 3, Right: session.Managing,
+		{Key: kmsg.CreatePartitions, Keeps: apierror.KeepsChange, Max: 3, Right: session.Managing,
 			Handler: api.Handle(createPartitions)},
-		{Key: kmsg.DeleteRecords, Keeps: request.KeepsChange, Max: 2, Right: session.Managing,
+		{Key: kmsg.DeleteRecords, Keeps: apierror.KeepsChange, Max: 2, Right: session.Managing,
 			Handler: api.Handle(deleteRecords)},
-		{Key: kmsg.DescribeConfigs, Keeps: request.KeepsMemory, Max: 4, Right: session.Describing,
+		{Key: kmsg.DescribeConfigs, Keeps: apierror.KeepsMemory, Max: 4, Right: session.Describing,
 			Handler: api.Handle(describeConfigs)},
-		{Key: kmsg.AlterConfigs, Keeps: request.KeepsChange, Max: 2, Right: session.Managing,
+		{Key: kmsg.AlterConfigs, Keeps: apierror.KeepsChange, Max: 2, Right: session.Managing,
 			Handler: api.Handle(replaceConfigs)},
-		{Key: kmsg.IncrementalAlterConfigs, Keeps: request.KeepsChange, Max: 1, Right: session.Managing,
+		{Key: kmsg.IncrementalAlterConfigs, Keeps: apierror.KeepsChange, Max: 1, Right: session.Managing,
 			Handler: api.Handle(alterConfigs)},
-		{Key: kmsg.ElectLeaders, Keeps: request.KeepsMemory, Max: 2, Right: session.Describing,
+		{Key: kmsg.ElectLeaders, Keeps: apierror.KeepsMemory, Max: 2, Right: session.Describing,
 			Handler: api.Handle(electLeaders)},
-		{Key: kmsg.AlterPartitionAssignments, Keeps: request.KeepsChange, Right: session.Managing,
+		{Key: kmsg.AlterPartitionAssignments, Keeps: apierror.KeepsChange, Right: session.Managing,
 			Handler: api.Handle(reassign)},
-		{Key: kmsg.ListPartitionReassignments, Keeps: request.KeepsMemory, Handler: api.Handle(listReassignments)},
-		{Key: kmsg.DescribeLogDirs, Keeps: request.KeepsMemory, Max: 4, Handler: api.Handle(describeLogDirs)},
-		{Key: kmsg.DescribeCluster, Keeps: request.KeepsMemory, Max: 1, Handler: api.Handle(describeCluster)},
-		{Key: kmsg.DescribeQuorum, Keeps: request.KeepsMemory, Max: 1, Handler: api.Handle(describeQuorum)},
-		{Key: kmsg.DescribeACLs, Keeps: request.KeepsMemory, Max: 3, Handler: api.Handle(describeACLs)},
-		{Key: kmsg.CreateACLs, Keeps: request.KeepsMemory, Max: 3, Handler: api.Handle(createACLs)},
-		{Key: kmsg.DeleteACLs, Keeps: request.KeepsMemory, Max: 3, Handler: api.Handle(deleteACLs)},
+		{Key: kmsg.ListPartitionReassignments, Keeps: apierror.KeepsMemory, Handler: api.Handle(listReassignments)},
+		{Key: kmsg.DescribeLogDirs, Keeps: apierror.KeepsMemory, Max: 4, Handler: api.Handle(describeLogDirs)},
+		{Key: kmsg.DescribeCluster, Keeps: apierror.KeepsMemory, Max: 1, Handler: api.Handle(describeCluster)},
+		{Key: kmsg.DescribeQuorum, Keeps: apierror.KeepsMemory, Max: 1, Handler: api.Handle(describeQuorum)},
+		{Key: kmsg.DescribeACLs, Keeps: apierror.KeepsMemory, Max: 3, Handler: api.Handle(describeACLs)},
+		{Key: kmsg.CreateACLs, Keeps: apierror.KeepsMemory, Max: 3, Handler: api.Handle(createACLs)},
+		{Key: kmsg.DeleteACLs, Keeps: apierror.KeepsMemory, Max: 3, Handler: api.Handle(deleteACLs)},
 	}
 }
 

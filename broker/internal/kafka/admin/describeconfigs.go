@@ -11,7 +11,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
-	"github.com/waxwing-mq/waxwing/internal/probe"
+	"github.com/waxwing-mq/waxwing/internal/kafkaprobe"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -104,9 +104,9 @@ func brokerConfigs(c *session.Access, names []string) []config {
 		readOnly("num.partitions", kmsg.ConfigTypeInt, 1),
 		readOnly("process.roles", kmsg.ConfigTypeList, "broker,controller"),
 	}
-	if slices.Contains(names, probe.RefusalsConfig) {
+	if slices.Contains(names, kafkaprobe.RefusalsConfig) {
 		lines := c.RecentRefusals()
-		list = append(list, readOnly(probe.RefusalsConfig, kmsg.ConfigTypeString, strings.Join(lines, "\n")))
+		list = append(list, readOnly(kafkaprobe.RefusalsConfig, kmsg.ConfigTypeString, strings.Join(lines, "\n")))
 	}
 	return list
 }

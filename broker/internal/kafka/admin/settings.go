@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/internal/setting"
@@ -162,7 +162,7 @@ func (t configTable) settings(spec protocol.TopicSpec, set configs) (protocol.To
 
 // invalidConfig gives the refusal of settings the code that Kafka's clients expect. Other errors stay as they are.
 func invalidConfig(err error) error {
-	if fail := request.As(err); fail != nil && (fail.Code() == protocol.CodeInvalid ||
+	if fail := apierror.As(err); fail != nil && (fail.Code() == protocol.CodeInvalid ||
 		fail.Code() == protocol.CodeUnsupported) {
 		return api.Errorf(api.InvalidConfig, "%s", fail.Text())
 	}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 )
 
@@ -34,7 +34,7 @@ func (c *Conn) BytesMax(call *Call) int {
 // Call is one row of the table of requests. Its key also needs a row in broker/internal/kafka/layout.go.
 type Call struct {
 	Key            kmsg.Key
-	Keeps          request.Keeps
+	Keeps          apierror.Keeps
 	Min, Max       int16         // versions
 	ListedFromZero bool          // ApiVersions says that Min is 0
 	BytesMax       int           // 0 = by the limit of entries; see Conn.BytesMax

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -53,9 +53,9 @@ var codes = map[protocol.Code]int16{
 	protocol.CodeUnknownOutcome: NotEnoughReplicasAfterAppend,
 }
 
-func isNil(err error) bool { return err == nil || err == (*request.Error)(nil) }
+func isNil(err error) bool { return err == nil || err == (*apierror.Error)(nil) }
 
-// Code returns Kafka's code for an error about a topic. It is 0 for nil, also for a nil *request.Error.
+// Code returns Kafka's code for an error about a topic. It is 0 for nil, also for a nil *apierror.Error.
 func Code(err error) int16 {
 	if isNil(err) {
 		return 0
@@ -63,7 +63,7 @@ func Code(err error) int16 {
 	if e, ok := errors.AsType[*codeError](err); ok {
 		return e.code
 	}
-	switch fail := request.As(err); {
+	switch fail := apierror.As(err); {
 	case fail == nil:
 		return UnknownServerError
 	case fail.Outcome() == protocol.OutcomeUnknown:
@@ -86,7 +86,7 @@ func Temporary(err error) bool {
 // GroupCode is Code for an error about a group.
 func GroupCode(err error) int16 {
 	switch code := Code(err); {
-	case code == 0 || request.As(err) == nil:
+	case code == 0 || apierror.As(err) == nil:
 		return code
 	case code == TopicAuthorizationFailed:
 		return GroupAuthorizationFailed
@@ -108,7 +108,7 @@ func Text(err error) *string {
 		return nil
 	}
 	var text string
-	switch fail := request.As(err); {
+	switch fail := apierror.As(err); {
 	case fail == nil:
 		text = err.Error()
 	case fail.Decision().Rule != "":

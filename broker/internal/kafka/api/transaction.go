@@ -3,7 +3,7 @@ package api
 import (
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -19,7 +19,7 @@ func (r *Request) Transaction(id string, producer int64, epoch int16) (*session.
 
 // OfTransactionalID converts the outcome of checking the right on a transactional id. An invalid id gets the code of a
 // denial, because librdkafka retries most others for ever.
-func OfTransactionalID(fail *request.Error) error {
+func OfTransactionalID(fail *apierror.Error) error {
 	switch {
 	case fail == nil:
 		return nil

@@ -5,8 +5,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 )
 
@@ -14,29 +14,29 @@ import (
 func Calls() []api.Call {
 	consume, describe := session.Consuming, session.DescribingGroup
 	return []api.Call{
-		{Key: kmsg.FindCoordinator, Keeps: request.KeepsMemory, Max: 4, Right: session.FindingGroup,
+		{Key: kmsg.FindCoordinator, Keeps: apierror.KeepsMemory, Max: 4, Right: session.FindingGroup,
 			Handler: api.Handle(findCoordinator)},
-		{Key: kmsg.JoinGroup, Keeps: request.KeepsChange, Max: 9, Right: consume, Handler: api.Handle(joinGroup)},
-		{Key: kmsg.SyncGroup, Keeps: request.KeepsProgress, Max: 5, Right: consume,
+		{Key: kmsg.JoinGroup, Keeps: apierror.KeepsChange, Max: 9, Right: consume, Handler: api.Handle(joinGroup)},
+		{Key: kmsg.SyncGroup, Keeps: apierror.KeepsProgress, Max: 5, Right: consume,
 			Handler: api.Handle(syncGroup)},
-		{Key: kmsg.Heartbeat, Keeps: request.KeepsMemory, Max: 4, Right: consume, Handler: api.Handle(heartbeat)},
-		{Key: kmsg.LeaveGroup, Keeps: request.KeepsChange, Max: 5, Right: session.LeavingGroup,
+		{Key: kmsg.Heartbeat, Keeps: apierror.KeepsMemory, Max: 4, Right: consume, Handler: api.Handle(heartbeat)},
+		{Key: kmsg.LeaveGroup, Keeps: apierror.KeepsChange, Max: 5, Right: session.LeavingGroup,
 			Handler: api.Handle(leaveGroup)},
-		{Key: kmsg.OffsetCommit, Keeps: request.KeepsChange, Min: 1, Max: 8, Right: consume,
+		{Key: kmsg.OffsetCommit, Keeps: apierror.KeepsChange, Min: 1, Max: 8, Right: consume,
 			Handler: api.Handle(offsetCommit)},
-		{Key: kmsg.TxnOffsetCommit, Keeps: request.KeepsChange, Max: 5, Right: consume,
+		{Key: kmsg.TxnOffsetCommit, Keeps: apierror.KeepsChange, Max: 5, Right: consume,
 			Handler: api.Handle(txnOffsetCommit)},
-		{Key: kmsg.OffsetFetch, Keeps: request.KeepsMemory, Min: 1, Max: 8, Right: describe,
+		{Key: kmsg.OffsetFetch, Keeps: apierror.KeepsMemory, Min: 1, Max: 8, Right: describe,
 			Handler: api.Handle(offsetFetch)},
-		{Key: kmsg.OffsetDelete, Keeps: request.KeepsChange, Right: session.ManagingGroup,
+		{Key: kmsg.OffsetDelete, Keeps: apierror.KeepsChange, Right: session.ManagingGroup,
 			Handler: api.Handle(offsetDelete)},
-		{Key: kmsg.DescribeGroups, Keeps: request.KeepsMemory, Max: 5, Right: describe,
+		{Key: kmsg.DescribeGroups, Keeps: apierror.KeepsMemory, Max: 5, Right: describe,
 			Handler: api.Handle(describeGroups)},
-		{Key: kmsg.ListGroups, Keeps: request.KeepsMemory, Max: 5, Handler: api.Handle(listGroups)},
-		{Key: kmsg.DeleteGroups, Keeps: request.KeepsChange, Max: 2, Right: session.ManagingGroup,
+		{Key: kmsg.ListGroups, Keeps: apierror.KeepsMemory, Max: 5, Handler: api.Handle(listGroups)},
+		{Key: kmsg.DeleteGroups, Keeps: apierror.KeepsChange, Max: 2, Right: session.ManagingGroup,
 			Handler: api.Handle(deleteGroups)},
-		{Key: kmsg.ConsumerGroupHeartbeat, Keeps: request.KeepsMemory, Max: 1, Handler: api.Handle(consumerGroupHeartbeat)},
-		{Key: kmsg.ShareGroupHeartbeat, Keeps: request.KeepsMemory, Max: 1, Handler: api.Handle(shareGroupHeartbeat)},
+		{Key: kmsg.ConsumerGroupHeartbeat, Keeps: apierror.KeepsMemory, Max: 1, Handler: api.Handle(consumerGroupHeartbeat)},
+		{Key: kmsg.ShareGroupHeartbeat, Keeps: apierror.KeepsMemory, Max: 1, Handler: api.Handle(shareGroupHeartbeat)},
 	}
 }
 

@@ -3,9 +3,9 @@ package groups
 import (
 	"errors"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -35,7 +35,7 @@ func code(err error) int16 {
 	if _, badName := errors.AsType[*topic.SyntaxError](err); badName {
 		return api.InvalidGroupID
 	}
-	if fail := request.As(err); fail != nil && requestCodes[fail.Code()] != 0 {
+	if fail := apierror.As(err); fail != nil && requestCodes[fail.Code()] != 0 {
 		return requestCodes[fail.Code()]
 	}
 	for known, c := range coordinatorCodes {

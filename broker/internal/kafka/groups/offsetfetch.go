@@ -6,8 +6,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -22,7 +22,7 @@ type (
 // offsetReader answers one OffsetFetch.
 type offsetReader struct {
 	caller      *session.Access
-	unconfirmed *request.Error // why the read is not linearizable
+	unconfirmed *apierror.Error // why the read is not linearizable
 	size        answerSize
 	stable      bool // offsets that an open transaction may replace are refused
 }

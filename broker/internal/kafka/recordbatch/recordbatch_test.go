@@ -19,7 +19,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/recordbatch"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
-	"github.com/waxwing-mq/waxwing/test/recordbatchtest"
+	"github.com/waxwing-mq/waxwing/test/harness/recordbatchtest"
 )
 
 func streamed[W io.WriteCloser](open func(io.Writer) W) func([]byte) []byte {

@@ -6,9 +6,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/recordbatch"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -83,7 +83,7 @@ func notFetched(partition int32, code int16) kmsg.FetchResponseTopicPartition {
 }
 
 // readCode is api.Code for readers. They retry other errors than producers do.
-func readCode(fail *request.Error) int16 {
+func readCode(fail *apierror.Error) int16 {
 	switch {
 	case api.Temporary(fail):
 		return api.OffsetNotAvailable

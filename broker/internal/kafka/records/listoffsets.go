@@ -6,8 +6,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/tier"
@@ -74,7 +74,7 @@ type offsetFinder struct {
 
 type searchOutcome struct {
 	answer *offsetAnswer
-	fail   *request.Error
+	fail   *apierror.Error
 }
 
 // find fills in the answer for one partition. If that needs the bucket, it is complete only after wait.
@@ -101,7 +101,7 @@ func (f *offsetFinder) find(ctx context.Context, r *api.Request, t session.Reada
 }
 
 func (f *offsetFinder) search(ctx context.Context, t session.ReadableTopic, p state.Partition, ms int64,
-	a *offsetAnswer) *request.Error {
+	a *offsetAnswer) *apierror.Error {
 	if len(f.searched) == 0 {
 		if fail := t.AwaitSearch(); fail != nil {
 			return fail

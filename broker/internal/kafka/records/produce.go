@@ -10,9 +10,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/recordbatch"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -128,7 +128,7 @@ func (p *producing) propose(name string, raw []byte, answer *kmsg.ProduceRespons
 	var refusal error                    // it is reported only to those who may publish
 	b.Convert = func(limits batch.Limits, compacted bool) ([]protocol.PlainBatch, error) {
 		if refusal = err; err != nil {
-			return nil, request.Invalid("%v", err)
+			return nil, apierror.Invalid("%v", err)
 		}
 		if converter == nil {
 			converter = converters.Get().(*recordbatch.Converter)
@@ -207,7 +207,7 @@ var elsewhere = []protocol.Code{protocol.CodeNotLeader, protocol.CodeNoQuorum, p
 
 func produceCode(err error) int16 {
 	_, malformed := errors.AsType[*batch.FormatError](err)
-	switch fail := request.As(err); {
+	switch fail := apierror.As(err); {
 	case errors.Is(err, recordbatch.ErrChecksum):
 		return api.CorruptMessage
 	case malformed, fail != nil && fail.Code() == protocol.CodeInvalid:

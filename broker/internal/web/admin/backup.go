@@ -3,8 +3,8 @@ package admin
 import (
 	"net/http"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -16,7 +16,7 @@ const (
 
 // A backup is a POST, because it seals the active segment: other websites must not be able to start one.
 func backupCalls() []api.Call {
-	return []api.Call{{Name: "saveSnapshot", Method: "POST", Keeps: request.KeepsChange, Path: "/v1/snapshots",
+	return []api.Call{{Name: "saveSnapshot", Method: "POST", Keeps: apierror.KeepsChange, Path: "/v1/snapshots",
 		Right: "backup", Handle: saveSnapshot,
 		Params: []api.Param{{Name: "without_tier", Type: api.Boolean,
 			Doc: "Accept that it lacks the records which only the bucket has."}},

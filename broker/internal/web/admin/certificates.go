@@ -1,7 +1,7 @@
 package admin
 
 import (
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -10,19 +10,19 @@ import (
 func certificateCalls() []api.Call {
 	const overseeing = "admin or issue"
 	return []api.Call{
-		jsonBodyCall(createToken, api.Call{Name: "createToken", Method: "POST", Keeps: request.KeepsChange,
+		jsonBodyCall(createToken, api.Call{Name: "createToken", Method: "POST", Keeps: apierror.KeepsChange,
 			Path: "/v1/tokens", Right: "issue",
 			Summary: "Create a token with which one service or node gets its certificate",
 			Example: api.Example{Body: `{"identity":"shop"}`}}),
-		jsonCall(listTokens, api.Call{Name: "listTokens", Method: "GET", Keeps: request.KeepsMemory, Path: "/v1/tokens",
+		jsonCall(listTokens, api.Call{Name: "listTokens", Method: "GET", Keeps: apierror.KeepsMemory, Path: "/v1/tokens",
 			Right:   overseeing,
 			Summary: "List the tokens that can still be used", Params: []api.Param{pageParam}}),
-		jsonCall(removeToken, api.Call{Name: "removeToken", Method: "DELETE", Keeps: request.KeepsChange,
+		jsonCall(removeToken, api.Call{Name: "removeToken", Method: "DELETE", Keeps: apierror.KeepsChange,
 			Path: "/v1/tokens/{id}", Right: overseeing,
 			Summary: "Make a token unusable",
 			Params:  []api.Param{{Name: "id", In: "path", Required: true, Doc: "From the list."}},
 			Example: api.Example{Path: "/v1/tokens/0123456789abcdef"}}),
-		jsonCall(listCertificates, api.Call{Name: "listCertificates", Method: "GET", Keeps: request.KeepsMemory,
+		jsonCall(listCertificates, api.Call{Name: "listCertificates", Method: "GET", Keeps: apierror.KeepsMemory,
 			Path:  "/v1/certificates",
 			Right: overseeing, Summary: "List the certificates that the brokers issued", Params: []api.Param{pageParam}}),
 	}

@@ -4,15 +4,15 @@ import (
 	"math"
 	"slices"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 func clientCalls() []api.Call {
 	return []api.Call{
-		jsonCall(listClients, api.Call{Name: "listClients", Method: "GET", Keeps: request.KeepsMemory, Path: "/v1/clients",
+		jsonCall(listClients, api.Call{Name: "listClients", Method: "GET", Keeps: apierror.KeepsMemory, Path: "/v1/clients",
 			Right:   "observe",
 			Summary: "List the client connections of all nodes, and the traffic of each identity",
 			Params:  []api.Param{pageParam}}),

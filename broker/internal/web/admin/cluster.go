@@ -1,7 +1,7 @@
 package admin
 
 import (
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -9,29 +9,29 @@ import (
 func clusterCalls() []api.Call {
 	const path = "/v1/cluster"
 	return []api.Call{
-		jsonCall(getCluster, api.Call{Name: "getCluster", Method: "GET", Keeps: request.KeepsMemory, Path: path,
+		jsonCall(getCluster, api.Call{Name: "getCluster", Method: "GET", Keeps: apierror.KeepsMemory, Path: path,
 			Right: "observe", NoQuorum: true,
 			Summary: "Show the state of each node, even without a quorum"}),
-		jsonBodyCall(addMember, api.Call{Name: "addMember", Method: "PUT", Keeps: request.KeepsChange,
+		jsonBodyCall(addMember, api.Call{Name: "addMember", Method: "PUT", Keeps: apierror.KeepsChange,
 			Path: path + "/members/{node}", Right: "admin",
 			Summary: "Add a node, or change its address",
 			Example: api.Example{Path: path + "/members/n4", Body: `{"address":"127.0.0.1:7451"}`}}),
-		jsonCall(removeMember, api.Call{Name: "removeMember", Method: "DELETE", Keeps: request.KeepsChange,
+		jsonCall(removeMember, api.Call{Name: "removeMember", Method: "DELETE", Keeps: apierror.KeepsChange,
 			Path:  path + "/members/{node}",
 			Right: "admin", Summary: "Remove a node permanently", Example: api.Example{Path: path + "/members/n4"},
 			Params: []api.Param{{Name: "force", Type: api.Boolean,
 				Doc: "Even if the cluster then stops until other nodes are back."}}}),
-		jsonCall(replaceMember, api.Call{Name: "replaceMember", Method: "POST", Keeps: request.KeepsChange,
+		jsonCall(replaceMember, api.Call{Name: "replaceMember", Method: "POST", Keeps: apierror.KeepsChange,
 			Path:  path + "/members/{node}/replace",
 			Right: "admin", Summary: "Accept the empty disk of a member in place of its lost one",
 			Example: api.Example{Path: path + "/members/n4/replace"}}),
-		jsonBodyCall(transferLeader, api.Call{Name: "transferLeader", Method: "POST", Keeps: request.KeepsChange,
+		jsonBodyCall(transferLeader, api.Call{Name: "transferLeader", Method: "POST", Keeps: apierror.KeepsChange,
 			Path:  path + "/transfer-leader",
 			Right: "admin", Summary: "Transfer leadership", Example: api.Example{Body: `{"node":"n2"}`}}),
-		jsonCall(acceptClock, api.Call{Name: "acceptClock", Method: "POST", Keeps: request.KeepsChange,
+		jsonCall(acceptClock, api.Call{Name: "acceptClock", Method: "POST", Keeps: apierror.KeepsChange,
 			Path:  path + "/accept-clock",
 			Right: "admin", Summary: "Set log time to the nodes' clocks after a stop of more than 7 days"}),
-		jsonBodyCall(finalizeUpgrade, api.Call{Name: "finalizeUpgrade", Method: "POST", Keeps: request.KeepsChange,
+		jsonBodyCall(finalizeUpgrade, api.Call{Name: "finalizeUpgrade", Method: "POST", Keeps: apierror.KeepsChange,
 			Path:  path + "/finalize-upgrade",
 			Right: "admin", Summary: "Raise the cluster version", Example: api.Example{Body: `{"version":2}`}}),
 	}

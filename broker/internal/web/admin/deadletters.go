@@ -1,7 +1,7 @@
 package admin
 
 import (
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/internal/recordjson"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -11,17 +11,17 @@ func deadLetterCalls() []api.Call {
 	const path = groupPath + "/dead-letters"
 	example := api.Example{Body: `{"ids":[]}`}
 	return []api.Call{
-		jsonCall(listDead, api.Call{Name: "listDeadLetters", Method: "GET", Keeps: request.KeepsMemory, Path: path,
+		jsonCall(listDead, api.Call{Name: "listDeadLetters", Method: "GET", Keeps: apierror.KeepsMemory, Path: path,
 			Right:   "consume",
 			Summary: "List the parked records and dead letters of a group",
 			Params: []api.Param{{Name: "bodies", Type: api.Boolean, Doc: "With keys, headers and bodies."},
 				pageParam, limitParam}}),
 		jsonBodyCall(settleDead(protocol.DeadReplay), api.Call{Name: "replayDeadLetters", Method: "POST",
-			Keeps: request.KeepsChange,
+			Keeps: apierror.KeepsChange,
 			Path:  path + "/replay", Right: "manage", Summary: "Deliver dead records again, only to this group",
 			Example: example}),
 		jsonBodyCall(settleDead(protocol.DeadPurge), api.Call{Name: "purgeDeadLetters", Method: "POST",
-			Keeps: request.KeepsChange,
+			Keeps: apierror.KeepsChange,
 			Path:  path + "/purge", Right: "manage", Summary: "Forget dead records, and delete their dead letters",
 			Example: example}),
 	}

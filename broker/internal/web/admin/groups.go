@@ -3,7 +3,7 @@ package admin
 import (
 	"cmp"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/internal/position"
 	"github.com/waxwing-mq/waxwing/internal/setting"
@@ -14,30 +14,30 @@ const groupPath = "/v1/groups/{group}"
 
 func groupCalls() []api.Call {
 	return []api.Call{
-		jsonCall(listGroups, api.Call{Name: "listGroups", Method: "GET", Keeps: request.KeepsMemory, Path: "/v1/groups",
+		jsonCall(listGroups, api.Call{Name: "listGroups", Method: "GET", Keeps: apierror.KeepsMemory, Path: "/v1/groups",
 			Right:   api.Filtered,
 			Summary: "List the groups that you may describe or consume", Params: []api.Param{pageParam, limitParam,
 				{Name: "lag", Type: api.Boolean, Doc: "Also show lag, members and dead records."}}}),
-		jsonCall(getGroup, api.Call{Name: "getGroup", Method: "GET", Keeps: request.KeepsMemory, Path: groupPath,
+		jsonCall(getGroup, api.Call{Name: "getGroup", Method: "GET", Keeps: apierror.KeepsMemory, Path: groupPath,
 			Right:   "describe",
 			Summary: "Show a group with its positions, lag and members"}),
-		settingsCall(createGroup, newGroup{}, api.Call{Name: "createGroup", Method: "PUT", Keeps: request.KeepsChange,
+		settingsCall(createGroup, newGroup{}, api.Call{Name: "createGroup", Method: "PUT", Keeps: apierror.KeepsChange,
 			Path:  groupPath,
 			Right: "manage", Summary: "Create a group; repeating with the same settings succeeds",
 			Example: api.Example{Path: "/v1/groups/shipping", Body: `{"topics":["orders"],"max_deliver":5}`}}),
-		settingsCall(alterGroup, groupChange{}, api.Call{Name: "alterGroup", Method: "PATCH", Keeps: request.KeepsChange,
+		settingsCall(alterGroup, groupChange{}, api.Call{Name: "alterGroup", Method: "PATCH", Keeps: apierror.KeepsChange,
 			Path:  groupPath,
 			Right: "manage", Summary: "Change settings of a group", Example: api.Example{Body: `{"ack_wait":"1m"}`}}),
-		jsonCall(pauseGroup, api.Call{Name: "pauseGroup", Method: "POST", Keeps: request.KeepsChange,
+		jsonCall(pauseGroup, api.Call{Name: "pauseGroup", Method: "POST", Keeps: apierror.KeepsChange,
 			Path: groupPath + "/pause", Right: "manage",
 			Summary: "Stop deliveries to a group"}),
-		jsonCall(resumeGroup, api.Call{Name: "resumeGroup", Method: "POST", Keeps: request.KeepsChange,
+		jsonCall(resumeGroup, api.Call{Name: "resumeGroup", Method: "POST", Keeps: apierror.KeepsChange,
 			Path:  groupPath + "/resume",
 			Right: "manage", Summary: "Resume deliveries to a group"}),
-		jsonBodyCall(resetGroup, api.Call{Name: "resetGroup", Method: "POST", Keeps: request.KeepsChange,
+		jsonBodyCall(resetGroup, api.Call{Name: "resetGroup", Method: "POST", Keeps: apierror.KeepsChange,
 			Path: groupPath + "/reset", Right: "manage",
 			Summary: "Move a group to another position", Example: api.Example{Body: `{"to":"-1h","dry_run":true}`}}),
-		jsonCall(deleteGroup, api.Call{Name: "deleteGroup", Method: "DELETE", Keeps: request.KeepsChange, Path: groupPath,
+		jsonCall(deleteGroup, api.Call{Name: "deleteGroup", Method: "DELETE", Keeps: apierror.KeepsChange, Path: groupPath,
 			Right:   "manage",
 			Summary: "Delete a group and its positions", Example: api.Example{Path: "/v1/groups/shipping"}}),
 	}
@@ -83,7 +83,7 @@ func readGroup(body settingsBody) (c groupChange, names []string, err error) {
 		return c, nil, err
 	}
 	if kind != protocol.GroupNative {
-		return c, nil, request.Invalid("kind must be native; Kafka clients create their groups by themselves")
+		return c, nil, apierror.Invalid("kind must be native; Kafka clients create their groups by themselves")
 	}
 	c.GroupSpec, names, err = readSettings[protocol.GroupInfo](body, setting.Group)
 	return c, names, err
@@ -170,7 +170,7 @@ func resetGroup(r *api.Request, to *groupReset) (none resetPlan, err error) {
 func parsePosition(field, text string) (protocol.StartKind, int64, error) {
 	kind, value, err := position.Parse(text)
 	if err != nil {
-		return 0, 0, request.Invalid("%s %.64q: %.200s", field, text, err)
+		return 0, 0, apierror.Invalid("%s %.64q: %.200s", field, text, err)
 	}
 	return kind, value, nil
 }

@@ -3,7 +3,7 @@ package admin
 import (
 	"encoding/json"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 )
 
@@ -55,7 +55,7 @@ func token(r *api.Request, kind string, v any) string {
 func parseToken(r *api.Request, kind, text string, v any) error {
 	payload, err := r.ParseToken(kind, text)
 	if err == nil && json.Unmarshal(payload, v) != nil {
-		return request.Invalid("the %s was changed; send it back exactly as you got it", kind)
+		return apierror.Invalid("the %s was changed; send it back exactly as you got it", kind)
 	}
 	return err
 }

@@ -3,7 +3,7 @@ package admin
 import (
 	"strconv"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -16,19 +16,19 @@ const (
 
 func policyCalls() []api.Call {
 	return []api.Call{
-		jsonCall(whoAmI, api.Call{Name: "whoAmI", Method: "GET", Keeps: request.KeepsMemory, Path: "/v1/whoami",
+		jsonCall(whoAmI, api.Call{Name: "whoAmI", Method: "GET", Keeps: apierror.KeepsMemory, Path: "/v1/whoami",
 			Right:   api.Anybody,
 			Summary: "Show your identity as the broker sees it, and your rights"}),
-		jsonCall(getPolicy, api.Call{Name: "getPolicy", Method: "GET", Keeps: request.KeepsMemory, Path: "/v1/policy",
+		jsonCall(getPolicy, api.Call{Name: "getPolicy", Method: "GET", Keeps: apierror.KeepsMemory, Path: "/v1/policy",
 			Right:   "admin",
 			Summary: "Get the policy in force"}),
-		jsonCall(applyPolicy, api.Call{Name: "applyPolicy", Method: "PUT", Keeps: request.KeepsChange, Path: "/v1/policy",
+		jsonCall(applyPolicy, api.Call{Name: "applyPolicy", Method: "PUT", Keeps: apierror.KeepsChange, Path: "/v1/policy",
 			Right:   "admin",
 			Summary: "Compile a policy, run its tests and put it in force", Body: api.Content{mediaYAML: nil},
 			Params: []api.Param{{Name: "expect", Type: api.Integer, Required: true, Doc: "The version it replaces."},
 				{Name: "force", Type: api.Boolean, Doc: "Apply it even if it locks you or the last admin out."}},
 			Example: api.Example{Path: "/v1/policy?expect=1", ContentType: mediaYAML, Body: "bindings: []"}}),
-		jsonCall(explainPolicy, api.Call{Name: "explainPolicy", Method: "GET", Keeps: request.KeepsMemory,
+		jsonCall(explainPolicy, api.Call{Name: "explainPolicy", Method: "GET", Keeps: apierror.KeepsMemory,
 			Path:  "/v1/policy/explain",
 			Right: api.Anybody, Summary: "Show what the policy decides, and which line does",
 			Params: []api.Param{{Name: "action", Type: policy.Publish, Required: true, Doc: "The verb to check."},
@@ -49,7 +49,7 @@ func getPolicy(r *api.Request) (*protocol.Policy, error) {
 func applyPolicy(r *api.Request) (none *protocol.Policy, err error) {
 	m := &protocol.PolicyApply{}
 	if m.Expect, err = strconv.ParseUint(r.Query("expect"), 10, 63); err != nil {
-		return none, request.Invalid("expect must be the version that this policy replaces; GET /v1/policy shows it")
+		return none, apierror.Invalid("expect must be the version that this policy replaces; GET /v1/policy shows it")
 	}
 	if m.Force, err = r.Bool("force"); err != nil {
 		return none, err

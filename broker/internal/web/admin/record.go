@@ -1,7 +1,7 @@
 package admin
 
 import (
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/internal/recordjson"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -18,9 +18,9 @@ func readRecord(r *api.Request) (*recordjson.Line, error) {
 	line, err := decoder.Decode(body)
 	switch {
 	case err != nil:
-		return nil, request.Invalid(`the body must be a record such as {"body":"text"}: %.200s`, err)
+		return nil, apierror.Invalid(`the body must be a record such as {"body":"text"}: %.200s`, err)
 	case line.Expect >= 0:
-		return nil, request.Invalid("this record cannot expect an offset")
+		return nil, apierror.Invalid("this record cannot expect an offset")
 	}
 	return line, nil
 }

@@ -4,7 +4,7 @@ import (
 	"encoding/hex"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/internal/recordjson"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -13,7 +13,7 @@ import (
 
 func requestCalls() []api.Call {
 	return []api.Call{
-		jsonCall(sendRequest, api.Call{Name: "sendRequest", Method: "POST", Keeps: request.KeepsMemory,
+		jsonCall(sendRequest, api.Call{Name: "sendRequest", Method: "POST", Keeps: apierror.KeepsMemory,
 			Path:  "/v1/topics/{topic}/requests",
 			Right: "publish", Quota: "publish", Summary: "Send a request to a responder and wait for the reply",
 			Params: []api.Param{{Name: "timeout", Type: api.Duration,

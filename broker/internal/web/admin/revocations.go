@@ -3,7 +3,7 @@ package admin
 import (
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -12,13 +12,13 @@ func revocationCalls() []api.Call {
 	const path = "/v1/revocations"
 	example := api.Example{Body: `{"identity":"spiffe://example.org/client/laptop"}`}
 	return []api.Call{
-		jsonBodyCall(addRevocation, api.Call{Name: "addRevocation", Method: "POST", Keeps: request.KeepsChange, Path: path,
+		jsonBodyCall(addRevocation, api.Call{Name: "addRevocation", Method: "POST", Keeps: apierror.KeepsChange, Path: path,
 			Right:   "admin",
 			Summary: "Revoke an identity, a key or a certificate, and end its connections", Example: example}),
-		jsonCall(listRevocations, api.Call{Name: "listRevocations", Method: "GET", Keeps: request.KeepsMemory, Path: path,
+		jsonCall(listRevocations, api.Call{Name: "listRevocations", Method: "GET", Keeps: apierror.KeepsMemory, Path: path,
 			Right:   "admin",
 			Summary: "List the revocations", Params: []api.Param{pageParam}}),
-		jsonBodyCall(removeRevocation, api.Call{Name: "removeRevocation", Method: "POST", Keeps: request.KeepsChange,
+		jsonBodyCall(removeRevocation, api.Call{Name: "removeRevocation", Method: "POST", Keeps: apierror.KeepsChange,
 			Path:  path + "/remove",
 			Right: "admin", Summary: "Remove a revocation, if it exists", Example: example}),
 	}

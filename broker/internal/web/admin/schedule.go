@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/recordjson"
@@ -22,17 +22,17 @@ func scheduleCalls() []api.Call {
 	pool := make(producerPool, producersKept)
 	return []api.Call{
 		jsonCall(pool.schedule, api.Call{Name: "scheduleRecord", Method: "POST",
-			Keeps: request.KeepsRecords | request.KeepsAudit, Path: "/v1/topics/{topic}/scheduled",
+			Keeps: apierror.KeepsRecords | apierror.KeepsAudit, Path: "/v1/topics/{topic}/scheduled",
 			Right: "publish", Quota: "publish", Summary: "Publish a record later", Body: api.JSON(recordjson.Fields{}),
 			Params: []api.Param{{Name: "due", Required: true, Doc: "A delay such as 10m or 7d, or a time."},
 				api.IdempotencyParam},
 			Example: api.Example{Path: "/v1/topics/orders/scheduled?due=1h", Body: `{"body":"reminder"}`}}),
-		jsonCall(listScheduled, api.Call{Name: "listScheduled", Method: "GET", Keeps: request.KeepsMemory,
+		jsonCall(listScheduled, api.Call{Name: "listScheduled", Method: "GET", Keeps: apierror.KeepsMemory,
 			Path:  "/v1/scheduled",
 			Right: api.Filtered, Summary: "List your scheduled records",
 			Params: []api.Param{{Name: "all", Type: api.Boolean, Doc: "Of all publishers; it needs admin."},
 				pageParam, limitParam}}),
-		jsonCall(cancelScheduled, api.Call{Name: "cancelScheduled", Method: "DELETE", Keeps: request.KeepsChange,
+		jsonCall(cancelScheduled, api.Call{Name: "cancelScheduled", Method: "DELETE", Keeps: apierror.KeepsChange,
 			Path:  "/v1/scheduled/{id}",
 			Right: api.Filtered, Summary: "Cancel a scheduled record; that of another publisher needs admin",
 			Params:  []api.Param{{Name: "id", In: "path", Type: api.Integer, Required: true, Doc: "From the list."}},
@@ -47,7 +47,7 @@ func (pool producerPool) schedule(r *api.Request) (*protocol.ScheduledRecord, er
 	} else if delay, err := units.ParseDuration(r.Query("due")); err == nil {
 		m.DelayMs = uint64(delay.Milliseconds())
 	} else {
-		return nil, request.Invalid("due must be a delay such as 10m, or a time such as 2026-12-24T18:00:00Z")
+		return nil, apierror.Invalid("due must be a delay such as 10m, or a time such as 2026-12-24T18:00:00Z")
 	}
 	line, err := readRecord(r)
 	if err != nil {
@@ -110,7 +110,7 @@ func listScheduled(r *api.Request) (none page[protocol.ScheduledRecord], err err
 func cancelScheduled(r *api.Request) (done, error) {
 	id, err := strconv.ParseUint(r.PathValue("id"), 10, 64)
 	if err != nil {
-		return done{}, request.Invalid("%.64q is no id; GET /v1/scheduled lists them", r.PathValue("id"))
+		return done{}, apierror.Invalid("%.64q is no id; GET /v1/scheduled lists them", r.PathValue("id"))
 	}
 	return change(r, &protocol.ScheduleCancel{ID: id})
 }

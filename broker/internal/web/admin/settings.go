@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/setting"
@@ -27,7 +27,7 @@ func settingsCall[A any](handle func(*api.Request, settingsBody) (A, error), des
 func (b settingsBody) take(name string, v any) error {
 	text, ok := b[name]
 	if delete(b, name); ok && json.Unmarshal(text, v) != nil {
-		return request.Invalid("%s cannot be %.64s", name, text)
+		return apierror.Invalid("%s cannot be %.64s", name, text)
 	}
 	return nil
 }
@@ -42,14 +42,14 @@ func readSettings[Info, S any](body settingsBody, table *setting.Table[S]) (spec
 		switch {
 		case err == nil:
 			if names, err = append(names, name), v.SetJSON(body[name]); err != nil {
-				return spec, nil, request.Invalid("%s: %.200s", name, err)
+				return spec, nil, apierror.Invalid("%s: %.200s", name, err)
 			}
 		case isTotal && body[limit] == nil:
-			return spec, nil, request.Invalid("%s only shows a total; set %s, which is per partition", name, limit)
+			return spec, nil, apierror.Invalid("%s only shows a total; set %s, which is per partition", name, limit)
 		case !slices.ContainsFunc(described, func(f reflect.StructField) bool {
 			return !f.Anonymous && codec.TagName(f) == name
 		}):
-			return spec, nil, request.Invalid("%v", err)
+			return spec, nil, apierror.Invalid("%v", err)
 		}
 	}
 	return spec, names, nil

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/test/webtest"
+	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
 // sendBack: the answer of a GET is a body for PUT and PATCH, of the same resource or of a copy.

@@ -3,7 +3,7 @@ package admin
 import (
 	"math"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -11,22 +11,22 @@ import (
 func storageCalls() []api.Call {
 	const path, segment, example = "/v1/storage", "/v1/storage/segments/{segment}", "/v1/storage/segments/1"
 	return []api.Call{
-		jsonCall(getStorage, api.Call{Name: "getStorage", Method: "GET", Keeps: request.KeepsMemory, Path: path,
+		jsonCall(getStorage, api.Call{Name: "getStorage", Method: "GET", Keeps: apierror.KeepsMemory, Path: path,
 			Right:   "observe",
 			Summary: "Show the disk, the scrub and the segments of this node", Params: []api.Param{pageParam, limitParam}}),
-		jsonCall(listExtents, api.Call{Name: "listExtents", Method: "GET", Keeps: request.KeepsMemory,
+		jsonCall(listExtents, api.Call{Name: "listExtents", Method: "GET", Keeps: apierror.KeepsMemory,
 			Path: segment + "/extents", Right: "observe",
 			Summary: "List what a segment holds of each partition", Params: []api.Param{pageParam, limitParam},
 			Example: api.Example{Path: example + "/extents"}}),
-		jsonCall(verifySegment, api.Call{Name: "verifySegment", Method: "POST", Keeps: request.KeepsChange,
+		jsonCall(verifySegment, api.Call{Name: "verifySegment", Method: "POST", Keeps: apierror.KeepsChange,
 			Path:  segment + "/verify",
 			Right: "admin", Summary: "Read and check a sealed segment now; the field error names any damage",
 			Params:  []api.Param{{Name: "bytes_per_second", Type: api.Integer, Doc: "Default: no limit."}},
 			Example: api.Example{Path: example + "/verify"}}),
-		jsonCall(startScrub, api.Call{Name: "startScrub", Method: "POST", Keeps: request.KeepsChange, Path: path + "/scrub",
+		jsonCall(startScrub, api.Call{Name: "startScrub", Method: "POST", Keeps: apierror.KeepsChange, Path: path + "/scrub",
 			Right:   "admin",
 			Summary: "Check all sealed segments in the background"}),
-		jsonCall(startErase, api.Call{Name: "startErase", Method: "POST", Keeps: request.KeepsChange, Path: path + "/erase",
+		jsonCall(startErase, api.Call{Name: "startErase", Method: "POST", Keeps: apierror.KeepsChange, Path: path + "/erase",
 			Right:   "admin",
 			Summary: "Take deleted and expired records off the disks of all nodes, in the background"}),
 	}

@@ -1,7 +1,7 @@
 package admin
 
 import (
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/internal/setting"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -10,29 +10,29 @@ import (
 func topicCalls() []api.Call {
 	const path = "/v1/topics/{topic}"
 	return []api.Call{
-		jsonCall(listTopics, api.Call{Name: "listTopics", Method: "GET", Keeps: request.KeepsMemory, Path: "/v1/topics",
+		jsonCall(listTopics, api.Call{Name: "listTopics", Method: "GET", Keeps: apierror.KeepsMemory, Path: "/v1/topics",
 			Right:   api.Filtered,
 			Summary: "List the topics that you may use",
 			Params:  []api.Param{{Name: "pattern", Doc: "Only topics that match."}, pageParam, limitParam}}),
-		jsonCall(getTopic, api.Call{Name: "getTopic", Method: "GET", Keeps: request.KeepsMemory, Path: path,
+		jsonCall(getTopic, api.Call{Name: "getTopic", Method: "GET", Keeps: apierror.KeepsMemory, Path: path,
 			Right:   "describe",
 			Summary: "Show a topic on which you have any right"}),
 		settingsCall(createTopic, protocol.TopicSpec{}, api.Call{Name: "createTopic", Method: "PUT",
-			Keeps: request.KeepsChange, Path: path,
+			Keeps: apierror.KeepsChange, Path: path,
 			Right: "manage", Summary: "Create a topic; repeating with the same settings succeeds",
 			Params: []api.Param{{Name: "if_not_exists", Type: api.Boolean,
 				Doc: "Succeed if it exists, even with other settings."}},
 			Example: api.Example{Path: "/v1/topics/payments", Body: `{"partitions":3,"max_age":"7d"}`}}),
-		settingsCall(alterTopic, topicChange{}, api.Call{Name: "alterTopic", Method: "PATCH", Keeps: request.KeepsChange,
+		settingsCall(alterTopic, topicChange{}, api.Call{Name: "alterTopic", Method: "PATCH", Keeps: apierror.KeepsChange,
 			Path:  path,
 			Right: "manage", Summary: "Change settings of a topic", Example: api.Example{Body: `{"max_age":"30d"}`}}),
-		jsonCall(purgeTopic, api.Call{Name: "purgeTopic", Method: "POST", Keeps: request.KeepsChange, Path: path + "/purge",
+		jsonCall(purgeTopic, api.Call{Name: "purgeTopic", Method: "POST", Keeps: apierror.KeepsChange, Path: path + "/purge",
 			Right:   "manage",
 			Summary: "Delete the records of a topic, and keep the topic",
 			Example: api.Example{Path: "/v1/topics/payments/purge"}}),
-		jsonCall(detachGroup, api.Call{Name: "detachGroup", Method: "DELETE", Keeps: request.KeepsChange,
+		jsonCall(detachGroup, api.Call{Name: "detachGroup", Method: "DELETE", Keeps: apierror.KeepsChange,
 			Path: path + "/groups/{group}", Right: "manage", Summary: "Make a queue stop keeping records for a group"}),
-		jsonCall(deleteTopic, api.Call{Name: "deleteTopic", Method: "DELETE", Keeps: request.KeepsChange, Path: path,
+		jsonCall(deleteTopic, api.Call{Name: "deleteTopic", Method: "DELETE", Keeps: apierror.KeepsChange, Path: path,
 			Right:   "manage",
 			Summary: "Delete a topic and its records", Example: api.Example{Path: "/v1/topics/payments"}}),
 	}

@@ -1,18 +1,18 @@
 package admin
 
 import (
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 func transactionCalls() []api.Call {
 	return []api.Call{
-		jsonCall(listTransactions, api.Call{Name: "listTransactions", Method: "GET", Keeps: request.KeepsMemory,
+		jsonCall(listTransactions, api.Call{Name: "listTransactions", Method: "GET", Keeps: apierror.KeepsMemory,
 			Path:  "/v1/transactions",
 			Right: api.Filtered, Summary: "List the open transactions of Kafka producers: yours, or with observe all",
 			Params: []api.Param{{Name: "topic", Doc: "Only those with records in this topic."}, pageParam}}),
-		jsonCall(abortTransaction, api.Call{Name: "abortTransaction", Method: "DELETE", Keeps: request.KeepsChange,
+		jsonCall(abortTransaction, api.Call{Name: "abortTransaction", Method: "DELETE", Keeps: apierror.KeepsChange,
 			Path:  "/v1/transactions/{id}",
 			Right: "admin", Summary: "Abort an open transaction",
 			Params: []api.Param{{Name: "id", In: "path", Required: true, Doc: "The transactional id."},

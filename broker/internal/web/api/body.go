@@ -8,7 +8,7 @@ import (
 	"io"
 	"net/http"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/internal/guard"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -64,7 +64,7 @@ func (r *Request) ReadBody(most int) (body []byte, err error) {
 	case tooLarge:
 		return nil, bodyTooLarge(most)
 	case err != nil && r.encoding.open != nil:
-		return nil, request.Invalid("the body cannot be decompressed: %v; check its Content-Encoding", err)
+		return nil, apierror.Invalid("the body cannot be decompressed: %v; check its Content-Encoding", err)
 	case err != nil:
 		return nil, bodyIncomplete(err)
 	}
@@ -80,11 +80,11 @@ func (r *Request) memoryOf(bytes int) int {
 }
 
 func bodyIncomplete(err error) error {
-	return request.Invalid("the body is incomplete: %v; send the request again", err)
+	return apierror.Invalid("the body is incomplete: %v; send the request again", err)
 }
 
 func bodyTooLarge(most int) error {
-	return request.Rejected(protocol.CodeTooLarge,
+	return apierror.Rejected(protocol.CodeTooLarge,
 		fmt.Sprintf("the body has more than %d bytes, which is the limit of this call; send less", most))
 }
 
@@ -109,10 +109,10 @@ func (r *Request) ReadJSONUpTo(most int, v any) error {
 	d.DisallowUnknownFields()
 	err = guard.Decode(guard.JSON, func() error { return d.Decode(v) })
 	if err != nil {
-		return request.Invalid("the body is not the JSON of this call: %.200s; see %s", err, documentPath)
+		return apierror.Invalid("the body is not the JSON of this call: %.200s; see %s", err, documentPath)
 	}
 	if _, err := d.Token(); err != io.EOF {
-		return request.Invalid("the body must be one JSON value, but more follows at byte %d", d.InputOffset())
+		return apierror.Invalid("the body must be one JSON value, but more follows at byte %d", d.InputOffset())
 	}
 	return nil
 }

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 )
@@ -34,7 +34,7 @@ type Call struct {
 	Summary  string
 	Tag      string // its section in OpenAPI
 	Right    string // the verb that the router demands, or Anybody, or Filtered
-	Keeps    request.Keeps
+	Keeps    apierror.Keeps
 	Quota    string  // the quota that slows the call down, "publish" or "read"; "" = none
 	Params   []Param // other query parameters are refused
 	Body     Content

@@ -8,14 +8,14 @@ import (
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/zstd"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // windowBytesMax is the largest window of zstd in HTTP (RFC 9659).
 const windowBytesMax = 8 << 20
 
-var errEncoding = request.Rejected(protocol.CodeUnsupported,
+var errEncoding = apierror.Rejected(protocol.CodeUnsupported,
 	"this Content-Encoding is not supported; send the body as it is, or compress it once with gzip or zstd")
 
 // coding is a value of Content-Encoding.

@@ -3,7 +3,7 @@ package api
 import (
 	"crypto/sha256"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 )
 
 const idempotencyKeyBytesMax = 255
@@ -19,7 +19,7 @@ func (r *Request) IdempotencyKey() (string, error) {
 	case keys == nil:
 		return "", nil
 	case len(keys) > 1 || keys[0] == "" || len(keys[0]) > idempotencyKeyBytesMax:
-		return "", request.Invalid("send one %s of 1 to %d bytes", IdempotencyParam.Name, idempotencyKeyBytesMax)
+		return "", apierror.Invalid("send one %s of 1 to %d bytes", IdempotencyParam.Name, idempotencyKeyBytesMax)
 	}
 	return keys[0], nil
 }

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 )
 
 const documentPath = "/v1/openapi.json"
@@ -22,7 +22,7 @@ type document object
 // WithDocument adds the call that serves the OpenAPI document of a table.
 func WithDocument(calls []Call) []Call {
 	encode := sync.OnceValues(func() ([]byte, error) { return Document(calls) })
-	calls = append(slices.Clip(calls), Call{Name: "getOpenAPI", Method: "GET", Keeps: request.KeepsMemory,
+	calls = append(slices.Clip(calls), Call{Name: "getOpenAPI", Method: "GET", Keeps: apierror.KeepsMemory,
 		Path: documentPath, Right: Anybody,
 		Summary: "Get this document", Tag: "openapi", Answer: JSON(document{}), NoQuorum: true,
 		Handle: func(w http.ResponseWriter, _ *Request) error {

@@ -3,11 +3,11 @@ package api
 import (
 	"strings"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-var errCrossOrigin = request.New(protocol.CodeDenied,
+var errCrossOrigin = apierror.New(protocol.CodeDenied,
 	"a browser sent this request for another website, which may only link to the web page")
 
 // refusesOrigin reports whether a browser has sent a request for another website, other than a link to a page. Reads

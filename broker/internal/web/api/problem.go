@@ -7,7 +7,7 @@ import (
 	"log/slog"
 	"net/http"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -60,7 +60,7 @@ var statuses = map[protocol.Code]int{
 
 // ProblemOf converts an error. An unknown outcome is 504, whatever caused it.
 func ProblemOf(err error) Problem {
-	fail := request.From(slog.Default(), err)
+	fail := apierror.From(slog.Default(), err)
 	p := Problem{Status: cmp.Or(statuses[fail.Code()], http.StatusInternalServerError), Detail: fail.Text(),
 		Code: fail.Code().String(), Retryable: fail.Code().Retryable(), Rule: fail.Decision().Rule,
 		Line: fail.Decision().Line, PolicyVersion: fail.Decision().Version}
@@ -79,7 +79,7 @@ func (p Problem) write(w http.ResponseWriter, r *http.Request) {
 	if r.Method == http.MethodGet { // a read has no outcome
 		code, _ := protocol.ParseCode(p.Code)
 		if p.Status == http.StatusGatewayTimeout {
-			p = ProblemOf(request.New(code, p.Detail))
+			p = ProblemOf(apierror.New(code, p.Detail))
 		}
 		p.Outcome = ""
 	}

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -65,7 +65,7 @@ func (r *Request) checkQuota(w http.ResponseWriter) error {
 // parseQuery refuses unknown parameters, so that a misspelt one cannot change what a call does.
 func (r *Request) parseQuery() (err error) {
 	if r.query, err = url.ParseQuery(r.URL.RawQuery); err != nil {
-		return request.Invalid("the query is malformed: %v", err)
+		return apierror.Invalid("the query is malformed: %v", err)
 	}
 	if len(r.query) == 0 {
 		return nil
@@ -78,7 +78,7 @@ func (r *Request) parseQuery() (err error) {
 	}
 	for name := range r.query {
 		if !slices.Contains(known, name) {
-			return request.Invalid("unknown parameter %.64q; this call takes %s", name,
+			return apierror.Invalid("unknown parameter %.64q; this call takes %s", name,
 				cmp.Or(strings.Join(known, ", "), "none"))
 		}
 	}
@@ -95,7 +95,7 @@ func (r *Request) Int(name string, missing, least, most int) (int, error) {
 	}
 	n, err := strconv.Atoi(r.Query(name))
 	if err != nil || n < least || n > most {
-		return 0, request.Invalid("%s must be a number from %d to %d, not %.64q", name, least, most, r.Query(name))
+		return 0, apierror.Invalid("%s must be a number from %d to %d, not %.64q", name, least, most, r.Query(name))
 	}
 	return n, nil
 }
@@ -107,7 +107,7 @@ func (r *Request) Duration(name string, missing, most time.Duration) (time.Durat
 	}
 	d, err := units.ParseDuration(r.Query(name))
 	if err != nil || d < 0 || d > most {
-		return 0, request.Invalid("%s must be a duration from 0s to %v, not %.64q", name, most, r.Query(name))
+		return 0, apierror.Invalid("%s must be a duration from 0s to %v, not %.64q", name, most, r.Query(name))
 	}
 	return d, nil
 }
@@ -119,7 +119,7 @@ func (r *Request) Bool(name string) (bool, error) {
 	}
 	b, err := strconv.ParseBool(r.Query(name))
 	if err != nil {
-		return false, request.Invalid("%s must be true or false, not %.64q", name, r.Query(name))
+		return false, apierror.Invalid("%s must be true or false, not %.64q", name, r.Query(name))
 	}
 	return b, nil
 }

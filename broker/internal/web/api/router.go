@@ -4,8 +4,8 @@ import (
 	"errors"
 	"net/http"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -66,7 +66,7 @@ func (rt *Router) serve(c *Call, w http.ResponseWriter, hr *http.Request) {
 	case err == nil:
 	case out.begun:
 		panic(http.ErrAbortHandler) // the client must not take the response for complete
-	case request.As(err) == nil && hr.Context().Err() != nil:
+	case apierror.As(err) == nil && hr.Context().Err() != nil:
 		panic(http.ErrAbortHandler) // the connection has ended, which is no incident
 	default:
 		ProblemOf(r.Session.Caller().RequestError(err)).write(w, hr)
@@ -101,7 +101,7 @@ func Refusal(err error) http.Handler {
 
 // noRoute answers 404, or 405 if the path has other methods.
 func (rt *Router) noRoute(w http.ResponseWriter, r *http.Request) {
-	p := ProblemOf(request.New(protocol.CodeNotFound, "there is no such call; GET "+documentPath+" lists the calls"))
+	p := ProblemOf(apierror.New(protocol.CodeNotFound, "there is no such call; GET "+documentPath+" lists the calls"))
 	for _, method := range []string{"GET", "POST", "PUT", "PATCH", "DELETE"} {
 		if _, pattern := rt.routes.Handler(&http.Request{Method: method, URL: r.URL}); pattern != "/" {
 			w.Header().Add("Allow", method)

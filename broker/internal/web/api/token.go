@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"hash/crc32"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -41,14 +41,14 @@ func decodeToken(clusterID, kind, text string) ([]byte, error) {
 	end := len(b) - crc32.Size
 	if err != nil || end < 2 || b[0] == 0 || 2+int(b[1]) > end ||
 		binary.BigEndian.Uint32(b[end:]) != tokenChecksum(kind, b[:end]) {
-		return nil, request.Invalid("%.32q is no valid %s; send it back exactly as you got it", text, kind)
+		return nil, apierror.Invalid("%.32q is no valid %s; send it back exactly as you got it", text, kind)
 	}
 	if err := format.Token.Check(int(b[0])); err != nil {
-		return nil, request.Invalid("the %s cannot be used on this node: %v", kind, err)
+		return nil, apierror.Invalid("the %s cannot be used on this node: %v", kind, err)
 	}
 	start := 2 + int(b[1])
 	if from := string(b[2:start]); from != clusterID {
-		return nil, request.New(protocol.CodeWrongCluster,
+		return nil, apierror.New(protocol.CodeWrongCluster,
 			fmt.Sprintf("the %s is from cluster %q, but this is cluster %q; start again without it", kind, from,
 				clusterID))
 	}

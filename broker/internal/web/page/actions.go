@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/records"
 	"github.com/waxwing-mq/waxwing/internal/position"
@@ -42,12 +42,12 @@ func createTopic(v *visit) (any, error) {
 	m := &protocol.TopicCreate{Name: strings.TrimSpace(v.form.Get("name"))}
 	for s := range setting.Topic.Values(&m.Spec) {
 		if err := s.Set(strings.TrimSpace(v.form.Get(s.Name))); err != nil {
-			return v.formPage(request.Invalid("%s: %v", s.Name, err)), nil
+			return v.formPage(apierror.Invalid("%s: %v", s.Name, err)), nil
 		}
 	}
 	answer, err := call[*protocol.Topic](v, m)
 	if err == nil && !answer.Created {
-		err = request.New(protocol.CodeExists, "topic "+m.Name+" exists already; choose another name")
+		err = apierror.New(protocol.CodeExists, "topic "+m.Name+" exists already; choose another name")
 	}
 	if err != nil {
 		return v.formPage(err), nil
@@ -63,7 +63,7 @@ func publish(v *visit) (any, error) {
 	for line := range strings.FieldsFuncSeq(v.text("headers"), func(c rune) bool { return c == '\n' }) {
 		header, value, ok := strings.Cut(line, "=")
 		if most := v.caller.Limits.Headers(); !ok || len(r.Headers) == most {
-			return v.formPage(request.Invalid("header %.40q: write up to %d lines of NAME=VALUE", line, most)), nil
+			return v.formPage(apierror.Invalid("header %.40q: write up to %d lines of NAME=VALUE", line, most)), nil
 		}
 		r.Headers = append(r.Headers, batch.Header{Name: header, Value: []byte(value)})
 	}
@@ -77,7 +77,7 @@ func publish(v *visit) (any, error) {
 func pauseGroup(v *visit) (any, error) {
 	paused, err := strconv.ParseBool(v.form.Get("paused"))
 	if err != nil {
-		return nil, request.Invalid("paused must be true or false")
+		return nil, apierror.Invalid("paused must be true or false")
 	}
 	_, err = call[*protocol.ConsumerGroup](v, &protocol.GroupPause{Name: v.Query("group"), Paused: paused})
 	return v.backToGroup(), err
@@ -94,10 +94,10 @@ func resetGroup(v *visit) (any, error) {
 	m := &protocol.GroupReset{Name: v.Query("group"), Dry: !v.form.Has("resets")}
 	var err error
 	if m.Start, m.Value, err = position.Parse(strings.TrimSpace(v.form.Get("to"))); err != nil {
-		return v.formPage(request.Invalid("%.200s", err)), nil
+		return v.formPage(apierror.Invalid("%.200s", err)), nil
 	}
 	if m.Resets, err = strconv.ParseUint(v.form.Get("resets"), 10, 64); err != nil && !m.Dry {
-		return nil, request.Invalid("the form does not say which plan it confirms")
+		return nil, apierror.Invalid("the form does not say which plan it confirms")
 	}
 	answer, err := call[*protocol.GroupPlan](v, m)
 	switch {

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/test/brokertest"
-	"github.com/waxwing-mq/waxwing/test/pagetest"
+	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/pagetest"
 )
 
 // BenchmarkPages loads pages over HTTPS from three nodes with 10,000 topics. One group consumes all topics, and 100

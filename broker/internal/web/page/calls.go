@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 )
 
@@ -46,7 +46,7 @@ var routes = []route{
 
 // Calls returns the pages and their files.
 func Calls() []api.Call {
-	calls := []api.Call{{Name: "page file", Method: http.MethodGet, Keeps: request.KeepsMemory, Path: "/static/{file}",
+	calls := []api.Call{{Name: "page file", Method: http.MethodGet, Keeps: apierror.KeepsMemory, Path: "/static/{file}",
 		Right:    api.Anybody,
 		NoQuorum: true, Example: api.Example{Path: "/static/page.css"}, Handle: serveFile}}
 	for _, r := range routes {
@@ -58,13 +58,13 @@ func Calls() []api.Call {
 func (r route) call() api.Call {
 	// Without a quorum, a page explains that in HTML: see visit.load.
 	c := api.Call{Method: http.MethodGet, Right: r.right, NoQuorum: true, Example: api.Example{Path: r.example},
-		Keeps: request.KeepsMemory, Handle: r.serve, Refuse: r.refuse}
+		Keeps: apierror.KeepsMemory, Handle: r.serve, Refuse: r.refuse}
 	if c.Path, _, _ = strings.Cut(r.example, "?"); c.Path == "/" {
 		c.Path = "/{$}"
 	}
 	if r.form != "" {
 		c.Method, c.Body = http.MethodPost, api.Content{mediaForm: nil}
-		c.Keeps = request.KeepsChange | request.KeepsDisk
+		c.Keeps = apierror.KeepsChange | apierror.KeepsDisk
 		c.Example.ContentType, c.Example.Body = mediaForm, r.form
 	}
 	for name := range strings.FieldsSeq(r.params) {

@@ -3,7 +3,7 @@ package page
 import (
 	"strings"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -23,7 +23,7 @@ type confirmPage struct {
 func loadConfirm(v *visit) (any, error) {
 	p := &confirmPage{Group: v.Query("group"), Op: v.Query("op")}
 	if deadOps[p.Op] == 0 {
-		return nil, request.Invalid("op must be replay or purge")
+		return nil, apierror.Invalid("op must be replay or purge")
 	}
 	if at := v.Query("at"); at != "" {
 		row, err := findDead(v, p.Group, at)

@@ -5,7 +5,7 @@
 // live updates and keys.
 //
 // Invariants:
-//   - All pages are in the root folder and all links are relative, because package proxy serves them below a secret.
+//   - All pages are in the root folder and all links are relative, because package uiproxy serves them below a secret.
 //   - Text from clients is shortened and made visible (text.go), and html/template escapes it.
 //   - Only POST changes something.
 //   - No command that a page offers for copying deletes or settles records.

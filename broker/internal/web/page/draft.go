@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/units"
@@ -51,7 +51,7 @@ func submitDraft(v *visit) (any, error) {
 	}
 	p := &draftPage{Document: v.text("document")}
 	if p.Version, err = strconv.ParseUint(v.form.Get("version"), 10, 64); err != nil {
-		return nil, request.Invalid("the form does not say which version of the policy it replaces")
+		return nil, apierror.Invalid("the form does not say which version of the policy it replaces")
 	}
 	p.check(v, current)
 	switch confirmed := v.form.Get("apply"); {

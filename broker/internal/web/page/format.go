@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/units"
 )
@@ -111,7 +111,7 @@ func parsePosition(text string, count int) (numbers []int64, err error) {
 		}
 	}
 	if len(numbers) != count {
-		return nil, request.Invalid("the position %.40q does not fit here; start again from the list", text)
+		return nil, apierror.Invalid("the position %.40q does not fit here; start again from the list", text)
 	}
 	return numbers, nil
 }

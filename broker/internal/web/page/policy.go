@@ -5,7 +5,7 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -77,7 +77,7 @@ func currentPolicy(v *visit) (*protocol.Policy, *policy.Policy, error) {
 	}
 	compiled, err := policy.Compile([]byte(answer.Document), answer.Version)
 	if err != nil {
-		return nil, nil, request.Invalid("the policy in force does not compile: %v", err)
+		return nil, nil, apierror.Invalid("the policy in force does not compile: %v", err)
 	}
 	return answer, compiled, nil
 }

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -69,11 +69,11 @@ func (t *topicReader) next(stream *mux.Stream) (protocol.Message, error) {
 	if t.topic.TieredBytes == 0 {
 		return stream.Next(t.visit.ctx)
 	}
-	ctx, cancel := tick.WithTimeout(t.visit.ctx, bucketWait, request.ErrPending)
+	ctx, cancel := tick.WithTimeout(t.visit.ctx, bucketWait, apierror.ErrPending)
 	defer cancel()
 	m, err := stream.Next(ctx)
-	if err != nil && errors.Is(context.Cause(ctx), request.ErrPending) {
-		err = request.ErrPending
+	if err != nil && errors.Is(context.Cause(ctx), apierror.ErrPending) {
+		err = apierror.ErrPending
 	}
 	return m, err
 }

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -49,7 +49,7 @@ type problem struct {
 func problemOf(err error) *problem {
 	a := api.ProblemOf(err)
 	p := &problem{Title: http.StatusText(a.Status), Text: a.Detail, status: a.Status}
-	switch fail := request.As(err); {
+	switch fail := apierror.As(err); {
 	case fail == nil:
 	case fail.Code() == protocol.CodeDenied:
 		p.Title, p.Denied, p.Decision = "The policy denies this", true, fail.Decision()
@@ -59,7 +59,7 @@ func problemOf(err error) *problem {
 	return p
 }
 
-func notFound(text string) error { return request.New(protocol.CodeNotFound, text) }
+func notFound(text string) error { return apierror.New(protocol.CodeNotFound, text) }
 
 func (r route) serve(w http.ResponseWriter, req *api.Request) error {
 	setSecurityHeaders(w.Header())

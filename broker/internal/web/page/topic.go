@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/manage"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -170,7 +170,7 @@ func (p *topicPage) start(v *visit, reader *topicReader, partitions []protocol.P
 	}
 	offset, err := strconv.ParseUint(search, 10, 63)
 	if err != nil {
-		return nil, request.Invalid("%.40q is not an offset; write a number, or choose Time, Key or Body", search)
+		return nil, apierror.Invalid("%.40q is not an offset; write a number, or choose Time, Key or Body", search)
 	}
 	return slices.Repeat([]int64{int64(offset)}, len(partitions)), nil
 }
@@ -184,7 +184,7 @@ func parseTime(text string) (time.Time, error) {
 			return at, nil
 		}
 	}
-	return time.Time{}, request.Invalid("%.40q is not a time; write -15m, or 2026-12-24 18:00 in UTC", text)
+	return time.Time{}, apierror.Invalid("%.40q is not a time; write -15m, or 2026-12-24 18:00 in UTC", text)
 }
 
 // setLink sets the link that continues from the merger's position in one direction.

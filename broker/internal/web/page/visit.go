@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"net/url"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/internal/policy"
@@ -92,7 +92,7 @@ func (v *visit) readForm() error {
 		return err
 	}
 	if v.form, err = url.ParseQuery(string(body)); err != nil {
-		return request.Invalid("the form is malformed: %v", err)
+		return apierror.Invalid("the form is malformed: %v", err)
 	}
 	return nil
 }

@@ -3,7 +3,7 @@ package records
 import (
 	"net/http"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/internal/recordjson"
 )
@@ -16,7 +16,7 @@ func Calls() []api.Call { return api.Tagged("records", []api.Call{publishCall(),
 func publishCall() api.Call {
 	header := func(name, doc string) api.Param { return api.Param{Name: name, In: "header", Doc: doc} }
 	return api.Call{
-		Name: "publishRecords", Method: http.MethodPost, Keeps: request.KeepsRecords | request.KeepsAudit, Path: path,
+		Name: "publishRecords", Method: http.MethodPost, Keeps: apierror.KeepsRecords | apierror.KeepsAudit, Path: path,
 		Right: "publish", Quota: "publish",
 		Handle:  publish,
 		Summary: "Publish the body as one record, a CloudEvent, or one record for each line",
@@ -38,7 +38,7 @@ func publishCall() api.Call {
 func readCall() api.Call {
 	line := api.OneOf("ReadLine", recordjson.Record{}, ReadEvent{})
 	return api.Call{
-		Name: "readRecords", Method: http.MethodGet, Keeps: request.KeepsMemory, Path: path, Right: "subscribe",
+		Name: "readRecords", Method: http.MethodGet, Keeps: apierror.KeepsMemory, Path: path, Right: "subscribe",
 		Quota: "read", Handle: read,
 		Summary: "Read the records of a topic or a pattern, as lines or as an event stream",
 		Params: []api.Param{

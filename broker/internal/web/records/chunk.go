@@ -7,7 +7,7 @@ import (
 	"hash/crc32"
 	"strconv"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/internal/recordjson"
@@ -34,8 +34,8 @@ type chunk struct {
 
 // entry is one record of a chunk.
 type entry struct {
-	line  int            // 0 = the body is the record
-	fail  *request.Error // why it is in no batch
+	line  int             // 0 = the body is the record
+	fail  *apierror.Error // why it is in no batch
 	batch int
 	index uint32 // in the batch
 	size  int
@@ -57,15 +57,15 @@ func (c *chunk) add(line int, r *batch.Record, partition int64) {
 	c.sizes[i] += size
 }
 
-func (c *chunk) refuse(line int, fail *request.Error) {
+func (c *chunk) refuse(line int, fail *apierror.Error) {
 	c.caller.CountFailure(fail)
 	c.entries = append(c.entries, entry{line: line, fail: fail})
 }
 
-func (c *chunk) choosePartition(key []byte, named int64) (uint32, *request.Error) {
+func (c *chunk) choosePartition(key []byte, named int64) (uint32, *apierror.Error) {
 	switch {
 	case named >= int64(c.partitions):
-		return 0, request.New(protocol.CodeNotFound,
+		return 0, apierror.New(protocol.CodeNotFound,
 			fmt.Sprintf("there is no partition %d, the topic has %d; partitions count from 0", named, c.partitions))
 	case named >= 0:
 		return uint32(named), nil

@@ -10,7 +10,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -90,7 +90,7 @@ func (c *cursor) token(r *api.Request) (string, error) {
 		b, previous = binary.AppendUvarint(b, uint64(p.next)), p.incarnation
 	}
 	if len(b) > cursorBytesMax || len(c.sorted) > protocol.CursorsMax {
-		return "", request.New(protocol.CodeTooLarge, fmt.Sprintf(
+		return "", apierror.New(protocol.CodeTooLarge, fmt.Sprintf(
 			"%d partitions are too many for a cursor or an event id; use a narrower pattern", len(c.sorted)))
 	}
 	return r.Token(cursorKind, b), nil
@@ -104,7 +104,7 @@ func (c *cursor) parse(r *api.Request, token string) (list []protocol.Cursor, er
 	}
 	b, ok := bytes.CutPrefix(b, binary.BigEndian.AppendUint32(nil, c.scope))
 	if !ok {
-		return nil, request.Invalid("the cursor or event id is from a read of another topic, pattern or partition")
+		return nil, apierror.Invalid("the cursor or event id is from a read of another topic, pattern or partition")
 	}
 	number := func(most uint64) uint64 {
 		v, n := binary.Uvarint(b)
@@ -116,7 +116,7 @@ func (c *cursor) parse(r *api.Request, token string) (list []protocol.Cursor, er
 		p := protocol.Cursor{Incarnation: last.Incarnation + number(math.MaxUint64-last.Incarnation),
 			Partition: uint32(number(math.MaxUint32)), Offset: int64(number(math.MaxInt64))}
 		if !ok || len(b) > cursorBytesMax || p.Incarnation == last.Incarnation && p.Partition <= last.Partition {
-			return nil, request.Invalid("the cursor or event id is damaged; send it as you got it")
+			return nil, apierror.Invalid("the cursor or event id is damaged; send it as you got it")
 		}
 		list, last = append(list, p), p
 	}

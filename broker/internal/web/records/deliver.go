@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -69,7 +69,7 @@ func (r *reader) writeBatch(name topic.Name, p *progress, b *batch.Batch) error 
 		r.sent++
 	}
 	if records.Err() != nil {
-		return request.Corrupt(name)
+		return apierror.Corrupt(name)
 	}
 	return nil
 }

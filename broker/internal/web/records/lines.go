@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"net/http"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/internal/recordjson"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -75,24 +75,24 @@ func (b *badStart) add(c *chunk) {
 }
 
 func (b *badStart) error() error {
-	return request.Rejected(b.first.fail.Code(),
+	return apierror.Rejected(b.first.fail.Code(),
 		fmt.Sprintf("no line was stored (%d refused); line %d: %s", b.count, b.first.line, b.first.fail.Text()))
 }
 
 // readLines reads the whole body before anything is stored, because many clients read no answer while they send.
 func (p *publication) readLines() ([]byte, error) {
 	if names := namesWithPrefix(p.Header, headerPrefix); len(names) > 0 {
-		return nil, request.Invalid("%.64s is for a single record; with NDJSON, set the field in each line", names[0])
+		return nil, apierror.Invalid("%.64s is for a single record; with NDJSON, set the field in each line", names[0])
 	}
 	body, err := p.ReadBody(max(linesBytesMax, 2*p.caller.Limits.RecordBytes))
 	if err != nil {
 		return nil, err
 	}
 	if len(bytes.TrimSpace(body)) == 0 {
-		return nil, request.Invalid(`the body is empty; send a line such as {"body":"TEXT"} for each record`)
+		return nil, apierror.Invalid(`the body is empty; send a line such as {"body":"TEXT"} for each record`)
 	}
 	if p.caller.UnsentFull() { // the answers to bad lines are larger than the lines
-		return nil, request.New(protocol.CodeOverloaded,
+		return nil, apierror.New(protocol.CodeOverloaded,
 			"clients of this identity have not read their responses; read them, and try again")
 	}
 	if p.key != "" {
@@ -137,7 +137,7 @@ func (l lines) fill(c *chunk) {
 		case err != nil:
 			c.refuse(n, badRecord(c.caller, err))
 		case line.Expect >= 0:
-			c.refuse(n, request.Invalid("expect_offset needs the command line or the Go client"))
+			c.refuse(n, apierror.Invalid("expect_offset needs the command line or the Go client"))
 		default:
 			c.add(n, &line.Record, line.PartitionIn(string(c.topic.Name)))
 		}
@@ -147,10 +147,10 @@ func (l lines) fill(c *chunk) {
 // unsent answers the lines after a chunk that has failed.
 func (l lines) unsent(failed error) (dst []byte) {
 	code := protocol.CodeNoQuorum
-	if fail := request.As(failed); fail != nil && fail.Outcome() == protocol.OutcomeRejected {
+	if fail := apierror.As(failed); fail != nil && fail.Outcome() == protocol.OutcomeRejected {
 		code = fail.Code()
 	}
-	problem := api.ProblemOf(request.Rejected(code, "not tried, because the lines before it have failed"))
+	problem := api.ProblemOf(apierror.Rejected(code, "not tried, because the lines before it have failed"))
 	for n := range l.all {
 		dst = append(appendJSON(dst, FailedLine{n, problem}), '\n')
 	}

@@ -6,8 +6,8 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/internal/recordjson"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -149,7 +149,7 @@ func (o *output) end(withCursor bool) error {
 // fail tells the client about an error after the status was sent. It returns the error, which aborts the response, so
 // that no client takes it for complete.
 func (o *output) fail(err error) error {
-	if o.writes > 0 && request.As(err) != nil {
+	if o.writes > 0 && apierror.As(err) != nil {
 		o.writeEvent(&ReadEvent{Event: "error", Error: new(api.ProblemOf(err))})
 		o.flush()
 	}

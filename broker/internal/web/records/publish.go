@@ -8,8 +8,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/internal/state"
@@ -55,7 +55,7 @@ func (p *publication) resolve() error {
 	_, err := mux.Call[*protocol.TopicsResolved](p.Context(), p.Session,
 		&protocol.TopicResolve{Names: []string{string(p.name)}, Create: true, After: protocol.AfterLinearizable})
 	if p.topic = p.caller.Topic(p.name); p.topic == nil && err == nil {
-		return request.New(protocol.CodeNotFound, "topic "+string(p.name)+" was deleted")
+		return apierror.New(protocol.CodeNotFound, "topic "+string(p.name)+" was deleted")
 	}
 	return err
 }
@@ -90,7 +90,7 @@ func (p *publication) store(number int, fill func(*chunk)) (c *chunk, err error)
 		c = build(partitionsOf(stored.Memo))
 	}
 	if stored.Memo != c.layout() || len(stored.Offsets) != len(c.batches) {
-		return c, request.Unknown(protocol.CodeConflict,
+		return c, apierror.Unknown(protocol.CodeConflict,
 			"an earlier attempt was stored under other limits, so the offsets are unknown; read the topic")
 	}
 	c.stored = stored
@@ -101,11 +101,11 @@ func (p *publication) store(number int, fill func(*chunk)) (c *chunk, err error)
 func (p *publication) send(m *protocol.PlainPublish) (*protocol.PlainPublished, error) {
 	for tries := 1; ; tries++ {
 		stored, err := mux.Call[*protocol.PlainPublished](p.Context(), p.Session, m)
-		switch fail := request.As(err); {
+		switch fail := apierror.As(err); {
 		case err == nil:
 			return stored, nil
 		case fail == nil || fail.Outcome() != protocol.OutcomeRejected:
-			return nil, request.Unknown(protocol.CodeUnknownOutcome,
+			return nil, apierror.Unknown(protocol.CodeUnknownOutcome,
 				"the node has lost the leader or is stopping, so the records may or may not be stored; "+
 					"a request with an Idempotency-Key can be repeated safely")
 		case fail.Code() != protocol.CodeStale || tries == session.StaleTries ||
@@ -117,7 +117,7 @@ func (p *publication) send(m *protocol.PlainPublish) (*protocol.PlainPublished, 
 
 // rejected gives an outcome to an error that came before anything was sent. The errors of send have their own.
 func rejected(err error) error {
-	fail := request.As(err)
+	fail := apierror.As(err)
 	if fail == nil || fail.Outcome() != protocol.OutcomeNone {
 		return err
 	}
@@ -125,11 +125,11 @@ func rejected(err error) error {
 }
 
 // badRecord converts the error of a parser.
-func badRecord(c *session.Access, err error) *request.Error {
+func badRecord(c *session.Access, err error) *apierror.Error {
 	if _, tooLarge := errors.AsType[*batch.LimitError](err); tooLarge {
 		return c.RequestError(err)
 	}
-	return request.Invalid("%v", err)
+	return apierror.Invalid("%v", err)
 }
 
 // mediaType returns a content type without its parameters.

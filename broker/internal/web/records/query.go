@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/internal/position"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -34,7 +34,7 @@ type query struct {
 
 func parseQuery(r *api.Request) (q query, err error) {
 	if q.pattern, err = topic.ParsePattern(r.PathValue("topic")); err != nil {
-		return q, request.Invalid("%v", err)
+		return q, apierror.Invalid("%v", err)
 	}
 	values, from, wait := r.URL.Query(), "earliest", time.Duration(0)
 	if q.eventStream = strings.Contains(r.Header.Get("Accept"), api.MediaEvents); q.eventStream {
@@ -42,7 +42,7 @@ func parseQuery(r *api.Request) (q query, err error) {
 	}
 	from = cmp.Or(values.Get("from"), from)
 	if q.start, q.startValue, err = position.Parse(from); err != nil {
-		return q, request.Invalid("from=%.64q: %.200v", from, err)
+		return q, apierror.Invalid("from=%.64q: %.200v", from, err)
 	}
 	if values.Has("key") {
 		q.key = []byte(values.Get("key"))

@@ -8,8 +8,8 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -77,7 +77,7 @@ func (r *reader) subscribe() error {
 		if m.HasPartition {
 			what = fmt.Sprintf("partition %d of %s", r.partition, what)
 		}
-		return request.New(protocol.CodeNotFound, what+" does not exist")
+		return apierror.New(protocol.CodeNotFound, what+" does not exist")
 	}
 	return nil
 }

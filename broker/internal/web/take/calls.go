@@ -3,14 +3,14 @@ package take
 import (
 	"net/http"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 )
 
 // Calls returns the calls of this package.
 func Calls() []api.Call {
 	return api.Tagged("groups", []api.Call{{
-		Name: "takeRecords", Method: http.MethodPost, Keeps: request.KeepsRecords, Path: "/v1/groups/{group}/take",
+		Name: "takeRecords", Method: http.MethodPost, Keeps: apierror.KeepsRecords, Path: "/v1/groups/{group}/take",
 		Right: "consume", Quota: "read",
 		Summary: "Lease records of a consumer group",
 		Params: []api.Param{
@@ -21,7 +21,7 @@ func Calls() []api.Call {
 		Example: api.Example{Path: "/v1/groups/billing/take?max=10"},
 		Handle:  take,
 	}, {
-		Name: "settleLeases", Method: http.MethodPost, Keeps: request.KeepsRecords, Path: "/v1/groups/{group}/settle",
+		Name: "settleLeases", Method: http.MethodPost, Keeps: apierror.KeepsRecords, Path: "/v1/groups/{group}/settle",
 		Right:   "consume",
 		Summary: "Ack, nack, extend, reject or release leased records",
 		Body:    api.JSON(Settlements{}), Answer: api.JSON(Settled{}),

@@ -11,8 +11,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/web/take"
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/test/brokertest"
-	"github.com/waxwing-mq/waxwing/test/webtest"
+	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
 // Each case has the records a and b, an ack wait of 10 s, and no more than 2 deliveries. A step is:

@@ -7,8 +7,8 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -49,7 +49,7 @@ func settle(w http.ResponseWriter, r *api.Request) error {
 	for i, s := range list {
 		action, err := s.parse()
 		if err != nil {
-			return request.Invalid("leases[%d]: %v", i, err)
+			return apierror.Invalid("leases[%d]: %v", i, err)
 		}
 		item, err := withLease(r, s.Lease, action)
 		if results[i] = resultOf(err); err == nil {
@@ -61,7 +61,7 @@ func settle(w http.ResponseWriter, r *api.Request) error {
 		return err
 	}
 	for _, e := range answer.Errors {
-		results[numbers[e.Part]] = resultOf(request.FromMessage(&e))
+		results[numbers[e.Part]] = resultOf(apierror.FromMessage(&e))
 	}
 	return r.WriteJSON(w, Settled{results})
 }
@@ -76,7 +76,7 @@ func readSettlements(r *api.Request) ([]*Settlement, error) {
 	}
 	end := slices.Index(body.Leases[:], nil)
 	if end < 0 || slices.ContainsFunc(body.Leases[end:], func(s *Settlement) bool { return s != nil }) {
-		return nil, request.Invalid("leases must be a list of at most %d objects", protocol.TakeMax)
+		return nil, apierror.Invalid("leases must be a list of at most %d objects", protocol.TakeMax)
 	}
 	return body.Leases[:end], nil
 }

@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
-	"github.com/waxwing-mq/waxwing/test/brokertest"
-	"github.com/waxwing-mq/waxwing/test/webtest"
+	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
 // A client that loses its right while it reads an answer slowly does not get the rest.

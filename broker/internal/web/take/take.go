@@ -8,8 +8,8 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/internal/recordjson"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -41,7 +41,7 @@ func take(w http.ResponseWriter, r *api.Request) error {
 	}
 	// With an unread body, an HTTP/1.1 server does not notice that the client has gone.
 	if n, _ := r.Body.Read(make([]byte, 1)); n > 0 {
-		return request.Invalid("take has no body; put max and wait into the query")
+		return apierror.Invalid("take has no body; put max and wait into the query")
 	}
 	stream := r.Session.NewStream()
 	defer stream.Close() // it ends the wait of a cancelled request
@@ -90,7 +90,7 @@ func writeTaken(w io.Writer, r *api.Request, m *protocol.Taken) (err error) {
 			out, comma = write(append(encoder.Append(out, at, &record), '}')), ","
 		}
 		if records.Err() != nil {
-			return request.Corrupt(topic.Name(p.Topic))
+			return apierror.Corrupt(topic.Name(p.Topic))
 		}
 	}
 	write(append(out, "]}\n"...))
@@ -98,7 +98,7 @@ func writeTaken(w io.Writer, r *api.Request, m *protocol.Taken) (err error) {
 }
 
 // recheck checks the rights again, because a slow client can make an answer last for minutes.
-func recheck(r *api.Request, p *protocol.Run, meta *batch.Meta) (hidden bool, _ *request.Error) {
+func recheck(r *api.Request, p *protocol.Run, meta *batch.Meta) (hidden bool, _ *apierror.Error) {
 	if fail := r.Caller.Check(r.PathValue("group")); fail != nil {
 		return false, fail
 	}

@@ -15,8 +15,8 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/web/take"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/internal/tick"
-	"github.com/waxwing-mq/waxwing/test/brokertest"
-	"github.com/waxwing-mq/waxwing/test/webtest"
+	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
 // fixture is a group with a topic of the same name.

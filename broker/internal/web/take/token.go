@@ -1,7 +1,7 @@
 package take
 
 import (
-	"github.com/waxwing-mq/waxwing/broker/internal/request"
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -28,7 +28,7 @@ func withLease(r *api.Request, token string, s protocol.Settlement) (protocol.Ta
 	}
 	var l lease
 	if codec.Scan(payload, 1) != nil || codec.ReadStruct(payload, l.fields) != nil {
-		return protocol.TakeSettlement{}, request.Invalid("the lease is malformed; send it as take returned it")
+		return protocol.TakeSettlement{}, apierror.Invalid("the lease is malformed; send it as take returned it")
 	}
 	s.ID, s.Offset, s.Count, s.Attempt = l.partition, int64(l.offset), 1, l.attempt
 	return protocol.TakeSettlement{GroupID: l.group, Resets: l.resets, Settlement: s}, nil

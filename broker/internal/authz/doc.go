@@ -1,0 +1,7 @@
+// Package authz holds the policy and the revocation list that are in force on a node, and knows whether they are
+// recent enough to serve clients.
+//
+// A node's copies are old if it was stopped, paused or partitioned, or if it lags. So it regularly confirms their
+// versions with the leader, and serves clients only while the last confirmation is recent (docs/decisions/0205).
+// A node that starts cannot apply its log without a majority. Until then it tells its status by what is on its disk.
+package authz

@@ -1,0 +1,94 @@
+package authz
+
+import (
+	"bytes"
+	"fmt"
+
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/policy"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// Sync puts the state's policy and revocation list in force. Concurrent calls wait for each other, so an older list
+// never replaces a newer one. Before Begin it does nothing.
+func (a *Authority) Sync() {
+	a.syncing.Lock()
+	defer a.syncing.Unlock()
+	if a.begun.Load() {
+		a.syncLocked()
+	}
+}
+
+func (a *Authority) syncLocked() {
+	view := a.options.Replica.View()
+	a.syncPolicy(view.Policy())
+	a.syncRevocations(view)
+	a.options.Synced(view)
+}
+
+// CatchUp is Sync if the state holds something that is not in force yet. Call it between reading records and sending
+// them: if changed is true, the right to them may have ended, and it must be checked again.
+func (a *Authority) CatchUp() (changed bool) {
+	if view := a.options.Replica.View(); a.Policy().Version() >= view.Policy().Version &&
+		a.revoked.Load() >= view.RevocationVersion() {
+		return !a.Valid()
+	}
+	a.Sync()
+	return true
+}
+
+// syncPolicy compiles a new document. If it does not compile on this node, everything is denied.
+func (a *Authority) syncPolicy(d state.PolicyDoc) {
+	if d.Version == a.document.Version && bytes.Equal(d.Document, a.document.Document) {
+		return
+	}
+	a.document = d
+	p, err := policy.DenyAll(0), error(nil)
+	if d.Version > 0 { // else the first policy was on the disk, and was never committed
+		p, err = policy.Compile(d.Document, d.Version)
+	}
+	if err != nil {
+		err = fmt.Errorf("policy version %d does not compile on this node, everything is denied: %w", d.Version, err)
+		a.options.Logger.Error("policy cannot be used", "error", err)
+		a.err.Store(&err)
+		a.policy.Store(policy.DenyAll(d.Version))
+		return
+	}
+	a.err.Store(nil)
+	a.options.Compiled(p)
+	a.policy.Store(p)
+	a.options.Logger.Info("policy in force", "version", d.Version, "by", d.By)
+}
+
+// syncRevocations gives identity the replicated list if it has changed.
+func (a *Authority) syncRevocations(view *state.View) {
+	if view.RevocationVersion() <= a.revocations {
+		return
+	}
+	a.revocations = view.RevocationVersion()
+	list := revocationsOf(a.options.Replica.Revocations(view))
+	list.Version = a.revocations
+	a.options.Identity.SetRevocations(list)
+	a.options.Revoked()
+	a.revoked.Store(a.revocations)
+}
+
+// CutsOff reports whether a revocation would end the connection of a client or, for nil, the links of this node.
+func (a *Authority) CutsOff(m *protocol.PeerSeen, client *identity.Peer) bool {
+	entry, err := state.RevocationOf(&m.Entry)
+	if err != nil {
+		return false
+	}
+	view := a.options.Replica.View()
+	list := append(view.Revocations(), view.RevokedBy(entry, m.Descendants, m.Since.UnixMilli())...)
+	return a.options.Identity.WouldRefuse(revocationsOf(list), client)
+}
+
+func revocationsOf(list []state.Revocation) (r identity.Revocations) {
+	for i := range list {
+		e := list[i].Entry()
+		r.Add(e.Identity, e.SPKI, e.Issuer, e.Serial)
+	}
+	return r
+}

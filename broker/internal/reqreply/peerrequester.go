@@ -1,0 +1,194 @@
+package reqreply
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
+	"github.com/waxwing-mq/waxwing/cluster/peer"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// Every node opens a link to every other node for the requests of its clients. The other node announces the patterns of
+// its responders and their changes, and answers requests. The announcements are dropped when the link ends.
+
+const (
+	peersInterval  = time.Second // interval of the check for new nodes
+	redialPauseMin = 100 * time.Millisecond
+	redialPauseMax = 30 * time.Second
+
+	// nodeLinkBytes limits the bytes queued for a node. Beyond it the node gets no requests, and large answers are
+	// dropped.
+	nodeLinkBytes = 8 << 20
+)
+
+// peerRequester sends requests to the responders of another node.
+type peerRequester struct {
+	router    *Router
+	node      peer.Node
+	connector *peer.Reconnector
+
+	link     *peer.Link                        // Guarded by Router.mu. nil = none is open.
+	unlinked time.Time                         // Guarded by Router.mu. Since when none is open.
+	entries  map[string]*Entry[*peerRequester] // Guarded by Router.mu. By pattern.
+}
+
+// Run keeps links for requests to all other nodes until ctx ends.
+func (rt *Router) Run(ctx context.Context) {
+	var links sync.WaitGroup
+	defer links.Wait()
+	links.Go(func() { rt.usageLoop(ctx) })
+	ends := map[peer.Node]context.CancelFunc{}
+	for range tick.NowAndEvery(ctx, peersInterval) {
+		others := rt.node.Replica.OtherNodes()
+		for node, end := range ends {
+			if !slices.Contains(others, node) {
+				end()
+				delete(ends, node)
+			}
+		}
+		for _, node := range others {
+			if ends[node] == nil {
+				ctx, cancel := context.WithCancel(ctx)
+				ends[node] = cancel
+				a := rt.addPeer(node)
+				links.Go(func() { a.connector.Run(ctx) })
+			}
+		}
+	}
+}
+
+// addPeer makes a requester for a node, or for its new address.
+func (rt *Router) addPeer(node peer.Node) *peerRequester {
+	a := &peerRequester{router: rt, node: node, unlinked: time.Now()}
+	a.connector = peer.NewReconnector(peer.ReconnectorOptions{Target: func() peer.Node { return node },
+		Dial: func(ctx context.Context, to peer.Node) (*peer.Conn, error) {
+			return rt.node.Replica.OpenLink(ctx, to, protocol.PeerRequest)
+		},
+		Serve: a.serve,
+		Failed: func(to peer.Node, err error) {
+			rt.node.Logger.Debug("no link for requests", "peer", to.ID, "error", err)
+		},
+		PauseMin: redialPauseMin, PauseMax: redialPauseMax})
+	rt.mu.Lock()
+	defer rt.mu.Unlock()
+	rt.peers[node.ID] = a
+	return a
+}
+
+// serve uses a link until it ends.
+func (a *peerRequester) serve(ctx context.Context, c *peer.Conn) error {
+	l := peer.NewLink(c, peer.LinkOptions{FrameBytesMax: protocol.RequestFrameBytesMax, Independent: true,
+		OnMessage: a.onResponders})
+	rt := a.router
+	rt.mu.Lock()
+	a.link, a.entries = l, map[string]*Entry[*peerRequester]{}
+	rt.mu.Unlock()
+	err := l.Run(ctx)
+	rt.mu.Lock()
+	defer rt.mu.Unlock()
+	for _, entry := range a.entries {
+		rt.peerResponders.Remove(entry)
+	}
+	a.link, a.entries, a.unlinked = nil, nil, time.Now()
+	return err
+}
+
+// onResponders notes for which patterns the node has responders.
+func (a *peerRequester) onResponders(_ uint64, message protocol.Message) error {
+	m, ok := message.(*protocol.Responders)
+	if !ok {
+		return fmt.Errorf("the other node sent %v", message.Kind())
+	}
+	rt := a.router
+	rt.mu.Lock()
+	defer rt.mu.Unlock()
+	for _, text := range m.Added {
+		p, err := topic.ParsePattern(text)
+		if err != nil {
+			return err
+		}
+		if a.entries[text] == nil {
+			a.entries[text] = &Entry[*peerRequester]{Who: a, Pattern: p, Window: assignedMax}
+			rt.peerResponders.Add(a.entries[text])
+		}
+	}
+	for _, text := range m.Removed {
+		if entry := a.entries[text]; entry != nil {
+			rt.peerResponders.Remove(entry)
+			delete(a.entries, text)
+		}
+	}
+	return nil
+}
+
+// forwardRequest gives a request to another node that has responders for it. here is the error to return if there is
+// none.
+func (rt *Router) forwardRequest(q *pendingRequest, here *apierror.Error) *apierror.Error {
+	rt.mu.Lock()
+	entry, busy := rt.peerResponders.Pick(q.topic, func(a *peerRequester) Availability {
+		if a.link.QueuedBytes() >= nodeLinkBytes {
+			return Busy
+		}
+		return Free
+	})
+	if entry == nil {
+		rt.mu.Unlock()
+		if busy {
+			return noResponderError(q.topic, true)
+		}
+		return here
+	}
+	a, link := entry.Who, entry.Who.link
+	rt.mu.Unlock()
+	w := rt.awaitReply(q)
+	link.Request(&protocol.PeerCall{Topic: string(q.topic), TimeoutMs: q.timeoutMs(), Publisher: q.publisher,
+		SPKI: q.spki, PolicyVer: q.authVersion.Policy, RevocationVer: q.authVersion.Revocations, Record: q.record},
+		func(m protocol.Message, err error) {
+			rt.mu.Lock()
+			rt.peerResponders.Done(entry)
+			rt.mu.Unlock()
+			w.timer.Stop()
+			done := rt.takeDone(w)
+			switch {
+			case done == nil:
+			case errors.Is(err, peer.ErrNotSent):
+				done(nil, here)
+			default:
+				done(a.reply(m))
+			}
+		})
+	return nil
+}
+
+// reply turns the node's answer into the reply to a request, or its error. nil = the link was lost.
+func (a *peerRequester) reply(m protocol.Message) (*protocol.Reply, *apierror.Error) {
+	switch m := m.(type) {
+	case *protocol.Reply:
+		return m, nil
+	case *protocol.Error:
+		if m.Code == protocol.CodeNoResponders { // its responders just left; others may exist
+			return nil, apierror.New(protocol.CodeOverloaded,
+				fmt.Sprintf("the last responder on node %s has just disconnected; try again", a.node.ID)).WithOutcome(m.Outcome)
+		}
+		return nil, apierror.New(m.Code, m.Text).WithOutcome(m.Outcome)
+	}
+	return nil, unanswered(protocol.CodeUnknownOutcome,
+		"the connection to node %s was lost after it had received the request, which may have been handled there",
+		a.node.ID)
+}
+
+// wakePeer connects to a node at once if there is no link.
+func (rt *Router) wakePeer(id string) {
+	rt.mu.Lock()
+	defer rt.mu.Unlock()
+	if a := rt.peers[id]; a != nil && a.link == nil {
+		a.connector.Wake()
+	}
+}

@@ -1,0 +1,152 @@
+package reqreply
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
+	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/cluster/peer"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// peerResponder is a link over which another node sends requests to the responders of this one.
+type peerResponder struct {
+	router *Router
+	link   *peer.Link
+
+	// Guarded by Router.mu. The patterns whose change waits for room on the link, and whether each was added.
+	postponed map[string]bool
+}
+
+// patternsPerFrame keeps RESPONDERS frames inside their limit.
+const patternsPerFrame = 1_000
+
+// ServeNode serves the requests that another node sends over a link, until the link ends.
+func (rt *Router) ServeNode(c *peer.Conn) {
+	l := &peerResponder{router: rt}
+	l.link = peer.NewLink(c, peer.LinkOptions{FrameBytesMax: protocol.RequestFrameBytesMax, Independent: true,
+		OnMessage: l.onMessage})
+	rt.mu.Lock()
+	rt.peerLinks[l] = struct{}{}
+	for list := range slices.Chunk(rt.responders.Patterns(), patternsPerFrame) {
+		l.link.Notify(&protocol.Responders{Added: list})
+	}
+	rt.mu.Unlock()
+	rt.wakePeer(c.Node()) // it is up; this node may be waiting to reconnect
+	err := l.link.Run(context.Background())
+	rt.mu.Lock()
+	delete(rt.peerLinks, l)
+	rt.mu.Unlock()
+	rt.node.Logger.Debug("link for requests ended", "peer", c.Node(), "error", err)
+}
+
+// Announcements wait for announceDelay if the link is congested. They then get more room than answers can fill.
+const (
+	announceDelay     = 100 * time.Millisecond
+	announceLinkBytes = 2*nodeLinkBytes + protocol.RequestFrameBytesMax
+)
+
+// announceLocked tells the other nodes that a pattern was added or removed. Changes that wait for a congested link
+// cancel each other out, so a client cannot pile them up.
+func (rt *Router) announceLocked(pattern string, added bool) {
+	for l := range rt.peerLinks {
+		if l.postponed == nil && l.link.QueuedBytes() < nodeLinkBytes {
+			l.announce(pattern, added)
+			continue
+		}
+
+		if l.postponed == nil {
+			l.postponed = map[string]bool{}
+			time.AfterFunc(announceDelay, l.announcePostponed)
+		}
+		if _, waits := l.postponed[pattern]; waits {
+			delete(l.postponed, pattern)
+		} else {
+			l.postponed[pattern] = added
+		}
+	}
+}
+
+// announcePostponed sends the changes that have waited. A link that has ended has an empty queue, so the retries stop.
+func (l *peerResponder) announcePostponed() {
+	l.router.mu.Lock()
+	defer l.router.mu.Unlock()
+	if l.link.QueuedBytes() >= announceLinkBytes {
+		time.AfterFunc(announceDelay, l.announcePostponed)
+		return
+	}
+
+	for pattern, added := range l.postponed {
+		l.announce(pattern, added)
+	}
+	l.postponed = nil
+}
+
+func (l *peerResponder) announce(pattern string, added bool) {
+	if added {
+		l.link.Notify(&protocol.Responders{Added: []string{pattern}})
+	} else {
+		l.link.Notify(&protocol.Responders{Removed: []string{pattern}})
+	}
+}
+
+func (l *peerResponder) onMessage(id uint64, m protocol.Message) error {
+	switch m := m.(type) {
+	case *protocol.PeerSeen:
+		l.link.Reply(id, l.router.seenHere(m))
+		return nil
+	case *protocol.ClientList:
+		l.link.Reply(id, l.clients(m))
+		return nil
+	case *protocol.TrafficList:
+		l.link.Reply(id, l.traffic(m))
+		return nil
+	case *protocol.PeerUsage:
+		l.router.node.ChargeUsage(m)
+		return nil
+	case *protocol.PeerCall:
+		return l.onCall(id, m)
+	}
+	return fmt.Errorf("the other node sent %v", m.Kind())
+}
+
+// onCall gives a request to a responder of this node.
+func (l *peerResponder) onCall(id uint64, m *protocol.PeerCall) error {
+	name, err := topic.ParseName(m.Topic)
+	if err != nil {
+		l.answer(id, nil, apierror.From(l.router.node.Logger, err))
+		return nil
+	}
+	l.router.node.Authority.CatchUp()
+	authVersion := cluster.AuthVersion{Policy: m.PolicyVer, Revocations: m.RevocationVer}
+	if authVersion != l.router.node.Authority.Version() {
+		l.answer(id, nil, apierror.Rejected(protocol.CodeStale,
+			"the nodes do not have the same policy and revocations yet; try again"))
+		return nil
+	}
+	timeout := min(time.Duration(m.TimeoutMs)*time.Millisecond, requestTimeoutMax)
+	fail := l.router.assign(&pendingRequest{topic: name, until: time.Now().Add(timeout), publisher: m.Publisher,
+		spki: m.SPKI, authVersion: authVersion, record: m.Record,
+		done: func(r *protocol.Reply, fail *apierror.Error) { l.answer(id, r, fail) }})
+	if fail != nil {
+		l.answer(id, nil, fail)
+	}
+	return nil
+}
+
+// answer sends a reply, or its error.
+func (l *peerResponder) answer(id uint64, r *protocol.Reply, fail *apierror.Error) {
+	if fail == nil && l.link.QueuedBytes() >= nodeLinkBytes {
+		fail = unanswered(protocol.CodeOverloaded,
+			"the answer was dropped, because the connection between two nodes is too slow")
+	}
+	if fail != nil {
+		l.link.Reply(id, fail.Message())
+		return
+	}
+	l.link.Reply(id, r)
+}

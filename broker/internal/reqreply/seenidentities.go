@@ -1,0 +1,109 @@
+package reqreply
+
+import (
+	"context"
+	"encoding/hex"
+	"hash/maphash"
+	"slices"
+	"sync"
+
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// Revoking a misspelt identity has no effect, so the admin needs a warning. Each node remembers the identities that it
+// has seen since its start, and the node that handles a revocation asks the others.
+
+const seenMax = 200_000 // identities kept, 8 bytes each; beyond that the node cannot tell
+
+// seenIdentities are the identities, keys and certificates that have connected to this node.
+type seenIdentities struct {
+	mu     sync.Mutex
+	hashes map[uint64]struct{} // Guarded by mu. nil = there were too many
+}
+
+var seenSeed = maphash.MakeSeed()
+
+func hashOf(what protocol.RevocationKind, value, issuer string) uint64 {
+	return maphash.String(seenSeed, string(rune(what))+value+"\x00"+issuer)
+}
+
+// add notes a client and the intermediate certificates that it has sent.
+func (a *seenIdentities) add(p *identity.Peer) {
+	list := []uint64{hashOf(protocol.RevokeIdentity, string(p.Principal), "")}
+	for _, c := range p.Presented() {
+		key := identity.SPKIHash(c)
+		list = append(list, hashOf(protocol.RevokeSPKI, hex.EncodeToString(key[:]), ""),
+			hashOf(protocol.RevokeSerial, identity.SerialText(c.SerialNumber), c.Issuer.String()))
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if len(a.hashes)+len(list) > seenMax {
+		a.hashes = nil
+	}
+	for _, h := range list {
+		if a.hashes != nil {
+			a.hashes[h] = struct{}{}
+		}
+	}
+}
+
+// has reports whether this node has seen what an entry names. If it cannot know, it returns true, so that nobody is
+// warned without reason.
+func (a *seenIdentities) has(e *protocol.Revocation) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.hashes == nil {
+		return true
+	}
+	kind, value, _ := e.Target()
+	_, ok := a.hashes[hashOf(kind, value, e.Issuer)]
+	return ok
+}
+
+// AddSeen notes a client that has connected to this node.
+func (rt *Router) AddSeen(p *identity.Peer) { rt.seen.add(p) }
+
+// seenHere answers for this node.
+func (rt *Router) seenHere(m *protocol.PeerSeen) *protocol.Revoked {
+	answer := &protocol.Revoked{Seen: rt.seen.has(&m.Entry)}
+	if rt.node.Authority.CutsOff(m, nil) {
+		answer.Seen, answer.CutsNodes = true, []string{rt.node.ID}
+	}
+	return answer
+}
+
+// Seen asks all nodes whether they have seen the subject of a revocation, and whether it would cut them off. It returns
+// at once, with the other nodes as silent. Each call of next waits for one more answer and adds it. Call it until it
+// returns false.
+func (rt *Router) Seen(ctx context.Context, m *protocol.PeerSeen) (all *protocol.Revoked, next func() bool) {
+	all = rt.seenHere(m)
+	others := rt.node.Replica.OtherNodes()
+	answers, left := make(chan func(), len(others)), len(others)
+	for _, node := range others {
+		all.Silent = append(all.Silent, node.ID)
+		go func() {
+			answer, ok := rt.query(ctx, node.ID, m).(*protocol.Revoked)
+			answers <- func() {
+				if !ok {
+					return
+				}
+				all.Seen = all.Seen || answer.Seen
+				all.Silent = slices.DeleteFunc(all.Silent, func(id string) bool { return id == node.ID })
+				if len(answer.CutsNodes) > 0 {
+					all.CutsNodes = append(all.CutsNodes, node.ID)
+					slices.Sort(all.CutsNodes)
+				}
+			}
+		}()
+	}
+	slices.Sort(all.Silent)
+	return all, func() bool {
+		if left == 0 {
+			return false
+		}
+		left--
+		(<-answers)()
+		return true
+	}
+}

@@ -1,0 +1,102 @@
+package reqreply
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// usageEvery is the shortest time between two reports of usage. It is well below quota.Burst, so an identity loses
+// nothing of its rate while a report is on its way.
+const usageEvery = 50 * time.Millisecond
+
+// usageLoop tells the other nodes what identities with a quota have published here. A node without a link misses that,
+// so the quota then fails open. The same holds for the leader's limits on topics with a backlog.
+func (rt *Router) usageLoop(ctx context.Context) {
+	scheduler := rt.node.Store.Scheduler()
+	for {
+		select {
+		case <-rt.node.Usage.Added:
+		case <-scheduler.Limited():
+			if rt.node.Replica.IsLeader() {
+				var limits []protocol.CompactedLimit
+				for name, rate := range scheduler.PublishLimits() {
+					limits = append(limits, protocol.CompactedLimit{Topic: name, BytesPerSecond: rate})
+				}
+				for list := range slices.Chunk(limits, protocol.ClientsMax) {
+					rt.notifyAll(&protocol.PeerUsage{Compacted: list})
+				}
+			}
+		case <-ctx.Done():
+			return
+		}
+		for list := range slices.Chunk(rt.node.Usage.Drain(), protocol.ClientsMax) {
+			rt.notifyAll(&protocol.PeerUsage{Identities: list})
+		}
+		tick.Pause(ctx, usageEvery)
+	}
+}
+
+func (rt *Router) notifyAll(m *protocol.PeerUsage) {
+	for _, node := range rt.node.Replica.OtherNodes() {
+		if link := rt.linkTo(node.ID); link != nil {
+			link.Notify(m)
+		}
+	}
+}
+
+// ListTraffic adds up a page of the traffic of all nodes. Each node returns its first identities, so the first ones of
+// the sum are complete.
+func (c *Client) ListTraffic(_ uint64, m *protocol.TrafficList) (protocol.Message, *apierror.Error) {
+	others := c.router.node.Replica.OtherNodes()
+	pages := make([]*protocol.Traffic, len(others))
+	var asking sync.WaitGroup
+	for i, node := range others {
+		asking.Go(func() { pages[i], _ = c.router.query(c.caller.Context(), node.ID, m).(*protocol.Traffic) })
+	}
+	asking.Wait()
+	all := c.router.node.Traffic(m.From)
+	for i, page := range pages {
+		if page == nil {
+			all.Silent = append(all.Silent, others[i].ID)
+			continue
+		}
+		all.More = all.More || page.More
+		for _, t := range page.Identities {
+			at, found := slices.BinarySearchFunc(all.Identities, t.Identity,
+				func(have protocol.IdentityTraffic, id string) int { return cmp.Compare(have.Identity, id) })
+			if !found {
+				all.Identities = slices.Insert(all.Identities, at, t)
+				continue
+			}
+			sum := &all.Identities[at]
+			sum.Connections += t.Connections
+			addFlow(&sum.Publish, t.Publish)
+			addFlow(&sum.Read, t.Read)
+		}
+	}
+	if len(all.Identities) > protocol.ClientsMax {
+		all.Identities, all.More = all.Identities[:protocol.ClientsMax], true
+	}
+	return all, nil
+}
+
+func addFlow(sum *protocol.Flow, f protocol.Flow) {
+	sum.Bytes += f.Bytes
+	sum.BytesPerSecond += f.BytesPerSecond
+	sum.Throttled = sum.Throttled || f.Throttled
+}
+
+// traffic answers ListTraffic of another node, unless too much is waiting to be sent there.
+func (l *peerResponder) traffic(m *protocol.TrafficList) protocol.Message {
+	if l.link.QueuedBytes() >= nodeLinkBytes/2 {
+		return &protocol.Error{Code: protocol.CodeOverloaded}
+	}
+	return l.router.node.Traffic(m.From)
+}

@@ -1,0 +1,102 @@
+package segmentsync
+
+import (
+	"errors"
+	"hash/crc32"
+	"log/slog"
+	"net"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/storage"
+)
+
+// linkTimeout is how long either end of a link waits for the other.
+const linkTimeout = 30 * time.Second
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// Server sends sealed segments to other nodes.
+type Server struct {
+	Pin *Pin // what other nodes copy now
+
+	log    *storage.Log
+	logger *slog.Logger
+}
+
+// NewServer makes a server for the segments of a log.
+func NewServer(log *storage.Log, logger *slog.Logger) *Server {
+	return &Server{Pin: &Pin{log: log, usedAt: map[string]time.Time{}}, log: log, logger: logger}
+}
+
+// Close ends the pin.
+func (s *Server) Close() { s.Pin.close() }
+
+// Handle answers the requests of a node on a link, in order, until it ends. The caller closes the link.
+func (s *Server) Handle(node string, c net.Conn) {
+	in := protocol.NewFrameReader(c, protocol.SegmentFrameBytesMax)
+	buf := make([]byte, protocol.SegmentPartBytes)
+	var out []byte
+	for {
+		if err := c.SetDeadline(time.Now().Add(linkTimeout)); err != nil {
+			return
+		}
+		body, err := in.Next()
+		if err != nil {
+			return
+		}
+		id, m, err := protocol.Decode(body)
+		ask, ok := m.(*protocol.SegmentRead)
+		if err != nil || !ok {
+			s.logger.Warn("a link for segments ended: the other node asked for something else", "error", err)
+			return
+		}
+		out = protocol.AppendFrame(out[:0], s.read(node, ask, buf), id)
+		if _, err := c.Write(out); err != nil {
+			return
+		}
+	}
+}
+
+// read reads the part of a file that was asked for.
+func (s *Server) read(node string, ask *protocol.SegmentRead, buf []byte) protocol.Message {
+	if ask.Offset > 1<<62 {
+		return &protocol.Error{Code: protocol.CodeNotFound, Text: "no file is that long"}
+	}
+	buf = buf[:min(ask.Max, uint64(len(buf)))]
+	if ask.Segment == "" && ask.File == storage.ListingFile {
+		return listingPart(s.log, ask.Offset, buf)
+	}
+	if ask.File != storage.SealedFile { // a node that lacks the key or the space asks for this alone, again and again
+		s.Pin.use(node)
+	}
+	n, size, err := s.log.ReadFile(ask.Segment, ask.File, int64(ask.Offset), buf)
+	switch {
+	case errors.Is(err, storage.ErrNoSegment), errors.Is(err, storage.ErrNoFile):
+		return &protocol.Error{Code: protocol.CodeNotFound, Text: err.Error()}
+	case errors.Is(err, storage.ErrKnownCorrupt):
+		return &protocol.Error{Code: protocol.CodeCorrupt, Text: err.Error()}
+	case errors.Is(err, storage.ErrCorrupt):
+		s.logger.Error("a segment that another node wants cannot be read", "segment", ask.Segment, "error", err)
+		return &protocol.Error{Code: protocol.CodeCorrupt, Text: err.Error()}
+	case err != nil:
+		s.logger.Warn("a segment that another node wants cannot be read now", "segment", ask.Segment, "error",
+			err)
+		return &protocol.Error{Code: protocol.CodeInternal, Text: "look at this node's log"}
+	}
+	return &protocol.SegmentData{Size: uint64(size), Offset: ask.Offset, CRC: crc32.Checksum(buf[:n], castagnoli),
+		Data: buf[:n]}
+}
+
+// listingPart reads a part of the list of sealed segments. If the list changes between two parts, its checksum does not
+// match.
+func listingPart(log *storage.Log, offset uint64, buf []byte) protocol.Message {
+	li, ok := log.Listing()
+	if !ok {
+		return &protocol.Error{Code: protocol.CodeNotFound, Text: "nothing is sealed yet"}
+	}
+	all := li.Append(nil)
+	n := copy(buf, all[min(offset, uint64(len(all))):])
+	return &protocol.SegmentData{Size: uint64(len(all)), Offset: offset, CRC: crc32.Checksum(buf[:n], castagnoli),
+		Data: buf[:n]}
+}

@@ -1,0 +1,45 @@
+package segmentsync
+
+import (
+	"bytes"
+	"fmt"
+
+	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
+	"github.com/waxwing-mq/waxwing/storage"
+)
+
+// sink receives a snapshot, which is a list of segments.
+type sink struct {
+	in          *Installer
+	index, term uint64
+	members     raftnode.Members
+	stream      []byte
+}
+
+// ID names the snapshot.
+func (s *sink) ID() string { return fmt.Sprintf("install-%d", s.index) }
+
+// Write receives a part of the list.
+func (s *sink) Write(b []byte) (int, error) {
+	if len(s.stream)+len(b) > storage.ListingBytesMax {
+		return 0, fmt.Errorf("a snapshot's list of segments has more than %d bytes", storage.ListingBytesMax)
+	}
+	s.stream = append(s.stream, b...)
+	return len(b), nil
+}
+
+// Cancel discards the list.
+func (s *sink) Cancel() error { return nil }
+
+// Close returns nil only if every segment is here and was read back from the disk.
+func (s *sink) Close() error {
+	li, err := storage.ParseListing(s.stream)
+	if err != nil {
+		return fmt.Errorf("install up to entry %d: %w", s.index, err)
+	}
+	if li.Point.Index != s.index || li.Point.Term != s.term || !bytes.Equal(li.Point.Meta, s.members.Append(nil)) {
+		return fmt.Errorf("install up to entry %d, term %d: %w: it is of entry %d, term %d, or of other members",
+			s.index, s.term, storage.ErrListingCorrupt, li.Point.Index, li.Point.Term)
+	}
+	return s.in.offer(li)
+}

@@ -1,2 +1,0 @@
-// Package probe asks the Kafka port of a node what the command doctor needs to know.
-package probe

@@ -1,0 +1,112 @@
+package uiproxy
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"crypto/subtle"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/httputil"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/tick"
+)
+
+// Options say where a proxy listens and forwards to.
+type Options struct {
+	Port     int      // on 127.0.0.1; 0 = a free one
+	Bind     string   // the IP address to listen on instead, where 127.0.0.1:Port is forwarded to it; "" = none
+	Brokers  []string // HOST:PORT of their HTTPS listeners, at least one; the first that answers is used
+	Identity *identity.ClientSource
+}
+
+// Proxy is a local proxy. Make one with Open, and call Run.
+type Proxy struct {
+	listener net.Listener
+	upstream *upstream
+	secret   string
+	oneTime  string      // is exchanged for the secret
+	used     atomic.Bool // oneTime
+}
+
+// Open checks that a broker accepts the certificate, and starts to listen.
+func Open(ctx context.Context, o Options) (_ *Proxy, err error) {
+	p := &Proxy{upstream: newUpstream(o), secret: rand.Text(), oneTime: rand.Text()}
+	if err = p.upstream.check(ctx); err == nil {
+		p.listener, err = net.Listen("tcp", net.JoinHostPort(cmp.Or(o.Bind, loopback), strconv.Itoa(o.Port)))
+	}
+	if err != nil {
+		p.upstream.transport.CloseIdleConnections()
+		return nil, fmt.Errorf("open proxy: %w", err)
+	}
+	return p, nil
+}
+
+const loopback = "127.0.0.1"
+
+// host is the only one that browsers may use, because the secret must not cross a network in plain text.
+func (p *Proxy) host() string {
+	return loopback + ":" + strconv.Itoa(p.listener.Addr().(*net.TCPAddr).Port)
+}
+
+func (p *Proxy) origin() string { return "http://" + p.host() }
+
+// URL is the address of the page. It contains the secret.
+func (p *Proxy) URL() string { return p.origin() + "/" + p.secret + "/" }
+
+// OneTimeURL redirects to URL once. It is for the command line of a browser, which other users of the machine can see.
+func (p *Proxy) OneTimeURL() string { return p.origin() + "/" + p.oneTime }
+
+// Run serves until ctx ends. New connections to a broker use a certificate that was renewed meanwhile.
+func (p *Proxy) Run(ctx context.Context) error {
+	stopReloading := tick.Start(ctx, func(ctx context.Context) { _ = p.upstream.options.Identity.Run(ctx, nil) })
+	defer stopReloading()
+	defer p.upstream.transport.CloseIdleConnections()
+	forward := &httputil.ReverseProxy{Transport: p.upstream.transport, Rewrite: p.upstream.rewrite,
+		ErrorLog: slog.NewLogLogger(slog.DiscardHandler, slog.LevelDebug),
+		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
+			http.Error(w, fmt.Sprintf("no answer from the broker; the outcome of a change is unknown: %v", err),
+				http.StatusBadGateway)
+		}}
+	server := &http.Server{Handler: p.guard(http.StripPrefix("/"+p.secret, forward)),
+		ReadHeaderTimeout: time.Minute, IdleTimeout: time.Minute, MaxHeaderBytes: 64 << 10}
+	defer context.AfterFunc(ctx, func() { server.Close() })()
+	if err := server.Serve(p.listener); !errors.Is(err, http.ErrServerClosed) {
+		return fmt.Errorf("serve proxy: %w", err)
+	}
+	return nil
+}
+
+func (p *Proxy) guard(next http.Handler) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		first, _, hasSlash := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
+		switch {
+		case r.Host != p.host():
+			http.Error(w, "wrong host; open the address that waxwing ui has printed", http.StatusForbidden)
+		case p.isCrossOrigin(r.Header):
+			http.Error(w, "other sites may not use this proxy; paste its address into a new tab", http.StatusForbidden)
+		case equal(first, p.secret) && hasSlash:
+			next.ServeHTTP(w, r)
+		case equal(first, p.secret), equal(first, p.oneTime) && !p.used.Swap(true):
+			http.Redirect(w, r, p.URL(), http.StatusSeeOther)
+		default:
+			http.Error(w, "wrong or used secret; open the address that waxwing ui has printed", http.StatusForbidden)
+		}
+	}
+}
+
+func (p *Proxy) isCrossOrigin(h http.Header) bool {
+	return !slices.Contains([]string{"", "none", "same-origin"}, h.Get("Sec-Fetch-Site")) ||
+		!slices.Contains([]string{"", p.origin()}, h.Get("Origin"))
+}
+
+func equal(a, b string) bool { return subtle.ConstantTimeCompare([]byte(a), []byte(b)) == 1 }

@@ -1,0 +1,86 @@
+package uiproxy
+
+import (
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httputil"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/identity"
+)
+
+const dialTimeout = 10 * time.Second
+
+// Errors of Open wrap these.
+var (
+	ErrUnreachable = errors.New("no broker answers")
+	ErrRefused     = errors.New("the broker refuses the connection")
+)
+
+// upstream is the connection to the brokers.
+type upstream struct {
+	options   Options
+	transport *http.Transport
+}
+
+func newUpstream(o Options) *upstream {
+	u := &upstream{options: o}
+	u.transport = &http.Transport{DialTLSContext: u.dial, ForceAttemptHTTP2: true,
+		HTTP2: &http.HTTP2Config{SendPingTimeout: dialTimeout}}
+	return u
+}
+
+// dial connects to the first broker that answers.
+func (u *upstream) dial(ctx context.Context, _, _ string) (net.Conn, error) {
+	var errs []error
+	for _, address := range u.options.Brokers {
+		host, _, _ := net.SplitHostPort(address) // dialling reports a bad address
+		dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: dialTimeout},
+			Config: u.options.Identity.ConfigFor(host, identity.WebPort)}
+		conn, err := dialer.DialContext(ctx, "tcp", address)
+		if err == nil {
+			return conn, nil
+		}
+		errs = append(errs, err)
+	}
+	return nil, fmt.Errorf("%w: %w", ErrUnreachable, errors.Join(errs...))
+}
+
+// rewrite addresses a request to the broker, which must see neither the secret nor the cookies of other local programs.
+func (u *upstream) rewrite(r *httputil.ProxyRequest) {
+	r.Out.URL.Scheme, r.Out.URL.Host, r.Out.Host = "https", u.options.Brokers[0], ""
+	for _, name := range []string{"Referer", "Origin", "Cookie", "Authorization"} {
+		r.Out.Header.Del(name)
+	}
+}
+
+// check requests the first page. A broker that is not ready passes, because the page then explains why.
+func (u *upstream) check(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+u.options.Brokers[0]+"/", nil)
+	if err != nil {
+		return err
+	}
+	answer, err := u.transport.RoundTrip(r)
+	if errors.Is(err, ErrUnreachable) || err != nil && ctx.Err() != nil {
+		return err
+	} else if err != nil { // in TLS 1.3, the client finishes its handshake before the broker checks it
+		return fmt.Errorf("%w: %w", ErrRefused, err)
+	}
+	defer answer.Body.Close()
+	if answer.StatusCode != http.StatusForbidden {
+		return nil
+	}
+	var problem struct{ Detail string }
+	if err := json.NewDecoder(io.LimitReader(answer.Body, 64<<10)).Decode(&problem); err != nil {
+		return ErrRefused
+	}
+	return fmt.Errorf("%w: %s", ErrRefused, identity.Printable(problem.Detail, 512))
+}

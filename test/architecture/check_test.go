@@ -1,0 +1,78 @@
+package architecture_test
+
+import (
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// write creates files in a new folder, and returns its path.
+func write(t *testing.T, files map[string]string) string {
+	dir := t.TempDir()
+	for name, text := range files {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return dir
+}
+
+// TestPartsGoOnAfterAFailure: .ci/parts runs every part, ends with the result of each, and fails if one has.
+func TestPartsGoOnAfterAFailure(t *testing.T) {
+	for _, program := range []string{"bash", "make"} {
+		if _, err := exec.LookPath(program); err != nil {
+			t.Skip(program, " is not installed")
+		}
+	}
+	dir := write(t, map[string]string{"Makefile": "bad:\n\t@false\ngood:\n\t@true\n" +
+		"absent:\n\t@echo SKIP absent: no engine\npartial:\n\t@echo SKIP p TestX: needs root\n"})
+	script, _ := filepath.Abs(filepath.Join(root, ".ci/parts"))
+	for parts, want := range map[string]string{
+		"bad good absent partial": `bad +FAILED .*\ngood +passed .*\nabsent +skipped .*no engine\n` +
+			`partial +passed .*\n +SKIP p TestX: needs root\nFAILED: bad\n$`,
+		"good absent": `good +passed .*\nabsent +skipped .*no engine\n$`,
+	} {
+		cmd := exec.Command("bash", append([]string{script}, strings.Fields(parts)...)...)
+		cmd.Dir, cmd.Env = dir, []string{"PATH=" + os.Getenv("PATH")}
+		out, err := cmd.CombinedOutput()
+		if (err != nil) != strings.Contains(parts, "bad") || !regexp.MustCompile(want).Match(out) {
+			t.Errorf("%s: %v, and\n%s\nwant %s", parts, err, out, want)
+		}
+	}
+}
+
+// TestReportShowsFailuresAndSkips: test/harness/report hides only what has passed, or belongs to a later lane.
+func TestReportShowsFailuresAndSkips(t *testing.T) {
+	dir := write(t, map[string]string{"go.mod": "module p", "p_test.go": `package p
+		import "testing"
+		func TestPasses(t *testing.T) { t.Log("hidden") }
+		func TestLater(t *testing.T) { t.Skip("hidden: WAXWING_LANE=2 runs it") }
+		func TestSkips(t *testing.T) { t.Log("hidden"); t.Skip("needs root") }
+		func TestFails(t *testing.T) { t.Run("row", func(t *testing.T) { t.Error("got 1") }) }
+		func TestCrashes(t *testing.T) { go panic("crash"); select {} }`})
+	out, err := exec.Command("go", "run", "../harness/report", "go", "test", "-C", dir, "-vet=off").CombinedOutput()
+	want := regexp.MustCompile(`(?s)^SKIP p TestSkips: [^\n]*needs root\n.*got 1.*--- FAIL: TestFails/row.*panic: crash` +
+		`.*\nFAIL\tp\t`)
+	if err == nil || !want.Match(out) || strings.Contains(string(out), "hidden") {
+		t.Errorf("%v, and\n%s\nwant a failure, and %s", err, out, want)
+	}
+}
+
+// TestMakefileNamesWhatExists: go test passes if -run names no test.
+func TestMakefileNamesWhatExists(t *testing.T) {
+	tests := strings.Join(slices.Collect(maps.Values(maps.Collect(files(t, "*_test.go")))), "")
+	names := regexp.MustCompile(`\bTest\w+`).FindAllString(maps.Collect(files(t, "Makefile"))["Makefile"], -1)
+	for _, name := range names {
+		if !strings.Contains(tests, "\nfunc "+name+"(") {
+			t.Errorf("the Makefile names %s, which does not exist", name)
+		}
+	}
+	if len(names) < 5 {
+		t.Errorf("only %d names found", len(names))
+	}
+}

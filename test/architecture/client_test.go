@@ -1,0 +1,28 @@
+package architecture_test
+
+import (
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/waxwing-mq/waxwing/test/architecture"
+)
+
+// TestClientDependencies lists all that a program links by importing the client: no Prometheus, no protobuf and no
+// broker code.
+func TestClientDependencies(t *testing.T) {
+	ours := []string{"protocol/batch", "client", "identity", "internal/lineage", "internal/renew", "internal/clientconfig",
+		"internal/durable", "internal/format", "internal/offsetmap", "internal/tick", "protocol", "internal/codec",
+		"internal/snapshot", "protocol/topic", "internal/units", "internal/recordjson", "internal/principal",
+		"internal/guard", "internal/toolchain"}
+	others := []string{"github.com/fsnotify/fsnotify", "github.com/klauspost/compress",
+		"github.com/spiffe/go-spiffe/v2/spiffeid", "github.com/vmihailenco/", "golang.org/x/sys"}
+	for _, p := range listFor(t, runtime.GOOS, runtime.GOARCH, "client") {
+		host, _, _ := strings.Cut(p.ImportPath, "/")
+		if strings.Contains(host, ".") && !slices.Contains(ours, strings.TrimPrefix(p.ImportPath, architecture.Module+"/")) &&
+			!slices.ContainsFunc(others, func(root string) bool { return strings.HasPrefix(p.ImportPath, root) }) {
+			t.Errorf("importing client pulls in %s", p.ImportPath)
+		}
+	}
+}

@@ -1,0 +1,63 @@
+package processtest
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/waxwing-mq/waxwing/internal/launch"
+	"github.com/waxwing-mq/waxwing/test/harness/logtest"
+)
+
+// Build compiles the broker in the main module, with the versions of libraries that a release has, and returns its
+// path. WAXWING_BINARY names a broker to use instead.
+func Build(t testing.TB) string {
+	t.Helper()
+	if binary := os.Getenv("WAXWING_BINARY"); binary != "" {
+		return binary
+	}
+	binary := filepath.Join(t.TempDir(), "waxwing")
+	root := Go(t, nil, "list", "-m", "-f", "{{.Dir}}", "github.com/waxwing-mq/waxwing")
+	Go(t, nil, "build", "-C", root, "-ldflags=-s -w", "-o", binary, "./cmd/waxwing")
+	return binary
+}
+
+// Go runs the go command with additional environment variables and returns its output.
+func Go(t testing.TB, env []string, args ...string) string {
+	t.Helper()
+	var stderr strings.Builder
+	cmd := exec.CommandContext(t.Context(), "go", args...)
+	cmd.Env, cmd.Stderr = append(os.Environ(), env...), &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("%v: %v\n%s", cmd, err, &stderr)
+	}
+	return strings.TrimSpace(string(out))
+}
+
+// Launch starts a command that serves with files of its own, such as dev, and waits until it does. It is killed when
+// the test ends.
+func Launch(t testing.TB, o launch.Options) *launch.Process {
+	t.Helper()
+	o.Stderr = logtest.PanicWriter(t, o.Stderr)
+	p, err := launch.Start(t.Context(), o)
+	must(t, err)
+	t.Cleanup(func() { end(t, strings.Join(o.Args, " "), p) })
+	return p
+}
+
+// end kills a process, and shows its log if the test has failed.
+func end(t testing.TB, name string, p *launch.Process) {
+	if p.Kill(); t.Failed() {
+		t.Logf("the log of %s ends:\n%s", name, p.Log())
+	}
+}
+
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}

@@ -1,0 +1,134 @@
+// Package webtest has HTTPS clients for tests. They check every response against the OpenAPI document.
+package webtest
+
+import (
+	"encoding/json"
+	"io"
+	"net/http"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/internal/toolchain"
+	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+)
+
+// Client calls the API of one node.
+type Client struct {
+	URL       string
+	HTTP      *http.Client    // fails the test if a response does not match the OpenAPI document
+	Transport *http.Transport // checks nothing
+
+	t testing.TB
+}
+
+// Dial returns an HTTP/2 client of a node for spiffe://test.example/client/NAME. In a build that serves no HTTP/2 it
+// falls back to HTTP/1.1.
+func Dial(t testing.TB, n *brokertest.Node, name string) *Client {
+	h := DialHTTP1(t, n, name)
+	h.Transport.ForceAttemptHTTP2 = true
+	return h
+}
+
+// NeedHTTP2 skips t in a build that serves no HTTP/2.
+func NeedHTTP2(t testing.TB) {
+	t.Helper()
+	if !toolchain.ServesHTTP2() {
+		t.Skipf("%s serves no HTTP/2; `make full` runs this test with %s", runtime.Version(), toolchain.Pinned)
+	}
+}
+
+// DialHTTP1 is Dial with HTTP/1.1, and without ALPN.
+func DialHTTP1(t testing.TB, n *brokertest.Node, name string) *Client {
+	return DialWith(t, n, n.PKI.Client(name))
+}
+
+// DialWith is DialHTTP1 with any certificate.
+func DialWith(t testing.TB, n *brokertest.Node, cert *ca.Issued) *Client {
+	transport := &http.Transport{DialContext: n.Cluster.DialContext, MaxIdleConnsPerHost: 64,
+		TLSClientConfig: n.PKI.ClientConfig(cert)}
+	t.Cleanup(transport.CloseIdleConnections)
+	return &Client{URL: "https://" + n.HTTPSAddr(), Transport: transport,
+		HTTP: &http.Client{Transport: Checked(t, transport)}, t: t}
+}
+
+// For returns the same client for a subtest.
+func (h Client) For(t testing.TB) *Client {
+	h.t = t
+	return &h
+}
+
+// Open sends a request and returns the response before its body is read. headers are names and values in turn.
+func (h *Client) Open(method, path, body string, headers ...string) *http.Response {
+	h.t.Helper()
+	r, err := http.NewRequestWithContext(h.t.Context(), method, h.URL+path, strings.NewReader(body))
+	if err != nil {
+		h.t.Fatal(err)
+	}
+	for pair := range slices.Chunk(headers, 2) {
+		r.Header.Add(pair[0], pair[1])
+	}
+	answer, err := h.HTTP.Do(r)
+	if err != nil {
+		h.t.Fatal(err)
+	}
+	h.t.Cleanup(func() { answer.Body.Close() })
+	return answer
+}
+
+// Do is Open, and reads the whole response.
+func (h *Client) Do(method, path, body string, headers ...string) Response {
+	h.t.Helper()
+	answer := h.Open(method, path, body, headers...)
+	defer answer.Body.Close()
+	text, err := io.ReadAll(answer.Body)
+	if err != nil {
+		h.t.Fatalf("%s %s: %v after %.500q", method, path, err, text)
+	}
+	return Response{Status: answer.StatusCode, Header: answer.Header, Body: string(text), t: h.t,
+		call: method + " " + path}
+}
+
+// Response is a complete response.
+type Response struct {
+	Status int
+	Header http.Header
+	Body   string
+
+	t    testing.TB
+	call string
+}
+
+// Want ends the test unless the response has this status, and its body contains all these texts.
+func (r Response) Want(status int, texts ...string) Response {
+	r.t.Helper()
+	if r.Status != status || slices.ContainsFunc(texts, func(s string) bool { return !strings.Contains(r.Body, s) }) {
+		r.t.Fatalf("%.200s: %d %.2000s, want %d %s", r.call, r.Status, r.Body, status, texts)
+	}
+	return r
+}
+
+// Decode decodes the body, which is JSON.
+func (r Response) Decode(v any) {
+	r.t.Helper()
+	if err := json.Unmarshal([]byte(r.Body), v); err != nil {
+		r.t.Fatalf("%s: %v in %.2000s", r.call, err, r.Body)
+	}
+}
+
+// Problem is the body of an error.
+type Problem struct {
+	Title, Detail, Code, Outcome, Rule string
+	Status, Line                       int
+	Retryable                          bool
+	PolicyVersion                      uint64 `json:"policy_version"`
+}
+
+// Problem decodes the body of an error.
+func (r Response) Problem() (p Problem) {
+	r.t.Helper()
+	r.Decode(&p)
+	return p
+}
