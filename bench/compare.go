@@ -123,9 +123,11 @@ func WriteComparison(w io.Writer, a, b []*Result, list []Comparison) error {
 func differences(a, b []*Result) (lines []string) {
 	for _, ra := range a {
 		if j := slices.IndexFunc(b, ra.comparableTo); j >= 0 {
-			la, lb := ra.Conditions.lines(), b[j].Conditions.lines()
+			la := ra.Conditions.lines()
+			lb := b[j].Conditions.lines()
 			none := slices.Repeat([][2]string{{"note", "none"}}, max(len(la)-len(lb), len(lb)-len(la)))
-			la, lb = append(la, none...), append(lb, none...)
+			la = append(la, none...)
+			lb = append(lb, none...)
 			for i := range min(len(la), len(lb)) {
 				if la[i] != lb[i] {
 					lines = append(lines, fmt.Sprintf("%s differs:\n  A: %s\n  B: %s", la[i][0], la[i][1], lb[i][1]))

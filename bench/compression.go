@@ -19,7 +19,9 @@ func runCompression(ctx context.Context, j *job, interrupted context.Context) (*
 		// Each run inherits background work from the one before, so each mode goes first once.
 		for _, mode := range []*spreadRow{&plain, &compressed, &compressed, &plain} {
 			o := *j.o
-			o.Scenario, o.Payload, o.DisableCompression = Pub, content, mode == &plain
+			o.Scenario = Pub
+			o.Payload = content
+			o.DisableCompression = mode == &plain
 			run, bytes, err := runCounted(ctx, interrupted, *j.target, &o)
 			if err = errors.Join(err, context.Cause(interrupted)); err != nil { // half a run is not compared
 				return nil, fmt.Errorf("%s: %w", content, err)

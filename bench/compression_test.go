@@ -15,7 +15,10 @@ func TestCompression(t *testing.T) {
 	target := &bench.Target{Name: "a node", Client: client.Options{Servers: []string{n.Addr}, CertFile: f.Cert,
 		KeyFile: f.Key, CAFile: f.CA}}
 	o := bench.Defaults(bench.Compression)
-	o.Messages, o.Size, o.Warmup = 32, 8<<10, 0 // each record alone is large enough to be compressed
+	// each record alone is large enough to be compressed
+	o.Messages = 32
+	o.Size = 8 << 10
+	o.Warmup = 0
 	r, err := bench.Run(t.Context(), target, o)
 	if err != nil {
 		t.Fatal(err)

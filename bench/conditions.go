@@ -89,7 +89,8 @@ func conditions(ctx context.Context, c *client.Client, t *Target, o *Options) (C
 	if o.sequential() { // the measured connections use other TLS settings than this one
 		k.Group = groupsOf(o.Kex)
 	}
-	k.Broker, k.Batch = c.Welcome().Broker, cmp.Or(k.Batch, client.DefaultBatchBytes)
+	k.Broker = c.Welcome().Broker
+	k.Batch = cmp.Or(k.Batch, client.DefaultBatchBytes)
 	k.Commit = commit(k.Broker)
 	return k, k.ask(ctx, c)
 }

@@ -99,7 +99,8 @@ func (d *idleClients) open(ctx, interrupted context.Context, victim *Node) (Row,
 		if err != nil {
 			return Row{}, err
 		}
-		opened, samples = append(opened, float64(len(d.clients))), append(samples, w)
+		opened = append(opened, float64(len(d.clients)))
+		samples = append(samples, w)
 	}
 	if len(d.clients) == 0 {
 		withMemory = false // there is nothing to divide it by
@@ -118,8 +119,10 @@ func (d *idleClients) open(ctx, interrupted context.Context, victim *Node) (Row,
 // openTo opens connections until there are count.
 func (d *idleClients) openTo(interrupted context.Context, count int, victim *Node) error {
 	d.o.progress("opening %d of %d connections", count, d.o.Conns)
-	began, first := time.Now(), len(d.clients)
-	list, slots := make([]*idleClient, count-first), make(chan struct{}, openAtOnce)
+	began := time.Now()
+	first := len(d.clients)
+	list := make([]*idleClient, count-first)
+	slots := make(chan struct{}, openAtOnce)
 	errs := inParallel(list, func(i int, _ *idleClient) (err error) {
 		slots <- struct{}{}
 		defer func() { <-slots }()
@@ -160,7 +163,8 @@ func (d *idleClients) dialIdle(ctx context.Context, servers []string) (*idleClie
 	c := &idleClient{reconnects: make(chan reconnect, 16)} // more than the reconnects of a run
 	o := d.target.Client
 	o.Servers = servers
-	o.StayOnServer, o.Name = true, "waxwing bench"
+	o.StayOnServer = true
+	o.Name = "waxwing bench"
 	o.OnEvent = func(e client.Event) {
 		if e, ok := e.(*client.ConnectedEvent); ok {
 			c.mu.Lock()

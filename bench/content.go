@@ -21,7 +21,8 @@ var contents = []Content{JSON, Logs, Random}
 
 // generate returns at least n bytes.
 func (c Content) generate(r *rand.Rand, n int) []byte {
-	b, now := make([]byte, 0, n+2048), time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+	b := make([]byte, 0, n+2048)
+	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	for len(b) < n {
 		if c == Random {
 			b = binary.LittleEndian.AppendUint64(b, r.Uint64())

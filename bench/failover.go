@@ -124,7 +124,8 @@ func (j *job) killLeader(interrupted context.Context, victim *Node, leader strin
 // failoverRow returns the figures.
 func (j *job) failoverRow(h *hdrhistogram.Histogram, took time.Duration) Row {
 	row := Row{Name: string(Failover), histograms: map[string]*hdrhistogram.Histogram{"publish": h}}
-	most, least := time.Duration(0), j.publishers[0].gap.length()
+	most := time.Duration(0)
+	least := j.publishers[0].gap.length()
 	for _, p := range j.publishers {
 		most, least = max(most, p.gap.length()), min(least, p.gap.length())
 	}

@@ -300,7 +300,8 @@ var faults = map[string]func() func(body []byte) [][]byte{
 func onRecord100(do func([]byte) [][]byte) func([]byte) [][]byte {
 	n := 0
 	return func(body []byte) [][]byte {
-		if n++; n == 100 {
+		n++
+		if n == 100 {
 			return do(body)
 		}
 		return [][]byte{body}

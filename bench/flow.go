@@ -55,7 +55,8 @@ func (f *flow) connect(ctx, interrupted context.Context) error {
 			return err
 		}
 		r.recorder = newRecorder()
-		f.readers, f.received = append(f.readers, r), append(f.received, r.recorder)
+		f.readers = append(f.readers, r)
+		f.received = append(f.received, r.recorder)
 		go r.readLoop(ctx)
 	}
 	return nil
@@ -109,7 +110,8 @@ func (f *flow) measure(ctx, interrupted context.Context) (Row, error) {
 	if err != nil {
 		return Row{}, err
 	}
-	acks, arrivals := takeHistograms(f.published), takeHistograms(f.received)
+	acks := takeHistograms(f.published)
+	arrivals := takeHistograms(f.received)
 	after, afterBytes := f.delivered()
 	row := Row{Name: string(f.o.Scenario), histograms: map[string]*hdrhistogram.Histogram{"publish": acks}}
 	n := uint64(acks.TotalCount())

@@ -60,8 +60,9 @@ func (s *replicated) compare(b *testing.B, records int, work func(c *client.Clie
 			rates[i] = float64(records) / time.Since(begin).Seconds()
 			c.Close(b.Context())
 		}
-		leader, follower, ratios = append(leader, rates[0]), append(follower, rates[1]),
-			append(ratios, rates[1]/rates[0])
+		leader = append(leader, rates[0])
+		follower = append(follower, rates[1])
+		ratios = append(ratios, rates[1]/rates[0])
 	}
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(median(ratios), "follower/leader")

@@ -31,7 +31,9 @@ const quietAfter = 500 * time.Millisecond
 func (j *job) newGroupWorkload(ctx context.Context, latencies *recorder) (*groupWorkload, error) {
 	c := &groupWorkload{reader: newReader(newVerifier(j.run, j.streams), j.epoch), run: j,
 		group: fmt.Sprintf("%s%016x.group%d", topicPrefix, j.run, len(j.groups))}
-	c.verifier.shared, c.recorder, c.stop = true, latencies, c.closeMembers
+	c.verifier.shared = true
+	c.recorder = latencies
+	c.stop = c.closeMembers
 	if err := j.broker.CreateGroup(ctx, c.group); err != nil {
 		return nil, fmt.Errorf("make group %s: %w", c.group, err)
 	}

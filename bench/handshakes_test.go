@@ -67,7 +67,9 @@ func TestHandshakeShares(t *testing.T) {
 		return l.Addr().String(), target.Nodes[0].Usage, func() error { cancel(); serving.Wait(); return nil }, err
 	}
 	o := bench.Defaults(bench.Handshake)
-	o.Messages, o.Warmup, o.Conns = 50, 0, 2
+	o.Messages = 50
+	o.Warmup = 0
+	o.Conns = 2
 	o.Kex = lane.Pick([]tlsbench.Kex{tlsbench.PQ}, []tlsbench.Kex{tlsbench.PQ, tlsbench.X25519, tlsbench.P256},
 		[]tlsbench.Kex{tlsbench.PQ, tlsbench.X25519, tlsbench.P256})
 	r, err := bench.Run(t.Context(), target, o)
@@ -104,9 +106,13 @@ func TestHandshakeShares(t *testing.T) {
 		}
 		var what, kex, reuse string
 		if f := strings.Fields(name); len(f) == 4 {
-			what, kex, reuse = "bare TLS", f[2], f[3]
+			what = "bare TLS"
+			kex = f[2]
+			reuse = f[3]
 		} else {
-			what, kex, reuse = f[0], f[1], f[2]
+			what = f[0]
+			kex = f[1]
+			reuse = f[2]
 		}
 		want := map[string]float64{"none": 0, "ticket": 1}[reuse]
 		switch {
@@ -145,7 +151,9 @@ func TestHeadNamesGroup(t *testing.T) {
 	target := &bench.Target{Name: "a node", Client: client.Options{Servers: []string{n.Addr}, CertFile: f.Cert,
 		KeyFile: f.Key, CAFile: f.CA}}
 	o := bench.Defaults(bench.Pub)
-	o.Messages, o.Warmup, o.Conns = 4, 0, 1
+	o.Messages = 4
+	o.Warmup = 0
+	o.Conns = 1
 	for want, kex := range map[string][]tlsbench.Kex{"X25519MLKEM768": nil, "X25519": {tlsbench.X25519},
 		"CurveP256": {tlsbench.P256}} {
 		o.Kex, o.Reuse = kex, []tlsbench.Reuse{tlsbench.Conn}

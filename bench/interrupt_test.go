@@ -18,7 +18,9 @@ func TestInterrupted(t *testing.T) {
 			t.Run(string(s)+"/"+when, func(t *testing.T) {
 				ctx, cancel := context.WithCancel(t.Context())
 				o := bench.Defaults(s)
-				o.Duration, o.Window, o.Runs = time.Hour, 1, 5
+				o.Duration = time.Hour
+				o.Window = 1
+				o.Runs = 5
 				if when == "warm-up" {
 					o.Warmup = time.Hour
 				} else {

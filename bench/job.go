@@ -41,13 +41,15 @@ func newJob(ctx, interrupted context.Context, t *Target, o *Options) (_ *job, er
 	j := &job{o: o, target: t, run: rand.Uint64(), epoch: time.Now(), stop: interrupted.Done()}
 	prefix := fmt.Sprintf("%s%016x.", topicPrefix, j.run)
 	if t.Other != nil {
-		j.broker, j.topics = t.Other, []string{prefix + "0"}
+		j.broker = t.Other
+		j.topics = []string{prefix + "0"}
 		_, err = j.dial(interrupted)
 		return j, err
 	}
 	w := &waxwing{options: t.Client, pattern: prefix + "*"}
-	w.options.BatchBytes, w.options.DisableCompression, w.options.Name = o.BatchBytes, o.DisableCompression,
-		"waxwing bench"
+	w.options.BatchBytes = o.BatchBytes
+	w.options.DisableCompression = o.DisableCompression
+	w.options.Name = "waxwing bench"
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, j.close(ctx))
@@ -57,7 +59,9 @@ func newJob(ctx, interrupted context.Context, t *Target, o *Options) (_ *job, er
 	if err != nil {
 		return nil, err
 	}
-	j.broker, j.admin, j.clients = w, w.client, []Conn{w}
+	j.broker = w
+	j.admin = w.client
+	j.clients = []Conn{w}
 	for i := range o.Topics {
 		name := fmt.Sprint(prefix, i)
 		if _, err := j.admin.Topics().Create(interrupted, name,
@@ -117,7 +121,9 @@ func (j *job) addPublishers(ctx context.Context, count int) error {
 
 // begin starts the clock of a phase, and divides the rate among its senders.
 func (j *job) begin(ph *phase, senders int) {
-	ph.epoch, ph.begin, ph.stop = j.epoch, time.Now(), j.stop
+	ph.epoch = j.epoch
+	ph.begin = time.Now()
+	ph.stop = j.stop
 	if j.o.openLoop() {
 		ph.every = time.Duration(float64(time.Second) * float64(senders) / j.o.Rate)
 	}

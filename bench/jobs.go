@@ -38,7 +38,8 @@ func (m jobMix) lengths(o *Options) []time.Duration {
 	list := make([]time.Duration, o.Members*max(int(float64(o.Duration)/mean), 1))
 	random := rand.New(rand.NewPCG(o.Seed, 0))
 	for i := range list {
-		if list[i] = m.short; random.Float64() < m.longShare {
+		list[i] = m.short
+		if random.Float64() < m.longShare {
 			list[i] = m.long
 		}
 	}
@@ -50,7 +51,8 @@ func runJobs(ctx context.Context, j *job, interrupted context.Context) (*RunResu
 	if err != nil {
 		return nil, err
 	}
-	result, published := &RunResult{}, 0
+	result := &RunResult{}
+	published := 0
 	for _, mix := range jobMixes {
 		r := &jobsRun{job: j, lengths: mix.lengths(j.o), ended: make(chan struct{})}
 		r.took = make([]time.Duration, len(r.lengths))
@@ -188,7 +190,8 @@ func (r *jobsRun) runWorker(ctx context.Context, c Conn, group string) error {
 }
 
 func (r *jobsRun) do(ctx context.Context, body []byte) {
-	i, began := binary.BigEndian.Uint64(body), time.Now()
+	i := binary.BigEndian.Uint64(body)
+	began := time.Now()
 	tick.Pause(ctx, r.lengths[i])
 	took := time.Since(began)
 	r.mu.Lock()
@@ -198,7 +201,8 @@ func (r *jobsRun) do(ctx context.Context, body []byte) {
 		return
 	}
 	r.took[i] = took
-	if r.done++; r.done == uint64(len(r.took)) {
+	r.done++
+	if r.done == uint64(len(r.took)) {
 		close(r.ended)
 	}
 }

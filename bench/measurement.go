@@ -105,8 +105,11 @@ func (l *measurement) run(ctx context.Context, of int) error {
 		return err
 	}
 	l.took += took
-	l.cost.client, l.cost.server, l.cost.known = l.cost.client+cost.client, l.cost.server+cost.server, cost.known
-	l.full, l.resumed = l.full+fullAfter-full, l.resumed+resumedAfter-resumed
+	l.cost.client += cost.client
+	l.cost.server += cost.server
+	l.cost.known = cost.known
+	l.full = l.full + fullAfter - full
+	l.resumed = l.resumed + resumedAfter - resumed
 	return nil
 }
 
@@ -147,7 +150,8 @@ func (r *handshakeRun) workers(w reuseMode) ([]*handshakeWorker, error) {
 		s := &handshakeWorker{handshakeRun: r, mode: w, dialer: first.Clone(), stream: uint32(r.streams),
 			payloads: newPayloadSource(r.o.Seed, uint64(n), r.o), producer: tlsbench.Producer{Topic: r.topics[0]}}
 		rand.Read(s.producer.ID[:]) // never fails
-		r.streams, r.acked = r.streams+1, append(r.acked, 0)
+		r.streams++
+		r.acked = append(r.acked, 0)
 		list = append(list, s)
 	}
 	return list, nil
@@ -240,7 +244,8 @@ func (s *handshakeWorker) connect(ctx context.Context, got *handshakeCounts,
 // row returns the figures of a mode. baseline is the baseline to compare with; nil = none.
 func (l *measurement) row(baseline *measurement) Row {
 	h := l.got.recorder.take()
-	n, messages := l.got.connections.Load(), l.got.messages.Load()
+	n := l.got.connections.Load()
+	messages := l.got.messages.Load()
 	row := Row{Name: l.mode.name, histograms: map[string]*hdrhistogram.Histogram{l.mode.name: h}}
 	row.CappedBy = l.got.limits.list()
 	add := func(name, unit string, value float64) { row.Figures = append(row.Figures, Figure{name, unit, value}) }

@@ -63,7 +63,8 @@ func (d *idleClients) measureMemory(ctx, interrupted context.Context) (w memoryU
 func memoryFigures(conns []float64, samples []memoryUse) (list []Figure) {
 	var inUse, private []float64
 	for _, w := range samples {
-		inUse, private = append(inUse, w.inUse), append(private, w.private)
+		inUse = append(inUse, w.inUse)
+		private = append(private, w.private)
 	}
 	last := len(samples) - 1
 	list = []Figure{{"server memory before", "MiB", private[0] / (1 << 20)}, {"server memory after", "MiB",
@@ -79,7 +80,8 @@ func memoryFigures(conns []float64, samples []memoryUse) (list []Figure) {
 func slope(x, y []float64) float64 {
 	var meanX, meanY, above, below float64
 	for i := range x {
-		meanX, meanY = meanX+x[i]/float64(len(x)), meanY+y[i]/float64(len(y))
+		meanX += x[i] / float64(len(x))
+		meanY += y[i] / float64(len(y))
 	}
 	for i := range x {
 		above += (x[i] - meanX) * (y[i] - meanY)

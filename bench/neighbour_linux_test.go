@@ -67,7 +67,9 @@ func (s *replicated) flood(b *testing.B, name string) (stop func()) {
 	var flooding sync.WaitGroup
 	for node := range s.IDs {
 		o := s.ClientOptions("noisy", node)
-		o.StayOnServer, o.DisableCompression, o.RequestTimeout = true, true, client.DefaultRequestTimeout
+		o.StayOnServer = true
+		o.DisableCompression = true
+		o.RequestTimeout = client.DefaultRequestTimeout
 		c, body := s.Dial(b, o), make([]byte, floodRecordBytes)
 		rand.Read(body)
 		flooding.Go(func() {

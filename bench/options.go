@@ -72,18 +72,30 @@ func Defaults(s Scenario) Options {
 	case Latency:
 		o.Rate = 1000
 	case Compression:
-		o.Size, o.Window, o.Duration, o.Warmup = 1024, 16_384, 2*time.Second, 300*time.Millisecond
+		o.Size = 1024
+		o.Window = 16_384
+		o.Duration = 2 * time.Second
+		o.Warmup = 300 * time.Millisecond
 	case Jobs:
-		o.Members, o.Duration, o.Warmup = 8, 10*time.Second, 0
+		o.Members = 8
+		o.Duration = 10 * time.Second
+		o.Warmup = 0
 	case Fanout:
 		o.Members = 10
 	case Connections:
-		o.Conns, o.Duration = idleDefault(), 3*time.Second
+		o.Conns = idleDefault()
+		o.Duration = 3 * time.Second
 	case Failover:
-		o.Conns, o.Window, o.Duration = 2, 64, 10*time.Second
+		o.Conns = 2
+		o.Window = 64
+		o.Duration = 10 * time.Second
 	case Handshake:
-		o.Conns, o.Window, o.Duration, o.Warmup = 8, 1, 2*time.Second, 500*time.Millisecond
-		o.Kex, o.Reuse = []tlsbench.Kex{tlsbench.PQ, tlsbench.X25519}, []tlsbench.Reuse{tlsbench.None,
+		o.Conns = 8
+		o.Window = 1
+		o.Duration = 2 * time.Second
+		o.Warmup = 500 * time.Millisecond
+		o.Kex = []tlsbench.Kex{tlsbench.PQ, tlsbench.X25519}
+		o.Reuse = []tlsbench.Reuse{tlsbench.None,
 			tlsbench.Ticket, tlsbench.Conn}
 	}
 	return o

@@ -28,7 +28,8 @@ func plotLatency(title string, all map[string]*hdrhistogram.Histogram) chart.Cha
 	c := chart.Chart{Title: title, X: chart.Axis{Name: "percentile", Max: 1,
 		Ticks: []chart.Tick{{Label: "0"}, {At: math.Log10(2), Label: "p50"}}}}
 	for _, name := range slices.Sorted(maps.Keys(all)) {
-		line, h := chart.Line{Name: name}, all[name]
+		line := chart.Line{Name: name}
+		h := all[name]
 		for step := range int(20*math.Log10(float64(h.TotalCount()))) + 1 {
 			x := float64(step) / 20
 			ns := max(h.ValueAtQuantile(100-100*math.Pow(10, -x)), h.Min(), latencyMin)
@@ -92,7 +93,9 @@ func plotRows(title string, r *Result, figure string) chart.Chart {
 	unit := ""
 	for _, row := range r.spreads() {
 		if s := row.find(figure); s != nil && s.Median > 0 && !strings.HasSuffix(row.name, " conn") {
-			names, values, unit = append(names, row.name+": "+number(s.Median)), append(values, s.Median), s.Unit
+			names = append(names, row.name+": "+number(s.Median))
+			values = append(values, s.Median)
+			unit = s.Unit
 		}
 	}
 	if len(names) == 0 {

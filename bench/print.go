@@ -150,7 +150,8 @@ func (r *Result) spreads() []*spreadRow {
 		for _, row := range run.Rows {
 			i := slices.IndexFunc(rows, func(s *spreadRow) bool { return s.name == row.Name })
 			if i < 0 {
-				i, rows = len(rows), append(rows, &spreadRow{name: row.Name})
+				i = len(rows)
+				rows = append(rows, &spreadRow{name: row.Name})
 			}
 			rows[i].limits = append(rows[i].limits, row.CappedBy...)
 			for _, f := range row.Figures {

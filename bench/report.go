@@ -36,8 +36,13 @@ const reportRecords = 200_000
 func Plan(base Options, nodes int) (list []Options) {
 	add := func(s Scenario, change func(*Options)) {
 		o := Defaults(s)
-		o.Duration, o.Warmup, o.Runs, o.Seed, o.Progress, o.Prompt, o.ReadTimeout = base.Duration, base.Warmup,
-			base.Runs, base.Seed, base.Progress, base.Prompt, base.ReadTimeout
+		o.Duration = base.Duration
+		o.Warmup = base.Warmup
+		o.Runs = base.Runs
+		o.Seed = base.Seed
+		o.Progress = base.Progress
+		o.Prompt = base.Prompt
+		o.ReadTimeout = base.ReadTimeout
 		change(&o)
 		list = append(list, o)
 	}
@@ -46,7 +51,8 @@ func Plan(base Options, nodes int) (list []Options) {
 	}
 	for _, size := range reportSizes {
 		add(Sub, func(o *Options) {
-			o.Size, o.Messages = size, min(cmp.Or(base.Messages, reportRecords), retainedBytes/uint64(size))
+			o.Size = size
+			o.Messages = min(cmp.Or(base.Messages, reportRecords), retainedBytes/uint64(size))
 		})
 	}
 	for _, s := range []Scenario{E2E, Latency, Fanout} {

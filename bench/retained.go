@@ -97,7 +97,8 @@ func (r *retainedRun) passes(ctx, interrupted context.Context, d time.Duration) 
 		for {
 			n, size, v, err := r.readAll(ctx, c, acknowledged)
 			mu.Lock()
-			sum.records, sum.bytes = sum.records+n, sum.bytes+size
+			sum.records += n
+			sum.bytes += size
 			r.verified.add(v)
 			r.o.progress("reading, %d records", sum.records)
 			mu.Unlock()

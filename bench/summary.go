@@ -56,7 +56,9 @@ func (r *Result) WriteSummary(w io.Writer, exchanges []tlsbench.Kex) error {
 
 // worth compares the rates with that of full handshakes; "" if there is nothing to compare.
 func worth(rates map[tlsbench.Reuse]float64) string {
-	full, resumed, kept := rates[tlsbench.None], rates[tlsbench.Ticket], rates[tlsbench.Conn]
+	full := rates[tlsbench.None]
+	resumed := rates[tlsbench.Ticket]
+	kept := rates[tlsbench.Conn]
 	switch {
 	case full == 0 || resumed == 0 && kept == 0:
 		return ""

@@ -49,7 +49,8 @@ func BenchmarkSustained(b *testing.B) {
 	} {
 		b.Run(l.name, func(b *testing.B) {
 			before := first
-			if first = l.run(b); l.second && before > 0 {
+			first = l.run(b)
+			if l.second && before > 0 {
 				b.ReportMetric(first/before, "p99-ratio")
 			}
 		})
@@ -142,21 +143,28 @@ func (l sustainedLoad) run(b *testing.B) float64 {
 	var folders []string
 	for acked := int64(0); len(rates) < l.seconds && !b.Failed(); {
 		tick.Pause(ctx, time.Until(t.begin.Add(time.Duration(len(rates)+1)*time.Second)))
-		now, most, parts := t.acked.Load(), 0.0, ""
+		now := t.acked.Load()
+		most := 0.0
+		parts := ""
 		for _, id := range s.IDs {
 			log, segments := diskMB(s.File("data-"+id+"/raft")), diskMB(s.File("data-"+id+"/storage"))
 			if log+segments > most {
 				most, parts = log+segments, fmt.Sprintf("raft log %4.0f MB, segments %4.0f MB", log, segments)
 			}
 		}
-		rates, disks, folders, acked = append(rates, float64(now-acked)), append(disks, most), append(folders, parts), now
+		rates = append(rates, float64(now-acked))
+		disks = append(disks, most)
+		folders = append(folders, parts)
+		acked = now
 	}
 	stop()
-	if work.Wait(); b.Failed() {
+	work.Wait()
+	if b.Failed() {
 		b.FailNow()
 	}
 	for i, waits := range t.waits {
-		if p99s = append(p99s, 1000); len(waits) > 0 { // else all have waited for the whole second
+		p99s = append(p99s, 1000)
+		if len(waits) > 0 { // else all have waited for the whole second
 			p99s[i] = ms(at(waits, 0.99))
 		}
 		if testing.Verbose() {

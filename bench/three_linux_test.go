@@ -160,7 +160,8 @@ func (s *replicated) steadyWaits(b *testing.B, publisher, reader *client.Client,
 				return
 			}
 			waits[n] = time.Since(begin.Add(time.Duration(n) * every))
-			if n++; n == len(waits) {
+			n++
+			if n == len(waits) {
 				read <- nil
 				return
 			}

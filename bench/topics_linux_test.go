@@ -138,14 +138,17 @@ func (l *topicLoad) publish(b *testing.B, records int) {
 	for conn := range l.clients {
 		publishing.Go(func() { l.publishOver(b, conn, records/len(l.clients)) })
 	}
-	if publishing.Wait(); b.Failed() {
+	publishing.Wait()
+	if b.Failed() {
 		b.FailNow()
 	}
 	l.sent += records / len(l.clients)
 }
 
 func (l *topicLoad) publishOver(b *testing.B, conn, records int) {
-	ctx, names, random := b.Context(), l.names[conn], randomBodies()
+	ctx := b.Context()
+	names := l.names[conn]
+	random := randomBodies()
 	flying, body := make([]*client.Future, *inFlight), make([]byte, recordBytes)
 	for i := range records + len(flying) {
 		f := &flying[i%len(flying)]

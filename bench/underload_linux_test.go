@@ -48,7 +48,9 @@ type load struct{ rate, cpu, elsewhere float64 }
 type flow struct{ rate, cpu, elsewhere []float64 }
 
 func (f *flow) add(l load) {
-	f.rate, f.cpu, f.elsewhere = append(f.rate, l.rate), append(f.cpu, l.cpu), append(f.elsewhere, l.elsewhere)
+	f.rate = append(f.rate, l.rate)
+	f.cpu = append(f.cpu, l.cpu)
+	f.elsewhere = append(f.elsewhere, l.elsewhere)
 }
 
 func (f *flow) report(b *testing.B, which string) {
@@ -78,7 +80,10 @@ func (s *site) publishBesides(b *testing.B, besides bool) load {
 	}
 	body := make([]byte, recordBytes)
 	records := int(*pairMiB << 20 / recordBytes)
-	begin, broker, own, all := time.Now(), processSeconds(b, p.PID()), processSeconds(b, os.Getpid()), machineSeconds(b)
+	begin := time.Now()
+	broker := processSeconds(b, p.PID())
+	own := processSeconds(b, os.Getpid())
+	all := machineSeconds(b)
 	var last *client.Future
 	for range records {
 		last = c.PublishAsync(b.Context(), "bench.besides", client.Record{Body: body})

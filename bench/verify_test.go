@@ -41,12 +41,18 @@ func TestVerification(t *testing.T) {
 					o = bench.Defaults(bench.E2E)
 					o.Group = true
 				}
-				o.Messages, o.Duration, o.Warmup, o.Window, o.Members = 300, time.Nanosecond, 0, 16, 2
+				o.Messages = 300
+				o.Duration = time.Nanosecond
+				o.Warmup = 0
+				o.Window = 16
+				o.Members = 2
 				if s == bench.Latency {
 					o.Rate = 10_000
 				}
 				if s == bench.Handshake {
-					o.Messages, o.Conns, o.Kex = 60, 1, []tlsbench.Kex{tlsbench.X25519}
+					o.Messages = 60
+					o.Conns = 1
+					o.Kex = []tlsbench.Kex{tlsbench.X25519}
 				}
 				r, err := bench.Run(t.Context(), newDouble(t, faults[name]()).target(), o)
 				if fault, ok := errors.AsType[*bench.VerificationError](err); ok != (name != "nothing" &&
@@ -60,15 +66,18 @@ func TestVerification(t *testing.T) {
 				if s == bench.E2E || s == bench.Latency {
 					readers = 2
 				}
-				verdict.Lost, verdict.Duplicated, verdict.Reordered, verdict.Corrupt = readers*verdict.Lost,
-					readers*verdict.Duplicated, readers*verdict.Reordered, readers*verdict.Corrupt
+				verdict.Lost = readers * verdict.Lost
+				verdict.Duplicated = readers * verdict.Duplicated
+				verdict.Reordered = readers * verdict.Reordered
+				verdict.Corrupt = readers * verdict.Corrupt
 				verdict.Expected = readers * 301 // a marker ends the phase
 				if s == bench.Handshake {
 					verdict.Expected = 3 * 61 // each mode begins with one
 				}
 				verdict.Received = verdict.Expected - verdict.Lost
 				if grouped { // members share the records in any order, and the first ones arrive twice
-					if verdict.Reordered, verdict.Redelivered = 0, got.Redelivered; got.Redelivered == 0 {
+					verdict.Reordered, verdict.Redelivered = 0, got.Redelivered
+					if got.Redelivered == 0 {
 						t.Error("nothing was delivered again")
 					}
 				}
@@ -83,7 +92,9 @@ func TestVerification(t *testing.T) {
 // TestUnsettled uses a fake broker that answers settlements and forgets them.
 func TestUnsettled(t *testing.T) {
 	o := bench.Defaults(bench.Group)
-	o.Messages, o.Duration, o.Warmup = 100, time.Nanosecond, 0
+	o.Messages = 100
+	o.Duration = time.Nanosecond
+	o.Warmup = 0
 	b := newDouble(t, faults["nothing"]())
 	b.deaf = true
 	r, err := bench.Run(t.Context(), b.target(), o)
@@ -97,7 +108,10 @@ func TestUnsettled(t *testing.T) {
 func TestUnverified(t *testing.T) {
 	for _, s := range []bench.Scenario{bench.Pub, bench.Handshake} {
 		o := bench.Defaults(s)
-		o.Messages, o.Duration, o.Warmup, o.Window = 10, time.Nanosecond, 0, 4
+		o.Messages = 10
+		o.Duration = time.Nanosecond
+		o.Warmup = 0
+		o.Window = 4
 		if s == bench.Handshake {
 			o.Conns, o.Kex = 1, []tlsbench.Kex{tlsbench.X25519}
 		}

@@ -49,7 +49,8 @@ func TestBacklogSlowsCompactedTopicsOnly(t *testing.T) {
 		got := [4]int{seconds(fast, "table", 6), seconds(fast, "other", 6), seconds(other, "table", 1)}
 		stop()
 		time.Sleep(2 * background.Lease)
-		if got[3] = seconds(fast, "table", 6); got != [4]int{5, 0, 0, 0} {
+		got[3] = seconds(fast, "table", 6)
+		if got != [4]int{5, 0, 0, 0} {
 			t.Errorf("seconds with the limit, for another topic, for another identity, and afterwards: %v", got)
 		}
 		if counted(t, n, "waxwing_limit_reached_total", "compaction_backlog") == 0 {
@@ -88,7 +89,9 @@ func TestBacklogSlowsEveryWayToPublish(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
 		r := client.Record{Key: []byte("k"), Body: make([]byte, rate)}
-		compressing, atomic, delaying := clientAt(t, n, "noisy"), clientAt(t, n, "atomic"), clientAt(t, n, "delaying")
+		compressing := clientAt(t, n, "noisy")
+		atomic := clientAt(t, n, "atomic")
+		delaying := clientAt(t, n, "delaying")
 		web, kafka := webtest.Dial(t, n, "web"), kafkatest.Dial(t, n, "kafka")
 		check := func(_ any, err error) { noError(t, err) }
 		for name, send := range map[string]func(){
@@ -122,10 +125,12 @@ func TestBacklogHoldsNoOtherProducer(t *testing.T) {
 		running.Go(func() { produceCompressed(t, limited, "table", 1) })
 		time.Sleep(time.Second)
 		began := time.Now()
-		if produceCompressed(t, free, "plain", 1); time.Since(began) > time.Second {
+		produceCompressed(t, free, "plain", 1)
+		if time.Since(began) > time.Second {
 			t.Errorf("another topic has waited for %v", time.Since(began))
 		}
-		if running.Wait(); time.Since(began) < 8*time.Second {
+		running.Wait()
+		if time.Since(began) < 8*time.Second {
 			t.Errorf("the compacted topic has waited only for %v", time.Since(began))
 		}
 	})

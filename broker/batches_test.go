@@ -25,12 +25,14 @@ func wantOutcomes(t *testing.T, c *brokertest.Raw, want string, batches ...proto
 	}
 	got := make([]string, len(m.Batches))
 	for i, b := range m.Batches {
-		if got[i] = fmt.Sprint(b.Offset); b.Duplicate {
+		got[i] = fmt.Sprint(b.Offset)
+		if b.Duplicate {
 			got[i] = "=" + got[i]
 		}
 	}
 	for _, e := range m.Errors {
-		if got[e.Part] = e.Code.String(); e.Outcome != protocol.OutcomeRejected || e.Text == "" {
+		got[e.Part] = e.Code.String()
+		if e.Outcome != protocol.OutcomeRejected || e.Text == "" {
 			t.Errorf("%+v", e)
 		}
 	}
@@ -46,8 +48,13 @@ func TestBatchesHaveOwnOutcomes(t *testing.T) {
 	for _, name := range []string{"a.x", "a.y", "secret"} {
 		admin.Request(&protocol.TopicCreate{Name: name})
 	}
-	lies, expects, acked := batchTo("a.y", 0), batchTo("a.y", 0), batchTo("a.x", 2)
-	lies.Count, expects.Expects, expects.Expect, acked.Acked = 2, true, 5, 1
+	lies := batchTo("a.y", 0)
+	expects := batchTo("a.y", 0)
+	acked := batchTo("a.x", 2)
+	lies.Count = 2
+	expects.Expects = true
+	expects.Expect = 5
+	acked.Acked = 1
 	wantOutcomes(t, c, "0 denied invalid sequence conflict 1 0", batchTo("a.x", 0), batchTo("secret", 0), lies,
 		batchTo("a.y", 3), expects, batchTo("a.x", 1), batchTo("a.y", 0))
 	wantOutcomes(t, c, "denied =1 1 =0", batchTo("secret", 0), batchTo("a.x", 1), batchTo("a.y", 1), batchTo("a.x", 0))

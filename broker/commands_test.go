@@ -169,7 +169,10 @@ func atLimits(t *testing.T, m protocol.Message) func(func(string, protocol.Messa
 		leaves("", reflect.ValueOf(m).Elem(), func(string, reflect.Value) { count++ })
 		for leaf := range count {
 			for n := 0; ; n++ {
-				changed, at, name, more := copyOf(t, m), 0, "", false
+				changed := copyOf(t, m)
+				at := 0
+				name := ""
+				more := false
 				leaves("", reflect.ValueOf(changed).Elem(), func(path string, v reflect.Value) {
 					if at == leaf {
 						name, more = path, limit(changed, v, n)

@@ -27,7 +27,8 @@ func compressedBlob(records, bodyBytes int) []byte {
 func TestCompressedDelivery(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{})
 	plain, zstd := n.Dial(t, "c"), n.Connect(t, n.PKI.Client("c"))
-	if zstd.Hello(protocol.FeatureZstd); !slices.Contains(zstd.Welcome.Features, protocol.FeatureZstd) {
+	zstd.Hello(protocol.FeatureZstd)
+	if !slices.Contains(zstd.Welcome.Features, protocol.FeatureZstd) {
 		t.Errorf("features %q", zstd.Welcome.Features)
 	}
 	const count = 500 // more than the smallest blob has bytes
@@ -67,7 +68,10 @@ func TestCompressedDelivery(t *testing.T) {
 // TestCompressionEvadesNoLimit sends small frames that exceed a limit only when they are unpacked.
 func TestCompressionEvadesNoLimit(t *testing.T) {
 	n := limited(t, func(l *session.Limits) {
-		l.RecordBytes, l.BatchBytes, l.WindowBytes, l.InFlightBytes = 20_000, 40_000, 40_000, 1_500_000
+		l.RecordBytes = 20_000
+		l.BatchBytes = 40_000
+		l.WindowBytes = 40_000
+		l.InFlightBytes = 1_500_000
 	})
 	r := n.Dial(t, "c")
 	publish := func(atomic bool, batches, records, bodyBytes int) protocol.Message {

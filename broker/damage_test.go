@@ -89,7 +89,8 @@ func subscribeToDamage(t *testing.T, n *brokertest.Node) {
 			got = append(got, m.Offset)
 			return nil
 		})
-		if wantOffsets(t, fmt.Sprint("from ", from), got, want...); errors.Is(err, client.ErrCorrupt) != (from < 6) {
+		wantOffsets(t, fmt.Sprint("from ", from), got, want...)
+		if errors.Is(err, client.ErrCorrupt) != (from < 6) {
 			t.Errorf("from %d: %v", from, err)
 		}
 	}
@@ -112,7 +113,8 @@ func consumeDamage(t *testing.T, n *brokertest.Node) {
 				d.Ack()
 			}
 		}
-		if wantOffsets(t, name, got, want...); !errors.Is(err, client.ErrCorrupt) {
+		wantOffsets(t, name, got, want...)
+		if !errors.Is(err, client.ErrCorrupt) {
 			t.Errorf("%s: %v, want corrupt", name, err)
 		}
 	}
@@ -152,7 +154,8 @@ func fetchDamage(t *testing.T, n *brokertest.Node) {
 		for _, r := range records {
 			got, times[r.Offset] = append(got, r.Offset), r.TimeMs
 		}
-		if wantOffsets(t, fmt.Sprint("from ", from), got, want...); (p.ErrorCode == kafka.KafkaStorageError) != (from == 5) {
+		wantOffsets(t, fmt.Sprint("from ", from), got, want...)
+		if (p.ErrorCode == kafka.KafkaStorageError) != (from == 5) {
 			t.Errorf("from %d: error code %d", from, p.ErrorCode)
 		}
 	}

@@ -40,7 +40,10 @@ func TestA04DenyOnEveryPath(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := n.Dial(t, "c")
-			sub.Sub, sub.Patterns, sub.CreditBytes, sub.CreditRecords = 1, []string{">"}, 1<<30, 1<<30
+			sub.Sub = 1
+			sub.Patterns = []string{">"}
+			sub.CreditBytes = 1 << 30
+			sub.CreditRecords = 1 << 30
 			m, ok := c.Request(&sub).(*protocol.Subscribed)
 			if !ok || len(m.Assignments) != 1 || m.Assignments[0].Topic != "a.open" {
 				t.Fatalf("%#v", m)

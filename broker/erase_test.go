@@ -49,7 +49,8 @@ func TestEraseWithin(t *testing.T) {
 			}
 		}
 		before := n.Replica.View().Segment()
-		if time.Sleep(3 * time.Minute); n.Replica.View().Segment() != before {
+		time.Sleep(3 * time.Minute)
+		if n.Replica.View().Segment() != before {
 			t.Errorf("an idle broker went from segment %d to %d", before, n.Replica.View().Segment())
 		}
 	})
@@ -108,7 +109,8 @@ func TestEraseScheduleInMemory(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if eraseNow(t, c); anyFileHas(t, dir, []byte("SECRET")) {
+		eraseNow(t, c)
+		if anyFileHas(t, dir, []byte("SECRET")) {
 			t.Error("a cancelled record is still on the disk")
 		}
 	})

@@ -102,7 +102,9 @@ var largestBody = sync.OnceValue(func() string {
 
 // largestNative is requestOf with all that the request can carry or reserve.
 func largestNative(t *testing.T, k protocol.Kind, i int) protocol.Message {
-	name, sub, producer := evilName(i), uint64(i+1), [16]byte{byte(i), byte(i >> 8), 1}
+	name := evilName(i)
+	sub := uint64(i + 1)
+	producer := [16]byte{byte(i), byte(i >> 8), 1}
 	m := requestOf(t, k, name)
 	switch m := m.(type) {
 	case *protocol.Publish:
@@ -116,8 +118,11 @@ func largestNative(t *testing.T, k protocol.Kind, i int) protocol.Message {
 	case *protocol.TopicResolve:
 		m.Names = slices.Repeat([]string{evilTopic}, protocol.FramePartitionsMax)
 	case *protocol.Subscribe:
-		m.Sub, m.Patterns, m.Start, m.CreditBytes, m.CreditRecords = sub, []string{"evil.>"}, protocol.StartEarliest, 1<<30,
-			1<<30
+		m.Sub = sub
+		m.Patterns = []string{"evil.>"}
+		m.Start = protocol.StartEarliest
+		m.CreditBytes = 1 << 30
+		m.CreditRecords = 1 << 30
 	case *protocol.Respond:
 		m.Sub, m.Window = sub, 10_000
 	case *protocol.GroupCreate:
@@ -196,7 +201,11 @@ func validKafka(q kmsg.Request, i int) kmsg.Request {
 	case *kmsg.JoinGroupRequest:
 		q.MemberID, q.ProtocolType, q.Protocols[0].Metadata = "", "connect", []byte(largestBody()[:200<<10])
 	case *kmsg.OffsetCommitRequest:
-		q.MemberID, q.InstanceID, q.Generation, q.Topics[0].Topic, q.Topics[0].Partitions = "", nil, -1, evilTopic, nil
+		q.MemberID = ""
+		q.InstanceID = nil
+		q.Generation = -1
+		q.Topics[0].Topic = evilTopic
+		q.Topics[0].Partitions = nil
 		for p := range int32(50) {
 			q.Topics[0].Partitions = append(q.Topics[0].Partitions,
 				kmsg.OffsetCommitRequestTopicPartition{Partition: p, Metadata: new(strings.Repeat("x", 4000))})
@@ -269,7 +278,8 @@ type siege struct {
 }
 
 func (s *siege) must(what string, err error) {
-	if s.t.Helper(); err != nil {
+	s.t.Helper()
+	if err != nil {
 		s.t.Fatalf("%s: %v", what, cmp.Or(context.Cause(s.ctx), err))
 	}
 }
@@ -491,7 +501,8 @@ func (s *siege) tryOldRecords() {
 	}
 	for range tick.NowAndEvery(s.ctx, 100*time.Millisecond) {
 		info, err := s.admin.Topics().Get(s.ctx, name)
-		if s.must("offload", err); info.Bytes == 0 {
+		s.must("offload", err)
+		if info.Bytes == 0 {
 			break
 		}
 	}
@@ -537,7 +548,8 @@ func (s *siege) wantLevelDisk(rows []row) {
 				s.repeat(ctx, r, evil, 4)
 			}
 		}
-		if cancel(); s.metric(published)-before < 100<<10 && s.metric("waxwing_scheduled_records") <= delayed {
+		cancel()
+		if s.metric(published)-before < 100<<10 && s.metric("waxwing_scheduled_records") <= delayed {
 			return
 		}
 	}
@@ -551,7 +563,8 @@ func (s *siege) removeTenant() {
 		client.RevokeOptions{})
 	s.must("revoke", err)
 	for g, err := range admin.Groups().List(s.ctx) {
-		if s.must("list", err); strings.HasPrefix(g.Name, "evil.") {
+		s.must("list", err)
+		if strings.HasPrefix(g.Name, "evil.") {
 			s.must("delete a group", admin.Groups().Delete(s.ctx, g.Name))
 		}
 	}

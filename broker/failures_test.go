@@ -101,7 +101,9 @@ func TestFailuresAreRateLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := brokertest.Start(t, brokertest.Options{Memory: true, AllPorts: true, Limits: session.DefaultLimits(),
 			Policy: brokertest.PolicyFor("other", "publish", "t")})
-		native, web, kafka := n.Dial(t, "nobody"), webtest.Dial(t, n, "nobody"), kafkatest.Dial(t, n, "nobody")
+		native := n.Dial(t, "nobody")
+		web := webtest.Dial(t, n, "nobody")
+		kafka := kafkatest.Dial(t, n, "nobody")
 		owner := n.Dial(t, "nobody")
 		for range 1000 { // the burst
 			native.Request(&protocol.ScheduleCancel{ID: 1})
@@ -120,7 +122,8 @@ func TestFailuresAreRateLimited(t *testing.T) {
 				t.Errorf("%s: 100 failures took %v, want a second", name, took)
 			}
 			began = time.Now()
-			if mustSucceed(t, owner, &protocol.WhoAmI{}); time.Since(began) > 0 {
+			mustSucceed(t, owner, &protocol.WhoAmI{})
+			if time.Since(began) > 0 {
 				t.Errorf("%s: another connection waited for %v", name, time.Since(began))
 			}
 		}
@@ -148,7 +151,8 @@ func TestChangesOfNonAdminsArePaced(t *testing.T) {
 		got := [3]int{purges(team), purges(admin)}
 		mustSucceed(t, team, &protocol.TopicCreate{Name: "t", IfNotExists: true})
 		time.Sleep(15 * time.Minute)
-		if got[2] = purges(n.Dial(t, "team")); got != [3]int{99, 1000, 1} {
+		got[2] = purges(n.Dial(t, "team"))
+		if got != [3]int{99, 1000, 1} {
 			t.Errorf("changes of the team, of the admin, and of the team after 15 minutes: %v", got)
 		}
 	})
@@ -191,7 +195,9 @@ func TestFirstReadAndWriteAreAudited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out strings.Builder
 		n := brokertest.Start(t, brokertest.Options{Memory: true, AllPorts: true, Audit: &audit.Options{Writer: &out}})
-		native, web, kafka := n.Dial(t, "native"), webtest.Dial(t, n, "web"), kafkatest.Dial(t, n, "kafka")
+		native := n.Dial(t, "native")
+		web := webtest.Dial(t, n, "web")
+		kafka := kafkatest.Dial(t, n, "kafka")
 		for i := range uint64(2) {
 			native.Publish("t", i, "x")
 			web.Do("POST", "/v1/topics/t/records", "x", "Content-Type", "text/plain")

@@ -18,8 +18,9 @@ import (
 func TestLargestRecord(t *testing.T) {
 	lane.Slow(t)
 	limits := session.DefaultLimits()
-	limits.RecordBytes, limits.BatchBytes, limits.WindowBytes = protocol.RecordBytesMax, protocol.RecordBytesMax,
-		protocol.RecordBytesMax
+	limits.RecordBytes = protocol.RecordBytesMax
+	limits.BatchBytes = protocol.RecordBytesMax
+	limits.WindowBytes = protocol.RecordBytesMax
 	n := brokertest.Start(t, brokertest.Options{Limits: limits})
 	c := dial(t, n, "orders")
 	ctx := t.Context()

@@ -32,7 +32,8 @@ func (s *Server) leader() string {
 // followLeader tells clients of a new leader, or of its new address.
 func (s *Server) followLeader(l *leadership) {
 	now, changed := s.node.Replica.Leadership().Watch()
-	if l.changed = changed; now.ID != "" {
+	l.changed = changed
+	if now.ID != "" {
 		l.lost = nil
 	} else if l.lost == nil {
 		l.lost = time.After(quorumWait)

@@ -178,7 +178,10 @@ func TestO05Topics(t *testing.T) {
 // TestO05InFlight sends one byte more than an identity may have in flight.
 func TestO05InFlight(t *testing.T) {
 	n := limited(t, func(l *session.Limits) {
-		l.BatchBytes, l.RecordBytes, l.WindowBytes, l.InFlightBytes = 1000, 1000, 1000, 1000
+		l.BatchBytes = 1000
+		l.RecordBytes = 1000
+		l.WindowBytes = 1000
+		l.InFlightBytes = 1000
 	})
 	r := n.Dial(t, "c")
 	if m := r.Publish("t", 0, strings.Repeat("x", 100)); m.Kind() != protocol.KindPublished {
@@ -294,7 +297,10 @@ func TestO05Patterns(t *testing.T) {
 func TestO05Window(t *testing.T) {
 	const window, size, publishes = 64 << 10, 30 << 10, 400
 	n := limited(t, func(l *session.Limits) {
-		l.BatchBytes, l.RecordBytes, l.WindowBytes, l.InFlightBytes = window, window, window, 2*window
+		l.BatchBytes = window
+		l.RecordBytes = window
+		l.WindowBytes = window
+		l.InFlightBytes = 2 * window
 	})
 	r := n.Dial(t, "c")
 	if m := r.Publish("t", 0, "x"); m.Kind() != protocol.KindPublished {
@@ -352,7 +358,9 @@ func TestLimitsAreChecked(t *testing.T) {
 	if err := l.Check(); err != nil {
 		t.Error(err)
 	}
-	l.Topics, l.Subscriptions, l.WindowBytes = 0, -1, 1
+	l.Topics = 0
+	l.Subscriptions = -1
+	l.WindowBytes = 1
 	err := l.Check()
 	for _, key := range []string{"limits.topics", "limits.subscriptions", "window_bytes"} {
 		if err == nil || !strings.Contains(err.Error(), key) {

@@ -97,7 +97,9 @@ func createMany(t *testing.T, node *brokertest.Node, n int) {
 // checkPages lists all topics.
 func checkPages(t *testing.T, r *brokertest.Raw, n int) {
 	t.Helper()
-	at, pages, start := 0, 0, time.Now()
+	at := 0
+	pages := 0
+	start := time.Now()
 	for list := (&protocol.TopicList{Pattern: "many.>"}); ; pages++ {
 		m, ok := r.Request(list).(*protocol.Topics)
 		if !ok {

@@ -271,7 +271,8 @@ func TestKeepAlive(t *testing.T) {
 		if waits.Pings < 5 {
 			t.Errorf("%d signs of life", waits.Pings)
 		}
-		if idle.Request(&protocol.WhoAmI{}); idle.Pings > 0 {
+		idle.Request(&protocol.WhoAmI{})
+		if idle.Pings > 0 {
 			t.Errorf("%d signs of life while nothing was asked", idle.Pings)
 		}
 	})

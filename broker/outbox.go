@@ -115,7 +115,11 @@ func (o *outbox) finishWith(m protocol.Message) {
 func (o *outbox) end() {
 	o.mu.Lock()
 	counted := o.counted + o.writing
-	o.buf, o.spare, o.ended, o.counted, o.writing = nil, nil, true, 0, 0
+	o.buf = nil
+	o.spare = nil
+	o.ended = true
+	o.counted = 0
+	o.writing = 0
 	o.mu.Unlock()
 	o.sent(counted)
 }
@@ -186,7 +190,8 @@ func (o *outbox) take() (buf []byte, wanted bool) {
 	defer o.mu.Unlock()
 	buf, o.buf = o.buf, nil
 	o.counted, o.writing = 0, o.writing+o.counted
-	wanted, o.waiting = o.waiting, false
+	wanted = o.waiting
+	o.waiting = false
 	if o.stopped {
 		o.stopped = false
 		tick.Wake(o.taken)

@@ -142,7 +142,9 @@ func decompressors() []decompressor {
 	plain, blob := record.AppendTo(nil), recordOf(string(body))
 
 	encoder, _ := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithEncoderCRC(false))
-	gzipped, zstdFrame, block := packWith(gzip.NewWriter, plain), encoder.EncodeAll(plain, nil), snappy.Encode(nil, plain)
+	gzipped := packWith(gzip.NewWriter, plain)
+	zstdFrame := encoder.EncodeAll(plain, nil)
+	block := snappy.Encode(nil, plain)
 	xerial := binary.BigEndian.AppendUint32([]byte("\x82SNAPPY\x00\x00\x00\x00\x01\x00\x00\x00\x01"), uint32(len(block)))
 
 	native := func(p *portClients, packed []byte) string {

@@ -23,7 +23,8 @@ func TestPlainSubscription(t *testing.T) {
 		var want, got []string
 		for i := range records {
 			r := batch.Record{Body: fmt.Append(nil, i), TTL: time.Duration(i%2) * time.Second}
-			if blob = batch.AppendRecord(blob, &r); i >= start && r.TTL == 0 {
+			blob = batch.AppendRecord(blob, &r)
+			if i >= start && r.TTL == 0 {
 				want = append(want, fmt.Sprint(i, "=", i))
 			}
 		}

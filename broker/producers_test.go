@@ -31,7 +31,9 @@ func storedOffset(m protocol.Message) (offset int64, duplicate bool) {
 // answer with an old sequence. The victim notices nothing.
 func TestA09ForgedProducer(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{})
-	victim, other, twin := n.Dial(t, "orders"), n.Dial(t, "mallory"), n.Dial(t, "orders")
+	victim := n.Dial(t, "orders")
+	other := n.Dial(t, "mallory")
+	twin := n.Dial(t, "orders")
 	for _, atomic := range []bool{false, true} {
 		topic := map[bool]string{false: "plain", true: "atomic"}[atomic]
 		send := func(c *brokertest.Raw, epoch, sequence uint64) protocol.Message {

@@ -344,7 +344,8 @@ func needsOtherVerbs(op sameOperation, overKafka bool) bool {
 func TestEveryRowIsCompared(t *testing.T) {
 	compared, differences := map[string]bool{}, slices.Clone(limitDifferences)
 	for _, op := range sameOperations(t) {
-		if compared[op.https] = true; op.kafka != nil {
+		compared[op.https] = true
+		if op.kafka != nil {
 			compared[kmsg.NameForKey(op.kafka.Key())] = true
 		}
 		if op.difference != "" && !slices.Contains(differences, op.difference) {
@@ -374,7 +375,8 @@ func TestEveryRowIsCompared(t *testing.T) {
 		listed = append(listed, strings.TrimSpace(strings.Split(row, "|")[1]))
 	}
 	slices.Sort(listed)
-	if slices.Sort(differences); !slices.Equal(listed, differences) {
+	slices.Sort(differences)
+	if !slices.Equal(listed, differences) {
 		t.Errorf("docs/guides/policy.md lists the differences\n%q, the tests show\n%q", listed, differences)
 	}
 }
@@ -388,7 +390,9 @@ func TestProtocolsHaveTheSameLimits(t *testing.T) {
 	l.RecordBytes, l.BatchBytes = 1000, 4000
 	l.Topics, l.Partitions = 4, 20
 	withAllPorts(t, brokertest.Options{Limits: l}, func(t *testing.T, n *brokertest.Node) {
-		raw, h, k := n.Dial(t, "a"), webtest.Dial(t, n, "a"), kafkatest.Dial(t, n, "a")
+		raw := n.Dial(t, "a")
+		h := webtest.Dial(t, n, "a")
+		k := kafkatest.Dial(t, n, "a")
 		accepted := func(name string, want [3]bool, m protocol.Message, a webtest.Response, q kmsg.Request) {
 			t.Helper()
 			got := [3]bool{brokertest.Code(raw.Request(m)) == 0, a.Status == 200 && !strings.Contains(a.Body, `"error"`),

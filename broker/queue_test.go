@@ -263,7 +263,9 @@ func TestQueueRemembersItsGroups(t *testing.T) {
 
 func TestStrangerCannotDeleteDeadJobsThroughTheirLetters(t *testing.T) {
 	withQueue(t, 2, func(q queueTest) {
-		ctx, worker, stranger := q.Context(), q.as("worker"), q.as("stranger")
+		ctx := q.Context()
+		worker := q.as("worker")
+		stranger := q.as("stranger")
 		q.must(q.as("admin").Topics().Create(ctx, "secret", client.TopicSpec{Queue: true}))
 		q.publish(1)
 

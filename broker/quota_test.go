@@ -71,14 +71,16 @@ func race(t *testing.T, rate int, steps map[string]func() int) {
 			for n := step(); time.Since(began) <= 10*time.Second && sum < 20*rate && !t.Failed(); n = step() {
 				sum += n
 			}
-			if total.Add(int64(sum)); sum < rate {
+			total.Add(int64(sum))
+			if sum < rate {
 				t.Errorf("%s got only %d bytes", name, sum)
 			}
 		})
 	}
 	running.Wait()
 	share := float64(total.Load()) / float64(10*rate)
-	if t.Logf("%.3f of the quota", share); share < 0.9 || share > 1.1 {
+	t.Logf("%.3f of the quota", share)
+	if share < 0.9 || share > 1.1 {
 		t.Errorf("%d bytes in ten seconds, want %d", total.Load(), 10*rate)
 	}
 }
@@ -117,7 +119,8 @@ func TestPublishQuotaHoldsForTheCluster(t *testing.T) {
 			},
 			"kafka": func() int {
 				a := kafkatest.Do[*kmsg.ProduceResponse](kafka, produce)
-				if throttled = throttled || a.ThrottleMillis > 0; a.Topics[0].Partitions[0].ErrorCode != 0 {
+				throttled = throttled || a.ThrottleMillis > 0
+				if a.Topics[0].Partitions[0].ErrorCode != 0 {
 					t.Errorf("produce: %+v", a)
 				}
 				return size
@@ -132,7 +135,8 @@ func TestPublishQuotaHoldsForTheCluster(t *testing.T) {
 			t.Errorf("traffic: %+v", got)
 		}
 		began := time.Now()
-		if fillTopic(t, other, "t", 20, size); time.Since(began) > 500*time.Millisecond {
+		fillTopic(t, other, "t", 20, size)
+		if time.Since(began) > 500*time.Millisecond {
 			t.Errorf("another identity has waited for %v", time.Since(began))
 		}
 
@@ -155,7 +159,8 @@ func TestPublishQuotaHoldsForTheCluster(t *testing.T) {
 func TestPublishQuotaSlowsAndDoesNotFail(t *testing.T) {
 	withAllPorts(t, brokertest.Options{Policy: noisyMay("publish: 1KiB/s")}, func(t *testing.T, n *brokertest.Node) {
 		c, began := clientAt(t, n, "noisy"), time.Now()
-		if fillTopic(t, c, "t", 3, 10<<10); time.Since(began) < 19*time.Second { // far beyond the client's timeout
+		fillTopic(t, c, "t", 3, 10<<10)
+		if time.Since(began) < 19*time.Second { // far beyond the client's timeout
 			t.Errorf("it took %v", time.Since(began))
 		}
 		if counted(t, n, "waxwing_limit_reached_total", "publish_quota") != 2 {
@@ -168,7 +173,8 @@ func TestPublishQuotaSlowsAndDoesNotFail(t *testing.T) {
 		} {
 			send(client.Record{Body: make([]byte, 5<<10)})
 			began = time.Now()
-			if fillTopic(t, c, "t", 1, 1); time.Since(began) < 4*time.Second {
+			fillTopic(t, c, "t", 1, 1)
+			if time.Since(began) < 4*time.Second {
 				t.Errorf("%s does not count", name)
 			}
 		}
@@ -222,7 +228,8 @@ func TestCompressedBatchesTakeTurns(t *testing.T) {
 				}
 			})
 		}
-		if running.Wait(); time.Since(began).Round(time.Second) != producers*time.Second {
+		running.Wait()
+		if time.Since(began).Round(time.Second) != producers*time.Second {
 			t.Errorf("%d seconds of the quota have passed in %v", producers, time.Since(began))
 		}
 	})
@@ -237,7 +244,9 @@ func TestReadQuotaHoldsInAllProtocols(t *testing.T) {
 		noError(t, err)
 		stream := webtest.Dial(t, n, "noisy").Open("GET", "/v1/topics/t/records?from=earliest&limit=400", "")
 		lines := bufio.NewReader(stream.Body)
-		kafka, offset, throttled := kafkatest.Dial(t, n, "noisy"), int64(0), false
+		kafka := kafkatest.Dial(t, n, "noisy")
+		offset := int64(0)
+		throttled := false
 		race(t, rate, map[string]func() int{
 			"native": func() int {
 				_, err := sub.Next(t.Context())

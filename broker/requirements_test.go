@@ -78,7 +78,8 @@ func TestRequireMaxAge(t *testing.T) {
 				conf := resuming(n, "orders", tls.X25519)
 				end := conf.Certificates[0].Leaf.NotBefore.Add(age)
 				r := n.ConnectWith(t, conf)
-				if r.Hello(); name != "unchanged" {
+				r.Hello()
+				if name != "unchanged" {
 					n.SetPolicy(t, requiring("max_age: "+age.String()))
 				} else if r.Welcome.ExpiresMs != end.UnixMilli() {
 					t.Errorf("WELCOME announces the end for %d, want %d", r.Welcome.ExpiresMs, end.UnixMilli())

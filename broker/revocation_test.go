@@ -41,7 +41,8 @@ func TestT05T06Revoked(t *testing.T) {
 			ticket.ClientSessionCache = tls.NewLRUClientSessionCache(1)
 			for i := range 2 {
 				r := n.ConnectWith(t, ticket)
-				if r.Hello(); r.Welcome.Resumed != (i > 0) {
+				r.Hello()
+				if r.Welcome.Resumed != (i > 0) {
 					t.Fatalf("connection %d: resumed %v", i, r.Welcome.Resumed)
 				}
 			}

@@ -102,7 +102,8 @@ func New(o Options) (*Server, error) {
 		n.Metrics.Requests.WithLabelValues(kind.String())
 	}
 	s.calls = reqreply.NewRouter(n)
-	n.Seen, n.Lost = s.calls.Seen, s.calls.Lost
+	n.Seen = s.calls.Seen
+	n.Lost = s.calls.Lost
 	n.EnforceRequirements(n.Authority.Policy())
 	return s, nil
 }

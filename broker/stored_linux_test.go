@@ -28,11 +28,14 @@ func BenchmarkStoredSegments(b *testing.B) {
 func benchmarkStored(b *testing.B, segments int) {
 	const topics, idle = 1000, 20 * time.Second
 	must := func(err error) {
-		if b.Helper(); err != nil {
+		b.Helper()
+		if err != nil {
 			b.Fatal(err)
 		}
 	}
-	cgroup, ctx, dir := processtest.NewCgroup(b, 256<<20), b.Context(), b.TempDir()
+	cgroup := processtest.NewCgroup(b, 256<<20)
+	ctx := b.Context()
+	dir := b.TempDir()
 	c := processtest.New(b, processtest.Options{Binary: processtest.Build(b), Dir: dir,
 		Policy:   []byte(brokertest.Policy + `quotas: [{topics: ">", storage: 100GiB}]`),
 		Settings: map[string]string{"storage.segment_bytes": "1MiB"}})

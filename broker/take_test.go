@@ -45,7 +45,9 @@ func (k taker) must(m protocol.Message) protocol.Message {
 
 // create makes the topic, with two partitions, and the group.
 func (k taker) create(spec protocol.GroupSpec) {
-	spec.Topics, spec.AckWait, spec.Backoff = []string{k.group}, takeAckWait, []time.Duration{0}
+	spec.Topics = []string{k.group}
+	spec.AckWait = takeAckWait
+	spec.Backoff = []time.Duration{0}
 	k.must(&protocol.TopicCreate{Name: k.group, Spec: protocol.TopicSpec{Partitions: 2}})
 	k.must(&protocol.GroupCreate{Name: k.group, Spec: spec, Start: protocol.StartEarliest})
 }

@@ -61,7 +61,8 @@ func TestConnectionsHaveSharesAndAReserve(t *testing.T) {
 		greedy := func(name string) (got int) {
 			for ; ; got++ {
 				r := n.Connect(t, n.PKI.Client(name))
-				if r.Send(&protocol.Hello{Versions: []uint64{1}}); r.Receive().Kind() != protocol.KindWelcome {
+				r.Send(&protocol.Hello{Versions: []uint64{1}})
+				if r.Receive().Kind() != protocol.KindWelcome {
 					return got
 				}
 			}
@@ -117,7 +118,10 @@ func TestIdleFetchesDelayNoOtherFetch(t *testing.T) {
 		_, err := clientAt(t, n, "tenant0").Topics().Create(t.Context(), "wide", client.TopicSpec{Partitions: partitions})
 		noError(t, err)
 		q := kmsg.NewPtrFetchRequest()
-		q.Version, q.MinBytes, q.MaxWaitMillis, q.Topics = 11, 1, 10_000, []kmsg.FetchRequestTopic{{Topic: "wide"}}
+		q.Version = 11
+		q.MinBytes = 1
+		q.MaxWaitMillis = 10_000
+		q.Topics = []kmsg.FetchRequestTopic{{Topic: "wide"}}
 		for i := range int32(partitions) {
 			p := kmsg.NewFetchRequestTopicPartition()
 			p.Partition = i
@@ -175,7 +179,8 @@ func TestGroupsShareTheMemory(t *testing.T) {
 					Start: protocol.StartEarliest})
 				mustSucceed(t, r, &protocol.Consume{Sub: uint64(groups), Group: name, Window: 1})
 				synctest.Wait()
-				if r.Send(&protocol.Ping{}); brokertest.Code(r.Receive()) == protocol.CodeLimit {
+				r.Send(&protocol.Ping{})
+				if brokertest.Code(r.Receive()) == protocol.CodeLimit {
 					break
 				}
 			}
@@ -191,7 +196,8 @@ func TestGroupsShareTheMemory(t *testing.T) {
 		if left := broker.Node(n.Broker).Groups.Count(); left > 0 {
 			t.Errorf("%d groups without members have a coordinator", left)
 		}
-		if admin = n.Dial(t, "admin"); consume(n.Dial(t, "first")) != 8 {
+		admin = n.Dial(t, "admin")
+		if consume(n.Dial(t, "first")) != 8 {
 			t.Error("the memory was not given back")
 		}
 	})
@@ -202,7 +208,9 @@ func TestLeasesShareTheMemory(t *testing.T) {
 	o := brokertest.Options{Limits: session.DefaultLimits()}
 	o.Limits.MemoryBytes = 256 << 20
 	withAllPorts(t, o, func(t *testing.T, n *brokertest.Node) {
-		c, r, leased := clientAt(t, n, "other"), n.Dial(t, "greedy"), 0
+		c := clientAt(t, n, "other")
+		r := n.Dial(t, "greedy")
+		leased := 0
 		for range 10_000 {
 			c.PublishAsync(t.Context(), "jobs", client.Record{})
 		}
@@ -214,7 +222,8 @@ func TestLeasesShareTheMemory(t *testing.T) {
 			mustSucceed(t, r, &protocol.Consume{Sub: uint64(i), Group: name, Window: 10_000})
 			synctest.Wait()
 			g, err := c.Groups().Get(t.Context(), name)
-			if noError(t, err); g.Members.InFlight == 0 {
+			noError(t, err)
+			if g.Members.InFlight == 0 {
 				t.Errorf("group %d gets no record", i)
 			}
 			leased += int(g.Members.InFlight)
@@ -258,7 +267,8 @@ func TestClaimsAndTakesShareTheMemory(t *testing.T) {
 			synctest.Wait()
 		}
 		g, err := c.Groups().Get(t.Context(), "g")
-		if noError(t, err); g.Members.InFlight < 50_000 || g.Members.InFlight > 55_000 {
+		noError(t, err)
+		if g.Members.InFlight < 50_000 || g.Members.InFlight > 55_000 {
 			t.Errorf("%d records are leased", g.Members.InFlight)
 		}
 		h, taken := webtest.Dial(t, n, "greedy"), 0
@@ -361,7 +371,8 @@ func TestOffsetCommitsDoNotFillTheLogOfChanges(t *testing.T) {
 		mustSucceed(t, n.Dial(t, "evil"), &protocol.TopicCreate{Name: "evil.more"})
 		time.Sleep(5 * time.Second)
 		changes, err := os.ReadFile(filepath.Join(dir, audit.ChangesDir, "changes-2000-01-01.log"))
-		if noError(t, err); strings.Count(string(changes), "OffsetCommit") != 9 {
+		noError(t, err)
+		if strings.Count(string(changes), "OffsetCommit") != 9 {
 			t.Errorf("the log of changes:\n%s", changes)
 		}
 	})

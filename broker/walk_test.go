@@ -43,7 +43,9 @@ func TestP08RandomWalk(t *testing.T) {
 	kinds := w.kinds()
 	for range lane.Pick(800, 4_000, 100_000) {
 		if w.r == nil {
-			w.r, w.hello, w.subs = w.n.Connect(t, w.n.PKI.Client("walker")), false, map[uint64]bool{}
+			w.r = w.n.Connect(t, w.n.PKI.Client("walker"))
+			w.hello = false
+			w.subs = map[uint64]bool{}
 		}
 		k := kinds[w.random.IntN(len(kinds))]
 		if !w.hello && w.random.IntN(5) > 0 {
@@ -300,19 +302,23 @@ func (w *walker) publish(name string, code protocol.Code) {
 	m.Atomic = w.random.IntN(2) == 0
 	switch w.random.IntN(5) {
 	case 0:
-		if m.Batches[0].Count++; code == 0 {
+		m.Batches[0].Count++
+		if code == 0 {
 			code = protocol.CodeInvalid
 		}
 	case 1:
-		if m.Batches[0].Partition = 9; code == 0 {
+		m.Batches[0].Partition = 9
+		if code == 0 {
 			code = protocol.CodeNotFound
 		}
 	case 2:
-		if m.Batches[0].Sequence = 5; code == 0 {
+		m.Batches[0].Sequence = 5
+		if code == 0 {
 			code = protocol.CodeSequence
 		}
 	case 3:
-		if m.Batches[0].Incarnation = 1 << 60; code == 0 {
+		m.Batches[0].Incarnation = 1 << 60
+		if code == 0 {
 			code = protocol.CodeRecreated
 		}
 	}
@@ -331,7 +337,8 @@ func (w *walker) subscribe(name string, code protocol.Code) {
 		code = 0 // a pattern is fine here
 	}
 	if w.random.IntN(4) == 0 {
-		if m.Start = 99; code == 0 {
+		m.Start = 99
+		if code == 0 {
 			code = protocol.CodeInvalid
 		}
 	}

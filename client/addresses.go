@@ -36,7 +36,8 @@ func tryAddresses[T any](ctx context.Context, o *Options, server, last string,
 		if _, unknown := errors.AsType[*UnknownOutcomeError](err); err == nil || unknown || final(err) {
 			return result, err
 		}
-		if errs = append(errs, err); ctx.Err() != nil {
+		errs = append(errs, err)
+		if ctx.Err() != nil {
 			break
 		}
 	}

@@ -49,7 +49,8 @@ func (s *Subscription) assign(sess *session, as []protocol.Assignment) {
 			p.finished = a.Start >= a.End
 		}
 		if s.start == protocol.StartOffset && s.value < a.Start {
-			p.position, p.received = s.value, s.value
+			p.position = s.value
+			p.received = s.value
 			s.gapLocked(p, a.Start)
 		}
 	}

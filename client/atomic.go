@@ -103,7 +103,8 @@ func (p *producer) buildAtomic(ctx context.Context, records []AtomicRecord) (*pu
 
 // place adds a record to the part of its partition. All records of a topic without a key go to the same one.
 func (b *pubBatch) place(r *AtomicRecord, t *topicState, limits *batch.Limits) error {
-	opt, rec := optionsOf(r.Options), batch.Record(r.Record)
+	opt := optionsOf(r.Options)
+	rec := batch.Record(r.Record)
 	if err := checkRecord(r.Topic, &rec, limits); err != nil {
 		return err
 	}
@@ -131,7 +132,8 @@ func (b *pubBatch) place(r *AtomicRecord, t *topicState, limits *batch.Limits) e
 // expect notes the offset that the program expects for the next record of a part.
 func (b *pubBatch) expect(p *protocol.PublishBatch, opt PublishOption) error {
 	if opt.incarnation != 0 {
-		p.Incarnation, b.expects = opt.incarnation, true
+		p.Incarnation = opt.incarnation
+		b.expects = true
 	}
 	if !opt.expects {
 		return nil
@@ -142,7 +144,9 @@ func (b *pubBatch) expect(p *protocol.PublishBatch, opt PublishOption) error {
 			Text: fmt.Sprintf("record %d is number %d of its partition in this batch and cannot get offset %d; nothing was sent",
 				len(b.futures)+1, p.Count+1, opt.expect)}
 	}
-	p.Expects, p.Expect, b.expects = true, first, true
+	p.Expects = true
+	p.Expect = first
+	b.expects = true
 	return nil
 }
 

@@ -57,7 +57,8 @@ func newBatchQueue(t *topicState, num uint32, producerID [16]byte, epoch uint64)
 // newAtomicQueue returns a queue with a producer ID of its own.
 func (p *producer) newAtomicQueue() *batchQueue {
 	q := newBatchQueue(&topicState{producer: p}, 0, [16]byte{}, 0)
-	q.atomic, q.sequences = true, map[sequenceKey]uint64{}
+	q.atomic = true
+	q.sequences = map[sequenceKey]uint64{}
 	rand.Read(q.producerID[:]) // never fails
 	return q
 }
@@ -82,8 +83,10 @@ func (q *batchQueue) urgent() bool {
 
 // push makes b the open batch.
 func (q *batchQueue) push(b *pubBatch) {
-	b.queue, b.parts[0].Partition = q, q.num
-	q.batches, q.open = append(q.batches, b), b
+	b.queue = q
+	b.parts[0].Partition = q.num
+	q.batches = append(q.batches, b)
+	q.open = b
 }
 
 // peek returns the next batch to send. The queue must be sendable.
@@ -121,7 +124,9 @@ type sequenceKey struct {
 func (q *batchQueue) number(b *pubBatch) {
 	if !q.atomic {
 		p := &b.parts[0]
-		p.Incarnation, p.Epoch, p.Sequence = q.topic.inc, q.epoch, q.next
+		p.Incarnation = q.topic.inc
+		p.Epoch = q.epoch
+		p.Sequence = q.next
 		p.Acked = q.batches[0].parts[0].Sequence
 		q.next += uint64(p.Count)
 		return
@@ -132,7 +137,9 @@ func (q *batchQueue) number(b *pubBatch) {
 		if b.schedule != nil {
 			key = sequenceKey{} // scheduled records are counted together
 		}
-		p.Epoch, p.Sequence, p.Acked = q.epoch, q.sequences[key], q.sequences[key]
+		p.Epoch = q.epoch
+		p.Sequence = q.sequences[key]
+		p.Acked = q.sequences[key]
 		q.sequences[key] += uint64(p.Count)
 	}
 }
@@ -188,7 +195,9 @@ func (q *batchQueue) settle() {
 		b.state = queued
 	}
 	q.epoch++
-	q.numbered, q.rejected, q.next = 0, 0, 0
+	q.numbered = 0
+	q.rejected = 0
+	q.next = 0
 	clear(q.sequences)
 	q.renumber, q.gap = false, noGap
 }

@@ -199,7 +199,9 @@ func (c *Client) reconnect(ctx context.Context, wait *backoff) *session {
 func (c *Client) attach(s *session) {
 	s.start()
 	c.mu.Lock()
-	c.sess, c.refused, c.lastErr = s, nil, nil
+	c.sess = s
+	c.refused = nil
+	c.lastErr = nil
 	c.last = lastSession{s.welcome, s.state}
 	c.changedLocked()
 	c.mu.Unlock()
@@ -267,7 +269,8 @@ func (c *Client) changedLocked() {
 func (c *Client) maintainLoop(ctx context.Context) {
 	for now := range tick.Every(ctx, min(tickEvery, c.opts.KeepAlive/2)) {
 		c.mu.Lock()
-		sessions, lastErr := []*session{c.sess, c.leaderSession}, c.lastErr
+		sessions := []*session{c.sess, c.leaderSession}
+		lastErr := c.lastErr
 		c.mu.Unlock()
 		for _, s := range sessions {
 			if s != nil {
@@ -312,7 +315,11 @@ func (c *Client) onEvent(m *protocol.Event) {
 func (c *Client) session(ctx context.Context) (*session, error) {
 	for {
 		c.mu.Lock()
-		s, changed, closed, refused, lastErr := c.sess, c.changed, c.closed, c.refused, c.lastErr
+		s := c.sess
+		changed := c.changed
+		closed := c.closed
+		refused := c.refused
+		lastErr := c.lastErr
 		c.mu.Unlock()
 		switch {
 		case closed:

@@ -30,7 +30,8 @@ func (c *compressBackoff) due() bool {
 }
 
 func (c *compressBackoff) tried(paidOff bool) {
-	if c.pause = min(2*c.pause+1, skipBatchesMax); paidOff {
+	c.pause = min(2*c.pause+1, skipBatchesMax)
+	if paidOff {
 		c.pause = 0
 	}
 	c.left = c.pause
@@ -55,7 +56,8 @@ func (p *producer) compressLocked(c *compressor, m *protocol.Publish, batches []
 		p.mu.Unlock()
 		blobs, ok := c.Append(c.blobs, part.Records)
 		p.mu.Lock()
-		if t.compression.tried(ok); ok {
+		t.compression.tried(ok)
+		if ok {
 			part.Records = blobs[len(c.blobs):]
 		}
 		c.blobs = blobs

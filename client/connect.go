@@ -26,7 +26,8 @@ func (c *Client) connect(ctx context.Context, first *firstRecord) (*session, err
 		cancel()
 		if err == nil && s.welcome.ReplacedBy != "" && first == nil && i < len(servers)-1-fenced {
 			s.conn.Close()
-			servers, fenced = append(servers, addr), fenced+1
+			servers = append(servers, addr)
+			fenced++
 			continue
 		}
 		if err == nil {
@@ -92,7 +93,8 @@ func (c *Client) connectAt(ctx context.Context, addr, address string, first *fir
 	}
 	if err != nil {
 		raw.Close()
-		if err = connectFailed(c.source.Explain, addr, attemptError(ctx, err)); first != nil {
+		err = connectFailed(c.source.Explain, addr, attemptError(ctx, err))
+		if first != nil {
 			err = first.failed(err)
 		}
 		return nil, err

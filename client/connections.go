@@ -47,7 +47,8 @@ func (m *Cluster) Traffic(ctx context.Context) (list []IdentityTraffic, silent [
 		if err != nil {
 			return nil, nil, err
 		}
-		list, silent = append(list, page.Identities...), append(silent, page.Silent...)
+		list = append(list, page.Identities...)
+		silent = append(silent, page.Silent...)
 		if !page.More || len(page.Identities) == 0 {
 			slices.Sort(silent)
 			return list, slices.Compact(silent), nil

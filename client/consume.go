@@ -36,7 +36,8 @@ const (
 func (c *Client) Consume(ctx context.Context, group string, o ConsumeOptions,
 	fn func(context.Context, *Delivery) error) error {
 	setDefault(&o.Concurrency, 1)
-	if setDefault(&o.Window, max(DefaultConsumeWindow, o.Concurrency)); o.Concurrency < 0 || o.Concurrency > o.Window {
+	setDefault(&o.Window, max(DefaultConsumeWindow, o.Concurrency))
+	if o.Concurrency < 0 || o.Concurrency > o.Window {
 		return fmt.Errorf("%s: %w: Concurrency is %d; it must be from 1 to the Window of %d", where("consume", group),
 			ErrOptions, o.Concurrency, o.Window)
 	}
@@ -135,7 +136,8 @@ func (k *Consumer) withGrace(ctx context.Context, grace time.Duration) (_ contex
 			tick.Pause(running, grace)
 		case <-running.Done():
 		}
-		if interrupt(); tick.Pause(running, interruptTimeout) {
+		interrupt()
+		if tick.Pause(running, interruptTimeout) {
 			k.leave()
 		}
 	})

@@ -134,7 +134,9 @@ func (k *Consumer) attach() {
 	if k.cluster != "" && k.cluster != s.welcome.Cluster { // the held offsets name other records there
 		defer k.reportForgotten(k.forgetLocked())
 	}
-	k.sess, k.accepted, k.cluster = s, false, s.welcome.Cluster
+	k.sess = s
+	k.accepted = false
+	k.cluster = s.welcome.Cluster
 	k.epoch++
 	k.dropQueueLocked(0)
 	k.waiting = withoutReleases(k.waiting)
@@ -205,7 +207,10 @@ func (k *Consumer) forgetLocked() []settling {
 	old := k.waiting
 	k.resetCount++
 	k.loseAllLocked()
-	k.waiting, k.queue, k.held, k.working = nil, nil, offsetmap.Rows[*Delivery]{}, 0
+	k.waiting = nil
+	k.queue = nil
+	k.held = offsetmap.Rows[*Delivery]{}
+	k.working = 0
 	k.wakeLocked()
 	return old
 }
@@ -300,7 +305,8 @@ func (k *Consumer) Flush(ctx context.Context) error {
 func (k *Consumer) awaitAnswers(ctx context.Context) error {
 	for {
 		k.mu.Lock()
-		idle, wake := k.err != nil || len(k.waiting) == 0 && k.inFlight == 0, k.wake
+		idle := k.err != nil || len(k.waiting) == 0 && k.inFlight == 0
+		wake := k.wake
 		k.mu.Unlock()
 		if idle {
 			return nil
@@ -405,7 +411,8 @@ func (k *Consumer) onRecall(s *session) {
 // wantLocked notes that a call waits for n more records, and tells the broker if that is more than it knows. A program
 // that collects records asks for twice as many each time.
 func (k *Consumer) wantLocked(n int) {
-	if k.wanted += n; k.working+k.wanted > k.demand && k.demand < k.window && k.sess != nil {
+	k.wanted += n
+	if k.working+k.wanted > k.demand && k.demand < k.window && k.sess != nil {
 		k.demand = min(2*k.working+k.wanted, k.slots)
 		k.sess.sendOneWay(&protocol.Demand{Sub: k.id, Records: uint32(k.demand)})
 	}
@@ -437,7 +444,8 @@ func (k *Consumer) addRunLocked(m *protocol.Run) error {
 	for _, o := range m.Origin {
 		origin = &Origin{o.Topic, o.Partition, o.Offset, when(o.TimeMs), o.Publisher, o.SPKI, o.Reason, o.Count}
 	}
-	records, deliveries := batch.Records(m.Records), make([]Delivery, m.Count)
+	records := batch.Records(m.Records)
+	deliveries := make([]Delivery, m.Count)
 	for i := range int64(m.Count) {
 		d := &deliveries[i]
 		*d = Delivery{consumer: k, id: m.ID, resetCount: k.resetCount, Attempt: m.Attempt,
@@ -504,7 +512,8 @@ func (k *Consumer) next(ctx context.Context, list []*Delivery, n int, timeout <-
 		return nil, fmt.Errorf("%s: next record: %w", k.where(), ended(ctx))
 	}
 	for ; len(list) < n && len(k.queue) > 0; k.queue = k.queue[1:] {
-		list, k.queue[0].state = append(list, k.queue[0]), started
+		list = append(list, k.queue[0])
+		k.queue[0].state = started
 		k.queue[0] = nil
 		k.working++
 	}

@@ -34,7 +34,8 @@ func (g *Groups) PeekDeadRecords(ctx context.Context, name string) iter.Seq2[*De
 
 func (g *Groups) dead(ctx context.Context, name string, bodies bool) iter.Seq2[*DeadRecord, error] {
 	return func(yield func(*DeadRecord, error) bool) {
-		m, hidden := &protocol.DeadList{Group: name, Bodies: bodies}, false
+		m := &protocol.DeadList{Group: name, Bodies: bodies}
+		hidden := false
 		for more := true; more; {
 			m.After = g.c.after(g.local)
 			page, err := call[*protocol.DeadRecords](ctx, g.c, "list dead records of group", name, again, m)
@@ -49,7 +50,9 @@ func (g *Groups) dead(ctx context.Context, name string, bodies bool) iter.Seq2[*
 				}
 			}
 			hidden = hidden || page.Hidden
-			more, m.ID, m.Offset = page.More, page.ID, page.Offset
+			more = page.More
+			m.ID = page.ID
+			m.Offset = page.Offset
 		}
 		if hidden {
 			yield(nil, fmt.Errorf("dead records of group %q: %w", name, ErrHidden))

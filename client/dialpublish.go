@@ -94,7 +94,8 @@ func (p *producer) adopt(s *session, f *firstRecord) {
 	t, _ := p.topicLocked(f.topic) // the name is valid, and a new producer refuses nothing
 	p.describeLocked(t, &s.welcome.Topic)
 	p.activateLocked(t)
-	b, q := p.newBatchLocked(t.name, batch.MaxRecordLen(&f.record)), t.parts[partition]
+	b := p.newBatchLocked(t.name, batch.MaxRecordLen(&f.record))
+	q := t.parts[partition]
 	f.future = b.add(0, &f.record)
 	f.future.assign(p.client.scopeOf(f.dialing))
 	q.push(b)

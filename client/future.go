@@ -56,7 +56,8 @@ func (f *Future) outcome() (Ack, error) {
 	if b.err != nil {
 		return Ack{}, b.err
 	}
-	p, stored := &b.parts[f.part], &b.stored[f.part]
+	p := &b.parts[f.part]
+	stored := &b.stored[f.part]
 	return Ack{
 		Topic: p.Topic, Partition: p.Partition, Offset: stored.Offset + int64(f.index),
 		Time: when(stored.TimeMs), Duplicate: stored.Duplicate,

@@ -38,7 +38,8 @@ func (g *Groups) PlanReset(ctx context.Context, name string, to GroupReset) (*Re
 	if err != nil {
 		return nil, err
 	}
-	m.Dry, m.Resets = false, answer.Resets
+	m.Dry = false
+	m.Resets = answer.Resets
 	return &ResetPlan{name, answer.Moves, answer.Kafka, m, time.Now()}, nil
 }
 

@@ -41,7 +41,8 @@ func (d *Delivery) keepAlive(ctx context.Context, handled bool) (_ context.Conte
 	if k.alive.records == nil {
 		k.alive.records = map[*Delivery]context.CancelCauseFunc{}
 	}
-	if k.alive.records[d], d.handled = cancel, handled; d.state != started || k.err != nil {
+	k.alive.records[d], d.handled = cancel, handled
+	if d.state != started || k.err != nil {
 		k.loseLocked(d)
 	}
 	if k.alive.extend == nil {

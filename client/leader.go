@@ -41,7 +41,8 @@ func (c *Client) leaderLoop(ctx context.Context) {
 	)
 	for ctx.Err() == nil {
 		if held != nil && held.ended() {
-			if failures++; time.Since(held.born) > steadyAfter {
+			failures++
+			if time.Since(held.born) > steadyAfter {
 				failures = 0
 			}
 			held, due = nil, time.Now().Add(moveAfter(failures))
@@ -59,7 +60,8 @@ func (c *Client) leaderLoop(ctx context.Context) {
 			continue
 		case wait <= 0:
 			s, err := c.follow(ctx, target)
-			if held = s; err != nil {
+			held = s
+			if err != nil {
 				c.log.Info("publishing does not move: the leader cannot be used", "leader", target, "error", err)
 				failures++
 				due = time.Now().Add(moveAfter(failures))
@@ -113,13 +115,15 @@ func (c *Client) follow(ctx context.Context, leader string) (*session, error) {
 		return nil, err
 	}
 	c.mu.Lock()
-	home, old := c.sess, c.leaderSession
+	home := c.sess
+	old := c.leaderSession
 	same := home != nil && home.welcome.Node == s.welcome.Node
 	switch {
 	case home == nil || home.welcome.Cluster != s.welcome.Cluster:
 		err = errors.New("it is not of the cluster of this connection")
 	case same:
-		c.same, c.sameAs = leader, home.number
+		c.same = leader
+		c.sameAs = home.number
 	case s.welcome.Leader != leader:
 		err = fmt.Errorf("it says that the leader is at %q", s.welcome.Leader)
 	default:

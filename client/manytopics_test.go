@@ -41,7 +41,8 @@ func TestManyTopicsShareRequests(t *testing.T) {
 				t.Errorf("PublishAsync has waited for %v", waited)
 			}
 		})
-		if synctest.Wait(); counts[protocol.KindTopicResolve] > 7 || counts[protocol.KindPublish] > 10 {
+		synctest.Wait()
+		if counts[protocol.KindTopicResolve] > 7 || counts[protocol.KindPublish] > 10 {
 			t.Errorf("requests: %v", counts)
 		}
 	})
@@ -80,7 +81,8 @@ func TestManyTopicsThroughFailures(t *testing.T) {
 		for i := range 50 {
 			w.wantRecords(fmt.Sprint("t.", i), 60)
 		}
-		if synctest.Wait(); later == 0 || w.broker.duplicates == 0 || w.broker.hellos < 2 {
+		synctest.Wait()
+		if later == 0 || w.broker.duplicates == 0 || w.broker.hellos < 2 {
 			t.Errorf("%d failures inside frames, %d repeats, %d connections", later, w.broker.duplicates, w.broker.hellos)
 		}
 	})
@@ -135,7 +137,8 @@ func TestUnknownTopicsAreBounded(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		for i := 0; ctx.Err() == nil; i++ {
-			if c.PublishAsync(ctx, fmt.Sprint("t.", i), client.Record{}); i > 32 {
+			c.PublishAsync(ctx, fmt.Sprint("t.", i), client.Record{})
+			if i > 32 {
 				t.Fatal("the window does not bound records of unknown topics")
 			}
 		}

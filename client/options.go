@@ -149,7 +149,8 @@ func (o Options) withDefaults() (Options, error) {
 	setDefault(&o.KeepAlive, DefaultKeepAlive)
 	setDefault(&o.WindowBytes, DefaultWindowBytes)
 	setDefault(&o.BatchBytes, DefaultBatchBytes)
-	if setDefault(&o.CheckCAInterval, renew.WatchInterval); o.CheckCAInterval < time.Second {
+	setDefault(&o.CheckCAInterval, renew.WatchInterval)
+	if o.CheckCAInterval < time.Second {
 		return o, fmt.Errorf("%w: CheckCAInterval must be at least a second; leave it 0 for the default", ErrOptions)
 	}
 	if o.DialTimeout < 0 || o.KeepAlive < 0 || o.WindowBytes < 0 || o.BatchBytes < 0 {

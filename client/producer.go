@@ -185,7 +185,8 @@ func (p *producer) finishLocked(b *pubBatch, err error) {
 	for i := range b.parts {
 		blob := &b.parts[i].Records
 		if n := cap(*blob); b.pins == 0 && n > 0 && n <= freeBlobBytesMax && p.freeBytes+n <= freeBytesMax {
-			p.free, p.freeBytes = append(p.free, (*blob)[:0]), p.freeBytes+n
+			p.free = append(p.free, (*blob)[:0])
+			p.freeBytes += n
 		}
 		*blob = nil
 	}
@@ -295,7 +296,8 @@ func (p *producer) inUse() bool {
 func (p *producer) refuseNew() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.closed, p.refused = true, ErrClosed
+	p.closed = true
+	p.refused = ErrClosed
 	p.wakeAllLocked()
 }
 

@@ -56,7 +56,9 @@ type pubBatch struct {
 // newBatchLocked returns an empty batch of one part, with room for n bytes.
 func (p *producer) newBatchLocked(topicName string, n int) *pubBatch {
 	b := &pubBatch{producer: p, born: time.Now()}
-	b.parts, b.stored, b.futures = b.onePart[:], b.oneStored[:0], b.twoFutures[:0]
+	b.parts = b.onePart[:]
+	b.stored = b.oneStored[:0]
+	b.futures = b.twoFutures[:0]
 	b.scopes = b.oneScope[:0]
 	b.parts[0].Topic, b.parts[0].Records = topicName, p.blobLocked(n)
 	return b
@@ -86,8 +88,13 @@ func (b *pubBatch) bytes() (n int) {
 // scheduleRequest returns the request that carries a scheduled record.
 func (b *pubBatch) scheduleRequest() protocol.Message {
 	m, p := *b.schedule, &b.parts[0]
-	m.Topic, m.Partition, m.Incarnation, m.Records = p.Topic, p.Partition, p.Incarnation, p.Records
-	m.Producer, m.Epoch, m.Sequence = b.queue.producerID, p.Epoch, p.Sequence
+	m.Topic = p.Topic
+	m.Partition = p.Partition
+	m.Incarnation = p.Incarnation
+	m.Records = p.Records
+	m.Producer = b.queue.producerID
+	m.Epoch = p.Epoch
+	m.Sequence = p.Sequence
 	return &m
 }
 

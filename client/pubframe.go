@@ -84,8 +84,10 @@ func (p *producer) fill(s *session, buf []byte, limit int) []byte {
 func (p *producer) sendLocked(s *session, buf []byte, batches []*pubBatch) []byte {
 	id := s.ids.Add(1)
 	p.sent += len(batches)
-	if s.pubs[id] = batches; len(s.pubs) == 1 {
-		p.trip.id, p.trip.sent = id, time.Now()
+	s.pubs[id] = batches
+	if len(s.pubs) == 1 {
+		p.trip.id = id
+		p.trip.sent = time.Now()
 	}
 	for _, b := range batches {
 		p.offerLocked(b.queue)
@@ -118,7 +120,8 @@ func (p *producer) writeAloneLocked(q *batchQueue) bool {
 // takeReadyLocked takes the batches of one frame: one from each of the first ready queues, or one atomic batch.
 func (p *producer) takeReadyLocked() []*pubBatch {
 	batches := make([]*pubBatch, 0, min(len(p.ready), protocol.FramePartitionsMax))
-	room, n := min(frameBytes, p.recordLimits.Bytes/2), 0
+	room := min(frameBytes, p.recordLimits.Bytes/2)
+	n := 0
 	for _, q := range p.ready[:cap(batches)] {
 		if q.sendable() {
 			room -= batchOverheadBytes + len(q.topic.name) + q.peek().bytes()
@@ -130,7 +133,8 @@ func (p *producer) takeReadyLocked() []*pubBatch {
 		q.ready = false
 		n++
 	}
-	if p.ready = slices.Delete(p.ready, 0, n); len(p.ready) == 0 {
+	p.ready = slices.Delete(p.ready, 0, n)
+	if len(p.ready) == 0 {
 		p.gathered = 0
 	}
 	return batches
@@ -141,8 +145,11 @@ func (p *producer) appendFrameLocked(s *session, buf []byte, batches []*pubBatch
 	if batches[0].schedule != nil {
 		return protocol.AppendFrame(buf, batches[0].scheduleRequest(), id)
 	}
-	m, q := &s.publish, batches[0].queue
-	m.Producer, m.Atomic, m.Batches = q.producerID, q.atomic, m.Batches[:0]
+	m := &s.publish
+	q := batches[0].queue
+	m.Producer = q.producerID
+	m.Atomic = q.atomic
+	m.Batches = m.Batches[:0]
 	for _, b := range batches {
 		m.Batches = append(m.Batches, b.parts...)
 	}

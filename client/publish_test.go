@@ -117,7 +117,8 @@ func TestPublishRefusedForGood(t *testing.T) {
 			if _, ok := m.(*protocol.Publish); !ok {
 				return false
 			}
-			if count++; count != 2 {
+			count++
+			if count != 2 {
 				return false
 			}
 			c.send(id, &protocol.Error{Code: protocol.CodeDenied, Outcome: protocol.OutcomeRejected, Rule: "writers",

@@ -167,7 +167,8 @@ func (s *Subscription) nextBatch() error {
 	b, p := &s.batch, s.current.part
 	s.records = batch.Records(b.Records)
 	s.offsets, s.left = b.Offsets(), int(b.Len())
-	s.current.lastMs, s.current.compacted = b.TimeMs, s.current.compacted || b.Removed != "" && b.Flags&batch.Void == 0
+	s.current.lastMs = b.TimeMs
+	s.current.compacted = s.current.compacted || b.Removed != "" && b.Flags&batch.Void == 0
 	s.hasTTL = b.MinTTLMs > 0
 	s.template = Message{
 		Topic: p.topic, Partition: p.num, Incarnation: p.inc, Time: time.UnixMilli(b.TimeMs),

@@ -81,10 +81,12 @@ func (o *PublishOption) atomic() bool { return o.expects || o.incarnation != 0 }
 func optionsOf(opts []PublishOption) (all PublishOption) {
 	for _, o := range opts {
 		if o.hasPartition {
-			all.partition, all.hasPartition = o.partition, true
+			all.partition = o.partition
+			all.hasPartition = true
 		}
 		if o.expects {
-			all.expect, all.expects = o.expect, true
+			all.expect = o.expect
+			all.expects = true
 		}
 		if o.incarnation != 0 {
 			all.incarnation = o.incarnation

@@ -82,7 +82,8 @@ func encodeRecord(op, name string, r Record, l *protocol.Limits) ([]byte, error)
 		return nil, &RejectedError{Op: op, Resource: name, Code: protocol.CodeInvalid,
 			Text: "a request cannot have a TTL; its context has a deadline"}
 	}
-	record, limits := batch.Record(r), recordLimits(l)
+	record := batch.Record(r)
+	limits := recordLimits(l)
 	if err := checkLimits(op, name, &record, &limits); err != nil {
 		return nil, err
 	}

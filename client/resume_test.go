@@ -125,7 +125,9 @@ func TestResume(t *testing.T) {
 // trim removes records of shop.orders below offset n, which a later one then gets.
 func trim(w *fixture, n int64) {
 	p := w.broker.topics["shop.orders"].parts[0]
-	p.low, p.next, p.batches = n, n, nil
+	p.low = n
+	p.next = n
+	p.batches = nil
 }
 
 // refuseOnce answers the next SUBSCRIBE with an error; call it with the broker's lock.

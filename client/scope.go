@@ -118,7 +118,8 @@ func (f *Future) assign(scope *failureSet) {
 	if scope == nil {
 		return
 	}
-	f.unseen, f.unseenInScope = true, true
+	f.unseen = true
+	f.unseenInScope = true
 
 	b := f.batch
 	if len(b.scopes) > 0 {
@@ -154,7 +155,8 @@ func (b *pubBatch) complete() {
 
 // markSeen notes that Wait returns the record's failure in the scope of ctx.
 func (f *Future) markSeen(ctx context.Context) {
-	b, c := f.batch, f.batch.producer.client
+	b := f.batch
+	c := f.batch.producer.client
 	caller := c.scopeOf(ctx)
 
 	c.failuresMu.Lock()

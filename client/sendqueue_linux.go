@@ -19,7 +19,8 @@ func sendQueue(c net.Conn) (taken uint64, more bool) {
 	}
 	rc.Control(func(fd uintptr) {
 		if i, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
-			taken, more = i.Bytes_acked, i.Unacked > 0 || i.Notsent_bytes > 0
+			taken = i.Bytes_acked
+			more = i.Unacked > 0 || i.Notsent_bytes > 0
 		}
 	})
 	return taken, more

@@ -40,7 +40,8 @@ func (l *serverList) welcomed(addr string) {
 func (l *serverList) lost(addr, address string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.last, l.lostAt = (l.last+1)%len(l.addrs), address
+	l.last = (l.last + 1) % len(l.addrs)
+	l.lostAt = address
 	if l.leader == addr {
 		l.leader = ""
 	}

@@ -121,7 +121,9 @@ func (s *session) fail(err error) {
 	}
 	s.err = err
 	pending := s.pending
-	s.pending, s.streams, s.control = nil, nil, nil
+	s.pending = nil
+	s.streams = nil
+	s.control = nil
 	s.mu.Unlock()
 
 	close(s.done)
@@ -335,7 +337,8 @@ func (s *session) onEvent(m *protocol.Event) {
 		}
 		return
 	}
-	closed, reason := m.Type == protocol.EventSubClosed, &protocol.Error{Code: m.Code, Text: m.Text, Retry: m.Retry}
+	closed := m.Type == protocol.EventSubClosed
+	reason := &protocol.Error{Code: m.Code, Text: m.Text, Retry: m.Retry}
 	switch st := s.stream(m.Sub).(type) {
 	case *Subscription:
 		st.onEvent(s, m)

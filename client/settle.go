@@ -51,7 +51,8 @@ func (d *Delivery) submit(w settling) {
 		return
 	}
 
-	err, stale := k.err, d.resetCount != k.resetCount
+	err := k.err
+	stale := d.resetCount != k.resetCount
 	if err != nil && w.needsReport() && !d.settled && !d.handled { // Consume gives its records back when it ends
 		k.leaveUnansweredLocked()
 		if err != ErrClosed { // after Close the program knows that its records have returned, so only Flush fails
@@ -103,7 +104,8 @@ func (k *Consumer) joinLocked(w *settling) bool {
 	last := &k.waiting[len(k.waiting)-1]
 	next := last.item
 	next.Offset += int64(next.Count)
-	if next.Count = w.item.Count; last.done != nil || next != w.item || last.item.Count == settleRecords {
+	next.Count = w.item.Count
+	if last.done != nil || next != w.item || last.item.Count == settleRecords {
 		return false
 	}
 	last.item.Count++
@@ -142,7 +144,8 @@ func (k *Consumer) nextFrameLocked() []settling {
 		n++
 	}
 	sent := k.waiting[:n:n]
-	if k.waiting = k.waiting[n:]; len(k.waiting) == 0 {
+	k.waiting = k.waiting[n:]
+	if len(k.waiting) == 0 {
 		k.waiting = nil
 	}
 	k.countInFlightLocked(sent, +1)
@@ -221,7 +224,8 @@ func (k *Consumer) sendAgain(s *session, sent []settling) {
 		old++
 	}
 	stale := sent[:old]
-	if sent = sent[old:]; end == nil {
+	sent = sent[old:]
+	if end == nil {
 		k.waiting = append(sent, k.waiting...)
 	}
 	if k.sess == s {

@@ -137,7 +137,8 @@ func (s *snapshotStream) Read(p []byte) (int, error) {
 			return 0, err
 		}
 		s.part, s.last = m.Data, m.Last
-		if s.offset += uint64(len(m.Data)); s.progress != nil {
+		s.offset += uint64(len(m.Data))
+		if s.progress != nil {
 			s.progress(s.offset, max(s.about, s.offset))
 		}
 		if len(m.Data) == 0 && !m.Last {

@@ -55,7 +55,8 @@ func (s *Storage) Status(ctx context.Context) (StorageInfo, error) {
 		}
 		page.Info.Segments = append(info.Segments, page.Info.Segments...)
 		more := page.More && len(page.Info.Segments) > len(info.Segments)
-		if info = page.Info; !more {
+		info = page.Info
+		if !more {
 			return info, nil
 		}
 		after = info.Segments[len(info.Segments)-1].Last

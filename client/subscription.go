@@ -199,11 +199,14 @@ func (s *Subscription) requestLocked() *protocol.Subscribe {
 	if !s.running {
 		return m
 	}
-	m.Start, m.Value = protocol.StartEarliest, 0 // for partitions that were created in the meantime
+	// for partitions that were created in the meantime
+	m.Start = protocol.StartEarliest
+	m.Value = 0
 	room := max(int(s.sess.welcome.Limits.FrameBytes), 1<<20) - cursorsSlack
 	for _, p := range s.parts {
 		room -= cursorBytes + len(p.topic)
-		if p.listed = room >= 0 && len(m.Cursors) < cursorsMax; !p.listed {
+		p.listed = room >= 0 && len(m.Cursors) < cursorsMax
+		if !p.listed {
 			continue
 		}
 		m.Cursors = append(m.Cursors,

@@ -22,7 +22,8 @@ func (t *Table) load(ctx context.Context) error {
 	t.sub.onDelivered = t.onDelivered
 	t.sub.mu.Lock()
 	for _, p := range t.sub.parts {
-		t.incarnation, t.positions[p.num] = p.inc, tablePosition{next: p.position}
+		t.incarnation = p.inc
+		t.positions[p.num] = tablePosition{next: p.position}
 	}
 	t.sub.mu.Unlock()
 	pause := tick.Start(ctx, func(ctx context.Context) { t.followLoop(ctx, nil) })
@@ -44,7 +45,8 @@ func (t *Table) followLoop(ctx context.Context, onChange func(*Message)) {
 			t.end(err)
 			return
 		case err == nil && m.Key != nil:
-			if m = t.apply(m); onChange != nil {
+			m = t.apply(m)
+			if onChange != nil {
 				onChange(m)
 			}
 		}
@@ -98,7 +100,8 @@ func (t *Table) advance(d *delivery) bool {
 	defer t.mu.Unlock()
 	sinceMs := cmp.Or(t.positions[d.part.num].sinceMs, d.sentMs)
 	if d.compacted {
-		if t.compacted++; t.tombstoneAge > 0 && d.sentMs-sinceMs >= t.tombstoneAge.Milliseconds() {
+		t.compacted++
+		if t.tombstoneAge > 0 && d.sentMs-sinceMs >= t.tombstoneAge.Milliseconds() {
 			return false
 		}
 	}

@@ -112,8 +112,12 @@ func TestT17RotationUnderLoad(t *testing.T) {
 	}
 	failed := make(chan error, 16)
 	c := w.dial(func(o *client.Options) {
-		o.CertPEM, o.KeyPEM, o.CAPEM = nil, nil, nil
-		o.CertFile, o.KeyFile, o.CAFile = cert, key, root
+		o.CertPEM = nil
+		o.KeyPEM = nil
+		o.CAPEM = nil
+		o.CertFile = cert
+		o.KeyFile = key
+		o.CAFile = root
 		o.OnEvent = func(e client.Event) {
 			if r, ok := e.(*client.ReloadFailedEvent); ok {
 				failed <- r.Err

@@ -60,10 +60,13 @@ func (p *producer) routeLocked(t *topicState) {
 
 // merge moves the records of other to the end of b. The futures of other complete with b.
 func (b *pubBatch) merge(other *pubBatch) {
-	to, from := &b.parts[0], &other.parts[0]
+	to := &b.parts[0]
+	from := &other.parts[0]
 	other.stored = append(other.stored, protocol.PublishedBatch{Offset: int64(to.Count)}) // relative until then
-	to.Records, to.Count = append(to.Records, from.Records...), to.Count+from.Count
-	from.Records, from.Partition = nil, to.Partition
+	to.Records = append(to.Records, from.Records...)
+	to.Count += from.Count
+	from.Records = nil
+	from.Partition = to.Partition
 	b.merged = append(b.merged, other)
 }
 
@@ -71,7 +74,8 @@ func (b *pubBatch) merge(other *pubBatch) {
 func (b *pubBatch) completeWithMerged() {
 	b.complete()
 	for _, other := range b.merged {
-		if other.err = b.err; b.err == nil {
+		other.err = b.err
+		if b.err == nil {
 			stored := b.stored[0]
 			stored.Offset += other.stored[0].Offset
 			other.stored[0] = stored
@@ -92,7 +96,8 @@ func (p *producer) failUnroutedLocked(t *topicState, n int, err error) {
 
 // expireUnroutedLocked ends the unrouted batches that are older than the request timeout.
 func (p *producer) expireUnroutedLocked(t *topicState, now time.Time, lastErr error) {
-	limit, n := p.client.opts.RequestTimeout, 0
+	limit := p.client.opts.RequestTimeout
+	n := 0
 	for n < len(t.unrouted) && now.Sub(t.unrouted[n].batch.born) > limit {
 		n++
 	}

@@ -34,18 +34,21 @@ func TestExpiringSegmentsAreNotRewritten(t *testing.T) {
 			n := clustertest.Start(t, t.TempDir())
 			w := &tenant{records: 1, body: body, p: createLimited(t, n.Replica, "t", spec)}
 			for w.next < kept+55 {
-				if w.round(t, n); w.next%30 == 0 {
+				w.round(t, n)
+				if w.next%30 == 0 {
 					if err := n.Replica.Rotate(t.Context()); err != nil {
 						t.Fatal(err)
 					}
 				}
 				time.Sleep(time.Second)
-				if synctest.Wait(); hasRewritten(n) {
+				synctest.Wait()
+				if hasRewritten(n) {
 					t.Fatalf("%s: a segment was rewritten after %d s", name, w.next)
 				}
 			}
 			time.Sleep(time.Minute)
-			if synctest.Wait(); spec.MaxAge == 0 && !hasRewritten(n) {
+			synctest.Wait()
+			if spec.MaxAge == 0 && !hasRewritten(n) {
 				t.Errorf("%s: the segment stays mostly dead, from offset %d", name, lowOf(n.Replica, w.p))
 			}
 		})
@@ -64,12 +67,14 @@ func TestSegmentsEndEarly(t *testing.T) {
 			w := &tenant{records: 130, body: 512 << 10, p: createTopic(t, n.Replica, "t")}
 			before := n.Replica.View().Segment()
 			w.round(t, n)
-			if time.Sleep(5 * time.Second); n.Replica.View().Segment() != before {
+			time.Sleep(5 * time.Second)
+			if n.Replica.View().Segment() != before {
 				t.Errorf("size %d: a segment has ended before anything was deleted", segmentBytes)
 			}
 			n.Log.Trim(w.p, 65)
 			time.Sleep(5 * time.Second)
-			if synctest.Wait(); n.Replica.View().Segment()-before != want {
+			synctest.Wait()
+			if n.Replica.View().Segment()-before != want {
 				t.Errorf("size %d: %d rotations, want %d", segmentBytes, n.Replica.View().Segment()-before, want)
 			}
 		})
@@ -127,10 +132,12 @@ func TestErasingHurries(t *testing.T) {
 		if _, err := n.Replica.Erase(t.Context(), cluster.AuthVersion{}, ""); err != nil {
 			t.Fatal(err)
 		}
-		if time.Sleep(600 * time.Millisecond); pauses(n.Log.Scheduler()) {
+		time.Sleep(600 * time.Millisecond)
+		if pauses(n.Log.Scheduler()) {
 			t.Error("the round yields")
 		}
-		if time.Sleep(time.Minute); !pauses(n.Log.Scheduler()) {
+		time.Sleep(time.Minute)
+		if !pauses(n.Log.Scheduler()) {
 			t.Error("nothing yields after the round")
 		}
 	})

@@ -89,7 +89,8 @@ func TestInstallMovingTarget(t *testing.T) {
 						if before := left[m.id]; before > 0 && now > before && test.meanwhile == nil {
 							t.Errorf("%s has %d bytes to fetch, had %d", m.id, now, before)
 						}
-						if left[m.id] = now; m.Replica.Raft().AppliedIndex()+cluster.LogWindow > last {
+						left[m.id] = now
+						if m.Replica.Raft().AppliedIndex()+cluster.LogWindow > last {
 							behind = append(behind[:i], behind[i+1:]...)
 						}
 					}

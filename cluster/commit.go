@@ -53,14 +53,16 @@ func (a *appender) check(cmd []byte) error {
 
 // append hands commands to raft as one entry. wait returns their replies.
 func (a *appender) append(cmds [][]byte) (wait func() []propose.Reply) {
-	start, size := time.Now(), state.EntryHeaderBytes
+	start := time.Now()
+	size := state.EntryHeaderBytes
 	for _, cmd := range cmds {
 		size += state.CommandOverheadBytes + len(cmd)
 	}
 	data := a.view().AppendEntryHeader(make([]byte, 0, size), a.clock.NowMs())
 	entry := raft.Log{}
 	for _, cmd := range cmds {
-		if data = state.AppendCommand(data, cmd); state.CommandKind(cmd) == state.CommandBeginErase {
+		data = state.AppendCommand(data, cmd)
+		if state.CommandKind(cmd) == state.CommandBeginErase {
 			entry.Extensions = []byte(raftlog.EndsFile)
 		}
 	}
@@ -82,7 +84,8 @@ func repliesOf(response any, n int) []propose.Reply {
 	if err, failed := response.(error); failed {
 		return propose.Failed(n, propose.UnknownAfter(fmt.Errorf("%w: %w", ErrFailed, err)))
 	}
-	entry, replies := response.(applied), make([]propose.Reply, n)
+	entry := response.(applied)
+	replies := make([]propose.Reply, n)
 	for i := range replies {
 		replies[i] = propose.Reply{Result: entry.results[i], Index: entry.index}
 	}

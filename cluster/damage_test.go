@@ -309,7 +309,9 @@ func seeded(t *testing.T) *rand.Rand { return rand.New(rand.NewPCG(lane.Seed(t),
 func TestD03BitFlips(t *testing.T) {
 	lane.Slow(t)
 	s := newDirImage(t)
-	r, kinds, seen := seeded(t), s.kinds(t), tally{}
+	r := seeded(t)
+	kinds := s.kinds(t)
+	seen := tally{}
 	names := slices.Sorted(maps.Keys(kinds))
 	for i := range lane.Pick(22, 33, 550) {
 		kind := names[i%len(names)]
@@ -351,7 +353,9 @@ func flipFile(t *testing.T, name string, at int64, bit int) {
 func TestD04Files(t *testing.T) {
 	lane.Slow(t)
 	s := newDirImage(t)
-	r, kinds, seen := seeded(t), s.kinds(t), tally{}
+	r := seeded(t)
+	kinds := s.kinds(t)
+	seen := tally{}
 	names := slices.Sorted(maps.Keys(kinds))
 	ways := []string{"cut short", "empty page", "deleted", "exchanged"}
 	for i := range lane.Pick(22, 22, 264) {
@@ -414,7 +418,9 @@ func (s *dirImage) damageFile(t *testing.T, r *rand.Rand, dir, name string, same
 func TestD05RunTimeFlips(t *testing.T) {
 	lane.Slow(t)
 	s := newDirImage(t)
-	r, kinds, seen := seeded(t), s.kinds(t), tally{}
+	r := seeded(t)
+	kinds := s.kinds(t)
+	seen := tally{}
 	names := []string{".vlog", ".sst", "MANIFEST", "KEYREGISTRY", "SEALED"}
 	for i := range lane.Pick(10, 15, 200) {
 		kind := names[i%len(names)]

@@ -101,7 +101,8 @@ func (u *unchecked) add(bytes uint64) (few bool) {
 // and for those that are not applied yet. Then it refuses them, and the leader sends them again, unless the cluster
 // needs this node to commit them: they would block the commands that free the disk.
 func (g *Replica) admit(ctx context.Context, request *raft.AppendEntriesRequest) (err error) {
-	bytes, entries := uint64(0), request.Entries
+	bytes := uint64(0)
+	entries := request.Entries
 	for _, e := range entries {
 		bytes += uint64(len(e.Data))
 	}

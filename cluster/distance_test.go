@@ -149,7 +149,8 @@ func TestSmallRequestsAddUp(t *testing.T) {
 			want  bool
 		}{{0, 30, true}, {time.Millisecond, 30, true}, {time.Millisecond, 30, false}, {0, 1, true}, {0, 64, false},
 			{0, 60, true}, {time.Second, 60, true}, {time.Second, 60, true}} {
-			if time.Sleep(c.after); few(c.kib<<10) != c.want {
+			time.Sleep(c.after)
+			if few(c.kib<<10) != c.want {
 				t.Errorf("request %d: %+v", i, c)
 			}
 		}
@@ -207,7 +208,8 @@ func TestPipelineEndsAtARefusal(t *testing.T) {
 				_, err = p.AppendEntries(&raft.AppendEntriesRequest{RPCHeader: header, Term: 1, PrevLogEntry: sent + 1,
 					Entries: []*raft.Log{{Index: sent + 2}}}, nil)
 			}
-			if synctest.Wait(); err == nil || sent < 10 {
+			synctest.Wait()
+			if err == nil || sent < 10 {
 				t.Errorf("after %d requests: %v", sent, err)
 			}
 			if got := answers.Load() > 0; got != (answer == nil) {

@@ -81,7 +81,8 @@ func (f *figures) Collect(ch chan<- prometheus.Metric) {
 	gauge := func(d *prometheus.Desc, v float64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
 	}
-	status, leads := g.Status(), g.node.IsLeader()
+	status := g.Status()
+	leads := g.node.IsLeader()
 	gauge(f.term, float64(status.Term))
 	gauge(f.leads, map[bool]float64{true: 1}[leads])
 	gauge(f.full, map[bool]float64{true: 1}[g.reclaimer.Full()])
@@ -98,7 +99,8 @@ func (f *figures) Collect(ch chan<- prometheus.Metric) {
 		gauge(f.unfenced, float64(len(unfenced(g.View()))))
 	}
 	if status.Leader != "" {
-		committed, applied := g.node.LastApplicable(g.node.CommitIndex()), g.fsm.applied()
+		committed := g.node.LastApplicable(g.node.CommitIndex())
+		applied := g.fsm.applied()
 		gauge(f.applyLag, float64(max(committed, applied)-applied))
 	}
 	if s := g.archiver.Status(); s != nil {

@@ -273,7 +273,8 @@ func (f *fsm) restoreFrom(h storage.Head) error {
 	if f.members, _, err = raftnode.ParseMembers(h.Point.Meta); err != nil {
 		return err
 	}
-	f.machine, f.index = m, h.Point.Index
+	f.machine = m
+	f.index = h.Point.Index
 	f.history.Reset(m.View())
 	f.clock.Set(m.View().TimeMs())
 	return nil

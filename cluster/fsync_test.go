@@ -79,7 +79,8 @@ func TestR09FsyncPerWrite(t *testing.T) {
 				t.Errorf("%s %d returned without an fsync", what, i+1)
 			}
 		}
-		if seen[what] = len(synced); what == "append" && synced[0] < 2 {
+		seen[what] = len(synced)
+		if what == "append" && synced[0] < 2 {
 			t.Error("the first append did not sync both the file and its folder")
 		}
 	}

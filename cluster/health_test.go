@@ -20,7 +20,8 @@ func (f *testCluster) full(id string, full bool) {
 	if f.guards == nil {
 		f.guards = map[string]uint64{}
 	}
-	if f.guards[id] = 0; full {
+	f.guards[id] = 0
+	if full {
 		f.guards[id] = f.nodes[id].Log.Space().Total - 192<<20 // a node does not start without room for an empty log
 	}
 	f.stop(id)

@@ -69,7 +69,8 @@ func TestR03TransferUnderLoad(t *testing.T) {
 					t.Error(o.String())
 				}
 			}
-			if t.Logf("%d transfers", transfers); transfers < each/2 {
+			t.Logf("%d transfers", transfers)
+			if transfers < each/2 {
 				t.Errorf("only %d of %d transfers succeeded", transfers, each)
 			}
 		})

@@ -307,7 +307,8 @@ func TestInstallMerged(t *testing.T) {
 			c.leader().big(t, p, i*4, i*4+4)
 			c.seal(c.followers()...)
 		}
-		if c.same(c.allNodes()...); len(to.Log.Status()) != 4 {
+		c.same(c.allNodes()...)
+		if len(to.Log.Status()) != 4 {
 			t.Fatalf("it has %d segments", len(to.Log.Status()))
 		}
 		c.away(t, brief, to.id, 0, 3)

@@ -43,7 +43,8 @@ func messageOf(from, to string, request, answer any) message {
 	m := message{from: from, to: to, kind: timeoutNow, request: request, answer: answer}
 	switch r := request.(type) {
 	case *raft.AppendEntriesRequest:
-		if m.kind, m.term = entries, r.Term; r.PrevLogEntry == 0 && len(r.Entries) == 0 {
+		m.kind, m.term = entries, r.Term
+		if r.PrevLogEntry == 0 && len(r.Entries) == 0 {
 			m.kind = heartbeats
 		}
 	case *raft.RequestPreVoteRequest:
@@ -84,7 +85,8 @@ func newWatchedCluster(t *testing.T, ids ...string) *watchedCluster {
 	t.Cleanup(func() { // seeds fix neither raft's timers nor Go's scheduling
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		if w.delay = nil; t.Failed() {
+		w.delay = nil
+		if t.Failed() {
 			t.Log("\n" + strings.Join(w.trace, "\n"))
 		}
 	})

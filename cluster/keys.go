@@ -30,7 +30,8 @@ func (g *Replica) Keys() (list []protocol.KeyInfo) {
 	if len(given) == 0 {
 		return nil
 	}
-	segments, log := g.options.Log.KeysInUse(), g.log.KeysInUse()
+	segments := g.options.Log.KeysInUse()
+	log := g.log.KeysInUse()
 	used := slices.AppendSeq(slices.Clone(log), maps.Keys(segments))
 	slices.SortFunc(used, func(a, b keyring.ID) int { return slices.Compare(a[:], b[:]) })
 	used = slices.DeleteFunc(slices.Compact(used), func(id keyring.ID) bool { return slices.Contains(given, id) })

@@ -102,7 +102,8 @@ func TestKeyRemovedTooEarly(t *testing.T) {
 			}
 			return n
 		}
-		if f.setKeys("b", string(leader.id)); warnings() != 3 {
+		f.setKeys("b", string(leader.id))
+		if warnings() != 3 {
 			t.Errorf("%d of 3 warnings", warnings())
 		}
 		eventually(t, "the warnings have ended", func() bool { return warnings() == 0 })

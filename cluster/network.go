@@ -140,7 +140,9 @@ const singleElection = 50 * time.Millisecond
 
 // singlePeers makes a cluster of this node alone.
 func singlePeers(c *raft.Config, election time.Duration) *peers {
-	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = election, election, election
+	c.HeartbeatTimeout = election
+	c.ElectionTimeout = election
+	c.LeaderLeaseTimeout = election
 	c.CommitTimeout = election / 2
 	address, transport := raft.NewInmemTransport(raft.ServerAddress(c.LocalID))
 	return &peers{transport: transport, servers: []raft.Server{{ID: c.LocalID, Address: address}}}
@@ -173,7 +175,9 @@ type network struct {
 
 // connect makes the links to other nodes and what uses them, and sets raft's timeouts.
 func (g *Replica) connect(c *raft.Config) (*peers, error) {
-	n, p, log := &g.network, g.options.Peers, g.options.Logger
+	n := &g.network
+	p := g.options.Peers
+	log := g.options.Logger
 	var err error
 	if n.key, err = g.dir.EncryptionKey(log); err != nil {
 		return nil, err
@@ -187,7 +191,9 @@ func (g *Replica) connect(c *raft.Config) (*peers, error) {
 	}
 	public := n.key.Public()
 	times := leadership.TimeoutsOf(p.Election)
-	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = times.Election, times.Election, times.Early
+	c.HeartbeatTimeout = times.Election
+	c.ElectionTimeout = times.Election
+	c.LeaderLeaseTimeout = times.Early
 	join := &membership.JoinList{Nodes: p.Join, Expect: p.BootstrapExpect}
 	members := g.memberOptions()
 	n.directory = membership.NewDirectory(members, join, n.promises, state.Member{Node: g.options.NodeID,
@@ -206,7 +212,8 @@ func (g *Replica) connect(c *raft.Config) (*peers, error) {
 		Believes: n.directory.Believes, MayDepose: n.directory.MayDepose, Admit: g.admit, Intercept: p.intercept,
 		Logger: c.Logger})
 	n.progress, n.commits = n.transport.Progress(), transport.NewCommitWatch(n.links, g.node.Leader())
-	g.fsm.written, g.fsm.committed = g.node.WaitWritten, n.transport.OnCommit
+	g.fsm.written = g.node.WaitWritten
+	g.fsm.committed = n.transport.OnCommit
 
 	members.Control = n.control
 	n.removal = membership.NewRemoval(members, n.directory, g.dir, g.fail)

@@ -180,7 +180,8 @@ func (r *overtakeRun) round() {
 			part = 0
 		}
 		mu.Unlock()
-		if time.Sleep(time.Duration(part * float64(wait))); lost {
+		time.Sleep(time.Duration(part * float64(wait)))
+		if lost {
 			return errLost
 		}
 		return nil
@@ -328,7 +329,9 @@ func TestFollowerCommitsOnlyWhatMatches(t *testing.T) {
 			}
 			if r, ok := m.request.(*raft.AppendEntriesRequest); ok && m.kind == entries && m.answer == nil &&
 				r.PrevLogEntry > last { // as from a sender that has slept through an election
-				r.PrevLogEntry, r.Entries, r.LeaderCommitIndex = last, nil, last+1
+				r.PrevLogEntry = last
+				r.Entries = nil
+				r.LeaderCommitIndex = last + 1
 			}
 			return nil
 		})

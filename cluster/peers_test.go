@@ -245,7 +245,8 @@ func (m *member) run() (stop func() error) {
 		err := m.Replica.Shutdown(context.Background())
 		cancel()
 		wg.Wait()
-		if err = errors.Join(err, m.Log.Close()); m.lock != nil {
+		err = errors.Join(err, m.Log.Close())
+		if m.lock != nil {
 			err = errors.Join(err, m.lock.Close())
 		}
 		return err

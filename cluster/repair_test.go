@@ -240,7 +240,8 @@ func TestRepairMergedElsewhere(t *testing.T) {
 		c.whole(n)
 		resumeLate()
 		c.start(to.id)
-		if c.same(c.allNodes()...); c.segments.fetched(n.id) == 0 || c.segments.fetched(late.id) > 0 {
+		c.same(c.allNodes()...)
+		if c.segments.fetched(n.id) == 0 || c.segments.fetched(late.id) > 0 {
 			t.Error("the leader has fetched nothing, or the late node has not merged by itself")
 		}
 	})

@@ -104,7 +104,8 @@ func Open(ctx context.Context, o Options) (*Replica, error) {
 // open builds the chain folder -> log -> raft.
 func (g *Replica) open() error {
 	var err error
-	if g.dir = g.options.Lock; g.dir == nil {
+	g.dir = g.options.Lock
+	if g.dir == nil {
 		if g.dir, err = datadir.Lock(g.options.Dir, g.options.NodeID); err != nil {
 			return err
 		}
@@ -170,7 +171,9 @@ func (g *Replica) startRaft() (err error) {
 	conf.MaxAppendEntries = cmp.Or(g.options.AppendEntries, conf.MaxAppendEntries)
 	conf.Logger = raftlog.HCLogger(g.options.Logger)
 	g.transferer = &leadership.Transferer{Node: g.node, Logger: g.options.Logger}
-	p, n, log := g.options.peers, &g.network, g.options.Logger
+	p := g.options.peers
+	n := &g.network
+	log := g.options.Logger
 	timeOptions := logtime.Options{Clock: &g.clock, Node: g.node, WallClock: g.options.WallClock,
 		Propose: g.ProposeAndWait, Logger: log}
 	switch {
@@ -197,7 +200,8 @@ func (g *Replica) startRaft() (err error) {
 	g.stall = &stallMonitor{writes: &g.log.Writes, reject: g.options.StallReject, end: g.options.StallEnd,
 		queue: g.queue, links: n.links, stalls: g.metrics.stalls, logger: log, fail: g.fail, raft: g.node.Context()}
 	g.stall.working, g.stall.cancel = context.WithCancelCause(g.stall.raft)
-	appender.queue, appender.stall = g.queue, g.stall
+	appender.queue = g.queue
+	appender.stall = g.stall
 	g.timeSync = logtime.NewSynchronizer(timeOptions)
 	g.reads = readindex.New(readindex.Options{Node: g.node, Progress: n.progress, Links: n.links,
 		CurrentAuth: g.fsm.authVersion, Applied: g.fsm.applied, Logger: log, Registerer: g.options.Registerer})
@@ -300,7 +304,8 @@ func (g *Replica) Run(ctx context.Context) error {
 	})
 	err := start.run(ctx)
 	if err != nil {
-		if g.refused <- err; ctx.Err() != nil {
+		g.refused <- err
+		if ctx.Err() != nil {
 			err = nil // it was stopped while it started
 		}
 	} else {

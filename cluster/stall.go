@@ -58,7 +58,8 @@ func (m *stallMonitor) set(is bool) (changed bool) {
 	if m.is == is {
 		return false
 	}
-	if m.is = is; is {
+	m.is = is
+	if is {
 		m.cancel(ErrStalled)
 	} else {
 		m.working, m.cancel = context.WithCancelCause(m.raft)

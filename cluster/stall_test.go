@@ -172,7 +172,8 @@ func TestDiskStallsLater(t *testing.T) {
 		if a := at("late", 10*time.Second); !a.is(propose.Rejected) {
 			t.Errorf("after 65 s: %+v", a)
 		}
-		if time.Sleep(50 * time.Second); failed.get() != nil {
+		time.Sleep(50 * time.Second)
+		if failed.get() != nil {
 			t.Errorf("after 115 s: %v", failed.get())
 		}
 		time.Sleep(10 * time.Second)

@@ -147,7 +147,8 @@ func TestSlowStandbyHoldsNothingBack(t *testing.T) {
 				})
 				time.Sleep(20 * time.Second)
 				began := time.Now()
-				if leader.pad(t, 30*cluster.AppendEntriesDefault); time.Since(began) > time.Second {
+				leader.pad(t, 30*cluster.AppendEntriesDefault)
+				if time.Since(began) > time.Second {
 					t.Errorf("the writes took %v", time.Since(began))
 				}
 				leader.big(t, p, 0, 1)
@@ -173,7 +174,8 @@ func TestBrokenStandbyHoldsNothingBack(t *testing.T) {
 		f.settle()
 		f.adopt("n4")
 		f.full("n4", true)
-		if time.Sleep(15 * time.Second); !pauses(leader.Log.Scheduler()) {
+		time.Sleep(15 * time.Second)
+		if !pauses(leader.Log.Scheduler()) {
 			t.Error("the background work of the leader does not yield to publishers")
 		}
 		finalize := protocol.MemberChange{Action: protocol.ActionFinalize, Version: uint8(format.Latest + 1)}

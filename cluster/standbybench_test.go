@@ -42,7 +42,8 @@ func startVoters(b *testing.B, voters int) *twoSites {
 	s.Cluster = brokertest.NewCluster(b, brokertest.Options{Nodes: voters + 1, Logger: slog.New(slog.DiscardHandler),
 		Change: func(o *node.Options) {
 			p, near := o.Peers, o.Peers.Dial
-			if s.standby = p.Join[voters]; o.ID == s.standby.ID {
+			s.standby = p.Join[voters]
+			if o.ID == s.standby.ID {
 				p.BootstrapExpect, p.Dial = 0, far.Dial
 				return
 			}
@@ -80,7 +81,8 @@ func (s *twoSites) publish(count, bytes, rate int) {
 			client.Record{Body: s.random[i*bytes%(len(s.random)-bytes):][:bytes]})
 	}
 	ack, err := last.Wait(s.b.Context())
-	if s.check(err); ack.Offset+1 < int64(count) {
+	s.check(err)
+	if ack.Offset+1 < int64(count) {
 		s.b.Fatalf("the last of %d records has offset %d", count, ack.Offset)
 	}
 }
@@ -143,7 +145,8 @@ func BenchmarkStandbyFailover(b *testing.B) {
 		s.check(errors.Join(survivor.Recover(b.Context(), recovery.RecoverOptions{}), survivor.Close()))
 		s.Start(s.standby.ID)
 		ack, err := s.Native("admin").Publish(b.Context(), "orders", client.Record{Body: []byte("x")})
-		if s.check(err); ack.Offset != int64(1+(*standbyStoredMB+200)*1e6/bytes) {
+		s.check(err)
+		if ack.Offset != int64(1+(*standbyStoredMB+200)*1e6/bytes) {
 			b.Errorf("the first record after the failover has offset %d", ack.Offset)
 		}
 		b.ReportMetric(time.Since(began).Seconds(), "failover-s")

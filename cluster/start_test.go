@@ -64,7 +64,9 @@ func TestStartSaysHowMuch(t *testing.T) {
 // TestShutdownWaitsForRun: the files of a replica stay open while its background work may use them.
 func TestShutdownWaitsForRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		dir, held, resume := t.TempDir(), make(chan struct{}), make(chan struct{})
+		dir := t.TempDir()
+		held := make(chan struct{})
+		resume := make(chan struct{})
 		holdRun := func(_ []string, a slog.Attr) slog.Attr {
 			if a.Value.String() == "log replayed" {
 				close(held)
@@ -82,7 +84,8 @@ func TestShutdownWaitsForRun(t *testing.T) {
 		stop, stopped := store.Start(), make(chan error, 1)
 		<-held
 		go func() { stopped <- store.Replica.Shutdown(t.Context()) }()
-		if synctest.Wait(); len(stopped) > 0 {
+		synctest.Wait()
+		if len(stopped) > 0 {
 			t.Error("the files were closed before Run returned")
 		}
 		close(resume)

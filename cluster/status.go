@@ -25,7 +25,9 @@ func (g *Replica) handleControl(ctx context.Context, h *protocol.PeerHello, m pr
 		return &protocol.NodeState{Figures: g.figures(), Members: addresses(g.node.Servers())}
 	case *protocol.NodeFull:
 		if g.View().IsStandby(from) { // to free its disk, the leader would cut the log short and slow publishers down
-			m.Full, m.Short, m.Refused = false, false, 0
+			m.Full = false
+			m.Short = false
+			m.Refused = 0
 		}
 		return g.network.health.OnNodeFull(from, m)
 	case *protocol.TierFind:
@@ -65,7 +67,8 @@ type NodeInfo struct {
 
 // figures returns the current figures of this node.
 func (g *Replica) figures() protocol.NodeFigures {
-	status, space := g.Status(), g.options.Log.Space()
+	status := g.Status()
+	space := g.options.Log.Space()
 	f := protocol.NodeFigures{Leader: status.Leader, Term: status.Term, Applied: status.Applied, Last: status.Last,
 		ContactMs: -1, DiskFree: space.Free, DiskTotal: space.Total, DiskGuard: space.Guard,
 		ClockMs: g.options.WallClock().UnixMilli(), AppliedMs: g.View().TimeMs()}
@@ -95,9 +98,14 @@ func (g *Replica) figures() protocol.NodeFigures {
 	}
 	if g.options.NodeInfo != nil {
 		facts := g.options.NodeInfo()
-		f.Version, f.PID, f.CertUntil = facts.Software, facts.PID, facts.CertUntil
-		f.CertSerial, f.CertIssuer, f.CertRoot = facts.CertSerial, facts.CertIssuer, facts.CertRoot
-		f.IssuingCA, f.IssuerHosts = facts.IssuingCA, facts.IssuerHosts
+		f.Version = facts.Software
+		f.PID = facts.PID
+		f.CertUntil = facts.CertUntil
+		f.CertSerial = facts.CertSerial
+		f.CertIssuer = facts.CertIssuer
+		f.CertRoot = facts.CertRoot
+		f.IssuingCA = facts.IssuingCA
+		f.IssuerHosts = facts.IssuerHosts
 	}
 	return f
 }

@@ -27,7 +27,8 @@ func (g *Replica) openTier() {
 	if o.Archive != nil {
 		records.Bucket = o.Archive.Bucket
 	}
-	if g.records = tier.NewLog(records); o.Archive == nil {
+	g.records = tier.NewLog(records)
+	if o.Archive == nil {
 		return
 	}
 

@@ -69,7 +69,8 @@ func verifyChain(cache *chainCache, presented []*x509.Certificate, t *trust, usa
 	if len(presented) == 0 {
 		return time.Time{}, &RefusedError{Reason: ReasonNone, Detail: "no certificate was presented"}
 	}
-	key, now := chainKey(presented), time.Now()
+	key := chainKey(presented)
+	now := time.Now()
 	v, _ := cache.get(key)
 	if v = v.at(now); len(v) == 0 {
 		var err error

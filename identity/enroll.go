@@ -82,7 +82,8 @@ func (s *Source) TrustDomain() string { return s.options.TrustDomain }
 func (s *Source) Renewable(presented []*x509.Certificate) (ID, error) {
 	n := s.current.Load()
 	id, identityErr := identify(presented[0], s.options.TrustDomain, s.options.Rules)
-	port, usages := ClientPort, clientUsages
+	port := ClientPort
+	usages := clientUsages
 	if id.Role == RoleBroker {
 		port, usages = PeerPort, peerUsages
 	}
@@ -118,7 +119,8 @@ func (s *ClientSource) RenewalConfig(serverName string) *tls.Config {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	f := s.loaded
-	c.NextProtos, c.ClientSessionCache = []string{ALPNRenew}, nil
+	c.NextProtos = []string{ALPNRenew}
+	c.ClientSessionCache = nil
 	c.VerifyConnection = func(cs tls.ConnectionState) error { return f.verifyServer(cs, c.ServerName) }
 	return c
 }

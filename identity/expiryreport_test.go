@@ -48,7 +48,8 @@ func TestExpiryLog(t *testing.T) {
 	var warned []time.Duration
 	for left := 100 * day; left > 0; left -= time.Hour {
 		log.Reset()
-		if source.WarnExpiry(source.Status().NotAfter.Add(-left)); strings.Contains(log.String(), f.Cert) {
+		source.WarnExpiry(source.Status().NotAfter.Add(-left))
+		if strings.Contains(log.String(), f.Cert) {
 			warned = append(warned, left)
 		}
 	}

@@ -17,30 +17,42 @@ func CleanPEM(text []byte) []byte {
 // notPEM returns the error for a file that lacks a certificate or, with key, a private key. If the file has another
 // known format, the error names it and the command that converts it.
 func notPEM(where string, text []byte, key bool) error {
-	what, label, pkcs12 := "certificate", "CERTIFICATE", "-nokeys"
+	what := "certificate"
+	label := "CERTIFICATE"
+	pkcs12 := "-nokeys"
 	if key {
-		what, label, pkcs12 = "private key", "PRIVATE KEY", "-nocerts -nodes"
+		what = "private key"
+		label = "PRIVATE KEY"
+		pkcs12 = "-nocerts -nodes"
 	}
 	var format, command string
 	switch first := firstElement(text); {
 	case bytes.HasPrefix(text, []byte("\xff\xfe")), bytes.HasPrefix(text, []byte("\xfe\xff")):
-		format, command = "UTF-16", "iconv -f UTF-16 -t UTF-8 %s > NEW"
+		format = "UTF-16"
+		command = "iconv -f UTF-16 -t UTF-8 %s > NEW"
 	case bytes.HasPrefix(text, []byte("\xfe\xed\xfe\xed")):
-		format, command = "a Java key store", "keytool -importkeystore -srckeystore %s -destkeystore P12 && "+
-			"openssl pkcs12 -in P12 "+pkcs12+" -out NEW"
+		format = "a Java key store"
+		command = "keytool -importkeystore -srckeystore %s -destkeystore P12 && " +
+			"openssl pkcs12 -in P12 " + pkcs12 + " -out NEW"
 	case bytes.Equal(first.FullBytes, []byte{asn1.TagInteger, 1, 3}): // RFC 7292, section 4
-		format, command = "PKCS #12", "openssl pkcs12 -in %s "+pkcs12+" -out NEW"
+		format = "PKCS #12"
+		command = "openssl pkcs12 -in %s " + pkcs12 + " -out NEW"
 	case key && first.Tag == asn1.TagInteger:
-		format, command = "DER", "openssl pkey -inform DER -in %s -out NEW"
+		format = "DER"
+		command = "openssl pkey -inform DER -in %s -out NEW"
 	case key:
 	case bytes.Contains(text, []byte("-----BEGIN PKCS7-----")):
-		format, command = "PKCS #7", "openssl pkcs7 -print_certs -in %s -out NEW"
+		format = "PKCS #7"
+		command = "openssl pkcs7 -print_certs -in %s -out NEW"
 	case first.Tag == asn1.TagOID: // RFC 2315, section 7
-		format, command = "PKCS #7", "openssl pkcs7 -inform DER -print_certs -in %s -out NEW"
+		format = "PKCS #7"
+		command = "openssl pkcs7 -inform DER -print_certs -in %s -out NEW"
 	case bytes.Contains(text, []byte("-----BEGIN TRUSTED CERTIFICATE-----")):
-		format, command = "OpenSSL's format with trust settings", "openssl x509 -in %s -out NEW"
+		format = "OpenSSL's format with trust settings"
+		command = "openssl x509 -in %s -out NEW"
 	case isCertificate(text):
-		format, command = "DER", "openssl x509 -inform DER -in %s -out NEW"
+		format = "DER"
+		command = "openssl x509 -inform DER -in %s -out NEW"
 	}
 	if format == "" {
 		return fmt.Errorf("%s: the file contains no %s; expected PEM (-----BEGIN %s-----)", where, what, label)

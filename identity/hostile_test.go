@@ -205,8 +205,9 @@ func TestT10Chains(t *testing.T) {
 func TestT10ConstructedNames(t *testing.T) {
 	root := authorityOf(t, "root", nil, nil, nil)
 	elsewhere := authorityOf(t, "elsewhere", root, nil, func(c *x509.Certificate) {
-		c.PermittedURIDomains, c.PermittedDNSDomains, c.PermittedDNSDomainsCritical = []string{"other.example"},
-			[]string{"other.example"}, true
+		c.PermittedURIDomains = []string{"other.example"}
+		c.PermittedDNSDomains = []string{"other.example"}
+		c.PermittedDNSDomainsCritical = true
 	})
 	source := sourceBelow(t, root, nil)
 	hidden := identitytest.SANExtension(ordersID)

@@ -83,7 +83,8 @@ func (r *Report) checkKeyFile(where string, text []byte, o *Options) {
 
 // verify adds the errors of leaf and chain.
 func (r *Report) verify(where string, certs []*x509.Certificate, id ID, o *Options) error {
-	port, usages := ClientPort, clientUsages
+	port := ClientPort
+	usages := clientUsages
 	if id.Role == RoleBroker {
 		port, usages = PeerPort, peerUsages
 	}

@@ -20,8 +20,9 @@ func (a *authority) issuer(identities ...string) identity.Issuer {
 // them.
 func TestIssuers(t *testing.T) {
 	root := authorityOf(t, "root", nil, nil, nil)
-	nodes, clients, stranger := authorityOf(t, "nodes", root, nil, nil), authorityOf(t, "clients", root, nil, nil),
-		authorityOf(t, "stranger", root, nil, nil)
+	nodes := authorityOf(t, "nodes", root, nil, nil)
+	clients := authorityOf(t, "clients", root, nil, nil)
+	stranger := authorityOf(t, "stranger", root, nil, nil)
 	below := authorityOf(t, "below", clients, nil, nil)
 	both := []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth}
 	node := identitytest.Odd{URIs: []string{"spiffe://test.example/broker/n2"}, Usages: both,

@@ -32,7 +32,8 @@ func (o *Options) read(before *material, checkIssuer func(ID, *validChain) error
 		return nil, errors.Join(certErr, caErr)
 	}
 	if certErr != nil {
-		m.cert, m.chain = before.cert, before.chain
+		m.cert = before.cert
+		m.chain = before.chain
 	}
 	if caErr != nil {
 		m.cas = before.cas
@@ -81,15 +82,17 @@ func (m *material) fit(o *Options, before *material, checkIssuer func(ID, *valid
 	if err == nil || before == nil {
 		return err
 	}
-	newCert, newCAs := material{cert: m.cert, chain: m.chain, cas: before.cas},
-		material{cert: before.cert, chain: before.chain, cas: m.cas}
+	newCert := material{cert: m.cert, chain: m.chain, cas: before.cas}
+	newCAs := material{cert: before.cert, chain: before.chain, cas: m.cas}
 	for _, part := range []material{newCert, newCAs} {
 		if part.checkSelf(o, checkIssuer) == nil {
 			*m = part
 			return err
 		}
 	}
-	m.cert, m.chain, m.cas = before.cert, before.chain, before.cas
+	m.cert = before.cert
+	m.chain = before.chain
+	m.cas = before.cas
 	return err
 }
 
@@ -143,7 +146,8 @@ func (m *material) readServerCert(o *Options, before *material) error {
 			err = fmt.Errorf("%s: %w", o.ServerCertFile, err)
 		}
 	}
-	if m.server = cert; err != nil && before != nil {
+	m.server = cert
+	if err != nil && before != nil {
 		m.server = before.server
 	}
 	return err
@@ -190,7 +194,8 @@ func (m *material) readLists(o *Options, before *material) error {
 
 // hash identifies the certificate and the roots.
 func (m *material) hash() [32]byte {
-	own, cas := chainKey(m.chain), chainKey(m.cas)
+	own := chainKey(m.chain)
+	cas := chainKey(m.cas)
 	return sha256.Sum256(append(own[:], cas[:]...))
 }
 

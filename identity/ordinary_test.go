@@ -195,7 +195,8 @@ func TestNodesWithServerCertificates(t *testing.T) {
 	if err := source.Reload(); err != nil {
 		t.Fatal(err)
 	}
-	if issue(bothUsages[:1]); source.Reload() == nil {
+	issue(bothUsages[:1])
+	if source.Reload() == nil {
 		t.Error("a server certificate without serverAuth is accepted")
 	}
 	m := runHandshake(source.ServerConfig(identity.KafkaPort), &tls.Config{ServerName: "localhost",

@@ -165,7 +165,9 @@ func TestT07Resumption(t *testing.T) {
 	})
 	t.Run("at another listener", func(t *testing.T) {
 		roots(pki.RootsPEM())
-		s, client, node := open(), newResumingClient(t, cert), newResumingClient(t, pki.Broker("n2").TLS())
+		s := open()
+		client := newResumingClient(t, cert)
+		node := newResumingClient(t, pki.Broker("n2").TLS())
 		client.visitTwice(s)
 		if p, err := client.visit(s, identity.WebPort, identity.ALPNHTTP, false); err != nil || p.Principal != ordersID {
 			t.Errorf("https: %q, %v", p.Principal, err)

@@ -28,7 +28,9 @@ type Revocations struct {
 // Add adds an entry of the list, which has an identity, the hexadecimal hash of a key, or an issuer and a serial.
 func (r *Revocations) Add(identity, spki, issuer, serial string) {
 	if r.Identities == nil {
-		r.Identities, r.SPKI, r.Serials = map[Principal]struct{}{}, map[[32]byte]struct{}{}, map[SerialKey]struct{}{}
+		r.Identities = map[Principal]struct{}{}
+		r.SPKI = map[[32]byte]struct{}{}
+		r.Serials = map[SerialKey]struct{}{}
 	}
 	switch hash, _ := hex.DecodeString(spki); {
 	case identity != "":
@@ -68,9 +70,13 @@ func (s *Source) Revoked(chain []byte) bool {
 // it reports whether other nodes would refuse this one. It applies the rules of a handshake, to the whole chain.
 func (s *Source) WouldRefuse(r Revocations, p *Peer) bool {
 	now := s.current.Load()
-	port, id, chain := PeerPort, now.self, now.files.chain
+	port := PeerPort
+	id := now.self
+	chain := now.files.chain
 	if p != nil {
-		port, id, chain = p.port, ID{Principal: p.Principal, Role: p.Role, Node: p.Node}, p.presented
+		port = p.port
+		id = ID{Principal: p.Principal, Role: p.Role, Node: p.Node}
+		chain = p.presented
 	}
 	refuses := func(n *snapshot) bool {
 		_, err := n.chain(port, id, chain)
@@ -84,7 +90,8 @@ func (s *Source) WouldRefuse(r Revocations, p *Peer) bool {
 // Authorities returns the SPKIHash of each CA in a client's verified chain, its issuer first and the root last. Of
 // several chains it takes that of the newest root. It is empty if the client is no longer accepted.
 func (s *Source) Authorities(p *Peer) (keys [][32]byte) {
-	n, id := s.current.Load(), ID{Principal: p.Principal, Role: p.Role, Node: p.Node}
+	n := s.current.Load()
+	id := ID{Principal: p.Principal, Role: p.Role, Node: p.Node}
 	newest := -1
 	_, _ = verifyChain(n.clients, p.presented, n.trust, clientUsages, func(c *validChain) error {
 		root := slices.IndexFunc(n.files.cas, func(r *x509.Certificate) bool {

@@ -250,7 +250,8 @@ func eachName(san []byte, found func(tag int, text []byte)) error {
 		if rest, err = asn1.Unmarshal(rest, &name); err != nil {
 			return err
 		}
-		if count++; count > namesMax {
+		count++
+		if count > namesMax {
 			return fmt.Errorf("more than %d names", namesMax)
 		}
 		if name.Class != asn1.ClassContextSpecific || name.Tag >= len(constructedNames) ||

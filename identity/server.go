@@ -44,7 +44,8 @@ func (s *Source) newConfig(n *snapshot, port Port, ticketKeys [][32]byte) *tls.C
 	}
 	if port == ClientPort {
 		tickets := newTicketCodec(ticketKeys, n.files.cas)
-		c.WrapSession, c.UnwrapSession = tickets.wrap, tickets.unwrap
+		c.WrapSession = tickets.wrap
+		c.UnwrapSession = tickets.unwrap
 	}
 	return c
 }
@@ -107,7 +108,9 @@ func (s *Source) examine(port Port, presented []*x509.Certificate) (Peer, error)
 	leaf := presented[0]
 	p := Peer{Leaf: leaf, presented: presented, port: port}
 	id, identityErr := identify(leaf, s.options.TrustDomain, s.options.Rules)
-	p.Principal, p.Role, p.Node = id.Principal, id.Role, id.Node
+	p.Principal = id.Principal
+	p.Role = id.Role
+	p.Node = id.Node
 	until, err := n.chain(port, id, presented)
 	if err != nil {
 		return p, named(err, id)

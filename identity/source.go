@@ -264,7 +264,8 @@ func (s *Source) nextGenerationLocked(n *snapshot) {
 
 // installLocked makes a snapshot the current one.
 func (s *Source) installLocked(n *snapshot) {
-	n.revoked, n.issuers = s.revoked, s.issuers
+	n.revoked = s.revoked
+	n.issuers = s.issuers
 	n.roots = n.rootsOf(n.files.chain)
 	secrets := s.shared
 	if len(secrets) == 0 {
@@ -276,7 +277,8 @@ func (s *Source) installLocked(n *snapshot) {
 	}
 	s.current.Store(n)
 	leaf, _ := n.files.firstToEnd(&s.options)
-	s.status.NotAfter, s.status.Generation = leaf.NotAfter, n.generation
+	s.status.NotAfter = leaf.NotAfter
+	s.status.Generation = n.generation
 	s.options.Metrics.Expires(leaf.NotAfter, Lifetime(leaf), n.files.nextUpdates())
 }
 

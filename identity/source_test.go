@@ -36,7 +36,8 @@ func shake(a, b net.Conn, server, client *tls.Config) handshakeResult {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		if m.serverErr = s.Handshake(); m.serverErr == nil {
+		m.serverErr = s.Handshake()
+		if m.serverErr == nil {
 			_, m.serverErr = s.Write([]byte{1})
 		}
 		m.server = s.ConnectionState()
@@ -44,7 +45,8 @@ func shake(a, b net.Conn, server, client *tls.Config) handshakeResult {
 			s.Close()
 		}
 	}()
-	if m.clientErr = c.Handshake(); m.clientErr == nil {
+	m.clientErr = c.Handshake()
+	if m.clientErr == nil {
 		_, m.clientErr = c.Read(make([]byte, 1))
 	}
 	m.client = c.ConnectionState()
@@ -114,7 +116,8 @@ func TestT14T15Roles(t *testing.T) {
 			_, err = source.Peer(m.server)
 		}
 		var refused *identity.RefusedError
-		if errors.As(err, &refused); c.reason == "" && err != nil || c.reason != "" &&
+		errors.As(err, &refused)
+		if c.reason == "" && err != nil || c.reason != "" &&
 			(refused == nil || refused.Reason != c.reason) {
 			t.Errorf("%s: %v, want reason %q", name, err, c.reason)
 		}

@@ -68,7 +68,9 @@ func TestT07ResumptionAcrossNodes(t *testing.T) {
 		})
 	}
 	t.Run("the same list again", func(t *testing.T) {
-		first, second, client := pki.Source("n1"), pki.Source("n2"), newResumingClient(t, pki.Client("orders").TLS())
+		first := pki.Source("n1")
+		second := pki.Source("n2")
+		client := newResumingClient(t, pki.Client("orders").TLS())
 		for _, s := range []*identity.Source{first, second} { // in another order of what each of them did before
 			s.SetTicketSecrets([]identity.TicketSecret{now, old})
 			s.SetRevocations(revokedBy(7, "spiffe://test.example/client/x"))
@@ -88,7 +90,9 @@ func TestT07ResumptionAcrossNodes(t *testing.T) {
 			"roots": {CAFile: both},
 			"rules": {CAFile: files.CA, Rules: []identity.Rule{{From: "dns", Match: "a.example"}}},
 		} {
-			o.TrustDomain, o.CertFile, o.KeyFile = identitytest.TrustDomain, files.Cert, files.Key
+			o.TrustDomain = identitytest.TrustDomain
+			o.CertFile = files.Cert
+			o.KeyFile = files.Key
 			second, err := identity.Open(o)
 			if err != nil {
 				t.Fatal(err)

@@ -90,7 +90,8 @@ func (c *ticketCodec) parse(plain []byte) *tls.SessionState {
 		return nil
 	}
 	end := 2 + int(binary.BigEndian.Uint16(plain))
-	head, packed := plain[2:end:end], plain[end:]
+	head := plain[2:end:end]
+	packed := plain[end:]
 	certs := c.cached(c.inflated, packed)
 	if certs == "" {
 		r := flate.NewReaderDict(bytes.NewReader(packed), c.roots)
@@ -114,7 +115,8 @@ func (c *ticketCodec) cached(results map[string]string, input []byte) string {
 func (c *ticketCodec) remember(certs, packed string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.cachedBytes += len(certs) + len(packed); c.cachedBytes > ticketCacheBytesMax {
+	c.cachedBytes += len(certs) + len(packed)
+	if c.cachedBytes > ticketCacheBytesMax {
 		clear(c.deflated)
 		clear(c.inflated)
 		c.cachedBytes = len(certs) + len(packed)

@@ -172,7 +172,8 @@ func (c *Cluster) Tier() *TierSummary {
 	var losses []TierLoss
 	for _, m := range c.Members {
 		if m.Tier != nil && (s.Node == "" || m.ID == c.Leader) {
-			s.TierStatus, s.Node = *m.Tier, m.ID
+			s.TierStatus = *m.Tier
+			s.Node = m.ID
 		}
 		if m.Tier != nil && m.Tier.Error != "" {
 			s.Errors = append(s.Errors, "node "+m.ID+": "+m.Tier.Error)

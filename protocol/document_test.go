@@ -36,7 +36,10 @@ func document(t *testing.T) map[string][]row {
 	if err != nil {
 		t.Fatal(err)
 	}
-	tables, at, keys, short := map[string][]row{}, "", false, false
+	tables := map[string][]row{}
+	at := ""
+	keys := false
+	short := false
 	for line := range strings.Lines(string(text)) {
 		line = strings.TrimSpace(line)
 		if h := heading.FindStringSubmatch(line); h != nil {
@@ -112,7 +115,9 @@ func (d documented) fields(title string, v reflect.Value, whole func() protocol.
 // value compares the type of one field, and tries its limit.
 func (d documented) value(place, kind string, v reflect.Value, whole func() protocol.Message) {
 	list := listOf.FindStringSubmatch(kind)
-	s, management, ok := size.FindStringSubmatch(kind), d.kind.Management(), false
+	s := size.FindStringSubmatch(kind)
+	management := d.kind.Management()
+	ok := false
 	if !management {
 		v = onWire(v)
 	} else if v.Kind() == reflect.Pointer {

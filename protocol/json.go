@@ -75,7 +75,8 @@ func (d *durations) UnmarshalJSON(b []byte) error {
 // those for which skip is true.
 func marshal(pointer any, skip func(*jsonField) bool) ([]byte, error) {
 	var text strings.Builder
-	e, separator := json.NewEncoder(&text), ""
+	e := json.NewEncoder(&text)
+	separator := ""
 	e.SetEscapeHTML(false) // patterns have >
 	text.WriteString("{")
 	for f := range jsonFields(pointer) {
@@ -83,7 +84,8 @@ func marshal(pointer any, skip func(*jsonField) bool) ([]byte, error) {
 			continue
 		}
 		fmt.Fprintf(&text, "%s%q:", separator, f.name)
-		if separator = ","; e.Encode(f.pointer()) != nil {
+		separator = ","
+		if e.Encode(f.pointer()) != nil {
 			return nil, fmt.Errorf("%s of %T has no JSON form: %v", f.name, pointer, f.value)
 		}
 	}

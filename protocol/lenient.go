@@ -47,7 +47,8 @@ func DecodeRequest(body []byte, m Message) error {
 }
 
 func decodeRequest(body []byte, m Message) error {
-	kind, fields := m.Kind(), fieldsOf(m)
+	kind := m.Kind()
+	fields := fieldsOf(m)
 	if _, err := decodeFrame(body, kind, fields); err == nil {
 		return nil
 	}

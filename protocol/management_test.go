@@ -64,7 +64,8 @@ func TestWireAndJSONHaveTheSameNames(t *testing.T) {
 			var onWire, inJSON []string
 			for _, f := range keysOf(v.Type()) {
 				name := codec.TagName(f)
-				if onWire = append(onWire, name); !snakeCase.MatchString(name) {
+				onWire = append(onWire, name)
+				if !snakeCase.MatchString(name) {
 					t.Errorf("%v.%s has the key %q; give it a tag json in lower-case snake case", v.Type(), f.Name, name)
 				}
 				if f.Tag.Get("json") != "-" {
@@ -170,7 +171,8 @@ func TestEverythingInARequestHasALimit(t *testing.T) {
 			for _, f := range keysOf(v.Type()) {
 				var limits []string
 				for typ := f.Type; typ.Kind() == reflect.Slice || typ.Kind() == reflect.String; typ = typ.Elem() {
-					if limits = append(limits, `[1-9]\d*`); typ.Kind() == reflect.String {
+					limits = append(limits, `[1-9]\d*`)
+					if typ.Kind() == reflect.String {
 						break
 					}
 				}

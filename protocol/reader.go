@@ -145,7 +145,8 @@ func (r *FrameReader) body(n int) ([]byte, error) {
 	body := r.small[:]
 	for have := 0; ; body = r.grow(body, n) {
 		k, err := io.ReadFull(r.in, body[have:min(n, len(body))])
-		if have += k; err != nil || have == n {
+		have += k
+		if err != nil || have == n {
 			return body[:have:have], err
 		}
 	}

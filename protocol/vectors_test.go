@@ -69,7 +69,8 @@ func onWire(v reflect.Value) reflect.Value {
 
 // describe converts a value to its readable form.
 func describe(name string, v reflect.Value) field {
-	switch v = onWire(v); v.Kind() {
+	v = onWire(v)
+	switch v.Kind() {
 	case reflect.Struct:
 		return field{name, "array", describeFields(v)}
 	case reflect.String:

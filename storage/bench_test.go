@@ -33,7 +33,9 @@ func BenchmarkSegments(b *testing.B) {
 			for b.Loop() {
 				before := cpuSeconds()
 				run(b, func(l *storage.Log, sealed <-chan uint64) {
-					written, inSegment, number := 0, 0, uint64(1)
+					written := 0
+					inSegment := 0
+					number := uint64(1)
 					for base := topic.Offset(0); written < total; base++ {
 						raw = raw[:0]
 						for p := range topic.PartitionID(1000) {

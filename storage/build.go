@@ -217,7 +217,8 @@ func (b *builder) writeCheckpoint(chunks iter.Seq[[]byte], until untilRoom) (n, 
 			if err := until(b.rotateMemtable); err != nil {
 				return n, 0, err
 			}
-			wb, pending = b.db.NewWriteBatchAt(timestamp), 0
+			wb = b.db.NewWriteBatchAt(timestamp)
+			pending = 0
 		}
 		if err := until(func() error { return b.room.need(len(value), 1, tableBytes(len(value))) }); err != nil {
 			return n, 0, err
@@ -228,11 +229,13 @@ func (b *builder) writeCheckpoint(chunks iter.Seq[[]byte], until untilRoom) (n, 
 		_, _ = hash.Write(chunk)
 		n++
 		b.checkpointBytes += len(chunk)
-		if pending += len(chunk); pending >= chunkBytesMax { // limits the memory
+		pending += len(chunk)
+		if pending >= chunkBytesMax { // limits the memory
 			if err := wb.Flush(); err != nil {
 				return n, 0, err
 			}
-			wb, pending = b.db.NewWriteBatchAt(timestamp), 0
+			wb = b.db.NewWriteBatchAt(timestamp)
+			pending = 0
 		}
 	}
 	return n, hash.Sum64(), wb.Flush()
@@ -282,7 +285,10 @@ func firstBallast(free uint64, segmentBytes int64) int64 {
 
 // open reserves the space that an empty segment needs.
 func (r *room) open(dir string, step int64, o *badger.Options) (err error) {
-	r.dir, r.step, r.limit, r.table = dir, step, o.ValueLogFileSize, o.MemTableSize
+	r.dir = dir
+	r.step = step
+	r.limit = o.ValueLogFileSize
+	r.table = o.MemTableSize
 	if r.vlog, err = os.OpenFile(filepath.Join(dir, firstValueLog), os.O_RDWR, 0); err != nil {
 		return err
 	}
@@ -348,7 +354,8 @@ func (r *room) need(size, entries int, table int64) error {
 			return err
 		}
 	}
-	r.used, r.tables = used, r.tables+table
+	r.used = used
+	r.tables += table
 	return nil
 }
 

@@ -54,7 +54,8 @@ func (l *Log) checkpointOf(s *segment) iter.Seq2[[]byte, error] {
 
 // readChunks yields the chunks until yield returns false. After the last one, it compares their checksum.
 func (s *segment) readChunks(db *badger.DB, yield func([]byte) bool) error {
-	m, sum := s.summary.Load(), xxhash.New()
+	m := s.summary.Load()
+	sum := xxhash.New()
 	var chunk []byte
 	for n := range m.Chunks {
 		err := s.view(db, func(txn *badger.Txn) error {

@@ -57,7 +57,8 @@ func (c *chunk) next(dst []Batch) (batches []Batch, shares []chunkShare, bytes i
 		s, first := &c.shares[n], len(dst)
 		dst = s.part.inChunk(c.number, dst)
 		for i := first; i < len(dst); i++ {
-			s.end, s.bytes = dst[i].End(), s.bytes+int64(len(dst[i].Raw))
+			s.end = dst[i].End()
+			s.bytes += int64(len(dst[i].Raw))
 		}
 		bytes += s.bytes
 	}

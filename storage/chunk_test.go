@@ -25,12 +25,14 @@ func TestManyPartitionsInChunks(t *testing.T) {
 		fill(t, l, dropped, 10, 100)
 		for i := range 1000 {
 			p := topic.PartitionID(1 + random.IntN(partitions))
-			if want[p] = append(want[p], fill(t, l, p, 1, 100)[0]...); i%200 == 0 {
+			want[p] = append(want[p], fill(t, l, p, 1, 100)[0]...)
+			if i%200 == 0 {
 				flush(t, l)
 			}
 		}
 		l.DropPartition(dropped)
-		if flush(t, l); l.TailBytes() > tail || l.TailBytes() < tail-4<<10 {
+		flush(t, l)
+		if l.TailBytes() > tail || l.TailBytes() < tail-4<<10 {
 			t.Errorf("%d bytes in the tails, the limit is %d", l.TailBytes(), tail)
 		}
 	}
@@ -53,7 +55,8 @@ func TestLargeChunkIsNotCached(t *testing.T) {
 	for p := range topic.PartitionID(100) {
 		last = fill(t, l, p+1, 1, 100)
 	}
-	if flush(t, l); l.TailBytes() != 0 {
+	flush(t, l)
+	if l.TailBytes() != 0 {
 		t.Errorf("%d bytes in the tails", l.TailBytes())
 	}
 	if got, err := readAll(l, 100, 0); err != nil || !bytes.Equal(got, last[0]) {
@@ -74,7 +77,8 @@ func TestQueueOfFewPartitions(t *testing.T) {
 				appendedMiB.Add(1)
 			}
 		}()
-		if synctest.Wait(); appendedMiB.Load() < 60 || appendedMiB.Load() > 64 {
+		synctest.Wait()
+		if appendedMiB.Load() < 60 || appendedMiB.Load() > 64 {
 			t.Errorf("Append waits after %d MiB", appendedMiB.Load())
 		}
 	})
@@ -87,7 +91,8 @@ func TestDroppedPartitionIsWritten(t *testing.T) {
 	for late := range contents {
 		l := open(t, storage.Options{})
 		fill(t, l, 1, 3, 100)
-		if fill(t, l, 2, 3, 100); late == 0 {
+		fill(t, l, 2, 3, 100)
+		if late == 0 {
 			flush(t, l)
 		}
 		l.DropPartition(2)
@@ -159,7 +164,8 @@ func TestTailAfterBurst(t *testing.T) {
 	l := open(t, storage.Options{TailBytes: 1})
 	fill(t, l, 1, 100, 1)
 	flush(t, l)
-	if fill(t, l, 1, 1, 1); l.TailCapacity(1) > 24 {
+	fill(t, l, 1, 1, 1)
+	if l.TailCapacity(1) > 24 {
 		t.Errorf("room for %d batches", l.TailCapacity(1))
 	}
 }

@@ -53,10 +53,12 @@ func (l *Log) commit(e edit) error {
 
 func (l *Log) commitLocked(e edit) error {
 	e.remove = slices.DeleteFunc(slices.Clone(e.remove), func(s *segment) bool { return !l.set.has(s) })
-	sealed, m := e.applyTo(sealedOf(l.set.segments())), manifest{installed: l.edits.installed}
+	sealed := e.applyTo(sealedOf(l.set.segments()))
+	m := manifest{installed: l.edits.installed}
 	for _, s := range sealed {
 		m.version = max(m.version, s.summary.Load().Version)
-		if m.folders = append(m.folders, s.folder); e.install {
+		m.folders = append(m.folders, s.folder)
+		if e.install {
 			m.installed = s.Last
 		}
 	}
@@ -130,7 +132,8 @@ var ErrIncomplete = errors.New("the new segments do not have everything that is 
 func (l *Log) checkReplacement(old, add []*segment) error {
 	h, _ := l.Head()
 	for _, s := range old {
-		m, last := s.summary.Load(), add[len(add)-1].summary.Load()
+		m := s.summary.Load()
+		last := add[len(add)-1].summary.Load()
 		if s.Last > plan.Old(h.Number) && m.Chunks > 0 && (last.Last != s.Last || last.ChunkSum != m.ChunkSum) {
 			return fmt.Errorf("the checkpoint of segment %s: %w", s.name(), ErrIncomplete)
 		}

@@ -48,7 +48,8 @@ func (l *Log) PlanErase(from, to uint64, readable *Readable) (m *plan.Merge, nex
 	if pending, _ := r.Pending(); i < 0 || len(pending) > 0 {
 		return nil, from, ErrTryLater
 	}
-	id, next := r.Layout.Segments[i], r.Layout.Segments[i].Last+1
+	id := r.Layout.Segments[i]
+	next = r.Layout.Segments[i].Last + 1
 	if id.First > to { // those before it were deleted meanwhile, and it may be too new to be rewritten
 		return nil, next, nil
 	}
@@ -67,7 +68,9 @@ func (l *Log) PlanErase(from, to uint64, readable *Readable) (m *plan.Merge, nex
 	case m.Checkpoint || !r.Mergeable(id):
 		return nil, next, fmt.Errorf("segment %s cannot be rewritten until damaged segments are repaired", id)
 	}
-	if m.EraseMs, m.Removals = readable.AtMs, removals; l.withLows(r, m) == nil {
+	m.EraseMs = readable.AtMs
+	m.Removals = removals
+	if l.withLows(r, m) == nil {
 		return nil, next, fmt.Errorf("the disk has no room to rewrite segment %s", id)
 	}
 	if !all || len(m.Lows) == plan.LowsMax {

@@ -77,7 +77,9 @@ func (h *Pin) Export(number uint64, head snapshot.Head,
 func headFor(head snapshot.Head, segments []*segment) snapshot.Head {
 	for _, s := range segments {
 		m := s.summary.Load()
-		head.Segments, head.Index, head.Term = append(head.Segments, m.inSnapshot()), m.End.Index, m.End.Term
+		head.Segments = append(head.Segments, m.inSnapshot())
+		head.Index = m.End.Index
+		head.Term = m.End.Term
 	}
 	return head
 }
@@ -136,7 +138,8 @@ func (e *Export) writeSegment(s *segment, last bool) error {
 	filter := e.readable != nil && (e.readable.lacks(&m) ||
 		m.Extents.contains(func(x Extent) bool { return x.Partition == e.readable.Sparse }))
 	if filter {
-		m.Contents, m.Extents = Contents{}, Extents{}
+		m.Contents = Contents{}
+		m.Extents = Extents{}
 		if err := e.eachValue(s, db, true, m.add); err != nil {
 			return err
 		}
@@ -163,7 +166,9 @@ func (e *Export) writeSegment(s *segment, last bool) error {
 
 // describe encodes the summary of a segment for the stream, without its files, publishers and cluster members.
 func describe(m Summary, checkpoint bool) []byte {
-	m.Files, m.Publishers, m.End.Meta = nil, nil, nil
+	m.Files = nil
+	m.Publishers = nil
+	m.End.Meta = nil
 	if !checkpoint {
 		m.Chunks, m.ChunkSum = 0, 0
 	}

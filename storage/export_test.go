@@ -206,7 +206,8 @@ func (l *Log) Totals() (index, walk map[string]uint64) {
 				walk[name+" in "+s.name()] = 1
 			}
 		})
-		if l.index.usage(s); s.summary.Load().Extents.Len() > 0 {
+		l.index.usage(s)
+		if s.summary.Load().Extents.Len() > 0 {
 			index[s.name()] = l.index.usages[s].Live
 		}
 	}

@@ -87,6 +87,7 @@ func JoinDescriptions(ofSegment, ofCheckpoint []byte) ([]byte, error) {
 	if want := listed(last); !want.is(m) {
 		return nil, fmt.Errorf("it has %+v, the checkpoint is of %+v", listed(m), want)
 	}
-	m.Chunks, m.ChunkSum = last.Chunks, last.ChunkSum
+	m.Chunks = last.Chunks
+	m.ChunkSum = last.ChunkSum
 	return m.append(nil), nil
 }

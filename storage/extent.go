@@ -27,9 +27,11 @@ func (e *Extent) grow(b *Batch) {
 	if e.Next == 0 && e.Bytes == 0 {
 		e.Partition, e.Base, e.FirstEnd, e.FirstMs = b.Partition, b.Base, b.End(), b.TimeMs
 	}
-	e.Next, e.LastMs = b.End(), b.TimeMs
+	e.Next = b.End()
+	e.LastMs = b.TimeMs
 	ms := max(batch.MaxTimestamp(b.Raw), 0)
-	e.MaxMs, e.AheadMs = max(e.MaxMs, ms), max(e.AheadMs, ms-b.TimeMs)
+	e.MaxMs = max(e.MaxMs, ms)
+	e.AheadMs = max(e.AheadMs, ms-b.TimeMs)
 	e.Bytes += uint64(len(b.Raw))
 }
 

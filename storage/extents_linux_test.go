@@ -44,7 +44,8 @@ func TestLookingForReceivedSegmentsWritesNothing(t *testing.T) {
 func TestExtentsLeaveRoomForAStart(t *testing.T) {
 	s, m := newLog(Options{Dir: t.TempDir(), IndexBytes: 1}).extents, wideSummary()
 	s.spare = math.MaxInt64
-	if s.keep(m); m.Extents.file != nil || m.Extents.Len() != 100 {
+	s.keep(m)
+	if m.Extents.file != nil || m.Extents.Len() != 100 {
 		t.Error("the index has taken the last room")
 	}
 }

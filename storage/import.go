@@ -153,7 +153,9 @@ func (s *scanner) describe(listed *snapshot.Segment, last bool) (*Summary, error
 	}
 	m.Publishers = nil // a snapshot has no short batches
 	got := m.inSnapshot()
-	got.Records, got.Bytes = listed.Records, listed.Bytes // the list counts deleted records, too
+	// the list counts deleted records, too
+	got.Records = listed.Records
+	got.Bytes = listed.Bytes
 	if got != *listed || last != (m.Chunks > 0) || last && m.End.Term != s.in.Head().Term {
 		return nil, fmt.Errorf("%w: its description %+v, with %d chunks of state, does not match the list",
 			snapshot.ErrCorrupt, got, m.Chunks)

@@ -64,7 +64,8 @@ func (x *index) partition(id topic.PartitionID) (_ total, sealed, unsealed []*se
 func (x *index) end(id topic.PartitionID) topic.Offset {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if x.followSegmentsLocked(); x.totals[id] == nil {
+	x.followSegmentsLocked()
+	if x.totals[id] == nil {
 		return 0
 	}
 	return x.totals[id].end
@@ -106,7 +107,8 @@ func (x *index) followSegmentsLocked() {
 	before := x.usages
 	x.all, x.sealed, x.usages = all, len(sealed), make(map[*segment]*plan.Usage, len(sealed))
 	for _, s := range sealed {
-		if x.usages[s] = before[s]; before[s] == nil {
+		x.usages[s] = before[s]
+		if before[s] == nil {
 			x.addLocked(s)
 		}
 		delete(before, s)
@@ -132,8 +134,12 @@ func (x *index) addLocked(s *segment) {
 		if offsets > 0 && (t.offsets == 0 || s.First < t.from) {
 			t.from = s.First
 		}
-		t.end, t.offsets, t.bytes, t.extents = max(t.end, e.Next), t.offsets+offsets, t.bytes+bytes, t.extents+1
-		u.Bytes, u.Live = u.Bytes+e.Bytes, u.Live+bytes
+		t.end = max(t.end, e.Next)
+		t.offsets += offsets
+		t.bytes += bytes
+		t.extents++
+		u.Bytes += e.Bytes
+		u.Live += bytes
 	}
 }
 
@@ -143,8 +149,10 @@ func (x *index) removeLocked(s *segment) bool {
 	for e := range s.summary.Load().Extents.All() {
 		t := x.totals[e.Partition]
 		offsets, bytes := e.readable(t.low)
-		t.offsets, t.bytes = t.offsets-offsets, t.bytes-bytes
-		if t.extents--; t.extents == 0 {
+		t.offsets -= offsets
+		t.bytes -= bytes
+		t.extents--
+		if t.extents == 0 {
 			delete(x.totals, e.Partition)
 		} else if offsets > 0 && e.Next == t.end {
 			if other, _ := findIn(x.all[:x.sealed], e.Partition, t.end-1); other == nil {
@@ -172,7 +180,8 @@ func (x *index) followLowLocked(id topic.PartitionID) {
 		return
 	}
 	for _, s := range x.fromLocked(t.from) {
-		if t.from = s.First; t.offsets == 0 {
+		t.from = s.First
+		if t.offsets == 0 {
 			break
 		}
 		e, ok := s.extent(id)
@@ -181,8 +190,10 @@ func (x *index) followLowLocked(id topic.PartitionID) {
 		}
 		offsets, bytes := e.readable(t.low)
 		offsetsLeft, bytesLeft := e.readable(low)
-		t.offsets, t.bytes = t.offsets-offsets+offsetsLeft, t.bytes-bytes+bytesLeft
-		if x.usages[s].Live -= bytes - bytesLeft; offsetsLeft > 0 {
+		t.offsets = t.offsets - offsets + offsetsLeft
+		t.bytes = t.bytes - bytes + bytesLeft
+		x.usages[s].Live -= bytes - bytesLeft
+		if offsetsLeft > 0 {
 			break
 		}
 	}

@@ -119,7 +119,8 @@ func TestMergeOpensEachInputOnce(t *testing.T) {
 		l := open(t, o)
 		segmentsOf(t, l, 12, 1, 20<<10, 1, 2, 3, 4, 5)
 		opens := l.Opens()
-		if compact(t, l); *opens == 0 || *opens > 12 {
+		compact(t, l)
+		if *opens == 0 || *opens > 12 {
 			t.Errorf("limit of the %s: 12 segments were opened %d times", name, *opens)
 		}
 	}

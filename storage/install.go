@@ -187,7 +187,10 @@ func (l *Log) placePartitions(ranges []PartitionRange) {
 func (p *part) place(at PartitionRange) []*Waiter {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.low, p.end, p.stored, p.tail = at.Low, at.Next, at.Next, nil
+	p.low = at.Low
+	p.end = at.Next
+	p.stored = at.Next
+	p.tail = nil
 	return p.takeWaitersLocked()
 }
 

@@ -66,7 +66,8 @@ func (e *ListedSegment) is(m *Summary) bool { return e.same(listed(m)) }
 
 // same reports whether two segments have the same batches and the same checkpoint.
 func (e *ListedSegment) same(o ListedSegment) bool {
-	if o.Bytes, o.Disk = e.Bytes, e.Disk; e.State == 0 || o.State == 0 { // a backup keeps only the last checkpoint
+	o.Bytes, o.Disk = e.Bytes, e.Disk
+	if e.State == 0 || o.State == 0 { // a backup keeps only the last checkpoint
 		o.State = e.State
 	}
 	return *e == o

@@ -62,7 +62,9 @@ func (l *Log) load() error {
 	l.next.open = func(number uint64) (*builder, error) {
 		return l.newBuilder(plan.ID{First: number, Last: number}, ballastBytes, openSpareBytes)
 	}
-	l.next.wanted, l.next.log, l.next.fail = make(chan struct{}, 1), l.options.Logger, l.fail
+	l.next.wanted = make(chan struct{}, 1)
+	l.next.log = l.options.Logger
+	l.next.fail = l.fail
 	h, _ := l.Head()
 	if err := l.keepReceived(func(id plan.ID) bool { return id.Last > h.Number }); err != nil {
 		return fmt.Errorf("delete the files received from another node: %w", err)
@@ -92,7 +94,8 @@ func (l *Log) take(f *found) error {
 	}
 	listed := slices.EqualFunc(f.sealed, f.folders, func(s *segment, d folder) bool { return s.folder == d })
 	l.edits.unsaved.Store(!listed || f.manifestErr != nil)
-	l.edits.installed, l.repairs.strays = f.installed, f.strays
+	l.edits.installed = f.installed
+	l.repairs.strays = f.strays
 	l.set.change(func([]*segment) []*segment { return f.sealed })
 	l.head.Store(headOf(f.sealed, f.installed))
 	l.loadScrub(f.sealed)
@@ -122,7 +125,8 @@ func (l *Log) checkHead(f *found) error {
 func (l *Log) beginActive() error {
 	l.number, l.from = 1, 1
 	if h, ok := l.Head(); ok {
-		l.number, l.from = h.Number+1, h.Point.Index+1
+		l.number = h.Number + 1
+		l.from = h.Point.Index + 1
 	}
 	free, _, err := diskSpace(l.options.Dir)
 	if err != nil {

@@ -200,7 +200,8 @@ func Open(o Options) (*Log, error) {
 	l.metrics = newMetrics(o.Registerer, l)
 	l.gone.dropped = true
 	l.queue.init(o.QueueBytes, o.TailBytes)
-	l.compactor.signal, l.compactor.idle = make(chan struct{}, 1), make(chan struct{}, 1)
+	l.compactor.signal = make(chan struct{}, 1)
+	l.compactor.idle = make(chan struct{}, 1)
 	if o.ScrubBytesPerSecond < ScrubBytesPerSecondMin {
 		return nil, fmt.Errorf("open storage: a scrub rate of %d bytes per second is too low; the minimum is %d",
 			o.ScrubBytesPerSecond, ScrubBytesPerSecondMin)
@@ -276,7 +277,8 @@ func (l *Log) Rotate(c Rotation) error {
 		return err
 	}
 	l.queue.putRotation(&queuedRotation{c, l.from})
-	l.number, l.from = l.number+1, c.Point.Index+1
+	l.number++
+	l.from = c.Point.Index + 1
 	return nil
 }
 
@@ -318,7 +320,8 @@ func (l *Log) LowOffset(id topic.PartitionID) (low topic.Offset) {
 // is freed when the segments are deleted or merged.
 func (l *Log) DropPartition(id topic.PartitionID) {
 	old := l.parts.slot(id).Swap(&l.gone)
-	if l.index.lowMoved(); old == nil {
+	l.index.lowMoved()
+	if old == nil {
 		return
 	}
 	for _, w := range old.drop() {

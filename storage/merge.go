@@ -112,8 +112,10 @@ func (l *Log) copyBatches(ctx context.Context, b *builder, m *plan.Merge, segmen
 		c.remover = nil
 		if list := m.Removals.Of(id); len(list) > 0 || len(segments) > 1 || m.EraseMs > 0 {
 			c.remover = list.Remover() // it also joins the inputs' empty batches
-			if c.remover.Compressor = &l.compressor; m.EraseMs > 0 {
-				c.remover.From, c.remover.ExpiredMs = m.Low(id), m.EraseMs
+			c.remover.Compressor = &l.compressor
+			if m.EraseMs > 0 {
+				c.remover.From = m.Low(id)
+				c.remover.ExpiredMs = m.EraseMs
 			}
 		}
 		for _, s := range segments {

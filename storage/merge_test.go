@@ -66,7 +66,8 @@ func TestTrimInsideBatch(t *testing.T) {
 	l := open(t, storage.Options{TailBytes: 1})
 	segmentsOf(t, l, 3, 1, 100, 1)
 	l.Trim(1, 1)
-	if compact(t, l); names(l)[0] != first {
+	compact(t, l)
+	if names(l)[0] != first {
 		t.Errorf("segments %v", names(l))
 	}
 }
@@ -87,7 +88,8 @@ func TestDeleteWithoutRoom(t *testing.T) {
 		t.Errorf("folders %s, %v", folders(t, dir), err)
 	}
 	check(t, os.Remove(temporary))
-	if compact(t, l); folders(t, dir) != "1-3.2 4-4 5-5 6-6" {
+	compact(t, l)
+	if folders(t, dir) != "1-3.2 4-4 5-5 6-6" {
 		t.Errorf("folders %s", folders(t, dir))
 	}
 	check(t, l.CheckCoverage(1, 20, 100))
@@ -102,7 +104,8 @@ func TestManifestLost(t *testing.T) {
 	good, err2 := os.ReadFile(name)
 	check(t, err, err2)
 	for _, text := range [][]byte{nil, good[:len(good)-1], outdated, summed([]byte{1, 0x92, 0, 0xc4, 0})} {
-		if check(t, os.Remove(name)); text != nil {
+		check(t, os.Remove(name))
+		if text != nil {
 			check(t, os.WriteFile(name, text, 0o600))
 		}
 		r.restart()
@@ -116,7 +119,8 @@ func TestManifestLost(t *testing.T) {
 	}
 	check(t, os.Remove(name), os.Remove(filepath.Join(r.dir, "segments", "0000000004-0000000004", "SEALED")))
 	r.restart()
-	if compact(t, r.own); !strings.Contains(folders(t, r.dir), "4-4") {
+	compact(t, r.own)
+	if !strings.Contains(folders(t, r.dir), "4-4") {
 		t.Errorf("the only copy of records was deleted: %s", folders(t, r.dir))
 	}
 }
@@ -150,7 +154,8 @@ func TestHasMergedWhileSealing(t *testing.T) {
 	layout, err := l.Layout().Rotated(3).Merged(&plan.Merge{Output: plan.ID{First: 3, Last: 3, Generation: 1},
 		Inputs: []plan.ID{{First: 3, Last: 3}}, Checkpoint: true})
 	check(t, err)
-	if l.SetLayout(layout); l.HasMerged(1) {
+	l.SetLayout(layout)
+	if l.HasMerged(1) {
 		t.Error("a segment that is not sealed counts as merged")
 	}
 }

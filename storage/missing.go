@@ -54,7 +54,8 @@ func (l *Log) FindMissingRanges() bool {
 	}
 	l.repairs.mu.Lock()
 	defer l.repairs.mu.Unlock()
-	l.repairs.checked, l.repairs.missing = true, missing
+	l.repairs.checked = true
+	l.repairs.missing = missing
 	l.compactor.wake()
 	return missing != nil
 }

@@ -29,7 +29,8 @@ type openSegments struct {
 
 // makeReadable lets readers open a sealed segment.
 func (o *openSegments) makeReadable(s *segment, m *Summary) {
-	s.open, s.opens = o.opener(s, m, func(error) { s.markCorrupt() }), o
+	s.open = o.opener(s, m, func(error) { s.markCorrupt() })
+	s.opens = o
 }
 
 // add counts a sealed segment that was opened, and closes others that are too many. Those that have readers stay open

@@ -121,10 +121,12 @@ func (p *part) evict(end topic.Offset, wanted int64) (freed int64, all bool) {
 		freed += int64(len(p.tail[n].Raw))
 	}
 	if n == len(p.tail) {
-		p.tail, p.usual = nil, int32(min(n, usualBatchesMax))
+		p.tail = nil
+		p.usual = int32(min(n, usualBatchesMax))
 		return freed, true
 	}
-	if p.tail = slices.Delete(p.tail, 0, n); cap(p.tail) > 16*len(p.tail) {
+	p.tail = slices.Delete(p.tail, 0, n)
+	if cap(p.tail) > 16*len(p.tail) {
 		p.tail = slices.Clone(p.tail)
 	}
 	return freed, p.tail[0].Base >= end

@@ -43,7 +43,8 @@ func (h *Pin) Release() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		for _, s := range h.segments {
-			if t.count[s.ID]--; t.count[s.ID] == 0 {
+			t.count[s.ID]--
+			if t.count[s.ID] == 0 {
 				delete(t.count, s.ID)
 			}
 		}
@@ -66,7 +67,8 @@ func (h *Pin) KeepsDeleted() (bytes uint64, keeps bool) {
 	defer t.mu.Unlock()
 	for _, s := range t.retired {
 		if slices.Contains(h.segments, s) {
-			bytes, keeps = bytes+s.summary.Load().Contents.Bytes, true
+			bytes += s.summary.Load().Contents.Bytes
+			keeps = true
 		}
 	}
 	return bytes, keeps

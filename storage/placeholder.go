@@ -31,7 +31,8 @@ type Placeholder struct {
 // the other segments lack. An error wraps snapshot.ErrCorrupt.
 func Placeholders(head *snapshot.Head, segments []SnapshotSegment,
 	partitions []PartitionRange) (map[int]*Placeholder, error) {
-	summaries, out := make([]*Summary, len(segments)), map[int]*Placeholder{}
+	summaries := make([]*Summary, len(segments))
+	out := map[int]*Placeholder{}
 	for i, s := range segments {
 		var err error
 		if !s.Lost || i == len(segments)-1 {
@@ -49,7 +50,8 @@ func Placeholders(head *snapshot.Head, segments []SnapshotSegment,
 		m := &Summary{ID: s.ID, From: head.Segments[i].From, Version: last.Version,
 			End: LogPosition{Index: head.Segments[i].Index, Term: last.End.Term}}
 		if i == len(segments)-1 {
-			m.Chunks, m.ChunkSum = last.Chunks, last.ChunkSum
+			m.Chunks = last.Chunks
+			m.ChunkSum = last.ChunkSum
 		}
 		summaries[i], out[i] = m, &Placeholder{Chunks: []snapshot.Chunk{{Kind: snapshot.KindSegment}}}
 	}
@@ -67,9 +69,13 @@ func Placeholders(head *snapshot.Head, segments []SnapshotSegment,
 
 // fillPartition gives each range that a partition lacks to a placeholder between the segments around that range.
 func fillPartition(p PartitionRange, summaries []*Summary, out map[int]*Placeholder) error {
-	next, timeMs, lost := p.Low, int64(0), -1
+	next := p.Low
+	timeMs := int64(0)
+	lost := -1
 	for i := 0; i <= len(summaries); i++ {
-		e, ok := Extent{Base: p.Next}, i == len(summaries) // the end of the partition
+		// the end of the partition
+		e := Extent{Base: p.Next}
+		ok := i == len(summaries)
 		if out[i] != nil {
 			lost = i
 		} else if !ok {
@@ -83,7 +89,9 @@ func fillPartition(p PartitionRange, summaries []*Summary, out map[int]*Placehol
 				return err
 			}
 		}
-		next, timeMs, lost = max(next, e.Next), e.LastMs, -1
+		next = max(next, e.Next)
+		timeMs = e.LastMs
+		lost = -1
 	}
 	return nil
 }
@@ -93,7 +101,9 @@ func (p *Placeholder) add(m *Summary, r PartitionRange, timeMs int64) error {
 	p.Ranges = append(p.Ranges, r)
 	for base := r.Low; base < r.Next; base += voidCountMax {
 		void := batch.VoidMeta(uint32(min(r.Next-base, topic.Offset(voidCountMax))))
-		void.Partition, void.BaseOffset, void.TimeMs = r.Partition, base, timeMs
+		void.Partition = r.Partition
+		void.BaseOffset = base
+		void.TimeMs = timeMs
 		value := batch.Append(nil, &void, nil)
 		if err := m.add(r.Partition, base, value); err != nil {
 			return err

@@ -17,7 +17,8 @@ type replica struct {
 // replica is empty until the layout is known. If the raft log still has the entries of a damaged segment, the segment
 // before it is needed to rebuild it, so neither that one nor a later one counts as old.
 func (l *Log) replica() *replica {
-	r, layout := &replica{segments: map[plan.ID]*segment{}}, l.compactor.layout.Load()
+	r := &replica{segments: map[plan.ID]*segment{}}
+	layout := l.compactor.layout.Load()
 	if layout == nil {
 		return r
 	}
@@ -25,7 +26,8 @@ func (l *Log) replica() *replica {
 	r.Layout, r.Old, r.Complete = *layout, plan.Old(h.Number), l.repairs.isComplete()
 	r.Usage = func(id plan.ID) plan.Usage { return l.index.usage(r.segments[id]) }
 	for _, s := range l.committed() {
-		r.Sealed, r.segments[s.ID] = append(r.Sealed, s.ID), s
+		r.Sealed = append(r.Sealed, s.ID)
+		r.segments[s.ID] = s
 		f := l.scrub.finding(s)
 		if f.held {
 			r.Old = min(r.Old, plan.Old(s.Last))
@@ -126,7 +128,8 @@ func (l *Log) withLows(r *replica, m *plan.Merge) *plan.Merge {
 	if m == nil || len(m.Inputs) == 0 {
 		return m
 	}
-	inputs, lows := r.segmentsOf(m.Inputs), map[topic.PartitionID]topic.Offset{}
+	inputs := r.segmentsOf(m.Inputs)
+	lows := map[topic.PartitionID]topic.Offset{}
 	for _, s := range inputs {
 		s.each(func(e Extent) {
 			if low := l.parts.lowIn(e); !m.Checkpoint && (low >= e.FirstEnd || low > e.Base && m.EraseMs > 0) {

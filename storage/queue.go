@@ -58,7 +58,8 @@ func (q *queue) put(parts []*part, bs []Batch) (waiters []*Waiter, bytes int64, 
 		if more, err = q.growingLocked().add(p, &bs[i]); err != nil {
 			break
 		}
-		waiters, bytes = append(waiters, more...), bytes+int64(len(bs[i].Raw))
+		waiters = append(waiters, more...)
+		bytes += int64(len(bs[i].Raw))
 	}
 	q.bytes.Add(bytes)
 	q.cache.bytes += bytes
@@ -121,8 +122,10 @@ func (q *queue) take(early bool) (c chunk) {
 	if len(q.chunks) == 0 || !early && !q.isDueLocked() {
 		return chunk{}
 	}
-	c, q.chunks[0] = q.chunks[0], chunk{}
-	if q.chunks = q.chunks[1:]; len(q.chunks) == 0 {
+	c = q.chunks[0]
+	q.chunks[0] = chunk{}
+	q.chunks = q.chunks[1:]
+	if len(q.chunks) == 0 {
 		q.chunks = nil
 	}
 	q.room.Broadcast()
@@ -142,7 +145,9 @@ func (q *queue) wrote(shares []chunkShare, bytes int64, cached bool) {
 func (q *queue) empty() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.chunks, q.cache.order, q.cache.bytes = nil, nil, 0
+	q.chunks = nil
+	q.cache.order = nil
+	q.cache.bytes = 0
 	q.bytes.Store(0)
 	q.room.Broadcast()
 }

@@ -36,7 +36,8 @@ func (l *Log) Read(id topic.PartitionID, from topic.Offset, maxBytes int, dst []
 	next = from
 	for i := range bs {
 		dst = append(dst, bs[i].Raw...)
-		next, records = bs[i].End(), records+bs[i].Count
+		next = bs[i].End()
+		records += bs[i].Count
 	}
 	return dst, next, records, nil
 }
@@ -165,8 +166,10 @@ func (r *coldRead) collect(value []byte) error {
 	}
 	for b := &r.batch; len(value) > 0; {
 		rest, err := r.publishers.Parse(value, b)
-		if value = rest; err != nil {
-			if r.damage = fmt.Errorf("%w: %w", ErrCorrupt, err); r.records > 0 {
+		value = rest
+		if err != nil {
+			r.damage = fmt.Errorf("%w: %w", ErrCorrupt, err)
+			if r.records > 0 {
 				return r.damage
 			}
 			continue // from may be in a later batch; docs/decisions/0420 says why only the length leads there
@@ -182,8 +185,10 @@ func (r *coldRead) collect(value []byte) error {
 			return nil
 		}
 		r.out = append(r.out, b.Raw...)
-		r.next, r.records = b.End(), r.records+b.Count
-		if r.full = len(r.out)-r.start >= r.maxBytes; r.full {
+		r.next = b.End()
+		r.records += b.Count
+		r.full = len(r.out)-r.start >= r.maxBytes
+		if r.full {
 			return nil
 		}
 	}

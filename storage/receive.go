@@ -222,7 +222,8 @@ func (r *Receiver) Write(ctx context.Context, name string, offset int64, b []byt
 		return fmt.Errorf("receive segment %s: %w", r.want.Name(), err)
 	}
 	r.log.metrics.received.Add(float64(len(b)))
-	if r.dirty += int64(len(b)); r.dirty >= receiveSyncBytes {
+	r.dirty += int64(len(b))
+	if r.dirty >= receiveSyncBytes {
 		r.dirty = 0
 		return r.file.Sync()
 	}

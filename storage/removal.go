@@ -80,7 +80,8 @@ func (l *Log) PlanRemoval(segment uint64, list plan.Removals, tombstones bool) (
 		return nil, errors.New("the segment was deleted, or a segment must be repaired first")
 	}
 	m := r.MergeOf(r.Sealed[i : i+1])
-	m.Removals, m.Tombstones = list, tombstones
+	m.Removals = list
+	m.Tombstones = tombstones
 	if l.withLows(r, m) == nil {
 		return nil, errors.New("the disk has no room to rewrite the segment")
 	}

@@ -41,7 +41,8 @@ func (l *Log) NeedsRepair() bool {
 // Repairs returns the repairs that are possible with another node's segments. With inputs, it returns those with
 // segments that the other node has yet to merge.
 func (l *Log) Repairs(li *Listing, inputs bool) (list []*Repair) {
-	planned, own := sealedOf(l.set.segments()), l.replica()
+	planned := sealedOf(l.set.segments())
+	own := l.replica()
 	var other []plan.ID
 	for _, e := range li.Segments {
 		other = append(other, e.ID)

@@ -103,7 +103,8 @@ func (l *Log) LowOffsetBySize(id topic.PartitionID, keep uint64) (topic.Offset, 
 	later := t.bytes
 	for e, s := range extentsIn(id, sealed) { // from the oldest on, because few bytes are too many
 		_, bytes := e.readable(t.low)
-		if later -= bytes; later > left || bytes == 0 {
+		later -= bytes
+		if later > left || bytes == 0 {
 			continue
 		} else if later+e.Bytes > left {
 			return within(s, e, left-later)
@@ -134,10 +135,12 @@ func (l *Log) PartitionBytes(id topic.PartitionID) uint64 {
 		return 0
 	}
 	t, _, unsealed := l.index.partition(id)
-	bytes, stored := t.bytes, max(t.low, t.end)
+	bytes := t.bytes
+	stored := max(t.low, t.end)
 	for e := range extentsIn(id, unsealed) {
 		if e.Next > stored {
-			bytes, stored = bytes+e.bytesFrom(stored), e.Next
+			bytes += e.bytesFrom(stored)
+			stored = e.Next
 		}
 	}
 	const all = 1 << 62
@@ -175,7 +178,8 @@ func (p *part) newest(stored topic.Offset, keep uint64) (left uint64, at topic.O
 	defer p.mu.Unlock()
 	left, at = keep, p.end
 	for i := len(p.tail) - 1; i >= 0 && p.tail[i].Base >= stored && left > 0; i-- {
-		left, at = left-min(uint64(len(p.tail[i].Raw)), left), p.tail[i].Base
+		left -= min(uint64(len(p.tail[i].Raw)), left)
+		at = p.tail[i].Base
 	}
 	return left, at
 }

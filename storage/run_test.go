@@ -106,7 +106,8 @@ func TestRunUnderReaders(t *testing.T) {
 					t.Error(err)
 					return
 				}
-				if w.From = next; next < end && l.AddWaiter(&w) {
+				w.From = next
+				if next < end && l.AddWaiter(&w) {
 					<-wake
 				}
 			}

@@ -48,7 +48,8 @@ func scanKeeping(root string, keys *keyring.Ring, keep func(*Summary)) (*found, 
 		case err == nil:
 			keep(m)
 			s.summary.Store(m)
-			sealed, folders = append(sealed, s), append(folders, plan.Folder{ID: s.ID, Listed: listed})
+			sealed = append(sealed, s)
+			folders = append(folders, plan.Folder{ID: s.ID, Listed: listed})
 		case !errors.Is(err, os.ErrNotExist) && !errors.Is(err, errSummary):
 			return nil, fmt.Errorf("%s: %w", s.dir, err)
 		case errors.Is(err, errSummary):
@@ -91,13 +92,15 @@ func (m *manifest) list(root string) (all []*segment, err error) {
 		if !ok || !e.IsDir() {
 			return nil, fmt.Errorf("%s is not a segment; take it away", filepath.Join(dir, e.Name()))
 		}
-		all, seen[d] = append(all, newSegment(d.path(root), d)), true
+		all = append(all, newSegment(d.path(root), d))
+		seen[d] = true
 	}
 	for _, d := range m.folders {
 		for _, from := range []string{installDir, repairDir} {
 			dir := filepath.Join(root, from, d.String())
 			if _, err := os.Lstat(filepath.Join(dir, summaryFile)); err == nil && !seen[d] {
-				all, seen[d] = append(all, newSegment(dir, d)), true
+				all = append(all, newSegment(dir, d))
+				seen[d] = true
 			}
 		}
 	}

@@ -282,7 +282,8 @@ func (l *Log) ScrubStatus() ScrubStatus {
 	c := &l.scrub
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	st.Segment, st.Asked = c.now, c.asked
+	st.Segment = c.now
+	st.Asked = c.asked
 	since := time.Now().Add(-l.options.ScrubInterval)
 	for _, s := range sealedOf(l.set.segments()) {
 		st.Sealed++

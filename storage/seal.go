@@ -110,7 +110,8 @@ func (s *segment) becomeSealed(m *Summary) {
 
 // describe fills in the contents and extents of a summary.
 func (b *builder) describe(m *Summary) {
-	m.Contents, m.Publishers = b.contents, b.shortener.Publishers
+	m.Contents = b.contents
+	m.Publishers = b.shortener.Publishers
 	b.seg.mu.Lock()
 	defer b.seg.mu.Unlock()
 	for _, e := range b.seg.extents {

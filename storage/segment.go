@@ -144,7 +144,8 @@ func (s *segment) addUser() (_ *badger.DB, opened bool, _ error) {
 func (s *segment) leave() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.users--; s.users == 0 {
+	s.users--
+	if s.users == 0 {
 		s.free.Broadcast()
 	}
 }

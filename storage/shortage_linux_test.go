@@ -20,13 +20,15 @@ func TestMergeWaitsForDescriptors(t *testing.T) {
 		l.CloseSealed()
 		restore := processtest.LimitFiles(t, spare)
 		err := l.Compact(t.Context())
-		if restore(); err == nil {
+		restore()
+		if err == nil {
 			break
 		} else if !errors.Is(err, syscall.EMFILE) || errors.Is(err, storage.ErrFailed) || spare == 100 {
 			t.Fatalf("with %d free descriptors: %v", spare, err)
 		}
 	}
-	if check(t, l.CheckSegments()); l.Status()[0].Last != 3 {
+	check(t, l.CheckSegments())
+	if l.Status()[0].Last != 3 {
 		t.Errorf("segments %v, want the first three merged", names(l))
 	}
 }
@@ -42,7 +44,8 @@ func TestVerifyWithoutDescriptors(t *testing.T) {
 				t.Errorf("with %d free descriptors, segment %s is reported as damaged: %s", spare, s.Name, s.Error)
 			}
 		})
-		if restore(); err == nil {
+		restore()
+		if err == nil {
 			return
 		} else if !errors.Is(err, syscall.EMFILE) || spare == 100 {
 			t.Fatalf("with %d free descriptors: %v", spare, err)

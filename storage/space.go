@@ -75,11 +75,13 @@ const (
 
 // EndsEarly reports whether an active segment with so many bytes should be rotated although it is not full.
 func (l *Log) EndsEarly(bytes int64) bool {
-	left, list := retainedSegments*bytes, l.set.segments()
+	left := retainedSegments * bytes
+	list := l.set.segments()
 	deletes := list[0].First > 1
 	for _, s := range list {
 		u := l.index.usage(s)
-		if left -= int64(u.Live); left < 0 {
+		left -= int64(u.Live)
+		if left < 0 {
 			return false
 		}
 		deletes = deletes || u.Live < u.Bytes || s.Generation > 0

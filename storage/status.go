@@ -89,7 +89,9 @@ func (l *Log) statusOf(s *segment) SegmentStatus {
 	}
 	if st.State == StateSealed {
 		f := l.scrub.finding(s)
-		st.Checked, st.Error, st.Repairing = f.checked, f.damage, f.repairing
+		st.Checked = f.checked
+		st.Error = f.damage
+		st.Repairing = f.repairing
 	}
 	return st
 }
@@ -108,8 +110,12 @@ func (s *segment) status() SegmentStatus {
 		st.Files = filesNow(s.dir)
 		return st
 	}
-	st.State, st.From, st.Index, st.Contents, st.Extents, st.Files = StateSealed, m.From, m.End.Index, m.Contents,
-		m.Extents, m.Files
+	st.State = StateSealed
+	st.From = m.From
+	st.Index = m.End.Index
+	st.Contents = m.Contents
+	st.Extents = m.Extents
+	st.Files = m.Files
 	return st
 }
 

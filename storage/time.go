@@ -54,7 +54,8 @@ func (l *Log) TimeSpans(id topic.PartitionID) (spans []TimeSpan) {
 	from, _ := p.bounds()
 	add := func(next topic.Offset, maxMs, aheadMs int64) {
 		if next > from {
-			spans, from = append(spans, TimeSpan{from, next, maxMs, aheadMs}), next
+			spans = append(spans, TimeSpan{from, next, maxMs, aheadMs})
+			from = next
 		}
 	}
 	for _, s := range l.set.segments() {

@@ -42,7 +42,10 @@ func firstValue(sorted []Batch) (v value) {
 
 // fill replaces the values by those of the first batches: about bytesMax, and about tableBytesMax in a memtable.
 func (vs *values) fill(sorted []Batch, s *batch.Shortener, c *keyring.Cipher, bytesMax uint64, tableBytesMax int64) {
-	vs.list, vs.bytes, vs.contents, vs.tableBytes = vs.list[:0], vs.bytes[:0], Contents{}, 0
+	vs.list = vs.list[:0]
+	vs.bytes = vs.bytes[:0]
+	vs.contents = Contents{}
+	vs.tableBytes = 0
 	for len(sorted) > 0 && vs.contents.Bytes < bytesMax && vs.tableBytes < tableBytesMax {
 		v := firstValue(sorted)
 		vs.add(v, s, c)

@@ -107,7 +107,8 @@ type verifier struct {
 
 // item checks one value of a database, and passes it on.
 func (v *verifier) item(item *badger.Item, checked func(topic.PartitionID, topic.Offset, []byte) error) error {
-	id, base := partitionOf(item.Key()), baseOf(item.Key())
+	id := partitionOf(item.Key())
+	base := baseOf(item.Key())
 	check := func(value []byte) (err error) {
 		if id == checkpointID {
 			err = v.chunk(uint64(base), value)

@@ -125,7 +125,8 @@ func (l *Log) writeQueued(ctx context.Context, all bool) error {
 func (l *Log) write(ctx context.Context, c *chunk) error {
 	var memory []Batch
 	cached := c.bytes <= l.options.TailBytes // its batches share allocations, so a part would keep all in memory
-	if l.active.task = nil; l.scheduler.Rate() < pacedBytesPerSecond {
+	l.active.task = nil
+	if l.scheduler.Rate() < pacedBytesPerSecond {
 		l.active.task = l.scheduler.Task(l.queue.isBehind)
 	}
 	for c.sort(); len(c.shares) > 0; {
@@ -234,7 +235,8 @@ func (l *Log) sealLoop(ctx context.Context) error {
 // sealOne seals a segment and makes it the head. An error ends the process. If the folder has no SEALED then, the next
 // start rebuilds the segment from the raft log.
 func (l *Log) sealOne(ctx context.Context, s sealing) error {
-	began, half := time.Now(), float64(s.builder.contents.Bytes/2)
+	began := time.Now()
+	half := float64(s.builder.contents.Bytes / 2)
 	s.builder.task = l.scheduler.Task(func() bool { // it must be done well before the next segment ends
 		return len(l.sealing) > 0 || l.scheduler.Rate()*time.Since(began).Seconds() > half
 	})

@@ -86,7 +86,8 @@ func (c *contender) measure(ctx context.Context, j job) (*bench.Result, error) {
 	if err = cmp.Or(err, context.Cause(ctx)); err != nil {
 		return nil, err
 	}
-	if r.Conditions.Durability = c.durability; j.scenario != bench.Jobs { // that has a row for each mix
+	r.Conditions.Durability = c.durability
+	if j.scenario != bench.Jobs { // that has a row for each mix
 		r.Runs[0].Rows[0].Name = j.name
 	}
 	if c.system.other != nil {

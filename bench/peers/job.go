@@ -43,17 +43,26 @@ func (j job) shares() bool {
 // options make one pass over the records, without a warm-up. NATS and Redis do not compress.
 func (j job) options(s *settings, k kind) bench.Options {
 	o := bench.Defaults(j.scenario)
-	o.Conns, o.Members, o.Window, o.Group = j.conns, j.members, j.window, j.scenario == bench.E2E
-	o.Messages, o.Duration, o.Warmup, o.Size, o.DisableCompression = s.records, 0, 0, s.size, !s.compress
+	o.Conns = j.conns
+	o.Members = j.members
+	o.Window = j.window
+	o.Group = j.scenario == bench.E2E
+	o.Messages = s.records
+	o.Duration = 0
+	o.Warmup = 0
+	o.Size = s.size
+	o.DisableCompression = !s.compress
 	o.Partitions, o.Payload = s.partitions, bench.Content(s.payload)
 	switch {
 	case j.scenario == bench.Jobs:
-		o.Messages, o.Duration = 0, s.steady
+		o.Messages = 0
+		o.Duration = s.steady
 		if k.prefetch > 0 {
 			o.Hold = k.prefetch
 		}
 	case j.scenario == bench.Latency:
-		o.Messages, o.Duration = 0, s.steady
+		o.Messages = 0
+		o.Duration = s.steady
 	case j.window == 1:
 		o.Messages = s.slow * uint64(j.conns)
 	}

@@ -82,11 +82,13 @@ func (k *kafkaServers) renew(ctx context.Context, j *job) error {
 		if k.topic != "" {
 			_, err = a.DeleteTopic(ctx, k.topic)
 		}
-		if k.topic = ""; err != nil || j == nil {
+		k.topic = ""
+		if err != nil || j == nil {
 			return err
 		}
 		k.runs++
-		k.topic, k.lingers = fmt.Sprint("peers-", k.runs), j.window > 1 && j.scenario != bench.Latency
+		k.topic = fmt.Sprint("peers-", k.runs)
+		k.lingers = j.window > 1 && j.scenario != bench.Latency
 		if _, err := a.CreateTopic(ctx, int32(k.with.partitions), -1, k.configs, k.topic); err != nil {
 			return err
 		}
@@ -152,7 +154,8 @@ func (f kafkaFuture) Wait(ctx context.Context) error {
 }
 
 func (c *kafkaConn) Subscribe(ctx context.Context, toEnd bool) (_ bench.Subscription, err error) {
-	if c.left = math.MaxInt64; toEnd {
+	c.left = math.MaxInt64
+	if toEnd {
 		c.left, err = c.servers.count(ctx, kadm.NewClient(c.client))
 	}
 	return kafkaReader{c}, err

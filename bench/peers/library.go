@@ -151,8 +151,10 @@ func writeLibraries(w io.Writer, chosen []library, results [][][]timing) error {
 			var rates, cpu, ratios []float64
 			for round, timings := range results[i] {
 				// A fast batch is the fourth job, and compares with the first.
-				one, our := timings[job], ours[round][job%len(ours[round])]
-				rates, cpu = append(rates, one.Records/one.Seconds), append(cpu, 1e6*one.CPU/one.Records)
+				one := timings[job]
+				our := ours[round][job%len(ours[round])]
+				rates = append(rates, one.Records/one.Seconds)
+				cpu = append(cpu, 1e6*one.CPU/one.Records)
 				ratios = append(ratios, our.Records/our.Seconds/rates[round])
 			}
 			fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\n", l.language, l.name, first.Job, spread(rates, 0), spread(cpu, 1),

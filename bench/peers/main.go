@@ -71,7 +71,9 @@ func (s *settings) parse(args []string, stderr io.Writer) (err error) {
 	f.Uint64Var(&s.records, "records", 500_000, "records of a pipelined job, all connections together")
 	f.Uint64Var(&s.slow, "slow", 2_000, "records of each publisher that sends one at a time")
 	f.Var((*units.Duration)(&s.delay), "delay", "add this round trip between the nodes, such as 10ms")
-	s.steady, s.warmup, s.size = 5*time.Second, 2*time.Minute, 256
+	s.steady = 5 * time.Second
+	s.warmup = 2 * time.Minute
+	s.size = 256
 	f.Var((*units.Duration)(&s.warmup), "warmup",
 		"how long systems with Kafka's protocol first repeat the jobs unmeasured")
 	f.Var((*units.Duration)(&s.steady), "steady", "how long 1,000 records a second are published and read, or jobs last")
@@ -169,7 +171,8 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) (err erro
 // compare returns the results by system and job.
 func (s *settings) compare(ctx context.Context, dir string, chosen []kind, jobs []job, log io.Writer) (
 	[][]*bench.Result, error) {
-	results, all := make([][]*bench.Result, len(chosen)), make([]*contender, len(chosen))
+	results := make([][]*bench.Result, len(chosen))
+	all := make([]*contender, len(chosen))
 	for i, k := range chosen {
 		all[i] = &contender{kind: k, settings: s, dir: filepath.Join(dir, fmt.Sprint(i))}
 		defer all[i].stop()

@@ -75,7 +75,8 @@ func (r *redisServer) Dial(ctx context.Context) (_ bench.Conn, err error) {
 	if c.c, err = r.connect(); err != nil {
 		return nil, err
 	}
-	c.send, r.admin = c.add, cmp.Or(r.admin, c.c)
+	c.send = c.add
+	r.admin = cmp.Or(r.admin, c.c)
 	return c, c.c.Ping(ctx).Err()
 }
 
@@ -170,7 +171,9 @@ func (s *redisSubscription) Next(ctx context.Context) ([]byte, error) {
 		}
 	}
 	m := s.got[0]
-	s.got, s.last, s.left = s.got[1:], m.ID, s.left-1
+	s.got = s.got[1:]
+	s.last = m.ID
+	s.left--
 	return bodyOf(m), nil
 }
 

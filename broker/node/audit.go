@@ -27,7 +27,9 @@ func (n *Node) startAudit() {
 		return
 	}
 	o := *n.options.Audit
-	o.Node, o.Logger, o.Registerer = n.options.ID, n.log, n.registry
+	o.Node = n.options.ID
+	o.Logger = n.log
+	o.Registerer = n.registry
 	n.audit.log = audit.New(o)
 	n.audit.logger = n.audit.log.Logger()
 	n.runAudit(n.audit.log.Run)

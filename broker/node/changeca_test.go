@@ -181,10 +181,12 @@ func TestRootsThatCannotBeStored(t *testing.T) {
 		c.issueFrom("n1", next)
 		before := serial(t, o.CertFile)
 		_, err := client.CheckCA(t.Context(), o)
-		if wantText(t, err, "CAPEM"); serial(t, o.CertFile) != before {
+		wantText(t, err, "CAPEM")
+		if serial(t, o.CertFile) != before {
 			t.Error("the check has renewed")
 		}
-		if wantText(t, client.Renew(t.Context(), o), "CAPEM"); serial(t, o.CertFile) == before {
+		wantText(t, client.Renew(t.Context(), o), "CAPEM")
+		if serial(t, o.CertFile) == before {
 			t.Error("the certificate was not renewed")
 		}
 	})

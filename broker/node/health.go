@@ -37,7 +37,8 @@ func (n *Node) checks() []web.Check {
 
 // replicaError says what the replica waits for, and what to do. Once it was ready, an election is no reason.
 func (n *Node) replicaError() error {
-	store, a := n.opened.Load(), n.authority()
+	store := n.opened.Load()
+	a := n.authority()
 	if store == nil {
 		return errors.New("storage and the raft log are being opened")
 	}

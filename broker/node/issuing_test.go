@@ -68,7 +68,8 @@ func identityOf(f identitytest.Files) identity.Options {
 func (c *issuingCluster) startNode(ctx context.Context, id string) (n *brokertest.Node, err error) {
 	o := c.nodes.NodeOptions(id)
 	o.Listen.Client, o.Identity = id+":7420", identityOf(c.files[id])
-	if o.Issuer = c.pki.Authority; id == "n3" {
+	o.Issuer = c.pki.Authority
+	if id == "n3" {
 		o.Issuer, o.IssuingNodes = nil, []string{"n1:7420"}
 	}
 	if o.Peers != nil { // one network, because a node renews its certificate at the client port of another
@@ -93,7 +94,8 @@ func (c *issuingCluster) launch(id string) <-chan error {
 		defer cancel()
 		n, err := c.startNode(starting, id)
 		c.latest.Store(id, n)
-		if started <- err; err == nil {
+		started <- err
+		if err == nil {
 			<-ctx.Done()
 			n.Stop()
 		}

@@ -16,7 +16,8 @@ import (
 // fitMemory lowers caches, queues and limits to their parts of Limits.MemoryBytes. docs/reference/limits.md has the table.
 func (o *Options) fitMemory() error {
 	o.Limits = o.Limits.Fitted()
-	l, all := &o.Limits, o.Limits.MemoryBytes
+	l := &o.Limits
+	all := o.Limits.MemoryBytes
 	if all == 0 {
 		return nil
 	}

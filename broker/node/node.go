@@ -152,7 +152,8 @@ func (n *Node) run(part string, f func() error) {
 }
 
 func (n *Node) openIdentity() (err error) {
-	if n.identity = n.options.Source; n.identity != nil {
+	n.identity = n.options.Source
+	if n.identity != nil {
 		return nil
 	}
 	o := n.options.Identity
@@ -166,7 +167,8 @@ func (n *Node) openIdentity() (err error) {
 
 // listen opens the ports first: an address in use must not cost a replay.
 func (n *Node) listen() (err error) {
-	l, at := &n.listeners, n.options.Listen
+	l := &n.listeners
+	at := n.options.Listen
 	for _, port := range []struct {
 		name, address string
 		to            *net.Listener
@@ -195,11 +197,19 @@ func (n *Node) serveHTTPS(background context.Context) {
 
 // startStore opens storage and replica.
 func (n *Node) startStore(ctx, background context.Context) (err error) {
-	s, r := n.options.Storage, n.options.Replica
-	s.Replicated, s.Logger, s.Registerer, s.OnFatal = n.options.Peers != nil, n.log, n.registry, n.options.OnFatal
-	r.Dir, r.NodeID, r.Logger, r.Registerer, r.OnFatal = n.options.DataDir, n.options.ID, n.log, n.registry,
-		n.options.OnFatal
-	r.Peers, r.NodeInfo = n.peers(), n.info
+	s := n.options.Storage
+	r := n.options.Replica
+	s.Replicated = n.options.Peers != nil
+	s.Logger = n.log
+	s.Registerer = n.registry
+	s.OnFatal = n.options.OnFatal
+	r.Dir = n.options.DataDir
+	r.NodeID = n.options.ID
+	r.Logger = n.log
+	r.Registerer = n.registry
+	r.OnFatal = n.options.OnFatal
+	r.Peers = n.peers()
+	r.NodeInfo = n.info
 	if r.Archive != nil {
 		archive := *r.Archive
 		archive.Identity, archive.Program, r.Archive = n.identity, n.options.Version, &archive
@@ -223,7 +233,8 @@ func (n *Node) startStore(ctx, background context.Context) (err error) {
 // failoverLoop offers the data folder to a recovery while this node has no vote and knows no leader. It cannot ask for
 // the mark of a standby, because a node that has started without a leader has not applied its log.
 func (n *Node) failoverLoop(ctx context.Context) {
-	dir, replica := n.options.DataDir, n.store.Replica
+	dir := n.options.DataDir
+	replica := n.store.Replica
 	for range tick.Every(ctx, datadir.FailoverPoll) {
 		s := replica.Status()
 		offer := s.Leader == "" && s.Last > 0 && !replica.Votes()
@@ -251,8 +262,11 @@ func (n *Node) peers() *cluster.PeerOptions {
 		return nil
 	}
 	p := *n.options.Peers
-	p.Audit, p.Identity, p.Listener, p.Software, p.Client = n.audit.logger, n.identity, n.listeners.peer,
-		n.options.Version, n.advertised
+	p.Audit = n.audit.logger
+	p.Identity = n.identity
+	p.Listener = n.listeners.peer
+	p.Software = n.options.Version
+	p.Client = n.advertised
 	p.Handshakes = n.options.Limits.NewLimiter()
 	return &p
 }

@@ -165,7 +165,9 @@ func TestRenewalEndsOnTheLastDay(t *testing.T) {
 		once := c.childOf(admin, client.TokenSpec{Identity: "guest", Lifetime: time.Minute, NoRenew: true})
 		f := c.pki.Save("guest", c.pki.Must(ca.Request{Name: "guest", TTL: time.Minute, NoRenew: true}))
 		offline := c.service("n1")
-		offline.CertFile, offline.KeyFile, offline.CAFile = f.Cert, f.Key, f.CA
+		offline.CertFile = f.Cert
+		offline.KeyFile = f.Key
+		offline.CAFile = f.CA
 		_, err := c.tokenOf(guest, client.TokenSpec{Identity: "guest"})
 		wantText(t, err, "needs that last day")
 

@@ -44,7 +44,8 @@ func TestGroupAnyNode(t *testing.T) {
 		seen := make([]int, records)
 		take := func(k *client.Consumer) {
 			d := next(t, k)
-			if seen[d.Offset]++; seen[d.Offset] != 1 || d.Attempt != 1 {
+			seen[d.Offset]++
+			if seen[d.Offset] != 1 || d.Attempt != 1 {
 				t.Fatalf("record %d came %d times, with number %d", d.Offset, seen[d.Offset], d.Attempt)
 			}
 			held[k] = append(held[k], d)
@@ -64,7 +65,8 @@ func TestGroupAnyNode(t *testing.T) {
 				if err := held[k][0].AckSync(t.Context()); err != nil {
 					t.Fatalf("record %d: %v", held[k][0].Offset, err)
 				}
-				if held[k] = held[k][1:]; slices.Contains(seen, 0) {
+				held[k] = held[k][1:]
+				if slices.Contains(seen, 0) {
 					take(k)
 				}
 			}

@@ -164,7 +164,9 @@ func TestAtomicThroughCuts(t *testing.T) {
 	}
 	work.Wait()
 	reader := dialNode(t, nodeOptions(n, "billing"))
-	log, other, seen := bodiesOf(t, reader, "log"), bodiesOf(t, reader, "copy"), map[string]bool{}
+	log := bodiesOf(t, reader, "log")
+	other := bodiesOf(t, reader, "copy")
+	seen := map[string]bool{}
 	for i, body := range log {
 		if seen[body] || len(other) != len(log) || other[i] != body {
 			t.Fatalf("record %d of %d, %d in the copy, is %.10q", i, len(log), len(other), body)

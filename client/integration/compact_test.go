@@ -137,7 +137,8 @@ func TestCompactedCluster(t *testing.T) {
 		if err := c.Topics().Delete(t.Context(), "orders"); err != nil {
 			t.Fatal(err)
 		}
-		if <-live.Done(); !errors.Is(live.Err(), client.ErrRecreated) {
+		<-live.Done()
+		if !errors.Is(live.Err(), client.ErrRecreated) {
 			t.Error(live.Err())
 		}
 	})
@@ -173,7 +174,8 @@ func TestCompactedGroups(t *testing.T) {
 			before := n.Replica.View().Applied()
 			for _, want := range want {
 				d := next(t, k)
-				if d.Ack(); describe(&d.Message) != want {
+				d.Ack()
+				if describe(&d.Message) != want {
 					t.Fatalf("%s: %s, want %s", name, describe(&d.Message), want)
 				}
 			}
@@ -204,7 +206,8 @@ func TestCompactedGroups(t *testing.T) {
 			drain(name, k, "3:c=1", "3054:a=4")
 			var dead []*client.DeadRecord
 			for r, err := range c.Groups().PeekDeadRecords(t.Context(), name) {
-				if dead = append(dead, r); err != nil || !r.Gone {
+				dead = append(dead, r)
+				if err != nil || !r.Gone {
 					t.Fatalf("%s: %+v, %v", name, r, err)
 				}
 			}

@@ -34,7 +34,8 @@ func TestConsumeSlowHandler(t *testing.T) {
 				t.Errorf("record %d, delivery %d, want %d, 1", d.Offset, d.Attempt, handled)
 			}
 			time.Sleep(10 * time.Second)
-			if handled++; handled == 5 {
+			handled++
+			if handled == 5 {
 				cancel()
 			}
 			return nil
@@ -73,10 +74,13 @@ func TestConsumeCancelled(t *testing.T) {
 // TestConsumeHandlerError: the error goes to OnError, which can end Consume, and the record is delivered again.
 func TestConsumeHandlerError(t *testing.T) {
 	_, c := groupFixture(t, 1, client.GroupSpec{Backoff: atOnce})
-	failure, enough, calls := errors.New("database is down"), errors.New("enough"), uint64(0)
+	failure := errors.New("database is down")
+	enough := errors.New("enough")
+	calls := uint64(0)
 	fail := func(context.Context, *client.Delivery) error { return failure }
 	o := client.ConsumeOptions{OnError: func(d *client.Delivery, err error) error {
-		if calls++; err != failure || d.Attempt != calls {
+		calls++
+		if err != failure || d.Attempt != calls {
 			t.Errorf("call %d: delivery %d, %v", calls, d.Attempt, err)
 		}
 		if calls == 3 {
@@ -112,7 +116,8 @@ func TestConsumeGoesOnAfterErrors(t *testing.T) {
 	if dead := deadOf(t, admin); len(dead) != 1 || !strings.HasPrefix(dead[0].Reason, "delivered too often: failure 2 ") {
 		t.Errorf("dead records: %+v", dead)
 	}
-	if member.Close(t.Context()); !strings.Contains(log.String(), "failure 1") {
+	member.Close(t.Context())
+	if !strings.Contains(log.String(), "failure 1") {
 		t.Errorf("the log lacks the error: %s", &log)
 	}
 }
@@ -169,7 +174,8 @@ func TestCleanStopIsNoFailedDelivery(t *testing.T) {
 				t.Fatalf("a handler that %s: %d records return, %d are dead, %v", test.name, len(again), len(deadOf(t, c)), err)
 			}
 			for _, d := range again {
-				if d.Ack(); d.Attempt != 1 {
+				d.Ack()
+				if d.Attempt != 1 {
 					t.Errorf("a handler that %s: the next delivery has number %d", test.name, d.Attempt)
 				}
 			}

@@ -128,7 +128,9 @@ func dialCalls(t *testing.T, s *testCluster) map[string]reflect.Value {
 		return conn, nil
 	}
 	fresh, dir := o, t.TempDir()
-	fresh.CertFile, fresh.KeyFile, fresh.CAFile = dir+"/crt", dir+"/key", dir+"/ca"
+	fresh.CertFile = dir + "/crt"
+	fresh.KeyFile = dir + "/key"
+	fresh.CAFile = dir + "/ca"
 	token := identity.NewToken().Text()
 	return map[string]reflect.Value{
 		"Dial":    reflect.ValueOf(func(ctx context.Context) error { return errOf(client.Dial(ctx, o)) }),

@@ -16,13 +16,16 @@ func TestDeadLetterFailover(t *testing.T) {
 		s.createClusterGroup(records, client.GroupSpec{Backoff: atOnce, DeadLetter: "orders.dead", MaxDeliver: most})
 		c := s.dial(s.follower())
 		k := openConsumer(t, c, 4)
-		count, dead, left := map[int64]uint64{}, 0, records
+		count := map[int64]uint64{}
+		dead := 0
+		left := records
 		for took := 1; left > 0; took++ {
 			d := next(t, k)
 			if took == 20 { // while it holds records, and has just given some back
 				s.killLeader()
 			}
-			if count[d.Offset]++; count[d.Offset] != d.Attempt {
+			count[d.Offset]++
+			if count[d.Offset] != d.Attempt {
 				t.Fatalf("record %d came %d times, with number %d", d.Offset, count[d.Offset], d.Attempt)
 			}
 			switch {
@@ -42,7 +45,8 @@ func TestDeadLetterFailover(t *testing.T) {
 		}
 		letters := map[int64]int{}
 		for _, r := range deadOf(t, c) {
-			if letters[r.Offset]++; r.Attempts != most || r.DeadLetterTopic == "" || r.Offset%3 != 0 {
+			letters[r.Offset]++
+			if r.Attempts != most || r.DeadLetterTopic == "" || r.Offset%3 != 0 {
 				t.Errorf("%+v", r)
 			}
 		}

@@ -28,7 +28,8 @@ func TestDeadLetterWaitsForDescriptors(t *testing.T) {
 		d := next(t, s.member(s.Followers()[0], 1)) // the follower reads it for the member, the leader for the letter
 		restore := processtest.LimitFiles(t, 0)
 		err := d.Term(t.Context(), "bad")
-		if restore(); err != nil {
+		restore()
+		if err != nil {
 			d = next(t, s.member(s.Followers()[0], 1))
 			err = d.Term(t.Context(), "bad")
 		}

@@ -80,7 +80,8 @@ func TestDialPublishTakesThreeRoundTrips(t *testing.T) {
 			began := time.Now()
 			ack, err := c.publishOnce("orders", r, opts...)
 			took := time.Since(began)
-			if fastest = min(fastest, took); err != nil || took/farTrip != 3 {
+			fastest = min(fastest, took)
+			if err != nil || took/farTrip != 3 {
 				t.Fatalf("it took %v, want three round trips of %v; %v", took, farTrip, err)
 			}
 			stored, err := c.admin.Topics().Get(t.Context(), "orders")
@@ -162,7 +163,8 @@ func TestDialPublishOutcomes(t *testing.T) {
 			dials := 0
 			c.far.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
 				conn, err := dial(ctx, network, addr)
-				if dials++; dials == 1 && err == nil {
+				dials++
+				if dials == 1 && err == nil {
 					time.AfterFunc(step.cutAfter, func() { conn.Close() })
 				}
 				return conn, err

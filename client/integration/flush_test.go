@@ -201,7 +201,9 @@ func TestUnflushedFailuresTakeNoMemory(t *testing.T) {
 func TestFlushAndCloseReportUnansweredSettlements(t *testing.T) {
 	withSmallTopic(t, func(t *testing.T, c *client.Client) {
 		ctx := t.Context()
-		flushed, closed, forgotten := openConsumer(t, c, 1), openConsumer(t, c, 1), openConsumer(t, c, 1)
+		flushed := openConsumer(t, c, 1)
+		closed := openConsumer(t, c, 1)
+		forgotten := openConsumer(t, c, 1)
 		held := []*client.Delivery{next(t, flushed), next(t, closed), next(t, forgotten)}
 		check(t, c.Groups().Delete(ctx, "billing"))
 		time.Sleep(5 * time.Second)

@@ -226,7 +226,8 @@ func TestGroupFailover(t *testing.T) {
 		seen := map[int64]int{}
 		for range 20 {
 			d := next(t, k)
-			if seen[d.Offset]++; d.Offset >= 15 {
+			seen[d.Offset]++
+			if d.Offset >= 15 {
 				continue // held over the failover
 			}
 			if err := d.AckSync(t.Context()); err != nil {

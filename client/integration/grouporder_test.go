@@ -37,7 +37,8 @@ func (l *orderChecker) begin(d *client.Delivery) {
 func (l *orderChecker) end(d *client.Delivery, done bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.busy[string(d.Key)] = false; done {
+	l.busy[string(d.Key)] = false
+	if done {
 		l.done[string(d.Key)]++
 	}
 }

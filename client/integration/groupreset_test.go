@@ -86,7 +86,9 @@ func TestGroupAlter(t *testing.T) {
 	_, c := groupFixture(t, 3, client.GroupSpec{Backoff: atOnce})
 	k := openConsumer(t, c, 1)
 	next(t, k).Nack()
-	most, dead, backoff := uint64(2), "orders.dead", []time.Duration{time.Millisecond}
+	most := uint64(2)
+	dead := "orders.dead"
+	backoff := []time.Duration{time.Millisecond}
 	held := next(t, k)
 	info, err := c.Groups().Alter(t.Context(), "billing",
 		client.GroupSpec{MaxDeliver: most, DeadLetter: dead, Backoff: backoff})

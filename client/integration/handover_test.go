@@ -34,7 +34,10 @@ func TestRenewalsGoUnnoticed(t *testing.T) {
 		const records = 320
 		time.Sleep(3 * time.Second) // the leader notes where clients reach each node
 		w := q.connect("app", func(o *client.Options) {
-			o.CertPEM, o.KeyPEM, o.CAPEM, o.Provider = nil, nil, nil, renewer{q.PKI, 15 * time.Second}
+			o.CertPEM = nil
+			o.KeyPEM = nil
+			o.CAPEM = nil
+			o.Provider = renewer{q.PKI, 15 * time.Second}
 			o.Servers = []string{q.Followers()[0].Addr, q.Leader().Addr}
 			o.OnEvent = func(e client.Event) {
 				if _, lost := e.(*client.DisconnectedEvent); lost {
@@ -82,7 +85,10 @@ func (w *slowWriter) Write(p []byte) (int, error) {
 func TestSnapshotOutlastsARenewal(t *testing.T) {
 	withWorkQueue(t, 0, client.GroupSpec{}, func(t *testing.T, q *workQueue) {
 		w := q.connect("app", func(o *client.Options) {
-			o.CertPEM, o.KeyPEM, o.CAPEM, o.Provider = nil, nil, nil, renewer{q.PKI, time.Minute}
+			o.CertPEM = nil
+			o.KeyPEM = nil
+			o.CAPEM = nil
+			o.Provider = renewer{q.PKI, time.Minute}
 		})
 		check(t, errOf(w.SaveSnapshot(t.Context(), &slowWriter{}, client.SnapshotOptions{})))
 	})

@@ -74,7 +74,9 @@ func TestNodeThroughCuts(t *testing.T) {
 	seed := lane.Seed(t)
 	dialer := &cuttingDialer{rnd: rand.New(rand.NewPCG(seed, 0)), least: 40_000, most: 250_000}
 	opts := nodeOptions(n, "orders")
-	opts.Dialer, opts.BatchBytes, opts.WindowBytes = dialer.dial, 4<<10, 128<<10
+	opts.Dialer = dialer.dial
+	opts.BatchBytes = 4 << 10
+	opts.WindowBytes = 128 << 10
 	c := dialNode(t, opts)
 	if _, err := c.Topics().Create(t.Context(), "orders", client.TopicSpec{}); err != nil {
 		t.Fatal(err)

@@ -132,7 +132,8 @@ func TestFilterValues(t *testing.T) {
 			k := joinNewGroup(t, c, name, client.GroupSpec{Filters: tc.filters})
 			for _, want := range tc.want {
 				d := next(t, k)
-				if noError(t, d.AckSync(t.Context())); d.Offset != want {
+				noError(t, d.AckSync(t.Context()))
+				if d.Offset != want {
 					t.Errorf("%s: record %d, want %d", name, d.Offset, want)
 				}
 			}

@@ -86,7 +86,9 @@ func TestRequest(t *testing.T) {
 func TestRequestUnanswered(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{})
 	shop, prices := dialNode(t, nodeOptions(n, "shop")), dialNode(t, nodeOptions(n, "prices"))
-	got, ended, goOn := make(chan struct{}, 2), make(chan error, 2), make(chan struct{})
+	got := make(chan struct{}, 2)
+	ended := make(chan error, 2)
+	goOn := make(chan struct{})
 	defer close(goOn)
 	respond(t, prices, "prices", client.RespondOptions{},
 		func(ctx context.Context, q *client.Call) (client.Record, error) {

@@ -52,7 +52,8 @@ type errWriter struct {
 }
 
 func (w *errWriter) Write(p []byte) (int, error) {
-	if w.left -= len(p); w.left < 0 {
+	w.left -= len(p)
+	if w.left < 0 {
 		w.do()
 		return 0, w.err
 	}

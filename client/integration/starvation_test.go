@@ -27,7 +27,8 @@ func TestO08SmallBesideLarge(t *testing.T) {
 		first.Add(1)
 		flood.Go(func() {
 			_, err := c.Publish(ctx, "orders", client.Record{Body: make([]byte, 1000<<10)})
-			if first.Done(); err != nil {
+			first.Done()
+			if err != nil {
 				t.Error(err)
 			}
 			for ctx.Err() == nil {

@@ -178,7 +178,8 @@ func (d *Dir) countStart(before uint64) error {
 // from starting: then the old line is overwritten. It lies in one sector, which a disk writes whole or not at all.
 func (d *Dir) writeStart(name string, starts uint64) error {
 	return failpoint.Step("part.write", func() error {
-		file, text := filepath.Join(d.path, name, startFile), start{d.info.Disk, starts}.text()
+		file := filepath.Join(d.path, name, startFile)
+		text := start{d.info.Disk, starts}.text()
 		err := durable.ReplaceFile(file, text)
 		if durable.IsDiskFull(err) {
 			os.Remove(file + ".tmp")

@@ -92,13 +92,15 @@ var errReached = errors.New("another address leads to the same port")
 func (d *dial) race(ctx context.Context, addresses []string) (*Conn, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	won, failed := make(chan *Conn, 1), make(chan struct{}, len(addresses))
+	won := make(chan *Conn, 1)
+	failed := make(chan struct{}, len(addresses))
 	errs := make([]error, len(addresses))
 	var attempts sync.WaitGroup
 	for i := 0; i == 0 || i < len(addresses) && ctx.Err() == nil; i++ {
 		attempts.Go(func() {
 			var c *Conn
-			if c, errs[i] = d.at(ctx, addresses[i]); errs[i] != nil {
+			c, errs[i] = d.at(ctx, addresses[i])
+			if errs[i] != nil {
 				failed <- struct{}{}
 				return
 			}

@@ -281,7 +281,10 @@ func (l *Link) stop() {
 func (l *Link) end() {
 	l.mu.Lock()
 	lost := l.pending
-	l.ended, l.pending, l.buffers, l.queued = true, nil, nil, 0
+	l.ended = true
+	l.pending = nil
+	l.buffers = nil
+	l.queued = 0
 	l.mu.Unlock()
 	for _, r := range lost {
 		r.done(nil, ErrLinkLost)
@@ -303,7 +306,8 @@ func (l *Link) writeLoop(ctx context.Context) error {
 			return nil
 		}
 		l.mu.Lock()
-		buffers, failure := l.buffers, l.failure
+		buffers := l.buffers
+		failure := l.failure
 		l.buffers, l.queued = nil, 0
 		l.drained.Broadcast()
 		l.mu.Unlock()

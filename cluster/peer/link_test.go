@@ -113,7 +113,9 @@ func TestLinkLost(t *testing.T) {
 func TestReconnector(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		n1, n2, n3 := w.start("n1", nil), w.start("n2", nil), w.start("n3", nil)
+		n1 := w.start("n1", nil)
+		n2 := w.start("n2", nil)
+		n3 := w.start("n3", nil)
 		to := peer.Node{}
 		r := peer.NewReconnector(peer.ReconnectorOptions{
 			Target: func() peer.Node { return to }, PauseMin: time.Second, PauseMax: 4 * time.Second,

@@ -264,7 +264,8 @@ func (l *Links) welcome(ctx context.Context, raw *accept.Conn) (*Conn, error) {
 
 // refuseStranger counts, audits and logs a connection that did not finish its handshake.
 func (l *Links) refuseStranger(raw net.Conn, err error) {
-	code, remote := "tls", raw.RemoteAddr().String()
+	code := "tls"
+	remote := raw.RemoteAddr().String()
 	if _, ok := errors.AsType[accept.LimitError](err); ok {
 		code = "limit"
 	}
@@ -329,7 +330,8 @@ func (l *Links) remove(c *Conn) {
 	delete(l.conns, c)
 	c.expiry.Stop()
 	if c.accepted {
-		if l.accepted[c.Node()]--; l.accepted[c.Node()] == 0 {
+		l.accepted[c.Node()]--
+		if l.accepted[c.Node()] == 0 {
 			delete(l.accepted, c.Node())
 		}
 	}

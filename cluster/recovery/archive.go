@@ -171,7 +171,8 @@ func (p *replayer) apply(l *raft.Log) error {
 
 // checkpoint returns the state with the later revocations.
 func (p *replayer) checkpoint() (c *state.Checkpoint) {
-	if c = p.machine.Checkpoint(); p.later != nil {
+	c = p.machine.Checkpoint()
+	if p.later != nil {
 		c, p.report.LaterRevocations = c.WithRevocations(p.later)
 	}
 	return c
@@ -224,7 +225,8 @@ func RestoreArchive(ctx context.Context, o ArchiveOptions, to RestoreOptions) (_
 	if _, err := r.target(); err != nil {
 		return nil, err
 	}
-	if r.base, r.report.Resumed = r.interrupted(); !r.report.Resumed {
+	r.base, r.report.Resumed = r.interrupted()
+	if !r.report.Resumed {
 		if r.base, err = o.Catalog.BaseFor(o.Index); err != nil {
 			return nil, err
 		}
@@ -240,7 +242,8 @@ func RestoreArchive(ctx context.Context, o ArchiveOptions, to RestoreOptions) (_
 	if err := r.run(); err != nil {
 		return nil, fmt.Errorf("restore into %s: %w", to.Dir, err)
 	}
-	r.report.Cluster, r.report.Descendant = r.out.Cluster, r.out.Descendant
+	r.report.Cluster = r.out.Cluster
+	r.report.Descendant = r.out.Descendant
 	return &r.report, r.checkTier(ctx, TierMarker)
 }
 

@@ -294,7 +294,8 @@ func TestRestoreFromTheArchive(t *testing.T) {
 			{h.logs[len(h.logs)-1], []byte("it may have had a revocation"), archive.ErrCorrupt},
 		} {
 			original := must(os.ReadFile(path(c.name)))
-			if check(t, os.Remove(path(c.name))); c.content != nil {
+			check(t, os.Remove(path(c.name)))
+			if c.content != nil {
 				check(t, os.WriteFile(path(c.name), c.content, 0o600))
 			}
 			_, verified := recovery.VerifyArchive(t.Context(), h.at(t, h.index))
@@ -384,7 +385,8 @@ func TestRestoreFromTheArchive(t *testing.T) {
 					continue
 				}
 				m, d := must(sub.Next(t.Context())), must(consumer.Next(t.Context()))
-				if check(t, d.AckSync(t.Context())); m.Offset != int64(i) || !bytes.Equal(m.Body, body) || d.Offset != m.Offset {
+				check(t, d.AckSync(t.Context()))
+				if m.Offset != int64(i) || !bytes.Equal(m.Body, body) || d.Offset != m.Offset {
 					t.Fatalf("without %v: got %q at %d, and the group %d; want record %d", lost, m.Body, m.Offset, d.Offset, i)
 				}
 			}

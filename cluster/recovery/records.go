@@ -27,7 +27,8 @@ func (s *Survivor) verify(ctx context.Context, report func(storage.SegmentStatus
 	err := read(ctx, s.dir.Store(), s.keys, func(st storage.SegmentStatus) {
 		report(st)
 		if st.Error != "" && st.Name != storage.ManifestFile {
-			if damaged++; damaged == 1 {
+			damaged++
+			if damaged == 1 {
 				first = st.Name + ": " + st.Error
 			}
 		}

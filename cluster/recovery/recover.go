@@ -93,7 +93,10 @@ func (s *Survivor) decide(o RecoverOptions) error {
 		})
 	})
 	if err == nil {
-		f.Cluster, f.Last, f.LastTerm, s.members.Index = id, at+1, term, at
+		f.Cluster = id
+		f.Last = at + 1
+		f.LastTerm = term
+		s.members.Index = at
 	}
 	return err
 }

@@ -74,7 +74,8 @@ func Restore(ctx context.Context, o RestoreOptions) (*RestoreReport, error) {
 		return nil, err
 	}
 	r := restorer{RestoreOptions: o, ctx: ctx, out: RestoreReport{SnapshotReport: *report, Cluster: rand.Text()}}
-	r.fill, r.resumes = r.segments, func() bool { return false }
+	r.fill = r.segments
+	r.resumes = func() bool { return false }
 	if _, err := r.target(); err != nil {
 		return nil, err
 	}

@@ -62,7 +62,8 @@ func restoreState(h *snapshot.Head, chunks iter.Seq2[[]byte, error]) (*state.Mac
 	if err != nil {
 		return nil, err
 	}
-	view, last := m.View(), h.Segments[len(h.Segments)-1].Last
+	view := m.View()
+	last := h.Segments[len(h.Segments)-1].Last
 	if view.Applied() != h.Index || view.Segment() != last+1 || view.ClusterID() != h.Cluster {
 		return nil, fmt.Errorf("%w: it says entry %d and segment %d of cluster %s, its state is of entry %d and segment %d "+
 			"of cluster %s", snapshot.ErrCorrupt,

@@ -158,7 +158,8 @@ func (s *Survivor) restore() (err error) {
 	var c raft.Configuration
 	s.members, c, err = raftnode.ParseMembers(h.Point.Meta)
 	s.servers = c.Servers
-	s.Report.Segment, s.Report.Sealed = h.Number, h.Point.Index
+	s.Report.Segment = h.Number
+	s.Report.Sealed = h.Point.Index
 	return err
 }
 
@@ -187,7 +188,8 @@ func (s *Survivor) replay(ctx context.Context) error {
 	if err := s.checkInstalled(log); err != nil {
 		return err
 	}
-	f.Last, f.LastTerm = max(f.Last, f.Sealed), s.head.Point.Term
+	f.Last = max(f.Last, f.Sealed)
+	f.LastTerm = s.head.Point.Term
 	for i := f.Sealed + 1; i <= f.Last; i++ {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)

@@ -26,7 +26,8 @@ func tieredOf(view *state.View) *Tiered {
 	t := &Tiered{Marker: tier.MarkerName(view.Tiering().ID)}
 	for p := range view.Partitions() {
 		if p.Tier != nil {
-			t.Records, t.Bytes = t.Records+uint64(p.Tier.End-p.Tier.Gone(p.Low)), t.Bytes+p.Tier.Bytes
+			t.Records += uint64(p.Tier.End - p.Tier.Gone(p.Low))
+			t.Bytes += p.Tier.Bytes
 			t.Ranges = append(t.Ranges, Range{p.Topic, p.Index, p.Low, p.Tier.End - 1})
 		}
 	}
@@ -88,7 +89,8 @@ func (p *replayer) checkTier(ctx context.Context, check TierCheck) error {
 	if err != nil {
 		return fmt.Errorf("check the tier: %w", err)
 	}
-	if r.Damaged = joinDamage(view, damage); len(r.Damaged) > 0 || r.MarkerError != "" {
+	r.Damaged = joinDamage(view, damage)
+	if len(r.Damaged) > 0 || r.MarkerError != "" {
 		return ErrTierDamaged
 	}
 	return nil

@@ -123,7 +123,8 @@ func (w *watchedBucket) Get(ctx context.Context, name string, offset, length int
 	}
 	defer body.Close()
 	b, err := io.ReadAll(body)
-	if w.bytes.Add(int64(len(b))); int64(len(b)) > w.limit {
+	w.bytes.Add(int64(len(b)))
+	if int64(len(b)) > w.limit {
 		return io.NopCloser(io.MultiReader(bytes.NewReader(b[:w.limit]), iotest.ErrReader(errBroken))), err
 	}
 	return io.NopCloser(bytes.NewReader(b)), err
@@ -144,7 +145,9 @@ func TestVerifyNamesAllDamageInTheTier(t *testing.T) {
 	lane.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		s := newTieredSite(t)
-		first, second, third := s.offload("orders", 8), s.offload("orders", 2), s.offload("orders", 2)
+		first := s.offload("orders", 8)
+		second := s.offload("orders", 2)
+		third := s.offload("orders", 2)
 		payments := s.offload("payments", 2)
 		s.node.Cluster.Stop("n1")
 		watched := &watchedBucket{Bucket: s.reader.Bucket, limit: 300 << 10}

@@ -19,7 +19,9 @@ const (
 
 // startByPage runs the first part of the page on three of the machines. edit sees each command first.
 func (s *machines) startByPage(edit func(string) string) {
-	blocks, nodes, onEach := blocksOf(s.t, clusterPage), s.hosts[:3], 0
+	blocks := blocksOf(s.t, clusterPage)
+	nodes := s.hosts[:3]
+	onEach := 0
 	for i, where := range [][]*machine{{s.admin}, nodes, {s.admin}, nodes} {
 		for _, line := range blocks[i].script() {
 			for _, m := range where {
@@ -35,7 +37,8 @@ func (s *machines) startByPage(edit func(string) string) {
 		m.await(isReady)
 	}
 	for _, line := range blocks[4].script() {
-		if s.admin.sh(line); strings.HasPrefix(line, "export ") {
+		s.admin.sh(line)
+		if strings.HasPrefix(line, "export ") {
 			s.admin.prelude += line + "; "
 		}
 	}
@@ -48,7 +51,9 @@ func TestClusterPage(t *testing.T) {
 	t.Parallel()
 	s := newMachines(t, 4)
 	s.startByPage(strings.NewReplacer("cluster init", "cluster init --ttl 45s --admin-ttl 45s").Replace)
-	admin, service, blocks := s.admin, s.hosts[3], blocksOf(t, clusterPage)
+	admin := s.admin
+	service := s.hosts[3]
+	blocks := blocksOf(t, clusterPage)
 	if len(blocks) != 8 {
 		t.Fatalf("the page has %d blocks, and this test knows 8", len(blocks))
 	}

@@ -124,7 +124,8 @@ func (w *pageCommands) wantOnlyHashOnDisk(text string) {
 	fs.WalkDir(os.DirFS(w.dir), "data", func(name string, d fs.DirEntry, err error) error {
 		if err == nil && !d.IsDir() && !strings.HasPrefix(name, "data/storage/") {
 			content := w.read(name)
-			if hashFound = hashFound || bytes.Contains(content, hash[:]); bytes.Contains(content, token.Secret[:]) {
+			hashFound = hashFound || bytes.Contains(content, hash[:])
+			if bytes.Contains(content, token.Secret[:]) {
 				w.t.Errorf("%s has the secret of a token", name)
 			}
 		}

@@ -62,7 +62,9 @@ func TestErase(t *testing.T) {
 	s.Set(map[string]string{"storage.retention_interval": "1s"})
 	s.Start(s.IDs...)
 	s.c = s.dial("orders")
-	ctx, gone, want := t.Context(), secrets{}, map[string][]int64{}
+	ctx := t.Context()
+	gone := secrets{}
+	want := map[string][]int64{}
 	must := func(_ any, err error) {
 		t.Helper()
 		if err != nil {

@@ -87,7 +87,8 @@ func (j *journal) publish() int64 {
 		}
 		inFlight = append(inFlight, j.c.PublishAsync(context.Background(), cmp.Or(j.topic, journalTopic),
 			client.Record{Body: journalBody(next)}))
-		if next++; len(inFlight) >= 256 {
+		next++
+		if len(inFlight) >= 256 {
 			settle()
 		}
 	}
@@ -121,7 +122,8 @@ func (j *journal) verify(s *brokerProcess, want int64) {
 	for i, f := range history.CheckLog(journalTopic, log, ops, func(name string) string {
 		return identity.ClientID(siteTrustDomain, name)
 	}) {
-		if j.t.Error(f); i == 10 {
+		j.t.Error(f)
+		if i == 10 {
 			break
 		}
 	}

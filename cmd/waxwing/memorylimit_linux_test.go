@@ -192,7 +192,8 @@ func (s *smallNodes) burstOthers(topic string, bodyBytes, rounds int) {
 			if err != nil {
 				return false, err
 			}
-			if a.Body.Close(); a.StatusCode != http.StatusOK && a.StatusCode != http.StatusTooManyRequests {
+			a.Body.Close()
+			if a.StatusCode != http.StatusOK && a.StatusCode != http.StatusTooManyRequests {
 				err = errors.New(a.Status)
 			}
 			return a.StatusCode == http.StatusOK, err
@@ -510,7 +511,8 @@ func TestStalledRequestsFitMemory(t *testing.T) {
 		}
 		q, _ := http.NewRequestWithContext(ctx, "PUT", url, strings.NewReader("{}"))
 		a, err := (&http.Transport{TLSClientConfig: s.TLS("admin"), DisableKeepAlives: true}).RoundTrip(q)
-		if s.must(err); a.StatusCode != http.StatusOK {
+		s.must(err)
+		if a.StatusCode != http.StatusOK {
 			t.Errorf("beside %s, another identity got %s", name, a.Status)
 		}
 		a.Body.Close()

@@ -84,7 +84,8 @@ func TestO04Overload(t *testing.T) {
 	o.verify(c)
 	if lane.Current() >= 3 {
 		ratio := float64(acked[1]) / spent[1].Seconds() / (float64(acked[0]) / spent[0].Seconds())
-		if t.Logf("under overload %.2f of what is published without", ratio); ratio < 0.8 {
+		t.Logf("under overload %.2f of what is published without", ratio)
+		if ratio < 0.8 {
 			t.Errorf("under overload only %.2f of what is published without", ratio)
 		}
 	}
@@ -252,7 +253,9 @@ type overloadProducer struct {
 
 // begin prepares the next record.
 func (l *overloadProducer) begin(o *overload) {
-	l.tries, l.resends, l.unsure = l.tries+1, 0, false
+	l.tries++
+	l.resends = 0
+	l.unsure = false
 	value := fmt.Sprint(l.name, " ", l.tries)
 	body := make([]byte, overloadBody)
 	binary.BigEndian.PutUint16(body, uint16(len(value)))
@@ -302,7 +305,8 @@ func (l *overloadProducer) answered(o *overload, m protocol.Message) error {
 	default:
 		return fmt.Errorf("answered with %v", m.Kind())
 	}
-	if l.message = nil; !o.over() {
+	l.message = nil
+	if !o.over() {
 		l.begin(o)
 	}
 	return nil
@@ -349,7 +353,8 @@ func (o *overload) verify(c *client.Client) {
 	}
 	for i, f := range history.CheckLog(o.topic, log, o.recorder.Ops(),
 		func(string) string { return identity.ClientID(siteTrustDomain, "load") }) {
-		if o.s.t.Error(f); i == 10 {
+		o.s.t.Error(f)
+		if i == 10 {
 			break
 		}
 	}

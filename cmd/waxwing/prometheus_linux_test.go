@@ -141,7 +141,8 @@ func (m *monitored) query(expr string) ([]any, bool) {
 		Error string
 		Data  struct{ Result []any }
 	}
-	if err = json.NewDecoder(answer.Body).Decode(&body); body.Error != "" {
+	err = json.NewDecoder(answer.Body).Decode(&body)
+	if body.Error != "" {
 		m.t.Fatalf("%s: %s", expr, body.Error)
 	}
 	return body.Data.Result, err == nil

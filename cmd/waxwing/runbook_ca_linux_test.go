@@ -55,7 +55,8 @@ func (s *runbookSite) wantRetireRefused(users ...string) {
 // wantOnlyNewRoot waits until the services have dropped the old root, and the agent has told its program.
 func (s *runbookSite) wantOnlyNewRoot() {
 	roots, err := identity.ReadCertificates(s.path("pki/roots.crt"))
-	if s.check(err); len(roots) != 1 {
+	s.check(err)
+	if len(roots) != 1 {
 		s.t.Fatalf("the CA has %d roots", len(roots))
 	}
 	root := string(identity.CertificatesPEM(roots...))

@@ -231,7 +231,8 @@ func (s *runbookSite) connects(o client.Options) (errs []error) {
 	for i := range s.servers {
 		o.Servers = s.servers[i : i+1]
 		c, err := client.Dial(s.t.Context(), o)
-		if errs = append(errs, err); err == nil {
+		errs = append(errs, err)
+		if err == nil {
 			c.Close(s.t.Context())
 		}
 	}

@@ -54,7 +54,8 @@ func TestFailoverAmongStrangers(t *testing.T) {
 func staySilent(ctx context.Context, address string, connected func()) {
 	for more := true; more; more = tick.Pause(ctx, 100*time.Millisecond) {
 		c, err := new(net.Dialer).DialContext(ctx, "tcp", address)
-		if connected(); err == nil {
+		connected()
+		if err == nil {
 			stop := context.AfterFunc(ctx, func() { c.Close() })
 			io.Copy(io.Discard, c)
 			stop()

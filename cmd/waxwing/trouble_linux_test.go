@@ -96,7 +96,8 @@ func TestTooManyOpenFilesIsNoDamage(t *testing.T) {
 		if err == nil {
 			break
 		}
-		if failures++; errors.Is(err, client.ErrCorrupt) || failures == 100 {
+		failures++
+		if errors.Is(err, client.ErrCorrupt) || failures == 100 {
 			t.Fatalf("with %d descriptors: %v", limit.Cur, err)
 		}
 	}

@@ -144,7 +144,9 @@ const fromVariable = "WAXWING_UPGRADE_FROM"
 // buildPreviousRelease builds a commit in a folder of the test. With -trimpath, the build cache has every package that
 // has not changed since.
 func buildPreviousRelease(t *testing.T) (program string) {
-	commit, root, dir := "HEAD", golden.Root(t), t.TempDir()
+	commit := "HEAD"
+	root := golden.Root(t)
+	dir := t.TempDir()
 	for _, r := range golden.Releases(t) {
 		commit = cmp.Or(r.Commit, commit)
 	}

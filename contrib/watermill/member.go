@@ -38,7 +38,8 @@ func (s *Subscriber) ensureGroup(ctx context.Context, topic string) error {
 }
 
 func (s *Subscriber) createGroup(ctx context.Context, topic string) (client.GroupInfo, error) {
-	name, spec := s.groupOf(topic), s.opts.GroupSpec
+	name := s.groupOf(topic)
+	spec := s.opts.GroupSpec
 	spec.Topics = []string{topic}
 	info, _, err := s.client.Groups().CreateIfMissing(ctx, name, spec, s.opts.From)
 	if !errors.Is(err, client.ErrNotFound) {

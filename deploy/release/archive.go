@@ -96,8 +96,9 @@ func (r *release) writeTarGz(name, folder string, files []file) error {
 func (r *release) writeArchive(b binary) error {
 	files, err := readTree(r.share())
 	program, programErr := os.ReadFile(b.path)
-	files, err = append(files, file{name: "waxwing", data: program, mode: 0o755},
-		file{name: noticesName, data: notices(b.modules)}), cmp.Or(err, programErr)
+	files = append(files, file{name: "waxwing", data: program, mode: 0o755},
+		file{name: noticesName, data: notices(b.modules)})
+	err = cmp.Or(err, programErr)
 	names := []string{"LICENSE", "README.md"}
 	if b.os == "linux" {
 		names = append(names, "deploy/package/waxwing.service", "deploy/package/waxwing.yaml", "deploy/package/policy.yaml",
@@ -105,7 +106,8 @@ func (r *release) writeArchive(b binary) error {
 	}
 	for _, name := range names {
 		text, readErr := os.ReadFile(name)
-		files, err = append(files, file{name: path.Base(name), data: text}), cmp.Or(err, readErr)
+		files = append(files, file{name: path.Base(name), data: text})
+		err = cmp.Or(err, readErr)
 	}
 	if err != nil {
 		return err

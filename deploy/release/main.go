@@ -120,7 +120,8 @@ func run(out, version string, platforms, libraries []string) error {
 // output runs a program with some more variables.
 func output(env []string, program string, args ...string) ([]byte, error) {
 	c := exec.Command(program, args...)
-	c.Env, c.Stderr = append(os.Environ(), env...), os.Stderr
+	c.Env = append(os.Environ(), env...)
+	c.Stderr = os.Stderr
 	text, err := c.Output()
 	if err != nil {
 		return nil, fmt.Errorf("%s %s: %w", program, strings.Join(args, " "), err)
@@ -166,7 +167,8 @@ func (r *release) scan(b binary) error {
 	}
 
 	scanner := exec.Command(".ci/vuln", withSymbols)
-	scanner.Stdout, scanner.Stderr = os.Stderr, os.Stderr
+	scanner.Stdout = os.Stderr
+	scanner.Stderr = os.Stderr
 	if err := scanner.Run(); err != nil {
 		return fmt.Errorf("the program has not passed the scan for vulnerabilities; update what it names above: %w", err)
 	}

@@ -33,7 +33,8 @@ func (r *release) linkedModules(goos, arch string) ([]module, error) {
 		return nil, err
 	}
 	goRoot, goVersion, _ := strings.Cut(strings.TrimSpace(string(goEnv)), "\n")
-	modules, seen := map[string]*module{}, map[string]bool{}
+	modules := map[string]*module{}
+	seen := map[string]bool{}
 	for packages := json.NewDecoder(bytes.NewReader(list)); packages.More(); {
 		var p struct {
 			Dir    string

@@ -18,7 +18,8 @@ func (r *release) writeSBOM(b binary) error {
 		licences: []string{"Apache-2.0"}}.component()
 	program.Type = cdx.ComponentTypeApplication
 	bom := cdx.NewBOM()
-	bom.Metadata, bom.Components = &cdx.Metadata{Timestamp: r.time.Format(time.RFC3339), Component: &program}, &modules
+	bom.Metadata = &cdx.Metadata{Timestamp: r.time.Format(time.RFC3339), Component: &program}
+	bom.Components = &modules
 	return create(r.path(b.os, b.arch+".cdx.json"), func(w io.Writer) error {
 		return cdx.NewBOMEncoder(w, cdx.BOMFileFormatJSON).SetPretty(true).Encode(bom)
 	})

@@ -117,7 +117,8 @@ func signCA(c x509.Certificate, kind string, years, pathLen int, key crypto.Sign
 	parent *signer) (*x509.Certificate, error) {
 	c.Subject.CommonName = c.PermittedURIDomains[0] + " " + kind + " " + c.Subject.CommonName
 	c.SerialNumber, c.NotAfter = lineage.NextSerial(nil), c.NotBefore.Add(identity.Backdate).AddDate(years, 0, 0)
-	c.MaxPathLen, c.MaxPathLenZero = pathLen, pathLen == 0
+	c.MaxPathLen = pathLen
+	c.MaxPathLenZero = pathLen == 0
 	if parent == nil {
 		parent = &signer{&c, key}
 	}

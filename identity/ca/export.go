@@ -97,7 +97,8 @@ func Import(text, passphrase []byte) (*Authority, error) {
 	if err != nil || !ok || len(a.issuing.PermittedURIDomains) != 1 {
 		return nil, errors.New("the file does not hold a CA that 'waxwing pki init' has created")
 	}
-	a.TrustDomain, a.key = a.issuing.PermittedURIDomains[0], signer
+	a.TrustDomain = a.issuing.PermittedURIDomains[0]
+	a.key = signer
 	return a, nil
 }
 

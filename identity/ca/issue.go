@@ -111,7 +111,8 @@ func (a *Authority) template(r Request) (*x509.Certificate, error) {
 	}
 	now := time.Now()
 	subject := pkix.Name{Organization: []string{"Waxwing"}, CommonName: r.Name[:min(len(r.Name), 64)]}
-	end, last := now.Add(cmp.Or(r.TTL, TTLDefault)), r.LastDay
+	end := now.Add(cmp.Or(r.TTL, TTLDefault))
+	last := r.LastDay
 	if !last.IsZero() && last.Before(end) {
 		end = last
 	}
@@ -188,7 +189,9 @@ func (a *Authority) Renew(oldPEM []byte, ttl time.Duration) (*Issued, error) {
 	if err != nil {
 		return nil, err
 	}
-	r.TTL, r.renews = cmp.Or(ttl, r.TTL), nil // only the CA's owner can do this, so it begins a new lineage
+	// only the CA's owner can do this, so it begins a new lineage
+	r.TTL = cmp.Or(ttl, r.TTL)
+	r.renews = nil
 	return a.Issue(r)
 }
 

@@ -45,7 +45,8 @@ func (a *Authority) parseChain(where string, text []byte) error {
 	if err != nil {
 		return err
 	}
-	a.cross, a.issuing = chain[:len(chain)-1], chain[len(chain)-1]
+	a.cross = chain[:len(chain)-1]
+	a.issuing = chain[len(chain)-1]
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type == formerBlock || block.Type == stolenBlock {
 			var f Former
@@ -156,7 +157,8 @@ func (a *Authority) rotate(o Rotation) error {
 	case newest.NotBefore.Before(a.root.NotBefore):
 		return fmt.Errorf("%s lacks the key of the newest root (%s); use the latest copy", keyFile, a.root.Subject)
 	default:
-		a.former, after = append(a.former, Former{Certificate: a.issuing}), a.issuing.NotBefore
+		a.former = append(a.former, Former{Certificate: a.issuing})
+		after = a.issuing.NotBefore
 	}
 	for i := range a.former {
 		a.former[i].Stolen = earlier(a.former[i].Stolen, o.Stolen)
@@ -177,7 +179,8 @@ func (a *Authority) rotate(o Rotation) error {
 		if err == nil {
 			err = appendFile(a.path(RootsFile), identity.CertificatesPEM(root.cert), 0o644)
 		}
-		if roots = append(roots, root); err != nil {
+		roots = append(roots, root)
+		if err != nil {
 			return err
 		}
 	}
@@ -247,7 +250,8 @@ func (a *Authority) newIssuing(template x509.Certificate, roots []signer) (err e
 	if chain == nil {
 		return errors.New("the root has expired; replace it with --root")
 	}
-	a.cross, a.issuing = chain[:len(chain)-1], chain[len(chain)-1]
+	a.cross = chain[:len(chain)-1]
+	a.issuing = chain[len(chain)-1]
 	return nil
 }
 
@@ -261,7 +265,9 @@ func (a *Authority) Retire() error {
 	if err := WriteFile(a.path(RootsFile), identity.CertificatesPEM(roots...), 0o644); err != nil {
 		return err
 	}
-	a.cross, a.former, a.oldRoots = nil, nil, nil
+	a.cross = nil
+	a.former = nil
+	a.oldRoots = nil
 	return WriteFile(a.path(CertFile), a.chainPEM(), 0o644)
 }
 

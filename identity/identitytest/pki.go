@@ -164,7 +164,8 @@ func TryMint(o Odd) (tls.Certificate, error) {
 	if err != nil {
 		return tls.Certificate{}, err
 	}
-	parent, parentKey := o.Parent, o.ParentKey
+	parent := o.Parent
+	parentKey := o.ParentKey
 	if parent == nil {
 		parent, parentKey = template, o.Key
 	}

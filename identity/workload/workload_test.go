@@ -35,7 +35,8 @@ func follow(t *testing.T, a *workloadtest.Agent) (s *identity.ClientSource, awai
 	background(t, func(ctx context.Context) error { return s.Run(ctx, func(err error) { reloads <- err }) })
 	return s, func(want *ca.Issued) (err error) {
 		for {
-			if err = errors.Join(err, <-reloads); s.Leaf().Equal(want.Leaf) {
+			err = errors.Join(err, <-reloads)
+			if s.Leaf().Equal(want.Leaf) {
 				return err
 			}
 		}
@@ -115,7 +116,9 @@ func TestAgentRestarts(t *testing.T) {
 
 // TestOpenFails: errors name the address and what to do.
 func TestOpenFails(t *testing.T) {
-	pki, empty, ofClient := identitytest.New(t), workloadtest.Start(t), workloadtest.Start(t)
+	pki := identitytest.New(t)
+	empty := workloadtest.Start(t)
+	ofClient := workloadtest.Start(t)
 	ofClient.Set(pki.Client("orders").TLS(), pki.RootsPEM())
 	for _, c := range []struct{ address, caFile, want string }{
 		{"agent.sock", "", "such as unix:///"},

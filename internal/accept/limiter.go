@@ -88,7 +88,8 @@ func NewLimiter(atOnce, perSecond int) *Limiter {
 		rate: rate.NewLimiter(rate.Limit(perSecond), perSecond), seed: maphash.MakeSeed()}
 	for i := range l.shares {
 		s := &l.shares[i]
-		s.rate, s.turn = rate.NewLimiter(rate.Limit(perSecond/shares), perSecond/shares), make(chan struct{}, 1)
+		s.rate = rate.NewLimiter(rate.Limit(perSecond/shares), perSecond/shares)
+		s.turn = make(chan struct{}, 1)
 	}
 	return l
 }

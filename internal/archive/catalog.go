@@ -108,20 +108,23 @@ func (c *Catalog) findPeriods() {
 		if n := len(c.runs) - 1; n < 0 || l.First > c.runs[n].Last+1 {
 			c.runs = append(c.runs, l)
 		} else if l.Last > c.runs[n].Last {
-			c.runs[n].Last, c.runs[n].TimeMs = l.Last, l.TimeMs
+			c.runs[n].Last = l.Last
+			c.runs[n].TimeMs = l.TimeMs
 		}
 		c.Newest = max(c.Newest, l.Last)
 	}
 	byFrom := func(a, b Base) int { return cmp.Compare(a.From, b.From) }
 	for _, b := range slices.SortedFunc(slices.Values(c.bases), byFrom) {
 		c.Newest = max(c.Newest, b.From)
-		p, n := c.periodOf(b), len(c.Periods)-1
+		p := c.periodOf(b)
+		n := len(c.Periods) - 1
 		switch {
 		case p.Last < p.First:
 		case n < 0 || p.First > c.Periods[n].Last+1:
 			c.Periods = append(c.Periods, p)
 		case p.Last > c.Periods[n].Last:
-			c.Periods[n].Last, c.Periods[n].LastMs = p.Last, p.LastMs
+			c.Periods[n].Last = p.Last
+			c.Periods[n].LastMs = p.LastMs
 		}
 	}
 }
@@ -149,7 +152,8 @@ func (c *Catalog) periodOf(b Base) Period {
 	p := Period{b.From, b.Index, b.TimeMs, b.TimeMs}
 	for _, run := range c.runs {
 		if run.First <= b.Index+1 && run.Last > b.Index {
-			p.Last, p.LastMs = run.Last, max(run.TimeMs, b.TimeMs)
+			p.Last = run.Last
+			p.LastMs = max(run.TimeMs, b.TimeMs)
 		}
 	}
 	return p
@@ -277,7 +281,8 @@ func (c *Catalog) CheckBases(ctx context.Context) error {
 // eachHead reads the heads of all bases, and calls visit for several at a time. It returns the first base's error.
 func (c *Catalog) eachHead(ctx context.Context, visit func(i int, o *Object, err error) error) error {
 	var work sync.WaitGroup
-	errs, running := make([]error, len(c.bases)), make(chan struct{}, headsAtOnce)
+	errs := make([]error, len(c.bases))
+	running := make(chan struct{}, headsAtOnce)
 	for i, b := range c.bases {
 		running <- struct{}{}
 		work.Go(func() {

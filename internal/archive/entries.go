@@ -30,11 +30,13 @@ func (c *Catalog) entries(ctx context.Context, after, last uint64, wanted func(L
 		defer work.Wait()
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
-		logs, next := c.cover(after, last, wanted), after+1
+		logs := c.cover(after, last, wanted)
+		next := after + 1
 		var queue []*fetch
 		for len(logs)+len(queue) > 0 {
 			for ; len(logs) > 0 && len(queue) <= readAhead; logs = logs[1:] {
-				f, l := &fetch{done: make(chan struct{})}, logs[0]
+				f := &fetch{done: make(chan struct{})}
+				l := logs[0]
 				queue = append(queue, f)
 				work.Go(func() {
 					defer close(f.done)
@@ -43,13 +45,15 @@ func (c *Catalog) entries(ctx context.Context, after, last uint64, wanted func(L
 			}
 			f := queue[0]
 			queue[0], queue = nil, queue[1:]
-			if <-f.done; f.err != nil {
+			<-f.done
+			if f.err != nil {
 				yield(nil, f.err)
 				return
 			}
 			for i := range f.entries {
 				if e := &f.entries[i]; next <= e.Index && e.Index <= last {
-					if next = e.Index + 1; !yield(e, nil) {
+					next = e.Index + 1
+					if !yield(e, nil) {
 						return
 					}
 				}
@@ -62,7 +66,8 @@ func (c *Catalog) entries(ctx context.Context, after, last uint64, wanted func(L
 func (c *Catalog) cover(after, last uint64, wanted func(Log) bool) (list []Log) {
 	for _, l := range c.logs {
 		if after < last && l.Last > after && l.First <= last && wanted(l) {
-			list, after = append(list, l), l.Last
+			list = append(list, l)
+			after = l.Last
 		}
 	}
 	return list
@@ -116,7 +121,8 @@ type body struct {
 
 func (b *body) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
-	if b.offset += int64(n); err == nil || err == io.EOF || b.offset == b.began {
+	b.offset += int64(n)
+	if err == nil || err == io.EOF || b.offset == b.began {
 		return n, err
 	}
 	rest, again := b.get(b.offset)
@@ -124,6 +130,7 @@ func (b *body) Read(p []byte) (int, error) {
 		return n, err
 	}
 	_ = b.ReadCloser.Close()
-	b.ReadCloser, b.began = rest, b.offset
+	b.ReadCloser = rest
+	b.began = b.offset
 	return n, nil
 }

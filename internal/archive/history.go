@@ -99,7 +99,8 @@ func choiceOf(rivals []*history) error {
 
 // histories returns the histories, the newest first. Those that a gap separates cannot be compared.
 func (c *Catalog) histories(ctx context.Context) (list []*history, _ error) {
-	ending, continued := map[point]Log{}, map[point]bool{}
+	ending := map[point]Log{}
+	continued := map[point]bool{}
 	for _, l := range slices.Backward(c.logs) {
 		ending[l.end()], continued[l.start()] = l, true
 	}

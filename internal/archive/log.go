@@ -64,9 +64,13 @@ func (e *Entry) fields(f *codec.Fields) {
 // time at the last one. before is the chain of the writer's own state before the first one.
 func (w Writer) Log(entries []Entry, timeMs int64, before state.Chain) (Log, *Sealed, error) {
 	signer := sha256.Sum256(w.Signer.Bytes())
-	l, size, chain := Log{TimeMs: timeMs, Signer: binary.BigEndian.Uint64(signer[:])}, 0, before
+	l := Log{TimeMs: timeMs, Signer: binary.BigEndian.Uint64(signer[:])}
+	size := 0
+	chain := before
 	for i, e := range entries {
-		if l.First, l.Last = entries[0].Index, e.Index; l.Last != l.First+uint64(i) {
+		l.First = entries[0].Index
+		l.Last = e.Index
+		if l.Last != l.First+uint64(i) {
 			return Log{}, nil, fmt.Errorf("log object: entry %d follows entry %d", e.Index, entries[i-1].Index)
 		}
 		l.Changes = l.Changes || e.Applies() && state.HasChanges(e.Data)

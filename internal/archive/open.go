@@ -143,7 +143,8 @@ func (o *Object) Read(p []byte) (int, error) {
 // end checks the trailer, and returns io.EOF if it is right.
 func (o *Object) end(trailer []byte) error {
 	if len(trailer) == o.trailer {
-		n, rest := int(binary.BigEndian.Uint16(trailer)), trailer[2:]
+		n := int(binary.BigEndian.Uint16(trailer))
+		rest := trailer[2:]
 		if n <= len(rest) && len(bytes.Trim(rest[n:], "\x00")) == 0 &&
 			o.signer.Signed(o.sum.Sum([]byte(objectStatement)), rest[:n]) {
 			return io.EOF

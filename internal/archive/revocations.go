@@ -97,7 +97,8 @@ func (c *Catalog) RefuseRevoked(ctx context.Context, except []string) (*Catalog,
 	for _, s := range steps {
 		ever = append(ever, s.added...)
 	}
-	honest, listed := Refusing(c.Trust, ever...), map[state.Revocation]bool{}
+	honest := Refusing(c.Trust, ever...)
+	listed := map[state.Revocation]bool{}
 	for _, s := range steps {
 		if (s.complete || len(s.removed) > 0) && s.by.signedUnder(honest) {
 			maps.DeleteFunc(listed, func(r state.Revocation, _ bool) bool { return s.complete || s.removed[r] })
@@ -139,7 +140,8 @@ func stepBetween(by *Object, before, after *state.View) revocationStep {
 
 // revocationSteps reads the last base of each signer, and all log objects with revocations, even those that overlap.
 func (c *Catalog) revocationSteps(ctx context.Context) (steps []revocationStep, _ error) {
-	heads, last := make([]*Object, len(c.bases)), map[string]int{}
+	heads := make([]*Object, len(c.bases))
+	last := map[string]int{}
 	err := c.eachHead(ctx, func(i int, o *Object, err error) error {
 		if err == nil {
 			heads[i] = o.withoutContent()
@@ -154,7 +156,8 @@ func (c *Catalog) revocationSteps(ctx context.Context) (steps []revocationStep, 
 			last[o.signer.Key()] = i
 		}
 	}
-	logs, empty := c.logs, state.New(state.Limits{}).View()
+	logs := c.logs
+	empty := state.New(state.Limits{}).View()
 	view := empty
 	for i, b := range c.bases {
 		if heads[i] != nil && last[heads[i].signer.Key()] == i {

@@ -140,7 +140,8 @@ func (s *Sealed) fill() error {
 	if _, err = s.encrypt.Write(s.part[:n]); err == nil && last {
 		err = s.encrypt.Close()
 	}
-	if s.sum.Write(s.ready.Bytes()); err != nil || !last {
+	s.sum.Write(s.ready.Bytes())
+	if err != nil || !last {
 		return err
 	}
 	signature, err := s.sign(objectStatement)

@@ -54,7 +54,9 @@ func (c *Catalog) Open(ctx context.Context, b Base) (*Stream, error) {
 	if err != nil {
 		return nil, &ObjectError{d.object.Name, err}
 	}
-	s.base, s.segments, s.lost = d.object.Name, b.Segments, map[int][]snapshot.Chunk{}
+	s.base = d.object.Name
+	s.segments = b.Segments
+	s.lost = map[int][]snapshot.Chunk{}
 	for i, segment := range s.segments {
 		if !slices.Contains(c.Ignore, segment.Name) {
 			continue
@@ -110,7 +112,8 @@ func (s *Stream) Describe(visit func(segment Segment, description []byte, lost b
 				first, err = s.chunks.Next()
 				err = about(segment.Name, err)
 			}
-			if s.Close(); err != nil {
+			s.Close()
+			if err != nil {
 				return &ObjectError{s.base, err}
 			}
 		}
@@ -121,7 +124,8 @@ func (s *Stream) Describe(visit func(segment Segment, description []byte, lost b
 
 // Replace sets the chunks of the lost segment at a position.
 func (s *Stream) Replace(i int, chunks []snapshot.Chunk) {
-	if s.lost[i] = chunks; i == len(s.segments)-1 {
+	s.lost[i] = chunks
+	if i == len(s.segments)-1 {
 		s.rest = s.rest[1:]
 	}
 }
@@ -188,12 +192,14 @@ func (s *Stream) Next() (c snapshot.Chunk, err error) {
 
 func (s *Stream) nextChunk() (c snapshot.Chunk, err error) {
 	for s.next < len(s.segments) {
-		segment, first := &s.segments[s.next], s.current == nil
+		segment := &s.segments[s.next]
+		first := s.current == nil
 		if chunks, lost := s.lost[s.next]; lost {
 			if len(chunks) == 0 {
 				return c, &ObjectError{segment.Name, bucket.ErrNotFound}
 			}
-			if s.lost[s.next] = chunks[1:]; len(chunks) == 1 {
+			s.lost[s.next] = chunks[1:]
+			if len(chunks) == 1 {
 				s.next++
 			}
 			return chunks[0], nil
@@ -203,7 +209,8 @@ func (s *Stream) nextChunk() (c snapshot.Chunk, err error) {
 				return c, err
 			}
 		}
-		switch c, err = s.chunks.Next(); {
+		c, err = s.chunks.Next()
+		switch {
 		case errors.Is(err, io.EOF):
 			if err := segment.checkSum(s.current.object); err != nil {
 				return c, &ObjectError{segment.Name, err}
@@ -222,7 +229,8 @@ func (s *Stream) nextChunk() (c snapshot.Chunk, err error) {
 			s.rest = s.rest[1:]
 			return c, about(segment.Name, err)
 		case c.Kind != snapshot.KindIndex:
-			if s.bytes += uint64(len(c.Payload)); s.Progress != nil {
+			s.bytes += uint64(len(c.Payload))
+			if s.Progress != nil {
 				s.Progress(s.bytes)
 			}
 			return c, nil

@@ -46,7 +46,8 @@ func (l *Log) RunChanges(ctx context.Context, dir string, source *identity.Sourc
 	ticker := time.NewTicker(period)
 	defer ticker.Stop()
 	for failed := false; ctx.Err() == nil; {
-		err, filled := c.flush(), l.changes.filled
+		err := c.flush()
+		filled := l.changes.filled
 		if failed != (err != nil) {
 			failed = !failed
 			l.options.Logger.Error("audit log", "changes_wait", failed, "folder", dir, "error", err)
@@ -117,7 +118,8 @@ func (c *chain) open() error {
 		_ = json.Unmarshal(last, &e) // a damaged line has no number, and Verify reports it
 		c.end.hash = hashOf(last)
 	}
-	c.end.seq, c.opened = max(e.Chain.Seq, head.Chain.Seq), true
+	c.end.seq = max(e.Chain.Seq, head.Chain.Seq)
+	c.opened = true
 	return nil
 }
 
@@ -149,13 +151,18 @@ func lastLine(name string) ([]byte, error) {
 
 // append writes the waiting lines, after a line about the signer if that is new.
 func (c *chain) append(signer *identity.Signer) error {
-	lines, end, next := c.waiting, c.end, link{}
-	end.file, end.signer = max(end.file, time.Now().UTC().Format(dayFile)), signer // the clock may have gone back
+	lines := c.waiting
+	end := c.end
+	next := link{}
+	// the clock may have gone back
+	end.file = max(end.file, time.Now().UTC().Format(dayFile))
+	end.signer = signer
 	isNew := signer != nil && !signer.Equal(c.end.signer)
 	if isNew {
 		event := eventSigner
 		if c.end.signer == nil {
-			event, next.Found = eventStart, c.found
+			event = eventStart
+			next.Found = c.found
 		}
 		lines = append([][]byte{c.log.line(event, "key", signer.Key())}, lines...)
 	}
@@ -167,7 +174,8 @@ func (c *chain) append(signer *identity.Signer) error {
 	}
 	var text []byte
 	for _, line := range lines {
-		next.Seq, next.Prev = end.seq+1, end.hash
+		next.Seq = end.seq + 1
+		next.Prev = end.hash
 		line, err := chained(line, next, signer)
 		if err != nil {
 			return err
@@ -179,7 +187,9 @@ func (c *chain) append(signer *identity.Signer) error {
 		return err
 	}
 	_ = out.close() // the lines are synced
-	c.end, c.waiting, c.stale = end, nil, signer != nil
+	c.end = end
+	c.waiting = nil
+	c.stale = signer != nil
 	return nil
 }
 

@@ -41,7 +41,8 @@ func (b *limitedHandler) Handle(ctx context.Context, r slog.Record) error {
 	if r.Message == Change && (attribute(&r, "outcome") == "ok" || attribute(&r, "effect") == EffectUnknown) {
 		return b.changes.Handle(ctx, r)
 	}
-	k, repeats := keyOf(&r), &b.log.repeats
+	k := keyOf(&r)
+	repeats := &b.log.repeats
 	first := (k.event == Read || k.event == Write) && repeats.firstUse(k, attribute(&r, "resource"), r.Time)
 	if !first && !repeats.allow(k, r.Time) {
 		return nil

@@ -31,7 +31,8 @@ func (q *queue) Write(line []byte) (int, error) {
 		q.lost++
 		q.dropped.Inc()
 	} else {
-		q.lines, q.bytes = append(q.lines, bytes.Clone(line)), q.bytes+len(line)
+		q.lines = append(q.lines, bytes.Clone(line))
+		q.bytes += len(line)
 	}
 	tick.Wake(q.filled)
 	return len(line), nil
@@ -42,6 +43,8 @@ func (q *queue) take() (lines [][]byte, lost int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	lines, lost = q.lines, q.lost
-	q.lines, q.bytes, q.lost = nil, 0, 0
+	q.lines = nil
+	q.bytes = 0
+	q.lost = 0
 	return lines, lost
 }

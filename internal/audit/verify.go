@@ -124,7 +124,9 @@ func (v *verifier) line(line []byte) {
 	}
 	switch seq := e.Chain.Seq; {
 	case v.Lines == 0:
-		v.Node, v.First, v.firstSeq = cmp.Or(v.Node, e.Node), e.Time, seq
+		v.Node = cmp.Or(v.Node, e.Node)
+		v.First = e.Time
+		v.firstSeq = seq
 	case seq != v.seq+1:
 		v.problem("seq %d follows seq %d: lines were removed, inserted or reordered", seq, v.seq)
 	case e.Chain.Prev != v.Head:
@@ -163,7 +165,8 @@ func hasOfflineKeys(line []byte) bool {
 func (v *verifier) signed(e *entry, line []byte) {
 	first := v.signer == nil
 	if signer, err := identity.ParseSigner(e.Chain.Signer); err == nil {
-		if v.signer, v.refusal = signer, v.trust.Check(signer, v.Node, e.Time); v.refusal == nil {
+		v.signer, v.refusal = signer, v.trust.Check(signer, v.Node, e.Time)
+		if v.refusal == nil {
 			v.trusted[signer.Key()] = true
 		}
 	}
@@ -177,7 +180,8 @@ func (v *verifier) signed(e *entry, line []byte) {
 	if e.Event == eventStart && (!first || e.Chain.Found != nil && e.Chain.Found.Seq >= v.firstSeq) {
 		v.start(e.Chain.Found)
 	}
-	if v.Unsigned = 0; v.refusal == nil {
+	v.Unsigned = 0
+	if v.refusal == nil {
 		v.doubt = ""
 		return
 	}
@@ -205,6 +209,7 @@ func (v *verifier) start(found *foundHead) {
 // endDoubt reports the lines in doubt if some are after seq.
 func (v *verifier) endDoubt(seq uint64) {
 	if v.doubt != "" && v.doubtSeq > seq {
-		v.Problems, v.doubt = append(v.Problems, v.doubt), ""
+		v.Problems = append(v.Problems, v.doubt)
+		v.doubt = ""
 	}
 }

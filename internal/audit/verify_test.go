@@ -54,7 +54,9 @@ func (f *folder) must(err error) {
 
 // run starts the log, calls during, and stops it.
 func (f *folder) run(source *identity.Source, during func(change func())) {
-	l, port, who := audit.New(audit.Options{Node: "n1", ChangesAge: 3 * day}), "client", "identity"
+	l := audit.New(audit.Options{Node: "n1", ChangesAge: 3 * day})
+	port := "client"
+	who := "identity"
 	if source == nil {
 		port, who = audit.PortOffline, "user"
 	}

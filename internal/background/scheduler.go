@@ -58,7 +58,8 @@ func (s *Scheduler) Appended(bytes int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
-	s.rate, s.appendedAt = s.rateLocked(now)+float64(bytes)/rateOver.Seconds(), now
+	s.rate = s.rateLocked(now) + float64(bytes)/rateOver.Seconds()
+	s.appendedAt = now
 }
 
 func (s *Scheduler) rateLocked(now time.Time) float64 {
@@ -109,7 +110,8 @@ func (s *Scheduler) PublishLimit(topic string) uint64 {
 func (s *Scheduler) PublishLimits() map[string]uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	rates, now := map[string]uint64{}, time.Now()
+	rates := map[string]uint64{}
+	now := time.Now()
 	for topic, l := range s.limits {
 		if now.Before(l.end) {
 			rates[topic] = l.bytesPerSecond
@@ -176,7 +178,8 @@ func (t *Task) Yield() {
 	} else if !t.began.IsZero() {
 		for left := t.pause(d); left > 0; left = min(left, t.pause(0)) {
 			tick.Pause(context.Background(), min(left, recheck)) // none follows once appending has stopped
-			if left -= recheck; left <= 0 {
+			left -= recheck
+			if left <= 0 {
 				break
 			}
 		}

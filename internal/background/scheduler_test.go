@@ -110,7 +110,8 @@ func TestLongPausesEndEarly(t *testing.T) {
 			})
 			task.Yield()
 			time.Sleep(100 * time.Millisecond)
-			if task.Yield(); time.Since(change) < 0 || time.Since(change) > 100*time.Millisecond {
+			task.Yield()
+			if time.Since(change) < 0 || time.Since(change) > 100*time.Millisecond {
 				t.Errorf("%s: the pause ended %v later", why, time.Since(change))
 			}
 			running.Wait()

@@ -135,7 +135,8 @@ func (t readableLocks) RoundTrip(r *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	text = bytes.ReplaceAll(text, []byte("ObjectLockRetention"), []byte("Retention"))
-	answer.Body, answer.ContentLength = io.NopCloser(bytes.NewReader(text)), int64(len(text))
+	answer.Body = io.NopCloser(bytes.NewReader(text))
+	answer.ContentLength = int64(len(text))
 	return answer, nil
 }
 

@@ -55,7 +55,8 @@ func (s *s3) Put(ctx context.Context, name string, body io.Reader) (err error) {
 	}
 	part := parts.Get().(*bytes.Buffer)
 	defer func() {
-		if part.Reset(); err == nil { // net/http may still be reading the body of a request that has failed
+		part.Reset()
+		if err == nil { // net/http may still be reading the body of a request that has failed
 			parts.Put(part)
 		}
 	}()
@@ -129,7 +130,8 @@ func (s *s3) checksum(b []byte) (md5Sum, crc32c string) {
 // create sends the request that makes an object appear, unless the key is taken.
 func (s *s3) create(ctx context.Context, key string,
 	send func(minio.PutObjectOptions) (minio.UploadInfo, error)) error {
-	o, unconditional := minio.PutObjectOptions{DisableContentSha256: true}, s.unconditional.Load()
+	o := minio.PutObjectOptions{DisableContentSha256: true}
+	unconditional := s.unconditional.Load()
 	if !unconditional {
 		o.SetMatchETagExcept("*")
 	} else if _, err := s.stat(ctx, key); status(err) != http.StatusNotFound {

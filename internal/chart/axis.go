@@ -28,13 +28,15 @@ func Linear(name string, most float64) Axis {
 
 // Logarithmic returns an axis between round numbers that covers least and most, which are above 0.
 func Logarithmic(name string, least, most float64) Axis {
-	a, steps := Axis{Name: name, Log: true}, []float64{1, 2, 5}
+	a := Axis{Name: name, Log: true}
+	steps := []float64{1, 2, 5}
 	if most/least > 1000 {
 		steps = steps[:1]
 	}
 	for power := int(math.Floor(math.Log10(least))) - 1; ; power++ {
 		for _, step := range steps {
-			if a.Max = step * math.Pow10(power); a.Max <= least {
+			a.Max = step * math.Pow10(power)
+			if a.Max <= least {
 				a.Min, a.Ticks = a.Max, nil
 			}
 			a.Ticks = append(a.Ticks, tick(a.Max))

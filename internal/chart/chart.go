@@ -73,9 +73,13 @@ const pictureStyle = `.picture{font:14px sans-serif;fill:#191c22}.picture svg{ov
 // SVG draws a picture with title, labels and legend. It can be a file, or a part of a page.
 func (c Chart) SVG() template.HTML {
 	const width, top, rowHeight = 620, 50, 24
-	left, height, class := 90, max(330, rowHeight*len(c.Lines)), "picture"
+	left := 90
+	height := max(330, rowHeight*len(c.Lines))
+	class := "picture"
 	if c.bars {
-		left, height, class = 290, 30*(len(c.Lines)+1), "picture bars"
+		left = 290
+		height = 30 * (len(c.Lines) + 1)
+		class = "picture bars"
 	}
 	b := fmt.Appendf(nil, `<svg xmlns="http://www.w3.org/2000/svg" class="%s" width="980" height="%[2]d" `+
 		`viewBox="0 0 980 %[2]d"><style>%s`, class, top+height+60, pictureStyle)

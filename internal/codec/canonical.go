@@ -104,7 +104,8 @@ func (r *rewriter) container(h head, levels int) {
 	start, pairs := len(r.out), 0
 	for n := h.arg; n > 0 && r.err == nil; n-- {
 		key := len(r.out)
-		if r.value(levels); r.skipUndefined() {
+		r.value(levels)
+		if r.skipUndefined() {
 			r.out = r.out[:key]
 		} else {
 			r.value(levels)

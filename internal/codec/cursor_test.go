@@ -58,10 +58,12 @@ func TestSkipInts(t *testing.T) {
 		b = codec.AppendInt(b, v)
 		for _, after := range []string{"", "longer than any integer"} {
 			c := codec.NewCursor(codec.AppendStr(b, after))
-			if c.SkipInts(i + 1); c.Err() != nil || c.Off() != len(b) {
+			c.SkipInts(i + 1)
+			if c.Err() != nil || c.Off() != len(b) {
 				t.Errorf("after %d: at byte %d of %d: %v", v, c.Off(), len(b), c.Err())
 			}
-			if c.SkipInts(1); !errors.Is(c.Err(), codec.ErrType) {
+			c.SkipInts(1)
+			if !errors.Is(c.Err(), codec.ErrType) {
 				t.Errorf("a str after %d: %v", v, c.Err())
 			}
 		}
@@ -84,7 +86,8 @@ func TestFaultSticks(t *testing.T) {
 		c.Map(9) != 0 || c.More() || dst[0] != 7 || c.Off() != 0 {
 		t.Error("the cursor goes on behind a fault")
 	}
-	if c.StrInto(&s, 9); s != "" {
+	c.StrInto(&s, 9)
+	if s != "" {
 		t.Error("an old string stays behind a fault")
 	}
 	if d.Uint(9) != 0 || d.Int() != 0 || d.Bool() || d.Str(9) != "" || d.Bin(9) != nil || d.Array(9) != 0 {
@@ -99,7 +102,8 @@ func TestFixed(t *testing.T) {
 	for n, ok := range map[int]bool{0: false, 15: false, 16: true, 17: false} {
 		var dst [16]byte
 		c := codec.NewCursor(codec.AppendBin(nil, make([]byte, n)))
-		if c.Fixed(dst[:]); (c.Err() == nil) != ok {
+		c.Fixed(dst[:])
+		if (c.Err() == nil) != ok {
 			t.Errorf("%d bytes: %v", n, c.Err())
 		}
 	}
@@ -118,7 +122,8 @@ func TestSlices(t *testing.T) {
 func TestSkip(t *testing.T) {
 	for _, s := range accepted {
 		c := codec.NewCursor(append(raw(t, s), 0x07))
-		if c.Skip(); c.Uint() != 7 || c.Err() != nil {
+		c.Skip()
+		if c.Uint() != 7 || c.Err() != nil {
 			t.Errorf("%s: %v", s, c.Err())
 		}
 	}

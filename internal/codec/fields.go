@@ -82,7 +82,8 @@ func AppendStruct(dst []byte, visit func(*Fields)) []byte {
 // ReadAll reads the fields that visit lists, which must be all of b.
 func ReadAll(b []byte, visit func(*Fields)) error {
 	c := NewCursor(b)
-	if ReadFields(&c, visit); c.More() {
+	ReadFields(&c, visit)
+	if c.More() {
 		c.Fail(ErrTrailing)
 	}
 	return c.Err()
@@ -124,13 +125,16 @@ func (f *Fields) Struct(visit func(*Fields)) (skipped int) {
 	n, have := f.n, f.have
 	f.n = 0
 	if f.reading {
-		if f.have = f.in.Array(FieldsMax); f.tracing() {
+		f.have = f.in.Array(FieldsMax)
+		if f.tracing() {
 			f.path = append(f.path, 0)
 		}
-		if visit(f); f.tracing() {
+		visit(f)
+		if f.tracing() {
 			f.path = f.path[:len(f.path)-1]
 		}
-		if skipped = max(f.have-f.n, 0); f.in.Err() == nil {
+		skipped = max(f.have-f.n, 0)
+		if f.in.Err() == nil {
 			for range skipped {
 				f.in.Skip()
 			}
@@ -162,7 +166,8 @@ func (f *Fields) next() {
 	if f.tracing() && f.have != math.MaxInt { // not the values of a list
 		f.path[len(f.path)-1] = f.n
 	}
-	if f.n++; f.reading && f.n > f.have {
+	f.n++
+	if f.reading && f.n > f.have {
 		f.in.Fail(limitError("it is missing"))
 	}
 }
@@ -261,7 +266,8 @@ func CutText(s string, most int) string {
 
 // Bin visits bytes. The reader copies them.
 func (f *Fields) Bin(v *[]byte, most int) {
-	if f.BinInPlace(v, most); f.reading {
+	f.BinInPlace(v, most)
+	if f.reading {
 		*v = append([]byte{}, *v...)
 	}
 }

@@ -214,7 +214,8 @@ func signedHead(h head, size uint8) (head, error) {
 	shift := 64 - 8*uint(size)
 	v := int64(h.arg<<shift) >> shift
 	least := [...]int64{1: -1 << 5, 2: -1 << 7, 4: -1 << 15, 8: -1 << 31}[size]
-	if h.neg, h.arg = v < 0, uint64(v); v >= least {
+	h.neg, h.arg = v < 0, uint64(v)
+	if v >= least {
 		return h, ErrMinimal
 	}
 	return h, nil

@@ -42,7 +42,8 @@ func ScanPrefix(b []byte, depthMax int) (next int, err error) {
 		stackRoom [DepthMax]open
 		keyRoom   [64]span
 	)
-	stack, keys := stackRoom[:0], keyRoom[:0]
+	stack := stackRoom[:0]
+	keys := keyRoom[:0]
 	for off := 0; ; {
 		h, err := readHead(b, off)
 		if err != nil {
@@ -88,7 +89,8 @@ func (o *open) enter(b []byte, off int, h head, keys []span) ([]span, error) {
 	if !o.isMap {
 		return keys, nil
 	}
-	if o.isValue = !o.isValue; !o.isValue {
+	o.isValue = !o.isValue
+	if !o.isValue {
 		return keys, nil
 	}
 	if h.class != classStr {

@@ -115,7 +115,8 @@ func (c *checker) check(s *shape) *FieldError {
 	case zero.CanUint():
 		c.UintMax(math.MaxUint64 >> (64 - t.Bits()))
 	case t == durationType:
-		if c.Int(); c.err != nil {
+		c.Int()
+		if c.err != nil {
 			c.err = fmt.Errorf("%w; give whole milliseconds: 0, or at least 1ms", c.err)
 		}
 	case zero.CanInt():
@@ -152,7 +153,8 @@ func (c *checker) checkStruct(s *shape) *FieldError {
 func (c *checker) checkList(s *shape) *FieldError {
 	n := c.Array(math.MaxInt32)
 	c.limit(n, s.most, "values")
-	if c.budget -= n * int(s.typ.Elem().Size()); c.budget < 0 {
+	c.budget -= n * int(s.typ.Elem().Size())
+	if c.budget < 0 {
 		c.Fail(ErrCount)
 	}
 	for ; n > 0 && c.err == nil; n-- {

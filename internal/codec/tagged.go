@@ -22,7 +22,8 @@ import (
 // and the tag `max`: the most bytes of a string or values of a list, and for a list of strings both, as in
 // `max:"64,255"`. Keys that v lacks are skipped, unless strict is set. These errors are a *FieldError.
 func (f *Fields) Tagged(v any, strict bool) {
-	if f.next(); !f.reading {
+	f.next()
+	if !f.reading {
 		start := len(f.out)
 		f.out = appendTagged(f.out, v)
 		if s := shapeOf(reflect.TypeOf(v).Elem()); s.durations {
@@ -34,7 +35,8 @@ func (f *Fields) Tagged(v any, strict bool) {
 		return
 	}
 	start := f.in.off
-	if f.in.Skip(); f.in.err == nil {
+	f.in.Skip()
+	if f.in.err == nil {
 		f.in.err = checkAndDecode(f.in.b[start:f.in.off], v, strict)
 	}
 }
@@ -51,7 +53,8 @@ func appendTagged(dst []byte, v any) []byte {
 }
 
 func encodeTagged(dst []byte, v any) []byte {
-	out, e := bytes.NewBuffer(dst), msgpack.GetEncoder()
+	out := bytes.NewBuffer(dst)
+	e := msgpack.GetEncoder()
 	defer msgpack.PutEncoder(e)
 	e.Reset(out)
 	e.SetCustomStructTag("json")

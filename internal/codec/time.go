@@ -30,7 +30,8 @@ func (f *Fields) Time(v *time.Time) {
 	if !v.IsZero() {
 		ms = v.UnixMilli()
 	}
-	if f.Int(&ms); f.reading {
+	f.Int(&ms)
+	if f.reading {
 		*v = TimeOf(ms)
 	}
 }
@@ -42,7 +43,8 @@ func (f *Fields) Duration(v *time.Duration) {
 	if ms >= uint64(durationMsMax) {
 		ms = math.MaxUint64
 	}
-	if Uint(f, &ms); f.reading {
+	Uint(f, &ms)
+	if f.reading {
 		f.Require(ms < uint64(durationMsMax) || ms == math.MaxUint64, ErrRange)
 		*v = DurationOf(ms)
 	}

@@ -195,7 +195,8 @@ func hit(point string, wanted ...Action) Action {
 	if p == nil || !slices.Contains(wanted, p.action) {
 		return ""
 	}
-	if p.left--; p.left == 0 {
+	p.left--
+	if p.left == 0 {
 		delete(plans, point)
 		return p.action
 	}

@@ -97,7 +97,8 @@ func (d Delay) copy(to, from net.Conn) {
 	sleep, release := newSleeper()
 	defer func() { _ = release() }()
 	for c := range chunks {
-		if sleep(time.Until(c.due)); len(c.data) > 0 {
+		sleep(time.Until(c.due))
+		if len(c.data) > 0 {
 			to.Write(c.data) // after an error the other direction closes from
 		}
 	}

@@ -89,7 +89,9 @@ func spawn(o Options, ready *os.File) (*Process, error) {
 	p := &Process{cmd: exec.Command(line[0], line[1:]...), ready: make(chan []byte, 1), done: make(chan struct{}),
 		tail: &tail{also: o.Stderr, written: make(chan struct{}, 1)}}
 	p.cmd.Env = append(append(os.Environ(), o.Env...), ReadyFD+"=3")
-	p.cmd.Dir, p.cmd.Stdout, p.cmd.Stderr = o.Dir, o.Stdout, p.tail
+	p.cmd.Dir = o.Dir
+	p.cmd.Stdout = o.Stdout
+	p.cmd.Stderr = p.tail
 	p.cmd.ExtraFiles = []*os.File{ready}
 	p.cmd.SysProcAttr = attributes(o.OwnGroup)
 	if err := p.cmd.Start(); err != nil {

@@ -84,7 +84,8 @@ func (s *Site) Configure(nodes []Node, more map[string]string) error {
 
 // ConfigureNode is Configure for one node of all, without the policy.
 func (s *Site) ConfigureNode(n Node, all []Node, more map[string]string) error {
-	f, settings := s.FilesOf(n.ID), n.Settings(all)
+	f := s.FilesOf(n.ID)
+	settings := n.Settings(all)
 	settings["trust_domain"], settings["policy.file"] = s.Authority.TrustDomain, s.File("policy.yaml")
 	settings["tls.cert"], settings["tls.key"], settings["tls.ca"] = f.Cert, f.Key, f.CA
 	settings["node.data_dir"] = s.File(n.ID)

@@ -60,7 +60,8 @@ func (r *Rows[T]) Set(id uint64, offset int64, v T) (fresh bool) {
 	at, i := split(id, offset)
 	b := r.block(at)
 	if b == nil {
-		if b = new(block[T]); r.blocks == nil {
+		b = new(block[T])
+		if r.blocks == nil {
 			r.blocks = map[Place]*block[T]{}
 		}
 		r.blocks[at], r.at, r.last = b, at, b
@@ -82,7 +83,8 @@ func (r *Rows[T]) Delete(id uint64, offset int64) {
 	}
 	b.values[i] = *new(T)
 	r.count--
-	if b.there &^= 1 << i; b.there == 0 {
+	b.there &^= 1 << i
+	if b.there == 0 {
 		delete(r.blocks, at)
 		r.last = nil
 	}

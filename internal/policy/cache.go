@@ -26,7 +26,8 @@ func (c *cache) put(key string, s *Subject, shared bool) {
 		w += len(s.grants)
 	}
 	if c.subjects == nil || c.weight+w > cacheWeightMax {
-		c.subjects, c.weight = map[string]*Subject{}, 0
+		c.subjects = map[string]*Subject{}
+		c.weight = 0
 	}
 	c.subjects[key] = s
 	c.weight += w

@@ -57,7 +57,9 @@ func parsePattern(s string) (identityPattern, error) {
 	}
 	p := identityPattern{text: s, scheme: scheme, parts: parts, literal: true}
 	if n := len(p.parts) - 1; p.parts[n] == ">" {
-		p.parts, p.tail, p.literal = p.parts[:n], true, false
+		p.parts = p.parts[:n]
+		p.tail = true
+		p.literal = false
 	}
 	var names []string
 	for _, seg := range p.parts {

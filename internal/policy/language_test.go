@@ -265,7 +265,8 @@ func TestLanguageModel(t *testing.T) {
 					if got.Allow != want {
 						rt.Fatalf("%s %s: %+v, want %v\n%s", v, q, got, want, m.document())
 					}
-					if cases++; got.Allow {
+					cases++
+					if got.Allow {
 						allowed++
 					}
 				}

@@ -134,7 +134,8 @@ func (p *parser) templates(n *yaml.Node, what string, g grammar, into *[]templat
 }
 
 func (p *parser) countPattern(n *yaml.Node) {
-	if p.patterns++; p.patterns == patternsMax+1 {
+	p.patterns++
+	if p.patterns == patternsMax+1 {
 		p.problem(n, "the document has more than %d patterns", patternsMax)
 	}
 }

@@ -81,7 +81,8 @@ func (p *Policy) Quotas(id string, v Verb, resource string, used func(*StorageQu
 	pattern, err := topic.ParsePattern(resource)
 	for _, q := range p.quotas.storage {
 		if v == Publish && err == nil && slices.ContainsFunc(q.topics, pattern.Overlaps) {
-			if list = append(list, q.Quota); used != nil {
+			list = append(list, q.Quota)
+			if used != nil {
 				list[len(list)-1].Used = used(q)
 			}
 		}
@@ -107,7 +108,8 @@ func (p *parser) quotas(n *yaml.Node) {
 			return
 		}
 		for _, q := range limits {
-			if q.Rule = fmt.Sprintf("quotas[%d]", i); q.Name == protocol.QuotaStorage {
+			q.Rule = fmt.Sprintf("quotas[%d]", i)
+			if q.Name == protocol.QuotaStorage {
 				p.addStorage(q, topics)
 			} else {
 				p.addRate(q, id)
@@ -176,7 +178,8 @@ func (p *parser) addStorage(limit Quota, topics []topic.Pattern) {
 		start = ""
 	}
 	all := &p.doc.quotas
-	all.storage, all.byStart[start] = append(all.storage, q), append(all.byStart[start], q)
+	all.storage = append(all.storage, q)
+	all.byStart[start] = append(all.byStart[start], q)
 }
 
 // testQuota compares a quota of a test with the one that applies. Of several storage quotas, that is the smallest.

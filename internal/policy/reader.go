@@ -67,7 +67,8 @@ func (r *reader) mapping(n *yaml.Node, what string, each func(key string, at, va
 	}
 	seen := map[string]int{}
 	for i := 0; i+1 < len(n.Content); i += 2 {
-		at, value := n.Content[i], n.Content[i+1]
+		at := n.Content[i]
+		value := n.Content[i+1]
 		if at.Kind != yaml.ScalarNode || at.Value == "" {
 			r.problem(at, "a key in %s must be text", what)
 			continue

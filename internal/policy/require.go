@@ -67,10 +67,12 @@ func (r Requirements) Check(c Connection) error {
 // tighten adopts the stricter requirements of other.
 func (r *Requirements) tighten(other Requirements) {
 	if !r.HybridKex {
-		r.HybridKex, r.KexLine = other.HybridKex, other.KexLine
+		r.HybridKex = other.HybridKex
+		r.KexLine = other.KexLine
 	}
 	if r.MaxAgeMs == 0 || other.MaxAgeMs != 0 && other.MaxAgeMs < r.MaxAgeMs {
-		r.MaxAgeMs, r.MaxAgeLine = other.MaxAgeMs, other.MaxAgeLine
+		r.MaxAgeMs = other.MaxAgeMs
+		r.MaxAgeLine = other.MaxAgeLine
 	}
 }
 

@@ -83,7 +83,8 @@ func (p *parser) tests(n *yaml.Node) {
 		if len(p.problems) == before && !t.complete() {
 			p.problem(item, "a test needs an identity with can, cannot, publish or read, or a topic with storage")
 		}
-		if checks += len(t.checks); checks > checksMax && checks-len(t.checks) <= checksMax {
+		checks += len(t.checks)
+		if checks > checksMax && checks-len(t.checks) <= checksMax {
 			p.problem(item, "the document has more than %d lines of can and cannot", checksMax)
 		}
 		p.doc.tests = append(p.doc.tests, t)

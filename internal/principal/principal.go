@@ -65,7 +65,8 @@ func Match(pattern, id string, capture func(name, value string)) bool {
 			return rest != ""
 		}
 		got := rest
-		if ok = false; i > 0 || more {
+		ok = false
+		if i > 0 || more {
 			got, rest, ok = strings.Cut(rest, separator(scheme, i))
 		}
 		if got == "" || got != want && !isWildcard(want) {
@@ -74,7 +75,8 @@ func Match(pattern, id string, capture func(name, value string)) bool {
 		if capture != nil && want[0] == '{' {
 			capture(strings.Trim(want, "{}"), got)
 		}
-		if pattern = next; !more {
+		pattern = next
+		if !more {
 			return !ok
 		}
 	}

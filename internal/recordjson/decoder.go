@@ -55,7 +55,8 @@ func (d *Decoder) Decode(text []byte) (*Line, error) {
 
 func (d *Decoder) decodeLine(text []byte) error {
 	d.begin(text)
-	l, headers := &d.line, append(d.line.Headers[:0], d.Defaults.Headers...)
+	l := &d.line
+	headers := append(d.line.Headers[:0], d.Defaults.Headers...)
 	*l, d.key, d.body = Line{Record: d.Defaults, Partition: -1, Expect: -1}, bytesMember{}, bytesMember{}
 	l.Headers = headers
 	d.object(d.member)
@@ -120,7 +121,8 @@ func (d *Decoder) binary() []byte {
 	start := len(d.buf)
 	buf, err := base64.StdEncoding.AppendDecode(d.buf, text)
 	d.fail(err)
-	if d.buf = buf; len(buf) == start {
+	d.buf = buf
+	if len(buf) == start {
 		return []byte{}
 	}
 	return buf[start:]

@@ -77,9 +77,11 @@ func (e *Encoder) appendBytes(dst, b []byte) []byte {
 	if b == nil {
 		return append(dst, `":null`...)
 	}
-	isText, encode := utf8.Valid(b), appendText
+	isText := utf8.Valid(b)
+	encode := appendText
 	if !isText {
-		dst, encode = append(dst, "_base64"...), base64.StdEncoding.AppendEncode
+		dst = append(dst, "_base64"...)
+		encode = base64.StdEncoding.AppendEncode
 	}
 	dst = append(dst, `":"`...)
 	for e.Drain != nil && len(b) > pieceBytes {
@@ -87,7 +89,8 @@ func (e *Encoder) appendBytes(dst, b []byte) []byte {
 		for isText && !utf8.RuneStart(b[n]) {
 			n--
 		}
-		dst, b = e.Drain(encode(dst, b[:n])), b[n:]
+		dst = e.Drain(encode(dst, b[:n]))
+		b = b[n:]
 	}
 	return append(encode(dst, b), '"')
 }
@@ -106,7 +109,9 @@ const (
 func appendText(dst, text []byte) []byte {
 	for {
 		n := plainPrefix(text)
-		if dst, text = append(dst, text[:n]...), text[n:]; len(text) == 0 {
+		dst = append(dst, text[:n]...)
+		text = text[n:]
+		if len(text) == 0 {
 			return dst
 		}
 		if text[0] == '"' {

@@ -24,7 +24,8 @@ func (s *scanner) begin(line []byte) { *s = scanner{size: len(line), rest: line,
 
 // end returns the error of the line.
 func (s *scanner) end() error {
-	if s.peek(); len(s.rest) > 0 {
+	s.peek()
+	if len(s.rest) > 0 {
 		s.fail(errors.New("something follows the object; write one object per line"))
 	}
 	return s.err
@@ -78,7 +79,8 @@ func (s *scanner) null() (found bool) {
 
 // list calls element for each element between two brackets.
 func (s *scanner) list(first, last byte, element func()) {
-	if s.need(first); s.take(last) {
+	s.need(first)
+	if s.take(last) {
 		return
 	}
 	for more := s.err == nil; more; more = s.take(',') {
@@ -91,7 +93,8 @@ func (s *scanner) list(first, last byte, element func()) {
 func (s *scanner) object(member func(name []byte)) {
 	s.list('{', '}', func() {
 		name := s.text()
-		if s.need(':'); s.err == nil {
+		s.need(':')
+		if s.err == nil {
 			member(name)
 		}
 	})
@@ -113,7 +116,8 @@ func (s *scanner) number() []byte {
 	s.peek()
 	rest := bytes.TrimLeft(s.rest, "+-.0123456789eE")
 	number := s.rest[:len(s.rest)-len(rest)]
-	if s.rest = rest; !json.Valid(number) {
+	s.rest = rest
+	if !json.Valid(number) {
 		s.expected("a number")
 	}
 	return number
@@ -143,7 +147,8 @@ func (s *scanner) text() []byte {
 		n := plainPrefix(s.rest)
 		text := s.rest[:n:n]
 		closed := n < len(s.rest) && s.rest[n] == '"'
-		if s.rest = s.rest[n:]; !closed || len(s.buf) > start {
+		s.rest = s.rest[n:]
+		if !closed || len(s.buf) > start {
 			s.buf = append(s.buf, text...)
 			text = s.buf[start:]
 		}
@@ -159,13 +164,15 @@ func (s *scanner) text() []byte {
 func (s *scanner) character() {
 	switch r, size := utf8.DecodeRune(s.rest); {
 	case size > 1:
-		s.buf, s.rest = append(s.buf, s.rest[:size]...), s.rest[size:]
+		s.buf = append(s.buf, s.rest[:size]...)
+		s.rest = s.rest[size:]
 	case r == utf8.RuneError && size == 1:
 		s.fail(errNotUTF8)
 	case r != '\\' || len(s.rest) < 2:
 		s.expected("the end of the string")
 	case s.rest[1] == '"':
-		s.buf, s.rest = append(s.buf, '"'), s.rest[2:]
+		s.buf = append(s.buf, '"')
+		s.rest = s.rest[2:]
 	default:
 		s.escape()
 	}
@@ -175,7 +182,8 @@ var errNotUTF8 = errors.New("it is not valid UTF-8; give binary data as base64")
 
 func (s *scanner) escape() {
 	if i := strings.IndexByte(escapeLetters, s.rest[1]); i >= 0 {
-		s.buf, s.rest = append(s.buf, escaped[i]), s.rest[2:]
+		s.buf = append(s.buf, escaped[i])
+		s.rest = s.rest[2:]
 		return
 	}
 	r := s.codeUnit()

@@ -50,7 +50,8 @@ func Run(ctx context.Context, certFile string, renew func(context.Context) error
 		} else if errors.Is(err, ErrBusy) { // the certificates of a folder are often due together, and must take turns
 			left = rand.N(retryMin)
 		} else { // also after a success: by a wrong clock, the new certificate may be due at once
-			left, retry = retry, min(2*retry, retryMax)
+			left = retry
+			retry = min(2*retry, retryMax)
 		}
 		if !tick.Pause(ctx, min(left, checkInterval)) {
 			return

@@ -112,7 +112,8 @@ func (t *Table[S]) CheckChange(spec *S, reset []string, version format.ClusterVe
 	}
 	err = fmt.Errorf("there is nothing to change; give at least one setting of the %s", t.noun)
 	for v := range t.given(spec, reset) {
-		if err = nil; v.IsZero() && v.Since <= version {
+		err = nil
+		if v.IsZero() && v.Since <= version {
 			known = append(known, v.Name)
 		}
 	}
@@ -151,7 +152,8 @@ func (t *Table[S]) Applies(spec *S, v Value) bool {
 func (t *Table[S]) Alter(old, change *S, reset []string, version format.ClusterVersion) (S, error) {
 	next := *old
 	for i := range t.Rows {
-		v, to := t.value(&next, i), t.value(change, i)
+		v := t.value(&next, i)
+		to := t.value(change, i)
 		switch applies := t.Applies(&next, v); {
 		case !applies && to.String() == v.String(): // the change only repeats it
 			v.Clear()
@@ -216,8 +218,10 @@ func (t *Table[S]) readPair(f *codec.Fields, spec *S, reset *[]string, last uint
 		return number
 	}
 	v := t.value(spec, i)
-	if v.visit(f); v.IsZero() {
-		if f.Require(reset != nil, codec.ErrRange); reset != nil {
+	v.visit(f)
+	if v.IsZero() {
+		f.Require(reset != nil, codec.ErrRange)
+		if reset != nil {
 			*reset = append(*reset, v.Name)
 		}
 	}

@@ -226,7 +226,8 @@ func (v Value) visit(f *codec.Fields) {
 		})
 	default:
 		text := v.field.String()
-		if codec.Str(f, &text, int(v.most())); f.Reading() {
+		codec.Str(f, &text, int(v.most()))
+		if f.Reading() {
 			v.field.SetString(text)
 		}
 	}

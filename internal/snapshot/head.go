@@ -41,7 +41,8 @@ func (h *Head) Time() time.Time { return time.UnixMilli(h.TimeMs) }
 // Totals adds the segments up.
 func (h *Head) Totals() (records, bytes uint64) {
 	for _, s := range h.Segments {
-		records, bytes = records+s.Records, bytes+s.Bytes
+		records += s.Records
+		bytes += s.Bytes
 	}
 	return records, bytes
 }

@@ -34,7 +34,8 @@ func (w *Writer) mark(id topic.PartitionID, base topic.Offset) {
 	if m.list != nil && id == m.partition && w.position-m.position < markSpacing {
 		return
 	}
-	m.partition, m.position = id, w.position
+	m.partition = id
+	m.position = w.position
 	for _, v := range []uint64{uint64(id), uint64(base), w.position, w.number} {
 		m.list = binary.BigEndian.AppendUint64(m.list, v)
 	}

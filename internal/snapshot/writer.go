@@ -38,7 +38,8 @@ func (w *Writer) Chunk(dst []byte, k Kind, parts ...[]byte) []byte {
 	for _, part := range parts {
 		dst = append(dst, part...)
 	}
-	head, payload := dst[start:start+chunkHead], dst[start+chunkHead:]
+	head := dst[start : start+chunkHead]
+	payload := dst[start+chunkHead:]
 	head[0] = byte(k)
 	binary.BigEndian.PutUint32(head[1:], uint32(len(payload)))
 	binary.BigEndian.PutUint32(head[5:], checksum(w.number, head[:5], payload))

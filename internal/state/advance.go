@@ -85,7 +85,8 @@ func (c *Checkpoint) writeAdvances(w *chunkWriter) {
 
 // advances reads the only item of the chunk of time.
 func (r *restorer) advances(c *codec.Cursor) error {
-	v, n := &r.m.next, c.Array(2*advancesMax)
+	v := &r.m.next
+	n := c.Array(2 * advancesMax)
 	if len(v.advances) > 0 || n%2 != 0 || n == 0 {
 		c.Fail(codec.ErrCount)
 	}

@@ -68,7 +68,9 @@ func wantTopics(t *testing.T, v *state.View, ends map[topic.Name]topic.Offset) {
 	for from, more := "", true; more; { // in pages
 		more = false
 		v.Topics(from, func(known *state.Topic) bool {
-			names, from, more = append(names, known.Name), string(known.Name), true
+			names = append(names, known.Name)
+			from = string(known.Name)
+			more = true
 			return len(names)%50 != 0
 		})
 	}

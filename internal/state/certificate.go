@@ -91,7 +91,8 @@ func (c *IssueCertificate) fields(f *codec.Fields) {
 }
 
 func (m *Machine) onIssueCertificate(c *IssueCertificate, _ *Effects) Result {
-	v, enrolment := &m.next, c.Previous == Certificate{}
+	v := &m.next
+	enrolment := c.Previous == Certificate{}
 	previous, recorded := v.Recorded(&c.Previous)
 	if !recorded {
 		previous = Issued{c.Previous, v.timeMs, enrolment}

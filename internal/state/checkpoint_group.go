@@ -135,7 +135,8 @@ func (c *Cursor) settledItems(w *chunkWriter) {
 	last := c.AckFloor
 	for from, end := range c.SettledAbove() {
 		packed = codec.AppendUint(codec.AppendUint(packed, uint64(from-last)), uint64(end-from))
-		if last = end; len(packed) >= settledItemBytes {
+		last = end
+		if len(packed) >= settledItemBytes {
 			flush()
 		}
 	}

@@ -75,7 +75,8 @@ func (m *Machine) onMarkClean(c *MarkClean, _ *Effects) Result {
 		if part := m.parts[below.Partition]; part != nil && c.Aborted {
 			m.forgetAborted(part, below.Offset)
 		} else if part != nil {
-			part.cleaning.CleanBelow, part.cleaning.CleanMs = min(below.Offset, part.next), m.next.timeMs
+			part.cleaning.CleanBelow = min(below.Offset, part.next)
+			part.cleaning.CleanMs = m.next.timeMs
 			m.markDirty(part)
 		}
 	}
@@ -87,7 +88,8 @@ func removalFields(r *plan.Removal, f *codec.Fields) {
 	codec.UintMax(f, &r.Base, math.MaxInt64)
 	codec.UintMax(f, &r.End, math.MaxInt64)
 	offsets := []byte(r.Offsets)
-	if f.BinInPlace(&offsets, plan.RemovalBytesMax); f.Reading() {
+	f.BinInPlace(&offsets, plan.RemovalBytesMax)
+	if f.Reading() {
 		r.Offsets = batch.Runs(offsets)
 	}
 }

@@ -117,7 +117,8 @@ func (v *View) Aborted(b *batch.Meta) bool {
 // Take the view before the batches are read. A later one may have forgotten a transaction that retention has deleted.
 // Errors are those of batch.Parse.
 func (v *View) Committed(id topic.PartitionID, buf []byte, start int, next topic.Offset) ([]byte, topic.Offset, error) {
-	stable, aborted := v.Stable(id), v.hasAborted(id)
+	stable := v.Stable(id)
+	aborted := v.hasAborted(id)
 	if next <= stable && !aborted {
 		return buf, next, nil
 	}
@@ -125,17 +126,21 @@ func (v *View) Committed(id topic.PartitionID, buf []byte, start int, next topic
 	out, inPlace := buf[:start], true
 	for rest := buf[start:]; len(rest) > 0; {
 		var err error
-		switch rest, err = batch.Parse(rest, &b); {
+		rest, err = batch.Parse(rest, &b)
+		switch {
 		case err != nil:
 			return nil, 0, err
 		case b.End() > stable:
 			return out, min(b.BaseOffset, stable), nil
 		case aborted && v.Aborted(&b.Meta):
 			if inPlace {
-				rest, inPlace = bytes.Clone(rest), false
+				rest = bytes.Clone(rest)
+				inPlace = false
 			}
 			void := batch.VoidMeta(b.Count)
-			void.Partition, void.BaseOffset, void.TimeMs = id, b.BaseOffset, b.TimeMs
+			void.Partition = id
+			void.BaseOffset = b.BaseOffset
+			void.TimeMs = b.TimeMs
 			out = batch.AppendVersion(out, b.Version(), &void, nil)
 		case inPlace:
 			out = out[:len(out)+len(b.Raw)]

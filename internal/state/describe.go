@@ -14,7 +14,8 @@ type Described struct {
 // Describe says what an entry contains, as far as it can be read.
 func Describe(b []byte) (d Described) {
 	in, err := openEntry(b)
-	if d.TimeMs = in.timeMs; err != nil {
+	d.TimeMs = in.timeMs
+	if err != nil {
 		d.Err = err
 		return d
 	}

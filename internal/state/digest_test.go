@@ -126,7 +126,8 @@ func (r *randomLog) group() []byte {
 	}
 	spec := fullSpec()
 	p, _ := topic.ParsePattern([]string{"*", "t1", "t2"}[r.IntN(3)])
-	if spec.Topics[0] = p.String(); !p.Match("t3") {
+	spec.Topics[0] = p.String()
+	if !p.Match("t3") {
 		spec.DeadLetter = "t3"
 	}
 	g, ok := r.view.Group(name)
@@ -186,8 +187,9 @@ func (r *randomLog) settle(g *state.Group) []byte {
 			s.DeadLetter = &state.DeadLetter{Reason: "dead"}
 			if r.IntN(2) == 0 {
 				records, info := blob(1, "x")
-				s.DeadLetter.Target, s.DeadLetter.Records, s.DeadLetter.Info = 1+topic.PartitionID(r.Uint64N(80)),
-					records, info
+				s.DeadLetter.Target = 1 + topic.PartitionID(r.Uint64N(80))
+				s.DeadLetter.Records = records
+				s.DeadLetter.Info = info
 			}
 		}
 		c.Items = append(c.Items, s)

@@ -73,6 +73,11 @@ type Effects struct {
 func (e *Effects) Reset() {
 	clear(e.Results)
 	clear(e.Appends)
-	e.Results, e.Appends, e.Dropped, e.Change = e.Results[:0], e.Appends[:0], e.Dropped[:0], 0
-	e.Trimmed, e.SegmentRotated, e.SegmentsMerged = e.Trimmed[:0], false, false
+	e.Results = e.Results[:0]
+	e.Appends = e.Appends[:0]
+	e.Dropped = e.Dropped[:0]
+	e.Change = 0
+	e.Trimmed = e.Trimmed[:0]
+	e.SegmentRotated = false
+	e.SegmentsMerged = false
 }

@@ -58,7 +58,8 @@ func (m *Machine) onBeginErase(c *BeginErase, e *Effects) Result {
 	round := Erasure{Index: m.next.applied, Segment: m.next.segment - 1, AtMs: m.next.timeMs, SinceMs: last.DeletedMs,
 		Compact: c.Compact}
 	if !last.Done {
-		round.SinceMs, round.Compact = plan.Earliest(round.SinceMs, last.SinceMs), c.Compact || last.Compact
+		round.SinceMs = plan.Earliest(round.SinceMs, last.SinceMs)
+		round.Compact = c.Compact || last.Compact
 	}
 	m.next.erasure = round
 	return Result{}

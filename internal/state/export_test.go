@@ -85,7 +85,9 @@ func (s *Sparse) Bytes() int                            { return s.s.size() }
 
 // Renumber makes the machine one of cluster n. Everything in it then has the ids of another cluster.
 func (m *Machine) Renumber(n uint16) {
-	m.next.nextPartition, m.next.nextIncarnation, m.next.nextGroup = 1, 1, 1
+	m.next.nextPartition = 1
+	m.next.nextIncarnation = 1
+	m.next.nextGroup = 1
 	m.next.setClusterNumber(n)
 	m.publishView()
 }

@@ -113,7 +113,8 @@ func (m *Machine) onSettleFence(c *SettleFence, _ *Effects) Result {
 	if i < 0 {
 		return Result{Status: StatusNotFound, Text: fmt.Sprintf("this cluster has no fence for cluster %q", c.Old)}
 	}
-	offers[i].Confirmed, offers[i].Gone = offers[i].Confirmed || !c.Gone, c.Gone
+	offers[i].Confirmed = offers[i].Confirmed || !c.Gone
+	offers[i].Gone = c.Gone
 	m.next.fencing.Offers = offers
 	return Result{}
 }

@@ -68,7 +68,9 @@ func (v *View) TopicsOf(s *GroupSpec, yield func(*Topic) bool) {
 
 // commonPrefix returns a text with which all names begin that the patterns match.
 func commonPrefix(patterns []string) string {
-	first, last, n := slices.Min(patterns), slices.Max(patterns), 0
+	first := slices.Min(patterns)
+	last := slices.Max(patterns)
+	n := 0
 	for n < len(first) && n < len(last) && first[n] == last[n] && first[n] != '*' && first[n] != '>' {
 		n++
 	}
@@ -243,7 +245,8 @@ func (m *Machine) onResetGroup(c *ResetGroup, e *Effects) Result {
 	if !ok {
 		return r
 	}
-	if r.Resets = old.Resets; c.Resets != old.Resets {
+	r.Resets = old.Resets
+	if c.Resets != old.Resets {
 		r.Status = StatusConflict
 		r.Text = fmt.Sprintf("group %s was reset in the meantime; look at its positions again", c.Name)
 		return r
@@ -334,7 +337,8 @@ func (m *Machine) place(g *Group, starts []Position, fresh bool) {
 		if part == nil || !g.Spec.Matches(part.name) {
 			continue
 		}
-		c, floor := m.cursor(g, part), min(max(s.Offset, part.low), part.next)
+		c := m.cursor(g, part)
+		floor := min(max(s.Offset, part.low), part.next)
 		if fresh { // records that retention deleted before the group got the topic do not count as lost
 			c.Lost, c.start = 0, floor
 		}

@@ -35,7 +35,9 @@ func (s *scenarioRun) settlement(a args) state.Settlement {
 	item.DeadLetter = &state.DeadLetter{Reason: a.text("reason", "")}
 	if target, ok := a.vals["target"]; ok {
 		records, info := blob(1, "dead")
-		item.DeadLetter.Target, item.DeadLetter.Info, item.DeadLetter.Records = s.parts[target], info, records
+		item.DeadLetter.Target = s.parts[target]
+		item.DeadLetter.Info = info
+		item.DeadLetter.Records = records
 		item.DeadLetter.Origin = batch.Origin{Topic: "orders", Offset: item.Offset, TimeMs: 7, Publisher: "w",
 			SPKI: [32]byte{1}}
 	}

@@ -176,10 +176,14 @@ func (g *naiveGroup) one(s state.Settlement) {
 		switch {
 		case r.settled:
 		case s.Op == state.SettleAck:
-			r.settled, r.again, r.attempt = true, false, state.Attempt{}
+			r.settled = true
+			r.again = false
+			r.attempt = state.Attempt{}
 		case s.Op == state.SettleDead:
-			r.settled, r.again, r.attempt, r.parked = true, false, state.Attempt{},
-				&state.ParkedRecord{Count: s.Attempt, AtMs: g.now, Reason: "bad"}
+			r.settled = true
+			r.again = false
+			r.attempt = state.Attempt{}
+			r.parked = &state.ParkedRecord{Count: s.Attempt, AtMs: g.now, Reason: "bad"}
 			g.dead++
 		case s.Attempt > r.attempt.Count:
 			r.attempt = state.Attempt{Count: s.Attempt, DueMs: g.now + int64(s.DelayMs)}

@@ -52,7 +52,8 @@ func (ks *idempotencyKeys) expire(v *View) {
 		k := ks.byAge[0]
 		delete(ks.byID, k.id)
 		ks.batches.add(k.id.owner(), -len(k.offsets))
-		if ks.byAge = ks.byAge[1:]; len(ks.byAge) == 0 {
+		ks.byAge = ks.byAge[1:]
+		if len(ks.byAge) == 0 {
 			*ks = *newIdempotencyKeys() // frees the memory of map and list
 		}
 	}
@@ -106,7 +107,8 @@ func (k *idempotencyKey) item(f *codec.Fields) {
 }
 
 func (r *restorer) idempotencyKey(c *codec.Cursor) error {
-	k, ks := new(idempotencyKey), r.m.keys
+	k := new(idempotencyKey)
+	ks := r.m.keys
 	if !read(c, k.item) {
 		return nil
 	}

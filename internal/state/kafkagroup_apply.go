@@ -34,7 +34,8 @@ func (m *Machine) onSetGeneration(c *SetGeneration, _ *Effects) Result {
 	}
 	g.bytes += c.Bytes() - g.Bytes()
 	before := g.KafkaGeneration
-	g.KafkaGeneration, g.ChangedMs = c.KafkaGeneration, m.next.timeMs
+	g.KafkaGeneration = c.KafkaGeneration
+	g.ChangedMs = m.next.timeMs
 
 	r = m.setKafkaGroup(g)
 	if r.Status.Done() {
@@ -175,7 +176,8 @@ func (g *KafkaGroup) notEmpty() Result {
 // dropCommittedOffsets removes the offsets in a topic from all Kafka groups.
 func (m *Machine) dropCommittedOffsets(t *Topic) {
 	var changed []*KafkaGroup
-	first, last := slices.Min(t.Partitions), slices.Max(t.Partitions)
+	first := slices.Min(t.Partitions)
+	last := slices.Max(t.Partitions)
 	for g := range m.next.KafkaGroups("") {
 		var dropped []*CommittedOffset
 		g.offsets.from(first)(func(o *CommittedOffset) bool {
@@ -225,7 +227,8 @@ func (m *Machine) setKafkaGroup(g *KafkaGroup) Result {
 	if r, ok := m.groupBytesRoom(g.CreatedBy, growth); !ok || m.trial {
 		return r
 	}
-	if m.usage.kafkaGroup(g, 1); exists {
+	m.usage.kafkaGroup(g, 1)
+	if exists {
 		m.usage.kafkaGroup(old, -1)
 	}
 	m.next.kafkaGroups.set(g.Name, g)

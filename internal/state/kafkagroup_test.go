@@ -15,7 +15,9 @@ import (
 // setGeneration has members of the identity p.
 func setGeneration(group topic.Name, generation int, members ...string) []byte {
 	c := state.SetGeneration{Group: group, By: "p"}
-	c.Generation, c.ProtocolType, c.Protocol = generation, "consumer", "range"
+	c.Generation = generation
+	c.ProtocolType = "consumer"
+	c.Protocol = "range"
 	for _, id := range members {
 		c.Members = append(c.Members, state.KafkaMember{ID: id, Principal: "p", Assignment: []byte{1},
 			Protocols: []state.KafkaProtocol{{Name: "range", Metadata: []byte{2}}}})
@@ -54,7 +56,9 @@ func TestKafkaGroups(t *testing.T) {
 func kafkaGroupSteps(t *testing.T, restore bool) [32]byte {
 	limits := state.Limits{Groups: 3, OneGroupBytes: 4000, PrincipalGroupBytes: 5000}
 	l := newLog(t, limits)
-	a, b, ttl := l.create("a", 2), l.create("b", 1)[0], state.KafkaOffsetTTL.Milliseconds()
+	a := l.create("a", 2)
+	b := l.create("b", 1)[0]
+	ttl := state.KafkaOffsetTTL.Milliseconds()
 	type at = state.CommittedOffset
 	native := func(name topic.Name) []byte {
 		return state.Encode(&state.CreateGroup{Name: name, By: "p",

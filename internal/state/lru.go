@@ -27,7 +27,8 @@ func (root *producer) newest(o order) *producer { return root.links[o].older }
 func (p *producer) linkNewest(root *producer, o order) {
 	last := root.newest(o)
 	p.links[o] = link{older: last, newer: root}
-	last.links[o].newer, root.links[o].older = p, p
+	last.links[o].newer = p
+	root.links[o].older = p
 }
 
 func (p *producer) unlink(o order) {

@@ -75,8 +75,12 @@ func (m *Machine) View() *View { return m.view.Load() }
 func (m *Machine) Adopt(other *Machine) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.next, m.parts, m.dirty, m.producers, m.usage, m.rotatedAt = other.next, other.parts, other.dirty, other.producers,
-		other.usage, other.rotatedAt
+	m.next = other.next
+	m.parts = other.parts
+	m.dirty = other.dirty
+	m.producers = other.producers
+	m.usage = other.usage
+	m.rotatedAt = other.rotatedAt
 	m.keys = other.keys
 	m.publishView()
 }

@@ -98,7 +98,10 @@ func (m *Machine) onSetMember(c *SetMember, e *Effects) Result {
 		return Result{Status: StatusLimit,
 			Text: fmt.Sprintf("at most %d nodes are remembered, removed ones included", membersMax)}
 	}
-	next.AtMs, next.Removed, next.Former, next.EncryptionKey = old.AtMs, false, old.Former, old.EncryptionKey
+	next.AtMs = old.AtMs
+	next.Removed = false
+	next.Former = old.Former
+	next.EncryptionKey = old.EncryptionKey
 	next.Standby = old.Standby
 	if there && next == old {
 		return Result{Status: StatusOK}
@@ -118,7 +121,10 @@ func (m *Machine) onRemoveMember(c *RemoveMember, e *Effects) Result {
 		return Result{Status: StatusLimit,
 			Text: fmt.Sprintf("at most %d nodes are remembered, removed ones included", membersMax)}
 	}
-	old.Node, old.Removed, old.Standby, old.EncryptionKey = c.Node, true, false, EncryptionKey{}
+	old.Node = c.Node
+	old.Removed = true
+	old.Standby = false
+	old.EncryptionKey = EncryptionKey{}
 	m.dropTickets(e)
 	m.putMember(old, e)
 	return Result{Status: StatusOK}

@@ -47,7 +47,8 @@ func (m *Machine) onMerge(c *Merge, e *Effects) Result {
 	if round := &m.next.erasure; len(c.Removals) > 0 && (round.Done || c.Output.Last > round.Segment) {
 		m.noteDeletion() // the raft log may still have them
 	}
-	m.next.layout, e.SegmentsMerged = layout, true
+	m.next.layout = layout
+	e.SegmentsMerged = true
 	return Result{}
 }
 

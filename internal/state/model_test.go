@@ -336,7 +336,10 @@ func (r *modelRun) publishSome(rt *rapid.T) {
 	seq += rapid.SampledFrom([]uint64{0, 0, 0, 0, 1}).Draw(rt, "gap")
 	if n := len(p.batches); n > 0 && rapid.IntRange(0, 4).Draw(rt, "repeat") == 0 {
 		b := p.batches[max(0, n-1-rapid.IntRange(0, 70).Draw(rt, "old"))]
-		who, epoch, seq, count = b.who, b.epoch, b.seq, b.count
+		who = b.who
+		epoch = b.epoch
+		seq = b.seq
+		count = b.count
 	}
 	var cmds [][]byte
 	repeat := rapid.SampledFrom([]int{1, 2, 70}).Draw(rt, "times")
@@ -357,7 +360,8 @@ func (r *modelRun) publishSome(rt *rapid.T) {
 			stored++
 		}
 	}
-	if r.published += stored; stored != len(r.e.Appends) {
+	r.published += stored
+	if stored != len(r.e.Appends) {
 		rt.Fatalf("%d batches stored, model %d", len(r.e.Appends), stored)
 	}
 }

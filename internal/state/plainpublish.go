@@ -37,7 +37,8 @@ func decodePlainPublish(body []byte) (p PlainPublish, err error) {
 	}
 	c.Fixed(p.Key[:])
 	c.Fixed(p.Digest[:])
-	if p.Memo = c.Uint(); c.Err() != nil {
+	p.Memo = c.Uint()
+	if c.Err() != nil {
 		return p, fmt.Errorf("%w: plain publish: %w", ErrMalformed, c.Err())
 	}
 	err = p.Publish.decode(c.Rest())
@@ -72,7 +73,8 @@ func (m *Machine) storeAll(c *PlainPublish, e *Effects) Result {
 	results := m.newResults(len(p.Batches))
 	for i := range p.Batches {
 		b := &p.Batches[i]
-		results[i].Offset, results[i].TimeMs = m.storeBatch(m.parts[b.Partition], p, b, e), m.next.timeMs
+		results[i].Offset = m.storeBatch(m.parts[b.Partition], p, b, e)
+		results[i].TimeMs = m.next.timeMs
 	}
 	return Result{TimeMs: m.next.timeMs, Memo: c.Memo, Batches: results}
 }

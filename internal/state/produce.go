@@ -36,7 +36,8 @@ const ProduceOverheadBytes = 4
 // AppendProduce encodes c.
 func AppendProduce(dst []byte, c *Produce) []byte {
 	dst = codec.AppendBool(appendHead(dst, kindProduce, produceFields), c.Oldest)
-	if dst = codec.AppendBool(dst, c.Adds); c.Transaction == nil {
+	dst = codec.AppendBool(dst, c.Adds)
+	if c.Transaction == nil {
 		dst = codec.AppendNil(dst)
 	} else {
 		dst = codec.AppendStruct(dst, c.Transaction.fields)
@@ -50,7 +51,8 @@ func decodeProduce(body []byte) (p Produce, err error) {
 	if c.Array(produceFields) != produceFields {
 		c.Fail(codec.ErrCount)
 	}
-	if p.Oldest, p.Adds = c.Bool(), c.Bool(); !c.Nil() {
+	p.Oldest, p.Adds = c.Bool(), c.Bool()
+	if !c.Nil() {
 		p.Transaction, c = readTransactionRef(c)
 	}
 	if c.Err() != nil {
@@ -105,7 +107,8 @@ func (m *Machine) produce(body []byte, e *Effects) (Result, error) {
 	}
 	r := BatchResult{Offset: part.next, TimeMs: m.next.timeMs}
 	for _, b := range c.Publish.Batches {
-		b.Epoch, b.Sequence = whole.Epoch, whole.Sequence+uint64(part.next-r.Offset)
+		b.Epoch = whole.Epoch
+		b.Sequence = whole.Sequence + uint64(part.next-r.Offset)
 		m.storeBatch(part, &c.Publish, &b, e)
 	}
 	return r.result(part, 0), nil

@@ -190,7 +190,8 @@ func (ps *producers) forget(p *producer) {
 	p.unlink(ofAll)
 	p.unlink(ofPrincipal)
 	delete(ps.byKey, p.key)
-	if p.owner.count--; p.owner.count == 0 {
+	p.owner.count--
+	if p.owner.count == 0 {
 		delete(ps.owners, p.key.principal)
 	}
 }

@@ -104,7 +104,8 @@ func (c *RevokeSince) Undoes(r Revocation) bool {
 }
 
 func (m *Machine) onRevokeSince(c *RevokeSince, e *Effects) Result {
-	v, undoOnly := &m.next, c.UndoMs > 0 && c.Entry.Kind == 0
+	v := &m.next
+	undoOnly := c.UndoMs > 0 && c.Entry.Kind == 0
 	if reason := c.Entry.problem(); reason != "" && !undoOnly {
 		return Result{Status: StatusInvalid, RevocationVersion: v.revVersion, Text: reason}
 	}

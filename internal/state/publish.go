@@ -103,7 +103,8 @@ func infoFields(f *codec.Fields, info *batch.Info) {
 		info.Count = 1
 	}
 	codec.UintMax(f, &info.Flags, uint64(batch.KnownFlags))
-	if codec.Uint(f, &info.MinTTLMs); info.Flags&batch.HasEventTime != 0 {
+	codec.Uint(f, &info.MinTTLMs)
+	if info.Flags&batch.HasEventTime != 0 {
 		f.Int(&info.MaxEventMs)
 	}
 }
@@ -134,7 +135,8 @@ func (p *Publish) decode(body []byte) error {
 	c.Fixed(p.SPKI[:])
 	p.PolicyVersion = c.Uint()
 	most := protocol.FramePartitionsMax
-	if p.Atomic = c.Bool(); p.Atomic {
+	p.Atomic = c.Bool()
+	if p.Atomic {
 		most = protocol.AtomicBatchesMax
 	}
 	n := c.Array(most)
@@ -163,12 +165,14 @@ func (b *PublishBatch) read(c *codec.Cursor) {
 	b.Epoch = c.Uint()
 	b.Sequence = c.Uint()
 	b.Acked = c.Uint()
-	if b.Expects = !c.Nil(); b.Expects {
+	b.Expects = !c.Nil()
+	if b.Expects {
 		b.Expect = topic.Offset(c.UintMax(math.MaxInt64))
 	}
 	b.Info.Count = uint32(c.UintMax(countMax))
 	b.Info.Flags = batch.Flags(c.UintMax(uint64(batch.KnownFlags)))
-	b.Info.MinTTLMs, b.Info.MaxEventMs = c.Uint(), 0
+	b.Info.MinTTLMs = c.Uint()
+	b.Info.MaxEventMs = 0
 	if fields != b.fieldCount() {
 		c.Fail(codec.ErrCount)
 	} else if fields > publishBatchFields {

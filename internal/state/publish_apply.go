@@ -52,7 +52,8 @@ func (m *Machine) publishEach(c *publishing, e *Effects) []BatchResult {
 		b := &c.Batches[i]
 		part, refusal := m.checkBatch(c, b)
 		if refusal == nil {
-			results[i].Offset, results[i].TimeMs = m.append(part, c, b, e), m.next.timeMs
+			results[i].Offset = m.append(part, c, b, e)
+			results[i].TimeMs = m.next.timeMs
 			continue
 		}
 		results[i] = *refusal
@@ -95,7 +96,8 @@ func (m *Machine) publishAll(c *publishing, e *Effects) Result {
 	default:
 		for i := range c.Batches {
 			b := &c.Batches[i]
-			results[i].Offset, results[i].TimeMs = m.append(m.parts[b.Partition], c, b, e), m.next.timeMs
+			results[i].Offset = m.append(m.parts[b.Partition], c, b, e)
+			results[i].TimeMs = m.next.timeMs
 		}
 	}
 	all := results[0].result(m.parts[c.Batches[0].Partition], 0)
@@ -172,7 +174,9 @@ func (m *Machine) storeBatch(part *partition, c *Publish, b *PublishBatch, e *Ef
 
 // store assigns offset and time to a batch and adds it to the effects.
 func (m *Machine) store(part *partition, meta *batch.Meta, records []byte, e *Effects) {
-	meta.Partition, meta.BaseOffset, meta.TimeMs = part.id, part.next, m.next.timeMs
+	meta.Partition = part.id
+	meta.BaseOffset = part.next
+	meta.TimeMs = m.next.timeMs
 	if meta.Flags&batch.HasEventTime != 0 && m.next.TopicByIncarnation(part.incarnation).Spec.AppendTime {
 		meta.Flags &^= batch.HasEventTime | batch.LacksEventTime
 	}

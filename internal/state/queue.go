@@ -257,7 +257,8 @@ func (v *View) openLetters(g *Group, c *Cursor) (count uint64) {
 func (v *View) appendNeeded(list []OffsetRange, g *Group, c *Cursor) []OffsetRange {
 	unsettled := c.AckFloor
 	for from, end := range c.SettledAbove() {
-		list, unsettled = append(list, OffsetRange{unsettled, from}), end
+		list = append(list, OffsetRange{unsettled, from})
+		unsettled = end
 	}
 	for at := range c.Parked() {
 		list = append(list, OffsetRange{at, at + 1})

@@ -59,11 +59,14 @@ func (m *Machine) onRecover(c *Recover, e *Effects) Result {
 			Text: fmt.Sprintf("at most %d nodes are remembered, removed ones included", membersMax)}
 	}
 	m.beginEpoch(max(c.Epoch, m.next.fencing.epoch+1), e)
-	m.next.clusterID, m.next.fencing = c.Cluster, Fencing{Offers: m.next.fencing.Offers}
+	m.next.clusterID = c.Cluster
+	m.next.fencing = Fencing{Offers: m.next.fencing.Offers}
 	m.dropTickets(e)
 	m.next.writers = Writers{} // They explain objects under the old ID.
 	for _, gone := range lost {
-		gone.Removed, gone.Standby, gone.EncryptionKey = true, false, EncryptionKey{}
+		gone.Removed = true
+		gone.Standby = false
+		gone.EncryptionKey = EncryptionKey{}
 		m.putMember(gone, e)
 	}
 	if own.Standby {
@@ -71,7 +74,10 @@ func (m *Machine) onRecover(c *Recover, e *Effects) Result {
 		m.putMember(own, e)
 	}
 	if v := &m.next; c.Node == "" {
-		v.members, v.ticketNumber, v.kafkaAddresses, v.memories = btree[string, Member]{}, 0, nil, nil
+		v.members = btree[string, Member]{}
+		v.ticketNumber = 0
+		v.kafkaAddresses = nil
+		v.memories = nil
 	}
 	e.Change |= ChangedMembers
 	return Result{Status: StatusOK}
@@ -92,7 +98,9 @@ func (m *Machine) endMemberships() {
 		if len(old.Members) > 0 {
 			g := old.without(nil)
 			g.bytes -= g.Bytes()
-			g.Generation, g.Protocol, g.Members = min(g.Generation+1, math.MaxInt32), "", nil
+			g.Generation = min(g.Generation+1, math.MaxInt32)
+			g.Protocol = ""
+			g.Members = nil
 			g.ChangedMs = m.next.timeMs
 			m.setKafkaGroup(g)
 		}

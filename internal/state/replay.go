@@ -87,7 +87,8 @@ func (m *Machine) onReplayDead(c *ReplayDead, e *Effects) Result {
 			continue
 		}
 		cur := m.cursor(g, part)
-		if more[cur]++; cur.PendingReplayCount()+more[cur] > m.limits.GroupParked {
+		more[cur]++
+		if cur.PendingReplayCount()+more[cur] > m.limits.GroupParked {
 			return full(LimitParked,
 				"at most %d dead records of a partition can be delivered again at once; let the group settle some first",
 				m.limits.GroupParked)
@@ -122,7 +123,8 @@ func (m *Machine) replay(g *Group, item *ReplayItem) bool {
 	if part == nil {
 		return false
 	}
-	cur, at := m.cursor(g, part), item.Record.Offset
+	cur := m.cursor(g, part)
+	at := item.Record.Offset
 	if item.DeadLetter.Partition == 0 {
 		return cur.replayParked(at)
 	}

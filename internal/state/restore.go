@@ -226,14 +226,18 @@ func (r *restorer) partition(c *codec.Cursor) error {
 	if !read(c, p.item) {
 		return nil
 	}
-	id, low, next := p.ID, p.Low, p.Next
+	id := p.ID
+	low := p.Low
+	next := p.Next
 	part := r.homes[id]
 	if part == nil || id <= r.lastID || low > next {
 		return checkpointError("partition %d from %d to %d, after partition %d: it has no topic, or it is out of order",
 			id, low, next, r.lastID)
 	}
 	r.lastID = id
-	part.low, part.next, part.cleaning = low, next, p.Cleaning
+	part.low = low
+	part.next = next
+	part.cleaning = p.Cleaning
 	r.m.parts[id] = part
 	if part.name == scheduleTopic {
 		r.home = part

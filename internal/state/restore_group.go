@@ -25,7 +25,8 @@ func (r *restorer) group(c *codec.Cursor) error {
 		return checkpointError("an item after the last one of groups")
 	case tag == countTag:
 		var count uint64
-		if r.groups.counted = read(c, numbers(&tag, &count)) && count == r.groups.items; !r.groups.counted {
+		r.groups.counted = read(c, numbers(&tag, &count)) && count == r.groups.items
+		if !r.groups.counted {
 			return checkpointError("%d items of groups are not all", r.groups.items)
 		}
 		return nil
@@ -82,17 +83,21 @@ func (r *restorer) newGroup(c *codec.Cursor) error {
 }
 
 func (r *restorer) newCursor(c *codec.Cursor) error {
-	key, cur := cursorKey{}, &Cursor{edit: new(edit)}
+	key := cursorKey{}
+	cur := &Cursor{edit: new(edit)}
 	if !read(c, cur.item(&key)) {
 		return nil
 	}
-	at, part := r.groups, r.m.parts[key.partition]
+	at := r.groups
+	part := r.m.parts[key.partition]
 	g := at.ids[key.group]
 	if part == nil || g == nil || cur.AckFloor > part.next || !r.m.next.cursors.append(key.inTree(), cur) {
 		return checkpointError("group %d at record %d of partition %d: one of them is not there, or it is out of order",
 			key.group, cur.AckFloor, key.partition)
 	}
-	at.lastKey, at.cursor, at.settled = key, cur, cur.AckFloor
+	at.lastKey = key
+	at.cursor = cur
+	at.settled = cur.AckFloor
 	return nil
 }
 
@@ -101,7 +106,8 @@ func (r *restorer) settled(c *codec.Cursor) error {
 	var packed []byte
 	read(c, settledItem(&packed))
 	pairs := codec.NewCursor(packed)
-	at, next := r.groups, r.m.parts[r.groups.lastKey.partition].next
+	at := r.groups
+	next := r.m.parts[r.groups.lastKey.partition].next
 	if c.Err() == nil && !pairs.More() {
 		return checkpointError("no range of settled records")
 	}
@@ -123,7 +129,8 @@ func (r *restorer) settled(c *codec.Cursor) error {
 
 // record reads what the last cursor knows about a single record.
 func (r *restorer) record(c *codec.Cursor, tag uint64) error {
-	cur, next := r.groups.cursor, r.m.parts[r.groups.lastKey.partition].next
+	cur := r.groups.cursor
+	next := r.m.parts[r.groups.lastKey.partition].next
 	unsettled := func(at topic.Offset) bool { return !cur.Settled(at) && at < next }
 	switch tag {
 	case replayTag:

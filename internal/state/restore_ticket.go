@@ -13,7 +13,8 @@ func (r *restorer) ticket(c *codec.Cursor) error {
 }
 
 func (r *restorer) ticketsHead(c *codec.Cursor) error {
-	n, number := &r.wantOptional, &r.m.next.ticketNumber
+	n := &r.wantOptional
+	number := &r.m.next.ticketNumber
 	if read(c, numbers(number, &n.nodeKeys, &n.ticketKeys)) &&
 		(*number == 0 && n.nodeKeys == 0 || n.ticketKeys > ticketKeysMax) {
 		return checkpointError("a chunk of tickets with %d keys", n.ticketKeys)
@@ -31,7 +32,8 @@ func (r *restorer) nodeKey(c *codec.Cursor) error {
 	if !there || m.Removed || k.Key == (EncryptionKey{}) || k.Node <= r.lastKeyNode || len(v.tickets) > 0 {
 		return checkpointError("a key of node %q, which is not there, or it is out of order", k.Node)
 	}
-	r.lastKeyNode, m.EncryptionKey = k.Node, k.Key
+	r.lastKeyNode = k.Node
+	m.EncryptionKey = k.Key
 	v.members.set(k.Node, m)
 	return nil
 }

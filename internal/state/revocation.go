@@ -74,7 +74,8 @@ func (m *Machine) onRevoke(c *Revoke, e *Effects) Result {
 // addRevocations adds entries. They replace equal ones, which a thief may have added to make them look harmless.
 func (m *Machine) addRevocations(list []Revocation, c *Revoke) {
 	for _, r := range list {
-		r.By, r.AtMs = c.By, cmp.Or(c.Entry.AtMs, m.next.timeMs)
+		r.By = c.By
+		r.AtMs = cmp.Or(c.Entry.AtMs, m.next.timeMs)
 		m.next.revocations.set(r.key(), r)
 	}
 }

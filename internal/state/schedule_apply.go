@@ -19,11 +19,13 @@ func (m *Machine) schedule(body []byte, e *Effects) (Result, error) {
 	}
 	r := m.once(&PlainPublish{Key: c.key, Digest: c.digest, Publish: c.Publish}, func() Result {
 		r := m.scheduleRecord(&c, e)
-		r.Batches, r.Memo = []BatchResult{{Offset: r.Offset}}, uint64(r.DueMs)
+		r.Batches = []BatchResult{{Offset: r.Offset}}
+		r.Memo = uint64(r.DueMs)
 		return r
 	})
 	if r.Status.Done() {
-		r.Offset, r.DueMs = r.Batches[0].Offset, int64(r.Memo)
+		r.Offset = r.Batches[0].Offset
+		r.DueMs = int64(r.Memo)
 	}
 	r.Batches, r.Memo = nil, 0
 	return r, nil
@@ -117,7 +119,8 @@ func (m *Machine) onPostponeScheduled(c *PostponeScheduled, _ *Effects) Result {
 		return notScheduled(c.ID)
 	}
 	held := *s
-	held.NextMs, held.Postponed = c.NextMs, c.Reason
+	held.NextMs = c.NextMs
+	held.Postponed = c.Reason
 	m.next.putScheduled(&held)
 	return Result{}
 }
@@ -155,7 +158,8 @@ func (m *Machine) onRequeueScheduled(c *RequeueScheduled, e *Effects) Result {
 	if !ok {
 		return notScheduled(c.ID)
 	}
-	home, moved := m.parts[m.next.SchedulePartition()], *s
+	home := m.parts[m.next.SchedulePartition()]
+	moved := *s
 	moved.At = home.next
 	m.store(home, &batch.Meta{Flags: c.Info.Flags, Count: c.Info.Count, Publisher: s.By, SPKI: c.SPKI,
 		PolicyVersion: c.PolicyVersion}, c.Records, e)

@@ -75,7 +75,8 @@ type DeadLetter struct {
 
 func (l *DeadLetter) fields(f *codec.Fields) {
 	f.Text(&l.Reason, reasonBytesMax)
-	if codec.Uint(f, &l.Target); l.Target == 0 {
+	codec.Uint(f, &l.Target)
+	if l.Target == 0 {
 		return
 	}
 	infoFields(f, &l.Info)

@@ -22,7 +22,9 @@ func (m *Machine) onSettle(c *Settle, e *Effects) Result {
 	}
 	for i := range c.Items {
 		if no, ok := m.settleOne(g, c, &c.Items[i], e); !ok {
-			r.Status, r.Limit, r.Text = no.Status, no.Limit, no.Text
+			r.Status = no.Status
+			r.Limit = no.Limit
+			r.Text = no.Text
 			r.Offsets = append(r.Offsets, topic.Offset(i))
 		}
 	}
@@ -34,7 +36,8 @@ func (m *Machine) deliveringGroup(name topic.Name, id GroupID, resets uint64) (g
 	if g, r, ok = m.group(name); !ok {
 		return nil, r, false
 	}
-	if r.Resets = g.Resets; id != g.ID || resets != g.Resets {
+	r.Resets = g.Resets
+	if id != g.ID || resets != g.Resets {
 		r.Status = StatusConflict
 		r.Text = fmt.Sprintf("group %s was reset or created again since these records were delivered", g.Name)
 		return nil, r, false
@@ -44,7 +47,8 @@ func (m *Machine) deliveringGroup(name topic.Name, id GroupID, resets uint64) (g
 
 // settleable reports whether a settlement makes sense. It counts also if the group has left the topic meanwhile.
 func (m *Machine) settleable(g *Group, s *Settlement) (Result, bool) {
-	part, end := m.parts[s.Partition], s.Offset+topic.Offset(s.Count)
+	part := m.parts[s.Partition]
+	end := s.Offset + topic.Offset(s.Count)
 	switch {
 	case part == nil:
 	case strings.HasPrefix(string(part.name), "$") || part.name == g.Spec.DeadLetterTopic():
@@ -60,7 +64,9 @@ func (m *Machine) settleable(g *Group, s *Settlement) (Result, bool) {
 // settleRoom checks whether the state has room for a settlement. One that makes the state smaller always has room.
 func (m *Machine) settleRoom(g *Group, part *partition, s *Settlement) (Result, bool) {
 	cur, known := m.peek(g, part)
-	end, records, positions := s.Offset+topic.Offset(s.Count), 0, 0
+	end := s.Offset + topic.Offset(s.Count)
+	records := 0
+	positions := 0
 	if !known {
 		positions = positionBytes
 	}
@@ -99,7 +105,8 @@ func (m *Machine) settleOne(g *Group, c *Settle, s *Settlement, e *Effects) (Res
 	if r, ok := m.settleRoom(g, part, s); !ok {
 		return r, false
 	}
-	cur, end := m.cursor(g, part), s.Offset+topic.Offset(s.Count)
+	cur := m.cursor(g, part)
+	end := s.Offset + topic.Offset(s.Count)
 	switch s.Op {
 	case SettleAck:
 		if s.Skipped != SkipNone {
@@ -124,7 +131,8 @@ func (m *Machine) settleOne(g *Group, c *Settle, s *Settlement, e *Effects) (Res
 
 // reasonIfRoom returns the reason for a retry while the group uses little memory, and otherwise "".
 func (m *Machine) reasonIfRoom(g *Group, s *Settlement) string {
-	bytes, u := int(s.Count)*len(s.Reason), m.usage.uses[g.ID]
+	bytes := int(s.Count) * len(s.Reason)
+	u := m.usage.uses[g.ID]
 	if u.records+u.growth+bytes > m.limits.OneGroupBytes/32 {
 		return ""
 	}
@@ -158,7 +166,8 @@ func (m *Machine) appendDeadLetter(g *Group, cur *Cursor, c *Settle, s *Settleme
 		m.keepOriginal(g, cur, s.Offset, letterAt{target.id, target.next})
 	}
 	origin := s.DeadLetter.Origin
-	origin.Reason, origin.Count = s.DeadLetter.Reason, s.Attempt
+	origin.Reason = s.DeadLetter.Reason
+	origin.Count = s.Attempt
 	m.store(target, &batch.Meta{Flags: s.DeadLetter.Info.Flags &^ batch.HasTTL, Count: s.DeadLetter.Info.Count,
 		Publisher: c.By, SPKI: c.SPKI, PolicyVersion: c.PolicyVersion, Epoch: uint64(g.ID), Origin: &origin,
 		MaxEventMs: s.DeadLetter.Info.MaxEventMs}, s.DeadLetter.Records, e)

@@ -37,7 +37,8 @@ func (s *shares) add(who string, n int) {
 		s.byWho[who] = h
 		heap.Push(&s.order, h)
 	}
-	if h.n += n; h.n > 0 {
+	h.n += n
+	if h.n > 0 {
 		heap.Fix(&s.order, h.at)
 		return
 	}
@@ -64,7 +65,8 @@ func (s *shares) most() (who string, n int) {
 // limit is the limit that was reached, and own says that it is the per-identity one. An identity always gets up to its
 // equal share, so the total can reach twice all.
 func (s *shares) room(who string, n, all, each int) (limit int, own, ok bool) {
-	have, holders := s.of(who), len(s.byWho)
+	have := s.of(who)
+	holders := len(s.byWho)
 	if have == 0 {
 		holders++
 	}

@@ -112,8 +112,10 @@ func (s *sparse[T]) with(e *edit, at topic.Offset, v T) *sparse[T] {
 	s.bytes += v.size()
 	i := s.chunk(at)
 	if i == len(s.chunks) { // after all others
-		if i--; i < 0 || len(s.chunks[i]) == chunkItems {
-			s.chunks, s.count = append(s.chunks, []item[T]{{at, v}}), s.count+1
+		i--
+		if i < 0 || len(s.chunks[i]) == chunkItems {
+			s.chunks = append(s.chunks, []item[T]{{at, v}})
+			s.count++
 			return s
 		}
 	}

@@ -16,7 +16,9 @@ func (c *SetStandby) fields(f *codec.Fields) {
 
 func (m *Machine) onSetStandby(c *SetStandby, e *Effects) (r Result) {
 	next, _ := m.next.Member(c.Node)
-	if next.Node, next.Peer = c.Node, c.Peer; next.Removed {
+	next.Node = c.Node
+	next.Peer = c.Peer
+	if next.Removed {
 		r = m.onReplaceMember(&ReplaceMember{Node: c.Node, Peer: c.Peer}, e)
 	} else {
 		r = m.onSetMember(&SetMember{Member: next}, e)
@@ -59,7 +61,8 @@ func (r *restorer) standby(c *codec.Cursor) error {
 	if !there || m.Removed || node <= r.lastStandby {
 		return checkpointError("the standby %q is no member, or out of order", node)
 	}
-	r.lastStandby, m.Standby = node, true
+	r.lastStandby = node
+	m.Standby = true
 	r.m.next.members.set(node, m)
 	return nil
 }

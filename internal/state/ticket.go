@@ -101,7 +101,8 @@ func (m *Machine) onSetTicketKey(c *SetTicketKey, e *Effects) Result {
 		r.Status, r.Text = StatusConflict, fmt.Sprintf("the last ticket key has number %d", m.next.ticketNumber)
 		return r
 	case len(c.Copies) == 0:
-		r.Status, r.Text = StatusInvalid, "nobody can open the ticket key"
+		r.Status = StatusInvalid
+		r.Text = "nobody can open the ticket key"
 		return r
 	}
 	for i := range c.Copies {
@@ -118,7 +119,8 @@ func (m *Machine) onSetTicketKey(c *SetTicketKey, e *Effects) Result {
 			keys = append(keys, k)
 		}
 	}
-	m.next.ticketNumber, m.next.tickets = c.Number, keys
+	m.next.ticketNumber = c.Number
+	m.next.tickets = keys
 	e.Change |= ChangedTickets
 	return r
 }

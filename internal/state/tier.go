@@ -182,7 +182,8 @@ func (v *View) TierBytes() (bytes uint64, partitions int) {
 	}
 	for p := range v.parts.all() {
 		if p.Tier != nil {
-			bytes, partitions = bytes+p.Tier.Bytes, partitions+1
+			bytes += p.Tier.Bytes
+			partitions++
 		}
 	}
 	return bytes, partitions
@@ -354,7 +355,8 @@ func (m *Machine) onMarkTiers(c *MarkTiers, _ *Effects) Result {
 	} else if adds {
 		marks = append(marks, c.Add)
 	}
-	t.Marks, t.Swept = marks, max(t.Swept, min(c.Swept, last))
+	t.Marks = marks
+	t.Swept = max(t.Swept, min(c.Swept, last))
 	return Result{}
 }
 

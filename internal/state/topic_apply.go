@@ -42,7 +42,8 @@ func (m *Machine) onCreateTopics(c *CreateTopics, e *Effects) Result {
 	created := make([]topic.Offset, 0, len(c.Names))
 	var result Result
 	for i := range c.Names {
-		one.Name, one.Spec = c.Names[i], c.Specs[i]
+		one.Name = c.Names[i]
+		one.Spec = c.Specs[i]
 		switch r := m.onCreateTopic(&one, e); {
 		case r.Status != StatusOK:
 			if result.Status == StatusOK {

@@ -47,7 +47,8 @@ func (p *ProducerEpoch) fields(f *codec.Fields) {
 
 // KafkaProducer returns the stored form of the id of a Kafka producer. It is never zero.
 func KafkaProducer(id int64, transactional bool) (producer [16]byte) {
-	if copy(producer[:], "kafka"); transactional {
+	copy(producer[:], "kafka")
+	if transactional {
 		copy(producer[5:], "txn")
 	}
 	binary.BigEndian.PutUint64(producer[8:], uint64(id))

@@ -29,7 +29,8 @@ func (m *Machine) onInitTransactions(c *InitTransactions, e *Effects) Result {
 		t.ProducerEpoch = ProducerEpoch{}
 	}
 	t.nextEpoch(c.NewProducer)
-	t.before, t.TimeoutMs = c.ProducerEpoch, c.TimeoutMs
+	t.before = c.ProducerEpoch
+	t.TimeoutMs = c.TimeoutMs
 	r := m.setTransaction(t)
 	r.Forgotten = forgotten
 	return r
@@ -37,7 +38,8 @@ func (m *Machine) onInitTransactions(c *InitTransactions, e *Effects) Result {
 
 func (t *Transaction) nextEpoch(newProducer int64) {
 	t.before = t.ProducerEpoch
-	if t.Epoch++; t.Producer == 0 || t.Epoch > epochMax {
+	t.Epoch++
+	if t.Producer == 0 || t.Epoch > epochMax {
 		t.ProducerEpoch = ProducerEpoch{Producer: newProducer}
 	}
 }
@@ -76,8 +78,12 @@ func (m *Machine) opened(t *Transaction, by *Certificate) *Transaction {
 	c := *t
 	c.parts.freeze()
 	c.groups.freeze()
-	if c.Owner = *by; c.Phase != TransactionOpen {
-		c.Phase, c.ChangedMs, c.ChangedIndex, c.before = TransactionOpen, m.next.timeMs, m.next.applied, ProducerEpoch{}
+	c.Owner = *by
+	if c.Phase != TransactionOpen {
+		c.Phase = TransactionOpen
+		c.ChangedMs = m.next.timeMs
+		c.ChangedIndex = m.next.applied
+		c.before = ProducerEpoch{}
 	}
 	return &c
 }
@@ -263,7 +269,8 @@ func (m *Machine) finish(old *Transaction, phase TransactionPhase, e *Effects) *
 func (m *Machine) setTransaction(t *Transaction) Result {
 	r := Result{Transaction: t}
 	if old, ok := m.next.transactions.get(t.key()); ok {
-		if m.dropTransaction(old); old.phase == TransactionOpen && t.Phase != TransactionOpen {
+		m.dropTransaction(old)
+		if old.phase == TransactionOpen && t.Phase != TransactionOpen {
 			r.Count = 1
 		}
 	}

@@ -78,7 +78,8 @@ func (l *log) restart(limits state.Limits) {
 }
 
 func (l *log) is(got, want state.Status) {
-	if l.t.Helper(); got != want {
+	l.t.Helper()
+	if got != want {
 		l.t.Fatalf("got %v, want %v", got, want)
 	}
 }
@@ -126,7 +127,8 @@ func TestCommittedAgainstAModel(t *testing.T) {
 				p.init()
 				delete(open, p)
 			case 3, 4:
-				if p.end(step == 3); step == 3 {
+				p.end(step == 3)
+				if step == 3 {
 					committed = append(committed, open[p]...)
 				}
 				delete(open, p)

@@ -55,7 +55,8 @@ func (h *usage) dropGroup(g *Group) {
 
 // replace counts a cursor in place of the old one; old is nil if there was none.
 func (h *usage) replace(key cursorKey, old, c *Cursor) {
-	u, bytes := h.uses[key.group], c.recordBytes()
+	u := h.uses[key.group]
+	bytes := c.recordBytes()
 	if old != nil {
 		bytes -= old.recordBytes()
 	} else {
@@ -67,7 +68,8 @@ func (h *usage) replace(key cursorKey, old, c *Cursor) {
 
 // forget stops counting a cursor.
 func (h *usage) forget(key cursorKey, c *Cursor) {
-	u, bytes := h.uses[key.group], c.recordBytes()
+	u := h.uses[key.group]
+	bytes := c.recordBytes()
 	u.records -= bytes
 	h.groupBytes.add(u.owner, -bytes-positionBytes)
 }

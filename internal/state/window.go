@@ -26,7 +26,8 @@ type window struct {
 // clone returns a copy that may change.
 func (w *window) clone(generation uint64) *window {
 	c := *w
-	c.batches, c.generation = append(c.few[:0], w.batches...), generation
+	c.batches = append(c.few[:0], w.batches...)
+	c.generation = generation
 	return &c
 }
 

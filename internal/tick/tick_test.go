@@ -40,7 +40,8 @@ func TestEveryEnded(t *testing.T) {
 			defer cancel()
 			ticks := 0
 			for range tick.Every(ctx, time.Second) {
-				if ticks++; ticks > 1 {
+				ticks++
+				if ticks > 1 {
 					t.Fatal("a tick after the context has ended")
 				}
 				time.Sleep(time.Second)

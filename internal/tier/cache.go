@@ -124,7 +124,8 @@ func (c *cache) read(by string, p *state.Partition, from topic.Offset, most int,
 				return dst, next, nil
 			}
 			if end := base + topic.Offset(count); end > from {
-				dst, next = append(dst, rest[:size]...), min(end, lost)
+				dst = append(dst, rest[:size]...)
+				next = min(end, lost)
 			}
 			rest = rest[size:]
 		}
@@ -155,7 +156,8 @@ func (c *cache) take(by string, p *state.Partition, from topic.Offset) ([]block,
 	case k.pending != nil:
 		return nil, nil, k.pending
 	}
-	if c.releaseLocked(k, &c.begun); k.want > chunkBytesMin {
+	c.releaseLocked(k, &c.begun)
+	if k.want > chunkBytesMin {
 		c.readAheadLocked(by, p, k, aheadMax)
 	}
 	return k.blocks, k, nil
@@ -205,9 +207,11 @@ func (c *cache) readAheadLocked(by string, p *state.Partition, k *chunk, n int) 
 
 // startLocked starts a download, and returns nil if there is no room. ahead counts this one; with 0 a reader waits.
 func (c *cache) startLocked(a *account, p *state.Partition, from topic.Offset, want, ahead int) *chunk {
-	slots, share := downloadsMax, c.shareLocked(c.limit)
+	slots := downloadsMax
+	share := c.shareLocked(c.limit)
 	if ahead > 0 {
-		if slots /= 2; a.bytes+want > share*2/3 || c.used-c.finishedBytes+want > c.limit*3/4 {
+		slots /= 2
+		if a.bytes+want > share*2/3 || c.used-c.finishedBytes+want > c.limit*3/4 {
 			return nil
 		}
 	}
@@ -263,7 +267,8 @@ func (c *cache) releaseLocked(k *chunk, to *list.List) {
 	default:
 		c.unlinkLocked(k)
 	}
-	if k.in, k.element = to, to.PushBack(k); to == &c.finished {
+	k.in, k.element = to, to.PushBack(k)
+	if to == &c.finished {
 		c.finishedBytes += k.bytes
 		k.hold.Stop()
 	} else {
@@ -285,9 +290,11 @@ func (c *cache) removeLocked(k *chunk) {
 		c.unlinkLocked(k)
 		k.hold.Stop()
 	}
-	c.used, k.blocks = c.used-k.bytes, nil
-	if c.chunks[k.id] = slices.DeleteFunc(c.chunks[k.id],
-		func(o *chunk) bool { return o == k }); len(c.chunks[k.id]) == 0 {
+	c.used -= k.bytes
+	k.blocks = nil
+	c.chunks[k.id] = slices.DeleteFunc(c.chunks[k.id],
+		func(o *chunk) bool { return o == k })
+	if len(c.chunks[k.id]) == 0 {
 		delete(c.chunks, k.id)
 	}
 }
@@ -313,7 +320,9 @@ func (c *cache) crowdedLocked(a *account) *Pending {
 			defer p.finish()
 			c.mu.Lock()
 			defer c.mu.Unlock()
-			a.crowded, a.refused, a.waiting = nil, a.waiting, 0
+			a.crowded = nil
+			a.refused = a.waiting
+			a.waiting = 0
 			c.forgetLocked(a)
 		})
 		a.crowded = p
@@ -402,8 +411,13 @@ func (c *cache) end(a *account, k *chunk, blocks []block, err error) {
 	}
 	c.chargeLocked(k, 0)
 	failed := newPending(err)
-	if k.owner, k.pending, k.planned = nil, failed, false; errors.Is(err, storage.ErrCorrupt) {
-		k.damage, k.base, k.next = err, k.first, k.first+1
+	k.owner = nil
+	k.pending = failed
+	k.planned = false
+	if errors.Is(err, storage.ErrCorrupt) {
+		k.damage = err
+		k.base = k.first
+		k.next = k.first + 1
 	}
 	if damage, ok := errors.AsType[*Damage](err); ok {
 		k.next = damage.End // Readers of its other records need not ask again.

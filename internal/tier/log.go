@@ -173,7 +173,8 @@ func (l *Log) PartitionBytes(id topic.PartitionID) (local, tiered uint64) {
 		return l.Log.PartitionBytes(id), 0
 	}
 	stale := l.LowOffset(id) < p.Tier.End // for a moment the disk still counts what has just moved
-	if local = l.Log.PartitionBytes(id); stale {
+	local = l.Log.PartitionBytes(id)
+	if stale {
 		local -= min(local, p.Tier.Bytes)
 	}
 	return local, p.Tier.Bytes
@@ -289,7 +290,8 @@ func (l *Log) markerLoop(ctx context.Context) {
 		limited, cancel := context.WithTimeout(ctx, downloadTimeout)
 		err := l.Store.CheckMarker(limited, id)
 		cancel()
-		if found, at = id, now; err != nil {
+		found, at = id, now
+		if err != nil {
 			found = ""
 		}
 		l.mu.Lock()
@@ -309,7 +311,9 @@ func (l *Log) downloaded(err error) {
 
 	l.mu.Lock()
 	news := time.Since(l.readErrAt) > problemFor
-	l.readErr, l.readErrAt, l.failures = err, time.Now(), l.failures+1
+	l.readErr = err
+	l.readErrAt = time.Now()
+	l.failures++
 	l.mu.Unlock()
 	if news {
 		l.logger.Warn("old records cannot be read from the bucket; their readers wait", "error", err)
@@ -325,11 +329,14 @@ func (l *Log) Failures() uint64 {
 
 // TierStatus describes the tier without asking the bucket. It returns nil if no topic is tiered or has records there.
 func (l *Log) TierStatus() *protocol.TierStatus {
-	view, s, tiered := l.view(), new(protocol.TierStatus), false
+	view := l.view()
+	s := new(protocol.TierStatus)
+	tiered := false
 	view.Topics("", func(t *state.Topic) bool {
 		for i := 0; i < len(t.Partitions) && t.Spec.Tiered; i++ {
 			local, _ := l.PartitionBytes(t.Partitions[i])
-			s.LocalBytes, tiered = s.LocalBytes+local, true
+			s.LocalBytes += local
+			tiered = true
 		}
 		return true
 	})
@@ -342,7 +349,8 @@ func (l *Log) TierStatus() *protocol.TierStatus {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	_, wasDamage := errors.AsType[*Damage](l.readErr) // Losses knows whether that is still so.
-	switch s.Marker = l.marker; {
+	s.Marker = l.marker
+	switch {
 	case l.Store.Bucket == nil:
 		s.Error = ErrNoBucket.Error()
 	case l.markerErr != nil && partitions > 0: // otherwise the leader makes a new one when it needs it

@@ -186,7 +186,9 @@ func TestOnlyExactlyTheLostRangeIsConfirmed(t *testing.T) {
 	m := newSmallTier(t, 1)
 	m.read(true) // A cached table must not count.
 	m.lose(m.written[10:12])
-	from, middle, end := m.written[10].Base, m.written[11].Base, m.written[11].Next
+	from := m.written[10].Base
+	middle := m.written[11].Base
+	end := m.written[11].Next
 
 	for asked, want := range map[state.OffsetRange]error{
 		{From: from, End: end}:     nil,

@@ -81,7 +81,8 @@ func (s *Store) CheckMarker(ctx context.Context, id string) error {
 func (s *Store) parts(ctx context.Context, id topic.PartitionID, key *state.TierKey, run []entry,
 	buf []byte) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
-		first, last := run[0].part, run[len(run)-1].part
+		first := run[0].part
+		last := run[len(run)-1].part
 		name := Name(id, first.TierObject)
 		aead, err := cipherFor(key, name)
 		if err != nil {
@@ -98,7 +99,8 @@ func (s *Store) parts(ctx context.Context, id topic.PartitionID, key *state.Tier
 		for _, e := range run {
 			var b []byte
 			if size := int(e.part.Size); size <= len(buf) {
-				b, buf = buf[:size:size], buf[size:]
+				b = buf[:size:size]
+				buf = buf[size:]
 			} else {
 				spare = slices.Grow(spare[:0], size)
 				b = spare[:size]

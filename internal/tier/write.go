@@ -114,7 +114,9 @@ func (w *Writer) Erase(ctx context.Context, p *state.Partition, yield func()) (*
 		return nil, err
 	}
 
-	fresh.Number, fresh.TotalBytes, fresh.LastMs = first.Number, first.TotalBytes, first.LastMs
+	fresh.Number = first.Number
+	fresh.TotalBytes = first.TotalBytes
+	fresh.LastMs = first.LastMs
 	c.Objects = []state.TierLink{fresh}
 	c.Replaced = []state.TierLink{*first}
 	c.Bytes = fresh.Bytes + p.Tier.BytesAfter(first)
@@ -201,7 +203,8 @@ type blocker struct {
 
 // next returns the next block, which is valid until the next call. It checks that no offset is missing.
 func (k *blocker) next() (e entry, block []byte, err error) {
-	e, block = entry{base: k.from, next: k.from}, k.block[:0]
+	e = entry{base: k.from, next: k.from}
+	block = k.block[:0]
 	var b batch.Batch
 	for e.next < k.end && len(block) < blockBytes*3/4 {
 		if k.read, err = k.src(e.next, blockBytes-len(block), k.read[:0]); err != nil {
@@ -219,11 +222,14 @@ func (k *blocker) next() (e entry, block []byte, err error) {
 			e.next, e.lastMs, e.maxMs = b.End(), max(e.lastMs, b.TimeMs), max(e.maxMs, b.MaxTimestamp())
 			k.firstMs = cmp.Or(k.firstMs, b.TimeMs)
 		}
-		if block = block[:len(block)-len(rest)]; e.next == before {
+		block = block[:len(block)-len(rest)]
+		if e.next == before {
 			return e, nil, fmt.Errorf("record %d is not readable yet", e.next)
 		}
 	}
-	e.bytes, k.from, k.block = uint64(len(block)), e.next, block
+	e.bytes = uint64(len(block))
+	k.from = e.next
+	k.block = block
 	return e, block, nil
 }
 
@@ -277,7 +283,8 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 func (w *Writer) put(ctx context.Context, point string, id topic.PartitionID, key *state.TierKey,
 	fill func(*object) error) (err error) {
 	in, out := io.Pipe()
-	sent, back := crc32.New(castagnoli), crc32.New(castagnoli)
+	sent := crc32.New(castagnoli)
+	back := crc32.New(castagnoli)
 	o := &object{version: format.Tier.At(w.View.ClusterVersion()), out: io.MultiWriter(out, sent)}
 	o.name = state.TierObject{Cluster: w.View.ClusterID(), At: w.View.Applied(), Writer: w.View.Writers().Current(),
 		Random: mathrand.Uint32()}

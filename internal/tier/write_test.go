@@ -117,7 +117,10 @@ func (m *writerModel) publish(size int) {
 		r, want := batch.Record{Body: fmt.Appendf(nil, "%d %s", at, plainText)}, modelRecord{timeMs: m.NowMs}
 		r.Body = append(r.Body, make([]byte, size)...)
 		if kind <= 1 && m.IntN(2) == 0 {
-			r.TTL, meta.Flags, meta.MinTTLMs, want.expiresMs = 9*time.Millisecond, batch.HasTTL, 9, m.NowMs+9
+			r.TTL = 9 * time.Millisecond
+			meta.Flags = batch.HasTTL
+			meta.MinTTLMs = 9
+			want.expiresMs = m.NowMs + 9
 		}
 		if kind == 3 || kind == 4 && m.IntN(2) == 0 { // aborted, or compacted away
 			removed.Add(at, at+1)
@@ -126,12 +129,15 @@ func (m *writerModel) publish(size int) {
 		}
 		m.records = append(m.records, want)
 	}
-	if meta.Removed = removed.Runs(); kind == 3 {
+	meta.Removed = removed.Runs()
+	if kind == 3 {
 		meta = batch.VoidMeta(meta.Count)
 	} else if packed, ok := modelCompressor.Append(nil, blob); ok && (kind == 1 || kind == 2) {
 		blob = packed
 	}
-	meta.Partition, meta.BaseOffset, meta.TimeMs = m.p.ID, m.p.Next, m.NowMs
+	meta.Partition = m.p.ID
+	meta.BaseOffset = m.p.Next
+	meta.TimeMs = m.NowMs
 	m.p.Next = meta.End()
 	m.batches, m.ends = append(m.batches, batch.Append(nil, &meta, blob)), append(m.ends, m.p.Next)
 }
@@ -216,7 +222,8 @@ func (m *writerModel) read(erased bool) (blocks []modelBlock) {
 		for len(rest) > 0 {
 			var b batch.Batch
 			rest, err = batch.Parse(rest, &b)
-			if m.check(err); block.base < 0 {
+			m.check(err)
+			if block.base < 0 {
 				block.base = b.BaseOffset
 			} else if b.BaseOffset != block.next {
 				m.t.Fatalf("a batch at %d follows one that ends at %d", b.BaseOffset, block.next)
@@ -266,7 +273,8 @@ func (m *writerModel) search(blocks []modelBlock) {
 
 func (m *writerModel) erase() (erased bool) {
 	c, err := m.Erase(m.t.Context(), &m.p, func() {})
-	if m.check(err); c != nil {
+	m.check(err)
+	if c != nil {
 		if c.Changed(m.p.Tier).End != m.p.Tier.End || c.Before != m.p.Tier.End {
 			m.t.Fatalf("erasing turns %+v into %+v", m.p.Tier, c)
 		}
@@ -303,7 +311,8 @@ func TestTheWriterAgainstAModel(t *testing.T) {
 			for _, b := range blocks {
 				bytes += b.bytes
 			}
-			if m.search(blocks); bytes > m.p.Tier.Bytes || (exact || m.p.Low == 0) && bytes != m.p.Tier.Bytes {
+			m.search(blocks)
+			if bytes > m.p.Tier.Bytes || (exact || m.p.Low == 0) && bytes != m.p.Tier.Bytes {
 				t.Fatalf("the tier counts %d bytes, and has %d", m.p.Tier.Bytes, bytes)
 			}
 		}

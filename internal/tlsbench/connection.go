@@ -102,7 +102,8 @@ func (d *Dialer) connect(ctx context.Context, addr string) (*tls.Conn, *counting
 		name, _, _ = net.SplitHostPort(addr) // the address was valid for Dial
 	}
 	conf := d.source.Config(name)
-	conf.CurvePreferences, conf.ClientSessionCache = []tls.CurveID{d.curve}, d.sessions
+	conf.CurvePreferences = []tls.CurveID{d.curve}
+	conf.ClientSessionCache = d.sessions
 	conn := tls.Client(c, conf)
 	if err := conn.HandshakeContext(ctx); err != nil {
 		raw.Close()
@@ -124,7 +125,9 @@ func (d *Dialer) Dial(ctx context.Context, addr string, behind ...protocol.Messa
 	if err == nil {
 		w, ok := m.(*protocol.Welcome)
 		if ok {
-			l.Welcome, l.Sent, l.Received = *w, raw.sent, raw.received
+			l.Welcome = *w
+			l.Sent = raw.sent
+			l.Received = raw.received
 			return l, nil
 		}
 		if refused, ok := m.(*protocol.Refused); ok {

@@ -9,7 +9,8 @@ func (b Bytes) String() string {
 	if b < 1<<10 {
 		return strconv.FormatUint(uint64(b), 10) + " B"
 	}
-	value, unit := float64(b)/(1<<10), 0
+	value := float64(b) / (1 << 10)
+	unit := 0
 	for ; value >= 1023.95 && unit < len("KMGTPE")-1; unit++ {
 		value /= 1 << 10
 	}

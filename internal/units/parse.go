@@ -34,7 +34,8 @@ type Duration time.Duration
 func (d Duration) String() string {
 	rest, text := time.Duration(d), ""
 	if days := rest / day; days > 0 && days <= math.MaxUint16 {
-		if rest, text = rest%day, fmt.Sprintf("%dd", days); rest == 0 {
+		rest, text = rest%day, fmt.Sprintf("%dd", days)
+		if rest == 0 {
 			return text
 		}
 	}

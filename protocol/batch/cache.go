@@ -56,7 +56,8 @@ func (c *UnpackCache) add(header string, records []byte) {
 	most := min(cmp.Or(c.BytesMax, cacheBytes), cacheBytes)
 	for len(c.order) > cacheBatches || len(c.order) > 1 && c.bytes > most {
 		oldest := c.order[0]
-		c.order, c.bytes = c.order[1:], c.bytes-len(oldest)-cap(c.records[oldest])
+		c.order = c.order[1:]
+		c.bytes = c.bytes - len(oldest) - cap(c.records[oldest])
 		delete(c.records, oldest)
 	}
 }

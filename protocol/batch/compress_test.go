@@ -72,7 +72,10 @@ func TestCompressionBombs(t *testing.T) {
 	}
 	plain := blobOf(batch.Record{Body: make([]byte, 200)})
 	frame := compress(t, plain)[6:]
-	begin, block, last := raw(t, "28b52ffd 00 58"), raw(t, "020010 00"), raw(t, "030010 00") // 128 KiB each
+	// 128 KiB each
+	begin := raw(t, "28b52ffd 00 58")
+	block := raw(t, "020010 00")
+	last := raw(t, "030010 00")
 	for name, c := range map[string]struct {
 		blob []byte
 		want string

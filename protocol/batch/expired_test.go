@@ -26,7 +26,10 @@ func living(base topic.Offset, ttls ...int) []byte {
 }
 
 func TestDrop(t *testing.T) {
-	forever, brief, mixed, long := living(0, 0, 0), living(2, 10, 5), living(4, 10, 0, 5), living(7, 100)
+	forever := living(0, 0, 0)
+	brief := living(2, 10, 5)
+	mixed := living(4, 10, 0, 5)
+	long := living(7, 100)
 	join := func(bs ...[]byte) []byte { return bytes.Join(bs, nil) }
 	all := join(brief, forever, brief, mixed, long, brief)
 	for _, c := range []struct {

@@ -54,7 +54,8 @@ func FuzzScan(f *testing.F) {
 			return
 		}
 		if len(times) > 0 {
-			if got.Flags, got.MaxEventMs = got.Flags|batch.HasEventTime, slices.Max(times); len(times) < int(got.Count) {
+			got.Flags, got.MaxEventMs = got.Flags|batch.HasEventTime, slices.Max(times)
+			if len(times) < int(got.Count) {
 				got.Flags |= batch.LacksEventTime
 			}
 		}

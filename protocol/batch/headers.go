@@ -39,7 +39,8 @@ func (h Headers) Keys() (names []string) {
 	seen := map[string]bool{}
 	for i := range h {
 		if name := h[i].Name; !seen[name] {
-			names, seen[name] = append(names, name), true
+			names = append(names, name)
+			seen[name] = true
 		}
 	}
 	return names

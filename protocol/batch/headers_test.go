@@ -21,7 +21,9 @@ func TestHeaders(t *testing.T) {
 	equal(h.Values("a"), [][]byte{one, nil})
 	equal(h.Keys(), []string{"a", "b"})
 
-	set, deleted, added := h, h, h
+	set := h
+	deleted := h
+	added := h
 	set.Set("a", "")
 	deleted.Del("b")
 	added.Add("c", one)

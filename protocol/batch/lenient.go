@@ -41,7 +41,8 @@ func withoutEmptyFields(record []byte) []byte {
 	const emptyArray, null = 0x90, 0xc0
 	c := codec.NewCursor(record)
 	timed := beginRecord(&c)
-	if binOrNil(&c); c.More() && record[c.Off()] == emptyArray {
+	binOrNil(&c)
+	if c.More() && record[c.Off()] == emptyArray {
 		record[c.Off()] = null
 	}
 	for range fields - 1 {

@@ -131,10 +131,12 @@ func TestTimeToLive(t *testing.T) {
 func TestKeyIsAKey(t *testing.T) {
 	var r batch.Record
 	c := batch.Records(blobOf(batch.Record{Key: []byte{}}, batch.Record{}))
-	if c.Next(&r); r.Key == nil {
+	c.Next(&r)
+	if r.Key == nil {
 		t.Error("an empty key became none")
 	}
-	if c.Next(&r); r.Key != nil {
+	c.Next(&r)
+	if r.Key != nil {
 		t.Error("no key became an empty one")
 	}
 }
@@ -147,10 +149,12 @@ func TestReusedRecord(t *testing.T) {
 	c := batch.Records(blob)
 	var r batch.Record
 	c.Next(&r)
-	if c.Next(&r); r.Key != nil || len(r.Headers) != 0 || r.Body != nil || r.TTL != 0 || !r.EventTime.IsZero() {
+	c.Next(&r)
+	if r.Key != nil || len(r.Headers) != 0 || r.Body != nil || r.TTL != 0 || !r.EventTime.IsZero() {
 		t.Errorf("%+v", r)
 	}
-	if c.Next(&r); len(r.Headers) != 1 || r.Headers.Get("c") != "3" {
+	c.Next(&r)
+	if len(r.Headers) != 1 || r.Headers.Get("c") != "3" {
 		t.Errorf("%+v", r)
 	}
 	if !bytes.Equal(r.Body, nil) {

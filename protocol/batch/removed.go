@@ -48,13 +48,15 @@ func (b *Batch) Each(visit func(at topic.Offset, r *Record, raw []byte) bool) er
 // eachOf is Each for a plain blob.
 func (m *Meta) eachOf(blob []byte, visit func(at topic.Offset, r *Record, raw []byte) bool) error {
 	var r Record
-	records, offsets := Records(blob), m.Offsets()
+	records := Records(blob)
+	offsets := m.Offsets()
 	for at := offsets.Next(); at < m.End(); at = offsets.Next() {
 		if !records.Next(&r) {
 			return fmt.Errorf("%w: record %d is missing or unreadable", ErrCorrupt, at)
 		}
 		raw := blob[:len(blob)-len(records.Rest())]
-		if blob = records.Rest(); !visit(at, &r, raw) {
+		blob = records.Rest()
+		if !visit(at, &r, raw) {
 			break
 		}
 	}
@@ -127,8 +129,11 @@ func (w *Remover) Append(dst, batches []byte) (_ []byte, err error) {
 // remove changes b.Meta and b.Records.
 func (w *Remover) remove(b *Batch) error {
 	var kept, all []byte // a compressed blob has all offsets: all has an empty record in the place of each removed one
-	base, minTTLMs := max(b.BaseOffset, w.From), uint64(0)
-	unpacked, removed, next := *b, RunBuilder{Base: base}, base
+	base := max(b.BaseOffset, w.From)
+	minTTLMs := uint64(0)
+	unpacked := *b
+	removed := RunBuilder{Base: base}
+	next := base
 	skipTo := func(at topic.Offset) {
 		for removed.Add(next, at); next < at && IsCompressed(b.Records); next++ {
 			all = AppendRecord(all, &Record{})
@@ -139,7 +144,9 @@ func (w *Remover) remove(b *Batch) error {
 			return true
 		}
 		skipTo(at)
-		if kept, next = append(kept, raw...), at+1; IsCompressed(b.Records) {
+		kept = append(kept, raw...)
+		next = at + 1
+		if IsCompressed(b.Records) {
 			all = append(all, raw...)
 		}
 		if ttl := ttlMs(r.TTL); b.MinTTLMs > 0 && ttl > 0 && (minTTLMs == 0 || ttl < minTTLMs) {
@@ -157,8 +164,12 @@ func (w *Remover) remove(b *Batch) error {
 		}
 	}
 	cut := uint32(base - b.BaseOffset)
-	b.BaseOffset, b.Count, b.BaseSequence = base, b.Count-cut, b.BaseSequence+uint64(cut)
-	b.Removed, b.Records, b.MinTTLMs = removed.Runs(), kept, minTTLMs
+	b.BaseOffset = base
+	b.Count -= cut
+	b.BaseSequence += uint64(cut)
+	b.Removed = removed.Runs()
+	b.Records = kept
+	b.MinTTLMs = minTTLMs
 	return err
 }
 
@@ -186,7 +197,9 @@ func (w *Remover) addEmpty(dst []byte, m *Meta) []byte {
 	if w.empty.Count == 0 {
 		w.empty = Meta{Flags: Void, Partition: m.Partition, BaseOffset: m.BaseOffset}
 	}
-	w.empty.Count, w.empty.TimeMs, w.empty.Flags = w.empty.Count+m.Count, m.TimeMs, w.empty.Flags&m.Flags
+	w.empty.Count += m.Count
+	w.empty.TimeMs = m.TimeMs
+	w.empty.Flags = w.empty.Flags & m.Flags
 	return dst
 }
 

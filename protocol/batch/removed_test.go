@@ -91,7 +91,8 @@ func offsetsIn(t *rapid.T, stored []byte, end topic.Offset) (list []topic.Offset
 			}
 			return true
 		})
-		if stored = rest; err != nil {
+		stored = rest
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

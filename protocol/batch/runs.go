@@ -63,7 +63,9 @@ func (c *RunCursor) NextIn(at topic.Offset) topic.Offset {
 			return math.MaxInt64
 		}
 		skip, count, rest := c.rest.next()
-		c.from, c.end, c.rest = c.end+topic.Offset(skip), c.end+topic.Offset(skip+count), rest
+		c.from = c.end + topic.Offset(skip)
+		c.end += topic.Offset(skip + count)
+		c.rest = rest
 	}
 	return max(at, c.from)
 }
@@ -89,11 +91,14 @@ type RunBuilder struct {
 
 // Add adds the offsets from..end-1.
 func (b *RunBuilder) Add(from, end topic.Offset) {
-	if from, end = from-b.Base, end-b.Base; from == end {
+	from, end = from-b.Base, end-b.Base
+	if from == end {
 		return
 	}
 	if from != b.end {
-		b.closed, b.written, b.from = b.bytes(), b.end, from
+		b.closed = b.bytes()
+		b.written = b.end
+		b.from = from
 	}
 	b.end = end
 }

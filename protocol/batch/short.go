@@ -49,7 +49,8 @@ func (s *Shortener) Append(dst, batches []byte) []byte {
 		if err != nil {
 			return append(dst, batches...)
 		}
-		dst, batches = s.appendOne(dst, batches[:size]), batches[size:]
+		dst = s.appendOne(dst, batches[:size])
+		batches = batches[size:]
 	}
 	return dst
 }
@@ -65,7 +66,8 @@ func (s *Shortener) appendOne(dst, raw []byte) []byte {
 	if !ok {
 		return append(dst, raw...)
 	}
-	at, to := len(dst), from+len(s.Publishers[n])
+	at := len(dst)
+	to := from + len(s.Publishers[n])
 	dst = append(slices.Grow(dst, numberBytes)[:at+numberBytes], raw[:from]...)
 	binary.BigEndian.PutUint16(dst[at:], shortMark+n) // only now, because raw may have begun here
 	return append(dst, raw[to:]...)
@@ -161,7 +163,8 @@ func (p Publishers) cutShort(b []byte) (fields, short []byte, err error) {
 	if len(b) < numberBytes+headerAt {
 		return nil, nil, fmt.Errorf("%w: %d bytes", ErrShort, len(b))
 	}
-	n, short := int(binary.BigEndian.Uint16(b)-shortMark), b[numberBytes:]
+	n := int(binary.BigEndian.Uint16(b) - shortMark)
+	short = b[numberBytes:]
 	if n >= len(p) {
 		return nil, nil, fmt.Errorf("%w: it names publisher %d of %d", ErrCorrupt, n, len(p))
 	}

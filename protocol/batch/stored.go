@@ -193,11 +193,14 @@ func parseHeader(c *codec.Cursor, m *Meta) {
 	if !c.Nil() {
 		m.Origin = parseOrigin(c)
 	}
-	if m.MaxEventMs = 0; m.Flags&HasEventTime != 0 {
+	m.MaxEventMs = 0
+	if m.Flags&HasEventTime != 0 {
 		m.MaxEventMs = c.Int()
 	}
-	if m.Removed = ""; compacted {
-		if m.Removed = Runs(c.Bin(math.MaxInt32)); m.Removed == "" || !m.Removed.Within(uint64(m.Count)) {
+	m.Removed = ""
+	if compacted {
+		m.Removed = Runs(c.Bin(math.MaxInt32))
+		if m.Removed == "" || !m.Removed.Within(uint64(m.Count)) {
 			c.Fail(codec.ErrRange)
 		}
 	}

@@ -45,7 +45,9 @@ func (info *Info) addEventTime(ms int64, timed bool) {
 	case !first:
 		info.MaxEventMs = max(info.MaxEventMs, ms)
 	default:
-		if info.Flags, info.MaxEventMs = info.Flags|HasEventTime, ms; info.Count > 0 {
+		info.Flags = info.Flags | HasEventTime
+		info.MaxEventMs = ms
+		if info.Count > 0 {
 			info.Flags |= LacksEventTime
 		}
 	}

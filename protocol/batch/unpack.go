@@ -64,7 +64,8 @@ func declaredSize(blob []byte) (int, error) {
 	if blob[1] != codecZstd {
 		return 0, badCompression("codec %d is unknown; this version knows %d (zstd)", blob[1], codecZstd)
 	}
-	size, packed := int64(binary.BigEndian.Uint32(blob[sizeAt:])), int64(len(blob))
+	size := int64(binary.BigEndian.Uint32(blob[sizeAt:]))
+	packed := int64(len(blob))
 	if most := min(packed*ratioMax, unpackedBytesMax); size < packed || size > most {
 		return 0, badCompression("its unpacked size is %d, and must be from %d to %d", size, packed, most)
 	}

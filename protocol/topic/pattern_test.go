@@ -210,7 +210,9 @@ func FuzzPattern(f *testing.F) {
 }
 
 func TestMatchAllocatesNothing(t *testing.T) {
-	p, q, n := pattern(t, "orders.*.created.>"), pattern(t, "orders.eu.>"), topic.Name("orders.eu.created.v1.a")
+	p := pattern(t, "orders.*.created.>")
+	q := pattern(t, "orders.eu.>")
+	n := topic.Name("orders.eu.created.v1.a")
 	if got := testing.AllocsPerRun(100, func() { _ = p.Match(n) && p.Overlaps(q) }); got != 0 {
 		t.Errorf("%v allocations", got)
 	}

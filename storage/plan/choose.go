@@ -46,7 +46,8 @@ func (r *Replica) ChooseShort(room uint64) *Merge {
 			continue
 		}
 		if u := r.Usage(id); u.Live > 0 && u.Live <= room && float64(u.Live) <= least*float64(u.Bytes) {
-			best, least = r.Layout.Segments[i:i+1], float64(u.Live)/float64(u.Bytes)
+			best = r.Layout.Segments[i : i+1]
+			least = float64(u.Live) / float64(u.Bytes)
 		}
 	}
 	return r.MergeOf(best)
@@ -60,7 +61,8 @@ func (r *Replica) usageWithin(id ID) Usage {
 	sum := Usage{Fixed: !r.Mergeable(id)}
 	for _, own := range overlapping(r.Sealed, id) {
 		u := r.Usage(own)
-		sum.Bytes, sum.Live = sum.Bytes+u.Bytes, sum.Live+u.Live
+		sum.Bytes += u.Bytes
+		sum.Live += u.Live
 	}
 	return sum
 }

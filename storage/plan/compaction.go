@@ -50,9 +50,12 @@ func Run(old []Usage, most int64) (from, to int) {
 // merged segment is rewritten only when its size can double.
 func small(old []Usage, most uint64) (from, to int) {
 	for from := range old {
-		sum, largest, end := uint64(0), uint64(0), 0
+		sum := uint64(0)
+		largest := uint64(0)
+		end := 0
 		for i := from; i < len(old) && !old[i].Fixed && sum+old[i].Live <= most; i++ {
-			sum, largest = sum+old[i].Live, max(largest, old[i].Live)
+			sum += old[i].Live
+			largest = max(largest, old[i].Live)
 			if i-from+1 >= mergeSmallRun && 2*largest <= sum {
 				end = i + 1
 			}

@@ -11,7 +11,10 @@ import (
 
 // TestResolve: what a start keeps of the segments that it finds.
 func TestResolve(t *testing.T) {
-	one, two, three, merged := plan.ID{1, 1, 0}, plan.ID{2, 2, 0}, plan.ID{3, 3, 0}, plan.ID{1, 2, 1}
+	one := plan.ID{1, 1, 0}
+	two := plan.ID{2, 2, 0}
+	three := plan.ID{3, 3, 0}
+	merged := plan.ID{1, 2, 1}
 	for name, c := range map[string]struct {
 		found  []plan.Folder
 		listed int
@@ -103,7 +106,9 @@ func TestMerge(t *testing.T) {
 	u := func(bytes, live uint64) plan.Usage { return plan.Usage{Bytes: bytes, Live: live} }
 	times := func(n int, u plan.Usage) (list []plan.Usage) { return slices.Repeat([]plan.Usage{u}, n) }
 	join := func(lists ...[]plan.Usage) []plan.Usage { return slices.Concat(lists...) }
-	full, small, half := u(800, 800), u(50, 50), u(800, 300)
+	full := u(800, 800)
+	small := u(50, 50)
+	half := u(800, 300)
 	fixed := plan.Usage{Bytes: 800, Live: 100, Fixed: true}
 	for name, c := range map[string]struct {
 		old      []plan.Usage

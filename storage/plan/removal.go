@@ -52,7 +52,8 @@ func (list Removals) Remover() *batch.Remover {
 	var offsets batch.RunCursor
 	return &batch.Remover{NextRemoved: func(at topic.Offset) topic.Offset {
 		for len(list) > 0 && offsets.NextIn(at) == math.MaxInt64 {
-			offsets, list = list[0].Offsets.From(list[0].Base), list[1:]
+			offsets = list[0].Offsets.From(list[0].Base)
+			list = list[1:]
 		}
 		return offsets.NextIn(at)
 	}}

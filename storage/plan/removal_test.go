@@ -15,7 +15,8 @@ func TestTombstonesWait(t *testing.T) {
 	if m := r.NextMerge(); m != nil {
 		t.Errorf("tombstones are removed before their values: %+v", m)
 	}
-	if r.Sealed[0] = id(1, 1); r.NextMerge() == nil {
+	r.Sealed[0] = id(1, 1)
+	if r.NextMerge() == nil {
 		t.Error("tombstones are not removed after their values")
 	}
 }

@@ -57,7 +57,8 @@ func (r *Replica) pending(tombstonesUpTo uint64) (merges []*Merge, lacking []ID)
 		}
 		if !slices.ContainsFunc(m.Inputs, func(id ID) bool { return !has(have, id) || r.unusable(id) }) {
 			from, to := bounds(have, m.Output)
-			have, merges = slices.Replace(have, from, to, m.Output), append(merges, m)
+			have = slices.Replace(have, from, to, m.Output)
+			merges = append(merges, m)
 		}
 	}
 	for _, id := range r.Layout.Segments {
@@ -81,7 +82,8 @@ func (r *Replica) wasteful(most int64) bool {
 	for _, id := range r.Sealed {
 		if id.Last <= r.Old {
 			u := r.Usage(id)
-			sum.Bytes, sum.Live = sum.Bytes+u.Bytes, sum.Live+u.Live
+			sum.Bytes += u.Bytes
+			sum.Live += u.Live
 		}
 	}
 	return sum.Bytes > 2*sum.Live+uint64(most)

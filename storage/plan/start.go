@@ -18,7 +18,8 @@ type Folder struct {
 func Resolve(found []Folder, listed int) (keep []int) {
 	order := make([]int, len(found))
 	for i, f := range found {
-		if order[i] = i; f.Listed {
+		order[i] = i
+		if f.Listed {
 			listed--
 		}
 	}

@@ -41,7 +41,9 @@ var (
 
 // TestLinksLeadSomewhere follows the links between the project's files, also to headings.
 func TestLinksLeadSomewhere(t *testing.T) {
-	pages, anchors, seen := maps.Collect(files(t, "*.md")), map[string]bool{}, 0
+	pages := maps.Collect(files(t, "*.md"))
+	anchors := map[string]bool{}
+	seen := 0
 	for page, text := range pages {
 		pages[page] = code.ReplaceAllString(text, "")
 		for _, m := range heading.FindAllStringSubmatch(pages[page], -1) {

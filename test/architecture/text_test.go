@@ -85,7 +85,8 @@ func TestCommentsNameWhatExists(t *testing.T) {
 	seen := 0
 	for at, text := range comments {
 		for _, m := range mentioned.FindAllStringSubmatch(text, -1) {
-			if seen++; !names[m[1]] {
+			seen++
+			if !names[m[1]] {
 				t.Errorf("%s: there is no %s", at, m[1])
 			}
 		}

@@ -23,7 +23,9 @@ func (s *scene) createSmallTopic(op clients.Op) clients.Command {
 func flushInHandlers(s *scene) {
 	const jobs = 100
 	s.sideBySide(func(s *scene, l, _ clients.Language) {
-		p, results, dead := s.startOne(l), s.name+".results", s.name+".dead"
+		p := s.startOne(l)
+		results := s.name + ".results"
+		dead := s.name + ".dead"
 		refused := s.createSmallTopic(clients.Forward)
 		for _, topic := range []string{s.name, results, dead} {
 			s.createTopic(topic, 1)

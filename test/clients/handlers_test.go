@@ -100,7 +100,9 @@ func stopWorkers(s *scene) {
 func failDeliveries(s *scene) {
 	const delay, reason = 1500 * time.Millisecond, "out of ink: 墨 🖋"
 	s.sideBySide(func(s *scene, l, other clients.Language) {
-		p, reader, dead := s.startOne(l), s.startOne(other), s.name+".dead"
+		p := s.startOne(l)
+		reader := s.startOne(other)
+		dead := s.name + ".dead"
 		s.createTopic(s.name, 1)
 		s.createTopic(dead, 1)
 		s.createGroup(s.name, client.GroupSpec{MaxDeliver: 3, Backoff: []time.Duration{time.Millisecond}, DeadLetter: dead})

@@ -114,14 +114,18 @@ func (w *writer) begin() {
 	w.begun++
 	number, name := w.begun, fmt.Sprint(w.label, " after ", len(w.failures), " failures") // these may arrive late
 	w.mu.Unlock()
-	value, partition, conflicts := fmt.Sprint(w.label, " ", number), uint32(number%partitions), false
+	value := fmt.Sprint(w.label, " ", number)
+	partition := uint32(number % partitions)
+	conflicts := false
 	c := publish(w.name, value)
 	c.Partition = &partition
 	switch number % 23 {
 	case 7:
 		c.Op, name = clients.Atomic, value
 	case 14:
-		c.ExpectOffset, name, conflicts = new(int64(1<<40)), value, true
+		c.ExpectOffset = new(int64(1 << 40))
+		name = value
+		conflicts = true
 	case 21:
 		c.IdempotencyKey, name = value, value
 	}
@@ -177,7 +181,8 @@ func (w *writer) awaitAck() (r clients.Result) {
 	w.await("an acknowledgement for "+w.label, func() error {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		if r = w.last; w.lastAck <= before {
+		r = w.last
+		if w.lastAck <= before {
 			return fmt.Errorf("it has %d open records and %d failures", len(w.open), len(w.failures))
 		}
 		return nil
@@ -244,7 +249,9 @@ func (l *load) finish() {
 	l.stop()
 	l.writing.Wait()
 	l.must(l.ctx.Err())
-	stored, logs, ops := l.stored(l.name), map[string][]history.Record{}, l.recorder.Ops()
+	stored := l.stored(l.name)
+	logs := map[string][]history.Record{}
+	ops := l.recorder.Ops()
 	for _, m := range stored {
 		partition := fmt.Sprint(m.Partition)
 		logs[partition] = append(logs[partition],

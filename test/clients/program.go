@@ -54,7 +54,8 @@ func (l Language) Start(o Options) (*Program, error) {
 	}
 	p := &Program{Language: l, cmd: exec.Command(l.command[0], args...), done: make(chan struct{}),
 		open: map[int64]*Call{}}
-	p.cmd.Env, p.cmd.Stderr = o.Environment(), o.Log
+	p.cmd.Env = o.Environment()
+	p.cmd.Stderr = o.Log
 	input, inputErr := p.cmd.StdinPipe()
 	output, outputErr := p.cmd.StdoutPipe()
 	err := cmp.Or(inputErr, outputErr)

@@ -192,7 +192,9 @@ func delayAndExpire(s *scene) {
 	s.sideBySide(func(s *scene, l, other clients.Language) {
 		p, reader := s.startOne(l), s.startOne(other)
 		s.createTopic(s.name, 1)
-		expires, lasts, later := publish(s.name, "expires"), publish(s.name, "lasts"), publish(s.name, "later")
+		expires := publish(s.name, "expires")
+		lasts := publish(s.name, "lasts")
+		later := publish(s.name, "later")
 		expires.TTL, lasts.TTL = delay.Milliseconds()/2, patience.Milliseconds()
 		later.Op, later.Delay = clients.Schedule, delay.Milliseconds()
 		for _, c := range []clients.Command{expires, lasts, later} {
@@ -225,7 +227,8 @@ func answerRequests(s *scene) {
 		topic := s.name + "." + responder.Name + ".echo"
 		stop := s.watch("the responder of "+responder.Name, responder.Respond(strings.Replace(topic, "echo", "*", 1),
 			func(r clients.Result) clients.Command {
-				if asked.add(r); string(r.Body) == "fail" {
+				asked.add(r)
+				if string(r.Body) == "fail" {
 					return clients.Command{Op: clients.Fail, Reason: reason}
 				}
 				return clients.Command{Op: clients.Return, Record: r.Record}

@@ -73,7 +73,8 @@ func (a *api) expose(t types.Type) {
 		for argument := range t.TypeArgs().Types() {
 			a.expose(argument)
 		}
-		if a.add(t.Obj()); strings.HasPrefix(t.String(), project) && !a.visited[t.Origin()] {
+		a.add(t.Obj())
+		if strings.HasPrefix(t.String(), project) && !a.visited[t.Origin()] {
 			a.visited[t.Origin()] = true
 			a.exposeMembers(t)
 		}

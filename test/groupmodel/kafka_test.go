@@ -101,7 +101,9 @@ func (s *scenario) consumeKafka() {
 // fetchKafka checks that a fetch skips no record, and returns the offset at which the next one begins.
 func (s *scenario) fetchKafka(m kafkaMember, from place) int64 {
 	partition := kmsg.NewFetchRequestTopicPartition()
-	partition.Partition, partition.FetchOffset, partition.PartitionMaxBytes = int32(from.partition), from.offset, 1<<20
+	partition.Partition = int32(from.partition)
+	partition.FetchOffset = from.offset
+	partition.PartitionMaxBytes = 1 << 20
 	request := kmsg.NewPtrFetchRequest()
 	request.Version = 12
 	request.Topics = []kmsg.FetchRequestTopic{

@@ -69,7 +69,9 @@ func (c *cell) check(partition int32, processes ...*process) []history.Record {
 	for _, p := range processes {
 		p.kill()
 	}
-	name, log, ops := fmt.Sprint(c.topic, "/", partition), c.log(c.topic, partition), c.history.Ops()
+	name := fmt.Sprint(c.topic, "/", partition)
+	log := c.log(c.topic, partition)
+	ops := c.history.Ops()
 	mayRepeat := false
 	for _, p := range processes {
 		mayRepeat = mayRepeat || len(p.sent) > 0 && !p.job.Idempotent

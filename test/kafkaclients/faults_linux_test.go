@@ -73,7 +73,8 @@ func TestPipelinesProcessExactlyOnce(t *testing.T) {
 	for _, p := range n.pipelines {
 		violations, kinds := history.CheckPipeline(p.finish()), map[string]int{}
 		for _, v := range violations {
-			if kinds[v.Kind]++; kinds[v.Kind] <= 3 {
+			kinds[v.Kind]++
+			if kinds[v.Kind] <= 3 {
 				t.Errorf("%s: %v (one of %d violations)", p.library.name, v, len(violations))
 			}
 		}
@@ -133,7 +134,8 @@ func (n *nemesis) inflict(r round) {
 	case cutOff:
 		defer n.Cut(leader)()
 	}
-	if <-time.After(r.length); r.length == 0 {
+	<-time.After(r.length)
+	if r.length == 0 {
 		n.awaitProgress()
 	}
 }

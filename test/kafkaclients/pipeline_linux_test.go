@@ -131,8 +131,11 @@ func (p *pipeline) readLoop(sub *client.Subscription) map[string][]history.Recor
 		}
 		if name := partitionName(m.Topic, int32(m.Partition)); string(m.Body) != lastValue {
 			read[name] = append(read[name], history.Record{Offset: m.Offset, Value: string(m.Body)})
-		} else if open--; open == 0 {
-			break
+		} else {
+			open--
+			if open == 0 {
+				break
+			}
 		}
 	}
 	return read

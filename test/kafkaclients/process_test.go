@@ -56,7 +56,10 @@ type process struct {
 func (c *cell) start(role string, job driver.Job, sample driver.Record) *process {
 	p := &process{name: c.topic + "-" + role, done: make(chan struct{}), events: map[string][]driver.Event{}}
 	files := c.cluster.ClientFiles(p.name)
-	job.Brokers, job.CA, job.Cert, job.Key = c.cluster.KafkaAddresses(), files.CA, files.Cert, files.Key
+	job.Brokers = c.cluster.KafkaAddresses()
+	job.CA = files.CA
+	job.Cert = files.Cert
+	job.Key = files.Key
 	job.Topic, job.Compression = cmp.Or(job.Topic, c.topic), cmp.Or(job.Compression, "none")
 	job.Librdkafka = librdkafka(job)
 	argument, err := json.Marshal(job)

@@ -38,7 +38,8 @@ func transaction(c *cell) {
 		if log := c.log(c.topic, 0); len(log) > len(want) {
 			c.Fatalf("the native client read %v before the transaction ended, want at most %v", log, want)
 		}
-		if c.step(producer, driver.Record{Key: []byte(end)}); end == driver.Commit {
+		c.step(producer, driver.Record{Key: []byte(end)})
+		if end == driver.Commit {
 			want, wantOffset = append(want, written...), int64(len(producer.sent)-1)
 		}
 		if got := c.groupOffsets(observer, 1)[0]; got != wantOffset {
@@ -55,7 +56,8 @@ func fencedTransaction(c *cell) {
 	c.produceUntil(first, "a record was acknowledged", func() bool { return len(first.acknowledged()) > 0 })
 	second := c.start("producer", transacting, plain(0))
 	second.send(plain(-2))
-	if second.finish(); len(second.acknowledged()) != 1 || second.count(driver.Failed) > 0 {
+	second.finish()
+	if len(second.acknowledged()) != 1 || second.count(driver.Failed) > 0 {
 		c.Fatal("the second instance did not commit its record")
 	}
 	first.input.Close()

@@ -68,7 +68,8 @@ func download(t *testing.T, url string, files client.Options) []byte {
 	must(t, err)
 	defer answer.Body.Close()
 	text, err := io.ReadAll(answer.Body)
-	if must(t, err); answer.StatusCode != http.StatusOK {
+	must(t, err)
+	if answer.StatusCode != http.StatusOK {
 		t.Fatalf("GET %s: %s %s", url, answer.Status, text)
 	}
 	return text

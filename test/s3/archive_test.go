@@ -109,7 +109,8 @@ func (s *site) restore() (*site, report) {
 func (s *site) digestAt(id string, index uint64) string {
 	dir, m := s.File("data-"+id), state.New(state.Limits{})
 	head, sealed, err := storage.ReadHead(dir+"/storage", nil)
-	if must(s.t, err); sealed {
+	must(s.t, err)
+	if sealed {
 		m, err = state.Restore(state.Limits{}, storage.ReadCheckpoint(dir+"/storage", nil))
 		must(s.t, err)
 	}
@@ -121,7 +122,8 @@ func (s *site) digestAt(id string, index uint64) string {
 	defer log.Close()
 	for i := head.Point.Index + 1; i <= index; i++ {
 		var l raft.Log
-		if must(s.t, log.GetLog(i, &l)); l.Type == raft.LogCommand {
+		must(s.t, log.GetLog(i, &l))
+		if l.Type == raft.LogCommand {
 			must(s.t, m.Apply(i, l.Data, &state.Effects{}))
 		}
 	}
@@ -219,11 +221,13 @@ func (s *site) readLoad() (n int) {
 	defer sub.Close()
 	random, want := rand.NewChaCha8([32]byte{}), make([]byte, recordBytes)
 	for m, err := range sub.Messages(s.t.Context()) {
-		if must(s.t, err); int64(n) == end.Offset {
+		must(s.t, err)
+		if int64(n) == end.Offset {
 			break
 		}
 		random.Read(want)
-		if binary.BigEndian.PutUint64(want, uint64(n)); !bytes.Equal(m.Body, want) {
+		binary.BigEndian.PutUint64(want, uint64(n))
+		if !bytes.Equal(m.Body, want) {
 			s.t.Fatalf("record %d is %.16x, want %.16x", n, m.Body, want)
 		}
 		n++

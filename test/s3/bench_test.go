@@ -62,7 +62,9 @@ func cpuSeconds(t testing.TB, processes ...*launch.Process) (sum float64) {
 // are all busy. The CPU-seconds of the nodes are for a million records, and include the time until the archive has
 // caught up, which is behind-s.
 func BenchmarkPublishWithArchive(b *testing.B) {
-	store, binary, figures := startStore(b), processtest.Build(b), medians{}
+	store := startStore(b)
+	binary := processtest.Build(b)
+	figures := medians{}
 	add := figures.add
 	millions := float64(*records) / 1e6
 	run := func(name, url string) (seconds, server float64) {
@@ -129,7 +131,8 @@ func BenchmarkRestore(b *testing.B) {
 		begin := time.Now()
 		restored.Start("n1")
 		ack, err := restored.dial(0).Publish(b.Context(), "load", client.Record{})
-		if serving = time.Since(begin); err != nil || ack.Offset != int64(published) {
+		serving = time.Since(begin)
+		if err != nil || ack.Offset != int64(published) {
 			b.Fatalf("the record after %d: %+v, %v", published, ack, err)
 		}
 		restored.destroy()

@@ -61,7 +61,8 @@ type checker struct {
 }
 
 func (c *checker) check(body []byte) error {
-	if c.want = oldBody(c.want[:0], c.next); !bytes.Equal(body, c.want) {
+	c.want = oldBody(c.want[:0], c.next)
+	if !bytes.Equal(body, c.want) {
 		return fmt.Errorf("record %d has the body %.8x", c.next, body)
 	}
 	c.next++
@@ -120,7 +121,9 @@ func (s *site) readKafka(id string, end int64) {
 	for seen := new(checker); seen.next < end; {
 		q, p := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopicPartition()
 		p.FetchOffset, p.PartitionMaxBytes = seen.next, 1<<20
-		q.Version, q.MinBytes, q.MaxWaitMillis = 12, 1, 500
+		q.Version = 12
+		q.MinBytes = 1
+		q.MaxWaitMillis = 500
 		q.Topics = []kmsg.FetchRequestTopic{{Topic: oldTopic, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
 		_, err := conn.Write(kmsg.NewRequestFormatter().AppendRequest(nil, q, 0))
 		must(s.t, err)
@@ -310,7 +313,9 @@ func (s *site) p99(c *client.Client) float64 {
 // BenchmarkPublishWithTier is BenchmarkPublishWithArchive for a topic that is not tiered, and one whose records move as
 // soon as they are sealed. tier-behind-s is the time after the last publish until no disk has a record.
 func BenchmarkPublishWithTier(b *testing.B) {
-	store, binary, m := startStore(b), processtest.Build(b), medians{}
+	store := startStore(b)
+	binary := processtest.Build(b)
+	m := medians{}
 	run := func(name string, spec client.TopicSpec) (seconds float64) {
 		s := startSite(b, binary, 3, store.farBucket(b), map[string]string{"storage.segment_bytes": "64MiB"})
 		defer os.RemoveAll(s.Dir)

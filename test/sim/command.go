@@ -80,15 +80,18 @@ func (m *model) drawTrim(r *rand.Rand) command {
 
 // drawPublish continues a producer's sequence, repeats a batch, or leaves a gap.
 func (m *model) drawPublish(r *rand.Rand) command {
-	id, producer := m.somePart(r), byte(r.IntN(producers))
+	id := m.somePart(r)
+	producer := byte(r.IntN(producers))
 	past := m.sent[sender{producer, id}]
-	sequence, count := uint64(0), 1+r.IntN(4)
+	sequence := uint64(0)
+	count := 1 + r.IntN(4)
 	if n := len(past); n > 0 {
 		sequence = past[n-1].sequence + uint64(past[n-1].count)
 		switch r.IntN(10) {
 		case 0:
 			old := past[r.IntN(n)]
-			sequence, count = old.sequence, int(old.count)
+			sequence = old.sequence
+			count = int(old.count)
 		case 1:
 			sequence += uint64(r.IntN(3))
 		}

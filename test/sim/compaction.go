@@ -17,7 +17,8 @@ func (n *node) replica() *plan.Replica {
 	r := &plan.Replica{Layout: n.machine.View().Layout(), Old: plan.Old(n.head().id.Last), Complete: true,
 		Usage: n.usage}
 	for _, s := range n.list {
-		if r.Sealed = append(r.Sealed, s.id); s.damaged {
+		r.Sealed = append(r.Sealed, s.id)
+		if s.damaged {
 			r.Damaged = append(r.Damaged, s.id)
 		}
 	}
@@ -88,7 +89,8 @@ func (w *world) proposeMerge() error {
 // compactionStep continues the running deletion, merge or repair, or starts one.
 func (n *node) compactionStep() error {
 	if n.compaction == nil {
-		if n.compaction = n.findCompaction(); n.compaction == nil {
+		n.compaction = n.findCompaction()
+		if n.compaction == nil {
 			return nil
 		}
 	}
@@ -123,7 +125,8 @@ func (n *node) findCompaction() *job {
 func (n *node) edit(old []*segment, add ...*segment) {
 	n.list = slices.DeleteFunc(slices.Concat(n.list, add), func(s *segment) bool { return slices.Contains(old, s) })
 	slices.SortFunc(n.list, func(a, b *segment) int { return cmp.Compare(a.id.First, b.id.First) })
-	n.disk.earlier, n.disk.manifest.folders = n.disk.manifest, n.list
+	n.disk.earlier = n.disk.manifest
+	n.disk.manifest.folders = n.list
 	for _, s := range add {
 		if !slices.Contains(n.disk.folders, s) {
 			n.disk.folders = append(n.disk.folders, s)
@@ -151,9 +154,12 @@ func (n *node) overlapped(ids ...plan.ID) []*segment {
 
 // merge writes and seals the output of a merge, which then replaces the inputs.
 func (n *node) merge(m *plan.Merge) *job {
-	inputs, to := n.sealed(m.Inputs...), newSegment(m.Output)
+	inputs := n.sealed(m.Inputs...)
+	to := newSegment(m.Output)
 	last := inputs[len(inputs)-1]
-	to.from, to.point, to.term = inputs[0].from, last.point, last.term
+	to.from = inputs[0].from
+	to.point = last.point
+	to.term = last.term
 	if m.Checkpoint {
 		to.chunks = last.chunks
 		n.stats["sorted heads"]++
@@ -167,7 +173,8 @@ func (n *node) merge(m *plan.Merge) *job {
 			}
 		}
 	}
-	if n.stats["merges"]++; len(inputs) > 1 {
+	n.stats["merges"]++
+	if len(inputs) > 1 {
 		n.stats["merges of several"]++
 	}
 	create := func() error { n.disk.folders = append(n.disk.folders, to); return n.model.record(to) }

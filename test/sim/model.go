@@ -95,7 +95,8 @@ func (m *model) command(c *command, r *state.Result) error {
 // is refused.
 func (m *model) publish(cmd *state.Publish, r *state.Result) error {
 	c := &cmd.Batches[0]
-	p, key := m.parts[c.Partition], sender{cmd.Producer[0], c.Partition}
+	p := m.parts[c.Partition]
+	key := sender{cmd.Producer[0], c.Partition}
 	want := state.Result{Status: state.StatusSequence}
 	past := m.sent[key]
 	next := uint64(0)
@@ -106,13 +107,15 @@ func (m *model) publish(cmd *state.Publish, r *state.Result) error {
 	case p == nil || p.gone:
 		want.Status = state.StatusNotFound
 	case c.Sequence == next:
-		want.Status, want.Offset = state.StatusOK, p.next
+		want.Status = state.StatusOK
+		want.Offset = p.next
 		m.sent[key] = append(past, sentBatch{c.Sequence, c.Info.Count, p.next})
 		p.next += topic.Offset(c.Info.Count)
 	default:
 		for _, s := range past[max(0, len(past)-state.WindowBatches):] {
 			if s.sequence == c.Sequence && s.count == c.Info.Count {
-				want.Status, want.Offset = state.StatusDuplicate, s.offset
+				want.Status = state.StatusDuplicate
+				want.Offset = s.offset
 			}
 		}
 	}

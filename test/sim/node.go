@@ -71,7 +71,8 @@ func (n *node) follow() error {
 
 // apply is what the state machine's runner does with a committed entry.
 func (n *node) apply(e *entry) error {
-	if n.applied = e.index; e.data == nil {
+	n.applied = e.index
+	if e.data == nil {
 		return nil
 	}
 	var effects state.Effects

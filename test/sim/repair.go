@@ -76,6 +76,7 @@ func (n *node) install(leader *node) error {
 	n.say("installs up to %v", leader.head().id)
 	n.stats["installs"]++
 	n.edit(n.list, add...)
-	n.disk.manifest.installed, n.disk.log = n.head().id.Last, nil
+	n.disk.manifest.installed = n.head().id.Last
+	n.disk.log = nil
 	return n.start()
 }

@@ -92,7 +92,8 @@ func (n *node) fit() error {
 // restore takes the state from the newest sealed segment, and begins a new one after it.
 func (n *node) restore() error {
 	n.machine = state.New(state.Limits{})
-	number, from := uint64(1), uint64(1)
+	number := uint64(1)
+	from := uint64(1)
 	if head := n.head(); head.point > 0 {
 		if head.chunks == nil {
 			return fmt.Errorf("segment %v, the newest, has no checkpoint", head.id)
@@ -111,7 +112,9 @@ func (n *node) restore() error {
 			return fmt.Errorf("the checkpoint of segment %v is not the state after entry %d", head.id,
 				head.point)
 		}
-		n.machine, number, from = m, head.id.Last+1, head.point+1
+		n.machine = m
+		number = head.id.Last + 1
+		from = head.point + 1
 		n.stats["restores"]++
 	}
 	for p := range n.machine.View().Partitions() {

@@ -17,7 +17,8 @@ const Stale = "stale"
 // Check returns the guarantees that the history violates.
 func (h *History) Check() []history.Violation {
 	var c checker
-	logs, ops := h.agreed(), map[string][]history.Op{}
+	logs := h.agreed()
+	ops := map[string][]history.Op{}
 	for _, o := range h.Ops {
 		ops[o.Partition] = append(ops[o.Partition], o)
 	}
@@ -83,7 +84,8 @@ func (c *checker) same(reader, partition string, got, want []history.Record) {
 	for i < len(got) && i < len(want) && got[i] == want[i] {
 		i++
 	}
-	got, want = got[i:min(i+1, len(got))], want[i:min(i+1, len(want))]
+	got = got[i:min(i+1, len(got))]
+	want = want[i:min(i+1, len(want))]
 	if both := slices.Concat(got, want); len(both) > 0 {
 		c.violation(history.Diverged, partition, both[0].Offset, "%s read %v, and another reader %v", reader, got, want)
 	}
@@ -106,7 +108,8 @@ func (c *checker) ends(partition string, ops []history.Op) {
 
 // latest checks the reads of one key of a compacted topic. Each shows the last write before it, or a later one.
 func (c *checker) latest(key string, ops []history.Op) {
-	before, writes := acknowledgedBefore(ops), map[string]history.Op{}
+	before := acknowledgedBefore(ops)
+	writes := map[string]history.Op{}
 	var tombstones []history.Op
 	for _, o := range ops {
 		if o.Kind == history.Append && o.Outcome != history.Rejected {

@@ -35,7 +35,9 @@ func correct() *History {
 		Offsets:  map[string]int64{event0: 3},
 		Excerpts: []Excerpt{{"n2", event0, []history.Record{record(1, "e77"), record(2, "e2")}}}}
 	add := func(o history.Op) {
-		o.Client, o.Outcome, o.Number = "native 1", history.OK, len(h.Ops)
+		o.Client = "native 1"
+		o.Outcome = history.OK
+		o.Number = len(h.Ops)
 		o.Call, o.Return = int64(10*len(h.Ops)), int64(10*len(h.Ops)+5)
 		h.Ops = append(h.Ops, o)
 	}

@@ -94,7 +94,8 @@ func (h *History) Recover(r Recovery) (*History, []history.Violation) {
 	}
 	for partition, all := range h.Groups {
 		for i, e := range all {
-			durable, kept := i < len(r.Durable.Groups[partition]), e.Offset < int64(len(logs[partition]))
+			durable := i < len(r.Durable.Groups[partition])
+			kept := e.Offset < int64(len(logs[partition]))
 			if durable || kept && e.Kind != history.Floored {
 				next.Groups[partition] = append(next.Groups[partition], e)
 			}
@@ -118,7 +119,8 @@ func recoverOps(all, durable []history.Op, logs Logs) (ops []history.Op) {
 		case topicOf(o.Partition) == prices:
 			o.Outcome = history.Unknown
 		case o.Offset >= int64(len(logs[o.Partition])):
-			o.Outcome, o.Error = history.Rejected, "it was in the lost tail"
+			o.Outcome = history.Rejected
+			o.Error = "it was in the lost tail"
 		}
 		ops = append(ops, o)
 	}
@@ -130,12 +132,14 @@ func (h *History) Then(next *History) *History {
 	all := &History{Ops: slices.Clone(h.Ops), Follows: next.Follows, Excerpts: next.Excerpts, Offsets: next.Offsets,
 		Groups: maps.Clone(h.Groups), Transactions: slices.Concat(h.Transactions, next.Transactions)}
 	for _, o := range next.Ops {
-		o.Call, o.Return = o.Call+later, o.Return+later
+		o.Call += later
+		o.Return += later
 		all.Ops = append(all.Ops, o)
 	}
 	for partition, list := range next.Groups {
 		for _, e := range list {
-			e.Call, e.Return = e.Call+later, e.Return+later
+			e.Call += later
+			e.Return += later
 			all.Groups[partition] = append(all.Groups[partition], e)
 		}
 	}

@@ -57,7 +57,8 @@ func runJobs(identity string, concurrency int) func(*worker) {
 func (w *worker) runJob(ctx context.Context, offset int64, body []byte) error {
 	takes, err := time.ParseDuration(string(body))
 	w.jobs.mu.Lock()
-	if w.jobs.runs[offset]++; w.jobs.runs[offset] > 1 && err == nil {
+	w.jobs.runs[offset]++
+	if w.jobs.runs[offset] > 1 && err == nil {
 		w.jobs.repeated = append(w.jobs.repeated, offset)
 	}
 	w.jobs.mu.Unlock()

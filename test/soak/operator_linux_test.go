@@ -86,7 +86,9 @@ func transfer(n *nemesis) {
 
 // changeKey follows docs/operations/encryption.md.
 func changeKey(n *nemesis) {
-	old, key, id := n.key, newKey(), ""
+	old := n.key
+	key := newKey()
+	id := ""
 	n.awaitMembers(n.admin, nodes, "one key", func(m *client.MemberInfo) bool { return len(m.Keys) == 1 })
 	n.writeKeys(old, key)
 	n.awaitMembers(n.admin, nodes, "both keys", func(m *client.MemberInfo) bool {

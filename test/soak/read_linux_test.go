@@ -49,7 +49,8 @@ func followHTTPS(w *worker) {
 			continue
 		}
 		for _, l := range lines {
-			if cursor = l.Cursor; l.Event == "" {
+			cursor = l.Cursor
+			if l.Event == "" {
 				w.follow("https", l.partition(), l.record())
 			}
 		}

@@ -126,7 +126,8 @@ func (s *site) report(of string, l *load, h *History, violations []history.Viola
 	}
 	s.logf("%s:%s; transactions %v", of, history.Count(h.Ops), outcomes)
 	for _, v := range violations {
-		if kinds[v.Kind]++; kinds[v.Kind] <= 5 {
+		kinds[v.Kind]++
+		if kinds[v.Kind] <= 5 {
 			s.t.Error(v)
 		}
 	}

@@ -35,7 +35,9 @@ func (r *write) body() []byte {
 }
 
 func (r *write) end(offset int64, err error) {
-	r.outcome, r.offset, r.err = history.OK, offset, err
+	r.outcome = history.OK
+	r.offset = offset
+	r.err = err
 	if err != nil {
 		r.outcome = history.Unknown
 	}

@@ -30,7 +30,8 @@ func TestEveryReaderGetsOldRecordsLikeNewOnes(t *testing.T) {
 		var times []time.Time // just before each part
 		for from := 0; from < tiered; from += each / 2 {
 			times = append(times, s.now())
-			if s.publish("events", from, from+each/2, size); from%each > 0 {
+			s.publish("events", from, from+each/2, size)
+			if from%each > 0 {
 				s.awaitTiered("events")
 			}
 		}
@@ -137,7 +138,8 @@ func TestOldRecordsBecomeDeadLettersAndAreListed(t *testing.T) {
 			s.must(err)
 			evict()
 			before := s.bucket.reads.Load()
-			if s.must(d.Term(ctx, "no")); target != "" && s.bucket.reads.Load() == before {
+			s.must(d.Term(ctx, "no"))
+			if target != "" && s.bucket.reads.Load() == before {
 				s.t.Error("the dead letter was copied without a download")
 			}
 			s.awaitTiered("dead")
@@ -290,7 +292,9 @@ func TestManyReadersShareASmallCache(t *testing.T) {
 		s.awaitTiered(names...)
 		info, err := s.native.Topics().Get(s.t.Context(), "t0")
 		s.must(err)
-		greedy, modest, before := s.dial("greedy"), s.dial("modest"), s.bucket.bytes.Load()
+		greedy := s.dial("greedy")
+		modest := s.dial("modest")
+		before := s.bucket.bytes.Load()
 		var readers sync.WaitGroup
 		for _, name := range names[1:] {
 			readers.Go(func() {
@@ -378,7 +382,8 @@ func TestQuotasAndPurgesHoldForTheBucketWithoutAskingIt(t *testing.T) {
 			before := s.bucket.reads.Load()
 			webtest.Dial(s.t, s.node, "admin").Do("GET", "/metrics", "").Want(200, `group="late"`)
 			info, err := s.native.Topics().Purge(ctx, "events")
-			if s.must(err); info.TieredBytes > 0 || s.bucket.reads.Load() > before {
+			s.must(err)
+			if info.TieredBytes > 0 || s.bucket.reads.Load() > before {
 				s.t.Errorf("%d bytes are left, after %d requests", info.TieredBytes, s.bucket.reads.Load()-before)
 			}
 			if f := s.fetch(0, "events")[0]; f.code != 1 {

@@ -91,7 +91,8 @@ func withSite(t *testing.T, o brokertest.Options, cacheBytes int, test func(*sit
 			o.Replica.RetainEvery, o.Replica.TierCacheBytes = time.Second, cacheBytes
 		}
 		s.Cluster = brokertest.StartCluster(t, o)
-		if s.node = s.Nodes["n1"]; o.Nodes > 1 {
+		s.node = s.Nodes["n1"]
+		if o.Nodes > 1 {
 			s.node = s.Followers()[0]
 		}
 		s.native, s.kafka = s.dial("admin"), kafkatest.Dial(t, s.node, "admin")
@@ -100,7 +101,8 @@ func withSite(t *testing.T, o brokertest.Options, cacheBytes int, test func(*sit
 }
 
 func (s *site) must(err error) {
-	if s.t.Helper(); err != nil {
+	s.t.Helper()
+	if err != nil {
 		s.t.Fatal(err)
 	}
 }
@@ -212,7 +214,10 @@ type fetched struct {
 // fetch reads committed records of partition 0 of topics, and waits 500 ms as Java's client does.
 func (s *site) fetch(offset int64, names ...string) (list []fetched) {
 	q := kmsg.NewPtrFetchRequest()
-	q.Version, q.MinBytes, q.MaxWaitMillis, q.IsolationLevel = 12, 1, 500, 1
+	q.Version = 12
+	q.MinBytes = 1
+	q.MaxWaitMillis = 500
+	q.IsolationLevel = 1
 	for _, name := range names {
 		p := kmsg.NewFetchRequestTopicPartition()
 		p.FetchOffset, p.PartitionMaxBytes = offset, 1<<20

@@ -37,7 +37,8 @@ func (m *LagMeter) Lag(g *state.Group) (lag uint64, complete bool) {
 // KafkaLag is Lag for a Kafka group. Only partitions with a committed offset count.
 func (m *LagMeter) KafkaLag(g *state.KafkaGroup) (lag uint64, complete bool) {
 	for o := range g.Offsets() {
-		if m.steps++; m.steps >= stepsMax {
+		m.steps++
+		if m.steps >= stepsMax {
 			break
 		}
 		if p, _ := m.View.Partition(o.Partition); m.Include(p.Topic) {
@@ -49,7 +50,8 @@ func (m *LagMeter) KafkaLag(g *state.KafkaGroup) (lag uint64, complete bool) {
 
 // candidates visits the topics that begin like a pattern.
 func (m *LagMeter) candidates(pattern string, visit func(*state.Topic)) {
-	if m.steps++; m.steps >= stepsMax {
+	m.steps++
+	if m.steps >= stepsMax {
 		return
 	}
 	wildcard := strings.IndexAny(pattern, "*>")

@@ -67,7 +67,8 @@ func (s *Sampler) Run(ctx context.Context, view func() *state.View, log *tier.Lo
 func (s *Sampler) sample(log *tier.Log, groups *group.Coordinators, before, after *state.View, now time.Time,
 	seconds float64) {
 	history := s.Report().History
-	next, sample := &Report{}, Sample{Time: now, Out: float64(s.Delivered.Swap(0)) / seconds}
+	next := &Report{}
+	sample := Sample{Time: now, Out: float64(s.Delivered.Swap(0)) / seconds}
 	if len(history) > 0 && before.Applied() == after.Applied() {
 		sample.Lag = history[len(history)-1].Lag
 	} else {

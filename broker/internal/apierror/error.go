@@ -77,7 +77,8 @@ func (fail *Error) WithDecision(d policy.Decision) *Error {
 // WithPart names the batch of a publish that failed, and the offset that it would get if it expects another one.
 func (fail *Error) WithPart(part uint32, next topic.Offset) *Error {
 	with := *fail
-	with.part, with.next = part, int64(next)
+	with.part = part
+	with.next = int64(next)
 	return &with
 }
 

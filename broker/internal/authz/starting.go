@@ -87,7 +87,8 @@ func (a *Authority) CheckDisk(client *identity.Peer) *apierror.Error {
 }
 
 func (a *Authority) readDiskLocked() {
-	s, d := a.options.Replica.Status(), &a.disk
+	s := a.options.Replica.Status()
+	d := &a.disk
 	if unchanged := d.err == nil && s.Term == d.term && s.Last == d.last; unchanged || time.Since(d.at) < diskInterval {
 		return
 	}

@@ -44,7 +44,8 @@ func (a *Authority) syncPolicy(d state.PolicyDoc) {
 		return
 	}
 	a.document = d
-	p, err := policy.DenyAll(0), error(nil)
+	p := policy.DenyAll(0)
+	err := error(nil)
 	if d.Version > 0 { // else the first policy was on the disk, and was never committed
 		p, err = policy.Compile(d.Document, d.Version)
 	}

@@ -104,7 +104,8 @@ func (l *coordinator) closeLocked(fail *apierror.Error) {
 // join registers a member with the records that it already holds. A member of the same name is replaced: it has
 // reconnected.
 func (l *coordinator) join(m *member, records []protocol.HeldRecord) *apierror.Error {
-	view, subject := l.options.Replica.View(), l.options.Authority.Policy().For(string(m.Principal))
+	view := l.options.Replica.View()
+	subject := l.options.Authority.Policy().For(string(m.Principal))
 	g, fail := l.group(view)
 	if fail != nil {
 		return fail
@@ -124,12 +125,14 @@ func (l *coordinator) join(m *member, records []protocol.HeldRecord) *apierror.E
 	l.configureLocked(g)
 	l.startLocked(m.Principal)
 	_, room := l.share(0)
-	now, before := time.Now(), l.table.RecordBytes()
+	now := time.Now()
+	before := l.table.RecordBytes()
 	for _, h := range records {
 		if l.table.RecordBytes()-before > max(room, 0) { // the others are delivered again
 			break
 		}
-		id, at := topic.PartitionID(h.ID), topic.Offset(h.Offset)
+		id := topic.PartitionID(h.ID)
+		at := topic.Offset(h.Offset)
 		p, _ := view.Partition(id)
 		if !g.Spec.Matches(p.Topic) || !subject.Decide(policy.Consume, p.Topic).Allow || at >= view.Stable(id) {
 			continue
@@ -159,12 +162,14 @@ func (l *coordinator) join(m *member, records []protocol.HeldRecord) *apierror.E
 
 func (l *coordinator) configureLocked(g *state.Group) {
 	l.table.Configure(settingsOf(g))
-	l.ackWait, l.table.MaxDeliver = g.Spec.AckWait, g.Spec.MaxDeliver
+	l.ackWait = g.Spec.AckWait
+	l.table.MaxDeliver = g.Spec.MaxDeliver
 }
 
 // startLocked wakes the loop, or starts it with memory of an identity.
 func (l *coordinator) startLocked(payer identity.Principal) {
-	if l.idleUntil = (time.Time{}); l.share == nil {
+	l.idleUntil = (time.Time{})
+	if l.share == nil {
 		l.payer, l.share = payer, l.options.Share(payer)
 		l.all.work.Go(l.loop)
 	}
@@ -285,7 +290,8 @@ func (l *coordinator) runOnce(watch *partitionWatch, ahead *lookahead) (again ti
 		l.mu.Unlock()
 		return idleUntil, true
 	}
-	woken, refresh := watch.take(), l.refresh.Swap(false)
+	woken := watch.take()
+	refresh := l.refresh.Swap(false)
 	view := l.options.Replica.View() // the table may know of settlements that an older view lacks
 	g, fail := l.group(view)
 	if fail == nil && !idleUntil.IsZero() {
@@ -301,7 +307,8 @@ func (l *coordinator) runOnce(watch *partitionWatch, ahead *lookahead) (again ti
 	}
 	l.configureLocked(g)
 	l.chargeLocked(len(watch.waiters))
-	if watch.renew(view, woken); refresh {
+	watch.renew(view, woken)
+	if refresh {
 		woken = watch.waiters
 	}
 	for _, w := range woken {

@@ -209,7 +209,8 @@ func (a *pendingProposals) expect() {
 
 func (a *pendingProposals) take(fail *apierror.Error, index uint64) {
 	a.mu.Lock()
-	a.index, a.open = max(a.index, index), a.open-1
+	a.index = max(a.index, index)
+	a.open--
 	if a.err == nil || fail != nil && fail.Outcome() == protocol.OutcomeUnknown {
 		a.err = fail
 	}
@@ -255,7 +256,8 @@ func (w *deadLetterWriter) address(s *state.Settlement) error {
 	l.Origin = batch.Origin{Topic: string(part.Topic), Partition: part.Index, Offset: s.Offset, TimeMs: b.TimeMs,
 		Publisher: b.Publisher, SPKI: b.SPKI}
 	if b.Origin != nil { // the broker itself had put it there
-		l.Origin.Publisher, l.Origin.SPKI = b.Origin.Publisher, b.Origin.SPKI
+		l.Origin.Publisher = b.Origin.Publisher
+		l.Origin.SPKI = b.Origin.SPKI
 	}
 	return nil
 }
@@ -268,8 +270,10 @@ func MovedFrom(b *batch.Batch, to topic.Name) bool {
 // partition chooses the partition by key, as clients do. Records without a key keep their order.
 func (w *deadLetterWriter) partition(part *state.Partition, raw []byte) topic.PartitionID {
 	var r batch.Record
-	records, n := batch.Records(raw), uint32(len(w.target.Partitions))
-	if records.Next(&r); r.Key != nil {
+	records := batch.Records(raw)
+	n := uint32(len(w.target.Partitions))
+	records.Next(&r)
+	if r.Key != nil {
 		return w.target.Partitions[topic.PartitionFor(r.Key, n)]
 	}
 	return w.target.Partitions[part.Index%n]

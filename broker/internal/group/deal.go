@@ -49,13 +49,15 @@ func (l *coordinator) dealLocked(now time.Time, view *state.View, wants func(m *
 			if h.taker.May == nil {
 				continue // the node that it is connected to ends it
 			}
-			if h.taker.Room = min(h.room, share, l.mayLeaseLocked(h.member)); h.taker.Room == 0 {
+			h.taker.Room = min(h.room, share, l.mayLeaseLocked(h.member))
+			if h.taker.Room == 0 {
 				continue
 			}
 			before := l.table.RecordBytes()
 			got := l.giveLocked(now, h.member, l.table.Take(now, h.taker, source), view)
 			l.spare -= l.table.RecordBytes() - before
-			if h.room -= got; got == h.taker.Room && h.room > 0 {
+			h.room -= got
+			if got == h.taker.Room && h.room > 0 {
 				rest = append(rest, h)
 			}
 		}
@@ -94,7 +96,8 @@ func (l *coordinator) giveLocked(now time.Time, m *member, ranges []lease.Range,
 		return 0
 	}
 	l.turns++
-	if m.turn = l.turns; m.Buffers {
+	m.turn = l.turns
+	if m.Buffers {
 		l.recallAt = earlier(l.recallAt, now.Add(l.patience(m)))
 	}
 	m.Receiver.Leased(ranges, view.Applied())

@@ -38,7 +38,8 @@ func (l *coordinator) noteTakerLocked(p identity.Principal) {
 // restoreDetached adds the detached leases of earlier leaders to a new coordinator. Their ack wait starts again,
 // because extensions are not replicated.
 func (l *coordinator) restoreDetached(g *state.Group) {
-	view, now := l.options.Replica.View(), time.Now()
+	view := l.options.Replica.View()
+	now := time.Now()
 	for _, id := range Partitions(view, g) {
 		cur, _ := view.Cursor(l.id, id)
 		for at, h := range cur.DetachedLeases() {
@@ -57,12 +58,14 @@ func (m *member) Detach(held []protocol.HeldRecord, done func(int, *apierror.Err
 	}
 	cmd := state.Encode(&state.DetachLeases{Group: l.name, ID: l.id, Resets: l.resets, Holder: holder, Items: items})
 	l.options.Replica.Propose(cmd, func(r state.Result, _ uint64, err error) {
-		count, fail := 0, l.proposalError(&r, err)
+		count := 0
+		fail := l.proposalError(&r, err)
 		switch {
 		case fail == nil:
 			count = len(items)
 		case len(r.Offsets) > 0 && r.Offsets[0] > 0: // a limit stopped it there
-			count, fail = int(r.Offsets[0]), nil
+			count = int(r.Offsets[0])
+			fail = nil
 		}
 		l.onDetached(items, count)
 		done(count, fail)

@@ -194,7 +194,8 @@ func (r *LagReader) count(b *batch.Batch, s *lagScan, g *state.Group, cursor *st
 			!matches(filters, record.Headers) {
 			return true
 		}
-		if s.Records++; s.Records == 1 {
+		s.Records++
+		if s.Records == 1 {
 			s.first = at
 		}
 		if expires {
@@ -208,7 +209,8 @@ func (r *LagReader) count(b *batch.Batch, s *lagScan, g *state.Group, cursor *st
 	if b.Len() > 0 && (b.MinTTLMs > 0 || len(filters) > 0) {
 		err = b.Each(add)
 	} else {
-		offsets, plain := b.Offsets(), new(batch.Record)
+		offsets := b.Offsets()
+		plain := new(batch.Record)
 		for at := offsets.Next(); at < b.End(); at = offsets.Next() {
 			add(at, plain, nil)
 		}

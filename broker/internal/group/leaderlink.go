@@ -71,7 +71,8 @@ func (c *Coordinators) serveLeaderLink(ctx context.Context, conn *peer.Conn) err
 func (l *leaderLink) end() {
 	l.mu.Lock()
 	lost := l.registrations
-	l.ended, l.registrations = true, nil
+	l.ended = true
+	l.registrations = nil
 	l.mu.Unlock()
 	for _, r := range lost {
 		r.receiver.Ended(errLinkLost)

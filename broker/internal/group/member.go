@@ -103,7 +103,8 @@ func CheckSettlements(items []protocol.Settlement) *apierror.Error {
 		if op := items[i].Op; op < protocol.SettleAck || op > protocol.SettleRelease {
 			return apierror.Invalid("settlement %d: unknown operation %d", i, op)
 		}
-		if records += int(items[i].Count); items[i].Count == 0 || records > protocol.SettledMax {
+		records += int(items[i].Count)
+		if items[i].Count == 0 || records > protocol.SettledMax {
 			return apierror.Invalid("settlement %d has %d records; each needs at least 1, and all together at most %d",
 				i, items[i].Count,
 				protocol.SettledMax)

@@ -29,8 +29,10 @@ func (l *coordinator) chargeLocked(partitions int) int {
 	records := l.table.RecordBytes()
 	bytes := coordinatorBytes + partitions*partitionBytes + max(records, recordsBytesMin)
 	held, room := l.share(bytes - l.charged)
-	l.charged, l.spare = bytes, max((room-held)/2, recordsBytesMin-records)
-	l.table.Short, l.overdrawn = l.spare < lease.LeaseBytesMax, room < 0
+	l.charged = bytes
+	l.spare = max((room-held)/2, recordsBytesMin-records)
+	l.table.Short = l.spare < lease.LeaseBytesMax
+	l.overdrawn = room < 0
 	return room
 }
 

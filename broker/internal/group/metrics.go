@@ -120,7 +120,8 @@ func (s *scrape) addKafkaGroups(figures map[string]*groupFigures) {
 			figures[string(g.Name)] = f
 		}
 		for o := range g.Offsets() {
-			if s.left--; s.left < 0 {
+			s.left--
+			if s.left < 0 {
 				f.leftOut = true
 				break
 			}
@@ -132,7 +133,8 @@ func (s *scrape) addKafkaGroups(figures map[string]*groupFigures) {
 func (f *groupFigures) addLag(lag Lag, nowMs int64) {
 	f.pending += lag.Records
 	if lag.OldestMs != 0 {
-		f.ageMs, f.aged = max(f.ageMs, nowMs-lag.OldestMs), true
+		f.ageMs = max(f.ageMs, nowMs-lag.OldestMs)
+		f.aged = true
 	}
 }
 
@@ -140,7 +142,8 @@ func (f *groupFigures) addLag(lag Lag, nowMs int64) {
 func (s *scrape) addGroup(f *groupFigures, g *state.Group) {
 	s.view.TopicsOf(&g.Spec, func(t *state.Topic) bool {
 		for _, id := range t.Partitions {
-			if s.left--; s.left < 0 {
+			s.left--
+			if s.left < 0 {
 				f.leftOut = true
 				return false
 			}
@@ -181,7 +184,8 @@ func (t *settleTimes) add(o *settleTimes) {
 }
 
 func (t *settleTimes) cumulated() map[float64]uint64 {
-	buckets, sum := make(map[float64]uint64, len(settleBounds)), uint64(0)
+	buckets := make(map[float64]uint64, len(settleBounds))
+	sum := uint64(0)
 	for i, n := range t.upTo {
 		sum += n
 		buckets[settleBounds[i]] = sum

@@ -26,7 +26,8 @@ func (p *pace) horizon() time.Duration { return min(max(horizonTrips*p.trip, hor
 
 // settled counts records that the member has settled.
 func (p *pace) settled(now time.Time, records int) {
-	p.recent, p.recentAt = p.recentBy(now)+float64(records), now
+	p.recent = p.recentBy(now) + float64(records)
+	p.recentAt = now
 }
 
 func (p *pace) recentBy(now time.Time) float64 {
@@ -49,5 +50,6 @@ func (p *pace) answered(now time.Time) {
 	if p.trip > 0 {
 		trip = min(trip, 2*p.trip)
 	}
-	p.trip, p.recalled = max(trip, time.Microsecond), time.Time{}
+	p.trip = max(trip, time.Microsecond)
+	p.recalled = time.Time{}
 }

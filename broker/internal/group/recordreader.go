@@ -50,7 +50,9 @@ func (r *RecordReader) At(id topic.PartitionID, at topic.Offset) (*batch.Batch, 
 func (r *RecordReader) BytesRead() int { return r.bytes }
 
 func (r *RecordReader) read(id topic.PartitionID, at topic.Offset) error {
-	r.batch, r.offsets, r.records = batch.Batch{}, nil, nil
+	r.batch = batch.Batch{}
+	r.offsets = nil
+	r.records = nil
 	buf, _, _, err := r.Log.Read(r.View, r.By, id, at, 1, r.buf[:0])
 	if err != nil {
 		r.buf = nil // The caller may now wait for the bucket, without a reservation.

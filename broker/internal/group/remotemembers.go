@@ -152,7 +152,8 @@ func (r *remoteMembers) settle(id uint64, m *protocol.LeaseSettle) {
 
 // detach moves leases of a member to its identity.
 func (r *remoteMembers) detach(id uint64, m *protocol.LeaseDetach) {
-	member, all := r.requester(id, m.Registration, m.RevocationVer), len(m.Held)
+	member := r.requester(id, m.Registration, m.RevocationVer)
+	all := len(m.Held)
 	if member == nil {
 		return
 	}

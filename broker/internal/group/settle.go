@@ -96,7 +96,9 @@ func (l *coordinator) newCheckLocked(holder lease.Member, by identity.Principal)
 
 // stale takes a settlement, and returns the numbers of its records for which it does not count.
 func (c *check) stale(s *protocol.Settlement) (numbers []uint64) {
-	id, first, count := topic.PartitionID(s.ID), topic.Offset(s.Offset), topic.Offset(s.Count)
+	id := topic.PartitionID(s.ID)
+	first := topic.Offset(s.Offset)
+	count := topic.Offset(s.Count)
 	part, _ := c.view.Partition(id)
 	cur, ok := c.view.Cursor(c.id, id)
 	ok = ok && c.may != nil && c.may(id) && c.spec.Matches(part.Topic) && s.Attempt > 0 && first >= 0 &&
@@ -156,13 +158,16 @@ func settlementOf(spec *state.GroupSpec, s *protocol.Settlement, r lease.Record)
 	case protocol.SettleAck:
 		out.Skipped = skipReasonOf(s)
 	case protocol.SettleNack:
-		out.Op, out.Reason = state.SettleRetry, s.Reason
-		if out.DelayMs = backoff(nackDelays(spec), s.Attempt); s.HasDelay {
+		out.Op = state.SettleRetry
+		out.Reason = s.Reason
+		out.DelayMs = backoff(nackDelays(spec), s.Attempt)
+		if s.HasDelay {
 			out.DelayMs = min(s.DelayMs, state.DelayMsMax)
 		}
 		return applyMaxDeliver(spec, out)
 	case protocol.SettleTerm:
-		out.Op, out.DeadLetter = state.SettleDead, &state.DeadLetter{Reason: s.Reason}
+		out.Op = state.SettleDead
+		out.DeadLetter = &state.DeadLetter{Reason: s.Reason}
 	case protocol.SettleRelease:
 		out.Op = state.SettleRelease
 	}
@@ -221,7 +226,9 @@ func applyMaxDeliver(spec *state.GroupSpec, s state.Settlement) state.Settlement
 	if s.Op != state.SettleRetry || spec.MaxDeliver == 0 || s.Attempt < spec.MaxDeliver {
 		return s
 	}
-	s.Op, s.DelayMs, s.DeadLetter = state.SettleDead, 0, &state.DeadLetter{Reason: deadReason}
+	s.Op = state.SettleDead
+	s.DelayMs = 0
+	s.DeadLetter = &state.DeadLetter{Reason: deadReason}
 	if s.Reason != "" {
 		s.DeadLetter.Reason += ": " + s.Reason
 	}

@@ -89,12 +89,15 @@ func (l *coordinator) settleSkipped() time.Time {
 	}
 	n := min(len(l.skipped.list), state.SettleItemsMax)
 	items := l.skipped.list[:n:n]
-	l.skipped.list, l.skipped.sending, l.skipped.after = l.skipped.list[n:], true, time.Time{}
+	l.skipped.list = l.skipped.list[n:]
+	l.skipped.sending = true
+	l.skipped.after = time.Time{}
 	l.mu.Unlock()
 	l.propose(l.options.Identity.Self().Principal, [32]byte{}, items, func(fail *apierror.Error, _ uint64) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if l.skipped.sending = false; fail != nil {
+		l.skipped.sending = false
+		if fail != nil {
 			l.skipped.list, l.skipped.after = append(items, l.skipped.list...), time.Now().Add(lookaheadRetry)
 		}
 		l.signal()

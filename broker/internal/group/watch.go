@@ -40,7 +40,8 @@ func (p *partitionWatch) renew(view *state.View, waiters []*storage.Waiter) {
 		if _, ok := view.Partition(w.Partition); !ok || w.From < 0 {
 			continue
 		}
-		if w.From = view.NextOffset(w.Partition); !p.store.AddWaiter(w) {
+		w.From = view.NextOffset(w.Partition)
+		if !p.store.AddWaiter(w) {
 			w.Wake()
 		}
 	}

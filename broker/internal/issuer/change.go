@@ -47,8 +47,10 @@ func (i *Issuer) checkHosts(hosts []string) *apierror.Error {
 // or be in the log, or be this node's own. After a theft, only clients count that the log had before it: a thief can
 // forge an admin, and so get anything recorded (docs/decisions/0760).
 func (i *Issuer) successor(who identity.ID, presented []*x509.Certificate) (ca.Request, *apierror.Error) {
-	config, old := i.options.Config(), presented[0]
-	from, described := config.CA, Describe(who.Principal, old)
+	config := i.options.Config()
+	old := presented[0]
+	from := config.CA
+	described := Describe(who.Principal, old)
 	view := i.options.Replica.View()
 	if who.Role == identity.RoleBroker && !i.knowsRevocations() { // it may not have applied its log yet
 		var err error
@@ -141,7 +143,8 @@ func (i *Issuer) knowsRevocations() bool {
 // answer returns a chain with the roots of the nodes. Other roots of tls.ca may be meant for clients only, so nobody
 // must learn to trust them.
 func (i *Issuer) answer(m *protocol.CertRequest, chain []*x509.Certificate) *protocol.CertIssued {
-	source, answer := i.options.Identity, &protocol.CertIssued{Chain: identity.CertificatesPEM(chain...)}
+	source := i.options.Identity
+	answer := &protocol.CertIssued{Chain: identity.CertificatesPEM(chain...)}
 	if !i.knowsRevocations() { // a retired root must not return
 		return answer
 	}

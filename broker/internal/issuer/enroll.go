@@ -26,7 +26,8 @@ func (i *Issuer) enroll(ctx context.Context, from net.Addr, conn policy.Connecti
 	if fail != nil {
 		return nil, fail
 	}
-	authVersion, replica := a.Version(), i.options.Replica
+	authVersion := a.Version()
+	replica := i.options.Replica
 	token, ok := replica.View().UsableToken(identity.Token{Secret: m.Secret}.Hash(), replica.LogTimeMs())
 	if !ok || !a.Policy().For(token.Creator.Principal).DecideIssue(token.Principal).Allow {
 		return nil, apierror.New(protocol.CodeDenied, state.UnusableToken)
@@ -46,7 +47,8 @@ func (i *Issuer) enroll(ctx context.Context, from net.Addr, conn policy.Connecti
 	if fail != nil {
 		return nil, fail
 	}
-	done.command.Token, done.token = token.Hash, token
+	done.command.Token = token.Hash
+	done.token = token
 	return done, i.record(ctx, authVersion, &done.command)
 }
 

@@ -63,7 +63,8 @@ func New(o Options) *Issuer {
 
 // Describe returns what the state machine knows of a certificate.
 func Describe(who identity.Principal, c *x509.Certificate) state.Certificate {
-	key, digest := identity.SPKIHash(c), sha256.Sum256(c.Raw)
+	key := identity.SPKIHash(c)
+	digest := sha256.Sum256(c.Raw)
 	return state.Certificate{Principal: string(who), Serial: identity.SerialText(c.SerialNumber),
 		Issuer: c.Issuer.String(), SPKI: hex.EncodeToString(key[:]), ExpiresMs: c.NotAfter.UnixMilli(),
 		Digest: hex.EncodeToString(digest[:])}

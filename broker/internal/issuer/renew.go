@@ -44,7 +44,8 @@ func (i *Issuer) renew(ctx context.Context, presented []*x509.Certificate, conn 
 	a, fail := i.catchUp(ctx)
 	var version cluster.AuthVersion
 	if fail == nil {
-		if version = a.Version(); id.Role != identity.RoleBroker {
+		version = a.Version()
+		if id.Role != identity.RoleBroker {
 			fail = mayRenew(a.Policy().For(string(id.Principal)), conn)
 		}
 	}

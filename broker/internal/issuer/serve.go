@@ -25,7 +25,8 @@ func (i *Issuer) Serve(ctx context.Context, conn *tls.Conn, received func() (evi
 		return
 	}
 	var done *issued
-	kind, cs := "enroll", conn.ConnectionState()
+	kind := "enroll"
+	cs := conn.ConnectionState()
 	if cs.NegotiatedProtocol == identity.ALPNRenew {
 		kind = "renew"
 	}

@@ -251,7 +251,9 @@ func TestLargeRequestsWaitForTheBudget(t *testing.T) {
 			kafkatest.Do[kmsg.Response](kafkatest.Dial(t, c.Nodes["n1"], name), q)
 			return time.Since(began) > 10*time.Second
 		}
-		other, small, own := waits("b", large), waits("a", &kmsg.MetadataRequest{}), waits("a", large)
+		other := waits("b", large)
+		small := waits("a", &kmsg.MetadataRequest{})
+		own := waits("a", large)
 		if other || small || !own {
 			t.Errorf("another identity waits: %v, a small request: %v, a large one: %v", other, small, own)
 		}
@@ -286,7 +288,8 @@ func TestBrokersOfACluster(t *testing.T) {
 			a := kafkatest.Do[*kmsg.MetadataResponse](kafkatest.Dial(t, n, "a"), sample(kmsg.Metadata, 3, 1, 1))
 			for _, b := range a.Brokers {
 				address := fmt.Sprint(b.Host, ":", b.Port)
-				if numbers[address] = cmp.Or(numbers[address], b.NodeID); numbers[address] != b.NodeID {
+				numbers[address] = cmp.Or(numbers[address], b.NodeID)
+				if numbers[address] != b.NodeID {
 					t.Errorf("%s has the numbers %d and %d", address, numbers[address], b.NodeID)
 				}
 			}
@@ -345,7 +348,9 @@ func TestRequestsBelowAtAndAboveTheirLimits(t *testing.T) {
 	}
 
 	limits := session.DefaultLimits()
-	limits.MemoryBytes, limits.RecordBytes, limits.BatchBytes = 256<<20, 1<<20, 1<<20
+	limits.MemoryBytes = 256 << 20
+	limits.RecordBytes = 1 << 20
+	limits.BatchBytes = 1 << 20
 	inBubble(t, brokertest.Options{Limits: limits}, func(t *testing.T, c *brokertest.Cluster) {
 		for limit, request := range map[int]func(int) []byte{32_768: withEntries, 2 << 20: withBytes} {
 			for size := limit - 1; size <= limit+1; size++ {

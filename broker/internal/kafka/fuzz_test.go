@@ -39,7 +39,9 @@ type meter struct {
 func newMeter(t testing.TB) *meter {
 	m, limits := new(meter), session.DefaultLimits()
 	limits.Topics, limits.Partitions = 16, 256 // some answers list them all
-	limits.ConnectsPerSecond, limits.HandshakesPerSecond, limits.FailuresPerSecond = 100_000, 100_000, 1_000_000
+	limits.ConnectsPerSecond = 100_000
+	limits.HandshakesPerSecond = 100_000
+	limits.FailuresPerSecond = 1_000_000
 	m.node = brokertest.Start(t, brokertest.Options{AllPorts: true, Limits: limits, Change: m.log.attach})
 	m.cert = m.node.PKI.Client("a")
 	return m

@@ -30,7 +30,8 @@ var routineCodes = []int16{
 // logRefusals logs the first refusal with each code in an answer, whatever its kind. Most clients hide the reason, and
 // many answers have no field for one.
 func (c *conn) logRefusals(e *exchange) {
-	key, answer := kmsg.Key(e.answer.Key()), reflect.ValueOf(e.answer).Elem()
+	key := kmsg.Key(e.answer.Key())
+	answer := reflect.ValueOf(e.answer).Elem()
 	if key == kmsg.ApiVersions { // its error is part of the negotiation
 		return
 	}
@@ -99,7 +100,8 @@ func (s *shape) errors(v reflect.Value, name string, yield func(code int16, name
 
 // failWhole gives an answer an error for the whole request, if its version has one.
 func failWhole(a kmsg.Response, code int16) bool {
-	v, without := reflect.ValueOf(a).Elem(), a.AppendTo(nil)
+	v := reflect.ValueOf(a).Elem()
+	without := a.AppendTo(nil)
 	if field := shapeOf(v.Type()).code; field >= 0 {
 		v.Field(field).SetInt(int64(code))
 	}

@@ -17,7 +17,8 @@ type scanner struct {
 }
 
 func (s *scanner) take(n int64) (b []byte) {
-	if s.failed = s.failed || n > int64(len(s.rest)); !s.failed {
+	s.failed = s.failed || n > int64(len(s.rest))
+	if !s.failed {
 		b, s.rest = s.rest[:n], s.rest[n:]
 	}
 	return b
@@ -25,7 +26,8 @@ func (s *scanner) take(n int64) (b []byte) {
 
 func (s *scanner) varint() int64 {
 	v, n := binary.Uvarint(s.rest)
-	if s.failed = s.failed || n <= 0 || n > binary.MaxVarintLen32 || v > math.MaxInt32; s.failed {
+	s.failed = s.failed || n <= 0 || n > binary.MaxVarintLen32 || v > math.MaxInt32
+	if s.failed {
 		return 0
 	}
 	s.rest = s.rest[n:]

@@ -76,7 +76,8 @@ func (s *Server) admit(ctx context.Context, raw net.Conn) {
 // serve opens the session of a connection and runs it. Kafka's protocol cannot tell a client why it gets no session.
 func (s *Server) serve(ctx context.Context, raw net.Conn, t *tls.Conn) {
 	defer t.NetConn().Close()
-	b, remote := s.options.Broker, t.RemoteAddr().String()
+	b := s.options.Broker
+	remote := t.RemoteAddr().String()
 	peer, err := s.options.Identity.PeerAt(identity.KafkaPort, t.ConnectionState())
 	if err != nil {
 		b.Refused(remote, &peer, apierror.FromIdentity(err))

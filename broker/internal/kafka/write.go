@@ -48,7 +48,8 @@ func (c *conn) write(e *exchange) {
 	e.request.Release()
 	c.tls.SetWriteDeadline(deadline(len(frame)))
 	n, err := c.tls.Write(frame)
-	if c.sent += uint64(n); err != nil {
+	c.sent += uint64(n)
+	if err != nil {
 		c.Session.End(nil)
 	}
 }
@@ -60,7 +61,8 @@ func encode(e *exchange) (frame []byte, free func()) {
 	if cap(frame) > pooledBytesMax {
 		return frame, func() {}
 	}
-	if *buffer = frame; len(frame) < cap(frame)/4 { // a slow reader of a small answer must not keep a large buffer
+	*buffer = frame
+	if len(frame) < cap(frame)/4 { // a slow reader of a small answer must not keep a large buffer
 		defer frames.Put(buffer)
 		return bytes.Clone(frame), func() {}
 	}

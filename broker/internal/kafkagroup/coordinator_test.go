@@ -76,12 +76,15 @@ func TestJoinAgain(t *testing.T) {
 
 func TestProtocols(t *testing.T) {
 	inBubble(t, func(f *fixture) {
-		a, b, c := f.consumer("", "x", "y", "z"), f.consumer("", "z", "y"), f.consumer("", "x", "z", "y")
+		a := f.consumer("", "x", "y", "z")
+		b := f.consumer("", "z", "y")
+		c := f.consumer("", "x", "z", "y")
 		a.join()
 		b.join()
 		c.join()
 		f.want(f.consumer("", "x").join(), kafkagroup.ErrProtocol)
-		if f.want(errors.Join(a.join(), b.poll()), nil); a.last.Protocol != "z" || len(b.last.Members) > 0 {
+		f.want(errors.Join(a.join(), b.poll()), nil)
+		if a.last.Protocol != "z" || len(b.last.Members) > 0 {
 			f.Errorf("the leader got %+v, another member %+v", a.last, b.last)
 		}
 		b.ProtocolType = "connect"
@@ -106,10 +109,12 @@ func TestStaticMemberRestarts(t *testing.T) {
 	inBubble(t, func(f *fixture) {
 		old, b := f.stable("a", "b")
 		a := f.consumer("a", "range")
-		if f.want(a.join(), nil); a.last.LeaderID == a.ID {
+		f.want(a.join(), nil)
+		if a.last.LeaderID == a.ID {
 			f.Error("the restarted leader is asked to assign")
 		}
-		if f.want(a.sync(), nil); string(a.last.Assignment) != old.ID {
+		f.want(a.sync(), nil)
+		if string(a.last.Assignment) != old.ID {
 			f.Errorf("assignment %q", a.last.Assignment)
 		}
 		f.stepDown()
@@ -151,7 +156,8 @@ func TestFailover(t *testing.T) {
 		time.Sleep(time.Hour)
 		f.lead()
 		f.pass(sessionTimeout - time.Second)
-		if f.want(errors.Join(a.heartbeat(), a.commit(), b.join(), b.sync()), nil); string(b.last.Assignment) != b.ID {
+		f.want(errors.Join(a.heartbeat(), a.commit(), b.join(), b.sync()), nil)
+		if string(b.last.Assignment) != b.ID {
 			f.Errorf("assignment %q", b.last.Assignment)
 		}
 		f.stepDown()
@@ -195,7 +201,9 @@ func TestKafkaMembersAreLimited(t *testing.T) {
 		// accepted counts the member ids that an identity gets in some groups.
 		accepted := func(who string, groups, metadataBytes int) (n int) {
 			c := f.consumer("", "range")
-			c.Principal, c.TwoSteps, c.Protocols[0].Metadata = who, true, make([]byte, metadataBytes)
+			c.Principal = who
+			c.TwoSteps = true
+			c.Protocols[0].Metadata = make([]byte, metadataBytes)
 			for ; n <= state.KafkaMembersMax; n++ {
 				if _, err := f.Join(f.Context(), topic.Name(fmt.Sprint(who, n%groups)), c.Join); apierror.As(err) != nil {
 					break
@@ -222,7 +230,9 @@ func TestKafkaMembersShareTheMemory(t *testing.T) {
 	withMemory(t, 8<<20, func(f *fixture) {
 		for i, want := range []int{16, 8, 4} {
 			c, got := f.consumer("", "range"), 0
-			c.Principal, c.TwoSteps, c.Protocols[0].Metadata = fmt.Sprint("id", i), true, make([]byte, 254<<10)
+			c.Principal = fmt.Sprint("id", i)
+			c.TwoSteps = true
+			c.Protocols[0].Metadata = make([]byte, 254<<10)
 			for ; got < 200; got++ {
 				if _, err := f.Join(f.Context(), topic.Name(fmt.Sprint(c.Principal, got)), c.Join); apierror.As(err) != nil {
 					break

@@ -30,7 +30,8 @@ type replica struct {
 func (*replica) LogTimeMs() int64 { return time.Now().UnixMilli() }
 
 func (r *replica) ProposeUnlessRefused(_ context.Context, cmd []byte) (state.Result, uint64, error) {
-	if time.Sleep(time.Duration(r.delay.Load())); r.broken.Load() {
+	time.Sleep(time.Duration(r.delay.Load()))
+	if r.broken.Load() {
 		return state.Result{}, 0, errors.New("no quorum")
 	}
 	r.mu.Lock()
@@ -69,7 +70,8 @@ func (f *fixture) lead() {
 }
 
 func (f *fixture) want(err, want error) {
-	if f.Helper(); !errors.Is(err, want) {
+	f.Helper()
+	if !errors.Is(err, want) {
 		f.Fatalf("got %v, want %v", err, want)
 	}
 }
@@ -150,7 +152,8 @@ func (c *consumer) send(request func(context.Context) (kafkagroup.Membership, er
 
 // poll takes the answer to the last join or sync.
 func (c *consumer) poll() error {
-	if synctest.Wait(); len(c.answers) == 0 {
+	synctest.Wait()
+	if len(c.answers) == 0 {
 		return errWaiting
 	}
 	return (<-c.answers)()

@@ -72,7 +72,9 @@ func (g *group) load() {
 	if !ok {
 		return
 	}
-	g.generation, g.protocolType, g.protocol = stored.Generation, stored.ProtocolType, stored.Protocol
+	g.generation = stored.Generation
+	g.protocolType = stored.ProtocolType
+	g.protocol = stored.Protocol
 	for _, m := range stored.Members {
 		g.phase, g.members = Stable, append(g.members, g.newMember(m))
 	}

@@ -101,7 +101,8 @@ func (g *group) admit(ctx context.Context, j *Join, old *member) error {
 
 func (g *group) add(j *Join, waiting chan answer) {
 	m := g.newMember(j.KafkaMember)
-	g.members, g.protocolType = append(g.members, m), j.ProtocolType
+	g.members = append(g.members, m)
+	g.protocolType = j.ProtocolType
 	if now := time.Now(); g.phase == Empty || now.Before(g.notBefore) {
 		g.notBefore = now.Add(j.InitialDelay)
 	}
@@ -118,7 +119,8 @@ func (g *group) rejoin(m *member, j *Join, waiting chan answer) {
 	same := slices.EqualFunc(m.Protocols, j.Protocols, func(a, b state.KafkaProtocol) bool {
 		return a.Name == b.Name && bytes.Equal(a.Metadata, b.Metadata)
 	})
-	j.InstanceID, j.Assignment = m.InstanceID, m.Assignment
+	j.InstanceID = m.InstanceID
+	j.Assignment = m.Assignment
 	g.update(m, j.KafkaMember)
 	if same && (g.phase == CompletingRebalance || g.phase == Stable && m != g.members[0]) {
 		waiting <- g.joined(m)
@@ -146,8 +148,11 @@ func (g *group) replace(ctx context.Context, m *member, j *Join, waiting chan an
 		return err
 	}
 	a := g.joined(m)
-	if a.Assigned = m == g.members[0]; !j.SkipsAssignment {
-		a.LeaderID, a.Members = leaderID, nil // a restarted leader must not assign, so it sees its old id there
+	a.Assigned = m == g.members[0]
+	if !j.SkipsAssignment {
+		// a restarted leader must not assign, so it sees its old id there
+		a.LeaderID = leaderID
+		a.Members = nil
 	}
 	waiting <- a
 	return nil

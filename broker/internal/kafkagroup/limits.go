@@ -41,7 +41,8 @@ func (m *memory) add(who string, bytes int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.all += bytes
-	if m.byIdentity[who] += bytes; m.byIdentity[who] == 0 {
+	m.byIdentity[who] += bytes
+	if m.byIdentity[who] == 0 {
 		delete(m.byIdentity, who)
 	}
 }
@@ -85,7 +86,9 @@ func (j *Join) check() error {
 
 // room checks that a member fits in place of old, which is nil for a new member.
 func (g *group) room(k *state.KafkaMember, old *member) error {
-	all, growth, used := slices.Concat(g.members, g.pending), k.Bytes(), 0
+	all := slices.Concat(g.members, g.pending)
+	growth := k.Bytes()
+	used := 0
 	for _, m := range all {
 		used += m.bytes
 	}

@@ -49,7 +49,9 @@ func (g *group) newMember(k state.KafkaMember) *member {
 func (g *group) update(m *member, k state.KafkaMember) {
 	bytes := k.Bytes() - len(k.Assignment)
 	g.coordinator.memory.add(k.Principal, bytes-m.bytes)
-	m.KafkaMember, m.bytes, m.checked = k, bytes, false
+	m.KafkaMember = k
+	m.bytes = bytes
+	m.checked = false
 	m.renew()
 }
 
@@ -118,7 +120,8 @@ func (g *group) current(ref MemberRef) (*member, error) {
 		return nil, ErrGeneration
 	}
 	if k := m.KafkaMember; !slices.Equal(k.Chain, ref.Chain) && len(ref.Chain) <= state.KafkaChainBytesMax {
-		if k.Chain = ref.Chain; g.room(&k, m) == nil { // it has a new certificate, and may revoke the old one
+		k.Chain = ref.Chain
+		if g.room(&k, m) == nil { // it has a new certificate, and may revoke the old one
 			g.update(m, k)
 		}
 	}

@@ -75,14 +75,16 @@ func (g *group) vote() (winner string) {
 	if len(g.members) == 0 {
 		return ""
 	}
-	common, votes := map[string]bool{}, map[string]int{}
+	common := map[string]bool{}
+	votes := map[string]int{}
 	for _, p := range g.members[0].Protocols {
 		common[p.Name] = g.allSupport(p.Name, nil)
 	}
 	for _, m := range g.members {
 		if i := slices.IndexFunc(m.Protocols, func(p state.KafkaProtocol) bool { return common[p.Name] }); i >= 0 {
 			name := m.Protocols[i].Name
-			if votes[name]++; votes[name] > votes[winner] {
+			votes[name]++
+			if votes[name] > votes[winner] {
 				winner = name
 			}
 		}
@@ -98,8 +100,12 @@ func (g *group) allSupport(protocol string, except *member) bool {
 }
 
 func (g *group) answerFor(m *member) (a answer) {
-	a.Generation, a.ProtocolType, a.Protocol = g.generation, g.protocolType, g.protocol
-	a.MemberID, a.LeaderID, a.Assignment = m.ID, g.members[0].ID, m.Assignment
+	a.Generation = g.generation
+	a.ProtocolType = g.protocolType
+	a.Protocol = g.protocol
+	a.MemberID = m.ID
+	a.LeaderID = g.members[0].ID
+	a.Assignment = m.Assignment
 	return a
 }
 
@@ -156,7 +162,8 @@ func (g *group) assign(ctx context.Context, s Sync) error {
 	next := g.snapshot()
 	for i := range next.Members {
 		m := &next.Members[i]
-		if m.Assignment = s.Assignments[m.ID]; len(m.Assignment) > state.KafkaMemberBytesMax {
+		m.Assignment = s.Assignments[m.ID]
+		if len(m.Assignment) > state.KafkaMemberBytesMax {
 			return limitReached(state.KafkaMemberBytesMax, "bytes in the assignment of a member")
 		}
 	}

@@ -10,7 +10,8 @@ import (
 
 // Activity returns the rates of the topics that the caller may use. Only observers get the totals.
 func Activity(c *session.Caller) activity.Report {
-	all, subject := c.Node.Activity.Report(), c.Subject()
+	all := c.Node.Activity.Report()
+	subject := c.Subject()
 	report := activity.Report{Rates: map[topic.Name]float64{}}
 	if subject.Has(policy.Observe).Allow {
 		report.History = all.History
@@ -33,7 +34,8 @@ type GroupLag struct {
 // TopicGroups measures the lag in one topic of the groups that consume it and that the caller may describe, by name. It
 // ends when yield returns false.
 func TopicGroups(c *session.Caller, t topic.Name, yield func(GroupLag) bool) {
-	view, subject := c.Node.Replica.View(), c.Subject()
+	view := c.Node.Replica.View()
+	subject := c.Subject()
 	found := false
 	meter := activity.LagMeter{View: view, Reader: c.Node.Groups.LagReader(view), Include: func(name topic.Name) bool {
 		found = found || name == t
@@ -54,7 +56,8 @@ func TopicGroups(c *session.Caller, t topic.Name, yield func(GroupLag) bool) {
 		if !found {
 			continue
 		}
-		if row.GroupInfo = g.info(subject, view); !yield(row) {
+		row.GroupInfo = g.info(subject, view)
+		if !yield(row) {
 			return
 		}
 	}
@@ -63,7 +66,8 @@ func TopicGroups(c *session.Caller, t topic.Name, yield func(GroupLag) bool) {
 // GroupLags measures the groups after from that the caller may describe, by name. It leaves out those that do not
 // match, and ends when yield returns false.
 func GroupLags(c *session.Caller, from string, match func(topic.Name) bool, yield func(GroupLag) bool) {
-	view, subject := c.Node.Replica.View(), c.Subject()
+	view := c.Node.Replica.View()
+	subject := c.Subject()
 	meter := activity.LagMeter{View: view, Reader: c.Node.Groups.LagReader(view),
 		Include: func(t topic.Name) bool { return session.MayUse(subject, t) }}
 	for name, g := range allGroups(view, from) {

@@ -22,7 +22,8 @@ import (
 // CreateToken registers an enrolment token. Any node can; only issuing nodes accept it later.
 func CreateToken(c *session.Caller, j cluster.AuthVersion, m *protocol.TokenCreate) (protocol.Message, *apierror.Error) {
 	spec := &m.Spec
-	spec.TTL, spec.Lifetime = cmp.Or(spec.TTL, 10*time.Minute), cmp.Or(spec.Lifetime, 30*24*time.Hour)
+	spec.TTL = cmp.Or(spec.TTL, 10*time.Minute)
+	spec.Lifetime = cmp.Or(spec.Lifetime, 30*24*time.Hour)
 	id, fail := tokenIdentity(spec, c.Node.Identity.TrustDomain())
 	if fail != nil {
 		return nil, fail
@@ -48,7 +49,8 @@ func CreateToken(c *session.Caller, j cluster.AuthVersion, m *protocol.TokenCrea
 	t := state.Token{Hash: m.Hash, Principal: id, Hosts: spec.Hosts, LifetimeMs: spec.Lifetime.Milliseconds(),
 		NoRenew: spec.NoRenew, Creator: issuer.Describe(c.Peer.Principal, c.Peer.Leaf),
 		CreatedMs: time.Now().UnixMilli(), ExpiresMs: c.Node.Replica.LogTimeMs() + spec.TTL.Milliseconds()}
-	if t.CreatorCAs = c.Node.Identity.Authorities(&c.Peer); len(t.CreatorCAs) > state.TokenCAsMax {
+	t.CreatorCAs = c.Node.Identity.Authorities(&c.Peer)
+	if len(t.CreatorCAs) > state.TokenCAsMax {
 		return nil, apierror.Invalid("your certificate has more than %d CAs above it; use another one", state.TokenCAsMax)
 	} else if len(t.CreatorCAs) == 0 {
 		return nil, apierror.Rejected(protocol.CodeDenied, "your certificate is no longer accepted; connect again")
@@ -115,7 +117,10 @@ func checkToken(m *protocol.TokenSpec) *apierror.Error {
 
 // ListCertificates returns the certificates that nodes have issued or renewed, one page at a time.
 func ListCertificates(c *session.Caller, m *protocol.CertList) (protocol.Message, *apierror.Error) {
-	view, answer, subject, page := c.Node.Replica.View(), &protocol.Certs{}, c.Subject(), pageSize{}
+	view := c.Node.Replica.View()
+	answer := &protocol.Certs{}
+	subject := c.Subject()
+	page := pageSize{}
 	for lineage := range view.Lineages(m.From) {
 		if !oversees(subject, lineage[0].Principal) {
 			continue

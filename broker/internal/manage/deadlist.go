@@ -181,10 +181,12 @@ func (p *deadLetterPage) addDeadLetters(ctx context.Context, part *state.Partiti
 			if rest, fail = p.reader.Parse(rest, &b); fail != nil {
 				return false, fail
 			}
-			if from = b.BaseOffset; p.full() {
+			from = b.BaseOffset
+			if p.full() {
 				return p.stop(part.ID, from), nil
 			}
-			if from = b.End(); group.MovedFrom(&b, part.Topic) && state.GroupID(b.Epoch) == p.group.ID &&
+			from = b.End()
+			if group.MovedFrom(&b, part.Topic) && state.GroupID(b.Epoch) == p.group.ID &&
 				!cur.Settled(b.BaseOffset) && !p.reader.Hides(&b.Meta) {
 				p.letters = rest
 				p.addDeadLetter(ctx, part, &b)
@@ -307,6 +309,8 @@ func (p *deadLetterPage) refuse(id topic.PartitionID, at topic.Offset, fail *api
 
 // stop says where the next page begins.
 func (p *deadLetterPage) stop(id topic.PartitionID, at topic.Offset) bool {
-	p.answer.More, p.answer.ID, p.answer.Offset = true, uint64(id), int64(at)
+	p.answer.More = true
+	p.answer.ID = uint64(id)
+	p.answer.Offset = int64(at)
 	return true
 }

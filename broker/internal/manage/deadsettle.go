@@ -69,7 +69,8 @@ func spansOf(items []protocol.DeadItem) (list []state.Span, deadLetters bool) {
 	for _, i := range items {
 		at := positionOf(i.ID, i.Offset)
 		if i.DeadLetterID != 0 {
-			at, deadLetters = positionOf(i.DeadLetterID, i.DeadLetterOffset), true
+			at = positionOf(i.DeadLetterID, i.DeadLetterOffset)
+			deadLetters = true
 		}
 		if last := len(list) - 1; last >= 0 && list[last].Partition == at.Partition &&
 			list[last].Offset+topic.Offset(list[last].Count) == at.Offset {

@@ -43,7 +43,8 @@ func ResetGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupReset
 		return nil, fail
 	}
 	c.Node.Logger.Info("group reset", "group", name, "by", c.Peer.Principal)
-	plan.Applied, plan.Resets = index, r.Resets
+	plan.Applied = index
+	plan.Resets = r.Resets
 	return plan, nil
 }
 

@@ -86,7 +86,8 @@ func startPositions(c *session.Caller, cmd *state.CreateGroup, m *protocol.Group
 		cmd.Start = state.StartAtEarliest
 		return nil
 	}
-	view, matched := c.Node.Replica.View(), 0
+	view := c.Node.Replica.View()
+	matched := 0
 	starts := c.Starts(m.Start, m.Value, slices.Values(group.Partitions(view, &state.Group{Spec: cmd.Spec})))
 	view.TopicsOf(&cmd.Spec, func(t *state.Topic) bool {
 		known := session.MayUse(c.Subject(), t.Name) // otherwise an error would reveal that the topic exists
@@ -164,7 +165,8 @@ func countDead(c *session.Caller, view *state.View, g *state.Group, list []proto
 	for _, p := range list {
 		if t, ok := view.Topic(topic.Name(p.Topic)); ok && int(p.Partition) < len(t.Partitions) {
 			cur, _ := view.Cursor(g.ID, t.Partitions[p.Partition])
-			parked, died = parked+uint64(cur.ParkedCount()), died+cur.Dead
+			parked += uint64(cur.ParkedCount())
+			died += cur.Dead
 		}
 	}
 	if t, ok := view.Topic(g.Spec.DeadLetterTopic()); ok && session.MayUse(c.Subject(), t.Name) {
@@ -183,7 +185,9 @@ const measuringMax = time.Second
 // ListGroups lists the groups that the client may describe, a page at a time.
 func ListGroups(c *session.Caller, m *protocol.GroupList) (protocol.Message, *apierror.Error) {
 	most := pageOf(m.Max, pageEntriesMax)
-	answer, subject, view := &protocol.ConsumerGroups{}, c.Subject(), c.Node.Replica.View()
+	answer := &protocol.ConsumerGroups{}
+	subject := c.Subject()
+	view := c.Node.Replica.View()
 	began := time.Now()
 	for name, g := range allGroups(view, m.From) {
 		if !session.DescribingGroup.Decide(subject, name).Allow {
@@ -197,7 +201,9 @@ func ListGroups(c *session.Caller, m *protocol.GroupList) (protocol.Message, *ap
 			answer.Groups = append(answer.Groups, g.info(subject, view))
 		} else if one, fail := measureGroup(c, name); fail == nil { // else it was just deleted
 			info := one.(*protocol.ConsumerGroup).Info
-			info.Positions, info.Members.List, info.Members.Work = nil, nil, nil
+			info.Positions = nil
+			info.Members.List = nil
+			info.Members.Work = nil
 			info.Unattached = nil
 			answer.Groups = append(answer.Groups, info)
 		}
@@ -277,7 +283,8 @@ func measureLag(n *session.Node, view *state.View, list []protocol.GroupPosition
 		p := &list[i]
 		if t, ok := view.Topic(topic.Name(p.Topic)); ok && int(p.Partition) < len(t.Partitions) {
 			lag := measure(t.Partitions[p.Partition])
-			if p.Pending = lag.Records; lag.OldestMs != 0 {
+			p.Pending = lag.Records
+			if lag.OldestMs != 0 {
 				p.Oldest, p.AgeMs = codec.TimeOf(lag.OldestMs), max(n.Replica.LogTimeMs()-lag.OldestMs, 0)
 			}
 		}

@@ -15,20 +15,23 @@ import (
 // addWork adds the retries and the scheduled records of a group, for the topics that the caller may see. It removes the
 // leases in other topics.
 func addWork(c *session.Caller, view *state.View, g *state.Group, info *protocol.GroupInfo) {
-	subject, held := c.Subject(), map[protocol.GroupRecord]bool{}
+	subject := c.Subject()
+	held := map[protocol.GroupRecord]bool{}
 	info.Members.Work = slices.DeleteFunc(info.Members.Work, func(w protocol.GroupWork) bool {
 		w.Attempt--
 		held[w.GroupRecord] = true
 		return !session.MayUse(subject, topic.Name(w.Topic))
 	})
-	consumed, listed := map[topic.PartitionID]bool{}, uint64(0)
+	consumed := map[topic.PartitionID]bool{}
+	listed := uint64(0)
 	view.TopicsOf(&g.Spec, func(t *state.Topic) bool {
 		if !session.MayUse(subject, t.Name) {
 			return true
 		}
 		reasons := subject.DecideGroup(g.Name).Allow && subject.Decide(policy.Consume, t.Name).Allow // they may quote records
 		for i, id := range t.Partitions {
-			if info.Scheduled.Count += view.ScheduledFor(id); reasons {
+			info.Scheduled.Count += view.ScheduledFor(id)
+			if reasons {
 				consumed[id], listed = true, listed+view.ScheduledFor(id)
 			}
 			cur, _ := view.Cursor(g.ID, id)

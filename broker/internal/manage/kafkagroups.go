@@ -99,7 +99,8 @@ func kafkaGroupAnswer(c *session.Caller, view *state.View, g *state.KafkaGroup) 
 // no members, because they keep their positions in memory.
 func resetKafkaGroup(c *session.Caller, j cluster.AuthVersion, g *state.KafkaGroup,
 	m *protocol.GroupReset) (protocol.Message, *apierror.Error) {
-	view, plan := c.Node.Replica.View(), &protocol.GroupPlan{Kafka: true}
+	view := c.Node.Replica.View()
+	plan := &protocol.GroupPlan{Kafka: true}
 	spec := &state.GroupSpec{Topics: []string{m.Topic}}
 	if _, err := topic.ParseName(m.Topic); err != nil {
 		spec.Topics = committedTopics(c.Subject(), view, g, state.PositionsMax+1)

@@ -180,7 +180,8 @@ func unattachedQueues(subject *policy.Subject, view *state.View, group topic.Nam
 
 // describeQueue adds the groups of a queue to its description, and why it keeps records. Its manager sees all groups.
 func describeQueue(c *session.Caller, info *protocol.TopicInfo) {
-	view, subject := c.Node.Replica.View(), c.Subject()
+	view := c.Node.Replica.View()
+	subject := c.Subject()
 	t := view.TopicByIncarnation(topic.Incarnation(info.Incarnation))
 	if t == nil || !t.Spec.Queue {
 		return

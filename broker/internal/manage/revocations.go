@@ -37,7 +37,8 @@ func Revoke(c *session.Caller, j cluster.AuthVersion, m *protocol.Revoke) (proto
 	if fail := c.After(protocol.AfterLinearizable); fail != nil {
 		return nil, fail
 	}
-	before, voters := c.Node.Replica.View(), c.Node.Replica.Voters()
+	before := c.Node.Replica.View()
+	voters := c.Node.Replica.Voters()
 	question := &protocol.PeerSeen{Entry: m.Entry, Descendants: m.Descendants, Since: m.Since}
 	answer, next := c.Node.Seen(c.Context(), question)
 	answer.CutsCaller = c.Node.Authority.CutsOff(question, &c.Peer)
@@ -147,7 +148,8 @@ func (p *pageSize) full() bool { return p.entries >= pageEntriesMax || p.bytes >
 // add counts an entry by its long texts, and reports whether it fits.
 func (p *pageSize) add(texts ...string) (fits bool) {
 	fits = !p.full()
-	p.entries, p.bytes = p.entries+1, p.bytes+256
+	p.entries++
+	p.bytes += 256
 	for _, text := range texts {
 		p.bytes += len(text)
 	}
@@ -156,10 +158,12 @@ func (p *pageSize) add(texts ...string) (fits bool) {
 
 // ListRevocations returns the revocation list, one page at a time.
 func ListRevocations(c *session.Caller, m *protocol.RevokeList) (protocol.Message, *apierror.Error) {
-	answer, page := &protocol.Revocations{}, pageSize{}
+	answer := &protocol.Revocations{}
+	page := pageSize{}
 	list := c.Node.Replica.View().Revocations()
 	for _, r := range list[min(int(m.Skip), len(list)):] {
-		if answer.More = !page.add(r.Value, r.Issuer, r.Reason, r.By); answer.More {
+		answer.More = !page.add(r.Value, r.Issuer, r.Reason, r.By)
+		if answer.More {
 			break
 		}
 		answer.Entries = append(answer.Entries, r.Entry())

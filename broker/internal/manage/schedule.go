@@ -19,7 +19,9 @@ func ListScheduled(c *session.Caller, m *protocol.ScheduleList) (protocol.Messag
 		}
 	}
 	most := pageOf(m.Max, pageEntriesMax)
-	answer, bytes, view := &protocol.Schedules{}, 0, c.Node.Replica.View()
+	answer := &protocol.Schedules{}
+	bytes := 0
+	view := c.Node.Replica.View()
 	for s := range view.Schedule(topic.Offset(min(m.From, 1<<62))) {
 		if !m.All && s.By != string(c.Peer.Principal) {
 			continue

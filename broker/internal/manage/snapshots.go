@@ -76,7 +76,8 @@ func (t *Snapshots) Open(_ uint64, m *protocol.SnapshotOpen) (protocol.Message, 
 		<-c.Node.Snapshots
 		return nil, snapshotError(c, err)
 	}
-	head, s := export.Head(), &openSnapshot{export: export.Export, stream: export}
+	head := export.Head()
+	s := &openSnapshot{export: export.Export, stream: export}
 	if export.TieredRecords > 0 && !m.WithoutTier {
 		err = apierror.Invalid("a snapshot would lack the tiered records that only the bucket has (%d); use the "+
 			"archive, or accept that with 'waxwing snapshot save --without-tier' (HTTPS: ?without_tier). A client "+

@@ -20,7 +20,8 @@ func StorageStatus(c *session.Caller, m *protocol.StorageStatus) (protocol.Messa
 	answer := &protocol.Storage{Info: protocol.StorageInfo{Node: c.Node.ID, LogFirst: replica.First, LogLast: replica.Last,
 		Scrub: scrubInfo(log.ScrubStatus()), Free: space.Free, Total: space.Total, Guard: space.Guard,
 		Keys: c.Node.Replica.Keys()}}
-	most, bytes := pageOf(m.Max, pageEntriesMax), 0
+	most := pageOf(m.Max, pageEntriesMax)
+	bytes := 0
 	for _, st := range log.Status() {
 		if st.First <= m.After {
 			continue
@@ -49,7 +50,8 @@ func SegmentExtents(c *session.Caller, m *protocol.StorageExtents) (protocol.Mes
 	if err != nil {
 		return nil, storageError(c, err)
 	}
-	answer, most := &protocol.Extents{}, pageOf(m.Max, extentEntriesMax)
+	answer := &protocol.Extents{}
+	most := pageOf(m.Max, extentEntriesMax)
 	for e := range st.Extents.All() {
 		if uint64(e.Partition) < m.From {
 			continue

@@ -17,7 +17,9 @@ func oversees(s *policy.Subject, principal string) bool {
 
 // ListTokens returns the tokens that are neither used, removed nor expired, one page at a time.
 func ListTokens(c *session.Caller, m *protocol.TokenList) (protocol.Message, *apierror.Error) {
-	answer, subject, page := &protocol.Tokens{}, c.Subject(), pageSize{}
+	answer := &protocol.Tokens{}
+	subject := c.Subject()
+	page := pageSize{}
 	for t := range c.Node.Replica.View().Tokens(m.From, c.Node.Replica.LogTimeMs()) {
 		if !oversees(subject, t.Principal) {
 			continue

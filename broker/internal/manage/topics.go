@@ -63,7 +63,8 @@ func ListTopics(c *session.Caller, m *protocol.TopicList) (protocol.Message, *ap
 		return nil, apierror.From(c.Node.Logger, err)
 	}
 	most := pageOf(m.Max, pageEntriesMax)
-	answer, bytes := &protocol.Topics{}, 0
+	answer := &protocol.Topics{}
+	bytes := 0
 	subject := c.Subject()
 	c.Node.Replica.View().Topics(m.From, func(t *state.Topic) bool {
 		if !pattern.Match(t.Name) || !session.MayUse(subject, t.Name) {
@@ -132,7 +133,8 @@ func PurgeTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicPurge
 	if fail := c.After(protocol.AfterLinearizable); fail != nil {
 		return nil, fail.WithOutcome(protocol.OutcomeRejected)
 	}
-	name, view := topic.Name(m.Name), c.Node.Replica.View()
+	name := topic.Name(m.Name)
+	view := c.Node.Replica.View()
 	t, ok := view.Topic(name)
 	if !ok {
 		return nil, topicNotFound(name)
@@ -188,7 +190,8 @@ func topicInfo(c *session.Caller, t *state.Topic) protocol.TopicInfo {
 	info := protocol.TopicInfo{Name: string(t.Name), Incarnation: uint64(t.Incarnation),
 		Created: codec.TimeOf(t.CreatedMs), CreatedBy: t.CreatedBy, TopicSpec: t.Spec,
 		MaxBytesTotal: total(t.Spec.MaxBytes, t), MaxRecordsTotal: total(t.Spec.MaxRecords, t)}
-	view, recent := c.Node.Replica.View(), c.Node.Activity.Report()
+	view := c.Node.Replica.View()
+	recent := c.Node.Activity.Report()
 	info.Bytes, info.TieredBytes = c.Node.Storage.TopicBytes(t)
 	info.BytesPerSecond = recent.Bytes[t.Name]
 	info.RecordsPerSecond = recent.Rates[t.Name]

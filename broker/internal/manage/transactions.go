@@ -15,13 +15,17 @@ import (
 
 // ListTransactions returns the open transactions that the caller may see, one page at a time.
 func ListTransactions(c *session.Caller, m *protocol.TransactionList) (protocol.Message, *apierror.Error) {
-	answer, view, subject, page := &protocol.Transactions{}, c.Node.Replica.View(), c.Subject(), pageSize{}
+	answer := &protocol.Transactions{}
+	view := c.Node.Replica.View()
+	subject := c.Subject()
+	page := pageSize{}
 	for key, t := range view.OpenTransactions(m.From) {
 		if !c.MaySeeTransaction(t) {
 			continue
 		}
-		info, wanted := protocol.TransactionInfo{ID: string(t.ID), Identity: t.Owner.Principal,
-			Began: codec.TimeOf(t.ChangedMs), Deadline: codec.TimeOf(t.ChangedMs + t.TimeoutMs)}, m.Topic == ""
+		info := protocol.TransactionInfo{ID: string(t.ID), Identity: t.Owner.Principal,
+			Began: codec.TimeOf(t.ChangedMs), Deadline: codec.TimeOf(t.ChangedMs + t.TimeoutMs)}
+		wanted := m.Topic == ""
 		for at := range t.Partitions() {
 			p, ok := view.Partition(at.Partition)
 			if !ok || at.Offset == state.NoRecords {
@@ -29,7 +33,8 @@ func ListTransactions(c *session.Caller, m *protocol.TransactionList) (protocol.
 			}
 			info.Partitions++
 			if name := string(p.Topic); !slices.Contains(info.Topics, name) && session.MayUse(subject, p.Topic) {
-				if wanted = wanted || name == m.Topic; len(info.Topics) < protocol.TransactionTopicsMax {
+				wanted = wanted || name == m.Topic
+				if len(info.Topics) < protocol.TransactionTopicsMax {
 					info.Topics = append(info.Topics, name)
 				}
 			}

@@ -41,7 +41,8 @@ func (s *Session) Send(ctx context.Context, m protocol.Message) (*Pending, error
 	if s.inner.Caller().Input.AwaitRoom() != nil || ctx.Err() != nil {
 		return nil, s.interrupted(ctx, protocol.OutcomeRejected)
 	}
-	id, p := s.lastID.Add(1), &Pending{s: s, answered: make(chan struct{})}
+	id := s.lastID.Add(1)
+	p := &Pending{s: s, answered: make(chan struct{})}
 	s.out.expect(id, p)
 	if err := s.inner.Handle(id, m); err != nil {
 		s.End(apierror.As(err))

@@ -87,7 +87,9 @@ func subscribe(t *testing.T, s *mux.Session) *mux.Stream {
 }
 
 func slowReaderIsBounded(t *testing.T, s *mux.Session) {
-	stalled, st, unsent := subscribe(t, s), subscribe(t, s), callerOf(s).Account.Unsent
+	stalled := subscribe(t, s)
+	st := subscribe(t, s)
+	unsent := callerOf(s).Account.Unsent
 	if bytes := unsent.Add(0); bytes < 512<<10 || bytes > 2<<20 {
 		t.Errorf("%d bytes count against the identity", bytes)
 	}

@@ -106,7 +106,8 @@ func (o *output) pop(st *Stream) (frame []byte, wake bool) {
 	if len(st.queue) == 0 {
 		return nil, false
 	}
-	frame, st.queue[0] = st.queue[0], nil
+	frame = st.queue[0]
+	st.queue[0] = nil
 	st.queue = st.queue[1:]
 	st.queued -= len(frame)
 	o.queued -= len(frame)

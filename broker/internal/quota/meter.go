@@ -88,7 +88,8 @@ func (m *Meter) secondLocked(unix int64) *uint64 { return &m.seconds[uint64(unix
 func (m *Meter) Flow() protocol.Flow {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	now, recent := time.Now(), uint64(0)
+	now := time.Now()
+	recent := uint64(0)
 	for s := now.Unix() - windowSeconds; s < now.Unix() && s <= m.newest; s++ {
 		recent += *m.secondLocked(s)
 	}

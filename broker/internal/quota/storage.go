@@ -56,9 +56,11 @@ func (s *Storage) Used(p *policy.Policy, q *policy.StorageQuota, more int) uint6
 	u := s.usageOf(p, q)
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	now, filled := time.Now(), u.bytes < q.Bytes && u.bytes+u.admitted >= q.Bytes
+	now := time.Now()
+	filled := u.bytes < q.Bytes && u.bytes+u.admitted >= q.Bytes
 	if age := now.Sub(u.at); age >= measureShare*u.took && (filled || age >= measureEvery) {
-		u.bytes, u.admitted = s.measure(q), 0
+		u.bytes = s.measure(q)
+		u.admitted = 0
 		u.at, u.took = now, time.Since(now)
 	}
 	u.admitted += uint64(more)
@@ -93,7 +95,8 @@ func (s *Storage) measure(q *policy.StorageQuota) (bytes uint64) {
 func (s *Storage) TopicBytes(t *state.Topic) (local, tiered uint64) {
 	for _, id := range t.Partitions {
 		here, there := s.Log.PartitionBytes(id)
-		local, tiered = local+here, tiered+there
+		local += here
+		tiered += there
 	}
 	return local, tiered
 }

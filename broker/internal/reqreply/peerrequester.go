@@ -96,7 +96,9 @@ func (a *peerRequester) serve(ctx context.Context, c *peer.Conn) error {
 	for _, entry := range a.entries {
 		rt.peerResponders.Remove(entry)
 	}
-	a.link, a.entries, a.unlinked = nil, nil, time.Now()
+	a.link = nil
+	a.entries = nil
+	a.unlinked = time.Now()
 	return err
 }
 
@@ -145,7 +147,8 @@ func (rt *Router) forwardRequest(q *pendingRequest, here *apierror.Error) *apier
 		}
 		return here
 	}
-	a, link := entry.Who, entry.Who.link
+	a := entry.Who
+	link := entry.Who.link
 	rt.mu.Unlock()
 	w := rt.awaitReply(q)
 	link.Request(&protocol.PeerCall{Topic: string(q.topic), TimeoutMs: q.timeoutMs(), Publisher: q.publisher,

@@ -159,7 +159,8 @@ func (c *Client) acceptAnswer(m *protocol.Answer) *apierror.Error {
 	delete(c.assigned, m.Call)
 	rt.responders.Done(h.entry)
 	rt.mu.Unlock()
-	if h.timer.Stop(); !time.Now().Before(h.until) {
+	h.timer.Stop()
+	if !time.Now().Before(h.until) {
 		c.router.failReply(h.awaitedReply, replyTimeout()) // the timer may be late, too
 	}
 	done := c.router.takeDone(h.awaitedReply)
@@ -193,7 +194,8 @@ func (c *Client) checkRecord(record *[]byte) *apierror.Error {
 		return apierror.Invalid("the record of a request or answer cannot be compressed")
 	}
 	plain, info, err := batch.ScanLenient(*record, c.router.node.Limits.Batch())
-	switch *record = plain; {
+	*record = plain
+	switch {
 	case err != nil:
 		return apierror.From(c.router.node.Logger, err)
 	case info.Count != 1:

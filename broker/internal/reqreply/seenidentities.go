@@ -68,7 +68,8 @@ func (rt *Router) AddSeen(p *identity.Peer) { rt.seen.add(p) }
 func (rt *Router) seenHere(m *protocol.PeerSeen) *protocol.Revoked {
 	answer := &protocol.Revoked{Seen: rt.seen.has(&m.Entry)}
 	if rt.node.Authority.CutsOff(m, nil) {
-		answer.Seen, answer.CutsNodes = true, []string{rt.node.ID}
+		answer.Seen = true
+		answer.CutsNodes = []string{rt.node.ID}
 	}
 	return answer
 }
@@ -79,7 +80,8 @@ func (rt *Router) seenHere(m *protocol.PeerSeen) *protocol.Revoked {
 func (rt *Router) Seen(ctx context.Context, m *protocol.PeerSeen) (all *protocol.Revoked, next func() bool) {
 	all = rt.seenHere(m)
 	others := rt.node.Replica.OtherNodes()
-	answers, left := make(chan func(), len(others)), len(others)
+	answers := make(chan func(), len(others))
+	left := len(others)
 	for _, node := range others {
 		all.Silent = append(all.Silent, node.ID)
 		go func() {

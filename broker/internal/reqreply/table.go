@@ -172,7 +172,8 @@ func (p *pick[W]) compareEntries(b *branch[W]) {
 			if p.best == nil || e.before(p.best) {
 				p.best = e
 			}
-			if seen++; seen == candidatesMax {
+			seen++
+			if seen == candidatesMax {
 				return
 			}
 		}

@@ -54,7 +54,8 @@ func TestFindsWhoMatches(t *testing.T) {
 		} else if len(in[p]) > 0 {
 			i := random.IntN(len(in[p]))
 			last := table.Remove(in[p][i])
-			if in[p] = slices.Delete(in[p], i, i+1); last != (len(in[p]) == 0) {
+			in[p] = slices.Delete(in[p], i, i+1)
+			if last != (len(in[p]) == 0) {
 				t.Fatalf("step %d: it was the last of %s: %t", step, p, last)
 			}
 			if len(in[p]) == 0 {
@@ -101,7 +102,8 @@ func TestLeastBusy(t *testing.T) {
 	clear(got)
 	for range 30 { // "one" never answers
 		s, _ := table.Pick("a.b", free)
-		if got[s.Who]++; s.Who != "one" {
+		got[s.Who]++
+		if s.Who != "one" {
 			table.Done(s)
 		}
 	}

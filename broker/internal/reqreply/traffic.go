@@ -82,7 +82,8 @@ func (c *Client) ListTraffic(_ uint64, m *protocol.TrafficList) (protocol.Messag
 		}
 	}
 	if len(all.Identities) > protocol.ClientsMax {
-		all.Identities, all.More = all.Identities[:protocol.ClientsMax], true
+		all.Identities = all.Identities[:protocol.ClientsMax]
+		all.More = true
 	}
 	return all, nil
 }

@@ -100,7 +100,8 @@ func (a *Access) Topics(yield func(*state.Topic) bool) {
 
 // ReadableNames returns the topics of a pattern that the caller may subscribe to, by incarnation.
 func (a *Access) ReadableNames(pattern topic.Pattern) map[uint64]topic.Name {
-	names, subject := map[uint64]topic.Name{}, a.Subject()
+	names := map[uint64]topic.Name{}
+	subject := a.Subject()
 	a.caller.Node.Replica.View().Topics("", func(t *state.Topic) bool {
 		if pattern.Match(t.Name) && subject.Decide(policy.Subscribe, t.Name).Allow {
 			names[uint64(t.Incarnation)] = t.Name

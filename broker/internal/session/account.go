@@ -95,7 +95,8 @@ func (s *Accounts) accountLocked(p identity.Principal, now time.Time) *Account {
 	a := s.byPrincipal[p]
 	if a == nil {
 		s.sweepLocked(now)
-		most, bytes := s.limits.ConnectsPerSecond, s.limits.InFlightBytes
+		most := s.limits.ConnectsPerSecond
+		bytes := s.limits.InFlightBytes
 		a = &Account{principal: p, connectRate: rate.NewLimiter(rate.Limit(most), most),
 			publishes: Budget{max: bytes, wait: budgetWait, pool: s.pools.publishes},
 			receiving: Budget{max: bytes, pool: s.pools.receiving}, decoded: Budget{max: bytes, pool: s.pools.decoded},

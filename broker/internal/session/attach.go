@@ -94,7 +94,8 @@ func (k *consumer) attach(c *Caller) *apierror.Error {
 
 	switch {
 	case fail == nil:
-		k.attachedUnder, k.attachedSpec = version.Policy, &g.Spec
+		k.attachedUnder = version.Policy
+		k.attachedSpec = &g.Spec
 	case fail.Code() == protocol.CodeLimit:
 		return fail
 	case k.c != nil: // A member outlasts an election, so its loop tries again.

@@ -31,7 +31,8 @@ func (n *Node) register(ctx context.Context, peer identity.Peer, t Transport) (*
 		n.callers = map[*Caller]struct{}{}
 	}
 	c := newCaller(ctx, n, peer, account, t)
-	if c.stranger = stranger; stranger {
+	c.stranger = stranger
+	if stranger {
 		n.strangers++
 	}
 	if rate := c.rates().read.Bytes; rate > 0 { // a new connection does not escape the debt
@@ -74,7 +75,8 @@ func (l *Lifetime) Disconnect() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.Accounts.Disconnect(c)
-	if delete(n.callers, c); c.stranger {
+	delete(n.callers, c)
+	if c.stranger {
 		n.strangers--
 	}
 	n.Metrics.Connections.Set(float64(len(n.callers)))

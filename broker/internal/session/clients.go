@@ -61,7 +61,8 @@ func (n *Node) Traffic(from string) *protocol.Traffic {
 		if t.Connections+t.Publish.Bytes+t.Read.Bytes == 0 {
 			continue
 		}
-		if page.More = len(page.Identities) == protocol.ClientsMax; page.More {
+		page.More = len(page.Identities) == protocol.ClientsMax
+		if page.More {
 			break
 		}
 		r := n.ratesOf(a)
@@ -86,7 +87,8 @@ func (expiryCollector) Describe(to chan<- *prometheus.Desc) { to <- clientExpiry
 func (e expiryCollector) Collect(to chan<- prometheus.Metric) {
 	soonest := map[string]int64{}
 	for _, c := range e.n.admitted(0) {
-		name, at := strings.ToValidUTF8(string(c.Peer.Principal), "?"), c.Lifetime.ExpiresMs()
+		name := strings.ToValidUTF8(string(c.Peer.Principal), "?")
+		at := c.Lifetime.ExpiresMs()
 		soonest[name] = min(at, cmp.Or(soonest[name], at))
 	}
 	names := slices.SortedFunc(maps.Keys(soonest), func(a, b string) int {

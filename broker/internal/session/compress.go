@@ -31,10 +31,12 @@ func (idle Compressors) Compress(blob []byte) (_ []byte, tryNext bool) {
 	if len(blob) < compressBytesMin {
 		return blob, true
 	}
-	c, buf := <-idle, compressBuffers.Get().(*[]byte)
+	c := <-idle
+	buf := compressBuffers.Get().(*[]byte)
 	defer compressBuffers.Put(buf)
 	*buf, tryNext = c.Append((*buf)[:0], blob)
-	if idle <- c; tryNext {
+	idle <- c
+	if tryNext {
 		blob = append(blob[:0], *buf...)
 	}
 	return blob, tryNext

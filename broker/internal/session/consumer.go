@@ -84,7 +84,9 @@ func (c *Caller) Consume(id uint64, m *protocol.Consume) (protocol.Message, *api
 	}
 	k := newConsumer(name, m.Window)
 	k.groupID, k.resets, k.name, k.emit = g.ID, g.Resets, group.NameOf(c.Peer.Principal, m.Member), k.push
-	k.epoch, k.buffers, k.registeredUntil = m.Epoch, m.Buffers, time.Now()
+	k.epoch = m.Epoch
+	k.buffers = m.Buffers
+	k.registeredUntil = time.Now()
 	if fail := k.attach(c); fail != nil {
 		return nil, fail
 	}
@@ -206,7 +208,9 @@ func (k *consumer) giveBackThrottled() {
 	var from group.Registration
 	k.mu.Lock()
 	if len(k.leases) > 0 && k.membership.registration != nil && time.Since(k.leases[0].since) > k.ackWait()/4 {
-		old, from, k.leases = k.leases, k.membership.registration, nil
+		old = k.leases
+		from = k.membership.registration
+		k.leases = nil
 	}
 	k.mu.Unlock()
 	for _, g := range old {
@@ -222,7 +226,8 @@ func (k *consumer) next() (g pendingLease, from group.Registration, fail *apierr
 		return g, nil, k.ended
 	}
 	g = k.leases[0]
-	if k.leases = k.leases[1:]; len(k.leases) == 0 {
+	k.leases = k.leases[1:]
+	if len(k.leases) == 0 {
 		k.leases = nil
 	}
 	return g, k.membership.registration, nil
@@ -331,7 +336,8 @@ func (k *consumer) send(part *state.Partition, b *batch.Batch, g *lease.Range) e
 	removed := b.Removed.From(b.BaseOffset)
 	for at := b.BaseOffset; at < b.End() && g.Count > 0; at++ {
 		at = min(removed.NextOut(at), g.Offset)
-		from, gone := len(b.Records)-len(records.Rest()), removed.Has(at)
+		from := len(b.Records) - len(records.Rest())
+		gone := removed.Has(at)
 		if !gone && !records.Next(&r) {
 			break
 		}
@@ -384,7 +390,8 @@ const leasedRuns = 128
 func (k *consumer) push(m *protocol.Run) {
 	k.hold(m)
 	k.countDelivered(m)
-	if k.runs = append(k.runs, *m); len(k.runs) == leasedRuns {
+	k.runs = append(k.runs, *m)
+	if len(k.runs) == leasedRuns {
 		k.flush()
 	}
 }

@@ -116,14 +116,17 @@ func (ts targets) creations(c *Caller, p *policy.Policy) (list []*creation, topi
 			t.fail = topicNotFound(t.name)
 			continue
 		}
-		if t.fail = c.CheckSettings(t.name, spec); t.fail != nil {
+		t.fail = c.CheckSettings(t.name, spec)
+		if t.fail != nil {
 			continue
 		}
 		if topics%protocol.FramePartitionsMax == 0 {
 			list = append(list, &creation{})
 		}
 		cr := list[len(list)-1]
-		cr.names, cr.specs, cr.positions = append(cr.names, t.name), append(cr.specs, spec), append(cr.positions, i)
+		cr.names = append(cr.names, t.name)
+		cr.specs = append(cr.specs, spec)
+		cr.positions = append(cr.positions, i)
 		topics++
 	}
 	return list, topics
@@ -137,7 +140,9 @@ func submitCreations(c *Caller, j cluster.AuthVersion, list []*creation, done fu
 		cmd := state.Encode(&state.CreateTopics{Names: cr.names, Specs: cr.specs, By: string(c.Peer.Principal),
 			TopicsMax: uint64(lim.Topics), PartitionsMax: uint64(lim.Partitions)})
 		answer := func(r state.Result, index uint64, err error) {
-			cr.result, cr.index, cr.err = r, index, err
+			cr.result = r
+			cr.index = index
+			cr.err = err
 			if answers.Add(1) == int64(len(list)) {
 				done()
 			}
@@ -154,7 +159,8 @@ func submitCreations(c *Caller, j cluster.AuthVersion, list []*creation, done fu
 func awaitCreations(c *Caller, list []*creation) (fail *apierror.Error) {
 	var last uint64
 	for _, cr := range list {
-		if last = max(last, cr.index); cr.err != nil && fail == nil {
+		last = max(last, cr.index)
+		if cr.err != nil && fail == nil {
 			fail = apierror.From(c.Node.Logger, cr.err)
 		}
 	}
@@ -175,7 +181,8 @@ func (cr *creation) fillTargets(ts targets, view *state.View) {
 	}
 	for _, i := range cr.positions {
 		t := &ts[i]
-		switch t.topic, _ = view.Topic(t.name); {
+		t.topic, _ = view.Topic(t.name)
+		switch {
 		case t.topic != nil:
 		case t.created || cr.result.Status.Done():
 			t.fail = apierror.New(protocol.CodeStale, "topic "+string(t.name)+" was deleted just now; try again")

@@ -30,14 +30,17 @@ func (a *Access) CreateTopics(list []*NewTopic) {
 
 // createSome submits one command. With retry, it returns the topics that must be checked against a newer policy.
 func createSome(c *Caller, r Rule, list []*NewTopic, retry bool) (stale []*NewTopic) {
-	j, lim := c.Node.Authority.Version(), &c.Node.Limits
+	j := c.Node.Authority.Version()
+	lim := &c.Node.Limits
 	cmd := state.CreateTopics{By: string(c.Peer.Principal), TopicsMax: uint64(lim.Topics),
 		PartitionsMax: uint64(lim.Partitions)}
 	var allowed []*NewTopic
 	for _, t := range list {
-		if t.decision, t.Fail = r.admit(c, &t.TopicCreate); t.Fail == nil {
+		t.decision, t.Fail = r.admit(c, &t.TopicCreate)
+		if t.Fail == nil {
 			allowed = append(allowed, t)
-			cmd.Names, cmd.Specs = append(cmd.Names, topic.Name(t.Name)), append(cmd.Specs, t.Spec)
+			cmd.Names = append(cmd.Names, topic.Name(t.Name))
+			cmd.Specs = append(cmd.Specs, t.Spec)
 		}
 	}
 	if len(allowed) == 0 {

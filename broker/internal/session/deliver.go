@@ -107,7 +107,8 @@ func (s *subscription) serve(buffer *[]byte) (served bool, fail *apierror.Error)
 		if cur == nil {
 			break
 		}
-		if served = true; cur.removed {
+		served = true
+		if cur.removed {
 			continue
 		}
 		part, fail := s.read(cur, min(most, portion-len(*buffer)), buffer)
@@ -134,7 +135,8 @@ func (s *subscription) serve(buffer *[]byte) (served bool, fail *apierror.Error)
 				return true, s.onReadError(cur, fail)
 			}
 		}
-		d.parts, d.cursors = append(d.parts, part), append(d.cursors, cur)
+		d.parts = append(d.parts, part)
+		d.cursors = append(d.cursors, cur)
 		d.bytes += partOverheadBytes + len(part.Topic) + len(part.Batches)
 		d.cost.bytes += int64(len(part.Batches))
 		d.cost.records += int64(part.Records)
@@ -251,7 +253,8 @@ func (s *subscription) leave(cur *cursor) {
 
 // refresh applies changes of the policy and the topics.
 func (s *subscription) refresh() *apierror.Error {
-	view, current := s.c.Node.Replica.View(), s.c.NewReader(policy.Subscribe)
+	view := s.c.Node.Replica.View()
+	current := s.c.NewReader(policy.Subscribe)
 	if s.reader.policy != current.policy {
 		s.reader = current
 		if fail := s.recheck(); fail != nil {

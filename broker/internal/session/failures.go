@@ -26,7 +26,9 @@ func (c *Caller) failed(fail *apierror.Error) {
 // chargeFailure delays the next request of this connection if the identity fails too often. Its other connections go
 // on, so a thief cannot hold up the owner of the identity.
 func (c *Caller) chargeFailure() {
-	failures, now, pause := c.Account.failures, time.Now(), failurePauseMax
+	failures := c.Account.failures
+	now := time.Now()
+	pause := failurePauseMax
 	if -failures.TokensAt(now) < float64(failures.Limit())*failurePauseMax.Seconds() {
 		pause = failures.ReserveN(now, 1).DelayFrom(now)
 	}

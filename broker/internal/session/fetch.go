@@ -191,7 +191,8 @@ func (f *fetching) await(ctx context.Context, hasRoom bool) {
 
 // watch has the fetch signalled when a partition gets a record, until stop is called.
 func (f *fetching) watch() (stop func()) {
-	log, signal := f.c.Node.Store, f.Signal
+	log := f.c.Node.Store
+	signal := f.Signal
 	waiters := make(map[topic.PartitionID]*storage.Waiter, len(f.Parts)) // a request may repeat a partition
 	var downloads []func() bool
 	for i := range f.Parts {

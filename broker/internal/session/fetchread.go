@@ -30,7 +30,8 @@ func (f *fetching) attempt() (hadRoom bool) {
 		if i == 0 || p.Topic != f.Parts[i-1].Topic {
 			t, fail = f.c.readableTopic(f.right, p.Topic)
 		}
-		if p.Fetched = (Fetched{Fail: fail}); fail == nil {
+		p.Fetched = (Fetched{Fail: fail})
+		if fail == nil {
 			p.Fail = f.readPart(t, p, buf)
 		}
 		if f.behind && p.mayBeStale() {
@@ -47,9 +48,13 @@ func (f *fetching) readPart(t *state.Topic, p *FetchPart, buf *[]byte) *apierror
 	if fail != nil {
 		return fail
 	}
-	p.id, p.Low, p.End, p.next = partition.ID, partition.Low, partition.Next, p.Offset
+	p.id = partition.ID
+	p.Low = partition.Low
+	p.End = partition.Next
+	p.next = p.Offset
 	p.Stable = min(p.End, f.c.Node.Replica.View().Stable(p.id))
-	if p.until = p.Stable; f.Uncommitted {
+	p.until = p.Stable
+	if f.Uncommitted {
 		p.until = p.End
 	}
 	if p.Offset < p.Low || p.Offset > p.End {
@@ -67,7 +72,8 @@ func (f *fetching) readPart(t *state.Topic, p *FetchPart, buf *[]byte) *apierror
 	}
 	f.Encoder.EndPart(p.Offset, p.next, most)
 	f.countUnsent()
-	p.To, p.End = f.Encoder.Len(), max(p.End, p.next)
+	p.To = f.Encoder.Len()
+	p.End = max(p.End, p.next)
 	if !f.Uncommitted && p.next > p.Offset { // a transaction may have ended meanwhile
 		p.Stable = max(p.Stable, p.next)
 	}
@@ -92,7 +98,8 @@ func (f *fetching) countUnsent() {
 func (f *fetching) read(p *FetchPart, buf *[]byte, most int) (fits bool, fail *apierror.Error) {
 	*buf = (*buf)[:0]
 	stored, next, fail := f.reader.Read(p.id, p.next, min(most-f.Encoder.Len(), deliverBytes), buf)
-	if p.pending = f.reader.pending; p.pending != nil {
+	p.pending = f.reader.pending
+	if p.pending != nil {
 		return false, nil
 	} else if next <= p.next {
 		return false, fail
@@ -129,10 +136,12 @@ func (f *fetching) encodeBatch(p *FetchPart, most int) (fits bool, fail *apierro
 	default: // the next fetch needs it again
 		fail = f.reader.unpack(b)
 	}
-	if f.scanned += max(size-len(b.Raw), 0); fail != nil {
+	f.scanned += max(size-len(b.Raw), 0)
+	if fail != nil {
 		return false, fail
 	}
-	records, offsets := f.names.Records(b.Records), b.Offsets()
+	records := f.names.Records(b.Records)
+	offsets := b.Offsets()
 	for records.Next(r) {
 		at, limit := offsets.Next(), most
 		if at < p.next || f.reader.expired(b, r) {

@@ -155,7 +155,9 @@ func (k *consumer) releaseHeldLocked(w *pendingSettlement) {
 func (k *consumer) clientLeaves(m *protocol.Unsubscribe) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.leaving, k.heldByProgram = true, m.Held; !m.HasHeld {
+	k.leaving = true
+	k.heldByProgram = m.Held
+	if !m.HasHeld {
 		k.heldByProgram = k.heldLocked()
 	}
 }

@@ -81,7 +81,8 @@ func (g *KafkaGroup) auditCreation() {
 // auditChange logs a change of the group under a right, unless err says that it was not made. Consumers are never
 // refused: what they do is routine once their identity has made half of its changes.
 func (g *KafkaGroup) auditChange(r Right, kind, detail string, err error) {
-	d, outcome := r.Decide(g.caller.Subject(), g.name), []any{"outcome", "ok"}
+	d := r.Decide(g.caller.Subject(), g.name)
+	outcome := []any{"outcome", "ok"}
 	if fail := apierror.As(err); fail != nil && fail.Outcome() == protocol.OutcomeUnknown {
 		outcome = []any{"outcome", fail.Code().String(), "effect", audit.EffectUnknown}
 	} else if err != nil {

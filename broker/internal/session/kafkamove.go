@@ -31,7 +31,8 @@ func (g *KafkaGroup) AuditMoves(offsets []state.CommittedOffset, before *Outside
 	back := false
 	for _, o := range offsets {
 		if old, ok := stored.Offset(o.Partition); !ok || old.Offset != o.Offset {
-			moves, back = append(moves, o), back || ok && o.Offset < old.Offset
+			moves = append(moves, o)
+			back = back || ok && o.Offset < old.Offset
 		}
 	}
 	audited := len(moves) > 0 && (back || !continues)

@@ -41,7 +41,9 @@ func (p *membership) Ended(fail *apierror.Error) {
 	if p.k.membership != p {
 		return
 	}
-	p.k.membership, p.k.leases = nil, nil // unsent records are leased again
+	// unsent records are leased again
+	p.k.membership = nil
+	p.k.leases = nil
 	p.k.registeredUntil = time.Now()
 	if !group.Moved(fail) {
 		p.k.ended = fail
@@ -52,7 +54,8 @@ func (p *membership) Ended(fail *apierror.Error) {
 // register registers the consumer with the coordinator, unless it is registered. Only loop calls it.
 func (k *consumer) register() *apierror.Error {
 	k.mu.Lock()
-	over, registered := k.ended, k.membership != nil
+	over := k.ended
+	registered := k.membership != nil
 	k.mu.Unlock()
 	if over != nil || registered {
 		return over
@@ -101,7 +104,8 @@ func (k *consumer) endIfStranded() {
 func (k *consumer) startMembership(p *membership) []protocol.HeldRecord {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.membership, k.settleAfter = p, time.Time{}
+	k.membership = p
+	k.settleAfter = time.Time{}
 	return k.heldLocked()
 }
 

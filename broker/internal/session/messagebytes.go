@@ -22,7 +22,8 @@ func (n *Node) recordBytes() int {
 // batchLimits returns the limits of a blob for a topic, except max_message_bytes.
 func (n *Node) batchLimits(t *state.Topic) batch.Limits {
 	l := n.Limits.Batch()
-	if l.RecordBytes = n.recordBytes(); t.Spec.MaxEventAhead > 0 && !t.Spec.AppendTime {
+	l.RecordBytes = n.recordBytes()
+	if t.Spec.MaxEventAhead > 0 && !t.Spec.AppendTime {
 		l.EventMs = time.Now().UnixMilli() + t.Spec.MaxEventAhead.Milliseconds()
 	}
 	return l

@@ -23,7 +23,8 @@ func TestPoolIsSharedFairly(t *testing.T) {
 				for b.Acquire(ctx, unit) == nil {
 				}
 			})
-			if synctest.Wait(); b.used == 0 {
+			synctest.Wait()
+			if b.used == 0 {
 				t.Errorf("identity %d gets nothing at first", len(budgets))
 			}
 		}
@@ -58,7 +59,8 @@ func TestPoolBoundsAnyNumberOfIdentities(t *testing.T) {
 		}
 		done := make(chan error, 1)
 		go func() { done <- (&Budget{max: 1000, pool: p}).Acquire(t.Context(), 10) }()
-		if synctest.Wait(); len(done) > 0 {
+		synctest.Wait()
+		if len(done) > 0 {
 			t.Fatal("a full pool gave more")
 		}
 		last.Release(10)

@@ -157,7 +157,8 @@ func (b *ProduceBatch) check(p *publication, r Right, j cluster.AuthVersion) (cm
 		return cmd, fail
 	}
 	blobs, err := b.Convert(c.Node.batchLimits(ts[0].topic), ts[0].topic.Spec.Compact)
-	if b.unpacked = 0; err != nil {
+	b.unpacked = 0
+	if err != nil {
 		if b.Compress { // it is unknown how far it got
 			b.unpacked = b.BytesMax
 		}

@@ -23,7 +23,8 @@ func (c *Caller) Publish(id uint64, m *protocol.Publish) error {
 			c.Answer(id, nil, apierror.Rejected(protocol.CodeNotFound, "WELCOME has no such partition; resolve the topic"))
 			return nil
 		}
-		b.Incarnation, b.Partition = c.Welcomed.Incarnation, partition
+		b.Incarnation = c.Welcomed.Incarnation
+		b.Partition = partition
 	}
 	size, saved, records := publishSize(m)
 	p := &publication{c: c}
@@ -43,7 +44,8 @@ func publishSize(m *protocol.Publish) (size, saved, records int) {
 	for i := range m.Batches {
 		size += state.BatchOverheadBytes + len(m.Batches[i].Topic) + len(m.Batches[i].Records)
 		unpacked := batch.UnpackedLen(m.Batches[i].Records)
-		saved, records = saved+unpacked-len(m.Batches[i].Records), records+unpacked
+		saved = saved + unpacked - len(m.Batches[i].Records)
+		records += unpacked
 	}
 	return size, saved, records
 }
@@ -71,7 +73,8 @@ func (p *publication) check(j cluster.AuthVersion, m *protocol.Publish) (cmd sta
 	if fail := checkPublishSize(c.Node, m); fail != nil {
 		return cmd, fail
 	}
-	p.targets, p.counts = targetsOf(c.Node.Replica.View(), m.Batches), make([]recordCount, 0, len(m.Batches))
+	p.targets = targetsOf(c.Node.Replica.View(), m.Batches)
+	p.counts = make([]recordCount, 0, len(m.Batches))
 	cmd = state.Publish{Producer: m.Producer, Atomic: m.Atomic, Batches: make([]state.PublishBatch, 0, len(m.Batches))}
 	cmd.Principal, cmd.SPKI, cmd.PolicyVersion = string(c.Peer.Principal), c.Peer.SPKI, p.targets.find(c, Publishing)
 	if err := c.Node.Replica.CheckSpace(); err != nil {
@@ -89,7 +92,8 @@ func (p *publication) check(j cluster.AuthVersion, m *protocol.Publish) (cmd sta
 			continue
 		}
 		var b state.PublishBatch
-		if b, t.fail = checkBatch(c.Node, t.topic, &m.Batches[i]); t.fail == nil {
+		b, t.fail = checkBatch(c.Node, t.topic, &m.Batches[i])
+		if t.fail == nil {
 			t.fail = checkBlob(t.topic, &c.Node.Limits, b.Records)
 		}
 		if t.fail == nil {
@@ -113,7 +117,8 @@ func checkPublishSize(n *Node, m *protocol.Publish) *apierror.Error {
 		return apierror.From(n.Logger, &batch.LimitError{What: "batches of an atomic publish", Got: len(m.Batches),
 			Max: protocol.AtomicBatchesMax})
 	}
-	bytes, most := 0, n.Limits.FrameBytes()
+	bytes := 0
+	most := n.Limits.FrameBytes()
 	if m.Atomic {
 		most = n.Limits.atomicBytes()
 	}

@@ -30,7 +30,8 @@ func (n *Node) ReviewQueues(ctx context.Context) {
 // command, or 0 if it has failed. The queue then keeps all its records, and the leader tries again.
 func (n *Node) ReviewQueue(ctx context.Context, queue topic.Name) (index uint64) {
 	n.Authority.CatchUp()
-	version, view := n.Authority.Version(), n.Replica.View()
+	version := n.Authority.Version()
+	view := n.Replica.View()
 
 	// A policy that this node cannot compile denies everything, and so would attach nothing.
 	if !view.AwaitsReview(queue) || n.Authority.PolicyError() != nil {

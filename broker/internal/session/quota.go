@@ -32,7 +32,8 @@ type rates struct {
 
 // ratesOf returns the current quotas of an account.
 func (n *Node) ratesOf(a *Account) *rates {
-	p, r := n.Authority.Policy(), a.rates.Load()
+	p := n.Authority.Policy()
+	r := a.rates.Load()
 	if r.version != p.Version() {
 		r = &rates{p.Version(), p.Rate(protocol.QuotaPublish, string(a.principal)),
 			p.Rate(protocol.QuotaRead, string(a.principal))}
@@ -158,7 +159,8 @@ func (c *Caller) portion(most int) int {
 // Throttle returns the caller's quota of a name, "publish" or "read", and how long it would make the caller wait now.
 func (a *Access) Throttle(name string) (policy.Quota, time.Duration) {
 	c := a.caller
-	r, meter := c.rates(), &c.Account.published
+	r := c.rates()
+	meter := &c.Account.published
 	switch {
 	case name == protocol.QuotaRead:
 		return r.read, c.readWait()

@@ -74,7 +74,8 @@ func (r *Reader) Read(id topic.PartitionID, from topic.Offset, most int, buf *[]
 	}
 	var err error
 	*buf, next, r.scanned, err = n.Store.Read(view, string(r.c.Peer.Principal), id, from, most, *buf)
-	if r.pending = tier.AsPending(err); err != nil {
+	r.pending = tier.AsPending(err)
+	if err != nil {
 		return nil, from, n.ReadError(id, from, err)
 	}
 	r.partition, r.from, r.nowMs = id, from, n.Replica.LogTimeMs()
@@ -159,7 +160,8 @@ func (r *Reader) readUnpacked(id topic.PartitionID, from topic.Offset, most int,
 	start := len(*buf)
 	rest, next, fail := r.Read(id, from, most, buf)
 	var b batch.Batch
-	out, inPlace := (*buf)[:start], true
+	out := (*buf)[:start]
+	inPlace := true
 	for len(rest) > 0 {
 		if rest, fail = r.Parse(rest, &b); fail != nil {
 			break
@@ -170,14 +172,16 @@ func (r *Reader) readUnpacked(id topic.PartitionID, from topic.Offset, most int,
 		}
 		size := len(b.Raw) - len(b.Records) + batch.UnpackedLen(b.Records)
 		if len(out) > start && len(out)-start+size > most {
-			next, r.scanned = b.BaseOffset, r.scanned-len(b.Raw)-len(rest)
+			next = b.BaseOffset
+			r.scanned = r.scanned - len(b.Raw) - len(rest)
 			break
 		}
 		if fail = r.unpack(&b); fail != nil {
 			break
 		}
 		if inPlace { // out is about to overwrite the rest
-			rest, inPlace = bytes.Clone(rest), false
+			rest = bytes.Clone(rest)
+			inPlace = false
 		}
 		out = batch.AppendVersion(out, b.Version(), &b.Meta, b.Records)
 	}

@@ -31,7 +31,8 @@ func (k *consumer) sendRecall() {
 	p := k.membership
 	wanted := p != nil && p.registration != nil && p.recall == recallWanted
 	if wanted {
-		p.recall, k.leases = recallSent, nil
+		p.recall = recallSent
+		k.leases = nil
 		k.recalls++
 	}
 	k.mu.Unlock()
@@ -63,12 +64,15 @@ func (k *consumer) noteDemand(m *protocol.Demand) (*membership, *protocol.Demand
 	if answers {
 		k.recalls--
 	}
-	p, d := k.membership, &protocol.Demand{Records: min(m.Records, uint32(k.window))}
+	p := k.membership
+	d := &protocol.Demand{Records: min(m.Records, uint32(k.window))}
 	switch {
 	case p == nil || p.registration == nil:
 		return nil, nil
 	case answers && k.recalls == 0 && p.recall == recallSent:
-		p.recall, d.HasHeld, d.Held = recallNone, true, m.Held
+		p.recall = recallNone
+		d.HasHeld = true
+		d.Held = m.Held
 		k.setHeldLocked(m.Held, k.ackWait())
 	case d.Records <= p.demand:
 		return nil, nil

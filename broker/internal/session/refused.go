@@ -61,7 +61,8 @@ func (n *Node) refuseByLimit(raw net.Conn, port identity.Port, limit string) {
 
 // LogClosed logs why the broker has ended a Kafka connection. If trying again does not help, RecentRefusals has it too.
 func (a *Access) LogClosed(fail *apierror.Error, temporary bool) {
-	n, who := a.caller.Node, string(a.Peer.Principal)
+	n := a.caller.Node
+	who := string(a.Peer.Principal)
 	if !temporary {
 		n.noteRefusal(a.Peer, fail.Text())
 	}
@@ -73,7 +74,8 @@ func (a *Access) LogClosed(fail *apierror.Error, temporary bool) {
 
 // LogRefused logs why a request of a Kafka client was refused, and keeps that for RecentRefusals.
 func (a *Access) LogRefused(what, reason string) {
-	n, who := a.caller.Node, string(a.Peer.Principal)
+	n := a.caller.Node
+	who := string(a.Peer.Principal)
 	n.noteRefusal(a.Peer, what+": "+reason)
 	if skipped, ok := n.LogLimiter.Allow(who, what); ok {
 		n.Logger.Warn("Kafka request refused", "identity", who, "remote", a.caller.RemoteAddr, "what", what,

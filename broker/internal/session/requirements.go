@@ -18,7 +18,8 @@ func Connection(peer *identity.Peer) policy.Connection {
 // ValidUntil returns when a connection must end under a policy, because its certificate expires or becomes too old. It
 // fails if the connection must end now.
 func ValidUntil(p *policy.Policy, peer *identity.Peer) (time.Time, *apierror.Error) {
-	r, end := p.For(string(peer.Principal)).Requirements(), peer.NotAfter
+	r := p.For(string(peer.Principal)).Requirements()
+	end := peer.NotAfter
 	switch err := r.Check(Connection(peer)); {
 	case !time.Now().Before(end):
 		return end, apierror.New(protocol.CodeExpired, "the certificate has expired; renew it and reconnect")

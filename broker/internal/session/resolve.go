@@ -87,7 +87,8 @@ func targetsOf(view *state.View, batches []protocol.PublishBatch) targets {
 // find checks the right to publish to each topic, and looks it up by name unless it is known. It returns the version of
 // the policy that decided.
 func (ts targets) find(c *Caller, r Right) (policyVersion uint64) {
-	current, view := c.Node.Authority.Policy(), c.Node.Replica.View()
+	current := c.Node.Authority.Policy()
+	view := c.Node.Replica.View()
 	subject := current.For(string(c.Peer.Principal))
 	for i := range ts {
 		t := &ts[i]
@@ -120,7 +121,8 @@ func (ts targets) refuseDeleted(c *Caller, batches []protocol.PublishBatch) *api
 			}
 			caughtUp = true
 		}
-		if t.topic, _ = c.Node.Replica.View().Topic(t.name); t.topic == nil {
+		t.topic, _ = c.Node.Replica.View().Topic(t.name)
+		if t.topic == nil {
 			t.fail = apierror.New(protocol.CodeRecreated,
 				"topic "+string(t.name)+" was deleted; request its description again")
 		}
@@ -153,7 +155,8 @@ func (ts targets) errors(c *Caller) (list []protocol.Error) {
 		if fail := ts[i].fail; fail != nil {
 			c.Node.Metrics.Failed(fail)
 			m := fail.Message()
-			if m.Part = uint32(i); m.Outcome == protocol.OutcomeNone {
+			m.Part = uint32(i)
+			if m.Outcome == protocol.OutcomeNone {
 				m.Outcome = protocol.OutcomeRejected
 			}
 			list = append(list, *m)

@@ -48,7 +48,8 @@ func (r *runs) add(reader *Reader, cur *cursor, part *protocol.DeliverPart) (fai
 			break
 		}
 		left, err := r.addBatch(reader, &p, &b, cur.next)
-		if fail = reader.damaged(err); left >= 0 {
+		fail = reader.damaged(err)
+		if left >= 0 {
 			part.Next = int64(left)
 			break
 		}
@@ -61,7 +62,8 @@ func (r *runs) addBatch(reader *Reader, p *state.Partition, b *batch.Batch, from
 	var record batch.Record
 	var last *protocol.Run
 	var names batch.Names
-	records, offsets := names.Records(b.Records), b.Offsets()
+	records := names.Records(b.Records)
+	offsets := b.Offsets()
 	for begin, end := 0, 0; records.Next(&record); end = len(b.Records) - len(records.Rest()) {
 		at := offsets.Next()
 		if at < from || reader.expired(b, &record) {
@@ -72,7 +74,8 @@ func (r *runs) addBatch(reader *Reader, p *state.Partition, b *batch.Batch, from
 				return at, nil
 			}
 			r.list = append(r.list, newRun(p, b))
-			last, begin = &r.list[len(r.list)-1], end
+			last = &r.list[len(r.list)-1]
+			begin = end
 			last.Offset = int64(at)
 			r.overhead += overheadOf(last)
 		}

@@ -126,7 +126,10 @@ func (s *Starts) offsetAt(ctx context.Context, id topic.PartitionID) (topic.Offs
 
 // Of returns the start in a partition.
 func (s *Starts) Of(p state.Partition) (topic.Offset, *apierror.Error) {
-	n, id, start, value := s.c.Node, p.ID, s.start, s.value
+	n := s.c.Node
+	id := p.ID
+	start := s.start
+	value := s.value
 	end := n.Store.NextOffset(id)
 	switch start {
 	case protocol.StartLatest:

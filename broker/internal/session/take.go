@@ -74,7 +74,8 @@ func (t *take) run(wait time.Duration) *apierror.Error {
 	if fail != nil {
 		return fail
 	}
-	t.groupID, t.resets = g.ID, g.Resets
+	t.groupID = g.ID
+	t.resets = g.Resets
 	if fail := t.collect(wait); fail != nil || len(t.parts) == 0 {
 		return fail
 	}
@@ -89,7 +90,8 @@ func (t *take) run(wait time.Duration) *apierror.Error {
 // collect waits for the first records. It returns without any once the wait has passed and the coordinator has said
 // that there are none.
 func (t *take) collect(wait time.Duration) *apierror.Error {
-	waited, timeout := time.After(wait), time.After(wait+group.AnswerTimeout)
+	waited := time.After(wait)
+	timeout := time.After(wait + group.AnswerTimeout)
 	for {
 		switch fail := t.runOnce(); {
 		case len(t.parts) > 0 && (fail == nil || fail.Code() == protocol.CodeCorrupt): // a later take meets the damage
@@ -129,7 +131,8 @@ func (t *take) current() (_ group.Registration, idle bool) {
 func (t *take) add(m *protocol.Run) {
 	size := overheadOf(m) + len(m.Records)
 	// The coordinator leases more than the window if leases expire meanwhile.
-	if t.window -= int(m.Count); t.window < 0 || t.bytes > 0 && t.bytes+size > takenBytesMax {
+	t.window -= int(m.Count)
+	if t.window < 0 || t.bytes > 0 && t.bytes+size > takenBytesMax {
 		t.full = true
 	}
 	if t.full {
@@ -167,7 +170,8 @@ func firstRecords(parts []protocol.Run, count int) []protocol.Run {
 		}
 		p := &parts[i]
 		if int(p.Count) > count {
-			records, r := batch.Records(p.Records), batch.Record{}
+			records := batch.Records(p.Records)
+			r := batch.Record{}
 			for range count {
 				records.Next(&r)
 			}

@@ -41,9 +41,11 @@ func (t ReadableTopic) Search(ctx context.Context, index uint32, ms int64, uncom
 		return -1, -1, fail
 	}
 	s := timeSearch{reader: t.caller.NewReader(policy.Subscribe), id: p.ID, first: ms != LargestTimestamp, at: -1, ms: -1}
-	s.reader.offsetsOnly, s.reader.uncommitted = true, uncommitted
+	s.reader.offsetsOnly = true
+	s.reader.uncommitted = uncommitted
 	defer func() { t.caller.ChargeRead(int64(max(s.scanned-searchBytesFree, 0))) }()
-	spans, bounds := t.caller.Node.Store.TimeSpans(p.ID), []int64{max(ms, 0)}
+	spans := t.caller.Node.Store.TimeSpans(p.ID)
+	bounds := []int64{max(ms, 0)}
 	if !s.first { // it tries high bounds first, because they spare it most segments and batches
 		for _, span := range spans {
 			bounds = append(bounds, span.MaxMs)
@@ -116,7 +118,8 @@ func (s *timeSearch) searchSpan(ctx context.Context, span storage.TimeSpan) *api
 				fail = s.searchBatch(&b, from)
 			}
 		}
-		if from = next; fail != nil {
+		from = next
+		if fail != nil {
 			return fail
 		}
 	}

@@ -181,7 +181,8 @@ func (a *Access) Transaction(id string) (found *state.Transaction, _ *apierror.E
 // PartitionsOf yields the partitions of a transaction in the topics that the caller may use.
 func (a *Access) PartitionsOf(t *state.Transaction) iter.Seq[state.Partition] {
 	return func(yield func(state.Partition) bool) {
-		view, subject := a.caller.Node.Replica.View(), a.Subject()
+		view := a.caller.Node.Replica.View()
+		subject := a.Subject()
 		for at := range t.Partitions() {
 			if p, ok := view.Partition(at.Partition); ok && MayUse(subject, p.Topic) && !yield(p) {
 				return
@@ -216,7 +217,9 @@ func (n *Node) AbortTransactions(ctx context.Context) {
 	var checkedIndex uint64
 	for range tick.Every(ctx, abortEvery) {
 		n.Authority.CatchUp()
-		version, view, nowMs := n.Authority.Version(), n.Replica.View(), n.Replica.LogTimeMs()
+		version := n.Authority.Version()
+		view := n.Replica.View()
+		nowMs := n.Replica.LogTimeMs()
 		if version != checked {
 			checkedIndex = 0
 		}

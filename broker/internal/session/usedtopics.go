@@ -29,7 +29,8 @@ const usedWordsMax = 4096
 
 // first notes a use, and reports whether it is new.
 func (u *usedTopics) first(use usedWord, id uint64) bool {
-	word, bit := usedWord(id/64)*uses+use, uint64(1)<<(id%64)
+	word := usedWord(id/64)*uses + use
+	bit := uint64(1) << (id % 64)
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.words[word]&bit != 0 {

@@ -13,7 +13,8 @@ func (n *Node) Uses() []state.Use {
 		l.Connections)}
 	n.Accounts.mu.Lock()
 	for _, a := range n.Accounts.byPrincipal {
-		connections.All, connections.Most = connections.All+a.conns, max(connections.Most, a.conns)
+		connections.All += a.conns
+		connections.Most = max(connections.Most, a.conns)
 	}
 	n.Accounts.mu.Unlock()
 	return append(n.Replica.Uses(l.Topics, l.Partitions), connections)

@@ -72,7 +72,8 @@ func (c *conn) Close() error {
 // open tries to open a session after the handshake, and reports whether the connection may be served.
 func (c *conn) open(state tls.ConnectionState) bool {
 	c.began = time.Now()
-	if c.session, c.refusal = c.openSession(state); c.session != nil {
+	c.session, c.refusal = c.openSession(state)
+	if c.session != nil {
 		return true
 	}
 	if !c.server.sessionless.add(c.peer.Principal, 1, sessionlessMax) {
@@ -85,7 +86,8 @@ func (c *conn) open(state tls.ConnectionState) bool {
 
 func (c *conn) openSession(state tls.ConnectionState) (_ *mux.Session, err error) {
 	b := c.server.options.Broker()
-	switch c.peer, err = c.server.options.Identity.Peer(state); {
+	c.peer, err = c.server.options.Identity.Peer(state)
+	switch {
 	case err != nil:
 		return nil, apierror.FromIdentity(err)
 	case c.peer.Role == identity.RoleBroker:

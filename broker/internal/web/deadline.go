@@ -85,7 +85,8 @@ func (w *timedWriter) Write(p []byte) (written int, err error) {
 		w.start()
 		n, err := w.ResponseWriter.Write(piece)
 		w.stop()
-		if written += n; err != nil {
+		written += n
+		if err != nil {
 			return written, err
 		}
 	}

@@ -32,7 +32,8 @@ func memoryOf(r *http.Request) int {
 // count counts a request against its identity until release is called. It returns the handler for the request, which
 // refuses it if the identity has too many. If the identity does not even read those answers, the connection is closed.
 func (s *Server) count(c *conn, r *http.Request) (_ http.Handler, release func()) {
-	handler, bytes := s.router, memoryOf(r)
+	handler := s.router
+	bytes := memoryOf(r)
 	if c.session != nil {
 		release, fail := c.session.Caller().Input.Open(bytes)
 		if fail == nil {

@@ -34,7 +34,8 @@ func (s *identityCounts) add(p identity.Principal, n, most int) bool {
 func (s *identityCounts) remove(p identity.Principal, n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.counts[p] -= n; s.counts[p] == 0 {
+	s.counts[p] -= n
+	if s.counts[p] == 0 {
 		delete(s.counts, p)
 	}
 }

@@ -101,7 +101,8 @@ const (
 
 // New makes an archiver.
 func New(o Options) *Archiver {
-	o.UploadEvery, o.CheckEvery = cmp.Or(o.UploadEvery, time.Second), cmp.Or(o.CheckEvery, 7*24*time.Hour)
+	o.UploadEvery = cmp.Or(o.UploadEvery, time.Second)
+	o.CheckEvery = cmp.Or(o.CheckEvery, 7*24*time.Hour)
 	return &Archiver{Options: o, calls: make(chan struct{}, callsMax)}
 }
 
@@ -120,7 +121,9 @@ func (a *Archiver) lead(ctx context.Context) {
 	defer func() {
 		a.mu.Lock()
 		defer a.mu.Unlock()
-		a.progress.surveyed, a.progress.idle, a.problems = false, false, [jobs]error{}
+		a.progress.surveyed = false
+		a.progress.idle = false
+		a.problems = [jobs]error{}
 	}()
 	if a.Control != nil {
 		defer tick.Start(ctx, a.compareLoop)()
@@ -134,7 +137,8 @@ func (a *Archiver) lead(ctx context.Context) {
 	var why error
 	for ctx.Err() == nil {
 		err := a.retry(ctx, surveying, retryMax, func() error { return a.survey(ctx, errors.Is(why, errSegmentLost)) })
-		if why = err; err == nil {
+		why = err
+		if err == nil {
 			why = a.upload(ctx)
 		}
 		a.update(func(p *progress) { // the loops have ended, and their problems with them
@@ -168,7 +172,8 @@ func needsSurvey(err error) bool {
 func (a *Archiver) retry(ctx context.Context, j job, pauseMax time.Duration, step func() error) error {
 	for pause := retryMin; ; pause = min(2*pause, pauseMax) {
 		err := step()
-		if a.report(ctx, j, err); err == nil || needsSurvey(err) || !tick.Pause(ctx, pause) {
+		a.report(ctx, j, err)
+		if err == nil || needsSurvey(err) || !tick.Pause(ctx, pause) {
 			return err
 		}
 	}

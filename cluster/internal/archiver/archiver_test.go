@@ -36,7 +36,8 @@ func TestAnOldClusterIsArchivedAndThenUploadsOnlyChanges(t *testing.T) {
 		s.awaitComplete()
 
 		index := s.publish(3)
-		if time.Sleep(1100 * time.Millisecond); s.status().Restorable < index {
+		time.Sleep(1100 * time.Millisecond)
+		if s.status().Restorable < index {
 			t.Errorf("entry %d is not archived after a second: %+v", index, s.status())
 		}
 		time.Sleep(keep)
@@ -73,13 +74,16 @@ func TestAFullLogObjectDoesNotWait(t *testing.T) {
 		s := startSite(t, 0)
 		s.publish(1) // it leaves at once, and the next second begins
 		synctest.Wait()
-		body, began, before := make([]byte, 1000<<10), time.Now(), s.status().Uploaded
+		body := make([]byte, 1000<<10)
+		began := time.Now()
+		before := s.status().Uploaded
 		for range 12 {
 			rand.Read(body)
 			_, err := s.client.Publish(t.Context(), "orders", client.Record{Body: body})
 			s.check(err)
 		}
-		if time.Sleep(100 * time.Millisecond); s.status().Uploaded < before+8 || time.Since(began) >= time.Second {
+		time.Sleep(100 * time.Millisecond)
+		if s.status().Uploaded < before+8 || time.Since(began) >= time.Second {
 			t.Errorf("%v after 12 MiB, the archive went from entry %d to %+v", time.Since(began), before, s.status())
 		}
 		s.awaitComplete()
@@ -180,7 +184,8 @@ func TestAGapIsReportedAndTheNextBaseEndsIt(t *testing.T) {
 		})
 		s.work(10 * time.Second)
 		s.restart()
-		if time.Sleep(time.Second); !s.status().GapOpen() || s.status().Restorable != before.Restorable {
+		time.Sleep(time.Second)
+		if !s.status().GapOpen() || s.status().Restorable != before.Restorable {
 			t.Errorf("the log alone has ended the gap: %+v", s.status())
 		}
 		s.bucket.set(nil)
@@ -193,7 +198,8 @@ func TestAGapIsReportedAndTheNextBaseEndsIt(t *testing.T) {
 		if periods := s.catalog().Periods; len(periods) != 2 || periods[0].Last >= lost || periods[1].First <= lost {
 			t.Errorf("entry %d is lost, and the archive has %v", lost, periods)
 		}
-		if time.Sleep(keep); !s.status().GapFrom.IsZero() {
+		time.Sleep(keep)
+		if !s.status().GapFrom.IsZero() {
 			t.Errorf("the gap is reported for longer than it is kept: %+v", s.status())
 		}
 	})
@@ -223,12 +229,14 @@ func TestAHangingBucketDelaysNothing(t *testing.T) {
 		s.rotate()
 		s.await("an upload", func(*protocol.ArchiveStatus) bool { return hanging.Load() > 0 })
 		index := s.publish(1)
-		if time.Sleep(1100 * time.Millisecond); s.status().Restorable < index {
+		time.Sleep(1100 * time.Millisecond)
+		if s.status().Restorable < index {
 			t.Errorf("entry %d waits behind a segment: %+v", index, s.status())
 		}
 		s.check(s.client.Topics().Delete(t.Context(), "removed"))
 		began := time.Now()
-		if s.erase(); time.Since(began) > 30*time.Second {
+		s.erase()
+		if time.Since(began) > 30*time.Second {
 			t.Errorf("the upload has delayed erasure by %v", time.Since(began))
 		}
 
@@ -236,7 +244,8 @@ func TestAHangingBucketDelaysNothing(t *testing.T) {
 		s.publish(1)
 		time.Sleep(2 * time.Second)
 		began = time.Now()
-		if s.publish(10); time.Since(began) > time.Second {
+		s.publish(10)
+		if time.Since(began) > time.Second {
 			t.Errorf("publishing took %v", time.Since(began))
 		}
 		s.bucket.set(nil)
@@ -245,7 +254,8 @@ func TestAHangingBucketDelaysNothing(t *testing.T) {
 		hang("/")
 		s.work(keep / 2)
 		began = time.Now()
-		if s.Stop("n1"); time.Since(began) > 3*time.Second {
+		s.Stop("n1")
+		if time.Since(began) > 3*time.Second {
 			t.Errorf("the stop took %v", time.Since(began))
 		}
 	})
@@ -300,7 +310,8 @@ func TestOnlyWhatRestoresNeedIsKept(t *testing.T) {
 			s.AwaitLeader().Replica.TransferLeadership(t.Context())
 			s.work(keep / 5) // at most 15 s for each mark
 			s.check(s.catalog().CheckBases(t.Context()))
-			if s.verify(marks[max(i-3, 0)]); time.Now().Before(unlocked) {
+			s.verify(marks[max(i-3, 0)])
+			if time.Now().Before(unlocked) {
 				s.verify(first)
 			}
 		}
@@ -405,7 +416,8 @@ func TestASkippedEntryIsMarked(t *testing.T) {
 		s.check(errors.Join(dir.Skip(skipped, datadir.SkippedEntry{Index: index, Term: e.Term,
 			SHA256: fmt.Sprintf("%x", sha256.Sum256(e.Data))}), dir.Close()))
 		s.Start("n1")
-		if s.awaitComplete(); e.Skipped || !entry().Skipped {
+		s.awaitComplete()
+		if e.Skipped || !entry().Skipped {
 			t.Errorf("entry %d is marked before it was skipped, or not after it", index)
 		}
 	})

@@ -50,7 +50,8 @@ func (a *Archiver) baseLoop(ctx context.Context) {
 			return a.current().broken || time.Since(began) > a.baseEvery()/4
 		})}
 		last := a.current().base
-		if u.roots = a.rootsAfter(&last); a.keysDiffer(&last, u.roots) {
+		u.roots = a.rootsAfter(&last)
+		if a.keysDiffer(&last, u.roots) {
 			last.Segments, u.least = nil, a.Applied() // a restore from the new base needs no earlier object
 		}
 		for _, s := range last.Segments {
@@ -216,11 +217,13 @@ func (u *baseUpload) putBase(ctx context.Context, pin *storage.Pin, ids []plan.I
 		return err
 	}
 	defer export.Close()
-	if b.Index = export.Head().Index; b.Index < p.resume {
+	b.Index = export.Head().Index
+	if b.Index < p.resume {
 		return errors.New("a base was given up: the log after it has a gap")
 	}
 	if p.gapFromMs > 0 {
-		b.GapFromMs, b.GapToMs = p.gapFromMs, cmp.Or(p.gapToMs, b.TimeMs)
+		b.GapFromMs = p.gapFromMs
+		b.GapToMs = cmp.Or(p.gapToMs, b.TimeMs)
 	}
 	b.Writer = u.View().Writers().Current()
 	object, err := u.writer().Base(b, export)
@@ -237,8 +240,14 @@ func (u *baseUpload) putBase(ctx context.Context, pin *storage.Pin, ids []plan.I
 	u.update(func(p *progress) {
 		u.damaged = nil
 		p.lastObject = b.Name(u.cluster())
-		if p.base, p.baseBytes, p.logBytes = b, u.bytes, 0; p.broken && b.Index >= p.resume {
-			p.broken, p.gapFromMs, p.gapToMs, p.uploadedMs = false, b.GapFromMs, b.GapToMs, max(p.uploadedMs, b.TimeMs)
+		p.base = b
+		p.baseBytes = u.bytes
+		p.logBytes = 0
+		if p.broken && b.Index >= p.resume {
+			p.broken = false
+			p.gapFromMs = b.GapFromMs
+			p.gapToMs = b.GapToMs
+			p.uploadedMs = max(p.uploadedMs, b.TimeMs)
 			p.advance(p.uploadedMs)
 		}
 	})

@@ -71,7 +71,8 @@ func (a *Archiver) checkSigners(ctx context.Context, p *progress, view *state.Vi
 		}
 		return err
 	}
-	after, seen := p.base.Index, map[uint64]bool{}
+	after := p.base.Index
+	seen := map[uint64]bool{}
 	if p.broken {
 		after = p.resume
 	}

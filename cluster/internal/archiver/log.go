@@ -54,7 +54,9 @@ func (a *Archiver) logAwaited() bool {
 
 // putLog uploads the next entries, and reports whether more were waiting. If the raft log has lost them, a gap begins.
 func (a *Archiver) putLog(ctx context.Context) (more bool, err error) {
-	p, now, applied := a.current(), a.NowMs(), a.Applied()
+	p := a.current()
+	now := a.NowMs()
+	applied := a.Applied()
 	view := a.View()                               // it has every revocation up to applied
 	if view.RevocationVersion() != p.revocations { // the status must be right before a restore can find the revocation
 		if err := a.read(ctx, func(ctx context.Context) error { return a.checkSigners(ctx, &p, view) }); err != nil {
@@ -89,7 +91,10 @@ func (a *Archiver) putLog(ctx context.Context) (more bool, err error) {
 	a.Guard.Uploaded()
 	chain := extend(p.chain, entries)
 	a.update(func(p *progress) {
-		p.uploaded, p.uploadedMs, p.chain, p.logBytes = l.Last, timeMs, chain, p.logBytes+size
+		p.uploaded = l.Last
+		p.uploadedMs = timeMs
+		p.chain = chain
+		p.logBytes += size
 		p.lastObject = object.Name
 		p.advance(now)
 	})
@@ -115,7 +120,8 @@ func (a *Archiver) chainAt(ctx context.Context, view *state.View, index uint64) 
 		if err = cmp.Or(err, context.Cause(ctx)); err != nil {
 			return 0, err
 		}
-		chain, index = chain-extend(0, entries), index+uint64(len(entries))
+		chain -= extend(0, entries)
+		index += uint64(len(entries))
 	}
 	return chain, nil
 }

@@ -50,10 +50,12 @@ func TestRecordsMoveWhenTheDiskNeedsSpace(t *testing.T) {
 		s.create("week", client.TopicSpec{Tiered: true, LocalAge: 7 * 24 * time.Hour})
 		s.write("week", 8, size)
 		s.write("a", 40, size)
-		if leave(266); s.partition("a").Tier != nil {
+		leave(266)
+		if s.partition("a").Tier != nil {
 			t.Errorf("records have moved from a disk with %+v", s.Leader().Log.Space())
 		}
-		if leave(246); s.partition("a").Tier == nil || s.partition("a").Tier.End > 32 || s.partition("week").Tier != nil {
+		leave(246)
+		if s.partition("a").Tier == nil || s.partition("a").Tier.End > 32 || s.partition("week").Tier != nil {
 			t.Errorf("on a half full disk the tiers are %+v and %+v", s.partition("a").Tier, s.partition("week").Tier)
 		}
 

@@ -131,7 +131,8 @@ func TestWithoutOldRecordsTheTierFollowsTheArchive(t *testing.T) {
 		s.restart()
 		s.write("a", 5, 1000)
 		time.Sleep(keep / 2)
-		if s.awaitError("is not the one"); s.partition("a").Tier.End != 25 {
+		s.awaitError("is not the one")
+		if s.partition("a").Tier.End != 25 {
 			t.Errorf("the tier is in two buckets: %+v", s.partition("a").Tier)
 		}
 	})
@@ -387,7 +388,8 @@ func TestRecordsStayLocalWhileTheBucketReturnsOtherBytes(t *testing.T) {
 			return err
 		})
 		s.write("a", 5, 1000)
-		if s.awaitError("other bytes"); s.partition("a").Tier.End != 20 {
+		s.awaitError("other bytes")
+		if s.partition("a").Tier.End != 20 {
 			t.Errorf("the tier is %+v", s.partition("a").Tier)
 		}
 		s.bucket.set(nil)
@@ -445,7 +447,8 @@ func TestDamageThatASweepHasFoundStaysReported(t *testing.T) {
 			time.Sleep(time.Second)
 		}
 		for range 60 {
-			if time.Sleep(time.Second); !strings.Contains(s.tierStatus().Error, damaged) {
+			time.Sleep(time.Second)
+			if !strings.Contains(s.tierStatus().Error, damaged) {
 				t.Fatalf("the status is %+v", s.tierStatus())
 			}
 		}

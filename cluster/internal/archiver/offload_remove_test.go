@@ -52,7 +52,9 @@ func TestOnlyWhatNobodyNeedsCanBeRemoved(t *testing.T) {
 		stranger.Start("n1")
 		stranger.awaitArchived()
 
-		childID, grandchildID, strangerID := child.id(), grandchild.id(), stranger.id()
+		childID := child.id()
+		grandchildID := grandchild.id()
+		strangerID := stranger.id()
 		for _, id := range []string{childID, grandchildID, sibling.id()} {
 			s.awaitAdvice("waxwing tier rm " + id)
 		}
@@ -92,7 +94,9 @@ func TestTwoRestoresWithoutAFenceLeaveNothingBehind(t *testing.T) {
 		first := startTiered(t, 0)
 		second, abandoned := first.rehearse(), first.rehearse()
 		third := second.rehearse()
-		firstID, secondID, abandonedID := first.id(), second.id(), abandoned.id()
+		firstID := first.id()
+		secondID := second.id()
+		abandonedID := abandoned.id()
 		for _, old := range []tiered{first, second, abandoned} {
 			old.Stop("n1")
 		}

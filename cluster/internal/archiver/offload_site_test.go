@@ -83,7 +83,8 @@ func (s tiered) alter(name string, spec client.TopicSpec, reset ...string) {
 func (s tiered) propose(cmd []byte) state.Result {
 	s.t.Helper()
 	r, _, err := s.AwaitLeader().Replica.ProposeAndWait(s.t.Context(), cmd)
-	if s.check(err); !r.Status.Done() {
+	s.check(err)
+	if !r.Status.Done() {
 		s.t.Fatal(r.Text)
 	}
 	return r
@@ -187,7 +188,8 @@ func (s tiered) tierStatus() protocol.TierStatus {
 func (s tiered) until(what string, ok func() bool) {
 	s.t.Helper()
 	for end := time.Now().Add(2 * sweptWithin); !ok(); synctest.Wait() {
-		if time.Sleep(time.Second); time.Now().After(end) {
+		time.Sleep(time.Second)
+		if time.Now().After(end) {
 			s.t.Fatalf("waited for %s; the tier has %+v, and the archive %+v", what, s.tierStatus(), s.status())
 		}
 	}

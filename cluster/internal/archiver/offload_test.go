@@ -48,7 +48,8 @@ func TestDeletedRecordsLeaveTheBucketInTime(t *testing.T) {
 			t.Errorf("only %q of %q are deleted", gone, old)
 		}
 		s.awaitSwept()
-		if s.wantRecords("a", 25, 30); s.partition("a").Tier.Bytes > 6500 {
+		s.wantRecords("a", 25, 30)
+		if s.partition("a").Tier.Bytes > 6500 {
 			t.Errorf("5 records of 1000 bytes take %d", s.partition("a").Tier.Bytes)
 		}
 	})
@@ -118,7 +119,8 @@ func TestRetentionCutsBeforeInAndBehindTheTier(t *testing.T) {
 		time.Sleep(25 * time.Second)
 		for name, c := range cases {
 			low := s.partition(name).Low
-			if s.wantRecords(name, low, 40); low < c.from || low > c.to {
+			s.wantRecords(name, low, 40)
+			if low < c.from || low > c.to {
 				t.Errorf("%s begins at %d, want %d to %d", name, low, c.from, c.to)
 			}
 		}
@@ -161,7 +163,8 @@ func TestAnOffloadAfterTheViewOfRetentionIsNoCut(t *testing.T) {
 				byAge, err := log.LowOffsetByAge(id, time.Now().Add(-time.Hour).UnixMilli())
 				s.check(err)
 				bySize, err := log.LowOffsetBySize(id, 10_000)
-				if s.check(err); byAge > 0 || bySize > 0 {
+				s.check(err)
+				if byAge > 0 || bySize > 0 {
 					t.Errorf("%s: the age cuts at %d, and the size at %d", when, byAge, bySize)
 				}
 			}
@@ -216,7 +219,8 @@ func TestTieringIsTurnedOnForManyRecordsAndOffAgain(t *testing.T) {
 		s.rotate()
 		s.alter("a", moveSoon)
 		s.write("b", 5, 1000)
-		if s.awaitMoved("b"); s.partition("a").Tier.End != 5 {
+		s.awaitMoved("b")
+		if s.partition("a").Tier.End != 5 {
 			t.Errorf("with a transaction open at 5, the tier is %+v", s.partition("a").Tier)
 		}
 		abort()
@@ -282,7 +286,8 @@ func TestNodesCopyOnlyLocalRecordsAndReadAll(t *testing.T) {
 		s := startTiered(t, 3)
 		check := func(s tiered, what string, n *brokertest.Node) {
 			t.Helper()
-			if s.wantRecords("a", 0, 32); sealedBytes(n) > 1_000_000 {
+			s.wantRecords("a", 0, 32)
+			if sealedBytes(n) > 1_000_000 {
 				t.Errorf("after %s, %s has %d bytes in its segments", what, n.ID, sealedBytes(n))
 			}
 		}
@@ -343,7 +348,8 @@ func TestAFailingOffloadIsReportedUntilItWorks(t *testing.T) {
 		s.write("a", 1, 1000)
 		s.awaitError("topic a, partition 0")
 		for range 25 {
-			if time.Sleep(time.Second); !strings.Contains(s.tierStatus().Error, errDown.Error()) {
+			time.Sleep(time.Second)
+			if !strings.Contains(s.tierStatus().Error, errDown.Error()) {
 				t.Fatalf("the status is %+v", s.tierStatus())
 			}
 		}

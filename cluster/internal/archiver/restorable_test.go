@@ -32,7 +32,9 @@ func TestTheHistoriesOfANodeAndItsCopyAreNotMixed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := startSite(t, 0)
 		s.Stop("n1")
-		data, bucket, both := t.TempDir(), t.TempDir(), t.TempDir()
+		data := t.TempDir()
+		bucket := t.TempDir()
+		both := t.TempDir()
 		s.check(errors.Join(os.CopyFS(data, os.DirFS(s.data)), os.CopyFS(bucket, os.DirFS(s.folder))))
 		var digests []string
 		for _, records := range []int{6, 3} {
@@ -108,7 +110,8 @@ func TestTheStatusStaysTrueWhenASignerIsRevoked(t *testing.T) {
 				s := startSite(t, 0)
 				s.refuse("/base/")
 				s.revoke(client.Revocation{SPKI: revoked(s)})
-				if s.verifyAlways(3 * time.Second); s.status().Restorable > 0 || !s.status().GapOpen() {
+				s.verifyAlways(3 * time.Second)
+				if s.status().Restorable > 0 || !s.status().GapOpen() {
 					t.Errorf("without a new base the status is %+v", s.status())
 				}
 				s.restart()

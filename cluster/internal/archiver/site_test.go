@@ -279,7 +279,8 @@ func (s *site) verify(entries ...uint64) {
 func (s *site) verifyAlways(d time.Duration) {
 	s.t.Helper()
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(500 * time.Millisecond) {
-		if synctest.Wait(); s.status().Restorable > 0 {
+		synctest.Wait()
+		if s.status().Restorable > 0 {
 			s.verify(s.status().Restorable)
 		}
 	}

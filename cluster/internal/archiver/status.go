@@ -57,7 +57,8 @@ type progress struct {
 // skipTo gives up the entries up to a state. Nothing more can be restored until there is a base from there on.
 func (p *progress) skipTo(view *state.View) {
 	if !p.broken && p.restorable > 0 {
-		p.gapFromMs, p.gapToMs = p.restorableMs, 0
+		p.gapFromMs = p.restorableMs
+		p.gapToMs = 0
 	}
 	p.broken, p.resume, p.uploaded, p.chain = true, view.Applied(), view.Applied(), view.Chain()
 }
@@ -65,7 +66,9 @@ func (p *progress) skipTo(view *state.View) {
 // advance notes that the uploaded entries can be restored, if they can. They were all that existed at completeMs.
 func (p *progress) advance(completeMs int64) {
 	if !p.broken && p.uploaded >= p.base.From {
-		p.restorable, p.restorableMs, p.completeMs = p.uploaded, p.uploadedMs, completeMs
+		p.restorable = p.uploaded
+		p.restorableMs = p.uploadedMs
+		p.completeMs = completeMs
 	}
 }
 
@@ -96,9 +99,11 @@ func (a *Archiver) Status() *protocol.ArchiveStatus {
 	if a == nil {
 		return nil
 	}
-	now, leads := a.NowMs(), a.Node.IsLeader()
+	now := a.NowMs()
+	leads := a.Node.IsLeader()
 	a.mu.Lock()
-	p, problems := a.progress, a.problems
+	p := a.progress
+	problems := a.problems
 	a.mu.Unlock()
 	problem := problems[following]
 	if leads {
@@ -138,8 +143,10 @@ func (a *Archiver) followLoop(ctx context.Context) {
 		if err != nil || answer.Figures.Leader != leader.ID {
 			continue
 		}
-		s, now := answer.Figures.Archive, a.NowMs()
-		if asked = time.Now(); s == nil {
+		s := answer.Figures.Archive
+		now := a.NowMs()
+		asked = time.Now()
+		if s == nil {
 			a.report(ctx, following, fmt.Errorf("the leader, %s, does not archive; set archive.url on every node", leader.ID))
 			continue
 		}

@@ -47,8 +47,13 @@ func (a *Archiver) survey(ctx context.Context, lost bool) error {
 	p.surveyed, p.broken, p.base, p.baseBytes, p.logBytes = true, false, base, a.storedBytes(), end.bytes
 	p.revocations = view.RevocationVersion()
 	if base.Index > 0 {
-		p.uploaded, p.uploadedMs, p.gapFromMs, p.gapToMs = end.Last, end.TimeMs, base.GapFromMs, base.GapToMs
-		p.restorable, p.restorableMs, p.completeMs = end.Last, end.TimeMs, end.TimeMs
+		p.uploaded = end.Last
+		p.uploadedMs = end.TimeMs
+		p.gapFromMs = base.GapFromMs
+		p.gapToMs = base.GapToMs
+		p.restorable = end.Last
+		p.restorableMs = end.TimeMs
+		p.completeMs = end.TimeMs
 	}
 	usable := base.Index > 0 && end.Last >= base.From
 	if !usable {
@@ -69,7 +74,8 @@ func (a *Archiver) survey(ctx context.Context, lost bool) error {
 	}
 	if whole := a.dropUnshared(&p, view, lost || errors.Is(err, errBaseRevoked)); !usable || !whole || err != nil {
 		if base.Index > 0 {
-			p.gapFromMs, p.gapToMs = base.TimeMs, 0
+			p.gapFromMs = base.TimeMs
+			p.gapToMs = 0
 		}
 		p.broken, p.resume, p.restorable, p.restorableMs = true, max(view.Applied(), p.uploaded), 0, 0
 	}
@@ -144,7 +150,8 @@ func (a *Archiver) dropUnshared(p *progress, view *state.View, all bool) (whole 
 
 // newestBase returns the newest base that can be used; Index 0 = there is none. It lists few of the others.
 func (a *Archiver) newestBase(ctx context.Context) (none archive.Base, _ error) {
-	prefix, from := archive.BasePrefix(a.cluster()), a.Applied()
+	prefix := archive.BasePrefix(a.cluster())
+	from := a.Applied()
 	for back := uint64(lookBack); from > 0; back *= lookFurther {
 		from -= min(from, back)
 		var newest []archive.Base

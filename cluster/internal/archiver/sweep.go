@@ -32,7 +32,8 @@ func (a *Archiver) sweepLoop(ctx context.Context) error {
 	for range tick.NowAndEvery(ctx, every) {
 		limited, cancel := context.WithTimeoutCause(ctx, max(every, stuckAfter), errSlowSweep)
 		err := a.detach(limited, func() error { return s.sweep(limited) })
-		if cancel(); needsSurvey(err) {
+		cancel()
+		if needsSurvey(err) {
 			return err
 		}
 		if errors.Is(err, doubt.ErrStopped) {
@@ -112,7 +113,8 @@ func (s *sweeper) listSegments(ctx context.Context, newest archive.Base) (others
 			others = append(others, o.Name)
 		}
 		delete(missing, o.Name)
-		if n++; n == sweepSegments {
+		n++
+		if n == sweepSegments {
 			last = o.Name
 			break
 		}
@@ -159,7 +161,8 @@ func (s *sweeper) deleteBases(ctx context.Context) (oldest []archive.Base, _ err
 				return append(oldest, b), nil
 			}
 		}
-		oldest, earlier = []archive.Base{b}, []string{o.Name}
+		oldest = []archive.Base{b}
+		earlier = []string{o.Name}
 	}
 	return oldest, nil
 }

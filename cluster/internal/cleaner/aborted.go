@@ -23,7 +23,8 @@ func (c *Cleaner) cleanAborted(ctx context.Context) (err error) {
 	if !complete || !c.Log.HasMerged(view.Layout().Generation) { // the segments must be those of the layout
 		return nil
 	}
-	spans, reached := view.AbortedSpans(), map[topic.PartitionID]topic.Offset{}
+	spans := view.AbortedSpans()
+	reached := map[topic.PartitionID]topic.Offset{}
 	for _, s := range segments {
 		if failed := c.removeAborted(ctx, view, s, spans, reached); failed != nil {
 			err = fmt.Errorf("aborted records in segment %s: %w", s.ID, failed)
@@ -50,11 +51,13 @@ func (c *Cleaner) cleanAborted(ctx context.Context) (err error) {
 // which partitions have no aborted records.
 func (c *Cleaner) removeAborted(ctx context.Context, view *state.View, sealed storage.Sealed,
 	spans map[topic.PartitionID]state.OffsetRange, reached map[topic.PartitionID]topic.Offset) error {
-	s, ends := candidate{Sealed: sealed}, map[topic.PartitionID]topic.Offset{}
+	s := candidate{Sealed: sealed}
+	ends := map[topic.PartitionID]topic.Offset{}
 	for e := range sealed.Extents.All() {
 		p, exists := view.Partition(e.Partition)
 		span := spans[e.Partition]
-		from, end := max(span.From, p.Local(), reached[p.ID]), min(span.End, e.Next)
+		from := max(span.From, p.Local(), reached[p.ID])
+		end := min(span.End, e.Next)
 		if !exists || from >= end {
 			continue
 		}
@@ -70,7 +73,8 @@ func (c *Cleaner) removeAborted(ctx context.Context, view *state.View, sealed st
 			return err
 		}
 		reader.closeList()
-		s.lists, ends[p.ID] = append(s.lists, reader.found...), end
+		s.lists = append(s.lists, reader.found...)
+		ends[p.ID] = end
 	}
 	if err := c.merge(ctx, &s); err != nil {
 		return err

@@ -54,9 +54,12 @@ func (c *Cleaner) Backlog(allowedBytes int64) (behind bool, limits map[topic.Nam
 	var stored, waiting float64
 	byCreator := map[string][]*topicBacklog{}
 	for _, t := range c.backlog.topics {
-		stored, waiting, t.dead = stored+t.all, waiting+t.found, t.found
+		stored += t.all
+		waiting += t.found
+		t.dead = t.found
 		for p, bytes := range t.unread { // the part that replaces others rises while a topic fills; for new keys it is 0
-			waiting, t.dead = waiting+bytes, t.dead+bytes*min(2*p.replacing, 1)
+			waiting += bytes
+			t.dead += bytes * min(2*p.replacing, 1)
 		}
 		byCreator[t.CreatedBy] = append(byCreator[t.CreatedBy], t)
 	}
@@ -81,7 +84,8 @@ func addLimits(limits map[topic.Name]uint64, topics []*topicBacklog, allowed flo
 	slices.SortFunc(topics, func(a, b *topicBacklog) int { return cmp.Compare(a.dead, b.dead) })
 	spared := 0.0
 	for _, t := range topics {
-		if spared += t.dead; spared > allowed/2 && t.dead > t.all-t.dead {
+		spared += t.dead
+		if spared > allowed/2 && t.dead > t.all-t.dead {
 			limits[t.Name] = uint64(max(limitMax*math.Exp2(-halvingsPerLive*excess), limitMin))
 		}
 	}

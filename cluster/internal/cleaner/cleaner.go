@@ -77,7 +77,8 @@ func (c *Cleaner) Step(ctx context.Context) (more bool, err error) {
 		if err != nil && !errors.Is(err, storage.ErrTrimmed) && !errors.Is(err, storage.ErrClosed) {
 			errs = append(errs, fmt.Errorf("topic %s, partition %d: %w", p.Topic, p.Index, err))
 		}
-		held, more = held+obsoleteBytes(p), more || p.windowFull
+		held += obsoleteBytes(p)
+		more = more || p.windowFull
 	}
 	parts = c.refresh() // passes take time
 	err = errors.Join(append(errs, c.rewrite(ctx, parts), c.markClean(ctx, parts))...)
@@ -90,7 +91,8 @@ func (c *Cleaner) Refresh() { c.refresh() }
 
 // refresh returns the partitions of compacted topics. The one with the oldest pass is the first.
 func (c *Cleaner) refresh() []*partition {
-	view, known := c.View(), c.partitions
+	view := c.View()
+	known := c.partitions
 	c.partitions = map[topic.PartitionID]*partition{}
 	view.Topics("", func(t *state.Topic) bool {
 		if !t.Spec.Compact {

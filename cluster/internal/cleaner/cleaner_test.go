@@ -72,14 +72,16 @@ func (w *world) settle() {
 	slices.Sort(want)
 	w.rotate()
 	for i := 0; !slices.Equal(w.offsets(), want); i++ {
-		if w.step(hourMs); i == 500 {
+		w.step(hourMs)
+		if i == 500 {
 			w.t.Fatalf("records %v are left, want %v", w.offsets(), want)
 		}
 	}
 	for i, quiet := 0, 0; quiet < 3; i++ {
 		before := w.machine.View().Applied()
 		w.step(hourMs)
-		if quiet++; w.machine.View().Applied() != before {
+		quiet++
+		if w.machine.View().Applied() != before {
 			quiet = 0
 		}
 		if i == 500 || !slices.Equal(w.offsets(), want) {
@@ -147,11 +149,13 @@ func deletedKey(t *testing.T) *world {
 func TestLastRecordStays(t *testing.T) {
 	w := newWorld(t, 0)
 	w.publish(value("a"), value("b"), tombstone("a"), tombstone("b"))
-	if w.settle(); !slices.Equal(w.offsets(), []topic.Offset{3}) {
+	w.settle()
+	if !slices.Equal(w.offsets(), []topic.Offset{3}) {
 		t.Errorf("records %v, want the last one", w.offsets())
 	}
 	w.publish(value("c"))
-	if w.settle(); !slices.Equal(w.offsets(), []topic.Offset{4}) {
+	w.settle()
+	if !slices.Equal(w.offsets(), []topic.Offset{4}) {
 		t.Errorf("records %v, want only the new one", w.offsets())
 	}
 }
@@ -242,7 +246,8 @@ func TestOverdueRecordsIgnoreThePace(t *testing.T) {
 		w.rotate()
 	}
 	for _, want := range []int{1, 19} {
-		if w.step(3 * minAgeMs); w.merges != want {
+		w.step(3 * minAgeMs)
+		if w.merges != want {
 			t.Errorf("%d merges, want %d", w.merges, want)
 		}
 	}
@@ -259,7 +264,8 @@ func TestLongLists(t *testing.T) {
 		}
 		w.publish(records...)
 	}
-	if w.settle(); w.merges != 2 {
+	w.settle()
+	if w.merges != 2 {
 		t.Errorf("%d merges", w.merges)
 	}
 }
@@ -300,7 +306,8 @@ func TestBacklog(t *testing.T) {
 		before := want("with old records", true, keys == 100)
 		w.step(minAgeMs)
 		want("after the next step", false, false)
-		if add(2); keys == 100 {
+		add(2)
+		if keys == 100 {
 			w.nowMs += minAgeMs
 			if limit := want("with a small backlog", true, true); limit < 4*before {
 				t.Errorf("the limit is %d with a small backlog, and %d with a large one", limit, before)

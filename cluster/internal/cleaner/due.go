@@ -47,7 +47,9 @@ const overdueEveryMs = 30_000
 
 // findOverdue notes the records that must replace older ones now, and ends the active segment if it has some.
 func (c *Cleaner) findOverdue(ctx context.Context, parts []*partition, segments []storage.Sealed) (err error) {
-	view, nowMs, active := c.View(), c.NowMs(), false
+	view := c.View()
+	nowMs := c.NowMs()
+	active := false
 	if nowMs < c.overdueMs {
 		return nil
 	}
@@ -61,7 +63,9 @@ func (c *Cleaner) findOverdue(ctx context.Context, parts []*partition, segments 
 		if extents := extentsOf(p, segments, p.keysFrom); len(extents) > 0 {
 			sealed = extents[len(extents)-1].Next
 		}
-		p.overdueBelow, active, err = below, active || below > sealed, cmp.Or(err, failed)
+		p.overdueBelow = below
+		active = active || below > sealed
+		err = cmp.Or(err, failed)
 	}
 	if active {
 		return errors.Join(err, c.Propose(ctx, state.Encode(&state.RotateSegment{Segment: view.Segment()})))
@@ -72,7 +76,9 @@ func (c *Cleaner) findOverdue(ctx context.Context, parts []*partition, segments 
 // passIfDue makes at most one pass over a partition. Only records in sealed segments replace others, so that the
 // segments alone always have a record of each key, and only committed ones.
 func (c *Cleaner) passIfDue(ctx context.Context, p *partition, segments []storage.Sealed, complete bool) error {
-	view, nowMs, behind := c.View(), c.NowMs(), p.windowFull
+	view := c.View()
+	nowMs := c.NowMs()
+	behind := p.windowFull
 	p.windowFull = false
 	tombstones := complete && p.hasTombstonesToFind() && p.CleanMs <= view.ExpiryMs(nowMs, p.spec.TombstoneAge)
 	if !tombstones && p.keysFrom == p.Next || p.Low < p.ForgottenBelow && !c.Log.HasMerged(p.ForgottenMerges) {
@@ -103,10 +109,13 @@ func (c *Cleaner) passIfDue(ctx context.Context, p *partition, segments []storag
 func (c *Cleaner) findReplaced(ctx context.Context, p *partition, extents []extent, end topic.Offset) error {
 	before := p.freed()
 	reached, err := c.newPass(p, p.keysFrom, false).run(ctx, extents, p.keysFrom, end)
-	if p.failed = err != nil; !p.failed {
+	p.failed = err != nil
+	if !p.failed {
 		window := bytesFrom(extents, p.keysFrom) - bytesFrom(extents, reached)
-		p.replacing, c.backlog = max(p.freed()-before, 0)/float64(window+1), backlog{}
-		p.keysFrom, p.windowFull = reached, reached < end
+		p.replacing = max(p.freed()-before, 0) / float64(window+1)
+		c.backlog = backlog{}
+		p.keysFrom = reached
+		p.windowFull = reached < end
 	}
 	return err
 }

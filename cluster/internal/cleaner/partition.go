@@ -46,7 +46,8 @@ func (c cause) and(o cause) cause {
 // update adopts the current offsets, and forgets records that are gone.
 func (p *partition) update(now state.Partition) {
 	p.Partition = now
-	p.keysFrom, p.tombstonesFrom = max(p.keysFrom, p.Low), max(p.tombstonesFrom, p.Low)
+	p.keysFrom = max(p.keysFrom, p.Low)
+	p.tombstonesFrom = max(p.tombstonesFrom, p.Low)
 	p.obsolete = slices.DeleteFunc(p.obsolete, func(o *obsolete) bool { return o.merged || o.End <= p.Low })
 }
 

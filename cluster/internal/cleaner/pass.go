@@ -104,7 +104,8 @@ func (s *pass) read(ctx context.Context, from, end topic.Offset,
 		if len(rest) == 0 {
 			s.yield()
 			s.buf, _, _, err = s.log.Read(s.part.ID, from, readBytes, s.buf[:0])
-			if rest, err = s.buf, cmp.Or(ctx.Err(), err); err != nil {
+			rest, err = s.buf, cmp.Or(ctx.Err(), err)
+			if err != nil {
 				return 0, err
 			}
 		}
@@ -130,7 +131,8 @@ func (s *pass) checkBatch(b *batch.Batch, segment uint64) (failed error) {
 			case s.cause.tombstones && at < latest:
 				failed = errNotClean
 			case !gone:
-				why, gone = s.cause, at < latest || s.cause.tombstones && at == latest
+				why = s.cause
+				gone = at < latest || s.cause.tombstones && at == latest
 			case at < latest: // an expired tombstone that waits for its merge keeps this window from being clean
 				why = why.and(s.cause)
 			}
@@ -140,7 +142,8 @@ func (s *pass) checkBatch(b *batch.Batch, segment uint64) (failed error) {
 		} else {
 			kept += len(raw)
 		}
-		s.adjacent, some = gone, some || gone
+		s.adjacent = gone
+		some = some || gone
 		return failed == nil
 	})
 	if some && kept == 0 {
@@ -155,7 +158,8 @@ func (s *pass) checkBatch(b *batch.Batch, segment uint64) (failed error) {
 func (s *pass) foundEarlier(at topic.Offset) (cause, bool) {
 	for ; len(s.earlier) > 0 && s.earlier[0].Base <= at; s.earlier = s.earlier[1:] {
 		o := s.earlier[0]
-		s.earlierRuns, s.earlierCause = o.Offsets.From(o.Base), o.cause
+		s.earlierRuns = o.Offsets.From(o.Base)
+		s.earlierCause = o.cause
 	}
 	return s.earlierCause, s.earlierRuns.Has(at)
 }
@@ -166,7 +170,8 @@ func (s *pass) add(at topic.Offset, why cause, segment uint64) {
 	if s.open == nil || s.offsets.Size() >= listBytesMax {
 		s.closeList()
 		s.open = &obsolete{Removal: plan.Removal{Partition: s.part.ID, Base: at}, cause: why, segment: segment}
-		s.found, s.offsets = append(s.found, s.open), batch.RunBuilder{Base: at}
+		s.found = append(s.found, s.open)
+		s.offsets = batch.RunBuilder{Base: at}
 	} else if s.adjacent {
 		from = s.open.End // the offsets in between are removed already, and one run is shorter than two
 	}

@@ -26,17 +26,21 @@ const queueListBytes = plan.RemovalBytesMax / 4
 
 // cleanQueues removes acknowledged records that retention cannot reach, because an earlier record must be kept.
 func (c *Cleaner) cleanQueues(ctx context.Context) error {
-	pinned, before := c.pinnedQueues(), c.kept
-	if c.kept = map[queueExtent]topic.Offset{}; len(pinned) == 0 {
+	pinned := c.pinnedQueues()
+	before := c.kept
+	c.kept = map[queueExtent]topic.Offset{}
+	if len(pinned) == 0 {
 		return nil
 	}
 	var errs []error
 	segments, _ := c.Log.Sealed()
 	ids := slices.Sorted(maps.Keys(pinned))
 	for _, sealed := range segments {
-		s, after := candidate{Sealed: sealed}, map[queueExtent]topic.Offset{}
+		s := candidate{Sealed: sealed}
+		after := map[queueExtent]topic.Offset{}
 		for e := range sealed.Extents.Of(ids) {
-			needed, key := pinned[e.Partition], queueExtent{e.Partition, e.Next}
+			needed := pinned[e.Partition]
+			key := queueExtent{e.Partition, e.Next}
 			if needed == nil || e.Next <= needed[0].From {
 				continue
 			}
@@ -45,8 +49,10 @@ func (c *Cleaner) cleanQueues(ctx context.Context) error {
 			if !known {
 				had = e.Next - e.Base
 			}
-			if c.kept[key] = had; left < had && len(lists) > 0 {
-				s.lists, after[key] = append(s.lists, lists...), left
+			c.kept[key] = had
+			if left < had && len(lists) > 0 {
+				s.lists = append(s.lists, lists...)
+				after[key] = left
 				s.freed += uint64(float64(e.Bytes) * float64(had-left) / float64(had))
 			}
 		}
@@ -89,9 +95,11 @@ func unneeded(e *storage.Extent, needed []state.OffsetRange) (lists []*obsolete,
 	}
 	first := sort.Search(len(needed), func(i int) bool { return needed[i].From > e.Base })
 	for i := max(first, 1); i < len(needed) && needed[i-1].End < e.Next; i++ {
-		from, end := max(needed[i-1].End, e.Base), min(needed[i].From, e.Next)
+		from := max(needed[i-1].End, e.Base)
+		end := min(needed[i].From, e.Next)
 		runs.Add(from, end)
-		if left -= end - from; runs.Size() > queueListBytes {
+		left -= end - from
+		if runs.Size() > queueListBytes {
 			flush(end)
 		}
 	}

@@ -60,7 +60,9 @@ func (c *Cleaner) candidates(parts []*partition) []candidate {
 		for _, o := range p.obsolete {
 			if i := sort.Search(len(all), func(i int) bool { return all[i].ID.Last >= o.segment }); i < len(all) && !o.merged {
 				s := &all[i]
-				s.lists, s.freed, s.pass = append(s.lists, o), s.freed+o.bytes, min(s.pass, o.pass)
+				s.lists = append(s.lists, o)
+				s.freed += o.bytes
+				s.pass = min(s.pass, o.pass)
 				s.overdue = s.overdue || o.window < p.overdueBelow
 			}
 		}
@@ -77,16 +79,19 @@ func (c *Cleaner) merge(ctx context.Context, s *candidate) error {
 		var removals plan.Removals
 		size, tombstones := 0, false
 		for _, o := range rest {
-			if size += o.Size(); size > plan.RemovalBytesMax {
+			size += o.Size()
+			if size > plan.RemovalBytesMax {
 				break
 			}
-			removals, tombstones = append(removals, o.Removal), tombstones || o.tombstones
+			removals = append(removals, o.Removal)
+			tombstones = tombstones || o.tombstones
 		}
 		if err := c.Merge(ctx, s.ID.Last, removals, tombstones); err != nil {
 			return err
 		}
 		for range removals {
-			rest[0].merged, rest = true, rest[1:]
+			rest[0].merged = true
+			rest = rest[1:]
 		}
 	}
 	return nil

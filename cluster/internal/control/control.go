@@ -99,7 +99,9 @@ func (c *Client) State(ctx context.Context, to raft.ServerAddress) (*protocol.No
 	if err != nil {
 		return nil, err
 	}
-	m, sent := protocol.NodeStatus{}, time.Now() // without the time to dial: the answer's clock is compared with it
+	// without the time to dial: the answer's clock is compared with it
+	m := protocol.NodeStatus{}
+	sent := time.Now()
 	if c.Node.IsLeader() {
 		m.TimeMs = c.Clock.NowMs()
 	}

@@ -100,7 +100,8 @@ func (d *Detector) CheckInstall() error {
 
 // question asks for the chain at this node's last entry, and at the end of its last segment.
 func (d *Detector) question() *protocol.ChainGet {
-	own, view := d.options.History.at(math.MaxUint64), d.options.View()
+	own := d.options.History.at(math.MaxUint64)
+	view := d.options.View()
 	return &protocol.ChainGet{Index: own.index, Chain: uint64(own.chain), Segment: view.Segment() - 1}
 }
 
@@ -124,7 +125,8 @@ func (d *Detector) compare(ctx context.Context) {
 		others = append(raftnode.Without(others, l.ID), leader)
 	}
 	answers := d.voters.ask(ctx, others, q)
-	answered, unopposed := len(answers) > 0, len(answers)+1 > len(voters)/2
+	answered := len(answers) > 0
+	unopposed := len(answers)+1 > len(voters)/2
 	switch at, differs := d.firstDifference(q, answers); {
 	case differs && at.Index == 0:
 		d.judge(len(voters), at, answers)
@@ -157,11 +159,14 @@ func (d *Detector) firstDifference(q *protocol.ChainGet, answers map[string]prot
 
 // judge counts which of so many voters agree at a place.
 func (d *Detector) judge(voters int, at *protocol.ChainGet, answers map[string]protocol.ChainAt) {
-	place, valueOf := fmt.Sprint("entry ", at.Index), func(a protocol.ChainAt) uint64 { return a.Chain }
+	place := fmt.Sprint("entry ", at.Index)
+	valueOf := func(a protocol.ChainAt) uint64 { return a.Chain }
 	if at.Index == 0 {
-		place, valueOf = fmt.Sprint("segment ", at.Segment), func(a protocol.ChainAt) uint64 { return a.SegmentChain }
+		place = fmt.Sprint("segment ", at.Segment)
+		valueOf = func(a protocol.ChainAt) uint64 { return a.SegmentChain }
 	}
-	self, own := d.options.Node.ID(), d.answer(at)
+	self := d.options.Node.ID()
+	own := d.answer(at)
 	if raftnode.Contains(d.options.Node.Voters(), self) {
 		answers[self] = own
 	}
@@ -188,7 +193,8 @@ func (d *Detector) judge(voters int, at *protocol.ChainGet, answers map[string]p
 
 // report raises the alarm, once for as long as a difference lasts.
 func (d *Detector) report(details ...any) {
-	if d.options.Conflicts.Inc(); !d.differs.Swap(true) {
+	d.options.Conflicts.Inc()
+	if !d.differs.Swap(true) {
 		d.options.Logger.Error("nodes have applied different entries; see docs/runbooks/divergence.md", details...)
 	}
 }

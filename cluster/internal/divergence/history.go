@@ -39,7 +39,8 @@ func (h *History) Add(v *state.View) {
 func (h *History) Reset(v *state.View) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.points, h.oldest = []point{{v.Applied(), v.Chain()}}, 0
+	h.points = []point{{v.Applied(), v.Chain()}}
+	h.oldest = 0
 }
 
 // at returns the chain of all entries up to an index, which it lowers to the last applied entry. The result is zero if

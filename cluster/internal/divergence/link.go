@@ -83,7 +83,8 @@ func (l *voterLink) run(links *peer.Links, to raft.ServerAddress) {
 	if err == nil {
 		l.link = peer.NewLink(c, peer.LinkOptions{FrameBytesMax: frameBytesMax})
 	}
-	if close(l.dialed); err == nil {
+	close(l.dialed)
+	if err == nil {
 		_ = l.link.Run(l.ctx)
 	}
 }

@@ -143,7 +143,8 @@ func (e *EarlyElection) shortenTimeouts(ctx context.Context, leader string) {
 func (e *EarlyElection) setTimeouts(d time.Duration) {
 	r := e.Node.Raft()
 	c := r.ReloadableConfig()
-	c.HeartbeatTimeout, c.ElectionTimeout = d, d
+	c.HeartbeatTimeout = d
+	c.ElectionTimeout = d
 	if err := r.ReloadConfig(c); err != nil {
 		e.Logger.Error("raft's timeouts were not changed", "error", err)
 	}

@@ -69,7 +69,8 @@ func (h *HealthMonitor) OtherDisks() (all protocol.NodeFull) {
 	defer h.mu.Unlock()
 	for _, s := range servers {
 		if d, ok := h.disks[string(s.ID)]; ok && string(s.ID) != h.options.Node.ID() {
-			all.Full, all.Short = all.Full || d.Full, all.Short || d.Short
+			all.Full = all.Full || d.Full
+			all.Short = all.Short || d.Short
 			all.Refused = max(all.Refused, d.Refused)
 			all.SegmentBytes = min(cmp.Or(all.SegmentBytes, d.SegmentBytes), d.SegmentBytes)
 		}
@@ -106,7 +107,8 @@ type applyProgress struct {
 }
 
 func (a *applyProgress) isStuck(applied, committed uint64, lastApplicable func(uint64) uint64) bool {
-	if a.idle += healthInterval; applied != a.index || lastApplicable(committed) <= applied {
+	a.idle += healthInterval
+	if applied != a.index || lastApplicable(committed) <= applied {
 		a.index, a.idle = applied, 0
 	}
 	return a.idle >= stuckAfter

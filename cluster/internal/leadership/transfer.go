@@ -139,13 +139,16 @@ func (t *Transferer) choose(ctx context.Context, node string, which Choice) (raf
 	for _, s := range voters {
 		requests.Go(func() { answers <- t.check(ctx, s) })
 	}
-	answered, full, errs := false, (*raft.Server)(nil), []error(nil)
+	answered := false
+	full := (*raft.Server)(nil)
+	errs := []error(nil)
 	for range voters {
 		c := <-answers
 		if c.err == nil {
 			return c.Server, nil
 		}
-		if answered = answered || c.answered; errors.Is(c.err, errDiskFull) {
+		answered = answered || c.answered
+		if errors.Is(c.err, errDiskFull) {
 			full = &c.Server
 		}
 		errs = append(errs, fmt.Errorf("node %s cannot lead: %w", c.ID, c.err))
@@ -162,7 +165,8 @@ func (t *Transferer) choose(ctx context.Context, node string, which Choice) (raf
 // check asks a voter whether it can lead.
 func (t *Transferer) check(ctx context.Context, s raft.Server) (c candidate) {
 	c.Server = s
-	last, round := t.Node.Raft().LastIndex(), t.Progress.StartRound()
+	last := t.Node.Raft().LastIndex()
+	round := t.Progress.StartRound()
 	state, err := t.Control.FollowerState(ctx, s.Address)
 	switch {
 	case err != nil:

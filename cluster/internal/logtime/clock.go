@@ -57,6 +57,7 @@ func (c *Clock) Applied(ms int64, leads bool) {
 func (c *Clock) slew(gainMs int64, d time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.ms, c.at = c.nowLocked(), time.Now()
+	c.ms = c.nowLocked()
+	c.at = time.Now()
 	c.pace = min(max(float64(gainMs)/float64(d.Milliseconds()), -paceMax), paceMax)
 }

@@ -218,7 +218,8 @@ func (s *Synchronizer) noteWallClock(differs bool) (wrong, changed bool) {
 		s.wrongSince = time.Now()
 	}
 	wrong = differs && time.Since(s.wrongSince) > 3*syncInterval/2
-	changed, s.warned = wrong != s.warned, wrong
+	changed = wrong != s.warned
+	s.warned = wrong
 	return wrong, changed
 }
 

@@ -94,7 +94,8 @@ func (b *Bootstrapper) try(ctx context.Context) error {
 // gather returns the first configuration, by ID, if all of its nodes are empty.
 func (b *Bootstrapper) gather(ctx context.Context) ([]raft.Server, error) {
 	nodes := b.join.sorted()
-	servers, errs := make([]raft.Server, len(nodes)), make([]error, len(nodes))
+	servers := make([]raft.Server, len(nodes))
+	errs := make([]error, len(nodes))
 	var requests sync.WaitGroup
 	for i, n := range nodes {
 		requests.Go(func() {

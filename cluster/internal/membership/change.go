@@ -72,7 +72,8 @@ func (c *Changer) Change(ctx context.Context, j propose.AuthVersion, want *proto
 				"and run waxwing cluster join")
 	}
 	m := *want
-	m.PolicyVer, m.RevocationVer = j.Policy, j.Revocations
+	m.PolicyVer = j.Policy
+	m.RevocationVer = j.Revocations
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	for {
@@ -217,7 +218,8 @@ func (c *Changer) join(ctx context.Context, m *protocol.MemberChange) (uint64, e
 	if err := c.checkJoin(ctx, m, disk); err != nil {
 		return 0, err
 	}
-	next.Node, next.Peer = m.Node, m.Address
+	next.Node = m.Node
+	next.Peer = m.Address
 	cmd := state.Encode(&state.SetMember{Member: next})
 	if m.Action == protocol.ActionStandby {
 		if err := c.prepareStandby(ctx, m.Node); err != nil {

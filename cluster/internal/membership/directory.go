@@ -223,7 +223,8 @@ func (d *Directory) RecheckLinks(ctx context.Context, changed <-chan struct{}, l
 	for {
 		select {
 		case <-changed:
-			if d.remember(); due == nil {
+			d.remember()
+			if due == nil {
 				due = time.After(recheckDelay)
 			}
 		case <-due:

@@ -158,7 +158,8 @@ func allMembers(servers []raft.Server, view *state.View) (list []protocol.Member
 		}
 		m.Disk = cmp.Or(raftnode.Disk(s.Address), m.Disk)
 		if s.Suffrage == raft.Voter {
-			m.Role, m.Voter = protocol.MemberFollower, true
+			m.Role = protocol.MemberFollower
+			m.Voter = true
 		}
 	}
 	slices.SortFunc(list, func(a, b protocol.MemberInfo) int { return strings.Compare(a.ID, b.ID) })

@@ -60,7 +60,10 @@ func (r *Registrar) register(ctx context.Context, next state.Member) error {
 	}
 	next.Peer = cmp.Or(old.Peer, next.Peer) // raft's follows the state's, see reconcile
 	key := next.EncryptionKey
-	next.AtMs, next.Standby, next.Former, next.EncryptionKey = old.AtMs, old.Standby, old.Former, old.EncryptionKey
+	next.AtMs = old.AtMs
+	next.Standby = old.Standby
+	next.Former = old.Former
+	next.EncryptionKey = old.EncryptionKey
 	var cmds [][]byte
 	if next != old {
 		cmds = append(cmds, state.Encode(&state.SetMember{Member: next}))

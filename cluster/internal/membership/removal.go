@@ -48,14 +48,16 @@ func (r *Removal) Run(ctx context.Context) {
 
 func (r *Removal) isRemoved(ctx context.Context) bool {
 	m, _ := r.options.View().Member(r.options.Node.ID())
-	servers, retired := r.options.Node.Servers(), m.Retired(r.dir.Disk())
+	servers := r.options.Node.Servers()
+	retired := m.Retired(r.dir.Disk())
 	if !retired && !r.told.Load() {
 		return false
 	}
 	if !raftnode.Contains(servers, r.options.Node.ID()) {
 		return true
 	}
-	others, refused := raftnode.Without(r.options.Node.Voters(), r.options.Node.ID()), 0
+	others := raftnode.Without(r.options.Node.Voters(), r.options.Node.ID())
+	refused := 0
 	for _, s := range others {
 		_, err := r.options.Control.State(ctx, s.Address)
 		if errors.Is(err, peer.ErrRemoved) {

@@ -15,7 +15,8 @@ import (
 func each[T any](ctx context.Context, n int, items iter.Seq[T], work func(T) error) (first error) {
 	var running sync.WaitGroup
 	var mu sync.Mutex
-	slots, failures := make(chan struct{}, n), 0
+	slots := make(chan struct{}, n)
+	failures := 0
 	for item := range items {
 		slots <- struct{}{}
 		mu.Lock()
@@ -29,7 +30,8 @@ func each[T any](ctx context.Context, n int, items iter.Seq[T], work func(T) err
 			err := work(item)
 			mu.Lock()
 			defer mu.Unlock()
-			if first = cmp.Or(first, err); err == nil {
+			first = cmp.Or(first, err)
+			if err == nil {
 				failures = 0
 			} else if !errors.Is(err, storage.ErrCorrupt) {
 				failures++

@@ -45,7 +45,8 @@ func (o *Offloader) ancestors() (ids []string) {
 
 // WriteLineage names this cluster's ancestors in the bucket, if it has any, unless its tier is in another bucket.
 func (o *Offloader) WriteLineage(ctx context.Context) error {
-	view, ancestors := o.View(), o.ancestors()
+	view := o.View()
+	ancestors := o.ancestors()
 	if len(ancestors) == 0 || view.NeedsUpgrade(state.Encode(&state.BeginTiering{})) {
 		return nil
 	}

@@ -62,7 +62,8 @@ func (t *term) mark(ctx context.Context) error {
 	} else if err != nil {
 		return err
 	}
-	if t.erasing = t.erasing[len(some):]; len(t.erasing) > 0 {
+	t.erasing = t.erasing[len(some):]
+	if len(t.erasing) > 0 {
 		return nil
 	}
 	t.erasing = nil
@@ -92,7 +93,8 @@ func leastUseful(marks []state.TierMark) []uint64 {
 	if len(marks) < state.TierMarksMax {
 		return nil
 	}
-	gap, least := func(i int) int64 { return marks[i+1].TimeMs - marks[i-1].TimeMs }, 1
+	gap := func(i int) int64 { return marks[i+1].TimeMs - marks[i-1].TimeMs }
+	least := 1
 	for i := 2; i < len(marks)-1; i++ {
 		if gap(i) < gap(least) {
 			least = i

@@ -103,7 +103,8 @@ func (o *Offloader) Lead(ctx context.Context) {
 	defer func() {
 		o.mu.Lock()
 		defer o.mu.Unlock()
-		o.problems, o.advice = [jobs]error{}, nil
+		o.problems = [jobs]error{}
+		o.advice = nil
 		o.backlog.Store(0)
 		o.freesFrom.Store(0)
 		o.stuck.Store(false)
@@ -114,7 +115,8 @@ func (o *Offloader) Lead(ctx context.Context) {
 	for pause, retry := pollEvery, retryMin; tick.Pause(ctx, pause); {
 		var failed bool
 		if pause, failed = t.step(ctx); failed {
-			pause, retry = retry, min(2*retry, retryMax)
+			pause = retry
+			retry = min(2*retry, retryMax)
 			o.freesFrom.Store(0)
 		} else {
 			retry = retryMin
@@ -139,7 +141,8 @@ func (t *term) step(ctx context.Context) (pause time.Duration, failed bool) {
 	pause = max(pollEvery, planPart*time.Since(began))
 	moved, err := t.offload(ctx, r)
 	t.stuck.Store(err != nil && moved == 0 && !errors.Is(err, storage.ErrCorrupt))
-	if t.report(ctx, offloading, cmp.Or(err, planErr)); err != nil {
+	t.report(ctx, offloading, cmp.Or(err, planErr))
+	if err != nil {
 		t.looked = time.Time{} // or the next round would lack the overdue records, and seem to succeed
 	}
 	if t.markDue() {
@@ -175,7 +178,8 @@ func (t *term) offload(ctx context.Context, r round) (int, error) {
 		}
 		task := t.Log.Scheduler().Task(t.isBehind)
 		return w.Append(ctx, p, r.ends[p.ID], func(from topic.Offset, most int, dst []byte) ([]byte, error) {
-			if task.Yield(); ctx.Err() != nil { // the log may be closed
+			task.Yield()
+			if ctx.Err() != nil { // the log may be closed
 				return nil, context.Cause(ctx)
 			}
 			dst, _, _, err := t.Log.ReadLocal(w.View, p.ID, from, most, dst)
@@ -196,7 +200,8 @@ func (t *term) slowPublishers(ctx context.Context) {
 			t.wanted = 0
 		}
 		rate := max(t.Log.Space().Room()/roomSeconds, publishRateMin)
-		if t.wanted = max(t.wanted, scheduler.Rate()); float64(rate) > 2*t.wanted {
+		t.wanted = max(t.wanted, scheduler.Rate())
+		if float64(rate) > 2*t.wanted {
 			continue
 		}
 		t.limitedAt = now
@@ -321,7 +326,9 @@ func (o *Offloader) Describe(s *protocol.TierStatus) *protocol.TierStatus {
 		return nil
 	}
 	s = cmp.Or(s, new(protocol.TierStatus))
-	if s.BacklogBytes, s.Advice = o.backlog.Load(), o.advice; err != nil {
+	s.BacklogBytes = o.backlog.Load()
+	s.Advice = o.advice
+	if err != nil {
 		s.Error = err.Error()
 	}
 	return s

@@ -129,9 +129,11 @@ func (o *Offloader) putClaim(ctx context.Context, name, text string) error {
 
 // heir returns the cluster with the newest claim to the objects of another one, or "", and the epoch that it replaces.
 func (o *Offloader) heir(ctx context.Context, cluster string) (heir string, _ state.Epoch, _ error) {
-	prefix, name := tier.HeirPrefix(cluster), ""
+	prefix := tier.HeirPrefix(cluster)
+	name := ""
 	for object, err := range o.Log.Store.Bucket.List(ctx, prefix, "") {
-		if name = object.Name; err != nil {
+		name = object.Name
+		if err != nil {
 			return "", 0, err
 		}
 	}

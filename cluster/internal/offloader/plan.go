@@ -48,7 +48,8 @@ type candidate struct {
 // plan finds the next round, and notes the backlog. It cuts all partitions at the end of a segment.
 func (t *term) plan() (round, error) {
 	view, nowMs := t.View(), t.NowMs()
-	all, sealedBytes := map[topic.PartitionID]*candidate{}, uint64(0)
+	all := map[topic.PartitionID]*candidate{}
+	sealedBytes := uint64(0)
 	view.Topics("", func(topic *state.Topic) bool {
 		for i := 0; i < len(topic.Partitions) && topic.Spec.Tiered; i++ {
 			p, _ := view.Partition(topic.Partitions[i])
@@ -63,7 +64,8 @@ func (t *term) plan() (round, error) {
 		return round{}, nil
 	}
 	segments, _ := t.Log.Sealed()
-	need, ids := t.pressure(view, segments), slices.Sorted(maps.Keys(all))
+	need := t.pressure(view, segments)
+	ids := slices.Sorted(maps.Keys(all))
 	roundBytes := roundSegments * uint64(t.Log.SegmentBytes())
 	var due, backlog uint64
 	for _, s := range segments {
@@ -78,12 +80,14 @@ func (t *term) plan() (round, error) {
 				c.limit = min(c.limit, e.Next)
 			}
 			bytes := plan.Live(int64(e.Base), int64(e.Next), int64(c.local), e.Bytes)
-			if backlog += bytes; fits {
+			backlog += bytes
+			if fits {
 				c.end, c.bytes, due = e.Next, c.bytes+bytes, due+bytes
 			}
 		}
 	}
-	r, least := round{map[topic.PartitionID]topic.Offset{}, need >= nearlyFull}, uint64(objectBytesMin)
+	r := round{map[topic.PartitionID]topic.Offset{}, need >= nearlyFull}
+	least := uint64(objectBytesMin)
 	if r.urgent || backlog > due { // those above half of the mean have at least half of the bytes
 		least = min(least, due/uint64(2*len(all)))
 	}
@@ -95,7 +99,8 @@ func (t *term) plan() (round, error) {
 		if c.bytes >= max(least, 1) {
 			r.ends[id] = max(r.ends[id], c.end)
 		}
-		if r.ends[id] = min(r.ends[id], c.limit); r.ends[id] <= c.local {
+		r.ends[id] = min(r.ends[id], c.limit)
+		if r.ends[id] <= c.local {
 			delete(r.ends, id)
 			backlog -= c.bytes
 		}

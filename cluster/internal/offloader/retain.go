@@ -43,7 +43,8 @@ func (t *term) retain(ctx context.Context) error {
 
 // cut returns the change that deletes what is beyond the limits, or nil.
 func (t *term) cut(ctx context.Context, w *tier.Writer, p state.Partition) (c *state.TierChange, err error) {
-	spec, keep := &w.View.TopicByIncarnation(p.Incarnation).Spec, uint64(math.MaxUint64)
+	spec := &w.View.TopicByIncarnation(p.Incarnation).Spec
+	keep := uint64(math.MaxUint64)
 	c = tier.ChangeOf(&p)
 	oldLow := p.Low
 	if spec.MaxAge > 0 {

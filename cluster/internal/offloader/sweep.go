@@ -39,15 +39,20 @@ var errOpenLoss = errors.New("a partition has an open loss")
 func (o *Offloader) sweepLoop(ctx context.Context) {
 	var offers []state.FenceOffer // of the last pass
 	var retryAt, adviseAt time.Time
-	succeeded, pause := false, sweepPoll
+	succeeded := false
+	pause := sweepPoll
 
 	for began := range tick.Every(ctx, sweepPoll) {
 		view := o.View()
-		s, fences := view.Tiering(), view.Fencing()
+		s := view.Tiering()
+		fences := view.Fencing()
 		idle, due := s.ID == "" || fences.ReplacedBy != "", s.LastMark().Index > s.Swept
 		newFence := !slices.EqualFunc(fences.Offers, offers, sameFence)
 		if idle || newFence {
-			offers, retryAt, succeeded, pause = fences.Offers, time.Time{}, false, sweepPoll
+			offers = fences.Offers
+			retryAt = time.Time{}
+			succeeded = false
+			pause = sweepPoll
 		}
 
 		if newFence || !began.Before(adviseAt) {
@@ -207,7 +212,8 @@ func (s *sweep) findMark(ctx context.Context) (spent []uint64, _ error) {
 		if m.Index > oldest || m.TimeMs > beforeMs {
 			continue
 		}
-		if spent = append(spent, m.Index); s.mark != nil {
+		spent = append(spent, m.Index)
+		if s.mark != nil {
 			continue
 		}
 		if s.marked, err = s.Log.Store.ReadMark(ctx, &m); err == nil {
@@ -279,11 +285,14 @@ type folder struct {
 func (f *folder) advance() error {
 	for {
 		o, err, more := f.next()
-		if f.id = noPartition; err != nil || !more {
+		f.id = noPartition
+		if err != nil || !more {
 			return err
 		}
 		if id, object, ok := tier.ParseName(o.Name); ok {
-			f.id, f.object, f.size = id, object, o.Size
+			f.id = id
+			f.object = object
+			f.size = o.Size
 			return nil
 		}
 	}

@@ -83,12 +83,14 @@ func (q *Queue) takeLocked(forwarded bool) []command {
 		return nil // the next turn rejects that command
 	}
 	batch := q.waiting[:n:n]
-	if q.waiting = q.waiting[n:]; len(q.waiting) == 0 {
+	q.waiting = q.waiting[n:]
+	if len(q.waiting) == 0 {
 		q.waiting = nil
 	}
 	q.waitingBytes -= sizeOf(batch)
 	q.shortcut.alone = q.bytes == batch[0].size()
-	if q.inFlight = append(q.inFlight, batch); len(q.inFlight) == 1 {
+	q.inFlight = append(q.inFlight, batch)
+	if len(q.inFlight) == 1 {
 		q.lastAnswer = time.Now()
 	}
 	return batch
@@ -124,7 +126,8 @@ func (q *Queue) complete(replies []Reply) []completion {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	batch := q.inFlight[0]
-	if q.inFlight[0] = batch[len(replies):]; len(batch) == len(replies) {
+	q.inFlight[0] = batch[len(replies):]
+	if len(batch) == len(replies) {
 		q.inFlight = slices.Delete(q.inFlight, 0, 1)
 	}
 	for i := range replies {

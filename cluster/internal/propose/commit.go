@@ -55,7 +55,8 @@ type shortcut struct {
 func (q *Queue) setShortcut(l leader.Info, send func([]command)) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.shortcut.leader, q.shortcut.send = l, send
+	q.shortcut.leader = l
+	q.shortcut.send = send
 }
 
 // shortcutLocked appends the command that was just added, if it may, and releases mu meanwhile. The command before it
@@ -69,7 +70,8 @@ func (q *Queue) shortcutLocked(c *command) bool {
 	if auth, _ := q.options.CurrentAuth(); c.anyLeader && c.auth.OlderThan(auth) { // append may wait then
 		return false
 	}
-	send, batch := s.send, q.takeLocked(false)
+	send := s.send
+	batch := q.takeLocked(false)
 	s.taken.Add(1)
 	q.mu.Unlock()
 	send(batch)
@@ -81,7 +83,8 @@ func (q *Queue) shortcutLocked(c *command) bool {
 // append makes one entry of the commands that pass the checks. wait returns the replies to all commands.
 func (q *Queue) append(ctx context.Context, batch []command) (wait func() []Reply) {
 	auth, applied := q.options.CurrentAuth()
-	replies, accepted := make([]Reply, len(batch)), make([][]byte, 0, len(batch))
+	replies := make([]Reply, len(batch))
+	accepted := make([][]byte, 0, len(batch))
 	for i := range batch {
 		c := &batch[i]
 		for c.recheck != nil && c.auth.OlderThan(auth) && ctx.Err() == nil {

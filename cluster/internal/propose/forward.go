@@ -139,7 +139,8 @@ func (q *Queue) awaitSilence(ctx context.Context) error {
 			return nil
 		}
 		q.mu.Lock()
-		if left = leaderWait; len(q.inFlight) > 0 {
+		left = leaderWait
+		if len(q.inFlight) > 0 {
 			left -= time.Since(q.lastAnswer)
 		}
 		q.mu.Unlock()

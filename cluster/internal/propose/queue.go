@@ -175,7 +175,8 @@ func (q *Queue) requeue() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.waitingBytes += sizeOf(q.returned)
-	q.waiting, q.returned = append(q.returned, q.waiting...), nil
+	q.waiting = append(q.returned, q.waiting...)
+	q.returned = nil
 }
 
 // reject answers some of the waiting commands.

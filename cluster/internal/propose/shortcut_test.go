@@ -47,7 +47,8 @@ func TestSubmitterAppendsPublishThatIsAlone(t *testing.T) {
 					})
 				returned.Store(true)
 			})
-			if synctest.Wait(); returned.Load() == wantItself {
+			synctest.Wait()
+			if returned.Load() == wantItself {
 				t.Fatalf("%s: appended by its submitter: %v, want %v", what, !wantItself, wantItself)
 			}
 		}
@@ -74,7 +75,8 @@ func TestSubmitterAppendsPublishThatIsAlone(t *testing.T) {
 		source.Set(leader.Info{})
 		synctest.Wait()
 		proceed <- struct{}{}
-		if synctest.Wait(); answers.Load() != 8 {
+		synctest.Wait()
+		if answers.Load() != 8 {
 			t.Errorf("%d commands are done, want 8", answers.Load())
 		}
 	})

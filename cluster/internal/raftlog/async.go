@@ -88,8 +88,11 @@ func (a *Async) writeLoop() {
 		a.mu.Lock()
 		if err != nil {
 			a.err = fmt.Errorf("write the raft log: %w", err)
-		} else if a.pending = a.pending[len(logs):]; len(a.pending) == 0 {
-			a.pending = nil
+		} else {
+			a.pending = a.pending[len(logs):]
+			if len(a.pending) == 0 {
+				a.pending = nil
+			}
 		}
 		a.change.Broadcast()
 	}

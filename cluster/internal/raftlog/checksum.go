@@ -47,7 +47,8 @@ func verify(l *raft.Log) error {
 		return fmt.Errorf("entry %d has format version %d, this program knows %d: a newer program wrote it, or %w",
 			l.Index, head[0], checksumVersion, ErrCorrupt)
 	}
-	if l.Extensions = head[checksumBytes:]; len(l.Extensions) == 0 {
+	l.Extensions = head[checksumBytes:]
+	if len(l.Extensions) == 0 {
 		l.Extensions = nil
 	}
 	if got, want := checksum(l), binary.BigEndian.Uint32(head[1:]); got != want {

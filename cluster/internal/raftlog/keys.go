@@ -74,7 +74,8 @@ func (s *Log) useCurrentKey() error {
 	if s.hasSealer && s.sealer.Key() == s.options.Keys.Current() && !s.sealer.Spent() {
 		return nil
 	}
-	s.sealer, s.hasSealer = s.options.Keys.NewCipher(), true
+	s.sealer = s.options.Keys.NewCipher()
+	s.hasSealer = true
 	list, err := readKeys(s.wal.Get)
 	if err != nil || list[len(list)-1].Key == s.sealer.Key() {
 		return err
@@ -102,7 +103,9 @@ func (s *Log) appendEntries(ls []*raft.Log) error {
 	toDisk := make([]*raft.Log, len(ls))
 	for i, l := range ls {
 		if s.sealer != nil {
-			sealed, header, start := *l, s.sealer.Header(), len(*memory)
+			sealed := *l
+			header := s.sealer.Header()
+			start := len(*memory)
 			*memory = s.sealer.Seal(*memory, l.Data, place(l))
 			sealed.Extensions, sealed.Data = slices.Concat(header[:], l.Extensions), (*memory)[start:]
 			l = &sealed
@@ -125,7 +128,8 @@ func (s *Log) decrypt(l *raft.Log) (err error) {
 		}
 		s.opener.Store(c)
 	}
-	if l.Extensions = own; len(own) == 0 {
+	l.Extensions = own
+	if len(own) == 0 {
 		l.Extensions = nil
 	}
 	if l.Data, err = c.Open(l.Data[:0], l.Data, place(l)); err != nil {

@@ -273,7 +273,8 @@ func firstWithin(dir string, bytes int64) (first uint64) {
 		if n, _ := fmt.Sscanf(e.Name(), "%d-%x.wal", &base, &id); n < 2 || err != nil {
 			continue
 		}
-		if bytes -= info.Size(); bytes < 0 && first > 0 {
+		bytes -= info.Size()
+		if bytes < 0 && first > 0 {
 			break
 		}
 		first = base

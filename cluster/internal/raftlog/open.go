@@ -29,7 +29,8 @@ func Open(o Options) (*Log, error) {
 		return nil, fmt.Errorf("raft log: %w", corrupt(err))
 	}
 	s := &Log{options: o, wal: &guardedWAL{wal: w}, endFile: endFile}
-	if s.mark, err = openMark(o.Dir); s.mark == nil {
+	s.mark, err = openMark(o.Dir)
+	if s.mark == nil {
 		return nil, errors.Join(fmt.Errorf("raft log: %w", err), w.Close())
 	}
 	s.markErr = err

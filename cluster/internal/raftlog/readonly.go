@@ -26,7 +26,8 @@ func OpenReadOnly(dir string, keys *keyring.Ring, sealed func() (storage.Head, b
 	}
 	s := &Log{wal: &guardedWAL{wal: w}, readOnly: true,
 		options: Options{Dir: dir, Keys: keys, Sealed: sealed, OnFatal: func(error) {}}}
-	if s.mark, s.markErr = loadMark(dir); s.mark == nil {
+	s.mark, s.markErr = loadMark(dir)
+	if s.mark == nil {
 		return nil, errors.Join(s.markErr, w.Close())
 	}
 	return s, nil

@@ -54,7 +54,9 @@ func (f *segmentFile) release(indexStart uint64) {
 		return
 	}
 	info := f.info
-	info.SealTime, info.MaxIndex, info.IndexStart = time.Now(), last, indexStart
+	info.SealTime = time.Now()
+	info.MaxIndex = last
+	info.IndexStart = indexStart
 	r, err := f.files.Open(info)
 	if err != nil {
 		return

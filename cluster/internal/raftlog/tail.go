@@ -121,7 +121,9 @@ func (m *MetaStore) rotate(tail *fullTailError) error {
 	next := m.now
 	next.Segments = slices.Clone(m.now.Segments)
 	old := &next.Segments[len(next.Segments)-1]
-	old.SealTime, old.MaxIndex, old.IndexStart = time.Now(), tail.last, tail.indexStart
+	old.SealTime = time.Now()
+	old.MaxIndex = tail.last
+	old.IndexStart = tail.indexStart
 	next.Segments = append(next.Segments, types.SegmentInfo{ID: next.NextSegmentID, BaseIndex: tail.last + 1,
 		MinIndex: tail.last + 1, SizeLimit: old.SizeLimit, Codec: old.Codec, CreateTime: time.Now()})
 	next.NextSegmentID++

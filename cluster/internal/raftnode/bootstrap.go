@@ -74,7 +74,8 @@ func (n *Node) suspendElections(suspend bool) {
 	const never = 24 * time.Hour
 	r := n.Running()
 	if c := r.ReloadableConfig(); suspend != (c.ElectionTimeout == never) {
-		if c.ElectionTimeout = c.HeartbeatTimeout; suspend {
+		c.ElectionTimeout = c.HeartbeatTimeout
+		if suspend {
 			c.ElectionTimeout = never
 		}
 		_ = r.ReloadConfig(c) // it only requires that the election timeout is not the shorter one

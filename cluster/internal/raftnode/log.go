@@ -57,11 +57,13 @@ func (n *Node) LastApplicable(index uint64) uint64 {
 // Advance turns a full request of this leader into the one that follows it; raft gives Entries the capacity of
 // MaxAppendEntries. It reports false and changes nothing if there is none, or it cannot be read.
 func (n *Node) Advance(request *raft.AppendEntriesRequest) bool {
-	r, size := n.Running(), len(request.Entries)
+	r := n.Running()
+	size := len(request.Entries)
 	if r == nil || size == 0 || size < cap(request.Entries) {
 		return false
 	}
-	previous, commit := request.Entries[size-1], r.CommitIndex()
+	previous := request.Entries[size-1]
+	commit := r.CommitIndex()
 	entries := make([]*raft.Log, 0, size)
 	for index := previous.Index + 1; index <= r.LastIndex() && len(entries) < size; index++ {
 		l := new(raft.Log)
@@ -73,7 +75,9 @@ func (n *Node) Advance(request *raft.AppendEntriesRequest) bool {
 	if len(entries) == 0 || !n.Leads(request.Term) {
 		return false
 	}
-	request.PrevLogEntry, request.PrevLogTerm = previous.Index, previous.Term
-	request.Entries, request.LeaderCommitIndex = entries, commit
+	request.PrevLogEntry = previous.Index
+	request.PrevLogTerm = previous.Term
+	request.Entries = entries
+	request.LeaderCommitIndex = commit
 	return true
 }

@@ -40,7 +40,8 @@ type crashingStore struct {
 }
 
 func (s *crashingStore) write(step func() error) error {
-	if s.left--; s.left < 0 {
+	s.left--
+	if s.left < 0 {
 		return io.ErrClosedPipe
 	}
 	return step()

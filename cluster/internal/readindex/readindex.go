@@ -139,7 +139,8 @@ func (f *Finder) confirmPoint(ctx context.Context) (p Point, err error) {
 		return p, propose.ErrNotLeader
 	}
 	p.AuthVersion, _ = f.options.CurrentAuth()
-	index, round := node.CommitIndex(), f.startRound()
+	index := node.CommitIndex()
+	round := f.startRound()
 	for {
 		if err := raftnode.AwaitFor(ctx, confirmTimeout, node.Raft().VerifyLeader()); err != nil {
 			return p, fmt.Errorf("%w: %w", propose.ErrNotLeader, err)
@@ -151,7 +152,8 @@ func (f *Finder) confirmPoint(ctx context.Context) (p Point, err error) {
 	if node.Raft().CurrentTerm() != term {
 		return p, propose.ErrNotLeader
 	}
-	if p.Index = index; f.options.Applied() < index {
+	p.Index = index
+	if f.options.Applied() < index {
 		p.Index = node.LastApplicable(index)
 	}
 	return p, nil
@@ -172,7 +174,8 @@ func (f *Finder) confirmed(term, round uint64) bool {
 	if f.options.Progress == nil { // single node
 		return true
 	}
-	voters, following := f.options.Node.Voters(), 0
+	voters := f.options.Node.Voters()
+	following := 0
 	for _, s := range voters {
 		if string(s.ID) == f.options.Node.ID() || f.options.Progress.Of(string(s.ID)).Follows(term, round) {
 			following++

@@ -107,7 +107,11 @@ func (g *Cleaning) compact(ctx context.Context, unpaced bool) (err error) {
 // prepareLocked returns the cleaner for this term.
 func (g *Cleaning) prepareLocked() *cleaner.Cleaner {
 	c, task := &g.cleaner, g.Merger.Log.Scheduler().Task(nil)
-	c.Log, c.View, c.NowMs, c.Propose, c.Merge = g.Merger.Log, g.View, g.NowMs, g.propose, g.merge
+	c.Log = g.Merger.Log
+	c.View = g.View
+	c.NowMs = g.NowMs
+	c.Propose = g.propose
+	c.Merge = g.merge
 	c.KeysMax, c.Yield = g.KeysMax, func() { g.reportLocked(); task.Yield() }
 	c.HasManyAborted = g.HasManyAborted
 	if term := g.Merger.Node.Leader().Get().Term; term != g.term {

@@ -45,7 +45,8 @@ func TestCompactionPlansAgainAfterAnotherMerge(t *testing.T) {
 	node.Leader().Set(leader.Info{Self: true, Ready: true})
 	g := &Cleaning{View: machine.View, Merger: &Merger{Log: log, Node: node, View: machine.View,
 		Propose: func(_ context.Context, cmd []byte) (state.Result, uint64, error) {
-			if proposals++; proposals == 1 {
+			proposals++
+			if proposals == 1 {
 				apply(state.Encode(&state.Merge{Inputs: machine.View().Layout().Segments[1:], Checkpoint: true,
 					Output: plan.ID{First: 2, Last: 2, Generation: 1}}))
 			}

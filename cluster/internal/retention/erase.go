@@ -72,7 +72,8 @@ func (e *Eraser) ageOf(deletedMs int64) time.Duration {
 
 // Late reports whether this node has not completed the last round, and cannot wait for the archive any longer.
 func (e *Eraser) Late() bool {
-	round, patience := e.Retention.View().Erasure(), followerEraseTime
+	round := e.Retention.View().Erasure()
+	patience := followerEraseTime
 	if !round.Compact { // nobody has asked for it
 		patience = max(patience, e.Within/eraseArchivePart)
 	}
@@ -122,7 +123,8 @@ func (e *Eraser) Run(ctx context.Context) {
 			}
 		case !e.Retention.Log.Rekey(round.Segment) && e.Retention.Log.FollowsLayout(round.Segment) && e.DeleteUnused():
 			e.mu.Lock()
-			e.erased, e.sinceMs = round.Index, 0
+			e.erased = round.Index
+			e.sinceMs = 0
 			e.mu.Unlock()
 		}
 	}
@@ -161,7 +163,8 @@ func (e *Eraser) Lead(ctx context.Context) {
 		case round.Index > 0 && !round.Done:
 			err = e.erase(ctx, &round)
 		}
-		if e.setProblem(err); err != nil && ctx.Err() == nil {
+		e.setProblem(err)
+		if err != nil && ctx.Err() == nil {
 			e.Retention.Logger.Warn("deleted records were not erased; it is tried again", "error", err)
 			tick.Pause(ctx, eraseRetry)
 		}
@@ -171,14 +174,16 @@ func (e *Eraser) Lead(ctx context.Context) {
 func (e *Eraser) setProblem(err error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.problem = nil; err != nil {
+	e.problem = nil
+	if err != nil {
 		e.problem = fmt.Errorf("erasing waits: %w", err)
 	}
 }
 
 // erase proposes the rest of a round. A segment that fails does not stop the others.
 func (e *Eraser) erase(ctx context.Context, round *state.Erasure) error {
-	log, view := e.Retention.Log, e.Retention.View
+	log := e.Retention.Log
+	view := e.Retention.View
 	for ctx.Err() == nil && view().Segment() <= round.Segment+eraseRotations {
 		if err := e.Room(); err != nil {
 			return err
@@ -199,7 +204,8 @@ func (e *Eraser) erase(ctx context.Context, round *state.Erasure) error {
 			m, next, err = log.PlanErase(from, round.Segment, Readable(view(), round.AtMs))
 			return m, err
 		}, ctx.Err)
-		if errs = append(errs, err); err != nil {
+		errs = append(errs, err)
+		if err != nil {
 			next = max(next, from+1)
 		}
 		from = next

@@ -34,11 +34,14 @@ type sample struct {
 
 // Expiring returns the forecast for this moment. Call it about every 10 s, or more often.
 func (f *Forecast) Expiring() storage.Expiring {
-	view, nowMs, compacting := f.View(), f.NowMs(), len(f.Limits()) > 0
+	view := f.View()
+	nowMs := f.NowMs()
+	compacting := len(f.Limits()) > 0
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.newer.view == nil || nowMs-f.newer.atMs >= sampleMs {
-		f.older, f.newer = f.newer, sample{view, nowMs}
+		f.older = f.newer
+		f.newer = sample{view, nowMs}
 	}
 	before := f.older
 	return func(e storage.Extent) bool {

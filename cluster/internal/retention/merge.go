@@ -51,7 +51,8 @@ func (g *Merger) Run(ctx context.Context) {
 				case m == nil:
 					unsorted = time.Time{}
 				case unsorted.IsZero():
-					unsorted, again = time.Now(), time.Second
+					unsorted = time.Now()
+					again = time.Second
 				case waited < time.Second || waited < sortDelayMax && g.Log.Scheduler().Rate() >= busyBytesPerSecond:
 					again = time.Second
 				default:

@@ -86,14 +86,16 @@ func (r *Reclaimer) nextLook() <-chan struct{} {
 func (r *Reclaimer) Run(ctx context.Context) {
 	defer r.endLook()
 	defer r.full.Store(true) // nobody frees space any more
-	r.roomAt, r.busyAt = time.Now(), time.Now()
+	r.roomAt = time.Now()
+	r.busyAt = time.Now()
 	for next := time.Duration(0); tick.Pause(ctx, next); r.endLook() {
 		next = reclaimEvery
 		busy, err := r.reclaim(ctx)
 		if err != nil && ctx.Err() == nil {
 			r.Merger.Logger.Debug("disk space was not freed; it is tried again", "error", err)
 		}
-		if r.judge(busy); (busy || r.Space().Full()) && !r.full.Load() {
+		r.judge(busy)
+		if (busy || r.Space().Full()) && !r.full.Load() {
 			next = reclaimBusyEvery
 		}
 	}
@@ -126,7 +128,8 @@ func (r *Reclaimer) reclaim(ctx context.Context) (busy bool, err error) {
 		return busy, nil
 	}
 	if applied := r.Merger.AppliedBytes(); applied-r.retained >= reclaimBytesMin {
-		err, busy = r.Retention.Apply(ctx), true
+		err = r.Retention.Apply(ctx)
+		busy = true
 		r.retained = r.Merger.AppliedBytes()
 	}
 	worth := uint64(r.Rotator.Segment.Full())
@@ -153,7 +156,9 @@ func (r *Reclaimer) judge(busy bool) {
 	if r.Space().Short() {
 		r.Merger.Log.Measure()
 	}
-	s, now, patience := r.Space(), time.Now(), leaderWait
+	s := r.Space()
+	now := time.Now()
+	patience := leaderWait
 	if !r.Merger.Node.IsLeader() {
 		patience = followerWait
 	}

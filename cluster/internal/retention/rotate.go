@@ -36,7 +36,8 @@ func NewActiveSegment(full int64) *ActiveSegment {
 func (s *ActiveSegment) Limit(bytes int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.full = s.most; bytes > 0 {
+	s.full = s.most
+	if bytes > 0 {
 		s.full = min(s.most, max(bytes, storage.SegmentBytesMin))
 	}
 }
@@ -52,11 +53,13 @@ func (s *ActiveSegment) Full() int64 {
 func (s *ActiveSegment) Add(bytes int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	first, small := s.bytes == 0, s.bytes < storage.SegmentBytesEarly
+	first := s.bytes == 0
+	small := s.bytes < storage.SegmentBytesEarly
 	if first {
 		s.since = time.Now()
 	}
-	if s.bytes += int64(bytes); first || s.bytes >= s.full || small && s.bytes >= storage.SegmentBytesEarly {
+	s.bytes += int64(bytes)
+	if first || s.bytes >= s.full || small && s.bytes >= storage.SegmentBytesEarly {
 		tick.Wake(s.signal)
 	}
 }
@@ -80,7 +83,8 @@ func (s *ActiveSegment) due(age time.Duration, endsEarly func(bytes int64) bool)
 	s.mu.Lock()
 	bytes, full, open := s.bytes, s.full, time.Since(s.since)
 	s.mu.Unlock()
-	switch in = age - open; {
+	in = age - open
+	switch {
 	case bytes == 0:
 		return false, 0
 	case bytes >= full || in <= 0:

@@ -207,7 +207,8 @@ func (in *Installer) fetchLoop() {
 			in.options.Logger.Warn("segments are not fetched; it is tried again", "error", err)
 		}
 		in.mu.Lock()
-		if in.problem = err; err != nil || !more && li == in.wanted {
+		in.problem = err
+		if err != nil || !more && li == in.wanted {
 			in.fetching = false
 			in.mu.Unlock()
 			return

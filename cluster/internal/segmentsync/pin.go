@@ -114,7 +114,10 @@ func (p *Pin) releaseLocked() {
 	}
 	p.timer.Stop()
 	p.storage.Release()
-	p.storage, p.offer, p.first, p.inUse = nil, nil, 0, false
+	p.storage = nil
+	p.offer = nil
+	p.first = 0
+	p.inUse = false
 }
 
 // close ends the pin for good.
@@ -150,7 +153,8 @@ func (p *Pin) Trim(first uint64) {
 	if p.first == 0 || p.first >= first {
 		return
 	}
-	if p.first = first; p.offer != nil && p.offer.meta.Index < first {
+	p.first = first
+	if p.offer != nil && p.offer.meta.Index < first {
 		p.offer, p.first = nil, 0
 	}
 }

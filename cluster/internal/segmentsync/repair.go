@@ -42,23 +42,27 @@ func (r *Repairer) Run(ctx context.Context) {
 	defer context.AfterFunc(r.install.ctx, cancel)()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	compared, pause := time.Now(), repairPause
+	compared := time.Now()
+	pause := repairPause
 	for {
 		select {
 		case <-timer.C:
 		case <-r.log.RepairSignal():
-			r.reported, pause = false, repairPause
+			r.reported = false
+			pause = repairPause
 		case <-ctx.Done():
 			return
 		}
-		needed, due := r.needed(), time.Since(compared) >= r.options.CompareEvery
+		needed := r.needed()
+		due := time.Since(compared) >= r.options.CompareEvery
 		if (needed || due) && !r.install.isInstalling() { // the install replaces what is missing
 			r.round(ctx)
 			compared = time.Now()
 		}
 		in := r.options.CompareEvery - time.Since(compared)
 		if needed = r.needed(); needed {
-			in, pause = min(in, pause), min(2*pause, repairPauseMax)
+			in = min(in, pause)
+			pause = min(2*pause, repairPauseMax)
 		}
 		timer.Reset(max(in, 0))
 	}
@@ -73,7 +77,8 @@ type source struct {
 // needed says whether something is damaged or missing. If not, it deletes what was fetched for repairs.
 func (r *Repairer) needed() bool {
 	if r.log.NeedsRepair() {
-		if r.log.FindMissingRanges(); r.log.NeedsRepair() { // missing records may have been trimmed
+		r.log.FindMissingRanges()
+		if r.log.NeedsRepair() { // missing records may have been trimmed
 			return true
 		}
 	}
@@ -95,7 +100,8 @@ func (r *Repairer) round(ctx context.Context) {
 			errs = append(errs, fmt.Errorf("%s: %w", s.ID, err))
 			continue
 		}
-		sources, listings = append(sources, source{s, li}), append(listings, li)
+		sources = append(sources, source{s, li})
+		listings = append(listings, li)
 	}
 	if ctx.Err() != nil {
 		return
@@ -199,7 +205,8 @@ func (r *Repairer) fetch(ctx context.Context, from raft.Server, repair *storage.
 // of this node again; if it is damaged, it gets repaired. It returns the segments in which two other nodes differ.
 func (r *Repairer) compare(ctx context.Context, sources []source) (disputed map[string]bool) {
 	own, _ := r.log.Listing()
-	differ, segments := map[string]bool{}, map[string]bool{}
+	differ := map[string]bool{}
+	segments := map[string]bool{}
 	for _, s := range sources {
 		for _, d := range own.Differences(s.listing) {
 			key := d.Segment + " " + string(s.ID)

@@ -122,7 +122,8 @@ func (m *Manager) renew(ctx context.Context, newest *newestKey) error {
 	if !m.options.Node.Leader().Get().Ready {
 		return nil
 	}
-	v, now := m.options.View(), time.Now()
+	v := m.options.View()
+	now := time.Now()
 	readers, all := m.readers(v)
 	if v.ClusterID() == "" || !slices.ContainsFunc(readers,
 		func(r state.Member) bool { return r.Node == m.options.Node.ID() }) ||

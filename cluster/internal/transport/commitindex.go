@@ -56,7 +56,8 @@ func (s *commitIndexSender) began(id raft.ServerID, to raft.ServerAddress, r *ra
 		s.followers[id] = f
 	}
 	if r.Term == f.request.Term {
-		f.address, f.request.LeaderCommitIndex = to, max(f.request.LeaderCommitIndex, r.LeaderCommitIndex)
+		f.address = to
+		f.request.LeaderCommitIndex = max(f.request.LeaderCommitIndex, r.LeaderCommitIndex)
 		f.busy += min(len(r.Entries), 1)
 	}
 }
@@ -74,7 +75,8 @@ func (s *commitIndexSender) ended(id raft.ServerID, r *raft.AppendEntriesRequest
 	}
 	f.busy--
 	if last := r.Entries[len(r.Entries)-1]; acknowledged && last.Index > f.request.PrevLogEntry {
-		f.request.PrevLogEntry, f.request.PrevLogTerm = last.Index, last.Term
+		f.request.PrevLogEntry = last.Index
+		f.request.PrevLogTerm = last.Term
 	}
 	s.wakeLocked(f)
 }
@@ -93,7 +95,8 @@ func (s *commitIndexSender) listen(node string, by int) {
 	id := raft.ServerID(node)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.listening[id] += by; s.listening[id] == 0 {
+	s.listening[id] += by
+	if s.listening[id] == 0 {
 		delete(s.listening, id)
 	} else if f := s.followers[id]; f != nil {
 		s.wakeLocked(f)

@@ -59,7 +59,8 @@ func (w *CommitWatch) Begin() (stop func()) {
 func (w *CommitWatch) count(by int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.waiting += by; by > 0 && time.Since(w.last) >= commitLinkIdle { // else there is a link
+	w.waiting += by
+	if by > 0 && time.Since(w.last) >= commitLinkIdle { // else there is a link
 		w.link.Wake()
 	}
 	w.last = time.Now()

@@ -38,7 +38,8 @@ func (t *Transport) Handle(c *peer.Conn) {
 func (t *Transport) count(in *inbound, by int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if in.open += by; by < 0 {
+	in.open += by
+	if by < 0 {
 		tick.Wake(t.ended)
 	}
 }

@@ -49,7 +49,8 @@ func (t *Transport) checkAnswer(from raft.ServerID, request, answer any) error {
 		term, answered = r.Term, a.Term
 		deposes = !a.Success && r.PrevLogEntry == 0 && len(r.Entries) == 0 // VerifyLeader counts every refused heartbeat
 	case *raft.InstallSnapshotResponse:
-		term, answered = request.(*raft.InstallSnapshotRequest).Term, a.Term
+		term = request.(*raft.InstallSnapshotRequest).Term
+		answered = a.Term
 	}
 	if term > 0 && (deposes || answered > term) && t.options.MayDepose != nil && !t.options.MayDepose(string(from)) {
 		return fmt.Errorf("node %s has no vote, and refuses term %d with term %d", from, term, answered)

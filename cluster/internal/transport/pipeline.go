@@ -107,7 +107,8 @@ func (p *pipeline) send(request *raft.AppendEntriesRequest, distance time.Durati
 	err error) {
 	for part, bytes := range parts(request) {
 		p.mu.Lock()
-		p.flights, p.bytes = append(p.flights, flight{p.t.begin(p.id, p.to, part), bytes}), p.bytes+bytes
+		p.flights = append(p.flights, flight{p.t.begin(p.id, p.to, part), bytes})
+		p.bytes += bytes
 		err = p.err
 		p.mu.Unlock()
 		if err == nil {
@@ -164,7 +165,8 @@ func (p *pipeline) receiveLoop(ctx context.Context) error {
 
 // land notes the answer to the oldest request.
 func (p *pipeline) land(f raft.AppendFuture) {
-	now, distance := time.Now(), p.t.progress.distanceTo(p.id)
+	now := time.Now()
+	distance := p.t.progress.distanceTo(p.id)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.flights[0].end(f.Response(), nil)

@@ -34,7 +34,8 @@ type roundTrips struct {
 
 func (r *roundTrips) add(took time.Duration) {
 	r.times[r.count%len(r.times)] = took
-	if r.count++; r.count >= 3 { // the first ones open links
+	r.count++
+	if r.count >= 3 { // the first ones open links
 		r.distance = slices.Min(r.times[:min(r.count, len(r.times))])
 	}
 }
@@ -122,14 +123,18 @@ func (p *Progress) answered(node string, request *raft.AppendEntriesRequest, ans
 		p.trips[node].add(took)
 	}
 	next := p.nodes[node]
-	next.At, next.Last = time.Now(), answer.LastLog
+	next.At = time.Now()
+	next.Last = answer.LastLog
 	if answer.Success && answer.Term == request.Term {
 		if request.PrevLogEntry > 0 || len(request.Entries) > 0 {
-			next.Match, next.MatchAt = request.PrevLogEntry+uint64(len(request.Entries)), next.At
-			next.matchTerm, next.matchRound = request.Term, round
+			next.Match = request.PrevLogEntry + uint64(len(request.Entries))
+			next.MatchAt = next.At
+			next.matchTerm = request.Term
+			next.matchRound = round
 		}
 		if request.Term > next.term || request.Term == next.term && round > next.round {
-			next.term, next.round = request.Term, round
+			next.term = request.Term
+			next.round = round
 		}
 	}
 	p.nodes[node] = next

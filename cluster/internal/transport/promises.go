@@ -280,7 +280,8 @@ func (p *Promises) withTerm(r *raft.AppendEntriesRequest, e entryID) entryID {
 
 // heldAfter returns the last committed entry that a follower has for certain after it accepted a request.
 func heldAfter(r *raft.AppendEntriesRequest) entryID {
-	e, last := committedBy(r), r.PrevLogEntry
+	e := committedBy(r)
+	last := r.PrevLogEntry
 	if n := len(r.Entries); n > 0 {
 		last = r.Entries[n-1].Index
 	}

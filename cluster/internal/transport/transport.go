@@ -111,7 +111,8 @@ func (t *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, reque
 	for part := range parts(request) {
 		end := t.begin(id, to, part)
 		err = t.exchange(id, part, answer, func() error { return t.NetworkTransport.AppendEntries(id, to, part, answer) })
-		if end(answer, err); err != nil || !answer.Success {
+		end(answer, err)
+		if err != nil || !answer.Success {
 			break
 		}
 	}
@@ -123,7 +124,9 @@ func (t *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, reque
 func parts(request *raft.AppendEntriesRequest) iter.Seq2[*raft.AppendEntriesRequest, int] {
 	return func(yield func(*raft.AppendEntriesRequest, int) bool) {
 		for rest := *request; ; {
-			part, n, bytes := rest, 0, 0
+			part := rest
+			n := 0
+			bytes := 0
 			for ; n < len(rest.Entries) && bytes < partBytes; n++ {
 				bytes += len(rest.Entries[n].Data)
 			}
@@ -131,7 +134,8 @@ func parts(request *raft.AppendEntriesRequest) iter.Seq2[*raft.AppendEntriesRequ
 			if !yield(&part, bytes) || len(rest.Entries) == 0 {
 				return
 			}
-			rest.PrevLogEntry, rest.PrevLogTerm = part.Entries[n-1].Index, part.Entries[n-1].Term
+			rest.PrevLogEntry = part.Entries[n-1].Index
+			rest.PrevLogTerm = part.Entries[n-1].Term
 		}
 	}
 }
@@ -143,7 +147,8 @@ func (t *Transport) begin(id raft.ServerID, to raft.ServerAddress, request *raft
 		request.LeaderCommitIndex = t.options.Node.DurableIndex(request.LeaderCommitIndex)
 		t.commits.began(id, to, request)
 	}
-	start, round := time.Now(), t.progress.round.Load()
+	start := time.Now()
+	round := t.progress.round.Load()
 	return func(answer *raft.AppendEntriesResponse, err error) {
 		t.note(id, request, answer, start, round, err)
 		if t.commits != nil {
@@ -155,7 +160,8 @@ func (t *Transport) begin(id raft.ServerID, to raft.ServerAddress, request *raft
 // send sends a request of commitIndexSender.
 func (t *Transport) send(id raft.ServerID, to raft.ServerAddress, request *raft.AppendEntriesRequest,
 	answer *raft.AppendEntriesResponse) error {
-	start, round := time.Now(), t.progress.round.Load()
+	start := time.Now()
+	round := t.progress.round.Load()
 	err := t.exchange(id, request, answer, func() error {
 		return t.NetworkTransport.AppendEntries(id, to, request, answer)
 	})

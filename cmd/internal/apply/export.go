@@ -79,7 +79,8 @@ func export(ctx context.Context, a *cli.App, c *client.Client, match string) err
 	if err != nil {
 		return err
 	}
-	topics, groups := &yaml.Node{Kind: yaml.MappingNode}, &yaml.Node{Kind: yaml.MappingNode}
+	topics := &yaml.Node{Kind: yaml.MappingNode}
+	groups := &yaml.Node{Kind: yaml.MappingNode}
 	for name, t := range matching(have.topics, cmp.Or(match, ">")) {
 		add(topics, name, settingsNode(setting.Topic, &t.TopicSpec))
 	}
@@ -146,7 +147,8 @@ func texts(v setting.Value) (list []string) {
 		return list
 	case *[]protocol.HeaderFilter:
 		for _, h := range *p {
-			text, again := h.Name+"="+string(h.Value), protocol.HeaderFilter{}
+			text := h.Name + "=" + string(h.Value)
+			again := protocol.HeaderFilter{}
 			if again.Set(text) != nil || protocol.CompareFilters(h, again) != 0 || cli.Printable(text) != text {
 				object, _ := json.Marshal(h) // cannot fail
 				text = string(object)

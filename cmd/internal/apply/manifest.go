@@ -186,7 +186,8 @@ func readAll[S any](m *manifest, n *yaml.Node, kind string, table *setting.Table
 		*all = map[string]*declared[S]{}
 	}
 	m.entries(n, kind+"s", func(name, settings *yaml.Node) {
-		d, before := &declared[S]{at: m.origin(name)}, len(m.problems)
+		d := &declared[S]{at: m.origin(name)}
+		before := len(m.problems)
 		if _, err := topic.ParseName(name.Value); err != nil {
 			m.problem(d.at, "%s: %v", kind, err)
 			return
@@ -277,7 +278,8 @@ func (m *manifest) readPolicy(key, n *yaml.Node) {
 			err = cmp.Or(errorOf(policycmd.Compile(m.file, []byte(strings.Repeat("\n", n.Line)+n.Value))), err)
 		}
 	case n.Kind == yaml.MappingNode && len(n.Content) == 2 && n.Content[0].Value == "file":
-		if m.policyFile = n.Content[1].Value; !filepath.IsAbs(m.policyFile) {
+		m.policyFile = n.Content[1].Value
+		if !filepath.IsAbs(m.policyFile) {
 			m.policyFile = filepath.Join(filepath.Dir(m.file), m.policyFile)
 		}
 		if m.document, err = cli.ReadBounded(m.policyFile, policy.DocumentBytesMax); err == nil {

@@ -203,7 +203,8 @@ func compare[S any](table *setting.Table[S], old, want *S, exists bool) (d diffe
 		case exists:
 			d.names, d.lines = append(d.names, v.Name), append(d.lines, fmt.Sprintf("%s: %s -> %s", v.Name, from, to))
 		default:
-			d.names, d.lines = append(d.names, v.Name), append(d.lines, v.Name+": "+to)
+			d.names = append(d.names, v.Name)
+			d.lines = append(d.lines, v.Name+": "+to)
 		}
 	}
 	if exists {

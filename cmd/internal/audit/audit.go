@@ -53,7 +53,8 @@ func locate(a *cli.App, file string, list []string) (conf *config.Config, err er
 	if len(list) == 1 {
 		conf.DataDir = list[0]
 	}
-	if conf.TLSCA = cmp.Or(a.Flags.CA, conf.TLSCA); conf.TLSCA == "" {
+	conf.TLSCA = cmp.Or(a.Flags.CA, conf.TLSCA)
+	if conf.TLSCA == "" {
 		target, err := a.ResolveTarget()
 		if err != nil {
 			return nil, err

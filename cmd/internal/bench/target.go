@@ -51,7 +51,8 @@ func openTarget(ctx context.Context, a *cli.App, f *runFlags, handshakes bool) (
 		return nil, nil, err
 	}
 	if slices.Contains(f.delayOn, "clients") {
-		t.Client.Dialer, t.ClientDelay = launch.Delay(f.delay).Dial, f.delay
+		t.Client.Dialer = launch.Delay(f.delay).Dial
+		t.ClientDelay = f.delay
 	}
 	if f.delay > 0 {
 		t.Notes = append(t.Notes, fmt.Sprintf("the connections of %s have an added round trip of %v; the client's process "+

@@ -135,7 +135,9 @@ func (f *agentFlags) announce(ctx context.Context, a *cli.App, files renew.Files
 	ctx, cancel := context.WithTimeout(ctx, execTimeout)
 	defer cancel()
 	c := exec.CommandContext(ctx, "sh", "-c", f.exec)
-	c.Stdout, c.Stderr, c.WaitDelay = a.Stderr, a.Stderr, time.Second
+	c.Stdout = a.Stderr
+	c.Stderr = a.Stderr
+	c.WaitDelay = time.Second
 	c.Env = append(os.Environ(), "WAXWING_CHANGED_CERT="+files.Cert)
 	if err := c.Run(); err != nil && !errors.Is(err, exec.ErrWaitDelay) {
 		return fmt.Errorf("--exec failed: %w", err)

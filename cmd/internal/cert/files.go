@@ -65,7 +65,9 @@ func filesOf(certFile string) renew.Files {
 // optionsFor returns the client options with these files instead of the caller's own. caFile may be "".
 func optionsFor(a *cli.App, f renew.Files, caFile string) (client.Options, error) {
 	with := *a
-	with.Flags.Cert, with.Flags.Key, with.Flags.CA = f.Cert, f.Key, cmp.Or(caFile, a.Flags.CA)
+	with.Flags.Cert = f.Cert
+	with.Flags.Key = f.Key
+	with.Flags.CA = cmp.Or(caFile, a.Flags.CA)
 	return with.ClientOptions()
 }
 

@@ -52,14 +52,16 @@ func inspectOptions(a *cli.App, certFile, configFile string) (o identity.Options
 		o = conf.Identity()
 	}
 	if a.Flags.CA != "" {
-		o.CAFile, o.Provider = a.Flags.CA, nil
+		o.CAFile = a.Flags.CA
+		o.Provider = nil
 	}
 	if a.Flags.Key != "" {
 		target, err := a.ResolveTarget()
 		if err != nil {
 			return o, err
 		}
-		o.KeyFile, o.AnyKeyMode = a.Flags.Key, target.KeyMode.Value == cli.KeyModeAny
+		o.KeyFile = a.Flags.Key
+		o.AnyKeyMode = target.KeyMode.Value == cli.KeyModeAny
 	} else if !cli.SameFile(certFile, o.CertFile) {
 		o.KeyFile = ""
 	}

@@ -106,7 +106,8 @@ func (o *revokeOptions) run(ctx context.Context, a *cli.App,
 }
 
 func (o *revokeOptions) report(a *cli.App, r *client.Revoked) error {
-	did, count := "revoked", len(r.Certificates)+len(r.Tokens)+int(r.Omitted)
+	did := "revoked"
+	count := len(r.Certificates) + len(r.Tokens) + int(r.Omitted)
 	if o.DryRun {
 		did = "not revoked in this dry run"
 	}

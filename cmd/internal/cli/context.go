@@ -172,7 +172,8 @@ func (a *App) contextList() error {
 	rows := []row{}
 	t := &Table{Head: []string{"CURRENT", "NAME", "SERVERS", "CERT"}}
 	for _, name := range slices.Sorted(maps.Keys(c.Named)) {
-		r, mark := row{name, name == c.Current, c.Named[name]}, ""
+		r := row{name, name == c.Current, c.Named[name]}
+		mark := ""
 		rows = append(rows, r)
 		if r.Current {
 			mark = "*"

@@ -11,7 +11,8 @@ import (
 
 // AddFlags declares the global flags.
 func (a *App) AddFlags(root *cobra.Command) {
-	f, p := &a.Flags, root.PersistentFlags()
+	f := &a.Flags
+	p := root.PersistentFlags()
 	p.StringVar(&f.Context, "context", "", "use this context; see 'waxwing context ls'")
 	p.StringSliceVarP(&f.Servers, "server", "s", nil, "broker address HOST:PORT, repeatable")
 	p.StringVar(&f.Cert, "cert", "", "client certificate, PEM file")

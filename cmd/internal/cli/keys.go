@@ -62,9 +62,12 @@ func readKeyFile(name string) ([]byte, error) {
 func runKeyCommand(ctx context.Context, command []string) ([]byte, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, keyCommandTimeout, fmt.Errorf("no end within %v", keyCommandTimeout))
 	defer cancel()
-	out, problem := firstBytes{most: keyring.TextBytesMax + 1}, firstBytes{most: 1 << 10}
+	out := firstBytes{most: keyring.TextBytesMax + 1}
+	problem := firstBytes{most: 1 << 10}
 	c := exec.CommandContext(ctx, command[0], command[1:]...)
-	c.Stdout, c.Stderr, c.WaitDelay = &out, &problem, time.Second
+	c.Stdout = &out
+	c.Stderr = &problem
+	c.WaitDelay = time.Second
 	if err := c.Run(); err != nil {
 		return nil, fmt.Errorf("%w: %s", errors.Join(context.Cause(ctx), err), bytes.TrimSpace(problem.kept))
 	}

@@ -36,7 +36,8 @@ func (a *App) StartProgress(text string) *Progress {
 }
 
 func (a *App) startProgress(text string, columns int) *Progress {
-	p, began := &Progress{a: a, text: text}, time.Now()
+	p := &Progress{a: a, text: text}
+	began := time.Now()
 	p.stopDrawing = tick.Start(context.Background(), func(ctx context.Context) {
 		for now := range tick.Every(ctx, progressInterval) {
 			p.mu.Lock()

@@ -209,9 +209,11 @@ node stays a standby until it is removed.`,
 				return cli.UsageError("cluster join: %w", err)
 			}
 			return a.WithClient(c.Context(), func(ctx context.Context, c *client.Client) error {
-				join, role := c.Cluster().Join, "it votes once it runs and has caught up"
+				join := c.Cluster().Join
+				role := "it votes once it runs and has caught up"
 				if standby {
-					join, role = c.Cluster().JoinStandby, "it is a standby"
+					join = c.Cluster().JoinStandby
+					role = "it is a standby"
 				}
 				request, cancel := a.SlowRequest(ctx)
 				defer cancel()

@@ -105,7 +105,8 @@ func (s *setup) setHosts(hosts []string) error {
 	for _, given := range hosts {
 		host := strings.ToLower(given)
 		ip, err := netip.ParseAddr(strings.Trim(host, "[]"))
-		if ip = ip.Unmap(); err == nil {
+		ip = ip.Unmap()
+		if err == nil {
 			host = ip.String()
 		}
 		switch {
@@ -253,7 +254,8 @@ func (s *setup) configuration(i int) []byte {
 	for _, host := range slices.Concat(s.hosts, s.later) {
 		hosts = append(hosts, fmt.Sprintf("%q", host))
 	}
-	id, tls := nodeID(i), path.Join(s.configDir, "tls")+"/"
+	id := nodeID(i)
+	tls := path.Join(s.configDir, "tls") + "/"
 	text := fmt.Appendf(nil, nodeConfiguration, id, s.dataDir, s.trustDomain, net.JoinHostPort(s.hosts[i], cli.ClientPort),
 		tls+id+".crt", tls+id+".key", tls+ca.RootsFile, tls+"issuer.pem", tls+"passphrase", strings.Join(hosts, ", "),
 		path.Join(s.configDir, "policy.yaml"))

@@ -96,7 +96,8 @@ func survivorOf(ctx context.Context, a *cli.App, file, dir string, keys *keyring
 	if err != nil {
 		return survivorAt{}, err
 	}
-	o.SegmentBytes, o.GuardBytes = int64(c.SegmentBytes), uint64(c.GuardBytes)
+	o.SegmentBytes = int64(c.SegmentBytes)
+	o.GuardBytes = uint64(c.GuardBytes)
 	return survivorAt{c.DataDir, c.NodeID, keys, o}, nil
 }
 

@@ -30,7 +30,8 @@ func TestLimitsAreDocumented(t *testing.T) {
 			continue
 		}
 		for i := range cells {
-			if cells[i] = strings.TrimSpace(cells[i]); cells[i] == "" {
+			cells[i] = strings.TrimSpace(cells[i])
+			if cells[i] == "" {
 				t.Errorf("column %d is empty: %s", i+1, line)
 			}
 		}

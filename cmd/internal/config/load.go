@@ -95,7 +95,8 @@ func (r *configReader) section(prefix string, n *yaml.Node) {
 		return
 	}
 	for i := 0; i+1 < len(n.Content); i += 2 {
-		name, v := n.Content[i], n.Content[i+1]
+		name := n.Content[i]
+		v := n.Content[i+1]
 		key := prefix + name.Value
 		if line, ok := r.seen[key]; ok {
 			r.problem(name, "%s is set twice, first in line %d", key, line)

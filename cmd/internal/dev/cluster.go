@@ -118,7 +118,8 @@ func introduceCluster(a *cli.App, o options, nodes *nodeList, running []*launch.
 	var servers, kafka []string
 	var list []runningNode
 	for i, n := range nodes.Nodes {
-		servers, kafka = append(servers, n.Client), append(kafka, running[i].Ready.Kafka)
+		servers = append(servers, n.Client)
+		kafka = append(kafka, running[i].Ready.Kafka)
 		list = append(list, runningNode{n.ID, running[i].PID(), n.Client, running[i].Ready.HTTPS, kafka[i]})
 		a.Infof("node %s on %s, pid %d", n.ID, n.Client, running[i].PID())
 	}

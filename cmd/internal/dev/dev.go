@@ -119,7 +119,8 @@ func folder(dir string, nodes int) (string, error) {
 	if dir != "" {
 		return filepath.Abs(dir)
 	}
-	if dir = defaultDir; nodes > 1 {
+	dir = defaultDir
+	if nodes > 1 {
 		dir += "-" + strconv.Itoa(nodes)
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -177,7 +178,8 @@ type runningNode struct {
 func (f *Files) introduce(a *cli.App, o options, nodes []runningNode, text string) error {
 	var servers, kafka []string
 	for _, n := range nodes {
-		servers, kafka = append(servers, n.Client), append(kafka, n.Kafka)
+		servers = append(servers, n.Client)
+		kafka = append(kafka, n.Kafka)
 	}
 	program := invocation()
 	if o.noContext {

@@ -42,7 +42,8 @@ func (f *Files) Settings(dataDir string, n launch.Node, all []launch.Node, verbo
 
 // prepareArchive makes a folder the bucket. Once that is done it needs no flag: it may have the only copy of records.
 func (f *Files) prepareArchive(dir string, wanted bool) error {
-	folder, keyFile := filepath.Join(dir, "bucket"), filepath.Join(dir, "archive.key")
+	folder := filepath.Join(dir, "bucket")
+	keyFile := filepath.Join(dir, "archive.key")
 	if _, err := os.Stat(folder); errors.Is(err, os.ErrNotExist) && !wanted {
 		return nil
 	}

@@ -44,7 +44,8 @@ func (e *examination) certificate(context.Context) (string, *problem) {
 		return "", fileProblem(err)
 	}
 	e.source = source
-	leaf, now := source.Leaf(), time.Now()
+	leaf := source.Leaf()
+	now := time.Now()
 	switch {
 	case now.After(leaf.NotAfter):
 		return "", &problem{"your certificate expired at " + leaf.NotAfter.UTC().Format(time.RFC3339),
@@ -82,7 +83,8 @@ func (e *examination) resolve(ctx context.Context) (string, *problem) {
 	address := e.options.Servers[0]
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
-		host, port = strings.Trim(address, "[]"), cli.ClientPort
+		host = strings.Trim(address, "[]")
+		port = cli.ClientPort
 	}
 	e.host, e.address = host, net.JoinHostPort(host, port)
 	if _, err := net.DefaultResolver.LookupPort(ctx, "tcp", port); err != nil {

@@ -36,7 +36,8 @@ func (l *commandLog) apply(kind uint64, entry []byte) state.Result {
 	var e state.Effects
 	accept(l.t, l.machine.Apply(l.machine.View().Applied()+1, entry, &e))
 	r, stored := e.Results[0], crc32.NewIEEE()
-	if l.kinds[kind] = true; r.Status != state.StatusOK {
+	l.kinds[kind] = true
+	if r.Status != state.StatusOK {
 		l.t.Errorf("%s: %v: %s", state.Describe(entry).Commands[0], r.Status, r.Text)
 	}
 	for _, a := range e.Appends {
@@ -119,7 +120,9 @@ func everyCommand(t *testing.T, version format.ClusterVersion) *commandLog {
 		Specs: []state.Spec{spec, {Partitions: 1, Compact: true, MinAge: time.Second, TombstoneAge: time.Hour}}}))
 	l.do(state.Encode(&state.AlterTopic{Name: "orders", Spec: state.Spec{Partitions: 3}, Reset: []string{"max_bytes"},
 		By: someone, PartitionsMax: 90}))
-	orders, dead, table := l.partition("orders"), l.partition("dead"), l.partition("table")
+	orders := l.partition("orders")
+	dead := l.partition("dead")
+	table := l.partition("table")
 	l.do(state.AppendPublish(nil, new(publish(1, orders, 10))))
 	atomic := publish(2, orders, 1)
 	atomic.Atomic, atomic.Batches = true, append(atomic.Batches, publish(2, table, 4).Batches...)

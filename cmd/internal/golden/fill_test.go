@@ -51,7 +51,9 @@ func (g *site) takesMore() {
 // fill uses every feature, under names that begin with prefix.
 func (g *site) fill(prefix string) {
 	ctx, topics := g.t.Context(), g.c.Topics()
-	fields, trimmed, table := prefix+".fields", prefix+".trimmed", prefix+".table"
+	fields := prefix + ".fields"
+	trimmed := prefix + ".trimmed"
+	table := prefix + ".table"
 	for _, r := range []client.Record{
 		{Key: []byte("k"), Body: []byte("everything"), TTL: 1000 * time.Hour, EventTime: time.UnixMilli(1_234_567_890_123),
 			Headers: client.Headers{{Name: "b", Value: []byte("text")}, {Name: "a", Value: []byte{0, 0xff}}, {Name: "b"},

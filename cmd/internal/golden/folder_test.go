@@ -110,7 +110,8 @@ func checkAlone(t *testing.T, file string) {
 	d, err := datadir.LockReadOnly(dir)
 	accept(t, err)
 	got, err := d.SkippedEntries()
-	if check(d.Close()); err != nil || !slices.Equal(got.Entries, skipped.Entries) {
+	check(d.Close())
+	if err != nil || !slices.Equal(got.Entries, skipped.Entries) {
 		t.Errorf("skip.json has %+v: %v", got, err)
 	}
 	checkFolder(t, dir, file)
@@ -157,7 +158,8 @@ func verifySegments(t *testing.T, dir string, keys *keyring.Ring) {
 func auditLines(t *testing.T, dir string) (n int) {
 	for _, id := range threeNodes {
 		r, err := audit.Verify(filepath.Join(dir, id, audit.ChangesDir), id, trust(t), nil)
-		if n += r.Lines; err != nil || len(r.Problems) > 0 {
+		n += r.Lines
+		if err != nil || len(r.Problems) > 0 {
 			t.Errorf("the audit log of %s: %v, %v", id, r.Problems, err)
 		}
 	}

@@ -82,7 +82,8 @@ func (s *session) Write(b []byte) (int, error) {
 
 // send returns all that the node sends until it is idle.
 func (s *session) send(request []byte) []byte {
-	if s.sent = append(s.sent, request); len(s.sent) == 1 {
+	s.sent = append(s.sent, request)
+	if len(s.sent) == 1 {
 		go io.Copy(s, s.conn)
 	}
 	_, err := s.conn.Write(request)

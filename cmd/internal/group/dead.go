@@ -80,7 +80,8 @@ func (f *deadFilter) of(a *cli.App, all iter.Seq2[*client.DeadRecord, error]) it
 				f.offset >= 0 && f.offset != r.Offset:
 				continue
 			}
-			if n++; !yield(r, nil) || n == f.count {
+			n++
+			if !yield(r, nil) || n == f.count {
 				return
 			}
 		}

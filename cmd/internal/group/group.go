@@ -114,9 +114,11 @@ func newGroupRemove(a *cli.App) *cobra.Command {
 }
 
 func newGroupPause(a *cli.App, word string, paused bool) *cobra.Command {
-	short, change := "Stop deliveries to a group", (*client.Groups).Pause
+	short := "Stop deliveries to a group"
+	change := (*client.Groups).Pause
 	if !paused {
-		short, change = "Resume deliveries to a paused group", (*client.Groups).Resume
+		short = "Resume deliveries to a paused group"
+		change = (*client.Groups).Resume
 	}
 	return &cobra.Command{Use: word + " GROUP", Short: short, Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, list []string) error {

@@ -66,9 +66,11 @@ func reset(ctx context.Context, a *cli.App, c *client.Client, name string, to cl
 	if dry {
 		return showMoves(a, plan.Moves)
 	}
-	again, skipped := int64(0), int64(0)
+	again := int64(0)
+	skipped := int64(0)
 	for _, m := range plan.Moves {
-		again, skipped = again+m.Again, skipped+m.Skipped
+		again += m.Again
+		skipped += m.Skipped
 	}
 	if err := a.Confirm(fmt.Sprintf("Reset group %s: up to %d records are delivered again, %d are skipped?", name,
 		again, skipped)); err != nil {

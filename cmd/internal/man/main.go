@@ -24,7 +24,8 @@ func run(args []string) error {
 		return errors.New("usage: man VERSION DIR")
 	}
 	version, dir := args[0], args[1]
-	pages, completions := filepath.Join(dir, "man1"), filepath.Join(dir, "completions")
+	pages := filepath.Join(dir, "man1")
+	completions := filepath.Join(dir, "completions")
 	if err := errors.Join(os.MkdirAll(pages, 0o755), os.MkdirAll(completions, 0o755)); err != nil {
 		return err
 	}

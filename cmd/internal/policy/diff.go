@@ -12,7 +12,8 @@ func DiffLines(a, b string) []string {
 	if a == b {
 		return []string{}
 	}
-	x, y := strings.Split(a, "\n"), strings.Split(b, "\n")
+	x := strings.Split(a, "\n")
+	y := strings.Split(b, "\n")
 	var head, tail []string
 	for len(x) > 0 && len(y) > 0 && x[0] == y[0] {
 		head = append(head, " "+x[0])

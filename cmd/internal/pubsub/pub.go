@@ -171,7 +171,8 @@ func publish(ctx context.Context, a *cli.App, o *pubOptions, body []string) erro
 	defer in.close()
 	var only *client.Future // of the only record, which is sent while connecting
 	dial := func(ctx context.Context, options client.Options) (c *client.Client, err error) {
-		options.DisableCompression, options.DisableAutoCreate = o.plain, o.noCreate
+		options.DisableCompression = o.plain
+		options.DisableAutoCreate = o.noCreate
 		if o.stream() || o.count > 1 || o.isAtomic() || o.scheduled() {
 			return client.Dial(ctx, options)
 		}

@@ -44,7 +44,8 @@ func publishAtomic(ctx context.Context, a *cli.App, c *client.Client, o *pubOpti
 				item.number)
 		}
 		records = append(records, r)
-		if bytes += len(item.record.Body); bytes > most {
+		bytes += len(item.record.Body)
+		if bytes > most {
 			return cli.UsageError("pub: together the records exceed %d bytes; nothing was sent", most)
 		}
 	}

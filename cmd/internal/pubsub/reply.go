@@ -100,9 +100,13 @@ const (
 
 // runFor runs the command for a request and returns its output. Output of more than most bytes is an error.
 func runFor(ctx context.Context, command string, q *client.Call, most int) ([]byte, error) {
-	out, complaint := limitedBuffer{most: most}, limitedBuffer{most: errorBytesMax}
+	out := limitedBuffer{most: most}
+	complaint := limitedBuffer{most: errorBytesMax}
 	c := exec.CommandContext(ctx, "sh", "-c", command)
-	c.Stdin, c.Stdout, c.Stderr, c.WaitDelay = bytes.NewReader(q.Body), &out, &complaint, pipeDelay
+	c.Stdin = bytes.NewReader(q.Body)
+	c.Stdout = &out
+	c.Stderr = &complaint
+	c.WaitDelay = pipeDelay
 	c.Env = append(os.Environ(), "WAXWING_TOPIC="+q.Topic, "WAXWING_PUBLISHER="+q.Publisher)
 	err := c.Run()
 	if text := strings.TrimSpace(complaint.text.String()); err != nil && text != "" {

@@ -61,7 +61,8 @@ func publishScheduled(ctx context.Context, a *cli.App, c *client.Client, o *pubO
 		if err != nil {
 			return fmt.Errorf("%s %d: %w", o.unit(), item.number, err)
 		}
-		if s.Due = s.Due.UTC(); a.Flags.Output != "json" {
+		s.Due = s.Due.UTC()
+		if a.Flags.Output != "json" {
 			a.Infof("scheduled as %d for %s", s.ID, s.Due.Format(time.RFC3339))
 		} else if err := json.NewEncoder(a.Stdout).Encode(s); err != nil {
 			return err

@@ -217,7 +217,8 @@ func print(ctx context.Context, a *cli.App, sub *client.Subscription, o *SubOpti
 		}
 		quiet.restart()
 
-		if shown++; o.Count > 0 && shown == o.Count {
+		shown++
+		if o.Count > 0 && shown == o.Count {
 			return shown, nil
 		}
 	}

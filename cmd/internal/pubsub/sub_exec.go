@@ -35,7 +35,8 @@ func execute(ctx context.Context, a *cli.App, k *client.Consumer, o *SubOptions,
 	ctx, leave := context.WithCancelCause(ctx)
 	defer leave(nil)
 
-	shared, output := *a, new(sync.Mutex)
+	shared := *a
+	output := new(sync.Mutex)
 	shared.Stdout, shared.Stderr = sharedWriter(output, a.Stdout), sharedWriter(output, a.Stderr)
 	var commands sync.WaitGroup
 	defer commands.Wait()
@@ -44,14 +45,16 @@ func execute(ctx context.Context, a *cli.App, k *client.Consumer, o *SubOptions,
 	count := func(change int) {
 		mu.Lock()
 		defer mu.Unlock()
-		if running += change; running == 0 {
+		running += change
+		if running == 0 {
 			quiet.restart()
 		} else {
 			quiet.Stop() // a member that works is not idle
 		}
 	}
 	var ackFailed atomic.Bool
-	slots, begun := make(chan struct{}, o.concurrency), 0
+	slots := make(chan struct{}, o.concurrency)
+	begun := 0
 	for ; o.Count == 0 || begun < o.Count; begun++ {
 		slots <- struct{}{}
 		d, err := k.Next(ctx)
@@ -208,7 +211,8 @@ func recordEnv(d *client.Delivery) []string {
 // capitals, with _ for everything but ASCII letters and digits. If two headers map to the same variable, the first one
 // wins. It omits values that are nil or contain a NUL byte, and headers that do not fit into headerEnvBytes.
 func headerEnv(headers []client.Header) (env []string) {
-	seen, left := map[string]bool{}, headerEnvBytes
+	seen := map[string]bool{}
+	left := headerEnvBytes
 	for _, h := range headers {
 		name := "WAXWING_HEADER_" + strings.Map(func(r rune) rune {
 			switch {

@@ -161,7 +161,8 @@ func handle(ctx context.Context, a *cli.App, k *client.Consumer, o *SubOptions, 
 		}
 		quiet.restart()
 
-		if shown++; o.Count > 0 && shown == o.Count {
+		shown++
+		if o.Count > 0 && shown == o.Count {
 			break
 		}
 	}

@@ -15,7 +15,8 @@ var errEnough = errors.New("enough records")
 func printLatest(ctx context.Context, a *cli.App, c *client.Client, o *SubOptions) error {
 	ctx, cancel, quiet := o.withIdleTimer(ctx)
 	defer cancel(nil)
-	p, shown := NewPrinter(a, o.Headers), 0
+	p := NewPrinter(a, o.Headers)
+	shown := 0
 	defer p.Flush()
 	quiet.Stop() // nothing is printed while the table catches up
 	err := followTable(ctx, a, c, o, quiet, func(m *client.Message) {
@@ -26,8 +27,11 @@ func printLatest(ctx context.Context, a *cli.App, c *client.Client, o *SubOption
 		defer quiet.restart()
 		if err := p.Print(m); err != nil {
 			cancel(err)
-		} else if shown++; shown == o.Count {
-			cancel(errEnough)
+		} else {
+			shown++
+			if shown == o.Count {
+				cancel(errEnough)
+			}
 		}
 	})
 	if errors.Is(err, errEnough) {

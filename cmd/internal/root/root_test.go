@@ -29,7 +29,8 @@ func TestGlobalFlagsMeanOneThing(t *testing.T) {
 			check(sub)
 		}
 	}
-	if check(root); checked < 100 {
+	check(root)
+	if checked < 100 {
 		t.Errorf("only %d flags were looked at", checked)
 	}
 }

@@ -92,7 +92,8 @@ func (t *gcTuner) percentFor(live, withPointers uint64, now time.Time) int {
 	if goal := live + live*gcPercent/100 + more; goal >= t.goal || more == 0 || now.Sub(t.goalAt) > goalKept {
 		t.goal, t.goalAt = goal, now
 	}
-	needed, kept := gcPercent+int(100*more/live), min(int(100*(t.goal-live)/live), keptPercentMax)
+	needed := gcPercent + int(100*more/live)
+	kept := min(int(100*(t.goal-live)/live), keptPercentMax)
 	return max(needed, kept) / step * step
 }
 

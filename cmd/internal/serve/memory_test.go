@@ -49,7 +49,8 @@ func collectUntil(t *testing.T, done func(percent uint64) bool) {
 	setting := []metrics.Sample{{Name: "/gc/gogc:percent"}}
 	for range 1000 {
 		runtime.GC()
-		if metrics.Read(setting); done(setting[0].Value.Uint64()) {
+		metrics.Read(setting)
+		if done(setting[0].Value.Uint64()) {
 			return
 		}
 	}

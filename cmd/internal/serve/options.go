@@ -56,7 +56,8 @@ func peerOptions(c *config.Config) *cluster.PeerOptions {
 		p.Join = append(p.Join, member)
 	}
 	if !slices.ContainsFunc(p.Join, func(n cluster.Node) bool { return n.ID == c.NodeID }) { // it joins later
-		p.Join, p.BootstrapExpect = append(p.Join, cluster.Node{ID: c.NodeID, Address: c.AdvertisePeer}), 0
+		p.Join = append(p.Join, cluster.Node{ID: c.NodeID, Address: c.AdvertisePeer})
+		p.BootstrapExpect = 0
 	}
 	return p
 }

@@ -89,7 +89,8 @@ func (f *archiveFlags) catalogs(ctx context.Context, a *cli.App, url string) (li
 
 // options finds the selected entry.
 func (f *archiveFlags) options(c *cobra.Command, a *cli.App, url string) (o recovery.ArchiveOptions, err error) {
-	at, before := c.Flags().Changed("at"), c.Flags().Changed("before")
+	at := c.Flags().Changed("at")
+	before := c.Flags().Changed("before")
 	var atMs int64
 	switch {
 	case len(f.files) == 0:
@@ -115,7 +116,8 @@ func (f *archiveFlags) options(c *cobra.Command, a *cli.App, url string) (o reco
 	if o.Catalog, err = list[0].Choose(c.Context(), f.history); err != nil {
 		return o, err
 	}
-	switch o.TrustRevoked = f.trustRevoked; {
+	o.TrustRevoked = f.trustRevoked
+	switch {
 	case at:
 		o.Index, err = o.Catalog.At(c.Context(), atMs)
 	case before:
@@ -249,7 +251,8 @@ and is long enough.`,
 			if err == nil {
 				report, err = recovery.VerifyArchive(c.Context(), o)
 			}
-			if progress.Stop(); report == nil {
+			progress.Stop()
+			if report == nil {
 				return withAdvice(err)
 			} else if err != nil {
 				err = fmt.Errorf("%w; put them back from a copy of the bucket, see docs/runbooks/archive.md", err)
@@ -304,7 +307,8 @@ it keeps the segments that it has.`,
 			to.Logger = slog.New(slog.NewTextHandler(a.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
 			progress := startProgress(a, &o)
 			report, err := recovery.RestoreArchive(c.Context(), o, to)
-			if progress.Stop(); err != nil { // the folder may belong to something else and must not change
+			progress.Stop()
+			if err != nil { // the folder may belong to something else and must not change
 				return withAdvice(err)
 			}
 			a.AuditOffline(to.Dir, to.NodeID, "archive restore",

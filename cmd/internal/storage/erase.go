@@ -62,7 +62,8 @@ func printErased(a *cli.App, members []client.MemberInfo) (err error) {
 	t := &cli.Table{Head: []string{"NODE", "ERASED", "ERROR"}}
 	for _, m := range members {
 		list = append(list, node{m.ID, m.Error == "", m.Error})
-		if t.Add(m.ID, m.Error == "", cli.OrDash(m.Error)); m.Error != "" {
+		t.Add(m.ID, m.Error == "", cli.OrDash(m.Error))
+		if m.Error != "" {
 			err = &cli.ExitError{Code: cli.ExitFailure,
 				Err: fmt.Errorf("node %s may still have deleted records; it erases them when it has caught up", m.ID)}
 		}

@@ -63,9 +63,15 @@ func headJSON(name string, h *snapshot.Head) *snapshotJSON {
 // reportJSON converts the report on a verified snapshot.
 func reportJSON(name string, r *recovery.SnapshotReport) *snapshotJSON {
 	j := headJSON(name, &r.Head)
-	j.SHA256, j.Verified, j.Records = r.Digest, true, r.Contents.Records
-	j.Topics, j.Partitions, j.Policy, j.Revocations = &r.Topics, &r.Partitions, &r.Policy, &r.Revocations
-	if j.Tier = r.Tiered; j.Tier != nil {
+	j.SHA256 = r.Digest
+	j.Verified = true
+	j.Records = r.Contents.Records
+	j.Topics = &r.Topics
+	j.Partitions = &r.Partitions
+	j.Policy = &r.Policy
+	j.Revocations = &r.Revocations
+	j.Tier = r.Tiered
+	if j.Tier != nil {
 		j.TieredRecords = j.Tier.Records
 	}
 	return j
@@ -199,7 +205,8 @@ func saveSnapshot(ctx context.Context, a *cli.App, c *client.Client, name string
 		if err != nil {
 			return err
 		}
-		if j = reportJSON(name, report); !encrypted && report.Digest != saved.SHA256 {
+		j = reportJSON(name, report)
+		if !encrypted && report.Digest != saved.SHA256 {
 			return fmt.Errorf("%w: the file has sha256 %s, the broker sent %s", snapshot.ErrCorrupt, report.Digest,
 				saved.SHA256)
 		}
@@ -212,7 +219,8 @@ func saveSnapshot(ctx context.Context, a *cli.App, c *client.Client, name string
 	if err != nil {
 		return err
 	}
-	j.Bytes, j.TieredRecords = saved.Bytes, saved.TieredRecords
+	j.Bytes = saved.Bytes
+	j.TieredRecords = saved.TieredRecords
 	return showSnapshot(a, j)
 }
 
@@ -377,7 +385,9 @@ func restoreSnapshot(ctx context.Context, a *cli.App, k *keyFlags, name string, 
 	}
 	a.AuditOffline(to.Dir, to.NodeID, "snapshot restore", name+" as cluster "+restored.Cluster, nil)
 	j := reportJSON(name, &restored.SnapshotReport)
-	j.NewCluster, j.DataDir, j.Recovered = restored.Cluster, to.Dir, restored.Descendant
+	j.NewCluster = restored.Cluster
+	j.DataDir = to.Dir
+	j.Recovered = restored.Descendant
 	a.Infof("restored into %s as cluster %s; start it with: waxwing serve, node.id %s, node.data_dir %s", to.Dir,
 		restored.Cluster, to.NodeID, to.Dir)
 	losttail.Advise(a, restored.Descendant)

@@ -71,7 +71,8 @@ func verifyNode(ctx context.Context, a *cli.App, c *client.Client, perSecond uin
 	if err != nil {
 		return err
 	}
-	list, damaged := []client.SegmentInfo{}, 0
+	list := []client.SegmentInfo{}
+	damaged := 0
 	progress := a.StartProgress("verifying")
 	defer progress.Stop()
 	for i := range info.Segments {

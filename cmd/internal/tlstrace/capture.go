@@ -49,7 +49,8 @@ func Handshake(ctx context.Context, conn net.Conn, conf *tls.Config) (*Capture, 
 		// The handshake took at least one round trip, and the server's answer to its end takes another one.
 		err = readRest(session, max(ticketWait, 2*time.Since(began)))
 	}
-	if c.Segments = r.recorded(); len(c.Segments) == 0 {
+	c.Segments = r.recorded()
+	if len(c.Segments) == 0 {
 		return nil, err
 	}
 	if fips140.Enforced() {

@@ -121,7 +121,8 @@ func (d *decoder) records(side *direction) error {
 		if len(side.buf) < recordHeaderBytes+size {
 			return nil
 		}
-		header, body := side.buf[:recordHeaderBytes], side.buf[recordHeaderBytes:recordHeaderBytes+size]
+		header := side.buf[:recordHeaderBytes]
+		body := side.buf[recordHeaderBytes : recordHeaderBytes+size]
 		side.buf = side.buf[recordHeaderBytes+size:]
 		if err := d.record(side, recordType(header[0]), header, body); err != nil {
 			return err
@@ -207,7 +208,8 @@ func (d *decoder) message(side *direction, raw []byte, encrypted bool) error {
 }
 
 func (d *decoder) add(side *direction, m Message) {
-	m.FromClient, m.At = side.fromClient, d.at
+	m.FromClient = side.fromClient
+	m.At = d.at
 	d.trace.Messages = append(d.trace.Messages, m)
 }
 

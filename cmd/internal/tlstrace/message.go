@@ -167,7 +167,8 @@ func serverHello(d *decoder, m *Message, s cryptobyte.String) bool {
 		m.add("key exchange", groupName(group))
 	}
 	if bytes.Equal(d.serverRandom, helloRetryRandom) {
-		m.Name, m.Proves = helloRetryRequest, "nothing: the client shall begin again with this key exchange"
+		m.Name = helloRetryRequest
+		m.Proves = "nothing: the client shall begin again with this key exchange"
 	}
 	if d.trace.Resumed {
 		m.add("session", "continued: both sides have its secret, so no certificate is sent")

@@ -43,7 +43,8 @@ func (c *Capture) WritePcap(w io.Writer) error {
 	p.block(blockInterface, words(linkRawIP, 0))
 	secrets := c.Secrets.Log()
 	p.block(blockSecrets, append(words(secretsTLS, uint32(len(secrets))), secrets...))
-	began, ended := c.Segments[0].At, c.Segments[len(c.Segments)-1].At
+	began := c.Segments[0].At
+	ended := c.Segments[len(c.Segments)-1].At
 	p.packet(began, true, tcpSYN, nil)
 	p.packet(began, false, tcpSYN|tcpACK, nil)
 	p.packet(began, true, tcpACK, nil)
@@ -83,9 +84,13 @@ func (p *pcapWriter) block(kind uint32, body []byte) {
 
 // packet appends an IP packet with a TCP segment.
 func (p *pcapWriter) packet(at time.Time, fromClient bool, flags byte, data []byte) {
-	from, to, side := p.server, p.client, 0
+	from := p.server
+	to := p.client
+	side := 0
 	if fromClient {
-		from, to, side = p.client, p.server, 1
+		from = p.client
+		to = p.server
+		side = 1
 	}
 	tcp := binary.BigEndian.AppendUint16(nil, from.Port())
 	tcp = binary.BigEndian.AppendUint16(tcp, to.Port())
@@ -112,11 +117,13 @@ func ipHeader(from, to netip.Addr, size int) []byte {
 	const protocolTCP = 6
 	if from.Is6() || to.Is6() {
 		h := binary.BigEndian.AppendUint16([]byte{6 << 4, 0, 0, 0}, uint16(size))
-		source, target := from.As16(), to.As16()
+		source := from.As16()
+		target := to.As16()
 		return append(append(append(h, protocolTCP, 64), source[:]...), target[:]...)
 	}
 	h := binary.BigEndian.AppendUint16([]byte{4<<4 | 5, 0}, uint16(20+size))
-	source, target := from.As4(), to.As4()
+	source := from.As4()
+	target := to.As4()
 	h = append(h, 0, 0, 0, 0, 64, protocolTCP, 0, 0)
 	return append(append(h, source[:]...), target[:]...)
 }

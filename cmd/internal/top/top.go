@@ -21,7 +21,8 @@ import (
 
 // NewCommand makes the command top.
 func NewCommand(a *cli.App) *cobra.Command {
-	interval, count := units.Duration(2*time.Second), uint(0)
+	interval := units.Duration(2 * time.Second)
+	count := uint(0)
 	c := &cobra.Command{Use: "top", Short: "Watch the busiest topics and identities, and the lag of groups",
 		Long: `Show the busiest topics and identities, and the groups with most lag, until Ctrl-C. Rates are
 averages over 5 seconds. You see the topics and groups that you may describe; identities need the
@@ -71,7 +72,8 @@ func watch(ctx context.Context, a *cli.App, c *client.Client, interval time.Dura
 		default:
 			_, err = io.WriteString(a.Stdout, strings.Join(v.lines(0), "\n")+"\n\n")
 		}
-		if count--; err != nil || count == 0 {
+		count--
+		if err != nil || count == 0 {
 			return err
 		}
 	}
@@ -105,7 +107,8 @@ func load(ctx context.Context, c *client.Client) (v view, err error) {
 		v.note = "identities need the right observe"
 		return v, err
 	}
-	if v.Traffic, v.Silent, err = c.Cluster().Traffic(ctx); len(v.Silent) > 0 {
+	v.Traffic, v.Silent, err = c.Cluster().Traffic(ctx)
+	if len(v.Silent) > 0 {
 		v.note = "no answer from " + strings.Join(v.Silent, ", ")
 	}
 	slices.SortFunc(v.Traffic, protocol.BusiestFirst)

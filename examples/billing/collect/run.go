@@ -39,7 +39,9 @@ func Run(ctx context.Context, cfg Config) (Report, error) {
 	err = collect(ctx, c, cfg, &report)
 	report.DurationMs = time.Since(start).Milliseconds()
 	welcome := c.Welcome()
-	report.Identity, report.Node, report.Resumed = welcome.Identity, welcome.Node, welcome.Resumed
+	report.Identity = welcome.Identity
+	report.Node = welcome.Node
+	report.Resumed = welcome.Resumed
 	if closeErr := c.Close(ctx); err == nil {
 		err = closeErr
 	}
@@ -81,7 +83,8 @@ func (r *Report) count(m *client.Message) {
 
 // close completes the report and compares it with the expected values.
 func (l *ledger) close(cfg Config, report *Report) error {
-	report.Publisher, report.TotalCents = l.publisher, l.cents
+	report.Publisher = l.publisher
+	report.TotalCents = l.cents
 	sum, err := l.checksum()
 	if err != nil {
 		return err

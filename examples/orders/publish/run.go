@@ -48,7 +48,9 @@ func Run(ctx context.Context, cfg Config) (Report, error) {
 	err = publishAll(ctx, c, cfg, &report)
 	report.DurationMs = time.Since(start).Milliseconds()
 	welcome := c.Welcome()
-	report.Identity, report.Node, report.Resumed = welcome.Identity, welcome.Node, welcome.Resumed
+	report.Identity = welcome.Identity
+	report.Node = welcome.Node
+	report.Resumed = welcome.Resumed
 	if closeErr := c.Close(ctx); err == nil {
 		err = closeErr
 	}

@@ -73,7 +73,8 @@ func (o *Options) configure(index int) (string, error) {
 	for i, other := range o.Nodes {
 		voters = append(voters, fmt.Sprintf("%d@%s", i+1, other.Peer))
 	}
-	all, majority := strconv.Itoa(len(o.Nodes)), strconv.Itoa(len(o.Nodes)/2+1)
+	all := strconv.Itoa(len(o.Nodes))
+	majority := strconv.Itoa(len(o.Nodes)/2 + 1)
 	settings := map[string]string{
 		"process.roles":                  "broker,controller",
 		"node.id":                        strconv.Itoa(index + 1),

@@ -139,7 +139,8 @@ func (c *Cluster) NodeOptions(id string) node.Options {
 	if c.options.Nodes == 0 {
 		o.Replica.LogFileBytes = 4 << 20 // it starts faster
 	} else {
-		o.DataDir, o.Peers = filepath.Join(o.DataDir, id), &cluster.PeerOptions{BootstrapExpect: len(c.IDs), Dial: dial}
+		o.DataDir = filepath.Join(o.DataDir, id)
+		o.Peers = &cluster.PeerOptions{BootstrapExpect: len(c.IDs), Dial: dial}
 		o.Logger = cmp.Or(o.Logger, logtest.Logger(c.t, nil).With("node", id))
 		for _, other := range c.IDs {
 			o.Peers.Join = append(o.Peers.Join, cluster.Node{ID: other, Address: c.addresses[other].Peer})
@@ -166,7 +167,8 @@ func (c *Cluster) Open(ctx context.Context, o node.Options) (*Node, error) {
 // Start starts nodes on their folders, all at once, and waits until they serve clients. That needs a leader.
 func (c *Cluster) Start(ids ...string) {
 	c.t.Helper()
-	nodes, errs := make([]*Node, len(ids)), make([]error, len(ids))
+	nodes := make([]*Node, len(ids))
+	errs := make([]error, len(ids))
 	var starting sync.WaitGroup
 	for i, id := range ids {
 		o := c.NodeOptions(id)

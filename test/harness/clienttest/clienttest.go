@@ -164,7 +164,8 @@ type breakingConn struct {
 func (f *breakingConn) countBytes(n int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.left -= n; f.left <= 0 {
+	f.left -= n
+	if f.left <= 0 {
 		f.Conn.Close()
 	}
 }

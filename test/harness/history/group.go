@@ -125,14 +125,17 @@ func (c *groupCheck) floor(e *GroupEvent) {
 
 // record checks all events of one record.
 func (c *groupCheck) record(at int64, events []*GroupEvent) {
-	delivered, settled, last := false, false, map[string]uint64{}
+	delivered := false
+	settled := false
+	last := map[string]uint64{}
 	for _, e := range events {
 		switch {
 		case e.Kind == Delivered:
 			if e.Attempt < last[e.Member] {
 				c.violation(Fell, at, "%s got delivery %d behind %d", e.Member, e.Attempt, last[e.Member])
 			}
-			delivered, last[e.Member] = true, e.Attempt
+			delivered = true
+			last[e.Member] = e.Attempt
 		case e.Outcome != Rejected:
 			settled = settled || e.Kind == Acked
 			if e.Outcome == OK {

@@ -32,7 +32,8 @@ func operations(partition string, final []Record, ops []Op) (list []porcupine.Op
 	for _, r := range final {
 		at[r.Value] = r.Offset
 	}
-	clients, last := map[string]int{}, int64(0)
+	clients := map[string]int{}
+	last := int64(0)
 	for _, o := range ops {
 		last = max(last, o.Return)
 		if o.Partition != partition || o.Outcome == Rejected {
@@ -44,7 +45,8 @@ func operations(partition string, final []Record, ops []Op) (list []porcupine.Op
 			if o.Kind != Append || !happened {
 				continue
 			}
-			o.Offset, p.Return = place, math.MaxInt64
+			o.Offset = place
+			p.Return = math.MaxInt64
 		}
 		if o.Kind == Read {
 			p.Call = min(o.Since, o.Call)

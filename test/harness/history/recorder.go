@@ -37,7 +37,8 @@ func (r *Recorder) Append(client, partition, value string) (end func(outcome Out
 	op := Op{Client: client, Kind: Append, Partition: partition, Call: r.now(), Number: r.numbers[key], Value: value}
 	r.numbers[key]++
 	return func(outcome Outcome, offset int64, err error) {
-		op.Outcome, op.Offset = outcome, offset
+		op.Outcome = outcome
+		op.Offset = offset
 		r.end(op, offset+1, err)
 	}
 }
@@ -62,7 +63,8 @@ func (r *Recorder) read(client, partition string, from int64, now bool) (end fun
 		op.Since = op.Call
 	}
 	return func(records []Record, err error) {
-		op.Records, op.End = records, from+int64(len(records))
+		op.Records = records
+		op.End = from + int64(len(records))
 		r.end(op, op.End, err)
 	}
 }

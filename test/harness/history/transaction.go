@@ -55,7 +55,8 @@ func CheckPipeline(h *Pipeline) []Violation {
 			c.committed[t.Name] = t
 		}
 	}
-	readers, read := slices.Sorted(maps.Keys(h.Reads)), map[string]map[string]bool{}
+	readers := slices.Sorted(maps.Keys(h.Reads))
+	read := map[string]map[string]bool{}
 	for _, reader := range readers {
 		read[reader] = c.records(reader, h.Reads[reader])
 	}
@@ -90,7 +91,8 @@ func (c *pipelineCheck) records(reader string, partitions map[string][]Record) m
 	for _, partition := range slices.Sorted(maps.Keys(partitions)) {
 		last := int64(-1)
 		for _, r := range partitions[partition] {
-			t, at := c.writer[r.Value], Place{partition, r.Offset}
+			t := c.writer[r.Value]
+			at := Place{partition, r.Offset}
 			first, known := c.at[r.Value]
 			switch {
 			case t == nil || t.Writes[r.Value] != partition:

@@ -28,16 +28,21 @@ func (p *Transactional) version(old, current int16) int16 {
 // Init asks for a new epoch, and names the current one if there is one.
 func (p *Transactional) Init() int16 {
 	q := kmsg.NewPtrInitProducerIDRequest()
-	q.Version, q.TransactionalID, q.TransactionTimeoutMillis = p.version(3, 5), &p.ID, 60_000
+	q.Version = p.version(3, 5)
+	q.TransactionalID = &p.ID
+	q.TransactionTimeoutMillis = 60_000
 	if p.TimeoutMs != 0 {
 		q.TransactionTimeoutMillis = p.TimeoutMs
 	}
 	if p.Producer != 0 {
-		q.ProducerID, q.ProducerEpoch = p.Producer, p.Epoch
+		q.ProducerID = p.Producer
+		q.ProducerEpoch = p.Epoch
 	}
 	a := Do[*kmsg.InitProducerIDResponse](p.Client, q)
 	if a.ErrorCode == 0 {
-		p.Producer, p.Epoch, p.Sequences = a.ProducerID, a.ProducerEpoch, map[string]int32{}
+		p.Producer = a.ProducerID
+		p.Epoch = a.ProducerEpoch
+		p.Sequences = map[string]int32{}
 	}
 	return a.ErrorCode
 }
@@ -79,7 +84,9 @@ func (p *Transactional) End(commit bool) int16 {
 	a := Do[*kmsg.EndTxnResponse](p.Client, &kmsg.EndTxnRequest{Version: p.version(1, 5), TransactionalID: p.ID,
 		ProducerID: p.Producer, ProducerEpoch: p.Epoch, Commit: commit})
 	if a.ErrorCode == 0 && !p.Old {
-		p.Producer, p.Epoch, p.Sequences = a.ProducerID, a.ProducerEpoch, map[string]int32{}
+		p.Producer = a.ProducerID
+		p.Epoch = a.ProducerEpoch
+		p.Sequences = map[string]int32{}
 	}
 	return a.ErrorCode
 }

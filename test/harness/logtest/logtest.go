@@ -81,7 +81,8 @@ func (w *writer) Write(b []byte) (int, error) {
 			w.t.Errorf("false alarm, or a fault that logtest.Expect must name: %s", line)
 		}
 	}
-	if w.rest = w.rest[end:]; w.also == nil {
+	w.rest = w.rest[end:]
+	if w.also == nil {
 		return len(b), nil
 	}
 	return w.also.Write(b)

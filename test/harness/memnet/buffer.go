@@ -75,7 +75,9 @@ func (b *buffer) read(p []byte, limit *deadline) (int, error) {
 			b.mu.Unlock()
 			return n, nil
 		}
-		closed, broken, change := b.closed && !b.held && len(b.data) == 0, b.broken, b.change
+		closed := b.closed && !b.held && len(b.data) == 0
+		broken := b.broken
+		change := b.change
 		b.mu.Unlock()
 		switch {
 		case broken:
@@ -111,7 +113,8 @@ func (b *buffer) write(p []byte, limit *deadline) (n int, err error) {
 				chunk = p[n:]
 			}
 			b.data = append(b.data, chunk...)
-			if n += len(chunk); b.delay > 0 {
+			n += len(chunk)
+			if b.delay > 0 {
 				b.departLocked(len(chunk))
 			}
 			b.signalLocked()
@@ -131,7 +134,8 @@ func (b *buffer) write(p []byte, limit *deadline) (n int, err error) {
 func (b *buffer) hold(written, read bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.held, b.reverseHeld = written, read
+	b.held = written
+	b.reverseHeld = read
 	b.signalLocked()
 }
 

@@ -80,7 +80,8 @@ func (n *Network) From(host string) func(ctx context.Context, network, address s
 		if l == nil {
 			return nil, fmt.Errorf("dial %s: connection refused", address)
 		}
-		there, back := newBuffer(), newBuffer()
+		there := newBuffer()
+		back := newBuffer()
 		there.delay, back.delay = n.RoundTrip/2, n.RoundTrip/2
 		n.add(pipes{w, there, back})
 		return l.connect(ctx, newConn(back, there, addr(host), l.address), newConn(there, back, l.address, addr(host)))
@@ -141,7 +142,8 @@ func (n *Network) set(w way, held bool) {
 }
 
 func (n *Network) applyLocked(p pipes) {
-	there, back := n.held[p.way], n.held[way{p.to, p.from}]
+	there := n.held[p.way]
+	back := n.held[way{p.to, p.from}]
 	p.there.hold(there, back)
 	p.back.hold(back, there)
 }

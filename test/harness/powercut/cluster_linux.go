@@ -41,7 +41,8 @@ func OpenCluster(ctx context.Context, o Options) (c *Cluster, err error) {
 	members := clusterMembers()
 	if o.Delay > 0 {
 		stop, err := launch.Delay(o.Delay).Separate(members)
-		if context.AfterFunc(ctx, stop); err != nil {
+		context.AfterFunc(ctx, stop)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -175,7 +175,8 @@ func (h *Harness) publish(ctx context.Context, moment Moment) error {
 // await starts the broker if it must be armed or does not run, and waits for the moment. The broker
 // then is stopped.
 func (h *Harness) await(ctx context.Context, c *Cut) error {
-	m, acks := h.machine, int64(pointAcks)
+	m := h.machine
+	acks := int64(pointAcks)
 	if c.Moment.Point == "" {
 		acks = h.random.Int64N(acksMax)
 	}
@@ -193,7 +194,8 @@ func (h *Harness) await(ctx context.Context, c *Cut) error {
 	if err != nil {
 		return err
 	}
-	if c.Reached = stopped; stopped {
+	c.Reached = stopped
+	if stopped {
 		return nil
 	}
 	if !tick.Pause(ctx, time.Duration(h.random.Int64N(int64(jitterMax)))) { // somewhere between two acknowledgements

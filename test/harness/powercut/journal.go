@@ -68,7 +68,8 @@ func (j *journal) acknowledged(partition uint32, offset int64) error {
 			Text: fmt.Sprintf("record %d was acknowledged at offset %d", want, offset)}
 	}
 	l.offsets = append(l.offsets, offset)
-	if j.acked++; j.reached != nil && j.acked >= j.target {
+	j.acked++
+	if j.reached != nil && j.acked >= j.target {
 		close(j.reached)
 		j.reached = nil
 	}
@@ -81,7 +82,8 @@ func (j *journal) more(n int64) <-chan struct{} {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	reached := make(chan struct{})
-	j.target, j.reached = j.acked+max(n, 1), reached
+	j.target = j.acked + max(n, 1)
+	j.reached = reached
 	return reached
 }
 

@@ -38,7 +38,8 @@ type site struct {
 func (s *site) spawn(id string, d *Disk, under []string, env ...string) (*launch.Process, error) {
 	o := s.start
 	o.Args = slices.Concat(o.Args, s.ServeArgs(id), []string{"--node-data-dir", filepath.Join(d.Dir, "data")})
-	o.Env, o.Under = slices.Concat(o.Env, env), under
+	o.Env = slices.Concat(o.Env, env)
+	o.Under = under
 	return launch.Spawn(o)
 }
 

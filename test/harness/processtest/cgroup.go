@@ -18,10 +18,15 @@ type Cgroup struct{ dir string }
 func NewCgroup(t testing.TB, bytes int) *Cgroup {
 	t.Helper()
 	// In version 2, a cgroup with processes can have no children with limits.
-	parent, limit, swap, noSwap := "/sys/fs/cgroup", "memory.max", "memory.swap.max", "0"
+	parent := "/sys/fs/cgroup"
+	limit := "memory.max"
+	swap := "memory.swap.max"
+	noSwap := "0"
 	own, _ := os.ReadFile("/proc/self/cgroup")
 	if m := regexp.MustCompile(`(?m):memory:(.*)$`).FindSubmatch(own); m != nil {
-		parent, limit, swap = "/sys/fs/cgroup/memory", "memory.limit_in_bytes", "memory.swappiness"
+		parent = "/sys/fs/cgroup/memory"
+		limit = "memory.limit_in_bytes"
+		swap = "memory.swappiness"
 		if _, err := os.Stat(parent + string(m[1])); err == nil { // a container sees its own cgroup as the root
 			parent += string(m[1])
 		}

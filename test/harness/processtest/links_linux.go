@@ -131,7 +131,9 @@ func (g gated) Read(b []byte) (int, error) {
 func (l *Links) dialer(conn net.Conn) string {
 	table, _ := os.ReadFile("/proc/net/tcp")
 	port := func(a net.Addr) string { return fmt.Sprintf(":%04X", a.(*net.TCPAddr).Port) }
-	local, remote, socket := port(conn.RemoteAddr()), port(conn.LocalAddr()), "none"
+	local := port(conn.RemoteAddr())
+	remote := port(conn.LocalAddr())
+	socket := "none"
 	for line := range strings.Lines(string(table)) {
 		if f := strings.Fields(line); strings.HasSuffix(f[1], local) && strings.HasSuffix(f[2], remote) {
 			socket = "socket:[" + f[9] + "]"

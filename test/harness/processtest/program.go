@@ -29,7 +29,8 @@ func Go(t testing.TB, env []string, args ...string) string {
 	t.Helper()
 	var stderr strings.Builder
 	cmd := exec.CommandContext(t.Context(), "go", args...)
-	cmd.Env, cmd.Stderr = append(os.Environ(), env...), &stderr
+	cmd.Env = append(os.Environ(), env...)
+	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
 		t.Fatalf("%v: %v\n%s", cmd, err, &stderr)
@@ -50,7 +51,8 @@ func Launch(t testing.TB, o launch.Options) *launch.Process {
 
 // end kills a process, and shows its log if the test has failed.
 func end(t testing.TB, name string, p *launch.Process) {
-	if p.Kill(); t.Failed() {
+	p.Kill()
+	if t.Failed() {
 		t.Logf("the log of %s ends:\n%s", name, p.Log())
 	}
 }

@@ -35,7 +35,8 @@ func Encode(b kmsg.RecordBatch, compress func([]byte) []byte, records ...kmsg.Re
 	if compress != nil {
 		b.Records = compress(b.Records)
 	}
-	b.Magic, b.LastOffsetDelta = 2, b.NumRecords-1
+	b.Magic = 2
+	b.LastOffsetDelta = b.NumRecords - 1
 	raw := b.AppendTo(nil)
 	b.Length, b.CRC = int32(len(raw)-lengthEnd), checksum(raw)
 	return b.AppendTo(raw[:0])
@@ -58,7 +59,8 @@ func Decode(t testing.TB, raw []byte) (records []Record, next int64) {
 			next > 0 && b.FirstOffset < next {
 			t.Fatalf("the batch at offset %d is invalid: %v", b.FirstOffset, err)
 		}
-		raw, next = raw[lengthEnd+b.Length:], b.FirstOffset+int64(b.LastOffsetDelta)+1
+		raw = raw[lengthEnd+b.Length:]
+		next = b.FirstOffset + int64(b.LastOffsetDelta) + 1
 		b.Records = decompress(t, b.Attributes&0x07, b.Records)
 		for range b.NumRecords {
 			var r kmsg.Record

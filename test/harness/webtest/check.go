@@ -92,7 +92,8 @@ func (c checker) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	media, _, _ := mime.ParseMediaType(answer.Header.Get("Content-Type"))
 	schema, err := c.document.schema(r, answer.StatusCode, media)
-	if report(err); schema != nil {
+	report(err)
+	if schema != nil {
 		answer.Body = &checkedBody{ReadCloser: answer.Body, media: media,
 			check: func(text []byte) { report(c.document.validateText(schema, text)) }}
 	}

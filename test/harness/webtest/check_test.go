@@ -48,7 +48,8 @@ func TestCheckedReportsDifferences(t *testing.T) {
 	} {
 		f := &fixedAnswer{TB: t, status: c.status, media: c.media, body: c.body}
 		answer, _ := webtest.Checked(f, f).RoundTrip(httptest.NewRequest("GET", "/v1/topics"+c.path, nil))
-		if io.Copy(io.Discard, answer.Body); f.failed == c.valid {
+		io.Copy(io.Discard, answer.Body)
+		if f.failed == c.valid {
 			t.Errorf("%+v: failed = %v", c, f.failed)
 		}
 	}

@@ -84,7 +84,8 @@ func (a *Agent) Set(cert tls.Certificate, rootsPEM []byte) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	close(a.changed)
-	a.svid, a.changed = svid, make(chan struct{})
+	a.svid = svid
+	a.changed = make(chan struct{})
 }
 
 // FetchX509SVID is the call of the Workload API that streams certificates.

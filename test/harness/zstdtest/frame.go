@@ -39,7 +39,8 @@ func distribution(counts ...int) []byte {
 	write(accuracyLog-5, 4)
 	remaining := 1<<accuracyLog + 1
 	for _, count := range counts {
-		value, width := count+1, bits.Len(uint(remaining))
+		value := count + 1
+		width := bits.Len(uint(remaining))
 		shortValues := 1<<width - 1 - remaining
 		switch {
 		case value < shortValues:

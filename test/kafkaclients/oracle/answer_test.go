@@ -31,7 +31,8 @@ func (a answer) differing(b answer) (paths []string) {
 	var codes []string
 	for _, path := range slices.Sorted(maps.Keys(a)) {
 		if other, ok := b[path]; ok && other != a[path] {
-			if paths = append(paths, path); strings.HasSuffix(path, "ErrorCode") {
+			paths = append(paths, path)
+			if strings.HasSuffix(path, "ErrorCode") {
 				codes = append(codes, path)
 			}
 		}

@@ -117,10 +117,12 @@ func (s *side) join(st step) {
 		m.id, m.clientID, m.found = "", fmt.Sprint(st.actor, s.joins, "~"), s.group.Members
 	}
 	q := s.joinRequest(m, st)
-	if s.setVersion(q); q.MemberID == "" && q.InstanceID == nil && q.Version >= 4 {
+	s.setVersion(q)
+	if q.MemberID == "" && q.InstanceID == nil && q.Version >= 4 {
 		s.begin(m, q, "")
 		s.await(st)
-		if q = s.joinRequest(m, st); m.id == "" || st.has("once") {
+		q = s.joinRequest(m, st)
+		if m.id == "" || st.has("once") {
 			return
 		}
 	}

@@ -105,12 +105,15 @@ func (c *comparison) run(t *testing.T, q sequence) {
 	waxwing := newSide(t, c.waxwing, c.versions, q.version, prefix)
 	for i, line := range q.steps {
 		step, _, _ := strings.Cut(line, " => ")
-		theirs, ours, forked := kafka.expect(line), waxwing.take(step), false
+		theirs := kafka.expect(line)
+		ours := waxwing.take(step)
+		forked := false
 		for _, field := range theirs.differing(ours) {
 			line := fmt.Sprintf("v%d %s (%s) %s: Kafka %s, Waxwing %s", q.version, summary(step),
 				strings.Join(kafka.situation, ", "), field, theirs[field], ours[field])
 			d := c.listed(line)
-			if forked = forked || d == nil || d.forks; d == nil {
+			forked = forked || d == nil || d.forks
+			if d == nil {
 				t.Errorf("step %d differs: %s", i+1, line)
 			}
 		}

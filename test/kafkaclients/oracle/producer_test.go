@@ -89,7 +89,8 @@ func (s *side) follow(t *transaction) {
 	before := t.described
 	s.awaitMarkers(t)
 	s.meets(before.State, true)
-	if s.answer["transaction"] = t.described.State; before.State != "Ongoing" || t.described.State == "Ongoing" {
+	s.answer["transaction"] = t.described.State
+	if before.State != "Ongoing" || t.described.State == "Ongoing" {
 		return
 	}
 	for _, topic := range before.Topics {

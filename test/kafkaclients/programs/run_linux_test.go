@@ -152,7 +152,8 @@ func (r *run) spawn(o launch.Options) *launch.Process {
 	p, err := launch.Spawn(o)
 	r.must(err)
 	r.Cleanup(func() {
-		if p.Kill(); r.Failed() {
+		p.Kill()
+		if r.Failed() {
 			r.Logf("the log of %s ends:\n%s", o.Binary, p.Log())
 		}
 	})

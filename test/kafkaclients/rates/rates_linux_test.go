@@ -129,7 +129,9 @@ func (c *comparison) measure(name string, work func()) {
 	}
 	debug.FreeOSMemory()
 	self := os.Getpid()
-	nodesCPU, ownCPU, began := cpuSeconds(nodes...), cpuSeconds(self), time.Now()
+	nodesCPU := cpuSeconds(nodes...)
+	ownCPU := cpuSeconds(self)
+	began := time.Now()
 	work()
 	c.samples[name] = append(c.samples[name], sample{records / time.Since(began).Seconds(),
 		(cpuSeconds(nodes...) - nodesCPU) * 1e6 / records, (cpuSeconds(self) - ownCPU) * 1e6 / records,

@@ -13,7 +13,10 @@ import (
 // round leases 100 records. An operation is one record.
 func BenchmarkTable(b *testing.B) {
 	const others, window, turn = 7, 1000, 100
-	table, cursor, part, now := lease.New(time.Hour, 0), new(state.Cursor), topic.PartitionID(1), time.Now()
+	table := lease.New(time.Hour, 0)
+	cursor := new(state.Cursor)
+	part := topic.PartitionID(1)
+	now := time.Now()
 	source := func(topic.PartitionID) (*state.Cursor, topic.Offset, bool) { return cursor, 1 << 40, true }
 	may := func(topic.PartitionID) bool { return true }
 	table.SetParts([][]topic.PartitionID{{part}}, source)
@@ -23,7 +26,8 @@ func BenchmarkTable(b *testing.B) {
 	me, done := lease.Member{100}, 0
 	b.ReportAllocs()
 	for b.Loop() {
-		if done++; done%turn != 1 {
+		done++
+		if done%turn != 1 {
 			continue
 		}
 		table.Expire(now)

@@ -37,7 +37,8 @@ func (p *part) moveTo(to *partList) {
 	default:
 		*from = slices.DeleteFunc(*from, func(o *part) bool { return o == p })
 	}
-	if p.in = to; to != nil {
+	p.in = to
+	if to != nil {
 		*to = append(*to, p)
 	}
 }
@@ -68,7 +69,8 @@ func (t *Table) SetParts(lists [][]topic.PartitionID, src Source) {
 
 func (t *Table) forget(gone map[topic.PartitionID]*part) {
 	for _, p := range gone {
-		t.queued, t.marks = t.queued-p.queued, t.marks-p.learned
+		t.queued -= p.queued
+		t.marks -= p.learned
 	}
 	for _, list := range []*partList{&t.ready, &t.unmarked, &t.full} {
 		*list = slices.DeleteFunc(*list, func(p *part) bool { return gone[p.id] != nil })
@@ -99,7 +101,9 @@ func (t *Table) reach(p *part, c *state.Cursor) {
 	from := p.next
 	t.pass(p, c.AckFloor)
 	if p.replays != c.Replays {
-		p.replays, p.again, from = c.Replays, nil, 0
+		p.replays = c.Replays
+		p.again = nil
+		from = 0
 	}
 	for len(p.again) > 0 && c.Settled(p.again[0]) { // retention has deleted it
 		p.again = p.again[1:]
@@ -124,7 +128,8 @@ func (t *Table) reach(p *part, c *state.Cursor) {
 func (t *Table) pass(p *part, to topic.Offset) {
 	if n := to - p.next; n > 0 {
 		p.next = to
-		if p.marks = p.marks[min(int(n), len(p.marks)):]; len(p.marks) == 0 {
+		p.marks = p.marks[min(int(n), len(p.marks)):]
+		if len(p.marks) == 0 {
 			p.marks, p.learned, t.marks = nil, 0, t.marks-p.learned
 		}
 	}

@@ -60,7 +60,8 @@ func TestIdlePartitionsCostNothing(t *testing.T) {
 		m := lease.Taker{Room: 10, May: anywhere}
 		table.Take(time.Time{}, m, source)
 		n, ends[0] = 0, 1
-		if table.Wake(0); table.Ready(time.Time{}, 10, source) != 1 || len(table.Take(time.Time{}, m, source)) != 1 {
+		table.Wake(0)
+		if table.Ready(time.Time{}, 10, source) != 1 || len(table.Take(time.Time{}, m, source)) != 1 {
 			t.Errorf("the record is not leased")
 		}
 		return n

@@ -118,7 +118,8 @@ func NewMarked(ackWait time.Duration, maxInFlight int) *Table {
 
 // Configure changes the settings. Existing leases keep their expiry.
 func (t *Table) Configure(ackWait time.Duration, maxInFlight int) {
-	t.ackWait, t.maxInFlight = ackWait, maxInFlight
+	t.ackWait = ackWait
+	t.maxInFlight = maxInFlight
 }
 
 func recordAt(p offsetmap.Place) Record {
@@ -153,7 +154,8 @@ func (h *held) setSettling(settling bool) {
 	switch {
 	case settling == h.settling:
 	case settling:
-		if h.holder.active--; h.holder.active == 0 || h.suspect {
+		h.holder.active--
+		if h.holder.active == 0 || h.suspect {
 			h.holder.isolated = time.Time{}
 		}
 	default:
@@ -268,7 +270,8 @@ func (t *Table) Transfer(from, to Member, r Record, attempt uint64, alone bool) 
 	}
 	moved := *h
 	t.release(r, h)
-	moved.holder, moved.alone = t.holderOf(to), alone
+	moved.holder = t.holderOf(to)
+	moved.alone = alone
 	t.hold(r, moved)
 	t.heldAt(r).setSettling(true)
 	return true
@@ -296,7 +299,8 @@ func (t *Table) Keep(m Member, holds func(Record, uint64) bool, started bool, un
 		case !holds(r, h.attempt):
 			t.Return(r)
 		default:
-			if h.started = h.started || started; h.until.Before(until) {
+			h.started = h.started || started
+			if h.until.Before(until) {
 				h.until = until
 			}
 		}
@@ -372,7 +376,8 @@ func (t *Table) Extend(now time.Time, m Member, r Record, attempt uint64) bool {
 	if h == nil || h.holder.name != m || h.attempt != attempt {
 		return false
 	}
-	h.until, h.started = now.Add(t.ackWait), true
+	h.until = now.Add(t.ackWait)
+	h.started = true
 	h.inDoubt = false
 	return true
 }

@@ -120,7 +120,8 @@ func checkLeases(t *testing.T, rules rules) {
 			w.finish()
 		})
 	}
-	if t.Logf("%d records were taken, %d replayed", taken, replayed); taken == 0 || replayed == 0 {
+	t.Logf("%d records were taken, %d replayed", taken, replayed)
+	if taken == 0 || replayed == 0 {
 		t.Error("the steps do not reach everything")
 	}
 }

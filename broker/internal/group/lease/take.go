@@ -48,7 +48,8 @@ func (t *Table) Take(now time.Time, m Taker, src Source) []Range {
 	k.takeWaiting(&t.next)
 	for n := len(t.ready); n > 0 && len(t.ready) > 0 && k.wantsNew(); n-- {
 		p := t.ready[0]
-		if p.moveTo(&t.ready); m.May(p.id) {
+		p.moveTo(&t.ready)
+		if m.May(p.id) {
 			k.takeNew(p)
 		}
 	}
@@ -148,7 +149,8 @@ func (k *taking) nextDue(from *waiting) (_ retry, attempt uint64, ok bool) {
 			delete(k.former, w.Record)
 			continue
 		}
-		a, h := c.Attempt(w.Offset), k.heldAt(w.Record)
+		a := c.Attempt(w.Offset)
+		h := k.heldAt(w.Record)
 		switch due := k.dueOf(&a); {
 		case h != nil: // leased before this table existed, or queued twice
 			if h.mark == unknown {
@@ -190,7 +192,8 @@ func (k *taking) takeNew(p *part) {
 	list := make([]unread, 0, 1)
 	for _, o := range p.merged {
 		if c, end, ok := k.src(o.id); ok {
-			if k.reach(o, c); o.next < end || len(o.again) > 0 {
+			k.reach(o, c)
+			if o.next < end || len(o.again) > 0 {
 				list = append(list, unread{o, c, end, k.markedBelow(o, end)})
 			}
 		}
@@ -233,7 +236,8 @@ func firstOf(list []unread) (first *unread) {
 
 // takeNext leases the next record of a partition, unless it needs no delivery or must wait.
 func (k *taking) takeNext(u *unread) {
-	r, mark := Record{u.id, u.next}, Free
+	r := Record{u.id, u.next}
+	mark := Free
 	if u.next < u.markedBelow {
 		mark = u.marks[0].Mark
 	}

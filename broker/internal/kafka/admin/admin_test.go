@@ -109,7 +109,9 @@ func TestLifeOfATopic(t *testing.T) {
 	want(c.grow(3), 0)
 	spec.MaxAge, described = 0, "delete -1"
 	want(c.alter("retention.ms"), 0)
-	spec.Compact, spec.TombstoneAge, described = true, 24*time.Hour, "compact -1"
+	spec.Compact = true
+	spec.TombstoneAge = 24 * time.Hour
+	described = "compact -1"
 	want(c.alter("cleanup.policy=compact"), 0)
 	want(dry.grow(4), api.InvalidPartitions)
 	spec, described = state.Spec{}, ""

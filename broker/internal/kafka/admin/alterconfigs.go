@@ -64,7 +64,8 @@ func alterAll(ctx context.Context, r *api.Request, list []resource, validateOnly
 		if err = cmp.Or(repeated(asked), err); err != nil {
 			return err
 		}
-		set, again := from(table, t.Spec), repeats(asked.Configs, func(e *edit) string { return e.Name })
+		set := from(table, t.Spec)
+		again := repeats(asked.Configs, func(e *edit) string { return e.Name })
 		for _, e := range asked.Configs {
 			if again(&e) != nil {
 				return errRepeatedConfig

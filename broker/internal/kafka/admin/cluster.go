@@ -17,7 +17,8 @@ func describeCluster(_ context.Context, r *api.Request, q *kmsg.DescribeClusterR
 	a *kmsg.DescribeClusterResponse) {
 	const brokerEndpoints = 1
 	if q.EndpointType != brokerEndpoints {
-		a.ErrorCode, a.ErrorMessage = api.UnsupportedEndpointType, new("there are no controllers; ask for brokers")
+		a.ErrorCode = api.UnsupportedEndpointType
+		a.ErrorMessage = new("there are no controllers; ask for brokers")
 		return
 	}
 	r.Caller().After(protocol.AfterLinearizable) // if it fails, the node says what it knows

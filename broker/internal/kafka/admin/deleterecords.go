@@ -32,9 +32,11 @@ func purge(ctx context.Context, r *api.Request, l *lookup,
 	if err == nil && t.Spec.Compact && !newConfigTable(l.caller).read(t.Spec).deletes() {
 		err = errOnlyCompacted
 	}
-	m, errs := &protocol.TopicPurge{Name: asked.Topic}, make([]error, len(asked.Partitions))
+	m := &protocol.TopicPurge{Name: asked.Topic}
+	errs := make([]error, len(asked.Partitions))
 	for i, p := range asked.Partitions {
-		if errs[i] = checkPartition(t, err, p.Partition); errs[i] != nil {
+		errs[i] = checkPartition(t, err, p.Partition)
+		if errs[i] != nil {
 			continue
 		}
 		low, next := l.caller.PartitionRange(t, int(p.Partition))
@@ -54,9 +56,11 @@ func purge(ctx context.Context, r *api.Request, l *lookup,
 	answers := make([]kmsg.DeleteRecordsResponseTopicPartition, len(errs))
 	for i, p := range asked.Partitions {
 		a := &answers[i]
-		a.Partition, a.LowWatermark = p.Partition, -1
+		a.Partition = p.Partition
+		a.LowWatermark = -1
 		reason := cmp.Or(errs[i], err)
-		if a.ErrorCode = r.Explain(codeOf(reason), reason); a.ErrorCode == 0 {
+		a.ErrorCode = r.Explain(codeOf(reason), reason)
+		if a.ErrorCode == 0 {
 			a.LowWatermark, _ = l.caller.PartitionRange(t, int(p.Partition))
 		}
 	}

@@ -33,7 +33,8 @@ func describeConfigs(_ context.Context, r *api.Request, q *kmsg.DescribeConfigsR
 	}
 	l, table := &lookup{caller: r.Caller()}, newConfigTable(r.Caller())
 	answered := map[string]bool{} // the answer is far larger than the question, so a repeated one gets no second
-	topics, others := map[string]bool{}, 0
+	topics := map[string]bool{}
+	others := 0
 	for _, asked := range q.Resources {
 		question := fmt.Sprintf("%d %q %q", asked.ResourceType, asked.ResourceName, asked.ConfigNames)
 		if answered[question] {
@@ -43,8 +44,11 @@ func describeConfigs(_ context.Context, r *api.Request, q *kmsg.DescribeConfigsR
 		list, err := configsOf(l, table, &asked)
 		if asked.ResourceType == kmsg.ConfigResourceTypeTopic && !topics[asked.ResourceName] {
 			topics[asked.ResourceName] = true
-		} else if others++; others > othersMax {
-			list, err = nil, errManyOthers
+		} else {
+			others++
+			if others > othersMax {
+				list, err = nil, errManyOthers
+			}
 		}
 		if len(asked.ConfigNames) > 0 {
 			list = slices.DeleteFunc(list, func(c config) bool { return !slices.Contains(asked.ConfigNames, c.Name) })

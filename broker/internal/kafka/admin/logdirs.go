@@ -20,7 +20,8 @@ func describeLogDirs(_ context.Context, r *api.Request, q *kmsg.DescribeLogDirsR
 	dir := kmsg.NewDescribeLogDirsResponseDir()
 	dir.Dir = "/waxwing" // the real path is not the client's business
 	if total, free, ok := c.DiskBytes(); ok {
-		dir.TotalBytes, dir.UsableBytes = total, free
+		dir.TotalBytes = total
+		dir.UsableBytes = free
 	}
 	wanted := wantedPartitions(q)
 	for t := range c.Topics {

@@ -49,7 +49,8 @@ func metadata(ctx context.Context, r *api.Request, q *kmsg.MetadataRequest, a *k
 	a.Topics = make([]kmsg.MetadataResponseTopic, len(list))
 	for i, f := range list {
 		r.Explain(api.Code(f.err), f.err)
-		if a.Topics[i] = f.describe(partition); f.err == nil && q.IncludeTopicAuthorizedOperations {
+		a.Topics[i] = f.describe(partition)
+		if f.err == nil && q.IncludeTopicAuthorizedOperations {
 			a.Topics[i].AuthorizedOperations = api.TopicOperations(l.caller, string(f.topic.Name))
 		}
 	}
@@ -60,10 +61,12 @@ func metadata(ctx context.Context, r *api.Request, q *kmsg.MetadataRequest, a *k
 
 // findAsked finds the topics that a request names, each once.
 func findAsked(ctx context.Context, r *api.Request, l *lookup, q *kmsg.MetadataRequest) (list []found) {
-	names, ids := map[string]bool{}, map[[16]byte]bool{}
+	names := map[string]bool{}
+	ids := map[[16]byte]bool{}
 	for i := range q.Topics {
 		f := found{asked: &q.Topics[i]}
-		name, id := f.asked.Topic, f.asked.TopicID
+		name := f.asked.Topic
+		id := f.asked.TopicID
 		switch byID := name == nil || *name == "" && id != [16]byte{}; {
 		case byID && !ids[id]:
 			ids[id] = true

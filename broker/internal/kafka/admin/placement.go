@@ -74,7 +74,8 @@ func (p placement) in(spec protocol.TopicSpec) (protocol.TopicSpec, error) {
 	} else if p.cycle != nil {
 		pairs = append(pairs, assignmentPrefix+formatCycle(p.cycle))
 	}
-	if spec.KafkaConfigs = strings.Join(pairs, " "); setting.Topic.Check(&spec, nil) != nil {
+	spec.KafkaConfigs = strings.Join(pairs, " ")
+	if setting.Topic.Check(&spec, nil) != nil {
 		return spec, errIrregular
 	}
 	return spec, nil

@@ -57,12 +57,17 @@ func reassign(ctx context.Context, r *api.Request, q *kmsg.AlterPartitionAssignm
 	for _, asked := range q.Topics {
 		t, missing := l.managed(asked.Topic)
 		missing = cmp.Or(missing, repeated(&asked))
-		errs, changes := make([]error, len(asked.Partitions)), map[int32][]int32{}
+		errs := make([]error, len(asked.Partitions))
+		changes := map[int32][]int32{}
 		for i, p := range asked.Partitions {
-			if errs[i] = checkPartition(t, missing, p.Partition); p.Replicas == nil {
+			errs[i] = checkPartition(t, missing, p.Partition)
+			if p.Replicas == nil {
 				errs[i] = cmp.Or(errs[i], errNotMoving)
-			} else if errs[i] = cmp.Or(errs[i], checkAssignment(l.caller, p.Replicas)); errs[i] == nil {
-				changes[p.Partition] = p.Replicas
+			} else {
+				errs[i] = cmp.Or(errs[i], checkAssignment(l.caller, p.Replicas))
+				if errs[i] == nil {
+					changes[p.Partition] = p.Replicas
+				}
 			}
 		}
 		var stored error
@@ -80,9 +85,11 @@ func reassign(ctx context.Context, r *api.Request, q *kmsg.AlterPartitionAssignm
 
 // place stores other replicas for some partitions of a topic.
 func place(ctx context.Context, r *api.Request, t *state.Topic, changes map[int32][]int32) error {
-	list, same := placementOf(t.Spec).list(len(t.Partitions), replicasOf(r.Caller(), r.Leader().ID)), true
+	list := placementOf(t.Spec).list(len(t.Partitions), replicasOf(r.Caller(), r.Leader().ID))
+	same := true
 	for partition, replicas := range changes {
-		same, list[partition] = same && slices.Equal(list[partition], replicas), replicas
+		same = same && slices.Equal(list[partition], replicas)
+		list[partition] = replicas
 	}
 	spec, err := assigned(list).in(t.Spec)
 	if err == nil && !same {

@@ -133,7 +133,8 @@ func (t configTable) settings(spec protocol.TopicSpec, set configs) (protocol.To
 		}
 		text, ok := set[v.Kafka]
 		n, _ := strconv.ParseInt(text, 10, 64)
-		if v.Clear(); !ok || n < 0 || !setting.Topic.Applies(&spec, v) {
+		v.Clear()
+		if !ok || n < 0 || !setting.Topic.Applies(&spec, v) {
 			continue
 		}
 		switch p := v.Pointer().(type) { // 0 would stand for the default
@@ -152,7 +153,9 @@ func (t configTable) settings(spec protocol.TopicSpec, set configs) (protocol.To
 		}
 	}
 	if !set.deletes() {
-		spec.MaxAge, spec.MaxBytes, spec.MaxRecords = 0, 0, 0
+		spec.MaxAge = 0
+		spec.MaxBytes = 0
+		spec.MaxRecords = 0
 	}
 	if err := setting.Topic.Complete(&spec, format.Latest); err != nil {
 		return spec, api.Errorf(api.InvalidConfig, "%v", err)

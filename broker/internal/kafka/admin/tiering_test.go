@@ -201,7 +201,8 @@ func TestTieringNeedsTheArchive(t *testing.T) {
 
 		first := brokertest.NewCluster(t, brokertest.Options{Memory: true, Policy: string(withRules(rules))})
 		n, err := first.Open(ctx, first.NodeOptions("n1"))
-		if s.says(err, "policy.file: auto_create: a tiered topic"); err == nil {
+		s.says(err, "policy.file: auto_create: a tiered topic")
+		if err == nil {
 			n.Close()
 		}
 	})

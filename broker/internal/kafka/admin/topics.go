@@ -24,12 +24,14 @@ func createTopics(_ context.Context, r *api.Request, q *kmsg.CreateTopicsRequest
 	}
 	l, table := &lookup{caller: r.Caller()}, newConfigTable(r.Caller())
 	repeated := repeats(q.Topics, func(t *kmsg.CreateTopicsRequestTopic) string { return t.Topic })
-	all, errs := make([]session.NewTopic, len(q.Topics)), make([]error, len(q.Topics))
+	all := make([]session.NewTopic, len(q.Topics))
+	errs := make([]error, len(q.Topics))
 	var valid []*session.NewTopic
 	for i, asked := range q.Topics {
 		all[i].Name = asked.Topic
 		all[i].Spec, errs[i] = newSpec(l, table, &asked)
-		if errs[i] = cmp.Or(repeated(&asked), errs[i]); errs[i] == nil && !q.ValidateOnly {
+		errs[i] = cmp.Or(repeated(&asked), errs[i])
+		if errs[i] == nil && !q.ValidateOnly {
 			valid = append(valid, &all[i])
 		}
 	}
@@ -37,7 +39,8 @@ func createTopics(_ context.Context, r *api.Request, q *kmsg.CreateTopicsRequest
 	for i := range all {
 		t := kmsg.NewCreateTopicsResponseTopic()
 		t.Topic = all[i].Name
-		if t.ErrorCode, t.ErrorMessage = outcome(cmp.Or[error](errs[i], all[i].Fail)); t.ErrorCode == 0 {
+		t.ErrorCode, t.ErrorMessage = outcome(cmp.Or[error](errs[i], all[i].Fail))
+		if t.ErrorCode == 0 {
 			describeNew(l.caller, all[i].Spec, &t)
 			if !q.ValidateOnly || i < r.EntriesMax()/resourceEntries { // no limit on topics bounds these
 				t.Configs = newConfigs(table, all[i].Spec)
@@ -89,7 +92,8 @@ var errPartitions = api.Errorf(api.InvalidPartitions, "a topic has 1 to %d parti
 
 // partitionsOf returns the settings for the partitions and replicas of a new topic.
 func partitionsOf(c *session.Access, t *kmsg.CreateTopicsRequestTopic) (spec protocol.TopicSpec, _ error) {
-	count, factor := len(t.ReplicaAssignment), int(t.ReplicationFactor)
+	count := len(t.ReplicaAssignment)
+	factor := int(t.ReplicationFactor)
 	spec.Partitions = uint32(max(int(t.NumPartitions), count, 1))
 	switch {
 	case count > 0 && (t.NumPartitions != -1 || factor != -1):
@@ -169,7 +173,8 @@ func growth(r *api.Request, l *lookup, asked *kmsg.CreatePartitionsRequestTopic)
 	if err != nil {
 		return nil, err
 	}
-	spec, more := t.Spec, int(asked.Count)-len(t.Partitions)
+	spec := t.Spec
+	more := int(asked.Count) - len(t.Partitions)
 	spec.Partitions = uint32(asked.Count)
 	switch wrong := setting.CheckPartitions(t.Name, t.Spec.Partitions, &spec); {
 	case more <= 0:

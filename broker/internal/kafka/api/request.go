@@ -80,7 +80,8 @@ const freeBytes = 64 << 10
 
 // ReserveFrame waits until the bytes of the request fit the identity's budget. The connection calls it.
 func (r *Request) ReserveFrame(bytes int) (err error) {
-	if r.frameBytes = bytes; bytes > freeBytes {
+	r.frameBytes = bytes
+	if bytes > freeBytes {
 		r.releaseFrame, err = r.Session.Reserve(r.Session.Context(), bytes)
 	}
 	return err

@@ -26,13 +26,16 @@ func describeGroups(_ context.Context, r *api.Request, q *kmsg.DescribeGroupsReq
 		}
 		answer := kmsg.NewDescribeGroupsResponseGroup()
 		answer.Group, answer.ErrorCode = name, explain(r, err)
-		if answer.State, answer.ProtocolType = string(d.Phase), d.ProtocolType; d.Phase == kafkagroup.Stable {
+		answer.State = string(d.Phase)
+		answer.ProtocolType = d.ProtocolType
+		if d.Phase == kafkagroup.Stable {
 			answer.Protocol = d.Protocol
 		}
 		if err == nil && q.IncludeAuthorizedOperations {
 			answer.AuthorizedOperations = api.GroupOperations(r.Caller(), name)
 		}
-		if size.add(d.Bytes()); size.tooLarge() {
+		size.add(d.Bytes())
+		if size.tooLarge() {
 			answer.ErrorCode = explain(r, errAnswerSize)
 		} else {
 			answer.Members = describeMembers(r.Caller(), &d)
@@ -50,7 +53,8 @@ func describeMembers(c *session.Access, d *kafkagroup.Description) (list []kmsg.
 			ClientID: m.ClientID, ClientHost: "/" + m.Host}
 		switch metadata, _ := m.Metadata(d.Protocol); {
 		case m.Principal == string(c.Peer.Principal):
-			a.ProtocolMetadata, a.MemberAssignment = metadata, m.Assignment
+			a.ProtocolMetadata = metadata
+			a.MemberAssignment = m.Assignment
 		case d.ProtocolType == state.ConsumerProtocol:
 			a.ProtocolMetadata, a.MemberAssignment = filterMetadata(metadata, hidden), filterAssignment(m.Assignment, hidden)
 		}

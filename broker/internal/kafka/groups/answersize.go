@@ -17,8 +17,10 @@ type answerSize struct {
 
 // add counts bytes before they are allocated. An answer that becomes large waits for the identity's budget.
 func (s *answerSize) add(n int) {
-	if s.bytes += n; s.bytes > max(answerBytesFree, s.reserved) && !s.tooLarge() {
-		if s.reserved += answerBytesStep; s.request.ReserveEntries(api.EntriesMin) != nil {
+	s.bytes += n
+	if s.bytes > max(answerBytesFree, s.reserved) && !s.tooLarge() {
+		s.reserved += answerBytesStep
+		if s.request.ReserveEntries(api.EntriesMin) != nil {
 			s.bytes += s.most() // the session has ended
 		}
 	}

@@ -12,7 +12,8 @@ import (
 
 // Calls lists the requests of this package.
 func Calls() []api.Call {
-	consume, describe := session.Consuming, session.DescribingGroup
+	consume := session.Consuming
+	describe := session.DescribingGroup
 	return []api.Call{
 		{Key: kmsg.FindCoordinator, Keeps: apierror.KeepsMemory, Max: 4, Right: session.FindingGroup,
 			Handler: api.Handle(findCoordinator)},

@@ -30,7 +30,11 @@ func findCoordinator(_ context.Context, r *api.Request, q *kmsg.FindCoordinatorR
 	}
 	if q.Version < 4 {
 		c := find(q.CoordinatorKey)
-		a.ErrorCode, a.ErrorMessage, a.NodeID, a.Host, a.Port = c.ErrorCode, c.ErrorMessage, c.NodeID, c.Host, c.Port
+		a.ErrorCode = c.ErrorCode
+		a.ErrorMessage = c.ErrorMessage
+		a.NodeID = c.NodeID
+		a.Host = c.Host
+		a.Port = c.Port
 	}
 }
 

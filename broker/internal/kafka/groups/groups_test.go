@@ -135,7 +135,9 @@ func refusals(t *testing.T, c *brokertest.Cluster, _ *client.Client) {
 }
 
 func bothKinds(t *testing.T, c *brokertest.Cluster, ops *client.Client) {
-	ctx, groups, spec := t.Context(), ops.Groups(), client.GroupSpec{Topics: []string{"orders"}}
+	ctx := t.Context()
+	groups := ops.Groups()
+	spec := client.GroupSpec{Topics: []string{"orders"}}
 	_, err := groups.Create(ctx, "billing", spec, client.Earliest())
 	want(t, errors.Is(err, client.ErrExists), true)
 	_, err = ops.OpenConsumer(ctx, "billing", client.ConsumeOptions{})

@@ -142,7 +142,8 @@ func TestAnswersAsKafka(t *testing.T) {
 		c, _ := start(t, 0, io.Discard)
 		m, outsider := connect(t, c.Nodes["n1"], "ops", "g"), connect(t, c.Nodes["n1"], "ops", "g")
 		check := func(what string, got, want any) {
-			if t.Helper(); fmt.Sprint(got) != fmt.Sprint(want) {
+			t.Helper()
+			if fmt.Sprint(got) != fmt.Sprint(want) {
 				t.Errorf("%s: got %v, want %v", what, got, want)
 			}
 		}

@@ -29,10 +29,15 @@ func joinGroup(ctx context.Context, r *api.Request, q *kmsg.JoinGroupRequest, a 
 		r.Release() // the other members need the budget while this one waits for them; the group counts its metadata
 		m, err = g.Join(ctx, j)
 	}
-	if a.ErrorCode, a.MemberID = explain(r, err), cmp.Or(m.MemberID, q.MemberID); err != nil {
+	a.ErrorCode = explain(r, err)
+	a.MemberID = cmp.Or(m.MemberID, q.MemberID)
+	if err != nil {
 		return
 	}
-	a.Generation, a.ProtocolType, a.Protocol, a.LeaderID = int32(m.Generation), &m.ProtocolType, &m.Protocol, m.LeaderID
+	a.Generation = int32(m.Generation)
+	a.ProtocolType = &m.ProtocolType
+	a.Protocol = &m.Protocol
+	a.LeaderID = m.LeaderID
 	a.SkipAssignment = m.Assigned
 	for _, member := range m.Members {
 		metadata, _ := member.Metadata(m.Protocol)
@@ -49,7 +54,8 @@ func joinOf(r *api.Request, q *kmsg.JoinGroupRequest) kafkagroup.Join {
 		j.SameInput = sameTopics
 	}
 	j.ID, j.InstanceID, j.ClientID = q.MemberID, text(q.InstanceID), r.ClientID
-	j.SessionTimeoutMs, j.RebalanceTimeoutMs = uint32(q.SessionTimeoutMillis), uint32(max(q.RebalanceTimeoutMillis, 0))
+	j.SessionTimeoutMs = uint32(q.SessionTimeoutMillis)
+	j.RebalanceTimeoutMs = uint32(max(q.RebalanceTimeoutMillis, 0))
 	for _, p := range q.Protocols[:min(len(q.Protocols), state.KafkaProtocolsMax+1)] { // one too many is refused
 		j.Protocols = append(j.Protocols, state.KafkaProtocol{Name: p.Name, Metadata: bytes.Clone(p.Metadata)})
 	}
@@ -58,7 +64,8 @@ func joinOf(r *api.Request, q *kmsg.JoinGroupRequest) kafkagroup.Join {
 
 func syncGroup(ctx context.Context, r *api.Request, q *kmsg.SyncGroupRequest, a *kmsg.SyncGroupResponse) {
 	g, err := session.OpenKafkaGroup(r.Caller(), q.Group)
-	if a.ErrorCode = explain(r, err); err != nil {
+	a.ErrorCode = explain(r, err)
+	if err != nil {
 		return
 	}
 	s := kafkagroup.Sync{MemberRef: memberRef(q.MemberID, q.InstanceID, q.Generation),
@@ -67,7 +74,8 @@ func syncGroup(ctx context.Context, r *api.Request, q *kmsg.SyncGroupRequest, a 
 		s.Assignments[assigned.MemberID] = assigned.MemberAssignment
 	}
 	m, err := g.Sync(ctx, s)
-	a.ErrorCode, a.MemberAssignment = explain(r, err), m.Assignment
+	a.ErrorCode = explain(r, err)
+	a.MemberAssignment = m.Assignment
 	a.ProtocolType, a.Protocol = nullable(m.ProtocolType), nullable(m.Protocol)
 }
 

@@ -100,7 +100,8 @@ func commit(r *api.Request, q *kmsg.OffsetCommitRequest, a *kmsg.OffsetCommitRes
 	for i, t := range q.Topics {
 		for j, p := range t.Partitions {
 			answer := &a.Topics[i].Partitions[j]
-			if answer.Partition = p.Partition; answer.ErrorCode == 0 {
+			answer.Partition = p.Partition
+			if answer.ErrorCode == 0 {
 				answer.ErrorCode = r.Explain(outcome, err)
 			}
 		}

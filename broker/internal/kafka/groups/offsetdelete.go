@@ -25,7 +25,8 @@ func offsetDelete(_ context.Context, r *api.Request, q *kmsg.OffsetDeleteRequest
 	if err == nil {
 		used, err = usedTopics(g)
 	}
-	if a.ErrorCode = explain(r, err); err != nil {
+	a.ErrorCode = explain(r, err)
+	if err != nil {
 		return
 	}
 	var deleted []topic.PartitionID
@@ -33,7 +34,8 @@ func offsetDelete(_ context.Context, r *api.Request, q *kmsg.OffsetDeleteRequest
 		ids, fail := g.VisiblePartitions(t.Topic)
 		answers := make([]kmsg.OffsetDeleteResponseTopicPartition, len(t.Partitions))
 		for i, p := range t.Partitions {
-			switch answers[i].Partition = p.Partition; {
+			answers[i].Partition = p.Partition
+			switch {
 			case fail != nil:
 				answers[i].ErrorCode = api.Code(fail)
 			case p.Partition < 0 || int(p.Partition) >= len(ids):
@@ -46,7 +48,8 @@ func offsetDelete(_ context.Context, r *api.Request, q *kmsg.OffsetDeleteRequest
 		}
 		a.Topics = append(a.Topics, kmsg.OffsetDeleteResponseTopic{Topic: t.Topic, Partitions: answers})
 	}
-	if a.ErrorCode = explain(r, g.DeleteOffsets(deleted)); a.ErrorCode != 0 {
+	a.ErrorCode = explain(r, g.DeleteOffsets(deleted))
+	if a.ErrorCode != 0 {
 		a.Topics = nil
 	}
 }

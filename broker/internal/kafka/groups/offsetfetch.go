@@ -51,10 +51,12 @@ func (r *offsetReader) singleGroup(q *kmsg.OffsetFetchRequest, a *kmsg.OffsetFet
 		asked = make([]kmsg.OffsetFetchRequestGroupTopic, len(q.Topics))
 	}
 	for i, t := range q.Topics {
-		asked[i].Topic, asked[i].Partitions = t.Topic, t.Partitions
+		asked[i].Topic = t.Topic
+		asked[i].Partitions = t.Partitions
 	}
 	topics, outcome := r.group(q.Group, asked)
-	if a.ErrorCode = outcome; outcome != 0 && q.Version < 2 { // only partitions have error codes
+	a.ErrorCode = outcome
+	if outcome != 0 && q.Version < 2 { // only partitions have error codes
 		for _, t := range asked {
 			topics = append(topics, withoutOffsets(t, outcome))
 		}
@@ -136,12 +138,16 @@ func (r *offsetReader) partition(index int32, o *state.CommittedOffset) fetchedP
 // refuseUnstable makes a client ask again (KIP-447), so that it does not process what a transaction is about to commit.
 func (r *offsetReader) refuseUnstable(g *state.KafkaGroup, id topic.PartitionID, p *fetchedPartition) {
 	if r.stable && g.Unstable(id) {
-		p.Offset, p.LeaderEpoch, p.Metadata, p.ErrorCode = -1, -1, new(""), api.UnstableOffsetCommit
+		p.Offset = -1
+		p.LeaderEpoch = -1
+		p.Metadata = new("")
+		p.ErrorCode = api.UnstableOffsetCommit
 	}
 }
 
 func withoutOffsets(asked kmsg.OffsetFetchRequestGroupTopic, outcome int16) fetchedTopic {
-	t, empty := fetchedTopic{Topic: asked.Topic, Partitions: make([]fetchedPartition, len(asked.Partitions))}, ""
+	t := fetchedTopic{Topic: asked.Topic, Partitions: make([]fetchedPartition, len(asked.Partitions))}
+	empty := ""
 	for i, p := range asked.Partitions {
 		t.Partitions[i] = fetchedPartition{Partition: p, Offset: -1, LeaderEpoch: -1, Metadata: &empty, ErrorCode: outcome}
 	}

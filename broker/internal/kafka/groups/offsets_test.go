@@ -56,7 +56,9 @@ func TestOffsetDelete(t *testing.T) {
 		want(t, m.offsets()+m.describe().State, "Empty")
 
 		other := m.joinRequest()
-		other.MemberID, other.ProtocolType, m.version = "", "connect", 3
+		other.MemberID = ""
+		other.ProtocolType = "connect"
+		m.version = 3
 		want(t, do[*kmsg.JoinGroupResponse](m, other).ErrorCode, 0)
 		want(t, m.deleteOffsets("orders"), "[68]")
 		want(t, audited(c, &log, "OffsetDelete"), "secret/0 from 2; orders/0 from 1; ")

@@ -41,7 +41,8 @@ func do[A kmsg.Response](m *member, q kmsg.Request) A {
 }
 
 func want[T comparable](t *testing.T, got, want T) {
-	if t.Helper(); got != want {
+	t.Helper()
+	if got != want {
 		t.Fatalf("got %v, want %v", got, want)
 	}
 }
@@ -66,7 +67,8 @@ func (m *member) joinRequest(topics ...string) *kmsg.JoinGroupRequest {
 // join joins, and assigns partition 0 of some topics to itself.
 func (m *member) join(topics ...string) int16 {
 	a := do[*kmsg.JoinGroupResponse](m, m.joinRequest(topics...))
-	if m.id, m.generation = a.MemberID, a.Generation; a.ErrorCode == api.MemberIDRequired {
+	m.id, m.generation = a.MemberID, a.Generation
+	if a.ErrorCode == api.MemberIDRequired {
 		return m.join(topics...)
 	} else if a.ErrorCode != 0 {
 		return a.ErrorCode

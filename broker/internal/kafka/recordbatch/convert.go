@@ -60,15 +60,19 @@ func (c *Converter) convert(b *Batch, lim *batch.Limits, most int) ([]protocol.P
 	if err != nil {
 		return nil, err
 	}
-	c.out, c.blobs = slices.Grow(c.out[:0], len(plain)+len(plain)/8), c.blobs[:0]
+	c.out = slices.Grow(c.out[:0], len(plain)+len(plain)/8)
+	c.blobs = c.blobs[:0]
 	defer c.forgetRecord()
-	in, start, count := reader{rest: plain}, 0, uint32(0)
+	in := reader{rest: plain}
+	start := 0
+	count := uint32(0)
 	for i := range b.count {
 		if err := c.readRecord(in.bytes(), b, lim); err != nil {
 			return nil, &RecordError{i, err}
 		}
 		end := len(c.out)
-		if c.out = batch.AppendRecord(c.out, &c.record); len(c.out) > most {
+		c.out = batch.AppendRecord(c.out, &c.record)
+		if len(c.out) > most {
 			return nil, tooLarge(len(c.out), most)
 		}
 		if count > 0 && len(c.out)-start > min(lim.Bytes, blobBytes) || int(count) == lim.Records {
@@ -87,7 +91,8 @@ func (c *Converter) convert(b *Batch, lim *batch.Limits, most int) ([]protocol.P
 // forgetRecord keeps a converter from holding on to requests and header names.
 func (c *Converter) forgetRecord() {
 	clear(c.record.Headers[:cap(c.record.Headers)])
-	c.record.Key, c.record.Body = nil, nil
+	c.record.Key = nil
+	c.record.Body = nil
 }
 
 // readRecord reads and checks a record into c.record.
@@ -95,7 +100,8 @@ func (c *Converter) readRecord(raw []byte, b *Batch, lim *batch.Limits) error {
 	if len(raw) == 0 {
 		return invalid("it is missing or incomplete")
 	}
-	in, r := reader{rest: raw[1:]}, &c.record
+	in := reader{rest: raw[1:]}
+	r := &c.record
 	r.EventTime = time.Time{}
 	if ms := b.baseTimeMs + in.varint(); ms != noTime {
 		r.EventTime = batch.EventTime(ms)
@@ -110,7 +116,8 @@ func (c *Converter) readRecord(raw []byte, b *Batch, lim *batch.Limits) error {
 	for ; headers > 0 && !in.failed; headers-- {
 		n := len(r.Headers)
 		r.Headers = slices.Grow(r.Headers, 1)[:n+1]
-		if in.header(&r.Headers[n], &c.names); r.Headers[n].Name == PublisherHeader {
+		in.header(&r.Headers[n], &c.names)
+		if r.Headers[n].Name == PublisherHeader {
 			r.Headers = r.Headers[:n]
 		}
 	}

@@ -29,7 +29,8 @@ var errLZ4Format = errors.New("LZ4 must have the standard frame format, without 
 func appendLZ4(dst, packed []byte) (_ []byte, err error) {
 	in := reader{rest: packed}
 	for len(in.rest) > 0 && err == nil {
-		if dst, err = appendLZ4Frame(dst, &in); in.failed {
+		dst, err = appendLZ4Frame(dst, &in)
+		if in.failed {
 			return nil, io.ErrUnexpectedEOF
 		}
 	}
@@ -41,7 +42,8 @@ func appendLZ4Frame(dst []byte, in *reader) (_ []byte, err error) {
 	if in.failed || string(head[:4]) != lz4Magic || head[4]&lz4FixedBits != lz4Version {
 		return nil, errLZ4Format
 	}
-	flags, blockMax := head[4], 256<<(2*(head[5]>>4&7))
+	flags := head[4]
+	blockMax := 256 << (2 * (head[5] >> 4 & 7))
 	skipIf := func(bit byte, bytes int64) {
 		if flags&bit != 0 {
 			in.take(bytes)

@@ -98,7 +98,8 @@ func appendZstd(dst, packed []byte) (plain []byte, err error) {
 func appendAll(dst []byte, r io.Reader) ([]byte, error) {
 	for len(dst) < cap(dst) {
 		n, err := r.Read(dst[len(dst):cap(dst)])
-		if dst = dst[:len(dst)+n]; err == io.EOF {
+		dst = dst[:len(dst)+n]
+		if err == io.EOF {
 			return dst, nil
 		} else if err != nil {
 			return nil, err

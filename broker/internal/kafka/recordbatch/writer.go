@@ -66,7 +66,8 @@ const zstdVersion = 10
 
 // BeginPart begins the batches of one partition. They are compressed if compression names a codec, and that pays off.
 func (w *Writer) BeginPart(compression string) {
-	if w.codec = codecs[compression]; w.codec == codecZstd && w.Version < zstdVersion {
+	w.codec = codecs[compression]
+	if w.codec == codecZstd && w.Version < zstdVersion {
 		w.codec = codecNone
 	}
 }
@@ -77,7 +78,8 @@ func (w *Writer) Add(at topic.Offset, m *batch.Meta, r *batch.Record, most int) 
 	var timeDelta, offsetDelta int64
 	joins := w.open.takes(at, ms, appendTime) && (w.codec == codecNone || w.packsWith(m))
 	if joins {
-		timeDelta, offsetDelta = ms-w.open.baseMs, int64(at-w.open.base)
+		timeDelta = ms - w.open.baseMs
+		offsetDelta = int64(at - w.open.base)
 	} else {
 		most -= headerBytes
 	}
@@ -94,7 +96,9 @@ func (w *Writer) Add(at topic.Offset, m *batch.Meta, r *batch.Record, most int) 
 	out = binary.AppendVarint(binary.AppendVarint(out, timeDelta), offsetDelta)
 	out = appendNullable(appendNullable(out, r.Key), r.Body)
 	w.out = w.appendHeaders(binary.AppendVarint(out, headers), m, r)
-	w.open.count, w.open.last, w.open.maxMs = w.open.count+1, at, max(w.open.maxMs, ms)
+	w.open.count++
+	w.open.last = at
+	w.open.maxMs = max(w.open.maxMs, ms)
 	return true
 }
 
@@ -138,7 +142,8 @@ func (w *Writer) EndPart(from, next topic.Offset, most int) {
 	case w.Version < markerVersion && next == 1: // kafka-python 2.0 would stay at 0 and ask again without a pause
 	default:
 		if w.Version < markerVersion { // clients skip what lies before the offset that they asked for
-			marker.base, marker.last = from-1, min(next-1, from+math.MaxInt32-2)
+			marker.base = from - 1
+			marker.last = min(next-1, from+math.MaxInt32-2)
 		}
 		w.begin(marker)
 		w.out = append(w.out, commitMarker...)
@@ -159,7 +164,8 @@ func (w *Writer) begin(b openBatch) {
 	}
 	b.start = len(w.out)
 	var header [headerBytes]byte
-	w.open, w.out = b, append(w.out, header[:]...)
+	w.open = b
+	w.out = append(w.out, header[:]...)
 }
 
 // finish writes the header of the open batch. It has no producer.
@@ -167,7 +173,8 @@ func (w *Writer) finish() {
 	b, attributes := w.open, uint16(0)
 	if records := w.out[b.start+headerBytes:]; w.codec != codecNone && len(records) >= packedBytesMin {
 		if packed := packInPlace(w.codec, records); packed != nil {
-			w.out, attributes = w.out[:b.start+headerBytes+len(packed)], w.codec
+			w.out = w.out[:b.start+headerBytes+len(packed)]
+			attributes = w.codec
 		}
 	}
 	raw := w.out[b.start:]

@@ -38,7 +38,9 @@ func offsetForLeaderEpoch(_ context.Context, r *api.Request, q *kmsg.OffsetForLe
 		answers := make([]kmsg.OffsetForLeaderEpochResponseTopicPartition, len(asked.Partitions))
 		for i, p := range asked.Partitions {
 			answer := &answers[i]
-			answer.Partition, answer.LeaderEpoch, answer.EndOffset = p.Partition, -1, -1
+			answer.Partition = p.Partition
+			answer.LeaderEpoch = -1
+			answer.EndOffset = -1
 			var part state.Partition
 			fail := cmp.Or(behind, refusal)
 			if fail == nil {
@@ -47,7 +49,8 @@ func offsetForLeaderEpoch(_ context.Context, r *api.Request, q *kmsg.OffsetForLe
 			answer.ErrorCode = cmp.Or(r.Explain(readCode(fail), fail), checkEpoch(r, p.CurrentLeaderEpoch))
 			if answer.ErrorCode == 0 {
 				epoch, end := c.EndOfEpoch(part.ID, p.LeaderEpoch)
-				answer.LeaderEpoch, answer.EndOffset = int32(epoch), int64(end)
+				answer.LeaderEpoch = int32(epoch)
+				answer.EndOffset = int64(end)
 			}
 		}
 		a.Topics = append(a.Topics, kmsg.OffsetForLeaderEpochResponseTopic{Topic: asked.Topic, Partitions: answers})

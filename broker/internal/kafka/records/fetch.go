@@ -31,7 +31,8 @@ func fetch(_ context.Context, r *api.Request, q *kmsg.FetchRequest, a *kmsg.Fetc
 	for _, t := range q.Topics {
 		for _, p := range t.Partitions {
 			code := checkEpoch(r, p.CurrentLeaderEpoch)
-			if refusals = append(refusals, code); code != 0 {
+			refusals = append(refusals, code)
+			if code != 0 {
 				f.Wait = 0
 				continue
 			}
@@ -51,7 +52,8 @@ func fetch(_ context.Context, r *api.Request, q *kmsg.FetchRequest, a *kmsg.Fetc
 		answers := make([]kmsg.FetchResponseTopicPartition, len(t.Partitions))
 		for i, p := range t.Partitions {
 			code := refusals[0]
-			if refusals = refusals[1:]; code != 0 {
+			refusals = refusals[1:]
+			if code != 0 {
 				answers[i] = notFetched(p.Partition, code)
 				continue
 			}
@@ -68,7 +70,9 @@ func fetched(p *session.FetchPart, output []byte) kmsg.FetchResponseTopicPartiti
 	if p.Fail != nil {
 		return a
 	}
-	a.LogStartOffset, a.HighWatermark, a.LastStableOffset = int64(p.Low), int64(p.End), int64(p.Stable)
+	a.LogStartOffset = int64(p.Low)
+	a.HighWatermark = int64(p.End)
+	a.LastStableOffset = int64(p.Stable)
 	if p.To > p.From {
 		a.RecordBatches = output[p.From:p.To]
 	}
@@ -77,7 +81,9 @@ func fetched(p *session.FetchPart, output []byte) kmsg.FetchResponseTopicPartiti
 
 func notFetched(partition int32, code int16) kmsg.FetchResponseTopicPartition {
 	a := kmsg.NewFetchResponseTopicPartition()
-	a.Partition, a.ErrorCode, a.HighWatermark = partition, code, -1
+	a.Partition = partition
+	a.ErrorCode = code
+	a.HighWatermark = -1
 	a.RecordBatches = []byte{} // some clients cannot read null
 	return a
 }

@@ -138,7 +138,8 @@ func TestFetchIsCompressedIfTheTopicSaysSo(t *testing.T) {
 			for raw := p.RecordBatches; len(raw) > 0; {
 				var b kmsg.RecordBatch
 				must(t, b.ReadFrom(raw))
-				if raw, counts = raw[12+b.Length:], append(counts, b.NumRecords); int(b.Attributes&7) != codec {
+				raw, counts = raw[12+b.Length:], append(counts, b.NumRecords)
+				if int(b.Attributes&7) != codec {
 					t.Errorf("%q: a batch has the attributes %x", name, b.Attributes)
 				}
 			}

@@ -49,7 +49,9 @@ func TestChangeOvertakesWrites(t *testing.T) {
 				if c.forwarded {
 					at, held = held[0], held[:1]
 				}
-				admin, k, native := leader.Dial(t, "admin"), kafkatest.Dial(t, at, "a"), at.Dial(t, "a")
+				admin := leader.Dial(t, "admin")
+				k := kafkatest.Dial(t, at, "a")
+				native := at.Dial(t, "a")
 				send := func(from, to int) {
 					for i := from; i < to; i++ {
 						k.Send(produceRequest("kafka", plain(kmsg.Record{})))

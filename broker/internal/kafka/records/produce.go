@@ -44,7 +44,8 @@ type outcome struct {
 
 // produce proposes the batches in order. Whatever acks says, a batch is answered once a majority has stored it.
 func produce(ctx context.Context, r *api.Request, q *kmsg.ProduceRequest, a *kmsg.ProduceResponse) func() error {
-	batches, refusal := 0, checkProduce(q)
+	batches := 0
+	refusal := checkProduce(q)
 	for _, t := range q.Topics {
 		batches += len(t.Partitions)
 	}
@@ -119,7 +120,8 @@ func (p *producing) propose(name string, raw []byte, answer *kmsg.ProduceRespons
 	}
 	if parsed.Producer >= 0 {
 		b.Producer = state.KafkaProducer(parsed.Producer, parsed.Transactional)
-		b.Epoch, b.Sequence = uint64(parsed.Epoch), uint64(parsed.Sequence)
+		b.Epoch = uint64(parsed.Epoch)
+		b.Sequence = uint64(parsed.Sequence)
 		at = place{sequenceKey(&b), parsed.Sequence, parsed.NextSequence()}
 		b.Oldest = p.oldest.add(at.key, b.Sequence)
 	}
@@ -127,7 +129,8 @@ func (p *producing) propose(name string, raw []byte, answer *kmsg.ProduceRespons
 	var converter *recordbatch.Converter // it is large, so it is not held while the batch waits for the budget
 	var refusal error                    // it is reported only to those who may publish
 	b.Convert = func(limits batch.Limits, compacted bool) ([]protocol.PlainBatch, error) {
-		if refusal = err; err != nil {
+		refusal = err
+		if err != nil {
 			return nil, apierror.Invalid("%v", err)
 		}
 		if converter == nil {
@@ -193,7 +196,8 @@ func (p *producing) finish(ctx context.Context, silent bool) error {
 
 func (o outcome) fill() {
 	a := o.answer
-	if a.BaseOffset = o.offset; o.err != nil {
+	a.BaseOffset = o.offset
+	if o.err != nil {
 		a.BaseOffset, a.ErrorCode, a.ErrorMessage = -1, produceCode(o.err), api.Text(o.err)
 	}
 	if a.ErrorCode == api.UnknownProducerID { // with -1, Java would retry for ever

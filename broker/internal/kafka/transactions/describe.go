@@ -29,7 +29,8 @@ func listTransactions(_ context.Context, r *api.Request, q *kmsg.ListTransaction
 	}
 	wanted := map[string]bool{}
 	for _, name := range q.StateFilters {
-		if wanted[name] = true; !slices.Contains(states, name) {
+		wanted[name] = true
+		if !slices.Contains(states, name) {
 			a.UnknownStateFilters = append(a.UnknownStateFilters, name)
 		}
 	}
@@ -62,7 +63,8 @@ func listTransactions(_ context.Context, r *api.Request, q *kmsg.ListTransaction
 // describeTransactions is linearizable. It answers once for each id.
 func describeTransactions(_ context.Context, r *api.Request, q *kmsg.DescribeTransactionsRequest,
 	a *kmsg.DescribeTransactionsResponse) {
-	c, seen := r.Caller(), map[string]bool{}
+	c := r.Caller()
+	seen := map[string]bool{}
 	behind := c.After(protocol.AfterLinearizable)
 	for _, id := range q.TransactionalIDs {
 		if seen[id] {
@@ -85,8 +87,11 @@ func describeTransactions(_ context.Context, r *api.Request, q *kmsg.DescribeTra
 }
 
 func describe(r *api.Request, t *state.Transaction, d *kmsg.DescribeTransactionsResponseTransactionState) {
-	d.State, d.TimeoutMillis = states[t.Phase], int32(t.TimeoutMs)
-	d.ProducerID, d.ProducerEpoch, d.StartTimestamp = t.Producer, int16(t.Epoch), -1
+	d.State = states[t.Phase]
+	d.TimeoutMillis = int32(t.TimeoutMs)
+	d.ProducerID = t.Producer
+	d.ProducerEpoch = int16(t.Epoch)
+	d.StartTimestamp = -1
 	if t.Phase == state.TransactionOpen {
 		d.StartTimestamp = t.ChangedMs
 	}
@@ -104,7 +109,8 @@ func describe(r *api.Request, t *state.Transaction, d *kmsg.DescribeTransactions
 // describeProducers is linearizable. It answers once for each partition.
 func describeProducers(_ context.Context, r *api.Request, q *kmsg.DescribeProducersRequest,
 	a *kmsg.DescribeProducersResponse) {
-	c, seen := r.Caller(), map[[2]any]bool{}
+	c := r.Caller()
+	seen := map[[2]any]bool{}
 	behind := c.After(protocol.AfterLinearizable)
 	for _, asked := range q.Topics {
 		t, refusal := c.ReadableTopic(asked.Topic)

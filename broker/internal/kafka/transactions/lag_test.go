@@ -74,7 +74,8 @@ func TestLagLeavesOutWhatIsFilteredOrSettled(t *testing.T) {
 		want(t, err, nil)
 		for range 2 {
 			d, err := consumer.Next(ctx)
-			if want(t, err, nil); string(d.Body) == "settled" {
+			want(t, err, nil)
+			if string(d.Body) == "settled" {
 				want(t, d.AckSync(ctx), nil)
 			}
 		}

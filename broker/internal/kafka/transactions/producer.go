@@ -30,7 +30,9 @@ func initProducerID(_ context.Context, r *api.Request, q *kmsg.InitProducerIDReq
 		return
 	}
 	if err := initTransactions(r, q, a); err != nil {
-		a.ErrorCode, a.ProducerID, a.ProducerEpoch = code(r, err, q.Version >= 4), -1, -1
+		a.ErrorCode = code(r, err, q.Version >= 4)
+		a.ProducerID = -1
+		a.ProducerEpoch = -1
 	}
 }
 
@@ -50,7 +52,8 @@ func initTransactions(r *api.Request, q *kmsg.InitProducerIDRequest, a *kmsg.Ini
 	if fail != nil {
 		return fail
 	}
-	a.ProducerID, a.ProducerEpoch = now.Producer, int16(now.Epoch)
+	a.ProducerID = now.Producer
+	a.ProducerEpoch = int16(now.Epoch)
 	return nil
 }
 
@@ -92,11 +95,13 @@ func addPartitions(_ context.Context, r *api.Request, q *kmsg.AddPartitionsToTxn
 
 func addOffsets(_ context.Context, r *api.Request, q *kmsg.AddOffsetsToTxnRequest, a *kmsg.AddOffsetsToTxnResponse) {
 	t, err := r.Transaction(q.TransactionalID, q.ProducerID, q.ProducerEpoch)
-	if a.ErrorCode = r.TransactionCode(err); err != nil {
+	a.ErrorCode = r.TransactionCode(err)
+	if err != nil {
 		return
 	}
 	g, err := session.OpenKafkaGroup(r.Caller(), q.Group)
-	if a.ErrorCode = r.Explain(api.GroupCode(err), err); err == nil {
+	a.ErrorCode = r.Explain(api.GroupCode(err), err)
+	if err == nil {
 		a.ErrorCode = code(r, t.AddGroup(g), q.Version >= 2)
 	}
 }
@@ -106,8 +111,10 @@ func endTransaction(_ context.Context, r *api.Request, q *kmsg.EndTxnRequest, a 
 	t, err := r.Transaction(q.TransactionalID, q.ProducerID, q.ProducerEpoch)
 	if err == nil {
 		now, fail := t.End(q.Commit, q.Version >= 5)
-		if err = fail; fail == nil {
-			a.ProducerID, a.ProducerEpoch = now.Producer, int16(now.Epoch)
+		err = fail
+		if fail == nil {
+			a.ProducerID = now.Producer
+			a.ProducerEpoch = int16(now.Epoch)
 		}
 	}
 	a.ErrorCode = code(r, err, q.Version >= 2)

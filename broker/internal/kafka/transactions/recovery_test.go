@@ -75,7 +75,9 @@ func onEveryWayBack(t *testing.T, f func(t *testing.T, w *world, way string)) {
 
 func TestNoTransactionSurvivesARecovery(t *testing.T) {
 	onEveryWayBack(t, func(t *testing.T, w *world, way string) {
-		open, idle, done := w.producer("app", "open"), w.producer("app", "idle"), w.producer("app", "done")
+		open := w.producer("app", "open")
+		idle := w.producer("app", "idle")
+		done := w.producer("app", "done")
 		idle.Old = true
 		want(t, done.Produce("a", "committed-1"), 0)
 		unanswered := *done
@@ -180,7 +182,8 @@ func TestKafkaConsumersNoticeARecovery(t *testing.T) {
 		}
 		var got strings.Builder
 		for _, p := range kafkatest.Do[*kmsg.FetchResponse](k.Client, q).Topics[0].Partitions {
-			if got.WriteString(fmt.Sprint(" ", p.ErrorCode)); len(p.RecordBatches) > 0 {
+			got.WriteString(fmt.Sprint(" ", p.ErrorCode))
+			if len(p.RecordBatches) > 0 {
 				got.WriteString(fmt.Sprint("@", binary.BigEndian.Uint32(p.RecordBatches[12:])))
 			}
 		}

@@ -44,7 +44,8 @@ func inWorld(t *testing.T, o brokertest.Options, f func(*testing.T, *world)) {
 }
 
 func want[T comparable](t *testing.T, got, want T) {
-	if t.Helper(); got != want {
+	t.Helper()
+	if got != want {
 		t.Fatalf("got %v, want %v", got, want)
 	}
 }
@@ -149,7 +150,9 @@ func TestReadersSeeOnlyWhatIsCommitted(t *testing.T) {
 // Readers that wait neither get open records nor spin: a bubble in which one did would never be idle.
 func TestWaitingReadersWakeWhenATransactionEnds(t *testing.T) {
 	inWorld(t, brokertest.Options{}, func(t *testing.T, w *world) {
-		ctx, p, k := t.Context(), w.producer("app", "p"), kafkatest.Dial(t, w.Leader(), "reader")
+		ctx := t.Context()
+		p := w.producer("app", "p")
+		k := kafkatest.Dial(t, w.Leader(), "reader")
 		sub, err := w.native.Subscribe(ctx, client.SubscribeOptions{Topics: []string{"a"}})
 		want(t, err, nil)
 		readers := map[string]func(context.Context) (*client.Message, error){"subscription": sub.Next}
@@ -428,7 +431,9 @@ func TestOffsetsInTransactions(t *testing.T) {
 
 func TestOperatorsSeeAndAbortTransactions(t *testing.T) {
 	inWorld(t, brokertest.Options{Nodes: 3}, func(t *testing.T, w *world) {
-		ctx, p, q := t.Context(), w.producer("app", "shop/1"), w.producer("other", "shop/1")
+		ctx := t.Context()
+		p := w.producer("app", "shop/1")
+		q := w.producer("other", "shop/1")
 		want(t, p.Produce("a", "committed-1")|p.End(true)|p.Produce("a", "x", "y")|q.Produce("b", "z"), 0)
 		list := func(topic string) (text string) {
 			for i, err := range w.native.Transactions(ctx, topic) {

@@ -36,7 +36,8 @@ func listClients(r *api.Request) (p clientPage, err error) {
 	if _, err := readPage(r, &at); err != nil {
 		return p, err
 	}
-	if p.Items = []protocol.ClientInfo{}; at.Identity == "" {
+	p.Items = []protocol.ClientInfo{}
+	if at.Identity == "" {
 		if p, err = listConnections(r, at.ClientList); err != nil || p.Next != "" {
 			return p, err
 		}
@@ -73,7 +74,8 @@ func listConnections(r *api.Request, m protocol.ClientList) (p clientPage, err e
 		if a.Silent {
 			p.Silent = append(p.Silent, a.Node)
 		}
-		if p.Items = append(p.Items, a.Clients...); a.Next != 0 {
+		p.Items = append(p.Items, a.Clients...)
+		if a.Next != 0 {
 			p.Next = token(r, pageKind(r), protocol.ClientList{Node: node, From: a.Next})
 			break
 		}

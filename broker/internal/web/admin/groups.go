@@ -157,7 +157,8 @@ func resetGroup(r *api.Request, to *groupReset) (none resetPlan, err error) {
 	}
 	plan, err := pass[*protocol.GroupPlan](r, m)
 	if err == nil && !to.DryRun {
-		m.Dry, m.Resets = false, plan.Resets
+		m.Dry = false
+		m.Resets = plan.Resets
 		plan, err = pass[*protocol.GroupPlan](r, m)
 	}
 	if err != nil {

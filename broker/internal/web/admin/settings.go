@@ -26,7 +26,8 @@ func settingsCall[A any](handle func(*api.Request, settingsBody) (A, error), des
 // take reads a member that is no setting, if the body has it, and removes it.
 func (b settingsBody) take(name string, v any) error {
 	text, ok := b[name]
-	if delete(b, name); ok && json.Unmarshal(text, v) != nil {
+	delete(b, name)
+	if ok && json.Unmarshal(text, v) != nil {
 		return apierror.Invalid("%s cannot be %.64s", name, text)
 	}
 	return nil
@@ -41,7 +42,8 @@ func readSettings[Info, S any](body settingsBody, table *setting.Table[S]) (spec
 		limit, isTotal := strings.CutSuffix(name, "_total")
 		switch {
 		case err == nil:
-			if names, err = append(names, name), v.SetJSON(body[name]); err != nil {
+			names, err = append(names, name), v.SetJSON(body[name])
+			if err != nil {
 				return spec, nil, apierror.Invalid("%s: %.200s", name, err)
 			}
 		case isTotal && body[limit] == nil:

@@ -25,7 +25,8 @@ const bodyCopies = 3
 // ReadBody reads and decompresses a body of at most this many bytes. It counts against the identity until the handler
 // returns.
 func (r *Request) ReadBody(most int) (body []byte, err error) {
-	size, known := most, r.ContentLength > 0 && r.encoding.open == nil
+	size := most
+	known := r.ContentLength > 0 && r.encoding.open == nil
 	switch {
 	case r.ContentLength == 0:
 		return nil, nil

@@ -39,7 +39,8 @@ func WithDocument(calls []Call) []Call {
 // Document returns the OpenAPI 3.1 document of a table.
 func Document(calls []Call) ([]byte, error) {
 	d := &schemas{named: map[string]*schema{}}
-	paths, tags := map[string]object{}, []object{}
+	paths := map[string]object{}
+	tags := []object{}
 	for _, c := range calls {
 		if c.isPage() {
 			continue

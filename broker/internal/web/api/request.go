@@ -35,7 +35,8 @@ type Request struct {
 // parameters.
 func (r *Request) authorize() error {
 	right := r.call.Needs()
-	if r.Caller = r.Session.Caller().For(right); right.Verb == 0 {
+	r.Caller = r.Session.Caller().For(right)
+	if right.Verb == 0 {
 		return nil
 	}
 	name := cmp.Or(r.PathValue("topic"), r.PathValue("group"), r.Query("topic"), r.Query("group"), r.Query("name"))

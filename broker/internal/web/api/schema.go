@@ -61,7 +61,8 @@ func nameOf(goName string) string {
 	if generic, argument, ok := strings.Cut(strings.TrimSuffix(goName, "]"), "["); ok {
 		return nameOf(argument[strings.LastIndex(argument, ".")+1:]) + nameOf(generic)
 	}
-	name, first := strings.TrimSuffix(goName, "Info"), min(len(goName), 1)
+	name := strings.TrimSuffix(goName, "Info")
+	first := min(len(goName), 1)
 	if resource, ok := strings.CutSuffix(name, "Spec"); ok {
 		name = resource + "Settings"
 	}
@@ -152,7 +153,8 @@ func (d *schemas) addFields(s *schema, t reflect.Type, required bool) {
 		case f.IsExported() && name != "-":
 			name = cmp.Or(name, f.Name)
 			p, always := d.property(t, f, name, !strings.Contains(options, "omit"))
-			if s.Properties[name] = p; required && always {
+			s.Properties[name] = p
+			if required && always {
 				s.Required = append(s.Required, name)
 			}
 		}
@@ -163,7 +165,8 @@ func (d *schemas) addFields(s *schema, t reflect.Type, required bool) {
 func (d *schemas) property(owner reflect.Type, f reflect.StructField, name string, written bool) (*schema, bool) {
 	p, always := d.setting(owner, f, name)
 	if p == nil {
-		p, always = d.tagged(owner, f), written
+		p = d.tagged(owner, f)
+		always = written
 	}
 	if limits := f.Tag.Get("max"); p.Items != nil {
 		items, _, _ := strings.Cut(limits, ",")

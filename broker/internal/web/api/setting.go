@@ -25,7 +25,8 @@ func (d *schemas) setting(owner reflect.Type, f reflect.StructField, name string
 	default:
 		return nil, false
 	}
-	switch p = d.ofType(f.Type); {
+	p = d.ofType(f.Type)
+	switch {
 	case v.Type == setting.Choice:
 		choices := v.Choices
 		if v.Default == "" { // then it may have none
@@ -41,7 +42,8 @@ func (d *schemas) setting(owner reflect.Type, f reflect.StructField, name string
 	}
 	// Some generated clients send every default. That must not undo a setting, or add one that has no meaning.
 	if d.body == http.MethodPut && v.With == "" && v.Default != "" && v.Set(v.Default) == nil {
-		if p.Default = v.Pointer(); isDuration(v) {
+		p.Default = v.Pointer()
+		if isDuration(v) {
 			p.Default = v.Default
 		}
 	}

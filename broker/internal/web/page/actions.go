@@ -56,7 +56,9 @@ func createTopic(v *visit) (any, error) {
 }
 
 func publish(v *visit) (any, error) {
-	name, r := v.Query("topic"), &batch.Record{Body: append([]byte{}, v.text("body")...)} // nil would be a tombstone
+	// nil would be a tombstone
+	name := v.Query("topic")
+	r := &batch.Record{Body: append([]byte{}, v.text("body")...)}
 	if key := v.form.Get("key"); key != "" {
 		r.Key = []byte(key)
 	}
@@ -109,7 +111,8 @@ func resetGroup(v *visit) (any, error) {
 	p := v.formPage(nil)
 	p.Plan = &resetPlan{Resets: answer.Resets}
 	for _, move := range answer.Moves {
-		p.Plan.Again, p.Plan.Skipped = p.Plan.Again+move.Again, p.Plan.Skipped+move.Skipped
+		p.Plan.Again += move.Again
+		p.Plan.Skipped += move.Skipped
 	}
 	return p, nil
 }

@@ -59,13 +59,16 @@ func (r route) call() api.Call {
 	// Without a quorum, a page explains that in HTML: see visit.load.
 	c := api.Call{Method: http.MethodGet, Right: r.right, NoQuorum: true, Example: api.Example{Path: r.example},
 		Keeps: apierror.KeepsMemory, Handle: r.serve, Refuse: r.refuse}
-	if c.Path, _, _ = strings.Cut(r.example, "?"); c.Path == "/" {
+	c.Path, _, _ = strings.Cut(r.example, "?")
+	if c.Path == "/" {
 		c.Path = "/{$}"
 	}
 	if r.form != "" {
-		c.Method, c.Body = http.MethodPost, api.Content{mediaForm: nil}
+		c.Method = http.MethodPost
+		c.Body = api.Content{mediaForm: nil}
 		c.Keeps = apierror.KeepsChange | apierror.KeepsDisk
-		c.Example.ContentType, c.Example.Body = mediaForm, r.form
+		c.Example.ContentType = mediaForm
+		c.Example.Body = r.form
 	}
 	for name := range strings.FieldsSeq(r.params) {
 		c.Params = append(c.Params, api.Param{Name: name})

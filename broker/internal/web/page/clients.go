@@ -74,7 +74,8 @@ func (p *clientsPage) loadTraffic(v *visit) error {
 			}
 		}
 		slices.SortFunc(p.Traffic, protocol.BusiestFirst)
-		p.Traffic, more = p.Traffic[:min(len(p.Traffic), listRows)], answer.More
+		p.Traffic = p.Traffic[:min(len(p.Traffic), listRows)]
+		more = answer.More
 	}
 	return nil
 }

@@ -27,7 +27,8 @@ func listDead(v *visit, m protocol.DeadList, position string) (*deadList, error)
 	if err != nil {
 		return nil, err
 	}
-	m.ID, m.Offset = uint64(at[0]), at[1]
+	m.ID = uint64(at[0])
+	m.Offset = at[1]
 	l := &deadList{}
 	for i := 0; i < deadRequestsMax && m.Max > 0; i++ {
 		answer, err := call[*protocol.DeadRecords](v, new(m))
@@ -37,10 +38,13 @@ func listDead(v *visit, m protocol.DeadList, position string) (*deadList, error)
 		for _, r := range answer.Records {
 			l.Rows = append(l.Rows, newDeadRow(r))
 		}
-		if l.Hidden = answer.Hidden; !answer.More {
+		l.Hidden = answer.Hidden
+		if !answer.More {
 			return l, nil
 		}
-		m.ID, m.Offset, m.Max = answer.ID, answer.Offset, m.Max-uint32(len(answer.Records))
+		m.ID = answer.ID
+		m.Offset = answer.Offset
+		m.Max -= uint32(len(answer.Records))
 	}
 	l.Next = formatPosition(int64(m.ID), m.Offset)
 	return l, nil

@@ -90,7 +90,9 @@ func (p *draftPage) check(v *visit, current *policy.Policy) {
 		p.Checked = fmt.Sprintf("%x", sha256.Sum256([]byte(p.Document)))
 	}
 	identities, missing := connectedIdentities(v)
-	p.Question, p.Connected, p.Missing = newQuestion(v, v.form, identities), len(identities), missing
+	p.Question = newQuestion(v, v.form, identities)
+	p.Connected = len(identities)
+	p.Missing = missing
 	p.Question.answer(next.For(p.Question.Identity), p.Document)
 	for _, id := range identities {
 		p.compare(id, rulesOf(current.For(id)), rulesOf(next.For(id)))
@@ -105,7 +107,8 @@ func (p *draftPage) compare(identity string, before, after map[string]bool) {
 	if maps.Equal(before, after) {
 		return
 	}
-	if p.Changed++; len(p.Changes) < listRows {
+	p.Changed++
+	if len(p.Changes) < listRows {
 		p.Changes = append(p.Changes, change{identity, without(after, before), without(before, after)})
 	}
 }

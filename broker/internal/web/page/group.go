@@ -31,7 +31,8 @@ func loadGroup(v *visit) (any, error) {
 	p := &groupPage{GroupInfo: answer.Info, Partitions: len(answer.Info.Positions),
 		Done: v.Query("done"), MayManage: v.lacksOn(session.ManagingGroup, answer.Info.Name) == nil}
 	for _, at := range p.Positions {
-		p.LagMax, p.Lost = max(p.LagMax, at.Pending), p.Lost+at.Lost
+		p.LagMax = max(p.LagMax, at.Pending)
+		p.Lost += at.Lost
 		p.Expired += at.Expired
 		p.Filtered += at.Filtered
 		p.Removed += at.Removed

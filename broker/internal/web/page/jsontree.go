@@ -40,7 +40,8 @@ type jsonParser struct {
 
 func (p *jsonParser) value(depth int) *jsonNode {
 	token, err := p.decoder.Token()
-	if p.nodes++; err != nil || p.nodes > jsonNodesMax || depth > jsonDepthMax {
+	p.nodes++
+	if err != nil || p.nodes > jsonNodesMax || depth > jsonDepthMax {
 		return nil
 	}
 	switch token := token.(type) {

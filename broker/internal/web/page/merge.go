@@ -68,7 +68,8 @@ func (m *merger) fill() error {
 			if len(c.rows) > 0 || m.forward && c.at >= c.Next || !m.forward && c.at <= c.Low {
 				continue
 			}
-			c.window, again = min(2*c.window+2, 1<<40), true
+			c.window = min(2*c.window+2, 1<<40)
+			again = true
 			if err := read(c); err != nil {
 				return err
 			}
@@ -124,12 +125,14 @@ func (m *merger) position() (position string, older, newer bool) {
 	for _, c := range m.cursors {
 		at := c.at
 		if len(c.rows) > 0 {
-			if at = c.rows[0].Offset; !m.forward {
+			at = c.rows[0].Offset
+			if !m.forward {
 				at++
 			}
 		}
 		offsets = append(offsets, at)
-		older, newer = older || at > c.Low, newer || at < c.Next
+		older = older || at > c.Low
+		newer = newer || at < c.Next
 	}
 	return formatPosition(offsets...), older, newer
 }

@@ -97,7 +97,8 @@ func newOverview(v *visit) *overviewPage {
 	p.Archive, p.Tier, p.Advice = status.Archive(), status.Tier(), status.Advice
 	for _, m := range status.Members {
 		card := nodeCard{m, nodeWarning(&m), 100 * m.DiskFree / max(m.DiskTotal, 1)}
-		if p.Nodes = append(p.Nodes, card); card.Warning != "" {
+		p.Nodes = append(p.Nodes, card)
+		if card.Warning != "" {
 			p.Unhealthy++
 		}
 	}

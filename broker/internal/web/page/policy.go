@@ -50,8 +50,10 @@ func newQuestion(v *visit, form url.Values, identities []string) *question {
 // answer lists the rights of the identity, and decides the question if it is complete.
 func (q *question) answer(subject *policy.Subject, document string) {
 	rights := subject.Rights()
-	q.Rights, q.MoreRights = rights[:min(len(rights), suggestionsMax)], max(0, len(rights)-suggestionsMax)
-	q.Requirements, q.HasDocument = subject.Requirements(), document != ""
+	q.Rights = rights[:min(len(rights), suggestionsMax)]
+	q.MoreRights = max(0, len(rights)-suggestionsMax)
+	q.Requirements = subject.Requirements()
+	q.HasDocument = document != ""
 	verb, err := policy.ParseVerb(q.Verb)
 	if err != nil || verb.HasResource() && q.Resource == "" {
 		return
@@ -60,7 +62,8 @@ func (q *question) answer(subject *policy.Subject, document string) {
 		q.Resource = ""
 	}
 	d, err := subject.Explain(verb, q.Resource)
-	if q.Error = err; err != nil {
+	q.Error = err
+	if err != nil {
 		return
 	}
 	q.Decision = &d

@@ -57,7 +57,8 @@ func (t *topicReader) read(partition uint32, from, end int64, f recordFunc) erro
 		if m, err = t.next(stream); err == nil {
 			used, err = r.take(m)
 		}
-		if t.bytes += max(used, firstCreditBytes); err == nil && r.from < r.end {
+		t.bytes += max(used, firstCreditBytes)
+		if err == nil && r.from < r.end {
 			stream.Credit(used + extra)
 		}
 	}
@@ -124,7 +125,8 @@ func (r *offsetRange) takeBatches(batches []byte) (err error) {
 
 // offsetsAt returns the first offset at or after a time, for partitions that are all or one of the topic's.
 func (t *topicReader) offsetsAt(unixMs int64, partitions []protocol.PartitionInfo) ([]int64, error) {
-	stream, first := t.visit.Session.NewStream(), partitions[0].Partition
+	stream := t.visit.Session.NewStream()
+	first := partitions[0].Partition
 	defer stream.Close()
 	answer, err := stream.Open(t.visit.ctx, &protocol.Subscribe{Sub: stream.ID, Patterns: []string{t.topic.Name},
 		Start: protocol.StartTime, Value: unixMs, HasPartition: len(partitions) == 1, OnlyPartition: first})

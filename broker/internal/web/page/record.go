@@ -50,7 +50,8 @@ func loadRecord(v *visit) (data any, err error) {
 	if err != nil {
 		return nil, err
 	}
-	name, partitions := reader.topic.Name, reader.topic.Offsets
+	name := reader.topic.Name
+	partitions := reader.topic.Offsets
 	partition, err := v.Int("partition", 0, 0, len(partitions)-1)
 	if err != nil {
 		return nil, err
@@ -64,7 +65,10 @@ func loadRecord(v *visit) (data any, err error) {
 		Commands: readCommands(v.Host, name, strconv.Itoa(partition), strconv.Itoa(offset), 1)}
 	if p.Offset < partitions[partition].Next {
 		err = reader.read(p.Partition, p.Offset, p.Offset+1, func(_ int64, b *batch.Meta, r *batch.Record) bool {
-			p.TimeMs, p.Publisher, p.PolicyVersion, p.Origin = b.TimeMs, b.Publisher, b.PolicyVersion, b.Origin
+			p.TimeMs = b.TimeMs
+			p.Publisher = b.Publisher
+			p.PolicyVersion = b.PolicyVersion
+			p.Origin = b.Origin
 			data = p.show(r, v.Query("as"))
 			return false
 		})
@@ -80,7 +84,9 @@ func (p *recordPage) show(r *batch.Record, as string) any {
 	if as == "file" {
 		return download(bytes.Clone(r.Body))
 	}
-	p.Key, p.TTL, p.EventTime = oneLine(r.Key, 1024), r.TTL, r.EventTime
+	p.Key = oneLine(r.Key, 1024)
+	p.TTL = r.TTL
+	p.EventTime = r.EventTime
 	p.MoreHeaders = max(len(r.Headers)-headersMax, 0)
 	for _, h := range r.Headers[:min(len(r.Headers), headersMax)] {
 		p.Headers = append(p.Headers, [2]string{oneLine([]byte(h.Name), 256), oneLine(h.Value, 1024)})

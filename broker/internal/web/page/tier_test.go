@@ -40,7 +40,9 @@ func TestTierIsShown(t *testing.T) {
 			check(err, os.Symlink(shared, filepath.Join(mounts, o.ID)))
 			o.Replica.Archive = &cluster.ArchiveOptions{Bucket: b, Recipients: recipients, Keep: time.Hour}
 		}})
-		ops, leader, follower := s.Client("ops"), s.Leader(), s.Followers()[0]
+		ops := s.Client("ops")
+		leader := s.Leader()
+		follower := s.Followers()[0]
 		metrics := func(n *brokertest.Node, patterns ...string) { // one that starts with ! must be missing
 			t.Helper()
 			text := get(webtest.Dial(t, n, "ops"), "metrics").Want(200).Body

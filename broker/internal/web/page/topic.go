@@ -60,7 +60,8 @@ func loadTopic(v *visit) (any, error) {
 	v.frame.Title, v.frame.Live = p.Name, link("topic", "name", p.Name, "seen", p.Appended)
 	p.Listed, p.MayPublish = p.Offsets[:min(len(p.Offsets), listRows)], v.lacksOn(session.Publishing, p.Name) == nil
 	v.Session.TopicGroups(topic.Name(p.Name), func(g manage.GroupLag) bool {
-		if p.MoreGroups = len(p.Groups) == listRows; !p.MoreGroups {
+		p.MoreGroups = len(p.Groups) == listRows
+		if !p.MoreGroups {
 			p.Groups = append(p.Groups, g)
 		}
 		return !p.MoreGroups
@@ -85,7 +86,8 @@ func loadTopic(v *visit) (any, error) {
 		p.New = max(0, p.Appended-int64(seen))
 		return p, err
 	}
-	if p.Problem = v.lacksOn(session.Subscribing, p.Name); p.Problem != nil {
+	p.Problem = v.lacksOn(session.Subscribing, p.Name)
+	if p.Problem != nil {
 		return p, nil
 	}
 	if err := p.listRecords(v, reader); err != nil {
@@ -101,7 +103,8 @@ func (p *topicPage) listRecords(v *visit, reader *topicReader) error {
 	}
 	p.setLink(m, !m.forward)
 	p.Rows, err = m.list()
-	if p.Limited = errors.Is(err, errReadLimit); err != nil && !p.Limited {
+	p.Limited = errors.Is(err, errReadLimit)
+	if err != nil && !p.Limited {
 		return err
 	}
 	p.setLink(m, m.forward)
@@ -158,7 +161,8 @@ func (p *topicPage) start(v *visit, reader *topicReader, partitions []protocol.P
 		return parsePosition(at, len(partitions))
 	}
 	search := strings.TrimSpace(p.Search)
-	if p.Forward = search != "" && p.By != "key" && p.By != "body"; !p.Forward {
+	p.Forward = search != "" && p.By != "key" && p.By != "body"
+	if !p.Forward {
 		return slices.Repeat([]int64{math.MaxInt64}, len(partitions)), nil
 	}
 	if p.By == "time" {

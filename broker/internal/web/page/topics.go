@@ -49,7 +49,8 @@ type topicsPage struct {
 func loadTopics(v *visit) (any, error) {
 	v.updateLive()
 	p := &topicsPage{list[topicFacts]{Search: v.Query("q")}, v.managesAny()}
-	match, rates := matcher(p.Search), v.Session.Activity().Rates
+	match := matcher(p.Search)
+	rates := v.Session.Activity().Rates
 	for after := v.Query("after"); ; {
 		answer, err := call[*protocol.Topics](v, &protocol.TopicList{From: after})
 		if err != nil {

@@ -80,7 +80,8 @@ func (c *chunk) batchFor(partition uint32, size int) int {
 	i, ok := c.open[partition]
 	if !ok || c.sizes[i]+size > c.caller.Limits.BatchBytes {
 		i = len(c.batches)
-		c.batches, c.sizes = append(c.batches, protocol.PlainBatch{Partition: partition}), append(c.sizes, 0)
+		c.batches = append(c.batches, protocol.PlainBatch{Partition: partition})
+		c.sizes = append(c.sizes, 0)
 		c.open[partition] = i
 	}
 	return i
@@ -89,7 +90,8 @@ func (c *chunk) batchFor(partition uint32, size int) int {
 // finish returns the batches with their records.
 func (c *chunk) finish() []protocol.PlainBatch {
 	rest := c.encoded
-	if c.encoded = nil; len(c.batches) == 1 {
+	c.encoded = nil
+	if len(c.batches) == 1 {
 		c.batches[0].Records = rest
 		return c.batches
 	}
@@ -98,7 +100,8 @@ func (c *chunk) finish() []protocol.PlainBatch {
 	}
 	for _, e := range c.entries {
 		b := &c.batches[e.batch]
-		b.Records, rest = append(b.Records, rest[:e.size]...), rest[e.size:]
+		b.Records = append(b.Records, rest[:e.size]...)
+		rest = rest[e.size:]
 	}
 	return c.batches
 }
@@ -140,7 +143,8 @@ func (c *chunk) answers(err error) []byte {
 }
 
 func (c *chunk) beginAck(dst []byte, e *entry) []byte {
-	if dst = append(dst, '{'); e.line > 0 {
+	dst = append(dst, '{')
+	if e.line > 0 {
 		dst = append(strconv.AppendInt(append(dst, `"line":`...), int64(e.line), 10), ',')
 	}
 	dst = recordjson.AppendString(append(dst, `"topic":`...), string(c.topic.Name))

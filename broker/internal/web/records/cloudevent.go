@@ -52,7 +52,8 @@ func (s *single) setStructuredEvent(body []byte) error {
 	for d.More() {
 		var value json.RawMessage
 		name, err := d.Token()
-		switch err = cmp.Or(err, d.Decode(&value)); {
+		err = cmp.Or(err, d.Decode(&value))
+		switch {
 		case err != nil:
 		case name == "data":
 			data = value

@@ -84,10 +84,12 @@ func (c *cursor) token(r *api.Request) (string, error) {
 			return cmp.Or(cmp.Compare(a.incarnation, b.incarnation), cmp.Compare(a.partition, b.partition))
 		})
 	}
-	b, previous := binary.BigEndian.AppendUint32(make([]byte, 0, 64), c.scope), uint64(0)
+	b := binary.BigEndian.AppendUint32(make([]byte, 0, 64), c.scope)
+	previous := uint64(0)
 	for _, p := range c.sorted {
 		b = binary.AppendUvarint(binary.AppendUvarint(b, p.incarnation-previous), uint64(p.partition))
-		b, previous = binary.AppendUvarint(b, uint64(p.next)), p.incarnation
+		b = binary.AppendUvarint(b, uint64(p.next))
+		previous = p.incarnation
 	}
 	if len(b) > cursorBytesMax || len(c.sorted) > protocol.CursorsMax {
 		return "", apierror.New(protocol.CodeTooLarge, fmt.Sprintf(
@@ -108,7 +110,8 @@ func (c *cursor) parse(r *api.Request, token string) (list []protocol.Cursor, er
 	}
 	number := func(most uint64) uint64 {
 		v, n := binary.Uvarint(b)
-		b, ok = b[max(n, 0):], ok && n > 0 && v <= most
+		b = b[max(n, 0):]
+		ok = ok && n > 0 && v <= most
 		return v
 	}
 	var last protocol.Cursor

@@ -52,7 +52,8 @@ func (r *reader) writePart(part *protocol.DeliverPart) (err error) {
 
 func (r *reader) writeBatch(name topic.Name, p *progress, b *batch.Batch) error {
 	var record batch.Record
-	records, offsets := batch.Records(b.Records), b.Offsets()
+	records := batch.Records(b.Records)
+	offsets := b.Offsets()
 	for checkedAt := -1; r.sent < r.limit && records.Next(&record); {
 		offset := int64(offsets.Next())
 		if offset < p.next || !r.wanted(b, &record) {

@@ -44,7 +44,8 @@ func (p *publication) publishLines(w http.ResponseWriter) error {
 			bad.add(c)
 			answers = append(answers, c.answers(failed)...)
 		}
-		if first += text.count; !bad.over {
+		first += text.count
+		if !bad.over {
 			if len(rest) == 0 || bad.count >= chunkLines {
 				return bad.error()
 			}
@@ -71,7 +72,8 @@ func (b *badStart) add(c *chunk) {
 	if b.count == 0 && len(c.entries) > 0 {
 		b.first = c.entries[0]
 	}
-	b.over, b.count = b.over || c.stored != nil, b.count+len(c.entries)
+	b.over = b.over || c.stored != nil
+	b.count += len(c.entries)
 }
 
 func (b *badStart) error() error {
@@ -113,7 +115,8 @@ func cutLines(body []byte, first int) (l lines, rest []byte) {
 		if count == chunkLines || count > 0 && size+len(line) > chunkBytes {
 			break
 		}
-		size, count = size+len(line), count+1
+		size += len(line)
+		count++
 	}
 	return lines{body[:size], first, count}, body[size:]
 }
@@ -130,7 +133,8 @@ func (l lines) all(yield func(int, []byte) bool) {
 }
 
 func (l lines) fill(c *chunk) {
-	c.entries, c.encoded = make([]entry, 0, l.count), make([]byte, 0, min(len(l.text), chunkBytes))
+	c.entries = make([]entry, 0, l.count)
+	c.encoded = make([]byte, 0, min(len(l.text), chunkBytes))
 	d := recordjson.Decoder{HeadersMax: c.caller.Limits.Headers()}
 	for n, text := range l.all {
 		switch line, err := d.Decode(text); {

@@ -54,7 +54,8 @@ func newOutput(w http.ResponseWriter, r *api.Request, c *cursor, eventStream boo
 // writeRecord writes a record of the encoder's batch. The cursor must be past it.
 func (o *output) writeRecord(offset int64, r *batch.Record) {
 	if o.eventStream {
-		if o.withoutID++; o.withoutID*partitionsPerID >= len(o.cursor.byKey) {
+		o.withoutID++
+		if o.withoutID*partitionsPerID >= len(o.cursor.byKey) {
 			o.appendID()
 		}
 		o.buf = append(o.buf, "data: "...)
@@ -103,7 +104,8 @@ func (o *output) appendID() {
 		o.err = o.fail(err)
 		return
 	}
-	o.buf, o.withoutID = append(append(append(o.buf, "id: "...), token...), '\n'), 0
+	o.buf = append(append(append(o.buf, "id: "...), token...), '\n')
+	o.withoutID = 0
 }
 
 // drain writes buf if it is full, and returns the buffer to continue in.
@@ -117,7 +119,8 @@ func (o *output) drain(buf []byte) []byte {
 
 func (o *output) write(buf []byte) {
 	if o.err == nil && len(buf) > 0 {
-		o.writes, o.wroteAt = o.writes+1, time.Now()
+		o.writes++
+		o.wroteAt = time.Now()
 		o.err = writeCounted(o.w, o.request.Session, buf)
 	}
 }
@@ -125,7 +128,8 @@ func (o *output) write(buf []byte) {
 // flush sends everything to the client. A reader that may be idle now keeps no buffer.
 func (o *output) flush() {
 	o.write(o.buf)
-	if o.buf = o.buf[:0]; o.cursor.behind == 0 {
+	o.buf = o.buf[:0]
+	if o.cursor.behind == 0 {
 		o.buf = nil
 	}
 	if o.err == nil && o.writes > 0 {
@@ -135,7 +139,8 @@ func (o *output) flush() {
 
 // end completes the response.
 func (o *output) end(withCursor bool) error {
-	if o.writeID(); withCursor || o.eventStream {
+	o.writeID()
+	if withCursor || o.eventStream {
 		token, err := o.cursor.token(o.request)
 		if err != nil {
 			return o.fail(err)

@@ -49,12 +49,14 @@ func (p *publication) begin() (err error) {
 
 // resolve finds the topic. Another node may just have created it, or an auto_create rule may cover it.
 func (p *publication) resolve() error {
-	if p.topic = p.caller.Topic(p.name); p.topic != nil {
+	p.topic = p.caller.Topic(p.name)
+	if p.topic != nil {
 		return nil
 	}
 	_, err := mux.Call[*protocol.TopicsResolved](p.Context(), p.Session,
 		&protocol.TopicResolve{Names: []string{string(p.name)}, Create: true, After: protocol.AfterLinearizable})
-	if p.topic = p.caller.Topic(p.name); p.topic == nil && err == nil {
+	p.topic = p.caller.Topic(p.name)
+	if p.topic == nil && err == nil {
 		return apierror.New(protocol.CodeNotFound, "topic "+string(p.name)+" was deleted")
 	}
 	return err

@@ -36,9 +36,13 @@ func parseQuery(r *api.Request) (q query, err error) {
 	if q.pattern, err = topic.ParsePattern(r.PathValue("topic")); err != nil {
 		return q, apierror.Invalid("%v", err)
 	}
-	values, from, wait := r.URL.Query(), "earliest", time.Duration(0)
-	if q.eventStream = strings.Contains(r.Header.Get("Accept"), api.MediaEvents); q.eventStream {
-		from, wait = "latest", math.MaxInt64
+	values := r.URL.Query()
+	from := "earliest"
+	wait := time.Duration(0)
+	q.eventStream = strings.Contains(r.Header.Get("Accept"), api.MediaEvents)
+	if q.eventStream {
+		from = "latest"
+		wait = math.MaxInt64
 	}
 	from = cmp.Or(values.Get("from"), from)
 	if q.start, q.startValue, err = position.Parse(from); err != nil {

@@ -59,7 +59,8 @@ func (w *workload) generate(content string) {
 	random := rand.NewChaCha8([32]byte{})
 	for range linesPerRequest {
 		body := make([]byte, bodyBytes)
-		if random.Read(body); content == "json" {
+		random.Read(body)
+		if content == "json" {
 			body = []byte("[")
 			for len(body) < bodyBytes {
 				body = fmt.Appendf(body, `{"article":"%x","quantity":%d},`, random.Uint64(), random.Uint64()%100)
@@ -99,7 +100,8 @@ func (w *workload) call(method, query, media string, body []byte, want int) {
 	r, _ := http.NewRequest(method, w.https.URL+pathOf(w.topic)+query, bytes.NewReader(body))
 	r.Header.Set("Content-Type", media)
 	response, err := w.https.Transport.RoundTrip(r)
-	if w.check(err); err != nil {
+	w.check(err)
+	if err != nil {
 		return
 	}
 	defer response.Body.Close()

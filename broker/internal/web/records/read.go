@@ -154,7 +154,8 @@ func (r *reader) onEvent(m *protocol.Event) {
 		if p := r.cursor.byKey[key]; p != nil {
 			r.cursor.advance(p, int64(m.Value))
 		}
-		e.Event, e.Next = "gap", int64(m.Value)
+		e.Event = "gap"
+		e.Next = int64(m.Value)
 	case protocol.EventRecreated:
 		r.cursor.remove(partitionKey{m.Value, m.Partition})
 		if key.incarnation == m.Value {
@@ -165,7 +166,8 @@ func (r *reader) onEvent(m *protocol.Event) {
 		r.cursor.remove(key)
 		e.Event = "denied"
 	case protocol.EventLimited:
-		e.Event, e.Partition = "limited", nil
+		e.Event = "limited"
+		e.Partition = nil
 	}
 	if e.Event != "" {
 		r.out.writeEvent(&e)

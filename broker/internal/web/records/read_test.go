@@ -125,7 +125,8 @@ func eventStream(f *fixture) {
 		resumed := open(id)
 		nextEvent(resumed)
 		a, b := nextEvent(live), nextEvent(resumed)
-		if id = a["id"]; !maps.Equal(a, b) || !strings.Contains(a["data"], fmt.Sprintf(`"body":"%d"`, i+1)) {
+		id = a["id"]
+		if !maps.Equal(a, b) || !strings.Contains(a["data"], fmt.Sprintf(`"body":"%d"`, i+1)) {
 			f.t.Fatalf("record %d: live %v, resumed %v", i+1, a, b)
 		}
 	}

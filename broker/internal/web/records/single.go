@@ -102,7 +102,8 @@ func (s *single) setContent(h http.Header, media string, body []byte) error {
 	if media == mediaCloudEvent {
 		return guard.Decode(guard.JSON, func() error { return s.setStructuredEvent(body) })
 	}
-	if s.Body = body; media != "" {
+	s.Body = body
+	if media != "" {
 		s.addHeader(contentType, h.Get("Content-Type"))
 	}
 	if isBinaryEvent(h) {

@@ -48,7 +48,8 @@ func resumeManyPartitions(f *fixture) {
 		nextEvent(events)
 		for range 3 {
 			e := nextEvent(events)
-			if seen[e["data"]] = true; e["id"] != "" {
+			seen[e["data"]] = true
+			if e["id"] != "" {
 				id = e["id"]
 			}
 		}

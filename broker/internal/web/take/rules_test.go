@@ -42,7 +42,9 @@ type leaser interface {
 func TestBothProtocolsHaveTheSameRules(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := brokertest.StartCluster(t, brokertest.Options{AllPorts: true, Memory: true})
-		native, user, number := c.Native("orders"), webtest.Dial(t, c.Nodes["n1"], "user"), 0
+		native := c.Native("orders")
+		user := webtest.Dial(t, c.Nodes["n1"], "user")
+		number := 0
 		for name, steps := range leaseRules {
 			for over, open := range map[string]func(fixture) leaser{"native": newNativeLeaser, "HTTPS": newWebLeaser} {
 				number++
@@ -103,7 +105,9 @@ func (l webLeaser) take(most int) (got []string) {
 func (l webLeaser) settle(action, delivery string) bool {
 	s := take.Settlement{Lease: l.leases[delivery], Action: action}
 	if action == "later" {
-		s.Action, s.Reason, s.Delay = "nack", "why", "30s"
+		s.Action = "nack"
+		s.Reason = "why"
+		s.Delay = "30s"
 	}
 	body, _ := json.Marshal(take.Settlements{Leases: []take.Settlement{s}})
 	var answer take.Settled

@@ -52,8 +52,10 @@ func settle(w http.ResponseWriter, r *api.Request) error {
 			return apierror.Invalid("leases[%d]: %v", i, err)
 		}
 		item, err := withLease(r, s.Lease, action)
-		if results[i] = resultOf(err); err == nil {
-			m.Items, numbers = append(m.Items, item), append(numbers, i)
+		results[i] = resultOf(err)
+		if err == nil {
+			m.Items = append(m.Items, item)
+			numbers = append(numbers, i)
 		}
 	}
 	answer, err := mux.Call[*protocol.TakeSettled](r.Context(), r.Session, m)

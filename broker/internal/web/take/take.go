@@ -69,7 +69,8 @@ func writeTaken(w io.Writer, r *api.Request, m *protocol.Taken) (err error) {
 	}
 	encoder := recordjson.Encoder{Drain: write}
 	var record batch.Record
-	out, comma := []byte(`{"records":[`), ""
+	out := []byte(`{"records":[`)
+	comma := ""
 	for i := range m.Runs {
 		p := &m.Runs[i]
 		meta := metaOf(p)
@@ -87,7 +88,8 @@ func writeTaken(w io.Writer, r *api.Request, m *protocol.Taken) (err error) {
 			l := lease{m.GroupID, m.Resets, p.ID, uint64(at), p.Attempt}
 			out = fmt.Appendf(out, `%s{"lease":%q,"attempt":%d,"ack_wait_ms":%d,`, comma, l.token(r), p.Attempt,
 				m.AckWaitMs)
-			out, comma = write(append(encoder.Append(out, at, &record), '}')), ","
+			out = write(append(encoder.Append(out, at, &record), '}'))
+			comma = ","
 		}
 		if records.Err() != nil {
 			return apierror.Corrupt(topic.Name(p.Topic))

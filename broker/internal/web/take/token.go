@@ -30,6 +30,9 @@ func withLease(r *api.Request, token string, s protocol.Settlement) (protocol.Ta
 	if codec.Scan(payload, 1) != nil || codec.ReadStruct(payload, l.fields) != nil {
 		return protocol.TakeSettlement{}, apierror.Invalid("the lease is malformed; send it as take returned it")
 	}
-	s.ID, s.Offset, s.Count, s.Attempt = l.partition, int64(l.offset), 1, l.attempt
+	s.ID = l.partition
+	s.Offset = int64(l.offset)
+	s.Count = 1
+	s.Attempt = l.attempt
 	return protocol.TakeSettlement{GroupID: l.group, Resets: l.resets, Settlement: s}, nil
 }

@@ -94,7 +94,8 @@ func (t *transformer) write(outputs []driver.Output) (err error) {
 
 // end also adds the offsets to a transaction that it is going to abort.
 func (t *transformer) end(inputs []driver.Place, commit bool) (bool, error) {
-	first, next := map[int32]kafka.TopicPartition{}, map[int32]kafka.TopicPartition{}
+	first := map[int32]kafka.TopicPartition{}
+	next := map[int32]kafka.TopicPartition{}
 	for _, in := range inputs {
 		at := kafka.TopicPartition{Topic: &t.topic, Partition: in.Partition, Offset: kafka.Offset(in.Offset)}
 		if _, ok := first[in.Partition]; !ok {

@@ -92,7 +92,8 @@ func franzTransact(job driver.Job) error {
 // franzAddOffset makes the request itself, because franz-go does that only for a member of the group.
 func franzAddOffset(ctx context.Context, c *kgo.Client, name string, offset int64) (err error) {
 	q := kmsg.NewPtrTxnOffsetCommitRequest()
-	q.TransactionalID, q.Group = name, name
+	q.TransactionalID = name
+	q.Group = name
 	q.Topics = []kmsg.TxnOffsetCommitRequestTopic{{Topic: name,
 		Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: offset}}}}
 	if q.ProducerID, q.ProducerEpoch, err = c.ProducerID(ctx); err != nil {

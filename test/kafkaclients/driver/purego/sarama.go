@@ -13,13 +13,18 @@ import (
 func saramaConfig(job driver.Job) *sarama.Config {
 	c := sarama.NewConfig()
 	c.Net.TLS.Enable, c.Net.TLS.Config = true, tlsConfig(job)
-	c.Net.DialTimeout, c.Net.ReadTimeout, c.Net.WriteTimeout = driver.Timeout, driver.Timeout, driver.Timeout
+	c.Net.DialTimeout = driver.Timeout
+	c.Net.ReadTimeout = driver.Timeout
+	c.Net.WriteTimeout = driver.Timeout
 	c.Net.MaxOpenRequests = 1
 	c.Metadata.Retry.Max, c.Producer.Retry.Max = driver.Retries, driver.Retries
-	c.Producer.RequiredAcks, c.Producer.Idempotent = sarama.WaitForAll, job.Idempotent
+	c.Producer.RequiredAcks = sarama.WaitForAll
+	c.Producer.Idempotent = job.Idempotent
 	c.Producer.Return.Successes = true
-	c.Consumer.Offsets.Initial, c.Consumer.Offsets.AutoCommit.Interval = sarama.OffsetOldest, driver.Interval
-	c.Consumer.Group.Session.Timeout, c.Consumer.Group.Heartbeat.Interval = driver.SessionTimeout, driver.Interval
+	c.Consumer.Offsets.Initial = sarama.OffsetOldest
+	c.Consumer.Offsets.AutoCommit.Interval = driver.Interval
+	c.Consumer.Group.Session.Timeout = driver.SessionTimeout
+	c.Consumer.Group.Heartbeat.Interval = driver.Interval
 	if job.ReadCommitted {
 		c.Consumer.IsolationLevel = sarama.ReadCommitted
 	}
@@ -118,7 +123,8 @@ func saramaPrint(m *sarama.ConsumerMessage) {
 
 func saramaTransact(job driver.Job) error {
 	config := saramaConfig(job)
-	config.Producer.Transaction.ID, config.Producer.Transaction.Timeout = job.Topic, driver.Timeout
+	config.Producer.Transaction.ID = job.Topic
+	config.Producer.Transaction.Timeout = driver.Timeout
 	config.Metadata.Retry = sarama.NewConfig().Metadata.Retry
 	p, err := sarama.NewSyncProducer(job.Brokers, config)
 	if err != nil {
