@@ -32,4 +32,4 @@ func startThreeNodes(b *testing.B, needMiB int64) *threeNodes {
 }
 
 // leader returns the index of the leader.
-func (s *threeNodes) leader() int { return slices.Index(s.IDs, s.Leader()) }
+func (n *threeNodes) leader() int { return slices.Index(n.IDs, n.Leader()) }

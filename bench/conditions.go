@@ -96,8 +96,8 @@ func conditions(ctx context.Context, c *client.Client, t *Target, o *Options) (C
 }
 
 // SetTLS notes the settings of a connection.
-func (k *Conditions) SetTLS(s tls.ConnectionState) {
-	k.TLS, k.Cipher, k.Group = tls.VersionName(s.Version), tls.CipherSuiteName(s.CipherSuite), s.CurveID.String()
+func (c *Conditions) SetTLS(s tls.ConnectionState) {
+	c.TLS, c.Cipher, c.Group = tls.VersionName(s.Version), tls.CipherSuiteName(s.CipherSuite), s.CurveID.String()
 }
 
 // groupsOf returns the TLS groups of the key exchanges. Each row is named after its own.
@@ -200,32 +200,32 @@ func firstOf(file, key string) string {
 }
 
 // lines returns the conditions as text.
-func (k *Conditions) lines() [][2]string {
+func (c *Conditions) lines() [][2]string {
 	where := "brokers at other addresses: on other machines, or in other containers"
-	if k.SameMachine {
+	if c.SameMachine {
 		where = "clients and brokers share this machine"
 	}
-	audience := fmt.Sprintf("subscribers %d", k.Members)
-	if k.Hold > 0 {
-		audience = fmt.Sprintf("members of one group %d, each with up to %d records", k.Members, k.Hold)
+	audience := fmt.Sprintf("subscribers %d", c.Members)
+	if c.Hold > 0 {
+		audience = fmt.Sprintf("members of one group %d, each with up to %d records", c.Members, c.Hold)
 	}
-	window := fmt.Sprintf("%d records a connection", k.Window)
-	if k.Batch > 0 {
-		window += fmt.Sprintf(", batches up to %d B", k.Batch)
+	window := fmt.Sprintf("%d records a connection", c.Window)
+	if c.Batch > 0 {
+		window += fmt.Sprintf(", batches up to %d B", c.Batch)
 	}
 	lines := [][2]string{
-		{"target", k.Target + ", broker " + k.Broker + ", measured by commit " + k.Commit},
-		{"durability", k.Durability},
-		{"machine", fmt.Sprintf("%d cores (%s), %s, %s, load before %s; %s", k.Cores, k.CPU, k.Kernel, k.Go, k.Load,
+		{"target", c.Target + ", broker " + c.Broker + ", measured by commit " + c.Commit},
+		{"durability", c.Durability},
+		{"machine", fmt.Sprintf("%d cores (%s), %s, %s, load before %s; %s", c.Cores, c.CPU, c.Kernel, c.Go, c.Load,
 			where)},
-		{"TLS", fmt.Sprintf("%s, %s, %s, mutual", k.TLS, k.Cipher, k.Group)},
-		{"payload", fmt.Sprintf("%s, seed %d", k.Payload, k.Seed)},
-		{"connections", fmt.Sprintf("%d, %s, %d topics of %d partitions", k.Conns, audience, k.Topics, k.Partitions)},
+		{"TLS", fmt.Sprintf("%s, %s, %s, mutual", c.TLS, c.Cipher, c.Group)},
+		{"payload", fmt.Sprintf("%s, seed %d", c.Payload, c.Seed)},
+		{"connections", fmt.Sprintf("%d, %s, %d topics of %d partitions", c.Conns, audience, c.Topics, c.Partitions)},
 		{"window", window},
-		{"loop", k.Loop},
-		{"measured", fmt.Sprintf("%s after a warm-up of %s", k.Measured, k.Warmup)},
+		{"loop", c.Loop},
+		{"measured", fmt.Sprintf("%s after a warm-up of %s", c.Measured, c.Warmup)},
 	}
-	for _, n := range k.Notes {
+	for _, n := range c.Notes {
 		lines = append(lines, [2]string{"note", n})
 	}
 	return lines

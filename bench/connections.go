@@ -78,15 +78,15 @@ func runIdle(ctx context.Context, j *job, interrupted context.Context) (*RunResu
 }
 
 // open opens the connections in steps and measures their memory. If a node can be killed, all clients start there.
-func (d *idleClients) open(ctx, interrupted context.Context, victim *Node) (Row, error) {
-	withMemory := len(d.target.Nodes) > 0 && !d.target.OneProcess
+func (c *idleClients) open(ctx, interrupted context.Context, victim *Node) (Row, error) {
+	withMemory := len(c.target.Nodes) > 0 && !c.target.OneProcess
 	var opened []float64
 	var samples []memoryUse
 	var took time.Duration
 	for step := range idleSteps + 1 {
 		if step > 0 {
 			began := time.Now()
-			if err := d.openTo(interrupted, d.o.Conns*step/idleSteps, victim); err != nil {
+			if err := c.openTo(interrupted, c.o.Conns*step/idleSteps, victim); err != nil {
 				return Row{}, err
 			}
 			took += time.Since(began)
@@ -94,21 +94,21 @@ func (d *idleClients) open(ctx, interrupted context.Context, victim *Node) (Row,
 		if !withMemory {
 			continue
 		}
-		d.o.progress("measuring the memory of %d connections", len(d.clients))
-		w, err := d.measureMemory(ctx, interrupted)
+		c.o.progress("measuring the memory of %d connections", len(c.clients))
+		w, err := c.measureMemory(ctx, interrupted)
 		if err != nil {
 			return Row{}, err
 		}
-		opened = append(opened, float64(len(d.clients)))
+		opened = append(opened, float64(len(c.clients)))
 		samples = append(samples, w)
 	}
-	if len(d.clients) == 0 {
+	if len(c.clients) == 0 {
 		withMemory = false // there is nothing to divide it by
 	}
-	h := d.recorder.take()
-	row := Row{Name: "open", histograms: map[string]*hdrhistogram.Histogram{"open": h}, CappedBy: d.limits.list()}
-	row.Figures = append(row.Figures, Figure{"opened", "connections", float64(len(d.clients))},
-		Figure{"open rate", "connections/s", float64(len(d.clients)) / took.Seconds()})
+	h := c.recorder.take()
+	row := Row{Name: "open", histograms: map[string]*hdrhistogram.Histogram{"open": h}, CappedBy: c.limits.list()}
+	row.Figures = append(row.Figures, Figure{"opened", "connections", float64(len(c.clients))},
+		Figure{"open rate", "connections/s", float64(len(c.clients)) / took.Seconds()})
 	row.Figures = append(row.Figures, latencyFigures("welcomed after", h)...)
 	if withMemory {
 		row.Figures = append(row.Figures, memoryFigures(opened, samples)...)
@@ -117,39 +117,39 @@ func (d *idleClients) open(ctx, interrupted context.Context, victim *Node) (Row,
 }
 
 // openTo opens connections until there are count.
-func (d *idleClients) openTo(interrupted context.Context, count int, victim *Node) error {
-	d.o.progress("opening %d of %d connections", count, d.o.Conns)
+func (c *idleClients) openTo(interrupted context.Context, count int, victim *Node) error {
+	c.o.progress("opening %d of %d connections", count, c.o.Conns)
 	began := time.Now()
-	first := len(d.clients)
+	first := len(c.clients)
 	list := make([]*idleClient, count-first)
 	slots := make(chan struct{}, openAtOnce)
 	errs := inParallel(list, func(i int, _ *idleClient) (err error) {
 		slots <- struct{}{}
 		defer func() { <-slots }()
-		list[i], err = dialWithinLimits(d.job, &d.limits, func() (*idleClient, error) {
-			return d.dialIdle(interrupted, d.serversFor(first+i, victim))
+		list[i], err = dialWithinLimits(c.job, &c.limits, func() (*idleClient, error) {
+			return c.dialIdle(interrupted, c.serversFor(first+i, victim))
 		})
 		if strings.HasPrefix(limitOf(err), "limits.connections") {
 			return nil // the row shows how many connections the limit allows
 		}
 
-		d.recorder.record(time.Since(began))
+		c.recorder.record(time.Since(began))
 		return err
 	})
-	for _, c := range list {
-		if c != nil {
-			d.clients = append(d.clients, c)
+	for _, idleClient := range list {
+		if idleClient != nil {
+			c.clients = append(c.clients, idleClient)
 		}
 	}
 	if err := cmp.Or(errs...); err != nil {
-		return fmt.Errorf("open %d connections: %w", d.o.Conns, err)
+		return fmt.Errorf("open %d connections: %w", c.o.Conns, err)
 	}
 	return nil
 }
 
 // serversFor returns the servers of one client in the order to try: first the node to kill, then the others in turn.
-func (d *idleClients) serversFor(n int, victim *Node) []string {
-	all := slices.Clone(d.target.Client.Servers)
+func (c *idleClients) serversFor(n int, victim *Node) []string {
+	all := slices.Clone(c.target.Client.Servers)
 	if victim == nil {
 		return append(all[n%len(all):], all[:n%len(all)]...)
 	}
@@ -189,16 +189,16 @@ func (d *idleClients) dialIdle(ctx context.Context, servers []string) (*idleClie
 }
 
 // nodeToKill returns a node that can be killed: not the leader, and the others have a majority. nil = none.
-func (d *idleClients) nodeToKill(ctx context.Context) (*Node, error) {
-	if len(d.target.Nodes) < 3 {
+func (c *idleClients) nodeToKill(ctx context.Context) (*Node, error) {
+	if len(c.target.Nodes) < 3 {
 		return nil, nil
 	}
-	leader, err := d.leader(ctx)
+	leader, err := c.leader(ctx)
 	if err != nil {
 		return nil, err
 	}
-	for i := range d.target.Nodes {
-		if n := &d.target.Nodes[i]; n.Kill != nil && n.ID != leader {
+	for i := range c.target.Nodes {
+		if n := &c.target.Nodes[i]; n.Kill != nil && n.ID != leader {
 			return n, nil
 		}
 	}
@@ -207,22 +207,22 @@ func (d *idleClients) nodeToKill(ctx context.Context) (*Node, error) {
 
 // reconnectStorm kills a node and waits until its clients have reconnected, while a probe publishes. It adds its
 // figures to the run.
-func (d *idleClients) reconnectStorm(ctx, interrupted context.Context, victim *Node, run *RunResult) error {
-	d.o.progress("publishing, nobody is killed")
-	quiet, err := d.withProbe(ctx, run, "publish of others before", func() error {
-		tick.Pause(interrupted, d.o.Duration)
+func (c *idleClients) reconnectStorm(ctx, interrupted context.Context, victim *Node, run *RunResult) error {
+	c.o.progress("publishing, nobody is killed")
+	quiet, err := c.withProbe(ctx, run, "publish of others before", func() error {
+		tick.Pause(interrupted, c.o.Duration)
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	theirs := d.connectedTo(victim.Addr)
+	theirs := c.connectedTo(victim.Addr)
 	resumed := 0
-	during, err := d.withProbe(ctx, run, "publish of others during", func() (err error) {
-		d.o.progress("killing %s, which has %d connections", victim.ID, len(theirs))
+	during, err := c.withProbe(ctx, run, "publish of others during", func() (err error) {
+		c.o.progress("killing %s, which has %d connections", victim.ID, len(theirs))
 		killed := time.Now()
 		victim.Kill()
-		resumed, err = d.awaitReconnects(interrupted, theirs, killed)
+		resumed, err = c.awaitReconnects(interrupted, theirs, killed)
 		return err
 	})
 	if err != nil {
@@ -233,7 +233,7 @@ func (d *idleClients) reconnectStorm(ctx, interrupted context.Context, victim *N
 			return err
 		}
 	}
-	h := d.recorder.take()
+	h := c.recorder.take()
 	row := Row{Name: "storm", histograms: map[string]*hdrhistogram.Histogram{"storm": h}}
 	row.Figures = append(row.Figures, Figure{"clients of the killed node", "connections", float64(len(theirs))})
 	row.Figures = append(row.Figures, latencyFigures("back after", h)...)
@@ -244,9 +244,9 @@ func (d *idleClients) reconnectStorm(ctx, interrupted context.Context, victim *N
 }
 
 // withProbe runs a probe that publishes while do runs, and returns the latencies of its records.
-func (d *idleClients) withProbe(ctx context.Context, run *RunResult, what string, do func() error) (latencies []Figure,
+func (c *idleClients) withProbe(ctx context.Context, run *RunResult, what string, do func() error) (latencies []Figure,
 	err error) {
-	stop, err := d.target.StartProbe(ctx, stormEvery)
+	stop, err := c.target.StartProbe(ctx, stormEvery)
 	if err != nil {
 		return nil, err
 	}
@@ -267,32 +267,32 @@ func (d *idleClients) withProbe(ctx context.Context, run *RunResult, what string
 }
 
 // connectedTo returns the clients that are connected to a server.
-func (d *idleClients) connectedTo(server string) (list []*idleClient) {
-	for _, c := range d.clients {
-		c.mu.Lock()
-		if c.server == server {
-			list = append(list, c)
+func (c *idleClients) connectedTo(server string) (list []*idleClient) {
+	for _, idleClient := range c.clients {
+		idleClient.mu.Lock()
+		if idleClient.server == server {
+			list = append(list, idleClient)
 		}
-		c.mu.Unlock()
+		idleClient.mu.Unlock()
 	}
 	return list
 }
 
 // awaitReconnects waits until all clients have reconnected and returns how many resumed their TLS sessions.
-func (d *idleClients) awaitReconnects(interrupted context.Context, list []*idleClient, killed time.Time) (resumed int,
+func (c *idleClients) awaitReconnects(interrupted context.Context, list []*idleClient, killed time.Time) (resumed int,
 	err error) {
-	patience := time.After(d.o.ReadTimeout)
-	for _, c := range list {
+	patience := time.After(c.o.ReadTimeout)
+	for _, idleClient := range list {
 		select {
-		case b := <-c.reconnects:
-			d.recorder.record(b.at.Sub(killed))
+		case b := <-idleClient.reconnects:
+			c.recorder.record(b.at.Sub(killed))
 			if b.resumed {
 				resumed++
 			}
 		case <-interrupted.Done():
 			return resumed, context.Cause(interrupted)
 		case <-patience:
-			return resumed, fmt.Errorf("after %v not all clients of the killed node are back", d.o.ReadTimeout)
+			return resumed, fmt.Errorf("after %v not all clients of the killed node are back", c.o.ReadTimeout)
 		}
 	}
 	return resumed, nil

@@ -62,22 +62,22 @@ func (m *meter) stop(ctx context.Context) (phaseCost, error) {
 }
 
 // figures returns the costs per record.
-func (s phaseCost) figures(t *Target, records uint64) []Figure {
+func (c phaseCost) figures(t *Target, records uint64) []Figure {
 	if records == 0 {
 		return nil
 	}
 	perMillion := func(d time.Duration) float64 { return d.Seconds() / float64(records) * 1e6 }
 	if t.OneProcess {
-		return []Figure{{"CPU of client and server", "s/million", perMillion(s.client)}}
+		return []Figure{{"CPU of client and server", "s/million", perMillion(c.client)}}
 	}
-	figures := []Figure{{"client CPU", "s/million", perMillion(s.client)}}
-	if s.known {
+	figures := []Figure{{"client CPU", "s/million", perMillion(c.client)}}
+	if c.known {
 		memory := "server memory now"
-		if s.peak {
+		if c.peak {
 			memory = "server memory peak"
 		}
-		figures = append(figures, Figure{"server CPU", "s/million", perMillion(s.server)},
-			Figure{memory, "MiB", float64(s.memory) / (1 << 20)})
+		figures = append(figures, Figure{"server CPU", "s/million", perMillion(c.server)},
+			Figure{memory, "MiB", float64(c.memory) / (1 << 20)})
 	}
 	return figures
 }

@@ -78,10 +78,10 @@ type acknowledged struct {
 }
 
 // publish starts a client at a node with its own topic.
-func (s *threeNodes) publish(node int) *acknowledged {
-	s.b.Helper()
-	s.topics++
-	a := &acknowledged{s: s, c: dialProcess(s.b, s.Cluster, node), topic: fmt.Sprint("bench.failover.", s.topics),
+func (n *threeNodes) publish(node int) *acknowledged {
+	n.b.Helper()
+	n.topics++
+	a := &acknowledged{s: n, c: dialProcess(n.b, n.Cluster, node), topic: fmt.Sprint("bench.failover.", n.topics),
 		end: make(chan struct{}), ended: make(chan struct{})}
 	a.changed = sync.NewCond(&a.mu)
 	go a.run()

@@ -82,23 +82,23 @@ func newDouble(t *testing.T, spoil func([]byte) [][]byte) *double {
 }
 
 // target returns the fake broker as the target of a bench.
-func (b *double) target() *bench.Target {
-	f := b.pki.ClientFiles("bench")
-	return &bench.Target{Name: "double", Client: client.Options{Servers: []string{b.addr}, CertFile: f.Cert,
+func (d *double) target() *bench.Target {
+	f := d.pki.ClientFiles("bench")
+	return &bench.Target{Name: "double", Client: client.Options{Servers: []string{d.addr}, CertFile: f.Cert,
 		KeyFile: f.Key, CAFile: f.CA, DialTimeout: time.Minute}, SameMachine: true, OneProcess: true}
 }
 
-func (b *double) acceptLoop() {
+func (d *double) acceptLoop() {
 	for {
-		raw, err := b.listen.Accept()
+		raw, err := d.listen.Accept()
 		if err != nil {
 			return
 		}
-		c := &doubleConn{double: b, conn: tls.Server(raw, b.tls), subs: map[uint64]*doubleSub{}}
-		b.mu.Lock()
-		b.conns[c] = true
-		b.mu.Unlock()
-		b.all.Go(c.readLoop)
+		c := &doubleConn{double: d, conn: tls.Server(raw, d.tls), subs: map[uint64]*doubleSub{}}
+		d.mu.Lock()
+		d.conns[c] = true
+		d.mu.Unlock()
+		d.all.Go(c.readLoop)
 	}
 }
 

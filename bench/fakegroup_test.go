@@ -59,10 +59,10 @@ func (c *doubleConn) onGroupMessage(id uint64, m protocol.Message) bool {
 }
 
 // positions returns the sum of the positions in all topics.
-func (b *double) positions() []protocol.GroupPosition {
-	p := protocol.GroupPosition{Pending: -uint64(len(b.group.settled))}
-	for name, part := range b.parts {
-		if b.group.pattern.Match(topic.Name(name)) {
+func (d *double) positions() []protocol.GroupPosition {
+	p := protocol.GroupPosition{Pending: -uint64(len(d.group.settled))}
+	for name, part := range d.parts {
+		if d.group.pattern.Match(topic.Name(name)) {
 			p.Pending += uint64(part.next)
 		}
 	}
@@ -70,29 +70,29 @@ func (b *double) positions() []protocol.GroupPosition {
 }
 
 // share sends the batches that no member has received.
-func (b *double) share() {
-	g := b.group
+func (d *double) share() {
+	g := d.group
 	if g == nil || g.paused || len(g.members) == 0 {
 		return
 	}
-	for name, p := range b.parts {
+	for name, p := range d.parts {
 		if !g.pattern.Match(topic.Name(name)) {
 			continue
 		}
 		for ; g.sent[name] < len(p.stored); g.sent[name]++ {
 			n := g.sent[name]
-			b.lease(g.members[n%len(g.members)], name, p.stored[n], 1)
+			d.lease(g.members[n%len(g.members)], name, p.stored[n], 1)
 			if n == 0 {
-				b.lease(g.members[len(g.members)-1], name, p.stored[n], 2)
+				d.lease(g.members[len(g.members)-1], name, p.stored[n], 2)
 			}
 		}
 	}
 }
 
-func (b *double) lease(to doubleMember, name string, stored []byte, attempt uint64) {
+func (d *double) lease(to doubleMember, name string, stored []byte, attempt uint64) {
 	var s batch.Batch
 	if _, err := batch.Parse(stored, &s); err != nil {
-		b.t.Error(err)
+		d.t.Error(err)
 		return
 	}
 	to.conn.send(0, &protocol.Leased{Sub: to.sub, Runs: []protocol.Run{{Topic: name, Incarnation: 1, ID: 1,

@@ -42,13 +42,13 @@ func BenchmarkFollower(b *testing.B) {
 }
 
 // compare runs work at the leader and at a follower, each with its own filled topic.
-func (s *replicated) compare(b *testing.B, records int, work func(c *client.Client, topic string)) {
+func (r *replicated) compare(b *testing.B, records int, work func(c *client.Client, topic string)) {
 	var ratios, leader, follower []float64
 	for b.Loop() {
 		var rates [2]float64
 		for i := range rates {
-			c := dialProcess(b, s.Cluster, (s.lead+i)%3)
-			name := s.newTopic(b, c)
+			c := dialProcess(b, r.Cluster, (r.lead+i)%3)
+			name := r.newTopic(b, c)
 			for range records {
 				c.PublishAsync(b.Context(), name, client.Record{Key: []byte("one"), Body: make([]byte, recordBytes)})
 			}

@@ -57,17 +57,17 @@ func (r *retainedRun) groupPass(ctx context.Context, sum *passTotals) error {
 }
 
 // consume resumes the group and waits until everything is acknowledged.
-func (c *groupWorkload) consume(ctx context.Context, sum *passTotals) error {
+func (w *groupWorkload) consume(ctx context.Context, sum *passTotals) error {
 	began := time.Now()
-	c.start(ctx)
-	if _, err := c.pause(ctx, false); err != nil {
+	w.start(ctx)
+	if _, err := w.pause(ctx, false); err != nil {
 		return err
 	}
-	if err := c.finish(ctx, c.run.acknowledged(), c.run.o.ReadTimeout); err != nil {
+	if err := w.finish(ctx, w.run.acknowledged(), w.run.o.ReadTimeout); err != nil {
 		return err
 	}
 	sum.took += time.Since(began)
-	sum.records += c.got.Load()
-	sum.bytes += c.bytes.Load()
+	sum.records += w.got.Load()
+	sum.bytes += w.bytes.Load()
 	return nil
 }

@@ -42,23 +42,23 @@ func (j *job) newGroupWorkload(ctx context.Context, latencies *recorder) (*group
 }
 
 // join adds a member on each connection. After an error, close ends those that joined.
-func (c *groupWorkload) join(ctx context.Context, conns []Conn) error {
+func (w *groupWorkload) join(ctx context.Context, conns []Conn) error {
 	for _, conn := range conns {
-		k, err := conn.Join(ctx, c.group, c.run.o.Hold)
+		k, err := conn.Join(ctx, w.group, w.run.o.Hold)
 		if err != nil {
 			return err
 		}
-		c.members = append(c.members, k)
+		w.members = append(w.members, k)
 	}
 	return nil
 }
 
 // start lets the members fetch.
-func (c *groupWorkload) start(ctx context.Context) {
-	for _, k := range c.members {
-		c.working.Go(func() {
-			if err := c.consumeLoop(ctx, k); !errors.Is(err, io.EOF) {
-				c.end(fmt.Errorf("consume: %w", err))
+func (w *groupWorkload) start(ctx context.Context) {
+	for _, k := range w.members {
+		w.working.Go(func() {
+			if err := w.consumeLoop(ctx, k); !errors.Is(err, io.EOF) {
+				w.end(fmt.Errorf("consume: %w", err))
 			}
 		})
 	}
@@ -66,101 +66,101 @@ func (c *groupWorkload) start(ctx context.Context) {
 
 // consumeLoop checks and acknowledges the records of a member until it ends. It counts them last, so that a waiter
 // that then flushes also waits for these acknowledgements.
-func (c *groupWorkload) consumeLoop(ctx context.Context, k Member) (err error) {
+func (w *groupWorkload) consumeLoop(ctx context.Context, k Member) (err error) {
 	for list := []Delivery(nil); ; {
 		if list, err = k.Fetch(ctx, list[:0]); err != nil {
 			return err
 		}
-		n := c.checkAll(list)
+		n := w.checkAll(list)
 		if err := k.Ack(ctx); err != nil {
 			return err
 		}
-		c.mu.Lock()
-		c.notify(c.acked.Add(n))
-		c.mu.Unlock()
+		w.mu.Lock()
+		w.notify(w.acked.Add(n))
+		w.mu.Unlock()
 	}
 }
 
 // checkAll checks records, and returns how many of them have not arrived before.
-func (c *groupWorkload) checkAll(list []Delivery) uint64 {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	seen := &c.verifier.seen
+func (w *groupWorkload) checkAll(list []Delivery) uint64 {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	seen := &w.verifier.seen
 	before := seen.Received + seen.Corrupt
 	for _, d := range list {
-		c.check(d.Body, d.Again)
+		w.check(d.Body, d.Again)
 	}
 	return seen.Received + seen.Corrupt - before
 }
 
 // end ends the workload. Only the first call counts.
-func (c *groupWorkload) end(err error) {
-	c.ending.Do(func() {
-		c.err = err
-		close(c.ended)
+func (w *groupWorkload) end(err error) {
+	w.ending.Do(func() {
+		w.err = err
+		close(w.ended)
 	})
 }
 
 // received returns the counts so far.
-func (c *groupWorkload) received() Verification {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.verifier.seen
+func (w *groupWorkload) received() Verification {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.verifier.seen
 }
 
 // finish waits until all published records have arrived and every acknowledgement is on disk on a majority.
-func (c *groupWorkload) finish(ctx context.Context, published []uint64, patience time.Duration) error {
+func (w *groupWorkload) finish(ctx context.Context, published []uint64, patience time.Duration) error {
 	var count uint64
 	for _, n := range published {
 		count += n
 	}
-	for began := time.Since(c.epoch); ; {
-		if err := c.awaitMarkers(ctx, count, quietAfter); err != nil {
+	for began := time.Since(w.epoch); ; {
+		if err := w.awaitMarkers(ctx, count, quietAfter); err != nil {
 			return err
 		}
-		if c.acked.Load() >= count {
+		if w.acked.Load() >= count {
 			break
 		}
-		left, err := c.pause(ctx, false)
+		left, err := w.pause(ctx, false)
 		if err != nil {
 			return err
 		}
 		// the missing records are lost
-		if left == 0 || time.Since(c.epoch)-max(began, time.Duration(c.last.Load())) > patience {
+		if left == 0 || time.Since(w.epoch)-max(began, time.Duration(w.last.Load())) > patience {
 			break
 		}
 	}
-	for _, k := range c.members {
+	for _, k := range w.members {
 		if err := k.Flush(ctx); err != nil {
 			return err
 		}
 	}
-	c.last.Store(int64(time.Since(c.epoch)))
+	w.last.Store(int64(time.Since(w.epoch)))
 	return nil
 }
 
 // closeMembers closes all members.
-func (c *groupWorkload) closeMembers() error {
+func (w *groupWorkload) closeMembers() error {
 	var errs []error
-	for _, k := range c.members {
+	for _, k := range w.members {
 		errs = append(errs, k.Close())
 	}
-	c.working.Wait()
-	c.end(nil)
+	w.working.Wait()
+	w.end(nil)
 	return errors.Join(errs...)
 }
 
 // verify compares the received records with the published ones, and with what the brokers report as settled.
-func (c *groupWorkload) verify(ctx context.Context, published []uint64) (v Verification, err error) {
-	v = c.verifier.finish(published)
-	v.Unsettled, err = c.pause(ctx, false)
+func (w *groupWorkload) verify(ctx context.Context, published []uint64) (v Verification, err error) {
+	v = w.verifier.finish(published)
+	v.Unsettled, err = w.pause(ctx, false)
 	return v, err
 }
 
 // pause pauses or resumes the group, and returns how many records nobody has acknowledged.
-func (c *groupWorkload) pause(ctx context.Context, paused bool) (unsettled uint64, err error) {
-	if unsettled, err = c.run.broker.Pause(ctx, c.group, paused); err != nil {
-		return 0, fmt.Errorf("pause group %s, or let it go on: %w", c.group, err)
+func (w *groupWorkload) pause(ctx context.Context, paused bool) (unsettled uint64, err error) {
+	if unsettled, err = w.run.broker.Pause(ctx, w.group, paused); err != nil {
+		return 0, fmt.Errorf("pause group %s, or let it go on: %w", w.group, err)
 	}
 	return unsettled, nil
 }

@@ -69,8 +69,8 @@ func (r *handshakeRun) warmUp(ctx context.Context, w reuseMode) (*measurement, e
 	return l, nil
 }
 
-func (l *measurement) close() {
-	for _, s := range l.workers {
+func (m *measurement) close() {
+	for _, s := range m.workers {
 		if s.conn != nil {
 			s.conn.Close()
 		}
@@ -78,20 +78,20 @@ func (l *measurement) close() {
 }
 
 // run measures one interval.
-func (l *measurement) run(ctx context.Context, of int) error {
-	usage, err := l.meter(ctx, l.mode)
+func (m *measurement) run(ctx context.Context, of int) error {
+	usage, err := m.meter(ctx, m.mode)
 	if err != nil {
 		return err
 	}
-	full, resumed, err := l.counters(ctx, l.mode)
+	full, resumed, err := m.counters(ctx, m.mode)
 	if err != nil {
 		return err
 	}
-	ph := &phase{duration: l.o.Duration / time.Duration(of), messages: (l.o.Messages + uint64(of) - 1) / uint64(of)}
-	done := l.o.every(func() {
-		l.o.progress("%s: %d connections, %d messages", l.mode.name, l.got.connections.Load(), l.got.messages.Load())
+	ph := &phase{duration: m.o.Duration / time.Duration(of), messages: (m.o.Messages + uint64(of) - 1) / uint64(of)}
+	done := m.o.every(func() {
+		m.o.progress("%s: %d connections, %d messages", m.mode.name, m.got.connections.Load(), m.got.messages.Load())
 	})
-	took, err := l.runWorkers(ctx, l.workers, l.got, ph)
+	took, err := m.runWorkers(ctx, m.workers, m.got, ph)
 	done()
 	if err != nil {
 		return err
@@ -100,16 +100,16 @@ func (l *measurement) run(ctx context.Context, of int) error {
 	if err != nil {
 		return err
 	}
-	fullAfter, resumedAfter, err := l.counters(ctx, l.mode)
+	fullAfter, resumedAfter, err := m.counters(ctx, m.mode)
 	if err != nil {
 		return err
 	}
-	l.took += took
-	l.cost.client += cost.client
-	l.cost.server += cost.server
-	l.cost.known = cost.known
-	l.full = l.full + fullAfter - full
-	l.resumed = l.resumed + resumedAfter - resumed
+	m.took += took
+	m.cost.client += cost.client
+	m.cost.server += cost.server
+	m.cost.known = cost.known
+	m.full = m.full + fullAfter - full
+	m.resumed = m.resumed + resumedAfter - resumed
 	return nil
 }
 
@@ -175,39 +175,39 @@ func (r *handshakeRun) runWorkers(ctx context.Context, workers []*handshakeWorke
 }
 
 // work connects if necessary and does the job of the mode once.
-func (s *handshakeWorker) work(ctx context.Context, got *handshakeCounts, due time.Time) error {
-	if s.mode.job == jobExchange {
-		err := s.mode.kex.Exchange()
+func (w *handshakeWorker) work(ctx context.Context, got *handshakeCounts, due time.Time) error {
+	if w.mode.job == jobExchange {
+		err := w.mode.kex.Exchange()
 		got.connections.Add(1)
 		got.recorder.record(time.Since(due))
 		return err
 	}
 	var unsent []protocol.Message
-	if s.mode.job == jobPublish {
-		st := stamp{run: s.run, stream: s.stream, number: s.acked[s.stream], due: int64(due.Sub(s.epoch))}
-		unsent = append(unsent, s.producer.Next(s.payloads.next(&st)))
+	if w.mode.job == jobPublish {
+		st := stamp{run: w.run, stream: w.stream, number: w.acked[w.stream], due: int64(due.Sub(w.epoch))}
+		unsent = append(unsent, w.producer.Next(w.payloads.next(&st)))
 	}
-	l := s.conn
+	l := w.conn
 	if l == nil {
 		var err error
-		if l, err = s.connect(ctx, got, unsent); err != nil { // the record leaves with HELLO, as with client.DialPublish
+		if l, err = w.connect(ctx, got, unsent); err != nil { // the record leaves with HELLO, as with client.DialPublish
 			return err
 		}
 		unsent = nil
-		if s.mode.reuse == tlsbench.Conn {
-			s.conn = l
+		if w.mode.reuse == tlsbench.Conn {
+			w.conn = l
 		} else {
 			defer l.Close()
 		}
 	}
-	if s.mode.job == jobPublish {
+	if w.mode.job == jobPublish {
 		if err := l.Publish(unsent...); err != nil {
 			return err
 		}
 		if l.Throttled {
 			got.limits.add(publishQuota)
 		}
-		s.acked[s.stream]++
+		w.acked[w.stream]++
 		got.messages.Add(1)
 	}
 	got.recorder.record(time.Since(due))
@@ -215,15 +215,15 @@ func (s *handshakeWorker) work(ctx context.Context, got *handshakeCounts, due ti
 }
 
 // connect opens the next connection and counts it.
-func (s *handshakeWorker) connect(ctx context.Context, got *handshakeCounts,
+func (w *handshakeWorker) connect(ctx context.Context, got *handshakeCounts,
 	behind []protocol.Message) (l *tlsbench.Connection, err error) {
-	addr := s.mode.servers[s.turn%len(s.mode.servers)]
-	s.turn++
-	if s.mode.job == jobBaseline {
-		l, err = s.dialer.DialBaseline(ctx, addr)
+	addr := w.mode.servers[w.turn%len(w.mode.servers)]
+	w.turn++
+	if w.mode.job == jobBaseline {
+		l, err = w.dialer.DialBaseline(ctx, addr)
 	} else {
-		l, err = dialWithinLimits(s.job, &got.limits, func() (*tlsbench.Connection, error) {
-			return s.dialer.Dial(ctx, addr, behind...)
+		l, err = dialWithinLimits(w.job, &got.limits, func() (*tlsbench.Connection, error) {
+			return w.dialer.Dial(ctx, addr, behind...)
 		})
 	}
 	if err != nil {
@@ -242,50 +242,50 @@ func (s *handshakeWorker) connect(ctx context.Context, got *handshakeCounts,
 }
 
 // row returns the figures of a mode. baseline is the baseline to compare with; nil = none.
-func (l *measurement) row(baseline *measurement) Row {
-	h := l.got.recorder.take()
-	n := l.got.connections.Load()
-	messages := l.got.messages.Load()
-	row := Row{Name: l.mode.name, histograms: map[string]*hdrhistogram.Histogram{l.mode.name: h}}
-	row.CappedBy = l.got.limits.list()
+func (m *measurement) row(baseline *measurement) Row {
+	h := m.got.recorder.take()
+	n := m.got.connections.Load()
+	messages := m.got.messages.Load()
+	row := Row{Name: m.mode.name, histograms: map[string]*hdrhistogram.Histogram{m.mode.name: h}}
+	row.CappedBy = m.got.limits.list()
 	add := func(name, unit string, value float64) { row.Figures = append(row.Figures, Figure{name, unit, value}) }
-	if l.mode.job == jobPublish {
+	if m.mode.job == jobPublish {
 		add("published", "messages", float64(messages))
-		add("message rate", "messages/s", float64(messages)/l.took.Seconds())
+		add("message rate", "messages/s", float64(messages)/m.took.Seconds())
 	}
 	add("handshakes", "connections", float64(n))
-	add("handshake rate", "handshakes/s", l.rate())
+	add("handshake rate", "handshakes/s", m.rate())
 	row.Figures = append(row.Figures, latencyFigures("latency", h)...)
-	if l.mode.job == jobExchange {
-		add("CPU of client and server", "us/handshake", micros(l.cost.client, max(n, 1)))
+	if m.mode.job == jobExchange {
+		add("CPU of client and server", "us/handshake", micros(m.cost.client, max(n, 1)))
 		return row
 	}
-	if trip := l.target.ClientDelay; trip > 0 {
+	if trip := m.target.ClientDelay; trip > 0 {
 		add(roundTrips, "round trips", float64(h.ValueAtQuantile(50))/float64(trip))
 	}
 	per, unit := n, "us/handshake"
-	if l.mode.reuse == tlsbench.Conn {
+	if m.mode.reuse == tlsbench.Conn {
 		per, unit = messages, "us/message"
 	}
 	switch {
 	case per == 0:
-	case l.target.OneProcess && l.mode.job != jobBaseline:
-		add("CPU of client and server", unit, micros(l.cost.client, per))
+	case m.target.OneProcess && m.mode.job != jobBaseline:
+		add("CPU of client and server", unit, micros(m.cost.client, per))
 	default:
-		add("client CPU", unit, micros(l.cost.client, per))
-		if l.cost.known {
-			add("server CPU", unit, micros(l.cost.server, per))
+		add("client CPU", unit, micros(m.cost.client, per))
+		if m.cost.known {
+			add("server CPU", unit, micros(m.cost.server, per))
 		}
 	}
 	if n > 0 {
-		add("bytes sent", "B/handshake", float64(l.got.sent.Load())/float64(n))
-		add("bytes received", "B/handshake", float64(l.got.received.Load())/float64(n))
-		row.Figures = append(row.Figures, l.shares(n)...)
+		add("bytes sent", "B/handshake", float64(m.got.sent.Load())/float64(n))
+		add("bytes received", "B/handshake", float64(m.got.received.Load())/float64(n))
+		row.Figures = append(row.Figures, m.shares(n)...)
 	}
 	if baseline != nil && baseline.got.connections.Load() > 0 && n > 0 {
-		add(rateOfBare, "ratio", l.rate()/baseline.rate())
-		if l.cost.known && !l.target.OneProcess && baseline.cost.server > 0 {
-			add(cpuOfBare, "ratio", micros(l.cost.server, n)/micros(baseline.cost.server,
+		add(rateOfBare, "ratio", m.rate()/baseline.rate())
+		if m.cost.known && !m.target.OneProcess && baseline.cost.server > 0 {
+			add(cpuOfBare, "ratio", micros(m.cost.server, n)/micros(baseline.cost.server,
 				baseline.got.connections.Load()))
 		}
 	}
@@ -302,22 +302,22 @@ const (
 )
 
 // shares returns the share of resumed sessions, as reported by this side, by WELCOME and by the brokers' metrics.
-func (l *measurement) shares(n uint64) []Figure {
-	figures := []Figure{{"share resumed, client", "of 1", ratio(l.got.resumed.Load(), n)}}
-	if l.mode.job == jobBaseline {
+func (m *measurement) shares(n uint64) []Figure {
+	figures := []Figure{{"share resumed, client", "of 1", ratio(m.got.resumed.Load(), n)}}
+	if m.mode.job == jobBaseline {
 		return figures
 	}
-	figures = append(figures, Figure{"share resumed, WELCOME", "of 1", ratio(l.got.resumedThere.Load(), n)})
-	if l.full+l.resumed > 0 {
-		figures = append(figures, Figure{"share resumed, metrics", "of 1", ratio(l.resumed, l.full+l.resumed)},
-			Figure{"full, metrics", "handshakes", float64(l.full)}, Figure{"resumed, metrics", "handshakes",
-				float64(l.resumed)})
+	figures = append(figures, Figure{"share resumed, WELCOME", "of 1", ratio(m.got.resumedThere.Load(), n)})
+	if m.full+m.resumed > 0 {
+		figures = append(figures, Figure{"share resumed, metrics", "of 1", ratio(m.resumed, m.full+m.resumed)},
+			Figure{"full, metrics", "handshakes", float64(m.full)}, Figure{"resumed, metrics", "handshakes",
+				float64(m.resumed)})
 	}
 	return figures
 }
 
 // rate returns connections per second.
-func (l *measurement) rate() float64 { return float64(l.got.connections.Load()) / l.took.Seconds() }
+func (m *measurement) rate() float64 { return float64(m.got.connections.Load()) / m.took.Seconds() }
 
 // micros returns d divided by per, in microseconds.
 func micros(d time.Duration, per uint64) float64 {

@@ -36,9 +36,9 @@ type memoryUse struct {
 }
 
 // measureMemory reads the memory of all nodes after a garbage collection.
-func (d *idleClients) measureMemory(ctx, interrupted context.Context) (w memoryUse, err error) {
+func (c *idleClients) measureMemory(ctx, interrupted context.Context) (w memoryUse, err error) {
 	settled := false
-	for _, n := range d.target.Nodes {
+	for _, n := range c.target.Nodes {
 		switch {
 		case n.TrimMemory != nil:
 			inUse, err := n.TrimMemory(ctx)

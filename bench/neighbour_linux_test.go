@@ -62,15 +62,15 @@ func BenchmarkNoisyNeighbour(b *testing.B) {
 const floodRecordBytes = 1 << 10
 
 // flood publishes on every node as fast as it is allowed to. No record may fail.
-func (s *replicated) flood(b *testing.B, name string) (stop func()) {
+func (r *replicated) flood(b *testing.B, name string) (stop func()) {
 	ctx, cancel := context.WithCancel(b.Context())
 	var flooding sync.WaitGroup
-	for node := range s.IDs {
-		o := s.ClientOptions("noisy", node)
+	for node := range r.IDs {
+		o := r.ClientOptions("noisy", node)
 		o.StayOnServer = true
 		o.DisableCompression = true
 		o.RequestTimeout = client.DefaultRequestTimeout
-		c, body := s.Dial(b, o), make([]byte, floodRecordBytes)
+		c, body := r.Dial(b, o), make([]byte, floodRecordBytes)
 		rand.Read(body)
 		flooding.Go(func() {
 			for ctx.Err() == nil {

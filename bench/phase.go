@@ -34,33 +34,33 @@ func (p *phase) newPacer(publisher, of int) *pacer {
 }
 
 // next waits until the next record is due and returns that time; false = the phase has ended.
-func (t *pacer) next(ctx context.Context) (time.Time, bool) {
-	if t.failed.Load() || t.messages > 0 && t.begun.Add(1) > t.messages {
+func (p *pacer) next(ctx context.Context) (time.Time, bool) {
+	if p.failed.Load() || p.messages > 0 && p.begun.Add(1) > p.messages {
 		return time.Time{}, false
 	}
 	now := time.Now()
 	due := now
-	if t.every > 0 {
-		due = t.begin.Add(t.offset + time.Duration(t.sent)*t.every)
+	if p.every > 0 {
+		due = p.begin.Add(p.offset + time.Duration(p.sent)*p.every)
 	}
-	if t.duration > 0 && t.messages == 0 && due.Sub(t.begin) >= t.duration {
+	if p.duration > 0 && p.messages == 0 && due.Sub(p.begin) >= p.duration {
 		return time.Time{}, false
 	}
 	if wait := due.Sub(now); wait > 0 {
-		t.timer.Reset(wait)
+		p.timer.Reset(wait)
 		select {
-		case <-t.timer.C:
-		case <-t.stop:
+		case <-p.timer.C:
+		case <-p.stop:
 		case <-ctx.Done():
 		}
 	}
 	select {
-	case <-t.stop:
+	case <-p.stop:
 		return time.Time{}, false
 	case <-ctx.Done():
 		return time.Time{}, false
 	default:
 	}
-	t.sent++
+	p.sent++
 	return due, true
 }

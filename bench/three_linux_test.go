@@ -33,20 +33,20 @@ type replicated struct {
 }
 
 // dialLeader connects a client to the leader until the benchmark ends.
-func (s *replicated) dialLeader(b *testing.B) *client.Client {
+func (r *replicated) dialLeader(b *testing.B) *client.Client {
 	b.Helper()
-	c := dialProcess(b, s.Cluster, s.lead)
-	if at := c.Welcome().Leader; at != s.Address(s.IDs[s.lead]).Client {
+	c := dialProcess(b, r.Cluster, r.lead)
+	if at := c.Welcome().Leader; at != r.Address(r.IDs[r.lead]).Client {
 		b.Fatalf("leadership has moved to %s", at)
 	}
 	return c
 }
 
 // newTopic creates a topic with one partition for a run.
-func (s *replicated) newTopic(b *testing.B, c *client.Client) string {
+func (r *replicated) newTopic(b *testing.B, c *client.Client) string {
 	b.Helper()
-	s.topics++
-	name := fmt.Sprintf("bench.three.%d", s.topics)
+	r.topics++
+	name := fmt.Sprintf("bench.three.%d", r.topics)
 	if _, err := c.Topics().Create(b.Context(), name, client.TopicSpec{MaxBytes: 64 << 20}); err != nil {
 		b.Fatal(err)
 	}
@@ -54,24 +54,24 @@ func (s *replicated) newTopic(b *testing.B, c *client.Client) string {
 }
 
 // cpuSeconds returns the CPU time of all nodes.
-func (s *replicated) cpuSeconds(b *testing.B) (sum float64) {
+func (r *replicated) cpuSeconds(b *testing.B) (sum float64) {
 	b.Helper()
-	for _, p := range s.Processes() {
+	for _, p := range r.Processes() {
 		sum += processSeconds(b, p.PID())
 	}
 	return sum
 }
 
-func (s *replicated) pipelined(b *testing.B, conns, records int) {
+func (r *replicated) pipelined(b *testing.B, conns, records int) {
 	clients := make([]*client.Client, conns)
 	for i := range clients {
-		clients[i] = s.dialLeader(b)
+		clients[i] = r.dialLeader(b)
 	}
 	var rates, cpus []float64
 	body := make([]byte, recordBytes)
 	for b.Loop() {
-		name := s.newTopic(b, clients[0])
-		begin, used := time.Now(), s.cpuSeconds(b)
+		name := r.newTopic(b, clients[0])
+		begin, used := time.Now(), r.cpuSeconds(b)
 		var publishing sync.WaitGroup
 		for _, c := range clients {
 			publishing.Go(func() {
@@ -85,7 +85,7 @@ func (s *replicated) pipelined(b *testing.B, conns, records int) {
 		}
 		publishing.Wait()
 		took := time.Since(begin).Seconds()
-		rates, cpus = append(rates, float64(records)/took), append(cpus, (s.cpuSeconds(b)-used)/float64(records)*1e6)
+		rates, cpus = append(rates, float64(records)/took), append(cpus, (r.cpuSeconds(b)-used)/float64(records)*1e6)
 		ack, err := clients[0].Publish(b.Context(), name, client.Record{Body: body})
 		if err != nil || ack.Offset != int64(records) {
 			b.Fatalf("the next record: %+v, %v", ack, err)
@@ -97,9 +97,9 @@ func (s *replicated) pipelined(b *testing.B, conns, records int) {
 	b.Logf("records/s %.0f, CPU-seconds per million %.2f", rates, cpus)
 }
 
-func (s *replicated) oneAtATime(b *testing.B, records int) {
-	c := s.dialLeader(b)
-	name := s.newTopic(b, c)
+func (r *replicated) oneAtATime(b *testing.B, records int) {
+	c := r.dialLeader(b)
+	name := r.newTopic(b, c)
 	body := make([]byte, recordBytes)
 	var rates, p50s, p99s []float64
 	for b.Loop() {
@@ -122,11 +122,11 @@ func (s *replicated) oneAtATime(b *testing.B, records int) {
 	b.Logf("records/s %.0f, p50 %.2f ms, p99 %.2f ms", rates, p50s, p99s)
 }
 
-func (s *replicated) steady(b *testing.B, d time.Duration) {
-	publisher, reader := s.dialLeader(b), s.dialLeader(b)
+func (r *replicated) steady(b *testing.B, d time.Duration) {
+	publisher, reader := r.dialLeader(b), r.dialLeader(b)
 	var p50s, p99s []float64
 	for b.Loop() {
-		waits := s.steadyWaits(b, publisher, reader, d)
+		waits := r.steadyWaits(b, publisher, reader, d)
 		p50s, p99s = append(p50s, ms(at(waits, 0.5))), append(p99s, ms(at(waits, 0.99)))
 	}
 	b.ReportMetric(0, "ns/op")
@@ -136,9 +136,9 @@ func (s *replicated) steady(b *testing.B, d time.Duration) {
 }
 
 // steadyWaits publishes 1,000 records per second, and returns how long after it was due each one was read.
-func (s *replicated) steadyWaits(b *testing.B, publisher, reader *client.Client, d time.Duration) []time.Duration {
+func (r *replicated) steadyWaits(b *testing.B, publisher, reader *client.Client, d time.Duration) []time.Duration {
 	const every = time.Millisecond
-	name := s.newTopic(b, publisher)
+	name := r.newTopic(b, publisher)
 	sub, err := reader.Subscribe(b.Context(), client.SubscribeOptions{Topics: []string{name},
 		From: client.Earliest()})
 	if err != nil {

@@ -104,12 +104,12 @@ type topicLoad struct {
 	sent    int        // by each connection
 }
 
-func (s *replicated) newTopicLoad(clients []*client.Client, topics int) *topicLoad {
-	s.topics++
-	l := &topicLoad{clients: clients, prefix: fmt.Sprintf("bench.%d.", s.topics)}
+func (r *replicated) newTopicLoad(clients []*client.Client, topics int) *topicLoad {
+	r.topics++
+	l := &topicLoad{clients: clients, prefix: fmt.Sprintf("bench.%d.", r.topics)}
 	for conn := range clients {
 		var names []string
-		for _, i := range visitOrder(s.b, conn, len(clients), topics) {
+		for _, i := range visitOrder(r.b, conn, len(clients), topics) {
 			names = append(names, fmt.Sprint(l.prefix, i))
 		}
 		l.names = append(l.names, names)

@@ -17,29 +17,29 @@ type keepAlive struct {
 	timer *time.Timer
 }
 
-func (l *keepAlive) begin(c *conn) {
-	l.on.Store(true)
-	if l.timer != nil {
-		l.timer.Reset(keepAliveInterval)
+func (a *keepAlive) begin(c *conn) {
+	a.on.Store(true)
+	if a.timer != nil {
+		a.timer.Reset(keepAliveInterval)
 		return
 	}
 	made := make(chan struct{})
-	l.timer = time.AfterFunc(keepAliveInterval, func() {
+	a.timer = time.AfterFunc(keepAliveInterval, func() {
 		<-made
-		if l.on.Load() {
+		if a.on.Load() {
 			if c.out.Below(writePiece) { // A client that does not read its answers holds itself up.
 				c.caller.KeepLeases()
 			}
 			c.out.Push(&protocol.Ping{}, 0)
-			l.timer.Reset(keepAliveInterval)
+			a.timer.Reset(keepAliveInterval)
 		}
 	})
 	close(made)
 }
 
-func (l *keepAlive) end() {
-	l.on.Store(false)
-	if l.timer != nil {
-		l.timer.Stop()
+func (a *keepAlive) end() {
+	a.on.Store(false)
+	if a.timer != nil {
+		a.timer.Stop()
 	}
 }

@@ -49,42 +49,42 @@ func (s *Server) Refused(remote string, peer *identity.Peer, fail *apierror.Erro
 func (s *Server) ExpectRequest(kind string) { s.node.Metrics.Requests.WithLabelValues(kind) }
 
 // Caller returns the caller of the session.
-func (c *Session) Caller() *session.Caller { return c.caller }
+func (s *Session) Caller() *session.Caller { return s.caller }
 
 // Handle runs a request, whose answer goes to the session's Output under id. Call it from one goroutine. It blocks
 // while the caller is at a limit. After an error the front end must end the session.
-func (c *Session) Handle(id uint64, m protocol.Message) error {
+func (s *Session) Handle(id uint64, m protocol.Message) error {
 	r, ok := requests[m.Kind()]
 	switch {
 	case !ok:
-		return c.unknownKind(m.Kind(), id)
-	case !c.caller.Accept(m.Kind(), id):
+		return s.unknownKind(m.Kind(), id)
+	case !s.caller.Accept(m.Kind(), id):
 		return nil
 	case r.inline != nil:
-		if _, fail := c.caller.Authorize(r.right, m); fail != nil {
-			c.caller.Answer(id, nil, fail)
+		if _, fail := s.caller.Authorize(r.right, m); fail != nil {
+			s.caller.Answer(id, nil, fail)
 			return nil
 		}
-		return r.inline(c, id, m)
+		return r.inline(s, id, m)
 	}
-	return session.Rule{Right: r.right, Logged: r.logged}.Serve(c.caller, id, m,
-		func(j cluster.AuthVersion) (protocol.Message, *apierror.Error) { return r.handle(c, id, j, m) })
+	return session.Rule{Right: r.right, Logged: r.logged}.Serve(s.caller, id, m,
+		func(j cluster.AuthVersion) (protocol.Message, *apierror.Error) { return r.handle(s, id, j, m) })
 }
 
 // unknownKind answers a kind that clients do not send. A kind of a later version gets an error answer; a frame that
 // only brokers send ends the connection.
-func (c *Session) unknownKind(kind protocol.Kind, id uint64) error {
+func (s *Session) unknownKind(kind protocol.Kind, id uint64) error {
 	if kind.Known() {
 		return apierror.New(protocol.CodeMalformed, fmt.Sprintf("clients must not send a %v frame", kind))
 	}
-	c.caller.Answer(id, nil, apierror.New(protocol.CodeUnsupported,
+	s.caller.Answer(id, nil, apierror.New(protocol.CodeUnsupported,
 		fmt.Sprintf("protocol version %d has no frame kind %d", protocol.Version, kind)))
 	return nil
 }
 
 // Finish releases what the session holds, once its context has ended. flush waits for the front end's last write.
-func (c *Session) Finish(flush func() session.Traffic) {
-	c.calls.Leave()
-	c.caller.Lifetime.Finish(flush())
-	c.snapshots.End()
+func (s *Session) Finish(flush func() session.Traffic) {
+	s.calls.Leave()
+	s.caller.Lifetime.Finish(flush())
+	s.snapshots.End()
 }

@@ -25,46 +25,46 @@ type taker struct {
 	name, group string
 }
 
-func (k taker) as(name string) taker        { k.name = name; return k }
-func (k taker) on(n *brokertest.Node) taker { k.node = n; return k }
+func (t taker) as(name string) taker        { t.name = name; return t }
+func (t taker) on(n *brokertest.Node) taker { t.node = n; return t }
 
-func (k taker) request(m protocol.Message) protocol.Message {
-	r := k.node.Dial(k.t, k.name)
+func (t taker) request(m protocol.Message) protocol.Message {
+	r := t.node.Dial(t.t, t.name)
 	defer r.Close()
 	return r.Request(m)
 }
 
-func (k taker) must(m protocol.Message) protocol.Message {
-	k.t.Helper()
-	answer := k.request(m)
+func (t taker) must(m protocol.Message) protocol.Message {
+	t.t.Helper()
+	answer := t.request(m)
 	if brokertest.Code(answer) != 0 {
-		k.t.Fatalf("%s: %v: %+v", k.group, m.Kind(), answer)
+		t.t.Fatalf("%s: %v: %+v", t.group, m.Kind(), answer)
 	}
 	return answer
 }
 
 // create makes the topic, with two partitions, and the group.
-func (k taker) create(spec protocol.GroupSpec) {
-	spec.Topics = []string{k.group}
+func (t taker) create(spec protocol.GroupSpec) {
+	spec.Topics = []string{t.group}
 	spec.AckWait = takeAckWait
 	spec.Backoff = []time.Duration{0}
-	k.must(&protocol.TopicCreate{Name: k.group, Spec: protocol.TopicSpec{Partitions: 2}})
-	k.must(&protocol.GroupCreate{Name: k.group, Spec: spec, Start: protocol.StartEarliest})
+	t.must(&protocol.TopicCreate{Name: t.group, Spec: protocol.TopicSpec{Partitions: 2}})
+	t.must(&protocol.GroupCreate{Name: t.group, Spec: spec, Start: protocol.StartEarliest})
 }
 
 // publish sends one batch. The key of a record is the first letter of its body.
-func (k taker) publish(partition uint32, bodies ...string) {
-	b := protocol.PublishBatch{Topic: k.group, Partition: partition, Count: uint32(len(bodies))}
+func (t taker) publish(partition uint32, bodies ...string) {
+	b := protocol.PublishBatch{Topic: t.group, Partition: partition, Count: uint32(len(bodies))}
 	for _, body := range bodies {
 		b.Records = batch.AppendRecord(b.Records, &batch.Record{Key: []byte(body[:1]), Body: []byte(body)})
 	}
-	k.must(&protocol.Publish{Producer: state.HolderOf(bodies[0]), Batches: []protocol.PublishBatch{b}})
+	t.must(&protocol.Publish{Producer: state.HolderOf(bodies[0]), Batches: []protocol.PublishBatch{b}})
 }
 
 // take returns leases, and their records as "body/attempt" with at most two letters of the body.
-func (k taker) take(most uint32, wait time.Duration) (leases []protocol.TakeSettlement, records []string) {
-	k.t.Helper()
-	m := k.must(&protocol.Take{Group: k.group, Max: most, WaitMs: uint64(wait.Milliseconds())}).(*protocol.Taken)
+func (t taker) take(most uint32, wait time.Duration) (leases []protocol.TakeSettlement, records []string) {
+	t.t.Helper()
+	m := t.must(&protocol.Take{Group: t.group, Max: most, WaitMs: uint64(wait.Milliseconds())}).(*protocol.Taken)
 	for _, p := range m.Runs {
 		var r batch.Record
 		for all, at := batch.Records(p.Records), p.Offset; all.Next(&r); at++ {
@@ -76,21 +76,21 @@ func (k taker) take(most uint32, wait time.Duration) (leases []protocol.TakeSett
 	return leases, records
 }
 
-func (k taker) expect(most uint32, want ...string) []protocol.TakeSettlement {
-	k.t.Helper()
-	leases, got := k.take(most, 0)
+func (t taker) expect(most uint32, want ...string) []protocol.TakeSettlement {
+	t.t.Helper()
+	leases, got := t.take(most, 0)
 	if !slices.Equal(got, want) {
-		k.t.Fatalf("%s: took %v, want %v", k.group, got, want)
+		t.t.Fatalf("%s: took %v, want %v", t.group, got, want)
 	}
 	return leases
 }
 
-func (k taker) settle(op uint8, l protocol.TakeSettlement, want protocol.Code) {
-	k.t.Helper()
+func (t taker) settle(op uint8, l protocol.TakeSettlement, want protocol.Code) {
+	t.t.Helper()
 	l.Settlement.Op = op
-	m := k.must(&protocol.TakeSettle{Group: k.group, Items: []protocol.TakeSettlement{l}}).(*protocol.TakeSettled)
+	m := t.must(&protocol.TakeSettle{Group: t.group, Items: []protocol.TakeSettlement{l}}).(*protocol.TakeSettled)
 	if got := append(m.Errors, protocol.Error{})[0]; got.Code != want {
-		k.t.Fatalf("%s: %s settles %+v: %+v, want %v", k.group, k.name, l, got, want)
+		t.t.Fatalf("%s: %s settles %+v: %+v, want %v", t.group, t.name, l, got, want)
 	}
 }
 

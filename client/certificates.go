@@ -23,9 +23,9 @@ type Token = protocol.Token
 
 // CreateToken creates a token. Its secret is made here, and the brokers only learn its hash. The token becomes invalid
 // if the caller is revoked or loses the right "issue".
-func (m *Certificates) CreateToken(ctx context.Context, spec TokenSpec) (Token, error) {
+func (c *Certificates) CreateToken(ctx context.Context, spec TokenSpec) (Token, error) {
 	token := identity.NewToken()
-	answer, err := call[*protocol.TokenCreated](ctx, m.c, "create token", spec.Identity, again,
+	answer, err := call[*protocol.TokenCreated](ctx, c.c, "create token", spec.Identity, again,
 		&protocol.TokenCreate{Hash: token.Hash(), Spec: spec})
 	if err != nil {
 		return Token{}, err
@@ -39,9 +39,9 @@ func (m *Certificates) CreateToken(ctx context.Context, spec TokenSpec) (Token, 
 type PendingToken = protocol.PendingToken
 
 // ListTokens iterates over the tokens that are neither used, removed nor expired. An error ends it.
-func (m *Certificates) ListTokens(ctx context.Context) iter.Seq2[PendingToken, error] {
+func (c *Certificates) ListTokens(ctx context.Context) iter.Seq2[PendingToken, error] {
 	return pages(func(from *string) ([]PendingToken, bool, error) {
-		page, err := call[*protocol.Tokens](ctx, m.c, "list tokens", "", again,
+		page, err := call[*protocol.Tokens](ctx, c.c, "list tokens", "", again,
 			&protocol.TokenList{After: protocol.AfterLinearizable, From: *from})
 		if err != nil {
 			return nil, false, err
@@ -53,13 +53,13 @@ func (m *Certificates) ListTokens(ctx context.Context) iter.Seq2[PendingToken, e
 
 // RemoveToken makes a token unusable. It takes the ID, or the text of the token. The error is ErrConflict if the token
 // was used already, and ErrNotFound if it is unknown.
-func (m *Certificates) RemoveToken(ctx context.Context, id string) error {
+func (c *Certificates) RemoveToken(ctx context.Context, id string) error {
 	if token, err := identity.ParseToken(id); err == nil {
 		id = protocol.TokenID(token.Hash())
 	} else if len(id) != len(protocol.TokenID([32]byte{})) {
 		id = "" // it may be a part of a secret, which must reach no log
 	}
-	_, err := call[*protocol.OK](ctx, m.c, "remove token", id, again, &protocol.TokenRemove{ID: id})
+	_, err := call[*protocol.OK](ctx, c.c, "remove token", id, again, &protocol.TokenRemove{ID: id})
 	return err
 }
 
@@ -69,9 +69,9 @@ type Certificate = protocol.CertInfo
 
 // List iterates over the certificates, each one followed by its renewals. Expired ones disappear after a while. An
 // error ends it.
-func (m *Certificates) List(ctx context.Context) iter.Seq2[Certificate, error] {
+func (c *Certificates) List(ctx context.Context) iter.Seq2[Certificate, error] {
 	return pages(func(from *string) ([]Certificate, bool, error) {
-		page, err := call[*protocol.Certs](ctx, m.c, "list certificates", "", again,
+		page, err := call[*protocol.Certs](ctx, c.c, "list certificates", "", again,
 			&protocol.CertList{After: protocol.AfterLinearizable, From: *from})
 		if err != nil {
 			return nil, false, err

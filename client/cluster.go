@@ -32,8 +32,8 @@ func (c *Client) Cluster() *Cluster { return &Cluster{c} }
 
 // Status lists the nodes. It needs the right "observe". With Options.WithoutQuorum a node answers even if there is no
 // leader.
-func (m *Cluster) Status(ctx context.Context) (ClusterInfo, error) {
-	return value(call[*ClusterInfo](ctx, m.c, "cluster status", "", again, &protocol.ClusterStatus{}))
+func (c *Cluster) Status(ctx context.Context) (ClusterInfo, error) {
+	return value(call[*ClusterInfo](ctx, c.c, "cluster status", "", again, &protocol.ClusterStatus{}))
 }
 
 // changeTimeout bounds a change of members if ctx does not: the leader may have to transfer its leadership first.
@@ -42,15 +42,15 @@ const changeTimeout = 30 * time.Second
 // Join adds a node to the cluster. The node votes once it has caught up; a node that was removed needs an empty data
 // folder. For a member it changes the address. It fails with ErrConflict if the node answers and would be refused, or
 // is a standby. Repeating it is harmless. It needs the right "admin".
-func (m *Cluster) Join(ctx context.Context, node, address string) error {
-	return m.change(ctx, "cluster join", node, again, &protocol.MemberJoin{Node: node, Address: address})
+func (c *Cluster) Join(ctx context.Context, node, address string) error {
+	return c.change(ctx, "cluster join", node, again, &protocol.MemberJoin{Node: node, Address: address})
 }
 
 // JoinStandby is Join for a node that gets all data and never votes, so that no acknowledgement waits for it. A member
 // that votes loses its vote and keeps its data; that fails with ErrConflict unless a majority of the other voters is in
 // contact. The node stays a standby until it is removed.
-func (m *Cluster) JoinStandby(ctx context.Context, node, address string) error {
-	return m.change(ctx, "cluster join", node, again, &protocol.MemberJoin{Node: node, Address: address, Standby: true})
+func (c *Cluster) JoinStandby(ctx context.Context, node, address string) error {
+	return c.change(ctx, "cluster join", node, again, &protocol.MemberJoin{Node: node, Address: address, Standby: true})
 }
 
 // RemoveOptions are the options of Cluster.Remove.
@@ -60,39 +60,39 @@ type RemoveOptions struct {
 
 // Remove removes a node from the cluster; its data folder is refused for ever. Repeating it is harmless. It needs the
 // right "admin".
-func (m *Cluster) Remove(ctx context.Context, node string, o RemoveOptions) error {
-	return m.change(ctx, "cluster remove", node, again, &protocol.MemberRemove{Node: node, Force: o.Force})
+func (c *Cluster) Remove(ctx context.Context, node string, o RemoveOptions) error {
+	return c.change(ctx, "cluster remove", node, again, &protocol.MemberRemove{Node: node, Force: o.Force})
 }
 
 // Replace makes a member that runs with an empty data folder a new member under its name; the old folder is refused for
 // ever. The node votes once it has caught up, and repeating the call until then is harmless. It fails with ErrConflict
 // if the node does not answer with an empty folder, no majority is in contact without it, or another node is catching
 // up. It needs the right "admin".
-func (m *Cluster) Replace(ctx context.Context, node string) error {
-	return m.change(ctx, "cluster replace", node, again, &protocol.MemberReplace{Node: node})
+func (c *Cluster) Replace(ctx context.Context, node string) error {
+	return c.change(ctx, "cluster replace", node, again, &protocol.MemberReplace{Node: node})
 }
 
 // TransferLeader transfers leadership to another node; "" is the node with the most complete log. It needs the right
 // "admin".
-func (m *Cluster) TransferLeader(ctx context.Context, node string) error {
-	return m.change(ctx, "cluster transfer-leader", node, once, &protocol.LeaderTransfer{Node: node})
+func (c *Cluster) TransferLeader(ctx context.Context, node string) error {
+	return c.change(ctx, "cluster transfer-leader", node, once, &protocol.LeaderTransfer{Node: node})
 }
 
 // AcceptClock advances log time to the time of the nodes' clocks. That is needed after the whole cluster was stopped
 // for more than 7 days. Check the clocks first: log time never goes back. It needs the right "admin".
-func (m *Cluster) AcceptClock(ctx context.Context) error {
-	return m.change(ctx, "cluster accept-clock", "", once, &protocol.ClockAccept{})
+func (c *Cluster) AcceptClock(ctx context.Context) error {
+	return c.change(ctx, "cluster accept-clock", "", once, &protocol.ClockAccept{})
 }
 
 // FinalizeUpgrade raises the cluster version. From then on the nodes write its formats, and none can go back to an
 // older program. It fails with ErrConflict unless every member answers and runs a program that knows the version; only
 // a standby may be silent. Repeating it is harmless. It needs the right "admin".
-func (m *Cluster) FinalizeUpgrade(ctx context.Context, version uint8) error {
-	return m.change(ctx, "cluster finalize-upgrade", "", again, &protocol.UpgradeFinalize{Version: version})
+func (c *Cluster) FinalizeUpgrade(ctx context.Context, version uint8) error {
+	return c.change(ctx, "cluster finalize-upgrade", "", again, &protocol.UpgradeFinalize{Version: version})
 }
 
-func (m *Cluster) change(ctx context.Context, op, node string, r repeat, request protocol.Message) error {
+func (c *Cluster) change(ctx context.Context, op, node string, r repeat, request protocol.Message) error {
 	ctx, cancel := withDefaultTimeout(ctx, changeTimeout)
 	defer cancel()
-	return m.c.change(ctx, op, node, r, request)
+	return c.c.change(ctx, op, node, r, request)
 }

@@ -12,11 +12,11 @@ import (
 )
 
 // becomeCluster lets the clients reconnect to a broker with another cluster id.
-func (w *fixture) becomeCluster(id string) {
-	w.broker.mu.Lock()
-	w.broker.cluster = id
-	w.broker.mu.Unlock()
-	w.broker.cut()
+func (f *fixture) becomeCluster(id string) {
+	f.broker.mu.Lock()
+	f.broker.cluster = id
+	f.broker.mu.Unlock()
+	f.broker.cut()
 	<-time.After(time.Minute)
 }
 

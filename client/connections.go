@@ -14,9 +14,9 @@ type Connection = protocol.ClientInfo
 
 // Clients lists the client connections of all nodes. It also returns the nodes that did not answer, whose connections
 // are missing. It needs the right "observe".
-func (m *Cluster) Clients(ctx context.Context) (list []Connection, silent []string, err error) {
+func (c *Cluster) Clients(ctx context.Context) (list []Connection, silent []string, err error) {
 	for todo := []protocol.ClientList{{}}; len(todo) > 0; todo = todo[1:] {
-		page, err := call[*protocol.Clients](ctx, m.c, "list clients", "", again, &todo[0])
+		page, err := call[*protocol.Clients](ctx, c.c, "list clients", "", again, &todo[0])
 		if err != nil {
 			return nil, nil, err
 		}
@@ -41,9 +41,9 @@ type IdentityTraffic = protocol.IdentityTraffic
 
 // Traffic lists the identities that are connected or have had traffic, sorted by identity. It also returns the nodes
 // that did not answer, whose share is missing. It needs the right "observe".
-func (m *Cluster) Traffic(ctx context.Context) (list []IdentityTraffic, silent []string, err error) {
+func (c *Cluster) Traffic(ctx context.Context) (list []IdentityTraffic, silent []string, err error) {
 	for from := ""; ; from = list[len(list)-1].Identity {
-		page, err := call[*protocol.Traffic](ctx, m.c, "list traffic", "", again, &protocol.TrafficList{From: from})
+		page, err := call[*protocol.Traffic](ctx, c.c, "list traffic", "", again, &protocol.TrafficList{From: from})
 		if err != nil {
 			return nil, nil, err
 		}

@@ -120,15 +120,15 @@ func (w *workers) handle(ctx, working context.Context, d *Delivery) error {
 	return nil
 }
 
-func (k *Consumer) logFailure(d *Delivery, err error) error {
-	cmp.Or(k.client.opts.Logger, slog.Default()).Warn("handler failed", "group", k.group, "topic", d.Topic,
+func (c *Consumer) logFailure(d *Delivery, err error) error {
+	cmp.Or(c.client.opts.Logger, slog.Default()).Warn("handler failed", "group", c.group, "topic", d.Topic,
 		"partition", d.Partition, "offset", d.Offset, "attempt", d.Attempt, "error", err)
 	return nil
 }
 
 // withGrace returns a context that ends later than ctx. If the handler still runs then, the member leaves without it:
 // the process may soon be killed, and a lost connection would count as a failed delivery.
-func (k *Consumer) withGrace(ctx context.Context, grace time.Duration) (_ context.Context, stop func()) {
+func (c *Consumer) withGrace(ctx context.Context, grace time.Duration) (_ context.Context, stop func()) {
 	working, interrupt := context.WithCancel(context.WithoutCancel(ctx))
 	return working, tick.Start(context.Background(), func(running context.Context) {
 		select {
@@ -138,15 +138,15 @@ func (k *Consumer) withGrace(ctx context.Context, grace time.Duration) (_ contex
 		}
 		interrupt()
 		if tick.Pause(running, interruptTimeout) {
-			k.leave()
+			c.leave()
 		}
 	})
 }
 
-func (k *Consumer) leave() {
+func (c *Consumer) leave() {
 	ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 	defer cancel()
-	if err := k.closeWithin(ctx); err != nil {
-		k.client.log.Warn("handled records may be delivered again", "error", err)
+	if err := c.closeWithin(ctx); err != nil {
+		c.client.log.Warn("handled records may be delivered again", "error", err)
 	}
 }

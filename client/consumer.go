@@ -120,126 +120,126 @@ func (c *Client) openConsumer(ctx context.Context, group string, window, slots i
 	return k, nil
 }
 
-func (k *Consumer) where() string { return where("consume", k.group) }
+func (c *Consumer) where() string { return where("consume", c.group) }
 
 // attach makes the consumer a member over the client's connection. That ends its membership over an earlier one.
-func (k *Consumer) attach() {
-	s := k.client.ownSession()
-	k.mu.Lock()
-	old := k.sess
-	if k.err != nil || s == nil || old != nil && old.number >= s.number {
-		k.mu.Unlock()
+func (c *Consumer) attach() {
+	s := c.client.ownSession()
+	c.mu.Lock()
+	old := c.sess
+	if c.err != nil || s == nil || old != nil && old.number >= s.number {
+		c.mu.Unlock()
 		return
 	}
-	if k.cluster != "" && k.cluster != s.welcome.Cluster { // the held offsets name other records there
-		defer k.reportForgotten(k.forgetLocked())
+	if c.cluster != "" && c.cluster != s.welcome.Cluster { // the held offsets name other records there
+		defer c.reportForgotten(c.forgetLocked())
 	}
-	k.sess = s
-	k.accepted = false
-	k.cluster = s.welcome.Cluster
-	k.epoch++
-	k.dropQueueLocked(0)
-	k.waiting = withoutReleases(k.waiting)
-	m := &protocol.Consume{Sub: k.id, Group: k.group, Member: k.member, Window: uint32(k.window), Held: k.heldLocked(),
-		Resets: k.resets, After: k.client.after(true), Epoch: k.epoch, Buffers: true}
-	s.watch(k.id, k)
-	k.mu.Unlock()
+	c.sess = s
+	c.accepted = false
+	c.cluster = s.welcome.Cluster
+	c.epoch++
+	c.dropQueueLocked(0)
+	c.waiting = withoutReleases(c.waiting)
+	m := &protocol.Consume{Sub: c.id, Group: c.group, Member: c.member, Window: uint32(c.window), Held: c.heldLocked(),
+		Resets: c.resets, After: c.client.after(true), Epoch: c.epoch, Buffers: true}
+	s.watch(c.id, c)
+	c.mu.Unlock()
 	if old != nil {
-		old.unwatch(k.id)
+		old.unwatch(c.id)
 	}
-	s.send(m, func(m protocol.Message, err error) { k.onConsume(s, m, err) })
+	s.send(m, func(m protocol.Message, err error) { c.onConsume(s, m, err) })
 }
 
 // onConsume takes the answer to CONSUME.
-func (k *Consumer) onConsume(s *session, m protocol.Message, err error) {
+func (c *Consumer) onConsume(s *session, m protocol.Message, err error) {
 	if e, ok := m.(*protocol.Error); ok {
-		k.onRefused(s, e)
+		c.onRefused(s, e)
 		return
 	}
-	k.mu.Lock()
-	if err == nil && k.sess == s { // else it is attached again
-		k.accepted = true
-		k.retry.reset()
-		k.confirmedLocked()
-		k.extendAllLocked() // the answer says which are lost
-		closeOnce(k.opened)
+	c.mu.Lock()
+	if err == nil && c.sess == s { // else it is attached again
+		c.accepted = true
+		c.retry.reset()
+		c.confirmedLocked()
+		c.extendAllLocked() // the answer says which are lost
+		closeOnce(c.opened)
 	}
-	k.mu.Unlock()
-	k.send()
+	c.mu.Unlock()
+	c.send()
 }
 
 // onRefused tries again later, at the leader of that time, or ends the consumer.
-func (k *Consumer) onRefused(s *session, e *protocol.Error) {
-	err := translate("consume", k.group, s.welcome.Identity, e)
-	k.mu.Lock()
-	if k.sess != s {
-		k.mu.Unlock()
+func (c *Consumer) onRefused(s *session, e *protocol.Error) {
+	err := translate("consume", c.group, s.welcome.Identity, e)
+	c.mu.Lock()
+	if c.sess != s {
+		c.mu.Unlock()
 		return
 	}
-	k.detachLocked()
-	k.refused = err
-	wait := k.retry.next()
-	if k.held.Len() > 0 {
+	c.detachLocked()
+	c.refused = err
+	wait := c.retry.next()
+	if c.held.Len() > 0 {
 		wait = min(wait, rejoinPauseMax)
 	}
-	k.mu.Unlock()
-	s.unwatch(k.id)
+	c.mu.Unlock()
+	s.unwatch(c.id)
 	switch {
 	case e.Code == protocol.CodeConflict:
-		k.forget()
+		c.forget()
 	case !retryable(e) && e.Code != protocol.CodeNotLeader:
-		k.end(err)
+		c.end(err)
 		return
 	}
-	time.AfterFunc(wait, k.attach)
+	time.AfterFunc(wait, c.attach)
 }
 
 // forget drops the records that were delivered before the group was reset. Settling them has no effect.
-func (k *Consumer) forget() {
-	k.mu.Lock()
-	old := k.forgetLocked()
-	k.mu.Unlock()
-	k.reportForgotten(old)
+func (c *Consumer) forget() {
+	c.mu.Lock()
+	old := c.forgetLocked()
+	c.mu.Unlock()
+	c.reportForgotten(old)
 }
 
 // forgetLocked returns the settlements that were not sent. Report them once mu is released.
-func (k *Consumer) forgetLocked() []settling {
-	old := k.waiting
-	k.resetCount++
-	k.loseAllLocked()
-	k.waiting = nil
-	k.queue = nil
-	k.held = offsetmap.Rows[*Delivery]{}
-	k.working = 0
-	k.wakeLocked()
+func (c *Consumer) forgetLocked() []settling {
+	old := c.waiting
+	c.resetCount++
+	c.loseAllLocked()
+	c.waiting = nil
+	c.queue = nil
+	c.held = offsetmap.Rows[*Delivery]{}
+	c.working = 0
+	c.wakeLocked()
 	return old
 }
 
-func (k *Consumer) reportForgotten(old []settling) {
+func (c *Consumer) reportForgotten(old []settling) {
 	for i := range old {
-		k.reportStale(&old[i])
+		c.reportStale(&old[i])
 	}
 }
 
-func (k *Consumer) reportStale(w *settling) {
-	w.complete(fmt.Errorf("settle record %d of %q: %w", w.item.Offset, k.group, ErrStaleDelivery))
+func (c *Consumer) reportStale(w *settling) {
+	w.complete(fmt.Errorf("settle record %d of %q: %w", w.item.Offset, c.group, ErrStaleDelivery))
 }
 
 // lost handles the end of a session.
-func (k *Consumer) lost(s *session) {
-	k.mu.Lock()
-	if k.sess == s {
-		k.detachLocked()
+func (c *Consumer) lost(s *session) {
+	c.mu.Lock()
+	if c.sess == s {
+		c.detachLocked()
 	}
-	k.mu.Unlock()
-	k.attach()
+	c.mu.Unlock()
+	c.attach()
 }
 
 // detachLocked notes that the consumer is no member for now. It starts no more records, since it may lose them.
-func (k *Consumer) detachLocked() {
-	k.sess, k.accepted = nil, false
-	k.dropQueueLocked(0)
-	k.expectLocked(protocol.RejoinTime)
+func (c *Consumer) detachLocked() {
+	c.sess, c.accepted = nil, false
+	c.dropQueueLocked(0)
+	c.expectLocked(protocol.RejoinTime)
 }
 
 // rejoinPauseMax limits the pauses between attempts to come back while a member can still keep its records.
@@ -249,36 +249,36 @@ func (c *Client) holdsRecords() bool {
 	return slices.ContainsFunc(streamsOf[*Consumer](c), (*Consumer).holdsRecords)
 }
 
-func (k *Consumer) holdsRecords() bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.held.Len() > 0
+func (c *Consumer) holdsRecords() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.held.Len() > 0
 }
 
-func (k *Consumer) wakeLocked() {
-	close(k.wake)
-	k.wake = make(chan struct{})
+func (c *Consumer) wakeLocked() {
+	close(c.wake)
+	c.wake = make(chan struct{})
 }
 
 // Close ends the membership. Records that are held but not settled are delivered to other members. Records that Next or
 // Fetch never returned do not count as delivered. Close waits for settlements in flight, at most
 // Options.RequestTimeout. It returns an error if one has failed and Flush has not said so.
-func (k *Consumer) Close() error {
-	ctx, cancel := k.client.bounded(context.Background())
+func (c *Consumer) Close() error {
+	ctx, cancel := c.client.bounded(context.Background())
 	defer cancel()
 
-	report := k.client.beginReport(&k.failures)
-	err := k.closeWithin(ctx)
+	report := c.client.beginReport(&c.failures)
+	err := c.closeWithin(ctx)
 	return errors.Join(err, report())
 }
 
 // closeWithin ends the membership, and waits for answers until ctx ends. The caller reports failed settlements.
-func (k *Consumer) closeWithin(ctx context.Context) error {
-	err := k.awaitAnswers(ctx)
-	if s, bye := k.finish(ErrClosed); s != nil {
+func (c *Consumer) closeWithin(ctx context.Context) error {
+	err := c.awaitAnswers(ctx)
+	if s, bye := c.finish(ErrClosed); s != nil {
 		_, _ = s.ask(ctx, bye)
 	}
-	k.loseAll() // only now, because ctx may be that of a handler
+	c.loseAll() // only now, because ctx may be that of a handler
 	return err
 }
 
@@ -287,157 +287,157 @@ func (k *Consumer) closeWithin(ctx context.Context) error {
 //
 // It returns an error if the broker has refused an Ack or a Nack since the last Flush. If the consumer has ended and
 // one stayed unanswered, every call returns an *UnknownOutcomeError.
-func (k *Consumer) Flush(ctx context.Context) error {
-	report := k.client.beginReport(&k.failures)
-	if err := k.awaitAnswers(ctx); err != nil {
+func (c *Consumer) Flush(ctx context.Context) error {
+	report := c.client.beginReport(&c.failures)
+	if err := c.awaitAnswers(ctx); err != nil {
 		return err
 	}
 	if err := report(); err != nil {
 		return err
 	}
 
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.unanswered
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.unanswered
 }
 
 // awaitAnswers waits until every settlement has its answer, or the consumer has ended.
-func (k *Consumer) awaitAnswers(ctx context.Context) error {
+func (c *Consumer) awaitAnswers(ctx context.Context) error {
 	for {
-		k.mu.Lock()
-		idle := k.err != nil || len(k.waiting) == 0 && k.inFlight == 0
-		wake := k.wake
-		k.mu.Unlock()
+		c.mu.Lock()
+		idle := c.err != nil || len(c.waiting) == 0 && c.inFlight == 0
+		wake := c.wake
+		c.mu.Unlock()
 		if idle {
 			return nil
 		}
 		select {
 		case <-wake:
 		case <-ctx.Done():
-			return fmt.Errorf("%s: settlements without an answer: %w", k.where(), ended(ctx))
+			return fmt.Errorf("%s: settlements without an answer: %w", c.where(), ended(ctx))
 		}
 	}
 }
 
 // end ends the consumer; the first reason counts.
-func (k *Consumer) end(err error) {
-	if s, bye := k.finish(err); s != nil {
+func (c *Consumer) end(err error) {
+	if s, bye := c.finish(err); s != nil {
 		s.send(bye, func(protocol.Message, error) {})
 	}
-	k.loseAll()
+	c.loseAll()
 }
 
 // finish is end, but the caller tells the broker.
-func (k *Consumer) finish(err error) (*session, *protocol.Unsubscribe) {
-	k.mu.Lock()
-	if k.err != nil {
-		k.mu.Unlock()
+func (c *Consumer) finish(err error) (*session, *protocol.Unsubscribe) {
+	c.mu.Lock()
+	if c.err != nil {
+		c.mu.Unlock()
 		return nil, nil
 	}
-	k.err = err
-	s, waiting := k.sess, k.waiting
-	if k.toReport > 0 || slices.ContainsFunc(waiting, settling.needsReport) {
-		k.leaveUnansweredLocked()
-		k.addFailure(k.unanswered)
+	c.err = err
+	s, waiting := c.sess, c.waiting
+	if c.toReport > 0 || slices.ContainsFunc(waiting, settling.needsReport) {
+		c.leaveUnansweredLocked()
+		c.addFailure(c.unanswered)
 	}
-	k.dropQueueLocked(0)
-	for d := range k.alive.records {
+	c.dropQueueLocked(0)
+	for d := range c.alive.records {
 		if d.handled && err == ErrClosed {
-			k.dropLocked(d)
+			c.dropLocked(d)
 		}
 	}
-	bye := &protocol.Unsubscribe{Sub: k.id, HasHeld: true, Held: k.heldLocked()}
-	k.waiting = nil
-	closeOnce(k.opened)
-	k.wakeLocked()
-	k.mu.Unlock()
-	k.client.unregister(k.id)
+	bye := &protocol.Unsubscribe{Sub: c.id, HasHeld: true, Held: c.heldLocked()}
+	c.waiting = nil
+	closeOnce(c.opened)
+	c.wakeLocked()
+	c.mu.Unlock()
+	c.client.unregister(c.id)
 	for i := range waiting {
 		waiting[i].complete(err)
 	}
 	if s != nil {
-		s.unwatch(k.id)
+		s.unwatch(c.id)
 	}
 	return s, bye
 }
 
 // heldLocked lists the records that the consumer holds.
-func (k *Consumer) heldLocked() (list []protocol.HeldRecord) {
-	for p, d := range k.held.All() {
+func (c *Consumer) heldLocked() (list []protocol.HeldRecord) {
+	for p, d := range c.held.All() {
 		list = append(list, protocol.HeldRecord{ID: p.ID, Offset: p.Offset, Attempt: (*d).Attempt})
 	}
 	return list[:min(len(list), consumeWindowMax)] // there are more only if the program lets leases expire
 }
 
 // dropLocked forgets a record, unless it was delivered again.
-func (k *Consumer) dropLocked(d *Delivery) {
-	if h := k.held.Get(d.id, d.Offset); h != nil && *h == d {
-		k.held.Delete(d.id, d.Offset)
+func (c *Consumer) dropLocked(d *Delivery) {
+	if h := c.held.Get(d.id, d.Offset); h != nil && *h == d {
+		c.held.Delete(d.id, d.Offset)
 	}
-	k.doneLocked(d)
+	c.doneLocked(d)
 }
 
 // doneLocked notes that the program no longer has a record to work on.
-func (k *Consumer) doneLocked(d *Delivery) {
-	if d.state == started && d.resetCount == k.resetCount {
-		k.working--
+func (c *Consumer) doneLocked(d *Delivery) {
+	if d.state == started && d.resetCount == c.resetCount {
+		c.working--
 	}
 	d.state = finished
 }
 
 // dropQueueLocked forgets the records that the program has not got, except the first keep. The next list of held
 // records returns them.
-func (k *Consumer) dropQueueLocked(keep int) {
-	keep = min(keep, len(k.queue))
-	for _, d := range k.queue[keep:] {
-		k.dropLocked(d)
+func (c *Consumer) dropQueueLocked(keep int) {
+	keep = min(keep, len(c.queue))
+	for _, d := range c.queue[keep:] {
+		c.dropLocked(d)
 	}
-	k.queue = slices.Clone(k.queue[:keep])
+	c.queue = slices.Clone(c.queue[:keep])
 }
 
 // onRecall returns the records that the program has not got, so that other members can take them.
-func (k *Consumer) onRecall(s *session) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.err != nil || k.sess != s {
+func (c *Consumer) onRecall(s *session) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.err != nil || c.sess != s {
 		return
 	}
-	k.dropQueueLocked(k.wanted) // on a slow link, the recall comes right behind the records that calls wait for
-	k.waiting = withoutReleases(k.waiting)
-	k.demand = k.working + k.wanted
-	s.sendOneWay(&protocol.Demand{Sub: k.id, Records: uint32(k.demand), HasHeld: true, Held: k.heldLocked()})
+	c.dropQueueLocked(c.wanted) // on a slow link, the recall comes right behind the records that calls wait for
+	c.waiting = withoutReleases(c.waiting)
+	c.demand = c.working + c.wanted
+	s.sendOneWay(&protocol.Demand{Sub: c.id, Records: uint32(c.demand), HasHeld: true, Held: c.heldLocked()})
 }
 
 // wantLocked notes that a call waits for n more records, and tells the broker if that is more than it knows. A program
 // that collects records asks for twice as many each time.
-func (k *Consumer) wantLocked(n int) {
-	k.wanted += n
-	if k.working+k.wanted > k.demand && k.demand < k.window && k.sess != nil {
-		k.demand = min(2*k.working+k.wanted, k.slots)
-		k.sess.sendOneWay(&protocol.Demand{Sub: k.id, Records: uint32(k.demand)})
+func (c *Consumer) wantLocked(n int) {
+	c.wanted += n
+	if c.working+c.wanted > c.demand && c.demand < c.window && c.sess != nil {
+		c.demand = min(2*c.working+c.wanted, c.slots)
+		c.sess.sendOneWay(&protocol.Demand{Sub: c.id, Records: uint32(c.demand)})
 	}
 }
 
 // onLeased queues the records of a delivery.
-func (k *Consumer) onLeased(s *session, m *protocol.Leased) error {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.err != nil || k.sess != s {
+func (c *Consumer) onLeased(s *session, m *protocol.Leased) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.err != nil || c.sess != s {
 		return nil
 	}
-	k.resets = m.Resets
-	k.setAckWaitLocked(time.Duration(m.AckWaitMs) * time.Millisecond)
-	defer k.wakeLocked()
+	c.resets = m.Resets
+	c.setAckWaitLocked(time.Duration(m.AckWaitMs) * time.Millisecond)
+	defer c.wakeLocked()
 	for i := range m.Runs {
-		if err := k.addRunLocked(&m.Runs[i]); err != nil {
+		if err := c.addRunLocked(&m.Runs[i]); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (k *Consumer) addRunLocked(m *protocol.Run) error {
-	if k.held.Len()+int(m.Count) > k.window+consumeWindowMax || int(m.Count) > len(m.Records) {
+func (c *Consumer) addRunLocked(m *protocol.Run) error {
+	if c.held.Len()+int(m.Count) > c.window+consumeWindowMax || int(m.Count) > len(m.Records) {
 		return fmt.Errorf("leased: %d records: %w", m.Count, errOvershoot)
 	}
 	var origin *Origin
@@ -448,7 +448,7 @@ func (k *Consumer) addRunLocked(m *protocol.Run) error {
 	deliveries := make([]Delivery, m.Count)
 	for i := range int64(m.Count) {
 		d := &deliveries[i]
-		*d = Delivery{consumer: k, id: m.ID, resetCount: k.resetCount, Attempt: m.Attempt,
+		*d = Delivery{consumer: c, id: m.ID, resetCount: c.resetCount, Attempt: m.Attempt,
 			Message: Message{Topic: m.Topic, Partition: m.Partition, Incarnation: m.Incarnation, Offset: m.Offset + i,
 				Time: when(m.TimeMs), Publisher: m.Publisher, PublisherSPKI: m.SPKI,
 				PolicyVersion: m.PolicyVer,
@@ -461,14 +461,14 @@ func (k *Consumer) addRunLocked(m *protocol.Run) error {
 	}
 	for i := range deliveries {
 		d := &deliveries[i]
-		if old := k.held.Get(d.id, d.Offset); old != nil { // the program gets only the newest delivery
+		if old := c.held.Get(d.id, d.Offset); old != nil { // the program gets only the newest delivery
 			if (*old).state == buffered {
-				k.queue = slices.DeleteFunc(k.queue, func(o *Delivery) bool { return o == *old })
+				c.queue = slices.DeleteFunc(c.queue, func(o *Delivery) bool { return o == *old })
 			}
-			k.loseLocked(*old)
+			c.loseLocked(*old)
 		}
-		k.held.Set(d.id, d.Offset, d)
-		k.queue = append(k.queue, d)
+		c.held.Set(d.id, d.Offset, d)
+		c.queue = append(c.queue, d)
 	}
 	return nil
 }
@@ -477,55 +477,55 @@ const consumeWindowMax = 10_000
 
 // Next returns the next record, waiting for one until ctx ends. Errors: ErrClosed after Close; *DeniedError or
 // ErrNotFound when the membership has ended.
-func (k *Consumer) Next(ctx context.Context) (*Delivery, error) {
+func (c *Consumer) Next(ctx context.Context) (*Delivery, error) {
 	var one [1]*Delivery
-	_, err := k.next(ctx, one[:0], 1, nil)
+	_, err := c.next(ctx, one[:0], 1, nil)
 	return one[0], err
 }
 
 // Fetch returns up to n records, as soon as there are some. After wait it returns none.
-func (k *Consumer) Fetch(ctx context.Context, n int, wait time.Duration) ([]*Delivery, error) {
-	return k.next(ctx, nil, min(max(n, 1), k.window), time.After(wait))
+func (c *Consumer) Fetch(ctx context.Context, n int, wait time.Duration) ([]*Delivery, error) {
+	return c.next(ctx, nil, min(max(n, 1), c.window), time.After(wait))
 }
 
 // next appends up to n records to an empty list. It returns neither a record nor an error when timeout fires.
-func (k *Consumer) next(ctx context.Context, list []*Delivery, n int, timeout <-chan time.Time) ([]*Delivery, error) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.wantLocked(n)
-	defer func() { k.wanted -= n }()
-	for late := false; len(k.queue) == 0 && k.err == nil && ctx.Err() == nil; {
+func (c *Consumer) next(ctx context.Context, list []*Delivery, n int, timeout <-chan time.Time) ([]*Delivery, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.wantLocked(n)
+	defer func() { c.wanted -= n }()
+	for late := false; len(c.queue) == 0 && c.err == nil && ctx.Err() == nil; {
 		if late {
 			return nil, nil
 		}
-		wake := k.wake
-		k.mu.Unlock()
+		wake := c.wake
+		c.mu.Unlock()
 		select {
 		case <-wake:
 		case <-ctx.Done():
 		case <-timeout:
 			late = true
 		}
-		k.mu.Lock()
+		c.mu.Lock()
 	}
 	if ctx.Err() != nil {
-		return nil, fmt.Errorf("%s: next record: %w", k.where(), ended(ctx))
+		return nil, fmt.Errorf("%s: next record: %w", c.where(), ended(ctx))
 	}
-	for ; len(list) < n && len(k.queue) > 0; k.queue = k.queue[1:] {
-		list = append(list, k.queue[0])
-		k.queue[0].state = started
-		k.queue[0] = nil
-		k.working++
+	for ; len(list) < n && len(c.queue) > 0; c.queue = c.queue[1:] {
+		list = append(list, c.queue[0])
+		c.queue[0].state = started
+		c.queue[0] = nil
+		c.working++
 	}
-	return list, k.err
+	return list, c.err
 }
 
 // Deliveries iterates over the records until ctx ends or the consumer does. Any other end than Close is yielded as an
 // error. The end of ctx does not close the consumer.
-func (k *Consumer) Deliveries(ctx context.Context) iter.Seq2[*Delivery, error] {
+func (c *Consumer) Deliveries(ctx context.Context) iter.Seq2[*Delivery, error] {
 	return func(yield func(*Delivery, error) bool) {
 		for {
-			d, err := k.Next(ctx)
+			d, err := c.Next(ctx)
 			if err == ErrClosed {
 				return
 			}

@@ -14,8 +14,8 @@ import (
 // that one's ID. The statement is signed with the client's key. Nodes and Go clients of this cluster carry it to the
 // old one, which then takes no more writes, if the client is an administrator there and its certificate is still valid.
 // Repeating it signs it anew. It needs the rights "admin" and "observe".
-func (m *Cluster) Fence(ctx context.Context) (old string, err error) {
-	info, err := m.Status(ctx)
+func (c *Cluster) Fence(ctx context.Context) (old string, err error) {
+	info, err := c.Status(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -24,39 +24,39 @@ func (m *Cluster) Fence(ctx context.Context) (old string, err error) {
 			"the new cluster", ErrConflict, info.ID)
 	}
 
-	return info.Ancestor, m.fence(ctx, &info, info.Ancestor)
+	return info.Ancestor, c.fence(ctx, &info, info.Ancestor)
 }
 
 // FenceAncestor is Fence for any cluster that this one comes from, also through several restores.
-func (m *Cluster) FenceAncestor(ctx context.Context, old string) error {
-	info, err := m.Status(ctx)
+func (c *Cluster) FenceAncestor(ctx context.Context, old string) error {
+	info, err := c.Status(ctx)
 	if err != nil {
 		return err
 	}
 
-	return m.fence(ctx, &info, old)
+	return c.fence(ctx, &info, old)
 }
 
-func (m *Cluster) fence(ctx context.Context, info *ClusterInfo, old string) (err error) {
-	signer := m.c.source.Signer()
+func (c *Cluster) fence(ctx context.Context, info *ClusterInfo, old string) (err error) {
+	signer := c.c.source.Signer()
 	f := &protocol.Fence{Old: old, New: info.ID, Epoch: info.Epoch, Signer: signer.Bytes()}
 	if f.Signature, err = signer.Sign(f.Statement()); err != nil {
 		return fmt.Errorf("cluster fence: %w", err)
 	}
 
-	return m.change(ctx, "cluster fence", f.Old, again, f)
+	return c.change(ctx, "cluster fence", f.Old, again, f)
 }
 
 // FenceGone says that an old cluster will never confirm its fence, which ends the alert. The fence is still offered.
 // It needs the right "admin".
-func (m *Cluster) FenceGone(ctx context.Context, old string) error {
-	return m.change(ctx, "cluster fence", old, again, &protocol.FenceGone{Old: old})
+func (c *Cluster) FenceGone(ctx context.Context, old string) error {
+	return c.change(ctx, "cluster fence", old, again, &protocol.FenceGone{Old: old})
 }
 
 // Unfence lets a fenced cluster serve again; see Options.AcceptFenced. The cluster that had replaced it cannot fence it
 // again. It fails with ErrConflict if the cluster is not fenced. It needs the right "admin".
-func (m *Cluster) Unfence(ctx context.Context) error {
-	return m.change(ctx, "cluster unfence", "", once, &protocol.Unfence{})
+func (c *Cluster) Unfence(ctx context.Context) error {
+	return c.change(ctx, "cluster unfence", "", once, &protocol.Unfence{})
 }
 
 // fenceList has the fences that a client has learned. The zero value is empty.

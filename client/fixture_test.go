@@ -33,24 +33,24 @@ func newFixture(t testing.TB) *fixture {
 	return w
 }
 
-func (w *fixture) dialContext(ctx context.Context, network, addr string) (net.Conn, error) {
-	conn, err := w.network.DialContext(ctx, network, addr)
+func (f *fixture) dialContext(ctx context.Context, network, addr string) (net.Conn, error) {
+	conn, err := f.network.DialContext(ctx, network, addr)
 	if err != nil {
 		return nil, err
 	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.dials++
-	if w.wrap != nil {
-		return w.wrap(conn), nil
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.dials++
+	if f.wrap != nil {
+		return f.wrap(conn), nil
 	}
 	return conn, nil
 }
 
-func (w *fixture) wrapConns(wrap func(net.Conn) net.Conn) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.wrap = wrap
+func (f *fixture) wrapConns(wrap func(net.Conn) net.Conn) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.wrap = wrap
 }
 
 // dial connects and closes at the end of the test.
@@ -73,16 +73,16 @@ func (w *fixture) dial(change ...func(*client.Options)) *client.Client {
 }
 
 // wantRecords checks that a partition holds records 0 to n-1 once and in order.
-func (w *fixture) wantRecords(topic string, n int) {
-	w.t.Helper()
-	got := w.broker.records(topic, 0)
+func (f *fixture) wantRecords(topic string, n int) {
+	f.t.Helper()
+	got := f.broker.records(topic, 0)
 	for i := range min(n, len(got)) {
 		if want := string(body(i)); got[i] != want {
-			w.t.Fatalf("record %d of %d is %q, want %q", i, len(got), got[i], want)
+			f.t.Fatalf("record %d of %d is %q, want %q", i, len(got), got[i], want)
 		}
 	}
 	if len(got) != n {
-		w.t.Fatalf("%d records are stored, want %d", len(got), n)
+		f.t.Fatalf("%d records are stored, want %d", len(got), n)
 	}
 }
 

@@ -56,92 +56,92 @@ func (d *Delivery) keepAlive(ctx context.Context, handled bool) (_ context.Conte
 	}
 }
 
-func (k *Consumer) setAckWaitLocked(d time.Duration) {
-	if d < k.ackWait && k.alive.extend != nil {
-		k.alive.extend.Reset(0)
+func (c *Consumer) setAckWaitLocked(d time.Duration) {
+	if d < c.ackWait && c.alive.extend != nil {
+		c.alive.extend.Reset(0)
 	}
-	k.ackWait = d
+	c.ackWait = d
 }
 
 // extendAll runs on a timer, for as long as it finds records.
-func (k *Consumer) extendAll() {
-	k.mu.Lock()
-	if len(k.alive.records) == 0 {
-		k.alive.extend = nil
+func (c *Consumer) extendAll() {
+	c.mu.Lock()
+	if len(c.alive.records) == 0 {
+		c.alive.extend = nil
 	} else {
-		k.alive.extend.Reset(max(k.ackWait/keepAliveParts, time.Millisecond))
-		k.extendAllLocked()
+		c.alive.extend.Reset(max(c.ackWait/keepAliveParts, time.Millisecond))
+		c.extendAllLocked()
 	}
-	k.mu.Unlock()
-	k.send()
+	c.mu.Unlock()
+	c.send()
 }
 
-func (k *Consumer) extendAllLocked() {
-	if !k.accepted {
+func (c *Consumer) extendAllLocked() {
+	if !c.accepted {
 		return
 	}
-	for d := range k.alive.records {
+	for d := range c.alive.records {
 		if d.state == started {
-			k.queueLocked(&settling{resetCount: d.resetCount, item: d.item(protocol.SettleExtend)})
-			k.expectLocked(max(k.ackWait-k.ackWait/keepAliveParts, protocol.RejoinTime))
+			c.queueLocked(&settling{resetCount: d.resetCount, item: d.item(protocol.SettleExtend)})
+			c.expectLocked(max(c.ackWait-c.ackWait/keepAliveParts, protocol.RejoinTime))
 		}
 	}
 }
 
 // expectLocked gives up all records unless the broker answers within a time.
-func (k *Consumer) expectLocked(within time.Duration) {
+func (c *Consumer) expectLocked(within time.Duration) {
 	deadline := time.Now().Add(within)
-	if !k.alive.deadline.IsZero() && !k.alive.deadline.After(deadline) {
+	if !c.alive.deadline.IsZero() && !c.alive.deadline.After(deadline) {
 		return
 	}
-	k.alive.deadline = deadline
+	c.alive.deadline = deadline
 	time.AfterFunc(within, func() {
-		k.mu.Lock()
-		defer k.mu.Unlock()
-		if k.alive.deadline.Equal(deadline) {
-			k.alive.deadline = time.Time{}
-			k.loseAllLocked()
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if c.alive.deadline.Equal(deadline) {
+			c.alive.deadline = time.Time{}
+			c.loseAllLocked()
 		}
 	})
 }
 
 // confirmedLocked notes an answer of the broker.
-func (k *Consumer) confirmedLocked() {
-	if k.accepted {
-		k.alive.deadline = time.Time{}
+func (c *Consumer) confirmedLocked() {
+	if c.accepted {
+		c.alive.deadline = time.Time{}
 	}
 }
 
 // onExtended notes that the broker keeps the leases alive while it does not get to the consumer's own extensions.
-func (k *Consumer) onExtended(s *session) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
+func (c *Consumer) onExtended(s *session) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 
-	if k.sess == s {
-		k.confirmedLocked()
+	if c.sess == s {
+		c.confirmedLocked()
 	}
 }
 
-func (k *Consumer) loseAll() {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.loseAllLocked()
+func (c *Consumer) loseAll() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.loseAllLocked()
 }
 
 // loseAllLocked ends the work on all records that are kept alive. They stay held until the program settles or releases
 // them, since the broker may still have them for this member.
-func (k *Consumer) loseAllLocked() {
-	for _, cancel := range k.alive.records {
+func (c *Consumer) loseAllLocked() {
+	for _, cancel := range c.alive.records {
 		cancel(ErrLeaseLost)
 	}
-	clear(k.alive.records)
+	clear(c.alive.records)
 }
 
 // loseLocked forgets a record whose lease has ended, and ends the work on it.
-func (k *Consumer) loseLocked(d *Delivery) {
-	if cancel := k.alive.records[d]; cancel != nil {
+func (c *Consumer) loseLocked(d *Delivery) {
+	if cancel := c.alive.records[d]; cancel != nil {
 		cancel(ErrLeaseLost)
-		delete(k.alive.records, d)
+		delete(c.alive.records, d)
 	}
-	k.dropLocked(d)
+	c.dropLocked(d)
 }

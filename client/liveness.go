@@ -28,10 +28,10 @@ type activityReader struct {
 	heard atomic.Bool // since the last tick
 }
 
-func (h *activityReader) Read(b []byte) (int, error) {
-	n, err := h.Reader.Read(b)
+func (r *activityReader) Read(b []byte) (int, error) {
+	n, err := r.Reader.Read(b)
 	if n > 0 {
-		h.heard.Store(true)
+		r.heard.Store(true)
 	}
 	return n, err
 }

@@ -17,12 +17,12 @@ import (
 )
 
 // answerSlowly makes the broker take a second for each request, and returns their count by kind.
-func (w *fixture) answerSlowly() map[protocol.Kind]int {
+func (f *fixture) answerSlowly() map[protocol.Kind]int {
 	counts := map[protocol.Kind]int{}
-	w.answerWith(func(_ *fakeConn, _ uint64, m protocol.Message) bool {
+	f.answerWith(func(_ *fakeConn, _ uint64, m protocol.Message) bool {
 		counts[m.Kind()]++
-		w.broker.mu.Unlock()
-		defer w.broker.mu.Lock()
+		f.broker.mu.Unlock()
+		defer f.broker.mu.Lock()
 		time.Sleep(time.Second)
 		return false
 	})

@@ -26,17 +26,17 @@ func answer(code protocol.Code, outcome protocol.Outcome) step {
 }
 
 // play makes the broker follow the script, one step a PUBLISH, then behave.
-func (w *fixture) play(script []step) {
-	w.broker.mu.Lock()
-	defer w.broker.mu.Unlock()
-	w.broker.onFrame = func(c *fakeConn, id uint64, m protocol.Message) bool {
+func (f *fixture) play(script []step) {
+	f.broker.mu.Lock()
+	defer f.broker.mu.Unlock()
+	f.broker.onFrame = func(c *fakeConn, id uint64, m protocol.Message) bool {
 		p, ok := m.(*protocol.Publish)
 		if !ok || len(script) == 0 {
 			return false
 		}
 		next := script[0]
 		script = script[1:]
-		next(w, c, id, p)
+		next(f, c, id, p)
 		return true
 	}
 }

@@ -131,12 +131,12 @@ func trim(w *fixture, n int64) {
 }
 
 // refuseOnce answers the next SUBSCRIBE with an error; call it with the broker's lock.
-func (w *fixture) refuseOnce(code protocol.Code) {
-	w.broker.onFrame = func(c *fakeConn, id uint64, m protocol.Message) bool {
+func (f *fixture) refuseOnce(code protocol.Code) {
+	f.broker.onFrame = func(c *fakeConn, id uint64, m protocol.Message) bool {
 		if _, ok := m.(*protocol.Subscribe); !ok {
 			return false
 		}
-		w.broker.onFrame = nil
+		f.broker.onFrame = nil
 		c.reject(id, code, protocol.OutcomeNone)
 		return true
 	}

@@ -18,8 +18,8 @@ type settling struct {
 
 // needsReport says whether Flush or Close must report it if the settlement fails. A lost extension or release undoes
 // no work.
-func (w settling) needsReport() bool {
-	return !w.awaited && w.item.Op != protocol.SettleExtend && w.item.Op != protocol.SettleRelease
+func (s settling) needsReport() bool {
+	return !s.awaited && s.item.Op != protocol.SettleExtend && s.item.Op != protocol.SettleRelease
 }
 
 // Limits on settlements sent at once.
@@ -29,9 +29,9 @@ const (
 	settleRecords = protocol.SettledMax
 )
 
-func (w *settling) complete(err error) {
-	if w.done != nil {
-		w.done(err)
+func (s *settling) complete(err error) {
+	if s.done != nil {
+		s.done(err)
 	}
 }
 
@@ -84,9 +84,9 @@ func (d *Delivery) submit(w settling) {
 	}
 }
 
-func (k *Consumer) queueLocked(w *settling) {
-	if !k.joinLocked(w) {
-		k.waiting = append(k.waiting, *w)
+func (c *Consumer) queueLocked(w *settling) {
+	if !c.joinLocked(w) {
+		c.waiting = append(c.waiting, *w)
 	}
 }
 
@@ -97,11 +97,11 @@ func withoutReleases(list []settling) []settling {
 }
 
 // joinLocked merges an ack or an extension with the settlement before it, if their records are consecutive.
-func (k *Consumer) joinLocked(w *settling) bool {
-	if len(k.waiting) == 0 || w.done != nil || w.item.Op != protocol.SettleAck && w.item.Op != protocol.SettleExtend {
+func (c *Consumer) joinLocked(w *settling) bool {
+	if len(c.waiting) == 0 || w.done != nil || w.item.Op != protocol.SettleAck && w.item.Op != protocol.SettleExtend {
 		return false
 	}
-	last := &k.waiting[len(k.waiting)-1]
+	last := &c.waiting[len(c.waiting)-1]
 	next := last.item
 	next.Offset += int64(next.Count)
 	next.Count = w.item.Count
@@ -113,128 +113,128 @@ func (k *Consumer) joinLocked(w *settling) bool {
 }
 
 // readyLocked reports whether something can be sent.
-func (k *Consumer) readyLocked() bool {
-	return k.accepted && len(k.waiting) > 0 && k.inFlight < settleFrames
+func (c *Consumer) readyLocked() bool {
+	return c.accepted && len(c.waiting) > 0 && c.inFlight < settleFrames
 }
 
 // send sends queued settlements, a few frames at a time.
-func (k *Consumer) send() {
-	k.mu.Lock()
-	for k.readyLocked() {
-		s, sent := k.sess, k.nextFrameLocked()
-		m := &protocol.Settle{Sub: k.id}
+func (c *Consumer) send() {
+	c.mu.Lock()
+	for c.readyLocked() {
+		s, sent := c.sess, c.nextFrameLocked()
+		m := &protocol.Settle{Sub: c.id}
 		for i := range sent {
 			m.Items = append(m.Items, sent[i].item)
 		}
 		// Under the lock, so that no list of the held records overtakes a release.
-		if err := s.enqueue(m, func(m protocol.Message, err error) { k.onSettled(s, sent, m, err) }); err != nil {
-			k.mu.Unlock()
-			k.onSettled(s, sent, nil, err)
+		if err := s.enqueue(m, func(m protocol.Message, err error) { c.onSettled(s, sent, m, err) }); err != nil {
+			c.mu.Unlock()
+			c.onSettled(s, sent, nil, err)
 			return
 		}
 	}
-	k.mu.Unlock()
+	c.mu.Unlock()
 }
 
 // nextFrameLocked takes the settlements for the next frame.
-func (k *Consumer) nextFrameLocked() []settling {
+func (c *Consumer) nextFrameLocked() []settling {
 	n, records := 0, uint32(0)
-	for n < min(len(k.waiting), settleItems) && records+k.waiting[n].item.Count <= settleRecords {
-		records += k.waiting[n].item.Count
+	for n < min(len(c.waiting), settleItems) && records+c.waiting[n].item.Count <= settleRecords {
+		records += c.waiting[n].item.Count
 		n++
 	}
-	sent := k.waiting[:n:n]
-	k.waiting = k.waiting[n:]
-	if len(k.waiting) == 0 {
-		k.waiting = nil
+	sent := c.waiting[:n:n]
+	c.waiting = c.waiting[n:]
+	if len(c.waiting) == 0 {
+		c.waiting = nil
 	}
-	k.countInFlightLocked(sent, +1)
+	c.countInFlightLocked(sent, +1)
 	return sent
 }
 
-func (k *Consumer) countInFlightLocked(frame []settling, by int) {
-	k.inFlight += by
+func (c *Consumer) countInFlightLocked(frame []settling, by int) {
+	c.inFlight += by
 	if slices.ContainsFunc(frame, settling.needsReport) {
-		k.toReport += by
+		c.toReport += by
 	}
 }
 
 // leaveUnansweredLocked notes that a settlement will get no answer, because the consumer has ended.
-func (k *Consumer) leaveUnansweredLocked() {
-	k.unanswered = &UnknownOutcomeError{Op: "settle", Resource: k.group,
-		Err: fmt.Errorf("settlements without an answer, whose records may be delivered again: %w", k.err)}
+func (c *Consumer) leaveUnansweredLocked() {
+	c.unanswered = &UnknownOutcomeError{Op: "settle", Resource: c.group,
+		Err: fmt.Errorf("settlements without an answer, whose records may be delivered again: %w", c.err)}
 }
 
-func (k *Consumer) addFailure(err error) {
-	k.client.failuresMu.Lock()
-	defer k.client.failuresMu.Unlock()
-	k.failures.add(err, 1)
+func (c *Consumer) addFailure(err error) {
+	c.client.failuresMu.Lock()
+	defer c.client.failuresMu.Unlock()
+	c.failures.add(err, 1)
 }
 
 // markEndSeen is called with the error of Consume. If that says why the membership has ended, it also stands for the
 // settlements that were lost with it.
-func (k *Consumer) markEndSeen(err error) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.err != nil && errors.Is(err, k.err) {
-		report := k.client.beginReport(&k.failures)
+func (c *Consumer) markEndSeen(err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.err != nil && errors.Is(err, c.err) {
+		report := c.client.beginReport(&c.failures)
 		_ = report()
 	}
 }
 
 // onSettled handles an answer. Settlements that the broker may not have got are sent again, which is harmless.
-func (k *Consumer) onSettled(s *session, sent []settling, m protocol.Message, err error) {
+func (c *Consumer) onSettled(s *session, sent []settling, m protocol.Message, err error) {
 	failed, _ := m.(*protocol.Error)
 	if err != nil || failed != nil && (retryable(failed) || failed.Outcome == protocol.OutcomeUnknown ||
 		failed.Code == protocol.CodeNotLeader || s.retired.Load()) {
-		k.sendAgain(s, withoutReleases(sent))
+		c.sendAgain(s, withoutReleases(sent))
 		if failed != nil {
-			k.onRefused(s, failed)
+			c.onRefused(s, failed)
 		}
-		k.send() // it may have another session by now
+		c.send() // it may have another session by now
 		return
 	}
 	if failed != nil {
-		err = translate("settle", k.group, s.welcome.Identity, failed)
+		err = translate("settle", c.group, s.welcome.Identity, failed)
 		if failed.Code == protocol.CodeLimit { // Nack does not wait for an answer
-			k.client.events.put(&LimitedEvent{Text: err.Error()})
+			c.client.events.put(&LimitedEvent{Text: err.Error()})
 		}
 	}
-	stale := k.staleOf(m)
-	k.forgetSettled(sent, stale, err)
+	stale := c.staleOf(m)
+	c.forgetSettled(sent, stale, err)
 	number := uint64(0)
 	for i := range sent {
 		w := &sent[i]
 		number += uint64(w.item.Count)
 		if stale[number-1] { // a settlement with a waiter has one record
-			k.reportStale(w)
+			c.reportStale(w)
 		} else {
 			w.complete(err)
 		}
 	}
-	k.send()
+	c.send()
 }
 
 // sendAgain puts settlements back to the front of the queue, until the consumer is a member again.
-func (k *Consumer) sendAgain(s *session, sent []settling) {
-	k.mu.Lock()
-	k.countInFlightLocked(sent, -1)
-	end, old := k.err, 0
-	for old < len(sent) && sent[old].resetCount != k.resetCount { // the group was reset since; they are in front
+func (c *Consumer) sendAgain(s *session, sent []settling) {
+	c.mu.Lock()
+	c.countInFlightLocked(sent, -1)
+	end, old := c.err, 0
+	for old < len(sent) && sent[old].resetCount != c.resetCount { // the group was reset since; they are in front
 		old++
 	}
 	stale := sent[:old]
 	sent = sent[old:]
 	if end == nil {
-		k.waiting = append(sent, k.waiting...)
+		c.waiting = append(sent, c.waiting...)
 	}
-	if k.sess == s {
-		k.accepted = false
+	if c.sess == s {
+		c.accepted = false
 	}
-	k.wakeLocked()
-	k.mu.Unlock()
+	c.wakeLocked()
+	c.mu.Unlock()
 	for i := range stale {
-		k.reportStale(&stale[i])
+		c.reportStale(&stale[i])
 	}
 	if end != nil {
 		for i := range sent {
@@ -245,33 +245,33 @@ func (k *Consumer) sendAgain(s *session, sent []settling) {
 
 // forgetSettled forgets the records that are settled, and those whose lease could not be extended. refusal is
 // nil unless the broker has refused the frame.
-func (k *Consumer) forgetSettled(sent []settling, stale map[uint64]bool, refusal error) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.countInFlightLocked(sent, -1)
-	k.confirmedLocked()
-	if refusal != nil && k.err == nil && slices.ContainsFunc(sent, settling.needsReport) {
-		k.addFailure(refusal)
+func (c *Consumer) forgetSettled(sent []settling, stale map[uint64]bool, refusal error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.countInFlightLocked(sent, -1)
+	c.confirmedLocked()
+	if refusal != nil && c.err == nil && slices.ContainsFunc(sent, settling.needsReport) {
+		c.addFailure(refusal)
 	}
 
 	number := uint64(0)
 	for i := range sent {
 		item := &sent[i].item
 		for at := item.Offset; at < item.Offset+int64(item.Count); at, number = at+1, number+1 {
-			switch d := k.held.Get(item.ID, at); {
+			switch d := c.held.Get(item.ID, at); {
 			case d == nil || (*d).Attempt != item.Attempt || item.Op == protocol.SettleRelease:
 			case item.Op != protocol.SettleExtend && (*d).state == finished:
-				k.dropLocked(*d)
+				c.dropLocked(*d)
 			case stale[number] && (*d).state == started:
-				k.loseLocked(*d)
+				c.loseLocked(*d)
 			}
 		}
 	}
-	k.wakeLocked()
+	c.wakeLocked()
 }
 
 // staleOf finds the records that did not count by their numbers in the frame.
-func (k *Consumer) staleOf(m protocol.Message) map[uint64]bool {
+func (c *Consumer) staleOf(m protocol.Message) map[uint64]bool {
 	a, ok := m.(*protocol.Settled)
 	if !ok || len(a.Stale) == 0 {
 		return nil

@@ -12,8 +12,8 @@ type TierLoss = protocol.TierLoss
 // GiveUpRecords declares the tiered records from the offset first to last lost for good. Subscriptions then get a
 // GapEvent there, and groups count the records as lost. It fails with ErrConflict if one of the records can be read, or
 // if the range has only a part of a lost object or block. Repeating it is harmless. It needs the right "admin".
-func (m *Cluster) GiveUpRecords(ctx context.Context, topic string, partition uint32, first, last int64) error {
-	return m.change(ctx, "tier give-up", topic, again,
+func (c *Cluster) GiveUpRecords(ctx context.Context, topic string, partition uint32, first, last int64) error {
+	return c.change(ctx, "tier give-up", topic, again,
 		&protocol.TierGiveUp{Topic: topic, Partition: partition, First: first, Last: last})
 }
 
@@ -22,12 +22,12 @@ func (m *Cluster) GiveUpRecords(ctx context.Context, topic string, partition uin
 //
 // It fails with ErrConflict if that cluster has written recently, if another one may need its objects, or if it has an
 // archive and withArchive is false. Repeating it goes on where it has stopped. It needs the right "admin".
-func (m *Cluster) RemoveObjectsOf(ctx context.Context, cluster string, withArchive bool) (deleted uint64, _ error) {
+func (c *Cluster) RemoveObjectsOf(ctx context.Context, cluster string, withArchive bool) (deleted uint64, _ error) {
 	request := &protocol.TierRemove{Cluster: cluster, WithArchive: withArchive}
 
 	for {
 		limited, cancel := withDefaultTimeout(ctx, changeTimeout)
-		answer, err := call[*protocol.TierRemoved](limited, m.c, "tier rm", cluster, once, request)
+		answer, err := call[*protocol.TierRemoved](limited, c.c, "tier rm", cluster, once, request)
 		cancel()
 		if err != nil {
 			return deleted, err
@@ -43,6 +43,6 @@ func (m *Cluster) RemoveObjectsOf(ctx context.Context, cluster string, withArchi
 // ResumeDeletions declares that no other cluster with this one's ID needs the bucket any more. The cluster then deletes
 // what it does not need, including the objects of that one. It fails with ErrConflict if deletions are not stopped. It
 // needs the right "admin", and cluster version 2.
-func (m *Cluster) ResumeDeletions(ctx context.Context) error {
-	return m.change(ctx, "archive resume", "", once, &protocol.ArchiveResume{})
+func (c *Cluster) ResumeDeletions(ctx context.Context) error {
+	return c.change(ctx, "archive resume", "", once, &protocol.ArchiveResume{})
 }

@@ -23,20 +23,20 @@ type Snapshot struct {
 // Snapshot ends the active segment and returns all segments up to it as a stream. So it has every record that was
 // acknowledged before the call, and none that is published later, or was deleted, tiered or expired by then. It
 // waits until the segment is sealed. The files of the stream stay until the export is closed.
-func (g *Replica) Snapshot(ctx context.Context, program string) (*Snapshot, error) {
-	defer g.options.Log.PauseCompaction()() // trims after the rotation must not reach the stream
-	number, err := g.rotateNow(ctx)
+func (r *Replica) Snapshot(ctx context.Context, program string) (*Snapshot, error) {
+	defer r.options.Log.PauseCompaction()() // trims after the rotation must not reach the stream
+	number, err := r.rotateNow(ctx)
 	if err == nil {
-		err = g.options.Log.WaitSealed(ctx, number)
+		err = r.options.Log.WaitSealed(ctx, number)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("snapshot: %w", err)
 	}
-	head := snapshot.Head{Cluster: g.View().ClusterID(), Node: g.options.NodeID, Program: program,
-		TimeMs: time.Now().UnixMilli(), Version: format.Backup.At(g.View().ClusterVersion())}
+	head := snapshot.Head{Cluster: r.View().ClusterID(), Node: r.options.NodeID, Program: program,
+		TimeMs: time.Now().UnixMilli(), Version: format.Backup.At(r.View().ClusterVersion())}
 	s := new(Snapshot)
 	readable := func(chunks iter.Seq2[[]byte, error]) (*storage.Readable, error) {
-		m, err := state.Restore(g.options.Limits, chunks)
+		m, err := state.Restore(r.options.Limits, chunks)
 		if err != nil {
 			return nil, err
 		}
@@ -45,43 +45,43 @@ func (g *Replica) Snapshot(ctx context.Context, program string) (*Snapshot, erro
 		}
 		return retention.Readable(m.View(), m.View().TimeMs()), nil
 	}
-	if s.Export, err = g.options.Log.Pin().Export(number, head, readable); err != nil {
+	if s.Export, err = r.options.Log.Pin().Export(number, head, readable); err != nil {
 		return nil, err
 	}
 	return s, nil
 }
 
 // ArchiveRecipients returns the keys that the archive is encrypted for, or nil if there is no archive.
-func (g *Replica) ArchiveRecipients() archive.Recipients {
-	if g.options.Archive == nil {
+func (r *Replica) ArchiveRecipients() archive.Recipients {
+	if r.options.Archive == nil {
 		return nil
 	}
-	return g.options.Archive.Recipients
+	return r.options.Archive.Recipients
 }
 
 // rotateNow ends the active segment and returns its number. It works on any node.
-func (g *Replica) rotateNow(ctx context.Context) (uint64, error) {
+func (r *Replica) rotateNow(ctx context.Context) (uint64, error) {
 	// This node may lag. The rotation of a segment that has ended changes nothing, but its index says how far the log
 	// is.
-	if !g.SingleNode() {
-		auth, _ := g.fsm.authVersion()
-		_, index, err := g.SubmitAndWait(ctx, auth, state.Encode(&state.RotateSegment{}))
+	if !r.SingleNode() {
+		auth, _ := r.fsm.authVersion()
+		_, index, err := r.SubmitAndWait(ctx, auth, state.Encode(&state.RotateSegment{}))
 		if err == nil {
-			err = g.WaitApplied(ctx, index)
+			err = r.WaitApplied(ctx, index)
 		}
 		if err != nil {
 			return 0, err
 		}
 	}
 	for {
-		number := g.View().Segment()
-		auth, _ := g.fsm.authVersion()
-		r, index, err := g.SubmitAndWait(ctx, auth,
+		number := r.View().Segment()
+		auth, _ := r.fsm.authVersion()
+		result, index, err := r.SubmitAndWait(ctx, auth,
 			state.Encode(&state.RotateSegment{Segment: number}))
 		if err != nil {
 			return number, err
 		}
-		if err := g.WaitApplied(ctx, index); err != nil || r.Status.Done() {
+		if err := r.WaitApplied(ctx, index); err != nil || result.Status.Done() {
 			return number, err
 		}
 		// The same entry has already ended the segment before, and one entry rotates only once. Try again in the next

@@ -17,16 +17,16 @@ import (
 // slowLink carries 400 KB a second.
 type slowLink struct{ net.Conn }
 
-func (c slowLink) Read(b []byte) (int, error) {
-	n, err := c.Conn.Read(b)
+func (l slowLink) Read(b []byte) (int, error) {
+	n, err := l.Conn.Read(b)
 	time.Sleep(time.Duration(n) * time.Second / 400_000)
 	return n, err
 }
 
 // load publishes 256 KiB in 2 s, and rotates the segment, which has more entries than the log's window.
-func (c *replicaSet) load(t *testing.T, p topic.PartitionID, next int) int {
+func (s *replicaSet) load(t *testing.T, p topic.PartitionID, next int) int {
 	t.Helper()
-	n := c.leader()
+	n := s.leader()
 	n.big(t, p, next, next+4)
 	n.pad(t, cluster.LogWindow)
 	if err := n.Replica.Rotate(t.Context()); err != nil {

@@ -29,13 +29,13 @@ func skewedBy(by time.Duration) *skewedClock {
 	return w
 }
 
-func (w *skewedClock) now() time.Time { return time.Now().Add(w.ahead()) }
+func (c *skewedClock) now() time.Time { return time.Now().Add(c.ahead()) }
 
-func (w *skewedClock) ahead() time.Duration {
-	if w == nil {
+func (c *skewedClock) ahead() time.Duration {
+	if c == nil {
 		return 0
 	}
-	return time.Duration(w.by.Load())
+	return time.Duration(c.by.Load())
 }
 
 // near says whether log time is near the bubble's time.
@@ -183,10 +183,10 @@ func TestClockOfALoneNode(t *testing.T) {
 }
 
 // lead makes a node lead.
-func (f *testCluster) lead(id string) {
-	f.t.Helper()
-	if err := f.nodes[id].change(f.t, protocol.MemberChange{Action: protocol.ActionTransfer, Node: id}); err != nil {
-		f.t.Fatal(err)
+func (c *testCluster) lead(id string) {
+	c.t.Helper()
+	if err := c.nodes[id].change(c.t, protocol.MemberChange{Action: protocol.ActionTransfer, Node: id}); err != nil {
+		c.t.Fatal(err)
 	}
-	f.settle()
+	c.settle()
 }

@@ -63,34 +63,34 @@ func newTestCluster(t *testing.T, ids ...string) *testCluster {
 	return f
 }
 
-func (f *testCluster) dir(id string) string { return filepath.Join(f.root, id) }
+func (c *testCluster) dir(id string) string { return filepath.Join(c.root, id) }
 
-func (f *testCluster) address(id string) string {
-	if at := f.at[id]; at != "" {
+func (c *testCluster) address(id string) string {
+	if at := c.at[id]; at != "" {
 		return at
 	}
-	return f.prefix + id + ":7421"
+	return c.prefix + id + ":7421"
 }
 
 // options returns the options of a node. All nodes have the same join list.
-func (f *testCluster) options(id string) *cluster.PeerOptions {
-	p := &cluster.PeerOptions{Identity: f.pki.Source(id), Software: "test", Client: id + ":7420",
-		BootstrapExpect: len(f.ids), Dial: f.network.DialContext}
-	if f.network.RoundTrip > 0 {
-		p.Dial = f.network.From(id)
+func (c *testCluster) options(id string) *cluster.PeerOptions {
+	p := &cluster.PeerOptions{Identity: c.pki.Source(id), Software: "test", Client: id + ":7420",
+		BootstrapExpect: len(c.ids), Dial: c.network.DialContext}
+	if c.network.RoundTrip > 0 {
+		p.Dial = c.network.From(id)
 	}
-	for _, n := range f.ids {
-		p.Join = append(p.Join, cluster.Node{ID: n, Address: f.address(n)})
+	for _, n := range c.ids {
+		p.Join = append(p.Join, cluster.Node{ID: n, Address: c.address(n)})
 	}
 	return p
 }
 
 // start runs a node; fail is called at a fail-stop.
-func (f *testCluster) start(id string, change ...func(*cluster.PeerOptions)) *member {
-	f.t.Helper()
-	m, err := f.open(id, change...)
+func (c *testCluster) start(id string, change ...func(*cluster.PeerOptions)) *member {
+	c.t.Helper()
+	m, err := c.open(id, change...)
 	if err != nil {
-		f.t.Fatal(err)
+		c.t.Fatal(err)
 	}
 	return m
 }
@@ -140,78 +140,78 @@ func (f *testCluster) open(id string, change ...func(*cluster.PeerOptions)) (*me
 }
 
 // registry makes a new registry for a node.
-func (f *testCluster) registry(id string) prometheus.Registerer {
-	if f.registries == nil {
+func (c *testCluster) registry(id string) prometheus.Registerer {
+	if c.registries == nil {
 		return nil
 	}
-	f.registries[id] = prometheus.NewRegistry()
-	return f.registries[id]
+	c.registries[id] = prometheus.NewRegistry()
+	return c.registries[id]
 }
 
-func (f *testCluster) startAll() {
-	for _, id := range f.ids {
-		f.start(id)
+func (c *testCluster) startAll() {
+	for _, id := range c.ids {
+		c.start(id)
 	}
 }
 
-func (f *testCluster) stop(id string) {
-	f.t.Helper()
-	if err := f.nodes[id].stop(); err != nil {
-		f.t.Errorf("stop %s: %v", id, err)
+func (c *testCluster) stop(id string) {
+	c.t.Helper()
+	if err := c.nodes[id].stop(); err != nil {
+		c.t.Errorf("stop %s: %v", id, err)
 	}
-	delete(f.nodes, id)
+	delete(c.nodes, id)
 }
 
 // kill disconnects a node and stops it, so it cannot transfer leadership.
-func (f *testCluster) kill(id string) {
-	f.t.Helper()
-	f.nodes[id].Replica.Links().Suspend(errors.New("the test killed it"))
-	f.stop(id)
+func (c *testCluster) kill(id string) {
+	c.t.Helper()
+	c.nodes[id].Replica.Links().Suspend(errors.New("the test killed it"))
+	c.stop(id)
 }
 
 // stopAll stops all at once.
-func (f *testCluster) stopAll() {
+func (c *testCluster) stopAll() {
 	var stopping sync.WaitGroup
-	for id, m := range f.nodes {
+	for id, m := range c.nodes {
 		stopping.Go(func() {
 			if err := m.stop(); err != nil {
-				f.t.Errorf("stop %s: %v", id, err)
+				c.t.Errorf("stop %s: %v", id, err)
 			}
 		})
 	}
 	stopping.Wait()
-	clear(f.nodes)
+	clear(c.nodes)
 }
 
 // ready waits for nodes, and returns the leader.
-func (f *testCluster) ready(ids ...string) *member {
-	f.t.Helper()
+func (c *testCluster) ready(ids ...string) *member {
+	c.t.Helper()
 	for _, id := range ids {
-		ctx, cancel := context.WithTimeout(f.t.Context(), time.Minute)
-		if err := f.nodes[id].Replica.WaitReady(ctx); err != nil {
-			f.t.Fatalf("%s is not ready: %v; %+v", id, err, f.nodes[id].Replica.Status())
+		ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
+		if err := c.nodes[id].Replica.WaitReady(ctx); err != nil {
+			c.t.Fatalf("%s is not ready: %v; %+v", id, err, c.nodes[id].Replica.Status())
 		}
 		cancel()
 	}
 	for range 600 {
 		for _, id := range ids {
-			if m := f.nodes[id]; m.leads() {
+			if m := c.nodes[id]; m.leads() {
 				return m
 			}
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
-	f.t.Fatal("no leader within a minute")
+	c.t.Fatal("no leader within a minute")
 	return nil
 }
 
 // startWithRecords starts three nodes with some records.
-func (f *testCluster) startWithRecords() (leader *member, p topic.PartitionID) {
-	f.startAll()
-	leader = f.ready(f.ids...)
-	p = createTopic(f.t, leader.Replica, "orders")
-	leader.fill(f.t, p, 0, 20)
-	f.settle()
+func (c *testCluster) startWithRecords() (leader *member, p topic.PartitionID) {
+	c.startAll()
+	leader = c.ready(c.ids...)
+	p = createTopic(c.t, leader.Replica, "orders")
+	leader.fill(c.t, p, 0, 20)
+	c.settle()
 	return leader, p
 }
 
@@ -222,20 +222,20 @@ func (m *member) leads() bool {
 
 // settle waits until the leader has registered all nodes and made a ticket key for them, and all nodes have applied its
 // log.
-func (f *testCluster) settle() {
-	f.t.Helper()
-	leader := f.ready(f.running()...)
+func (c *testCluster) settle() {
+	c.t.Helper()
+	leader := c.ready(c.running()...)
 	for range 100 {
-		if len(leader.Replica.View().Members()) >= len(f.nodes) && f.hasTicketKey(leader) {
+		if len(leader.Replica.View().Members()) >= len(c.nodes) && c.hasTicketKey(leader) {
 			break
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
 	last := leader.Replica.Raft().LastIndex()
-	for id, m := range f.nodes {
+	for id, m := range c.nodes {
 		for wait := 0; m.Replica.Raft().AppliedIndex() < last; wait++ {
 			if wait > 1200 {
-				f.t.Fatalf("%s has applied entry %d, the leader has %d", id, m.Replica.Raft().AppliedIndex(), last)
+				c.t.Fatalf("%s has applied entry %d, the leader has %d", id, m.Replica.Raft().AppliedIndex(), last)
 			}
 			time.Sleep(50 * time.Millisecond)
 		}
@@ -244,9 +244,9 @@ func (f *testCluster) settle() {
 }
 
 // hasTicketKey says whether a node knows of a ticket key that all running nodes can decrypt.
-func (f *testCluster) hasTicketKey(m *member) bool {
+func (c *testCluster) hasTicketKey(m *member) bool {
 	keys := m.Replica.View().TicketKeys()
-	for id := range f.nodes {
+	for id := range c.nodes {
 		if len(keys) == 0 {
 			return false
 		}
@@ -257,9 +257,9 @@ func (f *testCluster) hasTicketKey(m *member) bool {
 	return true
 }
 
-func (f *testCluster) running() (list []string) {
-	for _, id := range f.ids {
-		if f.nodes[id] != nil {
+func (c *testCluster) running() (list []string) {
+	for _, id := range c.ids {
+		if c.nodes[id] != nil {
 			list = append(list, id)
 		}
 	}
@@ -267,25 +267,25 @@ func (f *testCluster) running() (list []string) {
 }
 
 // same compares the states of all running nodes.
-func (f *testCluster) same() {
-	f.t.Helper()
-	f.settle()
-	eventually(f.t, "all nodes are at the same entry", func() bool { // the leader also appends entries by itself
+func (c *testCluster) same() {
+	c.t.Helper()
+	c.settle()
+	eventually(c.t, "all nodes are at the same entry", func() bool { // the leader also appends entries by itself
 		synctest.Wait()
 		applied := map[uint64]bool{}
-		for _, id := range f.running() {
-			applied[f.nodes[id].Replica.Raft().AppliedIndex()] = true
+		for _, id := range c.running() {
+			applied[c.nodes[id].Replica.Raft().AppliedIndex()] = true
 		}
 		return len(applied) == 1
 	})
 	var first *member
-	for _, id := range f.running() {
-		m := f.nodes[id]
+	for _, id := range c.running() {
+		m := c.nodes[id]
 		if first == nil {
 			first = m
 		}
 		if m.Replica.Digest() != first.Replica.Digest() {
-			f.t.Errorf("%s and %s have other states", m.id, first.id)
+			c.t.Errorf("%s and %s have other states", m.id, first.id)
 		}
 	}
 }

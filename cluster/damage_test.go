@@ -97,7 +97,7 @@ func newDirImage(t *testing.T) *dirImage {
 }
 
 // read takes the folder into memory.
-func (s *dirImage) read(t *testing.T, dir string) {
+func (i *dirImage) read(t *testing.T, dir string) {
 	t.Helper()
 	err := filepath.WalkDir(dir, func(path string, d os.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
@@ -105,7 +105,7 @@ func (s *dirImage) read(t *testing.T, dir string) {
 		}
 		data, err := os.ReadFile(path)
 		name, _ := filepath.Rel(dir, path)
-		s.files[name] = imageFile{bytes.TrimRight(data, "\x00"), int64(len(data))}
+		i.files[name] = imageFile{bytes.TrimRight(data, "\x00"), int64(len(data))}
 		return err
 	})
 	if err != nil {
@@ -114,9 +114,9 @@ func (s *dirImage) read(t *testing.T, dir string) {
 }
 
 // write makes the folder.
-func (s *dirImage) write(t *testing.T, dir string) {
+func (i *dirImage) write(t *testing.T, dir string) {
 	t.Helper()
-	for name, f := range s.files {
+	for name, f := range i.files {
 		path := filepath.Join(dir, name)
 		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, f.data, 0o600),
 			os.Truncate(path, f.size)); err != nil {
@@ -137,11 +137,11 @@ func viewOf(n *clustertest.Node) string {
 }
 
 // kinds lists the file names by kind.
-func (s *dirImage) kinds(t *testing.T) map[string][]string {
+func (i *dirImage) kinds(t *testing.T) map[string][]string {
 	t.Helper()
 	kinds := map[string][]string{}
 	var logs []string
-	for _, name := range slices.Sorted(maps.Keys(s.files)) {
+	for _, name := range slices.Sorted(maps.Keys(i.files)) {
 		base := filepath.Base(name)
 		unsealed := strings.HasPrefix(name, "storage/segments/0000000005") ||
 			strings.HasPrefix(name, "storage/segments/0000000006")
@@ -184,7 +184,7 @@ var todo = regexp.MustCompile(`restore the data folder|restore from a backup|mov
 	`delete the file|take it away|set node.id|use that one`)
 
 // checkDamaged verifies the stopped node, starts it, and compares it with the acknowledged records.
-func (s *dirImage) checkDamaged(t *testing.T, dir, what string) outcome {
+func (i *dirImage) checkDamaged(t *testing.T, dir, what string) outcome {
 	t.Helper()
 	before, _ := verifyStopped(t, dir)
 	var mu sync.Mutex
@@ -203,7 +203,7 @@ func (s *dirImage) checkDamaged(t *testing.T, dir, what string) outcome {
 			t.Logf("%s: stop: %v", what, err)
 		}
 	}()
-	result := s.check(t, n, what)
+	result := i.check(t, n, what)
 	mu.Lock()
 	defer mu.Unlock()
 	switch {
@@ -216,13 +216,13 @@ func (s *dirImage) checkDamaged(t *testing.T, dir, what string) outcome {
 }
 
 // check reads everything, by offset, and publishes: the state is as it was, and every record is right or CORRUPT.
-func (s *dirImage) check(t *testing.T, n *clustertest.Node, what string) outcome {
+func (i *dirImage) check(t *testing.T, n *clustertest.Node, what string) outcome {
 	t.Helper()
-	if got := viewOf(n); got != s.view {
-		t.Errorf("%s: the state is another one, without an error:\n%s\n%s", what, got, s.view)
+	if got := viewOf(n); got != i.view {
+		t.Errorf("%s: the state is another one, without an error:\n%s\n%s", what, got, i.view)
 	}
 	result := harmless
-	for p, bodies := range s.bodies {
+	for p, bodies := range i.bodies {
 		if err := readBodies(n.Log, p, bodies); errors.Is(err, storage.ErrCorrupt) {
 			result = corrupt
 		} else if err != nil {
@@ -287,11 +287,11 @@ func readBodies(l *storage.Log, p topic.PartitionID, bodies [][]byte) (worst err
 // tally counts outcomes by kind of file, and prints them.
 type tally map[string]map[outcome]int
 
-func (y tally) add(kind string, o outcome) {
-	if y[kind] == nil {
-		y[kind] = map[outcome]int{}
+func (t tally) add(kind string, o outcome) {
+	if t[kind] == nil {
+		t[kind] = map[outcome]int{}
 	}
-	y[kind][o]++
+	t[kind][o]++
 }
 
 func (y tally) print(t *testing.T) {
@@ -374,9 +374,9 @@ func TestD04Files(t *testing.T) {
 }
 
 // damageFile damages a file and describes the damage; "" = not possible with this file.
-func (s *dirImage) damageFile(t *testing.T, r *rand.Rand, dir, name string, same []string, way string) string {
+func (i *dirImage) damageFile(t *testing.T, r *rand.Rand, dir, name string, same []string, way string) string {
 	t.Helper()
-	path, size := filepath.Join(dir, name), len(s.files[name].data)
+	path, size := filepath.Join(dir, name), len(i.files[name].data)
 	switch way {
 	case "cut short":
 		at := r.IntN(size)
@@ -402,7 +402,7 @@ func (s *dirImage) damageFile(t *testing.T, r *rand.Rand, dir, name string, same
 		return name + ": deleted"
 	}
 	other := same[r.IntN(len(same))]
-	if other == name || bytes.Equal(s.files[other].data, s.files[name].data) {
+	if other == name || bytes.Equal(i.files[other].data, i.files[name].data) {
 		return ""
 	}
 	away := filepath.Join(dir, "away")

@@ -18,18 +18,18 @@ import (
 
 // CheckSpace says why publishes are refused here, or returns nil. A follower leaves that to the leader. While the disk
 // is below its guard and space is being freed, it waits up to 10 s.
-func (g *Replica) CheckSpace() error {
-	if !g.SingleNode() && !g.node.IsLeader() {
+func (r *Replica) CheckSpace() error {
+	if !r.SingleNode() && !r.node.IsLeader() {
 		return nil
 	}
-	if s := g.reclaimer.AwaitSpace(); s.Full() {
+	if s := r.reclaimer.AwaitSpace(); s.Full() {
 		return fmt.Errorf("%w: the disk of %s has %d of %d MiB free, less than its guard of %d MiB (storage.guard_bytes); "+
-			"free space or shorten retention", ErrDiskFull, g.options.NodeID, s.Free>>20, s.Total>>20, s.Guard>>20)
+			"free space or shorten retention", ErrDiskFull, r.options.NodeID, s.Free>>20, s.Total>>20, s.Guard>>20)
 	}
-	if g.network.health == nil {
+	if r.network.health == nil {
 		return nil
 	}
-	if nodes, tooMany := g.network.health.FullDisks(); tooMany {
+	if nodes, tooMany := r.network.health.FullDisks(); tooMany {
 		return fmt.Errorf("%w: the disks of %s are below their guards, and the other nodes are no majority; "+
 			"free space or shorten retention", ErrDiskFull, nodes)
 	}
@@ -38,31 +38,31 @@ func (g *Replica) CheckSpace() error {
 
 // Erase begins to take all deleted and expired records off the disks, and returns the entry with which that begins. A
 // node has done it when its figure Erased has reached that index.
-func (g *Replica) Erase(ctx context.Context, auth AuthVersion, by string) (index uint64, err error) {
-	if err := g.eraser.Room(); err != nil {
-		return 0, propose.RejectedBy(fmt.Errorf("%w: node %s: %w", ErrDiskFull, g.options.NodeID, err))
+func (r *Replica) Erase(ctx context.Context, auth AuthVersion, by string) (index uint64, err error) {
+	if err := r.eraser.Room(); err != nil {
+		return 0, propose.RejectedBy(fmt.Errorf("%w: node %s: %w", ErrDiskFull, r.options.NodeID, err))
 	}
-	_, index, err = g.SubmitAndWait(ctx, auth, state.Encode(&state.BeginErase{Compact: true, By: by}))
+	_, index, err = r.SubmitAndWait(ctx, auth, state.Encode(&state.BeginErase{Compact: true, By: by}))
 	return index, err
 }
 
 // disk returns what this node tells the leader about its disk.
-func (g *Replica) disk() protocol.NodeFull {
-	full := g.reclaimer.Full() || g.stuck() != nil && g.reclaimer.Space().Full() || g.refusedEntries() != nil
-	_, _, cannotFetch := g.installer.Missing()
-	disk := protocol.NodeFull{Full: full, Short: full || cannotFetch != nil || g.reclaimer.Space().Short(),
-		SegmentBytes: g.options.SegmentBytes}
-	if g.refusedEntries() != nil {
-		disk.Refused = g.noRoom.Load().last + 1
+func (r *Replica) disk() protocol.NodeFull {
+	full := r.reclaimer.Full() || r.stuck() != nil && r.reclaimer.Space().Full() || r.refusedEntries() != nil
+	_, _, cannotFetch := r.installer.Missing()
+	disk := protocol.NodeFull{Full: full, Short: full || cannotFetch != nil || r.reclaimer.Space().Short(),
+		SegmentBytes: r.options.SegmentBytes}
+	if r.refusedEntries() != nil {
+		disk.Refused = r.noRoom.Load().last + 1
 	}
 	return disk
 }
 
 // stuck says why this node cannot write, merge, erase or catch up, or returns nil.
-func (g *Replica) stuck() error {
-	_, _, cannotFetch := g.installer.Missing()
-	_, _, cannotErase := g.eraser.Status()
-	return cmp.Or(g.network.divergence.Conflict(), g.lacksKey(), cannotFetch, g.refusedEntries(), g.options.Log.Stuck(),
+func (r *Replica) stuck() error {
+	_, _, cannotFetch := r.installer.Missing()
+	_, _, cannotErase := r.eraser.Status()
+	return cmp.Or(r.network.divergence.Conflict(), r.lacksKey(), cannotFetch, r.refusedEntries(), r.options.Log.Stuck(),
 		cannotErase)
 }
 
@@ -100,19 +100,19 @@ func (u *unchecked) add(bytes uint64) (few bool) {
 // admit keeps the raft log of a follower from filling its disk. It holds entries back while there is no room for them
 // and for those that are not applied yet. Then it refuses them, and the leader sends them again, unless the cluster
 // needs this node to commit them: they would block the commands that free the disk.
-func (g *Replica) admit(ctx context.Context, request *raft.AppendEntriesRequest) (err error) {
+func (r *Replica) admit(ctx context.Context, request *raft.AppendEntriesRequest) (err error) {
 	bytes := uint64(0)
 	entries := request.Entries
 	for _, e := range entries {
 		bytes += uint64(len(e.Data))
 	}
-	if g.unchecked.add(bytes) || g.node.Running() == nil {
+	if r.unchecked.add(bytes) || r.node.Running() == nil {
 		return nil
 	}
 	for range admitWaitMax / admitEvery {
-		committed := g.node.CommitIndex()
-		behind := (committed - min(committed, g.fsm.applied())) * (bytes / uint64(len(entries)))
-		if err = g.options.Log.RoomForEntries(bytes + behind/storage.DiskFactor); err == nil {
+		committed := r.node.CommitIndex()
+		behind := (committed - min(committed, r.fsm.applied())) * (bytes / uint64(len(entries)))
+		if err = r.options.Log.RoomForEntries(bytes + behind/storage.DiskFactor); err == nil {
 			return nil
 		}
 		if !tick.Pause(ctx, admitEvery) {
@@ -123,14 +123,14 @@ func (g *Replica) admit(ctx context.Context, request *raft.AppendEntriesRequest)
 		return nil
 	}
 	err = fmt.Errorf("the disk has no room for the entries of the leader; enlarge it, or shorten retention: %w", err)
-	g.noRoom.Store(&refusal{err, g.node.Raft().LastIndex()})
+	r.noRoom.Store(&refusal{err, r.node.Raft().LastIndex()})
 	return err
 }
 
 // refusedEntries returns the error of admit until the log grows again.
-func (g *Replica) refusedEntries() error {
-	if r := g.noRoom.Load(); r != nil && r.last == g.node.Raft().LastIndex() {
-		return r.err
+func (r *Replica) refusedEntries() error {
+	if refusal := r.noRoom.Load(); refusal != nil && refusal.last == r.node.Raft().LastIndex() {
+		return refusal.err
 	}
 	return nil
 }

@@ -52,42 +52,42 @@ func inFaultyNet(t *testing.T, test func(t *testing.T, f *testCluster, l *faulty
 	})
 }
 
-func (l *faultyNet) dialer(from string) func(ctx context.Context, network, address string) (net.Conn, error) {
+func (n *faultyNet) dialer(from string) func(ctx context.Context, network, address string) (net.Conn, error) {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		to, _, _ := strings.Cut(address, ":")
 		line := [2]string{from, to}
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		if l.down[line] {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		if n.down[line] {
 			return nil, errors.New("the test has cut this line")
 		}
-		c, err := l.f.network.DialContext(ctx, network, address)
+		c, err := n.f.network.DialContext(ctx, network, address)
 		if err != nil {
 			return nil, err
 		}
-		l.open[line] = append(l.open[line], c)
-		return &slowConn{c, l, line}, nil
+		n.open[line] = append(n.open[line], c)
+		return &slowConn{c, n, line}, nil
 	}
 }
 
 // cut closes the connections that one node has dialed to another. If down is set, new dials fail.
-func (l *faultyNet) cut(from, to string, down bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (n *faultyNet) cut(from, to string, down bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
 	line := [2]string{from, to}
-	for _, c := range l.open[line] {
+	for _, c := range n.open[line] {
 		c.Close()
 	}
-	l.open[line], l.down[line] = nil, down
+	n.open[line], n.down[line] = nil, down
 }
 
 // hold lets nothing through from one node to another for a while.
-func (l *faultyNet) hold(from, to string, d time.Duration) {
+func (n *faultyNet) hold(from, to string, d time.Duration) {
 	set := func(slow bool) {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		l.slow[[2]string{from, to}] = slow
-		l.pass.Broadcast()
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		n.slow[[2]string{from, to}] = slow
+		n.pass.Broadcast()
 	}
 	set(true)
 	time.Sleep(d)
@@ -95,22 +95,22 @@ func (l *faultyNet) hold(from, to string, d time.Duration) {
 }
 
 // followers of a leader.
-func (f *testCluster) followers(leader *member) (list []*member) {
-	for _, id := range f.running() {
-		if f.nodes[id] != leader {
-			list = append(list, f.nodes[id])
+func (c *testCluster) followers(leader *member) (list []*member) {
+	for _, id := range c.running() {
+		if c.nodes[id] != leader {
+			list = append(list, c.nodes[id])
 		}
 	}
 	return list
 }
 
 // checkTimeouts checks that every node has its configured timeouts.
-func (f *testCluster) checkTimeouts() {
-	f.t.Helper()
-	for id, m := range f.nodes {
-		if c := m.Replica.Raft().ReloadableConfig(); c.HeartbeatTimeout != time.Second ||
-			c.ElectionTimeout != time.Second {
-			f.t.Errorf("%s: timeouts of %v and %v, want a second", id, c.HeartbeatTimeout, c.ElectionTimeout)
+func (c *testCluster) checkTimeouts() {
+	c.t.Helper()
+	for id, m := range c.nodes {
+		if config := m.Replica.Raft().ReloadableConfig(); config.HeartbeatTimeout != time.Second ||
+			config.ElectionTimeout != time.Second {
+			c.t.Errorf("%s: timeouts of %v and %v, want a second", id, config.HeartbeatTimeout, config.ElectionTimeout)
 		}
 	}
 }

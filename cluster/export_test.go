@@ -70,9 +70,9 @@ func OpenStoreOf(dir string, log *storage.Log, fail func(error)) (Store, error) 
 }
 
 // Hang makes it look as if a write of the raft log had begun now and not returned, until release.
-func (g *Replica) Hang() (release func()) {
-	number := g.log.Writes.Begin()
-	return func() { g.log.Writes.End(number) }
+func (r *Replica) Hang() (release func()) {
+	number := r.log.Writes.Begin()
+	return func() { r.log.Writes.End(number) }
 }
 
 // SetPeers makes a node one of several: it speaks over t, fetches segments over links that segments opens, and servers
@@ -83,22 +83,22 @@ func (o *Options) SetPeers(t raft.Transport, servers []raft.Server,
 }
 
 // ToFetch is how many bytes of segments a node must fetch before it can follow the log.
-func (g *Replica) ToFetch() uint64 {
-	_, bytes, _ := g.installer.Missing()
+func (r *Replica) ToFetch() uint64 {
+	_, bytes, _ := r.installer.Missing()
 	return bytes
 }
 
 // ServeSegments serves a link over which another node copies segments.
-func (g *Replica) ServeSegments(c net.Conn) { g.segments.Handle("", c) }
+func (r *Replica) ServeSegments(c net.Conn) { r.segments.Handle("", c) }
 
 // Raft is the replica's raft.
-func (g *Replica) Raft() *raft.Raft { return g.node.Raft() }
+func (r *Replica) Raft() *raft.Raft { return r.node.Raft() }
 
 // Store is the replica's log.
-func (g *Replica) Store() Store { return g.log }
+func (r *Replica) Store() Store { return r.log }
 
 // Digest is that of the state machine. Nothing may be applied meanwhile.
-func (g *Replica) Digest() [32]byte { return g.fsm.machine.Digest() }
+func (r *Replica) Digest() [32]byte { return r.fsm.machine.Digest() }
 
 // RaftConfig is how raft is set up.
 func RaftConfig(node string) *raft.Config { return raftConfig(node) }
@@ -115,10 +115,10 @@ func NewFSM(log *storage.Log) raft.FSM {
 }
 
 // Hints is how often the node started an early election.
-func (g *Replica) Hints() int {
-	r := prometheus.NewRegistry()
-	r.MustRegister(g.metrics.hints)
-	families, err := r.Gather()
+func (r *Replica) Hints() int {
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(r.metrics.hints)
+	families, err := registry.Gather()
 	if err != nil {
 		panic(err)
 	}
@@ -126,10 +126,10 @@ func (g *Replica) Hints() int {
 }
 
 // Turn is the node's rank among the leader's possible successors.
-func (g *Replica) Turn(leader string) int { return g.network.early.Rank(leader, time.Minute) }
+func (r *Replica) Turn(leader string) int { return r.network.early.Rank(leader, time.Minute) }
 
 // Links are the replica's links to other nodes.
-func (g *Replica) Links() *peer.Links { return g.network.links }
+func (r *Replica) Links() *peer.Links { return r.network.links }
 
 // OverALink is an answer at the other end of a link from node n1.
 func OverALink(r *state.Result, index uint64, err error) (uint64, error, error) {
@@ -142,12 +142,12 @@ func OverALink(r *state.Result, index uint64, err error) (uint64, error, error) 
 func (p *PeerOptions) SetVersionMax(v format.ClusterVersion) { p.versionMax = v }
 
 // TicketSecrets are the ticket keys that this node can decrypt, the newest first.
-func (g *Replica) TicketSecrets() []identity.TicketSecret { return g.network.tickets.Decrypt(g.View()) }
+func (r *Replica) TicketSecrets() []identity.TicketSecret { return r.network.tickets.Decrypt(r.View()) }
 
 // HoldChanges keeps this node, as leader, from changing members until release.
-func (g *Replica) HoldChanges() (release func()) {
-	g.changes <- struct{}{}
-	return g.changes.Release
+func (r *Replica) HoldChanges() (release func()) {
+	r.changes <- struct{}{}
+	return r.changes.Release
 }
 
 // SetLog wraps the raft log.
@@ -157,7 +157,7 @@ func (p *PeerOptions) SetLog(f func(raft.LogStore) raft.LogStore) { p.logs = f }
 func (p *PeerOptions) SetIntercept(f transport.Intercept) { p.intercept = f }
 
 // Transport is the replica's transport.
-func (g *Replica) Transport() *transport.Transport { return g.network.transport }
+func (r *Replica) Transport() *transport.Transport { return r.network.transport }
 
 // ProposeUnchecked is Propose without the check of the command.
 func ProposeUnchecked(g *Replica, cmd []byte, done propose.Done) {
@@ -170,16 +170,16 @@ func ProposeUnchecked(g *Replica, cmd []byte, done propose.Done) {
 }
 
 // ApplyRetention applies the limits of topics now.
-func (g *Replica) ApplyRetention(ctx context.Context) error { return g.retention.Apply(ctx) }
+func (r *Replica) ApplyRetention(ctx context.Context) error { return r.retention.Apply(ctx) }
 
 // Compact proposes and carries out all merges that are due.
-func (g *Replica) Compact(ctx context.Context) error {
+func (r *Replica) Compact(ctx context.Context) error {
 	for {
-		generation := g.View().Layout().Generation
-		if err := g.options.Log.Compact(ctx); err != nil {
+		generation := r.View().Layout().Generation
+		if err := r.options.Log.Compact(ctx); err != nil {
 			return err
 		}
-		if more, err := g.merger.Step(ctx); err != nil || !more && generation == g.View().Layout().Generation {
+		if more, err := r.merger.Step(ctx); err != nil || !more && generation == r.View().Layout().Generation {
 			return err
 		}
 	}

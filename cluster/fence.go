@@ -24,7 +24,7 @@ const (
 var fenceLink = peer.Key{Group: peer.GroupName, Purpose: protocol.PeerFence}
 
 // Fenced returns why this cluster takes no writes, or nil.
-func (g *Replica) Fenced() error { return fenced(g.View()) }
+func (r *Replica) Fenced() error { return fenced(r.View()) }
 
 func fenced(v *state.View) error {
 	if by := v.Fencing().ReplacedBy; by != "" {
@@ -35,34 +35,34 @@ func fenced(v *state.View) error {
 }
 
 // ServeFences has add answer the fences that nodes of other clusters offer.
-func (g *Replica) ServeFences(add func(ctx context.Context, node string, f *protocol.Fence) protocol.Message) {
+func (r *Replica) ServeFences(add func(ctx context.Context, node string, f *protocol.Fence) protocol.Message) {
 	handle := func(ctx context.Context, h *protocol.PeerHello, m protocol.Message) protocol.Message {
-		if f, ok := m.(*protocol.Fence); ok && f.Old == g.View().ClusterID() {
+		if f, ok := m.(*protocol.Fence); ok && f.Old == r.View().ClusterID() {
 			return add(ctx, h.From, f)
 		}
-		return &protocol.Error{Code: protocol.CodeWrongCluster, Text: "this is cluster " + g.View().ClusterID()}
+		return &protocol.Error{Code: protocol.CodeWrongCluster, Text: "this is cluster " + r.View().ClusterID()}
 	}
-	g.ServeLinks(protocol.PeerFence, func(c *peer.Conn) { control.Serve(c, g.options.Logger, handle) })
+	r.ServeLinks(protocol.PeerFence, func(c *peer.Conn) { control.Serve(c, r.options.Logger, handle) })
 }
 
 // offerFences runs on the leader until ctx ends. Each old node has its own loop, so that dead ones delay nothing.
-func (g *Replica) offerFences(ctx context.Context) {
+func (r *Replica) offerFences(ctx context.Context) {
 	var work sync.WaitGroup
 	defer work.Wait()
-	changed, stop := g.WatchMetadata()
+	changed, stop := r.WatchMetadata()
 	defer stop()
 	var offering sync.Map // the loops that run, by ancestor and node
 	for ctx.Err() == nil {
-		for _, a := range g.View().Ancestors() {
+		for _, a := range r.View().Ancestors() {
 			for _, m := range a.Members {
 				key := [2]string{a.Cluster, m.Node}
-				if g.offerFor(a.Cluster) == nil || m.Peer == "" {
+				if r.offerFor(a.Cluster) == nil || m.Peer == "" {
 					continue
 				}
 				if _, runs := offering.LoadOrStore(key, true); !runs {
 					work.Go(func() {
 						defer offering.Delete(key)
-						g.offerLoop(ctx, a.Cluster, Node{ID: m.Node, Address: m.Peer})
+						r.offerLoop(ctx, a.Cluster, Node{ID: m.Node, Address: m.Peer})
 					})
 				}
 			}
@@ -75,8 +75,8 @@ func (g *Replica) offerFences(ctx context.Context) {
 }
 
 // offerFor returns the fence that an ancestor has not confirmed, or nil.
-func (g *Replica) offerFor(old string) *state.FenceOffer {
-	for _, o := range g.View().Fencing().Offers {
+func (r *Replica) offerFor(old string) *state.FenceOffer {
+	for _, o := range r.View().Fencing().Offers {
 		if o.Old == old && !o.Confirmed {
 			return &o
 		}
@@ -85,16 +85,16 @@ func (g *Replica) offerFor(old string) *state.FenceOffer {
 }
 
 // offerLoop offers a fence to one node of an ancestor, until the ancestor has confirmed it.
-func (g *Replica) offerLoop(ctx context.Context, old string, to Node) {
+func (r *Replica) offerLoop(ctx context.Context, old string, to Node) {
 	logged := ""
-	for o := g.offerFor(old); o != nil; o = g.offerFor(old) {
-		refusal, err := g.offer(ctx, &o.Fence, to)
+	for o := r.offerFor(old); o != nil; o = r.offerFor(old) {
+		refusal, err := r.offer(ctx, &o.Fence, to)
 		if err == nil && refusal == nil {
-			g.options.Logger.Info("the old cluster is fenced", "old", old, "peer", to.ID)
-			_, _, _ = g.ProposeAndWait(ctx, state.Encode(&state.SettleFence{Old: old})) // or it is offered again
+			r.options.Logger.Info("the old cluster is fenced", "old", old, "peer", to.ID)
+			_, _, _ = r.ProposeAndWait(ctx, state.Encode(&state.SettleFence{Old: old})) // or it is offered again
 		} else if refusal != nil && refusal.Code != protocol.CodeWrongCluster && refusal.Text != logged {
 			logged = refusal.Text
-			g.options.Logger.Warn("the old cluster does not take its fence", "old", old, "peer", to.ID, "reason", logged)
+			r.options.Logger.Warn("the old cluster does not take its fence", "old", old, "peer", to.ID, "reason", logged)
 		}
 		pause := offerEvery
 		if o.Gone || refusal != nil && refusal.Code == protocol.CodeWrongCluster {
@@ -107,10 +107,10 @@ func (g *Replica) offerLoop(ctx context.Context, old string, to Node) {
 }
 
 // offer sends a fence to a node. Both results are nil if its cluster has committed the fence.
-func (g *Replica) offer(ctx context.Context, f *protocol.Fence, to Node) (refusal *protocol.Error, err error) {
+func (r *Replica) offer(ctx context.Context, f *protocol.Fence, to Node) (refusal *protocol.Error, err error) {
 	ctx, cancel := context.WithTimeout(ctx, offerTimeout)
 	defer cancel()
-	c, err := g.network.links.Dial(ctx, to.ID, to.Address, fenceLink)
+	c, err := r.network.links.Dial(ctx, to.ID, to.Address, fenceLink)
 	if err != nil {
 		return nil, err
 	}

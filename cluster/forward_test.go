@@ -117,51 +117,51 @@ func (p *forwardNet) setUp(id raft.ServerID, queueBytes int) *forwarder {
 func address(id raft.ServerID) string { return "forwarder-" + string(id) }
 
 // dial notes what it dialed, so that the test can cut it.
-func (n *forwarder) dial(ctx context.Context, network, address string) (net.Conn, error) {
-	c, err := n.p.network.DialContext(ctx, network, address)
+func (f *forwarder) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	c, err := f.p.network.DialContext(ctx, network, address)
 	if err == nil {
-		n.mu.Lock()
-		n.conns = append(n.conns, c)
-		n.mu.Unlock()
+		f.mu.Lock()
+		f.conns = append(f.conns, c)
+		f.mu.Unlock()
 	}
 	return c, err
 }
 
 // cut ends every link that the node has dialed.
-func (n *forwarder) cut() {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	for _, c := range n.conns {
+func (f *forwarder) cut() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, c := range f.conns {
 		c.Close()
 	}
-	n.conns = nil
+	f.conns = nil
 }
 
-func (n *forwarder) lead() error {
-	n.mu.Lock()
-	refuse := n.refuse
-	n.mu.Unlock()
-	if refuse == nil && n.p.nodes[n.id].Replica.Raft().State() != raft.Leader {
+func (f *forwarder) lead() error {
+	f.mu.Lock()
+	refuse := f.refuse
+	f.mu.Unlock()
+	if refuse == nil && f.p.nodes[f.id].Replica.Raft().State() != raft.Leader {
 		return propose.ErrNotLeader
 	}
 	return refuse
 }
 
 // set changes a node under its lock.
-func (n *forwarder) set(change func(n *forwarder)) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	change(n)
+func (f *forwarder) set(change func(n *forwarder)) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	change(f)
 }
 
 // follow tells a node that another leads.
-func (n *forwarder) follow(id raft.ServerID) { n.followAt(id, address(id)) }
+func (f *forwarder) follow(id raft.ServerID) { f.followAt(id, address(id)) }
 
-func (n *forwarder) followAt(id raft.ServerID, address string) {
-	n.source.Set(leader.Info{Node: peer.Node{ID: string(id), Address: address}, Self: id == n.id, Ready: id == n.id})
+func (f *forwarder) followAt(id raft.ServerID, address string) {
+	f.source.Set(leader.Info{Node: peer.Node{ID: string(id), Address: address}, Self: id == f.id, Ready: id == f.id})
 }
 
-func (n *forwarder) loseLeader() { n.source.Set(leader.Info{}) }
+func (f *forwarder) loseLeader() { f.source.Set(leader.Info{}) }
 
 // appendEach proposes the commands of a batch one by one.
 func appendEach(to func([]byte, propose.Done)) func([][]byte) func() []propose.Reply {
@@ -188,8 +188,8 @@ func forwardServer(to func([]byte, propose.Done)) *propose.ForwardServer {
 }
 
 // pair is the leader, and a follower that follows it.
-func (p *forwardNet) pair() (leader, follower *forwarder) {
-	leader, follower = p.queues[p.leader().id], p.queues[p.followers()[0].id]
+func (n *forwardNet) pair() (leader, follower *forwarder) {
+	leader, follower = n.queues[n.leader().id], n.queues[n.followers()[0].id]
 	leader.follow(leader.id)
 	follower.follow(leader.id)
 	return leader, follower
@@ -223,15 +223,15 @@ func (r *replies) all() []reply {
 	return slices.Clone(r.list)
 }
 
-// submit submits record n of a producer.
-func (n *forwarder) submit(r *replies, part topic.PartitionID, number int) {
-	n.Submit(propose.AuthVersion{}, publish(part, 1, uint64(number), smallBody(number)), r.done(number))
+// submit submits record f of a producer.
+func (f *forwarder) submit(r *replies, part topic.PartitionID, number int) {
+	f.Submit(propose.AuthVersion{}, publish(part, 1, uint64(number), smallBody(number)), r.done(number))
 }
 
 // ask submits a command and waits for its answer.
-func (n *forwarder) ask(j propose.AuthVersion, cmd []byte) reply {
+func (f *forwarder) ask(auth propose.AuthVersion, cmd []byte) reply {
 	answered := make(chan reply, 1)
-	n.Submit(j, cmd, func(r state.Result, index uint64, err error) { answered <- reply{0, r, index, err} })
+	f.Submit(auth, cmd, func(r state.Result, index uint64, err error) { answered <- reply{0, r, index, err} })
 	return <-answered
 }
 

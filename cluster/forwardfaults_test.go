@@ -28,15 +28,15 @@ type testProducer struct {
 	outcomes map[string]int
 }
 
-func (a *testProducer) body(n int) []byte { return fmt.Appendf(nil, "%d %d", a.producer, n) }
+func (p *testProducer) body(n int) []byte { return fmt.Appendf(nil, "%d %d", p.producer, n) }
 
 // write publishes records until all of them are acknowledged.
-func (a *testProducer) write(count int, random *rand.Rand) {
+func (p *testProducer) write(count int, random *rand.Rand) {
 	for acked := 0; acked < count; {
 		burst := min(1+random.IntN(8), count-acked)
 		var r replies
 		for i := range burst {
-			a.submit(propose.AuthVersion{}, publish(a.part, a.producer, uint64(acked+i), a.body(acked+i)), r.done(i))
+			p.submit(propose.AuthVersion{}, publish(p.part, p.producer, uint64(acked+i), p.body(acked+i)), r.done(i))
 		}
 		for len(r.all()) < burst {
 			time.Sleep(5 * time.Millisecond)
@@ -44,16 +44,16 @@ func (a *testProducer) write(count int, random *rand.Rand) {
 		good := true
 		for i, x := range r.all() {
 			if x.n != i {
-				a.t.Errorf("producer %d: answer %d is to command %d of a burst", a.producer, i, x.n)
+				p.t.Errorf("producer %d: answer %d is to command %d of a burst", p.producer, i, x.n)
 			}
 			if x.err == nil && !x.result.Status.Done() && x.result.Status != state.StatusSequence {
-				a.t.Errorf("producer %d: %+v", a.producer, x.result)
+				p.t.Errorf("producer %d: %+v", p.producer, x.result)
 			}
 			what := resultText(x.err)
 			if x.err == nil {
 				what = x.result.Status.String()
 			}
-			a.outcomes[what]++
+			p.outcomes[what]++
 			if good = good && x.err == nil && x.result.Status.Done(); good {
 				acked++
 			}
@@ -63,16 +63,16 @@ func (a *testProducer) write(count int, random *rand.Rand) {
 }
 
 // followLeaders tells every node who leads, as its own replica sees it, until ctx ends.
-func (p *forwardNet) followLeaders(ctx context.Context) (wait func()) {
+func (n *forwardNet) followLeaders(ctx context.Context) (wait func()) {
 	var work sync.WaitGroup
-	for _, id := range p.ids {
+	for _, id := range n.ids {
 		work.Go(func() {
-			for l := range p.nodes[id].Replica.Leadership().Changes(ctx) {
+			for l := range n.nodes[id].Replica.Leadership().Changes(ctx) {
 				time.Sleep(10 * time.Millisecond) // meanwhile commands go to a node that no longer leads
 				if l.ID != "" {
 					l.Address = address(raft.ServerID(l.ID))
 				}
-				p.queues[id].source.Set(l)
+				n.queues[id].source.Set(l)
 			}
 		})
 	}
@@ -126,12 +126,12 @@ func forwardUnderFaults(t *testing.T, p *forwardNet, seed uint64) {
 }
 
 // disturb breaks something every now and then, until done is closed, and then repairs everything.
-func (p *forwardNet) disturb(random *rand.Rand, done <-chan struct{}) {
+func (n *forwardNet) disturb(random *rand.Rand, done <-chan struct{}) {
 	cut := raft.ServerID("")
 	mend := func() {
 		if cut != "" {
-			p.queues[cut].links.Resume()
-			p.heal()
+			n.queues[cut].links.Resume()
+			n.heal()
 			cut = ""
 		}
 	}
@@ -142,18 +142,18 @@ func (p *forwardNet) disturb(random *rand.Rand, done <-chan struct{}) {
 			return
 		case <-time.After(time.Duration(20+random.IntN(400)) * time.Millisecond):
 		}
-		victim := p.ids[random.IntN(len(p.ids))]
+		victim := n.ids[random.IntN(len(n.ids))]
 		switch what := random.IntN(4); {
 		case what == 0 || cut != "":
 			mend()
 		case what == 1:
-			p.queues[victim].cut()
+			n.queues[victim].cut()
 		case what == 2:
-			p.nodes[victim].Replica.Raft().LeadershipTransfer() // fails on two of three
+			n.nodes[victim].Replica.Raft().LeadershipTransfer() // fails on two of three
 		default:
 			cut = victim
-			p.cutOff(victim)
-			p.queues[victim].links.Suspend(errors.New("the test cuts it off"))
+			n.cutOff(victim)
+			n.queues[victim].links.Suspend(errors.New("the test cuts it off"))
 		}
 	}
 }

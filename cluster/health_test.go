@@ -16,30 +16,30 @@ import (
 )
 
 // full makes the disk of a node look full from its next start on, or not.
-func (f *testCluster) full(id string, full bool) {
-	if f.guards == nil {
-		f.guards = map[string]uint64{}
+func (c *testCluster) full(id string, full bool) {
+	if c.guards == nil {
+		c.guards = map[string]uint64{}
 	}
-	f.guards[id] = 0
+	c.guards[id] = 0
 	if full {
-		f.guards[id] = f.nodes[id].Log.Space().Total - 192<<20 // a node does not start without room for an empty log
+		c.guards[id] = c.nodes[id].Log.Space().Total - 192<<20 // a node does not start without room for an empty log
 	}
-	f.stop(id)
-	f.start(id)
+	c.stop(id)
+	c.start(id)
 }
 
 // makeLead makes a node lead, full or not.
-func (f *testCluster) makeLead(id string) *member {
-	f.t.Helper()
+func (c *testCluster) makeLead(id string) *member {
+	c.t.Helper()
 	for range 100 {
-		leader := f.ready(f.running()...)
+		leader := c.ready(c.running()...)
 		if string(leader.id) == id {
 			return leader
 		}
 		_ = leader.Replica.Raft().LeadershipTransferToServer(raft.ServerID(id),
-			raftnode.Address(id, f.address(id))).Error()
+			raftnode.Address(id, c.address(id))).Error()
 	}
-	f.t.Fatalf("%s does not lead", id)
+	c.t.Fatalf("%s does not lead", id)
 	return nil
 }
 

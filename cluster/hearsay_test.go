@@ -23,16 +23,16 @@ import (
 )
 
 // impostor stops a node, and puts links with its certificate in its place. o says how they behave.
-func (f *testCluster) impostor(id, disk string, o peer.Options) *peer.Links {
-	f.t.Helper()
-	clusterID := f.nodes[id].Replica.View().ClusterID()
-	f.stop(id)
-	o.Node, o.Disk, o.Identity, o.Dial = id, disk, f.pki.Source(id), f.network.DialContext
+func (c *testCluster) impostor(id, disk string, o peer.Options) *peer.Links {
+	c.t.Helper()
+	clusterID := c.nodes[id].Replica.View().ClusterID()
+	c.stop(id)
+	o.Node, o.Disk, o.Identity, o.Dial = id, disk, c.pki.Source(id), c.network.DialContext
 	o.Cluster, o.VersionMax = func() string { return clusterID }, uint8(format.Latest)
 	o.Start = protocol.NodeStart{Number: 1000, Run: "impostor", Term: 1000, Last: 1 << 40}
-	links, listener := peer.New(o), must(f.network.Listen(f.address(id)))
-	stop := tick.Start(f.t.Context(), func(ctx context.Context) { _ = links.Serve(ctx, listener) })
-	f.t.Cleanup(func() {
+	links, listener := peer.New(o), must(c.network.Listen(c.address(id)))
+	stop := tick.Start(c.t.Context(), func(ctx context.Context) { _ = links.Serve(ctx, listener) })
+	c.t.Cleanup(func() {
 		_ = links.Shutdown(context.Background())
 		stop()
 	})

@@ -103,69 +103,69 @@ func runHistory(t *testing.T, what *scenario, seed, rounds int, timeout time.Dur
 }
 
 // play lets clients work through the rounds of a scenario, and then reads everything back from each node.
-func (s *historyRun) play(what *scenario, seed uint64, rounds int) {
-	admin := s.dial("admin", s.IDs...)
-	if _, err := admin.Topics().Create(s.t.Context(), historyTopic,
+func (r *historyRun) play(what *scenario, seed uint64, rounds int) {
+	admin := r.dial("admin", r.IDs...)
+	if _, err := admin.Topics().Create(r.t.Context(), historyTopic,
 		client.TopicSpec{Partitions: historyPartitions}); err != nil {
-		s.t.Fatal(err)
+		r.t.Fatal(err)
 	}
 	stop := make(chan struct{})
 	var work sync.WaitGroup
 	for i := range 6 {
-		servers := []string{s.IDs[i%3]}
+		servers := []string{r.IDs[i%3]}
 		if i >= 3 { // connects to any node
-			servers = append(servers, s.IDs[(i+1)%3], s.IDs[(i+2)%3])
+			servers = append(servers, r.IDs[(i+1)%3], r.IDs[(i+2)%3])
 		}
-		w := &worker{s: s, name: fmt.Sprint("c", i), random: rand.New(rand.NewPCG(seed, uint64(i+1)))}
-		w.client = s.dial(w.name, servers...)
+		w := &worker{s: r, name: fmt.Sprint("c", i), random: rand.New(rand.NewPCG(seed, uint64(i+1)))}
+		w.client = r.dial(w.name, servers...)
 		work.Go(func() { w.work(stop) })
 	}
 	var followers []*follower
 	for p := range uint32(historyPartitions) {
-		f := s.follow(p)
+		f := r.follow(p)
 		work.Go(f.read)
 		followers = append(followers, f)
 	}
 	probes := map[string]*client.Client{}
-	for _, id := range s.IDs {
-		probes[id] = s.dial("probe-"+id, id)
+	for _, id := range r.IDs {
+		probes[id] = r.dial("probe-"+id, id)
 	}
 	for range rounds {
-		s.sleep(200, 2000)
-		what.round(s)
-		s.checkRecovers(probes)
+		r.sleep(200, 2000)
+		what.round(r)
+		r.checkRecovers(probes)
 	}
 	close(stop)
-	s.readBack(probes)
+	r.readBack(probes)
 	for p, f := range followers {
-		f.until(int64(len(s.final[partitionName(uint32(p))]["n1"])))
+		f.until(int64(len(r.final[partitionName(uint32(p))]["n1"])))
 	}
 	work.Wait()
 }
 
 // sleep lets between min and max milliseconds pass.
-func (s *historyRun) sleep(min, max int) {
-	time.Sleep(time.Duration(min+s.random.IntN(max-min)) * time.Millisecond)
+func (r *historyRun) sleep(min, max int) {
+	time.Sleep(time.Duration(min+r.random.IntN(max-min)) * time.Millisecond)
 }
 
 // dial connects a client that knows these nodes. It is tried again while there is an election.
-func (s *historyRun) dial(name string, nodes ...string) *client.Client {
-	s.t.Helper()
-	cert := s.PKI.Client(name)
-	o := client.Options{CertPEM: cert.CertPEM, KeyPEM: cert.KeyPEM, CAPEM: s.PKI.RootsPEM(), ServerName: "localhost",
-		Name: name, Dialer: s.Clients.DialContext, RequestTimeout: s.timeout}
+func (r *historyRun) dial(name string, nodes ...string) *client.Client {
+	r.t.Helper()
+	cert := r.PKI.Client(name)
+	o := client.Options{CertPEM: cert.CertPEM, KeyPEM: cert.KeyPEM, CAPEM: r.PKI.RootsPEM(), ServerName: "localhost",
+		Name: name, Dialer: r.Clients.DialContext, RequestTimeout: r.timeout}
 	for _, id := range nodes {
 		o.Servers = append(o.Servers, brokertest.Address(id))
 	}
-	c, err := client.Dial(s.t.Context(), o)
+	c, err := client.Dial(r.t.Context(), o)
 	for end := time.Now().Add(time.Minute); err != nil && time.Now().Before(end); {
 		time.Sleep(100 * time.Millisecond)
-		c, err = client.Dial(s.t.Context(), o)
+		c, err = client.Dial(r.t.Context(), o)
 	}
 	if err != nil {
-		s.t.Fatalf("%s: %v", name, err)
+		r.t.Fatalf("%s: %v", name, err)
 	}
-	s.t.Cleanup(func() {
+	r.t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 		defer cancel()
 		c.Close(ctx)
@@ -214,11 +214,11 @@ func (w *worker) work(stop <-chan struct{}) {
 }
 
 // publish publishes a record and notes the answer when it comes.
-func (s *historyRun) publish(c *client.Client, name string, p uint32, body string, answers *sync.WaitGroup) {
-	end := s.recorder.Append(name, partitionName(p), body)
-	f := c.PublishAsync(s.t.Context(), historyTopic, client.Record{Body: []byte(body)}, client.ToPartition(p))
+func (r *historyRun) publish(c *client.Client, name string, p uint32, body string, answers *sync.WaitGroup) {
+	end := r.recorder.Append(name, partitionName(p), body)
+	f := c.PublishAsync(r.t.Context(), historyTopic, client.Record{Body: []byte(body)}, client.ToPartition(p))
 	answers.Go(func() {
-		ack, err := f.Wait(s.t.Context())
+		ack, err := f.Wait(r.t.Context())
 		end(outcomeOf(err), ack.Offset, err)
 	})
 }
@@ -236,12 +236,12 @@ func outcomeOf(err error) history.Outcome {
 }
 
 // read reads a partition from an offset to its end, as the client's node has it or as of now, and notes what came.
-func (s *historyRun) read(c *client.Client, name string, p uint32, from int64, now bool) ([]history.Record, error) {
-	ctx, cancel := context.WithTimeout(s.t.Context(), 10*time.Second)
+func (r *historyRun) read(c *client.Client, name string, p uint32, from int64, now bool) ([]history.Record, error) {
+	ctx, cancel := context.WithTimeout(r.t.Context(), 10*time.Second)
 	defer cancel()
-	begin := s.recorder.Read
+	begin := r.recorder.Read
 	if now {
-		begin = s.recorder.ReadNow
+		begin = r.recorder.ReadNow
 	}
 	end := begin(name, partitionName(p), from)
 	records, err := recordsOf(ctx, c, client.SubscribeOptions{Topics: []string{historyTopic}, Partition: &p,
@@ -251,12 +251,12 @@ func (s *historyRun) read(c *client.Client, name string, p uint32, from int64, n
 }
 
 // tail asks where the partitions end now, and notes the answer.
-func (s *historyRun) tail(c *client.Client, name string) {
+func (r *historyRun) tail(c *client.Client, name string) {
 	var ends []func(int64, error)
 	for p := range uint32(historyPartitions) {
-		ends = append(ends, s.recorder.Tail(name, partitionName(p)))
+		ends = append(ends, r.recorder.Tail(name, partitionName(p)))
 	}
-	info, err := c.Topics().Get(s.t.Context(), historyTopic)
+	info, err := c.Topics().Get(r.t.Context(), historyTopic)
 	for p, end := range ends {
 		next := int64(0)
 		if err == nil {
@@ -298,15 +298,15 @@ type follower struct {
 	err  error            // Guarded by mu. Why it ended too early.
 }
 
-func (s *historyRun) follow(p uint32) *follower {
-	s.t.Helper()
-	c := s.dial(fmt.Sprint("follower-", p), s.IDs...)
-	sub, err := c.Subscribe(s.t.Context(), client.SubscribeOptions{Topics: []string{historyTopic}, Partition: &p,
+func (r *historyRun) follow(p uint32) *follower {
+	r.t.Helper()
+	c := r.dial(fmt.Sprint("follower-", p), r.IDs...)
+	sub, err := c.Subscribe(r.t.Context(), client.SubscribeOptions{Topics: []string{historyTopic}, Partition: &p,
 		From: client.Earliest()})
 	if err != nil {
-		s.t.Fatal(err)
+		r.t.Fatal(err)
 	}
-	return &follower{s: s, part: p, sub: sub, goal: -1}
+	return &follower{s: r, part: p, sub: sub, goal: -1}
 }
 
 func (f *follower) read() {
@@ -343,25 +343,25 @@ func (f *follower) until(end int64) {
 }
 
 // checkRecovers publishes and reads through each node, from the end of a fault on, until that works.
-func (s *historyRun) checkRecovers(probes map[string]*client.Client) {
-	s.t.Helper()
+func (r *historyRun) checkRecovers(probes map[string]*client.Client) {
+	r.t.Helper()
 	start := time.Now()
 	var work sync.WaitGroup
 	for id, c := range probes {
 		work.Go(func() {
 			for try := 0; ; try++ {
 				body := fmt.Sprint("probe-", id, " ", start.UnixNano(), " ", try)
-				end := s.recorder.Append("probe-"+id, partitionName(0), body)
-				ack, err := c.Publish(s.t.Context(), historyTopic, client.Record{Body: []byte(body)},
+				end := r.recorder.Append("probe-"+id, partitionName(0), body)
+				ack, err := c.Publish(r.t.Context(), historyTopic, client.Record{Body: []byte(body)},
 					client.ToPartition(0))
 				end(outcomeOf(err), ack.Offset, err)
 				if err == nil {
-					_, err = s.read(c, "probe-"+id, 0, ack.Offset, true)
+					_, err = r.read(c, "probe-"+id, 0, ack.Offset, true)
 				}
 				if took := time.Since(start); err == nil && took <= healsWithin {
 					return
 				} else if took > healsWithin {
-					s.t.Errorf("%s does not serve %v after the fault: %v", id, took, err)
+					r.t.Errorf("%s does not serve %v after the fault: %v", id, took, err)
 					return
 				}
 				time.Sleep(50 * time.Millisecond)
@@ -372,39 +372,39 @@ func (s *historyRun) checkRecovers(probes map[string]*client.Client) {
 }
 
 // readBack waits until all nodes have what the leader has, and reads each partition from each of them.
-func (s *historyRun) readBack(probes map[string]*client.Client) {
-	s.t.Helper()
-	s.settle()
+func (r *historyRun) readBack(probes map[string]*client.Client) {
+	r.t.Helper()
+	r.settle()
 	for p := range uint32(historyPartitions) {
 		name := partitionName(p)
-		s.final[name] = map[string][]history.Record{}
-		for _, id := range s.IDs {
-			records, err := recordsOf(s.t.Context(), probes[id],
+		r.final[name] = map[string][]history.Record{}
+		for _, id := range r.IDs {
+			records, err := recordsOf(r.t.Context(), probes[id],
 				client.SubscribeOptions{Topics: []string{historyTopic}, Partition: &p, From: client.Earliest(),
 					StopAtEnd: true})
 			if err != nil {
-				s.t.Errorf("read %s back from %s: %v", name, id, err)
+				r.t.Errorf("read %s back from %s: %v", name, id, err)
 			}
-			s.final[name][id] = records
+			r.final[name][id] = records
 		}
 	}
-	first := s.Nodes["n1"].Replica.Digest()
-	for id, n := range s.Nodes {
+	first := r.Nodes["n1"].Replica.Digest()
+	for id, n := range r.Nodes {
 		if n.Replica.Digest() != first {
-			s.t.Errorf("%s and n1 have other states", id)
+			r.t.Errorf("%s and n1 have other states", id)
 		}
 	}
 }
 
 // settle waits until no client waits for an answer and all nodes have applied what the leader has.
-func (s *historyRun) settle() {
-	s.t.Helper()
+func (r *historyRun) settle() {
+	r.t.Helper()
 	time.Sleep(20 * time.Second) // more than any client waits
-	last := s.Leader().Replica.Raft().LastIndex()
-	for id, n := range s.Nodes {
+	last := r.Leader().Replica.Raft().LastIndex()
+	for id, n := range r.Nodes {
 		for wait := 0; n.Replica.Raft().AppliedIndex() < last; wait++ {
 			if wait > 600 {
-				s.t.Fatalf("%s has applied entry %d, the leader has %d", id, n.Replica.Raft().AppliedIndex(), last)
+				r.t.Fatalf("%s has applied entry %d, the leader has %d", id, n.Replica.Raft().AppliedIndex(), last)
 			}
 			time.Sleep(100 * time.Millisecond)
 		}
@@ -413,15 +413,15 @@ func (s *historyRun) settle() {
 }
 
 // check compares the answers that clients got with the records on the nodes.
-func (s *historyRun) check(t *testing.T, seed int) []history.Op {
-	ops := s.recorder.Ops()
+func (r *historyRun) check(t *testing.T, seed int) []history.Op {
+	ops := r.recorder.Ops()
 	t.Logf("seed %d: %s", seed, history.Count(ops))
 	dir := ""
 	for p := range uint32(historyPartitions) {
 		name := partitionName(p)
-		log := s.final[name]["n1"]
-		for _, id := range s.IDs {
-			if !slices.Equal(log, s.final[name][id]) {
+		log := r.final[name]["n1"]
+		for _, id := range r.IDs {
+			if !slices.Equal(log, r.final[name][id]) {
 				t.Errorf("%s: n1 and %s have other records", name, id)
 			}
 		}
@@ -444,7 +444,7 @@ func (s *historyRun) check(t *testing.T, seed int) []history.Op {
 		}
 	}
 	if t.Failed() {
-		data, err := json.MarshalIndent(map[string]any{"seed": seed, "operations": ops, "logs": s.final}, "", " ")
+		data, err := json.MarshalIndent(map[string]any{"seed": seed, "operations": ops, "logs": r.final}, "", " ")
 		if err == nil {
 			err = os.WriteFile(filepath.Join(dir, "history.json"), data, 0o600)
 		}

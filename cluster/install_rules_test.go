@@ -23,8 +23,8 @@ import (
 )
 
 // deadLinks makes every fetch fail.
-func (c *replicaSet) deadLinks() {
-	c.segments.setWrap(func(_ raft.ServerID, conn net.Conn) net.Conn { return &limitedConn{conn, new(atomic.Int64)} })
+func (s *replicaSet) deadLinks() {
+	s.segments.setWrap(func(_ raft.ServerID, conn net.Conn) net.Conn { return &limitedConn{conn, new(atomic.Int64)} })
 }
 
 // TestRule4OpenSnapshot: from the first attempt of an install, the leader pins all segments and the log after X, even
@@ -66,9 +66,9 @@ func TestRule4OpenSnapshot(t *testing.T) {
 }
 
 // failures collects fail-stops instead of failing the test. A failed node does nothing more, like a process that ends.
-func (c *replicaSet) failures() (failed chan error) {
+func (s *replicaSet) failures() (failed chan error) {
 	failed = make(chan error, 10)
-	c.fail = func(_ raft.ServerID, err error) {
+	s.fail = func(_ raft.ServerID, err error) {
 		failed <- err
 		runtime.Goexit()
 	}

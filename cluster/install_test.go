@@ -21,13 +21,13 @@ import (
 
 // leaveBehind has the leader drop the log that a node needs: two segments, each with more entries than the window. It
 // returns the partition's next offset.
-func (c *replicaSet) leaveBehind(t *testing.T, p topic.PartitionID, from int, nodes ...*member) int {
+func (s *replicaSet) leaveBehind(t *testing.T, p topic.PartitionID, from int, nodes ...*member) int {
 	t.Helper()
 	for range 2 {
-		n := c.leader()
+		n := s.leader()
 		n.fill(t, p, from, from+10)
 		n.pad(t, cluster.LogWindow)
-		c.seal(nodes...)
+		s.seal(nodes...)
 		from += 10
 	}
 	return from
@@ -63,8 +63,8 @@ func TestInstallEmpty(t *testing.T) {
 }
 
 // allNodes lists all three nodes.
-func (c *replicaSet) allNodes() []*member {
-	return []*member{c.nodes["n1"], c.nodes["n2"], c.nodes["n3"]}
+func (s *replicaSet) allNodes() []*member {
+	return []*member{s.nodes["n1"], s.nodes["n2"], s.nodes["n3"]}
 }
 
 // big fills a topic with records of 64 KiB.
@@ -80,18 +80,18 @@ func (m *member) big(t *testing.T, p topic.PartitionID, from, to int) {
 
 // away disconnects a follower while the others seal a number of segments of 2 MiB. It returns their size on the
 // leader's disk.
-func (c *replicaSet) away(t *testing.T, p topic.PartitionID, id raft.ServerID, from, segments int) (disk int64) {
+func (s *replicaSet) away(t *testing.T, p topic.PartitionID, id raft.ServerID, from, segments int) (disk int64) {
 	t.Helper()
-	c.cutOff(id)
+	s.cutOff(id)
 	for i := range segments {
-		n := c.leader()
+		n := s.leader()
 		n.big(t, p, from+i*32, from+i*32+32)
 		n.pad(t, cluster.LogWindow)
-		c.seal(c.followers()...)
+		s.seal(s.followers()...)
 	}
-	for _, s := range c.leader().Log.Status() {
-		if s.State == storage.StateSealed {
-			disk += s.DiskBytes()
+	for _, status := range s.leader().Log.Status() {
+		if status.State == storage.StateSealed {
+			disk += status.DiskBytes()
 		}
 	}
 	return disk

@@ -25,13 +25,13 @@ func CheckKeys(dir string, keys *keyring.Ring) error {
 
 // Keys lists the encryption keys that this node is given, the current one first, and then others that its files need.
 // It is empty if encryption plays no part.
-func (g *Replica) Keys() (list []protocol.KeyInfo) {
-	given := g.options.Log.Keys().IDs()
+func (r *Replica) Keys() (list []protocol.KeyInfo) {
+	given := r.options.Log.Keys().IDs()
 	if len(given) == 0 {
 		return nil
 	}
-	segments := g.options.Log.KeysInUse()
-	log := g.log.KeysInUse()
+	segments := r.options.Log.KeysInUse()
+	log := r.log.KeysInUse()
 	used := slices.AppendSeq(slices.Clone(log), maps.Keys(segments))
 	slices.SortFunc(used, func(a, b keyring.ID) int { return slices.Compare(a[:], b[:]) })
 	used = slices.DeleteFunc(slices.Compact(used), func(id keyring.ID) bool { return slices.Contains(given, id) })
@@ -46,8 +46,8 @@ func (g *Replica) Keys() (list []protocol.KeyInfo) {
 
 // oldKeys counts the keys besides the current one that this node's files need. Without those that were removed, it
 // would not start.
-func (g *Replica) oldKeys() (old int, removed []string) {
-	for _, k := range g.Keys() {
+func (r *Replica) oldKeys() (old int, removed []string) {
+	for _, k := range r.Keys() {
 		if k.Needed && !k.Current {
 			old++
 		}
@@ -64,8 +64,8 @@ const featureEncrypted = "encrypted"
 var errKeyless = errors.New("the leader encrypts its data, and this node has no key, so it takes no record; give it " +
 	"the same encryption.key_file or encryption.key_command")
 
-func (g *Replica) features() []string {
-	if g.options.Log.Keys().Current() == (keyring.ID{}) {
+func (r *Replica) features() []string {
+	if r.options.Log.Keys().Current() == (keyring.ID{}) {
 		return nil
 	}
 	return []string{featureEncrypted}
@@ -73,13 +73,13 @@ func (g *Replica) features() []string {
 
 // checkHello adds to Directory.CheckHello that a node without any key takes no entries from one that encrypts. A voter
 // with a log does, or no cluster could turn encryption on node by node.
-func (g *Replica) checkHello(h *protocol.PeerHello) error {
-	if err := g.network.directory.CheckHello(h); err != nil || h.Purpose != protocol.PeerRaft {
+func (r *Replica) checkHello(h *protocol.PeerHello) error {
+	if err := r.network.directory.CheckHello(h); err != nil || h.Purpose != protocol.PeerRaft {
 		return err
 	}
-	serves := raftnode.Contains(g.node.Voters(), g.options.NodeID) && g.node.Raft().LastIndex() > 1
-	keyless := !serves && len(g.options.Log.Keys().IDs()) == 0 && slices.Contains(h.Features, featureEncrypted)
-	g.network.keyless.Store(keyless)
+	serves := raftnode.Contains(r.node.Voters(), r.options.NodeID) && r.node.Raft().LastIndex() > 1
+	keyless := !serves && len(r.options.Log.Keys().IDs()) == 0 && slices.Contains(h.Features, featureEncrypted)
+	r.network.keyless.Store(keyless)
 	if keyless {
 		return errKeyless
 	}
@@ -87,8 +87,8 @@ func (g *Replica) checkHello(h *protocol.PeerHello) error {
 }
 
 // lacksKey returns why checkHello refuses the leader, or nil.
-func (g *Replica) lacksKey() error {
-	if g.network.keyless.Load() {
+func (r *Replica) lacksKey() error {
+	if r.network.keyless.Load() {
 		return errKeyless
 	}
 	return nil

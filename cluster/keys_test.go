@@ -14,20 +14,20 @@ import (
 )
 
 // setKeys gives nodes one key for each letter.
-func (f *testCluster) setKeys(letters string, ids ...string) {
+func (c *testCluster) setKeys(letters string, ids ...string) {
 	var text strings.Builder
 	for _, letter := range letters {
 		text.WriteString(strings.Repeat(string(letter), 42) + "A=\n")
 	}
-	if f.keys == nil {
-		f.keys = map[string]*keyring.Ring{}
+	if c.keys == nil {
+		c.keys = map[string]*keyring.Ring{}
 	}
 	for _, id := range ids {
-		if f.keys[id] == nil {
-			f.keys[id] = new(keyring.Ring)
+		if c.keys[id] == nil {
+			c.keys[id] = new(keyring.Ring)
 		}
-		if _, err := f.keys[id].Set([]byte(text.String())); err != nil {
-			f.t.Fatal(err)
+		if _, err := c.keys[id].Set([]byte(text.String())); err != nil {
+			c.t.Fatal(err)
 		}
 	}
 }

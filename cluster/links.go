@@ -23,13 +23,13 @@ type brokerLinks struct {
 }
 
 // ServeLinks has h serve the links of a purpose that other nodes open from now on. h owns a link until it returns.
-func (g *Replica) ServeLinks(p protocol.PeerPurpose, h func(*peer.Conn)) {
-	g.brokerLinks.mu.Lock()
-	defer g.brokerLinks.mu.Unlock()
-	if g.brokerLinks.handlers == nil {
-		g.brokerLinks.handlers = map[protocol.PeerPurpose]func(*peer.Conn){}
+func (r *Replica) ServeLinks(p protocol.PeerPurpose, h func(*peer.Conn)) {
+	r.brokerLinks.mu.Lock()
+	defer r.brokerLinks.mu.Unlock()
+	if r.brokerLinks.handlers == nil {
+		r.brokerLinks.handlers = map[protocol.PeerPurpose]func(*peer.Conn){}
 	}
-	g.brokerLinks.handlers[p] = h
+	r.brokerLinks.handlers[p] = h
 }
 
 // serve serves a link of such a purpose. Before there is a handler it ends the link, and the other node tries again.
@@ -43,21 +43,21 @@ func (b *brokerLinks) serve(c *peer.Conn) {
 }
 
 // OpenLink opens a link of a purpose to another node.
-func (g *Replica) OpenLink(ctx context.Context, to Node, p protocol.PeerPurpose) (*peer.Conn, error) {
-	return g.network.links.Dial(ctx, to.ID, to.Address, peer.Key{Group: peer.GroupName, Purpose: p})
+func (r *Replica) OpenLink(ctx context.Context, to Node, p protocol.PeerPurpose) (*peer.Conn, error) {
+	return r.network.links.Dial(ctx, to.ID, to.Address, peer.Key{Group: peer.GroupName, Purpose: p})
 }
 
 // OtherNodes are the other nodes that raft knows; a single node has none.
-func (g *Replica) OtherNodes() []Node {
-	if g.network.links == nil {
+func (r *Replica) OtherNodes() []Node {
+	if r.network.links == nil {
 		return nil
 	}
-	return raftnode.Nodes(raftnode.Without(g.node.Servers(), g.options.NodeID))
+	return raftnode.Nodes(raftnode.Without(r.node.Servers(), r.options.NodeID))
 }
 
 // Voters are the IDs of the nodes that vote.
-func (g *Replica) Voters() (ids []string) {
-	for _, s := range g.node.Servers() {
+func (r *Replica) Voters() (ids []string) {
+	for _, s := range r.node.Servers() {
 		if s.Suffrage == raft.Voter {
 			ids = append(ids, string(s.ID))
 		}

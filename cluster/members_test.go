@@ -22,10 +22,10 @@ import (
 )
 
 // joiner returns the options of a node that joins a cluster: it knows one member.
-func (f *testCluster) joiner(id, knows string) func(*cluster.PeerOptions) {
+func (c *testCluster) joiner(id, knows string) func(*cluster.PeerOptions) {
 	return func(p *cluster.PeerOptions) {
 		p.BootstrapExpect = 0
-		p.Join = []cluster.Node{{ID: knows, Address: f.address(knows)}, {ID: id, Address: f.address(id)}}
+		p.Join = []cluster.Node{{ID: knows, Address: c.address(knows)}, {ID: id, Address: c.address(id)}}
 	}
 }
 
@@ -36,23 +36,23 @@ func (m *member) change(t *testing.T, c protocol.MemberChange) error {
 	return err
 }
 
-func (f *testCluster) join(through *member, id string) {
-	f.t.Helper()
-	if err := through.change(f.t, protocol.MemberChange{Action: protocol.ActionJoin, Node: id,
-		Address: f.address(id)}); err != nil {
-		f.t.Fatal(err)
+func (c *testCluster) join(through *member, id string) {
+	c.t.Helper()
+	if err := through.change(c.t, protocol.MemberChange{Action: protocol.ActionJoin, Node: id,
+		Address: c.address(id)}); err != nil {
+		c.t.Fatal(err)
 	}
 }
 
-func (f *testCluster) remove(through *member, id string) {
-	f.t.Helper()
-	if err := through.change(f.t, protocol.MemberChange{Action: protocol.ActionRemove, Node: id}); err != nil {
-		f.t.Fatal(err)
+func (c *testCluster) remove(through *member, id string) {
+	c.t.Helper()
+	if err := through.change(c.t, protocol.MemberChange{Action: protocol.ActionRemove, Node: id}); err != nil {
+		c.t.Fatal(err)
 	}
 }
 
 // adopt registers a node with the test helpers.
-func (f *testCluster) adopt(id string) { f.ids = append(f.ids, id) }
+func (c *testCluster) adopt(id string) { c.ids = append(c.ids, id) }
 
 func codeOfChange(err error) protocol.Code {
 	refused, ok := errors.AsType[*cluster.ChangeError](err)
@@ -85,13 +85,13 @@ func eventually(t *testing.T, what string, is func() bool) {
 }
 
 // follower is a node that does not lead.
-func (f *testCluster) follower(leader *member) *member {
-	for _, id := range f.running() {
-		if f.nodes[id] != leader {
-			return f.nodes[id]
+func (c *testCluster) follower(leader *member) *member {
+	for _, id := range c.running() {
+		if c.nodes[id] != leader {
+			return c.nodes[id]
 		}
 	}
-	f.t.Fatal("nobody follows")
+	c.t.Fatal("nobody follows")
 	return nil
 }
 

@@ -45,16 +45,16 @@ func TestR04Members(t *testing.T) {
 	}
 }
 
-func (s *memberChurn) run(seed uint64) {
+func (c *memberChurn) run(seed uint64) {
 	const count = 400
-	s.startAll()
-	part := createTopic(s.t, s.ready(s.ids...).Replica, "orders")
-	s.settle()
-	s.stopRemoved()
+	c.startAll()
+	part := createTopic(c.t, c.ready(c.ids...).Replica, "orders")
+	c.settle()
+	c.stopRemoved()
 	var testProducers []*testProducer
 	var work sync.WaitGroup
 	for i := range 3 {
-		a := &testProducer{s.t, s.submitter(i), byte(i + 1), part, map[string]int{}}
+		a := &testProducer{c.t, c.submitter(i), byte(i + 1), part, map[string]int{}}
 		testProducers = append(testProducers, a)
 		work.Go(func() { a.write(count, rand.New(rand.NewPCG(seed, uint64(i)))) })
 	}
@@ -67,27 +67,27 @@ func (s *memberChurn) run(seed uint64) {
 		select {
 		case <-written:
 			over = true
-		case <-time.After(time.Duration(100+s.random.IntN(1500)) * time.Millisecond):
-			s.step()
-			s.stopRemoved()
+		case <-time.After(time.Duration(100+c.random.IntN(1500)) * time.Millisecond):
+			c.step()
+			c.stopRemoved()
 		}
 	}
-	s.changes.Wait()
-	s.finish()
-	s.t.Logf("seed %d: %v; members %v", seed, s.did, s.ids)
-	s.same()
-	for _, id := range s.ids {
-		s.nodes[id].checkProduced(s.t, part, testProducers, count)
+	c.changes.Wait()
+	c.finish()
+	c.t.Logf("seed %d: %v; members %v", seed, c.did, c.ids)
+	c.same()
+	for _, id := range c.ids {
+		c.nodes[id].checkProduced(c.t, part, testProducers, count)
 	}
 }
 
 // submitter is one client: it stays with a node for as long as that runs, and goes to another one with nothing in
 // flight.
-func (s *memberChurn) submitter(number int) func(propose.AuthVersion, []byte, propose.Done) {
+func (c *memberChurn) submitter(number int) func(propose.AuthVersion, []byte, propose.Done) {
 	var at *member
 	var inFlight atomic.Int64
 	return func(j propose.AuthVersion, cmd []byte, done propose.Done) {
-		if live := *s.live.Load(); inFlight.Load() == 0 && !slices.Contains(live, at) {
+		if live := *c.live.Load(); inFlight.Load() == 0 && !slices.Contains(live, at) {
 			at = live[number%len(live)]
 		}
 		inFlight.Add(1)
@@ -99,147 +99,147 @@ func (s *memberChurn) submitter(number int) func(propose.AuthVersion, []byte, pr
 }
 
 // publishes tells clients which nodes run, except one that is about to end.
-func (s *memberChurn) publishes(but string) {
+func (c *memberChurn) publishes(but string) {
 	var list []*member
-	for _, id := range s.running() {
+	for _, id := range c.running() {
 		if id != but {
-			list = append(list, s.nodes[id])
+			list = append(list, c.nodes[id])
 		}
 	}
-	s.live.Store(&list)
+	c.live.Store(&list)
 }
 
 // stopRemoved stops the nodes that know that they were removed.
-func (s *memberChurn) stopRemoved() {
-	for _, id := range s.running() {
+func (c *memberChurn) stopRemoved() {
+	for _, id := range c.running() {
 		select {
-		case <-s.nodes[id].Replica.Removed():
-			s.end(id)
-			s.drop(id)
+		case <-c.nodes[id].Replica.Removed():
+			c.end(id)
+			c.drop(id)
 		default:
 		}
 	}
-	s.publishes("")
+	c.publishes("")
 }
 
-func (s *memberChurn) end(id string) {
-	s.publishes(id)
-	s.kill(id)
+func (c *memberChurn) end(id string) {
+	c.publishes(id)
+	c.kill(id)
 }
 
-func (s *memberChurn) drop(id string) {
-	s.ids = slices.DeleteFunc(slices.Clone(s.ids), func(i string) bool { return i == id })
+func (c *memberChurn) drop(id string) {
+	c.ids = slices.DeleteFunc(slices.Clone(c.ids), func(i string) bool { return i == id })
 }
 
 // again starts a node that was stopped, unless it has learned meanwhile that it was removed.
-func (s *memberChurn) again(id string) {
-	_, err := s.open(id, s.joiner(id, s.running()[0]))
+func (c *memberChurn) again(id string) {
+	_, err := c.open(id, c.joiner(id, c.running()[0]))
 	switch {
 	case errors.Is(err, datadir.ErrRemoved):
-		s.drop(id)
+		c.drop(id)
 	case err != nil:
-		s.t.Fatal(err)
+		c.t.Fatal(err)
 	}
-	s.publishes("")
+	c.publishes("")
 }
 
-func (s *memberChurn) any() *member {
-	running := s.running()
-	return s.nodes[running[s.random.IntN(len(running))]]
+func (c *memberChurn) any() *member {
+	running := c.running()
+	return c.nodes[running[c.random.IntN(len(running))]]
 }
 
-func (s *memberChurn) leader() *member {
-	for _, id := range s.running() {
-		if s.nodes[id].Replica.Raft().State() == raft.Leader {
-			return s.nodes[id]
+func (c *memberChurn) leader() *member {
+	for _, id := range c.running() {
+		if c.nodes[id].Replica.Raft().State() == raft.Leader {
+			return c.nodes[id]
 		}
 	}
-	return s.any()
+	return c.any()
 }
 
 // ask starts a change through any node, and ignores the result.
-func (s *memberChurn) ask(what string, c protocol.MemberChange) {
-	s.did[what]++
-	through := s.any()
-	s.changes.Go(func() { _ = through.change(s.t, c) })
+func (c *memberChurn) ask(what string, change protocol.MemberChange) {
+	c.did[what]++
+	through := c.any()
+	c.changes.Go(func() { _ = through.change(c.t, change) })
 }
 
 // step does one thing, or one in the middle of another.
-func (s *memberChurn) step() {
-	switch s.random.IntN(6) {
+func (c *memberChurn) step() {
+	switch c.random.IntN(6) {
 	case 0:
-		s.add()
+		c.add()
 	case 1:
-		s.takeAway()
+		c.takeAway()
 	case 2:
-		victim := s.any()
-		if l := s.leader(); victim != l {
-			s.did["demote"]++
+		victim := c.any()
+		if l := c.leader(); victim != l {
+			c.did["demote"]++
 			l.Replica.Raft().DemoteVoter(victim.id, 0, time.Second) // the leader gives it back
 		}
 	case 3:
-		s.ask("transfer", protocol.MemberChange{Action: protocol.ActionTransfer})
+		c.ask("transfer", protocol.MemberChange{Action: protocol.ActionTransfer})
 	case 4:
-		s.disturb(s.any())
+		c.disturb(c.any())
 	case 5:
-		if s.random.IntN(2) == 0 {
-			s.add()
+		if c.random.IntN(2) == 0 {
+			c.add()
 		} else {
-			s.takeAway()
+			c.takeAway()
 		}
-		time.Sleep(time.Duration(s.random.IntN(1500)) * time.Millisecond)
-		s.disturb(s.leader())
+		time.Sleep(time.Duration(c.random.IntN(1500)) * time.Millisecond)
+		c.disturb(c.leader())
 	}
 }
 
 // add starts a new node, before or after it is added to the cluster.
-func (s *memberChurn) add() {
-	if len(s.ids) >= 5 {
+func (c *memberChurn) add() {
+	if len(c.ids) >= 5 {
 		return
 	}
-	id := fmt.Sprintf("n%d", 4+s.did["join"])
-	knows := string(s.any().id)
-	s.ask("join", protocol.MemberChange{Action: protocol.ActionJoin, Node: id, Address: s.address(id)})
-	time.Sleep(time.Duration(s.random.IntN(1000)) * time.Millisecond)
-	s.adopt(id)
-	s.start(id, s.joiner(id, knows))
+	id := fmt.Sprintf("n%d", 4+c.did["join"])
+	knows := string(c.any().id)
+	c.ask("join", protocol.MemberChange{Action: protocol.ActionJoin, Node: id, Address: c.address(id)})
+	time.Sleep(time.Duration(c.random.IntN(1000)) * time.Millisecond)
+	c.adopt(id)
+	c.start(id, c.joiner(id, knows))
 }
 
-func (s *memberChurn) takeAway() {
-	if len(s.ids) > 3 {
-		s.ask("remove", protocol.MemberChange{Action: protocol.ActionRemove, Node: string(s.any().id)})
+func (c *memberChurn) takeAway() {
+	if len(c.ids) > 3 {
+		c.ask("remove", protocol.MemberChange{Action: protocol.ActionRemove, Node: string(c.any().id)})
 	}
 }
 
 // disturb stops or disconnects a node for a while.
-func (s *memberChurn) disturb(m *member) {
-	id, wait := string(m.id), time.Duration(s.random.IntN(5000))*time.Millisecond
-	if s.random.IntN(2) == 0 {
-		s.did["cut"]++
+func (c *memberChurn) disturb(m *member) {
+	id, wait := string(m.id), time.Duration(c.random.IntN(5000))*time.Millisecond
+	if c.random.IntN(2) == 0 {
+		c.did["cut"]++
 		m.Replica.Links().Suspend(errors.New("the test cuts it off"))
 		time.Sleep(wait)
 		m.Replica.Links().Resume()
 		return
 	}
-	s.did["kill"]++
-	s.end(id)
+	c.did["kill"]++
+	c.end(id)
 	time.Sleep(wait)
-	s.again(id)
+	c.again(id)
 }
 
 // finish waits until the leader has nothing more to change, and stops the nodes that were removed without learning it.
-func (s *memberChurn) finish() {
-	s.t.Helper()
-	eventually(s.t, "raft's configuration is what the state says, and all vote", func() bool {
-		s.stopRemoved()
-		l := s.leader()
+func (c *memberChurn) finish() {
+	c.t.Helper()
+	eventually(c.t, "raft's configuration is what the state says, and all vote", func() bool {
+		c.stopRemoved()
+		l := c.leader()
 		wanted := 0
 		for _, m := range l.Replica.View().Members() {
 			if m.Removed {
-				if s.nodes[m.Node] != nil {
-					s.end(m.Node)
+				if c.nodes[m.Node] != nil {
+					c.end(m.Node)
 				}
-				s.drop(m.Node)
+				c.drop(m.Node)
 				continue
 			}
 			wanted++
@@ -247,6 +247,6 @@ func (s *memberChurn) finish() {
 				return false
 			}
 		}
-		return wanted == len(s.ids) && len(l.Replica.Raft().GetConfiguration().Configuration().Servers) == wanted
+		return wanted == len(c.ids) && len(l.Replica.Raft().GetConfiguration().Configuration().Servers) == wanted
 	})
 }

@@ -16,14 +16,14 @@ import (
 )
 
 // merged waits until the nodes have exactly the segments of their layouts.
-func (c *replicaSet) merged(nodes ...*member) {
-	c.t.Helper()
+func (s *replicaSet) merged(nodes ...*member) {
+	s.t.Helper()
 	synctest.Wait()
 	for _, m := range nodes {
 		for wait := 0; !hasLayout(m.Replica.View(), m.Log) ||
 			m.Replica.View().Layout().Generation < newestMerge(nodes); wait++ {
 			if wait > 1200 {
-				c.t.Fatalf("%s has\n%swant %v", m.id, segmentSums(c.t, m.Log), m.Replica.View().Layout().Segments)
+				s.t.Fatalf("%s has\n%swant %v", m.id, segmentSums(s.t, m.Log), m.Replica.View().Layout().Segments)
 			}
 			time.Sleep(500 * time.Millisecond)
 		}
@@ -43,11 +43,11 @@ func hasLayout(view *state.View, log *storage.Log) bool {
 		func(e storage.ListedSegment, id plan.ID) bool { return e.ID == id })
 }
 
-func (c *replicaSet) trim(p topic.PartitionID, low topic.Offset) {
-	c.t.Helper()
+func (s *replicaSet) trim(p topic.PartitionID, low topic.Offset) {
+	s.t.Helper()
 	cmd := state.Encode(&state.Trim{Offsets: []state.LowOffset{{Partition: p, Low: low}}})
-	if _, _, err := c.leader().Replica.ProposeAndWait(c.t.Context(), cmd); err != nil {
-		c.t.Fatal(err)
+	if _, _, err := s.leader().Replica.ProposeAndWait(s.t.Context(), cmd); err != nil {
+		s.t.Fatal(err)
 	}
 }
 

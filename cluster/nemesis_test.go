@@ -126,54 +126,54 @@ var scenarios = []scenario{
 }
 
 // leading returns the leader, or any node if there is none.
-func (s *historyRun) leading() string {
-	for _, id := range s.IDs {
-		if n := s.Nodes[id]; n != nil {
+func (r *historyRun) leading() string {
+	for _, id := range r.IDs {
+		if n := r.Nodes[id]; n != nil {
 			if _, self := n.Replica.Leader(); self {
-				s.cut = id
+				r.cut = id
 				return id
 			}
 		}
 	}
-	s.cut = s.shuffled()[0]
-	return s.cut
+	r.cut = r.shuffled()[0]
+	return r.cut
 }
 
-func (s *historyRun) shuffled() []string {
-	ids := slices.Clone(s.IDs)
-	s.random.Shuffle(len(ids), func(i, j int) { ids[i], ids[j] = ids[j], ids[i] })
+func (r *historyRun) shuffled() []string {
+	ids := slices.Clone(r.IDs)
+	r.random.Shuffle(len(ids), func(i, j int) { ids[i], ids[j] = ids[j], ids[i] })
 	return ids
 }
 
-func (s *historyRun) two() (string, string) {
-	ids := s.shuffled()
+func (r *historyRun) two() (string, string) {
+	ids := r.shuffled()
 	return ids[0], ids[1]
 }
 
 // hold blocks or unblocks traffic from one node to another.
-func (s *historyRun) hold(from, to string, cut bool) {
+func (r *historyRun) hold(from, to string, cut bool) {
 	if cut {
-		s.Peers.Hold(from, to)
+		r.Peers.Hold(from, to)
 	} else {
-		s.Peers.Release(from, to)
+		r.Peers.Release(from, to)
 	}
 }
 
 // oneWay blocks all traffic from a node, or all traffic to it.
-func (s *historyRun) oneWay(id string, from, cut bool) {
-	for _, other := range s.IDs {
+func (r *historyRun) oneWay(id string, from, cut bool) {
+	for _, other := range r.IDs {
 		switch {
 		case other == id:
 		case from:
-			s.hold(id, other, cut)
+			r.hold(id, other, cut)
 		default:
-			s.hold(other, id, cut)
+			r.hold(other, id, cut)
 		}
 	}
 }
 
 // alone cuts a node off from all others.
-func (s *historyRun) alone(id string, cut bool) {
-	s.oneWay(id, true, cut)
-	s.oneWay(id, false, cut)
+func (r *historyRun) alone(id string, cut bool) {
+	r.oneWay(id, true, cut)
+	r.oneWay(id, false, cut)
 }

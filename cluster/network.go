@@ -174,18 +174,18 @@ type network struct {
 }
 
 // connect makes the links to other nodes and what uses them, and sets raft's timeouts.
-func (g *Replica) connect(c *raft.Config) (*peers, error) {
-	n := &g.network
-	p := g.options.Peers
-	log := g.options.Logger
+func (r *Replica) connect(c *raft.Config) (*peers, error) {
+	n := &r.network
+	p := r.options.Peers
+	log := r.options.Logger
 	var err error
-	if n.key, err = g.dir.EncryptionKey(log); err != nil {
+	if n.key, err = r.dir.EncryptionKey(log); err != nil {
 		return nil, err
 	}
-	if n.promises, err = transport.OpenPromises(g.log); err != nil {
+	if n.promises, err = transport.OpenPromises(r.log); err != nil {
 		return nil, err
 	}
-	start, err := nodeStart(g.dir, g.log, g.options.Log)
+	start, err := nodeStart(r.dir, r.log, r.options.Log)
 	if err != nil {
 		return nil, err
 	}
@@ -195,61 +195,61 @@ func (g *Replica) connect(c *raft.Config) (*peers, error) {
 	c.ElectionTimeout = times.Election
 	c.LeaderLeaseTimeout = times.Early
 	join := &membership.JoinList{Nodes: p.Join, Expect: p.BootstrapExpect}
-	members := g.memberOptions()
-	n.directory = membership.NewDirectory(members, join, n.promises, state.Member{Node: g.options.NodeID,
-		Disk: g.dir.Disk(), Client: p.Client, Software: p.Software, EncryptionKey: public})
+	members := r.memberOptions()
+	n.directory = membership.NewDirectory(members, join, n.promises, state.Member{Node: r.options.NodeID,
+		Disk: r.dir.Disk(), Client: p.Client, Software: p.Software, EncryptionKey: public})
 
-	n.links = peer.New(peer.Options{Node: g.options.NodeID, Software: p.Software, Identity: p.Identity,
-		Disk: g.dir.Disk(), Client: p.Client, VersionMax: p.latest(), EncryptionKey: public[:], Start: start,
+	n.links = peer.New(peer.Options{Node: r.options.NodeID, Software: p.Software, Identity: p.Identity,
+		Disk: r.dir.Disk(), Client: p.Client, VersionMax: p.latest(), EncryptionKey: public[:], Start: start,
 		OnRefused: func(node string, err *peer.RefusedError) { n.removal.OnRefused(n.links, node, err) },
-		Cluster:   func() string { return cmp.Or(g.View().ClusterID(), n.promises.Known().Cluster) },
-		Bootstrap: func() string { return join.Bootstrap(g.node) }, Member: g.checkHello, Features: g.features,
-		Handlers: handlers(g), Dial: p.Dial, Logger: log, Audit: p.Audit, Registerer: g.options.Registerer,
+		Cluster:   func() string { return cmp.Or(r.View().ClusterID(), n.promises.Known().Cluster) },
+		Bootstrap: func() string { return join.Bootstrap(r.node) }, Member: r.checkHello, Features: r.features,
+		Handlers: handlers(r), Dial: p.Dial, Logger: log, Audit: p.Audit, Registerer: r.options.Registerer,
 		Handshakes: p.Handshakes, Configured: p.Join})
-	n.control = &control.Client{Links: n.links, Node: g.node, Clock: &g.clock}
-	n.transport = transport.New(transport.Options{Links: n.links, Node: g.node, Promises: n.promises,
-		Address: raftnode.Address(g.options.NodeID, join.Address(g.options.NodeID)), Metrics: g.metrics.transport,
-		Believes: n.directory.Believes, MayDepose: n.directory.MayDepose, Admit: g.admit, Intercept: p.intercept,
+	n.control = &control.Client{Links: n.links, Node: r.node, Clock: &r.clock}
+	n.transport = transport.New(transport.Options{Links: n.links, Node: r.node, Promises: n.promises,
+		Address: raftnode.Address(r.options.NodeID, join.Address(r.options.NodeID)), Metrics: r.metrics.transport,
+		Believes: n.directory.Believes, MayDepose: n.directory.MayDepose, Admit: r.admit, Intercept: p.intercept,
 		Logger: c.Logger})
-	n.progress, n.commits = n.transport.Progress(), transport.NewCommitWatch(n.links, g.node.Leader())
-	g.fsm.written = g.node.WaitWritten
-	g.fsm.committed = n.transport.OnCommit
+	n.progress, n.commits = n.transport.Progress(), transport.NewCommitWatch(n.links, r.node.Leader())
+	r.fsm.written = r.node.WaitWritten
+	r.fsm.committed = n.transport.OnCommit
 
 	members.Control = n.control
-	n.removal = membership.NewRemoval(members, n.directory, g.dir, g.fail)
-	n.bootstrapper = membership.NewBootstrapper(members, join, n.links, g.dir.Disk())
+	n.removal = membership.NewRemoval(members, n.directory, r.dir, r.fail)
+	n.bootstrapper = membership.NewBootstrapper(members, join, n.links, r.dir.Disk())
 	n.discovery = membership.NewDiscovery(members, n.directory)
-	n.registrar = membership.NewRegistrar(members, n.directory, &g.clock, g.changes)
+	n.registrar = membership.NewRegistrar(members, n.directory, &r.clock, r.changes)
 
-	g.transferer = &leadership.Transferer{Node: g.node, Control: n.control, Progress: n.progress, Logger: log}
-	n.health = leadership.NewHealthMonitor(leadership.HealthOptions{Node: g.node, Transferer: g.transferer,
-		Control: n.control, Lock: g.changes, Disk: g.disk, Applied: g.fsm.applied, Logger: log})
-	n.divergence = divergence.New(divergence.Options{Node: g.node, Links: n.links, View: g.View, History: &g.fsm.history,
-		Conflicts: g.metrics.conflicts, Logger: log, Outvoted: g.onOutvoted})
-	n.early = &leadership.EarlyElection{Node: g.node, Transport: n.transport, Timeouts: times, Count: g.metrics.hints,
+	r.transferer = &leadership.Transferer{Node: r.node, Control: n.control, Progress: n.progress, Logger: log}
+	n.health = leadership.NewHealthMonitor(leadership.HealthOptions{Node: r.node, Transferer: r.transferer,
+		Control: n.control, Lock: r.changes, Disk: r.disk, Applied: r.fsm.applied, Logger: log})
+	n.divergence = divergence.New(divergence.Options{Node: r.node, Links: n.links, View: r.View, History: &r.fsm.history,
+		Conflicts: r.metrics.conflicts, Logger: log, Outvoted: r.onOutvoted})
+	n.early = &leadership.EarlyElection{Node: r.node, Transport: n.transport, Timeouts: times, Count: r.metrics.hints,
 		Logger: log}
-	n.tickets = ticketkey.New(ticketkey.Options{Node: g.node, View: g.View, Clock: &g.clock,
-		Propose: g.ProposeAndWait, Key: n.key, Identity: p.Identity,
-		Decrypted: g.metrics.tickets, Logger: log})
+	n.tickets = ticketkey.New(ticketkey.Options{Node: r.node, View: r.View, Clock: &r.clock,
+		Propose: r.ProposeAndWait, Key: n.key, Identity: p.Identity,
+		Decrypted: r.metrics.tickets, Logger: log})
 	return &peers{transport: n.transport, segments: segmentsync.Dialer(n.links)}, nil
 }
 
 // onOutvoted ends a node that has another history than the majority. Its folder stays as it is, because it may have the
 // only copy of acknowledged records.
-func (g *Replica) onOutvoted(why string) {
+func (r *Replica) onOutvoted(why string) {
 	err := fmt.Errorf("%w: %s", datadir.ErrDiverged, why)
-	g.network.links.Suspend(err) // no vote from now on, even if the rest fails
-	if failed := g.dir.MarkDiverged(why); failed != nil {
-		g.options.Logger.Warn("the data folder could not be marked as diverged", "error", failed)
+	r.network.links.Suspend(err) // no vote from now on, even if the rest fails
+	if failed := r.dir.MarkDiverged(why); failed != nil {
+		r.options.Logger.Warn("the data folder could not be marked as diverged", "error", failed)
 	}
-	g.fail(err)
+	r.fail(err)
 }
 
 // memberOptions returns what package membership needs. Control is nil until connect has made it.
-func (g *Replica) memberOptions() membership.Options {
-	o := membership.Options{Node: g.node, View: g.View, Propose: g.ProposeAndWait, Control: g.network.control,
-		Logger: g.options.Logger}
-	if p := g.options.Peers; p != nil {
+func (r *Replica) memberOptions() membership.Options {
+	o := membership.Options{Node: r.node, View: r.View, Propose: r.ProposeAndWait, Control: r.network.control,
+		Logger: r.options.Logger}
+	if p := r.options.Peers; p != nil {
 		o.ReplaceLost, o.AcceptNew, o.Audit = p.ReplaceLost, p.AcceptNew, cmp.Or(p.Audit, slog.New(slog.DiscardHandler))
 	}
 	return o
@@ -274,35 +274,35 @@ func handlers(g *Replica) map[peer.Key]func(*peer.Conn) {
 }
 
 // runNetwork serves other nodes until ctx ends. The caller waits for network.work.
-func (g *Replica) runNetwork(ctx context.Context) {
-	n := &g.network
+func (r *Replica) runNetwork(ctx context.Context) {
+	n := &r.network
 	if n.links == nil {
 		return
 	}
 	run := func(part string, f func() error) {
 		n.work.Go(func() {
 			if err := f(); err != nil {
-				g.options.Logger.Error("part ended", "part", part, "error", err)
+				r.options.Logger.Error("part ended", "part", part, "error", err)
 			}
 		})
 	}
 	run("peer links", func() error { return n.links.Run(ctx) })
-	if l := g.options.Peers.Listener; l != nil {
+	if l := r.options.Peers.Listener; l != nil {
 		context.AfterFunc(ctx, func() { l.Close() })
 		run("peers", func() error { return n.links.Serve(ctx, l) })
 	}
 	for _, loop := range []func(context.Context){n.bootstrapper.Run, n.registrar.Run, n.discovery.Run, n.removal.Run,
-		n.removal.AnnounceStart, g.reconciler.Run, g.changer.Run, n.promises.Run, n.early.Run, n.health.Run,
+		n.removal.AnnounceStart, r.reconciler.Run, r.changer.Run, n.promises.Run, n.early.Run, n.health.Run,
 		n.commits.Run, n.divergence.Run} {
 		n.work.Go(func() { loop(ctx) })
 	}
 	n.work.Go(func() {
-		changed, stop := g.WatchMetadata()
+		changed, stop := r.WatchMetadata()
 		defer stop()
 		n.tickets.Run(ctx, changed)
 	})
 	n.work.Go(func() {
-		changed, stop := g.WatchMetadata()
+		changed, stop := r.WatchMetadata()
 		defer stop()
 		n.directory.RecheckLinks(ctx, changed, n.links)
 	})

@@ -172,67 +172,67 @@ func newReplicaSetIn(t *testing.T, root string, transport func(raft.ServerID) ra
 	return c
 }
 
-func (c *replicaSet) servers() (list []raft.Server) {
-	for _, id := range c.ids {
+func (s *replicaSet) servers() (list []raft.Server) {
+	for _, id := range s.ids {
 		address := raft.ServerAddress(id)
-		if c.transport != nil {
+		if s.transport != nil {
 			address = raftnode.Address(string(id), string(id))
 		}
-		list = append(list, raft.Server{ID: id, Address: address, Suffrage: c.suffrage[id]})
+		list = append(list, raft.Server{ID: id, Address: address, Suffrage: s.suffrage[id]})
 	}
 	return list
 }
 
-func (c *replicaSet) dir(id raft.ServerID) string { return filepath.Join(c.root, string(id)) }
+func (s *replicaSet) dir(id raft.ServerID) string { return filepath.Join(s.root, string(id)) }
 
 // start opens a node on its folder. A fail-stop fails the test.
-func (c *replicaSet) start(id raft.ServerID) *member {
-	c.t.Helper()
-	m, err := c.open(id)
+func (s *replicaSet) start(id raft.ServerID) *member {
+	s.t.Helper()
+	m, err := s.open(id)
 	if err != nil {
-		c.t.Fatal(err)
+		s.t.Fatal(err)
 	}
 	return m
 }
 
-func (c *replicaSet) open(id raft.ServerID) (*member, error) {
+func (s *replicaSet) open(id raft.ServerID) (*member, error) {
 	fail := func(err error) {
-		if c.fail != nil {
-			c.fail(id, err)
+		if s.fail != nil {
+			s.fail(id, err)
 			return
 		}
-		c.t.Errorf("%s: fail-stop: %v", id, err)
+		s.t.Errorf("%s: fail-stop: %v", id, err)
 	}
-	lock, err := datadir.Lock(c.dir(id), string(id))
+	lock, err := datadir.Lock(s.dir(id), string(id))
 	if err != nil {
 		return nil, err
 	}
-	m, logger := &member{id: id, lock: lock}, logtest.Logger(c.t, c.t.Output())
-	m.Log, err = storage.Open(storage.Options{Dir: filepath.Join(c.dir(id), "storage"), Replicated: true,
-		GuardBytes: max(c.guard, storage.GuardMin(storage.SegmentBytesDefault)), OnFatal: fail, Logger: logger})
+	m, logger := &member{id: id, lock: lock}, logtest.Logger(s.t, s.t.Output())
+	m.Log, err = storage.Open(storage.Options{Dir: filepath.Join(s.dir(id), "storage"), Replicated: true,
+		GuardBytes: max(s.guard, storage.GuardMin(storage.SegmentBytesDefault)), OnFatal: fail, Logger: logger})
 	if err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
 	_, inner := raft.NewInmemTransport(raft.ServerAddress(id))
 	m.link = &link{InmemTransport: inner}
 	var over raft.Transport = m.link
-	if c.transport != nil {
-		over = c.transport(id)
+	if s.transport != nil {
+		over = s.transport(id)
 	}
-	o := cluster.Options{Dir: c.dir(id), NodeID: string(id), Lock: lock, Log: m.Log, OnFatal: fail, Logger: logger}
-	o.SetPeers(over, c.servers(), func(ctx context.Context, to raft.Server) (net.Conn, error) {
-		return c.segments.connect(ctx, id, to)
+	o := cluster.Options{Dir: s.dir(id), NodeID: string(id), Lock: lock, Log: m.Log, OnFatal: fail, Logger: logger}
+	o.SetPeers(over, s.servers(), func(ctx context.Context, to raft.Server) (net.Conn, error) {
+		return s.segments.connect(ctx, id, to)
 	})
-	if c.change != nil {
-		c.change(&o)
+	if s.change != nil {
+		s.change(&o)
 	}
 	m.Replica, err = cluster.Open(context.Background(), o)
 	if err != nil {
 		return nil, errors.Join(err, m.Log.Close(), lock.Close())
 	}
 	m.stop = m.run()
-	c.nodes[id] = m
-	c.wire()
+	s.nodes[id] = m
+	s.wire()
 	return m, nil
 }
 
@@ -254,30 +254,30 @@ func (m *member) run() (stop func() error) {
 }
 
 // stop stops a node cleanly.
-func (c *replicaSet) stop(id raft.ServerID) {
-	c.t.Helper()
-	m := c.nodes[id]
+func (s *replicaSet) stop(id raft.ServerID) {
+	s.t.Helper()
+	m := s.nodes[id]
 	if err := m.stop(); err != nil {
-		c.t.Errorf("stop %s: %v", id, err)
+		s.t.Errorf("stop %s: %v", id, err)
 	}
-	delete(c.nodes, id)
-	c.wire()
+	delete(s.nodes, id)
+	s.wire()
 }
 
 // wire connects the running nodes that are not isolated.
-func (c *replicaSet) wire() {
-	c.segments.mu.Lock()
-	clear(c.segments.nodes)
-	for id, m := range c.nodes {
-		if !c.apart[id] {
-			c.segments.nodes[id] = m.Replica
+func (s *replicaSet) wire() {
+	s.segments.mu.Lock()
+	clear(s.segments.nodes)
+	for id, m := range s.nodes {
+		if !s.apart[id] {
+			s.segments.nodes[id] = m.Replica
 		}
 	}
-	c.segments.mu.Unlock()
-	for _, a := range c.nodes {
-		for _, id := range c.ids {
-			b := c.nodes[id]
-			if b == nil || b == a || c.apart[a.id] || c.apart[id] || c.side[a.id] != c.side[id] {
+	s.segments.mu.Unlock()
+	for _, a := range s.nodes {
+		for _, id := range s.ids {
+			b := s.nodes[id]
+			if b == nil || b == a || s.apart[a.id] || s.apart[id] || s.side[a.id] != s.side[id] {
 				a.link.Disconnect(raft.ServerAddress(id))
 				continue
 			}
@@ -287,38 +287,38 @@ func (c *replicaSet) wire() {
 }
 
 // cutOff takes a node off the network; heal brings it back.
-func (c *replicaSet) cutOff(id raft.ServerID) {
-	c.apart[id] = true
-	c.wire()
+func (s *replicaSet) cutOff(id raft.ServerID) {
+	s.apart[id] = true
+	s.wire()
 }
 
-func (c *replicaSet) heal() {
-	clear(c.apart)
-	c.side = nil
-	c.wire()
+func (s *replicaSet) heal() {
+	clear(s.apart)
+	s.side = nil
+	s.wire()
 }
 
 // leader waits for a node that the connected nodes follow, and that can write.
-func (c *replicaSet) leader() *member {
-	c.t.Helper()
+func (s *replicaSet) leader() *member {
+	s.t.Helper()
 	for range 600 {
-		for _, m := range c.nodes {
-			if !c.apart[m.id] && m.Replica.Raft().State() == raft.Leader && m.Replica.Raft().Barrier(0).Error() == nil &&
+		for _, m := range s.nodes {
+			if !s.apart[m.id] && m.Replica.Raft().State() == raft.Leader && m.Replica.Raft().Barrier(0).Error() == nil &&
 				m.Replica.View().ClusterID() != "" {
 				return m
 			}
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
-	c.t.Fatal("no leader within a minute")
+	s.t.Fatal("no leader within a minute")
 	return nil
 }
 
 // followers are the connected ones that do not lead.
-func (c *replicaSet) followers() (list []*member) {
-	leader := c.leader()
-	for _, id := range c.ids {
-		if m := c.nodes[id]; m != nil && m != leader && !c.apart[id] {
+func (s *replicaSet) followers() (list []*member) {
+	leader := s.leader()
+	for _, id := range s.ids {
+		if m := s.nodes[id]; m != nil && m != leader && !s.apart[id] {
 			list = append(list, m)
 		}
 	}
@@ -326,13 +326,13 @@ func (c *replicaSet) followers() (list []*member) {
 }
 
 // settle waits until nodes have applied what the leader has, and all are idle.
-func (c *replicaSet) settle(nodes ...*member) {
-	c.t.Helper()
-	last := c.leader().Replica.Raft().LastIndex()
+func (s *replicaSet) settle(nodes ...*member) {
+	s.t.Helper()
+	last := s.leader().Replica.Raft().LastIndex()
 	for _, m := range nodes {
 		for wait := 0; m.Replica.Raft().AppliedIndex() < last; wait++ {
 			if wait > 1200 {
-				c.t.Fatalf("%s has applied entry %d, the leader has %d", m.id, m.Replica.Raft().AppliedIndex(), last)
+				s.t.Fatalf("%s has applied entry %d, the leader has %d", m.id, m.Replica.Raft().AppliedIndex(), last)
 			}
 			time.Sleep(50 * time.Millisecond)
 		}
@@ -366,16 +366,16 @@ func (m *member) fill(t *testing.T, p topic.PartitionID, from, to int) {
 }
 
 // seal rotates the active segment and waits until the nodes have sealed it and trimmed their raft logs.
-func (c *replicaSet) seal(nodes ...*member) storage.Head {
-	c.t.Helper()
-	leader := c.leader()
+func (s *replicaSet) seal(nodes ...*member) storage.Head {
+	s.t.Helper()
+	leader := s.leader()
 	number := leader.Replica.View().Segment()
-	if err := leader.Replica.Rotate(c.t.Context()); err != nil {
-		c.t.Fatal(err)
+	if err := leader.Replica.Rotate(s.t.Context()); err != nil {
+		s.t.Fatal(err)
 	}
 	for _, m := range append(nodes, leader) {
-		if err := m.Log.WaitSealed(c.t.Context(), number); err != nil {
-			c.t.Fatal(err)
+		if err := m.Log.WaitSealed(s.t.Context(), number); err != nil {
+			s.t.Fatal(err)
 		}
 	}
 	h, _ := leader.Log.Head()
@@ -383,16 +383,16 @@ func (c *replicaSet) seal(nodes ...*member) storage.Head {
 }
 
 // installs is how many snapshots anybody tried to send.
-func (c *replicaSet) installs() (sum int64) {
-	for _, m := range c.nodes {
+func (s *replicaSet) installs() (sum int64) {
+	for _, m := range s.nodes {
 		sum += m.link.installs.Load()
 	}
 	return sum
 }
 
 // streamed is the size of the largest snapshot of those that were sent last.
-func (c *replicaSet) streamed() (most int64) {
-	for _, m := range c.nodes {
+func (s *replicaSet) streamed() (most int64) {
+	for _, m := range s.nodes {
 		most = max(most, m.link.size.Load())
 	}
 	return most

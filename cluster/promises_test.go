@@ -33,32 +33,32 @@ func keep(t *testing.T, dir string) (back func()) {
 }
 
 // endsOutdated starts a node that must stop by itself, and not start again.
-func (f *testCluster) endsOutdated(id string) {
-	f.t.Helper()
+func (c *testCluster) endsOutdated(id string) {
+	c.t.Helper()
 	failed := make(chan error, 1)
-	f.failed = func(node string, err error) {
+	c.failed = func(node string, err error) {
 		if node != id {
-			f.t.Errorf("%s: fail-stop: %v", node, err)
+			c.t.Errorf("%s: fail-stop: %v", node, err)
 		}
 		select {
 		case failed <- err:
 		default:
 		}
 	}
-	f.start(id)
+	c.start(id)
 	select {
 	case err := <-failed:
 		if !errors.Is(err, datadir.ErrOutdated) || !strings.Contains(err.Error(), "waxwing cluster replace "+id) {
-			f.t.Errorf("%s ends with %v", id, err)
+			c.t.Errorf("%s ends with %v", id, err)
 		}
 	case <-time.After(time.Minute):
-		f.t.Errorf("%s goes on with an older copy of its folder: %+v", id, f.nodes[id].Replica.Status())
+		c.t.Errorf("%s goes on with an older copy of its folder: %+v", id, c.nodes[id].Replica.Status())
 	}
-	f.stop(id)
-	if _, err := f.open(id); !errors.Is(err, datadir.ErrOutdated) {
-		f.t.Errorf("%s starts again: %v", id, err)
+	c.stop(id)
+	if _, err := c.open(id); !errors.Is(err, datadir.ErrOutdated) {
+		c.t.Errorf("%s starts again: %v", id, err)
 	}
-	f.failed = nil
+	c.failed = nil
 }
 
 // rollBack is a case of TestRolledBack.
@@ -89,36 +89,36 @@ func TestRolledBack(t *testing.T) {
 	}
 }
 
-func (c rollBack) run(t *testing.T, f *testCluster) {
+func (b rollBack) run(t *testing.T, f *testCluster) {
 	leader, p := f.startWithRecords()
 	id, at := string(f.follower(leader).id), 20
-	if !c.running {
+	if !b.running {
 		f.stop(id)
 	}
 	back := keep(t, f.dir(id))
-	if !c.running {
+	if !b.running {
 		f.start(id)
 		time.Sleep(10 * time.Second) // nothing is written meanwhile: only the start can tell
 	}
-	if c.writes {
+	if b.writes {
 		f.ready(f.ids...).fill(t, p, at, at+20)
 		at += 20
 		f.settle()
 	}
 	f.stop(id)
 	for range 2 {
-		if c.restarts {
+		if b.restarts {
 			f.start(id)
 			f.settle()
 			f.stop(id)
 		}
 	}
-	if c.together {
+	if b.together {
 		f.stopAll()
 	}
 	back()
 	for _, other := range f.ids {
-		if c.together && other != id {
+		if b.together && other != id {
 			f.start(other)
 		}
 	}
@@ -127,19 +127,19 @@ func (c rollBack) run(t *testing.T, f *testCluster) {
 }
 
 // replace removes a node that has ended, and joins another one.
-func (f *testCluster) replace(id string, p topic.PartitionID, at int) {
-	f.t.Helper()
-	others := f.running()
-	n := f.ready(others...)
-	n.fill(f.t, p, at, at+5)
-	f.remove(n, id)
-	f.ids = others
-	f.adopt("n4")
-	f.start("n4", f.joiner("n4", others[0]))
-	f.join(n, "n4")
-	f.same()
-	for _, m := range f.nodes {
-		m.holds(f.t, p, at+5)
+func (c *testCluster) replace(id string, p topic.PartitionID, at int) {
+	c.t.Helper()
+	others := c.running()
+	n := c.ready(others...)
+	n.fill(c.t, p, at, at+5)
+	c.remove(n, id)
+	c.ids = others
+	c.adopt("n4")
+	c.start("n4", c.joiner("n4", others[0]))
+	c.join(n, "n4")
+	c.same()
+	for _, m := range c.nodes {
+		m.holds(c.t, p, at+5)
 	}
 }
 

@@ -29,15 +29,15 @@ func (s *logBuffer) Write(b []byte) (int, error) {
 	return s.out.Write(b)
 }
 
-func (s *logBuffer) String() string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.out.String()
+func (b *logBuffer) String() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.out.String()
 }
 
 // lines counts the lines that contain all the words.
-func (s *logBuffer) lines(words ...string) (n int) {
-	for line := range strings.Lines(s.String()) {
+func (b *logBuffer) lines(words ...string) (n int) {
+	for line := range strings.Lines(b.String()) {
 		has := true
 		for _, w := range words {
 			has = has && strings.Contains(line, w)

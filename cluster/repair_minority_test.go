@@ -72,19 +72,19 @@ func allowOpenDatabases() {
 }
 
 // stopped returns a node's fail-stop error, once.
-func (c *minority) stopped(id raft.ServerID) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	err := c.failed[id]
-	delete(c.failed, id)
+func (m *minority) stopped(id raft.ServerID) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	err := m.failed[id]
+	delete(m.failed, id)
 	return err
 }
 
 // files lists the files that a node reads at a start, by kind.
-func (c *minority) files(t *testing.T, id raft.ServerID) map[string][]string {
+func (m *minority) files(t *testing.T, id raft.ServerID) map[string][]string {
 	t.Helper()
 	kinds := map[string][]string{}
-	err := filepath.WalkDir(c.dir(id), func(path string, d os.DirEntry, err error) error {
+	err := filepath.WalkDir(m.dir(id), func(path string, d os.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return err
 		}
@@ -121,19 +121,19 @@ func content(t *testing.T, name string) int {
 
 // startDamaged starts a damaged node: it refuses and says what to do, or it reads everything right, or refuses it as
 // CORRUPT and is repaired.
-func (c *minority) startDamaged(t *testing.T, id raft.ServerID, what string) outcome {
+func (m *minority) startDamaged(t *testing.T, id raft.ServerID, what string) outcome {
 	t.Helper()
-	m, err := c.open(id)
+	member, err := m.open(id)
 	if err != nil {
 		if !todo.MatchString(err.Error()) {
 			t.Errorf("%s: the start was refused without saying what to do: %v", what, err)
 		}
 		return refused
 	}
-	last := c.leader().Replica.Raft().LastIndex()
-	for wait := 0; m.Replica.Raft().AppliedIndex() < last; wait++ {
-		if c.stopped(id) != nil {
-			c.endBroken(id)
+	last := m.leader().Replica.Raft().LastIndex()
+	for wait := 0; member.Replica.Raft().AppliedIndex() < last; wait++ {
+		if m.stopped(id) != nil {
+			m.endBroken(id)
 			return refused
 		}
 		if wait > 1200 {
@@ -141,14 +141,14 @@ func (c *minority) startDamaged(t *testing.T, id raft.ServerID, what string) out
 		}
 		time.Sleep(50 * time.Millisecond)
 	}
-	return c.checkRecovers(t, m, what)
+	return m.checkRecovers(t, member, what)
 }
 
 // endBroken stops a node that has failed.
-func (c *minority) endBroken(id raft.ServerID) {
-	_ = c.nodes[id].stop()
-	delete(c.nodes, id)
-	c.wire()
+func (m *minority) endBroken(id raft.ServerID) {
+	_ = m.nodes[id].stop()
+	delete(m.nodes, id)
+	m.wire()
 }
 
 // checkRecovers reads and checks everything on a node, waits for its repair, and reads again.
@@ -234,14 +234,14 @@ func TestD03MinorityRepaired(t *testing.T) {
 }
 
 // damageFile damages a file of a stopped node.
-func (c *minority) damageFile(t *testing.T, name string, same []string, way string) string {
+func (m *minority) damageFile(t *testing.T, name string, same []string, way string) string {
 	t.Helper()
 	size := content(t, name)
-	at, other := c.r.IntN(size), ""
+	at, other := m.r.IntN(size), ""
 	var err error
 	switch way {
 	case "flip":
-		flipFile(t, name, int64(at), c.r.IntN(8))
+		flipFile(t, name, int64(at), m.r.IntN(8))
 	case "cut short":
 		err = os.Truncate(name, int64(at))
 	case "deleted":
@@ -254,7 +254,7 @@ func (c *minority) damageFile(t *testing.T, name string, same []string, way stri
 			err = errors.Join(err, f.Close())
 		}
 	case "exchanged":
-		other = same[c.r.IntN(len(same))]
+		other = same[m.r.IntN(len(same))]
 		err = errors.Join(os.Rename(name, name+".away"), os.Rename(other, name))
 		if other == name {
 			err = os.Rename(name+".away", name)
@@ -265,7 +265,7 @@ func (c *minority) damageFile(t *testing.T, name string, same []string, way stri
 	if err != nil {
 		t.Fatal(err)
 	}
-	relative := func(name string) string { return strings.TrimPrefix(name, c.root) }
+	relative := func(name string) string { return strings.TrimPrefix(name, m.root) }
 	return fmt.Sprintf("%s: %s at %d of %d %s", relative(name), way, at, size, relative(other))
 }
 

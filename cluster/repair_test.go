@@ -19,57 +19,57 @@ import (
 
 // sealSome fills the given number of segments with ten records each, and adds five that stay in memory. It returns the
 // next offset.
-func (c *replicaSet) sealSome(t *testing.T, p topic.PartitionID, from, segments int) int {
+func (s *replicaSet) sealSome(t *testing.T, p topic.PartitionID, from, segments int) int {
 	t.Helper()
 	for range segments {
-		c.leader().fill(t, p, from, from+10)
+		s.leader().fill(t, p, from, from+10)
 		from += 10
-		c.seal(c.followers()...)
+		s.seal(s.followers()...)
 	}
-	c.leader().fill(t, p, from, from+5)
+	s.leader().fill(t, p, from, from+5)
 	return from + 5
 }
 
 // repaired waits until a node knows of no damage.
-func (c *replicaSet) repaired(m *member) {
-	c.t.Helper()
-	if err := m.Replica.WaitReady(c.t.Context()); err != nil {
-		c.t.Fatal(err)
+func (s *replicaSet) repaired(m *member) {
+	s.t.Helper()
+	if err := m.Replica.WaitReady(s.t.Context()); err != nil {
+		s.t.Fatal(err)
 	}
 	for wait := 0; m.Log.NeedsRepair(); wait++ {
 		if wait > 1200 {
-			c.t.Fatalf("%s is not repaired: %v", m.id, m.Log.CheckSegments())
+			s.t.Fatalf("%s is not repaired: %v", m.id, m.Log.CheckSegments())
 		}
 		time.Sleep(500 * time.Millisecond)
 	}
 	if err := m.Log.CheckSegments(); err != nil {
-		c.t.Errorf("%s needs no repair, and still: %v", m.id, err)
+		s.t.Errorf("%s needs no repair, and still: %v", m.id, err)
 	}
 }
 
 // whole reads every sealed segment of a node, and looks for what a repair might have left.
-func (c *replicaSet) whole(m *member) {
-	c.t.Helper()
-	for _, s := range m.Log.Status() {
-		if s, err := m.Log.VerifySegment(c.t.Context(), s.Name, 0); err != nil || s.Error != "" ||
-			s.State == storage.StateCorrupt {
-			c.t.Errorf("%+v, %v", s, err)
+func (s *replicaSet) whole(m *member) {
+	s.t.Helper()
+	for _, status := range m.Log.Status() {
+		if segmentStatus, err := m.Log.VerifySegment(s.t.Context(), status.Name, 0); err != nil || segmentStatus.Error != "" ||
+			segmentStatus.State == storage.StateCorrupt {
+			s.t.Errorf("%+v, %v", segmentStatus, err)
 		}
 	}
 	for wait := 0; ; wait++ { // the loop that repairs deletes it
-		_, err := os.Lstat(filepath.Join(c.dir(m.id), "storage", "repair"))
+		_, err := os.Lstat(filepath.Join(s.dir(m.id), "storage", "repair"))
 		if errors.Is(err, os.ErrNotExist) {
 			return
 		}
 		if wait > 100 {
-			c.t.Fatal("the folder repair stays")
+			s.t.Fatal("the folder repair stays")
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
 }
 
-func (c *replicaSet) segment(m *member, name string) string {
-	return filepath.Join(c.dir(m.id), "storage", "segments", name)
+func (s *replicaSet) segment(m *member, name string) string {
+	return filepath.Join(s.dir(m.id), "storage", "segments", name)
 }
 
 const second = "0000000002-0000000002"
@@ -87,10 +87,10 @@ var damages = map[string]func(t *testing.T, dir string){
 }
 
 // scrubbed has a node read every sealed segment.
-func (c *replicaSet) scrubbed(m *member) {
-	c.t.Helper()
-	if err := m.Replica.WaitReady(c.t.Context()); err != nil {
-		c.t.Fatal(err)
+func (s *replicaSet) scrubbed(m *member) {
+	s.t.Helper()
+	if err := m.Replica.WaitReady(s.t.Context()); err != nil {
+		s.t.Fatal(err)
 	}
 	m.Log.Scrub()
 	for m.Log.ScrubStatus().Due > 0 {

@@ -39,58 +39,58 @@ func inPods(t *testing.T, ids []string, test func(t *testing.T, s *pods)) {
 	})
 }
 
-func (s *pods) run(ids ...string) {
+func (p *pods) run(ids ...string) {
 	for _, id := range ids {
-		s.start(id, func(p *cluster.PeerOptions) {
-			p.ReplaceLost, p.AcceptNew, p.Audit = true, true, slog.New(slog.NewTextHandler(&s.audit, nil))
-			p.Join, p.BootstrapExpect = p.Join[:3], 3
+		p.start(id, func(options *cluster.PeerOptions) {
+			options.ReplaceLost, options.AcceptNew, options.Audit = true, true, slog.New(slog.NewTextHandler(&p.audit, nil))
+			options.Join, options.BootstrapExpect = options.Join[:3], 3
 			if !slices.Contains(threeIDs, id) {
-				p.Join, p.BootstrapExpect = append(p.Join, cluster.Node{ID: id, Address: s.address(id)}), 0
+				options.Join, options.BootstrapExpect = append(options.Join, cluster.Node{ID: id, Address: p.address(id)}), 0
 			}
 		})
 	}
 }
 
 // wipe kills nodes and deletes their data folders.
-func (f *testCluster) wipe(ids ...string) {
-	f.t.Helper()
+func (c *testCluster) wipe(ids ...string) {
+	c.t.Helper()
 	for _, id := range ids {
-		if f.nodes[id] != nil {
-			f.kill(id)
+		if c.nodes[id] != nil {
+			c.kill(id)
 		}
-		if err := os.RemoveAll(f.dir(id)); err != nil {
-			f.t.Fatal(err)
+		if err := os.RemoveAll(c.dir(id)); err != nil {
+			c.t.Fatal(err)
 		}
 	}
 }
 
 // voting waits until all running nodes vote with their disks, and returns the leader.
-func (f *testCluster) voting() *member {
-	f.t.Helper()
-	for _, id := range f.running() {
-		eventually(f.t, id+" votes", f.nodes[id].Replica.Votes)
+func (c *testCluster) voting() *member {
+	c.t.Helper()
+	for _, id := range c.running() {
+		eventually(c.t, id+" votes", c.nodes[id].Replica.Votes)
 	}
-	return f.ready(f.running()...)
+	return c.ready(c.running()...)
 }
 
 // write publishes, and checks that every running node has all records.
-func (s *pods) write() {
-	s.t.Helper()
-	s.voting().fill(s.t, s.topic, s.count, s.count+30)
-	s.count += 30
-	s.same()
-	for _, m := range s.nodes {
-		m.holds(s.t, s.topic, s.count)
+func (p *pods) write() {
+	p.t.Helper()
+	p.voting().fill(p.t, p.topic, p.count, p.count+30)
+	p.count += 30
+	p.same()
+	for _, m := range p.nodes {
+		m.holds(p.t, p.topic, p.count)
 	}
 }
 
 // staysEmpty checks that nodes neither get a log nor begin one.
-func (f *testCluster) staysEmpty(ids ...string) {
-	f.t.Helper()
+func (c *testCluster) staysEmpty(ids ...string) {
+	c.t.Helper()
 	time.Sleep(30 * time.Second)
 	for _, id := range ids {
-		if m := f.nodes[id].Replica; m.Status().Last != 0 || m.Votes() {
-			f.t.Fatalf("%s is not empty any more: %+v", id, m.Status())
+		if m := c.nodes[id].Replica; m.Status().Last != 0 || m.Votes() {
+			c.t.Fatalf("%s is not empty any more: %+v", id, m.Status())
 		}
 	}
 }

@@ -88,10 +88,10 @@ func StoreEffects(log *storage.Log, view *state.View, e *state.Effects, batches 
 // paceRead makes raft wait for the current batch of the state machine before it reads an entry that is far ahead. It
 // never waits for an idle state machine, which may need that entry. A leader that is ready has few entries to apply,
 // and its followers must not wait for them.
-func (g *Replica) paceRead(index uint64) {
-	if index > g.fsm.applied()+2*uint64(g.options.AppendEntries) && !g.node.Leader().Get().Ready {
-		g.fsm.applying.Lock()
-		defer g.fsm.applying.Unlock()
+func (r *Replica) paceRead(index uint64) {
+	if index > r.fsm.applied()+2*uint64(r.options.AppendEntries) && !r.node.Leader().Get().Ready {
+		r.fsm.applying.Lock()
+		defer r.fsm.applying.Unlock()
 	}
 }
 

@@ -102,155 +102,155 @@ func Open(ctx context.Context, o Options) (*Replica, error) {
 }
 
 // open builds the chain folder -> log -> raft.
-func (g *Replica) open() error {
+func (r *Replica) open() error {
 	var err error
-	g.dir = g.options.Lock
-	if g.dir == nil {
-		if g.dir, err = datadir.Lock(g.options.Dir, g.options.NodeID); err != nil {
+	r.dir = r.options.Lock
+	if r.dir == nil {
+		if r.dir, err = datadir.Lock(r.options.Dir, r.options.NodeID); err != nil {
 			return err
 		}
 	}
-	if err := g.loadRevocationReset(); err != nil {
+	if err := r.loadRevocationReset(); err != nil {
 		return err
 	}
-	dir := g.dir.Raft()
-	g.reserve = raftlog.NewReserve(dir, int64(g.options.LogFileBytes))
-	if err := g.reserve.Refill(g.options.Log.Space()); err != nil {
+	dir := r.dir.Raft()
+	r.reserve = raftlog.NewReserve(dir, int64(r.options.LogFileBytes))
+	if err := r.reserve.Refill(r.options.Log.Space()); err != nil {
 		return err
 	}
-	if g.log, err = raftlog.Open(raftlog.Options{Dir: dir, FileBytes: g.options.LogFileBytes, Reserve: g.reserve,
-		Sealed: g.options.Log.Head, Keys: g.options.Log.Keys(), Logger: g.options.Logger, OnFatal: g.fail,
-		Room: func() error { return g.options.Log.RoomForEntries(0) }, OnAppend: g.metrics.appended}); err != nil {
+	if r.log, err = raftlog.Open(raftlog.Options{Dir: dir, FileBytes: r.options.LogFileBytes, Reserve: r.reserve,
+		Sealed: r.options.Log.Head, Keys: r.options.Log.Keys(), Logger: r.options.Logger, OnFatal: r.fail,
+		Room: func() error { return r.options.Log.RoomForEntries(0) }, OnAppend: r.metrics.appended}); err != nil {
 		return err
 	}
-	if err := g.log.CheckAndSync(); err != nil {
+	if err := r.log.CheckAndSync(); err != nil {
 		return err
 	}
-	skipped, err := g.dir.SkippedEntries()
+	skipped, err := r.dir.SkippedEntries()
 	if err != nil {
 		return err
 	}
-	several := g.options.Peers != nil
-	node := raftnode.Options{ID: g.options.NodeID, SingleNode: g.SingleNode(), Log: g.log, Sealed: g.options.Log.Head,
-		AsyncLog: several, CacheEntries: g.options.AppendEntries}
-	if g.options.AppendEntries > 0 {
-		node.PaceRead = g.paceRead
+	several := r.options.Peers != nil
+	node := raftnode.Options{ID: r.options.NodeID, SingleNode: r.SingleNode(), Log: r.log, Sealed: r.options.Log.Head,
+		AsyncLog: several, CacheEntries: r.options.AppendEntries}
+	if r.options.AppendEntries > 0 {
+		node.PaceRead = r.paceRead
 	}
 	if several {
-		node.WrapLog = g.options.Peers.logs
-		node.Committed = func() uint64 { return g.network.promises.CommittedIndex() }
+		node.WrapLog = r.options.Peers.logs
+		node.Committed = func() uint64 { return r.network.promises.CommittedIndex() }
 	}
-	if g.node, err = raftnode.New(node); err != nil {
+	if r.node, err = raftnode.New(node); err != nil {
 		return err
 	}
-	g.fsm = &fsm{limits: g.options.Limits, machine: state.New(g.options.Limits), skipped: skipped,
-		logger: g.options.Logger, log: g.options.Log, raftLog: g.log, metrics: g.metrics,
-		active: retention.NewActiveSegment(g.options.SegmentBytes), fail: g.fail, clock: &g.clock,
-		leads: g.node.IsLeader, dir: g.dir}
-	g.segments = segmentsync.NewServer(g.options.Log, g.options.Logger)
-	if err := g.startRaft(); err != nil {
+	r.fsm = &fsm{limits: r.options.Limits, machine: state.New(r.options.Limits), skipped: skipped,
+		logger: r.options.Logger, log: r.options.Log, raftLog: r.log, metrics: r.metrics,
+		active: retention.NewActiveSegment(r.options.SegmentBytes), fail: r.fail, clock: &r.clock,
+		leads: r.node.IsLeader, dir: r.dir}
+	r.segments = segmentsync.NewServer(r.options.Log, r.options.Logger)
+	if err := r.startRaft(); err != nil {
 		return err
 	}
-	if r := g.options.Registerer; r != nil {
-		r.MustRegister(newFigures(g))
+	if registerer := r.options.Registerer; registerer != nil {
+		registerer.MustRegister(newFigures(r))
 	}
-	pending, err := RecoveryPending(g.log)
-	if pending && !g.options.Recovering {
-		err = fmt.Errorf("the data folder is of node %s: %w", g.options.NodeID, errRecoveryPending)
+	pending, err := RecoveryPending(r.log)
+	if pending && !r.options.Recovering {
+		err = fmt.Errorf("the data folder is of node %s: %w", r.options.NodeID, errRecoveryPending)
 	}
 	if err != nil {
 		return err
 	}
-	return checkServers(&g.options, g.node.Servers())
+	return checkServers(&r.options, r.node.Servers())
 }
 
 // startRaft connects the parts and starts raft, which begins a cluster if this is an empty single node. Several empty
 // nodes begin one later (membership.Bootstrapper).
-func (g *Replica) startRaft() (err error) {
-	conf := raftConfig(g.options.NodeID)
-	conf.MaxAppendEntries = cmp.Or(g.options.AppendEntries, conf.MaxAppendEntries)
-	conf.Logger = raftlog.HCLogger(g.options.Logger)
-	g.transferer = &leadership.Transferer{Node: g.node, Logger: g.options.Logger}
-	p := g.options.peers
-	n := &g.network
-	log := g.options.Logger
-	timeOptions := logtime.Options{Clock: &g.clock, Node: g.node, WallClock: g.options.WallClock,
-		Propose: g.ProposeAndWait, Logger: log}
+func (r *Replica) startRaft() (err error) {
+	conf := raftConfig(r.options.NodeID)
+	conf.MaxAppendEntries = cmp.Or(r.options.AppendEntries, conf.MaxAppendEntries)
+	conf.Logger = raftlog.HCLogger(r.options.Logger)
+	r.transferer = &leadership.Transferer{Node: r.node, Logger: r.options.Logger}
+	p := r.options.peers
+	n := &r.network
+	log := r.options.Logger
+	timeOptions := logtime.Options{Clock: &r.clock, Node: r.node, WallClock: r.options.WallClock,
+		Propose: r.ProposeAndWait, Logger: log}
 	switch {
-	case g.options.Peers != nil:
-		if p, err = g.connect(conf); err != nil {
+	case r.options.Peers != nil:
+		if p, err = r.connect(conf); err != nil {
 			return err
 		}
 		timeOptions.AheadMs = n.control.ClockAheadMs
 	case p == nil:
-		p = singlePeers(conf, cmp.Or(g.options.Election, singleElection))
+		p = singlePeers(conf, cmp.Or(r.options.Election, singleElection))
 	}
-	appender := &appender{node: g.node, view: g.View, clock: &g.clock, metrics: g.metrics, logger: log,
+	appender := &appender{node: r.node, view: r.View, clock: &r.clock, metrics: r.metrics, logger: log,
 		conflict: n.divergence.Conflict}
-	forwarding := propose.NewMetrics(g.options.Registerer)
+	forwarding := propose.NewMetrics(r.options.Registerer)
 	var distance func() time.Duration
 	if n.progress != nil {
 		distance = n.progress.Distance
 	}
-	g.queue = propose.NewQueue(propose.Options{Leader: g.node.Leader(), Links: n.links, Check: appender.check,
-		Append: appender.append, CurrentAuth: g.fsm.authVersion, BytesMax: g.options.QueueBytes, Logger: log,
+	r.queue = propose.NewQueue(propose.Options{Leader: r.node.Leader(), Links: n.links, Check: appender.check,
+		Append: appender.append, CurrentAuth: r.fsm.authVersion, BytesMax: r.options.QueueBytes, Logger: log,
 		Metrics: forwarding, Distance: distance})
-	g.forwarded = propose.ForwardServer{Propose: g.Propose, AwaitReady: g.node.Leader().AwaitReady,
-		CurrentAuth: g.fsm.authVersion, CheckSpace: g.CheckSpace, MayForward: g.mayForward, Logger: log, Metrics: forwarding}
-	g.stall = &stallMonitor{writes: &g.log.Writes, reject: g.options.StallReject, end: g.options.StallEnd,
-		queue: g.queue, links: n.links, stalls: g.metrics.stalls, logger: log, fail: g.fail, raft: g.node.Context()}
-	g.stall.working, g.stall.cancel = context.WithCancelCause(g.stall.raft)
-	appender.queue = g.queue
-	appender.stall = g.stall
-	g.timeSync = logtime.NewSynchronizer(timeOptions)
-	g.reads = readindex.New(readindex.Options{Node: g.node, Progress: n.progress, Links: n.links,
-		CurrentAuth: g.fsm.authVersion, Applied: g.fsm.applied, Logger: log, Registerer: g.options.Registerer})
+	r.forwarded = propose.ForwardServer{Propose: r.Propose, AwaitReady: r.node.Leader().AwaitReady,
+		CurrentAuth: r.fsm.authVersion, CheckSpace: r.CheckSpace, MayForward: r.mayForward, Logger: log, Metrics: forwarding}
+	r.stall = &stallMonitor{writes: &r.log.Writes, reject: r.options.StallReject, end: r.options.StallEnd,
+		queue: r.queue, links: n.links, stalls: r.metrics.stalls, logger: log, fail: r.fail, raft: r.node.Context()}
+	r.stall.working, r.stall.cancel = context.WithCancelCause(r.stall.raft)
+	appender.queue = r.queue
+	appender.stall = r.stall
+	r.timeSync = logtime.NewSynchronizer(timeOptions)
+	r.reads = readindex.New(readindex.Options{Node: r.node, Progress: n.progress, Links: n.links,
+		CurrentAuth: r.fsm.authVersion, Applied: r.fsm.applied, Logger: log, Registerer: r.options.Registerer})
 
-	members := g.memberOptions()
-	g.lister = membership.NewLister(members, &g.clock, g.timeSync, g.figures)
-	g.reconciler = membership.NewReconciler(members, g.transferer, g.changes)
-	g.changer = membership.NewChanger(membership.ChangerOptions{Options: members, CurrentAuth: g.fsm.authVersion,
-		Reconciler: g.reconciler, Transferer: g.transferer, Lock: g.changes, AcceptClocks: g.timeSync.AcceptClocks,
-		Directory: n.directory, Lister: g.lister, Stopped: g.stopped})
+	members := r.memberOptions()
+	r.lister = membership.NewLister(members, &r.clock, r.timeSync, r.figures)
+	r.reconciler = membership.NewReconciler(members, r.transferer, r.changes)
+	r.changer = membership.NewChanger(membership.ChangerOptions{Options: members, CurrentAuth: r.fsm.authVersion,
+		Reconciler: r.reconciler, Transferer: r.transferer, Lock: r.changes, AcceptClocks: r.timeSync.AcceptClocks,
+		Directory: n.directory, Lister: r.lister, Stopped: r.stopped})
 
-	trimmer := &retention.LogTrimmer{Log: g.options.Log, RaftLog: g.log, Node: g.node, Pin: g.segments.Pin,
-		Progress: n.progress, Unarchived: func() uint64 { return g.archiver.FirstNeeded() }}
-	g.installer = segmentsync.NewInstaller(segmentsync.Options{Log: g.options.Log, RaftLog: g.log, Node: g.node,
-		Applied: g.fsm.applied, TrimLog: trimmer.TrimAll, Dial: p.segments, Logger: log,
-		CheckInstall: n.divergence.CheckInstall, CompareEvery: g.options.CompareEvery, Divergent: g.metrics.divergent})
-	g.fsm.installer = g.installer
-	g.options.Log.OnSeal(trimmer.Trim)
-	g.rotator = &retention.Rotator{Segment: g.fsm.active, Age: g.options.SegmentAge, Node: g.node, View: g.View,
-		EndsEarly: g.options.Log.EndsEarly, Propose: g.ProposeAndWait, Logger: log}
-	g.retention = &retention.Retention{Log: g.options.Log, Node: g.node, View: g.View, Clock: &g.clock,
-		Propose: g.ProposeAndWait, Reserve: g.reserve, Interval: g.options.RetainEvery, Logger: log}
-	forecast := &retention.Forecast{View: g.View, NowMs: g.clock.NowMs,
-		Limits: g.options.Log.Scheduler().PublishLimits}
-	g.merger = &retention.Merger{Log: g.options.Log, Node: g.node, View: g.View, Propose: g.ProposeAndWait,
-		AppliedBytes: g.fsm.replayed.Load, Expiring: forecast.Expiring, Logger: log}
-	g.openTier()
-	g.reclaimer = &retention.Reclaimer{Retention: g.retention, Merger: g.merger, Rotator: g.rotator, Trimmer: trimmer,
-		Queued: g.queue.Bytes, Others: n.health.OtherDisks, Offloading: g.offloader.Freeing}
-	g.eraser = &retention.Eraser{Within: g.options.EraseWithin, Retention: g.retention, Rotator: g.rotator,
-		Trimmer: trimmer, DeleteUnused: g.installer.DeleteUnused,
+	trimmer := &retention.LogTrimmer{Log: r.options.Log, RaftLog: r.log, Node: r.node, Pin: r.segments.Pin,
+		Progress: n.progress, Unarchived: func() uint64 { return r.archiver.FirstNeeded() }}
+	r.installer = segmentsync.NewInstaller(segmentsync.Options{Log: r.options.Log, RaftLog: r.log, Node: r.node,
+		Applied: r.fsm.applied, TrimLog: trimmer.TrimAll, Dial: p.segments, Logger: log,
+		CheckInstall: n.divergence.CheckInstall, CompareEvery: r.options.CompareEvery, Divergent: r.metrics.divergent})
+	r.fsm.installer = r.installer
+	r.options.Log.OnSeal(trimmer.Trim)
+	r.rotator = &retention.Rotator{Segment: r.fsm.active, Age: r.options.SegmentAge, Node: r.node, View: r.View,
+		EndsEarly: r.options.Log.EndsEarly, Propose: r.ProposeAndWait, Logger: log}
+	r.retention = &retention.Retention{Log: r.options.Log, Node: r.node, View: r.View, Clock: &r.clock,
+		Propose: r.ProposeAndWait, Reserve: r.reserve, Interval: r.options.RetainEvery, Logger: log}
+	forecast := &retention.Forecast{View: r.View, NowMs: r.clock.NowMs,
+		Limits: r.options.Log.Scheduler().PublishLimits}
+	r.merger = &retention.Merger{Log: r.options.Log, Node: r.node, View: r.View, Propose: r.ProposeAndWait,
+		AppliedBytes: r.fsm.replayed.Load, Expiring: forecast.Expiring, Logger: log}
+	r.openTier()
+	r.reclaimer = &retention.Reclaimer{Retention: r.retention, Merger: r.merger, Rotator: r.rotator, Trimmer: trimmer,
+		Queued: r.queue.Bytes, Others: n.health.OtherDisks, Offloading: r.offloader.Freeing}
+	r.eraser = &retention.Eraser{Within: r.options.EraseWithin, Retention: r.retention, Rotator: r.rotator,
+		Trimmer: trimmer, DeleteUnused: r.installer.DeleteUnused,
 		Submit: func(ctx context.Context, cmd []byte) error {
-			auth, _ := g.fsm.authVersion()
-			_, _, err := g.SubmitAndWait(ctx, auth, cmd)
+			auth, _ := r.fsm.authVersion()
+			_, _, err := r.SubmitAndWait(ctx, auth, cmd)
 			return err
 		},
-		Cleaning: &retention.Cleaning{Merger: g.merger, View: g.View, NowMs: g.clock.NowMs, Interval: g.options.RetainEvery,
-			KeysMax: g.options.CleanerKeys, HasManyAborted: func() bool { return g.fsm.machine.HasManyAborted() }}}
-	if s := g.options.Archive; s != nil {
-		g.archiver = archiver.New(archiver.Options{Settings: *s, Node: g.node, Control: n.control, Log: g.options.Log,
-			RaftLog: g.log, Skipped: g.fsm.skipped.Contains, Logger: log, View: g.View, NowMs: g.clock.NowMs,
-			Applied: g.fsm.applied, AppliedBytes: g.fsm.replayed.Load, WaitApplied: g.fsm.wait, Rotate: g.Rotate,
-			ActiveEmpty: g.fsm.active.Empty, ErasureLate: g.eraser.Late, Tier: g.offloader.Lead,
-			Prepare: g.offloader.WriteLineage, Propose: g.ProposeAndWait, Guard: g.offloader.Guard})
+		Cleaning: &retention.Cleaning{Merger: r.merger, View: r.View, NowMs: r.clock.NowMs, Interval: r.options.RetainEvery,
+			KeysMax: r.options.CleanerKeys, HasManyAborted: func() bool { return r.fsm.machine.HasManyAborted() }}}
+	if s := r.options.Archive; s != nil {
+		r.archiver = archiver.New(archiver.Options{Settings: *s, Node: r.node, Control: n.control, Log: r.options.Log,
+			RaftLog: r.log, Skipped: r.fsm.skipped.Contains, Logger: log, View: r.View, NowMs: r.clock.NowMs,
+			Applied: r.fsm.applied, AppliedBytes: r.fsm.replayed.Load, WaitApplied: r.fsm.wait, Rotate: r.Rotate,
+			ActiveEmpty: r.fsm.active.Empty, ErasureLate: r.eraser.Late, Tier: r.offloader.Lead,
+			Prepare: r.offloader.WriteLineage, Propose: r.ProposeAndWait, Guard: r.offloader.Guard})
 	}
 
-	err = g.node.Start(conf, g.fsm, segmentsync.SnapshotStore{Log: g.options.Log, Installer: g.installer,
-		Pin: g.segments.Pin}, p.transport, p.servers)
-	return errors.Join(err, g.fsm.broken) // raft only logs why it could not restore
+	err = r.node.Start(conf, r.fsm, segmentsync.SnapshotStore{Log: r.options.Log, Installer: r.installer,
+		Pin: r.segments.Pin}, p.transport, p.servers)
+	return errors.Join(err, r.fsm.broken) // raft only logs why it could not restore
 }
 
 // raftConfig is docs/internals/design.md section 8.
@@ -267,79 +267,79 @@ func raftConfig(node string) *raft.Config {
 }
 
 // Run works until ctx ends or Shutdown is called: it proposes queued commands, replays the log and serves other nodes.
-func (g *Replica) Run(ctx context.Context) error {
+func (r *Replica) Run(ctx context.Context) error {
 	select {
-	case g.running <- struct{}{}:
-		defer func() { <-g.running }()
+	case r.running <- struct{}{}:
+		defer func() { <-r.running }()
 	default: // Shutdown came first
-		g.queue.RejectWaiting(ErrShutdown)
+		r.queue.RejectWaiting(ErrShutdown)
 		return nil
 	}
 	serving, stopServing := context.WithCancel(ctx)
-	g.runNetwork(serving)
+	r.runNetwork(serving)
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		select {
-		case <-g.stopped:
+		case <-r.stopped:
 			stop()
 		case <-ctx.Done():
 		}
 	})
-	wg.Go(func() { g.queue.Run(ctx) })
-	wg.Go(func() { g.stall.run(ctx) })
-	wg.Go(func() { g.reads.Run(ctx) })
-	wg.Go(func() { g.records.Run(ctx) })
-	if !g.options.Recovering {
-		wg.Go(func() { g.reclaimer.Run(ctx) }) // a start may need the space
+	wg.Go(func() { r.queue.Run(ctx) })
+	wg.Go(func() { r.stall.run(ctx) })
+	wg.Go(func() { r.reads.Run(ctx) })
+	wg.Go(func() { r.records.Run(ctx) })
+	if !r.options.Recovering {
+		wg.Go(func() { r.reclaimer.Run(ctx) }) // a start may need the space
 	}
-	start := startup{options: &g.options, single: g.SingleNode(), node: g.node, fsm: g.fsm, propose: g.ProposeAndWait,
-		timeSync: g.timeSync, canRepair: g.installer.CanFetch(), opened: g.opened, failed: make(chan error, 1),
-		directory: g.network.directory, resetPolicy: g.resetPolicy, resetRevocations: g.resetRevocations}
+	start := startup{options: &r.options, single: r.SingleNode(), node: r.node, fsm: r.fsm, propose: r.ProposeAndWait,
+		timeSync: r.timeSync, canRepair: r.installer.CanFetch(), opened: r.opened, failed: make(chan error, 1),
+		directory: r.network.directory, resetPolicy: r.resetPolicy, resetRevocations: r.resetRevocations}
 	wg.Go(func() {
-		if err := g.node.Run(ctx, start.onBarrierError); err != nil {
-			g.fail(err)
+		if err := r.node.Run(ctx, start.onBarrierError); err != nil {
+			r.fail(err)
 		}
 	})
 	err := start.run(ctx)
 	if err != nil {
-		g.refused <- err
+		r.refused <- err
 		if ctx.Err() != nil {
 			err = nil // it was stopped while it started
 		}
 	} else {
-		if g.network.tickets != nil {
-			g.network.tickets.Update() // before a client comes back with a ticket
+		if r.network.tickets != nil {
+			r.network.tickets.Update() // before a client comes back with a ticket
 		}
 		if ctx.Err() == nil {
-			close(g.ready)
+			close(r.ready)
 		}
-		g.runLoops(ctx, &wg)
+		r.runLoops(ctx, &wg)
 		<-ctx.Done()
 	}
 	stop()
 	wg.Wait()
 	stopServing()
-	g.network.work.Wait()
+	r.network.work.Wait()
 	return err
 }
 
 // runLoops starts the background work of a replica. During a recovery there is none.
-func (g *Replica) runLoops(ctx context.Context, wg *sync.WaitGroup) {
-	if g.options.Recovering {
+func (r *Replica) runLoops(ctx context.Context, wg *sync.WaitGroup) {
+	if r.options.Recovering {
 		return
 	}
-	loops := []func(context.Context){g.log.RunMark, g.timeSync.Run, g.rotator.Run, g.retention.Run, g.merger.Run,
-		g.eraser.Cleaning.Run, g.eraser.Run, func(ctx context.Context) { g.node.Leader().Lead(ctx, g.eraser.Lead) }}
-	if g.installer.CanFetch() {
-		loops = append(loops, segmentsync.NewRepairer(g.installer).Run)
+	loops := []func(context.Context){r.log.RunMark, r.timeSync.Run, r.rotator.Run, r.retention.Run, r.merger.Run,
+		r.eraser.Cleaning.Run, r.eraser.Run, func(ctx context.Context) { r.node.Leader().Lead(ctx, r.eraser.Lead) }}
+	if r.installer.CanFetch() {
+		loops = append(loops, segmentsync.NewRepairer(r.installer).Run)
 	}
-	if g.network.links != nil {
-		loops = append(loops, func(ctx context.Context) { g.node.Leader().Lead(ctx, g.offerFences) })
+	if r.network.links != nil {
+		loops = append(loops, func(ctx context.Context) { r.node.Leader().Lead(ctx, r.offerFences) })
 	}
-	if g.archiver != nil {
-		loops = append(loops, g.archiver.Run)
+	if r.archiver != nil {
+		loops = append(loops, r.archiver.Run)
 	}
 	for _, loop := range loops {
 		wg.Go(func() { loop(ctx) })
@@ -347,104 +347,104 @@ func (g *Replica) runLoops(ctx context.Context, wg *sync.WaitGroup) {
 }
 
 // Rotate ends the active segment, if this node leads, and returns once that is applied.
-func (g *Replica) Rotate(ctx context.Context) error { return g.rotator.Rotate(ctx) }
+func (r *Replica) Rotate(ctx context.Context) error { return r.rotator.Rotate(ctx) }
 
 // View is the state as last applied: an immutable snapshot.
-func (g *Replica) View() *state.View { return g.fsm.machine.View() }
+func (r *Replica) View() *state.View { return r.fsm.machine.View() }
 
 // WaitApplied returns when the entry of an index is applied and its batches are readable.
-func (g *Replica) WaitApplied(ctx context.Context, index uint64) error {
-	if g.fsm.applied() >= index {
+func (r *Replica) WaitApplied(ctx context.Context, index uint64) error {
+	if r.fsm.applied() >= index {
 		return nil
 	}
-	defer g.WatchCommits()()
-	return g.fsm.wait(ctx, index)
+	defer r.WatchCommits()()
+	return r.fsm.wait(ctx, index)
 }
 
 // ReadIndex returns the entry that a node must have applied so that a read there is linearizable: everything that was
 // acknowledged before the call is at or below it. Calls at the same time share a search. Without a majority it fails
 // within 10 s, with ErrUnconfirmed.
-func (g *Replica) ReadIndex(ctx context.Context) (uint64, error) {
-	p, err := g.reads.Get(ctx)
+func (r *Replica) ReadIndex(ctx context.Context) (uint64, error) {
+	p, err := r.reads.Get(ctx)
 	return p.Index, err
 }
 
-// ConfirmAuthVersion returns nil if no newer policy or revocation list than j was in force in the cluster at the time
+// ConfirmAuthVersion returns nil if no newer policy or revocation list than auth was in force in the cluster at the time
 // of the call, ErrStaleAuth if there was one, and another error if no leader answered in time. A single node only
 // checks that it leads.
-func (g *Replica) ConfirmAuthVersion(ctx context.Context, j AuthVersion) error {
-	if g.SingleNode() {
-		if !g.node.Leader().AwaitReady(ctx) {
+func (r *Replica) ConfirmAuthVersion(ctx context.Context, auth AuthVersion) error {
+	if r.SingleNode() {
+		if !r.node.Leader().AwaitReady(ctx) {
 			return ErrNotLeader
 		}
 		return nil
 	}
-	p, err := g.reads.Get(ctx)
-	if err == nil && j.OlderThan(p.AuthVersion) {
+	p, err := r.reads.Get(ctx)
+	if err == nil && auth.OlderThan(p.AuthVersion) {
 		err = ErrStaleAuth
 	}
 	return err
 }
 
 // WatchCommits makes the leader send this node the commit index at once, until stop is called.
-func (g *Replica) WatchCommits() (stop func()) {
-	if g.network.commits == nil {
+func (r *Replica) WatchCommits() (stop func()) {
+	if r.network.commits == nil {
 		return func() {}
 	}
-	return g.network.commits.Begin()
+	return r.network.commits.Begin()
 }
 
 // Uses is state.Machine.Uses.
-func (g *Replica) Uses(topics, partitions int) []state.Use {
-	return g.fsm.machine.Uses(topics, partitions)
+func (r *Replica) Uses(topics, partitions int) []state.Use {
+	return r.fsm.machine.Uses(topics, partitions)
 }
 
 // KafkaProducers is state.Machine.KafkaProducers.
-func (g *Replica) KafkaProducers(id topic.PartitionID) []state.ProducerState {
-	return g.fsm.machine.KafkaProducers(id)
+func (r *Replica) KafkaProducers(id topic.PartitionID) []state.ProducerState {
+	return r.fsm.machine.KafkaProducers(id)
 }
 
 // LogTimeMs returns log time, unix ms. Times in the log may be compared only with it, on any node.
-func (g *Replica) LogTimeMs() int64 { return g.clock.NowMs() }
+func (r *Replica) LogTimeMs() int64 { return r.clock.NowMs() }
 
 // WatchMetadata returns a channel that gets a signal after topics, policy or revocations changed: look
 // at View then. Several changes may share a signal. cancel ends it.
-func (g *Replica) WatchMetadata() (changed <-chan struct{}, cancel func()) { return g.fsm.watch() }
+func (r *Replica) WatchMetadata() (changed <-chan struct{}, cancel func()) { return r.fsm.watch() }
 
 // Leadership is the source for who leads.
-func (g *Replica) Leadership() *leader.Source { return g.node.Leader() }
+func (r *Replica) Leadership() *leader.Source { return r.node.Leader() }
 
 // Leader returns the ID of the leader, "" if there is none, and says whether it is this node.
-func (g *Replica) Leader() (id string, self bool) {
-	l := g.node.Leader().Get()
+func (r *Replica) Leader() (id string, self bool) {
+	l := r.node.Leader().Get()
 	return l.ID, l.Self
 }
 
 // IsLeader says whether this node leads and has applied everything that earlier leaders committed. It never waits.
-func (g *Replica) IsLeader() bool { return g.node.Leader().Get().Ready }
+func (r *Replica) IsLeader() bool { return r.node.Leader().Get().Ready }
 
 // ElectionTimeout is Peers.Election.
-func (g *Replica) ElectionTimeout() time.Duration {
-	if g.options.Peers == nil {
+func (r *Replica) ElectionTimeout() time.Duration {
+	if r.options.Peers == nil {
 		return ElectionDefault
 	}
-	return g.options.Peers.Election
+	return r.options.Peers.Election
 }
 
 // SingleNode says that the cluster has no other node: nobody else changes its state.
-func (g *Replica) SingleNode() bool { return g.options.Peers == nil && g.options.peers == nil }
+func (r *Replica) SingleNode() bool { return r.options.Peers == nil && r.options.peers == nil }
 
 // WaitReady waits until the log was replayed and writes are possible.
-func (g *Replica) WaitReady(ctx context.Context) error {
+func (r *Replica) WaitReady(ctx context.Context) error {
 	select {
-	case <-g.ready:
+	case <-r.ready:
 		return nil
-	case err := <-g.refused:
-		g.refused <- err
+	case err := <-r.refused:
+		r.refused <- err
 		return err
-	case <-g.Removed():
+	case <-r.Removed():
 		return datadir.ErrRemoved
-	case <-g.stopped:
+	case <-r.stopped:
 		return ErrShutdown
 	case <-ctx.Done():
 		return context.Cause(ctx)
@@ -453,98 +453,98 @@ func (g *Replica) WaitReady(ctx context.Context) error {
 
 // Shutdown stops proposing, stops raft, waits until Run has returned and closes the log. Commands in flight get an
 // answer first. It gives up when ctx ends.
-func (g *Replica) Shutdown(ctx context.Context) error {
-	g.stopOnce.Do(func() {
-		close(g.stopped)
-		g.queue.Close()
+func (r *Replica) Shutdown(ctx context.Context) error {
+	r.stopOnce.Do(func() {
+		close(r.stopped)
+		r.queue.Close()
 		done := make(chan error, 1)
 		go func() {
-			g.TransferLeadership(ctx)
-			done <- g.close()
+			r.TransferLeadership(ctx)
+			done <- r.close()
 		}()
 		select {
-		case g.stopErr = <-done:
+		case r.stopErr = <-done:
 		case <-ctx.Done():
-			g.stopErr = fmt.Errorf("shut down replica: %w", context.Cause(ctx))
+			r.stopErr = fmt.Errorf("shut down replica: %w", context.Cause(ctx))
 		}
 	})
-	return g.stopErr
+	return r.stopErr
 }
 
-// ChangeMembers makes the leader change members or transfer leadership. j are the versions under which the request was
+// ChangeMembers makes the leader change members or transfer leadership. auth are the versions under which the request was
 // allowed. It may be repeated. Errors are *ChangeError and *OutcomeError.
-func (g *Replica) ChangeMembers(ctx context.Context, j AuthVersion, c *protocol.MemberChange) (index uint64,
+func (r *Replica) ChangeMembers(ctx context.Context, auth AuthVersion, c *protocol.MemberChange) (index uint64,
 	err error) {
-	return g.changer.Change(ctx, j, c)
+	return r.changer.Change(ctx, auth, c)
 }
 
 // Members returns all nodes that this one knows, by ID, with their current figures. A node that does not answer within
 // 2 s has none.
-func (g *Replica) Members(ctx context.Context) *protocol.Cluster {
-	c := g.lister.List(ctx)
-	c.Advice = cmp.Or(g.Advice(), c.Advice)
-	describeFences(c, g.View())
+func (r *Replica) Members(ctx context.Context) *protocol.Cluster {
+	c := r.lister.List(ctx)
+	c.Advice = cmp.Or(r.Advice(), c.Advice)
+	describeFences(c, r.View())
 	return c
 }
 
 // Advice says what an admin must do about lost disks that the cluster cannot replace; "" if there are none.
-func (g *Replica) Advice() string { return g.network.directory.Advice() }
+func (r *Replica) Advice() string { return r.network.directory.Advice() }
 
 // Votes says whether this node has a vote with its disk.
-func (g *Replica) Votes() bool {
-	if g.network.directory == nil {
+func (r *Replica) Votes() bool {
+	if r.network.directory == nil {
 		return true
 	}
-	_, voter := g.network.directory.IsMember(g.options.NodeID, g.dir.Disk())
+	_, voter := r.network.directory.IsMember(r.options.NodeID, r.dir.Disk())
 	return voter
 }
 
 // Removed is closed when this node knows that it was removed, and should end.
-func (g *Replica) Removed() <-chan struct{} {
-	if g.network.removal == nil { // single node
+func (r *Replica) Removed() <-chan struct{} {
+	if r.network.removal == nil { // single node
 		return nil
 	}
-	return g.network.removal.Removed()
+	return r.network.removal.Removed()
 }
 
 // LeaderClient returns the address at which clients reach the leader, "" if it is not known.
-func (g *Replica) LeaderClient() string {
-	leader, _ := g.Leader()
-	m, _ := g.View().Member(leader)
+func (r *Replica) LeaderClient() string {
+	leader, _ := r.Leader()
+	m, _ := r.View().Member(leader)
 	return m.Client
 }
 
 // Stalled says whether this node is one of several, and its disk does not answer.
-func (g *Replica) Stalled() bool { return g.network.links != nil && g.stall.isStalled() }
+func (r *Replica) Stalled() bool { return r.network.links != nil && r.stall.isStalled() }
 
 // TransferLeadership makes another node lead, if this one does and there are others. It returns once this node knows
 // the new leader, and gives up after 3 s or when ctx ends. Meanwhile this node continues to serve.
-func (g *Replica) TransferLeadership(ctx context.Context) { g.transferer.StepDown(ctx) }
+func (r *Replica) TransferLeadership(ctx context.Context) { r.transferer.StepDown(ctx) }
 
 // close ends what open started, in reverse.
-func (g *Replica) close() error {
+func (r *Replica) close() error {
 	var errs []error
-	if g.installer != nil {
-		g.installer.Close()
+	if r.installer != nil {
+		r.installer.Close()
 	}
-	if g.segments != nil {
-		g.segments.Close()
+	if r.segments != nil {
+		r.segments.Close()
 	}
-	if n := &g.network; n.transport != nil { // before raft, which waits for its requests to end
+	if n := &r.network; n.transport != nil { // before raft, which waits for its requests to end
 		errs = append(errs, n.transport.Close(), n.links.Shutdown(context.Background()))
 	}
-	if g.node != nil {
-		errs = append(errs, g.node.Shutdown())
+	if r.node != nil {
+		errs = append(errs, r.node.Shutdown())
 	}
-	g.running <- struct{}{} // the loops of Run write files, too; raft ended first, because some wait for it
-	if g.network.promises != nil {
-		errs = append(errs, g.network.promises.Save())
+	r.running <- struct{}{} // the loops of Run write files, too; raft ended first, because some wait for it
+	if r.network.promises != nil {
+		errs = append(errs, r.network.promises.Save())
 	}
-	if g.log != nil {
-		errs = append(errs, g.log.Close())
+	if r.log != nil {
+		errs = append(errs, r.log.Close())
 	}
-	if g.dir != nil && g.options.Lock == nil {
-		errs = append(errs, g.dir.Close())
+	if r.dir != nil && r.options.Lock == nil {
+		errs = append(errs, r.dir.Close())
 	}
 	return errors.Join(errs...)
 }

@@ -72,17 +72,17 @@ func (m *member) holdsAll(t *testing.T, p topic.PartitionID, next int, body func
 }
 
 // same compares the states of members and their sealed segments.
-func (c *replicaSet) same(nodes ...*member) {
-	c.t.Helper()
-	c.settle(nodes...)
-	c.merged(nodes...)
-	want := segmentSums(c.t, nodes[0].Log)
+func (s *replicaSet) same(nodes ...*member) {
+	s.t.Helper()
+	s.settle(nodes...)
+	s.merged(nodes...)
+	want := segmentSums(s.t, nodes[0].Log)
 	for _, m := range nodes[1:] {
 		if m.Replica.Digest() != nodes[0].Replica.Digest() {
-			c.t.Errorf("%s and %s have other states", m.id, nodes[0].id)
+			s.t.Errorf("%s and %s have other states", m.id, nodes[0].id)
 		}
-		if got := segmentSums(c.t, m.Log); got != want {
-			c.t.Errorf("segments of %s:\n%s\nof %s:\n%s", m.id, got, nodes[0].id, want)
+		if got := segmentSums(s.t, m.Log); got != want {
+			s.t.Errorf("segments of %s:\n%s\nof %s:\n%s", m.id, got, nodes[0].id, want)
 		}
 	}
 }
@@ -421,12 +421,12 @@ func other(c *replicaSet, not ...*member) *member {
 }
 
 // refusedInstalls: within a time there were attempts to install, but few. Endless loops did tens of thousands a second.
-func (c *replicaSet) refusedInstalls(within time.Duration) {
-	c.t.Helper()
-	before := c.installs()
+func (s *replicaSet) refusedInstalls(within time.Duration) {
+	s.t.Helper()
+	before := s.installs()
 	time.Sleep(within)
-	if got := c.installs() - before; got == 0 || got > 60 {
-		c.t.Errorf("%d installs within %v", got, within)
+	if got := s.installs() - before; got == 0 || got > 60 {
+		s.t.Errorf("%d installs within %v", got, within)
 	}
 }
 

@@ -17,30 +17,30 @@ var ErrNoArchive = errors.New("a tiered topic keeps old records in the archive's
 
 // CheckSettings says why a topic cannot get the settings of a request here: ErrNoArchive, or the cluster version lacks
 // one. A topic that is tiered already needs no archive, so that it can still be changed without one.
-func (g *Replica) CheckSettings(name topic.Name, spec *state.Spec) error {
+func (r *Replica) CheckSettings(name topic.Name, spec *state.Spec) error {
 	for v := range setting.Topic.Values(spec) {
-		if !v.IsZero() && v.Since > g.View().ClusterVersion() {
-			return g.needsVersion("the setting "+v.Name, v.Since)
+		if !v.IsZero() && v.Since > r.View().ClusterVersion() {
+			return r.needsVersion("the setting "+v.Name, v.Since)
 		}
 	}
-	if t, exists := g.View().Topic(name); spec.Tiered && g.options.Archive == nil && !(exists && t.Spec.Tiered) {
+	if t, exists := r.View().Topic(name); spec.Tiered && r.options.Archive == nil && !(exists && t.Spec.Tiered) {
 		return ErrNoArchive
 	}
 	return nil
 }
 
 // CheckPolicy is CheckSettings for the auto_create rules of a policy that replaces current, which may be nil.
-func (g *Replica) CheckPolicy(next, current *policy.Policy) error {
-	if next.Since() > g.View().ClusterVersion() {
-		return g.needsVersion("a setting of an auto_create rule", next.Since())
+func (r *Replica) CheckPolicy(next, current *policy.Policy) error {
+	if next.Since() > r.View().ClusterVersion() {
+		return r.needsVersion("a setting of an auto_create rule", next.Since())
 	}
-	if next.Tiers() && g.options.Archive == nil && (current == nil || !current.Tiers()) {
+	if next.Tiers() && r.options.Archive == nil && (current == nil || !current.Tiers()) {
 		return fmt.Errorf("auto_create: %w", ErrNoArchive)
 	}
 	return nil
 }
 
-func (g *Replica) needsVersion(what string, version format.ClusterVersion) error {
+func (r *Replica) needsVersion(what string, version format.ClusterVersion) error {
 	return fmt.Errorf("%s needs cluster version %d, but the cluster has version %d; upgrade all nodes, then run: "+
-		"waxwing cluster finalize-upgrade %[2]d", what, version, g.View().ClusterVersion())
+		"waxwing cluster finalize-upgrade %[2]d", what, version, r.View().ClusterVersion())
 }

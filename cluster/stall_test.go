@@ -30,9 +30,9 @@ func proposeNote(g *cluster.Replica, cmd []byte) *pendingReply {
 	return a
 }
 
-func (a *pendingReply) is(outcome propose.Outcome) bool {
-	e, ok := errors.AsType[*propose.OutcomeError](a.err)
-	return a.answers == 1 && ok && e.Outcome == outcome && errors.Is(e, propose.ErrStalled)
+func (r *pendingReply) is(outcome propose.Outcome) bool {
+	e, ok := errors.AsType[*propose.OutcomeError](r.err)
+	return r.answers == 1 && ok && e.Outcome == outcome && errors.Is(e, propose.ErrStalled)
 }
 
 // report holds the error of a fail-stop.

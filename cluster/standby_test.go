@@ -20,27 +20,27 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
 )
 
-func (f *testCluster) makeStandby(through *member, id string) error {
-	return through.change(f.t, protocol.MemberChange{Action: protocol.ActionStandby, Node: id, Address: f.address(id)})
+func (c *testCluster) makeStandby(through *member, id string) error {
+	return through.change(c.t, protocol.MemberChange{Action: protocol.ActionStandby, Node: id, Address: c.address(id)})
 }
 
 // addStandby adds n4 as a standby, and starts it.
-func (f *testCluster) addStandby(through *member, change ...func(*cluster.PeerOptions)) *member {
-	f.t.Helper()
-	if err := f.makeStandby(through, "n4"); err != nil {
-		f.t.Fatal(err)
+func (c *testCluster) addStandby(through *member, change ...func(*cluster.PeerOptions)) *member {
+	c.t.Helper()
+	if err := c.makeStandby(through, "n4"); err != nil {
+		c.t.Fatal(err)
 	}
-	return f.start("n4", append(change, f.joiner("n4", "n1"))...)
+	return c.start("n4", append(change, c.joiner("n4", "n1"))...)
 }
 
 // staysStandby gives the leader more than the time for a promotion.
-func (f *testCluster) staysStandby(id, when string) {
-	f.t.Helper()
-	f.same()
+func (c *testCluster) staysStandby(id, when string) {
+	c.t.Helper()
+	c.same()
 	time.Sleep(10 * time.Second)
-	for _, m := range f.ready(f.running()...).Replica.Members(f.t.Context()).Members {
+	for _, m := range c.ready(c.running()...).Replica.Members(c.t.Context()).Members {
 		if m.ID == id && (m.Role != protocol.MemberStandby || m.Voter || m.Error != "") {
-			f.t.Fatalf("%s: %+v", when, m)
+			c.t.Fatalf("%s: %+v", when, m)
 		}
 	}
 }
@@ -193,10 +193,10 @@ type farLink struct {
 	writes *atomic.Int64
 }
 
-func (c farLink) Write(b []byte) (int, error) {
-	c.writes.Add(1)
+func (l farLink) Write(b []byte) (int, error) {
+	l.writes.Add(1)
 	time.Sleep(80 * time.Millisecond)
-	return c.Conn.Write(b)
+	return l.Conn.Write(b)
 }
 
 // TestFarSegmentsNeedFewRoundTrips: a segment costs a round trip for each file, not for each part, and after the first

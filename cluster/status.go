@@ -14,32 +14,32 @@ import (
 )
 
 // handleControl answers a request of another node (package control). Only members may ask for more than the status.
-func (g *Replica) handleControl(ctx context.Context, h *protocol.PeerHello, m protocol.Message) protocol.Message {
+func (r *Replica) handleControl(ctx context.Context, h *protocol.PeerHello, m protocol.Message) protocol.Message {
 	from := h.From
-	if member, _ := g.network.directory.IsMember(from, h.Disk); !member && m.Kind() != protocol.KindNodeStatus {
-		return g.changer.OnStranger(ctx, h, m)
+	if member, _ := r.network.directory.IsMember(from, h.Disk); !member && m.Kind() != protocol.KindNodeStatus {
+		return r.changer.OnStranger(ctx, h, m)
 	}
 	switch m := m.(type) {
 	case *protocol.NodeStatus:
-		g.timeSync.OnLeaderTime(from, m.TimeMs)
-		return &protocol.NodeState{Figures: g.figures(), Members: addresses(g.node.Servers())}
+		r.timeSync.OnLeaderTime(from, m.TimeMs)
+		return &protocol.NodeState{Figures: r.figures(), Members: addresses(r.node.Servers())}
 	case *protocol.NodeFull:
-		if g.View().IsStandby(from) { // to free its disk, the leader would cut the log short and slow publishers down
+		if r.View().IsStandby(from) { // to free its disk, the leader would cut the log short and slow publishers down
 			m.Full = false
 			m.Short = false
 			m.Refused = 0
 		}
-		return g.network.health.OnNodeFull(from, m)
+		return r.network.health.OnNodeFull(from, m)
 	case *protocol.TierFind:
-		if err := g.records.Find(ctx, m.Names); err != nil {
+		if err := r.records.Find(ctx, m.Names); err != nil {
 			return &protocol.Error{Code: protocol.CodeNotFound, Text: err.Error()}
 		}
 		return &protocol.OK{}
 	case *protocol.MemberChange:
-		if !g.network.directory.MayAdminister(from) {
+		if !r.network.directory.MayAdminister(from) {
 			return &protocol.Error{Code: protocol.CodeNotLeader, Text: propose.NoVote(from)}
 		}
-		return g.changer.OnMemberChange(ctx, m)
+		return r.changer.OnMemberChange(ctx, m)
 	}
 	return nil
 }
@@ -66,38 +66,38 @@ type NodeInfo struct {
 }
 
 // figures returns the current figures of this node.
-func (g *Replica) figures() protocol.NodeFigures {
-	status := g.Status()
-	space := g.options.Log.Space()
+func (r *Replica) figures() protocol.NodeFigures {
+	status := r.Status()
+	space := r.options.Log.Space()
 	f := protocol.NodeFigures{Leader: status.Leader, Term: status.Term, Applied: status.Applied, Last: status.Last,
 		ContactMs: -1, DiskFree: space.Free, DiskTotal: space.Total, DiskGuard: space.Guard,
-		ClockMs: g.options.WallClock().UnixMilli(), AppliedMs: g.View().TimeMs()}
-	f.ClusterVersion, f.ClusterVersionMax = uint8(g.View().ClusterVersion()), g.options.Peers.latest()
-	f.ToFetch, f.ToFetchBytes, _ = g.installer.Missing()
-	f.Erased, _, _ = g.eraser.Status()
-	for _, id := range g.options.Log.Keys().IDs() {
+		ClockMs: r.options.WallClock().UnixMilli(), AppliedMs: r.View().TimeMs()}
+	f.ClusterVersion, f.ClusterVersionMax = uint8(r.View().ClusterVersion()), r.options.Peers.latest()
+	f.ToFetch, f.ToFetchBytes, _ = r.installer.Missing()
+	f.Erased, _, _ = r.eraser.Status()
+	for _, id := range r.options.Log.Keys().IDs() {
 		f.Keys = append(f.Keys, id.String())
 	}
-	f.Archive, f.ArchiveSettings = g.archiver.Status(), g.archiver.SettingsID()
-	f.Tier = g.TierStatus()
-	if g.network.links != nil {
-		f.BreakingLinks = g.network.links.Breaking()
+	f.Archive, f.ArchiveSettings = r.archiver.Status(), r.archiver.SettingsID()
+	f.Tier = r.TierStatus()
+	if r.network.links != nil {
+		f.BreakingLinks = r.network.links.Breaking()
 	}
 	if status.Stuck != nil {
 		f.Stuck = status.Stuck.Error()
-	} else if _, removed := g.oldKeys(); len(removed) > 0 {
+	} else if _, removed := r.oldKeys(); len(removed) > 0 {
 		f.Stuck = "it still needs the encryption key " + removed[0] + "; put it back before a restart"
-	} else if err := g.options.Log.CheckSegments(); err != nil {
+	} else if err := r.options.Log.CheckSegments(); err != nil {
 		f.Stuck, _, _ = strings.Cut(err.Error(), "\n")
 	}
-	switch last := g.node.Raft().LastContact(); {
+	switch last := r.node.Raft().LastContact(); {
 	case status.Leader == status.Node:
 		f.ContactMs = 0
 	case !last.IsZero():
 		f.ContactMs = time.Since(last).Milliseconds()
 	}
-	if g.options.NodeInfo != nil {
-		facts := g.options.NodeInfo()
+	if r.options.NodeInfo != nil {
+		facts := r.options.NodeInfo()
 		f.Version = facts.Software
 		f.PID = facts.PID
 		f.CertUntil = facts.CertUntil
@@ -124,14 +124,14 @@ type Status struct {
 }
 
 // Status returns the current state of the replica.
-func (g *Replica) Status() Status {
-	leader, _ := g.Leader()
-	first, _ := g.log.FirstIndex()
-	s := Status{First: first, Group: peer.GroupName, Node: g.options.NodeID, Leader: leader,
-		Term: g.node.Raft().CurrentTerm(), Applied: g.node.Raft().AppliedIndex(), Last: g.node.Raft().LastIndex(),
-		Stuck: g.stuck()}
+func (r *Replica) Status() Status {
+	leader, _ := r.Leader()
+	first, _ := r.log.FirstIndex()
+	s := Status{First: first, Group: peer.GroupName, Node: r.options.NodeID, Leader: leader,
+		Term: r.node.Raft().CurrentTerm(), Applied: r.node.Raft().AppliedIndex(), Last: r.node.Raft().LastIndex(),
+		Stuck: r.stuck()}
 	select {
-	case <-g.ready:
+	case <-r.ready:
 		s.Ready = true
 	default:
 	}

@@ -16,9 +16,9 @@ import (
 )
 
 // ask submits a command through a node.
-func (m *member) ask(t *testing.T, j propose.AuthVersion, cmd []byte) (state.Result, uint64, error) {
+func (m *member) ask(t *testing.T, auth propose.AuthVersion, cmd []byte) (state.Result, uint64, error) {
 	t.Helper()
-	return m.Replica.SubmitAndWait(contextFor(t, time.Minute), j, cmd)
+	return m.Replica.SubmitAndWait(contextFor(t, time.Minute), auth, cmd)
 }
 
 // TestSeveralAnyNode: every node takes requests; what was answered can be read on the same node once the index is

@@ -23,17 +23,17 @@ import (
 )
 
 // secrets are the ticket secrets that all running nodes can decrypt, which must be the same ones.
-func (f *testCluster) secrets() []identity.TicketSecret {
-	f.t.Helper()
-	f.settle()
+func (c *testCluster) secrets() []identity.TicketSecret {
+	c.t.Helper()
+	c.settle()
 	var first []identity.TicketSecret
-	for i, id := range f.running() {
-		got := f.nodes[id].Replica.TicketSecrets()
+	for i, id := range c.running() {
+		got := c.nodes[id].Replica.TicketSecrets()
 		if i == 0 {
 			first = got
 		}
 		if len(got) == 0 || got[0] != first[0] {
-			f.t.Fatalf("%s opens %d ticket keys, or the newest is another one than the others'", id, len(got))
+			c.t.Fatalf("%s opens %d ticket keys, or the newest is another one than the others'", id, len(got))
 		}
 	}
 	return first

@@ -40,12 +40,12 @@ type wire struct {
 func newTLSNet(t *testing.T) *tlsNet { return &tlsNet{t: t, pki: identitytest.New(t)} }
 
 // wire opens a node's end.
-func (w *tlsNet) wire(node string) *wire {
-	w.t.Helper()
+func (n *tlsNet) wire(node string) *wire {
+	n.t.Helper()
 	end := &wire{}
 	key := peer.Key{Group: peer.GroupName, Purpose: protocol.PeerRaft}
 	segments := peer.Key{Group: peer.GroupName, Purpose: protocol.PeerSegments}
-	end.links = peer.New(peer.Options{Node: node, Identity: w.pki.Source(node), Dial: w.network.From(node),
+	end.links = peer.New(peer.Options{Node: node, Identity: n.pki.Source(node), Dial: n.network.From(node),
 		Member: func(*protocol.PeerHello) error { return nil },
 		Handlers: map[peer.Key]func(*peer.Conn){key: func(c *peer.Conn) { end.Transport.Handle(c) },
 			segments: func(c *peer.Conn) {
@@ -55,15 +55,15 @@ func (w *tlsNet) wire(node string) *wire {
 			}}})
 	end.Transport = transport.New(transport.Options{Links: end.links,
 		Address: raftnode.Address(node, node), Logger: hclog.NewNullLogger()})
-	l, err := w.network.Listen(node)
+	l, err := n.network.Listen(node)
 	if err != nil {
-		w.t.Fatal(err)
+		n.t.Fatal(err)
 	}
 	served := make(chan error, 1)
 	go func() { served <- end.links.Serve(context.Background(), l) }()
-	w.t.Cleanup(func() {
+	n.t.Cleanup(func() {
 		if err := errors.Join(end.Close(), end.links.Shutdown(context.Background()), <-served); err != nil {
-			w.t.Error(err)
+			n.t.Error(err)
 		}
 	})
 	return end

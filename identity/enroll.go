@@ -35,14 +35,14 @@ func Lifetime(c *x509.Certificate) time.Duration {
 func IsCertificateRequest(alpn string) bool { return alpn == ALPNEnroll || alpn == ALPNRenew }
 
 // requestConfig returns the config for enrolment or renewal. It speaks no other protocol and resumes no session.
-func (n *snapshot) requestConfig(alpn string) *tls.Config {
-	c := &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{*n.files.cert},
+func (s *snapshot) requestConfig(alpn string) *tls.Config {
+	c := &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{*s.files.cert},
 		NextProtos: []string{alpn}, SessionTicketsDisabled: true}
 	if alpn == ALPNRenew {
 		c.ClientAuth = tls.RequireAnyClientCert // TLS proves possession of the key, and Renewable checks the rest
 		return c
 	}
-	for _, root := range n.roots { // while the root changes, a token may name either
+	for _, root := range s.roots { // while the root changes, a token may name either
 		c.Certificates[0].Certificate = append(slices.Clip(c.Certificates[0].Certificate), root.Raw)
 	}
 	return c
@@ -50,9 +50,9 @@ func (n *snapshot) requestConfig(alpn string) *tls.Config {
 
 // root returns the trusted root of the node's own certificate, or nil if that has expired. Other roots of tls.ca may
 // be meant for clients only, so a client must not learn to trust them.
-func (n *snapshot) root() (root *x509.Certificate) {
-	_, _ = verifyChain(n.brokers, n.files.chain, n.trust, peerUsages, func(p *validChain) error {
-		for _, c := range n.roots {
+func (s *snapshot) root() (root *x509.Certificate) {
+	_, _ = verifyChain(s.brokers, s.files.chain, s.trust, peerUsages, func(p *validChain) error {
+		for _, c := range s.roots {
 			if SPKIHash(c) == p.certs[len(p.certs)-1].spki && (root == nil || c.NotAfter.After(root.NotAfter)) {
 				root = c
 			}

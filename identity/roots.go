@@ -13,12 +13,12 @@ func (s *Source) RootsOf(chain []*x509.Certificate) []*x509.Certificate {
 	return s.current.Load().rootsOf(chain)
 }
 
-func (n *snapshot) rootsOf(chain []*x509.Certificate) (roots []*x509.Certificate) {
-	for _, root := range n.files.cas {
+func (s *snapshot) rootsOf(chain []*x509.Certificate) (roots []*x509.Certificate) {
+	for _, root := range s.files.cas {
 		below := func(c *x509.Certificate) bool {
 			return c.Equal(root) || bytes.Equal(c.RawIssuer, root.RawSubject) && c.CheckSignatureFrom(root) == nil
 		}
-		if !n.keyRevoked(SPKIHash(root)) && !slices.ContainsFunc(roots, root.Equal) && slices.ContainsFunc(chain, below) {
+		if !s.keyRevoked(SPKIHash(root)) && !slices.ContainsFunc(roots, root.Equal) && slices.ContainsFunc(chain, below) {
 			roots = append(roots, root)
 		}
 	}
@@ -28,8 +28,8 @@ func (n *snapshot) rootsOf(chain []*x509.Certificate) (roots []*x509.Certificate
 // KeyRevoked reports whether the replicated revocation list has the key with this SPKIHash.
 func (s *Source) KeyRevoked(key [32]byte) bool { return s.current.Load().keyRevoked(key) }
 
-func (n *snapshot) keyRevoked(key [32]byte) bool {
-	_, revoked := n.revoked.SPKI[key]
+func (s *snapshot) keyRevoked(key [32]byte) bool {
+	_, revoked := s.revoked.SPKI[key]
 	return revoked
 }
 
@@ -45,19 +45,19 @@ func (s *Source) WithoutRetired(chain []*x509.Certificate) []*x509.Certificate {
 	return s.current.Load().withoutRetired(chain)
 }
 
-func (n *snapshot) withoutRetired(chain []*x509.Certificate) []*x509.Certificate {
+func (s *snapshot) withoutRetired(chain []*x509.Certificate) []*x509.Certificate {
 	last := chain[len(chain)-1]
 	return slices.DeleteFunc(slices.Clone(chain), func(c *x509.Certificate) bool {
-		return c != last && SPKIHash(c) == SPKIHash(last) && n.rootsOf([]*x509.Certificate{c}) == nil &&
-			n.rootsOf([]*x509.Certificate{last}) != nil
+		return c != last && SPKIHash(c) == SPKIHash(last) && s.rootsOf([]*x509.Certificate{c}) == nil &&
+			s.rootsOf([]*x509.Certificate{last}) != nil
 	})
 }
 
 // certificate returns what the node presents.
-func (n *snapshot) certificate() tls.Certificate {
-	cert := *n.files.cert
+func (s *snapshot) certificate() tls.Certificate {
+	cert := *s.files.cert
 	cert.Certificate = nil
-	for _, c := range n.withoutRetired(n.files.chain) {
+	for _, c := range s.withoutRetired(s.files.chain) {
 		cert.Certificate = append(cert.Certificate, c.Raw)
 	}
 	return cert

@@ -123,18 +123,18 @@ func (s *Source) examine(port Port, presented []*x509.Certificate) (Peer, error)
 }
 
 // chain verifies the chain for the usages of the role and checks every certificate in it.
-func (n *snapshot) chain(port Port, id ID, presented []*x509.Certificate) (time.Time, error) {
-	refuse := func(p *validChain) error { return n.refusePath(id, p) }
+func (s *snapshot) chain(port Port, id ID, presented []*x509.Certificate) (time.Time, error) {
+	refuse := func(p *validChain) error { return s.refusePath(id, p) }
 	if port == PeerPort || id.Role == RoleBroker {
-		return verifyChain(n.brokers, presented, n.trust, peerUsages, refuse)
+		return verifyChain(s.brokers, presented, s.trust, peerUsages, refuse)
 	}
-	return verifyChain(n.clients, presented, n.trust, clientUsages, refuse)
+	return verifyChain(s.clients, presented, s.trust, clientUsages, refuse)
 }
 
 // refusePath returns why a chain is refused, for everybody or for one identity; nil = it is accepted.
-func (n *snapshot) refusePath(id ID, p *validChain) error {
+func (s *snapshot) refusePath(id ID, p *validChain) error {
 	for i, c := range p.certs {
-		how := n.revoked.of(c)
+		how := s.revoked.of(c)
 		if how == "" {
 			continue
 		}
@@ -145,16 +145,16 @@ func (n *snapshot) refusePath(id ID, p *validChain) error {
 		return &RefusedError{Reason: ReasonRevoked, Detail: how + "; get a new certificate, or ask an admin"}
 	}
 	// Nodes are not refused, because the cluster must work to get a new list. To refuse a node, remove it.
-	if n.refuseExpired && id.Role != RoleBroker && !p.listsEnd.IsZero() && time.Now().After(p.listsEnd) {
+	if s.refuseExpired && id.Role != RoleBroker && !p.listsEnd.IsZero() && time.Now().After(p.listsEnd) {
 		return &RefusedError{Reason: ReasonOldCRL,
 			Detail: "the revocation list of its issuer is out of date since " +
 				p.listsEnd.UTC().Format(time.RFC3339) + "; install a new list on the broker (tls.crl)"}
 	}
-	return n.issuers.check(id, p)
+	return s.issuers.check(id, p)
 }
 
 // allowed checks role and revocation of an identity.
-func (n *snapshot) allowed(port Port, id ID) error {
+func (s *snapshot) allowed(port Port, id ID) error {
 	if (port == ClientPort || port == KafkaPort) && id.Role != RoleClient {
 		return &RefusedError{Reason: ReasonRole, Identity: string(id.Principal),
 			Detail: "the certificate of a node has no client rights; use a client certificate"}
@@ -163,7 +163,7 @@ func (n *snapshot) allowed(port Port, id ID) error {
 		return &RefusedError{Reason: ReasonRole, Identity: string(id.Principal),
 			Detail: "this port is for nodes (spiffe://TRUST-DOMAIN/broker/NODE); clients connect to the client port"}
 	}
-	if _, revoked := n.revoked.Identities[id.Principal]; revoked {
+	if _, revoked := s.revoked.Identities[id.Principal]; revoked {
 		return &RefusedError{Reason: ReasonRevoked, Identity: string(id.Principal),
 			Detail: "the identity is revoked; ask an admin"}
 	}

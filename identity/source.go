@@ -37,8 +37,8 @@ const (
 )
 
 // protocols are the ALPN protocols of a port.
-func (s Port) protocols() []string {
-	switch s {
+func (p Port) protocols() []string {
+	switch p {
 	case ClientPort:
 		return []string{ALPNClient}
 	case PeerPort:
@@ -50,20 +50,20 @@ func (s Port) protocols() []string {
 }
 
 // served are the ALPN protocols that a node offers on a port.
-func (s Port) served() []string {
-	if s == WebPort && !toolchain.ServesHTTP2() {
+func (p Port) served() []string {
+	if p == WebPort && !toolchain.ServesHTTP2() {
 		return []string{ALPNHTTP}
 	}
 
-	return s.protocols()
+	return p.protocols()
 }
 
 // speaks reports whether a port accepts a negotiated protocol. On the HTTPS port, none means HTTP/1.1.
-func (s Port) speaks(alpn string) bool {
-	return slices.Contains(s.protocols(), alpn) || (s == WebPort || s == KafkaPort) && alpn == ""
+func (p Port) speaks(alpn string) bool {
+	return slices.Contains(p.protocols(), alpn) || (p == WebPort || p == KafkaPort) && alpn == ""
 }
 
-func (s Port) String() string { return [...]string{"client", "peer", "https", "kafka"}[s] }
+func (p Port) String() string { return [...]string{"client", "peer", "https", "kafka"}[p] }
 
 // portOf finds the port of the negotiated protocol.
 func portOf(alpn string) (Port, bool) {

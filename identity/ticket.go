@@ -34,15 +34,15 @@ const ticketPurpose = "waxwing/1 compressed session tickets"
 // ticketKeys derives ticket keys from secrets and from everything that a snapshot verifies by. With another revocation
 // list, other roots or other identity rules the keys are different, so earlier tickets need a full handshake. Nodes
 // with the same secrets, list, files and rules resume each other's sessions.
-func (n *snapshot) ticketKeys(o *Options, secrets []TicketSecret) [][32]byte {
-	text := fmt.Appendf(nil, "%s\n%s\n%x\n%d\n", ticketPurpose, o.TrustDomain, n.trustHash, n.revoked.Version)
+func (s *snapshot) ticketKeys(o *Options, secrets []TicketSecret) [][32]byte {
+	text := fmt.Appendf(nil, "%s\n%s\n%x\n%d\n", ticketPurpose, o.TrustDomain, s.trustHash, s.revoked.Version)
 	for _, r := range o.Rules {
 		text = fmt.Appendf(text, "%q %q %q\n", r.From, r.Match, r.Node)
 	}
-	text = fmt.Appendf(text, "%x %t\n", n.issuers, o.RefuseExpiredCRLs)
+	text = fmt.Appendf(text, "%x %t\n", s.issuers, o.RefuseExpiredCRLs)
 	keys := make([][32]byte, len(secrets))
-	for i, s := range secrets {
-		h := hmac.New(sha256.New, s[:])
+	for i, secret := range secrets {
+		h := hmac.New(sha256.New, secret[:])
 		h.Write(text)
 		h.Sum(keys[i][:0])
 	}

@@ -63,10 +63,10 @@ type ForwardResult struct {
 	Result  []byte // as package state encodes it; empty unless applied
 }
 
-func (a *ForwardResult) fields(f *codec.Fields) {
-	codec.Uint(f, &a.Outcome)
-	codec.Uint(f, &a.Code)
-	f.Text(&a.Text, textBytes)
-	codec.Uint(f, &a.Index)
-	f.Bin(&a.Result, forwardResultBytes)
+func (r *ForwardResult) fields(f *codec.Fields) {
+	codec.Uint(f, &r.Outcome)
+	codec.Uint(f, &r.Code)
+	f.Text(&r.Text, textBytes)
+	codec.Uint(f, &r.Index)
+	f.Bin(&r.Result, forwardResultBytes)
 }

@@ -68,40 +68,40 @@ type HeaderFilter struct {
 }
 
 // MarshalJSON writes the filter like a header of a record: the value is text, null, or in value_base64.
-func (r HeaderFilter) MarshalJSON() ([]byte, error) {
-	h := batch.Header{Name: r.Name}
-	if !r.Nil {
-		h.Value = append([]byte{}, r.Value...)
+func (f HeaderFilter) MarshalJSON() ([]byte, error) {
+	h := batch.Header{Name: f.Name}
+	if !f.Nil {
+		h.Value = append([]byte{}, f.Value...)
 	}
 	return json.Marshal(recordjson.HeaderOf(h))
 }
 
 // UnmarshalJSON reads what MarshalJSON writes.
-func (r *HeaderFilter) UnmarshalJSON(b []byte) error {
+func (f *HeaderFilter) UnmarshalJSON(b []byte) error {
 	if !bytes.HasPrefix(b, []byte("{")) {
 		return errors.New(`a header is an object such as {"name":"kind","value":"paid"}`)
 	}
-	return r.Set(string(b))
+	return f.Set(string(b))
 }
 
 // Set reads NAME=VALUE, or the JSON form.
-func (r *HeaderFilter) Set(text string) error {
+func (f *HeaderFilter) Set(text string) error {
 	h, err := recordjson.ParseHeader(text)
-	*r = HeaderFilter{Name: h.Name, Value: bytes.Clone(h.Value), Nil: h.Value == nil}
+	*f = HeaderFilter{Name: h.Name, Value: bytes.Clone(h.Value), Nil: h.Value == nil}
 	return err
 }
 
 // String returns the filter for people.
-func (r HeaderFilter) String() string {
-	if r.Nil {
-		return fmt.Sprintf("%q=nil", r.Name)
+func (f HeaderFilter) String() string {
+	if f.Nil {
+		return fmt.Sprintf("%q=nil", f.Name)
 	}
-	return fmt.Sprintf("%q=%q", r.Name, r.Value)
+	return fmt.Sprintf("%q=%q", f.Name, f.Value)
 }
 
 // Matches reports whether a header has the filter's name and value.
-func (r *HeaderFilter) Matches(name string, value []byte) bool {
-	return name == r.Name && (value == nil) == r.Nil && bytes.Equal(value, r.Value)
+func (f *HeaderFilter) Matches(name string, value []byte) bool {
+	return name == f.Name && (value == nil) == f.Nil && bytes.Equal(value, f.Value)
 }
 
 // CompareFilters orders filters by name, then by value, with nil first.

@@ -45,18 +45,18 @@ type firstError struct {
 	first error // Guarded by mu.
 }
 
-func (t *firstError) note(err error) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.first == nil {
-		t.first = err
+func (e *firstError) note(err error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.first == nil {
+		e.first = err
 	}
 }
 
-func (t *firstError) err() error {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.first
+func (e *firstError) err() error {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.first
 }
 
 // newBuilder creates the folder of a segment and opens an empty database in it, with the given amount of ballast. It

@@ -31,7 +31,7 @@ type compactor struct {
 	lacking []plan.ID  // Guarded by mu. After the last pass.
 }
 
-func (t *compactor) wake() { tick.Wake(t.signal) }
+func (c *compactor) wake() { tick.Wake(c.signal) }
 
 // SetLayout says which sealed segments the log should have. Call it when the layout changes: after the trims that
 // precede the change, and before Rotate. Call it also after RestorePartition and Install.

@@ -50,26 +50,26 @@ type Export struct {
 // the time in head. The export takes over the pin, even if it returns an error. Call Close when it is no longer needed.
 //
 // readable gets the checkpoint of the last segment, and returns what can be read in that state; nil = all records.
-func (h *Pin) Export(number uint64, head snapshot.Head,
+func (p *Pin) Export(number uint64, head snapshot.Head,
 	readable func(chunks iter.Seq2[[]byte, error]) (*Readable, error)) (_ *Export, err error) {
-	last := slices.IndexFunc(h.segments, func(s *segment) bool { return s.Last == number })
-	if h.log.edits.lastInstalled() >= number {
-		h.Release()
+	last := slices.IndexFunc(p.segments, func(s *segment) bool { return s.Last == number })
+	if p.log.edits.lastInstalled() >= number {
+		p.Release()
 		return nil, fmt.Errorf("export up to segment %d: %w", number, ErrInstalled)
 	}
 	if last < 0 {
-		h.Release()
+		p.Release()
 		return nil, fmt.Errorf("export up to segment %d: it is not sealed", number)
 	}
-	e := &Export{pin: h, head: headFor(head, h.segments[:last+1])}
+	e := &Export{pin: p, head: headFor(head, p.segments[:last+1])}
 	if readable != nil {
-		if e.readable, err = readable(h.log.checkpointOf(h.segments[last])); err != nil {
-			h.Release()
+		if e.readable, err = readable(p.log.checkpointOf(p.segments[last])); err != nil {
+			p.Release()
 			return nil, fmt.Errorf("export up to segment %d: %w", number, err)
 		}
 	}
 	e.Reader, e.pipe = io.Pipe()
-	e.work.Go(func() { e.pipe.CloseWithError(e.write(h.segments[:last+1])) })
+	e.work.Go(func() { e.pipe.CloseWithError(e.write(p.segments[:last+1])) })
 	return e, nil
 }
 
@@ -85,9 +85,9 @@ func headFor(head snapshot.Head, segments []*segment) snapshot.Head {
 }
 
 // inSnapshot describes a segment for the header of a snapshot.
-func (m *Summary) inSnapshot() snapshot.Segment {
-	return snapshot.Segment{First: m.First, Last: m.Last, From: m.From, Index: m.End.Index, Records: m.Contents.Records,
-		Bytes: m.Contents.Bytes}
+func (s *Summary) inSnapshot() snapshot.Segment {
+	return snapshot.Segment{First: s.First, Last: s.Last, From: s.From, Index: s.End.Index, Records: s.Contents.Records,
+		Bytes: s.Contents.Bytes}
 }
 
 // Head returns the header of the stream.
@@ -176,20 +176,20 @@ func describe(m Summary, checkpoint bool) []byte {
 }
 
 // add counts a value of full batches, which must be the next in key order.
-func (m *Summary) add(id topic.PartitionID, _ topic.Offset, value []byte) (err error) {
+func (s *Summary) add(id topic.PartitionID, _ topic.Offset, value []byte) (err error) {
 	if id == checkpointID {
 		return nil
 	}
-	if n := m.Extents.Len(); n == 0 || m.Extents.at(n-1).Partition != id {
-		m.Extents.list = append(m.Extents.list, Extent{})
+	if n := s.Extents.Len(); n == 0 || s.Extents.at(n-1).Partition != id {
+		s.Extents.list = append(s.Extents.list, Extent{})
 	}
-	m.Contents.Values++
+	s.Contents.Values++
 	for b := new(batch.Batch); len(value) > 0; {
 		if value, err = batch.Parse(value, b); err != nil {
 			return err
 		}
-		m.Contents.add(b.Raw, b.Len())
-		m.Extents.list[m.Extents.Len()-1].grow(&Batch{Partition: id, Base: b.BaseOffset, Count: b.Count, TimeMs: b.TimeMs,
+		s.Contents.add(b.Raw, b.Len())
+		s.Extents.list[s.Extents.Len()-1].grow(&Batch{Partition: id, Base: b.BaseOffset, Count: b.Count, TimeMs: b.TimeMs,
 			Raw: b.Raw})
 	}
 	return nil

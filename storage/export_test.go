@@ -215,11 +215,11 @@ func (l *Log) Totals() (index, walk map[string]uint64) {
 }
 
 // MappedTimes returns the first append time of each extent as it is in a mapped file.
-func (x Extents) MappedTimes() (ms []int64) {
-	for i := 0; x.file != nil && i < len(x.list); i++ {
-		ms = append(ms, x.list[i].FirstMs)
+func (e Extents) MappedTimes() (ms []int64) {
+	for i := 0; e.file != nil && i < len(e.list); i++ {
+		ms = append(ms, e.list[i].FirstMs)
 	}
-	runtime.KeepAlive(x.file)
+	runtime.KeepAlive(e.file)
 	return ms
 }
 

@@ -13,21 +13,21 @@ import (
 // The archive stores an export in parts, so that each segment is uploaded once. The parts leave out no records.
 
 // Segments returns the pinned segments, oldest first. ok is false if there are none, or if records may be missing.
-func (h *Pin) Segments() (ids []plan.ID, ok bool) {
-	for _, s := range h.segments {
+func (p *Pin) Segments() (ids []plan.ID, ok bool) {
+	for _, s := range p.segments {
 		ids = append(ids, s.ID)
 	}
-	return ids, h.complete && len(ids) > 0
+	return ids, p.complete && len(ids) > 0
 }
 
 // ExportSegment streams the description and the values of one pinned segment, and an index of them. The caller sets
 // head as for Export, and keeps the pin until it has closed the export.
-func (h *Pin) ExportSegment(id plan.ID, head snapshot.Head) (*Export, error) {
-	i := slices.IndexFunc(h.segments, func(s *segment) bool { return s.ID == id })
+func (p *Pin) ExportSegment(id plan.ID, head snapshot.Head) (*Export, error) {
+	i := slices.IndexFunc(p.segments, func(s *segment) bool { return s.ID == id })
 	if i < 0 {
 		return nil, fmt.Errorf("export segment %s: it is not pinned", id)
 	}
-	return h.exportPart(h.segments[i:i+1], head, func(e *Export, s *segment) error {
+	return p.exportPart(p.segments[i:i+1], head, func(e *Export, s *segment) error {
 		e.encoder.Indexed = true
 		return e.writeSegment(s, false)
 	}), nil
@@ -35,25 +35,25 @@ func (h *Pin) ExportSegment(id plan.ID, head snapshot.Head) (*Export, error) {
 
 // ExportCheckpoint streams what an export of all pinned segments has besides their parts: the head that lists them, and
 // the description and checkpoint of the last one. It is used like ExportSegment.
-func (h *Pin) ExportCheckpoint(head snapshot.Head) (*Export, error) {
-	if n := len(h.segments); n == 0 || h.segments[n-1].summary.Load().Chunks == 0 {
+func (p *Pin) ExportCheckpoint(head snapshot.Head) (*Export, error) {
+	if n := len(p.segments); n == 0 || p.segments[n-1].summary.Load().Chunks == 0 {
 		return nil, fmt.Errorf("export the checkpoint: %w", ErrIncomplete)
 	}
-	return h.exportPart(h.segments, head, (*Export).writeCheckpoint), nil
+	return p.exportPart(p.segments, head, (*Export).writeCheckpoint), nil
 }
 
 // exportPart streams a head with these segments, and what write adds for the last of them.
-func (h *Pin) exportPart(list []*segment, head snapshot.Head, write func(*Export, *segment) error) *Export {
-	e := &Export{pin: &Pin{log: h.log}, head: headFor(head, list)} // an empty pin: Close releases nothing
+func (p *Pin) exportPart(list []*segment, head snapshot.Head, write func(*Export, *segment) error) *Export {
+	e := &Export{pin: &Pin{log: p.log}, head: headFor(head, list)} // an empty pin: Close releases nothing
 	e.Reader, e.pipe = io.Pipe()
-	s := h.log.forCopy(list[len(list)-1].name()) // it may have been repaired
+	s := p.log.forCopy(list[len(list)-1].name()) // it may have been repaired
 	e.work.Go(func() {
 		err := e.flush(e.encoder.Begin(e.buf, &e.head))
 		if err == nil {
 			err = write(e, s)
 		}
 		if err != nil {
-			e.pipe.CloseWithError(fmt.Errorf("export segment %s: %w", s.name(), h.log.noteDamage(s, err)))
+			e.pipe.CloseWithError(fmt.Errorf("export segment %s: %w", s.name(), p.log.noteDamage(s, err)))
 			return
 		}
 		e.pipe.CloseWithError(e.flush(e.encoder.End(e.buf)))

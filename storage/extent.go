@@ -49,14 +49,14 @@ func (e *Extent) bytesFrom(low topic.Offset) uint64 {
 // canonical form and of a mixed form of that. It detects faults, but not deliberate changes.
 type Digest [2]uint64
 
-func (s *Digest) add(raw []byte) {
+func (d *Digest) add(raw []byte) {
 	h := xxhash.Sum64(batch.Canonical(raw))
-	s[0] += h
-	s[1] += bits.RotateLeft64(h*0x9e3779b97f4a7c15, 31) * 0xbf58476d1ce4e5b9
+	d[0] += h
+	d[1] += bits.RotateLeft64(h*0x9e3779b97f4a7c15, 31) * 0xbf58476d1ce4e5b9
 }
 
 // String returns 32 hexadecimal digits.
-func (s Digest) String() string { return fmt.Sprintf("%016x%016x", s[0], s[1]) }
+func (d Digest) String() string { return fmt.Sprintf("%016x%016x", d[0], d[1]) }
 
 // Contents has the totals of a segment.
 type Contents struct {

@@ -31,63 +31,63 @@ type extentsFile struct {
 func NewExtents(list ...Extent) Extents { return Extents{list: list} }
 
 // Len returns their number.
-func (x Extents) Len() int { return len(x.list) }
+func (e Extents) Len() int { return len(e.list) }
 
-func (x Extents) at(i int) Extent {
-	e := x.list[i]
-	if x.file != nil {
-		x.file.mask(&e)
-		runtime.KeepAlive(x.file)
+func (e Extents) at(i int) Extent {
+	extent := e.list[i]
+	if e.file != nil {
+		e.file.mask(&extent)
+		runtime.KeepAlive(e.file)
 	}
-	return e
+	return extent
 }
 
 // Find returns the extent of a partition.
-func (x Extents) Find(id topic.PartitionID) (e Extent, ok bool) {
-	defer runtime.KeepAlive(x.file)
-	if len(x.list) == 0 || id < x.list[0].Partition {
-		return e, false
+func (e Extents) Find(id topic.PartitionID) (extent Extent, ok bool) {
+	defer runtime.KeepAlive(e.file)
+	if len(e.list) == 0 || id < e.list[0].Partition {
+		return extent, false
 	}
-	i := int(min(id-x.list[0].Partition, topic.PartitionID(len(x.list)-1))) // right if no partition before it is missing
-	if x.list[i].Partition > id {
-		i = sort.Search(i, func(i int) bool { return x.list[i].Partition >= id })
+	i := int(min(id-e.list[0].Partition, topic.PartitionID(len(e.list)-1))) // right if no partition before it is missing
+	if e.list[i].Partition > id {
+		i = sort.Search(i, func(i int) bool { return e.list[i].Partition >= id })
 	}
-	if x.list[i].Partition != id {
-		return e, false
+	if e.list[i].Partition != id {
+		return extent, false
 	}
-	return x.at(i), true
+	return e.at(i), true
 }
 
 // All yields them in order.
-func (x Extents) All() iter.Seq[Extent] {
+func (e Extents) All() iter.Seq[Extent] {
 	return func(yield func(Extent) bool) {
-		for i := 0; i < len(x.list) && yield(x.at(i)); i++ {
+		for i := 0; i < len(e.list) && yield(e.at(i)); i++ {
 		}
 	}
 }
 
 // Of yields those of some partitions, which must be in order. It walks the shorter of the two lists.
-func (x Extents) Of(ids []topic.PartitionID) iter.Seq[Extent] {
+func (e Extents) Of(ids []topic.PartitionID) iter.Seq[Extent] {
 	return func(yield func(Extent) bool) {
-		if len(ids) > x.Len() {
-			for e := range x.All() {
-				if _, ok := slices.BinarySearch(ids, e.Partition); ok && !yield(e) {
+		if len(ids) > e.Len() {
+			for extent := range e.All() {
+				if _, ok := slices.BinarySearch(ids, extent.Partition); ok && !yield(extent) {
 					return
 				}
 			}
 			return
 		}
 		for _, id := range ids {
-			if e, ok := x.Find(id); ok && !yield(e) {
+			if extent, ok := e.Find(id); ok && !yield(extent) {
 				return
 			}
 		}
 	}
 }
 
-func (x Extents) contains(match func(Extent) bool) bool {
-	for e := range x.All() {
-		if match(e) {
+func (e Extents) contains(match func(Extent) bool) bool {
+	for extent := range e.All() {
+		if match(extent) {
 			return true
 		}
 	}

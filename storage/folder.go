@@ -25,14 +25,14 @@ type folder struct {
 	copy uint64
 }
 
-func (d folder) base() string {
-	if d.copy == 0 {
-		return d.String()
+func (f folder) base() string {
+	if f.copy == 0 {
+		return f.String()
 	}
-	return fmt.Sprintf("%s_%d", d.ID, d.copy)
+	return fmt.Sprintf("%s_%d", f.ID, f.copy)
 }
 
-func (d folder) path(root string) string { return filepath.Join(root, segmentsDir, d.base()) }
+func (f folder) path(root string) string { return filepath.Join(root, segmentsDir, f.base()) }
 
 // parseFolder is the inverse of base. ok is false for any other name.
 func parseFolder(name string) (d folder, ok bool) {

@@ -226,8 +226,8 @@ type rebuilder struct {
 }
 
 // resume takes over the segments that an earlier restore has sealed, and deletes the one that it was writing.
-func (b *rebuilder) resume() error {
-	f, err := scan(b.log.options.Dir, b.log.options.Keys)
+func (r *rebuilder) resume() error {
+	f, err := scan(r.log.options.Dir, r.log.options.Keys)
 	if err != nil {
 		return err
 	}
@@ -239,40 +239,40 @@ func (b *rebuilder) resume() error {
 			return err
 		}
 	}
-	b.sealed = f.sealed
+	r.sealed = f.sealed
 	return nil
 }
 
 // begin opens a segment.
-func (b *rebuilder) begin(m *Summary) error {
-	if b == nil {
+func (r *rebuilder) begin(m *Summary) error {
+	if r == nil {
 		return nil
 	}
-	to, err := b.log.newBuilder(m.ID, ballastBytes, m.Contents.Bytes+openSpareBytes)
+	to, err := r.log.newBuilder(m.ID, ballastBytes, m.Contents.Bytes+openSpareBytes)
 	if err != nil {
 		return err
 	}
-	b.copier = copier{log: b.log, to: to}
+	r.copier = copier{log: r.log, to: to}
 	return nil
 }
 
 // value adds complete batches.
-func (b *rebuilder) value(value []byte) error {
-	if b == nil {
+func (r *rebuilder) value(value []byte) error {
+	if r == nil {
 		return nil
 	}
-	return b.copier.add(slices.Clone(value))
+	return r.copier.add(slices.Clone(value))
 }
 
 // end compares the written segment with its description, and seals it like any other segment.
-func (b *rebuilder) end(m *Summary) error {
-	if b == nil {
+func (r *rebuilder) end(m *Summary) error {
+	if r == nil {
 		return nil
 	}
-	if err := b.copier.flush(); err != nil {
+	if err := r.copier.flush(); err != nil {
 		return err
 	}
-	to := b.copier.to
+	to := r.copier.to
 	got := new(Summary)
 	to.describe(got)
 	got.Contents.Values = m.Contents.Values // the batches may be grouped differently
@@ -281,12 +281,12 @@ func (b *rebuilder) end(m *Summary) error {
 	}
 	c := Rotation{Number: m.Last, Point: m.End, Version: m.Version}
 	if m.Chunks > 0 {
-		c.Checkpoint, c.Point.Meta = b.checkpoint()
+		c.Checkpoint, c.Point.Meta = r.checkpoint()
 	}
-	if err := b.log.seal(sealing{builder: to, rotation: c, from: m.From}, atOnce); err != nil {
+	if err := r.log.seal(sealing{builder: to, rotation: c, from: m.From}, atOnce); err != nil {
 		return err
 	}
-	b.sealed = append(b.sealed, to.seg)
+	r.sealed = append(r.sealed, to.seg)
 	return to.seg.close()
 }
 

@@ -44,50 +44,50 @@ func (e *Extent) readable(low topic.Offset) (topic.Offset, uint64) {
 }
 
 // lowMoved must follow every change of partTable.low.
-func (x *index) lowMoved() { x.moves.Add(1) }
+func (i *index) lowMoved() { i.moves.Add(1) }
 
 // partition returns the totals of a partition, the sealed segments from its first readable record on, and the segments
 // after those.
-func (x *index) partition(id topic.PartitionID) (_ total, sealed, unsealed []*segment) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	x.followSegmentsLocked()
-	x.followLowLocked(id)
-	t := x.totals[id]
+func (i *index) partition(id topic.PartitionID) (_ total, sealed, unsealed []*segment) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	i.followSegmentsLocked()
+	i.followLowLocked(id)
+	t := i.totals[id]
 	if t == nil || t.offsets == 0 {
-		return total{low: x.parts.low(id)}, nil, x.all[x.sealed:]
+		return total{low: i.parts.low(id)}, nil, i.all[i.sealed:]
 	}
-	return *t, x.fromLocked(t.from), x.all[x.sealed:]
+	return *t, i.fromLocked(t.from), i.all[i.sealed:]
 }
 
 // end returns the offset after the last record of a partition in the sealed segments.
-func (x *index) end(id topic.PartitionID) topic.Offset {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	x.followSegmentsLocked()
-	if x.totals[id] == nil {
+func (i *index) end(id topic.PartitionID) topic.Offset {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	i.followSegmentsLocked()
+	if i.totals[id] == nil {
 		return 0
 	}
-	return x.totals[id].end
+	return i.totals[id].end
 }
 
 // usage returns the size of a segment's batches, and about how much of that a merge would keep now.
-func (x *index) usage(s *segment) (u plan.Usage) {
-	x.mu.Lock()
-	x.followSegmentsLocked()
-	if moves := x.moves.Load(); moves != x.followed {
-		for id := range x.totals {
-			x.followLowLocked(id)
+func (i *index) usage(s *segment) (u plan.Usage) {
+	i.mu.Lock()
+	i.followSegmentsLocked()
+	if moves := i.moves.Load(); moves != i.followed {
+		for id := range i.totals {
+			i.followLowLocked(id)
 		}
-		x.followed = moves
+		i.followed = moves
 	}
-	if counted := x.usages[s]; counted != nil {
+	if counted := i.usages[s]; counted != nil {
 		u = *counted
 	}
-	x.mu.Unlock()
+	i.mu.Unlock()
 	if u.Live == 0 { // it is not sealed, or is about to be deleted: that must not depend on totals
 		u.Bytes = 0
-		s.each(func(e Extent) { u.Bytes, u.Live = u.Bytes+e.Bytes, u.Live+e.bytesFrom(x.parts.lowIn(e)) })
+		s.each(func(e Extent) { u.Bytes, u.Live = u.Bytes+e.Bytes, u.Live+e.bytesFrom(i.parts.lowIn(e)) })
 	}
 	return u
 }
@@ -98,37 +98,37 @@ func (x *index) fromLocked(number uint64) []*segment {
 }
 
 // followSegmentsLocked counts the segments that are new, and no longer those that have left.
-func (x *index) followSegmentsLocked() {
-	all := x.set.segments()
+func (i *index) followSegmentsLocked() {
+	all := i.set.segments()
 	sealed := sealedOf(all)
-	if len(all) == len(x.all) && len(sealed) == x.sealed && (len(all) == 0 || &all[0] == &x.all[0]) {
+	if len(all) == len(i.all) && len(sealed) == i.sealed && (len(all) == 0 || &all[0] == &i.all[0]) {
 		return
 	}
-	before := x.usages
-	x.all, x.sealed, x.usages = all, len(sealed), make(map[*segment]*plan.Usage, len(sealed))
+	before := i.usages
+	i.all, i.sealed, i.usages = all, len(sealed), make(map[*segment]*plan.Usage, len(sealed))
 	for _, s := range sealed {
-		x.usages[s] = before[s]
+		i.usages[s] = before[s]
 		if before[s] == nil {
-			x.addLocked(s)
+			i.addLocked(s)
 		}
 		delete(before, s)
 	}
 	for s := range before {
-		if !x.removeLocked(s) {
-			x.recountLocked()
+		if !i.removeLocked(s) {
+			i.recountLocked()
 			return
 		}
 	}
 }
 
-func (x *index) addLocked(s *segment) {
+func (i *index) addLocked(s *segment) {
 	u := new(plan.Usage)
-	x.usages[s] = u
+	i.usages[s] = u
 	for e := range s.summary.Load().Extents.All() {
-		t := x.totals[e.Partition]
+		t := i.totals[e.Partition]
 		if t == nil {
-			t = &total{low: x.parts.low(e.Partition), from: math.MaxUint64}
-			x.totals[e.Partition] = t
+			t = &total{low: i.parts.low(e.Partition), from: math.MaxUint64}
+			i.totals[e.Partition] = t
 		}
 		offsets, bytes := e.readable(t.low)
 		if offsets > 0 && (t.offsets == 0 || s.First < t.from) {
@@ -145,17 +145,17 @@ func (x *index) addLocked(s *segment) {
 
 // removeLocked reports whether the totals are right without the segment. They are not if a partition has lost its last
 // readable records.
-func (x *index) removeLocked(s *segment) bool {
+func (i *index) removeLocked(s *segment) bool {
 	for e := range s.summary.Load().Extents.All() {
-		t := x.totals[e.Partition]
+		t := i.totals[e.Partition]
 		offsets, bytes := e.readable(t.low)
 		t.offsets -= offsets
 		t.bytes -= bytes
 		t.extents--
 		if t.extents == 0 {
-			delete(x.totals, e.Partition)
+			delete(i.totals, e.Partition)
 		} else if offsets > 0 && e.Next == t.end {
-			if other, _ := findIn(x.all[:x.sealed], e.Partition, t.end-1); other == nil {
+			if other, _ := findIn(i.all[:i.sealed], e.Partition, t.end-1); other == nil {
 				return false
 			}
 		}
@@ -163,23 +163,23 @@ func (x *index) removeLocked(s *segment) bool {
 	return true
 }
 
-func (x *index) recountLocked() {
-	clear(x.totals)
-	for _, s := range x.all[:x.sealed] {
-		x.addLocked(s)
+func (i *index) recountLocked() {
+	clear(i.totals)
+	for _, s := range i.all[:i.sealed] {
+		i.addLocked(s)
 	}
 }
 
 // followLowLocked takes the records off the totals that were trimmed since.
-func (x *index) followLowLocked(id topic.PartitionID) {
-	t, low := x.totals[id], x.parts.low(id)
+func (i *index) followLowLocked(id topic.PartitionID) {
+	t, low := i.totals[id], i.parts.low(id)
 	if t == nil || low == t.low {
 		return
 	} else if low < t.low { // at the start, and after an install
-		x.recountLocked()
+		i.recountLocked()
 		return
 	}
-	for _, s := range x.fromLocked(t.from) {
+	for _, s := range i.fromLocked(t.from) {
 		t.from = s.First
 		if t.offsets == 0 {
 			break
@@ -192,7 +192,7 @@ func (x *index) followLowLocked(id topic.PartitionID) {
 		offsetsLeft, bytesLeft := e.readable(low)
 		t.offsets = t.offsets - offsets + offsetsLeft
 		t.bytes = t.bytes - bytes + bytesLeft
-		x.usages[s].Live -= bytes - bytesLeft
+		i.usages[s].Live -= bytes - bytesLeft
 		if offsetsLeft > 0 {
 			break
 		}

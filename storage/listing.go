@@ -51,7 +51,7 @@ type ListedSegment struct {
 }
 
 // Name returns the name of the segment.
-func (e *ListedSegment) Name() string { return e.String() }
+func (s *ListedSegment) Name() string { return s.String() }
 
 // listed describes a sealed segment.
 func listed(m *Summary) ListedSegment {
@@ -62,15 +62,15 @@ func listed(m *Summary) ListedSegment {
 }
 
 // is reports whether a summary describes this segment.
-func (e *ListedSegment) is(m *Summary) bool { return e.same(listed(m)) }
+func (s *ListedSegment) is(m *Summary) bool { return s.same(listed(m)) }
 
 // same reports whether two segments have the same batches and the same checkpoint.
-func (e *ListedSegment) same(o ListedSegment) bool {
-	o.Bytes, o.Disk = e.Bytes, e.Disk
-	if e.State == 0 || o.State == 0 { // a backup keeps only the last checkpoint
-		o.State = e.State
+func (s *ListedSegment) same(o ListedSegment) bool {
+	o.Bytes, o.Disk = s.Bytes, s.Disk
+	if s.State == 0 || o.State == 0 { // a backup keeps only the last checkpoint
+		o.State = s.State
 	}
-	return *e == o
+	return *s == o
 }
 
 // Head returns the number of the last segment.
@@ -91,10 +91,10 @@ func (li *Listing) fields(f *codec.Fields) {
 	})
 }
 
-func (e *ListedSegment) fields(f *codec.Fields) {
-	f.Uints(&e.First, &e.Last, &e.Generation, &e.From, &e.Index, &e.Term, &e.Batches, &e.Records, &e.Bytes,
-		&e.Sum[0], &e.Sum[1], &e.State)
-	codec.UintMax(f, &e.Disk, math.MaxInt64)
+func (s *ListedSegment) fields(f *codec.Fields) {
+	f.Uints(&s.First, &s.Last, &s.Generation, &s.From, &s.Index, &s.Term, &s.Batches, &s.Records, &s.Bytes,
+		&s.Sum[0], &s.Sum[1], &s.State)
+	codec.UintMax(f, &s.Disk, math.MaxInt64)
 }
 
 // ParseListing decodes and checks a listing. Errors wrap ErrListingCorrupt or ErrNewer.
@@ -138,7 +138,7 @@ func (l *Log) Listing() (li *Listing, ok bool) {
 }
 
 // Listing returns the pinned segments. ok is false if there are none.
-func (h *Pin) Listing() (li *Listing, ok bool) { return listingOf(h.complete, h.segments) }
+func (p *Pin) Listing() (li *Listing, ok bool) { return listingOf(p.complete, p.segments) }
 
 func listingOf(complete bool, sealed []*segment) (li *Listing, ok bool) {
 	li = &Listing{Complete: complete}

@@ -37,36 +37,36 @@ func (l *Log) Pin() *Pin {
 }
 
 // Release unpins the segments. It can be called more than once.
-func (h *Pin) Release() {
-	h.release.Do(func() {
-		t := &h.log.pins
+func (p *Pin) Release() {
+	p.release.Do(func() {
+		t := &p.log.pins
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		for _, s := range h.segments {
+		for _, s := range p.segments {
 			t.count[s.ID]--
 			if t.count[s.ID] == 0 {
 				delete(t.count, s.ID)
 			}
 		}
-		h.log.compactor.wake()
+		p.log.compactor.wake()
 	})
 }
 
 // Repaired reports whether the log has replaced damaged or missing segments since it was pinned. A new pin is then
 // better to copy from.
-func (h *Pin) Repaired() bool {
-	replaced := func(s *segment) bool { return h.log.scrub.finding(s).damage != "" && !h.log.set.has(s) }
-	return !h.complete && h.log.repairs.isComplete() || slices.ContainsFunc(h.segments, replaced)
+func (p *Pin) Repaired() bool {
+	replaced := func(s *segment) bool { return p.log.scrub.finding(s).damage != "" && !p.log.set.has(s) }
+	return !p.complete && p.log.repairs.isComplete() || slices.ContainsFunc(p.segments, replaced)
 }
 
 // KeepsDeleted reports whether some of the segments have left the log, so that only pins keep them on the disk. bytes
 // counts their batches.
-func (h *Pin) KeepsDeleted() (bytes uint64, keeps bool) {
-	t := &h.log.pins
+func (p *Pin) KeepsDeleted() (bytes uint64, keeps bool) {
+	t := &p.log.pins
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, s := range t.retired {
-		if slices.Contains(h.segments, s) {
+		if slices.Contains(p.segments, s) {
 			bytes += s.summary.Load().Contents.Bytes
 			keeps = true
 		}
@@ -75,26 +75,26 @@ func (h *Pin) KeepsDeleted() (bytes uint64, keeps bool) {
 }
 
 // retire notes the segments that remove takes out of the log.
-func (t *pins) retire(list []*segment, remove func()) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
+func (p *pins) retire(list []*segment, remove func()) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	remove()
-	t.retired = append(t.retired, list...)
+	p.retired = append(p.retired, list...)
 }
 
-func (t *pins) has(id plan.ID) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.count[id] > 0
+func (p *pins) has(id plan.ID) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.count[id] > 0
 }
 
 // takeUnpinned returns a retired segment that may be deleted, or nil.
-func (t *pins) takeUnpinned() *segment {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for i, s := range t.retired {
-		if t.count[s.ID] == 0 {
-			t.retired = slices.Delete(t.retired, i, i+1)
+func (p *pins) takeUnpinned() *segment {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for i, s := range p.retired {
+		if p.count[s.ID] == 0 {
+			p.retired = slices.Delete(p.retired, i, i+1)
 			return s
 		}
 	}

@@ -118,9 +118,9 @@ func (l *Log) PlanSort(expiring Expiring) *plan.Merge {
 const sortBytesMin = 4 << 20
 
 // isScattered reports whether a segment has several partitions, and sorting would at least halve its values.
-func (m *Summary) isScattered() bool {
-	sorted := uint64(m.Extents.Len()) + m.Contents.Bytes/valueBytesMax
-	return m.Extents.Len() > 1 && m.Contents.Bytes >= sortBytesMin && m.Contents.Values >= 2*sorted
+func (s *Summary) isScattered() bool {
+	sorted := uint64(s.Extents.Len()) + s.Contents.Bytes/valueBytesMax
+	return s.Extents.Len() > 1 && s.Contents.Bytes >= sortBytesMin && s.Contents.Values >= 2*sorted
 }
 
 // withLows adds the current low offsets to a merge. It returns nil if m is nil, or if the disk has no room for it.

@@ -148,15 +148,15 @@ func (r *Receiver) Begin(sealed []byte, restart bool) error {
 func (l *Log) receiveSpare() uint64 { return uint64(LogFileBytes(l.options.SegmentBytes)) + guardSpare }
 
 // parseSummary reads another node's file SEALED, which must describe this segment.
-func (e *ListedSegment) parseSummary(text []byte, keys *keyring.Ring) (*Summary, error) {
+func (s *ListedSegment) parseSummary(text []byte, keys *keyring.Ring) (*Summary, error) {
 	m, err := openSummary(text, keys)
 	switch {
 	case errors.Is(err, keyring.ErrNoKey):
-		return nil, fmt.Errorf("receive segment %s: %w", e.ID, err)
+		return nil, fmt.Errorf("receive segment %s: %w", s.ID, err)
 	case err != nil:
-		return nil, fmt.Errorf("receive segment %s: %w: %w", e.ID, ErrWrongSegment, err)
-	case !e.is(m):
-		return nil, fmt.Errorf("receive segment %s: %w: it holds %+v", e.ID, ErrWrongSegment, m.Contents)
+		return nil, fmt.Errorf("receive segment %s: %w: %w", s.ID, ErrWrongSegment, err)
+	case !s.is(m):
+		return nil, fmt.Errorf("receive segment %s: %w: it holds %+v", s.ID, ErrWrongSegment, m.Contents)
 	}
 	return m, nil
 }

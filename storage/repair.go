@@ -104,14 +104,14 @@ func (r *Repair) CheckFits(sealed [][]byte) error {
 }
 
 // fits reports whether two segments can belong to the same log.
-func (e *ListedSegment) fits(o ListedSegment) bool {
+func (s *ListedSegment) fits(o ListedSegment) bool {
 	switch {
-	case e.ID == o.ID:
-		return e.same(o)
-	case e.Last < o.First:
-		return e.Index < o.From
-	case o.Last < e.First:
-		return o.Index < e.From
+	case s.ID == o.ID:
+		return s.same(o)
+	case s.Last < o.First:
+		return s.Index < o.From
+	case o.Last < s.First:
+		return o.Index < s.From
 	}
 	return true
 }

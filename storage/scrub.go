@@ -59,9 +59,9 @@ func (f *finding) next(interval time.Duration) time.Time {
 	return f.again
 }
 
-func (c *scrub) init() { c.signal = make(chan struct{}, 1) }
+func (s *scrub) init() { s.signal = make(chan struct{}, 1) }
 
-func (c *scrub) wake() { tick.Wake(c.signal) }
+func (s *scrub) wake() { tick.Wake(s.signal) }
 
 func (c *scrub) finding(s *segment) finding {
 	c.mu.Lock()
@@ -79,10 +79,10 @@ func (c *scrub) note(s *segment, change func(*finding)) (before finding) {
 }
 
 // setCurrent records the name of the segment that is being checked.
-func (c *scrub) setCurrent(name string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.now = name
+func (s *scrub) setCurrent(name string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.now = name
 }
 
 // scrubLoop checks segments that are due until ctx ends.

@@ -17,24 +17,24 @@ type set struct {
 	mu sync.Mutex // held while list is replaced
 }
 
-func (t *set) segments() []*segment {
-	if p := t.list.Load(); p != nil {
+func (s *set) segments() []*segment {
+	if p := s.list.Load(); p != nil {
 		return *p
 	}
 	return nil
 }
 
 // change replaces the list.
-func (t *set) change(edit func(old []*segment) []*segment) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	list := edit(append([]*segment(nil), t.segments()...))
-	t.list.Store(&list)
+func (s *set) change(edit func(old []*segment) []*segment) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	list := edit(append([]*segment(nil), s.segments()...))
+	s.list.Store(&list)
 }
 
 // find returns the segment that contains a record, or nil.
-func (t *set) find(id topic.PartitionID, offset topic.Offset) (*segment, Extent) {
-	return findIn(t.segments(), id, offset)
+func (s *set) find(id topic.PartitionID, offset topic.Offset) (*segment, Extent) {
+	return findIn(s.segments(), id, offset)
 }
 
 // findIn is a binary search, in which a segment without the partition stands for the one before it. It starts with the
@@ -62,11 +62,11 @@ func findIn(list []*segment, id topic.PartitionID, offset topic.Offset) (*segmen
 func (t *set) has(s *segment) bool { return slices.Contains(t.segments(), s) }
 
 // named returns the segment with this name, or nil.
-func (t *set) named(name string) *segment {
+func (s *set) named(name string) *segment {
 	d, ok := parseFolder(name)
-	for _, s := range t.segments() {
-		if ok && s.ID == d.ID {
-			return s
+	for _, segment := range s.segments() {
+		if ok && segment.ID == d.ID {
+			return segment
 		}
 	}
 	return nil

@@ -72,7 +72,7 @@ func (s *SegmentStatus) Info() protocol.SegmentInfo {
 // DiskBytes returns the total size of the segment's files.
 func (s *SegmentStatus) DiskBytes() int64 { return sizeOf(s.Files) }
 
-func (m *Summary) diskBytes() int64 { return sizeOf(m.Files) }
+func (s *Summary) diskBytes() int64 { return sizeOf(s.Files) }
 
 func sizeOf(files []File) (n int64) {
 	for _, f := range files {

@@ -68,8 +68,8 @@ type File struct {
 }
 
 // valueLogs returns the paths of the segment's value logs in a folder.
-func (m *Summary) valueLogs(dir string) (paths []string) {
-	for _, f := range m.Files {
+func (s *Summary) valueLogs(dir string) (paths []string) {
+	for _, f := range s.Files {
 		if isValueLog(f.Name) {
 			paths = append(paths, filepath.Join(dir, f.Name))
 		}
@@ -78,21 +78,21 @@ func (m *Summary) valueLogs(dir string) (paths []string) {
 }
 
 // fields packs the extents into one bin, because there can be more than the 65,535 elements of an array.
-func (m *Summary) fields(f *codec.Fields) {
+func (s *Summary) fields(f *codec.Fields) {
 	f.Exact(func(f *codec.Fields) {
-		f.Uints(&m.First, &m.Last, &m.Generation)
-		m.End.fields(f)
-		c := &m.Contents
-		f.Uints(&m.From, &m.Chunks, &m.ChunkSum, &c.Values, &c.Batches, &c.Records, &c.Bytes, &c.Digest[0], &c.Digest[1])
+		f.Uints(&s.First, &s.Last, &s.Generation)
+		s.End.fields(f)
+		c := &s.Contents
+		f.Uints(&s.From, &s.Chunks, &s.ChunkSum, &c.Values, &c.Batches, &c.Records, &c.Bytes, &c.Digest[0], &c.Digest[1])
 		f.Int(&c.ExpiresMs)
 		if f.Reading() {
-			codec.Packed(f, &m.Extents.list, math.MaxInt, (*Extent).fields)
+			codec.Packed(f, &s.Extents.list, math.MaxInt, (*Extent).fields)
 		} else {
-			codec.Packed(f, new(slices.Collect(m.Extents.All())), math.MaxInt, (*Extent).fields)
+			codec.Packed(f, new(slices.Collect(s.Extents.All())), math.MaxInt, (*Extent).fields)
 		}
-		codec.List(f, &m.Files, math.MaxUint16, func(f *codec.Fields, file *File) { f.Exact(file.fields) })
-		codec.List(f, (*[][]byte)(&m.Publishers), math.MaxInt16, func(f *codec.Fields, p *[]byte) { f.Bin(p, math.MaxInt16) })
-		codec.Uint(f, &m.Version)
+		codec.List(f, &s.Files, math.MaxUint16, func(f *codec.Fields, file *File) { f.Exact(file.fields) })
+		codec.List(f, (*[][]byte)(&s.Publishers), math.MaxInt16, func(f *codec.Fields, p *[]byte) { f.Bin(p, math.MaxInt16) })
+		codec.Uint(f, &s.Version)
 	})
 }
 
@@ -121,7 +121,7 @@ func (file *File) fields(f *codec.Fields) {
 
 var summaryFormat = checksummed{format.Segment, errSummary}
 
-func (m *Summary) append(dst []byte) []byte { return summaryFormat.append(dst, m.Version, m.fields) }
+func (s *Summary) append(dst []byte) []byte { return summaryFormat.append(dst, s.Version, s.fields) }
 
 // openSummary decrypts and checks a SEALED file. A missing key is keyring.ErrNoKey.
 func openSummary(text []byte, keys *keyring.Ring) (*Summary, error) {
@@ -148,12 +148,12 @@ func parseSummary(b []byte) (*Summary, error) {
 }
 
 // check checks the rules that every summary follows.
-func (m *Summary) check() error {
-	if m.First == 0 || m.First > m.Last || m.From > m.End.Index {
-		return fmt.Errorf("%w: segments %d to %d, entries %d to %d", errSummary, m.First, m.Last, m.From, m.End.Index)
+func (s *Summary) check() error {
+	if s.First == 0 || s.First > s.Last || s.From > s.End.Index {
+		return fmt.Errorf("%w: segments %d to %d, entries %d to %d", errSummary, s.First, s.Last, s.From, s.End.Index)
 	}
-	for i, e := range m.Extents.list {
-		if e.Base >= e.Next || i > 0 && m.Extents.list[i-1].Partition >= e.Partition {
+	for i, e := range s.Extents.list {
+		if e.Base >= e.Next || i > 0 && s.Extents.list[i-1].Partition >= e.Partition {
 			return fmt.Errorf("%w: extent %d (partition %d, %d to %d)", errSummary, i, e.Partition, e.Base, e.Next)
 		}
 	}

@@ -25,9 +25,9 @@ func (s *testCluster) createClusterGroup(records int, spec client.GroupSpec) *cl
 }
 
 // member is a member of the group on a node, whose client stays there.
-func (s *testCluster) member(n *brokertest.Node, window int) *client.Consumer {
-	s.t.Helper()
-	return openConsumer(s.t, s.dial(n, func(o *client.Options) { o.StayOnServer = true }), window)
+func (c *testCluster) member(n *brokertest.Node, window int) *client.Consumer {
+	c.t.Helper()
+	return openConsumer(c.t, c.dial(n, func(o *client.Options) { o.StayOnServer = true }), window)
 }
 
 // TestGroupAnyNode (G-01): members on every node share a group. Then another node leads. What members hold stays

@@ -22,45 +22,45 @@ type orderChecker struct {
 	done map[string]int
 }
 
-func (l *orderChecker) begin(d *client.Delivery) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.busy[string(d.Key)] {
-		l.t.Errorf("record %s of key %s while another one is worked on", d.Body, d.Key)
+func (c *orderChecker) begin(d *client.Delivery) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.busy[string(d.Key)] {
+		c.t.Errorf("record %s of key %s while another one is worked on", d.Body, d.Key)
 	}
-	if want := strconv.Itoa(l.done[string(d.Key)]); string(d.Body) != want {
-		l.t.Errorf("record %s of key %s, delivery %d; %s is next", d.Body, d.Key, d.Attempt, want)
+	if want := strconv.Itoa(c.done[string(d.Key)]); string(d.Body) != want {
+		c.t.Errorf("record %s of key %s, delivery %d; %s is next", d.Body, d.Key, d.Attempt, want)
 	}
-	l.busy[string(d.Key)] = true
+	c.busy[string(d.Key)] = true
 }
 
-func (l *orderChecker) end(d *client.Delivery, done bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.busy[string(d.Key)] = false
+func (c *orderChecker) end(d *client.Delivery, done bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.busy[string(d.Key)] = false
 	if done {
-		l.done[string(d.Key)]++
+		c.done[string(d.Key)]++
 	}
 }
 
 // work takes records until the member ends. Every third one fails at first.
-func (l *orderChecker) work(k *client.Consumer) {
+func (c *orderChecker) work(k *client.Consumer) {
 	for d, err := range k.Deliveries(context.Background()) { // until Close
 		if err != nil {
-			l.t.Error(err)
+			c.t.Error(err)
 			return
 		}
-		l.begin(d)
+		c.begin(d)
 		if d.Offset%3 == 0 && d.Attempt == 1 {
-			l.end(d, false)
+			c.end(d, false)
 			d.Nack()
 			continue
 		}
-		l.end(d, true)
-		if err := d.AckSync(l.t.Context()); err != nil {
-			l.t.Error(err)
+		c.end(d, true)
+		if err := d.AckSync(c.t.Context()); err != nil {
+			c.t.Error(err)
 		}
-		l.left.Done()
+		c.left.Done()
 	}
 }
 
@@ -169,11 +169,11 @@ func TestGroupFilter(t *testing.T) {
 }
 
 // killLeader ends the node that leads.
-func (s *testCluster) killLeader() {
-	for _, id := range s.IDs {
-		if n := s.Nodes[id]; n == s.Leader() {
-			s.Kill(id)
-			s.cut(n.Addr)
+func (c *testCluster) killLeader() {
+	for _, id := range c.IDs {
+		if n := c.Nodes[id]; n == c.Leader() {
+			c.Kill(id)
+			c.cut(n.Addr)
 			return
 		}
 	}

@@ -50,10 +50,10 @@ func withClusterAt(t *testing.T, wall func() time.Time, test func(t *testing.T, 
 }
 
 // follower is a node that does not lead.
-func (s *testCluster) follower() *brokertest.Node {
-	for _, id := range slices.Sorted(maps.Keys(s.Nodes)) {
-		if s.Nodes[id] != s.Leader() {
-			return s.Nodes[id]
+func (c *testCluster) follower() *brokertest.Node {
+	for _, id := range slices.Sorted(maps.Keys(c.Nodes)) {
+		if c.Nodes[id] != c.Leader() {
+			return c.Nodes[id]
 		}
 	}
 	return nil
@@ -77,89 +77,89 @@ func (c *heldConn) Read(b []byte) (int, error) {
 }
 
 // hold blocks or unblocks data from an address.
-func (s *testCluster) hold(address string, held bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.held[address] = held
-	s.pass.Broadcast()
+func (c *testCluster) hold(address string, held bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.held[address] = held
+	c.pass.Broadcast()
 }
 
 // cut ends the connections to an address.
-func (s *testCluster) cut(address string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, c := range s.conns[address] {
-		c.Close()
+func (c *testCluster) cut(address string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, conn := range c.conns[address] {
+		conn.Close()
 	}
-	s.conns[address] = nil
+	c.conns[address] = nil
 }
 
-func (s *testCluster) dialed(address string) int {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.dials[address]
+func (c *testCluster) dialed(address string) int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.dials[address]
 }
 
-func (s *testCluster) dialContext(ctx context.Context, network, address string) (net.Conn, error) {
-	s.mu.Lock()
-	s.dials[address]++
-	down := s.down[address]
-	s.mu.Unlock()
+func (c *testCluster) dialContext(ctx context.Context, network, address string) (net.Conn, error) {
+	c.mu.Lock()
+	c.dials[address]++
+	down := c.down[address]
+	c.mu.Unlock()
 	if down {
 		return nil, errors.New("the test lets nobody there")
 	}
-	conn, err := s.Clients.DialContext(ctx, network, address)
+	conn, err := c.Clients.DialContext(ctx, network, address)
 	if err != nil {
 		return nil, err
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.conns[address] = append(s.conns[address], conn)
-	return &heldConn{conn, s, address}, nil
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.conns[address] = append(c.conns[address], conn)
+	return &heldConn{conn, c, address}, nil
 }
 
 // dial connects a client that begins with one node.
-func (s *testCluster) dial(first *brokertest.Node, change ...func(*client.Options)) *client.Client {
-	s.t.Helper()
+func (c *testCluster) dial(first *brokertest.Node, change ...func(*client.Options)) *client.Client {
+	c.t.Helper()
 	cert := first.PKI.Client("orders")
-	o := client.Options{Servers: []string{first.Addr}, ServerName: "localhost", Dialer: s.dialContext,
+	o := client.Options{Servers: []string{first.Addr}, ServerName: "localhost", Dialer: c.dialContext,
 		CertPEM: cert.CertPEM, KeyPEM: cert.KeyPEM, CAPEM: first.PKI.RootsPEM(),
-		OnEvent: func(e client.Event) { s.events <- e }}
-	for _, id := range slices.Sorted(maps.Keys(s.Nodes)) {
-		if n := s.Nodes[id]; n != first {
+		OnEvent: func(e client.Event) { c.events <- e }}
+	for _, id := range slices.Sorted(maps.Keys(c.Nodes)) {
+		if n := c.Nodes[id]; n != first {
 			o.Servers = append(o.Servers, n.Addr)
 		}
 	}
 	for _, f := range change {
 		f(&o)
 	}
-	return dialNode(s.t, o)
+	return dialNode(c.t, o)
 }
 
 // moved waits until publishing has moved to a node.
-func (s *testCluster) moved(to string) {
-	s.t.Helper()
+func (c *testCluster) moved(to string) {
+	c.t.Helper()
 	for {
 		select {
-		case e := <-s.events:
-			s.heard = append(s.heard, e)
+		case e := <-c.events:
+			c.heard = append(c.heard, e)
 			if m, ok := e.(*client.MovedEvent); ok {
 				if m.Server != to {
-					s.t.Errorf("publishing moved to %s, the leader is at %s", m.Server, to)
+					c.t.Errorf("publishing moved to %s, the leader is at %s", m.Server, to)
 				}
 				return
 			}
 		case <-time.After(2 * time.Minute): // attempts are at most a minute apart
-			s.t.Fatal("publishing did not move to the leader within two minutes")
+			c.t.Fatal("publishing did not move to the leader within two minutes")
 		}
 	}
 }
 
 // moves counts the move events so far.
-func (s *testCluster) moves() (n int) {
-	for len(s.events) > 0 {
-		e := <-s.events
-		s.heard = append(s.heard, e)
+func (c *testCluster) moves() (n int) {
+	for len(c.events) > 0 {
+		e := <-c.events
+		c.heard = append(c.heard, e)
 		if _, ok := e.(*client.MovedEvent); ok {
 			n++
 		}

@@ -13,29 +13,29 @@ import (
 )
 
 // vanish takes a node's machine off all networks: nothing that was sent arrives, and no connection ends.
-func (s *testCluster) vanish(n *brokertest.Node) {
+func (c *testCluster) vanish(n *brokertest.Node) {
 	host, _, _ := strings.Cut(n.Addr, ":")
-	s.Clients.Hold("app", host)
-	s.Clients.Hold(host, "app")
+	c.Clients.Hold("app", host)
+	c.Clients.Hold(host, "app")
 	id, _, _ := strings.Cut(n.Addr, ".")
-	for _, other := range s.IDs {
+	for _, other := range c.IDs {
 		if other != id {
-			s.Peers.Hold(id, other)
-			s.Peers.Hold(other, id)
+			c.Peers.Hold(id, other)
+			c.Peers.Hold(other, id)
 		}
 	}
 }
 
 // reappear brings it back, so that the test can end.
-func (s *testCluster) reappear(n *brokertest.Node) {
+func (c *testCluster) reappear(n *brokertest.Node) {
 	host, _, _ := strings.Cut(n.Addr, ":")
-	s.Clients.Release("app", host)
-	s.Clients.Release(host, "app")
+	c.Clients.Release("app", host)
+	c.Clients.Release(host, "app")
 	id, _, _ := strings.Cut(n.Addr, ".")
-	for _, other := range s.IDs {
+	for _, other := range c.IDs {
 		if other != id {
-			s.Peers.Release(id, other)
-			s.Peers.Release(other, id)
+			c.Peers.Release(id, other)
+			c.Peers.Release(other, id)
 		}
 	}
 }

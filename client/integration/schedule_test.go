@@ -26,8 +26,8 @@ func waiting(t *testing.T, c *client.Client, all bool) (list []client.Scheduled)
 }
 
 // as gives a client another identity.
-func (s *testCluster) as(name string) func(*client.Options) {
-	cert := s.PKI.Client(name)
+func (c *testCluster) as(name string) func(*client.Options) {
+	cert := c.PKI.Client(name)
 	return func(o *client.Options) { o.CertPEM, o.KeyPEM = cert.CertPEM, cert.KeyPEM }
 }
 

@@ -21,11 +21,11 @@ type Info struct {
 }
 
 // Remote returns the leader if it is another node, else the zero value.
-func (l Info) Remote() peer.Node {
-	if l.Self {
+func (i Info) Remote() peer.Node {
+	if i.Self {
 		return peer.Node{}
 	}
-	return l.Node
+	return i.Node
 }
 
 // Source holds the current Info. Its zero value is usable, also by many goroutines.

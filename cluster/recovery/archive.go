@@ -88,49 +88,49 @@ type replayer struct {
 }
 
 // open reads the base and the later revocations.
-func (p *replayer) open(ctx context.Context) (err error) {
-	if p.Progress == nil {
-		p.Progress = func(ArchiveStep, uint64, uint64) {}
+func (r *replayer) open(ctx context.Context) (err error) {
+	if r.Progress == nil {
+		r.Progress = func(ArchiveStep, uint64, uint64) {}
 	}
-	if p.Catalog, err = p.Catalog.Choose(ctx, ""); err != nil {
+	if r.Catalog, err = r.Catalog.Choose(ctx, ""); err != nil {
 		return err
 	}
 	var allChanges bool
-	if p.report.PolicyChanges, allChanges, err = p.Catalog.PolicyChanges(ctx, p.Index); err != nil {
+	if r.report.PolicyChanges, allChanges, err = r.Catalog.PolicyChanges(ctx, r.Index); err != nil {
 		return fmt.Errorf("look for later changes of the policy: %w", err)
 	}
-	if p.Catalog, err = p.Catalog.RefuseRevoked(ctx, p.TrustRevoked); err != nil {
+	if r.Catalog, err = r.Catalog.RefuseRevoked(ctx, r.TrustRevoked); err != nil {
 		return fmt.Errorf("look for revoked nodes: %w", err)
 	}
-	p.report.Base = p.base.Name(p.Catalog.Cluster)
-	if p.stream, err = p.Catalog.Open(ctx, p.base); err != nil {
+	r.report.Base = r.base.Name(r.Catalog.Cluster)
+	if r.stream, err = r.Catalog.Open(ctx, r.base); err != nil {
 		return err
 	}
-	if err := p.replaceLost(); err != nil {
+	if err := r.replaceLost(); err != nil {
 		return err
 	}
-	_, total := p.stream.Head().Totals()
-	p.stream.Progress = func(bytes uint64) { p.Progress(ArchiveSegments, min(bytes, total), total) }
-	if p.Index < p.Catalog.Newest {
+	_, total := r.stream.Head().Totals()
+	r.stream.Progress = func(bytes uint64) { r.Progress(ArchiveSegments, min(bytes, total), total) }
+	if r.Index < r.Catalog.Newest {
 		var complete bool
-		if p.later, complete, err = p.Catalog.Revocations(ctx); err != nil {
+		if r.later, complete, err = r.Catalog.Revocations(ctx); err != nil {
 			return fmt.Errorf("look for later revocations: %w", err)
 		}
-		p.report.RevocationsGap = !complete || !allChanges
+		r.report.RevocationsGap = !complete || !allChanges
 	}
 	return nil
 }
 
 // readState reads the checkpoint of the base.
-func (p *replayer) readState(chunks iter.Seq2[[]byte, error]) (err error) {
-	p.machine, err = restoreState(p.stream.Head(), chunks)
+func (r *replayer) readState(chunks iter.Seq2[[]byte, error]) (err error) {
+	r.machine, err = restoreState(r.stream.Head(), chunks)
 	return err
 }
 
 // replay applies the entries up to Index, and calls applied after each command. It returns the last entry's term, or 0.
-func (p *replayer) replay(ctx context.Context, applied func(*raft.Log) error) (term uint64, err error) {
-	at := p.machine.View().Applied()
-	for e, err := range p.Catalog.Entries(ctx, at, p.Index) {
+func (r *replayer) replay(ctx context.Context, applied func(*raft.Log) error) (term uint64, err error) {
+	at := r.machine.View().Applied()
+	for e, err := range r.Catalog.Entries(ctx, at, r.Index) {
 		if err = cmp.Or(context.Cause(ctx), err); err != nil {
 			return 0, err
 		}
@@ -139,41 +139,41 @@ func (p *replayer) replay(ctx context.Context, applied func(*raft.Log) error) (t
 		}
 		l := &raft.Log{Index: e.Index, Term: e.Term, Data: e.Data}
 		if e.Skipped {
-			err = p.machine.Skip(e.Index, e.Data)
+			err = r.machine.Skip(e.Index, e.Data)
 		} else if e.Applies() {
-			if err = p.apply(l); err == nil {
+			if err = r.apply(l); err == nil {
 				err = applied(l)
 			}
 		}
-		if err == nil && p.machine.View().Chain() != e.Chain {
+		if err == nil && r.machine.View().Chain() != e.Chain {
 			err = fmt.Errorf("it does not continue the entries before it: %w", archive.ErrHistories)
 		}
 		if err != nil {
 			return 0, fmt.Errorf("entry %d: %w", e.Index, err)
 		}
 		at, term = e.Index, e.Term
-		p.Progress(ArchiveLog, at-p.base.Index, p.Index-p.base.Index)
+		r.Progress(ArchiveLog, at-r.base.Index, r.Index-r.base.Index)
 	}
-	if at != p.Index {
-		return 0, fmt.Errorf("entry %d %w: entry %d is missing", p.Index, archive.ErrNotRestorable, at+1)
+	if at != r.Index {
+		return 0, fmt.Errorf("entry %d %w: entry %d is missing", r.Index, archive.ErrNotRestorable, at+1)
 	}
-	view := p.machine.View()
-	p.report.Lost = lostRecords(view, p.lost)
-	p.report.Digest = fmt.Sprintf("%x", p.machine.Digest())
-	p.report.TimeMs, p.report.Topics, p.report.Partitions = view.TimeMs(), view.TopicCount(), view.PartitionCount()
+	view := r.machine.View()
+	r.report.Lost = lostRecords(view, r.lost)
+	r.report.Digest = fmt.Sprintf("%x", r.machine.Digest())
+	r.report.TimeMs, r.report.Topics, r.report.Partitions = view.TimeMs(), view.TopicCount(), view.PartitionCount()
 	return term, nil
 }
 
-func (p *replayer) apply(l *raft.Log) error {
-	p.effects.Reset()
-	return cluster.ApplyEntry(p.machine, &datadir.SkippedEntries{}, l, &p.effects, nil)
+func (r *replayer) apply(l *raft.Log) error {
+	r.effects.Reset()
+	return cluster.ApplyEntry(r.machine, &datadir.SkippedEntries{}, l, &r.effects, nil)
 }
 
 // checkpoint returns the state with the later revocations.
-func (p *replayer) checkpoint() (c *state.Checkpoint) {
-	c = p.machine.Checkpoint()
-	if p.later != nil {
-		c, p.report.LaterRevocations = c.WithRevocations(p.later)
+func (r *replayer) checkpoint() (c *state.Checkpoint) {
+	c = r.machine.Checkpoint()
+	if r.later != nil {
+		c, r.report.LaterRevocations = c.WithRevocations(r.later)
 	}
 	return c
 }

@@ -23,11 +23,11 @@ func (r Range) compare(o Range) int {
 }
 
 // replaceLost gives the stream placeholders for the segments that it lacks.
-func (p *replayer) replaceLost() error {
-	if !p.stream.Lacks() {
+func (r *replayer) replaceLost() error {
+	if !r.stream.Lacks() {
 		return nil
 	}
-	view, err := p.stream.State()
+	view, err := r.stream.State()
 	if err != nil {
 		return err
 	}
@@ -36,16 +36,16 @@ func (p *replayer) replaceLost() error {
 		partitions = append(partitions, storage.PartitionRange{Partition: part.ID, Low: part.Local(), Next: part.Next})
 	}
 	var segments []storage.SnapshotSegment
-	err = p.stream.Describe(func(s archive.Segment, description []byte, lost bool) {
+	err = r.stream.Describe(func(s archive.Segment, description []byte, lost bool) {
 		segments = append(segments, storage.SnapshotSegment{ID: s.ID, Description: description, Lost: lost})
 	})
 	if err != nil {
 		return err
 	}
-	placeholders, err := storage.Placeholders(p.stream.Head(), segments, partitions)
+	placeholders, err := storage.Placeholders(r.stream.Head(), segments, partitions)
 	for i, placeholder := range placeholders {
-		p.stream.Replace(i, placeholder.Chunks)
-		p.lost = append(p.lost, placeholder.Ranges...)
+		r.stream.Replace(i, placeholder.Chunks)
+		r.lost = append(r.lost, placeholder.Ranges...)
 	}
 	return err
 }

@@ -64,19 +64,19 @@ type TierDamage struct {
 }
 
 // checkTier adds the tier to the report, if the state has one. With TierMarker it never fails.
-func (p *replayer) checkTier(ctx context.Context, check TierCheck) error {
-	view := p.machine.View()
-	r := &TierReport{Tiered: tieredOf(view), Checked: check}
-	if r.Tiered == nil {
+func (r *replayer) checkTier(ctx context.Context, check TierCheck) error {
+	view := r.machine.View()
+	report := &TierReport{Tiered: tieredOf(view), Checked: check}
+	if report.Tiered == nil {
 		return nil
 	}
-	p.report.Tier = r
-	store := tier.NewStore(p.Catalog.Bucket, p.machine.View, 0)
+	r.report.Tier = report
+	store := tier.NewStore(r.Catalog.Bucket, r.machine.View, 0)
 	switch err := store.CheckMarker(ctx, view.Tiering().ID); {
 	case errors.Is(err, tier.ErrNoMarker):
-		r.MarkerError = r.Marker + " is missing, so nodes do not accept this bucket; they need all of the folder tier"
+		report.MarkerError = report.Marker + " is missing, so nodes do not accept this bucket; they need all of the folder tier"
 	case err != nil && check == TierMarker:
-		r.MarkerError = err.Error()
+		report.MarkerError = err.Error()
 	case err != nil:
 		return fmt.Errorf("check the tier: %w", err)
 	}
@@ -84,13 +84,13 @@ func (p *replayer) checkTier(ctx context.Context, check TierCheck) error {
 		return nil
 	}
 	damage, err := store.Check(ctx, check == TierContents, func(done uint64) {
-		p.Progress(ArchiveTier, min(done, r.Bytes), r.Bytes)
+		r.Progress(ArchiveTier, min(done, report.Bytes), report.Bytes)
 	})
 	if err != nil {
 		return fmt.Errorf("check the tier: %w", err)
 	}
-	r.Damaged = joinDamage(view, damage)
-	if len(r.Damaged) > 0 || r.MarkerError != "" {
+	report.Damaged = joinDamage(view, damage)
+	if len(report.Damaged) > 0 || report.MarkerError != "" {
 		return ErrTierDamaged
 	}
 	return nil

@@ -17,18 +17,18 @@ import (
 )
 
 // result runs a bench, which must succeed, and returns its result.
-func (d *commandLine) result(list ...string) *bench.Result {
-	d.t.Helper()
-	cmd := d.command(d.program, append([]string{"bench", "-o", "json"}, list...)...)
+func (l *commandLine) result(list ...string) *bench.Result {
+	l.t.Helper()
+	cmd := l.command(l.program, append([]string{"bench", "-o", "json"}, list...)...)
 	var errors strings.Builder
 	cmd.Stderr = &errors
 	out, err := cmd.Output()
 	if err != nil {
-		d.t.Fatalf("waxwing bench %s: %v: %s%s", strings.Join(list, " "), err, out, errors.String())
+		l.t.Fatalf("waxwing bench %s: %v: %s%s", strings.Join(list, " "), err, out, errors.String())
 	}
 	r := new(bench.Result)
 	if err := json.Unmarshal(out, r); err != nil {
-		d.t.Fatalf("%v: %s", err, out)
+		l.t.Fatalf("%v: %s", err, out)
 	}
 	return r
 }
@@ -118,9 +118,9 @@ func TestBenchHandshakeIsBrief(t *testing.T) {
 }
 
 // leavesNothing checks that the bench has removed the folders of its brokers.
-func (d *commandLine) leavesNothing(t *testing.T) {
+func (l *commandLine) leavesNothing(t *testing.T) {
 	t.Helper()
-	if left, err := os.ReadDir(d.path("tmp")); err != nil || len(left) > 0 {
+	if left, err := os.ReadDir(l.path("tmp")); err != nil || len(left) > 0 {
 		t.Errorf("left behind: %v, %v", left, err)
 	}
 }
@@ -349,23 +349,23 @@ func TestBenchFiles(t *testing.T) {
 }
 
 // report writes a short report on brokers of the bench, and checks every result.
-func (d *commandLine) report(target string, list ...string) []*bench.Result {
-	d.t.Helper()
-	d.must(append([]string{"bench", "all", "--against", target, "--report", "out", "--duration", "50ms", "--warmup",
+func (l *commandLine) report(target string, list ...string) []*bench.Result {
+	l.t.Helper()
+	l.must(append([]string{"bench", "all", "--against", target, "--report", "out", "--duration", "50ms", "--warmup",
 		"0s", "--runs", "1", "--msgs", "1000", "--conns", "20", "--kex", "x25519"}, list...)...)
-	d.leavesNothing(d.t)
-	raw, err := os.ReadFile(d.path("out/raw.json"))
+	l.leavesNothing(l.t)
+	raw, err := os.ReadFile(l.path("out/raw.json"))
 	if err != nil {
-		d.t.Fatal(err)
+		l.t.Fatal(err)
 	}
 	results, err := bench.ParseResults("raw.json", raw)
 	if err != nil {
-		d.t.Fatal(err)
+		l.t.Fatal(err)
 	}
 	for _, r := range results {
 		for _, s := range benchScenarios {
 			if s.name == string(r.Scenario) {
-				checkBench(d.t, r, target, target, s.rows[target])
+				checkBench(l.t, r, target, target, s.rows[target])
 				break
 			}
 		}
@@ -409,19 +409,19 @@ func unzipped(name string) (string, error) {
 }
 
 // hasProfiles checks that the profiles of all processes exist and have the right types.
-func (d *commandLine) hasProfiles(dir string, processes ...string) {
-	d.t.Helper()
+func (l *commandLine) hasProfiles(dir string, processes ...string) {
+	l.t.Helper()
 	for _, process := range processes {
 		for kind, counts := range map[string]string{"cpu": "nanoseconds", "allocs": "alloc_space",
 			"mutex": "contentions", "block": "contentions"} {
-			file := d.path(filepath.Join(dir, process+"."+kind+".pprof"))
+			file := l.path(filepath.Join(dir, process+"."+kind+".pprof"))
 			if text, err := unzipped(file); err != nil || !strings.Contains(text, counts) {
-				d.t.Errorf("%s: %v, %d bytes", file, err, len(text))
+				l.t.Errorf("%s: %v, %d bytes", file, err, len(text))
 			}
 		}
 	}
-	if all, err := filepath.Glob(d.path(filepath.Join(dir, "*"))); err != nil || len(all) != 4*len(processes) {
-		d.t.Errorf("profiles: %q, %v", all, err)
+	if all, err := filepath.Glob(l.path(filepath.Join(dir, "*"))); err != nil || len(all) != 4*len(processes) {
+		l.t.Errorf("profiles: %q, %v", all, err)
 	}
 }
 

@@ -28,21 +28,21 @@ func newThreeNodes(t *testing.T) *threeNodes {
 }
 
 // client returns a node's address for clients.
-func (s *threeNodes) client(i int) string { return s.Address(fmt.Sprint("n", i+1)).Client }
+func (n *threeNodes) client(i int) string { return n.Address(fmt.Sprint("n", i+1)).Client }
 
 // member returns a node as cluster join names it.
-func (s *threeNodes) member(name string) string { return name + "@" + s.Address(name).Peer }
+func (n *threeNodes) member(name string) string { return name + "@" + n.Address(name).Peer }
 
 // pause pauses a node's process and waits until all its threads have stopped, because the signal alone returns earlier.
-func (s *threeNodes) pause(name string) {
-	s.t.Helper()
-	if err := s.Process(name).Signal(syscall.SIGSTOP); err != nil {
-		s.t.Fatal(err)
+func (n *threeNodes) pause(name string) {
+	n.t.Helper()
+	if err := n.Process(name).Signal(syscall.SIGSTOP); err != nil {
+		n.t.Fatal(err)
 	}
 	for still := false; !still; {
-		threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", s.Process(name).PID()))
+		threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", n.Process(name).PID()))
 		if err != nil || len(threads) == 0 {
-			s.t.Fatalf("threads of %s: %d, %v", name, len(threads), err)
+			n.t.Fatalf("threads of %s: %d, %v", name, len(threads), err)
 		}
 		still = !slices.ContainsFunc(threads, func(file string) bool {
 			stat, err := os.ReadFile(file) // PID (NAME) STATE ...
@@ -52,15 +52,15 @@ func (s *threeNodes) pause(name string) {
 }
 
 // dialFrom is dial with a preferred node.
-func (s *threeNodes) dialFrom(name string, first int) *client.Client {
-	s.t.Helper()
-	return s.Dial(s.t, s.options(name, first))
+func (n *threeNodes) dialFrom(name string, first int) *client.Client {
+	n.t.Helper()
+	return n.Dial(n.t, n.options(name, first))
 }
 
 // dialOnly connects a client that knows only one node.
-func (s *threeNodes) dialOnly(name string, node int) *client.Client {
-	s.t.Helper()
-	return s.dial(name, func(o *client.Options) { o.Servers = []string{s.client(node)} })
+func (n *threeNodes) dialOnly(name string, node int) *client.Client {
+	n.t.Helper()
+	return n.dial(name, func(o *client.Options) { o.Servers = []string{n.client(node)} })
 }
 
 // TestC01KillNineOfThree kills the leader of three nodes repeatedly while a client publishes. Another node takes over,

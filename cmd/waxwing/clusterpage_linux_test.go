@@ -18,28 +18,28 @@ const (
 )
 
 // startByPage runs the first part of the page on three of the machines. edit sees each command first.
-func (s *machines) startByPage(edit func(string) string) {
-	blocks := blocksOf(s.t, clusterPage)
-	nodes := s.hosts[:3]
+func (m *machines) startByPage(edit func(string) string) {
+	blocks := blocksOf(m.t, clusterPage)
+	nodes := m.hosts[:3]
 	onEach := 0
-	for i, where := range [][]*machine{{s.admin}, nodes, {s.admin}, nodes} {
+	for i, where := range [][]*machine{{m.admin}, nodes, {m.admin}, nodes} {
 		for _, line := range blocks[i].script() {
-			for _, m := range where {
-				m.sh(edit(line))
+			for _, machine := range where {
+				machine.sh(edit(line))
 			}
 			onEach += len(where) / len(nodes)
 		}
 	}
 	if onEach > 3 {
-		s.t.Errorf("the page has %d commands for each host, want at most 3", onEach)
+		m.t.Errorf("the page has %d commands for each host, want at most 3", onEach)
 	}
-	for _, m := range nodes {
-		m.await(isReady)
+	for _, machine := range nodes {
+		machine.await(isReady)
 	}
 	for _, line := range blocks[4].script() {
-		s.admin.sh(line)
+		m.admin.sh(line)
 		if strings.HasPrefix(line, "export ") {
-			s.admin.prelude += line + "; "
+			m.admin.prelude += line + "; "
 		}
 	}
 }

@@ -44,73 +44,73 @@ func newCommandLine(t *testing.T) *commandLine {
 	return d
 }
 
-func (d *commandLine) path(name string) string { return filepath.Join(d.dir, name) }
+func (l *commandLine) path(name string) string { return filepath.Join(l.dir, name) }
 
-func (d *commandLine) env() []string {
-	return []string{asProgram + "=1", "WAXWING_CONFIG_DIR=" + d.path("config"), "TMPDIR=" + d.path("tmp")}
+func (l *commandLine) env() []string {
+	return []string{asProgram + "=1", "WAXWING_CONFIG_DIR=" + l.path("config"), "TMPDIR=" + l.path("tmp")}
 }
 
 // command prepares a command without starting it.
-func (d *commandLine) command(name string, list ...string) *exec.Cmd {
-	cmd := exec.CommandContext(d.t.Context(), name, list...)
-	cmd.Env, cmd.Dir = append(os.Environ(), d.env()...), d.dir
+func (l *commandLine) command(name string, list ...string) *exec.Cmd {
+	cmd := exec.CommandContext(l.t.Context(), name, list...)
+	cmd.Env, cmd.Dir = append(os.Environ(), l.env()...), l.dir
 	return cmd
 }
 
 // run runs waxwing and returns its combined output and its exit code.
-func (d *commandLine) run(list ...string) (string, int) {
-	d.t.Helper()
-	return d.finish(d.command(d.program, list...))
+func (l *commandLine) run(list ...string) (string, int) {
+	l.t.Helper()
+	return l.finish(l.command(l.program, list...))
 }
 
-func (d *commandLine) finish(cmd *exec.Cmd) (string, int) {
-	d.t.Helper()
+func (l *commandLine) finish(cmd *exec.Cmd) (string, int) {
+	l.t.Helper()
 	out, err := cmd.CombinedOutput()
 	var exit *exec.ExitError
 	if err != nil && !errors.As(err, &exit) {
-		d.t.Fatal(err)
+		l.t.Fatal(err)
 	}
 	return string(out), cmd.ProcessState.ExitCode()
 }
 
 // must runs waxwing, which must succeed.
-func (d *commandLine) must(list ...string) string {
-	d.t.Helper()
-	out, code := d.run(list...)
+func (l *commandLine) must(list ...string) string {
+	l.t.Helper()
+	out, code := l.run(list...)
 	if code != 0 {
-		d.t.Fatalf("waxwing %s: exit code %d: %s", strings.Join(list, " "), code, out)
+		l.t.Fatalf("waxwing %s: exit code %d: %s", strings.Join(list, " "), code, out)
 	}
 	return out
 }
 
 // dev starts waxwing dev and returns the example commands that it prints.
-func (d *commandLine) dev(list ...string) (*launch.Process, []string) {
-	d.t.Helper()
-	out, err := os.CreateTemp(d.dir, "dev-*.out")
+func (l *commandLine) dev(list ...string) (*launch.Process, []string) {
+	l.t.Helper()
+	out, err := os.CreateTemp(l.dir, "dev-*.out")
 	if err != nil {
-		d.t.Fatal(err)
+		l.t.Fatal(err)
 	}
 	defer out.Close()
 	list = append([]string{"--listen", "127.0.0.1:0"}, list...) // tests run side by side
-	p := processtest.Launch(d.t, launch.Options{Args: append([]string{"dev"}, list...), Env: d.env(), Dir: d.dir,
+	p := processtest.Launch(l.t, launch.Options{Args: append([]string{"dev"}, list...), Env: l.env(), Dir: l.dir,
 		Stdout: out})
 	text, err := os.ReadFile(out.Name())
 	if err != nil {
-		d.t.Fatal(err)
+		l.t.Fatal(err)
 	}
 	return p, strings.Split(strings.TrimSpace(string(text)), "\n")
 }
 
 // contexts returns the names of the contexts, the selected one first, and the servers of "dev".
-func (d *commandLine) contexts() (names []string, dev string) {
-	d.t.Helper()
-	text, err := os.ReadFile(filepath.Join(d.path("config"), "contexts.json"))
+func (l *commandLine) contexts() (names []string, dev string) {
+	l.t.Helper()
+	text, err := os.ReadFile(filepath.Join(l.path("config"), "contexts.json"))
 	if err != nil {
-		d.t.Fatal(err)
+		l.t.Fatal(err)
 	}
 	var c cli.Contexts
 	if err := json.Unmarshal(text, &c); err != nil {
-		d.t.Fatal(err)
+		l.t.Fatal(err)
 	}
 	names = append(names, c.Current)
 	for n := range c.Named {

@@ -46,14 +46,14 @@ func needStrace(t *testing.T, row string) string {
 }
 
 // underStrace starts the broker under strace, which makes calls fail and logs each with its time and file.
-func (s *brokerProcess) underStrace(row, inject, log string, more ...string) *launch.Process {
-	s.t.Helper()
-	strace := needStrace(s.t, row)
+func (p *brokerProcess) underStrace(row, inject, log string, more ...string) *launch.Process {
+	p.t.Helper()
+	strace := needStrace(p.t, row)
 	calls, _, _ := strings.Cut(inject, ":")
 	// With -D the broker stays our child, so we see its exit code.
 	under := []string{strace, "-D", "-f", "-qq", "-y", "-ttt", "-o", log, "--seccomp-bpf", "-e", "trace=" + calls, "-e",
 		"inject=" + inject}
-	return s.SpawnWith("n1", launch.Options{Under: append(under, more...)})
+	return p.SpawnWith("n1", launch.Options{Under: append(under, more...)})
 }
 
 // injectedFault is the first failed call in a log.
@@ -173,28 +173,28 @@ func failDisk(t *testing.T, call string, nth int) (reached bool) {
 }
 
 // checkEnd checks that the broker's end matches the first failure.
-func (s *brokerProcess) checkEnd(p *launch.Process, first injectedFault, j *ackJournal) {
-	s.t.Helper()
+func (p *brokerProcess) checkEnd(process *launch.Process, first injectedFault, j *ackJournal) {
+	p.t.Helper()
 	var exit *exec.ExitError
-	if err := p.Wait(); !errors.As(err, &exit) {
-		s.t.Fatalf("after %s\nthe broker ended with %v\n%s", first.line, err, p.Log())
+	if err := process.Wait(); !errors.As(err, &exit) {
+		p.t.Fatalf("after %s\nthe broker ended with %v\n%s", first.line, err, process.Log())
 	}
 	codes := []int{cli.ExitStorage, cli.ExitStuck, cli.ExitUnreadable}
 	// The node's start counter is in each folder, but counts as part of the data folder.
-	ofCounter := strings.Contains(first.line, "/START") || strings.Contains(p.Log(), "waxwing: data folder: sync ")
-	if !strings.Contains(first.line, s.path("data/storage")) || ofCounter {
+	ofCounter := strings.Contains(first.line, "/START") || strings.Contains(process.Log(), "waxwing: data folder: sync ")
+	if !strings.Contains(first.line, p.path("data/storage")) || ofCounter {
 		codes = append(codes, cli.ExitRaftLog)
 	}
 	if !slices.Contains(codes, exit.ExitCode()) {
-		s.t.Errorf("after %s\nexit code %d, want one of %v\n%s", first.line, exit.ExitCode(), codes, p.Log())
+		p.t.Errorf("after %s\nexit code %d, want one of %v\n%s", first.line, exit.ExitCode(), codes, process.Log())
 	}
-	if text := fmt.Sprintf(`"exit_code":%d`, exit.ExitCode()); j.c != nil && strings.Count(p.Log(), text) != 1 {
-		s.t.Errorf("after %s\nnot one log line has %s:\n%s", first.line, text, p.Log())
+	if text := fmt.Sprintf(`"exit_code":%d`, exit.ExitCode()); j.c != nil && strings.Count(process.Log(), text) != 1 {
+		p.t.Errorf("after %s\nnot one log line has %s:\n%s", first.line, text, process.Log())
 	}
 	onLog := strings.Contains(first.line, ".wal>")
 	for i, at := range j.acked {
 		if onLog && at.After(first.at) {
-			s.t.Errorf("record %d was acknowledged %v after %s", i, at.Sub(first.at), first.line)
+			p.t.Errorf("record %d was acknowledged %v after %s", i, at.Sub(first.at), first.line)
 		}
 	}
 }

@@ -22,98 +22,98 @@ import (
 )
 
 // smallDisk mounts a small file system as the data folder, or skips the test.
-func (s *brokerProcess) smallDisk(row, kind string, bytes int64) {
-	s.t.Helper()
-	s.mount("data", row, kind, bytes)
+func (p *brokerProcess) smallDisk(row, kind string, bytes int64) {
+	p.t.Helper()
+	p.mount("data", row, kind, bytes)
 }
 
 // mount is smallDisk for any folder. All nodes are killed before it is unmounted.
-func (s *brokerProcess) mount(folder, row, kind string, bytes int64) {
-	s.t.Helper()
-	data, kill := s.path(folder), func() {
-		for id := range s.Processes() {
-			s.Kill(id)
+func (p *brokerProcess) mount(folder, row, kind string, bytes int64) {
+	p.t.Helper()
+	data, kill := p.path(folder), func() {
+		for id := range p.Processes() {
+			p.Kill(id)
 		}
 	}
 	switch kind {
 	case "tmpfs":
 		if err := os.MkdirAll(data, 0o700); err != nil {
-			s.t.Fatal(err)
+			p.t.Fatal(err)
 		}
 		if err := unix.Mount("tmpfs", data, "tmpfs", 0, fmt.Sprintf("mode=0700,size=%d", bytes)); err != nil {
-			s.t.Skipf("%s: a small file system cannot be mounted here: %v", row, err)
+			p.t.Skipf("%s: a small file system cannot be mounted here: %v", row, err)
 		}
-		s.t.Cleanup(func() {
+		p.t.Cleanup(func() {
 			kill()
 			if err := unix.Unmount(data, 0); err != nil {
-				s.t.Error(err)
+				p.t.Error(err)
 			}
 		})
 	case "ext4":
-		d, err := powercut.NewDisk(s.path(folder+".image"), data, bytes)
+		d, err := powercut.NewDisk(p.path(folder+".image"), data, bytes)
 		if err != nil {
-			s.t.Skipf("%s: a small file system cannot be mounted here: %v", row, err)
+			p.t.Skipf("%s: a small file system cannot be mounted here: %v", row, err)
 		}
-		s.t.Cleanup(func() {
+		p.t.Cleanup(func() {
 			kill()
 			if err := d.Discard(); err != nil {
-				s.t.Error(err)
+				p.t.Error(err)
 			}
 		})
-		if err := errors.Join(os.RemoveAll(s.path(folder+"/lost+found")), os.Chmod(data, 0o700)); err != nil {
-			s.t.Fatal(err)
+		if err := errors.Join(os.RemoveAll(p.path(folder+"/lost+found")), os.Chmod(data, 0o700)); err != nil {
+			p.t.Fatal(err)
 		}
 	}
 }
 
 // fill uses up space in steps until this many bytes are left; 0 = none. The returned function frees it.
-func (s *brokerProcess) fill(left uint64) (give func()) {
-	s.t.Helper()
-	name := s.path("data/filler")
+func (p *brokerProcess) fill(left uint64) (give func()) {
+	p.t.Helper()
+	name := p.path("data/filler")
 	f, err := os.OpenFile(name, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
-		s.t.Fatal(err)
+		p.t.Fatal(err)
 	}
 	defer f.Close()
 	block := make([]byte, 64<<10)
-	for left == 0 || s.free() > left {
+	for left == 0 || p.free() > left {
 		if _, err := f.Write(block); errors.Is(err, unix.ENOSPC) {
 			break
 		} else if err != nil {
-			s.t.Fatal(err)
+			p.t.Fatal(err)
 		}
 	}
 	return func() {
 		if err := os.Remove(name); err != nil {
-			s.t.Fatal(err)
+			p.t.Fatal(err)
 		}
 	}
 }
 
-func (s *brokerProcess) free() uint64 {
-	s.t.Helper()
+func (p *brokerProcess) free() uint64 {
+	p.t.Helper()
 	var st unix.Statfs_t
-	if err := unix.Statfs(s.path("data"), &st); err != nil {
-		s.t.Fatal(err)
+	if err := unix.Statfs(p.path("data"), &st); err != nil {
+		p.t.Fatal(err)
 	}
 	return st.Bavail * uint64(st.Bsize)
 }
 
 // startFails starts the broker, which must fail, and returns its exit code and the end of its log.
-func (s *brokerProcess) startFails() (code int, words string) {
-	s.t.Helper()
-	return s.commandFails("serve", "-c", s.path("n1.yaml"))
+func (p *brokerProcess) startFails() (code int, words string) {
+	p.t.Helper()
+	return p.commandFails("serve", "-c", p.path("n1.yaml"))
 }
 
 // commandFails is startFails for any command that runs a broker.
-func (s *brokerProcess) commandFails(args ...string) (code int, words string) {
-	s.t.Helper()
-	p := s.SpawnWith("n1", launch.Options{Args: args})
+func (p *brokerProcess) commandFails(args ...string) (code int, words string) {
+	p.t.Helper()
+	process := p.SpawnWith("n1", launch.Options{Args: args})
 	var exit *exec.ExitError
-	if err := p.Wait(); !errors.As(err, &exit) {
-		s.t.Fatalf("the broker ended with %v", err)
+	if err := process.Wait(); !errors.As(err, &exit) {
+		p.t.Fatalf("the broker ended with %v", err)
 	}
-	return exit.ExitCode(), p.Log()
+	return exit.ExitCode(), process.Log()
 }
 
 // fullDisk is a broker on a small disk with a client that notes the acknowledgements.

@@ -218,49 +218,49 @@ func newPageCommands(t *testing.T) *pageCommands {
 	return w
 }
 
-func (w *pageCommands) write(name, text string) {
-	w.t.Helper()
-	if err := os.WriteFile(w.path(name), []byte(text), 0o600); err != nil {
-		w.t.Fatal(err)
+func (c *pageCommands) write(name, text string) {
+	c.t.Helper()
+	if err := os.WriteFile(c.path(name), []byte(text), 0o600); err != nil {
+		c.t.Fatal(err)
 	}
 }
 
 // step runs one line and returns its output.
-func (w *pageCommands) step(line string) string {
-	w.t.Helper()
+func (c *pageCommands) step(line string) string {
+	c.t.Helper()
 	switch {
 	case strings.HasPrefix(line, "waxwing serve "):
-		w.serve()
+		c.serve()
 		return ""
 	case strings.HasPrefix(line, "waxwing schedule cancel "): // each cluster has other ids
-		line = "waxwing schedule cancel " + regexp.MustCompile(`(?m)^\d+`).FindString(w.step("waxwing schedule ls"))
+		line = "waxwing schedule cancel " + regexp.MustCompile(`(?m)^\d+`).FindString(c.step("waxwing schedule ls"))
 	case strings.HasPrefix(line, "waxwing policy reset "), // on a stopped node
 		strings.HasPrefix(line, "waxwing storage verify /"):
-		if err := w.broker.Stop(w.t.Context()); err != nil {
-			w.t.Errorf("stop: %v", err)
+		if err := c.broker.Stop(c.t.Context()); err != nil {
+			c.t.Errorf("stop: %v", err)
 		}
-		defer w.serve()
+		defer c.serve()
 	}
-	cmd := w.command("sh", "-c", w.filled(line))
-	cmd.Env = append(cmd.Env, "PATH="+w.path("bin")+string(filepath.ListSeparator)+os.Getenv("PATH"))
-	if w.broker != nil {
-		cmd.Env = append(cmd.Env, "WAXWING_SERVER="+w.broker.Ready.Client) // the port is another one after each start
+	cmd := c.command("sh", "-c", c.filled(line))
+	cmd.Env = append(cmd.Env, "PATH="+c.path("bin")+string(filepath.ListSeparator)+os.Getenv("PATH"))
+	if c.broker != nil {
+		cmd.Env = append(cmd.Env, "WAXWING_SERVER="+c.broker.Ready.Client) // the port is another one after each start
 	}
-	out, code := w.finish(cmd)
+	out, code := c.finish(cmd)
 	if want := expected(line); code != want {
-		w.t.Errorf("%s\nexit code %d, want %d: %s", line, code, want, out)
+		c.t.Errorf("%s\nexit code %d, want %d: %s", line, code, want, out)
 	}
 	if strings.Contains(line, "> waxwing.yaml") {
-		w.fillIn()
+		c.fillIn()
 	}
 	return out
 }
 
 // filled replaces the page's placeholders with real values.
-func (w *pageCommands) filled(line string) string {
+func (c *pageCommands) filled(line string) string {
 	server := ""
-	if w.broker != nil {
-		server = w.broker.Ready.Client
+	if c.broker != nil {
+		server = c.broker.Ready.Client
 	}
 	line = strings.NewReplacer("localhost:7420", server, "tail -f ", "cat ", " [--expect VERSION] [--force]", "",
 		"DATA", "data", "/var/lib/waxwing", "data",
@@ -284,24 +284,24 @@ func expected(line string) int {
 }
 
 // fillIn fills in the file names of the example configuration, as the page says.
-func (w *pageCommands) fillIn() {
-	w.t.Helper()
-	text, err := os.ReadFile(w.path("waxwing.yaml"))
+func (c *pageCommands) fillIn() {
+	c.t.Helper()
+	text, err := os.ReadFile(c.path("waxwing.yaml"))
 	if err != nil {
-		w.t.Fatal(err)
+		c.t.Fatal(err)
 	}
-	w.write("waxwing.yaml", strings.NewReplacer("/var/lib/waxwing", "data", "/etc/waxwing/node-1", "node-1/node-1",
+	c.write("waxwing.yaml", strings.NewReplacer("/var/lib/waxwing", "data", "/etc/waxwing/node-1", "node-1/node-1",
 		"/etc/waxwing/roots.crt", "node-1/roots.crt",
 		"# file: /etc/waxwing/policy.yaml", "file: policy.yaml").Replace(string(text)))
 }
 
 // serve starts the configured broker, on free ports.
-func (w *pageCommands) serve() {
-	w.t.Helper()
-	p := processtest.Launch(w.t, launch.Options{Args: []string{"serve", "-c", "waxwing.yaml", "--listen-client",
-		"127.0.0.1:0", "--listen-peer", "", "--listen-https", "127.0.0.1:0"}, Env: w.env(), Dir: w.dir})
+func (c *pageCommands) serve() {
+	c.t.Helper()
+	p := processtest.Launch(c.t, launch.Options{Args: []string{"serve", "-c", "waxwing.yaml", "--listen-client",
+		"127.0.0.1:0", "--listen-peer", "", "--listen-https", "127.0.0.1:0"}, Env: c.env(), Dir: c.dir})
 	p.Ready.Client = strings.Replace(p.Ready.Client, "127.0.0.1", "localhost", 1) // as the pages dial it
-	w.broker = p
+	c.broker = p
 }
 
 const gettingStarted = "docs/guides/getting-started.md"
@@ -359,18 +359,18 @@ func TestReadmeWorker(t *testing.T) {
 }
 
 // readmeStep is step for the README, where some commands keep running in another terminal.
-func (w *pageCommands) readmeStep(line string) string {
-	w.t.Helper()
+func (c *pageCommands) readmeStep(line string) string {
+	c.t.Helper()
 	switch {
 	case strings.HasPrefix(line, "waxwing dev"):
-		w.broker, _ = w.dev()
-		return w.must("pub", "greetings.first", "x")
+		c.broker, _ = c.dev()
+		return c.must("pub", "greetings.first", "x")
 	case strings.HasPrefix(line, "waxwing sub"):
-		if w.t.Failed() {
-			w.t.FailNow() // it would wait for a message forever
+		if c.t.Failed() {
+			c.t.FailNow() // it would wait for a message forever
 		}
 		command, _, _ := strings.Cut(line, "#")
-		return w.step(command + " --from earliest -n 1")
+		return c.step(command + " --from earliest -n 1")
 	}
-	return w.step(line)
+	return c.step(line)
 }

@@ -35,52 +35,52 @@ type encrypted struct {
 	records int
 }
 
-func (s *encrypted) must(_ any, err error) {
-	s.t.Helper()
+func (e *encrypted) must(_ any, err error) {
+	e.t.Helper()
 	if err != nil {
-		s.t.Fatal(err)
+		e.t.Fatal(err)
 	}
 }
 
 // writeKeys replaces a file of keys.
-func (s *encrypted) writeKeys(name string, keys ...string) {
-	s.must(nil, os.WriteFile(s.path("new"), []byte(strings.Join(keys, "\n")), 0o600))
-	s.must(nil, os.Rename(s.path("new"), s.path(name)))
+func (e *encrypted) writeKeys(name string, keys ...string) {
+	e.must(nil, os.WriteFile(e.path("new"), []byte(strings.Join(keys, "\n")), 0o600))
+	e.must(nil, os.Rename(e.path("new"), e.path(name)))
 }
 
 // publish fills more than a segment of a new topic.
-func (s *encrypted) publish() {
+func (e *encrypted) publish() {
 	text := func(what string) string {
 		word := strings.ToLower(rand.Text() + rand.Text())[:32]
-		s.secrets[fmt.Sprint(what, s.records)] = append(make([]byte, 100), word...)
+		e.secrets[fmt.Sprint(what, e.records)] = append(make([]byte, 100), word...)
 		return word
 	}
 	name, r := "s."+text("topic"), client.Record{Key: []byte(text("key")),
 		Headers: []client.Header{{Name: "h", Value: []byte(text("header"))}},
 		Body:    append([]byte(text("body")), make([]byte, 400<<10)...)}
 	for range 4 {
-		s.must(s.c.Publish(s.t.Context(), name, r))
-		s.records++
+		e.must(e.c.Publish(e.t.Context(), name, r))
+		e.records++
 	}
 }
 
-func (s *encrypted) node(id string) *client.Client {
-	return s.dial("orders", func(o *client.Options) { o.Servers = []string{s.Address(id).Client} })
+func (e *encrypted) node(id string) *client.Client {
+	return e.dial("orders", func(o *client.Options) { o.Servers = []string{e.Address(id).Client} })
 }
 
 // awaitKey waits until each node has a new current key and needs no other, and returns its ID.
-func (s *encrypted) awaitKey(old string) (id string) {
-	s.t.Helper()
-	for _, node := range s.IDs {
-		c, end := s.node(node), time.Now().Add(5*time.Minute)
-		for range tick.NowAndEvery(s.t.Context(), 100*time.Millisecond) {
-			info, err := c.Storage().Status(s.t.Context())
+func (e *encrypted) awaitKey(old string) (id string) {
+	e.t.Helper()
+	for _, node := range e.IDs {
+		c, end := e.node(node), time.Now().Add(5*time.Minute)
+		for range tick.NowAndEvery(e.t.Context(), 100*time.Millisecond) {
+			info, err := c.Storage().Status(e.t.Context())
 			keys := slices.DeleteFunc(info.Keys, func(k client.KeyInfo) bool { return !k.Needed })
 			if err == nil && len(keys) == 1 && keys[0].ID != old {
 				id = keys[0].ID
 				break
 			} else if time.Now().After(end) {
-				s.t.Fatalf("%s needs the keys %+v: %v", node, keys, err)
+				e.t.Fatalf("%s needs the keys %+v: %v", node, keys, err)
 			}
 		}
 	}
@@ -88,12 +88,12 @@ func (s *encrypted) awaitKey(old string) (id string) {
 }
 
 // readable returns the secrets in a data folder, except in the audit log.
-func (s *encrypted) readable(dir string) (found []string) {
-	entries, err := os.ReadDir(s.path(dir))
-	s.must(nil, err)
-	for _, e := range entries {
-		if !strings.HasPrefix(e.Name(), "audit") {
-			found = append(found, s.secrets.in(s.t, filepath.Join(s.path(dir), e.Name()))...)
+func (e *encrypted) readable(dir string) (found []string) {
+	entries, err := os.ReadDir(e.path(dir))
+	e.must(nil, err)
+	for _, entry := range entries {
+		if !strings.HasPrefix(entry.Name(), "audit") {
+			found = append(found, e.secrets.in(e.t, filepath.Join(e.path(dir), entry.Name()))...)
 		}
 	}
 	slices.Sort(found)
@@ -101,9 +101,9 @@ func (s *encrypted) readable(dir string) (found []string) {
 }
 
 // fingerprint describes every file of a folder.
-func (s *encrypted) fingerprint(dir string) [sha256.Size]byte {
+func (e *encrypted) fingerprint(dir string) [sha256.Size]byte {
 	var all []byte
-	s.must(nil, filepath.Walk(s.path(dir), func(path string, info fs.FileInfo, err error) error {
+	e.must(nil, filepath.Walk(e.path(dir), func(path string, info fs.FileInfo, err error) error {
 		if err == nil {
 			all = fmt.Append(all, path, info.Size(), info.ModTime())
 		}

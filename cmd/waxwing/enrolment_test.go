@@ -86,20 +86,20 @@ waxwing cert enroll --server localhost:7420 --token "$(waxwing token create --id
 }
 
 // lockOutAndReturn revokes the issuing CA, and takes that back. It leaves the broker stopped.
-func (w *pageCommands) lockOutAndReturn() {
-	chain, err := identity.ReadCertificates(w.path("pki/ca.crt"))
+func (c *pageCommands) lockOutAndReturn() {
+	chain, err := identity.ReadCertificates(c.path("pki/ca.crt"))
 	if err != nil {
-		w.t.Fatal(err)
+		c.t.Fatal(err)
 	}
 	want := func(args string, code int, says string) {
-		w.t.Helper()
-		if out, got := w.finish(w.command(w.program, strings.Fields(args)...)); got != code || !strings.Contains(out, says) {
-			w.t.Errorf("%s: exit code %d, want %d and %q: %s", args, got, code, says, out)
+		c.t.Helper()
+		if out, got := c.finish(c.command(c.program, strings.Fields(args)...)); got != code || !strings.Contains(out, says) {
+			c.t.Errorf("%s: exit code %d, want %d and %q: %s", args, got, code, says, out)
 		}
 	}
 	stop := func() {
-		if err := w.broker.Stop(w.t.Context()); err != nil {
-			w.t.Fatal(err)
+		if err := c.broker.Stop(c.t.Context()); err != nil {
+			c.t.Fatal(err)
 		}
 	}
 	revoke := fmt.Sprintf("revoke add --spki %x", identity.SPKIHash(chain[0]))
@@ -110,37 +110,37 @@ func (w *pageCommands) lockOutAndReturn() {
 	want(reset, cli.ExitFailure, "another process uses it")
 	stop()
 	want(reset, cli.ExitOK, "start all")
-	w.step("waxwing serve -c waxwing.yaml")
-	want("revoke ls -s "+w.broker.Ready.Client, cli.ExitOK, "serial")
+	c.step("waxwing serve -c waxwing.yaml")
+	want("revoke ls -s "+c.broker.Ready.Client, cli.ExitOK, "serial")
 	stop()
 }
 
-func (w *pageCommands) wantOnlyHashOnDisk(text string) {
+func (c *pageCommands) wantOnlyHashOnDisk(text string) {
 	token, err := identity.ParseToken(text)
 	if err != nil {
-		w.t.Fatal(err)
+		c.t.Fatal(err)
 	}
 	hash, hashFound := token.Hash(), false
-	fs.WalkDir(os.DirFS(w.dir), "data", func(name string, d fs.DirEntry, err error) error {
+	fs.WalkDir(os.DirFS(c.dir), "data", func(name string, d fs.DirEntry, err error) error {
 		if err == nil && !d.IsDir() && !strings.HasPrefix(name, "data/storage/") {
-			content := w.read(name)
+			content := c.read(name)
 			hashFound = hashFound || bytes.Contains(content, hash[:])
 			if bytes.Contains(content, token.Secret[:]) {
-				w.t.Errorf("%s has the secret of a token", name)
+				c.t.Errorf("%s has the secret of a token", name)
 			}
 		}
 		return err
 	})
 	if !hashFound {
-		w.t.Error("the data folder does not have the token's hash")
+		c.t.Error("the data folder does not have the token's hash")
 	}
 }
 
-func (w *pageCommands) read(name string) []byte {
-	w.t.Helper()
-	content, err := os.ReadFile(w.path(name))
+func (c *pageCommands) read(name string) []byte {
+	c.t.Helper()
+	content, err := os.ReadFile(c.path(name))
 	if err != nil {
-		w.t.Fatal(err)
+		c.t.Fatal(err)
 	}
 	return content
 }

@@ -15,60 +15,60 @@ import (
 // pods runs processes as a StatefulSet does: all have the same settings, and cluster.join names the first three.
 type pods struct{ *threeNodes }
 
-func (s pods) spawn(names ...string) {
+func (p pods) spawn(names ...string) {
 	var join []string
 	for _, name := range threeNames {
-		join = append(join, strings.Replace(s.member(name), "127.0.0.1", "localhost", 1))
+		join = append(join, strings.Replace(p.member(name), "127.0.0.1", "localhost", 1))
 	}
 	for _, name := range names {
-		s.Spawn(name, "WAXWING_CLUSTER_REPLACE_LOST_NODES=true", "WAXWING_CLUSTER_ACCEPT_NEW_NODES=true",
+		p.Spawn(name, "WAXWING_CLUSTER_REPLACE_LOST_NODES=true", "WAXWING_CLUSTER_ACCEPT_NEW_NODES=true",
 			"WAXWING_CLUSTER_BOOTSTRAP_EXPECT=3", "WAXWING_CLUSTER_JOIN="+strings.Join(join, ","),
-			"WAXWING_ADVERTISE_PEER="+strings.Replace(s.Address(name).Peer, "127.0.0.1", "localhost", 1))
+			"WAXWING_ADVERTISE_PEER="+strings.Replace(p.Address(name).Peer, "127.0.0.1", "localhost", 1))
 	}
 }
 
 // probe asks a node's /readyz until it is ready or, if text is set, until it says so.
-func (s *threeNodes) probe(name, text string) {
-	s.t.Helper()
+func (n *threeNodes) probe(name, text string) {
+	n.t.Helper()
 	for end := time.Now().Add(2 * time.Minute); ; {
-		words, err := s.program(name, nil, "healthcheck", "-c", s.path(name+".yaml"), "--page", "/readyz")
+		words, err := n.program(name, nil, "healthcheck", "-c", n.path(name+".yaml"), "--page", "/readyz")
 		if text == "" && err == nil || text != "" && strings.Contains(words, text) {
 			return
 		}
 		if err == nil || time.Now().After(end) {
-			s.t.Fatalf("/readyz of %s: %s, want %q", name, words, text)
+			n.t.Fatalf("/readyz of %s: %s, want %q", name, words, text)
 		}
 	}
 }
 
 // voters waits until nodes are ready. Each must then vote already, and the cluster must have so many members.
-func (s *threeNodes) voters(want int, names ...string) {
-	s.t.Helper()
-	s.Await(names...)
+func (n *threeNodes) voters(want int, names ...string) {
+	n.t.Helper()
+	n.Await(names...)
 	for _, name := range names {
-		s.probe(name, "")
-		c := s.status("any status", func(*client.ClusterInfo) bool { return true })
+		n.probe(name, "")
+		c := n.status("any status", func(*client.ClusterInfo) bool { return true })
 		if r := role(c, name); r != "follower" && r != "leader" {
-			s.t.Fatalf("%s is ready as %q", name, r)
+			n.t.Fatalf("%s is ready as %q", name, r)
 		}
 	}
-	s.status("all members are known", func(c *client.ClusterInfo) bool { return len(c.Members) == want })
+	n.status("all members are known", func(c *client.ClusterInfo) bool { return len(c.Members) == want })
 }
 
-func (s *threeNodes) wipe(names ...string) {
-	s.t.Helper()
+func (n *threeNodes) wipe(names ...string) {
+	n.t.Helper()
 	for _, name := range names {
-		s.Kill(name)
-		if err := os.RemoveAll(s.path("data-" + name)); err != nil {
-			s.t.Fatal(err)
+		n.Kill(name)
+		if err := os.RemoveAll(n.path("data-" + name)); err != nil {
+			n.t.Fatal(err)
 		}
 	}
 }
 
-func (s *threeNodes) endsRemoved(name string) {
-	s.t.Helper()
-	if code := exitCodeOf(s.Process(name).Wait()); code != cli.ExitRemoved {
-		s.t.Fatalf("%s ended with %d, want %d", name, code, cli.ExitRemoved)
+func (n *threeNodes) endsRemoved(name string) {
+	n.t.Helper()
+	if code := exitCodeOf(n.Process(name).Wait()); code != cli.ExitRemoved {
+		n.t.Fatalf("%s ended with %d, want %d", name, code, cli.ExitRemoved)
 	}
 }
 

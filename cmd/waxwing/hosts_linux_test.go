@@ -118,10 +118,10 @@ func addresses(i int) string {
 		"ip addr add fd07::%[1]d/64 dev eth0 nodad", i)
 }
 
-func (s *machines) check(err error) {
-	s.t.Helper()
+func (m *machines) check(err error) {
+	m.t.Helper()
 	if err != nil {
-		s.t.Fatal(err)
+		m.t.Fatal(err)
 	}
 }
 
@@ -148,9 +148,9 @@ func (s *machines) boot() *machine {
 }
 
 // serveDNS answers queries for the IPv4 address of ni.example.org, and knows no other record.
-func (s *machines) serveDNS() {
-	space, err := os.Open(fmt.Sprintf("/proc/%d/ns/net", s.admin.pid))
-	s.check(err)
+func (m *machines) serveDNS() {
+	space, err := os.Open(fmt.Sprintf("/proc/%d/ns/net", m.admin.pid))
+	m.check(err)
 	defer space.Close()
 	var conn net.PacketConn
 	var work sync.WaitGroup
@@ -161,9 +161,9 @@ func (s *machines) serveDNS() {
 		}
 	})
 	work.Wait()
-	s.check(err)
-	s.t.Cleanup(work.Wait)
-	s.t.Cleanup(func() { conn.Close() })
+	m.check(err)
+	m.t.Cleanup(work.Wait)
+	m.t.Cleanup(func() { conn.Close() })
 	work.Go(func() {
 		query := make([]byte, 512)
 		for _, from, err := conn.ReadFrom(query); err == nil; _, from, err = conn.ReadFrom(query) {
@@ -172,7 +172,7 @@ func (s *machines) serveDNS() {
 			if strings.HasSuffix(question, "\x07example\x03org\x00\x00\x01\x00\x01") {
 				count, record = "\x01", "\xc0\x0c\x00\x01\x00\x01\x00\x00\x00\x00\x00\x04\x0a\x07\x00"+string(question[2]-'0')
 			}
-			if !s.dnsDown.Load() {
+			if !m.dnsDown.Load() {
 				conn.WriteTo([]byte(string(query[:2])+"\x81\x80\x00\x01\x00"+count+"\x00\x00\x00\x00"+question+record), from)
 			}
 		}

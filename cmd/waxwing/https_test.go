@@ -24,13 +24,13 @@ import (
 )
 
 // page requests a page of the broker with a certificate from its CA.
-func (s *brokerProcess) page(name, path string) (int, string, error) {
-	return s.pageAt(s.process().Ready.HTTPS, name, path)
+func (p *brokerProcess) page(name, path string) (int, string, error) {
+	return p.pageAt(p.process().Ready.HTTPS, name, path)
 }
 
-func (s *brokerProcess) pageAt(address, name, path string) (int, string, error) {
-	source, err := identity.OpenClient(identity.ClientOptions{CertFile: s.path(name + ".crt"),
-		KeyFile: s.path(name + ".key"), CAFile: s.path("roots.crt")})
+func (p *brokerProcess) pageAt(address, name, path string) (int, string, error) {
+	source, err := identity.OpenClient(identity.ClientOptions{CertFile: p.path(name + ".crt"),
+		KeyFile: p.path(name + ".key"), CAFile: p.path("roots.crt")})
 	if err != nil {
 		return 0, "", err
 	}
@@ -182,7 +182,7 @@ func TestRefusalsAreLogged(t *testing.T) {
 }
 
 // tryHandshake tries a handshake and waits until the broker has closed the connection.
-func (s *brokerProcess) tryHandshake(address string, version uint16, alpn string, cert *tls.Certificate) error {
+func (p *brokerProcess) tryHandshake(address string, version uint16, alpn string, cert *tls.Certificate) error {
 	conf := &tls.Config{InsecureSkipVerify: true, MaxVersion: version, NextProtos: []string{alpn}}
 	conf.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 		if cert == nil {
@@ -333,18 +333,18 @@ func TestMetricsAreDocumented(t *testing.T) {
 }
 
 // certificate loads a certificate of the test's CA.
-func (s *brokerProcess) certificate(name string) *tls.Certificate {
-	s.t.Helper()
-	c, err := identity.LoadPair(s.path(name+".crt"), s.path(name+".key"))
+func (p *brokerProcess) certificate(name string) *tls.Certificate {
+	p.t.Helper()
+	c, err := identity.LoadPair(p.path(name+".crt"), p.path(name+".key"))
 	if err != nil {
-		s.t.Fatal(err)
+		p.t.Fatal(err)
 	}
 	return c
 }
 
 // refusesStrangers checks that a port refuses a certificate (nil = none).
-func (s *brokerProcess) refusesStrangers(address, alpn string, cert *tls.Certificate) {
-	s.t.Helper()
+func (p *brokerProcess) refusesStrangers(address, alpn string, cert *tls.Certificate) {
+	p.t.Helper()
 	conf := &tls.Config{InsecureSkipVerify: true, NextProtos: []string{alpn}}
 	if cert != nil {
 		conf.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return cert, nil }
@@ -356,6 +356,6 @@ func (s *brokerProcess) refusesStrangers(address, alpn string, cert *tls.Certifi
 	}
 	var alert *net.OpError
 	if !errors.As(err, &alert) || alert.Op != "remote error" {
-		s.t.Errorf("%s with %s: %v, want a TLS alert", address, alpn, err)
+		p.t.Errorf("%s with %s: %v, want a TLS alert", address, alpn, err)
 	}
 }

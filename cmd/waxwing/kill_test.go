@@ -47,51 +47,51 @@ func newProcesses(t *testing.T, o processtest.Options) *brokerProcess {
 	return &brokerProcess{Cluster: processtest.New(t, o), t: t}
 }
 
-func (s *brokerProcess) path(name string) string { return s.File(name) }
+func (p *brokerProcess) path(name string) string { return p.File(name) }
 
-func (s *brokerProcess) write(name string, text []byte) {
-	s.t.Helper()
-	if err := os.WriteFile(s.path(name), text, 0o600); err != nil {
-		s.t.Fatal(err)
+func (p *brokerProcess) write(name string, text []byte) {
+	p.t.Helper()
+	if err := os.WriteFile(p.path(name), text, 0o600); err != nil {
+		p.t.Fatal(err)
 	}
 }
 
-func (s *brokerProcess) issue(r ca.Request) {
-	s.t.Helper()
-	if err := s.Issue(r); err != nil {
-		s.t.Fatal(err)
+func (p *brokerProcess) issue(r ca.Request) {
+	p.t.Helper()
+	if err := p.Issue(r); err != nil {
+		p.t.Fatal(err)
 	}
 }
 
 // start starts the broker's process and waits until it serves.
-func (s *brokerProcess) start(env ...string) {
-	s.t.Helper()
-	s.Spawn("n1", env...)
-	s.Await("n1")
+func (p *brokerProcess) start(env ...string) {
+	p.t.Helper()
+	p.Spawn("n1", env...)
+	p.Await("n1")
 }
 
-func (s *brokerProcess) process() *launch.Process { return s.Process("n1") }
+func (p *brokerProcess) process() *launch.Process { return p.Process("n1") }
 
-func (s *brokerProcess) kill() { s.Kill("n1") }
+func (p *brokerProcess) kill() { p.Kill("n1") }
 
-func (s *brokerProcess) options(name string, first int) client.Options {
-	o := s.ClientOptions(name, first)
+func (p *brokerProcess) options(name string, first int) client.Options {
+	o := p.ClientOptions(name, first)
 	o.DisableCompression = true // its bodies repeat, and must keep their size
 	return o
 }
 
-func (s *brokerProcess) dial(name string, change ...func(*client.Options)) *client.Client {
-	s.t.Helper()
-	o := s.options(name, 0)
+func (p *brokerProcess) dial(name string, change ...func(*client.Options)) *client.Client {
+	p.t.Helper()
+	o := p.options(name, 0)
 	for _, f := range change {
 		f(&o)
 	}
-	return s.Dial(s.t, o)
+	return p.Dial(p.t, o)
 }
 
 // tryDial is dial for a broker that may end.
-func (s *brokerProcess) tryDial(name string) (*client.Client, error) {
-	return processtest.TryDial(s.t, s.options(name, 0))
+func (p *brokerProcess) tryDial(name string) (*client.Client, error) {
+	return processtest.TryDial(p.t, p.options(name, 0))
 }
 
 // TestC01KillNine kills the broker at random moments while a client publishes. The test keeps the acknowledgements

@@ -11,10 +11,10 @@ import (
 )
 
 // verifyEach checks each node separately for all acknowledged records.
-func (s *threeNodes) verifyEach(j *journal, published int64, nodes ...int) {
-	s.t.Helper()
+func (n *threeNodes) verifyEach(j *journal, published int64, nodes ...int) {
+	n.t.Helper()
 	for _, i := range nodes {
-		(&journal{t: s.t, c: s.dialOnly("auditor", i), topic: j.topic}).verify(s.brokerProcess, published)
+		(&journal{t: n.t, c: n.dialOnly("auditor", i), topic: j.topic}).verify(n.brokerProcess, published)
 	}
 }
 

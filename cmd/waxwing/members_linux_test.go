@@ -16,19 +16,19 @@ import (
 )
 
 // waxwing runs a command as an admin who knows all nodes.
-func (s *threeNodes) waxwing(list ...string) (string, int) {
-	s.t.Helper()
-	admin := s.ClientFiles("admin")
+func (n *threeNodes) waxwing(list ...string) (string, int) {
+	n.t.Helper()
+	admin := n.ClientFiles("admin")
 	var servers []string
 	for i := range 4 {
-		servers = append(servers, s.client(i))
+		servers = append(servers, n.client(i))
 	}
 	self, err := os.Executable()
 	if err != nil {
-		s.t.Fatal(err)
+		n.t.Fatal(err)
 	}
-	cmd := exec.CommandContext(s.t.Context(), self, list...)
-	cmd.Env = append(os.Environ(), asProgram+"=1", "WAXWING_CONFIG_DIR="+s.path("config"),
+	cmd := exec.CommandContext(n.t.Context(), self, list...)
+	cmd.Env = append(os.Environ(), asProgram+"=1", "WAXWING_CONFIG_DIR="+n.path("config"),
 		"WAXWING_SERVER="+strings.Join(servers, ","),
 		"WAXWING_CERT="+admin.Cert, "WAXWING_KEY="+admin.Key, "WAXWING_CA="+admin.CA,
 		"WAXWING_TIMEOUT=60s")
@@ -36,41 +36,41 @@ func (s *threeNodes) waxwing(list ...string) (string, int) {
 	cmd.Stderr = &words
 	out, err := cmd.Output()
 	if _, ended := errors.AsType[*exec.ExitError](err); err != nil && !ended {
-		s.t.Fatal(err)
+		n.t.Fatal(err)
 	}
-	s.said.Store(new(words.String()))
+	n.said.Store(new(words.String()))
 	if words.Len() > 0 {
-		s.t.Logf("%s: %s", strings.Join(list, " "), words.String())
+		n.t.Logf("%s: %s", strings.Join(list, " "), words.String())
 	}
 	return string(out), cmd.ProcessState.ExitCode()
 }
 
-func (s *threeNodes) must(list ...string) string {
-	s.t.Helper()
-	out, code := s.waxwing(list...)
+func (n *threeNodes) must(list ...string) string {
+	n.t.Helper()
+	out, code := n.waxwing(list...)
 	if code != cli.ExitOK {
-		s.t.Fatalf("%v: exit code %d: %s", list, code, out)
+		n.t.Fatalf("%v: exit code %d: %s", list, code, out)
 	}
 	return out
 }
 
 // status waits until the members are as expected, which may take an election.
-func (s *threeNodes) status(what string, is func(*client.ClusterInfo) bool) *client.ClusterInfo {
-	s.t.Helper()
+func (n *threeNodes) status(what string, is func(*client.ClusterInfo) bool) *client.ClusterInfo {
+	n.t.Helper()
 	for end := time.Now().Add(2 * time.Minute); time.Now().Before(end); {
-		out, code := s.waxwing("cluster", "status", "-o", "json")
+		out, code := n.waxwing("cluster", "status", "-o", "json")
 		if code != cli.ExitOK {
 			continue
 		}
 		var c client.ClusterInfo
 		if err := json.Unmarshal([]byte(out), &c); err != nil {
-			s.t.Fatalf("%v: %s", err, out)
+			n.t.Fatalf("%v: %s", err, out)
 		}
 		if is(&c) {
 			return &c
 		}
 	}
-	s.t.Fatalf("within two minutes not: %s", what)
+	n.t.Fatalf("within two minutes not: %s", what)
 	return nil
 }
 
@@ -84,20 +84,20 @@ func role(c *client.ClusterInfo, node string) string {
 }
 
 // readmeCluster returns the runbook's commands for members, by subcommand.
-func (s *threeNodes) readmeCluster() map[string][]string {
-	s.t.Helper()
+func (n *threeNodes) readmeCluster() map[string][]string {
+	n.t.Helper()
 	page, err := os.ReadFile("../../docs/runbooks/nodes.md")
 	if err != nil {
-		s.t.Fatal(err)
+		n.t.Fatal(err)
 	}
 	text := string(page)
 	commands := map[string][]string{}
 	for _, m := range regexp.MustCompile(`(?m)^\$ waxwing (cluster [^#\n]*)`).FindAllStringSubmatch(text, -1) {
-		list := strings.Fields(strings.ReplaceAll(m[1], "HOST:7421", s.Address("n4").Peer))
+		list := strings.Fields(strings.ReplaceAll(m[1], "HOST:7421", n.Address("n4").Peer))
 		commands[list[1]] = list
 	}
 	if len(commands) != 5 {
-		s.t.Fatalf("the runbook has %v", commands)
+		n.t.Fatalf("the runbook has %v", commands)
 	}
 	return commands
 }

@@ -252,18 +252,18 @@ type overloadProducer struct {
 }
 
 // begin prepares the next record.
-func (l *overloadProducer) begin(o *overload) {
-	l.tries++
-	l.resends = 0
-	l.unsure = false
-	value := fmt.Sprint(l.name, " ", l.tries)
+func (p *overloadProducer) begin(o *overload) {
+	p.tries++
+	p.resends = 0
+	p.unsure = false
+	value := fmt.Sprint(p.name, " ", p.tries)
 	body := make([]byte, overloadBody)
 	binary.BigEndian.PutUint16(body, uint16(len(value)))
 	copy(body[2:], value)
 	records := batch.AppendRecord(nil, &batch.Record{Body: body})
-	l.end = o.recorder.Append(l.name, o.topic, value)
-	l.message = &protocol.Publish{Producer: l.producer, Batches: []protocol.PublishBatch{{Topic: o.topic,
-		Sequence: l.sequence, Count: 1, Records: records}}}
+	p.end = o.recorder.Append(p.name, o.topic, value)
+	p.message = &protocol.Publish{Producer: p.producer, Batches: []protocol.PublishBatch{{Topic: o.topic,
+		Sequence: p.sequence, Count: 1, Records: records}}}
 }
 
 // overloadValue returns the number that begin put into a body.
@@ -276,11 +276,11 @@ func overloadValue(body []byte) string {
 
 // answered handles an answer and chooses what to send next: the same record if its outcome is unknown or it was refused
 // as overloaded or for lack of a leader; after many refusals, the next record with the same sequence number.
-func (l *overloadProducer) answered(o *overload, m protocol.Message) error {
+func (p *overloadProducer) answered(o *overload, m protocol.Message) error {
 	switch m := m.(type) {
 	case *protocol.Published:
-		l.end(history.OK, m.Batches[0].Offset, nil)
-		l.sequence++
+		p.end(history.OK, m.Batches[0].Offset, nil)
+		p.sequence++
 		o.acked.Add(1)
 	case *protocol.Error:
 		switch {
@@ -288,7 +288,7 @@ func (l *overloadProducer) answered(o *overload, m protocol.Message) error {
 			return errNoQuorum
 		case m.Outcome == protocol.OutcomeUnknown:
 			o.unknown.Add(1)
-			l.unsure = true
+			p.unsure = true
 			return nil
 		case m.Outcome != protocol.OutcomeRejected || m.Code != protocol.CodeOverloaded &&
 			m.Code != protocol.CodeNotLeader:
@@ -297,17 +297,17 @@ func (l *overloadProducer) answered(o *overload, m protocol.Message) error {
 			o.refused.Add(1)
 			o.once.Do(func() { close(o.overloaded) })
 		}
-		if l.unsure || l.resends < overloadInsists && !o.over() {
-			l.resends++
+		if p.unsure || p.resends < overloadInsists && !o.over() {
+			p.resends++
 			return nil
 		}
-		l.end(history.Rejected, 0, errors.New(m.Text))
+		p.end(history.Rejected, 0, errors.New(m.Text))
 	default:
 		return fmt.Errorf("answered with %v", m.Kind())
 	}
-	l.message = nil
+	p.message = nil
 	if !o.over() {
-		l.begin(o)
+		p.begin(o)
 	}
 	return nil
 }

@@ -102,10 +102,10 @@ func newSubscriberSet(s *threeNodes, count, first int) *subscriberSet {
 }
 
 // each calls a function for all clients at once.
-func (h *subscriberSet) each(t *testing.T, do func(ctx context.Context, i int) error) {
+func (s *subscriberSet) each(t *testing.T, do func(ctx context.Context, i int) error) {
 	t.Helper()
 	var work sync.WaitGroup
-	for i := range h.options {
+	for i := range s.options {
 		work.Go(func() {
 			if err := do(t.Context(), i); err != nil {
 				t.Errorf("client %d: %v", i, err)
@@ -119,32 +119,32 @@ func (h *subscriberSet) each(t *testing.T, do func(ctx context.Context, i int) e
 }
 
 // connect connects all clients to one node, each with a subscription.
-func (h *subscriberSet) connect(t *testing.T, node string) time.Duration {
+func (s *subscriberSet) connect(t *testing.T, node string) time.Duration {
 	t.Helper()
-	admin := h.s.dial("admin")
+	admin := s.s.dial("admin")
 	if _, err := admin.Topics().Create(t.Context(), stormTopic, client.TopicSpec{}); err != nil {
 		t.Fatal(err)
 	}
 	start := time.Now()
 	places := make(chan struct{}, stormHandshakes/2) // stay below the limit: a refused client would go to the next node
-	h.each(t, func(ctx context.Context, i int) (err error) {
+	s.each(t, func(ctx context.Context, i int) (err error) {
 		places <- struct{}{}
 		defer func() { <-places }()
-		if h.clients[i], err = client.Dial(ctx, h.options[i]); err != nil {
+		if s.clients[i], err = client.Dial(ctx, s.options[i]); err != nil {
 			return err
 		}
-		if at := h.clients[i].Welcome().Node; at != node {
+		if at := s.clients[i].Welcome().Node; at != node {
 			return fmt.Errorf("it is at %s", at)
 		}
-		h.subs[i], err = h.clients[i].Subscribe(ctx, client.SubscribeOptions{Topics: []string{stormTopic},
+		s.subs[i], err = s.clients[i].Subscribe(ctx, client.SubscribeOptions{Topics: []string{stormTopic},
 			OnEvent: func(client.Event) {}})
 		return err
 	})
 	took := time.Since(start)
-	h.s.t.Cleanup(func() {
+	s.s.t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
-		for _, c := range h.clients {
+		for _, c := range s.clients {
 			c.Close(ctx)
 		}
 	})
@@ -152,13 +152,13 @@ func (h *subscriberSet) connect(t *testing.T, node string) time.Duration {
 }
 
 // checkDelivery publishes a record that every client must receive next.
-func (h *subscriberSet) checkDelivery(t *testing.T, publisher *client.Client, word string) {
+func (s *subscriberSet) checkDelivery(t *testing.T, publisher *client.Client, word string) {
 	t.Helper()
 	if _, err := publisher.Publish(t.Context(), stormTopic, client.Record{Body: []byte(word)}); err != nil {
 		t.Fatal(err)
 	}
-	h.each(t, func(ctx context.Context, i int) error {
-		m, err := h.subs[i].Next(ctx)
+	s.each(t, func(ctx context.Context, i int) error {
+		m, err := s.subs[i].Next(ctx)
 		if err == nil && string(m.Body) != word {
 			err = fmt.Errorf("it hears %q, not %q", m.Body, word)
 		}
@@ -167,15 +167,15 @@ func (h *subscriberSet) checkDelivery(t *testing.T, publisher *client.Client, wo
 }
 
 // back waits until all clients are connected to other nodes, and returns how many have resumed their sessions.
-func (h *subscriberSet) back(t *testing.T, gone string) int {
+func (s *subscriberSet) back(t *testing.T, gone string) int {
 	t.Helper()
 	var resumed atomic.Int64
-	h.each(t, func(ctx context.Context, i int) error {
+	s.each(t, func(ctx context.Context, i int) error {
 		for {
-			if _, err := h.clients[i].WhoAmI(ctx); err != nil {
+			if _, err := s.clients[i].WhoAmI(ctx); err != nil {
 				return err
 			}
-			if w := h.clients[i].Welcome(); w.Node != gone {
+			if w := s.clients[i].Welcome(); w.Node != gone {
 				if w.Resumed {
 					resumed.Add(1)
 				}

@@ -21,33 +21,33 @@ import (
 )
 
 // runbook returns the documented commands for a lost majority, in order.
-func (s *threeNodes) runbook() (list [][]string) {
-	s.t.Helper()
+func (n *threeNodes) runbook() (list [][]string) {
+	n.t.Helper()
 	page, err := os.ReadFile("../../docs/runbooks/lost-majority.md")
 	if err != nil {
-		s.t.Fatal(err)
+		n.t.Fatal(err)
 	}
 	text := string(page)
 	for _, m := range regexp.MustCompile(`(?m)^\$ waxwing ([^#\n]*)`).FindAllStringSubmatch(text, -1) {
-		line := strings.ReplaceAll(m[1], "n1.yaml", s.path("n1.yaml"))
+		line := strings.ReplaceAll(m[1], "n1.yaml", n.path("n1.yaml"))
 		for _, number := range []string{"4", "5"} {
-			line = strings.ReplaceAll(line, "n"+number+"@HOST:7421", s.member("n"+number))
+			line = strings.ReplaceAll(line, "n"+number+"@HOST:7421", n.member("n"+number))
 		}
 		list = append(list, strings.Fields(line))
 	}
 	if len(list) != 5 {
-		s.t.Fatalf("the runbook has %v", list)
+		n.t.Fatalf("the runbook has %v", list)
 	}
 	return list
 }
 
 // recover runs a recovery of n1's folder.
-func (s *threeNodes) recover(command []string, more ...string) *cluster.SurvivorJSON {
-	s.t.Helper()
-	out := s.must(slices.Concat(command, []string{"-o", "json"}, more)...)
+func (n *threeNodes) recover(command []string, more ...string) *cluster.SurvivorJSON {
+	n.t.Helper()
+	out := n.must(slices.Concat(command, []string{"-o", "json"}, more)...)
 	var j cluster.SurvivorJSON
 	if err := json.Unmarshal([]byte(out), &j); err != nil {
-		s.t.Fatalf("%v: %s", err, out)
+		n.t.Fatalf("%v: %s", err, out)
 	}
 	return &j
 }
@@ -224,84 +224,84 @@ func (s *threeNodes) publishEverywhere(c *client.Client, count int) int64 {
 }
 
 // recoverOnce follows the runbook until the start of the node, and checks likely mistakes on the way.
-func (s *threeNodes) recoverOnce(steps [][]string, look *cluster.SurvivorJSON) {
-	t := s.t
+func (n *threeNodes) recoverOnce(steps [][]string, look *cluster.SurvivorJSON) {
+	t := n.t
 	t.Helper()
-	if out, code := s.waxwing(steps[1]...); code != cli.ExitUsage {
+	if out, code := n.waxwing(steps[1]...); code != cli.ExitUsage {
 		t.Errorf("without a yes: exit code %d: %s", code, out)
 	}
-	s.refusesDamage(steps[1])
-	if again := s.recover(steps[0]); again.Cluster != look.Cluster || again.Log != look.Log || again.State != "lost" {
+	n.refusesDamage(steps[1])
+	if again := n.recover(steps[0]); again.Cluster != look.Cluster || again.Log != look.Log || again.State != "lost" {
 		t.Errorf("a look changed something: %+v, %+v", look, again)
 	}
 	t.Setenv("WAXWING_TEST_FAULT", "seal.rename=crash-before")
-	if out, code := s.waxwing(append(steps[1], "-y")...); code != -1 {
+	if out, code := n.waxwing(append(steps[1], "-y")...); code != -1 {
 		t.Fatalf("it was to be killed: exit code %d: %s", code, out)
 	}
 	t.Setenv("WAXWING_TEST_FAULT", "")
-	s.Spawn("n1")
-	if code := exitCodeOf(s.Process("n1").Wait()); code != cli.ExitFailure {
+	n.Spawn("n1")
+	if code := exitCodeOf(n.Process("n1").Wait()); code != cli.ExitFailure {
 		t.Errorf("a node on a recovery that had not ended ended with %d", code)
 	}
-	unfinished := s.recover(steps[0])
+	unfinished := n.recover(steps[0])
 	if unfinished.State != "unfinished" || unfinished.Cluster == look.Cluster || unfinished.Records != look.Records {
 		t.Errorf("cut off: %+v", unfinished)
 	}
-	done := s.recover(steps[1], "-y")
+	done := n.recover(steps[1], "-y")
 	if done.Recovered == nil || done.Recovered.Cluster != unfinished.Cluster ||
 		done.Recovered.Term <= look.Log.LastTerm || done.Recovered.Index <= look.Log.Last {
 		t.Fatalf("recovered %+v of %+v", done, look)
 	}
-	if again := s.recover(steps[1]); again.State != "alone" || again.Cluster != done.Recovered.Cluster ||
+	if again := n.recover(steps[1]); again.State != "alone" || again.Cluster != done.Recovered.Cluster ||
 		again.Recovered != nil || !slices.Equal(again.Removed, look.Removed) {
 		t.Errorf("recovered again: %+v", again)
 	}
 }
 
 // grow adds two new nodes, starts an old one again and kills a new one, under load.
-func (s *threeNodes) grow(steps [][]string, book *logBuffer) {
-	s.t.Helper()
-	j := beginJournal(s.t, s.dial("orders"), journalTopic+".after")
+func (n *threeNodes) grow(steps [][]string, book *logBuffer) {
+	n.t.Helper()
+	j := beginJournal(n.t, n.dial("orders"), journalTopic+".after")
 	some := func() { j.some(300) }
 	for i, name := range []string{"n4", "n5"} {
-		s.Add(name, "n1")
-		s.Spawn(name)
-		s.must(steps[3+i]...)
-		s.Await(name)
+		n.Add(name, "n1")
+		n.Spawn(name)
+		n.must(steps[3+i]...)
+		n.Await(name)
 	}
-	before := s.status("both vote", func(c *client.ClusterInfo) bool { return voters(c) == 3 })
-	if err := os.Rename(s.path("aside"), s.path("data-n2")); err != nil {
-		s.t.Fatal(err)
+	before := n.status("both vote", func(c *client.ClusterInfo) bool { return voters(c) == 3 })
+	if err := os.Rename(n.path("aside"), n.path("data-n2")); err != nil {
+		n.t.Fatal(err)
 	}
-	s.Spawn("n2")
-	book.await(s.t, "peer link refused (")
+	n.Spawn("n2")
+	book.await(n.t, "peer link refused (")
 	some()
-	after := s.status("nothing has changed", func(c *client.ClusterInfo) bool { return voters(c) == 3 })
+	after := n.status("nothing has changed", func(c *client.ClusterInfo) bool { return voters(c) == 3 })
 	if after.Leader != before.Leader || after.Members[0].Term != before.Members[0].Term || role(after, "n2") != "" {
-		s.t.Errorf("with n2: %+v, before: %+v", after, before)
+		n.t.Errorf("with n2: %+v, before: %+v", after, before)
 	}
-	if out, code := s.waxwing("cluster", "join", s.member("n2")); code != cli.ExitFailure {
-		s.t.Errorf("n2 may join again: exit code %d: %s", code, out)
+	if out, code := n.waxwing("cluster", "join", n.member("n2")); code != cli.ExitFailure {
+		n.t.Errorf("n2 may join again: exit code %d: %s", code, out)
 	}
-	s.Kill("n4")
+	n.Kill("n4")
 	some()
-	j.verify(s.brokerProcess, j.end())
+	j.verify(n.brokerProcess, j.end())
 }
 
 // records reads the whole topic of the journal.
-func (s *threeNodes) records() (list [][]byte) {
-	s.t.Helper()
-	sub, err := s.dial("reader").Subscribe(s.t.Context(), client.SubscribeOptions{Topics: []string{journalTopic},
+func (n *threeNodes) records() (list [][]byte) {
+	n.t.Helper()
+	sub, err := n.dial("reader").Subscribe(n.t.Context(), client.SubscribeOptions{Topics: []string{journalTopic},
 		From: client.Earliest(), StopAtEnd: true})
 	if err != nil {
-		s.t.Fatal(err)
+		n.t.Fatal(err)
 	}
-	for m, err := range sub.Messages(s.t.Context()) {
+	for m, err := range sub.Messages(n.t.Context()) {
 		if err != nil {
-			s.t.Fatal(err)
+			n.t.Fatal(err)
 		}
 		if m.Offset != int64(len(list)) {
-			s.t.Fatalf("record %d behind %d", m.Offset, len(list))
+			n.t.Fatalf("record %d behind %d", m.Offset, len(list))
 		}
 		list = append(list, bytes.Clone(m.Body))
 	}
@@ -309,27 +309,27 @@ func (s *threeNodes) records() (list [][]byte) {
 }
 
 // refusesDamage: a recovery refuses a folder with one damaged byte in a sealed segment.
-func (s *threeNodes) refusesDamage(step []string) {
-	s.t.Helper()
-	files, err := filepath.Glob(s.path("data-n1/storage/segments/*/SEALED"))
+func (n *threeNodes) refusesDamage(step []string) {
+	n.t.Helper()
+	files, err := filepath.Glob(n.path("data-n1/storage/segments/*/SEALED"))
 	if err != nil || len(files) == 0 {
-		s.t.Fatalf("n1 has sealed nothing: %v", err)
+		n.t.Fatalf("n1 has sealed nothing: %v", err)
 	}
 	files, err = filepath.Glob(filepath.Join(filepath.Dir(files[0]), "*.vlog"))
 	if err != nil || len(files) == 0 {
-		s.t.Fatalf("its segment has no values: %v", err)
+		n.t.Fatalf("its segment has no values: %v", err)
 	}
 	good, err := os.ReadFile(files[0])
 	if err != nil {
-		s.t.Fatal(err)
+		n.t.Fatal(err)
 	}
 	bad := bytes.Clone(good)
 	bad[len(bad)/2] ^= 1
-	s.write(strings.TrimPrefix(files[0], s.Dir), bad)
-	if out, code := s.waxwing(slices.Concat(step, []string{"-y"})...); code != cli.ExitFailure {
-		s.t.Errorf("a damaged segment: exit code %d: %s", code, out)
+	n.write(strings.TrimPrefix(files[0], n.Dir), bad)
+	if out, code := n.waxwing(slices.Concat(step, []string{"-y"})...); code != cli.ExitFailure {
+		n.t.Errorf("a damaged segment: exit code %d: %s", code, out)
 	}
-	s.write(strings.TrimPrefix(files[0], s.Dir), good)
+	n.write(strings.TrimPrefix(files[0], n.Dir), good)
 }
 
 // readAnew continues a subscription that lived through the recovery: it receives an event and then starts at the first

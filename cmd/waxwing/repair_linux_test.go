@@ -69,21 +69,21 @@ func TestD03DamagedNodeOfThree(t *testing.T) {
 }
 
 // awaitSealed waits until all segments of a node but the newest are sealed, and at least this many.
-func (s *threeNodes) awaitSealed(node string, most int) (sealed []client.SegmentInfo) {
-	s.t.Helper()
-	ctx, cancel := context.WithTimeout(s.t.Context(), time.Minute)
+func (n *threeNodes) awaitSealed(node string, most int) (sealed []client.SegmentInfo) {
+	n.t.Helper()
+	ctx, cancel := context.WithTimeout(n.t.Context(), time.Minute)
 	defer cancel()
 	for ctx.Err() == nil {
-		out, err := s.run(node, "storage", "status", "-o", "json")
+		out, err := n.run(node, "storage", "status", "-o", "json")
 		if err != nil {
-			s.t.Fatal(err)
+			n.t.Fatal(err)
 		}
 		var status struct {
 			Node     string
 			Segments []client.SegmentInfo
 		}
 		if err := json.Unmarshal(out, &status); err != nil || status.Node != node {
-			s.t.Fatalf("%s of %s: %v", out, node, err)
+			n.t.Fatalf("%s of %s: %v", out, node, err)
 		}
 		sealed = nil
 		bad := 0
@@ -100,17 +100,17 @@ func (s *threeNodes) awaitSealed(node string, most int) (sealed []client.Segment
 			return sealed
 		}
 	}
-	s.t.Fatalf("%s: not every segment is sealed", node)
+	n.t.Fatalf("%s: not every segment is sealed", node)
 	return nil
 }
 
 // run runs waxwing on a node.
-func (s *threeNodes) run(node string, list ...string) ([]byte, error) {
-	s.t.Helper()
-	cmd := exec.CommandContext(s.t.Context(), os.Args[0], list...)
-	cmd.Env = append(os.Environ(), asProgram+"=1", "WAXWING_CONFIG_DIR="+s.path("config"),
-		"WAXWING_CERT="+s.path("ops.crt"), "WAXWING_KEY="+s.path("ops.key"), "WAXWING_CA="+s.path("roots.crt"),
-		"WAXWING_SERVER="+s.Process(node).Ready.Client)
+func (n *threeNodes) run(node string, list ...string) ([]byte, error) {
+	n.t.Helper()
+	cmd := exec.CommandContext(n.t.Context(), os.Args[0], list...)
+	cmd.Env = append(os.Environ(), asProgram+"=1", "WAXWING_CONFIG_DIR="+n.path("config"),
+		"WAXWING_CERT="+n.path("ops.crt"), "WAXWING_KEY="+n.path("ops.key"), "WAXWING_CA="+n.path("roots.crt"),
+		"WAXWING_SERVER="+n.Process(node).Ready.Client)
 	var out, words bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &words
 	if err := cmd.Run(); err != nil {
@@ -120,18 +120,18 @@ func (s *threeNodes) run(node string, list ...string) ([]byte, error) {
 }
 
 // readsFrom checks that one node returns every record.
-func (s *threeNodes) readsFrom(node string, records int64) {
-	s.t.Helper()
-	c, err := client.Dial(s.t.Context(), client.Options{CertFile: s.path("orders.crt"), KeyFile: s.path("orders.key"),
-		CAFile: s.path("roots.crt"), Servers: []string{s.Process(node).Ready.Client}})
+func (n *threeNodes) readsFrom(node string, records int64) {
+	n.t.Helper()
+	c, err := client.Dial(n.t.Context(), client.Options{CertFile: n.path("orders.crt"), KeyFile: n.path("orders.key"),
+		CAFile: n.path("roots.crt"), Servers: []string{n.Process(node).Ready.Client}})
 	if err != nil {
-		s.t.Fatal(err)
+		n.t.Fatal(err)
 	}
 	defer c.Close(context.Background())
 	if got := c.Welcome().Node; got != node {
-		s.t.Fatalf("the client is on %s", got)
+		n.t.Fatalf("the client is on %s", got)
 	}
-	(&journal{t: s.t, c: c}).verify(s.brokerProcess, records)
+	(&journal{t: n.t, c: c}).verify(n.brokerProcess, records)
 }
 
 // flipByte flips a bit of a file.

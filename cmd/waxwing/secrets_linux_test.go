@@ -93,30 +93,30 @@ func TestA11Secrets(t *testing.T) {
 }
 
 // proc reads a file of the broker's in /proc.
-func (s *brokerProcess) proc(name string) string {
-	s.t.Helper()
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", s.process().PID(), name))
+func (p *brokerProcess) proc(name string) string {
+	p.t.Helper()
+	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", p.process().PID(), name))
 	if err != nil {
-		s.t.Fatal(err)
+		p.t.Fatal(err)
 	}
 	return string(text)
 }
 
 // keyForms returns the encodings in which a private key could appear.
-func (s *brokerProcess) keyForms(name string) []string {
-	s.t.Helper()
-	text, err := os.ReadFile(s.path(name + ".key"))
+func (p *brokerProcess) keyForms(name string) []string {
+	p.t.Helper()
+	text, err := os.ReadFile(p.path(name + ".key"))
 	if err != nil {
-		s.t.Fatal(err)
+		p.t.Fatal(err)
 	}
 	block, _ := pem.Decode(text)
-	key, ok := s.certificate(name).PrivateKey.(*ecdsa.PrivateKey)
+	key, ok := p.certificate(name).PrivateKey.(*ecdsa.PrivateKey)
 	if !ok {
-		s.t.Fatal("not an ECDSA key")
+		p.t.Fatal("not an ECDSA key")
 	}
 	scalar, err := key.Bytes()
 	if err != nil {
-		s.t.Fatal(err)
+		p.t.Fatal(err)
 	}
 	return []string{base64.StdEncoding.EncodeToString(block.Bytes)[:48], base64.StdEncoding.EncodeToString(scalar),
 		base64.RawURLEncoding.EncodeToString(scalar), hex.EncodeToString(scalar),
@@ -124,29 +124,29 @@ func (s *brokerProcess) keyForms(name string) []string {
 }
 
 // listensOnlyAsConfigured compares the process's listening sockets with its three ports.
-func (s *brokerProcess) listensOnlyAsConfigured() {
-	s.t.Helper()
+func (p *brokerProcess) listensOnlyAsConfigured() {
+	p.t.Helper()
 	own := map[string]bool{}
-	links, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", s.process().PID()))
+	links, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", p.process().PID()))
 	for _, l := range links {
 		to, _ := os.Readlink(l) // the descriptor may have been closed
 		own[to] = true
 	}
 	var got, want []string
 	for _, table := range []string{"net/tcp", "net/tcp6"} {
-		for line := range strings.Lines(s.proc(table)) {
+		for line := range strings.Lines(p.proc(table)) {
 			f := strings.Fields(line)
 			if len(f) < 10 || f[3] != "0A" || !own["socket:["+f[9]+"]"] {
 				continue
 			}
 			port, err := strconv.ParseUint(f[1][strings.LastIndex(f[1], ":")+1:], 16, 16)
 			if err != nil {
-				s.t.Fatal(err)
+				p.t.Fatal(err)
 			}
 			got = append(got, fmt.Sprint(port))
 		}
 	}
-	ready := s.process().Ready
+	ready := p.process().Ready
 	for _, address := range []string{ready.Client, ready.Peer, ready.HTTPS} {
 		_, port, _ := net.SplitHostPort(address)
 		want = append(want, port)
@@ -154,15 +154,15 @@ func (s *brokerProcess) listensOnlyAsConfigured() {
 	slices.Sort(got)
 	slices.Sort(want)
 	if !slices.Equal(got, want) {
-		s.t.Errorf("it listens on %v, want %v", got, want)
+		p.t.Errorf("it listens on %v, want %v", got, want)
 	}
 }
 
 // modes checks that only the owner can read the data folder.
-func (s *brokerProcess) modes() {
-	s.t.Helper()
+func (p *brokerProcess) modes() {
+	p.t.Helper()
 	files := 0
-	err := filepath.WalkDir(s.path("data"), func(path string, d fs.DirEntry, err error) error {
+	err := filepath.WalkDir(p.path("data"), func(path string, d fs.DirEntry, err error) error {
 		var info fs.FileInfo
 		if err == nil {
 			info, err = d.Info()
@@ -179,11 +179,11 @@ func (s *brokerProcess) modes() {
 			files++
 		}
 		if info.Mode().Perm() != want {
-			s.t.Errorf("%s has mode %v, want %v", path, info.Mode().Perm(), want)
+			p.t.Errorf("%s has mode %v, want %v", path, info.Mode().Perm(), want)
 		}
 		return nil
 	})
 	if err != nil || files == 0 {
-		s.t.Errorf("%d files, %v", files, err)
+		p.t.Errorf("%d files, %v", files, err)
 	}
 }

@@ -22,20 +22,20 @@ import (
 const shortRecords = 4000
 
 // publishUntilEnd publishes until the broker ends or has accepted this many records.
-func (s *brokerProcess) publishUntilEnd(j *ackJournal) {
-	s.t.Helper()
-	ctx, cancel := context.WithCancel(s.t.Context())
+func (p *brokerProcess) publishUntilEnd(j *ackJournal) {
+	p.t.Helper()
+	ctx, cancel := context.WithCancel(p.t.Context())
 	defer cancel()
-	p := s.process()
+	process := p.process()
 	go func() {
 		select {
-		case <-p.Done():
+		case <-process.Done():
 			cancel()
 		case <-ctx.Done():
 		}
 	}()
 	j.run(ctx, shortRecords)
-	s.t.Logf("%d records acknowledged, then: %v", len(j.acked), j.last)
+	p.t.Logf("%d records acknowledged, then: %v", len(j.acked), j.last)
 }
 
 // TestD08Descriptors: a broker that cannot open more files continues or ends itself. No record is lost or reported as
@@ -110,18 +110,18 @@ func TestD08ReadOnly(t *testing.T) {
 }
 
 // device returns the device of the data folder.
-func (s *brokerProcess) device() string {
-	s.t.Helper()
+func (p *brokerProcess) device() string {
+	p.t.Helper()
 	mounts, err := os.ReadFile("/proc/self/mounts")
 	if err != nil {
-		s.t.Fatal(err)
+		p.t.Fatal(err)
 	}
 	for line := range strings.Lines(string(mounts)) {
-		if f := strings.Fields(line); len(f) > 1 && f[1] == s.path("data") {
+		if f := strings.Fields(line); len(f) > 1 && f[1] == p.path("data") {
 			return f[0]
 		}
 	}
-	s.t.Fatalf("%s is no mount", s.path("data"))
+	p.t.Fatalf("%s is no mount", p.path("data"))
 	return ""
 }
 

@@ -20,16 +20,16 @@ import (
 )
 
 // program runs waxwing in its own process, with an issued identity and more environment variables.
-func (s *brokerProcess) program(name string, env []string, list ...string) (stderr string, err error) {
-	s.t.Helper()
-	ctx, cancel := context.WithTimeout(s.t.Context(), 5*time.Minute)
+func (p *brokerProcess) program(name string, env []string, list ...string) (stderr string, err error) {
+	p.t.Helper()
+	ctx, cancel := context.WithTimeout(p.t.Context(), 5*time.Minute)
 	defer cancel()
 	c := exec.CommandContext(ctx, os.Args[0], list...)
-	c.Dir = s.Dir
-	c.Env = append(os.Environ(), asProgram+"=1", "WAXWING_CONFIG_DIR="+s.path("config"),
-		"WAXWING_CERT="+s.path(name+".crt"), "WAXWING_KEY="+s.path(name+".key"), "WAXWING_CA="+s.path("roots.crt"))
-	if p := s.process(); p != nil {
-		c.Env = append(c.Env, "WAXWING_SERVER="+p.Ready.Client)
+	c.Dir = p.Dir
+	c.Env = append(os.Environ(), asProgram+"=1", "WAXWING_CONFIG_DIR="+p.path("config"),
+		"WAXWING_CERT="+p.path(name+".crt"), "WAXWING_KEY="+p.path(name+".key"), "WAXWING_CA="+p.path("roots.crt"))
+	if process := p.process(); process != nil {
+		c.Env = append(c.Env, "WAXWING_SERVER="+process.Ready.Client)
 	}
 	c.Env = append(c.Env, env...)
 	var words bytes.Buffer

@@ -29,19 +29,19 @@ import (
 )
 
 // keepsSession returns a TLS config that keeps sessions and uses the host name that all nodes share.
-func (s *threeNodes) keepsSession(name string) *tls.Config {
-	s.t.Helper()
-	s.issue(ca.Request{Name: name})
+func (n *threeNodes) keepsSession(name string) *tls.Config {
+	n.t.Helper()
+	n.issue(ca.Request{Name: name})
 	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM(s.Authority.RootsPEM())
+	roots.AppendCertsFromPEM(n.Authority.RootsPEM())
 	return &tls.Config{MinVersion: tls.VersionTLS13, RootCAs: roots, ServerName: "localhost",
-		NextProtos: []string{identity.ALPNClient}, Certificates: []tls.Certificate{*s.certificate(name)},
+		NextProtos: []string{identity.ALPNClient}, Certificates: []tls.Certificate{*n.certificate(name)},
 		ClientSessionCache: tls.NewLRUClientSessionCache(1)}
 }
 
 // visit connects to a node and returns whether the session was resumed. Both ends must agree.
-func (s *threeNodes) visit(node string, conf *tls.Config) (resumed bool, err error) {
-	c, err := tls.DialWithDialer(&net.Dialer{Timeout: time.Minute}, "tcp", s.Address(node).Client, conf)
+func (n *threeNodes) visit(node string, conf *tls.Config) (resumed bool, err error) {
+	c, err := tls.DialWithDialer(&net.Dialer{Timeout: time.Minute}, "tcp", n.Address(node).Client, conf)
 	if err != nil {
 		return false, err
 	}
@@ -74,21 +74,21 @@ func (s *threeNodes) visit(node string, conf *tls.Config) (resumed bool, err err
 }
 
 // share waits until the nodes share a ticket key: a session of the first node can be resumed on each.
-func (s *threeNodes) share(conf *tls.Config) {
-	s.t.Helper()
+func (n *threeNodes) share(conf *tls.Config) {
+	n.t.Helper()
 	for shared := false; !shared; {
 		shared = true
 		for i, node := range threeNames {
-			resumed, err := s.visit(node, conf)
+			resumed, err := n.visit(node, conf)
 			if err != nil {
-				s.t.Fatal(err)
+				n.t.Fatal(err)
 			}
 			shared = shared && (resumed || i == 0)
 		}
 		select {
 		case <-time.After(100 * time.Millisecond):
-		case <-s.t.Context().Done():
-			s.t.Fatal("no ticket key in common")
+		case <-n.t.Context().Done():
+			n.t.Fatal("no ticket key in common")
 		}
 	}
 }
@@ -147,9 +147,9 @@ func TestT07ThreeProcesses(t *testing.T) {
 }
 
 // scanForTickets searches the data folders of all nodes, the backup and the log for the ticket secrets.
-func (s *threeNodes) scanForTickets(backup, log string) {
-	s.t.Helper()
-	secrets, sealed := s.ticketSecrets(backup, "n1")
+func (n *threeNodes) scanForTickets(backup, log string) {
+	n.t.Helper()
+	secrets, sealed := n.ticketSecrets(backup, "n1")
 	copies := 0
 	scan := func(place string, b []byte) {
 		if bytes.Contains(b, sealed) {
@@ -160,12 +160,12 @@ func (s *threeNodes) scanForTickets(backup, log string) {
 				[]byte(base64.StdEncoding.EncodeToString(secret[:12])),
 				[]byte(base64.RawURLEncoding.EncodeToString(secret[:12]))} {
 				if bytes.Contains(b, form) {
-					s.t.Errorf("%s holds a ticket secret", place)
+					n.t.Errorf("%s holds a ticket secret", place)
 				}
 			}
 		}
 	}
-	err := filepath.WalkDir(s.Dir, func(path string, d fs.DirEntry, err error) error {
+	err := filepath.WalkDir(n.Dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return err
 		}
@@ -174,44 +174,44 @@ func (s *threeNodes) scanForTickets(backup, log string) {
 		return err
 	})
 	if err != nil {
-		s.t.Fatal(err)
+		n.t.Fatal(err)
 	}
 	scan("the log", []byte(log))
 	if copies < len(threeNames)+1 || !strings.Contains(log, "a new ticket key") {
-		s.t.Errorf("the scan met the sealed key in %d files, and a log of %d bytes: it proves little", copies, len(log))
+		n.t.Errorf("the scan met the sealed key in %d files, and a log of %d bytes: it proves little", copies, len(log))
 	}
 }
 
 // ticketSecrets decrypts the ticket secrets of a backup with the key in a node's data folder.
-func (s *threeNodes) ticketSecrets(backup, node string) (secrets []identity.TicketSecret, sealed []byte) {
-	s.t.Helper()
+func (n *threeNodes) ticketSecrets(backup, node string) (secrets []identity.TicketSecret, sealed []byte) {
+	n.t.Helper()
 	in, err := os.Open(backup)
 	if err != nil {
-		s.t.Fatal(err)
+		n.t.Fatal(err)
 	}
 	defer in.Close()
 	r, err := snapshot.NewReader(in)
 	if err != nil {
-		s.t.Fatal(err)
+		n.t.Fatal(err)
 	}
 	var m *state.Machine
-	if _, err = storage.VerifySnapshot(s.t.Context(), r, func(chunks iter.Seq2[[]byte, error]) (err error) {
+	if _, err = storage.VerifySnapshot(n.t.Context(), r, func(chunks iter.Seq2[[]byte, error]) (err error) {
 		m, err = state.Restore(state.Limits{}, chunks)
 		return err
 	}); err != nil {
-		s.t.Fatal(err)
+		n.t.Fatal(err)
 	}
 	var file struct{ Key []byte }
-	text, err := os.ReadFile(s.path("data-" + node + "/seal.key"))
+	text, err := os.ReadFile(n.path("data-" + node + "/seal.key"))
 	if err != nil {
-		s.t.Fatal(err)
+		n.t.Fatal(err)
 	}
 	if err := json.Unmarshal(text, &file); err != nil {
-		s.t.Fatal(err)
+		n.t.Fatal(err)
 	}
 	key, err := identity.ParseEncryptionKey(file.Key)
 	if err != nil {
-		s.t.Fatal(err)
+		n.t.Fatal(err)
 	}
 	for _, k := range m.View().TicketKeys() {
 		c, _ := k.Copy(node)
@@ -219,12 +219,12 @@ func (s *threeNodes) ticketSecrets(backup, node string) (secrets []identity.Tick
 			node)
 		secret, err := key.Decrypt([]byte(info), c.Ciphertext)
 		if err != nil {
-			s.t.Fatal(err)
+			n.t.Fatal(err)
 		}
 		secrets, sealed = append(secrets, secret), c.Ciphertext
 	}
 	if len(secrets) == 0 {
-		s.t.Fatal("the backup has no ticket keys")
+		n.t.Fatal("the backup has no ticket keys")
 	}
 	return secrets, sealed
 }

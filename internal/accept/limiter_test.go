@@ -22,15 +22,15 @@ type from struct {
 	host string
 }
 
-func (c from) RemoteAddr() net.Addr {
-	return net.TCPAddrFromAddrPort(netip.AddrPortFrom(netip.MustParseAddr(c.host), 1))
+func (f from) RemoteAddr() net.Addr {
+	return net.TCPAddrFromAddrPort(netip.AddrPortFrom(netip.MustParseAddr(f.host), 1))
 }
 
 // deaf sends the first message of a handshake, and nothing after it.
 type deaf struct{ net.Conn }
 
-func (c deaf) Read([]byte) (int, error) {
-	io.Copy(io.Discard, c.Conn)
+func (d deaf) Read([]byte) (int, error) {
+	io.Copy(io.Discard, d.Conn)
 	return 0, io.EOF
 }
 

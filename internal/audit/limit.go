@@ -37,17 +37,17 @@ type limitedHandler struct {
 	changes slog.Handler
 }
 
-func (b *limitedHandler) Handle(ctx context.Context, r slog.Record) error {
+func (h *limitedHandler) Handle(ctx context.Context, r slog.Record) error {
 	if r.Message == Change && (attribute(&r, "outcome") == "ok" || attribute(&r, "effect") == EffectUnknown) {
-		return b.changes.Handle(ctx, r)
+		return h.changes.Handle(ctx, r)
 	}
 	k := keyOf(&r)
-	repeats := &b.log.repeats
+	repeats := &h.log.repeats
 	first := (k.event == Read || k.event == Write) && repeats.firstUse(k, attribute(&r, "resource"), r.Time)
 	if !first && !repeats.allow(k, r.Time) {
 		return nil
 	}
-	return b.Handler.Handle(ctx, r)
+	return h.Handler.Handle(ctx, r)
 }
 
 func attribute(r *slog.Record, key string) (value string) {
@@ -61,13 +61,13 @@ func attribute(r *slog.Record, key string) (value string) {
 }
 
 // WithAttrs implements slog.Handler.
-func (b *limitedHandler) WithAttrs(list []slog.Attr) slog.Handler {
-	return &limitedHandler{b.log, b.Handler.WithAttrs(list), b.changes.WithAttrs(list)}
+func (h *limitedHandler) WithAttrs(list []slog.Attr) slog.Handler {
+	return &limitedHandler{h.log, h.Handler.WithAttrs(list), h.changes.WithAttrs(list)}
 }
 
 // WithGroup implements slog.Handler.
-func (b *limitedHandler) WithGroup(name string) slog.Handler {
-	return &limitedHandler{b.log, b.Handler.WithGroup(name), b.changes.WithGroup(name)}
+func (h *limitedHandler) WithGroup(name string) slog.Handler {
+	return &limitedHandler{h.log, h.Handler.WithGroup(name), h.changes.WithGroup(name)}
 }
 
 // caller is an identity, or a host if there is none.

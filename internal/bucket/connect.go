@@ -109,8 +109,8 @@ func newTransport(timeout time.Duration) *http.Transport {
 // realLists refuses a list that is none, such as the page of a proxy. minio-go would take it for the list's end.
 type realLists struct{ http.RoundTripper }
 
-func (t realLists) RoundTrip(r *http.Request) (*http.Response, error) {
-	answer, err := t.RoundTripper.RoundTrip(r)
+func (l realLists) RoundTrip(r *http.Request) (*http.Response, error) {
+	answer, err := l.RoundTripper.RoundTrip(r)
 	if err != nil || answer.StatusCode != http.StatusOK || !r.URL.Query().Has("list-type") {
 		return answer, err
 	}
@@ -125,8 +125,8 @@ func (t realLists) RoundTrip(r *http.Request) (*http.Response, error) {
 // readableLocks renames the element in which versitygw tells an object's lock. minio-go knows only Amazon's name.
 type readableLocks struct{ http.RoundTripper }
 
-func (t readableLocks) RoundTrip(r *http.Request) (*http.Response, error) {
-	answer, err := t.RoundTripper.RoundTrip(r)
+func (l readableLocks) RoundTrip(r *http.Request) (*http.Response, error) {
+	answer, err := l.RoundTripper.RoundTrip(r)
 	if err != nil || answer.StatusCode != http.StatusOK || !r.URL.Query().Has("retention") {
 		return answer, err
 	}
@@ -160,12 +160,12 @@ type impatient struct {
 	timeout time.Duration
 }
 
-func (c impatient) Read(b []byte) (int, error) {
-	c.SetDeadline(time.Now().Add(c.timeout))
-	return c.Conn.Read(b)
+func (i impatient) Read(b []byte) (int, error) {
+	i.SetDeadline(time.Now().Add(i.timeout))
+	return i.Conn.Read(b)
 }
 
-func (c impatient) Write(b []byte) (int, error) {
-	c.SetDeadline(time.Now().Add(c.timeout))
-	return c.Conn.Write(b)
+func (i impatient) Write(b []byte) (int, error) {
+	i.SetDeadline(time.Now().Add(i.timeout))
+	return i.Conn.Write(b)
 }

@@ -85,11 +85,11 @@ type attachments struct {
 	byGroup   btree[string, *Attachment] // by namePair(group, queue)
 }
 
-func (s *attachments) freeze() {
-	s.reviews.freeze()
-	s.histories.freeze()
-	s.byQueue.freeze()
-	s.byGroup.freeze()
+func (a *attachments) freeze() {
+	a.reviews.freeze()
+	a.histories.freeze()
+	a.byQueue.freeze()
+	a.byGroup.freeze()
 }
 
 // namePair is a key that keeps the pairs with the same first name together. A name has at most 255 bytes.
@@ -110,17 +110,17 @@ func withFirstName(tree *btree[string, *Attachment], first topic.Name) (list []*
 	return list
 }
 
-func (s *attachments) ofQueue(name topic.Name) []*Attachment { return withFirstName(&s.byQueue, name) }
-func (s *attachments) ofGroup(name topic.Name) []*Attachment { return withFirstName(&s.byGroup, name) }
+func (a *attachments) ofQueue(name topic.Name) []*Attachment { return withFirstName(&a.byQueue, name) }
+func (a *attachments) ofGroup(name topic.Name) []*Attachment { return withFirstName(&a.byGroup, name) }
 
-func (s *attachments) put(a *Attachment) {
-	s.byQueue.set(namePair(a.Queue, a.Group), a)
-	s.byGroup.set(namePair(a.Group, a.Queue), a)
+func (a *attachments) put(attachment *Attachment) {
+	a.byQueue.set(namePair(attachment.Queue, attachment.Group), attachment)
+	a.byGroup.set(namePair(attachment.Group, attachment.Queue), attachment)
 }
 
 // history returns an empty one if the group has none.
-func (s *attachments) history(group topic.Name) *groupHistory {
-	if h, ok := s.histories.get(group); ok {
+func (a *attachments) history(group topic.Name) *groupHistory {
+	if h, ok := a.histories.get(group); ok {
 		return h
 	}
 

@@ -86,16 +86,16 @@ func (c *AttachGroup) Changes(v *View) bool {
 }
 
 // apply carries out a plan for which there is room. Its group must exist by now.
-func (t attacher) apply(plan *attachPlan) {
-	view := &t.m.next
+func (a attacher) apply(plan *attachPlan) {
+	view := &a.m.next
 	if !view.HasAttachments() {
 		return
 	}
 
-	for _, a := range plan.changed {
-		t.put(a)
+	for _, attachment := range plan.changed {
+		a.put(attachment)
 	}
-	t.rememberUser(plan.group, plan.by)
+	a.rememberUser(plan.group, plan.by)
 
 	if plan.spec == nil {
 		return
@@ -109,80 +109,80 @@ func (t attacher) apply(plan *attachPlan) {
 		}
 	}
 
-	for _, a := range view.attachments.ofGroup(plan.group) {
-		if !UsesTopic(plan.spec, a.Queue) {
-			t.remove(a)
+	for _, attachment := range view.attachments.ofGroup(plan.group) {
+		if !UsesTopic(plan.spec, attachment.Queue) {
+			a.remove(attachment)
 		}
 	}
 }
 
 // applyIfRoom checks the limits for an existing native group, and carries out a plan.
-func (t attacher) applyIfRoom(g *Group, by string, rights *QueueRights) Result {
-	plan := t.m.next.planAttach(g.Name, &g.Spec, by, rights)
+func (a attacher) applyIfRoom(g *Group, by string, rights *QueueRights) Result {
+	plan := a.m.next.planAttach(g.Name, &g.Spec, by, rights)
 
-	r, ok := t.m.groupBytesRoom(g.CreatedBy, plan.bytes)
-	if ok && !t.m.trial {
-		t.apply(plan)
+	r, ok := a.m.groupBytesRoom(g.CreatedBy, plan.bytes)
+	if ok && !a.m.trial {
+		a.apply(plan)
 	}
 
 	return r
 }
 
-func (t attacher) charge(group topic.Name, bytes int) {
-	creator, _ := t.m.next.GroupCreator(group)
-	t.m.usage.groupBytes.add(creator, bytes)
+func (a attacher) charge(group topic.Name, bytes int) {
+	creator, _ := a.m.next.GroupCreator(group)
+	a.m.usage.groupBytes.add(creator, bytes)
 }
 
-func (t attacher) room(group topic.Name, bytes int) (Result, bool) {
-	creator, _ := t.m.next.GroupCreator(group)
-	return t.m.groupBytesRoom(creator, bytes)
+func (a attacher) room(group topic.Name, bytes int) (Result, bool) {
+	creator, _ := a.m.next.GroupCreator(group)
+	return a.m.groupBytesRoom(creator, bytes)
 }
 
-func (t attacher) put(a *Attachment) {
-	old := t.m.next.Attachment(a.Queue, a.Group)
-	t.charge(a.Group, a.bytes()-old.bytes())
-	t.m.next.attachments.put(a)
+func (a attacher) put(attachment *Attachment) {
+	old := a.m.next.Attachment(attachment.Queue, attachment.Group)
+	a.charge(attachment.Group, attachment.bytes()-old.bytes())
+	a.m.next.attachments.put(attachment)
 
 	if old == nil {
-		t.dropOffsetsBeyondTheEnd(a)
+		a.dropOffsetsBeyondTheEnd(attachment)
 	}
 }
 
 // dropOffsetsBeyondTheEnd removes the commits of a Kafka group that cover records which do not exist yet. A queue
 // refuses such commits, but these are from before it was one, or from 0.1.0.
-func (t attacher) dropOffsetsBeyondTheEnd(a *Attachment) {
-	g, ok := t.m.next.KafkaGroup(a.Group)
+func (a attacher) dropOffsetsBeyondTheEnd(attachment *Attachment) {
+	g, ok := a.m.next.KafkaGroup(attachment.Group)
 	if !ok {
 		return
 	}
 
 	var beyond []*CommittedOffset
-	queue, _ := t.m.next.Topic(a.Queue)
+	queue, _ := a.m.next.Topic(attachment.Queue)
 	for _, id := range queue.Partitions {
-		if o, ok := g.Offset(id); ok && o.Offset > t.m.parts[id].next {
+		if o, ok := g.Offset(id); ok && o.Offset > a.m.parts[id].next {
 			beyond = append(beyond, o)
 		}
 	}
 
-	t.m.setKafkaGroup(g.without(beyond))
+	a.m.setKafkaGroup(g.without(beyond))
 }
 
-func (t attacher) remove(a *Attachment) {
-	t.charge(a.Group, -a.bytes())
-	t.m.next.attachments.byQueue.delete(namePair(a.Queue, a.Group))
-	t.m.next.attachments.byGroup.delete(namePair(a.Group, a.Queue))
+func (a attacher) remove(attachment *Attachment) {
+	a.charge(attachment.Group, -attachment.bytes())
+	a.m.next.attachments.byQueue.delete(namePair(attachment.Queue, attachment.Group))
+	a.m.next.attachments.byGroup.delete(namePair(attachment.Group, attachment.Queue))
 }
 
 // setHistory stores a history if there is room. It refuses nothing, because a group at its limit needs new members to
 // get below it again.
-func (t attacher) setHistory(h *groupHistory) {
-	state := &t.m.next.attachments
+func (a attacher) setHistory(h *groupHistory) {
+	state := &a.m.next.attachments
 	growth := h.bytes() - state.history(h.group).bytes()
-	if _, ok := t.room(h.group, growth); !ok {
+	if _, ok := a.room(h.group, growth); !ok {
 		return
 	}
 
-	t.charge(h.group, growth)
+	a.charge(h.group, growth)
 	if h.bytes() == 0 {
 		state.histories.delete(h.group)
 	} else {
@@ -191,53 +191,53 @@ func (t attacher) setHistory(h *groupHistory) {
 }
 
 // rememberUser notes that an identity has used a group.
-func (t attacher) rememberUser(group topic.Name, principal string) {
-	view := &t.m.next
-	if !view.HasAttachments() || t.m.trial {
+func (a attacher) rememberUser(group topic.Name, principal string) {
+	view := &a.m.next
+	if !view.HasAttachments() || a.m.trial {
 		return
 	}
 
 	creator, _ := view.GroupCreator(group)
 	old := view.attachments.history(group)
 	if principal != creator && !slices.Contains(old.users, principal) {
-		t.setHistory(&groupHistory{group, withNewest(old.users, principal), old.topics})
+		a.setHistory(&groupHistory{group, withNewest(old.users, principal), old.topics})
 	}
 }
 
 // rememberMembers notes the members of a Kafka group. If the last ones have just left, it keeps their topics, because
 // a queue may appear while they restart.
-func (t attacher) rememberMembers(g *KafkaGroup, before *KafkaGeneration) {
-	if !t.m.next.HasAttachments() || t.m.trial {
+func (a attacher) rememberMembers(g *KafkaGroup, before *KafkaGeneration) {
+	if !a.m.next.HasAttachments() || a.m.trial {
 		return
 	}
 
 	for i := range g.Members {
-		t.rememberUser(g.Name, g.Members[i].Principal)
+		a.rememberUser(g.Name, g.Members[i].Principal)
 	}
 
-	history := *t.m.next.attachments.history(g.Name)
+	history := *a.m.next.attachments.history(g.Name)
 	if len(g.Members) > 0 {
 		history.topics = nil
 	} else if len(before.Members) > 0 {
 		topics := before.topics()
 		history.topics = slices.Clone(topics[:min(len(topics), PositionsMax)])
 	}
-	t.setHistory(&history)
+	a.setHistory(&history)
 }
 
 // forgetGroup is called before a group of either kind is removed.
-func (t attacher) forgetGroup(name topic.Name) {
-	for _, a := range t.m.next.attachments.ofGroup(name) {
-		t.remove(a)
+func (a attacher) forgetGroup(name topic.Name) {
+	for _, attachment := range a.m.next.attachments.ofGroup(name) {
+		a.remove(attachment)
 	}
-	t.setHistory(&groupHistory{group: name})
+	a.setHistory(&groupHistory{group: name})
 }
 
 // followTopic is called whenever a topic is created, altered or removed.
-func (t attacher) followTopic(name topic.Name, isQueue bool) {
-	view := &t.m.next
+func (a attacher) followTopic(name topic.Name, isQueue bool) {
+	view := &a.m.next
 	_, wasQueue := view.attachments.reviews.get(name)
-	if !view.HasAttachments() || t.m.trial || isQueue == wasQueue {
+	if !view.HasAttachments() || a.m.trial || isQueue == wasQueue {
 		return
 	}
 
@@ -247,40 +247,40 @@ func (t attacher) followTopic(name topic.Name, isQueue bool) {
 	}
 
 	view.attachments.reviews.delete(name)
-	for _, a := range view.attachments.ofQueue(name) {
-		t.remove(a)
+	for _, attachment := range view.attachments.ofQueue(name) {
+		a.remove(attachment)
 	}
 }
 
 // attachAllThatCount is called once, when the cluster gets attachments. No limit applies, because a group that was left
 // out would lose its records.
-func (t attacher) attachAllThatCount() {
-	view := &t.m.next
+func (a attacher) attachAllThatCount() {
+	view := &a.m.next
 
 	for _, q := range view.queuesWithMatchingGroups() {
 		view.attachments.reviews.set(q.Name, &queueReview{queue: q.Name, since: view.applied})
 		for _, g := range q.groups {
-			t.put(&Attachment{Queue: q.Name, Group: g.Name})
+			a.put(&Attachment{Queue: q.Name, Group: g.Name})
 		}
 		for _, g := range q.kafka {
-			t.put(&Attachment{Queue: q.Name, Group: g.Name, Subscribers: true})
+			a.put(&Attachment{Queue: q.Name, Group: g.Name, Subscribers: true})
 		}
 	}
 
 	for g := range view.KafkaGroups("") {
-		t.rememberMembers(g, &g.KafkaGeneration)
+		a.rememberMembers(g, &g.KafkaGeneration)
 	}
 }
 
 // commitConsumes reports whether a commit of an identity in a partition lets a queue delete records.
-func (t attacher) commitConsumes(group topic.Name, by string, id topic.PartitionID) bool {
-	part := t.m.parts[id]
+func (a attacher) commitConsumes(group topic.Name, by string, id topic.PartitionID) bool {
+	part := a.m.parts[id]
 	if part == nil {
 		return false
 	}
 
-	a := t.m.next.Attachment(part.name, group)
-	return a != nil && a.HasConsumer(by)
+	attachment := a.m.next.Attachment(part.name, group)
+	return attachment != nil && attachment.HasConsumer(by)
 }
 
 func (m *Machine) onAttachGroup(c *AttachGroup, _ *Effects) Result {

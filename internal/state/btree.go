@@ -34,7 +34,7 @@ func pairKey(a, b uint64) string {
 	return string(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(make([]byte, 0, 16), a), b))
 }
 
-func (t *btree[K, V]) freeze() { t.generation++ }
+func (b *btree[K, V]) freeze() { b.generation++ }
 
 // childFor returns the number of the child whose range has key.
 func (n *btreeNode[K, V]) childFor(key K) int {
@@ -45,8 +45,8 @@ func (n *btreeNode[K, V]) childFor(key K) int {
 	return i
 }
 
-func (t *btree[K, V]) get(key K) (value V, ok bool) {
-	n := t.root
+func (b *btree[K, V]) get(key K) (value V, ok bool) {
+	n := b.root
 	if n == nil {
 		return value, false
 	}
@@ -60,24 +60,24 @@ func (t *btree[K, V]) get(key K) (value V, ok bool) {
 }
 
 // first returns the value of the lowest key from a key on.
-func (t *btree[K, V]) first(from K) (value V, ok bool) {
-	for _, value := range t.entries(from) {
+func (b *btree[K, V]) first(from K) (value V, ok bool) {
+	for _, value := range b.entries(from) {
 		return value, true
 	}
 	return value, false
 }
 
 // all yields the values in the order of their keys. No key is below the zero value.
-func (t *btree[K, V]) all() iter.Seq[V] { return t.from(*new(K)) }
+func (b *btree[K, V]) all() iter.Seq[V] { return b.from(*new(K)) }
 
 // from yields the values from a key on, in order.
-func (t *btree[K, V]) from(key K) iter.Seq[V] {
-	return func(yield func(V) bool) { t.root.ascend(key, func(_ K, v V) bool { return yield(v) }) }
+func (b *btree[K, V]) from(key K) iter.Seq[V] {
+	return func(yield func(V) bool) { b.root.ascend(key, func(_ K, v V) bool { return yield(v) }) }
 }
 
 // entries yields keys and values from a key on, in order. The tree must not change meanwhile.
-func (t *btree[K, V]) entries(from K) iter.Seq2[K, V] {
-	return func(yield func(K, V) bool) { t.root.ascend(from, yield) }
+func (b *btree[K, V]) entries(from K) iter.Seq2[K, V] {
+	return func(yield func(K, V) bool) { b.root.ascend(from, yield) }
 }
 
 func (n *btreeNode[K, V]) ascend(from K, yield func(K, V) bool) (more bool) {
@@ -100,9 +100,9 @@ func (n *btreeNode[K, V]) ascend(from K, yield func(K, V) bool) (more bool) {
 }
 
 // own replaces a shared node by a copy that may change.
-func (t *btree[K, V]) own(at **btreeNode[K, V]) *btreeNode[K, V] {
-	if n := *at; n.generation != t.generation {
-		*at = &btreeNode[K, V]{t.generation, slices.Clip(n.keys), withRoom(n.values), withRoom(n.children)}
+func (b *btree[K, V]) own(at **btreeNode[K, V]) *btreeNode[K, V] {
+	if n := *at; n.generation != b.generation {
+		*at = &btreeNode[K, V]{b.generation, slices.Clip(n.keys), withRoom(n.values), withRoom(n.children)}
 	}
 	return *at
 }
@@ -123,28 +123,28 @@ func (n *btreeNode[K, V]) insertKey(i int, key K) {
 	n.keys = slices.Insert(n.keys, i, key)
 }
 
-func (t *btree[K, V]) set(key K, value V) {
-	if t.root == nil {
-		t.root = &btreeNode[K, V]{generation: t.generation}
+func (b *btree[K, V]) set(key K, value V) {
+	if b.root == nil {
+		b.root = &btreeNode[K, V]{generation: b.generation}
 	}
-	if right := t.setIn(t.own(&t.root), key, value); right != nil {
-		t.root = &btreeNode[K, V]{generation: t.generation, keys: []K{key, right.keys[0]},
-			children: []*btreeNode[K, V]{t.root, right}}
+	if right := b.setIn(b.own(&b.root), key, value); right != nil {
+		b.root = &btreeNode[K, V]{generation: b.generation, keys: []K{key, right.keys[0]},
+			children: []*btreeNode[K, V]{b.root, right}}
 	}
 }
 
 // append sets a key, and reports whether it comes after all others.
-func (t *btree[K, V]) append(key K, value V) bool {
-	_, later := t.first(key)
-	t.set(key, value)
+func (b *btree[K, V]) append(key K, value V) bool {
+	_, later := b.first(key)
+	b.set(key, value)
 	return !later
 }
 
 // setIn sets a key below n. If n becomes full, it returns a node with the upper half.
-func (t *btree[K, V]) setIn(n *btreeNode[K, V], key K, value V) *btreeNode[K, V] {
+func (b *btree[K, V]) setIn(n *btreeNode[K, V], key K, value V) *btreeNode[K, V] {
 	if n.children != nil {
 		i := n.childFor(key)
-		if right := t.setIn(t.own(&n.children[i]), key, value); right != nil {
+		if right := b.setIn(b.own(&n.children[i]), key, value); right != nil {
 			n.insertKey(i+1, right.keys[0])
 			n.children = slices.Insert(n.children, i+1, right)
 		}
@@ -153,12 +153,12 @@ func (t *btree[K, V]) setIn(n *btreeNode[K, V], key K, value V) *btreeNode[K, V]
 	} else {
 		n.insertKey(i, key)
 		n.values = slices.Insert(n.values, i, value)
-		t.len++
+		b.len++
 	}
 	if len(n.keys) < btreeWidth {
 		return nil
 	}
-	return &btreeNode[K, V]{t.generation, cutHalf(&n.keys), cutHalf(&n.values), cutHalf(&n.children)}
+	return &btreeNode[K, V]{b.generation, cutHalf(&n.keys), cutHalf(&n.values), cutHalf(&n.children)}
 }
 
 // cutHalf removes the upper half of a list and returns it.
@@ -169,34 +169,34 @@ func cutHalf[T any](list *[]T) []T {
 	return upper
 }
 
-func (t *btree[K, V]) delete(key K) {
-	if _, ok := t.get(key); !ok {
+func (b *btree[K, V]) delete(key K) {
+	if _, ok := b.get(key); !ok {
 		return
 	}
-	t.len--
-	if t.deleteIn(t.own(&t.root), key) {
-		t.root = nil
+	b.len--
+	if b.deleteIn(b.own(&b.root), key) {
+		b.root = nil
 	}
 }
 
 // deleteFunc deletes the values that drop selects.
-func (t *btree[K, V]) deleteFunc(drop func(V) bool) {
-	old := *t
-	t.freeze()
+func (b *btree[K, V]) deleteFunc(drop func(V) bool) {
+	old := *b
+	b.freeze()
 	for key, value := range old.entries(*new(K)) {
 		if drop(value) {
-			t.delete(key)
+			b.delete(key)
 		}
 	}
 }
 
 // deleteIn deletes a key that is below n, and reports whether n is empty then.
-func (t *btree[K, V]) deleteIn(n *btreeNode[K, V], key K) (empty bool) {
+func (b *btree[K, V]) deleteIn(n *btreeNode[K, V], key K) (empty bool) {
 	var i int
 	if n.children == nil {
 		i, _ = slices.BinarySearch(n.keys, key)
 		n.values = slices.Delete(n.values, i, i+1)
-	} else if i = n.childFor(key); t.deleteIn(t.own(&n.children[i]), key) {
+	} else if i = n.childFor(key); b.deleteIn(b.own(&n.children[i]), key) {
 		n.children = slices.Delete(n.children, i, i+1)
 	} else {
 		return false

@@ -40,12 +40,12 @@ func transactionGroupItem(name *topic.Name) itemFields {
 	return func(f *codec.Fields) { tag(f, transactionGroupTag); codec.Str(f, name, topic.MaxBytes) }
 }
 
-func (a *transactionRange) item(f *codec.Fields) {
-	codec.Uint(f, &a.Partition)
-	codec.UintMax(f, &a.Producer, math.MaxInt64)
-	codec.UintMax(f, &a.First, math.MaxInt64)
-	codec.UintMax(f, &a.End, math.MaxInt64)
-	codec.Str(f, &a.Principal, principalBytesMax)
+func (r *transactionRange) item(f *codec.Fields) {
+	codec.Uint(f, &r.Partition)
+	codec.UintMax(f, &r.Producer, math.MaxInt64)
+	codec.UintMax(f, &r.First, math.MaxInt64)
+	codec.UintMax(f, &r.End, math.MaxInt64)
+	codec.Str(f, &r.Principal, principalBytesMax)
 }
 
 // transactions writes no chunk that would be empty.

@@ -39,15 +39,15 @@ func fenceFields(f *codec.Fields, s *protocol.Fence) {
 	f.Bin(&s.Signature, protocol.FenceSignatureMax)
 }
 
-func (s *Fencing) item(f *codec.Fields) {
-	codec.Structs(f, &s.Offers, protocol.FencesMax, func(o *FenceOffer, f *codec.Fields) {
-		fenceFields(f, &o.Fence)
-		f.Bool(&o.Confirmed)
-		f.Bool(&o.Gone)
+func (f *Fencing) item(fields *codec.Fields) {
+	codec.Structs(fields, &f.Offers, protocol.FencesMax, func(o *FenceOffer, fields *codec.Fields) {
+		fenceFields(fields, &o.Fence)
+		fields.Bool(&o.Confirmed)
+		fields.Bool(&o.Gone)
 	})
-	codec.Str(f, &s.ReplacedBy, clusterIDBytesMax)
-	codec.UintMax(f, &s.epoch, uint64(RecoverEpochMax))
-	codec.List(f, &s.spent, spentMax, func(f *codec.Fields, id *string) { codec.Str(f, id, clusterIDBytesMax) })
+	codec.Str(fields, &f.ReplacedBy, clusterIDBytesMax)
+	codec.UintMax(fields, &f.epoch, uint64(RecoverEpochMax))
+	codec.List(fields, &f.spent, spentMax, func(fields *codec.Fields, id *string) { codec.Str(fields, id, clusterIDBytesMax) })
 }
 
 // fencing writes no chunk if it would be empty.

@@ -28,42 +28,42 @@ func (l *log) transactional(principal string, id topic.Name) *transactional {
 		TransactionRef: state.TransactionRef{ID: id, By: state.Certificate{Principal: principal}}}
 }
 
-func (p *transactional) learn(cmd []byte) state.Status {
-	r := p.apply(cmd)[0]
-	if r.Status == state.StatusOK && r.Transaction.ProducerEpoch != p.ProducerEpoch {
-		p.ProducerEpoch, p.sequences = r.Transaction.ProducerEpoch, map[topic.PartitionID]uint64{}
+func (t *transactional) learn(cmd []byte) state.Status {
+	r := t.apply(cmd)[0]
+	if r.Status == state.StatusOK && r.Transaction.ProducerEpoch != t.ProducerEpoch {
+		t.ProducerEpoch, t.sequences = r.Transaction.ProducerEpoch, map[topic.PartitionID]uint64{}
 	}
 	return r.Status
 }
 
-func (p *transactional) init() state.Status {
-	return p.learn(state.Encode(&state.InitTransactions{TransactionRef: p.TransactionRef, NewProducer: int64(p.n + 1)}))
+func (t *transactional) init() state.Status {
+	return t.learn(state.Encode(&state.InitTransactions{TransactionRef: t.TransactionRef, NewProducer: int64(t.n + 1)}))
 }
 
-func (p *transactional) end(commit bool) state.Status {
-	return p.learn(state.Encode(&state.EndTransaction{TransactionRef: p.TransactionRef, Commit: commit,
-		NewEpoch: !p.keepsEpoch, NewProducer: int64(p.n + 1)}))
+func (t *transactional) end(commit bool) state.Status {
+	return t.learn(state.Encode(&state.EndTransaction{TransactionRef: t.TransactionRef, Commit: commit,
+		NewEpoch: !t.keepsEpoch, NewProducer: int64(t.n + 1)}))
 }
 
-func (p *transactional) produceCommand(id topic.PartitionID) []byte {
+func (t *transactional) produceCommand(id topic.PartitionID) []byte {
 	records, info := blob(2, "x")
-	return state.AppendProduce(nil, &state.Produce{Oldest: true, Transaction: &p.TransactionRef, Adds: true,
-		Publish: state.Publish{Principal: p.By.Principal, Producer: state.KafkaProducer(p.Producer, true),
-			Batches: []state.PublishBatch{{Partition: id, Epoch: uint64(p.Epoch), Sequence: p.sequences[id], Info: info,
+	return state.AppendProduce(nil, &state.Produce{Oldest: true, Transaction: &t.TransactionRef, Adds: true,
+		Publish: state.Publish{Principal: t.By.Principal, Producer: state.KafkaProducer(t.Producer, true),
+			Batches: []state.PublishBatch{{Partition: id, Epoch: uint64(t.Epoch), Sequence: t.sequences[id], Info: info,
 				Records: records}}}})
 }
 
 // produce writes two records.
-func (p *transactional) produce(id topic.PartitionID) state.Status {
-	status := p.apply(p.produceCommand(id))[0].Status
+func (t *transactional) produce(id topic.PartitionID) state.Status {
+	status := t.apply(t.produceCommand(id))[0].Status
 	if status == state.StatusOK {
-		p.sequences[id] += 2
+		t.sequences[id] += 2
 	}
 	return status
 }
 
-func (p *transactional) stage(id topic.PartitionID, offset topic.Offset) state.Status {
-	return p.apply(state.Encode(&state.StageOffsets{TransactionRef: p.TransactionRef, Adds: true,
+func (t *transactional) stage(id topic.PartitionID, offset topic.Offset) state.Status {
+	return t.apply(state.Encode(&state.StageOffsets{TransactionRef: t.TransactionRef, Adds: true,
 		Commit: state.CommitOffsets{Group: "g",
 			Offsets: []state.CommittedOffset{{Partition: id, Offset: offset}}}}))[0].Status
 }

@@ -80,12 +80,12 @@ func (s *idleIDs) remove(id *transactionalID) {
 
 // surplus returns the id that must go before an identity gets another one, or nil. It is the identity's oldest, or the
 // oldest of the identity that has most.
-func (s *idleIDs) surplus(who string, limit int) *transactionalID {
-	if s.counts.of(who) < half(limit) {
-		if s.counts.all < limit {
+func (i *idleIDs) surplus(who string, limit int) *transactionalID {
+	if i.counts.of(who) < half(limit) {
+		if i.counts.all < limit {
 			return nil
 		}
-		who, _ = s.counts.most()
+		who, _ = i.counts.most()
 	}
-	return s.byAge[who][0]
+	return i.byAge[who][0]
 }

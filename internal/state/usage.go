@@ -43,98 +43,98 @@ func newUsage() usage {
 		idleIDs: idleIDs{newShares(), map[string][]*transactionalID{}}, uses: map[GroupID]*groupUse{}}
 }
 
-func (h *usage) addGroup(g *Group) {
-	h.groups.add(g.CreatedBy, 1)
-	h.uses[g.ID] = &groupUse{owner: g.CreatedBy}
+func (u *usage) addGroup(g *Group) {
+	u.groups.add(g.CreatedBy, 1)
+	u.uses[g.ID] = &groupUse{owner: g.CreatedBy}
 }
 
-func (h *usage) dropGroup(g *Group) {
-	h.groups.add(g.CreatedBy, -1)
-	delete(h.uses, g.ID)
+func (u *usage) dropGroup(g *Group) {
+	u.groups.add(g.CreatedBy, -1)
+	delete(u.uses, g.ID)
 }
 
 // replace counts a cursor in place of the old one; old is nil if there was none.
-func (h *usage) replace(key cursorKey, old, c *Cursor) {
-	u := h.uses[key.group]
+func (u *usage) replace(key cursorKey, old, c *Cursor) {
+	use := u.uses[key.group]
 	bytes := c.recordBytes()
 	if old != nil {
 		bytes -= old.recordBytes()
 	} else {
-		h.groupBytes.add(u.owner, positionBytes)
+		u.groupBytes.add(use.owner, positionBytes)
 	}
-	u.records += bytes
-	h.groupBytes.add(u.owner, bytes)
+	use.records += bytes
+	u.groupBytes.add(use.owner, bytes)
 }
 
 // forget stops counting a cursor.
-func (h *usage) forget(key cursorKey, c *Cursor) {
-	u := h.uses[key.group]
+func (u *usage) forget(key cursorKey, c *Cursor) {
+	use := u.uses[key.group]
 	bytes := c.recordBytes()
-	u.records -= bytes
-	h.groupBytes.add(u.owner, -bytes-positionBytes)
+	use.records -= bytes
+	u.groupBytes.add(use.owner, -bytes-positionBytes)
 }
 
 // endEntry clears the reservations of the entry, because its cursors are counted by now.
-func (h *usage) endEntry() {
-	for _, u := range h.grown {
-		u.growth = 0
+func (u *usage) endEntry() {
+	for _, use := range u.grown {
+		use.growth = 0
 	}
-	clear(h.grown)
-	h.grown = h.grown[:0]
+	clear(u.grown)
+	u.grown = u.grown[:0]
 }
 
 // count counts everything in a restored state.
-func (h *usage) count(v *View) {
+func (u *usage) count(v *View) {
 	v.allTopics(func(t *Topic) bool {
-		h.topics.add(t.CreatedBy, 1)
-		h.partitions.add(t.CreatedBy, len(t.Partitions))
+		u.topics.add(t.CreatedBy, 1)
+		u.partitions.add(t.CreatedBy, len(t.Partitions))
 		return true
 	})
 	for g := range v.Groups("") {
-		h.addGroup(g)
+		u.addGroup(g)
 	}
 	for g := range v.KafkaGroups("") {
-		h.kafkaGroup(g, 1)
+		u.kafkaGroup(g, 1)
 	}
 	for a := range v.attachments.byQueue.all() {
 		creator, _ := v.GroupCreator(a.Group)
-		h.groupBytes.add(creator, a.bytes())
+		u.groupBytes.add(creator, a.bytes())
 	}
 	for history := range v.attachments.histories.all() {
 		creator, _ := v.GroupCreator(history.group)
-		h.groupBytes.add(creator, history.bytes())
+		u.groupBytes.add(creator, history.bytes())
 	}
 	for key, c := range v.cursors.entries("") {
-		h.replace(readCursorKey(key), nil, c)
+		u.replace(readCursorKey(key), nil, c)
 	}
 	for s := range v.Schedule(0) {
-		h.schedule(s, 1)
+		u.schedule(s, 1)
 	}
 	for _, id := range slices.SortedFunc(v.transactions.all(), (*transactionalID).compareAge) {
 		if id.phase == TransactionOpen {
-			h.transaction(v.expand(id), 1)
+			u.transaction(v.expand(id), 1)
 		} else {
-			h.idleIDs.add(id)
+			u.idleIDs.add(id)
 		}
 	}
 }
 
 // kafkaGroup counts a Kafka group: n is 1 when it is added, -1 when it is removed.
-func (h *usage) kafkaGroup(g *KafkaGroup, n int) {
-	h.groups.add(g.CreatedBy, n)
-	h.groupBytes.add(g.CreatedBy, n*g.bytes)
+func (u *usage) kafkaGroup(g *KafkaGroup, n int) {
+	u.groups.add(g.CreatedBy, n)
+	u.groupBytes.add(g.CreatedBy, n*g.bytes)
 }
 
 // transaction counts an open transaction: n is 1 when it is added, -1 when it is removed.
-func (h *usage) transaction(t *Transaction, n int) {
-	h.transactions.add(t.Owner.Principal, n)
-	h.transactionBytes.add(t.Owner.Principal, n*t.bytes())
+func (u *usage) transaction(t *Transaction, n int) {
+	u.transactions.add(t.Owner.Principal, n)
+	u.transactionBytes.add(t.Owner.Principal, n*t.bytes())
 }
 
 // schedule counts a scheduled record: n is 1 when it is added, -1 when it is removed.
-func (h *usage) schedule(s *Scheduled, n int) {
-	h.scheduled.add(s.By, n)
-	h.scheduledBytes.add(s.By, n*s.Bytes)
+func (u *usage) schedule(s *Scheduled, n int) {
+	u.scheduled.add(s.By, n)
+	u.scheduledBytes.add(s.By, n*s.Bytes)
 }
 
 // newPositions returns in how many of the partitions the group has no cursor yet.

@@ -36,10 +36,10 @@ func everyLink(*state.TierLink) bool { return true }
 // link after it must match as well, however far away that is.
 //
 // Objects that cannot be found come as one link; see isUnreachable. An error means that the bucket has failed.
-func (x index) objects(ctx context.Context, from topic.Offset,
+func (i index) objects(ctx context.Context, from topic.Offset,
 	match func(*state.TierLink) bool) iter.Seq2[*state.TierLink, error] {
 	return func(yield func(*state.TierLink, error) bool) {
-		w := linkWalk{index: x, at: from, ahead: x.p.Tier.Links, intact: map[uint32]bool{}}
+		w := linkWalk{index: i, at: from, ahead: i.p.Tier.Links, intact: map[uint32]bool{}}
 
 		for len(w.ahead) > 0 {
 			link := &w.ahead[0]
@@ -54,7 +54,7 @@ func (x index) objects(ctx context.Context, from topic.Offset,
 			}
 
 			if wanted {
-				found, err := x.orReplaced(ctx, link)
+				found, err := i.orReplaced(ctx, link)
 				if !yield(found, err) || err != nil {
 					return
 				}
@@ -65,14 +65,14 @@ func (x index) objects(ctx context.Context, from topic.Offset,
 }
 
 // orReplaced returns the link, or that of its object's original if only the original is there.
-func (x index) orReplaced(ctx context.Context, link *state.TierLink) (*state.TierLink, error) {
-	replaced := x.p.Tier.Replaced
+func (i index) orReplaced(ctx context.Context, link *state.TierLink) (*state.TierLink, error) {
+	replaced := i.p.Tier.Replaced
 	if len(replaced) == 0 || replaced[0].Next != link.Next {
 		return link, nil
 	}
 
 	for _, candidate := range []*state.TierLink{link, &replaced[0]} {
-		if _, err := x.read(ctx, x.p, candidate.Table); !errors.Is(err, storage.ErrCorrupt) {
+		if _, err := i.read(ctx, i.p, candidate.Table); !errors.Is(err, storage.ErrCorrupt) {
 			return candidate, err
 		}
 	}
@@ -136,33 +136,33 @@ func (w *linkWalk) unreachable() state.TierLink {
 }
 
 // objectAt returns the link to the object that has an offset.
-func (x index) objectAt(ctx context.Context, at topic.Offset) (*state.TierLink, error) {
-	for link, err := range x.objects(ctx, at, everyLink) {
+func (i index) objectAt(ctx context.Context, at topic.Offset) (*state.TierLink, error) {
+	for link, err := range i.objects(ctx, at, everyLink) {
 		return link, err
 	}
 
-	return nil, fmt.Errorf("%w: the tier of partition %d ends before offset %d", storage.ErrRange, x.p.ID, at)
+	return nil, fmt.Errorf("%w: the tier of partition %d ends before offset %d", storage.ErrRange, i.p.ID, at)
 }
 
 // blocks returns the blocks of an object that end after an offset, of which there is at least one. An object that was
 // given up counts as one block. The error may be a *Damage.
-func (x index) blocks(ctx context.Context, link *state.TierLink, from topic.Offset) ([]entry, error) {
+func (i index) blocks(ctx context.Context, link *state.TierLink, from topic.Offset) ([]entry, error) {
 	whole := entryOf(link)
-	if !isWanted(x.p, whole) {
+	if !isWanted(i.p, whole) {
 		return []entry{*whole}, nil
 	}
 	if isUnreachable(link) {
-		return nil, asDamage(x.p, whole, errUnreachable)
+		return nil, asDamage(i.p, whole, errUnreachable)
 	}
 
-	t, err := x.read(ctx, x.p, link.Table)
+	t, err := i.read(ctx, i.p, link.Table)
 	if err != nil {
-		return nil, asDamage(x.p, whole, err)
+		return nil, asDamage(i.p, whole, err)
 	}
 
 	first := slices.IndexFunc(t.blocks, func(e entry) bool { return e.next > from })
 	if first < 0 {
-		return nil, asDamage(x.p, whole, storage.ErrCorrupt)
+		return nil, asDamage(i.p, whole, storage.ErrCorrupt)
 	}
 
 	return t.blocks[first:], nil

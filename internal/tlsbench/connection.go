@@ -141,17 +141,17 @@ func (d *Dialer) Dial(ctx context.Context, addr string, behind ...protocol.Messa
 }
 
 // ask sends requests, if any, and returns the next answer. It skips events in between.
-func (l *Connection) ask(requests ...protocol.Message) (protocol.Message, error) {
+func (c *Connection) ask(requests ...protocol.Message) (protocol.Message, error) {
 	var frames []byte
 	for _, m := range requests {
-		l.next++
-		frames = protocol.AppendFrame(frames, m, l.next)
+		c.next++
+		frames = protocol.AppendFrame(frames, m, c.next)
 	}
-	if _, err := l.conn.Write(frames); err != nil {
+	if _, err := c.conn.Write(frames); err != nil {
 		return nil, err
 	}
 	for {
-		body, err := l.frames.Next()
+		body, err := c.frames.Next()
 		if err != nil {
 			return nil, err
 		}
@@ -162,10 +162,10 @@ func (l *Connection) ask(requests ...protocol.Message) (protocol.Message, error)
 
 		switch m := answer.(type) {
 		case *protocol.Event:
-			l.Throttled = l.Throttled || m.Type == protocol.EventThrottled
+			c.Throttled = c.Throttled || m.Type == protocol.EventThrottled
 		case *protocol.Ping:
 			// A connection that waits for its quota is silent for long enough to be asked.
-			_, err = l.conn.Write(protocol.AppendFrame(nil, &protocol.Pong{Payload: m.Payload}, 0))
+			_, err = c.conn.Write(protocol.AppendFrame(nil, &protocol.Pong{Payload: m.Payload}, 0))
 			if err != nil {
 				return nil, err
 			}
@@ -204,9 +204,9 @@ func (p *Producer) Next(body []byte) *protocol.Publish {
 }
 
 // Publish sends a record, unless Dial has done that, and waits for its acknowledgement.
-func (l *Connection) Publish(unsent ...protocol.Message) error {
-	_ = l.conn.SetDeadline(time.Now().Add(connectionTimeout)) // fails only on a closed connection
-	m, err := l.ask(unsent...)
+func (c *Connection) Publish(unsent ...protocol.Message) error {
+	_ = c.conn.SetDeadline(time.Now().Add(connectionTimeout)) // fails only on a closed connection
+	m, err := c.ask(unsent...)
 	if err != nil {
 		return fmt.Errorf("publish: %w", err)
 	}
@@ -217,4 +217,4 @@ func (l *Connection) Publish(unsent ...protocol.Message) error {
 }
 
 // Close ends the connection.
-func (l *Connection) Close() { _ = l.conn.Close() } // nothing is in flight
+func (c *Connection) Close() { _ = c.conn.Close() } // nothing is in flight

@@ -97,39 +97,39 @@ type Remover struct {
 }
 
 // Append appends the rewritten form of stored batches. Call Flush after the last ones.
-func (w *Remover) Append(dst, batches []byte) (_ []byte, err error) {
+func (r *Remover) Append(dst, batches []byte) (_ []byte, err error) {
 	var b Batch
 	for len(batches) > 0 {
 		if batches, err = Parse(batches, &b); err != nil {
 			return nil, err
 		}
-		if b.End() <= w.From {
+		if b.End() <= r.From {
 			continue
 		}
 		before := b.Meta
-		if at := b.expiresMs(); b.BaseOffset < w.From || w.NextRemoved(b.BaseOffset) < b.End() ||
-			at > 0 && at <= w.ExpiredMs {
-			if err := w.remove(&b); err != nil {
+		if at := b.expiresMs(); b.BaseOffset < r.From || r.NextRemoved(b.BaseOffset) < b.End() ||
+			at > 0 && at <= r.ExpiredMs {
+			if err := r.remove(&b); err != nil {
 				return nil, err
 			}
 		}
 		switch {
 		case b.Len() == 0:
-			dst = w.addEmpty(dst, &b.Meta)
-			w.version = b.Version()
+			dst = r.addEmpty(dst, &b.Meta)
+			r.version = b.Version()
 		case b.Meta == before:
-			dst = append(w.Flush(dst), b.Raw...)
+			dst = append(r.Flush(dst), b.Raw...)
 		default:
-			dst = AppendVersion(w.Flush(dst), b.Version(), &b.Meta, b.Records)
+			dst = AppendVersion(r.Flush(dst), b.Version(), &b.Meta, b.Records)
 		}
 	}
 	return dst, nil
 }
 
 // remove changes b.Meta and b.Records.
-func (w *Remover) remove(b *Batch) error {
+func (r *Remover) remove(b *Batch) error {
 	var kept, all []byte // a compressed blob has all offsets: all has an empty record in the place of each removed one
-	base := max(b.BaseOffset, w.From)
+	base := max(b.BaseOffset, r.From)
 	minTTLMs := uint64(0)
 	unpacked := *b
 	removed := RunBuilder{Base: base}
@@ -139,8 +139,8 @@ func (w *Remover) remove(b *Batch) error {
 			all = AppendRecord(all, &Record{})
 		}
 	}
-	err := unpacked.Each(func(at topic.Offset, r *Record, raw []byte) bool {
-		if at < base || w.NextRemoved(at) == at || b.Expired(r, w.ExpiredMs) {
+	err := unpacked.Each(func(at topic.Offset, record *Record, raw []byte) bool {
+		if at < base || r.NextRemoved(at) == at || b.Expired(record, r.ExpiredMs) {
 			return true
 		}
 		skipTo(at)
@@ -149,17 +149,17 @@ func (w *Remover) remove(b *Batch) error {
 		if IsCompressed(b.Records) {
 			all = append(all, raw...)
 		}
-		if ttl := ttlMs(r.TTL); b.MinTTLMs > 0 && ttl > 0 && (minTTLMs == 0 || ttl < minTTLMs) {
+		if ttl := ttlMs(record.TTL); b.MinTTLMs > 0 && ttl > 0 && (minTTLMs == 0 || ttl < minTTLMs) {
 			minTTLMs = ttl
 		}
 		return true
 	})
 	skipTo(b.End())
 	if IsCompressed(b.Records) && len(kept) > 0 {
-		if w.Compressor == nil {
-			w.Compressor = new(Compressor)
+		if r.Compressor == nil {
+			r.Compressor = new(Compressor)
 		}
-		if packed, ok := w.Compressor.Append(nil, all); ok && len(packed)+len(repackedMark) < len(kept) {
+		if packed, ok := r.Compressor.Append(nil, all); ok && len(packed)+len(repackedMark) < len(kept) {
 			kept = append(packed, repackedMark...)
 		}
 	}
@@ -190,26 +190,26 @@ func Canonical(stored []byte) []byte {
 }
 
 // addEmpty adds a batch to the empty one. That gets the latest time, so times still never decrease.
-func (w *Remover) addEmpty(dst []byte, m *Meta) []byte {
-	if m.BaseOffset != w.empty.End() || uint64(w.empty.Count)+uint64(m.Count) > emptyCountMax {
-		dst = w.Flush(dst)
+func (r *Remover) addEmpty(dst []byte, m *Meta) []byte {
+	if m.BaseOffset != r.empty.End() || uint64(r.empty.Count)+uint64(m.Count) > emptyCountMax {
+		dst = r.Flush(dst)
 	}
-	if w.empty.Count == 0 {
-		w.empty = Meta{Flags: Void, Partition: m.Partition, BaseOffset: m.BaseOffset}
+	if r.empty.Count == 0 {
+		r.empty = Meta{Flags: Void, Partition: m.Partition, BaseOffset: m.BaseOffset}
 	}
-	w.empty.Count += m.Count
-	w.empty.TimeMs = m.TimeMs
-	w.empty.Flags = w.empty.Flags & m.Flags
+	r.empty.Count += m.Count
+	r.empty.TimeMs = m.TimeMs
+	r.empty.Flags = r.empty.Flags & m.Flags
 	return dst
 }
 
 // Flush appends the empty batch that Append has held back, if there is one.
-func (w *Remover) Flush(dst []byte) []byte {
-	if w.empty.Count == 0 {
+func (r *Remover) Flush(dst []byte) []byte {
+	if r.empty.Count == 0 {
 		return dst
 	}
-	w.empty.Removed = allOf(w.empty.Count)
-	dst = AppendVersion(dst, w.version, &w.empty, nil)
-	w.empty.Count = 0
+	r.empty.Removed = allOf(r.empty.Count)
+	dst = AppendVersion(dst, r.version, &r.empty, nil)
+	r.empty.Count = 0
 	return dst
 }

@@ -18,9 +18,9 @@ import (
 // tracked is a file of a module.
 type tracked struct{ dir, name string }
 
-func (f tracked) Path() string                 { return f.name }
-func (f tracked) Lstat() (os.FileInfo, error)  { return os.Lstat(filepath.Join(f.dir, f.name)) }
-func (f tracked) Open() (io.ReadCloser, error) { return os.Open(filepath.Join(f.dir, f.name)) }
+func (t tracked) Path() string                 { return t.name }
+func (t tracked) Lstat() (os.FileInfo, error)  { return os.Lstat(filepath.Join(t.dir, t.name)) }
+func (t tracked) Open() (io.ReadCloser, error) { return os.Open(filepath.Join(t.dir, t.name)) }
 
 // publish puts the module in a folder of the project into a module proxy, as a tag would.
 func publish(t *testing.T, proxy, folder, version string) {

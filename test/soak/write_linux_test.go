@@ -27,19 +27,19 @@ type write struct {
 }
 
 // body returns nil for a tombstone.
-func (r *write) body() []byte {
-	if strings.HasPrefix(r.value, tombstone) {
+func (w *write) body() []byte {
+	if strings.HasPrefix(w.value, tombstone) {
 		return nil
 	}
-	return []byte(r.value)
+	return []byte(w.value)
 }
 
-func (r *write) end(offset int64, err error) {
-	r.outcome = history.OK
-	r.offset = offset
-	r.err = err
+func (w *write) end(offset int64, err error) {
+	w.outcome = history.OK
+	w.offset = offset
+	w.err = err
 	if err != nil {
-		r.outcome = history.Unknown
+		w.outcome = history.Unknown
 	}
 }
 

@@ -25,16 +25,16 @@ func (c *Coordinators) acceptClaims() {
 
 // mayInherit reports whether a member may have a record from an earlier leader. Leases are not replicated, so this
 // leader must take the member's word for these (docs/decisions/0880).
-func (l *coordinator) mayInherit(now time.Time, g *state.Group, r lease.Record, attempt uint64) bool {
-	start := l.all.termStart.Load()
-	if start == nil || g.Paused && !now.Before(l.leasesFrom) {
+func (c *coordinator) mayInherit(now time.Time, g *state.Group, r lease.Record, attempt uint64) bool {
+	start := c.all.termStart.Load()
+	if start == nil || g.Paused && !now.Before(c.leasesFrom) {
 		return false
 	}
-	if _, fail := l.group(start.view); fail != nil {
+	if _, fail := c.group(start.view); fail != nil {
 		return false // The group was created or reset since.
 	}
 
-	cursor, ok := start.view.Cursor(l.id, r.Partition)
+	cursor, ok := start.view.Cursor(c.id, r.Partition)
 	return ok && r.Offset < start.view.Stable(r.Partition) && !cursor.Settled(r.Offset) &&
 		attempt == cursor.Attempt(r.Offset).Count+1
 }

@@ -63,8 +63,8 @@ var errNotCoordinator = apierror.Rejected(protocol.CodeNotLeader,
 var ErrReset = apierror.New(protocol.CodeNotLeader, "the group was reset; register again")
 
 // group returns the current state of the group, or why it can have no coordinator here.
-func (l *coordinator) group(view *state.View) (*state.Group, *apierror.Error) {
-	return Current(view, l.name, l.id, l.resets)
+func (c *coordinator) group(view *state.View) (*state.Group, *apierror.Error) {
+	return Current(view, c.name, c.id, c.resets)
 }
 
 // Current returns a group, unless it was deleted or reset since it had this ID and number of resets.
@@ -79,56 +79,56 @@ func Current(view *state.View, name topic.Name, id state.GroupID, resets uint64)
 	return g, nil
 }
 
-func (l *coordinator) signal() { tick.Wake(l.wake) }
+func (c *coordinator) signal() { tick.Wake(c.wake) }
 
 // close tells all members that this coordinator has ended, and why.
-func (l *coordinator) close(fail *apierror.Error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.closeLocked(fail)
+func (c *coordinator) close(fail *apierror.Error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.closeLocked(fail)
 }
 
-func (l *coordinator) closeLocked(fail *apierror.Error) {
-	if l.closed != nil {
+func (c *coordinator) closeLocked(fail *apierror.Error) {
+	if c.closed != nil {
 		return
 	}
-	l.closed = fail
-	for _, m := range l.members {
+	c.closed = fail
+	for _, m := range c.members {
 		m.Receiver.Ended(fail)
 	}
-	clear(l.members)
-	l.answerRepeatsLocked(ErrNoAnswer)
-	l.signal()
+	clear(c.members)
+	c.answerRepeatsLocked(ErrNoAnswer)
+	c.signal()
 }
 
 // join registers a member with the records that it already holds. A member of the same name is replaced: it has
 // reconnected.
-func (l *coordinator) join(m *member, records []protocol.HeldRecord) *apierror.Error {
-	view := l.options.Replica.View()
-	subject := l.options.Authority.Policy().For(string(m.Principal))
-	g, fail := l.group(view)
+func (c *coordinator) join(m *member, records []protocol.HeldRecord) *apierror.Error {
+	view := c.options.Replica.View()
+	subject := c.options.Authority.Policy().For(string(m.Principal))
+	g, fail := c.group(view)
 	if fail != nil {
 		return fail
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.closed != nil {
-		return l.closed
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closed != nil {
+		return c.closed
 	}
-	if old := l.members[m.Name]; old != nil && old.Epoch > m.Epoch {
+	if old := c.members[m.Name]; old != nil && old.Epoch > m.Epoch {
 		return errReplaced
 	} else if old != nil {
 		old.Receiver.Ended(errReplaced)
 	}
-	l.turns++
-	m.coordinator, m.turn, l.members[m.Name] = l, l.turns, m
-	l.configureLocked(g)
-	l.startLocked(m.Principal)
-	_, room := l.share(0)
+	c.turns++
+	m.coordinator, m.turn, c.members[m.Name] = c, c.turns, m
+	c.configureLocked(g)
+	c.startLocked(m.Principal)
+	_, room := c.share(0)
 	now := time.Now()
-	before := l.table.RecordBytes()
+	before := c.table.RecordBytes()
 	for _, h := range records {
-		if l.table.RecordBytes()-before > max(room, 0) { // the others are delivered again
+		if c.table.RecordBytes()-before > max(room, 0) { // the others are delivered again
 			break
 		}
 		id := topic.PartitionID(h.ID)
@@ -139,19 +139,19 @@ func (l *coordinator) join(m *member, records []protocol.HeldRecord) *apierror.E
 		}
 
 		r := lease.Record{Partition: id, Offset: at}
-		if !l.table.WasLeased(m.Name, r, h.Attempt) && !l.mayInherit(now, g, r, h.Attempt) {
+		if !c.table.WasLeased(m.Name, r, h.Attempt) && !c.mayInherit(now, g, r, h.Attempt) {
 			continue
 		}
 
 		// Any other delivery is over or never happened.
-		if c, ok := view.Cursor(l.id, id); ok && !c.Settled(at) && h.Attempt == c.Attempt(at).Count+1 {
-			l.table.Register(now, m.Name, r, h.Attempt, !m.Buffers)
+		if cursor, ok := view.Cursor(c.id, id); ok && !cursor.Settled(at) && h.Attempt == cursor.Attempt(at).Count+1 {
+			c.table.Register(now, m.Name, r, h.Attempt, !m.Buffers)
 		}
 	}
-	claimed := l.table.RecordBytes() - before // counted now, since more members may come before the loop runs
-	l.charged += claimed
-	l.share(claimed)
-	l.table.Keep(m.Name, among(records), false, now.Add(l.ackWait))
+	claimed := c.table.RecordBytes() - before // counted now, since more members may come before the loop runs
+	c.charged += claimed
+	c.share(claimed)
+	c.table.Keep(m.Name, among(records), false, now.Add(c.ackWait))
 	if m.Buffers {
 		m.recallLocked(now) // the answer has its demand, and shows how far away it is
 	} else {
@@ -160,20 +160,20 @@ func (l *coordinator) join(m *member, records []protocol.HeldRecord) *apierror.E
 	return nil
 }
 
-func (l *coordinator) configureLocked(g *state.Group) {
-	l.table.Configure(settingsOf(g))
-	l.ackWait = g.Spec.AckWait
-	l.table.MaxDeliver = g.Spec.MaxDeliver
+func (c *coordinator) configureLocked(g *state.Group) {
+	c.table.Configure(settingsOf(g))
+	c.ackWait = g.Spec.AckWait
+	c.table.MaxDeliver = g.Spec.MaxDeliver
 }
 
 // startLocked wakes the loop, or starts it with memory of an identity.
-func (l *coordinator) startLocked(payer identity.Principal) {
-	l.idleUntil = (time.Time{})
-	if l.share == nil {
-		l.payer, l.share = payer, l.options.Share(payer)
-		l.all.work.Go(l.loop)
+func (c *coordinator) startLocked(payer identity.Principal) {
+	c.idleUntil = (time.Time{})
+	if c.share == nil {
+		c.payer, c.share = payer, c.options.Share(payer)
+		c.all.work.Go(c.loop)
 	}
-	l.signal()
+	c.signal()
 }
 
 var errReplaced = apierror.New(protocol.CodeConflict, "the member has reconnected over another connection")
@@ -214,15 +214,15 @@ func (m *member) suspend(sent func(lease.Record, uint64) bool) {
 }
 
 // removeLostLocked removes the members that have not come back. It returns their records, and when to look again.
-func (l *coordinator) removeLostLocked(now time.Time) (ended []lease.Ended, again time.Time) {
-	for name, m := range l.members {
+func (c *coordinator) removeLostLocked(now time.Time) (ended []lease.Ended, again time.Time) {
+	for name, m := range c.members {
 		switch {
 		case m.awayUntil.IsZero():
 		case m.awayUntil.After(now):
 			again = earlier(again, m.awayUntil)
 		default:
-			delete(l.members, name)
-			ended = append(ended, l.table.Crash(now, name)...)
+			delete(c.members, name)
+			ended = append(ended, c.table.Crash(now, name)...)
 		}
 	}
 	return ended, again
@@ -256,16 +256,16 @@ func (m *member) GiveBack(g lease.Range, after time.Duration) {
 }
 
 // loop leases records until the coordinator ends.
-func (l *coordinator) loop() {
-	defer l.all.forget(l)
-	watch := &partitionWatch{store: l.options.Store, signal: l.signal}
+func (c *coordinator) loop() {
+	defer c.all.forget(c)
+	watch := &partitionWatch{store: c.options.Store, signal: c.signal}
 	ahead := &lookahead{downloads: map[topic.PartitionID]*tier.Pending{}}
 	defer watch.cancel()
-	defer ahead.cancel(l.options.Store)
+	defer ahead.cancel(c.options.Store)
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	for {
-		again, more := l.runOnce(watch, ahead)
+		again, more := c.runOnce(watch, ahead)
 		if !more {
 			return
 		}
@@ -275,100 +275,100 @@ func (l *coordinator) loop() {
 		}
 		timer.Reset(wait)
 		select {
-		case <-l.wake:
+		case <-c.wake:
 		case <-timer.C:
 		}
 	}
 }
 
 // runOnce ends expired deliveries, leases records to members, and returns when to run again without a signal.
-func (l *coordinator) runOnce(watch *partitionWatch, ahead *lookahead) (again time.Time, more bool) {
-	l.mu.Lock()
+func (c *coordinator) runOnce(watch *partitionWatch, ahead *lookahead) (again time.Time, more bool) {
+	c.mu.Lock()
 	now := time.Now()
-	idleUntil := l.idleLocked(now)
-	if l.closed == nil && now.Before(idleUntil) {
-		l.mu.Unlock()
+	idleUntil := c.idleLocked(now)
+	if c.closed == nil && now.Before(idleUntil) {
+		c.mu.Unlock()
 		return idleUntil, true
 	}
 	woken := watch.take()
-	refresh := l.refresh.Swap(false)
-	view := l.options.Replica.View() // the table may know of settlements that an older view lacks
-	g, fail := l.group(view)
+	refresh := c.refresh.Swap(false)
+	view := c.options.Replica.View() // the table may know of settlements that an older view lacks
+	g, fail := c.group(view)
 	if fail == nil && !idleUntil.IsZero() {
 		fail = errNotCoordinator
 	} else if fail == nil && watch.generation != view.Generation() {
-		fail = l.followTopicsLocked(view, g, watch)
+		fail = c.followTopicsLocked(view, g, watch)
 	}
-	if fail != nil || l.closed != nil {
-		l.closeLocked(fail)
-		l.share(-l.charged)
-		l.mu.Unlock()
+	if fail != nil || c.closed != nil {
+		c.closeLocked(fail)
+		c.share(-c.charged)
+		c.mu.Unlock()
 		return time.Time{}, false
 	}
-	l.configureLocked(g)
-	l.chargeLocked(len(watch.waiters))
+	c.configureLocked(g)
+	c.chargeLocked(len(watch.waiters))
 	watch.renew(view, woken)
 	if refresh {
 		woken = watch.waiters
 	}
 	for _, w := range woken {
-		l.table.Wake(w.Partition)
+		c.table.Wake(w.Partition)
 	}
-	lost, again := l.removeLostLocked(now)
-	expired := l.table.Expire(now)
+	lost, again := c.removeLostLocked(now)
+	expired := c.table.Expire(now)
 	for _, e := range expired {
-		if m := l.members[e.Member]; m != nil {
+		if m := c.members[e.Member]; m != nil {
 			m.stalled = true
 		}
 	}
-	l.recallLocked(now)
+	c.recallLocked(now)
 	if slices.ContainsFunc(slices.Concat(lost, expired), func(e lease.Ended) bool { return e.Suspect }) {
-		l.recallAllLocked(now)
+		c.recallAllLocked(now)
 	}
 	var blind lease.Record
 	var look bool
 	switch {
-	case now.Before(l.leasesFrom):
-		again = earlier(again, l.leasesFrom)
+	case now.Before(c.leasesFrom):
+		again = earlier(again, c.leasesFrom)
 	case g.Paused:
-		l.reportIdleLocked()
+		c.reportIdleLocked()
 	default:
-		l.table.Sweep(now, l.source(view))
-		unblocked := l.table.Unblocked()
-		l.leaseLocked(now, view)
-		blind, look = l.unmarkedLocked(now, view, ahead)
+		c.table.Sweep(now, c.source(view))
+		unblocked := c.table.Unblocked()
+		c.leaseLocked(now, view)
+		blind, look = c.unmarkedLocked(now, view, ahead)
 
-		if l.table.Unblocked() != unblocked {
-			l.signal()
+		if c.table.Unblocked() != unblocked {
+			c.signal()
 		} else if !look && !ahead.expects() {
-			l.reportIdleLocked()
+			c.reportIdleLocked()
 		}
-		again = earlier(again, l.table.NextSweep())
+		again = earlier(again, c.table.NextSweep())
 	}
-	again = earlier(earlier(again, l.recallAt), earlier(l.table.NextExpiry(), l.table.Due(now)))
-	again = earlier(again, l.idleLocked(now))
-	l.chargeLocked(len(watch.waiters))
-	l.mu.Unlock()
-	l.endDeliveries(lost, causeLost)
-	l.endDeliveries(expired, causeLate)
+	again = earlier(earlier(again, c.recallAt), earlier(c.table.NextExpiry(), c.table.Due(now)))
+	again = earlier(again, c.idleLocked(now))
+	c.chargeLocked(len(watch.waiters))
+	c.mu.Unlock()
+	c.endDeliveries(lost, causeLost)
+	c.endDeliveries(expired, causeLate)
 	if look {
-		again = earlier(again, l.lookAhead(ahead, g, blind))
+		again = earlier(again, c.lookAhead(ahead, g, blind))
 	}
-	return earlier(again, l.settleSkipped()), true
+	return earlier(again, c.settleSkipped()), true
 }
 
 // reportIdleLocked tells each member without leases, once, that there are no records for it.
-func (l *coordinator) reportIdleLocked() {
-	for _, m := range l.members {
-		if !m.idleSent && !l.holdsLocked(m) {
+func (c *coordinator) reportIdleLocked() {
+	for _, m := range c.members {
+		if !m.idleSent && !c.holdsLocked(m) {
 			m.idleSent = true
 			m.Receiver.Leased(nil, 0)
 		}
 	}
 }
 
-func (l *coordinator) holdsLocked(m *member) bool {
-	held, _ := l.table.Held(m.Name)
+func (c *coordinator) holdsLocked(m *member) bool {
+	held, _ := c.table.Held(m.Name)
 	return held > 0
 }
 
@@ -394,21 +394,21 @@ func Partitions(view *state.View, g *state.Group) (ids []topic.PartitionID) {
 }
 
 // source reads the state as it is now.
-func (l *coordinator) source(view *state.View) lease.Source {
+func (c *coordinator) source(view *state.View) lease.Source {
 	return func(id topic.PartitionID) (*state.Cursor, topic.Offset, bool) {
-		c, ok := view.Cursor(l.id, id)
+		cursor, ok := view.Cursor(c.id, id)
 		if !ok {
 			return nil, 0, false
 		}
-		return c, view.Stable(id), true
+		return cursor, view.Stable(id), true
 	}
 }
 
 // allowedPartitions returns a check for the partitions that an identity may read. It is nil if the identity may not
 // consume the group.
-func (l *coordinator) allowedPartitions(p identity.Principal, view *state.View) func(topic.PartitionID) bool {
-	subject := l.options.Authority.Policy().For(string(p))
-	if !subject.DecideGroup(l.name).Allow {
+func (c *coordinator) allowedPartitions(p identity.Principal, view *state.View) func(topic.PartitionID) bool {
+	subject := c.options.Authority.Policy().For(string(p))
+	if !subject.DecideGroup(c.name).Allow {
 		return nil
 	}
 	return func(id topic.PartitionID) bool {

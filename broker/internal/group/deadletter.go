@@ -46,26 +46,26 @@ type deadLetterWriter struct {
 }
 
 // needsDeadLetters reports whether records must be copied for some of the items.
-func (l *coordinator) needsDeadLetters(items []state.Settlement) bool {
+func (c *coordinator) needsDeadLetters(items []state.Settlement) bool {
 	if !slices.ContainsFunc(items, func(s state.Settlement) bool { return s.Op == state.SettleDead }) {
 		return false
 	}
-	g, fail := l.group(l.options.Replica.View())
+	g, fail := c.group(c.options.Replica.View())
 	return fail == nil && g.Spec.DeadLetterTopic() != ""
 }
 
 // newDeadLetterWriter returns a writer for the group as it is now.
-func (l *coordinator) newDeadLetterWriter() (*deadLetterWriter, *apierror.Error) {
-	view := l.options.Replica.View()
-	g, fail := l.group(view)
+func (c *coordinator) newDeadLetterWriter() (*deadLetterWriter, *apierror.Error) {
+	view := c.options.Replica.View()
+	g, fail := c.group(view)
 	if fail != nil {
 		return nil, fail
 	}
 
-	w := &deadLetterWriter{options: l.options, view: view, group: g,
-		records: RecordReader{Log: l.options.Store, View: view, By: g.CreatedBy}}
+	w := &deadLetterWriter{options: c.options, view: view, group: g,
+		records: RecordReader{Log: c.options.Store, View: view, By: g.CreatedBy}}
 	// The identity that chose the topic must still have the right to publish there.
-	subject := l.options.Authority.Policy().For(g.DeadLetterBy)
+	subject := c.options.Authority.Policy().For(g.DeadLetterBy)
 	t, ok := view.Topic(g.Spec.DeadLetterTopic())
 	if ok && !t.Spec.Compact && subject.Decide(policy.Publish, t.Name).Allow && !view.IdentityRevoked(g.DeadLetterBy) {
 		w.target = t
@@ -76,16 +76,16 @@ func (l *coordinator) newDeadLetterWriter() (*deadLetterWriter, *apierror.Error)
 // queueDeadLetters has a request proposed in the background, after the earlier ones. The caller may be the reader of a
 // link that many members share, which must not wait for memory or the disk. Each item has a lease, which bounds the
 // queue.
-func (l *coordinator) queueDeadLetters(q *deadLetterRequest) {
-	l.mu.Lock()
-	closed := l.closed
+func (c *coordinator) queueDeadLetters(q *deadLetterRequest) {
+	c.mu.Lock()
+	closed := c.closed
 	if closed == nil {
-		l.deadLetters = append(l.deadLetters, q)
-		if len(l.deadLetters) == 1 {
-			l.all.work.Go(func() { l.deadLetterLoop(q) })
+		c.deadLetters = append(c.deadLetters, q)
+		if len(c.deadLetters) == 1 {
+			c.all.work.Go(func() { c.deadLetterLoop(q) })
 		}
 	}
-	l.mu.Unlock()
+	c.mu.Unlock()
 
 	if closed != nil {
 		q.answers.take(closed, 0)
@@ -93,32 +93,32 @@ func (l *coordinator) queueDeadLetters(q *deadLetterRequest) {
 }
 
 // deadLetterLoop proposes the queued requests, of which q is the first, until none is left.
-func (l *coordinator) deadLetterLoop(q *deadLetterRequest) {
+func (c *coordinator) deadLetterLoop(q *deadLetterRequest) {
 	for q != nil {
-		l.proposeDeadLetters(q)
+		c.proposeDeadLetters(q)
 
-		l.mu.Lock()
-		l.deadLetters = slices.Delete(l.deadLetters, 0, 1)
+		c.mu.Lock()
+		c.deadLetters = slices.Delete(c.deadLetters, 0, 1)
 		q = nil
-		if len(l.deadLetters) > 0 {
-			q = l.deadLetters[0]
+		if len(c.deadLetters) > 0 {
+			q = c.deadLetters[0]
 		}
-		l.mu.Unlock()
+		c.mu.Unlock()
 	}
 }
 
 // proposeDeadLetters proposes a request in as many commands as it needs. If a record must first come from the bucket,
 // the rest of the request is queued again when the download has ended.
-func (l *coordinator) proposeDeadLetters(q *deadLetterRequest) {
+func (c *coordinator) proposeDeadLetters(q *deadLetterRequest) {
 	for len(q.items) > 0 {
-		download, fail := l.proposeNextDeadLetters(q)
+		download, fail := c.proposeNextDeadLetters(q)
 		if download != nil && time.Since(q.began) < tier.Patience {
-			download.Then(func() { l.queueDeadLetters(q) })
+			download.Then(func() { c.queueDeadLetters(q) })
 			return
 		}
 		if fail != nil {
 			// The leases go on, so the records are settled later.
-			l.onProposed(q.items, fail, nil, 0)
+			c.onProposed(q.items, fail, nil, 0)
 			q.answers.take(fail, 0)
 			return
 		}
@@ -128,15 +128,15 @@ func (l *coordinator) proposeDeadLetters(q *deadLetterRequest) {
 
 // proposeNextDeadLetters proposes the first items of a request as one command, and removes them from it. If it fails
 // because a record is in the bucket, it also returns the download.
-func (l *coordinator) proposeNextDeadLetters(q *deadLetterRequest) (*tier.Pending, *apierror.Error) {
+func (c *coordinator) proposeNextDeadLetters(q *deadLetterRequest) (*tier.Pending, *apierror.Error) {
 	// The copies of the records and the encoded command take as much again as the read.
-	readBytes := readbudget.ReadBytes(deadLetterCommandBytes, l.options.Replica.View().LargestBatch())
-	memory, fail := l.reserveRead(2 * readBytes)
+	readBytes := readbudget.ReadBytes(deadLetterCommandBytes, c.options.Replica.View().LargestBatch())
+	memory, fail := c.reserveRead(2 * readBytes)
 	if fail != nil {
 		return nil, fail
 	}
 
-	w, fail := l.newDeadLetterWriter()
+	w, fail := c.newDeadLetterWriter()
 	if fail != nil {
 		memory.Release()
 		return nil, fail
@@ -145,14 +145,14 @@ func (l *coordinator) proposeNextDeadLetters(q *deadLetterRequest) (*tier.Pendin
 	count, copiedBytes, err := w.addressFirst(q.items)
 	if count == 0 {
 		memory.Release()
-		l.options.Store.Prefetch(w.records.By, q.deadRecords)
-		return tier.AsPending(err), apierror.From(l.options.Logger, err)
+		c.options.Store.Prefetch(w.records.By, q.deadRecords)
+		return tier.AsPending(err), apierror.From(c.options.Logger, err)
 	}
 
 	items := q.items[:count]
 	q.items = q.items[count:]
 	q.answers.expect()
-	l.proposeOne(q.by, q.spki, items, func(fail *apierror.Error, index uint64) {
+	c.proposeOne(q.by, q.spki, items, func(fail *apierror.Error, index uint64) {
 		memory.Release()
 		q.answers.take(fail, index)
 	})
@@ -168,9 +168,9 @@ func (l *coordinator) proposeNextDeadLetters(q *deadLetterRequest) (*tier.Pendin
 }
 
 // deadRecords yields the records that the request has still to copy.
-func (q *deadLetterRequest) deadRecords(yield func(topic.PartitionID, topic.Offset) bool) {
-	for i := range q.items {
-		if s := &q.items[i]; s.Op == state.SettleDead && !yield(s.Partition, s.Offset) {
+func (r *deadLetterRequest) deadRecords(yield func(topic.PartitionID, topic.Offset) bool) {
+	for i := range r.items {
+		if s := &r.items[i]; s.Op == state.SettleDead && !yield(s.Partition, s.Offset) {
 			return
 		}
 	}
@@ -201,23 +201,23 @@ type pendingProposals struct {
 	index uint64          // Guarded by mu. The highest one.
 }
 
-func (a *pendingProposals) expect() {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.open++
+func (p *pendingProposals) expect() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.open++
 }
 
-func (a *pendingProposals) take(fail *apierror.Error, index uint64) {
-	a.mu.Lock()
-	a.index = max(a.index, index)
-	a.open--
-	if a.err == nil || fail != nil && fail.Outcome() == protocol.OutcomeUnknown {
-		a.err = fail
+func (p *pendingProposals) take(fail *apierror.Error, index uint64) {
+	p.mu.Lock()
+	p.index = max(p.index, index)
+	p.open--
+	if p.err == nil || fail != nil && fail.Outcome() == protocol.OutcomeUnknown {
+		p.err = fail
 	}
-	last := a.open == 0
-	a.mu.Unlock()
+	last := p.open == 0
+	p.mu.Unlock()
 	if last {
-		a.done(a.err, a.index)
+		p.done(p.err, p.index)
 	}
 }
 

@@ -11,9 +11,9 @@ import (
 )
 
 // leaseLocked leases records: first to members whose programs wait, then into the buffers of fast members.
-func (l *coordinator) leaseLocked(now time.Time, view *state.View) {
-	l.dealLocked(now, view, func(m *member, active int) int { return m.demand - active })
-	l.dealLocked(now, view, func(m *member, active int) int {
+func (c *coordinator) leaseLocked(now time.Time, view *state.View) {
+	c.dealLocked(now, view, func(m *member, active int) int { return m.demand - active })
+	c.dealLocked(now, view, func(m *member, active int) int {
 		if !m.Buffers {
 			return 0
 		}
@@ -30,32 +30,32 @@ type hand struct {
 
 // dealLocked gives members equal shares of the records that are ready, up to what each wants. The member that has
 // waited longest is the first.
-func (l *coordinator) dealLocked(now time.Time, view *state.View, wants func(m *member, active int) int) {
-	source := l.source(view)
-	if l.table.Ready(now, 1, source) == 0 {
+func (c *coordinator) dealLocked(now time.Time, view *state.View, wants func(m *member, active int) int) {
+	source := c.source(view)
+	if c.table.Ready(now, 1, source) == 0 {
 		return
 	}
-	hands, room := l.handsLocked(now, wants)
+	hands, room := c.handsLocked(now, wants)
 	for len(hands) > 0 {
-		share := (l.table.Ready(now, room, source) + len(hands) - 1) / len(hands)
+		share := (c.table.Ready(now, room, source) + len(hands) - 1) / len(hands)
 		rest := hands[:0]
 		for _, h := range hands {
-			if l.table.Ready(now, 1, source) == 0 {
+			if c.table.Ready(now, 1, source) == 0 {
 				return
 			}
 			if h.taker.May == nil {
-				h.taker.May = l.allowedPartitions(h.Principal, view)
+				h.taker.May = c.allowedPartitions(h.Principal, view)
 			}
 			if h.taker.May == nil {
 				continue // the node that it is connected to ends it
 			}
-			h.taker.Room = min(h.room, share, l.mayLeaseLocked(h.member))
+			h.taker.Room = min(h.room, share, c.mayLeaseLocked(h.member))
 			if h.taker.Room == 0 {
 				continue
 			}
-			before := l.table.RecordBytes()
-			got := l.giveLocked(now, h.member, l.table.Take(now, h.taker, source), view)
-			l.spare -= l.table.RecordBytes() - before
+			before := c.table.RecordBytes()
+			got := c.giveLocked(now, h.member, c.table.Take(now, h.taker, source), view)
+			c.spare -= c.table.RecordBytes() - before
 			h.room -= got
 			if got == h.taker.Room && h.room > 0 {
 				rest = append(rest, h)
@@ -67,14 +67,14 @@ func (l *coordinator) dealLocked(now time.Time, view *state.View, wants func(m *
 
 // handsLocked returns the members that have room, in turn, and their room together. Of the members that work on several
 // records at once, only the least busy one is kept waiting for a suspect.
-func (l *coordinator) handsLocked(now time.Time, wants func(m *member, active int) int) (hands []hand, room int) {
+func (c *coordinator) handsLocked(now time.Time, wants func(m *member, active int) int) (hands []hand, room int) {
 	var drains *member
 	least := 0 // active leases of drains; undone settlements can take them beyond any window
-	for _, m := range l.members {
-		if !m.takes() || l.table.Isolated(now, m.Name) {
+	for _, m := range c.members {
+		if !m.takes() || c.table.Isolated(now, m.Name) {
 			continue
 		}
-		held, active := l.table.Held(m.Name)
+		held, active := c.table.Held(m.Name)
 		if drains == nil || active < least || active == least && m.turn < drains.turn {
 			drains, least = m, active
 		}
@@ -91,14 +91,14 @@ func (l *coordinator) handsLocked(now time.Time, wants func(m *member, active in
 }
 
 // giveLocked tells a member of its new leases, and returns their number.
-func (l *coordinator) giveLocked(now time.Time, m *member, ranges []lease.Range, view *state.View) (count int) {
+func (c *coordinator) giveLocked(now time.Time, m *member, ranges []lease.Range, view *state.View) (count int) {
 	if len(ranges) == 0 {
 		return 0
 	}
-	l.turns++
-	m.turn = l.turns
+	c.turns++
+	m.turn = c.turns
 	if m.Buffers {
-		l.recallAt = earlier(l.recallAt, now.Add(l.patience(m)))
+		c.recallAt = earlier(c.recallAt, now.Add(c.patience(m)))
 	}
 	m.Receiver.Leased(ranges, view.Applied())
 	for _, g := range ranges {
@@ -108,41 +108,41 @@ func (l *coordinator) giveLocked(now time.Time, m *member, ranges []lease.Range,
 }
 
 // patience is how long a record may wait in the buffer of a member.
-func (l *coordinator) patience(m *member) time.Duration { return min(2*m.horizon(), l.ackWait/4) }
+func (c *coordinator) patience(m *member) time.Duration { return min(2*m.horizon(), c.ackWait/4) }
 
 // recallLocked asks the members for their buffers that have had a record for too long, unless it is known to be
 // started.
-func (l *coordinator) recallLocked(now time.Time) {
-	if l.recallAt.IsZero() || now.Before(l.recallAt) {
+func (c *coordinator) recallLocked(now time.Time) {
+	if c.recallAt.IsZero() || now.Before(c.recallAt) {
 		return
 	}
-	l.recallAt = time.Time{}
+	c.recallAt = time.Time{}
 	var m *member
-	for h := range l.table.Leases() {
+	for h := range c.table.Leases() {
 		if h.Started {
 			continue
 		}
 		if m == nil || m.Name != h.Member {
-			m = l.members[h.Member]
+			m = c.members[h.Member]
 		}
 		if m == nil || !m.takes() {
 			continue
 		}
-		if due := h.Since.Add(l.patience(m)); due.After(now) {
-			l.recallAt = earlier(l.recallAt, due)
+		if due := h.Since.Add(c.patience(m)); due.After(now) {
+			c.recallAt = earlier(c.recallAt, due)
 		} else {
 			m.recallLocked(now)
 		}
 	}
-	if soon := now.Add(horizonMin / 4); !l.recallAt.IsZero() && l.recallAt.Before(soon) { // each look visits all leases
-		l.recallAt = soon
+	if soon := now.Add(horizonMin / 4); !c.recallAt.IsZero() && c.recallAt.Before(soon) { // each look visits all leases
+		c.recallAt = soon
 	}
 }
 
 // recallAllLocked finds the members that are alive. One that has gone silent must not get a suspect, which would take
 // the blame.
-func (l *coordinator) recallAllLocked(now time.Time) {
-	for _, m := range l.members {
+func (c *coordinator) recallAllLocked(now time.Time) {
+	for _, m := range c.members {
 		if m.Buffers && m.takes() {
 			m.recallLocked(now)
 		}

@@ -24,26 +24,26 @@ var errDetachedMax = apierror.Rejected(protocol.CodeLimit,
 func holderName(p identity.Principal) lease.Member { return lease.Member(state.HolderOf(string(p))) }
 
 // noteTakerLocked remembers whose name that is, for as long as it has leases.
-func (l *coordinator) noteTakerLocked(p identity.Principal) {
+func (c *coordinator) noteTakerLocked(p identity.Principal) {
 	name := holderName(p)
-	if l.takers[name] == "" {
-		maps.DeleteFunc(l.takers, func(other lease.Member, _ identity.Principal) bool {
-			held, _ := l.table.Held(other)
+	if c.takers[name] == "" {
+		maps.DeleteFunc(c.takers, func(other lease.Member, _ identity.Principal) bool {
+			held, _ := c.table.Held(other)
 			return held == 0
 		})
-		l.takers[name] = p
+		c.takers[name] = p
 	}
 }
 
 // restoreDetached adds the detached leases of earlier leaders to a new coordinator. Their ack wait starts again,
 // because extensions are not replicated.
-func (l *coordinator) restoreDetached(g *state.Group) {
-	view := l.options.Replica.View()
+func (c *coordinator) restoreDetached(g *state.Group) {
+	view := c.options.Replica.View()
 	now := time.Now()
 	for _, id := range Partitions(view, g) {
-		cur, _ := view.Cursor(l.id, id)
+		cur, _ := view.Cursor(c.id, id)
 		for at, h := range cur.DetachedLeases() {
-			l.table.Register(now, lease.Member(h), lease.Record{Partition: id, Offset: at}, cur.Attempt(at).Count+1, true)
+			c.table.Register(now, lease.Member(h), lease.Record{Partition: id, Offset: at}, cur.Attempt(at).Count+1, true)
 		}
 	}
 }
@@ -97,17 +97,17 @@ func (m *member) transfer(held []protocol.HeldRecord, to lease.Member) (items []
 }
 
 // onDetached starts the ack wait of the first count leases. It frees the other records, which no client gets.
-func (l *coordinator) onDetached(items []state.Lease, count int) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (c *coordinator) onDetached(items []state.Lease, count int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	now := time.Now()
 	for i, item := range items {
 		if r := (lease.Record{Partition: item.Partition, Offset: item.Offset}); i < count {
-			l.table.Undo(now, r)
+			c.table.Undo(now, r)
 		} else {
-			l.table.Return(r)
+			c.table.Return(r)
 		}
 	}
-	l.answerRepeatsLocked(errNotHeld) // The take had not even returned these leases.
-	l.signal()
+	c.answerRepeatsLocked(errNotHeld) // The take had not even returned these leases.
+	c.signal()
 }

@@ -60,17 +60,17 @@ func (c *Coordinators) localLeases(g *state.Group) (m protocol.GroupMembers) {
 }
 
 // describeMembersLocked returns the members, and the identities that have detached leases.
-func (l *coordinator) describeMembersLocked() map[lease.Member]protocol.GroupMember {
+func (c *coordinator) describeMembersLocked() map[lease.Member]protocol.GroupMember {
 	list := map[lease.Member]protocol.GroupMember{}
 	add := func(name lease.Member, p identity.Principal, node string) {
-		held, _ := l.table.Held(name)
+		held, _ := c.table.Held(name)
 		list[name] = protocol.GroupMember{ID: hex.EncodeToString(name[:4]), Identity: string(p), Node: node,
 			Held: uint64(held)}
 	}
-	for name := range l.table.Holders() {
-		add(name, l.takers[name], "")
+	for name := range c.table.Holders() {
+		add(name, c.takers[name], "")
 	}
-	for name, m := range l.members {
+	for name, m := range c.members {
 		add(name, m.Principal, m.node)
 	}
 	return list

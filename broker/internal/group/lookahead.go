@@ -37,17 +37,17 @@ type lookahead struct {
 }
 
 // waits reports whether a partition waits for the bucket.
-func (a *lookahead) waits(id topic.PartitionID) bool {
-	if p := a.downloads[id]; p != nil && p.IsDone() {
-		delete(a.downloads, id)
+func (l *lookahead) waits(id topic.PartitionID) bool {
+	if p := l.downloads[id]; p != nil && p.IsDone() {
+		delete(l.downloads, id)
 	}
-	return a.downloads[id] != nil
+	return l.downloads[id] != nil
 }
 
 // expects reports whether records are about to arrive from the bucket.
-func (a *lookahead) expects() bool {
-	for id, p := range a.downloads {
-		if a.waits(id) && p.Cause == nil {
+func (l *lookahead) expects() bool {
+	for id, p := range l.downloads {
+		if l.waits(id) && p.Cause == nil {
 			return true
 		}
 	}
@@ -55,19 +55,19 @@ func (a *lookahead) expects() bool {
 }
 
 // unmarkedLocked returns a record that was not read yet and that a member could take.
-func (l *coordinator) unmarkedLocked(now time.Time, view *state.View, a *lookahead) (r lease.Record, ok bool) {
-	if !l.table.AwaitsMarks() || len(l.skipped.list) >= state.SettleItemsMax {
+func (c *coordinator) unmarkedLocked(now time.Time, view *state.View, a *lookahead) (r lease.Record, ok bool) {
+	if !c.table.AwaitsMarks() || len(c.skipped.list) >= state.SettleItemsMax {
 		return r, false
 	}
-	for _, m := range l.members {
-		held, active := l.table.Held(m.Name)
-		if !m.takes() || held >= m.Window || l.mayLeaseLocked(m) == 0 ||
+	for _, m := range c.members {
+		held, active := c.table.Held(m.Name)
+		if !m.takes() || held >= m.Window || c.mayLeaseLocked(m) == 0 ||
 			active >= m.demand && m.prefetch(now, active) <= 0 {
 			continue
 		}
-		if may := l.allowedPartitions(m.Principal, view); may != nil {
+		if may := c.allowedPartitions(m.Principal, view); may != nil {
 			ready := func(id topic.PartitionID) bool { return !a.waits(id) && may(id) }
-			if r, ok = l.table.Unmarked(l.source(view), ready); ok {
+			if r, ok = c.table.Unmarked(c.source(view), ready); ok {
 				return r, true
 			}
 		}
@@ -77,10 +77,10 @@ func (l *coordinator) unmarkedLocked(now time.Time, view *state.View, a *lookahe
 
 // lookAhead reads the records from r on, and marks them in the table. It returns when to read again. Zero means that a
 // signal follows.
-func (l *coordinator) lookAhead(a *lookahead, g *state.Group, r lease.Record) (again time.Time) {
-	a.cancel(l.options.Store)
+func (c *coordinator) lookAhead(a *lookahead, g *state.Group, r lease.Record) (again time.Time) {
+	a.cancel(c.options.Store)
 
-	memory, closed := l.reserveRead(readbudget.ReadBytes(lookaheadBytes, l.options.Replica.View().LargestBatch()))
+	memory, closed := c.reserveRead(readbudget.ReadBytes(lookaheadBytes, c.options.Replica.View().LargestBatch()))
 	if closed != nil {
 		return time.Time{}
 	}
@@ -88,56 +88,56 @@ func (l *coordinator) lookAhead(a *lookahead, g *state.Group, r lease.Record) (a
 	pooled := readBuffers.Get().(*[]byte)
 	defer readBuffers.Put(pooled)
 
-	buf, _, _, err := l.options.Store.Read(l.options.Replica.View(), g.CreatedBy, r.Partition, r.Offset, lookaheadBytes,
+	buf, _, _, err := c.options.Store.Read(c.options.Replica.View(), g.CreatedBy, r.Partition, r.Offset, lookaheadBytes,
 		(*pooled)[:0])
 	*pooled = buf
 	switch pending := tier.AsPending(err); {
 	case pending != nil: // other partitions go on meanwhile
 		a.downloads[r.Partition] = pending
-		pending.Then(l.signal)
-		l.signal()
+		pending.Then(c.signal)
+		c.signal()
 		return time.Time{}
 	case errors.Is(err, storage.ErrTrimmed), errors.Is(err, storage.ErrClosed): // the state will know
 		return time.Now().Add(RetryDelay)
 	case err == nil && len(buf) == 0: // the state has it before it is readable
-		a.waiter = &storage.Waiter{Partition: r.Partition, From: r.Offset, Wake: l.signal}
-		if !l.options.Store.AddWaiter(a.waiter) {
-			l.signal()
+		a.waiter = &storage.Waiter{Partition: r.Partition, From: r.Offset, Wake: c.signal}
+		if !c.options.Store.AddWaiter(a.waiter) {
+			c.signal()
 		}
 		return time.Time{}
 	}
-	if err == nil && l.skipRemoved(buf, r) {
+	if err == nil && c.skipRemoved(buf, r) {
 		return time.Time{}
 	}
 	var marks []lease.Marked
 	var reasons []state.SkipReason
 	if err == nil {
-		marks, reasons, err = l.marks(&g.Spec, buf, r)
+		marks, reasons, err = c.marks(&g.Spec, buf, r)
 	}
 	if err != nil {
-		l.options.Logger.Error("records of a group cannot be read", "group", l.name, "partition", r.Partition, "offset",
+		c.options.Logger.Error("records of a group cannot be read", "group", c.name, "partition", r.Partition, "offset",
 			r.Offset, "error", err)
 		if errors.Is(err, storage.ErrCorrupt) || errors.Is(err, batch.ErrCorrupt) {
-			l.reportDamage(r.Partition)
+			c.reportDamage(r.Partition)
 		}
 		return time.Now().Add(lookaheadRetry)
 	}
-	l.mu.Lock()
-	if l.table.Short && len(marks) > lookaheadShort {
+	c.mu.Lock()
+	if c.table.Short && len(marks) > lookaheadShort {
 		marks = slices.Clone(marks[:lookaheadShort])
 	}
-	l.skipExpiredLocked(r, marks, reasons)
-	l.table.Learn(r, marks)
-	l.skipped.add(r, marks, reasons)
-	l.mu.Unlock()
-	l.signal()
+	c.skipExpiredLocked(r, marks, reasons)
+	c.table.Learn(r, marks)
+	c.skipped.add(r, marks, reasons)
+	c.mu.Unlock()
+	c.signal()
 	return time.Time{}
 }
 
 // skipExpiredLocked marks the expired records from one record on as skipped, unless they were delivered in time. A
 // settled record keeps its mark, because it may be replayed.
-func (l *coordinator) skipExpiredLocked(from lease.Record, marks []lease.Marked, reasons []state.SkipReason) {
-	cursor, ok := l.options.Replica.View().Cursor(l.id, from.Partition)
+func (c *coordinator) skipExpiredLocked(from lease.Record, marks []lease.Marked, reasons []state.SkipReason) {
+	cursor, ok := c.options.Replica.View().Cursor(c.id, from.Partition)
 	if !ok {
 		return
 	}
@@ -148,28 +148,28 @@ func (l *coordinator) skipExpiredLocked(from lease.Record, marks []lease.Marked,
 		}
 
 		r := lease.Record{Partition: from.Partition, Offset: from.Offset + topic.Offset(i)}
-		if !cursor.Redelivered(r.Offset) && !cursor.Settled(r.Offset) && !l.table.IsInProgress(r) {
+		if !cursor.Redelivered(r.Offset) && !cursor.Settled(r.Offset) && !c.table.IsInProgress(r) {
 			marks[i] = lease.Marked{Mark: lease.Skipped}
 		}
 	}
 }
 
 // reportDamage ends the members that wait for a damaged partition and hold no records.
-func (l *coordinator) reportDamage(id topic.PartitionID) {
-	view := l.options.Replica.View()
+func (c *coordinator) reportDamage(id topic.PartitionID) {
+	view := c.options.Replica.View()
 	part, _ := view.Partition(id)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for name, m := range l.members {
-		if may := l.allowedPartitions(m.Principal, view); may != nil && may(id) && m.Window > 0 && !l.holdsLocked(m) {
-			delete(l.members, name)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for name, m := range c.members {
+		if may := c.allowedPartitions(m.Principal, view); may != nil && may(id) && m.Window > 0 && !c.holdsLocked(m) {
+			delete(c.members, name)
 			m.Receiver.Ended(apierror.Corrupt(part.Topic))
 		}
 	}
 }
 
 // skipRemoved skips in one step a long run of offsets from r on whose records compaction has removed, if there is one.
-func (l *coordinator) skipRemoved(buf []byte, r lease.Record) bool {
+func (c *coordinator) skipRemoved(buf []byte, r lease.Record) bool {
 	var b batch.Batch
 	if _, err := batch.Parse(buf, &b); err != nil {
 		return false // marks reports it
@@ -179,26 +179,26 @@ func (l *coordinator) skipRemoved(buf []byte, r lease.Record) bool {
 	if count < lookaheadRecords {
 		return false
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.table.Skip(r, count)
-	l.skipped.addRange(r, count, gapReason(&b))
-	l.signal()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.table.Skip(r, count)
+	c.skipped.addRange(r, count, gapReason(&b))
+	c.signal()
 	return true
 }
 
-func (a *lookahead) cancel(log *tier.Log) {
-	if a.waiter != nil {
-		log.RemoveWaiter(a.waiter)
-		a.waiter = nil
+func (l *lookahead) cancel(log *tier.Log) {
+	if l.waiter != nil {
+		log.RemoveWaiter(l.waiter)
+		l.waiter = nil
 	}
 }
 
 // marks returns the marks of the records in buf, from one record on, and for each a reason to skip it. Expired records
 // are left to skipExpiredLocked.
-func (l *coordinator) marks(spec *state.GroupSpec, buf []byte, from lease.Record) (marks []lease.Marked,
+func (c *coordinator) marks(spec *state.GroupSpec, buf []byte, from lease.Record) (marks []lease.Marked,
 	reasons []state.SkipReason, err error) {
-	view := l.options.Replica.View()
+	view := c.options.Replica.View()
 	part, ok := view.Partition(from.Partition)
 	if !ok {
 		return nil, nil, nil // its topic was deleted just now
@@ -214,7 +214,7 @@ func (l *coordinator) marks(spec *state.GroupSpec, buf []byte, from lease.Record
 		}
 		return len(marks) < lookaheadRecords
 	}
-	now := l.options.Replica.LogTimeMs()
+	now := c.options.Replica.LogTimeMs()
 	for skipTo(b.End()) && len(buf) > 0 {
 		if buf, err = batch.Parse(buf, &b); err != nil {
 			return nil, nil, err
@@ -235,7 +235,7 @@ func (l *coordinator) marks(spec *state.GroupSpec, buf []byte, from lease.Record
 				marks = append(marks, lease.Marked{Mark: lease.Skipped})
 			case spec.Order == protocol.OrderKey && r.Key != nil:
 				moved := len(t.AddedMs) > 0 && topic.PartitionFor(r.Key, t.PartitionsAt(b.TimeMs)) != part.Index
-				marks = append(marks, lease.Marked{Mark: l.table.KeyMark(t.Incarnation, r.Key), Rank: rank(b.TimeMs, moved)})
+				marks = append(marks, lease.Marked{Mark: c.table.KeyMark(t.Incarnation, r.Key), Rank: rank(b.TimeMs, moved)})
 			default:
 				marks = append(marks, lease.Marked{Mark: lease.Free})
 			}

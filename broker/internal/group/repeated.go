@@ -30,11 +30,11 @@ func (c *check) awaitFirstSettlements(answers *pendingProposals) {
 }
 
 // answerRepeatsLocked is called when the table has the outcome of a proposal. fail is nil if all of it was stored.
-func (l *coordinator) answerRepeatsLocked(fail *apierror.Error) {
-	l.repeated = slices.DeleteFunc(l.repeated, func(r *repeatedSettlement) bool {
+func (c *coordinator) answerRepeatsLocked(fail *apierror.Error) {
+	c.repeated = slices.DeleteFunc(c.repeated, func(r *repeatedSettlement) bool {
 		before := len(r.deliveries)
 		r.deliveries = slices.DeleteFunc(r.deliveries, func(d delivery) bool {
-			return l.closed != nil || !l.table.IsSettling(r.holder, d.Record, d.attempt)
+			return c.closed != nil || !c.table.IsSettling(r.holder, d.Record, d.attempt)
 		})
 
 		failed := fail != nil && len(r.deliveries) < before

@@ -84,13 +84,13 @@ type check struct {
 	repeats []delivery // whose first settlement is on its way
 }
 
-func (l *coordinator) newCheckLocked(holder lease.Member, by identity.Principal) (*check, *apierror.Error) {
-	view := l.options.Replica.View()
-	g, fail := l.group(view)
-	if fail = cmp.Or(fail, l.closed); fail != nil {
+func (c *coordinator) newCheckLocked(holder lease.Member, by identity.Principal) (*check, *apierror.Error) {
+	view := c.options.Replica.View()
+	g, fail := c.group(view)
+	if fail = cmp.Or(fail, c.closed); fail != nil {
 		return nil, fail
 	}
-	return &check{coordinator: l, view: view, spec: &g.Spec, holder: holder, may: l.allowedPartitions(by, view),
+	return &check{coordinator: c, view: view, spec: &g.Spec, holder: holder, may: c.allowedPartitions(by, view),
 		now: time.Now()}, nil
 }
 
@@ -176,11 +176,11 @@ func settlementOf(spec *state.GroupSpec, s *protocol.Settlement, r lease.Record)
 
 // endDeliveries proposes that deliveries have ended without an acknowledgement. The node proposes this itself, not for
 // a member.
-func (l *coordinator) endDeliveries(ended []lease.Ended, cause string) {
+func (c *coordinator) endDeliveries(ended []lease.Ended, cause string) {
 	if len(ended) == 0 {
 		return
 	}
-	g, fail := l.group(l.options.Replica.View())
+	g, fail := c.group(c.options.Replica.View())
 	if fail != nil {
 		return
 	}
@@ -197,9 +197,9 @@ func (l *coordinator) endDeliveries(ended []lease.Ended, cause string) {
 			}
 			items = append(items, applyMaxDeliver(&g.Spec, s))
 		}
-		l.propose(l.options.Identity.Self().Principal, [32]byte{}, items, func(fail *apierror.Error, _ uint64) {
+		c.propose(c.options.Identity.Self().Principal, [32]byte{}, items, func(fail *apierror.Error, _ uint64) {
 			if fail != nil && fail.Code() == protocol.CodeLimit {
-				l.options.Failed(fail)
+				c.options.Failed(fail)
 			}
 		})
 	}
@@ -237,45 +237,45 @@ func applyMaxDeliver(spec *state.GroupSpec, s state.Settlement) state.Settlement
 
 // propose proposes settlements that the table has marked, and updates the table with the result. done gets the log
 // index or the error. It must not block.
-func (l *coordinator) propose(by identity.Principal, spki [32]byte, items []state.Settlement,
+func (c *coordinator) propose(by identity.Principal, spki [32]byte, items []state.Settlement,
 	done func(*apierror.Error, uint64)) {
-	if l.needsDeadLetters(items) {
-		l.queueDeadLetters(&deadLetterRequest{by: by, spki: spki, items: items, began: time.Now(),
+	if c.needsDeadLetters(items) {
+		c.queueDeadLetters(&deadLetterRequest{by: by, spki: spki, items: items, began: time.Now(),
 			answers: &pendingProposals{open: 1, done: done}})
 		return
 	}
-	l.proposeOne(by, spki, items, done)
+	c.proposeOne(by, spki, items, done)
 }
 
 // proposeOne proposes settlements as one command.
-func (l *coordinator) proposeOne(by identity.Principal, spki [32]byte, items []state.Settlement,
+func (c *coordinator) proposeOne(by identity.Principal, spki [32]byte, items []state.Settlement,
 	done func(*apierror.Error, uint64)) {
-	cmd := l.encodeSettlements(by, spki, items)
+	cmd := c.encodeSettlements(by, spki, items)
 	began := time.Now()
-	l.options.Replica.Propose(cmd, func(r state.Result, index uint64, err error) {
-		fail := l.proposalError(&r, err)
-		l.onProposed(items, fail, r.Offsets, time.Since(began))
+	c.options.Replica.Propose(cmd, func(r state.Result, index uint64, err error) {
+		fail := c.proposalError(&r, err)
+		c.onProposed(items, fail, r.Offsets, time.Since(began))
 		done(fail, index)
 	})
 }
 
 // encodeSettlements returns the command for settlements. Skipped records are not counted in cluster version 1.
-func (l *coordinator) encodeSettlements(by identity.Principal, spki [32]byte, items []state.Settlement) []byte {
+func (c *coordinator) encodeSettlements(by identity.Principal, spki [32]byte, items []state.Settlement) []byte {
 	if countsSkipped(items) {
-		cmd := state.Encode(&state.SettleSkipped{Group: l.name, ID: l.id, Resets: l.resets, Items: items})
-		if !l.options.Replica.View().NeedsUpgrade(cmd) {
+		cmd := state.Encode(&state.SettleSkipped{Group: c.name, ID: c.id, Resets: c.resets, Items: items})
+		if !c.options.Replica.View().NeedsUpgrade(cmd) {
 			return cmd
 		}
 	}
 
-	return state.Encode(&state.Settle{Group: l.name, ID: l.id, Resets: l.resets, By: string(by), SPKI: spki,
-		PolicyVersion: l.options.Authority.Policy().Version(), Items: items})
+	return state.Encode(&state.Settle{Group: c.name, ID: c.id, Resets: c.resets, By: string(by), SPKI: spki,
+		PolicyVersion: c.options.Authority.Policy().Version(), Items: items})
 }
 
 // proposalError is nil if a command took effect.
-func (l *coordinator) proposalError(r *state.Result, err error) *apierror.Error {
+func (c *coordinator) proposalError(r *state.Result, err error) *apierror.Error {
 	if err != nil {
-		return apierror.From(l.options.Logger, err)
+		return apierror.From(c.options.Logger, err)
 	}
 	return apierror.FromResult(r)
 }
@@ -286,13 +286,13 @@ const limitedRetryDelay = 10 * time.Second
 
 // onProposed updates the table with the result of settlements. leftOut lists the indexes of those that a limit
 // rejected, in ascending order.
-func (l *coordinator) onProposed(items []state.Settlement, fail *apierror.Error, leftOut []topic.Offset,
+func (c *coordinator) onProposed(items []state.Settlement, fail *apierror.Error, leftOut []topic.Offset,
 	took time.Duration) {
 	ok := fail == nil || len(leftOut) > 0
 
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.times.observe(took)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.times.observe(took)
 	now := time.Now()
 	for i := range items {
 		s := &items[i]
@@ -303,17 +303,17 @@ func (l *coordinator) onProposed(items []state.Settlement, fail *apierror.Error,
 		if len(leftOut) > 0 && leftOut[0] == topic.Offset(i) {
 			leftOut, due = leftOut[1:], now.Add(limitedRetryDelay)
 		}
-		for r := range l.table.HeldIn(lease.Record{Partition: s.Partition, Offset: s.Offset}, s.Count) {
+		for r := range c.table.HeldIn(lease.Record{Partition: s.Partition, Offset: s.Offset}, s.Count) {
 			switch {
 			case !ok:
-				l.table.Undo(now, r)
+				c.table.Undo(now, r)
 			case s.Op == state.SettleRelease:
-				l.table.Return(r)
+				c.table.Return(r)
 			default:
-				l.table.Done(r, due)
+				c.table.Done(r, due)
 			}
 		}
 	}
-	l.answerRepeatsLocked(fail)
-	l.signal()
+	c.answerRepeatsLocked(fail)
+	c.signal()
 }

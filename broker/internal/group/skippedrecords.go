@@ -80,27 +80,27 @@ func (s *skippedRecords) addRange(r lease.Record, count uint32, reason state.Ski
 }
 
 // settleSkipped settles skipped records, and returns when to try again. Zero means that a signal follows.
-func (l *coordinator) settleSkipped() time.Time {
-	l.mu.Lock()
+func (c *coordinator) settleSkipped() time.Time {
+	c.mu.Lock()
 	now := time.Now()
-	if len(l.skipped.list) == 0 || l.skipped.sending || now.Before(l.skipped.after) {
-		defer l.mu.Unlock()
-		return l.skipped.after
+	if len(c.skipped.list) == 0 || c.skipped.sending || now.Before(c.skipped.after) {
+		defer c.mu.Unlock()
+		return c.skipped.after
 	}
-	n := min(len(l.skipped.list), state.SettleItemsMax)
-	items := l.skipped.list[:n:n]
-	l.skipped.list = l.skipped.list[n:]
-	l.skipped.sending = true
-	l.skipped.after = time.Time{}
-	l.mu.Unlock()
-	l.propose(l.options.Identity.Self().Principal, [32]byte{}, items, func(fail *apierror.Error, _ uint64) {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		l.skipped.sending = false
+	n := min(len(c.skipped.list), state.SettleItemsMax)
+	items := c.skipped.list[:n:n]
+	c.skipped.list = c.skipped.list[n:]
+	c.skipped.sending = true
+	c.skipped.after = time.Time{}
+	c.mu.Unlock()
+	c.propose(c.options.Identity.Self().Principal, [32]byte{}, items, func(fail *apierror.Error, _ uint64) {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.skipped.sending = false
 		if fail != nil {
-			l.skipped.list, l.skipped.after = append(items, l.skipped.list...), time.Now().Add(lookaheadRetry)
+			c.skipped.list, c.skipped.after = append(items, c.skipped.list...), time.Now().Add(lookaheadRetry)
 		}
-		l.signal()
+		c.signal()
 	})
 	return time.Time{}
 }

@@ -20,7 +20,7 @@ import (
 )
 
 // CreateToken registers an enrolment token. Any node can; only issuing nodes accept it later.
-func CreateToken(c *session.Caller, j cluster.AuthVersion, m *protocol.TokenCreate) (protocol.Message, *apierror.Error) {
+func CreateToken(c *session.Caller, auth cluster.AuthVersion, m *protocol.TokenCreate) (protocol.Message, *apierror.Error) {
 	spec := &m.Spec
 	spec.TTL = cmp.Or(spec.TTL, 10*time.Minute)
 	spec.Lifetime = cmp.Or(spec.Lifetime, 30*24*time.Hour)
@@ -59,7 +59,7 @@ func CreateToken(c *session.Caller, j cluster.AuthVersion, m *protocol.TokenCrea
 		t.LastDayMs = spec.LastDay.UnixMilli()
 		t.ExpiresMs = min(t.ExpiresMs, t.LastDayMs)
 	}
-	r, _, fail := c.Do(j, state.Encode(&state.CreateToken{Token: t}))
+	r, _, fail := c.Do(auth, state.Encode(&state.CreateToken{Token: t}))
 	if fail != nil {
 		return nil, fail
 	}

@@ -11,13 +11,13 @@ import (
 )
 
 // CheckTopic fails as CreateTopic would, or as AlterTopic would if the topic exists. It changes nothing.
-func CheckTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicCheck) (protocol.Message, *apierror.Error) {
+func CheckTopic(c *session.Caller, auth cluster.AuthVersion, m *protocol.TopicCheck) (protocol.Message, *apierror.Error) {
 	growth := state.Growth{By: string(c.Peer.Principal), Topics: m.EarlierTopics, Partitions: m.EarlierPartitions,
 		TopicsMax: uint64(c.Node.Limits.Topics), PartitionsMax: uint64(c.Node.Limits.Partitions)}
 
 	var fail *apierror.Error
 	if old, exists := c.Node.Replica.View().Topic(topic.Name(m.Name)); exists {
-		fail = checkAlteration(c, j, m)
+		fail = checkAlteration(c, auth, m)
 		if old.CreatedBy == growth.By { // Partitions count for the creator of their topic.
 			growth.Partitions += max(m.Spec.Partitions, old.Spec.Partitions) - old.Spec.Partitions
 		}
@@ -38,13 +38,13 @@ func CheckTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicCheck
 	return &protocol.OK{}, nil
 }
 
-func checkAlteration(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicCheck) *apierror.Error {
+func checkAlteration(c *session.Caller, auth cluster.AuthVersion, m *protocol.TopicCheck) *apierror.Error {
 	cmd, fail := alteration(c, &protocol.TopicAlter{Name: m.Name, Spec: m.Spec, Reset: m.Reset})
 	if fail != nil {
 		return fail
 	}
 
-	if r, refused := c.Node.Replica.Refuses(j, cmd); refused {
+	if r, refused := c.Node.Replica.Refuses(auth, cmd); refused {
 		return apierror.FromResult(&r)
 	}
 

@@ -12,7 +12,7 @@ import (
 )
 
 // ensureDeadLetterTopic checks that the client may publish to a dead-letter topic, and creates the topic if necessary.
-func ensureDeadLetterTopic(c *session.Caller, j cluster.AuthVersion, name topic.Name) *apierror.Error {
+func ensureDeadLetterTopic(c *session.Caller, auth cluster.AuthVersion, name topic.Name) *apierror.Error {
 	if name == "" {
 		return nil
 	}
@@ -35,6 +35,6 @@ func ensureDeadLetterTopic(c *session.Caller, j cluster.AuthVersion, name topic.
 			fmt.Sprintf("the dead-letter topic %s does not exist, and you may not create it; "+
 				"ask an admin to create it, or choose another topic", name))
 	}
-	_, _, fail := c.CreateTopic(j, name, spec, true)
+	_, _, fail := c.CreateTopic(auth, name, spec, true)
 	return fail
 }

@@ -12,7 +12,7 @@ import (
 
 // SettleDeadRecords replays or purges dead records. It does not check whether the records are dead: whoever manages a
 // group may have any record of its topics delivered to it, as with a reset.
-func SettleDeadRecords(c *session.Caller, j cluster.AuthVersion, m *protocol.DeadSettle) (protocol.Message,
+func SettleDeadRecords(c *session.Caller, auth cluster.AuthVersion, m *protocol.DeadSettle) (protocol.Message,
 	*apierror.Error) {
 	name := topic.Name(m.Group)
 
@@ -49,7 +49,7 @@ func SettleDeadRecords(c *session.Caller, j cluster.AuthVersion, m *protocol.Dea
 	if fail := maySettleDead(c, g, m); fail != nil {
 		return nil, fail
 	}
-	r, index, fail := c.Do(j, cmd)
+	r, index, fail := c.Do(auth, cmd)
 	if fail != nil {
 		return nil, fail
 	}

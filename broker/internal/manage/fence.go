@@ -13,7 +13,7 @@ import (
 
 // AddFence takes the fence of this cluster from any client: its signature is the authority. It keeps one for an
 // ancestor only if the signer brings it, because every client knows the earlier ones.
-func AddFence(c *session.Caller, j cluster.AuthVersion, m *protocol.Fence) (protocol.Message, *apierror.Error) {
+func AddFence(c *session.Caller, auth cluster.AuthVersion, m *protocol.Fence) (protocol.Message, *apierror.Error) {
 	cmd, fail := checkFence(c.Node, m)
 	if fail != nil {
 		return nil, fail
@@ -21,7 +21,7 @@ func AddFence(c *session.Caller, j cluster.AuthVersion, m *protocol.Fence) (prot
 	if m.Old != c.Node.Replica.View().ClusterID() && cmd.By != string(c.Peer.Principal) {
 		return nil, apierror.Invalid("the fence is not for this cluster, and only %s may add it here", cmd.By)
 	}
-	return doAndConfirm(c, j, state.Encode(cmd))
+	return doAndConfirm(c, auth, state.Encode(cmd))
 }
 
 // AddFenceOfNode is AddFence for a node of the cluster that replaces this one.
@@ -58,18 +58,18 @@ func checkFence(n *session.Node, m *protocol.Fence) (*state.AddFence, *apierror.
 }
 
 // FenceGone ends the alert about an old cluster that will never confirm its fence.
-func FenceGone(c *session.Caller, j cluster.AuthVersion, m *protocol.FenceGone) (protocol.Message, *apierror.Error) {
-	return doAndConfirm(c, j, state.Encode(&state.SettleFence{Old: m.Old, Gone: true}))
+func FenceGone(c *session.Caller, auth cluster.AuthVersion, m *protocol.FenceGone) (protocol.Message, *apierror.Error) {
+	return doAndConfirm(c, auth, state.Encode(&state.SettleFence{Old: m.Old, Gone: true}))
 }
 
 // Unfence lets a fenced cluster serve again.
-func Unfence(c *session.Caller, j cluster.AuthVersion, _ *protocol.Unfence) (protocol.Message, *apierror.Error) {
-	return doAndConfirm(c, j, state.Encode(&state.Unfence{By: string(c.Peer.Principal)}))
+func Unfence(c *session.Caller, auth cluster.AuthVersion, _ *protocol.Unfence) (protocol.Message, *apierror.Error) {
+	return doAndConfirm(c, auth, state.Encode(&state.Unfence{By: string(c.Peer.Principal)}))
 }
 
 // doAndConfirm answers a command with OK once this node has applied it.
-func doAndConfirm(c *session.Caller, j cluster.AuthVersion, cmd []byte) (protocol.Message, *apierror.Error) {
-	_, index, fail := c.Do(j, cmd)
+func doAndConfirm(c *session.Caller, auth cluster.AuthVersion, cmd []byte) (protocol.Message, *apierror.Error) {
+	_, index, fail := c.Do(auth, cmd)
 	if fail != nil {
 		return nil, fail
 	}

@@ -15,7 +15,7 @@ import (
 )
 
 // AlterGroup changes settings of a group. They apply to its members immediately.
-func AlterGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupAlter) (protocol.Message, *apierror.Error) {
+func AlterGroup(c *session.Caller, auth cluster.AuthVersion, m *protocol.GroupAlter) (protocol.Message, *apierror.Error) {
 	name := topic.Name(m.Name)
 	slices.SortFunc(m.Spec.Filters, protocol.CompareFilters)
 	reset, err := setting.Group.CheckChange(&m.Spec, m.Reset, c.Node.Replica.View().ClusterVersion())
@@ -40,7 +40,7 @@ func AlterGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupAlter
 		return nil, fail
 	}
 	if m.Spec.DeadLetter != "" || !slices.Equal(next.Topics, g.Spec.Topics) { // new topics bring other dead letters
-		if fail := ensureDeadLetterTopic(c, j, next.DeadLetterTopic()); fail != nil {
+		if fail := ensureDeadLetterTopic(c, auth, next.DeadLetterTopic()); fail != nil {
 			return nil, fail
 		}
 	}
@@ -49,7 +49,7 @@ func AlterGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupAlter
 	if fail != nil {
 		return nil, fail
 	}
-	_, index, fail := c.Do(j, encoded)
+	_, index, fail := c.Do(auth, encoded)
 	if fail != nil {
 		return nil, fail
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // ResetGroup moves a group to another position, or returns what such a move would change.
-func ResetGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupReset) (protocol.Message, *apierror.Error) {
+func ResetGroup(c *session.Caller, auth cluster.AuthVersion, m *protocol.GroupReset) (protocol.Message, *apierror.Error) {
 	name := topic.Name(m.Name)
 
 	// This node must know the latest records, and which topics are queues.
@@ -23,7 +23,7 @@ func ResetGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupReset
 
 	view := c.Node.Replica.View()
 	if g, ok := view.KafkaGroup(name); ok {
-		return resetKafkaGroup(c, j, g, m)
+		return resetKafkaGroup(c, auth, g, m)
 	}
 	g, ok := view.Group(name)
 	if !ok {
@@ -37,7 +37,7 @@ func ResetGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupReset
 	if fail != nil || m.Dry {
 		return plan, fail
 	}
-	r, index, fail := c.Do(j, state.Encode(&state.ResetGroup{Name: name, ID: g.ID, Resets: m.Resets,
+	r, index, fail := c.Do(auth, state.Encode(&state.ResetGroup{Name: name, ID: g.ID, Resets: m.Resets,
 		Starts: starts, By: string(c.Peer.Principal)}))
 	if fail != nil {
 		return nil, fail

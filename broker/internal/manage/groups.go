@@ -19,7 +19,7 @@ import (
 )
 
 // CreateGroup creates a group. It succeeds if the group exists with the same settings.
-func CreateGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupCreate) (protocol.Message, *apierror.Error) {
+func CreateGroup(c *session.Caller, auth cluster.AuthVersion, m *protocol.GroupCreate) (protocol.Message, *apierror.Error) {
 	name := topic.Name(m.Name)
 	slices.SortFunc(m.Spec.Filters, protocol.CompareFilters)
 	complete := m.Spec // the state machine fills in the defaults of the cluster version
@@ -33,14 +33,14 @@ func CreateGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupCrea
 	if fail := startPositions(c, &cmd, m); fail != nil {
 		return nil, fail
 	}
-	if fail := ensureDeadLetterTopic(c, j, m.Spec.DeadLetterTopic()); fail != nil {
+	if fail := ensureDeadLetterTopic(c, auth, m.Spec.DeadLetterTopic()); fail != nil {
 		return nil, fail
 	}
 	encoded, fail := createCommand(c, &cmd, &complete)
 	if fail != nil {
 		return nil, fail
 	}
-	r, index, fail := c.Do(j, encoded)
+	r, index, fail := c.Do(auth, encoded)
 	if fail != nil {
 		return nil, fail
 	}
@@ -212,9 +212,9 @@ func ListGroups(c *session.Caller, m *protocol.GroupList) (protocol.Message, *ap
 }
 
 // PauseGroup stops or resumes deliveries.
-func PauseGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupPause) (protocol.Message, *apierror.Error) {
+func PauseGroup(c *session.Caller, auth cluster.AuthVersion, m *protocol.GroupPause) (protocol.Message, *apierror.Error) {
 	name := topic.Name(m.Name)
-	_, index, fail := c.Do(j, state.Encode(&state.PauseGroup{Name: name, Paused: m.Paused, By: string(c.Peer.Principal)}))
+	_, index, fail := c.Do(auth, state.Encode(&state.PauseGroup{Name: name, Paused: m.Paused, By: string(c.Peer.Principal)}))
 	if fail != nil {
 		return nil, fail
 	}
@@ -222,7 +222,7 @@ func PauseGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupPause
 }
 
 // DeleteGroup removes a group. A Kafka group must have no members.
-func DeleteGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupDelete) (protocol.Message, *apierror.Error) {
+func DeleteGroup(c *session.Caller, auth cluster.AuthVersion, m *protocol.GroupDelete) (protocol.Message, *apierror.Error) {
 	name := topic.Name(m.Name)
 	if fail := mayRemoveGroup(c, name); fail != nil {
 		return nil, fail
@@ -232,7 +232,7 @@ func DeleteGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.GroupDele
 	if _, ok := c.Node.Replica.View().KafkaGroup(name); ok {
 		cmd = state.Encode(&state.DeleteKafkaGroup{Group: name, By: string(c.Peer.Principal)})
 	}
-	_, index, fail := c.Do(j, cmd)
+	_, index, fail := c.Do(auth, cmd)
 	if fail != nil {
 		return nil, fail
 	}

@@ -97,7 +97,7 @@ func kafkaGroupAnswer(c *session.Caller, view *state.View, g *state.KafkaGroup) 
 
 // resetKafkaGroup commits offsets in the topic that m names, or else in the topics that have some. The group must have
 // no members, because they keep their positions in memory.
-func resetKafkaGroup(c *session.Caller, j cluster.AuthVersion, g *state.KafkaGroup,
+func resetKafkaGroup(c *session.Caller, auth cluster.AuthVersion, g *state.KafkaGroup,
 	m *protocol.GroupReset) (protocol.Message, *apierror.Error) {
 	view := c.Node.Replica.View()
 	plan := &protocol.GroupPlan{Kafka: true}
@@ -118,10 +118,10 @@ func resetKafkaGroup(c *session.Caller, j cluster.AuthVersion, g *state.KafkaGro
 	for _, s := range starts {
 		cmd.Offsets = append(cmd.Offsets, state.CommittedOffset{Partition: s.Partition, Offset: s.Offset})
 	}
-	if fail := c.AttachKafkaGroup(j, g.Name, cmd.Offsets); fail != nil {
+	if fail := c.AttachKafkaGroup(auth, g.Name, cmd.Offsets); fail != nil {
 		return nil, fail
 	}
-	if _, plan.Applied, fail = c.Do(j, state.Encode(&state.ResetOffsets{CommitOffsets: cmd})); fail != nil {
+	if _, plan.Applied, fail = c.Do(auth, state.Encode(&state.ResetOffsets{CommitOffsets: cmd})); fail != nil {
 		return nil, fail
 	}
 	c.Node.Logger.Info("group reset", "group", g.Name, "by", c.Peer.Principal)

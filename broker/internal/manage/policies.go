@@ -22,12 +22,12 @@ func GetPolicy(c *session.Caller, _ *protocol.PolicyGet) (protocol.Message, *api
 
 // ApplyPolicy replaces the policy. It compiles the document and runs its tests first, so an invalid one is never
 // proposed.
-func ApplyPolicy(c *session.Caller, j cluster.AuthVersion, m *protocol.PolicyApply) (protocol.Message, *apierror.Error) {
+func ApplyPolicy(c *session.Caller, auth cluster.AuthVersion, m *protocol.PolicyApply) (protocol.Message, *apierror.Error) {
 	if fail := checkPolicyChange(c, m); fail != nil {
 		return nil, fail
 	}
 
-	r, index, fail := c.Do(j, state.Encode(&state.SetPolicy{Expect: m.Expect, Document: m.Document,
+	r, index, fail := c.Do(auth, state.Encode(&state.SetPolicy{Expect: m.Expect, Document: m.Document,
 		By: string(c.Peer.Principal)}))
 	if fail != nil {
 		return nil, fail

@@ -18,7 +18,7 @@ import (
 const attachmentsShown = 250
 
 // DetachGroup makes a queue stop keeping records for a group.
-func DetachGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicDetach) (protocol.Message, *apierror.Error) {
+func DetachGroup(c *session.Caller, auth cluster.AuthVersion, m *protocol.TopicDetach) (protocol.Message, *apierror.Error) {
 	if fail := c.After(protocol.AfterLinearizable); fail != nil {
 		return nil, fail.WithOutcome(protocol.OutcomeRejected)
 	}
@@ -28,7 +28,7 @@ func DetachGroup(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicDeta
 	}
 
 	cmd := &state.DetachGroup{Queue: topic.Name(m.Name), Group: topic.Name(m.Group), By: string(c.Peer.Principal)}
-	_, index, fail := c.Do(j, state.Encode(cmd))
+	_, index, fail := c.Do(auth, state.Encode(cmd))
 	if fail != nil {
 		return nil, fail
 	}

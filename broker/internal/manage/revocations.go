@@ -13,7 +13,7 @@ import (
 )
 
 // Revoke adds or removes an entry of the revocation list.
-func Revoke(c *session.Caller, j cluster.AuthVersion, m *protocol.Revoke) (protocol.Message, *apierror.Error) {
+func Revoke(c *session.Caller, auth cluster.AuthVersion, m *protocol.Revoke) (protocol.Message, *apierror.Error) {
 	entry, err := state.RevocationOf(&m.Entry)
 	sinceMs := max(m.Since.UnixMilli(), 0)
 	switch {
@@ -28,7 +28,7 @@ func Revoke(c *session.Caller, j cluster.AuthVersion, m *protocol.Revoke) (proto
 		return nil, apierror.Invalid("since must be in the past, and needs descendants")
 	}
 	if m.Remove {
-		index, fail := changeRevocations(c, j, m, entry, 0)
+		index, fail := changeRevocations(c, auth, m, entry, 0)
 		if fail != nil {
 			return nil, fail
 		}
@@ -49,7 +49,7 @@ func Revoke(c *session.Caller, j cluster.AuthVersion, m *protocol.Revoke) (proto
 		fail = checkLockout(c, voters, answer)
 	}
 	if fail == nil && !m.DryRun {
-		answer.Applied, fail = changeRevocations(c, j, m, entry, sinceMs)
+		answer.Applied, fail = changeRevocations(c, auth, m, entry, sinceMs)
 	}
 	for next() {
 	}
@@ -60,7 +60,7 @@ func Revoke(c *session.Caller, j cluster.AuthVersion, m *protocol.Revoke) (proto
 }
 
 // changeRevocations takes a request through the log, and puts the new list in force on this node.
-func changeRevocations(c *session.Caller, j cluster.AuthVersion, m *protocol.Revoke, entry state.Revocation,
+func changeRevocations(c *session.Caller, auth cluster.AuthVersion, m *protocol.Revoke, entry state.Revocation,
 	sinceMs int64) (index uint64, fail *apierror.Error) {
 	entry.AtMs = time.Now().UnixMilli()
 	revoke := state.Revoke{Remove: m.Remove, By: string(c.Peer.Principal), Entry: entry}
@@ -69,7 +69,7 @@ func changeRevocations(c *session.Caller, j cluster.AuthVersion, m *protocol.Rev
 		cmd = state.Encode(&state.RevokeSince{Revoke: revoke, SinceMs: sinceMs})
 	}
 	before := c.Node.Replica.View().RevocationVersion()
-	r, index, fail := c.Do(j, cmd)
+	r, index, fail := c.Do(auth, cmd)
 	if fail != nil {
 		if fail.Code() == protocol.CodeLimit {
 			fail = fail.WithLimit("revocations")

@@ -41,13 +41,13 @@ func ListScheduled(c *session.Caller, m *protocol.ScheduleList) (protocol.Messag
 }
 
 // CancelScheduled cancels a scheduled record.
-func CancelScheduled(c *session.Caller, j cluster.AuthVersion, m *protocol.ScheduleCancel) (protocol.Message,
+func CancelScheduled(c *session.Caller, auth cluster.AuthVersion, m *protocol.ScheduleCancel) (protocol.Message,
 	*apierror.Error) {
 	cmd := state.CancelScheduled{ID: topic.Offset(min(m.ID, 1<<62)), By: string(c.Peer.Principal)}
 	if c.Subject().Has(policy.Admin).Allow {
 		cmd.By, cmd.Admin = "", cmd.By
 	}
-	_, index, fail := c.Do(j, state.Encode(&cmd))
+	_, index, fail := c.Do(auth, state.Encode(&cmd))
 	if fail != nil {
 		return nil, fail
 	}

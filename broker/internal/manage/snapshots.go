@@ -54,8 +54,8 @@ type openSnapshot struct {
 }
 
 // Open starts a new segment, and opens a snapshot of everything before it.
-func (t *Snapshots) Open(_ uint64, m *protocol.SnapshotOpen) (protocol.Message, *apierror.Error) {
-	c := t.caller
+func (s *Snapshots) Open(_ uint64, m *protocol.SnapshotOpen) (protocol.Message, *apierror.Error) {
+	c := s.caller
 	recipients, err := archive.ParseRecipients(m.Recipients)
 	if len(m.Recipients) == 0 {
 		recipients = c.Node.Replica.ArchiveRecipients()
@@ -77,16 +77,16 @@ func (t *Snapshots) Open(_ uint64, m *protocol.SnapshotOpen) (protocol.Message, 
 		return nil, snapshotError(c, err)
 	}
 	head := export.Head()
-	s := &openSnapshot{export: export.Export, stream: export}
+	snapshot := &openSnapshot{export: export.Export, stream: export}
 	if export.TieredRecords > 0 && !m.WithoutTier {
 		err = apierror.Invalid("a snapshot would lack the tiered records that only the bucket has (%d); use the "+
 			"archive, or accept that with 'waxwing snapshot save --without-tier' (HTTPS: ?without_tier). A client "+
 			"without that option needs an upgrade", export.TieredRecords)
 	} else if recipients != nil {
 		w := archive.Writer{Cluster: head.Cluster, Node: head.Node, Recipients: recipients, Signer: c.Node.Identity.Signer()}
-		s.stream, err = w.Snapshot(head.Index, export)
+		snapshot.stream, err = w.Snapshot(head.Index, export)
 	}
-	if err == nil && !t.add(s) {
+	if err == nil && !s.add(snapshot) {
 		err = storage.ErrClosed
 	}
 	if err != nil {
@@ -97,47 +97,47 @@ func (t *Snapshots) Open(_ uint64, m *protocol.SnapshotOpen) (protocol.Message, 
 	records, bytes := head.Totals()
 	c.Node.Logger.Info("snapshot opened", "by", c.Peer.Principal, "index", head.Index, "segments", len(head.Segments),
 		"bytes", bytes)
-	return &protocol.Snapshot{Token: s.token, Index: head.Index, Records: records, Bytes: bytes,
+	return &protocol.Snapshot{Token: snapshot.token, Index: head.Index, Records: records, Bytes: bytes,
 		TieredRecords: export.TieredRecords}, nil
 }
 
 // add registers a snapshot. It returns false if the connection has ended.
-func (t *Snapshots) add(s *openSnapshot) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.ended {
+func (s *Snapshots) add(snapshot *openSnapshot) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.ended {
 		return false
 	}
-	t.next++
-	s.token = t.next
-	s.idle = time.AfterFunc(snapshotIdle, func() { t.end(s, "nobody read it") })
-	t.open[s.token] = s
+	s.next++
+	snapshot.token = s.next
+	snapshot.idle = time.AfterFunc(snapshotIdle, func() { s.end(snapshot, "nobody read it") })
+	s.open[snapshot.token] = snapshot
 	return true
 }
 
 // find returns an open snapshot.
-func (t *Snapshots) find(token uint64) *openSnapshot {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.open[token]
+func (s *Snapshots) find(token uint64) *openSnapshot {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.open[token]
 }
 
 // Read sends the next part.
-func (t *Snapshots) Read(id uint64, m *protocol.SnapshotRead) (protocol.Message, *apierror.Error) {
-	c := t.caller
-	s := t.find(m.Token)
-	if s == nil {
+func (s *Snapshots) Read(id uint64, m *protocol.SnapshotRead) (protocol.Message, *apierror.Error) {
+	c := s.caller
+	snapshot := s.find(m.Token)
+	if snapshot == nil {
 		return nil, apierror.New(protocol.CodeNotFound,
 			fmt.Sprintf("this connection has no open snapshot %d; snapshots end with their connection, or when they are "+
 				"not read for %v; open a new one", m.Token, snapshotIdle))
 	}
-	last, err := s.send(c, id, m)
+	last, err := snapshot.send(c, id, m)
 	switch {
 	case err != nil:
-		t.end(s, "it could not be read")
+		s.end(snapshot, "it could not be read")
 		return nil, snapshotError(c, err)
 	case last != nil:
-		t.end(s, "whole")
+		s.end(snapshot, "whole")
 		return last, nil
 	}
 	return nil, nil
@@ -177,38 +177,38 @@ func (s *openSnapshot) send(c *session.Caller, id uint64, m *protocol.SnapshotRe
 }
 
 // Close ends a snapshot.
-func (t *Snapshots) Close(_ uint64, m *protocol.SnapshotClose) (protocol.Message, *apierror.Error) {
-	if s := t.find(m.Token); s != nil {
-		t.end(s, "the client closed it")
+func (s *Snapshots) Close(_ uint64, m *protocol.SnapshotClose) (protocol.Message, *apierror.Error) {
+	if snapshot := s.find(m.Token); snapshot != nil {
+		s.end(snapshot, "the client closed it")
 	}
 	return &protocol.OK{}, nil
 }
 
 // end closes a snapshot and unpins its segments.
-func (t *Snapshots) end(s *openSnapshot, why string) {
-	c := t.caller
-	s.once.Do(func() {
-		t.mu.Lock()
-		delete(t.open, s.token)
-		t.mu.Unlock()
+func (s *Snapshots) end(snapshot *openSnapshot, why string) {
+	c := s.caller
+	snapshot.once.Do(func() {
 		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.idle.Stop()
-		s.export.Close()
+		delete(s.open, snapshot.token)
+		s.mu.Unlock()
+		snapshot.mu.Lock()
+		defer snapshot.mu.Unlock()
+		snapshot.idle.Stop()
+		snapshot.export.Close()
 		<-c.Node.Snapshots
-		c.Node.Logger.Info("snapshot ended", "by", c.Peer.Principal, "index", s.export.Head().Index, "sent_bytes", s.offset,
+		c.Node.Logger.Info("snapshot ended", "by", c.Peer.Principal, "index", snapshot.export.Head().Index, "sent_bytes", snapshot.offset,
 			"why", why)
 	})
 }
 
 // End ends all snapshots of the connection.
-func (t *Snapshots) End() {
-	t.mu.Lock()
-	t.ended = true
-	list := slices.Collect(maps.Values(t.open))
-	t.mu.Unlock()
-	for _, s := range list {
-		t.end(s, "its connection ended")
+func (s *Snapshots) End() {
+	s.mu.Lock()
+	s.ended = true
+	list := slices.Collect(maps.Values(s.open))
+	s.mu.Unlock()
+	for _, snapshot := range list {
+		s.end(snapshot, "its connection ended")
 	}
 }
 

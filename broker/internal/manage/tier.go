@@ -13,7 +13,7 @@ import (
 )
 
 // GiveUpRecords declares tiered records lost, if this node confirms that the bucket has none of them.
-func GiveUpRecords(c *session.Caller, j cluster.AuthVersion, m *protocol.TierGiveUp) (protocol.Message,
+func GiveUpRecords(c *session.Caller, auth cluster.AuthVersion, m *protocol.TierGiveUp) (protocol.Message,
 	*apierror.Error) {
 	if fail := c.After(protocol.AfterLinearizable); fail != nil {
 		return nil, fail.WithOutcome(protocol.OutcomeRejected)
@@ -29,7 +29,7 @@ func GiveUpRecords(c *session.Caller, j cluster.AuthVersion, m *protocol.TierGiv
 		return nil, bucketRefusal("nothing is given up", err)
 	}
 
-	return doAndConfirm(c, j, state.Encode(
+	return doAndConfirm(c, auth, state.Encode(
 		&state.GiveUpRecords{Name: p.Topic, Partition: p.ID, Range: lost, By: string(c.Peer.Principal)}))
 }
 
@@ -65,13 +65,13 @@ func tieredPartition(c *session.Caller, m *protocol.TierGiveUp) (p state.Partiti
 }
 
 // RemoveClusterObjects deletes objects that another cluster has left in the bucket.
-func RemoveClusterObjects(c *session.Caller, j cluster.AuthVersion, m *protocol.TierRemove) (protocol.Message,
+func RemoveClusterObjects(c *session.Caller, auth cluster.AuthVersion, m *protocol.TierRemove) (protocol.Message,
 	*apierror.Error) {
 	if fail := c.After(protocol.AfterLinearizable); fail != nil {
 		return nil, fail.WithOutcome(protocol.OutcomeRejected)
 	}
 
-	deleted, more, err := c.Node.Replica.RemoveClusterObjects(c.Context(), j, m.Cluster, m.WithArchive)
+	deleted, more, err := c.Node.Replica.RemoveClusterObjects(c.Context(), auth, m.Cluster, m.WithArchive)
 	if deleted > 0 {
 		// The audit log must show these deletions as done. The next request meets the error again.
 		return &protocol.TierRemoved{Objects: deleted, More: more || err != nil}, nil
@@ -87,7 +87,7 @@ func RemoveClusterObjects(c *session.Caller, j cluster.AuthVersion, m *protocol.
 }
 
 // ResumeDeletions lets the cluster delete in its bucket again, after it has met objects of another one with its ID.
-func ResumeDeletions(c *session.Caller, j cluster.AuthVersion, _ *protocol.ArchiveResume) (protocol.Message,
+func ResumeDeletions(c *session.Caller, auth cluster.AuthVersion, _ *protocol.ArchiveResume) (protocol.Message,
 	*apierror.Error) {
 	if fail := c.After(protocol.AfterLinearizable); fail != nil {
 		return nil, fail.WithOutcome(protocol.OutcomeRejected)
@@ -98,7 +98,7 @@ func ResumeDeletions(c *session.Caller, j cluster.AuthVersion, _ *protocol.Archi
 		return nil, bucketRefusal("nothing has changed", err)
 	}
 
-	return doAndConfirm(c, j, state.Encode(cmd))
+	return doAndConfirm(c, auth, state.Encode(cmd))
 }
 
 // bucketRefusal passes the reason on. The caller is an administrator, who may know about the bucket.

@@ -39,7 +39,7 @@ func pendingToken(t *state.Token) protocol.PendingToken {
 }
 
 // RemoveToken makes a token unusable.
-func RemoveToken(c *session.Caller, j cluster.AuthVersion, m *protocol.TokenRemove) (protocol.Message, *apierror.Error) {
+func RemoveToken(c *session.Caller, auth cluster.AuthVersion, m *protocol.TokenRemove) (protocol.Message, *apierror.Error) {
 	if fail := c.After(protocol.AfterLinearizable); fail != nil {
 		return nil, fail
 	}
@@ -52,7 +52,7 @@ func RemoveToken(c *session.Caller, j cluster.AuthVersion, m *protocol.TokenRemo
 	case t.Removed:
 		return &protocol.OK{Applied: c.Node.Replica.View().Applied()}, nil
 	}
-	_, index, fail := c.Do(j, state.Encode(&state.RemoveToken{Hash: t.Hash, By: string(c.Peer.Principal)}))
+	_, index, fail := c.Do(auth, state.Encode(&state.RemoveToken{Hash: t.Hash, By: string(c.Peer.Principal)}))
 	if fail != nil {
 		return nil, fail
 	}

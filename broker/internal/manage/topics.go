@@ -15,15 +15,15 @@ import (
 )
 
 // CreateTopic creates a topic, or returns the existing one if the request allows that.
-func CreateTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicCreate) (protocol.Message, *apierror.Error) {
+func CreateTopic(c *session.Caller, auth cluster.AuthVersion, m *protocol.TopicCreate) (protocol.Message, *apierror.Error) {
 	name := topic.Name(m.Name)
 	if m.Auto {
-		return createAutomatically(c, j, name)
+		return createAutomatically(c, auth, name)
 	}
 	if err := setting.Topic.Check(&m.Spec, nil); err != nil {
 		return nil, apierror.Invalid("%v", err)
 	}
-	r, index, fail := c.CreateTopic(j, name, m.Spec, m.IfNotExists)
+	r, index, fail := c.CreateTopic(auth, name, m.Spec, m.IfNotExists)
 	if fail != nil {
 		return nil, fail
 	}
@@ -32,11 +32,11 @@ func CreateTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicCrea
 }
 
 // createAutomatically creates a missing topic if an auto_create rule of the policy covers it.
-func createAutomatically(c *session.Caller, j cluster.AuthVersion, name topic.Name) (protocol.Message, *apierror.Error) {
+func createAutomatically(c *session.Caller, auth cluster.AuthVersion, name topic.Name) (protocol.Message, *apierror.Error) {
 	if t, ok := c.Node.Replica.View().Topic(name); ok {
 		return topicAnswer(c, 0, false, t), nil
 	}
-	t, created, fail := c.AutoCreate(j, name)
+	t, created, fail := c.AutoCreate(auth, name)
 	if fail != nil {
 		return nil, fail
 	}
@@ -82,13 +82,13 @@ func ListTopics(c *session.Caller, m *protocol.TopicList) (protocol.Message, *ap
 }
 
 // AlterTopic changes settings.
-func AlterTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicAlter) (protocol.Message, *apierror.Error) {
+func AlterTopic(c *session.Caller, auth cluster.AuthVersion, m *protocol.TopicAlter) (protocol.Message, *apierror.Error) {
 	cmd, fail := alteration(c, m)
 	if fail != nil {
 		return nil, fail
 	}
 
-	r, index, fail := c.Do(j, cmd)
+	r, index, fail := c.Do(auth, cmd)
 	if fail != nil {
 		return nil, fail
 	}
@@ -114,12 +114,12 @@ func alteration(c *session.Caller, m *protocol.TopicAlter) ([]byte, *apierror.Er
 }
 
 // DeleteTopic removes a topic.
-func DeleteTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicDelete) (protocol.Message, *apierror.Error) {
+func DeleteTopic(c *session.Caller, auth cluster.AuthVersion, m *protocol.TopicDelete) (protocol.Message, *apierror.Error) {
 	name := topic.Name(m.Name)
 	if fail := mayDeleteLetters(c, name); fail != nil {
 		return nil, fail
 	}
-	_, index, fail := c.Do(j, state.Encode(
+	_, index, fail := c.Do(auth, state.Encode(
 		&state.DeleteTopic{Name: name, Incarnation: topic.Incarnation(m.Incarnation), By: string(c.Peer.Principal)}))
 	if fail != nil {
 		return nil, fail
@@ -129,7 +129,7 @@ func DeleteTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicDele
 }
 
 // PurgeTopic deletes the records that were acknowledged before the request.
-func PurgeTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicPurge) (protocol.Message, *apierror.Error) {
+func PurgeTopic(c *session.Caller, auth cluster.AuthVersion, m *protocol.TopicPurge) (protocol.Message, *apierror.Error) {
 	if fail := c.After(protocol.AfterLinearizable); fail != nil {
 		return nil, fail.WithOutcome(protocol.OutcomeRejected)
 	}
@@ -149,7 +149,7 @@ func PurgeTopic(c *session.Caller, j cluster.AuthVersion, m *protocol.TopicPurge
 	if fail != nil {
 		return nil, fail
 	}
-	_, index, fail := c.Do(j, state.Encode(&state.PurgeTopic{Name: name, Trim: trim, By: string(c.Peer.Principal)}))
+	_, index, fail := c.Do(auth, state.Encode(&state.PurgeTopic{Name: name, Trim: trim, By: string(c.Peer.Principal)}))
 	if fail != nil {
 		return nil, fail
 	}

@@ -52,7 +52,7 @@ func ListTransactions(c *session.Caller, m *protocol.TransactionList) (protocol.
 }
 
 // AbortTransaction aborts an open transaction without its producer.
-func AbortTransaction(c *session.Caller, j cluster.AuthVersion, m *protocol.TransactionAbort) (protocol.Message,
+func AbortTransaction(c *session.Caller, auth cluster.AuthVersion, m *protocol.TransactionAbort) (protocol.Message,
 	*apierror.Error) {
 	if fail := c.After(protocol.AfterLinearizable); fail != nil {
 		return nil, fail
@@ -68,7 +68,7 @@ func AbortTransaction(c *session.Caller, j cluster.AuthVersion, m *protocol.Tran
 		return nil, apierror.Rejected(protocol.CodeInvalid,
 			fmt.Sprintf("%d identities have an open transaction with this id; name one", len(open)))
 	}
-	_, index, fail := c.Do(j, session.AbortCommand(open[0], string(c.Peer.Principal)))
+	_, index, fail := c.Do(auth, session.AbortCommand(open[0], string(c.Peer.Principal)))
 	if fail != nil {
 		return nil, fail
 	}

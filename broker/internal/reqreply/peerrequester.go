@@ -83,32 +83,32 @@ func (rt *Router) addPeer(node peer.Node) *peerRequester {
 }
 
 // serve uses a link until it ends.
-func (a *peerRequester) serve(ctx context.Context, c *peer.Conn) error {
+func (r *peerRequester) serve(ctx context.Context, c *peer.Conn) error {
 	l := peer.NewLink(c, peer.LinkOptions{FrameBytesMax: protocol.RequestFrameBytesMax, Independent: true,
-		OnMessage: a.onResponders})
-	rt := a.router
+		OnMessage: r.onResponders})
+	rt := r.router
 	rt.mu.Lock()
-	a.link, a.entries = l, map[string]*Entry[*peerRequester]{}
+	r.link, r.entries = l, map[string]*Entry[*peerRequester]{}
 	rt.mu.Unlock()
 	err := l.Run(ctx)
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
-	for _, entry := range a.entries {
+	for _, entry := range r.entries {
 		rt.peerResponders.Remove(entry)
 	}
-	a.link = nil
-	a.entries = nil
-	a.unlinked = time.Now()
+	r.link = nil
+	r.entries = nil
+	r.unlinked = time.Now()
 	return err
 }
 
 // onResponders notes for which patterns the node has responders.
-func (a *peerRequester) onResponders(_ uint64, message protocol.Message) error {
+func (r *peerRequester) onResponders(_ uint64, message protocol.Message) error {
 	m, ok := message.(*protocol.Responders)
 	if !ok {
 		return fmt.Errorf("the other node sent %v", message.Kind())
 	}
-	rt := a.router
+	rt := r.router
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
 	for _, text := range m.Added {
@@ -116,15 +116,15 @@ func (a *peerRequester) onResponders(_ uint64, message protocol.Message) error {
 		if err != nil {
 			return err
 		}
-		if a.entries[text] == nil {
-			a.entries[text] = &Entry[*peerRequester]{Who: a, Pattern: p, Window: assignedMax}
-			rt.peerResponders.Add(a.entries[text])
+		if r.entries[text] == nil {
+			r.entries[text] = &Entry[*peerRequester]{Who: r, Pattern: p, Window: assignedMax}
+			rt.peerResponders.Add(r.entries[text])
 		}
 	}
 	for _, text := range m.Removed {
-		if entry := a.entries[text]; entry != nil {
+		if entry := r.entries[text]; entry != nil {
 			rt.peerResponders.Remove(entry)
-			delete(a.entries, text)
+			delete(r.entries, text)
 		}
 	}
 	return nil
@@ -171,20 +171,20 @@ func (rt *Router) forwardRequest(q *pendingRequest, here *apierror.Error) *apier
 }
 
 // reply turns the node's answer into the reply to a request, or its error. nil = the link was lost.
-func (a *peerRequester) reply(m protocol.Message) (*protocol.Reply, *apierror.Error) {
+func (r *peerRequester) reply(m protocol.Message) (*protocol.Reply, *apierror.Error) {
 	switch m := m.(type) {
 	case *protocol.Reply:
 		return m, nil
 	case *protocol.Error:
 		if m.Code == protocol.CodeNoResponders { // its responders just left; others may exist
 			return nil, apierror.New(protocol.CodeOverloaded,
-				fmt.Sprintf("the last responder on node %s has just disconnected; try again", a.node.ID)).WithOutcome(m.Outcome)
+				fmt.Sprintf("the last responder on node %s has just disconnected; try again", r.node.ID)).WithOutcome(m.Outcome)
 		}
 		return nil, apierror.New(m.Code, m.Text).WithOutcome(m.Outcome)
 	}
 	return nil, unanswered(protocol.CodeUnknownOutcome,
 		"the connection to node %s was lost after it had received the request, which may have been handled there",
-		a.node.ID)
+		r.node.ID)
 }
 
 // wakePeer connects to a node at once if there is no link.

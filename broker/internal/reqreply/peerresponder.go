@@ -72,81 +72,81 @@ func (rt *Router) announceLocked(pattern string, added bool) {
 }
 
 // announcePostponed sends the changes that have waited. A link that has ended has an empty queue, so the retries stop.
-func (l *peerResponder) announcePostponed() {
-	l.router.mu.Lock()
-	defer l.router.mu.Unlock()
-	if l.link.QueuedBytes() >= announceLinkBytes {
-		time.AfterFunc(announceDelay, l.announcePostponed)
+func (r *peerResponder) announcePostponed() {
+	r.router.mu.Lock()
+	defer r.router.mu.Unlock()
+	if r.link.QueuedBytes() >= announceLinkBytes {
+		time.AfterFunc(announceDelay, r.announcePostponed)
 		return
 	}
 
-	for pattern, added := range l.postponed {
-		l.announce(pattern, added)
+	for pattern, added := range r.postponed {
+		r.announce(pattern, added)
 	}
-	l.postponed = nil
+	r.postponed = nil
 }
 
-func (l *peerResponder) announce(pattern string, added bool) {
+func (r *peerResponder) announce(pattern string, added bool) {
 	if added {
-		l.link.Notify(&protocol.Responders{Added: []string{pattern}})
+		r.link.Notify(&protocol.Responders{Added: []string{pattern}})
 	} else {
-		l.link.Notify(&protocol.Responders{Removed: []string{pattern}})
+		r.link.Notify(&protocol.Responders{Removed: []string{pattern}})
 	}
 }
 
-func (l *peerResponder) onMessage(id uint64, m protocol.Message) error {
+func (r *peerResponder) onMessage(id uint64, m protocol.Message) error {
 	switch m := m.(type) {
 	case *protocol.PeerSeen:
-		l.link.Reply(id, l.router.seenHere(m))
+		r.link.Reply(id, r.router.seenHere(m))
 		return nil
 	case *protocol.ClientList:
-		l.link.Reply(id, l.clients(m))
+		r.link.Reply(id, r.clients(m))
 		return nil
 	case *protocol.TrafficList:
-		l.link.Reply(id, l.traffic(m))
+		r.link.Reply(id, r.traffic(m))
 		return nil
 	case *protocol.PeerUsage:
-		l.router.node.ChargeUsage(m)
+		r.router.node.ChargeUsage(m)
 		return nil
 	case *protocol.PeerCall:
-		return l.onCall(id, m)
+		return r.onCall(id, m)
 	}
 	return fmt.Errorf("the other node sent %v", m.Kind())
 }
 
 // onCall gives a request to a responder of this node.
-func (l *peerResponder) onCall(id uint64, m *protocol.PeerCall) error {
+func (r *peerResponder) onCall(id uint64, m *protocol.PeerCall) error {
 	name, err := topic.ParseName(m.Topic)
 	if err != nil {
-		l.answer(id, nil, apierror.From(l.router.node.Logger, err))
+		r.answer(id, nil, apierror.From(r.router.node.Logger, err))
 		return nil
 	}
-	l.router.node.Authority.CatchUp()
+	r.router.node.Authority.CatchUp()
 	authVersion := cluster.AuthVersion{Policy: m.PolicyVer, Revocations: m.RevocationVer}
-	if authVersion != l.router.node.Authority.Version() {
-		l.answer(id, nil, apierror.Rejected(protocol.CodeStale,
+	if authVersion != r.router.node.Authority.Version() {
+		r.answer(id, nil, apierror.Rejected(protocol.CodeStale,
 			"the nodes do not have the same policy and revocations yet; try again"))
 		return nil
 	}
 	timeout := min(time.Duration(m.TimeoutMs)*time.Millisecond, requestTimeoutMax)
-	fail := l.router.assign(&pendingRequest{topic: name, until: time.Now().Add(timeout), publisher: m.Publisher,
+	fail := r.router.assign(&pendingRequest{topic: name, until: time.Now().Add(timeout), publisher: m.Publisher,
 		spki: m.SPKI, authVersion: authVersion, record: m.Record,
-		done: func(r *protocol.Reply, fail *apierror.Error) { l.answer(id, r, fail) }})
+		done: func(reply *protocol.Reply, fail *apierror.Error) { r.answer(id, reply, fail) }})
 	if fail != nil {
-		l.answer(id, nil, fail)
+		r.answer(id, nil, fail)
 	}
 	return nil
 }
 
 // answer sends a reply, or its error.
-func (l *peerResponder) answer(id uint64, r *protocol.Reply, fail *apierror.Error) {
-	if fail == nil && l.link.QueuedBytes() >= nodeLinkBytes {
+func (r *peerResponder) answer(id uint64, reply *protocol.Reply, fail *apierror.Error) {
+	if fail == nil && r.link.QueuedBytes() >= nodeLinkBytes {
 		fail = unanswered(protocol.CodeOverloaded,
 			"the answer was dropped, because the connection between two nodes is too slow")
 	}
 	if fail != nil {
-		l.link.Reply(id, fail.Message())
+		r.link.Reply(id, fail.Message())
 		return
 	}
-	l.link.Reply(id, r)
+	r.link.Reply(id, reply)
 }

@@ -53,11 +53,11 @@ func (c *Client) ListClients(_ uint64, m *protocol.ClientList) (protocol.Message
 }
 
 // clients answers ListClients of another node, unless too much is waiting to be sent there.
-func (l *peerResponder) clients(m *protocol.ClientList) *protocol.Clients {
-	if l.link.QueuedBytes() >= nodeLinkBytes/2 {
+func (r *peerResponder) clients(m *protocol.ClientList) *protocol.Clients {
+	if r.link.QueuedBytes() >= nodeLinkBytes/2 {
 		return &protocol.Clients{Node: m.Node, Silent: true}
 	}
-	return l.router.node.Clients(m.From)
+	return r.router.node.Clients(m.From)
 }
 
 // lostAfter is longer than a node needs to open its links after a start.

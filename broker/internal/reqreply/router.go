@@ -52,8 +52,8 @@ type pendingRequest struct {
 }
 
 // timeoutMs is the rest of the timeout, rounded up, so that the responder's timeout ends last.
-func (q *pendingRequest) timeoutMs() uint32 {
-	return uint32((max(time.Until(q.until), 0) + time.Millisecond - 1) / time.Millisecond)
+func (r *pendingRequest) timeoutMs() uint32 {
+	return uint32((max(time.Until(r.until), 0) + time.Millisecond - 1) / time.Millisecond)
 }
 
 // awaitedReply is a request that was given to a responder and has no reply.

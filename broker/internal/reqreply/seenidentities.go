@@ -29,35 +29,35 @@ func hashOf(what protocol.RevocationKind, value, issuer string) uint64 {
 }
 
 // add notes a client and the intermediate certificates that it has sent.
-func (a *seenIdentities) add(p *identity.Peer) {
+func (i *seenIdentities) add(p *identity.Peer) {
 	list := []uint64{hashOf(protocol.RevokeIdentity, string(p.Principal), "")}
 	for _, c := range p.Presented() {
 		key := identity.SPKIHash(c)
 		list = append(list, hashOf(protocol.RevokeSPKI, hex.EncodeToString(key[:]), ""),
 			hashOf(protocol.RevokeSerial, identity.SerialText(c.SerialNumber), c.Issuer.String()))
 	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if len(a.hashes)+len(list) > seenMax {
-		a.hashes = nil
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if len(i.hashes)+len(list) > seenMax {
+		i.hashes = nil
 	}
 	for _, h := range list {
-		if a.hashes != nil {
-			a.hashes[h] = struct{}{}
+		if i.hashes != nil {
+			i.hashes[h] = struct{}{}
 		}
 	}
 }
 
 // has reports whether this node has seen what an entry names. If it cannot know, it returns true, so that nobody is
 // warned without reason.
-func (a *seenIdentities) has(e *protocol.Revocation) bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.hashes == nil {
+func (i *seenIdentities) has(e *protocol.Revocation) bool {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if i.hashes == nil {
 		return true
 	}
 	kind, value, _ := e.Target()
-	_, ok := a.hashes[hashOf(kind, value, e.Issuer)]
+	_, ok := i.hashes[hashOf(kind, value, e.Issuer)]
 	return ok
 }
 

@@ -95,9 +95,9 @@ func addFlow(sum *protocol.Flow, f protocol.Flow) {
 }
 
 // traffic answers ListTraffic of another node, unless too much is waiting to be sent there.
-func (l *peerResponder) traffic(m *protocol.TrafficList) protocol.Message {
-	if l.link.QueuedBytes() >= nodeLinkBytes/2 {
+func (r *peerResponder) traffic(m *protocol.TrafficList) protocol.Message {
+	if r.link.QueuedBytes() >= nodeLinkBytes/2 {
 		return &protocol.Error{Code: protocol.CodeOverloaded}
 	}
-	return l.router.node.Traffic(m.From)
+	return r.router.node.Traffic(m.From)
 }

@@ -65,96 +65,96 @@ func NewAccounts(l Limits, r prometheus.Registerer) *Accounts {
 		byPrincipal: map[identity.Principal]*Account{}, sweepAt: accountsKept}
 }
 
-func (s *Accounts) connections(p identity.Principal) int {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if a := s.byPrincipal[p]; a != nil {
-		return a.conns
+func (a *Accounts) connections(p identity.Principal) int {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if account := a.byPrincipal[p]; account != nil {
+		return account.conns
 	}
 	return 0
 }
 
 // Connect counts a connection of an identity, or returns the limit that is reached.
-func (s *Accounts) Connect(p identity.Principal) (*Account, *apierror.Error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (a *Accounts) Connect(p identity.Principal) (*Account, *apierror.Error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
 	now := time.Now()
-	a := s.accountLocked(p, now)
-	if !a.connectRate.AllowN(now, 1) {
-		return nil, apierror.LimitReached("connects_per_second", s.limits.ConnectsPerSecond)
+	account := a.accountLocked(p, now)
+	if !account.connectRate.AllowN(now, 1) {
+		return nil, apierror.LimitReached("connects_per_second", a.limits.ConnectsPerSecond)
 	}
-	if most := s.limits.ConnectionsPerIdentity; a.conns >= most {
+	if most := a.limits.ConnectionsPerIdentity; account.conns >= most {
 		return nil, apierror.LimitReached("connections_per_identity", most)
 	}
-	a.conns++
-	return a, nil
+	account.conns++
+	return account, nil
 }
 
 // accountLocked returns the account of an identity. It makes one if there is none.
-func (s *Accounts) accountLocked(p identity.Principal, now time.Time) *Account {
-	a := s.byPrincipal[p]
-	if a == nil {
-		s.sweepLocked(now)
-		most := s.limits.ConnectsPerSecond
-		bytes := s.limits.InFlightBytes
-		a = &Account{principal: p, connectRate: rate.NewLimiter(rate.Limit(most), most),
-			publishes: Budget{max: bytes, wait: budgetWait, pool: s.pools.publishes},
-			receiving: Budget{max: bytes, pool: s.pools.receiving}, decoded: Budget{max: bytes, pool: s.pools.decoded},
-			requests: Budget{max: bytes, pool: s.pools.open}, streams: Budget{max: math.MaxInt, pool: s.pools.open},
+func (a *Accounts) accountLocked(p identity.Principal, now time.Time) *Account {
+	account := a.byPrincipal[p]
+	if account == nil {
+		a.sweepLocked(now)
+		most := a.limits.ConnectsPerSecond
+		bytes := a.limits.InFlightBytes
+		account = &Account{principal: p, connectRate: rate.NewLimiter(rate.Limit(most), most),
+			publishes: Budget{max: bytes, wait: budgetWait, pool: a.pools.publishes},
+			receiving: Budget{max: bytes, pool: a.pools.receiving}, decoded: Budget{max: bytes, pool: a.pools.decoded},
+			requests: Budget{max: bytes, pool: a.pools.open}, streams: Budget{max: math.MaxInt, pool: a.pools.open},
 			creations: Budget{max: creationsMax}, unpacking: Budget{max: 1},
-			Unsent: newUnsent(int64(bytes), min(s.limits.BatchBytes, UsualBatchBytes), s.pools.unsent)}
-		a.failures = rate.NewLimiter(rate.Limit(s.limits.FailuresPerSecond), failuresBurst*s.limits.FailuresPerSecond)
-		a.changes = rate.NewLimiter(rate.Limit(s.limits.ChangesPerDay)/(24*3600), s.limits.ChangesPerDay)
-		a.rates.Store(&rates{})
-		s.byPrincipal[p] = a
+			Unsent: newUnsent(int64(bytes), min(a.limits.BatchBytes, UsualBatchBytes), a.pools.unsent)}
+		account.failures = rate.NewLimiter(rate.Limit(a.limits.FailuresPerSecond), failuresBurst*a.limits.FailuresPerSecond)
+		account.changes = rate.NewLimiter(rate.Limit(a.limits.ChangesPerDay)/(24*3600), a.limits.ChangesPerDay)
+		account.rates.Store(&rates{})
+		a.byPrincipal[p] = account
 	}
-	return a
+	return account
 }
 
 // groupsBytesMax bounds Account.groups on a node with any memory.
 const groupsBytesMax = 256 << 20
 
 // GroupShare implements group.Options.Share. The identity may be connected to another node.
-func (s *Accounts) GroupShare(p identity.Principal) group.Share {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	a := s.accountLocked(p, time.Now())
+func (a *Accounts) GroupShare(p identity.Principal) group.Share {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	account := a.accountLocked(p, time.Now())
 	return func(bytes int) (held, room int) {
-		s.pools.groups.add(bytes)
-		own := a.groups.Add(int64(bytes))
-		return int(own), int(min(groupsBytesMax-own, s.pools.groups.room(own)))
+		a.pools.groups.add(bytes)
+		own := account.groups.Add(int64(bytes))
+		return int(own), int(min(groupsBytesMax-own, a.pools.groups.room(own)))
 	}
 }
 
 // Disconnect undoes Connect when the connection has ended.
-func (s *Accounts) Disconnect(c *Caller) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (a *Accounts) Disconnect(c *Caller) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
 	c.Account.conns--
 	c.Account.Unsent.forget(c)
 }
 
 // Sweep forgets the accounts that can be forgotten at a time, and returns how many are left.
-func (s *Accounts) Sweep(now time.Time) int {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.sweepAt = 0
-	s.sweepLocked(now)
-	return len(s.byPrincipal)
+func (a *Accounts) Sweep(now time.Time) int {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.sweepAt = 0
+	a.sweepLocked(now)
+	return len(a.byPrincipal)
 }
 
 // sweepLocked forgets accounts without connections whose rate limit has recovered. The next sweep comes when the
 // number of accounts has doubled, so the cost per connection is small.
-func (s *Accounts) sweepLocked(now time.Time) {
-	if len(s.byPrincipal) < s.sweepAt {
+func (a *Accounts) sweepLocked(now time.Time) {
+	if len(a.byPrincipal) < a.sweepAt {
 		return
 	}
-	for id, a := range s.byPrincipal {
-		if r := a.rates.Load(); a.conns == 0 && a.connectRate.TokensAt(now) >= float64(a.connectRate.Burst()) &&
-			a.changes.TokensAt(now) >= float64(a.changes.Burst()) && a.published.Idle(r.publish.Bytes, now) &&
-			a.read.Idle(r.read.Bytes, now) && a.groups.Load() == 0 {
-			delete(s.byPrincipal, id)
+	for id, account := range a.byPrincipal {
+		if r := account.rates.Load(); account.conns == 0 && account.connectRate.TokensAt(now) >= float64(account.connectRate.Burst()) &&
+			account.changes.TokensAt(now) >= float64(account.changes.Burst()) && account.published.Idle(r.publish.Bytes, now) &&
+			account.read.Idle(r.read.Bytes, now) && account.groups.Load() == 0 {
+			delete(a.byPrincipal, id)
 		}
 	}
-	s.sweepAt = max(accountsKept, 2*len(s.byPrincipal))
+	a.sweepAt = max(accountsKept, 2*len(a.byPrincipal))
 }

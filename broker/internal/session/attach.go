@@ -73,33 +73,33 @@ func (c *Caller) RequireOnQueue(name, groupName topic.Name) *apierror.Error {
 
 // attach attaches the consumer's group to the queues on which its identity has the right. It does so again under each
 // new policy, which may have granted more, and when the group gets other topics.
-func (k *consumer) attach(c *Caller) *apierror.Error {
-	version := c.Node.Authority.Version()
-	view := c.Node.Replica.View()
-	g, fail := group.Current(view, k.group, k.groupID, k.resets)
+func (c *consumer) attach(caller *Caller) *apierror.Error {
+	version := caller.Node.Authority.Version()
+	view := caller.Node.Replica.View()
+	g, fail := group.Current(view, c.group, c.groupID, c.resets)
 	if fail != nil || !view.HasAttachments() {
 		return nil // The coordinator ends the members of a group that was reset or removed.
 	}
 
-	last := k.attachedSpec
+	last := c.attachedSpec
 	sameTopics := last != nil && slices.Equal(last.Topics, g.Spec.Topics) && last.DeadLetter == g.Spec.DeadLetter
-	if sameTopics && k.attachedUnder == version.Policy {
+	if sameTopics && c.attachedUnder == version.Policy {
 		return nil
 	}
 
-	cmd := &state.AttachGroup{Group: g.Name, ID: g.ID, By: string(c.Peer.Principal), Rights: c.QueueRights(view, &g.Spec)}
+	cmd := &state.AttachGroup{Group: g.Name, ID: g.ID, By: string(caller.Peer.Principal), Rights: caller.QueueRights(view, &g.Spec)}
 	if cmd.Changes(view) {
-		_, _, fail = c.Do(version, state.Encode(cmd))
+		_, _, fail = caller.Do(version, state.Encode(cmd))
 	}
 
 	switch {
 	case fail == nil:
-		k.attachedUnder = version.Policy
-		k.attachedSpec = &g.Spec
+		c.attachedUnder = version.Policy
+		c.attachedSpec = &g.Spec
 	case fail.Code() == protocol.CodeLimit:
 		return fail
-	case k.c != nil: // A member outlasts an election, so its loop tries again.
-		time.AfterFunc(group.RetryDelay, k.Signal)
+	case c.c != nil: // A member outlasts an election, so its loop tries again.
+		time.AfterFunc(group.RetryDelay, c.Signal)
 	}
 
 	return nil
@@ -151,7 +151,7 @@ func (g *KafkaGroup) topicsOf(offsets []state.CommittedOffset) iter.Seq[topic.Na
 }
 
 // AttachKafkaGroup precedes a reset of a Kafka group, so that the caller's rights count as they do in a commit.
-func (c *Caller) AttachKafkaGroup(j cluster.AuthVersion, name topic.Name, to []state.CommittedOffset) *apierror.Error {
-	g := &KafkaGroup{caller: c, name: name, version: j}
+func (c *Caller) AttachKafkaGroup(auth cluster.AuthVersion, name topic.Name, to []state.CommittedOffset) *apierror.Error {
+	g := &KafkaGroup{caller: c, name: name, version: auth}
 	return g.attach(g.topicsOf(to), false)
 }

@@ -16,9 +16,9 @@ import (
 const StaleTries = 3
 
 // Do sends a command to the leader and waits until this node has applied it, so that the caller's next request sees the
-// change. j is the version under which the request was authorised.
-func (c *Caller) Do(j cluster.AuthVersion, cmd []byte) (state.Result, uint64, *apierror.Error) {
-	r, index, err := c.Node.Replica.SubmitUnlessRefused(c.ctx, j, cmd)
+// change. auth is the version under which the request was authorised.
+func (c *Caller) Do(auth cluster.AuthVersion, cmd []byte) (state.Result, uint64, *apierror.Error) {
+	r, index, err := c.Node.Replica.SubmitUnlessRefused(c.ctx, auth, cmd)
 	if err != nil && !errors.Is(err, cluster.ErrStaleAuth) {
 		return r, index, apierror.From(c.Node.Logger, err)
 	}

@@ -120,76 +120,76 @@ var errHeldBeforeReset = apierror.Rejected(protocol.CodeConflict,
 	"the group was reset after these records were delivered; discard them, and register again")
 
 // Unsubscribe implements Stream.
-func (k *consumer) Unsubscribe(m *protocol.Unsubscribe) {
-	k.clientLeaves(m)
-	k.stream.Unsubscribe(m)
+func (c *consumer) Unsubscribe(m *protocol.Unsubscribe) {
+	c.clientLeaves(m)
+	c.stream.Unsubscribe(m)
 }
 
 // loop sends leased records until the membership or its connection ends.
-func (k *consumer) loop() {
-	fail := k.repeat(k.runOnce)
-	k.close(k.mayReturn(fail))
+func (c *consumer) loop() {
+	fail := c.repeat(c.runOnce)
+	c.close(c.mayReturn(fail))
 	// After a conflict the member has come back over another connection.
 	if fail != nil && fail.Code() != protocol.CodeConflict {
-		k.report(fail)
+		c.report(fail)
 	}
 }
 
 // mayReturn reports whether a member that has ended for this reason, or with its connection, could come back.
-func (k *consumer) mayReturn(fail *apierror.Error) bool {
-	refused, _ := errors.AsType[*identity.RefusedError](k.c.Node.Identity.Recheck(&k.c.Peer))
+func (c *consumer) mayReturn(fail *apierror.Error) bool {
+	refused, _ := errors.AsType[*identity.RefusedError](c.c.Node.Identity.Recheck(&c.c.Peer))
 	return (refused == nil || refused.Reason != identity.ReasonRevoked) &&
 		(fail == nil || fail.Code() != protocol.CodeDenied)
 }
 
 // runOnce registers the consumer if necessary, and sends leased records while the outbox has space.
-func (k *consumer) runOnce() *apierror.Error {
-	if fail := k.register(); fail != nil {
+func (c *consumer) runOnce() *apierror.Error {
+	if fail := c.register(); fail != nil {
 		return fail
 	}
-	if fail := k.attach(k.c); fail != nil {
+	if fail := c.attach(c.c); fail != nil {
 		return fail
 	}
-	k.sendSettlements()
-	k.giveBackThrottled()
-	for k.sendRecall(); !k.full && k.mayDeliver(); k.sendRecall() {
-		k.reader = k.c.NewReader(policy.Consume) // first, so that InForce covers the right to the group
-		if fail := k.c.Require(Consuming, k.group); fail != nil {
+	c.sendSettlements()
+	c.giveBackThrottled()
+	for c.sendRecall(); !c.full && c.mayDeliver(); c.sendRecall() {
+		c.reader = c.c.NewReader(policy.Consume) // first, so that InForce covers the right to the group
+		if fail := c.c.Require(Consuming, c.group); fail != nil {
 			return fail
 		}
-		g, registration, fail := k.next()
+		g, registration, fail := c.next()
 		if fail != nil || registration == nil {
 			return fail
 		}
-		if err := k.c.Node.Replica.WaitApplied(k.ctx, g.index); err != nil {
+		if err := c.c.Node.Replica.WaitApplied(c.ctx, g.index); err != nil {
 			registration.GiveBack(g.Range, 0)
 			return nil
 		}
-		buf, release := k.c.acquireBuffer(k.ctx)
+		buf, release := c.c.acquireBuffer(c.ctx)
 		if buf == nil {
-			k.putBack(g, registration)
+			c.putBack(g, registration)
 			return nil
 		}
-		fail = k.deliver(&g.Range, registration, buf)
-		k.flush()
+		fail = c.deliver(&g.Range, registration, buf)
+		c.flush()
 		release()
 		if fail != nil {
 			return fail
 		}
-		k.awaitDownload(&g, registration)
-		k.putBack(g, registration)
+		c.awaitDownload(&g, registration)
+		c.putBack(g, registration)
 	}
 	return nil
 }
 
 // awaitDownload waits briefly if the records of a lease are on their way from the bucket. If they do not come, it gives
 // the lease back, which does not count as a delivery.
-func (k *consumer) awaitDownload(g *pendingLease, registration group.Registration) {
-	p := k.reader.pending
+func (c *consumer) awaitDownload(g *pendingLease, registration group.Registration) {
+	p := c.reader.pending
 	if p == nil || g.Count == 0 {
 		return
 	}
-	ctx, cancel := context.WithDeadline(k.ctx, g.since.Add(min(refusedDelay, k.ackWait()/4)))
+	ctx, cancel := context.WithDeadline(c.ctx, g.since.Add(min(refusedDelay, c.ackWait()/4)))
 	defer cancel()
 	if p.Cause != nil || !p.Wait(ctx) {
 		registration.GiveBack(g.Range, refusedDelay)
@@ -200,52 +200,52 @@ func (k *consumer) awaitDownload(g *pendingLease, registration group.Registratio
 // giveBackThrottled returns the leases that have waited for the read quota for a quarter of their time. If they
 // expired, they would count as failed deliveries. The coordinator leases them again. A member with a buffer gets a
 // recall instead.
-func (k *consumer) giveBackThrottled() {
-	if k.buffers || k.c.rates().read.Bytes == 0 {
+func (c *consumer) giveBackThrottled() {
+	if c.buffers || c.c.rates().read.Bytes == 0 {
 		return
 	}
 	var old []pendingLease
 	var from group.Registration
-	k.mu.Lock()
-	if len(k.leases) > 0 && k.membership.registration != nil && time.Since(k.leases[0].since) > k.ackWait()/4 {
-		old = k.leases
-		from = k.membership.registration
-		k.leases = nil
+	c.mu.Lock()
+	if len(c.leases) > 0 && c.membership.registration != nil && time.Since(c.leases[0].since) > c.ackWait()/4 {
+		old = c.leases
+		from = c.membership.registration
+		c.leases = nil
 	}
-	k.mu.Unlock()
+	c.mu.Unlock()
 	for _, g := range old {
 		from.GiveBack(g.Range, 0)
 	}
 }
 
 // next takes the oldest lease and its registration. It returns a nil registration if there is none.
-func (k *consumer) next() (g pendingLease, from group.Registration, fail *apierror.Error) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.ended != nil || len(k.leases) == 0 || k.membership.registration == nil {
-		return g, nil, k.ended
+func (c *consumer) next() (g pendingLease, from group.Registration, fail *apierror.Error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.ended != nil || len(c.leases) == 0 || c.membership.registration == nil {
+		return g, nil, c.ended
 	}
-	g = k.leases[0]
-	k.leases = k.leases[1:]
-	if len(k.leases) == 0 {
-		k.leases = nil
+	g = c.leases[0]
+	c.leases = c.leases[1:]
+	if len(c.leases) == 0 {
+		c.leases = nil
 	}
-	return g, k.membership.registration, nil
+	return g, c.membership.registration, nil
 }
 
 // putBack keeps the rest of a lease until there is space for more. After the registration has ended, the coordinator
 // leases it again.
-func (k *consumer) putBack(g pendingLease, from group.Registration) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if g.Count > 0 && k.membership != nil && k.membership.registration == from {
-		k.leases = slices.Insert(k.leases, 0, g)
+func (c *consumer) putBack(g pendingLease, from group.Registration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if g.Count > 0 && c.membership != nil && c.membership.registration == from {
+		c.leases = slices.Insert(c.leases, 0, g)
 	}
 }
 
 // ackWait is how long the client may hold a record, according to this node's state.
-func (k *consumer) ackWait() time.Duration {
-	g, ok := k.c.Node.Replica.View().Group(k.group)
+func (c *consumer) ackWait() time.Duration {
+	g, ok := c.c.Node.Replica.View().Group(c.group)
 	if !ok {
 		return 0
 	}
@@ -253,7 +253,7 @@ func (k *consumer) ackWait() time.Duration {
 }
 
 // deliver sends the first records of a lease, as many as one read returns, and removes them from it.
-func (k *consumer) deliver(g *lease.Range, registration group.Registration, buffer *[]byte) *apierror.Error {
+func (c *consumer) deliver(g *lease.Range, registration group.Registration, buffer *[]byte) *apierror.Error {
 	giveBack := func(count uint32, after time.Duration) {
 		first := *g
 		first.Count = min(count, g.Count)
@@ -261,15 +261,15 @@ func (k *consumer) deliver(g *lease.Range, registration group.Registration, buff
 		g.Count -= first.Count
 		registration.GiveBack(first, after)
 	}
-	part, ok := k.c.Node.Replica.View().Partition(g.Partition)
-	if !ok || !k.reader.May(part.Topic) {
+	part, ok := c.c.Node.Replica.View().Partition(g.Partition)
+	if !ok || !c.reader.May(part.Topic) {
 		giveBack(g.Count, group.RetryDelay)
 		return nil
 	}
 	*buffer = (*buffer)[:0]
-	stored, _, fail := k.reader.Read(g.Partition, g.Offset, k.c.portion(deliverBytes), buffer)
+	stored, _, fail := c.reader.Read(g.Partition, g.Offset, c.c.portion(deliverBytes), buffer)
 	switch {
-	case !k.reader.InForce():
+	case !c.reader.InForce():
 		giveBack(g.Count, 0)
 		return nil
 	case fail == apierror.ErrPending:
@@ -280,18 +280,18 @@ func (k *consumer) deliver(g *lease.Range, registration group.Registration, buff
 	}
 	var b batch.Batch
 	for unpacked := 0; len(stored) > 0 && g.Count > 0 && unpacked < deliverBytes; {
-		if stored, fail = k.reader.Parse(stored, &b); fail != nil {
+		if stored, fail = c.reader.Parse(stored, &b); fail != nil {
 			break
 		}
-		if k.reader.Hides(&b.Meta) { // another member may read it
+		if c.reader.Hides(&b.Meta) { // another member may read it
 			giveBack(uint32(b.End()-g.Offset), refusedDelay)
 			continue
 		}
-		if fail = k.reader.unpack(&b); fail != nil {
+		if fail = c.reader.unpack(&b); fail != nil {
 			break
 		}
 		unpacked += len(b.Records)
-		fail = k.reader.damaged(k.send(&part, &b, g))
+		fail = c.reader.damaged(c.send(&part, &b, g))
 		if fail != nil {
 			break
 		}
@@ -300,7 +300,7 @@ func (k *consumer) deliver(g *lease.Range, registration group.Registration, buff
 	if fail != nil && fail.Code() == protocol.CodeCorrupt {
 		// All leased records of a batch that cannot be unpacked go back at once, so that it is not tried for each of them.
 		giveBack(uint32(max(b.End()-g.Offset, 1)), refusedDelay)
-		if g.Count > 0 || k.busy() { // An error now would end the leases of intact records.
+		if g.Count > 0 || c.busy() { // An error now would end the leases of intact records.
 			return nil
 		}
 	}
@@ -311,28 +311,28 @@ func (k *consumer) deliver(g *lease.Range, registration group.Registration, buff
 const refusedDelay = time.Second
 
 // busy reports whether the member has leases, sent or not.
-func (k *consumer) busy() bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return len(k.leases) > 0 || k.held.Len() > 0
+func (c *consumer) busy() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.leases) > 0 || c.held.Len() > 0
 }
 
 // send sends the leased records of one batch and removes them from the lease. Records that have expired, or that
 // compaction has removed, are settled instead.
-func (k *consumer) send(part *state.Partition, b *batch.Batch, g *lease.Range) error {
+func (c *consumer) send(part *state.Partition, b *batch.Batch, g *lease.Range) error {
 	var expired []protocol.Settlement
 	m := newRun(part, b)
 	m.Attempt = g.Attempt
 	flush := func() {
 		if m.Count > 0 {
-			k.emit(&m)
+			c.emit(&m)
 			m.Count = 0
 		}
 	}
 	records := batch.Records(b.Records)
 	var r batch.Record
 	begin := 0 // of m.Records in the batch: what is sent is copied once, into the outbox
-	known, _ := k.c.Node.Replica.View().Cursor(k.groupID, part.ID)
+	known, _ := c.c.Node.Replica.View().Cursor(c.groupID, part.ID)
 	removed := b.Removed.From(b.BaseOffset)
 	for at := b.BaseOffset; at < b.End() && g.Count > 0; at++ {
 		at = min(removed.NextOut(at), g.Offset)
@@ -346,7 +346,7 @@ func (k *consumer) send(part *state.Partition, b *batch.Batch, g *lease.Range) e
 		}
 		g.Offset++
 		g.Count--
-		if gone || k.reader.expired(b, &r) && !(known != nil && known.Redelivered(at)) {
+		if gone || c.reader.expired(b, &r) && !(known != nil && known.Redelivered(at)) {
 			flush()
 			expired = append(expired, protocol.Settlement{Op: protocol.SettleAck, ID: uint64(part.ID),
 				Offset: int64(at), Count: 1, Attempt: g.Attempt, Reason: skipReason(b, gone)})
@@ -360,7 +360,7 @@ func (k *consumer) send(part *state.Partition, b *batch.Batch, g *lease.Range) e
 	}
 	flush()
 	for items := range slices.Chunk(expired, protocol.SettlementsMax) {
-		k.settle(items, func(*protocol.Settled, *apierror.Error) {})
+		c.settle(items, func(*protocol.Settled, *apierror.Error) {})
 	}
 	return records.Err()
 }
@@ -387,25 +387,25 @@ func dropSkipReason(s *protocol.Settlement) {
 const leasedRuns = 128
 
 // push adds records to the next frame for the client.
-func (k *consumer) push(m *protocol.Run) {
-	k.hold(m)
-	k.countDelivered(m)
-	k.runs = append(k.runs, *m)
-	if len(k.runs) == leasedRuns {
-		k.flush()
+func (c *consumer) push(m *protocol.Run) {
+	c.hold(m)
+	c.countDelivered(m)
+	c.runs = append(c.runs, *m)
+	if len(c.runs) == leasedRuns {
+		c.flush()
 	}
 }
 
-func (k *consumer) flush() {
-	if len(k.runs) > 0 {
-		k.c.Output.Push(&protocol.Leased{Sub: k.id, Resets: k.resets, AckWaitMs: uint64(k.ackWait().Milliseconds()),
-			Runs: k.runs}, 0)
-		k.runs = nil
+func (c *consumer) flush() {
+	if len(c.runs) > 0 {
+		c.c.Output.Push(&protocol.Leased{Sub: c.id, Resets: c.resets, AckWaitMs: uint64(c.ackWait().Milliseconds()),
+			Runs: c.runs}, 0)
+		c.runs = nil
 	}
 }
 
-func (k *consumer) countDelivered(m *protocol.Run) {
-	k.c.countDelivered(credit{records: int64(m.Count), bytes: int64(len(m.Records))})
+func (c *consumer) countDelivered(m *protocol.Run) {
+	c.c.countDelivered(credit{records: int64(m.Count), bytes: int64(len(m.Records))})
 }
 
 // Settle takes a member's settlements and answers once they are in the log. It runs in the reader, because the first

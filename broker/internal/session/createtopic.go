@@ -36,7 +36,7 @@ func (a *Access) CheckSettings(name topic.Name, spec state.Spec) *apierror.Error
 }
 
 // CreateTopic creates a topic. Check the right first.
-func (c *Caller) CreateTopic(j cluster.AuthVersion, name topic.Name, spec state.Spec, ifNotExists bool) (state.Result,
+func (c *Caller) CreateTopic(auth cluster.AuthVersion, name topic.Name, spec state.Spec, ifNotExists bool) (state.Result,
 	uint64, *apierror.Error) {
 	if _, exists := c.Node.Replica.View().Topic(name); !exists {
 		if fail := c.CheckSettings(name, spec); fail != nil {
@@ -44,14 +44,14 @@ func (c *Caller) CreateTopic(j cluster.AuthVersion, name topic.Name, spec state.
 		}
 	}
 	lim := &c.Node.Limits
-	return c.Do(j, state.Encode(&state.CreateTopic{Name: name, Spec: spec, IfNotExists: ifNotExists,
+	return c.Do(auth, state.Encode(&state.CreateTopic{Name: name, Spec: spec, IfNotExists: ifNotExists,
 		By: string(c.Peer.Principal), TopicsMax: uint64(lim.Topics), PartitionsMax: uint64(lim.Partitions)}))
 }
 
 // AutoCreate creates a missing topic if an auto_create rule of the policy covers it. Check the right first.
-func (c *Caller) AutoCreate(j cluster.AuthVersion, name topic.Name) (t *state.Topic, created bool, _ *apierror.Error) {
+func (c *Caller) AutoCreate(auth cluster.AuthVersion, name topic.Name) (t *state.Topic, created bool, _ *apierror.Error) {
 	ts := targets{{name: name}}
-	if fail := cmp.Or(ts.createMissing(c, j), ts.firstError()); fail != nil {
+	if fail := cmp.Or(ts.createMissing(c, auth), ts.firstError()); fail != nil {
 		return nil, false, fail
 	}
 	return ts[0].topic, ts[0].created, nil
@@ -74,7 +74,7 @@ type creation struct {
 
 // createMissing creates the missing topics that an auto_create rule covers, and waits until this node has them.
 // Afterwards none is missing, unless it returns an error, which applies to the whole request.
-func (ts targets) createMissing(c *Caller, j cluster.AuthVersion) *apierror.Error {
+func (ts targets) createMissing(c *Caller, auth cluster.AuthVersion) *apierror.Error {
 	current := c.Node.Authority.Policy()
 	list, topics := ts.creations(c, current)
 	if topics == 0 {
@@ -85,7 +85,7 @@ func (ts targets) createMissing(c *Caller, j cluster.AuthVersion) *apierror.Erro
 		return ended
 	}
 	answered := make(chan struct{})
-	submitCreations(c, j, list, func() { // also if the client has left
+	submitCreations(c, auth, list, func() { // also if the client has left
 		auditAutoCreate(c, current, list)
 		c.Account.creations.Release(topics)
 		close(answered)
@@ -133,7 +133,7 @@ func (ts targets) creations(c *Caller, p *policy.Policy) (list []*creation, topi
 }
 
 // submitCreations submits the commands together, so that they share raft entries. It calls done after the last answer.
-func submitCreations(c *Caller, j cluster.AuthVersion, list []*creation, done func()) {
+func submitCreations(c *Caller, auth cluster.AuthVersion, list []*creation, done func()) {
 	var answers atomic.Int64
 	lim := &c.Node.Limits
 	for _, cr := range list {
@@ -147,10 +147,10 @@ func submitCreations(c *Caller, j cluster.AuthVersion, list []*creation, done fu
 				done()
 			}
 		}
-		if r, refused := c.Node.Replica.Refuses(j, cmd); refused {
+		if r, refused := c.Node.Replica.Refuses(auth, cmd); refused {
 			answer(r, 0, nil)
 		} else {
-			c.Node.Replica.Submit(j, cmd, answer)
+			c.Node.Replica.Submit(auth, cmd, answer)
 		}
 	}
 }

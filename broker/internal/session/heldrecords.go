@@ -31,76 +31,76 @@ type pendingSettlement struct {
 
 // hold notes the records of a delivery. Records that expired are forgotten when a client holds twice its window, or
 // memory is short.
-func (k *consumer) hold(m *protocol.Run) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
+func (c *consumer) hold(m *protocol.Run) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	now := time.Now()
-	if k.held.Len() >= 2*k.window || !k.chargeHeldLocked() {
-		for p, h := range k.held.All() {
+	if c.held.Len() >= 2*c.window || !c.chargeHeldLocked() {
+		for p, h := range c.held.All() {
 			if !h.until.After(now) {
-				k.held.Delete(p.ID, p.Offset)
+				c.held.Delete(p.ID, p.Offset)
 			}
 		}
 	}
-	until := now.Add(k.ackWait())
+	until := now.Add(c.ackWait())
 	for i := range int64(m.Count) {
-		k.held.Set(m.ID, m.Offset+i, heldRecord{attempt: m.Attempt, until: until})
+		c.held.Set(m.ID, m.Offset+i, heldRecord{attempt: m.Attempt, until: until})
 	}
 }
 
 // chargeHeldLocked counts the memory of the held records, and reports whether the identity has that much.
-func (k *consumer) chargeHeldLocked() bool {
-	bytes := k.held.Bytes() / streamBytes * streamBytes
-	if k.closed {
+func (c *consumer) chargeHeldLocked() bool {
+	bytes := c.held.Bytes() / streamBytes * streamBytes
+	if c.closed {
 		bytes = 0
 	}
-	if bytes < k.heldBytes {
-		k.c.Account.streams.Release(k.heldBytes - bytes)
-	} else if bytes > k.heldBytes && !k.c.Account.streams.TryAcquire(bytes-k.heldBytes) {
+	if bytes < c.heldBytes {
+		c.c.Account.streams.Release(c.heldBytes - bytes)
+	} else if bytes > c.heldBytes && !c.c.Account.streams.TryAcquire(bytes-c.heldBytes) {
 		return false
 	}
-	k.heldBytes = bytes
+	c.heldBytes = bytes
 	return true
 }
 
 // settle passes on what the client settles, in order. done gets the answer once it is in the log, whichever node leads
 // by then.
-func (k *consumer) settle(items []protocol.Settlement, done func(*protocol.Settled, *apierror.Error)) {
-	k.mu.Lock()
-	if k.closed {
-		k.mu.Unlock()
+func (c *consumer) settle(items []protocol.Settlement, done func(*protocol.Settled, *apierror.Error)) {
+	c.mu.Lock()
+	if c.closed {
+		c.mu.Unlock()
 		done(nil, errNotMember)
 		return
 	}
-	k.pending = append(k.pending, &pendingSettlement{items: items, done: done})
-	k.mu.Unlock()
-	k.sendSettlements()
+	c.pending = append(c.pending, &pendingSettlement{items: items, done: done})
+	c.mu.Unlock()
+	c.sendSettlements()
 }
 
 // sendSettlements passes pending settlements to the coordinator. It holds the lock sending meanwhile, so that they
 // arrive in order.
-func (k *consumer) sendSettlements() {
-	k.sending.Lock()
-	defer k.sending.Unlock()
+func (c *consumer) sendSettlements() {
+	c.sending.Lock()
+	defer c.sending.Unlock()
 	for {
-		w, p := k.nextSettlement()
+		w, p := c.nextSettlement()
 		if w == nil {
 			return
 		}
-		p.registration.Settle(w.items, func(a *protocol.Settled, fail *apierror.Error) { k.onSettled(w, p, a, fail) })
+		p.registration.Settle(w.items, func(a *protocol.Settled, fail *apierror.Error) { c.onSettled(w, p, a, fail) })
 	}
 }
 
-func (k *consumer) nextSettlement() (*pendingSettlement, *membership) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.membership == nil || k.membership.registration == nil || time.Now().Before(k.settleAfter) {
+func (c *consumer) nextSettlement() (*pendingSettlement, *membership) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.membership == nil || c.membership.registration == nil || time.Now().Before(c.settleAfter) {
 		return nil, nil
 	}
-	for _, w := range k.pending {
-		if w.sentTo != k.membership {
-			w.sentTo = k.membership
-			return w, k.membership
+	for _, w := range c.pending {
+		if w.sentTo != c.membership {
+			w.sentTo = c.membership
+			return w, c.membership
 		}
 	}
 	return nil, nil
@@ -108,34 +108,34 @@ func (k *consumer) nextSettlement() (*pendingSettlement, *membership) {
 
 // onSettled takes the coordinator's answer. If the coordinator has moved, the settlement is sent again: settling twice
 // changes nothing.
-func (k *consumer) onSettled(w *pendingSettlement, p *membership, a *protocol.Settled, fail *apierror.Error) {
-	k.mu.Lock()
+func (c *consumer) onSettled(w *pendingSettlement, p *membership, a *protocol.Settled, fail *apierror.Error) {
+	c.mu.Lock()
 	switch {
-	case w.sentTo != p || !slices.Contains(k.pending, w): // it was sent elsewhere since
-		k.mu.Unlock()
+	case w.sentTo != p || !slices.Contains(c.pending, w): // it was sent elsewhere since
+		c.mu.Unlock()
 		return
-	case fail != nil && group.Moved(fail) && !k.closed:
+	case fail != nil && group.Moved(fail) && !c.closed:
 		// a node takes a moment to see that it does not lead any more
-		w.sentTo, k.settleAfter = nil, time.Now().Add(group.RetryDelay)
-		k.mu.Unlock()
-		time.AfterFunc(group.RetryDelay, k.Signal)
+		w.sentTo, c.settleAfter = nil, time.Now().Add(group.RetryDelay)
+		c.mu.Unlock()
+		time.AfterFunc(group.RetryDelay, c.Signal)
 		return
 	}
-	k.pending = slices.DeleteFunc(k.pending, func(o *pendingSettlement) bool { return o == w })
+	c.pending = slices.DeleteFunc(c.pending, func(o *pendingSettlement) bool { return o == w })
 	if fail == nil || fail.Code() == protocol.CodeLimit { // the member also loses records that a limit refused
-		k.releaseHeldLocked(w)
-		k.chargeHeldLocked()
+		c.releaseHeldLocked(w)
+		c.chargeHeldLocked()
 	}
-	k.mu.Unlock()
+	c.mu.Unlock()
 	w.done(a, fail)
 }
 
-func (k *consumer) releaseHeldLocked(w *pendingSettlement) {
-	until := time.Now().Add(k.ackWait())
+func (c *consumer) releaseHeldLocked(w *pendingSettlement) {
+	until := time.Now().Add(c.ackWait())
 	for i := range w.items {
 		s := &w.items[i]
 		for at := s.Offset; at < s.Offset+int64(s.Count); at++ {
-			switch h := k.held.Get(s.ID, at); {
+			switch h := c.held.Get(s.ID, at); {
 			case h == nil || h.attempt != s.Attempt:
 			case w.byBroker:
 				h.prolonged += until.Sub(h.until)
@@ -144,7 +144,7 @@ func (k *consumer) releaseHeldLocked(w *pendingSettlement) {
 				h.prolonged = 0
 				h.until = until
 			default:
-				k.held.Delete(s.ID, at)
+				c.held.Delete(s.ID, at)
 			}
 		}
 	}
@@ -152,33 +152,33 @@ func (k *consumer) releaseHeldLocked(w *pendingSettlement) {
 
 // clientLeaves notes which records the client's program is working on when the client leaves. If it does not say, these
 // are all that were sent.
-func (k *consumer) clientLeaves(m *protocol.Unsubscribe) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.leaving = true
-	k.heldByProgram = m.Held
+func (c *consumer) clientLeaves(m *protocol.Unsubscribe) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.leaving = true
+	c.heldByProgram = m.Held
 	if !m.HasHeld {
-		k.heldByProgram = k.heldLocked()
+		c.heldByProgram = c.heldLocked()
 	}
 }
 
 // close ends the membership on this connection. Only the records that a client has left with count as delivered. One
 // that may return keeps those that were sent. Settlements that the coordinator has not received fail.
-func (k *consumer) close(mayReturn bool) {
-	k.mu.Lock()
-	k.closed = true
-	k.chargeHeldLocked()
-	p, sent, leaving, delivered := k.membership, k.heldLocked(), k.leaving, k.heldByProgram
-	k.membership, k.leases = nil, nil
+func (c *consumer) close(mayReturn bool) {
+	c.mu.Lock()
+	c.closed = true
+	c.chargeHeldLocked()
+	p, sent, leaving, delivered := c.membership, c.heldLocked(), c.leaving, c.heldByProgram
+	c.membership, c.leases = nil, nil
 	var lost []*pendingSettlement
-	k.pending = slices.DeleteFunc(k.pending, func(w *pendingSettlement) bool {
+	c.pending = slices.DeleteFunc(c.pending, func(w *pendingSettlement) bool {
 		if w.sentTo == nil || w.sentTo != p {
 			lost = append(lost, w)
 			return true
 		}
 		return false
 	})
-	k.mu.Unlock()
+	c.mu.Unlock()
 	for _, w := range lost {
 		w.done(nil, errNotMember)
 	}

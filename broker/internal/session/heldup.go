@@ -25,22 +25,22 @@ func (c *Caller) KeepLeases() (again time.Duration) {
 }
 
 // keepLeases is KeepLeases for one member. The coordinator gets ordinary extensions, and checks them as usual.
-func (k *consumer) keepLeases() (again time.Duration) {
-	ackWait := k.ackWait()
+func (c *consumer) keepLeases() (again time.Duration) {
+	ackWait := c.ackWait()
 	again = max(ackWait/8, 10*time.Millisecond)
 	now := time.Now()
 
-	k.mu.Lock()
-	unanswered := slices.ContainsFunc(k.pending, func(w *pendingSettlement) bool { return w.byBroker })
-	if k.closed || unanswered || now.Before(k.keepAfter) {
-		k.mu.Unlock()
+	c.mu.Lock()
+	unanswered := slices.ContainsFunc(c.pending, func(w *pendingSettlement) bool { return w.byBroker })
+	if c.closed || unanswered || now.Before(c.keepAfter) {
+		c.mu.Unlock()
 		return again
 	}
-	k.keepAfter = now.Add(again)
+	c.keepAfter = now.Add(again)
 
 	// A younger lease is left alone: an extension marks the record as started, and it would never be recalled.
 	var due []protocol.Settlement
-	for p, h := range k.held.All() {
+	for p, h := range c.held.All() {
 		if h.prolonged < heldUpMax && h.until.Sub(now) < ackWait-ackWait/4 {
 			due = append(due, protocol.Settlement{Op: protocol.SettleExtend, ID: p.ID, Offset: p.Offset, Count: 1,
 				Attempt: h.attempt})
@@ -51,13 +51,13 @@ func (k *consumer) keepLeases() (again time.Duration) {
 		// Without the event, the client would give up its work because its own extensions get no answer.
 		done := func(answer *protocol.Settled, fail *apierror.Error) {
 			if fail == nil && len(answer.Stale) < len(items) {
-				k.c.Output.Push(&protocol.Event{Type: protocol.EventExtended, Sub: k.id}, 0)
+				c.c.Output.Push(&protocol.Event{Type: protocol.EventExtended, Sub: c.id}, 0)
 			}
 		}
-		k.pending = append(k.pending, &pendingSettlement{items: items, done: done, byBroker: true})
+		c.pending = append(c.pending, &pendingSettlement{items: items, done: done, byBroker: true})
 	}
-	k.mu.Unlock()
+	c.mu.Unlock()
 
-	k.sendSettlements()
+	c.sendSettlements()
 	return again
 }

@@ -29,19 +29,19 @@ const (
 )
 
 // Allow reports whether a line may be written, and how many were suppressed before it.
-func (d *LogLimiter) Allow(who, why string) (skipped int, ok bool) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.seen == nil || len(d.seen) > logKeysMax {
-		d.seen = map[logKey]*logCount{}
+func (l *LogLimiter) Allow(who, why string) (skipped int, ok bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.seen == nil || len(l.seen) > logKeysMax {
+		l.seen = map[logKey]*logCount{}
 	}
 	now := time.Now()
-	all := d.entry(logKey{who: who}, now)
+	all := l.entry(logKey{who: who}, now)
 	if all.lines >= logLinesMax { // no entry for the reason: there may be any number
 		all.skipped++
 		return 0, false
 	}
-	one := d.entry(logKey{who, why}, now)
+	one := l.entry(logKey{who, why}, now)
 	if one.lines > 0 {
 		one.skipped++
 		return 0, false
@@ -54,11 +54,11 @@ func (d *LogLimiter) Allow(who, why string) (skipped int, ok bool) {
 }
 
 // entry finds or begins the count of a period.
-func (d *LogLimiter) entry(k logKey, now time.Time) *logCount {
-	e := d.seen[k]
+func (l *LogLimiter) entry(k logKey, now time.Time) *logCount {
+	e := l.seen[k]
 	if e == nil {
 		e = &logCount{since: now}
-		d.seen[k] = e
+		l.seen[k] = e
 	}
 	if now.Sub(e.since) >= logPeriod {
 		e.since, e.lines = now, 0

@@ -20,67 +20,67 @@ type membership struct {
 }
 
 // Leased implements group.Receiver.
-func (p *membership) Leased(ranges []lease.Range, index uint64) {
-	p.k.mu.Lock()
-	defer p.k.mu.Unlock()
-	if p.k.membership != p {
+func (m *membership) Leased(ranges []lease.Range, index uint64) {
+	m.k.mu.Lock()
+	defer m.k.mu.Unlock()
+	if m.k.membership != m {
 		return
 	}
-	p.idle = p.idle || len(ranges) == 0
+	m.idle = m.idle || len(ranges) == 0
 	now := time.Now()
 	for _, g := range ranges {
-		p.k.leases = append(p.k.leases, pendingLease{g, index, now})
+		m.k.leases = append(m.k.leases, pendingLease{g, index, now})
 	}
-	p.k.Signal()
+	m.k.Signal()
 }
 
 // Ended implements group.Receiver. If the coordinator has moved to another node, the consumer registers there.
-func (p *membership) Ended(fail *apierror.Error) {
-	p.k.mu.Lock()
-	defer p.k.mu.Unlock()
-	if p.k.membership != p {
+func (m *membership) Ended(fail *apierror.Error) {
+	m.k.mu.Lock()
+	defer m.k.mu.Unlock()
+	if m.k.membership != m {
 		return
 	}
 	// unsent records are leased again
-	p.k.membership = nil
-	p.k.leases = nil
-	p.k.registeredUntil = time.Now()
+	m.k.membership = nil
+	m.k.leases = nil
+	m.k.registeredUntil = time.Now()
 	if !group.Moved(fail) {
-		p.k.ended = fail
+		m.k.ended = fail
 	}
-	p.k.Signal()
+	m.k.Signal()
 }
 
 // register registers the consumer with the coordinator, unless it is registered. Only loop calls it.
-func (k *consumer) register() *apierror.Error {
-	k.mu.Lock()
-	over := k.ended
-	registered := k.membership != nil
-	k.mu.Unlock()
+func (c *consumer) register() *apierror.Error {
+	c.mu.Lock()
+	over := c.ended
+	registered := c.membership != nil
+	c.mu.Unlock()
 	if over != nil || registered {
 		return over
 	}
-	k.endIfStranded()
-	if wait := time.Until(k.registerAfter); wait > 0 {
-		time.AfterFunc(wait, k.Signal)
+	c.endIfStranded()
+	if wait := time.Until(c.registerAfter); wait > 0 {
+		time.AfterFunc(wait, c.Signal)
 		return nil
 	}
-	k.registerAfter = time.Now().Add(group.RetryDelay)
-	g, fail := group.Current(k.c.Node.Replica.View(), k.group, k.groupID, k.resets)
+	c.registerAfter = time.Now().Add(group.RetryDelay)
+	g, fail := group.Current(c.c.Node.Replica.View(), c.group, c.groupID, c.resets)
 	if fail != nil { // the client must learn that its leases have ended
 		return fail
 	}
-	p := &membership{k: k}
-	held := k.startMembership(p)
-	registration := k.c.Node.Groups.Register(g, &group.Member{Name: k.name, Principal: k.c.Peer.Principal,
-		SPKI: k.c.Peer.SPKI, Window: k.window, Receiver: p, Epoch: k.epoch, Buffers: k.buffers}, held)
-	k.mu.Lock()
-	defer k.mu.Unlock()
+	p := &membership{k: c}
+	held := c.startMembership(p)
+	registration := c.c.Node.Groups.Register(g, &group.Member{Name: c.name, Principal: c.c.Peer.Principal,
+		SPKI: c.c.Peer.SPKI, Window: c.window, Receiver: p, Epoch: c.epoch, Buffers: c.buffers}, held)
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	switch {
-	case k.membership != p: // it has ended already
+	case c.membership != p: // it has ended already
 	case registration == nil:
-		k.membership = nil
-		time.AfterFunc(group.RetryDelay, k.Signal)
+		c.membership = nil
+		time.AfterFunc(group.RetryDelay, c.Signal)
 	default:
 		p.registration = registration
 	}
@@ -91,29 +91,29 @@ var errStranded = apierror.New(protocol.CodeNoQuorum,
 	"this node cannot reach the leader; connect to another one, so that your group keeps your records for you")
 
 // endIfStranded sends a client to another node while it can still keep its records there.
-func (k *consumer) endIfStranded() {
-	k.mu.Lock()
-	stranded := k.buffers && k.held.Len() > 0 && time.Since(k.registeredUntil) > protocol.RejoinTime/2
-	k.mu.Unlock()
+func (c *consumer) endIfStranded() {
+	c.mu.Lock()
+	stranded := c.buffers && c.held.Len() > 0 && time.Since(c.registeredUntil) > protocol.RejoinTime/2
+	c.mu.Unlock()
 	if stranded {
-		k.c.Lifetime.end(errStranded)
+		c.c.Lifetime.end(errStranded)
 	}
 }
 
 // startMembership makes p the current registration, and lists the records that the consumer holds.
-func (k *consumer) startMembership(p *membership) []protocol.HeldRecord {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.membership = p
-	k.settleAfter = time.Time{}
-	return k.heldLocked()
+func (c *consumer) startMembership(p *membership) []protocol.HeldRecord {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.membership = p
+	c.settleAfter = time.Time{}
+	return c.heldLocked()
 }
 
 // heldLocked lists the records that were sent and are not settled. A member that lets leases expire can have more
 // of them than a message may list. Those that expire first are then left out, and the coordinator frees them.
-func (k *consumer) heldLocked() []protocol.HeldRecord {
-	list := make([]protocol.HeldRecord, 0, k.held.Len())
-	for p, h := range k.held.All() {
+func (c *consumer) heldLocked() []protocol.HeldRecord {
+	list := make([]protocol.HeldRecord, 0, c.held.Len())
+	for p, h := range c.held.All() {
 		list = append(list, protocol.HeldRecord{ID: p.ID, Offset: p.Offset, Attempt: h.attempt})
 	}
 	if len(list) <= protocol.HeldMax {
@@ -121,7 +121,7 @@ func (k *consumer) heldLocked() []protocol.HeldRecord {
 	}
 
 	slices.SortFunc(list, func(a, b protocol.HeldRecord) int {
-		return k.held.Get(b.ID, b.Offset).until.Compare(k.held.Get(a.ID, a.Offset).until)
+		return c.held.Get(b.ID, b.Offset).until.Compare(c.held.Get(a.ID, a.Offset).until)
 	})
 	return list[:protocol.HeldMax]
 }

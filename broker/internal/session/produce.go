@@ -135,7 +135,7 @@ func (b *ProduceBatch) propose(c *Caller, r Right, done func(Produced)) *apierro
 }
 
 // check makes the checks of a publish, and returns the command.
-func (b *ProduceBatch) check(p *publication, r Right, j cluster.AuthVersion) (cmd state.Publish, fail *apierror.Error) {
+func (b *ProduceBatch) check(p *publication, r Right, auth cluster.AuthVersion) (cmd state.Publish, fail *apierror.Error) {
 	c := p.c
 	if c.ctx.Err() != nil { // a revocation ends the session, also in the middle of a request
 		return cmd, apierror.ErrShutdown
@@ -150,7 +150,7 @@ func (b *ProduceBatch) check(p *publication, r Right, j cluster.AuthVersion) (cm
 	if err := c.Node.Replica.CheckSpace(); err != nil {
 		ts.failRest(apierror.New(protocol.CodeFull, err.Error()))
 	}
-	if fail := cmp.Or(ts.createMissing(c, j), ts.firstError()); fail != nil {
+	if fail := cmp.Or(ts.createMissing(c, auth), ts.firstError()); fail != nil {
 		return cmd, fail
 	}
 	if fail := checkMessageBytes(ts[0].topic, "batch", b.Received); fail != nil {

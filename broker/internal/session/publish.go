@@ -62,13 +62,13 @@ type publication struct {
 // recordCount is the size of a batch, for the metrics.
 type recordCount struct{ records, bytes int }
 
-func (n recordCount) countPublished(m *Metrics) {
-	m.Published.Add(float64(n.records))
-	m.PublishedBytes.Add(float64(n.bytes))
+func (c recordCount) countPublished(m *Metrics) {
+	m.Published.Add(float64(c.records))
+	m.PublishedBytes.Add(float64(c.bytes))
 }
 
 // check returns the command for the batches that pass all checks. An error refuses all batches.
-func (p *publication) check(j cluster.AuthVersion, m *protocol.Publish) (cmd state.Publish, fail *apierror.Error) {
+func (p *publication) check(auth cluster.AuthVersion, m *protocol.Publish) (cmd state.Publish, fail *apierror.Error) {
 	c := p.c
 	if fail := checkPublishSize(c.Node, m); fail != nil {
 		return cmd, fail
@@ -83,7 +83,7 @@ func (p *publication) check(j cluster.AuthVersion, m *protocol.Publish) (cmd sta
 	if fail := p.targets.refuseDeleted(c, m.Batches); fail != nil {
 		return cmd, fail
 	}
-	if fail := p.targets.createMissing(c, j); fail != nil {
+	if fail := p.targets.createMissing(c, auth); fail != nil {
 		return cmd, fail
 	}
 	for i := range p.targets {

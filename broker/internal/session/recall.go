@@ -17,27 +17,27 @@ const (
 )
 
 // Recall implements group.Receiver.
-func (p *membership) Recall() {
-	p.k.mu.Lock()
-	defer p.k.mu.Unlock()
-	p.recall = recallWanted
-	p.k.Signal()
+func (m *membership) Recall() {
+	m.k.mu.Lock()
+	defer m.k.mu.Unlock()
+	m.recall = recallWanted
+	m.k.Signal()
 }
 
 // sendRecall passes a recall on to the client. Only loop calls it, so it follows all records that were sent. The answer
 // frees the others.
-func (k *consumer) sendRecall() {
-	k.mu.Lock()
-	p := k.membership
+func (c *consumer) sendRecall() {
+	c.mu.Lock()
+	p := c.membership
 	wanted := p != nil && p.registration != nil && p.recall == recallWanted
 	if wanted {
 		p.recall = recallSent
-		k.leases = nil
-		k.recalls++
+		c.leases = nil
+		c.recalls++
 	}
-	k.mu.Unlock()
+	c.mu.Unlock()
 	if wanted {
-		k.c.Output.Push(&protocol.Event{Type: protocol.EventRecall, Sub: k.id}, 0)
+		c.c.Output.Push(&protocol.Event{Type: protocol.EventRecall, Sub: c.id}, 0)
 	}
 }
 
@@ -57,23 +57,23 @@ func (c *Caller) Demand(_ uint64, m *protocol.Demand) error {
 
 // noteDemand returns what to tell the coordinator; nil = nothing. That is the answer to its latest recall, or a higher
 // demand, so a client cannot flood the leader. A new coordinator begins with a recall.
-func (k *consumer) noteDemand(m *protocol.Demand) (*membership, *protocol.Demand) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	answers := m.HasHeld && k.recalls > 0
+func (c *consumer) noteDemand(m *protocol.Demand) (*membership, *protocol.Demand) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	answers := m.HasHeld && c.recalls > 0
 	if answers {
-		k.recalls--
+		c.recalls--
 	}
-	p := k.membership
-	d := &protocol.Demand{Records: min(m.Records, uint32(k.window))}
+	p := c.membership
+	d := &protocol.Demand{Records: min(m.Records, uint32(c.window))}
 	switch {
 	case p == nil || p.registration == nil:
 		return nil, nil
-	case answers && k.recalls == 0 && p.recall == recallSent:
+	case answers && c.recalls == 0 && p.recall == recallSent:
 		p.recall = recallNone
 		d.HasHeld = true
 		d.Held = m.Held
-		k.setHeldLocked(m.Held, k.ackWait())
+		c.setHeldLocked(m.Held, c.ackWait())
 	case d.Records <= p.demand:
 		return nil, nil
 	}
@@ -83,19 +83,19 @@ func (k *consumer) noteDemand(m *protocol.Demand) (*membership, *protocol.Demand
 
 // setHeldLocked takes the client's word for the records that it holds. Without memory for them, they are
 // delivered again.
-func (k *consumer) setHeldLocked(list []protocol.HeldRecord, ackWait time.Duration) {
-	before := k.held
-	k.held = offsetmap.Rows[heldRecord]{}
+func (c *consumer) setHeldLocked(list []protocol.HeldRecord, ackWait time.Duration) {
+	before := c.held
+	c.held = offsetmap.Rows[heldRecord]{}
 	until := time.Now().Add(ackWait)
 	for _, h := range list {
 		record := heldRecord{attempt: h.Attempt, until: until}
 		if known := before.Get(h.ID, h.Offset); known != nil && known.attempt == h.Attempt {
 			record = *known // Naming a record does not extend its lease.
 		}
-		k.held.Set(h.ID, h.Offset, record)
+		c.held.Set(h.ID, h.Offset, record)
 	}
-	if !k.chargeHeldLocked() {
-		k.held = offsetmap.Rows[heldRecord]{}
-		k.chargeHeldLocked()
+	if !c.chargeHeldLocked() {
+		c.held = offsetmap.Rows[heldRecord]{}
+		c.chargeHeldLocked()
 	}
 }

@@ -38,15 +38,15 @@ func (p *publication) recheck() (cluster.AuthVersion, bool) {
 
 // doWithSameRights is Do for a request that is not handled again if the leader has newer versions. It repeats the
 // command as long as these leave the caller the same rights.
-func (c *Caller) doWithSameRights(j cluster.AuthVersion, cmd []byte) (state.Result, uint64, *apierror.Error) {
+func (c *Caller) doWithSameRights(auth cluster.AuthVersion, cmd []byte) (state.Result, uint64, *apierror.Error) {
 	before := c.Node.Authority.Policy()
-	for known, tries := before.Version() == j.Policy, 1; ; tries++ {
-		r, index, fail := c.Do(j, cmd)
+	for known, tries := before.Version() == auth.Policy, 1; ; tries++ {
+		r, index, fail := c.Do(auth, cmd)
 		if fail == nil || fail.Code() != protocol.CodeStale || !known || tries == StaleTries {
 			return r, index, fail
 		}
 		var accepted bool
-		if j, accepted = c.stillAccepted(); !accepted || !slices.EqualFunc(c.Subject().Rights(),
+		if auth, accepted = c.stillAccepted(); !accepted || !slices.EqualFunc(c.Subject().Rights(),
 			before.For(string(c.Peer.Principal)).Rights(), sameRight) {
 			return r, index, fail
 		}

@@ -24,14 +24,14 @@ func (t *target) missing() bool { return t.topic == nil && t.fail == nil }
 type targets []target
 
 // ResolveTopics describes topics to a publisher. Each name has its own outcome.
-func (c *Caller) ResolveTopics(j cluster.AuthVersion, m *protocol.TopicResolve) (protocol.Message, *apierror.Error) {
+func (c *Caller) ResolveTopics(auth cluster.AuthVersion, m *protocol.TopicResolve) (protocol.Message, *apierror.Error) {
 	ts := make(targets, len(m.Names))
 	for i, name := range m.Names {
 		ts[i].name = topic.Name(name)
 	}
 	ts.find(c, Publishing)
 	if m.Create {
-		if fail := ts.createMissing(c, j); fail != nil {
+		if fail := ts.createMissing(c, auth); fail != nil {
 			return nil, fail
 		}
 	}

@@ -30,7 +30,7 @@ func (c *Caller) Schedule(id uint64, p *protocol.Schedule) error {
 	})
 }
 
-func (p *publication) scheduleCommand(j cluster.AuthVersion, m *protocol.Schedule, publish *protocol.Publish,
+func (p *publication) scheduleCommand(auth cluster.AuthVersion, m *protocol.Schedule, publish *protocol.Publish,
 	nowMs int64) ([]byte, *apierror.Error) {
 	if batch.IsCompressed(m.Records) {
 		return nil, apierror.Invalid("a scheduled record cannot be compressed")
@@ -43,7 +43,7 @@ func (p *publication) scheduleCommand(j cluster.AuthVersion, m *protocol.Schedul
 		return nil, apierror.Invalid("the delay is %d days, but records can be delayed by at most a year",
 			m.DelayMs/86_400_000)
 	}
-	cmd, fail := p.check(j, publish)
+	cmd, fail := p.check(auth, publish)
 	if fail != nil {
 		return nil, fail
 	}

@@ -130,21 +130,21 @@ func (u *Unsent) admit() {
 }
 
 // take returns the connections to wake when left bytes remain. Each may read one batch.
-func (m *sendThreshold) take(left int64, read int) (woken []*Caller) {
-	if !m.hasRoom(left) {
+func (t *sendThreshold) take(left int64, read int) (woken []*Caller) {
+	if !t.hasRoom(left) {
 		return nil
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for c := range m.waiting {
-		if !m.hasRoom(left) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for c := range t.waiting {
+		if !t.hasRoom(left) {
 			break
 		}
 		left += int64(read)
-		delete(m.waiting, c)
+		delete(t.waiting, c)
 		woken = append(woken, c)
 	}
-	m.waiters.Store(int32(len(m.waiting)))
+	t.waiters.Store(int32(len(t.waiting)))
 	return woken
 }
 

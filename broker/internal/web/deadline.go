@@ -45,22 +45,22 @@ type watchdog struct {
 	expired     atomic.Bool
 }
 
-func (d *watchdog) start() {
-	if d.timer != nil {
-		d.timer.Reset(progressTimeout)
+func (w *watchdog) start() {
+	if w.timer != nil {
+		w.timer.Reset(progressTimeout)
 		return
 	}
-	d.fired = make(chan struct{})
-	d.timer = time.AfterFunc(progressTimeout, func() {
-		d.expired.Store(true)
-		_ = d.setDeadline(time.Unix(1, 0))
-		d.fired <- struct{}{}
+	w.fired = make(chan struct{})
+	w.timer = time.AfterFunc(progressTimeout, func() {
+		w.expired.Store(true)
+		_ = w.setDeadline(time.Unix(1, 0))
+		w.fired <- struct{}{}
 	})
 }
 
-func (d *watchdog) stop() {
-	if !d.timer.Stop() {
-		<-d.fired // setDeadline must not outlive the handler
+func (w *watchdog) stop() {
+	if !w.timer.Stop() {
+		<-w.fired // setDeadline must not outlive the handler
 	}
 }
 

@@ -31,46 +31,46 @@ func (s *Server) newListener(ctx context.Context, l net.Listener) *tlsListener {
 }
 
 // Accept returns the next connection whose handshake has succeeded.
-func (g *tlsListener) Accept() (net.Conn, error) {
+func (l *tlsListener) Accept() (net.Conn, error) {
 	select {
-	case c := <-g.accepted:
+	case c := <-l.accepted:
 		return c, nil
-	case err := <-g.failed:
+	case err := <-l.failed:
 		return nil, err
-	case <-g.ctx.Done():
+	case <-l.ctx.Done():
 		return nil, net.ErrClosed
 	}
 }
 
 // Addr is the address of the listener.
-func (g *tlsListener) Addr() net.Addr { return g.tcp.Addr() }
+func (l *tlsListener) Addr() net.Addr { return l.tcp.Addr() }
 
 // Close stops accepting, and ends all handshakes and sessions.
-func (g *tlsListener) Close() error {
-	g.cancel()
-	return g.tcp.Close()
+func (l *tlsListener) Close() error {
+	l.cancel()
+	return l.tcp.Close()
 }
 
 // acceptLoop accepts connections until the port is closed or fails, and then waits for them.
-func (g *tlsListener) acceptLoop() {
-	defer g.work.Wait()
-	g.failed <- accept.Loop(g.ctx, g.tcp, g.server.options.Logger.With("listener", "https"), g.admit)
+func (l *tlsListener) acceptLoop() {
+	defer l.work.Wait()
+	l.failed <- accept.Loop(l.ctx, l.tcp, l.server.options.Logger.With("listener", "https"), l.admit)
 }
 
 // admit starts a handshake unless a limit is reached.
-func (g *tlsListener) admit(raw net.Conn) {
-	admit := g.server.admit
-	if b := g.server.options.Broker(); b != nil {
+func (l *tlsListener) admit(raw net.Conn) {
+	admit := l.server.admit
+	if b := l.server.options.Broker(); b != nil {
 		admit = b.AdmitHandshake
 	}
-	c := newConn(g.server, raw)
+	c := newConn(l.server, raw)
 	pending := admit(c, identity.WebPort)
 	if pending == nil {
 		return
 	}
-	g.work.Go(func() {
-		if t := pending.Handshake(g.ctx); t != nil && c.open(t.ConnectionState()) {
-			g.work.Go(func() { g.serve(c, t) }) // on a new goroutine, without the large stack of the handshake
+	l.work.Go(func() {
+		if t := pending.Handshake(l.ctx); t != nil && c.open(t.ConnectionState()) {
+			l.work.Go(func() { l.serve(c, t) }) // on a new goroutine, without the large stack of the handshake
 			return
 		}
 		c.Close()
@@ -78,20 +78,20 @@ func (g *tlsListener) admit(raw net.Conn) {
 }
 
 // serve passes a connection to http.Server and waits for its end.
-func (g *tlsListener) serve(c *conn, t *tls.Conn) {
+func (l *tlsListener) serve(c *conn, t *tls.Conn) {
 	defer c.finish()
 	t.SetDeadline(time.Time{})
-	g.conns.Store(t, c)
+	l.conns.Store(t, c)
 	select {
-	case g.accepted <- t:
-		c.awaitEnd(g.ctx)
-	case <-g.ctx.Done():
-		g.conns.Delete(t)
+	case l.accepted <- t:
+		c.awaitEnd(l.ctx)
+	case <-l.ctx.Done():
+		l.conns.Delete(t)
 	}
 }
 
 // connContext returns the context of the requests of a connection that Accept has returned.
-func (g *tlsListener) connContext(ctx context.Context, t net.Conn) context.Context {
-	c, _ := g.conns.LoadAndDelete(t)
+func (l *tlsListener) connContext(ctx context.Context, t net.Conn) context.Context {
+	c, _ := l.conns.LoadAndDelete(t)
 	return c.(*conn).requestContext(ctx)
 }

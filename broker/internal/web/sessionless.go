@@ -21,21 +21,21 @@ type identityCounts struct {
 }
 
 // add counts n more, unless the identity has reached the limit.
-func (s *identityCounts) add(p identity.Principal, n, most int) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.counts[p] >= most {
+func (c *identityCounts) add(p identity.Principal, n, most int) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.counts[p] >= most {
 		return false
 	}
-	s.counts[p] += n
+	c.counts[p] += n
 	return true
 }
 
-func (s *identityCounts) remove(p identity.Principal, n int) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.counts[p] -= n
-	if s.counts[p] == 0 {
-		delete(s.counts, p)
+func (c *identityCounts) remove(p identity.Principal, n int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.counts[p] -= n
+	if c.counts[p] == 0 {
+		delete(c.counts, p)
 	}
 }

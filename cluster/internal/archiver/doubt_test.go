@@ -22,15 +22,15 @@ import (
 )
 
 // clone copies the data folder of a single node while that runs, and does not start the copy.
-func (s tiered) clone(otherCA bool) tiered {
-	pki := s.PKI
+func (t tiered) clone(otherCA bool) tiered {
+	pki := t.PKI
 	if otherCA {
-		pki = identitytest.New(s.t)
+		pki = identitytest.New(t.t)
 	}
 
-	copied := &site{t: s.t, data: s.t.TempDir(), folder: s.folder, keys: s.keys, public: s.public}
+	copied := &site{t: t.t, data: t.t.TempDir(), folder: t.folder, keys: t.keys, public: t.public}
 	synctest.Wait()
-	copyFolder(s.t, copied.data, s.data)
+	copyFolder(t.t, copied.data, t.data)
 
 	return tiered{copied.open(0, pki)}
 }
@@ -42,31 +42,31 @@ func copyFolder(t *testing.T, to, from string) {
 	}
 }
 
-func (s tiered) inDoubt() bool { return strings.Contains(s.status().Error, "waxwing archive resume") }
+func (t tiered) inDoubt() bool { return strings.Contains(t.status().Error, "waxwing archive resume") }
 
-func (s tiered) awaitDoubt() {
-	s.t.Helper()
-	s.until("the doubt", s.inDoubt)
-	if s.metric("waxwing_archive_failing") != 1 {
-		s.t.Error("no alert is raised")
+func (t tiered) awaitDoubt() {
+	t.t.Helper()
+	t.until("the doubt", t.inDoubt)
+	if t.metric("waxwing_archive_failing") != 1 {
+		t.t.Error("no alert is raised")
 	}
 }
 
-func (s tiered) resume() {
-	s.t.Helper()
-	s.check(s.native().Cluster().ResumeDeletions(s.t.Context()))
+func (t tiered) resume() {
+	t.t.Helper()
+	t.check(t.native().Cluster().ResumeDeletions(t.t.Context()))
 }
 
-func (s tiered) allObjects() []string {
+func (t tiered) allObjects() []string {
 	synctest.Wait()
-	return buckettest.Names(s.t, s.bucket.Bucket, "", "")
+	return buckettest.Names(t.t, t.bucket.Bucket, "", "")
 }
 
 // forbidDeletions fails the test if this cluster deletes anything, until another fault is set.
-func (s tiered) forbidDeletions() {
-	s.bucket.set(func(_ context.Context, r request) error {
+func (t tiered) forbidDeletions() {
+	t.bucket.set(func(_ context.Context, r request) error {
 		if r.verb == "delete" {
-			s.t.Errorf("%s is deleted", r.name)
+			t.t.Errorf("%s is deleted", r.name)
 		}
 		return r.do()
 	})

@@ -49,21 +49,21 @@ func siteIn(t *testing.T, data, folder, caDir string) tiered {
 }
 
 // live takes the topics a and b through all steps of the tier. It goes on where an earlier process has ended.
-func (s tiered) live() {
+func (t tiered) live() {
 	var ancestors []string
-	for _, a := range s.view().Ancestors() {
-		s.fence()
+	for _, a := range t.view().Ancestors() {
+		t.fence()
 		ancestors = append(ancestors, a.Cluster)
 	}
-	if _, exists := s.view().Topic("b"); exists {
-		s.alter("a", moveSoon)
-		s.alter("b", moveSoon)
-		s.awaitMoved("a", "b")
-		s.purge("a", 5)
-		s.remove("b")
+	if _, exists := t.view().Topic("b"); exists {
+		t.alter("a", moveSoon)
+		t.alter("b", moveSoon)
+		t.awaitMoved("a", "b")
+		t.purge("a", 5)
+		t.remove("b")
 	}
-	s.until("the purged records to go", func() bool { return s.storedBytes("a") < 2000 })
-	s.awaitSwept(ancestors...)
+	t.until("the purged records to go", func() bool { return t.storedBytes("a") < 2000 })
+	t.awaitSwept(ancestors...)
 }
 
 // TestTierChild is the process that TestTierFaultAtEachStep kills.
@@ -205,8 +205,8 @@ func TestDeposedLeadersLoseNothingAndLeaveNothing(t *testing.T) {
 	})
 }
 
-func (s tiered) cut(id string, set func(from, to string)) {
-	for _, other := range slices.DeleteFunc(slices.Clone(s.IDs), func(other string) bool { return other == id }) {
+func (t tiered) cut(id string, set func(from, to string)) {
+	for _, other := range slices.DeleteFunc(slices.Clone(t.IDs), func(other string) bool { return other == id }) {
 		set(id, other)
 		set(other, id)
 	}

@@ -23,9 +23,9 @@ import (
 
 // no single mistake deletes the only copy.
 
-func (s tiered) newFolder() bucket.Bucket {
-	b, err := bucket.Open("file://" + s.t.TempDir())
-	s.check(err)
+func (t tiered) newFolder() bucket.Bucket {
+	b, err := bucket.Open("file://" + t.t.TempDir())
+	t.check(err)
 	return b
 }
 
@@ -181,13 +181,13 @@ func TestAFolderThatOnlyTheLeaderSeesGetsNoRecords(t *testing.T) {
 }
 
 // writesOnlyItsOwn fails the test if a cluster changes an object of another one.
-func (s tiered) writesOnlyItsOwn() {
-	id := s.view().ClusterID()
-	s.bucket.set(func(_ context.Context, r request) error {
+func (t tiered) writesOnlyItsOwn() {
+	id := t.view().ClusterID()
+	t.bucket.set(func(_ context.Context, r request) error {
 		own := strings.HasPrefix(strings.TrimPrefix(r.name, "tier/"), id+"/") ||
 			strings.HasPrefix(r.name, tier.LineagePrefix+id+"/")
 		if !own && r.verb != "get" && r.verb != "list" {
-			s.t.Errorf("%s %s", r.verb, r.name)
+			t.t.Errorf("%s %s", r.verb, r.name)
 		}
 		return r.do()
 	})
@@ -251,12 +251,12 @@ func TestOneOfTwoRestoresTakesOverTheObjects(t *testing.T) {
 	})
 }
 
-func (s tiered) unfence(by tiered) {
-	s.propose(state.Encode(&state.AddFence{Fence: protocol.Fence{Old: s.view().ClusterID(), New: by.view().ClusterID(),
+func (t tiered) unfence(by tiered) {
+	t.propose(state.Encode(&state.AddFence{Fence: protocol.Fence{Old: t.view().ClusterID(), New: by.view().ClusterID(),
 		Epoch: uint32(by.view().Epoch())}}))
 	time.Sleep(2 * time.Second)
-	s.propose(state.Encode(&state.Unfence{}))
-	s.client = nil
+	t.propose(state.Encode(&state.Unfence{}))
+	t.client = nil
 }
 
 func TestUndoingAFenceTakesTheObjectsBack(t *testing.T) {

@@ -12,12 +12,12 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/lane"
 )
 
-func (s tiered) id() string { return s.view().ClusterID() }
+func (t tiered) id() string { return t.view().ClusterID() }
 
 // rehearse restores a cluster, which then offloads records of its own.
-func (s tiered) rehearse() tiered {
-	s.awaitArchived()
-	restored := s.restore(false)
+func (t tiered) rehearse() tiered {
+	t.awaitArchived()
+	restored := t.restore(false)
 	restored.write("a", 5, 1000)
 	restored.awaitMoved("a")
 	restored.awaitArchived()
@@ -25,21 +25,21 @@ func (s tiered) rehearse() tiered {
 	return restored
 }
 
-func (s tiered) wantRemovalRefused(cluster string, withArchive bool, reason string) {
-	s.t.Helper()
-	deleted, err := s.native().Cluster().RemoveObjectsOf(s.t.Context(), cluster, withArchive)
+func (t tiered) wantRemovalRefused(cluster string, withArchive bool, reason string) {
+	t.t.Helper()
+	deleted, err := t.native().Cluster().RemoveObjectsOf(t.t.Context(), cluster, withArchive)
 	if deleted > 0 || !strings.Contains(fmt.Sprint(err), reason) {
-		s.t.Fatalf("removing %s deletes %d objects and ends with %v, want %q", cluster, deleted, err, reason)
+		t.t.Fatalf("removing %s deletes %d objects and ends with %v, want %q", cluster, deleted, err, reason)
 	}
 }
 
-func (s tiered) removeObjectsOf(cluster string) {
-	s.t.Helper()
-	_, err := s.native().Cluster().RemoveObjectsOf(s.t.Context(), cluster, true)
-	s.check(err)
+func (t tiered) removeObjectsOf(cluster string) {
+	t.t.Helper()
+	_, err := t.native().Cluster().RemoveObjectsOf(t.t.Context(), cluster, true)
+	t.check(err)
 
-	if slices.ContainsFunc(s.allObjects(), func(name string) bool { return strings.Contains(name, cluster) }) {
-		s.t.Fatalf("objects of %s are left: %q", cluster, s.allObjects())
+	if slices.ContainsFunc(t.allObjects(), func(name string) bool { return strings.Contains(name, cluster) }) {
+		t.t.Fatalf("objects of %s are left: %q", cluster, t.allObjects())
 	}
 }
 

@@ -48,7 +48,7 @@ func startTiered(t *testing.T, nodes int) tiered {
 	return s
 }
 
-func (s tiered) view() *state.View { return s.AwaitLeader().Replica.View() }
+func (t tiered) view() *state.View { return t.AwaitLeader().Replica.View() }
 
 func (s tiered) partition(name string) state.Partition {
 	s.t.Helper()
@@ -61,43 +61,43 @@ func (s tiered) partition(name string) state.Partition {
 	return p
 }
 
-func (s tiered) native() *client.Client {
-	if s.client == nil {
-		s.client = s.Native("orders")
+func (t tiered) native() *client.Client {
+	if t.client == nil {
+		t.client = t.Native("orders")
 	}
-	return s.client
+	return t.client
 }
 
-func (s tiered) create(name string, spec client.TopicSpec) {
-	s.t.Helper()
-	_, err := s.native().Topics().Create(s.t.Context(), name, spec)
-	s.check(err)
+func (t tiered) create(name string, spec client.TopicSpec) {
+	t.t.Helper()
+	_, err := t.native().Topics().Create(t.t.Context(), name, spec)
+	t.check(err)
 }
 
-func (s tiered) alter(name string, spec client.TopicSpec, reset ...string) {
-	s.t.Helper()
-	_, err := s.native().Topics().Alter(s.t.Context(), name, spec, reset...)
-	s.check(err)
+func (t tiered) alter(name string, spec client.TopicSpec, reset ...string) {
+	t.t.Helper()
+	_, err := t.native().Topics().Alter(t.t.Context(), name, spec, reset...)
+	t.check(err)
 }
 
-func (s tiered) propose(cmd []byte) state.Result {
-	s.t.Helper()
-	r, _, err := s.AwaitLeader().Replica.ProposeAndWait(s.t.Context(), cmd)
-	s.check(err)
+func (t tiered) propose(cmd []byte) state.Result {
+	t.t.Helper()
+	r, _, err := t.AwaitLeader().Replica.ProposeAndWait(t.t.Context(), cmd)
+	t.check(err)
 	if !r.Status.Done() {
-		s.t.Fatal(r.Text)
+		t.t.Fatal(r.Text)
 	}
 	return r
 }
 
-func (s tiered) purge(name string, low topic.Offset) {
-	s.t.Helper()
-	s.propose(state.Encode(&state.Trim{Offsets: []state.LowOffset{{Partition: s.partition(name).ID, Low: low}}}))
+func (t tiered) purge(name string, low topic.Offset) {
+	t.t.Helper()
+	t.propose(state.Encode(&state.Trim{Offsets: []state.LowOffset{{Partition: t.partition(name).ID, Low: low}}}))
 }
 
-func (s tiered) remove(name string) {
-	s.t.Helper()
-	s.check(s.native().Topics().Delete(s.t.Context(), name))
+func (t tiered) remove(name string) {
+	t.t.Helper()
+	t.check(t.native().Topics().Delete(t.t.Context(), name))
 }
 
 // bodyAt does not compress, and says where it belongs.
@@ -111,25 +111,25 @@ func bodyAt(name string, at topic.Offset, size int) []byte {
 }
 
 // write publishes n batches of one record.
-func (s tiered) write(name string, n, size int) {
-	s.t.Helper()
-	for at := s.partition(name).Next; n > 0; at, n = at+1, n-1 {
-		_, err := s.native().Publish(s.t.Context(), name, client.Record{Body: bodyAt(name, at, size)})
-		s.check(err)
+func (t tiered) write(name string, n, size int) {
+	t.t.Helper()
+	for at := t.partition(name).Next; n > 0; at, n = at+1, n-1 {
+		_, err := t.native().Publish(t.t.Context(), name, client.Record{Body: bodyAt(name, at, size)})
+		t.check(err)
 	}
 }
 
 // offsets reads a topic on one node, checks the bodies, and returns the offsets.
-func (s tiered) offsets(n *brokertest.Node, name string) (list []topic.Offset) {
-	s.t.Helper()
-	cert := s.PKI.Client("reader")
-	ctx, cancel := context.WithTimeout(s.t.Context(), time.Minute)
+func (t tiered) offsets(n *brokertest.Node, name string) (list []topic.Offset) {
+	t.t.Helper()
+	cert := t.PKI.Client("reader")
+	ctx, cancel := context.WithTimeout(t.t.Context(), time.Minute)
 	defer cancel()
-	c, err := client.Dial(ctx, client.Options{CertPEM: cert.CertPEM, KeyPEM: cert.KeyPEM, CAPEM: s.PKI.RootsPEM(),
-		ServerName: "localhost", Dialer: s.DialContext, Servers: []string{n.Addr}})
-	s.check(err)
+	c, err := client.Dial(ctx, client.Options{CertPEM: cert.CertPEM, KeyPEM: cert.KeyPEM, CAPEM: t.PKI.RootsPEM(),
+		ServerName: "localhost", Dialer: t.DialContext, Servers: []string{n.Addr}})
+	t.check(err)
 	defer c.Close(ctx)
-	s.check(c.SubscribeFunc(ctx, client.SubscribeOptions{Topics: []string{name}, From: client.Earliest(), StopAtEnd: true},
+	t.check(c.SubscribeFunc(ctx, client.SubscribeOptions{Topics: []string{name}, From: client.Earliest(), StopAtEnd: true},
 		func(m *client.Message) error {
 			if list = append(list, topic.Offset(m.Offset)); !bytes.Equal(m.Body, bodyAt(name, list[len(list)-1], len(m.Body))) {
 				return fmt.Errorf("record %d of topic %s is %.30q", m.Offset, name, m.Body)
@@ -140,93 +140,93 @@ func (s tiered) offsets(n *brokertest.Node, name string) (list []topic.Offset) {
 }
 
 // wantRecords reads a topic on all nodes, and its objects past their caches.
-func (s tiered) wantRecords(name string, low, next topic.Offset) {
-	s.t.Helper()
-	for _, n := range s.Nodes {
-		if got := s.offsets(n, name); len(got) != int(next-low) || len(got) > 0 && got[0] != low {
-			s.t.Fatalf("%s has the offsets %v of topic %s, want %d to %d", n.ID, got, name, low, next-1)
+func (t tiered) wantRecords(name string, low, next topic.Offset) {
+	t.t.Helper()
+	for _, n := range t.Nodes {
+		if got := t.offsets(n, name); len(got) != int(next-low) || len(got) > 0 && got[0] != low {
+			t.t.Fatalf("%s has the offsets %v of topic %s, want %d to %d", n.ID, got, name, low, next-1)
 		}
 	}
-	if s.partition(name).Tier != nil {
-		s.storedBytes(name)
+	if t.partition(name).Tier != nil {
+		t.storedBytes(name)
 	}
 }
 
 // storedBytes reads all objects of a topic, and returns the size of their batches.
-func (s tiered) storedBytes(name string) (total uint64) {
-	s.t.Helper()
-	p := s.partition(name)
-	damage, err := s.store(s.view()).CheckPartition(s.t.Context(), &p, tier.CheckOptions{Reads: tier.ReadAll,
+func (t tiered) storedBytes(name string) (total uint64) {
+	t.t.Helper()
+	p := t.partition(name)
+	damage, err := t.store(t.view()).CheckPartition(t.t.Context(), &p, tier.CheckOptions{Reads: tier.ReadAll,
 		Done: func(_ state.OffsetRange, bytes uint64, _ bool) { total += bytes }})
 	if err != nil || len(damage) > 0 {
-		s.t.Fatalf("topic %s has the damage %v: %v", name, damage, err)
+		t.t.Fatalf("topic %s has the damage %v: %v", name, damage, err)
 	}
 
 	return total
 }
 
 // newestObject returns the name of the object with the last tiered records of a topic.
-func (s tiered) newestObject(name string) string {
-	p := s.partition(name)
+func (t tiered) newestObject(name string) string {
+	p := t.partition(name)
 	return tier.Name(p.ID, p.Tier.Links[len(p.Tier.Links)-1].Table.TierObject)
 }
 
-func (s tiered) advice() string { return strings.Join(s.tierStatus().Advice, "\n") }
+func (t tiered) advice() string { return strings.Join(t.tierStatus().Advice, "\n") }
 
 // store reads the bucket without its faults.
-func (s tiered) store(view *state.View) *tier.Store {
-	return tier.NewStore(s.bucket.Bucket, func() *state.View { return view }, 1<<20)
+func (t tiered) store(view *state.View) *tier.Store {
+	return tier.NewStore(t.bucket.Bucket, func() *state.View { return view }, 1<<20)
 }
 
-func (s tiered) tierStatus() protocol.TierStatus {
-	if status := s.AwaitLeader().Replica.TierStatus(); status != nil {
+func (t tiered) tierStatus() protocol.TierStatus {
+	if status := t.AwaitLeader().Replica.TierStatus(); status != nil {
 		return *status
 	}
 	return protocol.TierStatus{}
 }
 
-func (s tiered) until(what string, ok func() bool) {
-	s.t.Helper()
+func (t tiered) until(what string, ok func() bool) {
+	t.t.Helper()
 	for end := time.Now().Add(2 * sweptWithin); !ok(); synctest.Wait() {
 		time.Sleep(time.Second)
 		if time.Now().After(end) {
-			s.t.Fatalf("waited for %s; the tier has %+v, and the archive %+v", what, s.tierStatus(), s.status())
+			t.t.Fatalf("waited for %s; the tier has %+v, and the archive %+v", what, t.tierStatus(), t.status())
 		}
 	}
 }
 
-func (s tiered) awaitMoved(names ...string) {
-	s.t.Helper()
+func (t tiered) awaitMoved(names ...string) {
+	t.t.Helper()
 	for _, name := range names {
-		s.until("the records of "+name+" to move", func() bool { p := s.partition(name); return p.Local() == p.Next })
+		t.until("the records of "+name+" to move", func() bool { p := t.partition(name); return p.Local() == p.Next })
 	}
 }
 
-func (s tiered) awaitArchived() {
-	s.t.Helper()
-	applied := s.view().Applied()
-	s.until("the archive", func() bool { return s.status().Restorable >= applied })
+func (t tiered) awaitArchived() {
+	t.t.Helper()
+	applied := t.view().Applied()
+	t.until("the archive", func() bool { return t.status().Restorable >= applied })
 }
 
-func (s tiered) awaitError(text string) {
-	s.t.Helper()
-	s.until("the error "+text, func() bool { return strings.Contains(s.tierStatus().Error, text) })
+func (t tiered) awaitError(text string) {
+	t.t.Helper()
+	t.until("the error "+text, func() bool { return strings.Contains(t.tierStatus().Error, text) })
 }
 
-func (s tiered) awaitAdvice(text string) {
-	s.t.Helper()
-	s.until("the advice "+text, func() bool { return strings.Contains(s.advice(), text) })
+func (t tiered) awaitAdvice(text string) {
+	t.t.Helper()
+	t.until("the advice "+text, func() bool { return strings.Contains(t.advice(), text) })
 }
 
 // needed returns the names of the objects that a state needs, in order.
-func (s tiered) needed(view *state.View) (names []string) {
-	store := s.store(view)
+func (t tiered) needed(view *state.View) (names []string) {
+	store := t.store(view)
 	for p := range view.Partitions() {
 		objects := map[state.TierObject]bool{}
 		if p.Tier == nil {
 			continue
 		} else if err := store.Objects(context.Background(), p, objects); err != nil {
-			s.t.Error(err)
+			t.t.Error(err)
 		}
 		for o := range objects {
 			names = append(names, tier.Name(p.ID, o))
@@ -237,9 +237,9 @@ func (s tiered) needed(view *state.View) (names []string) {
 }
 
 // stored returns the names of the objects with records that clusters have written, and counts their marks.
-func (s tiered) stored(clusters ...string) (names []string, marks int) {
+func (t tiered) stored(clusters ...string) (names []string, marks int) {
 	for _, cluster := range clusters {
-		for _, name := range buckettest.Names(s.t, s.bucket.Bucket, tier.Prefix(cluster), "") {
+		for _, name := range buckettest.Names(t.t, t.bucket.Bucket, tier.Prefix(cluster), "") {
 			if id, _, ok := tier.ParseName(name); ok && id == 0 {
 				marks++
 			} else {
@@ -252,59 +252,59 @@ func (s tiered) stored(clusters ...string) (names []string, marks int) {
 }
 
 // awaitSwept waits until this cluster and some others have only the objects that this one needs.
-func (s tiered) awaitSwept(others ...string) {
-	s.t.Helper()
-	s.until("the garbage to go", func() bool {
-		view := s.view()
-		names, marks := s.stored(append(others, view.ClusterID())...)
-		return slices.Equal(names, s.needed(view)) && marks <= len(view.Tiering().Marks)+1 && s.tierStatus().Error == ""
+func (t tiered) awaitSwept(others ...string) {
+	t.t.Helper()
+	t.until("the garbage to go", func() bool {
+		view := t.view()
+		names, marks := t.stored(append(others, view.ClusterID())...)
+		return slices.Equal(names, t.needed(view)) && marks <= len(view.Tiering().Marks)+1 && t.tierStatus().Error == ""
 	})
 }
 
-func (s tiered) path(name string) string { return filepath.Join(s.folder, name) }
+func (t tiered) path(name string) string { return filepath.Join(t.folder, name) }
 
 // missing returns those of some objects that the bucket lacks.
-func (s tiered) missing(names []string) []string {
-	all := buckettest.Names(s.t, s.bucket.Bucket, "tier/", "")
+func (t tiered) missing(names []string) []string {
+	all := buckettest.Names(t.t, t.bucket.Bucket, "tier/", "")
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(all, name) })
 }
 
-func (s tiered) wantKept(names []string) {
-	s.t.Helper()
-	if missing := s.missing(names); len(missing) > 0 || len(names) == 0 {
-		s.t.Fatalf("of %d objects, these are deleted: %q", len(names), missing)
+func (t tiered) wantKept(names []string) {
+	t.t.Helper()
+	if missing := t.missing(names); len(missing) > 0 || len(names) == 0 {
+		t.t.Fatalf("of %d objects, these are deleted: %q", len(names), missing)
 	}
 }
 
 // guardRestores fails the test when the single node deletes an object that a restorable moment needs, or that was
 // needed within keep. Requests then go to fault, which may be nil.
-func (s tiered) guardRestores(fault func(context.Context, request) error) {
+func (t tiered) guardRestores(fault func(context.Context, request) error) {
 	type moment struct {
 		index uint64
 		at    time.Time
 	}
 	var mu sync.Mutex
-	replica, last := s.Leader().Replica, map[string]moment{}
+	replica, last := t.Leader().Replica, map[string]moment{}
 	look := func(r request) {
 		mu.Lock()
 		defer mu.Unlock()
 		view := replica.View()
-		for _, name := range s.needed(view) {
+		for _, name := range t.needed(view) {
 			last[name] = moment{view.Applied(), time.Now()}
 		}
 		if m, was := last[r.name]; was && r.verb == "delete" {
-			for o := range s.bucket.Bucket.List(context.Background(), archive.BasePrefix(view.ClusterID()), "") {
+			for o := range t.bucket.Bucket.List(context.Background(), archive.BasePrefix(view.ClusterID()), "") {
 				if base, ok := archive.ParseBase(o.Name); ok && base.From <= m.index {
-					s.t.Errorf("%s is deleted, but entry %d needs it, and can be restored from %s", r.name, m.index, o.Name)
+					t.t.Errorf("%s is deleted, but entry %d needs it, and can be restored from %s", r.name, m.index, o.Name)
 				}
 			}
 			if age := time.Since(m.at); age < keep {
-				s.t.Errorf("%s is deleted %v after it was needed", r.name, age)
+				t.t.Errorf("%s is deleted %v after it was needed", r.name, age)
 			}
 		}
 	}
 	look(request{})
-	s.bucket.set(func(ctx context.Context, r request) error {
+	t.bucket.set(func(ctx context.Context, r request) error {
 		if r.verb == "put" || r.is("delete", "tier/") {
 			look(r)
 		}
@@ -316,33 +316,33 @@ func (s tiered) guardRestores(fault func(context.Context, request) error) {
 }
 
 // sibling returns a single node with an empty data folder and the same bucket.
-func (s tiered) sibling() tiered {
-	other := &site{t: s.t, data: s.t.TempDir(), folder: s.folder, keys: s.keys, public: s.public}
-	return tiered{other.open(0, s.PKI)}
+func (t tiered) sibling() tiered {
+	other := &site{t: t.t, data: t.t.TempDir(), folder: t.folder, keys: t.keys, public: t.public}
+	return tiered{other.open(0, t.PKI)}
 }
 
 // restore starts a cluster from the oldest or the newest moment of the archive.
-func (s tiered) restore(oldest bool) tiered {
-	s.t.Helper()
+func (t tiered) restore(oldest bool) tiered {
+	t.t.Helper()
 	synctest.Wait()
-	r := archive.Reader{Bucket: s.bucket.Bucket, Keys: s.keys, Trust: s.AwaitLeader().Identity.SignerTrust(),
-		Ignore: s.forged}
-	list, err := r.Catalogs(s.t.Context(), s.view().ClusterID())
-	s.check(err)
-	o, to := recovery.ArchiveOptions{Catalog: list[0], Index: list[0].Newest}, s.sibling()
+	r := archive.Reader{Bucket: t.bucket.Bucket, Keys: t.keys, Trust: t.AwaitLeader().Identity.SignerTrust(),
+		Ignore: t.forged}
+	list, err := r.Catalogs(t.t.Context(), t.view().ClusterID())
+	t.check(err)
+	o, to := recovery.ArchiveOptions{Catalog: list[0], Index: list[0].Newest}, t.sibling()
 	if oldest {
 		o.Index = list[0].Periods[0].First
 	}
-	_, err = recovery.RestoreArchive(s.t.Context(), o, recovery.RestoreOptions{Dir: to.data, NodeID: "n1"})
-	s.check(err)
+	_, err = recovery.RestoreArchive(t.t.Context(), o, recovery.RestoreOptions{Dir: to.data, NodeID: "n1"})
+	t.check(err)
 	to.Start("n1")
 	return to
 }
 
-func (s tiered) fence() {
-	s.t.Helper()
-	_, err := s.native().Cluster().Fence(s.t.Context())
-	s.check(err)
+func (t tiered) fence() {
+	t.t.Helper()
+	_, err := t.native().Cluster().Fence(t.t.Context())
+	t.check(err)
 }
 
 // locked is a fault that protects objects from deletion.

@@ -195,15 +195,15 @@ func TestRetentionCountsWhatIsReallyLocal(t *testing.T) {
 }
 
 // transact publishes a record in a transaction, and returns a function that aborts it.
-func (s tiered) transact(name string) (abort func()) {
+func (t tiered) transact(name string) (abort func()) {
 	ref := state.TransactionRef{ID: "id", By: state.Certificate{Principal: "spiffe://test.example/client/orders"}}
 	begin := &state.InitTransactions{TransactionRef: ref, NewProducer: 7, TimeoutMs: 600_000}
-	ref.ProducerEpoch = s.propose(state.Encode(begin)).Transaction.ProducerEpoch
-	s.propose(state.AppendProduce(nil, &state.Produce{Oldest: true, Transaction: &ref, Adds: true,
+	ref.ProducerEpoch = t.propose(state.Encode(begin)).Transaction.ProducerEpoch
+	t.propose(state.AppendProduce(nil, &state.Produce{Oldest: true, Transaction: &ref, Adds: true,
 		Publish: state.Publish{Principal: ref.By.Principal, Producer: state.KafkaProducer(ref.Producer, true),
-			Batches: []state.PublishBatch{{Partition: s.partition(name).ID, Epoch: uint64(ref.Epoch),
+			Batches: []state.PublishBatch{{Partition: t.partition(name).ID, Epoch: uint64(ref.Epoch),
 				Info: batch.Info{Count: 1}, Records: batch.AppendRecord(nil, &batch.Record{Body: []byte("aborted")})}}}}))
-	return func() { s.propose(state.Encode(&state.EndTransaction{TransactionRef: ref, NewProducer: 8})) }
+	return func() { t.propose(state.Encode(&state.EndTransaction{TransactionRef: ref, NewProducer: 8})) }
 }
 
 // A round takes 64 MiB here.

@@ -54,57 +54,57 @@ type pass struct {
 
 // run adds to the partition's obsolete records what the window from..end-1 makes obsolete. It returns where the window
 // really ended. An error changes nothing.
-func (s *pass) run(ctx context.Context, extents []extent, from, end topic.Offset) (topic.Offset, error) {
-	end, err := s.readWindow(ctx, from, end)
-	if err != nil || len(s.latest) == 0 && !s.aborted {
+func (p *pass) run(ctx context.Context, extents []extent, from, end topic.Offset) (topic.Offset, error) {
+	end, err := p.readWindow(ctx, from, end)
+	if err != nil || len(p.latest) == 0 && !p.aborted {
 		return end, err
 	}
-	from = s.part.Low
+	from = p.part.Low
 	for _, e := range extents { // reading goes on where it ended, so that a missing segment is an error
-		from, err = s.read(ctx, from, min(e.Next, max(end, s.part.keysFrom)), func(b *batch.Batch) (bool, error) {
-			return true, s.checkBatch(b, e.segment)
+		from, err = p.read(ctx, from, min(e.Next, max(end, p.part.keysFrom)), func(b *batch.Batch) (bool, error) {
+			return true, p.checkBatch(b, e.segment)
 		})
 		if err != nil {
 			return 0, err
 		}
-		s.closeList()
+		p.closeList()
 	}
-	s.part.obsolete = s.found
+	p.part.obsolete = p.found
 	return end, nil
 }
 
 // readWindow notes the latest offset of each key, or of each tombstone.
-func (s *pass) readWindow(ctx context.Context, from, end topic.Offset) (topic.Offset, error) {
+func (p *pass) readWindow(ctx context.Context, from, end topic.Offset) (topic.Offset, error) {
 	records := 0
-	return s.read(ctx, from, end, func(b *batch.Batch) (bool, error) {
-		if s.view.Aborted(&b.Meta) {
-			s.aborted = true
+	return p.read(ctx, from, end, func(b *batch.Batch) (bool, error) {
+		if p.view.Aborted(&b.Meta) {
+			p.aborted = true
 			return true, nil
 		}
 		err := b.Each(func(at topic.Offset, r *batch.Record, _ []byte) bool {
-			if r.Key != nil && (!s.cause.tombstones || r.Body == nil && at < end) {
-				s.latest[hashOf(r.Key)] = at
+			if r.Key != nil && (!p.cause.tombstones || r.Body == nil && at < end) {
+				p.latest[hashOf(r.Key)] = at
 				records++
 			}
 			return true
 		})
-		if repeated := 1 - float64(len(s.latest)+1)/float64(records+1); repeated > s.part.replacing {
-			s.part.replacing = repeated // long before the pass has ended
+		if repeated := 1 - float64(len(p.latest)+1)/float64(records+1); repeated > p.part.replacing {
+			p.part.replacing = repeated // long before the pass has ended
 		}
-		return len(s.latest) < s.keysMax && records < windowRecordsMax, err
+		return len(p.latest) < p.keysMax && records < windowRecordsMax, err
 	})
 }
 
 // read visits the batches with the offsets from..end-1 until visit returns false, and returns the offset after them.
-func (s *pass) read(ctx context.Context, from, end topic.Offset,
+func (p *pass) read(ctx context.Context, from, end topic.Offset,
 	visit func(*batch.Batch) (bool, error)) (_ topic.Offset, err error) {
 	var b batch.Batch
 	var rest []byte
 	for more := true; more && from < end; from = b.End() {
 		if len(rest) == 0 {
-			s.yield()
-			s.buf, _, _, err = s.log.Read(s.part.ID, from, readBytes, s.buf[:0])
-			rest, err = s.buf, cmp.Or(ctx.Err(), err)
+			p.yield()
+			p.buf, _, _, err = p.log.Read(p.part.ID, from, readBytes, p.buf[:0])
+			rest, err = p.buf, cmp.Or(ctx.Err(), err)
 			if err != nil {
 				return 0, err
 			}
@@ -120,68 +120,68 @@ func (s *pass) read(ctx context.Context, from, end topic.Offset,
 }
 
 // checkBatch notes the obsolete records of a batch.
-func (s *pass) checkBatch(b *batch.Batch, segment uint64) (failed error) {
-	stored, kept, some, aborted := len(b.Records), 0, false, s.view.Aborted(&b.Meta)
+func (p *pass) checkBatch(b *batch.Batch, segment uint64) (failed error) {
+	stored, kept, some, aborted := len(b.Records), 0, false, p.view.Aborted(&b.Meta)
 	err := b.Each(func(at topic.Offset, r *batch.Record, raw []byte) bool {
-		why, gone := s.foundEarlier(at)
-		if aborted && !gone && at >= s.part.Low {
-			why, gone = s.cause, true
-		} else if latest, ok := s.latest[hashOf(r.Key)]; ok && !aborted && r.Key != nil && at >= s.part.Low {
+		why, gone := p.foundEarlier(at)
+		if aborted && !gone && at >= p.part.Low {
+			why, gone = p.cause, true
+		} else if latest, ok := p.latest[hashOf(r.Key)]; ok && !aborted && r.Key != nil && at >= p.part.Low {
 			switch {
-			case s.cause.tombstones && at < latest:
+			case p.cause.tombstones && at < latest:
 				failed = errNotClean
 			case !gone:
-				why = s.cause
-				gone = at < latest || s.cause.tombstones && at == latest
+				why = p.cause
+				gone = at < latest || p.cause.tombstones && at == latest
 			case at < latest: // an expired tombstone that waits for its merge keeps this window from being clean
-				why = why.and(s.cause)
+				why = why.and(p.cause)
 			}
 		}
 		if gone {
-			s.add(at, why, segment)
+			p.add(at, why, segment)
 		} else {
 			kept += len(raw)
 		}
-		s.adjacent = gone
+		p.adjacent = gone
 		some = some || gone
 		return failed == nil
 	})
 	if some && kept == 0 {
-		s.open.bytes += uint64(len(b.Raw))
+		p.open.bytes += uint64(len(b.Raw))
 	} else if some {
-		s.open.bytes += uint64(max(stored-kept, 0)) // a compressed blob may stay as it is
+		p.open.bytes += uint64(max(stored-kept, 0)) // a compressed blob may stay as it is
 	}
 	return cmp.Or(err, failed)
 }
 
 // foundEarlier reports whether an earlier pass has found a record.
-func (s *pass) foundEarlier(at topic.Offset) (cause, bool) {
-	for ; len(s.earlier) > 0 && s.earlier[0].Base <= at; s.earlier = s.earlier[1:] {
-		o := s.earlier[0]
-		s.earlierRuns = o.Offsets.From(o.Base)
-		s.earlierCause = o.cause
+func (p *pass) foundEarlier(at topic.Offset) (cause, bool) {
+	for ; len(p.earlier) > 0 && p.earlier[0].Base <= at; p.earlier = p.earlier[1:] {
+		o := p.earlier[0]
+		p.earlierRuns = o.Offsets.From(o.Base)
+		p.earlierCause = o.cause
 	}
-	return s.earlierCause, s.earlierRuns.Has(at)
+	return p.earlierCause, p.earlierRuns.Has(at)
 }
 
 // add adds a record to the open list.
-func (s *pass) add(at topic.Offset, why cause, segment uint64) {
+func (p *pass) add(at topic.Offset, why cause, segment uint64) {
 	from := at
-	if s.open == nil || s.offsets.Size() >= listBytesMax {
-		s.closeList()
-		s.open = &obsolete{Removal: plan.Removal{Partition: s.part.ID, Base: at}, cause: why, segment: segment}
-		s.found = append(s.found, s.open)
-		s.offsets = batch.RunBuilder{Base: at}
-	} else if s.adjacent {
-		from = s.open.End // the offsets in between are removed already, and one run is shorter than two
+	if p.open == nil || p.offsets.Size() >= listBytesMax {
+		p.closeList()
+		p.open = &obsolete{Removal: plan.Removal{Partition: p.part.ID, Base: at}, cause: why, segment: segment}
+		p.found = append(p.found, p.open)
+		p.offsets = batch.RunBuilder{Base: at}
+	} else if p.adjacent {
+		from = p.open.End // the offsets in between are removed already, and one run is shorter than two
 	}
-	s.offsets.Add(from, at+1)
-	s.open.End, s.open.cause = at+1, s.open.and(why)
+	p.offsets.Add(from, at+1)
+	p.open.End, p.open.cause = at+1, p.open.and(why)
 }
 
-func (s *pass) closeList() {
-	if s.open != nil {
-		s.open.Offsets = s.offsets.Runs()
-		s.open = nil
+func (p *pass) closeList() {
+	if p.open != nil {
+		p.open.Offsets = p.offsets.Runs()
+		p.open = nil
 	}
 }

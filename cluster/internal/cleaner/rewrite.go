@@ -28,7 +28,7 @@ type candidate struct {
 	pass    uint64 // the oldest of the lists
 }
 
-func (s *candidate) isWorthIt() bool { return s.freed*worthPart >= s.Bytes }
+func (c *candidate) isWorthIt() bool { return c.freed*worthPart >= c.Bytes }
 
 // rewrite merges the segments that are worth it, and as many others as the pace allows.
 func (c *Cleaner) rewrite(ctx context.Context, parts []*partition) error {

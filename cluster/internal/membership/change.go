@@ -62,9 +62,9 @@ type Changer struct{ options ChangerOptions }
 // NewChanger makes a changer.
 func NewChanger(o ChangerOptions) *Changer { return &Changer{options: o} }
 
-// Change makes a change on the leader. j are the versions under which the request was allowed. It may be repeated.
+// Change makes a change on the leader. auth are the versions under which the request was allowed. It may be repeated.
 // Errors are *ChangeError and *propose.OutcomeError.
-func (c *Changer) Change(ctx context.Context, j propose.AuthVersion, want *protocol.MemberChange) (index uint64,
+func (c *Changer) Change(ctx context.Context, auth propose.AuthVersion, want *protocol.MemberChange) (index uint64,
 	err error) {
 	if c.options.Control == nil && want.Action != protocol.ActionClock && want.Action != protocol.ActionFinalize {
 		return 0, refusal(protocol.CodeInvalid,
@@ -72,8 +72,8 @@ func (c *Changer) Change(ctx context.Context, j propose.AuthVersion, want *proto
 				"and run waxwing cluster join")
 	}
 	m := *want
-	m.PolicyVer = j.Policy
-	m.RevocationVer = j.Revocations
+	m.PolicyVer = auth.Policy
+	m.RevocationVer = auth.Revocations
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 	for {

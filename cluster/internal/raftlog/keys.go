@@ -61,79 +61,79 @@ func CheckKeys(dir string, keys *keyring.Ring) error {
 }
 
 // KeysInUse returns the keys of the log's files, the newest last. The zero ID stands for entries without encryption.
-func (s *Log) KeysInUse() (ids []keyring.ID) {
-	list, _ := readKeys(s.wal.Get) // it fails only after Close
-	for _, use := range inFiles(s.options.Dir, list) {
+func (l *Log) KeysInUse() (ids []keyring.ID) {
+	list, _ := readKeys(l.wal.Get) // it fails only after Close
+	for _, use := range inFiles(l.options.Dir, list) {
 		ids = append(ids, use.Key)
 	}
 	return ids
 }
 
 // useCurrentKey makes s.sealer a cipher of the current key. If that is a new one, it stores the list first.
-func (s *Log) useCurrentKey() error {
-	if s.hasSealer && s.sealer.Key() == s.options.Keys.Current() && !s.sealer.Spent() {
+func (l *Log) useCurrentKey() error {
+	if l.hasSealer && l.sealer.Key() == l.options.Keys.Current() && !l.sealer.Spent() {
 		return nil
 	}
-	s.sealer = s.options.Keys.NewCipher()
-	s.hasSealer = true
-	list, err := readKeys(s.wal.Get)
-	if err != nil || list[len(list)-1].Key == s.sealer.Key() {
+	l.sealer = l.options.Keys.NewCipher()
+	l.hasSealer = true
+	list, err := readKeys(l.wal.Get)
+	if err != nil || list[len(list)-1].Key == l.sealer.Key() {
 		return err
 	}
-	if list[len(list)-1].Last, err = s.wal.LastIndex(); err != nil {
+	if list[len(list)-1].Last, err = l.wal.LastIndex(); err != nil {
 		return err
 	}
-	text, err := json.Marshal(inFiles(s.options.Dir, append(list, keyUse{Key: s.sealer.Key()})))
+	text, err := json.Marshal(inFiles(l.options.Dir, append(list, keyUse{Key: l.sealer.Key()})))
 	if err != nil {
 		return err
 	}
-	return s.wal.Set([]byte(keysName), text)
+	return l.wal.Set([]byte(keysName), text)
 }
 
 var messages = sync.Pool{New: func() any { return new([]byte) }}
 
 // appendEntries writes entries with the current key and their checksums.
-func (s *Log) appendEntries(ls []*raft.Log) error {
-	if err := s.useCurrentKey(); err != nil {
+func (l *Log) appendEntries(ls []*raft.Log) error {
+	if err := l.useCurrentKey(); err != nil {
 		return err
 	}
 	memory := messages.Get().(*[]byte) // raft-wal copies the entries
 	defer messages.Put(memory)
 	*memory = (*memory)[:0]
 	toDisk := make([]*raft.Log, len(ls))
-	for i, l := range ls {
-		if s.sealer != nil {
-			sealed := *l
-			header := s.sealer.Header()
+	for i, log := range ls {
+		if l.sealer != nil {
+			sealed := *log
+			header := l.sealer.Header()
 			start := len(*memory)
-			*memory = s.sealer.Seal(*memory, l.Data, place(l))
-			sealed.Extensions, sealed.Data = slices.Concat(header[:], l.Extensions), (*memory)[start:]
-			l = &sealed
+			*memory = l.sealer.Seal(*memory, log.Data, place(log))
+			sealed.Extensions, sealed.Data = slices.Concat(header[:], log.Extensions), (*memory)[start:]
+			log = &sealed
 		}
-		toDisk[i] = WithChecksum(l)
+		toDisk[i] = WithChecksum(log)
 	}
-	return s.wal.StoreLogs(toDisk)
+	return l.wal.StoreLogs(toDisk)
 }
 
 // decrypt restores an entry whose checksum is right. An error wraps keyring.ErrNoKey or ErrCorrupt.
-func (s *Log) decrypt(l *raft.Log) (err error) {
-	header, own, ok := keyring.CutHeader(l.Extensions)
+func (l *Log) decrypt(log *raft.Log) (err error) {
+	header, own, ok := keyring.CutHeader(log.Extensions)
 	if !ok {
 		return nil
 	}
-	c := s.opener.Load()
+	c := l.opener.Load()
 	if c == nil || c.Header() != header {
-		if c, err = s.options.Keys.Cipher(header); err != nil {
+		if c, err = l.options.Keys.Cipher(header); err != nil {
 			return err
 		}
-		s.opener.Store(c)
+		l.opener.Store(c)
 	}
-	l.Extensions = own
+	log.Extensions = own
 	if len(own) == 0 {
-		l.Extensions = nil
+		log.Extensions = nil
 	}
-	if l.Data, err = c.Open(l.Data[:0], l.Data, place(l)); err != nil {
-		return fmt.Errorf("%w: entry %d: %w", ErrCorrupt, l.Index, err)
+	if log.Data, err = c.Open(log.Data[:0], log.Data, place(log)); err != nil {
+		return fmt.Errorf("%w: entry %d: %w", ErrCorrupt, log.Index, err)
 	}
 	return nil
 }

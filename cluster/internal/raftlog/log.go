@@ -80,75 +80,75 @@ var (
 )
 
 // fail reports an error as final and returns it. A log that was closed while the node stops is no failure.
-func (s *Log) fail(operation string, err error) error {
+func (l *Log) fail(operation string, err error) error {
 	if err == nil || errors.Is(err, wal.ErrClosed) {
 		return err
 	}
 	err = fmt.Errorf("raft log: %s: %w", operation, err)
-	s.failed.CompareAndSwap(nil, &err)
-	s.options.OnFatal(err)
+	l.failed.CompareAndSwap(nil, &err)
+	l.options.OnFatal(err)
 	return err
 }
 
 // write runs a write, unless one has failed before: nobody knows what a failed fsync left behind, and a later one that
 // succeeds would hide it.
-func (s *Log) write(operation, point string, step func() error) error {
-	if first := s.failed.Load(); first != nil {
-		s.options.OnFatal(*first) // it waits for the end of the process; raft would panic at the error
+func (l *Log) write(operation, point string, step func() error) error {
+	if first := l.failed.Load(); first != nil {
+		l.options.OnFatal(*first) // it waits for the end of the process; raft would panic at the error
 		return fmt.Errorf("raft log: %s: refused after an earlier failure: %w", operation, *first)
 	}
-	defer s.Writes.End(s.Writes.Begin())
-	return s.fail(operation, failpoint.Step(point, step))
+	defer l.Writes.End(l.Writes.Begin())
+	return l.fail(operation, failpoint.Step(point, step))
 }
 
 // Check compares the bounds of the log with the newest sealed segment (docs/internals/design.md section 8, rule 8) and with the
 // mark, before raft uses it. Only DeleteBefore deletes entries, and raft itself those that were never committed.
-func (s *Log) Check() error {
-	first, last, err := s.Bounds()
+func (l *Log) Check() error {
+	first, last, err := l.Bounds()
 	if err == nil {
-		err = s.checkSealed(first, last)
+		err = l.checkSealed(first, last)
 	}
 	if err == nil {
-		err = s.markErr
+		err = l.markErr
 	}
 	if err == nil {
-		err = s.mark.check(last)
+		err = l.mark.check(last)
 	}
 	return err
 }
 
 // AcceptLoss makes Check succeed although entries at the end of the log are missing. The file MARK changes with the
 // next append or ExpectLast, not before.
-func (s *Log) AcceptLoss() (err error) {
-	if s.mark.file == nil {
-		s.mark.file, err = os.OpenFile(filepath.Join(s.options.Dir, markFile), os.O_CREATE|os.O_RDWR, 0o600)
+func (l *Log) AcceptLoss() (err error) {
+	if l.mark.file == nil {
+		l.mark.file, err = os.OpenFile(filepath.Join(l.options.Dir, markFile), os.O_CREATE|os.O_RDWR, 0o600)
 	}
-	if err == nil && s.markErr != nil {
-		err = s.mark.file.Truncate(0)
+	if err == nil && l.markErr != nil {
+		err = l.mark.file.Truncate(0)
 	}
-	s.mark.index, s.markErr = 0, nil
+	l.mark.index, l.markErr = 0, nil
 	return err
 }
 
 // ExpectLast notes that the log must reach an entry at the next start.
-func (s *Log) ExpectLast(index uint64) error { return s.mark.raise(index) }
+func (l *Log) ExpectLast(index uint64) error { return l.mark.raise(index) }
 
 // ExpectedLast is the entry that the log must reach; 0 = unknown.
-func (s *Log) ExpectedLast() uint64 { return s.mark.index }
+func (l *Log) ExpectedLast() uint64 { return l.mark.index }
 
 // SyncMark makes durable which entry the log must reach, if that has changed. Appends do not wait for it.
-func (s *Log) SyncMark() error { return s.fail("sync the mark", s.mark.sync()) }
+func (l *Log) SyncMark() error { return l.fail("sync the mark", l.mark.sync()) }
 
 // checkSealed compares the bounds with the newest sealed segment.
-func (s *Log) checkSealed(first, last uint64) error {
-	h, _ := s.options.Sealed()
+func (l *Log) checkSealed(first, last uint64) error {
+	h, _ := l.options.Sealed()
 	var at raft.Log
 	fit, err := plan.FitLog(first, last, h.Point.Index, h.Point.Term, func() (uint64, error) {
-		err := s.GetLog(h.Point.Index, &at)
+		err := l.GetLog(h.Point.Index, &at)
 		return at.Term, err
 	})
 	if h.Installed && err == nil {
-		fit, err = s.checkInstalled(fit, first, last, &h)
+		fit, err = l.checkInstalled(fit, first, last, &h)
 	}
 	switch {
 	case err != nil:
@@ -172,35 +172,35 @@ func (s *Log) checkSealed(first, last uint64) error {
 // begin right after it, or be empty. A log that ends before it, or has another entry there, is from before the install:
 // the node crashed before raft emptied the log. No vote depends on its entries, since the leader had everything that
 // was committed up to the segment.
-func (s *Log) checkInstalled(fit plan.Fit, first, last uint64, h *storage.Head) (plan.Fit, error) {
+func (l *Log) checkInstalled(fit plan.Fit, first, last uint64, h *storage.Head) (plan.Fit, error) {
 	switch {
 	case fit == plan.BeginsLate && first == h.Point.Index+1, last == 0:
 		return plan.Fits, nil
-	case s.readOnly && (fit == plan.EndsEarly || fit == plan.OtherTerm):
+	case l.readOnly && (fit == plan.EndsEarly || fit == plan.OtherTerm):
 		return plan.Fits, nil // the next start empties the log
 	case fit == plan.EndsEarly, fit == plan.OtherTerm:
-		return plan.Fits, s.wipe(first, last)
+		return plan.Fits, l.wipe(first, last)
 	}
 	return fit, nil
 }
 
 // wipe empties the log. The mark is lowered first: otherwise it would miss the entries.
-func (s *Log) wipe(first, last uint64) error {
-	return s.write("wipe", "raft.wipe", func() error {
-		if err := s.mark.lower(0); err != nil || last == 0 {
+func (l *Log) wipe(first, last uint64) error {
+	return l.write("wipe", "raft.wipe", func() error {
+		if err := l.mark.lower(0); err != nil || last == 0 {
 			return err
 		}
-		return s.wal.DeleteRange(first, last)
+		return l.wal.DeleteRange(first, last)
 	})
 }
 
 // AllowWipe lets raft empty the log, once: an install has put sealed segments up to index in its place. raft does not
 // empty a log that is empty already.
-func (s *Log) AllowWipe(index uint64) {
-	if _, last, err := s.Bounds(); err == nil && last == 0 {
+func (l *Log) AllowWipe(index uint64) {
+	if _, last, err := l.Bounds(); err == nil && last == 0 {
 		return
 	}
-	s.replacedTo.Store(index)
+	l.replacedTo.Store(index)
 }
 
 // errRestartNeeded ends the node after an install that replaced entries after its own index, or one of another term at
@@ -209,61 +209,61 @@ var errRestartNeeded = errors.New("an install replaced entries that were never c
 	"start the node again, nothing is lost")
 
 // wipeReplaced is raft's deletion after an install: the whole log, at once.
-func (s *Log) wipeReplaced(from, to, index uint64) error {
-	first, last, err := s.Bounds()
+func (l *Log) wipeReplaced(from, to, index uint64) error {
+	first, last, err := l.Bounds()
 	if err != nil {
-		return s.fail("bounds", err)
+		return l.fail("bounds", err)
 	}
 	if from > first || to < last {
-		return s.fail("wipe", fmt.Errorf("%w: entries %d to %d of %d to %d, after an install up to %d", errNeeded, from,
+		return l.fail("wipe", fmt.Errorf("%w: entries %d to %d of %d to %d, after an install up to %d", errNeeded, from,
 			to, first, last, index))
 	}
 	var end raft.Log
-	if err := s.GetLog(last, &end); err != nil {
+	if err := l.GetLog(last, &end); err != nil {
 		return err
 	}
-	if err := s.wipe(first, last); err != nil {
+	if err := l.wipe(first, last); err != nil {
 		return err
 	}
-	if h, _ := s.options.Sealed(); last > index || last == index && end.Term != h.Point.Term {
-		return s.fail("wipe", fmt.Errorf("%w: it had up to %d, installed up to %d", errRestartNeeded, last, index))
+	if h, _ := l.options.Sealed(); last > index || last == index && end.Term != h.Point.Term {
+		return l.fail("wipe", fmt.Errorf("%w: it had up to %d, installed up to %d", errRestartNeeded, last, index))
 	}
 	return nil
 }
 
 // Bounds are the first and the last entry; 0 = the log is empty.
-func (s *Log) Bounds() (first, last uint64, err error) {
-	if first, err = s.wal.FirstIndex(); err == nil {
-		last, err = s.wal.LastIndex()
+func (l *Log) Bounds() (first, last uint64, err error) {
+	if first, err = l.wal.FirstIndex(); err == nil {
+		last, err = l.wal.LastIndex()
 	}
 	return first, last, err
 }
 
 // Contains says whether the log has an entry, or knows it as the end of the sealed segments.
-func (s *Log) Contains(index uint64) bool {
-	first, last, err := s.Bounds()
-	h, _ := s.options.Sealed()
+func (l *Log) Contains(index uint64) bool {
+	first, last, err := l.Bounds()
+	h, _ := l.options.Sealed()
 	return err == nil && (first > 0 && first <= index && index <= last || index == h.Point.Index)
 }
 
 // DeleteBefore deletes the entries below index. A log that was closed, because the node stops, stays as it is: the next
 // seal deletes them.
-func (s *Log) DeleteBefore(index uint64) error {
-	s.trimming.Lock()
-	defer s.trimming.Unlock()
-	first, last, err := s.Bounds()
+func (l *Log) DeleteBefore(index uint64) error {
+	l.trimming.Lock()
+	defer l.trimming.Unlock()
+	first, last, err := l.Bounds()
 	if err != nil {
-		return s.fail("bounds", err)
+		return l.fail("bounds", err)
 	}
 	if index <= first || index > last { // the log ends earlier only during an install, and raft is about to empty it
 		return nil
 	}
-	return s.write("compact", "raft.compact", func() error { return s.wal.DeleteRange(first, index-1) })
+	return l.write("compact", "raft.compact", func() error { return l.wal.DeleteRange(first, index-1) })
 }
 
 // FirstWithin returns the entry that began the newest files that take at most this much disk space, and at least the
 // last file. Deleted entries count while their file is there.
-func (s *Log) FirstWithin(bytes int64) uint64 { return firstWithin(s.options.Dir, bytes) }
+func (l *Log) FirstWithin(bytes int64) uint64 { return firstWithin(l.options.Dir, bytes) }
 
 func firstWithin(dir string, bytes int64) (first uint64) {
 	entries, _ := os.ReadDir(dir) // by name, which begins with the first index
@@ -283,27 +283,27 @@ func firstWithin(dir string, bytes int64) (first uint64) {
 }
 
 // IsMonotonic says that indexes have no gaps; raft then empties the log after an install.
-func (s *Log) IsMonotonic() bool { return true }
+func (l *Log) IsMonotonic() bool { return true }
 
-func (s *Log) FirstIndex() (uint64, error) { return s.wal.FirstIndex() }
-func (s *Log) LastIndex() (uint64, error)  { return s.wal.LastIndex() }
+func (l *Log) FirstIndex() (uint64, error) { return l.wal.FirstIndex() }
+func (l *Log) LastIndex() (uint64, error)  { return l.wal.LastIndex() }
 
 // GetLog reads and checks an entry. Below the first index it returns raft.ErrLogNotFound itself: raft-wal would still
 // find deleted entries in its newest file, and raft compares the error with ==. The entry of the sealed point is known
 // even if the log begins after it (docs/internals/design.md section 8, rule 9).
-func (s *Log) GetLog(index uint64, out *raft.Log) error {
-	first, err := s.wal.FirstIndex()
+func (l *Log) GetLog(index uint64, out *raft.Log) error {
+	first, err := l.wal.FirstIndex()
 	if err != nil {
-		return s.fail("first index", err)
+		return l.fail("first index", err)
 	}
 	if first == 0 || index < first {
-		if h, ok := s.options.Sealed(); ok && index == h.Point.Index {
+		if h, ok := l.options.Sealed(); ok && index == h.Point.Index {
 			*out = raft.Log{Index: index, Term: h.Point.Term, Type: raft.LogNoop}
 			return nil
 		}
 		return raft.ErrLogNotFound
 	}
-	err = s.read(index, out)
+	err = l.read(index, out)
 	if errors.Is(err, raft.ErrLogNotFound) {
 		return raft.ErrLogNotFound
 	}
@@ -314,55 +314,55 @@ func (s *Log) GetLog(index uint64, out *raft.Log) error {
 		err = fmt.Errorf("%w: entry %d stands in the place of %d", ErrCorrupt, out.Index, index)
 	}
 	if err == nil {
-		err = s.decrypt(out)
+		err = l.decrypt(out)
 	} else if !errors.Is(err, ErrCorrupt) {
 		err = fmt.Errorf("%w: %w", ErrDiskUnreadable, err)
 	}
-	return s.fail(fmt.Sprintf("read entry %d", index), err)
+	return l.fail(fmt.Sprintf("read entry %d", index), err)
 }
 
 // read is raft-wal's GetLog, which panics at some damaged entries.
-func (s *Log) read(index uint64, out *raft.Log) (err error) {
+func (l *Log) read(index uint64, out *raft.Log) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("%w: %v", ErrCorrupt, p)
 		}
 	}()
-	err = s.wal.GetLog(index, out)
+	err = l.wal.GetLog(index, out)
 	if err != nil && !errors.Is(err, raft.ErrLogNotFound) && !errors.Is(err, wal.ErrClosed) && !durable.IsShortage(err) {
 		err = fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
 	return err
 }
 
-func (s *Log) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
+func (l *Log) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Log{log}) }
 
 // EndsFile, as the extensions of an entry, makes it the last of its file on every node. Only whole files are deleted.
 // A node that has no room for another file passes it over.
 const EndsFile = "\x01"
 
 // StoreLogs appends and syncs: the one fsync before an acknowledgement.
-func (s *Log) StoreLogs(ls []*raft.Log) error {
-	if i := slices.IndexFunc(ls, func(l *raft.Log) bool { return string(l.Extensions) == EndsFile }); i >= 0 {
+func (l *Log) StoreLogs(ls []*raft.Log) error {
+	if i := slices.IndexFunc(ls, func(log *raft.Log) bool { return string(log.Extensions) == EndsFile }); i >= 0 {
 		if i+1 < len(ls) {
-			err := s.StoreLogs(ls[:i+1])
+			err := l.StoreLogs(ls[:i+1])
 			if err != nil {
 				return err
 			}
 
-			return s.StoreLogs(ls[i+1:])
+			return l.StoreLogs(ls[i+1:])
 		}
-		s.endFile.Store(s.options.Room == nil || s.options.Room() == nil)
+		l.endFile.Store(l.options.Room == nil || l.options.Room() == nil)
 	}
 	start := time.Now()
-	err := s.write("append", "raft.append", func() error {
-		if err := s.appendEntries(ls); err != nil || len(ls) == 0 {
+	err := l.write("append", "raft.append", func() error {
+		if err := l.appendEntries(ls); err != nil || len(ls) == 0 {
 			return err
 		}
-		return s.mark.raise(ls[len(ls)-1].Index)
+		return l.mark.raise(ls[len(ls)-1].Index)
 	})
-	if s.options.OnAppend != nil {
-		s.options.OnAppend(ls, time.Since(start))
+	if l.options.OnAppend != nil {
+		l.options.OnAppend(ls, time.Since(start))
 	}
 	return err
 }
@@ -372,42 +372,42 @@ var errNeeded = errors.New("raft wants to delete entries that the sealed segment
 
 // DeleteRange is called by raft: it deletes entries that were never committed, or empties the log after an install. A
 // deletion that reaches down to the sealed point would lose acknowledged entries (docs/internals/design.md section 8, rule 5).
-func (s *Log) DeleteRange(from, to uint64) error {
-	if index := s.replacedTo.Swap(0); index > 0 {
-		return s.wipeReplaced(from, to, index)
+func (l *Log) DeleteRange(from, to uint64) error {
+	if index := l.replacedTo.Swap(0); index > 0 {
+		return l.wipeReplaced(from, to, index)
 	}
-	if h, ok := s.options.Sealed(); ok && from <= h.Point.Index {
-		return s.fail("delete", fmt.Errorf("%w: entries %d to %d, sealed up to %d", errNeeded, from, to, h.Point.Index))
+	if h, ok := l.options.Sealed(); ok && from <= h.Point.Index {
+		return l.fail("delete", fmt.Errorf("%w: entries %d to %d, sealed up to %d", errNeeded, from, to, h.Point.Index))
 	}
-	return s.write("delete", "raft.delete", func() error {
-		if err := s.mark.lower(from - min(from, 1)); err != nil {
+	return l.write("delete", "raft.delete", func() error {
+		if err := l.mark.lower(from - min(from, 1)); err != nil {
 			return err
 		}
-		return s.wal.DeleteRange(from, to)
+		return l.wal.DeleteRange(from, to)
 	})
 }
 
 // Set is durable when it returns: raft's vote depends on it.
-func (s *Log) Set(key, value []byte) error {
-	return s.write("set", "raft.set", func() error { return s.wal.Set(key, value) })
+func (l *Log) Set(key, value []byte) error {
+	return l.write("set", "raft.set", func() error { return l.wal.Set(key, value) })
 }
 
 // SetUint64 is durable when it returns.
-func (s *Log) SetUint64(key []byte, value uint64) error {
-	return s.write("set", "raft.set", func() error { return s.wal.SetUint64(key, value) })
+func (l *Log) SetUint64(key []byte, value uint64) error {
+	return l.write("set", "raft.set", func() error { return l.wal.SetUint64(key, value) })
 }
 
-func (s *Log) Get(key []byte) ([]byte, error) {
-	value, err := s.wal.Get(key)
-	return value, s.fail("get", err)
+func (l *Log) Get(key []byte) ([]byte, error) {
+	value, err := l.wal.Get(key)
+	return value, l.fail("get", err)
 }
 
-func (s *Log) GetUint64(key []byte) (uint64, error) {
-	value, err := s.wal.GetUint64(key)
-	return value, s.fail("get", err)
+func (l *Log) GetUint64(key []byte) (uint64, error) {
+	value, err := l.wal.GetUint64(key)
+	return value, l.fail("get", err)
 }
 
 // Close closes the log.
-func (s *Log) Close() error {
-	return errors.Join(s.wal.Close(), s.mark.close())
+func (l *Log) Close() error {
+	return errors.Join(l.wal.Close(), l.mark.close())
 }

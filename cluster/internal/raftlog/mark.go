@@ -152,9 +152,9 @@ func (m *mark) close() error {
 const markInterval = time.Second
 
 // RunMark stores the mark at intervals until ctx ends. Appends do not wait for it.
-func (s *Log) RunMark(ctx context.Context) {
+func (l *Log) RunMark(ctx context.Context) {
 	for range tick.Every(ctx, markInterval) {
-		if s.SyncMark() != nil {
+		if l.SyncMark() != nil {
 			return
 		}
 	}

@@ -46,16 +46,16 @@ func corrupt(err error) error {
 }
 
 // CheckAndSync checks the log, and makes its entries durable before any is added.
-func (s *Log) CheckAndSync() error {
-	if err := s.Check(); err != nil {
+func (l *Log) CheckAndSync() error {
+	if err := l.Check(); err != nil {
 		return err
 	}
-	if err := SyncFiles(s.options.Dir); err != nil {
+	if err := SyncFiles(l.options.Dir); err != nil {
 		return fmt.Errorf("raft log: %w", err)
 	}
-	last, err := s.LastIndex()
+	last, err := l.LastIndex()
 	if err == nil {
-		err = s.mark.raise(last)
+		err = l.mark.raise(last)
 	}
 	return err
 }

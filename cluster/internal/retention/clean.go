@@ -41,45 +41,45 @@ type Cleaning struct {
 }
 
 // Run compacts at intervals, and at once while it is behind, until ctx ends.
-func (g *Cleaning) Run(ctx context.Context) {
-	next := time.Now().Add(g.Interval)
+func (c *Cleaning) Run(ctx context.Context) {
+	next := time.Now().Add(c.Interval)
 	for tick.Pause(ctx, min(backlogEvery, time.Until(next))) {
 		if now := time.Now(); !now.Before(next) {
-			next = now.Add(g.Interval)
-		} else if !g.isBehind() {
+			next = now.Add(c.Interval)
+		} else if !c.isBehind() {
 			continue
 		}
-		if err := g.compact(ctx, false); err != nil && ctx.Err() == nil {
-			g.Merger.Logger.Warn("a topic was not compacted; it is tried again", "error", err)
+		if err := c.compact(ctx, false); err != nil && ctx.Err() == nil {
+			c.Merger.Logger.Warn("a topic was not compacted; it is tried again", "error", err)
 		}
 	}
 }
 
 // isBehind is reportLocked between steps. If the eraser compacts, that reports by itself.
-func (g *Cleaning) isBehind() bool {
-	if !g.Merger.Node.Leader().Get().Ready || !g.mu.TryLock() {
+func (c *Cleaning) isBehind() bool {
+	if !c.Merger.Node.Leader().Get().Ready || !c.mu.TryLock() {
 		return false
 	}
-	defer g.mu.Unlock()
-	if segment := g.View().Segment(); segment != g.segment {
-		g.segment = segment
-		g.prepareLocked().Refresh()
+	defer c.mu.Unlock()
+	if segment := c.View().Segment(); segment != c.segment {
+		c.segment = segment
+		c.prepareLocked().Refresh()
 	}
-	return g.leads() && g.reportLocked()
+	return c.leads() && c.reportLocked()
 }
 
 // reportLocked tells the scheduler about the backlog, and reports whether the next step should begin at once.
-func (g *Cleaning) reportLocked() bool {
-	if time.Since(g.looked) < backlogEvery {
+func (c *Cleaning) reportLocked() bool {
+	if time.Since(c.looked) < backlogEvery {
 		return false
 	}
-	g.looked = time.Now()
-	log := g.Merger.Log
-	behind, limits := g.cleaner.Backlog(max(log.SegmentBytes(), storage.SegmentBytesEarly))
-	if behind || g.cleaner.Overdue() {
+	c.looked = time.Now()
+	log := c.Merger.Log
+	behind, limits := c.cleaner.Backlog(max(log.SegmentBytes(), storage.SegmentBytesEarly))
+	if behind || c.cleaner.Overdue() {
 		log.Scheduler().Hurry()
 	}
-	if g.failed {
+	if c.failed {
 		return false
 	}
 	for name, rate := range limits {
@@ -121,13 +121,13 @@ func (g *Cleaning) prepareLocked() *cleaner.Cleaner {
 	return c
 }
 
-func (g *Cleaning) leads() bool {
-	leader := g.Merger.Node.Leader().Get()
-	return leader.Ready && leader.Term == g.term
+func (c *Cleaning) leads() bool {
+	leader := c.Merger.Node.Leader().Get()
+	return leader.Ready && leader.Term == c.term
 }
 
-func (g *Cleaning) propose(ctx context.Context, cmd []byte) error {
-	r, _, err := g.Merger.Propose(ctx, cmd)
+func (c *Cleaning) propose(ctx context.Context, cmd []byte) error {
+	r, _, err := c.Merger.Propose(ctx, cmd)
 	if err == nil && !r.Status.Done() {
 		return errors.New(r.Text)
 	}
@@ -135,13 +135,13 @@ func (g *Cleaning) propose(ctx context.Context, cmd []byte) error {
 }
 
 // merge removes records from a segment, and waits until this node has done so.
-func (g *Cleaning) merge(ctx context.Context, segment uint64, list plan.Removals, tombstones bool) error {
-	next := func() (*plan.Merge, error) { return g.Merger.Log.PlanRemoval(segment, list, tombstones) }
-	return g.Merger.rewrite(ctx, next, func() error {
-		if !g.leads() {
+func (c *Cleaning) merge(ctx context.Context, segment uint64, list plan.Removals, tombstones bool) error {
+	next := func() (*plan.Merge, error) { return c.Merger.Log.PlanRemoval(segment, list, tombstones) }
+	return c.Merger.rewrite(ctx, next, func() error {
+		if !c.leads() {
 			return errNotLeader
 		}
-		g.reportLocked()
+		c.reportLocked()
 		return nil
 	})
 }

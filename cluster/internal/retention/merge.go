@@ -39,33 +39,33 @@ type Merger struct {
 }
 
 // Run proposes merges until ctx ends.
-func (g *Merger) Run(ctx context.Context) {
+func (m *Merger) Run(ctx context.Context) {
 	var unsorted time.Time // since when a sort waits; zero = none does
 	for ctx.Err() == nil {
-		leader, changed := g.Node.Leader().Watch()
+		leader, changed := m.Node.Leader().Watch()
 		again := mergeRetry
 		if leader.Ready {
-			proposed, err := g.Step(ctx)
+			proposed, err := m.Step(ctx)
 			if err == nil && !proposed {
-				switch m, waited := g.Log.PlanSort(g.Expiring()), time.Since(unsorted); {
-				case m == nil:
+				switch merge, waited := m.Log.PlanSort(m.Expiring()), time.Since(unsorted); {
+				case merge == nil:
 					unsorted = time.Time{}
 				case unsorted.IsZero():
 					unsorted = time.Now()
 					again = time.Second
-				case waited < time.Second || waited < sortDelayMax && g.Log.Scheduler().Rate() >= busyBytesPerSecond:
+				case waited < time.Second || waited < sortDelayMax && m.Log.Scheduler().Rate() >= busyBytesPerSecond:
 					again = time.Second
 				default:
 					unsorted = time.Time{}
-					_, err = g.propose(ctx, always(func() *plan.Merge { return g.Log.PlanSort(g.Expiring()) }))
+					_, err = m.propose(ctx, always(func() *plan.Merge { return m.Log.PlanSort(m.Expiring()) }))
 				}
 			}
 			if err != nil && ctx.Err() == nil {
-				g.Logger.Warn("a merge was not proposed; it is tried again", "error", err)
+				m.Logger.Warn("a merge was not proposed; it is tried again", "error", err)
 			}
 		}
 		select {
-		case <-g.Log.CompactionSignal():
+		case <-m.Log.CompactionSignal():
 		case <-changed:
 		case <-time.After(again):
 		case <-ctx.Done():
@@ -74,9 +74,9 @@ func (g *Merger) Run(ctx context.Context) {
 }
 
 // Step proposes the next deletion, or merge that frees space, and reports whether there was one.
-func (g *Merger) Step(ctx context.Context) (bool, error) {
-	m, err := g.propose(ctx, always(func() *plan.Merge { return g.Log.PlanMerge(g.Expiring()) }))
-	return m != nil, err
+func (m *Merger) Step(ctx context.Context) (bool, error) {
+	merge, err := m.propose(ctx, always(func() *plan.Merge { return m.Log.PlanMerge(m.Expiring()) }))
+	return merge != nil, err
 }
 
 // planner plans a merge on the current layout; nil = there is nothing to do. With storage.ErrTryLater it must wait for
@@ -89,43 +89,43 @@ func always(next func() *plan.Merge) planner {
 
 // propose plans a merge and proposes it. It returns storage.ErrTryLater if another merge was first after all: one whose
 // outcome was unknown.
-func (g *Merger) propose(ctx context.Context, next planner) (*plan.Merge, error) {
-	g.once.Do(func() { g.planning = make(chan struct{}, 1) })
+func (m *Merger) propose(ctx context.Context, next planner) (*plan.Merge, error) {
+	m.once.Do(func() { m.planning = make(chan struct{}, 1) })
 	select {
-	case g.planning <- struct{}{}:
-		defer func() { <-g.planning }()
+	case m.planning <- struct{}{}:
+		defer func() { <-m.planning }()
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	m, err := next()
-	if m == nil || err != nil {
+	merge, err := next()
+	if merge == nil || err != nil {
 		return nil, err
 	}
-	r, _, err := g.Propose(ctx, state.Encode((*state.Merge)(m)))
+	r, _, err := m.Propose(ctx, state.Encode((*state.Merge)(merge)))
 	switch {
 	case err != nil || r.Status.Done():
-		return m, err
-	case g.View().Layout().Generation >= m.Output.Generation:
-		return m, storage.ErrTryLater
+		return merge, err
+	case m.View().Layout().Generation >= merge.Output.Generation:
+		return merge, storage.ErrTryLater
 	}
-	return m, errors.New(r.Text)
+	return merge, errors.New(r.Text)
 }
 
 // rewrite is propose that waits for its turn, and until this node has carried the merge out. It calls waiting now and
 // then, which may end it with an error.
-func (g *Merger) rewrite(ctx context.Context, next planner, waiting func() error) error {
-	var m *plan.Merge
+func (m *Merger) rewrite(ctx context.Context, next planner, waiting func() error) error {
+	var merge *plan.Merge
 	for {
 		err, done := waiting(), false
-		if err == nil && m == nil {
-			if m, err = g.propose(ctx, next); errors.Is(err, storage.ErrTryLater) {
-				m, err = nil, nil
-			} else if m == nil {
+		if err == nil && merge == nil {
+			if merge, err = m.propose(ctx, next); errors.Is(err, storage.ErrTryLater) {
+				merge, err = nil, nil
+			} else if merge == nil {
 				return err
 			}
 		}
-		if err == nil && m != nil {
-			done, err = g.Log.Merged(m.Output)
+		if err == nil && merge != nil {
+			done, err = m.Log.Merged(merge.Output)
 		}
 		if done || err != nil || !tick.Pause(ctx, mergePoll) {
 			return cmp.Or(err, ctx.Err())

@@ -25,11 +25,11 @@ type ValueError struct {
 	Text string
 }
 
-func (f *ValueError) Error() string {
-	if f.At == (Origin{}) {
-		return f.Text
+func (e *ValueError) Error() string {
+	if e.At == (Origin{}) {
+		return e.Text
 	}
-	return f.At.String() + ": " + f.Text
+	return e.At.String() + ": " + e.Text
 }
 
 // ReadBounded reads a file, and fails if it is larger than limit.

@@ -24,30 +24,30 @@ func (c *Config) Archive() *cluster.ArchiveOptions {
 }
 
 // archive makes no request: a node must start while the bucket is down.
-func (k *configChecker) archive() {
-	c := k.c
-	if Duration(c.ArchiveKeep) < cluster.ArchiveKeepMin {
-		k.problem("archive.keep", "%q: it must be a duration of at least one minute, such as 7d", c.ArchiveKeep)
+func (c *configChecker) archive() {
+	config := c.c
+	if Duration(config.ArchiveKeep) < cluster.ArchiveKeepMin {
+		c.problem("archive.keep", "%q: it must be a duration of at least one minute, such as 7d", config.ArchiveKeep)
 	}
-	if d := Duration(c.ArchiveUpload); d < 100*time.Millisecond || d > time.Minute {
-		k.problem("archive.upload_every", "%q: it must be a duration from 100ms to 1m", c.ArchiveUpload)
+	if d := Duration(config.ArchiveUpload); d < 100*time.Millisecond || d > time.Minute {
+		c.problem("archive.upload_every", "%q: it must be a duration from 100ms to 1m", config.ArchiveUpload)
 	}
-	if Duration(c.ArchiveCheck) < time.Minute {
-		k.problem("archive.check_every", "%q: it must be a duration of at least one minute, such as 7d", c.ArchiveCheck)
+	if Duration(config.ArchiveCheck) < time.Minute {
+		c.problem("archive.check_every", "%q: it must be a duration of at least one minute, such as 7d", config.ArchiveCheck)
 	}
-	if c.ArchiveURL == "" {
-		if len(c.ArchiveKeys) > 0 {
-			k.problem("archive.recipients", "there is no archive without archive.url; set that, or remove this")
+	if config.ArchiveURL == "" {
+		if len(config.ArchiveKeys) > 0 {
+			c.problem("archive.recipients", "there is no archive without archive.url; set that, or remove this")
 		}
 		return
 	}
-	if _, err := bucket.Open(c.ArchiveURL); err != nil {
-		k.problem("archive.url", "%v", err)
+	if _, err := bucket.Open(config.ArchiveURL); err != nil {
+		c.problem("archive.url", "%v", err)
 	}
-	if len(c.ArchiveKeys) == 0 {
-		k.problem("archive.url", "the archive is always encrypted, so set archive.recipients; 'waxwing archive keygen' "+
+	if len(config.ArchiveKeys) == 0 {
+		c.problem("archive.url", "the archive is always encrypted, so set archive.recipients; 'waxwing archive keygen' "+
 			"makes a key")
-	} else if _, err := archive.ParseRecipients(c.ArchiveKeys); err != nil {
-		k.problem("archive.recipients", "%v", err)
+	} else if _, err := archive.ParseRecipients(config.ArchiveKeys); err != nil {
+		c.problem("archive.recipients", "%v", err)
 	}
 }

@@ -8,12 +8,12 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/keyring"
 )
 
-func (k *configChecker) encryption() {
-	switch c := k.c; {
-	case c.Keys.File != "" && len(c.Keys.Command) > 0:
-		k.problem("encryption.key_command", "encryption.key_file is set, too; remove one of them")
-	case c.Keys.File != "" && c.DataDir != "" && inside(c.DataDir, c.Keys.File):
-		k.problem("encryption.key_file", "it is inside node.data_dir, so each copy of the data would have it; move it")
+func (c *configChecker) encryption() {
+	switch config := c.c; {
+	case config.Keys.File != "" && len(config.Keys.Command) > 0:
+		c.problem("encryption.key_command", "encryption.key_file is set, too; remove one of them")
+	case config.Keys.File != "" && config.DataDir != "" && inside(config.DataDir, config.Keys.File):
+		c.problem("encryption.key_file", "it is inside node.data_dir, so each copy of the data would have it; move it")
 	}
 }
 

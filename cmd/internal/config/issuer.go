@@ -10,26 +10,26 @@ import (
 )
 
 // issuer checks the settings for issuing and renewing certificates.
-func (k *configChecker) issuer() {
-	c := k.c
+func (c *configChecker) issuer() {
+	config := c.c
 	switch {
-	case c.WorkloadAPI != "" && c.renews():
-		k.problem("tls.workload_api", "its agent issues and renews certificates; remove the settings of issuer")
-	case c.IssuerFile == "" && c.IssuerPassphrase != "":
-		k.problem("issuer.passphrase_file", "issuer.file is missing")
-	case c.IssuerFile != "" && c.IssuerPassphrase == "":
-		k.problem("issuer.file", "issuer.passphrase_file is missing")
-	case c.IssuerFile != "" && c.DataDir != "" && inside(c.DataDir, c.IssuerPassphrase):
-		k.problem("issuer.passphrase_file", "it is inside node.data_dir, so each copy of the data would have it; move it")
+	case config.WorkloadAPI != "" && config.renews():
+		c.problem("tls.workload_api", "its agent issues and renews certificates; remove the settings of issuer")
+	case config.IssuerFile == "" && config.IssuerPassphrase != "":
+		c.problem("issuer.passphrase_file", "issuer.file is missing")
+	case config.IssuerFile != "" && config.IssuerPassphrase == "":
+		c.problem("issuer.file", "issuer.passphrase_file is missing")
+	case config.IssuerFile != "" && config.DataDir != "" && inside(config.DataDir, config.IssuerPassphrase):
+		c.problem("issuer.passphrase_file", "it is inside node.data_dir, so each copy of the data would have it; move it")
 	}
-	if err := ca.Hosts(c.IssuerHosts).Check(); err != nil {
-		k.problem("issuer.hosts", "%v", err)
-	} else if c.IssuerFile == "" && len(c.IssuerHosts) > 0 {
-		k.problem("issuer.hosts", "issuer.file is missing; only issuing nodes have this setting")
+	if err := ca.Hosts(config.IssuerHosts).Check(); err != nil {
+		c.problem("issuer.hosts", "%v", err)
+	} else if config.IssuerFile == "" && len(config.IssuerHosts) > 0 {
+		c.problem("issuer.hosts", "issuer.file is missing; only issuing nodes have this setting")
 	}
-	for _, address := range c.IssuingNodes {
+	for _, address := range config.IssuingNodes {
 		if err := checkAddress(address); err != nil {
-			k.problem("issuer.nodes", "%v", err)
+			c.problem("issuer.nodes", "%v", err)
 		}
 	}
 }

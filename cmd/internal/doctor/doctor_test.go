@@ -38,29 +38,29 @@ type fixture struct {
 }
 
 // write writes a file of a case.
-func (c *fixture) write(name string, text []byte, mode os.FileMode) string {
-	path := filepath.Join(c.dir, name)
+func (f *fixture) write(name string, text []byte, mode os.FileMode) string {
+	path := filepath.Join(f.dir, name)
 	if err := os.WriteFile(path, text, mode); err != nil {
-		c.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 	return path
 }
 
 // odd makes a certificate of any shape from the broker's CA, and sets it up.
-func (c *fixture) odd(s *setup, o identitytest.Odd, chain int) {
-	issuer, key := c.pki.Signer()
+func (f *fixture) odd(s *setup, o identitytest.Odd, chain int) {
+	issuer, key := f.pki.Signer()
 	o.Parent, o.ParentKey = issuer, key
-	cert := identitytest.Mint(c.t, o)
+	cert := identitytest.Mint(f.t, o)
 	der, err := x509.MarshalPKCS8PrivateKey(cert.PrivateKey)
 	if err != nil {
-		c.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 	var text []byte
 	for _, one := range cert.Certificate[:chain] {
 		text = append(text, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: one})...)
 	}
-	s.cert = c.write("odd.crt", text, 0o600)
-	s.key = c.write("odd.key", pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), 0o600)
+	s.cert = f.write("odd.crt", text, 0o600)
+	s.key = f.write("odd.key", pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), 0o600)
 }
 
 // serve accepts connections and gives each to f, until the test ends.
@@ -86,10 +86,10 @@ func (c *fixture) serve(f func(net.Conn)) string {
 }
 
 // tls serves TLS with a certificate and a change to the configuration.
-func (c *fixture) tls(i *ca.Issued, change func(*tls.Config)) string {
+func (f *fixture) tls(i *ca.Issued, change func(*tls.Config)) string {
 	conf := &tls.Config{Certificates: []tls.Certificate{i.TLS()}, NextProtos: []string{identity.ALPNClient}}
 	change(conf)
-	return c.serve(func(conn net.Conn) {
+	return f.serve(func(conn net.Conn) {
 		s := tls.Server(conn, conf)
 		if s.Handshake() == nil {
 			identity.Drain(s)

@@ -11,18 +11,18 @@ import (
 )
 
 // describe lists what a client can see. It names each field, so that a new one does not change the text.
-func (g *site) describe() (b []byte) {
-	ctx, view := g.t.Context(), g.Replica.View()
+func (s *site) describe() (b []byte) {
+	ctx, view := s.t.Context(), s.Replica.View()
 	b = fmt.Appendf(b, "policy %d %q\n", view.Policy().Version, view.Policy().Document)
 	for _, r := range view.Revocations() {
 		b = fmt.Appendf(b, "revoked %s by %s: %s\n", r.Value, r.By, r.Reason)
 	}
-	for info, err := range g.c.Topics().List(ctx, ">") {
-		b = g.describeTopic(b, must(info, err))
+	for info, err := range s.c.Topics().List(ctx, ">") {
+		b = s.describeTopic(b, must(info, err))
 	}
-	for info, err := range g.c.Groups().List(ctx) {
+	for info, err := range s.c.Groups().List(ctx) {
 		if _, kafka := view.KafkaGroup(topic.Name(must(info, err).Name)); !kafka {
-			b = g.describeGroup(b, must(g.c.Groups().Get(ctx, info.Name)))
+			b = s.describeGroup(b, must(s.c.Groups().Get(ctx, info.Name)))
 		}
 	}
 	for _, name := range []topic.Name{"sealed.kafka", "recent.kafka"} {
@@ -35,21 +35,21 @@ func (g *site) describe() (b []byte) {
 	if token, ok := view.UsableToken(enrolmentToken().Hash(), view.TimeMs()); ok {
 		b = fmt.Appendln(b, "token for", token.Principal, token.ExpiresMs)
 	}
-	for s, err := range g.c.Schedules(ctx, client.SchedulesOptions{All: true}) {
-		b = fmt.Appendf(b, "scheduled %d for %s at %d by %s\n", must(s, err).ID, s.Topic, s.Due.UnixMilli(), s.Publisher)
+	for record, err := range s.c.Schedules(ctx, client.SchedulesOptions{All: true}) {
+		b = fmt.Appendf(b, "scheduled %d for %s at %d by %s\n", must(record, err).ID, record.Topic, record.Due.UnixMilli(), record.Publisher)
 	}
 	return b
 }
 
-func (g *site) describeTopic(b []byte, info client.TopicInfo) []byte {
-	s := &info.TopicSpec
-	b = fmt.Appendln(b, "topic", info.Name, info.Incarnation, info.CreatedBy, s.MaxAge, s.MaxBytes, s.MaxRecords,
-		s.Compact, s.MinAge, s.TombstoneAge)
+func (s *site) describeTopic(b []byte, info client.TopicInfo) []byte {
+	spec := &info.TopicSpec
+	b = fmt.Appendln(b, "topic", info.Name, info.Incarnation, info.CreatedBy, spec.MaxAge, spec.MaxBytes, spec.MaxRecords,
+		spec.Compact, spec.MinAge, spec.TombstoneAge)
 	for _, p := range info.Offsets {
 		b = fmt.Appendf(b, " partition %d, id %d, from %d to %d\n", p.Partition, p.ID, p.Low, p.Next)
-		sub := must(g.c.Subscribe(g.t.Context(), client.SubscribeOptions{Topics: []string{info.Name},
+		sub := must(s.c.Subscribe(s.t.Context(), client.SubscribeOptions{Topics: []string{info.Name},
 			Partition: &p.Partition, From: client.Earliest(), StopAtEnd: true}))
-		for m, err := range sub.Messages(g.t.Context()) {
+		for m, err := range sub.Messages(s.t.Context()) {
 			b = fmt.Appendf(b, "  %d at %d by %s %x policy %d: %s\n", must(m, err).Offset, m.Time.UnixMilli(), m.Publisher,
 				m.PublisherSPKI[:4], m.PolicyVersion, describeRecord(&m.Record))
 			if o := m.Origin; o != nil {
@@ -62,18 +62,18 @@ func (g *site) describeTopic(b []byte, info client.TopicInfo) []byte {
 	return b
 }
 
-func (g *site) describeGroup(b []byte, info client.GroupInfo) []byte {
-	s := &info.GroupSpec
-	b = fmt.Appendln(b, "group", info.Name, info.Paused, s.Topics, s.AckWait, s.MaxDeliver, s.Backoff, s.MaxInFlight,
-		s.DeadLetter, s.Order == client.OrderKey)
-	for _, f := range s.Filters {
+func (s *site) describeGroup(b []byte, info client.GroupInfo) []byte {
+	spec := &info.GroupSpec
+	b = fmt.Appendln(b, "group", info.Name, info.Paused, spec.Topics, spec.AckWait, spec.MaxDeliver, spec.Backoff, spec.MaxInFlight,
+		spec.DeadLetter, spec.Order == client.OrderKey)
+	for _, f := range spec.Filters {
 		b = fmt.Appendf(b, " filter %q=%q\n", f.Name, f.Value)
 	}
 	for _, p := range info.Positions {
 		b = fmt.Appendf(b, " %s/%d: ack floor %d, %d pending, %d retries, %d parked\n", p.Topic, p.Partition, p.AckFloor,
 			p.Pending, p.Retries, p.Parked)
 	}
-	for d, err := range g.c.Groups().PeekDeadRecords(g.t.Context(), info.Name) {
+	for d, err := range s.c.Groups().PeekDeadRecords(s.t.Context(), info.Name) {
 		b = fmt.Appendf(b, " dead %d, %s: %s\n", must(d, err).Offset, d.Reason, describeRecord(&d.Record))
 	}
 	return b

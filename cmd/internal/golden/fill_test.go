@@ -20,37 +20,37 @@ const fullTopic = "golden.full"
 func smallBody(i int) []byte { return fmt.Appendf(nil, "body %085d", i) }
 
 // numbered returns the command that publishes record i of fullTopic.
-func (g *site) numbered(i int) []byte {
-	found, _ := g.Replica.View().Topic(fullTopic)
+func (s *site) numbered(i int) []byte {
+	found, _ := s.Replica.View().Topic(fullTopic)
 	return state.AppendPublish(nil, &state.Publish{Producer: [16]byte{1}, Principal: "spiffe://test.example/client/golden",
 		Batches: []state.PublishBatch{{Partition: found.Partitions[0], Sequence: uint64(i), Info: batch.Info{Count: 1},
 			Records: batch.AppendRecord(nil, &batch.Record{Body: smallBody(i)})}}})
 }
 
-func (g *site) do(cmd []byte) state.Result {
-	g.t.Helper()
-	r, _, err := g.Replica.ProposeAndWait(g.t.Context(), cmd)
+func (s *site) do(cmd []byte) state.Result {
+	s.t.Helper()
+	r, _, err := s.Replica.ProposeAndWait(s.t.Context(), cmd)
 	if err != nil || !r.Status.Done() {
-		g.t.Fatalf("%+v, %v", r, err)
+		s.t.Fatalf("%+v, %v", r, err)
 	}
 	return r
 }
 
 // takesMore: the node knows the earlier producers, and takes new records.
-func (g *site) takesMore() {
-	found, _ := g.Replica.View().Topic(fullTopic)
-	end := g.Log.NextOffset(found.Partitions[0])
+func (s *site) takesMore() {
+	found, _ := s.Replica.View().Topic(fullTopic)
+	end := s.Log.NextOffset(found.Partitions[0])
 	for at, want := range []state.Status{state.StatusDuplicate, state.StatusOK} {
 		offset := end - 1 + topic.Offset(at)
-		if r := g.do(g.numbered(int(offset))); r.Status != want || r.Offset != offset {
-			g.t.Errorf("record %d: %+v, want %v", offset, r, want)
+		if r := s.do(s.numbered(int(offset))); r.Status != want || r.Offset != offset {
+			s.t.Errorf("record %d: %+v, want %v", offset, r, want)
 		}
 	}
 }
 
 // fill uses every feature, under names that begin with prefix.
-func (g *site) fill(prefix string) {
-	ctx, topics := g.t.Context(), g.c.Topics()
+func (s *site) fill(prefix string) {
+	ctx, topics := s.t.Context(), s.c.Topics()
 	fields := prefix + ".fields"
 	trimmed := prefix + ".trimmed"
 	table := prefix + ".table"
@@ -63,58 +63,58 @@ func (g *site) fill(prefix string) {
 		{Key: bytes.Repeat([]byte("long"), 8<<10), Body: []byte{0xc1, 0}},
 		{Body: bytes.Repeat([]byte("compressed "), 1_000)},
 	} {
-		must(g.c.Publish(ctx, fields, r))
+		must(s.c.Publish(ctx, fields, r))
 	}
 
 	must(topics.Create(ctx, trimmed, client.TopicSpec{MaxRecords: 2, MaxBytes: 1 << 30, MaxAge: 1000 * time.Hour}))
 	must(topics.Create(ctx, table, client.TopicSpec{Compact: true, MinAge: time.Second, TombstoneAge: 48 * time.Hour}))
 	for i := range 4 { // each is one command for three partitions
-		must(g.c.PublishAtomic(ctx,
+		must(s.c.PublishAtomic(ctx,
 			client.AtomicRecord{Topic: trimmed, Record: client.Record{Body: smallBody(i)}},
 			client.AtomicRecord{Topic: prefix + ".deleted", Record: client.Record{Body: smallBody(i)}},
 			client.AtomicRecord{Topic: table, Record: client.Record{Key: []byte("same"), Body: smallBody(i)}},
 			client.AtomicRecord{Topic: table, Record: client.Record{Key: fmt.Append(nil, i), Body: smallBody(i)}}))
 	}
-	must(g.c.Publish(ctx, table, client.Record{Key: []byte("1")}))
+	must(s.c.Publish(ctx, table, client.Record{Key: []byte("1")}))
 	var rows []client.AtomicRecord // one compressed batch, which compaction must compress again
 	for i := range 12 {
 		rows = append(rows, client.AtomicRecord{Topic: table, Record: client.Record{Key: fmt.Append(nil, "row", i/2),
 			Body: bytes.Repeat(smallBody(i), 10)}})
 	}
-	must(g.c.PublishAtomic(ctx, rows...))
+	must(s.c.PublishAtomic(ctx, rows...))
 	must(topics.Alter(ctx, trimmed, client.TopicSpec{Partitions: 2}))
 	check(topics.Delete(ctx, prefix+".deleted"))
 
-	g.consume(prefix+".parks", client.GroupSpec{Topics: []string{fields}, MaxDeliver: 5, MaxInFlight: 100})
-	g.consume(prefix+".copies", client.GroupSpec{Topics: []string{fields}, DeadLetter: prefix + ".dead"})
-	_, err := g.c.Groups().Create(ctx, prefix+".paused", client.GroupSpec{Topics: []string{table},
+	s.consume(prefix+".parks", client.GroupSpec{Topics: []string{fields}, MaxDeliver: 5, MaxInFlight: 100})
+	s.consume(prefix+".copies", client.GroupSpec{Topics: []string{fields}, DeadLetter: prefix + ".dead"})
+	_, err := s.c.Groups().Create(ctx, prefix+".paused", client.GroupSpec{Topics: []string{table},
 		Order: client.OrderKey, Filters: []client.HeaderFilter{{Name: "a", Value: []byte{0, 0xff}}}}, client.Latest())
 	check(err)
-	must(g.c.Groups().Pause(ctx, prefix+".paused"))
+	must(s.c.Groups().Pause(ctx, prefix+".paused"))
 
 	for _, delay := range []time.Duration{0, 1000 * time.Hour} {
-		must(g.c.Schedule(ctx, prefix+".later", client.Record{Body: fmt.Append(nil, delay)}, client.Delay(delay)))
+		must(s.c.Schedule(ctx, prefix+".later", client.Record{Body: fmt.Append(nil, delay)}, client.Delay(delay)))
 	}
-	g.useKafka(prefix)
-	g.do(state.Encode(&state.CreateToken{Token: state.Token{Hash: enrolmentToken().Hash(),
+	s.useKafka(prefix)
+	s.do(state.Encode(&state.CreateToken{Token: state.Token{Hash: enrolmentToken().Hash(),
 		Principal: "spiffe://test.example/client/new", ExpiresMs: readAt.Add(time.Hour).UnixMilli()}}))
-	g.do(state.Encode(&state.Revoke{By: "golden",
+	s.do(state.Encode(&state.Revoke{By: "golden",
 		Entry: state.Revocation{Kind: state.RevokeIdentity, Value: "spiffe://td/client/" + prefix, Reason: "lost"}}))
-	g.do(state.Encode(&state.RemoveMember{Node: prefix}))
+	s.do(state.Encode(&state.RemoveMember{Node: prefix}))
 	time.Sleep(2 * time.Second) // until the first scheduled record is published
 }
 
 // useKafka commits one transaction, aborts another, and commits an offset.
-func (g *site) useKafka(prefix string) {
+func (s *site) useKafka(prefix string) {
 	name := prefix + ".transactions"
-	must(g.c.Topics().Create(g.t.Context(), name, client.TopicSpec{}))
-	p := &kafkatest.Transactional{Client: kafkatest.Dial(g.t, g.Node, "golden"), ID: prefix}
+	must(s.c.Topics().Create(s.t.Context(), name, client.TopicSpec{}))
+	p := &kafkatest.Transactional{Client: kafkatest.Dial(s.t, s.Node, "golden"), ID: prefix}
 	defer p.Conn.Close()
 	codes := [...]int16{p.Init(), p.Produce(name, "aborted"), p.End(false), p.Produce(name, "committed"), p.End(true),
 		kafkatest.Do[*kmsg.OffsetCommitResponse](p.Client, commitOffset(prefix+".kafka", name)).
 			Topics[0].Partitions[0].ErrorCode}
 	if codes != [len(codes)]int16{} {
-		g.t.Fatalf("Kafka's error codes are %v", codes)
+		s.t.Fatalf("Kafka's error codes are %v", codes)
 	}
 }
 
@@ -124,12 +124,12 @@ func commitOffset(group, name string) *kmsg.OffsetCommitRequest {
 }
 
 // consume leaves a group with a dead record, one that waits for its redelivery, and acknowledged ones above it.
-func (g *site) consume(name string, spec client.GroupSpec) {
-	ctx := g.t.Context()
+func (s *site) consume(name string, spec client.GroupSpec) {
+	ctx := s.t.Context()
 	spec.AckWait, spec.Backoff = time.Minute, []time.Duration{time.Hour}
-	_, err := g.c.Groups().Create(ctx, name, spec, client.Earliest())
+	_, err := s.c.Groups().Create(ctx, name, spec, client.Earliest())
 	check(err)
-	k := must(g.c.OpenConsumer(ctx, name, client.ConsumeOptions{}))
+	k := must(s.c.OpenConsumer(ctx, name, client.ConsumeOptions{}))
 	defer k.Close()
 	check(must(k.Next(ctx)).Term(ctx, "unwanted"))
 	must(k.Next(ctx)).Nack()
@@ -139,21 +139,21 @@ func (g *site) consume(name string, spec client.GroupSpec) {
 }
 
 // checkFeatures makes sure of what a client cannot see.
-func (g *site) checkFeatures() {
+func (s *site) checkFeatures() {
 	var merged, compressed, compacted, repacked bool
-	for _, s := range g.Log.Status() {
-		merged = merged || s.First < s.Last
+	for _, status := range s.Log.Status() {
+		merged = merged || status.First < status.Last
 	}
-	for p := range g.Replica.View().Partitions() {
+	for p := range s.Replica.View().Partitions() {
 		var b batch.Batch
 		for at := p.Low; at < p.Next; at = b.End() {
-			data, _, _, err := g.Log.Read(p.ID, at, 1, nil)
+			data, _, _, err := s.Log.Read(p.ID, at, 1, nil)
 			must(batch.Parse(must(data, err), &b))
 			compressed, compacted = compressed || batch.IsCompressed(b.Records), compacted || int(b.Len()) < int(b.Count)
 			repacked = repacked || !bytes.Equal(batch.Canonical(b.Raw), b.Raw)
 		}
 	}
 	if !merged || !compressed || !compacted || !repacked {
-		g.t.Fatalf("merged %v, compressed %v, compacted %v, repacked %v", merged, compressed, compacted, repacked)
+		s.t.Fatalf("merged %v, compressed %v, compacted %v, repacked %v", merged, compressed, compacted, repacked)
 	}
 }

@@ -80,28 +80,28 @@ func writeCluster(t *testing.T, to string) {
 
 // write stores one of everything twice: in sealed segments and a checkpoint, which the backup has, too, and then in the
 // raft log alone.
-func (g *site) write(dir, to, name string) {
-	ctx := g.t.Context()
-	must(g.c.Topics().Create(ctx, fullTopic, client.TopicSpec{}))
-	g.fill("sealed")
+func (s *site) write(dir, to, name string) {
+	ctx := s.t.Context()
+	must(s.c.Topics().Create(ctx, fullTopic, client.TopicSpec{}))
+	s.fill("sealed")
 	const segments = 12
 	for i := range segments {
-		g.do(g.numbered(i))
-		check(g.Replica.Rotate(ctx))
+		s.do(s.numbered(i))
+		check(s.Replica.Rotate(ctx))
 	}
 	time.Sleep(time.Minute) // for retention, merges and compaction
-	g.checkFeatures()
+	s.checkFeatures()
 	var backup bytes.Buffer
-	must(g.c.SaveSnapshot(ctx, &backup, client.SnapshotOptions{}))
+	must(s.c.SaveSnapshot(ctx, &backup, client.SnapshotOptions{}))
 	save(to, name+".wsnap", backup.Bytes())
-	save(to, name+".wsnap.txt", g.describe())
+	save(to, name+".wsnap.txt", s.describe())
 
-	g.fill("recent")
-	g.do(g.numbered(segments))
+	s.fill("recent")
+	s.do(s.numbered(segments))
 	time.Sleep(time.Minute)
-	save(to, name+".tar.gz.txt", g.describe())
+	save(to, name+".tar.gz.txt", s.describe())
 	synctest.Wait()
-	save(to, name+".tar.gz", golden.Pack(g.t, dir)) // as a kill leaves it: nothing is closed
+	save(to, name+".tar.gz", golden.Pack(s.t, dir)) // as a kill leaves it: nothing is closed
 }
 
 func checkAlone(t *testing.T, file string) {

@@ -43,17 +43,17 @@ func startTiered(t *testing.T, dir, data string) *site {
 func bucketIn(dir string) bucket.Bucket { return must(bucket.Open("file://" + dir + "/bucket")) }
 
 // await lets time pass until something is so.
-func (g *site) await(what string, ok func() bool) {
-	g.t.Helper()
+func (s *site) await(what string, ok func() bool) {
+	s.t.Helper()
 	for end := time.Now().Add(10 * time.Minute); !ok(); time.Sleep(250 * time.Millisecond) {
 		if time.Now().After(end) {
-			g.t.Fatalf("waiting for %s: %+v", what, g.Replica.TierStatus())
+			s.t.Fatalf("waiting for %s: %+v", what, s.Replica.TierStatus())
 		}
 	}
 }
 
-func (g *site) tieredPartition() state.Partition {
-	view := g.Replica.View()
+func (s *site) tieredPartition() state.Partition {
+	view := s.Replica.View()
 	found, _ := view.Topic(tieredTopic)
 	p, _ := view.Partition(found.Partitions[0])
 	return p

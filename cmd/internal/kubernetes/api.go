@@ -52,16 +52,16 @@ type object struct {
 	Message    string            `json:"message,omitempty"`
 }
 
-func (k *api) call(ctx context.Context, method, path string, body []byte) (answer object, err error) {
-	request, err := http.NewRequestWithContext(ctx, method, k.base+path, bytes.NewReader(body))
+func (a *api) call(ctx context.Context, method, path string, body []byte) (answer object, err error) {
+	request, err := http.NewRequestWithContext(ctx, method, a.base+path, bytes.NewReader(body))
 	if err != nil {
 		return answer, err
 	}
-	request.Header.Set("Authorization", "Bearer "+k.token)
+	request.Header.Set("Authorization", "Bearer "+a.token)
 	if body != nil {
 		request.Header.Set("Content-Type", "application/apply-patch+yaml")
 	}
-	response, err := k.http.Do(request)
+	response, err := a.http.Do(request)
 	if err != nil {
 		return answer, err
 	}
@@ -80,17 +80,17 @@ func (k *api) call(ctx context.Context, method, path string, body []byte) (answe
 }
 
 // secret returns the files of a Secret, or errNotFound.
-func (k *api) secret(ctx context.Context, name string) (map[string][]byte, error) {
-	answer, err := k.call(ctx, http.MethodGet, "secrets/"+name, nil)
+func (a *api) secret(ctx context.Context, name string) (map[string][]byte, error) {
+	answer, err := a.call(ctx, http.MethodGet, "secrets/"+name, nil)
 	return answer.Data, err
 }
 
 // putSecret creates or replaces a Secret by server-side apply. Unlike POST, a role can limit that to some names.
-func (k *api) putSecret(ctx context.Context, name string, files map[string][]byte, immutable bool) error {
+func (a *api) putSecret(ctx context.Context, name string, files map[string][]byte, immutable bool) error {
 	body, err := json.Marshal(object{APIVersion: "v1", Kind: "Secret", Metadata: map[string]any{"name": name},
 		Immutable: immutable, Data: files})
 	if err == nil {
-		_, err = k.call(ctx, http.MethodPatch, "secrets/"+name+"?fieldManager=waxwing&force=true", body)
+		_, err = a.call(ctx, http.MethodPatch, "secrets/"+name+"?fieldManager=waxwing&force=true", body)
 	}
 	return err
 }

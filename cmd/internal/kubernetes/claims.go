@@ -9,10 +9,10 @@ import (
 )
 
 // checkNoClaims fails if one of the claims exists. Nodes on them would form a second cluster beside a restored one.
-func (k *api) checkNoClaims(ctx context.Context, names []string) error {
+func (a *api) checkNoClaims(ctx context.Context, names []string) error {
 	var found []string
 	for _, name := range names {
-		switch _, err := k.call(ctx, http.MethodGet, "persistentvolumeclaims/"+name, nil); {
+		switch _, err := a.call(ctx, http.MethodGet, "persistentvolumeclaims/"+name, nil); {
 		case err == nil:
 			found = append(found, name)
 		case !errors.Is(err, errNotFound):

@@ -264,4 +264,4 @@ func (o *SubOptions) withIdleTimer(ctx context.Context) (context.Context, contex
 	return ctx, cancel, quiet
 }
 
-func (q *idleTimer) restart() { q.Reset(q.limit) }
+func (t *idleTimer) restart() { t.Reset(t.limit) }

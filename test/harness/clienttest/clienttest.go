@@ -161,24 +161,24 @@ type breakingConn struct {
 	left int // guarded by mu
 }
 
-func (f *breakingConn) countBytes(n int) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.left -= n
-	if f.left <= 0 {
-		f.Conn.Close()
+func (c *breakingConn) countBytes(n int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.left -= n
+	if c.left <= 0 {
+		c.Conn.Close()
 	}
 }
 
-func (f *breakingConn) Read(b []byte) (int, error) {
-	n, err := f.Conn.Read(b)
-	f.countBytes(n)
+func (c *breakingConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	c.countBytes(n)
 	return n, err
 }
 
-func (f *breakingConn) Write(b []byte) (int, error) {
-	n, err := f.Conn.Write(b)
-	f.countBytes(n)
+func (c *breakingConn) Write(b []byte) (int, error) {
+	n, err := c.Conn.Write(b)
+	c.countBytes(n)
 	return n, err
 }
 

@@ -23,8 +23,8 @@ const (
 	Diverged  = "diverged"        // two reads returned different records
 )
 
-func (f Violation) String() string {
-	return fmt.Sprintf("%s: %s offset %d: %s", f.Kind, f.Partition, f.Offset, f.Text)
+func (v Violation) String() string {
+	return fmt.Sprintf("%s: %s offset %d: %s", v.Kind, v.Partition, v.Offset, v.Text)
 }
 
 // CheckLog compares a whole partition with the answers that clients got, in one pass. publisher returns the identity of

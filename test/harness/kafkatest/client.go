@@ -48,23 +48,23 @@ func Frame(q kmsg.Request, correlation int32) []byte {
 }
 
 // Send sends a request.
-func (k *Client) Send(q kmsg.Request) error {
-	k.last++
+func (c *Client) Send(q kmsg.Request) error {
+	c.last++
 	if p, ok := q.(*kmsg.ProduceRequest); !ok || p.Acks != 0 {
-		k.expected <- k.last
+		c.expected <- c.last
 	}
-	_, err := k.Conn.Write(Frame(q, k.last))
+	_, err := c.Conn.Write(Frame(q, c.last))
 	return err
 }
 
 // Receive reads the answer to q, which must be the oldest request that expects one.
-func (k *Client) Receive(q kmsg.Request) (kmsg.Response, error) {
+func (c *Client) Receive(q kmsg.Request) (kmsg.Response, error) {
 	a := q.ResponseKind()
-	got, err := kafkaprobe.ReadAnswer(k.Conn, a)
+	got, err := kafkaprobe.ReadAnswer(c.Conn, a)
 	if err != nil {
 		return nil, err
 	}
-	if want := <-k.expected; got != want {
+	if want := <-c.expected; got != want {
 		return nil, fmt.Errorf("got the answer to request %d, want %d", got, want)
 	}
 	return a, nil

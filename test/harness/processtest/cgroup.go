@@ -48,18 +48,18 @@ func NewCgroup(t testing.TB, bytes int) *Cgroup {
 }
 
 // Options start a process inside the cgroup.
-func (g *Cgroup) Options() launch.Options {
-	return launch.Options{Under: []string{"sh", "-c", `echo $$ >"$0" && exec "$@"`, filepath.Join(g.dir, "cgroup.procs")}}
+func (c *Cgroup) Options() launch.Options {
+	return launch.Options{Under: []string{"sh", "-c", `echo $$ >"$0" && exec "$@"`, filepath.Join(c.dir, "cgroup.procs")}}
 }
 
 // Add moves a running process into the cgroup. It does not learn of the limit.
-func (g *Cgroup) Add(pid int) error {
-	return os.WriteFile(filepath.Join(g.dir, "cgroup.procs"), []byte(strconv.Itoa(pid)), 0o600)
+func (c *Cgroup) Add(pid int) error {
+	return os.WriteFile(filepath.Join(c.dir, "cgroup.procs"), []byte(strconv.Itoa(pid)), 0o600)
 }
 
 // AnonymousBytes returns the memory of the cgroup that the kernel cannot take back.
-func (g *Cgroup) AnonymousBytes() (bytes int) {
-	stat, _ := os.ReadFile(filepath.Join(g.dir, "memory.stat"))
+func (c *Cgroup) AnonymousBytes() (bytes int) {
+	stat, _ := os.ReadFile(filepath.Join(c.dir, "memory.stat"))
 	if m := regexp.MustCompile(`(?m)^(?:anon|rss) (\d+)$`).FindSubmatch(stat); m != nil {
 		bytes, _ = strconv.Atoi(string(m[1]))
 	}

@@ -55,39 +55,39 @@ func DialWith(t testing.TB, n *brokertest.Node, cert *ca.Issued) *Client {
 }
 
 // For returns the same client for a subtest.
-func (h Client) For(t testing.TB) *Client {
-	h.t = t
-	return &h
+func (c Client) For(t testing.TB) *Client {
+	c.t = t
+	return &c
 }
 
 // Open sends a request and returns the response before its body is read. headers are names and values in turn.
-func (h *Client) Open(method, path, body string, headers ...string) *http.Response {
-	h.t.Helper()
-	r, err := http.NewRequestWithContext(h.t.Context(), method, h.URL+path, strings.NewReader(body))
+func (c *Client) Open(method, path, body string, headers ...string) *http.Response {
+	c.t.Helper()
+	r, err := http.NewRequestWithContext(c.t.Context(), method, c.URL+path, strings.NewReader(body))
 	if err != nil {
-		h.t.Fatal(err)
+		c.t.Fatal(err)
 	}
 	for pair := range slices.Chunk(headers, 2) {
 		r.Header.Add(pair[0], pair[1])
 	}
-	answer, err := h.HTTP.Do(r)
+	answer, err := c.HTTP.Do(r)
 	if err != nil {
-		h.t.Fatal(err)
+		c.t.Fatal(err)
 	}
-	h.t.Cleanup(func() { answer.Body.Close() })
+	c.t.Cleanup(func() { answer.Body.Close() })
 	return answer
 }
 
 // Do is Open, and reads the whole response.
-func (h *Client) Do(method, path, body string, headers ...string) Response {
-	h.t.Helper()
-	answer := h.Open(method, path, body, headers...)
+func (c *Client) Do(method, path, body string, headers ...string) Response {
+	c.t.Helper()
+	answer := c.Open(method, path, body, headers...)
 	defer answer.Body.Close()
 	text, err := io.ReadAll(answer.Body)
 	if err != nil {
-		h.t.Fatalf("%s %s: %v after %.500q", method, path, err, text)
+		c.t.Fatalf("%s %s: %v after %.500q", method, path, err, text)
 	}
-	return Response{Status: answer.StatusCode, Header: answer.Header, Body: string(text), t: h.t,
+	return Response{Status: answer.StatusCode, Header: answer.Header, Body: string(text), t: c.t,
 		call: method + " " + path}
 }
 

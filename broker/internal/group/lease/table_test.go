@@ -47,52 +47,52 @@ type delivery struct {
 
 const ackWait = 30 * time.Second
 
-func (w *fixture) apply(cmd []byte) state.Result {
-	w.index++
+func (f *fixture) apply(cmd []byte) state.Result {
+	f.index++
 	var e state.Effects
-	if err := w.m.Apply(w.index, state.AppendCommand(state.AppendEntryHeader(nil, w.now.UnixMilli()), cmd),
+	if err := f.m.Apply(f.index, state.AppendCommand(state.AppendEntryHeader(nil, f.now.UnixMilli()), cmd),
 		&e); err != nil {
-		w.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 	return e.Results[0]
 }
 
-func (w *fixture) source(id topic.PartitionID) (*state.Cursor, topic.Offset, bool) {
-	c, ok := w.m.View().Cursor(1, id)
+func (f *fixture) source(id topic.PartitionID) (*state.Cursor, topic.Offset, bool) {
+	c, ok := f.m.View().Cursor(1, id)
 	if !ok {
 		return nil, 0, false
 	}
-	p, _ := w.m.View().Partition(id)
+	p, _ := f.m.View().Partition(id)
 	return c, p.Next, true
 }
 
-func (w *fixture) cursor() *state.Cursor {
-	c, _, _ := w.source(w.part)
+func (f *fixture) cursor() *state.Cursor {
+	c, _, _ := f.source(f.part)
 	return c
 }
 
 // settle proposes one settlement and tells the table.
-func (w *fixture) settle(r lease.Record, op state.SettleOp, attempt, delayMs uint64) {
+func (f *fixture) settle(r lease.Record, op state.SettleOp, attempt, delayMs uint64) {
 	s := state.Settlement{Op: op, Partition: r.Partition, Offset: r.Offset, Count: 1, Attempt: attempt,
 		DelayMs: delayMs}
 	if op == state.SettleDead {
 		s.DeadLetter = &state.DeadLetter{Reason: "dead"}
 	}
-	if res := w.apply(state.Encode(
+	if res := f.apply(state.Encode(
 		&state.Settle{Group: "g", ID: 1, Items: []state.Settlement{s}})); res.Status != state.StatusOK {
-		w.t.Fatalf("%+v", res)
+		f.t.Fatalf("%+v", res)
 	}
 	var due time.Time
 	if op == state.SettleRetry {
-		due = w.now.Add(time.Duration(delayMs) * time.Millisecond)
+		due = f.now.Add(time.Duration(delayMs) * time.Millisecond)
 	}
 	if op == state.SettleRelease {
-		w.table.Return(r)
-		delete(w.has, r)
+		f.table.Return(r)
+		delete(f.has, r)
 	} else {
-		w.table.Done(r, due)
+		f.table.Done(r, due)
 	}
-	delete(w.taken, r)
+	delete(f.taken, r)
 }
 
 // TestG01Leases: whatever members do, no record is held by two at once, none is handed out that is settled, a delivery
@@ -134,101 +134,101 @@ func newFixture(rt *rapid.T, rules rules) *fixture {
 	return w
 }
 
-func (w *fixture) publish(rt *rapid.T) {
+func (f *fixture) publish(rt *rapid.T) {
 	n := rapid.IntRange(1, 5).Draw(rt, "records")
 	var b []byte
 	for range n {
 		b = batch.AppendRecord(b, &batch.Record{})
-		w.keys = append(w.keys, rapid.IntRange(-1, 3).Draw(rt, "key"))
+		f.keys = append(f.keys, rapid.IntRange(-1, 3).Draw(rt, "key"))
 	}
-	_, end, _ := w.source(w.part)
-	w.apply(state.AppendPublish(nil, &state.Publish{Principal: "p", Batches: []state.PublishBatch{{Partition: w.part,
+	_, end, _ := f.source(f.part)
+	f.apply(state.AppendPublish(nil, &state.Publish{Principal: "p", Batches: []state.PublishBatch{{Partition: f.part,
 		Sequence: uint64(end), Info: batch.Info{Count: uint32(n)}, Records: b}}}))
-	w.table.Wake(w.part)
+	f.table.Wake(f.part)
 }
 
-func (w *fixture) take(rt *rapid.T) {
+func (f *fixture) take(rt *rapid.T) {
 	m := lease.Member{rapid.ByteRange(1, 3).Draw(rt, "member")}
-	w.look(rapid.IntRange(0, 4).Draw(rt, "looks"), rapid.IntRange(1, 6).Draw(rt, "marks"))
+	f.look(rapid.IntRange(0, 4).Draw(rt, "looks"), rapid.IntRange(1, 6).Draw(rt, "marks"))
 	taker := lease.Taker{Name: m, Room: rapid.IntRange(0, 4).Draw(rt, "n"), May: anywhere,
 		Buffers: rapid.Bool().Draw(rt, "buffers"), Drains: rapid.Bool().Draw(rt, "drains")}
-	for _, g := range w.table.Take(w.now, taker, w.source) {
+	for _, g := range f.table.Take(f.now, taker, f.source) {
 		for i := range g.Count {
 			r := lease.Record{Partition: g.Partition, Offset: g.Offset + topic.Offset(i)}
-			old := w.has[r]
+			old := f.has[r]
 			switch {
-			case w.going[r]:
+			case f.going[r]:
 				rt.Fatalf("record %d is being settled and given to %v", r.Offset, m)
-			case w.taken[r]:
+			case f.taken[r]:
 				rt.Fatalf("record %d is held by %v and given to %v", r.Offset, old.member, m)
-			case w.cursor().Settled(r.Offset):
+			case f.cursor().Settled(r.Offset):
 				rt.Fatalf("record %d is settled and given to %v", r.Offset, m)
-			case g.Attempt != w.cursor().Attempt(r.Offset).Count+1:
-				rt.Fatalf("record %d is delivery %d behind %d", r.Offset, g.Attempt, w.cursor().Attempt(r.Offset).Count)
-			case w.now.UnixMilli() < w.cursor().Attempt(r.Offset).DueMs:
+			case g.Attempt != f.cursor().Attempt(r.Offset).Count+1:
+				rt.Fatalf("record %d is delivery %d behind %d", r.Offset, g.Attempt, f.cursor().Attempt(r.Offset).Count)
+			case f.now.UnixMilli() < f.cursor().Attempt(r.Offset).DueMs:
 				rt.Fatalf("record %d is delivered before its time", r.Offset)
 			}
-			w.inOrder(r.Offset)
-			w.has[r], w.taken[r] = delivery{m, g.Attempt, w.now.Add(ackWait), false}, true
+			f.inOrder(r.Offset)
+			f.has[r], f.taken[r] = delivery{m, g.Attempt, f.now.Add(ackWait), false}, true
 		}
 	}
 }
 
 func anywhere(topic.PartitionID) bool { return true }
 
-func (w *fixture) takeFor(member byte, n int) []lease.Range {
-	return w.table.Take(w.now, lease.Taker{Name: lease.Member{member}, Room: n, May: anywhere}, w.source)
+func (f *fixture) takeFor(member byte, n int) []lease.Range {
+	return f.table.Take(f.now, lease.Taker{Name: lease.Member{member}, Room: n, May: anywhere}, f.source)
 }
 
 // look gives the table up to n marks, a few times. It settles skipped records, as the leader does.
-func (w *fixture) look(times, n int) {
+func (f *fixture) look(times, n int) {
 	for range times {
-		r, ok := w.table.Unmarked(w.source, anywhere)
-		if !ok || !w.rules.keys {
+		r, ok := f.table.Unmarked(f.source, anywhere)
+		if !ok || !f.rules.keys {
 			return
 		}
 		var marks []lease.Marked
-		for i, key := range w.keys[r.Offset:min(int(r.Offset)+n, len(w.keys))] {
+		for i, key := range f.keys[r.Offset:min(int(r.Offset)+n, len(f.keys))] {
 			switch {
 			case key > 0:
-				marks = append(marks, lease.Marked{Mark: w.table.KeyMark(1, []byte{byte(key)})})
+				marks = append(marks, lease.Marked{Mark: f.table.KeyMark(1, []byte{byte(key)})})
 			case key == 0:
 				marks = append(marks, lease.Marked{Mark: lease.Free})
 			default:
 				marks = append(marks, lease.Marked{Mark: lease.Skipped})
-				w.settle(lease.Record{Partition: r.Partition, Offset: r.Offset + topic.Offset(i)}, state.SettleAck, 0,
+				f.settle(lease.Record{Partition: r.Partition, Offset: r.Offset + topic.Offset(i)}, state.SettleAck, 0,
 					0)
 			}
 		}
-		w.table.Learn(r, marks)
+		f.table.Learn(r, marks)
 	}
 }
 
 // inOrder checks that a record may be handed out now.
-func (w *fixture) inOrder(at topic.Offset) {
-	if w.rules.keys && w.keys[at] < 0 {
-		w.t.Fatalf("record %d is for nobody and handed out", at)
+func (f *fixture) inOrder(at topic.Offset) {
+	if f.rules.keys && f.keys[at] < 0 {
+		f.t.Fatalf("record %d is for nobody and handed out", at)
 	}
-	again := slices.Collect(w.cursor().PendingReplays()) // replayed records are out of order
-	for i := range topic.Offset(len(w.keys)) {
-		same := w.rules.total || w.rules.keys && w.keys[at] > 0 && w.keys[i] == w.keys[at]
-		if r := (lease.Record{Partition: w.part, Offset: i}); !same || i == at || slices.Contains(again, i) ||
+	again := slices.Collect(f.cursor().PendingReplays()) // replayed records are out of order
+	for i := range topic.Offset(len(f.keys)) {
+		same := f.rules.total || f.rules.keys && f.keys[at] > 0 && f.keys[i] == f.keys[at]
+		if r := (lease.Record{Partition: f.part, Offset: i}); !same || i == at || slices.Contains(again, i) ||
 			slices.Contains(again, at) {
 			continue
-		} else if w.taken[r] || w.going[r] || i < at && !w.cursor().Settled(i) {
-			w.t.Fatalf("record %d is handed out, and record %d is not done", at, i)
+		} else if f.taken[r] || f.going[r] || i < at && !f.cursor().Settled(i) {
+			f.t.Fatalf("record %d is handed out, and record %d is not done", at, i)
 		}
 	}
 }
 
 // settleDelivery settles a record, using a delivery that a member once received.
-func (w *fixture) settleDelivery(rt *rapid.T) {
-	_, end, _ := w.source(w.part)
+func (f *fixture) settleDelivery(rt *rapid.T) {
+	_, end, _ := f.source(f.part)
 	if end == 0 {
 		rt.Skip("no record")
 	}
-	r := lease.Record{Partition: w.part, Offset: topic.Offset(rapid.Int64Range(0, int64(end)-1).Draw(rt, "offset"))}
-	d, ok := w.has[r]
+	r := lease.Record{Partition: f.part, Offset: topic.Offset(rapid.Int64Range(0, int64(end)-1).Draw(rt, "offset"))}
+	d, ok := f.has[r]
 	if !ok {
 		rt.Skip("never delivered")
 	}
@@ -236,157 +236,157 @@ func (w *fixture) settleDelivery(rt *rapid.T) {
 	if rapid.IntRange(0, 3).Draw(rt, "another") == 0 {
 		who = lease.Member{9}
 	}
-	switch v := w.table.Settle(w.now, who, r, attempt, w.cursor()); {
-	case v == lease.Settled && !w.cursor().Settled(r.Offset) && !w.going[r] && !d.answered:
+	switch v := f.table.Settle(f.now, who, r, attempt, f.cursor()); {
+	case v == lease.Settled && !f.cursor().Settled(r.Offset) && !f.going[r] && !d.answered:
 		rt.Fatalf("record %d is not settled", r.Offset)
-	case v == lease.Accepted && w.going[r]:
+	case v == lease.Accepted && f.going[r]:
 		rt.Fatalf("record %d is settled twice", r.Offset)
-	case v == lease.Accepted && w.taken[r] && who != d.member:
+	case v == lease.Accepted && f.taken[r] && who != d.member:
 		rt.Fatalf("record %d is held by %v, and what %v says counts", r.Offset, d.member, who)
-	case v == lease.Stale && who == d.member && !w.going[r]:
+	case v == lease.Stale && who == d.member && !f.going[r]:
 		rt.Fatalf("record %d: its own member is stale", r.Offset)
 	case v == lease.Accepted:
 		d.answered = true
-		w.has[r] = d
+		f.has[r] = d
 
 		op, delay := rapid.SampledFrom([]state.SettleOp{state.SettleAck, state.SettleRetry, state.SettleDead}).Draw(rt,
 			"op"), uint64(0)
 		if op == state.SettleRetry {
 			delay = rapid.Uint64Range(0, 50_000).Draw(rt, "delay")
 		}
-		w.going[r] = true
-		w.sent = append(w.sent, func() { w.settle(r, op, attempt, delay) })
+		f.going[r] = true
+		f.sent = append(f.sent, func() { f.settle(r, op, attempt, delay) })
 		if rapid.Bool().Draw(rt, "at once") {
-			w.applySent(rt)
+			f.applySent(rt)
 		}
 	}
 }
 
 // replay redelivers parked records.
-func (w *fixture) replay(rt *rapid.T) {
+func (f *fixture) replay(rt *rapid.T) {
 	c := state.ReplayDead{Group: "g", ID: 1}
-	for at := range w.cursor().Parked() {
-		c.Items = append(c.Items, state.ReplayItem{Record: state.Position{Partition: w.part, Offset: at}})
-		delete(w.has, lease.Record{Partition: w.part, Offset: at}) // earlier deliveries no longer count
+	for at := range f.cursor().Parked() {
+		c.Items = append(c.Items, state.ReplayItem{Record: state.Position{Partition: f.part, Offset: at}})
+		delete(f.has, lease.Record{Partition: f.part, Offset: at}) // earlier deliveries no longer count
 	}
-	if res := w.apply(state.Encode(&c)); res.Status != state.StatusOK ||
+	if res := f.apply(state.Encode(&c)); res.Status != state.StatusOK ||
 		res.Count != uint64(len(c.Items)) {
 		rt.Fatalf("replay %d records: %+v", len(c.Items), res)
 	}
-	w.replayed += len(c.Items)
-	w.table.Wake(w.part)
+	f.replayed += len(c.Items)
+	f.table.Wake(f.part)
 }
 
 // applySent applies settlements in flight to the state.
-func (w *fixture) applySent(*rapid.T) {
-	for _, settle := range w.sent {
+func (f *fixture) applySent(*rapid.T) {
+	for _, settle := range f.sent {
 		settle()
 	}
-	w.sent, w.going = nil, map[lease.Record]bool{}
+	f.sent, f.going = nil, map[lease.Record]bool{}
 }
 
-func (w *fixture) wait(rt *rapid.T) {
-	w.now = w.now.Add(time.Duration(rapid.Int64Range(0, 40_000).Draw(rt, "ms")) * time.Millisecond)
-	w.end(w.table.Expire(w.now))
-	for r := range w.taken {
-		if !w.has[r].until.After(w.now) && !w.going[r] {
+func (f *fixture) wait(rt *rapid.T) {
+	f.now = f.now.Add(time.Duration(rapid.Int64Range(0, 40_000).Draw(rt, "ms")) * time.Millisecond)
+	f.end(f.table.Expire(f.now))
+	for r := range f.taken {
+		if !f.has[r].until.After(f.now) && !f.going[r] {
 			rt.Fatalf("record %d is held beyond its time", r.Offset)
 		}
 	}
 }
 
-func (w *fixture) leave(rt *rapid.T) {
+func (f *fixture) leave(rt *rapid.T) {
 	m := lease.Member{rapid.ByteRange(1, 3).Draw(rt, "member")}
 	if rapid.Bool().Draw(rt, "crashes") {
-		w.end(w.table.Crash(w.now, m))
+		f.end(f.table.Crash(f.now, m))
 	} else {
-		w.end(w.table.Leave(w.now, m))
+		f.end(f.table.Leave(f.now, m))
 	}
-	w.applySent(rt)
-	if held, active := w.table.Held(m); held != 0 || active != 0 {
+	f.applySent(rt)
+	if held, active := f.table.Held(m); held != 0 || active != 0 {
 		rt.Fatalf("%v has left and holds %d records, %d of them unsettled", m, held, active)
 	}
 }
 
 // lose says that records never reached their member: as the node that could not send them, or as the member that lists
 // what it has.
-func (w *fixture) lose(rt *rapid.T) {
-	w.applySent(rt)
+func (f *fixture) lose(rt *rapid.T) {
+	f.applySent(rt)
 	m := lease.Member{rapid.ByteRange(1, 3).Draw(rt, "member")}
-	kept := func(r lease.Record, attempt uint64) bool { return r.Offset%2 == 0 && w.has[r].attempt == attempt }
+	kept := func(r lease.Record, attempt uint64) bool { return r.Offset%2 == 0 && f.has[r].attempt == attempt }
 	byMember := rapid.Bool().Draw(rt, "by member")
 	if byMember {
-		w.table.Keep(m, kept, true, time.Time{})
+		f.table.Keep(m, kept, true, time.Time{})
 	}
-	for r := range w.taken {
-		d := w.has[r]
+	for r := range f.taken {
+		d := f.has[r]
 		if kept(r, d.attempt) || d.member != m {
 			continue
 		}
 		if !byMember {
-			w.table.GiveBack(w.now, lease.Member{9}, r, d.attempt, 0) // ignored: another member
-			w.table.GiveBack(w.now, m, r, d.attempt, 0)
+			f.table.GiveBack(f.now, lease.Member{9}, r, d.attempt, 0) // ignored: another member
+			f.table.GiveBack(f.now, m, r, d.attempt, 0)
 		}
-		delete(w.taken, r)
-		delete(w.has, r)
+		delete(f.taken, r)
+		delete(f.has, r)
 	}
-	if want := len(w.taken); w.table.InFlight() != want {
-		rt.Fatalf("%d records are held, want %d", w.table.InFlight(), want)
+	if want := len(f.taken); f.table.InFlight() != want {
+		rt.Fatalf("%d records are held, want %d", f.table.InFlight(), want)
 	}
 }
 
-func (w *fixture) end(list []lease.Ended) {
+func (f *fixture) end(list []lease.Ended) {
 	for _, e := range list {
 		op := state.SettleRelease
 		if e.Counts {
 			op = state.SettleRetry
 		}
-		w.settle(e.Record, op, e.Attempt, 0)
+		f.settle(e.Record, op, e.Attempt, 0)
 	}
 }
 
 // failover begins a new table. Some members say what they hold; the other leases are forgotten.
-func (w *fixture) failover(rt *rapid.T) {
+func (f *fixture) failover(rt *rapid.T) {
 	switch {
-	case w.rules.keys:
-		w.table = lease.NewMarked(ackWait, 0)
-	case w.rules.total:
-		w.table = lease.New(ackWait, 1)
+	case f.rules.keys:
+		f.table = lease.NewMarked(ackWait, 0)
+	case f.rules.total:
+		f.table = lease.New(ackWait, 1)
 	default:
-		w.table = lease.New(ackWait, 0)
+		f.table = lease.New(ackWait, 0)
 	}
-	w.table.SetParts([][]topic.PartitionID{{w.part}}, w.source)
-	w.applySent(rt)
-	has, taken := w.has, w.taken
-	w.has, w.taken = map[lease.Record]delivery{}, map[lease.Record]bool{}
-	for i := range w.keys {
-		r := lease.Record{Partition: w.part, Offset: topic.Offset(i)}
+	f.table.SetParts([][]topic.PartitionID{{f.part}}, f.source)
+	f.applySent(rt)
+	has, taken := f.has, f.taken
+	f.has, f.taken = map[lease.Record]delivery{}, map[lease.Record]bool{}
+	for i := range f.keys {
+		r := lease.Record{Partition: f.part, Offset: topic.Offset(i)}
 		if d := has[r]; taken[r] && rapid.Bool().Draw(rt, "registers") {
-			w.table.Register(w.now, d.member, r, d.attempt, false)
-			w.has[r], w.taken[r] = delivery{d.member, d.attempt, w.now.Add(ackWait), false}, true
+			f.table.Register(f.now, d.member, r, d.attempt, false)
+			f.has[r], f.taken[r] = delivery{d.member, d.attempt, f.now.Add(ackWait), false}, true
 		}
 	}
 }
 
 // finish lets one member settle everything that is left.
-func (w *fixture) finish() {
-	_, end, _ := w.source(w.part)
+func (f *fixture) finish() {
+	_, end, _ := f.source(f.part)
 	for range 10_000 {
-		if w.cursor().Pending(end) == 0 {
+		if f.cursor().Pending(end) == 0 {
 			return
 		}
-		w.now = w.now.Add(time.Minute)
-		w.end(w.table.Expire(w.now))
-		w.look(100, 100)
-		for _, g := range w.takeFor(7, 100) {
+		f.now = f.now.Add(time.Minute)
+		f.end(f.table.Expire(f.now))
+		f.look(100, 100)
+		for _, g := range f.takeFor(7, 100) {
 			for i := range g.Count {
-				w.settle(lease.Record{Partition: g.Partition, Offset: g.Offset + topic.Offset(i)}, state.SettleAck,
+				f.settle(lease.Record{Partition: g.Partition, Offset: g.Offset + topic.Offset(i)}, state.SettleAck,
 					g.Attempt, 0)
 			}
 		}
-		w.applySent(w.t)
+		f.applySent(f.t)
 	}
-	w.t.Fatalf("%d records are never delivered; the floor is %d of %d", w.cursor().Pending(end), w.cursor().AckFloor,
+	f.t.Fatalf("%d records are never delivered; the floor is %d of %d", f.cursor().Pending(end), f.cursor().AckFloor,
 		end)
 }
 

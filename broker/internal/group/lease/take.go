@@ -63,46 +63,46 @@ func (t *Table) Take(now time.Time, m Taker, src Source) []Range {
 }
 
 // wantsNew reports whether a new record may be leased. With maxInFlight 1, records are delivered strictly in order.
-func (k *taking) wantsNew() bool {
-	return k.Room > 0 && (k.maxInFlight != 1 || len(k.next)+len(k.retries)+len(k.suspects) == 0)
+func (t *taking) wantsNew() bool {
+	return t.Room > 0 && (t.maxInFlight != 1 || len(t.next)+len(t.retries)+len(t.suspects) == 0)
 }
 
-func (k *taking) give(r Record, attempt uint64, mark Mark) {
-	k.hold(r, held{holder: k.holder, attempt: attempt, since: k.now, until: k.now.Add(k.ackWait), mark: mark,
-		started: !k.Buffers, toStalled: k.Stalled})
-	k.Room--
-	if last := len(k.ranges) - 1; last >= 0 && k.ranges[last].follows(r, attempt) {
-		k.ranges[last].Count++
+func (t *taking) give(r Record, attempt uint64, mark Mark) {
+	t.hold(r, held{holder: t.holder, attempt: attempt, since: t.now, until: t.now.Add(t.ackWait), mark: mark,
+		started: !t.Buffers, toStalled: t.Stalled})
+	t.Room--
+	if last := len(t.ranges) - 1; last >= 0 && t.ranges[last].follows(r, attempt) {
+		t.ranges[last].Count++
 		return
 	}
-	k.ranges = append(k.ranges, Range{r, 1, attempt})
+	t.ranges = append(t.ranges, Range{r, 1, attempt})
 }
 
-func (g *Range) follows(r Record, attempt uint64) bool {
-	return g.Partition == r.Partition && g.Attempt == attempt && r.Offset == g.Offset+topic.Offset(g.Count)
+func (r *Range) follows(record Record, attempt uint64) bool {
+	return r.Partition == record.Partition && r.Attempt == attempt && record.Offset == r.Offset+topic.Offset(r.Count)
 }
 
 // takeFailed leases one suspect, or else retries that are due.
-func (k *taking) takeFailed() {
-	if k.Room > 0 && (k.holder.active == 0 || k.Drains) {
-		if w, attempt, ok := k.nextDue(&k.suspects); ok {
-			k.takeSuspect(w, attempt)
+func (t *taking) takeFailed() {
+	if t.Room > 0 && (t.holder.active == 0 || t.Drains) {
+		if w, attempt, ok := t.nextDue(&t.suspects); ok {
+			t.takeSuspect(w, attempt)
 		}
 	}
-	k.takeWaiting(&k.retries)
+	t.takeWaiting(&t.retries)
 }
 
-func (k *taking) takeSuspect(w retry, attempt uint64) {
-	wait := k.isolation(attempt)
-	if overdue := w.due.Add(wait); k.holder.active > 0 && overdue.After(k.now) {
-		heap.Push(&k.suspects, w)
-		k.lookAgain(overdue)
+func (t *taking) takeSuspect(w retry, attempt uint64) {
+	wait := t.isolation(attempt)
+	if overdue := w.due.Add(wait); t.holder.active > 0 && overdue.After(t.now) {
+		heap.Push(&t.suspects, w)
+		t.lookAgain(overdue)
 	} else {
-		k.give(w.Record, attempt, w.mark)
-		h := k.heldAt(w.Record)
-		h.suspect, h.alone, k.holder.isolated = true, true, k.now.Add(wait)
+		t.give(w.Record, attempt, w.mark)
+		h := t.heldAt(w.Record)
+		h.suspect, h.alone, t.holder.isolated = true, true, t.now.Add(wait)
 	}
-	k.Room = 0
+	t.Room = 0
 }
 
 // isolationMin is for how long the first delivery of a suspect may keep the other handlers of a member idle.
@@ -123,50 +123,50 @@ func (t *Table) lookAgain(at time.Time) {
 	}
 }
 
-func (k *taking) takeWaiting(from *waiting) {
-	for k.Room > 0 {
-		w, attempt, ok := k.nextDue(from)
+func (t *taking) takeWaiting(from *waiting) {
+	for t.Room > 0 {
+		w, attempt, ok := t.nextDue(from)
 		if !ok {
 			return
 		}
-		k.give(w.Record, attempt, w.mark)
+		t.give(w.Record, attempt, w.mark)
 	}
 }
 
 // nextDue removes the first record that is due and that the member may get. attempt is the number of that delivery.
-func (k *taking) nextDue(from *waiting) (_ retry, attempt uint64, ok bool) {
+func (t *taking) nextDue(from *waiting) (_ retry, attempt uint64, ok bool) {
 	var later []retry
 	defer func() {
 		for _, w := range later {
 			heap.Push(from, w)
 		}
 	}()
-	for len(*from) > 0 && (*from)[0].isDue(k.now, k.src) {
+	for len(*from) > 0 && (*from)[0].isDue(t.now, t.src) {
 		w := heap.Pop(from).(retry)
-		c, _, ok := k.src(w.Partition)
+		c, _, ok := t.src(w.Partition)
 		if !ok || c.Settled(w.Offset) {
-			k.settled(w.Record, w.mark)
-			delete(k.former, w.Record)
+			t.settled(w.Record, w.mark)
+			delete(t.former, w.Record)
 			continue
 		}
 		a := c.Attempt(w.Offset)
-		h := k.heldAt(w.Record)
-		switch due := k.dueOf(&a); {
+		h := t.heldAt(w.Record)
+		switch due := t.dueOf(&a); {
 		case h != nil: // leased before this table existed, or queued twice
 			if h.mark == unknown {
 				h.mark = w.mark
 			}
-		case due.After(k.now): // postponed again since
+		case due.After(t.now): // postponed again since
 			later = append(later, retry{w.Record, due, w.mark})
-			k.lookAgain(due)
-		case !k.May(w.Partition):
+			t.lookAgain(due)
+		case !t.May(w.Partition):
 			later = append(later, w)
 		default:
 			return w, a.Count + 1, true
 		}
 	}
 	if len(later) > 0 && len(*from) > 0 {
-		k.lookAgain((*from)[0].due)
+		t.lookAgain((*from)[0].due)
 	}
 	return retry{}, 0, false
 }
@@ -188,28 +188,28 @@ type unread struct {
 
 // takeNew leases new records of a partition, and of those that are read with it. It takes the partition off the list of
 // ready ones if it must wait, for records or for whichever partition holds it up.
-func (k *taking) takeNew(p *part) {
+func (t *taking) takeNew(p *part) {
 	list := make([]unread, 0, 1)
 	for _, o := range p.merged {
-		if c, end, ok := k.src(o.id); ok {
-			k.reach(o, c)
+		if c, end, ok := t.src(o.id); ok {
+			t.reach(o, c)
 			if o.next < end || len(o.again) > 0 {
-				list = append(list, unread{o, c, end, k.markedBelow(o, end)})
+				list = append(list, unread{o, c, end, t.markedBelow(o, end)})
 			}
 		}
 	}
-	for k.wantsNew() {
+	for t.wantsNew() {
 		switch u := firstOf(list); {
 		case u == nil:
 			p.moveTo(nil)
 		case u.lacksMark():
 			p.moveTo(nil)
-			u.moveTo(&k.unmarked)
-		case k.isFull(u.part):
+			u.moveTo(&t.unmarked)
+		case t.isFull(u.part):
 			p.moveTo(nil)
-			u.moveTo(&k.full)
+			u.moveTo(&t.full)
 		default:
-			k.takeNext(u)
+			t.takeNext(u)
 			continue
 		}
 		return
@@ -235,23 +235,23 @@ func firstOf(list []unread) (first *unread) {
 }
 
 // takeNext leases the next record of a partition, unless it needs no delivery or must wait.
-func (k *taking) takeNext(u *unread) {
+func (t *taking) takeNext(u *unread) {
 	r := Record{u.id, u.next}
 	mark := Free
 	if u.next < u.markedBelow {
 		mark = u.marks[0].Mark
 	}
-	k.pass(u.part, u.next+1)
-	if mark == Skipped || u.cursor.Settled(r.Offset) || k.enqueue(u.part, r.Offset, mark) {
+	t.pass(u.part, u.next+1)
+	if mark == Skipped || u.cursor.Settled(r.Offset) || t.enqueue(u.part, r.Offset, mark) {
 		return
 	}
-	switch a, h := u.cursor.Attempt(r.Offset), k.heldAt(r); {
+	switch a, h := u.cursor.Attempt(r.Offset), t.heldAt(r); {
 	case h != nil:
 		h.mark = mark
-	case a.Count > 0 && k.dueOf(&a).After(k.now):
-		heap.Push(&k.retries, retry{r, k.dueOf(&a), mark})
+	case a.Count > 0 && t.dueOf(&a).After(t.now):
+		heap.Push(&t.retries, retry{r, t.dueOf(&a), mark})
 	default:
-		k.give(r, a.Count+1, mark)
+		t.give(r, a.Count+1, mark)
 	}
 }
 

@@ -13,12 +13,12 @@ type retry struct {
 }
 
 // isDue reports whether the wait is over: its time has come, or the record needs no delivery any more.
-func (w *retry) isDue(now time.Time, src Source) bool {
-	if !w.due.After(now) {
+func (r *retry) isDue(now time.Time, src Source) bool {
+	if !r.due.After(now) {
 		return true
 	}
-	c, _, ok := src(w.Partition)
-	return !ok || c.Settled(w.Offset)
+	c, _, ok := src(r.Partition)
+	return !ok || c.Settled(r.Offset)
 }
 
 // waiting is a heap by time, then by position.

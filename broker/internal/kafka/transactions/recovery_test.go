@@ -112,21 +112,21 @@ func TestNoTransactionSurvivesARecovery(t *testing.T) {
 // epochs asks about partition 0 of the topic a, and the group g.
 type epochs struct{ *kafkatest.Client }
 
-func (k epochs) current() int32 {
-	return kafkatest.Do[*kmsg.MetadataResponse](k.Client, &kmsg.MetadataRequest{Version: 12,
+func (e epochs) current() int32 {
+	return kafkatest.Do[*kmsg.MetadataResponse](e.Client, &kmsg.MetadataRequest{Version: 12,
 		Topics: []kmsg.MetadataRequestTopic{{Topic: new("a")}}}).Topics[0].Partitions[0].LeaderEpoch
 }
 
-func (k epochs) end(current, asked int32) string {
-	p := kafkatest.Do[*kmsg.OffsetForLeaderEpochResponse](k.Client, &kmsg.OffsetForLeaderEpochRequest{Version: 4,
+func (e epochs) end(current, asked int32) string {
+	p := kafkatest.Do[*kmsg.OffsetForLeaderEpochResponse](e.Client, &kmsg.OffsetForLeaderEpochRequest{Version: 4,
 		Topics: []kmsg.OffsetForLeaderEpochRequestTopic{{Topic: "a",
 			Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{{CurrentLeaderEpoch: current, LeaderEpoch: asked}}}},
 	}).Topics[0].Partitions[0]
 	return fmt.Sprint(p.ErrorCode, p.LeaderEpoch, p.EndOffset)
 }
 
-func (k epochs) latest(current int32) string {
-	p := kafkatest.Do[*kmsg.ListOffsetsResponse](k.Client, &kmsg.ListOffsetsRequest{Version: 7,
+func (e epochs) latest(current int32) string {
+	p := kafkatest.Do[*kmsg.ListOffsetsResponse](e.Client, &kmsg.ListOffsetsRequest{Version: 7,
 		Topics: []kmsg.ListOffsetsRequestTopic{{Topic: "a",
 			Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Timestamp: -1, CurrentLeaderEpoch: current}}}},
 	}).Topics[0].Partitions[0]
@@ -134,16 +134,16 @@ func (k epochs) latest(current int32) string {
 }
 
 // commit returns the error, and the epoch and offset that the group has afterwards.
-func (k epochs) commit(member string, generation, epoch int32, offset int64) string {
-	code := kafkatest.Do[*kmsg.OffsetCommitResponse](k.Client, &kmsg.OffsetCommitRequest{Version: 8, Group: "g",
+func (e epochs) commit(member string, generation, epoch int32, offset int64) string {
+	code := kafkatest.Do[*kmsg.OffsetCommitResponse](e.Client, &kmsg.OffsetCommitRequest{Version: 8, Group: "g",
 		MemberID: member, Generation: generation, Topics: []kmsg.OffsetCommitRequestTopic{{Topic: "a",
 			Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: offset, LeaderEpoch: epoch}}}},
 	}).Topics[0].Partitions[0].ErrorCode
-	return fmt.Sprint(code, " ", k.committed())
+	return fmt.Sprint(code, " ", e.committed())
 }
 
-func (k epochs) committed() string {
-	p := kafkatest.Do[*kmsg.OffsetFetchResponse](k.Client,
+func (e epochs) committed() string {
+	p := kafkatest.Do[*kmsg.OffsetFetchResponse](e.Client,
 		&kmsg.OffsetFetchRequest{Version: 7, Group: "g"}).Topics[0].Partitions[0]
 	return fmt.Sprint(p.LeaderEpoch, p.Offset)
 }

@@ -46,12 +46,12 @@ func openZstd(r io.Reader) (io.ReadCloser, error) {
 
 // readAll decodes a body of unknown size. It returns an *http.MaxBytesError if that has more than most bytes, before or
 // after decoding.
-func (e coding) readAll(body io.ReadCloser, most int) ([]byte, error) {
+func (c coding) readAll(body io.ReadCloser, most int) ([]byte, error) {
 	body = http.MaxBytesReader(nil, body, int64(most))
-	if e.open == nil {
+	if c.open == nil {
 		return io.ReadAll(body)
 	}
-	plain, err := e.open(body)
+	plain, err := c.open(body)
 	if err != nil {
 		return nil, err
 	}

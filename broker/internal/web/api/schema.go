@@ -84,34 +84,34 @@ func (d *schemas) of(v any) *schema {
 }
 
 // special describes the types whose JSON form does not follow from their kind. For the others it returns nil.
-func (d *schemas) special(t reflect.Type) *schema {
+func (s *schemas) special(t reflect.Type) *schema {
 	switch reflect.New(t).Interface().(type) {
 	case *time.Time:
 		return &schema{Type: "string", Format: "date-time"}
 	case *time.Duration:
-		return d.ref("Duration", &schema{Type: "string", Description: "Such as 500ms, 1m30s or 7d."})
+		return s.ref("Duration", &schema{Type: "string", Description: "Such as 500ms, 1m30s or 7d."})
 	case *[]byte:
 		return &schema{Type: "string", Encoding: "base64"}
 	case *recordjson.Text:
-		return orNull(d.of(""))
+		return orNull(s.of(""))
 	case *recordjson.EventTime:
-		return d.ref("EventTime", &schema{Description: "An answer has a number only outside the years 0 to 9999.",
-			AnyOf: []*schema{d.ref("Time", d.of(time.Time{})), d.ref("UnixMilliseconds", d.of(int64(0)))}})
+		return s.ref("EventTime", &schema{Description: "An answer has a number only outside the years 0 to 9999.",
+			AnyOf: []*schema{s.ref("Time", s.of(time.Time{})), s.ref("UnixMilliseconds", s.of(int64(0)))}})
 	case *protocol.HeaderFilter:
-		return d.of(recordjson.Header{})
+		return s.of(recordjson.Header{})
 	case *policy.Verb:
-		return d.enum("Verb", namesOf(policy.Verbs()))
+		return s.enum("Verb", namesOf(policy.Verbs()))
 	case *document:
-		return d.ref("OpenAPIDocument", &schema{Type: "object", Values: &schema{}})
+		return s.ref("OpenAPIDocument", &schema{Type: "object", Values: &schema{}})
 	case encoding.TextMarshaler:
-		return d.of("")
+		return s.of("")
 	}
 	return nil
 }
 
 func (d *schemas) ofType(t reflect.Type) *schema {
-	if s := d.special(t); s != nil {
-		return s
+	if schema := d.special(t); schema != nil {
+		return schema
 	}
 	switch zero := reflect.Zero(t); {
 	case t.Kind() == reflect.Pointer:
@@ -162,10 +162,10 @@ func (d *schemas) addFields(s *schema, t reflect.Type, required bool) {
 }
 
 // property describes a field, and reports whether it is always there.
-func (d *schemas) property(owner reflect.Type, f reflect.StructField, name string, written bool) (*schema, bool) {
-	p, always := d.setting(owner, f, name)
+func (s *schemas) property(owner reflect.Type, f reflect.StructField, name string, written bool) (*schema, bool) {
+	p, always := s.setting(owner, f, name)
 	if p == nil {
-		p = d.tagged(owner, f)
+		p = s.tagged(owner, f)
 		always = written
 	}
 	if limits := f.Tag.Get("max"); p.Items != nil {
@@ -177,34 +177,34 @@ func (d *schemas) property(owner reflect.Type, f reflect.StructField, name strin
 	// An answer has null for nil. A request offers no null here: generated clients would send it for every field that
 	// their caller leaves out, and so reset settings.
 	k := f.Type.Kind()
-	if written && d.body == "" && (k == reflect.Pointer || k == reflect.Slice || k == reflect.Map) {
+	if written && s.body == "" && (k == reflect.Pointer || k == reflect.Slice || k == reflect.Map) {
 		p = orNull(p)
 	}
 	return p, always
 }
 
 // tagged describes a field by its type and its tags.
-func (d *schemas) tagged(owner reflect.Type, f reflect.StructField) *schema {
-	p := d.ofType(f.Type)
+func (s *schemas) tagged(owner reflect.Type, f reflect.StructField) *schema {
+	p := s.ofType(f.Type)
 	if values := f.Tag.Get("enum"); values != "" {
-		p = d.fieldEnum(owner, f, strings.Split(values, ","))
+		p = s.fieldEnum(owner, f, strings.Split(values, ","))
 	} else if owner == reflect.TypeFor[Problem]() && f.Name == "Code" {
-		p = d.enum("ErrorCode", namesOf(protocol.Codes()))
+		p = s.enum("ErrorCode", namesOf(protocol.Codes()))
 	}
 	p.Description, p.Format = f.Tag.Get("doc"), cmp.Or(f.Tag.Get("format"), p.Format)
 	return p
 }
 
 // fieldEnum names an enum after the type of its field. For a plain string it takes the struct and the field.
-func (d *schemas) fieldEnum(owner reflect.Type, f reflect.StructField, values []string) *schema {
+func (s *schemas) fieldEnum(owner reflect.Type, f reflect.StructField, values []string) *schema {
 	if f.Type.PkgPath() == "" {
-		return d.enum(nameOf(nameOf(owner.Name())+f.Name), values)
+		return s.enum(nameOf(nameOf(owner.Name())+f.Name), values)
 	}
-	return d.enum(nameOf(f.Type.Name()), values)
+	return s.enum(nameOf(f.Type.Name()), values)
 }
 
-func (d *schemas) enum(name string, values []string) *schema {
-	return d.ref(name, &schema{Type: "string", Enum: values})
+func (s *schemas) enum(name string, values []string) *schema {
+	return s.ref(name, &schema{Type: "string", Enum: values})
 }
 
 func namesOf[T fmt.Stringer](values []T) (names []string) {

@@ -13,35 +13,35 @@ import (
 
 // setting describes a field of the spec of a topic or a group by its row in the table, and reports whether it is always
 // there. For the fields of other structs it returns nil.
-func (d *schemas) setting(owner reflect.Type, f reflect.StructField, name string) (p *schema, always bool) {
+func (s *schemas) setting(owner reflect.Type, f reflect.StructField, name string) (p *schema, always bool) {
 	var v setting.Value
 	switch spec := reflect.New(owner).Interface().(type) {
 	case *protocol.TopicSpec:
 		v, _ = setting.Topic.Find(spec, name)
-		always = d.body == ""
+		always = s.body == ""
 	case *protocol.GroupSpec:
 		v, _ = setting.Group.Find(spec, name)
-		always = name == "topics" && d.body != http.MethodPatch // a Kafka group has no other settings
+		always = name == "topics" && s.body != http.MethodPatch // a Kafka group has no other settings
 	default:
 		return nil, false
 	}
-	p = d.ofType(f.Type)
+	p = s.ofType(f.Type)
 	switch {
 	case v.Type == setting.Choice:
 		choices := v.Choices
 		if v.Default == "" { // then it may have none
 			choices = append([]string{""}, choices...)
 		}
-		p = d.fieldEnum(owner, f, choices)
-	case v.Type == setting.Size && d.body != "":
+		p = s.fieldEnum(owner, f, choices)
+	case v.Type == setting.Size && s.body != "":
 		text := &schema{Type: "string", Description: "Such as 512MiB or 10GB."}
-		p = d.ref("Size", &schema{AnyOf: []*schema{d.ref("Bytes", p), d.ref("SizeText", text)}})
+		p = s.ref("Size", &schema{AnyOf: []*schema{s.ref("Bytes", p), s.ref("SizeText", text)}})
 	}
 	if !isDuration(v) && v.Type != setting.Text {
 		p.Maximum = v.Max
 	}
 	// Some generated clients send every default. That must not undo a setting, or add one that has no meaning.
-	if d.body == http.MethodPut && v.With == "" && v.Default != "" && v.Set(v.Default) == nil {
+	if s.body == http.MethodPut && v.With == "" && v.Default != "" && v.Set(v.Default) == nil {
 		p.Default = v.Pointer()
 		if isDuration(v) {
 			p.Default = v.Default
