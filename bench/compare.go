@@ -17,9 +17,11 @@ func ParseResults(file string, text []byte) (list []*Result, err error) {
 		list = []*Result{new(Result)}
 		err = json.Unmarshal(text, list[0])
 	}
+
 	if err != nil {
 		return nil, fmt.Errorf("%s holds no results: %w; write them with waxwing bench ... -o json", file, err)
 	}
+
 	for _, r := range list {
 		if r == nil || r.Version != resultVersion || len(r.Runs) == 0 {
 			return nil, fmt.Errorf("%s holds no results of version %d; write them with waxwing bench ... -o json", file,
@@ -60,6 +62,7 @@ func Compare(a, b []*Result) (list []Comparison) {
 		if i < 0 {
 			continue
 		}
+
 		theirs := rest[i].spreads()
 		rest = slices.Delete(rest, i, i+1)
 		for _, row := range ra.spreads() {
@@ -74,6 +77,7 @@ func Compare(a, b []*Result) (list []Comparison) {
 			}
 		}
 	}
+
 	return list
 }
 
@@ -102,6 +106,7 @@ func WriteComparison(w io.Writer, a, b []*Result, list []Comparison) error {
 	for _, line := range differences(a, b) {
 		fmt.Fprintf(w, "%s\n", line)
 	}
+
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(t, "SCENARIO\tROW\tFIGURE\tUNIT\tA\tB\tB/A\tFROM\tTO")
 	for _, c := range list {
@@ -109,13 +114,16 @@ func WriteComparison(w io.Writer, a, b []*Result, list []Comparison) error {
 		if c.A.Runs > 1 || c.B.Runs > 1 {
 			spread = [2]string{number(c.MinRatio), number(c.MaxRatio)}
 		}
+
 		of := "-"
 		if c.A.Median != 0 {
 			of = number(c.Ratio)
 		}
+
 		fmt.Fprintf(t, "%s %s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", c.Scenario, c.Payload, c.Row, c.Figure, c.Unit,
 			number(c.A.Median), number(c.B.Median), of, spread[0], spread[1])
 	}
+
 	return t.Flush()
 }
 

@@ -16,6 +16,7 @@ func runCompression(ctx context.Context, j *job, interrupted context.Context) (*
 	result := &RunResult{}
 	for _, content := range contents {
 		var plain, compressed spreadRow
+
 		// Each run inherits background work from the one before, so each mode goes first once.
 		for _, mode := range []*spreadRow{&plain, &compressed, &compressed, &plain} {
 			o := *j.o
@@ -26,6 +27,7 @@ func runCompression(ctx context.Context, j *job, interrupted context.Context) (*
 			if err = errors.Join(err, context.Cause(interrupted)); err != nil { // half a run is not compared
 				return nil, fmt.Errorf("%s: %w", content, err)
 			}
+
 			result.Verified.add(run.Verified)
 			mode.add(Figure{"bytes sent", "B/message", float64(bytes) / float64(run.Verified.Expected)})
 			for _, name := range []string{"client CPU", "server CPU", "publish rate"} {
@@ -34,8 +36,10 @@ func runCompression(ctx context.Context, j *job, interrupted context.Context) (*
 				}
 			}
 		}
+
 		result.Rows = append(result.Rows, Row{Name: string(content), Figures: compareModes(&plain, &compressed)})
 	}
+
 	return result, nil
 }
 
@@ -58,6 +62,7 @@ func runCounted(ctx, interrupted context.Context, t Target, o *Options) (*RunRes
 	if dial == nil {
 		dial = new(net.Dialer).DialContext
 	}
+
 	t.Client.Dialer = func(ctx context.Context, network, addr string) (net.Conn, error) {
 		c, err := dial(ctx, network, addr)
 		if err != nil {
@@ -65,10 +70,12 @@ func runCounted(ctx, interrupted context.Context, t Target, o *Options) (*RunRes
 		}
 		return &sendCounter{c, &sent}, nil
 	}
+
 	j, err := newJob(ctx, interrupted, &t, o)
 	if err != nil {
 		return nil, 0, err
 	}
+
 	run, err := runFlow(ctx, j, interrupted)
 	return run, sent.Load(), errors.Join(err, j.close(ctx))
 }

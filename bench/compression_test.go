@@ -15,6 +15,7 @@ func TestCompression(t *testing.T) {
 	target := &bench.Target{Name: "a node", Client: client.Options{Servers: []string{n.Addr}, CertFile: f.Cert,
 		KeyFile: f.Key, CAFile: f.CA}}
 	o := bench.Defaults(bench.Compression)
+
 	// each record alone is large enough to be compressed
 	o.Messages = 32
 	o.Size = 8 << 10
@@ -23,6 +24,7 @@ func TestCompression(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for i, want := range [][2]float64{{2, 5}, {2, 5}, {0.95, 1.05}} {
 		row := r.Runs[0].Rows[i]
 		if f, _ := row.Get("bytes sent, compressed/uncompressed"); 1/f.Value < want[0] || 1/f.Value > want[1] {

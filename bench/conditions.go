@@ -64,19 +64,23 @@ func conditions(ctx context.Context, c *client.Client, t *Target, o *Options) (C
 	if o.grouped() {
 		k.Hold = o.Hold
 	}
+
 	if o.Messages > 0 {
 		k.Measured = fmt.Sprintf("%d messages", o.Messages)
 	}
+
 	content := string(o.Payload)
 	if o.Scenario == Compression {
 		content = "as each row says"
 	} else if o.DisableCompression {
 		content += ", never compressed"
 	}
+
 	k.Payload = fmt.Sprintf("%d B %s", o.Size, content)
 	if d := o.SizeDist.String(); d != "fixed" {
 		k.Payload = fmt.Sprintf("%s around %d B, %s", d, o.Size, content)
 	}
+
 	k.Loop = "closed: the next record is sent when the window has room"
 	if o.openLoop() {
 		k.Loop = fmt.Sprintf("open: %g records a second, latency from when each was due", o.Rate)
@@ -84,11 +88,13 @@ func conditions(ctx context.Context, c *client.Client, t *Target, o *Options) (C
 	if c == nil {
 		return k, nil
 	}
+
 	state, _ := c.ConnectionState()
 	k.SetTLS(state)
 	if o.sequential() { // the measured connections use other TLS settings than this one
 		k.Group = groupsOf(o.Kex)
 	}
+
 	k.Broker = c.Welcome().Broker
 	k.Batch = cmp.Or(k.Batch, client.DefaultBatchBytes)
 	k.Commit = commit(k.Broker)
@@ -120,11 +126,13 @@ func (k *Conditions) ask(ctx context.Context, c *client.Client) error {
 	case err != nil:
 		return fmt.Errorf("ask how many nodes there are: %w", err)
 	}
+
 	for _, m := range info.Members {
 		if m.Voter {
 			k.Nodes++
 		}
 	}
+
 	k.Nodes = max(k.Nodes, 1)
 	k.Durability = fmt.Sprintf("fsynced on %d of %d before it is acknowledged", k.Nodes/2+1, k.Nodes)
 	return nil
@@ -153,9 +161,11 @@ func commitOf(info *debug.BuildInfo, broker string) string {
 			changed = " with changes"
 		}
 	}
+
 	if revision != "" {
 		return revision + changed
 	}
+
 	for _, version := range []string{info.Main.Version, broker} {
 		if m := commitInVersion.FindStringSubmatch(version); m != nil {
 			if m[2] != "" {
@@ -164,6 +174,7 @@ func commitOf(info *debug.BuildInfo, broker string) string {
 			return m[1] + changed + ", as version " + version + " says"
 		}
 	}
+
 	return fmt.Sprintf("unknown: it was built without version control (-buildvcs=false, or no git), and version "+
 		"%q names none", broker)
 }
@@ -205,14 +216,17 @@ func (c *Conditions) lines() [][2]string {
 	if c.SameMachine {
 		where = "clients and brokers share this machine"
 	}
+
 	audience := fmt.Sprintf("subscribers %d", c.Members)
 	if c.Hold > 0 {
 		audience = fmt.Sprintf("members of one group %d, each with up to %d records", c.Members, c.Hold)
 	}
+
 	window := fmt.Sprintf("%d records a connection", c.Window)
 	if c.Batch > 0 {
 		window += fmt.Sprintf(", batches up to %d B", c.Batch)
 	}
+
 	lines := [][2]string{
 		{"target", c.Target + ", broker " + c.Broker + ", measured by commit " + c.Commit},
 		{"durability", c.Durability},
@@ -225,6 +239,7 @@ func (c *Conditions) lines() [][2]string {
 		{"loop", c.Loop},
 		{"measured", fmt.Sprintf("%s after a warm-up of %s", c.Measured, c.Warmup)},
 	}
+
 	for _, n := range c.Notes {
 		lines = append(lines, [2]string{"note", n})
 	}

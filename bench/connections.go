@@ -57,19 +57,23 @@ const idleSteps = 5
 func runIdle(ctx context.Context, j *job, interrupted context.Context) (*RunResult, error) {
 	d := &idleClients{job: j, recorder: newRecorder()}
 	defer d.closeAll(ctx)
+
 	victim, err := d.nodeToKill(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	if victim != nil { // its clients should resume their TLS sessions on the others
 		if err := d.awaitTickets(interrupted, d.target.Client.Servers); err != nil {
 			return nil, err
 		}
 	}
+
 	row, err := d.open(ctx, interrupted, victim)
 	if err != nil {
 		return nil, err
 	}
+
 	run := &RunResult{Rows: []Row{row}}
 	if victim != nil && interrupted.Err() == nil {
 		return run, d.reconnectStorm(ctx, interrupted, victim, run)
@@ -91,20 +95,25 @@ func (c *idleClients) open(ctx, interrupted context.Context, victim *Node) (Row,
 			}
 			took += time.Since(began)
 		}
+
 		if !withMemory {
 			continue
 		}
+
 		c.o.progress("measuring the memory of %d connections", len(c.clients))
 		w, err := c.measureMemory(ctx, interrupted)
 		if err != nil {
 			return Row{}, err
 		}
+
 		opened = append(opened, float64(len(c.clients)))
 		samples = append(samples, w)
 	}
+
 	if len(c.clients) == 0 {
 		withMemory = false // there is nothing to divide it by
 	}
+
 	h := c.recorder.take()
 	row := Row{Name: "open", histograms: map[string]*hdrhistogram.Histogram{"open": h}, CappedBy: c.limits.list()}
 	row.Figures = append(row.Figures, Figure{"opened", "connections", float64(len(c.clients))},
@@ -165,6 +174,7 @@ func (d *idleClients) dialIdle(ctx context.Context, servers []string) (*idleClie
 	o.Servers = servers
 	o.StayOnServer = true
 	o.Name = "waxwing bench"
+
 	o.OnEvent = func(e client.Event) {
 		if e, ok := e.(*client.ConnectedEvent); ok {
 			c.mu.Lock()
@@ -176,10 +186,12 @@ func (d *idleClients) dialIdle(ctx context.Context, servers []string) (*idleClie
 			}
 		}
 	}
+
 	var err error
 	if c.conn, err = client.Dial(ctx, o); err != nil {
 		return nil, err
 	}
+
 	select {
 	case <-c.reconnects: // the first connection is not a reconnect
 		return c, nil
@@ -193,10 +205,12 @@ func (c *idleClients) nodeToKill(ctx context.Context) (*Node, error) {
 	if len(c.target.Nodes) < 3 {
 		return nil, nil
 	}
+
 	leader, err := c.leader(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	for i := range c.target.Nodes {
 		if n := &c.target.Nodes[i]; n.Kill != nil && n.ID != leader {
 			return n, nil
@@ -216,6 +230,7 @@ func (c *idleClients) reconnectStorm(ctx, interrupted context.Context, victim *N
 	if err != nil {
 		return err
 	}
+
 	theirs := c.connectedTo(victim.Addr)
 	resumed := 0
 	during, err := c.withProbe(ctx, run, "publish of others during", func() (err error) {
@@ -228,11 +243,13 @@ func (c *idleClients) reconnectStorm(ctx, interrupted context.Context, victim *N
 	if err != nil {
 		return err
 	}
+
 	if victim.Restart != nil {
 		if err := victim.Restart(ctx); err != nil {
 			return err
 		}
 	}
+
 	h := c.recorder.take()
 	row := Row{Name: "storm", histograms: map[string]*hdrhistogram.Histogram{"storm": h}}
 	row.Figures = append(row.Figures, Figure{"clients of the killed node", "connections", float64(len(theirs))})
@@ -250,11 +267,13 @@ func (c *idleClients) withProbe(ctx context.Context, run *RunResult, what string
 	if err != nil {
 		return nil, err
 	}
+
 	err = do()
 	r, stopErr := stop(ctx)
 	if err = errors.Join(err, stopErr); err != nil {
 		return nil, err
 	}
+
 	for _, theirs := range r.Runs {
 		run.Verified.add(theirs.Verified)
 		for _, f := range theirs.Rows[0].Figures {
@@ -263,6 +282,7 @@ func (c *idleClients) withProbe(ctx context.Context, run *RunResult, what string
 			}
 		}
 	}
+
 	return latencies, nil
 }
 
@@ -295,6 +315,7 @@ func (c *idleClients) awaitReconnects(interrupted context.Context, list []*idleC
 			return resumed, fmt.Errorf("after %v not all clients of the killed node are back", c.o.ReadTimeout)
 		}
 	}
+
 	return resumed, nil
 }
 

@@ -28,6 +28,7 @@ func (c Content) generate(r *rand.Rand, n int) []byte {
 			b = binary.LittleEndian.AppendUint64(b, r.Uint64())
 			continue
 		}
+
 		now = now.Add(time.Duration(r.IntN(50)) * time.Millisecond)
 		if c == JSON {
 			b = appendOrder(b, r, now.Format(time.RFC3339Nano))
@@ -35,6 +36,7 @@ func (c Content) generate(r *rand.Rand, n int) []byte {
 			b = appendLogLine(b, r, now.Format(time.RFC3339Nano))
 		}
 	}
+
 	return b
 }
 

@@ -66,10 +66,12 @@ func (c phaseCost) figures(t *Target, records uint64) []Figure {
 	if records == 0 {
 		return nil
 	}
+
 	perMillion := func(d time.Duration) float64 { return d.Seconds() / float64(records) * 1e6 }
 	if t.OneProcess {
 		return []Figure{{"CPU of client and server", "s/million", perMillion(c.client)}}
 	}
+
 	figures := []Figure{{"client CPU", "s/million", perMillion(c.client)}}
 	if c.known {
 		memory := "server memory now"
@@ -79,5 +81,6 @@ func (c phaseCost) figures(t *Target, records uint64) []Figure {
 		figures = append(figures, Figure{"server CPU", "s/million", perMillion(c.server)},
 			Figure{memory, "MiB", float64(c.memory) / (1 << 20)})
 	}
+
 	return figures
 }

@@ -19,6 +19,7 @@ func BenchmarkEncryption(b *testing.B) {
 	if err := os.WriteFile(file, base64.StdEncoding.AppendEncode(nil, key), 0o600); err != nil {
 		b.Fatal(err)
 	}
+
 	var nodes [2]*replicated
 	var loads [2]*topicLoad
 	for i, settings := range []map[string]string{nil, {"encryption.key_file": file}} {
@@ -30,9 +31,11 @@ func BenchmarkEncryption(b *testing.B) {
 		for i := range clients {
 			clients[i] = s.dialLeader(b)
 		}
+
 		nodes[i], loads[i] = s, s.newTopicLoad(clients, 1)
 		loads[i].publish(b, warmUpRecords)
 	}
+
 	var ratios []float64
 	used := [2]float64{nodes[0].cpuSeconds(b), nodes[1].cpuSeconds(b)}
 	for b.Loop() {
@@ -44,6 +47,7 @@ func BenchmarkEncryption(b *testing.B) {
 		}
 		ratios = append(ratios, took[0].Seconds()/took[1].Seconds())
 	}
+
 	b.Logf("ratios %.2f", ratios)
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(median(ratios), "rate-ratio")

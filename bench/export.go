@@ -24,6 +24,7 @@ func (r *Result) WriteGobench(w io.Writer) error {
 			fmt.Fprintf(w, "%s: %s\n", strings.ToLower(line[0]), line[1])
 		}
 	}
+
 	for _, run := range r.Runs {
 		for _, row := range run.Rows {
 			fmt.Fprintf(w, "BenchmarkWaxwing/%s/%s-%d\t1", r.Scenario, hyphenated(row.Name), r.Conditions.Cores)
@@ -36,6 +37,7 @@ func (r *Result) WriteGobench(w io.Writer) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -52,6 +54,7 @@ func (r *Result) WriteCSV(w io.Writer) error {
 			return err
 		}
 	}
+
 	c := csv.NewWriter(w)
 	rows := [][]string{{"scenario", "run", "row", "figure", "unit", "value"}}
 	for n, run := range r.Runs {
@@ -62,6 +65,7 @@ func (r *Result) WriteCSV(w io.Writer) error {
 			}
 		}
 	}
+
 	return c.WriteAll(rows)
 }
 
@@ -85,6 +89,7 @@ func (r *Result) histograms() map[string]*hdrhistogram.Histogram {
 			}
 		}
 	}
+
 	return all
 }
 
@@ -101,15 +106,18 @@ func (r *Result) WriteHistograms(file string) (files []string, err error) {
 			ext := filepath.Ext(file)
 			name = strings.TrimSuffix(file, ext) + "-" + hyphenated(what) + ext
 		}
+
 		f, err := os.Create(name)
 		if err != nil {
 			return files, err
 		}
+
 		_, err = all[what].PercentilesPrint(f, hgrmTicks, 1e6)
 		if err = cmp.Or(err, f.Close()); err != nil {
 			return files, fmt.Errorf("write %s: %w", name, err)
 		}
 		files = append(files, name)
 	}
+
 	return files, nil
 }

@@ -53,38 +53,46 @@ func runFailover(ctx context.Context, j *job, interrupted context.Context) (*Run
 	if err := j.addPublishers(interrupted, j.o.Conns); err != nil {
 		return nil, err
 	}
+
 	var recorders []*recorder
 	for _, p := range j.publishers {
 		p.gap = new(ackGap)
 		recorders = append(recorders, p.recorder)
 	}
+
 	if _, err := j.publish(ctx, &phase{duration: max(j.o.Warmup, 1)}); err != nil {
 		return nil, err
 	}
+
 	takeHistograms(recorders) // discards those of the warm-up
 	leader, err := j.leader(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	var victim *Node
 	for i := range j.target.Nodes {
 		if n := &j.target.Nodes[i]; n.ID == leader && n.Kill != nil {
 			victim = n
 		}
 	}
+
 	if victim == nil && j.target.Own {
 		return nil, errors.New("failover: there is nobody to take over; use --against dev3, or a context of several nodes")
 	}
+
 	killed := make(chan struct{})
 	go func() {
 		defer close(killed)
 		j.killLeader(interrupted, victim, leader)
 	}()
+
 	took, err := j.publish(ctx, &phase{duration: j.o.Duration, messages: j.o.Messages})
 	<-killed
 	if err != nil {
 		return nil, err
 	}
+
 	if victim == nil {
 		// The user was asked to kill the leader. Without that, the longest gap would pass for a very fast failover.
 		current, err := j.leader(ctx)
@@ -96,11 +104,13 @@ func runFailover(ctx context.Context, j *job, interrupted context.Context) (*Run
 				"--duration", leader)
 		}
 	}
+
 	if victim != nil && victim.Restart != nil {
 		if err := victim.Restart(ctx); err != nil {
 			return nil, err
 		}
 	}
+
 	v, err := j.readBack(ctx, j.acknowledged())
 	return &RunResult{Rows: []Row{j.failoverRow(takeHistograms(recorders), took)}, Verified: v}, err
 }
@@ -110,13 +120,16 @@ func (j *job) killLeader(interrupted context.Context, victim *Node, leader strin
 	if !tick.Pause(interrupted, killAfter) {
 		return
 	}
+
 	for _, p := range j.publishers {
 		p.gap.ignoreBefore(time.Now())
 	}
+
 	if victim == nil {
 		j.o.prompt("now kill the leader, %s (kill -9), within %v", leader, j.o.Duration-killAfter)
 		return
 	}
+
 	j.o.progress("killing the leader, %s", leader)
 	victim.Kill()
 }
@@ -129,10 +142,12 @@ func (j *job) failoverRow(h *hdrhistogram.Histogram, took time.Duration) Row {
 	for _, p := range j.publishers {
 		most, least = max(most, p.gap.length()), min(least, p.gap.length())
 	}
+
 	row.Figures = append(row.Figures, Figure{"published", "messages", float64(h.TotalCount())}, Figure{"publish rate",
 		"messages/s", float64(h.TotalCount()) / took.Seconds()},
 		Figure{"without acknowledgement, most", "ms", millis(int64(most))}, Figure{"without acknowledgement, least",
 			"ms", millis(int64(least))})
+
 	row.Figures = append(row.Figures, latencyFigures("publish", h)...)
 	return row
 }

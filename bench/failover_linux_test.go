@@ -34,24 +34,29 @@ func BenchmarkFailover(b *testing.B) {
 		for _, c := range clients {
 			c.await(c.count() + 500)
 		}
+
 		kill := time.Now()
 		for _, c := range clients {
 			c.mark(kill)
 		}
+
 		s.Kill(s.IDs[leader])
 		for i, c := range clients {
 			gap := c.gap()
 			gaps[i] = append(gaps[i], gap)
 			c.stop()
 		}
+
 		b.Logf("n%d killed: %v and %v without an acknowledgement", leader+1,
 			gaps[0][len(gaps[0])-1].Round(time.Millisecond), gaps[1][len(gaps[1])-1].Round(time.Millisecond))
 		for _, c := range clients {
 			c.verify()
 		}
+
 		s.Start(s.IDs[leader])
 		leader = s.leader()
 	}
+
 	b.ReportMetric(0, "ns/op")
 	for i, of := range []string{"leader", "follower"} {
 		b.ReportMetric(ms(at(gaps[i], 0.5)), "p50-ms-of-"+of)
@@ -101,10 +106,12 @@ func (a *acknowledged) run() {
 			return
 		default:
 		}
+
 		a.mu.Lock()
 		n := a.sent
 		a.sent++
 		a.mu.Unlock()
+
 		inFlight = append(inFlight, a.c.PublishAsync(context.Background(), a.topic, client.Record{Body: numbered(n)}))
 		if len(inFlight) >= *hanging {
 			if !a.settle(inFlight[0]) {
@@ -121,12 +128,14 @@ func (a *acknowledged) settle(f *client.Future) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	defer a.changed.Broadcast()
+
 	switch {
 	case err != nil:
 		a.err = fmt.Errorf("record %d: %w", a.n, err)
 	case ack.Offset != int64(a.n):
 		a.err = fmt.Errorf("record %d was acknowledged at offset %d", a.n, ack.Offset)
 	}
+
 	now := time.Now()
 	a.longest = max(a.longest, now.Sub(a.last))
 	a.last = now
@@ -188,11 +197,13 @@ func (a *acknowledged) verify() {
 	a.s.b.Helper()
 	c := dialProcess(a.s.b, a.s.Cluster, a.s.leader())
 	defer c.Close(a.s.b.Context())
+
 	sub, err := c.Subscribe(a.s.b.Context(), client.SubscribeOptions{Topics: []string{a.topic}, From: client.Earliest(),
 		StopAtEnd: true})
 	if err != nil {
 		a.s.b.Fatal(err)
 	}
+
 	n := 0
 	for m, err := range sub.Messages(a.s.b.Context()) {
 		if err != nil || m.Offset != int64(n) || string(m.Body) != string(numbered(n)) {
@@ -200,6 +211,7 @@ func (a *acknowledged) verify() {
 		}
 		n++
 	}
+
 	if n != a.n {
 		a.s.b.Fatalf("%s: %d records are read, %d were acknowledged", a.topic, n, a.n)
 	}

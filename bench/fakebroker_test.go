@@ -66,6 +66,7 @@ func newDouble(t *testing.T, spoil func([]byte) [][]byte) *double {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	b := &double{t: t, pki: pki, addr: l.Addr().String(), tls: pki.Source("n1").ServerConfig(identity.ClientPort),
 		listen: l, spoil: spoil, parts: map[string]*doublePart{}, conns: map[*doubleConn]bool{}}
 	b.all.Go(b.acceptLoop)
@@ -78,6 +79,7 @@ func newDouble(t *testing.T, spoil func([]byte) [][]byte) *double {
 		b.mu.Unlock()
 		b.all.Wait()
 	})
+
 	return b
 }
 
@@ -114,11 +116,13 @@ func (c *doubleConn) readLoop() {
 		if err != nil {
 			return
 		}
+
 		id, m, err := protocol.Decode(body)
 		if err != nil {
 			c.t.Errorf("the double: %v", err)
 			return
 		}
+
 		c.mu.Lock()
 		c.onMessage(id, m)
 		c.mu.Unlock()
@@ -179,12 +183,14 @@ func (c *doubleConn) publish(producer [16]byte, m *protocol.PublishBatch) protoc
 	if want := p.producer[producer]; m.Sequence != want {
 		c.t.Errorf("the double: sequence %d, want %d", m.Sequence, want)
 	}
+
 	p.producer[producer] += uint64(m.Count)
 	var kept [][]byte
 	var r batch.Record
 	for cur := batch.Records(m.Records); cur.Next(&r); {
 		kept = append(kept, c.spoil(slices.Clone(r.Body))...)
 	}
+
 	p.keep(m, kept)
 	stored := protocol.PublishedBatch{Incarnation: 1, Offset: p.acked, TimeMs: time.Now().UnixMilli()}
 	p.acked += int64(m.Count)
@@ -193,6 +199,7 @@ func (c *doubleConn) publish(producer [16]byte, m *protocol.PublishBatch) protoc
 			other.pump(sub)
 		}
 	}
+
 	c.share()
 	return stored
 }
@@ -218,10 +225,12 @@ func (c *doubleConn) subscribe(id uint64, m *protocol.Subscribe) {
 			Text: "says the double"})
 		return
 	}
+
 	pattern, err := topic.ParsePattern(m.Patterns[0])
 	if err != nil {
 		c.t.Error(err)
 	}
+
 	answer := &protocol.Subscribed{}
 	for _, name := range slices.Sorted(maps.Keys(c.parts)) {
 		if pattern.Match(topic.Name(name)) {
@@ -229,6 +238,7 @@ func (c *doubleConn) subscribe(id uint64, m *protocol.Subscribe) {
 				End: c.parts[name].next})
 		}
 	}
+
 	c.subs[m.Sub] = &doubleSub{pattern, map[string]int{}}
 	c.send(id, answer)
 	c.pump(m.Sub)
@@ -241,6 +251,7 @@ func (c *doubleConn) pump(sub uint64) {
 		if !s.pattern.Match(topic.Name(name)) {
 			continue
 		}
+
 		for n := s.sent[name]; n < len(p.stored); n++ {
 			first := int64(0)
 			if n > 0 {
@@ -249,6 +260,7 @@ func (c *doubleConn) pump(sub uint64) {
 			c.send(0, &protocol.Deliver{Sub: sub, Parts: []protocol.DeliverPart{{Topic: name, Incarnation: 1,
 				Next: p.offsets[n], End: p.next, Records: uint32(p.offsets[n] - first), Batches: p.stored[n]}}})
 		}
+
 		s.sent[name] = len(p.stored)
 	}
 }
@@ -268,6 +280,7 @@ var faults = map[string]func() func(body []byte) [][]byte{
 			held = body
 			return nil
 		})
+
 		return func(body []byte) [][]byte {
 			out := late(body)
 			if held != nil && len(out) > 0 {

@@ -75,6 +75,7 @@ func (d *double) share() {
 	if g == nil || g.paused || len(g.members) == 0 {
 		return
 	}
+
 	for name, p := range d.parts {
 		if !g.pattern.Match(topic.Name(name)) {
 			continue

@@ -36,29 +36,35 @@ func (f *flow) connect(ctx, interrupted context.Context) error {
 	if err := f.addPublishers(interrupted, f.o.Conns); err != nil {
 		return err
 	}
+
 	for _, p := range f.publishers {
 		f.published = append(f.published, p.recorder)
 	}
+
 	if f.o.Scenario == Pub {
 		return nil
 	}
 	if f.o.Group {
 		return f.connectGroup(ctx, interrupted)
 	}
+
 	for range f.o.Members {
 		c, err := f.dial(interrupted)
 		if err != nil {
 			return err
 		}
+
 		r, err := f.openReader(ctx, c, false)
 		if err != nil {
 			return err
 		}
+
 		r.recorder = newRecorder()
 		f.readers = append(f.readers, r)
 		f.received = append(f.received, r.recorder)
 		go r.readLoop(ctx)
 	}
+
 	return nil
 }
 
@@ -88,28 +94,34 @@ func (f *flow) measure(ctx, interrupted context.Context) (Row, error) {
 			return Row{}, context.Cause(interrupted)
 		}
 	}
+
 	for _, list := range [][]*recorder{f.published, f.received} {
 		takeHistograms(list) // discards those of the warm-up
 	}
+
 	before, beforeBytes := f.delivered()
 	used, err := startMeter(ctx, f.target)
 	if err != nil {
 		return Row{}, err
 	}
+
 	began := time.Since(f.epoch)
 	done := f.watch()
 	if f.o.OnMeasuring != nil {
 		f.o.OnMeasuring()
 	}
+
 	took, err := f.phase(ctx, &phase{duration: f.o.Duration, messages: f.o.Messages})
 	done()
 	if err != nil {
 		return Row{}, err
 	}
+
 	cost, err := used.stop(ctx)
 	if err != nil {
 		return Row{}, err
 	}
+
 	acks := takeHistograms(f.published)
 	arrivals := takeHistograms(f.received)
 	after, afterBytes := f.delivered()
@@ -124,9 +136,11 @@ func (f *flow) measure(ctx, interrupted context.Context) (Row, error) {
 			Figure{"delivery rate", "messages/s", float64(after-before) / whole},
 			Figure{"delivery throughput", "MB/s", float64(afterBytes-beforeBytes) / 1e6 / whole})
 	}
+
 	if f.workload != nil {
 		row.Figures = append(row.Figures, Figure{"redelivered", "messages", float64(f.workload.received().Redelivered)})
 	}
+
 	row.Figures = append(row.Figures, latencyFigures("publish", acks)...)
 	row.Figures = append(row.Figures, latencyFigures("deliver", arrivals)...)
 	row.Figures = append(row.Figures, cost.figures(f.target, n)...)
@@ -141,6 +155,7 @@ func (f *flow) phase(ctx context.Context, ph *phase) (took time.Duration, err er
 	if f.workload != nil {
 		return took, f.workload.finish(ctx, f.acknowledged(), f.o.ReadTimeout)
 	}
+
 	for _, r := range f.readers {
 		if err := r.awaitMarkers(ctx, f.phases*uint64(f.streams), f.o.ReadTimeout); err != nil {
 			return 0, err
@@ -171,10 +186,12 @@ func (f *flow) verify(ctx context.Context) (v Verification, err error) {
 		f.o.progress("reading back, to verify")
 		return f.readBack(ctx, f.acknowledged())
 	}
+
 	acknowledged := f.acknowledged()
 	if f.workload != nil {
 		return f.workload.verify(ctx, acknowledged)
 	}
+
 	for _, r := range f.readers {
 		v.add(r.verifier.finish(acknowledged))
 	}

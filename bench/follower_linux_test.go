@@ -22,6 +22,7 @@ func BenchmarkFollower(b *testing.B) {
 		window int
 	}{{"hold-1", client.GroupSpec{}, 1}, {"order-key", client.GroupSpec{Order: client.OrderKey}, 100},
 		{"max-in-flight-1", client.GroupSpec{MaxInFlight: 1}, 100}}
+
 	for _, g := range groups {
 		b.Run("group/"+g.name, func(b *testing.B) {
 			s.compare(b, records, func(c *client.Client, topic string) {
@@ -30,12 +31,14 @@ func BenchmarkFollower(b *testing.B) {
 			})
 		})
 	}
+
 	b.Run("read-own-write", func(b *testing.B) {
 		s.compare(b, records, func(c *client.Client, topic string) {
 			readOwn(b, c, topic, records,
 				c.Topics().Local())
 		})
 	})
+
 	b.Run("read-as-of-now", func(b *testing.B) {
 		s.compare(b, records, func(c *client.Client, topic string) { readOwn(b, c, topic, records, c.Topics()) })
 	})
@@ -52,18 +55,22 @@ func (r *replicated) compare(b *testing.B, records int, work func(c *client.Clie
 			for range records {
 				c.PublishAsync(b.Context(), name, client.Record{Key: []byte("one"), Body: make([]byte, recordBytes)})
 			}
+
 			if err := c.Flush(b.Context()); err != nil {
 				b.Fatal(err)
 			}
+
 			begin := time.Now()
 			work(c, name)
 			rates[i] = float64(records) / time.Since(begin).Seconds()
 			c.Close(b.Context())
 		}
+
 		leader = append(leader, rates[0])
 		follower = append(follower, rates[1])
 		ratios = append(ratios, rates[1]/rates[0])
 	}
+
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(median(ratios), "follower/leader")
 	b.ReportMetric(median(leader), "leader-records/s")
@@ -77,11 +84,13 @@ func consumeOne(b *testing.B, c *client.Client, topic string, spec client.GroupS
 	if _, err := c.Groups().Create(b.Context(), topic, spec, client.Earliest()); err != nil {
 		b.Fatal(err)
 	}
+
 	k, err := c.OpenConsumer(b.Context(), topic, client.ConsumeOptions{Window: window})
 	if err != nil {
 		b.Fatal(err)
 	}
 	defer k.Close()
+
 	for range records {
 		d, err := k.Next(b.Context())
 		if err != nil {
@@ -89,6 +98,7 @@ func consumeOne(b *testing.B, c *client.Client, topic string, spec client.GroupS
 		}
 		d.Ack()
 	}
+
 	if err := k.Flush(b.Context()); err != nil {
 		b.Fatal(err)
 	}
@@ -99,6 +109,7 @@ func readOwn(b *testing.B, c *client.Client, topic string, records int, topics *
 	b.Helper()
 	ctx, cancel := context.WithTimeout(b.Context(), trioWait)
 	defer cancel()
+
 	for range records {
 		ack, err := c.Publish(ctx, topic, client.Record{Key: []byte("one")})
 		if err != nil {

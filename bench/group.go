@@ -48,9 +48,11 @@ func (r *retainedRun) groupPass(ctx context.Context, sum *passTotals) error {
 	if err == nil {
 		err = c.consume(ctx, sum)
 	}
+
 	if err = errors.Join(err, c.close()); err != nil {
 		return err
 	}
+
 	v, err := c.verify(ctx, r.acknowledged())
 	r.verified.add(v)
 	return err
@@ -66,6 +68,7 @@ func (w *groupWorkload) consume(ctx context.Context, sum *passTotals) error {
 	if err := w.finish(ctx, w.run.acknowledged(), w.run.o.ReadTimeout); err != nil {
 		return err
 	}
+
 	sum.took += time.Since(began)
 	sum.records += w.got.Load()
 	sum.bytes += w.bytes.Load()

@@ -71,10 +71,12 @@ func (w *groupWorkload) consumeLoop(ctx context.Context, k Member) (err error) {
 		if list, err = k.Fetch(ctx, list[:0]); err != nil {
 			return err
 		}
+
 		n := w.checkAll(list)
 		if err := k.Ack(ctx); err != nil {
 			return err
 		}
+
 		w.mu.Lock()
 		w.notify(w.acked.Add(n))
 		w.mu.Unlock()
@@ -114,6 +116,7 @@ func (w *groupWorkload) finish(ctx context.Context, published []uint64, patience
 	for _, n := range published {
 		count += n
 	}
+
 	for began := time.Since(w.epoch); ; {
 		if err := w.awaitMarkers(ctx, count, quietAfter); err != nil {
 			return err
@@ -121,20 +124,24 @@ func (w *groupWorkload) finish(ctx context.Context, published []uint64, patience
 		if w.acked.Load() >= count {
 			break
 		}
+
 		left, err := w.pause(ctx, false)
 		if err != nil {
 			return err
 		}
+
 		// the missing records are lost
 		if left == 0 || time.Since(w.epoch)-max(began, time.Duration(w.last.Load())) > patience {
 			break
 		}
 	}
+
 	for _, k := range w.members {
 		if err := k.Flush(ctx); err != nil {
 			return err
 		}
 	}
+
 	w.last.Store(int64(time.Since(w.epoch)))
 	return nil
 }

@@ -52,10 +52,12 @@ func runHandshake(ctx context.Context, j *job, interrupted context.Context) (_ *
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, stop()) }()
+
 	for _, w := range modes {
 		if interrupted.Err() != nil {
 			break
 		}
+
 		rows, err := r.measure(ctx, w)
 		if interrupted.Err() != nil && limitOf(err) != "" {
 			break
@@ -67,9 +69,11 @@ func runHandshake(ctx context.Context, j *job, interrupted context.Context) (_ *
 			r.rows = append(r.rows, rows...)
 		}
 	}
+
 	if len(r.rows) == 0 {
 		return nil, context.Cause(interrupted)
 	}
+
 	r.o.progress("reading back, to verify")
 	v, err := r.readBack(ctx, r.acked)
 	return &RunResult{Rows: r.rows, Verified: v}, err
@@ -81,6 +85,7 @@ func (r *handshakeRun) modes(ctx, interrupted context.Context) (list []reuseMode
 	if err != nil {
 		return nil, nil, err
 	}
+
 	baseline := ""
 	stop = func() error { return nil }
 	bare := r.o.Scenario == Handshake && !r.o.Brief // also measure connections without a record
@@ -89,6 +94,7 @@ func (r *handshakeRun) modes(ctx, interrupted context.Context) (list []reuseMode
 			return nil, nil, err
 		}
 	}
+
 	for _, kex := range r.o.Kex {
 		if bare {
 			list = append(list, reuseMode{name: "key exchange " + string(kex) + " alone", kex: kex, job: jobExchange})
@@ -104,11 +110,13 @@ func (r *handshakeRun) modes(ctx, interrupted context.Context) (list []reuseMode
 			if reuse != tlsbench.Conn {
 				add(jobConnect, "connect", leader, baseline)
 			}
+
 			if reuse == tlsbench.Ticket && len(all) > 1 {
 				add(jobConnect, "connect, other node,", all, "")
 			}
 		}
 	}
+
 	if len(all) > 1 && bare {
 		err = r.awaitTickets(interrupted, all)
 	}
@@ -129,18 +137,21 @@ func (r *handshakeRun) servers(ctx context.Context) (leader, all []string, err e
 	if err != nil {
 		return nil, nil, err
 	}
+
 	all = clientconfig.SplitServers(strings.Join(r.target.Client.Servers, ",")) // adds missing ports
 	l, err := dialWithinLimits(r.job, nil, func() (*tlsbench.Connection, error) { return d.Dial(ctx, all[0]) })
 	if err != nil {
 		return nil, nil, err
 	}
 	defer l.Close()
+
 	leader = all[:1]
 	for i := range all {
 		if all[i] == l.Welcome.Leader {
 			leader = all[i : i+1]
 		}
 	}
+
 	if !r.sameName(all) {
 		all = leader
 	}
@@ -165,26 +176,31 @@ func (j *job) awaitTickets(ctx context.Context, all []string) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, j.o.ReadTimeout,
 		errors.New("nodes do not resume each other's sessions: do clients know them by one name?"))
 	defer cancel()
+
 	d, err := tlsbench.NewDialer(j.target.Client, tlsbench.X25519, true)
 	if err != nil {
 		return err
 	}
+
 	j.o.progress("waiting until nodes share their ticket keys")
 	for resumed, n := 0, 0; resumed < 2*len(all); n++ {
 		l, err := dialWithinLimits(j, nil, func() (*tlsbench.Connection, error) { return d.Dial(ctx, all[n%len(all)]) })
 		if err != nil {
 			return err
 		}
+
 		l.Close()
 		if l.Resumed {
 			resumed++
 			continue
 		}
+
 		resumed = 0
 		if !tick.Pause(ctx, ticketPause) {
 			return context.Cause(ctx)
 		}
 	}
+
 	return nil
 }
 
@@ -210,12 +226,14 @@ func (r *handshakeRun) measure(ctx context.Context, w reuseMode) (rows []Row, er
 		return nil, err
 	}
 	defer l.close()
+
 	if w.baseline == "" {
 		if err := l.run(ctx, 1); err != nil {
 			return nil, err
 		}
 		return []Row{l.row(nil)}, nil
 	}
+
 	baseline, err := r.warmUp(ctx, reuseMode{"bare TLS" + strings.TrimPrefix(w.name, w.job), w.kex, w.reuse,
 		jobBaseline,
 		[]string{w.baseline}, ""})
@@ -223,6 +241,7 @@ func (r *handshakeRun) measure(ctx context.Context, w reuseMode) (rows []Row, er
 		return nil, err
 	}
 	defer baseline.close()
+
 	turns := r.o.turns()
 	for range turns {
 		if err := errors.Join(baseline.run(ctx, turns), l.run(ctx, turns)); err != nil {

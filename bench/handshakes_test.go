@@ -35,6 +35,7 @@ func handshakesOf(registry *prometheus.Registry) func(context.Context) (full, re
 				}
 			}
 		}
+
 		return full, resumed, err
 	}
 }
@@ -54,6 +55,7 @@ func TestHandshakeShares(t *testing.T) {
 		return bench.Usage{},
 			nil
 	}, Handshakes: handshakesOf(n.Registry)}}
+
 	target.StartBaseline = func(context.Context) (string, func(context.Context) (bench.Usage, error), func() error,
 		error) {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -66,6 +68,7 @@ func TestHandshakeShares(t *testing.T) {
 		})
 		return l.Addr().String(), target.Nodes[0].Usage, func() error { cancel(); serving.Wait(); return nil }, err
 	}
+
 	o := bench.Defaults(bench.Handshake)
 	o.Messages = 50
 	o.Warmup = 0
@@ -76,17 +79,21 @@ func TestHandshakeShares(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if want := map[int]string{1: "X25519MLKEM768", 3: "X25519MLKEM768 and X25519 and CurveP256"}[len(
 		o.Kex)]; r.Conditions.Group != want {
 		t.Errorf("the head names the groups %q, want %q", r.Conditions.Group, want)
 	}
+
 	rows := map[string]bench.Row{}
 	for _, row := range r.Runs[0].Rows {
 		rows[row.Name] = row
 	}
+
 	if len(rows) != len(o.Kex)*8 {
 		t.Fatalf("%d rows: %+v", len(rows), rows)
 	}
+
 	for name, row := range rows {
 		get := func(figure string) float64 {
 			f, ok := row.Get(figure)
@@ -101,9 +108,11 @@ func TestHandshakeShares(t *testing.T) {
 			}
 			continue
 		}
+
 		if got, want := get("round trips"), get("latency p50")/10; math.Abs(got-want) > want/1000 {
 			t.Errorf("%s: %v round trips, want %v", name, got, want)
 		}
+
 		var what, kex, reuse string
 		if f := strings.Fields(name); len(f) == 4 {
 			what = "bare TLS"
@@ -114,6 +123,7 @@ func TestHandshakeShares(t *testing.T) {
 			kex = f[1]
 			reuse = f[2]
 		}
+
 		want := map[string]float64{"none": 0, "ticket": 1}[reuse]
 		switch {
 		case reuse == "conn":
@@ -124,6 +134,7 @@ func TestHandshakeShares(t *testing.T) {
 		case get("handshakes") != 50 || get("share resumed, client") != want:
 			t.Errorf("%s %s: %+v, want share %v", kex, what, row.Figures, want)
 		}
+
 		if what == "bare TLS" {
 			broker := rows["connect "+kex+" "+reuse]
 			if sent, _ := broker.Get("bytes sent"); get("bytes sent") >= sent.Value {
@@ -131,10 +142,12 @@ func TestHandshakeShares(t *testing.T) {
 			}
 			continue
 		}
+
 		if get("share resumed, WELCOME") != want || get("share resumed, metrics") != want ||
 			get("full, metrics") != 50*(1-want) || get("resumed, metrics") != 50*want {
 			t.Errorf("%s: %+v, want share %v", name, row.Figures, want)
 		}
+
 		// size of the ML-KEM-768 key alone
 		if sent, received := get("bytes sent"), get("bytes received"); sent < 500 || received < 500 || kex == "pq" &&
 			sent < 1184 {
@@ -154,6 +167,7 @@ func TestHeadNamesGroup(t *testing.T) {
 	o.Messages = 4
 	o.Warmup = 0
 	o.Conns = 1
+
 	for want, kex := range map[string][]tlsbench.Kex{"X25519MLKEM768": nil, "X25519": {tlsbench.X25519},
 		"CurveP256": {tlsbench.P256}} {
 		o.Kex, o.Reuse = kex, []tlsbench.Reuse{tlsbench.Conn}

@@ -26,11 +26,13 @@ func TestInterrupted(t *testing.T) {
 				} else {
 					o.Warmup = time.Millisecond
 				}
+
 				o.Progress = func(text string) {
 					if strings.Contains(text, when) && !strings.Contains(text, " 0 published") {
 						cancel()
 					}
 				}
+
 				r, err := bench.Run(ctx, newDouble(t, faults["nothing"]()).target(), o)
 				if !figures {
 					if !errors.Is(err, bench.ErrNoResult) || r != nil {
@@ -38,6 +40,7 @@ func TestInterrupted(t *testing.T) {
 					}
 					return
 				}
+
 				if err != nil || !r.Interrupted || len(r.Runs) != 1 {
 					t.Fatalf("got %+v, %v", r, err)
 				}

@@ -46,6 +46,7 @@ func newJob(ctx, interrupted context.Context, t *Target, o *Options) (_ *job, er
 		_, err = j.dial(interrupted)
 		return j, err
 	}
+
 	w := &waxwing{options: t.Client, pattern: prefix + "*"}
 	w.options.BatchBytes = o.BatchBytes
 	w.options.DisableCompression = o.DisableCompression
@@ -55,10 +56,12 @@ func newJob(ctx, interrupted context.Context, t *Target, o *Options) (_ *job, er
 			err = errors.Join(err, j.close(ctx))
 		}
 	}()
+
 	w.client, err = dialWithinLimits(j, nil, func() (*client.Client, error) { return client.Dial(interrupted, w.options) })
 	if err != nil {
 		return nil, err
 	}
+
 	j.broker = w
 	j.admin = w.client
 	j.clients = []Conn{w}
@@ -70,6 +73,7 @@ func newJob(ctx, interrupted context.Context, t *Target, o *Options) (_ *job, er
 		}
 		j.topics = append(j.topics, name)
 	}
+
 	return j, nil
 }
 
@@ -105,6 +109,7 @@ func (j *job) addPublishers(ctx context.Context, count int) error {
 		if err != nil {
 			return err
 		}
+
 		p := &publisher{conn: c, run: j.run, slots: make(chan struct{}, j.o.Window), recorder: newRecorder(),
 			payloads: newPayloadSource(j.o.Seed, uint64(n), j.o)}
 		for partition := range j.o.Partitions {
@@ -176,20 +181,24 @@ func (j *job) close(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx),
 		closeTimeout+time.Duration(len(j.topics))*deleteTimeout)
 	defer cancel()
+
 	if j.admin == nil { // the other broker is thrown away
 		j.groups, j.topics = nil, nil
 	}
+
 	var errs []error
 	for _, name := range j.groups {
 		if err := j.admin.Groups().Delete(ctx, name); err != nil {
 			errs = append(errs, fmt.Errorf("delete group %s: %w", name, err))
 		}
 	}
+
 	for _, name := range j.topics {
 		if err := j.admin.Topics().Delete(ctx, name); err != nil {
 			errs = append(errs, fmt.Errorf("delete topic %s: %w", name, err))
 		}
 	}
+
 	for _, c := range j.clients {
 		if err := c.Close(ctx); err != nil {
 			errs = append(errs, fmt.Errorf("close: %w", err))

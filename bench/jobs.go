@@ -51,6 +51,7 @@ func runJobs(ctx context.Context, j *job, interrupted context.Context) (*RunResu
 	if err != nil {
 		return nil, err
 	}
+
 	result := &RunResult{}
 	published := 0
 	for _, mix := range jobMixes {
@@ -60,15 +61,18 @@ func runJobs(ctx context.Context, j *job, interrupted context.Context) (*RunResu
 		if err := r.publish(ctx, published); err != nil {
 			return nil, err
 		}
+
 		published = len(r.lengths)
 		took, err := r.work(interrupted, workers)
 		if err != nil {
 			return nil, err
 		}
+
 		unsettled, err := r.unsettled(ctx)
 		if err != nil {
 			return nil, err
 		}
+
 		ideal := idealTime(r.took, len(workers))
 		result.Rows = append(result.Rows, Row{Name: mix.name, Figures: []Figure{{"jobs", "messages", float64(len(r.took))},
 			{"all done", "s", took.Seconds()}, {"ideal queue", "s", ideal.Seconds()},
@@ -76,6 +80,7 @@ func runJobs(ctx context.Context, j *job, interrupted context.Context) (*RunResu
 		result.Verified.add(Verification{Expected: uint64(len(r.took)), Received: r.done, Lost: uint64(len(r.took)) - r.done,
 			Redelivered: r.again, Unsettled: unsettled})
 	}
+
 	return result, nil
 }
 
@@ -107,6 +112,7 @@ func (r *jobsRun) publish(ctx context.Context, from int) error {
 			body := binary.BigEndian.AppendUint64(make([]byte, 0, r.o.Size), uint64(i))
 			futures = append(futures, r.clients[0].Publish(ctx, r.topics[0], 0, body[:r.o.Size]))
 		}
+
 		for _, f := range futures {
 			if err := f.Wait(ctx); err != nil {
 				return fmt.Errorf("publish: %w", err)
@@ -122,15 +128,19 @@ func (r *jobsRun) work(ctx context.Context, workers []Conn) (time.Duration, erro
 	if err := r.broker.CreateGroup(ctx, group); err != nil {
 		return 0, fmt.Errorf("make group %s: %w", group, err)
 	}
+
 	r.groups = append(r.groups, group)
 	var working sync.WaitGroup
 	defer working.Wait()
+
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
+
 	began := time.Now()
 	for _, c := range workers {
 		working.Go(func() { stop(r.runWorker(ctx, c, group)) })
 	}
+
 	for before := uint64(0); ; {
 		select {
 		case <-r.ended:
@@ -139,9 +149,11 @@ func (r *jobsRun) work(ctx context.Context, workers []Conn) (time.Duration, erro
 			return 0, context.Cause(ctx)
 		case <-time.After(r.o.ReadTimeout):
 		}
+
 		r.mu.Lock()
 		now := r.done
 		r.mu.Unlock()
+
 		if now == before {
 			return time.Since(began), nil
 		}
@@ -170,11 +182,13 @@ func (r *jobsRun) runWorker(ctx context.Context, c Conn, group string) error {
 			return nil
 		})
 	}
+
 	k, err := c.Join(ctx, group, r.o.Hold)
 	if err != nil {
 		return err
 	}
 	defer context.AfterFunc(ctx, func() { _ = k.Close() })()
+
 	for list := []Delivery(nil); err == nil && ctx.Err() == nil; {
 		if list, err = k.Fetch(ctx, list[:0]); err == nil {
 			for _, d := range list {
@@ -183,6 +197,7 @@ func (r *jobsRun) runWorker(ctx context.Context, c Conn, group string) error {
 			err = k.Ack(context.WithoutCancel(ctx))
 		}
 	}
+
 	if errors.Is(err, io.EOF) {
 		return nil
 	}
@@ -194,12 +209,15 @@ func (r *jobsRun) do(ctx context.Context, body []byte) {
 	began := time.Now()
 	tick.Pause(ctx, r.lengths[i])
 	took := time.Since(began)
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if r.took[i] > 0 {
 		r.again++
 		return
 	}
+
 	r.took[i] = took
 	r.done++
 	if r.done == uint64(len(r.took)) {

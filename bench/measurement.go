@@ -52,6 +52,7 @@ func (r *handshakeRun) warmUp(ctx context.Context, w reuseMode) (*measurement, e
 	if l.workers, err = r.workers(w); err != nil {
 		return nil, err
 	}
+
 	r.o.progress("%s: warm-up", w.name)
 	warm := &handshakeCounts{recorder: newRecorder()}
 	for _, s := range l.workers { // at least one each: it obtains the ticket, or the connection to keep
@@ -60,6 +61,7 @@ func (r *handshakeRun) warmUp(ctx context.Context, w reuseMode) (*measurement, e
 			return nil, err
 		}
 	}
+
 	if r.o.Warmup > 0 {
 		if _, err := r.runWorkers(ctx, l.workers, warm, &phase{duration: r.o.Warmup}); err != nil {
 			l.close()
@@ -83,10 +85,12 @@ func (m *measurement) run(ctx context.Context, of int) error {
 	if err != nil {
 		return err
 	}
+
 	full, resumed, err := m.counters(ctx, m.mode)
 	if err != nil {
 		return err
 	}
+
 	ph := &phase{duration: m.o.Duration / time.Duration(of), messages: (m.o.Messages + uint64(of) - 1) / uint64(of)}
 	done := m.o.every(func() {
 		m.o.progress("%s: %d connections, %d messages", m.mode.name, m.got.connections.Load(), m.got.messages.Load())
@@ -96,14 +100,17 @@ func (m *measurement) run(ctx context.Context, of int) error {
 	if err != nil {
 		return err
 	}
+
 	cost, err := usage.stop(ctx)
 	if err != nil {
 		return err
 	}
+
 	fullAfter, resumedAfter, err := m.counters(ctx, m.mode)
 	if err != nil {
 		return err
 	}
+
 	m.took += took
 	m.cost.client += cost.client
 	m.cost.server += cost.server
@@ -145,6 +152,7 @@ func (r *handshakeRun) workers(w reuseMode) ([]*handshakeWorker, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var list []*handshakeWorker
 	for n := range r.o.Conns {
 		s := &handshakeWorker{handshakeRun: r, mode: w, dialer: first.Clone(), stream: uint32(r.streams),
@@ -154,6 +162,7 @@ func (r *handshakeRun) workers(w reuseMode) ([]*handshakeWorker, error) {
 		r.acked = append(r.acked, 0)
 		list = append(list, s)
 	}
+
 	return list, nil
 }
 
@@ -171,6 +180,7 @@ func (r *handshakeRun) runWorkers(ctx context.Context, workers []*handshakeWorke
 		}
 		return nil
 	})
+
 	return time.Since(ph.begin), errors.Join(errs...)
 }
 
@@ -182,17 +192,20 @@ func (w *handshakeWorker) work(ctx context.Context, got *handshakeCounts, due ti
 		got.recorder.record(time.Since(due))
 		return err
 	}
+
 	var unsent []protocol.Message
 	if w.mode.job == jobPublish {
 		st := stamp{run: w.run, stream: w.stream, number: w.acked[w.stream], due: int64(due.Sub(w.epoch))}
 		unsent = append(unsent, w.producer.Next(w.payloads.next(&st)))
 	}
+
 	l := w.conn
 	if l == nil {
 		var err error
 		if l, err = w.connect(ctx, got, unsent); err != nil { // the record leaves with HELLO, as with client.DialPublish
 			return err
 		}
+
 		unsent = nil
 		if w.mode.reuse == tlsbench.Conn {
 			w.conn = l
@@ -200,6 +213,7 @@ func (w *handshakeWorker) work(ctx context.Context, got *handshakeCounts, due ti
 			defer l.Close()
 		}
 	}
+
 	if w.mode.job == jobPublish {
 		if err := l.Publish(unsent...); err != nil {
 			return err
@@ -210,6 +224,7 @@ func (w *handshakeWorker) work(ctx context.Context, got *handshakeCounts, due ti
 		w.acked[w.stream]++
 		got.messages.Add(1)
 	}
+
 	got.recorder.record(time.Since(due))
 	return nil
 }
@@ -226,9 +241,11 @@ func (w *handshakeWorker) connect(ctx context.Context, got *handshakeCounts,
 			return w.dialer.Dial(ctx, addr, behind...)
 		})
 	}
+
 	if err != nil {
 		return nil, err
 	}
+
 	got.connections.Add(1)
 	got.sent.Add(l.Sent)
 	got.received.Add(l.Received)
@@ -253,6 +270,7 @@ func (m *measurement) row(baseline *measurement) Row {
 		add("published", "messages", float64(messages))
 		add("message rate", "messages/s", float64(messages)/m.took.Seconds())
 	}
+
 	add("handshakes", "connections", float64(n))
 	add("handshake rate", "handshakes/s", m.rate())
 	row.Figures = append(row.Figures, latencyFigures("latency", h)...)
@@ -263,10 +281,12 @@ func (m *measurement) row(baseline *measurement) Row {
 	if trip := m.target.ClientDelay; trip > 0 {
 		add(roundTrips, "round trips", float64(h.ValueAtQuantile(50))/float64(trip))
 	}
+
 	per, unit := n, "us/handshake"
 	if m.mode.reuse == tlsbench.Conn {
 		per, unit = messages, "us/message"
 	}
+
 	switch {
 	case per == 0:
 	case m.target.OneProcess && m.mode.job != jobBaseline:
@@ -277,11 +297,13 @@ func (m *measurement) row(baseline *measurement) Row {
 			add("server CPU", unit, micros(m.cost.server, per))
 		}
 	}
+
 	if n > 0 {
 		add("bytes sent", "B/handshake", float64(m.got.sent.Load())/float64(n))
 		add("bytes received", "B/handshake", float64(m.got.received.Load())/float64(n))
 		row.Figures = append(row.Figures, m.shares(n)...)
 	}
+
 	if baseline != nil && baseline.got.connections.Load() > 0 && n > 0 {
 		add(rateOfBare, "ratio", m.rate()/baseline.rate())
 		if m.cost.known && !m.target.OneProcess && baseline.cost.server > 0 {

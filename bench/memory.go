@@ -50,12 +50,14 @@ func (c *idleClients) measureMemory(ctx, interrupted context.Context) (w memoryU
 			settled = true
 			tick.Pause(interrupted, settle)
 		}
+
 		u, err := n.Usage(ctx)
 		if err != nil {
 			return w, err
 		}
 		w.private += float64(cmp.Or(u.Private, u.Resident)) // mapped segments have nothing to do with connections
 	}
+
 	return w, nil
 }
 
@@ -66,6 +68,7 @@ func memoryFigures(conns []float64, samples []memoryUse) (list []Figure) {
 		inUse = append(inUse, w.inUse)
 		private = append(private, w.private)
 	}
+
 	last := len(samples) - 1
 	list = []Figure{{"server memory before", "MiB", private[0] / (1 << 20)}, {"server memory after", "MiB",
 		private[last] / (1 << 20)},
@@ -83,10 +86,12 @@ func slope(x, y []float64) float64 {
 		meanX += x[i] / float64(len(x))
 		meanY += y[i] / float64(len(y))
 	}
+
 	for i := range x {
 		above += (x[i] - meanX) * (y[i] - meanY)
 		below += (x[i] - meanX) * (x[i] - meanX)
 	}
+
 	if below == 0 {
 		return 0
 	}

@@ -27,12 +27,14 @@ func BenchmarkNoisyNeighbour(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
+
 	document := fmt.Appendf(nil, "%s\nquotas: [{identity: spiffe://%s/client/noisy, publish: %s}]\n", now.Document,
 		s.Authority.TrustDomain, *quota)
 	if _, err := publisher.Policy().Apply(b.Context(), client.PolicyChange{Document: document,
 		Expect: now.Version}); err != nil {
 		b.Fatal(err)
 	}
+
 	var alone, flooded, rates []float64
 	for b.Loop() {
 		alone = append(alone, ms(at(s.steadyWaits(b, publisher, reader, phase), 0.99)))
@@ -46,11 +48,13 @@ func BenchmarkNoisyNeighbour(b *testing.B) {
 			}
 			return float64(info.Offsets[0].Next)
 		}
+
 		before, began := records(), time.Now()
 		flooded = append(flooded, ms(at(s.steadyWaits(b, publisher, reader, phase), 0.99)))
 		rates = append(rates, (records()-before)*floodRecordBytes/(1<<20)/time.Since(began).Seconds())
 		stop()
 	}
+
 	b.Logf("p99 alone %.2f ms, flooded %.2f ms, flood %.2f MiB/s", alone, flooded, rates)
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(median(alone), "p99-ms-alone")
@@ -72,6 +76,7 @@ func (r *replicated) flood(b *testing.B, name string) (stop func()) {
 		o.RequestTimeout = client.DefaultRequestTimeout
 		c, body := r.Dial(b, o), make([]byte, floodRecordBytes)
 		rand.Read(body)
+
 		flooding.Go(func() {
 			for ctx.Err() == nil {
 				c.PublishAsync(ctx, name, client.Record{Body: body})
@@ -81,6 +86,7 @@ func (r *replicated) flood(b *testing.B, name string) (stop func()) {
 			}
 		})
 	}
+
 	return func() {
 		cancel()
 		flooding.Wait()

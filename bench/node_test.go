@@ -40,6 +40,7 @@ func BenchmarkPublish(b *testing.B) {
 	for b.Loop() {
 		last = c.PublishAsync(b.Context(), "bench.publish", client.Record{Body: body})
 	}
+
 	if err := c.Flush(b.Context()); err != nil {
 		b.Fatal(err)
 	}
@@ -58,9 +59,11 @@ func BenchmarkRead(b *testing.B) {
 	for range records {
 		c.PublishAsync(b.Context(), "bench.read", client.Record{Body: body})
 	}
+
 	if err := c.Flush(b.Context()); err != nil {
 		b.Fatal(err)
 	}
+
 	b.SetBytes(recordBytes * records)
 	for b.Loop() {
 		sub, err := c.Subscribe(b.Context(), client.SubscribeOptions{Topics: []string{"bench.read"},
@@ -68,6 +71,7 @@ func BenchmarkRead(b *testing.B) {
 		if err != nil {
 			b.Fatal(err)
 		}
+
 		next := int64(0)
 		for m, err := range sub.Messages(b.Context()) {
 			if err != nil {
@@ -78,10 +82,12 @@ func BenchmarkRead(b *testing.B) {
 			}
 			next++
 		}
+
 		if next != records {
 			b.Fatalf("%d records, want %d", next, records)
 		}
 	}
+
 	b.ReportMetric(float64(b.N)*records/b.Elapsed().Seconds(), "records/s")
 }
 
@@ -100,10 +106,12 @@ func BenchmarkGroup(b *testing.B) {
 		client.Earliest()); err != nil {
 		b.Fatal(err)
 	}
+
 	k, err := member.OpenConsumer(b.Context(), "bench", client.ConsumeOptions{Window: groupWindow})
 	if err != nil {
 		b.Fatal(err)
 	}
+
 	// limits how far the publisher is ahead, but always leaves records to lease
 	room, left := make(chan struct{}, 2*groupWindow), make(chan error, 1)
 	go func() {
@@ -116,11 +124,13 @@ func BenchmarkGroup(b *testing.B) {
 				d.Ack()
 				break
 			}
+
 			d.Ack()
 			<-room
 		}
 		left <- k.Close() // waits until every acknowledgement is confirmed
 	}()
+
 	body := make([]byte, recordBytes)
 	b.SetBytes(recordBytes)
 	b.ReportAllocs()
@@ -132,10 +142,12 @@ func BenchmarkGroup(b *testing.B) {
 		}
 		publisher.PublishAsync(b.Context(), "bench.group", client.Record{Body: body})
 	}
+
 	publisher.PublishAsync(b.Context(), "bench.group", client.Record{})
 	if err := <-left; err != nil {
 		b.Fatal(err)
 	}
+
 	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "records/s")
 	g, err := member.Groups().Get(b.Context(), "bench")
 	if err != nil || len(g.Positions) != 1 || g.Positions[0].AckFloor != int64(b.N)+1 {

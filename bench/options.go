@@ -98,6 +98,7 @@ func Defaults(s Scenario) Options {
 		o.Reuse = []tlsbench.Reuse{tlsbench.None,
 			tlsbench.Ticket, tlsbench.Conn}
 	}
+
 	return o
 }
 
@@ -118,6 +119,7 @@ func (o *Options) Check() error {
 			problems = append(problems, fmt.Errorf(format, values...))
 		}
 	}
+
 	need(o.Messages > 0 || o.Duration > 0, "duration %v: give --duration above zero, or --msgs", o.Duration)
 	need(o.Warmup >= 0, "warm-up %v: it cannot be below zero", o.Warmup)
 	need(o.Size >= stampBytes && o.Size <= payloadBytesMax, "size %d: use %d (number and checksum of a payload) to %d",
@@ -135,6 +137,7 @@ func (o *Options) Check() error {
 		int64(o.Topics)*int64(o.Partitions)*int64(o.Conns) <= streamsMax,
 		"topics %d x partitions %d x conns %d: at least 1 each, at most 4096 partitions and %d in all", o.Topics,
 		o.Partitions, o.Conns, streamsMax)
+
 	need(o.Scenario != Handshake || len(o.Kex) > 0 && len(o.Reuse) > 0, "kex, reuse: name one of each at least")
 	need(o.Runs >= 1 && o.Runs <= runsMax, "runs %d: use 1 to %d", o.Runs, runsMax)
 	return errors.Join(problems...)

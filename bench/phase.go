@@ -38,6 +38,7 @@ func (p *pacer) next(ctx context.Context) (time.Time, bool) {
 	if p.failed.Load() || p.messages > 0 && p.begun.Add(1) > p.messages {
 		return time.Time{}, false
 	}
+
 	now := time.Now()
 	due := now
 	if p.every > 0 {
@@ -46,6 +47,7 @@ func (p *pacer) next(ctx context.Context) (time.Time, bool) {
 	if p.duration > 0 && p.messages == 0 && due.Sub(p.begin) >= p.duration {
 		return time.Time{}, false
 	}
+
 	if wait := due.Sub(now); wait > 0 {
 		p.timer.Reset(wait)
 		select {
@@ -54,6 +56,7 @@ func (p *pacer) next(ctx context.Context) (time.Time, bool) {
 		case <-ctx.Done():
 		}
 	}
+
 	select {
 	case <-p.stop:
 		return time.Time{}, false
@@ -61,6 +64,7 @@ func (p *pacer) next(ctx context.Context) (time.Time, bool) {
 		return time.Time{}, false
 	default:
 	}
+
 	p.sent++
 	return due, true
 }

@@ -37,9 +37,11 @@ func plotLatency(title string, all map[string]*hdrhistogram.Histogram) chart.Cha
 		}
 		c.Lines = append(c.Lines, line)
 	}
+
 	for x := 1.0; x <= c.X.Max; x++ {
 		c.X.Ticks = append(c.X.Ticks, chart.Tick{At: x, Label: fmt.Sprintf("p%.10g", 100-100*math.Pow(10, -x))})
 	}
+
 	c.Y = logAxis("ms", c.Lines)
 	return c
 }
@@ -65,6 +67,7 @@ func plotSizes(title, unit string, results []*Result, value func(size float64, r
 	for _, size := range reportSizes {
 		c.X.Ticks = append(c.X.Ticks, chart.Tick{At: float64(size), Label: fmt.Sprint(size)})
 	}
+
 	for _, s := range []Scenario{Pub, Sub} {
 		line := chart.Line{Name: string(s)}
 		for _, r := range results {
@@ -78,10 +81,12 @@ func plotSizes(title, unit string, results []*Result, value func(size float64, r
 				}
 			}
 		}
+
 		if len(line.Points) > 0 {
 			c.Lines = append(c.Lines, line)
 		}
 	}
+
 	c.Y = logAxis(unit, c.Lines)
 	return c
 }
@@ -98,6 +103,7 @@ func plotRows(title string, r *Result, figure string) chart.Chart {
 			unit = s.Unit
 		}
 	}
+
 	if len(names) == 0 {
 		return chart.Chart{}
 	}

@@ -18,20 +18,24 @@ func (r *Result) WriteTable(w io.Writer) error {
 	for _, line := range r.headLines() {
 		fmt.Fprintf(t, "%s\t%s\n", line[0], line[1])
 	}
+
 	fmt.Fprintf(t, "verified\t%s\n", r.verdict())
 	if err := t.Flush(); err != nil {
 		return err
 	}
+
 	rows := r.spreads()
 	if r.Scenario == Handshake {
 		return writeMatrix(w, rows, handshakeColumns)
 	}
+
 	width := 0
 	for _, row := range rows {
 		for _, s := range row.spreads {
 			width = max(width, len(s.Name))
 		}
 	}
+
 	for _, row := range rows {
 		fmt.Fprintf(w, "\n%s\n", row.name)
 		for _, s := range row.spreads {
@@ -41,6 +45,7 @@ func (r *Result) WriteTable(w io.Writer) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -61,6 +66,7 @@ func writeMatrix(w io.Writer, rows []*spreadRow, columns [][2]string) error {
 	for _, c := range columns {
 		fmt.Fprintf(t, "%s\t", c[1])
 	}
+
 	for _, row := range rows {
 		fmt.Fprintf(t, "\n%s\t", row.name)
 		for _, c := range columns {
@@ -70,6 +76,7 @@ func writeMatrix(w io.Writer, rows []*spreadRow, columns [][2]string) error {
 			fmt.Fprint(t, "  ", row.cappedBy())
 		}
 	}
+
 	fmt.Fprint(t, "\n\n", handshakeLegend)
 	return t.Flush()
 }
@@ -95,6 +102,7 @@ func (r *Result) verdict() string {
 	for _, run := range r.Runs {
 		v.add(run.Verified)
 	}
+
 	text := fmt.Sprintf("all of %d records came once, in order, unchanged", v.Expected)
 	if r.Conditions.Hold > 0 {
 		text = fmt.Sprintf("all of %d records came unchanged and were acknowledged; %d deliveries were not the first of "+
@@ -106,6 +114,7 @@ func (r *Result) verdict() string {
 	if err := v.Err(); err != nil {
 		text = "NO RESULT: " + err.Error()
 	}
+
 	if len(r.Runs) > 1 {
 		text += fmt.Sprintf("; figures are medians of %d runs [least to most]", len(r.Runs))
 	}
@@ -159,6 +168,7 @@ func (r *Result) spreads() []*spreadRow {
 			}
 		}
 	}
+
 	return rows
 }
 

@@ -41,19 +41,23 @@ func newSite(b *testing.B, needMiB int64) *site {
 	if err := unix.Statfs(*scratch, &fs); err != nil {
 		b.Fatal(err)
 	}
+
 	// the broker keeps a tenth of the disk free
 	if free := int64(fs.Bavail) * fs.Bsize >> 20; free < needMiB+int64(fs.Blocks)*fs.Bsize>>20/10 {
 		b.Skipf("%s has %d MiB free; this takes %d, and a tenth of the disk must stay", *scratch, free, needMiB)
 	}
+
 	dir, err := os.MkdirTemp(*scratch, "waxwing-bench-")
 	if err != nil {
 		b.Fatal(err)
 	}
+
 	b.Cleanup(func() {
 		if err := os.RemoveAll(dir); err != nil {
 			b.Error(err)
 		}
 	})
+
 	s := &site{authority: identitytest.New(b).Authority, dir: dir, binary: *program}
 	if s.binary == "" {
 		s.binary = processtest.Build(b)

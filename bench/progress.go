@@ -37,14 +37,17 @@ func (f *flow) watch() (done func()) {
 		for _, r := range f.published {
 			published += r.count()
 		}
+
 		for _, r := range f.received {
 			received += r.count()
 		}
+
 		s := time.Since(began).Seconds()
 		if f.o.Scenario == Pub {
 			f.o.progress("measuring, %.0f s: %d published, %.0f/s", s, published, float64(published)/s)
 			return
 		}
+
 		f.o.progress("measuring, %.0f s: %d published, %d delivered, %.0f/s", s, published, received,
 			float64(received)/s)
 	})

@@ -53,10 +53,12 @@ func (p *publisher) collectDuring(ctx context.Context, t *pacer, send func()) er
 		s.flying = make(chan inFlight, room)
 		collecting.Go(func() { errs[i] = p.collectLoop(ctx, t, s) })
 	}
+
 	send()
 	for _, s := range p.streams {
 		close(s.flying)
 	}
+
 	collecting.Wait()
 	return errors.Join(errs...)
 }
@@ -66,6 +68,7 @@ func (p *publisher) publishLoop(ctx context.Context, t *pacer) {
 		if !t.open() && !p.acquireSlot(ctx, t) {
 			break
 		}
+
 		due, ok := t.next(ctx)
 		if !ok {
 			if !t.open() {
@@ -73,6 +76,7 @@ func (p *publisher) publishLoop(ctx context.Context, t *pacer) {
 			}
 			break
 		}
+
 		if t.open() && !p.acquireSlot(ctx, t) { // after the due time is fixed, so that waiting here counts as latency
 			break
 		}
@@ -118,6 +122,7 @@ func (p *publisher) collectLoop(ctx context.Context, t *pacer, s *stream) (first
 			first = fmt.Errorf("publish: %w", err)
 			t.failed.Store(true)
 		}
+
 		if !f.marker {
 			<-p.slots
 		}

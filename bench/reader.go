@@ -53,6 +53,7 @@ func (r *reader) readLoop(ctx context.Context) {
 			r.err = fmt.Errorf("read: %w", err)
 			return
 		}
+
 		if r.check(body, false) {
 			r.notify(r.verifier.markers)
 		}
@@ -77,10 +78,12 @@ func (r *reader) check(body []byte, again bool) (marker bool) {
 	if s.kind == kindMarker {
 		return true
 	}
+
 	at := time.Since(r.epoch)
 	if r.recorder != nil {
 		r.recorder.record(at - time.Duration(s.due))
 	}
+
 	r.got.Add(1)
 	r.bytes.Add(uint64(len(body)))
 	r.last.Store(int64(at))
@@ -92,6 +95,7 @@ func (r *reader) check(body []byte, again bool) (marker bool) {
 func (r *reader) awaitMarkers(ctx context.Context, count uint64, patience time.Duration) error {
 	timer := time.NewTimer(patience)
 	defer timer.Stop()
+
 	for before := r.got.Load(); ; {
 		select {
 		case n := <-r.markers:

@@ -46,21 +46,26 @@ func Plan(base Options, nodes int) (list []Options) {
 		change(&o)
 		list = append(list, o)
 	}
+
 	for _, size := range reportSizes {
 		add(Pub, func(o *Options) { o.Size = size })
 	}
+
 	for _, size := range reportSizes {
 		add(Sub, func(o *Options) {
 			o.Size = size
 			o.Messages = min(cmp.Or(base.Messages, reportRecords), retainedBytes/uint64(size))
 		})
 	}
+
 	for _, s := range []Scenario{E2E, Latency, Fanout} {
 		add(s, func(*Options) {})
 	}
+
 	for _, members := range []int{1, 8} {
 		add(Group, func(o *Options) { o.Members, o.Messages = members, cmp.Or(base.Messages, reportRecords) })
 	}
+
 	add(E2E, func(o *Options) { o.Group, o.Conns, o.Members = true, 8, 8 })
 	add(Handshake, func(o *Options) { o.Kex = base.Kex })
 	add(Connections, func(o *Options) { o.Conns = base.Conns })
@@ -75,16 +80,19 @@ func WriteReport(dir string, results []*Result) error {
 	if len(results) == 0 {
 		return errors.New("report: there are no results")
 	}
+
 	raw, err := json.MarshalIndent(results, "", "  ")
 	if err != nil {
 		return err
 	}
+
 	type section struct{ Title, Text string }
 	page := struct {
 		Conditions [][2]string
 		Pictures   []chart.Chart
 		Sections   []section
 	}{Conditions: results[0].Conditions.lines(), Pictures: draw(results)}
+
 	for _, r := range results {
 		var b strings.Builder
 		if err := r.WriteTable(&b); err != nil {
@@ -93,10 +101,12 @@ func WriteReport(dir string, results []*Result) error {
 		page.Sections = append(page.Sections, section{fmt.Sprintf("%s, %s", r.title(), r.Conditions.Payload),
 			b.String()})
 	}
+
 	var b bytes.Buffer
 	if err := reportPage.Execute(&b, page); err != nil {
 		return err
 	}
+
 	return errors.Join(os.WriteFile(filepath.Join(dir, ReportPage), b.Bytes(), 0o644),
 		os.WriteFile(filepath.Join(dir, ReportRaw), append(raw, '\n'), 0o644))
 }
@@ -109,6 +119,7 @@ func draw(results []*Result) []chart.Chart {
 			maps.Copy(latencies, r.histograms())
 		}
 	}
+
 	list := []chart.Chart{
 		plotSizes("Throughput by payload", "MB/s", results, func(size float64, row *spreadRow) float64 {
 			return cmp.Or(row.median("publish rate"), row.median("read rate")) * size / 1e6
@@ -117,6 +128,7 @@ func draw(results []*Result) []chart.Chart {
 			func(_ float64, row *spreadRow) float64 { return row.median("server CPU") }),
 		plotLatency("Latency by percentile", latencies),
 	}
+
 	for _, r := range results {
 		if r.Scenario == Handshake {
 			for _, f := range []string{"handshake rate", "server CPU", "bytes received"} {

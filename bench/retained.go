@@ -74,9 +74,11 @@ func (j *job) measurePasses(ctx, interrupted context.Context,
 			return got, nil, err
 		}
 	}
+
 	if interrupted.Err() != nil {
 		return got, nil, context.Cause(interrupted)
 	}
+
 	used, err := startMeter(ctx, j.target)
 	if err != nil {
 		return got, nil, err
@@ -84,6 +86,7 @@ func (j *job) measurePasses(ctx, interrupted context.Context,
 	if got, err = passes(ctx, interrupted, j.o.Duration); err != nil {
 		return got, nil, err
 	}
+
 	cost, err := used.stop(ctx)
 	return got, cost.figures(j.target, got.records), err
 }
@@ -102,11 +105,13 @@ func (r *retainedRun) passes(ctx, interrupted context.Context, d time.Duration) 
 			r.verified.add(v)
 			r.o.progress("reading, %d records", sum.records)
 			mu.Unlock()
+
 			if err != nil || interrupted.Err() != nil || time.Since(began) >= d {
 				return err
 			}
 		}
 	})
+
 	sum.took = time.Since(began)
 	return sum, errors.Join(errs...)
 }

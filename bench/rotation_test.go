@@ -37,6 +37,7 @@ func BenchmarkRotations(b *testing.B) {
 		none.add(p.period(burst, false))
 		rotation.add(p.period(burst, true))
 	}
+
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(float64(burst)*float64(time.Second/rotationTick), "records/s")
 	none.report(b, "none")
@@ -108,11 +109,13 @@ func (p *pacer) fullLoad() float64 {
 	p.b.Helper()
 	stop := p.rotateAll(new([]span), new([]span))
 	defer stop()
+
 	records, begin := 0, time.Now()
 	for time.Since(begin) < *rotationPeriod {
 		p.publish(1000)
 		records += 1000
 	}
+
 	if err := p.c.Flush(p.b.Context()); err != nil {
 		p.b.Fatal(err)
 	}
@@ -126,11 +129,13 @@ func (p *pacer) period(burst int, rotations bool) (all waits) {
 		due  time.Time
 		last *client.Future
 	}
+
 	var rotation, seal []span
 	stop := func() {}
 	if rotations {
 		stop = p.rotateAll(&rotation, &seal)
 	}
+
 	flying := make(chan sent, *rotationPeriod/rotationTick+1)
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -141,11 +146,13 @@ func (p *pacer) period(burst int, rotations bool) (all waits) {
 			all = append(all, wait{due: s.due, done: time.Now()})
 		}
 	})
+
 	due := time.Now()
 	for end := due.Add(*rotationPeriod); due.Before(end); due = due.Add(rotationTick) {
 		time.Sleep(time.Until(due))
 		flying <- sent{due, p.publish(burst)}
 	}
+
 	close(flying)
 	wg.Wait()
 	stop()
@@ -164,25 +171,30 @@ func (p *pacer) rotateAll(rotation, seal *[]span) (stop func()) {
 	wg.Go(func() {
 		tick := time.NewTicker(rotationEvery)
 		defer tick.Stop()
+
 		for {
 			select {
 			case <-ctx.Done():
 				return
 			case <-tick.C:
 			}
+
 			number, begin := p.n.Replica.View().Segment(), time.Now()
 			if err := p.n.Replica.Rotate(p.b.Context()); err != nil {
 				p.b.Error(err)
 				return
 			}
+
 			applied := time.Now()
 			if err := p.n.Log.WaitSealed(p.b.Context(), number); err != nil {
 				p.b.Error(err)
 				return
 			}
+
 			*rotation = append(*rotation, span{begin, applied})
 			*seal = append(*seal, span{applied, time.Now()})
 		}
 	})
+
 	return func() { cancel(); wg.Wait() }
 }

@@ -17,6 +17,7 @@ func Run(ctx context.Context, t *Target, o Options) (*Result, error) {
 	if err := o.Check(); err != nil {
 		return nil, err
 	}
+
 	do, ok := scenarios[o.Scenario]
 	if !ok {
 		return nil, fmt.Errorf("there is no scenario %q", o.Scenario)
@@ -24,9 +25,11 @@ func Run(ctx context.Context, t *Target, o Options) (*Result, error) {
 	if o.Scenario != Handshake && o.sequential() {
 		do, o.Window = runHandshake, 1
 	}
+
 	r := &Result{Version: resultVersion, Scenario: o.Scenario, Began: time.Now()}
 	work, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
+
 	for n := range o.Runs {
 		if ctx.Err() != nil {
 			break
@@ -34,10 +37,12 @@ func Run(ctx context.Context, t *Target, o Options) (*Result, error) {
 		if o.Runs > 1 {
 			o.progress("run %d of %d", n+1, o.Runs)
 		}
+
 		run, err := runOnce(work, ctx, t, &o, r, do)
 		if run != nil {
 			r.Runs = append(r.Runs, *run)
 		}
+
 		if err != nil {
 			if ctx.Err() != nil && !errors.As(err, new(*VerificationError)) {
 				break
@@ -45,6 +50,7 @@ func Run(ctx context.Context, t *Target, o Options) (*Result, error) {
 			return r, err
 		}
 	}
+
 	r.Interrupted = ctx.Err() != nil
 	if len(r.Runs) == 0 {
 		return nil, fmt.Errorf("%w: %w", ErrNoResult, context.Cause(ctx))

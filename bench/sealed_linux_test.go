@@ -61,6 +61,7 @@ func (s *site) benchmarkStart(b *testing.B, config map[string]string, prepare fu
 		broker.Kill("n1")
 		b.StartTimer()
 	}
+
 	b.Log(replayed)
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(median(took).Seconds(), "s/start")
@@ -78,9 +79,11 @@ func (s *site) benchmarkMemory(b *testing.B, config map[string]string) {
 	if err != nil {
 		b.Fatal(err)
 	}
+
 	most, idle := 0.0, rssAnon(b, p.PID())
 	ctx, stop := context.WithTimeout(b.Context(), *loadFor)
 	defer stop()
+
 	var watch sync.WaitGroup
 	watch.Go(func() {
 		tick := time.NewTicker(20 * time.Millisecond)
@@ -90,6 +93,7 @@ func (s *site) benchmarkMemory(b *testing.B, config map[string]string) {
 			<-tick.C
 		}
 	})
+
 	records := 0
 	begin := time.Now()
 	for b.Loop() { // runs once: the load has its own length
@@ -100,10 +104,12 @@ func (s *site) benchmarkMemory(b *testing.B, config map[string]string) {
 			}
 			records += 1000
 		}
+
 		if err := c.Flush(b.Context()); err != nil {
 			b.Fatal(err)
 		}
 	}
+
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(float64(records)/time.Since(begin).Seconds(), "records/s")
 	watch.Wait()
@@ -120,6 +126,7 @@ func fill(b *testing.B, dir string) {
 	if err != nil {
 		b.Fatal(err)
 	}
+
 	f := filler{b: b, n: n, slots: make(chan struct{}, fillInFlight), records: fillBlob()}
 	for i := range fillTopics {
 		cmd := state.Encode(&state.CreateTopic{Name: topic.Name(fillTopic(i)),
@@ -130,12 +137,14 @@ func fill(b *testing.B, dir string) {
 		}
 		f.partitions = append(f.partitions, r.Topic.Partitions[0])
 	}
+
 	for range (*sealedMiB + segmentMiB - 1) / segmentMiB {
 		f.publish(segmentMiB - 4)
 		if err := n.Replica.Rotate(b.Context()); err != nil {
 			b.Fatal(err)
 		}
 	}
+
 	f.publish(activeMiB)
 	if err := errors.Join(n.Log.WaitSealed(b.Context(), n.Replica.View().Segment()-1), n.Stop()); err != nil {
 		b.Fatal(err)
@@ -173,6 +182,7 @@ func (f *filler) publish(mib int) {
 			Principal: "spiffe://test.example/client/bench",
 			Batches: []state.PublishBatch{{Partition: f.partitions[f.sent%fillTopics],
 				Sequence: uint64(f.sent/fillTopics) * fillRecords, Info: info, Records: f.records}}})
+
 		f.sent++
 		f.n.Replica.Propose(cmd, func(r state.Result, _ uint64, err error) {
 			if err == nil && r.Status != state.StatusOK {
@@ -184,12 +194,15 @@ func (f *filler) publish(mib int) {
 			<-f.slots
 		})
 	}
+
 	for range fillInFlight {
 		f.slots <- struct{}{}
 	}
+
 	for range fillInFlight {
 		<-f.slots
 	}
+
 	if failed != nil {
 		f.b.Fatal(failed)
 	}

@@ -32,6 +32,7 @@ func ParseSizeDist(text string) (SizeDist, error) {
 			return SizeDist{"uniform", int(a), int(b)}, nil
 		}
 	}
+
 	return SizeDist{}, fmt.Errorf("size distribution %q: use fixed, exp or uniform:MIN-MAX with %d <= MIN <= MAX <= %d",
 		text, stampBytes, payloadBytesMax)
 }

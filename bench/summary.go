@@ -67,6 +67,7 @@ func worth(rates map[tlsbench.Reuse]float64) string {
 	case resumed == 0:
 		return fmt.Sprintf("Keeping the connection gives %.1f times the rate of full handshakes.\n\n", kept/full)
 	}
+
 	return fmt.Sprintf("Resuming gives %.1f times the rate of full handshakes, and keeping the connection %.1f times.\n\n",
 		resumed/full, kept/full)
 }

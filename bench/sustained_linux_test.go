@@ -99,6 +99,7 @@ func (l sustainedLoad) run(b *testing.B) float64 {
 	s.lead = s.leader()
 	c, t := s.dialLeader(b), &timeline{waits: make([][]time.Duration, l.seconds)}
 	names := make([]string, l.topics)
+
 	for i := range names {
 		names[i] = fmt.Sprint("bench.sustained.", i)
 		spec := client.TopicSpec{MaxBytes: l.retained / uint64(l.topics), Compact: l.keys > 0}
@@ -106,14 +107,17 @@ func (l sustainedLoad) run(b *testing.B) float64 {
 			b.Fatal(err)
 		}
 	}
+
 	cold := s.newTopicLoad([]*client.Client{c}, 1)
 	if l.cold > 0 {
 		cold.publish(b, l.cold)
 	}
+
 	ctx, stop := context.WithCancel(b.Context())
 	var work sync.WaitGroup
 	defer work.Wait()
 	defer stop()
+
 	read := func(pattern string, again bool, each func(*client.Message)) {
 		c, o := s.dialLeader(b), client.SubscribeOptions{Topics: []string{pattern}, From: client.Earliest(), StopAtEnd: again}
 		work.Go(func() {
@@ -126,10 +130,12 @@ func (l sustainedLoad) run(b *testing.B) float64 {
 			}
 		})
 	}
+
 	t.begin = time.Now().Add(2 * time.Second) // after the readers have begun
 	if l.subscriber {
 		read("bench.sustained.*", false, func(m *client.Message) { t.note(time.Duration(binary.BigEndian.Uint64(m.Body))) })
 	}
+
 	for range l.readers {
 		read(cold.prefix+"*", true, func(m *client.Message) {
 			if m.Offset%1000 == 0 && time.Now().After(t.begin) {
@@ -137,6 +143,7 @@ func (l sustainedLoad) run(b *testing.B) float64 {
 			}
 		})
 	}
+
 	tick.Pause(ctx, time.Until(t.begin))
 	work.Go(func() { l.publish(ctx, b, c, names, t) })
 	var rates, disks, p99s []float64
@@ -152,16 +159,19 @@ func (l sustainedLoad) run(b *testing.B) float64 {
 				most, parts = log+segments, fmt.Sprintf("raft log %4.0f MB, segments %4.0f MB", log, segments)
 			}
 		}
+
 		rates = append(rates, float64(now-acked))
 		disks = append(disks, most)
 		folders = append(folders, parts)
 		acked = now
 	}
+
 	stop()
 	work.Wait()
 	if b.Failed() {
 		b.FailNow()
 	}
+
 	for i, waits := range t.waits {
 		p99s = append(p99s, 1000)
 		if len(waits) > 0 { // else all have waited for the whole second
@@ -171,6 +181,7 @@ func (l sustainedLoad) run(b *testing.B) float64 {
 			b.Logf("%3d s: %6.0f records/s, p99 %6.1f ms, %s", i+1, rates[i], p99s[i], folders[i])
 		}
 	}
+
 	warm := min(sustainWarmUp, l.seconds-1)
 	mean, p99 := sum(rates[warm:])/float64(l.seconds-warm), ms(at(slices.Concat(t.waits[warm:]...), 0.99))
 	b.ReportMetric(0, "ns/op")
@@ -183,6 +194,7 @@ func (l sustainedLoad) run(b *testing.B) float64 {
 	if l.readers > 0 {
 		b.ReportMetric(float64(t.read.Load())/float64(l.seconds), "cold-records/s")
 	}
+
 	if *sustainPlot != "" {
 		l.plot(b, map[string][]float64{"1,000 records/s": scaled(rates, 1e-3), "p99, ms": p99s, "disk, MB": disks})
 	}
@@ -195,10 +207,12 @@ func (l sustainedLoad) publish(ctx context.Context, b *testing.B, c *client.Clie
 		*client.Future
 		due time.Duration
 	}
+
 	flying := make(chan sent, *inFlight)
 	var collecting sync.WaitGroup
 	defer collecting.Wait()
 	defer close(flying)
+
 	collecting.Go(func() {
 		for f := range flying {
 			if _, err := f.Wait(ctx); err != nil && ctx.Err() == nil && !b.Failed() {
@@ -208,6 +222,7 @@ func (l sustainedLoad) publish(ctx context.Context, b *testing.B, c *client.Clie
 			}
 		}
 	})
+
 	random, r := randomBodies(), client.Record{Body: make([]byte, recordBytes)}
 	for n := 0; ctx.Err() == nil; n++ {
 		due := time.Since(t.begin)
@@ -215,6 +230,7 @@ func (l sustainedLoad) publish(ctx context.Context, b *testing.B, c *client.Clie
 			due = time.Duration(n) * (time.Second / time.Duration(l.rate))
 			time.Sleep(due - now)
 		}
+
 		copy(r.Body, random[n%(len(random)/recordBytes)*recordBytes:])
 		binary.BigEndian.PutUint64(r.Body, uint64(due))
 		if l.keys > 0 {
@@ -236,6 +252,7 @@ func (l sustainedLoad) plot(b *testing.B, lines map[string][]float64) {
 		}
 		c.Lines = append(c.Lines, line)
 	}
+
 	slices.SortFunc(c.Lines, func(a, b chart.Line) int { return cmp.Compare(a.Name, b.Name) })
 	c.Y = chart.Logarithmic("", slices.Min(all), slices.Max(all))
 	file := filepath.Join(*sustainPlot, strings.ReplaceAll(l.name, "/", "-")+".svg")
@@ -268,6 +285,7 @@ func rewrites(log string) (n int) {
 			seen[index] = true
 		}
 	}
+
 	return n
 }
 

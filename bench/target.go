@@ -64,10 +64,12 @@ func ProcessUsage(pid int) (u Usage, err error) {
 	if u.CPU, err = launch.CPUTime(pid); err != nil {
 		return u, err
 	}
+
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
 		return u, err
 	}
+
 	for line := range strings.Lines(string(status)) {
 		key, value, _ := strings.Cut(line, ":")
 		kib, _ := strconv.ParseUint(strings.TrimSuffix(strings.TrimSpace(value), " kB"), 10, 64)
@@ -80,5 +82,6 @@ func ProcessUsage(pid int) (u Usage, err error) {
 			u.Private = kib << 10
 		}
 	}
+
 	return u, nil
 }

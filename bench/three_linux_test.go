@@ -67,6 +67,7 @@ func (r *replicated) pipelined(b *testing.B, conns, records int) {
 	for i := range clients {
 		clients[i] = r.dialLeader(b)
 	}
+
 	var rates, cpus []float64
 	body := make([]byte, recordBytes)
 	for b.Loop() {
@@ -83,6 +84,7 @@ func (r *replicated) pipelined(b *testing.B, conns, records int) {
 				}
 			})
 		}
+
 		publishing.Wait()
 		took := time.Since(begin).Seconds()
 		rates, cpus = append(rates, float64(records)/took), append(cpus, (r.cpuSeconds(b)-used)/float64(records)*1e6)
@@ -91,6 +93,7 @@ func (r *replicated) pipelined(b *testing.B, conns, records int) {
 			b.Fatalf("the next record: %+v, %v", ack, err)
 		}
 	}
+
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(median(rates), "records/s")
 	b.ReportMetric(median(cpus), "cpu-s/million")
@@ -112,9 +115,11 @@ func (r *replicated) oneAtATime(b *testing.B, records int) {
 			}
 			waits[i] = time.Since(sent)
 		}
+
 		rates = append(rates, float64(records)/time.Since(begin).Seconds())
 		p50s, p99s = append(p50s, ms(at(waits, 0.5))), append(p99s, ms(at(waits, 0.99)))
 	}
+
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(median(rates), "records/s")
 	b.ReportMetric(median(p50s), "p50-ms")
@@ -144,6 +149,7 @@ func (r *replicated) steadyWaits(b *testing.B, publisher, reader *client.Client,
 	if err != nil {
 		b.Fatal(err)
 	}
+
 	waits := make([]time.Duration, d/every)
 	begin := time.Now()
 	read := make(chan error, 1)
@@ -159,6 +165,7 @@ func (r *replicated) steadyWaits(b *testing.B, publisher, reader *client.Client,
 				read <- fmt.Errorf("record %d came as number %d", due, n)
 				return
 			}
+
 			waits[n] = time.Since(begin.Add(time.Duration(n) * every))
 			n++
 			if n == len(waits) {
@@ -166,8 +173,10 @@ func (r *replicated) steadyWaits(b *testing.B, publisher, reader *client.Client,
 				return
 			}
 		}
+
 		read <- errors.New("the subscription ended")
 	}()
+
 	tick := time.NewTicker(every)
 	for i := 0; i < len(waits); {
 		<-tick.C
@@ -177,6 +186,7 @@ func (r *replicated) steadyWaits(b *testing.B, publisher, reader *client.Client,
 			publisher.PublishAsync(b.Context(), name, client.Record{Body: body})
 		}
 	}
+
 	tick.Stop()
 	if err := <-read; err != nil {
 		b.Fatal(err)

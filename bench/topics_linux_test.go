@@ -65,12 +65,14 @@ func measureTopics(b *testing.B, conns, topics, records int) float64 {
 	for i := range clients {
 		clients[i] = s.dialLeader(b)
 	}
+
 	load := s.newTopicLoad(clients, topics)
 	if records == topics {
 		s.newTopicLoad(clients, 1).publish(b, warmUpRecordsNew)
 	} else {
 		load.publish(b, warmUpRecords)
 	}
+
 	var rates, cpus []float64
 	for b.Loop() {
 		if records == topics {
@@ -81,6 +83,7 @@ func measureTopics(b *testing.B, conns, topics, records int) float64 {
 		rates = append(rates, float64(records)/time.Since(begin).Seconds())
 		cpus = append(cpus, (s.cpuSeconds(b)-used)/float64(records)*1e6)
 	}
+
 	b.Logf("records/s %.0f", rates)
 	load.verify(b)
 	b.ReportMetric(0, "ns/op")
@@ -158,6 +161,7 @@ func (l *topicLoad) publishOver(b *testing.B, conn, records int) {
 				return
 			}
 		}
+
 		if n := l.sent + i; i < records {
 			copy(body, random[n%(len(random)/recordBytes)*recordBytes:])
 			body[0] = byte(conn)
@@ -175,6 +179,7 @@ func (l *topicLoad) verify(b *testing.B) {
 		b.Fatal(err)
 	}
 	defer sub.Close()
+
 	topics := len(l.names[0])
 	counts := make([]int, len(l.clients)*topics)
 	for read := 0; ; read++ {
@@ -184,6 +189,7 @@ func (l *topicLoad) verify(b *testing.B) {
 		} else if err != nil {
 			b.Fatalf("after %d of %d records: %v", read, l.sent*len(l.clients), err)
 		}
+
 		conn, n := int(m.Body[0]), int(binary.BigEndian.Uint32(m.Body[1:]))
 		visit := &counts[conn*topics+n%topics]
 		if m.Topic != l.names[conn][n%topics] || n/topics != *visit {

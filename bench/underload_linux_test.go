@@ -20,6 +20,7 @@ func BenchmarkPublishBesides(b *testing.B) {
 	if *pairMiB > 900 {
 		b.Fatal("-pair: at most 900, or the one without rotation would rotate")
 	}
+
 	s := newSite(b, 4**pairMiB+1024)
 	s.publishBesides(b, false) // the first run pays for new memory
 	var ratio []float64
@@ -34,6 +35,7 @@ func BenchmarkPublishBesides(b *testing.B) {
 		with.add(pair[1])
 		ratio = append(ratio, pair[1].rate/pair[0].rate)
 	}
+
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(median(ratio), "ratio")
 	b.Logf("ratios %.2f", ratio)
@@ -70,14 +72,17 @@ func (s *site) publishBesides(b *testing.B, besides bool) load {
 			"storage.retention_interval": "1s", "storage.scrub_interval": "1s", "storage.scrub_bytes_per_second": "33554432"}
 		spec.MaxBytes = uint64(*pairMiB << 20 / 4)
 	}
+
 	alone := s.prepare(b, 0, settings)
 	alone.Start("n1")
 	defer os.RemoveAll(alone.File("data"))
 	defer alone.Kill("n1")
+
 	p, c := alone.Process("n1"), dialProcess(b, alone, 0)
 	if _, err := c.Topics().Create(b.Context(), "bench.besides", spec); err != nil {
 		b.Fatal(err)
 	}
+
 	body := make([]byte, recordBytes)
 	records := int(*pairMiB << 20 / recordBytes)
 	begin := time.Now()
@@ -88,9 +93,11 @@ func (s *site) publishBesides(b *testing.B, besides bool) load {
 	for range records {
 		last = c.PublishAsync(b.Context(), "bench.besides", client.Record{Body: body})
 	}
+
 	if err := c.Flush(b.Context()); err != nil {
 		b.Fatal(err)
 	}
+
 	took := time.Since(begin).Seconds()
 	broker, own, all = processSeconds(b, p.PID())-broker, processSeconds(b, os.Getpid())-own, machineSeconds(b)-all
 	if ack, err := last.Wait(b.Context()); err != nil || ack.Offset != int64(records)-1 {

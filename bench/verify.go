@@ -55,6 +55,7 @@ func (e *VerificationError) Error() string {
 			problems = append(problems, fmt.Sprintf("%d %s", f.n, f.what))
 		}
 	}
+
 	return fmt.Sprintf("the records of this run did not come back as they were acknowledged: of %d, %s; its figures "+
 		"are no result", e.Expected, strings.Join(problems, ", "))
 }
@@ -91,6 +92,7 @@ func (v *verifier) check(body []byte, again bool) (stamp, bool) {
 	if again {
 		v.seen.Redelivered++
 	}
+
 	seen := &v.streams[s.stream]
 	switch {
 	case s.number == seen.next:
@@ -106,6 +108,7 @@ func (v *verifier) check(body []byte, again bool) (stamp, bool) {
 		v.seen.Duplicated++
 		return s, false
 	}
+
 	v.seen.Received++
 	if s.kind == kindMarker {
 		v.markers++
@@ -119,12 +122,14 @@ func (s *streamProgress) markLate(number uint64) bool {
 		if number < m.from || number >= m.to {
 			continue
 		}
+
 		var rest []numberRange
 		for _, part := range []numberRange{{m.from, number}, {number + 1, m.to}} {
 			if part.from < part.to {
 				rest = append(rest, part)
 			}
 		}
+
 		s.missing = slices.Replace(s.missing, i, i+1, rest...)
 		return true
 	}
@@ -136,6 +141,7 @@ func (v *verifier) finish(acknowledged []uint64) Verification {
 	if v.shared { // the second delivery of a record may be checked before the first
 		v.seen.Duplicated -= min(v.seen.Duplicated, v.seen.Redelivered)
 	}
+
 	for i, n := range acknowledged {
 		seen := &v.streams[i]
 		v.seen.Expected += n
@@ -146,5 +152,6 @@ func (v *verifier) finish(acknowledged []uint64) Verification {
 			v.seen.Lost += n - seen.next
 		}
 	}
+
 	return v.seen
 }

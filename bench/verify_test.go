@@ -26,6 +26,7 @@ func TestVerification(t *testing.T) {
 	if len(want) != len(faults) {
 		t.Fatal("not every fault has its row")
 	}
+
 	const shared = "e2e, group"
 	for _, s := range []bench.Scenario{bench.Pub, bench.Sub, bench.Group, bench.E2E, shared, bench.Latency,
 		bench.Handshake} {
@@ -41,6 +42,7 @@ func TestVerification(t *testing.T) {
 					o = bench.Defaults(bench.E2E)
 					o.Group = true
 				}
+
 				o.Messages = 300
 				o.Duration = time.Nanosecond
 				o.Warmup = 0
@@ -49,11 +51,13 @@ func TestVerification(t *testing.T) {
 				if s == bench.Latency {
 					o.Rate = 10_000
 				}
+
 				if s == bench.Handshake {
 					o.Messages = 60
 					o.Conns = 1
 					o.Kex = []tlsbench.Kex{tlsbench.X25519}
 				}
+
 				r, err := bench.Run(t.Context(), newDouble(t, faults[name]()).target(), o)
 				if fault, ok := errors.AsType[*bench.VerificationError](err); ok != (name != "nothing" &&
 					!(grouped && name == "out of order")) {
@@ -61,11 +65,13 @@ func TestVerification(t *testing.T) {
 				} else if ok && fault.Verification != r.Runs[0].Verified {
 					t.Errorf("the error says %+v, the result %+v", fault.Verification, r.Runs[0].Verified)
 				}
+
 				got := r.Runs[0].Verified
 				readers := uint64(1)
 				if s == bench.E2E || s == bench.Latency {
 					readers = 2
 				}
+
 				verdict.Lost = readers * verdict.Lost
 				verdict.Duplicated = readers * verdict.Duplicated
 				verdict.Reordered = readers * verdict.Reordered
@@ -74,6 +80,7 @@ func TestVerification(t *testing.T) {
 				if s == bench.Handshake {
 					verdict.Expected = 3 * 61 // each mode begins with one
 				}
+
 				verdict.Received = verdict.Expected - verdict.Lost
 				if grouped { // members share the records in any order, and the first ones arrive twice
 					verdict.Reordered, verdict.Redelivered = 0, got.Redelivered
@@ -81,6 +88,7 @@ func TestVerification(t *testing.T) {
 						t.Error("nothing was delivered again")
 					}
 				}
+
 				if got != verdict {
 					t.Errorf("got %+v, want %+v", got, verdict)
 				}
@@ -115,6 +123,7 @@ func TestUnverified(t *testing.T) {
 		if s == bench.Handshake {
 			o.Conns, o.Kex = 1, []tlsbench.Kex{tlsbench.X25519}
 		}
+
 		d := newDouble(t, faults["nothing"]())
 		d.full = true
 		if r, err := bench.Run(t.Context(), d.target(), o); err == nil || len(r.Runs) > 0 {

@@ -56,6 +56,7 @@ func TestA12EachDecisionOnce(t *testing.T) {
 	if m := admin.Request(&protocol.TopicCreate{Name: "mine"}); brokertest.Code(m) != 0 {
 		t.Fatalf("%#v", m)
 	}
+
 	want := map[string]int{"change admin TOPIC_CREATE": 1, "connect admin": 1, "disconnect admin": 1}
 	add := func(key string) { want[key]++ }
 	refused := map[string]bool{}
@@ -67,12 +68,14 @@ func TestA12EachDecisionOnce(t *testing.T) {
 			}
 			add("denied stranger")
 		}
+
 		stranger.Close()
 		add("connect stranger")
 		add("disconnect stranger")
 		if answer, ok := free[k]; ok && answer == 0 {
 			continue
 		}
+
 		request := requestOf(t, k, "mine")
 		switch r := request.(type) {
 		case *protocol.TopicCreate: // or it would be routine
@@ -84,12 +87,14 @@ func TestA12EachDecisionOnce(t *testing.T) {
 		case *protocol.PolicyApply: // the same again
 			r.Document = []byte(document)
 		}
+
 		refused["change admin "+k.String()] = brokertest.Code(admin.Request(request)) != 0
 		if slices.Contains([]string{"manage", "admin", "backup", "issue"}, verb) && !reads[k] ||
 			k == protocol.KindScheduleCancel || k == protocol.KindFence {
 			add("change admin " + k.String())
 		}
 	}
+
 	got := map[string]int{}
 	for _, l := range end() {
 		name := l.Identity[strings.LastIndex(l.Identity, "/")+1:]
@@ -100,10 +105,12 @@ func TestA12EachDecisionOnce(t *testing.T) {
 		if l.Event == audit.Read || l.Event == audit.Write || l.Request == "policy.file" { // other tests have these
 			continue
 		}
+
 		got[strings.TrimSpace(fmt.Sprintf("%s %s %s", l.Event, name, l.Request))]++
 		if l.Serial == "" || l.Key == "" || l.Remote == "" {
 			t.Errorf("who or from where is missing: %+v", l)
 		}
+
 		switch l.Event {
 		case "change":
 			unnamed := l.Resource == "" && l.Outcome == "ok"
@@ -121,6 +128,7 @@ func TestA12EachDecisionOnce(t *testing.T) {
 			}
 		}
 	}
+
 	for _, key := range slices.Sorted(maps.Keys(want)) {
 		if got[key] == 0 && got["change admin"] > 0 && refused[key] { // After many refusals, the log only counts them.
 			got["change admin"]--
@@ -131,6 +139,7 @@ func TestA12EachDecisionOnce(t *testing.T) {
 		}
 		delete(got, key)
 	}
+
 	maps.DeleteFunc(got, func(_ string, lines int) bool { return lines == 0 })
 	if len(got) > 0 {
 		t.Errorf("too many: %v", got)

@@ -45,18 +45,21 @@ func TestStaleAuthorityAfterPartition(t *testing.T) {
 				t.Fatalf("%#v", m)
 			}
 		}
+
 		time.Sleep(time.Second)
 		victim := dialStatusOnly(t, cut, "victim")
 		subscribe := &protocol.Subscribe{Sub: 1, Patterns: []string{"busy"}, Start: protocol.StartEarliest}
 		if m := victim.Request(subscribe); m.Kind() != protocol.KindSubscribed {
 			t.Fatalf("%#v", m)
 		}
+
 		others := func(set func(from, to string)) {
 			for _, id := range ids[:2] {
 				set(id, ids[2])
 				set(ids[2], id)
 			}
 		}
+
 		others(s.Peers.Hold)
 		revoke(t, admin, s.PKI.Client("victim").ID)
 		time.Sleep(time.Minute)
@@ -68,6 +71,7 @@ func TestStaleAuthorityAfterPartition(t *testing.T) {
 				t.Errorf("while the node was cut off the victim got %v", m.Kind())
 			}
 		}
+
 		others(s.Peers.Release)
 		back := time.Now()
 		for code := protocol.CodeNoQuorum; code != protocol.CodeRevoked; time.Sleep(20 * time.Millisecond) {
@@ -80,6 +84,7 @@ func TestStaleAuthorityAfterPartition(t *testing.T) {
 				t.Fatalf("%v after the node came back the victim got %#v", time.Since(back), m)
 			}
 		}
+
 		for {
 			m, err := victim.ReadFrame()
 			if err != nil {
@@ -89,6 +94,7 @@ func TestStaleAuthorityAfterPartition(t *testing.T) {
 				t.Errorf("after the node came back the victim got %v", m.Kind())
 			}
 		}
+
 		time.Sleep(time.Second)
 		cut.Dial(t, "orders")
 	})
@@ -106,6 +112,7 @@ func TestStaleAuthorityWithLeader(t *testing.T) {
 		for _, id := range ids[1:] {
 			victims[id] = s.Nodes[id].Dial(t, "victim")
 		}
+
 		failpoint.Arm("fsm.apply", failpoint.Hang, 2) // the leader applies it first
 		revoke(t, admin, s.PKI.Client("victim").ID)
 		revoked := time.Now()
@@ -123,9 +130,11 @@ func TestStaleAuthorityWithLeader(t *testing.T) {
 				t.Errorf("%s: ended after %v with %#v", id, took, last)
 			}
 		}
+
 		if lags != 1 {
 			t.Errorf("%d nodes lag, want 1", lags)
 		}
+
 		failpoint.Disarm()
 		time.Sleep(time.Second)
 		for id := range victims {

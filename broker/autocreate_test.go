@@ -38,6 +38,7 @@ func floodWithCreations(t *testing.T, names []string) {
 	n, _ := inBubble(t, func(*session.Limits) {})
 	failpoint.Arm("raft.append", failpoint.Hang, 1)
 	defer failpoint.Disarm()
+
 	grown := grownBy(func() {
 		for range 4 {
 			c := n.Dial(t, "greedy")
@@ -52,6 +53,7 @@ func floodWithCreations(t *testing.T, names []string) {
 	if grown > 8<<20 {
 		t.Errorf("64 requests of clients that have left made the broker grow by %d MiB", grown>>20)
 	}
+
 	failpoint.Disarm()
 	if a := n.Dial(t, "greedy").Publish("later", 0, "x"); a.Kind() != protocol.KindPublished {
 		t.Errorf("%+v", a)
@@ -66,6 +68,7 @@ func TestAutoCreateOfLeavingClient(t *testing.T) {
 		c := n.Dial(t, "admin")
 		failpoint.Arm("raft.append", failpoint.Hang, 1)
 		defer failpoint.Disarm()
+
 		c.Send(&protocol.TopicResolve{Names: []string{"by.resolve"}, Create: true})
 		c.Send(&protocol.TopicCreate{Name: "by.create", Auto: true})
 		synctest.Wait()
@@ -94,11 +97,14 @@ func TestAutoCreateOfDeletedTopic(t *testing.T) {
 				func(r state.Result, _ uint64, err error) { deleted.Store(err == nil && r.Status == state.StatusOK) })
 			synctest.Wait()
 		}
+
 		failpoint.Arm("raft.append", failpoint.Hang, 1)
 		defer failpoint.Disarm()
+
 		for range 8 { // with enough entries in flight, further commands wait and then share one
 			deleteTopic()
 		}
+
 		c.Send(&protocol.TopicResolve{Names: []string{"brief"}, Create: true})
 		synctest.Wait()
 		deleteTopic()
@@ -126,9 +132,11 @@ func TestAutoCreateOfManyNames(t *testing.T) {
 		for _, resolved := range m.Topics {
 			got = append(got, fmt.Sprint(resolved.Partitions))
 		}
+
 		for _, e := range m.Errors {
 			got[e.Part] = e.Code.String()
 		}
+
 		if want := []string{"2", "3", "not_found", "5", "2", "3", "limit", "3"}; !slices.Equal(got, want) {
 			t.Errorf("partitions or errors: %q, want %q", got, want)
 		}

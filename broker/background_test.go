@@ -32,6 +32,7 @@ func TestBacklogSlowsCompactedTopicsOnly(t *testing.T) {
 			_, err := fast.Topics().Create(t.Context(), name, client.TopicSpec{Compact: true})
 			noError(t, err)
 		}
+
 		seconds := func(c *client.Client, name string, records int) int {
 			began := time.Now()
 			for range records {
@@ -40,11 +41,13 @@ func TestBacklogSlowsCompactedTopicsOnly(t *testing.T) {
 			noError(t, c.Flush(t.Context()))
 			return int(time.Since(began).Round(time.Second).Seconds())
 		}
+
 		stop := tick.Start(t.Context(), func(ctx context.Context) {
 			for range tick.Every(ctx, background.Lease/4) {
 				leader.Log.Scheduler().Limit("table", rate)
 			}
 		})
+
 		time.Sleep(time.Second)
 		got := [4]int{seconds(fast, "table", 6), seconds(fast, "other", 6), seconds(other, "table", 1)}
 		stop()
@@ -88,12 +91,14 @@ func TestBacklogSlowsEveryWayToPublish(t *testing.T) {
 		limitCompacted(t, n, rate)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
+
 		r := client.Record{Key: []byte("k"), Body: make([]byte, rate)}
 		compressing := clientAt(t, n, "noisy")
 		atomic := clientAt(t, n, "atomic")
 		delaying := clientAt(t, n, "delaying")
 		web, kafka := webtest.Dial(t, n, "web"), kafkatest.Dial(t, n, "kafka")
 		check := func(_ any, err error) { noError(t, err) }
+
 		for name, send := range map[string]func(){
 			"compressed": func() { check(compressing.Publish(ctx, "table", r)) },
 			"atomic":     func() { check(atomic.PublishAtomic(ctx, client.AtomicRecord{Topic: "table", Record: r})) },
@@ -129,6 +134,7 @@ func TestBacklogHoldsNoOtherProducer(t *testing.T) {
 		if time.Since(began) > time.Second {
 			t.Errorf("another topic has waited for %v", time.Since(began))
 		}
+
 		running.Wait()
 		if time.Since(began) < 8*time.Second {
 			t.Errorf("the compacted topic has waited only for %v", time.Since(began))
@@ -147,10 +153,12 @@ func TestColdReadsYield(t *testing.T) {
 		noError(t, n.Replica.Rotate(t.Context()))
 		fillTopic(t, c, "active", 4, 200<<10)
 		time.Sleep(10 * time.Second)
+
 		for name, waits := range map[string]bool{"sealed": true, "active": false} {
 			n.Log.Scheduler().Appended(1)
 			for n.Log.Scheduler().ColdRead(1<<30) < 100*time.Millisecond {
 			}
+
 			began := time.Now()
 			noError(t, c.SubscribeFunc(t.Context(), client.SubscribeOptions{Topics: []string{name},
 				From: client.Earliest(), StopAtEnd: true}, func(*client.Message) error { return nil }))

@@ -23,6 +23,7 @@ func wantOutcomes(t *testing.T, c *brokertest.Raw, want string, batches ...proto
 	if !ok {
 		t.Fatalf("%+v", answer)
 	}
+
 	got := make([]string, len(m.Batches))
 	for i, b := range m.Batches {
 		got[i] = fmt.Sprint(b.Offset)
@@ -30,12 +31,14 @@ func wantOutcomes(t *testing.T, c *brokertest.Raw, want string, batches ...proto
 			got[i] = "=" + got[i]
 		}
 	}
+
 	for _, e := range m.Errors {
 		got[e.Part] = e.Code.String()
 		if e.Outcome != protocol.OutcomeRejected || e.Text == "" {
 			t.Errorf("%+v", e)
 		}
 	}
+
 	if !slices.Equal(got, strings.Fields(want)) {
 		t.Errorf("outcomes %v, want %s", got, want)
 	}
@@ -86,6 +89,7 @@ func TestIncarnationOfAnotherTopic(t *testing.T) {
 	for i := range batches {
 		batches[i].Incarnation = secret
 	}
+
 	wantOutcomes(t, c, "recreated not_found denied", batches...)
 	if stored := nextSequence(n, "secret"); stored != 0 {
 		t.Errorf("secret has %d records", stored)
@@ -118,6 +122,7 @@ func TestDeliverSharesFrames(t *testing.T) {
 	for i := range 30 {
 		batches = append(batches, brokertest.PublishOf(fmt.Sprint("t.", i), 0, strings.Repeat("x", 4000)).Batches[0])
 	}
+
 	wantOutcomes(t, c, strings.Repeat("0 ", 30), batches...)
 	c.Request(&protocol.Subscribe{Sub: 1, Patterns: []string{"t.*"}, Start: protocol.StartEarliest,
 		CreditBytes: 1 << 30, CreditRecords: 10})
@@ -129,6 +134,7 @@ func TestDeliverSharesFrames(t *testing.T) {
 		}
 		return d.Parts[0].Topic
 	}
+
 	c.Publish(receive(10), 0, strings.Repeat("x", 1<<20-100))
 	c.Send(&protocol.Credit{Sub: 1, Records: 100})
 	receive(20)
@@ -142,6 +148,7 @@ func TestAutoCreateIsAudited(t *testing.T) {
 	for i := range 500 {
 		want = append(want, fmt.Sprint("t.", i))
 	}
+
 	n.Dial(t, "orders").Request(&protocol.TopicResolve{Names: slices.Repeat(want, 2), Create: true})
 	lines := end()
 	for _, l := range lines {
@@ -149,6 +156,7 @@ func TestAutoCreateIsAudited(t *testing.T) {
 			got = append(got, strings.Fields(l.Resource)...)
 		}
 	}
+
 	if !slices.Equal(got, want) || len(lines) > 20 {
 		t.Errorf("%d lines name %v", len(lines), got)
 	}

@@ -25,6 +25,7 @@ func TestClients(t *testing.T) {
 		asked, busy := s.Nodes[ids[0]], s.Nodes[ids[1]]
 		const identities, each = 12, protocol.ClientsMax/12 + 1
 		expires := map[string]time.Time{}
+
 		for i := range identities {
 			cert := s.PKI.Must(ca.Request{Name: fmt.Sprint("c", i), TTL: time.Duration(20-i) * time.Hour})
 			expires[cert.ID] = cert.Leaf.NotAfter
@@ -34,6 +35,7 @@ func TestClients(t *testing.T) {
 				busy.ConnectWith(t, conf).Hello()
 			}
 		}
+
 		s.Kill(ids[2])
 		busy.Connect(t, s.PKI.Client("without-hello"))
 		admin := s.PKI.Client("admin")
@@ -43,6 +45,7 @@ func TestClients(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer c.Close(t.Context())
+
 		list, silent, err := c.Cluster().Clients(t.Context())
 		if err != nil || len(list) != 1+identities*each || !slices.Equal(silent, ids[2:]) {
 			t.Fatalf("%d connections, silent %v: %v", len(list), silent, err)
@@ -50,12 +53,14 @@ func TestClients(t *testing.T) {
 		if own := list[0]; own.Node != ids[0] || !strings.HasPrefix(own.Name, "waxwing-go") || !own.PostQuantum {
 			t.Errorf("own connection: %+v", own)
 		}
+
 		for i, got := range list[1:] {
 			if got.Node != ids[1] || got.Name != "raw" || got.Group != "CurveP256" || got.Resumed != (i%each != 0) ||
 				!got.Expires.Equal(expires[got.Principal]) {
 				t.Fatalf("connection %d: %+v", i, got)
 			}
 		}
+
 		delete(expires, "spiffe://test.example/client/c0")
 		delete(expires, "spiffe://test.example/client/c1")
 		if got := expirySeries(t, busy); !maps.EqualFunc(got, expires, time.Time.Equal) {
@@ -69,6 +74,7 @@ func expirySeries(t *testing.T, n *brokertest.Node) map[string]time.Time {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	series := map[string]time.Time{}
 	for _, f := range families {
 		if f.GetName() == "waxwing_client_certificate_expiry_seconds" {

@@ -20,18 +20,21 @@ func TestClusterStatus(t *testing.T) {
 				got.Members[2].Applied == 0 {
 				t.Errorf("%s: %+v", id, got)
 			}
+
 			for _, bad := range []string{"", "a/b", "ü", "n 4"} {
 				if m := c.Request(&protocol.MemberJoin{Node: bad, Address: "h:1"}); brokertest.Code(
 					m) != protocol.CodeInvalid {
 					t.Errorf("join %q: %+v", bad, m)
 				}
 			}
+
 			if m := c.Request(&protocol.MemberRemove{Node: "n9"}); brokertest.Code(m) != protocol.CodeNotFound {
 				t.Errorf("remove n9: %+v", m)
 			}
 			if m := c.Request(&protocol.LeaderTransfer{Node: id}); m.Kind() != protocol.KindOK {
 				t.Errorf("transfer to %s: %+v", id, m)
 			}
+
 			time.Sleep(time.Second) // the answer says that the old one leads no more; the new one has yet to be elected
 			if _, self := n.Replica.Leader(); !self {
 				t.Errorf("%s does not lead", id)
@@ -53,6 +56,7 @@ func TestClusterStatusNoQuorum(t *testing.T) {
 				left = n
 			}
 		}
+
 		dialStatusOnly := func() *brokertest.Raw {
 			c := left.Connect(t, left.PKI.Client("admin"))
 			c.Send(&protocol.Hello{Versions: []uint64{protocol.Version}, Features: []string{"no_quorum", "other"}})
@@ -62,21 +66,25 @@ func TestClusterStatusNoQuorum(t *testing.T) {
 			}
 			return c
 		}
+
 		before := dialStatusOnly()
 		if m := before.Request(&protocol.TopicList{}); m.Kind() != protocol.KindTopics {
 			t.Errorf("with a leader: %+v", m)
 		}
+
 		for id, n := range s.Nodes {
 			if n != left {
 				s.Kill(id)
 			}
 		}
+
 		time.Sleep(15 * time.Second)
 		for _, c := range []*brokertest.Raw{before, dialStatusOnly()} {
 			if got, ok := c.Request(&protocol.ClusterStatus{}).(*protocol.Cluster); !ok || got.Leader != "" ||
 				len(got.Members) != 3 {
 				t.Errorf("%+v", got)
 			}
+
 			for _, m := range []protocol.Message{&protocol.TopicList{}, &protocol.PolicyGet{},
 				&protocol.Publish{Batches: []protocol.PublishBatch{{Topic: "orders",
 					Count: 1}}}, &protocol.MemberRemove{Node: "n1"}} {

@@ -33,12 +33,14 @@ func withColdTopic(t *testing.T, test func(*testing.T, *brokertest.Node)) {
 				rand.Read(body[:len(body)/4])
 				blob = batch.AppendRecord(blob, &batch.Record{Body: body})
 			}
+
 			blob, _ = new(batch.Compressor).Append(nil, blob)
 			if m := r.Request(&protocol.Publish{Batches: []protocol.PublishBatch{{Topic: "cold", Sequence: i,
 				Count: count, Records: blob}}}); m.Kind() != protocol.KindPublished {
 				t.Fatalf("%#v", m)
 			}
 		}
+
 		r.Close()
 		noError(t, n.Replica.Rotate(t.Context()))
 		time.Sleep(10 * time.Second)
@@ -48,6 +50,7 @@ func withColdTopic(t *testing.T, test func(*testing.T, *brokertest.Node)) {
 				n.Log.Scheduler().ColdRead(1 << 30)
 			}
 		})()
+
 		time.Sleep(3 * time.Second) // until the rate has settled
 		test(t, n)
 	})
@@ -90,20 +93,24 @@ func TestColdReadsHoldUpNoLeases(t *testing.T) {
 		c := clientAt(t, n, "c")
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
+
 		_, err := c.Groups().Create(ctx, "g",
 			client.GroupSpec{Topics: []string{"cold"}, AckWait: time.Second, MaxDeliver: 1}, client.Earliest())
 		noError(t, err)
 		sub, err := c.Subscribe(ctx, client.SubscribeOptions{Topics: []string{"cold"}, From: client.Earliest()})
 		noError(t, err)
 		defer sub.Close()
+
 		k, err := c.OpenConsumer(ctx, "g", client.ConsumeOptions{Window: coldRecords})
 		noError(t, err)
 		defer k.Close()
+
 		began := time.Now()
 		for range coldRecords {
 			_, err := k.Next(ctx)
 			noError(t, err)
 		}
+
 		if took := time.Since(began); took >= 100*time.Millisecond {
 			t.Errorf("leased records have waited for %v", took)
 		}

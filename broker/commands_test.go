@@ -29,6 +29,7 @@ func commandFrames(r *brokertest.Raw) []protocol.Message {
 	all.Filters, all.DeadLetter = nil, ""
 	nack := protocol.Settlement{Op: protocol.SettleNack, ID: id, Count: 1, Attempt: 1, HasDelay: true,
 		DelayMs: 3_600_000} // a redelivery of record 1 would make the next settlement stale
+
 	return []protocol.Message{
 		&protocol.TopicCreate{Name: "orders", Spec: protocol.TopicSpec{Partitions: 1, MaxAge: 1 << 60,
 			MaxBytes: 1 << 40, MaxRecords: 1 << 40}},
@@ -91,8 +92,10 @@ func TestCommandsAtTheirLimits(t *testing.T) {
 		case e.Code == protocol.CodeInternal || strings.Contains(e.Text, "malformed"):
 			t.Errorf("%v, %s: %v %s", m.Kind(), what, e.Code, e.Text)
 		}
+
 		return got
 	}
+
 	frames := commandFrames(r)
 	for i, m := range frames {
 		switch got := ask("as it is", m).(type) {
@@ -113,6 +116,7 @@ func TestCommandsAtTheirLimits(t *testing.T) {
 			ask(what, changed)
 		}
 	}
+
 	if sent < 300 || done < 100 {
 		t.Errorf("%d frames were sent, %d took effect", sent, done)
 	}
@@ -127,23 +131,27 @@ func FuzzCommands(f *testing.F) {
 	if len(seeds) != 26 {
 		f.Fatalf("%d seeds", len(seeds))
 	}
+
 	kinds := map[protocol.Kind]bool{}
 	for _, m := range seeds {
 		kinds[m.Kind()] = true
 		f.Add(protocol.AppendFrame(nil, m, 1)[4:])
 	}
+
 	cert := n.PKI.Client(longestClient())
 	f.Fuzz(func(t *testing.T, body []byte) {
 		_, m, err := protocol.Decode(body)
 		if err != nil || !kinds[m.Kind()] || forced(m) {
 			return
 		}
+
 		got, err := r.TryRequest(m)
 		if err != nil { // it may have revoked itself, or asked for what ends a connection
 			r = n.Connect(t, cert)
 			r.Hello()
 			return
 		}
+
 		if e, ok := got.(*protocol.Error); ok &&
 			(e.Code == protocol.CodeInternal || strings.Contains(e.Text, "malformed entry")) {
 			t.Errorf("%#v: %v %s", m, e.Code, e.Text)
@@ -182,6 +190,7 @@ func atLimits(t *testing.T, m protocol.Message) func(func(string, protocol.Messa
 				if !more {
 					break
 				}
+
 				if accepted(changed) && !yield(fmt.Sprintf("%s at limit %d", name, n), changed) {
 					return
 				}
@@ -239,6 +248,7 @@ func limit(m protocol.Message, v reflect.Value, n int) bool {
 		if v.Len() > 0 {
 			item = v.Index(0)
 		}
+
 		fill := func(n int) {
 			list := reflect.MakeSlice(v.Type(), n, n)
 			for i := range n {
@@ -246,6 +256,7 @@ func limit(m protocol.Message, v reflect.Value, n int) bool {
 			}
 			v.Set(list)
 		}
+
 		fill([]int{longest(12_000, func(n int) bool { fill(n); return accepted(m) }), 0}[min(n, 1)])
 		return n < 2
 	case reflect.Int64, reflect.Int32:
@@ -256,6 +267,7 @@ func limit(m protocol.Message, v reflect.Value, n int) bool {
 		v.SetInt(values[min(n, len(values)-1)])
 		return n < len(values)
 	}
+
 	values := []uint64{math.MaxUint64, math.MaxInt64, 365 * 24 * 3_600_000, math.MaxUint32, math.MaxUint16, 2, 1, 0}
 	v.SetUint(values[min(n, len(values)-1)]) // truncated if too large
 	return n < len(values)

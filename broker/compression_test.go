@@ -31,6 +31,7 @@ func TestCompressedDelivery(t *testing.T) {
 	if !slices.Contains(zstd.Welcome.Features, protocol.FeatureZstd) {
 		t.Errorf("features %q", zstd.Welcome.Features)
 	}
+
 	const count = 500 // more than the smallest blob has bytes
 	var sent, unpacked [][]byte
 	for i, size := range []int{1, 0, 2, 200, 201, 202, 3, 203} {
@@ -39,12 +40,14 @@ func TestCompressedDelivery(t *testing.T) {
 		if size > 0 && size < 10 {
 			blob = records
 		}
+
 		sent, unpacked = append(sent, blob), append(unpacked, records)
 		if m := zstd.Request(&protocol.Publish{Batches: []protocol.PublishBatch{{Topic: "t", Sequence: uint64(i * count),
 			Count: count, Records: blob}}}); m.Kind() != protocol.KindPublished {
 			t.Fatalf("%#v", m)
 		}
 	}
+
 	for r, want := range map[*brokertest.Raw][][]byte{zstd: sent, plain: unpacked} {
 		r.Request(&protocol.Subscribe{Sub: 1, Patterns: []string{"t"}, Start: protocol.StartEarliest,
 			CreditBytes: 1 << 30, CreditRecords: 1 << 30})
@@ -58,6 +61,7 @@ func TestCompressedDelivery(t *testing.T) {
 				}
 				part.Records -= b.Count
 			}
+
 			if part.Next != int64(b.End()) || part.Records != 0 || len(part.Batches) > 256<<10 {
 				t.Fatalf("%d bytes up to %d: next %d, %d records too many", len(part.Batches), b.End(), part.Next, part.Records)
 			}
@@ -73,6 +77,7 @@ func TestCompressionEvadesNoLimit(t *testing.T) {
 		l.WindowBytes = 40_000
 		l.InFlightBytes = 1_500_000
 	})
+
 	r := n.Dial(t, "c")
 	publish := func(atomic bool, batches, records, bodyBytes int) protocol.Message {
 		m := &protocol.Publish{Atomic: atomic}
@@ -82,6 +87,7 @@ func TestCompressionEvadesNoLimit(t *testing.T) {
 		}
 		return r.Request(m)
 	}
+
 	reached(t, n, publish(false, 1, 1, 20_000), protocol.CodeTooLarge, "record_bytes")
 	reached(t, n, publish(false, 60, 3, 10_000), protocol.CodeOverloaded, "in_flight_bytes")
 	for name, m := range map[string]protocol.Message{"batch": publish(false, 1, 4, 10_000),
@@ -90,6 +96,7 @@ func TestCompressionEvadesNoLimit(t *testing.T) {
 			t.Errorf("%s: %#v", name, m)
 		}
 	}
+
 	one := compressedBlob(1, 100)
 	for _, m := range []protocol.Message{
 		&protocol.Schedule{Topic: "t", Records: one},
@@ -112,10 +119,12 @@ func TestCompressedStoppedMember(t *testing.T) {
 		for i := range uint64(28) {
 			r.Request(&protocol.Publish{Batches: []protocol.PublishBatch{{Topic: "t", Sequence: i, Count: 1, Records: blob}}})
 		}
+
 		spec := client.GroupSpec{Topics: []string{"t"}}
 		if _, err := dial(t, n, "c").Groups().Create(t.Context(), "g", spec, client.Earliest()); err != nil {
 			t.Fatal(err)
 		}
+
 		r.Send(&protocol.Consume{Sub: 1, Group: "g", Member: [16]byte{1}, Window: 100})
 		time.Sleep(time.Second)
 		if sent := counted(t, n, "waxwing_delivered_bytes_total", ""); sent == 0 || sent > 3<<20 {

@@ -68,14 +68,18 @@ func (s *Server) addConn(c *conn) (fail *apierror.Error) {
 	if c.session, fail = s.Connect(c.ctx, c.peer, t); fail != nil {
 		return fail
 	}
+
 	c.caller = c.session.caller
 	c.out.countIn(c.caller.Account.Unsent)
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.closing {
 		c.caller.Lifetime.Disconnect()
 		return apierror.ErrShutdown
 	}
+
 	s.conns[c] = struct{}{}
 	return nil
 }
@@ -103,9 +107,11 @@ func (c *conn) onPartialFrame(bytes int) {
 	case c.frameBegan.IsZero():
 		c.frameBegan = time.Now()
 	}
+
 	if bytes > 0 {
 		until = c.frameBegan.Add(frameTimeout + time.Duration(bytes/frameBytesPerSlice)*time.Second)
 	}
+
 	c.tls.SetReadDeadline(until)
 	c.keepEndDeadlines()
 }
@@ -117,8 +123,10 @@ func (c *conn) onLargeFrame(bytes int) error {
 		c.caller.Input.Release()
 		return nil
 	}
+
 	c.keepAlive.begin(c)
 	defer c.keepAlive.end()
+
 	waited, err := c.caller.Input.Reserve(bytes)
 	if waited > 0 {
 		c.frameBegan = c.frameBegan.Add(waited)
@@ -151,6 +159,7 @@ func (c *conn) endDeadlines() {
 func (c *conn) serve(ctx context.Context) {
 	stop := context.AfterFunc(ctx, func() { c.finish(apierror.ErrShutdown) })
 	defer stop()
+
 	c.caller.Lifetime.Begin()
 	c.work.Go(c.writeLoop)
 	err := c.readLoop()
@@ -160,6 +169,7 @@ func (c *conn) serve(ctx context.Context) {
 		c.work.Wait()
 		return session.Traffic{Requests: c.requests, ReceivedBytes: c.received, SentBytes: c.sent}
 	})
+
 	c.out.end()
 	c.tls.SetReadDeadline(time.Now().Add(finishTimeout))
 	identity.Drain(c.tls)
@@ -170,11 +180,13 @@ func (c *conn) readLoop() error {
 	c.frames.OnPartial(c.onPartialFrame)
 	c.frames.OnLarge(c.onLargeFrame)
 	defer c.keepAlive.end()
+
 	for {
 		body, err := c.frames.Next()
 		if err != nil {
 			return frameError(err)
 		}
+
 		c.keepAlive.begin(c)
 		if err := c.out.awaitRoom(c.ctx); err != nil {
 			return err
@@ -182,11 +194,13 @@ func (c *conn) readLoop() error {
 		if err := c.caller.Input.AwaitRoom(); err != nil { // also drops the buffered frames of a disconnected client
 			return err
 		}
+
 		c.requests++
 		c.received += uint64(len(body))
 		if err := c.dispatch(body); err != nil {
 			return err
 		}
+
 		c.keepAlive.end()
 		if c.frames.Buffered() == 0 {
 			c.frames.Release()
@@ -207,6 +221,7 @@ func frameError(err error) error {
 			fmt.Sprintf("a frame was not complete within %v after its first byte; send whole frames",
 				frameTimeout))
 	}
+
 	return err
 }
 
@@ -220,11 +235,13 @@ func (c *conn) writeLoop() {
 			c.writeLast(buf)
 			return
 		}
+
 		buf, wanted := c.out.take()
 		if err := c.write(buf); err != nil {
 			c.finish(nil)
 			return
 		}
+
 		c.out.giveBack(buf)
 		if c.out.finished() {
 			c.finish(nil)
@@ -248,6 +265,7 @@ func (c *conn) write(buf []byte) error {
 		buf = buf[len(piece):]
 		c.sent += uint64(len(piece))
 	}
+
 	// TLS may write on its own, to answer a client's key update. An expired deadline would fail that write and all
 	// later ones.
 	c.noWriteDeadline()
@@ -283,9 +301,11 @@ func (c *conn) reportWriteTimeout(err error) {
 func (c *conn) finish(fail *apierror.Error) {
 	c.ending.Lock()
 	defer c.ending.Unlock()
+
 	if c.ended {
 		return
 	}
+
 	c.ended = true
 	if fail == nil {
 		c.closeSocket()
@@ -293,6 +313,7 @@ func (c *conn) finish(fail *apierror.Error) {
 		c.cancel(io.EOF)
 		return
 	}
+
 	event := &protocol.Event{Type: protocol.EventClosing, Code: fail.Code(), Text: fail.Text(),
 		Retry: fail.Code().Retryable()}
 	if fail.Code() == protocol.CodeShutdown {
@@ -300,6 +321,7 @@ func (c *conn) finish(fail *apierror.Error) {
 	} else {
 		c.out.endWith(event)
 	}
+
 	c.endBy = time.Now().Add(finishTimeout)
 	c.cancel(fail)
 	c.endDeadlines()

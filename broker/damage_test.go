@@ -38,10 +38,12 @@ func withDamage(t *testing.T, test func(*testing.T, *brokertest.Node)) {
 			r.Publish("t", uint64(i), body(i))
 			time.Sleep(time.Second)
 		}
+
 		r.Close()
 		if err := errors.Join(n.Replica.Rotate(t.Context()), n.Log.WaitSealed(t.Context(), 1)); err != nil {
 			t.Fatal(err)
 		}
+
 		name := filepath.Join(n.Log.Status()[0].Dir, "000001.vlog")
 		n.Cluster.Stop(n.ID) // nothing stays in memory
 		b, err := os.ReadFile(name)
@@ -49,10 +51,12 @@ func withDamage(t *testing.T, test func(*testing.T, *brokertest.Node)) {
 		if err != nil || at < 0 {
 			t.Fatalf("the record is not in %s: %v", name, err)
 		}
+
 		copy(b[at:], "DAMAGED!")
 		if err := os.WriteFile(name, b, 0o600); err != nil {
 			t.Fatal(err)
 		}
+
 		n.Cluster.Start(n.ID)
 		test(t, n.Cluster.Nodes[n.ID])
 	})
@@ -89,6 +93,7 @@ func subscribeToDamage(t *testing.T, n *brokertest.Node) {
 			got = append(got, m.Offset)
 			return nil
 		})
+
 		wantOffsets(t, fmt.Sprint("from ", from), got, want...)
 		if errors.Is(err, client.ErrCorrupt) != (from < 6) {
 			t.Errorf("from %d: %v", from, err)
@@ -113,6 +118,7 @@ func consumeDamage(t *testing.T, n *brokertest.Node) {
 				d.Ack()
 			}
 		}
+
 		wantOffsets(t, name, got, want...)
 		if !errors.Is(err, client.ErrCorrupt) {
 			t.Errorf("%s: %v, want corrupt", name, err)
@@ -154,11 +160,13 @@ func fetchDamage(t *testing.T, n *brokertest.Node) {
 		for _, r := range records {
 			got, times[r.Offset] = append(got, r.Offset), r.TimeMs
 		}
+
 		wantOffsets(t, fmt.Sprint("from ", from), got, want...)
 		if (p.ErrorCode == kafka.KafkaStorageError) != (from == 5) {
 			t.Errorf("from %d: error code %d", from, p.ErrorCode)
 		}
 	}
+
 	for ms, want := range map[int64]int64{times[4]: 4, times[4] + 1: -1, times[7]: 7} {
 		p := kafkatest.Do[*kmsg.ListOffsetsResponse](k, &kmsg.ListOffsetsRequest{Version: 7,
 			Topics: []kmsg.ListOffsetsRequestTopic{{Topic: "t", Partitions: []kmsg.ListOffsetsRequestTopicPartition{

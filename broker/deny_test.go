@@ -16,6 +16,7 @@ func TestA04DenyOnEveryPath(t *testing.T) {
 			`">"`) + "    deny:\n      - {verbs: [subscribe], topics: [a.secret, later.secret]}\n"})
 	admin := n.Dial(t, "admin")
 	var incarnation uint64
+
 	for i, name := range []string{"a.secret", "a.open"} {
 		m, ok := admin.Request(&protocol.TopicCreate{Name: name}).(*protocol.Topic)
 		if !ok {
@@ -24,12 +25,14 @@ func TestA04DenyOnEveryPath(t *testing.T) {
 		if i == 0 {
 			incarnation = m.Info.Incarnation
 		}
+
 		for k := range 3 {
 			if m := admin.Publish(name, uint64(k), "kept in "+name); brokertest.Code(m) != 0 {
 				t.Fatalf("%#v", m)
 			}
 		}
 	}
+
 	for name, sub := range map[string]protocol.Subscribe{
 		"latest":   {Start: protocol.StartLatest},
 		"earliest": {Start: protocol.StartEarliest},
@@ -51,9 +54,11 @@ func TestA04DenyOnEveryPath(t *testing.T) {
 			if m := admin.Publish("a.secret", nextSequence(n, "a.secret"), "live"); brokertest.Code(m) != 0 {
 				t.Fatalf("%#v", m)
 			}
+
 			if m := admin.Publish("a.open", nextSequence(n, "a.open"), "last"); brokertest.Code(m) != 0 {
 				t.Fatalf("%#v", m)
 			}
+
 			end := nextSequence(n, "a.open")
 			for {
 				switch m := c.Receive().(type) {
@@ -74,12 +79,14 @@ func TestA04DenyOnEveryPath(t *testing.T) {
 			}
 		})
 	}
+
 	t.Run("born later", func(t *testing.T) {
 		c := n.Dial(t, "c")
 		if m := c.Request(&protocol.Subscribe{Sub: 1, Patterns: []string{">"}, CreditBytes: 1 << 30,
 			CreditRecords: 1 << 30}); m.Kind() != protocol.KindSubscribed {
 			t.Fatalf("%#v", m)
 		}
+
 		for _, name := range []string{"later.secret", "later.open"} {
 			if m := admin.Request(&protocol.TopicCreate{Name: name}); brokertest.Code(m) != 0 {
 				t.Fatalf("%#v", m)
@@ -88,6 +95,7 @@ func TestA04DenyOnEveryPath(t *testing.T) {
 				t.Fatalf("%#v", m)
 			}
 		}
+
 		for {
 			switch m := c.Receive().(type) {
 			case *protocol.Deliver:

@@ -16,6 +16,7 @@ func (c *conn) dispatch(body []byte) error {
 	if err != nil {
 		return malformed(err)
 	}
+
 	var m protocol.Message
 	if kind == protocol.KindPublish {
 		publish := publishes.Get().(*protocol.Publish)
@@ -26,6 +27,7 @@ func (c *conn) dispatch(body []byte) error {
 	} else {
 		return c.session.unknownKind(kind, id)
 	}
+
 	err = protocol.DecodeRequest(body, m)
 	if wrong, ok := errors.AsType[*codec.FieldError](err); ok && id != 0 { // the connection can go on after an answer
 		c.caller.Answer(id, nil, badField(wrong))

@@ -28,6 +28,7 @@ func TestEraseWithin(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		for way, remove := range map[string]func(){
 			"expired": func() { publish("kept", client.Record{Body: secret, TTL: time.Millisecond}) },
 			"deleted": func() {
@@ -43,11 +44,13 @@ func TestEraseWithin(t *testing.T) {
 			if age := unerasedSeconds(t, n); age < 19 || age > 21 || !anyFileHas(t, dir, secret) {
 				t.Errorf("%s 20 s ago: the metric shows %v s, or the record is gone too soon for this test", way, age)
 			}
+
 			time.Sleep(40 * time.Second)
 			if age := unerasedSeconds(t, n); age != 0 || anyFileHas(t, dir, secret) {
 				t.Errorf("%s a minute ago: the metric shows %v s, or the record is still on the disk", way, age)
 			}
 		}
+
 		before := n.Replica.View().Segment()
 		time.Sleep(3 * time.Minute)
 		if n.Replica.View().Segment() != before {
@@ -109,6 +112,7 @@ func TestEraseScheduleInMemory(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		eraseNow(t, c)
 		if anyFileHas(t, dir, []byte("SECRET")) {
 			t.Error("a cancelled record is still on the disk")
@@ -127,6 +131,7 @@ func TestErasedOriginalIsGone(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		_, err := c.Publish(t.Context(), "orders", client.Record{Body: []byte("soon gone"), TTL: time.Second})
 		must(err)
 		_, err = c.Groups().Create(t.Context(), "g", client.GroupSpec{Topics: []string{"orders"}, DeadLetter: "dead"},
@@ -144,6 +149,7 @@ func TestErasedOriginalIsGone(t *testing.T) {
 			must(err)
 			gone = append(gone, r.Gone)
 		}
+
 		if len(gone) != 1 || !gone[0] {
 			t.Errorf("of the dead records, these are gone: %v; want the only one", gone)
 		}

@@ -138,6 +138,7 @@ func largestNative(t *testing.T, k protocol.Kind, i int) protocol.Message {
 	case *protocol.DeadSettle:
 		m.Items = slices.Repeat(m.Items, 1000)
 	}
+
 	return m
 }
 
@@ -157,6 +158,7 @@ func nativeRowOf(name string, k protocol.Kind, nth func(int) protocol.Message) r
 			if answer, isFree := free[k]; isFree && answer == 0 {
 				return err
 			}
+
 			for got := uint64(0); err == nil && got != id; {
 				var body []byte
 				if body, err = frames.Next(); err == nil {
@@ -178,9 +180,11 @@ func largestKafka(c kafkaapi.Call, i int) kmsg.Request {
 		*p = slices.Repeat(*p, 15) // a node with this memory takes 16 MiB
 		return q
 	}
+
 	if i%2 == 1 {
 		return validKafka(kafkatest.Sample(c.Key, c.Max, fmt.Sprint("evil.kafka-", i), 1, 1), i)
 	}
+
 	for n := kafkaapi.EntriesMin / 8; ; n /= 2 {
 		q := kafkatest.Sample(c.Key, c.Max, evilTopic, n, 1)
 		if n == 1 || len(kafkatest.Frame(q, 0)) <= cmp.Or(c.BytesMax, 2<<20) {
@@ -245,8 +249,10 @@ func webRow(c webapi.Call) row {
 			if _, anything := c.Body["*/*"]; anything {
 				body = largestBody()
 			}
+
 			ctx, cancel := context.WithTimeout(ctx, siegeTime)
 			defer cancel()
+
 			q, _ := http.NewRequestWithContext(ctx, c.Method,
 				"https://"+s.Process(s.target).Ready.HTTPS+names.Replace(cmp.Or(e.Path, c.Path)), strings.NewReader(body))
 			q.Header.Set("Content-Type", cmp.Or(e.ContentType, webapi.MediaJSON))
@@ -311,6 +317,7 @@ func (s *siege) repeat(ctx context.Context, r row, who string, times int) int {
 			}
 		})
 	}
+
 	senders.Wait()
 	return int(answered.Load())
 }
@@ -335,12 +342,14 @@ func (s *siege) metricOf(node, series string) (most float64) {
 	a, err := transport.RoundTrip(q)
 	s.must("metrics", err)
 	defer a.Body.Close()
+
 	page, err := io.ReadAll(a.Body)
 	s.must("metrics", err)
 	found := regexp.MustCompile(`(?m)^`+series+` (.*)$`).FindAllSubmatch(page, -1)
 	if len(found) == 0 {
 		s.t.Fatalf("there is no metric %s", series)
 	}
+
 	for _, m := range found {
 		v, _ := strconv.ParseFloat(string(m[1]), 64)
 		most = max(most, v)
@@ -364,6 +373,7 @@ func (s *siege) changesBy(who string) int {
 			return bytes.Count(all, []byte(`/client/`+who+`","serial`))
 		}
 	}
+
 	s.must("log of changes", s.ctx.Err())
 	return 0
 }
@@ -499,6 +509,7 @@ func (s *siege) tryOldRecords() {
 		_, err := tenant.Publish(s.ctx, name, client.Record{Body: []byte(largestBody())}, client.ToPartition(i))
 		s.must("publish", err)
 	}
+
 	for range tick.NowAndEvery(s.ctx, 100*time.Millisecond) {
 		info, err := s.admin.Topics().Get(s.ctx, name)
 		s.must("offload", err)
@@ -506,6 +517,7 @@ func (s *siege) tryOldRecords() {
 			break
 		}
 	}
+
 	fetch := kmsg.NewPtrFetchRequest()
 	fetch.Version, fetch.Topics = 12, []kmsg.FetchRequestTopic{{Topic: name}}
 	search := &kmsg.ListOffsetsRequest{Version: 7, Topics: []kmsg.ListOffsetsRequestTopic{{Topic: name}}}
@@ -515,6 +527,7 @@ func (s *siege) tryOldRecords() {
 		search.Topics[0].Partitions = append(search.Topics[0].Partitions, kmsg.ListOffsetsRequestTopicPartition{
 			Partition: p, CurrentLeaderEpoch: -1, Timestamp: began.UnixMilli()})
 	}
+
 	read := webapi.Call{Name: "old records", Method: "GET", Path: "/v1/topics/" + name + "/records"}
 	for _, r := range []row{
 		kafkaRowOf("old Fetch", apierror.KeepsMemory, func(int) kmsg.Request { return fetch }),
@@ -534,6 +547,7 @@ func (s *siege) tryOldRecords() {
 			s.try(r)
 		}
 	}
+
 	s.must("delete", s.admin.Topics().Delete(s.ctx, name))
 }
 
@@ -548,11 +562,13 @@ func (s *siege) wantLevelDisk(rows []row) {
 				s.repeat(ctx, r, evil, 4)
 			}
 		}
+
 		cancel()
 		if s.metric(published)-before < 100<<10 && s.metric("waxwing_scheduled_records") <= delayed {
 			return
 		}
 	}
+
 	s.t.Errorf("the tenant still writes after %d rounds, %.0f bytes in all", roundsMax, s.metric(published))
 }
 
@@ -568,14 +584,17 @@ func (s *siege) removeTenant() {
 			s.must("delete a group", admin.Groups().Delete(s.ctx, g.Name))
 		}
 	}
+
 	for topic, err := range admin.Topics().List(s.ctx, "evil.>") {
 		s.must("list", err)
 		s.must("delete a topic", admin.Topics().Delete(s.ctx, topic.Name))
 	}
+
 	// The other tenant has a topic and a group. Idempotency keys end after ten minutes.
 	const held = `waxwing_\w+_used_ratio{(?:part=|limit="(?:topics|partitions|group|scheduled|transaction)).*}`
 	ctx, cancel := context.WithTimeout(s.ctx, 2*time.Minute)
 	defer cancel()
+
 	var used float64
 	for range tick.NowAndEvery(ctx, 100*time.Millisecond) {
 		used = max(s.metric(held), s.metricOf(s.leader, held))

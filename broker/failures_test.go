@@ -45,6 +45,7 @@ func TestFailuresStayOutOfTheRaftLog(t *testing.T) {
 			&protocol.GroupCreate{Name: "g", Spec: spec})
 		time.Sleep(time.Second)
 		applied := func() uint64 { return c.Leader().Replica.View().Applied() } // a follower learns of entries late
+
 		for _, n := range c.Nodes {
 			r := n.Dial(t, "admin")
 			for _, q := range []protocol.Message{
@@ -69,6 +70,7 @@ func TestFailuresStayOutOfTheRaftLog(t *testing.T) {
 					t.Errorf("%s: %#v got %v and wrote %d entries", n.ID, q, brokertest.Code(m), after-before)
 				}
 			}
+
 			before, kafka := applied(), kafkatest.Dial(t, n, "admin") // g is no Kafka group
 			joined := kafkatest.Do[*kmsg.JoinGroupResponse](kafka, &kmsg.JoinGroupRequest{Version: 3, Group: "g",
 				SessionTimeoutMillis: 10_000, RebalanceTimeoutMillis: 10_000, ProtocolType: "consumer",
@@ -108,6 +110,7 @@ func TestFailuresAreRateLimited(t *testing.T) {
 		for range 1000 { // the burst
 			native.Request(&protocol.ScheduleCancel{ID: 1})
 		}
+
 		for name, fail := range map[string]func(){
 			"native": func() { native.Request(&protocol.ScheduleCancel{ID: 1}) },
 			"https":  func() { web.Do("DELETE", "/v1/scheduled/1", "").Want(404) },
@@ -118,9 +121,11 @@ func TestFailuresAreRateLimited(t *testing.T) {
 			for range 100 {
 				fail()
 			}
+
 			if took := time.Since(began); took < 900*time.Millisecond || took > 1100*time.Millisecond {
 				t.Errorf("%s: 100 failures took %v, want a second", name, took)
 			}
+
 			began = time.Now()
 			mustSucceed(t, owner, &protocol.WhoAmI{})
 			if time.Since(began) > 0 {
@@ -139,15 +144,18 @@ func TestChangesOfNonAdminsArePaced(t *testing.T) {
 		o.Limits.ChangesPerDay = 100
 		n := brokertest.Start(t, o)
 		team, admin := n.Dial(t, "team"), n.Dial(t, "admin")
+
 		purges := func(c *brokertest.Raw) (count int) {
 			for count < 1000 && brokertest.Code(c.Request(&protocol.TopicPurge{Name: "t"})) != protocol.CodeLimit {
 				count++
 			}
 			return count
 		}
+
 		for range 200 { // only the first one is a change
 			mustSucceed(t, team, &protocol.TopicCreate{Name: "t", IfNotExists: true})
 		}
+
 		got := [3]int{purges(team), purges(admin)}
 		mustSucceed(t, team, &protocol.TopicCreate{Name: "t", IfNotExists: true})
 		time.Sleep(15 * time.Minute)
@@ -176,6 +184,7 @@ func TestNoiseCannotPushChangesOut(t *testing.T) {
 			stranger.Request(&protocol.ScheduleCancel{ID: 1})
 			time.Sleep(50 * time.Millisecond)
 		}
+
 		n.Close()
 		var kept strings.Builder
 		files, _ := filepath.Glob(filepath.Join(dir, "audit", "changes-*"))
@@ -183,6 +192,7 @@ func TestNoiseCannotPushChangesOut(t *testing.T) {
 			text, _ := os.ReadFile(name)
 			kept.WriteString(string(text))
 		}
+
 		if hash := fmt.Sprintf("sha256 %x", sha256.Sum256([]byte(document))); !strings.Contains(kept.String(), hash) ||
 			strings.Contains(kept.String(), "stranger") {
 			t.Errorf("want the policy with %s, and no stranger; the log of changes has:\n%s", hash, kept.String())
@@ -203,6 +213,7 @@ func TestFirstReadAndWriteAreAudited(t *testing.T) {
 			web.Do("POST", "/v1/topics/t/records", "x", "Content-Type", "text/plain")
 			kafkatest.Do[*kmsg.ProduceResponse](kafka, kafkaProduce("t"))
 		}
+
 		for i := range uint64(2) {
 			native.Send(&protocol.Subscribe{Sub: i + 1, Patterns: []string{">"}, Start: protocol.StartEarliest,
 				CreditBytes: 1 << 20, CreditRecords: 100})
@@ -211,6 +222,7 @@ func TestFirstReadAndWriteAreAudited(t *testing.T) {
 				Topics: []kmsg.FetchRequestTopic{{Topic: "t",
 					Partitions: []kmsg.FetchRequestTopicPartition{{CurrentLeaderEpoch: -1}}}}})
 		}
+
 		synctest.Wait()
 		native.Close()
 		n.Close()
@@ -226,6 +238,7 @@ func TestFirstReadAndWriteAreAudited(t *testing.T) {
 				}
 			}
 		}
+
 		if !maps.Equal(got, want) {
 			t.Errorf("got the lines %v, want %v", got, want)
 		}

@@ -34,6 +34,7 @@ func TestFinishTwice(t *testing.T) {
 		c.finish(nil)
 		cause <- context.Cause(c.ctx)
 	}()
+
 	<-second
 	for range 100 {
 		select {
@@ -43,6 +44,7 @@ func TestFinishTwice(t *testing.T) {
 			runtime.Gosched()
 		}
 	}
+
 	close(raw.release)
 	if err := <-cause; err == nil {
 		t.Error("the connection has ended without a cause")

@@ -27,6 +27,7 @@ func TestO03UnreadAnswers(t *testing.T) {
 			t.Fatalf("%#v", m)
 		}
 	}
+
 	for name, request := range map[string]protocol.Message{
 		"pings":            &protocol.Ping{Payload: 1 << 60},
 		"denied publishes": requestOf(t, protocol.KindPublish, "no.right"),
@@ -39,8 +40,10 @@ func TestO03UnreadAnswers(t *testing.T) {
 			for ; len(block) < 256<<10; frames++ {
 				block = protocol.AppendFrame(block, request, uint64(frames+1))
 			}
+
 			before := heap()
 			sent := 0
+
 			// how long the flood lasts: when the broker stops reading, it is over
 			r.SetWriteDeadline(time.Now().Add(lane.Pick(time.Second, 4*time.Second, 4*time.Second)))
 			for sent < 256<<20 {
@@ -53,20 +56,24 @@ func TestO03UnreadAnswers(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+
 			// On top of the limit come the answers to requests in progress: 16 at once, each at most a page. Sockets
 			// hold a few MiB.
 			if grown := int64(heap()) - int64(before); grown > 32<<20 {
 				t.Errorf("the broker grew by %d MiB over %d MiB of requests", grown>>20, sent>>20)
 			}
+
 			for range 100 { // it goes on as soon as somebody reads
 				if m := r.Receive(); m.Kind() == protocol.KindEvent {
 					t.Fatalf("%#v", m)
 				}
 			}
+
 			r.Conn.NetConn().(*net.TCPConn).SetLinger(0)
 			r.Conn.NetConn().Close()
 		})
 	}
+
 	if m := n.Dial(t, "reader").Request(&protocol.Ping{Payload: 1}); m.Kind() != protocol.KindPong {
 		t.Errorf("others: %#v", m)
 	}
@@ -86,16 +93,19 @@ func TestDenialsAreBounded(t *testing.T) {
 			}
 			return lines, skipped
 		}
+
 		if l, k := lines("mallory"); l != 20 || k != 0 {
 			t.Errorf("%d lines, %d kept back; want 20", l, k)
 		}
 		if l, _ := lines("alice"); l != 20 {
 			t.Errorf("another identity: %d lines", l)
 		}
+
 		time.Sleep(time.Second)
 		if l, k := lines("mallory"); l != 20 || k != 980 {
 			t.Errorf("a second later: %d lines and %d kept back, want 20 and 980", l, k)
 		}
+
 		time.Sleep(time.Second)
 		for i := range 3 {
 			if _, ok := d.Allow("bob", "publish t"); ok != (i == 0) {

@@ -87,6 +87,7 @@ func TestRefusedSessionIsLoggedOnce(t *testing.T) {
 		t.Fatal(fail)
 	}
 	defer s.Caller().Lifetime.Disconnect()
+
 	n.Dial(t, "admin").Request(&protocol.Revoke{
 		Entry: protocol.Revocation{Identity: string(peer.Principal)}})
 	broker.Node(n.Broker).Recheck()

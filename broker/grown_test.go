@@ -77,6 +77,7 @@ func TestSubscriptionsAreBounded(t *testing.T) {
 	if m := r.Request(&subscribe); m.Kind() != protocol.KindSubscribed {
 		t.Fatalf("%#v", m)
 	}
+
 	broker.FollowPartitions(n.Broker, session.PartitionsPerIdentity-1)
 	other := n.Dial(t, "other")
 	other.Publish("t1", 0, "x")
@@ -87,6 +88,7 @@ func TestSubscriptionsAreBounded(t *testing.T) {
 	if counted(t, n, "waxwing_limit_reached_total", "partitions_per_identity") != 1 {
 		t.Error("the metric did not count")
 	}
+
 	subscribe.Sub = 2
 	reached(t, n, r.Request(&subscribe), protocol.CodeLimit, "partitions_per_identity", "500000")
 	broker.FollowPartitions(n.Broker, 1-session.PartitionsPerIdentity)

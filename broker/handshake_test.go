@@ -37,11 +37,13 @@ func TestO01Handshakes(t *testing.T) {
 			tls.Client(deaf{c}, n.PKI.ClientConfig(n.PKI.Client("stalls"), identity.ALPNClient)).Handshake()
 			stalled = append(stalled, c)
 		}
+
 		synctest.Wait()
 		raw, _ := net.Pipe()
 		if other := n.Broker.AdmitHandshake(raw, identity.WebPort); other == nil || other.Release() {
 			t.Error("the HTTPS port has no room")
 		}
+
 		fifth := dialSilent(t, network)
 		if got, err := io.ReadAll(fifth); len(got) > 0 || time.Since(start) > 0 {
 			t.Errorf("one more: %q, %v after %v", got, err, time.Since(start))
@@ -49,12 +51,15 @@ func TestO01Handshakes(t *testing.T) {
 		if m := good.Publish("t", 0, "x"); m.Kind() != protocol.KindPublished {
 			t.Errorf("a connected client: %#v", m)
 		}
+
 		for _, c := range stalled { // the deadline ends them
 			io.Copy(io.Discard, c)
 		}
+
 		if held := time.Since(start); held != 5*time.Second {
 			t.Errorf("the stalled ones were held for %v", held)
 		}
+
 		synctest.Wait()
 		n.Dial(t, "late")
 	})
@@ -76,6 +81,7 @@ func TestO01SilentMakeRoom(t *testing.T) {
 			synctest.Wait()
 			time.Sleep(time.Millisecond)
 		}
+
 		start := time.Now()
 		if m := n.Dial(t, "good").Publish("t", 0, "x"); m.Kind() != protocol.KindPublished || time.Since(start) > 0 {
 			t.Errorf("%#v after %v", m, time.Since(start))
@@ -86,6 +92,7 @@ func TestO01SilentMakeRoom(t *testing.T) {
 		if counted(t, n, "waxwing_refused_total", "limit_handshakes_at_once") != 1 {
 			t.Error("the metric did not count it")
 		}
+
 		if _, err := io.ReadAll(silent[1]); err != nil || time.Since(start) < 3*time.Second {
 			t.Errorf("the second silent one ended with %v after %v", err, time.Since(start))
 		}
@@ -101,6 +108,7 @@ func TestO02Turns(t *testing.T) {
 		release := broker.TakeHandshakeSlots(n.Broker)
 		var waiting sync.WaitGroup
 		start := time.Now()
+
 		for range 10 {
 			waiting.Go(func() {
 				r, err := n.TryConnect(t, conf)
@@ -111,10 +119,12 @@ func TestO02Turns(t *testing.T) {
 				r.Hello()
 			})
 		}
+
 		time.Sleep(10 * time.Second)
 		if m := good.Publish("t", 0, "x"); m.Kind() != protocol.KindPublished {
 			t.Errorf("a connected client: %#v", m)
 		}
+
 		release()
 		waiting.Wait()
 	})
@@ -142,6 +152,7 @@ func TestO01HandshakesPerSecond(t *testing.T) {
 		}
 		c.Close()
 	}
+
 	const reason = "limit_handshakes_per_second"
 	if counted(t, n, "waxwing_refused_total", reason) == 0 {
 		t.Errorf("waxwing_refused_total{reason=%q} did not count", reason)
@@ -161,6 +172,7 @@ func TestO03StoppedReaderIsCut(t *testing.T) {
 			}
 			return len(p), nil
 		}), nil))})
+
 	publishMany(t, dial(t, n, "publisher"), "hot", 32, 1<<20-1000)
 	r := n.Dial(t, "slow")
 	r.Send(&protocol.Subscribe{Sub: 1, Patterns: []string{"hot"}, Start: protocol.StartEarliest, CreditBytes: 1 << 40,

@@ -36,6 +36,7 @@ func TestA10SameAnswers(t *testing.T) {
 				t.Fatalf("%v: %v", m.Kind(), answer)
 			}
 		}
+
 		must(&protocol.TopicCreate{Name: "other.here", Spec: protocol.TopicSpec{Partitions: 3}})
 		must(brokertest.PublishOf("other.here", 0, "secret"))
 		must(groupOn("other.here", "other.here"))
@@ -47,6 +48,7 @@ func TestA10SameAnswers(t *testing.T) {
 				must(groupOn(own, own, "other."+world))
 			}
 		}
+
 		must(&protocol.TopicDelete{Name: "other.gone"})
 		time.Sleep(time.Second)
 		for _, at := range ids[:2] {
@@ -93,6 +95,7 @@ func compare(t *testing.T, n *brokertest.Node, k protocol.Kind, own string) {
 			*list = append(*list, m)
 		}
 	}
+
 	for i := range here {
 		a, b := responsesTo(t, n, here[i]), responsesTo(t, n, gone[i])
 		if a != b {
@@ -136,6 +139,7 @@ func setStringField(v reflect.Value, name string, left *int) bool {
 		if kind := v.Type().Elem().Kind(); kind != reflect.String && kind != reflect.Struct {
 			return false
 		}
+
 		one := reflect.MakeSlice(v.Type(), 1, 1)
 		if v.Len() > 0 {
 			one.Index(0).Set(v.Index(0))
@@ -161,9 +165,11 @@ func responsesTo(t *testing.T, n *brokertest.Node, m protocol.Message) string {
 	t.Helper()
 	c := n.Dial(t, "client")
 	defer c.Close()
+
 	if p := reflect.ValueOf(m).Elem().FieldByName("Producer"); p.IsValid() { // else it would be the one before
 		reflect.Copy(p, reflect.ValueOf(uuid()))
 	}
+
 	c.Send(m)
 	time.Sleep(time.Second)
 	c.Send(&protocol.Ping{})
@@ -176,10 +182,12 @@ func responsesTo(t *testing.T, n *brokertest.Node, m protocol.Message) string {
 		if got.Kind() == protocol.KindPong {
 			return strings.Join(words, "; ")
 		}
+
 		var lag *protocol.GroupLag
 		if g, ok := got.(*protocol.ConsumerGroup); ok {
 			lag, g.Info.Lag = g.Info.Lag, nil // nested, it would be printed as an address
 		}
+
 		text := fmt.Sprintf("%v%+v %+v", got.Kind(), got, lag)
 		words = append(words, changing.ReplaceAllString(strings.NewReplacer("here", "X", "gone", "X").Replace(text),
 			"$1"))

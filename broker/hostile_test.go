@@ -62,6 +62,7 @@ func TestT03NotTLS(t *testing.T) {
 				t.Errorf("%s: got %q, want at most a TLS alert", name, got)
 			}
 		}
+
 		cert := n.PKI.Client("old")
 		for _, version := range []uint16{tls.VersionTLS10, tls.VersionTLS11, tls.VersionTLS12} {
 			conf := n.PKI.ClientConfig(cert, identity.ALPNClient)
@@ -70,6 +71,7 @@ func TestT03NotTLS(t *testing.T) {
 				t.Errorf("%s was accepted", tls.VersionName(version))
 			}
 		}
+
 		for name, alpn := range map[string][]string{"none": nil, "peer": {identity.ALPNPeer}, "http": {"h2"}} {
 			c := tls.Client(dialSilent(t, network), n.PKI.ClientConfig(cert, alpn...))
 			if err := c.Handshake(); err != nil {
@@ -114,6 +116,7 @@ func TestP08IllegalFrames(t *testing.T) {
 			t.Errorf("%s: ended with %#v, want %v", name, last, c.code)
 		}
 	}
+
 	r := n.Dial(t, "good")
 	if _, err := r.Write(raw(0x93, 0xcc, 200, 7, 5)); err != nil { // kind 200, of some later version
 		t.Fatal(err)
@@ -124,6 +127,7 @@ func TestP08IllegalFrames(t *testing.T) {
 	if _, err := r.Write(raw(0x93, 6, 8, 0xc0)); err != nil {
 		t.Fatal(err)
 	}
+
 	if m, ok := r.Receive().(*protocol.Error); !ok || !strings.Contains(m.Text, `"payload"`) {
 		t.Errorf("PING with nil: %#v", m)
 	}
@@ -149,6 +153,7 @@ func TestU03Versions(t *testing.T) {
 			t.Errorf("%v: %#v", c.versions, m)
 		}
 	}
+
 	r := n.Connect(t, n.PKI.Client("c"))
 	if _, err := r.Write(protocol.AppendFrame(nil, &protocol.WhoAmI{}, 1)); err != nil {
 		t.Fatal(err)
@@ -174,6 +179,7 @@ func TestP10LoggedFieldsAreEscaped(t *testing.T) {
 	if !strings.Contains(text, "denied") || !strings.Contains(text, "revocation list changed") {
 		t.Fatalf("the log lacks what it should hold: %s", text)
 	}
+
 	for i, line := range strings.Split(strings.TrimSuffix(text, "\n"), "\n") {
 		if len(line) > 4000 || !strings.HasPrefix(line, "{") || strings.ContainsAny(line, "\x00\x1b\r\u202e") {
 			t.Errorf("line %d of the log: %q", i, line)

@@ -23,6 +23,7 @@ func (a *keepAlive) begin(c *conn) {
 		a.timer.Reset(keepAliveInterval)
 		return
 	}
+
 	made := make(chan struct{})
 	a.timer = time.AfterFunc(keepAliveInterval, func() {
 		<-made
@@ -34,6 +35,7 @@ func (a *keepAlive) begin(c *conn) {
 			a.timer.Reset(keepAliveInterval)
 		}
 	})
+
 	close(made)
 }
 

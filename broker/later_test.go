@@ -27,6 +27,7 @@ func TestDeadLettersNeedTheRightsOfReaderAndChooser(t *testing.T) {
 		noError(t, err)
 		k, err := admin.OpenConsumer(ctx, "g", client.ConsumeOptions{})
 		noError(t, err)
+
 		for range 2 { // the second record dies after the revocation
 			d, err := k.Next(ctx)
 			noError(t, err)
@@ -35,6 +36,7 @@ func TestDeadLettersNeedTheRightsOfReaderAndChooser(t *testing.T) {
 				client.RevokeOptions{})
 			noError(t, err)
 		}
+
 		for name, want := range map[string]int{"admin": 1, "reader": 0} {
 			read := webtest.Dial(t, n, name).Do("GET", "/v1/topics/dead/records?from=earliest", "").Want(200)
 			if got := strings.Count(read.Body, `"wrong"`); got != want {
@@ -54,10 +56,12 @@ func TestDelayedRecordsOfARevokedPublisherAreHeld(t *testing.T) {
 			"by-identity": webtest.Dial(t, n, "thief"), "another-key": webtest.Dial(t, n, "shop")} {
 			h.Do("POST", "/v1/topics/orders/scheduled?due=10s", `{"body":"`+body+`"}`).Want(200)
 		}
+
 		for _, r := range []client.Revocation{{SPKI: hex.EncodeToString(key[:])}, {Identity: n.PKI.Client("thief").ID}} {
 			_, err := admin.Revocations().Add(ctx, r, client.RevokeOptions{})
 			noError(t, err)
 		}
+
 		tick.Pause(ctx, 20*time.Second)
 		h := webtest.Dial(t, n, "admin")
 		read := h.Do("GET", "/v1/topics/orders/records?from=earliest", "").Want(200, "another-key")

@@ -31,11 +31,13 @@ func reached(t *testing.T, n *brokertest.Node, m protocol.Message, code protocol
 	if brokertest.Code(m) != code {
 		t.Errorf("got %s, want %v", text, code)
 	}
+
 	for _, w := range words {
 		if !strings.Contains(text, w) {
 			t.Errorf("got %s, which does not say %q", text, w)
 		}
 	}
+
 	if counted(t, n, "waxwing_limit_reached_total", key) == 0 {
 		t.Errorf("waxwing_limit_reached_total{limit=%q} did not count", key)
 	}
@@ -48,6 +50,7 @@ func counted(t *testing.T, n *brokertest.Node, name, label string) float64 {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, f := range families {
 		for _, m := range f.GetMetric() {
 			if f.GetName() == name && (label == "" || len(m.GetLabel()) == 1 && m.GetLabel()[0].GetValue() == label) {
@@ -67,11 +70,13 @@ func TestO05ConnectionsPerIdentity(t *testing.T) {
 		r.Hello()
 		open = append(open, r)
 	}
+
 	r := n.Connect(t, cert)
 	r.Send(&protocol.Hello{Versions: []uint64{1}})
 	reached(t, n, r.Receive(), protocol.CodeLimit, "connections_per_identity", "limits.connections_per_identity", "3")
 	n.Dial(t, "another") // others are not affected
 	open[0].Close()
+
 	for { // the slot is free once the broker has seen the end
 		r := n.Connect(t, cert)
 		r.Send(&protocol.Hello{Versions: []uint64{1}})
@@ -99,6 +104,7 @@ func TestO05ConnectsPerSecond(t *testing.T) {
 		reached(t, n, answer, protocol.CodeLimit, "connects_per_second", "limits.connects_per_second", "2")
 		break
 	}
+
 	n.Dial(t, "another")
 }
 
@@ -110,18 +116,21 @@ func TestAccountsAreForgotten(t *testing.T) {
 	if left := broker.Node(n.Broker).Accounts.Sweep(later); left != 1 {
 		t.Fatalf("%d accounts are left beside a connection", left)
 	}
+
 	r.Close()
 	for broker.Node(n.Broker).Accounts.Sweep(later) != 0 { // the broker has not seen the end yet
 		if t.Context().Err() != nil {
 			t.Fatal("the account was never forgotten")
 		}
 	}
+
 	cert := n.PKI.Client("hasty")
 	for range 2 {
 		r := n.Connect(t, cert)
 		r.Hello()
 		r.Close()
 	}
+
 	if left := broker.Node(n.Broker).Accounts.Sweep(time.Now().Add(-time.Hour)); left != 1 {
 		t.Errorf("%d accounts are left of one whose pace still counts", left)
 	}
@@ -146,6 +155,7 @@ func TestO05Subscriptions(t *testing.T) {
 			t.Fatalf("%#v", m)
 		}
 	}
+
 	reached(t, n, r.Request(&protocol.Subscribe{Sub: 9, Patterns: []string{">"}}), protocol.CodeLimit,
 		"partitions_per_subscription", "limits.partitions_per_subscription", "3")
 	for i := range 2 {
@@ -154,6 +164,7 @@ func TestO05Subscriptions(t *testing.T) {
 			t.Fatalf("%#v", m)
 		}
 	}
+
 	reached(t, n, r.Request(&protocol.Subscribe{Sub: 2, Patterns: []string{"t0"}}), protocol.CodeLimit, "subscriptions",
 		"limits.subscriptions", "2")
 	r.Request(&protocol.Unsubscribe{Sub: 0})
@@ -183,10 +194,12 @@ func TestO05InFlight(t *testing.T) {
 		l.WindowBytes = 1000
 		l.InFlightBytes = 1000
 	})
+
 	r := n.Dial(t, "c")
 	if m := r.Publish("t", 0, strings.Repeat("x", 100)); m.Kind() != protocol.KindPublished {
 		t.Fatalf("%#v", m)
 	}
+
 	reached(t, n, r.Publish("t", 1, strings.Repeat("x", 990)), protocol.CodeOverloaded, "in_flight_bytes",
 		"limits.in_flight_bytes", "1000")
 }
@@ -198,11 +211,13 @@ func TestP09RecordLimits(t *testing.T) {
 	})
 	r := n.Dial(t, "c")
 	sequence := uint64(0)
+
 	publish := func(records ...batch.Record) protocol.Message {
 		var blob []byte
 		for i := range records {
 			blob = batch.AppendRecord(blob, &records[i])
 		}
+
 		m := r.Request(&protocol.Publish{Batches: []protocol.PublishBatch{{Topic: "t", Sequence: sequence,
 			Count: uint32(len(records)), Records: blob}}})
 		if m.Kind() == protocol.KindPublished {
@@ -210,6 +225,7 @@ func TestP09RecordLimits(t *testing.T) {
 		}
 		return m
 	}
+
 	body := func(n int) []byte { return bytes.Repeat([]byte("x"), n) }
 	for name, c := range map[string]struct {
 		records []batch.Record
@@ -230,11 +246,13 @@ func TestP09RecordLimits(t *testing.T) {
 			}
 			continue
 		}
+
 		reached(t, n, m, protocol.CodeTooLarge, c.key, c.what)
 		if e, ok := m.(*protocol.Error); !ok || e.Outcome != protocol.OutcomeRejected {
 			t.Errorf("%s: %#v is no rejection", name, m)
 		}
 	}
+
 	for name, b := range map[string]protocol.PublishBatch{
 		"count lies": {Topic: "t", Sequence: sequence, Count: 2, Records: batch.AppendRecord(nil, &batch.Record{})},
 		"no record":  {Topic: "t", Sequence: sequence},
@@ -250,6 +268,7 @@ func TestP09RecordLimits(t *testing.T) {
 			t.Errorf("%s: %#v", name, m)
 		}
 	}
+
 	// producer 1: nothing above took a sequence of it
 	if m := r.Publish("t", 0, "y"); m.Kind() != protocol.KindPublished {
 		t.Errorf("%#v", m)
@@ -281,6 +300,7 @@ func TestO05Patterns(t *testing.T) {
 		}
 		return list
 	}
+
 	if m := r.Request(&protocol.Subscribe{Sub: 1, Patterns: patterns(64)}); m.Kind() != protocol.KindSubscribed {
 		t.Errorf("%#v", m)
 	}
@@ -302,10 +322,12 @@ func TestO05Window(t *testing.T) {
 		l.WindowBytes = window
 		l.InFlightBytes = 2 * window
 	})
+
 	r := n.Dial(t, "c")
 	if m := r.Publish("t", 0, "x"); m.Kind() != protocol.KindPublished {
 		t.Fatalf("%#v", m)
 	}
+
 	blob := batch.AppendRecord(nil, &batch.Record{Body: bytes.Repeat([]byte("x"), size)})
 	sent := make(chan error, 1)
 	go func() {
@@ -319,11 +341,13 @@ func TestO05Window(t *testing.T) {
 		}
 		sent <- err
 	}()
+
 	for i := range publishes {
 		if m := r.Receive(); m.Kind() != protocol.KindPublished {
 			t.Fatalf("publish %d: %#v", i, m)
 		}
 	}
+
 	if err := <-sent; err != nil {
 		t.Error(err)
 	}
@@ -358,6 +382,7 @@ func TestLimitsAreChecked(t *testing.T) {
 	if err := l.Check(); err != nil {
 		t.Error(err)
 	}
+
 	l.Topics = 0
 	l.Subscriptions = -1
 	l.WindowBytes = 1
@@ -376,6 +401,7 @@ func TestListsComeInPages(t *testing.T) {
 	c := dial(t, n, "admin")
 	r := n.Dial(t, "admin")
 	const entries = 1100
+
 	for i := range entries {
 		r.Send(&protocol.TopicCreate{Name: fmt.Sprint("t", i)})
 		r.Send(&protocol.Revoke{Entry: protocol.Revocation{
@@ -386,10 +412,12 @@ func TestListsComeInPages(t *testing.T) {
 			}
 		}
 	}
+
 	list, err := client.Collect(c.Revocations().List(t.Context()))
 	if err != nil || len(list) != entries {
 		t.Errorf("%d revocations, %v", len(list), err)
 	}
+
 	topics := 0
 	for _, err := range c.Topics().List(t.Context(), ">") {
 		if err != nil {
@@ -397,6 +425,7 @@ func TestListsComeInPages(t *testing.T) {
 		}
 		topics++
 	}
+
 	if topics != entries {
 		t.Errorf("%d topics", topics)
 	}

@@ -91,6 +91,7 @@ func createMany(t *testing.T, node *brokertest.Node, n int) {
 				}
 			})
 	}
+
 	wg.Wait()
 }
 
@@ -105,17 +106,20 @@ func checkPages(t *testing.T, r *brokertest.Raw, n int) {
 		if !ok {
 			t.Fatalf("page %d: %#v", pages, m)
 		}
+
 		for _, info := range m.Topics {
 			if at >= n || info.Name != string(manyName(at)) {
 				t.Fatalf("page %d: %s, want number %d", pages, info.Name, at)
 			}
 			at++
 		}
+
 		if !m.More {
 			break
 		}
 		list.From = m.Topics[len(m.Topics)-1].Name + "\x00"
 	}
+
 	if at != n {
 		t.Errorf("%d topics listed, want %d", at, n)
 	}

@@ -33,6 +33,7 @@ func TestO03ManySubscriptions(t *testing.T) {
 		publisher.Publish("t", 0, "the topic is there")
 		const conns, subscriptions = 4, 256
 		var stopped []*brokertest.Raw
+
 		for range conns {
 			r := n.Dial(t, "stopped")
 			for i := range subscriptions {
@@ -41,6 +42,7 @@ func TestO03ManySubscriptions(t *testing.T) {
 			}
 			stopped = append(stopped, r)
 		}
+
 		grown := grownBy(func() {
 			m := protocol.Publish{Producer: [16]byte{1}, Batches: []protocol.PublishBatch{{Topic: "t", Sequence: 1,
 				Count: 1, Records: batch.AppendRecord(nil, &batch.Record{Body: make([]byte, 1_000_000)})}}}
@@ -48,10 +50,12 @@ func TestO03ManySubscriptions(t *testing.T) {
 				t.Fatalf("%#v", a)
 			}
 		})
+
 		if most := int64(conns * 8 << 20); grown > most {
 			t.Errorf("%d clients with %d subscriptions, none of which reads, made the broker grow by %d MiB, want at most %d",
 				conns, subscriptions, grown>>20, most>>20)
 		}
+
 		for delivered := 0; delivered < subscriptions; { // a client that resumes reading gets everything
 			if d, ok := stopped[0].Receive().(*protocol.Deliver); ok {
 				delivered += int(d.Parts[0].Records)
@@ -70,6 +74,7 @@ func TestP01BytesThatDoNotArrive(t *testing.T) {
 		for range conns {
 			open = append(open, n.Dial(t, "dripping"))
 		}
+
 		begin := append(binary.BigEndian.AppendUint32(nil, 1<<20), 0x93)
 		grown := grownBy(func() {
 			for _, r := range open {
@@ -78,6 +83,7 @@ func TestP01BytesThatDoNotArrive(t *testing.T) {
 				}
 			}
 		})
+
 		if most := int64(4 << 20); grown > most {
 			t.Errorf("%d connections that sent 5 bytes each made the broker grow by %d MiB, want at most %d", conns,
 				grown>>20, most>>20)
@@ -100,14 +106,17 @@ func TestO03MemberThatReadsNothing(t *testing.T) {
 				t.Fatalf("%#v", a)
 			}
 		}
+
 		if a := r.Request(&protocol.GroupCreate{Name: "g", Spec: protocol.GroupSpec{Topics: []string{"t"}},
 			Start: protocol.StartEarliest}); brokertest.Code(a) != 0 {
 			t.Fatalf("%#v", a)
 		}
+
 		grown := grownBy(func() { r.Send(&protocol.Consume{Sub: 1, Group: "g", Member: [16]byte{1}, Window: records}) })
 		if most := int64(8 << 20); grown > most {
 			t.Errorf("a member that reads nothing made the broker grow by %d MiB, want at most %d", grown>>20, most>>20)
 		}
+
 		for got := 0; got < records; {
 			if d, ok := r.Receive().(*protocol.Leased); ok {
 				for _, run := range d.Runs {
@@ -135,15 +144,18 @@ func TestO05UnsentOfIdentity(t *testing.T) {
 			r.Request(&subscribe)
 			stopped = append(stopped, r)
 		}
+
 		grown := grownBy(func() {
 			m := protocol.Publish{Producer: [16]byte{1}, Batches: []protocol.PublishBatch{{Topic: "t", Sequence: 1,
 				Count: 1, Records: batch.AppendRecord(nil, &batch.Record{Body: make([]byte, 1_000_000)})}}}
 			publisher.Request(&m)
 		})
+
 		if most := int64(conns*300<<10 + 16<<20); grown > most { // the network of the test holds 256 KiB of each
 			t.Errorf("%d connections that read nothing made the broker grow by %d MiB, want at most %d", conns,
 				grown>>20, most>>20)
 		}
+
 		var reading sync.WaitGroup
 		for _, r := range append(stopped, other) {
 			reading.Go(func() {
@@ -168,6 +180,7 @@ func TestO05FramesOfIdentity(t *testing.T) {
 		for range conns {
 			open = append(open, n.Dial(t, "slow"))
 		}
+
 		m := protocol.Publish{Batches: []protocol.PublishBatch{{Topic: "t", Count: 1,
 			Records: batch.AppendRecord(nil, &batch.Record{Body: make([]byte, 1_000_000)})}}}
 		frame := protocol.AppendFrame(nil, &m, 1)
@@ -178,13 +191,16 @@ func TestO05FramesOfIdentity(t *testing.T) {
 				sending.Go(func() { r.Write(frame[:last]) })
 			}
 		})
+
 		if most := int64(conns*(300+64)<<10 + 16<<20); grown > most { // the network of the test holds 256 KiB of each
 			t.Errorf("%d frames that are not whole made the broker grow by %d MiB, want at most %d", conns, grown>>20,
 				most>>20)
 		}
+
 		for _, r := range open {
 			sending.Go(func() { r.Write(frame[last:]) })
 		}
+
 		for _, r := range open {
 			if a := r.Receive(); a.Kind() != protocol.KindPublished && brokertest.Code(a) != protocol.CodeSequence {
 				t.Errorf("%#v", a)

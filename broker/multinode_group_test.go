@@ -57,6 +57,7 @@ func TestA06GroupOnALaggingNode(t *testing.T) {
 						t.Fatalf("%#v", m)
 					}
 				}
+
 				cert := s.PKI.Client("user")
 				user := s.Nodes[ids[2]].Connect(t, cert)
 				user.Hello()
@@ -66,9 +67,11 @@ func TestA06GroupOnALaggingNode(t *testing.T) {
 				for _, id := range ids { // inbound only; what the node sends still arrives
 					s.Peers.Hold(id, ids[2])
 				}
+
 				if m := admin.Request(take(cert.ID)); m.Kind() == protocol.KindError {
 					t.Fatalf("%#v", m)
 				}
+
 				user.Send(&protocol.Settle{Sub: 1,
 					Items: []protocol.Settlement{{Op: protocol.SettleAck, ID: got.ID, Offset: got.Offset,
 						Count: 1, Attempt: got.Attempt}}})
@@ -76,6 +79,7 @@ func TestA06GroupOnALaggingNode(t *testing.T) {
 				for _, id := range ids {
 					s.Peers.Release(id, ids[2])
 				}
+
 				time.Sleep(healTime)
 				m, ok := admin.Request(&protocol.GroupGet{Name: "billing"}).(*protocol.ConsumerGroup)
 				if !ok || m.Info.Positions[0].AckFloor != 0 {
@@ -100,6 +104,7 @@ func TestGroupLeasesEnd(t *testing.T) {
 				t.Fatalf("%#v", m)
 			}
 		}
+
 		var members []*brokertest.Raw
 		for i, id := range ids {
 			r := s.Nodes[id].Dial(t, "user")
@@ -109,6 +114,7 @@ func TestGroupLeasesEnd(t *testing.T) {
 			}
 			members = append(members, r)
 		}
+
 		time.Sleep(time.Second)
 		if n := broker.Node(s.Nodes[ids[0]].Broker).Groups.Count(); n != 1 {
 			t.Errorf("leases of %d groups, want 1", n)
@@ -116,6 +122,7 @@ func TestGroupLeasesEnd(t *testing.T) {
 		if m := admin.Request(&protocol.GroupDelete{Name: "billing"}); m.Kind() != protocol.KindOK {
 			t.Fatalf("%#v", m)
 		}
+
 		for i, r := range members {
 			for {
 				m := r.Receive()
@@ -127,6 +134,7 @@ func TestGroupLeasesEnd(t *testing.T) {
 				}
 			}
 		}
+
 		if n := broker.Node(s.Nodes[ids[0]].Broker).Groups.Count(); n != 0 {
 			t.Errorf("leases of %d groups, want none", n)
 		}

@@ -20,6 +20,7 @@ func TestSeveralReadiness(t *testing.T) {
 				}
 			}
 		}
+
 		unready := func() (list []string) {
 			for id, n := range s.Nodes {
 				if n.Broker.Authority().Quorum() != nil {
@@ -28,6 +29,7 @@ func TestSeveralReadiness(t *testing.T) {
 			}
 			return list
 		}
+
 		each(s.Peers.Hold)
 		without := 0
 		for range 80 { // 8 s
@@ -41,9 +43,11 @@ func TestSeveralReadiness(t *testing.T) {
 				}
 			}
 		}
+
 		if without < 3*50 {
 			t.Errorf("there was a leader for most of the time (%d): the test proves little", without)
 		}
+
 		each(s.Peers.Release)
 		for range 100 {
 			time.Sleep(100 * time.Millisecond)
@@ -51,11 +55,13 @@ func TestSeveralReadiness(t *testing.T) {
 				t.Fatalf("unready after an election: %v", list)
 			}
 		}
+
 		each(s.Peers.Hold)
 		time.Sleep(15 * time.Second)
 		if list := unready(); len(list) != len(s.Nodes) {
 			t.Errorf("without a leader for long, and unready are %v", list)
 		}
+
 		each(s.Peers.Release)
 		time.Sleep(20 * time.Second)
 		if list := unready(); list != nil {

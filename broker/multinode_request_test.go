@@ -30,6 +30,7 @@ func TestSeveralRequest(t *testing.T) {
 					string(call.Record) != string(recordOf(here)) {
 					t.Errorf("%s to %s: %+v", here, there, call)
 				}
+
 				prices.Request(&protocol.Answer{Call: call.Call, Record: recordOf("from " + there)})
 				if reply, ok := next(t, shop).(*protocol.Reply); !ok ||
 					reply.Responder != "spiffe://test.example/client/prices" ||
@@ -37,6 +38,7 @@ func TestSeveralRequest(t *testing.T) {
 					t.Errorf("%s to %s: %+v", here, there, reply)
 				}
 			}
+
 			prices.Close()
 			time.Sleep(linkTime)
 			for _, here := range ids {
@@ -61,12 +63,14 @@ func TestSeveralRequestLocalFirst(t *testing.T) {
 		for range 3 {
 			shop.Send(askFor("prices", "tea"))
 		}
+
 		calls := []*protocol.Call{nextCall(t, near), nextCall(t, near)}
 		nextCall(t, far)
 		if code, outcome := errorOf(t, shop.Request(askFor("prices", "tea"))); code != protocol.CodeOverloaded ||
 			outcome != protocol.OutcomeRejected {
 			t.Errorf("all are busy: %v, %v", code, outcome)
 		}
+
 		for _, c := range calls {
 			near.Request(&protocol.Answer{Call: c.Call, Record: recordOf("")})
 			if m := next(t, shop); m.Kind() != protocol.KindReply {
@@ -92,9 +96,11 @@ func TestSeveralRequestNodeDies(t *testing.T) {
 				outcome != protocol.OutcomeUnknown {
 				t.Errorf("%v, %v", code, outcome)
 			}
+
 			if code, _ := errorOf(t, shop.Request(askFor("prices", "tea"))); code != protocol.CodeNoResponders {
 				t.Errorf("%v", code)
 			}
+
 			s.Start(dies)
 			again := s.Nodes[dies].Dial(t, "prices")
 			respond(t, again, "prices", 10)
@@ -104,6 +110,7 @@ func TestSeveralRequestNodeDies(t *testing.T) {
 			if m := next(t, shop); m.Kind() != protocol.KindReply {
 				t.Errorf("%#v", m)
 			}
+
 			again.Close()
 			time.Sleep(linkTime)
 		}
@@ -127,6 +134,7 @@ func TestSeveralRequestCutOff(t *testing.T) {
 			outcome != protocol.OutcomeUnknown || time.Since(began) != 3*time.Second {
 			t.Errorf("%v, %v after %v", code, outcome, time.Since(began))
 		}
+
 		if code, outcome := errorOf(t, shop.Request(askFor("prices", "tea"))); code != protocol.CodeUnknownOutcome ||
 			outcome != protocol.OutcomeUnknown || time.Since(began) > 16*time.Second {
 			t.Errorf("%v, %v after %v", code, outcome, time.Since(began))
@@ -157,6 +165,7 @@ func TestSeveralRequestsAtOnce(t *testing.T) {
 				}
 			}()
 		}
+
 		time.Sleep(linkTime)
 		for id, n := range s.Nodes {
 			shop := n.Dial(t, "shop")
@@ -165,6 +174,7 @@ func TestSeveralRequestsAtOnce(t *testing.T) {
 				body := fmt.Sprint(id, i)
 				asked[shop.Send(askFor("prices", body))] = body
 			}
+
 			for len(asked) > 0 {
 				id, m := shop.ReceiveID()
 				if m.Kind() == protocol.KindEvent {
@@ -191,16 +201,19 @@ func TestA06RequestOnALaggingNode(t *testing.T) {
 		for _, id := range ids {
 			s.Peers.Hold(id, ids[2])
 		}
+
 		admin := s.Nodes[ids[0]].Dial(t, "admin")
 		if m := admin.Request(&protocol.PolicyApply{Expect: 1, Document: fmt.Appendf(nil, denyPolicy, "shop", "publish",
 			"prices")}); m.Kind() != protocol.KindPolicy {
 			t.Fatalf("%#v", m)
 		}
+
 		time.AfterFunc(2*time.Second, func() {
 			for _, id := range ids {
 				s.Peers.Release(id, ids[2])
 			}
 		})
+
 		if code, outcome := errorOf(t, shop.Request(askFor("prices", "tea"))); code != protocol.CodeStale ||
 			outcome != protocol.OutcomeRejected {
 			t.Errorf("%v, %v", code, outcome)
@@ -229,10 +242,12 @@ func TestT06RevokedResponder(t *testing.T) {
 				Identity: cert.ID}}); m.Kind() != protocol.KindRevoked {
 			t.Fatalf("%#v", m)
 		}
+
 		if code, outcome := errorOf(t, next(t, shop)); code != protocol.CodeUnknownOutcome ||
 			outcome != protocol.OutcomeUnknown || time.Since(began) > closesWithin {
 			t.Errorf("%v, %v after %v", code, outcome, time.Since(began))
 		}
+
 		time.Sleep(linkTime)
 		if code, _ := errorOf(t, shop.Request(askFor("prices", "tea"))); code != protocol.CodeNoResponders {
 			t.Errorf("%v", code)

@@ -42,6 +42,7 @@ func readOn(name string, r *brokertest.Raw) *stream {
 			s.last = m
 		}
 	}()
+
 	return s
 }
 
@@ -83,6 +84,7 @@ func TestT06RevokedOnEachNode(t *testing.T) {
 				if m := admin.Publish("busy", 0, "before"); m.Kind() != protocol.KindPublished {
 					t.Fatalf("%#v", m)
 				}
+
 				cert := s.PKI.Client("victim")
 				var streams []*stream
 				var publishing sync.WaitGroup
@@ -104,20 +106,25 @@ func TestT06RevokedOnEachNode(t *testing.T) {
 								t.Fatalf("%#v", m)
 							}
 						}
+
 						streams = append(streams, readOn(id+", "+sort, r))
 					}
 				}
+
 				time.Sleep(time.Second)
 				lags := ids[2-through/2] // neither the leader nor the admin's node
 				for _, id := range ids {
 					s.Peers.Hold(id, lags)
 				}
+
 				if m := admin.Request(&protocol.Revoke{Entry: protocol.Revocation{
 					Identity: cert.ID}}); m.Kind() != protocol.KindRevoked {
 					t.Fatalf("%#v", m)
 				}
+
 				revoked := time.Now()
 				var first int64
+
 				// so that there is time to deliver the first while the node applies the next
 				long := strings.Repeat("after", 10_000)
 				for i := range uint64(100) {
@@ -129,9 +136,11 @@ func TestT06RevokedOnEachNode(t *testing.T) {
 						first = m.Batches[0].Offset
 					}
 				}
+
 				for _, id := range ids {
 					s.Peers.Release(id, lags)
 				}
+
 				released := time.Now()
 				for _, x := range streams {
 					<-x.done
@@ -142,6 +151,7 @@ func TestT06RevokedOnEachNode(t *testing.T) {
 						t.Errorf("%s: delivered up to %d, the record %d was published after the revocation", x.name,
 							x.next, first)
 					}
+
 					since := revoked
 					if x.name[:2] == lags {
 						since = released.Add(healTime)
@@ -150,6 +160,7 @@ func TestT06RevokedOnEachNode(t *testing.T) {
 						t.Errorf("%s: ended %v after it", x.name, x.end.Sub(since))
 					}
 				}
+
 				publishing.Wait()
 				for _, id := range ids {
 					r := s.Nodes[id].Connect(t, cert)
@@ -183,6 +194,7 @@ func TestA06EachNode(t *testing.T) {
 			version = applied.Version
 			return applied
 		}
+
 		for _, through := range ids {
 			admin := s.Nodes[through].Dial(t, "admin")
 			for _, at := range ids {
@@ -191,6 +203,7 @@ func TestA06EachNode(t *testing.T) {
 				if !ok {
 					t.Fatalf("%s: %#v", name, created)
 				}
+
 				user := s.Nodes[at].Dial(t, "user")
 				uses := func(after uint64) map[string]protocol.Message {
 					return map[string]protocol.Message{
@@ -200,6 +213,7 @@ func TestA06EachNode(t *testing.T) {
 						"list": user.Request(&protocol.TopicList{Pattern: name, After: after}),
 					}
 				}
+
 				lags := at != ids[0] && at != through
 				during := func(change func() *protocol.Policy) map[string]protocol.Message {
 					if lags { // and hears of the change while the first request waits for it
@@ -214,6 +228,7 @@ func TestA06EachNode(t *testing.T) {
 					}
 					return uses(change().Applied)
 				}
+
 				for what, m := range during(func() *protocol.Policy {
 					return apply(admin, "publish, subscribe", name)
 				}) {
@@ -222,6 +237,7 @@ func TestA06EachNode(t *testing.T) {
 						t.Errorf("%s: %s after the grant: %#v", name, what, m)
 					}
 				}
+
 				granted := version
 				m, d := publishAndRead(t, user, name, "granted")
 				if m.Kind() != protocol.KindPublished {
@@ -230,6 +246,7 @@ func TestA06EachNode(t *testing.T) {
 				if got := policyOf(t, d); got < granted {
 					t.Errorf("%s: published under policy %d, granted by %d", name, got, granted)
 				}
+
 				user.Request(&protocol.Unsubscribe{Sub: 1})
 				for what, m := range during(func() *protocol.Policy { return apply(admin, "publish", "other") }) {
 					refused, isError := m.(*protocol.Error)
@@ -241,6 +258,7 @@ func TestA06EachNode(t *testing.T) {
 						t.Errorf("%s: %s after the right was taken by %d: %#v", name, what, version, m)
 					}
 				}
+
 				if m, ok := user.Publish(name, 1, "taken").(*protocol.Error); !ok || m.Code != protocol.CodeDenied ||
 					m.PolicyVer < version {
 					t.Errorf("%s: publish after the right was taken by %d: %#v", name, version, m)
@@ -266,6 +284,7 @@ func publishAndRead(t *testing.T, r *brokertest.Raw, topicName, body string) (an
 			answer = m
 		}
 	}
+
 	return answer, d
 }
 
@@ -291,24 +310,30 @@ func TestA06PublishOnALaggingNode(t *testing.T) {
 		if m := user.Publish("orders", 0, "first"); m.Kind() != protocol.KindPublished {
 			t.Fatalf("%#v", m)
 		}
+
 		for _, id := range ids { // what the leader sends; its own publishes still arrive there
 			s.Peers.Hold(id, ids[2])
 		}
+
 		taken, ok := admin.Request(&protocol.PolicyApply{Expect: 1,
 			Document: []byte(brokertest.PolicyFor("user", "publish", "other"))}).(*protocol.Policy)
 		if !ok {
 			t.Fatalf("%#v", taken)
 		}
+
 		time.AfterFunc(2*time.Second, func() {
 			for _, id := range ids {
 				s.Peers.Release(id, ids[2])
 			}
 		})
+
 		m, isError := user.Publish("orders", 1, "late").(*protocol.Error)
+
 		// unknown, if the node gave its link up before the answer came
 		if !isError || m.Code == protocol.CodeDenied && m.PolicyVer < taken.Version {
 			t.Errorf("%#v", m)
 		}
+
 		got, ok := admin.Request(&protocol.TopicGet{Name: "orders"}).(*protocol.Topic)
 		if !ok || got.Info.Offsets[0].Next != 1 {
 			t.Errorf("the log has it: %#v", got)

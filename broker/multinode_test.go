@@ -27,6 +27,7 @@ func TestSeveralAnyNode(t *testing.T) {
 			if c.Welcome.Node != id || c.Welcome.Leader != leader.Addr {
 				t.Errorf("%s says that the leader is at %q, it is at %q", c.Welcome.Node, c.Welcome.Leader, leader.Addr)
 			}
+
 			name := "orders." + id
 			created, ok := c.Request(&protocol.TopicCreate{Name: name}).(*protocol.Topic)
 			if !ok || !created.Created {
@@ -39,14 +40,17 @@ func TestSeveralAnyNode(t *testing.T) {
 			if p, ok := c.Publish(name, 0, "first").(*protocol.Published); !ok || p.Batches[0].Offset != 0 || p.Applied == 0 {
 				t.Errorf("%s: publish: %+v", id, p)
 			}
+
 			if p, ok := c.Publish("auto."+id, 0, "first").(*protocol.Published); !ok || p.Batches[0].Offset != 0 {
 				t.Errorf("%s: publish to a topic that is created by itself: %+v", id, p)
 			}
+
 			applied, ok := c.Request(&protocol.PolicyApply{Expect: version,
 				Document: []byte(brokertest.Policy + "# changed by " + id)}).(*protocol.Policy)
 			if !ok || applied.Version != version+1 {
 				t.Fatalf("%s: policy: %+v", id, applied)
 			}
+
 			version++
 			if got, ok := c.Request(&protocol.PolicyGet{}).(*protocol.Policy); !ok || got.Version != version {
 				t.Errorf("%s: policy after a change: %+v", id, got)
@@ -70,6 +74,7 @@ func TestSeveralLeaderEvent(t *testing.T) {
 				left = n
 			}
 		}
+
 		c := left.Dial(t, "orders")
 		for id, n := range s.Nodes {
 			if n == old {
@@ -77,12 +82,14 @@ func TestSeveralLeaderEvent(t *testing.T) {
 				break
 			}
 		}
+
 		for {
 			m := c.Receive()
 			e, ok := m.(*protocol.Event)
 			if !ok || e.Type != protocol.EventLeader {
 				t.Fatalf("%+v", m)
 			}
+
 			if e.Text != old.Addr {
 				if want := s.Leader().Addr; e.Text != want {
 					t.Errorf("the leader is at %q, it is at %q", e.Text, want)
@@ -103,6 +110,7 @@ func TestSeveralPlannedStop(t *testing.T) {
 		if p, ok := c.Publish("orders", 0, "first").(*protocol.Published); !ok || p.Batches[0].Offset != 0 {
 			t.Fatalf("publish: %+v", p)
 		}
+
 		old.Replica.TransferLeadership(t.Context())
 		leader := s.Leader()
 		if leader == old {
@@ -111,6 +119,7 @@ func TestSeveralPlannedStop(t *testing.T) {
 		if p, ok := c.Publish("orders", 1, "second").(*protocol.Published); !ok || p.Batches[0].Offset != 1 {
 			t.Fatalf("publish through a leader that has transferred leadership: %+v", p)
 		}
+
 		go old.Broker.Shutdown(t.Context())
 		for told := false; ; {
 			e, ok := c.Receive().(*protocol.Event)
@@ -141,6 +150,7 @@ func TestSeveralTopicUnknown(t *testing.T) {
 				do(id, ids[0])
 			}
 		}
+
 		change(s.Peers.Hold)
 		time.AfterFunc(3*time.Second, func() { change(s.Peers.Release) })
 		id := c.Send(brokertest.PublishOf("new", 0, "first"))
@@ -167,12 +177,14 @@ func TestSeveralNoQuorum(t *testing.T) {
 				left = n
 			}
 		}
+
 		c := left.Dial(t, "orders")
 		for id, n := range s.Nodes {
 			if n != left {
 				s.Kill(id)
 			}
 		}
+
 		start := time.Now()
 		last := c.WaitEnd()
 		if e, ok := last.(*protocol.Event); !ok || e.Type != protocol.EventClosing || e.Code != protocol.CodeNoQuorum {
@@ -181,6 +193,7 @@ func TestSeveralNoQuorum(t *testing.T) {
 		if took := time.Since(start); took > 15*time.Second {
 			t.Errorf("after %v", took)
 		}
+
 		refused := left.Connect(t, left.PKI.Client("orders"))
 		refused.Send(&protocol.Hello{Versions: []uint64{protocol.Version}})
 		if m := refused.Receive(); brokertest.Code(m) != protocol.CodeNoQuorum {
@@ -199,6 +212,7 @@ func TestSeveralCursorAhead(t *testing.T) {
 				lags = id
 			}
 		}
+
 		c := leader.Dial(t, "orders")
 		c.Request(&protocol.TopicCreate{Name: "orders"})
 		first := c.Publish("orders", 0, "first").(*protocol.Published)
@@ -206,20 +220,24 @@ func TestSeveralCursorAhead(t *testing.T) {
 			After: first.Applied}).(*protocol.Topic); !ok {
 			t.Fatalf("%+v", m)
 		}
+
 		for id := range s.Nodes {
 			s.Peers.Hold(id, lags)
 		}
+
 		second := c.Publish("orders", 1, "second").(*protocol.Published)
 		three := uint32(3)
 		c.Request(&protocol.TopicAlter{Name: "orders",
 			Spec: protocol.TopicSpec{Partitions: three}})
 		born := c.Request(&protocol.TopicCreate{Name: "born"}).(*protocol.Topic)
+
 		subscribe := func(n *brokertest.Node, p protocol.Cursor) protocol.Message {
 			r := n.Dial(t, "orders")
 			defer r.Close()
 			return r.Request(&protocol.Subscribe{Sub: 1, Patterns: []string{">"}, Start: protocol.StartEarliest,
 				CreditBytes: 1 << 20, CreditRecords: 100, Cursors: []protocol.Cursor{p}})
 		}
+
 		for name, p := range map[string]protocol.Cursor{
 			"offset":      {Topic: "orders", Incarnation: first.Batches[0].Incarnation, Offset: second.Batches[0].Offset + 1},
 			"partition":   {Topic: "orders", Incarnation: first.Batches[0].Incarnation, Partition: three - 1},
@@ -232,13 +250,16 @@ func TestSeveralCursorAhead(t *testing.T) {
 				t.Errorf("%s: the leader answered %+v", name, m)
 			}
 		}
+
 		if m := subscribe(leader, protocol.Cursor{Topic: "orders", Incarnation: first.Batches[0].Incarnation,
 			Offset: 3}); brokertest.Code(m) != protocol.CodeOutOfRange {
 			t.Errorf("the leader knows that there is no offset 3: %+v", m)
 		}
+
 		for id := range s.Nodes {
 			s.Peers.Release(id, lags)
 		}
+
 		p := protocol.Cursor{Topic: "born", Incarnation: born.Info.Incarnation}
 		for try := 0; brokertest.Code(subscribe(s.Nodes[lags], p)) == protocol.CodeNotCaughtUp; try++ {
 			if try > 600 {
@@ -257,6 +278,7 @@ func TestKeepAlive(t *testing.T) {
 		waits, idle := s.Nodes[alone].Dial(t, "orders"), s.Nodes[s.IDs[1]].Dial(t, "orders")
 		defer waits.Close()
 		defer idle.Close()
+
 		idle.Request(&protocol.WhoAmI{})
 		for _, other := range s.IDs[1:] {
 			s.Peers.Hold(alone, other)
@@ -264,13 +286,16 @@ func TestKeepAlive(t *testing.T) {
 			defer s.Peers.Release(alone, other)
 			defer s.Peers.Release(other, alone)
 		}
+
 		waits.Send(brokertest.PublishOf("created.by.itself", 0, "a record"))
 		for err := error(nil); err == nil; { // without a leader for 10 s the node ends the connection
 			_, err = waits.ReadFrame()
 		}
+
 		if waits.Pings < 5 {
 			t.Errorf("%d signs of life", waits.Pings)
 		}
+
 		idle.Request(&protocol.WhoAmI{})
 		if idle.Pings > 0 {
 			t.Errorf("%d signs of life while nothing was asked", idle.Pings)

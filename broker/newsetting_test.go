@@ -18,9 +18,11 @@ func TestSettingOfTheNextClusterVersion(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	since := added.Since
 	added.Since = format.Latest + 1
 	t.Cleanup(func() { added.Since = since })
+
 	c := brokertest.Start(t, brokertest.Options{}).Dial(t, "admin")
 	c.Request(&protocol.TopicCreate{Name: "a"})
 	current := c.Request(&protocol.PolicyGet{}).(*protocol.Policy)

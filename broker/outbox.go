@@ -152,9 +152,11 @@ func (o *outbox) awaitRoom(ctx context.Context) error {
 		o.stopped = len(o.buf) >= outboxAnswers && !o.ended
 		stopped := o.stopped
 		o.mu.Unlock()
+
 		if !stopped {
 			return nil
 		}
+
 		select {
 		case <-o.taken:
 		case <-ctx.Done():
@@ -174,8 +176,10 @@ func (o *outbox) WaitRoom(ctx context.Context) error {
 		if o.drained == nil {
 			o.drained = make(chan struct{})
 		}
+
 		drained := o.drained
 		o.mu.Unlock()
+
 		select {
 		case <-drained:
 		case <-ctx.Done():
@@ -188,6 +192,7 @@ func (o *outbox) WaitRoom(ctx context.Context) error {
 func (o *outbox) take() (buf []byte, wanted bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	buf, o.buf = o.buf, nil
 	o.counted, o.writing = 0, o.writing+o.counted
 	wanted = o.waiting

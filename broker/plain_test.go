@@ -28,6 +28,7 @@ func TestPlainSubscription(t *testing.T) {
 				want = append(want, fmt.Sprint(i, "=", i))
 			}
 		}
+
 		blob, _ = new(batch.Compressor).Append(nil, blob)
 		r := n.Connect(t, n.PKI.Client("a"))
 		r.Hello(protocol.FeaturePlain, protocol.FeatureZstd)
@@ -35,11 +36,13 @@ func TestPlainSubscription(t *testing.T) {
 		time.Sleep(time.Minute)
 		r.Request(&protocol.Subscribe{Sub: 1, Patterns: []string{"t"}, Start: protocol.StartOffset, Value: start,
 			CreditBytes: 1, CreditRecords: 1})
+
 		for next := int64(0); next < records; {
 			m, ok := r.Receive().(*protocol.Records)
 			if !ok {
 				continue
 			}
+
 			for _, run := range m.Runs {
 				var record batch.Record
 				for c := batch.Records(run.Records); c.Next(&record); run.Offset, run.Count = run.Offset+1, run.Count-1 {
@@ -49,9 +52,11 @@ func TestPlainSubscription(t *testing.T) {
 					t.Fatalf("%+v", run)
 				}
 			}
+
 			next = m.Positions[0].Next
 			r.Send(&protocol.Credit{Sub: 1, Bytes: m.Bytes, Records: m.Records})
 		}
+
 		if !slices.Equal(got, want) {
 			t.Errorf("%d records from %q on, want %d from %q on", len(got), got[:min(len(got), 3)], len(want), want[:3])
 		}
@@ -68,6 +73,7 @@ func TestSmallRecordsOfAGroupShareAFrame(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		r := n.Dial(t, "a")
 		r.Request(&protocol.GroupCreate{Name: "g", Spec: protocol.GroupSpec{Topics: []string{"t"}},
 			Start: protocol.StartEarliest})

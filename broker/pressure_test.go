@@ -33,6 +33,7 @@ func halfOpen(address string, many int) (stop func()) {
 			var open []net.Conn
 			pace := time.NewTicker(100 * time.Millisecond)
 			defer pace.Stop()
+
 			for ; !ended.Load(); <-pace.C {
 				c, err := net.Dial("tcp", address)
 				if err != nil {
@@ -44,16 +45,19 @@ func halfOpen(address string, many int) (stop func()) {
 				if i%2 == 0 {
 					io.WriteString(c, "\x16\x03\x01\x02\x00\x01\x00")
 				}
+
 				if open = append(open, c); len(open) > many/100 {
 					open[0].Close()
 					open = open[1:]
 				}
 			}
+
 			for _, c := range open {
 				c.Close()
 			}
 		})
 	}
+
 	<-reached
 	return func() {
 		ended.Store(true)
@@ -89,9 +93,11 @@ func TestO01HalfOpen(t *testing.T) {
 	if m := r.Publish("t", 0, "x"); m.Kind() != protocol.KindPublished {
 		t.Errorf("%#v", m)
 	}
+
 	if grown := int64(heap()) - int64(before); grown > 64<<20 { // 10,000 descriptors of the test itself included
 		t.Errorf("the process grew by %d MiB", grown>>20)
 	}
+
 	stop()
 	for range 100 {
 		if c, err := tls.Dial("tcp", n.Addr,
@@ -133,12 +139,14 @@ func TestO03SlowLine(t *testing.T) {
 			}
 			m.Batches[0].Sequence++
 		}
+
 		subscribe := protocol.AppendFrame(nil, &protocol.Subscribe{Sub: 1, Patterns: []string{"t"},
 			Start: protocol.StartEarliest, CreditBytes: 1 << 40, CreditRecords: 1 << 40}, 1)
 		stopped, slow := dialRaw(t, n, network, "stopped"), dialRaw(t, n, network, "slow")
 		stopped.Write(subscribe)
 		slow.Write(subscribe)
 		done := make(chan struct{})
+
 		go func() { // 16 KiB every 5 s: a record takes minutes
 			buf := make([]byte, 16<<10)
 			for {
@@ -152,11 +160,13 @@ func TestO03SlowLine(t *testing.T) {
 				}
 			}
 		}()
+
 		time.Sleep(31 * time.Second)
 		synctest.Wait()
 		if _, err := stopped.plain.Write([]byte{0}); err == nil {
 			t.Error("a client that takes nothing is connected after 31 s")
 		}
+
 		time.Sleep(5 * time.Minute)
 		synctest.Wait()
 		if _, err := slow.Write(protocol.AppendFrame(nil, &protocol.Ping{}, 9)); err != nil {
@@ -165,12 +175,14 @@ func TestO03SlowLine(t *testing.T) {
 		if cut := counted(t, n, "waxwing_limit_reached_total", "write_timeout"); cut != 1 {
 			t.Errorf("%v clients counted as cut, want 1", cut)
 		}
+
 		back := dialRaw(t, n, network, "stopped")
 		back.Write(subscribe)
 		back.frame()
 		if d, ok := back.frame().(*protocol.Deliver); !ok || d.Parts[0].Next < 1 {
 			t.Errorf("%#v", d)
 		}
+
 		for _, c := range []*rawTLS{publisher, stopped, slow, back} {
 			c.plain.Close()
 		}
@@ -192,6 +204,7 @@ func TestU03LaterClient(t *testing.T) {
 		frame[2], frame[3] = byte((len(frame)-4)>>8), byte(len(frame)-4)
 		return frame
 	}
+
 	r := n.Connect(t, n.PKI.Client("c"))
 	r.Write(longer(&protocol.Hello{Versions: []uint64{2, protocol.Version}, Client: "later",
 		Features: []string{"compression", "\u00fc"}}, 1))
@@ -199,6 +212,7 @@ func TestU03LaterClient(t *testing.T) {
 	if !ok || w.Version != protocol.Version || len(w.Features) > 0 {
 		t.Fatalf("%#v", w)
 	}
+
 	for _, c := range []struct {
 		send protocol.Message
 		want protocol.Kind
@@ -226,6 +240,7 @@ func TestT17BrokerRotation(t *testing.T) {
 	var ended atomic.Bool
 	var wg sync.WaitGroup
 	published := 0
+
 	wg.Go(func() {
 		for ; !ended.Load(); published++ {
 			if _, err := c.Publish(t.Context(), "orders", client.Record{Body: []byte("x")}); err != nil {
@@ -234,11 +249,13 @@ func TestT17BrokerRotation(t *testing.T) {
 			}
 		}
 	})
+
 	serial := func() string {
 		t.Helper()
 		r := n.Connect(t, n.PKI.Client("looker"))
 		return identity.SerialText(r.ConnectionState().PeerCertificates[0].SerialNumber)
 	}
+
 	last := serial()
 	for range 10 {
 		n.PKI.Save("n1", n.PKI.Client("not-a-broker"))
@@ -248,16 +265,19 @@ func TestT17BrokerRotation(t *testing.T) {
 		if serial() != last {
 			t.Error("a bad file is in use")
 		}
+
 		n.PKI.Save("n1", n.PKI.Broker("n1"))
 		if err := n.Identity.Reload(); err != nil || n.Identity.Status().LastError != nil {
 			t.Fatal(err)
 		}
+
 		next := serial()
 		if next == last {
 			t.Error("the new certificate is not in use")
 		}
 		last = next
 	}
+
 	ended.Store(true)
 	wg.Wait()
 	info, ok := n.Dial(t, "admin").Request(&protocol.TopicGet{Name: "orders"}).(*protocol.Topic)

@@ -44,6 +44,7 @@ func TestA09ForgedProducer(t *testing.T) {
 				t.Fatalf("%s: record %d is at %d, %v", topic, seq, at, again)
 			}
 		}
+
 		for name, c := range map[string]struct {
 			by              *brokertest.Raw
 			epoch, sequence uint64
@@ -60,6 +61,7 @@ func TestA09ForgedProducer(t *testing.T) {
 				t.Errorf("%s: %s: %+v", topic, name, m)
 			}
 		}
+
 		if at, again := storedOffset(send(twin, 5, 1)); at != 1 || !again {
 			t.Errorf("%s: a repeat by the same identity is at %d, %v", topic, at, again)
 		}
@@ -89,10 +91,12 @@ func TestG02WindowOutlives(t *testing.T) {
 				}
 			}
 		}
+
 		check := func(when string) {
 			t.Helper()
 			c := s.Leader().Dial(t, "orders")
 			defer c.Close()
+
 			for _, atomic := range []bool{false, true} {
 				topic := map[bool]string{false: "plain", true: "atomic"}[atomic]
 				for seq := range uint64(sent) {
@@ -105,12 +109,14 @@ func TestG02WindowOutlives(t *testing.T) {
 						t.Errorf("%s: %s: record %d again: at %d, %v, %+v", when, topic, seq, at, again, m)
 					}
 				}
+
 				if info := c.Request(&protocol.TopicGet{Name: topic,
 					After: protocol.AfterLinearizable}).(*protocol.Topic).Info; info.Offsets[0].Next != sent {
 					t.Errorf("%s: %s: %d records, want %d", when, topic, info.Offsets[0].Next, sent)
 				}
 			}
 		}
+
 		check("the same leader")
 		for _, id := range s.IDs { // every node leads once, after a restart on a sealed segment
 			if err := s.Leader().Replica.Rotate(t.Context()); err != nil {
@@ -136,9 +142,11 @@ func TestO05Atomic(t *testing.T) {
 		Batches: []protocol.PublishBatch{part("a", big), part("b", big)}}); brokertest.Code(m) != protocol.CodeTooLarge {
 		t.Errorf("more than 8 MiB: %+v", m)
 	}
+
 	if m := c.Request(&protocol.Publish{Atomic: true}); brokertest.Code(m) != protocol.CodeInvalid {
 		t.Errorf("no part: %+v", m)
 	}
+
 	small := batch.AppendRecord(nil, &batch.Record{})
 	parts := make([]protocol.PublishBatch, protocol.AtomicBatchesMax)
 	c.Request(&protocol.TopicCreate{Name: "many", Spec: protocol.TopicSpec{Partitions: uint32(len(parts))}})
@@ -146,10 +154,12 @@ func TestO05Atomic(t *testing.T) {
 		parts[i] = part("many", small)
 		parts[i].Partition = uint32(i)
 	}
+
 	if m, ok := c.Request(&protocol.Publish{Atomic: true, Batches: parts}).(*protocol.Published); !ok ||
 		len(m.Batches) != len(parts) {
 		t.Errorf("%d parts: %+v", len(parts), m)
 	}
+
 	m := c.Request(&protocol.Publish{Atomic: true, Batches: append(parts, part("a", small))})
 	if brokertest.Code(m) != protocol.CodeTooLarge {
 		t.Errorf("one part more: %+v", m)

@@ -187,11 +187,13 @@ type decisionLog struct {
 func (l *decisionLog) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	for text := range strings.Lines(string(p)) {
 		var line struct {
 			Event, Identity, Request, Verb, Resource, Detail, Decision, Rule, Outcome string
 			Line, Policy                                                              int
 		}
+
 		if err := json.Unmarshal([]byte(text), &line); err != nil {
 			return 0, err
 		}
@@ -205,6 +207,7 @@ func (l *decisionLog) Write(p []byte) (int, error) {
 			l.lines[path.Base(line.Identity)] += fmt.Sprintf("%+v", line)
 		}
 	}
+
 	return len(p), nil
 }
 
@@ -265,15 +268,18 @@ func TestProtocolsNeedTheSameRightAndWriteTheSameLine(t *testing.T) {
 	for _, c := range web.Calls() {
 		calls[c.Name] = c
 	}
+
 	for _, c := range kafka.Calls() {
 		kafkaRights[int16(c.Key)] = c.Right
 	}
+
 	synctest.Test(t, func(t *testing.T) {
 		const native, overHTTPS, overKafka = 0, 1, 2
 		document, clients := oneVerbEach()
 		var logs [3]decisionLog
 		var nodes [3]*brokertest.Node
 		var raw [3]func(string) *brokertest.Raw
+
 		for p := range nodes {
 			logs[p].lines = map[string]string{}
 			nodes[p] = brokertest.Start(t, brokertest.Options{Policy: document, AllPorts: true, Memory: true,
@@ -282,6 +288,7 @@ func TestProtocolsNeedTheSameRightAndWriteTheSameLine(t *testing.T) {
 			raw[p]("root").Request(&protocol.TopicCreate{Name: "orders"})
 			raw[p]("root").Request(&protocol.GroupCreate{Name: "billing", Spec: protocol.GroupSpec{Topics: []string{"orders"}}})
 		}
+
 		h := perClient(func(name string) *webtest.Client { return webtest.Dial(t, nodes[overHTTPS], name) })
 		k := perClient(func(name string) *kafkatest.Client { return kafkatest.Dial(t, nodes[overKafka], name) })
 		send := func(op sameOperation, p int, client string) (row session.Right, denied bool) {
@@ -296,6 +303,7 @@ func TestProtocolsNeedTheSameRightAndWriteTheSameLine(t *testing.T) {
 			}
 			return broker.RightOf(op.native.Kind()), brokertest.Code(raw[p](client).Request(op.native)) == protocol.CodeDenied
 		}
+
 		for _, op := range sameOperations(t) {
 			var outcomes [3][]string
 			for p, name := range []string{"native", "HTTPS", "Kafka"} {
@@ -307,6 +315,7 @@ func TestProtocolsNeedTheSameRightAndWriteTheSameLine(t *testing.T) {
 					}
 					outcomes[p] = append(outcomes[p], fmt.Sprintf("%s is denied: %v ", client, denied))
 				}
+
 				lines := logs[p].take()
 				for i, client := range clients {
 					if strings.Contains(outcomes[p][i], "true") && !strings.Contains(lines[client], "Event:denied") {
@@ -315,6 +324,7 @@ func TestProtocolsNeedTheSameRightAndWriteTheSameLine(t *testing.T) {
 					outcomes[p][i] += lines[client]
 				}
 			}
+
 			for i, want := range outcomes[native] {
 				if got := outcomes[overHTTPS][i]; got != want {
 					t.Errorf("%s:\nHTTPS:  %s\nnative: %s", op.https, got, want)
@@ -323,6 +333,7 @@ func TestProtocolsNeedTheSameRightAndWriteTheSameLine(t *testing.T) {
 					t.Errorf("%T:\nKafka:  %s\nnative: %s", op.kafka, got, want)
 				}
 			}
+
 			if op.difference != "" && slices.Equal(outcomes[overKafka], outcomes[native]) {
 				t.Errorf("%q is no difference any more; remove it from docs/guides/policy.md", op.difference)
 			}
@@ -352,11 +363,13 @@ func TestEveryRowIsCompared(t *testing.T) {
 			differences = append(differences, op.difference)
 		}
 	}
+
 	for _, c := range web.Calls() {
 		if strings.HasPrefix(c.Path, "/v1/") && !compared[c.Name] {
 			t.Errorf("add the HTTPS call %s to sameOperations", c.Name)
 		}
 	}
+
 	for _, c := range kafka.Calls() {
 		onlyKafka := strings.Contains(c.Key.Name(), "Txn") || c.Key == kmsg.DescribeTransactions ||
 			c.Key == kmsg.DescribeProducers
@@ -364,16 +377,19 @@ func TestEveryRowIsCompared(t *testing.T) {
 			t.Errorf("add the Kafka request %s to sameOperations", c.Key.Name())
 		}
 	}
+
 	text, err := os.ReadFile("../docs/guides/policy.md")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	_, table, _ := strings.Cut(string(text), "| to | native | HTTPS | Kafka | why |\n|---|---|---|---|---|\n")
 	table, _, _ = strings.Cut(table, "\n\n")
 	var listed []string
 	for row := range strings.Lines(table) {
 		listed = append(listed, strings.TrimSpace(strings.Split(row, "|")[1]))
 	}
+
 	slices.Sort(listed)
 	slices.Sort(differences)
 	if !slices.Equal(listed, differences) {

@@ -77,6 +77,7 @@ func race(t *testing.T, rate int, steps map[string]func() int) {
 			}
 		})
 	}
+
 	running.Wait()
 	share := float64(total.Load()) / float64(10*rate)
 	t.Logf("%.3f of the quota", share)
@@ -206,6 +207,7 @@ func TestAbandonedPublishPaysNoDebt(t *testing.T) {
 		if _, err := waiting.Wait(t.Context()); err != nil || time.Since(began) < 19*time.Second {
 			t.Errorf("the publish ahead has waited for %v: %v", time.Since(began), err)
 		}
+
 		if _, err := behind.Wait(t.Context()); err != nil || time.Since(began) > 25*time.Second {
 			t.Errorf("the publish behind has waited for %v: %v", time.Since(began), err)
 		}
@@ -220,6 +222,7 @@ func TestCompressedBatchesTakeTurns(t *testing.T) {
 		encoder, _ := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1))
 		pack, began := func(b []byte) []byte { return encoder.EncodeAll(b, nil) }, time.Now()
 		var running sync.WaitGroup
+
 		for range producers {
 			kafka, produce := kafkatest.Dial(t, n, "noisy"), produceRequest("t", pack, kmsg.Record{Value: make([]byte, size)})
 			running.Go(func() {
@@ -228,6 +231,7 @@ func TestCompressedBatchesTakeTurns(t *testing.T) {
 				}
 			})
 		}
+
 		running.Wait()
 		if time.Since(began).Round(time.Second) != producers*time.Second {
 			t.Errorf("%d seconds of the quota have passed in %v", producers, time.Since(began))
@@ -290,8 +294,10 @@ func TestReadQuotaMakesNoDeadLetters(t *testing.T) {
 		k, err := clientAt(t, n, "noisy").OpenConsumer(t.Context(), "g", client.ConsumeOptions{Window: 20})
 		noError(t, err)
 		defer k.Close()
+
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
+
 		began := time.Now()
 		for want := range int64(20) {
 			d, err := k.Next(ctx)
@@ -300,6 +306,7 @@ func TestReadQuotaMakesNoDeadLetters(t *testing.T) {
 			}
 			noError(t, d.AckSync(ctx))
 		}
+
 		if took := time.Since(began); took < 18*time.Second {
 			t.Errorf("it took %v", took)
 		}
@@ -319,15 +326,18 @@ func TestReadQuotaHoldsForDeadRecords(t *testing.T) {
 		k, err := other.OpenConsumer(t.Context(), "g", client.ConsumeOptions{})
 		noError(t, err)
 		defer k.Close()
+
 		for range records {
 			d, err := k.Next(t.Context())
 			noError(t, err)
 			noError(t, d.Term(t.Context(), "no"))
 		}
+
 		began := time.Now()
 		for _, err := range clientAt(t, n, "noisy").Groups().PeekDeadRecords(t.Context(), "g") {
 			noError(t, err)
 		}
+
 		took, read := time.Since(began), trafficOf(t, other, noisy).Read.Bytes
 		if took < 9*time.Second || read < records*size {
 			t.Errorf("it took %v, and %d bytes were counted", took, read)
@@ -382,11 +392,13 @@ func TestTopicsShowBytesAndRates(t *testing.T) {
 			fillTopic(t, c, "t", 2, 10_000)
 			time.Sleep(time.Second)
 		}
+
 		var got protocol.TopicInfo
 		webtest.Dial(t, n, "other").Do("GET", "/v1/topics/t", "").Want(200).Decode(&got)
 		if got.Bytes/10_000 != 24 || got.BytesPerSecond/1000 != 20 || got.RecordsPerSecond != 2 {
 			t.Errorf("busy: %+v", got)
 		}
+
 		time.Sleep(10 * time.Second)
 		if idle, err := c.Topics().Get(t.Context(), "t"); err != nil || idle.Bytes != got.Bytes || idle.BytesPerSecond != 0 {
 			t.Errorf("idle: %+v, %v", idle, err)
@@ -408,6 +420,7 @@ func TestTrafficIsAddedUpOverPages(t *testing.T) {
 				r.Close()
 			}
 		}
+
 		synctest.Wait()
 		var listed []protocol.IdentityTraffic
 		for web, query := webtest.Dial(t, s.Nodes["n2"], "watch"), ""; query != "?page="; {
@@ -418,16 +431,19 @@ func TestTrafficIsAddedUpOverPages(t *testing.T) {
 			web.Do("GET", "/v1/clients"+query, "").Want(200).Decode(&page)
 			listed, query = append(listed, page.Traffic...), "?page="+page.Next
 		}
+
 		c := clientAt(t, s.Nodes["n1"], "watch")
 		native, _, err := c.Cluster().Traffic(t.Context())
 		if err != nil || len(native) != identities+1 || len(listed) != identities+1 {
 			t.Fatalf("%d identities, over HTTPS %d: %v", len(native), len(listed), err)
 		}
+
 		for i := range identities {
 			if got := native[i]; got.Publish.Bytes != uint64(2*(i+1)) || got.Connections != 0 || got != listed[i] {
 				t.Fatalf("identity %d: %+v, over HTTPS %+v", i, got, listed[i])
 			}
 		}
+
 		s.Kill("n3")
 		if _, silent, err := c.Cluster().Traffic(t.Context()); err != nil || !slices.Equal(silent, []string{"n3"}) {
 			t.Errorf("silent %v: %v", silent, err)
@@ -448,12 +464,14 @@ func TestGroupListHasLagMembersAndDeadRecords(t *testing.T) {
 			k, err := c.OpenConsumer(t.Context(), name, client.ConsumeOptions{})
 			noError(t, err)
 			defer k.Close()
+
 			for range i + 1 {
 				d, err := k.Next(t.Context())
 				noError(t, err)
 				noError(t, d.Term(t.Context(), "no"))
 			}
 		}
+
 		time.Sleep(7 * time.Second)
 		expect := func(want string) {
 			t.Helper()
@@ -463,10 +481,12 @@ func TestGroupListHasLagMembersAndDeadRecords(t *testing.T) {
 			for _, g := range page.Items {
 				got = append(got, fmt.Sprintf("%d %.0fs %d %d", g.Lag.Records, g.Lag.Seconds, g.Members.Count, g.Lag.Dead))
 			}
+
 			if strings.Join(got, ", ") != want {
 				t.Errorf("lag, age, members and dead records: %q, want %s", got, want)
 			}
 		}
+
 		expect("4 7s 1 1, 3 7s 1 2, 2 7s 1 3")
 		for dead, err := range c.Groups().DeadRecords(t.Context(), "g1") {
 			noError(t, err)

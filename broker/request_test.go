@@ -74,6 +74,7 @@ func TestRequestReply(t *testing.T) {
 			outcome != protocol.OutcomeRejected {
 			t.Errorf("%v, %v", code, outcome)
 		}
+
 		respond(t, prices, "prices.*", 10)
 		id := shop.Send(askFor("prices.eu", "tea"))
 		call := nextCall(t, prices)
@@ -82,15 +83,18 @@ func TestRequestReply(t *testing.T) {
 			call.TimeoutMs != 60_000 {
 			t.Errorf("%+v", call)
 		}
+
 		if m := prices.Request(&protocol.Answer{Call: call.Call,
 			Record: recordOf("3.20")}); m.Kind() != protocol.KindOK {
 			t.Errorf("%#v", m)
 		}
+
 		reply, ok := next(t, shop).(*protocol.Reply)
 		if !ok || reply.Responder != "spiffe://test.example/client/prices" || len(reply.SPKI) != 32 ||
 			reply.PolicyVer != 1 || reply.Failed || string(reply.Record) != string(recordOf("3.20")) {
 			t.Errorf("request %d: %+v", id, reply)
 		}
+
 		shop.Send(askFor("prices.eu", "gold"))
 		prices.Request(&protocol.Answer{Call: nextCall(t, prices).Call, Failed: true, Text: "not for sale"})
 		if reply, ok := next(t, shop).(*protocol.Reply); !ok || !reply.Failed || reply.Text != "not for sale" {
@@ -135,10 +139,12 @@ func TestRequestRules(t *testing.T) {
 				t.Errorf("%s: %v, want %v", name, code, test.code)
 			}
 		}
+
 		if code, _ := errorOf(t, prices.Request(&protocol.Respond{Sub: 1, Pattern: "other",
 			Window: 1})); code != protocol.CodeInvalid {
 			t.Errorf("a number in use: %v", code)
 		}
+
 		c.Send(askFor("prices", "tea"))
 		call := nextCall(t, prices) // the first that came
 		for name, m := range map[string]*protocol.Answer{
@@ -151,6 +157,7 @@ func TestRequestRules(t *testing.T) {
 				t.Errorf("an answer with %s: %v", name, code)
 			}
 		}
+
 		if m := prices.Request(&protocol.Answer{Call: call.Call,
 			Record: recordOf("3.20")}); m.Kind() != protocol.KindOK {
 			t.Errorf("behind bad answers: %#v", m)
@@ -172,6 +179,7 @@ func TestA09ForgedAnswers(t *testing.T) {
 			prices[i] = n.Connect(t, cert)
 			prices[i].Hello()
 		}
+
 		shop, thief := n.Dial(t, "shop"), n.Dial(t, "thief")
 		respond(t, prices[0], "prices", 10)
 		respond(t, thief, "other", 10)
@@ -181,6 +189,7 @@ func TestA09ForgedAnswers(t *testing.T) {
 		next(t, shop)
 		shop.Send(askFor("prices", "second"))
 		call := nextCall(t, prices[0])
+
 		for number := range call.Call + 3 {
 			for name, r := range map[string]*brokertest.Raw{"the same identity": prices[1], "another responder": thief,
 				"who asks": shop} {
@@ -198,6 +207,7 @@ func TestA09ForgedAnswers(t *testing.T) {
 				}
 			}
 		}
+
 		prices[0].Request(&protocol.Answer{Call: call.Call, Record: recordOf("true")})
 		if reply, ok := next(t, shop).(*protocol.Reply); !ok || string(reply.Record) != string(recordOf("true")) {
 			t.Errorf("%+v", reply)
@@ -223,6 +233,7 @@ func TestRequestTimeout(t *testing.T) {
 			outcome != protocol.OutcomeUnknown || time.Since(began) != 2*time.Second {
 			t.Errorf("%v, %v after %v", code, outcome, time.Since(began))
 		}
+
 		if code, outcome := errorOf(t, shop.Request(m)); code != protocol.CodeOverloaded ||
 			outcome != protocol.OutcomeRejected {
 			t.Errorf("its window is full: %v, %v", code, outcome)
@@ -231,6 +242,7 @@ func TestRequestTimeout(t *testing.T) {
 			Record: recordOf("late")})); code != protocol.CodeTimeout {
 			t.Errorf("late: %v", code)
 		}
+
 		shop.Send(m)
 		slow.Request(&protocol.Answer{Call: nextCall(t, slow).Call, Record: recordOf("3.20")})
 		if m := next(t, shop); m.Kind() != protocol.KindReply {
@@ -251,6 +263,7 @@ func TestResponderGoes(t *testing.T) {
 			responders[name] = n.Dial(t, name)
 			respond(t, responders[name], "prices", 10)
 		}
+
 		shop.Send(askFor("prices", "one"))
 		shop.Send(askFor("prices", "two")) // each has one
 		first, second := nextCall(t, responders["prices0"]), nextCall(t, responders["prices1"])
@@ -259,10 +272,12 @@ func TestResponderGoes(t *testing.T) {
 			outcome != protocol.OutcomeUnknown {
 			t.Errorf("%v, %v", code, outcome)
 		}
+
 		responders["prices1"].Request(&protocol.Answer{Call: second.Call, Record: second.Record})
 		if reply, ok := next(t, shop).(*protocol.Reply); !ok || string(reply.Record) == string(first.Record) {
 			t.Errorf("%+v", reply)
 		}
+
 		shop.Send(askFor("prices", "three"))
 		if got := nextCall(t, responders["prices1"]); string(got.Record) != string(recordOf("three")) {
 			t.Errorf("it got %q", got.Record)
@@ -293,6 +308,7 @@ func TestA05Responder(t *testing.T) {
 			shop.Send(askFor(name, name))
 			return nextCall(t, prices)
 		}
+
 		open, secret := ask("open"), ask("secret")
 		deny("prices", "consume", "secret")
 		if code, outcome := errorOf(t, next(t, shop)); code != protocol.CodeUnknownOutcome ||
@@ -303,13 +319,16 @@ func TestA05Responder(t *testing.T) {
 			Record: recordOf("x")})); code == 0 {
 			t.Error("it answered what it may not")
 		}
+
 		if code, _ := errorOf(t, shop.Request(askFor("secret", ""))); code != protocol.CodeNoResponders {
 			t.Errorf("denied: %v", code)
 		}
+
 		prices.Request(&protocol.Answer{Call: open.Call, Record: recordOf("x")})
 		if m := next(t, shop); m.Kind() != protocol.KindReply {
 			t.Errorf("what it may still: %#v", m)
 		}
+
 		last := ask("open")
 		deny("shop", "publish", "open")
 		prices.Request(&protocol.Answer{Call: last.Call, Record: recordOf("x")})
@@ -317,12 +336,14 @@ func TestA05Responder(t *testing.T) {
 			outcome != protocol.OutcomeUnknown {
 			t.Errorf("who may not ask: %v, %v", code, outcome)
 		}
+
 		deny("prices", "consume", `">"`)
 		for {
 			e, ok := prices.Receive().(*protocol.Event)
 			if !ok {
 				t.Fatalf("%#v", e)
 			}
+
 			if e.Type == protocol.EventSubClosed {
 				if e.Sub != 1 || e.Code != protocol.CodeDenied {
 					t.Errorf("%+v", e)
@@ -330,6 +351,7 @@ func TestA05Responder(t *testing.T) {
 				break
 			}
 		}
+
 		if code, _ := errorOf(t, shop.Request(askFor("open", ""))); code != protocol.CodeNoResponders {
 			t.Errorf("all denied: %v", code)
 		}
@@ -349,6 +371,7 @@ func TestA05AnswerMeetsPolicy(t *testing.T) {
 			func(r state.Result, _ uint64, _ error) { version <- r.PolicyVersion })
 		return version
 	}
+
 	for range 200 {
 		shop.Send(askFor("secret", ""))
 		call := nextCall(t, prices).Call
@@ -370,12 +393,14 @@ func TestO05Asked(t *testing.T) {
 		prices[i] = n.Dial(t, "prices")
 		respond(t, prices[i], "prices", 10_000)
 	}
+
 	cert := n.PKI.Client("shop")
 	dial := func() *brokertest.Raw {
 		r := n.Connect(t, cert)
 		r.Hello()
 		return r
 	}
+
 	for i := range mostOfIdentity / most {
 		shop := dial()
 		for range most / step {
@@ -387,10 +412,12 @@ func TestO05Asked(t *testing.T) {
 				nextCall(t, prices[1])
 			}
 		}
+
 		if i == 0 {
 			reached(t, n, shop.Request(askFor("prices", "")), protocol.CodeOverloaded, "requests", "1024")
 		}
 	}
+
 	last := dial()
 	reached(t, n, last.Request(askFor("prices", "")), protocol.CodeOverloaded, "requests_per_identity", "16384")
 	if m := n.Dial(t, "other").Request(&protocol.Request{Topic: "nobody", TimeoutMs: 1,

@@ -50,16 +50,19 @@ func TestRequireKeyExchange(t *testing.T) {
 		for _, r := range []*brokertest.Raw{hybrid, classical, other} {
 			r.Hello()
 		}
+
 		s.Leader().SetPolicy(t, requiring("kex: hybrid"))
 		if last := classical.WaitEnd(); brokertest.Code(last) != protocol.CodeDenied {
 			t.Errorf("ended with %#v", last)
 		}
+
 		synctest.Wait()
 		for _, r := range []*brokertest.Raw{hybrid, other} {
 			if m, ok := r.Request(&protocol.WhoAmI{}).(*protocol.Identity); !ok || (len(m.Require) == 1) != (r == hybrid) {
 				t.Errorf("%#v", m)
 			}
 		}
+
 		conf = conf.Clone()
 		conf.CurvePreferences = []tls.CurveID{tls.X25519}
 		wantResumedAndRefused(t, n, conf, protocol.CodeDenied)
@@ -84,13 +87,16 @@ func TestRequireMaxAge(t *testing.T) {
 				} else if r.Welcome.ExpiresMs != end.UnixMilli() {
 					t.Errorf("WELCOME announces the end for %d, want %d", r.Welcome.ExpiresMs, end.UnixMilli())
 				}
+
 				for warned := false; !warned; {
 					e, ok := r.Receive().(*protocol.Event)
 					warned = ok && e.Type == protocol.EventExpiring && int64(e.Value) == end.UnixMilli()
 				}
+
 				if last := r.WaitEnd(); brokertest.Code(last) != protocol.CodeExpired || !time.Now().Equal(end) {
 					t.Errorf("ended %v late with %#v", time.Since(end), last)
 				}
+
 				wantResumedAndRefused(t, n, conf, protocol.CodeExpired)
 				n.Dial(t, "orders")
 			})
@@ -124,6 +130,7 @@ func TestRequirementsHoldForHTTPSAndKafka(t *testing.T) {
 		for _, h := range []*webtest.Client{h, webtest.Dial(t, n, "orders")} {
 			h.Do("GET", "/v1/whoami", "").Want(403, `"code":"expired"`)
 		}
+
 		for _, k := range []*kafkatest.Client{k, kafkatest.Dial(t, n, "orders")} {
 			_ = k.Send(&kmsg.MetadataRequest{}) // the connection may be closed already
 			if a, err := k.Receive(&kmsg.MetadataRequest{}); err == nil {

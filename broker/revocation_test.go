@@ -46,6 +46,7 @@ func TestT05T06Revoked(t *testing.T) {
 					t.Fatalf("connection %d: resumed %v", i, r.Welcome.Resumed)
 				}
 			}
+
 			var conns []*brokertest.Raw
 			for i := range each {
 				r := n.Connect(t, cert)
@@ -61,16 +62,20 @@ func TestT05T06Revoked(t *testing.T) {
 						t.Fatalf("%#v", m)
 					}
 				}
+
 				conns = append(conns, r)
 			}
+
 			start := time.Now()
 			if m := admin.Request(&protocol.Revoke{Entry: entry(cert)}); m.Kind() != protocol.KindRevoked {
 				t.Fatalf("%#v", m)
 			}
+
 			after, ok := admin.Publish("busy", sequence, "after").(*protocol.Published)
 			if !ok || after.Batches[0].Duplicate {
 				t.Fatalf("%#v", after)
 			}
+
 			sequence++
 			for _, r := range conns {
 				var last protocol.Message
@@ -85,10 +90,12 @@ func TestT05T06Revoked(t *testing.T) {
 					}
 					last = m
 				}
+
 				if brokertest.Code(last) != protocol.CodeRevoked {
 					t.Fatalf("a live connection ended with %#v", last) // the others would each wait as long
 				}
 			}
+
 			t.Logf("%d connections ended within %v", each, time.Since(start))
 			for how, conf := range map[string]*tls.Config{"anew": n.PKI.ClientConfig(cert, identity.ALPNClient),
 				"with a ticket": ticket} {
@@ -98,6 +105,7 @@ func TestT05T06Revoked(t *testing.T) {
 					t.Errorf("%s: got %#v, resumed %v", how, m, r.ConnectionState().DidResume)
 				}
 			}
+
 			if m := n.Dial(t, "bystander").Request(&protocol.WhoAmI{}); m.Kind() != protocol.KindIdentity {
 				t.Errorf("others: %#v", m)
 			}
@@ -114,6 +122,7 @@ func TestA05ShrinkWhileSubscribed(t *testing.T) {
 			t.Fatalf("%#v", m)
 		}
 	}
+
 	c := n.Dial(t, "c")
 	for i, pattern := range []string{"a.>", "b"} {
 		if m := c.Request(&protocol.Subscribe{Sub: uint64(i + 1), Patterns: []string{pattern}, CreditBytes: 1 << 30,
@@ -121,6 +130,7 @@ func TestA05ShrinkWhileSubscribed(t *testing.T) {
 			t.Fatalf("%#v", m)
 		}
 	}
+
 	n.SetPolicy(t, brokertest.PolicyFor("c", "subscribe",
 		`"a.>"`)+"    deny:\n      - {verbs: [subscribe], topics: [a.secret]}\n")
 	want := map[string]bool{"denied a.secret of 1": false, "closed 2": false}
@@ -129,6 +139,7 @@ func TestA05ShrinkWhileSubscribed(t *testing.T) {
 		if !ok {
 			t.Fatal("no event")
 		}
+
 		switch {
 		case e.Type == protocol.EventDenied && e.Sub == 1:
 			want["denied "+e.Topic+" of 1"] = true
@@ -136,14 +147,17 @@ func TestA05ShrinkWhileSubscribed(t *testing.T) {
 			want[fmt.Sprintf("closed %d", e.Sub)] = true
 		}
 	}
+
 	for what, seen := range want {
 		if !seen {
 			t.Errorf("not told: %s", what)
 		}
 	}
+
 	if m := c.Publish("b", 0, "x"); brokertest.Code(m) != protocol.CodeDenied {
 		t.Errorf("publish after the change: %#v", m)
 	}
+
 	// What is allowed goes on; what is denied never comes.
 	admin.Publish("a.secret", 0, "secret")
 	admin.Publish("b", 0, "b")
@@ -163,6 +177,7 @@ func TestT05RevokedAtOnce(t *testing.T) {
 	for i := range conns {
 		conns[i] = n.Dial(t, "admin")
 	}
+
 	victims := make(map[string]*ca.Issued)
 	for round := range lane.Pick(20, 40, 100) {
 		var wg sync.WaitGroup
@@ -176,6 +191,7 @@ func TestT05RevokedAtOnce(t *testing.T) {
 				}
 			})
 		}
+
 		wg.Wait()
 		for id, victim := range victims {
 			r := n.Connect(t, victim)
@@ -198,6 +214,7 @@ func TestT06Within(t *testing.T) {
 		for _, name := range []string{"idle", "publishing", "not reading", "not reading answers"} {
 			conns[name] = dialRawCert(t, n, network, cert)
 		}
+
 		big := protocol.Publish{Producer: [16]byte{1}, Batches: []protocol.PublishBatch{{Topic: "t", Count: 1,
 			Records: batch.AppendRecord(nil, &batch.Record{Body: make([]byte, 512<<10)})}}}
 		for range 4 {
@@ -207,6 +224,7 @@ func TestT06Within(t *testing.T) {
 			}
 			big.Batches[0].Sequence++
 		}
+
 		conns["not reading"].Write(protocol.AppendFrame(nil, &protocol.Subscribe{Sub: 1, Patterns: []string{"t"},
 			Start: protocol.StartEarliest, CreditBytes: 1 << 40, CreditRecords: 1 << 40}, 1))
 		flood := func(c *rawTLS, m protocol.Message) {
@@ -217,6 +235,7 @@ func TestT06Within(t *testing.T) {
 				}
 			}
 		}
+
 		go flood(conns["not reading answers"], &protocol.Ping{Payload: 1 << 60})
 		go func() {
 			m := &protocol.Publish{Producer: [16]byte{2}, Batches: []protocol.PublishBatch{{Topic: "busy", Count: 1,
@@ -228,6 +247,7 @@ func TestT06Within(t *testing.T) {
 				time.Sleep(10 * time.Millisecond)
 			}
 		}()
+
 		time.Sleep(time.Second)
 		start := time.Now()
 		admin.Write(protocol.AppendFrame(nil,
@@ -235,6 +255,7 @@ func TestT06Within(t *testing.T) {
 		if m := admin.frame(); m.Kind() != protocol.KindRevoked {
 			t.Fatalf("%#v", m)
 		}
+
 		time.Sleep(time.Second - time.Since(start))
 		synctest.Wait()
 		for name, c := range conns {

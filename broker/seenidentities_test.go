@@ -22,6 +22,7 @@ func TestRevokedUnseen(t *testing.T) {
 		r.Close()
 		key := identity.SPKIHash(cert.Leaf)
 		admin := s.Nodes[ids[2]].Dial(t, "admin")
+
 		for _, c := range []struct {
 			entry protocol.Revocation
 			seen  bool
@@ -39,6 +40,7 @@ func TestRevokedUnseen(t *testing.T) {
 				t.Errorf("%+v: %+v", c.entry, m)
 			}
 		}
+
 		if list := s.Nodes[ids[2]].Replica.View().Revocations(); len(list) != 6 {
 			t.Errorf("%d entries", len(list))
 		}

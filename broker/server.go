@@ -67,6 +67,7 @@ func New(o Options) (*Server, error) {
 	if err := o.Limits.Check(); err != nil {
 		return nil, fmt.Errorf("new broker: %w", err)
 	}
+
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	o.Audit = cmp.Or(o.Audit, slog.New(slog.DiscardHandler))
 	n := &session.Node{ID: o.NodeID, Version: o.Version, Replica: o.Replica, Store: o.Replica.Records(),
@@ -76,6 +77,7 @@ func New(o Options) (*Server, error) {
 		Issuer:    o.Issuer, Handshakes: session.NewHandshakes(o.Limits), Compressors: session.NewCompressors(),
 		Usage: quota.NewUsage(), Storage: &quota.Storage{View: o.Replica.View, Log: o.Replica.Records()},
 		Logger: o.Logger, LogLimiter: &session.LogLimiter{}, Audit: o.Audit}
+
 	n.Reads = session.NewReadBudget(o.Limits, o.Registerer)
 	n.Unpacked.BytesMax = o.Limits.MemoryBytes / 64
 	s := &Server{
@@ -84,6 +86,7 @@ func New(o Options) (*Server, error) {
 		listeners:       map[net.Listener]struct{}{},
 		conns:           map[*conn]struct{}{},
 	}
+
 	n.Authority = authz.New(authz.Options{Replica: o.Replica, Identity: o.Identity, Logger: o.Logger,
 		Revoked: n.Recheck, Restored: n.WakeStreams, Compiled: n.EnforceRequirements, Waiting: o.Waiting,
 		Synced: func(view *state.View) {
@@ -91,16 +94,19 @@ func New(o Options) (*Server, error) {
 			n.Groups.Refresh(view)
 			s.calls.Recheck()
 		}})
+
 	n.Groups = group.New(group.Options{NodeID: o.NodeID, Replica: o.Replica, Store: n.Store, Authority: n.Authority,
 		Identity: o.Identity, Quotas: n.Storage, Logger: o.Logger, Connected: n.WakeStreams,
 		Reads:  n.Reads,
 		Share:  n.Accounts.GroupShare,
 		Failed: func(fail *apierror.Error) { n.Metrics.Failed(fail) }})
+
 	n.KafkaGroups = kafkagroup.New(o.Replica, n.MayStayMember, o.Limits.MemoryBytes/32, o.Logger)
 	n.Metrics = session.NewMetrics(o.Registerer, n)
 	for kind := range requests {
 		n.Metrics.Requests.WithLabelValues(kind.String())
 	}
+
 	s.calls = reqreply.NewRouter(n)
 	n.Seen = s.calls.Seen
 	n.Lost = s.calls.Lost
@@ -126,12 +132,16 @@ func (s *Server) Authority() *authz.Authority { return s.node.Authority }
 func (s *Server) Run(ctx context.Context) error {
 	changed, cancel := s.node.Replica.WatchMetadata()
 	defer cancel()
+
 	trust, cancelTrust := s.node.Identity.Changed()
 	defer cancelTrust()
+
 	look := time.NewTicker(servingEvery)
 	defer look.Stop()
+
 	var work sync.WaitGroup
 	defer work.Wait()
+
 	work.Go(func() { s.node.Groups.Run(ctx) })
 	work.Go(func() { s.node.Replica.Leadership().Lead(ctx, s.node.KafkaGroups.Lead) })
 	work.Go(func() { s.node.Replica.Leadership().Lead(ctx, s.node.AbortTransactions) })
@@ -145,6 +155,7 @@ func (s *Server) Run(ctx context.Context) error {
 	var fences fencing
 	s.followFences(&fences)
 	work.Go(func() { schedule.New(s.node).Run(ctx) })
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -187,8 +198,10 @@ func (s *Server) admit(ctx context.Context, raw net.Conn) {
 	if c == nil {
 		return
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.closing || ctx.Err() != nil {
 		c.Release()
 		raw.Close()
@@ -221,8 +234,10 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	for l := range s.listeners {
 		l.Close()
 	}
+
 	conns := slices.Collect(maps.Keys(s.conns))
 	s.mu.Unlock()
+
 	leader := s.leader()
 	for _, c := range conns {
 		if leader != "" && leader != s.advertiseClient {
@@ -230,12 +245,14 @@ func (s *Server) Shutdown(ctx context.Context) error {
 		}
 		c.finish(apierror.ErrShutdown)
 	}
+
 	done := make(chan struct{})
 	go func() {
 		s.connections.Wait()
 		close(done)
 	}()
 	defer s.node.Groups.Close()
+
 	select {
 	case <-done:
 		return nil

@@ -67,6 +67,7 @@ func (s *Session) Handle(id uint64, m protocol.Message) error {
 		}
 		return r.inline(s, id, m)
 	}
+
 	return session.Rule{Right: r.right, Logged: r.logged}.Serve(s.caller, id, m,
 		func(j cluster.AuthVersion) (protocol.Message, *apierror.Error) { return r.handle(s, id, j, m) })
 }

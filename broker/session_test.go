@@ -90,6 +90,7 @@ func TestA10DeniedIsDenied(t *testing.T) {
 	if m := n.Dial(t, "admin").Request(&protocol.TopicCreate{Name: "present"}); brokertest.Code(m) != 0 {
 		t.Fatalf("%#v", m)
 	}
+
 	r := n.Dial(t, "stranger")
 	samples := lane.Pick(200, 4_000, 10_000)
 	for _, k := range []protocol.Kind{protocol.KindPublish, protocol.KindSubscribe, protocol.KindTopicGet,
@@ -124,12 +125,15 @@ func denials(t *testing.T, r *brokertest.Raw, k protocol.Kind, samples int) (rat
 			text[i] = strings.ReplaceAll(e.Text, name, "NAME")
 		}
 	}
+
 	if text[0] != text[1] {
 		t.Errorf("%v: %q and %q", k, text[0], text[1])
 	}
+
 	for i := range took {
 		slices.Sort(took[i])
 	}
+
 	ratio = float64(took[0][samples/2]) / float64(took[1][samples/2])
 	t.Logf("%v: medians %v and %v, ratio %.3f", k, took[0][samples/2], took[1][samples/2], ratio)
 	return ratio
@@ -149,6 +153,7 @@ func TestT16Expiry(t *testing.T) {
 		if last := r.WaitEnd(); brokertest.Code(last) != protocol.CodeExpired {
 			t.Errorf("ended with %#v", last)
 		}
+
 		if late := time.Since(cert.Leaf.NotAfter); late < 0 || late > 5*time.Second {
 			t.Errorf("closed %v after the certificate's end", late)
 		}

@@ -18,18 +18,22 @@ func TestSettleRuns(t *testing.T) {
 	if m := r.Request(&protocol.TopicCreate{Name: "orders"}); m.Kind() != protocol.KindTopic {
 		t.Fatalf("%#v", m)
 	}
+
 	for i := range uint64(8) {
 		r.Publish("orders", i, "x")
 	}
+
 	if m := r.Request(&protocol.GroupCreate{Name: "billing", Spec: protocol.GroupSpec{Topics: []string{"orders"}},
 		Start: protocol.StartEarliest}); m.Kind() != protocol.KindGroup {
 		t.Fatalf("%#v", m)
 	}
+
 	r.Send(&protocol.Consume{Sub: 1, Group: "billing", Member: [16]byte{1}, Window: 8})
 	var runs []protocol.Run // one for each publish
 	for len(runs) < 8 {
 		runs = append(runs, leaseRuns(t, r)...)
 	}
+
 	first := runs[0]
 	settle := func(items ...protocol.Settlement) protocol.Message {
 		t.Helper()
@@ -38,6 +42,7 @@ func TestSettleRuns(t *testing.T) {
 		}
 		return r.Request(&protocol.Settle{Sub: 1, Items: items})
 	}
+
 	for _, c := range []struct {
 		items []protocol.Settlement
 		stale []uint64
@@ -52,10 +57,12 @@ func TestSettleRuns(t *testing.T) {
 			t.Errorf("%+v: %#v, want %d stale", c.items, m, c.stale)
 		}
 	}
+
 	group, ok := r.Request(&protocol.GroupGet{Name: "billing"}).(*protocol.ConsumerGroup)
 	if !ok || group.Info.Positions[0].AckFloor != 8 {
 		t.Errorf("%#v", group)
 	}
+
 	for _, items := range [][]protocol.Settlement{{{Attempt: 1}},
 		{{Count: protocol.SettledMax, Attempt: 1}, {Count: 1, Attempt: 1}}, {{Count: 1 << 31, Attempt: 1}}} {
 		if m := settle(items...); brokertest.Code(m) != protocol.CodeInvalid {
@@ -73,19 +80,23 @@ func TestSettleNobodyHolds(t *testing.T) {
 	if m := r.Request(&protocol.TopicCreate{Name: "orders"}); m.Kind() != protocol.KindTopic {
 		t.Fatalf("%#v", m)
 	}
+
 	for i := range uint64(4) {
 		r.Publish("orders", i, "x")
 	}
+
 	if m := r.Request(&protocol.GroupCreate{Name: "billing", Spec: protocol.GroupSpec{Topics: []string{"orders"},
 		MaxDeliver: 3}, Start: protocol.StartEarliest}); m.Kind() != protocol.KindGroup {
 		t.Fatalf("%#v", m)
 	}
+
 	id := r.Request(&protocol.TopicGet{Name: "orders"}).(*protocol.Topic).Info.Offsets[0].ID
 	r.Send(&protocol.Consume{Sub: 1, Group: "billing", Member: [16]byte{1}, Window: 1,
 		Held: []protocol.HeldRecord{{ID: id, Offset: 3, Attempt: math.MaxUint64}}})
 	if first := lease(t, r); first.Offset != 0 || first.Attempt != 1 {
 		t.Fatalf("%+v", first)
 	}
+
 	for _, attempt := range []uint64{1, 2, math.MaxUint64} {
 		for _, op := range []uint8{protocol.SettleAck, protocol.SettleNack, protocol.SettleTerm,
 			protocol.SettleExtend} {
@@ -98,6 +109,7 @@ func TestSettleNobodyHolds(t *testing.T) {
 			}
 		}
 	}
+
 	p := r.Request(&protocol.GroupGet{Name: "billing"}).(*protocol.ConsumerGroup).Info.Positions[0]
 	if p.Pending != 4 || p.Retries != 0 || p.Parked != 0 {
 		t.Errorf("%+v", p)

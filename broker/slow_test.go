@@ -62,6 +62,7 @@ func TestO03SlowReaders(t *testing.T) {
 		publishMany(t, publisher, "hot", 1, 8)
 		const readers = 10
 		var slow []*brokertest.Raw
+
 		for range readers {
 			r := n.Dial(t, "slow")
 			if m := r.Request(&protocol.Subscribe{Sub: 1, Patterns: []string{"hot"}, Start: protocol.StartEarliest,
@@ -70,17 +71,21 @@ func TestO03SlowReaders(t *testing.T) {
 			}
 			slow = append(slow, r)
 		}
+
 		const batches, records, size = 16, 8192, 1024
 		before := heap()
 		for range batches {
 			publishMany(t, publisher, "hot", records, size)
 		}
+
 		grown := int64(heap()) - int64(before)
+
 		// Tail cache (64 MiB) and write queue (64 MiB) hold the records once, for everybody; beyond that each reader
 		// may hold its outbox twice (queued and being written) and one read buffer.
 		if most := int64(64<<20+64<<20) + readers*(4<<20); grown > most {
 			t.Errorf("the broker grew by %d MiB, want at most %d MiB", grown>>20, most>>20)
 		}
+
 		seen := 0
 		err := dial(t, n, "fast").SubscribeFunc(t.Context(),
 			client.SubscribeOptions{Topics: []string{"hot"}, From: client.Earliest(), StopAtEnd: true},
@@ -88,9 +93,11 @@ func TestO03SlowReaders(t *testing.T) {
 				seen++
 				return nil
 			})
+
 		if want := 1 + batches*records; err != nil || seen != want {
 			t.Errorf("a reader beside the stopped ones saw %d of %d records, %v", seen, want, err)
 		}
+
 		next := int64(0)
 		for next < 1+batches*records {
 			d, ok := slow[0].Receive().(*protocol.Deliver)
@@ -115,14 +122,17 @@ func TestIdleConnectionMemory(t *testing.T) {
 		r := n.Connect(t, cert)
 		r.Hello()
 	}
+
 	for range 50 { // one-time costs
 		open()
 	}
+
 	const conns = 400
 	before := heap()
 	for range conns {
 		open()
 	}
+
 	each := (int64(heap()) - int64(before)) / conns
 	t.Logf("%d bytes per idle connection, both ends", each)
 	if each > 80<<10 {

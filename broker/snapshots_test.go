@@ -41,11 +41,13 @@ func TestSnapshotStream(t *testing.T) {
 	for i := range 20 {
 		publishOne(t, c, "orders", 1000+i)
 	}
+
 	s := openSnapshot(t, c)
 	publishOne(t, c, "orders", 5)
 	if s.Records != 20 || s.Bytes < 20_000 {
 		t.Errorf("%+v", s)
 	}
+
 	var stream bytes.Buffer
 	for last := false; !last; {
 		m, ok := c.Request(&protocol.SnapshotRead{Token: s.Token, Offset: uint64(stream.Len()),
@@ -56,6 +58,7 @@ func TestSnapshotStream(t *testing.T) {
 		stream.Write(m.Data)
 		last = m.Last
 	}
+
 	report, err := recovery.VerifySnapshot(t.Context(), &stream)
 	if err != nil || report.Head.Index != s.Index || report.Contents.Records != 20 || report.Topics != 1 ||
 		report.Policy == 0 {
@@ -79,14 +82,17 @@ func TestSnapshotRules(t *testing.T) {
 			t.Errorf("%+v: %#v", r, m)
 		}
 	}
+
 	if m := other.Request(&protocol.SnapshotRead{Token: first.Token, Max: 10}); brokertest.Code(
 		m) != protocol.CodeNotFound {
 		t.Errorf("another connection reads it: %#v", m)
 	}
+
 	openSnapshot(t, other)
 	if m := c.Request(&protocol.SnapshotOpen{}); brokertest.Code(m) != protocol.CodeLimit {
 		t.Errorf("a third one: %#v", m)
 	}
+
 	c.Request(&protocol.SnapshotClose{Token: first.Token})
 	second := openSnapshot(t, c)
 	other.Close()
@@ -109,6 +115,7 @@ func TestSnapshotLosesRight(t *testing.T) {
 	if m := c.Request(&protocol.SnapshotRead{Token: s.Token, Max: 10}); m.Kind() != protocol.KindSnapshotData {
 		t.Fatalf("%#v", m)
 	}
+
 	n.SetPolicy(t, brokertest.PolicyFor("ops", "publish", "\">\""))
 	if m := c.Request(&protocol.SnapshotRead{Token: s.Token, Offset: 10, Max: 10}); brokertest.Code(
 		m) != protocol.CodeDenied {
@@ -130,10 +137,12 @@ func TestSnapshotIdle(t *testing.T) {
 				t.Fatalf("%#v", m)
 			}
 		}
+
 		if m := c.Request(&protocol.SnapshotRead{Token: idle.Token, Max: 1}); brokertest.Code(
 			m) != protocol.CodeNotFound {
 			t.Errorf("nobody read it for 150 s: %#v", m)
 		}
+
 		openSnapshot(t, c) // its slot is free
 		c.Close()
 		n.Close()

@@ -63,6 +63,7 @@ func TestT13StallAtEachByte(t *testing.T) {
 			l.HandshakesAtOnce, l.HandshakesPerSecond = 10_000,
 				100_000
 		})
+
 		cert := n.PKI.Client("slow")
 		dial := func() net.Conn {
 			c, err := network.DialContext(t.Context(), "tcp", bubbleAddress)
@@ -71,17 +72,21 @@ func TestT13StallAtEachByte(t *testing.T) {
 			}
 			return c
 		}
+
 		hello := protocol.AppendFrame(nil, &protocol.Hello{Versions: []uint64{protocol.Version}}, 1)
+
 		// How many bytes a client sends altogether.
 		whole := &short{dial(), 1 << 30}
 		c := tls.Client(whole, n.PKI.ClientConfig(cert, identity.ALPNClient))
 		if err := c.Handshake(); err != nil {
 			t.Fatal(err)
 		}
+
 		c.Write(hello)
 		if _, err := c.Read(make([]byte, 1)); err != nil {
 			t.Fatal(err)
 		}
+
 		all := 1<<30 - whole.left
 		whole.Conn.Close()
 		start := time.Now()
@@ -91,11 +96,13 @@ func TestT13StallAtEachByte(t *testing.T) {
 		for at := 0; at < all-12; at += lane.Pick(61, 5, 1) { // signatures differ by a few bytes
 			places = append(places, at)
 		}
+
 		for _, at := range places {
 			stalled++
 			wg.Go(func() {
 				s := &short{dial(), at}
 				defer s.Conn.Close()
+
 				c := tls.Client(s, n.PKI.ClientConfig(cert, identity.ALPNClient))
 				err := c.Handshake()
 				if err == nil {
@@ -107,6 +114,7 @@ func TestT13StallAtEachByte(t *testing.T) {
 				}
 			})
 		}
+
 		wg.Wait()
 		t.Logf("%d handshakes of %d bytes", stalled, all)
 	})
@@ -122,6 +130,7 @@ func TestT13SlowDrip(t *testing.T) {
 		for range 4 {
 			conns = append(conns, dialRaw(t, n, network, "raw"))
 		}
+
 		frame, idle := protocol.AppendFrame(nil, &protocol.TopicGet{Name: strings.Repeat("a", 200)}, 1), conns[3]
 		start := time.Now()
 		conns[0].Write(frame[:2])
@@ -134,6 +143,7 @@ func TestT13SlowDrip(t *testing.T) {
 				time.Sleep(time.Second)
 			}
 		}()
+
 		for i, c := range conns[:3] {
 			e, ok := c.frame().(*protocol.Event)
 			if !ok || e.Code != protocol.CodeTimeout || time.Since(start) != 5*time.Second {
@@ -141,6 +151,7 @@ func TestT13SlowDrip(t *testing.T) {
 			}
 			c.Close()
 		}
+
 		time.Sleep(time.Hour - 10*time.Minute)
 		idle.Write(protocol.AppendFrame(nil, &protocol.Ping{Payload: 7}, 1))
 		if m, ok := idle.frame().(*protocol.Pong); !ok || m.Payload != 7 {
@@ -172,6 +183,7 @@ func dialRawCert(t *testing.T, n *brokertest.Node, network *memnet.Network, cert
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var keys bytes.Buffer
 	conf := n.PKI.ClientConfig(cert, identity.ALPNClient)
 	conf.KeyLogWriter = &keys
@@ -182,16 +194,19 @@ func dialRawCert(t *testing.T, n *brokertest.Node, network *memnet.Network, cert
 	if r.ConnectionState().CipherSuite != tls.TLS_AES_128_GCM_SHA256 {
 		t.Skip("T-13: this machine negotiates another cipher than AES-128-GCM")
 	}
+
 	for line := range strings.Lines(keys.String()) {
 		if f := strings.Fields(line); f[0] == "CLIENT_TRAFFIC_SECRET_0" {
 			r.secret, _ = hex.DecodeString(f[2])
 		}
 	}
+
 	r.frames = protocol.NewFrameReader(r.Conn, 1<<20)
 	if _, err := r.Write(protocol.AppendFrame(nil, &protocol.Hello{Versions: []uint64{protocol.Version}},
 		1)); err != nil {
 		t.Fatal(err)
 	}
+
 	r.sent = 1
 	if m := r.frame(); m.Kind() != protocol.KindWelcome {
 		t.Fatalf("%#v", m)
@@ -238,14 +253,17 @@ func (r *rawTLS) record(kind byte, content []byte) error {
 	if err != nil {
 		r.t.Fatal(err)
 	}
+
 	aead, err := cipher.NewGCM(block)
 	if err != nil {
 		r.t.Fatal(err)
 	}
+
 	nonce := r.derive("iv", 12)
 	for i := range 8 {
 		nonce[11-i] ^= byte(r.sent >> (8 * i))
 	}
+
 	r.sent++
 	head := []byte{typeApplication, 3, 3, 0, 0}
 	binary.BigEndian.PutUint16(head[3:], uint16(len(content)+1+aead.Overhead()))
@@ -285,6 +303,7 @@ func TestT13KeyUpdates(t *testing.T) {
 				t.Fatalf("%#v", m)
 			}
 		}
+
 		flood := dialRaw(t, n, network, "raw")
 		start, updates := time.Now(), 0
 		for ; updates < 100_000; updates++ {
@@ -295,9 +314,11 @@ func TestT13KeyUpdates(t *testing.T) {
 				synctest.Wait()
 			}
 		}
+
 		if err := flood.ended(); !ends(err) || updates > 1000 || time.Since(start) > 5*time.Second {
 			t.Errorf("%d key updates in a row: %v after %v", updates, err, time.Since(start))
 		}
+
 		for name, message := range map[string][]byte{
 			"a second ClientHello": {1, 0, 0, 2, 3, 3}, "a HelloRequest": {0, 0, 0, 0},
 			"a Finished":     append([]byte{20, 0, 0, 32}, make([]byte, 32)...),
@@ -308,6 +329,7 @@ func TestT13KeyUpdates(t *testing.T) {
 			if name == "a huge message" && lane.RaceDetector() {
 				continue
 			}
+
 			again := dialRaw(t, n, network, "raw")
 			synctest.Wait()
 			if err := again.record(typeHandshake, message); err != nil {
@@ -318,12 +340,14 @@ func TestT13KeyUpdates(t *testing.T) {
 			}
 			again.plain.Close()
 		}
+
 		if err := polite.record(typeApplication, ping); err != nil {
 			t.Fatal(err)
 		}
 		if m := polite.frame(); m.Kind() != protocol.KindPong {
 			t.Errorf("others: %#v", m)
 		}
+
 		polite.plain.Close()
 		flood.plain.Close()
 	})

@@ -18,12 +18,15 @@ func TestStalledNode(t *testing.T) {
 			clients[id] = n.Dial(t, "orders")
 			defer clients[id].Close()
 		}
+
 		if _, ok := clients["n1"].Publish("orders", 0, "a record").(*protocol.Published); !ok {
 			t.Fatal("not published")
 		}
+
 		time.Sleep(3 * time.Second)
 		failpoint.Arm("raft.append", failpoint.Hang, 1)
 		defer failpoint.Disarm()
+
 		clients["n1"].Send(brokertest.PublishOf("orders", 1, "a record"))
 		time.Sleep(8 * time.Second) // it ends itself after 10 s
 		stalled := 0
@@ -36,6 +39,7 @@ func TestStalledNode(t *testing.T) {
 				t.Errorf("%s: its disk hangs: %v; its client was sent away: %v", id, n.Replica.Stalled(), away)
 			}
 		}
+
 		if stalled != 1 {
 			t.Errorf("the disks of %d nodes hang", stalled)
 		}

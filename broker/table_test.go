@@ -109,12 +109,14 @@ func TestA01EveryKindNeedsItsRight(t *testing.T) {
 			t.Fatalf("%#v", m)
 		}
 	}
+
 	for k, verb := range broker.RequestKinds() {
 		t.Run(k.String(), func(t *testing.T) {
 			topicName := "mine"
 			if k == protocol.KindTopicDelete {
 				topicName = "deleted"
 			}
+
 			if want, ok := free[k]; ok {
 				if want != 0 {
 					if m := n.Dial(t, "stranger").Request(requestOf(t, k, topicName)); m.Kind() != want {
@@ -123,6 +125,7 @@ func TestA01EveryKindNeedsItsRight(t *testing.T) {
 				}
 				return
 			}
+
 			if verb == "" {
 				t.Fatalf("%v needs no right and is not on the list of those", k)
 			}
@@ -136,6 +139,7 @@ func TestA01EveryKindNeedsItsRight(t *testing.T) {
 			}
 		})
 	}
+
 	// The wrong right and the right one, verb by verb.
 	for _, v := range policy.Verbs() {
 		n.SetPolicy(t, policyWithVerb(v))
@@ -143,6 +147,7 @@ func TestA01EveryKindNeedsItsRight(t *testing.T) {
 			if _, ok := free[k]; ok {
 				continue
 			}
+
 			request := requestOf(t, k, "mine")
 			switch k {
 			case protocol.KindTopicDelete:
@@ -155,6 +160,7 @@ func TestA01EveryKindNeedsItsRight(t *testing.T) {
 				current := n.Replica.View().Policy()
 				request = &protocol.PolicyApply{Expect: current.Version, Force: true, Document: current.Document}
 			}
+
 			m := n.Dial(t, "one-verb").Request(request)
 			denied := brokertest.Code(m) == protocol.CodeDenied
 			onTopic := v.HasResource() && v != policy.Transact

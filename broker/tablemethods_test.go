@@ -20,6 +20,7 @@ func TestRequestsHaveTheirMethods(t *testing.T) {
 				t.Errorf("%T needs a method AfterIndex that returns After", m)
 			}
 		}
+
 		changes := slices.Contains([]policy.Verb{policy.Manage, policy.Admin, policy.Backup}, r.right.Verb)
 		audited := r.logged == always || r.logged != never && changes
 		if _, ok := m.(protocol.ChangeRequest); audited && !ok {

@@ -138,6 +138,7 @@ func takeWaits(k taker) {
 	if _, got := k.take(1, 3*time.Second); got != nil || time.Since(began).Round(time.Second) != 3*time.Second {
 		k.t.Fatalf("took %v after %v", got, time.Since(began))
 	}
+
 	cancelled, waiting := k.node.Dial(k.t, k.name), k.node.Dial(k.t, k.name)
 	cancelled.Send(&protocol.Take{Sub: 1, Group: k.group, Max: 5, WaitMs: 60_000})
 	cancelled.Request(&protocol.Unsubscribe{Sub: 1})
@@ -182,10 +183,12 @@ func takeUntilParkedLimit(k taker) {
 		}
 		return k.must(&protocol.TakeSettle{Group: k.group, Items: leases}).(*protocol.TakeSettled).Errors
 	}
+
 	errs := reject(1)
 	for range parkedMax / protocol.TakeMax {
 		errs = append(errs, reject(protocol.TakeMax)...)
 	}
+
 	if len(errs) != 1 || errs[0].Code != protocol.CodeLimit || errs[0].Part != protocol.TakeMax-1 {
 		k.t.Fatalf("%d errors: %+v", len(errs), errs[:min(len(errs), 3)])
 	}
@@ -251,6 +254,7 @@ func TestTakeAcrossFailover(t *testing.T) {
 		leases := k.expect(9, "a1/1", "b1/1", "c1/1")
 		s.Kill(ids[0])
 		time.Sleep(healTime / 4)
+
 		for i, id := range ids[1:] { // the new leader and its follower
 			k = k.on(s.Nodes[id])
 			k.as("other").settle(protocol.SettleAck, leases[i], protocol.CodeConflict)
@@ -258,6 +262,7 @@ func TestTakeAcrossFailover(t *testing.T) {
 			k.settle(protocol.SettleAck, leases[i], 0)
 			k.settle(protocol.SettleAck, k.expect(9, []string{"a2/1", "b2/1"}[i])[0], 0)
 		}
+
 		time.Sleep(takeAckWait + time.Second)
 		k.expect(9, "c1/2")
 	})
@@ -273,10 +278,12 @@ func TestDetachedLeasesAreLimited(t *testing.T) {
 		for i := range group.DetachedMax / protocol.TakeMax {
 			leases, _ = k.on(s.Nodes[ids[i%3]]).take(protocol.TakeMax, 0)
 		}
+
 		k = k.on(s.Nodes[ids[1]])
 		if m := k.request(&protocol.Take{Group: k.group, Max: 3}); brokertest.Code(m) != protocol.CodeLimit {
 			t.Fatalf("at the limit: %+v", m)
 		}
+
 		k.settle(protocol.SettleAck, leases[0], 0)
 		k.expect(3, "b/1")
 		k.as("other").expect(3, "c/1", "d/1")
@@ -293,6 +300,7 @@ func TestTakeSettleOnALaggingNode(t *testing.T) {
 		leases := admin.on(s.Nodes[ids[2]]).as("user").expect(1, "a/1")
 		user := s.Nodes[ids[2]].Dial(t, "user")
 		s.Peers.Hold(ids[0], ids[2])
+
 		// The answer would wait for the lagging node, which meanwhile gives up its leader.
 		admin.node.Dial(t, "admin").Send(&protocol.Revoke{Entry: protocol.Revocation{
 			Identity: s.PKI.Client("user").ID}})

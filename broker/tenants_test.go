@@ -67,10 +67,12 @@ func TestConnectionsHaveSharesAndAReserve(t *testing.T) {
 				}
 			}
 		}
+
 		var got []int
 		for name := range strings.FieldsSeq("stranger1 stranger2 tenant0 tenant1 tenant2 tenant3 tenant4 tenant5 admin") {
 			got = append(got, greedy(name))
 		}
+
 		if want := []int{5, 0, 43, 8, 4, 2, 1, 1, 16}; !slices.Equal(got, want) {
 			t.Errorf("the identities got %v connections, want %v", got, want)
 		}
@@ -85,6 +87,7 @@ func TestClaimedLengthsStopNoPublisher(t *testing.T) {
 			kafkatest.Dial(t, n, name).Conn.Write(header)
 			synctest.Wait()
 		}
+
 		h, began := webtest.Dial(t, n, "tenant0"), time.Now()
 		h.Do("PUT", "/v1/topics/orders", "").Want(200)
 		h.Do("POST", "/v1/topics/orders/records", strings.Repeat("x", 500_000)).Want(200)
@@ -106,6 +109,7 @@ func TestANewRightEndsTheSharingWithStrangers(t *testing.T) {
 			header = append(header, kafkatest.Frame(&kmsg.ProduceRequest{Version: 7}, 1)[4:12]...)
 			kafkatest.Dial(t, n, "stranger").Conn.Write(header)
 		}
+
 		synctest.Wait()
 		_, err = late.Publish(t.Context(), "orders", client.Record{Body: make([]byte, 500_000)})
 		noError(t, err)
@@ -127,9 +131,11 @@ func TestIdleFetchesDelayNoOtherFetch(t *testing.T) {
 			p.Partition = i
 			q.Topics[0].Partitions = append(q.Topics[0].Partitions, p)
 		}
+
 		for range 70 {
 			noError(t, kafkatest.Dial(t, n, "tenant0").Send(q))
 		}
+
 		synctest.Wait()
 		q.MaxWaitMillis = 0
 		began := time.Now()
@@ -155,6 +161,7 @@ func TestDeadLettersKeepToTheStorageQuota(t *testing.T) {
 			noError(t, err)
 			noError(t, d.Term(ctx, "wrong"))
 		}
+
 		g, err := c.Groups().Get(ctx, "g")
 		noError(t, err)
 		if bytes := n.StoredBytes("dead"); bytes > 120<<10 || g.Lag.Dead != 20 {
@@ -186,16 +193,19 @@ func TestGroupsShareTheMemory(t *testing.T) {
 			}
 			return joined
 		}
+
 		first, second := n.Dial(t, "first"), n.Dial(t, "second")
 		if got := [2]int{consume(first), consume(second)}; got != [2]int{8, 4} {
 			t.Errorf("the identities consume %v groups", got)
 		}
+
 		first.Close()
 		second.Close()
 		time.Sleep(2 * time.Minute)
 		if left := broker.Node(n.Broker).Groups.Count(); left > 0 {
 			t.Errorf("%d groups without members have a coordinator", left)
 		}
+
 		admin = n.Dial(t, "admin")
 		if consume(n.Dial(t, "first")) != 8 {
 			t.Error("the memory was not given back")
@@ -214,6 +224,7 @@ func TestLeasesShareTheMemory(t *testing.T) {
 		for range 10_000 {
 			c.PublishAsync(t.Context(), "jobs", client.Record{})
 		}
+
 		noError(t, c.Flush(t.Context()))
 		for i := range 10 {
 			name := fmt.Sprint("g", i)
@@ -228,6 +239,7 @@ func TestLeasesShareTheMemory(t *testing.T) {
 			}
 			leased += int(g.Members.InFlight)
 		}
+
 		if leased < 20_000 || leased > 40_000 {
 			t.Errorf("%d records are leased", leased)
 		}
@@ -347,6 +359,7 @@ func TestStreamsMayAlwaysPurge(t *testing.T) {
 				t.Fatalf("error %d", code)
 			}
 		}
+
 		mustSucceed(t, n.Dial(t, "good"), &protocol.TopicCreate{Name: "good.more"})
 	})
 }
@@ -368,6 +381,7 @@ func TestOffsetCommitsDoNotFillTheLogOfChanges(t *testing.T) {
 				t.Fatalf("commit of offset %d: error %d", offset, code)
 			}
 		}
+
 		mustSucceed(t, n.Dial(t, "evil"), &protocol.TopicCreate{Name: "evil.more"})
 		time.Sleep(5 * time.Second)
 		changes, err := os.ReadFile(filepath.Join(dir, audit.ChangesDir, "changes-2000-01-01.log"))
@@ -398,6 +412,7 @@ func TestClusterLimitsAreDocumented(t *testing.T) {
 			}
 		})
 	}
+
 	page, err := os.ReadFile("../docs/reference/limits.md")
 	if table := strings.Join(rows, "\n"); !strings.Contains(string(page), "|---|\n"+table+"\n\n") {
 		t.Errorf("docs/reference/limits.md must have these rows (%v):\n%s", err, table)

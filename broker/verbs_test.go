@@ -102,10 +102,12 @@ func TestOnlyPublishOrManageCreatesTopics(t *testing.T) {
 			n.Dial(t, who).Request(&protocol.TopicCreate{Name: native, Auto: true})
 			a := kafkatest.Do[*kmsg.MetadataResponse](kafkatest.Dial(t, n, who), &kmsg.MetadataRequest{Version: 4,
 				AllowAutoTopicCreation: true, Topics: []kmsg.MetadataRequestTopic{{Topic: &kafka}}})
+
 			// A consumer must wait for the topic. It would give up after a denial.
 			if got := fmt.Sprint(a.Topics[0].ErrorCode); got != map[bool]string{true: "0", false: "3"}[want] {
 				t.Errorf("%s gets the code %s", who, got)
 			}
+
 			for _, name := range []string{native, kafka} {
 				if _, got := n.Replica.View().Topic(topic.Name(name)); got != want {
 					t.Errorf("%s exists: %v", name, got)
@@ -131,6 +133,7 @@ auto_create: [{topics: ">"}]
 			KeyFile: files.Key, CAFile: files.CA, Rules: []identity.Rule{{From: "dns", Match: "*.services.example.com"},
 				{From: "email", Match: "*"}, {From: "cn", Match: "*"}}}
 	}})
+
 	for _, c := range []struct {
 		odd  identitytest.Odd
 		want string
@@ -151,10 +154,12 @@ auto_create: [{topics: ">"}]
 				got += name
 			}
 		}
+
 		if got != c.want {
 			t.Errorf("%v %v %v may publish to %q, want %q", c.odd.DNS, c.odd.Emails, c.odd.Subject, got, c.want)
 		}
 	}
+
 	// An admin copies the name from the certificate.
 	n.Dial(t, "admin").Request(&protocol.Revoke{Entry: protocol.Revocation{Identity: "dns:Web.services.example.com"}})
 	if !n.Replica.View().IdentityRevoked("dns:web.services.example.com") {

@@ -41,22 +41,26 @@ func TestP08RandomWalk(t *testing.T) {
 		random: rand.New(rand.NewPCG(seed, 8)), topics: map[string]int{}, spec: map[string]bool{},
 		groups: map[string]bool{}}
 	kinds := w.kinds()
+
 	for range lane.Pick(800, 4_000, 100_000) {
 		if w.r == nil {
 			w.r = w.n.Connect(t, w.n.PKI.Client("walker"))
 			w.hello = false
 			w.subs = map[uint64]bool{}
 		}
+
 		k := kinds[w.random.IntN(len(kinds))]
 		if !w.hello && w.random.IntN(5) > 0 {
 			k = protocol.KindHello
 		}
+
 		w.step(k)
 		w.steps++
 		if t.Failed() {
 			t.Fatalf("in step %d", w.steps)
 		}
 	}
+
 	w.compare()
 }
 
@@ -67,6 +71,7 @@ func (w *walker) kinds() (kinds []protocol.Kind) {
 			kinds = append(kinds, k)
 		}
 	}
+
 	for range 6 {
 		for k := range broker.RequestKinds() {
 			kinds = append(kinds, k)
@@ -75,6 +80,7 @@ func (w *walker) kinds() (kinds []protocol.Kind) {
 			kinds = append(kinds, protocol.KindPublish, protocol.KindSubscribe, protocol.KindTopicCreate)
 		}
 	}
+
 	return kinds
 }
 
@@ -152,6 +158,7 @@ func (w *walker) request(k protocol.Kind) {
 	case !exists:
 		code = protocol.CodeNotFound
 	}
+
 	switch k {
 	case protocol.KindPublish:
 		w.publish(name, code)
@@ -258,6 +265,7 @@ func (w *walker) request(k protocol.Kind) {
 				code = protocol.CodeNotFound
 			}
 		}
+
 		switch {
 		case code == protocol.CodeInvalid:
 		case consumes:
@@ -272,6 +280,7 @@ func (w *walker) request(k protocol.Kind) {
 		case code != protocol.CodeDenied:
 			code = 0
 		}
+
 		kind := protocol.KindGroup
 		switch k {
 		case protocol.KindDeadSettle:
@@ -299,6 +308,7 @@ func (w *walker) publish(name string, code protocol.Code) {
 		Batches: []protocol.PublishBatch{{Topic: name, Count: 2,
 			Records: batch.AppendRecord(batch.AppendRecord(nil, &batch.Record{}),
 				&batch.Record{Body: []byte("x")})}}}
+
 	m.Atomic = w.random.IntN(2) == 0
 	switch w.random.IntN(5) {
 	case 0:
@@ -322,6 +332,7 @@ func (w *walker) publish(name string, code protocol.Code) {
 			code = protocol.CodeRecreated
 		}
 	}
+
 	if code == 0 {
 		w.topics[name] += 2
 	}
@@ -336,12 +347,14 @@ func (w *walker) subscribe(name string, code protocol.Code) {
 	if name == "a.*" {
 		code = 0 // a pattern is fine here
 	}
+
 	if w.random.IntN(4) == 0 {
 		m.Start = 99
 		if code == 0 {
 			code = protocol.CodeInvalid
 		}
 	}
+
 	if code == 0 && w.subs[id] {
 		code = protocol.CodeInvalid
 	}

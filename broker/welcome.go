@@ -43,16 +43,19 @@ func (s *Server) greet(ctx context.Context, raw *session.PendingConn) *conn {
 	if t == nil {
 		return nil
 	}
+
 	peer, err := s.node.Identity.Peer(t.ConnectionState())
 	if err != nil {
 		s.refuse(t, &peer, apierror.FromIdentity(err))
 		return nil
 	}
+
 	c := s.newConn(t, peer)
 	if fail := s.addConn(c); fail != nil {
 		s.refuse(t, &peer, fail)
 		return nil
 	}
+
 	if fail := c.introduce(); fail != nil {
 		s.refuse(t, &peer, fail)
 		s.removeConn(c)
@@ -93,26 +96,31 @@ func sendRefusal(t *tls.Conn, peer *identity.Peer, fail *apierror.Error) {
 func (c *conn) hello() *apierror.Error {
 	c.tls.SetDeadline(time.Now().Add(helloTimeout))
 	defer c.noDeadline()
+
 	body, err := c.frames.Next()
 	if err != nil {
 		return apierror.New(protocol.CodeMalformed,
 			fmt.Sprintf("the first frame must be HELLO and arrive within %v: %v", helloTimeout, err))
 	}
+
 	kind, id, err := protocol.PeekRequest(body)
 	if err != nil || kind != protocol.KindHello {
 		return apierror.New(protocol.CodeMalformed, fmt.Sprintf("the first frame must be HELLO, not %v",
 			kind))
 	}
+
 	hello := new(protocol.Hello)
 	if err := protocol.DecodeRequest(body, hello); err != nil {
 		return malformed(err)
 	}
+
 	version := format.Wire.Choose(hello.Versions...)
 	if version == 0 {
 		return apierror.New(protocol.CodeUnsupported,
 			fmt.Sprintf("this broker supports protocol version %d, but the client offers %v; use a client version that "+
 				"supports it", format.Wire.Newest(), hello.Versions))
 	}
+
 	c.caller.ReadsPlain = slices.Contains(hello.Features, protocol.FeaturePlain)
 	c.caller.ReadsZstd = slices.Contains(hello.Features, protocol.FeatureZstd)
 	c.caller.ReadsShort = slices.Contains(hello.Features, protocol.FeatureShortBatches)
@@ -120,9 +128,11 @@ func (c *conn) hello() *apierror.Error {
 	statusOnly := slices.Contains(hello.Features, noQuorumFeature)
 	ctx, cancel := context.WithTimeout(c.ctx, helloTimeout)
 	defer cancel()
+
 	if fail := c.caller.Lifetime.Admit(ctx, hello.Client, statusOnly); fail != nil {
 		return fail
 	}
+
 	c.caller.Welcomed = c.caller.DescribeQuietly(topic.Name(hello.Topic))
 	c.tls.SetDeadline(time.Now().Add(helloTimeout))
 	c.frames.SetMax(c.s.node.Limits.FrameBytes())
@@ -144,9 +154,11 @@ func (c *conn) welcomeMessage(version uint64, statusOnly bool) *protocol.Welcome
 	if c.caller.ReadsPlain {
 		features = append(features, protocol.FeaturePlain)
 	}
+
 	if c.caller.ReadsShort {
 		features = append(features, protocol.FeatureShortBatches)
 	}
+
 	return &protocol.Welcome{
 		Features: features,
 		Version:  version, Node: s.node.ID, Cluster: s.node.Replica.View().ClusterID(), Leader: s.leader(),

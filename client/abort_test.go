@@ -27,6 +27,7 @@ func TestNextWhileClosing(t *testing.T) {
 			}
 			sub.Close()
 		}()
+
 		for {
 			m, err := sub.Next(t.Context())
 			if errors.Is(err, client.ErrClosed) {

@@ -28,6 +28,7 @@ func tryAddresses[T any](ctx context.Context, o *Options, server, last string,
 	if i := slices.Index(addresses, last); i >= 0 {
 		addresses = append(slices.Delete(addresses, i, i+1), last)
 	}
+
 	var errs []error
 	for i, address := range addresses {
 		attempt, cancel := share(ctx, len(addresses)-i)
@@ -36,11 +37,13 @@ func tryAddresses[T any](ctx context.Context, o *Options, server, last string,
 		if _, unknown := errors.AsType[*UnknownOutcomeError](err); err == nil || unknown || final(err) {
 			return result, err
 		}
+
 		errs = append(errs, err)
 		if ctx.Err() != nil {
 			break
 		}
 	}
+
 	return nil, joinErrors(errs)
 }
 
@@ -51,8 +54,10 @@ func (o *Options) addressesOf(ctx context.Context, server string) (list []string
 	if _, err := netip.ParseAddr(host); o.Dialer != nil || host == "" || err == nil {
 		return []string{server}, nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, o.DialTimeout)
 	defer cancel()
+
 	ips, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 	rand.Shuffle(len(ips), func(i, j int) { ips[i], ips[j] = ips[j], ips[i] })
 	slices.SortStableFunc(ips, func(a, b netip.Addr) int { return cmp.Compare(a.Unmap().BitLen(), b.Unmap().BitLen()) })

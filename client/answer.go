@@ -52,6 +52,7 @@ func (q *batchQueue) classify(b *pubBatch, m *protocol.Error) verdict {
 	case kind == refusedPermanently, kind == refusedStale && q.atomic:
 		return failKnown
 	}
+
 	return renumber
 }
 
@@ -114,14 +115,17 @@ func (p *producer) onPublished(s *session, id uint64, m *protocol.Published) err
 	s.sawApplied(m.Applied)
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	batches, ok := s.takeSentLocked(id)
 	if ok && batches == nil {
 		return nil
 	}
+
 	failures := partErrors(m.Errors)
 	if !ok || len(m.Batches) != len(batches)*len(batches[0].parts) || !failures.fit(len(batches)) {
 		return fmt.Errorf("%w: %d offsets and %d errors, request %d", errUnwelcome, len(m.Batches), len(m.Errors), id)
 	}
+
 	for i, b := range batches {
 		if failure := failures.take(i); failure != nil {
 			p.rejectLocked(b, failure)
@@ -131,6 +135,7 @@ func (p *producer) onPublished(s *session, id uint64, m *protocol.Published) err
 			p.acceptLocked(b, m.Batches[i:i+len(b.parts)])
 		}
 	}
+
 	p.resolveLocked()
 	return nil
 }
@@ -165,6 +170,7 @@ func (p *producer) rejectLocked(b *pubBatch, m *protocol.Error) {
 	if b.done.completed() {
 		return
 	}
+
 	q, kind := b.queue, refusalOf(m)
 	b.last = b.refusal(p.client.identity(), m)
 	switch q.classify(b, m) {
@@ -187,9 +193,11 @@ func (p *producer) rejectLocked(b *pubBatch, m *protocol.Error) {
 		q.renumber = true
 		p.finishLocked(b, b.unknownOutcome(b.last))
 	}
+
 	if kind == refusedStale {
 		p.outdateLocked(b)
 	}
+
 	q.settle()
 	p.offerLocked(q)
 }

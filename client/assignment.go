@@ -29,14 +29,17 @@ func (s *Subscription) assignmentsLocked() []Assignment {
 func (s *Subscription) assign(sess *session, as []protocol.Assignment) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.sess != sess {
 		return
 	}
+
 	s.retry.reset()
 	if s.running {
 		s.reassignLocked(as)
 		return
 	}
+
 	s.running = true
 	for i := range as {
 		a := &as[i]
@@ -48,12 +51,14 @@ func (s *Subscription) assign(sess *session, as []protocol.Assignment) {
 			}
 			p.finished = a.Start >= a.End
 		}
+
 		if s.start == protocol.StartOffset && s.value < a.Start {
 			p.position = s.value
 			p.received = s.value
 			s.gapLocked(p, a.Start)
 		}
 	}
+
 	closeOnce(s.opened)
 }
 
@@ -73,14 +78,17 @@ func (s *Subscription) reassignLocked(as []protocol.Assignment) {
 			s.gapLocked(p, a.Start)
 			continue
 		}
+
 		s.joinLocked(a.Topic, a.Partition, a.Incarnation, a.Start)
 		s.pushLocked(delivery{event: &AssignedEvent{Topic: a.Topic, Partition: a.Partition}})
 	}
+
 	for key, p := range s.parts {
 		if p.listed && !served[key.topic] {
 			s.recreatedLocked(key.topic)
 		}
 	}
+
 	if !s.handedOver {
 		s.pushLocked(delivery{event: &ResumedEvent{}})
 	}
@@ -104,6 +112,7 @@ func (s *Subscription) leaveLocked(key partitionKey, inc uint64, e Event) {
 	if p == nil || inc != 0 && p.inc != inc {
 		return
 	}
+
 	delete(s.parts, key)
 	for other := range s.parts {
 		if other.topic == key.topic {

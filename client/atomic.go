@@ -49,14 +49,17 @@ func (p *producer) publishAtomic(ctx context.Context, records []AtomicRecord,
 	if err := checkContext(ctx, "publish", ""); err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := p.client.bounded(ctx)
 	defer cancel()
+
 	select {
 	case p.slots <- struct{}{}:
 		defer func() { <-p.slots }()
 	case <-ctx.Done():
 		return nil, fmt.Errorf("publish: not sent: %w", ended(ctx))
 	}
+
 	for wait := (backoff{}); ; {
 		b, err := p.buildAtomic(ctx, records)
 		if err != nil {
@@ -76,11 +79,14 @@ func (p *producer) buildAtomic(ctx context.Context, records []AtomicRecord) (*pu
 		return nil, &RejectedError{Op: "publish", Code: protocol.CodeInvalid,
 			Text: "an atomic publish needs at least one record"}
 	}
+
 	welcome := p.client.Welcome()
 	most := welcome.Limits.AtomicBytes()
 	b := &pubBatch{producer: p, born: time.Now(), futures: make([]Future, 0, len(records))}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	for i := range records {
 		t, err := p.topicLocked(records[i].Topic)
 		if err == nil {
@@ -92,12 +98,14 @@ func (p *producer) buildAtomic(ctx context.Context, records []AtomicRecord) (*pu
 		if err != nil {
 			return nil, err
 		}
+
 		if len(b.parts) > protocol.AtomicBatchesMax || b.bytes() > most {
 			return nil, &RejectedError{Op: "publish", Resource: records[0].Topic, Code: protocol.CodeTooLarge,
 				Text: fmt.Sprintf("an atomic publish goes to at most %d partitions, with %d bytes together; nothing was sent",
 					protocol.AtomicBatchesMax, most)}
 		}
 	}
+
 	return b, nil
 }
 
@@ -108,6 +116,7 @@ func (b *pubBatch) place(r *AtomicRecord, t *topicState, limits *batch.Limits) e
 	if err := checkRecord(r.Topic, &rec, limits); err != nil {
 		return err
 	}
+
 	count := uint32(len(t.parts))
 	n, chosen, err := t.choosePartition(r.Record.Key, &opt)
 	if err != nil {
@@ -116,6 +125,7 @@ func (b *pubBatch) place(r *AtomicRecord, t *topicState, limits *batch.Limits) e
 	if !chosen {
 		n = t.sticky % count
 	}
+
 	at := slices.IndexFunc(b.parts,
 		func(p protocol.PublishBatch) bool { return p.Partition == n && p.Topic == r.Topic })
 	if at < 0 {
@@ -125,6 +135,7 @@ func (b *pubBatch) place(r *AtomicRecord, t *topicState, limits *batch.Limits) e
 	if err := b.expect(&b.parts[at], opt); err != nil {
 		return err
 	}
+
 	b.add(at, &rec)
 	return nil
 }
@@ -138,12 +149,14 @@ func (b *pubBatch) expect(p *protocol.PublishBatch, opt PublishOption) error {
 	if !opt.expects {
 		return nil
 	}
+
 	first := opt.expect - int64(p.Count)
 	if first < 0 || p.Expects && p.Expect != first {
 		return &RejectedError{Op: "publish", Resource: p.Topic, Code: protocol.CodeInvalid,
 			Text: fmt.Sprintf("record %d is number %d of its partition in this batch and cannot get offset %d; nothing was sent",
 				len(b.futures)+1, p.Count+1, opt.expect)}
 	}
+
 	p.Expects = true
 	p.Expect = first
 	b.expects = true
@@ -154,18 +167,22 @@ func (b *pubBatch) expect(p *protocol.PublishBatch, opt PublishOption) error {
 func (p *producer) sendAtomic(ctx context.Context, b *pubBatch) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if err := p.awaitRoomLocked(ctx, b.parts[0].Topic, b.bytes()); err != nil {
 		return err
 	}
+
 	b.queue = p.idleQueueLocked()
 	b.queue.batches = append(b.queue.batches, b)
 	p.used += b.bytes()
 	p.offerLocked(b.queue)
 	p.mu.Unlock()
+
 	select {
 	case <-b.done.channel():
 	case <-ctx.Done():
 	}
+
 	p.mu.Lock()
 	if slices.Contains(b.queue.batches, b) {
 		p.abandonLocked(b, fmt.Errorf("publish %q: %w", b.parts[0].Topic,

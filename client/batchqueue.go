@@ -107,6 +107,7 @@ func (q *batchQueue) pop() *pubBatch {
 	if b == q.open {
 		q.open = nil
 	}
+
 	q.number(b)
 	q.setState(b, sent)
 	q.numbered++
@@ -172,6 +173,7 @@ func (q *batchQueue) remove(b *pubBatch) {
 	if b == q.open {
 		q.open = nil
 	}
+
 	if i == 0 && len(q.batches) > eagerBatches { // a long queue is not copied; a short one keeps its memory
 		q.batches[0] = nil
 		q.batches = q.batches[1:]
@@ -191,9 +193,11 @@ func (q *batchQueue) settle() {
 	if !q.renumber || q.sent+q.lost > 0 {
 		return
 	}
+
 	for _, b := range q.batches[:q.numbered] {
 		b.state = queued
 	}
+
 	q.epoch++
 	q.numbered = 0
 	q.rejected = 0

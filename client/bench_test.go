@@ -25,6 +25,7 @@ func BenchmarkPublish(b *testing.B) {
 		}
 		return ok
 	}
+
 	c := w.dial()
 	r := client.Record{Body: make([]byte, benchBytes)}
 	b.ReportAllocs()
@@ -32,6 +33,7 @@ func BenchmarkPublish(b *testing.B) {
 	for b.Loop() {
 		c.PublishAsync(b.Context(), "orders", r)
 	}
+
 	if err := c.Flush(b.Context()); err != nil {
 		b.Fatal(err)
 	}

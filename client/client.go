@@ -87,16 +87,19 @@ func dial(ctx context.Context, opts Options, first *firstRecord) (*Client, error
 	if err != nil {
 		return nil, err
 	}
+
 	source, err := opts.openSource(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	c := newClient(opts, source)
 	if opts.Renew {
 		if err := c.renewBeforeDial(ctx); err != nil {
 			return nil, withEnd(ctx, err)
 		}
 	}
+
 	s, err := c.connect(ctx, first)
 	if err != nil {
 		return nil, withEnd(ctx, err)
@@ -104,6 +107,7 @@ func dial(ctx context.Context, opts Options, first *firstRecord) (*Client, error
 	if first != nil {
 		c.producer.adopt(s, first)
 	}
+
 	c.run(s)
 	return c, nil
 }
@@ -182,6 +186,7 @@ func (c *Client) reconnect(ctx context.Context, wait *backoff) *session {
 		}
 		return wait.next()
 	}
+
 	pause := next()
 	for sleep(ctx, pause) == nil {
 		s, err := c.connect(ctx, nil)
@@ -192,6 +197,7 @@ func (c *Client) reconnect(ctx context.Context, wait *backoff) *session {
 		pause = next()
 		c.connectFailed(err, pause)
 	}
+
 	return nil
 }
 
@@ -229,11 +235,13 @@ func (c *Client) detach(s *session, err error) {
 	closed := c.closed
 	c.changedLocked()
 	c.mu.Unlock()
+
 	c.servers.lost(s.server, s.address)
 	c.chooseSession()
 	for _, k := range streamsOf[*Consumer](c) {
 		k.lost(s)
 	}
+
 	if !closed {
 		c.log.Warn("disconnected", "server", s.server, "error", err)
 		c.events.put(&DisconnectedEvent{Server: s.server, Err: err})
@@ -245,15 +253,18 @@ func (c *Client) detach(s *session, err error) {
 func (c *Client) connectFailed(err error, retry time.Duration) {
 	c.log.Warn("reconnect failed", "error", err, "retry", retry)
 	c.events.put(&ConnectFailedEvent{Err: err, Retry: retry})
+
 	c.mu.Lock()
 	c.lastErr = err
 	if !final(err) {
 		c.mu.Unlock()
 		return
 	}
+
 	c.refused = err
 	c.changedLocked()
 	c.mu.Unlock()
+
 	c.producer.failAll(err)
 	for _, st := range streamsOf[stream](c) {
 		st.end(err)
@@ -272,11 +283,13 @@ func (c *Client) maintainLoop(ctx context.Context) {
 		sessions := []*session{c.sess, c.leaderSession}
 		lastErr := c.lastErr
 		c.mu.Unlock()
+
 		for _, s := range sessions {
 			if s != nil {
 				s.checkLiveness(now, c.opts.KeepAlive)
 			}
 		}
+
 		c.producer.expire(now, lastErr)
 		c.producer.refreshTopics(now)
 	}
@@ -321,6 +334,7 @@ func (c *Client) session(ctx context.Context) (*session, error) {
 		refused := c.refused
 		lastErr := c.lastErr
 		c.mu.Unlock()
+
 		switch {
 		case closed:
 			return nil, ErrClosed
@@ -331,6 +345,7 @@ func (c *Client) session(ctx context.Context) (*session, error) {
 		case refused != nil:
 			return nil, refused
 		}
+
 		select {
 		case <-changed:
 		case <-ctx.Done():

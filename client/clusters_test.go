@@ -42,6 +42,7 @@ func TestStatePerCluster(t *testing.T) {
 			}
 			return ok
 		})
+
 		subscribe(t, w.dial(), client.SubscribeOptions{Topics: []string{"orders"}})
 		<-asked
 		for _, step := range []struct {
@@ -72,6 +73,7 @@ func TestDeliveriesStayInTheirCluster(t *testing.T) {
 			if len(join.Held) > 0 {
 				t.Errorf("cluster %s is told of %+v", w.broker.cluster, join.Held)
 			}
+
 			c.send(id, &protocol.OK{})
 			if w.broker.cluster == "test" {
 				c.send(0, &protocol.Leased{Sub: join.Sub, AckWaitMs: 1 << 30, Runs: []protocol.Run{
@@ -79,14 +81,17 @@ func TestDeliveriesStayInTheirCluster(t *testing.T) {
 			}
 			return true
 		})
+
 		k, err := w.dial().OpenConsumer(t.Context(), "billing", client.ConsumeOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		d, err := k.Next(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		w.becomeCluster("restored")
 		if err := d.AckSync(t.Context()); !errors.Is(err, client.ErrStaleDelivery) {
 			t.Errorf("ack: %v", err)
@@ -108,6 +113,7 @@ func TestUnknownCode(t *testing.T) {
 					}
 					return m.Kind() == kind
 				})
+
 				c := w.dial()
 				_, get := c.Topics().Get(t.Context(), "orders")
 				_, pub := c.Publish(t.Context(), "orders", client.Record{Body: body(0)})
@@ -132,6 +138,7 @@ func TestFirstAttemptIsNoDuplicate(t *testing.T) {
 			}
 			return ok
 		})
+
 		_, err := w.dial().Publish(t.Context(), "orders", client.Record{})
 		if _, ok := errors.AsType[*client.RejectedError](err); !ok {
 			t.Errorf("got %v, want a rejection", err)

@@ -43,17 +43,20 @@ func (p *producer) compressLocked(c *compressor, m *protocol.Publish, batches []
 	for _, b := range batches {
 		b.pins++
 	}
+
 	c.blobs = c.blobs[:0]
 	for i := range m.Batches {
 		part := &m.Batches[i]
 		if len(part.Records) < compressBytesMin {
 			continue
 		}
+
 		t := p.topics[part.Topic]
 		if t == nil || !t.compression.due() {
 			continue
 		}
 		p.mu.Unlock()
+
 		blobs, ok := c.Append(c.blobs, part.Records)
 		p.mu.Lock()
 		t.compression.tried(ok)
@@ -62,6 +65,7 @@ func (p *producer) compressLocked(c *compressor, m *protocol.Publish, batches []
 		}
 		c.blobs = blobs
 	}
+
 	for _, b := range batches {
 		b.pins--
 	}

@@ -30,19 +30,23 @@ func (c *Client) connect(ctx context.Context, first *firstRecord) (*session, err
 			fenced++
 			continue
 		}
+
 		if err == nil {
 			c.servers.welcomed(addr)
 			c.hint(s.welcome.Leader)
 			return s, nil
 		}
+
 		if _, unknown := errors.AsType[*UnknownOutcomeError](err); unknown {
 			return nil, err
 		}
+
 		errs = append(errs, err)
 		if ctx.Err() != nil {
 			break
 		}
 	}
+
 	return nil, joinErrors(errs)
 }
 
@@ -72,10 +76,12 @@ func (c *Client) connectTo(ctx context.Context, addr string, first *firstRecord)
 func (c *Client) connectAt(ctx context.Context, addr, address string, first *firstRecord) (*session, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.opts.DialTimeout)
 	defer cancel()
+
 	raw, err := c.opts.dial(ctx, address)
 	if err != nil {
 		return nil, &ConnectError{Server: addr, Err: err}
 	}
+
 	leaf := c.source.Leaf()
 	conn, err := c.source.Handshake(ctx, raw, c.opts.serverName(addr))
 	if err != nil {
@@ -86,11 +92,13 @@ func (c *Client) connectAt(ctx context.Context, addr, address string, first *fir
 		ctx, cancel = context.WithTimeout(first.dialing, c.opts.DialTimeout)
 		defer cancel()
 	}
+
 	stop := context.AfterFunc(ctx, func() { raw.SetDeadline(time.Unix(1, 0)) })
 	s, err := c.greet(conn, addr, first)
 	if !stop() && err == nil {
 		err = context.Cause(ctx) // the connection's deadline is no longer usable
 	}
+
 	if err != nil {
 		raw.Close()
 		err = connectFailed(c.source.Explain, addr, attemptError(ctx, err))
@@ -99,6 +107,7 @@ func (c *Client) connectAt(ctx context.Context, addr, address string, first *fir
 		}
 		return nil, err
 	}
+
 	s.leaf, s.address = leaf, address
 	return s, nil
 }
@@ -121,11 +130,14 @@ func (c *Client) greet(conn *tls.Conn, addr string, first *firstRecord) (*sessio
 	if c.opts.WithoutQuorum {
 		hello.Features = append(hello.Features, "no_quorum")
 	}
+
 	var behind []byte
 	if first != nil {
 		hello.Topic, behind = first.topic, first.frame(c.producer.id)
 	}
+
 	_, writeErr := conn.Write(append(protocol.AppendFrame(nil, &hello, 0), behind...))
+
 	// Read even if that failed: the broker may have hung up, and its alert says why.
 	in := &activityReader{Reader: conn}
 	frames := protocol.NewFrameReader(in, frameBytesMax)
@@ -133,6 +145,7 @@ func (c *Client) greet(conn *tls.Conn, addr string, first *firstRecord) (*sessio
 	if err != nil {
 		return nil, errors.Join(err, writeErr)
 	}
+
 	s := newSession(c, addr, conn, in, frames, welcome)
 	return s, c.checkFences(s)
 }
@@ -156,10 +169,12 @@ func readWelcome(frames *protocol.FrameReader, addr string) (*protocol.Welcome, 
 	if err != nil {
 		return nil, fmt.Errorf("before WELCOME: %w", err)
 	}
+
 	_, m, err := protocol.Decode(body)
 	if err != nil {
 		return nil, err
 	}
+
 	switch m := m.(type) {
 	case *protocol.Welcome:
 		if format.Wire.Choose(m.Version) == 0 {
@@ -175,6 +190,7 @@ func readWelcome(frames *protocol.FrameReader, addr string) (*protocol.Welcome, 
 		return nil, &RefusedError{Server: addr, Code: m.Code, Text: m.Text, Identity: m.Identity,
 			forGood: !m.Code.Known() && !m.Retry}
 	}
+
 	return nil, fmt.Errorf("the first frame is a %v, not WELCOME; is this a Waxwing client port?", m.Kind())
 }
 

@@ -26,6 +26,7 @@ func TestDialRefused(t *testing.T) {
 			refused.Server != fakeAddr {
 			t.Fatalf("got %v", err)
 		}
+
 		for _, want := range []string{fakeAddr, "spiffe://test/client/orders", "revoked by root"} {
 			if !strings.Contains(err.Error(), want) {
 				t.Errorf("%q is not in %q", want, err)
@@ -54,6 +55,7 @@ func TestDialNextServer(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer deaf.Close()
+
 		go func() {
 			for {
 				conn, err := deaf.Accept()
@@ -63,6 +65,7 @@ func TestDialNextServer(t *testing.T) {
 				defer conn.Close()
 			}
 		}()
+
 		start := time.Now()
 		c := w.dial(func(o *client.Options) { o.Servers = []string{"deaf.test", fakeAddr} })
 		if took := time.Since(start); took != client.DefaultDialTimeout {
@@ -71,8 +74,10 @@ func TestDialNextServer(t *testing.T) {
 		if c.Welcome().Node != "fake" {
 			t.Errorf("welcome %+v", c.Welcome())
 		}
+
 		hurried, cancel := context.WithTimeout(t.Context(), client.DefaultDialTimeout)
 		defer cancel()
+
 		w.options.Servers = []string{"deaf.test:7420", fakeAddr}
 		again, err := client.Dial(hurried, w.options)
 		if err != nil {
@@ -81,6 +86,7 @@ func TestDialNextServer(t *testing.T) {
 		if err := again.Close(t.Context()); err != nil {
 			t.Error(err)
 		}
+
 		w.options.Servers = []string{"deaf.test:7420"}
 		if _, err := client.Dial(t.Context(), w.options); !errors.Is(err, client.ErrTimeout) {
 			t.Errorf("only a deaf server: %v", err)
@@ -111,6 +117,7 @@ func TestReconnectResumes(t *testing.T) {
 		if e := (<-events).(*client.ConnectedEvent); e.Resumed {
 			t.Error("the first connection is resumed")
 		}
+
 		w.broker.cut()
 		if e, ok := (<-events).(*client.DisconnectedEvent); !ok || e.Server != fakeAddr {
 			t.Errorf("got %v", e)
@@ -137,10 +144,13 @@ func TestReconnectBacksOff(t *testing.T) {
 			fc.send(0, &protocol.Event{Type: protocol.EventClosing, Text: string(make([]byte, 6000))}) // disconnects
 			return true
 		}
+
 		w.dial()
 		<-time.After(time.Minute)
+
 		w.broker.mu.Lock()
 		defer w.broker.mu.Unlock()
+
 		if n := w.broker.hellos; n < 10 || n > 60 {
 			t.Errorf("%d connections in a minute", n)
 		}
@@ -159,6 +169,7 @@ func TestKeepAlive(t *testing.T) {
 			}
 			return ping && pings > 10
 		}
+
 		disconnected := make(chan *client.DisconnectedEvent, 16)
 		start := time.Now()
 		w.dial(func(o *client.Options) {
@@ -168,6 +179,7 @@ func TestKeepAlive(t *testing.T) {
 				}
 			}
 		})
+
 		e := <-disconnected
 		if took := time.Since(start); took < 10*client.DefaultKeepAlive || took > 15*client.DefaultKeepAlive {
 			t.Errorf("given up after %s", took)
@@ -186,25 +198,31 @@ func TestRefusedLater(t *testing.T) {
 		c := w.dial()
 		publishMany(t, c, 1)
 		sub := subscribe(t, c, client.SubscribeOptions{})
+
 		w.broker.mu.Lock()
 		w.broker.refuse = &protocol.Refused{Code: protocol.CodeRevoked, Text: "gone"}
 		w.broker.mu.Unlock()
+
 		w.broker.cut()
 		_, err := sub.Next(t.Context())
 		if _, ok := errors.AsType[*client.RefusedError](err); !ok {
 			t.Errorf("subscription: %v", err)
 		}
+
 		_, err = c.Publish(t.Context(), "orders", client.Record{})
 		if _, ok := errors.AsType[*client.RefusedError](err); !ok {
 			t.Errorf("publish: %v", err)
 		}
+
 		_, err = c.WhoAmI(t.Context())
 		if _, ok := errors.AsType[*client.RefusedError](err); !ok {
 			t.Errorf("whoami: %v", err)
 		}
+
 		w.broker.mu.Lock()
 		w.broker.refuse = nil
 		w.broker.mu.Unlock()
+
 		<-time.After(10 * time.Second)
 		ack, err := c.Publish(t.Context(), "orders", client.Record{Body: body(1)})
 		if err != nil || ack.Offset != 1 || ack.Duplicate {
@@ -229,9 +247,11 @@ func TestRequestThroughCut(t *testing.T) {
 			fc.conn.Close()
 			return true
 		}
+
 		if who, err := c.WhoAmI(t.Context()); err != nil || who.Node != "fake" {
 			t.Errorf("whoami: %+v, %v", who, err)
 		}
+
 		cuts = 1
 		_, err := c.Topics().Create(t.Context(), "orders", client.TopicSpec{})
 		if _, ok := errors.AsType[*client.UnknownOutcomeError](err); !ok {
@@ -247,9 +267,11 @@ func TestRequestTimeouts(t *testing.T) {
 		w.broker.onFrame = func(*fakeConn, uint64, protocol.Message) bool { return true }
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
+
 		if _, err := c.WhoAmI(ctx); !errors.Is(err, client.ErrTimeout) || !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("own deadline: %v", err)
 		}
+
 		start := time.Now()
 		if _, err := c.WhoAmI(t.Context()); !errors.Is(err, client.ErrTimeout) {
 			t.Errorf("RequestTimeout: %v", err)
@@ -270,12 +292,14 @@ func TestCloseDrains(t *testing.T) {
 		for i := range 1000 {
 			last = c.PublishAsync(t.Context(), "orders", client.Record{Body: body(i)})
 		}
+
 		if err := c.Close(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		if ack, err := last.Wait(t.Context()); err != nil || ack.Offset != 999 {
 			t.Errorf("last record: %+v, %v", ack, err)
 		}
+
 		w.wantRecords("orders", 1000)
 		if _, err := c.Publish(t.Context(), "orders", client.Record{}); !errors.Is(err, client.ErrClosed) {
 			t.Errorf("publish after close: %v", err)
@@ -287,6 +311,7 @@ func TestCloseDrains(t *testing.T) {
 		if _, err := c.WhoAmI(t.Context()); !errors.Is(err, client.ErrClosed) {
 			t.Errorf("whoami after close: %v", err)
 		}
+
 		if err := c.Close(t.Context()); err != nil {
 			t.Errorf("second close: %v", err)
 		}
@@ -304,13 +329,16 @@ func TestCloseGivesUp(t *testing.T) {
 			_, ok := m.(*protocol.Publish)
 			return ok
 		}
+
 		f := c.PublishAsync(t.Context(), "orders", client.Record{Body: body(1)})
 		sub := subscribe(t, c, client.SubscribeOptions{})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
+
 		if err := c.Close(ctx); !errors.Is(err, client.ErrTimeout) {
 			t.Errorf("close: %v", err)
 		}
+
 		_, err := f.Wait(t.Context())
 		if _, ok := errors.AsType[*client.UnknownOutcomeError](err); !ok || !errors.Is(err, client.ErrClosed) {
 			t.Errorf("future: %v", err)
@@ -338,15 +366,18 @@ func TestCloseWithoutBroker(t *testing.T) {
 			_, err := c.PublishAsync(t.Context(), "orders", r).Wait(t.Context())
 			blocked <- err
 		}()
+
 		synctest.Wait()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
+
 		if err := c.Close(ctx); !errors.Is(err, client.ErrTimeout) {
 			t.Errorf("close: %v", err)
 		}
 		if err := <-blocked; !errors.Is(err, client.ErrClosed) {
 			t.Errorf("the one that waited for room: %v", err)
 		}
+
 		_, err := waits.Wait(t.Context())
 		if _, unknown := errors.AsType[*client.UnknownOutcomeError](err); unknown || !errors.Is(err, client.ErrClosed) {
 			t.Errorf("a record that was never sent: %v", err)
@@ -362,6 +393,7 @@ func TestConcurrentUse(t *testing.T) {
 		c := w.dial()
 		var ok atomic.Int64
 		done := make(chan struct{})
+
 		for g := range 8 {
 			go func() {
 				defer func() { done <- struct{}{} }()
@@ -372,9 +404,11 @@ func TestConcurrentUse(t *testing.T) {
 				}
 			}()
 		}
+
 		for range 8 {
 			<-done
 		}
+
 		if ok.Load() != 400 {
 			t.Errorf("%d of 400 acknowledged", ok.Load())
 		}

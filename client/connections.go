@@ -26,6 +26,7 @@ func (c *Cluster) Clients(ctx context.Context) (list []Connection, silent []stri
 		if page.Next != 0 {
 			todo = append(todo, protocol.ClientList{Node: page.Node, From: page.Next})
 		}
+
 		if todo[0].Node == "" {
 			for _, node := range page.Others {
 				todo = append(todo, protocol.ClientList{Node: node})
@@ -47,6 +48,7 @@ func (c *Cluster) Traffic(ctx context.Context) (list []IdentityTraffic, silent [
 		if err != nil {
 			return nil, nil, err
 		}
+
 		list = append(list, page.Identities...)
 		silent = append(silent, page.Silent...)
 		if !page.More || len(page.Identities) == 0 {

@@ -41,23 +41,28 @@ func (c *Client) Consume(ctx context.Context, group string, o ConsumeOptions,
 		return fmt.Errorf("%s: %w: Concurrency is %d; it must be from 1 to the Window of %d", where("consume", group),
 			ErrOptions, o.Concurrency, o.Window)
 	}
+
 	k, err := c.openConsumer(ctx, group, o.Window, o.Concurrency)
 	if err != nil {
 		return err
 	}
 	defer k.leave()
+
 	w := &workers{Consumer: k, fn: fn, onError: o.OnError}
 	if w.onError == nil {
 		w.onError = k.logFailure
 	}
+
 	ctx, w.stop = context.WithCancel(ctx)
 	working, stop := k.withGrace(ctx, cmp.Or(o.Grace, DefaultConsumeGrace))
 	defer stop()
 	defer w.stop()
+
 	var others sync.WaitGroup
 	for range o.Concurrency - 1 {
 		others.Go(func() { w.run(ctx, working) })
 	}
+
 	w.run(ctx, working)
 	others.Wait()
 	k.markEndSeen(w.err)

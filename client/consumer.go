@@ -95,15 +95,18 @@ func (c *Client) openConsumer(ctx context.Context, group string, window, slots i
 	if err := checkContext(ctx, "consume", group); err != nil {
 		return nil, err
 	}
+
 	k := &Consumer{client: c, group: group, window: window, slots: slots, opened: make(chan struct{}),
 		wake: make(chan struct{}), failures: failureSet{parent: &c.failedSettlements}}
 	rand.Read(k.member[:])
 	if _, err := c.register(k, &k.id); err != nil {
 		return nil, fmt.Errorf("%s: %w", k.where(), err)
 	}
+
 	k.attach()
 	ctx, cancel := c.bounded(ctx)
 	defer cancel()
+
 	select {
 	case <-k.opened:
 	case <-ctx.Done():
@@ -112,8 +115,10 @@ func (c *Client) openConsumer(ctx context.Context, group string, window, slots i
 		k.mu.Unlock()
 		k.end(err)
 	}
+
 	k.mu.Lock()
 	defer k.mu.Unlock()
+
 	if k.err != nil {
 		return nil, k.err
 	}
@@ -134,6 +139,7 @@ func (c *Consumer) attach() {
 	if c.cluster != "" && c.cluster != s.welcome.Cluster { // the held offsets name other records there
 		defer c.reportForgotten(c.forgetLocked())
 	}
+
 	c.sess = s
 	c.accepted = false
 	c.cluster = s.welcome.Cluster
@@ -144,6 +150,7 @@ func (c *Consumer) attach() {
 		Resets: c.resets, After: c.client.after(true), Epoch: c.epoch, Buffers: true}
 	s.watch(c.id, c)
 	c.mu.Unlock()
+
 	if old != nil {
 		old.unwatch(c.id)
 	}
@@ -156,6 +163,7 @@ func (c *Consumer) onConsume(s *session, m protocol.Message, err error) {
 		c.onRefused(s, e)
 		return
 	}
+
 	c.mu.Lock()
 	if err == nil && c.sess == s { // else it is attached again
 		c.accepted = true
@@ -176,6 +184,7 @@ func (c *Consumer) onRefused(s *session, e *protocol.Error) {
 		c.mu.Unlock()
 		return
 	}
+
 	c.detachLocked()
 	c.refused = err
 	wait := c.retry.next()
@@ -183,6 +192,7 @@ func (c *Consumer) onRefused(s *session, e *protocol.Error) {
 		wait = min(wait, rejoinPauseMax)
 	}
 	c.mu.Unlock()
+
 	s.unwatch(c.id)
 	switch {
 	case e.Code == protocol.CodeConflict:
@@ -308,9 +318,11 @@ func (c *Consumer) awaitAnswers(ctx context.Context) error {
 		idle := c.err != nil || len(c.waiting) == 0 && c.inFlight == 0
 		wake := c.wake
 		c.mu.Unlock()
+
 		if idle {
 			return nil
 		}
+
 		select {
 		case <-wake:
 		case <-ctx.Done():
@@ -334,27 +346,32 @@ func (c *Consumer) finish(err error) (*session, *protocol.Unsubscribe) {
 		c.mu.Unlock()
 		return nil, nil
 	}
+
 	c.err = err
 	s, waiting := c.sess, c.waiting
 	if c.toReport > 0 || slices.ContainsFunc(waiting, settling.needsReport) {
 		c.leaveUnansweredLocked()
 		c.addFailure(c.unanswered)
 	}
+
 	c.dropQueueLocked(0)
 	for d := range c.alive.records {
 		if d.handled && err == ErrClosed {
 			c.dropLocked(d)
 		}
 	}
+
 	bye := &protocol.Unsubscribe{Sub: c.id, HasHeld: true, Held: c.heldLocked()}
 	c.waiting = nil
 	closeOnce(c.opened)
 	c.wakeLocked()
 	c.mu.Unlock()
+
 	c.client.unregister(c.id)
 	for i := range waiting {
 		waiting[i].complete(err)
 	}
+
 	if s != nil {
 		s.unwatch(c.id)
 	}
@@ -422,12 +439,15 @@ func (c *Consumer) wantLocked(n int) {
 func (c *Consumer) onLeased(s *session, m *protocol.Leased) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.err != nil || c.sess != s {
 		return nil
 	}
+
 	c.resets = m.Resets
 	c.setAckWaitLocked(time.Duration(m.AckWaitMs) * time.Millisecond)
 	defer c.wakeLocked()
+
 	for i := range m.Runs {
 		if err := c.addRunLocked(&m.Runs[i]); err != nil {
 			return err
@@ -440,10 +460,12 @@ func (c *Consumer) addRunLocked(m *protocol.Run) error {
 	if c.held.Len()+int(m.Count) > c.window+consumeWindowMax || int(m.Count) > len(m.Records) {
 		return fmt.Errorf("leased: %d records: %w", m.Count, errOvershoot)
 	}
+
 	var origin *Origin
 	for _, o := range m.Origin {
 		origin = &Origin{o.Topic, o.Partition, o.Offset, when(o.TimeMs), o.Publisher, o.SPKI, o.Reason, o.Count}
 	}
+
 	records := batch.Records(m.Records)
 	deliveries := make([]Delivery, m.Count)
 	for i := range int64(m.Count) {
@@ -453,12 +475,14 @@ func (c *Consumer) addRunLocked(m *protocol.Run) error {
 				Time: when(m.TimeMs), Publisher: m.Publisher, PublisherSPKI: m.SPKI,
 				PolicyVersion: m.PolicyVer,
 				Origin:        origin}}
+
 		var r batch.Record
 		if !records.Next(&r) {
 			return fmt.Errorf("leased: %d of %d records: %w", i, m.Count, errors.Join(ErrCorrupt, records.Err()))
 		}
 		d.Record = Record(r)
 	}
+
 	for i := range deliveries {
 		d := &deliveries[i]
 		if old := c.held.Get(d.id, d.Offset); old != nil { // the program gets only the newest delivery
@@ -470,6 +494,7 @@ func (c *Consumer) addRunLocked(m *protocol.Run) error {
 		c.held.Set(d.id, d.Offset, d)
 		c.queue = append(c.queue, d)
 	}
+
 	return nil
 }
 
@@ -492,14 +517,18 @@ func (c *Consumer) Fetch(ctx context.Context, n int, wait time.Duration) ([]*Del
 func (c *Consumer) next(ctx context.Context, list []*Delivery, n int, timeout <-chan time.Time) ([]*Delivery, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.wantLocked(n)
 	defer func() { c.wanted -= n }()
+
 	for late := false; len(c.queue) == 0 && c.err == nil && ctx.Err() == nil; {
 		if late {
 			return nil, nil
 		}
+
 		wake := c.wake
 		c.mu.Unlock()
+
 		select {
 		case <-wake:
 		case <-ctx.Done():
@@ -508,9 +537,11 @@ func (c *Consumer) next(ctx context.Context, list []*Delivery, n int, timeout <-
 		}
 		c.mu.Lock()
 	}
+
 	if ctx.Err() != nil {
 		return nil, fmt.Errorf("%s: next record: %w", c.where(), ended(ctx))
 	}
+
 	for ; len(list) < n && len(c.queue) > 0; c.queue = c.queue[1:] {
 		list = append(list, c.queue[0])
 		c.queue[0].state = started

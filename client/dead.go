@@ -43,17 +43,20 @@ func (g *Groups) dead(ctx context.Context, name string, bodies bool) iter.Seq2[*
 				yield(nil, err)
 				return
 			}
+
 			for i := range page.Records {
 				r, err := deadRecord(&page.Records[i], bodies)
 				if !yield(r, err) || err != nil {
 					return
 				}
 			}
+
 			hidden = hidden || page.Hidden
 			more = page.More
 			m.ID = page.ID
 			m.Offset = page.Offset
 		}
+
 		if hidden {
 			yield(nil, fmt.Errorf("dead records of group %q: %w", name, ErrHidden))
 		}

@@ -90,8 +90,10 @@ func (d *Delivery) wait(ctx context.Context, item protocol.Settlement) error {
 	if err := checkContext(ctx, "settle", d.consumer.group); err != nil {
 		return err
 	}
+
 	ctx, cancel := d.consumer.client.bounded(ctx)
 	defer cancel()
+
 	answer := make(chan error, 1)
 	d.submit(settling{resetCount: d.resetCount, item: item, awaited: true, done: func(err error) { answer <- err }})
 	select {

@@ -52,6 +52,7 @@ func newFirstRecord(ctx context.Context, name string, r batch.Record, opt Publis
 	if err != nil || checkRecord(name, &r, &limits) != nil || opt.atomic() || opt.partition >= protocol.PartitionHashed {
 		return nil
 	}
+
 	f := &firstRecord{dialing: ctx, topic: name, record: r, partition: protocol.PartitionHashed | rand.Uint32()}
 	if opt.hasPartition {
 		f.partition = opt.partition
@@ -89,8 +90,10 @@ func (p *producer) adopt(s *session, f *firstRecord) {
 		s.pending[id] = func(protocol.Message, error) {}
 		return
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	t, _ := p.topicLocked(f.topic) // the name is valid, and a new producer refuses nothing
 	p.describeLocked(t, &s.welcome.Topic)
 	p.activateLocked(t)

@@ -22,11 +22,13 @@ func TestEmptyPartsDoNotPileUp(t *testing.T) {
 		case 700:
 			feed.Gap(part.Topic, part.Next)
 		}
+
 		var err error
 		if ends, err = feed.Queue(part); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if want := []int64{499, 500, 699, 700, 1000}; !slices.Equal(ends, want) {
 		t.Errorf("%d deliveries are queued, the last ones up to %v; want %v", len(ends), ends[max(len(ends)-5, 0):], want)
 	}

@@ -112,6 +112,7 @@ func (c *Client) renewCertificate(ctx context.Context) error {
 func (c *Client) renewBeforeDial(ctx context.Context) error {
 	ctx, cancel := share(ctx, 2)
 	defer cancel()
+
 	expired := func() bool { return time.Now().After(c.source.Leaf().NotAfter) }
 	for wait := (backoff{}); ; {
 		_, err := renew.IfDue(ctx, c.opts.CertFile, c.renewCertificate)
@@ -163,14 +164,17 @@ func (r *certificateRequest) holder(ctx context.Context) *renew.Holder {
 				func(ctx context.Context, address string) (*protocol.CertIssued, error) {
 					return r.ask(ctx, addr, address, m)
 				})
+
 			cancel()
 			if err == nil || final(err) {
 				return answer, err
 			}
 			errs = append(errs, err)
 		}
+
 		return nil, withEnd(ctx, errors.Join(errs...))
 	}
+
 	return h
 }
 
@@ -178,16 +182,19 @@ func (r *certificateRequest) ask(ctx context.Context, addr, address string,
 	request *protocol.CertRequest) (*protocol.CertIssued, error) {
 	ctx, cancel := context.WithTimeout(ctx, r.opts.DialTimeout)
 	defer cancel()
+
 	raw, err := r.opts.dial(ctx, address)
 	if err != nil {
 		return nil, &ConnectError{Server: addr, Err: err}
 	}
 	defer raw.Close()
 	defer context.AfterFunc(ctx, func() { raw.SetDeadline(time.Unix(1, 0)) })()
+
 	answer, err := r.exchange(tls.Client(raw, r.config(r.opts.serverName(addr))), request)
 	if errors.Is(err, ErrNoIssuer) {
 		return nil, fmt.Errorf("%s: %w", addr, err)
 	}
+
 	switch m := answer.(type) {
 	case *protocol.CertIssued:
 		return m, nil
@@ -196,6 +203,7 @@ func (r *certificateRequest) ask(ctx context.Context, addr, address string,
 	case nil:
 		return nil, connectFailed(identity.Explain, addr, err)
 	}
+
 	return nil, &ConnectError{Server: addr, Err: fmt.Errorf("unexpected answer %v", answer.Kind())}
 }
 
@@ -210,13 +218,16 @@ func (r *certificateRequest) exchange(conn *tls.Conn, request *protocol.CertRequ
 	if err != nil {
 		return nil, err
 	}
+
 	if _, err := conn.Write(protocol.AppendFrame(nil, request, 0)); err != nil {
 		return nil, err
 	}
+
 	body, err := protocol.NewFrameReader(conn, identity.HandshakeBytesMax).Next()
 	if err != nil {
 		return nil, err
 	}
+
 	_, m, err := protocol.Decode(body)
 	if err != nil {
 		return nil, err

@@ -34,6 +34,7 @@ func loadOptions(name string, getenv func(string) string) (Options, error) {
 	if err != nil {
 		return Options{}, fmt.Errorf("%w: %w", ErrOptions, err)
 	}
+
 	t, err := contexts.Resolve(name, getenv, clientconfig.Entry{})
 	if err != nil {
 		return Options{}, fmt.Errorf("%w: %w", ErrOptions, err)
@@ -42,6 +43,7 @@ func loadOptions(name string, getenv func(string) string) (Options, error) {
 		return Options{}, fmt.Errorf("%w: no servers; select a context with 'waxwing context use NAME', or set "+
 			"WAXWING_SERVER for OptionsFromEnv", ErrOptions)
 	}
+
 	o := Options{Servers: clientconfig.SplitServers(t.Servers.Value), CertFile: t.Cert.Value, KeyFile: t.Key.Value,
 		CAFile: t.CA.Value, ServerName: t.ServerName.Value, TrustDomain: t.TrustDomain.Value,
 		AnyKeyMode: t.KeyMode.Value == clientconfig.KeyModeAny}

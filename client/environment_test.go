@@ -17,6 +17,7 @@ func TestOptionsFromEnvAndContext(t *testing.T) {
 			t.Setenv(name, "")
 		}
 	}
+
 	dir := t.TempDir()
 	t.Setenv("WAXWING_CONFIG_DIR", dir)
 	for _, err := range []error{errOf(client.OptionsFromEnv()), errOf(client.OptionsFromContext("typo"))} {
@@ -24,6 +25,7 @@ func TestOptionsFromEnvAndContext(t *testing.T) {
 			t.Errorf("without settings: %v", err)
 		}
 	}
+
 	check(t, os.WriteFile(filepath.Join(dir, "contexts.json"), []byte(`{"version": 1, "current": "shop", "contexts": {
 		"shop": {"servers": ["a:1"], "cert": "c", "key": "/k", "ca": "/r", "server_name": "n", "server_trust_domain": "d"},
 		"spire": {"servers": ["a:1"], "workload_api": "unix:///agent"}}}`), 0o600))
@@ -34,10 +36,12 @@ func TestOptionsFromEnvAndContext(t *testing.T) {
 	if got, err := client.OptionsFromContext(""); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("context: %+v, %v", got, err)
 	}
+
 	want.Servers, want.AnyKeyMode = []string{"b:7420", "c:2"}, true
 	if got, err := client.OptionsFromEnv(); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("environment: %+v, %v", got, err)
 	}
+
 	o, err := client.OptionsFromContext("spire")
 	check(t, err)
 	if _, err := client.Dial(t.Context(), o); !errors.Is(err, client.ErrOptions) ||

@@ -103,9 +103,11 @@ func (e *DeniedError) Error() string {
 	} else {
 		fmt.Fprintf(&b, "rule %s", e.Rule)
 	}
+
 	if e.Line != 0 {
 		fmt.Fprintf(&b, ", line %d", e.Line)
 	}
+
 	fmt.Fprintf(&b, " of policy version %d", e.PolicyVersion)
 	if text != "" {
 		b.WriteString(": " + text)

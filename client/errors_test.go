@@ -28,11 +28,13 @@ func TestErrorOfEveryCode(t *testing.T) {
 		protocol.CodeTimeout:     client.ErrTimeout,
 		protocol.CodeNotCaughtUp: client.ErrTimeout,
 	}
+
 	all := []error{client.ErrClosed, client.ErrTimeout, client.ErrDenied, client.ErrNotFound, client.ErrExists,
 		client.ErrConflict,
 		client.ErrRecreated, client.ErrTooLarge, client.ErrLimit, client.ErrOverloaded, client.ErrFull,
 		client.ErrNoQuorum,
 		client.ErrPolicy, client.ErrLockout, client.ErrCorrupt}
+
 	for _, code := range protocol.Codes() {
 		for _, outcome := range []protocol.Outcome{protocol.OutcomeRejected, protocol.OutcomeUnknown} {
 			err := client.Translate("publish", "orders", "spiffe://test/client/x",
@@ -40,11 +42,13 @@ func TestErrorOfEveryCode(t *testing.T) {
 			if _, unknown := errors.AsType[*client.UnknownOutcomeError](err); unknown != (outcome == protocol.OutcomeUnknown) {
 				t.Errorf("%v, outcome %d: %T", code, outcome, err)
 			}
+
 			for _, s := range all {
 				if got, want := errors.Is(err, s), sentinels[code] == s; got != want {
 					t.Errorf("%v matches %q: %t", code, s, got)
 				}
 			}
+
 			for _, want := range []string{"publish", "orders", "the broker's words"} {
 				if !strings.Contains(err.Error(), want) {
 					t.Errorf("%v: %q is not in %q", code, want, err)

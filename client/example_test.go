@@ -124,6 +124,7 @@ func ExampleUnknownOutcomeError() {
 		}
 		return "not stored"
 	}
+
 	rejected := &client.RejectedError{Op: "publish", Resource: "orders", Code: protocol.CodeOverloaded}
 	fmt.Println(outcome(rejected))
 	fmt.Println(outcome(&client.UnknownOutcomeError{Op: "publish", Resource: "orders", Err: client.ErrTimeout}))
@@ -136,6 +137,7 @@ func ExampleUnknownOutcomeError() {
 func ExampleOptions_onEvent() {
 	options, stopBroker := devBroker() // in production: client.OptionsFromEnv
 	defer stopBroker()
+
 	connected := make(chan string, 1)
 	options.OnEvent = func(e client.Event) {
 		switch e := e.(type) {
@@ -145,6 +147,7 @@ func ExampleOptions_onEvent() {
 			log.Print(e)
 		}
 	}
+
 	c, err := client.Dial(context.Background(), options)
 	if err != nil {
 		log.Fatal(err)
@@ -183,12 +186,14 @@ func ExampleClient_Topics() {
 func ExampleClient_WhoAmI() {
 	options, stopBroker := devBroker() // in production: client.OptionsFromEnv
 	defer stopBroker()
+
 	ctx := context.Background()
 	c, err := client.Dial(ctx, options)
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer c.Close(ctx)
+
 	me, err := c.WhoAmI(ctx)
 	if err != nil {
 		log.Fatal(err)

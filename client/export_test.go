@@ -31,14 +31,17 @@ func (f *Feed) Next() *Message {
 		if _, err := protocol.DecodeDeliver(f.frame, &f.m); err != nil {
 			panic(err)
 		}
+
 		for _, p := range f.sub.parts {
 			p.position = 0
 		}
+
 		f.m.Parts[0].Next = 0
 		if err := f.sub.onDeliver(nil, &f.m); err != nil {
 			panic(err)
 		}
 	}
+
 	m, err := f.sub.Next(context.Background())
 	if err != nil && err != io.EOF {
 		panic(err)

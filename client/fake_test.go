@@ -121,11 +121,14 @@ func (b *fakeBroker) acceptLoop() {
 		if err != nil {
 			return
 		}
+
 		c := &fakeConn{b: b, conn: tls.Server(raw, b.tls), out: make(chan []byte, 4096), done: make(chan struct{}),
 			subs: make(map[uint64]*fakeSub)}
+
 		b.mu.Lock()
 		b.conns[c] = true
 		b.mu.Unlock()
+
 		b.wg.Go(c.writeLoop)
 		b.wg.Go(c.readLoop)
 	}
@@ -153,12 +156,14 @@ func (c *fakeConn) readLoop() {
 		close(c.done)
 		c.conn.Close()
 	}()
+
 	frames := protocol.NewFrameReader(c.conn, 64<<20)
 	for {
 		body, err := frames.Next()
 		if err != nil {
 			return
 		}
+
 		id, m, err := protocol.Decode(bytes.Clone(body)) // tests keep messages
 		if err != nil {
 			c.b.t.Errorf("fake broker: %v", err)
@@ -182,9 +187,11 @@ func (c *fakeConn) reject(id uint64, code protocol.Code, outcome protocol.Outcom
 func (b *fakeBroker) onMessage(c *fakeConn, id uint64, m protocol.Message) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	if b.onFrame != nil && b.onFrame(c, id, m) {
 		return
 	}
+
 	switch m := m.(type) {
 	case *protocol.Hello:
 		b.hello(c, id)
@@ -281,6 +288,7 @@ func (b *fakeBroker) resolve(c *fakeConn, id uint64, m *protocol.TopicResolve) {
 			answer.Errors = append(answer.Errors, fakeError(i, protocol.CodeNotFound))
 		}
 	}
+
 	c.send(id, answer)
 }
 
@@ -294,10 +302,12 @@ func (b *fakeBroker) publish(c *fakeConn, id uint64, m *protocol.Publish) {
 			answer.Errors = append(answer.Errors, fakeError(i, code))
 		}
 	}
+
 	if len(m.Batches) == 1 && answer.Errors != nil {
 		c.send(id, &answer.Errors[0])
 		return
 	}
+
 	c.send(id, answer)
 	for other := range b.conns {
 		for _, s := range other.subs {
@@ -315,6 +325,7 @@ func (b *fakeBroker) appendBatch(producer [16]byte, m *protocol.PublishBatch) (p
 	case m.Incarnation != 0 && m.Incarnation != t.inc:
 		return protocol.PublishedBatch{}, protocol.CodeRecreated
 	}
+
 	p := t.parts[m.Partition]
 	pr := p.producers[producer]
 	if pr == nil {
@@ -324,31 +335,37 @@ func (b *fakeBroker) appendBatch(producer [16]byte, m *protocol.PublishBatch) (p
 	if m.Epoch > pr.epoch && m.Sequence == 0 {
 		*pr = fakeProducer{epoch: m.Epoch, seen: make(map[uint64]protocol.PublishedBatch)}
 	}
+
 	switch {
 	case m.Epoch < pr.epoch:
 		return protocol.PublishedBatch{}, protocol.CodeFenced
 	case m.Epoch > pr.epoch:
 		return protocol.PublishedBatch{}, protocol.CodeSequence
 	}
+
 	if old, ok := pr.seen[m.Sequence]; ok {
 		b.duplicates++
 		old.Duplicate = true
 		return old, 0
 	}
+
 	if m.Sequence != pr.next {
 		return protocol.PublishedBatch{}, protocol.CodeSequence
 	}
+
 	info, err := batch.Scan(m.Records, batch.DefaultLimits())
 	if err != nil || info.Count != m.Count {
 		b.t.Errorf("fake broker: blob of %d records: %v", m.Count, err)
 		return protocol.PublishedBatch{}, protocol.CodeMalformed
 	}
+
 	now := time.Now().UnixMilli()
 	meta := batch.Meta{
 		Flags: info.Flags, BaseOffset: topic.Offset(p.next), Count: info.Count, TimeMs: now, MinTTLMs: info.MinTTLMs,
 		Publisher: "spiffe://test/client/orders", PolicyVersion: 7, Producer: producer, Epoch: m.Epoch,
 		BaseSequence: m.Sequence,
 	}
+
 	p.batches = append(p.batches, fakeBatch{p.next, info.Count, batch.Append(nil, &meta, m.Records)})
 	done := protocol.PublishedBatch{Incarnation: t.inc, Offset: p.next, TimeMs: now}
 	maps.DeleteFunc(pr.seen, func(sequence uint64, _ protocol.PublishedBatch) bool { return sequence < m.Acked })
@@ -370,6 +387,7 @@ func (b *fakeBroker) subscribe(c *fakeConn, id uint64, m *protocol.Subscribe) {
 			c.reject(id, protocol.CodeNotFound, protocol.OutcomeNone)
 			return
 		}
+
 		for name, t := range b.topics {
 			if !pattern.Match(topic.Name(name)) {
 				continue
@@ -383,6 +401,7 @@ func (b *fakeBroker) subscribe(c *fakeConn, id uint64, m *protocol.Subscribe) {
 			}
 		}
 	}
+
 	c.subs[m.Sub] = s
 	c.send(id, answer)
 	c.pump(s)
@@ -394,6 +413,7 @@ func startOf(m *protocol.Subscribe, t *fakeTopic, num uint32, p *fakePart) int64
 			return max(cur.Offset, p.low)
 		}
 	}
+
 	switch m.Start {
 	case protocol.StartLatest:
 		return p.next
@@ -414,6 +434,7 @@ func (c *fakeConn) pump(s *fakeSub) {
 			if s.bytes <= 0 || s.records <= 0 {
 				return
 			}
+
 			s.bytes -= int64(len(stored.raw))
 			s.records -= int64(stored.count)
 			cur.next = stored.base + int64(stored.count)
@@ -438,6 +459,7 @@ func (b *fakeBroker) event(e *protocol.Event) {
 func (b *fakeBroker) records(name string, num int) []string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	var bodies []string
 	for _, stored := range b.topics[name].parts[num].batches {
 		var parsed batch.Batch
@@ -449,5 +471,6 @@ func (b *fakeBroker) records(name string, num int) []string {
 			bodies = append(bodies, string(r.Body))
 		}
 	}
+
 	return bodies
 }

@@ -91,6 +91,7 @@ func (c *Client) checkFences(s *session) error {
 	for _, f := range w.Fences {
 		c.fences.add(f)
 	}
+
 	if f := c.fences.of(w.Cluster); f != nil && w.ReplacedBy == "" {
 		switch answer, err := s.present(f); {
 		case err != nil:
@@ -104,6 +105,7 @@ func (c *Client) checkFences(s *session) error {
 			c.log.Warn("a cluster does not take its fence, and is used", "server", s.server, "reason", answer.Text)
 		}
 	}
+
 	if w.ReplacedBy != "" && !c.opts.AcceptFenced {
 		return errFenced(s, w.ReplacedBy)
 	}
@@ -122,6 +124,7 @@ func (s *session) present(f *protocol.Fence) (*protocol.Error, error) {
 	if _, err := s.conn.Write(protocol.AppendFrame(nil, f, requestID)); err != nil {
 		return nil, err
 	}
+
 	for {
 		body, err := s.frames.Next()
 		if err != nil {

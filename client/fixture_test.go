@@ -60,10 +60,12 @@ func (w *fixture) dial(change ...func(*client.Options)) *client.Client {
 	for _, f := range change {
 		f(&opts)
 	}
+
 	c, err := client.Dial(context.Background(), opts)
 	if err != nil {
 		w.t.Fatal(err)
 	}
+
 	w.t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		defer cancel()

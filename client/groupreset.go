@@ -34,10 +34,12 @@ func (g *Groups) PlanReset(ctx context.Context, name string, to GroupReset) (*Re
 	if to.Partition != nil {
 		m.HasPartition, m.Partition = true, *to.Partition
 	}
+
 	answer, err := call[*protocol.GroupPlan](ctx, g.c, "plan reset of group", name, again, &m)
 	if err != nil {
 		return nil, err
 	}
+
 	m.Dry = false
 	m.Resets = answer.Resets
 	return &ResetPlan{name, answer.Moves, answer.Kafka, m, time.Now()}, nil

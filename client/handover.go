@@ -22,6 +22,7 @@ var errRetired = errors.New("the client has moved to a connection with its new c
 func (c *Client) followCertificate(ctx context.Context, s *session) *session {
 	ticker := time.NewTicker(tickEvery)
 	defer ticker.Stop()
+
 	var retry time.Time
 	for failures := 0; ; {
 		select {
@@ -31,9 +32,11 @@ func (c *Client) followCertificate(ctx context.Context, s *session) *session {
 		case <-ctx.Done():
 			return s
 		}
+
 		if s.leaf.Equal(c.source.Leaf()) || time.Now().Before(retry) {
 			continue
 		}
+
 		next, err := c.connectAgain(ctx, s)
 		if err != nil {
 			c.log.Warn("the connection keeps its old certificate for now", "server", s.server, "error", err)
@@ -41,6 +44,7 @@ func (c *Client) followCertificate(ctx context.Context, s *session) *session {
 			retry = time.Now().Add(moveAfter(failures))
 			continue
 		}
+
 		old := s
 		old.retired.Store(true)
 		c.attach(next)
@@ -59,6 +63,7 @@ func (c *Client) connectAgain(ctx context.Context, s *session) (*session, error)
 		}
 		cancel()
 	})()
+
 	next, err := c.connectAt(ctx, s.server, s.address, nil)
 	if err == nil && (next.welcome.Identity != s.welcome.Identity || next.welcome.Cluster != s.welcome.Cluster) {
 		next.conn.Close()

@@ -19,6 +19,7 @@ func TestIdleTopics(t *testing.T) {
 			check(t, errOf(c.Publish(t.Context(), "busy", client.Record{})))
 			time.Sleep(160 * time.Second)
 		}
+
 		if known, active := c.ProducerTopics(); known != 1 || active != 0 {
 			t.Errorf("%d topics are known and %d active, want 1 and 0", known, active)
 		}

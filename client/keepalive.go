@@ -36,11 +36,14 @@ func (d *Delivery) KeepAliveContext(ctx context.Context) (_ context.Context, sto
 func (d *Delivery) keepAlive(ctx context.Context, handled bool) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	k := d.consumer
+
 	k.mu.Lock()
 	defer k.mu.Unlock()
+
 	if k.alive.records == nil {
 		k.alive.records = map[*Delivery]context.CancelCauseFunc{}
 	}
+
 	k.alive.records[d], d.handled = cancel, handled
 	if d.state != started || k.err != nil {
 		k.loseLocked(d)
@@ -48,6 +51,7 @@ func (d *Delivery) keepAlive(ctx context.Context, handled bool) (_ context.Conte
 	if k.alive.extend == nil {
 		k.alive.extend = time.AfterFunc(max(k.ackWait/keepAliveParts, time.Millisecond), k.extendAll)
 	}
+
 	return ctx, func() {
 		cancel(nil)
 		k.mu.Lock()
@@ -94,6 +98,7 @@ func (c *Consumer) expectLocked(within time.Duration) {
 	if !c.alive.deadline.IsZero() && !c.alive.deadline.After(deadline) {
 		return
 	}
+
 	c.alive.deadline = deadline
 	time.AfterFunc(within, func() {
 		c.mu.Lock()

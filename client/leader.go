@@ -47,10 +47,12 @@ func (c *Client) leaderLoop(ctx context.Context) {
 			}
 			held, due = nil, time.Now().Add(moveAfter(failures))
 		}
+
 		now, at := c.target()
 		if now != target {
 			target, failures, due = now, 0, time.Now().Add(moveAfter(0))
 		}
+
 		wait := time.Until(due)
 		switch {
 		case target == at:
@@ -68,6 +70,7 @@ func (c *Client) leaderLoop(ctx context.Context) {
 			}
 			continue
 		}
+
 		c.awaitHint(ctx, wait)
 	}
 }
@@ -88,14 +91,17 @@ func (c *Client) awaitHint(ctx context.Context, d time.Duration) {
 func (c *Client) target() (target, at string) {
 	leader := c.servers.listedLeader()
 	using := c.producer.inUse()
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.leaderSession != nil {
 		at = c.leaderSession.server
 		if leaf := c.source.Leaf(); c.sess != nil && c.sess.leaf.Equal(leaf) && !c.leaderSession.leaf.Equal(leaf) {
 			at += " with the old certificate" // so it is not the target
 		}
 	}
+
 	switch {
 	case c.opts.StayOnServer:
 		return "", at
@@ -104,6 +110,7 @@ func (c *Client) target() (target, at string) {
 	case leader == c.sess.server || leader == c.same && c.sameAs == c.sess.number:
 		return "", at
 	}
+
 	return leader, at
 }
 
@@ -114,6 +121,7 @@ func (c *Client) follow(ctx context.Context, leader string) (*session, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	c.mu.Lock()
 	home := c.sess
 	old := c.leaderSession
@@ -130,16 +138,19 @@ func (c *Client) follow(ctx context.Context, leader string) (*session, error) {
 		c.leaderSession = s
 	}
 	c.mu.Unlock()
+
 	if err != nil || same {
 		s.fail(errMoved)
 		return nil, err
 	}
+
 	s.publishes = true
 	s.start()
 	c.chooseSession()
 	if old != nil {
 		old.fail(errMoved)
 	}
+
 	c.wg.Go(func() { c.leaderLost(s, s.waitOr(ctx)) })
 	c.log.Info("publishing moved to the leader", "server", s.server, "node", s.welcome.Node)
 	c.events.put(&MovedEvent{Server: s.server, Node: s.welcome.Node})

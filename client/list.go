@@ -25,11 +25,13 @@ func pages[T, Cursor any](load func(from *Cursor) (items []T, more bool, err err
 				yield(none, err)
 				return
 			}
+
 			for _, item := range items {
 				if !yield(item, nil) {
 					return
 				}
 			}
+
 			if !more {
 				return
 			}

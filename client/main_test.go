@@ -46,11 +46,13 @@ func devBroker() (_ client.Options, stop func()) {
 		Servers       []string
 		Cert, Key, CA string
 	}
+
 	decoded := make(chan error, 1)
 	go func() {
 		decoded <- json.NewDecoder(r).Decode(&dev)
 		io.Copy(io.Discard, r)
 	}()
+
 	p, err := launch.Start(context.Background(), launch.Options{Binary: brokerBinary(), Stdout: w,
 		Args: []string{"dev", "-o", "json", "--no-context", "--dir", dir, "--listen", "127.0.0.1:0"}})
 	if err == nil {
@@ -59,6 +61,7 @@ func devBroker() (_ client.Options, stop func()) {
 	if err != nil {
 		log.Panic(err)
 	}
+
 	return client.Options{Servers: dev.Servers, CertFile: dev.Cert, KeyFile: dev.Key, CAFile: dev.CA}, func() {
 		p.Kill()
 		w.Close()

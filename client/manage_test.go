@@ -26,6 +26,7 @@ func TestManagementCalls(t *testing.T) {
 			Files: []client.SegmentFile{{Name: "x", Size: 1, CRC: "02"}}}}}
 	revoked := protocol.Revocation{Serial: "0a", Issuer: "CN=x", Reason: "lost",
 		By: "me", At: at}
+
 	for name, tt := range map[string]struct {
 		call   func(ctx context.Context, c *client.Client) (any, error)
 		sent   protocol.Message
@@ -143,6 +144,7 @@ func TestManagementCalls(t *testing.T) {
 					fc.send(id, tt.answer)
 					return true
 				}
+
 				got, err := tt.call(t.Context(), c)
 				if err != nil {
 					t.Fatal(err)
@@ -174,6 +176,7 @@ func TestTopicListPages(t *testing.T) {
 			fc.send(id, page)
 			return true
 		}
+
 		var names []string
 		for info, err := range c.Topics().List(t.Context(), ">") {
 			if err != nil {
@@ -181,6 +184,7 @@ func TestTopicListPages(t *testing.T) {
 			}
 			names = append(names, info.Name)
 		}
+
 		if diff := cmp.Diff([]string{"t10", "t11", "t20", "t21", "t30", "t31"}, names); diff != "" {
 			t.Error(diff)
 		}
@@ -206,10 +210,12 @@ func TestStoragePages(t *testing.T) {
 			}
 			return true
 		}
+
 		info, err := c.Storage().Status(t.Context())
 		if err != nil || len(info.Segments) != 3 || info.Segments[2].First != 5 {
 			t.Errorf("%+v, %v", info, err)
 		}
+
 		extents, err := client.Collect(c.Storage().Extents(t.Context(), "x"))
 		if err != nil || len(extents) != 3 || extents[2].Partition != 32 {
 			t.Errorf("%+v, %v", extents, err)
@@ -229,6 +235,7 @@ func TestRevocationPages(t *testing.T) {
 			fc.send(id, &protocol.Revocations{Entries: []protocol.Revocation{entry, entry}, More: len(skips) < 3})
 			return true
 		}
+
 		list, err := client.Collect(c.Revocations().List(t.Context()))
 		if err != nil || len(list) != 6 {
 			t.Errorf("%d entries, %v", len(list), err)
@@ -255,6 +262,7 @@ func TestReadYourWrites(t *testing.T) {
 			}
 			return true
 		}
+
 		if err := c.Topics().Delete(t.Context(), "orders"); err != nil {
 			t.Fatal(err)
 		}
@@ -274,6 +282,7 @@ func TestU03OtherVersion(t *testing.T) {
 			fc.send(id, &protocol.Welcome{Version: 2, Limits: protocol.DefaultLimits()})
 			return true
 		}
+
 		_, err := client.Dial(t.Context(), w.options)
 		if e, ok := errors.AsType[*client.RefusedError](err); !ok || e.Code != protocol.CodeUnsupported {
 			t.Errorf("got %v", err)

@@ -41,6 +41,7 @@ func TestManyTopicsShareRequests(t *testing.T) {
 				t.Errorf("PublishAsync has waited for %v", waited)
 			}
 		})
+
 		synctest.Wait()
 		if counts[protocol.KindTopicResolve] > 7 || counts[protocol.KindPublish] > 10 {
 			t.Errorf("requests: %v", counts)
@@ -60,6 +61,7 @@ func TestManyTopicsThroughFailures(t *testing.T) {
 			if !ok {
 				return false
 			}
+
 			answer := &protocol.Published{Batches: make([]protocol.PublishedBatch, len(p.Batches))}
 			for i := range p.Batches {
 				failure, fate := fakeError(i, protocol.CodeOverloaded), random.IntN(40)
@@ -74,13 +76,16 @@ func TestManyTopicsThroughFailures(t *testing.T) {
 					later += min(i, 1)
 				}
 			}
+
 			c.send(id, answer)
 			return true
 		})
+
 		publishRounds(t, w.dial(func(o *client.Options) { o.BatchBytes, o.WindowBytes = 1, 4<<10 }), 50, 60, func(int) {})
 		for i := range 50 {
 			w.wantRecords(fmt.Sprint("t.", i), 60)
 		}
+
 		synctest.Wait()
 		if later == 0 || w.broker.duplicates == 0 || w.broker.hellos < 2 {
 			t.Errorf("%d failures inside frames, %d repeats, %d connections", later, w.broker.duplicates, w.broker.hellos)
@@ -103,10 +108,12 @@ func TestUnknownTopicBlocksNoOther(t *testing.T) {
 			}
 			return ok
 		})
+
 		var futures []*client.Future
 		for i := range 100 {
 			futures = append(futures, c.PublishAsync(t.Context(), "slow", client.Record{Key: body(i / 2), Body: body(i)}))
 		}
+
 		nowhere := c.PublishAsync(t.Context(), "slow", client.Record{}, client.ToPartition(3))
 		publishMany(t, c, 10)
 		(<-answer)()
@@ -119,6 +126,7 @@ func TestUnknownTopicBlocksNoOther(t *testing.T) {
 			}
 			next[ack.Partition]++
 		}
+
 		if _, err := nowhere.Wait(t.Context()); !errors.As(err, new(*client.RejectedError)) {
 			t.Errorf("to a partition that does not exist: %v", err)
 		}
@@ -136,12 +144,14 @@ func TestUnknownTopicsAreBounded(t *testing.T) {
 		w.answerWith(func(_ *fakeConn, _ uint64, m protocol.Message) bool { return m.Kind() == protocol.KindTopicResolve })
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
+
 		for i := 0; ctx.Err() == nil; i++ {
 			c.PublishAsync(ctx, fmt.Sprint("t.", i), client.Record{})
 			if i > 32 {
 				t.Fatal("the window does not bound records of unknown topics")
 			}
 		}
+
 		err := c.Flush(t.Context())
 		if !errors.Is(err, client.ErrTimeout) || errors.As(err, new(*client.UnknownOutcomeError)) {
 			t.Errorf("flush: %v", err)

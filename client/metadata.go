@@ -55,9 +55,11 @@ func (p *producer) topicLocked(name string) (*topicState, error) {
 		p.latest, t.used = t, true
 		return t, nil
 	}
+
 	if _, err := topic.ParseName(name); err != nil {
 		return nil, &RejectedError{Op: "publish", Resource: name, Code: protocol.CodeInvalid, Text: err.Error()}
 	}
+
 	t := &topicState{producer: p, name: name, refreshing: true, used: true, sticky: rand.Uint32()}
 	p.topics[name] = t
 	tick.Wake(p.client.hinted) // the producer now needs to know the leader
@@ -70,6 +72,7 @@ func (p *producer) topicLocked(name string) (*topicState, error) {
 func (p *producer) awaitTopicLocked(ctx context.Context, t *topicState) error {
 	ctx, cancel := p.client.bounded(ctx)
 	defer cancel()
+
 	for t.err == nil && (t.refreshing || len(t.parts) == 0) {
 		if ctx.Err() != nil {
 			return fmt.Errorf("publish %q: not sent, the broker has not described the topic: %w", t.name, ended(ctx))
@@ -77,14 +80,17 @@ func (p *producer) awaitTopicLocked(ctx context.Context, t *topicState) error {
 		if t.known == nil {
 			t.known = make(chan struct{})
 		}
+
 		known := t.known
 		p.mu.Unlock()
+
 		select {
 		case <-known:
 		case <-ctx.Done():
 		}
 		p.mu.Lock()
 	}
+
 	return t.err
 }
 
@@ -170,9 +176,11 @@ func (p *producer) sendResolveLocked(s *session, topics []*topicState, needed bo
 	} else {
 		m.Create = needed
 	}
+
 	for i, t := range topics {
 		m.Names[i] = t.name
 	}
+
 	s.resolves++
 	s.send(m, func(answer protocol.Message, err error) {
 		if err == nil && !p.onResolved(s, topics, needed, answer) { // with an error, mu may be held
@@ -193,8 +201,10 @@ func (p *producer) onResolved(s *session, topics []*topicState, needed bool, ans
 		failures = m.Errors
 		s.sawApplied(m.Applied)
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	for i, t := range topics {
 		switch failure := cmp.Or(all, failures.take(i)); {
 		case t.err != nil, failure != nil && !needed:
@@ -206,6 +216,7 @@ func (p *producer) onResolved(s *session, topics []*topicState, needed bool, ans
 			p.describeLocked(t, &m.Topics[i])
 		}
 	}
+
 	s.resolves--
 	p.resolveLocked()
 	return true
@@ -233,6 +244,7 @@ func (p *producer) describeLocked(t *topicState, m *protocol.ResolvedTopic) {
 	if t.inc != m.Incarnation {
 		t.recreated(m.Incarnation)
 	}
+
 	t.used = t.used || t.refreshing // a call may still wait for this answer
 	t.refreshing = false
 	t.retry.reset()
@@ -242,9 +254,11 @@ func (p *producer) describeLocked(t *topicState, m *protocol.ResolvedTopic) {
 		t.parts = t.parts[:len(t.parts)-1]
 		p.failPartitionLocked(last, &RecreatedEvent{Topic: t.name})
 	}
+
 	for len(t.parts) < n {
 		t.parts = append(t.parts, newBatchQueue(t, uint32(len(t.parts)), p.id, p.floor))
 	}
+
 	p.routeLocked(t)
 	for _, q := range t.parts {
 		p.offerLocked(q)

@@ -128,6 +128,7 @@ func (o Options) withDefaults() (Options, error) {
 	if len(o.Servers) == 0 {
 		return o, fmt.Errorf("%w: no servers; set Servers to at least one \"host:port\" of a broker", ErrOptions)
 	}
+
 	servers := make([]string, len(o.Servers))
 	for i, s := range o.Servers {
 		addr, err := serverAddr(s)
@@ -136,6 +137,7 @@ func (o Options) withDefaults() (Options, error) {
 		}
 		servers[i] = addr
 	}
+
 	o.Servers = servers
 	if o.Renew && (o.CertFile == "" || o.KeyFile == "" || len(o.CertPEM)+len(o.KeyPEM) > 0) {
 		return o, fmt.Errorf("%w: enrolment and renewal write files; set CertFile and KeyFile, not PEM", ErrOptions)
@@ -143,6 +145,7 @@ func (o Options) withDefaults() (Options, error) {
 	if len(o.Name) > 128 {
 		return o, fmt.Errorf("%w: Name has %d bytes, at most 128 are allowed; shorten it", ErrOptions, len(o.Name))
 	}
+
 	setDefault(&o.Name, defaultName())
 	setDefault(&o.DialTimeout, DefaultDialTimeout)
 	setDefault(&o.RequestTimeout, DefaultRequestTimeout)
@@ -153,6 +156,7 @@ func (o Options) withDefaults() (Options, error) {
 	if o.CheckCAInterval < time.Second {
 		return o, fmt.Errorf("%w: CheckCAInterval must be at least a second; leave it 0 for the default", ErrOptions)
 	}
+
 	if o.DialTimeout < 0 || o.KeepAlive < 0 || o.WindowBytes < 0 || o.BatchBytes < 0 {
 		return o, fmt.Errorf("%w: DialTimeout, KeepAlive, WindowBytes and BatchBytes may not be negative; leave them 0 for "+
 			"the default", ErrOptions)

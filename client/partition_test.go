@@ -39,6 +39,7 @@ func TestPartitionWithoutKey(t *testing.T) {
 		for i := range 300 {
 			futures = append(futures, c.PublishAsync(t.Context(), "orders", client.Record{Body: body(i)}))
 		}
+
 		count := make(map[uint32]int)
 		changes := 0
 		var last uint32
@@ -53,6 +54,7 @@ func TestPartitionWithoutKey(t *testing.T) {
 			}
 			last = ack.Partition
 		}
+
 		if len(count) != 3 || changes > 150 {
 			t.Errorf("partitions %v, %d changes", count, changes)
 		}
@@ -82,6 +84,7 @@ func TestPublishCreatesMissingTopic(t *testing.T) {
 		if _, err := c.Publish(t.Context(), "orders", client.Record{}); !errors.Is(err, client.ErrNotFound) {
 			t.Errorf("without auto_create: %v", err)
 		}
+
 		w.broker.autoCreate = true
 		if _, err := c.Publish(t.Context(), "orders", client.Record{}); err != nil {
 			t.Error(err)
@@ -112,10 +115,12 @@ func TestPublishToGrowingTopic(t *testing.T) {
 		w.broker.create("orders", 1)
 		c := w.dial()
 		publishMany(t, c, 1)
+
 		w.broker.mu.Lock()
 		orders := w.broker.topics["orders"]
 		orders.parts = append(orders.parts, &fakePart{producers: make(map[[16]byte]*fakeProducer)})
 		w.broker.mu.Unlock()
+
 		<-time.After(6 * time.Minute)
 		if ack, err := c.Publish(t.Context(), "orders", client.Record{}, client.ToPartition(1)); err != nil ||
 			ack.Partition != 1 {
@@ -131,10 +136,12 @@ func TestRefusedPartitionIsLookedUp(t *testing.T) {
 		w.broker.create("orders", 1)
 		c := w.dial()
 		publishMany(t, c, 1)
+
 		w.broker.mu.Lock()
 		orders := w.broker.topics["orders"]
 		orders.parts = append(orders.parts, &fakePart{producers: make(map[[16]byte]*fakeProducer)})
 		w.broker.mu.Unlock()
+
 		_, _ = c.Publish(t.Context(), "orders", client.Record{}, client.ToPartition(1))
 		time.Sleep(time.Second)
 		if _, err := c.Publish(t.Context(), "orders", client.Record{}, client.ToPartition(1)); err != nil {
@@ -163,6 +170,7 @@ func TestPublishLimits(t *testing.T) {
 				t.Errorf("%s: %v", name, err)
 			}
 		}
+
 		if w.broker.publishes != 0 {
 			t.Errorf("%d batches were sent", w.broker.publishes)
 		}
@@ -181,6 +189,7 @@ func TestPublishWindow(t *testing.T) {
 		c := w.dial(func(o *client.Options) { o.WindowBytes = 1000 })
 		publishMany(t, c, 1)
 		var held []func()
+
 		w.broker.onFrame = func(fc *fakeConn, id uint64, m protocol.Message) bool {
 			p, ok := m.(*protocol.Publish)
 			if ok {
@@ -188,34 +197,41 @@ func TestPublishWindow(t *testing.T) {
 			}
 			return ok
 		}
+
 		r := client.Record{Body: make([]byte, 300)}
 		for range 3 {
 			c.PublishAsync(t.Context(), "orders", r)
 		}
+
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
+
 		start := time.Now()
 		_, err := c.PublishAsync(ctx, "orders", r).Wait(t.Context())
 		if !errors.Is(err, client.ErrTimeout) || time.Since(start) != time.Second {
 			t.Errorf("with a full window: %v after %s", err, time.Since(start))
 		}
+
 		through := make(chan struct{})
 		go func() {
 			c.PublishAsync(t.Context(), "orders", r)
 			close(through)
 		}()
+
 		synctest.Wait()
 		select {
 		case <-through:
 			t.Fatal("the window did not hold")
 		default:
 		}
+
 		w.broker.mu.Lock()
 		w.broker.onFrame = nil
 		for _, answer := range held {
 			answer()
 		}
 		w.broker.mu.Unlock()
+
 		<-through
 		if err := c.Flush(t.Context()); err != nil {
 			t.Error(err)
@@ -234,13 +250,16 @@ func TestPublishTimeout(t *testing.T) {
 			_, ok := m.(*protocol.Publish)
 			return ok
 		}
+
 		_, err := c.PublishAsync(t.Context(), "orders", client.Record{Body: body(1)}).Wait(t.Context())
 		if _, ok := errors.AsType[*client.UnknownOutcomeError](err); !ok || !errors.Is(err, client.ErrTimeout) {
 			t.Errorf("sent: %v", err)
 		}
+
 		w.broker.mu.Lock()
 		w.broker.onFrame = nil
 		w.broker.mu.Unlock()
+
 		if ack, err := c.Publish(t.Context(), "orders", client.Record{Body: body(2)}); err != nil || ack.Offset != 1 {
 			t.Errorf("after it: %+v, %v", ack, err)
 		}
@@ -261,13 +280,16 @@ func TestPublishContext(t *testing.T) {
 			fc.reject(id, protocol.CodeNoQuorum, protocol.OutcomeRejected)
 			return true
 		}
+
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
+
 		_, err := c.Publish(ctx, "orders", client.Record{Body: body(1)})
 		if _, ok := errors.AsType[*client.UnknownOutcomeError](err); !ok || !errors.Is(err, client.ErrTimeout) ||
 			!errors.Is(err, client.ErrNoQuorum) {
 			t.Errorf("got %v", err)
 		}
+
 		_, err = c.Publish(t.Context(), "orders", client.Record{Body: body(2)}) // until RequestTimeout
 		if !errors.Is(err, client.ErrTimeout) || !errors.Is(err, client.ErrNoQuorum) {
 			t.Errorf("got %v", err)

@@ -63,6 +63,7 @@ func (ca *testCA) issue(id, host string) (certPEM, keyPEM []byte) {
 	if err != nil {
 		ca.t.Fatal(err)
 	}
+
 	serial, _ := rand.Int(rand.Reader, big.NewInt(1<<62))
 	key := newKey(ca.t)
 	template := &x509.Certificate{
@@ -73,11 +74,13 @@ func (ca *testCA) issue(id, host string) (certPEM, keyPEM []byte) {
 	if host != "" {
 		template.DNSNames = []string{host}
 	}
+
 	cert := ca.sign(template, ca.cert, &key.PublicKey)
 	der, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
 		ca.t.Fatal(err)
 	}
+
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert.Raw}),
 		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})
 }

@@ -85,6 +85,7 @@ func (p *producer) add(ctx context.Context, name string, r *batch.Record, opt Pu
 	n := batch.MaxRecordLen(r)
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	t, err := p.topicLocked(name)
 	if err != nil {
 		return nil, err
@@ -95,19 +96,24 @@ func (p *producer) add(ctx context.Context, name string, r *batch.Record, opt Pu
 	if err := p.awaitRoomLocked(ctx, name, n); err != nil {
 		return nil, err
 	}
+
 	if t.err == errIdleTopic {
 		if t, err = p.topicLocked(name); err != nil {
 			return nil, err
 		}
 	}
+
 	if t.err != nil { // forgotten while we waited
 		return nil, t.err
 	}
+
 	b, err := p.openBatchLocked(t, r.Key, n, opt)
 	if err != nil {
 		return nil, err
 	}
+
 	p.activateLocked(t)
+
 	// The first record of a burst waits for writeLoop, so that others may join it. A program that sent only one last
 	// time probably does so again.
 	alone := p.used == 0 && p.single
@@ -129,16 +135,19 @@ func (p *producer) awaitRoomLocked(ctx context.Context, name string, n int) erro
 		room := make(chan struct{})
 		p.waiters = append(p.waiters, room)
 		p.mu.Unlock()
+
 		select {
 		case <-room:
 		case <-ctx.Done():
 		}
+
 		p.mu.Lock()
 		if ctx.Err() != nil {
 			return fmt.Errorf("publish %q: not sent, the window of %d bytes is full of unacknowledged records: %w",
 				name, p.window, ended(ctx))
 		}
 	}
+
 	if p.refused != nil {
 		return fmt.Errorf("publish %q: %w", name, p.refused)
 	}
@@ -180,6 +189,7 @@ func (p *producer) finishLocked(b *pubBatch, err error) {
 	if b.queue != nil {
 		b.queue.remove(b)
 	}
+
 	b.err = err
 	p.used -= b.bytes()
 	for i := range b.parts {
@@ -190,6 +200,7 @@ func (p *producer) finishLocked(b *pubBatch, err error) {
 		}
 		*blob = nil
 	}
+
 	b.futures = nil
 	b.completeWithMerged()
 	p.wakeAllLocked()
@@ -199,17 +210,20 @@ func (p *producer) finishLocked(b *pubBatch, err error) {
 func (p *producer) attach(s *session) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	p.sess, p.recordLimits = s, recordLimits(&s.welcome.Limits)
 	p.window = int(min(uint64(p.client.opts.WindowBytes), s.welcome.Limits.WindowBytes))
 	if !p.closed {
 		p.refused = nil
 	}
+
 	p.asking = nil
 	for _, t := range p.topics {
 		if t.refreshing {
 			p.asking = append(p.asking, t)
 		}
 	}
+
 	for q := range p.queues {
 		p.offerLocked(q)
 	}
@@ -224,6 +238,7 @@ func (p *producer) switchSession(s *session) {
 		p.refused = nil
 	}
 	p.mu.Unlock()
+
 	if old == s {
 		return
 	}
@@ -243,28 +258,35 @@ func (p *producer) leave(s *session) {
 	for _, q := range p.ready {
 		q.ready = false
 	}
+
 	p.ready = p.ready[:0]
 	p.drained = make(chan struct{})
 	drained := p.drained
 	p.drainedLocked(s)
 	p.mu.Unlock()
+
 	late := time.NewTimer(drainTimeout)
 	defer late.Stop()
+
 	select {
 	case <-drained:
 	case <-s.done:
 	case <-late.C:
 	}
+
 	err := s.reason()
 	if err == nil {
 		err = errMoved
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	p.sent, p.trip = 0, roundTrip{}
 	for id := range s.pubs {
 		s.pubs[id] = nil
 	}
+
 	for q := range p.queues {
 		q.connectionLost(err)
 	}
@@ -365,10 +387,12 @@ func (p *producer) onThrottled() {
 func (p *producer) expire(now time.Time, lastErr error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if limit := p.client.opts.RequestTimeout; limit < 0 || now.Sub(p.oldest) <= limit ||
 		now.Sub(p.throttled) <= limit {
 		return
 	}
+
 	p.deactivateLocked()
 	p.oldest = now
 	for t := range p.active {

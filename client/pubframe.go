@@ -107,12 +107,15 @@ func (p *producer) writeAloneLocked(q *batchQueue) bool {
 		return false
 	}
 	defer s.writing.Unlock()
+
 	if _, plain := s.conn.NetConn().(*net.TCPConn); !plain || !s.batchesLast || s.hasControl() {
 		return false
 	}
+
 	s.alone = p.sendLocked(s, s.alone[:0], []*pubBatch{q.pop()})
 	p.mu.Unlock()
 	defer p.mu.Lock()
+
 	s.write(s.alone)
 	return true
 }
@@ -133,6 +136,7 @@ func (p *producer) takeReadyLocked() []*pubBatch {
 		q.ready = false
 		n++
 	}
+
 	p.ready = slices.Delete(p.ready, 0, n)
 	if len(p.ready) == 0 {
 		p.gathered = 0
@@ -145,6 +149,7 @@ func (p *producer) appendFrameLocked(s *session, buf []byte, batches []*pubBatch
 	if batches[0].schedule != nil {
 		return protocol.AppendFrame(buf, batches[0].scheduleRequest(), id)
 	}
+
 	m := &s.publish
 	q := batches[0].queue
 	m.Producer = q.producerID
@@ -153,9 +158,11 @@ func (p *producer) appendFrameLocked(s *session, buf []byte, batches []*pubBatch
 	for _, b := range batches {
 		m.Batches = append(m.Batches, b.parts...)
 	}
+
 	if !p.client.opts.DisableCompression && slices.Contains(s.welcome.Features, protocol.FeatureZstd) {
 		p.compressLocked(&s.compressor, m, batches)
 	}
+
 	buf = protocol.AppendFrame(buf, m, id)
 	clear(m.Batches)
 	return buf

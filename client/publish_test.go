@@ -46,6 +46,7 @@ func TestPublishThroughCuts(t *testing.T) {
 		if w.broker.duplicates == 0 {
 			t.Error("no resend was recognised: the test cut nothing of interest")
 		}
+
 		t.Logf("%d connections, %d batches, %d of them known already", w.broker.hellos, w.broker.publishes,
 			w.broker.duplicates)
 	})
@@ -59,6 +60,7 @@ func TestPublishThroughRejections(t *testing.T) {
 		rnd := rand.New(rand.NewPCG(1, 2))
 		codes := []protocol.Code{protocol.CodeOverloaded, protocol.CodeNotLeader, protocol.CodeNoQuorum,
 			protocol.CodeTimeout}
+
 		w.broker.onFrame = func(c *fakeConn, id uint64, m protocol.Message) bool {
 			if _, ok := m.(*protocol.Publish); !ok || rnd.IntN(10) > 0 {
 				return false
@@ -66,6 +68,7 @@ func TestPublishThroughRejections(t *testing.T) {
 			c.reject(id, codes[rnd.IntN(len(codes))], protocol.OutcomeRejected)
 			return true
 		}
+
 		c := w.dial(smallBatches)
 		const n = 3_000
 		publishMany(t, c, n)
@@ -85,6 +88,7 @@ func TestPublishThroughUnknown(t *testing.T) {
 			if !ok {
 				return false
 			}
+
 			switch rnd.IntN(30) {
 			case 0: // stored, outcome unknown
 				w.broker.appendBatch(p.Producer, &p.Batches[0])
@@ -96,8 +100,10 @@ func TestPublishThroughUnknown(t *testing.T) {
 			default:
 				return false
 			}
+
 			return true
 		}
+
 		c := w.dial(smallBatches)
 		const n = 3_000
 		if publishMany(t, c, n) == 0 {
@@ -117,26 +123,31 @@ func TestPublishRefusedForGood(t *testing.T) {
 			if _, ok := m.(*protocol.Publish); !ok {
 				return false
 			}
+
 			count++
 			if count != 2 {
 				return false
 			}
+
 			c.send(id, &protocol.Error{Code: protocol.CodeDenied, Outcome: protocol.OutcomeRejected, Rule: "writers",
 				Line: 12, PolicyVer: 3})
 			return true
 		}
+
 		c := w.dial()
 		var futures []*client.Future
 		for i := range 4 {
 			futures = append(futures, c.PublishAsync(t.Context(), "orders", client.Record{Body: body(i)}))
 			synctest.Wait()
 		}
+
 		for i, f := range futures {
 			_, err := f.Wait(t.Context())
 			if (i == 1) != (err != nil) {
 				t.Errorf("record %d: %v", i, err)
 			}
 		}
+
 		_, err := futures[1].Wait(t.Context())
 		denied, ok := errors.AsType[*client.DeniedError](err)
 		if !ok || denied.Rule != "writers" || denied.Line != 12 || denied.PolicyVersion != 3 ||

@@ -50,6 +50,7 @@ func (s *Subscription) Messages(ctx context.Context) iter.Seq2[*Message, error] 
 			if err == nil {
 				continue
 			}
+
 			if _, goesOn := err.(Event); !goesOn {
 				return
 			}
@@ -111,6 +112,7 @@ func (s *Subscription) message(offset int64) *Message {
 	if len(s.slab) == 0 {
 		s.slab = make([]Message, min(messagesPerSlab, s.left+1))
 	}
+
 	m := &s.slab[0]
 	s.slab = s.slab[1:]
 	*m = s.template
@@ -127,12 +129,14 @@ func (s *Subscription) advance(ctx context.Context) error {
 	if err := s.checkBatch(); err != nil {
 		return s.broken(err)
 	}
+
 	if len(s.rest) > 0 {
 		if err := s.nextBatch(); err != nil {
 			return s.broken(err)
 		}
 		return nil
 	}
+
 	s.finishDelivery()
 	if s.opts.StopAtEnd && s.unfinished == 0 {
 		s.end(io.EOF)
@@ -163,6 +167,7 @@ func (s *Subscription) nextBatch() error {
 	if err != nil {
 		return err
 	}
+
 	s.rest = rest
 	b, p := &s.batch, s.current.part
 	s.records = batch.Records(b.Records)
@@ -199,6 +204,7 @@ func (s *Subscription) finishDelivery() {
 			s.onDelivered(d)
 		}
 	}
+
 	if d.credit != (credit{}) {
 		s.giveBack(d.credit)
 	}
@@ -235,15 +241,18 @@ func (s *Subscription) nextDelivery(ctx context.Context) error {
 		if len(s.waiting) > 0 {
 			break
 		}
+
 		select {
 		case <-s.wake:
 		case <-ctx.Done():
 			return s.interrupted(ctx)
 		}
+
 		if s.aborted.Load() {
 			return s.reason()
 		}
 	}
+
 	s.current = s.waiting[0]
 	s.waiting[0] = delivery{}
 	s.waiting = s.waiting[1:]
@@ -275,6 +284,7 @@ func (s *Subscription) notify(e Event) error {
 		s.opts.OnEvent(e)
 		return nil
 	}
+
 	if err, missing := e.(error); missing {
 		return err
 	}

@@ -51,6 +51,7 @@ func (c *Client) Request(ctx context.Context, topicName string, r Record) (*Repl
 	if err != nil {
 		return nil, err
 	}
+
 	m, err := call[*protocol.Reply](ctx, c, "request", topicName, once,
 		&protocol.Request{Topic: topicName, Record: record})
 	switch {
@@ -59,10 +60,12 @@ func (c *Client) Request(ctx context.Context, topicName string, r Record) (*Repl
 	case m.Failed:
 		return nil, &ResponderError{topicName, m.Responder, m.Text}
 	}
+
 	answer, err := decodeRecord(m.Record, m.SPKI)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", where("request", topicName), err)
 	}
+
 	return &Reply{Record: Record(answer), Responder: m.Responder,
 		ResponderSPKI: [32]byte(m.SPKI), PolicyVersion: m.PolicyVer}, nil
 }

@@ -25,10 +25,12 @@ func call[T protocol.Message](ctx context.Context, c *Client, op, resource strin
 	var none T
 	ctx, cancel := c.bounded(ctx)
 	defer cancel()
+
 	answer, err := c.callLoop(ctx, op, resource, r, m)
 	if err != nil {
 		return none, err
 	}
+
 	t, ok := answer.(T)
 	if !ok {
 		return none, fmt.Errorf("%s: %w: %v", where(op, resource), errUnwelcome, answer.Kind())
@@ -63,6 +65,7 @@ func (c *Client) callLoop(ctx context.Context, op, resource string, r repeat,
 		if q, ok := m.(*protocol.Request); ok {
 			q.TimeoutMs = timeLeft(ctx)
 		}
+
 		answer, err := s.ask(ctx, m)
 		if err != nil {
 			if r == again && errors.Is(err, errLostRequest) && sleep(ctx, wait.next()) == nil {
@@ -70,10 +73,12 @@ func (c *Client) callLoop(ctx context.Context, op, resource string, r repeat,
 			}
 			return nil, errors.Join(last, lostAnswer(op, resource, r, withEnd(ctx, err)))
 		}
+
 		e, failed := answer.(*protocol.Error)
 		if !failed {
 			return answer, nil
 		}
+
 		err = translate(op, resource, s.welcome.Identity, e)
 		if e.Outcome == protocol.OutcomeUnknown && r == once || !retryable(e) &&
 			e.Outcome != protocol.OutcomeUnknown {
@@ -100,6 +105,7 @@ func (s *session) ask(ctx context.Context, m protocol.Message) (protocol.Message
 		m   protocol.Message
 		err error
 	}
+
 	answer := make(chan result, 1)
 	s.send(m, func(m protocol.Message, err error) { answer <- result{m, err} })
 	select {

@@ -29,6 +29,7 @@ func answer(code protocol.Code, outcome protocol.Outcome) step {
 func (f *fixture) play(script []step) {
 	f.broker.mu.Lock()
 	defer f.broker.mu.Unlock()
+
 	f.broker.onFrame = func(c *fakeConn, id uint64, m protocol.Message) bool {
 		p, ok := m.(*protocol.Publish)
 		if !ok || len(script) == 0 {
@@ -49,6 +50,7 @@ func TestResend(t *testing.T) {
 		duplicate
 		unknown
 	)
+
 	overloaded := answer(protocol.CodeOverloaded, protocol.OutcomeRejected)
 	denied := answer(protocol.CodeDenied, protocol.OutcomeRejected)
 	sequence := answer(protocol.CodeSequence, protocol.OutcomeRejected)
@@ -101,12 +103,14 @@ func TestResend(t *testing.T) {
 				if err := c.Flush(t.Context()); err != nil {
 					t.Fatal(err)
 				}
+
 				w.play(tt.script)
 				var futures []*client.Future
 				for i := range tt.fates {
 					futures = append(futures, c.PublishAsync(t.Context(), "orders", client.Record{Body: body(i)}))
 					synctest.Wait()
 				}
+
 				for i, f := range futures {
 					ack, err := f.Wait(t.Context())
 					_, isUnknown := errors.AsType[*client.UnknownOutcomeError](err)
@@ -116,10 +120,12 @@ func TestResend(t *testing.T) {
 						t.Errorf("record %d: %+v, %v", i, ack, err)
 					}
 				}
+
 				got := w.broker.records("orders", 0)
 				if len(got) != len(tt.want) {
 					t.Fatalf("stored %q, want %v", got, tt.want)
 				}
+
 				for i, n := range tt.want {
 					if got[i] != string(body(n)) {
 						t.Errorf("stored %q, want %v", got, tt.want)

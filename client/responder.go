@@ -69,6 +69,7 @@ func (c *Client) Respond(ctx context.Context, pattern string, o RespondOptions,
 	if err := checkContext(ctx, "respond", pattern); err != nil {
 		return nil, err
 	}
+
 	setDefault(&o.Window, DefaultRespondWindow)
 	r := &Responder{client: c, pattern: pattern, window: o.Window, handle: fn, opened: make(chan struct{}),
 		done: make(chan struct{}), slots: make(chan struct{}, max(o.Window, 1))}
@@ -80,8 +81,10 @@ func (c *Client) Respond(ctx context.Context, pattern string, o RespondOptions,
 	if s != nil {
 		r.attach(s)
 	}
+
 	ctx, cancel := c.bounded(ctx)
 	defer cancel()
+
 	select {
 	case <-r.opened:
 	case <-ctx.Done():
@@ -90,6 +93,7 @@ func (c *Client) Respond(ctx context.Context, pattern string, o RespondOptions,
 		r.mu.Unlock()
 		r.end(err)
 	}
+
 	if err := r.Err(); err != nil {
 		return nil, err
 	}
@@ -115,10 +119,12 @@ func (r *Responder) attach(s *session) {
 		r.mu.Unlock()
 		return
 	}
+
 	old := r.sess
 	r.sess = s
 	s.watch(r.id, r)
 	r.mu.Unlock()
+
 	s.send(&protocol.Respond{Sub: r.id, Pattern: r.pattern, Window: uint32(r.window)},
 		func(m protocol.Message, err error) {
 			if e, ok := m.(*protocol.Error); ok {
@@ -142,8 +148,10 @@ func (r *Responder) onRefused(s *session, e *protocol.Error) {
 		r.end(err)
 		return
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if r.sess == s {
 		r.sess, r.refused = nil, err
 		s.unwatch(r.id)
@@ -161,11 +169,14 @@ func (r *Responder) onCall(s *session, m *protocol.Call) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", r.where(), err)
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if r.err != nil || r.full {
 		return nil
 	}
+
 	call := &Call{Topic: m.Topic, Record: Record(record), Publisher: m.Publisher,
 		PublisherSPKI: [32]byte(m.SPKI), PolicyVersion: m.PolicyVer}
 	until := time.Now().Add(time.Duration(m.TimeoutMs) * time.Millisecond)
@@ -192,6 +203,7 @@ func (r *Responder) answer(ctx context.Context, s *session, number uint64, call 
 	case <-ctx.Done():
 		err = ctx.Err()
 	}
+
 	answer := &protocol.Answer{Call: number}
 	if err == nil {
 		answer.Record, err = encodeRecord("answer", call.Topic, record, &s.welcome.Limits)
@@ -199,6 +211,7 @@ func (r *Responder) answer(ctx context.Context, s *session, number uint64, call 
 	if err != nil {
 		answer.Failed, answer.Text, answer.Record = true, err.Error(), nil
 	}
+
 	sent := make(chan struct{})
 	s.send(answer, func(protocol.Message, error) { close(sent) })
 	select {
@@ -218,25 +231,31 @@ func (r *Responder) closeWithin(ctx context.Context) error {
 	if r.err != nil {
 		s = nil
 	}
+
 	r.closing = true
 	r.mu.Unlock()
+
 	if s != nil { // all assigned requests arrive before this answer
 		_, _ = s.ask(ctx, &protocol.Unsubscribe{Sub: r.id})
 	}
+
 	r.mu.Lock()
 	r.full = true
 	r.mu.Unlock()
+
 	idle := make(chan struct{})
 	go func() {
 		r.calls.Wait()
 		close(idle)
 	}()
+
 	var err error
 	select {
 	case <-idle:
 	case <-ctx.Done():
 		err = fmt.Errorf("%s: unfinished requests: %w", r.where(), ended(ctx))
 	}
+
 	r.end(ErrClosed)
 	return err
 }
@@ -248,6 +267,7 @@ func (r *Responder) end(err error) {
 		r.mu.Unlock()
 		return
 	}
+
 	r.err = err
 	s := r.sess
 	if s != nil {
@@ -256,8 +276,10 @@ func (r *Responder) end(err error) {
 	if r.closing { // it is unsubscribed
 		s = nil
 	}
+
 	closeOnce(r.opened)
 	r.mu.Unlock()
+
 	r.cancel()
 	close(r.done)
 	r.client.unregister(r.id)

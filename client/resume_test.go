@@ -89,12 +89,14 @@ func TestResume(t *testing.T) {
 						t.Fatal(err)
 					}
 				}
+
 				publish("one")
 				publish("two")
 				var seen []string
 				opts := client.SubscribeOptions{Topics: tt.topics, From: client.Earliest(),
 					OnEvent: func(e client.Event) { seen = append(seen, short(e)) }}
 				sub := subscribe(t, w.dial(), opts)
+
 				next := func() {
 					t.Helper()
 					m, err := sub.Next(t.Context())
@@ -103,13 +105,16 @@ func TestResume(t *testing.T) {
 					}
 					seen = append(seen, string(m.Body))
 				}
+
 				next()
 				next()
+
 				w.broker.mu.Lock()
 				if tt.change != nil {
 					tt.change(w)
 				}
 				w.broker.mu.Unlock()
+
 				w.broker.cut()
 				<-time.After(time.Minute) // everybody is back
 				publish("after")
@@ -163,9 +168,11 @@ func TestResumeTopicGone(t *testing.T) {
 		w := newFixture(t)
 		w.broker.create("orders", 1)
 		sub := subscribe(t, w.dial(), client.SubscribeOptions{})
+
 		w.broker.mu.Lock()
 		delete(w.broker.topics, "orders")
 		w.broker.mu.Unlock()
+
 		w.broker.cut()
 		if _, err := sub.Next(t.Context()); !errors.Is(err, client.ErrNotFound) {
 			t.Errorf("got %v", err)
@@ -186,6 +193,7 @@ func TestSubscriptionReopened(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		w.broker.event(&protocol.Event{Type: protocol.EventSubClosed, Sub: 1, Code: protocol.CodeOverloaded})
 		<-time.After(time.Minute)
 		if _, err := c.Publish(t.Context(), "orders", client.Record{Body: body(3)}); err != nil {
@@ -215,6 +223,7 @@ func TestPublishBeforeQuorum(t *testing.T) {
 			fc.reject(id, protocol.CodeNoQuorum, protocol.OutcomeNone)
 			return true
 		}
+
 		if _, err := c.Publish(t.Context(), "orders", client.Record{}); err != nil || refused != 3 {
 			t.Errorf("after %d refusals: %v", refused, err)
 		}
@@ -252,6 +261,7 @@ func TestEventTexts(t *testing.T) {
 			t.Errorf("error text %q", err)
 		}
 	}
+
 	if err := error(&client.TopicDeniedEvent{}); !errors.Is(err, client.ErrDenied) {
 		t.Error("a cut topic is not a denial")
 	}

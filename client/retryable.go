@@ -21,6 +21,7 @@ func Retryable(err error) bool {
 	if e, ok := errors.AsType[*RefusedError](err); ok && e.Code.Retryable() {
 		return true
 	}
+
 	_, unreachable := errors.AsType[*ConnectError](err)
 	return unreachable || errors.Is(err, errLostRequest) || errors.Is(err, ErrTimeout) || errors.Is(err, ErrFull) ||
 		errors.Is(err, ErrNoResponders)

@@ -37,14 +37,17 @@ func (c *Client) Schedule(ctx context.Context, topicName string, r Record, at Wh
 	} else {
 		m.DueMs = max(at.at.UnixMilli(), 1)
 	}
+
 	if o := optionsOf(opts); o.expects {
 		return Scheduled{Topic: topicName}, &RejectedError{Op: "publish", Resource: topicName, Code: protocol.CodeInvalid,
 			Text: "a scheduled record cannot expect an offset; nothing was sent"}
 	}
+
 	futures, err := c.producer.publishAtomic(ctx, []AtomicRecord{{topicName, r, opts}}, &m)
 	if err != nil {
 		return Scheduled{Topic: topicName}, err
 	}
+
 	done, _ := futures[0].outcome()
 	return Scheduled{ID: uint64(done.Offset), Topic: topicName, Partition: done.Partition, Due: done.Time}, nil
 }

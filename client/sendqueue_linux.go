@@ -13,10 +13,12 @@ func sendQueue(c net.Conn) (taken uint64, more bool) {
 	if !ok {
 		return 0, false
 	}
+
 	rc, err := raw.SyscallConn()
 	if err != nil {
 		return 0, false
 	}
+
 	rc.Control(func(fd uintptr) {
 		if i, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil {
 			taken = i.Bytes_acked

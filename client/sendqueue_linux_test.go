@@ -17,19 +17,23 @@ func TestSendQueue(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
+
 	here, err := net.Dial("tcp", l.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer here.Close()
+
 	there, err := l.Accept()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer there.Close()
+
 	if _, more := client.SendQueue(here); more {
 		t.Error("nothing was sent, and there is more")
 	}
+
 	sent := 0
 	for err == nil { // until the buffers of both ends are full
 		var n int
@@ -37,6 +41,7 @@ func TestSendQueue(t *testing.T) {
 		n, err = here.Write(make([]byte, 1<<20))
 		sent += n
 	}
+
 	full, more := client.SendQueue(here)
 	if !more || full == 0 || full >= uint64(sent) {
 		t.Fatalf("%d of %d bytes were taken, more: %v", full, sent, more)

@@ -177,6 +177,7 @@ func (s *session) writeLoop() {
 			s.write(buf)
 		}
 		s.writing.Unlock()
+
 		if len(buf) == 0 {
 			select {
 			case <-s.wake:
@@ -234,10 +235,12 @@ func (s *session) onFrame(body []byte) error {
 	if kind == protocol.KindPublished {
 		return s.onPublished(body)
 	}
+
 	id, m, err := protocol.Decode(body)
 	if err != nil {
 		return err
 	}
+
 	switch m := m.(type) {
 	case *protocol.Scheduled: // its ID is an offset, too
 		s.useful.Store(true)
@@ -265,6 +268,7 @@ func (s *session) onFrame(body []byte) error {
 	default:
 		return s.onAnswer(id, m)
 	}
+
 	return nil
 }
 
@@ -315,6 +319,7 @@ func (s *session) onDeliver(body []byte) error {
 	if sub, ok := s.stream(m.Sub).(*Subscription); ok {
 		err = sub.onDeliver(s, m)
 	}
+
 	for i := range m.Parts {
 		m.Parts[i].Batches = nil // would keep the frame alive
 	}
@@ -337,6 +342,7 @@ func (s *session) onEvent(m *protocol.Event) {
 		}
 		return
 	}
+
 	closed := m.Type == protocol.EventSubClosed
 	reason := &protocol.Error{Code: m.Code, Text: m.Text, Retry: m.Retry}
 	switch st := s.stream(m.Sub).(type) {

@@ -101,6 +101,7 @@ func (c *Consumer) joinLocked(w *settling) bool {
 	if len(c.waiting) == 0 || w.done != nil || w.item.Op != protocol.SettleAck && w.item.Op != protocol.SettleExtend {
 		return false
 	}
+
 	last := &c.waiting[len(c.waiting)-1]
 	next := last.item
 	next.Offset += int64(next.Count)
@@ -108,6 +109,7 @@ func (c *Consumer) joinLocked(w *settling) bool {
 	if last.done != nil || next != w.item || last.item.Count == settleRecords {
 		return false
 	}
+
 	last.item.Count++
 	return true
 }
@@ -126,6 +128,7 @@ func (c *Consumer) send() {
 		for i := range sent {
 			m.Items = append(m.Items, sent[i].item)
 		}
+
 		// Under the lock, so that no list of the held records overtakes a release.
 		if err := s.enqueue(m, func(m protocol.Message, err error) { c.onSettled(s, sent, m, err) }); err != nil {
 			c.mu.Unlock()
@@ -143,11 +146,13 @@ func (c *Consumer) nextFrameLocked() []settling {
 		records += c.waiting[n].item.Count
 		n++
 	}
+
 	sent := c.waiting[:n:n]
 	c.waiting = c.waiting[n:]
 	if len(c.waiting) == 0 {
 		c.waiting = nil
 	}
+
 	c.countInFlightLocked(sent, +1)
 	return sent
 }
@@ -194,12 +199,14 @@ func (c *Consumer) onSettled(s *session, sent []settling, m protocol.Message, er
 		c.send() // it may have another session by now
 		return
 	}
+
 	if failed != nil {
 		err = translate("settle", c.group, s.welcome.Identity, failed)
 		if failed.Code == protocol.CodeLimit { // Nack does not wait for an answer
 			c.client.events.put(&LimitedEvent{Text: err.Error()})
 		}
 	}
+
 	stale := c.staleOf(m)
 	c.forgetSettled(sent, stale, err)
 	number := uint64(0)
@@ -212,6 +219,7 @@ func (c *Consumer) onSettled(s *session, sent []settling, m protocol.Message, er
 			w.complete(err)
 		}
 	}
+
 	c.send()
 }
 
@@ -223,6 +231,7 @@ func (c *Consumer) sendAgain(s *session, sent []settling) {
 	for old < len(sent) && sent[old].resetCount != c.resetCount { // the group was reset since; they are in front
 		old++
 	}
+
 	stale := sent[:old]
 	sent = sent[old:]
 	if end == nil {
@@ -231,11 +240,14 @@ func (c *Consumer) sendAgain(s *session, sent []settling) {
 	if c.sess == s {
 		c.accepted = false
 	}
+
 	c.wakeLocked()
 	c.mu.Unlock()
+
 	for i := range stale {
 		c.reportStale(&stale[i])
 	}
+
 	if end != nil {
 		for i := range sent {
 			sent[i].complete(end)

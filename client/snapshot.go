@@ -61,13 +61,16 @@ func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer, o SnapshotOption
 	if err != nil {
 		return Snapshot{}, fmt.Errorf("save snapshot: %w", err)
 	}
+
 	s.calls.Add(1)
 	defer s.calls.Add(-1)
+
 	opened, err := ask[*protocol.Snapshot](ctx, s, snapshotOpenTimeout,
 		&protocol.SnapshotOpen{Recipients: o.Recipients, WithoutTier: o.WithoutTier})
 	if err != nil {
 		return Snapshot{}, fmt.Errorf("save snapshot: %w", err)
 	}
+
 	stream := &snapshotStream{ctx: ctx, session: s, token: opened.Token, about: opened.Bytes, progress: o.Progress}
 	saved := Snapshot{Cluster: s.welcome.Cluster, Index: opened.Index, Records: opened.Records}
 	magic := make([]byte, len(snapshot.EncryptedMagic))
@@ -82,12 +85,14 @@ func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer, o SnapshotOption
 	default:
 		saved, err = stream.check(io.TeeReader(whole, w))
 	}
+
 	if err != nil {
 		closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 		defer cancel()
 		_, _ = s.ask(closing, &protocol.SnapshotClose{Token: opened.Token}) // or it ends by itself
 		return Snapshot{}, fmt.Errorf("save snapshot: %w", err)
 	}
+
 	saved.TieredRecords = opened.TieredRecords
 	return saved, nil
 }
@@ -97,6 +102,7 @@ func ask[T protocol.Message](ctx context.Context, s *session, d time.Duration, m
 	var none T
 	ctx, cancel := withDefaultTimeout(ctx, d)
 	defer cancel()
+
 	answer, err := s.ask(ctx, m)
 	if err != nil {
 		return none, err
@@ -104,6 +110,7 @@ func ask[T protocol.Message](ctx context.Context, s *session, d time.Duration, m
 	if e, failed := answer.(*protocol.Error); failed {
 		return none, translate("snapshot", "", s.welcome.Identity, e)
 	}
+
 	t, ok := answer.(T)
 	if !ok {
 		return none, fmt.Errorf("%w: %v", errUnwelcome, answer.Kind())
@@ -130,12 +137,14 @@ func (s *snapshotStream) Read(p []byte) (int, error) {
 		if s.last {
 			return 0, io.EOF
 		}
+
 		m, err := ask[*protocol.SnapshotData](s.ctx, s.session, snapshotReadTimeout,
 			&protocol.SnapshotRead{Token: s.token, Offset: s.offset, Max: snapshotPartBytes})
 		if err != nil {
 			s.err = err
 			return 0, err
 		}
+
 		s.part, s.last = m.Data, m.Last
 		s.offset += uint64(len(m.Data))
 		if s.progress != nil {
@@ -145,6 +154,7 @@ func (s *snapshotStream) Read(p []byte) (int, error) {
 			return 0, fmt.Errorf("%w: an empty part that is not the last", errUnwelcome)
 		}
 	}
+
 	n := copy(p, s.part)
 	s.part = s.part[n:]
 	return n, nil
@@ -160,12 +170,14 @@ func (s *snapshotStream) check(in io.Reader) (Snapshot, error) {
 			err = countRecords(&c, &records)
 		}
 	}
+
 	if s.err != nil {
 		return Snapshot{}, s.err // the reader would mistake a lost connection for the end of the stream
 	}
 	if !errors.Is(err, io.EOF) {
 		return Snapshot{}, err
 	}
+
 	h := r.Head()
 	return Snapshot{Cluster: h.Cluster, Node: h.Node, Index: h.Index, Taken: h.Time(), Records: records,
 		Bytes: s.offset, SHA256: r.Digest()}, nil

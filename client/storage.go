@@ -53,6 +53,7 @@ func (s *Storage) Status(ctx context.Context) (StorageInfo, error) {
 		if err != nil {
 			return info, err
 		}
+
 		page.Info.Segments = append(info.Segments, page.Info.Segments...)
 		more := page.More && len(page.Info.Segments) > len(info.Segments)
 		info = page.Info

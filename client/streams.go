@@ -10,12 +10,14 @@ type stream interface {
 func (c *Client) register(st stream, id *uint64) (*session, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	switch {
 	case c.closed:
 		return nil, ErrClosed
 	case c.sess == nil && c.refused != nil:
 		return nil, c.refused
 	}
+
 	c.lastStream++
 	*id = c.lastStream
 	c.streams[*id] = st

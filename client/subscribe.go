@@ -51,10 +51,12 @@ func (c *Client) Subscribe(ctx context.Context, opts SubscribeOptions) (*Subscri
 	if err != nil {
 		return nil, err
 	}
+
 	sub := newSubscription(c, opts)
 	if err := checkContext(ctx, "subscribe", sub.resource()); err != nil {
 		return nil, err
 	}
+
 	s, err := c.register(sub, &sub.id)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", sub.where(), err)
@@ -76,6 +78,7 @@ func (c *Client) SubscribeFunc(ctx context.Context, opts SubscribeOptions, fn fu
 		return err
 	}
 	defer sub.Close()
+
 	for m, err := range sub.Messages(ctx) {
 		if err != nil {
 			return err
@@ -84,6 +87,7 @@ func (c *Client) SubscribeFunc(ctx context.Context, opts SubscribeOptions, fn fu
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -91,11 +95,13 @@ func (o SubscribeOptions) withDefaults() (SubscribeOptions, error) {
 	if len(o.Topics) == 0 {
 		return o, errors.New("subscribe: no topics; set Topics to at least one name or pattern")
 	}
+
 	for _, t := range o.Topics {
 		if _, err := topic.ParsePattern(t); err != nil {
 			return o, &RejectedError{Op: "subscribe", Resource: t, Code: protocol.CodeInvalid, Text: err.Error()}
 		}
 	}
+
 	setDefault(&o.WindowBytes, DefaultSubscribeBytes)
 	setDefault(&o.WindowRecords, DefaultSubscribeRecords)
 	if o.WindowBytes < 0 || o.WindowRecords < 0 {
@@ -108,6 +114,7 @@ func (o SubscribeOptions) withDefaults() (SubscribeOptions, error) {
 func (s *Subscription) awaitOpen(ctx context.Context) error {
 	ctx, cancel := s.client.bounded(ctx)
 	defer cancel()
+
 	select {
 	case <-s.opened:
 	case <-ctx.Done():
@@ -117,8 +124,10 @@ func (s *Subscription) awaitOpen(ctx context.Context) error {
 		s.abort(err)
 		return err
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.running { // if it has ended since, Next returns its records before the error
 		return nil
 	}

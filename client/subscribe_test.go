@@ -42,16 +42,19 @@ func TestSubscribeMessage(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		sub := subscribe(t, c, client.SubscribeOptions{From: client.AtOffset(0)})
 		m, err := sub.Next(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		if m.Topic != "orders" || m.Offset != 0 || !m.Time.Equal(ack.Time) || string(m.Key) != "k" ||
 			string(m.Body) != "x" ||
 			m.Publisher != "spiffe://test/client/orders" || m.PolicyVersion != 7 || m.Incarnation != 1 {
 			t.Errorf("message %+v", m)
 		}
+
 		if v := m.Headers.Get("b"); v != "2" {
 			t.Errorf("header b is %q", v)
 		}
@@ -111,8 +114,10 @@ func TestSubscribeStopsPerPartition(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		put(0, "first")
 		put(1, "second")
+
 		// The window lets only the first record through before the program reads.
 		sub := subscribe(t, c, client.SubscribeOptions{From: client.Earliest(), StopAtEnd: true, WindowRecords: 1})
 		put(0, "later")
@@ -176,9 +181,11 @@ func TestSubscribeExpiredRecords(t *testing.T) {
 			}
 			c.PublishAsync(t.Context(), "orders", r)
 		}
+
 		if err := c.Flush(t.Context()); err != nil {
 			t.Fatal(err)
 		}
+
 		all := subscribe(t, c, client.SubscribeOptions{From: client.Earliest(), StopAtEnd: true})
 		wantBodies(t, readAll(t, all), 0, 4)
 		<-time.After(time.Second)
@@ -201,6 +208,7 @@ func TestSubscribeGap(t *testing.T) {
 		if !ok || gap.From != 0 || gap.To != 10 || gap.Topic != "orders" {
 			t.Fatalf("got %v", err)
 		}
+
 		var events []client.Event
 		other := subscribe(t, c, client.SubscribeOptions{OnEvent: func(e client.Event) { events = append(events, e) }})
 		w.broker.event(&protocol.Event{Type: protocol.EventGap, Sub: 2, Topic: "orders", Value: 10})
@@ -225,6 +233,7 @@ func TestSubscribeStopAtEndWithoutTheRest(t *testing.T) {
 			w.broker.create("orders2", 1)
 			c := w.dial()
 			publishMany(t, c, 10)
+
 			w.broker.onFrame = func(c *fakeConn, id uint64, m protocol.Message) bool {
 				s, ok := m.(*protocol.Subscribe)
 				if ok { // promise records of orders2 that never come
@@ -234,6 +243,7 @@ func TestSubscribeStopAtEndWithoutTheRest(t *testing.T) {
 				}
 				return ok
 			}
+
 			sub := subscribe(t, c,
 				client.SubscribeOptions{Topics: []string{"orders2"}, From: client.Earliest(), StopAtEnd: true})
 			_, err := sub.Next(t.Context())
@@ -258,15 +268,19 @@ func TestSubscribeContexts(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		once, stop := context.WithTimeout(t.Context(), time.Second)
 		defer stop()
+
 		if _, err := sub.Next(once); !errors.Is(err, client.ErrTimeout) || !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("Next: %v", err)
 		}
+
 		publishMany(t, c, 1)
 		if _, err := sub.Next(t.Context()); err != nil {
 			t.Errorf("Next after a timeout: %v", err)
 		}
+
 		cancel()
 		for _, err := range sub.Messages(whole) {
 			if !errors.Is(err, context.Canceled) {
@@ -288,6 +302,7 @@ func TestSubscribeFunc(t *testing.T) {
 			n != 10 {
 			t.Errorf("%d messages, %v", n, err)
 		}
+
 		enough := errors.New("enough")
 		if err := c.SubscribeFunc(t.Context(), opts, func(*client.Message) error { return enough }); err != enough {
 			t.Errorf("got %v", err)

@@ -140,10 +140,12 @@ func (s *Subscription) end(err error) {
 		s.mu.Unlock()
 		return
 	}
+
 	s.err = err
 	sess := s.sess
 	closeOnce(s.opened)
 	s.mu.Unlock()
+
 	tick.Wake(s.wake)
 	s.client.unregister(s.id)
 	if sess != nil {
@@ -163,9 +165,11 @@ func (s *Subscription) resume(sess *session) {
 	if s.sess != nil && s.sess.welcome.Cluster != sess.welcome.Cluster {
 		s.changeClusterLocked(s.sess.welcome.Cluster, sess.welcome.Cluster)
 	}
+
 	old := s.sess
 	s.sess, s.handedOver = sess, old != nil && old.retired.Load()
 	s.mu.Unlock()
+
 	if old != nil {
 		old.unwatch(s.id)
 		old.send(&protocol.Unsubscribe{Sub: s.id}, func(protocol.Message, error) {})
@@ -196,9 +200,11 @@ func (s *Subscription) requestLocked() *protocol.Subscribe {
 	if s.opts.Partition != nil {
 		m.HasPartition, m.OnlyPartition = true, *s.opts.Partition
 	}
+
 	if !s.running {
 		return m
 	}
+
 	// for partitions that were created in the meantime
 	m.Start = protocol.StartEarliest
 	m.Value = 0
@@ -212,6 +218,7 @@ func (s *Subscription) requestLocked() *protocol.Subscribe {
 		m.Cursors = append(m.Cursors,
 			protocol.Cursor{Topic: p.topic, Partition: p.num, Incarnation: p.inc, Offset: p.received})
 	}
+
 	return m
 }
 
@@ -233,12 +240,14 @@ func (s *Subscription) onRefused(sess *session, m *protocol.Error) {
 		s.mu.Unlock()
 		return
 	}
+
 	wait := s.retry.next()
 	refusal := translate("subscribe", s.resource(), sess.welcome.Identity, m)
 	if retryable(m) {
 		s.refused = refusal
 	}
 	s.mu.Unlock()
+
 	switch {
 	case retryable(m):
 		time.AfterFunc(wait, func() { s.subscribe(sess) })
@@ -273,9 +282,11 @@ func (s *Subscription) pushLocked(d delivery) {
 func (s *Subscription) onDeliver(sess *session, m *protocol.Deliver) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.err != nil || s.sess != sess {
 		return nil
 	}
+
 	now := time.Now()
 	for i := range m.Parts {
 		if err := s.onPartLocked(m, &m.Parts[i], now); err != nil {
@@ -290,10 +301,12 @@ func (s *Subscription) onPartLocked(frame *protocol.Deliver, m *protocol.Deliver
 	if p == nil || p.inc != m.Incarnation {
 		return fmt.Errorf("deliver: %q partition %d is not part of subscription %d", m.Topic, m.Partition, s.id)
 	}
+
 	batches, err := fullBatches(frame.Publishers, m.Batches, s.opts.WindowBytes+overshootBytes-s.held.bytes)
 	if err != nil {
 		return fmt.Errorf("deliver: %q partition %d: %w", m.Topic, m.Partition, err)
 	}
+
 	d := delivery{part: p, next: m.Next, sentMs: frame.TimeMs, at: now, batches: batches,
 		credit: credit{len(batches), int(m.Records)}}
 	p.received = max(p.received, m.Next)
@@ -302,6 +315,7 @@ func (s *Subscription) onPartLocked(frame *protocol.Deliver, m *protocol.Deliver
 	if s.held.bytes > s.opts.WindowBytes+overshootBytes {
 		return errOvershoot
 	}
+
 	s.pushLocked(d)
 	return nil
 }

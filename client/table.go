@@ -50,17 +50,20 @@ func (c *Client) OpenTable(ctx context.Context, topic string, opts TableOptions)
 	if err != nil {
 		return nil, err
 	}
+
 	t := &Table{topic: topic, sub: sub, done: make(chan struct{}), latest: map[string]*Message{},
 		positions: map[uint32]tablePosition{}, progress: make(chan struct{})}
 	if err := t.load(ctx); err != nil {
 		sub.abort(err)
 		return nil, err
 	}
+
 	if opts.OnChange != nil {
 		for _, m := range t.Snapshot() {
 			opts.OnChange(m)
 		}
 	}
+
 	go t.followLoop(context.Background(), opts.OnChange) // Close ends it
 	return t, nil
 }

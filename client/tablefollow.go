@@ -60,8 +60,10 @@ func (t *Table) apply(original *Message) *Message {
 	for i := range m.Headers {
 		m.Headers[i].Value = bytes.Clone(m.Headers[i].Value)
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	if m.Body == nil {
 		delete(t.latest, string(m.Key))
 	} else {
@@ -82,6 +84,7 @@ func (t *Table) onGap(gap *GapEvent, onChange func(*Message)) {
 			onChange(tombstone)
 		}
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.positions, gap.Partition)
@@ -98,6 +101,7 @@ func (t *Table) onDelivered(d delivery) {
 func (t *Table) advance(d *delivery) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	sinceMs := cmp.Or(t.positions[d.part.num].sinceMs, d.sentMs)
 	if d.compacted {
 		t.compacted++
@@ -105,6 +109,7 @@ func (t *Table) advance(d *delivery) bool {
 			return false
 		}
 	}
+
 	t.positions[d.part.num] = tablePosition{next: d.part.position, sinceMs: max(sinceMs, d.lastMs)}
 	close(t.progress)
 	t.progress = make(chan struct{})
@@ -132,6 +137,7 @@ func (t *Table) await(ctx context.Context, info *TopicInfo) error {
 		if progress == nil {
 			return err
 		}
+
 		select {
 		case <-progress:
 		case <-t.done:
@@ -145,12 +151,14 @@ func (t *Table) await(ctx context.Context, info *TopicInfo) error {
 func (t *Table) behind(info *TopicInfo) (<-chan struct{}, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	switch {
 	case t.err != nil:
 		return nil, t.err
 	case info.Incarnation != t.incarnation:
 		return nil, &RecreatedEvent{Topic: t.topic}
 	}
+
 	t.tombstoneAge = info.TombstoneAge
 	for _, p := range info.Offsets {
 		if t.positions[p.Partition].next < p.Next {

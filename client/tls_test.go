@@ -36,12 +36,14 @@ func TestT18WrongServer(t *testing.T) {
 				if tt.otherCA {
 					issuer = newCA(t)
 				}
+
 				server := issuer.serverConfig(tt.id, tt.host)
 				server.ClientCAs = w.broker.tls.ClientCAs
 				w.broker.tls = server
 				if tt.change != nil {
 					tt.change(&w.options)
 				}
+
 				_, err := client.Dial(t.Context(), w.options)
 				e, ok := errors.AsType[*client.TLSError](err)
 				if !ok || e.What == "" || e.Next == "" {
@@ -50,6 +52,7 @@ func TestT18WrongServer(t *testing.T) {
 				if !strings.Contains(err.Error(), tt.want) || !strings.Contains(err.Error(), fakeAddr) {
 					t.Errorf("%q does not name %q and the server", err, tt.want)
 				}
+
 				synctest.Wait()
 				if w.broker.hellos != 0 {
 					t.Error("the client said HELLO")
@@ -80,6 +83,7 @@ func TestDialNotTLS(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer l.Close()
+
 		go func() {
 			conn, err := l.Accept()
 			if err != nil {
@@ -90,6 +94,7 @@ func TestDialNotTLS(t *testing.T) {
 			conn.Write([]byte("HTTP/1.1 400 Bad Request\r\n\r\n"))
 			conn.Read(make([]byte, 4096)) // until the client hangs up
 		}()
+
 		w.options.Servers = []string{"web.test:80"}
 		_, err = client.Dial(t.Context(), w.options)
 		if _, ok := errors.AsType[*client.TLSError](err); !ok {
@@ -164,6 +169,7 @@ func TestExpiringAndClosingEvents(t *testing.T) {
 		if e := (<-events).(*client.ExpiringEvent); !e.NotAfter.Equal(end) {
 			t.Errorf("got %v", e)
 		}
+
 		if e := (<-events).(*client.ClosingEvent); e.Reason != "the certificate has expired" {
 			t.Errorf("got %v", e)
 		}

@@ -50,6 +50,7 @@ func final(err error) bool {
 	if r.forGood {
 		return true
 	}
+
 	switch r.Code {
 	case protocol.CodeIdentity, protocol.CodeRevoked, protocol.CodeDenied, protocol.CodeUnsupported:
 		return true

@@ -48,11 +48,13 @@ func (p *producer) routeLocked(t *topicState) {
 			q.push(b)
 		}
 	}
+
 	for _, q := range t.parts {
 		if q.open != nil && q.open.merged != nil {
 			q.open = nil // the future of a later record would complete before the merged ones
 		}
 	}
+
 	p.unrouted -= len(t.unrouted)
 	t.unrouted = nil
 	p.wakeAllLocked()

@@ -40,12 +40,15 @@ func (s *slowLog) StoreLogs(logs []*raft.Log) error {
 	s.mu.Lock()
 	held := s.held
 	s.mu.Unlock()
+
 	if held != nil {
 		<-held
 	}
+
 	s.mu.Lock()
 	err := s.err
 	s.mu.Unlock()
+
 	if err != nil {
 		return err
 	}
@@ -144,6 +147,7 @@ func TestStrictWithoutLead(t *testing.T) {
 				if got := a.DurableIndex(7); got != 0 {
 					t.Errorf("others hear that entry %d is committed, which is not written", got)
 				}
+
 				leads = false
 				done := make(chan error, 1)
 				go func() { done <- c.ask(a) }()
@@ -151,6 +155,7 @@ func TestStrictWithoutLead(t *testing.T) {
 				if len(done) > 0 {
 					t.Error("answered while entries are not written")
 				}
+
 				release(nil)
 				if err := <-done; err != nil {
 					t.Error(err)
@@ -172,6 +177,7 @@ func TestFailedWriteIsNotApplied(t *testing.T) {
 		if err := a.StoreLogs([]*raft.Log{{Index: 1, Type: raft.LogCommand}}); err != nil {
 			t.Fatal(err)
 		}
+
 		release(broken)
 		if err := a.WaitWritten(1); !errors.Is(err, broken) {
 			t.Errorf("the entry may be applied: %v", err)

@@ -40,12 +40,14 @@ func TestExpiringSegmentsAreNotRewritten(t *testing.T) {
 						t.Fatal(err)
 					}
 				}
+
 				time.Sleep(time.Second)
 				synctest.Wait()
 				if hasRewritten(n) {
 					t.Fatalf("%s: a segment was rewritten after %d s", name, w.next)
 				}
 			}
+
 			time.Sleep(time.Minute)
 			synctest.Wait()
 			if spec.MaxAge == 0 && !hasRewritten(n) {
@@ -64,6 +66,7 @@ func TestSegmentsEndEarly(t *testing.T) {
 			if n.Log.SegmentBytes() <= storage.SegmentBytesEarly {
 				t.Skip("the disk is too small for large segments")
 			}
+
 			w := &tenant{records: 130, body: 512 << 10, p: createTopic(t, n.Replica, "t")}
 			before := n.Replica.View().Segment()
 			w.round(t, n)
@@ -71,6 +74,7 @@ func TestSegmentsEndEarly(t *testing.T) {
 			if n.Replica.View().Segment() != before {
 				t.Errorf("size %d: a segment has ended before anything was deleted", segmentBytes)
 			}
+
 			n.Log.Trim(w.p, 65)
 			time.Sleep(5 * time.Second)
 			synctest.Wait()
@@ -91,6 +95,7 @@ func TestBacklogLimitsPublishers(t *testing.T) {
 		other := createLimited(t, n.Replica, "other", state.Spec{Compact: true})
 		blob := batch.AppendRecord(nil, &batch.Record{Key: []byte("k"), Body: make([]byte, 512<<10)})
 		small := batch.AppendRecord(nil, &batch.Record{Key: []byte("k"), Body: make([]byte, 10<<10)})
+
 		for i := range uint64(200) {
 			cmd := state.AppendPublish(nil, &state.Publish{Principal: "test", Batches: []state.PublishBatch{
 				{Partition: p, Sequence: i, Info: batch.Info{Count: 1, Keys: 1}, Records: blob},
@@ -100,10 +105,12 @@ func TestBacklogLimitsPublishers(t *testing.T) {
 			}
 			synctest.Wait()
 		}
+
 		time.Sleep(time.Second)
 		if limits := n.Log.Scheduler().PublishLimits(); limits["table"] == 0 || len(limits) > 1 {
 			t.Errorf("the limits are %v", limits)
 		}
+
 		time.Sleep(5 * time.Second)
 		if limit, bytes := n.Log.Scheduler().PublishLimit("table"), n.Log.PartitionBytes(p); limit > 0 || bytes > 8<<20 {
 			t.Errorf("the limit is still %d, with %d bytes", limit, bytes)
@@ -132,10 +139,12 @@ func TestErasingHurries(t *testing.T) {
 		if _, err := n.Replica.Erase(t.Context(), cluster.AuthVersion{}, ""); err != nil {
 			t.Fatal(err)
 		}
+
 		time.Sleep(600 * time.Millisecond)
 		if pauses(n.Log.Scheduler()) {
 			t.Error("the round yields")
 		}
+
 		time.Sleep(time.Minute)
 		if !pauses(n.Log.Scheduler()) {
 			t.Error("nothing yields after the round")

@@ -32,6 +32,7 @@ func (r *Replica) Snapshot(ctx context.Context, program string) (*Snapshot, erro
 	if err != nil {
 		return nil, fmt.Errorf("snapshot: %w", err)
 	}
+
 	head := snapshot.Head{Cluster: r.View().ClusterID(), Node: r.options.NodeID, Program: program,
 		TimeMs: time.Now().UnixMilli(), Version: format.Backup.At(r.View().ClusterVersion())}
 	s := new(Snapshot)
@@ -45,6 +46,7 @@ func (r *Replica) Snapshot(ctx context.Context, program string) (*Snapshot, erro
 		}
 		return retention.Readable(m.View(), m.View().TimeMs()), nil
 	}
+
 	if s.Export, err = r.options.Log.Pin().Export(number, head, readable); err != nil {
 		return nil, err
 	}

@@ -56,9 +56,11 @@ func (l *loaded) fill(ctx context.Context, t *testing.T, g *cluster.Replica, ack
 			t.Errorf("%s: publish %d: %+v, %v", l.name, i, r, err)
 			return
 		}
+
 		l.mu.Lock()
 		l.indexes = append(l.indexes, index)
 		l.mu.Unlock()
+
 		select {
 		case acked <- struct{}{}:
 		case <-ctx.Done():
@@ -183,6 +185,7 @@ func checkRestored(t *testing.T, from *clustertest.Node, file string, head *snap
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	fail := func(err error) { t.Errorf("fail-stop: %v", err) }
 	n, err := clustertest.OpenOptions(t.Context(),
 		storage.Options{SegmentBytes: smallSegment, GuardBytes: storage.GuardMin(smallSegment), OnFatal: fail},
@@ -192,6 +195,7 @@ func checkRestored(t *testing.T, from *clustertest.Node, file string, head *snap
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	view, old := n.Replica.View(), from.Replica.View()
 	if view.ClusterID() != restored.Cluster || view.ClusterID() == old.ClusterID() || head.Cluster != old.ClusterID() {
 		t.Errorf("cluster %s, told %s, restored from %s, the file says %s", view.ClusterID(), restored.Cluster,
@@ -203,31 +207,37 @@ func checkRestored(t *testing.T, from *clustertest.Node, file string, head *snap
 	if d := cmp.Diff(old.Revocations(), view.Revocations()); d != "" || len(view.Revocations()) != 1 {
 		t.Errorf("revocations: %s", d)
 	}
+
 	if _, ok := view.Topic("gone"); ok {
 		t.Error("a deleted topic is back")
 	}
+
 	for _, l := range parts {
 		was, ok := view.Topic(l.name)
 		now, _ := old.Topic(l.name)
 		if !ok || cmp.Diff(now, was) != "" {
 			t.Errorf("topic %s: %+v, was %+v", l.name, was, now)
 		}
+
 		p, _ := view.Partition(l.id)
 		indexes := l.acknowledged()
 		want, _ := slices.BinarySearch(indexes, head.Index+1) // this many were acknowledged up to the index
 		if int(p.Next) != want {
 			t.Errorf("%s: records up to %d, want %d up to entry %d", l.name, p.Next, want, head.Index)
 		}
+
 		checkTopic(t, n, l.id, int(p.Low), int(p.Next))
 		if _, _, _, err := n.Log.Read(l.id, p.Low-1, 1, nil); p.Low > 0 && !errors.Is(err, storage.ErrTrimmed) {
 			t.Errorf("%s: read below the low offset: %v", l.name, err)
 		}
+
 		last := uint64(p.Next - 1)
 		if r, _, err := n.Replica.ProposeAndWait(t.Context(),
 			publish(l.id, l.producer, last, crashBody(int(last)))); err != nil || r.Status != state.StatusDuplicate ||
 			r.Offset != topic.Offset(last) {
 			t.Errorf("%s: a repeat of record %d: %+v, %v", l.name, last, r, err)
 		}
+
 		if r, _, err := n.Replica.ProposeAndWait(t.Context(),
 			publish(l.id, l.producer, last+1, crashBody(int(last+1)))); err != nil || r.Status != state.StatusOK ||
 			r.Offset != p.Next {
@@ -235,10 +245,12 @@ func checkRestored(t *testing.T, from *clustertest.Node, file string, head *snap
 		}
 		checkTopic(t, n, l.id, int(p.Low), int(p.Next)+1)
 	}
+
 	if id, before := createTopic(t, n.Replica, "newer"), parts[len(parts)-1].id; id <= before || id>>40 != before>>40 ||
 		id>>40 == 0 {
 		t.Errorf("a new partition has id %#x, one from before the backup %#x", id, before)
 	}
+
 	restart(t, n, dir)
 	if err := errors.Join(os.Remove(file), os.RemoveAll(dir)); err != nil { // the next ones are larger
 		t.Error(err)
@@ -254,10 +266,12 @@ func restart(t *testing.T, n *clustertest.Node, dir string) {
 	if err := n.Log.WaitSealed(t.Context(), n.Replica.View().Segment()-1); err != nil {
 		t.Error(err)
 	}
+
 	id := n.Replica.View().ClusterID()
 	if err := n.Stop(); err != nil {
 		t.Fatal(err)
 	}
+
 	n, err := clustertest.OpenWith(t.Context(), dir, func(err error) { t.Errorf("fail-stop: %v", err) }, smallSegment)
 	if err != nil {
 		t.Fatal(err)
@@ -279,6 +293,7 @@ func goodSnapshot(t testing.TB) (file string) {
 	if err := n.Replica.Rotate(t.Context()); err != nil {
 		t.Fatal(err)
 	}
+
 	fillTopic(t, n, p, 3, 6)
 	file = filepath.Join(t.TempDir(), "backup")
 	if _, err := saveSnapshot(t.Context(), n.Replica, file); err != nil {
@@ -312,6 +327,7 @@ func TestB02RefusesDamagedFiles(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	seed := lane.Seed(t)
 	random := rand.New(rand.NewPCG(seed, 0))
 	root := t.TempDir()
@@ -319,11 +335,13 @@ func TestB02RefusesDamagedFiles(t *testing.T) {
 	if err := os.Mkdir(empty, 0o700); err != nil {
 		t.Fatal(err)
 	}
+
 	refused := func(what string, b []byte) {
 		t.Helper()
 		if err := os.WriteFile(bad, b, 0o600); err != nil {
 			t.Fatal(err)
 		}
+
 		before := listing(t, root)
 		for _, dir := range []string{empty, filepath.Join(root, "missing")} {
 			_, err := restore(t, bad, dir)
@@ -332,20 +350,24 @@ func TestB02RefusesDamagedFiles(t *testing.T) {
 				t.Errorf("%s: %v", what, err)
 			}
 		}
+
 		if d := cmp.Diff(before, listing(t, root)); d != "" {
 			t.Errorf("%s: the folder was touched: %s", what, d)
 		}
 	}
+
 	for range lane.Pick(60, 200, 3000) {
 		at := random.IntN(len(good) * 8)
 		b := bytes.Clone(good)
 		b[at/8] ^= 1 << (at % 8)
 		refused(fmt.Sprintf("bit %d of byte %d turned", at%8, at/8), b)
 	}
+
 	for range lane.Pick(30, 80, 1000) {
 		n := random.IntN(len(good))
 		refused(fmt.Sprintf("cut at %d of %d", n, len(good)), good[:n])
 	}
+
 	refused("empty", nil)
 	refused("without its last byte", good[:len(good)-1])
 	refused("with a byte behind it", append(bytes.Clone(good), '\n'))
@@ -367,11 +389,13 @@ func TestB02RefusesFolders(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(foreign, "notes.txt"), []byte("mine"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	fresh := t.TempDir() // a node was started on it once, and wrote nothing
 	lock, err := datadir.Lock(fresh, "n1")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	lock.Close()
 	for name, dir := range map[string]string{"a node's": used, "a stranger's": foreign,
 		"one that was started on": fresh, "a file": filepath.Join(foreign, "notes.txt"),
@@ -385,6 +409,7 @@ func TestB02RefusesFolders(t *testing.T) {
 			t.Errorf("%s was touched: %s", name, d)
 		}
 	}
+
 	mounted := t.TempDir()
 	if err := errors.Join(os.Mkdir(filepath.Join(mounted, "lost+found"), 0o700),
 		os.WriteFile(filepath.Join(mounted, "LOCK"), nil, 0o600)); err != nil {
@@ -396,6 +421,7 @@ func TestB02RefusesFolders(t *testing.T) {
 	if _, err := restore(t, file, mounted); err == nil || !strings.Contains(err.Error(), "not empty") {
 		t.Errorf("a second restore into the same folder: %v", err)
 	}
+
 	n := clustertest.Start(t, mounted)
 	found, _ := n.Replica.View().Topic("orders")
 	checkTopic(t, n, found.Partitions[0], 0, 6)
@@ -421,6 +447,7 @@ func TestRestoreFaults(t *testing.T) {
 				if point != "restore.log@1" && point != "seal.rename@2" && point != "restore.unmark@1" {
 					lane.Third(t, i+j, "B-01 C-05")
 				}
+
 				dir := filepath.Join(t.TempDir(), "data")
 				crash := action == failpoint.CrashBefore || action == failpoint.CrashAfter
 				runRestore(t, file, dir, point, action, crash)
@@ -433,10 +460,12 @@ func TestRestoreFaults(t *testing.T) {
 					if err == nil || !strings.Contains(err.Error(), "restore") {
 						t.Fatalf("a node starts on an unfinished restore: %v", err)
 					}
+
 					lock, err := datadir.LockReadOnly(dir)
 					if err != nil {
 						t.Fatal(err)
 					}
+
 					report, err := recovery.CheckDataDir(t.Context(), lock, nil,
 						func() (storage.Head, bool) { return storage.Head{}, false })
 					if err = errors.Join(err, lock.Close()); err != nil ||
@@ -444,16 +473,19 @@ func TestRestoreFaults(t *testing.T) {
 						t.Errorf("a look at an unfinished restore: %+v, %v", report, err)
 					}
 				}
+
 				if !whole {
 					if _, err := restore(t, file, dir); err != nil {
 						t.Fatalf("another restore: %v", err)
 					}
 				}
+
 				n := clustertest.Start(t, dir)
 				found, ok := n.Replica.View().Topic("orders")
 				if !ok {
 					t.Fatal("the topic is missing")
 				}
+
 				checkTopic(t, n, found.Partitions[0], 0, 6)
 				fillTopic(t, n, found.Partitions[0], 6, 8)
 			})
@@ -469,11 +501,13 @@ func restoreUntilFault(file, dir string) int {
 	if err := failpoint.ArmFromEnv(); err != nil {
 		return 9
 	}
+
 	f, err := os.Open(file)
 	if err != nil {
 		return 9
 	}
 	defer f.Close()
+
 	if _, err := recovery.Restore(context.Background(),
 		recovery.RestoreOptions{File: f, Dir: dir, NodeID: "n1"}); errors.Is(err, failpoint.ErrInjected) {
 		return failStop
@@ -504,11 +538,13 @@ func forge(t testing.TB, file []byte, change func(*snapshot.Head), keep func(seg
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	h := *r.Head()
 	h.Segments = slices.Clone(h.Segments)
 	change(&h)
 	var w snapshot.Writer
 	out, segment := w.Begin(nil, &h), -1
+
 	for {
 		c, err := r.Next()
 		if errors.Is(err, io.EOF) {
@@ -520,6 +556,7 @@ func forge(t testing.TB, file []byte, change func(*snapshot.Head), keep func(seg
 		if c.Kind == snapshot.KindSegment {
 			segment++
 		}
+
 		if keep(segment) {
 			out = w.Chunk(out, c.Kind, c.Payload)
 		}
@@ -533,10 +570,12 @@ func TestB02ForgedParts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	all := func(int) bool { return true }
 	if same := forge(t, good, func(*snapshot.Head) {}, all); !bytes.Equal(same, good) {
 		t.Fatal("a file is not encoded again as it was")
 	}
+
 	for name, forged := range map[string][]byte{
 		"without its first segment": forge(t, good, func(h *snapshot.Head) { h.Segments = h.Segments[1:] },
 			func(s int) bool { return s != 0 }),

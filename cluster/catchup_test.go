@@ -67,10 +67,12 @@ func TestInstallMovingTarget(t *testing.T) {
 					c.cutOff(m.id)
 					behind = append(behind, m.id)
 				}
+
 				next := 0
 				for range 8 {
 					next = c.load(t, p, next)
 				}
+
 				c.segments.setWrap(func(_ raft.ServerID, conn net.Conn) net.Conn { return slowLink{conn} })
 				c.heal()
 				left := map[raft.ServerID]uint64{}
@@ -81,6 +83,7 @@ func TestInstallMovingTarget(t *testing.T) {
 					if step == 3 && test.meanwhile != nil {
 						test.meanwhile(c, behind[0])
 					}
+
 					next = c.load(t, p, next)
 					last := c.leader().Replica.Raft().LastIndex()
 					for i, b := range slices.Backward(behind) {
@@ -95,6 +98,7 @@ func TestInstallMovingTarget(t *testing.T) {
 						}
 					}
 				}
+
 				c.segments.setWrap(nil)
 				c.seal(c.followers()...)
 				c.same(c.allNodes()...)
@@ -116,29 +120,35 @@ func TestInstallShortDisk(t *testing.T) {
 				if short {
 					c.guard = c.leader().Log.Space().Free / 5 * 4
 				}
+
 				for _, id := range c.ids {
 					c.stop(id)
 					c.start(id)
 				}
+
 				c.cutOff(to)
 				next := 0
 				for range 3 {
 					next = c.load(t, p, next)
 				}
+
 				c.segments.setWrap(func(_ raft.ServerID, conn net.Conn) net.Conn { return slowLink{conn} })
 				c.heal()
 				for c.nodes[to].Replica.ToFetch() == 0 {
 					time.Sleep(10 * time.Millisecond)
 				}
+
 				offered, _ := c.leader().Log.Head()
 				for range 3 {
 					next = c.load(t, p, next)
 				}
+
 				c.seal(c.followers()...)
 				if first, _ := bounds(t, c.leader().Replica.Store()); (first > offered.Point.Index) != short {
 					t.Errorf("the log begins at entry %d, segments up to entry %d are on offer", first,
 						offered.Point.Index)
 				}
+
 				c.segments.setWrap(nil)
 				c.settle(c.nodes[to])
 			})
@@ -162,6 +172,7 @@ func TestBehindFollowsLog(t *testing.T) {
 			}
 			time.Sleep(5 * time.Second)
 		}
+
 		f.start(down)
 		f.same()
 		if h, _ := f.nodes[down].Log.Head(); h.Installed {

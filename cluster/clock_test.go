@@ -68,9 +68,11 @@ func TestClockOfOneNode(t *testing.T) {
 				for _, id := range f.ids {
 					near(t, id, f.nodes[id].Replica, 100*time.Millisecond)
 				}
+
 				if low := lowOf(leader.Replica, p); low != 0 {
 					t.Errorf("records below %d are gone", low)
 				}
+
 				for _, m := range f.nodes["n2"].Replica.Members(t.Context()).Members {
 					if off := time.Duration(
 						m.AheadMs)*time.Millisecond - f.wall[m.ID].ahead(); off.Abs() > 100*time.Millisecond {
@@ -108,6 +110,7 @@ func TestClocksAfterAStop(t *testing.T) {
 		if off := time.Since(time.UnixMilli(leader.Replica.LogTimeMs())); off < 29*24*time.Hour {
 			t.Errorf("log time went on by itself: it is %v behind", off)
 		}
+
 		other := f.nodes["n1"]
 		if other == leader {
 			other = f.nodes["n2"]
@@ -115,14 +118,17 @@ func TestClocksAfterAStop(t *testing.T) {
 		if _, err := other.Replica.ChangeMembers(t.Context(), propose.AuthVersion{}, acceptClock); err != nil {
 			t.Fatal(err)
 		}
+
 		near(t, "accepted", leader.Replica, time.Second)
 		if _, err := other.Replica.ChangeMembers(t.Context(), propose.AuthVersion{}, acceptClock); err == nil {
 			t.Error("accepted twice")
 		}
+
 		time.Sleep(6 * time.Minute)
 		if low := lowOf(leader.Replica, p); low != 0 {
 			t.Errorf("records below %d are gone after less than 10 minutes of running", low)
 		}
+
 		time.Sleep(3 * time.Minute)
 		if low := lowOf(leader.Replica, p); low != 5 {
 			t.Errorf("records from %d on are still there", low)
@@ -145,11 +151,13 @@ func TestClockOfALoneNode(t *testing.T) {
 			}
 			return n
 		}
+
 		stop := func(n *clustertest.Node) {
 			if err := n.Stop(); err != nil {
 				t.Fatal(err)
 			}
 		}
+
 		n := start()
 		p := createLimited(t, n.Replica, "day", state.Spec{MaxAge: 24 * time.Hour})
 		fillTopic(t, n, p, 0, 5)
@@ -172,6 +180,7 @@ func TestClockOfALoneNode(t *testing.T) {
 		if low := lowOf(n.Replica, p); low != 0 {
 			t.Errorf("records below %d are gone", low)
 		}
+
 		wall.by.Store(int64(40 * time.Second)) // within what a start takes
 		stop(n)
 		n = start()

@@ -103,36 +103,43 @@ func (f *testCluster) open(id string, change ...func(*cluster.PeerOptions)) (*me
 		}
 		f.t.Errorf("%s: fail-stop: %v", id, err)
 	}
+
 	logger := cmp.Or(f.log, logtest.Logger(f.t, nil).With("node", id))
 	lock, err := datadir.Lock(f.dir(id), id)
 	if err != nil {
 		return nil, err
 	}
+
 	log, err := storage.Open(storage.Options{Dir: filepath.Join(f.dir(id), "storage"), Replicated: true,
 		GuardBytes: max(f.guards[id], storage.GuardMin(storage.SegmentBytesDefault)), QueueBytes: f.queue,
 		Keys: f.keys[id], OnFatal: fail, Logger: logger})
 	if err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
+
 	p := f.options(id)
 	for _, c := range change {
 		c(p)
 	}
+
 	facts := func() cluster.NodeInfo {
 		return cluster.NodeInfo{Software: "test", PID: 7, CertUntil: p.Identity.Status().NotAfter}
 	}
 	if p.Listener, err = f.network.Listen(f.address(id)); err != nil {
 		return nil, errors.Join(err, lock.Close(), log.Close())
 	}
+
 	var wall func() time.Time
 	if w := f.wall[id]; w != nil {
 		wall = w.now
 	}
+
 	g, err := cluster.Open(context.Background(), cluster.Options{WallClock: wall, Dir: f.dir(id), NodeID: id,
 		Lock: lock, Log: log, OnFatal: fail, Peers: p, Logger: logger, NodeInfo: facts, Registerer: f.registry(id)})
 	if err != nil {
 		return nil, errors.Join(err, log.Close(), lock.Close(), p.Listener.Close())
 	}
+
 	m := &member{id: raft.ServerID(id), Replica: g, Log: log, lock: lock}
 	m.stop = m.run()
 	f.nodes[id] = m
@@ -193,6 +200,7 @@ func (c *testCluster) ready(ids ...string) *member {
 		}
 		cancel()
 	}
+
 	for range 600 {
 		for _, id := range ids {
 			if m := c.nodes[id]; m.leads() {
@@ -201,6 +209,7 @@ func (c *testCluster) ready(ids ...string) *member {
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
+
 	c.t.Fatal("no leader within a minute")
 	return nil
 }
@@ -231,6 +240,7 @@ func (c *testCluster) settle() {
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
+
 	last := leader.Replica.Raft().LastIndex()
 	for id, m := range c.nodes {
 		for wait := 0; m.Replica.Raft().AppliedIndex() < last; wait++ {
@@ -240,6 +250,7 @@ func (c *testCluster) settle() {
 			time.Sleep(50 * time.Millisecond)
 		}
 	}
+
 	synctest.Wait()
 }
 
@@ -278,6 +289,7 @@ func (c *testCluster) same() {
 		}
 		return len(applied) == 1
 	})
+
 	var first *member
 	for _, id := range c.running() {
 		m := c.nodes[id]
@@ -345,6 +357,7 @@ func checkMembers(t *testing.T, f *testCluster) {
 		if len(list) != len(f.ids) {
 			t.Fatalf("%s knows %d nodes", id, len(list))
 		}
+
 		for i, member := range list {
 			n := f.ids[i]
 			if member.Node != n || member.Disk == "" || member.Peer != f.address(n) || member.Client != n+":7420" ||
@@ -352,6 +365,7 @@ func checkMembers(t *testing.T, f *testCluster) {
 				t.Errorf("%s knows of %s: %+v", id, n, member)
 			}
 		}
+
 		if leader, _ := m.Replica.Leader(); m.Replica.LeaderClient() != leader+":7420" {
 			t.Errorf("%s: %s leads, clients find it at %q", id, leader, m.Replica.LeaderClient())
 		}
@@ -367,6 +381,7 @@ func TestSeveralFollower(t *testing.T) {
 			if m == n {
 				continue
 			}
+
 			_, _, err := m.Replica.ProposeAndWait(t.Context(), publish(p, 1, 20, smallBody(20)))
 			var outcome *propose.OutcomeError
 			if !errors.As(err, &outcome) || outcome.Outcome != propose.Rejected ||
@@ -378,6 +393,7 @@ func TestSeveralFollower(t *testing.T) {
 			}
 			m.holds(t, p, 20)
 		}
+
 		n.fill(t, p, 20, 21)
 	})
 }
@@ -400,12 +416,14 @@ func TestSeveralLeaderLost(t *testing.T) {
 			if took := time.Since(start); took > 15*time.Second {
 				t.Errorf("%v without a leader", took)
 			}
+
 			n.fill(t, p, at+20, at+40)
 			at += 40
 			f.start(old)
 			f.same()
 			n = f.ready(f.ids...)
 		}
+
 		for _, m := range f.nodes {
 			m.holds(t, p, at)
 		}
@@ -418,6 +436,7 @@ func TestSeveralTransfer(t *testing.T) {
 		n, p := f.startWithRecords()
 		f.stop(string(n.id))
 		led := false
+
 		// less than it takes to detect a lost leader, even one that has closed its links
 		for wait := 0; wait < 4 && !led; wait++ {
 			for _, m := range f.nodes {
@@ -425,6 +444,7 @@ func TestSeveralTransfer(t *testing.T) {
 			}
 			time.Sleep(50 * time.Millisecond)
 		}
+
 		if !led {
 			t.Error("the leader stopped, and nobody leads")
 		}
@@ -441,6 +461,7 @@ func TestSeveralStopTogether(t *testing.T) {
 				f.kill(id)
 			}
 		}
+
 		start := time.Now()
 		f.stop(string(n.id))
 		if took := time.Since(start); took > time.Second {
@@ -523,6 +544,7 @@ func TestSeveralStrangers(t *testing.T) {
 		b := &testCluster{t: t, root: t.TempDir(), prefix: "b-", pki: f.pki, network: f.network, ids: threeIDs,
 			nodes: map[string]*member{}}
 		defer b.stopAll()
+
 		b.startAll()
 		b.ready(b.ids...)
 		raftLink := peer.Key{Group: peer.GroupName, Purpose: protocol.PeerRaft}
@@ -530,9 +552,11 @@ func TestSeveralStrangers(t *testing.T) {
 			raftLink); refusedWith(err) != protocol.CodeWrongCluster {
 			t.Errorf("a node of another cluster: %v", err)
 		}
+
 		stranger := &testCluster{t: t, root: t.TempDir(), prefix: "c-", pki: f.pki, network: f.network,
 			ids: []string{"n7", "n8"}, nodes: map[string]*member{}}
 		defer stranger.stopAll()
+
 		n7 := stranger.start("n7")
 		for id := range f.nodes {
 			if _, err := n7.Replica.Links().Dial(t.Context(), id, f.address(id),
@@ -557,12 +581,14 @@ func TestSeveralOtherList(t *testing.T) {
 			p.Join = append(p.Join, cluster.Node{ID: "n4", Address: f.address("n4")})
 			p.BootstrapExpect = 4
 		})
+
 		time.Sleep(time.Minute)
 		for id, m := range f.nodes {
 			if s := m.Replica.Status(); s.Last != 0 || s.Leader != "" {
 				t.Errorf("%s began: %+v", id, s)
 			}
 		}
+
 		f.stop("n3")
 		f.start("n3")
 		f.ready(f.ids...)
@@ -579,6 +605,7 @@ func TestD02Stall(t *testing.T) {
 		if old.Replica.Raft().State() == raft.Leader {
 			t.Error("it leads, though its disk hangs")
 		}
+
 		for id, m := range f.nodes {
 			if m == old {
 				continue
@@ -589,6 +616,7 @@ func TestD02Stall(t *testing.T) {
 				t.Errorf("%s dials the node whose disk hangs: %v", id, err)
 			}
 		}
+
 		release()
 		f.ready(f.ids...).fill(t, p, 20, 40)
 		f.same()
@@ -603,6 +631,7 @@ func TestSeveralOptions(t *testing.T) {
 		return &cluster.PeerOptions{Identity: pki.Source("n1"), BootstrapExpect: 2,
 			Join: []cluster.Node{{ID: "n1", Address: "h1:1"}, {ID: "n2", Address: "h2:1"}}}
 	}
+
 	for want, change := range map[string]func(*cluster.PeerOptions){
 		"no identity":        func(p *cluster.PeerOptions) { p.Identity = nil },
 		"node n2 twice":      func(p *cluster.PeerOptions) { p.Join = append(p.Join, p.Join[1]) },
@@ -634,11 +663,13 @@ func openWith(t *testing.T, dir string, p *cluster.PeerOptions) error {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	g, err := cluster.Open(t.Context(), cluster.Options{Dir: dir, NodeID: "n1", Log: log,
 		StallReject: clustertest.Patience, StallEnd: clustertest.Patience, Peers: p})
 	if err != nil {
 		return errors.Join(err, log.Close())
 	}
+
 	m := &member{Replica: g, Log: log}
 	m.stop = m.run()
 	if p == nil {

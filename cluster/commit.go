@@ -44,6 +44,7 @@ func (a *appender) check(cmd []byte) error {
 	if a.view().NeedsUpgrade(cmd) {
 		return ErrMixedVersions
 	}
+
 	if err := state.Check(cmd); err != nil {
 		a.logger.Error("a command was not proposed: no node could apply it", "kind", kind, "error", err)
 		return err
@@ -58,6 +59,7 @@ func (a *appender) append(cmds [][]byte) (wait func() []propose.Reply) {
 	for _, cmd := range cmds {
 		size += state.CommandOverheadBytes + len(cmd)
 	}
+
 	data := a.view().AppendEntryHeader(make([]byte, 0, size), a.clock.NowMs())
 	entry := raft.Log{}
 	for _, cmd := range cmds {
@@ -66,6 +68,7 @@ func (a *appender) append(cmds [][]byte) (wait func() []propose.Reply) {
 			entry.Extensions = []byte(raftlog.EndsFile)
 		}
 	}
+
 	entry.Data = data
 	a.metrics.commands.Add(float64(len(cmds)))
 	a.metrics.queue.Set(float64(a.queue.Bytes()))

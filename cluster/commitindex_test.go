@@ -17,6 +17,7 @@ func TestCommitIndexAtOnce(t *testing.T) {
 		leader, _ := leaderOf(s)
 		writer := s.Nodes[leader].Dial(t, "orders")
 		defer writer.Close()
+
 		start := time.Now()
 		for n := range uint64(20) {
 			p, ok := writer.Publish("orders", n, "a record").(*protocol.Published)
@@ -29,6 +30,7 @@ func TestCommitIndexAtOnce(t *testing.T) {
 				}
 			}
 		}
+
 		if took := time.Since(start); took >= 50*time.Millisecond {
 			t.Errorf("the followers have applied 20 records, one after the other, after %v", took)
 		}

@@ -39,10 +39,12 @@ func TestR09Contract(t *testing.T) {
 					t.Error(err)
 				}
 			})
+
 			c, err := raft.NewLogCache(3, s)
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			return struct {
 				raft.LogStore
 				raft.StableStore
@@ -64,10 +66,12 @@ func logContract(t *testing.T, s raftStore) {
 			t.Errorf("bounds %d to %d, %v, %v; want %d to %d", f, l, err, err2, first, last)
 		}
 	}
+
 	expect(0, 0)
 	if err := s.GetLog(1, new(raft.Log)); err != raft.ErrLogNotFound { //nolint:errorlint // raft compares with ==
 		t.Errorf("an empty log: %v", err)
 	}
+
 	at := time.Date(2026, 1, 2, 3, 4, 5, 6, time.UTC)
 	var want []raft.Log
 	var batch []*raft.Log
@@ -83,15 +87,18 @@ func logContract(t *testing.T, s raftStore) {
 		mine.Data = bytes.Clone(l.Data)
 		batch = append(batch, &mine)
 	}
+
 	if err := errors.Join(s.StoreLog(batch[0]), s.StoreLogs(batch[1:])); err != nil {
 		t.Fatal(err)
 	}
+
 	expect(1, 6)
 	for i := range want {
 		var got raft.Log
 		if err := s.GetLog(uint64(i+1), &got); err != nil {
 			t.Fatal(err)
 		}
+
 		w := want[i]
 		if got.Index != w.Index || got.Term != w.Term || got.Type != w.Type || !bytes.Equal(got.Data, w.Data) ||
 			!bytes.Equal(got.Extensions, w.Extensions) || !got.AppendedAt.Equal(w.AppendedAt) {
@@ -99,22 +106,27 @@ func logContract(t *testing.T, s raftStore) {
 				len(got.Data), got.Extensions, got.AppendedAt)
 		}
 	}
+
 	if err := s.DeleteRange(5, 6); err != nil { // replace the tail
 		t.Fatal(err)
 	}
+
 	expect(1, 4)
 	again := &raft.Log{Index: 5, Term: 9, Type: raft.LogCommand, Data: []byte("another")}
 	if err := s.StoreLog(again); err != nil {
 		t.Fatal(err)
 	}
+
 	var got raft.Log
 	if err := s.GetLog(5, &got); err != nil || got.Term != 9 || string(got.Data) != "another" {
 		t.Errorf("entry 5 is of term %d, %q, %v", got.Term, got.Data, err)
 	}
+
 	expect(1, 5)
 	if err := s.DeleteRange(1, 2); err != nil { // the head
 		t.Fatal(err)
 	}
+
 	expect(3, 5)
 	if err := s.DeleteRange(3, 5); err != nil { // all of it: the next may be anywhere
 		t.Fatal(err)
@@ -132,9 +144,11 @@ func stableContract(t *testing.T, s raftStore) {
 			t.Errorf("%s, never set: %d, %v", key, v, err)
 		}
 	}
+
 	if v, err := s.Get([]byte("LastVoteCand")); len(v) != 0 || err != nil && err.Error() != "not found" {
 		t.Errorf("LastVoteCand, never set: %q, %v", v, err)
 	}
+
 	for _, n := range []uint64{0, 1, 255, 1 << 32, math.MaxUint64, 7} {
 		if err := s.SetUint64([]byte("CurrentTerm"), n); err != nil {
 			t.Fatal(err)
@@ -143,11 +157,13 @@ func stableContract(t *testing.T, s raftStore) {
 			t.Errorf("%d came back as %d, %v", n, got, err)
 		}
 	}
+
 	for _, v := range []string{"n1", "", "a longer name of a node", "\x00\xff"} {
 		value := []byte(v)
 		if err := s.Set([]byte("LastVoteCand"), value); err != nil {
 			t.Fatal(err)
 		}
+
 		clear(value) // the caller may reuse it; so may whoever reads
 		for range 2 {
 			got, err := s.Get([]byte("LastVoteCand"))
@@ -161,6 +177,7 @@ func stableContract(t *testing.T, s raftStore) {
 			}
 		}
 	}
+
 	if got, err := s.GetUint64([]byte("CurrentTerm")); err != nil || got != 7 {
 		t.Errorf("another key changed the term: %d, %v", got, err)
 	}
@@ -192,9 +209,11 @@ func TestR09Refused(t *testing.T) {
 			if err := s.StoreLog(entryAt(11)); err == nil {
 				t.Error("the log goes on behind it")
 			}
+
 			if err := s.Close(); err != nil {
 				t.Error(err)
 			}
+
 			s = openStore(t, dir, nil)
 			checkEntries(t, s, 1, 10)
 			if err := s.Close(); err != nil {
@@ -215,10 +234,12 @@ func TestR09Reopen(t *testing.T) {
 			batch = append(batch, entryAt(next))
 			next++
 		}
+
 		if err := errors.Join(s.StoreLogs(batch), s.SetUint64([]byte("CurrentTerm"), uint64(round)),
 			s.Set([]byte("LastVoteCand"), fmt.Append(nil, round)), s.Close()); err != nil {
 			t.Fatal(err)
 		}
+
 		s = openStore(t, dir, nil)
 		checkEntries(t, s, 1, next-1)
 		term, err := s.GetUint64([]byte("CurrentTerm"))

@@ -29,11 +29,13 @@ func copySparse(to, from string) (err error) {
 		return err
 	}
 	defer in.Close()
+
 	out, err := os.OpenFile(to, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, out.Close()) }()
+
 	for start, end := int64(0), int64(0); err == nil; {
 		if start, err = in.Seek(end, unix.SEEK_DATA); err == nil {
 			end, err = in.Seek(start, unix.SEEK_HOLE)
@@ -42,9 +44,11 @@ func copySparse(to, from string) (err error) {
 			_, err = io.Copy(io.NewOffsetWriter(out, start), io.NewSectionReader(in, start, end-start))
 		}
 	}
+
 	if !errors.Is(err, unix.ENXIO) { // no more data
 		return err
 	}
+
 	size, err := in.Seek(0, io.SeekEnd)
 	return errors.Join(err, out.Truncate(size))
 }

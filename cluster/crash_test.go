@@ -37,6 +37,7 @@ func TestMain(m *testing.M) {
 		}
 		return
 	}
+
 	if dir := os.Getenv(fsyncEnv); dir != "" {
 		os.Exit(writeAndSay(dir))
 	}
@@ -46,6 +47,7 @@ func TestMain(m *testing.M) {
 	if dir := os.Getenv(recoverEnv); dir != "" {
 		os.Exit(recoverUntilFault(dir))
 	}
+
 	os.Setenv("GORACE", "atexit_sleep_ms=0") // a child with the race detector sleeps a second at its end otherwise
 	os.Exit(m.Run())
 }
@@ -63,6 +65,7 @@ func liveUntilFault(dir string) error {
 	if err := failpoint.ArmFromEnv(); err != nil {
 		return err
 	}
+
 	c := &child{dir: dir, next: map[topic.Name]int{}}
 	for _, step := range []func() error{
 		c.start, c.createTopics, func() error { return c.publish("orders", 70) }, c.sealed, c.stop,
@@ -73,6 +76,7 @@ func liveUntilFault(dir string) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -101,12 +105,14 @@ func (c *child) publish(name topic.Name, count int) error {
 	if !ok {
 		return fmt.Errorf("topic %s is gone", name)
 	}
+
 	for range count {
 		n := c.next[name]
 		body := crashBody(n)
 		if name == "tiny" {
 			body = body[:2]
 		}
+
 		answer, _, err := c.node.Replica.ProposeAndWait(context.Background(),
 			publish(t.Partitions[0], 1, uint64(n), body))
 		if err != nil {
@@ -115,9 +121,11 @@ func (c *child) publish(name topic.Name, count int) error {
 		if answer.Status != state.StatusOK || answer.Offset != topic.Offset(n) {
 			return fmt.Errorf("%s, record %d: %+v", name, n, answer)
 		}
+
 		fmt.Println(name, n)
 		c.next[name]++
 	}
+
 	return nil
 }
 
@@ -156,19 +164,23 @@ func (c *child) cutTail() (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, log.Close()) }()
+
 	s, err := cluster.OpenStoreOf(filepath.Join(c.dir, "raft"), log, fail)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
+
 	last, err := s.LastIndex()
 	if err != nil {
 		return err
 	}
+
 	var l raft.Log
 	if err := s.GetLog(last, &l); err != nil {
 		return err
 	}
+
 	tail := &raft.Log{Index: last + 1, Term: l.Term, Type: raft.LogNoop}
 	if err := s.StoreLog(tail); err != nil {
 		return err
@@ -219,10 +231,12 @@ func TestC05FaultAtEachStep(t *testing.T) {
 			t.Logf("%s is met by %s", point, test)
 			continue
 		}
+
 		hits := []int{1}
 		if later := laterHits[point]; later > 0 {
 			hits = append(hits, later)
 		}
+
 		for j, hit := range hits {
 			for k, action := range failpoint.Failures() {
 				at := fmt.Sprintf("%s@%d", point, hit)
@@ -244,6 +258,7 @@ func runToFault(t *testing.T, dir, armed string, action failpoint.Action) map[to
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), clustertest.Patience)
 	defer cancel()
+
 	cmd := exec.CommandContext(ctx, os.Args[0])
 	cmd.Env = append(os.Environ(), childEnv+"="+dir, failpoint.EnvVar+"="+armed)
 	out, err := cmd.Output()
@@ -256,15 +271,18 @@ func runToFault(t *testing.T, dir, armed string, action failpoint.Action) map[to
 	case !errors.As(err, &exit):
 		t.Fatalf("child ended with %v, want a failure", err)
 	}
+
 	crash := action == failpoint.CrashBefore || action == failpoint.CrashAfter
 	if killed := exit.Sys().(syscall.WaitStatus).Signaled(); killed != crash {
 		t.Errorf("killed %v, exit code %d: %s", killed, exit.ExitCode(), exit.Stderr)
 	}
+
 	if action == failpoint.Error || action == failpoint.ErrorDone {
 		if !bytes.Contains(exit.Stderr, []byte(failpoint.ErrInjected.Error())) && exit.ExitCode() != failStop {
 			t.Errorf("exit code %d for another reason: %s", exit.ExitCode(), exit.Stderr)
 		}
 	}
+
 	acked := map[topic.Name]int{}
 	for s := bufio.NewScanner(bytes.NewReader(out)); s.Scan(); {
 		var name topic.Name
@@ -274,6 +292,7 @@ func runToFault(t *testing.T, dir, armed string, action failpoint.Action) map[to
 		}
 		acked[name]++
 	}
+
 	return acked
 }
 
@@ -287,6 +306,7 @@ func checkAcknowledged(t *testing.T, dir string, acked map[topic.Name]int) {
 			t.Errorf("topic %s is lost with %d acknowledged records", name, count)
 			continue
 		}
+
 		p := found.Partitions[0]
 		if end := int(n.Log.NextOffset(p)); end < count || end > count+1 {
 			t.Errorf("%s: %d acknowledged records, the partition ends at %d", name, count, end)
@@ -294,12 +314,14 @@ func checkAcknowledged(t *testing.T, dir string, acked map[topic.Name]int) {
 		if name == "tiny" {
 			continue
 		}
+
 		low := int(lowOf(n.Replica, p))
 		if name == "orders" && low > 0 || name == "brief" && low > max(count-3, 0) {
 			t.Errorf("%s: low offset %d of %d records", name, low, count)
 		}
 		checkTopic(t, n, p, low, int(n.Log.NextOffset(p)))
 	}
+
 	p := createTopic(t, n.Replica, "after")
 	r, _, err := n.Replica.ProposeAndWait(t.Context(), publish(p, 2, 0, []byte("after")))
 	if err != nil || r.Status != state.StatusOK || r.Offset != 0 {

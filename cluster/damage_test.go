@@ -56,11 +56,13 @@ func newDirImage(t *testing.T) *dirImage {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s := &dirImage{files: map[string]imageFile{}, bodies: map[topic.PartitionID][][]byte{}}
 	var parts []topic.PartitionID
 	for i := range 5 {
 		parts = append(parts, createTopic(t, n.Replica, topic.Name(fmt.Sprintf("orders.%d", i))))
 	}
+
 	r := rand.New(rand.NewPCG(7, 7))
 	for segment := range 5 {
 		for range lane.Pick(60, 60, 300) {
@@ -69,6 +71,7 @@ func newDirImage(t *testing.T) *dirImage {
 			for i := range body {
 				body[i] = byte(r.Uint32())
 			}
+
 			at := len(s.bodies[p])
 			answer, _, err := n.Replica.ProposeAndWait(t.Context(), publish(p, 1, uint64(at), body))
 			if err != nil || answer.Status != state.StatusOK || answer.Offset != topic.Offset(at) {
@@ -82,16 +85,19 @@ func newDirImage(t *testing.T) *dirImage {
 			}
 		}
 	}
+
 	if err := n.Log.WaitSealed(t.Context(), 4); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := n.Log.VerifySegment(t.Context(), "0000000002-0000000002", 0); err != nil {
 		t.Fatal(err)
 	}
+
 	s.view = viewOf(n)
 	if err := n.Stop(); err != nil {
 		t.Fatal(err)
 	}
+
 	s.read(t, dir)
 	return s
 }
@@ -159,6 +165,7 @@ func (i *dirImage) kinds(t *testing.T) map[string][]string {
 			kinds[kind] = append(kinds[kind], name)
 		}
 	}
+
 	kinds["sealed .wal"], kinds["newest .wal"] = logs[:len(logs)-1], logs[len(logs)-1:]
 	want := []string{".sst", ".vlog", "KEYREGISTRY", "MANIFEST", "MARK", "META", "SCRUB", "SEALED", "START",
 		"newest .wal", "node.json", "sealed .wal", "storage/MANIFEST"}
@@ -191,6 +198,7 @@ func (i *dirImage) checkDamaged(t *testing.T, dir, what string) outcome {
 	var failed error
 	ctx, cancel := context.WithTimeout(t.Context(), clustertest.Patience)
 	defer cancel()
+
 	n, err := openSmallNode(ctx, dir, func(err error) { mu.Lock(); failed = err; mu.Unlock() })
 	if err != nil {
 		if ctx.Err() != nil || !todo.MatchString(err.Error()) {
@@ -203,9 +211,11 @@ func (i *dirImage) checkDamaged(t *testing.T, dir, what string) outcome {
 			t.Logf("%s: stop: %v", what, err)
 		}
 	}()
+
 	result := i.check(t, n, what)
 	mu.Lock()
 	defer mu.Unlock()
+
 	switch {
 	case failed != nil:
 		return refused
@@ -221,6 +231,7 @@ func (i *dirImage) check(t *testing.T, n *clustertest.Node, what string) outcome
 	if got := viewOf(n); got != i.view {
 		t.Errorf("%s: the state is another one, without an error:\n%s\n%s", what, got, i.view)
 	}
+
 	result := harmless
 	for p, bodies := range i.bodies {
 		if err := readBodies(n.Log, p, bodies); errors.Is(err, storage.ErrCorrupt) {
@@ -228,12 +239,14 @@ func (i *dirImage) check(t *testing.T, n *clustertest.Node, what string) outcome
 		} else if err != nil {
 			t.Errorf("%s: partition %d: %v", what, p, err)
 		}
+
 		last := uint64(len(bodies) - 1)
 		r, _, err := n.Replica.ProposeAndWait(t.Context(), publish(p, 1, last, bodies[last]))
 		if err != nil || r.Status != state.StatusDuplicate || r.Offset != topic.Offset(last) {
 			t.Errorf("%s: the newest batch, sent again: %+v, %v", what, r, err)
 		}
 	}
+
 	for _, st := range n.Log.Status() {
 		st, err := n.Log.VerifySegment(t.Context(), st.Name, 0)
 		if err != nil {
@@ -243,6 +256,7 @@ func (i *dirImage) check(t *testing.T, n *clustertest.Node, what string) outcome
 			result = verified
 		}
 	}
+
 	return result
 }
 
@@ -261,22 +275,26 @@ func readBodies(l *storage.Log, p topic.PartitionID, bodies [][]byte) (worst err
 		if next <= at {
 			return fmt.Errorf("nothing at %d, and no error", at)
 		}
+
 		var b batch.Batch
 		for len(data) > 0 {
 			if data, err = batch.Parse(data, &b); err != nil {
 				return err
 			}
+
 			var r batch.Record
 			for c, i := batch.Records(b.Records), b.BaseOffset; c.Next(&r); i++ {
 				if b.Partition != p || !bytes.Equal(r.Body, bodies[i]) {
 					return fmt.Errorf("record %d has other bytes", i)
 				}
 			}
+
 			if b.BaseOffset > at {
 				return fmt.Errorf("records %d to %d were skipped", at, b.BaseOffset-1)
 			}
 			at = b.End()
 		}
+
 		if at != next {
 			return fmt.Errorf("read to %d, but got up to %d", next, at)
 		}
@@ -313,6 +331,7 @@ func TestD03BitFlips(t *testing.T) {
 	kinds := s.kinds(t)
 	seen := tally{}
 	names := slices.Sorted(maps.Keys(kinds))
+
 	for i := range lane.Pick(22, 33, 550) {
 		kind := names[i%len(names)]
 		name := kinds[kind][r.IntN(len(kinds[kind]))]
@@ -321,6 +340,7 @@ func TestD03BitFlips(t *testing.T) {
 			r.IntN(2) == 0 {
 			at = end - 1 - r.IntN(min(300, end)) // the checkpoint and the last append are there
 		}
+
 		dir := t.TempDir()
 		s.write(t, dir)
 		flipFile(t, filepath.Join(dir, name), int64(at), bit)
@@ -328,6 +348,7 @@ func TestD03BitFlips(t *testing.T) {
 			len(s.files[name].data))))
 		os.RemoveAll(dir)
 	}
+
 	seen.print(t)
 }
 
@@ -339,10 +360,12 @@ func flipFile(t *testing.T, name string, at int64, bit int) {
 		t.Fatal(err)
 	}
 	defer f.Close()
+
 	var b [1]byte
 	if _, err := f.ReadAt(b[:], at); err != nil {
 		t.Fatal(err)
 	}
+
 	b[0] ^= 1 << bit
 	if _, err := f.WriteAt(b[:], at); err != nil {
 		t.Fatal(err)
@@ -358,6 +381,7 @@ func TestD04Files(t *testing.T) {
 	seen := tally{}
 	names := slices.Sorted(maps.Keys(kinds))
 	ways := []string{"cut short", "empty page", "deleted", "exchanged"}
+
 	for i := range lane.Pick(22, 22, 264) {
 		kind := names[i%len(names)]
 		name, way := kinds[kind][r.IntN(len(kinds[kind]))], ways[(i/len(names)+i%len(names))%len(ways)]
@@ -367,9 +391,11 @@ func TestD04Files(t *testing.T) {
 		if what == "" {
 			continue
 		}
+
 		seen.add(kind+" "+way, s.checkDamaged(t, dir, what))
 		os.RemoveAll(dir)
 	}
+
 	seen.print(t)
 }
 
@@ -390,6 +416,7 @@ func (i *dirImage) damageFile(t *testing.T, r *rand.Rand, dir, name string, same
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		_, err = f.WriteAt(make([]byte, min(4096, size-at)), int64(at))
 		if err := errors.Join(err, f.Close()); err != nil {
 			t.Fatal(err)
@@ -401,10 +428,12 @@ func (i *dirImage) damageFile(t *testing.T, r *rand.Rand, dir, name string, same
 		}
 		return name + ": deleted"
 	}
+
 	other := same[r.IntN(len(same))]
 	if other == name || bytes.Equal(i.files[other].data, i.files[name].data) {
 		return ""
 	}
+
 	away := filepath.Join(dir, "away")
 	if err := errors.Join(os.Rename(path, away), os.Rename(filepath.Join(dir, other), path),
 		os.Rename(away, filepath.Join(dir, other))); err != nil {
@@ -422,6 +451,7 @@ func TestD05RunTimeFlips(t *testing.T) {
 	kinds := s.kinds(t)
 	seen := tally{}
 	names := []string{".vlog", ".sst", "MANIFEST", "KEYREGISTRY", "SEALED"}
+
 	for i := range lane.Pick(10, 15, 200) {
 		kind := names[i%len(names)]
 		name := kinds[kind][r.IntN(len(kinds[kind]))]
@@ -433,14 +463,17 @@ func TestD05RunTimeFlips(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		if o := s.check(t, n, what); o != harmless { // everything is open and mapped now
 			t.Fatalf("%s before anything was damaged", o)
 		}
+
 		flipFile(t, filepath.Join(dir, name), int64(at), bit)
 		o := s.check(t, n, what)
 		if o == harmless && kind != ".vlog" { // in a value log a bit may belong to nothing that is read
 			t.Errorf("%s: nobody noticed", what)
 		}
+
 		seen.add(kind, o)
 		if (o != harmless) != (n.Log.CheckSegments() != nil) {
 			t.Errorf("%s: %s, and the damage that is known: %v", what, o, n.Log.CheckSegments())
@@ -450,5 +483,6 @@ func TestD05RunTimeFlips(t *testing.T) {
 		}
 		os.RemoveAll(dir)
 	}
+
 	seen.print(t)
 }

@@ -61,6 +61,7 @@ func TestOneProcessPerFolder(t *testing.T) {
 	if err := first.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	again, err := datadir.Lock(dir, "n1")
 	if err != nil {
 		t.Fatal(err)
@@ -84,6 +85,7 @@ func TestMetaFaults(t *testing.T) {
 			if !errors.Is(err, failpoint.ErrInjected) {
 				t.Errorf("%s %s: %v", point, action, err)
 			}
+
 			d, err := datadir.Lock(dir, "n1")
 			if err != nil {
 				t.Errorf("%s %s, next start: %v", point, action, err)
@@ -105,6 +107,7 @@ func TestDamagedEntryAtStart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	p := createTopic(t, n.Replica, "orders")
 	for i := range 5 {
 		if _, _, err := n.Replica.ProposeAndWait(t.Context(),
@@ -112,9 +115,11 @@ func TestDamagedEntryAtStart(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if err := n.Stop(); err != nil {
 		t.Fatal(err)
 	}
+
 	flip(t, filepath.Join(dir, "raft"), []byte("some body that is found again b"))
 	if _, err := clustertest.Open(t.Context(), dir, func(error) {}); !errors.Is(err, raftlog.ErrCorrupt) {
 		t.Errorf("started on a damaged log: %v, want ErrCorrupt", err)
@@ -128,6 +133,7 @@ func TestLostLog(t *testing.T) {
 	if err := errors.Join(err, d.Close()); err != nil {
 		t.Fatal(err)
 	}
+
 	s := openStore(t, filepath.Join(dir, "raft"), nil)
 	if err := errors.Join(s.SetUint64([]byte("CurrentTerm"), 3), s.Close()); err != nil {
 		t.Fatal(err)

@@ -29,6 +29,7 @@ func (r *Replica) CheckSpace() error {
 	if r.network.health == nil {
 		return nil
 	}
+
 	if nodes, tooMany := r.network.health.FullDisks(); tooMany {
 		return fmt.Errorf("%w: the disks of %s are below their guards, and the other nodes are no majority; "+
 			"free space or shorten retention", ErrDiskFull, nodes)
@@ -106,9 +107,11 @@ func (r *Replica) admit(ctx context.Context, request *raft.AppendEntriesRequest)
 	for _, e := range entries {
 		bytes += uint64(len(e.Data))
 	}
+
 	if r.unchecked.add(bytes) || r.node.Running() == nil {
 		return nil
 	}
+
 	for range admitWaitMax / admitEvery {
 		committed := r.node.CommitIndex()
 		behind := (committed - min(committed, r.fsm.applied())) * (bytes / uint64(len(entries)))
@@ -119,9 +122,11 @@ func (r *Replica) admit(ctx context.Context, request *raft.AppendEntriesRequest)
 			break
 		}
 	}
+
 	if entries[0].Index > request.LeaderCommitIndex {
 		return nil
 	}
+
 	err = fmt.Errorf("the disk has no room for the entries of the leader; enlarge it, or shorten retention: %w", err)
 	r.noRoom.Store(&refusal{err, r.node.Raft().LastIndex()})
 	return err

@@ -40,6 +40,7 @@ func slowest(count int, write func(i int)) time.Duration {
 		})
 		time.Sleep(roundTrip / time.Duration(count))
 	}
+
 	work.Wait()
 	return slices.Max(took)
 }
@@ -101,6 +102,7 @@ func TestSlowFollowersSyncTogether(t *testing.T) {
 				p.SetLog(func(l raft.LogStore) raft.LogStore { return &syncingLog{LogStore: l, takes: fsync} })
 			})
 		}
+
 		leader := f.ready(threeIDs...)
 		p := createTopic(t, leader.Replica, "orders")
 		time.Sleep(2 * time.Second)
@@ -129,6 +131,7 @@ func TestBacklogLeavesAtOnce(t *testing.T) {
 		for range entries / inARequest {
 			leader.pad(t, inARequest)
 		}
+
 		s.Peers.Release(followers[0], id)
 		last := leader.Replica.Raft().LastIndex()
 		time.Sleep(entries / inARequest * roundTrip)
@@ -179,10 +182,12 @@ func TestPipelineEndsAtARefusal(t *testing.T) {
 					}
 				}
 			}()
+
 			header, to := raft.RPCHeader{ID: []byte("n1"), Addr: []byte("x")}, raftnode.Address("n2", "n2")
 			if _, err := n1.AppendEntriesPipeline("n2", to); err != raft.ErrPipelineReplicationNotSupported {
 				t.Fatalf("a pipeline to a node at an unknown distance: %v", err)
 			}
+
 			for range 3 {
 				err := n1.AppendEntries("n2", to, &raft.AppendEntriesRequest{RPCHeader: header, Term: 1},
 					new(raft.AppendEntriesResponse))
@@ -190,11 +195,13 @@ func TestPipelineEndsAtARefusal(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+
 			p, err := n1.AppendEntriesPipeline("n2", to)
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer p.Close()
+
 			var answers atomic.Int32
 			go func() { // as raft does
 				select {
@@ -203,11 +210,13 @@ func TestPipelineEndsAtARefusal(t *testing.T) {
 				case <-t.Context().Done():
 				}
 			}()
+
 			sent := uint64(0)
 			for ; err == nil && sent < 1000; sent++ {
 				_, err = p.AppendEntries(&raft.AppendEntriesRequest{RPCHeader: header, Term: 1, PrevLogEntry: sent + 1,
 					Entries: []*raft.Log{{Index: sent + 2}}}, nil)
 			}
+
 			synctest.Wait()
 			if err == nil || sent < 10 {
 				t.Errorf("after %d requests: %v", sent, err)

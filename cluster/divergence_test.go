@@ -56,6 +56,7 @@ func inForkingCluster(t *testing.T, forked []string, test func(*testing.T, *fork
 			defer f.mu.Unlock()
 			f.ended[id] = err
 		}
+
 		fork := func(id string) func(*cluster.PeerOptions) {
 			return func(p *cluster.PeerOptions) {
 				if slices.Contains(forked, id) {
@@ -63,9 +64,11 @@ func inForkingCluster(t *testing.T, forked []string, test func(*testing.T, *fork
 				}
 			}
 		}
+
 		for _, id := range f.ids {
 			f.start(id, fork(id))
 		}
+
 		f.settle()
 		f.lead("n1")
 		f.addStandby(f.nodes["n1"], fork("n4"))
@@ -83,9 +86,11 @@ func (f *forkingCluster) wantEnded(ids ...string) {
 	ok := len(f.ended) == len(ids) &&
 		!slices.ContainsFunc(ids, func(id string) bool { return !errors.Is(f.ended[id], datadir.ErrDiverged) })
 	f.mu.Unlock()
+
 	if !ok {
 		f.t.Fatalf("these nodes have ended: %s; want %v", ended, ids)
 	}
+
 	for _, id := range ids {
 		f.stop(id)
 		if _, err := f.open(id); !errors.Is(err, datadir.ErrDiverged) {
@@ -128,15 +133,18 @@ func TestNoMajorityRefusesWrites(t *testing.T) {
 		if !errors.Is(err, divergence.ErrConflict) {
 			t.Errorf("a publish: %v", err)
 		}
+
 		for _, m := range leader.Members(t.Context()).Members {
 			if !strings.Contains(m.Stuck, "different entries") {
 				t.Errorf("the status of %s: %q", m.ID, m.Stuck)
 			}
 		}
+
 		for _, id := range []string{"n2", "n3"} { // silence is no agreement
 			f.nodes[id].Replica.Links().Suspend(errors.New("the test stops them"))
 			defer f.nodes[id].Replica.Links().Resume()
 		}
+
 		time.Sleep(3 * time.Second)
 		if err := leader.Status().Stuck; !errors.Is(err, divergence.ErrConflict) {
 			t.Errorf("while the others are silent: %v", err)
@@ -157,11 +165,13 @@ func TestInstallKeepsAnotherHistory(t *testing.T) {
 			}
 		}
 		defer away.Replica.WatchCommits()()
+
 		createTopic(t, leader.Replica, "fork.00")
 		rotate()
 		if err := away.Log.WaitSealed(t.Context(), 1); err != nil {
 			t.Fatal(err)
 		}
+
 		f.kill("n3")
 		for range 3 {
 			for range cluster.LogWindow {
@@ -169,6 +179,7 @@ func TestInstallKeepsAnotherHistory(t *testing.T) {
 			}
 			rotate()
 		}
+
 		f.stopAll()
 		f.start("n1")
 		f.start("n2")

@@ -56,15 +56,19 @@ func (n *faultyNet) dialer(from string) func(ctx context.Context, network, addre
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		to, _, _ := strings.Cut(address, ":")
 		line := [2]string{from, to}
+
 		n.mu.Lock()
 		defer n.mu.Unlock()
+
 		if n.down[line] {
 			return nil, errors.New("the test has cut this line")
 		}
+
 		c, err := n.f.network.DialContext(ctx, network, address)
 		if err != nil {
 			return nil, err
 		}
+
 		n.open[line] = append(n.open[line], c)
 		return &slowConn{c, n, line}, nil
 	}
@@ -135,6 +139,7 @@ func TestHintLeaderGone(t *testing.T) {
 			if now := n.Replica.Raft().CurrentTerm(); now != term+1 {
 				t.Errorf("it took from term %d to %d", term, now)
 			}
+
 			f.stop(string(old.id))
 			f.start(string(old.id))
 			f.ready(f.ids...)
@@ -158,10 +163,12 @@ func TestHintLivingLeader(t *testing.T) {
 				t.Fatalf("%s: leads %v, in term %d; it led in term %d", after, n.leads(), now, term)
 			}
 		}
+
 		for range 100 {
 			l.cut(string(n.id), string(cut.id), false)
 			time.Sleep(300 * time.Millisecond)
 		}
+
 		same("cut and dialed again")
 		time.Sleep(10 * time.Second)
 		l.cut(string(n.id), string(cut.id), false)
@@ -171,16 +178,19 @@ func TestHintLivingLeader(t *testing.T) {
 		if asked := cut.Replica.Hints(); asked != 0 {
 			t.Errorf("%s asked %d times to be elected, and the leader was there", cut.id, asked)
 		}
+
 		for range 40 { // a minute
 			l.cut(string(n.id), string(cut.id), true)
 			time.Sleep(700 * time.Millisecond)
 			l.cut(string(n.id), string(cut.id), false)
 			time.Sleep(800 * time.Millisecond)
 		}
+
 		same("down again and again")
 		if asked := cut.Replica.Hints(); asked < 1 || asked > 7 {
 			t.Errorf("%s asked %d times to be elected within a minute, want once in 10 s", cut.id, asked)
 		}
+
 		l.cut(string(n.id), string(cut.id), true)
 		time.Sleep(30 * time.Second)
 		same("down for good")
@@ -206,6 +216,7 @@ func TestHintTurns(t *testing.T) {
 					first.Replica.Raft().LastIndex(), b, last.id, last.Replica.Raft().LastIndex())
 			}
 		}
+
 		low, high := f.followers(n)[0], f.followers(n)[1]
 		turns(low, high)
 		l.cut(string(n.id), string(high.id), true)

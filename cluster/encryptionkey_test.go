@@ -21,6 +21,7 @@ func TestSealKeyFaults(t *testing.T) {
 				if !errors.Is(err, failpoint.ErrInjected) {
 					t.Fatalf("it started: %v", err)
 				}
+
 				f.startAll()
 				n := f.ready(f.ids...)
 				n.fill(t, createTopic(t, n.Replica, "orders"), 0, 3)

@@ -29,6 +29,7 @@ func TestHealthyClusterRaisesNoAlarm(t *testing.T) {
 				}
 				time.Sleep(pause)
 			}
+
 			f.start(down)
 			f.same()
 			if h, _ := f.nodes[down].Log.Head(); h.Installed != (time.Duration(rounds)*pause > time.Minute) {
@@ -36,6 +37,7 @@ func TestHealthyClusterRaisesNoAlarm(t *testing.T) {
 			}
 		}
 	}
+
 	for name, run := range map[string]func(*testing.T, *testCluster){
 		"catch-up from the log":  catchUp(4, time.Second),
 		"catch-up from segments": catchUp(10, 20*time.Second),
@@ -94,6 +96,7 @@ func TestFetchedMergeIsNoRepair(t *testing.T) {
 		if err := leader.Replica.Rotate(t.Context()); err != nil {
 			t.Fatal(err)
 		}
+
 		f.settle()
 		late := f.follower(leader)
 		resume := late.Log.PauseCompaction()
@@ -106,6 +109,7 @@ func TestFetchedMergeIsNoRepair(t *testing.T) {
 			}
 			f.settle()
 		}
+
 		resume()
 		eventually(t, "the node has the output", func() bool { return hasLayout(late.Replica.View(), late.Log) })
 		late.holds(t, p, 20)

@@ -49,8 +49,10 @@ func (r *Replica) ServeFences(add func(ctx context.Context, node string, f *prot
 func (r *Replica) offerFences(ctx context.Context) {
 	var work sync.WaitGroup
 	defer work.Wait()
+
 	changed, stop := r.WatchMetadata()
 	defer stop()
+
 	var offering sync.Map // the loops that run, by ancestor and node
 	for ctx.Err() == nil {
 		for _, a := range r.View().Ancestors() {
@@ -59,6 +61,7 @@ func (r *Replica) offerFences(ctx context.Context) {
 				if r.offerFor(a.Cluster) == nil || m.Peer == "" {
 					continue
 				}
+
 				if _, runs := offering.LoadOrStore(key, true); !runs {
 					work.Go(func() {
 						defer offering.Delete(key)
@@ -96,6 +99,7 @@ func (r *Replica) offerLoop(ctx context.Context, old string, to Node) {
 			logged = refusal.Text
 			r.options.Logger.Warn("the old cluster does not take its fence", "old", old, "peer", to.ID, "reason", logged)
 		}
+
 		pause := offerEvery
 		if o.Gone || refusal != nil && refusal.Code == protocol.CodeWrongCluster {
 			pause = offerGoneEvery
@@ -110,10 +114,12 @@ func (r *Replica) offerLoop(ctx context.Context, old string, to Node) {
 func (r *Replica) offer(ctx context.Context, f *protocol.Fence, to Node) (refusal *protocol.Error, err error) {
 	ctx, cancel := context.WithTimeout(ctx, offerTimeout)
 	defer cancel()
+
 	c, err := r.network.links.Dial(ctx, to.ID, to.Address, fenceLink)
 	if err != nil {
 		return nil, err
 	}
+
 	answer, err := control.Exchange(ctx, c, f)
 	switch a := answer.(type) {
 	case *protocol.OK:

@@ -78,6 +78,7 @@ func (f *figures) Collect(ch chan<- prometheus.Metric) {
 	if g.node.Running() == nil {
 		return
 	}
+
 	gauge := func(d *prometheus.Desc, v float64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
 	}
@@ -95,14 +96,17 @@ func (f *figures) Collect(ch chan<- prometheus.Metric) {
 		gauge(f.unerased, age.Seconds())
 		f.collectTier(ch, status.Leader != "", leads)
 	}
+
 	if status.Ready && status.Leader != "" {
 		gauge(f.unfenced, float64(len(unfenced(g.View()))))
 	}
+
 	if status.Leader != "" {
 		committed := g.node.LastApplicable(g.node.CommitIndex())
 		applied := g.fsm.applied()
 		gauge(f.applyLag, float64(max(committed, applied)-applied))
 	}
+
 	if s := g.archiver.Status(); s != nil {
 		gauge(f.archiveFailing, map[bool]float64{true: 1}[s.Error != ""])
 		if leads && s.Restorable > 0 {
@@ -114,11 +118,13 @@ func (f *figures) Collect(ch chan<- prometheus.Metric) {
 			gauge(f.archiveGap, float64(max(s.GapTo.UnixMilli(), 0))/1000)
 		}
 	}
+
 	followed := later(g.node.Raft().LastContact(), g.opened) // on a leader: shortly before it was elected
 	if !leads {
 		gauge(f.leaderContact, time.Since(followed).Seconds())
 		return
 	}
+
 	gauge(f.leaderContact, 0)
 	for _, s := range g.node.Servers() {
 		if node := string(s.ID); node != g.options.NodeID && g.network.progress != nil {
@@ -137,6 +143,7 @@ func (f *figures) collectTier(ch chan<- prometheus.Metric, hasLeader, leads bool
 	if s == nil {
 		return
 	}
+
 	send := func(d *prometheus.Desc, kind prometheus.ValueType, v uint64) {
 		ch <- prometheus.MustNewConstMetric(d, kind, float64(v))
 	}
@@ -149,6 +156,7 @@ func (f *figures) collectTier(ch chan<- prometheus.Metric, hasLeader, leads bool
 	if hasLeader {
 		send(f.tierBytes, prometheus.GaugeValue, s.Bytes)
 	}
+
 	if leads && g.offloader != nil && !g.archiver.Halted() {
 		send(f.tierBacklog, prometheus.GaugeValue, s.BacklogBytes)
 	}

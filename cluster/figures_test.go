@@ -14,6 +14,7 @@ func gauge(t *testing.T, r *prometheus.Registry, name, peer string) (value float
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, f := range families {
 		if f.GetName() != name {
 			continue
@@ -25,6 +26,7 @@ func gauge(t *testing.T, r *prometheus.Registry, name, peer string) (value float
 			}
 		}
 	}
+
 	return 0, false
 }
 
@@ -40,6 +42,7 @@ func TestRaftFigures(t *testing.T) {
 				t.Errorf("%s of %s, peer %q: %v, found %t, want %v to %v", name, node, peer, got, found, low, high)
 			}
 		}
+
 		var down string
 		for _, id := range f.ids {
 			want(id, "waxwing_raft_apply_lag_entries", "", 0, 0)
@@ -49,6 +52,7 @@ func TestRaftFigures(t *testing.T) {
 				want(id, "waxwing_raft_leader", "", 1, 1)
 				continue
 			}
+
 			down = id
 			want(id, "waxwing_raft_leader", "", 0, 0)
 			want(string(n.id), "waxwing_raft_peer_contact_seconds", id, 0, 1)
@@ -57,10 +61,12 @@ func TestRaftFigures(t *testing.T) {
 				t.Errorf("%s does not lead, and says how the leader is", id)
 			}
 		}
+
 		f.stop(down)
 		for i := range 30 { // one after the other, each an entry of its own
 			n.fill(t, p, 20+i, 21+i)
 		}
+
 		time.Sleep(20 * time.Second)
 		want(string(n.id), "waxwing_raft_peer_contact_seconds", down, 20, 30)
 		want(string(n.id), "waxwing_raft_peer_lag_entries", down, 30, 60)

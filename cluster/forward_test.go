@@ -83,11 +83,13 @@ func (p *forwardNet) setUp(id raft.ServerID, queueBytes int) *forwarder {
 		}
 		f(cmd, done, pass)
 	}
+
 	fresh := func() (propose.AuthVersion, uint64) {
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		return n.auth, group().View().Applied()
 	}
+
 	server := forwardServer(toGroup)
 	server.CurrentAuth, server.AwaitReady = fresh, func(context.Context) bool { return n.lead() == nil }
 	n.links = peer.New(peer.Options{Node: string(id), Identity: p.pki.Source(string(id)), Dial: n.dial,
@@ -100,6 +102,7 @@ func (p *forwardNet) setUp(id raft.ServerID, queueBytes int) *forwarder {
 	if err != nil {
 		p.t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 2)
 	go func() { done <- n.links.Serve(ctx, l) }()
@@ -110,6 +113,7 @@ func (p *forwardNet) setUp(id raft.ServerID, queueBytes int) *forwarder {
 			p.t.Error(err)
 		}
 	})
+
 	p.queues[id] = n
 	return n
 }
@@ -259,6 +263,7 @@ func resultText(err error) string {
 	case !ok:
 		return "no outcome: " + err.Error()
 	}
+
 	for name, reason := range map[string]error{"not leader": propose.ErrNotLeader, "no leader": propose.ErrNoLeader,
 		"link lost": propose.ErrLinkLost, "stale": propose.ErrStaleAuth,
 		"overloaded": propose.ErrOverloaded, "shutdown": propose.ErrShutdown, "lost": propose.ErrLeadershipLost,
@@ -267,6 +272,7 @@ func resultText(err error) string {
 			return o.Outcome.String() + ": " + name
 		}
 	}
+
 	return o.Outcome.String() + ": " + err.Error()
 }
 
@@ -285,22 +291,27 @@ func TestForward(t *testing.T) {
 		if err := p.nodes[follower.id].Replica.WaitApplied(t.Context(), created.index); err != nil {
 			t.Fatal(err)
 		}
+
 		if _, ok := p.nodes[follower.id].Replica.View().Topic("orders"); !ok {
 			t.Error("the follower has applied the index and has no topic")
 		}
+
 		var r replies
 		for i := range 5000 {
 			follower.submit(&r, want.Partitions[0], i)
 		}
+
 		synctest.Wait()
 		for len(r.all()) < 5000 {
 			time.Sleep(10 * time.Millisecond)
 		}
+
 		r.wantInOrder(t, 5000)
 		again := follower.ask(propose.AuthVersion{}, publish(want.Partitions[0], 1, 4999, smallBody(4999)))
 		if again.err != nil || again.result.Status != state.StatusDuplicate || again.result.Offset != 4999 {
 			t.Errorf("a repeat: %+v", again)
 		}
+
 		no := follower.ask(propose.AuthVersion{}, publish(want.Partitions[0], 1, 9999, smallBody(1)))
 		if no.err != nil || no.result.Status != state.StatusSequence {
 			t.Errorf("a gap in the sequence: %+v", no)
@@ -320,6 +331,7 @@ func (n *forwarder) withhold() (proposed func() int, release func()) {
 			mu.Lock()
 			count++
 			mu.Unlock()
+
 			pass(cmd, func(r state.Result, index uint64, err error) {
 				mu.Lock()
 				defer mu.Unlock()
@@ -331,6 +343,7 @@ func (n *forwarder) withhold() (proposed func() int, release func()) {
 			})
 		}
 	})
+
 	return func() int { mu.Lock(); defer mu.Unlock(); return count }, func() {
 		mu.Lock()
 		defer mu.Unlock()
@@ -353,13 +366,16 @@ func TestForwardCut(t *testing.T) {
 			follower.submit(&r, part, i)
 			synctest.Wait()
 		}
+
 		for i := 4; i < 10; i++ {
 			follower.submit(&r, part, i)
 		}
+
 		synctest.Wait()
 		if n := proposed(); n != 4 || len(r.all()) != 0 {
 			t.Fatalf("%d commands are proposed, %d answered; want 4 and 0", n, len(r.all()))
 		}
+
 		follower.cut()
 		synctest.Wait()
 		release()
@@ -368,6 +384,7 @@ func TestForwardCut(t *testing.T) {
 		if len(list) != 10 {
 			t.Fatalf("%d answers", len(list))
 		}
+
 		for i, a := range list {
 			want := "unknown: link lost"
 			if i >= 4 {
@@ -377,12 +394,14 @@ func TestForwardCut(t *testing.T) {
 				t.Errorf("answer %d: command %d: %s, want %s", i, a.n, resultText(a.err), want)
 			}
 		}
+
 		for i := range 4 {
 			if a := follower.ask(propose.AuthVersion{}, publish(part, 1, uint64(i), smallBody(i))); a.err != nil ||
 				a.result.Status != state.StatusDuplicate || a.result.Offset != topic.Offset(i) {
 				t.Errorf("repeat of %d: %+v", i, a)
 			}
 		}
+
 		p.settle(p.nodes[leader.id])
 		p.nodes[leader.id].holds(t, part, 10)
 	})
@@ -433,6 +452,7 @@ func TestForwardNoLeader(t *testing.T) {
 			func(_ *forwardNet, l, f *forwarder) { f.followAt(l.id, "nowhere") },
 			func(_ *forwardNet, l, f *forwarder) { f.follow(l.id) }, "ok"},
 	}
+
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
 			inForwardNet(t, []raft.ServerID{"n1", "n2"}, func(t *testing.T, p *forwardNet) {
@@ -446,6 +466,7 @@ func TestForwardNoLeader(t *testing.T) {
 				for i := range 3 {
 					follower.submit(&r, part, i)
 				}
+
 				time.Sleep(9 * time.Second)
 				if len(r.all()) > 0 {
 					t.Fatalf("answered after 9 s: %v", r.all())
@@ -453,17 +474,21 @@ func TestForwardNoLeader(t *testing.T) {
 				if test.after != nil {
 					test.after(p, leader, follower)
 				}
+
 				for len(r.all()) < 3 && time.Since(start) < time.Minute {
 					time.Sleep(100 * time.Millisecond)
 				}
+
 				if took := time.Since(start); took > 10*time.Second+200*time.Millisecond {
 					t.Errorf("it took %v", took)
 				}
+
 				for i, a := range r.all() {
 					if a.n != i || resultText(a.err) != test.want {
 						t.Errorf("answer %d: command %d: %s, want %s", i, a.n, resultText(a.err), test.want)
 					}
 				}
+
 				p.settle(p.nodes[leader.id])
 				p.nodes[leader.id].holds(t, part, map[bool]int{true: 3}[test.want == "ok"])
 			})
@@ -526,18 +551,21 @@ func TestForwardBadCommands(t *testing.T) {
 			good(1), make([]byte, protocol.ForwardCommandBytesMax+1)} {
 			follower.Submit(propose.AuthVersion{}, cmd, r.done(i))
 		}
+
 		follower.follow(leader.id)
 		time.Sleep(time.Second)
 		got := map[int]string{}
 		for _, a := range r.all() {
 			got[a.n] = resultText(a.err)
 		}
+
 		malformed, version := "rejected: malformed", "rejected: version"
 		want := map[int]string{0: "ok", 1: malformed, 2: malformed, 3: malformed, 4: malformed, 5: version, 6: version,
 			7: "ok", 8: "rejected: refused"}
 		if d := cmp.Diff(want, got); d != "" {
 			t.Error(d)
 		}
+
 		p.settle(p.nodes[leader.id])
 		p.nodes[leader.id].holds(t, part, 2)
 	})
@@ -557,12 +585,14 @@ func TestForwardPressure(t *testing.T) {
 		var r replies
 		submitted := make(chan int, count)
 		body := []byte(strings.Repeat("x", size))
+
 		go func() {
 			for i := range count {
 				slow.Submit(propose.AuthVersion{}, publish(part, 1, uint64(i), body), r.done(i))
 				submitted <- i
 			}
 		}()
+
 		time.Sleep(5 * time.Second)
 		if n := len(submitted); n < queueBytes/size/2 || n > queueBytes/size {
 			t.Errorf("%d commands of %d bytes were taken, the queue has %d bytes", n, size, queueBytes)
@@ -570,6 +600,7 @@ func TestForwardPressure(t *testing.T) {
 		if n := proposed(); n < 4 || n > (4<<20)/size+1 {
 			t.Errorf("the leader took %d commands of %d bytes without an answer", n, size)
 		}
+
 		release()
 		for len(r.all()) < count {
 			time.Sleep(10 * time.Millisecond)
@@ -586,6 +617,7 @@ func TestForwardGarbage(t *testing.T) {
 		proposed, release := leader.withhold()
 		release()
 		good := protocol.AppendFrame(nil, &protocol.Forward{Commands: [][]byte{publish(part, 1, 0, smallBody(0))}}, 0)
+
 		for name, bytes := range map[string][]byte{
 			"noise":                  []byte("GET / HTTP/1.1\r\n\r\n"),
 			"a length that lies":     {0xff, 0xff, 0xff, 0xff},
@@ -600,6 +632,7 @@ func TestForwardGarbage(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			c.Write(bytes)
 			c.SetReadDeadline(time.Now().Add(11 * time.Second))
 			if n, err := c.Read(make([]byte, 1)); n > 0 || errors.Is(err, context.DeadlineExceeded) || err == nil {
@@ -610,6 +643,7 @@ func TestForwardGarbage(t *testing.T) {
 			}
 			c.Close()
 		}
+
 		if n := proposed(); n != 0 {
 			t.Errorf("%d commands were proposed", n)
 		}
@@ -629,10 +663,12 @@ func fake(t *testing.T, bytes []byte) (_ *forwarder, end func()) {
 				c.Read(make([]byte, 1)) // the other side must end it
 			}
 		}}})
+
 	l, err := p.network.Listen(address("n1"))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	served := make(chan error, 1)
 	go func() { served <- links.Serve(context.Background(), l) }()
 	f := p.setUp("n2", 64<<20)
@@ -654,6 +690,7 @@ func TestForwardAnswers(t *testing.T) {
 		return protocol.AppendFrame(nil, &protocol.Forwarded{Answers: answers}, 0)
 	}
 	lost := []string{"unknown: link lost", "unknown: link lost"}
+
 	for name, test := range map[string]struct {
 		bytes []byte
 		want  []string
@@ -691,17 +728,20 @@ func TestForwardAnswers(t *testing.T) {
 				for i := range 2 {
 					f.Submit(propose.AuthVersion{}, fmt.Append(nil, i), r.done(i))
 				}
+
 				f.follow("n1")
 				time.Sleep(time.Second)
 				f.loseLeader()
 				time.Sleep(10 * time.Second)
 				var got []string
+
 				for i, a := range r.all() {
 					if a.n != i {
 						t.Errorf("answer %d is to command %d", i, a.n)
 					}
 					got = append(got, resultText(a.err))
 				}
+
 				if d := cmp.Diff(test.want, got); d != "" {
 					t.Error(d)
 				}
@@ -721,11 +761,13 @@ func TestForwardDialHangs(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer silent.Close()
+
 		go func() {
 			if c, err := silent.Accept(); err == nil {
 				t.Cleanup(func() { c.Close() })
 			}
 		}()
+
 		follower.followAt(leader.id, "silent")
 		var r replies
 		follower.submit(&r, part, 0)
@@ -744,22 +786,26 @@ func TestForwardShutdown(t *testing.T) {
 		go f.Run(ctx)
 		var r replies
 		submitted := make(chan int, 20)
+
 		go func() {
 			for i := range 20 { // the queue has room for some
 				f.Submit(propose.AuthVersion{}, make([]byte, 100), r.done(i))
 				submitted <- i
 			}
 		}()
+
 		synctest.Wait()
 		if n := len(submitted); n != 6 {
 			t.Errorf("%d commands fit", n)
 		}
+
 		cancel()
 		synctest.Wait()
 		list := r.all()
 		if len(list) != 20 {
 			t.Fatalf("%d answers", len(list))
 		}
+
 		for _, a := range list {
 			if resultText(a.err) != "rejected: shutdown" {
 				t.Errorf("%d: %s", a.n, resultText(a.err))
@@ -810,9 +856,11 @@ func TestForwardLeaderMoves(t *testing.T) {
 					follower.submit(&r, part, i)
 					synctest.Wait()
 				}
+
 				for i := 4; i < 10; i++ {
 					follower.submit(&r, part, i)
 				}
+
 				if err := p.nodes[leader.id].Replica.Raft().LeadershipTransferToServer(next,
 					raft.ServerAddress(next)).Error(); err != nil {
 					t.Fatal(err)
@@ -820,12 +868,14 @@ func TestForwardLeaderMoves(t *testing.T) {
 				if now := p.leader().id; now != next {
 					t.Fatalf("%s leads, not %s", now, next)
 				}
+
 				follower.follow(next)
 				time.Sleep(after)
 				synctest.Wait()
 				if n := len(r.all()); want == "ok" && n > 0 || want != "ok" && n != 10 {
 					t.Errorf("%d answers before the old leader spoke", n)
 				}
+
 				release()
 				time.Sleep(time.Second)
 				for i, a := range r.all() {
@@ -837,6 +887,7 @@ func TestForwardLeaderMoves(t *testing.T) {
 						t.Errorf("answer %d: command %d: %s, want %s", i, a.n, resultText(a.err), expect)
 					}
 				}
+
 				p.settle(p.nodes[next])
 				p.nodes[next].holds(t, part, 10)
 			})
@@ -854,11 +905,13 @@ func TestForwardToItself(t *testing.T) {
 		for i := range 5 {
 			leader.submit(&r, part, i)
 		}
+
 		leader.loseLeader()
 		synctest.Wait()
 		for i := 5; i < 10; i++ {
 			leader.submit(&r, part, i)
 		}
+
 		leader.follow(leader.id)
 		synctest.Wait()
 		r.wantInOrder(t, 10)
@@ -866,16 +919,19 @@ func TestForwardToItself(t *testing.T) {
 			raft.ServerAddress(other.id)).Error(); err != nil {
 			t.Fatal(err)
 		}
+
 		p.leader()
 		_, release := leader.withhold()
 		for i := 10; i < 15; i++ { // it believes that it leads; raft refuses
 			leader.submit(&r, part, i)
 		}
+
 		synctest.Wait()
 		leader.loseLeader()
 		for i := 15; i < 20; i++ {
 			leader.submit(&r, part, i)
 		}
+
 		synctest.Wait()
 		release()
 		leader.follow(leader.id) // once more
@@ -883,6 +939,7 @@ func TestForwardToItself(t *testing.T) {
 		if n := len(r.all()); n != 10 {
 			t.Errorf("%d answers", n)
 		}
+
 		leader.follow(other.id)
 		time.Sleep(time.Second)
 		r.wantInOrder(t, 20)

@@ -30,6 +30,7 @@ func benchForwarder(b *testing.B, g *cluster.Replica) *propose.Queue {
 	if err != nil {
 		b.Fatal(err)
 	}
+
 	o := queueOptions(new(leader.Source), 64<<20)
 	o.Links = here
 	o.Leader.Set(leader.Info{Node: peer.Node{ID: "n1", Address: l.Addr().String()}})
@@ -38,6 +39,7 @@ func benchForwarder(b *testing.B, g *cluster.Replica) *propose.Queue {
 	done := make(chan error, 2)
 	go func() { done <- there.Serve(ctx, l) }()
 	go func() { f.Run(ctx); done <- nil }()
+
 	b.Cleanup(func() {
 		cancel()
 		if err := errors.Join(there.Shutdown(context.Background()), here.Shutdown(context.Background()), <-done,
@@ -74,6 +76,7 @@ func benchPublish(b *testing.B, part topic.PartitionID, inFlight int, submit fun
 	for i := range bodies {
 		bodies[i] = make([]byte, 256)
 	}
+
 	// 256 batches in flight are more than the 64 that one producer may have: each has a producer of its own.
 	room := make(chan struct{}, inFlight)
 	failed := make(chan error, 1)
@@ -85,6 +88,7 @@ func benchPublish(b *testing.B, part topic.PartitionID, inFlight int, submit fun
 		cmd := publish(part, byte(who), sequence[who], bodies...)
 		sequence[who] += perBatch
 		i++
+
 		submit(cmd, func(r state.Result, _ uint64, err error) {
 			if err != nil || r.Status != state.StatusOK {
 				select {
@@ -95,9 +99,11 @@ func benchPublish(b *testing.B, part topic.PartitionID, inFlight int, submit fun
 			<-room
 		})
 	}
+
 	for range inFlight {
 		room <- struct{}{}
 	}
+
 	select {
 	case err := <-failed:
 		b.Fatal(err)

@@ -38,9 +38,11 @@ func (p *testProducer) write(count int, random *rand.Rand) {
 		for i := range burst {
 			p.submit(propose.AuthVersion{}, publish(p.part, p.producer, uint64(acked+i), p.body(acked+i)), r.done(i))
 		}
+
 		for len(r.all()) < burst {
 			time.Sleep(5 * time.Millisecond)
 		}
+
 		good := true
 		for i, x := range r.all() {
 			if x.n != i {
@@ -49,15 +51,18 @@ func (p *testProducer) write(count int, random *rand.Rand) {
 			if x.err == nil && !x.result.Status.Done() && x.result.Status != state.StatusSequence {
 				p.t.Errorf("producer %d: %+v", p.producer, x.result)
 			}
+
 			what := resultText(x.err)
 			if x.err == nil {
 				what = x.result.Status.String()
 			}
+
 			p.outcomes[what]++
 			if good = good && x.err == nil && x.result.Status.Done(); good {
 				acked++
 			}
 		}
+
 		time.Sleep(time.Duration(20+random.IntN(300)) * time.Millisecond)
 	}
 }
@@ -76,6 +81,7 @@ func (n *forwardNet) followLeaders(ctx context.Context) (wait func()) {
 			}
 		})
 	}
+
 	return work.Wait
 }
 
@@ -97,6 +103,7 @@ func forwardUnderFaults(t *testing.T, p *forwardNet, seed uint64) {
 	told := p.followLeaders(ctx)
 	var testProducers []*testProducer
 	var work sync.WaitGroup
+
 	for i, id := range p.ids {
 		p.queues[id].set(func(n *forwarder) { // time in which a link can be cut
 			n.propose = func(cmd []byte, done propose.Done, pass func([]byte, propose.Done)) {
@@ -108,17 +115,20 @@ func forwardUnderFaults(t *testing.T, p *forwardNet, seed uint64) {
 		testProducers = append(testProducers, a)
 		work.Go(func() { a.write(count, rand.New(rand.NewPCG(seed, uint64(i)))) })
 	}
+
 	written := make(chan struct{})
 	go func() {
 		work.Wait()
 		close(written)
 	}()
+
 	p.disturb(rand.New(rand.NewPCG(seed, 100)), written)
 	stop()
 	told()
 	for _, a := range testProducers {
 		t.Logf("seed %d, producer %d: %v", seed, a.producer, a.outcomes)
 	}
+
 	p.settle(p.nodes["n1"], p.nodes["n2"], p.nodes["n3"])
 	for _, id := range p.ids {
 		p.nodes[id].checkProduced(t, part, testProducers, count)
@@ -135,6 +145,7 @@ func (n *forwardNet) disturb(random *rand.Rand, done <-chan struct{}) {
 			cut = ""
 		}
 	}
+
 	for {
 		select {
 		case <-done:
@@ -142,6 +153,7 @@ func (n *forwardNet) disturb(random *rand.Rand, done <-chan struct{}) {
 			return
 		case <-time.After(time.Duration(20+random.IntN(400)) * time.Millisecond):
 		}
+
 		victim := n.ids[random.IntN(len(n.ids))]
 		switch what := random.IntN(4); {
 		case what == 0 || cut != "":
@@ -165,16 +177,19 @@ func (m *member) checkProduced(t *testing.T, p topic.PartitionID, testProducers 
 	if end != topic.Offset(count*len(testProducers)) {
 		t.Errorf("%s holds %d records, want %d", m.id, end, count*len(testProducers))
 	}
+
 	for at := topic.Offset(0); at < end; {
 		data, after, _, err := m.Log.Read(p, at, 1<<20, nil)
 		if err != nil || after == at {
 			t.Fatalf("%s: read at %d: %d, %v", m.id, at, after, err)
 		}
+
 		var b batch.Batch
 		for len(data) > 0 {
 			if data, err = batch.Parse(data, &b); err != nil {
 				t.Fatal(err)
 			}
+
 			var r batch.Record
 			for c := batch.Records(b.Records); c.Next(&r); {
 				a := testProducers[b.Producer[0]-1]
@@ -184,6 +199,7 @@ func (m *member) checkProduced(t *testing.T, p topic.PartitionID, testProducers 
 				next[a.producer]++
 			}
 		}
+
 		at = after
 	}
 }

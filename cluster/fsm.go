@@ -78,8 +78,10 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	if f.committed != nil {
 		f.committed()
 	}
+
 	f.applying.Lock()
 	defer f.applying.Unlock()
+
 	answers := make([]any, len(logs))
 	var change state.Change
 	for i, l := range logs {
@@ -93,12 +95,14 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 		if f.broken == nil {
 			f.broken = f.applyOne(l, &change)
 		}
+
 		if f.broken != nil {
 			answers[i] = f.broken
 			continue
 		}
 		answers[i] = applied{l.Index, append([]state.Result(nil), f.effects.Results...)}
 	}
+
 	if f.broken == nil && len(logs) > 0 {
 		f.clock.Applied(f.machine.View().TimeMs(), f.leads())
 		f.advance(logs[len(logs)-1].Index, change)
@@ -119,11 +123,13 @@ func (f *fsm) applyOne(l *raft.Log, change *state.Change) error {
 	if err == nil {
 		err = f.store(l)
 	}
+
 	if err != nil {
 		err = fmt.Errorf("apply entry %d: %w", l.Index, err)
 		f.fail(err)
 		return err
 	}
+
 	f.history.Add(f.machine.View())
 	*change |= f.effects.Change
 	return nil
@@ -134,6 +140,7 @@ func (f *fsm) store(l *raft.Log) (err error) {
 	if err := f.dir.Upgrade(f.machine.View().ClusterVersion()); err != nil {
 		return err
 	}
+
 	f.replayed.Add(uint64(len(l.Data)))
 	if f.batches, err = StoreEffects(f.log, f.machine.View(), &f.effects, f.batches); err != nil {
 		return err
@@ -165,6 +172,7 @@ func (f *fsm) rotate(l *raft.Log) error {
 func (f *fsm) advance(index uint64, change state.Change) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	f.index = index
 	if f.grown != nil {
 		close(f.grown)
@@ -173,6 +181,7 @@ func (f *fsm) advance(index uint64, change state.Change) {
 	if change == 0 {
 		return
 	}
+
 	for w := range f.watchers {
 		tick.Wake(w)
 	}
@@ -189,8 +198,10 @@ func (f *fsm) wait(ctx context.Context, index uint64) error {
 		if f.grown == nil {
 			f.grown = make(chan struct{})
 		}
+
 		grown := f.grown
 		f.mu.Unlock()
+
 		select {
 		case <-grown:
 		case <-ctx.Done():
@@ -211,9 +222,11 @@ func (f *fsm) watch() (<-chan struct{}, func()) {
 	w := make(chan struct{}, 1)
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	if f.watchers == nil {
 		f.watchers = map[chan struct{}]struct{}{}
 	}
+
 	f.watchers[w] = struct{}{}
 	return w, func() {
 		f.mu.Lock()
@@ -252,6 +265,7 @@ func (f *fsm) restore() error {
 	if !ok {
 		return errors.New("restore: there is no sealed segment")
 	}
+
 	if err := f.restoreFrom(h); errors.Is(err, state.ErrVersion) {
 		return fmt.Errorf("take the state from segment %d: %w", h.Number, err)
 	} else if err != nil {
@@ -273,6 +287,7 @@ func (f *fsm) restoreFrom(h storage.Head) error {
 	if f.members, _, err = raftnode.ParseMembers(h.Point.Meta); err != nil {
 		return err
 	}
+
 	f.machine = m
 	f.index = h.Point.Index
 	f.history.Reset(m.View())
@@ -298,12 +313,15 @@ func (f *fsm) install(li *storage.Listing) error {
 	if f.broken != nil {
 		return f.broken
 	}
+
 	members, _, err := raftnode.ParseMembers(li.Point.Meta)
 	if err != nil {
 		return err
 	}
+
 	f.applying.Lock()
 	defer f.applying.Unlock()
+
 	var m *state.Machine
 	err = f.log.Install(li, func(chunks iter.Seq2[[]byte, error]) (ranges []storage.PartitionRange, err error) {
 		if m, err = RestoreState(f.limits, chunks, li.Point.Index, li.Head()); err != nil {
@@ -318,6 +336,7 @@ func (f *fsm) install(li *storage.Listing) error {
 		f.logger.Error("install", "error", err)
 		return err
 	}
+
 	f.raftLog.AllowWipe(li.Point.Index)
 	f.machine.Adopt(m)
 	f.history.Reset(m.View())

@@ -25,25 +25,30 @@ func writeAndSay(dir string) int {
 	if err != nil {
 		return 1
 	}
+
 	say := func(what string) { _, _ = os.Stdout.WriteString("MARK " + what + "\n") }
 	say("begin")
 	for i := range uint64(fsyncWrites) {
 		if s.StoreLog(entryAt(i+1)) != nil {
 			return 1
 		}
+
 		say("append")
 		if s.SetUint64([]byte("CurrentTerm"), i) != nil {
 			return 1
 		}
+
 		say("term")
 		if s.Set([]byte("LastVoteCand"), []byte{byte(i)}) != nil {
 			return 1
 		}
 		say("vote")
 	}
+
 	if s.DeleteRange(fsyncWrites, fsyncWrites) != nil {
 		return 1
 	}
+
 	say("cut")
 	if s.Close() != nil {
 		return 1
@@ -58,6 +63,7 @@ func TestR09FsyncPerWrite(t *testing.T) {
 	if err != nil {
 		t.Skipf("R-09: %v", err)
 	}
+
 	trace := filepath.Join(t.TempDir(), "trace")
 	cmd := exec.CommandContext(t.Context(), strace, "-f", "-qq", "-e", "signal=none", "-e",
 		"trace=write,fsync,fdatasync,msync,sync_file_range", "-o", trace, os.Args[0])
@@ -68,10 +74,12 @@ func TestR09FsyncPerWrite(t *testing.T) {
 		}
 		t.Fatalf("%v: %s", err, out)
 	}
+
 	text, err := os.ReadFile(trace)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	seen := map[string]int{}
 	for what, synced := range syncsBefore(string(text)) {
 		for i, n := range synced {
@@ -84,6 +92,7 @@ func TestR09FsyncPerWrite(t *testing.T) {
 			t.Error("the first append did not sync both the file and its folder")
 		}
 	}
+
 	if n := strings.Count(string(text), "fdatasync("); n < fsyncWrites-1 {
 		t.Errorf("%d syncs left out the times of the file, want one for each append but the first", n)
 	}
@@ -104,15 +113,18 @@ func syncsBefore(trace string) map[string][]int {
 		if syncDone.MatchString(line) {
 			syncs++
 		}
+
 		_, mark, ok := strings.Cut(line, `write(1, "MARK `)
 		if !ok {
 			continue
 		}
+
 		what, _, _ := strings.Cut(mark, `\n`)
 		if begun {
 			marks[what] = append(marks[what], syncs)
 		}
 		begun, syncs = true, 0
 	}
+
 	return marks
 }

@@ -17,14 +17,17 @@ func FuzzNodeFile(f *testing.F) {
 	if len(seeds) != 10 {
 		f.Fatalf("%d seeds", len(seeds))
 	}
+
 	for _, s := range seeds {
 		f.Add([]byte(s))
 	}
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		dir := t.TempDir()
 		if err := os.WriteFile(filepath.Join(dir, "node.json"), b, 0o600); err != nil {
 			t.Fatal(err)
 		}
+
 		d, err := datadir.Lock(dir, "n1")
 		if err == nil {
 			d.Close()
@@ -33,6 +36,7 @@ func FuzzNodeFile(f *testing.F) {
 			}
 			return // of a first start that was interrupted; its parts are noted in the file
 		}
+
 		if now, _ := os.ReadFile(filepath.Join(dir, "node.json")); !bytes.Equal(now, b) {
 			t.Errorf("%q was changed to %q", b, now)
 		}

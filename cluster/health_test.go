@@ -88,26 +88,31 @@ func TestStuckLeaderYields(t *testing.T) {
 		leader, p := f.startWithRecords()
 		failpoint.Arm("storage.write", failpoint.Hang, 1) // on whatever node comes first
 		defer failpoint.Disarm()
+
 		for i := range 100 {
 			leader.Replica.Propose(publish(p, 1, uint64(20+i), smallBody(20+i)), func(state.Result, uint64, error) {})
 			time.Sleep(50 * time.Millisecond)
 		}
+
 		stuck := leader
 		for _, m := range f.nodes {
 			if m.Replica.View().Applied() < stuck.Replica.View().Applied() {
 				stuck = m
 			}
 		}
+
 		if stuck != leader && leader.Replica.Raft().State() == raft.Leader {
 			if err := leader.Replica.Raft().LeadershipTransferToServer(stuck.id,
 				raftnode.Address(string(stuck.id), f.address(string(stuck.id)))).Error(); err != nil {
 				t.Fatal(err)
 			}
 		}
+
 		time.Sleep(10 * time.Second)
 		if id, _ := stuck.Replica.Leader(); id == "" || id == string(stuck.id) {
 			t.Errorf("%s applies nothing, and %q leads", stuck.id, id)
 		}
+
 		failpoint.Disarm()
 		f.same()
 	})

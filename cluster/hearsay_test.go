@@ -53,6 +53,7 @@ func TestRemovedNodeIsNeverBelieved(t *testing.T) {
 					return lie
 				})
 			}}})
+
 		for _, when := range []string{"after the removal", "after a restart"} {
 			f.kill("n3")
 			time.Sleep(10 * time.Second)
@@ -61,6 +62,7 @@ func TestRemovedNodeIsNeverBelieved(t *testing.T) {
 					t.Fatalf("%s: a link of purpose %v: %v", when, key.Purpose, err)
 				}
 			}
+
 			f.stop("n1")
 			f.start("n1")
 			f.start("n3")
@@ -104,6 +106,7 @@ func withStandby(t *testing.T, test func(t *testing.T, w *watchedCluster, leader
 				t.Errorf("%s follows %q in term %d, want %s in term %d", id, s.Leader, s.Term, leader.id, term)
 			}
 		}
+
 		w.kill(string(leader.id))
 		w.ready(w.running()...)
 	})
@@ -119,6 +122,7 @@ func TestStandbyLeadsNoVoter(t *testing.T) {
 				r.RPCHeader = h
 				return wire.AppendEntries(to, at, &r, new(raft.AppendEntriesResponse))
 			}
+
 			_ = send(raft.AppendEntriesRequest{LeaderCommitIndex: 1 << 60}) // a voter that believes it never votes again
 			for what, err := range map[string]error{
 				"a heartbeat": send(raft.AppendEntriesRequest{Term: term}),
@@ -163,6 +167,7 @@ func TestStandbyForwardsOnlyData(t *testing.T) {
 			publish(p, 1, 0, smallBody(0))); err != nil || !r.Status.Done() {
 			t.Errorf("a publish: %+v, %v", r, err)
 		}
+
 		for principal, allowed := range map[string]bool{"broker/n4": true, "broker/n1": false, "client/broker/n4": false} {
 			c := state.Certificate{Principal: "spiffe://test.example/" + principal}
 			renewal := state.Encode(&state.IssueCertificate{Certificate: c, Previous: c})
@@ -170,19 +175,23 @@ func TestStandbyForwardsOnlyData(t *testing.T) {
 				t.Errorf("the renewal of %s: %v", principal, err)
 			}
 		}
+
 		if len(standby.Replica.TicketSecrets()) > 0 {
 			t.Error("with a ticket key, the standby can resume a session as an admin")
 		}
+
 		policy := state.Encode(&state.SetPolicy{Document: []byte("bindings: []"), By: "admin"})
 		_, _, err := standby.Replica.SubmitAndWait(t.Context(), cluster.AuthVersion{}, policy)
 		if !errors.Is(err, cluster.ErrNotLeader) {
 			t.Errorf("an honest standby must send an admin to the leader: %v", err)
 		}
+
 		victim := string(w.follower(leader).id)
 		links, to := standby.Replica.Links(), string(leader.id)
 		link := peer.NewLink(must(links.Dial(t.Context(), to, w.address(to), propose.ForwardLink)), peer.LinkOptions{
 			FrameBytesMax: 1 << 20, OnMessage: func(uint64, protocol.Message) error { return nil }})
 		defer tick.Start(t.Context(), func(ctx context.Context) { _ = link.Run(ctx) })()
+
 		link.Notify(&protocol.Forward{Commands: [][]byte{policy, state.Encode(&state.RemoveMember{Node: victim}),
 			state.Encode(&state.SetKafkaAddress{Node: victim, Address: "thief:9093"})}})
 		answer, err := (&control.Client{Links: links}).Request(t.Context(), to, w.address(to),
@@ -190,6 +199,7 @@ func TestStandbyForwardsOnlyData(t *testing.T) {
 		if _, refused := answer.(*protocol.Error); !refused {
 			t.Errorf("a change of members: %v, %v", answer, err)
 		}
+
 		view := leader.Replica.View()
 		if m, _ := view.Member(victim); m.Removed || view.Policy().Version != 0 {
 			t.Errorf("a standby has changed the members or the policy: %+v, %+v", m, view.Policy())
@@ -213,6 +223,7 @@ func TestMissedPromotion(t *testing.T) {
 		if err := leader.change(t, protocol.MemberChange{Action: protocol.ActionTransfer, Node: "n4"}); err != nil {
 			t.Fatal(err)
 		}
+
 		f.nodes[away].Replica.Links().Resume()
 		f.ready(f.ids...).fill(t, p, 20, 30)
 		f.same()
@@ -237,6 +248,7 @@ func TestFormerStandbyLeads(t *testing.T) {
 		if err := leader.change(t, protocol.MemberChange{Action: protocol.ActionTransfer, Node: "n4"}); err != nil {
 			t.Fatal(err)
 		}
+
 		away.Resume()
 		f.ready(f.ids...).fill(t, p, 20, 30)
 		f.same()

@@ -64,11 +64,13 @@ func TestR03TransferUnderLoad(t *testing.T) {
 					transfers++
 				}
 			}}
+
 			for _, o := range runHistory(t, &what, seed, each, -1) {
 				if o.Kind == history.Append && o.Outcome != history.OK {
 					t.Error(o.String())
 				}
 			}
+
 			t.Logf("%d transfers", transfers)
 			if transfers < each/2 {
 				t.Errorf("only %d of %d transfers succeeded", transfers, each)
@@ -109,6 +111,7 @@ func (r *historyRun) play(what *scenario, seed uint64, rounds int) {
 		client.TopicSpec{Partitions: historyPartitions}); err != nil {
 		r.t.Fatal(err)
 	}
+
 	stop := make(chan struct{})
 	var work sync.WaitGroup
 	for i := range 6 {
@@ -120,21 +123,25 @@ func (r *historyRun) play(what *scenario, seed uint64, rounds int) {
 		w.client = r.dial(w.name, servers...)
 		work.Go(func() { w.work(stop) })
 	}
+
 	var followers []*follower
 	for p := range uint32(historyPartitions) {
 		f := r.follow(p)
 		work.Go(f.read)
 		followers = append(followers, f)
 	}
+
 	probes := map[string]*client.Client{}
 	for _, id := range r.IDs {
 		probes[id] = r.dial("probe-"+id, id)
 	}
+
 	for range rounds {
 		r.sleep(200, 2000)
 		what.round(r)
 		r.checkRecovers(probes)
 	}
+
 	close(stop)
 	r.readBack(probes)
 	for p, f := range followers {
@@ -157,14 +164,17 @@ func (r *historyRun) dial(name string, nodes ...string) *client.Client {
 	for _, id := range nodes {
 		o.Servers = append(o.Servers, brokertest.Address(id))
 	}
+
 	c, err := client.Dial(r.t.Context(), o)
 	for end := time.Now().Add(time.Minute); err != nil && time.Now().Before(end); {
 		time.Sleep(100 * time.Millisecond)
 		c, err = client.Dial(r.t.Context(), o)
 	}
+
 	if err != nil {
 		r.t.Fatalf("%s: %v", name, err)
 	}
+
 	r.t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 		defer cancel()
@@ -188,12 +198,14 @@ type worker struct {
 func (w *worker) work(stop <-chan struct{}) {
 	var answers sync.WaitGroup
 	defer answers.Wait()
+
 	for {
 		select {
 		case <-stop:
 			return
 		case <-time.After(time.Duration(w.random.IntN(400)) * time.Millisecond):
 		}
+
 		p := uint32(w.random.IntN(historyPartitions))
 		switch w.random.IntN(8) {
 		case 0, 1:
@@ -206,6 +218,7 @@ func (w *worker) work(stop <-chan struct{}) {
 			w.s.tail(w.client, w.name)
 			continue
 		}
+
 		for range 1 + w.random.IntN(4) {
 			w.bodies++
 			w.s.publish(w.client, w.name, p, fmt.Sprintf("%s-%d %x", w.name, w.bodies, w.random.Uint64()), &answers)
@@ -256,6 +269,7 @@ func (r *historyRun) tail(c *client.Client, name string) {
 	for p := range uint32(historyPartitions) {
 		ends = append(ends, r.recorder.Tail(name, partitionName(p)))
 	}
+
 	info, err := c.Topics().Get(r.t.Context(), historyTopic)
 	for p, end := range ends {
 		next := int64(0)
@@ -273,6 +287,7 @@ func recordsOf(ctx context.Context, c *client.Client, o client.SubscribeOptions)
 		return nil, err
 	}
 	defer sub.Close()
+
 	for m, err := range sub.Messages(ctx) {
 		if err != nil {
 			return records, err
@@ -336,6 +351,7 @@ func (f *follower) until(end int64) {
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
+
 	f.sub.Close()
 	if got != end || err != nil {
 		f.s.t.Errorf("the subscription of partition %d brought %d of %d records: %v", f.part, got, end, err)
@@ -358,6 +374,7 @@ func (r *historyRun) checkRecovers(probes map[string]*client.Client) {
 				if err == nil {
 					_, err = r.read(c, "probe-"+id, 0, ack.Offset, true)
 				}
+
 				if took := time.Since(start); err == nil && took <= healsWithin {
 					return
 				} else if took > healsWithin {
@@ -368,6 +385,7 @@ func (r *historyRun) checkRecovers(probes map[string]*client.Client) {
 			}
 		})
 	}
+
 	work.Wait()
 }
 
@@ -388,6 +406,7 @@ func (r *historyRun) readBack(probes map[string]*client.Client) {
 			r.final[name][id] = records
 		}
 	}
+
 	first := r.Nodes["n1"].Replica.Digest()
 	for id, n := range r.Nodes {
 		if n.Replica.Digest() != first {
@@ -409,6 +428,7 @@ func (r *historyRun) settle() {
 			time.Sleep(100 * time.Millisecond)
 		}
 	}
+
 	synctest.Wait()
 }
 
@@ -425,14 +445,17 @@ func (r *historyRun) check(t *testing.T, seed int) []history.Op {
 				t.Errorf("%s: n1 and %s have other records", name, id)
 			}
 		}
+
 		for _, f := range history.CheckLog(name, log, ops,
 			func(who string) string { return "spiffe://" + identitytest.TrustDomain + "/client/" + who }) {
 			t.Error(f)
 		}
+
 		ok, info := history.CheckLinearizable(name, log, ops, checkLimit)
 		if !ok {
 			t.Errorf("%s: not linearizable", name)
 		}
+
 		if t.Failed() {
 			if dir == "" {
 				dir, _ = os.MkdirTemp("", "waxwing-history-")
@@ -443,6 +466,7 @@ func (r *historyRun) check(t *testing.T, seed int) []history.Op {
 			}
 		}
 	}
+
 	if t.Failed() {
 		data, err := json.MarshalIndent(map[string]any{"seed": seed, "operations": ops, "logs": r.final}, "", " ")
 		if err == nil {
@@ -451,5 +475,6 @@ func (r *historyRun) check(t *testing.T, seed int) []history.Op {
 		t.Errorf("the history is in %s (%v); again: go test ./cluster -run '^%s$'; of R-01 also: -history.seed %d", dir,
 			err, t.Name(), seed)
 	}
+
 	return ops
 }

@@ -51,6 +51,7 @@ func TestInstallChild(t *testing.T) {
 	if dir == "" {
 		t.Skip("it is run by TestC03InstallFaults")
 	}
+
 	synctest.Test(t, func(t *testing.T) {
 		c := pair(t, dir, func(raft.ServerID, error) { os.Exit(failStop) })
 		p := createTopic(t, c.leader().Replica, "orders")
@@ -69,6 +70,7 @@ func TestInstallChild(t *testing.T) {
 		if err := failpoint.ArmFromEnv(); err != nil {
 			t.Fatal(err)
 		}
+
 		c.heal()
 		c.settle(to)
 		c.same(c.nodes["n1"], c.nodes["n2"])
@@ -87,6 +89,7 @@ func TestC03InstallFaults(t *testing.T) {
 				if hit > 1 {
 					at += "@later"
 				}
+
 				t.Run(at, func(t *testing.T) {
 					if at != "manifest.rename=crash-after" && at != "segment.move=crash-before" &&
 						at != "raft.wipe=crash-before" {
@@ -109,11 +112,13 @@ func runChildToFault(t *testing.T, test, env, at string, action failpoint.Action
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), clustertest.Patience)
 	defer cancel()
+
 	cmd := exec.CommandContext(ctx, os.Args[0], "-test.run=^"+test+"$", "-test.v")
 	cmd.Env = append(os.Environ(), env, failpoint.EnvVar+"="+at)
 	out, err := cmd.CombinedOutput()
 	var exit *exec.ExitError
 	failed := action == failpoint.Error || action == failpoint.ErrorDone
+
 	switch crash := action == failpoint.CrashBefore || action == failpoint.CrashAfter; {
 	case ctx.Err() != nil:
 		t.Fatalf("the child did not end:\n%s", out)
@@ -138,11 +143,13 @@ func installedExactly(t *testing.T, dir string) {
 		if h, _ := to.Log.Head(); h.Number < 3 {
 			t.Errorf("head %+v", h)
 		}
+
 		orders, _ := to.Replica.View().Topic("orders")
 		p := orders.Partitions[0]
 		for _, m := range c.nodes {
 			m.holdsBig(t, p, 10)
 		}
+
 		c.leader().big(t, p, 10, 12)
 		c.seal(to)
 		c.same(c.nodes["n1"], to)
@@ -153,6 +160,7 @@ func installedExactly(t *testing.T, dir string) {
 				}
 			}
 		}
+
 		if left, err := os.ReadDir(c.dir("n2") + "/storage/install"); err == nil && len(left) > 0 {
 			t.Errorf("left behind: %v", left)
 		}

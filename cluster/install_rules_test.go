@@ -41,15 +41,18 @@ func TestRule4OpenSnapshot(t *testing.T) {
 		for c.installs() == 0 {
 			time.Sleep(100 * time.Millisecond)
 		}
+
 		leader := c.leader()
 		x, _ := leader.Log.Head()
 		for range 3 {
 			leader.pad(t, 2*cluster.LogWindow)
 			c.seal()
 		}
+
 		if first, _ := bounds(t, leader.Replica.Store()); first > x.Point.Index+1 || c.leader() != leader {
 			t.Errorf("the log begins at %d, a snapshot of entry %d is open", first, x.Point.Index)
 		}
+
 		c.cutOff(to.id)
 		time.Sleep(2 * time.Minute)
 		leader.pad(t, 10)
@@ -57,6 +60,7 @@ func TestRule4OpenSnapshot(t *testing.T) {
 		if first, _ := bounds(t, leader.Replica.Store()); first <= x.Point.Index+1 || c.leader() != leader {
 			t.Errorf("the log begins at %d, although nobody asks for a snapshot any more", first)
 		}
+
 		c.segments.setWrap(nil)
 		c.heal()
 		c.settle(to)
@@ -94,10 +98,12 @@ func TestRule5Wipe(t *testing.T) {
 				if err := <-failed; !errors.Is(err, failpoint.ErrInjected) {
 					t.Fatal(err)
 				}
+
 				if first, last := bounds(t, to.Replica.Store()); (last == before) != (action == failpoint.Error) ||
 					(last == 0) != (action == failpoint.ErrorDone) {
 					t.Errorf("the log is %d to %d, it ended at %d", first, last, before)
 				}
+
 				_ = to.stop()
 				delete(c.nodes, to.id)
 				c.wire()
@@ -108,6 +114,7 @@ func TestRule5Wipe(t *testing.T) {
 				if first, last := bounds(t, to.Replica.Store()); !h.Installed || last > 0 && first != h.Point.Index+1 {
 					t.Errorf("head %+v, log %d to %d", h, first, last)
 				}
+
 				c.settle(to)
 				c.leader().big(t, p, 64, 70)
 				c.seal(c.followers()...)
@@ -129,21 +136,25 @@ func TestRule5TailBeyond(t *testing.T) {
 		for range 6 * cluster.LogWindow {
 			old.Replica.Raft().Apply(state.AppendEntryHeader(nil, 1), 0)
 		}
+
 		n := c.leader()
 		for i := range 2 {
 			n.big(t, p, 8*i, 8*i+8)
 			n.pad(t, 3*cluster.LogWindow/2)
 			c.seal(c.followers()...)
 		}
+
 		x, _ := n.Log.Head()
 		if _, last := bounds(t, old.Replica.Store()); last <= x.Point.Index+cluster.LogWindow {
 			t.Fatalf("the tail ends at %d, sealed are entries up to %d: the test proves nothing", last, x.Point.Index)
 		}
+
 		failed := c.failures()
 		c.heal()
 		if err := <-failed; !strings.Contains(err.Error(), "start the node again") {
 			t.Fatal(err)
 		}
+
 		_ = old.stop()
 		delete(c.nodes, old.id)
 		c.wire()
@@ -151,10 +162,12 @@ func TestRule5TailBeyond(t *testing.T) {
 		old = c.start(old.id)
 		before, fetched := c.installs(), c.segments.fetched(old.id)
 		c.settle(old)
+
 		// the leader did not hear that it worked
 		if got := c.installs() - before; got > 1 || c.segments.fetched(old.id) != fetched {
 			t.Errorf("%d installs after the start", got)
 		}
+
 		c.leader().big(t, p, 16, 20)
 		c.seal(c.followers()...)
 		c.same(c.allNodes()...)
@@ -188,6 +201,7 @@ func TestRule6Stream(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		text := ahead.Append(nil)
 		for name, test := range map[string]struct {
 			index  uint64
@@ -211,16 +225,19 @@ func TestRule6Stream(t *testing.T) {
 				LastLogIndex: test.index, LastLogTerm: h.Point.Term,
 				Configuration: raft.EncodeConfiguration(meta[0].Configuration), ConfigurationIndex: test.conf,
 				Size: int64(len(test.stream))}
+
 			var resp raft.InstallSnapshotResponse
 			err := n.link.InstallSnapshot(to.id, raft.ServerAddress(to.id), req, &resp, bytes.NewReader(test.stream))
 			if err == nil || resp.Success || !strings.Contains(err.Error(), test.want) {
 				t.Errorf("%s: %+v, %v, want %q", name, resp, err, test.want)
 			}
 		}
+
 		if _, l := bounds(t, to.Replica.Store()); l < last || to.Replica.Digest() != digest ||
 			listFiles(t, c.dir(to.id)+"/storage") != files {
 			t.Error("an install that was refused changed the node")
 		}
+
 		n.big(t, p, 12, 14)
 		c.seal(c.followers()...)
 		c.same(c.allNodes()...)
@@ -238,6 +255,7 @@ func TestRule8Installed(t *testing.T) {
 			return errors.Join(err, err2, w.DeleteRange(from(first, last), to(first, last)))
 		}
 	}
+
 	first := func(first, _ uint64) uint64 { return first }
 	last := func(_, last uint64) uint64 { return last }
 	for name, test := range map[string]struct {
@@ -262,6 +280,7 @@ func TestRule8Installed(t *testing.T) {
 				if first, _ := bounds(t, to.Replica.Store()); !h.Installed || first != h.Point.Index+1 {
 					t.Fatalf("head %+v, the log begins at %d", h, first)
 				}
+
 				c.stop(to.id)
 				editLog(t, c.dir(to.id), test.edit)
 				to, err := c.open(to.id)
@@ -271,9 +290,11 @@ func TestRule8Installed(t *testing.T) {
 					}
 					return
 				}
+
 				if err != nil {
 					t.Fatal(err)
 				}
+
 				c.settle(to)
 				c.seal(c.followers()...)
 				c.same(c.allNodes()...)
@@ -298,16 +319,19 @@ func TestRule9Conflict(t *testing.T) {
 			old.pad(t, cluster.LogWindow)
 			c.seal(c.followers()...)
 		}
+
 		c.heal()
 		h, _ := to.Log.Head()
 		for !h.Installed { // leader and settle would write entries after X
 			time.Sleep(10 * time.Millisecond)
 			h, _ = to.Log.Head()
 		}
+
 		synctest.Wait()
 		if first, last := bounds(t, to.Replica.Store()); old.Replica.Raft().State() != raft.Leader || last != 0 {
 			t.Fatalf("head %+v, log %d to %d: the test proves nothing", h, first, last)
 		}
+
 		c.side = map[raft.ServerID]int{old.id: 1, to.id: 1}
 		c.wire()
 		old.Replica.Raft().Apply(state.AppendEntryHeader(nil, 1), 0)
@@ -315,6 +339,7 @@ func TestRule9Conflict(t *testing.T) {
 		if first, last := bounds(t, to.Replica.Store()); first != h.Point.Index+1 || last != first {
 			t.Fatalf("log %d to %d: the test proves nothing", first, last)
 		}
+
 		time.Sleep(time.Minute) // the others elect a leader, which writes X+1
 		before := c.installs()
 		c.heal()
@@ -325,10 +350,12 @@ func TestRule9Conflict(t *testing.T) {
 		if got := c.installs() - before; got != 0 {
 			t.Errorf("%d installs", got)
 		}
+
 		var at raft.Log
 		if err := to.Replica.Store().GetLog(h.Point.Index+1, &at); err != nil || at.Term <= h.Point.Term {
 			t.Errorf("entry X+1: %+v, %v: it was not replaced", at, err)
 		}
+
 		c.seal(c.followers()...)
 		c.same(all...)
 	})

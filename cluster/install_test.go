@@ -42,6 +42,7 @@ func TestInstallEmpty(t *testing.T) {
 		if err := os.RemoveAll(c.dir(empty)); err != nil {
 			t.Fatal(err)
 		}
+
 		p := createTopic(t, c.leader().Replica, "orders")
 		next := c.leaveBehind(t, p, 0, c.followers()...)
 		c.leader().fill(t, p, next, next+5)
@@ -50,6 +51,7 @@ func TestInstallEmpty(t *testing.T) {
 		if h, _ := c.nodes[empty].Log.Head(); !h.Installed {
 			t.Error("the head did not come by an install")
 		}
+
 		c.nodes[empty].holds(t, p, next+5)
 		c.leader().fill(t, p, next+5, next+10)
 		c.seal(c.followers()...)
@@ -89,6 +91,7 @@ func (s *replicaSet) away(t *testing.T, p topic.PartitionID, id raft.ServerID, f
 		n.pad(t, cluster.LogWindow)
 		s.seal(s.followers()...)
 	}
+
 	for _, status := range s.leader().Log.Status() {
 		if status.State == storage.StateSealed {
 			disk += status.DiskBytes()
@@ -118,6 +121,7 @@ func TestInstallSome(t *testing.T) {
 		if !after.Installed || after.Number != before.Number+2 {
 			t.Errorf("head %+v, was %+v", after, before)
 		}
+
 		if lacked := all - own; got < lacked || got > lacked+lacked/50 || own < 4<<20 {
 			t.Errorf("%d bytes were fetched, it lacked %d and had %d", got, lacked, own)
 		}
@@ -156,6 +160,7 @@ func TestInstallInterrupted(t *testing.T) {
 		var links, allowed atomic.Int64
 		allowed.Store(2)
 		leader := c.leader().id
+
 		c.segments.setWrap(func(from raft.ServerID, conn net.Conn) net.Conn {
 			left := new(atomic.Int64)
 			if from == leader && links.Add(1) <= allowed.Load() {
@@ -163,10 +168,12 @@ func TestInstallInterrupted(t *testing.T) {
 			}
 			return &limitedConn{conn, left}
 		})
+
 		c.heal()
 		for links.Load() <= allowed.Load() {
 			time.Sleep(100 * time.Millisecond)
 		}
+
 		c.stop(to.id)
 		at := c.segments.fetched(to.id)
 		allowed.Store(1000)
@@ -176,11 +183,13 @@ func TestInstallInterrupted(t *testing.T) {
 		if h, _ := to.Log.Head(); !h.Installed || h.Number != 3 {
 			t.Errorf("head %+v", h)
 		}
+
 		// Each link that ends costs at most a part of 512 KiB in transit, and the file SEALED.
 		if most := lacked + links.Load()*(600<<10); got > most || links.Load() < 5 || at < 2<<20 || at >= lacked {
 			t.Errorf("%d bytes were fetched over %d links, %d before the restart; it lacked %d", got, links.Load(), at,
 				lacked)
 		}
+
 		c.leader().big(t, p, 96, 100)
 		c.seal(c.followers()...)
 		c.same(c.allNodes()...)
@@ -217,6 +226,7 @@ func TestInstallDamagedOnTheWay(t *testing.T) {
 		if got := c.segments.fetched(to.id); got < lacked+(512<<10) || reads.Load() < 3 {
 			t.Errorf("%d bytes for %d, %d large reads: nothing was fetched again", got, lacked, reads.Load())
 		}
+
 		c.seal(c.followers()...)
 		c.same(c.allNodes()...)
 	})
@@ -238,6 +248,7 @@ func TestInstallDamagedSource(t *testing.T) {
 		if h, _ := to.Log.Head(); !h.Installed {
 			t.Errorf("head %+v", h)
 		}
+
 		for _, s := range to.Log.Status() {
 			if s.State != storage.StateSealed {
 				continue
@@ -246,6 +257,7 @@ func TestInstallDamagedSource(t *testing.T) {
 				t.Errorf("%+v, %v", s, err)
 			}
 		}
+
 		c.seal(c.followers()...)
 		c.same(c.allNodes()...)
 	})
@@ -268,6 +280,7 @@ func TestInstallUnderLoad(t *testing.T) {
 				slow.Store(2 << 20)
 				return &limitedConn{conn, slow}
 			})
+
 			c.heal()
 			for range 3 {
 				time.Sleep(300 * time.Millisecond)
@@ -282,12 +295,14 @@ func TestInstallUnderLoad(t *testing.T) {
 					_ = leader.Replica.Raft().LeadershipTransferToServer(o.id, raft.ServerAddress(o.id)).Error()
 				}
 			}
+
 			c.segments.setWrap(nil)
 			c.settle(to)
 			if h, _ := to.Log.Head(); h.Number > 2 {
 				installed++
 			}
 		}
+
 		c.seal(c.followers()...)
 		c.same(c.allNodes()...)
 		if end := c.leader().Log.NextOffset(p); end != topic.Offset(next) || installed != 3 {
@@ -307,10 +322,12 @@ func TestInstallMerged(t *testing.T) {
 			c.leader().big(t, p, i*4, i*4+4)
 			c.seal(c.followers()...)
 		}
+
 		c.same(c.allNodes()...)
 		if len(to.Log.Status()) != 4 {
 			t.Fatalf("it has %d segments", len(to.Log.Status()))
 		}
+
 		c.away(t, brief, to.id, 0, 3)
 		c.trim(brief, 32)
 		c.merged(c.leader())

@@ -54,6 +54,7 @@ func messageOf(from, to string, request, answer any) message {
 	case *raft.InstallSnapshotRequest:
 		m.kind, m.term = installs, r.Term
 	}
+
 	return m
 }
 
@@ -90,6 +91,7 @@ func newWatchedCluster(t *testing.T, ids ...string) *watchedCluster {
 			t.Log("\n" + strings.Join(w.trace, "\n"))
 		}
 	})
+
 	return w
 }
 
@@ -154,10 +156,12 @@ func (w *watchedCluster) onMessage(m message) error {
 	if m.term > 0 && m.answer == nil && m.kind != preVotes && m.kind != votes {
 		w.checkLeaderLocked(m.from, m.term)
 	}
+
 	w.checkNodeLocked(m.from)
 	w.checkNodeLocked(m.to)
 	delay := w.delay
 	w.mu.Unlock()
+
 	if delay == nil {
 		return nil
 	}
@@ -170,11 +174,13 @@ func (w *watchedCluster) checkLeaderLocked(id string, term uint64) {
 	if before == id || before != "" && w.t.Failed() {
 		return
 	}
+
 	w.leaders[term] = id
 	w.noteLocked("%s leads term %d", id, term)
 	if before != "" {
 		w.t.Errorf("%s and %s both lead term %d", before, id, term)
 	}
+
 	for _, c := range slices.Backward(w.committed) {
 		if g := w.replicas[id]; g != nil && c.seenIn < term {
 			if got, ok := termAt(g, c.index); !ok || got != c.term {
@@ -197,15 +203,18 @@ func (w *watchedCluster) checkNodeLocked(id string) {
 	if g == nil {
 		return
 	}
+
 	view := g.View() // before the term
 	index, term := view.Applied(), g.Raft().CurrentTerm()
 	if term < w.terms[id] {
 		w.t.Errorf("the term of %s falls from %d to %d", id, w.terms[id], term)
 	}
+
 	w.terms[id] = term
 	if chain, seen := w.applied[index]; seen && chain != view.Chain() {
 		w.t.Errorf("%s has applied other entries up to %d than another node", id, index)
 	}
+
 	w.applied[index] = view.Chain()
 	if n := len(w.committed); n == 0 || index > w.committed[n-1].index {
 		if of, ok := termAt(g, index); ok {
@@ -233,8 +242,10 @@ func (l watchedLog) StoreLogs(logs []*raft.Log) error {
 		}
 		w.written[key] = sum
 	}
+
 	wait := w.slowDisk[l.id]
 	w.mu.Unlock()
+
 	time.Sleep(wait)
 	return l.LogStore.StoreLogs(logs)
 }

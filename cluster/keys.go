@@ -30,11 +30,13 @@ func (r *Replica) Keys() (list []protocol.KeyInfo) {
 	if len(given) == 0 {
 		return nil
 	}
+
 	segments := r.options.Log.KeysInUse()
 	log := r.log.KeysInUse()
 	used := slices.AppendSeq(slices.Clone(log), maps.Keys(segments))
 	slices.SortFunc(used, func(a, b keyring.ID) int { return slices.Compare(a[:], b[:]) })
 	used = slices.DeleteFunc(slices.Compact(used), func(id keyring.ID) bool { return slices.Contains(given, id) })
+
 	for i, id := range slices.Concat(given, used) {
 		k := protocol.KeyInfo{ID: id.String(), Given: i < len(given), Current: i == 0, Segments: segments[id],
 			RaftLog: slices.Contains(log, id)}

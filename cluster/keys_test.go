@@ -19,9 +19,11 @@ func (c *testCluster) setKeys(letters string, ids ...string) {
 	for _, letter := range letters {
 		text.WriteString(strings.Repeat(string(letter), 42) + "A=\n")
 	}
+
 	if c.keys == nil {
 		c.keys = map[string]*keyring.Ring{}
 	}
+
 	for _, id := range ids {
 		if c.keys[id] == nil {
 			c.keys[id] = new(keyring.Ring)
@@ -44,6 +46,7 @@ func TestNodeWithoutTheKey(t *testing.T) {
 		if _, err := leader.Replica.Erase(t.Context(), cluster.AuthVersion{}, ""); err != nil {
 			t.Fatal(err)
 		}
+
 		time.Sleep(10 * time.Second) // until the raft log is dropped
 		f.stopAll()                  // and raft's cache of it
 		f.startAll()
@@ -52,11 +55,13 @@ func TestNodeWithoutTheKey(t *testing.T) {
 			Address: f.address("n4")}); err != nil {
 			t.Fatal(err)
 		}
+
 		late := f.start("n4", f.joiner("n4", "n1"))
 		time.Sleep(20 * time.Second)
 		if m := leader.Replica.Members(t.Context()).Members[3]; m.Voter || strings.Count(m.Stuck, "needs the key") != 1 {
 			t.Errorf("the node without the key is %+v", m)
 		}
+
 		f.setKeys("ba", f.ids...)
 		eventually(t, "it has the records", func() bool { return late.Log.NextOffset(p) == 20 })
 	})
@@ -72,12 +77,14 @@ func TestStandbyWithoutAKeyGetsNoRecord(t *testing.T) {
 			Address: f.address("n4")}); err != nil {
 			t.Fatal(err)
 		}
+
 		late := f.start("n4", f.joiner("n4", "n1"))
 		time.Sleep(10 * time.Second)
 		m := leader.Replica.Members(t.Context()).Members[3]
 		if last := late.Replica.Status().Last; last > 0 || !strings.Contains(m.Stuck, "has no key") {
 			t.Errorf("the standby has %d entries, and is %+v", last, m)
 		}
+
 		f.setKeys("a", "n4")
 		eventually(t, "it has the records", func() bool { return late.Log.NextOffset(p) == 20 })
 	})
@@ -95,6 +102,7 @@ func TestKeyRemovedTooEarly(t *testing.T) {
 					n += int(m.Metric[0].Gauge.GetValue())
 				}
 			}
+
 			if slices.ContainsFunc(leader.Replica.Members(t.Context()).Members, func(m protocol.MemberInfo) bool {
 				return strings.Contains(m.Stuck, "put it back")
 			}) {
@@ -102,6 +110,7 @@ func TestKeyRemovedTooEarly(t *testing.T) {
 			}
 			return n
 		}
+
 		f.setKeys("b", string(leader.id))
 		if warnings() != 3 {
 			t.Errorf("%d of 3 warnings", warnings())

@@ -54,6 +54,7 @@ func TestD03TailIsMissed(t *testing.T) {
 			if data[head] != 1 {
 				t.Fatalf("no frame begins at %d: % x", head, data[head:at])
 			}
+
 			data[head] ^= 4
 			if err := os.WriteFile(file, data, 0o600); err != nil {
 				t.Fatal(err)
@@ -108,6 +109,7 @@ func TestMarkDamaged(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	refused := func(what string, bad []byte) {
 		t.Helper()
 		if _, err := cluster.OpenStore(dir, nil); !errors.Is(err, raftlog.ErrCorrupt) &&
@@ -118,11 +120,13 @@ func TestMarkDamaged(t *testing.T) {
 			t.Errorf("%s: MARK is %x afterwards, was %x", what, now, bad)
 		}
 	}
+
 	file, data := tail(t, dir)
 	for _, end := range []int{len(data), bytes.Index(data, entryAt(7).Data)} {
 		if err := os.Truncate(file, int64(end)); err != nil {
 			t.Fatal(err)
 		}
+
 		for i := 0; i < 8*len(good); i += lane.Pick(5, 1, 1) {
 			bad := bytes.Clone(good)
 			bad[i/8] ^= 1 << (i % 8)
@@ -131,12 +135,14 @@ func TestMarkDamaged(t *testing.T) {
 			}
 			refused("a flipped bit", bad)
 		}
+
 		for _, bad := range [][]byte{{}, good[:5], append(bytes.Clone(good), 0), make([]byte, len(good))} {
 			if err := os.WriteFile(name, bad, 0o600); err != nil {
 				t.Fatal(err)
 			}
 			refused("another length, or zeros", bad)
 		}
+
 		if err := os.Remove(name); err != nil {
 			t.Fatal(err)
 		}
@@ -153,6 +159,7 @@ func TestD03Meta(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	refused := func(what string) {
 		t.Helper()
 		if _, err := cluster.OpenStore(dir, nil); err == nil || !errors.Is(err, raftlog.ErrCorrupt) &&
@@ -163,6 +170,7 @@ func TestD03Meta(t *testing.T) {
 			t.Fatalf("%s: the log has the files %v, %v", what, files, err)
 		}
 	}
+
 	for i := 0; i < 8*len(good); i += lane.Pick(17, 11, 1) {
 		bad := bytes.Clone(good)
 		bad[i/8] ^= 1 << (i % 8)
@@ -171,19 +179,23 @@ func TestD03Meta(t *testing.T) {
 		}
 		refused("a flipped bit")
 	}
+
 	for n := 0; n < len(good); n += lane.Pick(17, 11, 1) {
 		if err := os.WriteFile(name, good[:n], 0o600); err != nil {
 			t.Fatal(err)
 		}
 		refused("cut short")
 	}
+
 	if err := os.Remove(name); err != nil {
 		t.Fatal(err)
 	}
+
 	refused("gone")
 	if err := os.WriteFile(name, good, 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	s := openStore(t, dir, nil)
 	checkEntries(t, s, 1, 10)
 	if err := s.Close(); err != nil {
@@ -201,6 +213,7 @@ func TestMetaWriteFaults(t *testing.T) {
 			if err := s.SetUint64([]byte("CurrentTerm"), 1); err != nil {
 				t.Fatal(err)
 			}
+
 			failpoint.Arm(point, action, 1)
 			err := s.SetUint64([]byte("CurrentTerm"), 2)
 			failpoint.Disarm()
@@ -213,6 +226,7 @@ func TestMetaWriteFaults(t *testing.T) {
 			if err := s.Close(); err != nil {
 				t.Error(err)
 			}
+
 			s = openStore(t, dir, nil)
 			if term, err := s.GetUint64([]byte("CurrentTerm")); err != nil || term != 1 && term != 2 {
 				t.Errorf("%s %s: term %d afterwards, %v", point, action, term, err)

@@ -106,9 +106,11 @@ func TestMembersJoin(t *testing.T) {
 		if s := n4.Replica.Status(); s.Ready || s.Leader != "" || s.Last != 0 {
 			t.Fatalf("nobody has let n4 in: %+v", s)
 		}
+
 		for range 2 {
 			f.join(f.follower(leader), "n4")
 		}
+
 		f.ready(f.ids...)
 		eventually(t, "n4 votes", func() bool { return leader.voter("n4") })
 		leader.fill(t, p, 20, 40)
@@ -132,6 +134,7 @@ func TestMembersJoinLate(t *testing.T) {
 		if leader.voter("n4") {
 			t.Fatal("n4 is not there, and votes")
 		}
+
 		f.stop(string(f.follower(leader).id))
 		leader.fill(t, p, 20, 40)
 		f.adopt("n4")
@@ -154,6 +157,7 @@ func TestMembersJoinByInstall(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+
 			f.settle()
 			for _, m := range f.nodes {
 				if err := m.Log.WaitSealed(t.Context(), number+1); err != nil {
@@ -161,9 +165,11 @@ func TestMembersJoinByInstall(t *testing.T) {
 				}
 			}
 		}
+
 		if s := leader.Replica.Status(); s.First == 1 {
 			t.Fatalf("the log still holds everything: %+v", s)
 		}
+
 		f.adopt("n4")
 		n4 := f.start("n4", f.joiner("n4", string(leader.id)))
 		f.join(leader, "n4")
@@ -171,6 +177,7 @@ func TestMembersJoinByInstall(t *testing.T) {
 		if h, ok := n4.Log.Head(); !ok || !h.Installed {
 			t.Errorf("n4 has no segments of others: %+v", h)
 		}
+
 		leader.fill(t, p, 20, 40)
 		f.same()
 		n4.holds(t, p, 40)
@@ -187,6 +194,7 @@ func TestMembersRefused(t *testing.T) {
 		})
 		f.remove(leader, "n4")
 		before := leader.Replica.View().Members()
+
 		for name, c := range map[string]struct {
 			protocol.MemberChange
 			want protocol.Code
@@ -219,6 +227,7 @@ func TestMembersRefused(t *testing.T) {
 				}
 			}
 		}
+
 		after := leader.Replica.View().Members()
 		if len(after) != len(before) {
 			t.Errorf("members were %+v, are %+v", before, after)
@@ -236,6 +245,7 @@ func TestMembersStale(t *testing.T) {
 			!r.Status.Done() {
 			t.Fatalf("%+v, %v", r, err)
 		}
+
 		for _, m := range []*member{leader, f.follower(leader)} {
 			if err := m.change(t, protocol.MemberChange{Action: protocol.ActionRemove, Node: "n3"}); resultText(
 				err) != "rejected: stale" {
@@ -255,14 +265,17 @@ func TestMembersTransfer(t *testing.T) {
 				Node: to}); err != nil {
 				t.Fatalf("to %q: %v", to, err)
 			}
+
 			next := f.ready(f.ids...)
 			if to != "" && string(next.id) != to || to == "" && next == leader {
 				t.Errorf("to %q: %s leads", to, next.id)
 			}
+
 			leader = next
 			leader.fill(t, p, at, at+5)
 			at += 5
 		}
+
 		f.same()
 	})
 }
@@ -310,6 +323,7 @@ func TestR07Removed(t *testing.T) {
 				if who == "follower" {
 					gone = f.follower(leader)
 				}
+
 				term := leader.Replica.Raft().CurrentTerm()
 				f.remove(f.follower(gone), string(gone.id))
 				gone.gone(t)
@@ -317,11 +331,13 @@ func TestR07Removed(t *testing.T) {
 				if _, err := f.open(string(gone.id)); !errors.Is(err, datadir.ErrRemoved) {
 					t.Errorf("started again: %v", err)
 				}
+
 				leader = f.ready(f.running()...)
 				leader.fill(t, p, 20, 40)
 				if now := leader.Replica.Raft().CurrentTerm(); who == "follower" && now != term {
 					t.Errorf("the term was %d, is %d", term, now)
 				}
+
 				f.same()
 				for _, m := range f.nodes {
 					if m.voter(string(gone.id)) {
@@ -350,14 +366,17 @@ func TestR07RemovedWhileDown(t *testing.T) {
 			again.Replica.Raft().AppliedIndex() >= leader.Replica.Raft().LastIndex() {
 			t.Errorf("the removed node: %+v", s)
 		}
+
 		if now := leader.Replica.Raft().CurrentTerm(); now != term || !leader.leads() {
 			t.Errorf("the term was %d, is %d", term, now)
 		}
+
 		key := peer.Key{Group: peer.GroupName, Purpose: protocol.PeerRaft}
 		_, err := again.Replica.Links().Dial(t.Context(), string(leader.id), f.address(string(leader.id)), key)
 		if refusedWith(err) != protocol.CodeRemoved {
 			t.Errorf("the removed node dials: %v", err)
 		}
+
 		_, err = leader.Replica.Links().Dial(t.Context(), gone, f.address(gone), key)
 		if refusedWith(err) != protocol.CodeRemoved {
 			t.Errorf("the leader dials the removed node: %v", err)
@@ -377,6 +396,7 @@ func TestR07RemovedUnheard(t *testing.T) {
 			state.Encode(&state.RemoveMember{Node: string(gone.id)})); err != nil || !r.Status.Done() {
 			t.Fatalf("%+v, %v", r, err)
 		}
+
 		time.Sleep(5 * time.Second)
 		gone.Replica.Links().Suspend(errors.New("the test cut it off"))
 		hold()
@@ -385,6 +405,7 @@ func TestR07RemovedUnheard(t *testing.T) {
 			leader.voter(string(gone.id)) {
 			t.Fatal("it is to know the tombstone, and not the configuration")
 		}
+
 		gone.Replica.Links().Resume()
 		gone.gone(t)
 		f.stop(string(gone.id))
@@ -407,17 +428,20 @@ func TestMembersRemoveStops(t *testing.T) {
 				t.Fatalf("remove %s while %s is away: %v", id, away, err)
 			}
 		}
+
 		leader.fill(t, p, 20, 40)
 		if err := leader.change(t, protocol.MemberChange{Action: protocol.ActionRemove, Node: string(here.id),
 			Force: true}); err != nil {
 			t.Fatal(err)
 		}
+
 		here.gone(t)
 		f.stop(string(here.id))
 		time.Sleep(30 * time.Second)
 		if leader.Replica.Raft().State() == raft.Leader {
 			t.Error("one of two leads alone")
 		}
+
 		f.start(away)
 		leader = f.ready(f.running()...)
 		leader.fill(t, p, 40, 60)
@@ -443,12 +467,14 @@ func TestRemovedHearsItFromOne(t *testing.T) {
 				return f.network.DialContext(ctx, network, address)
 			}
 		})
+
 		f.settle()
 		release := leader.Replica.HoldChanges()
 		if r, _, err := leader.Replica.ProposeAndWait(t.Context(),
 			state.Encode(&state.RemoveMember{Node: id})); err != nil || !r.Status.Done() {
 			t.Fatalf("%+v, %v", r, err)
 		}
+
 		time.Sleep(time.Second)
 		gone.Replica.Links().Suspend(errors.New("the test cuts it off"))
 		release()
@@ -472,10 +498,12 @@ func TestMembersRemoveHalf(t *testing.T) {
 			state.Encode(&state.RemoveMember{Node: string(gone.id)})); err != nil || !r.Status.Done() {
 			t.Fatalf("%+v, %v", r, err)
 		}
+
 		time.Sleep(5 * time.Second)
 		if !leader.voter(string(gone.id)) || !gone.Replica.Status().Ready || gone.Replica.Status().Leader == "" {
 			t.Fatal("it is to be shown that a tombstone alone changes nothing")
 		}
+
 		f.nodes[string(leader.id)].Replica.Links().Suspend(errors.New("the test killed it"))
 		hold()
 		f.stop(string(leader.id))
@@ -496,6 +524,7 @@ func TestMembersLostDisk(t *testing.T) {
 		if err := os.RemoveAll(f.dir(lost)); err != nil {
 			t.Fatal(err)
 		}
+
 		leader.fill(t, p, 20, 40)
 		f.remove(leader, lost)
 		f.adopt("n4")
@@ -524,11 +553,13 @@ func TestMembersReplaced(t *testing.T) {
 			f.join(leader, id)
 			eventually(t, id+" votes", func() bool { return leader.voter(id) })
 		}
+
 		for _, id := range old {
 			f.remove(f.nodes["n5"], id)
 			f.nodes[id].gone(t)
 			f.stop(id)
 		}
+
 		leader = f.ready("n4", "n5")
 		leader.fill(t, p, 20, 40)
 		again := f.start(string(away.id), f.joiner(string(away.id), "n4"))
@@ -552,16 +583,19 @@ func TestMembersStatus(t *testing.T) {
 		f.remove(leader, "n5")
 		leader.fill(t, p, 20, 30)
 		f.settle()
+
 		for _, id := range f.ids {
 			c := f.nodes[id].Replica.Members(t.Context())
 			if c.Node != id || c.Leader != string(leader.id) || c.ID == "" || len(c.Members) != 4 || len(c.Removed) != 1 {
 				t.Fatalf("%s: %+v", id, c)
 			}
+
 			for _, m := range c.Members[:3] {
 				role := protocol.MemberFollower
 				if m.ID == c.Leader {
 					role = protocol.MemberLeader
 				}
+
 				n := &m.NodeFigures
 				if m.Role != role || !m.Voter || m.Error != "" || n.Leader != c.Leader || n.Term == 0 ||
 					n.Applied == 0 || n.Last < n.Applied || n.Lag > 1 || n.ContactMs < 0 || n.ContactMs > 1000 ||
@@ -570,6 +604,7 @@ func TestMembersStatus(t *testing.T) {
 					t.Errorf("%s on %s: %+v", id, m.ID, m)
 				}
 			}
+
 			if m := c.Members[3]; m.ID != "n4" || m.Role != protocol.MemberLearner || m.Voter || m.Error == "" {
 				t.Errorf("%s on a node that is not there: %+v", id, m)
 			}
@@ -577,12 +612,14 @@ func TestMembersStatus(t *testing.T) {
 				t.Errorf("%s on a removed node: %+v", id, m)
 			}
 		}
+
 		left := f.follower(leader)
 		for _, id := range f.running() {
 			if f.nodes[id] != left {
 				f.kill(id)
 			}
 		}
+
 		time.Sleep(15 * time.Second)
 		start := time.Now()
 		c := left.Replica.Members(t.Context())
@@ -592,6 +629,7 @@ func TestMembersStatus(t *testing.T) {
 		if c.Leader != "" || len(c.Members) != 4 {
 			t.Errorf("alone: %+v", c)
 		}
+
 		for _, m := range c.Members[:3] {
 			if (m.Error == "") != (m.ID == string(left.id)) {
 				t.Errorf("alone, of %s: %+v", m.ID, m)
@@ -607,26 +645,31 @@ func TestMembersAlone(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	g, err := cluster.Open(t.Context(), cluster.Options{Dir: dir, NodeID: "n1", Log: log})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	m := &member{Replica: g, Log: log}
 	m.stop = m.run()
 	if err := g.WaitReady(t.Context()); err != nil {
 		t.Fatal(err)
 	}
+
 	c := g.Members(t.Context())
 	if len(c.Members) != 1 || c.Leader != "n1" || c.Members[0].Role != protocol.MemberLeader || !c.Members[0].Voter ||
 		c.Members[0].Applied == 0 {
 		t.Errorf("%+v", c)
 	}
+
 	for _, a := range []protocol.MemberAction{protocol.ActionJoin, protocol.ActionRemove, protocol.ActionTransfer} {
 		if err := m.change(t, protocol.MemberChange{Action: a, Node: "n1", Address: "h:1"}); codeOfChange(
 			err) != protocol.CodeInvalid {
 			t.Errorf("action %d: %v", a, err)
 		}
 	}
+
 	if err := m.stop(); err != nil {
 		t.Error(err)
 	}

@@ -58,11 +58,13 @@ func (c *memberChurn) run(seed uint64) {
 		testProducers = append(testProducers, a)
 		work.Go(func() { a.write(count, rand.New(rand.NewPCG(seed, uint64(i)))) })
 	}
+
 	written := make(chan struct{})
 	go func() {
 		work.Wait()
 		close(written)
 	}()
+
 	for over := false; !over; {
 		select {
 		case <-written:
@@ -72,6 +74,7 @@ func (c *memberChurn) run(seed uint64) {
 			c.stopRemoved()
 		}
 	}
+
 	c.changes.Wait()
 	c.finish()
 	c.t.Logf("seed %d: %v; members %v", seed, c.did, c.ids)
@@ -221,6 +224,7 @@ func (c *memberChurn) disturb(m *member) {
 		m.Replica.Links().Resume()
 		return
 	}
+
 	c.did["kill"]++
 	c.end(id)
 	time.Sleep(wait)
@@ -242,11 +246,13 @@ func (c *memberChurn) finish() {
 				c.drop(m.Node)
 				continue
 			}
+
 			wanted++
 			if !l.voter(m.Node) {
 				return false
 			}
 		}
+
 		return wanted == len(c.ids) && len(l.Replica.Raft().GetConfiguration().Configuration().Servers) == wanted
 	})
 }

@@ -81,6 +81,7 @@ func TestSortYields(t *testing.T) {
 			topics = append(topics, &tenant{records: 1, body: 64 << 10,
 				p: createTopic(t, n.Replica, topic.Name(fmt.Sprint("t", i)))})
 		}
+
 		load := func(rounds int, pause time.Duration) {
 			for range rounds {
 				for _, w := range topics {
@@ -89,10 +90,12 @@ func TestSortYields(t *testing.T) {
 				time.Sleep(pause)
 			}
 		}
+
 		load(8, 4*time.Second) // the writer writes each round by itself
 		if err := n.Replica.Rotate(t.Context()); err != nil {
 			t.Fatal(err)
 		}
+
 		load(15, 150*time.Millisecond)
 		busy := n.Log.Status()[0].Name
 		time.Sleep(2 * time.Second)

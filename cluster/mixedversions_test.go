@@ -25,10 +25,12 @@ func (m *member) highestVersion(t *testing.T) (highest uint8) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	last, err := s.LastIndex()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for i := first; i <= last; i++ {
 		var l raft.Log
 		if err := s.GetLog(i, &l); err != nil {
@@ -37,6 +39,7 @@ func (m *member) highestVersion(t *testing.T) (highest uint8) {
 		if l.Type != raft.LogCommand {
 			continue
 		}
+
 		for rest := l.Data[state.EntryHeaderBytes:]; len(rest) > 0; {
 			n := binary.BigEndian.Uint32(rest)
 			cmd := rest[state.CommandOverheadBytes:][:n]
@@ -44,6 +47,7 @@ func (m *member) highestVersion(t *testing.T) (highest uint8) {
 			rest = rest[state.CommandOverheadBytes+n:]
 		}
 	}
+
 	return highest
 }
 

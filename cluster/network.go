@@ -107,6 +107,7 @@ func (p *PeerOptions) check(self string) error {
 		}
 		ids[n.ID] = true
 	}
+
 	switch {
 	case p.Identity == nil:
 		return errors.New("no identity for links to other nodes")
@@ -117,6 +118,7 @@ func (p *PeerOptions) check(self string) error {
 	case p.BootstrapExpect > NodesMax:
 		return fmt.Errorf("%d nodes are to begin the cluster, at most %d may", p.BootstrapExpect, NodesMax)
 	}
+
 	if p.Election == 0 {
 		p.Election = ElectionDefault
 	}
@@ -267,6 +269,7 @@ func handlers(g *Replica) map[peer.Key]func(*peer.Conn) {
 		divergence.LinkKey:   func(c *peer.Conn) { n.divergence.Handle(c) },
 		control.LinkKey:      func(c *peer.Conn) { control.Serve(c, g.options.Logger, g.handleControl) },
 	}
+
 	for _, p := range brokerPurposes {
 		list[peer.Key{Group: peer.GroupName, Purpose: p}] = g.brokerLinks.serve
 	}
@@ -279,6 +282,7 @@ func (r *Replica) runNetwork(ctx context.Context) {
 	if n.links == nil {
 		return
 	}
+
 	run := func(part string, f func() error) {
 		n.work.Go(func() {
 			if err := f(); err != nil {
@@ -286,21 +290,25 @@ func (r *Replica) runNetwork(ctx context.Context) {
 			}
 		})
 	}
+
 	run("peer links", func() error { return n.links.Run(ctx) })
 	if l := r.options.Peers.Listener; l != nil {
 		context.AfterFunc(ctx, func() { l.Close() })
 		run("peers", func() error { return n.links.Serve(ctx, l) })
 	}
+
 	for _, loop := range []func(context.Context){n.bootstrapper.Run, n.registrar.Run, n.discovery.Run, n.removal.Run,
 		n.removal.AnnounceStart, r.reconciler.Run, r.changer.Run, n.promises.Run, n.early.Run, n.health.Run,
 		n.commits.Run, n.divergence.Run} {
 		n.work.Go(func() { loop(ctx) })
 	}
+
 	n.work.Go(func() {
 		changed, stop := r.WatchMetadata()
 		defer stop()
 		n.tickets.Run(ctx, changed)
 	})
+
 	n.work.Go(func() {
 		changed, stop := r.WatchMetadata()
 		defer stop()

@@ -69,6 +69,7 @@ func TestU02NewerFormats(t *testing.T) {
 			before := filesOf(t, dir)
 			ctx, cancel := context.WithTimeout(t.Context(), clustertest.Patience)
 			defer cancel()
+
 			failed := make(chan error, 1)
 			n, err := clustertest.OpenWith(ctx, dir, func(err error) {
 				select {
@@ -80,17 +81,20 @@ func TestU02NewerFormats(t *testing.T) {
 			if err == nil {
 				err = n.Stop()
 			}
+
 			select {
 			case first := <-failed:
 				err = errors.Join(first, err)
 			default:
 			}
+
 			if err == nil || !strings.Contains(err.Error(), c.why) {
 				t.Errorf("start: %v\nwant %q", err, c.why)
 			}
 			if c.written {
 				return
 			}
+
 			after := filesOf(t, dir)
 			for file, sum := range before {
 				if after[file] != sum {
@@ -141,6 +145,7 @@ func newerEntry(t *testing.T, dir string, inside bool) {
 		if err != nil {
 			return err
 		}
+
 		var l raft.Log
 		if err := w.GetLog(last, &l); err != nil {
 			return err
@@ -148,6 +153,7 @@ func newerEntry(t *testing.T, dir string, inside bool) {
 		if l.Type != raft.LogCommand {
 			return fmt.Errorf("the last entry is %v, not a command", l.Type)
 		}
+
 		l.Data, l.Extensions = bytes.Clone(l.Data), bytes.Clone(l.Extensions)
 		if inside {
 			l.Data[0] = 9
@@ -167,6 +173,7 @@ func newerCheckpoint(t *testing.T, dir string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	h, _ := log.Head()
 	var chunks [][]byte
 	for chunk, err := range log.Checkpoint() {
@@ -175,12 +182,14 @@ func newerCheckpoint(t *testing.T, dir string) {
 		}
 		chunks = append(chunks, bytes.Clone(chunk))
 	}
+
 	chunks[0][0] = 9
 	h.Point.Index++ // an entry that the raft log has
 	if err := log.Rotate(storage.Rotation{Number: h.Number + 1, Point: h.Point,
 		Checkpoint: slices.Values(chunks)}); err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- log.Run(ctx) }()
@@ -199,16 +208,19 @@ func filesOf(t *testing.T, dir string) map[string]uint32 {
 		if err != nil || d.IsDir() {
 			return err
 		}
+
 		folder := filepath.Dir(path)
 		if filepath.Base(filepath.Dir(folder)) == "segments" {
 			if _, err := os.Stat(filepath.Join(folder, "SEALED")); err != nil {
 				return nil
 			}
 		}
+
 		// START counts every attempt
 		if base := filepath.Base(path); base == "LOCK" || base == "RESERVE" || base == "START" {
 			return nil
 		}
+
 		b, err := os.ReadFile(path)
 		sums[path] = crc32.ChecksumIEEE(b)
 		return err

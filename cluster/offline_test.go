@@ -23,21 +23,25 @@ func verifyStopped(t testing.TB, dir string) (faults []string, r recovery.DataDi
 		return []string{err.Error()}, r
 	}
 	defer lock.Close()
+
 	err = storage.Verify(t.Context(), filepath.Join(dir, "storage"), nil, func(s storage.SegmentStatus) {
 		if s.Error != "" {
 			faults = append(faults, s.Name+": "+s.Error)
 		}
 	})
+
 	head, ok, err2 := storage.ReadHead(filepath.Join(dir, "storage"), nil)
 	for _, err := range []error{err, err2} {
 		if err != nil {
 			faults = append(faults, fmt.Sprint(err))
 		}
 	}
+
 	r, err = recovery.CheckDataDir(t.Context(), lock, nil, func() (storage.Head, bool) { return head, ok })
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, f := range []string{r.NodeError, r.LogError} {
 		if f != "" {
 			faults = append(faults, f)
@@ -54,16 +58,19 @@ func contents(t *testing.T, dir string) string {
 		if err != nil {
 			return err
 		}
+
 		info, err := d.Info()
 		if err != nil {
 			return err
 		}
+
 		text := []byte(nil)
 		if !d.IsDir() {
 			if text, err = os.ReadFile(path); err != nil {
 				return err
 			}
 		}
+
 		fmt.Fprintln(&b, path, info.Mode(), info.Size(), info.ModTime().UnixNano(), crc32.ChecksumIEEE(text))
 		return nil
 	})
@@ -87,6 +94,7 @@ func TestLookChangesNothing(t *testing.T) {
 	if after := contents(t, dir); after != before {
 		t.Errorf("the folder was changed:\n%s\n%s", before, after)
 	}
+
 	lock, err := datadir.LockReadOnly(dir)
 	if err != nil {
 		t.Fatal(err)
@@ -97,6 +105,7 @@ func TestLookChangesNothing(t *testing.T) {
 	if err := lock.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	owner, err := datadir.Lock(dir, "n1")
 	if err != nil {
 		t.Fatal(err)
@@ -107,6 +116,7 @@ func TestLookChangesNothing(t *testing.T) {
 	if err := owner.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	if _, err := datadir.LockReadOnly(t.TempDir()); err == nil || !strings.Contains(err.Error(), "no data folder") {
 		t.Errorf("a look at an empty folder: %v", err)
 	}
@@ -139,6 +149,7 @@ func TestLookFinds(t *testing.T) {
 			if err != nil || len(files) != 1 {
 				t.Fatalf("%v, %v", files, err)
 			}
+
 			good, err := os.ReadFile(files[0])
 			if err != nil {
 				t.Fatal(err)
@@ -148,6 +159,7 @@ func TestLookFinds(t *testing.T) {
 					t.Fatal(err)
 				}
 			}()
+
 			if err := os.WriteFile(files[0], c.edit(append([]byte(nil), good...)), 0o600); err != nil {
 				t.Fatal(err)
 			}
@@ -156,6 +168,7 @@ func TestLookFinds(t *testing.T) {
 			}
 		})
 	}
+
 	if faults, _ := verifyStopped(t, dir); len(faults) > 0 {
 		t.Errorf("all is as it was, and still: %q", faults)
 	}

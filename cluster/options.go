@@ -98,11 +98,13 @@ func (o *Options) setDefaults() error {
 	case o.Archive != nil && o.Archive.Keep < ArchiveKeepMin:
 		return fmt.Errorf("the archive must keep at least %v, not %v", ArchiveKeepMin, o.Archive.Keep)
 	}
+
 	if o.Peers != nil {
 		if err := o.Peers.check(o.NodeID); err != nil {
 			return err
 		}
 	}
+
 	o.QueueBytes = min(cmp.Or(o.QueueBytes, 64<<20), int(o.Log.Space().Total/queueDiskPart))
 	o.SegmentBytes = cmp.Or(o.SegmentBytes, o.Log.SegmentBytes())
 	o.LogFileBytes = cmp.Or(o.LogFileBytes, int(storage.LogFileBytes(o.SegmentBytes)))
@@ -111,12 +113,14 @@ func (o *Options) setDefaults() error {
 	if o.EraseWithin > 0 {
 		o.RetainEvery = min(o.RetainEvery, o.EraseWithin/6) // records that are too old count as deleted
 	}
+
 	o.CompareEvery = cmp.Or(o.CompareEvery, compareEveryDefault)
 	o.StallReject = cmp.Or(o.StallReject, stallRejectDefault)
 	o.StallEnd = cmp.Or(o.StallEnd, stallEndDefault)
 	if o.WallClock == nil {
 		o.WallClock = time.Now
 	}
+
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	o.Logger = o.Logger.With("group", peer.GroupName)
 	if o.OnFatal == nil {

@@ -44,6 +44,7 @@ func TestMessagesOvertake(t *testing.T) {
 	if *overtakeSeeds > 0 {
 		seeds = *overtakeSeeds
 	}
+
 	for seed := first; seed-first < uint64(seeds) && !t.Failed(); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -69,6 +70,7 @@ func (r *overtakeRun) play() {
 	if err := r.makeStandby(leader, "n4"); err != nil {
 		r.t.Fatal(err)
 	}
+
 	r.start("n4", r.joiner("n4", "n1"))
 	p := createTopic(r.t, leader.Replica, "orders")
 	acknowledged := 0
@@ -76,6 +78,7 @@ func (r *overtakeRun) play() {
 	for range 8 {
 		r.round()
 	}
+
 	r.setDelay(nil)
 	r.transfers.Wait()
 	stop()
@@ -99,8 +102,10 @@ func (r *overtakeRun) publishUntil(ctx context.Context, p topic.PartitionID) int
 				leaders = append(leaders, g)
 			}
 		}
+
 		i := next
 		r.mu.Unlock()
+
 		for _, g := range leaders {
 			g.Propose(publish(p, 1, uint64(i), smallBody(i)), func(result state.Result, _ uint64, err error) {
 				r.mu.Lock()
@@ -111,6 +116,7 @@ func (r *overtakeRun) publishUntil(ctx context.Context, p topic.PartitionID) int
 			})
 		}
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return next
@@ -137,6 +143,7 @@ func (r *overtakeRun) slowClasses(nodes []string) map[messageClass]time.Duration
 		}
 		return r.upTo(cluster.ElectionDefault*3/2) + r.upTo(cluster.ElectionDefault*3/2)
 	}
+
 	for _, node := range nodes {
 		for _, kind := range messageKinds {
 			for _, arriving := range []bool{true, false} {
@@ -150,6 +157,7 @@ func (r *overtakeRun) slowClasses(nodes []string) map[messageClass]time.Duration
 			}
 		}
 	}
+
 	maps.DeleteFunc(slow, func(_ messageClass, d time.Duration) bool { return d == 0 })
 	return slow
 }
@@ -165,27 +173,32 @@ func (r *overtakeRun) round() {
 			slices.Reverse(order)
 		}
 	}
+
 	victim := order[0]
 	slow := r.slowClasses([]string{victim, "n4", pick()}[:1+r.random.IntN(3)])
 	r.note("slow: %v", slow)
 	voters := len(r.ids) // a message can outlast the rounds
 	var mu sync.Mutex
 	random := rand.New(rand.NewPCG(r.random.Uint64(), 1)) // Guarded by mu.
+
 	r.setDelay(func(m message) error {
 		answer := m.answer != nil
 		wait := slow[messageClass{m.from, m.kind, answer, answer}] + slow[messageClass{m.to, m.kind, !answer, answer}]
+
 		mu.Lock()
 		part, lost := 0.5+random.Float64()/2, wait > 0 && random.IntN(20) == 0
 		if m.kind == votes && answer && random.IntN(voters) > 2 { // so that elections wait for their last vote
 			part = 0
 		}
 		mu.Unlock()
+
 		time.Sleep(time.Duration(part * float64(wait)))
 		if lost {
 			return errLost
 		}
 		return nil
 	})
+
 	switch other := pick(); r.random.IntN(6) {
 	case 0:
 		r.note("%s crashes", other)
@@ -196,6 +209,7 @@ func (r *overtakeRun) round() {
 		r.setSlowDisk(other, r.upTo(2*time.Second))
 		defer r.setSlowDisk(other, 0)
 	}
+
 	for _, to := range order[:3] {
 		r.campaign(to)
 		time.Sleep(cluster.ElectionDefault/2 + r.upTo(cluster.ElectionDefault/4))
@@ -213,11 +227,13 @@ func (r *overtakeRun) campaign(id string) {
 		if !m.Replica.IsLeader() || string(m.id) == id {
 			continue
 		}
+
 		r.note("%s transfers to %s", m.id, id)
 		if r.random.IntN(4) == 0 {
 			r.transfers.Go(func() { _ = m.change(r.t, protocol.MemberChange{Action: protocol.ActionTransfer, Node: id}) })
 			return
 		}
+
 		address := raftnode.Address(id, r.address(id)) // only the last step, so that the node may lack entries
 		r.transfers.Go(func() {
 			_ = m.Replica.Transport().TimeoutNow(raft.ServerID(id), address,
@@ -273,6 +289,7 @@ func TestLateVoteElectsNobody(t *testing.T) {
 		if err := a.Replica.Raft().ReloadConfig(c); err != nil {
 			t.Fatal(err)
 		}
+
 		w.setDelay(func(m message) error {
 			if m.from == string(a.id) && m.kind == votes && m.answer != nil ||
 				m.to == string(a.id) && m.term > term && m.kind != heartbeats {
@@ -283,6 +300,7 @@ func TestLateVoteElectsNobody(t *testing.T) {
 			}
 			return nil
 		})
+
 		old.transferTo(string(a.id))
 		eventually(t, "A hears of a later leader", func() bool {
 			return a.Replica.Raft().CurrentTerm() > term && (old.Replica.IsLeader() || b.Replica.IsLeader())
@@ -323,10 +341,12 @@ func TestFollowerCommitsOnlyWhatMatches(t *testing.T) {
 		p := createTopic(t, leader.Replica, "orders")
 		w.same()
 		follower, last := w.follower(leader), leader.Replica.Raft().LastIndex()
+
 		w.setDelay(func(m message) error {
 			if m.kind == entries && m.to != string(follower.id) {
 				return errLost
 			}
+
 			if r, ok := m.request.(*raft.AppendEntriesRequest); ok && m.kind == entries && m.answer == nil &&
 				r.PrevLogEntry > last { // as from a sender that has slept through an election
 				r.PrevLogEntry = last
@@ -335,6 +355,7 @@ func TestFollowerCommitsOnlyWhatMatches(t *testing.T) {
 			}
 			return nil
 		})
+
 		leader.Replica.Propose(publish(p, 1, 0, smallBody(0)), func(state.Result, uint64, error) {})
 		time.Sleep(time.Second)
 		if has := follower.Replica.Raft().LastIndex(); has <= last || follower.Replica.View().NextOffset(p) != 0 {
@@ -360,6 +381,7 @@ func TestDeposedLeaderSendsNothing(t *testing.T) {
 			}
 			return errLost // so that the sender waits longer and longer
 		})
+
 		time.Sleep(10 * time.Second)
 		w.lead(string(a.id))
 		time.Sleep(20 * time.Second)
@@ -381,18 +403,21 @@ func TestStuckTransferEndsTheNode(t *testing.T) {
 		old := w.begin()
 		a, b := w.others(old)
 		release := make(chan struct{})
+
 		w.setDelay(func(m message) error {
 			if m.from == string(old.id) && m.to == string(b.id) && m.kind == entries {
 				<-release
 			}
 			return nil
 		})
+
 		time.Sleep(time.Second)
 		createTopic(t, old.Replica, "orders")
 		for range 2 { // the first one fills the queue of the sender to B
 			old.transferTo(string(b.id))
 			time.Sleep(2 * cluster.ElectionDefault)
 		}
+
 		old.Replica.Links().Suspend(errors.New("the test stops them"))
 		w.ready(string(a.id), string(b.id))
 		old.Replica.Links().Resume()
@@ -400,6 +425,7 @@ func TestStuckTransferEndsTheNode(t *testing.T) {
 		close(release) // the sender learns of the new term, and ends
 		time.Sleep(15 * time.Second)
 		w.ready(string(a.id), string(b.id)).transferTo(string(old.id))
+
 		select {
 		case err := <-failed:
 			if !strings.Contains(err.Error(), "start the node again") {

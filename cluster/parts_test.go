@@ -27,6 +27,7 @@ func away(t *testing.T, dir, part string) (back func()) {
 	if info.IsDir() {
 		mkdir(t, dir, part)
 	}
+
 	return func() {
 		if err := errors.Join(os.RemoveAll(name), os.Rename(kept, name)); err != nil {
 			t.Fatal(err)
@@ -46,6 +47,7 @@ func TestPartMissing(t *testing.T) {
 			for _, part := range parts {
 				back = append(back, away(t, f.dir("n1"), part))
 			}
+
 			_, err := f.open("n1")
 			if !errors.Is(err, raftlog.ErrCorrupt) || !strings.Contains(err.Error(), parts[len(parts)-1]) &&
 				!strings.Contains(err.Error(), parts[0]) {
@@ -55,10 +57,12 @@ func TestPartMissing(t *testing.T) {
 				!strings.Contains(err.Error(), "mount it and start again") {
 				t.Errorf("it does not say what to do: %v", err)
 			}
+
 			for _, undo := range back {
 				undo()
 			}
 		}
+
 		f.startAll()
 		f.ready(f.ids...).fill(t, p, 20, 25)
 		f.same()
@@ -80,10 +84,12 @@ func TestPartOlder(t *testing.T) {
 			}
 			return n.Stop()
 		}
+
 		if err := errors.Join(start(), copyDir(old, filepath.Join(dir, part)), start(),
 			start()); err != nil {
 			t.Fatal(err)
 		}
+
 		back := away(t, dir, part)
 		if err := copyDir(filepath.Join(dir, part), old); err != nil {
 			t.Fatal(err)
@@ -92,6 +98,7 @@ func TestPartOlder(t *testing.T) {
 			!strings.Contains(err.Error(), "one of them is an older copy") {
 			t.Errorf("%s of two starts ago: %v", part, err)
 		}
+
 		back()
 		if err := start(); err != nil {
 			t.Errorf("with its own %s: %v", part, err)
@@ -118,10 +125,12 @@ func TestFirstStartInterrupted(t *testing.T) {
 						t.Fatal(err)
 					}
 				}
+
 				failpoint.Disarm()
 				if err != nil && !errors.Is(err, failpoint.ErrInjected) {
 					t.Errorf("%s@%d %s: %v", point, hit, action, err)
 				}
+
 				ctx, cancel := context.WithTimeout(t.Context(), clustertest.Patience)
 				n, err := clustertest.Open(ctx, dir, func(err error) { t.Errorf("fail-stop: %v", err) })
 				cancel()

@@ -60,20 +60,25 @@ func (s *segmentNet) connect(ctx context.Context, from raft.ServerID, to raft.Se
 	s.mu.Lock()
 	dial := s.dial
 	s.mu.Unlock()
+
 	if dial != nil {
 		return dial(ctx, from, to)
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	g := s.nodes[to.ID]
 	if g == nil || s.nodes[from] == nil {
 		return nil, fmt.Errorf("%s cannot be reached", to.ID)
 	}
+
 	a, b := net.Pipe()
 	s.work.Go(func() {
 		defer b.Close()
 		g.ServeSegments(b)
 	})
+
 	var c net.Conn = &counted{a, s, from}
 	if s.wrap != nil {
 		c = s.wrap(to.ID, c)
@@ -203,22 +208,26 @@ func (s *replicaSet) open(id raft.ServerID) (*member, error) {
 		}
 		s.t.Errorf("%s: fail-stop: %v", id, err)
 	}
+
 	lock, err := datadir.Lock(s.dir(id), string(id))
 	if err != nil {
 		return nil, err
 	}
+
 	m, logger := &member{id: id, lock: lock}, logtest.Logger(s.t, s.t.Output())
 	m.Log, err = storage.Open(storage.Options{Dir: filepath.Join(s.dir(id), "storage"), Replicated: true,
 		GuardBytes: max(s.guard, storage.GuardMin(storage.SegmentBytesDefault)), OnFatal: fail, Logger: logger})
 	if err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
+
 	_, inner := raft.NewInmemTransport(raft.ServerAddress(id))
 	m.link = &link{InmemTransport: inner}
 	var over raft.Transport = m.link
 	if s.transport != nil {
 		over = s.transport(id)
 	}
+
 	o := cluster.Options{Dir: s.dir(id), NodeID: string(id), Lock: lock, Log: m.Log, OnFatal: fail, Logger: logger}
 	o.SetPeers(over, s.servers(), func(ctx context.Context, to raft.Server) (net.Conn, error) {
 		return s.segments.connect(ctx, id, to)
@@ -226,10 +235,12 @@ func (s *replicaSet) open(id raft.ServerID) (*member, error) {
 	if s.change != nil {
 		s.change(&o)
 	}
+
 	m.Replica, err = cluster.Open(context.Background(), o)
 	if err != nil {
 		return nil, errors.Join(err, m.Log.Close(), lock.Close())
 	}
+
 	m.stop = m.run()
 	s.nodes[id] = m
 	s.wire()
@@ -274,6 +285,7 @@ func (s *replicaSet) wire() {
 		}
 	}
 	s.segments.mu.Unlock()
+
 	for _, a := range s.nodes {
 		for _, id := range s.ids {
 			b := s.nodes[id]
@@ -310,6 +322,7 @@ func (s *replicaSet) leader() *member {
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
+
 	s.t.Fatal("no leader within a minute")
 	return nil
 }
@@ -373,11 +386,13 @@ func (s *replicaSet) seal(nodes ...*member) storage.Head {
 	if err := leader.Replica.Rotate(s.t.Context()); err != nil {
 		s.t.Fatal(err)
 	}
+
 	for _, m := range append(nodes, leader) {
 		if err := m.Log.WaitSealed(s.t.Context(), number); err != nil {
 			s.t.Fatal(err)
 		}
 	}
+
 	h, _ := leader.Log.Head()
 	return h
 }

@@ -22,6 +22,7 @@ func TestPoisonedLog(t *testing.T) {
 		resultText(err) != "rejected: malformed" {
 		t.Errorf("a command that cannot be applied: %v", err)
 	}
+
 	answered := make(chan state.Result, 1)
 	cluster.ProposeUnchecked(n.Replica, cmd, func(r state.Result, _ uint64, err error) {
 		if err != nil {
@@ -29,12 +30,14 @@ func TestPoisonedLog(t *testing.T) {
 		}
 		answered <- r
 	})
+
 	if r := <-answered; r.Status != state.StatusInvalid {
 		t.Errorf("the command in the log: %+v", r)
 	}
 	if err := n.Stop(); err != nil {
 		t.Fatal(err)
 	}
+
 	n = clustertest.Start(t, dir)
 	if r, _, err := n.Replica.ProposeAndWait(t.Context(), publish(part, 1, 0, []byte("x"))); err != nil ||
 		r.Status != state.StatusOK {

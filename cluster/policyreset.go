@@ -15,6 +15,7 @@ func (r *Replica) resetPolicy(ctx context.Context) (done bool, err error) {
 	if reset == nil || r.options.Recovering {
 		return true, err
 	}
+
 	document, _, err := r.options.Log.Keys().OpenFile(reset.Document)
 	if err != nil {
 		return false, fmt.Errorf("the file of waxwing policy reset: %w", err)
@@ -26,12 +27,14 @@ func (r *Replica) resetPolicy(ctx context.Context) (done bool, err error) {
 		r.options.Logger.Error("waxwing policy reset waits for a failover: this node is a standby; run it on a voter")
 		return true, nil
 	}
+
 	if p, err := policy.Compile(document, 1); err == nil {
 		if err := r.CheckPolicy(p, p); err != nil { // the way back in needs no archive
 			r.options.Logger.Error("the policy of waxwing policy reset is dropped", "reason", err)
 			return true, r.dir.RemovePolicyReset()
 		}
 	}
+
 	auth, _ := r.fsm.authVersion()
 	if reset.Replaces == nil {
 		reset.Replaces = &auth.Policy
@@ -39,6 +42,7 @@ func (r *Replica) resetPolicy(ctx context.Context) (done bool, err error) {
 			return false, fmt.Errorf("reset the policy: %w", err)
 		}
 	}
+
 	result, index, err := r.SubmitAndWait(ctx, auth, state.Encode(
 		&state.SetPolicy{Expect: *reset.Replaces, Document: document, By: "waxwing policy reset"}))
 	switch {
@@ -50,6 +54,7 @@ func (r *Replica) resetPolicy(ctx context.Context) (done bool, err error) {
 	default:
 		r.options.Logger.Error("the policy of waxwing policy reset is dropped", "reason", result.Text)
 	}
+
 	if err := r.dir.RemovePolicyReset(); err != nil {
 		r.options.Logger.Warn("the file of waxwing policy reset stays, and has no further effect", "error", err)
 	}

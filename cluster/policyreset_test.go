@@ -26,6 +26,7 @@ func TestPolicyResetInCluster(t *testing.T) {
 				!r.Status.Done() {
 				t.Fatal(r, err)
 			}
+
 			m := f.start(id)
 			f.same()
 			m.holds(t, p, 20)
@@ -34,12 +35,15 @@ func TestPolicyResetInCluster(t *testing.T) {
 			}
 			f.stop(id)
 		}
+
 		f.stop(id)
 		if err := recovery.ResetPolicy(f.dir(id), id, nil, []byte("reset")); err != nil {
 			t.Fatal(err)
 		}
+
 		failpoint.Arm("policyreset.remove", failpoint.Error, 1)
 		defer failpoint.Disarm()
+
 		restart("locked out", "reset")
 		restart("later", "later")
 		if _, err := os.Stat(filepath.Join(f.dir(id), "policy-reset.json")); !errors.Is(err, os.ErrNotExist) {

@@ -45,6 +45,7 @@ func (c *testCluster) endsOutdated(id string) {
 		default:
 		}
 	}
+
 	c.start(id)
 	select {
 	case err := <-failed:
@@ -54,6 +55,7 @@ func (c *testCluster) endsOutdated(id string) {
 	case <-time.After(time.Minute):
 		c.t.Errorf("%s goes on with an older copy of its folder: %+v", id, c.nodes[id].Replica.Status())
 	}
+
 	c.stop(id)
 	if _, err := c.open(id); !errors.Is(err, datadir.ErrOutdated) {
 		c.t.Errorf("%s starts again: %v", id, err)
@@ -95,16 +97,19 @@ func (b rollBack) run(t *testing.T, f *testCluster) {
 	if !b.running {
 		f.stop(id)
 	}
+
 	back := keep(t, f.dir(id))
 	if !b.running {
 		f.start(id)
 		time.Sleep(10 * time.Second) // nothing is written meanwhile: only the start can tell
 	}
+
 	if b.writes {
 		f.ready(f.ids...).fill(t, p, at, at+20)
 		at += 20
 		f.settle()
 	}
+
 	f.stop(id)
 	for range 2 {
 		if b.restarts {
@@ -113,15 +118,18 @@ func (b rollBack) run(t *testing.T, f *testCluster) {
 			f.stop(id)
 		}
 	}
+
 	if b.together {
 		f.stopAll()
 	}
+
 	back()
 	for _, other := range f.ids {
 		if b.together && other != id {
 			f.start(other)
 		}
 	}
+
 	f.endsOutdated(id)
 	f.replace(id, p, at)
 }

@@ -45,12 +45,14 @@ func TestGroupCommit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		entries, commit := make(chan int, 100), make(chan struct{})
 		defer close(commit)
+
 		o := queueOptions(new(leader.Source), 64<<20)
 		o.Leader.Set(leader.Info{Self: true, Ready: true})
 		o.Append = func(cmds [][]byte) func() []propose.Reply {
 			entries <- len(cmds)
 			return func() []propose.Reply { <-commit; return make([]propose.Reply, len(cmds)) }
 		}
+
 		q := propose.NewQueue(o)
 		go q.Run(t.Context())
 		for _, step := range []struct {
@@ -70,14 +72,17 @@ func TestGroupCommit(t *testing.T) {
 				commit <- struct{}{}
 				synctest.Wait()
 			}
+
 			for _, size := range step.sizes {
 				q.Propose(make([]byte, size), func(state.Result, uint64, error) {})
 				synctest.Wait()
 			}
+
 			var got []int
 			for len(entries) > 0 {
 				got = append(got, <-entries)
 			}
+
 			if !slices.Equal(got, step.want) {
 				t.Errorf("%s: entries of %v commands, want %v", step.rule, got, step.want)
 			}
@@ -98,6 +103,7 @@ func TestProposerWaits(t *testing.T) {
 					q.Propose(make([]byte, c.size), r.done(i))
 				}
 			}()
+
 			synctest.Wait()
 			q.Close()
 			synctest.Wait()

@@ -68,6 +68,7 @@ func TestLinearizableRead(t *testing.T) {
 			clients[id] = s.Nodes[id].Dial(t, "orders")
 			defer clients[id].Close()
 		}
+
 		for n := range int64(30) {
 			from, at := s.IDs[n%3], s.IDs[(n/3)%3]
 			if p, ok := clients[from].Publish("orders", uint64(n), "a record").(*protocol.Published); !ok ||
@@ -77,11 +78,13 @@ func TestLinearizableRead(t *testing.T) {
 			if next := nextOf(clients[at].Request(linearizable("orders"))); next != n+1 {
 				t.Errorf("%s shows %d records, %d were acknowledged", at, next, n+1)
 			}
+
 			if list, ok := clients[at].Request(&protocol.TopicList{Pattern: "orders",
 				After: protocol.AfterLinearizable}).(*protocol.Topics); !ok ||
 				list.Topics[0].Offsets[0].Next != n+1 {
 				t.Errorf("%s lists %+v, %d were acknowledged", at, list, n+1)
 			}
+
 			sub, ok := clients[at].Request(&protocol.Subscribe{Sub: uint64(n), Patterns: []string{"orders"},
 				After: protocol.AfterLinearizable}).(*protocol.Subscribed)
 			if !ok || sub.Assignments[0].Start != n+1 || sub.Assignments[0].End != n+1 {
@@ -97,14 +100,18 @@ func TestLinearizableReadWaits(t *testing.T) {
 		leader, others := leaderOf(s)
 		writer := s.Nodes[leader].Dial(t, "orders")
 		defer writer.Close()
+
 		if next := nextOf(writer.Request(linearizable("orders"))); next != 0 {
 			t.Fatalf("%d records", next)
 		}
+
 		failpoint.Arm("fsm.apply", failpoint.Hang, 2) // the leader is the first to apply an entry
 		defer failpoint.Disarm()
+
 		if p, ok := writer.Publish("orders", 0, "first").(*protocol.Published); !ok {
 			t.Fatalf("%+v", p)
 		}
+
 		time.Sleep(time.Second)
 		slow := others[0]
 		reader := s.Nodes[slow].Dial(t, "orders")
@@ -114,9 +121,11 @@ func TestLinearizableReadWaits(t *testing.T) {
 			reader = s.Nodes[slow].Dial(t, "orders")
 		}
 		defer reader.Close()
+
 		if next := nextOf(reader.Request(&protocol.TopicGet{Name: "orders"})); next != 0 {
 			t.Fatalf("%s has applied everything: it shows %d records", slow, next)
 		}
+
 		read := answered(func() protocol.Message { return reader.Request(linearizable("orders")) })
 		time.Sleep(time.Second)
 		select {
@@ -139,28 +148,34 @@ func TestReadIndexAnswersOfBefore(t *testing.T) {
 		group := s.Nodes[leader].Replica
 		writer := s.Nodes[leader].Dial(t, "orders")
 		defer writer.Close()
+
 		nextOf(writer.Request(linearizable("orders")))
 		for _, id := range others { // answers wait
 			s.Peers.Hold(id, leader)
 		}
+
 		writer.Send(brokertest.PublishOf("orders", 0, "first"))
 		time.Sleep(50 * time.Millisecond)
 		for _, id := range others { // and nothing new is asked
 			s.Peers.Hold(leader, id)
 		}
+
 		time.Sleep(10 * time.Millisecond)
 		type found struct {
 			index uint64
 			err   error
 		}
+
 		read := answered(func() found {
 			index, err := group.ReadIndex(t.Context())
 			return found{index, err}
 		})
+
 		verified := answered(func() error { return group.Raft().VerifyLeader().Error() })
 		for _, id := range others {
 			s.Peers.Release(id, leader)
 		}
+
 		time.Sleep(50 * time.Millisecond)
 		select {
 		case err := <-verified:
@@ -170,6 +185,7 @@ func TestReadIndexAnswersOfBefore(t *testing.T) {
 		default:
 			t.Error("raft does not count answers of before: this test, and more than VerifyLeader, is not needed any more")
 		}
+
 		select {
 		case f := <-read:
 			t.Errorf("read index %d, %v: nobody was asked after the read", f.index, f.err)
@@ -198,9 +214,11 @@ func TestLinearizableMinority(t *testing.T) {
 			for brokertest.Code(m) == protocol.CodeUnknownOutcome { // it was sent to the previous leader
 				m = writer.Publish("orders", uint64(written), "missed")
 			}
+
 			if p, ok := m.(*protocol.Published); !ok || p.Batches[0].Offset != int64(written) {
 				t.Fatalf("with %s alone: %+v", alone, m)
 			}
+
 			start := time.Now()
 			m = reader.Request(linearizable("orders"))
 			if took := time.Since(start); brokertest.Code(m) != protocol.CodeNoQuorum || took > 6*time.Second {
@@ -212,6 +230,7 @@ func TestLinearizableMinority(t *testing.T) {
 			if next := nextOf(writer.Request(linearizable("orders"))); next != int64(written+1) {
 				t.Errorf("%s shows %d records of %d", others[1], next, written+1)
 			}
+
 			tell.alone(alone, false)
 			for m = reader.Request(linearizable("orders")); brokertest.Code(
 				m) == protocol.CodeNoQuorum; m = reader.Request(linearizable("orders")) {
@@ -219,9 +238,11 @@ func TestLinearizableMinority(t *testing.T) {
 					t.Fatalf("%s is back and answers %+v", alone, m)
 				}
 			}
+
 			if next := nextOf(m); next != int64(written+1) {
 				t.Errorf("%s is back and shows %d records of %d", alone, next, written+1)
 			}
+
 			reader.Close()
 			writer.Close()
 		}

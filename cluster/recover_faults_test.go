@@ -62,6 +62,7 @@ func survivorDir(t *testing.T) (dir string) {
 		if err := f.nodes["n1"].Log.WaitSealed(t.Context(), 1); err != nil {
 			t.Fatal(err)
 		}
+
 		leader.fill(t, p, 20, 40)
 		f.settle()
 		f.stopAll()
@@ -69,6 +70,7 @@ func survivorDir(t *testing.T) (dir string) {
 			t.Fatal(err)
 		}
 	})
+
 	return dir
 }
 
@@ -87,16 +89,19 @@ func runRecover(t *testing.T, dir, armed string) (met, killed bool) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), clustertest.Patience)
 	defer cancel()
+
 	cmd := exec.CommandContext(ctx, os.Args[0])
 	cmd.Env = append(os.Environ(), recoverEnv+"="+dir, failpoint.EnvVar+"="+armed)
 	out, err := cmd.CombinedOutput()
 	if err == nil {
 		return false, false
 	}
+
 	exit, ok := errors.AsType[*exec.ExitError](err)
 	if !ok || ctx.Err() != nil {
 		t.Fatal(err)
 	}
+
 	killed = exit.Sys().(syscall.WaitStatus).Signaled()
 	if !killed && exit.ExitCode() != failStop {
 		t.Fatalf("the recovery ended with %v: %s", err, out)
@@ -117,6 +122,7 @@ func TestB04RecoverFaults(t *testing.T) {
 	if err := before.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	try := func(at string, actions ...failpoint.Action) (met bool) {
 		for _, action := range actions {
 			t.Run(at+"="+string(action),
@@ -124,6 +130,7 @@ func TestB04RecoverFaults(t *testing.T) {
 		}
 		return met
 	}
+
 	table := []failpoint.Action{failpoint.Error, failpoint.ErrorDone, failpoint.CrashBefore, failpoint.CrashAfter}
 	must := func(at string, actions ...failpoint.Action) {
 		if !try(at, actions...) {
@@ -135,13 +142,16 @@ func TestB04RecoverFaults(t *testing.T) {
 		must(faultsOfRecovery[1], failpoint.CrashBefore)
 		return
 	}
+
 	for _, at := range faultsOfRecovery {
 		must(at, table...)
 	}
+
 	if lane.Current() < 3 {
 		must("raft.set@3", failpoint.Error) // raft itself stores its term
 		return
 	}
+
 	for _, point := range failpoint.Points() {
 		for hit := 1; try(fmt.Sprintf("%s@%d", point, hit), table...); hit++ {
 		}
@@ -158,20 +168,24 @@ func recoverAfter(t *testing.T, dir, at string, action failpoint.Action, before 
 	if crash := action == failpoint.CrashBefore || action == failpoint.CrashAfter; killed != crash {
 		t.Errorf("killed: %v", killed)
 	}
+
 	left := survivor(t, dir)
 	if err := left.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	was := left.Report
 	if was.State == recovery.MajorityLost && (was.Cluster != before.Cluster || was.Last != before.Last ||
 		len(was.Members) != 3) || was.State != recovery.MajorityLost &&
 		(was.Cluster == before.Cluster || len(was.Members) != 1) {
 		t.Errorf("neither the old nor the new cluster: %+v", was)
 	}
+
 	if want, known := progressAfter(at, action == failpoint.ErrorDone || action == failpoint.CrashAfter); known &&
 		was.State != want {
 		t.Errorf("its progress is %v, want %v", was.State, want)
 	}
+
 	if was.State == recovery.RecoveryUnfinished {
 		n, err := openRecovered(t, dir)
 		if err == nil {
@@ -181,11 +195,13 @@ func recoverAfter(t *testing.T, dir, at string, action failpoint.Action, before 
 			t.Errorf("a start does not say what to do: %v", err)
 		}
 	}
+
 	after := recoverFolder(t, dir)
 	if after.State != recovery.RecoveryNotNeeded || after.Cluster == before.Cluster ||
 		was.State != recovery.MajorityLost && after.Cluster != was.Cluster {
 		t.Errorf("recovered %+v behind %+v", after, was)
 	}
+
 	checkRecovered(t, dir, after)
 	return true
 }
@@ -223,15 +239,18 @@ func checkRecovered(t *testing.T, dir string, found recovery.SurvivorReport) {
 			t.Error(err)
 		}
 	}()
+
 	view := n.Replica.View()
 	if view.ClusterID() != found.Cluster {
 		t.Errorf("it is cluster %s, want %s", view.ClusterID(), found.Cluster)
 	}
+
 	for _, m := range view.Members() {
 		if m.Removed != (m.Node != "n1") {
 			t.Errorf("member %+v", m)
 		}
 	}
+
 	orders, _ := view.Topic("orders")
 	m := &member{id: "n1", Replica: n.Replica, Log: n.Log}
 	m.holds(t, orders.Partitions[0], 40)

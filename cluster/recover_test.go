@@ -147,43 +147,52 @@ func TestRecoverShortened(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		p := createTopic(t, n.Replica, "orders")
 		for i := range 10 {
 			if _, _, err := n.Replica.ProposeAndWait(t.Context(), publish(p, 1, uint64(i), smallBody(i))); err != nil {
 				t.Fatal(err)
 			}
 		}
+
 		if err := n.Stop(); err != nil {
 			t.Fatal(err)
 		}
+
 		file, data := tail(t, filepath.Join(dir, "raft"))
 		if err := os.Truncate(file, int64(bytes.Index(data, smallBody(7)))); err != nil {
 			t.Fatal(err)
 		}
+
 		if !withMark {
 			if err := os.Remove(filepath.Join(dir, "raft", "MARK")); err != nil {
 				t.Fatal(err)
 			}
 		}
+
 		if _, err := clustertest.Open(t.Context(), dir, func(error) {}); !errors.Is(err, raftlog.ErrCorrupt) ||
 			!strings.Contains(err.Error(), "waxwing cluster recover") {
 			t.Fatalf("it starts with a part of its log: %v", err)
 		}
+
 		s := survivor(t, dir)
 		if s.Report.State != recovery.LogShortened || s.Report.Missing == "" || s.Report.Partitions[0].Next != 7 {
 			t.Errorf("found %+v", s.Report)
 		}
+
 		old := s.Report.Cluster
 		ended, cancel := context.WithCancel(t.Context())
 		cancel()
 		if err := errors.Join(s.Recover(ended, recoverOptions), s.Close()); err == nil {
 			t.Fatal("the recovery was not interrupted")
 		}
+
 		if !withMark { // as after a crash right after the decision
 			if err := os.Remove(filepath.Join(dir, "raft", "MARK")); err != nil {
 				t.Fatal(err)
 			}
 		}
+
 		recoverFolder(t, dir)
 		after := clustertest.Start(t, dir)
 		if v := after.Replica.View(); v.ClusterID() == old || len(v.Ancestors()) != 1 || v.Ancestors()[0].Cluster != old {

@@ -29,6 +29,7 @@ func TestRepairChild(t *testing.T) {
 	if dir == "" {
 		t.Skip("it is run by TestC03RepairFaults")
 	}
+
 	synctest.Test(t, func(t *testing.T) {
 		c := pair(t, dir, func(raft.ServerID, error) { os.Exit(failStop) })
 		p := createTopic(t, c.leader().Replica, "orders")
@@ -38,9 +39,11 @@ func TestRepairChild(t *testing.T) {
 		for _, name := range []string{"0000000001-0000000001", "0000000003-0000000003"} {
 			flipFile(t, filepath.Join(c.segment(to, name), "MANIFEST"), 10, 1)
 		}
+
 		if err := failpoint.ArmFromEnv(); err != nil {
 			t.Fatal(err)
 		}
+
 		c.scrubbed(to)
 		c.repaired(to)
 		to.holds(t, p, 35)
@@ -65,6 +68,7 @@ func TestC03RepairFaults(t *testing.T) {
 					default:
 						lane.Need(t, 3, "C-03")
 					}
+
 					dir := t.TempDir()
 					runChildToFault(t, "TestRepairChild", repairEnv+"="+dir, at, action, strings.HasPrefix(at, "install."))
 					repairedExactly(t, dir)
@@ -88,6 +92,7 @@ func repairedExactly(t *testing.T, dir string) {
 		for _, m := range c.nodes {
 			m.holds(t, p, 35)
 		}
+
 		c.whole(to)
 		c.leader().fill(t, p, 35, 40)
 		c.seal(to)
@@ -99,6 +104,7 @@ func repairedExactly(t *testing.T, dir string) {
 				sealed++
 			}
 		}
+
 		if err != nil || sealed != 4 || len(left) > 6 { // and the active one, and the next
 			t.Errorf("%d sealed segments, folders %v, %v", sealed, left, err)
 		}

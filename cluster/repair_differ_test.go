@@ -61,6 +61,7 @@ func TestReplicasDiffer(t *testing.T) {
 			o.CompareEvery = time.Minute
 			o.Logger = slog.New(slog.NewTextHandler(&words, nil))
 		}
+
 		start := func(dir string) *replicaSet {
 			c := newReplicaSetIn(t, dir, nil)
 			c.ids, c.change = three, change
@@ -69,15 +70,18 @@ func TestReplicasDiffer(t *testing.T) {
 			}
 			return c
 		}
+
 		c := start(root) // both histories need the same ids
 		p := createTopic(t, c.leader().Replica, "orders")
 		c.settle(c.followers()...)
 		for _, id := range three {
 			c.stop(id)
 		}
+
 		if err := copyDir(twin, root); err != nil {
 			t.Fatal(err)
 		}
+
 		for _, dir := range []string{twin, root} { // the same history twice, with other bytes in segment 2
 			c := start(dir)
 			for i := range 3 {
@@ -89,10 +93,12 @@ func TestReplicasDiffer(t *testing.T) {
 					publish(p, 1, uint64(i), body)); err != nil || !r.Status.Done() {
 					t.Fatal(r, err)
 				}
+
 				synctest.Wait()
 				c.leader().pad(t, 50*(i+1)-int(c.leader().Replica.Raft().LastIndex())) // at the same entries
 				c.seal(c.followers()...)
 			}
+
 			c.settle(c.followers()...)
 			if dir == twin {
 				for _, id := range three {
@@ -100,6 +106,7 @@ func TestReplicasDiffer(t *testing.T) {
 				}
 				continue
 			}
+
 			odd := c.followers()[0]
 			c.stop(odd.id)
 			to := c.segment(odd, second)
@@ -107,6 +114,7 @@ func TestReplicasDiffer(t *testing.T) {
 				copyDir(to, strings.Replace(to, root, twin, 1))); err != nil {
 				t.Fatal(err)
 			}
+
 			odd = c.start(odd.id)
 			c.settle(odd)
 			time.Sleep(10 * time.Minute)
@@ -116,10 +124,12 @@ func TestReplicasDiffer(t *testing.T) {
 			if got := words.lines("a segment differs", second, "nodes_as_that_one=", `damaged_here=""`); got != 4 {
 				t.Errorf("%d differences were told of", got)
 			}
+
 			for _, m := range c.allNodes() {
 				if m.Log.NeedsRepair() {
 					t.Errorf("%s: %v", m.id, m.Log.CheckSegments())
 				}
+
 				want := "the same"
 				if m == odd {
 					want = "others!!"
@@ -129,6 +139,7 @@ func TestReplicasDiffer(t *testing.T) {
 					t.Errorf("%s: %q, %v", m.id, b, err)
 				}
 			}
+
 			// Even a damaged segment is not replaced by that of the others, because its sealed digest differs.
 			flipFile(t, one(t, to, "*.sst"), 20, 1)
 			c.scrubbed(odd)

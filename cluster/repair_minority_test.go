@@ -44,17 +44,21 @@ func inMinority(t *testing.T, r *rand.Rand, test func(t *testing.T, c *minority)
 			defer m.mu.Unlock()
 			m.failed[id] = err
 		}
+
 		for _, id := range three { // restart them with this setting
 			c.stop(id)
 		}
+
 		for _, id := range three {
 			c.start(id)
 		}
+
 		m.p = createTopic(t, c.leader().Replica, "orders")
 		next := c.sealSome(t, m.p, 0, 4)
 		for i := range next {
 			m.bodies = append(m.bodies, smallBody(i))
 		}
+
 		c.settle(c.followers()...)
 		test(t, m)
 		for id, err := range m.failed {
@@ -88,10 +92,12 @@ func (m *minority) files(t *testing.T, id raft.ServerID) map[string][]string {
 		if err != nil || d.IsDir() {
 			return err
 		}
+
 		kind := d.Name()
 		if ext := filepath.Ext(kind); ext == ".vlog" || ext == ".sst" || ext == ".wal" {
 			kind = ext
 		}
+
 		info, err := d.Info()
 		_, sealed := os.Lstat(filepath.Join(filepath.Dir(path), storage.SealedFile))
 		inSegment := strings.Contains(path, "/segments/")
@@ -100,6 +106,7 @@ func (m *minority) files(t *testing.T, id raft.ServerID) map[string][]string {
 			kind == "RESERVE":
 			return err
 		}
+
 		kinds[kind] = append(kinds[kind], path)
 		return nil
 	})
@@ -130,6 +137,7 @@ func (m *minority) startDamaged(t *testing.T, id raft.ServerID, what string) out
 		}
 		return refused
 	}
+
 	last := m.leader().Replica.Raft().LastIndex()
 	for wait := 0; member.Replica.Raft().AppliedIndex() < last; wait++ {
 		if m.stopped(id) != nil {
@@ -141,6 +149,7 @@ func (m *minority) startDamaged(t *testing.T, id raft.ServerID, what string) out
 		}
 		time.Sleep(50 * time.Millisecond)
 	}
+
 	return m.checkRecovers(t, member, what)
 }
 
@@ -157,19 +166,23 @@ func (c *minority) checkRecovers(t *testing.T, m *member, what string) outcome {
 	if err := m.Replica.WaitReady(t.Context()); err != nil {
 		t.Fatalf("%s: %v", what, err)
 	}
+
 	before := c.segments.fetched(m.id)
 	if err := readBodies(m.Log, c.p, c.bodies); err != nil && !errors.Is(err, storage.ErrCorrupt) {
 		t.Errorf("%s: %v", what, err)
 	}
+
 	for _, s := range m.Log.Status() {
 		if _, err := m.Log.VerifySegment(t.Context(), s.Name, 0); err != nil && !errors.Is(err, storage.ErrNoSegment) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
+
 	c.repaired(m)
 	if err := readBodies(m.Log, c.p, c.bodies); err != nil {
 		t.Errorf("%s: after the repair: %v", what, err)
 	}
+
 	c.whole(m)
 	if m.Replica.Digest() != c.leader().Replica.Digest() {
 		t.Errorf("%s: another state", what)
@@ -200,11 +213,13 @@ func TestD03MinorityRepaired(t *testing.T) {
 			if lane.Current() < 2 {
 				kind = []string{".vlog", ".sst", storage.SealedFile}[i%3]
 			}
+
 			name, way := kinds[kind][r.IntN(len(kinds[kind]))], ways[r.IntN(len(ways))]
 			copied := filepath.Join(t.TempDir(), "copy")
 			if err := copyDir(copied, c.dir(m.id)); err != nil {
 				t.Fatal(err)
 			}
+
 			what := c.damageFile(t, name, kinds[kind], way)
 			o := c.startDamaged(t, m.id, what)
 			inSegment := strings.Contains(name, "/segments/")
@@ -212,6 +227,7 @@ func TestD03MinorityRepaired(t *testing.T) {
 				"/0000000004-") < 2 {
 				t.Errorf("%s: the start was refused", what)
 			}
+
 			// damage in the raft log may show only when the next one makes the node read it
 			if o == refused || !inSegment {
 				if o != refused {
@@ -223,13 +239,16 @@ func TestD03MinorityRepaired(t *testing.T) {
 				}
 				c.start(m.id)
 			}
+
 			seen.add(kind+" "+way, o)
 			os.RemoveAll(copied)
 		}
+
 		c.leader().fill(t, c.p, len(c.bodies), len(c.bodies)+5)
 		c.seal(c.followers()...)
 		c.same(c.allNodes()...)
 	})
+
 	seen.print(t)
 }
 
@@ -262,9 +281,11 @@ func (m *minority) damageFile(t *testing.T, name string, same []string, way stri
 			err = os.Rename(name+".away", other)
 		}
 	}
+
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	relative := func(name string) string { return strings.TrimPrefix(name, m.root) }
 	return fmt.Sprintf("%s: %s at %d of %d %s", relative(name), way, at, size, relative(other))
 }
@@ -281,6 +302,7 @@ func TestD05MinorityRepaired(t *testing.T) {
 			if o := c.checkRecovers(t, m, "before"); o != harmless {
 				t.Fatalf("%s before anything was damaged", o)
 			}
+
 			kind := []string{".vlog", ".sst", "MANIFEST", "KEYREGISTRY", storage.SealedFile}[i%5]
 			names := slices.DeleteFunc(c.files(t, m.id)[kind],
 				func(name string) bool { return !strings.Contains(name, "/segments/") })
@@ -292,9 +314,11 @@ func TestD05MinorityRepaired(t *testing.T) {
 			}
 			seen.add(kind, o)
 		}
+
 		c.leader().fill(t, c.p, len(c.bodies), len(c.bodies)+5)
 		c.seal(c.followers()...)
 		c.same(c.allNodes()...)
 	})
+
 	seen.print(t)
 }

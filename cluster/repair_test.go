@@ -36,12 +36,14 @@ func (s *replicaSet) repaired(m *member) {
 	if err := m.Replica.WaitReady(s.t.Context()); err != nil {
 		s.t.Fatal(err)
 	}
+
 	for wait := 0; m.Log.NeedsRepair(); wait++ {
 		if wait > 1200 {
 			s.t.Fatalf("%s is not repaired: %v", m.id, m.Log.CheckSegments())
 		}
 		time.Sleep(500 * time.Millisecond)
 	}
+
 	if err := m.Log.CheckSegments(); err != nil {
 		s.t.Errorf("%s needs no repair, and still: %v", m.id, err)
 	}
@@ -56,6 +58,7 @@ func (s *replicaSet) whole(m *member) {
 			s.t.Errorf("%+v, %v", segmentStatus, err)
 		}
 	}
+
 	for wait := 0; ; wait++ { // the loop that repairs deletes it
 		_, err := os.Lstat(filepath.Join(s.dir(m.id), "storage", "repair"))
 		if errors.Is(err, os.ErrNotExist) {
@@ -115,6 +118,7 @@ func TestRepairAtStart(t *testing.T) {
 				if lane.Current() < 2 && i%2 == 0 {
 					continue
 				}
+
 				c.settle(to)
 				before := c.segments.fetched(to.id)
 				dir := segmentOf(t, to, uint64(i+1))
@@ -131,6 +135,7 @@ func TestRepairAtStart(t *testing.T) {
 				}
 			}
 		}
+
 		c.leader().fill(t, p, next, next+5)
 		c.seal(c.followers()...)
 		c.same(c.allNodes()...)
@@ -165,11 +170,13 @@ func TestRepairLeader(t *testing.T) {
 			c.leader() != n {
 			t.Fatalf("%s does not lead: %v", id, err)
 		}
+
 		n.holds(t, p, next)
 		flipFile(t, one(t, segmentOf(t, n, 2), "*.vlog"), 100, 3)
 		if _, _, _, err := n.Log.Read(p, 10, 1, nil); !errors.Is(err, storage.ErrCorrupt) {
 			t.Fatalf("read of a damaged record: %v", err)
 		}
+
 		c.repaired(n)
 		n.holds(t, p, next)
 		c.whole(n)
@@ -192,11 +199,13 @@ func TestRepairLate(t *testing.T) {
 		for i, m := range both {
 			flipFile(t, one(t, segmentOf(t, m, 2), "*.vlog"), 100+int64(i), 3)
 		}
+
 		for _, m := range both { // only now, or the first node could fetch the intact segment of the second
 			if s, err := m.Log.VerifySegment(t.Context(), second, 0); err != nil || s.Error == "" {
 				t.Fatalf("%+v, %v", s, err)
 			}
 		}
+
 		links := c.segments.fetched(both[0].id)
 		time.Sleep(30 * time.Minute)
 		if !both[0].Log.NeedsRepair() || !both[1].Log.NeedsRepair() {
@@ -205,6 +214,7 @@ func TestRepairLate(t *testing.T) {
 		if got := c.segments.fetched(both[0].id) - links; got > 64<<10 {
 			t.Errorf("%d bytes were read in half an hour", got)
 		}
+
 		c.start(last.id)
 		for _, m := range both {
 			c.repaired(m)
@@ -281,12 +291,14 @@ func TestRepairOverTLS(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		f.settle()
 		for _, m := range f.nodes {
 			if err := m.Log.WaitSealed(t.Context(), 3); err != nil {
 				t.Fatal(err)
 			}
 		}
+
 		id := string(n.id) // the leader: another one leads when it is stopped
 		f.stop(id)
 		flipFile(t, filepath.Join(f.dir(id), "storage", "segments", second, storage.SealedFile), 30, 2)
@@ -320,6 +332,7 @@ func TestRepairUnderLoad(t *testing.T) {
 					sealed = append(sealed, s)
 				}
 			}
+
 			s := sealed[r.IntN(len(sealed))]
 			flipFile(t, one(t, s.Dir, []string{"MANIFEST", "*.sst"}[r.IntN(2)]), 10, 3)
 			m.Log.Scrub()
@@ -330,6 +343,7 @@ func TestRepairUnderLoad(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+
 			if round%2 == 1 {
 				low += 15
 				if _, _, err := c.leader().Replica.ProposeAndWait(t.Context(),
@@ -338,11 +352,13 @@ func TestRepairUnderLoad(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+
 			c.same(c.allNodes()...)
 			c.scrubbed(m)
 			c.repaired(m)
 			c.whole(m)
 		}
+
 		for _, m := range c.allNodes() {
 			got, after, _, err := m.Log.Read(p, topic.Offset(low), 64<<20, nil)
 			for err == nil && after < topic.Offset(next) {
@@ -352,6 +368,7 @@ func TestRepairUnderLoad(t *testing.T) {
 				t.Errorf("%s: %d records from %d to %d, %v", m.id, want, low, next, err)
 			}
 		}
+
 		if d := c.leader().Replica.Digest(); c.nodes["n1"].Replica.Digest() != d || c.nodes["n2"].Replica.Digest() != d ||
 			c.nodes["n3"].Replica.Digest() != d {
 			t.Error("other states")

@@ -142,6 +142,7 @@ func TestLostDiskNeedsACommand(t *testing.T) {
 		if err := leader.change(t, replace); !strings.Contains(err.Error(), "waxwing cluster remove n1") {
 			t.Errorf("no advice for a node with a new address: %v", err)
 		}
+
 		f.start("n1")
 		f.staysEmpty("n1")
 		const advice = "waxwing cluster replace n1"
@@ -152,11 +153,13 @@ func TestLostDiskNeedsACommand(t *testing.T) {
 		if c := leader.Replica.Members(t.Context()); !strings.Contains(c.Members[0].Error, advice) || c.Advice != "" {
 			t.Errorf("status: %+v", c)
 		}
+
 		for range 2 {
 			if err := f.nodes["n2"].change(t, replace); err != nil {
 				t.Fatal(err)
 			}
 		}
+
 		f.voting()
 		f.kill(string(leader.id))
 		f.ready(f.running()...).fill(t, p, 20, 40)
@@ -175,6 +178,7 @@ func TestLostMajorityWaits(t *testing.T) {
 			!strings.Contains(c.Advice, "(n1, n2)") || !strings.Contains(c.Advice, "waxwing cluster recover") {
 			t.Errorf("status: %+v", c)
 		}
+
 		s.stop("n3")
 		recoverFolder(t, s.dir("n3"))
 		s.run("n3")
@@ -224,6 +228,7 @@ func TestRemovedNamesReturn(t *testing.T) {
 			s.nodes[id].gone(t)
 			s.stop(id)
 		}
+
 		s.write()
 		s.wipe("n4", "n5")
 		s.run("n4", "n5")
@@ -234,6 +239,7 @@ func TestRemovedNamesReturn(t *testing.T) {
 		if err := s.voting().change(t, protocol.MemberChange{Action: protocol.ActionTransfer, Node: "n5"}); err != nil {
 			t.Fatal(err)
 		}
+
 		s.run("n3")
 		s.write()
 	})
@@ -251,6 +257,7 @@ func TestRemovedNameNeedsACommand(t *testing.T) {
 		if codeOfChange(err) != protocol.CodeConflict || !strings.Contains(err.Error(), "needs an empty data folder") {
 			t.Errorf("join with the old disk: %v", err)
 		}
+
 		f.wipe("n3")
 		f.start("n3", func(p *cluster.PeerOptions) { p.AcceptNew = true }) // the leader decides
 		f.staysEmpty("n3")
@@ -324,15 +331,18 @@ func TestRetiredDisksStayOutAfterARestart(t *testing.T) {
 			s.run(id)
 			s.write()
 		}
+
 		s.stopAll()
 		for _, back := range copies {
 			back()
 		}
+
 		s.run(threeIDs...)
 		time.Sleep(15 * time.Second)
 		if status := s.nodes["n3"].Replica.Status(); status.Leader != "" {
 			t.Fatalf("n3 follows a retired disk: %+v", status)
 		}
+
 		s.stopAll()
 		recoverFolder(t, s.dir("n3"))
 		s.run("n3")

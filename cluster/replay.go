@@ -69,16 +69,20 @@ func StoreEffects(log *storage.Log, view *state.View, e *state.Effects, batches 
 		batches = append(batches, storage.Batch{Partition: a.Partition, Base: a.Base, Count: a.Count,
 			Removed: a.Removed, TimeMs: a.TimeMs, Raw: a.Raw})
 	}
+
 	if err := log.Append(batches); err != nil {
 		return nil, err
 	}
+
 	clear(batches)
 	for _, c := range e.Trimmed {
 		log.Trim(c.Partition, c.Low)
 	}
+
 	for _, p := range e.Dropped {
 		log.DropPartition(p)
 	}
+
 	if e.SegmentRotated || e.SegmentsMerged {
 		log.SetLayout(view.Layout())
 	}
@@ -107,6 +111,7 @@ func PreviewRevocations(g *Replica) (*state.View, error) {
 			view = view.PreviewRevocations(g.options.Limits, l.Data)
 		}
 	}
+
 	switch nowFirst, nowLast, _ := g.log.Bounds(); {
 	case errors.Is(err, raft.ErrLogNotFound) && (nowFirst != first || nowLast != last): // compacted, or cut by a leader
 		return PreviewRevocations(g)

@@ -90,6 +90,7 @@ func Open(ctx context.Context, o Options) (*Replica, error) {
 	if err := o.setDefaults(); err != nil {
 		return nil, fmt.Errorf("open replica: %w", err)
 	}
+
 	g := &Replica{options: o, metrics: newMetrics(o.Registerer), opened: time.Now(), ready: make(chan struct{}),
 		refused: make(chan error, 1), changes: leadership.NewLock(),
 		stopped: make(chan struct{}), running: make(chan struct{}, 1)}
@@ -110,26 +111,32 @@ func (r *Replica) open() error {
 			return err
 		}
 	}
+
 	if err := r.loadRevocationReset(); err != nil {
 		return err
 	}
+
 	dir := r.dir.Raft()
 	r.reserve = raftlog.NewReserve(dir, int64(r.options.LogFileBytes))
 	if err := r.reserve.Refill(r.options.Log.Space()); err != nil {
 		return err
 	}
+
 	if r.log, err = raftlog.Open(raftlog.Options{Dir: dir, FileBytes: r.options.LogFileBytes, Reserve: r.reserve,
 		Sealed: r.options.Log.Head, Keys: r.options.Log.Keys(), Logger: r.options.Logger, OnFatal: r.fail,
 		Room: func() error { return r.options.Log.RoomForEntries(0) }, OnAppend: r.metrics.appended}); err != nil {
 		return err
 	}
+
 	if err := r.log.CheckAndSync(); err != nil {
 		return err
 	}
+
 	skipped, err := r.dir.SkippedEntries()
 	if err != nil {
 		return err
 	}
+
 	several := r.options.Peers != nil
 	node := raftnode.Options{ID: r.options.NodeID, SingleNode: r.SingleNode(), Log: r.log, Sealed: r.options.Log.Head,
 		AsyncLog: several, CacheEntries: r.options.AppendEntries}
@@ -140,13 +147,16 @@ func (r *Replica) open() error {
 		node.WrapLog = r.options.Peers.logs
 		node.Committed = func() uint64 { return r.network.promises.CommittedIndex() }
 	}
+
 	if r.node, err = raftnode.New(node); err != nil {
 		return err
 	}
+
 	r.fsm = &fsm{limits: r.options.Limits, machine: state.New(r.options.Limits), skipped: skipped,
 		logger: r.options.Logger, log: r.options.Log, raftLog: r.log, metrics: r.metrics,
 		active: retention.NewActiveSegment(r.options.SegmentBytes), fail: r.fail, clock: &r.clock,
 		leads: r.node.IsLeader, dir: r.dir}
+
 	r.segments = segmentsync.NewServer(r.options.Log, r.options.Logger)
 	if err := r.startRaft(); err != nil {
 		return err
@@ -154,6 +164,7 @@ func (r *Replica) open() error {
 	if registerer := r.options.Registerer; registerer != nil {
 		registerer.MustRegister(newFigures(r))
 	}
+
 	pending, err := RecoveryPending(r.log)
 	if pending && !r.options.Recovering {
 		err = fmt.Errorf("the data folder is of node %s: %w", r.options.NodeID, errRecoveryPending)
@@ -275,10 +286,12 @@ func (r *Replica) Run(ctx context.Context) error {
 		r.queue.RejectWaiting(ErrShutdown)
 		return nil
 	}
+
 	serving, stopServing := context.WithCancel(ctx)
 	r.runNetwork(serving)
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
+
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		select {
@@ -287,6 +300,7 @@ func (r *Replica) Run(ctx context.Context) error {
 		case <-ctx.Done():
 		}
 	})
+
 	wg.Go(func() { r.queue.Run(ctx) })
 	wg.Go(func() { r.stall.run(ctx) })
 	wg.Go(func() { r.reads.Run(ctx) })
@@ -294,6 +308,7 @@ func (r *Replica) Run(ctx context.Context) error {
 	if !r.options.Recovering {
 		wg.Go(func() { r.reclaimer.Run(ctx) }) // a start may need the space
 	}
+
 	start := startup{options: &r.options, single: r.SingleNode(), node: r.node, fsm: r.fsm, propose: r.ProposeAndWait,
 		timeSync: r.timeSync, canRepair: r.installer.CanFetch(), opened: r.opened, failed: make(chan error, 1),
 		directory: r.network.directory, resetPolicy: r.resetPolicy, resetRevocations: r.resetRevocations}
@@ -302,6 +317,7 @@ func (r *Replica) Run(ctx context.Context) error {
 			r.fail(err)
 		}
 	})
+
 	err := start.run(ctx)
 	if err != nil {
 		r.refused <- err
@@ -318,6 +334,7 @@ func (r *Replica) Run(ctx context.Context) error {
 		r.runLoops(ctx, &wg)
 		<-ctx.Done()
 	}
+
 	stop()
 	wg.Wait()
 	stopServing()
@@ -330,6 +347,7 @@ func (r *Replica) runLoops(ctx context.Context, wg *sync.WaitGroup) {
 	if r.options.Recovering {
 		return
 	}
+
 	loops := []func(context.Context){r.log.RunMark, r.timeSync.Run, r.rotator.Run, r.retention.Run, r.merger.Run,
 		r.eraser.Cleaning.Run, r.eraser.Run, func(ctx context.Context) { r.node.Leader().Lead(ctx, r.eraser.Lead) }}
 	if r.installer.CanFetch() {
@@ -341,6 +359,7 @@ func (r *Replica) runLoops(ctx context.Context, wg *sync.WaitGroup) {
 	if r.archiver != nil {
 		loops = append(loops, r.archiver.Run)
 	}
+
 	for _, loop := range loops {
 		wg.Go(func() { loop(ctx) })
 	}
@@ -462,6 +481,7 @@ func (r *Replica) Shutdown(ctx context.Context) error {
 			r.TransferLeadership(ctx)
 			done <- r.close()
 		}()
+
 		select {
 		case r.stopErr = <-done:
 		case <-ctx.Done():
@@ -533,9 +553,11 @@ func (r *Replica) close() error {
 	if n := &r.network; n.transport != nil { // before raft, which waits for its requests to end
 		errs = append(errs, n.transport.Close(), n.links.Shutdown(context.Background()))
 	}
+
 	if r.node != nil {
 		errs = append(errs, r.node.Shutdown())
 	}
+
 	r.running <- struct{}{} // the loops of Run write files, too; raft ended first, because some wait for it
 	if r.network.promises != nil {
 		errs = append(errs, r.network.promises.Save())

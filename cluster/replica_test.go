@@ -47,6 +47,7 @@ func TestAcknowledgedSurvivesRestart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	p := createTopic(t, n.Replica, "orders")
 	const batches = 50
 	for i := range batches {
@@ -56,18 +57,22 @@ func TestAcknowledgedSurvivesRestart(t *testing.T) {
 			t.Fatalf("publish %d: %+v, %v", i, r, err)
 		}
 	}
+
 	id := n.Replica.View().ClusterID()
 	if err := n.Stop(); err != nil {
 		t.Fatal(err)
 	}
+
 	n = clustertest.Start(t, dir)
 	if got := n.Replica.View().ClusterID(); got != id || got == "" {
 		t.Errorf("cluster id %q, was %q", got, id)
 	}
+
 	data, next, records, err := n.Log.Read(p, 0, 1<<20, nil)
 	if err != nil || next != 2*batches || records != 2*batches {
 		t.Fatalf("read to %d, %d records, %v", next, records, err)
 	}
+
 	checkBodies(t, data)
 	r, _, err := n.Replica.ProposeAndWait(t.Context(), publish(p, 1, 2*batches-2, fmt.Append(nil, "a", batches-1),
 		fmt.Append(nil, "b", batches-1)))
@@ -85,6 +90,7 @@ func checkBodies(t *testing.T, data []byte) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		data = rest
 		c := batch.Records(b.Records)
 		var r batch.Record
@@ -106,6 +112,7 @@ func BenchmarkPropose(b *testing.B) {
 			for i := range bodies {
 				bodies[i] = bytes.Repeat([]byte{'x'}, 250)
 			}
+
 			window := make(chan struct{}, 32)
 			var wg sync.WaitGroup
 			sequence := uint64(0)
@@ -123,6 +130,7 @@ func BenchmarkPropose(b *testing.B) {
 					wg.Done()
 				})
 			}
+
 			wg.Wait()
 			b.ReportMetric(float64(b.N)*float64(records)/b.Elapsed().Seconds(), "records/s")
 		})
@@ -138,12 +146,14 @@ func TestShutdownAnswersEverything(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		p := createTopic(t, n.Replica, "orders")
 		var answers sync.WaitGroup
 		var acked atomic.Int64
 		reached := make(chan struct{})
 		stop := make(chan struct{})
 		var producers sync.WaitGroup
+
 		for i := range 4 {
 			producers.Go(func() {
 				for sequence := uint64(0); ; sequence++ {
@@ -152,6 +162,7 @@ func TestShutdownAnswersEverything(t *testing.T) {
 						return
 					default:
 					}
+
 					answers.Add(1)
 					n.Replica.Propose(publish(p, byte(i), sequence, []byte("x")),
 						func(_ state.Result, _ uint64, err error) {
@@ -163,10 +174,12 @@ func TestShutdownAnswersEverything(t *testing.T) {
 				}
 			})
 		}
+
 		<-reached
 		if err := n.Stop(); err != nil {
 			t.Error(err)
 		}
+
 		close(stop)
 		producers.Wait()
 		answers.Wait()

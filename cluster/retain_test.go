@@ -41,12 +41,14 @@ func TestRetainRecordsAndBytes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	few := createLimited(t, n.Replica, "few", state.Spec{MaxRecords: 7})
 	small := createLimited(t, n.Replica, "small", state.Spec{MaxBytes: 200 << 10})
 	all := createLimited(t, n.Replica, "all", state.Spec{})
 	for _, p := range []topic.PartitionID{few, small, all} {
 		fillTopic(t, n, p, 0, 40) // of 64 KiB
 	}
+
 	if err := n.Replica.ApplyRetention(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -57,10 +59,12 @@ func TestRetainRecordsAndBytes(t *testing.T) {
 	if err := n.Stop(); err != nil {
 		t.Fatal(err)
 	}
+
 	n = clustertest.Start(t, dir)
 	if got := lowOf(n.Replica, few); got != 33 {
 		t.Errorf("low offset %d after the restart", got)
 	}
+
 	checkTopic(t, n, few, 33, 40)
 	checkTopic(t, n, all, 0, 40)
 }
@@ -74,15 +78,18 @@ func TestRetainAge(t *testing.T) {
 			fillTopic(t, n, p, i, i+1)
 			time.Sleep(time.Minute)
 		}
+
 		synctest.Wait()
 		if got := lowOf(n.Replica, p); got != 0 {
 			t.Errorf("low offset %d after 10 minutes", got)
 		}
+
 		time.Sleep(14*time.Minute + 30*time.Second)
 		synctest.Wait()
 		if got := lowOf(n.Replica, p); got != 1 {
 			t.Errorf("low offset %d after 24 minutes and a half, want 1", got)
 		}
+
 		checkTopic(t, n, p, 1, 10)
 		time.Sleep(24 * time.Minute)
 		synctest.Wait()
@@ -133,9 +140,11 @@ func TestDiskStaysBounded(t *testing.T) {
 			{name: "all-three", spec: state.Spec{MaxAge: 30 * time.Minute, MaxBytes: 1 << 20, MaxRecords: 1000},
 				records: 100, body: 2000},
 		}
+
 		for _, w := range tenants {
 			w.p = createLimited(t, n.Replica, w.name, w.spec)
 		}
+
 		written, worst := int64(0), 0.0
 		measure := func(what string) {
 			t.Helper()
@@ -144,11 +153,13 @@ func TestDiskStaysBounded(t *testing.T) {
 			if used > 2*live+fixedSegments*smallSegment {
 				t.Errorf("%s: sealed segments take %d KiB for %d KiB of readable records", what, used>>10, live>>10)
 			}
+
 			worst = max(worst, float64(used-fixedSegments*smallSegment)/float64(live))
 			if segments := int64(len(n.Log.Status())); segments > 3*live/smallSegment+manySegments {
 				t.Errorf("%s: %d segments for %d KiB of readable records", what, segments, live>>10)
 			}
 		}
+
 		rounds := lane.Pick(10, 10, 1000)
 		for i := range rounds {
 			for _, w := range tenants {
@@ -158,11 +169,13 @@ func TestDiskStaysBounded(t *testing.T) {
 			time.Sleep(time.Minute)
 			measure(fmt.Sprintf("round %d", i))
 		}
+
 		for i := range lane.Pick(4, 4, 300) { // an idle broker rotates one small segment per hour
 			tenants[0].round(t, n)
 			time.Sleep(61 * time.Minute)
 			measure(fmt.Sprintf("quiet hour %d", i))
 		}
+
 		for _, w := range tenants[:2] {
 			if low := lowOf(n.Replica, w.p); low != 0 {
 				t.Errorf("%s lost records below %d", w.name, low)
@@ -171,6 +184,7 @@ func TestDiskStaysBounded(t *testing.T) {
 				t.Error(err)
 			}
 		}
+
 		t.Logf("%d MiB written, %d MiB readable in %d segments, at worst %.2f times what was readable and %d segments",
 			written>>20, readable(n, tenants)>>20, len(n.Log.Status()), worst, fixedSegments)
 	})
@@ -200,6 +214,7 @@ func sealedBytes(t *testing.T, dir string) (sum int64) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, name := range sealed {
 		err := filepath.WalkDir(filepath.Dir(name), func(path string, d fs.DirEntry, err error) error {
 			if err != nil || d.IsDir() {
@@ -215,5 +230,6 @@ func sealedBytes(t *testing.T, dir string) (sum int64) {
 			t.Fatal(err)
 		}
 	}
+
 	return sum
 }

@@ -43,6 +43,7 @@ func (r *Replica) resetRevocations(ctx context.Context) (done bool, err error) {
 		r.options.Logger.Error("waxwing revoke reset waits for a failover: this node is a standby; run it on a voter")
 		return true, nil
 	}
+
 	auth, _ := r.fsm.authVersion()
 	before := r.View().Revocations()
 	result, index, err := r.SubmitAndWait(ctx, auth, state.Encode(reset))
@@ -54,6 +55,7 @@ func (r *Replica) resetRevocations(ctx context.Context) (done bool, err error) {
 		r.options.Logger.Error("waxwing revoke reset is dropped", "reason", result.Text)
 		before = nil
 	}
+
 	r.revocationReset.Store(nil)
 	for _, e := range before {
 		if reset.Undoes(e) {
@@ -61,6 +63,7 @@ func (r *Replica) resetRevocations(ctx context.Context) (done bool, err error) {
 				"reason", e.Reason, "by", e.By)
 		}
 	}
+
 	if err := r.dir.RemoveRevocationReset(); err != nil {
 		r.options.Logger.Warn("the file of waxwing revoke reset stays; delete it", "error", err)
 	}

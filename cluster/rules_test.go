@@ -50,11 +50,13 @@ func (m *member) holdsAll(t *testing.T, p topic.PartitionID, next int, body func
 		t.Errorf("%s ends at record %d, want %d", m.id, end, next)
 		return
 	}
+
 	for at := topic.Offset(0); at < topic.Offset(next); {
 		data, after, _, err := m.Log.Read(p, at, 1<<20, nil)
 		if err != nil || after == at {
 			t.Fatalf("%s: read at %d: %d, %v", m.id, at, after, err)
 		}
+
 		var b batch.Batch
 		for len(data) > 0 {
 			if data, err = batch.Parse(data, &b); err != nil {
@@ -67,6 +69,7 @@ func (m *member) holdsAll(t *testing.T, p topic.PartitionID, next int, body func
 				}
 			}
 		}
+
 		at = after
 	}
 }
@@ -109,6 +112,7 @@ func TestRule1TailCut(t *testing.T) {
 		old.fill(t, p, 0, 20)
 		c.settle(c.followers()...)
 		c.cutOff(old.id)
+
 		for i := range 10 {
 			old.Replica.Propose(publish(p, 9, uint64(i), []byte("never committed")),
 				func(_ state.Result, _ uint64, err error) {
@@ -117,6 +121,7 @@ func TestRule1TailCut(t *testing.T) {
 					}
 				})
 		}
+
 		tail := old.Replica.Raft().LastIndex()
 		c.leader().fill(t, p, 20, 60)
 		c.heal()
@@ -124,6 +129,7 @@ func TestRule1TailCut(t *testing.T) {
 		if last := old.Replica.Raft().LastIndex(); last <= tail || c.installs() != 0 {
 			t.Errorf("the tail up to %d stands, the log ends at %d; %d installs", tail, last, c.installs())
 		}
+
 		c.stop(old.id)
 		again := c.start(old.id)
 		c.settle(again)
@@ -133,6 +139,7 @@ func TestRule1TailCut(t *testing.T) {
 				t.Fatalf("entry %d of %d to %d after the cut and a start: %v", i, first, last, err)
 			}
 		}
+
 		again.holds(t, p, 60)
 		c.same(c.nodes["n1"], c.nodes["n2"], c.nodes["n3"])
 	})
@@ -156,6 +163,7 @@ func TestRule2NoSnapshotOfRafts(t *testing.T) {
 		conf.RestoreCommittedLogs {
 		t.Errorf("raft would take snapshots, or not restore them: %+v", conf)
 	}
+
 	inReplicaSet(t, []raft.ServerID{"n1"}, func(t *testing.T, c *replicaSet) {
 		n := c.leader()
 		p := createTopic(t, n.Replica, "orders")
@@ -166,6 +174,7 @@ func TestRule2NoSnapshotOfRafts(t *testing.T) {
 		if err := n.Replica.Raft().Snapshot().Error(); !errors.Is(err, raft.ErrNothingNewToSnapshot) {
 			t.Errorf("a snapshot by raft: %v", err)
 		}
+
 		meta := &raft.SnapshotMeta{Version: 1, Index: 3, Term: 1}
 		if err := n.Replica.Raft().Restore(meta, strings.NewReader(""), 0); err == nil {
 			t.Error("raft restored a foreign snapshot")
@@ -173,6 +182,7 @@ func TestRule2NoSnapshotOfRafts(t *testing.T) {
 		if f, l := bounds(t, n.Replica.Store()); f != first || l < last {
 			t.Errorf("the log was %d to %d, is %d to %d", first, last, f, l)
 		}
+
 		n = c.leader()
 		n.fill(t, p, 9, 12)
 		c.stop("n1")
@@ -181,11 +191,13 @@ func TestRule2NoSnapshotOfRafts(t *testing.T) {
 		c.leader()
 		n.holds(t, p, 12)
 	})
+
 	for _, name := range productFiles(t) {
 		text, err := os.ReadFile(name)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for _, call := range []string{"RecoverCluster(", "raft.Restore(", "RestoreCommittedLogs = true",
 			"NoSnapshotRestoreOnStart = true"} {
 			if bytes.Contains(text, []byte(call)) {
@@ -217,12 +229,14 @@ func recoverFails(t *testing.T, c *replicaSet, h storage.Head) {
 		t.Fatal(err)
 	}
 	defer log.Close()
+
 	s, err := cluster.OpenStoreOf(filepath.Join(c.dir("n1"), "raft"), log,
 		func(err error) { t.Errorf("fail-stop: %v", err) })
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.Close()
+
 	_, last := bounds(t, s)
 	_, transport := raft.NewInmemTransport("n1")
 	err = raft.RecoverCluster(cluster.RaftConfig("n1"), cluster.NewFSM(log), s, s, cluster.Snapshots(log), transport,
@@ -246,25 +260,30 @@ func TestRule3Membership(t *testing.T) {
 		if err := below.Error(); err != nil {
 			t.Fatal(err)
 		}
+
 		h := c.seal(c.followers()...)
 		above := n.Replica.Raft().AddNonvoter("above", "above", 0, 0)
 		if err := above.Error(); err != nil {
 			t.Fatal(err)
 		}
+
 		c.settle(c.followers()...)
 		if below.Index() >= h.Point.Index || above.Index() <= h.Point.Index {
 			t.Fatalf("members changed at %d and %d, cut at %d: the test proves nothing", below.Index(), above.Index(),
 				h.Point.Index)
 		}
+
 		for _, id := range c.ids {
 			m := c.nodes[id]
 			checkMembersAt(t, m, h, below.Index())
 			c.stop(id)
 			checkSnapshotOnDisk(t, c.dir(id), h, below.Index())
 		}
+
 		for _, id := range c.ids {
 			c.start(id)
 		}
+
 		c.leader()
 		for _, m := range c.nodes {
 			f := m.Replica.Raft().GetConfiguration()
@@ -273,6 +292,7 @@ func TestRule3Membership(t *testing.T) {
 			}
 			checkMembersAt(t, m, h, below.Index())
 		}
+
 		// The next segment must have the later ones, though the start took the earlier ones from the checkpoint.
 		h2 := c.seal(c.followers()...)
 		list, err := cluster.Snapshots(c.leader().Log).List()
@@ -329,11 +349,13 @@ func TestRule4Window(t *testing.T) {
 			t.Fatalf("the log begins at %d, sealed are %d to %d: dropped too much or nothing", first, h.From,
 				h.Point.Index)
 		}
+
 		var at raft.Log
 		if err := n.Replica.Store().GetLog(h.Point.Index, &at); err != nil || at.Type != raft.LogCommand ||
 			at.Term != h.Point.Term {
 			t.Errorf("entry X: %+v, %v", at, err)
 		}
+
 		away := c.followers()[0]
 		c.settle(away)
 		c.cutOff(away.id)
@@ -347,6 +369,7 @@ func TestRule4Window(t *testing.T) {
 		if got := c.installs(); got != 0 {
 			t.Errorf("%d installs for a follower within the window", got)
 		}
+
 		c.seal(c.followers()...)
 		away.holds(t, p, 30)
 		c.same(c.nodes["n1"], c.nodes["n2"], c.nodes["n3"])
@@ -372,9 +395,11 @@ func TestRule4BehindWindow(t *testing.T) {
 			n.pad(t, cluster.LogWindow)
 			c.seal(c.followers()...)
 		}
+
 		if first, _ := bounds(t, n.Replica.Store()); first <= applied+1 {
 			t.Fatalf("the log begins at %d, the follower ends at %d: the test proves nothing", first, applied)
 		}
+
 		c.deadLinks()
 		c.heal()
 		c.refusedInstalls(5 * time.Minute)
@@ -383,10 +408,12 @@ func TestRule4BehindWindow(t *testing.T) {
 			raft.ServerAddress(other(c, leader, away).id)).Error(); err != nil {
 			t.Fatal(err)
 		}
+
 		time.Sleep(10 * time.Second)
 		if c.leader() == leader {
 			t.Fatal("leadership did not change")
 		}
+
 		c.refusedInstalls(5 * time.Minute)
 		c.leader().fill(t, p, 10, 20)
 		c.seal()
@@ -394,6 +421,7 @@ func TestRule4BehindWindow(t *testing.T) {
 			away.Replica.Digest() != digest {
 			t.Errorf("the follower changed: head %+v, applied %d", h, away.Replica.Raft().AppliedIndex())
 		}
+
 		_, last := bounds(t, away.Replica.Store())
 		c.stop(away.id)
 		away = c.start(away.id) // it learns what is committed from a leader that can send it entries: here from none
@@ -401,6 +429,7 @@ func TestRule4BehindWindow(t *testing.T) {
 		if _, l := bounds(t, away.Replica.Store()); l != last {
 			t.Errorf("the follower's log ended at %d, ends at %d", last, l)
 		}
+
 		c.leader().holds(t, p, 20)
 		c.segments.setWrap(nil)
 		c.settle(away)
@@ -444,6 +473,7 @@ func TestRule5StaleTail(t *testing.T) {
 		for range 200 {
 			old.Replica.Raft().Apply(state.AppendEntryHeader(nil, 1), 0)
 		}
+
 		n := c.leader()
 		n.fill(t, p, 10, 20)
 		n.pad(t, 50)
@@ -452,11 +482,13 @@ func TestRule5StaleTail(t *testing.T) {
 			t.Fatalf("the stale tail ends at %d, the others have sealed up to %d: the test proves nothing", tail,
 				h.Point.Index)
 		}
+
 		c.heal()
 		c.settle(old)
 		if got := c.installs(); got != 0 {
 			t.Errorf("%d installs for a stale tail", got)
 		}
+
 		c.seal(c.followers()...)
 		old.holds(t, p, 20)
 		c.same(c.nodes["n1"], c.nodes["n2"], c.nodes["n3"])
@@ -478,6 +510,7 @@ func TestRule6LateInstall(t *testing.T) {
 		first, last := bounds(t, to.Replica.Store())
 		digest, files := to.Replica.Digest(), listFiles(t, filepath.Join(c.dir(to.id), "storage"))
 		conf := raft.EncodeConfiguration(raft.Configuration{Servers: c.servers()})
+
 		for _, index := range []uint64{h.Point.Index - 3, h.Point.Index, last + 100} {
 			req := &raft.InstallSnapshotRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: 3, ID: []byte(n.id),
 				Addr: []byte(n.id)}, SnapshotVersion: 1,
@@ -489,10 +522,12 @@ func TestRule6LateInstall(t *testing.T) {
 				t.Errorf("install at %d: %+v, %v", index, resp, err)
 			}
 		}
+
 		if f, l := bounds(t, to.Replica.Store()); f != first || l < last || to.Replica.Digest() != digest ||
 			listFiles(t, filepath.Join(c.dir(to.id), "storage")) != files {
 			t.Errorf("an install that was refused changed the node: log %d to %d, was %d to %d", f, l, first, last)
 		}
+
 		n.fill(t, p, 20, 30)
 		c.settle(to)
 		to.holds(t, p, 30)
@@ -525,13 +560,16 @@ func TestRule8Start(t *testing.T) {
 			l.Term = h.Point.Term + 1
 			return w.StoreLog(raftlog.WithChecksum(l))
 		})
+
 		refusedStart(t, dir, "they do not belong together")
 	})
+
 	t.Run("damage behind X", func(t *testing.T) {
 		dir, _, _ := sealedNode(t)
 		flip(t, filepath.Join(dir, "raft"), crashBody(21))
 		refusedStart(t, dir, "CRC-32C of entry")
 	})
+
 	t.Run("damage in entry X", func(t *testing.T) {
 		dir, _, h := sealedNode(t)
 		var at raft.Log
@@ -551,25 +589,30 @@ func TestRule9EntryX(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer log.Close()
+
 	s, err := cluster.OpenStoreOf(filepath.Join(dir, "raft"), log, func(err error) { t.Errorf("fail-stop: %v", err) })
 	if !errors.Is(err, raftlog.ErrCorrupt) {
 		t.Errorf("a log that begins behind X, which no install made: %v", err)
 	}
 	defer s.Close()
+
 	cache, err := raft.NewLogCache(4, s)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var at raft.Log
 	if err := cache.GetLog(h.Point.Index, &at); err != nil || at.Index != h.Point.Index || at.Term != h.Point.Term ||
 		at.Type != raft.LogNoop || at.Data != nil {
 		t.Errorf("entry X: %+v, %v", at, err)
 	}
+
 	for _, i := range []uint64{0, 1, h.Point.Index - 1, h.Point.Index + 1000} {
 		if err := cache.GetLog(i, &at); err != raft.ErrLogNotFound { //nolint:errorlint // raft compares with ==
 			t.Errorf("entry %d: %v, want raft.ErrLogNotFound itself", i, err)
 		}
 	}
+
 	if err := cache.GetLog(h.Point.Index+1, &at); err != nil || at.Index != h.Point.Index+1 {
 		t.Errorf("entry X+1: %+v, %v", at, err)
 	}
@@ -592,14 +635,17 @@ func TestReplicaRestart(t *testing.T) {
 				c.settle(c.nodes[id])
 			}
 		}
+
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
+
 		for _, m := range c.nodes {
 			if err := m.Log.WaitSealed(ctx, c.leader().Replica.View().Segment()-1); err != nil {
 				t.Fatal(err)
 			}
 			m.holds(t, p, at)
 		}
+
 		c.same(c.nodes["n1"], c.nodes["n2"], c.nodes["n3"])
 		if c.installs() != 0 {
 			t.Errorf("%d installs", c.installs())

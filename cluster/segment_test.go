@@ -45,6 +45,7 @@ func checkTopic(t testing.TB, n *clustertest.Node, p topic.PartitionID, low, nex
 		if err != nil || after == at {
 			t.Fatalf("read at %d: %d, %v", at, after, err)
 		}
+
 		var b batch.Batch
 		for len(data) > 0 {
 			if data, err = batch.Parse(data, &b); err != nil {
@@ -57,6 +58,7 @@ func checkTopic(t testing.TB, n *clustertest.Node, p topic.PartitionID, low, nex
 				}
 			}
 		}
+
 		at = after
 	}
 }
@@ -113,11 +115,13 @@ func TestAge(t *testing.T) {
 		if got := n.Replica.View().Segment(); got != before {
 			t.Errorf("segment %d after 59 minutes, want %d", got, before)
 		}
+
 		time.Sleep(2 * time.Minute)
 		synctest.Wait()
 		if got := n.Replica.View().Segment(); got != before+1 {
 			t.Errorf("segment %d after an hour, want %d", got, before+1)
 		}
+
 		time.Sleep(5 * time.Hour)
 		synctest.Wait()
 		if got := n.Replica.View().Segment(); got != before+1 {
@@ -136,6 +140,7 @@ func TestIdleNodeRests(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		time.Sleep(61 * time.Minute)
 		if view := n.Replica.View(); view.Segment() != 4 || view.Layout().Generation != 1 {
 			t.Errorf("segment %d is active after %+v", view.Segment(), view.Layout())
@@ -151,6 +156,7 @@ func sealedNode(t *testing.T) (dir string, p topic.PartitionID, head storage.Hea
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	p = createTopic(t, n.Replica, "orders")
 	for i := range 2 {
 		fillTopic(t, n, p, 10*i, 10*i+10)
@@ -158,9 +164,11 @@ func sealedNode(t *testing.T) (dir string, p topic.PartitionID, head storage.Hea
 			t.Fatal(err)
 		}
 	}
+
 	if err := n.Log.WaitSealed(t.Context(), 2); err != nil {
 		t.Fatal(err)
 	}
+
 	fillTopic(t, n, p, 20, 25)
 	head, _ = n.Log.Head()
 	if err := n.Stop(); err != nil {
@@ -232,10 +240,12 @@ func TestSegmentLost(t *testing.T) {
 	if err := os.RemoveAll(segment(2)); err != nil {
 		t.Fatal(err)
 	}
+
 	n, err := clustertest.Open(t.Context(), dir, func(err error) { t.Errorf("fail-stop: %v", err) })
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	checkTopic(t, n, p, 0, 25)
 	if err := n.Log.WaitSealed(t.Context(), 2); err != nil {
 		t.Fatal(err)
@@ -246,6 +256,7 @@ func TestSegmentLost(t *testing.T) {
 	if err := os.RemoveAll(segment(1)); err != nil {
 		t.Fatal(err)
 	}
+
 	refusedStart(t, dir, "records 0 to 9 are in no segment")
 	refusedStart(t, dir, "restore the data folder from a backup")
 }
@@ -258,10 +269,12 @@ func TestHeadDamaged(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	b[len(b)/2] ^= 1
 	if err := os.WriteFile(name, b, 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	refusedStart(t, dir, "CRC-32C of MANIFEST")
 	refusedStart(t, dir, "move its folder "+filepath.Dir(name)+" out of the data folder")
 }

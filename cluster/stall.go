@@ -55,9 +55,11 @@ func (m *stallMonitor) isStalled() bool {
 func (m *stallMonitor) set(is bool) (changed bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if m.is == is {
 		return false
 	}
+
 	m.is = is
 	if is {
 		m.cancel(ErrStalled)

@@ -75,12 +75,14 @@ func TestDiskStalls(t *testing.T) {
 		var failed report
 		n, publishOne := hangingNode(t, &failed)
 		defer n.Stop()
+
 		first := publishOne(0)
 		time.Sleep(4 * time.Second)
 		synctest.Wait()
 		if first.answers != 0 {
 			t.Fatalf("answered after 4 s: %+v", first)
 		}
+
 		second := publishOne(1) // raft's queue takes it
 		time.Sleep(2*time.Second + time.Millisecond)
 		synctest.Wait()
@@ -90,6 +92,7 @@ func TestDiskStalls(t *testing.T) {
 		if late := publishOne(2); !late.is(propose.Rejected) {
 			t.Errorf("new after 6 s: %+v; want rejected", late)
 		}
+
 		failpoint.Disarm()
 		time.Sleep(2 * time.Second)
 		synctest.Wait()
@@ -100,6 +103,7 @@ func TestDiskStalls(t *testing.T) {
 			next.result.Offset != 2 {
 			t.Errorf("after the disk answered: %+v, %+v", again, next)
 		}
+
 		if first.answers != 1 || second.answers != 1 || failed.get() != nil {
 			t.Errorf("%d and %d answers, fail-stop %v", first.answers, second.answers, failed.get())
 		}
@@ -113,12 +117,14 @@ func TestDiskHangs(t *testing.T) {
 		n, publishOne := hangingNode(t, &failed)
 		defer n.Stop()
 		defer failpoint.Disarm()
+
 		first := publishOne(0)
 		time.Sleep(9 * time.Second)
 		synctest.Wait()
 		if failed.get() != nil {
 			t.Errorf("after 9 s: %v", failed.get())
 		}
+
 		time.Sleep(2 * time.Second)
 		synctest.Wait()
 		if !errors.Is(failed.get(), propose.ErrStalled) || !first.is(propose.Unknown) {
@@ -137,6 +143,7 @@ func TestTwoWritesHang(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer n.Stop()
+
 		n.Replica.Hang()
 		n.Replica.Hang()()
 		time.Sleep(11*time.Second + time.Millisecond)
@@ -157,6 +164,7 @@ func TestDiskStallsLater(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer n.Stop()
+
 		n.Replica.Hang()
 		at := func(name topic.Name, after time.Duration) *pendingReply {
 			time.Sleep(after)
@@ -166,16 +174,19 @@ func TestDiskStallsLater(t *testing.T) {
 			synctest.Wait()
 			return a
 		}
+
 		if a := at("soon", 55*time.Second); a.answers != 1 || a.err != nil {
 			t.Errorf("after 55 s: %+v", a)
 		}
 		if a := at("late", 10*time.Second); !a.is(propose.Rejected) {
 			t.Errorf("after 65 s: %+v", a)
 		}
+
 		time.Sleep(50 * time.Second)
 		if failed.get() != nil {
 			t.Errorf("after 115 s: %v", failed.get())
 		}
+
 		time.Sleep(10 * time.Second)
 		synctest.Wait()
 		if !errors.Is(failed.get(), propose.ErrStalled) {

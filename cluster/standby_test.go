@@ -97,6 +97,7 @@ func TestVoterBecomesStandby(t *testing.T) {
 		if err := f.makeStandby(leader, id); err != nil {
 			t.Fatal(err)
 		}
+
 		f.staysStandby(id, "after it was the leader")
 		f.ready(f.ids...).fill(t, p, 20, 30)
 		f.same()
@@ -134,6 +135,7 @@ func TestSlowStandbyHoldsNothingBack(t *testing.T) {
 							return slowLink{slowLink{slowLink{c}}}, err // 130 KB a second
 						}
 					})
+
 					time.Sleep(15 * time.Second)
 					erase()
 					eventually(t, "it has caught up", func() bool {
@@ -142,6 +144,7 @@ func TestSlowStandbyHoldsNothingBack(t *testing.T) {
 					})
 					return
 				}
+
 				f.addStandby(leader, func(p *cluster.PeerOptions) {
 					p.SetLog(func(l raft.LogStore) raft.LogStore { return &syncingLog{LogStore: l, takes: 4 * time.Second} })
 				})
@@ -151,6 +154,7 @@ func TestSlowStandbyHoldsNothingBack(t *testing.T) {
 				if time.Since(began) > time.Second {
 					t.Errorf("the writes took %v", time.Since(began))
 				}
+
 				leader.big(t, p, 0, 1)
 				time.Sleep(time.Second)
 				if m := leader.Replica.Members(t.Context()).Members; m[0].BehindMs != 0 || m[3].BehindMs < 5000 {
@@ -178,6 +182,7 @@ func TestBrokenStandbyHoldsNothingBack(t *testing.T) {
 		if !pauses(leader.Log.Scheduler()) {
 			t.Error("the background work of the leader does not yield to publishers")
 		}
+
 		finalize := protocol.MemberChange{Action: protocol.ActionFinalize, Version: uint8(format.Latest + 1)}
 		wantRefusal(t, leader.change(t, finalize), "node n4 runs a program")
 		f.stop("n4")
@@ -211,18 +216,21 @@ func TestFarSegmentsNeedFewRoundTrips(t *testing.T) {
 		c.away(t, p, to.id, 0, segments)
 		var writes, open atomic.Int64
 		var together atomic.Bool
+
 		c.segments.setDial(func(context.Context, raft.ServerID, raft.Server) (net.Conn, error) {
 			time.Sleep(240 * time.Millisecond)
 			here, there := net.Pipe()
 			if open.Add(1) > 1 {
 				together.Store(true)
 			}
+
 			c.segments.work.Go(func() {
 				leader.Replica.ServeSegments(there)
 				open.Add(-1)
 			})
 			return farLink{here, &writes}, nil
 		})
+
 		c.heal()
 		c.settle(to)
 		to.holdsBig(t, p, segments*32)
@@ -248,6 +256,7 @@ func TestStandbyRecoversWithoutReading(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		f.same()
 		f.stopAll()
 		first := func(id string) string {
@@ -256,13 +265,16 @@ func TestStandbyRecoversWithoutReading(t *testing.T) {
 		for _, id := range []string{"n1", "n4"} {
 			flipFile(t, filepath.Join(first(id), "000001.vlog"), 100_000, 3)
 		}
+
 		if _, err := recovery.OpenSurvivor(t.Context(), f.dir("n1"), nil, ignore); err == nil {
 			t.Fatal("a voter with a damaged segment is accepted")
 		}
+
 		aside := filepath.Join(t.TempDir(), "aside")
 		if err := os.Rename(first("n4"), aside); err != nil {
 			t.Fatal(err)
 		}
+
 		_, err := recovery.OpenSurvivor(t.Context(), f.dir("n4"), nil, ignore)
 		if err == nil || !strings.Contains(err.Error(), "records 0 to 3 are missing") {
 			t.Fatalf("without a segment: %v", err)
@@ -273,6 +285,7 @@ func TestStandbyRecoversWithoutReading(t *testing.T) {
 		if report := recoverFolder(t, f.dir("n4")); !report.Standby {
 			t.Errorf("%+v", report)
 		}
+
 		logtest.Expect(t) // the scrub may find the damage
 		n := f.start("n4", f.joiner("n4", "n1"))
 		f.ready("n4").big(t, p, 8, 9)

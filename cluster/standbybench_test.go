@@ -47,6 +47,7 @@ func startVoters(b *testing.B, voters int) *twoSites {
 				p.BootstrapExpect, p.Dial = 0, far.Dial
 				return
 			}
+
 			standby := s.standby.Address
 			p.BootstrapExpect, p.Join = voters, p.Join[:voters]
 			p.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
@@ -56,6 +57,7 @@ func startVoters(b *testing.B, voters int) *twoSites {
 				return near(ctx, network, address)
 			}
 		}})
+
 	s.Start(s.IDs[:voters]...)
 	s.admin = s.Native("admin")
 	s.publish(1, 1, 0)
@@ -80,6 +82,7 @@ func (s *twoSites) publish(count, bytes, rate int) {
 		last = s.admin.PublishAsync(s.b.Context(), "orders",
 			client.Record{Body: s.random[i*bytes%(len(s.random)-bytes):][:bytes]})
 	}
+
 	ack, err := last.Wait(s.b.Context())
 	s.check(err)
 	if ack.Offset+1 < int64(count) {
@@ -113,9 +116,11 @@ func BenchmarkStandbyLag(b *testing.B) {
 			}
 		}
 	})
+
 	for b.Loop() {
 		s.publish(count, 256, rate)
 	}
+
 	stop()
 	slices.Sort(lags)
 	b.ReportMetric(float64(b.N*count)/b.Elapsed().Seconds(), "records/s")

@@ -29,6 +29,7 @@ func TestStartSaysHowMuch(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	g, err := cluster.Open(t.Context(), cluster.Options{Dir: dir, NodeID: "n1", Log: log,
 		StallReject: clustertest.Patience, StallEnd: clustertest.Patience,
 		Logger:  slog.New(slog.NewTextHandler(&words, nil)),
@@ -36,6 +37,7 @@ func TestStartSaysHowMuch(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	var work sync.WaitGroup
 	work.Go(func() { _ = g.Run(ctx) })
@@ -46,11 +48,13 @@ func TestStartSaysHowMuch(t *testing.T) {
 	if err := g.Shutdown(t.Context()); err != nil {
 		t.Error(err)
 	}
+
 	cancel()
 	work.Wait()
 	if err := log.Close(); err != nil {
 		t.Error(err)
 	}
+
 	line := regexp.MustCompile(`msg="log replayed" .*entries=(\d+) bytes=(\d+) behind=(\d+) took=\d+.*s topics=1`).
 		FindStringSubmatch(words.String())
 	if line == nil {
@@ -74,6 +78,7 @@ func TestShutdownWaitsForRun(t *testing.T) {
 			}
 			return a
 		}
+
 		logger := slog.New(slog.NewTextHandler(io.Discard, &slog.HandlerOptions{ReplaceAttr: holdRun}))
 		fail := func(err error) { t.Errorf("fail-stop: %v", err) }
 		store, err := node.OpenStore(t.Context(), storage.Options{OnFatal: fail},
@@ -81,6 +86,7 @@ func TestShutdownWaitsForRun(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		stop, stopped := store.Start(), make(chan error, 1)
 		<-held
 		go func() { stopped <- store.Replica.Shutdown(t.Context()) }()
@@ -88,6 +94,7 @@ func TestShutdownWaitsForRun(t *testing.T) {
 		if len(stopped) > 0 {
 			t.Error("the files were closed before Run returned")
 		}
+
 		close(resume)
 		if err := errors.Join(<-stopped, stop()); err != nil {
 			t.Error(err)
@@ -103,6 +110,7 @@ func TestCheckpointOfAnotherCut(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var older [][]byte
 	for chunk, err := range log.Checkpoint() {
 		if err != nil {
@@ -110,22 +118,26 @@ func TestCheckpointOfAnotherCut(t *testing.T) {
 		}
 		older = append(older, bytes.Clone(chunk))
 	}
+
 	point := h.Point
 	point.Index += 3
 	if err := log.Rotate(storage.Rotation{Number: 3, Point: point, Checkpoint: slices.Values(older)}); err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	var work sync.WaitGroup
 	work.Go(func() { _ = log.Run(ctx) })
 	if err := log.WaitSealed(t.Context(), 3); err != nil {
 		t.Fatal(err)
 	}
+
 	cancel()
 	work.Wait()
 	if err := log.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	refusedStart(t, dir, fmt.Sprintf("its checkpoint is of entry %d and segment 3, it was rotated at entry %d",
 		h.Point.Index, point.Index))
 	refusedStart(t, dir, "start again: the raft log should still have its entries")

@@ -39,6 +39,7 @@ type startup struct {
 func (s *startup) run(ctx context.Context) error {
 	tick := time.NewTicker(startupInterval)
 	defer tick.Stop()
+
 	for _, step := range []func(context.Context) (bool, error){s.replayed, s.covered, s.named, s.timed,
 		s.resetRevocations, s.resetPolicy} {
 		for {
@@ -50,6 +51,7 @@ func (s *startup) run(ctx context.Context) error {
 			if done {
 				break
 			}
+
 			select {
 			case err := <-s.failed:
 				return fmt.Errorf("replay the log: %w", err)
@@ -60,6 +62,7 @@ func (s *startup) run(ctx context.Context) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -86,12 +89,14 @@ func (s *startup) replayed(context.Context) (bool, error) {
 func (s *startup) covered(context.Context) (bool, error) {
 	s.fsm.applying.Lock() // nothing may come between the state and the store
 	defer s.fsm.applying.Unlock()
+
 	view := s.fsm.machine.View()
 	if s.options.Log.FindMissingRanges() {
 		if err := s.reportMissing(view); err != nil {
 			return false, err
 		}
 	}
+
 	h, _ := s.options.Log.Head()
 	s.options.Logger.Info("log replayed", "entries", s.fsm.applied()-h.Point.Index, "bytes", s.fsm.replayed.Load(),
 		"behind", h.Point.Index, "took", time.Since(s.opened).Round(time.Millisecond), "topics", view.TopicCount())
@@ -124,6 +129,7 @@ func (s *startup) named(ctx context.Context) (bool, error) {
 	if err := s.timeSync.Begin(ctx); err != nil {
 		return false, nil
 	}
+
 	cmd := state.Init{ClusterID: rand.Text(), Number: 1 + mathrand.N[uint16](state.ClusterNumberMax),
 		Version: s.directory.FirstVersion()}
 	_, _, err := s.propose(ctx, state.Encode(&cmd))

@@ -19,6 +19,7 @@ func (r *Replica) handleControl(ctx context.Context, h *protocol.PeerHello, m pr
 	if member, _ := r.network.directory.IsMember(from, h.Disk); !member && m.Kind() != protocol.KindNodeStatus {
 		return r.changer.OnStranger(ctx, h, m)
 	}
+
 	switch m := m.(type) {
 	case *protocol.NodeStatus:
 		r.timeSync.OnLeaderTime(from, m.TimeMs)
@@ -41,6 +42,7 @@ func (r *Replica) handleControl(ctx context.Context, h *protocol.PeerHello, m pr
 		}
 		return r.changer.OnMemberChange(ctx, m)
 	}
+
 	return nil
 }
 
@@ -78,11 +80,13 @@ func (r *Replica) figures() protocol.NodeFigures {
 	for _, id := range r.options.Log.Keys().IDs() {
 		f.Keys = append(f.Keys, id.String())
 	}
+
 	f.Archive, f.ArchiveSettings = r.archiver.Status(), r.archiver.SettingsID()
 	f.Tier = r.TierStatus()
 	if r.network.links != nil {
 		f.BreakingLinks = r.network.links.Breaking()
 	}
+
 	if status.Stuck != nil {
 		f.Stuck = status.Stuck.Error()
 	} else if _, removed := r.oldKeys(); len(removed) > 0 {
@@ -90,12 +94,14 @@ func (r *Replica) figures() protocol.NodeFigures {
 	} else if err := r.options.Log.CheckSegments(); err != nil {
 		f.Stuck, _, _ = strings.Cut(err.Error(), "\n")
 	}
+
 	switch last := r.node.Raft().LastContact(); {
 	case status.Leader == status.Node:
 		f.ContactMs = 0
 	case !last.IsZero():
 		f.ContactMs = time.Since(last).Milliseconds()
 	}
+
 	if r.options.NodeInfo != nil {
 		facts := r.options.NodeInfo()
 		f.Version = facts.Software
@@ -107,6 +113,7 @@ func (r *Replica) figures() protocol.NodeFigures {
 		f.IssuingCA = facts.IssuingCA
 		f.IssuerHosts = facts.IssuerHosts
 	}
+
 	return f
 }
 

@@ -49,6 +49,7 @@ func checkEntries(t *testing.T, s cluster.Store, from, to uint64) {
 	if err != nil || err2 != nil || first != from || last != to {
 		t.Fatalf("log is %d..%d, %v, %v; want %d..%d", first, last, err, err2, from, to)
 	}
+
 	for i := from; i <= to; i++ {
 		var got raft.Log
 		if err := s.GetLog(i, &got); err != nil {
@@ -60,6 +61,7 @@ func checkEntries(t *testing.T, s cluster.Store, from, to uint64) {
 			t.Errorf("entry %d came back as %+v", i, got)
 		}
 	}
+
 	for _, i := range []uint64{0, from - 1, to + 1} {
 		if err := s.GetLog(i, new(raft.Log)); err != raft.ErrLogNotFound { //nolint:errorlint // raft compares with ==
 			t.Errorf("entry %d: %v, want raft.ErrLogNotFound itself", i, err)
@@ -77,19 +79,23 @@ func TestLogContract(t *testing.T) {
 	if err := s.DeleteRange(16, 21); err != nil {
 		t.Fatal(err)
 	}
+
 	storeEntries(t, s, 16, 18)
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	s = openStore(t, dir, nil)
 	checkEntries(t, s, 1, 18)
 	if err := s.DeleteRange(1, 4); err != nil {
 		t.Fatal(err)
 	}
+
 	checkEntries(t, s, 5, 18) // raft-wal still has 1..4 in its file
 	if !s.IsMonotonic() {
 		t.Error("not monotonic: raft would leave gaps")
 	}
+
 	cache, err := raft.NewLogCache(4, s)
 	if err != nil || !cache.IsMonotonic() {
 		t.Errorf("the cache hides that the log is monotonic, %v", err)
@@ -127,17 +133,21 @@ func TestStableContract(t *testing.T) {
 	if v, err := s.Get([]byte("LastVoteCand")); len(v) != 0 || err != nil && err.Error() != "not found" {
 		t.Errorf("missing key: %q, %v", v, err)
 	}
+
 	for term := range uint64(5) {
 		if err := errors.Join(s.SetUint64([]byte("CurrentTerm"), term),
 			s.Set([]byte("LastVoteCand"), []byte{'n', byte(term)})); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	s = openStore(t, dir, nil)
 	defer s.Close()
+
 	term, err := s.GetUint64([]byte("CurrentTerm"))
 	vote, err2 := s.Get([]byte("LastVoteCand"))
 	if term != 4 || string(vote) != "n\x04" || err != nil || err2 != nil {
@@ -152,13 +162,16 @@ func TestBitFlip(t *testing.T) {
 	for i := range uint64(9) {
 		storeEntries(t, s, i+1, i+1)
 	}
+
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	flip(t, dir, entryAt(5).Data)
 	var failed error
 	s = openStore(t, dir, func(err error) { failed = err })
 	defer s.Close()
+
 	if err := s.GetLog(4, new(raft.Log)); err != nil || failed != nil {
 		t.Errorf("the entry before: %v, %v", err, failed)
 	}
@@ -175,21 +188,25 @@ func flip(t *testing.T, dir string, wanted []byte) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, name := range files {
 		data, err := os.ReadFile(name)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		at := bytes.Index(data, wanted)
 		if at < 0 {
 			continue
 		}
+
 		data[at+len(wanted)/2] ^= 1
 		if err := os.WriteFile(name, data, 0o600); err != nil {
 			t.Fatal(err)
 		}
 		return
 	}
+
 	t.Fatalf("none of %v has the entry", files)
 }
 
@@ -212,12 +229,14 @@ func TestStoreFaults(t *testing.T) {
 			if !errors.Is(err, failpoint.ErrInjected) || failed != 1 {
 				t.Errorf("%s %s: %v, %d reports", point, action, err, failed)
 			}
+
 			for again, step := range steps {
 				failed = 0
 				if err := step(s); !errors.Is(err, failpoint.ErrInjected) || failed != 1 {
 					t.Errorf("%s after %s %s: %v, %d reports", again, point, action, err, failed)
 				}
 			}
+
 			if err := s.Close(); err != nil {
 				t.Error(err)
 			}

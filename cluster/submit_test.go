@@ -39,10 +39,12 @@ func TestSeveralAnyNode(t *testing.T) {
 			if err := m.Replica.WaitApplied(t.Context(), index); err != nil {
 				t.Fatal(err)
 			}
+
 			got, _ := m.Replica.View().Topic(name)
 			if d := cmp.Diff(r.Topic, got); d != "" {
 				t.Errorf("%s: %s", id, d)
 			}
+
 			r, _, err = m.ask(t, propose.AuthVersion{Policy: uint64(i)},
 				state.Encode(&state.SetPolicy{Expect: uint64(i), Document: fmt.Append(nil, i),
 					By: "test"}))
@@ -50,6 +52,7 @@ func TestSeveralAnyNode(t *testing.T) {
 				t.Fatalf("%s: policy: %+v, %v", id, r, err)
 			}
 		}
+
 		f.settle()
 		f.ready(f.ids...)
 		for _, m := range f.nodes {
@@ -77,6 +80,7 @@ func TestSeveralForward(t *testing.T) {
 				f.settle()
 				var testProducers []*testProducer
 				var work sync.WaitGroup
+
 				for i, id := range f.ids {
 					a := &testProducer{t, f.nodes[id].Replica.Submit, byte(i + 1), part, map[string]int{}}
 					testProducers = append(testProducers, a)
@@ -86,6 +90,7 @@ func TestSeveralForward(t *testing.T) {
 						a.write(count, rand.New(rand.NewPCG(1, uint64(i))))
 					}
 				}
+
 				time.Sleep(500 * time.Millisecond)
 				end(f, string(leader.id))
 				work.Wait()
@@ -96,6 +101,7 @@ func TestSeveralForward(t *testing.T) {
 						t.Errorf("producer %d: %v", a.producer, a.outcomes)
 					}
 				}
+
 				f.start(string(leader.id))
 				f.same()
 				for _, m := range f.nodes {
@@ -115,6 +121,7 @@ func TestSeveralNoMajority(t *testing.T) {
 		part := createTopic(t, leader.Replica, "orders")
 		f.settle()
 		var left *member
+
 		for id, m := range f.nodes {
 			if m != leader && left == nil {
 				left = m
@@ -123,10 +130,12 @@ func TestSeveralNoMajority(t *testing.T) {
 			defer f.start(id)
 			f.kill(id)
 		}
+
 		time.Sleep(5 * time.Second)
 		if id, _ := left.Replica.Leader(); id != "" {
 			t.Fatalf("%s leads", id)
 		}
+
 		start := time.Now()
 		_, _, err := left.ask(t, propose.AuthVersion{}, publish(part, 1, 0, smallBody(0)))
 		if took := time.Since(start); resultText(err) != "rejected: no leader" || took > 11*time.Second {

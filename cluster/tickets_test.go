@@ -36,6 +36,7 @@ func (c *testCluster) secrets() []identity.TicketSecret {
 			c.t.Fatalf("%s opens %d ticket keys, or the newest is another one than the others'", id, len(got))
 		}
 	}
+
 	return first
 }
 
@@ -50,6 +51,7 @@ func TestTicketKeys(t *testing.T) {
 		if len(first) != 1 {
 			t.Fatalf("%d keys", len(first))
 		}
+
 		restart := func() []identity.TicketSecret {
 			f.stopAll()
 			time.Sleep(13 * time.Hour)
@@ -58,6 +60,7 @@ func TestTicketKeys(t *testing.T) {
 			time.Sleep(5 * time.Second)
 			return f.secrets()
 		}
+
 		f.stopAll()
 		f.startAll()
 		leader := f.ready(f.ids...)
@@ -66,9 +69,11 @@ func TestTicketKeys(t *testing.T) {
 				t.Errorf("%s opens %d keys after a restart, or another one", id, len(got))
 			}
 		}
+
 		if n := leader.Replica.View().TicketNumber(); n != 1 {
 			t.Errorf("a restart made key %d", n)
 		}
+
 		second := restart()
 		if len(second) != 2 || second[1] != first[0] || second[0] == first[0] {
 			t.Errorf("%d keys after half a day, or the first one is not behind a new one", len(second))
@@ -90,17 +95,20 @@ func TestTicketKeysRemoved(t *testing.T) {
 		if gone == n {
 			gone = f.nodes["n2"]
 		}
+
 		r, _, err := n.Replica.ProposeAndWait(t.Context(),
 			state.Encode(&state.RemoveMember{Node: string(gone.id)}))
 		if err != nil || !r.Status.Done() {
 			t.Fatalf("%+v, %v", r, err)
 		}
+
 		time.Sleep(5 * time.Second)
 		f.stop(string(gone.id))
 		after := f.secrets()
 		if len(after) != 1 || after[0] == before[0] {
 			t.Errorf("%d keys, or the one from before", len(after))
 		}
+
 		for _, k := range n.Replica.View().TicketKeys() {
 			if _, ok := k.Copy(string(gone.id)); ok {
 				t.Error("the removed node has a copy")
@@ -127,11 +135,13 @@ func TestTicketKeysLostKey(t *testing.T) {
 			if err := damage(); err != nil {
 				t.Fatal(err)
 			}
+
 			m := f.start("n2")
 			f.ready(f.ids...)
 			if got := m.Replica.TicketSecrets(); len(got) > 1 || len(got) == 1 && got[0] == before[0] {
 				t.Errorf("%s: opened %d keys without the key for them", name, len(got))
 			}
+
 			time.Sleep(15 * time.Second)
 			if after := f.secrets(); after[0] == before[0] {
 				t.Errorf("%s: no new key", name)
@@ -140,6 +150,7 @@ func TestTicketKeysLostKey(t *testing.T) {
 				t.Errorf("%s: %v, %v", name, info, err)
 			}
 		}
+
 		f.same()
 		f.stop("n2")
 		newer := []byte("{\"version\":200,\"key\":\"AAAA\"}")
@@ -166,6 +177,7 @@ func TestTicketKeysOneDown(t *testing.T) {
 		if f.nodes[down] == n {
 			down = "n2"
 		}
+
 		f.stopAll()
 		time.Sleep(13 * time.Hour)
 		for _, id := range f.ids {
@@ -173,12 +185,14 @@ func TestTicketKeysOneDown(t *testing.T) {
 				f.start(id)
 			}
 		}
+
 		f.ready(f.running()...)
 		time.Sleep(5 * time.Second)
 		made := f.secrets()
 		if made[0] == before[0] {
 			t.Fatal("no new key")
 		}
+
 		f.start(down)
 		f.ready(f.ids...)
 		if got := f.nodes[down].Replica.TicketSecrets(); len(got) == 0 || got[0] != made[0] {
@@ -197,12 +211,14 @@ func TestTicketKeysBadKey(t *testing.T) {
 		if f.nodes[down] == n {
 			down = "n2"
 		}
+
 		f.stop(down)
 		noPoint := state.EncryptionKey(bytes.Repeat([]byte{0xff}, 32))
 		bad := state.Encode(&state.SetEncryptionKey{Node: down, Key: noPoint})
 		if r, _, err := n.Replica.ProposeAndWait(t.Context(), bad); err != nil || !r.Status.Done() {
 			t.Fatalf("%+v, %v", r, err)
 		}
+
 		number := n.Replica.View().TicketNumber()
 		f.stopAll() // no leader has seen the node's real key
 		for _, id := range f.ids {
@@ -210,6 +226,7 @@ func TestTicketKeysBadKey(t *testing.T) {
 				f.start(id)
 			}
 		}
+
 		n = f.ready(f.running()...)
 		time.Sleep(time.Minute)
 		if m, _ := n.Replica.View().Member(down); m.EncryptionKey != noPoint {

@@ -32,10 +32,12 @@ func newTornLog(t *testing.T) *tornLog {
 	for i := range uint64(5) {
 		storeEntries(t, s, i+1, i+1)
 	}
+
 	files, err := filepath.Glob(filepath.Join(l.dir, "*.wal"))
 	if err != nil || len(files) != 1 {
 		t.Fatal(files, err)
 	}
+
 	l.file = files[0]
 	before := l.content(t)
 	l.mark = l.read(t, "MARK")
@@ -45,6 +47,7 @@ func newTornLog(t *testing.T) *tornLog {
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	l.from, l.whole = int64(len(before)), after[len(before):]
 	return l
 }
@@ -57,10 +60,12 @@ func (l *tornLog) content(t *testing.T) []byte {
 		t.Fatal(err)
 	}
 	defer f.Close()
+
 	b := make([]byte, 16<<10) // more than the entries take
 	if _, err := f.ReadAt(b, 0); err != nil {
 		t.Fatal(err)
 	}
+
 	end := len(bytes.TrimRight(b, "\x00"))
 	return b[:(end+7)/8*8] // frames begin at multiples of 8
 }
@@ -82,6 +87,7 @@ func (l *tornLog) tear(t *testing.T, written, mark []byte) {
 		t.Fatal(err)
 	}
 	defer f.Close()
+
 	padded := append(bytes.Clone(written), make([]byte, 8<<10-len(written))...)
 	if _, err := f.WriteAt(padded, l.from); err != nil {
 		t.Fatal(err)
@@ -104,6 +110,7 @@ func TestD06TornAppend(t *testing.T) {
 		if !bytes.Equal(hole, l.whole) {
 			l.checkAppendable(t, hole, fmt.Sprintf("zeros from byte %d of %d", at, len(l.whole)))
 		}
+
 		l.tear(t, l.whole[:at], l.markBehind)
 		s, err := cluster.OpenStore(l.dir, func(error) {})
 		if !errors.Is(err, raftlog.ErrCorrupt) {
@@ -113,6 +120,7 @@ func TestD06TornAppend(t *testing.T) {
 			_ = s.Close()
 		}
 	}
+
 	l.tear(t, l.whole, l.mark)
 	s := openStore(t, l.dir, nil)
 	checkEntries(t, s, 1, 8) // whole, and not acknowledged: it may be there
@@ -129,11 +137,13 @@ func (l *tornLog) checkAppendable(t *testing.T, written []byte, what string) {
 	if last, err := s.LastIndex(); err != nil || last != 5 {
 		t.Fatalf("%s: the log ends at %d, %v; want 5", what, last, err)
 	}
+
 	checkEntries(t, s, 1, 5)
 	short := &raft.Log{Index: 6, Term: 9, Type: raft.LogNoop}
 	if err := errors.Join(s.StoreLog(short), s.Close()); err != nil {
 		t.Fatalf("%s: %v", what, err)
 	}
+
 	s = openStore(t, l.dir, nil)
 	var got raft.Log
 	last, err := s.LastIndex()

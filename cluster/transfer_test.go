@@ -28,6 +28,7 @@ func (m *member) keepPublishing(t *testing.T, p topic.PartitionID, from int) (st
 			}
 		}
 	}()
+
 	return func() time.Duration { close(end); return <-done }
 }
 
@@ -46,12 +47,14 @@ func TestTransferRefused(t *testing.T) {
 				if back {
 					f.start(to)
 				}
+
 				for range 3 {
 					err := leader.change(t, protocol.MemberChange{Action: protocol.ActionTransfer, Node: to})
 					if !back && codeOfChange(err) != protocol.CodeConflict {
 						t.Errorf("transfer to a dead node: %v", err)
 					}
 				}
+
 				if longest := stop(); !back && longest > 500*time.Millisecond || longest > 3*time.Second {
 					t.Errorf("no write was acknowledged for %v", longest)
 					time.Sleep(time.Minute) // raft leaks a goroutine if it stops during a transfer
@@ -76,6 +79,7 @@ func TestStepDownDeadVoter(t *testing.T) {
 			if _, self := leader.Replica.Leader(); self || time.Since(start) > time.Second {
 				t.Errorf("it led for %v more, or still does: %v", time.Since(start), self)
 			}
+
 			for _, id := range f.ids {
 				if f.nodes[id] == nil {
 					f.start(id)

@@ -53,12 +53,14 @@ func (n *tlsNet) wire(node string) *wire {
 					g.ServeSegments(c)
 				}
 			}}})
+
 	end.Transport = transport.New(transport.Options{Links: end.links,
 		Address: raftnode.Address(node, node), Logger: hclog.NewNullLogger()})
 	l, err := n.network.Listen(node)
 	if err != nil {
 		n.t.Fatal(err)
 	}
+
 	served := make(chan error, 1)
 	go func() { served <- end.links.Serve(context.Background(), l) }()
 	n.t.Cleanup(func() {
@@ -78,6 +80,7 @@ func TestTransportSenders(t *testing.T) {
 		got := make(chan raft.RPC, 10)
 		stop := make(chan struct{})
 		defer close(stop)
+
 		go func() {
 			for {
 				select {
@@ -93,6 +96,7 @@ func TestTransportSenders(t *testing.T) {
 				}
 			}
 		}()
+
 		n2.SetHeartbeatHandler(func(raft.RPC) { t.Error("a heartbeat has bypassed raft's main loop") })
 		for _, test := range []struct {
 			id string
@@ -106,6 +110,7 @@ func TestTransportSenders(t *testing.T) {
 				!strings.Contains(err.Error(), "another node") {
 				t.Errorf("a vote asked by %q: %v, term %d", test.id, err, vote.Term)
 			}
+
 			var beat raft.AppendEntriesResponse
 			err = n1.AppendEntries("n2", raftnode.Address("n2", "n2"),
 				&raft.AppendEntriesRequest{RPCHeader: header, Term: 1}, &beat)
@@ -113,6 +118,7 @@ func TestTransportSenders(t *testing.T) {
 				t.Errorf("a heartbeat by %q: %v, term %d", test.id, err, beat.Term)
 			}
 		}
+
 		if len(got) != 2 {
 			t.Errorf("raft got %d requests, want 2", len(got))
 		}
@@ -182,12 +188,14 @@ func TestInstallOverTLS(t *testing.T) {
 			ends[id] = w.wire(string(id))
 			return ends[id]
 		}, three...)
+
 		c.segments.setDial(func(ctx context.Context, from raft.ServerID, to raft.Server) (net.Conn, error) {
 			return segmentsync.Dialer(ends[from].links)(ctx, to)
 		})
 		for id, end := range ends {
 			end.group.Store(c.nodes[id].Replica)
 		}
+
 		p := createTopic(t, c.leader().Replica, "orders")
 		to := c.followers()[0]
 		c.settle(to)
@@ -199,6 +207,7 @@ func TestInstallOverTLS(t *testing.T) {
 		if h, _ := to.Log.Head(); !h.Installed {
 			t.Errorf("head %+v", h)
 		}
+
 		c.leader().big(t, p, 64, 70)
 		c.seal(c.followers()...)
 		c.same(c.allNodes()...)

@@ -16,6 +16,7 @@ func (o *ClientOptions) AnyServerConfig(host string) (*tls.Config, error) {
 		}
 		c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return cert, nil }
 	}
+
 	if o.CAFile != "" {
 		roots, err := ReadCertificates(o.CAFile)
 		if err != nil {

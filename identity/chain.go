@@ -69,6 +69,7 @@ func verifyChain(cache *chainCache, presented []*x509.Certificate, t *trust, usa
 	if len(presented) == 0 {
 		return time.Time{}, &RefusedError{Reason: ReasonNone, Detail: "no certificate was presented"}
 	}
+
 	key := chainKey(presented)
 	now := time.Now()
 	v, _ := cache.get(key)
@@ -105,6 +106,7 @@ func (v verified) longest(refuse func(*validChain) error) (end time.Time, err er
 			end = v[i].notAfter
 		}
 	}
+
 	if !end.IsZero() {
 		err = nil
 	}
@@ -131,6 +133,7 @@ func (t *trust) verify(presented []*x509.Certificate, usages []x509.ExtKeyUsage,
 	if err := t.usages.checkLeaf(leaf, usages); err != nil {
 		return nil, err
 	}
+
 	intermediates := x509.NewCertPool()
 	for _, c := range presented[1:] {
 		if err := checkKey(c); err != nil {
@@ -139,11 +142,13 @@ func (t *trust) verify(presented []*x509.Certificate, usages []x509.ExtKeyUsage,
 		}
 		intermediates.AddCert(c)
 	}
+
 	chains, err := leaf.Verify(x509.VerifyOptions{Roots: t.roots, Intermediates: intermediates, CurrentTime: now,
 		KeyUsages: usages[:1]})
 	if err != nil {
 		return nil, untrusted(presented, err)
 	}
+
 	v := make(verified, 0, len(chains))
 	for _, chain := range chains {
 		v = append(v, t.pathOf(chain))
@@ -161,16 +166,19 @@ func (t *trust) pathOf(chain []*x509.Certificate) validChain {
 		if c.NotBefore.After(p.notBefore) {
 			p.notBefore = c.NotBefore
 		}
+
 		var issuer *x509.Certificate
 		if i+1 < len(chain) {
 			issuer = chain[i+1]
 		} else {
 			issuer = t.issuerOf(c)
 		}
+
 		listed, end := lookUp(t.lists, c, issuer)
 		p.certs = append(p.certs, chainCert{SerialKey{c.Issuer.String(), SerialText(c.SerialNumber)}, SPKIHash(c), listed})
 		p.listsEnd = earlier(p.listsEnd, end)
 	}
+
 	return p
 }
 
@@ -224,9 +232,11 @@ func (r usageRules) problem(leaf *x509.Certificate, usages []x509.ExtKeyUsage) s
 	case r.nodesAreClients && slices.Equal(usages, peerUsages):
 		usages = clientUsages
 	}
+
 	if anything {
 		return "the extended key usage 'any' is not accepted; use clientAuth" + hint
 	}
+
 	for _, u := range usages {
 		if !slices.Contains(leaf.ExtKeyUsage, u) {
 			return "the certificate lacks the extended key usage " + usageText(u) + hint

@@ -53,6 +53,7 @@ func TestT01T02Chains(t *testing.T) {
 		return key(t, func() (crypto.Signer, error) { return rsa.GenerateKey(rand.Reader, bits) })
 	}
 	now := time.Now()
+
 	for name, c := range map[string]struct {
 		change func(*identitytest.Odd)
 		ok     bool
@@ -108,6 +109,7 @@ func TestT01T02Chains(t *testing.T) {
 			if !c.ok && m.clientErr == nil {
 				t.Error("the client was not told")
 			}
+
 			if c.ok {
 				if p, err := source.Peer(m.server); err != nil || p.Principal != ordersID {
 					t.Errorf("%+v, %v", p, err)
@@ -115,6 +117,7 @@ func TestT01T02Chains(t *testing.T) {
 			}
 		})
 	}
+
 	if m := present(source, pki, nil, identity.ALPNClient); m.serverErr == nil {
 		t.Error("no certificate was accepted")
 	}
@@ -225,6 +228,7 @@ func checkIdentity(t *testing.T, source *identity.Source, o identitytest.Odd, ur
 	if err != nil {
 		return // x509 itself does not read such a certificate, so nobody presents it
 	}
+
 	p, err := presentTo(source, &cert)
 	refused, ours := errors.AsType[*identity.RefusedError](err)
 	switch {

@@ -72,15 +72,19 @@ func OpenClientContext(ctx context.Context, o ClientOptions) (*ClientSource, err
 func (s *ClientSource) Reload() error {
 	s.loading.Lock()
 	defer s.loading.Unlock()
+
 	next, err := s.options.load()
 	if err != nil {
 		return err
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.loaded != nil && s.loaded.hash == next.hash {
 		return nil
 	}
+
 	s.loaded = next
 	if s.options.Sessions {
 		s.sessions = tls.NewLRUClientSessionCache(64)
@@ -95,26 +99,32 @@ func (o *ClientOptions) load() (*clientFiles, error) {
 			return nil, err
 		}
 	}
+
 	texts := &Credentials{o.CertPEM, o.KeyPEM, o.CAPEM}
 	if o.provided != nil {
 		texts = o.provided.latest.Load()
 	}
+
 	certPEM, keyPEM, err := o.ownPair(texts)
 	if err != nil {
 		return nil, err
 	}
+
 	caPEM, err := textOf("CA certificates", texts.CAPEM, o.CAFile)
 	if err != nil {
 		return nil, err
 	}
+
 	cert, err := pair(o.provided.name(o.CertFile), certPEM, o.provided.name(o.KeyFile), keyPEM)
 	if err != nil {
 		return nil, err
 	}
+
 	cas, err := ParseCertificates(o.provided.name(o.CAFile), caPEM)
 	if err != nil {
 		return nil, err
 	}
+
 	f := &clientFiles{cert: cert, cas: cas, trust: trust{roots: CertPool(cas...)}, trustDomain: o.TrustDomain,
 		hash: sha256.Sum256(bytes.Join([][]byte{certPEM, keyPEM, caPEM}, []byte{0}))}
 	return f, f.whoAmI()
@@ -183,10 +193,12 @@ func (s *ClientSource) Config(serverName string) *tls.Config {
 func (s *ClientSource) ConfigFor(serverName string, port Port) *tls.Config {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	f := s.loaded
 	if s.options.ServerName != "" {
 		serverName = s.options.ServerName
 	}
+
 	c := &tls.Config{
 		MinVersion:       tls.VersionTLS13,
 		RootCAs:          f.trust.roots,
@@ -242,6 +254,7 @@ func (f *clientFiles) checkBroker(leaf *x509.Certificate) error {
 	if trustDomain == "" && len(leaf.URIs) == 1 {
 		trustDomain = leaf.URIs[0].Host
 	}
+
 	id, err := identify(leaf, trustDomain, nil)
 	if err != nil {
 		return err
@@ -263,11 +276,13 @@ func (s *ClientSource) Run(ctx context.Context, onReload func(error)) error {
 	if onReload == nil {
 		onReload = func(error) {}
 	}
+
 	if len(dirsOf(files)) == 0 {
 		o.provided.follow(ctx, s.Reload, onReload)
 		<-ctx.Done()
 		return nil
 	}
+
 	follow(ctx, files, func(error) {}, nil, nil, func() { onReload(s.Reload()) })
 	return nil
 }

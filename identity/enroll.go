@@ -87,6 +87,7 @@ func (s *Source) Renewable(presented []*x509.Certificate) (ID, error) {
 	if id.Role == RoleBroker {
 		port, usages = PeerPort, peerUsages
 	}
+
 	err := n.trust.verifyRenewable(presented, usages, func(p *validChain) error { return n.refusePath(id, p) })
 	if err != nil {
 		return ID{}, named(err, id)
@@ -106,6 +107,7 @@ func (t *trust) verifyRenewable(presented []*x509.Certificate, usages []x509.Ext
 			"%d days after that; get a new one with 'waxwing cert enroll' or 'waxwing cert issue'",
 			end.UTC().Format(time.RFC3339), RenewalGrace/(24*time.Hour))}
 	}
+
 	chains, err := t.verify(presented, usages, earlier(time.Now(), end))
 	if err == nil {
 		_, err = chains.longest(refuse)

@@ -28,6 +28,7 @@ func TestExpiryMetrics(t *testing.T) {
 		if err := source.Reload(); err != nil {
 			t.Fatal(err)
 		}
+
 		for name, want := range map[string]time.Time{"waxwing_tls_crl_expiry_seconds": time.Now().Add(time.Minute),
 			"waxwing_tls_certificate_expiry_seconds": source.Status().NotAfter} {
 			if got := gauge(t, registry, name); got != float64(want.Unix()) {
@@ -46,6 +47,7 @@ func TestExpiryLog(t *testing.T) {
 	source := opened(t, identity.Options{TrustDomain: identitytest.TrustDomain, CertFile: f.Cert, KeyFile: f.Key,
 		CAFile: f.CA, Logger: slog.New(slog.NewTextHandler(&log, nil))})
 	var warned []time.Duration
+
 	for left := 100 * day; left > 0; left -= time.Hour {
 		log.Reset()
 		source.WarnExpiry(source.Status().NotAfter.Add(-left))
@@ -53,6 +55,7 @@ func TestExpiryLog(t *testing.T) {
 			warned = append(warned, left)
 		}
 	}
+
 	if !slices.Equal(warned, []time.Duration{30 * day, 7 * day, day}) {
 		t.Errorf("warnings %v ahead", warned)
 	}

@@ -47,6 +47,7 @@ func Explain(err error) *TLSError {
 		record    tls.RecordHeaderError
 		alert     tls.AlertError
 	)
+
 	switch {
 	case err == nil:
 		return nil
@@ -72,6 +73,7 @@ func Explain(err error) *TLSError {
 	case errors.As(err, &alert):
 		return explainRemote(alert.Error(), err)
 	}
+
 	return explainText(err)
 }
 

@@ -40,6 +40,7 @@ func CheckKeyMode(name string) error {
 	if err != nil {
 		return err
 	}
+
 	if runtime.GOOS != "windows" && info.Mode().Perm()&0o007 != 0 {
 		return fmt.Errorf("%s: all users of this machine can read the private key (mode %04o); run: chmod 600 %s. If a "+
 			"container mounts it read-only, use --key-mode any, or tls.key_mode: any for a broker",
@@ -60,6 +61,7 @@ func pemBlocks(where string, text []byte, kind string) (ders [][]byte, err error
 			ders = append(ders, block.Bytes)
 		}
 	}
+
 	if lines := bytes.Count(text, []byte("-----BEGIN "+kind+"-----")) + bytes.Count(text,
 		[]byte("-----END "+kind+"-----")); lines != 2*len(ders) {
 		err = fmt.Errorf("%s: a block of type %s is damaged; copy the file again", where, kind)
@@ -73,6 +75,7 @@ func ParseCertificates(where string, text []byte) ([]*x509.Certificate, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var certs []*x509.Certificate
 	for i, der := range ders {
 		c, err := x509.ParseCertificate(der)
@@ -83,6 +86,7 @@ func ParseCertificates(where string, text []byte) ([]*x509.Certificate, error) {
 		}
 		certs = append(certs, c)
 	}
+
 	if len(certs) == 0 {
 		return nil, notPEM(where, text, false)
 	}
@@ -97,11 +101,13 @@ func parseKey(where string, text []byte) (crypto.Signer, error) {
 		if block, rest = pem.Decode(rest); block == nil {
 			return nil, notPEM(where, text, true)
 		}
+
 		if block.Type == "ENCRYPTED PRIVATE KEY" || block.Headers["DEK-Info"] != "" {
 			return nil,
 				fmt.Errorf("%s: encrypted private keys are not supported; to decrypt it, run: openssl pkey -in %s -out KEY",
 					where, where)
 		}
+
 		key, err := parseKeyBlock(block)
 		switch {
 		case err != nil:
@@ -126,9 +132,11 @@ func parseKeyBlock(block *pem.Block) (crypto.Signer, error) {
 	default:
 		return nil, nil
 	}
+
 	if err != nil {
 		return nil, err
 	}
+
 	signer, ok := key.(crypto.Signer)
 	if !ok {
 		return nil, fmt.Errorf("type %T cannot sign", key)
@@ -159,10 +167,12 @@ func pair(certName string, certPEM []byte, keyName string, keyPEM []byte) (*tls.
 	if err != nil {
 		return nil, err
 	}
+
 	key, err := parseKey(keyName, keyPEM)
 	if err != nil {
 		return nil, err
 	}
+
 	public, ok := certs[0].PublicKey.(interface{ Equal(crypto.PublicKey) bool })
 	if !ok || !public.Equal(key.Public()) {
 		return nil, fmt.Errorf("%s is not the key of the first certificate in %s; the leaf must come first, before its "+
@@ -171,6 +181,7 @@ func pair(certName string, certPEM []byte, keyName string, keyPEM []byte) (*tls.
 	if err := checkKey(certs[0]); err != nil {
 		return nil, fmt.Errorf("%s: %w", certName, err)
 	}
+
 	out := &tls.Certificate{PrivateKey: key, Leaf: certs[0]}
 	for _, c := range certs {
 		out.Certificate = append(out.Certificate, c.Raw)

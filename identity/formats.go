@@ -25,6 +25,7 @@ func notPEM(where string, text []byte, key bool) error {
 		label = "PRIVATE KEY"
 		pkcs12 = "-nocerts -nodes"
 	}
+
 	var format, command string
 	switch first := firstElement(text); {
 	case bytes.HasPrefix(text, []byte("\xff\xfe")), bytes.HasPrefix(text, []byte("\xfe\xff")):
@@ -54,6 +55,7 @@ func notPEM(where string, text []byte, key bool) error {
 		format = "DER"
 		command = "openssl x509 -inform DER -in %s -out NEW"
 	}
+
 	if format == "" {
 		return fmt.Errorf("%s: the file contains no %s; expected PEM (-----BEGIN %s-----)", where, what, label)
 	}

@@ -35,14 +35,17 @@ func FuzzSAN(f *testing.F) {
 	if len(seeds) != 15 {
 		f.Fatalf("%d seeds", len(seeds))
 	}
+
 	_, key, err := ed25519.GenerateKey(nil)
 	if err != nil {
 		f.Fatal(err)
 	}
+
 	mint := func(san []byte) (tls.Certificate, error) {
 		return identitytest.TryMint(identitytest.Odd{Key: key,
 			Extra: []pkix.Extension{{Id: []int{2, 5, 29, 17}, Value: san}}})
 	}
+
 	good, err := mint(seeds[0])
 	if err != nil {
 		f.Fatal(err)
@@ -50,9 +53,11 @@ func FuzzSAN(f *testing.F) {
 	if id, err := identity.Identify(good.Leaf, "test.example", nil); err != nil || id.Principal != ordersID {
 		f.Fatal(id, err)
 	}
+
 	for _, s := range seeds {
 		f.Add(s)
 	}
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if c, err := mint(b); err == nil { // else x509 does not read it, so nobody can present it
 			agree(t, c.Leaf)
@@ -72,6 +77,7 @@ func FuzzCertificate(f *testing.F) {
 		// its tag, constructed
 		f.Add(c.Certificate[0], uint16(bytes.Index(c.Certificate[0], []byte(name))-2), byte(0x20))
 	}
+
 	f.Add(identitytest.Mint(f, identitytest.Odd{Subject: pkix.Name{CommonName: "x"}}).Certificate[0], uint16(0),
 		byte(0))
 	f.Fuzz(func(t *testing.T, der []byte, at uint16, change byte) {
@@ -94,6 +100,7 @@ func agree(t *testing.T, c *x509.Certificate) {
 	if err != nil {
 		return
 	}
+
 	kind, name, _ := strings.Cut(string(id.Principal), ":")
 	good := false
 	switch kind {
@@ -110,6 +117,7 @@ func agree(t *testing.T, c *x509.Certificate) {
 	case "cn":
 		good = len(c.URIs) == 0 && strings.Contains(string(c.RawSubject), name)
 	}
+
 	if !good {
 		t.Errorf("%q; x509 found %v %v %v in % x", id.Principal, c.URIs, c.DNSNames, c.EmailAddresses, c.Raw)
 	}
@@ -124,6 +132,7 @@ func FuzzFiles(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
+
 	list, err := x509.CreateRevocationList(rand.Reader,
 		&x509.RevocationList{Number: big.NewInt(1), ThisUpdate: time.Now(), NextUpdate: time.Now().Add(time.Hour),
 			RevokedCertificateEntries: []x509.RevocationListEntry{{SerialNumber: big.NewInt(7),
@@ -131,23 +140,28 @@ func FuzzFiles(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
+
 	certs := pemOf("CERTIFICATE", leaf.Certificate...)
 	seeds := [][]byte{certs, pemOf("PRIVATE KEY", key), pemOf("X509 CRL", list), list, pemOf("RSA PRIVATE KEY", key),
 		pemOf("EC PRIVATE KEY", key), pemOf("CERTIFICATE", nil), []byte("-----BEGIN"), nil}
 	if len(seeds) != 9 {
 		f.Fatalf("%d seeds", len(seeds))
 	}
+
 	issuers := []*x509.Certificate{root.cert}
 	if n, err := identity.ParseCRLs(seeds[2], issuers); n != 1 || err != nil || identity.ParseKey(seeds[1]) != nil {
 		f.Fatal(n, err)
 	}
+
 	for _, s := range seeds {
 		f.Add(s)
 	}
+
 	caFile := filepath.Join(f.TempDir(), "roots.crt")
 	if err := os.WriteFile(caFile, pemOf("CERTIFICATE", root.cert.Raw), 0o600); err != nil {
 		f.Fatal(err)
 	}
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		_ = identity.ParseKey(b)
 		identity.ParseCRLs(b, issuers)

@@ -21,6 +21,7 @@ func (s *ClientSource) Handshake(ctx context.Context, raw net.Conn, serverName s
 	if conf.ClientSessionCache != nil {
 		session, _ = conf.ClientSessionCache.Get(conf.ServerName)
 	}
+
 	conn := tls.Client(raw, conf)
 	err := conn.HandshakeContext(ctx)
 	if err == nil {

@@ -20,11 +20,13 @@ func TestHandshakeKeepsTheSession(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
+
 	// connect is one attempt, which the broker's side handles as it likes.
 	connect := func(take func(net.Conn)) (resumed bool, err error) {
 		t.Helper()
@@ -37,32 +39,38 @@ func TestHandshakeKeepsTheSession(t *testing.T) {
 			}
 		}()
 		defer func() { <-done }()
+
 		raw, err := net.Dial("tcp", l.Addr().String())
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer raw.Close()
+
 		c, err := client.Handshake(t.Context(), raw, "localhost")
 		if err != nil {
 			return false, err
 		}
+
 		var word [1]byte
 		if _, err := c.Read(word[:]); err != nil { // the ticket comes before it
 			return false, err
 		}
 		return c.ConnectionState().DidResume, nil
 	}
+
 	conf := broker.ServerConfig(identity.ClientPort)
 	serve := func(raw net.Conn) {
 		c := tls.Server(raw, conf)
 		c.Write([]byte{1})
 		c.CloseWrite()
 	}
+
 	turnAway := func(raw net.Conn) { raw.Read(make([]byte, 1<<14)) }
 	refuse := func(raw net.Conn) { // a fatal alert, handshake_failure
 		raw.Read(make([]byte, 1<<14))
 		raw.Write([]byte{21, 3, 3, 0, 2, 2, 40})
 	}
+
 	for i, step := range []struct {
 		take    func(net.Conn)
 		fails   bool

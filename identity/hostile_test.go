@@ -41,6 +41,7 @@ func authorityOf(t testing.TB, name string, parent *authority, key crypto.Signer
 			t.Fatal(err)
 		}
 	}
+
 	o := identitytest.Odd{IsCA: true, Key: key, Subject: pkix.Name{CommonName: name}, NoUsages: true, Change: change}
 	if parent != nil {
 		o.Parent, o.ParentKey = parent.cert, parent.key
@@ -94,10 +95,12 @@ func filesBelow(t testing.TB, root *authority, crl []byte, more ...*authority) i
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	roots := [][]byte{root.cert.Raw}
 	for _, a := range more {
 		roots = append(roots, a.cert.Raw)
 	}
+
 	dir := t.TempDir()
 	write := func(name string, text []byte) string {
 		if err := os.WriteFile(filepath.Join(dir, name), text, 0o600); err != nil {
@@ -105,6 +108,7 @@ func filesBelow(t testing.TB, root *authority, crl []byte, more ...*authority) i
 		}
 		return filepath.Join(dir, name)
 	}
+
 	o := identity.Options{TrustDomain: "test.example",
 		CertFile: write("n1.crt", pemOf("CERTIFICATE", node.Certificate...)),
 		KeyFile:  write("n1.key", pemOf("PRIVATE KEY", key)),
@@ -138,6 +142,7 @@ func TestT10Chains(t *testing.T) {
 			c.PermittedURIDomains, c.PermittedDNSDomainsCritical = hosts, true
 		}
 	}
+
 	elsewhere := authorityOf(t, "elsewhere", root, nil, only("other.example"))
 	here := authorityOf(t, "here", root, nil, only("test.example"))
 	notHere := authorityOf(t, "not here", root, nil, func(c *x509.Certificate) {
@@ -157,6 +162,7 @@ func TestT10Chains(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	weak := authorityOf(t, "weak", root, weakKey, nil)
 	var plain identitytest.Odd
 	source := sourceBelow(t, root, nil)
@@ -190,6 +196,7 @@ func TestT10Chains(t *testing.T) {
 			}
 		})
 	}
+
 	// Two trusted roots of one name: each vouches for its own.
 	both := sourceBelow(t, root, nil, impostor)
 	for name, cert := range map[string]tls.Certificate{"first": good.leaf(plain, good),
@@ -209,6 +216,7 @@ func TestT10ConstructedNames(t *testing.T) {
 		c.PermittedDNSDomains = []string{"other.example"}
 		c.PermittedDNSDomainsCritical = true
 	})
+
 	source := sourceBelow(t, root, nil)
 	hidden := identitytest.SANExtension(ordersID)
 	hidden.Value[2] |= 0x20 // constructed
@@ -240,6 +248,7 @@ func TestT06RevokedIssuer(t *testing.T) {
 			t.Errorf("%s: below another issuer: %v", how, err)
 		}
 	}
+
 	check("by a list", sourceBelow(t, root, list))
 	for how, r := range map[string]identity.Revocations{
 		"by key": {SPKI: map[[32]byte]struct{}{identity.SPKIHash(bad.cert): {}}},
@@ -251,12 +260,14 @@ func TestT06RevokedIssuer(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		source.SetRevocations(r)
 		if err := source.Recheck(&live); err == nil {
 			t.Errorf("%s: a live connection goes on", how)
 		}
 		check(how, source)
 	}
+
 	// A crossed intermediate: one of its two certificates is revoked, and the other still vouches.
 	second := authorityOf(t, "second root", nil, nil, nil)
 	again := authorityOf(t, "bad", second, bad.key, nil)
@@ -275,22 +286,26 @@ func bombs(t testing.TB, root *authority) map[string]tls.Certificate {
 		}
 		return names
 	}
+
 	deep := []*authority{}
 	for last, i := root, 0; i < 200; i++ {
 		last = authorityOf(t, "x", last, nil, nil)
 		deep = append([]*authority{last}, deep...)
 	}
+
 	// Ten keys that all certify each other under one name: there are many possible chains.
 	web := []*authority{authorityOf(t, "w", nil, nil, nil)}
 	for range 9 {
 		web = append(web, authorityOf(t, "w", web[0], nil, nil))
 	}
+
 	all := append([]*authority(nil), web...)
 	for _, a := range web[1:] {
 		for _, b := range web[1:] {
 			all = append(all, authorityOf(t, "w", a, b.key, nil))
 		}
 	}
+
 	constrained := authorityOf(t, "c", root, nil, func(c *x509.Certificate) {
 		c.PermittedDNSDomains, c.PermittedDNSDomainsCritical = short(4000), true
 	})
@@ -340,6 +355,7 @@ func TestT12Bombs(t *testing.T) {
 			t.Logf("%s: %.200v", name, err)
 		}
 	}
+
 	good := root.leaf(identitytest.Odd{})
 	if _, err := presentTo(source, &good); err != nil {
 		t.Errorf("after them: %v", err)
@@ -372,6 +388,7 @@ func TestMappedNames(t *testing.T) {
 		return pkix.Name{ExtraNames: []pkix.AttributeTypeAndValue{{Type: []int{2, 5, 4, 3}, Value: first},
 			{Type: []int{2, 5, 4, 3}, Value: second}}}
 	}
+
 	for name, c := range map[string]struct {
 		odd  identitytest.Odd
 		want string
@@ -422,6 +439,7 @@ func TestMappedNames(t *testing.T) {
 			}
 		})
 	}
+
 	for _, match := range []string{"a b", "*.a/b", "x>", "ö"} {
 		if err := (identity.Rule{From: "dns", Match: match}).Check(); err == nil {
 			t.Errorf("a rule for %q was accepted", match)

@@ -37,6 +37,7 @@ func Inspect(where string, text []byte, o Options) (Report, error) {
 	if err != nil {
 		return Report{}, err
 	}
+
 	leaf := certs[0]
 	spki := SPKIHash(leaf)
 	r := Report{Subject: leaf.Subject.String(), Issuer: leaf.Issuer.String(), Serial: SerialText(leaf.SerialNumber),
@@ -46,9 +47,11 @@ func Inspect(where string, text []byte, o Options) (Report, error) {
 	for _, ip := range leaf.IPAddresses {
 		r.IPs = append(r.IPs, ip.String())
 	}
+
 	for _, u := range leaf.ExtKeyUsage {
 		r.Usages = append(r.Usages, usageText(u))
 	}
+
 	id, err := identify(leaf, o.TrustDomain, o.Rules)
 	r.addError(err)
 	r.Identity, r.Role = string(id.Principal), id.Role.String()
@@ -88,6 +91,7 @@ func (r *Report) verify(where string, certs []*x509.Certificate, id ID, o *Optio
 	if id.Role == RoleBroker {
 		port, usages = PeerPort, peerUsages
 	}
+
 	before := len(r.Errors)
 	r.addError(o.usageRules().checkLeaf(certs[0], usages))
 	if now := time.Now(); now.After(r.NotAfter) || now.Before(r.NotBefore) {
@@ -97,10 +101,12 @@ func (r *Report) verify(where string, certs []*x509.Certificate, id ID, o *Optio
 	if o.CAFile == "" && o.Provider == nil {
 		return nil
 	}
+
 	n, err := o.trustFor(certs)
 	if err != nil {
 		return err
 	}
+
 	if missing := missingIntermediate(where, certs, o.provided.name(o.CAFile), n.files.cas); missing != nil {
 		r.addError(missing)
 	} else if len(r.Errors) == before { // or it would repeat the first of them

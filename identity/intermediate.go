@@ -32,6 +32,7 @@ func (s *ClientSource) Explain(err error) *TLSError {
 	s.mu.Lock()
 	f, o := s.loaded, &s.options
 	s.mu.Unlock()
+
 	var missing *TLSError
 	if failed, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		if _, unknown := errors.AsType[x509.UnknownAuthorityError](err); unknown {
@@ -42,9 +43,11 @@ func (s *ClientSource) Explain(err error) *TLSError {
 		missing = missingIntermediate(o.provided.name(o.CertFile), []*x509.Certificate{f.cert.Leaf},
 			o.provided.name(o.CAFile), f.cas)
 	}
+
 	if missing == nil {
 		return Explain(err)
 	}
+
 	missing.Err = err
 	return missing
 }

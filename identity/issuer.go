@@ -25,9 +25,11 @@ func (i Issuer) Check(trustDomain string) error {
 			"from 'waxwing cert inspect'",
 			i.SPKI)
 	}
+
 	if len(i.Identities) == 0 {
 		return errors.New("identities is empty; list what the issuer may certify, such as spiffe://TRUST-DOMAIN/client/>")
 	}
+
 	for _, p := range i.Identities {
 		if err := checkIdentityPattern(p, trustDomain); err != nil {
 			return fmt.Errorf("identities: %q matches no identity: %w", p, err)
@@ -47,11 +49,13 @@ func checkIdentityPattern(pattern, trustDomain string) error {
 	case scheme != principal.SPIFFE:
 		return principal.CheckPattern(pattern)
 	}
+
 	for i, s := range segments {
 		if s == "*" || s == ">" && i == len(segments)-1 {
 			segments[i] = "x"
 		}
 	}
+
 	_, err := ParseID(principal.Join(scheme, segments), trustDomain)
 	return err
 }
@@ -72,8 +76,10 @@ func (s *Source) SetIssuers(list []Issuer) error {
 	if err := checkIssuers(list, s.options.TrustDomain); err != nil {
 		return err
 	}
+
 	s.loading.Lock()
 	defer s.loading.Unlock()
+
 	next := newIssuers(list)
 	if maps.EqualFunc(next, s.issuersNow(), slices.Equal) {
 		return nil
@@ -81,8 +87,10 @@ func (s *Source) SetIssuers(list []Issuer) error {
 	if err := s.current.Load().files.checkSelf(&s.options, next.check); err != nil {
 		return fmt.Errorf("identity.issuers: %w", err)
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.issuers = next
 	n := *s.current.Load()
 	s.nextGenerationLocked(&n)
@@ -121,6 +129,7 @@ func (all issuers) check(id ID, p *validChain) error {
 	if len(all) == 0 || id.Principal == "" {
 		return nil
 	}
+
 	known := false
 	for _, c := range p.certs[1:] {
 		patterns, ok := all[c.spki]
@@ -131,6 +140,7 @@ func (all issuers) check(id ID, p *validChain) error {
 					c.spki)}
 		}
 	}
+
 	if !known {
 		return &RefusedError{Reason: ReasonIssuer,
 			Detail: "none of its issuers is listed in identity.issuers of the broker"}

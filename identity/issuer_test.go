@@ -82,6 +82,7 @@ func presentAt(t *testing.T, source *identity.Source, port identity.Port, cert *
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	m := runHandshake(server, &tls.Config{InsecureSkipVerify: true, NextProtos: server.NextProtos,
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return cert, nil }})
 	if m.serverErr != nil {
@@ -147,6 +148,7 @@ func TestIssuerCheck(t *testing.T) {
 			t.Errorf("%q: %v", pattern, err)
 		}
 	}
+
 	for _, spki := range []string{"", "ab", strings.ToUpper(key), key + "ab"} {
 		if err := (identity.Issuer{SPKI: spki, Identities: []string{"dns:*"}}).Check("test.example"); err == nil {
 			t.Errorf("key %q is accepted", spki)

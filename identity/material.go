@@ -35,13 +35,16 @@ func (o *Options) read(before *material, checkIssuer func(ID, *validChain) error
 		m.cert = before.cert
 		m.chain = before.chain
 	}
+
 	if caErr != nil {
 		m.cas = before.cas
 	}
+
 	fitErr := m.fit(o, before, checkIssuer)
 	if before == nil && fitErr != nil {
 		return nil, fitErr
 	}
+
 	restErr := errors.Join(m.readLists(o, before), m.readServerCert(o, before))
 	if before == nil && restErr != nil {
 		return nil, restErr
@@ -53,6 +56,7 @@ func (m *material) readCert(o *Options) (err error) {
 	if m.cert, err = o.pair(); err != nil {
 		return err
 	}
+
 	m.chain = []*x509.Certificate{m.cert.Leaf}
 	for _, der := range m.cert.Certificate[1:] {
 		c, err := x509.ParseCertificate(der)
@@ -78,10 +82,12 @@ func (m *material) fit(o *Options, before *material, checkIssuer func(ID, *valid
 	if before != nil && m.hash() == before.hash() {
 		return nil // already in use; an expired certificate must not block reading revocation lists
 	}
+
 	err := m.checkSelf(o, checkIssuer)
 	if err == nil || before == nil {
 		return err
 	}
+
 	newCert := material{cert: m.cert, chain: m.chain, cas: before.cas}
 	newCAs := material{cert: before.cert, chain: before.chain, cas: m.cas}
 	for _, part := range []material{newCert, newCAs} {
@@ -90,6 +96,7 @@ func (m *material) fit(o *Options, before *material, checkIssuer func(ID, *valid
 			return err
 		}
 	}
+
 	m.cert = before.cert
 	m.chain = before.chain
 	m.cas = before.cas
@@ -110,15 +117,18 @@ func (m *material) checkSelf(o *Options, checkIssuer func(ID, *validChain) error
 	if o.Node != "" && o.Node != id.Node {
 		return fmt.Errorf("node.id is %q, but the certificate %s belongs to node %q", o.Node, name, id.Node)
 	}
+
 	if missing := missingIntermediate(name, m.chain, o.provided.name(o.CAFile), m.cas); missing != nil {
 		return missing
 	}
+
 	refuse := func(p *validChain) error { return checkIssuer(id, p) }
 	if m.mayBeExpired {
 		err = m.trust(o).verifyRenewable(m.chain, peerUsages, refuse)
 	} else {
 		_, err = verifyChain(&chainCache{}, m.chain, m.trust(o), peerUsages, refuse)
 	}
+
 	if err != nil {
 		return fmt.Errorf("%s does not chain to %s: %w", name, o.provided.name(o.CAFile), named(err, id))
 	}
@@ -140,12 +150,14 @@ func (m *material) readServerCert(o *Options, before *material) error {
 	if o.ServerCertFile == "" {
 		return nil
 	}
+
 	cert, err := loadPair(o.ServerCertFile, o.ServerKeyFile, o.AnyKeyMode)
 	if err == nil {
 		if err = checkServerLeaf(cert.Leaf); err != nil {
 			err = fmt.Errorf("%s: %w", o.ServerCertFile, err)
 		}
 	}
+
 	m.server = cert
 	if err != nil && before != nil {
 		m.server = before.server
@@ -174,6 +186,7 @@ func (m *material) readLists(o *Options, before *material) error {
 	if o.CRLFile == "" {
 		return nil
 	}
+
 	issuers := m.trust(o).issuers
 	if before != nil {
 		for _, l := range before.lists {
@@ -182,6 +195,7 @@ func (m *material) readLists(o *Options, before *material) error {
 			}
 		}
 	}
+
 	text, err := readFile(o.CRLFile)
 	if err == nil {
 		m.lists, err = parseLists(o.CRLFile, text, issuers)

@@ -52,6 +52,7 @@ func newOpensslPKI(t *testing.T) *opensslPKI {
 	if _, err := exec.LookPath("openssl"); err != nil {
 		t.Skip("interoperation: the openssl program is not installed here")
 	}
+
 	p := &opensslPKI{t, t.TempDir()}
 	p.write("ext.cnf", []byte(opensslExtensions))
 	openssl(t, p.dir, "ecparam", "-name", "prime256v1", "-genkey", "-noout", "-out", "root.key")
@@ -132,10 +133,12 @@ func TestOpensslCertificates(t *testing.T) {
 					}
 					openssl(t, p.dir, list...)
 				}
+
 				p.sign(role, role, "middle")
 				p.chain(role, c.edit)
 				p.write(role+".key", c.edit(p.read(role+".key")))
 			}
+
 			p.runHandshake()
 		})
 	}
@@ -150,11 +153,13 @@ func (p *opensslPKI) runHandshake() {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	client, err := identity.OpenClient(identity.ClientOptions{CertFile: p.path("client.pem"),
 		KeyFile: p.path("client.key"), CAFile: p.path("root.crt")})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	m := runHandshake(source.ServerConfig(identity.ClientPort), client.Config("localhost"))
 	if m.clientErr != nil || m.serverErr != nil {
 		t.Fatal(m.clientErr, m.serverErr)
@@ -173,6 +178,7 @@ func TestOpensslRevocationList(t *testing.T) {
 		p.sign(role, role, "middle")
 		p.chain(role, same)
 	}
+
 	p.write("index.txt", nil)
 	p.write("number", []byte("01\n"))
 	p.write("ca.cnf", []byte("[ca]\ndefault_ca=d\n[d]\ndatabase=index.txt\ncrlnumber=number\ndefault_md=sha256\n"+
@@ -181,34 +187,41 @@ func TestOpensslRevocationList(t *testing.T) {
 		openssl(t, p.dir, "ca", "-config", "ca.cnf", "-gencrl", "-keyfile", "middle.key", "-cert", "middle.crt", "-out",
 			"crl.pem")
 	}
+
 	sign()
 	source, err := identity.Open(identity.Options{TrustDomain: "test.example", CertFile: p.path("broker.pem"),
 		KeyFile: p.path("broker.key"), CAFile: p.path("root.crt"), CRLFile: p.path("crl.pem")})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	client, err := identity.OpenClient(identity.ClientOptions{CertFile: p.path("client.pem"),
 		KeyFile: p.path("client.key"), CAFile: p.path("root.crt"), Sessions: true})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	m := runHandshake(source.ServerConfig(identity.ClientPort), client.Config("localhost"))
 	peer, err := source.Peer(m.server)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	changed, cancel := source.Changed()
 	defer cancel()
+
 	openssl(t, p.dir, "ca", "-config", "ca.cnf", "-revoke", "client.crt", "-keyfile", "middle.key", "-cert",
 		"middle.crt")
 	sign()
 	if err := source.Reload(); err != nil {
 		t.Fatal(err)
 	}
+
 	<-changed
 	if err := source.Recheck(&peer); err == nil {
 		t.Error("a live connection survives the revocation list")
 	}
+
 	m = runHandshake(source.ServerConfig(identity.ClientPort), client.Config("localhost"))
 	if m.server.DidResume {
 		t.Error("an old ticket resumed after the revocation list changed")
@@ -216,6 +229,7 @@ func TestOpensslRevocationList(t *testing.T) {
 	if _, err := source.Peer(m.server); err == nil {
 		t.Error("a revoked client gets in again")
 	}
+
 	// A list of an issuer that nobody knows takes no other list away.
 	openssl(t, p.dir, "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout",
 		"evil.key", "-subj", "/O=Evil/CN=middle", "-days", "3", "-out", "evil.crt")
@@ -238,11 +252,13 @@ func TestOpensslNameConstraints(t *testing.T) {
 		return identitytest.Mint(t, identitytest.Odd{URIs: []string{uri}, DNS: []string{"shop.example"},
 			Parent: parent, ParentKey: parentKey}).Certificate[0]
 	}
+
 	_, err := exec.LookPath("openssl")
 	installed := err == nil
 	if !installed {
 		t.Log("interoperation: the openssl program is not installed here; only Go is asked")
 	}
+
 	p := &opensslPKI{t, pki.Dir}
 	p.write("issuing.crt", pemOf("CERTIFICATE", parent.Raw))
 	for name, c := range map[string]struct {
@@ -260,6 +276,7 @@ func TestOpensslNameConstraints(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		between := x509.NewCertPool()
 		between.AddCert(parent)
 		if _, err := leaf.Verify(x509.VerifyOptions{Roots: pki.Roots(), Intermediates: between,
@@ -269,6 +286,7 @@ func TestOpensslNameConstraints(t *testing.T) {
 		if !installed {
 			continue
 		}
+
 		p.write("leaf.crt", pemOf("CERTIFICATE", c.der))
 		out, err := exec.Command("openssl", "verify", "-x509_strict", "-CAfile", p.path("roots.crt"), "-untrusted",
 			p.path("issuing.crt"), p.path("leaf.crt")).CombinedOutput()

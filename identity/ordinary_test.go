@@ -34,6 +34,7 @@ func TestMappedNodes(t *testing.T) {
 	o.Rules = []identity.Rule{{From: "dns", Match: "*.brokers.example", Node: "*"},
 		{From: "dns", Match: "main.example", Node: "n9"}, {From: "dns", Match: "*.clients.example"}, {From: "cn", Match: "*"}}
 	source := opened(t, o)
+
 	for name, c := range map[string]struct {
 		names          identitytest.Odd
 		node           string // on the port for nodes; "" = refused
@@ -58,17 +59,20 @@ func TestMappedNodes(t *testing.T) {
 			if c.names.URIs == nil {
 				c.names.URIs = []string{}
 			}
+
 			cert := root.leaf(c.names)
 			p, err := presentToPort(source, identity.PeerPort, identity.ALPNPeer, &cert)
 			if (err == nil) != (c.node != "") || err == nil && p.Node != c.node {
 				t.Errorf("as a node: %q, %v; want %q", p.Node, err, c.node)
 			}
+
 			p, err = presentToPort(source, identity.ClientPort, identity.ALPNClient, &cert)
 			if (err == nil) != (c.client != "") || err == nil && string(p.Principal) != c.client {
 				t.Errorf("as a client: %q, %v; want %q", p.Principal, err, c.client)
 			}
 		})
 	}
+
 	for _, r := range []identity.Rule{{From: "cn", Match: "*", Node: "*"}, {From: "email", Match: "a@b", Node: "n1"},
 		{From: "dns", Match: "a.b", Node: "*"},
 		{From: "dns", Match: "*.b", Node: "n1"}, {From: "dns", Match: "a.b", Node: "a/b"}, {From: "dns", Match: "*b"},
@@ -93,9 +97,11 @@ func TestOrdinaryServer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if err := client.Reload(); err != nil {
 		t.Fatal(err)
 	}
+
 	for name, c := range map[string]struct {
 		cert identitytest.Odd
 		ok   bool
@@ -127,6 +133,7 @@ func TestMissingIntermediate(t *testing.T) {
 	if err == nil {
 		t.Fatal("a chain without its middle was accepted")
 	}
+
 	refused := sourceBelow(t, root, nil).Refusal(identity.ClientPort, err)
 	if refused.Reason != identity.ReasonUntrusted ||
 		!strings.Contains(refused.Detail, "append its certificate") {
@@ -144,6 +151,7 @@ func TestCommonNameNodes(t *testing.T) {
 	named := func(name string, usages []x509.ExtKeyUsage, dns ...string) identitytest.Odd {
 		return identitytest.Odd{Subject: pkix.Name{CommonName: name}, Usages: usages, DNS: dns, URIs: []string{}}
 	}
+
 	for name, cert := range map[string]tls.Certificate{
 		"node":            root.leaf(named("n2.brokers", bothUsages)),
 		"client":          root.leaf(named("orders", bothUsages)),
@@ -154,6 +162,7 @@ func TestCommonNameNodes(t *testing.T) {
 		if _, err := presentToPort(source, identity.PeerPort, identity.ALPNPeer, &cert); (err == nil) != (name == "node") {
 			t.Errorf("%s on the peer port: %v", name, err)
 		}
+
 		server := &tls.Config{Certificates: []tls.Certificate{cert}, NextProtos: []string{identity.ALPNClient}}
 		for serverName, ok := range map[string]bool{"cn:*.brokers": true, "cn:n2.brokers": true, "n2.brokers": false,
 			"cn:*": false, "cn:": false} {
@@ -173,32 +182,38 @@ func TestNodesWithServerCertificates(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	o := filesBelow(t, root, nil)
 	save(root.leaf(identitytest.Odd{URIs: []string{"spiffe://test.example/broker/n1"}, Usages: bothUsages[:1]}),
 		o.CertFile, o.KeyFile)
 	if _, err := identity.Open(o); err == nil {
 		t.Error("a node without serverAuth starts without a server certificate")
 	}
+
 	o.ServerCertFile, o.ServerKeyFile = o.CertFile+".server", o.KeyFile+".server"
 	issue := func(usages []x509.ExtKeyUsage) tls.Certificate {
 		c := public.leaf(identitytest.Odd{URIs: []string{}, DNS: []string{"localhost"}, Usages: usages})
 		save(c, o.ServerCertFile, o.ServerKeyFile)
 		return c
 	}
+
 	issue(bothUsages[1:])
 	source := opened(t, o)
 	if m := runHandshake(source.ServerConfig(identity.PeerPort), source.DialConfig("n1")); m.serverErr != nil ||
 		m.clientErr != nil {
 		t.Errorf("a link between nodes: %v, %v", m.serverErr, m.clientErr)
 	}
+
 	renewed, client := issue(bothUsages[1:]), root.leaf(identitytest.Odd{})
 	if err := source.Reload(); err != nil {
 		t.Fatal(err)
 	}
+
 	issue(bothUsages[:1])
 	if source.Reload() == nil {
 		t.Error("a server certificate without serverAuth is accepted")
 	}
+
 	m := runHandshake(source.ServerConfig(identity.KafkaPort), &tls.Config{ServerName: "localhost",
 		RootCAs: identity.CertPool(public.cert), Certificates: []tls.Certificate{client}})
 	if m.clientErr != nil || !m.client.PeerCertificates[0].Equal(renewed.Leaf) {

@@ -49,11 +49,13 @@ func ParseID(uri, trustDomain string) (ID, error) {
 	if len(uri) > topic.PrincipalBytesMax {
 		return ID{}, fmt.Errorf("it has %d bytes; at most %d are allowed", len(uri), topic.PrincipalBytesMax)
 	}
+
 	for i := range len(uri) {
 		if uri[i] <= ' ' || uri[i] >= 0x7f {
 			return ID{}, fmt.Errorf("the byte %#02x at position %d is not allowed", uri[i], i)
 		}
 	}
+
 	id, err := spiffeid.FromString(uri)
 	switch {
 	case err != nil:
@@ -65,6 +67,7 @@ func ParseID(uri, trustDomain string) (ID, error) {
 	case id.Path() == "":
 		return ID{}, errors.New("it has no path")
 	}
+
 	return roleOf(uri, strings.Split(id.Path()[1:], "/"))
 }
 
@@ -73,11 +76,13 @@ func roleOf(uri string, segments []string) (ID, error) {
 	if segments[0] != brokerPath {
 		return ID{Principal: Principal(uri), Role: RoleClient}, nil
 	}
+
 	if len(segments) != 2 {
 		return ID{},
 			fmt.Errorf("the identity of a node must be spiffe://TRUST-DOMAIN/%s/NODE, with one segment for NODE",
 				brokerPath)
 	}
+
 	if len(segments[1]) > topic.NodeBytesMax {
 		return ID{}, fmt.Errorf("the node ID has %d bytes; at most %d are allowed", len(segments[1]),
 			topic.NodeBytesMax)

@@ -40,8 +40,10 @@ func openProvider(ctx context.Context, from Provider, hasFiles bool) (*provided,
 	if hasFiles {
 		return nil, fmt.Errorf("%v provides certificate, key and CA certificates; do not set them as well", from)
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, providerTimeout)
 	defer cancel()
+
 	p, err := &provided{from: from}, fmt.Errorf("%v: no certificate within %v; check its log", from, providerTimeout)
 	p.watch(ctx, func(first error) {
 		err = first

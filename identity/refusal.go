@@ -42,6 +42,7 @@ func (s *Source) explain(err error) *RefusedError {
 		refused, _ := errors.AsType[*RefusedError](named(untrusted(chain.UnverifiedCertificates, chain.Err), id))
 		return refused
 	}
+
 	reason := ReasonHandshake
 	if _, ok := errors.AsType[tls.RecordHeaderError](err); ok {
 		reason = ReasonNotTLS

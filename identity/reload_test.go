@@ -35,6 +35,7 @@ func TestReloadGoodAndBad(t *testing.T) {
 	if err := source.Reload(); err != nil || source.Status().Generation != first.Generation {
 		t.Errorf("a reload of the same files: %v, generation %d", err, source.Status().Generation)
 	}
+
 	read := func(name string) []byte {
 		b, err := os.ReadFile(name)
 		if err != nil {
@@ -42,11 +43,13 @@ func TestReloadGoodAndBad(t *testing.T) {
 		}
 		return b
 	}
+
 	write := func(name string, b []byte) {
 		if err := ca.WriteFile(name, b, 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	roots := read(f.CA)
 	stranger := other.Broker("n1")
 	client := pki.Client("orders")
@@ -73,25 +76,30 @@ func TestReloadGoodAndBad(t *testing.T) {
 		if source.Status().LastError == nil || source.Status().Generation != first.Generation {
 			t.Errorf("%s: status %+v", name, source.Status())
 		}
+
 		write(bad.file, before)
 		if m := runHandshake(source.ServerConfig(identity.ClientPort),
 			clientSource(t, pki.ClientFiles("orders")).Config("localhost")); m.clientErr != nil || m.serverErr != nil {
 			t.Errorf("%s: what was loaded before is not in use: %v, %v", name, m.clientErr, m.serverErr)
 		}
 	}
+
 	// New roots beside the old ones, and a certificate below them: the generation rises, both ends agree.
 	changed, cancel := source.Changed()
 	defer cancel()
+
 	write(f.CA, append(append([]byte(nil), roots...), other.RootsPEM()...))
 	write(f.Key, stranger.KeyPEM)
 	write(f.Cert, stranger.CertPEM)
 	if err := source.Reload(); err != nil {
 		t.Fatal(err)
 	}
+
 	<-changed
 	if source.Status().Generation == first.Generation {
 		t.Error("new roots kept the generation")
 	}
+
 	// The old root goes: a live connection below it must end.
 	clientCert := client.TLS()
 	m := present(source, other, &clientCert, identity.ALPNClient)
@@ -99,6 +107,7 @@ func TestReloadGoodAndBad(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	write(f.CA, other.RootsPEM())
 	if err := source.Reload(); err != nil {
 		t.Fatal(err)
@@ -116,6 +125,7 @@ func runUnwatched(t *testing.T, source *identity.Source, f identitytest.Files) (
 	if err := os.Rename(dir, dir+".away"); err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- source.Run(ctx) }()
@@ -123,6 +133,7 @@ func runUnwatched(t *testing.T, source *identity.Source, f identitytest.Files) (
 	if err := os.Rename(dir+".away", dir); err != nil {
 		t.Fatal(err)
 	}
+
 	return func() {
 		t.Helper()
 		cancel()
@@ -138,10 +149,12 @@ func TestUnwatchedFiles(t *testing.T) {
 		pki := identitytest.New(t)
 		source, f := openSource(t, pki)
 		defer runUnwatched(t, source, f)()
+
 		time.Sleep(time.Second) // past the first look
 		if next := pki.Save("n1", pki.Broker("n1")); next != f {
 			t.Fatalf("saved as %+v, not %+v", next, f)
 		}
+
 		before := source.Status().LoadedAt
 		time.Sleep(time.Minute)
 		synctest.Wait()
@@ -180,12 +193,14 @@ func TestExpiryWarning(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer log.Close()
+
 		source, err := identity.Open(identity.Options{TrustDomain: identitytest.TrustDomain, CertFile: f.Cert,
 			KeyFile: f.Key, CAFile: f.CA, Logger: slog.New(slog.NewTextHandler(log, nil))})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer runUnwatched(t, source, f)()
+
 		warned := func(after time.Duration, want int) {
 			t.Helper()
 			time.Sleep(after)
@@ -195,6 +210,7 @@ func TestExpiryWarning(t *testing.T) {
 				t.Errorf("%d warnings, want %d:\n%s", n, want, said)
 			}
 		}
+
 		warned(110*time.Minute, 0)
 		warned(15*time.Minute, 1)
 		warned(30*time.Minute, 1)
@@ -245,10 +261,12 @@ func TestRules(t *testing.T) {
 		KeyFile: f.Key, CAFile: f.CA,
 		Rules: []identity.Rule{{From: "dns", Match: "*.clients.example"}, {From: "email", Match: "ops@example.org"},
 			{From: "cn", Match: "legacy"}}})
+
 	longest := strings.Repeat("a", 2_048-len("dns:.clients.example")) + ".clients.example"
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for name, c := range map[string]struct {
 		odd  identitytest.Odd
 		want string // principal, or "" and the reason
@@ -281,6 +299,7 @@ func TestRules(t *testing.T) {
 			}
 		})
 	}
+
 	if _, err := identity.Open(identity.Options{TrustDomain: identitytest.TrustDomain, CertFile: f.Cert, KeyFile: f.Key,
 		CAFile: f.CA, Rules: []identity.Rule{{From: "dns", Match: "a*.x"}, {From: "shoe", Match: "x"}}}); err == nil ||
 		!strings.Contains(err.Error(), "rule 1") || !strings.Contains(err.Error(), "rule 2") {
@@ -305,9 +324,11 @@ func FuzzParseID(f *testing.F) {
 	if len(seeds) < 8 {
 		f.Fatal("seeds are missing")
 	}
+
 	for _, s := range seeds {
 		f.Add(s)
 	}
+
 	f.Fuzz(func(t *testing.T, s string) {
 		id, err := identity.ParseID(s, "test.example")
 		if err != nil {

@@ -43,6 +43,7 @@ func (r *resumingClient) visit(source *identity.Source, port identity.Port, alpn
 	if r.listeners[at] == nil {
 		r.listeners[at] = source.ServerConfig(port)
 	}
+
 	m := runHandshake(r.listeners[at], conf)
 	if m.serverErr != nil {
 		return identity.Peer{}, m.serverErr
@@ -50,6 +51,7 @@ func (r *resumingClient) visit(source *identity.Source, port identity.Port, alpn
 	if m.server.DidResume != resumed || m.client.DidResume != resumed {
 		r.t.Errorf("resumed %v and %v, want %v", m.client.DidResume, m.server.DidResume, resumed)
 	}
+
 	p, err := source.Peer(m.server)
 	if p.Resumed != resumed {
 		r.t.Errorf("the broker sees resumed %v, want %v", p.Resumed, resumed)
@@ -88,6 +90,7 @@ func TestT07Resumption(t *testing.T) {
 		}
 		return s
 	}
+
 	roots := func(texts ...[]byte) {
 		var all []byte
 		for _, text := range texts {
@@ -97,11 +100,13 @@ func TestT07Resumption(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	reload := func(s *identity.Source) {
 		if err := s.Reload(); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	of := func(who string) identity.Revocations {
 		return identity.Revocations{Identities: map[identity.Principal]struct{}{identity.Principal(who): {}}}
 	}
@@ -137,6 +142,7 @@ func TestT07Resumption(t *testing.T) {
 			}
 		})
 	}
+
 	t.Run("its root goes", func(t *testing.T) {
 		roots(pki.RootsPEM(), other.RootsPEM())
 		s, stranger := open(), newResumingClient(t, other.Client("orders").TLS())
@@ -147,6 +153,7 @@ func TestT07Resumption(t *testing.T) {
 			t.Error("accepted without a root")
 		}
 	})
+
 	t.Run("identity rules change", func(t *testing.T) { // which takes a restart
 		roots(pki.RootsPEM())
 		parent, key := pki.Signer()
@@ -158,11 +165,13 @@ func TestT07Resumption(t *testing.T) {
 			identity.ALPNClient, false); err != nil || p.Principal != "dns:b.example" {
 			t.Errorf("%q, %v", p.Principal, err)
 		}
+
 		if _, err := legacy.visit(open(), identity.ClientPort, identity.ALPNClient,
 			false); reasonOf(err) != identity.ReasonNoIdentity {
 			t.Errorf("without rules: %v", err)
 		}
 	})
+
 	t.Run("at another listener", func(t *testing.T) {
 		roots(pki.RootsPEM())
 		s := open()
@@ -175,10 +184,12 @@ func TestT07Resumption(t *testing.T) {
 		if _, err := client.visit(s, identity.PeerPort, identity.ALPNPeer, false); err == nil {
 			t.Error("a client's ticket opened the peer port")
 		}
+
 		if _, err := node.visit(s, identity.ClientPort, identity.ALPNClient,
 			false); reasonOf(err) != identity.ReasonRole {
 			t.Errorf("a node on the client port: %v", err)
 		}
+
 		for range 2 { // neither the client port's ticket nor one of its own
 			if p, err := node.visit(s, identity.PeerPort, identity.ALPNPeer, false); err != nil || p.Node != "n2" {
 				t.Errorf("peer port: %q, %v", p.Node, err)
@@ -198,6 +209,7 @@ func TestT07ExpiredTicket(t *testing.T) {
 		if _, err := client.visit(source, identity.ClientPort, identity.ALPNClient, true); err != nil {
 			t.Errorf("just before the end: %v", err)
 		}
+
 		time.Sleep(2 * time.Minute)
 		if _, err := client.visit(source, identity.ClientPort, identity.ALPNClient, false); err == nil {
 			t.Error("a ticket outlived its certificate")

@@ -22,9 +22,11 @@ func TestT07RulesAreInVerifyConnection(t *testing.T) {
 			t.Fatal(m.serverErr)
 		}
 	}
+
 	if !m.server.DidResume {
 		t.Fatal("not resumed: the test proves nothing")
 	}
+
 	for _, port := range []identity.Port{identity.ClientPort, identity.PeerPort, identity.WebPort} {
 		for _, s := range []*identity.Source{source, stranger} {
 			conf, err := s.ServerConfig(port).GetConfigForClient(nil)
@@ -32,6 +34,7 @@ func TestT07RulesAreInVerifyConnection(t *testing.T) {
 				t.Fatalf("%v: rules in VerifyConnection %t, in VerifyPeerCertificate %t, %v", port,
 					conf.VerifyConnection != nil, conf.VerifyPeerCertificate != nil, err)
 			}
+
 			state := m.server
 			state.NegotiatedProtocol = conf.NextProtos[0]
 			var refused *identity.RefusedError
@@ -51,11 +54,13 @@ func TestT14ClientWithBothUsages(t *testing.T) {
 	parent, parentKey := pki.Signer()
 	cert := identitytest.Mint(t, identitytest.Odd{URIs: []string{ordersID}, Parent: parent, ParentKey: parentKey,
 		Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth}})
+
 	for port, ok := range map[identity.Port]bool{identity.ClientPort: true, identity.PeerPort: false} {
 		conf, err := source.ServerConfig(port).GetConfigForClient(nil)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		client := pki.ClientConfig(nil, conf.NextProtos...)
 		client.Certificates = append(client.Certificates, cert)
 		m := runHandshake(source.ServerConfig(port), client)

@@ -47,11 +47,13 @@ func (r *Revocations) of(c chainCert) string {
 	if _, ok := r.SPKI[c.spki]; ok {
 		return "the key is revoked"
 	}
+
 	for _, issuer := range []string{c.serial.Issuer, lineage.Issuer(c.serial.Issuer, c.serial.Serial)} {
 		if _, ok := r.Serials[SerialKey{issuer, lineage.ID(c.serial.Serial)}]; ok {
 			return fmt.Sprintf("the certificate with serial %s is revoked", c.serial.Serial)
 		}
 	}
+
 	if c.listed {
 		return fmt.Sprintf("the certificate with serial %s is on the revocation list of its issuer", c.serial.Serial)
 	}
@@ -78,10 +80,12 @@ func (s *Source) WouldRefuse(r Revocations, p *Peer) bool {
 		id = ID{Principal: p.Principal, Role: p.Role, Node: p.Node}
 		chain = p.presented
 	}
+
 	refuses := func(n *snapshot) bool {
 		_, err := n.chain(port, id, chain)
 		return err != nil || n.allowed(port, id) != nil
 	}
+
 	next := *now
 	next.revoked = &r
 	return refuses(&next) && !refuses(now)
@@ -106,5 +110,6 @@ func (s *Source) Authorities(p *Peer) (keys [][32]byte) {
 		}
 		return nil
 	})
+
 	return keys
 }

@@ -33,11 +33,14 @@ func (l *revocationList) signedBy(c *x509.Certificate) bool {
 	if !bytes.Equal(l.RawIssuer, c.RawSubject) {
 		return false
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.signer != nil {
 		return bytes.Equal(l.signer.RawSubjectPublicKeyInfo, c.RawSubjectPublicKeyInfo)
 	}
+
 	key := SPKIHash(c)
 	if _, known := l.otherKeys[key]; known {
 		return false
@@ -49,6 +52,7 @@ func (l *revocationList) signedBy(c *x509.Certificate) bool {
 	if l.otherKeys == nil || len(l.otherKeys) >= unknownKeysMax {
 		l.otherKeys = map[[32]byte]struct{}{}
 	}
+
 	l.otherKeys[key] = struct{}{}
 	return false
 }
@@ -66,6 +70,7 @@ func lookUp(lists []*revocationList, c, issuer *x509.Certificate) (listed bool, 
 	if issuer == nil {
 		return false, end
 	}
+
 	for _, l := range lists {
 		if !l.signedBy(issuer) {
 			continue
@@ -74,6 +79,7 @@ func lookUp(lists []*revocationList, c, issuer *x509.Certificate) (listed bool, 
 		listed = listed || on
 		end = earlier(end, l.NextUpdate)
 	}
+
 	return listed, end
 }
 
@@ -84,6 +90,7 @@ func parseLists(where string, text []byte, issuers []*x509.Certificate) (lists [
 	if len(ders) == 0 && damage == nil {
 		ders = [][]byte{text}
 	}
+
 	errs := []error{damage}
 	for i, der := range ders {
 		l, err := parseList(der, issuers)
@@ -93,6 +100,7 @@ func parseLists(where string, text []byte, issuers []*x509.Certificate) (lists [
 		}
 		lists = append(lists, l)
 	}
+
 	return lists, errors.Join(errs...)
 }
 
@@ -108,17 +116,20 @@ func parseList(der []byte, issuers []*x509.Certificate) (*revocationList, error)
 		return nil, fmt.Errorf("from %s: it is signed with SHA-1; sign it with SHA-256",
 			parsed.Issuer)
 	}
+
 	for _, e := range parsed.Extensions {
 		if e.Id.Equal(oidDelta) {
 			return nil, fmt.Errorf("from %s: it is a delta CRL; provide the complete list",
 				parsed.Issuer)
 		}
 	}
+
 	l := &revocationList{RevocationList: parsed, serials: make(map[string]struct{},
 		len(parsed.RevokedCertificateEntries))}
 	for _, e := range parsed.RevokedCertificateEntries {
 		l.serials[lineage.ID(SerialText(e.SerialNumber))] = struct{}{}
 	}
+
 	l.RevokedCertificateEntries = nil // serials has them
 	return l, l.checkSignature(issuers)
 }

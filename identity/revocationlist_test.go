@@ -27,6 +27,7 @@ func (a *authority) list(life time.Duration, revoked ...*x509.Certificate) []byt
 		l.RevokedCertificateEntries = append(l.RevokedCertificateEntries,
 			x509.RevocationListEntry{SerialNumber: c.SerialNumber, RevocationTime: time.Now()})
 	}
+
 	der, err := x509.CreateRevocationList(rand.Reader, l, a.cert, a.key)
 	if err != nil {
 		a.t.Fatal(err)
@@ -57,6 +58,7 @@ func TestT06RevokedRoot(t *testing.T) {
 	cert := issuing.leaf(identitytest.Odd{}, issuing)
 	_, err := presentTo(sourceBelow(t, root, root.list(time.Hour, issuing.cert), issuing), &cert)
 	refusedFor(t, "by a list", err, identity.ReasonRevoked)
+
 	for how, r := range map[string]identity.Revocations{
 		"by key": {SPKI: map[[32]byte]struct{}{identity.SPKIHash(issuing.cert): {}}},
 		"by serial": {Serials: map[identity.SerialKey]struct{}{{Issuer: issuing.cert.Issuer.String(),
@@ -101,6 +103,7 @@ func TestListOfUnknownIssuer(t *testing.T) {
 	bad, good := issuing.leaf(identitytest.Odd{}, issuing), issuing.leaf(identitytest.Odd{}, issuing)
 	o := filesBelow(t, root, issuing.list(time.Hour, bad.Leaf))
 	source := opened(t, o)
+
 	check := func(when string) {
 		t.Helper()
 		_, err := presentTo(source, &bad)
@@ -108,16 +111,19 @@ func TestListOfUnknownIssuer(t *testing.T) {
 		_, err = presentTo(source, &good)
 		refusedFor(t, when+": not on it", err, "")
 	}
+
 	check("at first")
 	rewrite(t, o.CRLFile, forger.list(time.Hour, good.Leaf))
 	if err := source.Reload(); err != nil {
 		t.Error(err)
 	}
+
 	check("with a forged list")
 	rewrite(t, o.CRLFile, issuing.list(time.Hour))
 	if err := source.Reload(); err != nil {
 		t.Error(err)
 	}
+
 	_, err := presentTo(source, &bad)
 	refusedFor(t, "taken off the list", err, "")
 }
@@ -190,12 +196,14 @@ func TestExpiredList(t *testing.T) {
 		if n := gauge(t, registry, "waxwing_tls_expired_crls"); n != 1 {
 			t.Errorf("%v lists have expired by the metric", n)
 		}
+
 		_, err := presentTo(source, &bad)
 		refusedFor(t, "revoked", err, identity.ReasonRevoked)
 		want := identity.Reason("")
 		if refuse {
 			want = identity.ReasonOldCRL
 		}
+
 		live, err := presentTo(source, &good)
 		refusedFor(t, "not revoked", err, want)
 		node := root.leaf(identitytest.Odd{URIs: []string{"spiffe://test.example/broker/n2"}, Usages: bothUsages})
@@ -203,6 +211,7 @@ func TestExpiredList(t *testing.T) {
 			_, err = presentAt(t, source, port, &node)
 			refusedFor(t, "a node on the port "+port.String(), err, "")
 		}
+
 		rewrite(t, o.CRLFile, root.list(time.Hour, bad.Leaf))
 		if err := source.Reload(); err != nil {
 			t.Error(err)
@@ -211,6 +220,7 @@ func TestExpiredList(t *testing.T) {
 			live, err = presentTo(source, &good)
 			refusedFor(t, "with a new list", err, "")
 		}
+
 		refusedFor(t, "live, with a new list", source.Recheck(&live), "")
 		if n := gauge(t, registry, "waxwing_tls_expired_crls"); n != 0 {
 			t.Errorf("%v lists have expired by the metric, after a new one", n)
@@ -225,11 +235,13 @@ func gauge(t *testing.T, r *prometheus.Registry, name string) float64 {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, f := range families {
 		if f.GetName() == name {
 			return f.GetMetric()[0].GetGauge().GetValue()
 		}
 	}
+
 	t.Fatalf("no metric %s", name)
 	return 0
 }
@@ -247,11 +259,13 @@ func TestListExpires(t *testing.T) {
 		refusedFor(t, "before", err, "")
 		changed, cancel := source.Changed()
 		defer cancel()
+
 		time.Sleep(time.Hour / 2)
 		time.Sleep(time.Second)
 		if err := source.Reload(); err != nil { // as Run does once a minute
 			t.Error(err)
 		}
+
 		<-changed
 		refusedFor(t, "after the next update", source.Recheck(&live), identity.ReasonOldCRL)
 	})

@@ -33,6 +33,7 @@ func (r Rule) Check() error {
 	if err := r.checkMatch(); err != nil {
 		return err
 	}
+
 	switch {
 	case r.Node == "":
 		return nil
@@ -47,6 +48,7 @@ func (r Rule) Check() error {
 	case r.Node != "*":
 		return CheckNode(r.Node)
 	}
+
 	return nil
 }
 
@@ -56,6 +58,7 @@ func (r Rule) checkMatch() error {
 	default:
 		return fmt.Errorf("from is %q; use dns, email or cn", r.From)
 	}
+
 	if r.Match == "" {
 		return fmt.Errorf("match is empty; set a name, or a pattern such as *.example.com")
 	}
@@ -65,6 +68,7 @@ func (r Rule) checkMatch() error {
 	if r.From == "dns" && strings.HasPrefix(r.Match, "*") && !strings.HasPrefix(r.Match, "*.") {
 		return fmt.Errorf("match %q: in a dns name, '*' must be a whole label, as in *.example.com", r.Match)
 	}
+
 	star := "x"
 	if r.From == "email" && !strings.Contains(r.Match, "@") {
 		star = "x@x"
@@ -120,6 +124,7 @@ func identify(leaf *x509.Certificate, trustDomain string, rules []Rule) (ID, err
 		return ID{}, &RefusedError{Reason: ReasonBadIdentity,
 			Detail: "the subject alternative names cannot be read: " + err.Error(), Err: err}
 	}
+
 	switch len(uris) {
 	case 0:
 		return mapped(leaf, trustDomain, rules)
@@ -131,6 +136,7 @@ func identify(leaf *x509.Certificate, trustDomain string, rules []Rule) (ID, err
 		}
 		return id, nil
 	}
+
 	return ID{}, &RefusedError{Reason: ReasonManyURIs, Identity: strings.Join(uris[:2], " and "),
 		Detail: fmt.Sprintf("the certificate has %d URI SANs; it must have exactly one", len(uris))}
 }
@@ -148,9 +154,11 @@ func mapped(leaf *x509.Certificate, trustDomain string, rules []Rule) (ID, error
 				}
 			}
 		}
+
 		if len(found) == 0 {
 			continue
 		}
+
 		name := principal.Fold(r.From + ":" + found[0])
 		switch err := principal.CheckName(name); {
 		case len(found) > 1:
@@ -163,6 +171,7 @@ func mapped(leaf *x509.Certificate, trustDomain string, rules []Rule) (ID, error
 		case node != "":
 			return mappedNode(trustDomain, node, name)
 		}
+
 		return mappedID(name)
 	}
 	return ID{}, &RefusedError{Reason: ReasonNoIdentity,
@@ -228,6 +237,7 @@ func rawURIs(c *x509.Certificate) ([]string, error) {
 			return nil, fmt.Errorf("subject alternative name: %w", err)
 		}
 	}
+
 	if !slices.Equal(names[tagDNS], c.DNSNames) || !slices.Equal(names[tagEmail], c.EmailAddresses) ||
 		!slices.EqualFunc(names[tagURI], c.URIs, sameURI) {
 		return nil, errors.New("subject alternative name: its encoding is ambiguous")
@@ -244,16 +254,19 @@ func eachName(san []byte, found func(tag int, text []byte)) error {
 	if list.Class != asn1.ClassUniversal || list.Tag != asn1.TagSequence || !list.IsCompound {
 		return errors.New("it is not a sequence")
 	}
+
 	for rest, count := list.Bytes, 0; len(rest) > 0; {
 		var name asn1.RawValue
 		var err error
 		if rest, err = asn1.Unmarshal(rest, &name); err != nil {
 			return err
 		}
+
 		count++
 		if count > namesMax {
 			return fmt.Errorf("more than %d names", namesMax)
 		}
+
 		if name.Class != asn1.ClassContextSpecific || name.Tag >= len(constructedNames) ||
 			name.IsCompound != constructedNames[name.Tag] {
 			return fmt.Errorf("name %d does not have the canonical encoding (first byte %#02x)", count,
@@ -261,6 +274,7 @@ func eachName(san []byte, found func(tag int, text []byte)) error {
 		}
 		found(name.Tag, name.Bytes)
 	}
+
 	return nil
 }
 

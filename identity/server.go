@@ -42,6 +42,7 @@ func (s *Source) newConfig(n *snapshot, port Port, ticketKeys [][32]byte) *tls.C
 	if port != PeerPort && n.files.server != nil {
 		c.Certificates[0] = *n.files.server
 	}
+
 	if port == ClientPort {
 		tickets := newTicketCodec(ticketKeys, n.files.cas)
 		c.WrapSession = tickets.wrap
@@ -105,6 +106,7 @@ func (s *Source) examine(port Port, presented []*x509.Certificate) (Peer, error)
 	if len(presented) == 0 {
 		return Peer{}, &RefusedError{Reason: ReasonNone, Detail: "no certificate was presented"}
 	}
+
 	leaf := presented[0]
 	p := Peer{Leaf: leaf, presented: presented, port: port}
 	id, identityErr := identify(leaf, s.options.TrustDomain, s.options.Rules)
@@ -115,6 +117,7 @@ func (s *Source) examine(port Port, presented []*x509.Certificate) (Peer, error)
 	if err != nil {
 		return p, named(err, id)
 	}
+
 	p.NotAfter = until
 	if identityErr != nil {
 		return p, identityErr
@@ -144,6 +147,7 @@ func (s *snapshot) refusePath(id ID, p *validChain) error {
 		}
 		return &RefusedError{Reason: ReasonRevoked, Detail: how + "; get a new certificate, or ask an admin"}
 	}
+
 	// Nodes are not refused, because the cluster must work to get a new list. To refuse a node, remove it.
 	if s.refuseExpired && id.Role != RoleBroker && !p.listsEnd.IsZero() && time.Now().After(p.listsEnd) {
 		return &RefusedError{Reason: ReasonOldCRL,
@@ -199,6 +203,7 @@ func (s *Source) verifyNode(cs tls.ConnectionState, node string) error {
 	if err := s.refuse(PeerPort, cs); err != nil {
 		return err
 	}
+
 	id, err := identify(cs.PeerCertificates[0], s.options.TrustDomain, s.options.Rules)
 	if err != nil {
 		return err

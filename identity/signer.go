@@ -129,6 +129,7 @@ func (t SignerTrust) Check(s *Signer, node string, at time.Time) error {
 	if at.Before(leaf.NotBefore) || at.After(leaf.NotAfter) {
 		at = leaf.NotAfter
 	}
+
 	roots := trust{roots: CertPool(t.Roots...), usages: usageRules{nodesAreClients: true}}
 	chains, err := roots.verify(s.chain, peerUsages, at)
 	if err != nil {
@@ -137,10 +138,12 @@ func (t SignerTrust) Check(s *Signer, node string, at time.Time) error {
 	if uris, _ := identityURIs(leaf); t.TrustDomain == "" && len(uris) > 0 {
 		t.TrustDomain = leaf.URIs[0].Host
 	}
+
 	id, err := identify(leaf, t.TrustDomain, t.Rules)
 	if err == nil && (id.Role != RoleBroker || id.Node != node) {
 		err = fmt.Errorf("it is the certificate of %s, not of node %q", id.Principal, node)
 	}
+
 	_, revoked := t.Revoked.Identities[id.Principal]
 	if err == nil && (revoked || !slices.ContainsFunc(chains, func(p validChain) bool {
 		return !slices.ContainsFunc(p.certs, func(c chainCert) bool { return t.Revoked.of(c) != "" })

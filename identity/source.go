@@ -159,10 +159,12 @@ func Open(o Options) (*Source, error) {
 	if err := o.check(); err != nil {
 		return nil, fmt.Errorf("open identity: %w", err)
 	}
+
 	var err error
 	if o.provided, err = openProvider(context.Background(), o.Provider, o.CertFile+o.KeyFile+o.CAFile != ""); err != nil {
 		return nil, fmt.Errorf("open identity: %w", err)
 	}
+
 	s := &Source{options: o, revoked: &Revocations{}, issuers: newIssuers(o.Issuers)}
 	if err := s.Reload(); err != nil {
 		return nil, fmt.Errorf("open identity: %w", err)
@@ -185,20 +187,24 @@ func (o *Options) check() error {
 func (s *Source) Reload() error {
 	s.loading.Lock()
 	defer s.loading.Unlock()
+
 	old := s.current.Load()
 	var before *material
 	if old != nil {
 		before = old.files
 	}
+
 	files, err := s.options.read(before, s.issuersNow().check)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.status.LastError = err
 	s.options.Metrics.Reloaded(err)
 	if files == nil {
 		return err
 	}
 	defer s.checkListsLocked()
+
 	next := s.snapshotOf(files)
 	if old != nil && before.hash() == files.hash() && old.trustHash == next.trustHash && files.sameServerCert(before) {
 		return err
@@ -209,6 +215,7 @@ func (s *Source) Reload() error {
 	if old == nil || old.trustHash != next.trustHash {
 		s.nextGenerationLocked(next)
 	}
+
 	s.installLocked(next)
 	s.notifyLocked()
 	s.status.LoadedAt = time.Now()
@@ -271,10 +278,12 @@ func (s *Source) installLocked(n *snapshot) {
 	if len(secrets) == 0 {
 		secrets = s.own
 	}
+
 	keys := n.ticketKeys(&s.options, secrets)
 	for _, port := range []Port{ClientPort, PeerPort, WebPort, KafkaPort} {
 		n.configs[port] = s.newConfig(n, port, keys)
 	}
+
 	s.current.Store(n)
 	leaf, _ := n.files.firstToEnd(&s.options)
 	s.status.NotAfter = leaf.NotAfter
@@ -295,9 +304,11 @@ func (s *Source) Changed() (changed <-chan struct{}, cancel func()) {
 	w := make(chan struct{}, 1)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.watchers == nil {
 		s.watchers = map[chan struct{}]struct{}{}
 	}
+
 	s.watchers[w] = struct{}{}
 	return w, func() {
 		s.mu.Lock()

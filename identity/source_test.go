@@ -45,10 +45,12 @@ func shake(a, b net.Conn, server, client *tls.Config) handshakeResult {
 			s.Close()
 		}
 	}()
+
 	m.clientErr = c.Handshake()
 	if m.clientErr == nil {
 		_, m.clientErr = c.Read(make([]byte, 1))
 	}
+
 	m.client = c.ConnectionState()
 	<-done
 	a.Close()
@@ -75,6 +77,7 @@ func TestClientIsIdentified(t *testing.T) {
 	if m.clientErr != nil || m.serverErr != nil {
 		t.Fatal(m.clientErr, m.serverErr)
 	}
+
 	p, err := source.Peer(m.server)
 	if err != nil {
 		t.Fatal(err)
@@ -111,10 +114,12 @@ func TestT14T15Roles(t *testing.T) {
 			t.Errorf("%s: handshake: %v", name, m.serverErr)
 			continue
 		}
+
 		err := m.serverErr
 		if err == nil {
 			_, err = source.Peer(m.server)
 		}
+
 		var refused *identity.RefusedError
 		errors.As(err, &refused)
 		if c.reason == "" && err != nil || c.reason != "" &&

@@ -39,6 +39,7 @@ func (s *snapshot) ticketKeys(o *Options, secrets []TicketSecret) [][32]byte {
 	for _, r := range o.Rules {
 		text = fmt.Appendf(text, "%q %q %q\n", r.From, r.Match, r.Node)
 	}
+
 	text = fmt.Appendf(text, "%x %t\n", s.issuers, o.RefuseExpiredCRLs)
 	keys := make([][32]byte, len(secrets))
 	for i, secret := range secrets {

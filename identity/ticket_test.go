@@ -67,6 +67,7 @@ func TestT07ResumptionAcrossNodes(t *testing.T) {
 			}
 		})
 	}
+
 	t.Run("the same list again", func(t *testing.T) {
 		first := pki.Source("n1")
 		second := pki.Source("n2")
@@ -75,17 +76,20 @@ func TestT07ResumptionAcrossNodes(t *testing.T) {
 			s.SetTicketSecrets([]identity.TicketSecret{now, old})
 			s.SetRevocations(revokedBy(7, "spiffe://test.example/client/x"))
 		}
+
 		client.visitTwice(first)
 		if _, err := client.visit(second, identity.ClientPort, identity.ALPNClient, true); err != nil {
 			t.Error(err)
 		}
 	})
+
 	t.Run("other files or rules", func(t *testing.T) {
 		files := pki.Save("n3", pki.Broker("n3"))
 		both := filepath.Join(t.TempDir(), "both.crt")
 		if err := os.WriteFile(both, slices.Concat(pki.RootsPEM(), other.RootsPEM()), 0o600); err != nil {
 			t.Fatal(err)
 		}
+
 		for name, o := range map[string]identity.Options{
 			"roots": {CAFile: both},
 			"rules": {CAFile: files.CA, Rules: []identity.Rule{{From: "dns", Match: "a.example"}}},
@@ -97,6 +101,7 @@ func TestT07ResumptionAcrossNodes(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			first, client := pki.Source("n1"), newResumingClient(t, pki.Client("orders").TLS())
 			first.SetTicketSecrets([]identity.TicketSecret{now})
 			second.SetTicketSecrets([]identity.TicketSecret{now})
@@ -114,23 +119,28 @@ func TestSealKey(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	other, err := identity.NewEncryptionKey()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	secret := identity.NewTicketSecret()
 	sealed, err := identity.Encrypt(key.Public(), []byte("for n1"), secret)
 	if err != nil || bytes.Contains(sealed, secret[:8]) {
 		t.Fatalf("%x, %v", sealed, err)
 	}
+
 	again, err := identity.Encrypt(key.Public(), []byte("for n1"), secret)
 	if err != nil || bytes.Equal(sealed, again) {
 		t.Errorf("sealed twice alike, %v", err)
 	}
+
 	b, err := key.Bytes()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	parsed, err := identity.ParseEncryptionKey(b)
 	if err != nil || parsed.Public() != key.Public() {
 		t.Fatalf("parsed again: %v", err)
@@ -141,9 +151,11 @@ func TestSealKey(t *testing.T) {
 	if _, err := key.Decrypt([]byte("for n2"), sealed); err == nil {
 		t.Error("opened with other info")
 	}
+
 	if _, err := other.Decrypt([]byte("for n1"), sealed); err == nil {
 		t.Error("opened with another key")
 	}
+
 	for i := range sealed {
 		damaged := bytes.Clone(sealed)
 		damaged[i] ^= 1
@@ -154,11 +166,13 @@ func TestSealKey(t *testing.T) {
 			t.Errorf("opened %d of %d bytes", i, len(sealed))
 		}
 	}
+
 	for _, b := range [][]byte{nil, b[:31], append(b, 0)} {
 		if _, err := identity.ParseEncryptionKey(b); err == nil {
 			t.Errorf("a key of %d bytes was taken", len(b))
 		}
 	}
+
 	if _, err := identity.Encrypt([32]byte{}, nil, secret); err == nil {
 		t.Error("sealed to a key that is none")
 	}
@@ -174,6 +188,7 @@ func TestA11TicketSecretHidden(t *testing.T) {
 		fmt.Fprintf(&out, verb+"\n", []identity.TicketSecret{secret})
 		fmt.Fprintf(&out, verb+"\n", struct{ S identity.TicketSecret }{secret})
 	}
+
 	slog.New(slog.NewJSONHandler(&out, nil)).Info("x", "secret", secret, "list", []identity.TicketSecret{secret})
 	slog.New(slog.NewTextHandler(&out, nil)).Info("x", "secret", secret)
 	for _, form := range []string{string(secret[:]), hex.EncodeToString(secret[:4]),

@@ -41,9 +41,11 @@ func newTicketCodec(keys [][32]byte, roots []*x509.Certificate) *ticketCodec {
 		aead, _ := cipher.NewGCMWithRandomNonce(block) // fails only for another cipher
 		c.keys = append(c.keys, aead)
 	}
+
 	for _, root := range roots {
 		c.roots = append(c.roots, root.Raw...)
 	}
+
 	c.writers.New = func() any {
 		w, _ := flate.NewWriterDict(nil, flate.DefaultCompression, c.roots) // fails only for an unknown level
 		return w
@@ -57,6 +59,7 @@ func (c *ticketCodec) wrap(cs tls.ConnectionState, session *tls.SessionState) ([
 	if err != nil {
 		return nil, err
 	}
+
 	head, _, _ := bytes.Cut(state, cs.PeerCertificates[0].Raw)
 	certs := state[len(head):]
 	packed := c.cached(c.deflated, certs)
@@ -70,6 +73,7 @@ func (c *ticketCodec) wrap(cs tls.ConnectionState, session *tls.SessionState) ([
 		c.writers.Put(w)
 		c.remember(string(certs), packed)
 	}
+
 	plain := slices.Concat(binary.BigEndian.AppendUint16(nil, uint16(len(head))), head, []byte(packed))
 	return c.keys[0].Seal(nil, nil, plain, nil), nil
 }
@@ -89,6 +93,7 @@ func (c *ticketCodec) parse(plain []byte) *tls.SessionState {
 	if len(plain) < 2 || len(plain) < 2+int(binary.BigEndian.Uint16(plain)) {
 		return nil
 	}
+
 	end := 2 + int(binary.BigEndian.Uint16(plain))
 	head := plain[2:end:end]
 	packed := plain[end:]
@@ -102,6 +107,7 @@ func (c *ticketCodec) parse(plain []byte) *tls.SessionState {
 		certs = string(out)
 		c.remember(certs, string(packed))
 	}
+
 	session, _ := tls.ParseSessionState(append(head, certs...)) // nil if it is of an incompatible version of Go
 	return session
 }

@@ -70,6 +70,7 @@ func TestResumedHandshakeTakesFewerBytes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	parent, parentKey := pki.Signer()
 	for name, cert := range map[string]tls.Certificate{"P-256": pki.Client("orders").TLS(),
 		"RSA": identitytest.Mint(t, identitytest.Odd{URIs: []string{ordersID}, Key: key, Parent: parent,
@@ -85,6 +86,7 @@ func TestResumedHandshakeTakesFewerBytes(t *testing.T) {
 			}
 			return counted.bytes
 		}
+
 		resumed := traffic(true)
 		client.config.ClientSessionCache = nil
 		if full := traffic(false); resumed >= full {
@@ -102,6 +104,7 @@ func TestTicketKeepsTheWholeChain(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		root := identitytest.Mint(t, identitytest.Odd{IsCA: true, Subject: pkix.Name{CommonName: "root"}, Key: key,
 			NotAfter: time.Now().Add(time.Hour)})
 		issuer := identitytest.Mint(t, identitytest.Odd{IsCA: true, Subject: pkix.Name{CommonName: "issuer"},
@@ -113,6 +116,7 @@ func TestTicketKeepsTheWholeChain(t *testing.T) {
 		if err := os.WriteFile(files.CA, roots, 0o600); err != nil {
 			t.Fatal(err)
 		}
+
 		node := func(revoked identity.Revocations) *identity.Source {
 			s, err := identity.Open(identity.Options{TrustDomain: identitytest.TrustDomain, CertFile: files.Cert,
 				KeyFile: files.Key, CAFile: files.CA})
@@ -123,6 +127,7 @@ func TestTicketKeepsTheWholeChain(t *testing.T) {
 			s.SetRevocations(revoked) // all have version 0, so the ticket stays valid and only the rules refuse it
 			return s
 		}
+
 		client := newResumingClient(t, cert)
 		client.visitTwice(node(identity.Revocations{}))
 		p, err := client.visit(node(identity.Revocations{}), identity.ClientPort, identity.ALPNClient, true)
@@ -130,6 +135,7 @@ func TestTicketKeepsTheWholeChain(t *testing.T) {
 			!p.NotAfter.Equal(issuer.Leaf.NotAfter) {
 			t.Errorf("%d certificates, valid until %v; %v", len(p.Presented()), p.NotAfter, err)
 		}
+
 		for _, c := range []*x509.Certificate{cert.Leaf, issuer.Leaf, root.Leaf} {
 			s := node(identity.Revocations{SPKI: map[[32]byte]struct{}{identity.SPKIHash(c): {}}})
 			_, err := client.visit(s, identity.ClientPort, identity.ALPNClient, true)
@@ -137,6 +143,7 @@ func TestTicketKeepsTheWholeChain(t *testing.T) {
 				t.Errorf("the key of %q is revoked: %v", c.Subject, err)
 			}
 		}
+
 		time.Sleep(11 * time.Minute)
 		if _, err := client.visit(node(identity.Revocations{}), identity.ClientPort, identity.ALPNClient,
 			false); err == nil {
@@ -153,24 +160,29 @@ func TestTicketsCannotBeForged(t *testing.T) {
 	victim, thief := newResumingClient(t, pki.Client("orders").TLS()), newResumingClient(t, pki.Client("orderz").TLS())
 	victim.visitTwice(node)
 	thief.visitTwice(node)
+
 	for client, want := range map[*resumingClient]string{victim: "orders", thief: "orderz"} {
 		p, err := client.visit(node, identity.ClientPort, identity.ALPNClient, true)
 		if err != nil || path.Base(string(p.Principal)) != want {
 			t.Errorf("%s resumed as %q, %v", want, p.Principal, err)
 		}
 	}
+
 	conf, err := node.ServerConfig(identity.ClientPort).GetConfigForClient(nil)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	opens := func(ticket []byte) bool {
 		session, err := conf.UnwrapSession(ticket, tls.ConnectionState{})
 		return session != nil || err != nil // an error would end the handshake, in place of a full one
 	}
+
 	ticket, _ := victim.ticket()
 	if !opens(ticket) {
 		t.Fatal("the ticket does not open")
 	}
+
 	own, secret := thief.ticket()
 	for i := range ticket {
 		flipped := bytes.Clone(ticket)
@@ -181,19 +193,23 @@ func TestTicketsCannotBeForged(t *testing.T) {
 			t.Errorf("it opens after a change at byte %d of %d", i, len(ticket))
 		}
 	}
+
 	if _, err := victim.visit(node, identity.ClientPort, identity.ALPNClient, true); err != nil {
 		t.Fatal(err)
 	}
+
 	next, _ := victim.ticket()
 	for piece := range slices.Chunk(ticket[:len(ticket)/16*16], 16) {
 		if bytes.Contains(next, piece) {
 			t.Fatal("an observer can link two tickets of a client")
 		}
 	}
+
 	stolen, err := tls.NewResumptionState(ticket, secret)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	thief.config.ClientSessionCache.Put(thief.config.ServerName, stolen)
 	if p, err := thief.visit(node, identity.ClientPort, identity.ALPNClient, false); err == nil {
 		t.Errorf("a copied ticket was accepted, as %q", p.Principal)

@@ -24,11 +24,13 @@ const (
 func (s *Source) Run(ctx context.Context) error {
 	rotate := time.NewTicker(ticketRotate)
 	defer rotate.Stop()
+
 	o := &s.options
 	unwatched := func(err error) {
 		o.Logger.Warn("certificate files cannot be watched, so they are checked once a minute",
 			"error", err)
 	}
+
 	s.warnExpiry(time.Now())
 	files := []string{o.CertFile, o.KeyFile, o.CAFile, o.CRLFile, o.ServerCertFile, o.ServerKeyFile}
 	report := func(err error) {
@@ -37,8 +39,10 @@ func (s *Source) Run(ctx context.Context) error {
 		}
 		s.warnExpiry(time.Now())
 	}
+
 	var provider sync.WaitGroup
 	defer provider.Wait()
+
 	provider.Go(func() { o.provided.follow(ctx, s.Reload, report) })
 	follow(ctx, files, unwatched, rotate.C, s.rotateTickets, func() { report(s.Reload()) })
 	return nil
@@ -55,8 +59,10 @@ func follow(ctx context.Context, files []string, unwatched func(error), tick <-c
 		defer w.Close()
 		events, lost = w.Events, w.Errors
 	}
+
 	poll := time.NewTicker(pollEvery)
 	defer poll.Stop()
+
 	settled := time.NewTimer(settle) // the files may have changed before the watch began
 	for {
 		select {

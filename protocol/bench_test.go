@@ -59,10 +59,12 @@ func (p *publishing) decode(tb testing.TB) {
 	if _, err := batch.Scan(p.out.Batches[0].Records, batch.DefaultLimits()); err != nil {
 		tb.Fatal(err)
 	}
+
 	c, n := batch.Records(p.out.Batches[0].Records), 0
 	for c.Next(&p.record) {
 		n++
 	}
+
 	if n != len(p.records) {
 		tb.Fatalf("%d records: %v", n, c.Err())
 	}
@@ -77,6 +79,7 @@ func TestHotPathAllocatesNothing(t *testing.T) {
 	if lane.RaceDetector() {
 		return
 	}
+
 	var published protocol.Published
 	var deliver protocol.Deliver
 	ack := protocol.AppendFrame(nil, &protocol.Published{Batches: []protocol.PublishedBatch{{Offset: 1 << 40,

@@ -184,9 +184,11 @@ func (c *Cluster) Tier() *TierSummary {
 			}
 		}
 	}
+
 	if s.Node == "" {
 		return nil
 	}
+
 	s.Losses = losses
 	s.HasBacklog = s.Node == c.Leader && (s.BacklogBytes > 0 || s.Error == "") // a leader that fails may not have looked
 	return &s

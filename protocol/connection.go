@@ -99,6 +99,7 @@ func (m *Welcome) fields(f *codec.Fields) {
 	if !f.Missing() {
 		f.Struct(m.Topic.fields)
 	}
+
 	if !f.Missing() {
 		codec.Str(f, &m.ReplacedBy, nameBytes)
 		codec.Structs(f, &m.Fences, FencesMax, (*Fence).fields)
@@ -174,6 +175,7 @@ func (m *Error) fields(f *codec.Fields) {
 	if f.Missing() {
 		return
 	}
+
 	codec.Uint(f, &m.Part)
 	f.Int(&m.Next)
 	f.Bool(&m.Retry)

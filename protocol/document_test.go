@@ -36,6 +36,7 @@ func document(t *testing.T) map[string][]row {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	tables := map[string][]row{}
 	at := ""
 	keys := false
@@ -49,11 +50,13 @@ func document(t *testing.T) map[string][]row {
 			}
 			tables[at] = nil
 		}
+
 		if short = strings.HasPrefix(line, "Keys:") || short && line != ""; short {
 			for _, k := range shortKey.FindAllStringSubmatch(line, -1) {
 				tables[at] = append(tables[at], row{k[1], k[2], true})
 			}
 		}
+
 		switch r := tableRow.FindStringSubmatch(line); {
 		case r == nil || r[2] == "name":
 		case r[2] == "type":
@@ -62,6 +65,7 @@ func document(t *testing.T) map[string][]row {
 			tables[at] = append(tables[at], row{r[1], strings.TrimSpace(r[2]), keys})
 		}
 	}
+
 	tables["Error"] = tables["4 ERROR"] // also a part of other answers
 	return tables
 }
@@ -94,6 +98,7 @@ func (d documented) fields(title string, v reflect.Value, whole func() protocol.
 		d.t.Errorf("%s: %d fields in the table, %d in %v", title, len(rows), v.NumField(), v.Type())
 		return
 	}
+
 	for i, r := range rows {
 		f := v.Type().Field(i)
 		name := wireName(f)
@@ -102,6 +107,7 @@ func (d documented) fields(title string, v reflect.Value, whole func() protocol.
 		} else if d.kind.Management() {
 			name = codec.TagName(f)
 		}
+
 		if r.name != name || r.key != d.kind.Management() {
 			d.t.Errorf("%s: field %d is %s (a key: %v) in the table, %s in the code", title, i, r.name, r.key, name)
 		}
@@ -124,6 +130,7 @@ func (d documented) value(place, kind string, v reflect.Value, whole func() prot
 		v.Set(reflect.New(v.Type().Elem()))
 		v = v.Elem()
 	}
+
 	switch name := v.Type().Name(); {
 	case v.Type().PkgPath() == "time":
 		ok = kind == strings.ToLower(name)
@@ -155,6 +162,7 @@ func (d documented) value(place, kind string, v reflect.Value, whole func() prot
 	default:
 		ok = kind == fmt.Sprintf("u%d", v.Type().Bits())
 	}
+
 	if !ok {
 		d.t.Errorf("%s is %q in the table, %v in the code", place, kind, v.Type())
 	}
@@ -196,10 +204,12 @@ func TestExamples(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	examples := example.FindAllStringSubmatch(string(text), -1)
 	if len(examples) < 5 {
 		t.Fatalf("%d examples", len(examples))
 	}
+
 	for _, e := range examples {
 		bytesOnly := regexp.MustCompile(`#.*|\s`).ReplaceAllString(e[2], "")
 		frame := raw(t, bytesOnly)
@@ -222,13 +232,16 @@ func TestErrorsDocument(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var got, want []string
 	for _, h := range codeHeading.FindAllStringSubmatch(string(text), -1) {
 		got = append(got, h[1]+" "+h[2])
 	}
+
 	for _, c := range protocol.Codes() {
 		want = append(want, fmt.Sprintf("%d %v", c, c))
 	}
+
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("docs/reference/errors.md has %v, the code %v", got, want)
 	}

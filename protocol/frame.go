@@ -113,10 +113,12 @@ func Decode(body []byte) (uint64, Message, error) {
 	if err := codec.Scan(body, codec.DepthMax); err != nil {
 		return 0, nil, fmt.Errorf("%w: %w", ErrMalformed, err)
 	}
+
 	kind, id, err := Peek(body)
 	if err != nil {
 		return id, nil, err
 	}
+
 	m := New(kind)
 	if m == nil {
 		return id, nil, &UnknownKindError{kind, id}

@@ -22,12 +22,15 @@ func FuzzDecode(f *testing.F) {
 			seeds++
 		}
 	}
+
 	for _, c := range invalids {
 		f.Add(raw(f, c.Body))
 	}
+
 	if seeds != 3*len(protocol.Kinds()) || seeds < 90 {
 		f.Fatalf("%d seeds", seeds)
 	}
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var id uint64
 		var m protocol.Message
@@ -35,6 +38,7 @@ func FuzzDecode(f *testing.F) {
 		if got := allocated(func() { id, m, err = protocol.Decode(b) }); got > uint64(1<<20+200*len(b)) {
 			t.Fatalf("%d bytes allocated for %d", got, len(b))
 		}
+
 		sameAsHot(t, b, m, err)
 		if err != nil {
 			return
@@ -42,6 +46,7 @@ func FuzzDecode(f *testing.F) {
 		if kind, peeked, err := protocol.Peek(b); kind != m.Kind() || peeked != id || err != nil {
 			t.Fatalf("peek: %v %d %v", kind, peeked, err)
 		}
+
 		again := body(m, id)
 		_, m2, err := protocol.Decode(again)
 		var options cmp.Options
@@ -51,6 +56,7 @@ func FuzzDecode(f *testing.F) {
 				t.Fatalf("%v has no JSON form: %v", m.Kind(), err)
 			}
 		}
+
 		if d := cmp.Diff(m, m2, options); err != nil || d != "" {
 			t.Fatalf("%v does not come back: %v %s", m.Kind(), err, d)
 		}
@@ -69,6 +75,7 @@ func sameAsHot(t *testing.T, b []byte, m protocol.Message, err error) {
 	_, errEd := protocol.DecodePublished(b, &ed)
 	var d protocol.Deliver
 	_, errD := protocol.DecodeDeliver(b, &d)
+
 	switch m := m.(type) {
 	case *protocol.Publish:
 		same(t, errP, m, &p)
@@ -99,6 +106,7 @@ func FuzzFrames(f *testing.F) {
 	f.Add([]byte("GET / HTTP/1.1\r\n\r\n"), uint8(3))
 	f.Add([]byte{0xff, 0xff, 0xff, 0xff, 1}, uint8(1))
 	const most = 64 << 10
+
 	f.Fuzz(func(t *testing.T, b []byte, step uint8) {
 		want, err := read(bytes.NewReader(b), most)
 		got, err2 := read(&stepReader{b, int(step) + 1}, most)

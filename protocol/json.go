@@ -79,6 +79,7 @@ func marshal(pointer any, skip func(*jsonField) bool) ([]byte, error) {
 	separator := ""
 	e.SetEscapeHTML(false) // patterns have >
 	text.WriteString("{")
+
 	for f := range jsonFields(pointer) {
 		if f.optional && f.empty() || skip != nil && skip(&f) {
 			continue
@@ -89,6 +90,7 @@ func marshal(pointer any, skip func(*jsonField) bool) ([]byte, error) {
 			return nil, fmt.Errorf("%s of %T has no JSON form: %v", f.name, pointer, f.value)
 		}
 	}
+
 	return []byte(strings.ReplaceAll(text.String(), "\n", "") + "}"), nil
 }
 
@@ -98,6 +100,7 @@ func unmarshal(b []byte, pointer any, strict bool) error {
 	if err := json.Unmarshal(b, &members); err != nil {
 		return err
 	}
+
 	for f := range jsonFields(pointer) {
 		if text, ok := members[f.name]; ok {
 			if err := json.Unmarshal(text, f.pointer()); err != nil {
@@ -106,6 +109,7 @@ func unmarshal(b []byte, pointer any, strict bool) error {
 			delete(members, f.name)
 		}
 	}
+
 	if strict && len(members) > 0 {
 		return fmt.Errorf("unknown field %.64q", slices.Min(slices.Collect(maps.Keys(members))))
 	}

@@ -52,10 +52,12 @@ func decodeRequest(body []byte, m Message) error {
 	if _, err := decodeFrame(body, kind, fields); err == nil {
 		return nil
 	}
+
 	body, err := canonical(kind, body)
 	if err != nil {
 		return err
 	}
+
 	reflect.ValueOf(m).Elem().SetZero()
 	path, err := codec.ReadLenient(body, frameFields(kind, new(uint64), fields))
 	if err == nil {
@@ -86,6 +88,7 @@ func fieldName(m Message, path []int) (name string) {
 	if _, ok := m.(positional); !ok || len(path) == 0 {
 		return ""
 	}
+
 	path[0] -= 2 // kind and request id
 	t := reflect.TypeOf(m).Elem()
 	for _, index := range path {
@@ -97,5 +100,6 @@ func fieldName(m Message, path []int) (name string) {
 		}
 		name, t = t.Field(index).Name, t.Field(index).Type
 	}
+
 	return strings.ToLower(wordStart.ReplaceAllString(name, "${1}_$2"))
 }

@@ -102,9 +102,11 @@ func FuzzDecodeRequest(f *testing.F) {
 	for _, k := range protocol.Kinds() {
 		f.Add(body(fills()[1].message(k), uint64(k)))
 	}
+
 	for _, c := range lenients {
 		f.Add(raw(f, c.Body))
 	}
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var m protocol.Message
 		var err error

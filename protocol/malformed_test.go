@@ -125,6 +125,7 @@ func TestInvalid(t *testing.T) {
 		if _, err := fromClient(b); answerTo(b, err) != c.Code {
 			t.Errorf("%s from a client: %v; want %s", c.Name, err, c.Code)
 		}
+
 		var p protocol.Publish
 		if _, err := protocol.DecodePublish(b, &p); !errors.Is(err, protocol.ErrMalformed) {
 			t.Errorf("%s as PUBLISH: %v", c.Name, err)
@@ -140,6 +141,7 @@ func TestErrorsKeepTheID(t *testing.T) {
 	if id, _, err := protocol.Decode(raw(t, "932107 81 a161 01")); id != 7 || codeOf(err) != "unsupported" {
 		t.Errorf("an unknown key: id %d, %v", id, err)
 	}
+
 	_, _, err := protocol.Decode(raw(t, "92 09 08"))
 	if e, ok := errors.AsType[*protocol.UnknownKindError](err); !ok || e.Kind != 9 || e.ID != 8 {
 		t.Errorf("%v", err)
@@ -221,12 +223,14 @@ func TestLaterVersions(t *testing.T) {
 				t.Errorf("%v with another field: %v %s", k, err, d)
 			}
 		}
+
 		for _, field := range []string{"a1ff", "cc01", "d40100", "82a16101a16101"} {
 			bad := withField(t, b, raw(t, field))
 			if _, _, err := protocol.Decode(bad); !errors.Is(err, protocol.ErrMalformed) {
 				t.Errorf("%v with a bad other field %s: %v", k, field, err)
 			}
 		}
+
 		for n := range b { // cut at every byte (P-07)
 			if _, _, err := protocol.Decode(b[:n]); err == nil {
 				t.Errorf("%v passes when cut at byte %d", k, n)
@@ -246,11 +250,13 @@ func hotVersions(t *testing.T) {
 		!cmp.Equal(*want, got) {
 		t.Errorf("PUBLISH with another field: %v", err)
 	}
+
 	for _, field := range []string{"a1ff", "cc01", "d40100", "82a16101a16101"} {
 		if _, err := protocol.DecodePublish(withField(t, b, raw(t, field)), &got); err == nil {
 			t.Errorf("PUBLISH with a bad other field %s", field)
 		}
 	}
+
 	fewer := slices.Clone(b)
 	fewer[0]-- // the head of the array counts one less than there are
 	if _, err := protocol.DecodePublish(fewer, &got); !errors.Is(err, codec.ErrCount) {
@@ -286,14 +292,17 @@ func TestClientSetsNoFacts(t *testing.T) {
 	for f := range reflect.TypeFor[protocol.Publish]().Fields() {
 		names = append(names, f.Name)
 	}
+
 	for f := range reflect.TypeFor[protocol.PublishBatch]().Fields() {
 		names = append(names, f.Name)
 	}
+
 	want := []string{"Producer", "Atomic", "Batches",
 		"Topic", "Partition", "Incarnation", "Epoch", "Sequence", "Acked", "Expects", "Expect", "Count", "Records"}
 	if d := cmp.Diff(want, names); d != "" {
 		t.Errorf("PUBLISH has other fields; may a client set them?\n%s", d)
 	}
+
 	m := protocol.Publish{Batches: []protocol.PublishBatch{{Topic: "t", Count: 1, Records: []byte("r")}}}
 	b := withField(t, body(&m, 7), codec.AppendStr(nil, "spiffe://td/client/victim"))
 	if _, got, err := protocol.Decode(b); err != nil || !cmp.Equal(protocol.Message(&m), got) {
@@ -313,6 +322,7 @@ func TestIdentifiersAreNotCut(t *testing.T) {
 			t.Errorf("%T: %v", m, err)
 		}
 	}
+
 	for _, text := range []string{strings.Repeat("ü", 3000), "x" + strings.Repeat("ü", 3000),
 		strings.Repeat("a\xff", 3000), strings.Repeat("\U0001F426", 1025)} {
 		_, got, err := protocol.Decode(body(&protocol.Error{Text: text}, 1))

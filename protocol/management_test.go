@@ -72,6 +72,7 @@ func TestWireAndJSONHaveTheSameNames(t *testing.T) {
 					inJSON = append(inJSON, name)
 				}
 			}
+
 			sameKeys(t, v.Type().String()+" on the wire", wire, onWire)
 			if v.Type() != reflect.TypeFor[protocol.HeaderFilter]() { // in JSON it is like the header of a record
 				var members map[string]any
@@ -176,6 +177,7 @@ func TestEverythingInARequestHasALimit(t *testing.T) {
 						break
 					}
 				}
+
 				if want := "^" + strings.Join(limits, ",") + "$"; !regexp.MustCompile(want).MatchString(f.Tag.Get("max")) {
 					t.Errorf("%v: %v.%s has the tag max %q, want %s", k, v.Type(), f.Name, f.Tag.Get("max"), want)
 				}
@@ -191,12 +193,14 @@ func TestOnlyAnswersMayHaveUnknownKeys(t *testing.T) {
 		eachStruct(reflect.ValueOf(want), whole, func(v reflect.Value, wire map[string]any) {
 			wire["later"] = []any{nil, 1.5, time.Unix(1, 0)}
 			defer delete(wire, "later")
+
 			var b bytes.Buffer
 			e := msgpack.NewEncoder(&b)
 			e.UseCompactInts(true)
 			if err := e.Encode([]any{uint8(k), 1, whole}); err != nil {
 				t.Fatal(err)
 			}
+
 			_, got, err := protocol.Decode(b.Bytes())
 			if isRequest(k) && !errors.Is(err, codec.ErrUnknownField) || !isRequest(k) && !cmp.Equal(want, got) {
 				t.Errorf("%v (a request: %v) with an unknown key in %v: %v", k, isRequest(k), v.Type(), err)

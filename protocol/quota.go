@@ -47,6 +47,7 @@ func (q Quota) String() string {
 	case q.Used > 0:
 		text += fmt.Sprintf(", %v used", units.Bytes(q.Used))
 	}
+
 	if q.Rule == "" {
 		return text
 	}

@@ -60,6 +60,7 @@ func (r *FrameReader) Next() ([]byte, error) {
 	if err := r.begin(); err != nil {
 		return nil, err
 	}
+
 	n, err := r.length()
 	if err != nil {
 		return nil, err
@@ -70,6 +71,7 @@ func (r *FrameReader) Next() ([]byte, error) {
 	if n == 0 {
 		return nil, fmt.Errorf("%w: empty frame", ErrMalformed)
 	}
+
 	r.await(int(n))
 	body, err := r.body(int(n))
 	if err == io.EOF {
@@ -135,12 +137,14 @@ func (r *FrameReader) body(n int) ([]byte, error) {
 		_, err := r.in.Discard(n)
 		return head[:n:n], err
 	}
+
 	if n > smallBytes && r.onLarge != nil {
 		if err := r.onLarge(n); err != nil {
 			return nil, err
 		}
 		r.wasLarge = true
 	}
+
 	r.small = smallBodies.Get().(*[smallBytes]byte)
 	body := r.small[:]
 	for have := 0; ; body = r.grow(body, n) {

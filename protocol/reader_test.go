@@ -20,10 +20,12 @@ func session() (stream []byte, frames [][]byte) {
 	for _, k := range protocol.Kinds() {
 		ms = append(ms, sample(k))
 	}
+
 	for _, n := range []int{0, 100, 4000, 4096 - 64, 5000, 70_000} {
 		ms = append(ms, &protocol.Publish{Batches: []protocol.PublishBatch{{Topic: "t",
 			Records: bytes.Repeat([]byte{1}, n)}}})
 	}
+
 	for i, m := range ms {
 		f := protocol.AppendFrame(nil, m, uint64(i))
 		stream, frames = append(stream, f...), append(frames, f[4:])
@@ -69,6 +71,7 @@ func TestEdgeOfBuffer(t *testing.T) {
 			stream = append(binary.BigEndian.AppendUint32(stream, uint32(n)), b...)
 			want = append(want, b)
 		}
+
 		if got, err := read(bytes.NewReader(stream), n); err != io.EOF || !cmp.Equal(want, got) {
 			t.Fatalf("%d bytes: %d frames, %v", n, len(got), err)
 		}
@@ -85,6 +88,7 @@ func TestCutStream(t *testing.T) {
 			Records: make([]byte, n)}}}, 1)
 		ends = append(ends, len(stream))
 	}
+
 	for n := range len(stream) + 1 {
 		got, err := read(bytes.NewReader(stream[:n]), 1<<20)
 		whole := 0
@@ -93,6 +97,7 @@ func TestCutStream(t *testing.T) {
 				whole++
 			}
 		}
+
 		want := io.ErrUnexpectedEOF
 		if n == 0 || slices.Contains(ends, n) {
 			want = io.EOF
@@ -101,6 +106,7 @@ func TestCutStream(t *testing.T) {
 			t.Fatalf("cut at %d: %d frames, %v; want %d, %v", n, len(got), err, whole, want)
 		}
 	}
+
 	fault := errors.New("broken line")
 	if _, err := read(io.MultiReader(bytes.NewReader(stream[:7]), iotest.ErrReader(fault)), 1<<20); err != fault {
 		t.Errorf("a fault of the line: %v", err)
@@ -159,6 +165,7 @@ func TestReaderIsSmall(t *testing.T) {
 	if got := allocated(func() { protocol.NewFrameReader(bytes.NewReader(nil), 1<<20) }); got > 5<<10 {
 		t.Errorf("an idle reader holds %d bytes", got)
 	}
+
 	stream, frames := session()
 	src := bytes.NewReader(stream)
 	in := protocol.NewFrameReader(src, 1<<20)
@@ -169,11 +176,13 @@ func TestReaderIsSmall(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		if in.Buffered() != 0 {
 			t.Fatal("bytes are left")
 		}
 		in.Release()
 	}
+
 	if got := testing.AllocsPerRun(20, run); got > 8 { // the pool may lose the memory of the large frames
 		t.Errorf("%v allocations for %d frames", got, len(frames))
 	}

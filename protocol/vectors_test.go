@@ -85,12 +85,14 @@ func describe(name string, v reflect.Value) field {
 			reflect.Copy(reflect.ValueOf(b), v)
 			return field{name, "bin", hex.EncodeToString(b)}
 		}
+
 		list := []field{}
 		for i := range v.Len() {
 			list = append(list, describe("", v.Index(i)))
 		}
 		return field{name, "list", list}
 	}
+
 	return field{name, "uint", v.Uint()}
 }
 
@@ -113,6 +115,7 @@ func describeTagged(name string, v reflect.Value) field {
 	if at, ok := reflect.TypeAssert[time.Time](v); ok {
 		return field{name, "time", at}
 	}
+
 	list := []field{}
 	switch {
 	case v.CanInt():
@@ -132,6 +135,7 @@ func describeTagged(name string, v reflect.Value) field {
 		}
 		return field{name, "list", list}
 	}
+
 	return describe(name, v)
 }
 
@@ -163,11 +167,13 @@ func golden(t *testing.T, file string, v any) {
 	if err := enc.Encode(v); err != nil {
 		t.Fatal(err)
 	}
+
 	if *update {
 		if err := os.WriteFile(file, b.Bytes(), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	want, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
@@ -187,6 +193,7 @@ func TestVectors(t *testing.T) {
 			if k == protocol.KindDeliver || k == protocol.KindEvent || k == protocol.KindCredit {
 				id = 0
 			}
+
 			frame := protocol.AppendFrame(nil, m, id)
 			gotID, got, err := protocol.Decode(frame[4:])
 			if err != nil || gotID != id {
@@ -198,6 +205,7 @@ func TestVectors(t *testing.T) {
 			all = append(all, vector{k.String() + " " + f.name, uint8(k), id, describeMessage(m), hex.EncodeToString(frame)})
 		}
 	}
+
 	golden(t, "testdata/frames.json", all)
 }
 
@@ -210,11 +218,13 @@ func TestNames(t *testing.T) {
 		}
 		seen[k.String()] = true
 	}
+
 	for _, c := range protocol.Codes() {
 		if got, err := protocol.ParseCode(c.String()); err != nil || got != c {
 			t.Errorf("%v: %v, %v", c, got, err)
 		}
 	}
+
 	if _, err := protocol.ParseCode("nonsense"); err == nil {
 		t.Error("a code named nonsense")
 	}

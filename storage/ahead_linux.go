@@ -27,15 +27,18 @@ func readNothingAhead(name string) error {
 	if err != nil {
 		return err
 	}
+
 	f, err := os.Open("/proc/self/maps")
 	if err != nil {
 		return err
 	}
 	defer f.Close()
+
 	for lines := bufio.NewScanner(f); lines.Scan(); {
 		if !bytes.HasSuffix(lines.Bytes(), []byte(" "+name)) {
 			continue
 		}
+
 		var from, to uintptr
 		if _, err := fmt.Sscanf(lines.Text(), "%x-%x", &from, &to); err != nil {
 			return err
@@ -44,6 +47,7 @@ func readNothingAhead(name string) error {
 			return failed
 		}
 	}
+
 	return nil
 }
 

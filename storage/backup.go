@@ -26,6 +26,7 @@ func WriteBackup(name string, replace bool, fill func(io.Writer) error, prove fu
 	if _, err := os.Lstat(name); err == nil && !replace {
 		return fmt.Errorf("%s: %w", name, ErrExists)
 	}
+
 	temporary := name + temporarySuffix
 	steps := failpoint.Sequence{Err: writeBackupFile(temporary, fill)}
 	steps.Step("snapshot.prove", func() error {
@@ -35,6 +36,7 @@ func WriteBackup(name string, replace bool, fill func(io.Writer) error, prove fu
 		}
 		return errors.Join(prove(f), f.Close())
 	})
+
 	steps.Step("snapshot.rename", func() error { return os.Rename(temporary, name) })
 	steps.Step("snapshot.syncdir", func() error { return durable.SyncDir(filepath.Dir(name)) })
 	if steps.Err != nil {
@@ -58,6 +60,7 @@ func writeBackupFile(name string, fill func(io.Writer) error) error {
 	if f == nil {
 		return steps.Err
 	}
+
 	steps.Step("snapshot.write", func() error { return fill(f) })
 	steps.Step("snapshot.sync", f.Sync)
 	if steps.Err == nil {

@@ -27,6 +27,7 @@ func BenchmarkSegments(b *testing.B) {
 			for i := range payload {
 				payload[i] = byte(rand.Uint32())
 			}
+
 			records := batch.AppendRecord(nil, &batch.Record{Body: payload})
 			var scratch []byte
 			var cpu float64
@@ -47,9 +48,11 @@ func BenchmarkSegments(b *testing.B) {
 							written += len(raw[p].Raw)
 							inSegment += len(raw[p].Raw)
 						}
+
 						if err := l.Append(raw); err != nil {
 							b.Fatal(err)
 						}
+
 						if inSegment >= storage.SegmentBytesDefault {
 							if err := l.Rotate(storage.Rotation{Number: number,
 								Point: storage.LogPosition{Index: number * 1000}}); err != nil {
@@ -58,11 +61,14 @@ func BenchmarkSegments(b *testing.B) {
 							number, inSegment = number+1, 0
 						}
 					}
+
 					for <-sealed < number-1 {
 					}
 				})
+
 				cpu += cpuSeconds() - before
 			}
+
 			b.ReportMetric(cpu/float64(b.N)/(total/1e9), "cpu-s/GB")
 		})
 	}
@@ -81,6 +87,7 @@ func run(b *testing.B, use func(l *storage.Log, sealed <-chan uint64)) {
 			b.Error(err)
 		}
 	})
+
 	use(l, sealed)
 	stop()
 	wg.Wait()

@@ -64,6 +64,7 @@ func (e *firstError) err() error {
 func (l *Log) newBuilder(id plan.ID, ballast int64, spare uint64) (*builder, error) {
 	l.space.Lock() // must not take the space that closing another database has just freed for itself
 	defer l.space.Unlock()
+
 	d := freeFolder(l.options.Dir, id)
 	dir := d.path(l.options.Dir)
 	b := &builder{seg: newSegment(dir, d), room: room{ballast: ballast}, logged: &firstError{},
@@ -72,15 +73,18 @@ func (l *Log) newBuilder(id plan.ID, ballast int64, spare uint64) (*builder, err
 	if err == nil {
 		err = mkdirForBadger(dir)
 	}
+
 	if err == nil {
 		err = failpoint.Step("segment.open", func() error { return b.create(l) })
 		if err != nil {
 			err = errors.Join(err, b.discard(), os.RemoveAll(dir))
 		}
 	}
+
 	if err != nil {
 		return nil, fmt.Errorf("new segment %s: %w", id, err)
 	}
+
 	b.seg.extents = map[topic.PartitionID]*Extent{}
 	b.seg.db, b.seg.building = b.db, l.options.Keys.NewCipher()
 	return b, nil
@@ -149,6 +153,7 @@ func (b *builder) write(sorted []Batch, m *metrics) error {
 	if b.task != nil {
 		step = valueBytesMax
 	}
+
 	for b.written < len(sorted) {
 		b.task.Yield()
 		b.values.fill(sorted[b.written:], &b.shortener, b.seg.building, step, b.room.table/2)
@@ -157,6 +162,7 @@ func (b *builder) write(sorted []Batch, m *metrics) error {
 		}
 		b.written += int(b.values.contents.Batches)
 	}
+
 	b.written = 0
 	b.values.release()
 	return nil
@@ -170,6 +176,7 @@ func (b *builder) writeValues(m *metrics) error {
 			return err
 		}
 	}
+
 	if err := b.room.need(len(vs.bytes), len(vs.list), vs.tableBytes); err != nil {
 		return err
 	}
@@ -179,9 +186,11 @@ func (b *builder) writeValues(m *metrics) error {
 	if err := b.logged.err(); err != nil {
 		return err
 	}
+
 	b.room.startWriting(vs.list)
 	b.seg.mu.Lock()
 	defer b.seg.mu.Unlock()
+
 	b.contents.join(vs.contents)
 	b.seg.table = b.shortener.Publishers
 	b.seg.expiresMs.Store(b.contents.ExpiresMs)
@@ -195,6 +204,7 @@ func (b *builder) writeValues(m *metrics) error {
 			e.grow(&v.batches[i])
 		}
 	}
+
 	return nil
 }
 
@@ -203,8 +213,10 @@ func (b *builder) writeCheckpoint(chunks iter.Seq[[]byte], until untilRoom) (n, 
 	if chunks == nil {
 		return 0, 0, nil
 	}
+
 	wb := b.db.NewWriteBatchAt(timestamp)
 	defer func() { wb.Cancel() }()
+
 	hash := xxhash.New()
 	pending := 0
 	for chunk := range chunks {
@@ -220,12 +232,14 @@ func (b *builder) writeCheckpoint(chunks iter.Seq[[]byte], until untilRoom) (n, 
 			wb = b.db.NewWriteBatchAt(timestamp)
 			pending = 0
 		}
+
 		if err := until(func() error { return b.room.need(len(value), 1, tableBytes(len(value))) }); err != nil {
 			return n, 0, err
 		}
 		if err := wb.Set(at, value); err != nil {
 			return n, 0, err
 		}
+
 		_, _ = hash.Write(chunk)
 		n++
 		b.checkpointBytes += len(chunk)
@@ -238,6 +252,7 @@ func (b *builder) writeCheckpoint(chunks iter.Seq[[]byte], until untilRoom) (n, 
 			pending = 0
 		}
 	}
+
 	return n, hash.Sum64(), wb.Flush()
 }
 
@@ -295,14 +310,17 @@ func (r *room) open(dir string, step int64, o *badger.Options) (err error) {
 	if err := r.reserve(); err != nil {
 		return err
 	}
+
 	mem, err := os.OpenFile(filepath.Join(dir, memtableName(1)), os.O_RDWR, 0)
 	if err != nil {
 		return err
 	}
 	defer mem.Close()
+
 	if err := Preallocate(mem, 0, r.table); err != nil { // the file is twice as large, but isMemtableFull comes first
 		return err
 	}
+
 	ballast, err := os.OpenFile(filepath.Join(dir, ballastFile), os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
@@ -349,11 +367,13 @@ func (r *room) need(size, entries int, table int64) error {
 			return err
 		}
 	}
+
 	if used > r.limit {
 		if err := roomFor(r.dir, uint64(2*size)+openSpareBytes); err != nil {
 			return err
 		}
 	}
+
 	r.used = used
 	r.tables += table
 	return nil

@@ -17,6 +17,7 @@ func (c *cache) wrote(shares []chunkShare, cached bool) {
 	if !cached {
 		limit = 0
 	}
+
 	c.order = append(c.order, shares...)
 	n := 0
 	for n < len(c.order) && c.bytes > limit {
@@ -29,5 +30,6 @@ func (c *cache) wrote(shares []chunkShare, cached bool) {
 		s.bytes -= freed
 		c.bytes -= freed
 	}
+
 	c.order = slices.Delete(c.order, 0, n)
 }

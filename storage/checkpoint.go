@@ -24,6 +24,7 @@ func ReadCheckpoint(dir string, keys *keyring.Ring) iter.Seq2[[]byte, error] {
 		if len(f.sealed) == 0 {
 			return
 		}
+
 		l := newLog(Options{Dir: dir})
 		l.checkpointOf(f.sealed[len(f.sealed)-1])(yield)
 	}
@@ -72,11 +73,13 @@ func (s *segment) readChunks(db *badger.DB, yield func([]byte) bool) error {
 		if err != nil {
 			return fmt.Errorf("chunk %d: %w", n, err)
 		}
+
 		_, _ = sum.Write(chunk)
 		if !yield(chunk) {
 			return nil
 		}
 	}
+
 	if m.Chunks > 0 && sum.Sum64() != m.ChunkSum {
 		return fmt.Errorf("%w: it is not the one that was sealed", ErrCorrupt)
 	}

@@ -29,10 +29,12 @@ func (c checksummed) parse(b []byte, visit func(*codec.Fields)) error {
 	if len(b) < 5 {
 		return fmt.Errorf("%w: it has %d bytes", c.corrupt, len(b))
 	}
+
 	body := b[:len(b)-4]
 	if got, want := crc32.Checksum(body, castagnoli), binary.BigEndian.Uint32(b[len(body):]); got != want {
 		return fmt.Errorf("%w: CRC-32C is %08x, should be %08x", c.corrupt, got, want)
 	}
+
 	body, err := c.format.CutHeader(body, c.corrupt)
 	if err != nil {
 		return err

@@ -62,6 +62,7 @@ func (c *chunk) next(dst []Batch) (batches []Batch, shares []chunkShare, bytes i
 		}
 		bytes += s.bytes
 	}
+
 	shares, c.shares = c.shares[:n], c.shares[n:]
 	return dst, shares, bytes
 }

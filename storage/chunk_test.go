@@ -30,12 +30,14 @@ func TestManyPartitionsInChunks(t *testing.T) {
 				flush(t, l)
 			}
 		}
+
 		l.DropPartition(dropped)
 		flush(t, l)
 		if l.TailBytes() > tail || l.TailBytes() < tail-4<<10 {
 			t.Errorf("%d bytes in the tails, the limit is %d", l.TailBytes(), tail)
 		}
 	}
+
 	for p := range want {
 		var got []byte
 		var err error
@@ -55,6 +57,7 @@ func TestLargeChunkIsNotCached(t *testing.T) {
 	for p := range topic.PartitionID(100) {
 		last = fill(t, l, p+1, 1, 100)
 	}
+
 	flush(t, l)
 	if l.TailBytes() != 0 {
 		t.Errorf("%d bytes in the tails", l.TailBytes())
@@ -77,6 +80,7 @@ func TestQueueOfFewPartitions(t *testing.T) {
 				appendedMiB.Add(1)
 			}
 		}()
+
 		synctest.Wait()
 		if appendedMiB.Load() < 60 || appendedMiB.Load() > 64 {
 			t.Errorf("Append waits after %d MiB", appendedMiB.Load())
@@ -95,11 +99,13 @@ func TestDroppedPartitionIsWritten(t *testing.T) {
 		if late == 0 {
 			flush(t, l)
 		}
+
 		l.DropPartition(2)
 		rotate(t, l, 1, 10)
 		flush(t, l)
 		contents[late] = l.Status()[0].Contents
 	}
+
 	if contents[0] != contents[1] || contents[0].Batches != 6 {
 		t.Errorf("written before the drop: %+v, after it: %+v", contents[0], contents[1])
 	}
@@ -115,9 +121,11 @@ func TestSmallBatchesShareTheirPublisher(t *testing.T) {
 		want = append(want, slices.Concat(fill(t, l, 1, 20, 10)...)...)
 		flush(t, l)
 	}
+
 	if _, sizes := l.Values(1); len(sizes) != 50 || sizes[0] > len(want)/50/2 {
 		t.Errorf("values of %d bytes for batches of %d bytes", sizes, len(want)/50)
 	}
+
 	check := func(when string) {
 		if got, err := readAll(l, 1, 0); err != nil || !bytes.Equal(got, want) {
 			t.Errorf("%s: %d bytes, want %d: %v", when, len(got), len(want), err)
@@ -126,6 +134,7 @@ func TestSmallBatchesShareTheirPublisher(t *testing.T) {
 			t.Errorf("%s: half of the bytes begin at offset %d of 2000: %v", when, low, err)
 		}
 	}
+
 	check("active")
 	rotate(t, l, 1, 10)
 	flush(t, l)
@@ -133,6 +142,7 @@ func TestSmallBatchesShareTheirPublisher(t *testing.T) {
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	l = open(t, o)
 	if err := l.RestorePartition(1, 0, 2000); err != nil {
 		t.Fatal(err)
@@ -152,6 +162,7 @@ func TestRetentionWithLongPublishers(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	flush(t, l)
 	low, err := l.LowOffsetBySize(1, keep)
 	if kept := int(count-low) * len(raw); err != nil || kept < keep-50<<10 || kept > keep+300<<10 {

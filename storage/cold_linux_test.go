@@ -29,6 +29,7 @@ func BenchmarkCold(b *testing.B) {
 	for i, dir := range dirs {
 		logs = append(logs, coldLog(b, dir, end, i == 0))
 	}
+
 	start := time.Now()
 	check(b, logs[2].Lead(b.Context(), storage.Keeping(logs[2].PlanSort)))
 	merging := time.Since(start)
@@ -44,12 +45,15 @@ func BenchmarkCold(b *testing.B) {
 				took[i] += time.Since(start)
 			}
 		}
+
 		for i, kind := range kinds {
 			b.ReportMetric(float64(b.N*partitions*int(end)**coldBatch)/1e6/took[i].Seconds(), kind+"-MB/s")
 		}
+
 		b.ReportMetric(took[0].Seconds()/took[2].Seconds(), "merged/sorted")
 		b.ReportMetric(merging.Seconds(), "s/merge")
 	}
+
 	b.Run("topic", func(b *testing.B) { measure(b, 1) })
 	b.Run("scan", func(b *testing.B) { measure(b, coldPartitions) })
 }
@@ -67,6 +71,7 @@ func coldLog(b *testing.B, dir string, end topic.Offset, sorted bool) *storage.L
 			flush(b, l)
 		}
 	}
+
 	rotate(b, l, 1, 1)
 	flush(b, l)
 	return l

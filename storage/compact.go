@@ -71,6 +71,7 @@ func (l *Log) compactLoop(ctx context.Context) error {
 			l.fail(err)
 			return err
 		}
+
 		tick.Wake(l.compactor.idle)
 		select {
 		case <-ctx.Done():
@@ -85,9 +86,11 @@ func (l *Log) compactLoop(ctx context.Context) error {
 func (l *Log) Compact(ctx context.Context) (err error) {
 	l.compactor.mu.Lock()
 	defer l.compactor.mu.Unlock()
+
 	for more := true; more && err == nil && ctx.Err() == nil; {
 		more, err = l.compactStep(ctx)
 	}
+
 	if _, lacking := l.replica().Pending(); !slices.Equal(lacking, l.compactor.lacking) {
 		l.compactor.lacking = lacking
 		l.repairs.wake()
@@ -103,6 +106,7 @@ func (l *Log) compactStep(ctx context.Context) (bool, error) {
 	if err := errors.Join(l.deleteStrays(), l.deleteObsolete(false)); err != nil {
 		return false, err
 	}
+
 	r := l.replica()
 	m := r.NextMerge()
 	if l.compactor.paused.Load() > 0 {
@@ -110,6 +114,7 @@ func (l *Log) compactStep(ctx context.Context) (bool, error) {
 	} else if m == nil {
 		return l.rekeyStep(ctx, r)
 	}
+
 	err := l.merge(ctx, m, r.segmentsOf(m.Inputs))
 	if durable.IsDiskFull(err) {
 		err = cmp.Or(l.deleteObsolete(true), err)

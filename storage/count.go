@@ -17,6 +17,7 @@ func (l *Log) CountBytes(id topic.PartitionID) (uint64, error) {
 	if s == nil || low == e.Base {
 		return bytes, nil
 	}
+
 	bytes -= min(bytes, e.bytesFrom(low))
 	db, err := s.enter()
 	if errors.Is(err, errGone) {
@@ -25,6 +26,7 @@ func (l *Log) CountBytes(id topic.PartitionID) (uint64, error) {
 		return 0, l.noteDamage(s, err)
 	}
 	defer s.leave()
+
 	err = s.view(db, func(txn *badger.Txn) error {
 		it := txn.NewIterator(badger.IteratorOptions{Prefix: key(id, 0)[:8]})
 		defer it.Close()
@@ -33,5 +35,6 @@ func (l *Log) CountBytes(id topic.PartitionID) (uint64, error) {
 		}
 		return nil
 	})
+
 	return bytes, l.noteDamage(s, err)
 }

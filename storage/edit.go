@@ -62,17 +62,21 @@ func (l *Log) commitLocked(e edit) error {
 			m.installed = s.Last
 		}
 	}
+
 	err := m.write(l.options.Dir)
 	l.edits.unsaved.Store(err != nil)
+
 	// A deletion must work on a full disk. It is safe without the MANIFEST, because nothing in it is readable.
 	if deletion := len(e.add) == 0 && len(e.remove) > 0; err != nil && (!deletion || !isShort(err)) {
 		return err
 	}
+
 	for _, s := range e.add {
 		if err := l.moveIn(s); err != nil {
 			return fmt.Errorf("move segment %s: %w: %w", s.name(), ErrFailed, err)
 		}
 	}
+
 	l.edits.installed = m.installed
 	l.pins.retire(e.remove, func() { l.set.change(e.applyTo) })
 	l.compactor.edits.Add(1)
@@ -80,9 +84,11 @@ func (l *Log) commitLocked(e edit) error {
 	for _, s := range e.add {
 		l.checkedNow(s)
 	}
+
 	if len(e.remove) > 0 {
 		l.saveScrub()
 	}
+
 	l.compactor.wake()
 	return nil
 }
@@ -137,11 +143,13 @@ func (l *Log) checkReplacement(old, add []*segment) error {
 		if s.Last > plan.Old(h.Number) && m.Chunks > 0 && (last.Last != s.Last || last.ChunkSum != m.ChunkSum) {
 			return fmt.Errorf("the checkpoint of segment %s: %w", s.name(), ErrIncomplete)
 		}
+
 		for e := range m.Extents.All() {
 			if gap, missing := missingRange(add, PartitionRange{e.Partition, l.parts.lowIn(e), e.Next}, plan.Span{}); missing {
 				return fmt.Errorf("partition %d, records %d to %d: %w", e.Partition, gap.Base, gap.Next-1, ErrIncomplete)
 			}
 		}
 	}
+
 	return nil
 }

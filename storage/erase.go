@@ -48,19 +48,23 @@ func (l *Log) PlanErase(from, to uint64, readable *Readable) (m *plan.Merge, nex
 	if pending, _ := r.Pending(); i < 0 || len(pending) > 0 {
 		return nil, from, ErrTryLater
 	}
+
 	id := r.Layout.Segments[i]
 	next = r.Layout.Segments[i].Last + 1
 	if id.First > to { // those before it were deleted meanwhile, and it may be too new to be rewritten
 		return nil, next, nil
 	}
+
 	s := r.segments[id]
 	if s == nil {
 		return nil, next, fmt.Errorf("segment %s is not here until damaged segments are repaired", id)
 	}
+
 	removals, all, err := l.findUnreadable(s, readable)
 	if err != nil || len(removals) == 0 && !readable.lacks(s.summary.Load()) {
 		return nil, next, err
 	}
+
 	m = r.MergeOf([]plan.ID{id})
 	switch {
 	case !m.Checkpoint && l.index.usage(s).Live == 0:
@@ -68,6 +72,7 @@ func (l *Log) PlanErase(from, to uint64, readable *Readable) (m *plan.Merge, nex
 	case m.Checkpoint || !r.Mergeable(id):
 		return nil, next, fmt.Errorf("segment %s cannot be rewritten until damaged segments are repaired", id)
 	}
+
 	m.EraseMs = readable.AtMs
 	m.Removals = removals
 	if l.withLows(r, m) == nil {
@@ -86,6 +91,7 @@ func (l *Log) findUnreadable(s *segment, readable *Readable) (list plan.Removals
 	var b batch.Batch
 	var rest []byte
 	at := e.Base
+
 	for ; at < e.Next && offsets.Size() < plan.RemovalBytesMax/2; at = b.End() { // a read may go beyond the segment
 		if len(rest) == 0 {
 			if at = max(at, l.parts.lowIn(e)); at >= e.Next {
@@ -93,11 +99,13 @@ func (l *Log) findUnreadable(s *segment, readable *Readable) (list plan.Removals
 			}
 			rest, _, _, err = l.Read(e.Partition, at, valueBytesMax, nil)
 		}
+
 		if errors.Is(err, ErrTrimmed) {
 			return nil, false, ErrTryLater
 		} else if err == nil {
 			rest, err = batch.Parse(rest, &b)
 		}
+
 		if err != nil {
 			return nil, false, err
 		}
@@ -105,6 +113,7 @@ func (l *Log) findUnreadable(s *segment, readable *Readable) (list plan.Removals
 			offsets.Add(b.BaseOffset, b.End())
 		}
 	}
+
 	if runs := offsets.Runs(); runs != "" {
 		list = plan.Removals{{Partition: e.Partition, Base: e.Base, End: e.Next, Offsets: runs}}
 	}
@@ -133,9 +142,11 @@ func (l *Log) FollowsLayout(upTo uint64) bool {
 		return false
 	}
 	defer l.pins.sweeping.Unlock()
+
 	l.pins.mu.Lock()
 	retired := slices.ContainsFunc(l.pins.retired, func(s *segment) bool { return s.First <= upTo })
 	l.pins.mu.Unlock()
+
 	l.repairs.mu.Lock()
 	defer l.repairs.mu.Unlock()
 	return !retired && len(l.repairs.strays) == 0

@@ -61,6 +61,7 @@ func (p *Pin) Export(number uint64, head snapshot.Head,
 		p.Release()
 		return nil, fmt.Errorf("export up to segment %d: it is not sealed", number)
 	}
+
 	e := &Export{pin: p, head: headFor(head, p.segments[:last+1])}
 	if readable != nil {
 		if e.readable, err = readable(p.log.checkpointOf(p.segments[last])); err != nil {
@@ -68,6 +69,7 @@ func (p *Pin) Export(number uint64, head snapshot.Head,
 			return nil, fmt.Errorf("export up to segment %d: %w", number, err)
 		}
 	}
+
 	e.Reader, e.pipe = io.Pipe()
 	e.work.Go(func() { e.pipe.CloseWithError(e.write(p.segments[:last+1])) })
 	return e, nil
@@ -132,9 +134,11 @@ func (e *Export) writeSegment(s *segment, last bool) error {
 		return err
 	}
 	defer s.leave()
+
 	if err := warm(s.dir, &m, nil); err != nil {
 		return err
 	}
+
 	filter := e.readable != nil && (e.readable.lacks(&m) ||
 		m.Extents.contains(func(x Extent) bool { return x.Partition == e.readable.Sparse }))
 	if filter {
@@ -144,9 +148,11 @@ func (e *Export) writeSegment(s *segment, last bool) error {
 			return err
 		}
 	}
+
 	if err := e.flush(e.encoder.Chunk(e.buf, snapshot.KindSegment, describe(m, last))); err != nil {
 		return err
 	}
+
 	err = e.eachValue(s, db, filter, func(id topic.PartitionID, base topic.Offset, value []byte) error {
 		if id != checkpointID {
 			e.buf = e.encoder.Value(e.buf, id, base, value)
@@ -183,6 +189,7 @@ func (s *Summary) add(id topic.PartitionID, _ topic.Offset, value []byte) (err e
 	if n := s.Extents.Len(); n == 0 || s.Extents.at(n-1).Partition != id {
 		s.Extents.list = append(s.Extents.list, Extent{})
 	}
+
 	s.Contents.Values++
 	for b := new(batch.Batch); len(value) > 0; {
 		if value, err = batch.Parse(value, b); err != nil {
@@ -192,6 +199,7 @@ func (s *Summary) add(id topic.PartitionID, _ topic.Offset, value []byte) (err e
 		s.Extents.list[s.Extents.Len()-1].grow(&Batch{Partition: id, Base: b.BaseOffset, Count: b.Count, TimeMs: b.TimeMs,
 			Raw: b.Raw})
 	}
+
 	return nil
 }
 
@@ -203,15 +211,18 @@ func (e *Export) eachValue(s *segment, db *badger.DB, filter bool,
 		if id == checkpointID {
 			return visit(id, base, value)
 		}
+
 		if e.full, err = m.Publishers.Restore(e.full[:0], value, math.MaxInt); err != nil {
 			return err
 		} else if !filter {
 			return visit(id, base, e.full)
 		}
+
 		if e.kept, err = e.readable.filter(e.kept[:0], id, e.full, &e.compressor); err != nil || len(e.kept) == 0 {
 			return err
 		}
 		return visit(id, max(base, e.readable.Low(id)), e.kept)
 	}
+
 	return guarded(s.markCorrupt, func() error { return compare(context.Background(), m, db, checked) })
 }

@@ -35,6 +35,7 @@ func verified(t testing.TB, in io.Reader) (contents *storage.SnapshotContents, s
 	if err != nil {
 		return nil, nil, err
 	}
+
 	contents, err = storage.VerifySnapshot(t.Context(), r, func(chunks iter.Seq2[[]byte, error]) error {
 		for c, err := range chunks {
 			if err != nil {
@@ -44,6 +45,7 @@ func verified(t testing.TB, in io.Reader) (contents *storage.SnapshotContents, s
 		}
 		return nil
 	})
+
 	return contents, state, err
 }
 
@@ -74,6 +76,7 @@ func TestExport(t *testing.T) {
 	if fmt.Sprint(state) != "[state at 400]" {
 		t.Errorf("state %q", state)
 	}
+
 	for p, r := range map[topic.PartitionID][2]topic.Offset{1: {35, 80}, 2: {30, 80}, 3: {0, 80}} {
 		if err := contents.CheckCoverage(p, r[0], r[1]); err != nil {
 			t.Error(err)
@@ -85,12 +88,14 @@ func TestExport(t *testing.T) {
 			t.Errorf("partition %d, a record too many: %v", p, err)
 		}
 	}
+
 	if err := contents.CheckCoverage(1, 0, 80); !errors.Is(err, snapshot.ErrCorrupt) {
 		t.Errorf("records that were merged away count as there: %v", err)
 	}
 	if err := contents.CheckCoverage(9, 5, 5); err != nil {
 		t.Errorf("an empty partition: %v", err)
 	}
+
 	again, err := io.ReadAll(exported(t, l, 4))
 	if err != nil || !bytes.Equal(again, stream) {
 		t.Errorf("a second export of the same rotation differs: %d and %d bytes, %v", len(again), len(stream), err)
@@ -113,11 +118,13 @@ func TestHoldKeepsSegments(t *testing.T) {
 	if got := folders(t, dir); got != before {
 		t.Errorf("segments %s, were %s", got, before)
 	}
+
 	for i := range 4 {
 		fill(t, l, 3, 10, 100)
 		rotate(t, l, uint64(5+i), uint64(500+100*i))
 		flush(t, l)
 	}
+
 	l.Trim(3, 80)
 	compact(t, l)
 	if got := len(strings.Fields(folders(t, dir))); got != 7 { // 4 that are pinned, the newest two, the active one
@@ -126,10 +133,12 @@ func TestHoldKeepsSegments(t *testing.T) {
 	if _, _, err := verified(t, e); err != nil {
 		t.Error(err)
 	}
+
 	compact(t, l)
 	if got := len(strings.Fields(folders(t, dir))); got != 3 {
 		t.Errorf("%d segments once the export was read: %v", got, names(l))
 	}
+
 	h := l.Pin()
 	l.Trim(1, 100)
 	h.Release()
@@ -146,10 +155,12 @@ func TestExportMeetsDamage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	b[20_000] ^= 4 // inside the batches of 100,000 bytes
 	if err := os.WriteFile(name, b, 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	l := open(t, storage.Options{Dir: dir})
 	e := exported(t, l, 2)
 	var stream bytes.Buffer
@@ -193,6 +204,7 @@ func TestExportFaults(t *testing.T) {
 			if !errors.Is(err, failpoint.ErrInjected) {
 				t.Errorf("%s at %d: %v", action, n, err)
 			}
+
 			if _, _, err := verified(t, &stream); err == nil {
 				t.Errorf("%s at %d: what came is read as whole", action, n)
 			}
@@ -207,6 +219,7 @@ func reencode(t testing.TB, stream []byte, edit func(n int, c snapshot.Chunk) []
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var w snapshot.Writer
 	out := w.Begin(nil, r.Head())
 	for n := 0; ; n++ {
@@ -217,6 +230,7 @@ func reencode(t testing.TB, stream []byte, edit func(n int, c snapshot.Chunk) []
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for _, c := range edit(n, snapshot.Chunk{Kind: c.Kind, Payload: bytes.Clone(c.Payload)}) {
 			out = w.Chunk(out, c.Kind, c.Payload)
 		}
@@ -231,11 +245,13 @@ func TestB02LyingStreams(t *testing.T) {
 	if got := reencode(t, stream, same); !bytes.Equal(got, stream) {
 		t.Fatal("a stream is not encoded again as it was")
 	}
+
 	var kinds []snapshot.Kind
 	reencode(t, stream, func(_ int, c snapshot.Chunk) []snapshot.Chunk {
 		kinds = append(kinds, c.Kind)
 		return []snapshot.Chunk{c}
 	})
+
 	refused := func(what string, b []byte) {
 		t.Helper()
 		if _, _, err := verified(t, bytes.NewReader(b)); !errors.Is(err, snapshot.ErrCorrupt) &&
@@ -243,6 +259,7 @@ func TestB02LyingStreams(t *testing.T) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
+
 	for at := range kinds {
 		only := func(f func(c snapshot.Chunk) []snapshot.Chunk) []byte {
 			return reencode(t, stream, func(n int, c snapshot.Chunk) []snapshot.Chunk {
@@ -252,6 +269,7 @@ func TestB02LyingStreams(t *testing.T) {
 				return []snapshot.Chunk{c}
 			})
 		}
+
 		what := fmt.Sprintf("chunk %d, of kind %d, ", at, kinds[at])
 		refused(what+"is missing", only(func(snapshot.Chunk) []snapshot.Chunk { return nil }))
 		refused(what+"is there twice", only(func(c snapshot.Chunk) []snapshot.Chunk { return []snapshot.Chunk{c, c} }))
@@ -262,6 +280,7 @@ func TestB02LyingStreams(t *testing.T) {
 				return []snapshot.Chunk{c}
 			}))
 		}
+
 		refused(what+"is cut", only(func(c snapshot.Chunk) []snapshot.Chunk {
 			c.Payload = c.Payload[:len(c.Payload)-1]
 			return []snapshot.Chunk{c}

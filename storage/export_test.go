@@ -158,6 +158,7 @@ func (l *Log) Lead(ctx context.Context, next func() *plan.Merge) error {
 		if err := l.Compact(ctx); err != nil {
 			return err
 		}
+
 		m := next()
 		if m == nil {
 			return nil
@@ -166,6 +167,7 @@ func (l *Log) Lead(ctx context.Context, next func() *plan.Merge) error {
 			return err
 		}
 	}
+
 	return errors.New("the merges never end")
 }
 
@@ -206,11 +208,13 @@ func (l *Log) Totals() (index, walk map[string]uint64) {
 				walk[name+" in "+s.name()] = 1
 			}
 		})
+
 		l.index.usage(s)
 		if s.summary.Load().Extents.Len() > 0 {
 			index[s.name()] = l.index.usages[s].Live
 		}
 	}
+
 	return index, walk
 }
 

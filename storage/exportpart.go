@@ -58,6 +58,7 @@ func (p *Pin) exportPart(list []*segment, head snapshot.Head, write func(*Export
 		}
 		e.pipe.CloseWithError(e.flush(e.encoder.End(e.buf)))
 	})
+
 	return e
 }
 

@@ -48,6 +48,7 @@ func (e Extents) Find(id topic.PartitionID) (extent Extent, ok bool) {
 	if len(e.list) == 0 || id < e.list[0].Partition {
 		return extent, false
 	}
+
 	i := int(min(id-e.list[0].Partition, topic.PartitionID(len(e.list)-1))) // right if no partition before it is missing
 	if e.list[i].Partition > id {
 		i = sort.Search(i, func(i int) bool { return e.list[i].Partition >= id })
@@ -142,6 +143,7 @@ func (s *extentStore) keep(m *Summary) {
 		}
 		s.warned.Do(func() { s.log.Warn("the index of segments takes more memory than it should", "error", err) })
 	}
+
 	m.Extents.list = slices.Clone(list) // without spare capacity
 	room := s.room
 	room.Add(-bytes)
@@ -153,6 +155,7 @@ func (s *extentStore) moved(list []Extent, encrypted bool) (Extents, error) {
 	if err := roomFor(s.dir, s.spare+uint64(len(list)*extentBytes)); err != nil {
 		return Extents{}, err
 	}
+
 	f := new(extentsFile)
 	if encrypted {
 		f.key, list = new([16]byte), slices.Clone(list)
@@ -161,10 +164,12 @@ func (s *extentStore) moved(list []Extent, encrypted bool) (Extents, error) {
 			f.mask(&list[i])
 		}
 	}
+
 	mapped, unmap, err := mapCopy(s.dir, unsafe.Slice((*byte)(unsafe.Pointer(&list[0])), len(list)*extentBytes))
 	if err != nil {
 		return Extents{}, err
 	}
+
 	runtime.AddCleanup(f, func(unmap func()) { unmap() }, unmap)
 	return Extents{unsafe.Slice((*Extent)(unsafe.Pointer(&mapped[0])), len(list)), f}, nil
 }

@@ -34,6 +34,7 @@ func TestLookingForReceivedSegmentsWritesNothing(t *testing.T) {
 	if l.segmentFor(&e).summary.Load().Extents.file != nil {
 		t.Error("a look has made a file")
 	}
+
 	list, err := l.segmentsFor([]ListedSegment{e}, l.segmentFor)
 	if err != nil || list[0].summary.Load().Extents.file == nil {
 		t.Errorf("the extents of a segment to install are not in a file: %v", err)

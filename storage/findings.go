@@ -47,10 +47,12 @@ func (l *Log) saveScrub() {
 	name := filepath.Join(l.options.Dir, scrubFile)
 	l.saving.Lock()
 	defer l.saving.Unlock()
+
 	var rows scrubRows
 	for _, s := range sealedOf(l.set.segments()) {
 		rows = append(rows, scrubRow{s.base(), l.scrub.finding(s)})
 	}
+
 	err := os.WriteFile(name+".tmp", scrubFormat.append(nil, format.First, rows.fields), 0o600)
 	if err == nil {
 		err = os.Rename(name+".tmp", name)
@@ -81,6 +83,7 @@ func (l *Log) loadScrub(sealed []*segment) {
 		l.options.Logger.Warn("the times of segment checks are unknown: segments count as checked when they were sealed",
 			"error", err)
 	}
+
 	now := time.Now()
 	for _, s := range sealed {
 		f, ok := known[s.base()]
@@ -93,6 +96,7 @@ func (l *Log) loadScrub(sealed []*segment) {
 		if f.damage != "" {
 			f.postpone()
 		}
+
 		l.scrub.note(s, func(now *finding) { *now = f })
 		if f.damage != "" {
 			l.repairs.wake()

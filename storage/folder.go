@@ -73,6 +73,7 @@ func remove(dir string) error {
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
+
 	return failpoint.Step("segment.delete", func() error {
 		if err := os.RemoveAll(dir); err != nil {
 			return err

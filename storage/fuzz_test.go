@@ -22,6 +22,7 @@ func FuzzSummary(f *testing.F) {
 		Extents: storage.NewExtents(storage.Extent{Partition: 1, Base: 0, Next: 10, Bytes: 100, FirstMs: -1, LastMs: 1 << 40},
 			storage.Extent{Partition: 1 << 60, Base: 5, Next: 6}),
 		Files: []storage.File{{Name: "000001.sst", Size: 1 << 40, Sum: 1<<32 - 1}, {Name: "MANIFEST", Size: 0}}}
+
 	empty := storage.Summary{ID: plan.ID{First: 1, Last: 1}}
 	newer := storage.SummaryBytes(&full)
 	newer[0]++
@@ -31,12 +32,14 @@ func FuzzSummary(f *testing.F) {
 	if len(seeds) != 9 {
 		f.Fatalf("%d seeds", len(seeds))
 	}
+
 	for i, s := range seeds {
 		f.Add(s)
 		if _, err := storage.ParseSummary(summed(s)); (err == nil) != (i < 2) {
 			f.Fatalf("seed %d: %v", i, err)
 		}
 	}
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		storage.ParseSummary(b)
 		m, err := storage.ParseSummary(summed(b))
@@ -56,12 +59,14 @@ func FuzzFindings(f *testing.F) {
 	if len(seeds) != 5 {
 		f.Fatalf("%d seeds", len(seeds))
 	}
+
 	for i, s := range seeds {
 		f.Add(s)
 		if err := storage.FindingsParse(summed(s)); (err == nil) != (i < 2) {
 			f.Fatalf("seed %d: %v", i, err)
 		}
 	}
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		_ = storage.FindingsParse(b)
 		_ = storage.FindingsParse(summed(b))
@@ -76,6 +81,7 @@ func FuzzListing(f *testing.F) {
 				From: 5, Index: 9, Term: 3, Batches: 1, Records: 1 << 40, Bytes: 7,
 				Sum: storage.Digest{1, 1<<64 - 1}, State: 9, Disk: 1 << 62},
 			{ID: plan.ID{First: 5, Last: 5}, From: 10, Index: 20, Term: 4}}}
+
 	bytesOf := func(edit func(*storage.Listing)) []byte {
 		li := full
 		li.Segments = append([]storage.ListedSegment(nil), full.Segments...)
@@ -83,6 +89,7 @@ func FuzzListing(f *testing.F) {
 		b := li.Append(nil)
 		return b[:len(b)-4]
 	}
+
 	good := bytesOf(func(*storage.Listing) {})
 	seeds := [][]byte{good,
 		bytesOf(func(li *storage.Listing) { li.Segments = li.Segments[1:] }),
@@ -94,12 +101,14 @@ func FuzzListing(f *testing.F) {
 	if len(seeds) != 10 {
 		f.Fatalf("%d seeds", len(seeds))
 	}
+
 	for i, s := range seeds {
 		f.Add(s)
 		if _, err := storage.ParseListing(summed(s)); (err == nil) != (i < 2) {
 			f.Fatalf("seed %d: %v", i, err)
 		}
 	}
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		_, _ = storage.ParseListing(b)
 		li, err := storage.ParseListing(summed(b))

@@ -73,12 +73,14 @@ func (s *scanner) run() error {
 	if err := s.advance(); err != nil {
 		return err
 	}
+
 	list := s.in.Head().Segments
 	for i := s.skip; i < len(list); i++ {
 		if err := s.segment(&list[i], i == len(list)-1); err != nil {
 			return fmt.Errorf("segment %d to %d: %w", list[i].First, list[i].Last, err)
 		}
 	}
+
 	if !s.ended {
 		return fmt.Errorf("%w: a chunk of kind %d after the last segment", snapshot.ErrCorrupt, s.chunk.Kind)
 	}
@@ -108,10 +110,12 @@ func (s *scanner) segment(listed *snapshot.Segment, last bool) error {
 	if err != nil {
 		return err
 	}
+
 	check := verifier{want: m, sum: xxhash.New()}
 	if err := s.build.begin(m); err != nil {
 		return err
 	}
+
 	for s.is(snapshot.KindValue) {
 		id, base, value, err := s.chunk.Value()
 		if err == nil {
@@ -123,18 +127,22 @@ func (s *scanner) segment(listed *snapshot.Segment, last bool) error {
 		if err == nil {
 			err = s.advance()
 		}
+
 		if err != nil {
 			return err
 		}
 	}
+
 	if last {
 		if err := s.checkpoint(&check); err != nil {
 			return err
 		}
 	}
+
 	if err := inSnapshot(check.end()); err != nil {
 		return err
 	}
+
 	s.out.add(m)
 	return s.build.end(m)
 }
@@ -144,6 +152,7 @@ func (s *scanner) describe(listed *snapshot.Segment, last bool) (*Summary, error
 	if !s.is(snapshot.KindSegment) {
 		return nil, fmt.Errorf("%w: it is missing", snapshot.ErrCorrupt)
 	}
+
 	m, err := parseSummary(s.chunk.Payload)
 	switch {
 	case errors.Is(err, ErrNewer):
@@ -151,8 +160,10 @@ func (s *scanner) describe(listed *snapshot.Segment, last bool) (*Summary, error
 	case err != nil:
 		return nil, fmt.Errorf("%w: %w", snapshot.ErrCorrupt, err)
 	}
+
 	m.Publishers = nil // a snapshot has no short batches
 	got := m.inSnapshot()
+
 	// the list counts deleted records, too
 	got.Records = listed.Records
 	got.Bytes = listed.Bytes
@@ -160,6 +171,7 @@ func (s *scanner) describe(listed *snapshot.Segment, last bool) (*Summary, error
 		return nil, fmt.Errorf("%w: its description %+v, with %d chunks of state, does not match the list",
 			snapshot.ErrCorrupt, got, m.Chunks)
 	}
+
 	for e := range m.Extents.All() {
 		if run, ok := s.out.runs[e.Partition]; ok && e.Base < run.next {
 			return nil, fmt.Errorf("%w: partition %d goes back from %d to %d", snapshot.ErrCorrupt, e.Partition,
@@ -190,6 +202,7 @@ func (s *scanner) checkpoint(check *verifier) error {
 	if broken != nil {
 		return broken
 	}
+
 	if err != nil {
 		return fmt.Errorf("state: %w", err)
 	}
@@ -231,6 +244,7 @@ func (r *rebuilder) resume() error {
 	if err != nil {
 		return err
 	}
+
 	for _, st := range slices.Concat(f.strays, f.unsealed) {
 		if n := len(f.sealed); n > 0 && st.First <= f.sealed[n-1].Last {
 			return fmt.Errorf("%s: %w; delete the data folder, and begin anew", st.Dir, ErrCorrupt)
@@ -239,6 +253,7 @@ func (r *rebuilder) resume() error {
 			return err
 		}
 	}
+
 	r.sealed = f.sealed
 	return nil
 }
@@ -272,6 +287,7 @@ func (r *rebuilder) end(m *Summary) error {
 	if err := r.copier.flush(); err != nil {
 		return err
 	}
+
 	to := r.copier.to
 	got := new(Summary)
 	to.describe(got)
@@ -279,6 +295,7 @@ func (r *rebuilder) end(m *Summary) error {
 	if got.Contents != m.Contents || !slices.Equal(got.Extents.list, slices.Collect(m.Extents.All())) {
 		return fmt.Errorf("%w: it holds %+v, the snapshot %+v", ErrCorrupt, got.Contents, m.Contents)
 	}
+
 	c := Rotation{Number: m.Last, Point: m.End, Version: m.Version}
 	if m.Chunks > 0 {
 		c.Checkpoint, c.Point.Meta = r.checkpoint()
@@ -286,6 +303,7 @@ func (r *rebuilder) end(m *Summary) error {
 	if err := r.log.seal(sealing{builder: to, rotation: c, from: m.From}, atOnce); err != nil {
 		return err
 	}
+
 	r.sealed = append(r.sealed, to.seg)
 	return to.seg.close()
 }
@@ -310,13 +328,16 @@ func Restore(ctx context.Context, r snapshot.Source, o RestoreOptions) (Head, er
 	if err := options.fitDisk(); err != nil {
 		return Head{}, err
 	}
+
 	l := newLog(options)
 	if err := errors.Join(durable.SyncDir(o.Dir), durable.SyncDir(filepath.Dir(o.Dir))); err != nil {
 		return Head{}, err
 	}
+
 	for _, s := range r.Head().Segments {
 		l.options.SegmentBytes = min(max(l.options.SegmentBytes, int64(s.Bytes)), segmentBytesMax)
 	}
+
 	l.scrub.init()
 	l.metrics = newMetrics(nil, l)
 	b := &rebuilder{log: l, checkpoint: o.Checkpoint}
@@ -326,6 +347,7 @@ func Restore(ctx context.Context, r snapshot.Source, o RestoreOptions) (Head, er
 		}
 		o.Resume(len(b.sealed))
 	}
+
 	s := scanner{ctx: ctx, in: r, state: o.State, build: b, skip: len(b.sealed),
 		out: SnapshotContents{runs: map[topic.PartitionID]span{}}}
 	if err := s.run(); err != nil {

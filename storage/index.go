@@ -81,10 +81,12 @@ func (i *index) usage(s *segment) (u plan.Usage) {
 		}
 		i.followed = moves
 	}
+
 	if counted := i.usages[s]; counted != nil {
 		u = *counted
 	}
 	i.mu.Unlock()
+
 	if u.Live == 0 { // it is not sealed, or is about to be deleted: that must not depend on totals
 		u.Bytes = 0
 		s.each(func(e Extent) { u.Bytes, u.Live = u.Bytes+e.Bytes, u.Live+e.bytesFrom(i.parts.lowIn(e)) })
@@ -104,6 +106,7 @@ func (i *index) followSegmentsLocked() {
 	if len(all) == len(i.all) && len(sealed) == i.sealed && (len(all) == 0 || &all[0] == &i.all[0]) {
 		return
 	}
+
 	before := i.usages
 	i.all, i.sealed, i.usages = all, len(sealed), make(map[*segment]*plan.Usage, len(sealed))
 	for _, s := range sealed {
@@ -113,6 +116,7 @@ func (i *index) followSegmentsLocked() {
 		}
 		delete(before, s)
 	}
+
 	for s := range before {
 		if !i.removeLocked(s) {
 			i.recountLocked()
@@ -130,10 +134,12 @@ func (i *index) addLocked(s *segment) {
 			t = &total{low: i.parts.low(e.Partition), from: math.MaxUint64}
 			i.totals[e.Partition] = t
 		}
+
 		offsets, bytes := e.readable(t.low)
 		if offsets > 0 && (t.offsets == 0 || s.First < t.from) {
 			t.from = s.First
 		}
+
 		t.end = max(t.end, e.Next)
 		t.offsets += offsets
 		t.bytes += bytes
@@ -179,15 +185,18 @@ func (i *index) followLowLocked(id topic.PartitionID) {
 		i.recountLocked()
 		return
 	}
+
 	for _, s := range i.fromLocked(t.from) {
 		t.from = s.First
 		if t.offsets == 0 {
 			break
 		}
+
 		e, ok := s.extent(id)
 		if !ok {
 			continue
 		}
+
 		offsets, bytes := e.readable(t.low)
 		offsetsLeft, bytesLeft := e.readable(low)
 		t.offsets = t.offsets - offsets + offsetsLeft
@@ -197,5 +206,6 @@ func (i *index) followLowLocked(id topic.PartitionID) {
 			break
 		}
 	}
+
 	t.low = low
 }

@@ -37,6 +37,7 @@ func TestTotalsFollowEveryChange(t *testing.T) {
 		default:
 			compact(t, l)
 		}
+
 		if index, walk := l.Totals(); !maps.Equal(index, walk) {
 			t.Fatalf("step %d: the index has %v, a walk finds %v", step, index, walk)
 		}
@@ -48,15 +49,18 @@ func TestExtentsBeyondTheLimitAreMapped(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("only Linux has files without a name")
 	}
+
 	var ids []topic.PartitionID
 	for id := range topic.PartitionID(100) {
 		ids = append(ids, 3*id+1)
 	}
+
 	for _, encrypted := range []bool{false, true} {
 		o := storage.Options{Dir: t.TempDir(), TailBytes: 1, IndexBytes: 10_000, Keys: new(keyring.Ring)}
 		if encrypted {
 			setKeys(t, o.Keys, "a")
 		}
+
 		l := open(t, o)
 		want := segmentsOf(t, l, 3, 1, 10, ids...)
 		for _, when := range []string{"after sealing", "after a start"} {
@@ -70,17 +74,21 @@ func TestExtentsBeyondTheLimitAreMapped(t *testing.T) {
 					}
 				}
 			}
+
 			if len(mapped) != 200 || slices.Contains(mapped, 0) == encrypted {
 				t.Errorf("%s, encrypted: %v: the mapped times are %v", when, encrypted, mapped)
 			}
+
 			for _, id := range ids {
 				if got, err := readAll(l, id, 0); err != nil || !slices.Equal(got, slices.Concat(want[id]...)) {
 					t.Fatalf("%s: partition %d: %v", when, id, err)
 				}
 			}
+
 			if err := l.Close(); err != nil {
 				t.Fatal(err)
 			}
+
 			l = open(t, o)
 			for _, id := range ids {
 				if err := l.RestorePartition(id, 0, 6); err != nil {
@@ -100,6 +108,7 @@ func TestEveryPathKeepsTheLimitsOfOpenSegments(t *testing.T) {
 				t.Errorf("limit of the %s: %d segments are open after %s", name, l.Open(), after)
 			}
 		}
+
 		segmentsOf(t, l, 8, 5, 10<<10, 1)
 		want("sealing")
 		for keep := range uint64(8) {
@@ -107,6 +116,7 @@ func TestEveryPathKeepsTheLimitsOfOpenSegments(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		want("retention")
 		compact(t, l)
 		want("merging")

@@ -38,9 +38,11 @@ func (l *Log) Install(li *Listing, state func(chunks iter.Seq2[[]byte, error]) (
 	l.repairs.swapping.Lock() // a repair must not replace segments that the listing names
 	defer l.repairs.swapping.Unlock()
 	defer l.PauseCompaction()() // nor must a merge
-	l.compactor.mu.Lock()       // waits for a running one
+
+	l.compactor.mu.Lock() // waits for a running one
 	list, err := l.segmentsFor(li.Segments, l.segmentFor)
 	l.compactor.mu.Unlock()
+
 	var ranges []PartitionRange
 	if err == nil {
 		ranges, err = state(l.checkpointOf(list[len(list)-1]))
@@ -51,6 +53,7 @@ func (l *Log) Install(li *Listing, state func(chunks iter.Seq2[[]byte, error]) (
 	if err == nil {
 		err = l.whilePaused(func() error { return l.install(list, ranges) })
 	}
+
 	if err != nil {
 		return fmt.Errorf("install segments up to entry %d: %w", li.Point.Index, err)
 	}
@@ -74,12 +77,15 @@ func (l *Log) MakeRoom(li *Listing) error {
 		}
 		need += e.Disk
 	}
+
 	l.compactor.mu.Lock()
 	defer l.compactor.mu.Unlock()
+
 	for _, merged := range []bool{false, true} {
 		if need == 0 || roomFor(l.options.Dir, need+l.Space().Guard) == nil {
 			return nil
 		}
+
 		h, _ := l.Head()
 		obsolete := slices.DeleteFunc(slices.Clone(l.committed()), func(s *segment) bool {
 			e := li.find(s.ID)
@@ -93,6 +99,7 @@ func (l *Log) MakeRoom(li *Listing) error {
 			l.fail(err)
 			return err
 		}
+
 		l.options.Logger.Info("outdated segments deleted, to make room for the current ones", "segments", len(obsolete))
 		l.FindMissingRanges()
 		l.repairs.wake()
@@ -100,6 +107,7 @@ func (l *Log) MakeRoom(li *Listing) error {
 			return err
 		}
 	}
+
 	return roomFor(l.options.Dir, need+l.receiveSpare())
 }
 
@@ -153,11 +161,13 @@ func (l *Log) install(list []*segment, ranges []PartitionRange) error {
 	if err := l.releaseBuilders(); err != nil {
 		return err
 	}
+
 	e := edit{install: true, add: slices.DeleteFunc(slices.Clone(list), l.set.has),
 		remove: slices.DeleteFunc(slices.Clone(l.set.segments()), func(s *segment) bool { return slices.Contains(list, s) })}
 	if err := l.withFolders(e.add, func() error { return l.commit(e) }); err != nil {
 		return err
 	}
+
 	l.placePartitions(ranges)
 	l.FindMissingRanges()
 	l.sealed.broadcast()
@@ -175,6 +185,7 @@ func (l *Log) placePartitions(ranges []PartitionRange) {
 			w.Wake()
 		}
 	}
+
 	l.index.lowMoved()
 	for p := range l.parts.all {
 		if !placed[p.id] && p != &l.gone {

@@ -48,8 +48,10 @@ func (l *Log) KeysInUse() map[keyring.ID]int {
 		count[s.cipher().Key()]++
 	}
 	l.pins.mu.Unlock()
+
 	l.repairs.mu.Lock()
 	defer l.repairs.mu.Unlock()
+
 	for _, st := range l.repairs.strays {
 		if st.Key != (keyring.ID{}) {
 			count[st.Key]++

@@ -32,16 +32,19 @@ func TestRekey(t *testing.T) {
 	l.Layout()
 	before, _ := l.Listing()
 	state := checkpointOf(t, l)
+
 	for _, letters := range []string{"a", "ba"} {
 		setKeys(t, o.Keys, letters)
 		pin := l.Pin()
 		if err := l.Compact(t.Context()); err != nil || l.KeysInUse()[o.Keys.Current()] > 0 {
 			t.Fatalf("files have changed while they are copied: %v", err)
 		}
+
 		pin.Release()
 		if err := l.Compact(t.Context()); err != nil || l.Rekey(3) || l.KeysInUse()[o.Keys.Current()] != 3 {
 			t.Fatalf("the keys in use are %v: %v", l.KeysInUse(), err)
 		}
+
 		after, _ := l.Listing()
 		got, err := readAll(l, 1, 0)
 		if err != nil || !bytes.Equal(got, want) || len(before.Differences(after)) > 0 ||
@@ -49,6 +52,7 @@ func TestRekey(t *testing.T) {
 			t.Fatalf("the contents have changed: %v", err)
 		}
 	}
+
 	for letters, wantErr := range map[string]error{"b": nil, "a": keyring.ErrNoKey} {
 		keys, good := new(keyring.Ring), 0
 		setKeys(t, keys, letters)
@@ -80,16 +84,19 @@ func TestRepairEncrypted(t *testing.T) {
 	if st, err := r.own.VerifySegment(t.Context(), "0000000001-0000000001", 0); err != nil || st.Error == "" {
 		t.Fatalf("%+v, %v", st, err)
 	}
+
 	if _, err := readAll(r.own, 1, 0); !errors.Is(err, storage.ErrCorrupt) {
 		t.Errorf("read: %v", err)
 	}
 	if _, err := r.repair(); !errors.Is(err, keyring.ErrNoKey) || errors.Is(err, storage.ErrWrongSegment) {
 		t.Errorf("repair without the other node's key: %v", err)
 	}
+
 	setKeys(t, own, "ab")
 	if done, err := r.repair(); done == 0 || err != nil {
 		t.Fatalf("%d repairs: %v", done, err)
 	}
+
 	got, err := readAll(r.own, 1, 0)
 	used := slices.Collect(maps.Keys(r.own.KeysInUse()))
 	if err != nil || !bytes.Equal(got, want) || !slices.Equal(used, own.IDs()[:1]) {

@@ -119,6 +119,7 @@ func (li *Listing) check() error {
 		return fmt.Errorf("%w: it is of entry %d, its last segment ends at entry %d", ErrListingCorrupt, li.Point.Index,
 			li.Segments[n-1].Index)
 	}
+
 	for i, e := range li.Segments {
 		before := ListedSegment{}
 		if i > 0 {
@@ -129,6 +130,7 @@ func (li *Listing) check() error {
 				ErrListingCorrupt, e.Name(), e.From, e.Index, before.Name(), before.Index)
 		}
 	}
+
 	return nil
 }
 

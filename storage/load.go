@@ -44,6 +44,7 @@ func (l *Log) load() error {
 	if err := checkScrubVersion(l.options.Dir); err != nil {
 		return err
 	}
+
 	f, err := scanKeeping(l.options.Dir, l.options.Keys, l.extents.keep)
 	if err != nil {
 		return err
@@ -51,14 +52,17 @@ func (l *Log) load() error {
 	if err := l.checkHead(f); err != nil {
 		return err
 	}
+
 	for _, st := range f.unsealed {
 		if err := failpoint.Step("storage.empty", func() error { return remove(st.Dir) }); err != nil {
 			return fmt.Errorf("delete an unsealed segment: %w", err)
 		}
 	}
+
 	if err := l.take(f); err != nil {
 		return err
 	}
+
 	l.next.open = func(number uint64) (*builder, error) {
 		return l.newBuilder(plan.ID{First: number, Last: number}, ballastBytes, openSpareBytes)
 	}
@@ -80,18 +84,21 @@ func (l *Log) take(f *found) error {
 	if f.manifestErr != nil {
 		l.options.Logger.Warn("the MANIFEST is rebuilt from the segments", "error", f.manifestErr)
 	}
+
 	for _, st := range f.strays {
 		if st.Error != "" {
 			l.options.Logger.Error("a segment cannot be read and is left out", "dir", st.Dir, "error", st.Error, "do",
 				"nothing yet: its records come from the raft log or another node, or are reported as missing")
 		}
 	}
+
 	for _, s := range f.sealed {
 		if err := l.moveIn(s); err != nil {
 			return err
 		}
 		l.opens.makeReadable(s, s.summary.Load())
 	}
+
 	listed := slices.EqualFunc(f.sealed, f.folders, func(s *segment, d folder) bool { return s.folder == d })
 	l.edits.unsaved.Store(!listed || f.manifestErr != nil)
 	l.edits.installed = f.installed
@@ -111,6 +118,7 @@ func (l *Log) checkHead(f *found) error {
 		n > 1 && f.sealed[n-2].summary.Load().Chunks == 0 {
 		return nil
 	}
+
 	for _, err := range l.checkpointOf(f.sealed[n-1]) {
 		if errors.Is(err, ErrCorrupt) {
 			f.sealed, f.strays = f.sealed[:n-1], append(f.strays, f.sealed[n-1].strayStatus(err))
@@ -128,15 +136,18 @@ func (l *Log) beginActive() error {
 		l.number = h.Number + 1
 		l.from = h.Point.Index + 1
 	}
+
 	free, _, err := diskSpace(l.options.Dir)
 	if err != nil {
 		return err
 	}
+
 	b, err := l.newBuilder(plan.ID{First: l.number, Last: l.number}, firstBallast(free, l.options.SegmentBytes),
 		firstSpareBytes)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrFailed, err)
 	}
+
 	l.activate(b)
 	return nil
 }

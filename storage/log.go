@@ -109,11 +109,13 @@ func (o *Options) setDefaults() {
 			*v = d
 		}
 	}
+
 	fill(&o.SegmentBytes, SegmentBytesDefault)
 	fill(&o.ScrubBytesPerSecond, ScrubBytesPerSecondDefault)
 	if o.ScrubInterval == 0 {
 		o.ScrubInterval = ScrubIntervalDefault
 	}
+
 	o.OpenSegments = cmp.Or(o.OpenSegments, OpenSegmentsDefault)
 	fill(&o.MappedBytes, MappedBytesDefault)
 	fill(&o.IndexBytes, IndexBytesDefault)
@@ -183,11 +185,13 @@ func Open(o Options) (*Log, error) {
 	if err := o.fitDisk(); err != nil {
 		return nil, fmt.Errorf("open storage: %w", err)
 	}
+
 	if o.SegmentBytes < SegmentBytesMin {
 		return nil, fmt.Errorf("open storage: a segment size of %d bytes is too small; the minimum is %d",
 			o.SegmentBytes,
 			SegmentBytesMin)
 	}
+
 	l := newLog(o)
 	l.sealing, l.swaps, l.onSeal = make(chan sealing, sealQueue), make(chan *swap), func(Head) {}
 	l.verifying, l.adapts, l.scheduler = make(chan struct{}, 1), adapts, background.New(runtime.GOMAXPROCS(0))
@@ -197,6 +201,7 @@ func Open(o Options) (*Log, error) {
 	if o.SealAtOnce {
 		l.sealing = make(chan sealing)
 	}
+
 	l.metrics = newMetrics(o.Registerer, l)
 	l.gone.dropped = true
 	l.queue.init(o.QueueBytes, o.TailBytes)
@@ -206,6 +211,7 @@ func Open(o Options) (*Log, error) {
 		return nil, fmt.Errorf("open storage: a scrub rate of %d bytes per second is too low; the minimum is %d",
 			o.ScrubBytesPerSecond, ScrubBytesPerSecondMin)
 	}
+
 	if err := l.load(); err != nil {
 		if errors.Is(err, syscall.EIO) && !errors.Is(err, ErrFailed) {
 			err = fmt.Errorf("%w: %w", ErrFailed, err)
@@ -251,10 +257,12 @@ func (l *Log) Append(bs []Batch) error {
 	if err := l.queue.wait(); err != nil {
 		return err
 	}
+
 	l.appending = l.appending[:0]
 	for i := range bs { // in a loop of their own, the cache misses of the lookups overlap
 		l.appending = append(l.appending, l.partOrNew(bs[i].Partition))
 	}
+
 	waiters, bytes, err := l.queue.put(l.appending, bs)
 	l.disk.taken.Add(bytes)
 	l.scheduler.Appended(bytes)
@@ -276,6 +284,7 @@ func (l *Log) Rotate(c Rotation) error {
 	if err := l.queue.wait(); err != nil {
 		return err
 	}
+
 	l.queue.putRotation(&queuedRotation{c, l.from})
 	l.number++
 	l.from = c.Point.Index + 1

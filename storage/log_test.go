@@ -24,6 +24,7 @@ func open(t testing.TB, o storage.Options) *storage.Log {
 	if o.OnFatal == nil {
 		o.OnFatal = func(err error) { t.Errorf("fail-stop: %v", err) }
 	}
+
 	l, err := storage.Open(o)
 	if err != nil {
 		t.Fatal(err)
@@ -77,6 +78,7 @@ func TestReadCrossesIntoTail(t *testing.T) {
 	if got := l.TailBytes(); got != 0 {
 		t.Errorf("%d bytes in memory after everything was written, limit 1", got)
 	}
+
 	want = append(want, fill(t, l, 7, 10, 300)...)
 	var got []byte
 	for next := topic.Offset(0); next < l.NextOffset(7); {
@@ -87,6 +89,7 @@ func TestReadCrossesIntoTail(t *testing.T) {
 			t.Fatalf("read at %d: next %d, %d records, %v", before, next, n, err)
 		}
 	}
+
 	if !bytes.Equal(got, slices.Concat(want...)) {
 		t.Error("other bytes than were appended")
 	}
@@ -101,6 +104,7 @@ func TestReadKeepsPrefix(t *testing.T) {
 		if cold {
 			flush(t, l)
 		}
+
 		out, next, n, err := l.Read(1, 3, 1, []byte("abc")) // the middle of the second batch
 		if err != nil || next != 4 || n != 2 || !bytes.Equal(out, append([]byte("abc"), raw[1]...)) {
 			t.Errorf("cold %v: next %d, %d records, %v", cold, next, n, err)
@@ -123,21 +127,25 @@ func TestValues(t *testing.T) {
 			fill(t, l, p, 1, 1000)
 		}
 	}
+
 	large := stored(1, l.NextOffset(1), 1, 0, 600<<10)
 	if err := l.Append([]storage.Batch{large}); err != nil {
 		t.Fatal(err)
 	}
+
 	fill(t, l, 1, 1, 10)
 	flush(t, l)
 	bases, sizes := l.Values(1)
 	if len(sizes) != 6 || bases[0] != 0 {
 		t.Fatalf("values at %v of %v bytes; want four full ones, the large batch, the small one", bases, sizes)
 	}
+
 	for i, size := range sizes[:3] {
 		if size > 256<<10 || size < 240<<10 { // 256 KiB before the batches are shortened
 			t.Errorf("value %d has %d bytes", i, size)
 		}
 	}
+
 	if extra := sizes[4] - len(large.Raw); extra < -100 || extra > 100 { // Badger's figure is near, not exact
 		t.Errorf("the large batch shares a value: %v", sizes)
 	}
@@ -157,6 +165,7 @@ func TestValueMemory(t *testing.T) {
 		}
 		flush(t, l)
 	}
+
 	got, err := readAll(l, 1, 0)
 	if err != nil || !bytes.Equal(got, want) {
 		t.Errorf("read %d bytes, %v; want the %d that were written", len(got), err, len(want))
@@ -187,6 +196,7 @@ func TestDamage(t *testing.T) {
 			if err := damage(l, bytes.Clone(raw[0])); err != nil {
 				t.Fatal(err)
 			}
+
 			for from := range topic.Offset(2) {
 				out, next, n, err := l.Read(1, from, 1<<20, nil)
 				if !errors.Is(err, storage.ErrCorrupt) || len(out) != 0 || next != from || n != 0 {
@@ -194,6 +204,7 @@ func TestDamage(t *testing.T) {
 						err)
 				}
 			}
+
 			if _, err := l.OffsetAt(1, -1); !errors.Is(err, storage.ErrCorrupt) {
 				t.Errorf("offset by time: %v, want ErrCorrupt", err)
 			}
@@ -213,15 +224,18 @@ func TestOnlyTheDamagedBatchIsRefused(t *testing.T) {
 		if err := l.SetValue(1, 0, value); err != nil {
 			t.Fatal(err)
 		}
+
 		for i := range batches {
 			want := raw[i:]
 			if i <= bad {
 				want = raw[i:bad]
 			}
+
 			got, _, _, err := l.Read(1, topic.Offset(2*i), 1<<20, nil)
 			if !bytes.Equal(got, bytes.Join(want, nil)) || errors.Is(err, storage.ErrCorrupt) != (i == bad) {
 				t.Errorf("batch %d is damaged, read of %d: %d bytes, %v; want %d batches", bad, i, len(got), err, len(want))
 			}
+
 			unknown := i == bad || i == bad+1 // the damaged batch may have this time
 			at, err := l.OffsetAt(1, int64(i))
 			if errors.Is(err, storage.ErrCorrupt) != unknown || !unknown && at != topic.Offset(2*i) {
@@ -238,9 +252,11 @@ func TestGapAfterGoodValue(t *testing.T) {
 		fill(t, l, 1, 1, 100)
 		flush(t, l)
 	}
+
 	if err := l.DeleteValue(1, 2); err != nil {
 		t.Fatal(err)
 	}
+
 	_, next, n, err := l.Read(1, 0, 1<<20, nil)
 	if err != nil || next != 2 || n != 2 {
 		t.Fatalf("before the gap: next %d, %d records, %v", next, n, err)
@@ -275,11 +291,13 @@ func TestOpenEmpties(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	fill(t, l, 1, 5, 100)
 	flush(t, l)
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	l = open(t, storage.Options{Dir: dir, TailBytes: 1})
 	if bases, _ := l.Values(1); len(bases) != 0 || l.NextOffset(1) != 0 {
 		t.Errorf("found values at %v, end %d", bases, l.NextOffset(1))
@@ -287,6 +305,7 @@ func TestOpenEmpties(t *testing.T) {
 	if got := folders(t, dir); got != "1-1" {
 		t.Errorf("folders %s", got)
 	}
+
 	for _, d := range []string{dir, filepath.Join(dir, "segments", "0000000001-0000000001")} {
 		if info, err := os.Stat(d); err != nil || info.Mode().Perm() != 0o700 {
 			t.Errorf("%s: %v, %v; want mode 0700", d, info.Mode(), err)
@@ -303,6 +322,7 @@ func TestDrop(t *testing.T) {
 		!l.AddWaiter(&storage.Waiter{Partition: 2, Wake: wake}) {
 		t.Fatal("nothing to wait for")
 	}
+
 	for p := topic.PartitionID(1); p <= 3; p++ { // 2 never had a record, 3 was never heard of
 		l.DropPartition(p)
 		l.DropPartition(p)
@@ -313,6 +333,7 @@ func TestDrop(t *testing.T) {
 			t.Errorf("waiting for partition %d, which will never grow", p)
 		}
 	}
+
 	<-woken
 	<-woken
 	flush(t, l)
@@ -332,6 +353,7 @@ func TestWaiters(t *testing.T) {
 			t.Fatal("there is nothing yet")
 		}
 	}
+
 	var cancelled int
 	quiet := storage.Waiter{Partition: 1, Wake: func() { cancelled++ }}
 	l.AddWaiter(&quiet)
@@ -342,14 +364,17 @@ func TestWaiters(t *testing.T) {
 	if cancelled != 0 {
 		t.Error("a cancelled waiter was told")
 	}
+
 	if l.AddWaiter(&waiters[0]) {
 		t.Error("registered for a record that is there")
 	}
+
 	waiters[0].From = 4
 	told.Add(1)
 	if !l.AddWaiter(&waiters[0]) {
 		t.Error("not registered for the next record")
 	}
+
 	fill(t, l, 1, 1, 10)
 	told.Wait()
 }
@@ -364,6 +389,7 @@ func TestOffsetAt(t *testing.T) {
 				}
 			}
 		}
+
 		add(0, layout.stored)
 		flush(t, l)
 		add(layout.stored, layout.tail)

@@ -22,11 +22,13 @@ func (l *Log) merge(ctx context.Context, m *plan.Merge, inputs []*segment) error
 	if err != nil {
 		return err
 	}
+
 	if err = l.writeMerged(ctx, b, m, inputs); err == nil {
 		if err = l.replace(inputs, b.seg); err == nil {
 			return nil
 		}
 	}
+
 	err = fmt.Errorf("merge into segment %s: %w", m.Output, err)
 	switch {
 	case isShort(err), errors.Is(err, context.Canceled):
@@ -34,6 +36,7 @@ func (l *Log) merge(ctx context.Context, m *plan.Merge, inputs []*segment) error
 	case !errors.Is(err, ErrCorrupt) && !errors.Is(err, ErrIncomplete) && !errors.Is(err, errGone):
 		return errors.Join(err, b.seg.close()) // the MANIFEST may list it
 	}
+
 	l.options.Logger.Warn("segments were not merged", "error", err)
 	if !slices.ContainsFunc(inputs, func(s *segment) bool { return !l.set.has(s) || l.scrub.finding(s).damage != "" }) {
 		inputs[0].mergeFailed.Store(true) // the inputs are intact, so another attempt would end in the same way
@@ -65,6 +68,7 @@ func (l *Log) writeMerged(ctx context.Context, b *builder, m *plan.Merge, inputs
 	if err := l.copyBatches(ctx, b, m, inputs); err != nil {
 		return err
 	}
+
 	last := inputs[len(inputs)-1]
 	end := Rotation{Point: last.summary.Load().End, Version: last.summary.Load().Version}
 	if m.Checkpoint && last.summary.Load().Chunks > 0 {
@@ -77,6 +81,7 @@ func (l *Log) writeMerged(ctx context.Context, b *builder, m *plan.Merge, inputs
 		}
 		end.Checkpoint = slices.Values(chunks)
 	}
+
 	return l.seal(sealing{builder: b, rotation: end, from: inputs[0].summary.Load().From}, atOnce)
 }
 
@@ -108,6 +113,7 @@ func (l *Log) copyBatches(ctx context.Context, b *builder, m *plan.Merge, segmen
 			s.readWhole(s.summary.Load())
 		}
 	}
+
 	for _, id := range partitionsOf(segments) {
 		c.remover = nil
 		if list := m.Removals.Of(id); len(list) > 0 || len(segments) > 1 || m.EraseMs > 0 {
@@ -118,6 +124,7 @@ func (l *Log) copyBatches(ctx context.Context, b *builder, m *plan.Merge, segmen
 				c.remover.ExpiredMs = m.EraseMs
 			}
 		}
+
 		for _, s := range segments {
 			e, ok := s.extent(id)
 			if !ok || m.Low(id) >= e.Next {
@@ -130,12 +137,14 @@ func (l *Log) copyBatches(ctx context.Context, b *builder, m *plan.Merge, segmen
 				return err
 			}
 		}
+
 		if c.remover != nil {
 			if err := c.add(c.remover.Flush(nil)); err != nil {
 				return err
 			}
 		}
 	}
+
 	return c.flush()
 }
 
@@ -164,6 +173,7 @@ func (c *copier) extent(s *segment, e Extent, low topic.Offset) error {
 		return c.log.noteDamage(s, err)
 	}
 	defer s.leave()
+
 	for at := max(low, e.Base); at < e.Next; {
 		r := coldRead{part: e.Partition, from: at, next: at, end: e.Next, maxBytes: valueBytesMax,
 			publishers: s.publishers(), cipher: s.cipher()}
@@ -175,17 +185,21 @@ func (c *copier) extent(s *segment, e Extent, low topic.Offset) error {
 		if err != nil {
 			return fmt.Errorf("partition %d at %d, in segment %s: %w", e.Partition, at, s.name(), c.log.noteDamage(s, err))
 		}
+
 		if c.remover != nil {
 			if r.out, err = c.remover.Append(nil, r.out); err != nil {
 				return fmt.Errorf("partition %d at %d, in segment %s: %w: %w", e.Partition, at, s.name(), ErrCorrupt, err)
 			}
 		}
+
 		if err := c.add(r.out); err != nil {
 			return err
 		}
+
 		at = r.next
 		c.to.task.Yield()
 	}
+
 	return nil
 }
 
@@ -202,6 +216,7 @@ func (c *copier) add(raw []byte) error {
 		c.bytes += len(b.Raw)
 		raw = rest
 	}
+
 	if c.bytes < chunkBytesMin {
 		return nil
 	}

@@ -78,6 +78,7 @@ func TestDeleteWithoutRoom(t *testing.T) {
 	if _, err := os.Stat("/dev/full"); err != nil {
 		t.Skipf("needs /dev/full, on which every write fails: %v", err)
 	}
+
 	dir := t.TempDir()
 	l := open(t, storage.Options{Dir: dir, TailBytes: 1})
 	segmentsOf(t, l, 5, 10, 100, 1)
@@ -87,6 +88,7 @@ func TestDeleteWithoutRoom(t *testing.T) {
 	if err := l.Compact(t.Context()); !errors.Is(err, syscall.ENOSPC) || folders(t, dir) != "2-2 3-3 4-4 5-5 6-6" {
 		t.Errorf("folders %s, %v", folders(t, dir), err)
 	}
+
 	check(t, os.Remove(temporary))
 	compact(t, l)
 	if folders(t, dir) != "1-3.2 4-4 5-5 6-6" {
@@ -103,11 +105,13 @@ func TestManifestLost(t *testing.T) {
 	r.merge(1, 3, r.own)
 	good, err2 := os.ReadFile(name)
 	check(t, err, err2)
+
 	for _, text := range [][]byte{nil, good[:len(good)-1], outdated, summed([]byte{1, 0x92, 0, 0xc4, 0})} {
 		check(t, os.Remove(name))
 		if text != nil {
 			check(t, os.WriteFile(name, text, 0o600))
 		}
+
 		r.restart()
 		compact(t, r.own)
 		if got, err := readAll(r.own, 1, 0); err != nil || !bytes.Equal(got, r.want) {
@@ -117,6 +121,7 @@ func TestManifestLost(t *testing.T) {
 			t.Errorf("MANIFEST %x became %x, %v", text, got, err)
 		}
 	}
+
 	check(t, os.Remove(name), os.Remove(filepath.Join(r.dir, "segments", "0000000004-0000000004", "SEALED")))
 	r.restart()
 	compact(t, r.own)
@@ -137,6 +142,7 @@ func TestSort(t *testing.T) {
 		rotate(t, l, uint64(i+1), uint64(i+1))
 		flush(t, l)
 	}
+
 	before := l.Status()[1].Contents
 	check(t, l.Lead(t.Context(), storage.Keeping(l.PlanSort)))
 	after := l.Status()[1].Contents

@@ -45,6 +45,7 @@ func newMetrics(r prometheus.Registerer, l *Log) metrics {
 		func() float64 { return float64(l.Space().Free) })
 	gauge("waxwing_storage_guard_bytes", "Free space below which publishes are refused.",
 		func() float64 { return float64(l.Space().Guard) })
+
 	return metrics{
 		bytes:  counter("waxwing_storage_written_bytes_total", "Bytes written to Badger."),
 		values: counter("waxwing_storage_written_values_total", "Values written to Badger."),

@@ -52,8 +52,10 @@ func (l *Log) FindMissingRanges() bool {
 			break
 		}
 	}
+
 	l.repairs.mu.Lock()
 	defer l.repairs.mu.Unlock()
+
 	l.repairs.checked = true
 	l.repairs.missing = missing
 	l.compactor.wake()
@@ -67,12 +69,14 @@ func (l *Log) CheckCoverage(id topic.PartitionID, low, next topic.Offset) error 
 	if p := l.part(id); p != nil {
 		tail = p.inMemory() // read before the segments: batches that leave memory in the meantime are in a segment
 	}
+
 	t, _, list := l.index.partition(id)
 	if sealedEnd := max(t.end, t.low); low >= t.low && t.offsets == sealedEnd-t.low { // the sealed ones have no gap
 		low = min(max(low, sealedEnd), next)
 	} else {
 		list = l.set.segments()
 	}
+
 	if gap, missing := missingRange(list, PartitionRange{id, low, next}, tail); missing {
 		return missingError(id, gap)
 	}
@@ -111,10 +115,12 @@ func (l *Log) deleteStrays() error {
 	if !r.Complete {
 		return nil
 	}
+
 	h, _ := l.Head()
 	l.repairs.mu.Lock()
 	strays := slices.Clone(l.repairs.strays)
 	l.repairs.mu.Unlock()
+
 	for i, st := range slices.Backward(strays) {
 		if st.Last > h.Number || slices.ContainsFunc(r.Damaged, plan.ID{First: st.First, Last: st.Last}.Overlaps) {
 			continue
@@ -126,5 +132,6 @@ func (l *Log) deleteStrays() error {
 			return err
 		}
 	}
+
 	return nil
 }

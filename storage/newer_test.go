@@ -23,6 +23,7 @@ func TestNewerBatch(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var b batch.Batch
 	at := int64(0)
 	for ; ; at++ {
@@ -30,6 +31,7 @@ func TestNewerBatch(t *testing.T) {
 			break
 		}
 	}
+
 	b.Raw[0] ^= 0x40
 	flipIn(t, dir, first, "000001.vlog", at, 0x40)
 	table := crc32.MakeTable(crc32.Castagnoli)

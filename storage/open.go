@@ -39,16 +39,19 @@ func (o *openSegments) add(s *segment) {
 	s.used.Store(o.clock.Add(1))
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	type use struct {
 		*segment
 		at int64
 	}
+
 	uses := []use{{s, s.used.Load()}}
 	for _, other := range o.list {
 		if other != s {
 			uses = append(uses, use{other, other.used.Load()})
 		}
 	}
+
 	slices.SortFunc(uses[1:], func(a, b use) int { return cmp.Compare(b.at, a.at) })
 	o.list = make([]*segment, 0, len(uses))
 	mapped := int64(0)
@@ -97,6 +100,7 @@ func (o *openSegments) opener(s *segment, m *Summary, onError func(error)) func(
 		if err := checkFiles(s.dir, m); err != nil {
 			return nil, err
 		}
+
 		log := badgerLog{o.options.Logger.With("segment", filepath.Base(s.dir)), onError}
 		options := segmentOptions(s.dir, o.options.SegmentBytes, log)
 		options.ReadOnly = true

@@ -37,6 +37,7 @@ const usualBatchesMax = 16
 func (p *part) append(b *Batch, chunk uint64) ([]*Waiter, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.dropped {
 		return nil, fmt.Errorf("append to partition %d: %w", b.Partition, ErrClosed)
 	}
@@ -47,6 +48,7 @@ func (p *part) append(b *Batch, chunk uint64) ([]*Waiter, error) {
 	if p.tail == nil {
 		p.tail = make([]Batch, 0, p.usual+p.usual/4+1)
 	}
+
 	p.tail = append(p.tail, *b)
 	p.tail[len(p.tail)-1].chunk = chunk
 	p.end = b.End()
@@ -85,6 +87,7 @@ func (p *part) drop() []*Waiter {
 func (p *part) inTail(offset topic.Offset, maxBytes int, room []Batch) (bs []Batch, ok bool, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	switch {
 	case p.dropped:
 		return nil, true, ErrClosed
@@ -97,6 +100,7 @@ func (p *part) inTail(offset topic.Offset, maxBytes int, room []Batch) (bs []Bat
 	case len(p.tail) == 0 || offset < p.tail[0].Base || offset < min(p.removed, p.stored):
 		return nil, false, nil
 	}
+
 	i := sort.Search(len(p.tail), func(i int) bool { return p.tail[i].End() > offset })
 	for size := 0; i < len(p.tail) && (len(room) == 0 || size+len(p.tail[i].Raw) <= maxBytes); i++ {
 		size += len(p.tail[i].Raw)
@@ -116,15 +120,18 @@ func (p *part) wrote(end topic.Offset) {
 func (p *part) evict(end topic.Offset, wanted int64) (freed int64, all bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	n := 0
 	for ; n < len(p.tail) && p.tail[n].Base < end && freed < wanted; n++ {
 		freed += int64(len(p.tail[n].Raw))
 	}
+
 	if n == len(p.tail) {
 		p.tail = nil
 		p.usual = int32(min(n, usualBatchesMax))
 		return freed, true
 	}
+
 	p.tail = slices.Delete(p.tail, 0, n)
 	if cap(p.tail) > 16*len(p.tail) {
 		p.tail = slices.Clone(p.tail)

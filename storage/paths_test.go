@@ -91,17 +91,20 @@ func TestOpenSegmentsAreBounded(t *testing.T) {
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	l = open(t, storage.Options{Dir: dir, TailBytes: 1})
 	l.KeepOpen(most)
 	if err := l.RestorePartition(1, 0, n*10); err != nil {
 		t.Fatal(err)
 	}
+
 	at := func(batch int) {
 		out, _, _, err := l.Read(1, topic.Offset(2*batch), 1, nil)
 		if err != nil || !bytes.Equal(out, want[batch]) {
 			t.Errorf("batch %d: %v", batch, err)
 		}
 	}
+
 	for round := range 3 {
 		for batch := range want {
 			at((batch*7 + round) % len(want))
@@ -110,6 +113,7 @@ func TestOpenSegmentsAreBounded(t *testing.T) {
 			}
 		}
 	}
+
 	var readers sync.WaitGroup
 	for r := range 6 {
 		readers.Go(func() {
@@ -118,6 +122,7 @@ func TestOpenSegmentsAreBounded(t *testing.T) {
 			}
 		})
 	}
+
 	readers.Wait()
 	at(0)
 	at(len(want) - 1)

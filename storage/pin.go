@@ -42,6 +42,7 @@ func (p *Pin) Release() {
 		t := &p.log.pins
 		t.mu.Lock()
 		defer t.mu.Unlock()
+
 		for _, s := range p.segments {
 			t.count[s.ID]--
 			if t.count[s.ID] == 0 {
@@ -118,6 +119,7 @@ func (l *Log) forCopy(name string) *segment {
 func (l *Log) sweep() error {
 	l.pins.sweeping.Lock()
 	defer l.pins.sweeping.Unlock()
+
 	task := l.scheduler.Task(nil)
 	for s := l.pins.takeUnpinned(); s != nil; s = l.pins.takeUnpinned() {
 		task.Yield()
@@ -130,5 +132,6 @@ func (l *Log) sweep() error {
 		}
 		l.metrics.deleted.Inc()
 	}
+
 	return nil
 }

@@ -42,11 +42,13 @@ func Placeholders(head *snapshot.Head, segments []SnapshotSegment,
 			return nil, fmt.Errorf("segment %s: %w", s.ID, inSnapshot(err))
 		}
 	}
+
 	last := *summaries[len(segments)-1]
 	for i, s := range segments {
 		if !s.Lost {
 			continue
 		}
+
 		m := &Summary{ID: s.ID, From: head.Segments[i].From, Version: last.Version,
 			End: LogPosition{Index: head.Segments[i].Index, Term: last.End.Term}}
 		if i == len(segments)-1 {
@@ -55,12 +57,14 @@ func Placeholders(head *snapshot.Head, segments []SnapshotSegment,
 		}
 		summaries[i], out[i] = m, &Placeholder{Chunks: []snapshot.Chunk{{Kind: snapshot.KindSegment}}}
 	}
+
 	byID := func(a, b PartitionRange) int { return cmp.Compare(a.Partition, b.Partition) }
 	for _, p := range slices.SortedFunc(slices.Values(partitions), byID) {
 		if err := fillPartition(p, summaries, out); err != nil {
 			return nil, inSnapshot(err)
 		}
 	}
+
 	for i, p := range out {
 		p.Chunks[0].Payload = summaries[i].append(nil)
 	}
@@ -81,18 +85,22 @@ func fillPartition(p PartitionRange, summaries []*Summary, out map[int]*Placehol
 		} else if !ok {
 			e, ok = summaries[i].Extents.Find(p.Partition)
 		}
+
 		if !ok {
 			continue
 		}
+
 		if lost >= 0 && next < e.Base {
 			if err := out[lost].add(summaries[lost], PartitionRange{p.Partition, next, e.Base}, timeMs); err != nil {
 				return err
 			}
 		}
+
 		next = max(next, e.Next)
 		timeMs = e.LastMs
 		lost = -1
 	}
+
 	return nil
 }
 
@@ -110,5 +118,6 @@ func (p *Placeholder) add(m *Summary, r PartitionRange, timeMs int64) error {
 		}
 		p.Chunks = append(p.Chunks, snapshot.ValueChunk(r.Partition, base, value))
 	}
+
 	return nil
 }

@@ -22,6 +22,7 @@ func (l *Log) replica() *replica {
 	if layout == nil {
 		return r
 	}
+
 	h, _ := l.Head()
 	r.Layout, r.Old, r.Complete = *layout, plan.Old(h.Number), l.repairs.isComplete()
 	r.Usage = func(id plan.ID) plan.Usage { return l.index.usage(r.segments[id]) }
@@ -32,12 +33,14 @@ func (l *Log) replica() *replica {
 		if f.held {
 			r.Old = min(r.Old, plan.Old(s.Last))
 		}
+
 		if f.damage != "" {
 			r.Damaged = append(r.Damaged, s.ID)
 		} else if s.mergeFailed.Load() {
 			r.Failed = append(r.Failed, s.ID)
 		}
 	}
+
 	return r
 }
 
@@ -57,6 +60,7 @@ func (l *Log) planner(expiring Expiring) *replica {
 	if expiring == nil {
 		return r
 	}
+
 	r.Expiring = func(id plan.ID) bool {
 		var goes, stays uint64
 		r.segments[id].each(func(e Extent) {
@@ -68,6 +72,7 @@ func (l *Log) planner(expiring Expiring) *replica {
 		})
 		return goes > stays
 	}
+
 	return r
 }
 
@@ -128,6 +133,7 @@ func (l *Log) withLows(r *replica, m *plan.Merge) *plan.Merge {
 	if m == nil || len(m.Inputs) == 0 {
 		return m
 	}
+
 	inputs := r.segmentsOf(m.Inputs)
 	lows := map[topic.PartitionID]topic.Offset{}
 	for _, s := range inputs {
@@ -137,15 +143,18 @@ func (l *Log) withLows(r *replica, m *plan.Merge) *plan.Merge {
 			}
 		})
 	}
+
 	for _, id := range slices.Sorted(maps.Keys(lows))[:min(len(lows), plan.LowsMax)] {
 		m.Lows = append(m.Lows, plan.Low{Partition: id, Offset: lows[id]})
 	}
+
 	if len(lows) > plan.LowsMax && len(inputs) > 1 { // the output could be too large: trim one segment at a time
 		i := slices.IndexFunc(inputs, func(s *segment) bool { u := l.index.usage(s); return u.Live < u.Bytes })
 		if i >= 0 && r.Mergeable(m.Inputs[i]) {
 			return l.withLows(r, r.MergeOf(m.Inputs[i:i+1]))
 		}
 	}
+
 	if roomFor(l.options.Dir, openBytes(l.options.SegmentBytes, ballastBytes)+l.mergeRoom(m, inputs)) != nil {
 		return nil
 	}

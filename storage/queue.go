@@ -52,6 +52,7 @@ func (q *queue) wait() error {
 func (q *queue) put(parts []*part, bs []Batch) (waiters []*Waiter, bytes int64, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	prefetchLocked(parts)
 	for i, p := range parts {
 		var more []*Waiter
@@ -61,6 +62,7 @@ func (q *queue) put(parts []*part, bs []Batch) (waiters []*Waiter, bytes int64, 
 		waiters = append(waiters, more...)
 		bytes += int64(len(bs[i].Raw))
 	}
+
 	q.bytes.Add(bytes)
 	q.cache.bytes += bytes
 	if q.isDueLocked() {
@@ -119,15 +121,18 @@ func (q *queue) putRotation(c *queuedRotation) {
 func (q *queue) take(early bool) (c chunk) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	if len(q.chunks) == 0 || !early && !q.isDueLocked() {
 		return chunk{}
 	}
+
 	c = q.chunks[0]
 	q.chunks[0] = chunk{}
 	q.chunks = q.chunks[1:]
 	if len(q.chunks) == 0 {
 		q.chunks = nil
 	}
+
 	q.room.Broadcast()
 	return c
 }

@@ -24,6 +24,7 @@ func (l *Log) Read(id topic.PartitionID, from topic.Offset, maxBytes int, dst []
 	if p == nil {
 		p = &part{id: id} // nothing was appended yet
 	}
+
 	var room [16]Batch
 	bs, hot, err := p.inTail(from, maxBytes, room[:0])
 	if err != nil {
@@ -33,6 +34,7 @@ func (l *Log) Read(id topic.PartitionID, from topic.Offset, maxBytes int, dst []
 		l.metrics.cold()
 		return l.readCold(id, from, maxBytes, dst)
 	}
+
 	next = from
 	for i := range bs {
 		dst = append(dst, bs[i].Raw...)
@@ -65,6 +67,7 @@ func (l *Log) readCold(id topic.PartitionID, from topic.Offset, maxBytes int, ds
 		return dst, from, 0, err
 	}
 	defer s.leave()
+
 	r := coldRead{part: id, from: from, next: from, end: extent.Next, maxBytes: maxBytes, out: dst, start: len(dst),
 		publishers: s.publishers(), cipher: s.cipher()}
 	err = guarded(s.markCorrupt, func() error {
@@ -72,12 +75,14 @@ func (l *Log) readCold(id topic.PartitionID, from topic.Offset, maxBytes int, ds
 		defer txn.Discard()
 		return r.run(txn)
 	})
+
 	if err = cmp.Or(r.damage, err); err != nil {
 		err = fmt.Errorf("read partition %d at %d, in segment %s: %w", id, r.next, s.name(), l.noteDamage(s, err))
 		if r.records == 0 { // else the next read reports it
 			return dst, from, 0, err
 		}
 	}
+
 	if maxBytes > 0 { // else it is a step of a search, and no reason to read ahead
 		s.readSome(len(r.out) - r.start)
 	}
@@ -92,6 +97,7 @@ func (l *Log) enter(id topic.PartitionID, offset topic.Offset) (*segment, *badge
 		if s == nil {
 			return nil, nil, Extent{}, l.missing(id, offset)
 		}
+
 		db, err := s.enter()
 		if errors.Is(err, errGone) {
 			if now, _ := l.set.find(id, offset); now == s {
@@ -99,6 +105,7 @@ func (l *Log) enter(id topic.PartitionID, offset topic.Offset) (*segment, *badge
 			}
 			continue
 		}
+
 		if err != nil {
 			return nil, nil, Extent{}, fmt.Errorf("read partition %d at %d: %w", id, offset, l.noteDamage(s, err))
 		}
@@ -145,6 +152,7 @@ func (r *coldRead) run(txn *badger.Txn) error {
 		}); err != nil {
 			return err
 		}
+
 		if r.full || r.next >= r.end {
 			return nil
 		}
@@ -153,6 +161,7 @@ func (r *coldRead) run(txn *badger.Txn) error {
 		}
 		item, err = txn.Get(key(r.part, r.next))
 	}
+
 	if errors.Is(err, badger.ErrKeyNotFound) {
 		return fmt.Errorf("%w: no value contains this offset", ErrCorrupt)
 	}
@@ -164,6 +173,7 @@ func (r *coldRead) collect(value []byte) error {
 	if len(value) == 0 {
 		return fmt.Errorf("%w: empty value", ErrCorrupt)
 	}
+
 	for b := &r.batch; len(value) > 0; {
 		rest, err := r.publishers.Parse(value, b)
 		value = rest
@@ -174,6 +184,7 @@ func (r *coldRead) collect(value []byte) error {
 			}
 			continue // from may be in a later batch; docs/decisions/0420 says why only the length leads there
 		}
+
 		if b.End() <= r.from {
 			continue
 		}
@@ -184,6 +195,7 @@ func (r *coldRead) collect(value []byte) error {
 			r.full = true
 			return nil
 		}
+
 		r.out = append(r.out, b.Raw...)
 		r.next = b.End()
 		r.records += b.Count
@@ -192,6 +204,7 @@ func (r *coldRead) collect(value []byte) error {
 			return nil
 		}
 	}
+
 	return nil
 }
 
@@ -201,6 +214,7 @@ func find(txn *badger.Txn, p topic.PartitionID, offset topic.Offset) (*badger.It
 	if !errors.Is(err, badger.ErrKeyNotFound) {
 		return item, err
 	}
+
 	o := badger.IteratorOptions{Reverse: true, PrefetchValues: false, Prefix: key(p, 0)[:8]}
 	it := txn.NewIterator(o)
 	it.Seek(key(p, offset))
@@ -208,6 +222,7 @@ func find(txn *badger.Txn, p topic.PartitionID, offset topic.Offset) (*badger.It
 		it.Close()
 		return nil, badger.ErrKeyNotFound
 	}
+
 	base := baseOf(it.Item().Key())
 	it.Close()
 	return txn.Get(key(p, base))

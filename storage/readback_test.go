@@ -26,11 +26,13 @@ func TestSealReadsBack(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer l.Close()
+
 			raws := fill(t, l, 1, 1, 900)
 			flush(t, l)
 			if err := damage(l, append([]byte(nil), raws[0]...)); err != nil {
 				t.Fatal(err)
 			}
+
 			rotate(t, l, 1, 50)
 			if err := l.Flush(); !errors.Is(err, storage.ErrCorrupt) || failed != 1 {
 				t.Errorf("sealed with %v, %d reports; want ErrCorrupt", err, failed)

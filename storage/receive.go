@@ -120,22 +120,27 @@ func (r *Receiver) Begin(sealed []byte, restart bool) error {
 	if err := checkOffered(m); err != nil {
 		return fmt.Errorf("receive segment %s: %w", r.want.Name(), err)
 	}
+
 	had, err := os.ReadFile(filepath.Join(r.dir, sourceFile))
 	if err == nil && !bytes.Equal(had, sealed) && !restart {
 		return fmt.Errorf("receive segment %s: %w", r.want.Name(), ErrOtherSource)
 	}
+
 	if err != nil || !bytes.Equal(had, sealed) {
 		if err := r.fresh(); err != nil {
 			return fmt.Errorf("receive segment %s: %w", r.want.Name(), err)
 		}
 	}
+
 	missing := m.diskBytes()
 	for _, f := range m.Files {
 		missing -= r.have(f)
 	}
+
 	if err := roomFor(r.log.options.Dir, uint64(missing)+r.log.receiveSpare()); err != nil {
 		return fmt.Errorf("receive segment %s: %w", r.want.Name(), err)
 	}
+
 	r.m = m
 	return failpoint.Step("install.begin", func() error {
 		return errors.Join(durable.WriteFile(filepath.Join(r.dir, sourceFile), sealed), durable.SyncDir(r.dir),
@@ -211,6 +216,7 @@ func (r *Receiver) Write(ctx context.Context, name string, offset int64, b []byt
 	if err := r.limit.WaitN(ctx, min(len(b), receiveBurst)); err != nil {
 		return err
 	}
+
 	err := failpoint.Step("install.write", func() error {
 		if err := r.switchTo(name); err != nil {
 			return err
@@ -221,6 +227,7 @@ func (r *Receiver) Write(ctx context.Context, name string, offset int64, b []byt
 	if err != nil {
 		return fmt.Errorf("receive segment %s: %w", r.want.Name(), err)
 	}
+
 	r.log.metrics.received.Add(float64(len(b)))
 	r.dirty += int64(len(b))
 	if r.dirty >= receiveSyncBytes {
@@ -269,6 +276,7 @@ func (r *Receiver) Finish(ctx context.Context) error {
 	if err == nil || ctx.Err() != nil {
 		return err
 	}
+
 	if errors.Is(err, ErrCorrupt) {
 		err = fmt.Errorf("%w: %w", ErrWrongSegment, err)
 	}
@@ -312,10 +320,12 @@ func (l *Log) ReadFile(segment, name string, offset int64, b []byte) (n int, siz
 	if f := l.scrub.finding(s); f.damage != "" {
 		return 0, 0, fmt.Errorf("segment %s: %w: %s", segment, ErrKnownCorrupt, f.damage)
 	}
+
 	known := slices.ContainsFunc(s.summary.Load().Files, func(f File) bool { return f.Name == name })
 	if !known && name != summaryFile || offset < 0 {
 		return 0, 0, fmt.Errorf("segment %s, file %q at %d: %w", segment, name, offset, ErrNoFile)
 	}
+
 	f, err := os.Open(filepath.Join(s.dir, name))
 	if err != nil {
 		if !l.set.has(s) {
@@ -324,10 +334,12 @@ func (l *Log) ReadFile(segment, name string, offset int64, b []byte) (n int, siz
 		return 0, 0, asDamage(err)
 	}
 	defer f.Close()
+
 	info, err := f.Stat()
 	if err != nil {
 		return 0, 0, asDamage(err)
 	}
+
 	n, err = f.ReadAt(b, offset)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return 0, 0, fmt.Errorf("segment %s, file %s: %w", segment, name, asDamage(err))

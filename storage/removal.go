@@ -43,10 +43,12 @@ func (l *Log) HasMerged(merges uint64) bool {
 	if merges == 0 {
 		return true
 	}
+
 	edits := l.compactor.edits.Load()
 	if known := l.compactor.merged.Load(); known != nil && known.edits == edits && merges <= known.merges {
 		return true
 	}
+
 	r := l.replica()
 	done := r.Layout.Generation
 	pending, lacking := r.Pending()
@@ -55,11 +57,13 @@ func (l *Log) HasMerged(merges uint64) bool {
 	} else if len(pending) > 0 {
 		done = pending[0].Output.Generation - 1
 	}
+
 	for _, id := range r.Sealed { // where the node has no older segment, readers meet the damage
 		if slices.ContainsFunc(lacking, id.Overlaps) {
 			done = min(done, id.Generation)
 		}
 	}
+
 	l.compactor.merged.Store(&mergedState{done, edits})
 	return merges <= done
 }
@@ -79,6 +83,7 @@ func (l *Log) PlanRemoval(segment uint64, list plan.Removals, tombstones bool) (
 	case i < 0 || !r.Mergeable(r.Sealed[i]) || tombstones && len(lacking) > 0:
 		return nil, errors.New("the segment was deleted, or a segment must be repaired first")
 	}
+
 	m := r.MergeOf(r.Sealed[i : i+1])
 	m.Removals = list
 	m.Tombstones = tombstones

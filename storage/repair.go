@@ -47,6 +47,7 @@ func (l *Log) Repairs(li *Listing, inputs bool) (list []*Repair) {
 	for _, e := range li.Segments {
 		other = append(other, e.ID)
 	}
+
 	for _, ids := range own.Repairs(other, inputs) {
 		r := &Repair{log: l, planned: planned, routine: l.repairs.missingRecords() == nil}
 		for _, id := range ids {
@@ -55,6 +56,7 @@ func (l *Log) Repairs(li *Listing, inputs bool) (list []*Repair) {
 		}
 		list = append(list, r)
 	}
+
 	return list
 }
 
@@ -92,6 +94,7 @@ func (r *Repair) CheckFits(sealed [][]byte) error {
 		if err != nil {
 			return err
 		}
+
 		for _, s := range sealedOf(r.log.set.segments()) {
 			if own := listed(s.summary.Load()); !own.fits(r.want[i]) {
 				return fmt.Errorf("segment %s (entries %d to %d, digest %s) beside %s here (entries %d to %d, digest %s): %w",
@@ -100,6 +103,7 @@ func (r *Repair) CheckFits(sealed [][]byte) error {
 		}
 		add = append(add, newSealed("", m))
 	}
+
 	return r.log.checkReplacement(r.log.overlapped(add), add)
 }
 
@@ -130,10 +134,12 @@ func (r *Repair) Swap() error {
 		return ErrTryLater
 	}
 	defer l.repairs.swapping.Unlock()
+
 	add, err := l.segmentsFor(r.want, func(e *ListedSegment) *segment { return l.received(repairDir, e) })
 	if err != nil {
 		return err
 	}
+
 	err = l.withFolders(add, func() error { return r.replace(add) })
 	if err == nil {
 		if !r.routine {
@@ -144,6 +150,7 @@ func (r *Repair) Swap() error {
 		err = fmt.Errorf("%w: repair of segment %s: %w", ErrFailed, add[0].ID, err)
 		l.fail(err)
 	}
+
 	return err
 }
 

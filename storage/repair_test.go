@@ -108,6 +108,7 @@ func (r *replicas) repair() (done int, err error) {
 	if !ok {
 		r.t.Fatal("nothing is sealed")
 	}
+
 	for _, repair := range append(r.own.Repairs(li, false), r.own.Repairs(li, true)...) {
 		if err := r.give(repair); err != nil {
 			return done, err
@@ -128,9 +129,11 @@ func (r *replicas) give(repair *storage.Repair) error {
 		}
 		sealed = append(sealed, text)
 	}
+
 	if err := repair.CheckFits(sealed); err != nil {
 		return err
 	}
+
 	for i, w := range repair.Want() {
 		if repair.Received(w) {
 			continue
@@ -139,6 +142,7 @@ func (r *replicas) give(repair *storage.Repair) error {
 			return err
 		}
 	}
+
 	return repair.Swap()
 }
 
@@ -162,11 +166,13 @@ func receive(t *testing.T, to *storage.Receiver, from *storage.Log, segment stri
 	if err := to.Begin(sealed, true); err != nil {
 		return err
 	}
+
 	for {
 		name, offset, _, more := to.Next()
 		if !more {
 			return to.Finish(t.Context())
 		}
+
 		all, err := fileOf(from, segment, name)
 		if err != nil {
 			return err
@@ -203,6 +209,7 @@ func (r *replicas) right(segments string) {
 		if got := strings.Join(sealedNames(r.own), " "); segments != "" && got != segments {
 			r.t.Errorf("segments%s: %s, want %s", when, got, segments)
 		}
+
 		if err := storage.Verify(r.t.Context(), r.dir, nil, func(s storage.SegmentStatus) {
 			if s.Error != "" {
 				r.t.Errorf("%+v%s", s, when)
@@ -210,10 +217,12 @@ func (r *replicas) right(segments string) {
 		}); err != nil {
 			r.t.Error(err)
 		}
+
 		if err := r.own.DeleteUnusedRepairs(); err != nil {
 			r.t.Error(err)
 		}
 	}
+
 	left, err := os.ReadDir(filepath.Join(r.dir, "segments"))
 	if err != nil || len(left) != len(r.own.Status()) {
 		r.t.Errorf("%d folders for %d segments, %v", len(left), len(r.own.Status()), err)
@@ -229,11 +238,13 @@ func TestRepairSame(t *testing.T) {
 	if n, err := r.repair(); n != 2 || err != nil {
 		t.Fatalf("%d repairs, %v", n, err)
 	}
+
 	reader()
 	r.right("1-1 2-2 3-3 4-4 5-5 6-6")
 	if words := checkpointOf(t, r.own); !slices.Equal(words, []string{"state at", "600"}) {
 		t.Errorf("checkpoint %q", words)
 	}
+
 	r.damage("0000000002-0000000002_1")
 	if n, err := r.repair(); n != 1 || err != nil {
 		t.Fatalf("again: %d repairs, %v", n, err)
@@ -248,6 +259,7 @@ func readersOf(t *testing.T, l *storage.Log) (end func()) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	go func() {
 		for {
 			select {
@@ -262,6 +274,7 @@ func readersOf(t *testing.T, l *storage.Log) (end func()) {
 			}
 		}
 	}()
+
 	return func() {
 		t.Helper()
 		close(stop)
@@ -329,12 +342,14 @@ func TestRepairMissing(t *testing.T) {
 			if name != "SEALED" {
 				lane.Need(t, 2, "D-03")
 			}
+
 			r := newReplicas(t)
 			for _, n := range []string{"0000000002-0000000002", "0000000004-0000000004"} {
 				if err := harm(filepath.Join(r.dir, "segments", n)); err != nil {
 					t.Fatal(err)
 				}
 			}
+
 			r.restart()
 			if !r.own.NeedsRepair() || !errors.Is(r.own.CheckSegments(), storage.ErrCorrupt) {
 				t.Errorf("damage: %v", r.own.CheckSegments())
@@ -342,12 +357,14 @@ func TestRepairMissing(t *testing.T) {
 			if _, _, _, err := r.own.Read(1, 25, 1, nil); !errors.Is(err, storage.ErrCorrupt) {
 				t.Errorf("read of a missing record: %v", err)
 			}
+
 			listed := 0
 			for _, s := range r.own.Status() {
 				if s.State == storage.StateCorrupt {
 					listed++
 				}
 			}
+
 			if want := map[string]int{"SEALED": 2}[name]; listed != want || r.own.ScrubStatus().Damaged != want {
 				t.Errorf("%d are listed as damaged, want %d", listed, want)
 			}
@@ -407,6 +424,7 @@ func TestRepairRefused(t *testing.T) {
 			if !r.own.NeedsRepair() {
 				t.Error("it is whole again")
 			}
+
 			if name == "trimmed there" { // and then here, too
 				r.own.Trim(1, 35)
 				if n, err := r.repair(); n != 1 || err != nil {
@@ -427,6 +445,7 @@ func TestRepairHeld(t *testing.T) {
 	if _, err := r.repair(); !errors.Is(err, storage.ErrTryLater) {
 		t.Errorf("a repair while a backup starts: %v", err)
 	}
+
 	e := exported(t, r.own, 6)
 	resume()
 	pin := r.own.Pin()
@@ -438,9 +457,11 @@ func TestRepairHeld(t *testing.T) {
 	if _, _, err := verified(t, e); err != nil {
 		t.Errorf("an export that was open before the repair: %v", err)
 	}
+
 	if before || !pin.Repaired() {
 		t.Errorf("the pin says repaired: %t, then %t", before, pin.Repaired())
 	}
+
 	pin.Release()
 	e.Close()
 	compact(t, r.own)
@@ -460,6 +481,7 @@ func TestC03RepairSteps(t *testing.T) {
 					if merged != "own is merged" || step != "manifest.rename" || action != failpoint.ErrorDone {
 						lane.Third(t, i+j+k, "C-03")
 					}
+
 					r := newReplicas(t)
 					mergedCases[merged].prepare(r)
 					r.fail = true
@@ -473,6 +495,7 @@ func TestC03RepairSteps(t *testing.T) {
 						errors.Is(err, storage.ErrFailed) {
 						t.Errorf("%v", err)
 					}
+
 					r.fail = false
 					r.restart()
 					for at := range topic.Offset(120) {
@@ -482,11 +505,13 @@ func TestC03RepairSteps(t *testing.T) {
 							t.Errorf("record %d: %d bytes, %v", at, len(got), err)
 						}
 					}
+
 					for _, s := range r.own.Status() {
 						if _, err := r.own.VerifySegment(t.Context(), s.Name, 0); err != nil {
 							t.Error(err)
 						}
 					}
+
 					if _, err := r.repair(); err != nil {
 						t.Fatal(err)
 					}
@@ -507,6 +532,7 @@ func TestInstallKeepsExport(t *testing.T) {
 	if err := errors.Join(r.other.ApplyMerge(r.other.PlanRun(1, 3)), r.other.Compact(t.Context())); err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, stop := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- r.own.Run(ctx) }()
@@ -516,16 +542,19 @@ func TestInstallKeepsExport(t *testing.T) {
 			t.Error(err)
 		}
 	}()
+
 	e := exported(t, r.own, 6)
 	begun := make([]byte, 1000)
 	if _, err := io.ReadFull(e, begun); err != nil {
 		t.Fatal(err)
 	}
+
 	li, _ := r.other.Listing()
 	lacking := r.own.MissingSegments(li)
 	if len(lacking) != 2 {
 		t.Fatalf("%d are lacking", len(lacking))
 	}
+
 	for _, w := range lacking {
 		sealed, err := fileOf(r.other, w.Name(), storage.SealedFile)
 		if err != nil {
@@ -535,6 +564,7 @@ func TestInstallKeepsExport(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	state := func(chunks iter.Seq2[[]byte, error]) ([]storage.PartitionRange, error) {
 		for _, err := range chunks {
 			if err != nil {
@@ -543,9 +573,11 @@ func TestInstallKeepsExport(t *testing.T) {
 		}
 		return []storage.PartitionRange{{Partition: 1, Next: 140}}, nil // the trim came after the checkpoint
 	}
+
 	if err := r.own.Install(li, state); !errors.Is(err, storage.ErrCorrupt) {
 		t.Fatalf("install from a log that may have lost records: %v", err)
 	}
+
 	r.other.FindMissingRanges()
 	li, _ = r.other.Listing()
 	if err := r.own.Install(li, state); err != nil || r.own.LowOffset(1) != 34 {
@@ -557,6 +589,7 @@ func TestInstallKeepsExport(t *testing.T) {
 	if c, _, err := verified(t, io.MultiReader(bytes.NewReader(begun), e)); err != nil || c == nil {
 		t.Errorf("the export that was open before: %v", err)
 	}
+
 	e.Close()
 	compact(t, r.own)
 	for _, name := range []string{"0000000001-0000000001", "0000000002-0000000002", "0000000003-0000000003"} {
@@ -564,6 +597,7 @@ func TestInstallKeepsExport(t *testing.T) {
 			t.Errorf("segment %s is still there: %v", name, err)
 		}
 	}
+
 	if got, err := readAll(r.own, 1, 120); err != nil || len(got) < 10*1000 {
 		t.Errorf("%d bytes, %v", len(got), err)
 	}
@@ -583,6 +617,7 @@ func (r *replicas) installMerged() {
 		sealed, err := fileOf(r.other, w.Name(), storage.SealedFile)
 		check(t, err, receive(t, r.own.Receive(w), r.other, w.Name(), sealed))
 	}
+
 	ctx, stop := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- r.own.Run(ctx) }()
@@ -606,6 +641,7 @@ func TestRepairAfterInstall(t *testing.T) {
 	if err := repair.Swap(); !errors.Is(err, storage.ErrTryLater) {
 		t.Errorf("swap: %v", err)
 	}
+
 	if got := strings.Join(sealedNames(r.own), " "); got != "1-1 2-2.1 3-3 4-4 5-5 6-6 7-7" {
 		t.Errorf("segments %s", got)
 	}

@@ -31,6 +31,7 @@ func (l *Log) LowOffsetByAge(id topic.PartitionID, beforeMs int64) (cut topic.Of
 	if p == nil {
 		return 0, nil
 	}
+
 	low, end := p.bounds()
 	_, sealed, unsealed := l.index.partition(id)
 	for e := range extentsIn(id, withoutOld(sealed, id, beforeMs), unsealed) {
@@ -48,6 +49,7 @@ func (l *Log) LowOffsetByAge(id topic.PartitionID, beforeMs int64) (cut topic.Of
 			return cut, err
 		}
 	}
+
 	if low, first, found := p.searchTail(beforeMs); found && first > low { // the remaining records are only in memory
 		cut = max(cut, min(first, end))
 	}
@@ -76,16 +78,19 @@ func (l *Log) LowOffsetBySize(id topic.PartitionID, keep uint64) (topic.Offset, 
 	if p == nil {
 		return 0, nil
 	}
+
 	t, sealed, unsealed := l.index.partition(id)
 	low, end := p.bounds()
 	stored := max(low, t.end)
 	for e := range extentsIn(id, unsealed) {
 		stored = max(stored, e.Next)
 	}
+
 	left, at := p.newest(stored, keep)
 	if left == 0 && at > stored {
 		return min(at, end), nil
 	}
+
 	within := func(s *segment, e Extent, keep uint64) (topic.Offset, error) {
 		at, err := l.boundary(p, s, boundaryQuery{s.ID, e, keep})
 		if at <= low {
@@ -93,6 +98,7 @@ func (l *Log) LowOffsetBySize(id topic.PartitionID, keep uint64) (topic.Offset, 
 		}
 		return at, err
 	}
+
 	for _, s := range slices.Backward(unsealed) {
 		if e, ok := s.extent(id); ok && e.Next > low && e.Bytes > left {
 			return within(s, e, left)
@@ -100,6 +106,7 @@ func (l *Log) LowOffsetBySize(id topic.PartitionID, keep uint64) (topic.Offset, 
 			left -= e.Bytes
 		}
 	}
+
 	later := t.bytes
 	for e, s := range extentsIn(id, sealed) { // from the oldest on, because few bytes are too many
 		_, bytes := e.readable(t.low)
@@ -111,6 +118,7 @@ func (l *Log) LowOffsetBySize(id topic.PartitionID, keep uint64) (topic.Offset, 
 		}
 		break
 	}
+
 	return 0, nil
 }
 
@@ -134,6 +142,7 @@ func (l *Log) PartitionBytes(id topic.PartitionID) uint64 {
 	if p == nil {
 		return 0
 	}
+
 	t, _, unsealed := l.index.partition(id)
 	bytes := t.bytes
 	stored := max(t.low, t.end)
@@ -143,6 +152,7 @@ func (l *Log) PartitionBytes(id topic.PartitionID) uint64 {
 			stored = e.Next
 		}
 	}
+
 	const all = 1 << 62
 	left, _ := p.newest(stored, all)
 	return bytes + all - left
@@ -201,6 +211,7 @@ func (l *Log) boundary(p *part, s *segment, q boundaryQuery) (at topic.Offset, e
 	if last := p.boundary.Load(); last != nil && last.boundaryQuery == q {
 		return last.at, nil
 	}
+
 	e, keep := q.extent, q.keep
 	db, err := s.enter()
 	if errors.Is(err, errGone) {
@@ -210,6 +221,7 @@ func (l *Log) boundary(p *part, s *segment, q boundaryQuery) (at topic.Offset, e
 		return 0, l.noteDamage(s, err)
 	}
 	defer s.leave()
+
 	at = e.Next
 	err = s.view(db, func(txn *badger.Txn) error {
 		it := txn.NewIterator(badger.IteratorOptions{Reverse: true, Prefix: key(e.Partition, 0)[:8]})

@@ -51,11 +51,13 @@ func TestDeadSegmentsGo(t *testing.T) {
 	if err := l.CheckCoverage(2, 0, 100); err != nil {
 		t.Errorf("a segment went although partition 2 is readable: %v", err)
 	}
+
 	l.DropPartition(2)
 	compact(t, l)
 	if got := fmt.Sprint(names(l)); got != "[0000000004-0000000004 0000000005-0000000005 0000000006-0000000006]" {
 		t.Errorf("segments %s", got)
 	}
+
 	left, err := os.ReadDir(filepath.Join(dir, "segments"))
 	if err != nil || len(left) != 3 {
 		t.Errorf("%d folders, %v", len(left), err)
@@ -83,6 +85,7 @@ func TestMerge(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	want := segmentsOf(t, l, 6, 20, 3000, 1, 2, 3)
 	l.Trim(1, 150)
 	l.Trim(2, 7) // in the middle of a batch: the batch stays whole
@@ -92,6 +95,7 @@ func TestMerge(t *testing.T) {
 		"0000000007-0000000007]" {
 		t.Errorf("segments %s", got)
 	}
+
 	check := func(l *storage.Log) {
 		t.Helper()
 		for p, low := range map[topic.PartitionID]topic.Offset{1: 150, 2: 7, 3: 240} {
@@ -101,6 +105,7 @@ func TestMerge(t *testing.T) {
 			}
 		}
 	}
+
 	check(l)
 	l.Trim(2, 130)
 	compact(t, l)
@@ -110,6 +115,7 @@ func TestMerge(t *testing.T) {
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	want[2] = append(make([][]byte, 65), want[2][65:]...)
 	l = open(t, storage.Options{Dir: dir, TailBytes: 1})
 	for p, low := range map[topic.PartitionID]topic.Offset{1: 150, 2: 130, 3: 240} {
@@ -117,6 +123,7 @@ func TestMerge(t *testing.T) {
 			t.Error(err)
 		}
 	}
+
 	got, err := readAll(l, 2, 130)
 	if err != nil || !bytes.Equal(got, bytes.Join(want[2], nil)) {
 		t.Errorf("partition 2 after the restart: %d bytes, %v", len(got), err)
@@ -132,6 +139,7 @@ func TestMergeSmall(t *testing.T) {
 		"0000000013-0000000013]" {
 		t.Errorf("segments %s", got)
 	}
+
 	for p, w := range want {
 		if got, err := readAll(l, p, 0); err != nil || !bytes.Equal(got, bytes.Join(w, nil)) {
 			t.Errorf("partition %d: %d bytes, %v", p, len(got), err)
@@ -156,11 +164,13 @@ func testMergeFaults(t *testing.T, deletion bool, steps ...string) {
 				if step != "seal.rename" && step != "segment.delete" {
 					lane.Need(t, 2, "C-05")
 				}
+
 				dir := t.TempDir()
 				l, err := storage.Open(storage.Options{Dir: dir, TailBytes: 1})
 				if err != nil {
 					t.Fatal(err)
 				}
+
 				want := segmentsOf(t, l, 5, 10, 500, 1)
 				l.Trim(1, 53)
 				if !deletion {
@@ -168,12 +178,14 @@ func testMergeFaults(t *testing.T, deletion bool, steps ...string) {
 						t.Fatal(err)
 					}
 				}
+
 				failpoint.Arm(step, action, 1)
 				err = l.Lead(t.Context(), storage.Keeping(l.PlanMerge))
 				failpoint.Disarm()
 				if !errors.Is(err, failpoint.ErrInjected) {
 					t.Errorf("%v", err)
 				}
+
 				l.Close()
 				l = open(t, storage.Options{Dir: dir, TailBytes: 1})
 				if err := errors.Join(l.RestorePartition(1, 53, 100), l.CheckCoverage(1, 53, 100)); err != nil {
@@ -182,6 +194,7 @@ func testMergeFaults(t *testing.T, deletion bool, steps ...string) {
 				if got, err := readAll(l, 1, 53); err != nil || !bytes.Equal(got, bytes.Join(want[1][26:], nil)) {
 					t.Errorf("%d bytes, %v", len(got), err)
 				}
+
 				compact(t, l)
 				if got, err := readAll(l, 1, 53); err != nil || !bytes.Equal(got, bytes.Join(want[1][26:], nil)) {
 					t.Errorf("after the repeat: %d bytes, %v", len(got), err)
@@ -200,6 +213,7 @@ func TestLows(t *testing.T) {
 		l := open(t, storage.Options{TailBytes: int64(1 + r.IntN(20_000))})
 		var all []storage.Batch
 		number, at := uint64(1), int64(0)
+
 		for range r.IntN(60) {
 			switch r.IntN(6) {
 			case 0:
@@ -217,22 +231,26 @@ func TestLows(t *testing.T) {
 				}
 			}
 		}
+
 		low := topic.Offset(0)
 		if len(all) > 0 && r.IntN(2) == 0 {
 			low = all[r.IntN(len(all))].Base
 			l.Trim(1, low)
 		}
+
 		before := int64(r.IntN(int(at) + 3))
 		want := l.NextOffset(1)
 		for i := len(all) - 1; i >= 0 && all[i].TimeMs >= before && all[i].End() > low; i-- {
 			want = all[i].Base
 		}
+
 		if want <= low {
 			want = 0 // what is below low may be in the tier, and must not be cut
 		}
 		if got, err := l.LowOffsetByAge(1, before); err != nil || got != want {
 			t.Fatalf("seed %d: age %d: low %d, want %d; %v", seed, before, got, want, err)
 		}
+
 		keep := uint64(1 + r.IntN(40_000))
 		got, err := l.LowOffsetBySize(1, keep)
 		if err != nil {
@@ -241,6 +259,7 @@ func TestLows(t *testing.T) {
 		if got > 0 && got <= low {
 			t.Fatalf("seed %d: size %d: a cut at %d, where no record exceeds the limit", seed, keep, got)
 		}
+
 		got = max(got, low)
 		const value = 256 << 10
 		var kept, readable uint64
@@ -252,6 +271,7 @@ func TestLows(t *testing.T) {
 				readable += uint64(len(b.Raw))
 			}
 		}
+
 		if kept > keep+value || kept < min(keep, readable)*97/100 { // sizes of short batches are estimates
 			t.Fatalf("seed %d: keep %d of %d bytes: low %d keeps %d", seed, keep, readable, got, kept)
 		}
@@ -273,6 +293,7 @@ func TestReadersDuringRetention(t *testing.T) {
 			t.Error(err)
 		}
 	})
+
 	const partitions = 4
 	seed := lane.Seed(t)
 	for reader := range uint64(3) {
@@ -291,6 +312,7 @@ func TestReadersDuringRetention(t *testing.T) {
 			}
 		})
 	}
+
 	for i := range uint64(lane.Pick(15, 30, 600)) {
 		for p := range topic.PartitionID(partitions) {
 			fill(t, l, p+1, 10, 2000)
@@ -298,12 +320,14 @@ func TestReadersDuringRetention(t *testing.T) {
 				l.Trim(p+1, l.NextOffset(p+1)-topic.Offset(20*(p+1)))
 			}
 		}
+
 		rotate(t, l, i+1, (i+1)*10)
 		if err := l.WaitSealed(t.Context(), i+1); err != nil {
 			t.Fatal(err)
 		}
 		compact(t, l)
 	}
+
 	stop()
 	work.Wait()
 }
@@ -317,6 +341,7 @@ func TestMergePassesDamage(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { l.Close() })
+
 	var alive []byte   // the batch that a merge would copy from segment 1
 	for i := range 7 { // partition 3 is in segment 3 alone: it stays alive
 		fill(t, l, 1, 10, 5000)
@@ -327,22 +352,27 @@ func TestMergePassesDamage(t *testing.T) {
 		if i == 2 {
 			fill(t, l, 3, 100, 5000)
 		}
+
 		rotate(t, l, uint64(i+1), uint64(100*(i+1)))
 		flush(t, l)
 	}
+
 	name := filepath.Join(dir, "segments", "0000000001-0000000001", "000001.vlog")
 	b, err := os.ReadFile(name)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	at := bytes.Index(b, alive)
 	if at < 0 {
 		t.Fatalf("%s does not hold the batch of partition 2", name)
 	}
+
 	b[at+len(alive)/2] ^= 0xff
 	if err := os.WriteFile(name, b, 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	l.Trim(1, l.NextOffset(1))
 	compact(t, l)
 	if got := fmt.Sprint(names(l)); got != "[0000000001-0000000001 0000000002-0000000002 0000000003-0000000003 "+

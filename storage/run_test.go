@@ -27,6 +27,7 @@ func TestRandomAgainstModel(t *testing.T) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		l := open(t, storage.Options{TailBytes: int64(1 + r.IntN(200_000))})
 		m := model{}
+
 		for range 600 {
 			p := topic.PartitionID(r.IntN(5))
 			switch r.IntN(12) {
@@ -53,6 +54,7 @@ func (m model) checkRead(t *testing.T, l *storage.Log, p topic.PartitionID, from
 	if err != nil {
 		t.Fatalf("read partition %d at %d: %v", p, from, err)
 	}
+
 	var want []byte
 	at, records := from, uint32(0)
 	for _, b := range m[p] {
@@ -61,6 +63,7 @@ func (m model) checkRead(t *testing.T, l *storage.Log, p topic.PartitionID, from
 		}
 		want, at, records = append(want, b.Raw...), b.End(), records+b.Count
 	}
+
 	if !bytes.Equal(out, want) || next != at || n != records {
 		t.Fatalf("read partition %d at %d: %d bytes, next %d, %d records; want %d, %d, %d", p, from, len(out), next, n,
 			len(want), at, records)
@@ -95,6 +98,7 @@ func TestRunUnderReaders(t *testing.T) {
 			t.Error(err)
 		}
 	})
+
 	const end = topic.Offset(4000)
 	for range 4 {
 		readers.Go(func() {
@@ -113,6 +117,7 @@ func TestRunUnderReaders(t *testing.T) {
 			}
 		})
 	}
+
 	fill(t, l, 1, int(end)/2, 2000)
 	readers.Wait()
 	cancel()
@@ -136,6 +141,7 @@ func TestWriteFault(t *testing.T) {
 			!errors.Is(err, failpoint.ErrInjected) {
 			t.Errorf("%s: append afterwards: %v", action, err)
 		}
+
 		if _, next, _, err := l.Read(1, 0, 1, nil); err != nil || next != 2 {
 			t.Errorf("%s: what memory has cannot be read: next %d, %v", action, next, err)
 		}
@@ -145,6 +151,7 @@ func TestWriteFault(t *testing.T) {
 		if err := open(t, storage.Options{Dir: dir}).Close(); err != nil {
 			t.Fatal(err)
 		}
+
 		failpoint.Arm("storage.empty", action, 1)
 		_, err := storage.Open(storage.Options{Dir: dir})
 		failpoint.Disarm()
@@ -174,6 +181,7 @@ func BenchmarkAppend(b *testing.B) {
 			b.SetBytes(int64(size))
 			one := make([]storage.Batch, 1)
 			i := 0
+
 			for b.Loop() {
 				p := topic.PartitionID(i % partitions)
 				one[0] = stored(p, topic.Offset(i/partitions*64), 64, 0, 250) // encoding is part of the figure
@@ -182,6 +190,7 @@ func BenchmarkAppend(b *testing.B) {
 					b.Fatal(err)
 				}
 			}
+
 			cancel()
 			writer.Wait()
 		})
@@ -196,6 +205,7 @@ func BenchmarkRead(b *testing.B) {
 			flush(b, l)
 			b.SetBytes(2000 * 16 << 10) // two bodies of 8 KiB each
 			buf := make([]byte, 0, 1<<20)
+
 			for b.Loop() {
 				for next := topic.Offset(0); next < 4000; {
 					var err error

@@ -35,10 +35,12 @@ func scanKeeping(root string, keys *keyring.Ring, keep func(*Summary)) (*found, 
 	if err := f.manifestErr; err != nil && !errors.Is(err, os.ErrNotExist) && !errors.Is(err, errManifest) {
 		return nil, fmt.Errorf("%s: %w", root, err)
 	}
+
 	all, err := f.list(root)
 	if err != nil {
 		return nil, err
 	}
+
 	var sealed []*segment
 	var folders []plan.Folder
 	for _, s := range all {
@@ -60,9 +62,11 @@ func scanKeeping(root string, keys *keyring.Ring, keep func(*Summary)) (*found, 
 			f.strays = append(f.strays, s.strayStatus(nil))
 		}
 	}
+
 	for _, i := range plan.Resolve(folders, len(f.folders)) {
 		f.sealed, sealed[i] = append(f.sealed, sealed[i]), nil
 	}
+
 	for _, s := range sealed {
 		if s != nil {
 			f.strays = append(f.strays, s.strayStatus(nil))
@@ -86,6 +90,7 @@ func (m *manifest) list(root string) (all []*segment, err error) {
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, err
 	}
+
 	seen := map[folder]bool{}
 	for _, e := range entries {
 		d, ok := parseFolder(e.Name())
@@ -95,6 +100,7 @@ func (m *manifest) list(root string) (all []*segment, err error) {
 		all = append(all, newSegment(d.path(root), d))
 		seen[d] = true
 	}
+
 	for _, d := range m.folders {
 		for _, from := range []string{installDir, repairDir} {
 			dir := filepath.Join(root, from, d.String())
@@ -104,6 +110,7 @@ func (m *manifest) list(root string) (all []*segment, err error) {
 			}
 		}
 	}
+
 	return all, nil
 }
 

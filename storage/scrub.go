@@ -98,6 +98,7 @@ func (l *Log) scrubLoop(ctx context.Context) {
 			}
 			continue
 		}
+
 		l.scrub.setCurrent(s.name())
 		err := l.check(ctx, s, limit)
 		l.scrub.setCurrent("")
@@ -118,6 +119,7 @@ func (l *Log) due(now time.Time) (oldest *segment, in time.Duration) {
 			oldest, last = s, f
 		}
 	}
+
 	if oldest == nil {
 		return nil, interval
 	}
@@ -140,6 +142,7 @@ func (l *Log) check(ctx context.Context, s *segment, limit *rate.Limiter) error 
 		}
 		return limit.WaitN(ctx, n)
 	}
+
 	began := time.Now()
 	err := l.verifyOnce(ctx, s, pace, l.scheduler.Task(nil))
 	switch {
@@ -158,6 +161,7 @@ func (l *Log) check(ctx context.Context, s *segment, limit *rate.Limiter) error 
 	default:
 		return err
 	}
+
 	l.metrics.checks.Inc()
 	l.saveScrub()
 	return err
@@ -184,6 +188,7 @@ func (l *Log) markDamaged(s *segment, err error) {
 	if errors.Is(err, ErrNewer) { // its checksum is right, so a repair would only destroy it
 		return
 	}
+
 	held := l.isHead(s)
 	before := l.scrub.note(s, func(f *finding) {
 		if f.damage == "" {
@@ -195,6 +200,7 @@ func (l *Log) markDamaged(s *segment, err error) {
 	if before.damage != "" {
 		return
 	}
+
 	l.repairs.wake()
 	l.scrub.wake()
 	l.saveScrub()
@@ -280,8 +286,10 @@ func (l *Log) ScrubStatus() ScrubStatus {
 	st := ScrubStatus{BytesPerSecond: l.options.ScrubBytesPerSecond, Interval: l.options.ScrubInterval}
 	st.Damaged = len(l.unreadable())
 	c := &l.scrub
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	st.Segment = c.now
 	st.Asked = c.asked
 	since := time.Now().Add(-l.options.ScrubInterval)
@@ -299,6 +307,7 @@ func (l *Log) ScrubStatus() ScrubStatus {
 			st.DueBytes += s.summary.Load().diskBytes()
 		}
 	}
+
 	return st
 }
 
@@ -323,12 +332,14 @@ func (l *Log) VerifySegment(ctx context.Context, name string, bytesPerSecond int
 	if s.summary.Load() == nil {
 		return l.statusOf(s), nil
 	}
+
 	select {
 	case l.verifying <- struct{}{}:
 		defer func() { <-l.verifying }()
 	case <-ctx.Done():
 		return SegmentStatus{}, context.Cause(ctx)
 	}
+
 	var limit *rate.Limiter
 	if bytesPerSecond > 0 {
 		limit = rate.NewLimiter(rate.Limit(bytesPerSecond), ScrubBytesPerSecondMin)

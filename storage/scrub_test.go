@@ -29,10 +29,12 @@ func flipIn(t testing.TB, dir, segment, file string, at int64, mask byte) {
 		t.Fatal(err)
 	}
 	defer f.Close()
+
 	var b [1]byte
 	if _, err := f.ReadAt(b[:], at); err != nil {
 		t.Fatal(err)
 	}
+
 	b[0] ^= mask
 	if _, err := f.WriteAt(b[:], at); err != nil {
 		t.Fatal(err)
@@ -51,6 +53,7 @@ func running(t *testing.T, o storage.Options) (l *storage.Log, stop func()) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	place(t, l)
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
@@ -59,6 +62,7 @@ func running(t *testing.T, o storage.Options) (l *storage.Log, stop func()) {
 			t.Error(err)
 		}
 	})
+
 	return l, func() {
 		t.Helper()
 		cancel()
@@ -142,6 +146,7 @@ func TestPassingReadError(t *testing.T) {
 		o := storage.Options{Dir: dir, TailBytes: 1}
 		l, stop := running(t, o)
 		defer func() { stop() }()
+
 		flip := func() { flipIn(t, dir, second, "000001.vlog", 500_000, 0x10) } // in a record of partition 3
 		for _, c := range []struct {
 			lasts, within time.Duration
@@ -151,6 +156,7 @@ func TestPassingReadError(t *testing.T) {
 			if _, err := readAll(l, 3, 0); !errors.Is(err, storage.ErrCorrupt) {
 				t.Fatalf("read of a flipped bit: %v", err)
 			}
+
 			time.Sleep(c.lasts)
 			synctest.Wait()
 			if l.CheckSegments() == nil {
@@ -160,6 +166,7 @@ func TestPassingReadError(t *testing.T) {
 				stop()
 				l, stop = running(t, o)
 			}
+
 			flip()
 			time.Sleep(c.within)
 			synctest.Wait()
@@ -177,6 +184,7 @@ func TestScrubAtOnce(t *testing.T) {
 		sealedDir(t, dir)
 		l, stop := running(t, storage.Options{Dir: dir, TailBytes: 1})
 		defer stop()
+
 		for _, damaged := range []bool{false, true} {
 			l.Scrub()
 			for synctest.Wait(); l.ScrubStatus().Due > 0; synctest.Wait() {
@@ -201,6 +209,7 @@ func TestScrubRate(t *testing.T) {
 		time.Sleep(time.Millisecond)
 		synctest.Wait()
 		var bytes int64
+
 		for _, s := range l.Status()[:2] {
 			for _, f := range s.Files {
 				if filepath.Ext(f.Name) == ".vlog" {
@@ -208,15 +217,18 @@ func TestScrubRate(t *testing.T) {
 				}
 			}
 		}
+
 		began := time.Now()
 		for l.ScrubStatus().Due > 0 {
 			time.Sleep(10 * time.Millisecond)
 			synctest.Wait()
 		}
+
 		took, least := time.Since(began), time.Duration(bytes-2<<20)*time.Second/storage.ScrubBytesPerSecondMin
 		if took < least || took > least+3*time.Second {
 			t.Errorf("%d bytes took %v, want about %v", bytes, took, least)
 		}
+
 		l.Scrub()
 		time.Sleep(time.Millisecond)
 		synctest.Wait()
@@ -237,6 +249,7 @@ func TestScrubAskedInACheck(t *testing.T) {
 				flipIn(t, dir, first, "000001.vlog", 60_000, 1)
 				flipIn(t, dir, second, "000001.vlog", 60_000, 1)
 			}
+
 			l, stop := running(t, storage.Options{Dir: dir, TailBytes: 1,
 				ScrubBytesPerSecond: storage.ScrubBytesPerSecondMin})
 			l.Scrub()
@@ -248,6 +261,7 @@ func TestScrubAskedInACheck(t *testing.T) {
 				time.Sleep(10 * time.Millisecond)
 				synctest.Wait()
 			}
+
 			if st := l.ScrubStatus(); reading == "" || st.Due != 2 {
 				t.Errorf("damaged %v: after %q: %+v", damaged, reading, st)
 			}
@@ -268,6 +282,7 @@ func TestD05FlipUnderReaders(t *testing.T) {
 			t.Fatalf("partition %d: %v", p, err)
 		}
 	}
+
 	flipIn(t, dir, second, "000001.vlog", 500_000, 0x10) // in a record of partition 3
 	got, err := readAll(l, 3, 0)
 	if !errors.Is(err, storage.ErrCorrupt) || !bytes.HasPrefix(want[3], got) {
@@ -279,10 +294,12 @@ func TestD05FlipUnderReaders(t *testing.T) {
 	if got, err := readAll(l, 1, 0); err != nil || !bytes.Equal(got, want[1]) {
 		t.Errorf("what is whole in the same segment: %v", err)
 	}
+
 	table, err := filepath.Glob(filepath.Join(dir, "segments", first, "*.sst"))
 	if err != nil || len(table) == 0 {
 		t.Fatal(err)
 	}
+
 	flipIn(t, dir, first, filepath.Base(table[0]), 100, 1)
 	st, err := l.VerifySegment(t.Context(), first, 0)
 	if err != nil || !strings.Contains(st.Error, "CRC-32C of "+filepath.Base(table[0])) {
@@ -300,13 +317,16 @@ func TestD05IndexUnderReaders(t *testing.T) {
 	if got, err := readAll(l, 1, 0); err != nil || !bytes.Equal(got, want[1]) {
 		t.Fatal(err)
 	}
+
 	tables, err := filepath.Glob(filepath.Join(dir, "segments", first, "*.sst"))
 	if err != nil || len(tables) == 0 {
 		t.Fatal(err)
 	}
+
 	for _, table := range tables {
 		hideOffsets(t, table)
 	}
+
 	if _, err := readAll(l, 1, 0); !errors.Is(err, storage.ErrCorrupt) ||
 		!strings.Contains(err.Error(), "Assert failed") {
 		t.Errorf("read with a damaged index: %v", err)
@@ -324,6 +344,7 @@ func hideOffsets(t *testing.T, table string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	end := len(data) - 4
 	end -= int(binary.BigEndian.Uint32(data[end:])) + 4
 	index := end - int(binary.BigEndian.Uint32(data[end:]))
@@ -333,6 +354,7 @@ func hideOffsets(t *testing.T, table string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	_, err = f.WriteAt([]byte{0, 0}, int64(fields+4))
 	if err := errors.Join(err, f.Close()); err != nil {
 		t.Fatal(err)
@@ -362,9 +384,11 @@ func TestVerifySegment(t *testing.T) {
 		st.State != storage.StateActive || !st.Checked.IsZero() {
 		t.Errorf("active: %+v, %v", st, err)
 	}
+
 	if _, err := l.VerifySegment(t.Context(), "0000000009-0000000009", 0); !errors.Is(err, storage.ErrNoSegment) {
 		t.Errorf("no such segment: %v", err)
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := l.VerifySegment(ctx, first, 1); !errors.Is(err, context.Canceled) {
@@ -382,6 +406,7 @@ func TestDamagedStays(t *testing.T) {
 	if _, err := l.VerifySegment(t.Context(), second, 0); err != nil || l.CheckSegments() == nil {
 		t.Fatalf("%v, %v", err, l.CheckSegments())
 	}
+
 	perSegment := slices.Collect(l.Status()[0].Extents.All())[0].Next
 	l.Trim(1, 2*perSegment-2)
 	if err := l.Lead(t.Context(), storage.Keeping(l.PlanMerge)); err != nil {
@@ -390,6 +415,7 @@ func TestDamagedStays(t *testing.T) {
 	if st := l.Status(); st[0].Name != second || st[0].Error == "" {
 		t.Errorf("after compaction: %+v", st[0])
 	}
+
 	l.Trim(1, 2*perSegment)
 	if err := l.Lead(t.Context(), storage.Keeping(l.PlanMerge)); err != nil {
 		t.Fatal(err)
@@ -407,10 +433,12 @@ func TestFindingsFile(t *testing.T) {
 	if _, err := l.VerifySegment(t.Context(), first, 0); err != nil {
 		t.Fatal(err)
 	}
+
 	good, err := os.ReadFile(filepath.Join(dir, "SCRUB"))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for i := range 8 * len(good) {
 		bad := bytes.Clone(good)
 		bad[i/8] ^= 1 << (i % 8)
@@ -418,18 +446,21 @@ func TestFindingsFile(t *testing.T) {
 			t.Fatalf("bit %d of SCRUB is not noticed", i)
 		}
 	}
+
 	l.Close()
 	for range format.DataFolder.Newest() { // it is written in the first version
 		if err := storage.WriteNewer(filepath.Join(dir, "SCRUB")); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if _, err := storage.Open(storage.Options{Dir: dir}); !errors.Is(err, storage.ErrNewer) {
 		t.Fatalf("a newer file would be overwritten: %v", err)
 	}
 	if err := os.WriteFile(filepath.Join(dir, "SCRUB"), good[:len(good)-1], 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	l = open(t, storage.Options{Dir: dir, TailBytes: 1})
 	place(t, l)
 	if got, err := readAll(l, topic.PartitionID(1), 0); err != nil || !bytes.Equal(got, want[1]) ||

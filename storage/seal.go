@@ -55,6 +55,7 @@ func (l *Log) seal(s sealing, until untilRoom) error {
 			err = failpoint.Step(name, do)
 		}
 	}
+
 	step("seal.checkpoint", func() (err error) {
 		m.Chunks, m.ChunkSum, err = b.writeCheckpoint(s.rotation.Checkpoint, until)
 		if m.Chunks > 0 { // most merges write none
@@ -62,6 +63,7 @@ func (l *Log) seal(s sealing, until untilRoom) error {
 		}
 		return err
 	})
+
 	b.describe(m)
 	step("seal.close", func() error { return l.closeBuilder(b, until) })
 	step("seal.sync", func() error { return b.sync() })
@@ -75,6 +77,7 @@ func (l *Log) seal(s sealing, until untilRoom) error {
 		}
 		return err
 	})
+
 	temporary := filepath.Join(b.seg.dir, summaryFile+".tmp")
 	step("seal.summary", func() error {
 		return until(func() error {
@@ -82,11 +85,13 @@ func (l *Log) seal(s sealing, until untilRoom) error {
 			return failpoint.Step("file.sync", func() error { return durable.WriteFile(temporary, text) })
 		})
 	})
+
 	step("seal.rename", func() error { return os.Rename(temporary, filepath.Join(b.seg.dir, summaryFile)) })
 	step("seal.syncdir", func() error { return durable.SyncDir(b.seg.dir) })
 	if err != nil {
 		return fmt.Errorf("seal segment %s: %w", filepath.Base(b.seg.dir), err)
 	}
+
 	l.extents.keep(m)
 	b.seg.becomeSealed(m)
 	l.opens.add(b.seg)
@@ -126,11 +131,14 @@ func (l *Log) closeBuilder(b *builder, until untilRoom) error {
 	if err := until(b.room.mayClose); err != nil {
 		return err
 	}
+
 	l.space.Lock()
 	defer l.space.Unlock()
+
 	if err := b.logged.err(); err != nil {
 		return err
 	}
+
 	b.seg.blockReaders()
 	if err := b.room.dropBallast(); err != nil {
 		return err
@@ -158,16 +166,19 @@ func (b *builder) sync() error {
 	if err := b.room.vlog.Sync(); err != nil {
 		return err
 	}
+
 	b.room.close()
 	entries, err := os.ReadDir(b.seg.dir)
 	if err != nil {
 		return err
 	}
+
 	for _, e := range entries {
 		if err := syncAndForget(filepath.Join(b.seg.dir, e.Name())); err != nil {
 			return err
 		}
 	}
+
 	if err := durable.SyncDir(b.seg.dir); err != nil {
 		return err
 	}
@@ -188,16 +199,19 @@ func files(dir string) ([]File, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var list []File
 	for _, e := range entries {
 		f := File{Name: e.Name()}
 		if !isSealedFile(f.Name) {
 			continue
 		}
+
 		info, err := e.Info()
 		if err != nil {
 			return nil, err
 		}
+
 		f.Size = info.Size()
 		if !isValueLog(f.Name) {
 			if f.Sum, err = fileSum(filepath.Join(dir, f.Name)); err != nil {
@@ -206,6 +220,7 @@ func files(dir string) ([]File, error) {
 		}
 		list = append(list, f)
 	}
+
 	return list, nil
 }
 
@@ -221,11 +236,13 @@ func (l *Log) readBack(s *segment, m *Summary, task *background.Task) (err error
 	if m.Files, err = files(s.dir); err != nil {
 		return err
 	}
+
 	l.opens.makeReadable(s, m)
 	db, err := s.open()
 	if err != nil {
 		return err
 	}
+
 	s.admitReaders(db)
 	if _, err := s.enter(); err != nil {
 		return err

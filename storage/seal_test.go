@@ -70,6 +70,7 @@ func sealedDir(t testing.TB, dir string) (want map[topic.PartitionID][]byte) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	want = map[topic.PartitionID][]byte{}
 	add := func(p topic.PartitionID, n, body int) {
 		want[p] = append(want[p], bytes.Join(fill(t, l, p, n, body), nil)...)
@@ -112,9 +113,11 @@ func TestSealedSurvivesRestart(t *testing.T) {
 		string(h.Point.Meta) != "members" {
 		t.Errorf("head %+v, %t", h, ok)
 	}
+
 	if got := checkpointOf(t, l); !slices.Equal(got, []string{"state at", "200"}) {
 		t.Errorf("checkpoint %q", got)
 	}
+
 	place(t, l)
 	want[1] = append(want[1], bytes.Join(fill(t, l, 1, 3, 50), nil)...)
 	rotate(t, l, 3, 300)
@@ -122,15 +125,18 @@ func TestSealedSurvivesRestart(t *testing.T) {
 	if len(heads) != 1 || heads[0].Number != 3 || heads[0].From != 201 {
 		t.Errorf("sealed: %+v", heads)
 	}
+
 	for p, w := range want {
 		if got, err := readAll(l, p, 0); err != nil || !bytes.Equal(got, w) {
 			t.Errorf("partition %d: %d bytes, want %d; %v", p, len(got), len(w), err)
 		}
 	}
+
 	var states []storage.State
 	for _, s := range l.Status() {
 		states = append(states, s.State)
 	}
+
 	if !slices.Equal(states, []storage.State{storage.StateSealed, storage.StateSealed, storage.StateSealed,
 		storage.StateActive}) {
 		t.Errorf("states %v", states)
@@ -204,6 +210,7 @@ func TestDamagedFiles(t *testing.T) {
 		}
 		names = append(names, found...)
 	}
+
 	seed := lane.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 2))
 	detected := 0
@@ -213,6 +220,7 @@ func TestDamagedFiles(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		how, damaged := damage(r, original)
 		dir := copyDir(t, base)
 		relative, _ := filepath.Rel(base, name)
@@ -224,6 +232,7 @@ func TestDamagedFiles(t *testing.T) {
 		}
 		os.RemoveAll(dir)
 	}
+
 	t.Logf("%d damages were detected, the others changed nothing that is read", detected)
 	if detected == 0 {
 		t.Error("nothing was detected")
@@ -242,6 +251,7 @@ func damage(r *rand.Rand, b []byte) (how string, out []byte) {
 		clear(out[at:end])
 		return fmt.Sprintf("zeros from %d to %d", at, end), out
 	}
+
 	bit := r.IntN(8)
 	out[at] ^= 1 << bit
 	return fmt.Sprintf("bit %d of byte %d of %d", bit, at, len(b)), out
@@ -264,22 +274,26 @@ func rightOrError(t *testing.T, dir string, want map[topic.PartitionID][]byte, w
 		return false
 	}
 	defer l.Close()
+
 	all = true
 	for _, err := range l.Checkpoint() {
 		all = all && err == nil
 	}
+
 	for p, w := range want {
 		next := map[topic.PartitionID]topic.Offset{1: 100, 2: 20, 3: 10}[p]
 		if l.RestorePartition(p, 0, next) != nil || l.CheckCoverage(p, 0, next) != nil {
 			all = false
 			continue
 		}
+
 		got, err := readAll(l, p, 0)
 		if !bytes.HasPrefix(w, got) || err == nil && len(got) != len(w) {
 			t.Errorf("%s: partition %d read as something else (%d bytes, want %d; %v)", what, p, len(got), len(w), err)
 		}
 		all = all && err == nil
 	}
+
 	return all
 }
 
@@ -292,14 +306,17 @@ func TestDamagedHeadIsKept(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(name, "SEALED"), []byte("\x01damaged"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	l := open(t, storage.Options{Dir: dir})
 	if h, ok := l.Head(); !ok || h.Number != 1 {
 		t.Errorf("head %+v", h)
 	}
+
 	compact(t, l)
 	if _, err := os.Stat(filepath.Join(name, "SEALED")); err != nil {
 		t.Error(err)
 	}
+
 	rotate(t, l, 2, 200)
 	flush(t, l)
 	compact(t, l)
@@ -320,6 +337,7 @@ func refusesNewer(t *testing.T, file string) {
 	if err := storage.WriteNewer(filepath.Join(dir, file)); err != nil {
 		t.Fatal(err)
 	}
+
 	before := listing(t, dir)
 	if _, err := storage.Open(storage.Options{Dir: dir}); !errors.Is(err, storage.ErrNewer) {
 		t.Errorf("%v", err)
@@ -352,6 +370,7 @@ func TestMissingSegment(t *testing.T) {
 	if err := os.RemoveAll(filepath.Join(dir, "segments", "0000000001-0000000001")); err != nil {
 		t.Fatal(err)
 	}
+
 	l := open(t, storage.Options{Dir: dir, TailBytes: 1})
 	if err := l.RestorePartition(1, 0, 100); err != nil {
 		t.Fatal(err)
@@ -363,6 +382,7 @@ func TestMissingSegment(t *testing.T) {
 	if _, _, _, err := l.Read(1, 0, 1, nil); !errors.Is(err, storage.ErrCorrupt) {
 		t.Errorf("read: %v", err)
 	}
+
 	if err := l.CheckCoverage(1, 60, 100); err != nil {
 		t.Errorf("what is behind the low offset may be gone: %v", err)
 	}
@@ -381,16 +401,19 @@ func TestVerifyFolder(t *testing.T) {
 		}
 		return faults
 	}
+
 	want := []string{"0000000003-0000000003 unsealed ", "0000000001-0000000001 sealed ",
 		"0000000002-0000000002 sealed "}
 	if got := look(); !slices.Equal(got, want) {
 		t.Errorf("%q", got)
 	}
+
 	name := filepath.Join(dir, "segments", "0000000001-0000000001", "000001.vlog")
 	b, err := os.ReadFile(name)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	b[len(b)/2] ^= 1
 	if err := os.WriteFile(name, b, 0o600); err != nil {
 		t.Fatal(err)

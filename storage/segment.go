@@ -96,12 +96,14 @@ func (s *segment) each(yield func(Extent)) {
 		}
 		return
 	}
+
 	s.mu.Lock()
 	list := make([]Extent, 0, len(s.extents))
 	for _, e := range s.extents {
 		list = append(list, *e)
 	}
 	s.mu.Unlock()
+
 	for _, e := range list {
 		yield(e)
 	}
@@ -123,12 +125,15 @@ func (s *segment) enter() (*badger.DB, error) {
 func (s *segment) addUser() (_ *badger.DB, opened bool, _ error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for s.blocked {
 		s.free.Wait()
 	}
+
 	if s.gone {
 		return nil, false, errGone
 	}
+
 	if s.db == nil {
 		db, err := s.open()
 		if err != nil {
@@ -137,6 +142,7 @@ func (s *segment) addUser() (_ *badger.DB, opened bool, _ error) {
 		}
 		s.db, opened = db, true
 	}
+
 	s.users++
 	return s.db, opened, nil
 }
@@ -229,12 +235,14 @@ func checkFiles(dir string, m *Summary) error {
 			return fmt.Errorf("%w: %s has %d bytes, but had %d when it was sealed", ErrCorrupt, f.Name, info.Size(),
 				f.Size)
 		}
+
 		if isValueLog(f.Name) {
 			if err := checkValueLog(name); err != nil {
 				return err
 			}
 			continue
 		}
+
 		sum, err := fileSum(name)
 		if err != nil {
 			return asDamage(err)
@@ -255,6 +263,7 @@ func checkValueLog(name string) error {
 		return asDamage(err)
 	}
 	defer f.Close()
+
 	var id [8]byte
 	if _, err := f.ReadAt(id[:], 0); err != nil {
 		return asDamage(err)

@@ -46,6 +46,7 @@ func findIn(list []*segment, id topic.PartitionID, offset topic.Offset) (*segmen
 		for ; !ok && i > 0; e, ok = list[i].extent(id) {
 			i--
 		}
+
 		switch {
 		case !ok || offset >= e.Next:
 			list = list[middle+1:]

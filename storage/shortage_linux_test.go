@@ -27,6 +27,7 @@ func TestMergeWaitsForDescriptors(t *testing.T) {
 			t.Fatalf("with %d free descriptors: %v", spare, err)
 		}
 	}
+
 	check(t, l.CheckSegments())
 	if l.Status()[0].Last != 3 {
 		t.Errorf("segments %v, want the first three merged", names(l))
@@ -44,6 +45,7 @@ func TestVerifyWithoutDescriptors(t *testing.T) {
 				t.Errorf("with %d free descriptors, segment %s is reported as damaged: %s", spare, s.Name, s.Error)
 			}
 		})
+
 		restore()
 		if err == nil {
 			return

@@ -86,6 +86,7 @@ func (l *Log) EndsEarly(bytes int64) bool {
 		}
 		deletes = deletes || u.Live < u.Bytes || s.Generation > 0
 	}
+
 	return deletes && l.adapts && bytes >= SegmentBytesEarly
 }
 
@@ -118,6 +119,7 @@ func (s Space) checkSize(dir string, segmentBytes int64) error {
 	if s.Total >= s.Guard+working {
 		return nil
 	}
+
 	do := fmt.Sprintf("use a disk of at least %d MiB", (s.Guard+working)>>20+1)
 	switch {
 	case s.Total >= GuardMin(segmentBytes)+working && s.Guard > guardFor(s.Total, segmentBytes):
@@ -125,6 +127,7 @@ func (s Space) checkSize(dir string, segmentBytes int64) error {
 	case segmentBytes > segmentBytesSmall:
 		do += ", or leave storage.segment_bytes to its default"
 	}
+
 	return fmt.Errorf("%w: the disk of %s has %d MiB, but %d MiB must stay free (storage.guard_bytes), and the log "+
 		"needs %d MiB to work: %s", ErrDiskTooSmall, dir, s.Total>>20, s.Guard>>20, working>>20, do)
 }

@@ -53,12 +53,14 @@ func (s *SegmentStatus) Info() protocol.SegmentInfo {
 	if s.State == StateSealed {
 		info.Digest = n.Digest.String()
 	}
+
 	switch {
 	case s.State == StateSealed && s.Repairing:
 		info.State = protocol.SegmentRepairing
 	case s.Error != "":
 		info.State = protocol.SegmentDamaged
 	}
+
 	for _, f := range s.Files[:min(len(s.Files), filesMax)] {
 		file := protocol.SegmentFile{Name: f.Name, Size: uint64(f.Size)}
 		if f.Sum != 0 {
@@ -110,6 +112,7 @@ func (s *segment) status() SegmentStatus {
 		st.Files = filesNow(s.dir)
 		return st
 	}
+
 	st.State = StateSealed
 	st.From = m.From
 	st.Index = m.End.Index

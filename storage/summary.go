@@ -90,6 +90,7 @@ func (s *Summary) fields(f *codec.Fields) {
 		} else {
 			codec.Packed(f, new(slices.Collect(s.Extents.All())), math.MaxInt, (*Extent).fields)
 		}
+
 		codec.List(f, &s.Files, math.MaxUint16, func(f *codec.Fields, file *File) { f.Exact(file.fields) })
 		codec.List(f, (*[][]byte)(&s.Publishers), math.MaxInt16, func(f *codec.Fields, p *[]byte) { f.Bin(p, math.MaxInt16) })
 		codec.Uint(f, &s.Version)

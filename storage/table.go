@@ -60,14 +60,17 @@ func (b *builder) writeTable() error {
 	if *at == nil {
 		return nil
 	}
+
 	before, err := b.tables()
 	if err != nil {
 		return err
 	}
+
 	err = orFull(func() error { return badgerWriteTable(b.db, *at, nil) })
 	if err == nil {
 		return nil
 	}
+
 	after, err2 := b.tables()
 	for name := range after {
 		if !before[name] {
@@ -101,6 +104,7 @@ func (b *builder) newMemtable() (next unsafe.Pointer, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	err = errors.Join(Preallocate(f, 0, b.room.table), f.Close())
 	if err == nil {
 		err = orFull(func() (err error) { next, err = badgerNewMemtable(b.db); return err })

@@ -42,12 +42,15 @@ func takeAll(t *testing.T, dir string) (give func()) {
 		t.Fatal(err)
 	}
 	defer f.Close()
+
 	for block := make([]byte, 4096); err == nil; {
 		_, err = f.Write(block)
 	}
+
 	if !errors.Is(err, unix.ENOSPC) {
 		t.Fatal(err)
 	}
+
 	return func() {
 		if err := os.Remove(name); err != nil {
 			t.Error(err)
@@ -63,6 +66,7 @@ func started(t *testing.T, o storage.Options) (l *storage.Log, stop func()) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	running.Go(func() {
@@ -70,6 +74,7 @@ func started(t *testing.T, o storage.Options) (l *storage.Log, stop func()) {
 			t.Error(err)
 		}
 	})
+
 	return l, func() {
 		cancel()
 		running.Wait()
@@ -100,6 +105,7 @@ func TestD07TableWithoutBlocks(t *testing.T) {
 		if _, sealed := l.Head(); sealed {
 			t.Error("the segment is sealed on a full disk")
 		}
+
 		give()
 		if err := l.WaitSealed(t.Context(), 1); err != nil {
 			t.Fatal(err)
@@ -115,6 +121,7 @@ func TestD07TableWithoutBlocks(t *testing.T) {
 func TestSmallValues(t *testing.T) {
 	l, stop := started(t, storage.Options{Dir: t.TempDir(), TailBytes: 1})
 	defer stop()
+
 	const partitions, each = 1500, 8
 	var want [partitions][]byte
 	for i := range each {
@@ -127,10 +134,12 @@ func TestSmallValues(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	rotate(t, l, 1, 100)
 	if err := l.WaitSealed(t.Context(), 1); err != nil {
 		t.Fatal(err)
 	}
+
 	for p := range partitions {
 		if got, err := readAll(l, topic.PartitionID(p+1), 0); err != nil || !bytes.Equal(got, want[p]) {
 			t.Fatalf("partition %d: %d bytes, want %d: %v", p+1, len(got), len(want[p]), err)

@@ -51,6 +51,7 @@ func (l *Log) TimeSpans(id topic.PartitionID) (spans []TimeSpan) {
 	if p == nil {
 		return nil
 	}
+
 	from, _ := p.bounds()
 	add := func(next topic.Offset, maxMs, aheadMs int64) {
 		if next > from {
@@ -58,12 +59,14 @@ func (l *Log) TimeSpans(id topic.PartitionID) (spans []TimeSpan) {
 			from = next
 		}
 	}
+
 	for _, s := range l.set.segments() {
 		if e, ok := s.extent(id); ok {
 			add(e.Base, unknownMs, unknownMs)
 			add(e.Next, e.MaxMs, e.AheadMs)
 		}
 	}
+
 	unwritten := p.tailFrom(from)
 	add(unwritten.Base, unknownMs, unknownMs)
 	add(unwritten.Next, unwritten.MaxMs, unknownMs)

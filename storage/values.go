@@ -60,6 +60,7 @@ func (vs *values) add(v value, s *batch.Shortener, c *keyring.Cipher) {
 	for i := range v.batches { // they are scattered
 		prefetch.Bytes(v.batches[i].Raw[:min(len(v.batches[i].Raw), prefetchBytes)])
 	}
+
 	start := len(vs.bytes)
 	vs.bytes = slices.Grow(vs.bytes, v.fullBytes+keyring.Overhead)
 	for i := range v.batches {
@@ -67,9 +68,11 @@ func (vs *values) add(v value, s *batch.Shortener, c *keyring.Cipher) {
 		vs.bytes = s.Append(vs.bytes, b.Raw)
 		vs.contents.add(b.Raw, b.Count-b.Removed)
 	}
+
 	if c != nil {
 		vs.bytes = c.Seal(vs.bytes[:start], vs.bytes[start:], key(v.batches[0].Partition, v.batches[0].Base))
 	}
+
 	v.bytes = len(vs.bytes) - start
 	vs.list = append(vs.list, v)
 	vs.contents.Values++
@@ -80,6 +83,7 @@ func (vs *values) add(v value, s *batch.Shortener, c *keyring.Cipher) {
 func (vs *values) writeTo(db *badger.DB, m *metrics) error {
 	wb := db.NewWriteBatchAt(timestamp)
 	defer wb.Cancel()
+
 	rest := vs.bytes
 	for _, v := range vs.list {
 		e := badger.NewEntry(key(v.batches[0].Partition, v.batches[0].Base), rest[:v.bytes:v.bytes])
@@ -90,6 +94,7 @@ func (vs *values) writeTo(db *badger.DB, m *metrics) error {
 		m.written(v.bytes)
 		rest = rest[v.bytes:]
 	}
+
 	return wb.Flush()
 }
 

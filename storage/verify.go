@@ -47,8 +47,10 @@ func compare(ctx context.Context, m *Summary, db *badger.DB,
 	v := verifier{want: m, sum: xxhash.New()}
 	txn := db.NewTransactionAt(timestamp, false)
 	defer txn.Discard()
+
 	it := txn.NewIterator(badger.IteratorOptions{}) // no prefetch: it would fault beyond recover
 	defer it.Close()
+
 	for it.Rewind(); it.Valid(); it.Next() {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
@@ -57,6 +59,7 @@ func compare(ctx context.Context, m *Summary, db *badger.DB,
 			return err
 		}
 	}
+
 	return v.end()
 }
 
@@ -78,6 +81,7 @@ func warmFile(name string, buf []byte, pace pacer) error {
 		return asDamage(err)
 	}
 	defer f.Close()
+
 	for {
 		n, err := f.Read(buf)
 		if errors.Is(err, io.EOF) {
@@ -86,6 +90,7 @@ func warmFile(name string, buf []byte, pace pacer) error {
 		if err != nil {
 			return asDamage(err)
 		}
+
 		if pace != nil {
 			if err := pace(n); err != nil {
 				return err
@@ -120,6 +125,7 @@ func (v *verifier) item(item *badger.Item, checked func(topic.PartitionID, topic
 		}
 		return checked(id, base, value)
 	}
+
 	return item.Value(func(value []byte) error { return withPlain(v.want.cipher, item.Key(), value, check) })
 }
 
@@ -155,10 +161,12 @@ func (v *verifier) batches(value []byte, id topic.PartitionID, base topic.Offset
 			return fmt.Errorf("partition %d at %d: %w: found a batch of partition %d at %d after offset %d", id,
 				base, ErrCorrupt, b.Partition, b.BaseOffset, v.extent.Next)
 		}
+
 		v.extent.grow(&Batch{Partition: id, Base: b.BaseOffset, Count: b.Count, TimeMs: b.TimeMs, Raw: b.Raw})
 		v.got.add(b.Raw, b.Len())
 		base, value = b.End(), rest
 	}
+
 	return nil
 }
 
@@ -220,18 +228,22 @@ func inspect(ctx context.Context, dir string, keys *keyring.Ring, report func(Se
 	if err != nil {
 		return err
 	}
+
 	l := newLog(Options{Dir: dir, Keys: keys})
 	if f.manifestErr != nil && len(f.sealed) > 0 {
 		report(SegmentStatus{Name: ManifestFile, Dir: dir, State: StateCorrupt,
 			Error: fmt.Sprintf("%v; the next start rebuilds it", f.manifestErr)})
 	}
+
 	for _, st := range slices.Concat(f.strays, f.unsealed) {
 		report(st)
 	}
+
 	for _, s := range f.sealed {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
+
 		st := s.status()
 		if err := check(l, s); isShort(err) {
 			return err
@@ -240,6 +252,7 @@ func inspect(ctx context.Context, dir string, keys *keyring.Ring, report func(Se
 		}
 		report(st)
 	}
+
 	return nil
 }
 

@@ -32,8 +32,10 @@ func (l *Log) RemoveWaiter(w *Waiter) {
 	if p == nil {
 		return
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	for i, other := range p.waiters {
 		if other == w {
 			last := len(p.waiters) - 1

@@ -30,12 +30,14 @@ func (l *Log) Run(ctx context.Context) error {
 		if s == nil {
 			return err
 		}
+
 		if err == nil {
 			if err = s.do(); err != nil {
 				err = fmt.Errorf("%w: %w", ErrFailed, err)
 				l.fail(err)
 			}
 		}
+
 		s.done <- err
 		if err != nil {
 			return err
@@ -62,6 +64,7 @@ func (l *Log) runUntilSwap(ctx context.Context) (*swap, error) {
 func (l *Log) loops(ctx context.Context) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
+
 	var errs [3]error
 	var wg sync.WaitGroup
 	wg.Go(func() { defer stop(); errs[0] = l.sealLoop(ctx) })
@@ -79,6 +82,7 @@ func (l *Log) loops(ctx context.Context) error {
 func (l *Log) writeLoop(ctx context.Context) error {
 	tick := time.NewTicker(writeAtLatest)
 	defer tick.Stop()
+
 	for {
 		late := false
 		select {
@@ -89,6 +93,7 @@ func (l *Log) writeLoop(ctx context.Context) error {
 		case <-tick.C:
 			late = true
 		}
+
 		if err := l.writeQueued(ctx, late); errors.Is(err, errStopped) {
 			return nil
 		} else if err != nil {
@@ -105,6 +110,7 @@ func (l *Log) writeQueued(ctx context.Context, all bool) error {
 		if all && c.rotation == nil && len(c.shares) == 0 {
 			c, all = l.queue.take(true), false
 		}
+
 		switch {
 		case c.rotation != nil:
 			if err := l.rotate(ctx, c.rotation); err != nil {
@@ -129,6 +135,7 @@ func (l *Log) write(ctx context.Context, c *chunk) error {
 	if l.scheduler.Rate() < pacedBytesPerSecond {
 		l.active.task = l.scheduler.Task(l.queue.isBehind)
 	}
+
 	for c.sort(); len(c.shares) > 0; {
 		batches, shares, bytes := c.next(memory[:0])
 		if err := l.until(ctx)(func() error { return l.active.write(batches, &l.metrics) }); err != nil {
@@ -140,6 +147,7 @@ func (l *Log) write(ctx context.Context, c *chunk) error {
 		l.queue.wrote(shares, bytes, cached)
 		memory = batches
 	}
+
 	return nil
 }
 
@@ -153,12 +161,14 @@ func (l *Log) rotate(ctx context.Context, rotation *queuedRotation) error {
 	if err := failpoint.Before("segment.turn"); err != nil {
 		return err
 	}
+
 	old := l.active
 	next.values, old.values = old.values, values{}
 	l.activate(next)
 	if err := failpoint.After("segment.turn"); err != nil {
 		return err
 	}
+
 	select {
 	case l.sealing <- sealing{builder: old, rotation: rotation.Rotation, from: rotation.from}:
 	case <-ctx.Done():
@@ -195,12 +205,15 @@ func (l *Log) until(ctx context.Context) untilRoom {
 		if !isShort(err) {
 			return err
 		}
+
 		l.options.Logger.Error("writing waits until there is disk space", "error", err)
 		stuck := fmt.Errorf("writing waits: %w", err)
 		l.disk.writing.Store(&stuck)
 		defer l.disk.writing.CompareAndSwap(&stuck, nil)
+
 		again := time.NewTicker(roomAgain)
 		defer again.Stop()
+
 		for isShort(err) {
 			select {
 			case <-again.C:
@@ -209,6 +222,7 @@ func (l *Log) until(ctx context.Context) untilRoom {
 				return errStopped
 			}
 		}
+
 		if err == nil {
 			l.options.Logger.Info("writing has resumed")
 		}
@@ -244,12 +258,14 @@ func (l *Log) sealOne(ctx context.Context, s sealing) error {
 	if err == nil {
 		err = l.until(ctx)(func() error { return l.commit(edit{}) })
 	}
+
 	if errors.Is(err, errStopped) {
 		return err
 	} else if err != nil {
 		l.fail(err)
 		return err
 	}
+
 	h, _ := l.Head()
 	l.onSeal(h)
 	l.sealed.broadcast()

@@ -93,12 +93,14 @@ func start(o Options, dir string, onFatal func(error)) (*Broker, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	b := &Broker{ca: authority, dir: dir}
 	files, err := b.issue(ca.Request{Name: nodeID, Role: identity.RoleBroker, DNS: []string{"localhost"},
 		IPs: []net.IP{net.IPv4(127, 0, 0, 1), net.IPv6loopback}})
 	if err != nil {
 		return nil, err
 	}
+
 	document := []byte(o.Policy)
 	if o.Policy == "" {
 		document = policy.Dev(TrustDomain)
@@ -106,10 +108,12 @@ func start(o Options, dir string, onFatal func(error)) (*Broker, error) {
 	if _, err := policy.Compile(document, 1); err != nil { // the broker would start and deny everything
 		return nil, fmt.Errorf("policy: %w", err)
 	}
+
 	listen := node.Addresses{Client: "127.0.0.1:0"}
 	if o.HTTPS {
 		listen.HTTPS = "127.0.0.1:0"
 	}
+
 	n, err := node.Start(context.Background(), node.Options{
 		ID: nodeID, DataDir: filepath.Join(dir, "data"), Version: "test", Listen: listen,
 		Identity: identity.Options{TrustDomain: TrustDomain, CertFile: files.Cert, KeyFile: files.Key,
@@ -124,6 +128,7 @@ func start(o Options, dir string, onFatal func(error)) (*Broker, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	b.Addr, b.HTTPSAddr = n.ClientAddr(), n.HTTPSAddr()
 	b.close = sync.OnceValue(func() error { return errors.Join(n.Stop(), os.RemoveAll(dir)) })
 	return b, nil

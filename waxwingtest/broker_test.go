@@ -16,11 +16,13 @@ func TestPublishAndRead(t *testing.T) {
 	if _, err := orders.Publish(t.Context(), "orders.eu", client.Record{Body: []byte("1 book")}); err != nil {
 		t.Fatal(err)
 	}
+
 	sub, err := billing.Subscribe(t.Context(), client.SubscribeOptions{Topics: []string{"orders.>"},
 		From: client.Earliest()})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for m, err := range sub.Messages(t.Context()) {
 		if err != nil {
 			t.Fatal(err)
@@ -42,6 +44,7 @@ bindings:
 auto_create:
   - {topics: orders}
 `})
+
 	if _, err := broker.Client(t, "orders").Publish(t.Context(), "orders", client.Record{}); err != nil {
 		t.Error(err)
 	}
@@ -58,10 +61,12 @@ func TestStart(t *testing.T) {
 	if _, err := waxwingtest.Start(waxwingtest.Options{Policy: "typo: 1"}); err == nil {
 		t.Error("it started with a bad policy")
 	}
+
 	broker, err := waxwingtest.Start(waxwingtest.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	_, err = broker.Client(t, "orders").Publish(t.Context(), "orders", client.Record{})
 	if err := errors.Join(err, broker.Close(), broker.Close()); err != nil {
 		t.Error(err)

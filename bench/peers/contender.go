@@ -27,6 +27,7 @@ type contender struct {
 func (c *contender) do(ctx context.Context, j job) (r *bench.Result, err error) {
 	starting, cancel := context.WithTimeout(ctx, startWait)
 	defer cancel()
+
 	if c.running == nil {
 		err = c.launch(starting)
 	}
@@ -36,11 +37,13 @@ func (c *contender) do(ctx context.Context, j job) (r *bench.Result, err error) 
 	if err == nil {
 		r, err = c.measure(ctx, j)
 	}
+
 	if err == nil && c.kafka {
 		err = c.system.renew(ctx, nil)
 	} else {
 		err = errors.Join(err, c.stop())
 	}
+
 	if err != nil {
 		return nil, fmt.Errorf("%s on %s: %w", j.name, c.name, err)
 	}
@@ -52,6 +55,7 @@ func (c *contender) launch(ctx context.Context) (err error) {
 	if err := c.running.prepare(c.dir, c.nodes); err != nil {
 		return err
 	}
+
 	if delay := c.settings.delay; delay > 0 {
 		if c.nodes == 1 || c.kafka {
 			return errors.New("-delay is for three nodes of Waxwing with its own client, or of NATS")
@@ -60,6 +64,7 @@ func (c *contender) launch(ctx context.Context) (err error) {
 			return err
 		}
 	}
+
 	c.system, err = c.start(ctx, c.settings, c.running)
 	return err
 }
@@ -82,14 +87,17 @@ func (c *contender) measure(ctx context.Context, j job) (*bench.Result, error) {
 	if delay := c.settings.delay; delay > 0 {
 		target.Notes = []string{fmt.Sprintf("the nodes have an added round trip of %v", delay)}
 	}
+
 	r, err := bench.Run(ctx, target, j.options(c.settings, c.kind))
 	if err = cmp.Or(err, context.Cause(ctx)); err != nil {
 		return nil, err
 	}
+
 	r.Conditions.Durability = c.durability
 	if j.scenario != bench.Jobs { // that has a row for each mix
 		r.Runs[0].Rows[0].Name = j.name
 	}
+
 	if c.system.other != nil {
 		state, err := c.running.handshake(ctx, c.system.address)
 		if err != nil {
@@ -98,5 +106,6 @@ func (c *contender) measure(ctx context.Context, j job) (*bench.Result, error) {
 		r.Conditions.Broker = c.system.version
 		r.Conditions.SetTLS(state)
 	}
+
 	return r, nil
 }

@@ -53,6 +53,7 @@ func (j job) options(s *settings, k kind) bench.Options {
 	o.Size = s.size
 	o.DisableCompression = !s.compress
 	o.Partitions, o.Payload = s.partitions, bench.Content(s.payload)
+
 	switch {
 	case j.scenario == bench.Jobs:
 		o.Messages = 0
@@ -66,5 +67,6 @@ func (j job) options(s *settings, k kind) bench.Options {
 	case j.window == 1:
 		o.Messages = s.slow * uint64(j.conns)
 	}
+
 	return o
 }

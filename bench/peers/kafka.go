@@ -39,6 +39,7 @@ func kafkaKind(flush bool) func(context.Context, *settings, *servers) (system, e
 		if err != nil {
 			return system{}, err
 		}
+
 		k := &kafkaServers{with: with}
 		if flush {
 			k.configs = map[string]*string{"flush.messages": new("1")}
@@ -82,16 +83,19 @@ func (k *kafkaServers) renew(ctx context.Context, j *job) error {
 		if k.topic != "" {
 			_, err = a.DeleteTopic(ctx, k.topic)
 		}
+
 		k.topic = ""
 		if err != nil || j == nil {
 			return err
 		}
+
 		k.runs++
 		k.topic = fmt.Sprint("peers-", k.runs)
 		k.lingers = j.window > 1 && j.scenario != bench.Latency
 		if _, err := a.CreateTopic(ctx, int32(k.with.partitions), -1, k.configs, k.topic); err != nil {
 			return err
 		}
+
 		return retry(ctx, func() error {
 			_, err := k.count(ctx, a)
 			return err
@@ -171,6 +175,7 @@ func (r kafkaReader) Next(ctx context.Context) ([]byte, error) {
 	if r.fetched == nil {
 		r.client.AddConsumeTopics(r.servers.topic)
 	}
+
 	for r.fetched == nil || r.fetched.Done() {
 		fetches := r.client.PollFetches(ctx)
 		if fetches.IsClientClosed() {
@@ -180,6 +185,7 @@ func (r kafkaReader) Next(ctx context.Context) ([]byte, error) {
 		}
 		r.fetched = fetches.RecordIter()
 	}
+
 	r.left--
 	return r.fetched.Next().Value, nil
 }

@@ -77,6 +77,7 @@ func (s *settings) compareLibraries(ctx context.Context, dir string, stdout, log
 	if err != nil {
 		return err
 	}
+
 	var chosen []library
 	for _, l := range libraries {
 		if !slices.Contains(languages, language(l.language)) {
@@ -86,6 +87,7 @@ func (s *settings) compareLibraries(ctx context.Context, dir string, stdout, log
 			fmt.Fprintln(stdout, err)
 			continue
 		}
+
 		if l.name == libraries[0].name {
 			if text, err := exec.CommandContext(ctx, "libraries/install", l.language).CombinedOutput(); err != nil {
 				return fmt.Errorf("install the libraries for %s (run this in bench/peers): %w\n%s", l.language, err, text)
@@ -93,9 +95,11 @@ func (s *settings) compareLibraries(ctx context.Context, dir string, stdout, log
 		}
 		chosen = append(chosen, l)
 	}
+
 	if len(chosen) == 0 {
 		return errors.New("this machine has none of the languages that -languages names")
 	}
+
 	results := make([][][]timing, len(chosen)) // by library, round and job
 	for round := range s.rounds {
 		for i, l := range chosen {
@@ -107,6 +111,7 @@ func (s *settings) compareLibraries(ctx context.Context, dir string, stdout, log
 			results[i] = append(results[i], timings)
 		}
 	}
+
 	return writeLibraries(stdout, chosen, results)
 }
 
@@ -114,23 +119,28 @@ func (s *settings) compareLibraries(ctx context.Context, dir string, stdout, log
 func (l library) do(ctx context.Context, s *settings, dir string, log io.Writer) (timings []timing, err error) {
 	ctx, cancel := context.WithTimeout(ctx, libraryWait)
 	defer cancel()
+
 	c := &contender{kind: kind{nodes: 3, start: l.start}, settings: s, dir: dir}
 	defer func() { err = errors.Join(err, c.stop()) }()
+
 	if err := c.launch(ctx); err != nil {
 		return nil, err
 	}
+
 	files := c.running.client
 	task, err := json.Marshal(map[string]any{"Library": l.name, "Server": c.system.leader, "Cert": files.Cert,
 		"Key": files.Key, "CA": files.CA, "Records": s.records, "Slow": s.slow, "Size": s.size})
 	if err != nil {
 		return nil, err
 	}
+
 	program := exec.CommandContext(ctx, programs[l.language][0], programs[l.language][1], string(task))
 	program.Stderr = log
 	out, err := program.Output()
 	if err != nil {
 		return nil, cmp.Or(context.Cause(ctx), err)
 	}
+
 	for line := range bytes.Lines(out) {
 		var t timing
 		if err := json.Unmarshal(line, &t); err != nil {
@@ -157,10 +167,12 @@ func writeLibraries(w io.Writer, chosen []library, results [][][]timing) error {
 				cpu = append(cpu, 1e6*one.CPU/one.Records)
 				ratios = append(ratios, our.Records/our.Seconds/rates[round])
 			}
+
 			fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\n", l.language, l.name, first.Job, spread(rates, 0), spread(cpu, 1),
 				spread(ratios, 2))
 		}
 	}
+
 	return t.Flush()
 }
 

@@ -91,9 +91,11 @@ func (s *settings) parse(args []string, stderr io.Writer) (err error) {
 	if err := f.Parse(args); err != nil {
 		return err
 	}
+
 	if s.rounds < 1 || s.records < 8 || s.slow < 1 || f.NArg() > 0 {
 		return errors.New("-rounds and -slow are at least 1, -records at least 8; there are no arguments besides flags")
 	}
+
 	f.Visit(func(set *flag.Flag) {
 		if s.languages != "" && !slices.Contains(strings.Fields(languageFlags), set.Name) {
 			err = fmt.Errorf("-%s does not go with -languages; these flags do: %s", set.Name, languageFlags)
@@ -127,32 +129,39 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) (err erro
 	if err := s.parse(args, stderr); err != nil {
 		return err
 	}
+
 	chosen, err := choose("-systems", s.systems, kinds)
 	if err != nil {
 		return err
 	}
+
 	chosen, missing := present(chosen)
 	for _, text := range missing {
 		fmt.Fprintln(stderr, text)
 	}
+
 	if len(chosen) == 0 {
 		return errors.New("this machine can run none of the systems that -systems names")
 	}
+
 	jobs, err := choose("-jobs", s.jobs, allJobs)
 	if err != nil {
 		return err
 	}
+
 	dir, err := os.MkdirTemp(s.scratch, "waxwing-peers-")
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+
 	if s.binary == "" {
 		s.binary = filepath.Join(dir, "waxwing")
 		if err := build(ctx, s.binary); err != nil {
 			return err
 		}
 	}
+
 	if s.languages != "" {
 		return s.compareLibraries(ctx, dir, stdout, stderr)
 	}
@@ -160,6 +169,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) (err erro
 		jobs = slices.DeleteFunc(jobs, job.shares)
 		missing = append(missing, fmt.Sprint("jobs with members are LEFT OUT: ", errKafkaGroups))
 	}
+
 	results, err := s.compare(ctx, dir, chosen, jobs, stderr)
 	if err != nil {
 		return err
@@ -176,6 +186,7 @@ func (s *settings) compare(ctx context.Context, dir string, chosen []kind, jobs 
 	for i, k := range chosen {
 		all[i] = &contender{kind: k, settings: s, dir: filepath.Join(dir, fmt.Sprint(i))}
 		defer all[i].stop()
+
 		for until := time.Now().Add(s.warmup); k.kafka && len(jobs) > 0 && time.Now().Before(until); {
 			fmt.Fprintf(log, "warming up %s\n", k.name)
 			for _, j := range jobs {
@@ -185,6 +196,7 @@ func (s *settings) compare(ctx context.Context, dir string, chosen []kind, jobs 
 			}
 		}
 	}
+
 	for round := range s.rounds {
 		for n, j := range jobs {
 			for i, c := range all {
@@ -200,6 +212,7 @@ func (s *settings) compare(ctx context.Context, dir string, chosen []kind, jobs 
 			}
 		}
 	}
+
 	return results, nil
 }
 
@@ -211,6 +224,7 @@ func write(w io.Writer, results [][]*bench.Result) error {
 		}
 		fmt.Fprintln(w)
 	}
+
 	for _, other := range results[1:] {
 		figures := slices.DeleteFunc(bench.Compare(results[0], other), func(c bench.Comparison) bool {
 			return c.Unit != "messages/s" &&
@@ -221,5 +235,6 @@ func write(w io.Writer, results [][]*bench.Result) error {
 		}
 		fmt.Fprintln(w)
 	}
+
 	return nil
 }

@@ -41,19 +41,23 @@ func TestEveryJob(t *testing.T) {
 	} else {
 		t.Log("without redis-1: ", err)
 	}
+
 	table, log, err := runPeers(t, "-systems", strings.Join(systems, ","))
 	if err != nil {
 		t.Fatalf("%v\n%s", err, log)
 	}
+
 	for _, j := range allJobs {
 		if j.scenario == bench.Jobs {
 			j.name = "jobs of 1 ms"
 		}
+
 		for _, name := range systems {
 			if !hasResult(t, table, j.name, name) {
 				t.Errorf("no result %q of %s with its durability in\n%s", j.name, name, table)
 			}
 		}
+
 		if n := strings.Count(table, "  "+j.name+"  "); n < len(systems)-1 {
 			t.Errorf("%d lines compare %q", n, j.name)
 		}
@@ -79,11 +83,13 @@ func TestKafkasProtocol(t *testing.T) {
 	if err := apachekafka.Need(); err != nil {
 		t.Skip(err)
 	}
+
 	table, log, err := runPeers(t, "-systems", strings.Join(systems, ","), "-warmup", "1ms", "-partitions", "3",
 		"-payload", "json", "-compress")
 	if err != nil {
 		t.Fatalf("%v\n%s", err, log)
 	}
+
 	for _, j := range allJobs {
 		for _, name := range systems {
 			if hasResult(t, table, j.name, name) == j.shares() {
@@ -99,6 +105,7 @@ func hasResult(t *testing.T, table, job, system string) bool {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for result := range strings.SplitSeq(table, "\ntarget ") {
 		if strings.HasPrefix(strings.TrimSpace(result), system+",") && strings.Contains(result, chosen[0].durability) &&
 			strings.Contains(result, "\n"+job+"\n") && strings.Contains(result, " records came ") {
@@ -114,16 +121,19 @@ func TestWithoutRedis(t *testing.T) {
 	if err := build(t.Context(), binary); err != nil {
 		t.Fatal(err)
 	}
+
 	t.Setenv("PATH", t.TempDir())
 	table, log, err := runPeers(t, "-waxwing", binary, "-systems", "redis-1,waxwing-1", "-jobs", "one at a time")
 	if err != nil {
 		t.Fatalf("%v\n%s", err, log)
 	}
+
 	for _, text := range []string{table, log} {
 		if !strings.Contains(text, "redis-1 is LEFT OUT") || !strings.Contains(text, "apt-get install redis-server") {
 			t.Errorf("nothing says that redis-1 is missing:\n%s", text)
 		}
 	}
+
 	if !hasResult(t, table, "one at a time", "waxwing-1") {
 		t.Errorf("the other system has no row:\n%s", table)
 	}
@@ -146,10 +156,12 @@ func TestLibraries(t *testing.T) {
 						if missing := l.check(t.Context()); missing != nil {
 							t.Skip(missing)
 						}
+
 						jobs := []string{"pipelined", "one at a time", "group"}
 						if l.name == "nats-core" || l.name == "nats.js" {
 							jobs = append(jobs, "fast batch")
 						}
+
 						for _, job := range jobs {
 							if err != nil || !regexp.MustCompile(l.name+" +"+job+" +[1-9]").Match(table.Bytes()) {
 								t.Fatalf("no rate for %q: %v\n%s%s", job, err, &table, &log)

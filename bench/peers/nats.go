@@ -44,9 +44,11 @@ func natsKind(always, fast bool) func(context.Context, *settings, *servers) (sys
 				return system{}, err
 			}
 		}
+
 		if err := n.await(ctx); err != nil {
 			return system{}, err
 		}
+
 		err := n.createStream(ctx)
 		return system{other: n, version: "NATS " + server.VERSION, leader: n.leader.Client}, err
 	}
@@ -103,8 +105,10 @@ func (n *natsServers) createStream(ctx context.Context) error {
 		if n.admin, err = n.dial(); err != nil {
 			return err
 		}
+
 		ctx, cancel := context.WithTimeout(ctx, 5*time.Second) // until then it may not answer
 		defer cancel()
+
 		stream, err := n.admin.js.CreateOrUpdateStream(ctx, jetstream.StreamConfig{Name: streamName,
 			Subjects: []string{subject}, Storage: jetstream.FileStorage, Replicas: len(n.nodes), AllowBatchPublish: n.fast})
 		if err == nil {
@@ -117,6 +121,7 @@ func (n *natsServers) createStream(ctx context.Context) error {
 			}
 			err = errors.New("the stream has no leader yet")
 		}
+
 		n.admin.c.Close()
 		return err
 	})
@@ -129,6 +134,7 @@ func (n *natsServers) dial() (*natsConn, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	// The bench limits what is in flight, and adds a marker.
 	js, err := jetstream.New(c, jetstream.WithPublishAsyncMaxPending(2*inFlight),
 		jetstream.WithPublishAsyncTimeout(startWait))
@@ -136,6 +142,7 @@ func (n *natsServers) dial() (*natsConn, error) {
 		c.Close()
 		return nil, err
 	}
+
 	conn := &natsConn{c: c, js: js}
 	if n.fast {
 		conn.fast.send = conn.sendFast
@@ -207,15 +214,18 @@ func (c *natsConn) sendFast(ctx context.Context, bodies [][]byte) error {
 		_, err := c.js.Publish(ctx, subject, bodies[0])
 		return err
 	}
+
 	batch, err := jetstreamext.NewFastPublisher(c.js, jetstreamext.FastPublishFlowControl{AckTimeout: startWait})
 	if err != nil {
 		return err
 	}
+
 	for _, body := range bodies[:last] {
 		if _, err := batch.Add(subject, body); err != nil {
 			return err
 		}
 	}
+
 	_, err = batch.Commit(ctx, subject, bodies[last])
 	return err
 }

@@ -34,10 +34,12 @@ func serveNATS(text string) error {
 	if err := json.Unmarshal([]byte(text), &c); err != nil {
 		return fmt.Errorf("%s: %w", serverEnv, err)
 	}
+
 	tlsConfig, err := c.Files.PlainTLS()
 	if err != nil {
 		return err
 	}
+
 	o := &server.Options{ServerName: c.Node.ID, Host: "127.0.0.1", Port: port(c.Node.Client), NoSigs: true, NoLog: true,
 		JetStream: true, StoreDir: c.Dir, SyncAlways: c.Always,
 		TLS: true, TLSVerify: true, TLSConfig: tlsConfig, TLSTimeout: 10, TLSHandshakeFirst: true}
@@ -48,14 +50,17 @@ func serveNATS(text string) error {
 			o.Routes = append(o.Routes, &url.URL{Scheme: "nats", Host: n.Peer})
 		}
 	}
+
 	s, err := server.NewServer(o)
 	if err != nil {
 		return err
 	}
+
 	s.Start()
 	if !s.ReadyForConnections(time.Minute) {
 		return errors.New("nats-server did not start within a minute")
 	}
+
 	end := make(chan os.Signal, 1)
 	signal.Notify(end, syscall.SIGTERM, os.Interrupt)
 	<-end

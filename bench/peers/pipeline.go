@@ -29,6 +29,7 @@ type pipelineBatch struct {
 func (p *pipeline) Publish(ctx context.Context, _ string, _ uint32, body []byte) bench.Future {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	n := len(p.queue)
 	if n == 0 {
 		p.sending.Go(func() { p.sendLoop(ctx) })
@@ -36,6 +37,7 @@ func (p *pipeline) Publish(ctx context.Context, _ string, _ uint32, body []byte)
 	if n == 0 || p.queue[n-1].taken || len(p.queue[n-1].bodies) == inFlight/2 {
 		p.queue = append(p.queue, &pipelineBatch{done: make(chan struct{})})
 	}
+
 	b := p.queue[len(p.queue)-1]
 	b.bodies = append(b.bodies, bytes.Clone(body))
 	return b

@@ -37,15 +37,18 @@ func startRedis(ctx context.Context, _ *settings, s *servers) (system, error) {
 	if err := s.site.IssueNode(node); err != nil {
 		return system{}, err
 	}
+
 	f := s.site.FilesOf(node.ID)
 	args := []string{"--bind", "127.0.0.1", "--port", "0", "--tls-port", fmt.Sprint(port(node.Client)),
 		"--dir", s.site.Dir,
 		"--tls-cert-file", f.Cert, "--tls-key-file", f.Key, "--tls-ca-cert-file", f.CA, "--tls-auth-clients", "yes",
 		"--tls-protocols", "TLSv1.3",
 		"--appendonly", "yes", "--appendfsync", "always", "--save", "", "--auto-aof-rewrite-percentage", "0"}
+
 	if err := s.spawn(launch.Options{Binary: "redis-server", Args: args}); err != nil {
 		return system{}, err
 	}
+
 	r := &redisServer{servers: s}
 	sys := system{other: r}
 	err := retry(ctx, func() error {
@@ -58,6 +61,7 @@ func startRedis(ctx context.Context, _ *settings, s *servers) (system, error) {
 		sys.version = "Redis " + info.Item("Server", "redis_version")
 		return info.Err()
 	})
+
 	return sys, err
 }
 
@@ -164,12 +168,14 @@ func (s *redisSubscription) Next(ctx context.Context) ([]byte, error) {
 	if s.left == 0 {
 		return nil, io.EOF
 	}
+
 	if len(s.got) == 0 {
 		args := &redis.XReadArgs{Streams: []string{streamName, s.last}, Count: readMax, Block: redisBlock}
 		if err := s.fill(func() *redis.XStreamSliceCmd { return s.c.XRead(ctx, args) }); err != nil {
 			return nil, err
 		}
 	}
+
 	m := s.got[0]
 	s.got = s.got[1:]
 	s.last = m.ID

@@ -15,11 +15,13 @@ func (n *Node) defaultAddress() string {
 	if err != nil { // a network in memory
 		return bound
 	}
+
 	given, _, _ := net.SplitHostPort(n.options.Listen.Client)
 	hosts := []string{host, given}
 	if host == "" || net.ParseIP(host).IsUnspecified() {
 		hosts = n.ownHosts()
 	}
+
 	i := slices.IndexFunc(hosts, func(h string) bool { return n.identity.CheckHost(h) == nil })
 	return net.JoinHostPort(hosts[max(i, 0)], port)
 }
@@ -34,10 +36,12 @@ func (n *Node) ownHosts() []string {
 			}
 		}
 	}
+
 	machine, err := os.Hostname()
 	if err != nil {
 		machine = "localhost"
 	}
+
 	for _, host := range n.identity.HostNames() {
 		switch label, _, _ := strings.Cut(host, "."); {
 		case host == "localhost" || net.ParseIP(host).IsLoopback():
@@ -48,5 +52,6 @@ func (n *Node) ownHosts() []string {
 			others = append(others, host)
 		}
 	}
+
 	return slices.Concat(joined, own, others, loopback, []string{machine})
 }

@@ -31,12 +31,14 @@ func (n *Node) startRenewal(ctx, background context.Context) error {
 			return optionsError{fmt.Errorf("renew the expired certificate %s: %w", file, err)}
 		}
 	}
+
 	if n.options.renews() {
 		n.work.Go(func() {
 			renew.Run(background, file, n.renewCertificate, func(err error) {
 				n.log.Error("the node's certificate was not renewed; trying again", "file", file, "error", err)
 			})
 		})
+
 		n.checkCA = make(chan struct{}, 1)
 		n.work.Go(func() {
 			renew.Watch(background, renew.WatchInterval, n.checkCA, n.followCA, func(err error) {
@@ -44,6 +46,7 @@ func (n *Node) startRenewal(ctx, background context.Context) error {
 			})
 		})
 	}
+
 	return nil
 }
 
@@ -54,12 +57,14 @@ func (n *Node) SetIssuer(authority *ca.Authority, hosts ca.Hosts) error {
 	if (authority == nil) != (old == nil) {
 		return errors.New("issuer.file was added or removed, which needs a restart")
 	}
+
 	if authority != nil {
 		n.issuing.Store(&issuer.Config{CA: authority, Hosts: hosts})
 		if !authority.Issuer().Equal(old.CA.Issuer()) {
 			n.log.Info("the issuing CA has changed", "ca", authority.Issuer().Subject.String())
 		}
 	}
+
 	tick.Wake(n.checkCA)
 	return nil
 }

@@ -142,6 +142,7 @@ func TestOnlyAllowedHostsAreCertified(t *testing.T) {
 			c.issueFrom("n1", c.pki.Authority, hosts...)
 			c.issueFrom("n2", c.pki.Authority, hosts...)
 		}
+
 		wantRefused := func(hosts ...string) {
 			t.Helper()
 			f := c.pki.ClientFiles("admin")
@@ -151,18 +152,21 @@ func TestOnlyAllowedHostsAreCertified(t *testing.T) {
 				return err
 			}), "issuer.hosts")
 		}
+
 		allow()
 		wantRefused("login.bank.example")
 		allow("n3", "*.example.org", "10.0.0.0/8")
 		for _, host := range []string{"login.bank.example", "badexample.org", "example.org", "11.0.0.1", "::1"} {
 			wantRefused("n4.example.org", host)
 		}
+
 		named, nameless := c.service("n1"), c.service("n1")
 		wantError(t, client.Enroll(t.Context(), named, c.token("admin", spec("N4.example.org", "10.1.2.3"))), nil)
 		wantError(t, client.Enroll(t.Context(), nameless, c.token("admin", spec("10.1.2.3"))), nil)
 		if name := leaf(t, nameless.CertFile).Subject.CommonName; name == "login.bank.example" {
 			t.Error("OpenSSL takes the common name for a host name")
 		}
+
 		token := c.token("admin", spec("n5.example.org"))
 		allow("n3", "10.0.0.0/8")
 		wantText(t, client.Enroll(t.Context(), c.service("n1"), token), "does not certify n5.example.org")
@@ -185,6 +189,7 @@ func TestRootsThatCannotBeStored(t *testing.T) {
 		if serial(t, o.CertFile) != before {
 			t.Error("the check has renewed")
 		}
+
 		wantText(t, client.Renew(t.Context(), o), "CAPEM")
 		if serial(t, o.CertFile) == before {
 			t.Error("the certificate was not renewed")

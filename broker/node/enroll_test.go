@@ -34,6 +34,7 @@ func TestTokenWorksOnce(t *testing.T) {
 		if won != nil {
 			winner, won, lost = loser, lost, won
 		}
+
 		wantError(t, won, nil)
 		wantError(t, lost, client.ErrDenied)
 		wantError(t, c.publish(winner), nil)
@@ -56,6 +57,7 @@ func TestUnusableTokens(t *testing.T) {
 		wantError(t, enroll(expired), client.ErrDenied)
 		wantError(t, enroll(ofRevoked), client.ErrDenied)
 		wantError(t, enroll(forRevoked), client.ErrRevoked)
+
 		wantError(t, c.asAdmin("admin", func(conn *client.Client) error {
 			_, err := conn.Policy().Apply(t.Context(), client.PolicyChange{Expect: 1, Document: []byte(
 				`bindings: [{identity: "spiffe://test.example/client/*", allow: [{verbs: [admin]}]},
@@ -63,6 +65,7 @@ func TestUnusableTokens(t *testing.T) {
    allow: [{verbs: [issue], identities: ["spiffe://test.example/>"]}]}]`)})
 			return err
 		}), nil)
+
 		wantError(t, enroll(ofDemoted), client.ErrDenied)
 		wantError(t, enroll(good.Text()[:50]), client.ErrOptions)
 		wantText(t, enroll(identity.Token{Secret: good.Secret}.Text()), "its root is not the one that the token names")
@@ -72,6 +75,7 @@ func TestUnusableTokens(t *testing.T) {
 		for i := 0; i < 30 && errors.Is(err, client.ErrDenied); i++ {
 			err = enroll(stolenHash)
 		}
+
 		wantText(t, err, "certificate requests a second")
 		time.Sleep(time.Second)
 		wantError(t, enroll(good.Text()), nil)
@@ -154,6 +158,7 @@ func (c *issuingCluster) exchange(config *tls.Config, frames []byte) (answers []
 	raw, err := c.network.DialContext(c.t.Context(), "tcp", "n1:7420")
 	wantError(c.t, err, nil)
 	defer raw.Close()
+
 	conn := tls.Client(raw, config)
 	conn.Write(frames)
 	for in := protocol.NewFrameReader(conn, 1<<20); ; {
@@ -174,6 +179,7 @@ func TestTokenIsNotSentToImpostors(t *testing.T) {
 		l, err := c.network.Listen("localhost:7420")
 		wantError(t, err, nil)
 		defer l.Close()
+
 		for _, cert := range []tls.Certificate{identitytest.New(t).Broker("n1").TLS(), c.pki.Client("n1").TLS()} {
 			cert.Certificate = append(cert.Certificate, leaf(t, c.files["n1"].CA).Raw)
 			heard := make(chan []byte)
@@ -183,6 +189,7 @@ func TestTokenIsNotSentToImpostors(t *testing.T) {
 					NextProtos: []string{identity.ALPNEnroll}}))
 				heard <- b
 			}()
+
 			if err := client.Enroll(t.Context(), c.service("localhost"), token); len(<-heard) > 0 || err == nil {
 				t.Errorf("the server got a request; error %v", err)
 			}

@@ -44,9 +44,11 @@ func inTwoSites(t *testing.T, test func(*testing.T, *twoSites)) {
 			_, err = recovery.Restore(t.Context(),
 				recovery.RestoreOptions{File: bytes.NewReader(backup.Bytes()), Dir: dir, NodeID: "n1"})
 		}
+
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		s.new = brokertest.StartCluster(t, brokertest.Options{Memory: true, Dir: dir, PKI: s.old.PKI})
 		test(t, s)
 	})
@@ -64,9 +66,11 @@ func (s *twoSites) dial(name string, acceptFenced bool, sites ...string) (*clien
 			}
 			return site.DialContext(ctx, network, brokertest.Address("n1"))
 		}}
+
 	for _, site := range sites {
 		o.Servers = append(o.Servers, site+":7420")
 	}
+
 	c, err := client.Dial(s.t.Context(), o)
 	if err == nil {
 		s.t.Cleanup(func() { _ = c.Close(context.Background()) })
@@ -149,6 +153,7 @@ func TestOnlyAnAdminFences(t *testing.T) {
 			}
 			return source.Signer()
 		}
+
 		for name, c := range map[string]struct {
 			signer *identity.Signer
 			change func(*protocol.Fence)
@@ -165,6 +170,7 @@ func TestOnlyAnAdminFences(t *testing.T) {
 				t.Errorf("%s: %+v", name, m)
 			}
 		}
+
 		s.new.Stop("n1") // it was a rehearsal
 		if err := s.publish(app); err != nil {
 			t.Errorf("a rehearsal has stopped the old site: %v", err)

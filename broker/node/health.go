@@ -42,6 +42,7 @@ func (n *Node) replicaError() error {
 	if store == nil {
 		return errors.New("storage and the raft log are being opened")
 	}
+
 	s := store.Replica.Status()
 	member := s.Ready && (store.Replica.Votes() || store.Replica.View().IsStandby(s.Node))
 	switch advice := store.Replica.Advice(); {
@@ -62,6 +63,7 @@ func (n *Node) replicaError() error {
 	case !member:
 		return errors.New("the node does not vote yet: it is catching up; 'waxwing cluster status' shows the progress")
 	}
+
 	return nil // "clients" reports it
 }
 

@@ -45,6 +45,7 @@ func withCluster(t *testing.T, ids []string, lifetime time.Duration, test func(*
 		if len(ids) > 1 {
 			o.Nodes = len(ids)
 		}
+
 		nodes := brokertest.NewCluster(t, o)
 		c := &issuingCluster{t: t, pki: nodes.PKI, nodes: nodes, network: &nodes.Clients,
 			files: map[string]identitytest.Files{}, started: map[string]*brokertest.Node{},
@@ -54,6 +55,7 @@ func withCluster(t *testing.T, ids []string, lifetime time.Duration, test func(*
 				DNS: []string{id}, TTL: lifetime}))
 		}
 		t.Cleanup(c.stop)
+
 		c.start(ids...)
 		test(t, c)
 	})
@@ -76,6 +78,7 @@ func (c *issuingCluster) startNode(ctx context.Context, id string) (n *brokertes
 		o.NewListener = func(_, address string) (net.Listener, error) { return c.network.Listen(address) }
 		o.Peers.Dial = c.network.DialContext
 	}
+
 	o.IssuerHosts = c.hosts
 	o.Identity.Issues, o.Identity.Renews = o.Issuer != nil, true
 	if o.Source, err = identity.Open(o.Identity); err != nil {
@@ -100,6 +103,7 @@ func (c *issuingCluster) launch(id string) <-chan error {
 			n.Stop()
 		}
 	})
+
 	return started
 }
 

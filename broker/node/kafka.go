@@ -68,6 +68,7 @@ func (n *Node) register(ctx context.Context, what string, cmd []byte, registered
 		case err == nil:
 			return fmt.Errorf("register %s: %s", what, r.Text)
 		}
+
 		n.log.Warn(what+" is not registered yet; trying again", "error", err)
 		if !tick.Pause(ctx, registerRetry) {
 			return context.Cause(ctx)

@@ -21,11 +21,13 @@ func (o *Options) fitMemory() error {
 	if all == 0 {
 		return nil
 	}
+
 	if least := l.LeastMemory(); all < least {
 		return optionsError{fmt.Errorf("the node may use %v of memory, but needs %v with limits.batch_bytes of %v; "+
 			"raise the memory limit of its container or service, and node.memory_bytes if that is set",
 			units.Bytes(all), units.Bytes(least), units.Bytes(l.BatchBytes))}
 	}
+
 	s, r := &o.Storage, &o.Replica
 	s.TailBytes = min(cmp.Or(s.TailBytes, storage.TailBytesDefault), int64(all/16))
 	s.QueueBytes = min(cmp.Or(s.QueueBytes, storage.QueueBytesDefault), int64(all/10))

@@ -84,11 +84,13 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 	if err := o.fitMemory(); err != nil {
 		return nil, err
 	}
+
 	n := &Node{options: o, registry: prometheus.NewRegistry(), stopped: make(chan struct{})}
 	n.log = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	if o.NewListener == nil {
 		n.options.NewListener = net.Listen
 	}
+
 	n.registry.MustRegister(collectors.NewGoCollector(collectors.WithGoCollectorRuntimeMetrics(heapLive)),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	n.stopPanics = n.observePanics()
@@ -97,6 +99,7 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 			err = errors.Join(err, n.Stop())
 		}
 	}()
+
 	if err := os.MkdirAll(o.DataDir, 0o700); err != nil { // the audit log is in it, too
 		return nil, optionsError{fmt.Errorf("node.data_dir: %w", err)}
 	}
@@ -106,6 +109,7 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 	if err := cluster.CheckKeys(o.DataDir, o.Storage.Keys); err != nil {
 		return nil, optionsError{err}
 	}
+
 	n.startAudit()
 	if err := n.openIdentity(); err != nil {
 		return nil, err
@@ -113,17 +117,20 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 	if err := n.listen(); err != nil {
 		return nil, err
 	}
+
 	n.advertised = cmp.Or(o.AdvertiseClient, n.defaultAddress())
 	background, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	n.cancel = cancel
 	if o.Source == nil {
 		n.run("certificates", func() error { return n.identity.Run(background) })
 	}
+
 	n.registerMetrics(background)
 	n.serveHTTPS(background)
 	if err := n.startStore(ctx, background); err != nil {
 		return nil, err
 	}
+
 	accept, err := n.openBroker(background)
 	if err != nil {
 		return nil, err
@@ -134,11 +141,13 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 	if err := n.ensurePolicy(ctx); err != nil {
 		return nil, err
 	}
+
 	n.runBroker(background)
 	accept()
 	if err := n.broker.Authority().Ready(ctx); err != nil {
 		return nil, err
 	}
+
 	tick.Wake(n.checkCA)
 	if err := n.registerMemory(ctx); err != nil {
 		return nil, err
@@ -181,6 +190,7 @@ func (n *Node) listen() (err error) {
 			return fmt.Errorf("%s: %w", port.name, err)
 		}
 	}
+
 	return nil
 }
 
@@ -214,9 +224,11 @@ func (n *Node) startStore(ctx, background context.Context) (err error) {
 		archive := *r.Archive
 		archive.Identity, archive.Program, r.Archive = n.identity, n.options.Version, &archive
 	}
+
 	if n.store, err = OpenStore(ctx, s, r); err != nil {
 		return err
 	}
+
 	n.opened.Store(n.store)
 	n.startAuditOfChanges()
 	err = n.startRenewal(ctx, background)
@@ -290,6 +302,7 @@ func (n *Node) openBroker(background context.Context) (accept func(), err error)
 	if err != nil {
 		return nil, err
 	}
+
 	n.serving.Store(n.broker)
 	waiting, accept := context.WithCancel(background)
 	n.run("clients", func() error {
@@ -339,11 +352,13 @@ func (n *Node) Shutdown(ctx context.Context) error {
 			close(n.stopped)
 		}()
 	})
+
 	select {
 	case <-n.stopped:
 		return n.stopErr
 	case <-ctx.Done():
 	}
+
 	if _, ok := tick.Await(n.stopped, closeTimeout); !ok {
 		return fmt.Errorf("the disk hangs or is full; the next start replays the raft log: %w", context.Cause(ctx))
 	}

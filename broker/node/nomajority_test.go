@@ -200,12 +200,14 @@ func TestHealthyStartWarnsOfNothing(t *testing.T) {
 			if text := said.take(); text != "" {
 				t.Errorf("the %s start warns:\n%s", start, text)
 			}
+
 			stop()
 			c.Kill("n2")
 			c.Kill("n3")
 			said.take()
 		}
 		defer startLater(t, c, "n1")()
+
 		time.Sleep(15 * time.Second)
 		if text := said.take(); !strings.Contains(text, "hears of no leader") {
 			t.Errorf("a node without a majority says:\n%s", text)

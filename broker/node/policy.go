@@ -24,8 +24,10 @@ const (
 func (n *Node) ensurePolicy(ctx context.Context) error {
 	waiting, cancel := tick.WithTimeout(ctx, policyTimeout, nil)
 	defer cancel()
+
 	applied, stop := n.store.Replica.WatchMetadata()
 	defer stop()
+
 	for {
 		leader, changed := n.store.Replica.Leadership().Watch()
 		err := n.setFirstPolicy(ctx)
@@ -35,6 +37,7 @@ func (n *Node) ensurePolicy(ctx context.Context) error {
 		if leader.Self && tick.Pause(waiting, policyRetry) {
 			continue
 		}
+
 		select {
 		case <-changed:
 		case <-applied:
@@ -50,15 +53,18 @@ func (n *Node) setFirstPolicy(ctx context.Context) error {
 	if n.options.FirstPolicy == nil || n.store.Replica.View().Policy().Version > 0 {
 		return nil
 	}
+
 	doc, err := n.options.FirstPolicy()
 	if err != nil {
 		return err
 	}
+
 	if p, err := policy.Compile(doc, 1); err == nil && n.store.Replica.Leadership().Get().Self { // a follower may lag
 		if err := n.store.Replica.CheckPolicy(p, nil); err != nil {
 			return optionsError{fmt.Errorf("policy.file: %w", err)}
 		}
 	}
+
 	set := &state.SetPolicy{Document: doc, By: "policy.file of " + n.options.ID}
 	r, _, err := n.store.Replica.ProposeAndWait(ctx, state.Encode(set))
 	if err == nil && !r.Status.Done() {
@@ -67,6 +73,7 @@ func (n *Node) setFirstPolicy(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("set the first policy: %w", err)
 	}
+
 	n.audit.logger.Info(audit.Change, "request", "policy.file", "resource", "policy", "detail",
 		fmt.Sprintf("version %d, %d bytes, sha256 %x", r.PolicyVersion, len(doc), sha256.Sum256(doc)), "outcome", "ok")
 	return nil

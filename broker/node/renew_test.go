@@ -33,15 +33,18 @@ func TestThiefCannotRenewAway(t *testing.T) {
 			if byKey {
 				r = client.Revocation{SPKI: stolen.SPKI}
 			}
+
 			wantError(t, c.as(thief, func(conn *client.Client) error {
 				_, err := conn.Revocations().Add(t.Context(), r, client.RevokeOptions{})
 				return err
 			}), client.ErrLockout)
+
 			c.revoke(r)
 			wantError(t, c.publish(thief), client.ErrRevoked)
 			wantError(t, client.Renew(t.Context(), thief), client.ErrRevoked)
 			wantError(t, client.Renew(t.Context(), owner), client.ErrRevoked)
 		}
+
 		wantError(t, client.Renew(t.Context(), bystander), nil)
 		wantError(t, c.publish(bystander), nil)
 	})
@@ -98,6 +101,7 @@ func TestNoRenewalOfRevokedNodes(t *testing.T) {
 				Lifetime: day})
 			wantError(t, client.Enroll(t.Context(), nodes[id], token), nil)
 		}
+
 		oldKey := identity.SPKIHash(leaf(t, nodes["key"].CertFile))
 		wantError(t, client.Renew(t.Context(), nodes["key"]), nil)
 		wantError(t, c.asAdmin("admin", func(conn *client.Client) error {
@@ -132,6 +136,7 @@ func TestClientsShareAnExpiredCertificate(t *testing.T) {
 				}
 			})
 		}
+
 		all.Wait()
 	})
 }
@@ -163,8 +168,10 @@ func TestClientRenewsItself(t *testing.T) {
 	for try := 0; err != nil && try < 10; try++ { // on a slow machine, a certificate may expire before it is used
 		conn, err = client.Dial(t.Context(), options)
 	}
+
 	wantError(t, err, nil)
 	defer conn.Close(context.Background())
+
 	for i, first := int64(0), conn.Welcome().Expires; conn.Welcome().Expires.Equal(first); i++ {
 		ack, err := conn.Publish(t.Context(), "orders", client.Record{})
 		if err != nil || int64(ack.Offset) != i {
@@ -183,6 +190,7 @@ func TestRevocationCoversUnlistedRenewals(t *testing.T) {
 			backdoor, err = conn.Certificates().CreateToken(t.Context(), client.TokenSpec{Identity: "x", TTL: day})
 			return err
 		}), nil)
+
 		c.stop()
 		time.Sleep(2 * time.Hour)
 		c.start("n1")

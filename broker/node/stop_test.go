@@ -58,17 +58,21 @@ func TestStopWithHungDisk(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	failpoint.Arm("raft.append", failpoint.Hang, 1)
 	defer failpoint.Disarm()
+
 	_, _, err = n.Replica.ProposeAndWait(t.Context(), state.Encode(&state.CreateTopic{Name: "a"}))
 	if !errors.Is(err, cluster.ErrStalled) {
 		t.Fatal(err)
 	}
+
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
 	if err := n.Shutdown(ended); !errors.Is(err, context.Canceled) || !isLocked(o.DataDir) {
 		t.Errorf("locked: %t, error: %v", isLocked(o.DataDir), err)
 	}
+
 	failpoint.Disarm()
 	if err := n.Shutdown(t.Context()); isLocked(o.DataDir) {
 		t.Errorf("the folder stays locked after the disk has answered: %v", err)

@@ -30,16 +30,19 @@ func OpenStore(ctx context.Context, s storage.Options, o cluster.Options) (*Stor
 	if err != nil {
 		return nil, err
 	}
+
 	s.Dir = filepath.Join(o.Dir, "storage")
 	log, err := storage.Open(s)
 	if err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
+
 	o.Lock, o.Log = lock, log
 	replica, err := cluster.Open(ctx, o)
 	if err != nil {
 		return nil, errors.Join(err, log.Close(), lock.Close())
 	}
+
 	logger := cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	return &Store{Log: log, Replica: replica, lock: lock, logger: logger}, nil
 }

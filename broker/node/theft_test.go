@@ -294,6 +294,7 @@ func TestThiefCannotHideADescendant(t *testing.T) {
 				client.Revocation{Serial: backdoor.Serial, Issuer: backdoor.Issuer, Reason: "routine"}, client.RevokeOptions{})
 			return err
 		}), nil)
+
 		_, err := c.revokeWith(client.Revocation{Identity: clients + "thief"}, client.RevokeOptions{Descendants: true})
 		wantError(t, err, nil)
 		wantError(t, c.asAdmin("admin", func(conn *client.Client) error {

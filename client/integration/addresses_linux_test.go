@@ -19,10 +19,12 @@ func serveDNS(c net.Conn) {
 	if _, err := io.ReadFull(c, query); err != nil {
 		return
 	}
+
 	end := 12
 	for query[end] != 0 {
 		end += 1 + int(query[end])
 	}
+
 	answer := append([]byte{query[0], query[1], 0x85, 0x80, 0, 1, 0, 0, 0, 0, 0, 0}, query[12:end+5]...)
 	for last := byte(3); last > 0 && query[end+2] == 1; last-- { // type A
 		answer = append(answer, 0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 0, 0, 4, 127, 0, 0, last)
@@ -46,11 +48,13 @@ func TestEachAddressOfANameIsAServer(t *testing.T) {
 		}()
 	}
 	defer func(before *net.Resolver) { net.DefaultResolver = before }(net.DefaultResolver)
+
 	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
 		near, far := net.Pipe()
 		go serveDNS(far)
 		return near, nil
 	}}
+
 	o := nodeOptions(n, "orders")
 	o.Servers, o.ServerName = []string{"brokers.test:" + port}, "localhost"
 	for range 5 {

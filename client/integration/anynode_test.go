@@ -41,6 +41,7 @@ func TestGroupAnyNode(t *testing.T) {
 		for _, id := range s.IDs {
 			members = append(members, s.member(s.Nodes[id], window))
 		}
+
 		seen := make([]int, records)
 		take := func(k *client.Consumer) {
 			d := next(t, k)
@@ -50,16 +51,19 @@ func TestGroupAnyNode(t *testing.T) {
 			}
 			held[k] = append(held[k], d)
 		}
+
 		for range window {
 			for _, k := range members {
 				take(k)
 			}
 		}
+
 		old := s.Leader()
 		old.Replica.TransferLeadership(t.Context())
 		if s.Leader() == old { // its broker has not seen it yet
 			t.Fatal("the same node leads")
 		}
+
 		for slices.Contains(seen, 0) {
 			for _, k := range members {
 				if err := held[k][0].AckSync(t.Context()); err != nil {
@@ -86,6 +90,7 @@ func TestGroupRegisterWait(t *testing.T) {
 		for range records {
 			held = append(held, next(t, slow))
 		}
+
 		var others []*client.Consumer
 		var away string
 		for _, id := range s.IDs {
@@ -95,19 +100,23 @@ func TestGroupRegisterWait(t *testing.T) {
 				others = append(others, s.member(s.Nodes[id], records))
 			}
 		}
+
 		old.Replica.TransferLeadership(t.Context())
 		for _, id := range s.IDs {
 			s.Peers.Hold(away, id)
 		}
+
 		time.Sleep(time.Second)
 		for _, id := range s.IDs {
 			s.Peers.Release(away, id)
 		}
+
 		for _, k := range others {
 			if list, err := k.Fetch(t.Context(), records, 5*time.Second); len(list) > 0 || err != nil {
 				t.Errorf("another member has record %d, %v", list[0].Offset, err)
 			}
 		}
+
 		for _, d := range held {
 			if err := d.AckSync(t.Context()); err != nil {
 				t.Errorf("record %d: %v", d.Offset, err)

@@ -38,6 +38,7 @@ func TestAtomic(t *testing.T) {
 	if _, err := c.Topics().Create(t.Context(), "three", client.TopicSpec{Partitions: 3}); err != nil {
 		t.Fatal(err)
 	}
+
 	acks, err := c.PublishAtomic(t.Context(), to("a", "1"), to("three", "x", client.ToPartition(2)), to("a", "2"))
 	if err != nil || len(acks) != 3 || acks[0].Offset != 0 || acks[2].Offset != 1 || acks[1].Partition != 2 ||
 		acks[0].Time.IsZero() || acks[0].Duplicate {
@@ -47,11 +48,13 @@ func TestAtomic(t *testing.T) {
 		ack.Offset != 2 {
 		t.Errorf("where it is expected: %+v, %v", ack, err)
 	}
+
 	_, err = c.PublishAtomic(t.Context(), to("three", "never"), to("a", "never", client.ExpectOffset(2)))
 	if conflict, ok := errors.AsType[*client.OffsetError](err); !ok ||
 		*conflict != (client.OffsetError{Topic: "a", Expected: 2, Next: 3}) || !errors.Is(err, client.ErrConflict) {
 		t.Errorf("where another record is: %v", err)
 	}
+
 	_, err = c.PublishAtomic(t.Context(), to("a", "4", client.ExpectOffset(3)),
 		to("a", "never", client.ExpectOffset(3)))
 	if rejected, ok := errors.AsType[*client.RejectedError](err); !ok ||
@@ -62,13 +65,16 @@ func TestAtomic(t *testing.T) {
 		client.ExpectOffset(3)).Wait(t.Context()); err == nil {
 		t.Error("a record that expects an offset travels with others")
 	}
+
 	many := make([]client.AtomicRecord, 200)
 	for i := range many {
 		many[i] = to(fmt.Sprintf("t%d", i), "never")
 	}
+
 	if _, err := c.PublishAtomic(t.Context(), many...); !errors.Is(err, client.ErrTooLarge) {
 		t.Errorf("200 partitions: %v", err)
 	}
+
 	half := strings.Repeat("x", 5<<20)
 	if _, err := c.PublishAtomic(t.Context(), to("a", half), to("three", half)); !errors.Is(err, client.ErrTooLarge) {
 		t.Errorf("10 MiB: %v", err)
@@ -88,6 +94,7 @@ func TestAtomicRecreated(t *testing.T) {
 	if _, err := c.PublishAtomic(t.Context(), to("a", "1"), to("b", "1")); err != nil {
 		t.Fatal(err)
 	}
+
 	old, err := c.Topics().Get(t.Context(), "a")
 	if err != nil {
 		t.Fatal(err)
@@ -99,6 +106,7 @@ func TestAtomicRecreated(t *testing.T) {
 		acks[1].Offset != 0 {
 		t.Errorf("%+v, %v", acks, err)
 	}
+
 	if _, err := c.Publish(t.Context(), "a", client.Record{}, client.ExpectIncarnation(old.Incarnation),
 		client.ExpectOffset(1)); !errors.Is(err, client.ErrRecreated) {
 		t.Errorf("a record for the topic that was: %v", err)
@@ -114,6 +122,7 @@ func TestAtomicDenied(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	c := dialNode(t, nodeOptions(n, "orders"))
 	for _, other := range []string{"payments", "nothing"} {
 		_, err := c.PublishAtomic(t.Context(), to("orders", "never"), to(other, "never"))
@@ -121,6 +130,7 @@ func TestAtomicDenied(t *testing.T) {
 			t.Errorf("%s: %v", other, err)
 		}
 	}
+
 	if _, err := c.PublishAtomic(t.Context(), to("orders", "1")); err != nil {
 		t.Error(err)
 	}
@@ -137,6 +147,7 @@ func TestAtomicThroughCuts(t *testing.T) {
 	dialer := &cuttingDialer{rnd: rand.New(rand.NewPCG(seed, 0)), least: 12_000, most: 30_000}
 	const clients, batches = 3, 12
 	var work sync.WaitGroup
+
 	for i := range clients {
 		opts := nodeOptions(n, "orders")
 		opts.Dialer, opts.StayOnServer = dialer.dial, true
@@ -156,23 +167,27 @@ func TestAtomicThroughCuts(t *testing.T) {
 						t.Errorf("client %d, batch %d, expected at %d: %+v, %v", i, k, next, acks, err)
 						return
 					}
+
 					next++
 					break
 				}
 			}
 		})
 	}
+
 	work.Wait()
 	reader := dialNode(t, nodeOptions(n, "billing"))
 	log := bodiesOf(t, reader, "log")
 	other := bodiesOf(t, reader, "copy")
 	seen := map[string]bool{}
+
 	for i, body := range log {
 		if seen[body] || len(other) != len(log) || other[i] != body {
 			t.Fatalf("record %d of %d, %d in the copy, is %.10q", i, len(log), len(other), body)
 		}
 		seen[body] = true
 	}
+
 	if len(log) != clients*batches {
 		t.Errorf("%d records, want %d", len(log), clients*batches)
 	}

@@ -19,11 +19,13 @@ func BenchmarkNodePublish(b *testing.B) {
 	if _, err := c.Publish(b.Context(), "orders", r); err != nil {
 		b.Fatal(err)
 	}
+
 	start := time.Now()
 	b.ReportAllocs()
 	for b.Loop() {
 		c.PublishAsync(b.Context(), "orders", r)
 	}
+
 	if err := c.Flush(b.Context()); err != nil {
 		b.Fatal(err)
 	}
@@ -38,9 +40,11 @@ func BenchmarkNodeRead(b *testing.B) {
 	for range records {
 		c.PublishAsync(b.Context(), "orders", client.Record{Body: make([]byte, benchBytes)})
 	}
+
 	if err := c.Flush(b.Context()); err != nil {
 		b.Fatal(err)
 	}
+
 	var took time.Duration
 	rounds := 0
 	for b.Loop() {
@@ -54,6 +58,7 @@ func BenchmarkNodeRead(b *testing.B) {
 		took += time.Since(start)
 		rounds++
 	}
+
 	b.ReportMetric(float64(records*rounds)/took.Seconds(), "records/s")
 }
 
@@ -68,12 +73,14 @@ func BenchmarkRequest(b *testing.B) {
 			b.Error(err)
 		}
 	}
+
 	b.Run("one", func(b *testing.B) {
 		b.ReportAllocs()
 		for b.Loop() {
 			ask()
 		}
 	})
+
 	b.Run("many", func(b *testing.B) {
 		b.ReportAllocs()
 		b.SetParallelism(64)

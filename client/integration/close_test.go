@@ -28,6 +28,7 @@ func TestCloseClosesEverything(t *testing.T) {
 			client.Earliest()); err != nil {
 			t.Fatal(err)
 		}
+
 		k, err := c.OpenConsumer(t.Context(), "workers", client.ConsumeOptions{})
 		if err != nil {
 			t.Fatal(err)
@@ -35,6 +36,7 @@ func TestCloseClosesEverything(t *testing.T) {
 		if _, err := k.Next(t.Context()); err != nil { // held, and never settled
 			t.Fatal(err)
 		}
+
 		respond(t, c, "prices", client.RespondOptions{}, echo)
 		if _, err := c.Request(t.Context(), "prices", client.Record{}); err != nil {
 			t.Fatal(err)
@@ -42,6 +44,7 @@ func TestCloseClosesEverything(t *testing.T) {
 		if err := c.Close(t.Context()); err != nil {
 			t.Error(err)
 		}
+
 		s.mu.Lock()
 		for address, conns := range s.conns {
 			for _, conn := range conns {
@@ -53,6 +56,7 @@ func TestCloseClosesEverything(t *testing.T) {
 			}
 		}
 		s.mu.Unlock()
+
 		synctest.Wait()
 		stacks := make([]byte, 8<<20)
 		for stack := range strings.SplitSeq(string(stacks[:runtime.Stack(stacks, true)]), "\n\n") {

@@ -41,6 +41,7 @@ func put(t *testing.T, c *client.Client, pairs ...string) {
 		}
 		records = append(records, client.AtomicRecord{Topic: "orders", Record: r})
 	}
+
 	if _, err := c.PublishAtomic(t.Context(), records...); err != nil {
 		t.Fatal(err)
 	}
@@ -246,6 +247,7 @@ func TestTableBehind(t *testing.T) {
 				return s.dialContext(ctx, network, address)
 			}
 		}), nil)
+
 		offline.Store(true)
 		s.cut(away.Addr)
 		put(t, c, "a", "b=1")
@@ -318,17 +320,20 @@ func TestCompactedBackup(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer export.Close()
+
 		backup, err := io.ReadAll(export)
 		o := recovery.RestoreOptions{File: bytes.NewReader(backup), Dir: t.TempDir(), NodeID: "n1"}
 		if _, errRestore := recovery.Restore(t.Context(), o); err != nil || errRestore != nil {
 			t.Fatal(err, errRestore)
 		}
+
 		restored, c := memoryNodeIn(t, o.Dir)
 		for p := range n.Replica.View().Partitions() {
 			if got, _ := restored.Replica.View().Partition(p.ID); got != *p || got.CleanBelow != 5 {
 				t.Errorf("restored %+v, want %+v", got, p)
 			}
 		}
+
 		wantLog(t, c, client.Earliest(), "3:a=3 4:b")
 		time.Sleep(45 * time.Second)
 		wantLog(t, c, client.Earliest(), "3:a=3 4:b") // the last record stays
@@ -349,6 +354,7 @@ func TestCompactedCompressed(t *testing.T) {
 		if got := n.Log.Status()[0].Contents; got.Records != 2 || got.Bytes > 1<<10 {
 			t.Errorf("the segment has %+v", got)
 		}
+
 		cert, want := n.PKI.Client("orders"), "1:b="+long+" 3:a=3"
 		wantLog(t, c, client.Earliest(), want)
 		wantLog(t, dialNode(t, client.Options{Servers: []string{n.Addr}, CertPEM: cert.CertPEM, KeyPEM: cert.KeyPEM,
@@ -358,6 +364,7 @@ func TestCompactedCompressed(t *testing.T) {
 		if _, err := c.Groups().Create(t.Context(), "billing", spec, client.Earliest()); err != nil {
 			t.Fatal(err)
 		}
+
 		k := openConsumer(t, c, 10)
 		if got := describe(&next(t, k).Message, &next(t, k).Message); got != want {
 			t.Errorf("the group gets %.100s", got)

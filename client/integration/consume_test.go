@@ -21,11 +21,13 @@ func TestConsumeSlowHandler(t *testing.T) {
 		if _, err := c.Topics().Create(t.Context(), "orders", client.TopicSpec{}); err != nil {
 			t.Fatal(err)
 		}
+
 		publishMany(t, c, 5)
 		spec := client.GroupSpec{Topics: []string{"orders"}, AckWait: time.Second, MaxDeliver: 2}
 		if _, err := c.Groups().Create(t.Context(), "billing", spec, client.Earliest()); err != nil {
 			t.Fatal(err)
 		}
+
 		ctx, cancel := context.WithCancel(t.Context())
 		handled := int64(0)
 		member := s.dial(s.follower())
@@ -43,6 +45,7 @@ func TestConsumeSlowHandler(t *testing.T) {
 		if !errors.Is(err, context.Canceled) || handled != 5 {
 			t.Errorf("%d records, %v", handled, err)
 		}
+
 		info, err := c.Groups().Get(t.Context(), "billing")
 		if err != nil || info.Positions[0].AckFloor != 5 || info.Positions[0].Retries != 0 {
 			t.Errorf("%+v, %v", info.Positions, err)
@@ -63,6 +66,7 @@ func TestConsumeCancelled(t *testing.T) {
 	}); !errors.Is(err, context.Canceled) || handled != 1 {
 		t.Errorf("%d records after the end, %v", handled, err)
 	}
+
 	k := openConsumer(t, c, 20)
 	for i := range int64(19) {
 		if d := next(t, k); d.Offset != i+1 || d.Attempt != 1 {
@@ -78,6 +82,7 @@ func TestConsumeHandlerError(t *testing.T) {
 	enough := errors.New("enough")
 	calls := uint64(0)
 	fail := func(context.Context, *client.Delivery) error { return failure }
+
 	o := client.ConsumeOptions{OnError: func(d *client.Delivery, err error) error {
 		calls++
 		if err != failure || d.Attempt != calls {
@@ -88,6 +93,7 @@ func TestConsumeHandlerError(t *testing.T) {
 		}
 		return nil
 	}}
+
 	if err := c.Consume(t.Context(), "billing", o, fail); !errors.Is(err, enough) {
 		t.Errorf("with OnError: %v", err)
 	}
@@ -103,6 +109,7 @@ func TestConsumeGoesOnAfterErrors(t *testing.T) {
 	member := dialNode(t, o)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+
 	err := member.Consume(ctx, "billing", client.ConsumeOptions{}, func(_ context.Context, d *client.Delivery) error {
 		if d.Offset == 0 {
 			return fmt.Errorf("failure %d \xff%s", d.Attempt, strings.Repeat("é", 1000))
@@ -113,9 +120,11 @@ func TestConsumeGoesOnAfterErrors(t *testing.T) {
 	if !errors.Is(err, context.Canceled) {
 		t.Fatalf("Consume ends with %.100v", err)
 	}
+
 	if dead := deadOf(t, admin); len(dead) != 1 || !strings.HasPrefix(dead[0].Reason, "delivered too often: failure 2 ") {
 		t.Errorf("dead records: %+v", dead)
 	}
+
 	member.Close(t.Context())
 	if !strings.Contains(log.String(), "failure 1") {
 		t.Errorf("the log lacks the error: %s", &log)
@@ -128,19 +137,23 @@ func TestCleanStopIsNoFailedDelivery(t *testing.T) {
 		*client.Client
 		stop func()
 	}
+
 	wait := func(ctx context.Context, d time.Duration) error {
 		tick.Pause(ctx, d)
 		return ctx.Err()
 	}
+
 	withCluster(t, func(t *testing.T, s *testCluster) {
 		c := s.dial(s.Leader())
 		if _, err := c.Topics().Create(t.Context(), "orders", client.TopicSpec{}); err != nil {
 			t.Fatal(err)
 		}
+
 		spec := client.GroupSpec{Topics: []string{"orders"}, MaxDeliver: 1}
 		if _, err := c.Groups().Create(t.Context(), "billing", spec, client.Earliest()); err != nil {
 			t.Fatal(err)
 		}
+
 		for _, test := range []struct {
 			name    string
 			handler func(context.Context, member) error
@@ -159,6 +172,7 @@ func TestCleanStopIsNoFailedDelivery(t *testing.T) {
 			if _, err := c.Publish(t.Context(), "orders", client.Record{}); err != nil {
 				t.Fatal(err)
 			}
+
 			ctx, stop := context.WithCancel(t.Context())
 			m := member{s.dial(s.follower()), stop}
 			err := m.Consume(ctx, "billing", client.ConsumeOptions{}, func(ctx context.Context, _ *client.Delivery) error {
@@ -167,12 +181,14 @@ func TestCleanStopIsNoFailedDelivery(t *testing.T) {
 			if !errors.Is(err, ctx.Err()) {
 				t.Errorf("a handler that %s: Consume ends with %v", test.name, err)
 			}
+
 			stop()
 			k := openConsumer(t, c, 1)
 			again, err := k.Fetch(t.Context(), 1, 5*time.Second)
 			if err != nil || (len(again) == 0) != test.acked || len(deadOf(t, c)) > 0 {
 				t.Fatalf("a handler that %s: %d records return, %d are dead, %v", test.name, len(again), len(deadOf(t, c)), err)
 			}
+
 			for _, d := range again {
 				d.Ack()
 				if d.Attempt != 1 {

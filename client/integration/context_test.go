@@ -56,12 +56,14 @@ func openAll(t *testing.T, s *testCluster) (o opened) {
 	if errOf(o.sub.Next(ctx)) == nil || errOf(o.consumer.Next(ctx)) == nil {
 		t.Fatal("Next took a buffered record after its context had ended")
 	}
+
 	check(t, errors.Join(errOf(future.Wait(t.Context())), errOf(o.sub.Next(t.Context())), o.table.Sync(t.Context()),
 		errOf(o.client.Request(t.Context(), "echo", client.Record{}))))
 	list, err := o.consumer.Fetch(t.Context(), 1, time.Minute) // the record may just have been recalled
 	if len(list) != 1 {
 		t.Fatal(list, err)
 	}
+
 	o.delivery = list[0]
 	return o
 }
@@ -79,6 +81,7 @@ func (o opened) contextCalls(t *testing.T) map[string]reflect.Value {
 			}
 		}
 	}
+
 	delete(calls, derivesContext)
 	calls["Subscription.Messages"] = reflect.ValueOf(o.other.Messages)
 	return calls
@@ -100,11 +103,13 @@ func callWith(ctx context.Context, f reflect.Value) error {
 		}
 		args = append(args, arg)
 	}
+
 	results := f.Call(args)
 	last := results[len(results)-1]
 	if future, ok := reflect.TypeAssert[*client.Future](last); ok {
 		return errOf(future.Wait(ctx))
 	}
+
 	if last.Kind() == reflect.Func {
 		for _, err := range last.Seq2() {
 			return errOf(err.Interface())
@@ -127,11 +132,13 @@ func dialCalls(t *testing.T, s *testCluster) map[string]reflect.Value {
 		conn, _ := net.Pipe()
 		return conn, nil
 	}
+
 	fresh, dir := o, t.TempDir()
 	fresh.CertFile = dir + "/crt"
 	fresh.KeyFile = dir + "/key"
 	fresh.CAFile = dir + "/ca"
 	token := identity.NewToken().Text()
+
 	return map[string]reflect.Value{
 		"Dial":    reflect.ValueOf(func(ctx context.Context) error { return errOf(client.Dial(ctx, o)) }),
 		"Renew":   reflect.ValueOf(func(ctx context.Context) error { return client.Renew(ctx, o) }),
@@ -166,6 +173,7 @@ func declaredCalls(t *testing.T) (names []string) {
 			names = append(names, name)
 		}
 	}
+
 	return names
 }
 

@@ -19,15 +19,18 @@ func TestDeadLetterFailover(t *testing.T) {
 		count := map[int64]uint64{}
 		dead := 0
 		left := records
+
 		for took := 1; left > 0; took++ {
 			d := next(t, k)
 			if took == 20 { // while it holds records, and has just given some back
 				s.killLeader()
 			}
+
 			count[d.Offset]++
 			if count[d.Offset] != d.Attempt {
 				t.Fatalf("record %d came %d times, with number %d", d.Offset, count[d.Offset], d.Attempt)
 			}
+
 			switch {
 			case d.Offset%3 != 0:
 				d.Ack()
@@ -40,9 +43,11 @@ func TestDeadLetterFailover(t *testing.T) {
 				d.Nack()
 			}
 		}
+
 		if err := k.Close(); err != nil {
 			t.Fatal(err)
 		}
+
 		letters := map[int64]int{}
 		for _, r := range deadOf(t, c) {
 			letters[r.Offset]++
@@ -50,11 +55,13 @@ func TestDeadLetterFailover(t *testing.T) {
 				t.Errorf("%+v", r)
 			}
 		}
+
 		info, err := c.Groups().Get(t.Context(), "billing")
 		if err != nil || len(letters) != records/3 || dead != records/3 || info.Positions[0].AckFloor != records ||
 			info.Positions[0].Parked != 0 {
 			t.Errorf("%d dead records, letters of %v; %+v, %v", dead, letters, info, err)
 		}
+
 		for at, n := range letters {
 			if n != 1 {
 				t.Errorf("record %d has %d letters", at, n)
@@ -77,6 +84,7 @@ func TestHundredNacks(t *testing.T) {
 			}
 		}()
 	}
+
 	for attempt := range uint64(nacks) {
 		d := <-deliveries
 		if d.Attempt != attempt+1 {
@@ -88,6 +96,7 @@ func TestHundredNacks(t *testing.T) {
 		}
 		group.Wait()
 	}
+
 	if err := (<-deliveries).AckSync(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -19,11 +19,13 @@ func TestDeadLetterWaitsForDescriptors(t *testing.T) {
 		if err := s.Leader().Replica.Rotate(t.Context()); err != nil {
 			t.Fatal(err)
 		}
+
 		time.Sleep(time.Second)
 		for _, id := range s.IDs { // afterwards no node has the segment open
 			s.Stop(id)
 			s.Start(id)
 		}
+
 		time.Sleep(5 * time.Second)                 // every node has stored the term, for which it needs a descriptor
 		d := next(t, s.member(s.Followers()[0], 1)) // the follower reads it for the member, the leader for the letter
 		restore := processtest.LimitFiles(t, 0)

@@ -35,6 +35,7 @@ func settleAll(t *testing.T, k *client.Consumer, n int, dead ...int64) {
 		} else {
 			err = d.AckSync(t.Context())
 		}
+
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -49,6 +50,7 @@ func TestDeadLetter(t *testing.T) {
 		client.Earliest()); err != nil {
 		t.Fatal(err)
 	}
+
 	member := dialNode(t, nodeOptions(node, "member"))
 	k := openConsumer(t, member, 1)
 	next(t, k).Nack()
@@ -57,11 +59,13 @@ func TestDeadLetter(t *testing.T) {
 	} else {
 		d.Nack()
 	}
+
 	settleAll(t, k, 3, 2)
 	list := deadOf(t, admin)
 	if len(list) != 2 {
 		t.Fatalf("%d dead records", len(list))
 	}
+
 	for i, want := range []struct {
 		offset   int64
 		attempts uint64
@@ -75,12 +79,14 @@ func TestDeadLetter(t *testing.T) {
 			t.Errorf("dead record %d: %+v", i, r)
 		}
 	}
+
 	// Whoever reads the topic sees where its records come from.
 	sub, err := admin.Subscribe(t.Context(),
 		client.SubscribeOptions{Topics: []string{"orders.dead"}, From: client.Earliest(), StopAtEnd: true})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for m, err := range sub.Messages(t.Context()) {
 		if err != nil {
 			t.Fatal(err)
@@ -91,16 +97,19 @@ func TestDeadLetter(t *testing.T) {
 			t.Errorf("letter %d from %s: %+v", m.Offset, m.Publisher, o)
 		}
 	}
+
 	// Replayed to this group only, with attempts counted from 1.
 	for range 2 { // to repeat it changes nothing
 		if _, err := admin.Groups().Replay(t.Context(), "billing", list...); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	settleAll(t, k, 2, 2)
 	if list = deadOf(t, admin); len(list) != 1 || list[0].Offset != 2 || list[0].Attempts != 1 {
 		t.Fatalf("%+v", list)
 	}
+
 	info, err := admin.Groups().Get(t.Context(), "audit")
 	if err != nil || info.Positions[0].Pending != 4 {
 		t.Errorf("another group: %+v, %v", info, err)
@@ -111,6 +120,7 @@ func TestDeadLetter(t *testing.T) {
 	if list := deadOf(t, admin); len(list) != 0 {
 		t.Errorf("%+v", list)
 	}
+
 	if topic, err := admin.Topics().Get(t.Context(), "orders.dead"); err != nil || topic.Offsets[0].Low != 3 ||
 		topic.Offsets[0].Next != 3 {
 		t.Errorf("%+v, %v", topic, err)
@@ -130,27 +140,32 @@ func TestDeadLetterDenied(t *testing.T) {
 	if _, err := admin.Publish(t.Context(), "dead", client.Record{Body: []byte("published here")}); err != nil {
 		t.Fatal(err)
 	}
+
 	node.SetPolicy(t, groupPolicy+`
   - identity: "spiffe://test.example/client/reader"
     allow: [{verbs: [subscribe, consume], topics: [">"], groups: [">"]}]
     deny: [{verbs: [subscribe, consume], topics: [orders]}]
 `)
+
 	reader := dialNode(t, nodeOptions(node, "reader"))
 	sub, err := reader.Subscribe(t.Context(),
 		client.SubscribeOptions{Topics: []string{">"}, From: client.Earliest(), StopAtEnd: true})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for m, err := range sub.Messages(t.Context()) {
 		if err != nil || m.Origin != nil || string(m.Body) != "published here" {
 			t.Errorf("a subscriber to everything got %+v, %v", m, err)
 		}
 	}
+
 	for r, err := range reader.Groups().PeekDeadRecords(t.Context(), "billing") {
 		if !errors.Is(err, client.ErrHidden) {
 			t.Errorf("a look at what is dead gave %+v, %v", r, err)
 		}
 	}
+
 	open := func(c *client.Client) *client.Consumer {
 		k, err := c.OpenConsumer(t.Context(), "undertaker", client.ConsumeOptions{})
 		if err != nil {
@@ -159,12 +174,14 @@ func TestDeadLetterDenied(t *testing.T) {
 		t.Cleanup(func() { k.Close() })
 		return k
 	}
+
 	k := open(reader)
 	if d := next(t, k); d.Origin != nil || d.Offset != 1 {
 		t.Errorf("a member got %+v", d)
 	} else if err := d.AckSync(t.Context()); err != nil {
 		t.Error(err)
 	}
+
 	k.Close() // a client that may read both gets the other one
 	if d := next(t, open(admin)); d.Offset != 0 || d.Origin == nil || d.Origin.Topic != "orders" ||
 		d.Origin.Reason != "cannot read record 0" {
@@ -181,11 +198,13 @@ func TestDeadLetterRights(t *testing.T) {
       - {verbs: [publish], topics: [%s]}
       - {verbs: [manage, consume], topics: [billing, orders], groups: [billing]}
 `
+
 	node := brokertest.Start(t, brokertest.Options{Policy: brokertest.PolicyFor("nobody", "publish", "elsewhere")})
 	admin := dialNode(t, nodeOptions(node, "admin"))
 	if _, err := admin.Topics().Create(t.Context(), "orders", client.TopicSpec{}); err != nil {
 		t.Fatal(err)
 	}
+
 	publishMany(t, admin, 3)
 	grant := func(topics string) {
 		node.SetPolicy(t, brokertest.PolicyFor("nobody", "publish", "elsewhere")+fmt.Sprintf(maker, topics))
@@ -197,9 +216,11 @@ func TestDeadLetterRights(t *testing.T) {
 			client.GroupSpec{Topics: []string{"orders"}, DeadLetter: "dead"}, client.Earliest())
 		return err
 	}
+
 	if err := create(); !errors.Is(err, client.ErrDenied) {
 		t.Errorf("without the right to publish there: %v", err)
 	}
+
 	grant("orders, dead")
 	if err := create(); !errors.Is(err, client.ErrNotFound) {
 		t.Errorf("a topic that is missing and that the maker may not create: %v", err)
@@ -210,6 +231,7 @@ func TestDeadLetterRights(t *testing.T) {
 	if err := create(); err != nil {
 		t.Fatal(err)
 	}
+
 	k := openConsumer(t, c, 1)
 	settleAll(t, k, 1, 0)
 	grant("orders") // its creator may not publish there any more
@@ -218,6 +240,7 @@ func TestDeadLetterRights(t *testing.T) {
 	if err := admin.Topics().Delete(t.Context(), "dead"); err != nil {
 		t.Fatal(err)
 	}
+
 	settleAll(t, k, 1, 2)
 	list := deadOf(t, c)
 	if len(list) != 2 || list[0].Offset != 1 || list[0].DeadLetterTopic != "" || list[1].Offset != 2 ||
@@ -227,6 +250,7 @@ func TestDeadLetterRights(t *testing.T) {
 	if n, err := c.Groups().Replay(t.Context(), "billing", list...); n != 2 || err != nil {
 		t.Error(n, err)
 	}
+
 	settleAll(t, k, 2)
 	if list := deadOf(t, c); len(list) != 0 {
 		t.Errorf("%+v", list)

@@ -19,6 +19,7 @@ func TestDefaults(t *testing.T) {
 		if old := readAll(t, sub); len(old) > 0 {
 			t.Errorf("the subscription got %q", old)
 		}
+
 		spec := client.GroupSpec{Topics: []string{"orders"}}
 		for name, from := range map[string]client.Start{"billing": {}, "latest": client.Latest()} {
 			info, err := c.Groups().Create(t.Context(), name, spec, from)
@@ -26,6 +27,7 @@ func TestDefaults(t *testing.T) {
 				t.Fatalf("%+v, %v", info, err)
 			}
 		}
+
 		k := openConsumer(t, c, 1)
 		d := next(t, k)
 		for _, want := range []time.Duration{time.Second, 5 * time.Second, 30 * time.Second, time.Minute, time.Minute} {

@@ -35,6 +35,7 @@ func startFarCluster(t *testing.T, o brokertest.Options) *farCluster {
 	if _, err := c.admin.Topics().Create(t.Context(), "orders", client.TopicSpec{Partitions: 5}); err != nil {
 		t.Fatal(err)
 	}
+
 	cert := c.PKI.Client("orders")
 	c.far = client.Options{Servers: []string{c.Leader().Addr}, CertPEM: cert.CertPEM, KeyPEM: cert.KeyPEM,
 		CAPEM: c.PKI.RootsPEM(), ServerName: "localhost",
@@ -84,27 +85,32 @@ func TestDialPublishTakesThreeRoundTrips(t *testing.T) {
 			if err != nil || took/farTrip != 3 {
 				t.Fatalf("it took %v, want three round trips of %v; %v", took, farTrip, err)
 			}
+
 			stored, err := c.admin.Topics().Get(t.Context(), "orders")
 			if err != nil || stored.Offsets[ack.Partition].Next != ack.Offset+1 {
 				t.Fatalf("acknowledged as %+v, but the partitions are %+v; %v", ack, stored.Offsets, err)
 			}
 			return ack.Partition
 		}
+
 		for i := range 5 {
 			key := fmt.Append(nil, "key", i)
 			if got, want := publish(client.Record{Key: key}), topic.PartitionFor(key, 5); got != want {
 				t.Errorf("%s is in partition %d, want %d", key, got, want)
 			}
 		}
+
 		if got := publish(client.Record{Key: []byte("key")}, client.ToPartition(4)); got != 4 {
 			t.Errorf("partition %d, want 4", got)
 		}
+
 		first := publish(client.Record{})
 		for n := 0; publish(client.Record{}) == first; n++ {
 			if n == 30 {
 				t.Fatalf("all records without a key go to partition %d", first)
 			}
 		}
+
 		if rest := fastest - 3*farTrip; rest/commit != 1 {
 			t.Errorf("it took %v besides the round trips, want one commit of %v", rest, commit)
 		}
@@ -169,6 +175,7 @@ func TestDialPublishOutcomes(t *testing.T) {
 				}
 				return conn, err
 			}
+
 			ack, err := c.publishOnce("orders", client.Record{})
 			_, unknown := errors.AsType[*client.UnknownOutcomeError](err)
 			if unknown != step.unknown || unknown != (err != nil) || ack.Duplicate != step.duplicate {
@@ -176,6 +183,7 @@ func TestDialPublishOutcomes(t *testing.T) {
 			}
 			c.wantStored("orders", int64(i+1))
 		}
+
 		c.far.Dialer = dial
 		node, stranger := c.PKI.Broker("n9"), identitytest.New(t).Client("orders")
 		c.far.CertPEM, c.far.KeyPEM = node.CertPEM, node.KeyPEM
@@ -201,8 +209,10 @@ func TestDialPublishWaitsForItsServer(t *testing.T) {
 			c.Clients.Hold("n1.client", "far")
 			time.AfterFunc(4*time.Second, func() { c.Clients.Release("n1.client", "far") })
 		})
+
 		ctx, cancel := context.WithTimeout(t.Context(), 6*time.Second)
 		defer cancel()
+
 		began := time.Now()
 		once, _, err := client.DialPublish(ctx, c.far, "orders", client.Record{})
 		if err != nil || time.Since(began) < 4*time.Second {
@@ -227,11 +237,13 @@ func TestFirstRecordIsRoutedByWelcome(t *testing.T) {
 			m.Batches[0].Incarnation, m.Batches[0].Partition = protocol.IncarnationWelcomed, partition
 			return brokertest.Code(raw.Request(m))
 		}
+
 		_, alterErr := c.admin.Topics().Alter(t.Context(), "orders", client.TopicSpec{Partitions: 8})
 		_, createErr := c.admin.Topics().Create(t.Context(), "other", client.TopicSpec{Partitions: 8})
 		if err := errors.Join(alterErr, createErr); err != nil {
 			t.Fatal(err)
 		}
+
 		got := [...]protocol.Code{publish("orders", protocol.PartitionHashed|7), publish("orders", 7),
 			publish("other", 0)}
 		if want := [...]protocol.Code{0, protocol.CodeNotFound, protocol.CodeRecreated}; got != want {

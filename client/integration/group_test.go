@@ -31,6 +31,7 @@ func groupFixture(t *testing.T, n int, spec client.GroupSpec) (*brokertest.Node,
 	if _, err := c.Topics().Create(t.Context(), "orders", client.TopicSpec{}); err != nil {
 		t.Fatal(err)
 	}
+
 	publishMany(t, c, n)
 	spec.Topics = []string{"orders"}
 	if _, created, err := c.Groups().CreateIfMissing(t.Context(), "billing", spec,
@@ -82,13 +83,16 @@ func TestGroupShares(t *testing.T) {
 			}
 		}()
 	}
+
 	count := map[int64]int{}
 	for range records {
 		count[<-seen]++
 	}
+
 	if len(count) != records {
 		t.Errorf("%d records of %d were delivered", len(count), records)
 	}
+
 	info, err := c.Groups().Get(t.Context(), "billing")
 	if err != nil || len(info.Positions) != 1 || info.Positions[0].AckFloor != records ||
 		info.Positions[0].Pending != 0 {
@@ -103,9 +107,11 @@ func TestGroupWide(t *testing.T) {
 	for range records {
 		c.PublishAsync(t.Context(), "orders", client.Record{Body: make([]byte, size)})
 	}
+
 	if err := c.Flush(t.Context()); err != nil {
 		t.Fatal(err)
 	}
+
 	k := openConsumer(t, c, records)
 	for n := 0; n < records; {
 		list, err := k.Fetch(t.Context(), records, 20*time.Second)
@@ -128,6 +134,7 @@ func TestGroupNack(t *testing.T) {
 			d.Nack()
 		}
 	}
+
 	d := next(t, k)
 	if d.Offset != 1 {
 		t.Fatalf("record %d behind one that was delivered too often", d.Offset)
@@ -136,6 +143,7 @@ func TestGroupNack(t *testing.T) {
 		d.AckSync(t.Context())); err != nil {
 		t.Fatal(err)
 	}
+
 	last := next(t, k)
 	last.Ack()
 	last.Ack()
@@ -143,6 +151,7 @@ func TestGroupNack(t *testing.T) {
 	if err := k.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	info, err := c.Groups().Get(t.Context(), "billing")
 	if err != nil || info.Positions[0] != (client.GroupPosition{Topic: "orders", AckFloor: 3, End: 3, Retries: 2,
 		Parked: 2}) {
@@ -161,6 +170,7 @@ func TestGroupMemberLeaves(t *testing.T) {
 	if held.Offset == other.Offset {
 		t.Fatalf("record %d has two members", held.Offset)
 	}
+
 	a.Close()
 	if again := next(t, b); again.Offset != held.Offset || again.Attempt != 2 {
 		t.Errorf("record %d, delivery %d", again.Offset, again.Attempt)
@@ -183,6 +193,7 @@ func TestGroupDenied(t *testing.T) {
 		client.Earliest()); err != nil {
 		t.Fatal(err)
 	}
+
 	node.SetPolicy(t, strings.Replace(groupPolicy, "client/*\"\n",
 		"client/*\"\n    deny: [{verbs: [consume], topics: [secret]}]\n", 1))
 	member := dialNode(t, nodeOptions(node, "member"))
@@ -190,14 +201,17 @@ func TestGroupDenied(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if d := next(t, k); d.Topic != "orders" {
 		t.Errorf("a record of %s", d.Topic)
 	} else if err := d.AckSync(t.Context()); err != nil {
 		t.Error(err)
 	}
+
 	if list, err := k.Fetch(t.Context(), 1, 100*time.Millisecond); len(list) > 0 || err != nil {
 		t.Errorf("%+v, %v", list, err)
 	}
+
 	node.SetPolicy(t, strings.Replace(groupPolicy, "client/*\"\n",
 		"client/*\"\n    deny: [{verbs: [consume], topics: [], groups: [all]}]\n", 1))
 	if _, err := k.Next(t.Context()); !errors.Is(err, client.ErrDenied) {
@@ -217,11 +231,13 @@ func TestGroupFailover(t *testing.T) {
 		if _, err := c.Topics().Create(t.Context(), "orders", client.TopicSpec{}); err != nil {
 			t.Fatal(err)
 		}
+
 		publishMany(t, c, records)
 		if _, err := c.Groups().Create(t.Context(), "billing", client.GroupSpec{Topics: []string{"orders"}},
 			client.Earliest()); err != nil {
 			t.Fatal(err)
 		}
+
 		k := openConsumer(t, c, 10)
 		seen := map[int64]int{}
 		for range 20 {
@@ -234,6 +250,7 @@ func TestGroupFailover(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		for _, id := range s.IDs {
 			if n := s.Nodes[id]; n == s.Leader() {
 				s.Kill(id)
@@ -241,6 +258,7 @@ func TestGroupFailover(t *testing.T) {
 				break
 			}
 		}
+
 		for len(seen) < records {
 			d := next(t, k)
 			seen[d.Offset]++
@@ -251,6 +269,7 @@ func TestGroupFailover(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		info, err := c.Groups().Get(t.Context(), "billing")
 		if err != nil || info.Positions[0].AckFloor != 15 {
 			t.Errorf("%+v, %v", info, err)

@@ -16,9 +16,11 @@ func TestGroupBackoffLimit(t *testing.T) {
 	for range records {
 		next(t, k).Nack()
 	}
+
 	if err := k.Flush(t.Context()); err != nil {
 		t.Fatal(err)
 	}
+
 	g, err := c.Groups().Get(t.Context(), "billing")
 	if err != nil {
 		t.Fatal(err)

@@ -50,12 +50,14 @@ func (c *orderChecker) work(k *client.Consumer) {
 			c.t.Error(err)
 			return
 		}
+
 		c.begin(d)
 		if d.Offset%3 == 0 && d.Attempt == 1 {
 			c.end(d, false)
 			d.Nack()
 			continue
 		}
+
 		c.end(d, true)
 		if err := d.AckSync(c.t.Context()); err != nil {
 			c.t.Error(err)
@@ -79,6 +81,7 @@ func publishKeys(t *testing.T, c *client.Client, records, keys int) {
 				client.Record{Key: fmt.Append(nil, "key", key), Body: strconv.AppendInt(nil, int64(next[key]), 10)}))
 		next[key]++
 	}
+
 	for _, f := range futures {
 		if _, err := f.Wait(t.Context()); err != nil {
 			t.Fatal(err)
@@ -96,6 +99,7 @@ func TestGroupKeyOrder(t *testing.T) {
 	l.left.Add(records)
 	var members sync.WaitGroup
 	defer members.Wait()
+
 	for m := range 4 {
 		k := openConsumer(t, dialNode(t, nodeOptions(node, fmt.Sprintf("member%d", m))), 20)
 		if m == 0 { // it leaves while it holds records
@@ -105,9 +109,11 @@ func TestGroupKeyOrder(t *testing.T) {
 			k.Close()
 			continue
 		}
+
 		members.Go(func() { l.work(k) })
 		defer k.Close()
 	}
+
 	l.left.Wait()
 	if info, err := c.Groups().Get(t.Context(), "billing"); err != nil || info.Order != client.OrderKey ||
 		info.Positions[0].Pending != 0 {
@@ -124,6 +130,7 @@ func TestGroupTotalOrder(t *testing.T) {
 	l.left.Add(records)
 	var members sync.WaitGroup
 	defer members.Wait()
+
 	for m := range 3 {
 		k := openConsumer(t, dialNode(t, nodeOptions(node, fmt.Sprintf("member%d", m))), 20)
 		members.Go(func() { l.work(k) })
@@ -141,11 +148,13 @@ func TestGroupFilter(t *testing.T) {
 		if _, err := c.Topics().Create(t.Context(), "orders", client.TopicSpec{}); err != nil {
 			t.Fatal(err)
 		}
+
 		spec := client.GroupSpec{Topics: []string{"orders"},
 			Filters: []client.HeaderFilter{{Name: "size", Value: []byte("l")}, {Name: "region", Value: []byte("eu")}}}
 		if _, err := c.Groups().Create(t.Context(), "billing", spec, client.Earliest()); err != nil {
 			t.Fatal(err)
 		}
+
 		k := openConsumer(t, c, 10)
 		for round := range 2 {
 			publishSizes(t, c, records)
@@ -156,6 +165,7 @@ func TestGroupFilter(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+
 			time.Sleep(time.Second) // records after the last one are settled in the background
 			if info, err := c.Groups().Get(t.Context(), "billing"); err != nil || info.Positions[0].Pending != 0 ||
 				info.Positions[0].Retries != 0 {
@@ -193,6 +203,7 @@ func publishSizes(t *testing.T, c *client.Client, records int) {
 		}
 		futures = append(futures, c.PublishAsync(t.Context(), "orders", client.Record{Headers: h}))
 	}
+
 	for _, f := range futures {
 		if _, err := f.Wait(t.Context()); err != nil {
 			t.Fatal(err)

@@ -25,6 +25,7 @@ func TestGroupReset(t *testing.T) {
 		!slices.Equal(plan.Moves, want) {
 		t.Fatalf("%+v, %v", plan, err)
 	}
+
 	if info, err := groups.Get(t.Context(), "billing"); err != nil || info.Positions[0].AckFloor != 4 {
 		t.Errorf("a plan changed something: %+v, %v", info, err)
 	}
@@ -34,6 +35,7 @@ func TestGroupReset(t *testing.T) {
 	if _, err := groups.Reset(t.Context(), plan); !errors.Is(err, client.ErrConflict) {
 		t.Errorf("the same plan once more: %v", err)
 	}
+
 	k = openConsumer(t, c, 1)
 	for want := range int64(4) {
 		if d := next(t, k); d.Offset != want+1 {
@@ -42,6 +44,7 @@ func TestGroupReset(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	number := uint32(7)
 	for _, to := range []client.GroupReset{{To: client.Earliest(), Topic: "bills"},
 		{To: client.Earliest(), Partition: &number}, {To: client.AtOffset(9)}} {
@@ -64,9 +67,11 @@ func TestGroupResetMembers(t *testing.T) {
 	if _, err := c.Groups().Reset(t.Context(), plan); err != nil {
 		t.Fatal(err)
 	}
+
 	if err := held.AckSync(t.Context()); !errors.Is(err, client.ErrStaleDelivery) {
 		t.Errorf("record %d was settled, as if there had been no reset: %v", held.Offset, err)
 	}
+
 	seen := map[int64]bool{}
 	for len(seen) < 4 {
 		d := next(t, k)
@@ -76,6 +81,7 @@ func TestGroupResetMembers(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if info, err := c.Groups().Get(t.Context(), "billing"); err != nil || info.Positions[0].AckFloor != 5 || seen[0] {
 		t.Errorf("%v, %+v, %v", seen, info, err)
 	}
@@ -96,6 +102,7 @@ func TestGroupAlter(t *testing.T) {
 		info.AckWait != 30*time.Second {
 		t.Fatalf("%+v, %v", info, err)
 	}
+
 	held.Nack()
 	settleAll(t, k, 2)
 	if list := deadOf(t, c); len(list) != 1 || list[0].DeadLetterTopic != dead || list[0].Attempts != 2 {

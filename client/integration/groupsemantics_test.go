@@ -24,6 +24,7 @@ func TestGroupEnsured(t *testing.T) {
 		client.Earliest()); !errors.Is(err, client.ErrExists) {
 		t.Errorf("with other settings: %v", err)
 	}
+
 	if _, err := c.OpenConsumer(t.Context(), "nobody", client.ConsumeOptions{}); !errors.Is(err, client.ErrNotFound) {
 		t.Errorf("an unknown group: %v", err)
 	}
@@ -45,6 +46,7 @@ func TestGroupNackedByMany(t *testing.T) {
 			}
 		}()
 	}
+
 	for attempt := uint64(1); attempt <= 100; attempt++ {
 		d := <-deliveries
 		if d.Attempt != attempt {
@@ -53,6 +55,7 @@ func TestGroupNackedByMany(t *testing.T) {
 		d.Nack()
 		d.Nack()
 	}
+
 	d := <-deliveries
 	if err := errors.Join(d.AckSync(t.Context()), d.AckSync(t.Context())); err != nil {
 		t.Errorf("acknowledged twice: %v", err)
@@ -77,6 +80,7 @@ func TestGroupOneByOne(t *testing.T) {
 			}
 		})
 	}
+
 	for range publishers * records {
 		if d := next(t, k); d.Attempt != 1 || len(d.Body) > 0 {
 			t.Fatalf("record %d, delivery %d: %q", d.Offset, d.Attempt, d.Body)
@@ -84,6 +88,7 @@ func TestGroupOneByOne(t *testing.T) {
 			d.Ack()
 		}
 	}
+
 	work.Wait()
 	if err := k.Flush(t.Context()); err != nil {
 		t.Fatal(err)
@@ -103,6 +108,7 @@ func TestGroupManyMembers(t *testing.T) {
 	sent := client.Headers{{Name: "a\x00b\nc", Value: []byte("\x00\n")}, {Name: "", Value: []byte("")}}
 	var left sync.WaitGroup
 	left.Add(clientCount * records)
+
 	for i := range clientCount {
 		k := openConsumer(t, dialNode(t, nodeOptions(node, fmt.Sprintf("member%d", i))), 4)
 		go func() {
@@ -119,6 +125,7 @@ func TestGroupManyMembers(t *testing.T) {
 			}
 		}()
 	}
+
 	for i := range clientCount {
 		pub := dialNode(t, nodeOptions(node, fmt.Sprintf("publisher%d", i)))
 		for range records {

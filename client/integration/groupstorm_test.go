@@ -41,6 +41,7 @@ func runStorm(c *testCluster, random *rand.Rand) {
 	s := &storm{testCluster: c, seen: history.NewGroupRecorder(), ackWait: 5 * time.Second, done: done}
 	admin := s.createClusterGroup(1, client.GroupSpec{Backoff: atOnce, AckWait: s.ackWait})
 	var work sync.WaitGroup
+
 	for m := range members {
 		r := rand.New(rand.NewPCG(random.Uint64(), 0))
 		work.Go(func() {
@@ -49,6 +50,7 @@ func runStorm(c *testCluster, random *rand.Rand) {
 			}
 		})
 	}
+
 	published := make(chan error, 1)
 	work.Go(func() {
 		for i := 1; i < records; i++ {
@@ -60,13 +62,16 @@ func runStorm(c *testCluster, random *rand.Rand) {
 		}
 		published <- nil
 	})
+
 	for range 3 {
 		time.Sleep(time.Duration(2+random.IntN(4)) * time.Second)
 		s.disruptCluster(random)
 	}
+
 	if err := <-published; err != nil {
 		c.t.Errorf("publish: %v", err)
 	}
+
 	for floor := int64(0); floor < records && !c.t.Failed(); time.Sleep(time.Second) {
 		end := s.seen.Begin("", history.Floored)
 		info, err := admin.Groups().Get(c.t.Context(), "billing")
@@ -76,6 +81,7 @@ func runStorm(c *testCluster, random *rand.Rand) {
 		floor = info.Positions[0].AckFloor
 		end(history.OK, floor, 0)
 	}
+
 	finish()
 	work.Wait()
 	for _, f := range history.CheckGroup("orders/0", records, s.ackWait, s.seen.Events()) {
@@ -106,25 +112,30 @@ func (s *storm) live(name string, random *rand.Rand) {
 			s.seen.Note(name, history.Left, 0, 0)
 		}
 	}
+
 	for _, i := range random.Perm(len(s.IDs)) {
 		o.Servers = append(o.Servers, brokertest.Address(s.IDs[i]))
 	}
+
 	c, err := client.Dial(s.done, o)
 	if err != nil {
 		return
 	}
 	defer c.Close(s.t.Context())
 	defer s.seen.Note(name, history.Left, 0, 0)
+
 	k, err := c.OpenConsumer(s.done, "billing", client.ConsumeOptions{Window: 1 + random.IntN(20)})
 	if err != nil {
 		return
 	}
+
 	for range random.IntN(60) {
 		end := s.seen.Begin(name, history.Delivered)
 		d, err := k.Next(s.done)
 		if err != nil {
 			return
 		}
+
 		end(history.OK, d.Offset, d.Attempt)
 		switch random.IntN(12) {
 		case 0:
@@ -135,6 +146,7 @@ func (s *storm) live(name string, random *rand.Rand) {
 		case 2: // it stalls beyond its lease
 			time.Sleep(s.ackWait + time.Duration(random.IntN(2000))*time.Millisecond)
 		}
+
 		s.say(name, history.Acked, d, func() error { return d.AckSync(s.t.Context()) })
 	}
 }

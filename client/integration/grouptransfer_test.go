@@ -22,6 +22,7 @@ func TestR03Group(t *testing.T) {
 		seen := map[int64]int{} // guarded by mu
 		var work sync.WaitGroup
 		var members []*client.Consumer
+
 		for _, id := range s.IDs {
 			k := s.member(s.Nodes[id], 7)
 			members = append(members, k)
@@ -31,12 +32,15 @@ func TestR03Group(t *testing.T) {
 						t.Errorf("%s: %v", id, err)
 						return
 					}
+
 					mu.Lock()
 					seen[d.Offset]++
 					mu.Unlock()
+
 					if d.Attempt != 1 {
 						t.Errorf("record %d: delivery %d", d.Offset, d.Attempt)
 					}
+
 					time.Sleep(30 * time.Millisecond)
 					if err := d.AckSync(t.Context()); err != nil {
 						t.Errorf("record %d: %v", d.Offset, err)
@@ -44,6 +48,7 @@ func TestR03Group(t *testing.T) {
 				}
 			})
 		}
+
 		records, stop := 0, time.Now().Add(time.Duration(transfers)*3*time.Second)
 		for transferAt := time.Now().Add(time.Second); time.Now().Before(stop); records++ {
 			if _, err := admin.Publish(t.Context(), "orders", client.Record{Body: body(records)}); err != nil {
@@ -55,6 +60,7 @@ func TestR03Group(t *testing.T) {
 			}
 			time.Sleep(20 * time.Millisecond)
 		}
+
 		for pending := uint64(1); pending > 0; time.Sleep(time.Second) {
 			info, err := admin.Groups().Get(t.Context(), "billing")
 			if err != nil {
@@ -62,9 +68,11 @@ func TestR03Group(t *testing.T) {
 			}
 			pending = info.Positions[0].Pending
 		}
+
 		for _, k := range members {
 			k.Close()
 		}
+
 		work.Wait()
 		for at := range int64(records) {
 			if seen[at] != 1 {

@@ -22,11 +22,13 @@ func TestGroupUnseen(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	k := openConsumer(t, c, 10)
 	next(t, k)
 	if err := k.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	k = openConsumer(t, c, 10)
 	for range 15 {
 		d, want := next(t, k), uint64(1)
@@ -38,6 +40,7 @@ func TestGroupUnseen(t *testing.T) {
 		}
 		d.Ack()
 	}
+
 	if info, err := c.Groups().Get(t.Context(), "billing"); err != nil || info.Positions[0].Retries != 1 ||
 		info.Positions[0].Parked != 0 {
 		t.Errorf("%+v, %v", info.Positions, err)
@@ -51,11 +54,13 @@ func TestGroupSlowProgram(t *testing.T) {
 		if _, err := c.Topics().Create(t.Context(), "orders", client.TopicSpec{}); err != nil {
 			t.Fatal(err)
 		}
+
 		publishMany(t, c, 20)
 		spec := client.GroupSpec{Topics: []string{"orders"}, AckWait: time.Second}
 		if _, err := c.Groups().Create(t.Context(), "billing", spec, client.Earliest()); err != nil {
 			t.Fatal(err)
 		}
+
 		k := openConsumer(t, s.dial(s.follower()), 15)
 		for i := range int64(6) {
 			d := next(t, k)
@@ -67,6 +72,7 @@ func TestGroupSlowProgram(t *testing.T) {
 				t.Fatalf("record %d: %v", i, err)
 			}
 		}
+
 		next(t, k) // and nothing more: the program is stuck
 		time.Sleep(5 * time.Second)
 		if d := next(t, openConsumer(t, c, 15)); d.Offset != 6 || d.Attempt != 2 {

@@ -45,6 +45,7 @@ func TestRenewalsGoUnnoticed(t *testing.T) {
 				}
 			}
 		})
+
 		q.add(1, 30*time.Second)
 		q.work(w, client.ConsumeOptions{Concurrency: 3}, nil)
 		sub := subscribe(t, w.Client, client.SubscribeOptions{OnEvent: func(e client.Event) { t.Error(e) }})
@@ -53,6 +54,7 @@ func TestRenewalsGoUnnoticed(t *testing.T) {
 				time.Sleep(3 * time.Second)
 				return client.Record{}, nil
 			})))
+
 		var requests sync.WaitGroup
 		for i := range int64(records) {
 			requests.Go(func() {
@@ -60,12 +62,14 @@ func TestRenewalsGoUnnoticed(t *testing.T) {
 					t.Error(err)
 				}
 			})
+
 			check(t, errOf(w.Publish(t.Context(), "orders", client.Record{Body: []byte("150ms")})))
 			if m, err := sub.Next(t.Context()); err != nil || m.Offset != i+1 {
 				t.Fatalf("%+v, %v, want record %d", m, err, i+1)
 			}
 			time.Sleep(100 * time.Millisecond)
 		}
+
 		requests.Wait()
 		q.after(time.Second, records+1)
 		if n := len(w.conns); n < 8 || n > 10 {

@@ -105,15 +105,19 @@ func (c *testCluster) dialContext(ctx context.Context, network, address string) 
 	c.dials[address]++
 	down := c.down[address]
 	c.mu.Unlock()
+
 	if down {
 		return nil, errors.New("the test lets nobody there")
 	}
+
 	conn, err := c.Clients.DialContext(ctx, network, address)
 	if err != nil {
 		return nil, err
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.conns[address] = append(c.conns[address], conn)
 	return &heldConn{conn, c, address}, nil
 }
@@ -130,6 +134,7 @@ func (c *testCluster) dial(first *brokertest.Node, change ...func(*client.Option
 			o.Servers = append(o.Servers, n.Addr)
 		}
 	}
+
 	for _, f := range change {
 		f(&o)
 	}
@@ -207,6 +212,7 @@ func (s *testCluster) holds(c *client.Client, n int) {
 		}
 		i++
 	}
+
 	if i != n {
 		s.t.Errorf("%d records, want %d", i, n)
 	}
@@ -227,6 +233,7 @@ func TestMoveToLeader(t *testing.T) {
 			defer close(done)
 			s.publish(c, 1, records)
 		}()
+
 		elsewhere := 0
 		for range turns {
 			time.Sleep(time.Second)
@@ -235,10 +242,12 @@ func TestMoveToLeader(t *testing.T) {
 				elsewhere++
 			}
 		}
+
 		<-done
 		if moves := s.moves(); moves != elsewhere {
 			t.Errorf("publishing moved %d times, another node than the client's led %d times", moves, elsewhere)
 		}
+
 		s.stayed(c)
 		s.holds(c, records)
 	})
@@ -255,19 +264,23 @@ func TestMoveUnreachable(t *testing.T) {
 		if _, err := stays.Publish(t.Context(), "others", client.Record{}); err != nil {
 			t.Fatal(err)
 		}
+
 		time.Sleep(10 * time.Second)
 		if got := s.dialed(leader); got != 0 {
 			t.Errorf("%d attempts at the leader", got)
 		}
+
 		s.publish(c, 0, 10)
 		time.Sleep(time.Minute)
 		s.publish(c, 10, 20)
 		if got := s.dialed(leader); got < 4 || got > 12 {
 			t.Errorf("%d attempts at a leader that cannot be reached within a minute", got)
 		}
+
 		s.mu.Lock()
 		s.down[leader] = false
 		s.mu.Unlock()
+
 		s.moved(leader)
 		s.publish(c, 20, 30)
 		s.holds(c, 30)
@@ -289,10 +302,12 @@ func TestMoveCut(t *testing.T) {
 			defer close(done)
 			s.publish(c, 1, records)
 		}()
+
 		for range 40 {
 			time.Sleep(100 * time.Millisecond)
 			s.cut(leader)
 		}
+
 		<-done
 		if got := s.dialed(leader); got < 3 || got > 8 {
 			t.Errorf("%d connections to the leader in 4 s", got)

@@ -30,6 +30,7 @@ func lifetimes(t *testing.T, keyOrder bool) {
 	if _, err := c.Groups().Create(t.Context(), "billing", spec, client.Earliest()); err != nil {
 		t.Fatal(err)
 	}
+
 	k := openConsumer(t, c, 3)
 	for i := range 3 {
 		d := nextSoon(t, k)
@@ -42,18 +43,21 @@ func lifetimes(t *testing.T, keyOrder bool) {
 			t.Fatal(err)
 		}
 	}
+
 	time.Sleep(2 * ttl)
 	if d := nextSoon(t, k); d.Offset != 0 || d.Attempt != 2 {
 		t.Errorf("after a failure: record %d, delivery %d", d.Offset, d.Attempt)
 	} else if err := d.AckSync(t.Context()); err != nil {
 		t.Error(err)
 	}
+
 	letters := subscribe(t, c, client.SubscribeOptions{Topics: []string{"orders.dead"}, From: client.Earliest(),
 		StopAtEnd: true})
 	wantBodies(t, readAll(t, letters), 1, 3)
 	if _, err := c.Groups().Replay(t.Context(), "billing", deadOf(t, c)...); err != nil {
 		t.Fatal(err)
 	}
+
 	for range 2 {
 		if d := nextSoon(t, k); d.Offset == 0 || d.Attempt != 1 {
 			t.Errorf("replayed: record %d, delivery %d", d.Offset, d.Attempt)

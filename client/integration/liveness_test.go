@@ -54,10 +54,12 @@ func TestMachineVanishes(t *testing.T) {
 				if _, err := admin.Topics().Create(t.Context(), "orders", client.TopicSpec{}); err != nil {
 					t.Fatal(err)
 				}
+
 				there := func(o *client.Options) {
 					o.Dialer, o.StayOnServer = s.Clients.From("app"),
 						name == "follower"
 				}
+
 				writer, reader := s.dial(gone, there), s.dial(gone, there)
 				sub := subscribe(t, reader,
 					client.SubscribeOptions{Topics: []string{"orders"}, From: client.Earliest()})
@@ -69,6 +71,7 @@ func TestMachineVanishes(t *testing.T) {
 					}
 					bodies = append(bodies, body)
 				}
+
 				var seen []string
 				read := func() {
 					m, err := sub.Next(t.Context())
@@ -77,25 +80,31 @@ func TestMachineVanishes(t *testing.T) {
 					}
 					seen = append(seen, string(m.Body))
 				}
+
 				for range before {
 					publish()
 					read()
 				}
+
 				s.vanish(gone)
 				defer s.reappear(gone)
+
 				start := time.Now()
 				publish()
 				if took := time.Since(start); took > 8*time.Second {
 					t.Errorf("a record was acknowledged %v after the machine was gone", took)
 				}
+
 				read()
 				if took := time.Since(start); took > 12*time.Second {
 					t.Errorf("a record was delivered %v after the machine was gone", took)
 				}
+
 				for len(bodies) < after {
 					publish()
 					read()
 				}
+
 				if !slices.Equal(seen, bodies) {
 					t.Errorf("published %q, delivered %q", bodies, seen)
 				}

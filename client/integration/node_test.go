@@ -51,6 +51,7 @@ func TestNodeRoundTrip(t *testing.T) {
 	reader := dialNode(t, nodeOptions(n, "billing"))
 	sub := subscribe(t, reader, client.SubscribeOptions{From: client.Earliest(), StopAtEnd: true})
 	i := 0
+
 	for m, err := range sub.Messages(t.Context()) {
 		if err != nil {
 			t.Fatal(err)
@@ -61,6 +62,7 @@ func TestNodeRoundTrip(t *testing.T) {
 		}
 		i++
 	}
+
 	if i != records {
 		t.Errorf("%d messages, want %d", i, records)
 	}
@@ -144,11 +146,13 @@ func TestNodeDenied(t *testing.T) {
 			denied.Identity != "spiffe://test.example/client/orders" || denied.PolicyVersion == 0 {
 			t.Errorf("publish to %s: %#v", topic, err)
 		}
+
 		_, err = c.Subscribe(t.Context(), client.SubscribeOptions{Topics: []string{topic}})
 		if denied, ok = errors.AsType[*client.DeniedError](err); !ok || denied.Op != "subscribe" {
 			t.Errorf("subscribe to %s: %v", topic, err)
 		}
 	}
+
 	if _, err := c.Publish(t.Context(), "orders", client.Record{}); !errors.Is(err, client.ErrNotFound) {
 		t.Errorf("a topic that is not there and not made: %v", err)
 	}
@@ -170,12 +174,14 @@ func TestNodeResumes(t *testing.T) {
 		conns = append(conns, conn)
 		return conn, err
 	}
+
 	connected := make(chan *client.ConnectedEvent, 4)
 	opts.OnEvent = func(e client.Event) {
 		if e, ok := e.(*client.ConnectedEvent); ok {
 			connected <- e
 		}
 	}
+
 	c := dialNode(t, opts)
 	if e := <-connected; e.Resumed {
 		t.Error("the first connection is resumed")
@@ -183,12 +189,15 @@ func TestNodeResumes(t *testing.T) {
 	if _, err := c.WhoAmI(t.Context()); err != nil { // its answer comes after the session tickets
 		t.Fatal(err)
 	}
+
 	mu.Lock()
 	conns[0].Close()
 	mu.Unlock()
+
 	if e := <-connected; !e.Resumed {
 		t.Error("the reconnect was a full handshake")
 	}
+
 	who, err := c.WhoAmI(t.Context())
 	if err != nil || !who.Resumed || who.Principal != "spiffe://test.example/client/orders" || !who.PostQuantum {
 		t.Errorf("whoami: %+v, %v", who, err)
@@ -209,6 +218,7 @@ func TestNodeTopicLife(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	next := func() string {
 		t.Helper()
 		m, err := sub.Next(t.Context())
@@ -217,6 +227,7 @@ func TestNodeTopicLife(t *testing.T) {
 		}
 		return string(m.Body)
 	}
+
 	publish("first")
 	if got := next(); got != "first" {
 		t.Errorf("got %q", got)
@@ -227,6 +238,7 @@ func TestNodeTopicLife(t *testing.T) {
 	if _, err := sub.Next(t.Context()); !errors.Is(err, client.ErrRecreated) {
 		t.Errorf("after delete: %v", err)
 	}
+
 	publish("second")
 	if got := next(); got != "second" {
 		t.Errorf("got %q", got)
@@ -245,14 +257,17 @@ func TestNodeManagement(t *testing.T) {
 	if _, err := c.Topics().Create(ctx, "orders", client.TopicSpec{Partitions: 4}); !errors.Is(err, client.ErrExists) {
 		t.Errorf("create again: %v", err)
 	}
+
 	if _, created, err := c.Topics().CreateIfMissing(ctx, "orders", client.TopicSpec{}); err != nil || created {
 		t.Errorf("create if missing: %t, %v", created, err)
 	}
+
 	five := uint32(5)
 	if info, err = c.Topics().Alter(ctx, "orders", client.TopicSpec{Partitions: five}); err != nil ||
 		len(info.Offsets) != 5 {
 		t.Errorf("alter: %+v, %v", info, err)
 	}
+
 	var names []string
 	for info, err := range c.Topics().List(ctx, ">") {
 		if err != nil {
@@ -260,9 +275,11 @@ func TestNodeManagement(t *testing.T) {
 		}
 		names = append(names, info.Name)
 	}
+
 	if len(names) != 1 || names[0] != "orders" {
 		t.Errorf("list: %v", names)
 	}
+
 	doc, err := c.Policy().Get(ctx)
 	if err != nil || len(doc.Document) == 0 {
 		t.Fatalf("policy: %+v, %v", doc, err)
@@ -275,11 +292,13 @@ func TestNodeManagement(t *testing.T) {
 		client.PolicyChange{Document: []byte("roles: 7"), Expect: doc.Version}); !errors.Is(err, client.ErrPolicy) {
 		t.Errorf("apply nonsense: %v", err)
 	}
+
 	if _, err := c.Policy().Apply(ctx,
 		client.PolicyChange{Document: []byte("bindings: []"), Expect: doc.Version}); !errors.Is(err,
 		client.ErrLockout) {
 		t.Errorf("apply a lock-out: %v", err)
 	}
+
 	next, err := c.Policy().Apply(ctx, client.PolicyChange{Document: []byte(doc.Document), Expect: doc.Version})
 	if err != nil || next.Version != doc.Version+1 {
 		t.Errorf("apply: %+v, %v", next, err)
@@ -300,6 +319,7 @@ func TestNodeRevoked(t *testing.T) {
 	if _, err := admin.Revocations().Add(t.Context(), entry, client.RevokeOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	_, err := sub.Next(t.Context())
 	if refused, ok := errors.AsType[*client.RefusedError](err); !ok || refused.Identity != entry.Identity {
 		t.Errorf("subscription: %v", err)
@@ -307,6 +327,7 @@ func TestNodeRevoked(t *testing.T) {
 	if _, err = c.Publish(t.Context(), "orders", client.Record{}); err == nil {
 		t.Error("a revoked client published")
 	}
+
 	list, err := client.Collect(admin.Revocations().List(t.Context()))
 	if err != nil || len(list) != 1 || list[0].Identity != entry.Identity || list[0].Reason != entry.Reason ||
 		list[0].At.IsZero() {
@@ -332,6 +353,7 @@ func TestNodeStranger(t *testing.T) {
 			t.Fatalf("got %v", err)
 		}
 	}
+
 	opts = nodeOptions(n, "orders")
 	opts.CAFile = stranger.CA
 	_, err := client.Dial(t.Context(), opts)
@@ -391,12 +413,14 @@ func startPipeline(t *testing.T, c *client.Client) (stop func() int) {
 	var ended atomic.Bool
 	records := make(chan int, 1)
 	t.Cleanup(func() { ended.Store(true) })
+
 	go func() {
 		var futures []*client.Future
 		for !ended.Load() {
 			futures = append(futures,
 				c.PublishAsync(context.Background(), "orders", client.Record{Body: body(len(futures))}))
 		}
+
 		for i, f := range futures {
 			if ack, err := f.Wait(context.Background()); err != nil || ack.Offset != int64(i) {
 				t.Errorf("record %d: %+v, %v", i, ack, err)
@@ -405,6 +429,7 @@ func startPipeline(t *testing.T, c *client.Client) (stop func() int) {
 		}
 		records <- len(futures)
 	}()
+
 	return func() int {
 		ended.Store(true)
 		return <-records
@@ -437,6 +462,7 @@ func TestNodeStarts(t *testing.T) {
 		}
 		acks[i] = ack
 	}
+
 	last := acks[19].Time
 	firstAtLast := slices.IndexFunc(acks, func(a client.Ack) bool { return !a.Time.Before(last) })
 	zero := uint32(0)
@@ -460,10 +486,12 @@ func TestNodeStarts(t *testing.T) {
 			}
 			got = append(got, string(m.Body))
 		}
+
 		if len(got) != 20-tt.first || len(got) > 0 && got[0] != string(body(tt.first)) {
 			t.Errorf("%s: %d messages, want them from %d on", name, len(got), tt.first)
 		}
 	}
+
 	if _, err := c.Subscribe(t.Context(),
 		client.SubscribeOptions{Topics: []string{"orders"}, From: client.AtOffset(21)}); err == nil {
 		t.Error("an offset beyond the end was accepted")
@@ -483,6 +511,7 @@ func TestT17NodeRotation(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	load := startLoad(t, c)
 	renewed := n.PKI.Client("orders")
 	replace(t, opts.CertFile, renewed.CertPEM)
@@ -492,6 +521,7 @@ func TestT17NodeRotation(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	count := load.Stop()
 	sub := subscribe(t, c, client.SubscribeOptions{From: client.Earliest(), StopAtEnd: true})
 	wantBodies(t, readAll(t, sub), 0, count)

@@ -17,6 +17,7 @@ func TestReadsUpToNow(t *testing.T) {
 		for id, n := range s.Nodes {
 			readers[id] = s.dial(n, func(o *client.Options) { o.StayOnServer = true })
 		}
+
 		for stored := int64(2); stored <= 10; stored++ {
 			if _, err := writer.Publish(t.Context(), "orders", client.Record{}); err != nil {
 				t.Fatal(err)

@@ -30,6 +30,7 @@ func TestQueueKeepsOnlyWhatIsNeeded(t *testing.T) {
 			}
 			return offsets
 		}
+
 		consume := func(group string, n int, reject int64) {
 			k, err := c.OpenConsumer(t.Context(), group, client.ConsumeOptions{})
 			check(t, err)
@@ -42,17 +43,21 @@ func TestQueueKeepsOnlyWhatIsNeeded(t *testing.T) {
 			}
 			check(t, k.Close())
 		}
+
 		check(t, errOf(c.Topics().Create(t.Context(), "orders", client.TopicSpec{Queue: true})))
 		for range records {
 			c.PublishAsync(t.Context(), "orders", client.Record{Body: make([]byte, 1_000)})
 		}
+
 		if got := stored(); len(got) != records {
 			t.Fatalf("without a group, %d records are left", len(got))
 		}
+
 		for group, dead := range map[string]string{"billing": "", "mail": "dead"} {
 			spec := client.GroupSpec{Topics: []string{"orders"}, DeadLetter: dead}
 			check(t, errOf(c.Groups().Create(t.Context(), group, spec, client.Earliest())))
 		}
+
 		consume("billing", records, parked)
 		consume("mail", records-1, copied)
 		if got := stored(); !slices.Equal(got, []int64{parked, copied, records - 1}) {
@@ -61,6 +66,7 @@ func TestQueueKeepsOnlyWhatIsNeeded(t *testing.T) {
 		if bytes := q.Nodes["n1"].StoredBytes("orders"); bytes > 30_000 {
 			t.Errorf("three records take %d bytes", bytes)
 		}
+
 		for group, pending := range map[string]int{"billing": 1, "mail": 2} {
 			for r, err := range c.Groups().DeadRecords(t.Context(), group) {
 				check(t, err)
@@ -68,6 +74,7 @@ func TestQueueKeepsOnlyWhatIsNeeded(t *testing.T) {
 			}
 			consume(group, pending, -1)
 		}
+
 		if got := stored(); len(got) != 0 {
 			t.Errorf("at the end, the queue has %v", got)
 		}

@@ -30,6 +30,7 @@ func publishTogether(t *testing.T, n *brokertest.Node, c *client.Client, name st
 	for _, r := range records {
 		list = append(list, client.AtomicRecord{Topic: name, Record: r})
 	}
+
 	acks, err := c.PublishAtomic(t.Context(), list...)
 	noError(t, err)
 	synctest.Wait()
@@ -63,11 +64,13 @@ func TestRecordsStayAsTheyAre(t *testing.T) {
 		if !publishTogether(t, n, c, "orders", oddRecords...) {
 			t.Error("the batch is not compressed")
 		}
+
 		rejectOddRecords(t, c, "parked", "")
 		rejectOddRecords(t, c, "copied", "dead")
 		respond(t, c, "echo", client.RespondOptions{}, func(_ context.Context, q *client.Call) (client.Record, error) {
 			return q.Record, nil
 		})
+
 		for i, r := range oddRecords {
 			_, err := c.Schedule(t.Context(), "later", r, client.Delay(time.Duration(i)*time.Second))
 			noError(t, err)
@@ -75,6 +78,7 @@ func TestRecordsStayAsTheyAre(t *testing.T) {
 			noError(t, err)
 			sameRecord(t, "reply", reply.Record, int64(i))
 		}
+
 		sub := subscribe(t, c, client.SubscribeOptions{Topics: []string{"orders", "dead", "later"}, From: client.Earliest()})
 		for range 3 * len(oddRecords) {
 			m, err := sub.Next(t.Context())
@@ -102,12 +106,14 @@ func rejectOddRecords(t *testing.T, c *client.Client, group, deadLetterTopic str
 		sameRecord(t, "delivery", d.Record, d.Offset)
 		noError(t, d.Term(t.Context(), "odd"))
 	}
+
 	dead := 0
 	for r, err := range c.Groups().PeekDeadRecords(t.Context(), group) {
 		noError(t, err)
 		sameRecord(t, group, r.Record, r.Offset)
 		dead++
 	}
+
 	if dead != len(oddRecords) {
 		t.Errorf("%s: %d dead records", group, dead)
 	}
@@ -120,6 +126,7 @@ func TestFilterValues(t *testing.T) {
 		for range 2 {
 			publishTogether(t, n, c, "orders", oddRecords...)
 		}
+
 		for name, tc := range map[string]struct {
 			filters []client.HeaderFilter
 			want    [2]int64

@@ -37,6 +37,7 @@ func TestRequest(t *testing.T) {
 	if _, err := shop.Request(t.Context(), "prices.eu", client.Record{}); !errors.Is(err, client.ErrNoResponders) {
 		t.Errorf("nobody is there: %v", err)
 	}
+
 	var asked client.Call
 	r := respond(t, prices, "prices.*", client.RespondOptions{},
 		func(ctx context.Context, q *client.Call) (client.Record, error) {
@@ -49,6 +50,7 @@ func TestRequest(t *testing.T) {
 			}
 			return echo(ctx, q)
 		})
+
 	reply, err := shop.Request(t.Context(), "prices.eu",
 		client.Record{Key: []byte("k"), Headers: client.Headers{{Name: "a", Value: []byte("b\n\x00")}}, Body: []byte("tea")})
 	if err != nil || string(reply.Body) != "re: tea" || string(reply.Key) != "k" || len(reply.Headers) != 1 ||
@@ -56,10 +58,12 @@ func TestRequest(t *testing.T) {
 		reply.PolicyVersion != 1 {
 		t.Errorf("%+v, %v", reply, err)
 	}
+
 	if asked.Headers.Get("a") != "b\n\x00" || asked.Topic != "prices.eu" ||
 		asked.Publisher != "spiffe://test.example/client/shop" || asked.PolicyVersion != 1 {
 		t.Errorf("%+v", asked)
 	}
+
 	for body, text := range map[string]string{"fail": "not for sale", "long": "too_large"} {
 		_, err = shop.Request(t.Context(), "prices.eu", client.Record{Body: []byte(body)})
 		if failed, ok := errors.AsType[*client.ResponderError](err); !ok ||
@@ -67,6 +71,7 @@ func TestRequest(t *testing.T) {
 			t.Errorf("%s: %v", body, err)
 		}
 	}
+
 	if _, err := shop.Request(t.Context(), "prices.eu", client.Record{Body: make([]byte, 9<<20)}); !errors.Is(err,
 		client.ErrTooLarge) {
 		t.Errorf("a long request: %v", err)
@@ -77,6 +82,7 @@ func TestRequest(t *testing.T) {
 	if err := r.Close(); err != nil || !errors.Is(r.Err(), client.ErrClosed) {
 		t.Errorf("%v, %v", err, r.Err())
 	}
+
 	if _, err := shop.Request(t.Context(), "prices.eu", client.Record{}); !errors.Is(err, client.ErrNoResponders) {
 		t.Errorf("it was closed: %v", err)
 	}
@@ -90,6 +96,7 @@ func TestRequestUnanswered(t *testing.T) {
 	ended := make(chan error, 2)
 	goOn := make(chan struct{})
 	defer close(goOn)
+
 	respond(t, prices, "prices", client.RespondOptions{},
 		func(ctx context.Context, q *client.Call) (client.Record, error) {
 			got <- struct{}{}
@@ -100,30 +107,36 @@ func TestRequestUnanswered(t *testing.T) {
 			}
 			return client.Record{}, ctx.Err()
 		})
+
 	ask := func(timeout time.Duration) error {
 		ctx, cancel := context.WithTimeout(t.Context(), timeout)
 		defer cancel()
 		_, err := shop.Request(ctx, "prices", client.Record{})
 		return err
 	}
+
 	timeout := 50 * time.Millisecond
 	err := ask(timeout)
 	for ; len(got) == 0 && errors.Is(err, client.ErrTimeout); err = ask(timeout) {
 		timeout *= 4 // on a busy machine the time was up before the request had reached the responder
 	}
+
 	if _, unknown := errors.AsType[*client.UnknownOutcomeError](err); !unknown || !errors.Is(err, client.ErrTimeout) {
 		t.Errorf("%v", err)
 	}
+
 	<-got
 	if err := <-ended; !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("the handler's context: %v", err)
 	}
+
 	go func() {
 		<-got
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		prices.Close(ctx)
 	}()
+
 	_, err = shop.Request(t.Context(), "prices", client.Record{Body: []byte("stay")})
 	if _, unknown := errors.AsType[*client.UnknownOutcomeError](err); !unknown || errors.Is(err, client.ErrTimeout) {
 		t.Errorf("%v", err)
@@ -141,11 +154,13 @@ func TestResponderClose(t *testing.T) {
 			<-goOn
 			return echo(ctx, q)
 		})
+
 	answered := make(chan error)
 	go func() {
 		_, err := shop.Request(t.Context(), "prices", client.Record{})
 		answered <- err
 	}()
+
 	<-got
 	var released atomic.Bool
 	closed := make(chan error)
@@ -156,9 +171,11 @@ func TestResponderClose(t *testing.T) {
 		}
 		closed <- err
 	}()
+
 	if _, err := shop.WhoAmI(t.Context()); err != nil {
 		t.Error(err)
 	}
+
 	released.Store(true)
 	close(goOn)
 	if err := errors.Join(<-answered, <-closed); err != nil {
@@ -177,6 +194,7 @@ func TestResponderDenied(t *testing.T) {
 		client.ErrDenied) {
 		t.Errorf("%v", err)
 	}
+
 	r := respond(t, prices, "prices", client.RespondOptions{}, echo)
 	n.SetPolicy(t, brokertest.PolicyFor("prices", "subscribe", "prices"))
 	<-r.Done()
@@ -205,6 +223,7 @@ func TestRequestManyClients(t *testing.T) {
 					return echo(ctx, q)
 				})
 		}
+
 		time.Sleep(time.Second) // the nodes hear of each other's responders
 		var work sync.WaitGroup
 		for id, c := range clients {
@@ -218,12 +237,14 @@ func TestRequestManyClients(t *testing.T) {
 				})
 			}
 		}
+
 		work.Wait()
 		for body, times := range asked {
 			if times != 1 {
 				t.Errorf("%s was asked %d times", body, times)
 			}
 		}
+
 		if len(asked) != each*len(clients) || len(by) != len(clients) {
 			t.Errorf("%d requests, answered by %v", len(asked), by)
 		}
@@ -240,12 +261,14 @@ func TestResponderMoves(t *testing.T) {
 		if _, err := shop.Request(t.Context(), "prices", client.Record{}); err != nil {
 			t.Fatal(err)
 		}
+
 		for id, n := range s.Nodes {
 			if n == home {
 				s.Kill(id)
 				s.cut(home.Addr)
 			}
 		}
+
 		time.Sleep(20 * time.Second)
 		if _, err := shop.Request(t.Context(), "prices", client.Record{}); err != nil {
 			t.Error(err)

@@ -102,11 +102,13 @@ func metric(t *testing.T, n *brokertest.Node, name string) float64 {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, f := range families {
 		if f.GetName() == name {
 			return f.GetMetric()[0].GetCounter().GetValue()
 		}
 	}
+
 	t.Fatalf("there is no metric %s", name)
 	return 0
 }
@@ -119,22 +121,26 @@ func TestNodeGap(t *testing.T) {
 		if _, err := c.Topics().Create(t.Context(), "orders", client.TopicSpec{MaxRecords: 10}); err != nil {
 			t.Fatal(err)
 		}
+
 		// A reader with so little room that the broker holds most of the records back.
 		slow := subscribe(t, c, client.SubscribeOptions{From: client.Earliest(), WindowRecords: 2})
 		numbers := make([]int, 100)
 		for i := range numbers {
 			numbers[i] = i
 		}
+
 		publishEach(t, c, 0, numbers...)
 		time.Sleep(time.Minute) // retention runs every 10 s
 		overtaken := wantGap(t, slow, 90)
 		if overtaken == 0 || overtaken == 90 {
 			t.Errorf("the slow reader got %d records before the gap", overtaken)
 		}
+
 		late := subscribe(t, c, client.SubscribeOptions{From: client.AtOffset(0)})
 		if read := wantGap(t, late, 90); read != 0 {
 			t.Errorf("%d records below the low offset were delivered", read)
 		}
+
 		var told []client.Event
 		events := subscribe(t, c,
 			client.SubscribeOptions{From: client.AtOffset(5), StopAtEnd: true,
@@ -159,6 +165,7 @@ func wantGap(t *testing.T, sub *client.Subscription, to int64) (before int64) {
 			before, next = next, to-1
 			continue
 		}
+
 		if err != nil || m.Offset != next || string(m.Body) != string(body(int(next))) {
 			t.Fatalf("record %d: %+v, %v", next, m, err)
 		}

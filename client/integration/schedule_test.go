@@ -41,6 +41,7 @@ func TestSchedule(t *testing.T) {
 		const records = 40
 		var first uint64                      // of the ids
 		start := time.Now().Add(-time.Second) // the nodes' time is near this one, and not the same
+
 		for i := range records {
 			got, err := c.Schedule(t.Context(), "later", client.Record{Body: body(i), TTL: time.Hour},
 				client.Delay(time.Duration(i%20+1)*time.Minute))
@@ -51,6 +52,7 @@ func TestSchedule(t *testing.T) {
 				t.Fatalf("record %d: %+v, %v", i, got, err)
 			}
 		}
+
 		if err := c.CancelScheduled(t.Context(), first+19); err != nil {
 			t.Error(err)
 		}
@@ -61,11 +63,13 @@ func TestSchedule(t *testing.T) {
 			list[0].Publisher != "spiffe://test.example/client/orders" || list[0].Created.IsZero() {
 			t.Errorf("%d wait: %+v", len(list), list)
 		}
+
 		for range 4 { // while they come due
 			time.Sleep(5 * time.Minute)
 			if err := s.Leader().Replica.Rotate(t.Context()); err != nil {
 				t.Fatal(err)
 			}
+
 			for id, n := range s.Nodes {
 				if n == s.Leader() {
 					s.Kill(id)
@@ -75,6 +79,7 @@ func TestSchedule(t *testing.T) {
 				}
 			}
 		}
+
 		time.Sleep(time.Minute)
 		seen := map[string]int{}
 		for range records - 1 {
@@ -87,11 +92,13 @@ func TestSchedule(t *testing.T) {
 			}
 			seen[string(m.Body)]++
 		}
+
 		for i := range records {
 			if want := min(1, (i-19)*(i-19)); seen[string(body(i))] != want {
 				t.Errorf("record %d was delivered %d times", i, seen[string(body(i))])
 			}
 		}
+
 		if list := waiting(t, c, false); len(list) != 0 {
 			t.Errorf("they still wait: %+v", list)
 		}
@@ -113,25 +120,30 @@ func TestScheduleAsksAgain(t *testing.T) {
 		if _, err := admin.Topics().Create(t.Context(), "orders", client.TopicSpec{}); err != nil {
 			t.Fatal(err)
 		}
+
 		policy("shop", "orders")
 		shop := s.dial(s.follower(), s.as("shop"))
 		if _, err := shop.Schedule(t.Context(), "payments", client.Record{}, client.Delay(time.Minute)); !errors.Is(err,
 			client.ErrDenied) {
 			t.Errorf("without the right: %v", err)
 		}
+
 		for i, due := range []time.Duration{time.Minute, 3 * time.Minute} {
 			if _, err := shop.Schedule(t.Context(), "orders", client.Record{Body: fmt.Append(nil, i)},
 				client.DueAt(time.Now().Add(due))); err != nil {
 				t.Fatal(err)
 			}
 		}
+
 		if list := waiting(t, admin, false); len(list) != 0 {
 			t.Errorf("an admin sees others' records as its own: %+v", list)
 		}
+
 		_, err := shop.Schedule(t.Context(), "orders", client.Record{}, client.Delay(400*24*time.Hour))
 		if rejected, ok := errors.AsType[*client.RejectedError](err); !ok || rejected.Code != protocol.CodeInvalid {
 			t.Errorf("more than a year: %v", err)
 		}
+
 		time.Sleep(2 * time.Minute)
 		policy("shop", "elsewhere")
 		time.Sleep(2 * time.Minute)
@@ -142,6 +154,7 @@ func TestScheduleAsksAgain(t *testing.T) {
 		if got := bodiesOf(t, admin, "orders"); !slices.Equal(got, []string{"0"}) {
 			t.Errorf("%q", got)
 		}
+
 		policy("shop", "orders")
 		time.Sleep(15 * time.Minute)
 		if got := bodiesOf(t, admin, "orders"); !slices.Equal(got, []string{"0", "1"}) {

@@ -20,16 +20,19 @@ func TestPatientRecord(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for range 1_100 {
 			if _, err := c.Schedule(t.Context(), "soon", client.Record{Body: body(1)}, client.Delay(0)); err != nil {
 				t.Fatal(err)
 			}
 		}
+
 		time.Sleep(2 * time.Second)
 		view := n.Replica.View()
 		if home, _ := view.Partition(view.SchedulePartition()); home.Low < 1_000 || view.ScheduleCount() != 1 {
 			t.Errorf("%d wait, and %d to %d are kept", view.ScheduleCount(), home.Low, home.Next)
 		}
+
 		time.Sleep(time.Minute)
 		sub := subscribe(t, c, client.SubscribeOptions{Topics: []string{"later"}, From: client.Earliest(),
 			StopAtEnd: true})

@@ -19,6 +19,7 @@ func TestImpossibleSettings(t *testing.T) {
 			t.Errorf("got %v, want a refusal with %q", err, text)
 		}
 	}
+
 	topics, groups := c.Topics(), c.Groups()
 	for _, d := range []time.Duration{-time.Second, 500 * time.Microsecond} {
 		refused("1ms", errOf(topics.Create(t.Context(), "t", client.TopicSpec{MaxAge: d})))
@@ -27,6 +28,7 @@ func TestImpossibleSettings(t *testing.T) {
 		refused("1ms", err)
 		refused("1ms", errOf(groups.Alter(t.Context(), "billing", client.GroupSpec{Backoff: []time.Duration{0, d}})))
 	}
+
 	refused("max_bytes", errOf(topics.Create(t.Context(), "t", client.TopicSpec{MaxBytes: 1 << 63})))
 	refused("max_age", errOf(topics.Alter(t.Context(), "orders", client.TopicSpec{}, "maxage")))
 	refused("at most 255", errOf(topics.Create(t.Context(), strings.Repeat("t", 256), client.TopicSpec{})))
@@ -87,6 +89,7 @@ func TestTopicReturnsFromBeingTheDeadLetterTopic(t *testing.T) {
 		check(t, err)
 		left = info.Members.Count == 0
 	}
+
 	check(t, errOf(groups.Alter(t.Context(), "billing", client.GroupSpec{Topics: []string{"x.*"}, DeadLetter: "orders"})))
 	check(t, errOf(groups.Alter(t.Context(), "billing", client.GroupSpec{Topics: []string{"orders"}}, "dead_letter")))
 	check(t, errOf(c.Publish(t.Context(), "orders", client.Record{})))

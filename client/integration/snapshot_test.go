@@ -29,13 +29,16 @@ func TestNodeSnapshot(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if told != uint64(file.Len()) || about < told || saved.Bytes != told {
 		t.Errorf("%d bytes, told %d of %d, %+v", file.Len(), told, about, saved)
 	}
+
 	report, err := recovery.VerifySnapshot(t.Context(), &file)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	h := &report.Head
 	if saved.SHA256 != report.Digest || saved.Index != h.Index || saved.Records != records ||
 		report.Contents.Records != records || saved.Node != "n1" || saved.Cluster != h.Cluster ||
@@ -98,6 +101,7 @@ func TestNodeSnapshotLost(t *testing.T) {
 		conns <- e
 		return e, err
 	}
+
 	c := dialNode(t, opts)
 	first := <-conns
 	var once sync.Once
@@ -116,21 +120,25 @@ func TestNodeSnapshotEnds(t *testing.T) {
 		client.SnapshotOptions{}); !errors.Is(err, client.ErrDenied) {
 		t.Errorf("without the right: %v", err)
 	}
+
 	c := dialNode(t, nodeOptions(n, "admin"))
 	if _, err := c.Topics().Create(t.Context(), "orders", client.TopicSpec{}); err != nil {
 		t.Fatal(err)
 	}
+
 	for range 4 { // several parts
 		if _, err := c.Publish(t.Context(), "orders", client.Record{Body: make([]byte, 900<<10)}); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	full := errors.New("full")
 	for range 3 { // more than there are slots
 		if _, err := c.SaveSnapshot(t.Context(), &errWriter{1000, full, func() {}},
 			client.SnapshotOptions{}); !errors.Is(err, full) {
 			t.Errorf("a writer that fails: %v", err)
 		}
+
 		ctx, cancel := context.WithCancel(t.Context())
 		if _, err := c.SaveSnapshot(ctx, &errWriter{1000, nil, cancel}, client.SnapshotOptions{}); !errors.Is(err,
 			context.Canceled) {
@@ -138,6 +146,7 @@ func TestNodeSnapshotEnds(t *testing.T) {
 		}
 		cancel()
 	}
+
 	if _, err := c.SaveSnapshot(t.Context(), io.Discard, client.SnapshotOptions{}); err != nil {
 		t.Error(err)
 	}

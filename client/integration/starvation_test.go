@@ -19,6 +19,7 @@ func TestO08SmallBesideLarge(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{})
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+
 	var flood, first sync.WaitGroup
 	for i := range 3 {
 		o := nodeOptions(n, fmt.Sprint("large", i))
@@ -36,6 +37,7 @@ func TestO08SmallBesideLarge(t *testing.T) {
 			}
 		})
 	}
+
 	first.Wait()
 	c := dialNode(t, nodeOptions(n, "small"))
 	for i := range small {
@@ -43,6 +45,7 @@ func TestO08SmallBesideLarge(t *testing.T) {
 			t.Fatalf("record %d: %v", i, err)
 		}
 	}
+
 	cancel()
 	flood.Wait()
 }
@@ -57,13 +60,16 @@ func TestO08HotKey(t *testing.T) {
 	if _, err := c.Topics().Create(t.Context(), "orders", client.TopicSpec{Partitions: 8}); err != nil {
 		t.Fatal(err)
 	}
+
 	for range hot {
 		c.PublishAsync(t.Context(), "orders", client.Record{Key: []byte("hot"), Body: make([]byte, 1<<10)})
 	}
+
 	hotAck, err := c.Publish(t.Context(), "orders", client.Record{Key: []byte("hot")})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for i := range cold {
 		partition := (hotAck.Partition + 1 + uint32(i)%7) % 8
 		if _, err := c.Publish(t.Context(), "orders", client.Record{Key: []byte("cold")},
@@ -71,6 +77,7 @@ func TestO08HotKey(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	sub := subscribe(t, dialNode(t, nodeOptions(n, "billing")),
 		client.SubscribeOptions{From: client.Earliest(), StopAtEnd: true})
 	before, others := 0, 0
@@ -84,6 +91,7 @@ func TestO08HotKey(t *testing.T) {
 			before++
 		}
 	}
+
 	if others != cold || before > hot/10 {
 		t.Errorf("%d of %d others came, the last behind %d of %d records of the hot key", others, cold, before, hot)
 	}

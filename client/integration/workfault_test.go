@@ -52,6 +52,7 @@ func TestLargeJobOnAThinLink(t *testing.T) {
 				return thinConn{c}, err
 			}
 		}), client.ConsumeOptions{}, nil)
+
 		time.Sleep(time.Second)
 		body := make([]byte, 600_000)
 		rand.Read(body)
@@ -66,10 +67,12 @@ func TestSilentWorkersKillNoRecord(t *testing.T) {
 			q.start(name)
 			time.Sleep(time.Second)
 		}
+
 		for _, name := range []string{"a", "b"} {
 			q.Clients.Hold("n1.client", name)
 			defer q.Clients.Release("n1.client", name)
 		}
+
 		q.add(1, 0)
 		q.after(10*time.Second, 1)
 	})
@@ -101,6 +104,7 @@ func TestWorkerLeavesAnIsolatedNodeInTime(t *testing.T) {
 				if strings.HasSuffix(role, "leader") {
 					isolated = q.Leader()
 				}
+
 				q.work(q.connect("a", at(isolated, other)), client.ConsumeOptions{}, nil)
 				time.Sleep(6 * time.Second)
 				q.add(1, 20*time.Second)
@@ -108,6 +112,7 @@ func TestWorkerLeavesAnIsolatedNodeInTime(t *testing.T) {
 				q.work(q.connect("b", at(other)), client.ConsumeOptions{}, nil)
 				q.isolate(isolated.ID, q.Peers.Hold)
 				defer q.isolate(isolated.ID, q.Peers.Release)
+
 				if strings.HasPrefix(role, "silent") {
 					q.Clients.Hold(isolated.ID+".client", "a")
 					defer q.Clients.Release(isolated.ID+".client", "a")
@@ -141,10 +146,12 @@ func TestLateReleaseSparesTheNextDelivery(t *testing.T) {
 		for _, d := range list[:4] {
 			d.Ack()
 		}
+
 		list[4].Release()
 		again := next(t, k)
 		q.isolate(leader.ID, q.Peers.Release)
 		defer again.KeepAlive()()
+
 		q.start("b")
 		q.after(2*time.Second, 0)
 	})
@@ -160,6 +167,7 @@ func TestForgedHeldRecordBlocksNoJob(t *testing.T) {
 			in, _ := q.Nodes["n1"].Replica.View().Topic(name)
 			join.Held = append(join.Held, protocol.HeldRecord{ID: uint64(in.Partitions[0]), Attempt: 1})
 		}
+
 		liar := q.Nodes["n1"].Dial(t, "liar")
 		liar.Request(join)
 		synctest.Wait() // the answer comes before the coordinator has the claim

@@ -65,12 +65,15 @@ func (q *workQueue) connect(name string, change func(*client.Options)) *worker {
 			}
 			return c, err
 		}}
+
 	for _, id := range q.IDs {
 		o.Servers = append(o.Servers, brokertest.Address(id))
 	}
+
 	if change != nil {
 		change(&o)
 	}
+
 	w.Client = dialNode(q.t, o)
 	return w
 }
@@ -97,23 +100,28 @@ func (q *workQueue) work(w *worker, o client.ConsumeOptions, before func(context
 			q.runs[fmt.Sprint(d.Partition, "@", d.Offset)]++
 			q.by[w.name]++
 			q.mu.Unlock()
+
 			if before != nil {
 				if err := before(ctx, d); err != nil {
 					return err
 				}
 			}
+
 			takes, _ := time.ParseDuration(string(d.Body))
 			select {
 			case <-time.After(takes):
 			case <-ctx.Done():
 				return context.Cause(ctx)
 			}
+
 			q.mu.Lock()
 			defer q.mu.Unlock()
+
 			q.done++
 			return nil
 		})
 	})
+
 	synctest.Wait()
 }
 
@@ -163,12 +171,14 @@ func TestJobsAreDealtInTurns(t *testing.T) {
 		for _, name := range []string{"a", "b", "c", "d"} {
 			q.start(name)
 		}
+
 		q.add(40, time.Second)
 		q.after(10100*time.Millisecond, 40)
 		for range 8 { // also when they come one by one
 			q.add(1, time.Millisecond)
 			time.Sleep(time.Second)
 		}
+
 		q.after(0, 48)
 		if got := slices.Collect(maps.Values(q.by)); !slices.Equal(got, []int{12, 12, 12, 12}) {
 			t.Errorf("the workers got %v", q.by)
@@ -187,6 +197,7 @@ func TestNoJobWaitsBehindALongOne(t *testing.T) {
 		if held := q.info().Members.InFlight; held < 50 {
 			t.Fatalf("a fast worker holds only %d records", held)
 		}
+
 		q.start("b")
 		q.after(300*time.Millisecond, 600)
 		q.after(70*time.Second, 601)
@@ -199,6 +210,7 @@ func TestOneWorkerKeepsTheOrderThroughRecalls(t *testing.T) {
 			q.add(100, 100*time.Microsecond)
 			q.add(3, time.Second)
 		}
+
 		next := int64(0)
 		q.work(q.connect("a", nil), client.ConsumeOptions{}, func(_ context.Context, d *client.Delivery) error {
 			if d.Offset != next || d.Attempt != 1 {
@@ -232,20 +244,24 @@ func TestOnlyTheCulpritDies(t *testing.T) {
 						}
 						return ctx.Err()
 					})
+
 					select {
 					case <-crashed:
 						crashes++
 					case <-time.After(8 * time.Second):
 					}
+
 					if crashes > c.crashesMax {
 						t.Fatalf("%d crashes", crashes)
 					}
 				}
+
 				var dead []int64
 				for r, err := range q.admin.Groups().DeadRecords(t.Context(), "billing") {
 					check(t, err)
 					dead = append(dead, r.Offset)
 				}
+
 				if !slices.Equal(dead, []int64{int64(c.culprit)}) || len(q.runs) != 301 {
 					t.Errorf("%v are dead after %d crashes, and handlers saw %d records", dead, crashes, len(q.runs))
 				}
@@ -265,6 +281,7 @@ func TestNewJobsGetAShareBesideRetries(t *testing.T) {
 			time.Sleep(10 * time.Second)
 			return errors.New("no database")
 		})
+
 		time.Sleep(205 * time.Second)
 		q.add(20, time.Millisecond)
 		if done := q.doneAfter(20 * time.Second); done != 20 || q.runs["0@0"] < 2 {
@@ -288,6 +305,7 @@ func TestKeyOrderHoldsWhenPartitionsGrow(t *testing.T) {
 				check(t, c.Flush(t.Context()))
 			}
 		}
+
 		var mu sync.Mutex
 		last := map[string]string{}
 		inOrder := func(_ context.Context, d *client.Delivery) error {
@@ -299,6 +317,7 @@ func TestKeyOrderHoldsWhenPartitionsGrow(t *testing.T) {
 			last[string(d.Key)] = string(d.Headers[0].Value)
 			return nil
 		}
+
 		q.work(q.connect("a", nil), client.ConsumeOptions{Concurrency: 4}, inOrder)
 		old := q.connect("old", nil).Client
 		publish(old)
@@ -309,6 +328,7 @@ func TestKeyOrderHoldsWhenPartitionsGrow(t *testing.T) {
 			publish(old)
 			time.Sleep(time.Millisecond)
 		}
+
 		q.after(3*time.Second, sent*keys)
 		if p := q.info().Positions; p[1].End == 0 || p[2].End == 0 {
 			t.Errorf("the new partitions are not used: %+v", p)
@@ -327,6 +347,7 @@ func TestStuckKeyDelaysNoOtherKey(t *testing.T) {
 			}
 			q.admin.PublishAsync(t.Context(), "wide", r, client.ToPartition(7))
 		}
+
 		check(t, q.admin.Flush(t.Context()))
 		q.work(q.connect("a", nil), client.ConsumeOptions{Concurrency: 2}, nil)
 		q.after(time.Second, 10)
@@ -344,6 +365,7 @@ func TestMemberThatReturnsKeepsItsRecords(t *testing.T) {
 			a.setDown(false)
 			time.Sleep(time.Second)
 		}
+
 		a.setDown(true)
 		q.Kill(q.Leader().ID)
 		time.Sleep(4 * time.Second)
@@ -380,6 +402,7 @@ func TestHandlerEndsWithItsLease(t *testing.T) {
 					causes <- context.Cause(ctx)
 					return ctx.Err()
 				})
+
 				q.add(1, 0)
 				q.start("b")
 				time.Sleep(10 * time.Second)
@@ -404,6 +427,7 @@ func TestGroupShowsItsJobs(t *testing.T) {
 			}
 			return nil
 		})
+
 		check(t, errOf(q.admin.Schedule(t.Context(), "orders", client.Record{}, client.Delay(time.Hour))))
 		time.Sleep(3 * time.Second)
 		info := q.info()
@@ -416,6 +440,7 @@ func TestGroupShowsItsJobs(t *testing.T) {
 			time.Until(retries[0].Due).Round(time.Second) != 57*time.Second {
 			t.Errorf("the retries are %+v", retries)
 		}
+
 		if info.Scheduled.Count != 1 || len(info.Scheduled.List) != 1 {
 			t.Errorf("scheduled: %+v", info.Scheduled)
 		}

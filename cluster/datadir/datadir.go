@@ -116,6 +116,7 @@ func lock(path string, flag, kind int, inUse string) (*Dir, error) {
 	if err := CheckVersion(path); err != nil {
 		return nil, err
 	}
+
 	f, err := os.OpenFile(filepath.Join(path, LockFile), flag, 0o600)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("%s is no data folder of a node: it has no file %s", path, LockFile)
@@ -148,10 +149,12 @@ func (d *Dir) check(node string) error {
 	if err := errors.Join(d.CheckRestored(), d.CheckRemoved(), d.checkOutdated()); err != nil {
 		return err
 	}
+
 	err := d.checkNode(node)
 	if err == nil && len(d.info.Parts) == 0 {
 		err = d.makeParts()
 	}
+
 	var before uint64
 	if err == nil {
 		before, err = d.checkParts()
@@ -182,6 +185,7 @@ func (d *Dir) checkNode(node string) (err error) {
 		return fmt.Errorf("%s: the folder belongs to node %q, not %q; set node.id or node.data_dir right", name,
 			d.info.Node, node)
 	}
+
 	return nil
 }
 
@@ -196,6 +200,7 @@ func (d *Dir) Upgrade(v format.ClusterVersion) error {
 	if v == format.First || version <= d.info.Version {
 		return nil
 	}
+
 	next := d.info
 	next.Version = version
 	switch err := writeNode(filepath.Join(d.path, NodeFile), next); {
@@ -226,6 +231,7 @@ func readNode(name string) (m nodeInfo, err error) {
 	if err := json.Unmarshal(text, &m); err != nil {
 		return m, fmt.Errorf("%s: %w: it is not JSON: %w", name, errNodeFile, err)
 	}
+
 	switch {
 	case m.Version < 1:
 		return m, fmt.Errorf("%s: %w: format version %d", name, errNodeFile, m.Version)

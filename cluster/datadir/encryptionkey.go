@@ -40,17 +40,21 @@ func (d *Dir) EncryptionKey(log *slog.Logger) (*identity.EncryptionKey, error) {
 		log.Warn("the node's encryption key cannot be read; a new one takes its place, which costs clients a full handshake",
 			"error", err)
 	}
+
 	if k, err = identity.NewEncryptionKey(); err != nil {
 		return nil, err
 	}
+
 	b, err := k.Bytes()
 	if err != nil {
 		return nil, err
 	}
+
 	text, err := json.Marshal(encryptionKeyText{encryptionKeyVersion, b})
 	if err != nil {
 		return nil, err
 	}
+
 	err = failpoint.Step("sealkey.write", func() error { return durable.ReplaceFile(name, append(text, '\n')) })
 	if err == nil {
 		err = d.addParts(encryptionKeyFile)
@@ -69,10 +73,12 @@ func readEncryptionKey(name string) (*identity.EncryptionKey, error) {
 	if err := checkVersion(name, b); err != nil {
 		return nil, err
 	}
+
 	var text encryptionKeyText
 	if err := json.Unmarshal(b, &text); err != nil {
 		return nil, fmt.Errorf("%s is damaged: it is not JSON", name) // the parser's error could reveal a part of the key
 	}
+
 	k, err := identity.ParseEncryptionKey(text.Key)
 	if err != nil {
 		return nil, fmt.Errorf("%s is damaged: %w", name, err)

@@ -48,8 +48,10 @@ func LockForRecovery(ctx context.Context, path string) (d *Dir, err error) {
 	if err != nil {
 		return LockStopped(path)
 	}
+
 	ctx, cancel := tick.WithTimeout(ctx, failoverTimeout, nil)
 	defer cancel()
+
 	if err = unix.Flock(int(offer.Fd()), unix.LOCK_SH); err == nil {
 		for range tick.NowAndEvery(ctx, FailoverPoll) {
 			if d, err = LockStopped(path); !errors.Is(err, unix.EWOULDBLOCK) {
@@ -57,9 +59,11 @@ func LockForRecovery(ctx context.Context, path string) (d *Dir, err error) {
 			}
 		}
 	}
+
 	if err != nil {
 		return nil, errors.Join(err, offer.Close())
 	}
+
 	d.offer = offer
 	return d, nil
 }

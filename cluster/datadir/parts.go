@@ -75,6 +75,7 @@ func (d *Dir) readStart(name string) (start, error) {
 	if err != nil {
 		return start{}, err
 	}
+
 	s, err := parseStart(b)
 	if err != nil {
 		return s, fmt.Errorf("%s: %w", file, err)
@@ -101,6 +102,7 @@ func (d *Dir) makeParts() error {
 	if raftlog.Exists(d.Raft()) { // node.json and the parts are written before the log
 		return fmt.Errorf("%w: it names no parts, and there is a raft log", errNodeFile)
 	}
+
 	for _, name := range folders {
 		folder := filepath.Join(d.path, name)
 		if err := errors.Join(os.MkdirAll(folder, 0o700), os.Chmod(folder, 0o700)); err != nil {
@@ -109,15 +111,18 @@ func (d *Dir) makeParts() error {
 		if _, err := os.Lstat(filepath.Join(folder, startFile)); err == nil {
 			continue // an earlier attempt created it; if it belongs to another node, checkParts says so
 		}
+
 		if name == RaftFolder {
 			if err := raftlog.Create(folder); err != nil {
 				return err
 			}
 		}
+
 		if err := d.writeStart(name, 0); err != nil {
 			return err
 		}
 	}
+
 	return d.addParts(folders...)
 }
 
@@ -143,6 +148,7 @@ func (d *Dir) checkParts() (uint64, error) {
 			return 0, fmt.Errorf("%s is missing from %s: %w", name, d.path, errPart)
 		}
 	}
+
 	var counts []uint64
 	for _, name := range folders {
 		s, err := d.readStart(name)
@@ -155,6 +161,7 @@ func (d *Dir) checkParts() (uint64, error) {
 		}
 		counts = append(counts, s.starts)
 	}
+
 	// A crash in countStart leaves the first folder one start ahead.
 	if first, second := counts[0], counts[1]; first != second && first != second+1 {
 		return 0, fmt.Errorf("%s is of start %d of this node, %s of start %d: one of them is an older copy: %w",

@@ -41,6 +41,7 @@ func readReset[R any](d *Dir, file, command string, complete func(*R) bool) (r *
 	if err == nil {
 		err = json.Unmarshal(text, &r)
 	}
+
 	if err == nil && (r == nil || !complete(r)) {
 		err = errors.New("it is incomplete")
 	}

@@ -53,6 +53,7 @@ func (d *Dir) SkippedEntries() (s SkippedEntries, err error) {
 	if err == nil {
 		err = json.Unmarshal(text, &s)
 	}
+
 	switch {
 	case err != nil:
 		return s, fmt.Errorf("%s: %w; correct or remove it, as on the other nodes", name, err)

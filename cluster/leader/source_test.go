@@ -19,6 +19,7 @@ func TestLead(t *testing.T) {
 			<-ctx.Done()
 			ended.Add(1)
 		})
+
 		for _, step := range []struct {
 			leader.Info
 			begun, ended int32

@@ -46,18 +46,21 @@ func (l *Links) Dial(ctx context.Context, node, address string, key Key) (*Conn,
 func (l *Links) addresses(node, given string) []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	list := []string{given}
 	add := func(address string) {
 		if address != "" && !slices.Contains(list, address) {
 			list = append(list, address)
 		}
 	}
+
 	add(l.dialed[node])
 	for _, n := range l.options.Configured {
 		if n.ID == node {
 			add(n.Address)
 		}
 	}
+
 	if _, port, err := net.SplitHostPort(given); err == nil && l.heard[node] != "" {
 		add(net.JoinHostPort(l.heard[node], port))
 	}
@@ -92,6 +95,7 @@ var errReached = errors.New("another address leads to the same port")
 func (d *dial) race(ctx context.Context, addresses []string) (*Conn, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	won := make(chan *Conn, 1)
 	failed := make(chan struct{}, len(addresses))
 	errs := make([]error, len(addresses))
@@ -104,6 +108,7 @@ func (d *dial) race(ctx context.Context, addresses []string) (*Conn, error) {
 				failed <- struct{}{}
 				return
 			}
+
 			select {
 			case won <- c:
 				cancel()
@@ -117,6 +122,7 @@ func (d *dial) race(ctx context.Context, addresses []string) (*Conn, error) {
 		case <-ctx.Done():
 		}
 	}
+
 	attempts.Wait()
 	if len(won) > 0 {
 		return <-won, nil
@@ -144,6 +150,7 @@ func (d *dial) at(ctx context.Context, address string) (*Conn, error) {
 	if _, reached := d.reached.Load(address); reached {
 		return nil, errReached
 	}
+
 	raw, err := d.links.options.Dial(ctx, "tcp", address)
 	if err != nil {
 		return nil, fmt.Errorf("dial node %s: %w", d.node, err)
@@ -152,6 +159,7 @@ func (d *dial) at(ctx context.Context, address string) (*Conn, error) {
 		raw.Close()
 		return nil, errReached
 	}
+
 	stop := context.AfterFunc(ctx, func() { raw.Close() })
 	c, err := d.links.hello(ctx, raw, d.node, d.key, address != d.given)
 	if !stop() && err == nil {

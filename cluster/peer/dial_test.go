@@ -21,6 +21,7 @@ func TestDialFallsBack(t *testing.T) {
 					w.start("n3", nil)
 					silent, _ := w.network.Listen("silent")
 					defer silent.Close()
+
 					n1 := w.start("n1", func(o *peer.Options) {
 						if known == "configured" {
 							o.Configured = []peer.Node{{ID: "n3", Address: "n3"}, {ID: "n2", Address: "n2"}}
@@ -29,6 +30,7 @@ func TestDialFallsBack(t *testing.T) {
 					if known == "last known" {
 						w.dial(n1, "n2").Close()
 					}
+
 					began := time.Now()
 					c, err := n1.Dial(t.Context(), "n2", given, raftLinks)
 					if err != nil || c.Node() != "n2" || isOpen(c) != nil || time.Since(began) > 100*time.Millisecond {
@@ -37,6 +39,7 @@ func TestDialFallsBack(t *testing.T) {
 					if _, err := n1.Dial(peer.WithoutFallback(t.Context()), "n2", given, raftLinks); err == nil {
 						t.Error("a dial without fallback has reached the node elsewhere")
 					}
+
 					fence := peer.Key{Group: "0", Purpose: protocol.PeerFence}
 					_, err = n1.Dial(t.Context(), "n2", given, fence)
 					if _, reached := errors.AsType[*peer.RefusedError](err); reached || err == nil {
@@ -73,11 +76,13 @@ func TestDistantNodeGetsOneLink(t *testing.T) {
 				return w.network.From("n1")(ctx, network, "n2")
 			}
 		})
+
 		for range 2 {
 			if _, err := n1.Dial(t.Context(), "n2", "n2.example.org", raftLinks); err != nil {
 				t.Fatal(err)
 			}
 		}
+
 		if dials != 2 {
 			t.Errorf("two links took %d connections", dials)
 		}

@@ -61,6 +61,7 @@ func readWelcome(t *tls.Conn) (*protocol.PeerWelcome, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	switch m := m.(type) {
 	case *protocol.PeerWelcome:
 		if format.PeerLink.Choose(m.Version) == 0 {
@@ -75,6 +76,7 @@ func readWelcome(t *tls.Conn) (*protocol.PeerWelcome, error) {
 		}
 		return nil, &RefusedError{m.Code, m.Text}
 	}
+
 	return nil, &RefusedError{protocol.CodeMalformed, fmt.Sprintf("PEER_HELLO was answered by %v", m.Kind())}
 }
 
@@ -83,11 +85,13 @@ func readWelcome(t *tls.Conn) (*protocol.PeerWelcome, error) {
 func readFirst(t *tls.Conn) (uint64, protocol.Message, error) {
 	t.SetReadDeadline(time.Now().Add(helloTimeout))
 	defer t.SetReadDeadline(time.Time{})
+
 	frames := protocol.NewFrameReader(t, protocol.HelloBytesMax)
 	body, err := frames.Next()
 	if err != nil {
 		return 0, nil, err
 	}
+
 	id, m, err := protocol.Decode(body)
 	if err == nil && frames.Buffered() > 0 {
 		err = errors.New("bytes follow it before it was answered")
@@ -110,6 +114,7 @@ func (l *Links) check(peer *identity.Peer, h *protocol.PeerHello) error {
 			fmt.Sprintf("this node speaks version %d of the links, the other offers %v", format.PeerLink.Newest(),
 				h.Versions)}
 	}
+
 	if err := l.checkNode(peer, h); err != nil {
 		return err
 	}
@@ -135,6 +140,7 @@ func (l *Links) checkNode(peer *identity.Peer, h *protocol.PeerHello) error {
 	case h.To != o.Node:
 		return &RefusedError{protocol.CodeWrongNode, fmt.Sprintf("this is node %q, node %q was wanted", o.Node, h.To)}
 	}
+
 	if own := o.Cluster(); own != "" && h.Cluster != "" && own != h.Cluster {
 		return &RefusedError{protocol.CodeWrongCluster, fmt.Sprintf("node %s is of cluster %s, this node of %s", h.From,
 			h.Cluster, own)}
@@ -160,6 +166,7 @@ func (l *Links) refuse(t *tls.Conn, peer *identity.Peer, err error) error {
 	if !ok {
 		refused = &RefusedError{protocol.CodeInternal, "look at this node's log"}
 	}
+
 	l.metrics.refused(refused.Code.String())
 	l.log.Warn("peer refused", "peer", peer.Node, "remote", t.RemoteAddr().String(), "code", refused.Code.String(),
 		"error", err)

@@ -29,6 +29,7 @@ func (w *world) startAnswering(options peer.LinkOptions) (n1, n2 *node) {
 			}
 			return nil
 		}
+
 		link = peer.NewLink(c, own)
 		_ = link.Run(context.Background())
 	}

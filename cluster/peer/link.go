@@ -155,6 +155,7 @@ func (l *Link) Call(ctx context.Context, m protocol.Message) (answer protocol.Me
 		answer, err = a, lost
 		close(answered)
 	}})
+
 	select {
 	case <-answered:
 	case <-ctx.Done():
@@ -163,6 +164,7 @@ func (l *Link) Call(ctx context.Context, m protocol.Message) (answer protocol.Me
 		}
 		<-answered
 	}
+
 	return answer, err
 }
 
@@ -375,10 +377,12 @@ func (l *Link) readLoop(ctx context.Context) error {
 		if err := l.onFrame(body); err != nil {
 			return err
 		}
+
 		if frames.Buffered() == 0 {
 			frames.Release()
 		}
 	}
+
 	return nil
 }
 
@@ -398,6 +402,7 @@ func (l *Link) onFrame(body []byte) error {
 	if err != nil {
 		return l.onUndecodable(body, err)
 	}
+
 	switch m.(type) {
 	case *protocol.Ping:
 		l.pong(id)
@@ -405,6 +410,7 @@ func (l *Link) onFrame(body []byte) error {
 	case *protocol.Pong:
 		return nil
 	}
+
 	if id != 0 && !l.conn.accepted {
 		return l.onAnswer(id, m, body)
 	}

@@ -35,9 +35,11 @@ func linked(t *testing.T) (caller *peer.Link, ended chan error, accepted *peer.C
 					}
 					return nil
 				}})
+
 			_ = l.Run(context.Background())
 		}
 	})
+
 	caller, ended = peer.NewLink(w.dial(n1, "n2"), peer.LinkOptions{FrameBytesMax: 1 << 10}), make(chan error, 1)
 	go func() { ended <- caller.Run(t.Context()) }()
 	t.Cleanup(caller.Close)
@@ -55,15 +57,18 @@ func TestLinkCall(t *testing.T) {
 			}
 			time.Sleep(time.Minute)
 		}
+
 		var got []uint64
 		for range 100 {
 			l.Request(&protocol.ReadIndex{},
 				func(a protocol.Message, err error) { got = append(got, a.(*protocol.ReadPoint).Applied) })
 		}
+
 		synctest.Wait()
 		if len(got) != 100 || got[0] != 4 || got[99] != 103 {
 			t.Errorf("answers %v", got)
 		}
+
 		l.Close()
 		if err := <-ended; err == nil {
 			t.Error("Run returned no reason")
@@ -78,6 +83,7 @@ func TestLinkCallGivesUp(t *testing.T) {
 		late := errors.New("too late")
 		ctx, cancel := context.WithTimeoutCause(t.Context(), time.Second, late)
 		defer cancel()
+
 		if _, err := l.Call(ctx, &protocol.GroupGet{}); !errors.Is(err, late) {
 			t.Errorf("%v", err)
 		}
@@ -95,6 +101,7 @@ func TestLinkLost(t *testing.T) {
 		for range 2 {
 			l.Request(&protocol.GroupGet{}, func(_ protocol.Message, err error) { lost = append(lost, err) })
 		}
+
 		synctest.Wait()
 		accepted.Close()
 		if err := <-ended; !errors.Is(err, peer.ErrClosed) {
@@ -117,18 +124,21 @@ func TestReconnector(t *testing.T) {
 		n2 := w.start("n2", nil)
 		n3 := w.start("n3", nil)
 		to := peer.Node{}
+
 		r := peer.NewReconnector(peer.ReconnectorOptions{
 			Target: func() peer.Node { return to }, PauseMin: time.Second, PauseMax: 4 * time.Second,
 			Dial: n1.Links.Dialer(raftLinks),
 			Serve: func(ctx context.Context, c *peer.Conn) error {
 				return peer.NewLink(c, peer.LinkOptions{FrameBytesMax: 1 << 10}).Run(ctx)
 			}})
+
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan struct{})
 		go func() {
 			r.Run(ctx)
 			close(ended)
 		}()
+
 		synctest.Wait()
 		to = peer.Node{ID: "n2", Address: "n2"}
 		r.Wake()
@@ -142,6 +152,7 @@ func TestReconnector(t *testing.T) {
 		if isOpen(second) == nil {
 			t.Error("the link to the old target is open")
 		}
+
 		cancel()
 		<-ended
 	})

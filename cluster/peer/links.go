@@ -116,9 +116,11 @@ func New(o Options) *Links {
 	if o.Bootstrap == nil {
 		o.Bootstrap = func() string { return "" }
 	}
+
 	if o.Handshakes == nil {
 		o.Handshakes = accept.NewLimiter(accept.AtOnceDefault, accept.PerSecondDefault)
 	}
+
 	return &Links{options: o, log: o.Logger, metrics: newMetrics(o.Registerer),
 		warnings: rate.NewLimiter(warningsPerSecond, warningsPerSecond),
 		conns:    map[*Conn]struct{}{}, raw: map[net.Conn]struct{}{}, accepted: map[string]int{},
@@ -179,9 +181,11 @@ func (l *Links) Serve(ctx context.Context, listener net.Listener) error {
 	l.listener = listener
 	closing := l.closing
 	l.mu.Unlock()
+
 	if closing {
 		return listener.Close()
 	}
+
 	err := accept.Loop(ctx, listener, l.log, func(raw net.Conn) { l.admit(ctx, raw) })
 	if l.isClosing() || ctx.Err() != nil {
 		return nil
@@ -194,19 +198,23 @@ func (l *Links) admit(ctx context.Context, raw net.Conn) {
 	if c, ok := raw.(*net.TCPConn); ok {
 		c.SetKeepAliveConfig(keepAlive)
 	}
+
 	pending := l.options.Handshakes.Admit(raw)
 	if pending == nil {
 		l.refuseStranger(raw, accept.ErrAtOnce)
 		raw.Close()
 		return
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.closing {
 		pending.Release()
 		raw.Close()
 		return
 	}
+
 	l.raw[pending] = struct{}{}
 	l.work.Go(func() {
 		c, err := l.welcome(ctx, pending)
@@ -227,17 +235,20 @@ func (l *Links) welcome(ctx context.Context, raw *accept.Conn) (*Conn, error) {
 	if evicted := raw.Release(); evicted {
 		err = accept.ErrAtOnce
 	}
+
 	if err != nil {
 		if !raw.Probe(err) {
 			l.refuseStranger(raw, err)
 		}
 		return nil, err
 	}
+
 	raw.Open() // reading and answering the hello replace the deadline
 	peer, err := l.options.Identity.Peer(t.ConnectionState())
 	if err != nil {
 		return nil, l.refuse(t, &peer, &RefusedError{protocol.CodeIdentity, err.Error()})
 	}
+
 	hello, id, err := readHello(t)
 	if err == nil {
 		err = l.check(&peer, hello)
@@ -245,6 +256,7 @@ func (l *Links) welcome(ctx context.Context, raw *accept.Conn) (*Conn, error) {
 	if err != nil {
 		return nil, l.refuse(t, &peer, err)
 	}
+
 	c := newConn(l, t, peer, hello)
 	if err := l.add(c, true); err != nil {
 		return nil, l.refuse(t, &peer, err)
@@ -253,11 +265,13 @@ func (l *Links) welcome(ctx context.Context, raw *accept.Conn) (*Conn, error) {
 		c.Close()
 		return nil, err
 	}
+
 	welcome := l.welcomeMessage(format.PeerLink.Choose(hello.Versions...))
 	if err := writeFrame(t, protocol.AppendFrame(nil, welcome, id)); err != nil {
 		c.Close()
 		return nil, err
 	}
+
 	l.record(c, "connect")
 	return c, nil
 }
@@ -300,6 +314,7 @@ func (l *Links) endHandshake(raw net.Conn) {
 func (l *Links) add(c *Conn, accepted bool) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	switch {
 	case l.closing:
 		return &RefusedError{protocol.CodeShutdown, "the node is stopping"}
@@ -309,10 +324,12 @@ func (l *Links) add(c *Conn, accepted bool) error {
 		return &RefusedError{protocol.CodeLimit, fmt.Sprintf("node %s has %d links to this node already", c.Node(),
 			linksPerNodeMax)}
 	}
+
 	if accepted {
 		l.accepted[c.Node()]++
 		c.accepted = true
 	}
+
 	l.conns[c] = struct{}{}
 	l.rememberLocked(c)
 	c.expiry = time.AfterFunc(time.Until(c.peer.NotAfter), c.expire)
@@ -324,9 +341,11 @@ func (l *Links) add(c *Conn, accepted bool) error {
 func (l *Links) remove(c *Conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if _, there := l.conns[c]; !there {
 		return
 	}
+
 	delete(l.conns, c)
 	c.expiry.Stop()
 	if c.accepted {
@@ -357,18 +376,22 @@ func (l *Links) Shutdown(ctx context.Context) error {
 	if l.listener != nil {
 		l.listener.Close()
 	}
+
 	for raw := range l.raw {
 		raw.Close()
 	}
 	l.mu.Unlock()
+
 	for _, c := range l.list() {
 		c.Close()
 	}
+
 	done := make(chan struct{})
 	go func() {
 		l.work.Wait()
 		close(done)
 	}()
+
 	select {
 	case <-done:
 		return nil
@@ -385,11 +408,13 @@ func (l *Links) hello(ctx context.Context, raw net.Conn, node string, key Key, f
 	if err := tlsHandshake(ctx, t); err != nil {
 		return nil, err
 	}
+
 	guard.Open()
 	peer, err := l.options.Identity.Peer(t.ConnectionState())
 	if err != nil {
 		return nil, err
 	}
+
 	o := &l.options
 	hello := &protocol.PeerHello{Versions: format.PeerLink.Offer(), Cluster: o.Cluster(), From: o.Node, To: node,
 		Group: key.Group, Purpose: key.Purpose, Disk: o.Disk, Software: o.Software,
@@ -398,6 +423,7 @@ func (l *Links) hello(ctx context.Context, raw net.Conn, node string, key Key, f
 	if o.Features != nil {
 		hello.Features = o.Features()
 	}
+
 	writeErr := writeFrame(t, protocol.AppendFrame(nil, hello, 1))
 	w, err := readWelcome(t) // also if that failed: the other node may have hung up, and its alert says so
 	if refused, ok := errors.AsType[*RefusedError](err); ok && o.OnRefused != nil && key.Purpose != protocol.PeerFence {
@@ -406,6 +432,7 @@ func (l *Links) hello(ctx context.Context, raw net.Conn, node string, key Key, f
 	if err != nil {
 		return nil, errors.Join(refusedInTLS(err), writeErr)
 	}
+
 	answer := &protocol.PeerHello{Versions: []uint64{w.Version}, Cluster: w.Cluster, From: w.Node, To: o.Node,
 		Group: key.Group, Purpose: key.Purpose, Disk: w.Disk, Software: w.Software, Features: w.Features,
 		Client: w.Client, VersionMax: w.VersionMax, Bootstrap: w.Bootstrap, EncryptionKey: w.EncryptionKey,
@@ -416,6 +443,7 @@ func (l *Links) hello(ctx context.Context, raw net.Conn, node string, key Key, f
 	if err := l.checkNode(&peer, answer); err != nil {
 		return nil, err
 	}
+
 	c := newConn(l, t, peer, answer)
 	return c, l.add(c, false)
 }

@@ -59,11 +59,13 @@ func (w *world) start(name string, change func(*peer.Options)) *node {
 	if change != nil {
 		change(&o)
 	}
+
 	n.Links = peer.New(o)
 	l, err := w.network.Listen(name)
 	if err != nil {
 		w.t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 2)
 	go func() { done <- n.Serve(ctx, l) }()
@@ -79,6 +81,7 @@ func (w *world) start(name string, change func(*peer.Options)) *node {
 			}
 		}
 	})
+
 	return n
 }
 
@@ -113,11 +116,13 @@ func TestLink(t *testing.T) {
 		if err := isOpen(c); err != nil {
 			t.Fatal(err)
 		}
+
 		there := <-n2.got
 		if c.Node() != "n2" || c.Hello().Disk != "disk-n2" || there.Node() != "n1" || there.Hello().Disk != "disk-n1" ||
 			there.Key() != raftLinks {
 			t.Errorf("n1 sees %s %+v, n2 sees %s %+v", c.Node(), c.Hello(), there.Node(), there.Hello())
 		}
+
 		c.Close()
 		if err := isOpen(c); err == nil {
 			t.Error("open after Close")
@@ -154,11 +159,13 @@ func (w *world) refusal(g greeting) (*protocol.Refused, error) {
 	if g.node != "" {
 		issued = w.pki.Broker(g.node)
 	}
+
 	raw, err := w.network.DialContext(w.t.Context(), "", "n2")
 	if err != nil {
 		w.t.Fatal(err)
 	}
 	defer raw.Close()
+
 	t := tls.Client(raw, w.pki.ClientConfig(issued, g.alpn))
 	if err := t.Handshake(); err != nil {
 		return nil, err
@@ -166,14 +173,17 @@ func (w *world) refusal(g greeting) (*protocol.Refused, error) {
 	if _, err := t.Write(g.bytes); err != nil {
 		return nil, err
 	}
+
 	body, err := protocol.NewFrameReader(t, 1<<20).Next()
 	if err != nil {
 		return nil, err
 	}
+
 	_, m, err := protocol.Decode(body)
 	if err != nil {
 		return nil, err
 	}
+
 	refused, ok := m.(*protocol.Refused)
 	if !ok {
 		w.t.Fatalf("not refused: %v", m.Kind())
@@ -228,6 +238,7 @@ func TestT15Refused(t *testing.T) {
 			protocol.CodeMalformed},
 		{"silence", greeting{"n1", identity.ALPNPeer, nil}, protocol.CodeMalformed},
 	}
+
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, w *world) {
@@ -237,12 +248,14 @@ func TestT15Refused(t *testing.T) {
 				if took := time.Since(start); took > 6*time.Second {
 					t.Errorf("took %v", took)
 				}
+
 				switch {
 				case test.code == 0 && err == nil:
 					t.Errorf("refused by a frame, not in TLS: %+v", refused)
 				case test.code != 0 && (err != nil || refused.Code != test.code || refused.Text == ""):
 					t.Errorf("refused with %+v, %v; want %v", refused, err, test.code)
 				}
+
 				synctest.Wait()
 				if len(n2.got) > 0 {
 					t.Error("its handler got a link")
@@ -263,11 +276,13 @@ func TestT15WrongServer(t *testing.T) {
 		if _, err := n1.Dial(t.Context(), "n3", "n2", raftLinks); !errors.As(err, &inTLS) {
 			t.Errorf("n2 answered for n3: %v", err)
 		}
+
 		for to, code := range map[string]protocol.Code{"n3": protocol.CodeWrongCluster, "n4": protocol.CodeNotMember} {
 			if _, err := n1.Dial(t.Context(), to, to, raftLinks); codeOf(err) != code {
 				t.Errorf("%s: %v, want %v", to, err, code)
 			}
 		}
+
 		if _, err := n1.Dial(t.Context(), "n2", "nowhere", raftLinks); err == nil {
 			t.Error("dialed nowhere")
 		}
@@ -324,6 +339,7 @@ func TestLinkEnds(t *testing.T) {
 						t.Fatal(err)
 					}
 				}
+
 				ended := make(chan error)
 				go func() {
 					for isOpen(busy) == nil {
@@ -332,6 +348,7 @@ func TestLinkEnds(t *testing.T) {
 					_, err := idle.Read(make([]byte, 1))
 					ended <- err
 				}()
+
 				synctest.Wait()
 				happen(w, n2)
 				if err := <-ended; err == nil {
@@ -356,6 +373,7 @@ func TestSuspend(t *testing.T) {
 		if _, err := n2.Dial(t.Context(), "n1", "n1", raftLinks); codeOf(err) != protocol.CodeOverloaded {
 			t.Errorf("out: %v", err)
 		}
+
 		n2.Resume()
 		w.dial(n1, "n2")
 		w.dial(n2, "n1")
@@ -371,9 +389,11 @@ func TestLinksPerNode(t *testing.T) {
 		for range 32 {
 			last = w.dial(n1, "n2")
 		}
+
 		if _, err := n1.Dial(t.Context(), "n2", "n2", raftLinks); codeOf(err) != protocol.CodeLimit {
 			t.Errorf("link 33: %v", err)
 		}
+
 		w.dial(n3, "n2")
 		last.Close()
 		synctest.Wait()
@@ -394,11 +414,13 @@ func TestSilentStrangersKeepNoNodeOut(t *testing.T) {
 			}
 			defer raw.Close()
 		}
+
 		began := time.Now()
 		c := w.dial(n1, "n2")
 		if waited := time.Since(began); waited > 0 {
 			t.Errorf("the link took %v", waited)
 		}
+
 		time.Sleep(time.Minute) // the deadline of the handshake is gone
 		c.Write([]byte{1})
 		if _, err := c.Read(make([]byte, 1)); err != nil {

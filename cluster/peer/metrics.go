@@ -27,10 +27,12 @@ func newMetrics(r prometheus.Registerer) *metrics {
 		refusedMessages: auto.NewCounterVec(prometheus.CounterOpts{Name: "waxwing_peer_link_refused_messages_total",
 			Help: "Messages between nodes that exceeded a limit or could not be decoded."}, []string{"purpose"}),
 	}
+
 	for _, purpose := range lastingPurposes {
 		m.breaks.WithLabelValues(purpose.String())
 		m.refusedMessages.WithLabelValues(purpose.String())
 	}
+
 	m.refusals.WithLabelValues("tls")
 	for _, code := range protocol.Codes() {
 		m.refusals.WithLabelValues(code.String())

@@ -63,6 +63,7 @@ func (r *Reconnector) Run(ctx context.Context) {
 			r.await(ctx, nil)
 			continue
 		}
+
 		began := time.Now()
 		err := r.connect(ctx, to)
 		if ctx.Err() != nil || o.Target() != to {
@@ -75,6 +76,7 @@ func (r *Reconnector) Run(ctx context.Context) {
 		if time.Since(began) > linkTimeout {
 			pause = o.PauseMin
 		}
+
 		if r.await(ctx, time.After(pause)) {
 			pause = o.PauseMin
 		} else {
@@ -98,6 +100,7 @@ func (r *Reconnector) await(ctx context.Context, timer <-chan time.Time) (woken 
 func (r *Reconnector) connect(ctx context.Context, to Node) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	ended := make(chan error, 1)
 	go func() { ended <- r.serve(ctx, to) }()
 	for {

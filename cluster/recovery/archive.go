@@ -95,6 +95,7 @@ func (r *replayer) open(ctx context.Context) (err error) {
 	if r.Catalog, err = r.Catalog.Choose(ctx, ""); err != nil {
 		return err
 	}
+
 	var allChanges bool
 	if r.report.PolicyChanges, allChanges, err = r.Catalog.PolicyChanges(ctx, r.Index); err != nil {
 		return fmt.Errorf("look for later changes of the policy: %w", err)
@@ -102,6 +103,7 @@ func (r *replayer) open(ctx context.Context) (err error) {
 	if r.Catalog, err = r.Catalog.RefuseRevoked(ctx, r.TrustRevoked); err != nil {
 		return fmt.Errorf("look for revoked nodes: %w", err)
 	}
+
 	r.report.Base = r.base.Name(r.Catalog.Cluster)
 	if r.stream, err = r.Catalog.Open(ctx, r.base); err != nil {
 		return err
@@ -109,6 +111,7 @@ func (r *replayer) open(ctx context.Context) (err error) {
 	if err := r.replaceLost(); err != nil {
 		return err
 	}
+
 	_, total := r.stream.Head().Totals()
 	r.stream.Progress = func(bytes uint64) { r.Progress(ArchiveSegments, min(bytes, total), total) }
 	if r.Index < r.Catalog.Newest {
@@ -137,6 +140,7 @@ func (r *replayer) replay(ctx context.Context, applied func(*raft.Log) error) (t
 		if e.Index != at+1 {
 			break
 		}
+
 		l := &raft.Log{Index: e.Index, Term: e.Term, Data: e.Data}
 		if e.Skipped {
 			err = r.machine.Skip(e.Index, e.Data)
@@ -145,18 +149,22 @@ func (r *replayer) replay(ctx context.Context, applied func(*raft.Log) error) (t
 				err = applied(l)
 			}
 		}
+
 		if err == nil && r.machine.View().Chain() != e.Chain {
 			err = fmt.Errorf("it does not continue the entries before it: %w", archive.ErrHistories)
 		}
 		if err != nil {
 			return 0, fmt.Errorf("entry %d: %w", e.Index, err)
 		}
+
 		at, term = e.Index, e.Term
 		r.Progress(ArchiveLog, at-r.base.Index, r.Index-r.base.Index)
 	}
+
 	if at != r.Index {
 		return 0, fmt.Errorf("entry %d %w: entry %d is missing", r.Index, archive.ErrNotRestorable, at+1)
 	}
+
 	view := r.machine.View()
 	r.report.Lost = lostRecords(view, r.lost)
 	r.report.Digest = fmt.Sprintf("%x", r.machine.Digest())
@@ -189,14 +197,17 @@ func VerifyArchive(ctx context.Context, o ArchiveOptions) (_ *ArchiveReport, err
 		return nil, err
 	}
 	defer p.stream.Close()
+
 	contents, err := storage.VerifySnapshot(ctx, p.stream, p.readState)
 	if err != nil {
 		return nil, err
 	}
+
 	atBase := p.machine.View()
 	if _, err := p.replay(ctx, func(*raft.Log) error { return nil }); err != nil {
 		return nil, err
 	}
+
 	for old := range atBase.Partitions() { // the log has all other records
 		if now, ok := p.machine.View().Partition(old.ID); ok {
 			if err := contents.CheckCoverage(old.ID, min(now.Local(), old.Next), old.Next); err != nil {
@@ -204,6 +215,7 @@ func VerifyArchive(ctx context.Context, o ArchiveOptions) (_ *ArchiveReport, err
 			}
 		}
 	}
+
 	p.checkpoint()
 	if err = p.checkTier(ctx, cmp.Or(o.Tier, TierContents)); err != nil && !errors.Is(err, ErrTierDamaged) {
 		return nil, err
@@ -219,29 +231,35 @@ func RestoreArchive(ctx context.Context, o ArchiveOptions, to RestoreOptions) (_
 	if to.NodeID == "" {
 		return nil, errors.New("restore: no node id")
 	}
+
 	to.Logger = cmp.Or(to.Logger, slog.New(slog.DiscardHandler))
 	r := &archiveRestorer{restorer{RestoreOptions: to, ctx: ctx}, replayer{ArchiveOptions: o}}
 	r.out.Cluster = rand.Text()
 	if _, err := r.target(); err != nil {
 		return nil, err
 	}
+
 	r.base, r.report.Resumed = r.interrupted()
 	if !r.report.Resumed {
 		if r.base, err = o.Catalog.BaseFor(o.Index); err != nil {
 			return nil, err
 		}
 	}
+
 	if err := r.open(ctx); err != nil {
 		return nil, err
 	}
 	defer r.stream.Close()
+
 	r.fill, r.resumes = r.store, func() bool { // asked again, now that the folder is locked
 		base, ok := r.interrupted()
 		return ok && base.Name(o.Catalog.Cluster) == r.report.Base
 	}
+
 	if err := r.run(); err != nil {
 		return nil, fmt.Errorf("restore into %s: %w", to.Dir, err)
 	}
+
 	r.report.Cluster = r.out.Cluster
 	r.report.Descendant = r.out.Descendant
 	return &r.report, r.checkTier(ctx, TierMarker)
@@ -280,12 +298,14 @@ func (r *archiveRestorer) store() (storage.Head, error) {
 	if err := durable.WriteFile(filepath.Join(r.Dir, datadir.RestoreFile), mark); err != nil {
 		return storage.Head{}, err
 	}
+
 	head, _, err := storage.ReadHead(r.storeDir(), r.Keys)
 	if err == nil && head.Point.Index < r.base.Index {
 		_, err = storage.Restore(r.ctx, r.stream, storage.RestoreOptions{Dir: r.storeDir(), Keys: r.Keys, Logger: r.Logger,
 			State: r.readState, Resume: r.stream.Skip,
 			Checkpoint: func() (iter.Seq[[]byte], []byte) { return r.machine.Checkpoint().Chunks(), nil }})
 	}
+
 	if err != nil {
 		return storage.Head{}, err
 	}
@@ -301,12 +321,14 @@ func (r *archiveRestorer) extend(ctx context.Context, log *storage.Log) (err err
 	if err := cluster.RestorePartitions(log, r.machine.View()); err != nil {
 		return err
 	}
+
 	var batches []storage.Batch
 	term, err := r.replay(ctx, func(l *raft.Log) (err error) {
 		view := r.machine.View()
 		if batches, err = cluster.StoreEffects(log, view, &r.effects, batches); err == nil && r.effects.SegmentRotated {
 			err = rotate(log, r.machine.Checkpoint(), view, storage.LogPosition{Index: l.Index, Term: l.Term})
 		}
+
 		if err == nil && r.effects.SegmentsMerged { // at once: the layout remembers only the last few merges
 			if err = log.WaitSealed(ctx, view.Segment()-1); err == nil {
 				err = log.Compact(ctx)
@@ -317,12 +339,14 @@ func (r *archiveRestorer) extend(ctx context.Context, log *storage.Log) (err err
 	if err != nil {
 		return err
 	}
+
 	view := r.machine.View()
 	for p := range view.Partitions() {
 		if err := log.CheckCoverage(p.ID, p.Local(), p.Next); err != nil {
 			return fmt.Errorf("topic %s, %w", p.Topic, err)
 		}
 	}
+
 	last := storage.LogPosition{Index: r.Index, Term: max(term, head.Point.Term)}
 	return r.beginCluster(ctx, log, r.machine, last, r.checkpoint)
 }

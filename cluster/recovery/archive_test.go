@@ -131,6 +131,7 @@ func (h *history) put(t *testing.T, s *archive.Sealed) {
 func (h *history) putBase(t *testing.T) {
 	pin := h.node.Log.Pin()
 	defer pin.Release()
+
 	view, head := h.node.Replica.View(), snapshot.Head{Cluster: h.writer.Cluster, Node: h.writer.Node}
 	ids, _ := pin.Segments()
 	old := h.writer // segments outlive the root of their signer
@@ -142,8 +143,10 @@ func (h *history) putBase(t *testing.T) {
 		export.Close()
 		h.base.Segments = append(h.base.Segments, archive.Segment{ID: id, Name: s.Name, Sum: s.Sum()})
 	}
+
 	export := must(pin.ExportCheckpoint(head))
 	defer export.Close()
+
 	h.base.Index, h.base.From, h.base.TimeMs = export.Head().Index, view.Applied(), view.TimeMs()
 	h.base.Mark = archive.MarkOf(view.Applied(), view.Chain())
 	h.chains = map[uint64]state.Chain{view.Applied(): view.Chain()}
@@ -154,6 +157,7 @@ func (h *history) putBase(t *testing.T) {
 func (h *history) putLog(t *testing.T, dir string) {
 	log := must(raftlog.OpenReadOnly(dir, nil, func() (storage.Head, bool) { return storage.Head{}, false }))
 	defer log.Close()
+
 	_, last, err := log.Bounds()
 	check(t, err)
 	for i := h.base.Index + 1; i <= last; i++ {
@@ -182,11 +186,13 @@ func (h *history) serves(t *testing.T, dir, cluster string, records int) {
 	if v := n.Replica.View(); v.ClusterID() != cluster || cluster == h.writer.Cluster || !v.IdentityRevoked(thief) {
 		t.Errorf("cluster %s, want %s; revoked: %v", v.ClusterID(), cluster, v.Revocations())
 	}
+
 	v := n.Replica.View()
 	if _, open, _ := v.TransactionCounts(); open > 0 || len(v.Ancestors()) != 1 ||
 		v.Ancestors()[0].Cluster != h.writer.Cluster {
 		t.Errorf("%d open transactions, and the ancestors %v", open, v.Ancestors())
 	}
+
 	c := n.Cluster.Native("orders")
 	must(c.Publish(t.Context(), "orders", client.Record{Body: []byte("new")}))
 	sub := must(c.Subscribe(t.Context(), client.SubscribeOptions{Topics: []string{"orders"}, From: client.Earliest()}))

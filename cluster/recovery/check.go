@@ -37,12 +37,14 @@ func CheckDataDir(ctx context.Context, d *datadir.Dir, keys *keyring.Ring,
 	if err != nil {
 		r.NodeError = fmt.Sprint(err)
 	}
+
 	r.Node = d.Node()
 	if err := r.checkLog(ctx, d.Raft(), keys, sealed); durable.IsShortage(err) {
 		return r, err
 	} else if err != nil {
 		r.LogError = fmt.Sprint(err)
 	}
+
 	if ctx.Err() != nil {
 		return r, context.Cause(ctx)
 	}
@@ -57,6 +59,7 @@ func (r *DataDirReport) checkLog(ctx context.Context, dir string, keys *keyring.
 		return err
 	}
 	defer log.Close()
+
 	r.ExpectedLast = log.ExpectedLast()
 	if r.First, r.Last, err = log.Bounds(); err != nil {
 		return err
@@ -64,6 +67,7 @@ func (r *DataDirReport) checkLog(ctx context.Context, dir string, keys *keyring.
 	if err := log.Check(); err != nil {
 		return err
 	}
+
 	for i := r.First; i <= r.Last && i > 0 && ctx.Err() == nil; i++ {
 		var l raft.Log
 		if err := log.GetLog(i, &l); err != nil {
@@ -72,5 +76,6 @@ func (r *DataDirReport) checkLog(ctx context.Context, dir string, keys *keyring.
 		r.Entries++
 		r.Bytes += uint64(len(l.Data))
 	}
+
 	return nil
 }

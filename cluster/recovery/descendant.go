@@ -63,6 +63,7 @@ func descendantOf(view *state.View) *Descendant {
 			d.Ends = append(d.Ends, PartitionEnd{string(p.Topic), p.Index, int64(end)})
 		}
 	}
+
 	slices.SortFunc(d.Ends, func(a, b PartitionEnd) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	})

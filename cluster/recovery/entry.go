@@ -47,6 +47,7 @@ func (e *StoppedEntry) read(keys *keyring.Ring) (err error) {
 	if err := e.dir.LoadNode(); err != nil {
 		return err
 	}
+
 	e.Node = e.dir.Node()
 	if err := e.dir.CheckRestored(); err != nil {
 		return err
@@ -54,15 +55,18 @@ func (e *StoppedEntry) read(keys *keyring.Ring) (err error) {
 	if e.skipped, err = e.dir.SkippedEntries(); err != nil {
 		return err
 	}
+
 	head, sealed, err := storage.ReadHead(e.dir.Store(), keys)
 	if err != nil {
 		return err
 	}
+
 	log, err := raftlog.OpenReadOnly(e.dir.Raft(), keys, func() (storage.Head, bool) { return head, sealed })
 	if err != nil {
 		return err
 	}
 	defer log.Close()
+
 	first, last, err := log.Bounds()
 	switch {
 	case err != nil:
@@ -72,6 +76,7 @@ func (e *StoppedEntry) read(keys *keyring.Ring) (err error) {
 	case sealed && e.Index <= head.Point.Index:
 		return fmt.Errorf("entry %d was applied and sealed: a start begins behind entry %d", e.Index, head.Point.Index)
 	}
+
 	var l raft.Log
 	if err := log.GetLog(e.Index, &l); err != nil {
 		return err
@@ -79,6 +84,7 @@ func (e *StoppedEntry) read(keys *keyring.Ring) (err error) {
 	if l.Type != raft.LogCommand {
 		return fmt.Errorf("entry %d is one of raft's own (%v), which always applies", e.Index, l.Type)
 	}
+
 	sum := sha256.Sum256(l.Data)
 	e.Term, e.Bytes, e.SHA256, e.Contents, e.Skipped = l.Term, len(l.Data), hex.EncodeToString(sum[:]),
 		state.Describe(l.Data), e.skipped.Contains(&l)

@@ -27,14 +27,17 @@ func (r *replayer) replaceLost() error {
 	if !r.stream.Lacks() {
 		return nil
 	}
+
 	view, err := r.stream.State()
 	if err != nil {
 		return err
 	}
+
 	var partitions []storage.PartitionRange
 	for part := range view.Partitions() {
 		partitions = append(partitions, storage.PartitionRange{Partition: part.ID, Low: part.Local(), Next: part.Next})
 	}
+
 	var segments []storage.SnapshotSegment
 	err = r.stream.Describe(func(s archive.Segment, description []byte, lost bool) {
 		segments = append(segments, storage.SnapshotSegment{ID: s.ID, Description: description, Lost: lost})
@@ -42,6 +45,7 @@ func (r *replayer) replaceLost() error {
 	if err != nil {
 		return err
 	}
+
 	placeholders, err := storage.Placeholders(r.stream.Head(), segments, partitions)
 	for i, placeholder := range placeholders {
 		r.stream.Replace(i, placeholder.Chunks)

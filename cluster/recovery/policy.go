@@ -36,6 +36,7 @@ func inStopped(path, node string, write func(*datadir.Dir) error) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, dir.Close()) }()
+
 	if err := errors.Join(dir.CheckRestored(), dir.CheckRemoved(), dir.Load()); err != nil {
 		return err
 	}

@@ -24,6 +24,7 @@ func (s *Survivor) verify(ctx context.Context, report func(storage.SegmentStatus
 	if s.Report.Standby {
 		read = storage.List
 	}
+
 	err := read(ctx, s.dir.Store(), s.keys, func(st storage.SegmentStatus) {
 		report(st)
 		if st.Error != "" && st.Name != storage.ManifestFile {
@@ -32,16 +33,19 @@ func (s *Survivor) verify(ctx context.Context, report func(storage.SegmentStatus
 				first = st.Name + ": " + st.Error
 			}
 		}
+
 		for e := range st.Extents.All() {
 			spans[e.Partition] = append(spans[e.Partition], plan.Span{Base: int64(e.Base), Next: int64(e.Next)})
 		}
 	})
+
 	switch {
 	case err != nil:
 		return err
 	case damaged > 0:
 		return fmt.Errorf("%d sealed segments are damaged, and %w; the first: %s", damaged, errSurvivorDamaged, first)
 	}
+
 	for p := range s.machine.View().Partitions() {
 		var tail plan.Span
 		if base, there := s.tails[p.ID]; there {
@@ -52,5 +56,6 @@ func (s *Survivor) verify(ctx context.Context, report func(storage.SegmentStatus
 				gap.Base, gap.Next-1, errSurvivorDamaged)
 		}
 	}
+
 	return nil
 }

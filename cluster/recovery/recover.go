@@ -57,17 +57,20 @@ func (s *Survivor) Recover(ctx context.Context, o RecoverOptions) error {
 		}
 		s.Report.State = RecoveryUnfinished
 	}
+
 	if s.Report.Missing != "" { // a crash came after the decision, and before the log had noted its new end
 		if err := s.write(o, func(log *raftlog.Log) error { return log.ExpectLast(s.Report.Last) }); err != nil {
 			return fmt.Errorf("recover: accept the loss: %w", err)
 		}
 	}
+
 	if err := s.seal(ctx, o); err != nil {
 		return fmt.Errorf("recover: seal the recovered segment: %w; run it again", err)
 	}
 	if err := s.trimLog(o); err != nil {
 		return fmt.Errorf("recover: drop the log of the old cluster: %w; run it again", err)
 	}
+
 	s.Report.State, s.Report.Descendant = RecoveryNotNeeded, descendantOf(s.machine.View())
 	return nil
 }
@@ -81,6 +84,7 @@ func (s *Survivor) decide(o RecoverOptions) error {
 	if _, err := applyRecovery(s.machine, at+1, command); err != nil {
 		return err
 	}
+
 	term := max(s.term, f.LastTerm) + 1
 	own := raft.Configuration{Servers: s.own()}
 	err := s.write(o, func(log *raftlog.Log) error {
@@ -124,6 +128,7 @@ func (s *Survivor) write(o RecoverOptions, change func(*raftlog.Log) error) erro
 	if s.Report.Missing != "" {
 		err = log.AcceptLoss()
 	}
+
 	if err == nil {
 		err = errors.Join(log.Check(), raftlog.SyncFiles(dir))
 	}
@@ -142,6 +147,7 @@ func (s *Survivor) seal(ctx context.Context, o RecoverOptions) (err error) {
 	var failed error
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	fail := func(err error) {
 		mu.Lock()
 		defer mu.Unlock()
@@ -151,16 +157,19 @@ func (s *Survivor) seal(ctx context.Context, o RecoverOptions) (err error) {
 		failed = errors.Join(failed, err)
 		cancel(err)
 	}
+
 	log, err := storage.Open(storage.Options{Dir: s.dir.Store(), SegmentBytes: o.SegmentBytes, GuardBytes: o.GuardBytes,
 		Replicated: true, Keys: s.keys, Logger: o.Logger, OnFatal: fail})
 	if err != nil {
 		return err
 	}
+
 	replica, err := cluster.Open(ctx, cluster.Options{Dir: s.dir.Path(), NodeID: s.Report.Node, Lock: s.dir, Log: log,
 		Logger: o.Logger, OnFatal: fail, Recovering: true})
 	if err != nil {
 		return errors.Join(err, log.Close())
 	}
+
 	background, end := context.WithCancel(context.WithoutCancel(ctx))
 	var work sync.WaitGroup
 	work.Go(func() { _ = replica.Run(background) })
@@ -168,11 +177,13 @@ func (s *Survivor) seal(ctx context.Context, o RecoverOptions) (err error) {
 	if err = replica.WaitReady(ctx); err == nil {
 		err = log.WaitSealed(ctx, replica.View().Segment()-1)
 	}
+
 	err = errors.Join(err, replica.Shutdown(context.Background()))
 	end()
 	work.Wait()
 	err = errors.Join(err, log.Close())
 	s.head, _ = log.Head()
+
 	mu.Lock()
 	defer mu.Unlock()
 	return errors.Join(err, failed)
@@ -188,6 +199,7 @@ func (s *Survivor) trimLog(o RecoverOptions) error {
 	if err := s.dir.AcceptOutdated(); err != nil {
 		return err
 	}
+
 	return s.write(o, func(log *raftlog.Log) error {
 		if err := log.Set([]byte(transport.PromisesKey), nil); err != nil { // they were made to the old cluster
 			return err

@@ -66,6 +66,7 @@ func Restore(ctx context.Context, o RestoreOptions) (*RestoreReport, error) {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
+
 	report, err := VerifySnapshot(ctx, o.File)
 	if err != nil {
 		return nil, err
@@ -73,6 +74,7 @@ func Restore(ctx context.Context, o RestoreOptions) (*RestoreReport, error) {
 	if _, err := o.File.Seek(0, io.SeekStart); err != nil {
 		return nil, err
 	}
+
 	r := restorer{RestoreOptions: o, ctx: ctx, out: RestoreReport{SnapshotReport: *report, Cluster: rand.Text()}}
 	r.fill = r.segments
 	r.resumes = func() bool { return false }
@@ -106,12 +108,14 @@ func (r *restorer) target() (again bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("data folder: %w", err)
 	}
+
 	var names []string
 	for _, e := range entries {
 		if e.Name() != datadir.LockFile && e.Name() != "lost+found" { // a file system's own
 			names = append(names, e.Name())
 		}
 	}
+
 	again = slices.Contains(names, datadir.RestoreFile)
 	for _, name := range names {
 		if !again || !slices.Contains(restoredNames, name) {
@@ -136,10 +140,12 @@ func (r *restorer) run() error {
 	if err != nil {
 		return err
 	}
+
 	dir, err := datadir.LockOnly(r.Dir)
 	if err != nil {
 		return err
 	}
+
 	err = r.write(dir)
 	return errors.Join(err, dir.Close())
 }
@@ -150,6 +156,7 @@ func (r *restorer) write(dir *datadir.Dir) error {
 	if err != nil {
 		return err
 	}
+
 	mark := filepath.Join(r.Dir, datadir.RestoreFile)
 	var steps failpoint.Sequence
 	if !r.resumes() {
@@ -160,6 +167,7 @@ func (r *restorer) write(dir *datadir.Dir) error {
 			steps.Err = r.clean() // a crash here is harmless: the marker file remains
 		}
 	}
+
 	var head storage.Head
 	steps.Step("restore.segments", func() (err error) { head, err = r.fill(); return err })
 	steps.Step("restore.log", func() error { return r.log(head) })
@@ -188,6 +196,7 @@ func (r *restorer) segments() (storage.Head, error) {
 	if err != nil {
 		return storage.Head{}, err
 	}
+
 	var machine *state.Machine
 	head, err := storage.Restore(r.ctx, in, storage.RestoreOptions{
 		Dir: r.storeDir(), Keys: r.Keys, Logger: r.Logger,
@@ -200,9 +209,11 @@ func (r *restorer) segments() (storage.Head, error) {
 	if err == nil && in.Digest() != r.out.Digest {
 		err = fmt.Errorf("%w: the file changed while it was restored", snapshot.ErrCorrupt)
 	}
+
 	if err != nil {
 		return storage.Head{}, err
 	}
+
 	return r.withStore(func(ctx context.Context, log *storage.Log) error {
 		if err := cluster.RestorePartitions(log, machine.View()); err != nil {
 			return err
@@ -217,14 +228,17 @@ func (r *restorer) storeDir() string { return filepath.Join(r.Dir, datadir.Store
 func (r *restorer) withStore(extend func(context.Context, *storage.Log) error) (storage.Head, error) {
 	ctx, cancel := context.WithCancelCause(r.ctx)
 	defer cancel(nil)
+
 	log, err := storage.Open(storage.Options{Dir: r.storeDir(), Keys: r.Keys, Logger: r.Logger, OnFatal: cancel})
 	if err != nil {
 		return storage.Head{}, err
 	}
+
 	stop := tick.Start(context.WithoutCancel(ctx), func(ctx context.Context) { cancel(log.Run(ctx)) }) // Append needs it
 	if err = extend(ctx, log); err != nil {
 		err = cmp.Or(context.Cause(ctx), err)
 	}
+
 	stop()
 	head, _ := log.Head()
 	return head, errors.Join(err, log.Close())
@@ -239,6 +253,7 @@ func (r *restorer) beginCluster(ctx context.Context, log *storage.Log, m *state.
 	if err != nil {
 		return err
 	}
+
 	view := m.View()
 	r.version, r.out.Descendant = view.ClusterVersion(), descendantOf(view)
 	if _, err := cluster.StoreEffects(log, view, e, nil); err != nil {
@@ -273,12 +288,14 @@ func (r *restorer) log(head storage.Head) error {
 	if err := raftlog.Create(dir); err != nil {
 		return err
 	}
+
 	var failed error
 	log, err := raftlog.Open(raftlog.Options{Dir: dir, FileBytes: logFileBytes, Keys: r.Keys, Logger: r.Logger,
 		Sealed: func() (storage.Head, bool) { return storage.Head{}, false }, OnFatal: func(err error) { failed = err }})
 	if err != nil {
 		return err
 	}
+
 	err = log.SetUint64([]byte(raftnode.TermKey), head.Point.Term)
 	if err == nil {
 		err = log.StoreLog(&raft.Log{Index: head.Point.Index, Term: head.Point.Term, Type: raft.LogConfiguration,

@@ -32,6 +32,7 @@ func VerifySnapshot(ctx context.Context, in io.Reader) (*SnapshotReport, error) 
 	if err != nil {
 		return nil, err
 	}
+
 	var m *state.Machine
 	contents, err := storage.VerifySnapshot(ctx, r, func(chunks iter.Seq2[[]byte, error]) (err error) {
 		m, err = restoreState(r.Head(), chunks)
@@ -40,6 +41,7 @@ func VerifySnapshot(ctx context.Context, in io.Reader) (*SnapshotReport, error) 
 	if err != nil {
 		return nil, err
 	}
+
 	view := m.View()
 	report := &SnapshotReport{Head: *r.Head(), Digest: r.Digest(), Contents: contents.Contents,
 		Topics: view.TopicCount(), Revocations: len(view.Revocations()), Policy: view.Policy().Version,
@@ -62,6 +64,7 @@ func restoreState(h *snapshot.Head, chunks iter.Seq2[[]byte, error]) (*state.Mac
 	if err != nil {
 		return nil, err
 	}
+
 	view := m.View()
 	last := h.Segments[len(h.Segments)-1].Last
 	if view.Applied() != h.Index || view.Segment() != last+1 || view.ClusterID() != h.Cluster {

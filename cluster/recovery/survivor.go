@@ -90,10 +90,12 @@ func OpenSurvivor(ctx context.Context, path string, keys *keyring.Ring,
 	if err := cluster.CheckKeys(path, keys); err != nil {
 		return nil, err
 	}
+
 	dir, err := datadir.LockForRecovery(ctx, path)
 	if err != nil {
 		return nil, err
 	}
+
 	s := &Survivor{dir: dir, keys: keys, tails: map[topic.PartitionID]topic.Offset{}}
 	err = s.load()
 	if err == nil {
@@ -138,6 +140,7 @@ func (s *Survivor) check(ctx context.Context, report func(storage.SegmentStatus)
 	if err == nil {
 		err = s.verify(ctx, report)
 	}
+
 	if err != nil {
 		return fmt.Errorf("data folder %s: %w", s.dir.Path(), err)
 	}
@@ -155,6 +158,7 @@ func (s *Survivor) restore() (err error) {
 		h.Point.Index, h.Number); err != nil {
 		return err
 	}
+
 	var c raft.Configuration
 	s.members, c, err = raftnode.ParseMembers(h.Point.Meta)
 	s.servers = c.Servers
@@ -171,6 +175,7 @@ func (s *Survivor) replay(ctx context.Context) error {
 		return err
 	}
 	defer log.Close()
+
 	f := &s.Report
 	err = log.Check()
 	if errors.Is(err, raftlog.ErrIncomplete) {
@@ -182,18 +187,21 @@ func (s *Survivor) replay(ctx context.Context) error {
 	if f.First, f.Last, err = log.Bounds(); err != nil {
 		return err
 	}
+
 	if s.term, err = log.GetUint64([]byte(raftnode.TermKey)); err != nil {
 		return err
 	}
 	if err := s.checkInstalled(log); err != nil {
 		return err
 	}
+
 	f.Last = max(f.Last, f.Sealed)
 	f.LastTerm = s.head.Point.Term
 	for i := f.Sealed + 1; i <= f.Last; i++ {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
+
 		var l raft.Log
 		if err := log.GetLog(i, &l); err != nil {
 			return err
@@ -203,6 +211,7 @@ func (s *Survivor) replay(ctx context.Context) error {
 		}
 		f.LastTerm = l.Term
 	}
+
 	pending, err := cluster.RecoveryPending(log)
 	if pending {
 		f.State = RecoveryUnfinished
@@ -215,12 +224,14 @@ func (s *Survivor) checkInstalled(log *raftlog.Log) error {
 	if !s.head.Installed || s.Report.Last == 0 {
 		return nil
 	}
+
 	var at raft.Log
 	if s.Report.Last >= s.head.Point.Index {
 		if err := log.GetLog(s.head.Point.Index, &at); err != nil {
 			return err
 		}
 	}
+
 	if at.Term != s.head.Point.Term {
 		return errors.New("an install from another node has not ended: start the node once, which ends it without the " +
 			"others, and stop it again")
@@ -241,6 +252,7 @@ func (s *Survivor) apply(l *raft.Log) (err error) {
 		if state.IsRecovery(l.Data) {
 			s.Report.Standby = s.machine.View().IsStandby(s.Report.Node)
 		}
+
 		err = cluster.ApplyEntry(s.machine, &s.skipped, l, &e, slog.New(slog.DiscardHandler))
 		for _, a := range e.Appends {
 			if _, there := s.tails[a.Partition]; !there {
@@ -265,6 +277,7 @@ func (s *Survivor) classify() error {
 		if err != nil {
 			node = string(server.ID)
 		}
+
 		voter := server.Suffrage == raft.Voter
 		f.Members = append(f.Members, SurvivorMember{node, address, voter})
 		if disk := raftnode.Disk(server.Address); node == f.Node && (disk == "" || disk == s.dir.Disk()) {
@@ -273,6 +286,7 @@ func (s *Survivor) classify() error {
 			others++
 		}
 	}
+
 	m, _ := view.Member(f.Node)
 	f.Standby = m.Standby || f.Standby && f.State == RecoveryUnfinished
 	switch {
@@ -291,6 +305,7 @@ func (s *Survivor) classify() error {
 	case f.State == MajorityLost && others == 0:
 		f.State = RecoveryNotNeeded
 	}
+
 	f.Removed = s.removed(view)
 	s.partitions(view)
 	return nil
@@ -304,11 +319,13 @@ func (s *Survivor) removed(view *state.View) (list []string) {
 			list = append(list, m.Node)
 		}
 	}
+
 	for _, m := range s.Report.Members {
 		if m.Node != s.Report.Node && undecided && !slices.Contains(list, m.Node) {
 			list = append(list, m.Node)
 		}
 	}
+
 	slices.Sort(list)
 	return list
 }

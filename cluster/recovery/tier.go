@@ -31,9 +31,11 @@ func tieredOf(view *state.View) *Tiered {
 			t.Ranges = append(t.Ranges, Range{p.Topic, p.Index, p.Low, p.Tier.End - 1})
 		}
 	}
+
 	if t.Ranges == nil {
 		return nil
 	}
+
 	slices.SortFunc(t.Ranges, Range.compare)
 	return t
 }
@@ -70,6 +72,7 @@ func (r *replayer) checkTier(ctx context.Context, check TierCheck) error {
 	if report.Tiered == nil {
 		return nil
 	}
+
 	r.report.Tier = report
 	store := tier.NewStore(r.Catalog.Bucket, r.machine.View, 0)
 	switch err := store.CheckMarker(ctx, view.Tiering().ID); {
@@ -80,15 +83,18 @@ func (r *replayer) checkTier(ctx context.Context, check TierCheck) error {
 	case err != nil:
 		return fmt.Errorf("check the tier: %w", err)
 	}
+
 	if check == TierMarker {
 		return nil
 	}
+
 	damage, err := store.Check(ctx, check == TierContents, func(done uint64) {
 		r.Progress(ArchiveTier, min(done, report.Bytes), report.Bytes)
 	})
 	if err != nil {
 		return fmt.Errorf("check the tier: %w", err)
 	}
+
 	report.Damaged = joinDamage(view, damage)
 	if len(report.Damaged) > 0 || report.MarkerError != "" {
 		return ErrTierDamaged
@@ -103,6 +109,7 @@ func joinDamage(view *state.View, damage []tier.Damage) (joined []TierDamage) {
 		p, _ := view.Partition(d.Partition)
 		all = append(all, TierDamage{Range{p.Topic, p.Index, d.From, d.End - 1}, d.Object, d.Problem})
 	}
+
 	slices.SortFunc(all, func(a, b TierDamage) int { return a.compare(b.Range) })
 	for _, d := range all {
 		if n := len(joined) - 1; n >= 0 && joined[n].Object == d.Object && joined[n].Last+1 == d.First {

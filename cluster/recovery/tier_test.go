@@ -49,6 +49,7 @@ func newTieredSite(t *testing.T) *tieredSite {
 		o.Replica.Archive = &cluster.ArchiveOptions{Bucket: b, Keep: time.Hour,
 			Recipients: must(archive.ParseRecipients([]string{public}))}
 	}})
+
 	s.reader = archive.Reader{Bucket: b, Keys: must(archive.ReadKeys(keyFile)), Trust: s.node.Identity.SignerTrust()}
 	s.client = s.node.Cluster.Native("orders")
 	for _, name := range []string{"orders", "payments"} {
@@ -95,13 +96,16 @@ func (s *tieredSite) wantDamage(tier recovery.TierCheck, want ...string) {
 	if r == nil || r.Tier == nil || errors.Is(err, recovery.ErrTierDamaged) != (len(want) > 0) {
 		s.t.Fatalf("%s: %+v, %v; want %q", tier, r, err, want)
 	}
+
 	var got []string
 	if r.Tier.MarkerError != "" {
 		got = append(got, "marker")
 	}
+
 	for _, d := range r.Tier.Damaged {
 		got = append(got, fmt.Sprintf("%s/%d %d-%d %s", d.Topic, d.Partition, d.First, d.Last, d.Problem))
 	}
+
 	if !slices.Equal(got, want) {
 		s.t.Errorf("%s: got %q, want %q", tier, got, want)
 	}
@@ -228,6 +232,7 @@ func TestSnapshotLacksTieredRecordsOnlyWithConsent(t *testing.T) {
 			if err != nil {
 				return nil, err
 			}
+
 			plain := must(must(archive.OpenSnapshot(&file, &s.reader.Trust)).Decrypt(s.reader.Keys))
 			r := must(recovery.VerifySnapshot(t.Context(), plain))
 			if r.Contents.Records+saved.TieredRecords != 3 {
@@ -235,6 +240,7 @@ func TestSnapshotLacksTieredRecordsOnlyWithConsent(t *testing.T) {
 			}
 			return r, nil
 		}
+
 		s.publish("orders", 3)
 		r, err := save(false)
 		for end := time.Now().Add(time.Minute); err == nil; r, err = save(false) { // beside the offload
@@ -243,17 +249,21 @@ func TestSnapshotLacksTieredRecordsOnlyWithConsent(t *testing.T) {
 			}
 			time.Sleep(250 * time.Millisecond)
 		}
+
 		if !errors.Is(err, client.ErrInvalid) || !strings.Contains(err.Error(), "only the bucket has (3)") {
 			t.Fatal(err)
 		}
+
 		h := webtest.Dial(t, s.node, "orders")
 		for range 3 { // more than may be open
 			h.Do("POST", "/v1/snapshots", "").Want(400, "without_tier")
 		}
+
 		h.Do("POST", "/v1/snapshots?without_tier", "").Want(200)
 		if got := fmt.Sprint(must(save(true)).Tiered.Ranges); got != "[{orders 0 0 2}]" {
 			t.Errorf("the file lacks %s", got)
 		}
+
 		must(s.client.Topics().Purge(t.Context(), "orders"))
 		must(s.client.SaveSnapshot(t.Context(), io.Discard, client.SnapshotOptions{}))
 	})

@@ -30,17 +30,20 @@ func TestDefaultAdvertisedAddress(t *testing.T) {
 			w.must("pki", "init", "pki", "--trust-domain", "example.org")
 			w.must("cert", "issue", "admin", "--pki", "pki")
 			w.must(strings.Fields("cert issue n1 --pki pki --role broker --dns localhost " + c.names)...)
+
 			serve := func(more ...string) *launch.Process {
 				args := append(strings.Fields("serve --node-id n1 --node-data-dir data --trust-domain example.org "+
 					"--tls-cert n1.crt --tls-key n1.key --tls-ca roots.crt --policy-file policy.yaml "+
 					"--listen-https= --listen-peer 127.0.0.1:0 --listen-client "+c.listen), more...)
 				return processtest.Launch(t, launch.Options{Args: args, Env: w.env(), Dir: w.dir})
 			}
+
 			p := serve()
 			if c.join != "" { // a single node that is about to grow
 				p.Kill()
 				p = serve("--cluster-join", "n1@"+c.join+":7421,n2@localhost:1")
 			}
+
 			_, port, _ := net.SplitHostPort(p.Ready.Client)
 			conn, err := processtest.TryDial(t, client.Options{Servers: []string{"localhost:" + port},
 				CertFile: w.path("admin.crt"), KeyFile: w.path("admin.key"), CAFile: w.path("roots.crt"),

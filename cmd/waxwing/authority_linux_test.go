@@ -30,6 +30,7 @@ func TestPausedNodeServesNobodyRevoked(t *testing.T) {
 	time.Sleep(16 * time.Second) // the real time limit is under test
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
+
 	var victims sync.WaitGroup
 	options := client.Options{Servers: []string{s.client(follower)}, CertFile: s.path("victim.crt"),
 		KeyFile: s.path("victim.key"), CAFile: s.path("roots.crt")}
@@ -42,10 +43,12 @@ func TestPausedNodeServesNobodyRevoked(t *testing.T) {
 			}
 		})
 	}
+
 	time.Sleep(time.Second) // their first bytes wait in its sockets
 	if err := s.Process(threeNames[follower]).Signal(syscall.SIGCONT); err != nil {
 		t.Fatal(err)
 	}
+
 	back := time.Now()
 	victims.Wait()
 	s.dialOnly("orders", follower) // wait until it serves other clients again

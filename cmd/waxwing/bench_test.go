@@ -26,6 +26,7 @@ func (l *commandLine) result(list ...string) *bench.Result {
 	if err != nil {
 		l.t.Fatalf("waxwing bench %s: %v: %s%s", strings.Join(list, " "), err, out, errors.String())
 	}
+
 	r := new(bench.Result)
 	if err := json.Unmarshal(out, r); err != nil {
 		l.t.Fatalf("%v: %s", err, out)
@@ -80,6 +81,7 @@ func TestBench(t *testing.T) {
 				if !s.shared || target == "self" && s.name != "pub" {
 					lane.Need(t, 3, "bench")
 				}
+
 				d, against := newCommandLine(t), target
 				if target == "dev3" && lane.Current() == 2 {
 					if three == nil {
@@ -88,6 +90,7 @@ func TestBench(t *testing.T) {
 					}
 					d, against = three, "dev"
 				}
+
 				d.t = t
 				list := append([]string{s.name, "--against", against, "--duration", lane.Pick("100ms", "100ms", "1s"),
 					"--warmup", "50ms"}, s.list...)
@@ -134,6 +137,7 @@ func checkBench(t *testing.T, r *bench.Result, target, against string, rows int)
 		k.Group == "" || k.Cores < 1 || k.Load == "" && k.Kernel == "" || (len(k.Notes) > 0) != (target == against) {
 		t.Errorf("conditions %+v", k)
 	}
+
 	for _, run := range r.Runs {
 		if v := run.Verified; (v.Expected == 0) != (s == bench.Connections && target != "dev3") ||
 			v.Received != v.Expected || v.Err() != nil {
@@ -142,8 +146,10 @@ func checkBench(t *testing.T, r *bench.Result, target, against string, rows int)
 		if len(run.Rows) != rows {
 			t.Errorf("%d rows, want %d: %+v", len(run.Rows), rows, run.Rows)
 		}
+
 		for _, row := range run.Rows {
 			costs := 0
+
 			// with so few connections, the garbage collector may free more memory than they use
 			for _, f := range row.Figures {
 				if f.Value < 0 && !strings.HasSuffix(f.Name, " of a connection") || f.Unit == "" || f.Name == "" {
@@ -153,10 +159,12 @@ func checkBench(t *testing.T, r *bench.Result, target, against string, rows int)
 					costs++
 				}
 			}
+
 			if _, ok := row.Get("server heap and stacks of a connection"); ok != (row.Name == "open" &&
 				target != "self") {
 				t.Errorf("%s: %+v", row.Name, row.Figures)
 			}
+
 			published, ok := row.Get("published")
 			idle := ok && published.Value == 0 // costs are per message, and a slow machine may finish none in a short run
 			if wanted := !idle && s != bench.Failover && row.Name != "storm" && (s != bench.Connections ||
@@ -195,9 +203,11 @@ func TestBenchContext(t *testing.T) {
 		"all of 11 records came once") {
 		t.Errorf("the table says %s", out)
 	}
+
 	if out := d.must("topic", "ls"); strings.Contains(out, "bench.") {
 		t.Errorf("topics were left behind: %s", out)
 	}
+
 	for want, list := range map[string][]string{
 		"size 10: use 40":                 {"--size", "10"},
 		"window 0: use 1":                 {"--window", "0"},
@@ -229,7 +239,8 @@ func TestBenchInterrupt(t *testing.T) {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	defer cmd.Process.Kill()                        // fails if it has ended
+	defer cmd.Process.Kill() // fails if it has ended
+
 	d.must("sub", "bench.>", "--count", "20", "-q") // the bench is now publishing
 	if err := cmd.Process.Signal(os.Interrupt); err != nil {
 		t.Fatal(err)
@@ -238,6 +249,7 @@ func TestBenchInterrupt(t *testing.T) {
 		t.Fatalf("exit code %d, want %d: %s%s", cmd.ProcessState.ExitCode(), cli.ExitInterrupt, out.String(),
 			errors.String())
 	}
+
 	r := new(bench.Result)
 	if err := json.Unmarshal([]byte(out.String()), r); err != nil || !r.Interrupted || len(r.Runs) != 1 {
 		t.Fatalf("%v: %s", err, out.String())
@@ -305,44 +317,52 @@ func TestBenchFiles(t *testing.T) {
 	d.dev()
 	list := []string{"bench", "latency", "--against", "dev", "--msgs", "200", "--rate", "2000", "--warmup", "0s",
 		"--runs", "2"}
+
 	for form, want := range map[string]string{"csv": "latency,2,latency,deliver p99,ms,",
 		"gobench": "BenchmarkWaxwing/latency/latency-", "table": "figures are medians of 2 runs"} {
 		if out := d.must(append(list, "-o", form)...); !strings.Contains(out, want) {
 			t.Errorf("-o %s: %s", form, out)
 		}
 	}
+
 	for _, name := range []string{"a.json", "b.json"} {
 		out := d.must(append(list, "-q", "-o", "json", "--hgrm", "l.hgrm", "--plot", "l.svg")...)
 		if err := os.WriteFile(d.path(name), []byte(out), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	for name, want := range map[string]string{"l-latency-publish.hgrm": "#[Mean", "l-latency-deliver.hgrm": "#[Mean",
 		"l.svg": "</svg>"} {
 		if text, err := os.ReadFile(d.path(name)); err != nil || !strings.Contains(string(text), want) {
 			t.Errorf("%s: %v: %.300s", name, err, text)
 		}
 	}
+
 	out := d.must("bench", "compare", "a.json", "a.json", "-o", "json")
 	var same []bench.Comparison
 	if err := json.Unmarshal([]byte(out), &same); err != nil || len(same) < 10 {
 		t.Fatalf("%v: %s", err, out)
 	}
+
 	for _, c := range same {
 		if c.A.Runs != 2 || c.A != c.B || c.Ratio != 1 && c.A.Median != 0 || c.MinRatio > c.Ratio ||
 			c.MaxRatio < c.Ratio {
 			t.Errorf("compared with itself: %+v", c)
 		}
 	}
+
 	if out := d.must("bench", "compare", "a.json", "b.json"); !strings.Contains(out, "publish rate") ||
 		!strings.Contains(out, "B/A") {
 		t.Errorf("compare says %s", out)
 	}
+
 	for _, list := range [][]string{{"compare", "a.json", "l.svg"}, {"compare", "a.json", "nothing.json"}, {"all"}} {
 		if out, code := d.run(append([]string{"bench"}, list...)...); code != cli.ExitUsage {
 			t.Errorf("%v: exit code %d, %s", list, code, out)
 		}
 	}
+
 	if out, code := d.run("topic", "ls", "-o", "csv"); code != cli.ExitUsage {
 		t.Errorf("-o csv of topic ls: exit code %d, %s", code, out)
 	}
@@ -358,10 +378,12 @@ func (l *commandLine) report(target string, list ...string) []*bench.Result {
 	if err != nil {
 		l.t.Fatal(err)
 	}
+
 	results, err := bench.ParseResults("raw.json", raw)
 	if err != nil {
 		l.t.Fatal(err)
 	}
+
 	for _, r := range results {
 		for _, s := range benchScenarios {
 			if s.name == string(r.Scenario) {
@@ -370,6 +392,7 @@ func (l *commandLine) report(target string, list ...string) []*bench.Result {
 			}
 		}
 	}
+
 	return results
 }
 
@@ -381,11 +404,13 @@ func TestBenchReport(t *testing.T) {
 	if results := d.report("dev1", "--profile", "profiles"); len(results) != 18 {
 		t.Errorf("%d results", len(results))
 	}
+
 	d.hasProfiles("profiles", "client", "dev")
 	page, err := os.ReadFile(d.path("out/report.html"))
 	if err != nil || strings.Count(string(page), `class="picture`) < 6 || strings.Contains(string(page), "NO RESULT") {
 		t.Errorf("%v, %d plots", err, strings.Count(string(page), `class="picture`))
 	}
+
 	for _, foreign := range []string{"src=", "http-equiv", "<script", "<link"} {
 		if strings.Contains(string(page), foreign) {
 			t.Errorf("the page is not self-contained: it has %s", foreign)
@@ -420,6 +445,7 @@ func (l *commandLine) hasProfiles(dir string, processes ...string) {
 			}
 		}
 	}
+
 	if all, err := filepath.Glob(l.path(filepath.Join(dir, "*"))); err != nil || len(all) != 4*len(processes) {
 		l.t.Errorf("profiles: %q, %v", all, err)
 	}

@@ -39,6 +39,7 @@ func (n *threeNodes) pause(name string) {
 	if err := n.Process(name).Signal(syscall.SIGSTOP); err != nil {
 		n.t.Fatal(err)
 	}
+
 	for still := false; !still; {
 		threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", n.Process(name).PID()))
 		if err != nil || len(threads) == 0 {
@@ -72,6 +73,7 @@ func TestC01KillNineOfThree(t *testing.T) {
 	s := newThreeNodes(t)
 	s.Start(threeNames...)
 	j := beginJournal(t, s.dial("orders"), "")
+
 	for kill := range kills {
 		j.some(500)
 		leader := s.Leader()
@@ -82,6 +84,7 @@ func TestC01KillNineOfThree(t *testing.T) {
 		t.Logf("kill %d of %s: acknowledged again after %v", kill, leader, time.Since(start).Round(time.Millisecond))
 		s.Start(leader)
 	}
+
 	published := j.end()
 	j.verify(s.brokerProcess, published)
 	t.Logf("%d records acknowledged over %d kills", published, kills)
@@ -98,6 +101,7 @@ func TestR02StoppedLeader(t *testing.T) {
 	first := s.dial("orders")
 	load := newLoad(t, s.dial("load"))
 	defer load.end()
+
 	publish := func(c *client.Client, want int64) {
 		t.Helper()
 		ack, err := c.Publish(t.Context(), journalTopic, client.Record{Body: journalBody(want)})
@@ -105,6 +109,7 @@ func TestR02StoppedLeader(t *testing.T) {
 			t.Fatalf("record %d: %+v, %v", want, ack, err)
 		}
 	}
+
 	next := int64(0)
 	for range 3 {
 		publish(first, next)
@@ -113,11 +118,13 @@ func TestR02StoppedLeader(t *testing.T) {
 		if got, err := reader.Topics().Get(t.Context(), journalTopic); err != nil || got.Offsets[0].Next != next+1 {
 			t.Fatalf("%s shows %+v, %v, %d records were acknowledged", old, got, err, next+1)
 		}
+
 		s.pause(old)
 		second := s.dial("orders") // waits for another leader: the paused one does not answer
 		if now := second.Welcome().Node; now == old {
 			t.Fatalf("%s leads, and is stopped", now)
 		}
+
 		publish(second, next+1)
 		read := make(chan error, 1)
 		go func() { read <- showsAtLeast(t.Context(), reader, journalTopic, next+2) }()
@@ -128,11 +135,13 @@ func TestR02StoppedLeader(t *testing.T) {
 		if ack, err := late.Wait(t.Context()); err != nil || ack.Offset != next+2 {
 			t.Fatalf("the record that was sent to the stopped leader: %+v, %v", ack, err)
 		}
+
 		if err := <-read; err != nil {
 			t.Errorf("%s was stopped and goes on: %v", old, err)
 		}
 		next += 3
 	}
+
 	(&journal{t: t, c: first}).verify(s.brokerProcess, next)
 }
 
@@ -168,6 +177,7 @@ func newLoad(t *testing.T, c *client.Client) *load {
 			}
 		}
 	}()
+
 	return l
 }
 
@@ -194,6 +204,7 @@ func TestR03PlannedStop(t *testing.T) {
 			journals = append(journals, j)
 			publishing.Go(func() { published[i] = j.publish() })
 		}
+
 		some := func(n int) {
 			for _, j := range journals {
 				for range n {
@@ -203,23 +214,28 @@ func TestR03PlannedStop(t *testing.T) {
 				}
 			}
 		}
+
 		some(500)
 		if err := s.Process(leader).Signal(syscall.SIGTERM); err != nil {
 			t.Fatal(err)
 		}
+
 		for _, j := range journals { // the clients must not block on this test
 			go func() {
 				for range j.acked {
 				}
 			}()
 		}
+
 		if err := s.Process(leader).Wait(); err != nil {
 			t.Errorf("%s ended with %v", leader, err)
 		}
+
 		s.Start(leader)
 		for _, j := range journals {
 			close(j.stop)
 		}
+
 		publishing.Wait()
 		for i, j := range journals {
 			j.verify(s.brokerProcess, published[i])
@@ -244,6 +260,7 @@ func TestC04BeginningCutShort(t *testing.T) {
 			if err := s.Process("n1").Wait(); err == nil {
 				t.Fatal("it ended well")
 			}
+
 			s.Spawn("n1")
 			s.Await(threeNames...)
 			c := s.dial("orders")

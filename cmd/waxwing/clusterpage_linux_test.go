@@ -30,12 +30,15 @@ func (m *machines) startByPage(edit func(string) string) {
 			onEach += len(where) / len(nodes)
 		}
 	}
+
 	if onEach > 3 {
 		m.t.Errorf("the page has %d commands for each host, want at most 3", onEach)
 	}
+
 	for _, machine := range nodes {
 		machine.await(isReady)
 	}
+
 	for _, line := range blocks[4].script() {
 		m.admin.sh(line)
 		if strings.HasPrefix(line, "export ") {
@@ -126,11 +129,13 @@ func TestElectionWithoutDNS(t *testing.T) {
 		m.sh("kill -9 $(cat /run/pid); systemctl enable --now waxwing")
 		m.await(isReady)
 	}
+
 	status := s.admin.await("waxwing cluster status")
 	leader := regexp.MustCompile(`node-(\d)\s+leader`).FindStringSubmatch(status)
 	if leader == nil {
 		t.Fatalf("no leader in\n%s", status)
 	}
+
 	s.dnsDown.Store(true)
 	s.hosts[leader[1][0]-'1'].sh("kill -9 $(cat /run/pid)")
 	began := time.Now()
@@ -151,13 +156,16 @@ func TestAllNodesMove(t *testing.T) {
 	for i, m := range s.hosts {
 		m.sh("kill -9 $(cat /run/pid); " + addresses([]int{3, 12, 13}[i]))
 	}
+
 	for _, m := range s.hosts {
 		m.sh(`sed -i 's/@10.7.0.3:/@10.7.0.13:/; s/@10.7.0.1:/@10.7.0.3:/; s/@.fd07::2]/@[fd07::12]/' \
 			/etc/waxwing/waxwing.yaml; systemctl enable --now waxwing`)
 	}
+
 	for _, m := range s.hosts {
 		m.await(isReady)
 	}
+
 	s.admin.prelude += "export WAXWING_SERVER=10.7.0.13 WAXWING_SERVER_NAME=10.7.0.3; "
 	s.admin.await("waxwing pub orders after")
 	if got := s.admin.sh("waxwing sub orders --from earliest -n 2 -o raw"); !regexp.MustCompile(

@@ -35,6 +35,7 @@ func (b codeBlock) commands() []string {
 			all = append(all, line)
 		}
 	}
+
 	if prompted == nil && slices.Contains([]string{"", "sh", "bash", "shell", "console"}, b.language) {
 		return all
 	}

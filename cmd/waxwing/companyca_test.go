@@ -39,6 +39,7 @@ func TestReadmeCompanyCA(t *testing.T) {
 			for _, line := range blockWith(t, gettingStarted, "waxwing serve").script() {
 				out = w.readmeStep(line)
 			}
+
 			if !strings.Contains(out, "hello") || !strings.Contains(out, c.identity) {
 				t.Errorf("the last command does not show the message of %s: %s", c.identity, out)
 			}
@@ -109,11 +110,13 @@ func TestCertificateSources(t *testing.T) {
 		openssl req -config /dev/null -x509 -days 1 -key tls.key -CA ../issuing.crt -CAkey ../issuing.key "$@" > tls.crt
 		cat ../issuing.crt >> tls.crt
 	}`)
+
 	policy.WriteString("auto_create: [{topics: orders}]\nbindings:\n")
 	for _, s := range certificateSources {
 		script.WriteString("\nmkdir '" + s.name + "'; cd '" + s.name + "'" + s.script + "\ncd ..")
 		policy.WriteString("  - {identity: '" + s.identity + "', allow: [{verbs: [publish], topics: [orders]}]}\n")
 	}
+
 	w := withCompanyCA(t, "n1", script.String())
 	config := w.filled(blockWith(t, "docs/operations/certificates.md", "trust_domain:").text)
 	w.write("waxwing.yaml", strings.Replace(config, `cn, match: "*"`, `cn, match: svc-orders`, 1)) // see AD CS there
@@ -147,6 +150,7 @@ func TestServerCertificateOfAnotherCA(t *testing.T) {
 		openssl req $new $ca -subj /CN=Public -keyout public-ca.key -out public-ca.crt
 		openssl req $new -CA public-ca.crt -CAkey public-ca.key -subj /CN=localhost -addext subjectAltName=DNS:localhost \
 			-addext extendedKeyUsage=serverAuth -keyout public.key -out public.crt`)
+
 	config := w.filled(blockWith(t, "docs/operations/certificates.md", "trust_domain:").text)
 	const server = "tls: {server_cert: public.crt, server_key: public.key, "
 	w.write("waxwing.yaml", strings.Replace(config, "tls: {", server, 1))
@@ -168,10 +172,12 @@ func TestOtherFormatsNameTheirConversion(t *testing.T) {
 		openssl x509 -in orders.crt -addtrust clientAuth -out TRUSTED
 		iconv -t UTF-16 orders.crt > UTF
 		openssl pkey -in orders.key -outform DER -out KEY`)
+
 	const convert = ` 2>&1 | sed -n 's/.*to convert it, run: //p' | sed 's/openssl pkcs12/& -passin pass:/' | sh`
 	for _, file := range []string{"DER", "P7B", "P7B-DER", "P7B-WINDOWS", "PFX", "TRUSTED", "UTF"} {
 		w.step("rm -f NEW; waxwing cert inspect " + file + convert + "; waxwing cert inspect NEW | grep orders.services")
 	}
+
 	for _, file := range []string{"KEY", "PFX"} {
 		w.step("rm -f NEW; waxwing whoami -s localhost:1 --ca root.crt --cert orders.crt --key " + file + convert +
 			"; grep 'BEGIN PRIVATE KEY' NEW")

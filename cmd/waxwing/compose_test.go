@@ -41,17 +41,20 @@ func TestComposeKeys(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var file struct {
 		Services map[string]*composeService `yaml:"services"`
 	}
 	if err := yaml.Unmarshal(text, &file); err != nil {
 		t.Fatal(err)
 	}
+
 	keys, cas := map[string][]string{}, []string{} // by volume; volumes of the CA
 	for _, s := range file.Services {
 		if !s.issues() {
 			continue
 		}
+
 		cas = append(cas, s.volume("/ca"))
 		switch {
 		case s.Command[0] == "cert" && s.Command[1] == "agent":
@@ -62,17 +65,20 @@ func TestComposeKeys(t *testing.T) {
 			keys[s.volume("/pki")] = append(keys[s.volume("/pki")], s.Command[2]+".key")
 		}
 	}
+
 	running, data := 0, map[string]bool{}
 	for name, s := range file.Services {
 		if s.issues() {
 			continue
 		}
+
 		running++
 		for _, port := range s.Ports {
 			if !strings.HasPrefix(port, "127.0.0.1:") {
 				t.Errorf("%s publishes %s to other machines", name, port)
 			}
 		}
+
 		own := path.Base(s.Environment["WAXWING_TLS_KEY"] + s.Environment["WAXWING_KEY"])
 		var sees []string
 		for _, v := range s.Volumes {
@@ -82,15 +88,18 @@ func TestComposeKeys(t *testing.T) {
 			}
 			sees = append(sees, keys[volume]...)
 		}
+
 		if !slices.Equal(sees, []string{own}) {
 			t.Errorf("%s sees the keys %v, its own is %s", name, sees, own)
 		}
+
 		if v := s.volume("/data"); v != "" && data[v] {
 			t.Errorf("%s shares its data folder", name)
 		} else {
 			data[v] = true
 		}
 	}
+
 	if running != 6 || len(keys) != 4 {
 		t.Errorf("%d services that stay, %d volumes with keys", running, len(keys))
 	}
@@ -110,6 +119,7 @@ func TestDockerfiles(t *testing.T) {
 		_, end, _ := strings.Cut(string(text), " /waxwing\n")
 		ends = append(ends, end)
 	}
+
 	if ends[0] == "" || ends[0] != ends[1] {
 		t.Errorf("after copying the binary, the files differ: %q", ends)
 	}

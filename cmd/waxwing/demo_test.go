@@ -48,6 +48,7 @@ func TestDemoSeesFaults(t *testing.T) {
 			t.Error(err)
 		}
 	}
+
 	faults := map[string]func(*dev.Demo){
 		"certificates": func(d *dev.Demo) {
 			replace(d, ca.Request{Name: "billing",
@@ -71,6 +72,7 @@ func TestDemoSeesFaults(t *testing.T) {
 	if len(faults) != len(dev.Steps) {
 		t.Fatalf("%d faults for %d steps", len(faults), len(dev.Steps))
 	}
+
 	for _, s := range dev.Steps {
 		t.Run(s.Name, func(t *testing.T) {
 			out, err := runDemo(t, dev.Faults{s.Name: faults[s.Name]})

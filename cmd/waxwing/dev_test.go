@@ -91,6 +91,7 @@ func (l *commandLine) dev(list ...string) (*launch.Process, []string) {
 		l.t.Fatal(err)
 	}
 	defer out.Close()
+
 	list = append([]string{"--listen", "127.0.0.1:0"}, list...) // tests run side by side
 	p := processtest.Launch(l.t, launch.Options{Args: append([]string{"dev"}, list...), Env: l.env(), Dir: l.dir,
 		Stdout: out})
@@ -108,16 +109,19 @@ func (l *commandLine) contexts() (names []string, dev string) {
 	if err != nil {
 		l.t.Fatal(err)
 	}
+
 	var c cli.Contexts
 	if err := json.Unmarshal(text, &c); err != nil {
 		l.t.Fatal(err)
 	}
+
 	names = append(names, c.Current)
 	for n := range c.Named {
 		if n != c.Current {
 			names = append(names, n)
 		}
 	}
+
 	slices.Sort(names[1:])
 	return names, strings.Join(c.Named["dev"].Servers, ",")
 }
@@ -134,6 +138,7 @@ func TestDev(t *testing.T) {
 	if len(lines) != 5 {
 		t.Fatalf("printed %q, want five lines to paste", lines)
 	}
+
 	if names, server := d.contexts(); !slices.Equal(names, []string{"dev", "prod"}) || server != p.Ready.Client {
 		t.Errorf("contexts %q, dev at %s, want dev selected, at %s", names, server, p.Ready.Client)
 	}
@@ -144,25 +149,30 @@ func TestDev(t *testing.T) {
 		!strings.Contains(out, "\nhello\n") {
 		t.Errorf("%s: exit code %d: %s", lines[0], code, out)
 	}
+
 	if _, err := exec.LookPath("curl"); err != nil {
 		t.Log("install curl to test the third line")
 	} else if out, _ := d.finish(d.command("sh", "-c", lines[2]+" --noproxy '*'")); !strings.Contains(out, `"hello`) {
 		t.Errorf("%s: %s", lines[2], out)
 	}
+
 	if who := d.must("whoami"); !strings.Contains(who, "spiffe://dev.waxwing.local/client/me") || !strings.Contains(who,
 		"may\tadmin (") {
 		t.Errorf("whoami: %s", who)
 	}
+
 	d.must("whoami", "--cert", ".waxwing-dev/pki/me.crt", "--key", ".waxwing-dev/pki/me.key",
 		"--ca", ".waxwing-dev/pki/roots.crt")
 	if help := d.must("dev", "--help"); !strings.Contains(help, `(default "127.0.0.1:7420")`) {
 		t.Errorf("another default port: %s", help)
 	}
+
 	for _, nodes := range []string{"1", "3"} {
 		if out, _ := d.run("dev", "--nodes", nodes, "--listen", p.Ready.Client); !strings.Contains(out, "another port") {
 			t.Errorf("%s nodes on a port in use: %s", nodes, out)
 		}
 	}
+
 	if err := p.Stop(t.Context()); err != nil {
 		t.Errorf("stopped with %v", err)
 	}
@@ -187,6 +197,7 @@ func TestDevKeepsItsFolder(t *testing.T) {
 	if err := os.WriteFile(d.path("kept/policy.yaml"), []byte("# mine\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	before, _ := d.contexts()
 	if out, code := d.run("dev", "--dir", "kept", "--listen", "127.0.0.1:0"); code != cli.ExitFailure ||
 		!strings.Contains(out, "another process uses it") {
@@ -195,6 +206,7 @@ func TestDevKeepsItsFolder(t *testing.T) {
 	if now, server := d.contexts(); !slices.Equal(now, before) || server != p.Ready.Client {
 		t.Errorf("the second broker changed the context: %q, %s", now, server)
 	}
+
 	p.Kill()
 	again, _ := d.dev("--dir", "kept", "--listen", "localhost:0")
 	if out := d.must("sub", "greetings.en", "--from", "earliest", "--stop-at-end", "-o", "raw"); out != "hello\n" {
@@ -206,12 +218,14 @@ func TestDevKeepsItsFolder(t *testing.T) {
 	if text, err := os.ReadFile(d.path("kept/policy.yaml")); err != nil || string(text) != "# mine\n" {
 		t.Errorf("policy.yaml is %q, %v", text, err)
 	}
+
 	if err := again.Stop(t.Context()); err != nil {
 		t.Errorf("stopped with %v", err)
 	}
 	if names, _ := d.contexts(); !slices.Equal(names, []string{"dev"}) {
 		t.Errorf("contexts %q: dev should stay, its files do", names)
 	}
+
 	for _, listen := range []string{"0.0.0.0:0", "example.org:7420", ":7420", "7420"} {
 		if out, code := d.run("dev", "--listen", listen); code != cli.ExitUsage {
 			t.Errorf("--listen %s: exit code %d: %s", listen, code, out)
@@ -233,10 +247,12 @@ func TestDevForPrograms(t *testing.T) {
 				PID                      int
 			}
 		}
+
 		if err := json.Unmarshal([]byte(lines[0]), &ready); err != nil || len(lines) != 1 ||
 			len(ready.Servers) != nodes || len(ready.Nodes) != nodes || !cli.SameFile(ready.Dir, d.path("kept")) {
 			t.Fatalf("printed %q, want one line with the folder and %d nodes: %v", lines, nodes, err)
 		}
+
 		for i, n := range ready.Nodes {
 			if n.Client != ready.Servers[i] || n.HTTPS == "" || n.Kafka == "" || n.PID <= 0 ||
 				(n.PID == p.PID()) != (nodes == 1) {
@@ -247,6 +263,7 @@ func TestDevForPrograms(t *testing.T) {
 				t.Errorf("%s is not node %q: %s", n.Client, n.ID, out)
 			}
 		}
+
 		if _, err := os.Stat(d.path("config/contexts.json")); !errors.Is(err, os.ErrNotExist) {
 			t.Errorf("with --no-context, contexts.json must not exist: %v", err)
 		}
@@ -263,20 +280,24 @@ func TestDevNodes(t *testing.T) {
 	if len(lines) != 5 {
 		t.Fatalf("printed %q, want five lines to paste", lines)
 	}
+
 	names, servers := d.contexts()
 	if !slices.Equal(names, []string{"dev"}) || len(strings.Split(servers, ",")) != 3 {
 		t.Fatalf("contexts %q, dev at %s, want three servers", names, servers)
 	}
+
 	d.must("doctor", "--kafka", strings.Split(p.Ready.Kafka, ",")[2])
 	d.must("pub", "greetings.en", "hello")
 	leader := regexp.MustCompile(`node\s+(dev-\d)`).FindStringSubmatch(d.must("whoami"))
 	if leader == nil {
 		t.Fatal("whoami names no node")
 	}
+
 	nodes := devProcesses(t, p)
 	if err := nodes[leader[1]].Kill(); err != nil {
 		t.Fatal(err)
 	}
+
 	d.must("pub", "greetings.en", "again")
 	if lane.Current() > 1 { // it takes 10 s
 		minority(d, nodes, leader[1])
@@ -287,10 +308,12 @@ func TestDevNodes(t *testing.T) {
 	if !strings.Contains(p.AwaitLog("still run"), "has ended: signal: killed; 2 of 3 still run") {
 		t.Errorf("the end of a node is not told: %s", p.Log())
 	}
+
 	if out, code := d.run("dev", "--dir", "kept"); code != cli.ExitUsage || !strings.Contains(out,
 		"belongs to a cluster") {
 		t.Errorf("one node in the folder of three: exit code %d: %s", code, out)
 	}
+
 	p, _ = d.dev("--dir", "kept", "--nodes", "3")
 	if _, now := d.contexts(); now != servers {
 		t.Errorf("the nodes have moved from %s to %s", servers, now)
@@ -310,6 +333,7 @@ func TestDevArchive(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, nodes := range []string{"1", "3"} {
 		d, flags := newCommandLine(t), []string{"--dir", "odd #1? 100%", "--nodes", nodes}
 		p, _ := d.dev(flags...)
@@ -320,17 +344,21 @@ func TestDevArchive(t *testing.T) {
 		if err := p.Stop(t.Context()); err != nil {
 			t.Errorf("stopped with %v", err)
 		}
+
 		p, _ = d.dev(append(flags, "--archive")...)
 		for _, m := range regexp.MustCompile(`(?m)^waxwing (topic [^#\n]*)`).FindAllSubmatch(page, -1) {
 			d.must(strings.Fields(string(m[1]))...)
 		}
+
 		d.must("topic", "alter", "orders", "--local-age", "1s")
 		for !regexp.MustCompile(`tiered_bytes\t[1-9]`).MatchString(d.must("topic", "show", "orders")) {
 			tick.Pause(t.Context(), 250*time.Millisecond)
 		}
+
 		if out := d.must("export"); !strings.Contains(out, "tiered: true\n    local_age: 1h\n") {
 			t.Errorf("exported:\n%s", out)
 		}
+
 		apply := d.command(d.program, "apply", "-f", "-")
 		apply.Stdin = strings.NewReader("topics: {events: {}, new: {tiered: true, local_age: 1d}}")
 		if out, code := d.finish(apply); code != cli.ExitOK || !strings.Contains(out, "tiered: true -> false") {
@@ -342,6 +370,7 @@ func TestDevArchive(t *testing.T) {
 		if err := p.Stop(t.Context()); err != nil {
 			t.Errorf("stopped with %v", err)
 		}
+
 		p, _ = d.dev(flags...)
 		if out := d.must("sub", "orders", "--from", "earliest", "--stop-at-end", "-o", "raw"); out != "old\n" {
 			t.Errorf("%s nodes: read %q", nodes, out)
@@ -356,17 +385,21 @@ func TestDevNodesKeepPorts(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("only Linux can hold a port for a child")
 	}
+
 	var held launch.Ports
 	defer held.Close()
+
 	nodes, err := dev.ReservePorts("127.0.0.1:0", 3, &held)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
+
 	for _, n := range nodes {
 		for _, address := range []string{n.Client, n.Peer} {
 			from, err := net.ResolveTCPAddr("tcp", address)
@@ -406,6 +439,7 @@ func minority(d *commandLine, nodes map[string]*os.Process, dead string) {
 			break
 		}
 	}
+
 	for tries := 0; ; tries++ { // the last node waits 10 s for the others
 		out, code := d.run("pub", "greetings.en", "never", "--timeout", "2s")
 		if code == cli.ExitNoQuorum {

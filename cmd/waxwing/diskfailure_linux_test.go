@@ -72,6 +72,7 @@ func firstInjected(t *testing.T, log string) (first injectedFault, ok bool) {
 		t.Fatal(err)
 	}
 	defer f.Close()
+
 	s := bufio.NewScanner(f)
 	s.Buffer(nil, 1<<20)
 	for s.Scan() {
@@ -83,6 +84,7 @@ func firstInjected(t *testing.T, log string) (first injectedFault, ok bool) {
 			return injectedFault{time.UnixMicro(int64(seconds * 1e6)), s.Text()}, true
 		}
 	}
+
 	return injectedFault{}, false
 }
 
@@ -123,6 +125,7 @@ func (j *ackJournal) check(t *testing.T) {
 	if err != nil && !errors.Is(err, client.ErrNotFound) {
 		t.Fatal(err)
 	}
+
 	if acked := int64(len(j.acked)); next < acked || next > acked+1 {
 		t.Errorf("%d records read, %d were acknowledged", next, acked)
 	}
@@ -138,6 +141,7 @@ func failDisk(t *testing.T, call string, nth int) (reached bool) {
 	p := s.underStrace("D-01", fmt.Sprintf("%s:error=EIO:when=%d", call, nth), log)
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()
+
 	j := &ackJournal{}
 	if s.AwaitReady(ctx, "n1") == nil {
 		publishing, stop := context.WithCancel(ctx)
@@ -150,21 +154,25 @@ func failDisk(t *testing.T, call string, nth int) (reached bool) {
 			t.Logf("ready, and then: %v", err) // it is ending
 		}
 	}
+
 	first, reached := firstInjected(t, log)
 	if !reached {
 		s.kill()
 		return false
 	}
+
 	select {
 	case <-p.Done():
 	case <-ctx.Done():
 		t.Fatalf("the broker goes on after %s\n%s", first.line, p.Log())
 	}
+
 	s.checkEnd(p, first, j)
 	s.start()
 	if j.c == nil {
 		j.c = s.dial("orders")
 	}
+
 	j.check(t)
 	if _, err := j.c.Publish(t.Context(), "after", client.Record{}); err != nil {
 		t.Errorf("publish after the restart: %v", err)
@@ -179,7 +187,9 @@ func (p *brokerProcess) checkEnd(process *launch.Process, first injectedFault, j
 	if err := process.Wait(); !errors.As(err, &exit) {
 		p.t.Fatalf("after %s\nthe broker ended with %v\n%s", first.line, err, process.Log())
 	}
+
 	codes := []int{cli.ExitStorage, cli.ExitStuck, cli.ExitUnreadable}
+
 	// The node's start counter is in each folder, but counts as part of the data folder.
 	ofCounter := strings.Contains(first.line, "/START") || strings.Contains(process.Log(), "waxwing: data folder: sync ")
 	if !strings.Contains(first.line, p.path("data/storage")) || ofCounter {
@@ -191,6 +201,7 @@ func (p *brokerProcess) checkEnd(process *launch.Process, first injectedFault, j
 	if text := fmt.Sprintf(`"exit_code":%d`, exit.ExitCode()); j.c != nil && strings.Count(process.Log(), text) != 1 {
 		p.t.Errorf("after %s\nnot one log line has %s:\n%s", first.line, text, process.Log())
 	}
+
 	onLog := strings.Contains(first.line, ".wal>")
 	for i, at := range j.acked {
 		if onLog && at.After(first.at) {
@@ -207,6 +218,7 @@ func TestD01DiskFails(t *testing.T) {
 		call string
 		nth  int
 	}
+
 	var failures []failure
 	switch {
 	case lane.Current() == 2:
@@ -224,6 +236,7 @@ func TestD01DiskFails(t *testing.T) {
 			}
 		}
 	}
+
 	missed := map[string]int{}
 	for _, f := range failures {
 		t.Run(fmt.Sprintf("%s@%d", f.call, f.nth), func(t *testing.T) {
@@ -233,6 +246,7 @@ func TestD01DiskFails(t *testing.T) {
 			}
 		})
 	}
+
 	t.Logf("%d failures, not reached: %v", len(failures), missed)
 }
 
@@ -249,11 +263,13 @@ func TestD01Unreadable(t *testing.T) {
 	if err != nil || len(files) != 1 {
 		t.Fatal(files, err)
 	}
+
 	p := s.underStrace("D-01", "pread64:error=EIO:when=1+", s.path("strace.log"), "-P", files[0])
 	var exit *exec.ExitError
 	if err := p.Wait(); !errors.As(err, &exit) || exit.ExitCode() != cli.ExitUnreadable {
 		t.Errorf("the broker ended with %v, want exit code %d\n%s", err, cli.ExitUnreadable, p.Log())
 	}
+
 	s.start()
 	j.check(t)
 }

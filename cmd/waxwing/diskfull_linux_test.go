@@ -35,6 +35,7 @@ func (p *brokerProcess) mount(folder, row, kind string, bytes int64) {
 			p.Kill(id)
 		}
 	}
+
 	switch kind {
 	case "tmpfs":
 		if err := os.MkdirAll(data, 0o700); err != nil {
@@ -43,6 +44,7 @@ func (p *brokerProcess) mount(folder, row, kind string, bytes int64) {
 		if err := unix.Mount("tmpfs", data, "tmpfs", 0, fmt.Sprintf("mode=0700,size=%d", bytes)); err != nil {
 			p.t.Skipf("%s: a small file system cannot be mounted here: %v", row, err)
 		}
+
 		p.t.Cleanup(func() {
 			kill()
 			if err := unix.Unmount(data, 0); err != nil {
@@ -54,12 +56,14 @@ func (p *brokerProcess) mount(folder, row, kind string, bytes int64) {
 		if err != nil {
 			p.t.Skipf("%s: a small file system cannot be mounted here: %v", row, err)
 		}
+
 		p.t.Cleanup(func() {
 			kill()
 			if err := d.Discard(); err != nil {
 				p.t.Error(err)
 			}
 		})
+
 		if err := errors.Join(os.RemoveAll(p.path(folder+"/lost+found")), os.Chmod(data, 0o700)); err != nil {
 			p.t.Fatal(err)
 		}
@@ -75,6 +79,7 @@ func (p *brokerProcess) fill(left uint64) (give func()) {
 		p.t.Fatal(err)
 	}
 	defer f.Close()
+
 	block := make([]byte, 64<<10)
 	for left == 0 || p.free() > left {
 		if _, err := f.Write(block); errors.Is(err, unix.ENOSPC) {
@@ -83,6 +88,7 @@ func (p *brokerProcess) fill(left uint64) (give func()) {
 			p.t.Fatal(err)
 		}
 	}
+
 	return func() {
 		if err := os.Remove(name); err != nil {
 			p.t.Fatal(err)
@@ -137,6 +143,7 @@ func newFullDisk(t *testing.T, kind string, bytes int64) *fullDisk {
 func (d *fullDisk) publish(topic string, size int) error {
 	ctx, cancel := context.WithCancel(d.t.Context())
 	defer cancel()
+
 	p := d.process()
 	go func() {
 		select {
@@ -145,6 +152,7 @@ func (d *fullDisk) publish(topic string, size int) error {
 		case <-ctx.Done():
 		}
 	}()
+
 	ack, err := d.c.Publish(ctx, topic, client.Record{Body: make([]byte, size)})
 	if err == nil && ack.Offset != d.acked[topic] {
 		d.t.Fatalf("%s: record %d was acknowledged at offset %d", topic, d.acked[topic], ack.Offset)
@@ -183,6 +191,7 @@ func (d *fullDisk) untilTaken(topic string) {
 			err = d.publish(topic, 16)
 		}
 	}
+
 	if err != nil {
 		d.t.Fatalf("after there was space again: %v", err)
 	}
@@ -229,10 +238,12 @@ func TestD07DiskFull(t *testing.T) {
 			if c.kind == "tmpfs" && c.mib > 192 {
 				lane.Need(t, 3, "D-07")
 			}
+
 			d := newFullDisk(t, c.kind, c.mib<<20)
 			if err := d.publish("keep", 16); err != nil {
 				t.Fatal(err)
 			}
+
 			t.Run("ByRecords", func(t *testing.T) { d.byRecords() })
 			t.Run("Gradually", func(t *testing.T) { d.gradually() })
 			t.Run("AtOnce", func(t *testing.T) { d.atOnce() })
@@ -252,6 +263,7 @@ func (d *fullDisk) byRecords() {
 	if err := d.c.Topics().Delete(d.t.Context(), "big"); err != nil {
 		d.t.Fatalf("delete a topic on a full disk: %v", err)
 	}
+
 	d.untilTaken("keep")
 	d.untilFull("short", 16<<10)
 	most := uint64(1 << 20)
@@ -271,6 +283,7 @@ func (d *fullDisk) gradually() {
 		}
 		d.stillAlive()
 	}
+
 	give()
 	d.untilTaken("keep")
 	for _, err := os.Stat(d.path("data/raft/RESERVE")); err != nil; _, err = os.Stat(d.path("data/raft/RESERVE")) {
@@ -284,6 +297,7 @@ func (d *fullDisk) atOnce() {
 	for range 200 {
 		futures = append(futures, d.c.PublishAsync(d.t.Context(), "keep", client.Record{Body: make([]byte, 4<<10)}))
 	}
+
 	give := d.fill(0)
 	for _, f := range futures {
 		if _, err := f.Wait(d.t.Context()); err == nil {
@@ -292,11 +306,13 @@ func (d *fullDisk) atOnce() {
 			d.t.Fatalf("on a disk without a free byte: %v", err)
 		}
 	}
+
 	d.untilFull("keep", 16)
 	d.check("keep")
 	if err := d.c.Topics().Delete(d.t.Context(), "short"); err != nil {
 		d.t.Errorf("delete a topic on a disk without a free byte: %v", err)
 	}
+
 	d.stillAlive()
 	give()
 	d.untilTaken("keep")
@@ -315,9 +331,11 @@ func (d *fullDisk) crash() {
 	give = d.fill(0) // the same with a clean stop
 	ctx, cancel := context.WithTimeout(d.t.Context(), time.Minute)
 	defer cancel()
+
 	if err := d.process().Stop(ctx); err != nil {
 		d.t.Errorf("a clean stop on a full disk: %v\n%s", err, d.process().Log())
 	}
+
 	d.start()
 	d.check("keep")
 	give()

@@ -102,10 +102,12 @@ func TestDevPages(t *testing.T) {
 		if example := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindSubmatch(text); example != nil {
 			w.write("policy.yaml", string(example[1]))
 		}
+
 		commands := regexp.MustCompile(`(?m)^(?:\$ )?(waxwing .*)$`).FindAllStringSubmatch(string(text), -1)
 		if len(commands) == 0 {
 			t.Errorf("%s has no commands", page)
 		}
+
 		for _, m := range commands {
 			w.step(m[1])
 		}
@@ -121,6 +123,7 @@ func TestDocumentedCommands(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	w := newPageCommands(t)
 	w.write("policy.yaml", regexp.MustCompile("(?s)```yaml\n(.*?)```").FindStringSubmatch(string(page))[1])
 	w.write("app.log", "a line\nanother\n")
@@ -131,6 +134,7 @@ func TestDocumentedCommands(t *testing.T) {
 		w.step(m[1])
 		ran++
 	}
+
 	if ran < 30 {
 		t.Errorf("only %d commands found", ran)
 	}
@@ -144,6 +148,7 @@ func TestCertificatePage(t *testing.T) {
 	w := withCompanyCA(t, "n1", "")
 	w.write("waxwing.yaml", w.filled(blockWith(t, page, "trust_domain:").text))
 	w.write("policy.yaml", blockWith(t, page, "bindings:").text)
+
 	for _, block := range blocksOf(t, page) {
 		if block.excused || block == blockWith(t, page, "openssl req") {
 			continue
@@ -152,6 +157,7 @@ func TestCertificatePage(t *testing.T) {
 			w.step(line)
 		}
 	}
+
 	out, code := w.finish(w.command(w.program, "healthcheck", "-c", "waxwing.yaml", "--listen-https",
 		w.broker.Ready.HTTPS))
 	if code != cli.ExitOK {
@@ -168,6 +174,7 @@ func TestApplyPage(t *testing.T) {
 	w.broker, _ = w.dev()
 	w.step("mkdir cluster; waxwing policy show > cluster/policy.yaml")
 	w.write("cluster/shop.yaml", blockWith(t, page, "groups:").text)
+
 	for _, block := range blocksOf(t, page) {
 		for _, line := range block.script() {
 			_, shown, _ := strings.Cut(block.text, line+"\n")
@@ -187,12 +194,14 @@ func TestBadEntryPage(t *testing.T) {
 	if _, err := s.dial("orders").Publish(t.Context(), "orders", client.Record{Body: []byte("bad")}); err != nil {
 		t.Fatal(err)
 	}
+
 	s.kill()
 	report := w.must("storage", "verify", s.path("data"), "-o", "json")
 	last := regexp.MustCompile(`"last": *(\d+)`).FindStringSubmatch(report)
 	if last == nil {
 		t.Fatalf("no last entry in %s", report)
 	}
+
 	line := blockWith(t, "docs/runbooks/bad-entry.md", "skip-entry").script()[0]
 	out := w.step(strings.NewReplacer("/var/lib/waxwing", s.path("data"), "4711", last[1]).Replace(line) + " -y")
 	if !strings.Contains(out, "sha256") || !strings.Contains(out, "will skip entry "+last[1]) {
@@ -241,11 +250,13 @@ func (c *pageCommands) step(line string) string {
 		}
 		defer c.serve()
 	}
+
 	cmd := c.command("sh", "-c", c.filled(line))
 	cmd.Env = append(cmd.Env, "PATH="+c.path("bin")+string(filepath.ListSeparator)+os.Getenv("PATH"))
 	if c.broker != nil {
 		cmd.Env = append(cmd.Env, "WAXWING_SERVER="+c.broker.Ready.Client) // the port is another one after each start
 	}
+
 	out, code := c.finish(cmd)
 	if want := expected(line); code != want {
 		c.t.Errorf("%s\nexit code %d, want %d: %s", line, code, want, out)
@@ -262,6 +273,7 @@ func (c *pageCommands) filled(line string) string {
 	if c.broker != nil {
 		server = c.broker.Ready.Client
 	}
+
 	line = strings.NewReplacer("localhost:7420", server, "tail -f ", "cat ", " [--expect VERSION] [--force]", "",
 		"DATA", "data", "/var/lib/waxwing", "data",
 		"HASH", strings.Repeat("ab", 32), "55c3ef43...", "55c3ef43", "CN=...", "CN=x").Replace(line)
@@ -313,6 +325,7 @@ func TestReadmeCommands(t *testing.T) {
 	w.write("waxwing.yaml", blockWith(t, gettingStarted, "trust_domain:").text)
 	w.write("policy.yaml", blockWith(t, gettingStarted, "bindings:").text)
 	var out strings.Builder
+
 	for _, page := range []string{"README.md", gettingStarted, "docs/operations/backup.md", "BENCHMARKS.md"} {
 		for _, block := range blocksOf(t, page) {
 			for _, line := range block.commands() { // those with a prompt have other tests
@@ -325,6 +338,7 @@ func TestReadmeCommands(t *testing.T) {
 			}
 		}
 	}
+
 	if !regexp.MustCompile(`orders\.eu.*client/orders.*\s+hello`).MatchString(out.String()) {
 		t.Errorf("no command shows the message and its publisher:\n%s", &out)
 	}
@@ -338,14 +352,17 @@ func TestReadmeWorker(t *testing.T) {
 		import ("context"; "fmt"; "github.com/waxwing-mq/waxwing/client")
 		func main() { panic(work(context.Background())) }
 		func work(ctx context.Context) error {`+blockWith(t, "README.md", "c.Consume(").text+"}")
+
 	build := exec.CommandContext(t.Context(), "go", "build", "-o", w.path("worker"), w.path("main.go"))
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
+
 	w.broker, _ = w.dev()
 	for _, line := range blockWith(t, "README.md", "waxwing group create").script() {
 		w.step(line)
 	}
+
 	worker := w.command(w.path("worker"))
 	worker.Stderr = t.Output()
 	out, err := worker.StdoutPipe()
@@ -353,6 +370,7 @@ func TestReadmeWorker(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { worker.Wait() })
+
 	if line, err := bufio.NewReader(out).ReadString('\n'); !strings.HasPrefix(line, "billing 3 apples for spiffe://") {
 		t.Errorf("the worker printed %q, %v", line, err)
 	}
@@ -372,5 +390,6 @@ func (c *pageCommands) readmeStep(line string) string {
 		command, _, _ := strings.Cut(line, "#")
 		return c.step(command + " --from earliest -n 1")
 	}
+
 	return c.step(line)
 }

@@ -55,6 +55,7 @@ func (e *encrypted) publish() {
 		e.secrets[fmt.Sprint(what, e.records)] = append(make([]byte, 100), word...)
 		return word
 	}
+
 	name, r := "s."+text("topic"), client.Record{Key: []byte(text("key")),
 		Headers: []client.Header{{Name: "h", Value: []byte(text("header"))}},
 		Body:    append([]byte(text("body")), make([]byte, 400<<10)...)}
@@ -84,6 +85,7 @@ func (e *encrypted) awaitKey(old string) (id string) {
 			}
 		}
 	}
+
 	return id
 }
 

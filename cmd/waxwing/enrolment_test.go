@@ -24,6 +24,7 @@ trust_domain: example.org
 tls: {cert: n1/n1.crt, key: n1/n1.key, ca: n1/roots.crt}
 issuer: {file: issuer.pem, passphrase_file: passphrase, hosts: ["*.example.org"]}
 policy: {file: policy.yaml}`)
+
 	w.write("policy.yaml", `bindings:
   - identity: spiffe://example.org/client/admin
     allow:
@@ -32,6 +33,7 @@ policy: {file: policy.yaml}`)
   - identity: spiffe://example.org/client/orders
     allow:
       - {verbs: [publish], topics: ["orders.>"]}`)
+
 	for line := range strings.Lines(`waxwing pki init pki --trust-domain example.org
 waxwing cert issue n1 --pki pki --role broker --dns localhost -o n1
 waxwing cert issue admin --pki pki -o admin
@@ -41,16 +43,19 @@ waxwing context add admin -s localhost:7420 --cert admin/admin.crt --key admin/a
 waxwing cert enroll --server localhost:7420 --token "$(waxwing token create --identity orders)" --dir orders`) {
 		w.step(line)
 	}
+
 	for _, block := range blocksOf(t, page) {
 		for _, line := range block.script() {
 			w.step(line)
 		}
 	}
+
 	token := string(w.read("token"))
 	unused := w.step("waxwing token create --identity found 2>/dev/null")
 	w.write("data/passphrase", "not the right one")
 	w.write("wrong", "not the right one")
 	w.step("install -m 644 passphrase public")
+
 	for _, c := range []struct {
 		args string
 		code int
@@ -81,6 +86,7 @@ waxwing cert enroll --server localhost:7420 --token "$(waxwing token create --id
 			t.Errorf("%s: exit code %d, want %d and %q: %s", c.args, code, c.code, c.says, out)
 		}
 	}
+
 	w.lockOutAndReturn()
 	w.wantOnlyHashOnDisk(token)
 }
@@ -91,17 +97,20 @@ func (c *pageCommands) lockOutAndReturn() {
 	if err != nil {
 		c.t.Fatal(err)
 	}
+
 	want := func(args string, code int, says string) {
 		c.t.Helper()
 		if out, got := c.finish(c.command(c.program, strings.Fields(args)...)); got != code || !strings.Contains(out, says) {
 			c.t.Errorf("%s: exit code %d, want %d and %q: %s", args, got, code, says, out)
 		}
 	}
+
 	stop := func() {
 		if err := c.broker.Stop(c.t.Context()); err != nil {
 			c.t.Fatal(err)
 		}
 	}
+
 	revoke := fmt.Sprintf("revoke add --spki %x", identity.SPKIHash(chain[0]))
 	reset := "revoke reset -y --data-dir data --node-id n1 --since " + time.Now().Format(time.RFC3339Nano)
 	want(revoke, cli.ExitFailure, "client/admin) and the nodes n1")
@@ -120,6 +129,7 @@ func (c *pageCommands) wantOnlyHashOnDisk(text string) {
 	if err != nil {
 		c.t.Fatal(err)
 	}
+
 	hash, hashFound := token.Hash(), false
 	fs.WalkDir(os.DirFS(c.dir), "data", func(name string, d fs.DirEntry, err error) error {
 		if err == nil && !d.IsDir() && !strings.HasPrefix(name, "data/storage/") {

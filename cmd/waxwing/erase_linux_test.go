@@ -38,6 +38,7 @@ func (s secrets) in(t *testing.T, root string) []string {
 			return nil // the broker deletes files meanwhile
 		}
 		defer f.Close()
+
 		text := make([]byte, 8<<20) // what follows in a file of this test is reserved space
 		n, _ := f.ReadAt(text, 0)
 		for name, secret := range s {
@@ -168,6 +169,7 @@ func TestEraseOnFullDisks(t *testing.T) {
 	if _, err := c.Publish(t.Context(), "removed", client.Record{Body: gone.body("removed")}); err != nil {
 		t.Fatal(err)
 	}
+
 	s.awaitCaughtUp(id)
 	filler := s.fillDisk(id)
 	var index uint64
@@ -175,14 +177,17 @@ func TestEraseOnFullDisks(t *testing.T) {
 	for i := 0; err == nil && i < 3; i++ { // the raft log has one file in reserve
 		index, err = c.Storage().Erase(t.Context())
 	}
+
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s.awaitMember(s.Leader(), "it to erase", func(m *client.MemberInfo) bool { return m.Erased >= index })
 	s.awaitMember(id, "the reason", func(m *client.MemberInfo) bool { return m.Stuck != "" && m.Erased == 0 })
 	if err := os.Remove(filler); err != nil {
 		t.Fatal(err)
 	}
+
 	s.awaitMember(id, "it to erase", func(m *client.MemberInfo) bool { return m.Erased >= index })
 	if found := gone.in(t, s.path("data-"+id)); len(found) > 0 {
 		t.Errorf("%s still has %q", id, found)

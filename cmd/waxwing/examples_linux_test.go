@@ -28,6 +28,7 @@ func TestShellService(t *testing.T) {
 			t.Skipf("%s is missing; install the packages curl and jq", program)
 		}
 	}
+
 	t.Parallel()
 	s := &threeNodes{newProcesses(t, processtest.Options{Nodes: 3, HTTPS: true})}
 	s.Start(threeNames...)
@@ -60,6 +61,7 @@ func exchangeAcrossKill(t *testing.T, s *threeNodes, c *client.Client) {
 	for i := range ahead {
 		fmt.Fprintln(publisher.in, i)
 	}
+
 	consumed := map[string]bool{consumer.line(): true}
 	for i := range records {
 		if i+ahead < records {
@@ -72,16 +74,19 @@ func exchangeAcrossKill(t *testing.T, s *threeNodes, c *client.Client) {
 			s.Kill(threeNames[leader])
 		}
 	}
+
 	awaitSettled(t, c, name)
 	consumer.kill()
 	for consumer.out.Scan() {
 		consumed[consumer.out.Text()] = true
 	}
+
 	for i := range records {
 		if !consumed[strconv.Itoa(i)] {
 			t.Errorf("record %d was acknowledged and never consumed", i)
 		}
 	}
+
 	if info, err := c.Topics().Get(t.Context(), name); err != nil || info.Offsets[0].Next != records {
 		t.Errorf("%d records were published, and the topic is %+v, %v", records, info, err)
 	}
@@ -123,8 +128,10 @@ func startService(t *testing.T, s *threeNodes, first int, args ...string) *examp
 	for i := range threeNames {
 		urls = append(urls, "https://"+s.Address(threeNames[(first+i)%len(threeNames)]).HTTPS)
 	}
+
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	t.Cleanup(cancel)
+
 	cmd := exec.CommandContext(ctx, "../../examples/shell/service.sh", args...)
 	cmd.Env = append(os.Environ(), "no_proxy=*", "WAXWING_API="+strings.Join(urls, ","),
 		"WAXWING_CA="+s.path("roots.crt"), "WAXWING_CERT="+s.path("orders.crt"), "WAXWING_KEY="+s.path("orders.key"))
@@ -134,6 +141,7 @@ func startService(t *testing.T, s *threeNodes, first int, args ...string) *examp
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)

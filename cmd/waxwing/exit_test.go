@@ -51,6 +51,7 @@ func TestExitCodes(t *testing.T) {
 			}
 		}
 	}
+
 	stopped, stop := context.WithCancel(t.Context())
 	stop()
 	if got := cli.ExitCode(stopped, context.Canceled); got != cli.ExitInterrupt {
@@ -64,6 +65,7 @@ func TestExitCodesAreDocumented(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var help strings.Builder
 	a := &cli.App{Stdin: strings.NewReader(""), Stdout: &help, Stderr: io.Discard, Env: func(string) string {
 		return ""
@@ -71,6 +73,7 @@ func TestExitCodesAreDocumented(t *testing.T) {
 	if code := run(t.Context(), a, []string{"--help"}); code != cli.ExitOK {
 		t.Fatalf("help: exit code %d", code)
 	}
+
 	for _, code := range []int{cli.ExitOK, cli.ExitFailure, cli.ExitUsage, cli.ExitNotFound, cli.ExitDenied,
 		cli.ExitConnect, cli.ExitTimeout, cli.ExitNoQuorum, cli.ExitRaftLog, cli.ExitStorage, cli.ExitStalled,
 		cli.ExitStuck, cli.ExitUnreadable, cli.ExitFull, cli.ExitRemoved, cli.ExitNewer, cli.ExitConfig,
@@ -101,15 +104,18 @@ func TestInterrupted(t *testing.T) {
 		if name == "sub" {
 			d.must("pub", "t", "one")
 		}
+
 		cmd := d.command(d.program, list...)
 		in, err := cmd.StdinPipe()
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		out, err := cmd.StdoutPipe()
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		var said strings.Builder
 		cmd.Stderr = &said
 		if err := cmd.Start(); err != nil {
@@ -118,6 +124,7 @@ func TestInterrupted(t *testing.T) {
 		if _, err := io.WriteString(in, "one\n"); err != nil {
 			t.Fatal(err)
 		}
+
 		line, err := bufio.NewReader(out).ReadString('\n') // arrives while the input is still open
 		if err != nil || !strings.Contains(line, `"topic":"t"`) {
 			t.Errorf("%s: %q, %v", name, line, err)

@@ -20,6 +20,7 @@ func TestHangsUpFirst(t *testing.T) {
 	s.start(failpoint.EnvVar+"=fsm.apply=error@12", staysAlive+"=1")
 	lost := make(chan struct{})
 	var once sync.Once
+
 	c := s.dial("orders", func(o *client.Options) {
 		o.RequestTimeout = time.Second
 		o.OnEvent = func(e client.Event) {
@@ -28,6 +29,7 @@ func TestHangsUpFirst(t *testing.T) {
 			}
 		}
 	})
+
 	ctx, cancel := context.WithCancel(t.Context())
 	var work sync.WaitGroup
 	work.Go(func() {
@@ -37,11 +39,13 @@ func TestHangsUpFirst(t *testing.T) {
 	})
 	defer work.Wait()
 	defer cancel()
+
 	select {
 	case <-lost:
 	case <-time.After(time.Minute):
 		t.Fatal("the client is still connected")
 	}
+
 	r := s.process().Ready
 	for _, address := range []string{r.Client, r.Peer, r.HTTPS} {
 		if conn, err := net.Dial("tcp", address); err == nil {

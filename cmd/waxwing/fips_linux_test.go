@@ -20,10 +20,12 @@ func TestClusterWithFIPSOnly(t *testing.T) {
 	if err := os.WriteFile(s.path("data.keys"), []byte(newDataKey()), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	s.Set(map[string]string{"encryption.key_file": s.path("data.keys")})
 	for _, name := range threeNames {
 		s.Spawn(name, fipsOnly)
 	}
+
 	s.Await(threeNames...)
 	s.share(s.keepsSession("visitor"))
 	s.issue(ca.Request{Name: "admin"})
@@ -33,6 +35,7 @@ func TestClusterWithFIPSOnly(t *testing.T) {
 	if err := s.Authority.ExportFile(s.path("argon2.pem"), s.path("passphrase")); err != nil {
 		t.Fatal(err)
 	}
+
 	issuer := func(file string) string {
 		return "serve -c n1.yaml --issuer-passphrase-file passphrase --issuer-file " + file
 	}

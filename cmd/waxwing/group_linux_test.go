@@ -33,15 +33,18 @@ func (m *members) start(node int) *exec.Cmd {
 		m.t.Fatal(err)
 	}
 	defer out.Close()
+
 	var servers strings.Builder
 	for i := range threeNames {
 		servers.WriteString(m.client((node+i)%len(threeNames)) + ",")
 	}
+
 	cmd := exec.CommandContext(m.t.Context(), os.Args[0], "sub", "-g", "billing", "-o", "jsonl")
 	cmd.Env = append(os.Environ(), asProgram+"=1", "WAXWING_CONFIG_DIR="+m.path("config"),
 		"WAXWING_SERVER="+servers.String()[:len(servers.String())-1],
 		"WAXWING_CERT="+m.path("member.crt"), "WAXWING_KEY="+m.path("member.key"), "WAXWING_CA="+m.path("roots.crt"),
 		"WAXWING_TIMEOUT=60s")
+
 	cmd.Stdout, cmd.Stderr = out, m.Log
 	if err := cmd.Start(); err != nil {
 		m.t.Fatal(err)
@@ -56,11 +59,13 @@ func (m *members) printed(seen *history.GroupRecorder) {
 	if err != nil {
 		m.t.Fatal(err)
 	}
+
 	for _, file := range files {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			m.t.Fatal(err)
 		}
+
 		lines := bytes.Split(text, []byte("\n"))
 		for _, line := range lines[:len(lines)-1] {
 			var r recordjson.Record
@@ -70,6 +75,7 @@ func (m *members) printed(seen *history.GroupRecorder) {
 			seen.Note(file, history.Delivered, r.Offset, 1)
 			seen.Begin(file, history.Acked)(history.Unknown, r.Offset, 1)
 		}
+
 		m.t.Logf("%s: %d records", filepath.Base(file), len(lines)-1)
 	}
 }
@@ -89,6 +95,7 @@ func TestG01KillNine(t *testing.T) {
 		AckWait: 1e9}, client.Earliest()); err != nil {
 		t.Fatal(err)
 	}
+
 	seen := history.NewGroupRecorder()
 	published := int64(0)
 	publish := func(n int) {
@@ -98,12 +105,14 @@ func TestG01KillNine(t *testing.T) {
 			futures[i] = admin.PublishAsync(t.Context(), "orders", client.Record{Body: fmt.Append(nil, published)})
 			published++
 		}
+
 		for _, f := range futures {
 			if _, err := f.Wait(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
+
 	settled := func(want int64) {
 		t.Helper()
 		for floor := int64(0); floor < want; {
@@ -115,14 +124,17 @@ func TestG01KillNine(t *testing.T) {
 				}
 				continue // there is an election
 			}
+
 			floor = g.Positions[0].AckFloor
 			end(history.OK, floor, 0)
 		}
 	}
+
 	var running []*exec.Cmd
 	for i := range threeNames {
 		running = append(running, m.start(i))
 	}
+
 	publish(200)
 	settled(100)
 	for round := range lane.Pick(0, 1, 20) {
@@ -140,18 +152,21 @@ func TestG01KillNine(t *testing.T) {
 		if err := zombie.Process.Signal(syscall.SIGSTOP); err != nil {
 			t.Fatal(err)
 		}
+
 		settled(published) // including the records of the paused member
 		if err := zombie.Process.Signal(syscall.SIGCONT); err != nil {
 			t.Fatal(err)
 		}
 		m.Await(leader)
 	}
+
 	publish(1000)
 	settled(published)
 	for _, cmd := range running {
 		cmd.Process.Signal(syscall.SIGTERM)
 		cmd.Wait()
 	}
+
 	m.printed(seen)
 	for _, f := range history.CheckGroup("orders/0", published, 1e9, seen.Events()) {
 		t.Error(f)

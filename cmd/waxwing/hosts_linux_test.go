@@ -87,16 +87,20 @@ func newMachines(t *testing.T, hosts int) *machines {
 			t.Skipf("this needs root and %s", program)
 		}
 	}
+
 	if out, err := exec.Command("unshare", "-nmpf", "grep", "overlay", "/proc/filesystems").CombinedOutput(); err != nil {
 		t.Skipf("this needs namespaces and overlayfs: %v %s", err, out)
 	}
+
 	s := &machines{commandLine: newCommandLine(t)}
 	for _, dir := range []string{"stand-ins", "machines", "layers"} {
 		s.check(os.Mkdir(s.path(dir), 0o700))
 	}
+
 	for name, script := range standIns {
 		s.check(os.WriteFile(s.path("stand-ins/"+name), []byte("#!/bin/sh -e\n"+script+"\n"), 0o700))
 	}
+
 	s.admin = s.boot()
 	s.admin.sh("ip link add eth0 up type bridge; " + addresses(250))
 	s.serveDNS()
@@ -109,6 +113,7 @@ func newMachines(t *testing.T, hosts int) *machines {
 			s.check(os.Symlink(fmt.Sprintf("/proc/%d/root", m.pid), s.path("machines/"+fmt.Sprintf(name, i))))
 		}
 	}
+
 	return s
 }
 
@@ -135,6 +140,7 @@ func (s *machines) boot() *machine {
 	s.check(err)
 	s.check(first.Start())
 	m := &machine{machines: s, pid: first.Process.Pid}
+
 	s.t.Cleanup(func() {
 		if s.t.Failed() {
 			s.t.Logf("the log of a machine:\n%s", m.file("/run/log"))
@@ -142,6 +148,7 @@ func (s *machines) boot() *machine {
 		input.Close() // all its processes end with the first
 		first.Wait()
 	})
+
 	_, err = bufio.NewReader(output).ReadString('\n')
 	s.check(err)
 	return m
@@ -152,6 +159,7 @@ func (m *machines) serveDNS() {
 	space, err := os.Open(fmt.Sprintf("/proc/%d/ns/net", m.admin.pid))
 	m.check(err)
 	defer space.Close()
+
 	var conn net.PacketConn
 	var work sync.WaitGroup
 	work.Go(func() {
@@ -160,6 +168,7 @@ func (m *machines) serveDNS() {
 			conn, err = net.ListenPacket("udp4", ":53")
 		}
 	})
+
 	work.Wait()
 	m.check(err)
 	m.t.Cleanup(work.Wait)

@@ -34,14 +34,17 @@ func (p *brokerProcess) pageAt(address, name, path string) (int, string, error) 
 	if err != nil {
 		return 0, "", err
 	}
+
 	transport := &http.Transport{TLSClientConfig: source.ConfigFor("localhost", identity.WebPort),
 		ForceAttemptHTTP2: true}
 	defer transport.CloseIdleConnections()
+
 	answer, err := (&http.Client{Transport: transport}).Get("https://" + address + path)
 	if err != nil {
 		return 0, "", err
 	}
 	defer answer.Body.Close()
+
 	text, err := io.ReadAll(answer.Body)
 	return answer.StatusCode, string(text), err
 }
@@ -68,6 +71,7 @@ func TestT14T15HTTPS(t *testing.T) {
 	for _, name := range []string{"observer", "orders", "too-old"} {
 		s.issue(ca.Request{Name: name})
 	}
+
 	s.issue(ca.Request{Name: "n2", Role: identity.RoleBroker, IPs: []net.IP{net.IPv4(127, 0, 0, 1)}})
 	s.start()
 	want := map[string][4]int{ // /metrics, /livez, /readyz, /else
@@ -77,6 +81,7 @@ func TestT14T15HTTPS(t *testing.T) {
 		"n1":       {403, 200, 200, 404},
 		"n2":       {403, 403, 403, 404},
 	}
+
 	for name, codes := range want {
 		for i, path := range []string{"/metrics", "/livez", "/readyz?verbose", "/else"} {
 			code, text, err := s.page(name, path)
@@ -85,6 +90,7 @@ func TestT14T15HTTPS(t *testing.T) {
 			}
 		}
 	}
+
 	s.refusesStrangers(s.process().Ready.HTTPS, identity.ALPNHTTP, nil)
 	s.refusesStrangers(s.process().Ready.Peer, identity.ALPNPeer, nil)
 	s.refusesStrangers(s.process().Ready.Peer, identity.ALPNPeer, s.certificate("orders")) // of the same CA
@@ -114,6 +120,7 @@ func (l *logLines) Write(p []byte) (int, error) {
 func (l *logLines) wait(from int, words ...string) (line string, end int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	for {
 		all := l.text.String()
 		for at := from; ; {
@@ -127,6 +134,7 @@ func (l *logLines) wait(from int, words ...string) (line string, end int) {
 				return line, at
 			}
 		}
+
 		l.added.Wait()
 	}
 }
@@ -143,6 +151,7 @@ func TestRefusalsAreLogged(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s.Authority = other
 	s.issue(ca.Request{Name: "stranger"})
 	for what, port := range map[string]struct{ message, address, alpn string }{
@@ -168,6 +177,7 @@ func TestRefusalsAreLogged(t *testing.T) {
 			if err := try(); err == nil {
 				t.Errorf("%s: %s got in", what, reason)
 			}
+
 			line, _ := lines.wait(0, port.message, `"reason":"`+reason+`"`)
 			var fields struct{ Identity, Error, Remote, Level string }
 			if err := json.Unmarshal([]byte(line), &fields); err != nil || fields.Error == "" || fields.Remote == "" ||
@@ -190,11 +200,13 @@ func (p *brokerProcess) tryHandshake(address string, version uint16, alpn string
 		}
 		return cert, nil
 	}
+
 	c, err := tls.Dial("tcp", address, conf)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
+
 	_, err = c.Read(make([]byte, 1))
 	return err
 }
@@ -225,6 +237,7 @@ func TestDeniedPagesAreLogged(t *testing.T) {
 	if code, _, err := s.page("orders", "/metrics?a=%0Ab"); err != nil || code != http.StatusForbidden {
 		t.Errorf("%d, %v", code, err)
 	}
+
 	line, _ := lines.wait(0, "https request denied")
 	for _, want := range []string{`"identity":"spiffe://site.example/client/orders"`, `"path":"/metrics"`,
 		`"reason":"no rule allows it`} {
@@ -246,18 +259,22 @@ func TestNodeMetricsAreClean(t *testing.T) {
 	if _, err := c.Topics().Get(t.Context(), "no.such"); !errors.Is(err, client.ErrNotFound) {
 		t.Fatal(err)
 	}
+
 	s.refusesStrangers(s.process().Ready.Client, identity.ALPNClient, nil)
 	_, text, err := s.page("observer", "/metrics")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	problems, err := promlint.New(strings.NewReader(text)).Lint()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, p := range problems {
 		t.Errorf("%s: %s", p.Metric, p.Text)
 	}
+
 	for _, want := range []string{`waxwing_errors_total{code="not_found"} 1`, "waxwing_tls_refused_total{",
 		`waxwing_requests_total{kind="TOPIC_GET"} 1`, "go_goroutines ", "process_open_fds ", "waxwing_ready 1"} {
 		if !strings.Contains(text, "\n"+want) {
@@ -278,6 +295,7 @@ func TestPubDoesNotResolve(t *testing.T) {
 		!strings.Contains(words, "1 acknowledged") {
 		t.Errorf("%q, %v", words, err)
 	}
+
 	_, text, err := s.page("observer", "/metrics")
 	for _, want := range []string{`{kind="TOPIC_RESOLVE"} 1`, `{kind="PUBLISH"} 2`} {
 		if !strings.Contains(text, "\nwaxwing_requests_total"+want+"\n") {
@@ -297,10 +315,12 @@ func TestMetricsAreDocumented(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	doc, err := os.ReadFile("../../docs/operations/metrics.md")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	served := map[string]bool{}
 	for _, m := range regexp.MustCompile(`(?m)^# TYPE (waxwing_\w+) `).FindAllStringSubmatch(text, -1) {
 		served[m[1]] = true
@@ -308,25 +328,30 @@ func TestMetricsAreDocumented(t *testing.T) {
 			t.Errorf("%s is served and not documented", m[1])
 		}
 	}
+
 	lazy := map[string]bool{"waxwing_certificate_requests_total": true, "waxwing_memory_used_ratio": true,
 		"waxwing_archive_age_seconds": true, "waxwing_archive_gap_end_seconds": true, "waxwing_archive_failing": true,
 		"waxwing_cluster_divergent_segments": true, "waxwing_storage_checkpoint_bytes": true,
 		"waxwing_raft_peer_contact_seconds": true, "waxwing_raft_peer_lag_entries": true} // of a leader with others
+
 	for _, m := range regexp.MustCompile("`(waxwing_\\w+)").FindAllStringSubmatch(string(doc), -1) {
 		if !served[m[1]] && !lazy[m[1]] && !strings.HasPrefix(m[1], "waxwing_tier_") { // see TestTierIsShown
 			t.Errorf("%s is documented and not served", m[1])
 		}
 	}
+
 	// Prometheus does not see the first increase of a counter that appears with it.
 	limits, err := os.ReadFile("../../docs/reference/limits.md")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, m := range regexp.MustCompile(`\| .limit_reached. (\w+)`).FindAllStringSubmatch(string(limits), -1) {
 		if !strings.Contains(text, `waxwing_limit_reached_total{limit="`+m[1]+`"} 0`) {
 			t.Errorf("the counter of the limit %s does not start at 0; add it to countedLimits", m[1])
 		}
 	}
+
 	if len(served) < 10 {
 		t.Error(fmt.Sprint("only ", len(served), " metrics served"))
 	}
@@ -349,11 +374,13 @@ func (p *brokerProcess) refusesStrangers(address, alpn string, cert *tls.Certifi
 	if cert != nil {
 		conf.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return cert, nil }
 	}
+
 	c, err := tls.Dial("tcp", address, conf)
 	if err == nil { // TLS 1.3: the client completes the handshake before the server has verified its certificate
 		defer c.Close()
 		_, err = c.Read(make([]byte, 1))
 	}
+
 	var alert *net.OpError
 	if !errors.As(err, &alert) || alert.Op != "remote error" {
 		p.t.Errorf("%s with %s: %v, want a TLS alert", address, alpn, err)

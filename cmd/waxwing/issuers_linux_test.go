@@ -24,12 +24,14 @@ func TestIssuersAtReload(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s.write("n1.yaml", fmt.Appendf(conf,
 		"identity: {issuers: [{spki: %x, identities: [\"spiffe://%s/broker/*\"]}]}\n",
 		identity.SPKIHash(s.Authority.Issuer()), siteTrustDomain))
 	if err := s.process().Signal(syscall.SIGHUP); err != nil {
 		t.Fatal(err)
 	}
+
 	book.await(t, `"connection ended"`)
 	refused, ok := errors.AsType[*client.RefusedError](second(s.tryDial("orders")))
 	if !ok || refused.Code != protocol.CodeIdentity {

@@ -72,10 +72,12 @@ func (j *journal) publish() int64 {
 		case ack.Offset != settled:
 			j.t.Errorf("record %d was acknowledged at offset %d", settled, ack.Offset)
 		}
+
 		inFlight = inFlight[1:]
 		settled++
 		j.acked <- settled
 	}
+
 	for {
 		select {
 		case <-j.stop:
@@ -85,6 +87,7 @@ func (j *journal) publish() int64 {
 			return settled
 		default:
 		}
+
 		inFlight = append(inFlight, j.c.PublishAsync(context.Background(), cmp.Or(j.topic, journalTopic),
 			client.Record{Body: journalBody(next)}))
 		next++
@@ -107,6 +110,7 @@ func (j *journal) verify(s *brokerProcess, want int64) {
 	if err != nil {
 		j.t.Fatal(err)
 	}
+
 	var log []history.Record
 	for m, err := range sub.Messages(j.t.Context()) {
 		if err != nil {
@@ -114,11 +118,13 @@ func (j *journal) verify(s *brokerProcess, want int64) {
 		}
 		log = append(log, history.Record{Offset: m.Offset, Value: journalSum(m.Body), Publisher: m.Publisher})
 	}
+
 	ops := make([]history.Op, want)
 	for i := range ops {
 		ops[i] = history.Op{Client: "orders", Kind: history.Append, Partition: journalTopic, Outcome: history.OK,
 			Number: i, Value: journalSum(journalBody(int64(i))), Offset: int64(i)}
 	}
+
 	for i, f := range history.CheckLog(journalTopic, log, ops, func(name string) string {
 		return identity.ClientID(siteTrustDomain, name)
 	}) {
@@ -127,6 +133,7 @@ func (j *journal) verify(s *brokerProcess, want int64) {
 			break
 		}
 	}
+
 	if int64(len(log)) != want {
 		j.t.Errorf("%d records read, %d were acknowledged", len(log), want)
 	}

@@ -18,6 +18,7 @@ func TestDevKcat(t *testing.T) {
 	if _, err := exec.LookPath("kcat"); err != nil {
 		t.Skip("install kcat to run this test")
 	}
+
 	lane.Slow(t)
 	d := newCommandLine(t)
 	_, lines := d.dev("--dir", "with space")
@@ -37,6 +38,7 @@ roles:
 bindings:
   - {identity: "spiffe://test.example/client/{name}", roles: [app]}
 `
+
 	d, c := newCommandLine(t), brokertest.StartCluster(t, brokertest.Options{AllPorts: true, Policy: rules})
 	want := func(name, address string, wantCode int, text string) {
 		t.Helper()
@@ -47,6 +49,7 @@ bindings:
 			t.Errorf("exit code %d, want %d and %q: %s", code, wantCode, text, out)
 		}
 	}
+
 	kafkatest.Do[kmsg.Response](kafkatest.Dial(t, c.Nodes["n1"], "a"),
 		&kmsg.DeleteTopicsRequest{TopicNames: []string{"orders"}})
 	want("a", c.Nodes["n1"].KafkaAddr(), 1, "manage orders was denied")

@@ -103,6 +103,7 @@ func TestC01KillNine(t *testing.T) {
 	s.start()
 	c := s.dial("orders")
 	j := beginJournal(t, c, "")
+
 	for range kills {
 		for n := random.IntN(400); n >= 0; n-- { // a random number of acknowledgements later
 			select {
@@ -114,6 +115,7 @@ func TestC01KillNine(t *testing.T) {
 		s.kill()
 		s.start()
 	}
+
 	published := j.end()
 	j.verify(s, published)
 	t.Logf("%d records acknowledged over %d kills", published, kills)

@@ -27,6 +27,7 @@ func TestC01KillAllOfThree(t *testing.T) {
 	s.Start(threeNames...)
 	j := beginJournal(t, s.dial("orders"), "")
 	kills := lane.Pick(0, 3, 30)
+
 	for range kills {
 		j.some(500)
 		var killing sync.WaitGroup
@@ -36,6 +37,7 @@ func TestC01KillAllOfThree(t *testing.T) {
 		killing.Wait()
 		s.Start(threeNames...)
 	}
+
 	published := j.end()
 	s.verifyEach(j, published, 0, 1, 2)
 	t.Logf("%d records acknowledged over %d kills of all nodes", published, kills)
@@ -50,6 +52,7 @@ func TestR04MembersAndKills(t *testing.T) {
 	s.Start(threeNames...)
 	j := beginJournal(t, s.dial("orders"), "")
 	rounds := lane.Pick(0, 1, 8)
+
 	for round := range rounds {
 		name := fmt.Sprint("n", 4+round)
 		s.Add(name, threeNames...)
@@ -63,22 +66,27 @@ func TestR04MembersAndKills(t *testing.T) {
 		if victim != name {
 			s.Await(name)
 		}
+
 		s.status(name+" votes", func(c *client.ClusterInfo) bool {
 			return role(c, name) == "follower" ||
 				role(c, name) == "leader"
 		})
+
 		victim = []string{s.Leader(), "n1", "n3"}[round%3]
 		if victim == name {
 			victim = "n1"
 		}
+
 		s.Kill(victim)
 		s.must("cluster", "remove", name, "-y")
 		if code := exitCodeOf(s.Process(name).Wait()); code != cli.ExitRemoved {
 			t.Errorf("%s was removed and ended with %d", name, code)
 		}
+
 		s.Start(victim)
 		j.some(100)
 	}
+
 	published := j.end()
 	s.verifyEach(j, published, 0, 1, 2)
 	t.Logf("%d records acknowledged over %d joins, removals and twice as many kills", published, rounds)

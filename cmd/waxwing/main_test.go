@@ -22,6 +22,7 @@ func TestMain(m *testing.M) {
 		program()
 		return
 	}
+
 	if filepath.Base(os.Args[0]) != "waxwing" { // scripts set their own environment
 		for key, value := range slowMachine {
 			os.Setenv(key, value)

@@ -23,21 +23,25 @@ func (n *threeNodes) waxwing(list ...string) (string, int) {
 	for i := range 4 {
 		servers = append(servers, n.client(i))
 	}
+
 	self, err := os.Executable()
 	if err != nil {
 		n.t.Fatal(err)
 	}
+
 	cmd := exec.CommandContext(n.t.Context(), self, list...)
 	cmd.Env = append(os.Environ(), asProgram+"=1", "WAXWING_CONFIG_DIR="+n.path("config"),
 		"WAXWING_SERVER="+strings.Join(servers, ","),
 		"WAXWING_CERT="+admin.Cert, "WAXWING_KEY="+admin.Key, "WAXWING_CA="+admin.CA,
 		"WAXWING_TIMEOUT=60s")
+
 	var words strings.Builder
 	cmd.Stderr = &words
 	out, err := cmd.Output()
 	if _, ended := errors.AsType[*exec.ExitError](err); err != nil && !ended {
 		n.t.Fatal(err)
 	}
+
 	n.said.Store(new(words.String()))
 	if words.Len() > 0 {
 		n.t.Logf("%s: %s", strings.Join(list, " "), words.String())
@@ -62,6 +66,7 @@ func (n *threeNodes) status(what string, is func(*client.ClusterInfo) bool) *cli
 		if code != cli.ExitOK {
 			continue
 		}
+
 		var c client.ClusterInfo
 		if err := json.Unmarshal([]byte(out), &c); err != nil {
 			n.t.Fatalf("%v: %s", err, out)
@@ -70,6 +75,7 @@ func (n *threeNodes) status(what string, is func(*client.ClusterInfo) bool) *cli
 			return &c
 		}
 	}
+
 	n.t.Fatalf("within two minutes not: %s", what)
 	return nil
 }
@@ -90,12 +96,14 @@ func (n *threeNodes) readmeCluster() map[string][]string {
 	if err != nil {
 		n.t.Fatal(err)
 	}
+
 	text := string(page)
 	commands := map[string][]string{}
 	for _, m := range regexp.MustCompile(`(?m)^\$ waxwing (cluster [^#\n]*)`).FindAllStringSubmatch(text, -1) {
 		list := strings.Fields(strings.ReplaceAll(m[1], "HOST:7421", n.Address("n4").Peer))
 		commands[list[1]] = list
 	}
+
 	if len(commands) != 5 {
 		n.t.Fatalf("the runbook has %v", commands)
 	}
@@ -193,6 +201,7 @@ func TestStatusWithoutQuorum(t *testing.T) {
 	for _, read := range reads {
 		s.must(read...)
 	}
+
 	s.Kill("n2")
 	s.Kill("n3")
 	for _, read := range reads {
@@ -206,6 +215,7 @@ func TestStatusWithoutQuorum(t *testing.T) {
 			}
 		}
 	}
+
 	for end := time.Now().Add(2 * time.Minute); ; {
 		out, code := s.waxwing("cluster", "status", "-o", "json")
 		var c client.ClusterInfo
@@ -215,10 +225,12 @@ func TestStatusWithoutQuorum(t *testing.T) {
 			}
 			break
 		}
+
 		if time.Now().After(end) {
 			t.Fatalf("exit code %d: %s", code, out)
 		}
 	}
+
 	for end := time.Now().Add(2 * time.Minute); ; { // at first it may still wait for an election
 		out, code := s.waxwing("cluster", "remove", "n2", "-y", "--timeout", "5s")
 		if code == cli.ExitNoQuorum {

@@ -27,9 +27,11 @@ func TestO07Memory(t *testing.T) {
 	if lane.RaceDetector() {
 		most *= 4 // the race detector's own data is memory of the broker, too
 	}
+
 	s := startInCgroup(t, most)
 	ctx, cancel := context.WithCancelCause(t.Context())
 	defer cancel(nil)
+
 	go func() {
 		select {
 		case <-s.process().Done():
@@ -37,16 +39,19 @@ func TestO07Memory(t *testing.T) {
 		case <-ctx.Done():
 		}
 	}()
+
 	c := s.dial("load")
 	if _, err := c.Topics().Create(t.Context(), "load", client.TopicSpec{Partitions: loadPublishers}); err != nil {
 		t.Fatal(err)
 	}
+
 	for range loadReaders {
 		if _, err := s.dial("load").Subscribe(t.Context(), client.SubscribeOptions{Topics: []string{"load"},
 			From: client.Earliest()}); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	var work sync.WaitGroup
 	for i := range loadPublishers {
 		size := 1 << (10 + 3*i) // from 1 KiB to 512 KiB
@@ -60,11 +65,13 @@ func TestO07Memory(t *testing.T) {
 			}
 		})
 	}
+
 	work.Wait()
 	got, want := 0, 0
 	for i := range loadPublishers {
 		want += loadBytes >> (10 + 3*i)
 	}
+
 	err := c.SubscribeFunc(ctx, client.SubscribeOptions{Topics: []string{"load"}, From: client.Earliest(),
 		StopAtEnd: true}, func(*client.Message) error {
 		got++

@@ -65,13 +65,16 @@ func newNodesWith(t *testing.T, memory int, o processtest.Options) *smallNodes {
 	for i := range max(o.Nodes, 1) {
 		s.groups[fmt.Sprint("n", i+1)] = processtest.NewCgroup(t, memory)
 	}
+
 	if lane.RaceDetector() || os.Getenv("WAXWING_BINARY") != "" { // the detector needs several times the memory
 		o.Binary = processtest.Build(t)
 	}
+
 	o.Env = []string{asProgram + "=1"}
 	s.Cluster = processtest.New(t, o)
 	s.ctx, s.fail = context.WithCancelCause(t.Context())
 	t.Cleanup(s.work.Wait)
+
 	s.work.Go(func() {
 		for range tick.Every(s.ctx, 20*time.Millisecond) {
 			for _, g := range s.groups {
@@ -96,6 +99,7 @@ func (s *smallNodes) start(ids ...string) {
 			}
 		})
 	}
+
 	for _, id := range ids {
 		s.must(s.AwaitReady(s.ctx, id))
 	}
@@ -167,6 +171,7 @@ func (s *smallNodes) burst(topic string, nodes, bodyBytes, bytes int) int {
 			}
 		})
 	}
+
 	publishers.Wait()
 	s.must(nil)
 	return each * smallIdentities
@@ -183,6 +188,7 @@ func (s *smallNodes) burstOthers(topic string, bodyBytes, rounds int) {
 		Partitions: []kmsg.ProduceRequestTopicPartition{{Records: recordbatchtest.Encode(
 			kmsg.RecordBatch{ProducerID: -1}, nil, kmsg.Record{Value: body})}}}}}
 	frame := kafkatest.Frame(produce, 0)
+
 	for i := range 8 * smallIdentities {
 		conf := s.TLS(fmt.Sprint("client-", i%smallIdentities))
 		web := &http.Transport{TLSClientConfig: conf, ForceAttemptHTTP2: true, DisableKeepAlives: true}
@@ -192,6 +198,7 @@ func (s *smallNodes) burstOthers(topic string, bodyBytes, rounds int) {
 			if err != nil {
 				return false, err
 			}
+
 			a.Body.Close()
 			if a.StatusCode != http.StatusOK && a.StatusCode != http.StatusTooManyRequests {
 				err = errors.New(a.Status)
@@ -211,6 +218,7 @@ func (s *smallNodes) burstOthers(topic string, bodyBytes, rounds int) {
 				return err == nil && a.Topics[0].Partitions[0].ErrorCode == 0, err
 			}
 		}
+
 		publishers.Go(func() {
 			for n := 0; n < rounds && s.ctx.Err() == nil; {
 				if stored, err := send(); err != nil {
@@ -222,6 +230,7 @@ func (s *smallNodes) burstOthers(topic string, bodyBytes, rounds int) {
 			}
 		})
 	}
+
 	publishers.Wait()
 }
 
@@ -288,12 +297,14 @@ func (s *smallNodes) read(topic string) (stop func()) {
 		default:
 			run = func() error { return fetchSlowly(ctx, s.Address("n1").Kafka, conf, topic, bytes) }
 		}
+
 		readers.Go(func() {
 			if err := run(); err != nil && ctx.Err() == nil {
 				s.t.Logf("reader %d: %v", i, err) // the node may disconnect it on a slow machine
 			}
 		})
 	}
+
 	s.t.Cleanup(readers.Wait)
 	return func() {
 		for i := range got {
@@ -311,6 +322,7 @@ func fetchSlowly(ctx context.Context, address string, conf *tls.Config, topic st
 	if err != nil {
 		return err
 	}
+
 	context.AfterFunc(ctx, func() { conn.Close() })
 	q := &kmsg.FetchRequest{Version: 11, MaxWaitMillis: 500, MinBytes: 1, MaxBytes: 50 << 20,
 		Topics: []kmsg.FetchRequestTopic{{Topic: topic}}}
@@ -318,6 +330,7 @@ func fetchSlowly(ctx context.Context, address string, conf *tls.Config, topic st
 		q.Topics[0].Partitions = append(q.Topics[0].Partitions,
 			kmsg.FetchRequestTopicPartition{Partition: p, PartitionMaxBytes: 1 << 20})
 	}
+
 	for err == nil {
 		if _, err = conn.Write(kafkatest.Frame(q, 0)); err == nil {
 			_, err = kafkaprobe.ReadAnswer(slowReader{conn, ctx, bytes}, q.ResponseKind())
@@ -332,6 +345,7 @@ func (s *smallNodes) wantAllReleased() {
 	web := http.Client{Transport: &http.Transport{TLSClientConfig: s.TLS("admin")}}
 	ctx, cancel := context.WithTimeout(s.ctx, 2*time.Minute)
 	defer cancel()
+
 	var used []string
 	for range tick.Every(ctx, 100*time.Millisecond) {
 		a, err := web.Get("https://" + s.Process("n1").Ready.HTTPS + "/metrics")
@@ -344,6 +358,7 @@ func (s *smallNodes) wantAllReleased() {
 			return
 		}
 	}
+
 	s.t.Fatalf("without clients: %q", used)
 }
 
@@ -480,12 +495,14 @@ func TestStalledRequestsFitMemory(t *testing.T) {
   - {identity: spiffe://test.example/client/admin, allow: [{verbs: [observe]}, {verbs: [manage], topics: [">"]}]}
   - {identity: spiffe://test.example/client/manager, allow: [{verbs: [manage], topics: [">"]}]}
 `
+
 	s := newSmallNodes(t, processtest.Options{HTTPS: true, Policy: []byte(policy)})
 	s.start("n1")
 	url, header := "https://"+s.Process("n1").Ready.HTTPS+"/v1/topics/orders", http.Header{}
 	for i := range 1400 {
 		header.Set(fmt.Sprint("X-", i), "x")
 	}
+
 	for _, name := range []string{"nobody", "manager"} {
 		ctx, cancel := context.WithCancel(s.ctx)
 		var sent, requests sync.WaitGroup
@@ -504,17 +521,21 @@ func TestStalledRequestsFitMemory(t *testing.T) {
 						io.Reader
 						io.Closer
 					}{io.MultiReader(strings.NewReader(strings.Repeat(" ", 60<<10)), rest), rest})
+
 				q.Header, q.ContentLength = header, 160<<10
 				requests.Go(func() { defer done(); conn.RoundTrip(q) })
 			}
+
 			sent.Wait()
 		}
+
 		q, _ := http.NewRequestWithContext(ctx, "PUT", url, strings.NewReader("{}"))
 		a, err := (&http.Transport{TLSClientConfig: s.TLS("admin"), DisableKeepAlives: true}).RoundTrip(q)
 		s.must(err)
 		if a.StatusCode != http.StatusOK {
 			t.Errorf("beside %s, another identity got %s", name, a.Status)
 		}
+
 		a.Body.Close()
 		s.passed(name)
 		cancel()
@@ -533,6 +554,7 @@ func TestTooLittleMemory(t *testing.T) {
 			t.Errorf("got %v, want exit code 78 and %q", err, want)
 		}
 	}
+
 	t.Run("settings", func(t *testing.T) {
 		c := newBrokerProcess(t)
 		c.Spawn("n1", fmt.Sprint("WAXWING_NODE_MEMORY_BYTES=", least-1))
@@ -540,6 +562,7 @@ func TestTooLittleMemory(t *testing.T) {
 		c.Spawn("n1", fmt.Sprint("WAXWING_NODE_MEMORY_BYTES=", least), "WAXWING_LIMITS_BATCH_BYTES=2MiB")
 		refused(t, c, least+64<<20)
 	})
+
 	t.Run("cgroup", func(t *testing.T) {
 		group := processtest.NewCgroup(t, least-1<<20)
 		c := newBrokerProcess(t)

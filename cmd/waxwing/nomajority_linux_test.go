@@ -19,13 +19,16 @@ func TestNoMajorityYet(t *testing.T) {
 	for end := time.Now().Add(2 * time.Minute); err != nil && time.Now().Before(end); { // the node may not listen yet
 		c, err = net.Dial("tcp", s.client(0))
 	}
+
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c.Close()
 	if _, code := s.waxwing("-s", s.client(0), "--timeout", "30s", "topic", "ls"); code != cli.ExitNoQuorum {
 		t.Errorf("exit code %d, want %d", code, cli.ExitNoQuorum)
 	}
+
 	s.Spawn("n2")
 	s.Spawn("n3")
 	s.Await(threeNames...)

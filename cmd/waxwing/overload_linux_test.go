@@ -48,6 +48,7 @@ func TestO04Overload(t *testing.T) {
 		s.Spawn(name, fmt.Sprint("WAXWING_LIMITS_IN_FLIGHT_BYTES=", overloadInFlight()),
 			fmt.Sprint("WAXWING_LIMITS_WINDOW_BYTES=", overloadInFlight()))
 	}
+
 	s.Await(threeNames...)
 	c := s.dial("load")
 	var spent [2]time.Duration
@@ -62,11 +63,13 @@ func TestO04Overload(t *testing.T) {
 			o.verify(c)
 		}
 	}
+
 	o := newOverload(s, c, overloadTopic+".still", overloadPhase/3)
 	still := threeNames[1:]
 	for _, name := range still {
 		s.pause(name)
 	}
+
 	var wake sync.WaitGroup
 	wake.Go(func() {
 		<-o.overloaded
@@ -76,11 +79,13 @@ func TestO04Overload(t *testing.T) {
 			}
 		}
 	})
+
 	o.run(3)
 	wake.Wait()
 	if o.refused.Load() == 0 {
 		t.Error("nothing was refused while nothing moved")
 	}
+
 	o.verify(c)
 	if lane.Current() >= 3 {
 		ratio := float64(acked[1]) / spent[1].Seconds() / (float64(acked[0]) / spent[0].Seconds())
@@ -140,6 +145,7 @@ func (o *overload) run(connections int) {
 			})
 		}
 	}
+
 	work.Wait()
 	o.s.t.Logf("%d connections to each node: %d acknowledged, %d overloaded, %d unknown at first, %d MiB of "+
 		"memory at most", connections, o.acked.Load(), o.refused.Load(), o.unknown.Load(), o.peak.Load()>>20)
@@ -160,6 +166,7 @@ func (o *overload) connection(name, address string, conf *tls.Config) error {
 		lanes[i].name = fmt.Sprint(name, "-", i)
 		lanes[i].begin(o)
 	}
+
 	for {
 		if err := o.carry(lanes, address, conf); !errors.Is(err, errNoQuorum) {
 			return err
@@ -180,17 +187,20 @@ func (o *overload) carry(lanes []overloadProducer, address string, conf *tls.Con
 		return err
 	}
 	defer conn.Close()
+
 	frames := protocol.NewFrameReader(conn, 1<<20)
 	if _, err := conn.Write(protocol.AppendFrame(nil, &protocol.Hello{Versions: []uint64{protocol.Version}},
 		0)); err != nil {
 		return err
 	}
+
 	if _, m, err := nextFrame(frames); err != nil || m.Kind() != protocol.KindWelcome {
 		if refused, ok := m.(*protocol.Refused); ok && refused.Code == protocol.CodeNoQuorum {
 			return errNoQuorum
 		}
 		return fmt.Errorf("HELLO was answered with %#v, %w", m, err)
 	}
+
 	waiting := 0
 	for i := range lanes {
 		if lanes[i].message == nil {
@@ -201,6 +211,7 @@ func (o *overload) carry(lanes []overloadProducer, address string, conf *tls.Con
 		}
 		waiting++
 	}
+
 	for answers := 0; waiting > 0; answers++ {
 		id, m, err := nextFrame(frames)
 		if err != nil {
@@ -212,6 +223,7 @@ func (o *overload) carry(lanes []overloadProducer, address string, conf *tls.Con
 		if err := lanes[id].answered(o, m); err != nil {
 			return err
 		}
+
 		if lanes[id].message == nil {
 			waiting--
 			continue
@@ -223,6 +235,7 @@ func (o *overload) carry(lanes []overloadProducer, address string, conf *tls.Con
 			o.measureMemory()
 		}
 	}
+
 	return nil
 }
 
@@ -297,6 +310,7 @@ func (p *overloadProducer) answered(o *overload, m protocol.Message) error {
 			o.refused.Add(1)
 			o.once.Do(func() { close(o.overloaded) })
 		}
+
 		if p.unsure || p.resends < overloadInsists && !o.over() {
 			p.resends++
 			return nil
@@ -305,6 +319,7 @@ func (p *overloadProducer) answered(o *overload, m protocol.Message) error {
 	default:
 		return fmt.Errorf("answered with %v", m.Kind())
 	}
+
 	p.message = nil
 	if !o.over() {
 		p.begin(o)
@@ -341,6 +356,7 @@ func (o *overload) verify(c *client.Client) {
 		o.s.t.Fatal(err)
 	}
 	defer sub.Close()
+
 	var log []history.Record
 	for m, err := range sub.Messages(o.s.t.Context()) {
 		if err != nil {
@@ -348,9 +364,11 @@ func (o *overload) verify(c *client.Client) {
 		}
 		log = append(log, history.Record{Offset: m.Offset, Value: overloadValue(m.Body), Publisher: m.Publisher})
 	}
+
 	if int64(len(log)) != o.acked.Load() {
 		o.s.t.Errorf("%d records are there, %d were acknowledged", len(log), o.acked.Load())
 	}
+
 	for i, f := range history.CheckLog(o.topic, log, o.recorder.Ops(),
 		func(string) string { return identity.ClientID(siteTrustDomain, "load") }) {
 		o.s.t.Error(f)
@@ -358,6 +376,7 @@ func (o *overload) verify(c *client.Client) {
 			break
 		}
 	}
+
 	if err := c.Topics().Delete(o.s.t.Context(), o.topic); err != nil {
 		o.s.t.Fatal(err)
 	}

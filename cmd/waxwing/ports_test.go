@@ -36,10 +36,12 @@ func TestT03EveryPort(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	foreign, err := stranger.Issue(ca.Request{Name: "orders"})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s.issue(ca.Request{Name: "orders"})
 	var wg sync.WaitGroup
 	for port, at := range map[string]struct{ address, alpn string }{
@@ -59,6 +61,7 @@ func TestT03EveryPort(t *testing.T) {
 		} {
 			wg.Go(func() { sendUntilClosed(t, port+": "+name, at.address, hello) })
 		}
+
 		for name, conf := range map[string]*tls.Config{
 			"TLS 1.0": {MaxVersion: tls.VersionTLS10, MinVersion: tls.VersionTLS10},
 			"TLS 1.1": {MaxVersion: tls.VersionTLS11, MinVersion: tls.VersionTLS11},
@@ -72,6 +75,7 @@ func TestT03EveryPort(t *testing.T) {
 			if port == "https" && name == "no ALPN" || port == "kafka" && conf.MaxVersion == 0 { // they need none
 				continue
 			}
+
 			cert := s.certificate("orders")
 			conf.InsecureSkipVerify = true
 			conf.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return cert, nil }
@@ -80,10 +84,12 @@ func TestT03EveryPort(t *testing.T) {
 			}
 			wg.Go(func() { refusedByAlert(t, port+": "+name, at.address, conf) })
 		}
+
 		cert := foreign.TLS()
 		s.refusesStrangers(at.address, at.alpn, nil)
 		s.refusesStrangers(at.address, at.alpn, &cert)
 	}
+
 	wg.Wait()
 	book.wantRefusals(t)
 	if code, _, err := s.page("n1", "/livez"); code != 200 || err != nil {
@@ -99,6 +105,7 @@ func sendUntilClosed(t *testing.T, name, address, hello string) {
 		return
 	}
 	defer c.Close()
+
 	start := time.Now()
 	c.SetDeadline(start.Add(time.Minute))
 	go io.WriteString(c, hello) // the broker need not read it all
@@ -119,8 +126,10 @@ func refusedByAlert(t *testing.T, name, address string, conf *tls.Config) {
 		return
 	}
 	defer raw.Close()
+
 	raw.SetDeadline(time.Now().Add(time.Minute))
 	c := tls.Client(raw, conf)
+
 	// TLS 1.3: the client completes the handshake before the server has verified its certificate
 	if err = c.Handshake(); err == nil {
 		var n int
@@ -129,6 +138,7 @@ func refusedByAlert(t *testing.T, name, address string, conf *tls.Config) {
 			t.Errorf("%s: %d bytes of the application came back", name, n)
 		}
 	}
+
 	if err == nil || !strings.Contains(err.Error(), "remote error: tls: ") {
 		t.Errorf("%s: %v, want an alert", name, err)
 	}
@@ -142,11 +152,13 @@ func (l *logBuffer) wantRefusals(t *testing.T) {
 		if !strings.HasSuffix(line, "\n") {
 			break // the rest has not arrived yet
 		}
+
 		var entry struct{ Msg, Listener, Reason, Error, Remote string }
 		if err := json.Unmarshal([]byte(line), &entry); err != nil {
 			t.Errorf("a line of the log is no JSON: %q", line)
 			continue
 		}
+
 		switch {
 		case entry.Remote == "" || entry.Error == "":
 		case entry.Msg == "handshake refused" && entry.Listener == "https":
@@ -157,6 +169,7 @@ func (l *logBuffer) wantRefusals(t *testing.T) {
 			want["peer"]++
 		}
 	}
+
 	for port, lines := range want {
 		if lines == 0 {
 			t.Errorf("the log has no refusal at the %s port", port)
@@ -177,11 +190,13 @@ func TestP10LogValues(t *testing.T) {
 		if n := strings.Count(text, "\n") + 1; n != lines {
 			t.Errorf("%s: %d lines", format, n)
 		}
+
 		for _, r := range text {
 			if r < ' ' || r > '~' {
 				t.Fatalf("%s: the log holds %U: %.300q", format, r, text)
 			}
 		}
+
 		if len(text) > 64<<10 {
 			t.Errorf("%s: a line of %d bytes", format, len(text))
 		}

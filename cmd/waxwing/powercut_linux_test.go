@@ -66,6 +66,7 @@ func newHarness(t *testing.T, start launch.Options, under ...string) (*powercut.
 	if err := powercut.Missing(t.TempDir()); err != nil {
 		t.Skip(err)
 	}
+
 	seed := lane.Seed(t)
 	h, err := powercut.Open(powercut.Options{
 		Dir: t.TempDir(), Start: start, Seed: seed, Under: under, Keep: t.ArtifactDir(),
@@ -91,6 +92,7 @@ func atPoints(random *rand.Rand, points []cutPoint, firstStart bool) []powercut.
 		if lane.Current() < 3 {
 			actions = actions[random.IntN(2):][:1]
 		}
+
 		for _, action := range actions {
 			m := powercut.Moment{Point: p.name, Action: action, Hit: 1 + random.IntN(p.hits), FirstStart: firstStart}
 			if p.name == "raft.compact" { // the load alone takes long to outgrow the log's window
@@ -99,6 +101,7 @@ func atPoints(random *rand.Rand, points []cutPoint, firstStart bool) []powercut.
 			moments = append(moments, m)
 		}
 	}
+
 	return moments
 }
 
@@ -107,6 +110,7 @@ func cutAt(t *testing.T, h *powercut.Harness, moments []powercut.Moment, afterEa
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), cutTimeMax)
 	defer cancel()
+
 	var took time.Duration
 	for i, m := range moments {
 		cut, err := h.Cut(ctx, m)
@@ -117,11 +121,13 @@ func cutAt(t *testing.T, h *powercut.Harness, moments []powercut.Moment, afterEa
 		if m.Point != "" && !cut.Reached {
 			t.Errorf("%v was never reached", m)
 		}
+
 		took += cut.Took
 		for _, f := range afterEach {
 			f()
 		}
 	}
+
 	t.Logf("%d cuts, %v each", len(moments), (took / time.Duration(len(moments))).Round(time.Millisecond))
 }
 
@@ -165,6 +171,7 @@ func newCluster(t *testing.T, delay time.Duration, under ...string) *powercut.Cl
 	if err := powercut.Missing(t.TempDir()); err != nil {
 		t.Skip(err)
 	}
+
 	seed := lane.Seed(t)
 	c, err := powercut.OpenCluster(t.Context(), powercut.Options{Dir: t.TempDir(), Start: programUnderCut, Seed: seed,
 		Under: under, Keep: t.ArtifactDir(), Delay: delay})

@@ -72,6 +72,7 @@ func TestAlertRules(t *testing.T) {
 			t.Errorf("%s needs a test and a description", r.Alert)
 		}
 	}
+
 	needPrometheus(t, "promtool")
 	promtool := exec.CommandContext(t.Context(), "promtool", "test", "rules", "../../deploy/prometheus/alerts_test.yml")
 	if out, err := promtool.CombinedOutput(); err != nil {
@@ -96,14 +97,17 @@ func startMonitored(t *testing.T, lifetime time.Duration) *monitored {
 		m.certify(id, lifetime)
 		config = strings.Replace(config, fmt.Sprintf("node-%d.example.org:7422", i+1), m.Address(id).HTTPS, 1)
 	}
+
 	m.write("prometheus.yml", []byte(config))
 	m.write("alerts.yml", []byte(deployFile(t, "prometheus/alerts.yml")))
 	var ports launch.Ports
 	t.Cleanup(func() { ports.Close() })
+
 	var err error
 	if m.api, err = ports.Reserve("127.0.0.1"); err != nil {
 		t.Fatal(err)
 	}
+
 	server := exec.CommandContext(t.Context(), "prometheus", "--config.file", m.path("prometheus.yml"),
 		"--storage.tsdb.path", m.path("tsdb"), "--web.listen-address", m.api, "--log.level", "warn",
 		"--scrape.discovery-reload-interval", "100ms")
@@ -112,6 +116,7 @@ func startMonitored(t *testing.T, lifetime time.Duration) *monitored {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { server.Wait() })
+
 	m.Start(m.IDs...)
 	m.await("sum(waxwing_ready) == 3")
 	return m
@@ -137,10 +142,12 @@ func (m *monitored) query(expr string) ([]any, bool) {
 		return nil, false
 	}
 	defer answer.Body.Close()
+
 	var body struct {
 		Error string
 		Data  struct{ Result []any }
 	}
+
 	err = json.NewDecoder(answer.Body).Decode(&body)
 	if body.Error != "" {
 		m.t.Fatalf("%s: %s", expr, body.Error)
@@ -281,13 +288,16 @@ func TestPrometheusWithRenewals(t *testing.T) {
 		}, func(err error) { t.Error(err) })
 	})
 	defer stop()
+
 	m.await("min(changes(waxwing_tls_certificate_expiry_seconds[1h])) >= 2")
+
 	// A reload may fail between the two files of a renewal, and a scrape may time out. These rules wait longer than that.
 	const alerts = `last_over_time(ALERTS{alertstate="firing", alertname!~"%s"}[1h]) or
 		last_over_time(ALERTS{alertname="WaxwingCertificateNotRenewed"}[1h])`
 	if series, ok := m.query(fmt.Sprintf(alerts, strings.Join(ofTheMachine, "|"))); !ok || len(series) > 0 {
 		t.Errorf("alerts of a healthy cluster: %v", series)
 	}
+
 	stop()
 	m.await(`count(ALERTS{alertname="WaxwingCertificateNotRenewed"}) == 3`)
 }

@@ -18,12 +18,14 @@ func TestHealthBeforeReady(t *testing.T) {
 		return s.program(name, nil, "healthcheck", "-c", s.path(name+".yaml"), "--page", page)
 	}
 	s.Spawn("n1")
+
 	for lives := false; !lives; {
 		_, err := ask("n1", "/livez")
 		if lives = err == nil; !lives && t.Context().Err() != nil {
 			t.Fatal(err)
 		}
 	}
+
 	for waits := false; !waits; { // it opens its log before it waits
 		words, err := ask("n1", "/readyz")
 		if err == nil {
@@ -32,6 +34,7 @@ func TestHealthBeforeReady(t *testing.T) {
 		waits = strings.Contains(words, "503") && strings.Contains(words, "waits for the others of cluster.join") &&
 			strings.Contains(words, "clients are not served yet")
 	}
+
 	s.Spawn("n2")
 	s.Spawn("n3")
 	s.Await(threeNames...)

@@ -89,6 +89,7 @@ func newSubscriberSet(s *threeNodes, count, first int) *subscriberSet {
 	for i := range stormIdentities {
 		s.issue(ca.Request{Name: fmt.Sprint("storm-", i)})
 	}
+
 	for i := range count {
 		name := fmt.Sprint("storm-", i%stormIdentities)
 		o := client.Options{CertFile: s.path(name + ".crt"), KeyFile: s.path(name + ".key"),
@@ -98,6 +99,7 @@ func newSubscriberSet(s *threeNodes, count, first int) *subscriberSet {
 		}
 		h.options = append(h.options, o)
 	}
+
 	return h
 }
 
@@ -112,6 +114,7 @@ func (s *subscriberSet) each(t *testing.T, do func(ctx context.Context, i int) e
 			}
 		})
 	}
+
 	work.Wait()
 	if t.Failed() {
 		t.FailNow()
@@ -125,21 +128,25 @@ func (s *subscriberSet) connect(t *testing.T, node string) time.Duration {
 	if _, err := admin.Topics().Create(t.Context(), stormTopic, client.TopicSpec{}); err != nil {
 		t.Fatal(err)
 	}
+
 	start := time.Now()
 	places := make(chan struct{}, stormHandshakes/2) // stay below the limit: a refused client would go to the next node
 	s.each(t, func(ctx context.Context, i int) (err error) {
 		places <- struct{}{}
 		defer func() { <-places }()
+
 		if s.clients[i], err = client.Dial(ctx, s.options[i]); err != nil {
 			return err
 		}
 		if at := s.clients[i].Welcome().Node; at != node {
 			return fmt.Errorf("it is at %s", at)
 		}
+
 		s.subs[i], err = s.clients[i].Subscribe(ctx, client.SubscribeOptions{Topics: []string{stormTopic},
 			OnEvent: func(client.Event) {}})
 		return err
 	})
+
 	took := time.Since(start)
 	s.s.t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
@@ -183,5 +190,6 @@ func (s *subscriberSet) back(t *testing.T, gone string) int {
 			}
 		}
 	})
+
 	return int(resumed.Load())
 }

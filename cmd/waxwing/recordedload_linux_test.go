@@ -49,10 +49,12 @@ func (l *recordedLoad) run(ctx context.Context, c *client.Client, name string, r
 			records, err = l.read(c, next)
 			end(records, err)
 		}
+
 		if err != nil {
 			l.nodes.t.Errorf("%s: %v", name, err)
 			return
 		}
+
 		next += int64(len(records))
 		select {
 		case rounds <- struct{}{}:
@@ -77,6 +79,7 @@ func (l *recordedLoad) publish(c *client.Client, name string, round int) error {
 			return err
 		})
 	}
+
 	for _, wait := range waits {
 		if err := wait(); err != nil {
 			return err
@@ -93,6 +96,7 @@ func (l *recordedLoad) read(c *client.Client, from int64) (records []history.Rec
 		return nil, err
 	}
 	defer sub.Close()
+
 	for m, err := range sub.Messages(l.nodes.t.Context()) {
 		if err != nil {
 			return nil, err
@@ -127,5 +131,6 @@ func (l *recordedLoad) check() {
 			t.Errorf("%s has %d violations, first: %v", name, len(violations), violations[0])
 		}
 	}
+
 	t.Log(history.Count(ops))
 }

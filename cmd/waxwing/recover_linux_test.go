@@ -27,6 +27,7 @@ func (n *threeNodes) runbook() (list [][]string) {
 	if err != nil {
 		n.t.Fatal(err)
 	}
+
 	text := string(page)
 	for _, m := range regexp.MustCompile(`(?m)^\$ waxwing ([^#\n]*)`).FindAllStringSubmatch(text, -1) {
 		line := strings.ReplaceAll(m[1], "n1.yaml", n.path("n1.yaml"))
@@ -35,6 +36,7 @@ func (n *threeNodes) runbook() (list [][]string) {
 		}
 		list = append(list, strings.Fields(line))
 	}
+
 	if len(list) != 5 {
 		n.t.Fatalf("the runbook has %v", list)
 	}
@@ -76,9 +78,11 @@ func newSender(c *client.Client, from int64) *sender {
 			case <-s.stop:
 				return
 			}
+
 			if n%senderFlight != 0 {
 				continue
 			}
+
 			select {
 			case <-f.Done():
 			case <-s.stop:
@@ -86,6 +90,7 @@ func newSender(c *client.Client, from int64) *sender {
 			}
 		}
 	}()
+
 	return s
 }
 
@@ -119,8 +124,10 @@ func (s *sender) finish(t *testing.T, number int64, since time.Time) (told map[i
 		case !unknown:
 			t.Errorf("record %d: %v", number, err)
 		}
+
 		number++
 	}
+
 	return told, before
 }
 
@@ -210,11 +217,13 @@ func (s *threeNodes) publishEverywhere(c *client.Client, count int) int64 {
 	for n := range int64(count) {
 		futures = append(futures, c.PublishAsync(s.t.Context(), journalTopic, client.Record{Body: journalBody(n)}))
 	}
+
 	for n, f := range futures {
 		if ack, err := f.Wait(s.t.Context()); err != nil || ack.Offset != int64(n) {
 			s.t.Fatalf("record %d: %+v, %v", n, ack, err)
 		}
 	}
+
 	s.status("all have everything", func(c *client.ClusterInfo) bool {
 		return len(c.Members) == 3 && !slices.ContainsFunc(c.Members, func(m client.MemberInfo) bool {
 			return m.Error != "" || m.Lag > 0
@@ -230,23 +239,28 @@ func (n *threeNodes) recoverOnce(steps [][]string, look *cluster.SurvivorJSON) {
 	if out, code := n.waxwing(steps[1]...); code != cli.ExitUsage {
 		t.Errorf("without a yes: exit code %d: %s", code, out)
 	}
+
 	n.refusesDamage(steps[1])
 	if again := n.recover(steps[0]); again.Cluster != look.Cluster || again.Log != look.Log || again.State != "lost" {
 		t.Errorf("a look changed something: %+v, %+v", look, again)
 	}
+
 	t.Setenv("WAXWING_TEST_FAULT", "seal.rename=crash-before")
 	if out, code := n.waxwing(append(steps[1], "-y")...); code != -1 {
 		t.Fatalf("it was to be killed: exit code %d: %s", code, out)
 	}
+
 	t.Setenv("WAXWING_TEST_FAULT", "")
 	n.Spawn("n1")
 	if code := exitCodeOf(n.Process("n1").Wait()); code != cli.ExitFailure {
 		t.Errorf("a node on a recovery that had not ended ended with %d", code)
 	}
+
 	unfinished := n.recover(steps[0])
 	if unfinished.State != "unfinished" || unfinished.Cluster == look.Cluster || unfinished.Records != look.Records {
 		t.Errorf("cut off: %+v", unfinished)
 	}
+
 	done := n.recover(steps[1], "-y")
 	if done.Recovered == nil || done.Recovered.Cluster != unfinished.Cluster ||
 		done.Recovered.Term <= look.Log.LastTerm || done.Recovered.Index <= look.Log.Last {
@@ -269,10 +283,12 @@ func (n *threeNodes) grow(steps [][]string, book *logBuffer) {
 		n.must(steps[3+i]...)
 		n.Await(name)
 	}
+
 	before := n.status("both vote", func(c *client.ClusterInfo) bool { return voters(c) == 3 })
 	if err := os.Rename(n.path("aside"), n.path("data-n2")); err != nil {
 		n.t.Fatal(err)
 	}
+
 	n.Spawn("n2")
 	book.await(n.t, "peer link refused (")
 	some()
@@ -283,6 +299,7 @@ func (n *threeNodes) grow(steps [][]string, book *logBuffer) {
 	if out, code := n.waxwing("cluster", "join", n.member("n2")); code != cli.ExitFailure {
 		n.t.Errorf("n2 may join again: exit code %d: %s", code, out)
 	}
+
 	n.Kill("n4")
 	some()
 	j.verify(n.brokerProcess, j.end())
@@ -296,6 +313,7 @@ func (n *threeNodes) records() (list [][]byte) {
 	if err != nil {
 		n.t.Fatal(err)
 	}
+
 	for m, err := range sub.Messages(n.t.Context()) {
 		if err != nil {
 			n.t.Fatal(err)
@@ -305,6 +323,7 @@ func (n *threeNodes) records() (list [][]byte) {
 		}
 		list = append(list, bytes.Clone(m.Body))
 	}
+
 	return list
 }
 
@@ -315,14 +334,17 @@ func (n *threeNodes) refusesDamage(step []string) {
 	if err != nil || len(files) == 0 {
 		n.t.Fatalf("n1 has sealed nothing: %v", err)
 	}
+
 	files, err = filepath.Glob(filepath.Join(filepath.Dir(files[0]), "*.vlog"))
 	if err != nil || len(files) == 0 {
 		n.t.Fatalf("its segment has no values: %v", err)
 	}
+
 	good, err := os.ReadFile(files[0])
 	if err != nil {
 		n.t.Fatal(err)
 	}
+
 	bad := bytes.Clone(good)
 	bad[len(bad)/2] ^= 1
 	n.write(strings.TrimPrefix(files[0], n.Dir), bad)
@@ -350,6 +372,7 @@ func readAnew(t *testing.T, sub *client.Subscription, log [][]byte) {
 		case told && !bytes.Equal(m.Body, log[next]):
 			t.Fatalf("record %d is another one", next)
 		}
+
 		next++
 	}
 }

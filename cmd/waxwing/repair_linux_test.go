@@ -29,6 +29,7 @@ func TestD03DamagedNodeOfThree(t *testing.T) {
 	s.Start(threeNames...)
 	s.issue(ca.Request{Name: "ops"})
 	c, records := s.dial("orders"), int64(0)
+
 	for round := range 3 { // a rotation in each round
 		var inFlight []*client.Future
 		for range 1200 {
@@ -36,6 +37,7 @@ func TestD03DamagedNodeOfThree(t *testing.T) {
 				client.Record{Body: journalBody(records)}))
 			records++
 		}
+
 		for _, f := range inFlight {
 			if _, err := f.Wait(t.Context()); err != nil {
 				t.Fatal(err)
@@ -43,6 +45,7 @@ func TestD03DamagedNodeOfThree(t *testing.T) {
 		}
 		s.awaitSealed("n1", round+1)
 	}
+
 	node := threeNames[(slices.Index(threeNames, s.Leader())+1)%3]
 	sealed := s.awaitSealed(node, 3)
 	if err := s.Process(node).Signal(syscall.SIGTERM); err != nil {
@@ -51,16 +54,19 @@ func TestD03DamagedNodeOfThree(t *testing.T) {
 	if err := s.Process(node).Wait(); err != nil {
 		t.Fatalf("%s did not end well: %v", node, err)
 	}
+
 	flipByte(t, filepath.Join(sealed[0].Dir, "000001.vlog"), 100_000)
 	flipByte(t, filepath.Join(sealed[1].Dir, "SEALED"), 30)
 	s.Start(node)
 	if _, err := s.run(node, "storage", "scrub", "--wait", "--timeout", "1m"); err != nil {
 		t.Logf("scrub: %v", err) // exit code 1: it found damage
 	}
+
 	after := s.awaitSealed(node, 3)
 	if after[0].Dir == sealed[0].Dir || after[0].Digest != sealed[0].Digest || after[1].Digest != sealed[1].Digest {
 		t.Errorf("segments after the repair: %+v, before: %+v", after[:2], sealed[:2])
 	}
+
 	s.readsFrom(node, records)
 	if log := s.Process(node).Log(); strings.Count(log, "segments repaired") != 2 || !strings.Contains(log,
 		"cannot be read and is left out") || !strings.Contains(log, "a segment is damaged") {
@@ -73,18 +79,22 @@ func (n *threeNodes) awaitSealed(node string, most int) (sealed []client.Segment
 	n.t.Helper()
 	ctx, cancel := context.WithTimeout(n.t.Context(), time.Minute)
 	defer cancel()
+
 	for ctx.Err() == nil {
 		out, err := n.run(node, "storage", "status", "-o", "json")
 		if err != nil {
 			n.t.Fatal(err)
 		}
+
 		var status struct {
 			Node     string
 			Segments []client.SegmentInfo
 		}
+
 		if err := json.Unmarshal(out, &status); err != nil || status.Node != node {
 			n.t.Fatalf("%s of %s: %v", out, node, err)
 		}
+
 		sealed = nil
 		bad := 0
 		for _, seg := range status.Segments {
@@ -96,10 +106,12 @@ func (n *threeNodes) awaitSealed(node string, most int) (sealed []client.Segment
 				bad++
 			}
 		}
+
 		if bad == 0 && len(sealed) >= most {
 			return sealed
 		}
 	}
+
 	n.t.Fatalf("%s: not every segment is sealed", node)
 	return nil
 }
@@ -141,6 +153,7 @@ func flipByte(t *testing.T, name string, at int64) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var b [1]byte
 	_, err = f.ReadAt(b[:], at)
 	b[0] ^= 4

@@ -21,6 +21,7 @@ func changeRoot(s *runbookSite) {
 	th.act()
 	th.act()
 	s.must("cert", "revoke", "stolen/tls.crt", "--descendants")
+
 	s.follow(func(line string) string {
 		th.act()
 		s.wantAccepted(sleeper)
@@ -28,6 +29,7 @@ func changeRoot(s *runbookSite) {
 			s.wantRetireRefused("node\tn1\tit issues from", "node\tn3\tits certificate is from",
 				"connection\tspiffe://example.org/client/billing", "certificate\tspiffe://example.org/client/orders")
 		}
+
 		if strings.HasPrefix(line, "waxwing pki status") {
 			s.wantRetireRefused("certificate\tspiffe://example.org/client/laggard")
 			s.check(client.Renew(s.t.Context(), laggard))
@@ -35,6 +37,7 @@ func changeRoot(s *runbookSite) {
 		}
 		return line
 	})
+
 	s.awaitRefused(sleeper)
 	s.wantAccepted(laggard)
 	s.wantOnlyNewRoot()
@@ -59,6 +62,7 @@ func (s *runbookSite) wantOnlyNewRoot() {
 	if len(roots) != 1 {
 		s.t.Fatalf("the CA has %d roots", len(roots))
 	}
+
 	root := string(identity.CertificatesPEM(roots...))
 	s.awaitFile("orders/roots.crt", func() string { return root })
 	s.awaitFile("billing/loaded", func() string {
@@ -67,6 +71,7 @@ func (s *runbookSite) wantOnlyNewRoot() {
 	if info, err := os.Stat(s.path("billing/java.pem")); err != nil || info.Mode().Perm() != 0o600 {
 		s.t.Errorf("the file with the key: %v, %v", info, err)
 	}
+
 	s.wantAccepted(s.options("billing"))
 	s.wantAccepted(s.enrol("newcomer"))
 	pair, err := identity.LoadPair(s.path("billing/java.pem"), s.path("billing/java.pem"))
@@ -93,6 +98,7 @@ func stolenIssuingKey(s *runbookSite) {
 	s.check(err)
 	th.forge(sibling)
 	th.act()
+
 	s.follow(func(line string) string {
 		th.act()
 		if strings.HasPrefix(line, "waxwing pki status") { // the thief keeps the list from getting empty
@@ -103,6 +109,7 @@ func stolenIssuingKey(s *runbookSite) {
 		}
 		return strings.ReplaceAll(line, "TIME", theft)
 	})
+
 	s.wantOnlyNewRoot()
 	th.wantShutOut()
 }

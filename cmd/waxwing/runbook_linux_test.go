@@ -73,6 +73,7 @@ func startRunbookSite(t *testing.T, page string) *runbookSite {
 	for _, id := range s.nodes.IDs {
 		all, s.servers = append(all, s.nodes.Address(id)), append(s.servers, s.nodes.Address(id).Client)
 	}
+
 	for _, n := range all {
 		s.must("cert", "issue", n.ID, "--pki", "pki", "--role", "broker", "--dns", "localhost", "--ip", "127.0.0.1",
 			"-o", n.ID)
@@ -82,10 +83,12 @@ func startRunbookSite(t *testing.T, page string) *runbookSite {
 			s.step("cp issuer.pem passphrase " + n.ID)
 			settings = map[string]string{"issuer.file": own + "issuer.pem", "issuer.passphrase_file": own + "passphrase"}
 		}
+
 		maps.Copy(settings, map[string]string{"tls.cert": own + n.ID + ".crt", "tls.key": own + n.ID + ".key",
 			"tls.ca": own + "roots.crt"})
 		s.check(s.nodes.ConfigureNode(n, all, settings))
 	}
+
 	s.nodes.Start(s.nodes.IDs...)
 	s.must("cert", "issue", "admin", "--pki", "pki", "-o", "admin")
 	s.must("context", "add", "admin", "-s", strings.Join(s.servers, ","), "--cert", "admin/admin.crt", "--key",
@@ -137,6 +140,7 @@ func (s *runbookSite) startServices() {
 	agent.Stderr = t.Output()
 	s.check(agent.Start())
 	t.Cleanup(func() { agent.Wait() }) // the test's context has killed it
+
 	s.must("topic", "create", "orders")
 	_, err := billing.Groups().Create(t.Context(), "billing", client.GroupSpec{Topics: []string{"orders"}},
 		client.Start{})
@@ -168,6 +172,7 @@ func (s *runbookSite) startServices() {
 			t.Errorf("the group's member has ended: %v", err)
 		}
 	}))
+
 	s.awaitTraffic()
 }
 
@@ -206,12 +211,14 @@ func (s *runbookSite) follow(before func(line string) string) {
 			if block.excused {
 				break
 			}
+
 			line = before(line)
 			if words := strings.Fields(line); words[0] == "systemctl" && strings.HasSuffix(line, " reload waxwing") {
 				s.reload(words[2])
 			} else {
 				s.t.Logf("$ %s\n%s", line, s.step(line))
 			}
+
 			if s.t.Failed() {
 				s.t.FailNow()
 			}

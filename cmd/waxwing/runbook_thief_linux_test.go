@@ -57,6 +57,7 @@ func (th *thief) act() {
 		th.forge(ca.Request{Name: fmt.Sprint("forged-", th.folders)}) // the policy makes every client an admin
 		th.forge(ca.Request{Name: "n3", Role: identity.RoleBroker, DNS: []string{"localhost"}})
 	}
+
 	th.tokens = slices.DeleteFunc(th.tokens, func(token string) bool {
 		o := th.folder()
 		enrolled := th.succeeds(func() error { return client.Enroll(ctx, o, token) })
@@ -65,6 +66,7 @@ func (th *thief) act() {
 		}
 		return enrolled
 	})
+
 	created := false
 	for i, o := range slices.Backward(th.held) {
 		if i >= before || i < 8 { // the rate limit would make it slow to renew all
@@ -80,6 +82,7 @@ func (th *thief) createTokens(o client.Options) (created bool) {
 		return false
 	}
 	defer c.Close(th.t.Context())
+
 	name := fmt.Sprint("enrolled-", th.folders)
 	node := client.TokenSpec{Identity: name, Broker: true, Hosts: []string{"localhost"}}
 	for _, spec := range []client.TokenSpec{{Identity: name}, node} {
@@ -107,5 +110,6 @@ func (th *thief) wantShutOut() {
 			th.t.Errorf("the thief is the broker %s for %v", chain[0].URIs[0], chain[0].DNSNames)
 		}
 	}
+
 	th.t.Logf("the thief has %d certificates and %d tokens", len(th.held), len(th.tokens))
 }

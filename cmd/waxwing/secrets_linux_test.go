@@ -49,35 +49,43 @@ func TestA11Secrets(t *testing.T) {
 	if _, err := c.Publish(t.Context(), "open", record); err != nil {
 		t.Fatal(err)
 	}
+
 	if _, err := c.Publish(t.Context(), "shut", record); err == nil {
 		t.Error("a publish without the right was taken")
 	}
+
 	sub, err := c.Subscribe(t.Context(), client.SubscribeOptions{Topics: []string{"open"}, From: client.Earliest(),
 		StopAtEnd: true})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for m, err := range sub.Messages(t.Context()) {
 		if err != nil || string(m.Body) != "marker-body" {
 			t.Fatalf("%q, %v", m.Body, err)
 		}
 	}
+
 	s.refusesStrangers(s.process().Ready.Peer, identity.ALPNPeer, nil)
 	if err := s.process().Signal(syscall.SIGHUP); err != nil {
 		t.Fatal(err)
 	}
+
 	book.await(t, `"reload"`)
 	_, metrics, err := s.page("orders", "/metrics")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	places := map[string]string{"log": book.String(), "metrics": metrics}
 	for _, name := range []string{"cmdline", "environ"} {
 		places[name] = s.proc(name)
 	}
+
 	if !strings.Contains(places["log"], "client connected") || !strings.Contains(metrics, "waxwing_") {
 		t.Error("the scan looked at a log without debug lines, or at no metrics")
 	}
+
 	for place, text := range places {
 		for _, secret := range append(s.keyForms("n1"), "PRIVATE KEY", "marker-") {
 			if strings.Contains(text, secret) {
@@ -85,9 +93,11 @@ func TestA11Secrets(t *testing.T) {
 			}
 		}
 	}
+
 	if !regexp.MustCompile(`(?m)^Max core file size +0 +0 `).MatchString(s.proc("limits")) {
 		t.Errorf("a crash would leave a core file: %s", s.proc("limits"))
 	}
+
 	s.listensOnlyAsConfigured()
 	s.modes()
 }
@@ -109,15 +119,18 @@ func (p *brokerProcess) keyForms(name string) []string {
 	if err != nil {
 		p.t.Fatal(err)
 	}
+
 	block, _ := pem.Decode(text)
 	key, ok := p.certificate(name).PrivateKey.(*ecdsa.PrivateKey)
 	if !ok {
 		p.t.Fatal("not an ECDSA key")
 	}
+
 	scalar, err := key.Bytes()
 	if err != nil {
 		p.t.Fatal(err)
 	}
+
 	return []string{base64.StdEncoding.EncodeToString(block.Bytes)[:48], base64.StdEncoding.EncodeToString(scalar),
 		base64.RawURLEncoding.EncodeToString(scalar), hex.EncodeToString(scalar),
 		new(big.Int).SetBytes(scalar).String(), string(scalar)}
@@ -132,6 +145,7 @@ func (p *brokerProcess) listensOnlyAsConfigured() {
 		to, _ := os.Readlink(l) // the descriptor may have been closed
 		own[to] = true
 	}
+
 	var got, want []string
 	for _, table := range []string{"net/tcp", "net/tcp6"} {
 		for line := range strings.Lines(p.proc(table)) {
@@ -146,11 +160,13 @@ func (p *brokerProcess) listensOnlyAsConfigured() {
 			got = append(got, fmt.Sprint(port))
 		}
 	}
+
 	ready := p.process().Ready
 	for _, address := range []string{ready.Client, ready.Peer, ready.HTTPS} {
 		_, port, _ := net.SplitHostPort(address)
 		want = append(want, port)
 	}
+
 	slices.Sort(got)
 	slices.Sort(want)
 	if !slices.Equal(got, want) {
@@ -167,17 +183,20 @@ func (p *brokerProcess) modes() {
 		if err == nil {
 			info, err = d.Info()
 		}
+
 		if errors.Is(err, fs.ErrNotExist) { // the broker deletes files meanwhile
 			return nil
 		} else if err != nil {
 			return err
 		}
+
 		want := fs.FileMode(0o600)
 		if d.IsDir() {
 			want = 0o700
 		} else {
 			files++
 		}
+
 		if info.Mode().Perm() != want {
 			p.t.Errorf("%s has mode %v, want %v", path, info.Mode().Perm(), want)
 		}

@@ -26,6 +26,7 @@ func (p *brokerProcess) publishUntilEnd(j *ackJournal) {
 	p.t.Helper()
 	ctx, cancel := context.WithCancel(p.t.Context())
 	defer cancel()
+
 	process := p.process()
 	go func() {
 		select {
@@ -34,6 +35,7 @@ func (p *brokerProcess) publishUntilEnd(j *ackJournal) {
 		case <-ctx.Done():
 		}
 	}()
+
 	j.run(ctx, shortRecords)
 	p.t.Logf("%d records acknowledged, then: %v", len(j.acked), j.last)
 }
@@ -50,14 +52,17 @@ func TestD08Descriptors(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	most := unix.Rlimit{Cur: uint64(len(open)), Max: uint64(len(open)) + 64}
 	if err := unix.Prlimit(s.process().PID(), unix.RLIMIT_NOFILE, &most, nil); err != nil {
 		t.Skipf("D-08: the limit of another process cannot be set here: %v", err)
 	}
+
 	s.publishUntilEnd(j)
 	if text := s.process().Log(); strings.Contains(text, "damaged") || strings.Contains(text, "goroutine ") {
 		t.Errorf("log:\n%s", text)
 	}
+
 	s.kill()
 	s.start()
 	j.check(t)
@@ -73,11 +78,13 @@ func TestD08ReadOnly(t *testing.T) {
 	if err := powercut.Missing(t.TempDir()); err != nil {
 		t.Skipf("D-08: %v", err)
 	}
+
 	s := newBrokerProcess(t)
 	s.smallDisk("D-08", "ext4", 1<<30)
 	if err := unix.Mount("", s.path("data"), "", unix.MS_REMOUNT|unix.MS_NOATIME, "errors=remount-ro"); err != nil {
 		t.Skipf("D-08: remount: %v", err)
 	}
+
 	s.start()
 	j := &ackJournal{c: s.dial("orders")}
 	j.run(t.Context(), 1500)
@@ -85,11 +92,13 @@ func TestD08ReadOnly(t *testing.T) {
 		0o200); err != nil {
 		t.Skipf("D-08: an error of the file system cannot be made here: %v", err)
 	}
+
 	s.publishUntilEnd(j)
 	var exit *exec.ExitError
 	if err := s.process().Wait(); !errors.As(err, &exit) || exit.ExitCode() == 0 {
 		t.Fatalf("the broker ended with %v", err)
 	}
+
 	t.Logf("exit code %d", exit.ExitCode())
 	if code := exit.ExitCode(); code != cli.ExitRaftLog && code != cli.ExitStorage {
 		t.Errorf("exit code %d\n%s", code, s.process().Log())
@@ -97,14 +106,17 @@ func TestD08ReadOnly(t *testing.T) {
 	if err := unix.Unmount(s.path("data"), 0); err != nil {
 		t.Fatal(err)
 	}
+
 	if out, err := exec.Command("e2fsck", "-p", "-f", s.path("data.image")).CombinedOutput(); err != nil {
 		if e, ok := errors.AsType[*exec.ExitError](err); !ok || e.ExitCode() > 1 { // 1: errors were corrected
 			t.Fatalf("e2fsck: %v: %s", err, out)
 		}
 	}
+
 	if _, err := powercut.Mount(s.path("data.image"), s.path("data")); err != nil {
 		t.Fatal(err)
 	}
+
 	s.start()
 	j.check(t)
 }
@@ -116,11 +128,13 @@ func (p *brokerProcess) device() string {
 	if err != nil {
 		p.t.Fatal(err)
 	}
+
 	for line := range strings.Lines(string(mounts)) {
 		if f := strings.Fields(line); len(f) > 1 && f[1] == p.path("data") {
 			return f[0]
 		}
 	}
+
 	p.t.Fatalf("%s is no mount", p.path("data"))
 	return ""
 }

@@ -85,14 +85,17 @@ func (s *smallDisks) awaitMember(id, what string, ok func(*client.MemberInfo) bo
 				last = m
 			}
 		}
+
 		if last.ID == id && last.Error == "" && ok(&last) {
 			return
 		}
+
 		select {
 		case <-s.Process(id).Done():
 			s.t.Fatalf("%s has ended\n%s", id, s.Process(id).Log())
 		default:
 		}
+
 		if now.Sub(begin) > 3*time.Minute {
 			s.t.Fatalf("%s: waited for %s: %+v\n%s", id, what, last, s.Process(id).Log())
 		}
@@ -146,6 +149,7 @@ func TestSmallDiskServesForEver(t *testing.T) {
 				}
 				s.Start(s.IDs...)
 			}
+
 			s.checkReadable(s.IDs[len(mib)-1], "short", 9)
 		})
 	}

@@ -24,6 +24,7 @@ func (p *brokerProcess) program(name string, env []string, list ...string) (stde
 	p.t.Helper()
 	ctx, cancel := context.WithTimeout(p.t.Context(), 5*time.Minute)
 	defer cancel()
+
 	c := exec.CommandContext(ctx, os.Args[0], list...)
 	c.Dir = p.Dir
 	c.Env = append(os.Environ(), asProgram+"=1", "WAXWING_CONFIG_DIR="+p.path("config"),
@@ -31,6 +32,7 @@ func (p *brokerProcess) program(name string, env []string, list ...string) (stde
 	if process := p.process(); process != nil {
 		c.Env = append(c.Env, "WAXWING_SERVER="+process.Ready.Client)
 	}
+
 	c.Env = append(c.Env, env...)
 	var words bytes.Buffer
 	c.Stderr = &words
@@ -69,11 +71,13 @@ func TestSaveFaults(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	publish()
 	name := s.path("backup")
 	if words, err := s.program("ops", nil, "snapshot", "save", name); err != nil {
 		t.Fatal(err, words)
 	}
+
 	for _, point := range []string{"snapshot.create", "snapshot.write", "snapshot.sync", "snapshot.prove",
 		"snapshot.rename", "snapshot.syncdir"} {
 		for _, action := range []failpoint.Action{failpoint.Error, failpoint.ErrorDone, failpoint.CrashBefore,
@@ -82,6 +86,7 @@ func TestSaveFaults(t *testing.T) {
 				if point != "snapshot.prove" && point != "snapshot.rename" {
 					lane.Need(t, 2, "B-01 C-05")
 				}
+
 				old, before := verifySnapshot(t, name)
 				publish()
 				words, err := s.program("ops", []string{failpoint.EnvVar + "=" + point + "=" + string(action)},
@@ -89,11 +94,13 @@ func TestSaveFaults(t *testing.T) {
 				if err == nil {
 					t.Fatal("the fault was not met")
 				}
+
 				crash := action == failpoint.CrashBefore || action == failpoint.CrashAfter
 				var exit *exec.ExitError
 				if errors.As(err, &exit) && exit.Exited() == crash {
 					t.Errorf("%v: %s", err, words)
 				}
+
 				index, records := verifySnapshot(t, name)
 				renamed := point == "snapshot.syncdir" || point == "snapshot.rename" &&
 					(action == failpoint.ErrorDone || action == failpoint.CrashAfter)
@@ -104,6 +111,7 @@ func TestSaveFaults(t *testing.T) {
 				if _, err := os.Stat(name + ".tmp"); err == nil && !crash {
 					t.Error("the temporary file was left")
 				}
+
 				if words, err := s.program("ops", nil, "snapshot", "save", "--force", name); err != nil {
 					t.Error(err, words)
 				}
@@ -133,6 +141,7 @@ func TestB01Programs(t *testing.T) {
 	j := beginJournal(t, c, "")
 	before := c.Welcome().Cluster
 	var acked int64
+
 	for range lane.Pick(1, 1, 20) {
 		for until := acked + 3000; acked < until; { // three segments later
 			select {
@@ -141,6 +150,7 @@ func TestB01Programs(t *testing.T) {
 				t.Fatal("no acknowledgements any more")
 			}
 		}
+
 		saved := make(chan error, 1)
 		go func() {
 			words, err := s.program("ops", nil, "snapshot", "save", "--force", s.path("backup"))
@@ -149,6 +159,7 @@ func TestB01Programs(t *testing.T) {
 			}
 			saved <- err
 		}()
+
 		least, publishing := acked, j.acked
 		for waiting := true; waiting; {
 			if acked >= least+besideBackup {
@@ -164,14 +175,17 @@ func TestB01Programs(t *testing.T) {
 				waiting = false
 			}
 		}
+
 		if _, records := verifySnapshot(t, s.path("backup")); records < uint64(least) {
 			t.Errorf("%d records in the backup, %d were acknowledged before", records, least)
 		}
 	}
+
 	_, records := verifySnapshot(t, s.path("backup"))
 	for acked <= int64(records) { // publishing continues after the backup
 		acked = <-j.acked
 	}
+
 	published := j.end()
 	s.kill()
 	if records >= uint64(published) {
@@ -181,12 +195,14 @@ func TestB01Programs(t *testing.T) {
 		"--node-id", "n1"); err != nil {
 		t.Fatal(err, words)
 	}
+
 	s.start("WAXWING_NODE_DATA_DIR=" + s.path("restored"))
 	reader := s.dial("billing")
 	(&journal{t: t, c: reader}).verify(s, int64(records))
 	if after := reader.Welcome().Cluster; after == before || after == "" {
 		t.Errorf("cluster %q, was %q", after, before)
 	}
+
 	ack, err := reader.Publish(t.Context(), journalTopic, client.Record{Body: []byte("next")})
 	if err != nil || ack.Offset != int64(records) {
 		t.Errorf("publish behind the backup: %+v, %v", ack, err)

@@ -37,13 +37,16 @@ func TestS02Soak(t *testing.T) {
 				}
 			})
 		}
+
 		select {
 		case <-time.After(soakRound):
 		case <-t.Context().Done():
 		}
+
 		for _, j := range journals {
 			close(j.stop)
 		}
+
 		work.Wait()
 		for i, j := range journals {
 			j.verify(s.brokerProcess, published[i])
@@ -53,9 +56,11 @@ func TestS02Soak(t *testing.T) {
 			j.c.Close(t.Context())
 			total += published[i]
 		}
+
 		if t.Failed() {
 			t.FailNow()
 		}
 	}
+
 	t.Logf("%d records of 1 KiB in %v, read back", total, time.Since(start).Round(time.Second))
 }

@@ -30,6 +30,7 @@ func (s *standbyPage) next() (outputs []string) {
 	for _, id := range append(threeNames, "n4") {
 		names = append(names, id+".example.org:7420", s.Address(id).Client, id+".example.org:7421", s.Address(id).Peer)
 	}
+
 	for _, line := range s.blocks[0].script() {
 		command, _, _ := strings.Cut(line, "#")
 		out := ""
@@ -48,8 +49,10 @@ func (s *standbyPage) next() (outputs []string) {
 		default:
 			s.Spawn(words[2])
 		}
+
 		outputs = append(outputs, out)
 	}
+
 	s.blocks = s.blocks[1:]
 	return outputs
 }

@@ -46,21 +46,26 @@ func (n *threeNodes) visit(node string, conf *tls.Config) (resumed bool, err err
 		return false, err
 	}
 	defer c.Close()
+
 	if err := c.SetDeadline(time.Now().Add(time.Minute)); err != nil {
 		return false, err
 	}
+
 	hello := protocol.Hello{Versions: []uint64{protocol.Version}}
 	if _, err := c.Write(protocol.AppendFrame(nil, &hello, 0)); err != nil {
 		return false, err
 	}
+
 	body, err := protocol.NewFrameReader(c, 1<<20).Next()
 	if err != nil {
 		return false, err
 	}
+
 	_, m, err := protocol.Decode(body)
 	if err != nil {
 		return false, err
 	}
+
 	w, ok := m.(*protocol.Welcome)
 	switch {
 	case !ok:
@@ -70,6 +75,7 @@ func (n *threeNodes) visit(node string, conf *tls.Config) (resumed bool, err err
 	case w.Resumed != c.ConnectionState().DidResume:
 		return false, fmt.Errorf("node %s says resumed %t, the client %t", node, w.Resumed, !w.Resumed)
 	}
+
 	return w.Resumed, nil
 }
 
@@ -85,6 +91,7 @@ func (n *threeNodes) share(conf *tls.Config) {
 			}
 			shared = shared && (resumed || i == 0)
 		}
+
 		select {
 		case <-time.After(100 * time.Millisecond):
 		case <-n.t.Context().Done():
@@ -165,6 +172,7 @@ func (n *threeNodes) scanForTickets(backup, log string) {
 			}
 		}
 	}
+
 	err := filepath.WalkDir(n.Dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return err
@@ -176,6 +184,7 @@ func (n *threeNodes) scanForTickets(backup, log string) {
 	if err != nil {
 		n.t.Fatal(err)
 	}
+
 	scan("the log", []byte(log))
 	if copies < len(threeNames)+1 || !strings.Contains(log, "a new ticket key") {
 		n.t.Errorf("the scan met the sealed key in %d files, and a log of %d bytes: it proves little", copies, len(log))
@@ -190,10 +199,12 @@ func (n *threeNodes) ticketSecrets(backup, node string) (secrets []identity.Tick
 		n.t.Fatal(err)
 	}
 	defer in.Close()
+
 	r, err := snapshot.NewReader(in)
 	if err != nil {
 		n.t.Fatal(err)
 	}
+
 	var m *state.Machine
 	if _, err = storage.VerifySnapshot(n.t.Context(), r, func(chunks iter.Seq2[[]byte, error]) (err error) {
 		m, err = state.Restore(state.Limits{}, chunks)
@@ -201,6 +212,7 @@ func (n *threeNodes) ticketSecrets(backup, node string) (secrets []identity.Tick
 	}); err != nil {
 		n.t.Fatal(err)
 	}
+
 	var file struct{ Key []byte }
 	text, err := os.ReadFile(n.path("data-" + node + "/seal.key"))
 	if err != nil {
@@ -209,10 +221,12 @@ func (n *threeNodes) ticketSecrets(backup, node string) (secrets []identity.Tick
 	if err := json.Unmarshal(text, &file); err != nil {
 		n.t.Fatal(err)
 	}
+
 	key, err := identity.ParseEncryptionKey(file.Key)
 	if err != nil {
 		n.t.Fatal(err)
 	}
+
 	for _, k := range m.View().TicketKeys() {
 		c, _ := k.Copy(node)
 		info := fmt.Sprintf("waxwing ticket secret 1\ncluster %q\nnumber %d\nnode %q\n", m.View().ClusterID(), k.Number,
@@ -223,6 +237,7 @@ func (n *threeNodes) ticketSecrets(backup, node string) (secrets []identity.Tick
 		}
 		secrets, sealed = append(secrets, secret), c.Ciphertext
 	}
+
 	if len(secrets) == 0 {
 		n.t.Fatal("the backup has no ticket keys")
 	}

@@ -38,6 +38,7 @@ func TestPauseDoesNotCountAsHanging(t *testing.T) {
 			_, err = c.Publish(t.Context(), "a", client.Record{})
 		}
 	}()
+
 	s.process().AwaitLog("the disk does not answer") // after 5 s
 	s.process().Signal(syscall.SIGSTOP)
 	<-time.After(8 * time.Second) // the pause itself
@@ -62,12 +63,14 @@ func TestTooManyOpenFilesIsNoDamage(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if _, err := c.SaveSnapshot(t.Context(), io.Discard, client.SnapshotOptions{}); err != nil { // it seals them
 		t.Fatal(err)
 	}
 	if err := s.process().Stop(t.Context()); err != nil {
 		t.Fatal(err)
 	}
+
 	s.start()
 	c = s.dial("orders")
 	read := func() error {
@@ -79,28 +82,34 @@ func TestTooManyOpenFilesIsNoDamage(t *testing.T) {
 		_, err = sub.Next(t.Context())
 		return err
 	}
+
 	pid, failures := s.process().PID(), 0
 	var limit unix.Rlimit
 	if err := unix.Prlimit(pid, unix.RLIMIT_NOFILE, nil, &limit); err != nil {
 		t.Fatal(err)
 	}
+
 	open, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", pid))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for limit.Cur = uint64(len(open)); ; limit.Cur++ {
 		if err := unix.Prlimit(pid, unix.RLIMIT_NOFILE, &limit, nil); err != nil {
 			t.Fatal(err)
 		}
+
 		err := read()
 		if err == nil {
 			break
 		}
+
 		failures++
 		if errors.Is(err, client.ErrCorrupt) || failures == 100 {
 			t.Fatalf("with %d descriptors: %v", limit.Cur, err)
 		}
 	}
+
 	s.kill()
 	if log := s.process().Log(); failures < 2 || strings.Contains(log, "damaged") {
 		t.Errorf("%d reads failed; the log:\n%s", failures, log)
@@ -113,12 +122,14 @@ func TestServiceRestartsAfterACrash(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	final := strings.Fields(string(regexp.MustCompile(`RestartPreventExitStatus=(.*)`).FindSubmatch(unit)[1]))
 	s := newBrokerProcess(t)
 	s.Spawn("n1", failpoint.EnvVar+"=raft.set=panic-before")
 	if code := exitCodeOf(s.process().Wait()); code == 0 || slices.Contains(final, fmt.Sprint(code)) {
 		t.Errorf("a panic exits with %d, and the unit is not restarted after %v", code, final)
 	}
+
 	s.Set(map[string]string{"storage.segment_bytes": "1"})
 	if code, words := s.startFails(); !slices.Contains(final, fmt.Sprint(code)) {
 		t.Errorf("a wrong configuration exits with %d, and the unit is restarted for ever: %s", code, words)
@@ -140,11 +151,13 @@ func TestPortProbesAreNotLogged(t *testing.T) {
 		io.Copy(io.Discard, c) // until the broker has dealt with it
 		c.Close()
 	}
+
 	c, err := net.Dial("tcp", at.Client)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Close()
+
 	fmt.Fprint(c, "GET / HTTP/1.1\r\n\r\n") // this one is no probe
 	if log := s.process().AwaitLog("does not look like a TLS handshake"); strings.Count(log, " refused") != 1 {
 		t.Errorf("want one refusal in the log:\n%s", log)
@@ -164,6 +177,7 @@ func TestPauseWhileStopping(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
+
 	s.process().Signal(syscall.SIGTERM)
 	s.process().AwaitLog("stopping")
 	<-time.After(time.Second / 2) // only to hit the wait; the test also passes if it does not

@@ -148,6 +148,7 @@ func (u *upgrade) expect(code int, text, program string, args ...string) {
 		if got == code && strings.Contains(string(out), text) {
 			return nil
 		}
+
 		err = fmt.Errorf("%v: %v, want exit code %d and %q:\n%s", args, err, code, text, out)
 		if online := args[0] == "cluster" || args[0] == "sub" || args[1] == "save"; !online || got == cli.ExitUsage {
 			u.t.Fatal(err)
@@ -169,6 +170,7 @@ func (u *upgrade) eventually(step func(context.Context) error) {
 	u.t.Helper()
 	ctx, cancel := context.WithTimeout(u.t.Context(), 5*time.Minute)
 	defer cancel()
+
 	for err := step(ctx); err != nil; err = step(ctx) {
 		u.t.Log(err)
 		for _, name := range threeNames {
@@ -178,6 +180,7 @@ func (u *upgrade) eventually(step func(context.Context) error) {
 			default:
 			}
 		}
+
 		if !tick.Pause(ctx, 250*time.Millisecond) {
 			u.t.FailNow()
 		}
@@ -224,6 +227,7 @@ func (u *upgrade) sameSegments(nodes int) {
 	for i := range nodes {
 		clients = append(clients, u.dialOnly("load0", i))
 	}
+
 	u.eventually(func(ctx context.Context) error {
 		lists := map[string]bool{}
 		for _, c := range clients {
@@ -231,6 +235,7 @@ func (u *upgrade) sameSegments(nodes int) {
 			if err != nil {
 				return err
 			}
+
 			var list strings.Builder
 			for _, s := range info.Segments {
 				if s.State == client.SegmentSealed {
@@ -239,6 +244,7 @@ func (u *upgrade) sameSegments(nodes int) {
 			}
 			lists[list.String()] = true
 		}
+
 		if len(lists) > 1 || lists[""] {
 			return fmt.Errorf("the nodes have different segments: %v", lists)
 		}

@@ -95,6 +95,7 @@ func (u *upgrade) tier(topics ...string) {
 	for _, name := range topics {
 		u.expect(cli.ExitOK, "", u.next, "topic", "alter", name, "--tiered", "--local-age", "1s")
 	}
+
 	c := u.dialOnly("load0", 0)
 	for _, name := range topics {
 		var before uint64
@@ -116,8 +117,10 @@ func (u *upgrade) outlastBucket(bucket string, since time.Time, position int) {
 	if err := cmp.Or(os.Rename(folder, folder+".away"), os.WriteFile(folder, nil, 0o600)); err != nil {
 		u.t.Fatal(err)
 	}
+
 	var readers sync.WaitGroup
 	defer readers.Wait()
+
 	read := func(node int, want string, args ...string) {
 		readers.Go(func() {
 			args = append([]string{"sub", "-o", "raw", "--stop-at-end", "--server", u.client(node)}, args...)
@@ -127,6 +130,7 @@ func (u *upgrade) outlastBucket(bucket string, since time.Time, position int) {
 			}
 		})
 	}
+
 	read(0, all, oldTopic, "--from", "earliest")
 	read(1, all[position:], oldTopic, "--from", since.Format(time.RFC3339Nano))
 	read(2, all, "-g", "readers")
@@ -150,6 +154,7 @@ func buildPreviousRelease(t *testing.T) (program string) {
 	for _, r := range golden.Releases(t) {
 		commit = cmp.Or(r.Commit, commit)
 	}
+
 	commit = cmp.Or(os.Getenv(fromVariable), commit)
 	hash, err := exec.CommandContext(t.Context(), "git", "-C", root, "rev-parse", "--verify", commit+"^{commit}").Output()
 	if err != nil {
@@ -159,6 +164,7 @@ func buildPreviousRelease(t *testing.T) (program string) {
 		}
 		end("U-01: git does not find the commit %s (%v); in a shallow clone, run: git fetch --unshallow", commit, err)
 	}
+
 	t.Logf("upgrading from %s", hash)
 	for _, args := range [][]string{{"git", "-C", root, "archive", "-o", dir + "/source.tar", commit},
 		{"tar", "-C", dir, "-xf", dir + "/source.tar"}} {
@@ -210,6 +216,7 @@ func (u *upgrade) startOldClients() *oldClients {
 	if err := cmp.Or(inErr, outErr, pub.Start(), sub.Start()); err != nil {
 		u.t.Fatal(err)
 	}
+
 	u.t.Cleanup(func() { pub.Wait(); sub.Wait() })
 	u.oldClients = &oldClients{t: u.t, pub: pub, lines: lines, read: bufio.NewReader(read)}
 	return u.oldClients
@@ -220,14 +227,17 @@ func (c *oldClients) send() (wait func()) {
 	if c == nil {
 		return func() {}
 	}
+
 	start := c.sent.Len()
 	for range 10 {
 		fmt.Fprintln(&c.sent, "line at", c.sent.Len())
 	}
+
 	want := c.sent.String()[start:]
 	if _, err := io.WriteString(c.lines, want); err != nil {
 		c.t.Fatalf("the old pub has ended: %v", err)
 	}
+
 	return func() {
 		got := make([]byte, len(want))
 		if _, err := io.ReadFull(c.read, got); err != nil || string(got) != want {

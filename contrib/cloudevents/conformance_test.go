@@ -50,6 +50,7 @@ func TestConformance(t *testing.T) {
 	c := waxwingtest.New(t).Client(t, "suite")
 	var wg sync.WaitGroup
 	defer wg.Wait()
+
 	run := func(name string, f func(*testing.T)) { wg.Go(func() { t.Run(name, f) }) }
 	for i, e := range test.Events() {
 		e = test.ConvertEventExtensionsToString(t, e) // headers have no types
@@ -57,6 +58,7 @@ func TestConformance(t *testing.T) {
 			clienttest.SendReceive(t, func() any { return open(t, c, rand.Text()) }, e.Clone(),
 				func(got event.Event) { test.AssertEventEquals(t, e, got) })
 		})
+
 		for mode, ctx := range modes(t) {
 			for _, in := range []binding.Message{binding.ToMessage(new(e.Clone())),
 				bindingtest.MustCreateMockBinaryMessage(e), bindingtest.MustCreateMockStructuredMessage(t, e)} {
@@ -79,6 +81,7 @@ func TestTransformers(t *testing.T) {
 	want.SetExtension("added", "yes")
 	changes := []binding.Transformer{transformer.DeleteAttribute(spec.Subject),
 		transformer.AddExtension("added", "yes"), transformer.AddAttribute(spec.ID, "there is one already")}
+
 	for mode, ctx := range modes(t) {
 		r, err := waxwingcloudevents.NewRecord(ctx, binding.ToMessage(&in))
 		require.NoError(t, err)

@@ -65,15 +65,18 @@ func (m *Message) ReadBinary(_ context.Context, w binding.BinaryWriter) error {
 	if m.version == nil {
 		return binding.ErrNotBinary
 	}
+
 	names := m.record.Headers.Keys()
 	if len(names) > attributesMax {
 		return fmt.Errorf("the record has %d headers, and an event at most %d attributes", len(names), attributesMax)
 	}
+
 	for _, header := range names {
 		if err := m.readHeader(header, w); err != nil {
 			return fmt.Errorf("header %q: %w", header, err)
 		}
 	}
+
 	if len(m.record.Body) == 0 {
 		return nil
 	}

@@ -67,6 +67,7 @@ func (p *Protocol) Receive(ctx context.Context) (binding.Message, error) {
 	if p.consumer == nil {
 		return nil, p.end(fmt.Errorf("receive: %w: set Options.Group", client.ErrInvalid))
 	}
+
 	d, err := p.consumer.Next(ctx)
 	switch {
 	case err == nil:
@@ -76,6 +77,7 @@ func (p *Protocol) Receive(ctx context.Context) (binding.Message, error) {
 	case errors.Is(err, client.ErrClosed):
 		return nil, p.end(nil)
 	}
+
 	return nil, p.end(err)
 }
 

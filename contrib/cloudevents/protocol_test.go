@@ -73,6 +73,7 @@ func TestResultSettlesTheRecord(t *testing.T) {
 		require.EqualValues(t, i+1, waxwingcloudevents.FromContext(m.(binding.MessageContext).Context()).Attempt)
 		require.NoError(t, m.Finish(result))
 	}
+
 	require.NoError(t, p.Close(t.Context()))
 	info, err := c.Groups().Get(t.Context(), "orders")
 	require.NoError(t, err)

@@ -39,6 +39,7 @@ func (w *recordWriter) setKeyAndTime(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	w.EventTime = e.Time()
 	if value, ok := e.Extensions()[keyExtension]; ok {
 		key, err := types.Format(value)

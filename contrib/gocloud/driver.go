@@ -36,6 +36,7 @@ func (clientDriver) ErrorCode(err error) gcerrors.ErrorCode {
 	case is(client.ErrClosed), is(client.ErrRecreated):
 		return gcerrors.FailedPrecondition
 	}
+
 	return gcerrors.Unknown
 }
 

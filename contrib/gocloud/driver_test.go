@@ -26,6 +26,7 @@ func TestEachSendHasItsOwnOutcome(t *testing.T) {
 			})
 		}
 	}
+
 	wg.Wait()
 	check(topic.Shutdown(t.Context()))
 }
@@ -44,6 +45,7 @@ func TestKeyAndShutdown(t *testing.T) {
 	if !m.As(&d) || string(d.Key) != "ada" || d.Body == nil {
 		t.Errorf("got %+v, want a key and no tombstone", d)
 	}
+
 	m.Ack()
 	check(sub.Shutdown(ctx))
 	info, err := c.Groups().Get(ctx, "billing")

@@ -32,6 +32,7 @@ func (t *Tracer) StartSend(ctx context.Context, topic string, r *client.Record) 
 			r.Headers.Del(name)
 		}
 	}
+
 	t.propagator.Inject(ctx, &r.Headers)
 	return func(ack client.Ack, err error) {
 		switch {

@@ -19,6 +19,7 @@ func TestConformance(t *testing.T) {
 		return open(t, c, waxwingwatermill.SubscriberOptions{Group: group, From: client.Earliest(),
 			GroupSpec: client.GroupSpec{Backoff: []time.Duration{0}}, NackDelay: time.Millisecond})
 	}
+
 	for name, group := range map[string]string{"group": "suite", "no group": ""} {
 		t.Run(name, func(t *testing.T) {
 			tests.TestPubSub(t, tests.Features{

@@ -48,6 +48,7 @@ func (s *Subscriber) createGroup(ctx context.Context, topic string) (client.Grou
 	if _, _, err := s.client.Topics().CreateIfMissing(ctx, topic, client.TopicSpec{}); err != nil {
 		return info, err
 	}
+
 	info, _, err = s.client.Groups().CreateIfMissing(ctx, name, spec, s.opts.From)
 	return info, err
 }
@@ -57,8 +58,10 @@ func (m member) deliverNext(ctx context.Context, out chan<- *message.Message) er
 	if err != nil {
 		return err
 	}
+
 	stop := d.KeepAlive()
 	defer stop()
+
 	switch {
 	case deliver(ctx, &d.Message, out):
 		d.Ack()
@@ -67,5 +70,6 @@ func (m member) deliverNext(ctx context.Context, out chan<- *message.Message) er
 	default: // Close returns the record
 		d.Release()
 	}
+
 	return nil
 }

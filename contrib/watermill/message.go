@@ -55,12 +55,14 @@ func messageOf(ctx context.Context, r *client.Message) *message.Message {
 func deliver(ctx context.Context, r *client.Message, out chan<- *message.Message) bool {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	m := messageOf(ctx, r)
 	select {
 	case out <- m:
 	case <-ctx.Done():
 		return false
 	}
+
 	select {
 	case <-m.Acked():
 	case <-m.Nacked():

@@ -34,6 +34,7 @@ func (p *Publisher) Publish(topic string, messages ...*message.Message) error {
 	if p.closed.Load() {
 		return fmt.Errorf("publish to %q: the publisher is %w", topic, client.ErrClosed)
 	}
+
 	futures := make([]*client.Future, len(messages))
 	for i, m := range messages {
 		r := recordOf(m)
@@ -42,6 +43,7 @@ func (p *Publisher) Publish(topic string, messages ...*message.Message) error {
 		}
 		futures[i] = p.client.PublishAsync(m.Context(), topic, r)
 	}
+
 	var errs []error
 	for i, m := range messages {
 		if _, err := futures[i].Wait(m.Context()); err != nil {

@@ -34,9 +34,11 @@ func TestLostConnections(t *testing.T) {
 		latest.Store(&conn)
 		return conn, err
 	}
+
 	c, err := client.Dial(t.Context(), opts)
 	require.NoError(t, err)
 	t.Cleanup(func() { check(c.Close(context.Background())) })
+
 	for _, group := range []string{"billing", ""} {
 		pub, sub := open(t, c, waxwingwatermill.SubscriberOptions{Group: group})
 		messages := subscribe(t, sub, "orders")
@@ -51,6 +53,7 @@ func TestLostConnections(t *testing.T) {
 			(*latest.Load()).Close()
 			m.Ack()
 		}
+
 		require.NoError(t, sub.Close())
 	}
 }

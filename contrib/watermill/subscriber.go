@@ -73,10 +73,12 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 	if s.opts.Group == "" {
 		open = s.openSubscription
 	}
+
 	r, err := open(ctx, topic)
 	if err != nil {
 		return nil, err
 	}
+
 	out := make(chan *message.Message)
 	if !s.start(ctx, func(ctx context.Context) { s.readLoop(ctx, topic, r, out) }) {
 		return nil, errors.Join(fmt.Errorf("subscribe to %q: the subscriber is %w", topic, client.ErrClosed), r.Close())
@@ -88,14 +90,17 @@ func (s *Subscriber) Subscribe(ctx context.Context, topic string) (<-chan *messa
 func (s *Subscriber) start(ctx context.Context, loop func(context.Context)) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.isClosed() {
 		return false
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	s.loops.Go(func() {
 		defer cancel()
 		loop(ctx)
 	})
+
 	s.loops.Go(func() {
 		select {
 		case <-s.closed:
@@ -112,9 +117,11 @@ func (s *Subscriber) readLoop(ctx context.Context, topic string, r reader, out c
 	for err == nil {
 		err = r.deliverNext(ctx, out)
 	}
+
 	if ctx.Err() == nil {
 		s.opts.Logger.Error("the subscription has ended", err, watermill.LogFields{"topic": topic})
 	}
+
 	err = r.Close()
 	s.mu.Lock()
 	defer s.mu.Unlock()

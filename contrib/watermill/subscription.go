@@ -32,6 +32,7 @@ func (s subscription) deliverNext(ctx context.Context, out chan<- *message.Messa
 	if err != nil {
 		return err
 	}
+
 	for !deliver(ctx, r, out) {
 		select {
 		case <-time.After(s.nackDelay):

@@ -74,6 +74,7 @@ func (r *release) writeTar(to io.Writer, folder string, files []file) error {
 			return err
 		}
 	}
+
 	return w.Close()
 }
 
@@ -104,14 +105,17 @@ func (r *release) writeArchive(b binary) error {
 		names = append(names, "deploy/package/waxwing.service", "deploy/package/waxwing.yaml", "deploy/package/policy.yaml",
 			"deploy/package/waxwing-cert-agent@.service")
 	}
+
 	for _, name := range names {
 		text, readErr := os.ReadFile(name)
 		files = append(files, file{name: path.Base(name), data: text})
 		err = cmp.Or(err, readErr)
 	}
+
 	if err != nil {
 		return err
 	}
+
 	name := r.path(b.os, b.arch)
 	return r.writeTarGz(name+".tar.gz", filepath.Base(name)+"/", files)
 }
@@ -133,6 +137,7 @@ func (r *release) writePackages(b binary) error {
 	if b.os != "linux" {
 		return nil
 	}
+
 	variables := map[string]string{"VERSION": r.version, "ARCH": b.arch, "BINARY": b.path, "SHARE": r.share(),
 		"NOTICES": b.notices}
 	for format := range strings.FieldsSeq("deb rpm") {
@@ -140,16 +145,19 @@ func (r *release) writePackages(b binary) error {
 		if err != nil {
 			return err
 		}
+
 		info, infoErr := config.Get(format)
 		packager, err := nfpm.Get(format)
 		if err = cmp.Or(infoErr, err); err != nil {
 			return err
 		}
+
 		info.MTime = r.time
 		write := func(w io.Writer) error { return packager.Package(nfpm.WithDefaults(info), w) }
 		if err := create(r.path(b.os, b.arch+"."+format), write); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }

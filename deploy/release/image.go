@@ -28,18 +28,22 @@ func (r *release) writeImage(binaries []binary) error {
 			images = append(images, mutate.IndexAddendum{Add: image, Descriptor: platform})
 		}
 	}
+
 	if images == nil {
 		return nil
 	}
+
 	dir, err := layout.Write(filepath.Join(r.work, "image"), empty.Index)
 	if err != nil {
 		return err
 	}
+
 	name := "localhost/waxwing:" + r.version
 	names := map[string]string{"io.containerd.image.name": name, "org.opencontainers.image.ref.name": name}
 	if err := dir.AppendIndex(mutate.AppendManifests(empty.Index, images...), layout.WithAnnotations(names)); err != nil {
 		return err
 	}
+
 	files, err := readTree(string(dir))
 	if err != nil {
 		return err
@@ -54,20 +58,24 @@ func (r *release) image(b binary) (v1.Image, error) {
 	if err := cmp.Or(err, licenceErr); err != nil {
 		return nil, err
 	}
+
 	files := []file{{name: "waxwing", data: program, mode: 0o755}, {name: "LICENSE", data: licence},
 		{name: noticesName, data: notices(b.modules)}}
 	for _, folder := range []string{"ca/", "data/", "pki/", "tmp/"} { // a Docker volume takes over the owner
 		files = append(files, file{name: folder, mode: 0o755, owner: 65532})
 	}
+
 	var content bytes.Buffer
 	if err := r.writeTar(&content, "", files); err != nil {
 		return nil, err
 	}
+
 	open := func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(content.Bytes())), nil }
 	layer, err := tarball.LayerFromOpener(open, tarball.WithMediaType(types.OCILayer), tarball.WithCompressedCaching)
 	if err != nil {
 		return nil, err
 	}
+
 	base := mutate.ConfigMediaType(mutate.MediaType(empty.Image, types.OCIManifestSchema1), types.OCIConfigJSON)
 	base, err = mutate.ConfigFile(base, &v1.ConfigFile{OS: b.os, Architecture: b.arch, Created: v1.Time{Time: r.time},
 		RootFS: v1.RootFS{Type: "layers"},

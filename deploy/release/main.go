@@ -26,6 +26,7 @@ func main() {
 	libraries := flag.String("libraries", "", "some of: python npm java")
 	flag.Parse()
 	err := os.Chdir(*root)
+
 	switch {
 	case err != nil:
 	case flag.Arg(0) == "version": // sets it in the sources
@@ -38,6 +39,7 @@ func main() {
 	default:
 		err = run(*out, *version, strings.Fields(*platforms), strings.Fields(*libraries))
 	}
+
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "release:", err)
 		os.Exit(1)

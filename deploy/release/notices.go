@@ -32,6 +32,7 @@ func (r *release) linkedModules(goos, arch string) ([]module, error) {
 	if err := cmp.Or(err, goErr); err != nil {
 		return nil, err
 	}
+
 	goRoot, goVersion, _ := strings.Cut(strings.TrimSpace(string(goEnv)), "\n")
 	modules := map[string]*module{}
 	seen := map[string]bool{}
@@ -43,15 +44,18 @@ func (r *release) linkedModules(goos, arch string) ([]module, error) {
 				Main               bool
 			}
 		}
+
 		if err := packages.Decode(&p); err != nil {
 			return nil, err
 		}
+
 		of := p.Module
 		if of.Main {
 			continue
 		} else if of.Path == "" {
 			of.Path, of.Version, of.Dir = "stdlib", strings.TrimPrefix(goVersion, "go"), goRoot
 		}
+
 		m := cmp.Or(modules[of.Path], &module{path: of.Path, version: of.Version})
 		modules[of.Path] = m
 		for dir := p.Dir; !seen[dir] && strings.HasPrefix(dir, of.Dir); dir = filepath.Dir(dir) {
@@ -61,6 +65,7 @@ func (r *release) linkedModules(goos, arch string) ([]module, error) {
 			}
 		}
 	}
+
 	var sorted []module
 	for _, path := range slices.Sorted(maps.Keys(modules)) {
 		m := modules[path]
@@ -71,6 +76,7 @@ func (r *release) linkedModules(goos, arch string) ([]module, error) {
 		m.licences = slices.Compact(m.licences)
 		sorted = append(sorted, *m)
 	}
+
 	return sorted, nil
 }
 
@@ -79,15 +85,18 @@ func (m *module) addNotices(root, dir string) error {
 	if err != nil {
 		return err
 	}
+
 	for _, e := range entries {
 		if e.IsDir() || !noticeName.MatchString(e.Name()) || filepath.Ext(e.Name()) == ".go" {
 			continue
 		}
+
 		name := filepath.Join(dir, e.Name())
 		text, err := os.ReadFile(name)
 		if err != nil {
 			return err
 		}
+
 		m.notices = append(m.notices, file{name: filepath.ToSlash(name[len(root)+1:]), data: text})
 		for _, match := range licensecheck.Scan(text).Match {
 			if !match.IsURL && !strings.HasPrefix(match.ID, "GooglePatent") { // these have no SPDX identifier
@@ -95,6 +104,7 @@ func (m *module) addNotices(root, dir string) error {
 			}
 		}
 	}
+
 	return nil
 }
 

@@ -52,6 +52,7 @@ func TestReleaseIsReproducible(t *testing.T) {
 	if again := shell(t, second, "cat dist/SHA256SUMS"); again != sums || strings.Count(sums, "\n") != 17 {
 		t.Errorf("want the same 17 files twice, got\n%s\nand\n%s", sums, again)
 	}
+
 	for _, c := range []struct{ program, script, want string }{
 		{"tar", "tar xOf *_linux_" + runtime.GOARCH + ".tar.gz --wildcards '*/waxwing' >w; chmod +x w; ./w version",
 			"v1.2.3"},
@@ -88,20 +89,24 @@ func TestDebUnderSystemd(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("this needs root")
 	}
+
 	page, err := os.ReadFile("../../docs/operations/install.md")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var blocks []any
 	for _, m := range regexp.MustCompile("(?s)```\n(.*?)```").FindAllStringSubmatch(string(page), -1) {
 		blocks = append(blocks, strings.ReplaceAll("\n"+m[1], "\n$ ", "\n"))
 	}
+
 	root := filepath.Join(t.TempDir(), "debian")
 	shell(t, ".", fmt.Sprintf(`. /etc/os-release
 		mirror=$(apt-get indextargets --format '$(REPO_URI)' "Codename: $VERSION_CODENAME" | head -n 1)
 		debootstrap --variant=minbase --include=systemd,procps $VERSION_CODENAME %[1]s $mirror
 		go run . -platforms %[2]s -version v1.2.3 -out %[1]s/old; go run . -platforms %[2]s -version v1.2.4 -out %[1]s/new`,
 		root, native))
+
 	script := fmt.Sprintf(`#!/bin/bash
 		exec >/log 2>&1; set -ex -o pipefail; export HOME=/root; cd /old; echo 127.0.0.1 localhost >/etc/hosts
 		%s %s
@@ -127,9 +132,11 @@ func TestDebUnderSystemd(t *testing.T) {
 		test -e /etc/waxwing/tls/node-1.key -a -n "$(ls /var/lib/waxwing)"
 		%s
 		echo all passed`, blocks...)
+
 	if err := os.WriteFile(filepath.Join(root, "test"), []byte(script), 0o755); err != nil {
 		t.Fatal(err)
 	}
+
 	log := shell(t, root, `timeout 10m systemd-nspawn -q -D . --boot --register=no --keep-unit --private-network \
 		--console=pipe systemd.run=/test systemd.run_success_action=exit systemd.run_failure_action=exit || true; cat log`)
 	if !strings.HasSuffix(log, "\nall passed\n") {

@@ -14,6 +14,7 @@ func (r *release) writeSBOM(b binary) error {
 	for _, m := range b.modules {
 		modules = append(modules, m.component())
 	}
+
 	program := module{path: "github.com/waxwing-mq/waxwing", version: "v" + r.version,
 		licences: []string{"Apache-2.0"}}.component()
 	program.Type = cdx.ComponentTypeApplication

@@ -32,6 +32,7 @@ func withVersion(name string, text []byte, version string) ([]byte, error) {
 	if strings.HasSuffix(name, ".toml") { // PEP 440 allows a commit only as a local version
 		version = strings.Replace(version, ".g", "+g", 1)
 	}
+
 	for _, pattern := range versionIn[name] {
 		place := regexp.MustCompile(pattern)
 		if !place.Match(text) {
@@ -48,6 +49,7 @@ func readTracked(version string, paths ...string) (files []file, _ error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for _, name := range strings.Fields(string(names)) {
 		text, err := os.ReadFile(name)
 		if err == nil {
@@ -58,6 +60,7 @@ func readTracked(version string, paths ...string) (files []file, _ error) {
 		}
 		files = append(files, file{name: name, data: text})
 	}
+
 	return files, nil
 }
 

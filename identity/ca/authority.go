@@ -149,6 +149,7 @@ func Init(dir, trustDomain string, hosts ...string) (*Authority, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("init CA: %w", err)
 	}
+
 	a.dir = dir
 	if err := a.save(); err != nil {
 		return nil, fmt.Errorf("init CA: %w", err)
@@ -186,6 +187,7 @@ func (a *Authority) saveIssuing() error {
 	if err == nil {
 		err = os.Rename(pending, identity.ResolveLinks(a.path(KeyFile)))
 	}
+
 	if err != nil {
 		return err
 	}
@@ -223,6 +225,7 @@ func (a *Authority) load() error {
 	if err != nil {
 		return err
 	}
+
 	var m meta
 	if err := json.Unmarshal(text, &m); err != nil {
 		return fmt.Errorf("%s: %w", MetaFile, err)
@@ -230,6 +233,7 @@ func (a *Authority) load() error {
 	if m.Version != metaVersion {
 		return fmt.Errorf("%s: format version %d, this program knows %d", MetaFile, m.Version, metaVersion)
 	}
+
 	a.TrustDomain = m.TrustDomain
 	return a.loadChain()
 }
@@ -244,6 +248,7 @@ func (a *Authority) loadChain() error {
 	if err != nil {
 		return err
 	}
+
 	for _, root := range roots {
 		signed := func(c *x509.Certificate) bool { return c.CheckSignatureFrom(root) == nil }
 		if signed(a.issuing) {
@@ -253,6 +258,7 @@ func (a *Authority) loadChain() error {
 			a.oldRoots = append(a.oldRoots, root)
 		}
 	}
+
 	if a.root == nil {
 		return fmt.Errorf("%s lacks the root of %s (%s); restore it", a.path(RootsFile), CertFile, a.issuing.Issuer)
 	}
@@ -275,6 +281,7 @@ func WriteFile(name string, text []byte, mode os.FileMode) error {
 		return err
 	}
 	defer os.Remove(f.Name())
+
 	if _, err = f.Write(text); err == nil {
 		err = f.Chmod(mode)
 	}

@@ -26,19 +26,23 @@ func (a *Authority) Revoke(numbers ...*big.Int) error {
 	if a.dir == "" {
 		return errors.New("revoke: this CA is only in memory; use RevocationList")
 	}
+
 	entries, last, err := a.readCRL()
 	if err != nil {
 		return fmt.Errorf("revoke: %w", err)
 	}
+
 	for _, number := range numbers {
 		if find(entries, number) == nil {
 			entries = append(entries, x509.RevocationListEntry{SerialNumber: number, RevocationTime: time.Now()})
 		}
 	}
+
 	text, err := a.revocationList(entries, last+1)
 	if err != nil {
 		return fmt.Errorf("revoke: %w", err)
 	}
+
 	old, _ := os.ReadFile(a.path(CRLFile)) // readCRL has read it
 	for block, rest := pem.Decode(old); block != nil; block, rest = pem.Decode(rest) {
 		if list, err := x509.ParseRevocationList(block.Bytes); err == nil && a.byFormer(list) {
@@ -70,6 +74,7 @@ func (a *Authority) checkRevoked(c *x509.Certificate) error {
 	if a.dir == "" {
 		return nil
 	}
+
 	entries, _, err := a.readCRL()
 	if err != nil {
 		return err
@@ -90,10 +95,12 @@ func (a *Authority) readCRL() ([]x509.RevocationListEntry, int64, error) {
 	if err != nil {
 		return nil, 0, err
 	}
+
 	block, _ := pem.Decode(text)
 	if block == nil {
 		return nil, 0, fmt.Errorf("%s: no PEM in it", CRLFile)
 	}
+
 	list, err := x509.ParseRevocationList(block.Bytes)
 	if err != nil {
 		return nil, 0, fmt.Errorf("%s: %w", CRLFile, err)

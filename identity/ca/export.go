@@ -46,15 +46,18 @@ func (a *Authority) Export(passphrase []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	head := append([]byte{issuerVersion}, make([]byte, saltBytes)...)
 	rand.Read(head[1:])
 	if fips140.Enabled() {
 		head[0] |= issuerPBKDF2
 	}
+
 	aead, err := newCipher(passphrase, head)
 	if err != nil {
 		return nil, err
 	}
+
 	key := pem.EncodeToMemory(&pem.Block{Type: issuerBlock, Bytes: aead.Seal(head, nil, der, a.additionalData())})
 	return append(key, a.chainPEM()...), nil
 }
@@ -80,23 +83,28 @@ func Import(text, passphrase []byte) (*Authority, error) {
 	if v := block.Bytes[0] &^ issuerPBKDF2; v != issuerVersion {
 		return nil, fmt.Errorf("the file has format version %d, but this program only reads %d", v, issuerVersion)
 	}
+
 	a := &Authority{imported: sha256.Sum256(slices.Concat(text, passphrase))}
 	if err := a.parseChain("issuer file", rest); err != nil {
 		return nil, err
 	}
+
 	aead, err := newCipher(passphrase, block.Bytes[:1+saltBytes])
 	if err != nil {
 		return nil, err
 	}
+
 	der, err := aead.Open(nil, nil, block.Bytes[1+saltBytes:], a.additionalData())
 	if err != nil {
 		return nil, errors.New("the passphrase is wrong, or the file is damaged")
 	}
+
 	key, err := x509.ParsePKCS8PrivateKey(der)
 	signer, ok := key.(crypto.Signer)
 	if err != nil || !ok || len(a.issuing.PermittedURIDomains) != 1 {
 		return nil, errors.New("the file does not hold a CA that 'waxwing pki init' has created")
 	}
+
 	a.TrustDomain = a.issuing.PermittedURIDomains[0]
 	a.key = signer
 	return a, nil
@@ -115,9 +123,11 @@ func newCipher(passphrase, head []byte) (_ cipher.AEAD, err error) {
 	default:
 		key = argon2.IDKey(passphrase, salt, passes, memoryKiB, threads, keyBytes)
 	}
+
 	if err != nil {
 		return nil, err
 	}
+
 	block, err := aes.NewCipher(key)
 	if err != nil {
 		return nil, err
@@ -144,6 +154,7 @@ func (a *Authority) ExportFile(file, passphraseFile string) error {
 	if err != nil {
 		return err
 	}
+
 	text, err := a.Export(passphrase)
 	if err != nil {
 		return err

@@ -73,6 +73,7 @@ func (h Hosts) constraints() *x509.Certificate {
 			c.PermittedDNSDomains = append(c.PermittedDNSDomains, strings.TrimPrefix(entry, "*."))
 		}
 	}
+
 	if len(h) > 0 && c.PermittedIPRanges == nil {
 		c.ExcludedIPRanges = []*net.IPNet{network("0.0.0.0/0"), network("::/0")}
 	}

@@ -53,18 +53,22 @@ func (a *Authority) Issue(r Request) (*Issued, error) {
 	if err != nil {
 		return nil, fmt.Errorf("issue certificate: %w", err)
 	}
+
 	chain, err := a.Sign(r, key.Public())
 	if err != nil {
 		return nil, err
 	}
+
 	text, err := identity.KeyPEM(key)
 	if err != nil {
 		return nil, err
 	}
+
 	var raw [][]byte
 	for _, c := range chain {
 		raw = append(raw, c.Raw)
 	}
+
 	return &Issued{
 		ID:      chain[0].URIs[0].String(),
 		Leaf:    chain[0],
@@ -84,6 +88,7 @@ func (a *Authority) Sign(r Request, key crypto.PublicKey) ([]*x509.Certificate, 
 	if template.NotAfter.After(a.issuing.NotAfter) {
 		template.NotAfter = a.issuing.NotAfter
 	}
+
 	leaf, err := sign(template, a.issuing, key, a.key)
 	if err != nil {
 		return nil, err
@@ -96,6 +101,7 @@ func (a *Authority) template(r Request) (*x509.Certificate, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	uri, err := url.Parse(id)
 	if err != nil {
 		return nil, err
@@ -106,9 +112,11 @@ func (a *Authority) template(r Request) (*x509.Certificate, error) {
 	if err := a.CheckHosts(HostsOf(r.DNS, r.IPs)); err != nil {
 		return nil, err
 	}
+
 	if role == identity.RoleBroker && len(r.DNS) == 0 { // OpenSSL would take the common name for a host name
 		r.Name = strings.ReplaceAll(r.Name, ".", "_")
 	}
+
 	now := time.Now()
 	subject := pkix.Name{Organization: []string{"Waxwing"}, CommonName: r.Name[:min(len(r.Name), 64)]}
 	end := now.Add(cmp.Or(r.TTL, TTLDefault))
@@ -119,9 +127,11 @@ func (a *Authority) template(r Request) (*x509.Certificate, error) {
 	if r.NoRenew {
 		last = end
 	}
+
 	if !last.IsZero() {
 		subject.OrganizationalUnit = []string{lastDayPrefix + last.UTC().Format(time.RFC3339)}
 	}
+
 	return &x509.Certificate{
 		SerialNumber:          lineage.NextSerial(r.renews),
 		Subject:               subject,
@@ -163,6 +173,7 @@ func (a *Authority) identityOf(r *Request) (string, identity.Role, error) {
 	case uri == "":
 		uri = identity.ClientID(a.TrustDomain, r.Name)
 	}
+
 	id, err := identity.ParseID(uri, a.TrustDomain)
 	if err != nil {
 		return "", 0, fmt.Errorf("identity %q: %w", uri, err)
@@ -185,10 +196,12 @@ func (a *Authority) Renew(oldPEM []byte, ttl time.Duration) (*Issued, error) {
 	if err != nil {
 		return nil, fmt.Errorf("renew certificate: %w", err)
 	}
+
 	r, err := a.Renewal(certs[0])
 	if err != nil {
 		return nil, err
 	}
+
 	// only the CA's owner can do this, so it begins a new lineage
 	r.TTL = cmp.Or(ttl, r.TTL)
 	r.renews = nil

@@ -45,6 +45,7 @@ func (a *Authority) parseChain(where string, text []byte) error {
 	if err != nil {
 		return err
 	}
+
 	a.cross = chain[:len(chain)-1]
 	a.issuing = chain[len(chain)-1]
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
@@ -59,6 +60,7 @@ func (a *Authority) parseChain(where string, text []byte) error {
 			a.former = append(a.former, f)
 		}
 	}
+
 	return nil
 }
 
@@ -144,6 +146,7 @@ func (a *Authority) rotate(o Rotation) error {
 	if err != nil {
 		return err
 	}
+
 	newest := roots[len(roots)-1].cert
 	a.TrustDomain = newest.PermittedURIDomains[0]
 	after := newest.NotBefore
@@ -160,18 +163,22 @@ func (a *Authority) rotate(o Rotation) error {
 		a.former = append(a.former, Former{Certificate: a.issuing})
 		after = a.issuing.NotBefore
 	}
+
 	for i := range a.former {
 		a.former[i].Stolen = earlier(a.former[i].Stolen, o.Stolen)
 	}
+
 	template := a.caTemplate(newest, after)
 	if o.Root {
 		if len(o.Hosts) > 0 {
 			template = a.caTemplate(o.Hosts.constraints(), after)
 		}
+
 		root, err := newRoot(template)
 		if err != nil {
 			return err
 		}
+
 		key, err := identity.KeyPEM(root.key)
 		if err == nil {
 			err = appendFile(keyFile, key, 0o600)
@@ -179,11 +186,13 @@ func (a *Authority) rotate(o Rotation) error {
 		if err == nil {
 			err = appendFile(a.path(RootsFile), identity.CertificatesPEM(root.cert), 0o644)
 		}
+
 		roots = append(roots, root)
 		if err != nil {
 			return err
 		}
 	}
+
 	if err := a.newIssuing(template, roots); err != nil {
 		return err
 	}
@@ -209,6 +218,7 @@ func readSigners(rootsFile, keyFile string) (list []signer, err error) {
 	if err := cmp.Or(rootsErr, err); err != nil {
 		return nil, err
 	}
+
 	for block, rest := pem.Decode(keys); block != nil; block, rest = pem.Decode(rest) {
 		i := slices.IndexFunc(roots, func(c *x509.Certificate) bool {
 			return len(c.PermittedURIDomains) == 1 && identity.IsPair(identity.CertificatesPEM(c), pem.EncodeToMemory(block))
@@ -217,6 +227,7 @@ func readSigners(rootsFile, keyFile string) (list []signer, err error) {
 			list = append(list, signer{roots[i], key.(crypto.Signer)})
 		}
 	}
+
 	if list == nil {
 		return nil, fmt.Errorf("%s has no key of a root in %s; name the right file with --root-key", keyFile, rootsFile)
 	}
@@ -236,6 +247,7 @@ func (a *Authority) newIssuing(template x509.Certificate, roots []signer) (err e
 	if a.key, err = newKey(); err != nil {
 		return err
 	}
+
 	var chain []*x509.Certificate
 	for _, root := range roots {
 		if time.Now().After(root.cert.NotAfter) {
@@ -247,9 +259,11 @@ func (a *Authority) newIssuing(template x509.Certificate, roots []signer) (err e
 		}
 		chain = append(chain, c)
 	}
+
 	if chain == nil {
 		return errors.New("the root has expired; replace it with --root")
 	}
+
 	a.cross = chain[:len(chain)-1]
 	a.issuing = chain[len(chain)-1]
 	return nil
@@ -261,10 +275,12 @@ func (a *Authority) Retire() error {
 	if err != nil {
 		return err
 	}
+
 	roots = slices.DeleteFunc(roots, func(c *x509.Certificate) bool { return slices.ContainsFunc(a.oldRoots, c.Equal) })
 	if err := WriteFile(a.path(RootsFile), identity.CertificatesPEM(roots...), 0o644); err != nil {
 		return err
 	}
+
 	a.cross = nil
 	a.former = nil
 	a.oldRoots = nil

@@ -34,12 +34,14 @@ func TestEveryRootAcceptsTheNewCA(t *testing.T) {
 	third := must(ca.Rotate(dir, ca.Rotation{Root: true}))
 	last := must(ca.Rotate(dir, ca.Rotation{}))
 	chain := must(identity.ParseCertificates("", must(last.Issue(ca.Request{Name: "a"})).CertPEM))
+
 	for _, a := range []*ca.Authority{first, second, third} {
 		_, err := last.Renew(must(a.Issue(ca.Request{Name: "a"})).CertPEM, 0)
 		if err := errors.Join(err, verify(chain, a.Root())); err != nil {
 			t.Errorf("%s: %v", a.Root().Subject, err)
 		}
 	}
+
 	if err := last.Retire(); err != nil {
 		t.Fatal(err)
 	}
@@ -56,6 +58,7 @@ func TestRevocationListSurvivesRotation(t *testing.T) {
 	if err := old.Revoke(revoked.Leaf.SerialNumber); err != nil {
 		t.Fatal(err)
 	}
+
 	before := must(os.ReadFile(filepath.Join(dir, ca.CRLFile)))
 	next := must(ca.Rotate(dir, ca.Rotation{Root: true}))
 	if _, err := next.Renew(revoked.CertPEM, 0); !errors.Is(err, ca.ErrRevoked) {
@@ -79,6 +82,7 @@ func TestFormerCAsOfAnIssuerFileCannotBeEdited(t *testing.T) {
 	if _, err := must(ca.Import(text, passphrase)).Renewal(forged.Leaf); err == nil {
 		t.Error("a certificate of the stolen CA is renewed")
 	}
+
 	if _, err := ca.Import(bytes.ReplaceAll(text, []byte("STOLEN"), []byte("FORMER")), passphrase); err == nil {
 		t.Error("the edited file is accepted")
 	}
@@ -101,6 +105,7 @@ func TestNameConstraintsBindAThief(t *testing.T) {
 		if ip := net.ParseIP(c.host); ip != nil {
 			r.DNS, r.IPs = nil, []net.IP{ip}
 		}
+
 		_, issueErr := a.Issue(r)
 		issuer, key := a.Signer()
 		leaf := must(x509.ParseCertificate(must(x509.CreateCertificate(nil, &x509.Certificate{DNSNames: r.DNS,

@@ -160,23 +160,28 @@ func TryMint(o Odd) (tls.Certificate, error) {
 		}
 		o.Key = key
 	}
+
 	template, err := o.template()
 	if err != nil {
 		return tls.Certificate{}, err
 	}
+
 	parent := o.Parent
 	parentKey := o.ParentKey
 	if parent == nil {
 		parent, parentKey = template, o.Key
 	}
+
 	der, err := x509.CreateCertificate(rand.Reader, template, parent, o.Key.Public(), parentKey)
 	if err != nil {
 		return tls.Certificate{}, err
 	}
+
 	leaf, err := x509.ParseCertificate(der)
 	if err != nil {
 		return tls.Certificate{}, err
 	}
+
 	out := tls.Certificate{Certificate: [][]byte{der}, PrivateKey: o.Key, Leaf: leaf}
 	if o.Parent != nil {
 		out.Certificate = append(out.Certificate, o.Parent.Raw)
@@ -193,6 +198,7 @@ func (o *Odd) template() (*x509.Certificate, error) {
 	if o.IsCA {
 		c.KeyUsage |= x509.KeyUsageCertSign | x509.KeyUsageCRLSign
 	}
+
 	for _, text := range o.URIs {
 		u, err := url.Parse(text)
 		if err != nil {
@@ -200,6 +206,7 @@ func (o *Odd) template() (*x509.Certificate, error) {
 		}
 		c.URIs = append(c.URIs, u)
 	}
+
 	if c.NotBefore.IsZero() {
 		c.NotBefore = now.Add(-time.Minute)
 	}

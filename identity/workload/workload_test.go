@@ -31,6 +31,7 @@ func follow(t *testing.T, a *workloadtest.Agent) (s *identity.ClientSource, awai
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	reloads := make(chan error, 100)
 	background(t, func(ctx context.Context) error { return s.Run(ctx, func(err error) { reloads <- err }) })
 	return s, func(want *ca.Issued) (err error) {
@@ -50,6 +51,7 @@ func handshake(t *testing.T, from *identity.ClientSource, to *identity.Source) (
 		t.Fatal(err)
 	}
 	defer l.Close()
+
 	var accepting sync.WaitGroup
 	accepting.Go(func() {
 		if conn, err := l.Accept(); err == nil {
@@ -59,11 +61,13 @@ func handshake(t *testing.T, from *identity.ClientSource, to *identity.Source) (
 			}
 		}
 	})
+
 	conn, err := tls.Dial("tcp", l.Addr().String(), from.Config("localhost"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close()
+
 	accepting.Wait()
 	return ofClient, conn.ConnectionState().PeerCertificates[0]
 }
@@ -79,8 +83,10 @@ func TestRotation(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	changed, cancel := node.Changed()
 	defer cancel()
+
 	background(t, node.Run)
 	orders, await := follow(t, clientAgent)
 	for i, pki := range []*identitytest.PKI{first, identitytest.New(t)} {
@@ -107,6 +113,7 @@ func TestAgentRestarts(t *testing.T) {
 	if err := await(before); err != nil {
 		t.Fatal(err)
 	}
+
 	agent.Restart()
 	agent.Set(after.TLS(), pki.RootsPEM())
 	if await(after) == nil {

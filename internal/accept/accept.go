@@ -25,6 +25,7 @@ func Loop(ctx context.Context, l net.Listener, log *slog.Logger, admit func(net.
 		if _, network := errors.AsType[net.Error](err); !network || errors.Is(err, net.ErrClosed) || ctx.Err() != nil {
 			return err
 		}
+
 		log.Error("accept failed; trying again", "error", err)
 		tick.Pause(ctx, retryPause)
 	}

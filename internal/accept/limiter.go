@@ -110,8 +110,10 @@ func (l *Limiter) Admit(raw net.Conn) *Conn {
 	now := time.Now()
 	c := &Conn{GuardConn: identity.Guard(raw), limiter: l, share: l.shareOf(raw.RemoteAddr()),
 		deadline: now.Add(handshakeTimeout), evicted: make(chan struct{})}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.pending >= l.max {
 		victim := l.victimLocked(c.share, now)
 		if victim == nil {
@@ -121,6 +123,7 @@ func (l *Limiter) Admit(raw net.Conn) *Conn {
 		close(victim.evicted)
 		victim.Close()
 	}
+
 	c.SetDeadline(c.deadline)
 	c.enterLocked(silent)
 	return c
@@ -141,6 +144,7 @@ func (l *Limiter) victimLocked(own *share, now time.Time) (late *Conn) {
 			}
 		}
 	}
+
 	if most.len() > 2*own.len()+1 {
 		return cmp.Or(late, most.oldest(silent), most.oldest(queued), most.oldest(answered))
 	}
@@ -183,6 +187,7 @@ func (c *Conn) Handshake(ctx context.Context, conf *tls.Config) (*tls.Conn, erro
 		}
 		return next(hello)
 	}
+
 	t := tls.Server(c, conf)
 	err := handshakeBoundary.Run(func() error { return t.HandshakeContext(ctx) })
 	select {
@@ -198,11 +203,13 @@ func (c *Conn) awaitSlot(ctx context.Context) error {
 	if ofPort, ofHost := c.limiter.rate.Allow(), c.share.rate.Allow(); !ofPort && !ofHost {
 		return ErrPerSecond
 	}
+
 	c.advance(queued)
 	began := time.Now()
 	if err := c.take(ctx, c.share.turn); err != nil {
 		return err
 	}
+
 	err := c.take(ctx, c.limiter.Slots)
 	<-c.share.turn
 	c.hasSlot = err == nil

@@ -43,17 +43,20 @@ func TestFloodKeepsNoOtherHostOut(t *testing.T) {
 				source, conf := pki.Source("n1"), pki.ClientConfig(pki.Client("c"), identity.ALPNHTTP)
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
+
 				var served, refused atomic.Int64
 				dial := func(host string, stalls bool) {
 					server, client := net.Pipe()
 					if stalls {
 						client = deaf{client}
 					}
+
 					c := l.Admit(from{server, host})
 					if c == nil {
 						refused.Add(1)
 						return
 					}
+
 					go tls.Client(client, conf).Handshake()
 					go func() {
 						defer c.Close()
@@ -65,17 +68,22 @@ func TestFloodKeepsNoOtherHostOut(t *testing.T) {
 							served.Add(1)
 						}
 					}()
+
 					synctest.Wait()
 				}
+
 				for i := range 140 {
 					dial(fmt.Sprintf("2001:db8::%x", i), true)
 				}
+
 				if refused.Load() == 0 {
 					t.Fatal("the flood has reached no limit")
 				}
+
 				for i := range 8 { // a few may be hashed into the share of the flood
 					dial(fmt.Sprint("10.0.0.", i), false)
 				}
+
 				if n := served.Load(); n < 4 {
 					t.Errorf("%d of 8 other hosts were served", n)
 				}

@@ -92,6 +92,7 @@ func sealFork(w archive.Writer, first, last, fork uint64) *archive.Sealed {
 			entries = append(entries, e)
 		}
 	}
+
 	_, sealed, err := w.Log(entries, int64(10*last), before)
 	return must(sealed, err)
 }
@@ -190,6 +191,7 @@ func TestForgedObjectsAreRefused(t *testing.T) {
 		change(&w)
 		return sealLog(w, 1, 5)
 	}
+
 	_, otherKey := newKey(t)
 	for what, c := range map[string]struct {
 		object io.Reader
@@ -237,6 +239,7 @@ func TestAForgedSegmentCannotEndItself(t *testing.T) {
 		}
 		return bytes.NewReader(w.End(b))
 	}
+
 	b := archive.Base{Index: 5, From: 5, Segments: []archive.Segment{{Name: "A/segment/1"}, {Name: "A/segment/2"}}}
 	s.put(b.Name("A"), must(s.writer.Base(b, stream(snapshot.KindSegment, snapshot.KindState))))
 	for _, end := range []snapshot.Kind{snapshot.KindSegment, snapshot.KindState} {
@@ -270,15 +273,18 @@ func TestPeriodsAndGaps(t *testing.T) {
 		for _, b := range c.bases {
 			s.putBase(b[0], b[1])
 		}
+
 		catalog := s.catalog()
 		var got pairs
 		for _, p := range catalog.Periods {
 			got = append(got, [2]uint64{p.First, p.Last})
 		}
+
 		latest, err := catalog.Latest()
 		if !slices.Equal(got, c.want) || latest != c.latest || errors.Is(err, archive.ErrNotRestorable) != (latest == 0) {
 			t.Errorf("%s: periods %v, latest %d, %v; want %v, %d", what, got, latest, err, c.want, c.latest)
 		}
+
 		for i := range uint64(16) {
 			_, err := catalog.BaseFor(i)
 			if in := slices.ContainsFunc(c.want, func(p [2]uint64) bool { return p[0] <= i && i <= p[1] }); in != (err == nil) {
@@ -309,12 +315,14 @@ func TestTwoHistoriesNeedAChoice(t *testing.T) {
 			sealed := sealFork(s.writer, r[0], r[1], 7)
 			s.put(sealed.Name, sealed)
 		}
+
 		s.put(archive.Log{First: 5, Last: 6}.Name("A"), strings.NewReader("anybody can make a name"))
 		_, err := s.catalog().Choose(t.Context(), "")
 		choices := regexp.MustCompile(`--history (\w+)`).FindAllStringSubmatch(fmt.Sprint(err), -1)
 		if errors.Is(err, archive.ErrHistories) != (c.ends != nil) || len(choices) != len(c.ends) {
 			t.Fatalf("%s: got %v, want %d choices", what, err, len(c.ends))
 		}
+
 		s.reader.Ignore = []string{archive.Log{First: 5, Last: 6}.Name("A")}
 		for i, choice := range choices {
 			chosen := must(must(s.catalog().Choose(t.Context(), choice[1])).Choose(t.Context(), ""))
@@ -324,12 +332,14 @@ func TestTwoHistoriesNeedAChoice(t *testing.T) {
 				}
 				continue
 			}
+
 			var chain state.Chain
 			for e, err := range chosen.Entries(t.Context(), 0, math.MaxUint64) {
 				if chain = must(e, err).Extend(chain); chain != e.Chain {
 					t.Errorf("%s: choice %d is spliced at entry %d", what, i, e.Index)
 				}
 			}
+
 			if latest, err := chosen.Latest(); latest != c.ends[i] {
 				t.Errorf("%s: choice %d ends at %d, %v; want %d", what, i, latest, err, c.ends[i])
 			}
@@ -351,6 +361,7 @@ func (w *watched) Get(ctx context.Context, name string, offset, length int64) (i
 		return r, err
 	}
 	defer r.Close()
+
 	b, err := io.ReadAll(r)
 	if err != nil {
 		return nil, err // a read ahead was cancelled
@@ -367,11 +378,13 @@ func TestEntriesComeOnceDespiteOverlapsAndBrokenDownloads(t *testing.T) {
 	for i := range uint64(12) {
 		s.putLogs([2]uint64{7 + i, 7 + i})
 	}
+
 	w := &watched{Bucket: s.reader.Bucket, bytes: 300}
 	s.reader.Bucket = w
 	if got, err := s.indexes(1); err != nil || len(got) != 17 || got[0] != 2 || !slices.IsSorted(got) {
 		t.Errorf("entries %v, %v; want 2 to 18", got, err)
 	}
+
 	w.bytes = -1
 	if _, err := s.indexes(1); err == nil || errors.Is(err, archive.ErrCorrupt) {
 		t.Errorf("downloads that bring nothing: %v", err)
@@ -391,6 +404,7 @@ func TestTimesAndChangesReadFewObjects(t *testing.T) {
 		w.gets.Load() != 1 {
 		t.Errorf("changes %v, %v, from %d objects", changes, err, w.gets.Load())
 	}
+
 	for ms, want := range map[int64]uint64{29: 0, 30: 3, 39: 3, 90: 9, 99: 9, 100: 10, 290: 29, 291: 0, 450: 0} {
 		if got, err := c.At(t.Context(), ms); got != want || errors.Is(err, archive.ErrNotRestorable) != (want == 0) {
 			t.Errorf("at %d ms: entry %d, %v; want %d", ms, got, err, want)
@@ -404,12 +418,14 @@ func TestClustersUnderOnePrefixStayApart(t *testing.T) {
 		s.writer.Cluster = cluster
 		s.putLogs([2]uint64{1, uint64(1 + i)})
 	}
+
 	s.put("A.txt", strings.NewReader("not ours"))
 	s.put("AA/log/today", strings.NewReader("not ours"))
 	got := map[string]uint64{}
 	for _, c := range must(s.reader.Catalogs(t.Context(), "")) {
 		got[c.Cluster] = c.Newest
 	}
+
 	if diff := cmp.Diff(map[string]uint64{"A": 1, "AB": 2, "B": 3}, got); diff != "" {
 		t.Error(diff)
 	}
@@ -423,16 +439,19 @@ func TestNodesReadBasesWithoutAKey(t *testing.T) {
 	if got, at, ok := archive.ParseSegment(segment.Name); got != id || at != 77 || !ok {
 		t.Errorf("%s is segment %v at %d: %v", segment.Name, got, at, ok)
 	}
+
 	want := archive.Base{Index: 5, From: 7, TimeMs: 70, GapFromMs: 1, GapToMs: 2,
 		Segments: []archive.Segment{{ID: id, Name: segment.Name, Sum: segment.Sum()}}}
 	base := must(s.writer.Base(want, strings.NewReader("state")))
 	if diff := cmp.Diff(want, must(archive.ReadBase(base.Name, base, s.reader.Trust))); diff != "" {
 		t.Error(diff)
 	}
+
 	s.putBase(5, 7, want.Segments...)
 	if err := s.catalog().CheckBases(t.Context()); !errors.Is(err, bucket.ErrNotFound) {
 		t.Errorf("a base lacks a segment: %v", err)
 	}
+
 	s.put("A/segment/0", strings.NewReader(""))
 	if err := s.catalog().CheckBases(t.Context()); err != nil {
 		t.Error(err)
@@ -445,15 +464,18 @@ func TestWhatCannotBeReadIsNotWritten(t *testing.T) {
 	for i := range many {
 		many[i].Index = uint64(1 + i)
 	}
+
 	for what, entries := range map[string][]archive.Entry{"none": nil, "too many": many, "a gap": {many[0], many[2]}} {
 		if _, _, err := s.writer.Log(entries, 1, 0); err == nil {
 			t.Errorf("%s: no error", what)
 		}
 	}
+
 	l, _, err := s.writer.Log(many[1:], 1, 0)
 	if err != nil || l.Name("A") <= archive.LogsAfter("A", l.Last-1) {
 		t.Errorf("%s is not listed after %s: %v", l.Name("A"), archive.LogsAfter("A", l.Last-1), err)
 	}
+
 	private, _, _ := archive.GenerateKey()
 	secret := strings.Fields(string(private))[4]
 	for _, keys := range [][]string{nil, {"age1"}, {secret}, {" " + secret}} {

@@ -64,6 +64,7 @@ func (r Reader) Catalogs(ctx context.Context, cluster string) (list []*Catalog, 
 			}
 			after = folder + "/\x7f"
 		}
+
 		c := &Catalog{Reader: r, Cluster: folder}
 		if err := c.list(ctx); err != nil {
 			return nil, err
@@ -113,6 +114,7 @@ func (c *Catalog) findPeriods() {
 		}
 		c.Newest = max(c.Newest, l.Last)
 	}
+
 	byFrom := func(a, b Base) int { return cmp.Compare(a.From, b.From) }
 	for _, b := range slices.SortedFunc(slices.Values(c.bases), byFrom) {
 		c.Newest = max(c.Newest, b.From)
@@ -209,6 +211,7 @@ func (c *Catalog) At(ctx context.Context, ms int64) (uint64, error) {
 	if i < 0 {
 		return 0, c.notRestorable("the time " + timeText(ms))
 	}
+
 	p := c.Periods[i]
 	for e, err := range c.entries(ctx, p.First, p.Last, func(l Log) bool { return l.TimeMs > ms }) {
 		if err != nil {
@@ -218,6 +221,7 @@ func (c *Catalog) At(ctx context.Context, ms int64) (uint64, error) {
 			return e.Index - 1, nil
 		}
 	}
+
 	return p.Last, nil
 }
 
@@ -258,18 +262,21 @@ func (c *Catalog) CheckBases(ctx context.Context) error {
 	for _, name := range c.Ignore {
 		have[name] = true
 	}
+
 	for o, err := range c.Bucket.List(ctx, SegmentPrefix(c.Cluster), "") {
 		if err != nil {
 			return err
 		}
 		have[o.Name] = true
 	}
+
 	return c.eachHead(ctx, func(_ int, o *Object, err error) error {
 		if errors.Is(err, bucket.ErrNotFound) {
 			return nil // the leader has just deleted it
 		} else if err != nil {
 			return err
 		}
+
 		b, err := o.base()
 		if i := slices.IndexFunc(b.Segments, func(s Segment) bool { return !have[s.Name] }); i >= 0 {
 			return &ObjectError{o.Name, &ObjectError{b.Segments[i].Name, bucket.ErrNotFound}}
@@ -298,6 +305,7 @@ func (c *Catalog) eachHead(ctx context.Context, visit func(i int, o *Object, err
 			errs[i] = visit(i, o, err)
 		})
 	}
+
 	work.Wait()
 	return cmp.Or(errs...)
 }

@@ -28,8 +28,10 @@ func (c *Catalog) entries(ctx context.Context, after, last uint64, wanted func(L
 	return func(yield func(*Entry, error) bool) {
 		var work sync.WaitGroup
 		defer work.Wait()
+
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
+
 		logs := c.cover(after, last, wanted)
 		next := after + 1
 		var queue []*fetch
@@ -43,6 +45,7 @@ func (c *Catalog) entries(ctx context.Context, after, last uint64, wanted func(L
 					f.entries, f.err = c.readLog(ctx, l)
 				})
 			}
+
 			f := queue[0]
 			queue[0], queue = nil, queue[1:]
 			<-f.done
@@ -50,6 +53,7 @@ func (c *Catalog) entries(ctx context.Context, after, last uint64, wanted func(L
 				yield(nil, f.err)
 				return
 			}
+
 			for i := range f.entries {
 				if e := &f.entries[i]; next <= e.Index && e.Index <= last {
 					next = e.Index + 1
@@ -101,6 +105,7 @@ func (c *Catalog) download(ctx context.Context, name string, trust *identity.Sig
 	if body.ReadCloser, err = body.get(0); err != nil {
 		return nil, err
 	}
+
 	d := &download{Closer: body}
 	if d.object, err = openNamed(name, body, trust); err == nil {
 		d.content, err = d.object.Decrypt(c.Keys)
@@ -125,10 +130,12 @@ func (b *body) Read(p []byte) (int, error) {
 	if err == nil || err == io.EOF || b.offset == b.began {
 		return n, err
 	}
+
 	rest, again := b.get(b.offset)
 	if again != nil {
 		return n, err
 	}
+
 	_ = b.ReadCloser.Close()
 	b.ReadCloser = rest
 	b.began = b.offset

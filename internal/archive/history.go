@@ -59,18 +59,22 @@ func (c *Catalog) Choose(ctx context.Context, id string) (*Catalog, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	rivals := all // a history that is newer than a dispute may continue either side, after a gap
 	for len(rivals) > 0 && !rivals[len(rivals)-1].disputed {
 		rivals = rivals[:len(rivals)-1]
 	}
+
 	if id == "" && len(rivals) == 0 {
 		return c, nil
 	}
+
 	var mark Mark
 	_, _ = fmt.Sscanf(id, "%x", &mark)
 	having := slices.DeleteFunc(slices.Clone(all), func(h *history) bool {
 		return !slices.ContainsFunc(slices.Collect(maps.Keys(h.points)), func(p point) bool { return p.mark == mark })
 	})
+
 	switch {
 	case len(rivals) == 0 && len(having) == 0:
 		return nil, fmt.Errorf("the archive has only one history, and %q is not a part of it; leave out --history", id)
@@ -79,6 +83,7 @@ func (c *Catalog) Choose(ctx context.Context, id string) (*Catalog, error) {
 	case len(having) != 1 || !slices.Contains(rivals, having[0]):
 		return nil, choiceOf(rivals)
 	}
+
 	unwanted := func(p point) bool {
 		return !having[0].points[p] && slices.ContainsFunc(rivals, func(h *history) bool { return h.points[p] })
 	}
@@ -104,13 +109,16 @@ func (c *Catalog) histories(ctx context.Context) (list []*history, _ error) {
 	for _, l := range slices.Backward(c.logs) {
 		ending[l.end()], continued[l.start()] = l, true
 	}
+
 	var tips []tip
 	for _, l := range c.logs {
 		tips = append(tips, tip{l.end(), l.Name(c.Cluster), l.TimeMs})
 	}
+
 	for _, b := range c.bases {
 		tips = append(tips, tip{b.point(), b.Name(c.Cluster), b.TimeMs})
 	}
+
 	tips = slices.DeleteFunc(tips, func(t tip) bool { return continued[t.point] })
 	slices.SortStableFunc(tips, func(a, b tip) int { return cmp.Compare(b.index, a.index) })
 	for _, t := range tips {
@@ -118,6 +126,7 @@ func (c *Catalog) histories(ctx context.Context) (list []*history, _ error) {
 		for l, ok := ending[t.point]; ok; l, ok = ending[l.start()] {
 			own.path, own.points[l.start()] = append(own.path, l), true
 		}
+
 		same, others, err := c.compare(ctx, t, list)
 		if err != nil {
 			return nil, err
@@ -126,11 +135,13 @@ func (c *Catalog) histories(ctx context.Context) (list []*history, _ error) {
 			maps.Copy(same.points, own.points)
 			continue
 		}
+
 		for _, h := range others {
 			h.disputed, own.disputed = true, true
 		}
 		list = append(list, own)
 	}
+
 	return list, nil
 }
 
@@ -148,9 +159,11 @@ func (c *Catalog) compare(ctx context.Context, t tip, list []*history) (same *hi
 			others = append(others, h)
 		}
 	}
+
 	if len(others) == 0 {
 		return nil, nil, nil
 	}
+
 	body, err := c.Bucket.Get(ctx, t.name, 0, -1)
 	if err == nil {
 		defer body.Close()
@@ -173,6 +186,7 @@ func (c *Catalog) markAt(ctx context.Context, h *history, index uint64) (_ Mark,
 	case index < h.path[i].First:
 		return h.path[i].Before, true, nil
 	}
+
 	entries, err := c.readLog(ctx, h.path[i])
 	if err != nil {
 		return 0, false, err

@@ -33,6 +33,7 @@ func ParseRecipients(keys []string) (list Recipients, err error) {
 		return nil, fmt.Errorf("give 1 to %d public keys, not %d; 'waxwing archive keygen' makes one", RecipientsMax,
 			len(keys))
 	}
+
 	for i, key := range keys {
 		if strings.HasPrefix(key, "AGE-SECRET-KEY-") {
 			return nil, fmt.Errorf("key %d is a private key; keep it off the nodes, and give its public key (age1...)", i+1)
@@ -44,6 +45,7 @@ func ParseRecipients(keys []string) (list Recipients, err error) {
 		}
 		list = append(list, parsed[0])
 	}
+
 	if _, err := age.Encrypt(io.Discard, list...); err != nil {
 		return nil, err
 	}
@@ -68,6 +70,7 @@ func ReadKeys(files ...string) (keys Keys, err error) {
 	if len(files) > 0 && fips140.Enforced() {
 		return nil, errFIPS
 	}
+
 	for _, name := range files {
 		f, err := os.Open(name)
 		if err != nil {
@@ -79,6 +82,7 @@ func ReadKeys(files ...string) (keys Keys, err error) {
 		}
 		keys = append(keys, parsed...)
 	}
+
 	return keys, nil
 }
 

@@ -77,6 +77,7 @@ func (w Writer) Log(entries []Entry, timeMs int64, before state.Chain) (Log, *Se
 		l.Revokes = l.Revokes || l.Changes && e.Applies() && state.HasRevocations(e.Data)
 		size, chain = size+len(e.Data), e.Extend(chain)
 	}
+
 	l.Writer = w.ID
 	l.Before, l.After = MarkOf(l.First-1, before), MarkOf(l.Last, chain)
 	name := l.Name(w.Cluster)
@@ -84,6 +85,7 @@ func (w Writer) Log(entries []Entry, timeMs int64, before state.Chain) (Log, *Se
 		return Log{}, nil, fmt.Errorf("log object %s with %d bytes: it can have 1 to %d entries, and %d bytes", name, size,
 			LogEntriesMax, LogBytesMax)
 	}
+
 	content := &entryReader{rest: entries}
 	content.encoded.Write(codec.AppendUint(nil, uint64(before)))
 	s, err := w.seal(name, nil, content)
@@ -111,6 +113,7 @@ func (l Log) read(plain io.Reader) ([]Entry, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	entries := make([]Entry, l.Last-l.First+1)
 	err = codec.ReadAll(b, func(f *codec.Fields) {
 		var chain state.Chain

@@ -51,6 +51,7 @@ func open(in io.Reader, trust *identity.SignerTrust) (*Object, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	rest, ok := bytes.CutPrefix(prefix, []byte(snapshot.EncryptedMagic))
 	switch {
 	case ok && rest[0] > format.Archive.Newest():
@@ -58,15 +59,18 @@ func open(in io.Reader, trust *identity.SignerTrust) (*Object, error) {
 	case !ok || binary.BigEndian.Uint32(rest[1:]) > headBytesMax:
 		return nil, fmt.Errorf("%w: it begins with %x", ErrCorrupt, prefix)
 	}
+
 	encoded, err := o.take(int(binary.BigEndian.Uint32(rest[1:])))
 	if err != nil {
 		return nil, err
 	}
+
 	statement := o.sum.Sum([]byte(headStatement))
 	length, err := o.take(2)
 	if err != nil {
 		return nil, err
 	}
+
 	signature, err := o.take(int(binary.BigEndian.Uint16(length)))
 	if err != nil {
 		return nil, err
@@ -77,18 +81,22 @@ func open(in io.Reader, trust *identity.SignerTrust) (*Object, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: head: %w", ErrCorrupt, err)
 	}
+
 	o.Name, o.Node, o.Signed = o.head.name, o.head.node, time.UnixMilli(o.head.timeMs)
 	if trust != nil {
 		err = trust.Check(o.signer, o.Node, o.Signed)
 	}
+
 	if refused, ok := errors.AsType[*identity.RefusedError](err); ok && refused.Reason == identity.ReasonRevoked {
 		return nil, &revokedError{o}
 	} else if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrUntrusted, err)
 	}
+
 	if !o.signer.Signed(statement, signature) {
 		return nil, fmt.Errorf("%w: the signature of its head is wrong", ErrCorrupt)
 	}
+
 	o.trailer = len(signature) + trailerSpare
 	return o, nil
 }
@@ -126,6 +134,7 @@ func (o *Object) Read(p []byte) (int, error) {
 	if o.err != nil {
 		return 0, o.err
 	}
+
 	ahead, err := o.in.Peek(min(len(p), partBytes) + o.trailer)
 	switch {
 	case err != nil && !errors.Is(err, io.EOF):
@@ -137,6 +146,7 @@ func (o *Object) Read(p []byte) (int, error) {
 		o.sum.Write(p[:n])
 		return n, nil
 	}
+
 	return 0, o.err
 }
 

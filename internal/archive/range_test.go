@@ -35,6 +35,7 @@ func sealedLog(t *testing.T, thin topic.PartitionID) *storage.Log {
 			t.Error(err)
 		}
 	})
+
 	var batches []storage.Batch
 	for offset := range topic.Offset(8) {
 		for p, size := range map[topic.PartitionID]int{thin - 1: 300_000, thin: 1_000, thin + 1: 300_000} {
@@ -45,6 +46,7 @@ func sealedLog(t *testing.T, thin topic.PartitionID) *storage.Log {
 				Raw: batch.Append(nil, &meta, batch.AppendRecord(nil, &batch.Record{Body: body}))})
 		}
 	}
+
 	end := storage.Rotation{Number: 1, Point: storage.LogPosition{Index: 9, Term: 1},
 		Checkpoint: slices.Values([][]byte{[]byte("state")})}
 	if err := errors.Join(log.Append(batches), log.Rotate(end), log.WaitSealed(t.Context(), 1)); err != nil {

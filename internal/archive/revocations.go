@@ -22,10 +22,12 @@ func (c *Catalog) Revocations(ctx context.Context) (view *state.View, complete b
 	if len(c.bases) == 0 {
 		return nil, false, c.notRestorable("the cluster")
 	}
+
 	newest := c.bases[len(c.bases)-1]
 	if view, err = c.stateOf(ctx, newest); err != nil {
 		return nil, false, err
 	}
+
 	for e, err := range c.Entries(ctx, newest.Index, math.MaxUint64) { // all: a name can lie about its changes
 		if err != nil {
 			return nil, false, err
@@ -34,6 +36,7 @@ func (c *Catalog) Revocations(ctx context.Context) (view *state.View, complete b
 			view = view.PreviewRevocations(state.Limits{}, e.Data)
 		}
 	}
+
 	return view, c.periodOf(newest).Last == c.Newest, nil
 }
 
@@ -93,10 +96,12 @@ func (c *Catalog) RefuseRevoked(ctx context.Context, except []string) (*Catalog,
 	if err != nil {
 		return nil, err
 	}
+
 	var ever []state.Revocation
 	for _, s := range steps {
 		ever = append(ever, s.added...)
 	}
+
 	honest := Refusing(c.Trust, ever...)
 	listed := map[state.Revocation]bool{}
 	for _, s := range steps {
@@ -107,6 +112,7 @@ func (c *Catalog) RefuseRevoked(ctx context.Context, except []string) (*Catalog,
 			listed[r] = true
 		}
 	}
+
 	refusing := *c
 	refusing.revoked = slices.DeleteFunc(slices.Collect(maps.Keys(listed)), func(r state.Revocation) bool {
 		return slices.Contains(except, r.Value)
@@ -151,11 +157,13 @@ func (c *Catalog) revocationSteps(ctx context.Context) (steps []revocationStep, 
 	if err != nil {
 		return nil, err
 	}
+
 	for i, o := range heads {
 		if o != nil {
 			last[o.signer.Key()] = i
 		}
 	}
+
 	logs := c.logs
 	empty := state.New(state.Limits{}).View()
 	view := empty
@@ -172,10 +180,12 @@ func (c *Catalog) revocationSteps(ctx context.Context) (steps []revocationStep, 
 			if !logs[0].Revokes {
 				continue
 			}
+
 			by, entries, err := c.readSigned(ctx, logs[0])
 			if unlessUseless(err) != nil {
 				return nil, err
 			}
+
 			for _, e := range entries {
 				if e.Applies() && state.HasRevocations(e.Data) {
 					next := view.PreviewRevocations(state.Limits{Revocations: math.MaxInt}, e.Data)
@@ -184,6 +194,7 @@ func (c *Catalog) revocationSteps(ctx context.Context) (steps []revocationStep, 
 			}
 		}
 	}
+
 	return steps, nil
 }
 

@@ -91,11 +91,13 @@ func (w Writer) seal(name string, public []byte, plain io.Reader) (_ *Sealed, er
 	if s.encrypt, err = age.Encrypt(&s.ready, w.Recipients...); err != nil {
 		return nil, fmt.Errorf("encrypt %s: %w", name, err)
 	}
+
 	h := head{name, w.Node, time.Now().UnixMilli(), w.Signer.Bytes(), public, s.ready.Bytes()}
 	encoded := codec.AppendStruct(nil, h.fields)
 	if len(encoded) > headBytesMax {
 		return nil, fmt.Errorf("%s: its head has %d bytes, the limit is %d", name, len(encoded), headBytesMax)
 	}
+
 	b := binary.BigEndian.AppendUint32(append([]byte(snapshot.EncryptedMagic), version), uint32(len(encoded)))
 	b = append(b, encoded...)
 	s.sum.Write(b)
@@ -103,6 +105,7 @@ func (w Writer) seal(name string, public []byte, plain io.Reader) (_ *Sealed, er
 	if err != nil {
 		return nil, err
 	}
+
 	s.sum.Write(signature)
 	s.trailer = len(signature) - 2 + trailerSpare
 	s.ready.Reset()
@@ -140,18 +143,22 @@ func (s *Sealed) fill() error {
 	if _, err = s.encrypt.Write(s.part[:n]); err == nil && last {
 		err = s.encrypt.Close()
 	}
+
 	s.sum.Write(s.ready.Bytes())
 	if err != nil || !last {
 		return err
 	}
+
 	signature, err := s.sign(objectStatement)
 	if err != nil {
 		return err
 	}
+
 	trailer := make([]byte, s.trailer)
 	if copy(trailer, signature) < len(signature) {
 		return fmt.Errorf("sign %s: the signature has an unexpected length of %d bytes", s.Name, len(signature))
 	}
+
 	s.ready.Write(trailer)
 	return io.EOF
 }

@@ -43,17 +43,21 @@ func (c *Catalog) Open(ctx context.Context, b Base) (*Stream, error) {
 		return nil, err
 	}
 	defer d.Close()
+
 	if b, err = d.object.base(); err != nil {
 		return nil, err
 	}
+
 	if err = s.readBase(d.content); err == nil &&
 		(s.head.Cluster != c.Cluster || s.head.Index != b.Index || len(s.head.Segments) != len(b.Segments) ||
 			len(s.rest) < 2) {
 		err = fmt.Errorf("%w: its content does not fit its head", ErrCorrupt)
 	}
+
 	if err != nil {
 		return nil, &ObjectError{d.object.Name, err}
 	}
+
 	s.base = d.object.Name
 	s.segments = b.Segments
 	s.lost = map[int][]snapshot.Chunk{}
@@ -61,6 +65,7 @@ func (c *Catalog) Open(ctx context.Context, b Base) (*Stream, error) {
 		if !slices.Contains(c.Ignore, segment.Name) {
 			continue
 		}
+
 		other, err := c.copyOf(ctx, segment)
 		if err != nil {
 			return nil, err
@@ -70,6 +75,7 @@ func (c *Catalog) Open(ctx context.Context, b Base) (*Stream, error) {
 			s.lost[i] = nil
 		}
 	}
+
 	return s, nil
 }
 
@@ -81,16 +87,19 @@ func (c *Catalog) copyOf(ctx context.Context, segment Segment) (*Segment, error)
 		if err == nil {
 			b, err = o.base()
 		}
+
 		for _, s := range b.Segments {
 			if s.ID == segment.ID && !slices.Contains(c.Ignore, s.Name) {
 				copies[i] = &s
 			}
 		}
+
 		if errors.Is(err, ErrRevoked) {
 			return nil
 		}
 		return unlessUseless(err)
 	})
+
 	slices.Reverse(copies)
 	return cmp.Or(copies...), err
 }
@@ -117,6 +126,7 @@ func (s *Stream) Describe(visit func(segment Segment, description []byte, lost b
 				return &ObjectError{s.base, err}
 			}
 		}
+
 		visit(segment, first.Payload, lost)
 	}
 	return nil
@@ -146,6 +156,7 @@ func (s *Stream) readBase(content io.Reader) error {
 	if err != nil {
 		return err
 	}
+
 	for s.head = r.Head(); ; {
 		c, err := r.Next()
 		if errors.Is(err, io.EOF) {
@@ -204,11 +215,13 @@ func (s *Stream) nextChunk() (c snapshot.Chunk, err error) {
 			}
 			return chunks[0], nil
 		}
+
 		if first {
 			if err := s.begin(*segment); err != nil {
 				return c, err
 			}
 		}
+
 		c, err = s.chunks.Next()
 		switch {
 		case errors.Is(err, io.EOF):

@@ -45,6 +45,7 @@ func (l *Log) RunChanges(ctx context.Context, dir string, source *identity.Sourc
 	c := &chain{log: l, dir: dir, source: source}
 	ticker := time.NewTicker(period)
 	defer ticker.Stop()
+
 	for failed := false; ctx.Err() == nil; {
 		err := c.flush()
 		filled := l.changes.filled
@@ -55,12 +56,14 @@ func (l *Log) RunChanges(ctx context.Context, dir string, source *identity.Sourc
 		if failed {
 			filled = nil
 		}
+
 		select {
 		case <-filled:
 		case <-ticker.C:
 		case <-ctx.Done():
 		}
 	}
+
 	if len(c.waiting) > 0 { // a flush takes nothing from the queue while these wait
 		_ = c.flush()
 	}
@@ -74,12 +77,14 @@ func (c *chain) flush() error {
 			return err
 		}
 	}
+
 	if len(c.waiting) == 0 {
 		var lost int
 		if c.waiting, lost = c.log.changes.take(); lost > 0 {
 			c.waiting = append(c.waiting, c.log.line(eventLost, "count", lost))
 		}
 	}
+
 	var signer *identity.Signer
 	if c.source != nil {
 		signer = c.source.Signer()
@@ -96,15 +101,18 @@ func (c *chain) open() error {
 	if err := os.MkdirAll(c.dir, 0o700); err != nil {
 		return err
 	}
+
 	names, err := dayFiles(c.dir)
 	var last []byte
 	for i := len(names) - 1; i >= 0 && last == nil && err == nil; i-- {
 		c.end.file = names[i]
 		last, err = lastLine(filepath.Join(c.dir, names[i]))
 	}
+
 	if err != nil {
 		return err
 	}
+
 	head, signer, err := readHead(c.dir)
 	if err != nil && err != errBadHead && !errors.Is(err, os.ErrNotExist) {
 		return err
@@ -113,11 +121,13 @@ func (c *chain) open() error {
 		c.expired, c.found = head.Chain.Expired, &foundHead{head.Chain.Seq, head.Chain.Prev, signer.Key(),
 			c.source.SignerTrust().Check(signer, c.log.options.Node, head.Time) == nil}
 	}
+
 	var e entry
 	if last != nil {
 		_ = json.Unmarshal(last, &e) // a damaged line has no number, and Verify reports it
 		c.end.hash = hashOf(last)
 	}
+
 	c.end.seq = max(e.Chain.Seq, head.Chain.Seq)
 	c.opened = true
 	return nil
@@ -130,15 +140,18 @@ func lastLine(name string) ([]byte, error) {
 		return nil, err
 	}
 	defer f.Close()
+
 	info, err := f.Stat()
 	if err != nil {
 		return nil, err
 	}
+
 	from := max(0, info.Size()-tailBytes)
 	tail := make([]byte, info.Size()-from)
 	if _, err := f.ReadAt(tail, from); err != nil {
 		return nil, err
 	}
+
 	end := bytes.LastIndexByte(tail, '\n') + 1
 	if end < len(tail) {
 		err = f.Truncate(from + int64(end))
@@ -154,6 +167,7 @@ func (c *chain) append(signer *identity.Signer) error {
 	lines := c.waiting
 	end := c.end
 	next := link{}
+
 	// the clock may have gone back
 	end.file = max(end.file, time.Now().UTC().Format(dayFile))
 	end.signer = signer
@@ -166,12 +180,14 @@ func (c *chain) append(signer *identity.Signer) error {
 		}
 		lines = append([][]byte{c.log.line(event, "key", signer.Key())}, lines...)
 	}
+
 	if len(lines) == 0 {
 		return nil
 	}
 	if isNew || signer != nil && end.file != c.end.file {
 		next.Signer = signer.Bytes()
 	}
+
 	var text []byte
 	for _, line := range lines {
 		next.Seq = end.seq + 1
@@ -182,10 +198,12 @@ func (c *chain) append(signer *identity.Signer) error {
 		}
 		text, end.seq, end.hash, next = append(text, line...), next.Seq, hashOf(line), link{}
 	}
+
 	out := file{name: filepath.Join(c.dir, end.file), sync: true} // opened each time, in case it was replaced
 	if err := out.write(text); err != nil {
 		return err
 	}
+
 	_ = out.close() // the lines are synced
 	c.end = end
 	c.waiting = nil

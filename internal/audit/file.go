@@ -27,11 +27,13 @@ func (f *file) write(line []byte) error {
 	if err := f.open(int64(len(line))); err != nil {
 		return err
 	}
+
 	n, err := f.f.Write(line)
 	f.size += int64(n)
 	if err == nil && f.sync {
 		err = f.f.Sync()
 	}
+
 	if err != nil {
 		if n > 0 { // the disk is full: half a line would corrupt the next one
 			err = errors.Join(err, f.f.Truncate(f.size-int64(n)))
@@ -48,16 +50,19 @@ func (f *file) open(more int64) (err error) {
 			return fmt.Errorf("rotate: %w", err)
 		}
 	}
+
 	if f.f != nil {
 		return nil
 	}
 	if f.f, err = os.OpenFile(f.name, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600); err != nil {
 		return err
 	}
+
 	info, err := f.f.Stat()
 	if err != nil {
 		return errors.Join(err, f.close())
 	}
+
 	f.size = info.Size()
 	return nil
 }

@@ -124,9 +124,11 @@ type suppressed struct {
 func (r *repeatCounter) allow(k caller, now time.Time) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if r.seen == nil {
 		r.seen = map[caller]*callerCount{}
 	}
+
 	t := r.seen[k]
 	if t == nil && len(r.seen) >= callersMax {
 		k = caller{event: k.event, identity: "(others)"}
@@ -140,6 +142,7 @@ func (r *repeatCounter) allow(k caller, now time.Time) bool {
 		t.count++
 		return false
 	}
+
 	t.lines++
 	return true
 }
@@ -148,6 +151,7 @@ func (r *repeatCounter) allow(k caller, now time.Time) bool {
 func (r *repeatCounter) take(now time.Time) (list []suppressed) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	for k, t := range r.seen {
 		if now.Sub(t.since) < period {
 			continue
@@ -157,5 +161,6 @@ func (r *repeatCounter) take(now time.Time) (list []suppressed) {
 		}
 		delete(r.seen, k)
 	}
+
 	return list
 }

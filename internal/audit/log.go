@@ -54,6 +54,7 @@ func New(o Options) *Log {
 	for _, result := range []string{"written", "repeated", "lost"} {
 		l.lines.WithLabelValues(result)
 	}
+
 	l.out = file{name: o.File, most: o.BytesMax, writer: o.Writer}
 	for _, q := range []*queue{&l.activity, &l.changes} {
 		q.filled, q.dropped = make(chan struct{}, 1), l.lines.WithLabelValues("lost")
@@ -79,6 +80,7 @@ func plain(_ []string, a slog.Attr) slog.Attr {
 	case slog.MessageKey:
 		a.Key = "event"
 	}
+
 	if k := a.Value.Kind(); k == slog.KindString || k == slog.KindAny {
 		text := identity.Printable(a.Value.String(), ValueBytesMax)
 		if text == "" {
@@ -96,6 +98,7 @@ func (l *Log) Reopen() { tick.Wake(l.reopened) }
 func (l *Log) Run(ctx context.Context) error {
 	ticker := time.NewTicker(period)
 	defer ticker.Stop()
+
 	for {
 		select {
 		case <-l.activity.filled:
@@ -143,6 +146,7 @@ func (l *Log) write(line []byte) {
 			l.lost = 0
 		}
 	}
+
 	if err == nil {
 		err = l.out.write(line)
 	}
@@ -150,6 +154,7 @@ func (l *Log) write(line []byte) {
 		l.failed = failed
 		l.options.Logger.Error("audit log", "lines_are_lost", failed, "file", l.options.File, "error", err)
 	}
+
 	if err != nil {
 		l.lost++
 		l.activity.dropped.Inc()

@@ -22,6 +22,7 @@ func run(t *testing.T, o audit.Options, fill func(*audit.Log)) (lines []map[stri
 	if o.File == "" {
 		o.Writer = &out
 	}
+
 	o.Node = "n1"
 	l := audit.New(o)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -57,12 +58,14 @@ func TestP10Lines(t *testing.T) {
 	if len(got) != 1 {
 		t.Fatalf("%d lines", len(got))
 	}
+
 	for _, key := range []string{"identity", "resource", "error"} {
 		v, _ := got[0][key].(string)
 		if v == "" || len(v) > 5000 || strings.ContainsAny(v, "\n\x1b\x00\u202e") {
 			t.Errorf("%s: %d bytes: %.60q", key, len(v), v)
 		}
 	}
+
 	first := got[0]
 	if first["empty"] != nil || first["event"] != "denied" || first["node"] != "n1" || first["time"] == nil {
 		t.Errorf("%.200v", first)
@@ -82,11 +85,13 @@ func TestRepeatsAreCounted(t *testing.T) {
 				log.Info(audit.Read, "identity", "d", "resource", i%100)
 				synctest.Wait()
 			}
+
 			log.Info("denied", "identity", "b")
 			time.Sleep(3 * time.Second)
 			log.Info("denied", "identity", "a")
 			synctest.Wait()
 		})
+
 		count := map[string]int{}
 		for _, m := range got {
 			key := fmt.Sprint(m["event"], " ", m["identity"])
@@ -96,6 +101,7 @@ func TestRepeatsAreCounted(t *testing.T) {
 			}
 			count[key]++
 		}
+
 		want := map[string]int{"denied a": 21, "denied b": 1, "change a": 1000, "repeated a": 980,
 			"change c": 20, "repeated c": 980, "read d": 120, "repeated d": 880}
 		if fmt.Sprint(count) != fmt.Sprint(want) {
@@ -124,6 +130,7 @@ func TestHungDiskHoldsNobodyUp(t *testing.T) {
 	for range all {
 		l.Logger().Info(audit.Change, "resource", strings.Repeat("x", 1000), "outcome", "ok")
 	}
+
 	close(disk)
 	cancel()
 	<-done
@@ -135,6 +142,7 @@ func TestHungDiskHoldsNobodyUp(t *testing.T) {
 		}
 		written++
 	}
+
 	if lost == 0 || written+lost != all {
 		t.Errorf("%d written, %d lost, of %d", written, lost, all)
 	}
@@ -165,16 +173,19 @@ func TestFile(t *testing.T) {
 			}
 			return parse(t, string(text))
 		}
+
 		run(t, audit.Options{File: name, BytesMax: 4096}, func(l *audit.Log) {
 			say := func(resource string) {
 				l.Logger().Info(audit.Change, "resource", resource, "outcome", "ok")
 				synctest.Wait()
 			}
+
 			say("lost 1")
 			say("lost 2")
 			if err := os.Mkdir(dir, 0o700); err != nil {
 				t.Fatal(err)
 			}
+
 			say("first")
 			if got := read(name); len(got) != 2 || got[0]["event"] != "lost" || got[0]["count"] != 2.0 {
 				t.Errorf("%v", got)
@@ -182,20 +193,24 @@ func TestFile(t *testing.T) {
 			if err := os.Rename(name, name+".moved"); err != nil {
 				t.Fatal(err)
 			}
+
 			l.Reopen()
 			synctest.Wait()
 			say("second")
 			if got := read(name); len(got) != 1 || got[0]["resource"] != "second" {
 				t.Errorf("%v", got)
 			}
+
 			for range 60 {
 				say("more")
 			}
 		})
+
 		newest, older := read(name), read(name+".1")
 		if len(newest) == 0 || len(older) == 0 {
 			t.Errorf("%d lines, %d in the older file", len(newest), len(older))
 		}
+
 		for _, n := range []string{name, name + ".1"} {
 			if info, err := os.Stat(n); err != nil || info.Size() > 4096 || info.Mode().Perm() != 0o600 {
 				t.Errorf("%s: %v, %v", n, info, err)

@@ -58,6 +58,7 @@ func Verify(dir, node string, trust identity.SignerTrust, known []string) (Repor
 	if err = cmp.Or(err, format.AuditLog.Check(head.Chain.Version)); err != nil {
 		return Report{}, err
 	}
+
 	v := &verifier{Report: Report{Node: cmp.Or(node, head.Node), Problems: []string{}}, trust: trust,
 		expired: head.Chain.Expired, hashes: map[string]bool{}, trusted: map[string]bool{}}
 	for i, name := range names {
@@ -65,15 +66,18 @@ func Verify(dir, node string, trust identity.SignerTrust, known []string) (Repor
 			return Report{}, err
 		}
 	}
+
 	v.place = headFile
 	if headErr == nil {
 		headErr = trust.Check(headSigner, v.Node, head.Time)
 	}
+
 	if headErr != nil {
 		v.problem("the end of the log cannot be checked: %v", headErr)
 	} else if !v.hashes[head.Chain.Prev] {
 		v.problem("the log went up to seq %d, but that line was removed or changed", head.Chain.Seq)
 	}
+
 	v.endDoubt(0)
 	v.place = dir
 	for _, hash := range known {
@@ -96,6 +100,7 @@ func (v *verifier) file(name string, newest bool) error {
 		return err
 	}
 	defer f.Close()
+
 	lines := bufio.NewReaderSize(f, tailBytes)
 	for n := 1; ; n++ {
 		v.place = fmt.Sprintf("%s:%d", filepath.Base(name), n)
@@ -122,6 +127,7 @@ func (v *verifier) line(line []byte) {
 		v.problem("the line was changed or inserted: it is no line of this log")
 		return
 	}
+
 	switch seq := e.Chain.Seq; {
 	case v.Lines == 0:
 		v.Node = cmp.Or(v.Node, e.Node)
@@ -132,14 +138,17 @@ func (v *verifier) line(line []byte) {
 	case e.Chain.Prev != v.Head:
 		v.problem("the line before this one was changed or replaced")
 	}
+
 	if e.Event == eventLost {
 		v.problem("the node could not record some changes here, because its disk failed or hung")
 	}
+
 	if e.Port == PortOffline && hasOfflineKeys(line) {
 		v.Unsigned++
 	} else {
 		v.signed(&e, line)
 	}
+
 	v.Lines++
 	v.seq, v.Head, v.Last = e.Chain.Seq, hashOf(line), e.Time
 	v.hashes[v.Head] = true
@@ -159,6 +168,7 @@ func hasOfflineKeys(line []byte) bool {
 		}
 		left = slices.Delete(left, i, i+1)
 	}
+
 	return true
 }
 
@@ -170,6 +180,7 @@ func (v *verifier) signed(e *entry, line []byte) {
 			v.trusted[signer.Key()] = true
 		}
 	}
+
 	if !e.signedBy(v.signer, line) {
 		v.problem("the line was changed or inserted: its signature is wrong")
 		return
@@ -180,11 +191,13 @@ func (v *verifier) signed(e *entry, line []byte) {
 	if e.Event == eventStart && (!first || e.Chain.Found != nil && e.Chain.Found.Seq >= v.firstSeq) {
 		v.start(e.Chain.Found)
 	}
+
 	v.Unsigned = 0
 	if v.refusal == nil {
 		v.doubt = ""
 		return
 	}
+
 	v.doubtSeq = e.Chain.Seq
 	v.doubt = cmp.Or(v.doubt, fmt.Sprintf("%s: the signer from here on is not trusted (if the CA has changed, "+
 		"add the old root to the trusted ones): %v", v.place, v.refusal))
@@ -203,6 +216,7 @@ func (v *verifier) start(found *foundHead) {
 	case !v.trusted[found.Key] && v.doubt == "":
 		v.problem("the head at this start was not signed by the node, so the lines before it may have been removed")
 	}
+
 	v.endDoubt(vouched)
 }
 

@@ -65,6 +65,7 @@ func (f *folder) run(source *identity.Source, during func(change func())) {
 			f.t.Error(err)
 		}
 	})()
+
 	synctest.Wait()
 	during(func() {
 		l.Logger().Info(audit.Change, "port", port, who, "admin", "outcome", "ok")
@@ -186,6 +187,7 @@ func TestVerifyFindsTampering(t *testing.T) {
 					change()
 					change()
 				})
+
 				c.tamper(f)
 				f.want(c.before)
 				f.run(f.source, once)
@@ -205,21 +207,25 @@ func TestChainOutlivesCertificates(t *testing.T) {
 			f.rekey(old, old)
 			change()
 		})
+
 		f.run(nil, once)
 		if r := f.want(""); r.Unsigned != 1 {
 			t.Errorf("got %d unsigned lines, want 1", r.Unsigned)
 		}
+
 		f.run(f.source, func(func()) {
 			f.rekey(old, old, next)
 			f.rekey(next, old, next)
 			f.rekey(next, next)
 		})
+
 		f.pki = next
 		f.want("")
 		f.run(f.source, once)
 		if r := f.want(""); r.Lines != 11 || r.Unsigned != 0 {
 			t.Errorf("got %+v, want 11 signed lines", r)
 		}
+
 		f.pki = old
 		f.want("cannot be checked")
 	})
@@ -235,9 +241,11 @@ func TestOnlyTimeShortensTheLog(t *testing.T) {
 			f.run(f.source, once)
 			f.want("")
 		}
+
 		if days := f.days(); len(days) != 5 {
 			t.Errorf("got %v, want today, 3 days, and the one before", days)
 		}
+
 		before := t.TempDir()
 		f.must(os.CopyFS(before, os.DirFS(f.dir)))
 		f.run(f.source, once)
@@ -247,6 +255,7 @@ func TestOnlyTimeShortensTheLog(t *testing.T) {
 		if fmt.Sprintf("%x", sha256.Sum256(last)) != head || bytes.Contains(text, []byte("noise")) {
 			t.Errorf("the head is %s, and the file:\n%s", head, text)
 		}
+
 		f.want("", head)
 		f.dir = before
 		f.want("no line has the hash", head)
@@ -266,6 +275,7 @@ func TestChangesWaitForTheDisk(t *testing.T) {
 			time.Sleep(time.Minute)
 			f.must(os.Rename(f.dir+".away", f.dir))
 		})
+
 		if r := f.want(""); r.Lines != 3 {
 			t.Errorf("got %d lines, want the start and two changes", r.Lines)
 		}

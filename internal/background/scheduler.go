@@ -110,6 +110,7 @@ func (s *Scheduler) PublishLimit(topic string) uint64 {
 func (s *Scheduler) PublishLimits() map[string]uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	rates := map[string]uint64{}
 	now := time.Now()
 	for topic, l := range s.limits {
@@ -173,6 +174,7 @@ func (t *Task) Yield() {
 	if t == nil {
 		return
 	}
+
 	if d := time.Since(t.began); d < slice {
 		return
 	} else if !t.began.IsZero() {
@@ -184,6 +186,7 @@ func (t *Task) Yield() {
 			}
 		}
 	}
+
 	t.began = time.Now()
 }
 

@@ -20,6 +20,7 @@ func during(s *background.Scheduler, bytesPerMs int64, goroutines int, newStep f
 			s.Appended(bytesPerMs)
 		}
 	})
+
 	steps = make([]int, goroutines)
 	for i := range steps {
 		running.Go(func() {
@@ -28,6 +29,7 @@ func during(s *background.Scheduler, bytesPerMs int64, goroutines int, newStep f
 			}
 		})
 	}
+
 	running.Wait()
 	return steps
 }
@@ -108,6 +110,7 @@ func TestLongPausesEndEarly(t *testing.T) {
 					}
 				}
 			})
+
 			task.Yield()
 			time.Sleep(100 * time.Millisecond)
 			task.Yield()

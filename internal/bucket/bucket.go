@@ -85,6 +85,7 @@ func Open(address string) (Bucket, error) {
 		}
 		return b, nil
 	}
+
 	return nil, errors.New("the bucket's URL must be s3://BUCKET/PREFIX, or file:///FOLDER with three slashes")
 }
 

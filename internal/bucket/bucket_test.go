@@ -56,6 +56,7 @@ func TestFolderSortsAsS3AndRemovesWhatCrashesLeft(t *testing.T) {
 	if left, _ := filepath.Glob(dir + "/.incoming/*"); !slices.Equal(left, []string{busy}) {
 		t.Errorf("got %q, want only the file that another writer may need", left)
 	}
+
 	if got, want := buckettest.Names(t, b, "", ""), []string{"a-x", "a/x"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
@@ -119,6 +120,7 @@ func TestAddresses(t *testing.T) {
 			t.Errorf("%s: got %s, want %s", url, got, want)
 		}
 	}
+
 	check("s3://logs", "https://logs.s3.us-east-1.amazonaws.com/")
 	check("s3://a.logs/x/y/?region=cn-north-1", "https://s3.cn-north-1.amazonaws.com.cn/a.logs/x/y/")
 	t.Setenv("AWS_REGION", "eu-west-1")
@@ -149,10 +151,12 @@ func TestCredentials(t *testing.T) {
 			t.Errorf("got %s, want %s", text, want)
 		}
 	}
+
 	role := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		io.WriteString(w, `{"AccessKeyId": "from-role", "SecretAccessKey": "HIDDEN", "Expiration": "2100-01-01T00:00:00Z"}`)
 	}))
 	defer role.Close()
+
 	file := filepath.Join(t.TempDir(), "credentials")
 	must(t, os.WriteFile(file, []byte("[default]\naws_access_key_id=from-file\naws_secret_access_key=HIDDEN\n"), 0o600))
 	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", file)
@@ -179,6 +183,7 @@ func TestStoreWithoutIfNoneMatch(t *testing.T) {
 			w.WriteHeader(http.StatusNotFound)
 		}
 	})
+
 	buckettest.Put(t, b, "x", []byte("first"))
 	if err := b.Put(t.Context(), "x", strings.NewReader("second")); !errors.Is(err, bucket.ErrExists) ||
 		stored.Load() != 1 {
@@ -192,6 +197,7 @@ func TestStrangeAnswersAreErrors(t *testing.T) {
 		}
 		return err
 	}
+
 	get := func(b bucket.Bucket) error { _, err := buckettest.Read(t.Context(), b, "x", 2, 2); return err }
 	put := func(b bucket.Bucket) error { return b.Put(t.Context(), "x", strings.NewReader("x")) }
 	remove := func(b bucket.Bucket) error { return b.Delete(t.Context(), "x") }
@@ -228,6 +234,7 @@ func TestStrangeAnswersAreErrors(t *testing.T) {
 func TestHangingRequestsFail(t *testing.T) {
 	end := make(chan struct{})
 	defer close(end)
+
 	b := serve(t, "&timeout=50ms", func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == "GET" {
 			io.WriteString(w, "the beginning")
@@ -235,6 +242,7 @@ func TestHangingRequestsFail(t *testing.T) {
 		}
 		<-end
 	})
+
 	_, getErr := buckettest.Read(t.Context(), b, "x", 0, -1)
 	for i, err := range []error{getErr, b.Delete(t.Context(), "x"),
 		b.Put(t.Context(), "x", strings.NewReader(strings.Repeat("x", 8<<20)))} {

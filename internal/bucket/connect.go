@@ -33,6 +33,7 @@ func openS3(u *url.URL) (*s3, error) {
 		defer query.Del(key)
 		return cmp.Or(query.Get(key), cmp.Or(defaults...))
 	}
+
 	s := &s3{bucket: u.Host, prefix: strings.Trim(u.Path, "/"),
 		region: take("region", os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"), "us-east-1")}
 	endpoint := take("endpoint", os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"),
@@ -43,6 +44,7 @@ func openS3(u *url.URL) (*s3, error) {
 	checksum := take("checksum", "crc32c")
 	timeout, timeoutErr := units.ParseDuration(take("timeout", "10s"))
 	base, baseErr := url.Parse(strings.TrimSuffix(endpoint, "/"))
+
 	switch {
 	case err != nil || len(query) > 0:
 		return nil, errors.New("its only parameters are endpoint, region, style, checksum and timeout")
@@ -61,9 +63,11 @@ func openS3(u *url.URL) (*s3, error) {
 	case timeoutErr != nil || timeout <= 0:
 		return nil, errors.New("timeout must be a duration such as 30s")
 	}
+
 	if s.prefix != "" {
 		s.prefix += "/"
 	}
+
 	s.md5 = checksum == "md5"
 	s.client, err = minio.NewCore(base.Host, &minio.Options{Secure: base.Scheme == "https", Region: s.region,
 		BucketLookup: style, Creds: credentials.New(&chain{}), MaxRetries: 3,
@@ -71,6 +75,7 @@ func openS3(u *url.URL) (*s3, error) {
 	if err != nil {
 		return nil, errors.New("the endpoint's host is neither a name nor an address")
 	}
+
 	s.client.SetS3EnableDualstack(false) // private networks often reach only the usual address
 	return s, nil
 }
@@ -130,10 +135,12 @@ func (l readableLocks) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err != nil || answer.StatusCode != http.StatusOK || !r.URL.Query().Has("retention") {
 		return answer, err
 	}
+
 	text, err := io.ReadAll(io.LimitReader(answer.Body, 64<<10))
 	if err = errors.Join(err, answer.Body.Close()); err != nil {
 		return nil, err
 	}
+
 	text = bytes.ReplaceAll(text, []byte("ObjectLockRetention"), []byte("Retention"))
 	answer.Body = io.NopCloser(bytes.NewReader(text))
 	answer.ContentLength = int64(len(text))

@@ -93,12 +93,14 @@ func (f *folder) Get(ctx context.Context, name string, offset, length int64) (_ 
 	if err := cmp.Or(check(ctx, name), checkRange(offset, length)); err != nil {
 		return nil, err
 	}
+
 	file, err := os.Open(f.path(name))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, ErrNotFound
 	} else if err != nil {
 		return nil, err
 	}
+
 	if _, err := file.Seek(offset, io.SeekStart); err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
@@ -117,6 +119,7 @@ func (f *folder) walk(ctx context.Context, dir, prefix, after string, visit func
 	if err != nil {
 		return unlessMissing(err)
 	}
+
 	var names []string
 	for _, e := range entries {
 		switch name := dir + e.Name(); {
@@ -128,6 +131,7 @@ func (f *folder) walk(ctx context.Context, dir, prefix, after string, visit func
 			names = append(names, name)
 		}
 	}
+
 	slices.Sort(names)
 	for _, name := range names {
 		var info fs.FileInfo
@@ -138,10 +142,12 @@ func (f *folder) walk(ctx context.Context, dir, prefix, after string, visit func
 		} else if strings.HasPrefix(name, prefix) || strings.HasPrefix(prefix, name) {
 			err = f.walk(ctx, name, prefix, after, visit)
 		}
+
 		if err = cmp.Or(unlessMissing(err), context.Cause(ctx)); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 

@@ -52,6 +52,7 @@ func TestOnlyLocksThatAreTooShortAreExtended(t *testing.T) {
 		}
 	}))
 	defer store.Close()
+
 	for _, name := range []string{"plain", "forbidden", "locked", "versitygw"} {
 		b := open(t, "s3://"+name+"?endpoint="+store.URL).(bucket.Locker)
 		err := b.ExtendLocks(t.Context(), []string{"missing", "short", "long", "unlocked"}, 12*time.Hour)
@@ -59,11 +60,13 @@ func TestOnlyLocksThatAreTooShortAreExtended(t *testing.T) {
 			t.Errorf("bucket %s: %v", name, err)
 		}
 	}
+
 	close(extended)
 	var got []string
 	for name := range extended {
 		got = append(got, name)
 	}
+
 	if want := slices.Repeat([]string{"short GOVERNANCE", "unlocked COMPLIANCE"}, 2); !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}

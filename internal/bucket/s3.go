@@ -53,6 +53,7 @@ func (s *s3) Put(ctx context.Context, name string, body io.Reader) (err error) {
 	if err := check(ctx, name); err != nil {
 		return err
 	}
+
 	part := parts.Get().(*bytes.Buffer)
 	defer func() {
 		part.Reset()
@@ -60,11 +61,13 @@ func (s *s3) Put(ctx context.Context, name string, body io.Reader) (err error) {
 			parts.Put(part)
 		}
 	}()
+
 	if _, err := io.CopyN(part, body, partBytes); err == nil {
 		return s.explain(s.putParts(ctx, s.prefix+name, part, body))
 	} else if err != io.EOF {
 		return err
 	}
+
 	return s.explain(s.create(ctx, s.prefix+name, func(o minio.PutObjectOptions) (minio.UploadInfo, error) {
 		sum, crc := s.checksum(part.Bytes())
 		if crc != "" {
@@ -81,6 +84,7 @@ func (s *s3) putParts(ctx context.Context, key string, part *bytes.Buffer, rest 
 	if !s.md5 {
 		begin.UserMetadata = map[string]string{"X-Amz-Checksum-Algorithm": "CRC32C"}
 	}
+
 	id, err := s.client.NewMultipartUpload(ctx, s.bucket, key, begin)
 	if err != nil {
 		return err
@@ -94,6 +98,7 @@ func (s *s3) putParts(ctx context.Context, key string, part *bytes.Buffer, rest 
 			s.client.AbortMultipartUpload(ctx, s.bucket, key, id)
 		}
 	}()
+
 	var list []minio.CompletePart
 	for number := 1; part.Len() > 0; number++ {
 		sum, crc := s.checksum(part.Bytes())
@@ -101,17 +106,20 @@ func (s *s3) putParts(ctx context.Context, key string, part *bytes.Buffer, rest 
 		if crc != "" {
 			o.CustomHeader = http.Header{minio.ChecksumCRC32C.Key(): {crc}}
 		}
+
 		done, err := s.client.PutObjectPart(ctx, s.bucket, key, id, number, bytes.NewReader(part.Bytes()),
 			int64(part.Len()), o)
 		if err != nil {
 			return err
 		}
+
 		list = append(list, minio.CompletePart{PartNumber: number, ETag: done.ETag, ChecksumCRC32C: crc})
 		part.Reset()
 		if _, err := io.CopyN(part, rest, partBytes); err != nil && err != io.EOF {
 			return err
 		}
 	}
+
 	return s.create(ctx, key, func(o minio.PutObjectOptions) (minio.UploadInfo, error) {
 		return s.client.CompleteMultipartUpload(ctx, s.bucket, key, id, list, o)
 	})
@@ -137,6 +145,7 @@ func (s *s3) create(ctx context.Context, key string,
 	} else if _, err := s.stat(ctx, key); status(err) != http.StatusNotFound {
 		return cmp.Or(err, ErrExists)
 	}
+
 	switch done, err := send(o); {
 	case status(err) == http.StatusPreconditionFailed:
 		return ErrExists
@@ -159,6 +168,7 @@ func (s *s3) Get(ctx context.Context, name string, offset, length int64) (_ io.R
 	if err := cmp.Or(check(ctx, name), checkRange(offset, length)); err != nil {
 		return nil, err
 	}
+
 	var o minio.GetObjectOptions
 	from := strconv.FormatInt(offset, 10) + "-"
 	if length >= 0 {
@@ -166,6 +176,7 @@ func (s *s3) Get(ctx context.Context, name string, offset, length int64) (_ io.R
 	} else if offset > 0 {
 		o.Set("Range", "bytes="+from)
 	}
+
 	body, _, header, err := s.client.GetObject(ctx, s.bucket, s.prefix+name, o)
 	switch {
 	case minio.ToErrorResponse(err).Code == minio.NoSuchKey:
@@ -177,6 +188,7 @@ func (s *s3) Get(ctx context.Context, name string, offset, length int64) (_ io.R
 	case offset > 0 && !strings.HasPrefix(header.Get("Content-Range"), "bytes "+from):
 		return nil, errors.Join(errors.New("the store did not answer with the range"), body.Close())
 	}
+
 	return readCloser{reader(ctx, body, length), body}, nil
 }
 
@@ -220,6 +232,7 @@ func (s *s3) Delete(ctx context.Context, name string) (err error) {
 	if err := check(ctx, name); err != nil {
 		return err
 	}
+
 	for deleted := ""; ; {
 		o, err := s.stat(ctx, s.prefix+name)
 		if status(err) == http.StatusNotFound {
@@ -229,6 +242,7 @@ func (s *s3) Delete(ctx context.Context, name string) (err error) {
 		} else if o.VersionID != "" && o.VersionID == deleted {
 			return errors.New("the store still has the version that it has deleted")
 		}
+
 		deleted = o.VersionID
 		err = s.client.RemoveObject(ctx, s.bucket, s.prefix+name, minio.RemoveObjectOptions{VersionID: deleted})
 		if status(err) != 0 && s.isLocked(ctx, s.prefix+name, deleted) {
@@ -265,10 +279,12 @@ func (s *s3) ExtendLocks(ctx context.Context, names []string, spare time.Duratio
 	case err != nil:
 		return fmt.Errorf("ask for object lock, which needs s3:GetBucketObjectLockConfiguration: %w", s.explain(err))
 	}
+
 	needed := time.Now().Add(spare).AddDate(0, 0, int(*validity))
 	if *unit == minio.Years {
 		needed = time.Now().Add(spare).AddDate(int(*validity), 0, 0)
 	}
+
 	for _, name := range names {
 		own, until, err := s.client.GetObjectRetention(ctx, s.bucket, s.prefix+name, "")
 		if code := status(err); code == http.StatusNotFound || code == http.StatusBadRequest || // it has no lock
@@ -279,11 +295,13 @@ func (s *s3) ExtendLocks(ctx context.Context, names []string, spare time.Duratio
 			err = s.client.PutObjectRetention(ctx, s.bucket, s.prefix+name,
 				minio.PutObjectRetentionOptions{Mode: own, RetainUntilDate: new(needed.Add(spare).UTC().Truncate(time.Second))})
 		}
+
 		if err != nil && !s.isMissing(ctx, s.prefix+name, err) {
 			return fmt.Errorf("extend the lock of %s, which needs s3:GetObjectRetention and s3:PutObjectRetention: %w", name,
 				s.explain(err))
 		}
 	}
+
 	return nil
 }
 

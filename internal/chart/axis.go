@@ -33,6 +33,7 @@ func Logarithmic(name string, least, most float64) Axis {
 	if most/least > 1000 {
 		steps = steps[:1]
 	}
+
 	for power := int(math.Floor(math.Log10(least))) - 1; ; power++ {
 		for _, step := range steps {
 			a.Max = step * math.Pow10(power)

@@ -44,9 +44,11 @@ func (c Chart) Area(description string) template.HTML {
 	for _, t := range c.X.Ticks {
 		b = fmt.Appendf(b, "M%.2f 0V100", c.X.percent(t.At))
 	}
+
 	for _, t := range c.Y.Ticks {
 		b = fmt.Appendf(b, "M0 %.2fH100", 100-c.Y.percent(t.At))
 	}
+
 	b = append(b, `"/>`...)
 	for i, line := range c.Lines {
 		b = fmt.Appendf(b, `<polyline class="line%d" points="`, i)
@@ -58,6 +60,7 @@ func (c Chart) Area(description string) template.HTML {
 		}
 		b = append(b, `"/>`...)
 	}
+
 	return template.HTML(append(b, "</svg>"...))
 }
 
@@ -81,12 +84,14 @@ func (c Chart) SVG() template.HTML {
 		height = 30 * (len(c.Lines) + 1)
 		class = "picture bars"
 	}
+
 	b := fmt.Appendf(nil, `<svg xmlns="http://www.w3.org/2000/svg" class="%s" width="980" height="%[2]d" `+
 		`viewBox="0 0 980 %[2]d"><style>%s`, class, top+height+60, pictureStyle)
 	for i := range c.Lines {
 		b = fmt.Appendf(b, ".picture .line%d{stroke:%s;stroke-dasharray:%s}", i, colours[i%len(colours)],
 			[]string{"none", "7 6", "1 5"}[i/len(colours)%3])
 	}
+
 	b = fmt.Appendf(b, `</style><rect width="100%%" height="100%%" fill="white"/>`+
 		`<svg x="%d" y="%d" width="%d" height="%d">%s`, left, top, width, height, c.Area(c.Title))
 	text := func(s, attributes string, values ...any) {
@@ -98,9 +103,11 @@ func (c Chart) SVG() template.HTML {
 	for _, t := range c.X.Ticks {
 		text(t.Label, `x="%.2f%%" y="%d" text-anchor="middle"`, c.X.percent(t.At), height+22)
 	}
+
 	for _, t := range c.Y.Ticks {
 		text(t.Label, `x="-8" y="%.2f%%" dy="5" text-anchor="end"`, 100-c.Y.percent(t.At))
 	}
+
 	for i, line := range c.Lines {
 		if y := 8 + i*rowHeight; line.Name != "" {
 			b = fmt.Appendf(b, `<polyline class="line%d" points="%d,%d %d,%[3]d"/>`, i, width+20, y, width+44)

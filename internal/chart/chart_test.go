@@ -48,16 +48,20 @@ func TestPictureHasPointsAndTexts(t *testing.T) {
 				Points string `xml:"points,attr"`
 			} `xml:"svg>svg>polyline"`
 		}
+
 		if err := xml.Unmarshal([]byte(c.chart.SVG()), &picture); err != nil {
 			t.Fatal(err)
 		}
+
 		var points []string
 		for _, line := range picture.Lines {
 			points = append(points, line.Points)
 		}
+
 		if !slices.Equal(points, c.points) {
 			t.Errorf("%s: got the points %q, want %q", c.chart.Title, points, c.points)
 		}
+
 		for _, want := range c.texts {
 			if !slices.Contains(picture.Texts, want) {
 				t.Errorf("%q is none of the texts %q", want, picture.Texts)

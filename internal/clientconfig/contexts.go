@@ -63,6 +63,7 @@ func Load(getenv func(string) string) (*Contexts, error) {
 	if err != nil { // without a home folder there are no contexts; flags and environment may say everything
 		return c, nil
 	}
+
 	c.dir = filepath.Dir(name)
 	text, err := os.ReadFile(name)
 	if errors.Is(err, os.ErrNotExist) {
@@ -71,6 +72,7 @@ func Load(getenv func(string) string) (*Contexts, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read contexts: %w", err)
 	}
+
 	err = json.Unmarshal(text, c)
 	if newer := format.Configuration.Check(c.Version); newer != nil { // first: other fields may have changed
 		return nil, fmt.Errorf("%s: %w", name, newer)
@@ -81,6 +83,7 @@ func Load(getenv func(string) string) (*Contexts, error) {
 	if c.Version != contextsVersion {
 		return nil, fmt.Errorf("%s: format version %d, this program knows %d", name, c.Version, contextsVersion)
 	}
+
 	if c.Named == nil {
 		c.Named = map[string]Entry{}
 	}

@@ -44,6 +44,7 @@ func (r *rewriter) value(levels int) {
 		r.out = AppendNil(r.out)
 		return
 	}
+
 	h, err := readHead(r.b, r.off)
 	switch nested := h.class == classArray || h.class == classMap; {
 	case err != nil && !errors.Is(err, ErrMinimal):
@@ -101,6 +102,7 @@ func (r *rewriter) container(h head, levels int) {
 		}
 		return
 	}
+
 	start, pairs := len(r.out), 0
 	for n := h.arg; n > 0 && r.err == nil; n-- {
 		key := len(r.out)
@@ -112,5 +114,6 @@ func (r *rewriter) container(h head, levels int) {
 			pairs++
 		}
 	}
+
 	r.out = slices.Insert(r.out, start, AppendMap(nil, pairs)...)
 }

@@ -43,6 +43,7 @@ func (c *Cursor) head(want class) (head, bool) {
 	if c.err != nil {
 		return head{}, false
 	}
+
 	h, err := readHead(c.b, c.off)
 	if err == nil && h.class != want {
 		err = ErrType
@@ -78,6 +79,7 @@ func (c *Cursor) count(want class, most, valuesEach int) int {
 	if !ok {
 		return 0
 	}
+
 	switch {
 	case n > uint64(most):
 		c.Fail(tooMany(n, most, "values"))
@@ -86,6 +88,7 @@ func (c *Cursor) count(want class, most, valuesEach int) int {
 		c.Fail(ErrCount)
 		return 0
 	}
+
 	c.off = next
 	return int(n)
 }
@@ -98,6 +101,7 @@ func (c *Cursor) Uint() uint64 {
 			c.off++
 			return uint64(first)
 		}
+
 		if first >= tagU8 && first <= tagU64 {
 			t := &tags[first-tagNil]
 			if v := binary.BigEndian.Uint64(c.b[c.off+1:]) >> (64 - 8*t.size); v >= t.least {
@@ -106,6 +110,7 @@ func (c *Cursor) Uint() uint64 {
 			}
 		}
 	}
+
 	h, ok := c.head(classInt)
 	if !ok {
 		return 0
@@ -114,6 +119,7 @@ func (c *Cursor) Uint() uint64 {
 		c.Fail(ErrRange)
 		return 0
 	}
+
 	c.off = h.next
 	return h.arg
 }
@@ -155,6 +161,7 @@ func (c *Cursor) SkipInts(n int) {
 			break
 		}
 	}
+
 	for c.off = off; n > 0; n-- {
 		c.Int()
 	}
@@ -223,6 +230,7 @@ func (c *Cursor) bytes(want class, most int) []byte {
 		c.Fail(ErrShort)
 		return nil
 	}
+
 	end := next + int(n)
 	c.off = end
 	return c.b[next:end:end]

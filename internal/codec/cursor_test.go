@@ -86,6 +86,7 @@ func TestFaultSticks(t *testing.T) {
 		c.Map(9) != 0 || c.More() || dst[0] != 7 || c.Off() != 0 {
 		t.Error("the cursor goes on behind a fault")
 	}
+
 	c.StrInto(&s, 9)
 	if s != "" {
 		t.Error("an old string stays behind a fault")
@@ -154,6 +155,7 @@ func FuzzCursor(f *testing.F) {
 			func() int { return c.Array(50) },
 			func() int { c.Bool(); return 0 }, func() int { c.Nil(); return 0 }, func() int { c.Skip(); return 0 },
 		}
+
 		for _, s := range script {
 			before, failed := c.Off(), c.Err()
 			n := reads[int(s)%len(reads)]()

@@ -30,12 +30,14 @@ func compareFastPaths(t *testing.T, b []byte) {
 			t.Errorf("%x as class %d: length %d, next %d, %v; want %+v, %v", b, want, n, next, c.err, h, err)
 		}
 	}
+
 	isInt := err == nil && h.class == classInt
 	c := NewCursor(b)
 	v := c.Uint()
 	if ok := c.err == nil; ok != (isInt && !h.neg) || ok && (v != h.arg || c.off != h.next) {
 		t.Errorf("%x as uint: %d, next %d, %v; want %+v, %v", b, v, c.off, c.err, h, err)
 	}
+
 	c = NewCursor(b)
 	v = uint64(c.Int())
 	if ok := c.err == nil; ok != (isInt && (h.neg || h.arg <= math.MaxInt64)) || ok && (v != h.arg || c.off != h.next) {

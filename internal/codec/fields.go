@@ -129,10 +129,12 @@ func (f *Fields) Struct(visit func(*Fields)) (skipped int) {
 		if f.tracing() {
 			f.path = append(f.path, 0)
 		}
+
 		visit(f)
 		if f.tracing() {
 			f.path = f.path[:len(f.path)-1]
 		}
+
 		skipped = max(f.have-f.n, 0)
 		if f.in.Err() == nil {
 			for range skipped {
@@ -145,6 +147,7 @@ func (f *Fields) Struct(visit func(*Fields)) (skipped int) {
 		visit(f)
 		f.out = setCount(f.out, at, f.n)
 	}
+
 	f.n, f.have = n, have
 	return skipped
 }
@@ -305,6 +308,7 @@ func ReusedStructs[T any](f *Fields, vs *[]T, most int, visit func(*T, *Fields))
 		Structs(f, vs, most, visit)
 		return
 	}
+
 	f.next()
 	n, have := f.n, f.have
 	f.have, *vs = math.MaxInt, (*vs)[:0]
@@ -337,6 +341,7 @@ func List[T any](f *Fields, vs *[]T, most int, visit func(*Fields, *T)) {
 			visit(f, &(*vs)[len(*vs)-1])
 		}
 	}
+
 	f.n, f.have = n, have
 }
 
@@ -352,6 +357,7 @@ func Packed[T any](f *Fields, vs *[]T, most int, visit func(*T, *Fields)) {
 		f.BinInPlace(&packed, math.MaxInt32)
 		return
 	}
+
 	var packed []byte
 	f.BinInPlace(&packed, math.MaxInt32)
 	*vs = nil
@@ -366,6 +372,7 @@ func Packed[T any](f *Fields, vs *[]T, most int, visit func(*T, *Fields)) {
 			visit(&(*vs)[len(*vs)-1], f)
 		}
 	})
+
 	if err := items.Err(); err != nil {
 		f.in.Fail(err)
 	}

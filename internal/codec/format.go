@@ -77,6 +77,7 @@ func readHead(b []byte, off int) (head, error) {
 	if off >= len(b) {
 		return head{}, ErrShort
 	}
+
 	c := b[off]
 	switch {
 	case c < fixMap:
@@ -90,6 +91,7 @@ func readHead(b []byte, off int) (head, error) {
 	case c >= fixNeg:
 		return head{class: classInt, neg: true, arg: uint64(int64(int8(c))), next: off + 1}, nil
 	}
+
 	return readTagged(b, off, tags[c-tagNil])
 }
 
@@ -173,13 +175,16 @@ func readTagged(b []byte, off int, t tag) (head, error) {
 		h.arg = uint64(b[off] - tagFalse)
 		return h, nil
 	}
+
 	if len(b)-h.next < int(t.size) {
 		return h, ErrShort
 	}
+
 	h.next += int(t.size)
 	if t.class == classFloat {
 		return h, nil
 	}
+
 	h.arg = bigEndian(b[off+1 : h.next])
 	if t.signed {
 		return signedHead(h, t.size)

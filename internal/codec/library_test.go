@@ -35,6 +35,7 @@ func (d *Decoder) is(want class) bool {
 	if d.err != nil {
 		return false
 	}
+
 	c, err := d.lib.PeekCode()
 	if err != nil {
 		d.Fail(ErrShort)
@@ -67,6 +68,7 @@ func (d *Decoder) Array(most int) int {
 	if !d.is(classArray) {
 		return 0
 	}
+
 	n, err := d.lib.DecodeArrayLen()
 	switch {
 	case err != nil:
@@ -76,6 +78,7 @@ func (d *Decoder) Array(most int) int {
 		d.Fail(ErrCount)
 		return 0
 	}
+
 	return n
 }
 
@@ -88,12 +91,14 @@ func (d *Decoder) Uint(most uint64) uint64 {
 		d.Fail(ErrRange)
 		return 0
 	}
+
 	v, err := d.lib.DecodeUint64()
 	if err != nil {
 		d.Fail(err)
 	} else if v > most {
 		d.Fail(ErrRange)
 	}
+
 	if d.err != nil {
 		return 0
 	}
@@ -108,6 +113,7 @@ func (d *Decoder) Int() int64 {
 	if c, _ := d.lib.PeekCode(); c == tagU64 {
 		return int64(d.Uint(math.MaxInt64))
 	}
+
 	v, err := d.lib.DecodeInt64()
 	if err != nil {
 		d.Fail(err)
@@ -126,6 +132,7 @@ func (d *Decoder) bytes(want class, most int) []byte {
 	if !d.is(want) {
 		return nil
 	}
+
 	n, err := d.lib.DecodeBytesLen()
 	switch {
 	case err != nil:
@@ -138,6 +145,7 @@ func (d *Decoder) bytes(want class, most int) []byte {
 		d.Fail(ErrShort)
 		return nil
 	}
+
 	b := make([]byte, n)
 	if err := d.lib.ReadFull(b); err != nil {
 		d.Fail(ErrShort)

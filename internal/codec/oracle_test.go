@@ -23,6 +23,7 @@ func tree(c *codec.Cursor) any {
 		c.Fail(codec.ErrShort)
 		return nil
 	}
+
 	switch b := next[0]; {
 	case c.Nil():
 		return nil
@@ -54,6 +55,7 @@ func tree(c *codec.Cursor) any {
 	case b == 0xcf:
 		return c.Uint()
 	}
+
 	return c.Int()
 }
 
@@ -126,11 +128,13 @@ func agree(t *testing.T, b []byte) {
 	if (codec.Scan(b, codec.DepthMax) == nil) != (n == len(b)) {
 		t.Fatalf("%x: Scan and ScanPrefix disagree", b)
 	}
+
 	c := codec.NewCursor(b)
 	ours := tree(&c)
 	if c.Err() != nil || c.Off() != n {
 		t.Fatalf("%x: scan reads %d bytes, cursor %d: %v", b, n, c.Off(), c.Err())
 	}
+
 	theirs, m, err := library(b[:n])
 	if err != nil || m != n {
 		t.Fatalf("%x: the library reads %d bytes of %d: %v", b, m, n, err)
@@ -152,12 +156,15 @@ func FuzzScan(f *testing.F) {
 	for _, s := range accepted {
 		f.Add(raw(f, s))
 	}
+
 	for _, c := range refused {
 		f.Add(raw(f, c.bytes))
 	}
+
 	if seeds < 60 {
 		f.Fatal("the seeds are gone")
 	}
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		agree(t, b)
 		readAnything(b)
@@ -180,6 +187,7 @@ func genValue() *rapid.Generator[value] {
 		i >>= rapid.IntRange(0, 63).Draw(t, "shift")
 		n, yes := lengths.Draw(t, "length"), rapid.Bool().Draw(t, "bool")
 		data := bytes.Repeat([]byte{'x'}, n)
+
 		return rapid.SampledFrom([]value{
 			{"uint", func(b []byte) []byte { return codec.AppendUint(b, u) },
 				func(e *msgpack.Encoder) error { return e.EncodeUint(u) }, func(f *codec.Fields) { codec.Uint(f, &u) }},
@@ -219,6 +227,7 @@ func TestWritersAgree(t *testing.T) {
 		if v.visit == nil {
 			return
 		}
+
 		if got := codec.AppendFields([]byte("before"), v.visit); !bytes.Equal(got[6:], want.Bytes()) {
 			rt.Fatalf("%s: the visitor writes %.40x, the library %.40x", v.name, got[6:], want.Bytes())
 		}

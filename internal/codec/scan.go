@@ -42,6 +42,7 @@ func ScanPrefix(b []byte, depthMax int) (next int, err error) {
 		stackRoom [DepthMax]open
 		keyRoom   [64]span
 	)
+
 	stack := stackRoom[:0]
 	keys := keyRoom[:0]
 	for off := 0; ; {
@@ -49,26 +50,31 @@ func ScanPrefix(b []byte, depthMax int) (next int, err error) {
 		if err != nil {
 			return off, err
 		}
+
 		if top := len(stack) - 1; top >= 0 {
 			if keys, err = stack[top].enter(b, off, h, keys); err != nil {
 				return off, err
 			}
 		}
+
 		if off, err = scanBody(b, h); err != nil {
 			return off, err
 		}
+
 		if h.class == classArray || h.class == classMap {
 			if len(stack) >= depthMax {
 				return off, ErrDepth
 			}
 			stack = append(stack, opened(h, len(keys)))
 		}
+
 		for len(stack) > 0 && stack[len(stack)-1].left == 0 {
 			if top := stack[len(stack)-1]; top.isMap {
 				keys = keys[:top.keysAt]
 			}
 			stack = stack[:len(stack)-1]
 		}
+
 		if len(stack) == 0 {
 			return off, nil
 		}
@@ -89,6 +95,7 @@ func (o *open) enter(b []byte, off int, h head, keys []span) ([]span, error) {
 	if !o.isMap {
 		return keys, nil
 	}
+
 	o.isValue = !o.isValue
 	if !o.isValue {
 		return keys, nil
@@ -99,6 +106,7 @@ func (o *open) enter(b []byte, off int, h head, keys []span) ([]span, error) {
 	if uint64(len(b)-h.next) < h.arg {
 		return keys, ErrShort
 	}
+
 	key := span{off, h.next + int(h.arg)}
 	for _, k := range keys[o.keysAt:] {
 		if bytes.Equal(b[k.from:k.to], b[key.from:key.to]) {
@@ -135,5 +143,6 @@ func scanBody(b []byte, h head) (int, error) {
 			return h.next, ErrCount
 		}
 	}
+
 	return h.next, nil
 }

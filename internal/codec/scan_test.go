@@ -94,11 +94,13 @@ func TestScan(t *testing.T) {
 		if err := codec.Scan(b, codec.DepthMax); err != nil {
 			t.Errorf("%s: %v", s, err)
 		}
+
 		for n := range b { // P-07: cut at every byte
 			if err := codec.Scan(b[:n], codec.DepthMax); err == nil {
 				t.Errorf("%s: passes when cut at byte %d", s, n)
 			}
 		}
+
 		if err := codec.Scan(append(b, 0xc0), codec.DepthMax); !errors.Is(err, codec.ErrTrailing) {
 			t.Errorf("%s and another byte: %v", s, err)
 		}
@@ -160,6 +162,7 @@ func readAnything(b []byte) {
 		c := codec.NewCursor(b)
 		read(&c)
 	}
+
 	for _, read := range []func(*codec.Decoder){
 		func(d *codec.Decoder) { d.Str(most) }, func(d *codec.Decoder) { d.Bin(most) },
 		func(d *codec.Decoder) { d.Array(most) },
@@ -202,6 +205,7 @@ func TestManyKeys(t *testing.T) {
 		}
 		return b
 	}
+
 	if err := codec.Scan(object(64), codec.DepthMax); err != nil {
 		t.Errorf("64 keys: %v", err)
 	}
@@ -237,6 +241,7 @@ func BenchmarkScanWorst(b *testing.B) {
 	for i := range 64 {
 		object = codec.AppendNil(codec.AppendStr(object, string([]byte{'a' + byte(i%26), 'a' + byte(i/26)})))
 	}
+
 	n := 1 << 20 / len(object)
 	in := codec.AppendArray(nil, n)
 	in = append(in, bytes.Repeat(object, n)...)

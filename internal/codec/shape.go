@@ -60,11 +60,13 @@ func newShape(t reflect.Type, limits string) *shape {
 	if t.Kind() == reflect.Pointer {
 		t = t.Elem()
 	}
+
 	s := &shape{typ: t, most: math.MaxInt32, durations: t == durationType}
 	most, inner, _ := strings.Cut(limits, ",")
 	if n, err := strconv.Atoi(most); err == nil {
 		s.most = n
 	}
+
 	switch {
 	case t.Kind() == reflect.Slice && t.Elem().Kind() != reflect.Uint8:
 		s.elem = newShape(t.Elem(), inner)
@@ -80,6 +82,7 @@ func newShape(t reflect.Type, limits string) *shape {
 			}
 		}
 	}
+
 	return s
 }
 
@@ -157,6 +160,7 @@ func (c *checker) checkList(s *shape) *FieldError {
 	if c.budget < 0 {
 		c.Fail(ErrCount)
 	}
+
 	for ; n > 0 && c.err == nil; n-- {
 		if err := c.check(s.elem); err != nil {
 			return err
@@ -188,6 +192,7 @@ func (c *checker) checkTime() {
 	if !ok {
 		return
 	}
+
 	var seconds, nanoseconds int64 // the seconds of the two short forms are always in range
 	switch b := c.b[c.off:h.next]; len(b) {
 	case 2 + 8:
@@ -195,6 +200,7 @@ func (c *checker) checkTime() {
 	case 3 + 12:
 		nanoseconds, seconds = int64(bigEndian(b[3:7])), int64(bigEndian(b[7:]))
 	}
+
 	if nanoseconds >= 1e9 || seconds < secondsMin || seconds > secondsMax {
 		c.Fail(ErrRange)
 	}

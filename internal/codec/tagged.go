@@ -34,6 +34,7 @@ func (f *Fields) Tagged(v any, strict bool) {
 		}
 		return
 	}
+
 	start := f.in.off
 	f.in.Skip()
 	if f.in.err == nil {

@@ -108,9 +108,11 @@ func TestTaggedRefusesWrongValues(t *testing.T) {
 			}
 		}
 	}
+
 	for _, c := range wrongValues {
 		refuses(c.name, c.bytes, c.field, c.want)
 	}
+
 	for key := range strings.FieldsSeq("small count big signed yes real text data sum at names items one") {
 		refuses("nil as "+key, pair(key, "c0"), key, codec.ErrType)
 	}

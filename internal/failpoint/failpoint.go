@@ -99,6 +99,7 @@ func ArmFromEnv() error {
 	if text == "" {
 		return nil
 	}
+
 	for item := range strings.SplitSeq(text, ",") {
 		point, rest, ok := strings.Cut(item, "=")
 		action, count, counted := strings.Cut(rest, "@")
@@ -109,11 +110,13 @@ func ArmFromEnv() error {
 				return fmt.Errorf("%s: %q: hit %q is no number", EnvVar, item, count)
 			}
 		}
+
 		if !ok || !slices.Contains(Actions(), Action(action)) {
 			return fmt.Errorf("%s: %q: want point=action[@n], with an action of %v", EnvVar, item, Actions())
 		}
 		Arm(point, Action(action), n)
 	}
+
 	return nil
 }
 
@@ -122,6 +125,7 @@ func Before(point string) error {
 	if !armed.Load() {
 		return nil
 	}
+
 	switch hit(point, Error, CrashBefore, PanicBefore, StopBefore, Hang) {
 	case Error:
 		return fmt.Errorf("%s: %w", point, ErrInjected)
@@ -134,6 +138,7 @@ func Before(point string) error {
 	case Hang:
 		hang()
 	}
+
 	return nil
 }
 
@@ -151,6 +156,7 @@ func After(point string) error {
 	if !armed.Load() {
 		return nil
 	}
+
 	switch hit(point, ErrorDone, CrashAfter, PanicAfter, StopAfter) {
 	case ErrorDone:
 		return fmt.Errorf("%s (done): %w", point, ErrInjected)
@@ -161,6 +167,7 @@ func After(point string) error {
 	case StopAfter:
 		stop()
 	}
+
 	return nil
 }
 
@@ -191,10 +198,12 @@ func (s *Sequence) Step(point string, step func() error) {
 func hit(point string, wanted ...Action) Action {
 	mu.Lock()
 	defer mu.Unlock()
+
 	p := plans[point]
 	if p == nil || !slices.Contains(wanted, p.action) {
 		return ""
 	}
+
 	p.left--
 	if p.left == 0 {
 		delete(plans, point)

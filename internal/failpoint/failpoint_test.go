@@ -56,6 +56,7 @@ func TestActions(t *testing.T) {
 			if !errors.As(err, &exit) {
 				t.Fatalf("child ended with %v, want a failure", err)
 			}
+
 			status := exit.Sys().(syscall.WaitStatus)
 			if string(out) != c.done || status.Signaled() != c.killed || (!c.killed && exit.ExitCode() != c.code) {
 				t.Errorf("output %q, killed %v, code %d", out, status.Signaled(), exit.ExitCode())

@@ -34,6 +34,7 @@ func TestPoints(t *testing.T) {
 			filepath.Base(filepath.Dir(path)) == "fault":
 			return nil
 		}
+
 		for _, name := range pointsIn(t, path) {
 			used[name] = path
 		}
@@ -42,6 +43,7 @@ func TestPoints(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	points := failpoint.Points()
 	for name, path := range used {
 		if !slices.Contains(points, name) {
@@ -49,6 +51,7 @@ func TestPoints(t *testing.T) {
 				name)
 		}
 	}
+
 	for i, name := range points {
 		if used[name] == "" {
 			t.Errorf("point %q is in points.go and nowhere else", name)
@@ -66,23 +69,28 @@ func pointsIn(t *testing.T, path string) (names []string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	const self = `"github.com/waxwing-mq/waxwing/internal/failpoint"`
 	if !strings.Contains(string(text), self) && !strings.Contains(string(text), "fault.") {
 		return nil
 	}
+
 	file, err := parser.ParseFile(token.NewFileSet(), path, text, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	imports := func(s *ast.ImportSpec) bool { return s.Path.Value == self }
 	if !slices.ContainsFunc(file.Imports, imports) {
 		return nil
 	}
+
 	ast.Inspect(file, func(n ast.Node) bool {
 		call, ok := n.(*ast.CallExpr)
 		if !ok {
 			return true
 		}
+
 		for _, arg := range call.Args {
 			if lit, ok := arg.(*ast.BasicLit); ok && lit.Kind == token.STRING {
 				if name, err := strconv.Unquote(lit.Value); err == nil && pointName.MatchString(name) {
@@ -92,5 +100,6 @@ func pointsIn(t *testing.T, path string) (names []string) {
 		}
 		return true
 	})
+
 	return names
 }

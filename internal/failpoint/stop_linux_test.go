@@ -20,12 +20,14 @@ func TestStop(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer out.Close()
+
 			cmd := exec.Command(os.Args[0])
 			cmd.Stdout = out
 			cmd.Env = append(os.Environ(), "WAXWING_TEST_CHILD=1", failpoint.EnvVar+"=step="+string(action))
 			if err := cmd.Start(); err != nil {
 				t.Fatal(err)
 			}
+
 			var status syscall.WaitStatus
 			if _, err := syscall.Wait4(cmd.Process.Pid, &status, syscall.WUNTRACED, nil); err != nil ||
 				!status.Stopped() {
@@ -37,6 +39,7 @@ func TestStop(t *testing.T) {
 			if err := cmd.Process.Signal(syscall.SIGCONT); err != nil {
 				t.Fatal(err)
 			}
+
 			if err := cmd.Wait(); err != nil {
 				t.Errorf("after it was continued: %v", err)
 			}

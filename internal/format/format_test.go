@@ -17,24 +17,29 @@ func TestTable(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	_, table, _ := strings.Cut(string(page), "\n| first program ")
 	table, _, _ = strings.Cut(table, "\n\n")
 	rows := strings.Split(table, "\n")
 	if len(rows) != 2+int(format.Latest) {
 		t.Fatalf("the table has %d lines for %d cluster versions", len(rows), format.Latest)
 	}
+
 	head := []byte("| cluster version |")
 	for _, f := range format.All {
 		head = fmt.Appendf(head, " %s |", f.Name)
 	}
+
 	if rows[0] != string(head) {
 		t.Errorf("the head is\n%s\nwant\n%s", rows[0], head)
 	}
+
 	for v := format.First; v <= format.Latest; v++ {
 		want := fmt.Appendf(nil, " %d |", v)
 		for _, f := range format.All {
 			want = fmt.Appendf(want, " %d |", f.At(v))
 		}
+
 		if _, got, _ := strings.Cut(rows[1+v][1:], "|"); got != string(want) {
 			t.Errorf("the table has\n%s\nwant\n%s", got, want)
 		}
@@ -45,6 +50,7 @@ func TestTable(t *testing.T) {
 			t.Errorf("clients of cluster version %d would get batches that they cannot read", v)
 		}
 	}
+
 	if protocol.Version != format.Wire.Newest() {
 		t.Errorf("protocol.Version is %d, the newest is %d", protocol.Version, format.Wire.Newest())
 	}

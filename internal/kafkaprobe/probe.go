@@ -27,15 +27,18 @@ func Ask(conn io.ReadWriter) (r Report, _ error) {
 	if err != nil {
 		return r, err
 	}
+
 	for _, b := range cluster.Brokers {
 		r.Brokers = append(r.Brokers, net.JoinHostPort(b.Host, fmt.Sprint(b.Port)))
 	}
+
 	configs, err := call[*kmsg.DescribeConfigsResponse](conn, &kmsg.DescribeConfigsRequest{
 		Resources: []kmsg.DescribeConfigsRequestResource{
 			{ResourceType: kmsg.ConfigResourceTypeBroker, ConfigNames: []string{RefusalsConfig}}}})
 	if err != nil || len(configs.Resources) == 0 {
 		return r, err
 	}
+
 	for _, c := range configs.Resources[0].Configs {
 		if c.Value != nil && *c.Value != "" {
 			r.Refusals = strings.Split(*c.Value, "\n")
@@ -63,6 +66,7 @@ func ReadAnswer(conn io.Reader, a kmsg.Response) (correlation int32, _ error) {
 	if head.Size <= 4 || head.Size > bytesMax {
 		return 0, errors.New("the answer is not in Kafka's protocol")
 	}
+
 	fields := make([]byte, head.Size-4)
 	if _, err := io.ReadFull(conn, fields); err != nil {
 		return 0, err

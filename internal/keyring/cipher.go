@@ -58,12 +58,14 @@ func (r *Ring) NewCipher() *Cipher {
 	if id == (ID{}) {
 		return nil
 	}
+
 	h := Header{marker}
 	rand.Read(h[1+copy(h[1:], id[:]):])
 	c, err := r.Cipher(h)
 	if err != nil {
 		panic(err) // a ring forgets no key, and every mode allows the algorithms
 	}
+
 	c.sealed = new(atomic.Uint64)
 	return c
 }
@@ -77,6 +79,7 @@ func (r *Ring) Cipher(h Header) (*Cipher, error) {
 	} else if key == nil {
 		return nil, ErrAltered
 	}
+
 	block, err := aes.NewCipher(derive(key, h[HeaderBytes-saltBytes:], "waxwing data key"))
 	if err == nil {
 		c.aead, err = cipher.NewGCMWithRandomNonce(block)
@@ -135,6 +138,7 @@ func (r *Ring) OpenFile(text []byte) (plain []byte, c *Cipher, err error) {
 	if !ok {
 		return text, nil, nil
 	}
+
 	end := len(text) - crc32.Size
 	if end < HeaderBytes || crc32.Checksum(text[:end], castagnoli) != binary.BigEndian.Uint32(text[end:]) {
 		return nil, nil, ErrAltered
@@ -142,6 +146,7 @@ func (r *Ring) OpenFile(text []byte) (plain []byte, c *Cipher, err error) {
 	if c, err = r.Cipher(h); err != nil {
 		return nil, nil, err
 	}
+
 	plain, err = c.Open(nil, rest[:len(rest)-crc32.Size], h[:])
 	return plain, c, err
 }

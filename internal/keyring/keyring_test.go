@@ -35,6 +35,7 @@ func TestBadListChangesNothing(t *testing.T) {
 			t.Errorf("%.50q: %v", text, err)
 		}
 	}
+
 	if len(before) != 2 || len(r.IDs()) != 2 || r.Current() != before[0] {
 		t.Errorf("the keys were %v, and are %v", before, r.IDs())
 	}
@@ -79,6 +80,7 @@ func TestDamageIsNoMissingKey(t *testing.T) {
 			t.Errorf("with the keys %v: %v", other.IDs(), err)
 		}
 	}
+
 	for bit := 8; bit < 8*len(text); bit++ {
 		damaged := bytes.Clone(text)
 		damaged[bit/8] ^= 1 << (bit % 8)
@@ -86,6 +88,7 @@ func TestDamageIsNoMissingKey(t *testing.T) {
 			t.Fatalf("bit %d: %v", bit, err)
 		}
 	}
+
 	if _, err := r.Set([]byte("none")); err != nil || r.NewCipher() != nil {
 		t.Fatalf("none still encrypts: %v", err)
 	}

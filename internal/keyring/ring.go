@@ -51,6 +51,7 @@ func (r *Ring) Set(text []byte) (changed bool, err error) {
 	if len(text) > TextBytesMax {
 		return false, fmt.Errorf("it has more than %d bytes; write one key on each line", TextBytesMax)
 	}
+
 	var listed []ID
 	keys := map[ID][]byte{}
 	for i, line := range bytes.Split(text, []byte("\n")) {
@@ -66,15 +67,19 @@ func (r *Ring) Set(text []byte) (changed bool, err error) {
 			id = ID(derive(key, nil, "waxwing key id"))
 			keys[id] = key
 		}
+
 		if !slices.Contains(listed, id) {
 			listed = append(listed, id)
 		}
 	}
+
 	if len(listed) == 0 {
 		return false, fmt.Errorf("it has no key; make one with: openssl rand -base64 %d", KeyBytes)
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	maps.Copy(keys, r.keys)
 	changed = !slices.Equal(listed, r.listed)
 	r.listed, r.keys = listed, keys
@@ -120,13 +125,16 @@ func (r *Ring) key(id ID) (key []byte, err error) {
 		key = r.keys[id]
 		r.mu.Unlock()
 	}
+
 	if key != nil || id == (ID{}) {
 		return key, nil
 	}
+
 	given := "none was given"
 	if ids := r.IDs(); len(ids) > 0 {
 		given = fmt.Sprintf("those given are %v", ids)
 	}
+
 	return nil, fmt.Errorf("%w: the data needs the key %s, and %s; add it to encryption.key_file or "+
 		"encryption.key_command, or give a command --encryption-key-file", ErrNoKey, id, given)
 }

@@ -37,6 +37,7 @@ func (d Delay) Separate(nodes []Node) (stop func(), err error) {
 			l.Close()
 		}
 	}
+
 	for i := range nodes {
 		n := &nodes[i]
 		l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -46,6 +47,7 @@ func (d Delay) Separate(nodes []Node) (stop func(), err error) {
 		relays, n.Peer, n.BehindRelay = append(relays, l), l.Addr().String(), n.Peer
 		go d.relay(l, n.BehindRelay)
 	}
+
 	return stop, nil
 }
 
@@ -94,8 +96,10 @@ func (d Delay) copy(to, from net.Conn) {
 			}
 		}
 	}()
+
 	sleep, release := newSleeper()
 	defer func() { _ = release() }()
+
 	for c := range chunks {
 		sleep(time.Until(c.due))
 		if len(c.data) > 0 {

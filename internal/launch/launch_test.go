@@ -47,6 +47,7 @@ func TestReadyThenKill(t *testing.T) {
 	if p.Ready.PID != p.PID() || p.Ready.Node != "n1" {
 		t.Errorf("announced %+v, pid %d", p.Ready, p.PID())
 	}
+
 	p.Kill()
 	var exit *exec.ExitError
 	if !errors.As(p.Wait(), &exit) || exit.Sys().(syscall.WaitStatus).Signal() != syscall.SIGKILL {

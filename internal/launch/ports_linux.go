@@ -24,15 +24,18 @@ func (p *Ports) Reserve(host string) (address string, err error) {
 	if err != nil {
 		return "", fmt.Errorf("hold a port: %w", err)
 	}
+
 	fd, err := bind(a.AddrPort().Addr().Unmap())
 	if err != nil {
 		return "", fmt.Errorf("hold a port of %s: %w", host, err)
 	}
+
 	p.reserved = append(p.reserved, os.NewFile(uintptr(fd), "port"))
 	bound, err := syscall.Getsockname(fd)
 	if err != nil {
 		return "", os.NewSyscallError("getsockname", err)
 	}
+
 	switch b := bound.(type) {
 	case *syscall.SockaddrInet4:
 		a.Port = b.Port
@@ -62,6 +65,7 @@ func bind(ip netip.Addr) (fd int, err error) {
 	if err = syscall.SetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1); err == nil {
 		err = syscall.Bind(fd, to)
 	}
+
 	if err != nil {
 		syscall.Close(fd)
 		return -1, os.NewSyscallError("bind", err)

@@ -29,6 +29,7 @@ func TestHeldPorts(t *testing.T) {
 	for _, host := range []string{"127.0.0.1", "localhost", "::1"} {
 		var ports launch.Ports
 		defer ports.Close()
+
 		address, err := ports.Reserve(host)
 		if errors.Is(err, syscall.EADDRNOTAVAIL) && host == "::1" {
 			t.Log("no IPv6 here")
@@ -37,20 +38,24 @@ func TestHeldPorts(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for range 2 {
 			takenByNobody(t, address)
 			l, err := net.Listen("tcp", address) // as a child does
 			if err != nil {
 				t.Fatalf("a child cannot listen on its port: %v", err)
 			}
+
 			c, err := net.Dial("tcp", address)
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			served, err := l.Accept()
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			served.Close()
 			c.Close()
 			l.Close()
@@ -69,6 +74,7 @@ func takenByNobody(t *testing.T, address string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	listen := net.ListenConfig{Control: only(uint32(port))}
 	l, err := listen.Listen(t.Context(), "tcp", net.JoinHostPort(host, "0"))
 	if errors.Is(err, syscall.ENOPROTOOPT) {
@@ -78,11 +84,13 @@ func takenByNobody(t *testing.T, address string) {
 		l.Close()
 		t.Errorf("another program listens on %s", address)
 	}
+
 	other, err := net.Listen("tcp", net.JoinHostPort(host, "0"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer other.Close()
+
 	dial := net.Dialer{Control: only(uint32(port))}
 	if c, err := dial.Dial("tcp", other.Addr().String()); err == nil {
 		c.Close()

@@ -24,6 +24,7 @@ func (p *Ports) Reserve(host string) (address string, err error) {
 		if err != nil {
 			return "", err
 		}
+
 		address := l.Addr().String()
 		if err := l.Close(); err != nil {
 			return "", err

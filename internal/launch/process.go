@@ -62,11 +62,13 @@ func Spawn(o Options) (*Process, error) {
 	if err != nil {
 		return nil, fmt.Errorf("start broker: %w", err)
 	}
+
 	p, err := spawn(o, w)
 	w.Close()
 	if err != nil {
 		return nil, errors.Join(err, r.Close())
 	}
+
 	go func() {
 		defer r.Close()
 		text, _ := bufio.NewReader(r).ReadBytes('\n') // the pipe closes when the child ends
@@ -85,6 +87,7 @@ func spawn(o Options, ready *os.File) (*Process, error) {
 		}
 		binary = self
 	}
+
 	line := slices.Concat(o.Under, []string{binary}, o.Args)
 	p := &Process{cmd: exec.Command(line[0], line[1:]...), ready: make(chan []byte, 1), done: make(chan struct{}),
 		tail: &tail{also: o.Stderr, written: make(chan struct{}, 1)}}
@@ -97,6 +100,7 @@ func spawn(o Options, ready *os.File) (*Process, error) {
 	if err := p.cmd.Start(); err != nil {
 		return nil, fmt.Errorf("start broker %s: %w", binary, err)
 	}
+
 	go func() {
 		p.err = p.cmd.Wait()
 		close(p.done)

@@ -27,16 +27,19 @@ func Announce(r Ready, env func(string) string) error {
 	if text == "" {
 		return nil
 	}
+
 	fd, err := strconv.ParseUint(text, 10, 16)
 	if err != nil {
 		return fmt.Errorf("%s: %q is no file descriptor", ReadyFD, text)
 	}
+
 	pipe := os.NewFile(uintptr(fd), "ready")
 	if pipe == nil {
 		return fmt.Errorf("%s: descriptor %d is not open", ReadyFD, fd)
 	}
 	defer pipe.Close()
 	defer os.Unsetenv(ReadyFD) // another file may get that number
+
 	if err := json.NewEncoder(pipe).Encode(r); err != nil {
 		return fmt.Errorf("announce: %w", err)
 	}

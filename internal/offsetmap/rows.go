@@ -66,10 +66,12 @@ func (r *Rows[T]) Set(id uint64, offset int64, v T) (fresh bool) {
 		}
 		r.blocks[at], r.at, r.last = b, at, b
 	}
+
 	if fresh = b.there>>i&1 == 0; fresh {
 		b.there |= 1 << i
 		r.count++
 	}
+
 	b.values[i] = v
 	return fresh
 }
@@ -81,6 +83,7 @@ func (r *Rows[T]) Delete(id uint64, offset int64) {
 	if b == nil || b.there>>i&1 == 0 {
 		return
 	}
+
 	b.values[i] = *new(T)
 	r.count--
 	b.there &^= 1 << i

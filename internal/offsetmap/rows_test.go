@@ -18,6 +18,7 @@ func TestRows(t *testing.T) {
 			return offsetmap.Place{ID: rapid.Uint64Range(1, 2).Draw(t, "id"),
 				Offset: rapid.Int64Range(0, 70).Draw(t, "offset")}
 		})
+
 		t.Repeat(map[string]func(*rapid.T){
 			"set": func(t *rapid.T) {
 				p, v := place.Draw(t, "place"), rapid.Int().Draw(t, "value")
@@ -45,10 +46,12 @@ func TestRows(t *testing.T) {
 				if got := r.Get(p.ID, p.Offset); (got != nil) != ok || ok && *got != v {
 					t.Fatalf("%v has %v, want %d, %t", p, got, v, ok)
 				}
+
 				all := map[offsetmap.Place]int{}
 				for p, v := range r.All() {
 					all[p] = *v
 				}
+
 				if !maps.Equal(all, model) || r.Len() != len(model) {
 					t.Fatalf("%d values %v, want %v", r.Len(), all, model)
 				}

@@ -34,12 +34,14 @@ func (p *parser) autoCreate(n *yaml.Node) {
 				p.setting(n, v)
 			}})
 		}
+
 		p.fields(item, "an auto_create rule", fields...)
 		if complete := a.spec; len(p.problems) == before {
 			if err := setting.Topic.Complete(&complete, format.Latest); err != nil {
 				p.problem(item, "%s", err)
 			}
 		}
+
 		if len(a.topics) == 0 && len(p.problems) == before {
 			p.problem(item, "an auto_create rule needs topics")
 		}

@@ -21,10 +21,12 @@ func manyRules(n int) []byte {
 			"svc.{name}.t%d"}[i%5]
 		fmt.Fprintf(&b, "      - {verbs: [publish, subscribe], topics: [\""+pattern+"\"]}\n", i)
 	}
+
 	b.WriteString("    deny:\n")
 	for i := range n / 10 {
 		fmt.Fprintf(&b, "      - {verbs: [publish], topics: [\"team%d.orders.internal.>\"]}\n", i*10+1)
 	}
+
 	b.WriteString("bindings:\n  - identity: \"spiffe://example/client/{name}\"\n    roles: [many]\n")
 	return []byte(b.String())
 }
@@ -56,6 +58,7 @@ func TestDecideAllocatesNothing(t *testing.T) {
 	}); n != 0 {
 		t.Errorf("%v allocations for %d decisions", n, len(names))
 	}
+
 	if allowed == 0 {
 		t.Error("nothing was allowed: the guard measures the wrong thing")
 	}
@@ -90,6 +93,7 @@ func BenchmarkFor(b *testing.B) {
 			p.For(someone)
 		}
 	})
+
 	b.Run("first", func(b *testing.B) {
 		b.ReportAllocs()
 		i := 0

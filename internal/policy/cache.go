@@ -21,6 +21,7 @@ func (c *cache) get(key string) *Subject {
 func (c *cache) put(key string, s *Subject, shared bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	w := 1
 	if !shared {
 		w += len(s.grants)
@@ -29,6 +30,7 @@ func (c *cache) put(key string, s *Subject, shared bool) {
 		c.subjects = map[string]*Subject{}
 		c.weight = 0
 	}
+
 	c.subjects[key] = s
 	c.weight += w
 }

@@ -14,10 +14,12 @@ func TestDocumentation(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	examples := strings.Split(string(page), "```yaml\n")[1:]
 	if len(examples) < 2 {
 		t.Fatalf("%d examples", len(examples))
 	}
+
 	for _, e := range examples {
 		doc, _, _ := strings.Cut(e, "```")
 		p, err := policy.Compile([]byte(doc), 1)
@@ -29,6 +31,7 @@ func TestDocumentation(t *testing.T) {
 			t.Error(f)
 		}
 	}
+
 	locked := compile(t, []byte("bindings: [{identity: \"spiffe://x/{name}\", deny: [{verbs: [publish], topics: "+
 		"[\"locked.{name}\"]}]}, {identity: \"spiffe://x/*\", allow: [{verbs: [publish], topics: [\">\"]}]}]"))
 	if d := locked.For("spiffe://x/a.b").Decide(policy.Publish, "locked.other"); d.Allow {

@@ -40,6 +40,7 @@ func TestDenyAll(t *testing.T) {
 			t.Errorf("%s: rights %v", name, r)
 		}
 	}
+
 	if _, ok := policy.DenyAll(1).AutoCreate("a"); ok {
 		t.Error("DenyAll creates topics")
 	}
@@ -57,6 +58,7 @@ func TestDev(t *testing.T) {
 			t.Errorf("%v is denied", v)
 		}
 	}
+
 	for _, d := range []policy.Decision{
 		s.Decide(policy.Publish, ""), s.DecideGroup(""), s.DecidePattern(policy.Subscribe, topic.Pattern{}),
 		s.Has(policy.Publish),
@@ -66,6 +68,7 @@ func TestDev(t *testing.T) {
 			t.Errorf("a question without sense is allowed: %+v", d)
 		}
 	}
+
 	if !s.DecideGroup("g").Allow {
 		t.Error("groups are denied")
 	}
@@ -90,6 +93,7 @@ auto_create:
     max_bytes: 512
   - {topics: prices, compact: true, min_age: 1s, tombstone_age: 2d}
 `))
+
 	day := 24 * time.Hour
 	for name, want := range map[topic.Name]policy.Spec{
 		"orders.eu":   {Partitions: 3, MaxAge: 7 * day, MaxBytes: 2 << 30, MaxRecords: 1000},
@@ -116,6 +120,7 @@ bindings:
       - {verbs: [admin]}
     roles: [r]
 `))
+
 	want := []policy.Right{
 		{Allow: true, Verb: policy.Admin, Rule: "bindings[0].allow[1]", Line: 8},
 		{Verb: policy.Publish, Pattern: "a.b", Rule: "roles.r.deny[0]", Line: 3},
@@ -125,6 +130,7 @@ bindings:
 		{Allow: true, Verb: policy.Consume, Pattern: "me", Rule: "bindings[0].allow[0]", Line: 7},
 		{Allow: true, Verb: policy.Consume, Pattern: "group:me", Rule: "bindings[0].allow[0]", Line: 7},
 	}
+
 	if diff := cmp.Diff(want, p.For("spiffe://x/client/me").Rights()); diff != "" {
 		t.Error(diff)
 	}
@@ -137,6 +143,7 @@ func TestReasons(t *testing.T) {
     allow: [{verbs: [subscribe], topics: ["a", "b.*"]}, {verbs: [subscribe], topics: ["b.*.>"]}]
     deny: [{verbs: [subscribe], topics: ["a"]}]
 `))
+
 	a := p.For("spiffe://x/client/a")
 	for _, c := range []struct {
 		got  policy.Decision
@@ -170,15 +177,18 @@ tests:
     cannot:
       - "publish a.c"
 `))
+
 	var got []string
 	for _, f := range p.Test() {
 		got = append(got, f.String())
 	}
+
 	want := []string{
 		"line 9: spiffe://x/client/a should be one that can publish b, but cannot (no rule allows it)",
 		"line 11: spiffe://x/client/a should be one that cannot publish a.c, but can (an allow rule matches: " +
 			"bindings[0].allow[0], line 3)",
 	}
+
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
 	}
@@ -230,11 +240,13 @@ func TestDocumentLimits(t *testing.T) {
 		}
 		return s.String()
 	}
+
 	one := "  - {identity: \"spiffe://x/client/*\", roles: [r]}\n"
 	patterns := func(n int) string { return repeat(n, "\"p#\",") }
 	role := func(n int) string {
 		return "roles:\n  r: {allow: [{verbs: [publish], topics: [" + patterns(n) + "]}]}\n"
 	}
+
 	for _, c := range []struct {
 		name, doc, want string
 	}{
@@ -279,6 +291,7 @@ func TestDocumentLimits(t *testing.T) {
 				p.For("spiffe://x/client/a")
 				return
 			}
+
 			if err == nil || !strings.Contains(err.Error(), c.want) {
 				t.Fatalf("%.500v, want %q", err, c.want)
 			}
@@ -297,6 +310,7 @@ func TestSubjectsConcurrently(t *testing.T) {
 	runtime.GC()
 	runtime.ReadMemStats(&was)
 	var wg sync.WaitGroup
+
 	for g := range 4 {
 		wg.Go(func() {
 			for i := range 3_000 {
@@ -308,6 +322,7 @@ func TestSubjectsConcurrently(t *testing.T) {
 			}
 		})
 	}
+
 	wg.Wait()
 	runtime.GC()
 	runtime.ReadMemStats(&is)
@@ -330,6 +345,7 @@ func TestSharedSubjects(t *testing.T) {
   - {identity: "spiffe://x/solo/a", allow: [{verbs: [publish], topics: [a]}]}
   - {identity: "spiffe://x/solo/b", allow: [{verbs: [publish], topics: [b]}]}
 `))
+
 	a, b, c, dotted := p.For("spiffe://x/client/a"), p.For("spiffe://x/client/b"), p.For("spiffe://x/client/c"),
 		p.For("spiffe://x/client/d.d")
 	if a != b || a == c || a == dotted {
@@ -341,6 +357,7 @@ func TestSharedSubjects(t *testing.T) {
 	if x, y := p.For("spiffe://x/own/x"), p.For("spiffe://x/own/y"); x == y || y.Decide(policy.Publish, "x").Allow {
 		t.Error("captures are shared")
 	}
+
 	if !p.For("spiffe://x/solo/a").Decide(policy.Publish, "a").Allow ||
 		p.For("spiffe://x/solo/b").Decide(policy.Publish, "a").Allow {
 		t.Error("different bindings are shared")
@@ -367,12 +384,15 @@ func FuzzCompile(f *testing.F) {
 		"errors/patterns.txt"} {
 		seeds = append(seeds, []byte(scenarioDocument(f, path)))
 	}
+
 	if len(seeds) != 10 {
 		f.Fatalf("%d seeds", len(seeds))
 	}
+
 	for _, s := range seeds {
 		f.Add(s, "spiffe://example/client/a", "orders.eu")
 	}
+
 	f.Fuzz(func(t *testing.T, doc []byte, principal, name string) {
 		p, err := policy.Compile(doc, 1)
 		if err != nil {
@@ -380,6 +400,7 @@ func FuzzCompile(f *testing.F) {
 			if !ok || len(es) == 0 || len(es) > 50 {
 				t.Fatalf("%T with %d faults", err, len(es))
 			}
+
 			for _, e := range es {
 				if e.Line < 0 || e.Line > 2+strings.Count(string(doc), "\n")+strings.Count(string(doc), "\r") {
 					t.Errorf("line %d of a document of %d bytes: %s", e.Line, len(doc), e.Text)
@@ -387,9 +408,11 @@ func FuzzCompile(f *testing.F) {
 			}
 			return
 		}
+
 		if _, err := policy.Compile(p.Document(), 2); err != nil {
 			t.Errorf("compiles once, not twice: %v", err)
 		}
+
 		p.Test()
 		p.LocksOut(p, principal, policy.Connection{})
 		s := p.For(principal)
@@ -470,6 +493,7 @@ tests:
     cannot: ["publish billing-app", "publish billing-apple", "publish ab.app-1", "publish *", "consume group:shop:1"]
   - {topic: billing-app-x.y, storage: 1GiB}
 `
+
 	p, err := policy.Compile([]byte(document), 1)
 	if err != nil {
 		t.Fatal(err)
@@ -477,6 +501,7 @@ tests:
 	if failures := p.Test(); len(failures) > 0 {
 		t.Error(failures)
 	}
+
 	_, err = policy.Compile([]byte(strings.Replace(document, "{name}.app-*", "{name}-*", 1)), 1)
 	if err == nil || !strings.Contains(err.Error(), "begins alike") {
 		t.Errorf("a may reach the topics of a-b: %v", err)

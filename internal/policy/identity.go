@@ -50,17 +50,20 @@ func parsePattern(s string) (identityPattern, error) {
 	if len(s) > identityBytesMax {
 		return identityPattern{}, fmt.Errorf("identity has %d bytes; at most %d are allowed", len(s), identityBytesMax)
 	}
+
 	scheme, parts := principal.Split(s)
 	if scheme == "" {
 		return identityPattern{},
 			fmt.Errorf("identity %.64q must begin with spiffe://, dns:, email: or cn:, as 'waxwing whoami' shows it", s)
 	}
+
 	p := identityPattern{text: s, scheme: scheme, parts: parts, literal: true}
 	if n := len(p.parts) - 1; p.parts[n] == ">" {
 		p.parts = p.parts[:n]
 		p.tail = true
 		p.literal = false
 	}
+
 	var names []string
 	for _, seg := range p.parts {
 		name, ok, err := parseCapture(seg)
@@ -72,12 +75,14 @@ func parsePattern(s string) (identityPattern, error) {
 		case ok:
 			names = append(names, name)
 		}
+
 		if ok || seg == "*" {
 			p.literal = false
 		} else if err := checkLiteral(seg, scheme); err != nil {
 			return identityPattern{}, err
 		}
 	}
+
 	if scheme == principal.SPIFFE {
 		return p, p.checkSPIFFE()
 	}
@@ -95,6 +100,7 @@ func checkLiteral(seg, scheme string) error {
 	case strings.ContainsAny(seg, "*>"):
 		return fmt.Errorf("identity segment %.64q: a wildcard must be a whole segment, and '>' the last one", seg)
 	}
+
 	for i := range len(seg) {
 		c := seg[i]
 		if c < ' ' || c == 0x7f || scheme == "spiffe://" && c != '.' && !safeByte(c) {
@@ -102,6 +108,7 @@ func checkLiteral(seg, scheme string) error {
 				seg, c)
 		}
 	}
+
 	if scheme == "spiffe://" && (seg == "." || seg == "..") {
 		return fmt.Errorf("the identity has the segment %q, which SPIFFE IDs cannot contain", seg)
 	}

@@ -47,6 +47,7 @@ func (s *Subject) DecideIssue(id string) Decision {
 			best.add(g.rule)
 		}
 	}
+
 	return s.verdict(&best)
 }
 
@@ -71,10 +72,12 @@ func (s *Subject) findRight() bool {
 		if !r.Allow {
 			continue
 		}
+
 		separator := "."
 		if r.Verb == Issue {
 			separator = "/"
 		}
+
 		for n := range witnessTail {
 			const fresh = "-" + freshSegment // a denied prefix such as "a*" must not cover it
 			tail := strings.Repeat("_"+separator, n) + fresh

@@ -60,6 +60,7 @@ func newWorld() *world {
 	for _, n := range words([]string{"a", "b", "ac", "c"}, worldDepth) {
 		w.names = append(w.names, topic.Name(n))
 	}
+
 	for _, p := range words([]string{"a", "b", "*", ">"}, patternDepth) {
 		if i := strings.Index(p, ">"); i >= 0 && i != len(p)-1 {
 			continue
@@ -70,6 +71,7 @@ func newWorld() *world {
 			w.prefixes, w.languages[p+"*"] = append(w.prefixes, p+"*"), w.language(p+"*")
 		}
 	}
+
 	return w
 }
 
@@ -140,6 +142,7 @@ func drawPolicy(rt *rapid.T, w *world) modelPolicy {
 			groups: rapid.Bool().Draw(rt, "groups"),
 			viaTwo: rapid.Bool().Draw(rt, "second"),
 		}
+
 		for range rapid.IntRange(1, 4).Draw(rt, "patterns") {
 			p := rapid.SampledFrom(slices.Concat(w.patterns, w.prefixes)).Draw(rt, "pattern")
 			if !r.viaTwo && rapid.IntRange(0, 3).Draw(rt, "template") == 0 {
@@ -149,6 +152,7 @@ func drawPolicy(rt *rapid.T, w *world) modelPolicy {
 		}
 		m.rules = append(m.rules, r)
 	}
+
 	return m
 }
 
@@ -168,13 +172,16 @@ func (m *modelPolicy) document() string {
 				}
 			}
 		}
+
 		return s.String()
 	}
+
 	var s strings.Builder
 	s.WriteString("roles:\n")
 	for i, two := range []bool{false, true} {
 		fmt.Fprintf(&s, "  r%d:\n%s", i, list("    ", func(r modelRule) bool { return r.inRole && r.viaTwo == two }))
 	}
+
 	s.WriteString("bindings:\n")
 	for i, id := range []string{"spiffe://x/client/{n}", "spiffe://x/client/*"} {
 		fmt.Fprintf(&s, "  - identity: %q\n    roles: [r%d]\n%s", id, i,
@@ -232,6 +239,7 @@ func TestLanguageModel(t *testing.T) {
 	if len(w.names) != 340 || len(w.patterns) != 52 {
 		t.Fatalf("%d names, %d patterns", len(w.names), len(w.patterns))
 	}
+
 	cases, allowed := 0, 0
 	for range lane.Pick(8, 8, 80) {
 		rapid.Check(t, func(rt *rapid.T) {
@@ -240,6 +248,7 @@ func TestLanguageModel(t *testing.T) {
 			if err != nil {
 				rt.Fatalf("%v\n%s", err, m.document())
 			}
+
 			s := p.For(m.identity())
 			a, d := m.languages(w, policy.Consume, true)
 			for i, n := range w.names {
@@ -249,6 +258,7 @@ func TestLanguageModel(t *testing.T) {
 				}
 				cases++
 			}
+
 			for _, v := range modelVerbs {
 				a, d := m.languages(w, v, false)
 				for i, n := range w.names {
@@ -258,6 +268,7 @@ func TestLanguageModel(t *testing.T) {
 					}
 					cases++
 				}
+
 				for _, q := range w.patterns {
 					l := w.languages[q]
 					want := l.in(a) && !l.in(d)
@@ -265,6 +276,7 @@ func TestLanguageModel(t *testing.T) {
 					if got.Allow != want {
 						rt.Fatalf("%s %s: %+v, want %v\n%s", v, q, got, want, m.document())
 					}
+
 					cases++
 					if got.Allow {
 						allowed++
@@ -273,6 +285,7 @@ func TestLanguageModel(t *testing.T) {
 			}
 		})
 	}
+
 	if least := lane.Pick(1_000_000, 1_000_000, 10_000_000); cases < least || allowed == 0 {
 		t.Errorf("%d cases, %d patterns allowed; wanted %d cases", cases, allowed, least)
 	}
@@ -298,12 +311,14 @@ func TestOrderDoesNotMatter(t *testing.T) {
 		for i := range m.rules {
 			m.rules[i].inRole = random.IntN(2) == 0
 		}
+
 		second := compileFor(rt, &m)
 		for _, n := range w.names {
 			if a, b := first.DecideGroup(n), second.DecideGroup(n); a.Allow != b.Allow {
 				rt.Fatalf("group %s: %+v, in another order %+v\n%s", n, a, b, m.document())
 			}
 		}
+
 		for _, v := range modelVerbs {
 			for _, n := range w.names {
 				if a, b := first.Decide(v, n), second.Decide(v, n); a.Allow != b.Allow {

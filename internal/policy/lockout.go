@@ -58,9 +58,11 @@ func (p *Policy) anyAdmin(id *identityPattern) bool {
 		}
 		witness[i] = seg
 	}
+
 	if !id.tail {
 		return p.isAdmin(id.scheme, witness)
 	}
+
 	for range witnessTail {
 		witness = append(witness, freshSegment)
 		if p.isAdmin(id.scheme, witness) {

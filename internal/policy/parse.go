@@ -43,6 +43,7 @@ func parseDocument(doc []byte) (*document, error) {
 			p.require(&p.doc.require),
 		)
 	}
+
 	p.resolve()
 	return &p.doc, p.err()
 }
@@ -84,6 +85,7 @@ func (p *parser) rule(n *yaml.Node, place string, allow bool) *rule {
 	if allow {
 		r.on.Reason = ReasonAllowed
 	}
+
 	before := len(p.problems)
 	var topics, ids *yaml.Node
 	p.fields(n, "a rule",
@@ -93,6 +95,7 @@ func (p *parser) rule(n *yaml.Node, place string, allow bool) *rule {
 		field{"identities", func(n *yaml.Node) { p.identities(n, r) }},
 		field{"transactional_ids", func(n *yaml.Node) { ids = n }},
 	)
+
 	switch {
 	case ids != nil || r.verbs.has(Transact):
 		if ids != nil {
@@ -107,6 +110,7 @@ func (p *parser) rule(n *yaml.Node, place string, allow bool) *rule {
 	default:
 		p.templates(topics, "topics", namePatterns, &r.topics)
 	}
+
 	if len(p.problems) == before {
 		p.checkRule(n, r)
 	}
@@ -171,6 +175,7 @@ func (p *parser) bindings(n *yaml.Node) {
 			{"identity", func(n *yaml.Node) { p.identity(n, &b.identity) }},
 			{"roles", func(n *yaml.Node) { p.roleRefs(n, b) }},
 		}, p.allowDeny(place, &b.rules)...)
+
 		before := len(p.problems)
 		p.fields(item, "a binding", append(known, p.require(&b.require))...)
 		if len(p.problems) == before {
@@ -192,6 +197,7 @@ func (p *parser) roleRefs(n *yaml.Node, b *binding) {
 		if !ok {
 			return
 		}
+
 		for _, have := range b.roles {
 			if have.name == name {
 				p.problem(item, "role %.64q is listed twice", name)

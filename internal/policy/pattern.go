@@ -15,10 +15,12 @@ func (s *Subject) DecidePattern(v Verb, p topic.Pattern) Decision {
 	if deny, _ := s.covering(v, p, false); deny != nil {
 		return deny.on
 	}
+
 	allow, alone := s.covering(v, p, true)
 	if allow == nil {
 		return s.partly(v, p)
 	}
+
 	d := allow.on
 	if !alone {
 		d.Reason = ReasonCombined
@@ -43,6 +45,7 @@ func (s *Subject) covering(v Verb, p topic.Pattern, allow bool) (r *rule, alone 
 		}
 		union = append(union, g.pattern)
 	}
+
 	if first != nil && topic.Covered(p, union) {
 		return first, false
 	}

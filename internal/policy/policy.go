@@ -30,6 +30,7 @@ func Compile(doc []byte, version uint64) (*Policy, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	p := &Policy{
 		version: version,
 		doc:     bytes.Clone(doc),
@@ -39,6 +40,7 @@ func Compile(doc []byte, version uint64) (*Policy, error) {
 		literal: map[string][]*binding{},
 		nobody:  noSubject(version, ReasonNoBinding),
 	}
+
 	p.nobody.require = d.require
 	for _, b := range d.bindings {
 		for _, r := range b.rules {
@@ -50,6 +52,7 @@ func Compile(doc []byte, version uint64) (*Policy, error) {
 			p.wild = append(p.wild, b)
 		}
 	}
+
 	return p, nil
 }
 
@@ -86,10 +89,12 @@ func (p *Policy) matches(id string) []match {
 	if isBroker(id) {
 		return nil
 	}
+
 	var ms []match
 	for _, b := range p.literal[id] {
 		ms = append(ms, match{b, nil})
 	}
+
 	for _, b := range p.wild {
 		if caps, ok := b.identity.match(id); ok {
 			ms = append(ms, match{b, caps})
@@ -105,15 +110,18 @@ func (p *Policy) resolve(principal string) (s *Subject, shared bool) {
 	if len(ms) == 0 {
 		return p.nobody, true
 	}
+
 	key := sharedKey(ms)
 	if s := p.shared.get(key); s != nil {
 		return s, true
 	}
+
 	s = noSubject(p.version, ReasonNoRule)
 	s.require = p.nobody.require // those of the document
 	for _, m := range ms {
 		s.bind(m.binding, m.captured)
 	}
+
 	s.sort()
 	if key != "" {
 		p.shared.put(key, s, false)

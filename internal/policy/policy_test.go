@@ -67,9 +67,11 @@ func TestDecisions(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			for _, f := range p.Test() {
 				t.Error(f)
 			}
+
 			var got strings.Builder
 			for line := range strings.Lines(s.want) {
 				question, _, _ := strings.Cut(strings.TrimSuffix(line, "\n"), " => ")
@@ -87,10 +89,12 @@ func answer(t *testing.T, p *policy.Policy, question string) string {
 	if len(f) < 2 {
 		t.Fatalf("not identity, verb and resource: %q", question)
 	}
+
 	v, err := policy.ParseVerb(f[1])
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	d, err := p.For(f[0]).Explain(v, strings.Join(f[2:], " "))
 	if err != nil {
 		return "error"
@@ -98,6 +102,7 @@ func answer(t *testing.T, p *policy.Policy, question string) string {
 	if d.Version != p.Version() || d.Reason == "" {
 		t.Errorf("%s: decision without version or reason: %+v", question, d)
 	}
+
 	word := "deny"
 	if d.Allow {
 		word = "allow"

@@ -73,5 +73,6 @@ func parseQuestion(v Verb, resource string) (q question, err error) {
 	default:
 		q.pattern, err = topic.ParsePattern(resource)
 	}
+
 	return q, err
 }

@@ -68,6 +68,7 @@ func (p *Policy) StorageQuotas(list []*StorageQuota, name topic.Name) []*Storage
 			break
 		}
 	}
+
 	return list
 }
 
@@ -78,6 +79,7 @@ func (p *Policy) Quotas(id string, v Verb, resource string, used func(*StorageQu
 	if q := p.Rate(name, id); q.Rule != "" {
 		list = append(list, q)
 	}
+
 	pattern, err := topic.ParsePattern(resource)
 	for _, q := range p.quotas.storage {
 		if v == Publish && err == nil && slices.ContainsFunc(q.topics, pattern.Overlaps) {
@@ -87,6 +89,7 @@ func (p *Policy) Quotas(id string, v Verb, resource string, used func(*StorageQu
 			}
 		}
 	}
+
 	return list
 }
 
@@ -103,10 +106,12 @@ func (p *parser) quotas(n *yaml.Node) {
 		if len(p.problems) > before {
 			return
 		}
+
 		if !fit(limits, id.text != "", len(topics) > 0) {
 			p.problem(item, "a quota needs either identity with publish or read, or topics with storage")
 			return
 		}
+
 		for _, q := range limits {
 			q.Rule = fmt.Sprintf("quotas[%d]", i)
 			if q.Name == protocol.QuotaStorage {
@@ -139,6 +144,7 @@ func parseLimit(name, text string) (uint64, error) {
 	if text == "unlimited" {
 		return 0, nil
 	}
+
 	size, isRate := strings.CutSuffix(text, "/s")
 	bytes, err := units.ParseSize(size)
 	switch valid := err == nil && bytes > 0; {
@@ -167,16 +173,19 @@ func (p *parser) addStorage(limit Quota, topics []topic.Pattern) {
 		p.problemAt(int(limit.Line), "storage: unlimited has no effect, because every quota that covers a topic applies")
 		return
 	}
+
 	q := &StorageQuota{Quota: limit, Prefix: topics[0].String(), topics: topics}
 	for _, t := range topics {
 		for strings.ContainsAny(q.Prefix, "*>") || !strings.HasPrefix(t.String(), q.Prefix) {
 			q.Prefix = q.Prefix[:len(q.Prefix)-1]
 		}
 	}
+
 	start, _, whole := strings.Cut(q.Prefix, ".")
 	if !whole {
 		start = ""
 	}
+
 	all := &p.doc.quotas
 	all.storage = append(all.storage, q)
 	all.byStart[start] = append(all.byStart[start], q)

@@ -46,6 +46,7 @@ func (r *reader) fields(n *yaml.Node, what string, known ...field) {
 	for i, f := range known {
 		names[i] = f.key
 	}
+
 	r.mapping(n, what, func(key string, at, value *yaml.Node) {
 		i := slices.Index(names, key)
 		if i < 0 {
@@ -65,6 +66,7 @@ func (r *reader) mapping(n *yaml.Node, what string, each func(key string, at, va
 		r.problem(n, "%s must be a mapping (key: value), not %s", what, kindName(n))
 		return
 	}
+
 	seen := map[string]int{}
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		at := n.Content[i]
@@ -77,6 +79,7 @@ func (r *reader) mapping(n *yaml.Node, what string, each func(key string, at, va
 			r.problem(at, "key %.64q in %s is set twice, first in line %d", at.Value, what, line)
 			continue
 		}
+
 		seen[at.Value] = at.Line
 		each(at.Value, at, value)
 	}
@@ -144,6 +147,7 @@ func (r *reader) root(doc []byte) *yaml.Node {
 		r.problemAt(0, "the document has %d bytes; at most %d are allowed", len(doc), DocumentBytesMax)
 		return nil
 	}
+
 	var docs []yaml.Node
 	err := yaml.Load(doc, &docs, yaml.WithAllDocuments())
 	switch {
@@ -158,6 +162,7 @@ func (r *reader) root(doc []byte) *yaml.Node {
 	default:
 		return &docs[0]
 	}
+
 	return nil
 }
 

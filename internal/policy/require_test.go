@@ -16,6 +16,7 @@ bindings:
   - {identity: spiffe://x/ops/short, require: {max_age: 1s}}
   - {identity: "spiffe://x/*/long", require: {max_age: 1h}}
 `))
+
 	document := policy.Requirements{MaxAgeMs: 10_000, MaxAgeLine: 1}
 	role := policy.Requirements{HybridKex: true, KexLine: 3, MaxAgeMs: 5000, MaxAgeLine: 3}
 	for path, want := range map[string]policy.Requirements{

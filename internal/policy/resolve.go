@@ -12,17 +12,20 @@ func (p *parser) resolve() {
 		if b.identity.text == "" {
 			continue
 		}
+
 		p.checkCaptures(b)
 		if !b.identity.literal {
 			wild += b.patterns()
 		} else {
 			literal[b.identity.text] += b.patterns()
 		}
+
 		if most := wild + literal[b.identity.text]; most > perSubjectMax {
 			p.problemAt(b.line, "with this binding one identity can get more than %d patterns", perSubjectMax)
 			return
 		}
 	}
+
 	p.checkWorst(wild, literal)
 }
 
@@ -57,9 +60,11 @@ func (p *parser) checkCaptures(b *binding) {
 		for _, t := range slices.Concat(r.topics, r.groups) {
 			uses = append(uses, t.uses...)
 		}
+
 		for i := range r.identities {
 			uses = append(uses, r.identities[i].captureNames()...)
 		}
+
 		b.captures = b.captures || len(uses) > 0
 		for _, use := range uses {
 			if !slices.Contains(names, use) {

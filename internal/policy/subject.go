@@ -72,6 +72,7 @@ func (s *Subject) addPatterns(r *rule, ts []template, caps captures, group bool)
 		if r.allow && !ok {
 			continue
 		}
+
 		g := grant{r, pattern, group}
 		s.grants = append(s.grants, g)
 		for _, v := range Verbs() {
@@ -146,9 +147,11 @@ func (s *Subject) Rights() []Right {
 			rights = append(rights, Right{d.Allow, v, "", d.Rule, d.Line})
 		}
 	}
+
 	for _, g := range s.grants {
 		rights = append(rights, g.rights()...)
 	}
+
 	for _, g := range s.issues {
 		on := &g.rule.on
 		rights = append(rights, Right{on.Allow, Issue, g.text(), on.Rule, on.Line})

@@ -39,10 +39,12 @@ func (f TestFailure) String() string {
 	if f.Quota.Name != "" {
 		return fmt.Sprintf("line %d: %s should have the quota %s, but has %v", f.Line, f.Identity, f.Test, f.Quota)
 	}
+
 	want, got := "can", "cannot"
 	if !f.Want {
 		want, got = got, want
 	}
+
 	by := f.Got.Reason
 	if f.Got.Rule != "" {
 		by = fmt.Sprintf("%s: %s, line %d", by, f.Got.Rule, f.Got.Line)
@@ -60,12 +62,14 @@ func (p *Policy) Test() []TestFailure {
 				failures = append(failures, TestFailure{Line: c.line, Identity: t.identity, Test: c.text, Want: c.want, Got: d})
 			}
 		}
+
 		for _, want := range t.quotas {
 			if failure, ok := p.testQuota(&t, want); !ok {
 				failures = append(failures, failure)
 			}
 		}
 	}
+
 	return failures
 }
 
@@ -83,6 +87,7 @@ func (p *parser) tests(n *yaml.Node) {
 		if len(p.problems) == before && !t.complete() {
 			p.problem(item, "a test needs an identity with can, cannot, publish or read, or a topic with storage")
 		}
+
 		checks += len(t.checks)
 		if checks > checksMax && checks-len(t.checks) <= checksMax {
 			p.problem(item, "the document has more than %d lines of can and cannot", checksMax)
@@ -116,6 +121,7 @@ func (p *parser) checks(n *yaml.Node, what string, want bool, t *testCase) {
 		if !ok {
 			return
 		}
+
 		verb, resource, _ := strings.Cut(s, " ")
 		v, err := ParseVerb(verb)
 		if err == nil {

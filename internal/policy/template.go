@@ -29,6 +29,7 @@ func (parse grammar) template(s string) (template, error) {
 	if len(s) > 2*topic.MaxBytes {
 		return template{}, fmt.Errorf("pattern of %d bytes is too long", len(s))
 	}
+
 	t := template{text: s, parse: parse}
 	segments := strings.Split(s, ".")
 	first := -1
@@ -37,6 +38,7 @@ func (parse grammar) template(s string) (template, error) {
 		if err != nil {
 			return template{}, err
 		}
+
 		if ok {
 			t.uses = append(t.uses, name)
 			segments[i] = "*"
@@ -45,9 +47,11 @@ func (parse grammar) template(s string) (template, error) {
 			}
 		}
 	}
+
 	if _, err := parse(strings.Join(segments, ".")); err != nil {
 		return template{}, err
 	}
+
 	var err error
 	t.pattern, err = parse(strings.Join(append(segments[:first], ">"), "."))
 	return t, err
@@ -61,6 +65,7 @@ func (t *template) fill(caps captures) (p topic.Pattern, ok bool) {
 	if len(t.uses) == 0 {
 		return t.pattern, true
 	}
+
 	segments := strings.Split(t.text, ".")
 	for i, seg := range segments {
 		name, isCapture, _ := parseCapture(seg)
@@ -73,6 +78,7 @@ func (t *template) fill(caps captures) (p topic.Pattern, ok bool) {
 		}
 		segments[i] = value
 	}
+
 	p, err := t.parse(strings.Join(segments, "."))
 	if err != nil {
 		return t.pattern, false
@@ -89,6 +95,7 @@ func parseCapture(seg string) (name string, ok bool, err error) {
 		return "", false, fmt.Errorf("%.64q would reach the names of every identity that begins alike; "+
 			"end the capture with a dot, as in {name}.app-*", seg)
 	}
+
 	name, hasOpen := strings.CutPrefix(seg, "{")
 	name, hasClose := strings.CutSuffix(name, "}")
 	if !hasOpen || !hasClose || !safeSegment(name) || len(name) > nameBytesMax {

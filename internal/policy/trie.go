@@ -57,6 +57,7 @@ func (n *node) insert(p topic.Pattern, r *rule) {
 		}
 		n = n.child(seg)
 	}
+
 	n.end.add(r)
 }
 
@@ -78,6 +79,7 @@ func (n *node) child(seg string) *node {
 		}
 		return n.star
 	}
+
 	seg = topic.Unescape(seg)
 	kid := n.children[seg]
 	if kid == nil {
@@ -100,6 +102,7 @@ func (n *node) find(rest string, best *hit) {
 			best.merge(h)
 		}
 	}
+
 	if kid := n.children[seg]; kid != nil {
 		kid.descend(rest, more, best)
 	}

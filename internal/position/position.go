@@ -18,6 +18,7 @@ func Parse(s string) (protocol.StartKind, int64, error) {
 	case "earliest":
 		return protocol.StartEarliest, 0, nil
 	}
+
 	if tail, ok := strings.CutPrefix(s, "tail:"); ok {
 		n, err := strconv.ParseInt(tail, 10, 64)
 		if err != nil || n < 1 {
@@ -25,6 +26,7 @@ func Parse(s string) (protocol.StartKind, int64, error) {
 		}
 		return protocol.StartTail, n, nil
 	}
+
 	if back, ok := strings.CutPrefix(s, "-"); ok {
 		d, err := units.ParseDuration(back)
 		return protocol.StartAgo, d.Milliseconds(), err
@@ -32,6 +34,7 @@ func Parse(s string) (protocol.StartKind, int64, error) {
 	if n, err := strconv.ParseInt(s, 10, 64); err == nil {
 		return protocol.StartOffset, n, nil
 	}
+
 	at, err := time.Parse(time.RFC3339Nano, s)
 	if err != nil {
 		return 0, 0, errors.New("use latest, earliest, an offset, -1h, tail:N or a time like 2026-11-24T10:00:00Z")

@@ -64,6 +64,7 @@ func Match(pattern, id string, capture func(name, value string)) bool {
 		if want == ">" && !more {
 			return rest != ""
 		}
+
 		got := rest
 		ok = false
 		if i > 0 || more {
@@ -75,11 +76,13 @@ func Match(pattern, id string, capture func(name, value string)) bool {
 		if capture != nil && want[0] == '{' {
 			capture(strings.Trim(want, "{}"), got)
 		}
+
 		pattern = next
 		if !more {
 			return !ok
 		}
 	}
+
 	return false
 }
 
@@ -94,6 +97,7 @@ func Fold(id string) string {
 	} else if at := strings.IndexByte(id, '@'); scheme == Email && at >= 0 {
 		from = at
 	}
+
 	folded := []byte(id)
 	for i := from; i < len(id); i++ {
 		if 'A' <= id[i] && id[i] <= 'Z' {
@@ -111,12 +115,14 @@ func CheckName(id string) error {
 	if scheme == CN {
 		segments = strings.Split(id[len(CN):], " ")
 	}
+
 	bad := slices.ContainsFunc(segments, func(s string) bool {
 		if scheme == CN {
 			s = strings.ReplaceAll(s, "@", ".")
 		}
 		return s == "" || strings.Trim(s, nameBytes) != ""
 	})
+
 	switch {
 	case bad && scheme == CN:
 		return errors.New("a common name can only contain letters, digits and . - _ @, with single spaces between words")
@@ -127,6 +133,7 @@ func CheckName(id string) error {
 	case id != Fold(id):
 		return errors.New("write DNS names and the domains of email addresses in lower case")
 	}
+
 	return nil
 }
 
@@ -140,6 +147,7 @@ func CheckPattern(pattern string) error {
 		}
 		return nil
 	}
+
 	for i, s := range segments {
 		if isWildcard(s) {
 			segments[i] = "x"

@@ -67,6 +67,7 @@ func TestNamesAndPatterns(t *testing.T) {
 			t.Errorf("%q: as a name: %v; as a pattern: %v", text, name, asPattern)
 		}
 	}
+
 	// The Kelvin sign is "k" in lower case.
 	for id, want := range map[string]string{"dns:A.B": "dns:a.b", "email:A@B.c": "email:A@b.c", "cn:A@B": "cn:A@B",
 		"dns:\u212a.b": "dns:\u212a.b"} {

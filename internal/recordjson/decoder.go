@@ -118,6 +118,7 @@ func (d *Decoder) binary() []byte {
 	if text == nil {
 		return nil
 	}
+
 	start := len(d.buf)
 	buf, err := base64.StdEncoding.AppendDecode(d.buf, text)
 	d.fail(err)
@@ -174,6 +175,7 @@ func (d *Decoder) header() (h batch.Header) {
 			d.fail(fmt.Errorf(`unknown field %.64q; a header looks like {"name":"N","value":"TEXT"}`, name))
 		}
 	})
+
 	h.Value = d.either("value", &value, []byte{})
 	return h
 }

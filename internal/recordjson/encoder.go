@@ -46,6 +46,7 @@ func (e *Encoder) Append(dst []byte, offset int64, r *batch.Record) []byte {
 	if r.Key != nil {
 		dst = e.appendBytes(append(dst, `,"key`...), r.Key)
 	}
+
 	dst = e.appendHeaders(dst, r.Headers)
 	dst = e.appendBytes(append(dst, `,"body`...), r.Body)
 	if r.TTL > 0 {
@@ -77,12 +78,14 @@ func (e *Encoder) appendBytes(dst, b []byte) []byte {
 	if b == nil {
 		return append(dst, `":null`...)
 	}
+
 	isText := utf8.Valid(b)
 	encode := appendText
 	if !isText {
 		dst = append(dst, "_base64"...)
 		encode = base64.StdEncoding.AppendEncode
 	}
+
 	dst = append(dst, `":"`...)
 	for e.Drain != nil && len(b) > pieceBytes {
 		n := pieceBytes
@@ -92,6 +95,7 @@ func (e *Encoder) appendBytes(dst, b []byte) []byte {
 		dst = e.Drain(encode(dst, b[:n]))
 		b = b[n:]
 	}
+
 	return append(encode(dst, b), '"')
 }
 
@@ -114,6 +118,7 @@ func appendText(dst, text []byte) []byte {
 		if len(text) == 0 {
 			return dst
 		}
+
 		if text[0] == '"' {
 			dst, n = appendQuoted(dst, text[:min(len(text), 512)])
 		} else {
@@ -147,6 +152,7 @@ func appendQuoted(dst, text []byte) ([]byte, int) {
 		end += width
 		dst[end-1] = c
 	}
+
 	return dst[:end], len(text)
 }
 
@@ -172,6 +178,7 @@ func plainPrefix(b []byte) int {
 			return len(b) - len(rest) + bits.TrailingZeros64(found)/8
 		}
 	}
+
 	for len(rest) > 0 && rest[0] >= ' ' && rest[0] < utf8.RuneSelf && rest[0] != '"' && rest[0] != '\\' {
 		rest = rest[1:]
 	}

@@ -68,9 +68,11 @@ func FieldsOf(r *batch.Record) (j Fields) {
 	if r.Key != nil {
 		j.Key, j.KeyBase64 = textOrBase64(r.Key)
 	}
+
 	for _, h := range r.Headers {
 		j.Headers = append(j.Headers, HeaderOf(h))
 	}
+
 	j.Body, j.BodyBase64 = textOrBase64(r.Body)
 	if r.TTL > 0 {
 		j.TTL = r.TTL.String()

@@ -17,6 +17,7 @@ func FuzzEncoder(f *testing.F) {
 	for c := range 256 {
 		f.Add([]byte(strings.Repeat("x", c%19)+string([]byte{byte(c)})+"1234"), int64(c)<<(c%56))
 	}
+
 	f.Add([]byte("{\"ä\":\"\u2028😀\ufffd<\\\"}"), int64(-1))
 	f.Add([]byte("x"+strings.Repeat("😀", 7_000)), int64(0))
 	f.Add(bytes.Repeat([]byte{0x80}, 25_000), int64(0))
@@ -33,10 +34,12 @@ func FuzzEncoder(f *testing.F) {
 		if err := oracle.Encode(recordjson.Of("t", 3, 7, &meta, &r)); err != nil || want.String() != string(got) {
 			t.Fatalf("got %swant %s%v", got, &want, err)
 		}
+
 		var read recordjson.Record
 		if err := json.Unmarshal(got, &read); err != nil || read.Body.String()+string(read.BodyBase64) != string(b) {
 			t.Fatalf("package json reads %s as %+v, %v", got, read, err)
 		}
+
 		line, err := new(recordjson.Decoder).Decode(got)
 		if err != nil || !bytes.Equal(batch.AppendRecord(nil, &line.Record), batch.AppendRecord(nil, &r)) {
 			t.Fatalf("%s is read as %+v, %v", got, line, err)

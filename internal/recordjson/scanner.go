@@ -143,6 +143,7 @@ func (s *scanner) text() []byte {
 	if !s.take('"') {
 		s.expected("a string")
 	}
+
 	for start := len(s.buf); s.err == nil; s.character() {
 		n := plainPrefix(s.rest)
 		text := s.rest[:n:n]
@@ -157,6 +158,7 @@ func (s *scanner) text() []byte {
 			return text
 		}
 	}
+
 	return nil
 }
 
@@ -186,6 +188,7 @@ func (s *scanner) escape() {
 		s.rest = s.rest[2:]
 		return
 	}
+
 	r := s.codeUnit()
 	if utf16.IsSurrogate(r) {
 		if r = utf16.DecodeRune(r, s.codeUnit()); r == utf8.RuneError {

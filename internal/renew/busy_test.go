@@ -20,6 +20,7 @@ func TestRunDoesNotBackOffFromABusyFolder(t *testing.T) {
 		time.Sleep(left)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
+
 		attempts := 0
 		renew.Run(ctx, cert, func(context.Context) error {
 			attempts++

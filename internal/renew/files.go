@@ -108,6 +108,7 @@ func (f Files) finish() error {
 	if err != nil {
 		return err
 	}
+
 	chainPEM, err := os.ReadFile(f.Cert)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
@@ -130,6 +131,7 @@ func writeVia(temporary, name string, text []byte, model string, mode os.FileMod
 		return err
 	}
 	defer os.Remove(temporary)
+
 	_, err = file.Write(text)
 	if old, missing := os.Stat(model); missing == nil {
 		mode, err = old.Mode().Perm(), errors.Join(err, copyOwner(file, old))

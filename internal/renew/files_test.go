@@ -41,6 +41,7 @@ func TestInterruptedReplacement(t *testing.T) {
 			must(t, os.WriteFile(f.Cert, next.CertPEM, 0o644))
 			want = next.Leaf.SerialNumber.String()
 		}
+
 		before := serial(t, f)
 		err := f.Renew(func([]byte) ([]byte, error) { return pki.Client("another-key").CertPEM, nil })
 		if err == nil || before != want || serial(t, f) != want {
@@ -59,6 +60,7 @@ func TestReaderFindsAPairDuringReplacement(t *testing.T) {
 				t.Error(err)
 			}
 		})
+
 		for serial(t, f) != next.Leaf.SerialNumber.String() && !t.Failed() {
 		}
 		writer.Wait()

@@ -15,11 +15,13 @@ func lock(dir string) (unlock func(), err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	// Other errors mean that the file system has no locks.
 	if err := syscall.Flock(int(d.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); errors.Is(err, syscall.EWOULDBLOCK) {
 		d.Close()
 		return nil, fmt.Errorf("%s: %w", dir, ErrBusy)
 	}
+
 	return func() {
 		syscall.Flock(int(d.Fd()), syscall.LOCK_UN) // a child that is being started may still share d
 		d.Close()

@@ -79,6 +79,7 @@ func (h *Holder) storeRoots(answer *protocol.CertIssued) error {
 	if len(answer.Roots) == 0 {
 		return nil
 	}
+
 	roots, err := identity.ParseCertificates("the roots of the broker", answer.Roots)
 	switch {
 	case err != nil:
@@ -87,6 +88,7 @@ func (h *Holder) storeRoots(answer *protocol.CertIssued) error {
 	case !bytes.Equal(withRoots(h.CAPEM, roots, nil), h.CAPEM):
 		err = errors.New("they have changed, and CAPEM cannot be written; add them there, or use CAFile")
 	}
+
 	if err != nil {
 		return fmt.Errorf("store the roots of the brokers: %w", err)
 	}
@@ -120,6 +122,7 @@ func withRoots(old []byte, roots []*x509.Certificate, retired []byte) (text []by
 		}
 		old = rest
 	}
+
 	if text = append(text, old...); len(missing) > 0 && len(text) > 0 && text[len(text)-1] != '\n' {
 		text = append(text, '\n')
 	}
@@ -159,6 +162,7 @@ func (f Files) Combine(file string) error {
 	if !identity.IsPair(chain, key) {
 		return fmt.Errorf("%s is not the key of %s", f.Key, f.Cert)
 	}
+
 	text := slices.Concat(bytes.TrimSpace(key), []byte("\n"), chain)
 	if old, _ := os.ReadFile(file); bytes.Equal(old, text) {
 		return nil

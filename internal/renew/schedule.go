@@ -45,6 +45,7 @@ func Run(ctx context.Context, certFile string, renew func(context.Context) error
 			reported = err.Error()
 			failed(err)
 		}
+
 		if left > 0 {
 			retry, reported = retryMin, ""
 		} else if errors.Is(err, ErrBusy) { // the certificates of a folder are often due together, and must take turns
@@ -53,6 +54,7 @@ func Run(ctx context.Context, certFile string, renew func(context.Context) error
 			left = retry
 			retry = min(2*retry, retryMax)
 		}
+
 		if !tick.Pause(ctx, min(left, checkInterval)) {
 			return
 		}

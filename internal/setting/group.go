@@ -37,11 +37,13 @@ func checkGroup(s *protocol.GroupSpec) error {
 	if len(s.Topics) == 0 {
 		return errors.New("a group needs a topic")
 	}
+
 	for i, p := range s.Topics {
 		if slices.Contains(s.Topics[:i], p) {
 			return fmt.Errorf("topic %s is listed twice", p)
 		}
 	}
+
 	for i, f := range s.Filters {
 		if f.Nil && len(f.Value) > 0 {
 			return fmt.Errorf("header %q cannot be nil and have a value", f.Name)
@@ -50,6 +52,7 @@ func checkGroup(s *protocol.GroupSpec) error {
 			return fmt.Errorf("header %q is listed twice, or the headers are not sorted", f.Name)
 		}
 	}
+
 	if s.DeadLetter == "" {
 		return nil
 	}

@@ -132,6 +132,7 @@ func (t *Table[S]) Complete(spec *S, version format.ClusterVersion) error {
 			}
 		}
 	}
+
 	if err := t.Check(spec, nil); err != nil {
 		return err
 	}
@@ -161,6 +162,7 @@ func (t *Table[S]) Alter(old, change *S, reset []string, version format.ClusterV
 			v.field.Set(to.field)
 		}
 	}
+
 	err := t.Complete(&next, version)
 	for i := range t.Rows {
 		if v := t.value(&next, i); err == nil && v.Fixed && v.String() != t.value(old, i).String() {
@@ -196,6 +198,7 @@ func (t *Table[S]) Fields(f *codec.Fields, spec *S, reset *[]string) {
 	default:
 		pairs = slices.Collect(t.given(spec, *reset))
 	}
+
 	var last uint8
 	codec.List(f, &pairs, math.MaxUint8, func(f *codec.Fields, v *Value) {
 		f.Exact(func(f *codec.Fields) {
@@ -217,6 +220,7 @@ func (t *Table[S]) readPair(f *codec.Fields, spec *S, reset *[]string, last uint
 		f.Require(false, fmt.Errorf("setting %d of a %s is unknown, or out of order", number, t.noun))
 		return number
 	}
+
 	v := t.value(spec, i)
 	v.visit(f)
 	if v.IsZero() {

@@ -40,24 +40,29 @@ func everyForm[S any](t *testing.T, table *setting.Table[S]) {
 		} else if got := reflect.TypeOf(v.Pointer()).Elem().String(); got != sample.goType {
 			t.Errorf("%s: its field is a %s, but its type needs a %s", row.Name, got, sample.goType)
 		}
+
 		if err := v.Set(sample.text); err != nil || v.IsZero() || row.Since < format.First || row.Doc == "" {
 			t.Errorf("%+v: %q is not set (%v), or the row is incomplete", row, sample.text, err)
 		}
+
 		b := codec.AppendFields(nil, func(f *codec.Fields) { table.Fields(f, &spec, nil) })
 		err := codec.ReadAll(b, func(f *codec.Fields) { table.Fields(f, &stored, nil) })
 		if d := cmp.Diff(spec, stored); err != nil || d != "" || table.Same(&spec, new(S)) {
 			t.Errorf("%s is not stored: %v %s", row.Name, err, d)
 		}
+
 		var members map[string]json.RawMessage
 		text, _ := json.Marshal(spec)
 		if err := json.Unmarshal(text, &members); err != nil {
 			t.Fatal(err)
 		}
+
 		for to := range table.Values(&fromJSON) {
 			if err := to.SetJSON(members[to.Name]); err != nil {
 				t.Errorf("%s in %s: %v", to.Name, text, err)
 			}
 		}
+
 		if !table.Same(&spec, &fromJSON) {
 			t.Errorf("%s is read as %+v", text, fromJSON)
 		}
@@ -71,6 +76,7 @@ func TestStoredPairs(t *testing.T) {
 	if got, want := hex.EncodeToString(b), "93"+"920103"+"920205"+"9205c2"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
+
 	for problem, text := range map[string]string{"unknown number": "91927f01", "out of order": "92920205920103",
 		"twice": "92920103920103", "wrong type": "919201c3", "three values": "9193010303", "zero": "919205c2"} {
 		b, _ := hex.DecodeString(text)

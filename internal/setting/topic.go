@@ -60,6 +60,7 @@ func checkTopic(s *protocol.TopicSpec) error {
 	if s.Tiered && s.Queue {
 		return errors.New("a queue deletes what is acknowledged, so it cannot be tiered; use a group on a plain topic")
 	}
+
 	if s.Compact && s.MaxRecords > 0 {
 		return errors.New("max_records counts offsets, so it would delete keys of a compacted topic that has few " +
 			"records; use max_bytes instead")

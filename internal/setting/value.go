@@ -67,6 +67,7 @@ func (v Value) Set(text string) (err error) {
 		v.Clear()
 		return nil
 	}
+
 	switch p := v.Pointer().(type) {
 	case *bool:
 		if *p, err = strconv.ParseBool(text); err != nil {
@@ -89,6 +90,7 @@ func (v Value) Set(text string) (err error) {
 	default:
 		v.field.SetString(text)
 	}
+
 	return cmp.Or(err, v.check())
 }
 
@@ -118,6 +120,7 @@ func (v Value) SetJSON(value json.RawMessage) error {
 			return fmt.Errorf("give an array of at most %d values", valuesMax)
 		}
 	}
+
 	for _, item := range items {
 		text := string(item)
 		if json.Unmarshal(item, &text) != nil && (v.Type == Text || v.Type == Patterns) {
@@ -130,6 +133,7 @@ func (v Value) SetJSON(value json.RawMessage) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -146,6 +150,7 @@ func (v Value) String() string {
 		}
 		text = fmt.Sprint(list)
 	}
+
 	if v.Type.List() {
 		return text[1 : len(text)-1]
 	}

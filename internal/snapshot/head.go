@@ -83,6 +83,7 @@ func (h *Head) check() error {
 		return fmt.Errorf("head: %w: it is of entry %d, its last segment of entry %d", ErrCorrupt, h.Index,
 			h.Segments[n-1].Index)
 	}
+
 	for i, s := range h.Segments {
 		if s.First == 0 || s.First > s.Last || s.From > s.Index || i > 0 &&
 			(s.First <= h.Segments[i-1].Last || s.From <= h.Segments[i-1].Index) {

@@ -65,6 +65,7 @@ func NewReader(in io.Reader) (*Reader, error) {
 	if err := r.readMagic(); err != nil {
 		return nil, err
 	}
+
 	c, err := r.chunk()
 	if err != nil {
 		return nil, err
@@ -72,6 +73,7 @@ func NewReader(in io.Reader) (*Reader, error) {
 	if c.Kind != KindHead {
 		return nil, fmt.Errorf("%w: it begins with a chunk of kind %d", ErrCorrupt, c.Kind)
 	}
+
 	r.head, err = parseHead(c.Payload, r.version)
 	return r, err
 }
@@ -92,6 +94,7 @@ func (r *Reader) readMagic() error {
 	case b[len(magic)] == 0:
 		return fmt.Errorf("%w: format version 0", ErrCorrupt)
 	}
+
 	r.version = b[len(magic)]
 	r.sum.Write(b[:])
 	return format.Backup.Check(int(r.version))
@@ -133,6 +136,7 @@ func (r *Reader) end(payload []byte) error {
 		!bytes.Equal(payload[8:], r.digest[:]) {
 		return fmt.Errorf("%w: its end does not fit the %d chunks before it", ErrCorrupt, r.number-1)
 	}
+
 	var behind [1]byte
 	switch n, err := io.ReadFull(r.in, behind[:]); {
 	case n > 0:
@@ -149,14 +153,17 @@ func (r *Reader) chunk() (Chunk, error) {
 	if _, err := io.ReadFull(r.in, head[:]); err != nil {
 		return Chunk{}, cutShort(err, r.number)
 	}
+
 	size := int64(binary.BigEndian.Uint32(head[1:]))
 	if size > ChunkBytesMax {
 		return Chunk{}, fmt.Errorf("%w: chunk %d says that it has %d bytes", ErrCorrupt, r.number, size)
 	}
+
 	r.buf.Reset()
 	if _, err := io.CopyN(&r.buf, r.in, size); err != nil { // grows as bytes come
 		return Chunk{}, cutShort(err, r.number)
 	}
+
 	payload := r.buf.Bytes()
 	if got, want := checksum(r.number, head[:5], payload), binary.BigEndian.Uint32(head[5:]); got != want {
 		return Chunk{}, fmt.Errorf("%w: CRC-32C of chunk %d is %08x, should be %08x", ErrCorrupt, r.number, got, want)
@@ -164,6 +171,7 @@ func (r *Reader) chunk() (Chunk, error) {
 	if Kind(head[0]) == KindEnd {
 		r.sum.Sum(r.digest[:0])
 	}
+
 	r.sum.Write(head[:])
 	r.sum.Write(payload)
 	r.number++

@@ -51,6 +51,7 @@ func read(in io.Reader) (head *snapshot.Head, chunks []string, err error) {
 	if err != nil {
 		return nil, nil, err
 	}
+
 	for {
 		c, err := r.Next()
 		if errors.Is(err, io.EOF) {
@@ -59,6 +60,7 @@ func read(in io.Reader) (head *snapshot.Head, chunks []string, err error) {
 		if err != nil {
 			return nil, nil, err
 		}
+
 		text := fmt.Sprintf("%d %s", c.Kind, c.Payload)
 		if c.Kind == snapshot.KindValue {
 			id, base, value, err := c.Value()
@@ -82,10 +84,12 @@ func TestRoundTrip(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	want, err := os.ReadFile(golden)
 	if err != nil || string(want) != text {
 		t.Errorf("the format changed: %v", err)
 	}
+
 	for name, in := range map[string]io.Reader{"whole": bytes.NewReader(b),
 		"byte by byte": iotest.OneByteReader(bytes.NewReader(b)),
 		"with its end": iotest.DataErrReader(bytes.NewReader(b))} {
@@ -101,6 +105,7 @@ func TestRoundTrip(t *testing.T) {
 			t.Errorf("%s: digest %s", name, digest)
 		}
 	}
+
 	if records, size := sampleHead().Totals(); records != 9 || size != 980 {
 		t.Errorf("totals %d, %d", records, size)
 	}
@@ -231,14 +236,17 @@ func FuzzReader(f *testing.F) {
 		b[random.IntN(len(b))] ^= 0x10
 		seeds = append(seeds, b)
 	}
+
 	for _, s := range seeds {
 		f.Add(s)
 	}
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		r, err := snapshot.NewReader(bytes.NewReader(b))
 		if err != nil {
 			return
 		}
+
 		var w snapshot.Writer
 		again := w.Begin(nil, r.Head())
 		for {
@@ -249,12 +257,14 @@ func FuzzReader(f *testing.F) {
 			if err != nil {
 				return
 			}
+
 			if id, base, value, err := c.Value(); c.Kind == snapshot.KindValue && err == nil {
 				again = w.Value(again, topic.PartitionID(id), base, value)
 			} else {
 				again = w.Chunk(again, c.Kind, c.Payload)
 			}
 		}
+
 		if !bytes.Equal(w.End(again), b) {
 			t.Error("what was read is encoded otherwise")
 		}

@@ -38,6 +38,7 @@ func (w *Writer) Chunk(dst []byte, k Kind, parts ...[]byte) []byte {
 	for _, part := range parts {
 		dst = append(dst, part...)
 	}
+
 	head := dst[start : start+chunkHead]
 	payload := dst[start+chunkHead:]
 	head[0] = byte(k)

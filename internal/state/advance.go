@@ -90,6 +90,7 @@ func (r *restorer) advances(c *codec.Cursor) error {
 	if len(v.advances) > 0 || n%2 != 0 || n == 0 {
 		c.Fail(codec.ErrCount)
 	}
+
 	last := int64(0)
 	for range n / 2 {
 		a := Advance{AtMs: int64(c.UintMax(timeMsMax)), ByMs: int64(c.UintMax(timeMsMax))}
@@ -100,5 +101,6 @@ func (r *restorer) advances(c *codec.Cursor) error {
 		last = a.AtMs
 		v.advances = append(v.advances, a)
 	}
+
 	return nil
 }

@@ -90,9 +90,11 @@ func (m *Machine) addAncestor() {
 				Member{Node: k.Node, Disk: k.Disk, Peer: k.Peer, Client: k.Client, Software: k.Software})
 		}
 	}
+
 	for p := range old.Partitions() {
 		a.ends = append(a.ends, Position{p.ID, p.Next})
 	}
+
 	kept := m.next.ancestors[max(len(m.next.ancestors)+1-ancestorsMax, 0):]
 	m.next.ancestors = append(slices.Clone(kept), a)
 }
@@ -140,11 +142,13 @@ func (r *restorer) ancestor(c *codec.Cursor) error {
 		v.ancestors = append(v.ancestors, a)
 		return nil
 	}
+
 	var end Position
 	a := v.ancestors[n-1]
 	if read(c, ancestorEndItem(&end)) && len(a.ends) > 0 && end.Partition <= a.ends[len(a.ends)-1].Partition {
 		return checkpointError("partition %d of ancestor %q is out of order", end.Partition, a.Cluster)
 	}
+
 	a.ends = append(a.ends, end)
 	return nil
 }

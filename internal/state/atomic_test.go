@@ -70,6 +70,7 @@ func TestAtomic(t *testing.T) {
 			t.Errorf("%s: %d batches stored", c.name, stored)
 		}
 	}
+
 	if r := l.apply(atomicOf(1, 3, both, 7, 3))[0]; r.Status != state.StatusConflict || r.FailedBatch != 0 ||
 		r.Offset != 8 {
 		t.Errorf("the first part is behind: %+v", r)
@@ -89,6 +90,7 @@ func TestOverhead(t *testing.T) {
 	for range protocol.AtomicBatchesMax {
 		c.Batches = append(c.Batches, most)
 	}
+
 	over := len(state.AppendPublish(nil,
 		&c)) - len(c.Principal) - len(c.Batches)*(len(most.Records)+state.BatchOverheadBytes)
 	if over > state.PublishOverheadBytes {
@@ -102,6 +104,7 @@ func (r *modelRun) publishAtomic(rt *rapid.T) {
 	if t == nil {
 		rt.Skip("no topic")
 	}
+
 	r.tick(rt)
 	who := modelWho{"x", rapid.ByteRange(4, 5).Draw(rt, "producer")}
 	parts := t.parts[:rapid.IntRange(1, len(t.parts)).Draw(rt, "parts")]
@@ -111,6 +114,7 @@ func (r *modelRun) publishAtomic(rt *rapid.T) {
 			who = p.batches[n-1].who
 		}
 	}
+
 	c := state.Publish{Atomic: true, Producer: [16]byte{who.id}, Principal: who.principal}
 	fresh := rapid.IntRange(1, 2).Draw(rt, "count")
 	back := rapid.SampledFrom([]int{0, 0, 1, 1, 2}).Draw(rt, "back")
@@ -124,6 +128,7 @@ func (r *modelRun) publishAtomic(rt *rapid.T) {
 				seq, count = own[max(0, n-back)].seq, int(own[max(0, n-back)].count)
 			}
 		}
+
 		records, info := blob(count, "b")
 		part := state.PublishBatch{Partition: p.id, Sequence: seq, Info: info, Records: records}
 		if rapid.IntRange(0, 2).Draw(rt, "expects") == 0 {
@@ -132,6 +137,7 @@ func (r *modelRun) publishAtomic(rt *rapid.T) {
 		}
 		c.Batches = append(c.Batches, part)
 	}
+
 	res := r.apply(state.AppendPublish(nil, &c))[0]
 	status, offsets := r.model.atomic(parts, who, &c, r.now)
 	if res.Status != status || !slices.Equal(offsetsOf(res), offsets) {
@@ -156,6 +162,7 @@ func (m *model) atomic(parts []*modelPart, who modelWho, c *state.Publish,
 			return s, nil
 		}
 	}
+
 	switch len(offsets) {
 	case 0:
 	case len(parts):
@@ -164,11 +171,13 @@ func (m *model) atomic(parts []*modelPart, who modelWho, c *state.Publish,
 	default:
 		return state.StatusSequence, nil
 	}
+
 	for i, p := range parts {
 		if b := &c.Batches[i]; b.Expects && b.Expect != p.next {
 			return state.StatusConflict, nil
 		}
 	}
+
 	for i, p := range parts {
 		offsets = append(offsets, m.append(p, who, 0, c.Batches[i].Sequence, c.Batches[i].Info.Count, ms).offset)
 	}

@@ -63,6 +63,7 @@ func BenchmarkApply(b *testing.B) {
 			for i := range c.topics {
 				parts = append(parts, l.create(fmt.Sprintf("t%d", i), 1)...)
 			}
+
 			p := newPublisher(parts[:min(len(parts), 100)], c.recordsEach, c.bodyLen)
 			var spent time.Duration
 			for b.Loop() {
@@ -75,6 +76,7 @@ func BenchmarkApply(b *testing.B) {
 				}
 				spent += time.Since(start)
 			}
+
 			b.ReportMetric(float64(spent.Nanoseconds())/float64(b.N*c.publishes), "ns/publish")
 		})
 	}

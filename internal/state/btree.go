@@ -84,6 +84,7 @@ func (n *btreeNode[K, V]) ascend(from K, yield func(K, V) bool) (more bool) {
 	if n == nil {
 		return true
 	}
+
 	if n.children == nil {
 		i, _ := slices.BinarySearch(n.keys, from)
 		for i < len(n.keys) && yield(n.keys[i], n.values[i]) {
@@ -91,6 +92,7 @@ func (n *btreeNode[K, V]) ascend(from K, yield func(K, V) bool) (more bool) {
 		}
 		return i == len(n.keys)
 	}
+
 	for _, child := range n.children[n.childFor(from):] {
 		if !child.ascend(from, yield) {
 			return false
@@ -155,6 +157,7 @@ func (b *btree[K, V]) setIn(n *btreeNode[K, V], key K, value V) *btreeNode[K, V]
 		n.values = slices.Insert(n.values, i, value)
 		b.len++
 	}
+
 	if len(n.keys) < btreeWidth {
 		return nil
 	}

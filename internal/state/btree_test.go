@@ -35,10 +35,12 @@ func TestViewsOfManyTopics(t *testing.T) {
 					ends[name] = 0
 				}
 			}
+
 			l.apply(cmds...)
 			views[l.m.View()] = maps.Clone(ends)
 		}
 	}
+
 	for v, want := range views {
 		wantTopics(t, v, want)
 	}
@@ -52,6 +54,7 @@ func wantTopics(t *testing.T, v *state.View, ends map[topic.Name]topic.Offset) {
 			got[p.Topic] = p.Next
 		}
 	}
+
 	byIncarnation := 0
 	for id := range topic.Incarnation(10_000) {
 		if found := v.TopicByIncarnation(id); found != nil {
@@ -61,9 +64,11 @@ func wantTopics(t *testing.T, v *state.View, ends map[topic.Name]topic.Offset) {
 			byIncarnation++
 		}
 	}
+
 	if byIncarnation != len(ends) {
 		t.Errorf("%d of %d topics are found by incarnation", byIncarnation, len(ends))
 	}
+
 	var names []topic.Name
 	for from, more := "", true; more; { // in pages
 		more = false
@@ -74,6 +79,7 @@ func wantTopics(t *testing.T, v *state.View, ends map[topic.Name]topic.Offset) {
 			return len(names)%50 != 0
 		})
 	}
+
 	if !maps.Equal(got, ends) || !slices.Equal(names, slices.Sorted(maps.Keys(ends))) ||
 		v.TopicCount() != len(ends) || v.PartitionCount() != len(ends) {
 		t.Errorf("view %d differs: %d topics, %d partitions, want %d", v.Applied(), len(names), len(got), len(ends))
@@ -95,6 +101,7 @@ func TestEveryTreeOfAViewIsFrozen(t *testing.T) {
 			}
 		}
 	}
+
 	if trees == 0 {
 		t.Error("found no tree in a view")
 	}

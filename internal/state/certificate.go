@@ -97,6 +97,7 @@ func (m *Machine) onIssueCertificate(c *IssueCertificate, _ *Effects) Result {
 	if !recorded {
 		previous = Issued{c.Previous, v.timeMs, enrolment}
 	}
+
 	added := Lineage{previous, {c.Certificate, previous.SinceMs, previous.Enrolled}}
 	if enrolment {
 		added = added[1:]
@@ -107,9 +108,11 @@ func (m *Machine) onIssueCertificate(c *IssueCertificate, _ *Effects) Result {
 	if v.Revoked(&added[0].Certificate) || v.Revoked(&c.Certificate) {
 		return Result{Status: StatusRevoked, Text: RevokedLineage}
 	}
+
 	if _, repeat := v.Recorded(&c.Certificate); repeat {
 		return Result{}
 	}
+
 	known, _ := v.lineages.get(added.ID())
 	if !recorded && slices.ContainsFunc(known, func(k Issued) bool { return k.Serial == c.Previous.Serial }) {
 		return Result{Status: StatusDenied, Text: "another certificate was issued with this serial number, so this one is " +
@@ -118,10 +121,12 @@ func (m *Machine) onIssueCertificate(c *IssueCertificate, _ *Effects) Result {
 	if !enrolment {
 		return m.extendLineage(known, added)
 	}
+
 	t, ok := v.UsableToken(c.Token, v.timeMs)
 	if !ok || t.Principal != c.Certificate.Principal {
 		return Result{Status: StatusDenied, Text: UnusableToken}
 	}
+
 	r := m.extendLineage(known, added)
 	if r.Status.Done() {
 		used := *t
@@ -143,10 +148,12 @@ func (m *Machine) extendLineage(known, added Lineage) Result {
 			l = append(l, c)
 		}
 	}
+
 	full := func() bool { return known == nil && m.next.lineages.len >= m.limits.Lineages }
 	if full() {
 		m.dropExpiredLineages()
 	}
+
 	switch {
 	case !l.valid():
 		return Result{Status: StatusConflict, Text: "the serial number belongs to another identity"}
@@ -157,6 +164,7 @@ func (m *Machine) extendLineage(known, added Lineage) Result {
 		return Result{Status: StatusLimit, Limit: "certificates", Text: fmt.Sprintf("the cluster keeps track of %d "+
 			"certificates, which is the limit; issue further ones with 'waxwing cert issue'", m.limits.Lineages)}
 	}
+
 	m.next.lineages.set(l.ID(), l)
 	return Result{}
 }
@@ -204,6 +212,7 @@ func (v *View) lineageRevoked(c *Certificate) bool {
 		}
 		return r
 	}
+
 	for r := first(Revocation{Kind: RevokeSerial}); r.Kind == RevokeSerial; {
 		prefix := Revocation{Kind: RevokeSerial, Issuer: r.Issuer, Value: lineage.ID(c.Serial)}
 		for key, found := range v.revocations.entries(prefix.key()) {
@@ -214,8 +223,10 @@ func (v *View) lineageRevoked(c *Certificate) bool {
 				return true
 			}
 		}
+
 		r = first(Revocation{Kind: RevokeSerial, Issuer: r.Issuer + "\x01"})
 	}
+
 	return false
 }
 
@@ -236,6 +247,7 @@ func (v *View) RevokedWith(r *Revocation) (more []Revocation) {
 	if r.Kind != RevokeSPKI {
 		return nil
 	}
+
 	for l := range v.Lineages("") {
 		i := slices.IndexFunc(l, func(c Issued) bool { return c.SPKI == r.Value })
 		if i >= 0 && !v.listed(l[i].bySerial()) {
@@ -244,5 +256,6 @@ func (v *View) RevokedWith(r *Revocation) (more []Revocation) {
 			more = append(more, serial)
 		}
 	}
+
 	return more
 }

@@ -200,6 +200,7 @@ func (c *Checkpoint) Chunks() iter.Seq[[]byte] {
 			w.begin(chunkErasure)
 			w.put(e.fields)
 		}
+
 		addAll(&w, chunkMemory, slices.Values(v.memories), func(s SetMemory) itemFields { return s.fields })
 		c.fencing(&w)
 		c.tiers(&w)
@@ -229,12 +230,14 @@ func (c *Checkpoint) writeProducers(w *chunkWriter) {
 		own := slices.Clone(windows[:p.count])
 		windows = windows[p.count:]
 		slices.SortFunc(own, func(a, b checkpointWindow) int { return cmp.Compare(a.partition, b.partition) })
+
 		for _, at := range own {
 			w.buf = at.window.appendItem(w.buf, at.partition)
 			if !w.split() {
 				return
 			}
 		}
+
 		if !w.split() {
 			return
 		}
@@ -247,11 +250,13 @@ func (c *Checkpoint) tickets(w *chunkWriter) {
 	if v.ticketNumber == 0 && len(members) == 0 {
 		return
 	}
+
 	w.begin(chunkTickets)
 	w.put(numbers(&v.ticketNumber, new(uint64(len(members))), new(uint64(len(v.tickets)))))
 	for _, m := range members {
 		w.put((&SetEncryptionKey{m.Node, m.EncryptionKey}).item)
 	}
+
 	for i := range v.tickets {
 		w.put(v.tickets[i].item)
 	}
@@ -272,6 +277,7 @@ func (w *window) appendItem(dst []byte, id topic.PartitionID) []byte {
 	dst = codec.AppendUint(dst, w.epoch)
 	dst = codec.AppendUint(dst, w.next)
 	dst = codec.AppendArray(dst, 3*len(w.batches))
+
 	for i := range w.batches {
 		s := w.batches[i]
 		dst = codec.AppendUint(dst, uint64(s.offset))

@@ -32,6 +32,7 @@ func (c *Checkpoint) groups(w *chunkWriter) {
 	if v.nextGroup == 1 {
 		return
 	}
+
 	w.begin(chunkGroups)
 	w.put(numbers((*uint64)(&v.nextGroup), new(uint64(v.groups.len)), new(uint64(v.cursors.len))))
 	w.items = 0
@@ -105,19 +106,24 @@ func (c *Cursor) items(w *chunkWriter, key cursorKey) {
 	if c.Skipped != (SkipCounts{}) {
 		w.add(c.Skipped.item)
 	}
+
 	c.settledItems(w)
 	for at := range c.PendingReplays() {
 		w.add(recordItem(replayTag, &at, replayMark{}.fields))
 	}
+
 	for at, a := range c.Attempts() {
 		w.add(recordItem(attemptTag, &at, a.fields))
 	}
+
 	for at, p := range c.Parked() {
 		w.add(recordItem(parkedTag, &at, p.fields))
 	}
+
 	for at, h := range c.DetachedLeases() {
 		w.add(recordItem(holderTag, &at, h.fields))
 	}
+
 	for at, l := range c.letters.from(0) {
 		w.add(recordItem(letterTag, &at, l.fields))
 	}
@@ -132,6 +138,7 @@ func (c *Cursor) settledItems(w *chunkWriter) {
 			packed = packed[:0]
 		}
 	}
+
 	last := c.AckFloor
 	for from, end := range c.SettledAbove() {
 		packed = codec.AppendUint(codec.AppendUint(packed, uint64(from-last)), uint64(end-from))

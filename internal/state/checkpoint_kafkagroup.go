@@ -68,12 +68,15 @@ func (c *Checkpoint) kafkaGroups(w *chunkWriter) {
 		if !w.add(g.item) {
 			return
 		}
+
 		for i := range g.Members {
 			w.add(g.Members[i].item)
 		}
+
 		for o := range g.Offsets() {
 			w.add(o.item)
 		}
+
 		for s := range g.staged.all() {
 			w.add(s.item)
 		}

@@ -30,11 +30,13 @@ func (c *Checkpoint) layout(w *chunkWriter) {
 	if len(l.Segments) == 0 {
 		return
 	}
+
 	w.begin(chunkLayout)
 	w.put(generationItem(&l))
 	for _, m := range l.Merges {
 		w.add(mergeItem(&m))
 	}
+
 	for _, id := range l.Segments {
 		w.add(segmentItem(&id))
 	}
@@ -59,6 +61,7 @@ func (r *restorer) layout(c *codec.Cursor) error {
 		}
 		l.Segments = append(l.Segments, id)
 	}
+
 	return nil
 }
 

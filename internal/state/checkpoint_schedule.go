@@ -38,12 +38,14 @@ func (r *restorer) scheduled(c *codec.Cursor) error {
 	if !read(c, s.item) {
 		return nil
 	}
+
 	_, later := v.scheduled.first(s.ID)
 	_, taken := v.scheduledByOffset.get(s.At)
 	if r.home == nil || later || future(s.ID, v.scheduleID(s.At)+1) || s.At < r.home.low ||
 		s.At >= r.home.next || taken || s.By == "" || r.m.parts[s.Target] == nil {
 		return checkpointError("scheduled record %d is out of order, or is not stored in the schedule", s.ID)
 	}
+
 	v.putScheduled(s)
 	return nil
 }

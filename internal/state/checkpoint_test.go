@@ -49,11 +49,13 @@ func TestCheckpoint(t *testing.T) {
 				}
 			}
 		}
+
 		var e state.Effects
 		at := 1 + r.Uint64N(1500)
 		for i := range at {
 			apply(i+1, &e)
 		}
+
 		digest := m.Digest()
 		c := m.Checkpoint()
 		now := encoded(c)
@@ -64,9 +66,11 @@ func TestCheckpoint(t *testing.T) {
 		if restored.Digest() != digest || c.Index() != at || c.Segment() != m.View().Segment() {
 			t.Fatalf("seed %d: restored another state than that of entry %d", seed, at)
 		}
+
 		if !slices.EqualFunc(now, encoded(restored.Checkpoint()), bytes.Equal) {
 			t.Fatalf("seed %d: equal states have other chunks", seed)
 		}
+
 		var late [][]byte
 		var encoding sync.WaitGroup
 		encoding.Go(func() { late = encoded(c) })
@@ -81,6 +85,7 @@ func TestCheckpoint(t *testing.T) {
 				t.Fatalf("seed %d, entry %d:\n%s\n%s", seed, at+1+i, a, b)
 			}
 		}
+
 		encoding.Wait()
 		if !slices.EqualFunc(now, late, bytes.Equal) || !slices.EqualFunc(now, encoded(c), bytes.Equal) {
 			t.Fatalf("seed %d: the checkpoint changed with the machine", seed)
@@ -99,13 +104,16 @@ func TestCheckpointKeepsRetiredDisks(t *testing.T) {
 	for i := range 10 {
 		entry = state.AppendCommand(entry, state.Encode(&state.ReplaceMember{Node: "n1", Disk: disk(i)}))
 	}
+
 	if err := m.Apply(1, entry, &state.Effects{}); err != nil {
 		t.Fatal(err)
 	}
+
 	restored, err := state.Restore(crowded, from(encoded(m.Checkpoint())))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	n1, _ := restored.View().Member("n1")
 	for i := range 10 {
 		if want := i > 0 && i < 9; n1.Retired(disk(i)) != want {
@@ -125,6 +133,7 @@ func TestRestoreForgetsTheNodes(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	extra := state.AppendEntryHeader(nil, m.View().TimeMs())
 	extra = state.AppendCommand(extra, state.Encode(&state.Init{ClusterID: "old"}))
 	extra = state.AppendCommand(extra,
@@ -133,21 +142,25 @@ func TestRestoreForgetsTheNodes(t *testing.T) {
 	extra = state.AppendCommand(extra,
 		state.Encode(&state.SetEncryptionKey{Node: "n1", Key: state.EncryptionKey{1}}))
 	number := m.View().TicketNumber() + 1
+
 	for ; number <= m.View().TicketNumber()+2; number++ { // whether or not the removal took a number
 		extra = state.AppendCommand(extra,
 			state.Encode(
 				&state.SetTicketKey{Number: number,
 					Copies: []state.TicketCopy{{Node: "n1", To: state.EncryptionKey{1}, Ciphertext: []byte("s")}}}))
 	}
+
 	if err := m.Apply(801, extra, &e); err != nil || len(m.View().Members()) < 2 || len(m.View().TicketKeys()) == 0 {
 		t.Fatal(err, m.View().Members(), m.View().TicketKeys())
 	}
+
 	old := m.View().ClusterID()
 	c := m.Checkpoint()
 	before := encoded(c)
 	if err := m.Apply(802, entryOf(state.Encode(&state.Recover{From: old, Cluster: "new"})), &e); err != nil {
 		t.Fatal(err)
 	}
+
 	other, err := state.Restore(crowded, from(encoded(m.Checkpoint())))
 	if err != nil {
 		t.Fatal(err)
@@ -169,14 +182,17 @@ func TestRotateOnce(t *testing.T) {
 	if err := m.Apply(1, entryOf(rotate(1), rotate(1), rotate(2), rotate(7)), &e); err != nil {
 		t.Fatal(err)
 	}
+
 	for i, want := range []state.Status{state.StatusOK, state.StatusOK, state.StatusConflict, state.StatusConflict} {
 		if e.Results[i].Status != want {
 			t.Errorf("command %d: %+v, want %v", i, e.Results[i], want)
 		}
 	}
+
 	if got := m.View().Segment(); got != 2 || !e.SegmentRotated {
 		t.Errorf("segment %d, rotated %t", got, e.SegmentRotated)
 	}
+
 	e.Reset()
 	if err := m.Apply(2, entryOf(rotate(2)), &e); err != nil || m.View().Segment() != 3 {
 		t.Errorf("segment %d, %v", m.View().Segment(), err)
@@ -208,6 +224,7 @@ func TestRestoreRefuses(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
+
 	refused("nothing", nil)
 	for i := range good {
 		refused(fmt.Sprintf("without chunk %d", i), slices.Delete(slices.Clone(good), i, i+1))
@@ -217,18 +234,21 @@ func TestRestoreRefuses(t *testing.T) {
 			cut[i] = cut[i][:n]
 			refused(fmt.Sprintf("chunk %d cut at %d", i, n), cut)
 		}
+
 		if i > 0 {
 			turned := slices.Clone(good)
 			turned[i], turned[i-1] = turned[i-1], turned[i]
 			refused(fmt.Sprintf("chunks %d and %d exchanged", i-1, i), turned)
 		}
 	}
+
 	newer := slices.Clone(good)
 	newer[0] = bytes.Clone(newer[0])
 	newer[0][0] = format.Checkpoint.Newest() + 1
 	if _, err := state.Restore(crowded, from(newer)); !errors.Is(err, state.ErrVersion) {
 		t.Errorf("a newer version: %v", err)
 	}
+
 	failed := errors.New("the disk says no")
 	flipped := func(yield func([]byte, error) bool) { _ = yield(newer[0], nil) && yield(nil, failed) }
 	if _, err := state.Restore(crowded, flipped); !errors.Is(err, failed) {
@@ -247,9 +267,11 @@ func FuzzRestore(f *testing.F) {
 		f.Add(c)
 		seeds++
 	}
+
 	if seeds < 7 {
 		f.Fatalf("%d seeds", seeds)
 	}
+
 	good := someCheckpoint(f)
 	f.Fuzz(func(t *testing.T, chunk []byte) {
 		for i := range good {
@@ -259,6 +281,7 @@ func FuzzRestore(f *testing.F) {
 			if err != nil {
 				continue
 			}
+
 			again, err := state.Restore(crowded, from(encoded(m.Checkpoint())))
 			if err != nil || again.Digest() != m.Digest() {
 				t.Fatalf("a restored machine cannot be captured again: %v", err)
@@ -279,12 +302,14 @@ func crowdedMachine(tb testing.TB, topics, producersEach int) *state.Machine {
 		if err := m.Apply(index, entryOf(cmds...), &e); err != nil {
 			tb.Fatal(err)
 		}
+
 		for _, r := range e.Results {
 			if !r.Status.Done() {
 				tb.Fatal(r)
 			}
 		}
 	}
+
 	for i := range topics {
 		apply(state.Encode(
 			&state.CreateTopic{Name: topic.Name(fmt.Sprintf("topic.number.%d", i)),
@@ -293,6 +318,7 @@ func crowdedMachine(tb testing.TB, topics, producersEach int) *state.Machine {
 			apply(publishOne(topic.PartitionID(i+1), i*producersEach+p, records, info))
 		}
 	}
+
 	return m
 }
 
@@ -311,6 +337,7 @@ func BenchmarkCheckpoint(b *testing.B) {
 			m.Checkpoint()
 		}
 	})
+
 	b.Run("encode", func(b *testing.B) {
 		c := m.Checkpoint()
 		for b.Loop() {
@@ -321,6 +348,7 @@ func BenchmarkCheckpoint(b *testing.B) {
 			b.SetBytes(int64(n))
 		}
 	})
+
 	b.Run("restore", func(b *testing.B) {
 		list := encoded(m.Checkpoint())
 		for b.Loop() {

@@ -53,6 +53,7 @@ func (c *Checkpoint) transactions(w *chunkWriter) {
 	if c.view.transactions.len > 0 {
 		w.begin(chunkTransactions)
 	}
+
 	for t := range c.view.Transactions() {
 		if !w.add(t.item) {
 			return
@@ -64,6 +65,7 @@ func (c *Checkpoint) transactions(w *chunkWriter) {
 			w.add(transactionGroupItem(&name))
 		}
 	}
+
 	addAll(w, chunkAborted, c.view.abortedRanges.all(), func(a *transactionRange) itemFields { return a.item })
 }
 
@@ -91,6 +93,7 @@ func (r *restorer) transaction(c *codec.Cursor) error {
 			ok = t.Phase == TransactionOpen && t.groups.append(name, name)
 		}
 	}
+
 	if !ok {
 		return checkpointError("transactional id %q, or one of its partitions or groups, is out of place", t.ID)
 	}

@@ -35,9 +35,11 @@ func (m *Machine) noteUndone(c *Merge) {
 			oldest = min(oldest, id.Generation)
 		}
 	}
+
 	if oldest == MergesUndone {
 		return
 	}
+
 	for _, id := range slices.Sorted(maps.Keys(m.parts)) {
 		if part := m.parts[id]; part.cleaning.ForgottenMerges > oldest {
 			part.cleaning.ForgottenMerges = MergesUndone
@@ -102,6 +104,7 @@ func (m *Machine) checkRemovals(list plan.Removals) error {
 		if part == nil {
 			continue
 		}
+
 		if part.name == scheduleTopic {
 			if m.next.schedulesAnyOf(&r) {
 				return fmt.Errorf("a record from %d to %d is still scheduled", r.Base, r.End-1)

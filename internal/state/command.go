@@ -439,6 +439,7 @@ func Check(cmd []byte) error {
 	if err != nil {
 		return err
 	}
+
 	h, err := handlerOf(k)
 	switch {
 	case err != nil:
@@ -481,6 +482,7 @@ func (m *Machine) dispatch(cmd []byte, e *Effects) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
+
 	h, err := handlerOf(k)
 	switch {
 	case err != nil:
@@ -488,6 +490,7 @@ func (m *Machine) dispatch(cmd []byte, e *Effects) (Result, error) {
 	case h.applyInPlace != nil:
 		return h.applyInPlace(m, body, e)
 	}
+
 	c := h.empty()
 	if err := decode(body, k, c); err != nil {
 		return Result{}, err

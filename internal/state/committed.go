@@ -122,6 +122,7 @@ func (v *View) Committed(id topic.PartitionID, buf []byte, start int, next topic
 	if next <= stable && !aborted {
 		return buf, next, nil
 	}
+
 	var b batch.Batch
 	out, inPlace := buf[:start], true
 	for rest := buf[start:]; len(rest) > 0; {
@@ -148,5 +149,6 @@ func (v *View) Committed(id topic.PartitionID, buf []byte, start int, next topic
 			out = append(out, b.Raw...)
 		}
 	}
+
 	return out, min(next, stable), nil
 }

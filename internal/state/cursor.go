@@ -161,6 +161,7 @@ func (c *Cursor) above(low topic.Offset) *Cursor {
 		!anyBelow(c.holders, low) && !anyBelow(c.letters, low) {
 		return c
 	}
+
 	n := c.copy()
 	if n.AckFloor < low {
 		n.Lost += uint64(low - n.AckFloor)
@@ -171,6 +172,7 @@ func (c *Cursor) above(low topic.Offset) *Cursor {
 		n.settle(low, low)
 		n.ranges = n.rangesIn(n.AckFloor, math.MaxInt64-1)
 	}
+
 	n.holders, n.letters = n.holders.without(n.edit, 0, low), n.letters.without(n.edit, 0, low)
 	before := n.parked.len() + n.replays.len()
 	n.attempts, n.parked, n.replays = n.attempts.without(n.edit, 0, low), n.parked.without(n.edit, 0, low),
@@ -207,10 +209,12 @@ func (c *Cursor) settle(from, end topic.Offset) {
 		c.ranges += 1 - c.rangesIn(from, end)
 		c.acked.AddRange(uint64(from-c.base), uint64(end-c.base))
 	}
+
 	c.prune()
 	if c.acked == nil {
 		return
 	}
+
 	for from, end := range c.SettledAbove() { // not by NextAbsentValue: it is wrong where a block of 65,536 ends
 		if from == c.AckFloor {
 			c.AckFloor = end
@@ -240,6 +244,7 @@ func (c *Cursor) rangesIn(from, end topic.Offset) (n int) {
 		}
 		return n
 	}
+
 	if from, end := max(from-1, c.base)-c.base, min(end+1-c.base, math.MaxUint32+1); from < end {
 		near := roaring.New()
 		near.AddRange(uint64(from), uint64(end))
@@ -248,6 +253,7 @@ func (c *Cursor) rangesIn(from, end topic.Offset) (n int) {
 			n++
 		}
 	}
+
 	return n
 }
 

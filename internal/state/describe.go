@@ -19,6 +19,7 @@ func Describe(b []byte) (d Described) {
 		d.Err = err
 		return d
 	}
+
 	for {
 		cmd, ok, err := in.next()
 		if !ok {
@@ -38,6 +39,7 @@ func describeCommand(cmd []byte) string {
 	if err := Check(cmd); err != nil {
 		return fmt.Sprintf("%s, %d bytes: %v", name, len(cmd), err)
 	}
+
 	if k == kindPublish {
 		if c := new(Publish); c.decode(cmd[2:]) == nil {
 			b, more := &c.Batches[0], ""
@@ -47,5 +49,6 @@ func describeCommand(cmd []byte) string {
 			return fmt.Sprintf("%s of %d records to partition %d by %s%s", name, b.Info.Count, b.Partition, c.Principal, more)
 		}
 	}
+
 	return fmt.Sprintf("%s, %d bytes", name, len(cmd))
 }

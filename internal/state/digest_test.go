@@ -47,6 +47,7 @@ func (r *randomLog) entry(v *state.View) []byte {
 		r.parts = append(r.parts, t.Partitions...)
 		return true
 	})
+
 	switch n := r.IntN(500); {
 	case n == 0:
 		r.nowMs += 25 * 3600 * 1000
@@ -55,6 +56,7 @@ func (r *randomLog) entry(v *state.View) []byte {
 	default:
 		r.nowMs += int64(r.IntN(600_000))
 	}
+
 	b := state.AppendEntryHeader(nil, max(r.nowMs, 0))
 	for range r.IntN(6) {
 		b = state.AppendCommand(b, r.command())
@@ -75,6 +77,7 @@ func (r *randomLog) command() []byte {
 	if !r.old && r.IntN(20) == 0 {
 		return r.atomic(by)
 	}
+
 	if !r.old && r.IntN(20) == 0 {
 		return r.schedule(by)
 	}
@@ -82,6 +85,7 @@ func (r *randomLog) command() []byte {
 		r.nowMs += r.Int64N(48 * 3600 * 1000)
 		return state.Encode(&state.AdvanceTime{ToMs: max(r.nowMs, 0)})
 	}
+
 	switch r.IntN(24) {
 	case 22:
 		node := r.IntN(6)
@@ -114,6 +118,7 @@ func (r *randomLog) command() []byte {
 			&state.Revoke{Remove: r.IntN(3) == 0,
 				Entry: state.Revocation{Kind: state.RevokeIdentity, Value: string(name)}, By: by})
 	}
+
 	return r.publish(by)
 }
 
@@ -124,12 +129,14 @@ func (r *randomLog) group() []byte {
 	for _, id := range r.parts[:r.IntN(len(r.parts)+1)] {
 		starts = append(starts, state.Position{Partition: id, Offset: topic.Offset(r.IntN(20))})
 	}
+
 	spec := fullSpec()
 	p, _ := topic.ParsePattern([]string{"*", "t1", "t2"}[r.IntN(3)])
 	spec.Topics[0] = p.String()
 	if !p.Match("t3") {
 		spec.DeadLetter = "t3"
 	}
+
 	g, ok := r.view.Group(name)
 	switch n := r.IntN(40); {
 	case !ok || n == 0:
@@ -144,6 +151,7 @@ func (r *randomLog) group() []byte {
 	case n == 3 && r.IntN(3) == 0:
 		return state.Encode(&state.DeleteGroup{Name: name})
 	}
+
 	if r.IntN(5) == 0 {
 		return r.dead(g)
 	}
@@ -162,6 +170,7 @@ func (r *randomLog) dead(g *state.Group) []byte {
 		}
 		return state.Encode(&c)
 	}
+
 	c := state.ReplayDead{Group: g.Name, ID: g.ID}
 	for range 5 {
 		item := state.ReplayItem{Record: place()}
@@ -180,6 +189,7 @@ func (r *randomLog) settle(g *state.Group) []byte {
 		if len(r.parts) > 0 {
 			id = r.parts[r.IntN(len(r.parts))]
 		}
+
 		part, _ := r.view.Partition(id)
 		s := state.Settlement{Op: state.SettleOp(1 + r.IntN(3)), Partition: id, Count: 1,
 			Offset: topic.Offset(r.Int64N(int64(part.Next) + 1)), Attempt: r.Uint64N(4)}
@@ -192,8 +202,10 @@ func (r *randomLog) settle(g *state.Group) []byte {
 				s.DeadLetter.Info = info
 			}
 		}
+
 		c.Items = append(c.Items, s)
 	}
+
 	return state.Encode(&c)
 }
 
@@ -203,6 +215,7 @@ func (r *randomLog) ticket() []byte {
 		return state.Encode(
 			&state.SetEncryptionKey{Node: fmt.Sprintf("n%d", r.IntN(6)), Key: state.EncryptionKey{byte(r.IntN(3))}})
 	}
+
 	c := state.SetTicketKey{Number: r.view.TicketNumber() + uint64(r.IntN(3))}
 	for _, m := range r.view.Members() {
 		if m.EncryptionKey != (state.EncryptionKey{}) || r.IntN(20) == 0 {
@@ -219,6 +232,7 @@ func (r *randomLog) publish(by string) []byte {
 	if len(r.parts) > 0 && r.IntN(20) != 0 {
 		part = uint64(r.parts[r.IntN(len(r.parts))])
 	}
+
 	key := [3]uint64{part, who, id}
 	records, info := blob(1+int(part%3), "x")
 	seq, epoch := r.seq[key], uint64(0)
@@ -234,6 +248,7 @@ func (r *randomLog) publish(by string) []byte {
 	default:
 		r.seq[key] += uint64(info.Count)
 	}
+
 	return state.AppendPublish(nil, &state.Publish{Producer: [16]byte{byte(id)}, Principal: by,
 		Batches: []state.PublishBatch{{Partition: topic.PartitionID(part), Epoch: epoch, Sequence: seq,
 			Info: info, Records: records}}})
@@ -246,6 +261,7 @@ func (r *randomLog) atomic(by string) []byte {
 		at := r.IntN(len(r.parts) - 1)
 		parts = r.parts[at : at+1+r.IntN(2)]
 	}
+
 	c := state.Publish{Atomic: parts[0]%2 == 0, Producer: [16]byte{99}, Principal: by}
 	records, info := blob(1, "x")
 	for _, id := range parts {
@@ -256,6 +272,7 @@ func (r *randomLog) atomic(by string) []byte {
 			Expects: expect >= 0, Expect: expect, Info: info, Records: records})
 		r.seq[key] += uint64(r.IntN(9) / 2 % 2)
 	}
+
 	return state.AppendPublish(nil, &c)
 }
 
@@ -266,6 +283,7 @@ func (r *randomLog) schedule(by string) []byte {
 		id = s.ID
 		break
 	}
+
 	switch r.IntN(7) {
 	case 0:
 		return release(id)
@@ -276,6 +294,7 @@ func (r *randomLog) schedule(by string) []byte {
 	case 2:
 		return state.Encode(&state.PostponeScheduled{ID: id, NextMs: r.Int64N(1 << 40), Reason: "no right"})
 	}
+
 	key := [3]uint64{0, uint64(by[len(by)-1]), 1}
 	r.seq[key]++
 	return later(topic.PartitionID(1+r.Uint64N(80)), by, r.seq[key]-1, r.Int64N(1<<40))
@@ -292,9 +311,11 @@ func trace(e *state.Effects) string {
 			fmt.Fprintf(&s, "%+v", *t)
 		}
 	}
+
 	for _, a := range e.Appends {
 		fmt.Fprintf(&s, "%d %d %d %d %x", a.Partition, a.Base, a.Count, a.TimeMs, a.Raw)
 	}
+
 	fmt.Fprint(&s, e.Dropped, e.Trimmed, e.SegmentRotated, e.Change)
 	return s.String()
 }
@@ -318,17 +339,21 @@ func TestDeterminism(t *testing.T) {
 			if ta, tb := trace(&ea), trace(&eb); ta != tb {
 				t.Fatalf("seed %d, entry %d:\n%s\n%s", seed, i, ta, tb)
 			}
+
 			for _, res := range ea.Results {
 				statuses[res.Status]++
 			}
+
 			if i%100 == 0 && a.Digest() != b.Digest() {
 				t.Fatalf("seed %d, entry %d: digests differ", seed, i)
 			}
 		}
+
 		if a.Digest() != b.Digest() {
 			t.Fatalf("seed %d: digests differ", seed)
 		}
 	}
+
 	for s := state.StatusOK; s <= state.StatusInvalid; s++ {
 		if statuses[s] == 0 && s != state.StatusRecreated {
 			t.Errorf("the logs never gave %v; they prove too little: %v", s, statuses)
@@ -344,12 +369,14 @@ func TestDigestGolden(t *testing.T) {
 	r.old = true
 	m := state.New(crowded)
 	var e state.Effects
+
 	for i := range uint64(3_000) {
 		e.Reset()
 		if err := m.Apply(i+1, r.entry(m.View()), &e); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	d := m.Digest()
 	got := hex.EncodeToString(d[:]) + "\n"
 	if flag.Lookup("update").Value.String() == "true" {
@@ -357,6 +384,7 @@ func TestDigestGolden(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	want, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
@@ -373,6 +401,7 @@ func TestDigestBuilds(t *testing.T) {
 	if runtime.GOARCH != "amd64" {
 		t.Skipf("R-06: the other builds run on amd64, this is %s", runtime.GOARCH)
 	}
+
 	builds := map[string][]string{
 		"CGO_ENABLED=0 GOARCH=386": nil,
 		"CGO_ENABLED=0":            {"-gcflags=-N -l"},
@@ -380,11 +409,13 @@ func TestDigestBuilds(t *testing.T) {
 	if lane.Current() >= 3 { // each processor needs its own build of the standard library
 		builds["CGO_ENABLED=0 GOAMD64=v3"] = nil
 	}
+
 	if qemu, err := exec.LookPath("qemu-aarch64"); err == nil {
 		builds["CGO_ENABLED=0 GOARCH=arm64"] = []string{"-exec", qemu}
 	} else {
 		t.Logf("R-06: arm64 is not played: %v", err)
 	}
+
 	for env, flags := range builds {
 		args := append([]string{"test", "-count=1", "-vet=off", "-run",
 			"^(TestDigestGolden|TestDeterminism|TestCheckpoint|TestScenarios)$"}, flags...)
@@ -428,6 +459,7 @@ func TestDigestSeesEverything(t *testing.T) {
 		}
 		digests[m.Digest()] = name
 	}
+
 	add("nothing")
 	add("all but delete", base[:6]...)
 	add("all", base...)
@@ -436,6 +468,7 @@ func TestDigestSeesEverything(t *testing.T) {
 			add(fmt.Sprintf("init and command %d", i), base[0], base[1], c)
 		}
 	}
+
 	add("publish and trim", base[0], base[1], base[2], base[8])
 	add("member", base[9])
 	add("member with a key", base[9], base[11])
@@ -446,6 +479,7 @@ func TestDigestSeesEverything(t *testing.T) {
 		add("group with a filter on "+value, base[1],
 			state.Encode(&state.CreateGroup{Name: "g", Spec: spec}))
 	}
+
 	add("paused group", base[1], base[14], base[len(base)-1])
 	add("group that was reset", base[1], base[14], base[16])
 	for i, s := range []state.Settlement{
@@ -460,11 +494,13 @@ func TestDigestSeesEverything(t *testing.T) {
 			state.Encode(&state.CreateGroup{Name: "g", Spec: groupSpec("orders.eu")}),
 			state.Encode(&state.Settle{Group: "g", ID: 1, Items: []state.Settlement{s}}))
 	}
+
 	add("ticket key", base[9], base[11], base[12])
 	add("time that was moved", state.Encode(&state.AdvanceTime{ToMs: 1_700_000_000_002}))
 	add("time that was moved twice", state.Encode(&state.AdvanceTime{ToMs: 1_700_000_000_001}),
 		state.Encode(&state.AdvanceTime{ToMs: 1_700_000_000_002}))
 	records, _ := blob(2, "body")
+
 	for i, c := range []struct {
 		Partition topic.PartitionID
 		Principal string

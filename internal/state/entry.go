@@ -69,6 +69,7 @@ func openEntry(b []byte) (entry, error) {
 	if len(rest) < 8 {
 		return entry{}, fmt.Errorf("%w: its header has %d of %d bytes", ErrMalformed, len(b), EntryHeaderBytes)
 	}
+
 	ms := binary.BigEndian.Uint64(rest)
 	if ms > timeMsMax {
 		return entry{}, fmt.Errorf("%w: time stamp %d is out of range", ErrMalformed, ms)
@@ -84,11 +85,13 @@ func (e *entry) next() (cmd []byte, ok bool, err error) {
 	if len(e.rest) < CommandOverheadBytes {
 		return nil, false, fmt.Errorf("%w: %d stray bytes after the last command", ErrMalformed, len(e.rest))
 	}
+
 	n := uint64(binary.BigEndian.Uint32(e.rest))
 	rest := e.rest[CommandOverheadBytes:]
 	if n > uint64(len(rest)) {
 		return nil, false, fmt.Errorf("%w: a command claims %d bytes, %d are left", ErrMalformed, n, len(rest))
 	}
+
 	cmd, e.rest = rest[:n:n], rest[n:]
 	return cmd, true, nil
 }

@@ -169,6 +169,7 @@ func TestMalformed(t *testing.T) {
 		}
 		return err
 	}
+
 	refused := func(cmd []byte) bool {
 		m := state.New(state.Limits{})
 		before := m.Digest()
@@ -177,6 +178,7 @@ func TestMalformed(t *testing.T) {
 			t.Errorf("command %x: %v", cmd, err)
 			return false
 		}
+
 		clean := state.New(state.Limits{})
 		err := clean.Apply(1, entryOf(every()[0]), new(state.Effects))
 		m.ForgetChain()
@@ -184,23 +186,28 @@ func TestMalformed(t *testing.T) {
 		if err != nil || m.Digest() != clean.Digest() || m.Digest() == before {
 			t.Errorf("command %x was refused and left a trace: %v", cmd, err)
 		}
+
 		return e.Results[0].Status == state.StatusInvalid && e.Results[1].Status == state.StatusOK &&
 			errors.Is(state.Check(cmd), state.ErrMalformed)
 	}
+
 	whole := entryOf(every()...)
 	if err := apply(whole); err != nil {
 		t.Fatal(err)
 	}
+
 	ends := map[int]bool{len(whole): true}
 	for n, at := 0, state.EntryHeaderBytes; at < len(whole); n++ {
 		ends[at] = true
 		at += state.CommandOverheadBytes + len(every()[n])
 	}
+
 	for n := range whole {
 		if err := apply(whole[:n]); ends[n] != (err == nil) || err != nil && !errors.Is(err, state.ErrMalformed) {
 			t.Errorf("cut at %d of %d: %v", n, len(whole), err)
 		}
 	}
+
 	for _, c := range every() {
 		for n := range c {
 			if !refused(c[:n]) {
@@ -211,11 +218,13 @@ func TestMalformed(t *testing.T) {
 			t.Errorf("command %x with a byte behind is not refused", c)
 		}
 	}
+
 	flip := func(b []byte, at int, to byte) []byte {
 		b = bytes.Clone(b)
 		b[at] = to
 		return b
 	}
+
 	publish, newer := every()[2], format.Command.Newest()+1
 	for _, c := range []struct {
 		name string
@@ -238,6 +247,7 @@ func TestMalformed(t *testing.T) {
 			t.Errorf("%s: %v", c.name, err)
 		}
 	}
+
 	for name, cmd := range map[string][]byte{
 		"command version 0": flip(publish, 0, 0), "kind 0": flip(publish, 1, 0),
 		"version of a later kind": flip(publish, 0, 2), "version before the kind": flip(commandsOfVersion2()[0], 0, 1),
@@ -276,6 +286,7 @@ func TestPublishFields(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
+
 	if err := state.Check(state.AppendPublish(nil, &good)); err != nil {
 		t.Error(err)
 	}
@@ -303,17 +314,21 @@ func FuzzApply(f *testing.F) {
 	for _, c := range every() {
 		seeds = append(seeds, entryOf(c), entryOf(every()[1], c))
 	}
+
 	if len(seeds) != 2+2*len(every()) {
 		f.Fatalf("%d seeds", len(seeds))
 	}
+
 	for _, s := range seeds {
 		f.Add(s)
 	}
+
 	f.Add(entryOf(append(every()[1:2], kafkaGroupCommands()...)...))
 	f.Add(entryOf(append(every(), detach(1, 0, 1))...))
 	f.Add(entryOf(every()[1], state.Encode(&state.MarkClean{Below: []state.Position{{Partition: 1}}})))
 	f.Add(entryOf(sampleMerge(plan.Low{Partition: 1, Offset: 300})))
 	f.Add([]byte("\x01\x00\x00000000\x00\x00\x00\r\x01!00000000000")) // Check refuses its only command
+
 	// A topic whose max_age is beyond the longest duration.
 	f.Add(entryOf([]byte("\x01\x03\x96\xa1a\x92\x92\x010\x92\x02\xcf00000000\xc3\xa10\x01\x01")))
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -327,12 +342,14 @@ func FuzzApply(f *testing.F) {
 		if got, most := is.TotalAlloc-was.TotalAlloc, uint64(4<<20+64*len(b)); got > most {
 			t.Errorf("%d bytes made Apply allocate %d", len(b), got)
 		}
+
 		if err != nil {
 			if !errors.Is(err, state.ErrMalformed) && !errors.Is(err, state.ErrVersion) {
 				t.Errorf("untyped error: %v", err)
 			}
 			return
 		}
+
 		if len(b) > state.EntryHeaderBytes && m.Digest() == before {
 			t.Error("an applied entry left no trace")
 		}
@@ -340,6 +357,7 @@ func FuzzApply(f *testing.F) {
 			from(encoded(m.Checkpoint()))); err != nil || again.Digest() != m.Digest() {
 			t.Errorf("no start can take up the state behind %x: %v", b, err)
 		}
+
 		for n, rest := 0, b[state.EntryHeaderBytes:]; len(rest) > 0; n++ {
 			size := int(rest[0])<<24 | int(rest[1])<<16 | int(rest[2])<<8 | int(rest[3])
 			cmd := rest[4 : 4+size]
@@ -350,10 +368,12 @@ func FuzzApply(f *testing.F) {
 				}
 				continue
 			}
+
 			if again, err := state.Recode(cmd); err != nil || !bytes.Equal(again, cmd) {
 				t.Errorf("recode %x: %x, %v", cmd, again, err)
 			}
 		}
+
 		for _, a := range e.Appends {
 			var out batch.Batch
 			if rest, err := batch.Parse(a.Raw, &out); err != nil || len(rest) != 0 || out.BaseOffset != a.Base ||

@@ -12,6 +12,7 @@ func Recode(cmd []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	switch k {
 	case kindPublish:
 		return recode(body, decodePublish, AppendPublish)
@@ -22,10 +23,12 @@ func Recode(cmd []byte) ([]byte, error) {
 	case kindSchedule:
 		return recode(body, publicSchedule, AppendSchedule)
 	}
+
 	h, err := handlerOf(k)
 	if err != nil {
 		return nil, err
 	}
+
 	c := h.empty()
 	if err := decode(body, k, c); err != nil {
 		return nil, err

@@ -92,6 +92,7 @@ func (m *Machine) onAddFence(c *AddFence, e *Effects) Result {
 		others := slices.DeleteFunc(slices.Clone(s.Offers), func(o FenceOffer) bool { return o.Old == c.Old })
 		s.Offers = append(others[max(len(others)+1-protocol.FencesMax, 0):], FenceOffer{Fence: c.Fence})
 	}
+
 	e.Change |= ChangedMembers
 	return Result{}
 }

@@ -57,6 +57,7 @@ func (v *View) TopicsOf(s *GroupSpec, yield func(*Topic) bool) {
 		}
 		return
 	}
+
 	prefix := commonPrefix(s.Topics) // so that the topics of other tenants cost nothing
 	v.Topics(prefix[:max(len(prefix)-1, 0)], func(t *Topic) bool {
 		if !strings.HasPrefix(string(t.Name), prefix) {
@@ -104,6 +105,7 @@ func (m *Machine) onCreateAttachedGroup(c *CreateAttachedGroup, e *Effects) Resu
 	if err := setting.Group.Complete(&c.Spec, m.next.clusterVersion); err != nil {
 		return Result{Status: StatusInvalid, Text: err.Error()}
 	}
+
 	if g, ok := m.next.Group(c.Name); ok {
 		if setting.Group.Same(&g.Spec, &c.Spec) {
 			return attacher{m}.applyIfRoom(g, c.By, &c.Rights)
@@ -111,10 +113,12 @@ func (m *Machine) onCreateAttachedGroup(c *CreateAttachedGroup, e *Effects) Resu
 		return Result{Status: StatusExists,
 			Text: fmt.Sprintf("group %s exists with other settings; alter it, or remove it first", c.Name)}
 	}
+
 	if _, ok := m.next.KafkaGroup(c.Name); ok {
 		return Result{Status: StatusExists,
 			Text: fmt.Sprintf("group %s is a Kafka group; choose another name, or remove it first", c.Name)}
 	}
+
 	all := tighter(m.limits.Groups, c.GroupsMax)
 	if r, ok := m.usage.groups.check(c.By, 1, all, half(all), LimitGroups, "groups"); !ok {
 		return r
@@ -122,11 +126,13 @@ func (m *Machine) onCreateAttachedGroup(c *CreateAttachedGroup, e *Effects) Resu
 	if err := m.next.checkFilters(&c.Spec, &GroupSpec{}, &c.Rights); err != nil {
 		return Result{Status: StatusInvalid, Text: err.Error()}
 	}
+
 	starts := m.starts(&c.CreateGroup)
 	plan := m.next.planAttach(c.Name, &c.Spec, c.By, &c.Rights)
 	if r, ok := m.groupBytesRoom(c.By, len(starts)*positionBytes+plan.bytes); !ok || m.trial {
 		return r
 	}
+
 	g := &Group{Name: c.Name, ID: m.next.nextGroup, CreatedMs: m.next.timeMs, CreatedBy: c.By, DeadLetterBy: c.By,
 		Spec: c.Spec}
 	m.next.nextGroup++
@@ -143,6 +149,7 @@ func (m *Machine) starts(c *CreateGroup) (list []Position) {
 	if c.Start == StartAtPositions {
 		return c.Starts
 	}
+
 	m.next.TopicsOf(&c.Spec, func(t *Topic) bool {
 		for _, id := range t.Partitions {
 			at := m.parts[id].low
@@ -155,6 +162,7 @@ func (m *Machine) starts(c *CreateGroup) (list []Position) {
 		}
 		return true
 	})
+
 	return list
 }
 
@@ -168,10 +176,12 @@ func (m *Machine) onAlterAttachedGroup(c *AlterAttachedGroup, e *Effects) Result
 	if !ok {
 		return r
 	}
+
 	spec, err := setting.Group.Alter(&old.Spec, &c.Spec, c.Reset, m.next.clusterVersion)
 	if err := cmp.Or(err, m.next.checkFilters(&spec, &old.Spec, &c.Rights)); err != nil {
 		return Result{Status: StatusInvalid, Text: err.Error()}
 	}
+
 	g := *old
 	g.Spec = spec
 	starts := m.addedStarts(old, &g)
@@ -179,11 +189,13 @@ func (m *Machine) onAlterAttachedGroup(c *AlterAttachedGroup, e *Effects) Result
 	if r, ok := m.groupBytesRoom(old.CreatedBy, m.newPositions(old, starts)*positionBytes+plan.bytes); !ok || m.trial {
 		return r
 	}
+
 	attacher{m}.apply(plan)
 	newTopics := !slices.Equal(g.Spec.Topics, old.Spec.Topics)
 	if c.Spec.DeadLetter != "" || newTopics { // both decide what the dead-letter topic gets
 		g.DeadLetterBy = c.By
 	}
+
 	if g.Spec.DeadLetter != old.Spec.DeadLetter {
 		m.flushCursors()
 		m.forgetDeadLetters(old)
@@ -191,6 +203,7 @@ func (m *Machine) onAlterAttachedGroup(c *AlterAttachedGroup, e *Effects) Result
 			m.endDeliveries(&g) // it has consumed that topic, and its position there goes back
 		}
 	}
+
 	if newTopics {
 		m.changeTopics(old, &g, starts)
 	}
@@ -206,6 +219,7 @@ func (m *Machine) addedStarts(old, g *Group) (list []Position) {
 		if old.Spec.Matches(t.Name) {
 			return true
 		}
+
 		for _, id := range t.Partitions {
 			part := m.parts[id]
 			if _, known := m.peek(old, part); part.low > 0 && (!known || t.Name == old.Spec.DeadLetterTopic()) {
@@ -245,21 +259,25 @@ func (m *Machine) onResetGroup(c *ResetGroup, e *Effects) Result {
 	if !ok {
 		return r
 	}
+
 	r.Resets = old.Resets
 	if c.Resets != old.Resets {
 		r.Status = StatusConflict
 		r.Text = fmt.Sprintf("group %s was reset in the meantime; look at its positions again", c.Name)
 		return r
 	}
+
 	for _, s := range c.Starts {
 		if part := m.parts[s.Partition]; part != nil && !old.Spec.Matches(part.name) {
 			return Result{Status: StatusInvalid,
 				Text: fmt.Sprintf("group %s does not consume topic %s", c.Name, part.name)}
 		}
 	}
+
 	if r, ok := m.positionRoom(old.CreatedBy, m.newPositions(old, c.Starts)); !ok || m.trial {
 		return r
 	}
+
 	g := *old
 	m.endDeliveries(&g)
 	m.place(&g, c.Starts, false)
@@ -282,11 +300,13 @@ func (m *Machine) onDeleteGroup(c *DeleteGroup, e *Effects) Result {
 	if !ok || m.trial {
 		return r
 	}
+
 	m.flushCursors()
 	m.next.Topics("", func(t *Topic) bool { // it may have consumed any of them
 		m.forget(g, t)
 		return true
 	})
+
 	attacher{m}.forgetGroup(g.Name)
 	m.next.groups.delete(g.Name)
 	m.usage.dropGroup(g)
@@ -337,11 +357,13 @@ func (m *Machine) place(g *Group, starts []Position, fresh bool) {
 		if part == nil || !g.Spec.Matches(part.name) {
 			continue
 		}
+
 		c := m.cursor(g, part)
 		floor := min(max(s.Offset, part.low), part.next)
 		if fresh { // records that retention deleted before the group got the topic do not count as lost
 			c.Lost, c.start = 0, floor
 		}
+
 		*c = Cursor{AckFloor: floor, Lost: c.Lost, Retries: c.Retries, Dead: c.Dead, Replays: c.Replays, edit: c.edit,
 			parked: c.parked.without(c.edit, floor, part.next), replays: c.replays.without(c.edit, floor, part.next),
 			letters: c.letters.without(c.edit, floor, part.next), start: min(c.start, floor), Skipped: c.Skipped}

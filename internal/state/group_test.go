@@ -25,6 +25,7 @@ func (s *scenarioRun) settlement(a args) state.Settlement {
 	if err != nil {
 		s.t.Fatal(err)
 	}
+
 	item := state.Settlement{Op: map[string]state.SettleOp{"ack": state.SettleAck, "retry": state.SettleRetry,
 		"dead": state.SettleDead}[a.pos[1]],
 		Partition: s.parts[a.pos[2]], Offset: topic.Offset(off), Count: uint32(a.num("count", 1)),
@@ -32,6 +33,7 @@ func (s *scenarioRun) settlement(a args) state.Settlement {
 	if item.Op != state.SettleDead {
 		return item
 	}
+
 	item.DeadLetter = &state.DeadLetter{Reason: a.text("reason", "")}
 	if target, ok := a.vals["target"]; ok {
 		records, info := blob(1, "dead")
@@ -41,6 +43,7 @@ func (s *scenarioRun) settlement(a args) state.Settlement {
 		item.DeadLetter.Origin = batch.Origin{Topic: "orders", Offset: item.Offset, TimeMs: 7, Publisher: "w",
 			SPKI: [32]byte{1}}
 	}
+
 	return item
 }
 
@@ -54,9 +57,11 @@ func (s *scenarioRun) group(name string, a args) []byte {
 			spec.Filters = append(spec.Filters, protocol.HeaderFilter{Name: header, Value: []byte(value)})
 		}
 	}
+
 	if list, ok := a.vals["topics"]; ok {
 		spec.Topics = strings.Split(list, ",")
 	}
+
 	switch name {
 	case "group":
 		return state.Encode(
@@ -85,6 +90,7 @@ func (s *scenarioRun) group(name string, a args) []byte {
 	case "rmgroup":
 		return state.Encode(&state.DeleteGroup{Name: topic.Name(a.pos[0]), By: "test"})
 	}
+
 	c := state.Settle{Group: topic.Name(a.pos[0]), ID: state.GroupID(a.num("id", 1)), Resets: a.num("resets", 0),
 		By: "member", SPKI: [32]byte{9}, PolicyVersion: 5}
 	c.Items = append(c.Items, s.settlement(a))
@@ -135,12 +141,15 @@ func describeCursor(c *state.Cursor) string {
 	for from, end := range c.SettledAbove() {
 		fmt.Fprintf(&w, " settled=%d-%d", from, end-1)
 	}
+
 	for at := range c.PendingReplays() {
 		fmt.Fprintf(&w, " again=%d", at)
 	}
+
 	for at, x := range c.Attempts() {
 		fmt.Fprintf(&w, " %d:attempts=%d:due=%dms", at, x.Count, x.DueMs)
 	}
+
 	for at, x := range c.Parked() {
 		fmt.Fprintf(&w, " %d:parked:%d:%s@%dms", at, x.Count, x.Reason, x.AtMs)
 	}
@@ -162,24 +171,29 @@ func TestDeadLetter(t *testing.T) {
 			{Op: state.SettleDead, Partition: from, Offset: 1, Count: 1, Attempt: 4,
 				DeadLetter: &state.DeadLetter{Reason: "bad total", Target: to, Info: info, Origin: origin,
 					Records: records}}}})
+
 	for i, r := range l.apply(cmd, cmd) {
 		if r.Status != state.StatusOK {
 			t.Fatalf("settle %d: %+v", i, r)
 		}
 	}
+
 	if len(l.e.Appends) != 1 {
 		t.Fatalf("%d dead letters, want 1: the second settlement is a repeat", len(l.e.Appends))
 	}
+
 	var b batch.Batch
 	if _, err := batch.Parse(l.e.Appends[0].Raw, &b); err != nil {
 		t.Fatal(err)
 	}
+
 	origin.Reason, origin.Count = "bad total", 4
 	if b.Origin == nil || *b.Origin != origin || b.Publisher != "member" || b.SPKI != [32]byte{9} ||
 		b.PolicyVersion != 5 || b.Partition != to || b.BaseOffset != 0 || b.TimeMs != l.at ||
 		string(b.Records) != string(records) {
 		t.Errorf("the letter is %+v of %+v", b.Meta, b.Origin)
 	}
+
 	if c, _ := l.m.View().Cursor(1, from); !c.Settled(1) || c.AckFloor != 0 || c.Dead != 1 || c.ParkedCount() != 0 {
 		t.Errorf("the group knows %s", describeCursor(c))
 	}
@@ -193,6 +207,7 @@ func TestGroupsWhileApplying(t *testing.T) {
 	l.apply(state.Encode(&state.CreateGroup{Name: "g", Spec: groupSpec("t"), By: "test"}))
 	l.apply(publish(part, "p", 1, 0, 0, 1))
 	done := make(chan error, 1)
+
 	go func() {
 		for count := uint64(0); count < rounds; {
 			c, _ := l.m.View().Cursor(1, part)
@@ -207,11 +222,13 @@ func TestGroupsWhileApplying(t *testing.T) {
 		}
 		done <- nil
 	}()
+
 	for i := range rounds {
 		ack := state.Settlement{Op: state.SettleAck, Partition: part, Offset: topic.Offset(2*i + 1), Count: 1}
 		l.apply(publish(part, "p", 1, 0, 2*i+1, 2),
 			state.Encode(&state.Settle{Group: "g", ID: 1, Items: []state.Settlement{ack}}))
 	}
+
 	if err := <-done; err != nil {
 		t.Error(err)
 	}
@@ -227,11 +244,13 @@ func TestFloorAtBlocks(t *testing.T) {
 		for seq := range uint64(5) {
 			l.apply(publish(part, "p", 1, 0, seq*30_000, 30_000))
 		}
+
 		l.apply(state.Encode(&state.CreateGroup{Name: "g", Spec: groupSpec("t"), By: "test"}))
 		for _, ack := range []state.Settlement{{Offset: 1, Count: uint32(end - 1)}, {Offset: 0, Count: 1}} {
 			ack.Op, ack.Partition = state.SettleAck, part
 			l.apply(state.Encode(&state.Settle{Group: "g", ID: 1, Items: []state.Settlement{ack}}))
 		}
+
 		if c, _ := l.m.View().Cursor(1, part); c.AckFloor != end || c.SettledCount() != 0 {
 			t.Errorf("the first %d records are settled: %s", end, describeCursor(c))
 		}
@@ -249,6 +268,7 @@ func manyGroups(t testing.TB, n int) *log {
 			items = append(items,
 				state.Settlement{Op: state.SettleAck, Partition: part, Offset: topic.Offset(at), Count: 1})
 		}
+
 		name := topic.Name(fmt.Sprintf("group.number.%d", i))
 		for _, r := range l.apply(state.Encode(
 			&state.CreateGroup{Name: name, Spec: groupSpec("t"), By: "spiffe://example.org/client/maker"}),
@@ -258,6 +278,7 @@ func manyGroups(t testing.TB, n int) *log {
 			}
 		}
 	}
+
 	return l
 }
 
@@ -278,20 +299,24 @@ func TestManyGroups(t *testing.T) {
 			at++
 		})
 	}
+
 	small := cost(manyGroups(t, few))
 	l, bytes := heapOf(func() *log { return manyGroups(t, many) })
 	if large := cost(l); large > 2*small {
 		t.Errorf("an entry makes %v allocations with %d groups and %v with %d", large, many, small, few)
 	}
+
 	if bytes > many*groupMemory+memoryConstantly {
 		t.Errorf("a group takes %d bytes, docs/reference/limits.md says at most %d", bytes/many, groupMemory)
 	} else {
 		t.Logf("a group takes %d bytes, at most %d are promised", bytes/many, groupMemory)
 	}
+
 	size := 0
 	for _, chunk := range encoded(l.m.Checkpoint()) {
 		size += len(chunk)
 	}
+
 	if size > many*groupDisk+memoryConstantly {
 		t.Errorf("a group takes %d bytes of a checkpoint, docs/reference/limits.md says at most %d", size/many, groupDisk)
 	}
@@ -312,6 +337,7 @@ func TestGroupsOutliveTopics(t *testing.T) {
 					&state.Settle{Group: "g", ID: 1,
 						Items: []state.Settlement{{Op: state.SettleAck, Partition: id, Offset: 1, Count: 1}}}))
 		}
+
 		l.apply(state.Encode(&state.DeleteTopic{Name: "gone"}))
 		m, err := state.Restore(state.Limits{}, from(encoded(l.m.Checkpoint())))
 		if err != nil || m.Digest() != l.m.Digest() {

@@ -58,6 +58,7 @@ func TestGroupModel(t *testing.T) {
 			g.part = g.log.create("t", 1)[0]
 			g.log.apply(state.Encode(&state.CreateGroup{Name: "g", Spec: groupSpec("t"), By: "test"}))
 			floor := topic.Offset(0)
+
 			rt.Repeat(map[string]func(*rapid.T){
 				"publish": g.publish,
 				"settle":  g.settle,
@@ -75,10 +76,12 @@ func TestGroupModel(t *testing.T) {
 					if c.AckFloor < floor {
 						rt.Fatalf("the floor fell from %d to %d", floor, c.AckFloor)
 					}
+
 					floor = c.AckFloor
 					if kept, anew := state.RecordBytes(c); kept != anew {
 						rt.Fatalf("%d bytes are counted, it is %d", kept, anew)
 					}
+
 					for at := range g.next {
 						if c.Settled(at) != g.record(at).settled {
 							rt.Fatalf("record %d: settled is %v", at, c.Settled(at))
@@ -86,10 +89,12 @@ func TestGroupModel(t *testing.T) {
 					}
 				},
 			})
+
 			acks += g.acks
 			replays += g.replays
 		})
 	}
+
 	if acks == 0 || replays == 0 {
 		t.Errorf("%d commands settled something, %d replayed something", acks, replays)
 	}
@@ -107,12 +112,14 @@ func (g *naiveGroup) settle(rt *rapid.T) {
 	if g.next == 0 {
 		rt.Skip("no record")
 	}
+
 	g.log.at += int64(rapid.IntRange(-5, 50).Draw(rt, "ms"))
 	g.now = max(g.now, g.log.at)
 	c := state.Settle{Group: "g", ID: g.id, Resets: g.resets}
 	if rapid.IntRange(0, 9).Draw(rt, "of before the reset") == 0 && g.resets > 0 {
 		c.Resets--
 	}
+
 	for range rapid.IntRange(1, 4).Draw(rt, "items") {
 		s := state.Settlement{Op: rapid.SampledFrom([]state.SettleOp{1, 1, 2, 3}).Draw(rt, "op"), Partition: g.part,
 			Count:  1,
@@ -126,8 +133,10 @@ func (g *naiveGroup) settle(rt *rapid.T) {
 		case state.SettleDead:
 			s.Attempt, s.DeadLetter = 2, &state.DeadLetter{Reason: "bad"}
 		}
+
 		c.Items = append(c.Items, s)
 	}
+
 	status := g.decideBatch(&c)
 	var left []topic.Offset
 	for i, s := range c.Items {
@@ -140,6 +149,7 @@ func (g *naiveGroup) settle(rt *rapid.T) {
 			g.acks++
 		}
 	}
+
 	if len(left) > 0 {
 		status = state.StatusLimit
 	}
@@ -201,6 +211,7 @@ func (g *naiveGroup) replay(rt *rapid.T) {
 			again++
 		}
 	}
+
 	for range rapid.IntRange(1, 3).Draw(rt, "items") {
 		at := topic.Offset(rapid.Int64Range(0, int64(g.next)+1).Draw(rt, "offset"))
 		c.Items = append(c.Items, state.ReplayItem{Record: state.Position{Partition: g.part, Offset: at}})
@@ -208,6 +219,7 @@ func (g *naiveGroup) replay(rt *rapid.T) {
 			again++
 		}
 	}
+
 	fits := again <= 3
 	for _, item := range c.Items {
 		if r := g.record(item.Record.Offset); fits && r.parked != nil {
@@ -216,6 +228,7 @@ func (g *naiveGroup) replay(rt *rapid.T) {
 			g.replays++
 		}
 	}
+
 	if r := g.log.apply(state.Encode(&c))[0]; (r.Status == state.StatusOK) != fits ||
 		r.Count != count {
 		rt.Fatalf("%+v: %+v, model %d", c, r, count)
@@ -233,6 +246,7 @@ func (g *naiveGroup) purge(rt *rapid.T) {
 			count++
 		}
 	}
+
 	if r := g.log.apply(state.Encode(
 		&state.PurgeDead{Group: "g", ID: g.id, Items: []state.Span{s}}))[0]; r.Status != state.StatusOK ||
 		r.Count != count {
@@ -258,6 +272,7 @@ func (g *naiveGroup) reset(rt *rapid.T) {
 			Starts: []state.Position{{Partition: g.part, Offset: to}}}))[0]; r.Status != state.StatusOK {
 		rt.Fatalf("%+v", r)
 	}
+
 	g.resets++
 	g.start = min(max(to, g.low), g.next)
 	for at, r := range g.records {
@@ -288,6 +303,7 @@ func (g *naiveGroup) describe() string {
 	for floor < g.next && once(floor) {
 		floor++
 	}
+
 	var w strings.Builder
 	fmt.Fprintf(&w, "floor=%d lost=%d retries=%d dead=%d", floor, g.lost, g.retries, g.dead)
 	for at := floor; at < g.next; at++ {
@@ -298,16 +314,19 @@ func (g *naiveGroup) describe() string {
 			fmt.Fprintf(&w, " settled=%d-%d", from, at-1)
 		}
 	}
+
 	for at := range g.next {
 		if g.record(at).again {
 			fmt.Fprintf(&w, " again=%d", at)
 		}
 	}
+
 	for at := range g.next {
 		if a := g.record(at).attempt; a.Count > 0 {
 			fmt.Fprintf(&w, " %d:attempts=%d:due=%dms", at, a.Count, a.DueMs)
 		}
 	}
+
 	for at := range g.next {
 		if p := g.record(at).parked; p != nil {
 			fmt.Fprintf(&w, " %d:parked:%d:%s@%dms", at, p.Count, p.Reason, p.AtMs)

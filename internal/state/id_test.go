@@ -47,6 +47,7 @@ func TestIDsStartAtTheClusterNumber(t *testing.T) {
 				t.Errorf("%s: ids %#x, want %#x", name, got, want)
 			}
 		}
+
 		l.apply(state.Encode(&state.Init{ClusterID: "first", Number: 7})) // only the first one counts
 		l.continueFrom(l.m.Checkpoint())
 		expect("new", 0, 0)
@@ -75,6 +76,7 @@ func TestForeignIDs(t *testing.T) {
 				t.Errorf("cluster %d gives out id %#x", own, id)
 			}
 		}
+
 		l.continueFrom(l.m.Checkpoint())
 		part := topic.PartitionID(foreign[0])
 		for i, r := range l.apply(publish(part, "a", 1, 0, 0, 1), release(topic.Offset(foreign[3])),
@@ -84,6 +86,7 @@ func TestForeignIDs(t *testing.T) {
 				t.Errorf("command %d: %+v", i, r)
 			}
 		}
+
 		l.continueFrom(l.m.Checkpoint())
 		v := l.m.View()
 		if c, _ := v.Cursor(state.GroupID(foreign[2]), part); c.AckFloor != 2 {

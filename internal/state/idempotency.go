@@ -66,12 +66,14 @@ func (m *Machine) once(c *PlainPublish, store func() Result) Result {
 	if k := m.keys.byID[id]; k != nil {
 		return k.repeat(c)
 	}
+
 	all := m.limits.IdempotentBatches
 	if most, _, ok := m.keys.batches.room(id.owner(), len(c.Publish.Batches), all, half(all)); !ok {
 		return full(LimitIdempotencyKeys, "at most %d batches with an idempotency key in %v, and %s has %d; try again "+
 			"later, or send more records with each key", most, IdempotencyTTL, c.Publish.Principal,
 			m.keys.batches.of(id.owner()))
 	}
+
 	r := store()
 	if r.Status == StatusOK {
 		k := &idempotencyKey{id, c.Digest, cmp.Or(r.Memo, c.Memo), r.TimeMs, make([]topic.Offset, len(r.Batches))}

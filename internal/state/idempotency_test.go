@@ -55,10 +55,12 @@ func TestIdempotencyKeys(t *testing.T) {
 		if r.Status != c.status || !slices.Equal(offsetsOf(r), c.offsets) || r.Status != 0 && len(l.e.Appends) > 0 {
 			t.Fatalf("%s: %+v", c.name, r)
 		}
+
 		restored, err := state.Restore(limits, from(encoded(l.m.Checkpoint())))
 		if err != nil || restored.Digest() != l.m.Digest() {
 			t.Fatalf("%s: the restored machine differs: %v", c.name, err)
 		}
+
 		l.m = state.New(limits)
 		l.m.Adopt(restored)
 	}

@@ -35,6 +35,7 @@ func (t *idTable[K, V]) set(id K, value V) {
 		page.generation = t.pages.generation
 		t.pages.set(id/idsPerPage, page)
 	}
+
 	page.values[id%idsPerPage] = value
 	if value == *new(V) && *page.values == [idsPerPage]V{} {
 		t.pages.delete(id / idsPerPage)

@@ -31,6 +31,7 @@ func (m *Machine) onSetKafkaAddress(c *SetKafkaAddress, _ *Effects) Result {
 	default:
 		list = append(list, *c)
 	}
+
 	m.next.kafkaAddresses = list
 	return Result{Status: StatusOK}
 }

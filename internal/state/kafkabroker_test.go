@@ -21,6 +21,7 @@ func TestKafkaBrokersKeepTheirNumbers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if got := fmt.Sprint(restored.View().KafkaBrokers()); got != "[{65539 moved m:2} {65540 added a:1}]" {
 		t.Error(got)
 	}

@@ -171,12 +171,14 @@ func (v *View) Expired(g *KafkaGroup, nowMs int64) (offsets []*CommittedOffset, 
 	if len(g.Members) > 0 {
 		return nil, false
 	}
+
 	for o := range g.Offsets() {
 		if max(o.timeMs, g.ChangedMs) < v.ExpiryMs(nowMs, cmp.Or(codec.DurationOf(o.TTLMs), KafkaOffsetTTL)) &&
 			!v.inQueue(o.Partition) {
 			offsets = append(offsets, o)
 		}
 	}
+
 	unused := g.ChangedMs < v.ExpiryMs(nowMs, KafkaEmptyGroupTTL)
 	attached := len(v.attachments.ofGroup(g.Name)) > 0
 	return offsets, unused && !attached && len(offsets) == g.offsets.len && g.staged.len == 0

@@ -126,9 +126,11 @@ func (m *Machine) onDeleteKafkaGroup(c *DeleteKafkaGroup, _ *Effects) Result {
 	case m.trial:
 		return Result{}
 	}
+
 	if expired, whole := m.next.Expired(g, m.next.timeMs); c.OnlyExpired && !whole {
 		return m.setKafkaGroup(g.without(expired))
 	}
+
 	attacher{m}.forgetGroup(g.Name)
 	m.next.kafkaGroups.delete(g.Name)
 	m.usage.kafkaGroup(g, -1)
@@ -153,6 +155,7 @@ func (m *Machine) onDeleteOffsets(c *DeleteOffsets, _ *Effects) Result {
 	if !ok {
 		return Result{Status: StatusNotFound, Text: fmt.Sprintf("no Kafka group %q", c.Group)}
 	}
+
 	g = g.without(nil)
 	for _, asked := range c.Offsets {
 		if o, ok := g.Offset(asked.Partition); ok {
@@ -190,6 +193,7 @@ func (m *Machine) dropCommittedOffsets(t *Topic) {
 			changed = append(changed, g.without(dropped))
 		}
 	}
+
 	for _, g := range changed {
 		m.setKafkaGroup(g)
 	}
@@ -207,6 +211,7 @@ func (m *Machine) editKafkaGroup(name topic.Name, by string) (g *KafkaGroup, r R
 		return nil, Result{Status: StatusExists,
 			Text: fmt.Sprintf("group %s is a native group; give the Kafka client another group id", name)}
 	}
+
 	if r, ok := m.usage.groups.check(by, 1, m.limits.Groups, half(m.limits.Groups), LimitGroups, "groups"); !ok {
 		return nil, r
 	}
@@ -227,10 +232,12 @@ func (m *Machine) setKafkaGroup(g *KafkaGroup) Result {
 	if r, ok := m.groupBytesRoom(g.CreatedBy, growth); !ok || m.trial {
 		return r
 	}
+
 	m.usage.kafkaGroup(g, 1)
 	if exists {
 		m.usage.kafkaGroup(old, -1)
 	}
+
 	m.next.kafkaGroups.set(g.Name, g)
 	return Result{Created: !exists}
 }

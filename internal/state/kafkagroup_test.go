@@ -64,6 +64,7 @@ func kafkaGroupSteps(t *testing.T, restore bool) [32]byte {
 		return state.Encode(&state.CreateGroup{Name: name, By: "p",
 			Spec: state.GroupSpec{Topics: []string{"a"}, AckWait: time.Second}})
 	}
+
 	nine, expire := at{Partition: a[0], Offset: 9}, deleteKafkaGroup("g", true)
 	for _, c := range []struct {
 		name    string
@@ -110,6 +111,7 @@ func kafkaGroupSteps(t *testing.T, restore bool) [32]byte {
 		if got := committed(l.m.View()); r.Status != c.status || got != c.offsets || committed(old) != before {
 			t.Fatalf("%s: offsets %q, in the old view %q: %+v", c.name, got, committed(old), r)
 		}
+
 		restored, err := state.Restore(limits, from(encoded(l.m.Checkpoint())))
 		if err != nil || restored.Digest() != l.m.Digest() {
 			t.Fatalf("%s: the restored machine differs: %v", c.name, err)
@@ -118,6 +120,7 @@ func kafkaGroupSteps(t *testing.T, restore bool) [32]byte {
 			l.m.Adopt(restored)
 		}
 	}
+
 	return l.m.Digest()
 }
 

@@ -33,6 +33,7 @@ func eachTopic(b []byte, partitions bool, yield func(topic.Name) bool) bool {
 	if len(b) < 6 {
 		return true
 	}
+
 	for n := int32(binary.BigEndian.Uint32(take(6)[2:])); n > 0 && len(b) >= 2; n-- {
 		name, err := topic.ParseName(string(take(uint64(binary.BigEndian.Uint16(take(2))))))
 		if err == nil && !yield(name) {
@@ -42,5 +43,6 @@ func eachTopic(b []byte, partitions bool, yield func(topic.Name) bool) bool {
 			take(4 * uint64(max(int32(binary.BigEndian.Uint32(take(4))), 0)))
 		}
 	}
+
 	return true
 }

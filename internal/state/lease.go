@@ -74,10 +74,12 @@ func (m *Machine) detachLease(g *Group, h Holder, l Lease) (Result, bool) {
 	if part == nil || !g.Spec.Matches(part.name) || l.Offset >= part.next {
 		return Result{}, true
 	}
+
 	cur, known := m.peek(g, part)
 	if cur.Settled(l.Offset) || l.Attempt != cur.Attempt(l.Offset).Count+1 {
 		return Result{}, true
 	}
+
 	records, positions := h.size(), 0
 	if l.Offset == cur.AckFloor || cur.Redelivered(l.Offset) {
 		records = 0 // a full group shrinks only when these are settled
@@ -88,6 +90,7 @@ func (m *Machine) detachLease(g *Group, h Holder, l Lease) (Result, bool) {
 	if r, ok := m.recordRoom(g, records, positions); !ok {
 		return r, false
 	}
+
 	cur = m.cursor(g, part)
 	cur.holders = cur.holders.with(cur.edit, l.Offset, h)
 	return Result{}, true

@@ -28,6 +28,7 @@ func TestDetachedLeases(t *testing.T) {
 		return state.Encode(&state.Settle{Group: "g", ID: 1,
 			Items: []state.Settlement{{Op: op, Partition: part, Offset: at, Count: 1, Attempt: 1}}})
 	}
+
 	type offsets = []topic.Offset
 	for _, step := range []struct {
 		name            string
@@ -52,6 +53,7 @@ func TestDetachedLeases(t *testing.T) {
 		if err != nil || !slices.Equal(r.Offsets, step.stopped) {
 			t.Fatalf("%s: %+v, %v", step.name, r, err)
 		}
+
 		var got offsets
 		cur, _ := restored.View().Cursor(1, part)
 		for at, h := range cur.DetachedLeases() {
@@ -59,6 +61,7 @@ func TestDetachedLeases(t *testing.T) {
 				got = append(got, at)
 			}
 		}
+
 		if !slices.Equal(got, step.leased) {
 			t.Fatalf("%s: leased are %v, want %v", step.name, got, step.leased)
 		}

@@ -73,6 +73,7 @@ func (l Limits) withDefaults() Limits {
 			*v = def
 		}
 	}
+
 	fill(&l.Topics, 200_000)
 	fill(&l.Partitions, 200_000)
 	fill(&l.TopicPartitions, setting.PartitionsMax)

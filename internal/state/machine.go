@@ -62,6 +62,7 @@ func New(l Limits) *Machine {
 			segment:         1,
 		},
 	}
+
 	m.limits, m.producers = m.ceilings, newProducers(m.ceilings)
 	m.publishView()
 	return m
@@ -93,17 +94,21 @@ func (m *Machine) Apply(index uint64, b []byte, e *Effects) error {
 	if index <= m.next.applied {
 		return fmt.Errorf("entry %d does not follow entry %d, the last one applied", index, m.next.applied)
 	}
+
 	in, err := openEntry(b)
 	if err != nil {
 		return err
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	m.fitLimits()
 	m.next.applied, m.next.chain = index, m.next.chain.Next(index, b)
 	m.next.timeMs = max(m.next.timeMs, in.timeMs)
 	m.producers.expire(m.next.timeMs)
 	m.keys.expire(&m.next)
+
 	for n := 0; ; n++ {
 		cmd, ok, err := in.next()
 		if err != nil {
@@ -112,12 +117,14 @@ func (m *Machine) Apply(index uint64, b []byte, e *Effects) error {
 		if !ok {
 			break
 		}
+
 		r, err := m.command(cmd, e)
 		if err != nil {
 			return fmt.Errorf("command %d: %w", n, err)
 		}
 		e.Results = append(e.Results, r)
 	}
+
 	m.flush()
 	m.publishView()
 	return nil

@@ -31,6 +31,7 @@ func (l *log) apply(cmds ...[]byte) []state.Result {
 		}
 		b = state.AppendCommand(b, c)
 	}
+
 	l.n++
 	l.e.Reset()
 	var tried state.Result
@@ -41,15 +42,18 @@ func (l *log) apply(cmds ...[]byte) []state.Result {
 	if err := l.m.Apply(l.n, b, &l.e); err != nil {
 		l.t.Fatalf("apply: %v", err)
 	}
+
 	if len(cmds) == 1 && state.Tried(cmds[0]) {
 		r := l.e.Results[0]
 		if partly := len(r.Offsets) > 0; !partly && (refused == r.Status.Done() || refused && tried.Text != r.Text) {
 			l.t.Fatalf("Try says %+v, and Apply %+v", tried, r)
 		}
 	}
+
 	for i := range b { // Apply keeps no reference into the entry
 		b[i] = 0xff
 	}
+
 	if len(l.e.Results) != len(cmds) {
 		l.t.Fatalf("%d results for %d commands", len(l.e.Results), len(cmds))
 	}
@@ -92,10 +96,12 @@ func TestPublishStoresTheBatch(t *testing.T) {
 	if r[1].Status != state.StatusOK || r[1].Offset != 3 || r[1].TimeMs != 5_000 || r[1].Incarnation == 0 {
 		t.Fatalf("result: %+v", r[1])
 	}
+
 	var b batch.Batch
 	if _, err := batch.Parse(l.e.Appends[1].Raw, &b); err != nil {
 		t.Fatal(err)
 	}
+
 	records, _ := blob(2, "body")
 	want := batch.Meta{
 		Partition: part, BaseOffset: 3, Count: 2, TimeMs: 5_000, Publisher: "spiffe://x/client/a", SPKI: [32]byte{7},
@@ -104,6 +110,7 @@ func TestPublishStoresTheBatch(t *testing.T) {
 	if b.Meta != want || string(b.Records) != string(records) {
 		t.Fatalf("stored %+v, want %+v", b.Meta, want)
 	}
+
 	p, ok := l.m.View().Partition(part)
 	if !ok || p.Next != 5 || p.Low != 0 || p.Topic != "orders" {
 		t.Fatalf("partition: %+v", p)

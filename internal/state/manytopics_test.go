@@ -51,6 +51,7 @@ func TestO06Memory(t *testing.T) {
 	_, first := heapOf(func() bool { publishAll(t, m, n, 0, 1); return true })
 	_, more := heapOf(func() bool { publishAll(t, m, n, 1, 1); return true })
 	_, full := heapOf(func() bool { publishAll(t, m, n, 0, 9); return true })
+
 	for what, c := range map[string]struct{ got, most int }{
 		"topic":                         {topics, topicMemory},
 		"further partition":             {grown, partitionMemory},
@@ -66,6 +67,7 @@ func TestO06Memory(t *testing.T) {
 			t.Logf("a %s takes %d bytes, at most %d are promised", what, per(c.got), c.most)
 		}
 	}
+
 	runtime.KeepAlive(m)
 }
 
@@ -99,6 +101,7 @@ func publishAll(t *testing.T, m *state.Machine, n, index, batches int) {
 		if !ok {
 			t.Fatal("no topic")
 		}
+
 		p, _ := m.View().Partition(found.Partitions[index])
 		for range batches {
 			at++
@@ -108,6 +111,7 @@ func publishAll(t *testing.T, m *state.Machine, n, index, batches int) {
 					Principal: fmt.Sprintf("spiffe://example.org/client/service-%03d", i%1000),
 					Batches: []state.PublishBatch{{Partition: p.ID, Sequence: uint64(p.Next), Info: info,
 						Records: records}}})
+
 			p.Next++
 			if err := m.Apply(at, entryOf(cmd), &e); err != nil || e.Results[0].Status != state.StatusOK {
 				t.Fatal(err, e.Results)
@@ -127,17 +131,20 @@ func TestO06Checkpoint(t *testing.T) {
 	captured := time.Since(start)
 	list := encoded(c)
 	size := 0
+
 	for _, chunk := range list {
 		size += len(chunk)
 		if len(chunk) > 2*state.CheckpointChunkBytes {
 			t.Errorf("a chunk of %d bytes", len(chunk))
 		}
 	}
+
 	start = time.Now()
 	restored, err := state.Restore(state.Limits{}, from(list))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Logf("%d topics and producers: checkpoint of %d bytes (%d each) in %d chunks, captured in %v, restored in %v", n,
 		size, size/n, len(list), captured, time.Since(start))
 	if most := n * (topicDisk + producerDisk); size > most {
@@ -146,12 +153,14 @@ func TestO06Checkpoint(t *testing.T) {
 	if restored.Digest() != m.Digest() {
 		t.Error("the checkpoint restores to another state")
 	}
+
 	growAll(t, restored, 10)
 	var e state.Effects
 	cmds := [][]byte{
 		state.Encode(&state.DeleteTopic{Name: manyName(n / 2), By: "x"}),
 		state.Encode(&state.CreateTopic{Name: manyName(n / 2), By: "x"}),
 	}
+
 	if err := restored.Apply(restored.View().Applied()+1, entryOf(cmds...), &e); err != nil ||
 		!e.Results[0].Status.Done() || !e.Results[1].Created {
 		t.Errorf("%+v, %v", e.Results, err)
@@ -164,6 +173,7 @@ func TestO06Documented(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, line := range []string{
 		"- a topic with one partition: 1,600 in memory, 150 in a checkpoint",
 		"- a further partition: 900 in memory, ",

@@ -98,6 +98,7 @@ func (m *Machine) onSetMember(c *SetMember, e *Effects) Result {
 		return Result{Status: StatusLimit,
 			Text: fmt.Sprintf("at most %d nodes are remembered, removed ones included", membersMax)}
 	}
+
 	next.AtMs = old.AtMs
 	next.Removed = false
 	next.Former = old.Former
@@ -106,6 +107,7 @@ func (m *Machine) onSetMember(c *SetMember, e *Effects) Result {
 	if there && next == old {
 		return Result{Status: StatusOK}
 	}
+
 	m.putMember(next, e)
 	return Result{Status: StatusOK}
 }
@@ -121,6 +123,7 @@ func (m *Machine) onRemoveMember(c *RemoveMember, e *Effects) Result {
 		return Result{Status: StatusLimit,
 			Text: fmt.Sprintf("at most %d nodes are remembered, removed ones included", membersMax)}
 	}
+
 	old.Node = c.Node
 	old.Removed = true
 	old.Standby = false
@@ -143,6 +146,7 @@ func (m *Machine) onReplaceMember(c *ReplaceMember, e *Effects) Result {
 		return Result{Status: StatusLimit,
 			Text: fmt.Sprintf("at most %d nodes are remembered, removed ones included", membersMax)}
 	}
+
 	former := strings.Fields(old.Former + " " + cmp.Or(old.Disk, c.Old))
 	m.dropTickets(e)
 	m.putMember(Member{Node: c.Node, Disk: c.Disk, Peer: c.Peer, Standby: old.Standby,

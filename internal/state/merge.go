@@ -35,18 +35,22 @@ func (m *Machine) onMerge(c *Merge, e *Effects) Result {
 				part.id, part.local(), low.Offset)}
 		}
 	}
+
 	if c.EraseMs > m.next.timeMs {
 		return Result{Status: StatusConflict, Text: "it would erase records that have not expired yet"}
 	}
+
 	layout, err := m.next.layout.Merged((*plan.Merge)(c))
 	if err = cmp.Or(err, m.checkRemovals(c.Removals)); err != nil {
 		return Result{Status: StatusConflict, Text: err.Error()}
 	}
+
 	m.noteUndone(c)
 	m.noteRemovals(c.Removals)
 	if round := &m.next.erasure; len(c.Removals) > 0 && (round.Done || c.Output.Last > round.Segment) {
 		m.noteDeletion() // the raft log may still have them
 	}
+
 	m.next.layout = layout
 	e.SegmentsMerged = true
 	return Result{}

@@ -24,11 +24,13 @@ func TestMerge(t *testing.T) {
 			t.Fatalf("%+v, %v; want %v", e.Results, err, want)
 		}
 	}
+
 	apply(state.StatusOK, state.Encode(&state.CreateTopic{Name: "t", Spec: state.Spec{Partitions: 1}}))
 	for n := range uint64(4) {
 		apply(state.StatusConflict, sampleMerge())
 		apply(state.StatusOK, state.Encode(&state.RotateSegment{Segment: n + 1}))
 	}
+
 	before := m.View()
 	apply(state.StatusConflict, sampleMerge(plan.Low{Partition: 1, Offset: 1}))
 	apply(state.StatusOK, sampleMerge(plan.Low{Partition: 2, Offset: 1}))

@@ -84,6 +84,7 @@ func (m *model) touch(who modelWho, ms int64) {
 			m.forget(m.victim(who.principal))
 		}
 	}
+
 	m.used = append(m.used, modelUse{who, ms})
 }
 
@@ -104,12 +105,14 @@ func (m *model) victim(newcomer string) modelWho {
 	for _, u := range m.used {
 		names = append(names, u.who.principal)
 	}
+
 	slices.Sort(names)
 	for _, name := range names {
 		if own := m.of(name); len(own) > len(most) {
 			most = own
 		}
 	}
+
 	if len(most) == 1 && len(m.of(newcomer)) == 0 {
 		return m.used[0].who
 	}
@@ -153,17 +156,21 @@ func (m *model) decideBatch(p *modelPart, who modelWho, epoch, seq uint64, count
 			top = max(top, b.epoch)
 		}
 	}
+
 	if len(known) > 0 && epoch < top {
 		return state.StatusFenced, modelBatch{}
 	}
+
 	known = slices.DeleteFunc(known, func(b modelBatch) bool { return b.epoch != epoch })
 	want := uint64(0)
 	for _, b := range known {
 		want = b.seq + uint64(b.count)
 	}
+
 	if seq == want {
 		return state.StatusOK, modelBatch{}
 	}
+
 	for _, b := range known[max(0, len(known)-state.WindowBatches):] {
 		if b.seq == seq && b.count == count {
 			return state.StatusDuplicate, b
@@ -178,9 +185,11 @@ func TestModel(t *testing.T) {
 	for range lane.Pick(4, 10, 100) {
 		checkModel(t, &published, atomic)
 	}
+
 	if published == 0 {
 		t.Error("nothing was ever published")
 	}
+
 	t.Logf("atomic publishes: %v", atomic)
 	for _, status := range []state.Status{state.StatusOK, state.StatusDuplicate, state.StatusConflict} {
 		if atomic[status] == 0 {
@@ -195,6 +204,7 @@ func checkModel(t *testing.T, published *int, atomic map[state.Status]int) {
 			log:   newLog(t, state.Limits{Producers: modelProducers, PrincipalProducers: modelOwn}),
 			model: &model{topics: map[topic.Name]*modelTopic{}}, atomic: atomic,
 		}
+
 		rt.Repeat(map[string]func(*rapid.T){
 			"create":  r.createTopic,
 			"grow":    r.growTopic,
@@ -208,6 +218,7 @@ func checkModel(t *testing.T, published *int, atomic map[state.Status]int) {
 			},
 			"": r.check,
 		})
+
 		*published += r.published
 	})
 }
@@ -256,6 +267,7 @@ func (r *modelRun) createTopic(rt *rapid.T) {
 	if res.Created == (m.topics[n] != nil) || res.Status != state.StatusOK {
 		rt.Fatalf("create %s: %+v", n, res)
 	}
+
 	if res.Created {
 		m.lastInc++
 		m.topics[n] = &modelTopic{inc: m.lastInc}
@@ -269,6 +281,7 @@ func (r *modelRun) growTopic(rt *rapid.T) {
 	if t == nil {
 		rt.Skip("no topic")
 	}
+
 	r.tick(rt)
 	parts := uint32(len(t.parts)) + rapid.Uint32Range(0, 2).Draw(rt, "more")
 	res := r.apply(state.Encode(
@@ -290,6 +303,7 @@ func (r *modelRun) deleteTopic(rt *rapid.T) {
 	if t == nil {
 		return
 	}
+
 	for i, p := range t.parts {
 		if r.e.Dropped[i] != p.id {
 			rt.Fatalf("dropped %v", r.e.Dropped)
@@ -316,16 +330,19 @@ func (r *modelRun) publishSome(rt *rapid.T) {
 	if t == nil {
 		rt.Skip("no topic")
 	}
+
 	r.tick(rt)
 	p := t.parts[rapid.IntRange(0, len(t.parts)-1).Draw(rt, "partition")]
 	who := modelWho{rapid.SampledFrom([]string{"x", "y", "z"}).Draw(rt, "principal"),
 		rapid.ByteRange(0, 4).Draw(rt, "producer")}
 	epoch := rapid.Uint64Range(0, 2).Draw(rt, "epoch")
+
 	// otherwise few producers would continue a sequence
 	if n := len(p.batches); n > 0 && rapid.IntRange(0, 9).Draw(rt, "again") > 1 {
 		b := p.batches[max(0, n-1-rapid.IntRange(0, 3).Draw(rt, "back"))]
 		who, epoch = b.who, b.epoch
 	}
+
 	count := rapid.Uint32Range(1, 3).Draw(rt, "count")
 	seq := uint64(0)
 	for _, b := range p.batches {
@@ -333,6 +350,7 @@ func (r *modelRun) publishSome(rt *rapid.T) {
 			seq = b.seq + uint64(b.count)
 		}
 	}
+
 	seq += rapid.SampledFrom([]uint64{0, 0, 0, 0, 1}).Draw(rt, "gap")
 	if n := len(p.batches); n > 0 && rapid.IntRange(0, 4).Draw(rt, "repeat") == 0 {
 		b := p.batches[max(0, n-1-rapid.IntRange(0, 70).Draw(rt, "old"))]
@@ -341,6 +359,7 @@ func (r *modelRun) publishSome(rt *rapid.T) {
 		seq = b.seq
 		count = b.count
 	}
+
 	var cmds [][]byte
 	repeat := rapid.SampledFrom([]int{1, 2, 70}).Draw(rt, "times")
 	for i := range repeat {
@@ -349,6 +368,7 @@ func (r *modelRun) publishSome(rt *rapid.T) {
 			Principal: who.principal, Batches: []state.PublishBatch{{Partition: p.id, Epoch: epoch,
 				Sequence: seq + uint64(i)*uint64(count), Info: info, Records: records}}}))
 	}
+
 	stored := 0
 	for i, res := range r.apply(cmds...) {
 		status, b := r.model.publish(p, who, epoch, seq+uint64(i)*uint64(count), count, r.now)
@@ -360,6 +380,7 @@ func (r *modelRun) publishSome(rt *rapid.T) {
 			stored++
 		}
 	}
+
 	r.published += stored
 	if stored != len(r.e.Appends) {
 		rt.Fatalf("%d batches stored, model %d", len(r.e.Appends), stored)
@@ -412,6 +433,7 @@ func describeView(v *state.View) (s string) {
 			}
 			s += fmt.Sprintf(" %d:%d=%d", i, p.ID, p.Next)
 		}
+
 		s += "\n"
 		return true
 	})
@@ -437,11 +459,14 @@ func TestViewsWhileApplying(t *testing.T) {
 			}
 			last = v.Applied()
 		}
+
 		done <- nil
 	}()
+
 	for i := range rounds {
 		l.apply(publish(parts[0], "p", 1, 0, i, 1), publish(parts[1], "p", 1, 0, i, 1))
 	}
+
 	if err := <-done; err != nil {
 		t.Error(err)
 	}
@@ -456,6 +481,7 @@ func TestApplyAllocations(t *testing.T) {
 	for range 12 {
 		entries = append(entries, slices.Clone(p.next(publishes)))
 	}
+
 	got := testing.AllocsPerRun(10, func() {
 		l.n++
 		l.e.Reset()
@@ -467,6 +493,7 @@ func TestApplyAllocations(t *testing.T) {
 	if len(l.e.Appends) != publishes {
 		t.Fatalf("%d batches stored", len(l.e.Appends))
 	}
+
 	if got > publishes+100 {
 		t.Errorf("%v allocations for %d publishes", got, publishes)
 	}

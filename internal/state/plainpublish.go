@@ -35,12 +35,14 @@ func decodePlainPublish(body []byte) (p PlainPublish, err error) {
 	if c.Array(plainPublishFields) != plainPublishFields {
 		c.Fail(codec.ErrCount)
 	}
+
 	c.Fixed(p.Key[:])
 	c.Fixed(p.Digest[:])
 	p.Memo = c.Uint()
 	if c.Err() != nil {
 		return p, fmt.Errorf("%w: plain publish: %w", ErrMalformed, c.Err())
 	}
+
 	err = p.Publish.decode(c.Rest())
 	return p, err
 }
@@ -70,6 +72,7 @@ func (m *Machine) storeAll(c *PlainPublish, e *Effects) Result {
 			return refusal.result(part, i)
 		}
 	}
+
 	results := m.newResults(len(p.Batches))
 	for i := range p.Batches {
 		b := &p.Batches[i]

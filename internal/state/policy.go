@@ -40,15 +40,18 @@ func (m *Machine) onSetPolicy(c *SetPolicy, e *Effects) Result {
 			Text: fmt.Sprintf("the policy document has %d bytes; at most %d are allowed", len(c.Document),
 				m.limits.PolicyBytes)}
 	}
+
 	same := now.Version > 0 && now.By == c.By && bytes.Equal(now.Document, c.Document)
 	if same && (c.Reset || now.Version == c.Expect+1) {
 		return Result{Status: StatusOK, PolicyVersion: now.Version}
 	}
+
 	if !c.Reset && c.Expect != now.Version {
 		return Result{Status: StatusConflict, PolicyVersion: now.Version,
 			Text: fmt.Sprintf("the policy has version %d, not %d; look at the change and apply again", now.Version,
 				c.Expect)}
 	}
+
 	*now = PolicyDoc{Document: bytes.Clone(c.Document), Version: now.Version + 1, By: c.By, AtMs: m.next.timeMs}
 	e.Change |= ChangedPolicy
 	return Result{Status: StatusOK, PolicyVersion: now.Version}

@@ -17,6 +17,7 @@ func (v *View) PreviewRevocations(l Limits, b []byte) *View {
 			v = m.View()
 		}
 	}
+
 	return v
 }
 
@@ -30,6 +31,7 @@ func (c *Checkpoint) WithRevocations(later *View) (_ *Checkpoint, added int) {
 			added++
 		}
 	}
+
 	view.revVersion = max(view.revVersion, later.revVersion)
 	for t := range c.view.tokens.all() {
 		if now, ok := later.tokens.get(string(t.Hash[:])); t.open(view.timeMs) && (!ok || now.Used || now.Removed) {
@@ -38,6 +40,7 @@ func (c *Checkpoint) WithRevocations(later *View) (_ *Checkpoint, added int) {
 			view.tokens.set(string(t.Hash[:]), &removed)
 		}
 	}
+
 	with.view = &view
 	return &with, added
 }

@@ -51,6 +51,7 @@ func decodeProduce(body []byte) (p Produce, err error) {
 	if c.Array(produceFields) != produceFields {
 		c.Fail(codec.ErrCount)
 	}
+
 	p.Oldest, p.Adds = c.Bool(), c.Bool()
 	if !c.Nil() {
 		p.Transaction, c = readTransactionRef(c)
@@ -58,6 +59,7 @@ func decodeProduce(body []byte) (p Produce, err error) {
 	if c.Err() != nil {
 		return p, fmt.Errorf("%w: produce: %w", ErrMalformed, c.Err())
 	}
+
 	err = p.Publish.decode(c.Rest())
 	return p, err
 }
@@ -80,10 +82,12 @@ func (m *Machine) produce(body []byte, e *Effects) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
+
 	whole := c.Publish.Batches[0]
 	for _, b := range c.Publish.Batches[1:] {
 		whole.Info.Count += b.Info.Count
 	}
+
 	part, refusal := m.targetOf(&whole, nil)
 	var joined *Transaction
 	if refusal == nil && c.Transaction != nil {
@@ -92,19 +96,23 @@ func (m *Machine) produce(body []byte, e *Effects) (Result, error) {
 			return r, nil
 		}
 	}
+
 	if refusal == nil && c.Publish.Producer != [16]byte{} {
 		refusal = m.advanceSequence(&c, part, &whole, joined == nil)
 	}
+
 	if refusal != nil {
 		if refusal.Status == StatusConflict && c.Transaction != nil {
 			m.spoil(c.Transaction)
 		}
 		return refusal.result(part, 0), nil
 	}
+
 	if joined != nil {
 		m.setTransaction(joined)
 		m.next.addOpen(joined, Position{part.id, part.next})
 	}
+
 	r := BatchResult{Offset: part.next, TimeMs: m.next.timeMs}
 	for _, b := range c.Publish.Batches {
 		b.Epoch = whole.Epoch
@@ -125,6 +133,7 @@ func (m *Machine) advanceSequence(c *Produce, part *partition, b *PublishBatch, 
 		m.producers.dropWindow(p, w) // the batches in between were lost, and librdkafka ends if it learns of a gap
 		w = nil
 	}
+
 	switch {
 	case c.Transaction != nil && (w == nil || w.epoch != b.Epoch) && follows:
 		// A gap or a repeat would go unnoticed, and be committed.
@@ -132,12 +141,14 @@ func (m *Machine) advanceSequence(c *Produce, part *partition, b *PublishBatch, 
 	case w != nil || !c.Oldest:
 		refusal = w.check(b)
 	}
+
 	if refusal != nil {
 		return refusal
 	}
 	if p == nil {
 		p = m.producers.add(key)
 	}
+
 	b.Acked = w.sequenceOfLast(produceWindowBatches - 1)
 	m.producers.use(p, part, b, m.next.timeMs)
 	p.windows[part.id].next = b.Sequence + uint64(b.Info.Count)

@@ -65,6 +65,7 @@ func (ps *producers) use(p *producer, part *partition, b *PublishBatch, nowMs in
 		w = w.clone(ps.generation)
 		p.windows[part.id] = w
 	}
+
 	before := len(w.batches)
 	w.forgetAcked(b)
 	grow := len(w.batches) < before || ps.roomForBatch(p.owner.name)
@@ -111,6 +112,7 @@ func (ps *producers) link(key producerKey) *producer {
 		owner.root.makeRoot(ofPrincipal)
 		ps.owners[key.principal] = owner
 	}
+
 	p := &producer{key: key, owner: owner, windows: map[topic.PartitionID]*window{}}
 	ps.byKey[key] = p
 	owner.count++
@@ -131,6 +133,7 @@ func (ps *producers) addWindow(p *producer, part *partition) *window {
 		}
 		ps.forget(v)
 	}
+
 	w := &window{generation: ps.generation}
 	w.batches = w.few[:0]
 	ps.linkWindow(p, part, w)

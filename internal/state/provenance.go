@@ -35,6 +35,7 @@ func (v *View) Descendants(r *Revocation, sinceMs int64) (lineages []Lineage, to
 		return atMs >= sinceMs &&
 			(r.names(*by) || slices.ContainsFunc(renewals, func(c Issued) bool { return r.names(c.Certificate) }))
 	}
+
 	var ids []string
 	children := map[string][]string{}
 	for o := range v.origins.all() {
@@ -44,11 +45,13 @@ func (v *View) Descendants(r *Revocation, sinceMs int64) (lineages []Lineage, to
 			children[parent] = append(children[parent], o.Lineage)
 		}
 	}
+
 	descends := map[string]bool{}
 	for i := 0; i < len(ids); i++ { // each lineage is in one list, so this ends
 		l, _ := v.lineages.get(ids[i])
 		lineages, ids, descends[ids[i]] = append(lineages, l), append(ids, children[ids[i]]...), true
 	}
+
 	for t := range v.Tokens("", v.timeMs) {
 		if named(&t.Creator, t.CreatedMs) || descends[lineage.ID(t.Creator.Serial)] {
 			tokens = append(tokens, t)
@@ -109,6 +112,7 @@ func (m *Machine) onRevokeSince(c *RevokeSince, e *Effects) Result {
 	if reason := c.Entry.problem(); reason != "" && !undoOnly {
 		return Result{Status: StatusInvalid, RevocationVersion: v.revVersion, Text: reason}
 	}
+
 	v.revocations.deleteFunc(c.Undoes)
 	if !undoOnly {
 		_, tokens := v.Descendants(&c.Entry, c.SinceMs)
@@ -117,6 +121,7 @@ func (m *Machine) onRevokeSince(c *RevokeSince, e *Effects) Result {
 		}
 		m.addRevocations(v.RevokedBy(c.Entry, true, c.SinceMs), &c.Revoke)
 	}
+
 	v.revVersion++
 	e.Change |= ChangedRevocations
 	return Result{RevocationVersion: v.revVersion}

@@ -81,6 +81,7 @@ func (b *PublishBatch) append(dst []byte) []byte {
 	} else {
 		dst = codec.AppendNil(dst)
 	}
+
 	dst = codec.AppendUint(dst, uint64(b.Info.Count))
 	dst = codec.AppendUint(dst, uint64(b.Info.Flags))
 	dst = codec.AppendUint(dst, b.Info.MinTTLMs)
@@ -130,6 +131,7 @@ func (p *Publish) decode(body []byte) error {
 	if c.Array(publishFields) != publishFields {
 		c.Fail(codec.ErrCount)
 	}
+
 	c.Fixed(p.Producer[:])
 	c.StrInto(&p.Principal, principalBytesMax)
 	c.Fixed(p.SPKI[:])
@@ -139,14 +141,17 @@ func (p *Publish) decode(body []byte) error {
 	if p.Atomic {
 		most = protocol.AtomicBatchesMax
 	}
+
 	n := c.Array(most)
 	if n > prefetchBatches { // each batch says where the next one is
 		prefetch.Bytes(body)
 	}
+
 	p.Batches = slices.Grow(p.Batches[:0], n)[:n]
 	for i := range p.Batches {
 		p.Batches[i].read(&c)
 	}
+
 	switch {
 	case c.Err() != nil:
 		return fmt.Errorf("%w: publish: %w", ErrMalformed, c.Err())
@@ -155,6 +160,7 @@ func (p *Publish) decode(body []byte) error {
 	case n == 0 || p.Principal == "":
 		return fmt.Errorf("%w: publish of %d batches, by a principal of %d bytes", ErrMalformed, n, len(p.Principal))
 	}
+
 	return nil
 }
 
@@ -169,6 +175,7 @@ func (b *PublishBatch) read(c *codec.Cursor) {
 	if b.Expects {
 		b.Expect = topic.Offset(c.UintMax(math.MaxInt64))
 	}
+
 	b.Info.Count = uint32(c.UintMax(countMax))
 	b.Info.Flags = batch.Flags(c.UintMax(uint64(batch.KnownFlags)))
 	b.Info.MinTTLMs = c.Uint()
@@ -178,6 +185,7 @@ func (b *PublishBatch) read(c *codec.Cursor) {
 	} else if fields > publishBatchFields {
 		b.Info.MaxEventMs = c.Int()
 	}
+
 	b.Records = c.Bin(math.MaxInt32)
 	if b.Info.Count == 0 || int(b.Info.Count) > batch.UnpackedLen(b.Records) {
 		c.Fail(codec.ErrRange)

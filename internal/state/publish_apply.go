@@ -49,6 +49,7 @@ func (m *Machine) publishEach(c *publishing, e *Effects) []BatchResult {
 		if i%prefetchBatches == 0 {
 			c.producer.prefetch(c.Batches[i:min(i+prefetchBatches, len(c.Batches))])
 		}
+
 		b := &c.Batches[i]
 		part, refusal := m.checkBatch(c, b)
 		if refusal == nil {
@@ -56,11 +57,13 @@ func (m *Machine) publishEach(c *publishing, e *Effects) []BatchResult {
 			results[i].TimeMs = m.next.timeMs
 			continue
 		}
+
 		results[i] = *refusal
 		if refusal.Status == StatusDuplicate {
 			m.producers.touch(c.producer, m.next.timeMs)
 		}
 	}
+
 	return results
 }
 
@@ -74,6 +77,7 @@ func (m *Machine) publishAll(c *publishing, e *Effects) Result {
 		if refusal != nil {
 			*r = *refusal
 		}
+
 		switch {
 		case !r.Status.Done() && r.Status != StatusConflict:
 			return r.result(part, i)
@@ -84,6 +88,7 @@ func (m *Machine) publishAll(c *publishing, e *Effects) Result {
 			known++
 		}
 	}
+
 	conflict := slices.IndexFunc(results, func(r BatchResult) bool { return r.Status == StatusConflict })
 	switch {
 	case known == len(results):
@@ -100,6 +105,7 @@ func (m *Machine) publishAll(c *publishing, e *Effects) Result {
 			results[i].TimeMs = m.next.timeMs
 		}
 	}
+
 	all := results[0].result(m.parts[c.Batches[0].Partition], 0)
 	all.Batches = results
 	return all
@@ -136,6 +142,7 @@ func (m *Machine) targetOf(b *PublishBatch, w *window) (part *partition, refusal
 	} else {
 		part = m.parts[b.Partition]
 	}
+
 	switch {
 	case part == nil:
 		return nil, &BatchResult{Status: StatusNotFound, Text: "the partition does not exist; its topic was deleted"}
@@ -168,6 +175,7 @@ func (m *Machine) storeBatch(part *partition, c *Publish, b *PublishBatch, e *Ef
 		Epoch:         b.Epoch,
 		BaseSequence:  b.Sequence,
 	}
+
 	m.store(part, &meta, b.Records, e)
 	return meta.BaseOffset
 }
@@ -180,6 +188,7 @@ func (m *Machine) store(part *partition, meta *batch.Meta, records []byte, e *Ef
 	if meta.Flags&batch.HasEventTime != 0 && m.next.TopicByIncarnation(part.incarnation).Spec.AppendTime {
 		meta.Flags &^= batch.HasEventTime | batch.LacksEventTime
 	}
+
 	e.Appends = append(e.Appends, Append{
 		Partition: part.id,
 		Base:      meta.BaseOffset,
@@ -188,6 +197,7 @@ func (m *Machine) store(part *partition, meta *batch.Meta, records []byte, e *Ef
 		TimeMs:    meta.TimeMs,
 		Raw:       m.encode(meta, records),
 	})
+
 	m.next.largestBatch = max(m.next.largestBatch, batch.UnpackedLen(records))
 	part.next += topic.Offset(meta.Count)
 	m.next.nextOffsets.set(part.id, part.next)

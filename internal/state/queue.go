@@ -260,12 +260,15 @@ func (v *View) appendNeeded(list []OffsetRange, g *Group, c *Cursor) []OffsetRan
 		list = append(list, OffsetRange{unsettled, from})
 		unsettled = end
 	}
+
 	for at := range c.Parked() {
 		list = append(list, OffsetRange{at, at + 1})
 	}
+
 	for at := range c.PendingReplays() {
 		list = append(list, OffsetRange{at, at + 1})
 	}
+
 	for at, l := range c.letters.from(0) {
 		if v.isOpen(g, l) {
 			list = append(list, OffsetRange{at, at + 1})
@@ -340,15 +343,18 @@ func (m *Machine) checkNewQueue(t *Topic) error {
 		if !ok || !g.Spec.Matches(t.Name) {
 			continue
 		}
+
 		var dead, open uint64
 		for _, id := range t.Partitions {
 			c, _ := m.peek(g, m.parts[id])
 			dead += c.Dead
 		}
+
 		for _, id := range letters.Partitions {
 			c, _ := m.peek(g, m.parts[id])
 			open += c.Pending(m.parts[id].next)
 		}
+
 		if dead > 0 && open > 0 {
 			return fmt.Errorf("as a queue, %s would delete the originals of the dead letters of group %s; "+
 				"replay them, or purge the topic %s first", t.Name, g.Name, letters.Name)

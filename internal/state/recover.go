@@ -53,32 +53,38 @@ func (m *Machine) onRecover(c *Recover, e *Effects) Result {
 	case there && own.Removed:
 		return Result{Status: StatusConflict, Text: fmt.Sprintf("node %s was removed", c.Node)}
 	}
+
 	lost, unknown := m.lost(c)
 	if m.next.members.len+unknown > membersMax {
 		return Result{Status: StatusLimit,
 			Text: fmt.Sprintf("at most %d nodes are remembered, removed ones included", membersMax)}
 	}
+
 	m.beginEpoch(max(c.Epoch, m.next.fencing.epoch+1), e)
 	m.next.clusterID = c.Cluster
 	m.next.fencing = Fencing{Offers: m.next.fencing.Offers}
 	m.dropTickets(e)
 	m.next.writers = Writers{} // They explain objects under the old ID.
+
 	for _, gone := range lost {
 		gone.Removed = true
 		gone.Standby = false
 		gone.EncryptionKey = EncryptionKey{}
 		m.putMember(gone, e)
 	}
+
 	if own.Standby {
 		own.Standby = false
 		m.putMember(own, e)
 	}
+
 	if v := &m.next; c.Node == "" {
 		v.members = btree[string, Member]{}
 		v.ticketNumber = 0
 		v.kafkaAddresses = nil
 		v.memories = nil
 	}
+
 	e.Change |= ChangedMembers
 	return Result{Status: StatusOK}
 }
@@ -129,6 +135,7 @@ func (m *Machine) lost(c *Recover) (list []Member, unknown int) {
 			list = append(list, old)
 		}
 	}
+
 	for _, node := range c.Lost {
 		_, known := m.next.members.get(node)
 		if known || node == "" || node == c.Node ||
@@ -138,5 +145,6 @@ func (m *Machine) lost(c *Recover) (list []Member, unknown int) {
 		list = append(list, Member{Node: node})
 		unknown++
 	}
+
 	return list, unknown
 }

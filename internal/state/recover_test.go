@@ -33,12 +33,14 @@ func TestAncestorsKeepTheEndsOfTheirEpochs(t *testing.T) {
 		len(first.Members) != 1 || first.Members[0] != n1 {
 		t.Errorf("the first ancestor is %+v", first)
 	}
+
 	wantEnd := func(id topic.PartitionID, asked state.Epoch, want string) {
 		t.Helper()
 		if got := fmt.Sprint(l.m.View().EndOfEpoch(id, asked)); got != want {
 			t.Errorf("epoch %d: got epoch and end %s, want %s", asked, got, want)
 		}
 	}
+
 	wantEnd(a, 1, "1 3")
 	wantEnd(a, 99, "1 3")
 	wantEnd(a, 100, "100 5")
@@ -48,6 +50,7 @@ func TestAncestorsKeepTheEndsOfTheirEpochs(t *testing.T) {
 	for range 31 {
 		l.recover(0)
 	}
+
 	wantEnd(a, 99, "99 0") // it is forgotten, so readers begin anew
 	wantEnd(a, 100, "100 5")
 }

@@ -80,12 +80,14 @@ func (m *Machine) onReplayDead(c *ReplayDead, e *Effects) Result {
 	if !ok {
 		return r
 	}
+
 	more := map[*Cursor]int{}
 	for i := range c.Items {
 		part := m.readable(g, c.Items[i].Record)
 		if part == nil {
 			continue
 		}
+
 		cur := m.cursor(g, part)
 		more[cur]++
 		if cur.PendingReplayCount()+more[cur] > m.limits.GroupParked {
@@ -94,14 +96,17 @@ func (m *Machine) onReplayDead(c *ReplayDead, e *Effects) Result {
 				m.limits.GroupParked)
 		}
 	}
+
 	if r, ok := m.recordRoom(g, len(c.Items)*(replayMark{}.size()+rangeBytes), 0); !ok || m.trial {
 		return r
 	}
+
 	for i := range c.Items {
 		if m.replay(g, &c.Items[i]) {
 			r.Count++
 		}
 	}
+
 	if r.Count > 0 {
 		e.Change |= ChangedGroups // members wait for it
 	}
@@ -123,16 +128,19 @@ func (m *Machine) replay(g *Group, item *ReplayItem) bool {
 	if part == nil {
 		return false
 	}
+
 	cur := m.cursor(g, part)
 	at := item.Record.Offset
 	if item.DeadLetter.Partition == 0 {
 		return cur.replayParked(at)
 	}
+
 	deadLetters := m.parts[item.DeadLetter.Partition]
 	if deadLetters == nil || deadLetters.name != g.Spec.DeadLetterTopic() ||
 		m.settleDeadLetters(g, deadLetters, item.DeadLetter.Offset, 1) == 0 {
 		return false
 	}
+
 	cur.replaySettled(at)
 	return true
 }
@@ -161,6 +169,7 @@ func (m *Machine) onPurgeDead(c *PurgeDead, e *Effects) Result {
 	if m.trial {
 		return r
 	}
+
 	for _, s := range c.Items {
 		part := m.parts[s.Partition]
 		switch {
@@ -174,5 +183,6 @@ func (m *Machine) onPurgeDead(c *PurgeDead, e *Effects) Result {
 			}
 		}
 	}
+
 	return r
 }

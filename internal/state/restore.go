@@ -52,6 +52,7 @@ func Restore(l Limits, chunks iter.Seq2[[]byte, error]) (*Machine, error) {
 		if newer != nil {
 			continue // a checksum after the last chunk may show that the version byte is only damaged
 		}
+
 		if err := r.chunk(b); errors.Is(err, ErrVersion) {
 			newer = err
 		} else if err != nil {
@@ -59,12 +60,14 @@ func Restore(l Limits, chunks iter.Seq2[[]byte, error]) (*Machine, error) {
 		}
 		r.count++
 	}
+
 	if newer != nil {
 		return nil, newer
 	}
 	if err := r.end(); err != nil {
 		return nil, err
 	}
+
 	r.m.publishView()
 	return r.m, nil
 }
@@ -82,11 +85,13 @@ func (r *restorer) chunk(b []byte) error {
 	if len(b) == 0 {
 		return checkpointError("it has no kind")
 	}
+
 	k := chunkKind(b[0])
 	spec := specAfter(k, r.kind)
 	if spec == nil {
 		return checkpointError("kind %d after kind %d", k, r.kind)
 	}
+
 	continued := k == r.kind // it is empty if the last item has just filled the previous chunk
 	r.kind = k
 	c := codec.NewCursor(b[1:])
@@ -104,6 +109,7 @@ func (r *restorer) chunk(b []byte) error {
 		}
 		items++
 	}
+
 	if spec.optional && !continued && items == 0 || !spec.optional && spec.once && items != 1 {
 		return checkpointError("kind %d with %d items", k, items)
 	}
@@ -161,6 +167,7 @@ func specAfter(k, last chunkKind) *chunkSpec {
 	if k == last && i >= 0 && !chunkSpecs[i].once {
 		return &chunkSpecs[i]
 	}
+
 	for _, s := range chunkSpecs[i+1:] {
 		if s.kind == k {
 			return &s
@@ -169,6 +176,7 @@ func specAfter(k, last chunkKind) *chunkSpec {
 			break
 		}
 	}
+
 	return nil
 }
 
@@ -195,10 +203,12 @@ func (r *restorer) topic(c *codec.Cursor) error {
 	if !read(c, t.item) {
 		return nil
 	}
+
 	n := len(t.Partitions)
 	if _, err := topic.ParseName(string(t.Name)); err != nil && (t.Name != scheduleTopic || n != 1) {
 		return checkpointError("%w", err)
 	}
+
 	switch {
 	case string(t.Name) <= r.lastName:
 		return checkpointError("topic %q after %q", t.Name, r.lastName)
@@ -210,6 +220,7 @@ func (r *restorer) topic(c *codec.Cursor) error {
 	case r.m.next.TopicByIncarnation(t.Incarnation) != nil:
 		return checkpointError("topic %q has incarnation %d, which is another's", t.Name, t.Incarnation)
 	}
+
 	r.lastName = string(t.Name)
 	r.m.next.putTopic(t)
 	for i, id := range t.Partitions {
@@ -226,6 +237,7 @@ func (r *restorer) partition(c *codec.Cursor) error {
 	if !read(c, p.item) {
 		return nil
 	}
+
 	id := p.ID
 	low := p.Low
 	next := p.Next
@@ -234,6 +246,7 @@ func (r *restorer) partition(c *codec.Cursor) error {
 		return checkpointError("partition %d from %d to %d, after partition %d: it has no topic, or it is out of order",
 			id, low, next, r.lastID)
 	}
+
 	r.lastID = id
 	part.low = low
 	part.next = next
@@ -261,14 +274,17 @@ func (r *restorer) producerItem(c *codec.Cursor) error {
 	if tagOf(*c) == windowTag {
 		return r.window(c)
 	}
+
 	var p checkpointProducer
 	if !read(c, p.item) {
 		return nil
 	}
+
 	ps, key := r.m.producers, p.key
 	if key.principal == "" || ps.byKey[key] != nil || uint64(len(ps.byKey)) >= r.want.producers {
 		return checkpointError("producer %x of %q appears twice, or is one too many", key.id, key.principal)
 	}
+
 	r.producer = ps.link(key)
 	r.producer.usedMs = p.usedMs
 	return nil
@@ -278,6 +294,7 @@ func (r *restorer) window(c *codec.Cursor) error {
 	if c.Array(windowItemFields) != windowItemFields || c.Uint() != windowTag {
 		c.Fail(codec.ErrCount)
 	}
+
 	id := topic.PartitionID(c.Uint())
 	w := &window{epoch: c.Uint(), next: c.Uint()}
 	n := c.Array(3 * WindowBatches)
@@ -286,13 +303,16 @@ func (r *restorer) window(c *codec.Cursor) error {
 			sent{offset: topic.Offset(c.UintMax(math.MaxInt64)), timeMs: int64(c.UintMax(timeMsMax)),
 				count: uint32(c.UintMax(sequenceMask))})
 	}
+
 	if c.Err() != nil {
 		return nil
 	}
+
 	part := r.m.parts[id]
 	if part == nil || r.producer == nil || r.producer.windows[id] != nil || n%3 != 0 || n == 0 {
 		return checkpointError("a window on partition %d has no partition, no producer, or appears twice", id)
 	}
+
 	r.m.producers.linkWindow(r.producer, part, w)
 	return nil
 }
@@ -326,14 +346,17 @@ func (r *restorer) end() error {
 	if err := r.m.next.checkLayout(); err != nil {
 		return err
 	}
+
 	v := &r.m.next
 	for id, part := range r.m.parts {
 		v.parts.set(id, part.snapshot())
 		v.nextOffsets.set(id, part.next)
 	}
+
 	if err := r.checkQueues(); err != nil {
 		return err
 	}
+
 	r.m.usage.count(v)
 	return r.checkCounts(v)
 }
@@ -360,5 +383,6 @@ func (r *restorer) checkCounts(v *View) error {
 			return checkpointError("%d %s, should be %d", count.got, count.what, count.want)
 		}
 	}
+
 	return nil
 }

@@ -31,6 +31,7 @@ func (r *restorer) group(c *codec.Cursor) error {
 		}
 		return nil
 	}
+
 	r.groups.items++
 	return r.ofGroup(c, tag)
 }
@@ -73,11 +74,13 @@ func (r *restorer) newGroup(c *codec.Cursor) error {
 		!setting.Group.Same(&complete, &g.Spec) {
 		return checkpointError("group %q: its settings are invalid or incomplete", g.Name)
 	}
+
 	at := r.groups
 	if !validID(g.ID, r.m.next.nextGroup) || at.ids[g.ID] != nil || at.cursor != nil ||
 		!r.m.next.groups.append(g.Name, g) {
 		return checkpointError("group %q with id %d: it is out of order, or it is there already", g.Name, g.ID)
 	}
+
 	at.ids[g.ID] = g
 	return nil
 }
@@ -88,6 +91,7 @@ func (r *restorer) newCursor(c *codec.Cursor) error {
 	if !read(c, cur.item(&key)) {
 		return nil
 	}
+
 	at := r.groups
 	part := r.m.parts[key.partition]
 	g := at.ids[key.group]
@@ -95,6 +99,7 @@ func (r *restorer) newCursor(c *codec.Cursor) error {
 		return checkpointError("group %d at record %d of partition %d: one of them is not there, or it is out of order",
 			key.group, cur.AckFloor, key.partition)
 	}
+
 	at.lastKey = key
 	at.cursor = cur
 	at.settled = cur.AckFloor
@@ -111,6 +116,7 @@ func (r *restorer) settled(c *codec.Cursor) error {
 	if c.Err() == nil && !pairs.More() {
 		return checkpointError("no range of settled records")
 	}
+
 	for pairs.More() {
 		from := at.settled + topic.Offset(pairs.UintMax(settledAheadMax))
 		end := from + topic.Offset(pairs.UintMax(settledAheadMax))
@@ -121,9 +127,11 @@ func (r *restorer) settled(c *codec.Cursor) error {
 			return checkpointError("records %d to %d of partition %d cannot be settled after %d", from, end,
 				at.lastKey.partition, at.settled)
 		}
+
 		at.cursor.settle(from, end)
 		at.settled = end
 	}
+
 	return nil
 }
 
@@ -144,6 +152,7 @@ func (r *restorer) record(c *codec.Cursor, tag uint64) error {
 	case letterTag:
 		return readRecord(c, tag, (*letterAt).fields, cur.settledOnce, &cur.letters, cur.edit)
 	}
+
 	c.Fail(codec.ErrCount)
 	return nil
 }

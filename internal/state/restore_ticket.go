@@ -27,11 +27,13 @@ func (r *restorer) nodeKey(c *codec.Cursor) error {
 	if !read(c, k.item) {
 		return nil
 	}
+
 	v := &r.m.next
 	m, there := v.Member(k.Node)
 	if !there || m.Removed || k.Key == (EncryptionKey{}) || k.Node <= r.lastKeyNode || len(v.tickets) > 0 {
 		return checkpointError("a key of node %q, which is not there, or it is out of order", k.Node)
 	}
+
 	r.lastKeyNode = k.Node
 	m.EncryptionKey = k.Key
 	v.members.set(k.Node, m)
@@ -43,6 +45,7 @@ func (r *restorer) ticketKey(c *codec.Cursor) error {
 	if !read(c, k.item) {
 		return nil
 	}
+
 	before := r.m.next.ticketNumber + 1
 	if n := len(r.m.next.tickets); n > 0 {
 		before = r.m.next.tickets[n-1].Number
@@ -50,6 +53,7 @@ func (r *restorer) ticketKey(c *codec.Cursor) error {
 	if k.Number == 0 || k.Number >= before || len(k.Copies) == 0 {
 		return checkpointError("ticket key %d with %d copies before number %d", k.Number, len(k.Copies), before)
 	}
+
 	r.m.next.tickets = append(r.m.next.tickets, k)
 	return nil
 }

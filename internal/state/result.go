@@ -48,6 +48,7 @@ func (r *Result) fields(f *codec.Fields) {
 	codec.Uint(f, &r.Memo)
 	f.Text(&r.Text, resultTextBytes)
 	codec.Str(f, &r.Limit, limitNameBytes)
+
 	f.Exact(func(f *codec.Fields) {
 		if f.Reading() && !f.Missing() {
 			r.Topic = new(Topic)
@@ -56,6 +57,7 @@ func (r *Result) fields(f *codec.Fields) {
 			r.Topic.item(f)
 		}
 	})
+
 	codec.List(f, &r.Offsets, SettleItemsMax, func(f *codec.Fields, at *topic.Offset) { f.Int((*int64)(at)) })
 	codec.Structs(f, &r.Batches, protocol.FramePartitionsMax, (*BatchResult).fields)
 }

@@ -42,6 +42,7 @@ func TestResult(t *testing.T) {
 	if n := reflect.TypeFor[state.Topic]().NumField(); n != 7 {
 		t.Fatalf("a topic has %d fields; does the encoding have them all?", n)
 	}
+
 	rapid.Check(t, func(t *rapid.T) {
 		want := state.Result{
 			Status: state.Status(rapid.Uint8().Draw(t, "status")), Created: rapid.Bool().Draw(t, "created"),
@@ -60,11 +61,13 @@ func TestResult(t *testing.T) {
 		if rapid.Bool().Draw(t, "with a topic") {
 			want.Topic = anyTopic(t)
 		}
+
 		if rapid.Bool().Draw(t, "with offsets") {
 			want.Offsets = rapid.SliceOfN(rapid.Map(rapid.Int64(),
 				func(v int64) topic.Offset { return topic.Offset(v) }), 1, 128).Draw(t, "offsets")
 			want.Batches = []state.BatchResult{{}, {Status: want.Status, Offset: 7, TimeMs: want.TimeMs, Text: "why"}}
 		}
+
 		b := state.AppendResult([]byte("x"), &want)
 		got, err := state.DecodeResult(b[1:])
 		if d := cmp.Diff(want, got); err != nil || d != "" {
@@ -73,6 +76,7 @@ func TestResult(t *testing.T) {
 		if _, err := state.DecodeResult(append(b, 0)[1:]); !errors.Is(err, state.ErrMalformed) {
 			t.Fatalf("a byte more: %v", err)
 		}
+
 		for n := range b[1:] {
 			if _, err := state.DecodeResult(b[1 : 1+n]); !errors.Is(err, state.ErrMalformed) {
 				t.Fatalf("cut at byte %d: %v", n, err)
@@ -89,6 +93,7 @@ func TestResultBounds(t *testing.T) {
 	for range 4096 {
 		large.Partitions = append(large.Partitions, 1<<64-1)
 	}
+
 	b := state.AppendResult(nil,
 		&state.Result{Status: 255, Offset: -1 << 62, TimeMs: -1 << 62, Incarnation: 1<<64 - 1, Memo: 1<<64 - 1,
 			Text: "x" + strings.Repeat("ü", 3000) + "\xff", Topic: &large,
@@ -97,20 +102,24 @@ func TestResultBounds(t *testing.T) {
 	if len(b) > state.ResultBytesMax {
 		t.Errorf("%d bytes, the limit is %d", len(b), state.ResultBytesMax)
 	}
+
 	r, err := state.DecodeResult(b)
 	if err != nil || len(r.Text) != 4095 || !utf8.ValidString(r.Text) || len(r.Topic.Partitions) != 4096 {
 		t.Errorf("%v, text of %d bytes", err, len(r.Text))
 	}
+
 	large.Partitions = append(large.Partitions, 1)
 	if _, err := state.DecodeResult(state.AppendResult(nil, &state.Result{Topic: &large})); !errors.Is(err,
 		state.ErrMalformed) {
 		t.Errorf("a topic of 4,097 partitions: %v", err)
 	}
+
 	for name, b := range map[string][]byte{"a later version": {200, 0x98}, "version 0": {0, 0x98}, "nothing": nil} {
 		if _, err := state.DecodeResult(b); err == nil {
 			t.Errorf("%s is taken", name)
 		}
 	}
+
 	if _, err := state.DecodeResult([]byte{200}); !errors.Is(err, state.ErrVersion) {
 		t.Errorf("a later version: %v", err)
 	}
@@ -126,9 +135,11 @@ func FuzzResult(f *testing.F) {
 	if len(seeds) != 5 {
 		f.Fatalf("%d seeds", len(seeds))
 	}
+
 	for _, s := range seeds {
 		f.Add(s)
 	}
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		r, err := state.DecodeResult(b)
 		if err != nil {

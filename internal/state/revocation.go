@@ -52,6 +52,7 @@ func (m *Machine) onRevoke(c *Revoke, e *Effects) Result {
 	if reason := c.Entry.problem(); reason != "" {
 		return Result{Status: StatusInvalid, RevocationVersion: m.next.revVersion, Text: reason}
 	}
+
 	key := c.Entry.key()
 	_, there := m.next.revocations.get(key)
 	added := append(m.next.RevokedWith(&c.Entry), c.Entry)
@@ -66,6 +67,7 @@ func (m *Machine) onRevoke(c *Revoke, e *Effects) Result {
 	default:
 		m.addRevocations(added, c)
 	}
+
 	m.next.revVersion++
 	e.Change |= ChangedRevocations
 	return Result{Status: StatusOK, RevocationVersion: m.next.revVersion}

@@ -58,6 +58,7 @@ func runScenario(t *testing.T, path string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s := &scenarioRun{log: newLog(t, state.Limits{}), parts: map[string]topic.PartitionID{}}
 	var got strings.Builder
 	for line := range strings.Lines(string(text)) {
@@ -70,11 +71,13 @@ func runScenario(t *testing.T, path string) {
 		}
 		got.WriteByte('\n')
 	}
+
 	if *update {
 		if err := os.WriteFile(path, []byte(got.String()), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if diff := cmp.Diff(strings.Split(string(text), "\n"), strings.Split(got.String(), "\n")); diff != "" && !*update {
 		t.Errorf("-want +got:\n%s", diff)
 	}
@@ -123,6 +126,7 @@ func (s *scenarioRun) line(line string) string {
 			a.pos = append(a.pos, w)
 		}
 	}
+
 	switch words[0] {
 	case "limits":
 		s.m = state.New(state.Limits{
@@ -147,6 +151,7 @@ func (s *scenarioRun) line(line string) string {
 	case "topics", "partition", "policy?", "revocations", "members", "tickets", "cluster", "groups", "drops", "cut":
 		return s.look(words[0], a)
 	}
+
 	r := s.apply(s.command(words[0], a))[0]
 	return s.describe(r)
 }
@@ -156,10 +161,12 @@ func (s *scenarioRun) command(name string, a args) []byte {
 		name == "replay" || name == "purge" {
 		return s.group(name, a)
 	}
+
 	spec := state.Spec{
 		Partitions: uint32(a.num("partitions", 0)), MaxAge: codec.DurationOf(a.num("max_age", 0)),
 		MaxBytes: a.num("max_bytes", 0), MaxRecords: a.num("max_records", 0),
 	}
+
 	inc := topic.Incarnation(a.num("inc", 0))
 	last := a.pos[len(a.pos)-1]
 	switch name {
@@ -225,6 +232,7 @@ func (s *scenarioRun) command(name string, a args) []byte {
 			Entry: state.Revocation{Kind: state.RevocationKind(kind), Value: a.pos[1], Issuer: a.text("issuer", "")},
 		})
 	}
+
 	s.t.Fatalf("unknown command %q", name)
 	return nil
 }
@@ -235,6 +243,7 @@ func ticketCommand(t testing.TB, words []string) []byte {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c := state.SetTicketKey{Number: number}
 	for _, w := range words[1:] {
 		node, key, _ := strings.Cut(w, ":")
@@ -245,6 +254,7 @@ func ticketCommand(t testing.TB, words []string) []byte {
 		c.Copies = append(c.Copies,
 			state.TicketCopy{Node: node, To: state.EncryptionKey{byte(n)}, Ciphertext: []byte("sealed for " + node)})
 	}
+
 	return state.Encode(&c)
 }
 
@@ -267,11 +277,13 @@ func (s *scenarioRun) publish(a args) string {
 	if !ok {
 		s.t.Fatalf("no partition %s was ever seen", a.pos[0])
 	}
+
 	records, info := blob(int(a.num("n", 1)), "x")
 	c := state.Publish{Producer: [16]byte{byte(a.num("id", 1))}, Principal: a.text("who", "w"),
 		Batches: []state.PublishBatch{{Partition: part, Incarnation: topic.Incarnation(a.num("inc", 0)),
 			Epoch: a.num("epoch", 0), Sequence: a.num("seq", 0), Info: info, Records: records}}}
 	var r state.Result
+
 	for range a.num("times", 1) {
 		r = s.apply(state.AppendPublish(nil, &c))[0]
 		if len(s.e.Appends) != 0 != (r.Status == state.StatusOK) {
@@ -279,6 +291,7 @@ func (s *scenarioRun) publish(a args) string {
 		}
 		c.Batches[0].Sequence += uint64(info.Count)
 	}
+
 	if !r.Status.Done() {
 		return s.describe(r)
 	}
@@ -297,6 +310,7 @@ func (s *scenarioRun) describe(r state.Result) string {
 	if r.Incarnation != 0 {
 		w = append(w, fmt.Sprintf("inc=%d", r.Incarnation))
 	}
+
 	if version := max(r.PolicyVersion, r.RevocationVersion); version != 0 {
 		w = append(w, fmt.Sprintf("version=%d", version))
 	}
@@ -306,6 +320,7 @@ func (s *scenarioRun) describe(r state.Result) string {
 	if r.Resets != 0 {
 		w = append(w, fmt.Sprintf("resets=%d", r.Resets))
 	}
+
 	if t := r.Topic; t != nil {
 		w = append(w, fmt.Sprintf("partitions=%v age=%d bytes=%d records=%d", t.Partitions,
 			t.Spec.MaxAge.Milliseconds(), t.Spec.MaxBytes, t.Spec.MaxRecords))
@@ -313,11 +328,13 @@ func (s *scenarioRun) describe(r state.Result) string {
 			s.parts[fmt.Sprintf("%s/%d", t.Name, i)] = id
 		}
 	}
+
 	for bit, name := range []string{"topics", "policy", "revocations", "members", "tickets", "groups"} {
 		if s.e.Change&(1<<bit) != 0 {
 			w = append(w, "changed:"+name)
 		}
 	}
+
 	s.drops = append(s.drops, s.e.Dropped...)
 	if r.Text != "" {
 		w = append(w, "("+r.Text+")")
@@ -335,10 +352,12 @@ func (s *scenarioRun) look(what string, a args) string {
 		if len(a.pos) > 0 {
 			from = a.pos[0]
 		}
+
 		v.Topics(from, func(t *state.Topic) bool {
 			w = append(w, fmt.Sprintf("%s#%d", t.Name, t.Incarnation))
 			return true
 		})
+
 		w = append(w, fmt.Sprintf("count=%d partitions=%d generation=%d", v.TopicCount(), v.PartitionCount(),
 			v.Generation()))
 	case "partition":
@@ -383,5 +402,6 @@ func (s *scenarioRun) look(what string, a args) string {
 	case "drops":
 		return fmt.Sprint(s.drops)
 	}
+
 	return strings.Join(w, " ")
 }

@@ -122,10 +122,12 @@ func decodeSchedule(body []byte) (s schedule, err error) {
 	if c.Array(scheduleFields) != scheduleFields {
 		c.Fail(codec.ErrCount)
 	}
+
 	s.dueMs, s.delayMs = int64(c.UintMax(timeMsMax)), int64(c.UintMax(timeMsMax))
 	if copy(s.key[:], c.Bin(len(s.key)))+copy(s.digest[:], c.Bin(len(s.digest))) != len(s.key)+len(s.digest) {
 		c.Fail(codec.ErrShort)
 	}
+
 	inner := c.Bin(len(body))
 	if c.Err() == nil && len(c.Rest()) > 0 {
 		c.Fail(codec.ErrTrailing)
@@ -136,6 +138,7 @@ func decodeSchedule(body []byte) (s schedule, err error) {
 	if err := s.decode(inner); err != nil {
 		return s, err
 	}
+
 	if len(s.Batches) != 1 || s.Batches[0].Info.Count != 1 {
 		return s, fmt.Errorf("%w: several records wait as one", ErrMalformed)
 	}

@@ -17,6 +17,7 @@ func (m *Machine) schedule(body []byte, e *Effects) (Result, error) {
 	if c.key == [16]byte{} {
 		return m.scheduleRecord(&c, e), nil
 	}
+
 	r := m.once(&PlainPublish{Key: c.key, Digest: c.digest, Publish: c.Publish}, func() Result {
 		r := m.scheduleRecord(&c, e)
 		r.Batches = []BatchResult{{Offset: r.Offset}}
@@ -27,6 +28,7 @@ func (m *Machine) schedule(body []byte, e *Effects) (Result, error) {
 		r.Offset = r.Batches[0].Offset
 		r.DueMs = int64(r.Memo)
 	}
+
 	r.Batches, r.Memo = nil, 0
 	return r, nil
 }
@@ -44,10 +46,12 @@ func (m *Machine) scheduleRecord(c *schedule, e *Effects) Result {
 		}
 		return r
 	}
+
 	target, refusal := m.targetOf(b, nil)
 	if refusal != nil {
 		return refusal.result(target, 0)
 	}
+
 	by := c.Principal
 	if c.dueMs == 0 {
 		c.dueMs = m.next.timeMs + c.delayMs
@@ -59,6 +63,7 @@ func (m *Machine) scheduleRecord(c *schedule, e *Effects) Result {
 		"records that wait to be delivered"); !ok {
 		return r
 	}
+
 	if r, ok := m.usage.scheduledBytes.check(by, len(b.Records), m.limits.ScheduledBytes,
 		m.limits.PrincipalScheduledBytes, LimitScheduledBytes, "bytes of records that wait to be delivered"); !ok {
 		return r
@@ -66,6 +71,7 @@ func (m *Machine) scheduleRecord(c *schedule, e *Effects) Result {
 	if home == nil {
 		home = m.createSchedulePartition()
 	}
+
 	b.Info.MinTTLMs = 0 // the time to live begins when the record is published
 	at := m.append(home, &p, b, e)
 	s := &Scheduled{ID: m.next.scheduleID(at), At: at, DueMs: c.dueMs, NextMs: c.dueMs, CreatedMs: m.next.timeMs,
@@ -92,12 +98,14 @@ func (m *Machine) onPublishScheduled(c *PublishScheduled, e *Effects) Result {
 	if !ok {
 		return notScheduled(c.ID)
 	}
+
 	m.unschedule(s, e)
 	target := m.parts[s.Target]
 	meta := batch.Meta{Flags: c.Info.Flags, Count: c.Info.Count, MinTTLMs: c.Info.MinTTLMs, Publisher: s.By,
 		SPKI: c.SPKI, PolicyVersion: c.PolicyVersion, MaxEventMs: c.Info.MaxEventMs,
 		Origin: &batch.Origin{Topic: string(target.name), Partition: target.index, Offset: s.ID, TimeMs: s.CreatedMs,
 			Publisher: s.By, SPKI: c.SPKI, Reason: "scheduled"}}
+
 	m.store(target, &meta, c.Records, e)
 	return Result{Offset: meta.BaseOffset, TimeMs: meta.TimeMs, Incarnation: target.incarnation}
 }
@@ -158,6 +166,7 @@ func (m *Machine) onRequeueScheduled(c *RequeueScheduled, e *Effects) Result {
 	if !ok {
 		return notScheduled(c.ID)
 	}
+
 	home := m.parts[m.next.SchedulePartition()]
 	moved := *s
 	moved.At = home.next

@@ -133,10 +133,12 @@ func TestScheduledBytes(t *testing.T) {
 		}
 		return n - 1, r
 	}
+
 	a, r := until("a")
 	if a == 0 || r.Limit != state.LimitScheduledBytes || !strings.Contains(r.Text, "one identity can have 40 bytes") {
 		t.Errorf("%d of one identity: %+v", a, r)
 	}
+
 	b, r := until("b")
 	if b == 0 || r.Limit != state.LimitScheduledBytes || !strings.Contains(r.Text, "at most 60 bytes") {
 		t.Errorf("%d of another one: %+v", b, r)
@@ -155,6 +157,7 @@ func TestScheduleMoves(t *testing.T) {
 		}
 		return ids
 	}
+
 	n := uint64(0)
 	for ; len(stuck()) == 0; n++ {
 		if n > 2_000 {
@@ -162,25 +165,30 @@ func TestScheduleMoves(t *testing.T) {
 		}
 		l.apply(later(target, "hasty", n, l.at), release(topic.Offset(n+1)))
 	}
+
 	for range 2 { // a repeat is harmless
 		if r := l.apply(move(0))[0]; r.Status != state.StatusOK {
 			t.Fatalf("%+v", r)
 		}
 	}
+
 	home, _ := l.m.View().Partition(l.m.View().SchedulePartition())
 	if s, ok := l.m.View().ScheduledRecord(0); !ok || s.At != home.Next-1 || home.Low != s.At || len(stuck()) != 0 {
 		t.Errorf("%+v waits, in %+v", s, home)
 	}
+
 	m, err := state.Restore(state.Limits{}, from(encoded(l.m.Checkpoint())))
 	if err != nil || m.Digest() != l.m.Digest() {
 		t.Fatal(err)
 	}
+
 	l.m = m
 	for i, want := range []state.Status{state.StatusOK, state.StatusNotFound} {
 		if r := l.apply(release(0))[0]; r.Status != want {
 			t.Errorf("delivery %d: %+v", i, r)
 		}
 	}
+
 	if r := l.apply(move(0))[0]; r.Status != state.StatusNotFound {
 		t.Errorf("moved after it was delivered: %+v", r)
 	}

@@ -37,6 +37,7 @@ func (m *Machine) onRotateSegment(c *RotateSegment, e *Effects) Result {
 		m.rotatedAt = m.next.applied
 		e.SegmentRotated = true
 	}
+
 	return r
 }
 

@@ -16,8 +16,10 @@ func TestNewSettingWaitsForTheUpgrade(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	added.Since++
 	defer func() { added.Since-- }()
+
 	m, e := state.New(state.Limits{}), new(state.Effects)
 	plain := state.Encode(&state.CreateTopic{Name: "a", Spec: state.Spec{Compact: true}})
 	if err := m.Apply(1, entryOf(plain), e); err != nil || e.Results[0].Topic.Spec.TombstoneAge != 0 {
@@ -26,6 +28,7 @@ func TestNewSettingWaitsForTheUpgrade(t *testing.T) {
 	if m.View().NeedsUpgrade(plain) {
 		t.Error("a command without the new setting needs an upgrade")
 	}
+
 	spec := state.Spec{Compact: true, TombstoneAge: time.Hour}
 	for i, cmd := range [][]byte{
 		state.Encode(&state.CreateTopic{Name: "b", Spec: spec}),
@@ -37,6 +40,7 @@ func TestNewSettingWaitsForTheUpgrade(t *testing.T) {
 			t.Errorf("command %d has the new setting, and would be proposed", i)
 		}
 	}
+
 	for _, cmd := range commandsOfVersion2() {
 		if !m.View().NeedsUpgrade(cmd) {
 			t.Errorf("%q would be proposed in cluster version 1", nameOf(cmd))

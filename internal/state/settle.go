@@ -44,6 +44,7 @@ func (s *Settlement) fields(f *codec.Fields) {
 	codec.UintMax(f, &s.Count, settledAheadMax)
 	codec.Uint(f, &s.Attempt)
 	f.Require(s.Count > 0, codec.ErrCount)
+
 	switch s.Op {
 	case SettleAck:
 	case SettleRelease:
@@ -79,6 +80,7 @@ func (l *DeadLetter) fields(f *codec.Fields) {
 	if l.Target == 0 {
 		return
 	}
+
 	infoFields(f, &l.Info)
 	codec.Uint(f, &l.Origin.Partition)
 	codec.UintMax(f, &l.Origin.Offset, math.MaxInt64)

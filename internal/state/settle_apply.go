@@ -15,11 +15,13 @@ func (m *Machine) onSettle(c *Settle, e *Effects) Result {
 	if !ok {
 		return r
 	}
+
 	for i := range c.Items {
 		if refusal, ok := m.settleable(g, &c.Items[i]); !ok {
 			return refusal
 		}
 	}
+
 	for i := range c.Items {
 		if no, ok := m.settleOne(g, c, &c.Items[i], e); !ok {
 			r.Status = no.Status
@@ -28,6 +30,7 @@ func (m *Machine) onSettle(c *Settle, e *Effects) Result {
 			r.Offsets = append(r.Offsets, topic.Offset(i))
 		}
 	}
+
 	return r
 }
 
@@ -58,6 +61,7 @@ func (m *Machine) settleable(g *Group, s *Settlement) (Result, bool) {
 		return Result{Status: StatusInvalid, Text: fmt.Sprintf("partition %d ends before offset %d", part.id, end)},
 			false
 	}
+
 	return Result{}, true
 }
 
@@ -70,6 +74,7 @@ func (m *Machine) settleRoom(g *Group, part *partition, s *Settlement) (Result, 
 	if !known {
 		positions = positionBytes
 	}
+
 	parked := s.Op == SettleDead && m.deadLetterPartition(g, s.DeadLetter) == nil && !cur.Settled(s.Offset)
 	switch {
 	case end-cur.AckFloor > settledAheadMax:
@@ -86,6 +91,7 @@ func (m *Machine) settleRoom(g *Group, part *partition, s *Settlement) (Result, 
 	case s.Op == SettleRetry && (s.Count > 1 || !cur.Settled(s.Offset) && cur.Attempt(s.Offset).Count == 0):
 		records = int(s.Count) * Attempt{}.size()
 	}
+
 	if s.Op != SettleRetry && s.Offset > cur.AckFloor && cur.rangesIn(s.Offset, end) == 0 {
 		records += rangeBytes
 	}
@@ -105,6 +111,7 @@ func (m *Machine) settleOne(g *Group, c *Settle, s *Settlement, e *Effects) (Res
 	if r, ok := m.settleRoom(g, part, s); !ok {
 		return r, false
 	}
+
 	cur := m.cursor(g, part)
 	end := s.Offset + topic.Offset(s.Count)
 	switch s.Op {
@@ -124,6 +131,7 @@ func (m *Machine) settleOne(g *Group, c *Settle, s *Settlement, e *Effects) (Res
 		}
 		m.appendDeadLetter(g, cur, c, s, e)
 	}
+
 	cur.settle(s.Offset, end)
 	cur.forget(s.Offset, end)
 	return Result{}, true
@@ -162,9 +170,11 @@ func (m *Machine) appendDeadLetter(g *Group, cur *Cursor, c *Settle, s *Settleme
 			ParkedRecord{Count: s.Attempt, AtMs: m.next.timeMs, Reason: s.DeadLetter.Reason})
 		return
 	}
+
 	if m.next.inQueue(s.Partition) {
 		m.keepOriginal(g, cur, s.Offset, letterAt{target.id, target.next})
 	}
+
 	origin := s.DeadLetter.Origin
 	origin.Reason = s.DeadLetter.Reason
 	origin.Count = s.Attempt

@@ -15,6 +15,7 @@ func BenchmarkSettle(b *testing.B) {
 	l.apply(state.Encode(&state.CreateGroup{Name: "g", Spec: groupSpec("t"), By: "test"}))
 	published, at := uint64(0), topic.Offset(0)
 	b.ReportAllocs()
+
 	for b.Loop() {
 		if uint64(at)+2*run > published {
 			b.StopTimer()
@@ -22,11 +23,13 @@ func BenchmarkSettle(b *testing.B) {
 			published += 60_000
 			b.StartTimer()
 		}
+
 		l.apply(state.Encode(&state.Settle{Group: "g", ID: 1, Items: []state.Settlement{
 			{Op: state.SettleAck, Partition: part, Offset: at + run/2, Count: run / 2},
 			{Op: state.SettleAck, Partition: part, Offset: at, Count: run / 2}}}))
 		at += run
 	}
+
 	if c, _ := l.m.View().Cursor(1, part); c.AckFloor != at {
 		b.Fatalf("the floor is %d, want %d", c.AckFloor, at)
 	}

@@ -30,6 +30,7 @@ func (s *shares) add(who string, n int) {
 	if n == 0 {
 		return
 	}
+
 	s.all += n
 	h := s.byWho[who]
 	if h == nil {
@@ -37,11 +38,13 @@ func (s *shares) add(who string, n int) {
 		s.byWho[who] = h
 		heap.Push(&s.order, h)
 	}
+
 	h.n += n
 	if h.n > 0 {
 		heap.Fix(&s.order, h.at)
 		return
 	}
+
 	heap.Remove(&s.order, h.at)
 	delete(s.byWho, who)
 }
@@ -70,6 +73,7 @@ func (s *shares) room(who string, n, all, each int) (limit int, own, ok bool) {
 	if have == 0 {
 		holders++
 	}
+
 	switch {
 	case n <= 0:
 	case have+n > each && each < all:

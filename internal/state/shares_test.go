@@ -24,6 +24,7 @@ func TestProducersAreShared(t *testing.T) {
 			repeat := func(i int, seq uint64) state.Result {
 				return l.apply(publish(parts[0], fmt.Sprint("other", i), 1, 0, seq, 1))[0]
 			}
+
 			for i := range others {
 				for seq := range uint64(sent) {
 					if r := repeat(i, seq); r.Status != state.StatusOK {
@@ -31,6 +32,7 @@ func TestProducersAreShared(t *testing.T) {
 					}
 				}
 			}
+
 			for id := range byte(200) {
 				for _, part := range parts {
 					if r := l.apply(publish(part, "greedy", id, 0, 0, 1))[0]; r.Status != state.StatusOK {
@@ -38,6 +40,7 @@ func TestProducersAreShared(t *testing.T) {
 					}
 				}
 			}
+
 			for i := range others {
 				for seq := range uint64(sent) {
 					if r := repeat(i, seq); r.Status != state.StatusDuplicate {
@@ -99,6 +102,7 @@ func TestCreatorsAreLimited(t *testing.T) {
 			if want.n == 0 {
 				break
 			}
+
 			m, err := state.Restore(kind.limits, from(encoded(l.m.Checkpoint())))
 			if err != nil {
 				t.Fatal(err)
@@ -118,6 +122,7 @@ func TestGroupsAreLimited(t *testing.T) {
 	ack := func(at topic.Offset) state.Settlement {
 		return state.Settlement{Op: state.SettleAck, Partition: 1, Offset: at, Count: 1}
 	}
+
 	for name, c := range map[string]struct {
 		limits state.Limits
 		one    func(topic.Offset) state.Settlement
@@ -137,6 +142,7 @@ func TestGroupsAreLimited(t *testing.T) {
 					t.Fatal(i, r)
 				}
 			}
+
 			settle := func(group topic.Name, id state.GroupID, items ...state.Settlement) state.Result {
 				return l.apply(state.Encode(&state.Settle{Group: group, ID: id, By: "m", Items: items}))[0]
 			}
@@ -145,6 +151,7 @@ func TestGroupsAreLimited(t *testing.T) {
 					t.Fatalf("settlement %d: %+v", i, r)
 				}
 			}
+
 			r := settle("a", 1, ack(0), c.one(900), c.one(2), c.one(902))
 			if r.Status != state.StatusLimit || r.Limit != state.LimitGroupBytes || len(r.Offsets) != 2 ||
 				r.Offsets[0] != 1 || r.Offsets[1] != 3 || !strings.Contains(r.Text, "limit reached") {
@@ -157,6 +164,7 @@ func TestGroupsAreLimited(t *testing.T) {
 			if r := settle("b", 2, c.one(900)); r.Status != state.StatusOK {
 				t.Errorf("another group: %+v", r)
 			}
+
 			if r := settle("a", 1, ack(1), ack(2), ack(3)); r.Status != state.StatusOK {
 				t.Errorf("what makes room: %+v", r)
 			}

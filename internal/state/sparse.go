@@ -60,10 +60,12 @@ func (s *sparse[T]) get(at topic.Offset) (v T, ok bool) {
 	if s == nil {
 		return v, false
 	}
+
 	i := s.chunk(at)
 	if i == len(s.chunks) {
 		return v, false
 	}
+
 	j, ok := place(s.chunks[i], at)
 	if ok {
 		v = s.chunks[i][j].v
@@ -119,6 +121,7 @@ func (s *sparse[T]) with(e *edit, at topic.Offset, v T) *sparse[T] {
 			return s
 		}
 	}
+
 	c := s.chunks[i]
 	j, ok := place(c, at)
 	if ok {
@@ -128,12 +131,14 @@ func (s *sparse[T]) with(e *edit, at topic.Offset, v T) *sparse[T] {
 		s.chunks[i] = c
 		return s
 	}
+
 	s.count++
 	c = slices.Concat(c[:j], []item[T]{{at, v}}, c[j:])
 	if len(c) <= chunkItems {
 		s.chunks[i] = c
 		return s
 	}
+
 	half := len(c) / 2
 	s.chunks = slices.Replace(s.chunks, i, i+1, slices.Clone(c[:half]), slices.Clone(c[half:]))
 	return s
@@ -144,6 +149,7 @@ func (s *sparse[T]) without(e *edit, from, end topic.Offset) *sparse[T] {
 	if s == nil {
 		return nil
 	}
+
 	i := s.chunk(from)
 	k, kept := i, [][]item[T](nil)
 	for ; k < len(s.chunks) && s.chunks[k][0].at < end; k++ {
@@ -154,15 +160,18 @@ func (s *sparse[T]) without(e *edit, from, end topic.Offset) *sparse[T] {
 			kept = append(kept, c)
 			continue
 		}
+
 		s = s.editable(e)
 		for _, gone := range c[a:b] {
 			s.bytes -= gone.v.size()
 		}
+
 		s.count -= b - a
 		if left := slices.Concat(c[:a], c[b:]); len(left) > 0 {
 			kept = append(kept, left)
 		}
 	}
+
 	switch {
 	case s.count == 0:
 		return nil

@@ -55,9 +55,11 @@ func checkSparse(rt *rapid.T, s *state.Sparse, want map[topic.Offset]state.Attem
 		}
 		got = append(got, at)
 	}
+
 	if !slices.Equal(got, order) || s.Len() != len(order) || s.Bytes() != 40*len(order) {
 		rt.Fatalf("%d records in %d bytes: %v, want %v", s.Len(), s.Bytes(), got, order)
 	}
+
 	for _, at := range []topic.Offset{0, 100, 399} {
 		a, ok := s.Get(at)
 		if w, there := want[at]; ok != there || a != w {

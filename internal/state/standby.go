@@ -23,6 +23,7 @@ func (m *Machine) onSetStandby(c *SetStandby, e *Effects) (r Result) {
 	} else {
 		r = m.onSetMember(&SetMember{Member: next}, e)
 	}
+
 	if next, _ = m.next.Member(c.Node); r.Status.Done() && !next.Standby {
 		if next.EncryptionKey != (EncryptionKey{}) { // it may have copies of the ticket keys
 			m.dropTickets(e)
@@ -57,10 +58,12 @@ func (r *restorer) standby(c *codec.Cursor) error {
 	if !read(c, standbyItem(&node)) {
 		return nil
 	}
+
 	m, there := r.m.next.Member(node)
 	if !there || m.Removed || node <= r.lastStandby {
 		return checkpointError("the standby %q is no member, or out of order", node)
 	}
+
 	r.lastStandby = node
 	m.Standby = true
 	r.m.next.members.set(node, m)

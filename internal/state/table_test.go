@@ -21,6 +21,7 @@ func TestCommandsAboutDataDestroyNothing(t *testing.T) {
 			got = append(got, nameOf(cmd))
 		}
 	}
+
 	want := []string{"publish", "create a topic", "create a group", "settle deliveries", "schedule a record",
 		"publish a scheduled record", "cancel a scheduled record", "postpone a scheduled record",
 		"requeue a scheduled record", "plain publish", "detach leases", "produce", "store a generation of a Kafka group",

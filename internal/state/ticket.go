@@ -89,6 +89,7 @@ func (m *Machine) onSetEncryptionKey(c *SetEncryptionKey, e *Effects) Result {
 	case old.EncryptionKey == c.Key:
 		return Result{Status: StatusOK}
 	}
+
 	old.EncryptionKey = c.Key
 	m.putMember(old, e)
 	return Result{Status: StatusOK}
@@ -105,6 +106,7 @@ func (m *Machine) onSetTicketKey(c *SetTicketKey, e *Effects) Result {
 		r.Text = "nobody can open the ticket key"
 		return r
 	}
+
 	for i := range c.Copies {
 		encrypted := &c.Copies[i]
 		if member, _ := m.next.members.get(encrypted.Node); member.Removed ||
@@ -113,12 +115,14 @@ func (m *Machine) onSetTicketKey(c *SetTicketKey, e *Effects) Result {
 			return r
 		}
 	}
+
 	keys := []TicketKey{{Number: c.Number, AtMs: m.next.timeMs, Copies: c.Copies}}
 	for _, k := range m.next.tickets {
 		if len(keys) < ticketKeysMax && m.next.timeMs-k.AtMs < TicketKeyTTL.Milliseconds() {
 			keys = append(keys, k)
 		}
 	}
+
 	m.next.ticketNumber = c.Number
 	m.next.tickets = keys
 	e.Change |= ChangedTickets

@@ -355,6 +355,7 @@ func (m *Machine) onMarkTiers(c *MarkTiers, _ *Effects) Result {
 	} else if adds {
 		marks = append(marks, c.Add)
 	}
+
 	t.Marks = marks
 	t.Swept = max(t.Swept, min(c.Swept, last))
 	return Result{}

@@ -262,6 +262,7 @@ func BenchmarkRestoreTiers(b *testing.B) {
 			}
 		}
 	}
+
 	b.Run("local", restore)
 	offload()
 	b.Run("tiered", restore)

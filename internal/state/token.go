@@ -69,6 +69,7 @@ func (m *Machine) onCreateToken(c *CreateToken, _ *Effects) Result {
 		}
 		return Result{TimeMs: old.ExpiresMs}
 	}
+
 	if !m.hasRoomForToken(c.Token.Creator.Principal) {
 		m.dropExpiredTokens()
 		m.next.tokens.deleteFunc(m.next.creatorRevoked) // or a thief could block enrolment for a day
@@ -80,6 +81,7 @@ func (m *Machine) onCreateToken(c *CreateToken, _ *Effects) Result {
 	if m.next.Token(c.Token.ID()) != nil { // the creator chooses the hash, and could hide it behind another token
 		return Result{Status: StatusExists, Text: "another token has the same ID; create a new one"}
 	}
+
 	m.putToken(c.Token)
 	return Result{TimeMs: c.Token.ExpiresMs}
 }

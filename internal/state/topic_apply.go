@@ -13,6 +13,7 @@ func (m *Machine) onCreateTopic(c *CreateTopic, e *Effects) Result {
 	if _, err := topic.ParseName(string(c.Name)); err != nil {
 		return Result{Status: StatusInvalid, Text: err.Error()}
 	}
+
 	spec := c.Spec
 	if err := cmp.Or(setting.Topic.Complete(&spec, m.next.clusterVersion), m.checkTiered(c.Name, nil, &spec)); err != nil {
 		return Result{Status: StatusInvalid, Text: err.Error()}
@@ -23,6 +24,7 @@ func (m *Machine) onCreateTopic(c *CreateTopic, e *Effects) Result {
 	if r, ok := m.room(c.By, 1, c.TopicsMax, spec.Partitions, c.PartitionsMax, spec.Partitions); !ok || m.trial {
 		return r
 	}
+
 	t := &Topic{
 		Name:        c.Name,
 		Incarnation: m.next.nextIncarnation,
@@ -30,6 +32,7 @@ func (m *Machine) onCreateTopic(c *CreateTopic, e *Effects) Result {
 		CreatedBy:   c.By,
 		Spec:        spec,
 	}
+
 	m.next.nextIncarnation++
 	m.grow(t)
 	m.setTopic(t, e)
@@ -55,6 +58,7 @@ func (m *Machine) onCreateTopics(c *CreateTopics, e *Effects) Result {
 			return r
 		}
 	}
+
 	result.Offsets = created
 	return result
 }
@@ -76,6 +80,7 @@ func (m *Machine) onAlterTopic(c *AlterTopic, e *Effects) Result {
 	if !ok {
 		return r
 	}
+
 	t := *old
 	spec, err := setting.Topic.Alter(&old.Spec, &c.Spec, c.Reset, m.next.clusterVersion)
 	t.Spec = spec
@@ -83,6 +88,7 @@ func (m *Machine) onAlterTopic(c *AlterTopic, e *Effects) Result {
 	if err == nil && spec.Queue && !old.Spec.Queue {
 		err = m.checkNewQueue(old)
 	}
+
 	err = cmp.Or(err, m.checkTiered(t.Name, t.Partitions, &t.Spec))
 	if err := cmp.Or(err, setting.CheckPartitions(t.Name, have, &t.Spec)); err != nil {
 		r.Status, r.Text = StatusInvalid, err.Error()
@@ -92,6 +98,7 @@ func (m *Machine) onAlterTopic(c *AlterTopic, e *Effects) Result {
 		r.Topic = old
 		return r
 	}
+
 	if t.Spec.Partitions > have {
 		if r, ok := m.room(old.CreatedBy, 0, 0, t.Spec.Partitions-have, c.PartitionsMax, t.Spec.Partitions); !ok || m.trial {
 			return r
@@ -100,6 +107,7 @@ func (m *Machine) onAlterTopic(c *AlterTopic, e *Effects) Result {
 		t.AddedMs = slices.Concat(t.AddedMs, slices.Repeat([]int64{m.next.timeMs}, int(t.Spec.Partitions-have)))
 		m.next.generation++
 	}
+
 	m.setTopic(&t, e)
 	r.Topic = &t
 	return r
@@ -110,6 +118,7 @@ func (m *Machine) onDeleteTopic(c *DeleteTopic, e *Effects) Result {
 	if !ok || m.trial {
 		return r
 	}
+
 	m.dropCommittedOffsets(t)
 	attacher{m}.followTopic(t.Name, false)
 	m.next.topics.delete(t.Name)
@@ -119,11 +128,13 @@ func (m *Machine) onDeleteTopic(c *DeleteTopic, e *Effects) Result {
 	m.flushCursors()
 	cursors := m.next.cursors // as they were, to walk through
 	m.next.cursors.freeze()
+
 	for _, id := range t.Partitions {
 		m.producers.dropPartition(m.parts[id])
 		delete(m.parts, id)
 		m.next.parts.delete(id)
 		m.next.nextOffsets.set(id, 0)
+
 		// also the groups' cursors in it
 		for key, c := range cursors.entries(cursorKey{partition: id}.inTree()) {
 			if readCursorKey(key).partition != id {
@@ -133,6 +144,7 @@ func (m *Machine) onDeleteTopic(c *DeleteTopic, e *Effects) Result {
 			m.next.cursors.delete(key)
 		}
 	}
+
 	m.next.generation++
 	m.noteDeletion()
 	m.unscheduleOrphans(e)
@@ -185,6 +197,7 @@ func (m *Machine) grow(t *Topic) {
 	if len(t.Partitions) == 0 {
 		m.usage.topics.add(t.CreatedBy, 1)
 	}
+
 	m.usage.partitions.add(t.CreatedBy, int(t.Spec.Partitions)-len(t.Partitions))
 	ids := make([]topic.PartitionID, len(t.Partitions), t.Spec.Partitions)
 	copy(ids, t.Partitions)
@@ -195,11 +208,13 @@ func (m *Machine) grow(t *Topic) {
 			name:        t.Name,
 			index:       uint32(len(ids)),
 		}
+
 		m.next.nextPartition++
 		m.parts[part.id] = part
 		m.next.parts.set(part.id, part.snapshot())
 		ids = append(ids, part.id)
 	}
+
 	t.Partitions = ids
 }
 

@@ -258,6 +258,7 @@ type ProducerState struct {
 func (m *Machine) KafkaProducers(id topic.PartitionID) (list []ProducerState) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	open := map[[16]byte]topic.Offset{}
 	for at := range m.next.openRanges.from(pairKey(uint64(id), 0)) {
 		if at.Partition != id {
@@ -265,6 +266,7 @@ func (m *Machine) KafkaProducers(id topic.PartitionID) (list []ProducerState) {
 		}
 		open[KafkaProducer(at.Producer, true)] = at.First + 1
 	}
+
 	for _, p := range cmp.Or(m.parts[id], &partition{}).producers {
 		if w := p.windows[id]; string(p.key.id[:5]) == "kafka" && len(w.batches) > 0 {
 			list = append(list, ProducerState{ProducerEpoch{kafkaProducerID(p.key.id), int(w.epoch)},

@@ -24,10 +24,12 @@ func (m *Machine) onInitTransactions(c *InitTransactions, e *Effects) Result {
 	case c.Producer != 0 && c.ProducerEpoch != old.ProducerEpoch:
 		return old.fenced()
 	}
+
 	t := m.finish(old, TransactionEmpty, e)
 	if old.retired { // the lost entries may have given out its next epochs
 		t.ProducerEpoch = ProducerEpoch{}
 	}
+
 	t.nextEpoch(c.NewProducer)
 	t.before = c.ProducerEpoch
 	t.TimeoutMs = c.TimeoutMs
@@ -96,6 +98,7 @@ func (m *Machine) roomToGrow(old, t *Transaction) (Result, bool) {
 			return r, false
 		}
 	}
+
 	r, ok := m.usage.transactionBytes.check(t.Owner.Principal, t.bytes()-old.bytes(), m.limits.TransactionBytes,
 		half(m.limits.TransactionBytes), LimitTransactionBytes, "bytes for open transactions and aborted ones")
 	if !ok {
@@ -109,12 +112,14 @@ func (m *Machine) onAddToTransaction(c *AddToTransaction, _ *Effects) Result {
 	if old == nil {
 		return r
 	}
+
 	t := m.opened(old, &c.By)
 	for _, id := range c.Partitions {
 		if _, added := t.parts.get(id); !added && m.parts[id] != nil {
 			t.parts.set(id, Position{id, NoRecords})
 		}
 	}
+
 	if c.Group != "" {
 		t.groups.set(c.Group, c.Group)
 	}
@@ -131,6 +136,7 @@ func (m *Machine) joinTransaction(c *Produce, part *partition) (changed *Transac
 	if old == nil {
 		return nil, r
 	}
+
 	at, added := old.parts.get(part.id)
 	switch {
 	case !added && !c.Adds && !m.hasLostPartition(old): // its topic may have been created again
@@ -141,6 +147,7 @@ func (m *Machine) joinTransaction(c *Produce, part *partition) (changed *Transac
 		changed.parts.set(part.id, Position{part.id, part.next})
 		r, _ = m.roomToGrow(old, changed)
 	}
+
 	return changed, r
 }
 
@@ -168,15 +175,18 @@ func (m *Machine) onStageOffsets(c *StageOffsets, _ *Effects) Result {
 	if old == nil {
 		return r
 	}
+
 	name := c.Commit.Group
 	if _, added := old.groups.get(name); !added && !c.Adds {
 		return noTransaction("group %q was not added to the open transaction of %q", name, old.ID)
 	}
+
 	t := m.opened(old, &c.By)
 	t.groups.set(name, name)
 	if r, ok := m.roomToGrow(old, t); !ok {
 		return r
 	}
+
 	g, r := m.editKafkaGroup(name, c.By.Principal)
 	if g == nil {
 		return r
@@ -184,11 +194,13 @@ func (m *Machine) onStageOffsets(c *StageOffsets, _ *Effects) Result {
 	if c.Commit.Member != "" && !g.hasCommitter(&c.Commit) {
 		return Result{Status: StatusConflict, Text: fmt.Sprintf("group %q has rebalanced; abort the transaction", name)}
 	}
+
 	for _, o := range c.Commit.Offsets {
 		o.timeMs = m.next.timeMs
 		o.consumed = attacher{m}.commitConsumes(name, c.By.Principal, o.Partition)
 		g.stage(&stagedOffset{o, t.Producer})
 	}
+
 	if r = m.setKafkaGroup(g); r.Status.Done() {
 		m.setTransaction(t)
 		attacher{m}.rememberUser(name, c.By.Principal)
@@ -201,6 +213,7 @@ func (m *Machine) onEndTransaction(c *EndTransaction, e *Effects) Result {
 	if c.Commit {
 		outcome = TransactionCommitted
 	}
+
 	old, r := m.transactionOf(&c.TransactionRef)
 	if old == nil && c.NewEpoch && c.Producer != 0 {
 		switch t, ok := m.next.Transaction(c.ID, c.By.Principal); {
@@ -211,6 +224,7 @@ func (m *Machine) onEndTransaction(c *EndTransaction, e *Effects) Result {
 			return noTransaction("the transaction of %q has ended the other way", c.ID)
 		}
 	}
+
 	switch {
 	case old == nil:
 		return r
@@ -222,6 +236,7 @@ func (m *Machine) onEndTransaction(c *EndTransaction, e *Effects) Result {
 	default:
 		return noTransaction("transactional id %q has no open transaction", c.ID)
 	}
+
 	t := m.finish(old, outcome, e)
 	if c.NewEpoch {
 		t.nextEpoch(c.NewProducer)
@@ -249,6 +264,7 @@ func (m *Machine) finish(old *Transaction, phase TransactionPhase, e *Effects) *
 		if part == nil || at.Offset == NoRecords {
 			continue
 		}
+
 		m.store(part, new(batch.VoidMeta(1)), nil, e) // it also wakes the readers that the transaction has held up
 		part.cleaning.RemovedBelow = part.next
 		m.markDirty(part)
@@ -256,11 +272,13 @@ func (m *Machine) finish(old *Transaction, phase TransactionPhase, e *Effects) *
 			m.addAborted(&transactionRange{part.id, old.Producer, at.Offset, part.next, old.Owner.Principal})
 		}
 	}
+
 	for name := range old.Groups() {
 		if g, ok := m.next.KafkaGroup(name); ok {
 			m.setKafkaGroup(m.unstaged(g, old.Producer, commit))
 		}
 	}
+
 	return &Transaction{ID: old.ID, Owner: Certificate{Principal: old.Owner.Principal}, ProducerEpoch: old.ProducerEpoch,
 		TimeoutMs: old.TimeoutMs, Phase: phase, ChangedMs: m.next.timeMs, ChangedIndex: m.next.applied}
 }
@@ -274,6 +292,7 @@ func (m *Machine) setTransaction(t *Transaction) Result {
 			r.Count = 1
 		}
 	}
+
 	if id := m.next.putTransaction(t); t.Phase == TransactionOpen {
 		m.usage.transaction(t, 1)
 	} else {
@@ -301,6 +320,7 @@ func (m *Machine) dropOldTransactions() {
 			m.dropTransaction(idle[who][0])
 		}
 	}
+
 	m.next.abortedRanges.deleteFunc(func(a *transactionRange) bool {
 		part := m.parts[a.Partition]
 		gone := part == nil || a.End <= part.local()

@@ -110,6 +110,7 @@ func TestCommittedAgainstAModel(t *testing.T) {
 		for _, p := range producers {
 			p.init()
 		}
+
 		for range 60 {
 			p, next := rapid.SampledFrom(producers).Draw(rt, "producer"), l.m.View().NextOffset(id)
 			switch step := rapid.IntRange(0, 8).Draw(rt, "step"); step {
@@ -136,18 +137,22 @@ func TestCommittedAgainstAModel(t *testing.T) {
 				l.is(p.produce(id), state.StatusOK)
 				open[p] = append(open[p], next, next+1)
 			}
+
 			for _, a := range l.e.Appends {
 				stored = append(stored, a.Raw...)
 			}
+
 			if rapid.Bool().Draw(rt, "restart") {
 				l.restart(state.Limits{})
 			}
+
 			part, _ := l.m.View().Partition(id)
 			stable := max(part.Low, slices.Min(append(slices.Concat(slices.Collect(maps.Values(open))...), part.Next)))
 			hidden := func(at topic.Offset) bool { return at < part.Low || at >= stable }
 			want := slices.DeleteFunc(slices.Sorted(slices.Values(committed)), hidden)
 			rest, end, err := l.m.View().Committed(id, slices.Clone(stored), 0, part.Next)
 			var got []topic.Offset
+
 			for b := new(batch.Batch); len(rest) > 0 && err == nil; {
 				if rest, err = batch.Parse(rest, b); err == nil {
 					err = b.Each(func(at topic.Offset, _ *batch.Record, _ []byte) bool {
@@ -158,6 +163,7 @@ func TestCommittedAgainstAModel(t *testing.T) {
 					})
 				}
 			}
+
 			if got, want := fmt.Sprint(got, max(end, part.Low), l.m.View().Stable(id), err),
 				fmt.Sprint(want, stable, stable, nil); got != want {
 				rt.Fatalf("got %s, want %s", got, want)
@@ -220,12 +226,14 @@ func TestOldestIdleIDMakesRoom(t *testing.T) {
 			t.Fatalf("id %d of %s: %v, and %q is forgotten; want %q", id, who, r.Status, got, want)
 		}
 	}
+
 	open := l.transactional("x", "open")
 	l.is(open.init()|open.produce(part), state.StatusOK)
 	for id := 16; id > 0; id-- {
 		forgets("y", id, "")
 		forgets("x", id, "")
 	}
+
 	forgets("x", 16, "") // it is the newest now
 	l.restart(limits)
 	forgets("x", 17, "x15")
@@ -260,6 +268,7 @@ func TestEpochsRunOut(t *testing.T) {
 	for p.init(); p.Epoch < 1<<15-2; {
 		l.is(p.end(false), state.StatusOK)
 	}
+
 	l.is(p.produce(id), state.StatusOK)
 	lost := *p
 	l.is(p.end(true)|lost.end(true), state.StatusOK)
@@ -302,6 +311,7 @@ func TestOffsetIsUnstableUntilEachTransactionHasEnded(t *testing.T) {
 	for i, p := range producers {
 		l.is(p.init()|p.stage(a, 9)|p.stage(a, topic.Offset(i)), state.StatusOK)
 	}
+
 	for n, i := range []int{1, 2, 0} {
 		l.restart(state.Limits{})
 		l.is(producers[i].end(i == 1), state.StatusOK)
@@ -322,6 +332,7 @@ func TestFinishedIDsAreSmallAndMany(t *testing.T) {
 		return l.transactional(flink, topic.Name(fmt.Sprint("orders-to-warehouse-sink-0-", n)))
 	}
 	var savepoints []transactional
+
 	for n, keepsEpoch := range []bool{true, false} {
 		p := checkpoint(n)
 		p.keepsEpoch = keepsEpoch
@@ -329,25 +340,30 @@ func TestFinishedIDsAreSmallAndMany(t *testing.T) {
 		savepoints = append(savepoints, *p)
 		l.is(p.end(true), state.StatusOK)
 	}
+
 	heap := func() int {
 		var s runtime.MemStats
 		runtime.GC()
 		runtime.ReadMemStats(&s)
 		return int(s.HeapAlloc)
 	}
+
 	before := heap()
 	for n := len(savepoints); n < ids; n++ {
 		l.is(checkpoint(n).init(), state.StatusOK)
 	}
+
 	each := (heap() - before) / ids
 	t.Logf("an id takes %d bytes of heap", each)
 	if each > bytesMax {
 		t.Errorf("an id takes %d bytes of heap, want at most %d", each, bytesMax)
 	}
+
 	l.restart(state.Limits{})
 	for _, p := range savepoints {
 		l.is(p.end(true), state.StatusOK)
 	}
+
 	l.is(checkpoint(ids).init(), state.StatusOK)
 	l.is(savepoints[0].end(true), state.StatusNoProducer) // not "fenced", which Flink ignores
 	l.is(savepoints[1].end(true), state.StatusOK)

@@ -90,26 +90,33 @@ func (u *usage) count(v *View) {
 		u.partitions.add(t.CreatedBy, len(t.Partitions))
 		return true
 	})
+
 	for g := range v.Groups("") {
 		u.addGroup(g)
 	}
+
 	for g := range v.KafkaGroups("") {
 		u.kafkaGroup(g, 1)
 	}
+
 	for a := range v.attachments.byQueue.all() {
 		creator, _ := v.GroupCreator(a.Group)
 		u.groupBytes.add(creator, a.bytes())
 	}
+
 	for history := range v.attachments.histories.all() {
 		creator, _ := v.GroupCreator(history.group)
 		u.groupBytes.add(creator, history.bytes())
 	}
+
 	for key, c := range v.cursors.entries("") {
 		u.replace(readCursorKey(key), nil, c)
 	}
+
 	for s := range v.Schedule(0) {
 		u.schedule(s, 1)
 	}
+
 	for _, id := range slices.SortedFunc(v.transactions.all(), (*transactionalID).compareAge) {
 		if id.phase == TransactionOpen {
 			u.transaction(v.expand(id), 1)
@@ -176,9 +183,11 @@ func (m *Machine) recordRoom(g *Group, records, positions int) (Result, bool) {
 			return r, ok
 		}
 	}
+
 	if u.growth == 0 {
 		m.usage.grown = append(m.usage.grown, u)
 	}
+
 	u.growth += records + positions
 	return Result{}, true
 }

@@ -21,12 +21,14 @@ func (u Use) Ratio() float64 {
 func (m *Machine) Uses(topics, partitions int) []Use {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	m.fitLimits()
 	l, h := &m.limits, &m.usage
 	of := func(name string, s *shares, all, each int) Use {
 		_, most := s.most()
 		return Use{name, all, min(each, all), s.all, most}
 	}
+
 	halved := func(name string, s *shares, all int) Use { return of(name, s, all, half(all)) }
 	return []Use{
 		halved(LimitTopics, h.topics, min(l.Topics, topics)),

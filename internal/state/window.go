@@ -55,9 +55,11 @@ func (w *window) check(b *PublishBatch) (refusal *BatchResult) {
 	case b.Sequence == w.next:
 		return nil
 	}
+
 	if s, ok := w.find(b.Sequence, b.Info.Count); ok {
 		return &BatchResult{Status: StatusDuplicate, Offset: s.offset, TimeMs: s.timeMs}
 	}
+
 	return &BatchResult{Status: StatusSequence, Text: fmt.Sprintf(
 		"sequence %d with %d records is neither the next (%d) nor a repeat of one of the last %d batches",
 		b.Sequence, b.Info.Count, w.next, WindowBatches)}

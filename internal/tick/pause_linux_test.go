@@ -24,8 +24,10 @@ func TestPauseDoesNotCount(t *testing.T) {
 		if err := child.Start(); err != nil {
 			t.Fatal(err)
 		}
+
 		for unix.Waitid(unix.P_PID, child.Process.Pid, new(unix.Siginfo), unix.WSTOPPED, nil) == unix.EINTR {
 		}
+
 		<-time.After(pause)
 		child.Process.Signal(syscall.SIGCONT)
 		if err := child.Wait(); err != nil {
@@ -33,9 +35,11 @@ func TestPauseDoesNotCount(t *testing.T) {
 		}
 		return
 	}
+
 	began, resumed := time.Now(), make(chan struct{})
 	ctx, cancel := tick.WithTimeout(t.Context(), limit, nil)
 	defer cancel()
+
 	var waits sync.WaitGroup
 	for name, wait := range map[string]func(){
 		"Await":       func() { tick.Await(make(chan int), limit) },
@@ -49,6 +53,7 @@ func TestPauseDoesNotCount(t *testing.T) {
 			}
 		})
 	}
+
 	<-time.After(limit / 20) // the timers run; the test also passes if they do not yet
 	syscall.Kill(os.Getpid(), syscall.SIGSTOP)
 	<-time.After(limit / 20) // another thread may get the signal

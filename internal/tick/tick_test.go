@@ -13,6 +13,7 @@ func TestEvery(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
+
 		began, ticks := time.Now(), 0
 		for now := range tick.Every(ctx, time.Second) {
 			ticks++
@@ -23,9 +24,11 @@ func TestEvery(t *testing.T) {
 				cancel()
 			}
 		}
+
 		if ticks != 3 {
 			t.Errorf("%d ticks, want 3: the loop ends with its context", ticks)
 		}
+
 		for range tick.Every(t.Context(), time.Hour) {
 			break
 		}
@@ -38,6 +41,7 @@ func TestEveryEnded(t *testing.T) {
 		for range 100 { // a select with two ready cases chooses at random
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
+
 			ticks := 0
 			for range tick.Every(ctx, time.Second) {
 				ticks++

@@ -113,6 +113,7 @@ func (c *cache) read(by string, p *state.Partition, from topic.Offset, most int,
 	if err != nil {
 		return dst, from, err
 	}
+
 	start, next := len(dst), from
 	lost := p.Tier.NextLost(from).From
 	for _, b := range blocks {
@@ -123,6 +124,7 @@ func (c *cache) read(by string, p *state.Partition, from topic.Offset, most int,
 			} else if base >= lost || len(dst) > start && len(dst)-start+size > most {
 				return dst, next, nil
 			}
+
 			if end := base + topic.Offset(count); end > from {
 				dst = append(dst, rest[:size]...)
 				next = min(end, lost)
@@ -130,8 +132,10 @@ func (c *cache) read(by string, p *state.Partition, from topic.Offset, most int,
 			rest = rest[size:]
 		}
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.releaseLocked(k, &c.finished)
 	c.readAheadLocked(by, p, k, 1)
 	return dst, next, nil
@@ -141,6 +145,7 @@ func (c *cache) read(by string, p *state.Partition, from topic.Offset, most int,
 func (c *cache) take(by string, p *state.Partition, from topic.Offset) ([]block, *chunk, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	k := c.findLocked(p.ID, from)
 	switch {
 	case c.ctx.Err() != nil:
@@ -156,6 +161,7 @@ func (c *cache) take(by string, p *state.Partition, from topic.Offset) ([]block,
 	case k.pending != nil:
 		return nil, nil, k.pending
 	}
+
 	c.releaseLocked(k, &c.begun)
 	if k.want > chunkBytesMin {
 		c.readAheadLocked(by, p, k, aheadMax)
@@ -201,6 +207,7 @@ func (c *cache) readAheadLocked(by string, p *state.Partition, k *chunk, n int) 
 			next.ahead = max(next.ahead, n-1)
 			return
 		}
+
 		k = next
 	}
 }
@@ -215,11 +222,13 @@ func (c *cache) startLocked(a *account, p *state.Partition, from topic.Offset, w
 			return nil
 		}
 	}
+
 	k := &chunk{id: p.ID, first: from, want: want, base: from, next: from + 1, ahead: ahead - 1}
 	if c.ctx.Err() != nil || c.downloads >= slots || a.downloads >= max(c.shareLocked(slots), 1) ||
 		!c.reserveLocked(k, a, want) {
 		return nil
 	}
+
 	k.pending, c.chunks[p.ID] = newPending(nil), append(c.chunks[p.ID], k)
 	a.downloads++
 	c.downloads++
@@ -267,6 +276,7 @@ func (c *cache) releaseLocked(k *chunk, to *list.List) {
 	default:
 		c.unlinkLocked(k)
 	}
+
 	k.in, k.element = to, to.PushBack(k)
 	if to == &c.finished {
 		c.finishedBytes += k.bytes
@@ -325,8 +335,10 @@ func (c *cache) crowdedLocked(a *account) *Pending {
 			a.waiting = 0
 			c.forgetLocked(a)
 		})
+
 		a.crowded = p
 	}
+
 	a.waiting++
 	return a.crowded
 }
@@ -398,6 +410,7 @@ func (c *cache) end(a *account, k *chunk, blocks []block, err error) {
 	defer c.mu.Unlock()
 	defer k.pending.finish()
 	defer c.forgetLocked(a)
+
 	a.downloads--
 	c.downloads--
 	if len(blocks) > 0 {
@@ -409,6 +422,7 @@ func (c *cache) end(a *account, k *chunk, blocks []block, err error) {
 		})
 		return
 	}
+
 	c.chargeLocked(k, 0)
 	failed := newPending(err)
 	k.owner = nil
@@ -419,9 +433,11 @@ func (c *cache) end(a *account, k *chunk, blocks []block, err error) {
 		k.base = k.first
 		k.next = k.first + 1
 	}
+
 	if damage, ok := errors.AsType[*Damage](err); ok {
 		k.next = damage.End // Readers of its other records need not ask again.
 	}
+
 	time.AfterFunc(retryAfter, func() {
 		defer failed.finish()
 		c.mu.Lock()

@@ -16,6 +16,7 @@ func FuzzTable(f *testing.F) {
 	if again, err := tier.RecodeTable(seed); err != nil || len(again) != len(seed) {
 		f.Fatalf("the seed became %x: %v", again, err)
 	}
+
 	f.Add(seed)
 	f.Add(seed[:len(seed)-1])
 	f.Add(append([]byte{200}, seed[1:]...))
@@ -37,6 +38,7 @@ func TestOnlyOneNameMeansAnObject(t *testing.T) {
 	if id, got, ok := tier.ParseName(name); !ok || id != 7 || got != object {
 		t.Errorf("got %d, %+v, %v", id, got, ok)
 	}
+
 	for _, other := range []string{name[5:], name + "0", name + ".bak", "tier/C/7/ab-80000000.w000000cd",
 		"tier/C/0000000000000007/00000000000000AB-80000000.w000000cd", tier.MarkerName("C"),
 		name[:len(name)-2] + "00", ""} {

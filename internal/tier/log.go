@@ -83,9 +83,11 @@ func (l *Log) Read(view *state.View, by string, id topic.PartitionID, from topic
 	} else {
 		out, next, scanned, err = l.ReadLocal(view, id, from, most, dst)
 	}
+
 	if !errors.Is(err, storage.ErrTrimmed) {
 		return out, next, scanned, err
 	}
+
 	switch p, exists := l.view().Partition(id); {
 	case !exists:
 		return dst, from, 0, storage.ErrClosed
@@ -136,10 +138,12 @@ func (l *Log) ReadLocal(view *state.View, id topic.PartitionID, from topic.Offse
 	if from >= view.Stable(id) && from < view.NextOffset(id) {
 		return dst, from, 0, nil
 	}
+
 	p, _ := view.Partition(id)
 	if from < p.Local() { // the view may have forgotten which of these records are aborted
 		return dst, from, 0, storage.ErrTrimmed
 	}
+
 	if from < p.ForgottenBelow && !l.HasMerged(p.ForgottenMerges) {
 		if p.ForgottenMerges == state.MergesUndone {
 			return dst, from, 0, fmt.Errorf("%w: a repair has brought back aborted records below offset %d, which cannot be "+
@@ -148,9 +152,11 @@ func (l *Log) ReadLocal(view *state.View, id topic.PartitionID, from topic.Offse
 		l.Scheduler().Hurry()
 		return dst, from, 0, pendingFor(catchUp, nil)
 	}
+
 	if out, next, _, err = l.Log.Read(id, from, most, dst); err != nil {
 		return dst, from, 0, err
 	}
+
 	scanned = len(out) - len(dst)
 	if out, next, err = view.Committed(id, out, len(dst), next); err != nil {
 		return dst, from, 0, fmt.Errorf("%w: %w", storage.ErrCorrupt, err)
@@ -188,6 +194,7 @@ func (l *Log) OffsetAt(ctx context.Context, by string, id topic.PartitionID, tim
 			at, _, err = l.TimeInTier(ctx, by, &p, timeMs)
 			return err
 		}
+
 		at, err = l.Log.OffsetAt(id, timeMs)
 		if exists && l.LowOffset(id) > p.Local() && (err != nil || at <= l.LowOffset(id)) { // it may have just moved
 			return pendingFor(catchUp, nil)
@@ -246,10 +253,12 @@ func (l *Log) TimeSpans(id topic.PartitionID) []storage.TimeSpan {
 	if len(spans) > 0 {
 		local = spans[0].Base
 	}
+
 	p, _ := l.view().Partition(id)
 	if local <= p.Low {
 		return spans
 	}
+
 	old := storage.TimeSpan{Base: p.Low, Next: local, MaxMs: math.MaxInt64}
 	if p.Local() >= local {
 		old.MaxMs = p.Tier.MaxMs
@@ -287,6 +296,7 @@ func (l *Log) markerLoop(ctx context.Context) {
 		if id == "" || id == found && now.Sub(at) < markerEvery {
 			continue
 		}
+
 		limited, cancel := context.WithTimeout(ctx, downloadTimeout)
 		err := l.Store.CheckMarker(limited, id)
 		cancel()
@@ -294,6 +304,7 @@ func (l *Log) markerLoop(ctx context.Context) {
 		if err != nil {
 			found = ""
 		}
+
 		l.mu.Lock()
 		l.marker, l.markerErr = found, err
 		l.mu.Unlock()

@@ -89,12 +89,14 @@ func (s *Store) parts(ctx context.Context, id topic.PartitionID, key *state.Tier
 			yield(nil, err)
 			return
 		}
+
 		body, err := s.get(ctx, name, first.Pos, last.Pos+last.Size-first.Pos)
 		if err != nil {
 			yield(nil, err)
 			return
 		}
 		defer body.Close()
+
 		var spare []byte
 		for _, e := range run {
 			var b []byte
@@ -105,12 +107,14 @@ func (s *Store) parts(ctx context.Context, id topic.PartitionID, key *state.Tier
 				spare = slices.Grow(spare[:0], size)
 				b = spare[:size]
 			}
+
 			err := s.readPart(body, b, &e.part)
 			if err == nil {
 				if b, err = aead.Open(b[:0], nil, b, nil); err != nil {
 					err = fmt.Errorf("%w: %w", storage.ErrCorrupt, err)
 				}
 			}
+
 			if err != nil {
 				yield(nil, fmt.Errorf("read %s at %d: %w", name, e.part.Pos, err))
 				return
@@ -144,6 +148,7 @@ func (s *Store) readPart(body io.Reader, b []byte, part *state.TierPart) error {
 			return err
 		}
 	}
+
 	if sha256.Sum256(b) != part.Sum {
 		return fmt.Errorf("%w: its SHA-256 differs", storage.ErrCorrupt)
 	}

@@ -210,10 +210,12 @@ func (k *blocker) next() (e entry, block []byte, err error) {
 		if k.read, err = k.src(e.next, blockBytes-len(block), k.read[:0]); err != nil {
 			return e, nil, err
 		}
+
 		start, before := len(block), e.next
 		if block, err = k.appendRead(block, e.next); err != nil {
 			return e, nil, fmt.Errorf("%w: %w", storage.ErrCorrupt, err)
 		}
+
 		rest := block[start:]
 		for len(rest) > 0 && e.next < k.end {
 			if rest, err = batch.Parse(rest, &b); err != nil || b.BaseOffset != e.next {
@@ -222,11 +224,13 @@ func (k *blocker) next() (e entry, block []byte, err error) {
 			e.next, e.lastMs, e.maxMs = b.End(), max(e.lastMs, b.TimeMs), max(e.maxMs, b.MaxTimestamp())
 			k.firstMs = cmp.Or(k.firstMs, b.TimeMs)
 		}
+
 		block = block[:len(block)-len(rest)]
 		if e.next == before {
 			return e, nil, fmt.Errorf("record %d is not readable yet", e.next)
 		}
 	}
+
 	e.bytes = uint64(len(block))
 	k.from = e.next
 	k.block = block
@@ -292,12 +296,14 @@ func (w *Writer) put(ctx context.Context, point string, id topic.PartitionID, ke
 	if o.aead, err = cipherFor(key, name); err != nil {
 		return err
 	}
+
 	filled := make(chan error, 1)
 	go func() { // it ends when in is closed
 		err := cmp.Or(fill(o), o.err)
 		out.CloseWithError(err)
 		filled <- err
 	}()
+
 	err = failpoint.Step(point, func() error { return w.Store.Bucket.Put(ctx, name, in) })
 	_ = in.Close()                        // a pipe returns no error
 	if errors.Is(err, bucket.ErrExists) { // the name is random, so the first answer was lost
@@ -306,12 +312,14 @@ func (w *Writer) put(ctx context.Context, point string, id topic.PartitionID, ke
 	if err := cmp.Or(err, <-filled); err != nil {
 		return err
 	}
+
 	w.Store.uploaded.Add(uint64(o.size))
 	body, err := w.Store.Bucket.Get(ctx, name, 0, o.size+1)
 	if err != nil {
 		return err
 	}
 	defer body.Close()
+
 	size, err := io.CopyBuffer(back, body, slices.Grow(o.buf[:0], blockBytes)[:blockBytes])
 	w.Store.downloaded.Add(uint64(size))
 	if err == nil && (size != o.size || back.Sum32() != sent.Sum32()) {
@@ -348,6 +356,7 @@ func (w *Writer) Mark(ctx context.Context) (state.TierMark, error) {
 			all = append(all, *p)
 		}
 	}
+
 	m := state.TierMark{Index: w.View.Applied(), TimeMs: w.NowMs}
 	rand.Read(m.Key[:])
 	err := w.put(ctx, "tier.mark", 0, &m.Key, func(o *object) error {

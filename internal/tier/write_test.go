@@ -122,6 +122,7 @@ func (m *writerModel) publish(size int) {
 			meta.MinTTLMs = 9
 			want.expiresMs = m.NowMs + 9
 		}
+
 		if kind == 3 || kind == 4 && m.IntN(2) == 0 { // aborted, or compacted away
 			removed.Add(at, at+1)
 		} else {
@@ -129,12 +130,14 @@ func (m *writerModel) publish(size int) {
 		}
 		m.records = append(m.records, want)
 	}
+
 	meta.Removed = removed.Runs()
 	if kind == 3 {
 		meta = batch.VoidMeta(meta.Count)
 	} else if packed, ok := modelCompressor.Append(nil, blob); ok && (kind == 1 || kind == 2) {
 		blob = packed
 	}
+
 	meta.Partition = m.p.ID
 	meta.BaseOffset = m.p.Next
 	meta.TimeMs = m.NowMs
@@ -228,12 +231,15 @@ func (m *writerModel) read(erased bool) (blocks []modelBlock) {
 			} else if b.BaseOffset != block.next {
 				m.t.Fatalf("a batch at %d follows one that ends at %d", b.BaseOffset, block.next)
 			}
+
 			block.next, block.lastMs = b.End(), b.TimeMs
 			m.check(b.Each(func(at topic.Offset, r *batch.Record, _ []byte) bool { got[at] = r.Body; return true }))
 		}
+
 		if block.base > at || block.base < at && (erased || at > m.p.Low) {
 			m.t.Fatalf("the block for offset %d begins at %d", at, block.base)
 		}
+
 		for ; at < block.next; at++ {
 			want := m.records[at]
 			if got[at] == nil && want.expiresMs > 0 && want.expiresMs <= m.NowMs { // Erase may have left it out
@@ -244,6 +250,7 @@ func (m *writerModel) read(erased bool) (blocks []modelBlock) {
 				m.t.Fatalf("record %d is %.30q, want %.30q from %d; tier %+v", at, got[at], want.body, want.timeMs, m.p.Tier)
 			}
 		}
+
 		blocks = append(blocks, block)
 	}
 	return blocks
@@ -263,6 +270,7 @@ func (m *writerModel) search(blocks []modelBlock) {
 			wantAt = max(b.base, m.p.Low)
 		}
 	}
+
 	if from, bytes, err := m.Store.Keep(m.t.Context(), &m.p, keep); err != nil || from != want || bytes != wantBytes {
 		m.t.Fatalf("keeping %d bytes keeps %d from %d, want %d from %d: %v", keep, bytes, from, wantBytes, want, err)
 	}
@@ -302,20 +310,24 @@ func TestTheWriterAgainstAModel(t *testing.T) {
 			default:
 				erased, exact = true, m.erase()
 			}
+
 			if m.p.Tier == nil {
 				continue
 			}
+
 			m.bucket.objects = m.needed()
 			m.forget()
 			blocks, bytes := m.read(erased), uint64(0)
 			for _, b := range blocks {
 				bytes += b.bytes
 			}
+
 			m.search(blocks)
 			if bytes > m.p.Tier.Bytes || (exact || m.p.Low == 0) && bytes != m.p.Tier.Bytes {
 				t.Fatalf("the tier counts %d bytes, and has %d", m.p.Tier.Bytes, bytes)
 			}
 		}
+
 		for name, object := range m.bucket.objects {
 			if bytes.Contains(object, []byte(plainText)) {
 				t.Fatalf("%s has plain text", name)
@@ -345,6 +357,7 @@ func TestRecordsBeforeLocalDamageAreUploadedOnce(t *testing.T) {
 	for range 40 {
 		m.publish(30_000)
 	}
+
 	for _, broken := range [][]byte{nil, m.batches[39], []byte("garbage")} { // nothing, a gap, damage
 		m.batches[38], m.p.Tier = broken, nil
 		source := func(from topic.Offset, _ int, dst []byte) ([]byte, error) { return m.source(from, 0, dst) }
@@ -354,6 +367,7 @@ func TestRecordsBeforeLocalDamageAreUploadedOnce(t *testing.T) {
 		if end := m.p.Tier.End; end > m.ends[37] || end < m.ends[25] {
 			t.Fatalf("the tier ends at %d, and the damage is at %d", end, m.ends[37])
 		}
+
 		m.expire(0, m.p.Tier.End)
 		m.read(true)
 		objects := len(m.bucket.objects)

@@ -27,6 +27,7 @@ func ServeBaseline(ctx context.Context, l net.Listener, certFile, keyFile, caFil
 	if err != nil {
 		return err
 	}
+
 	conf.NextProtos = []string{alpn}
 	var sessions sync.Map
 	conf.WrapSession = func(_ tls.ConnectionState, s *tls.SessionState) ([]byte, error) {
@@ -34,15 +35,19 @@ func ServeBaseline(ctx context.Context, l net.Listener, certFile, keyFile, caFil
 		sessions.Store(ticket, s)
 		return []byte(ticket), nil
 	}
+
 	conf.UnwrapSession = func(ticket []byte, _ tls.ConnectionState) (*tls.SessionState, error) {
 		stored, _ := sessions.LoadAndDelete(string(ticket))
 		s, _ := stored.(*tls.SessionState)
 		return s, nil
 	}
+
 	stop := context.AfterFunc(ctx, func() { l.Close() })
 	defer stop()
+
 	var all sync.WaitGroup
 	defer all.Wait()
+
 	err = accept.Loop(ctx, l, slog.Default(), func(raw net.Conn) { all.Go(func() { echo(raw, conf) }) })
 	if ctx.Err() != nil {
 		return nil
@@ -66,6 +71,7 @@ func (d *Dialer) DialBaseline(ctx context.Context, addr string) (*Connection, er
 	if err != nil {
 		return nil, fmt.Errorf("connect to the baseline server: %w", err)
 	}
+
 	b := []byte{'x'}
 	if _, err = conn.Write(b); err == nil {
 		_, err = io.ReadFull(conn, b)
@@ -74,6 +80,7 @@ func (d *Dialer) DialBaseline(ctx context.Context, addr string) (*Connection, er
 		conn.Close()
 		return nil, fmt.Errorf("ask the baseline server: %w", err)
 	}
+
 	return &Connection{conn: conn, Resumed: conn.ConnectionState().DidResume, Sent: raw.sent, Received: raw.received},
 		nil
 }

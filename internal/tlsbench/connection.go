@@ -36,10 +36,12 @@ func NewDialer(o client.Options, kex Kex, resume bool) (*Dialer, error) {
 	if kex == X25519 && fips140.Enabled() {
 		return nil, errors.New("FIPS 140 mode (GODEBUG=fips140) does not allow the key exchange x25519; use pq or p256")
 	}
+
 	source, err := identity.OpenClient(o.Identity())
 	if err != nil {
 		return nil, err
 	}
+
 	d := &Dialer{source: source, name: o.ServerName, curve: curves[kex], dial: o.Dialer}
 	if d.dial == nil {
 		d.dial = new(net.Dialer).DialContext
@@ -95,12 +97,14 @@ func (d *Dialer) connect(ctx context.Context, addr string) (*tls.Conn, *counting
 	if err != nil {
 		return nil, nil, err
 	}
+
 	c := &countingConn{Conn: raw}
 	_ = c.SetDeadline(time.Now().Add(connectionTimeout)) // fails only on a closed connection
 	name := d.name
 	if name == "" {
 		name, _, _ = net.SplitHostPort(addr) // the address was valid for Dial
 	}
+
 	conf := d.source.Config(name)
 	conf.CurvePreferences = []tls.CurveID{d.curve}
 	conf.ClientSessionCache = d.sessions
@@ -118,6 +122,7 @@ func (d *Dialer) Dial(ctx context.Context, addr string, behind ...protocol.Messa
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", addr, err)
 	}
+
 	l := &Connection{conn: conn, frames: protocol.NewFrameReader(conn, frameBytesMax),
 		Resumed: conn.ConnectionState().DidResume}
 	hello := &protocol.Hello{Versions: []uint64{protocol.Version}, Client: "waxwing bench handshake"}
@@ -130,12 +135,14 @@ func (d *Dialer) Dial(ctx context.Context, addr string, behind ...protocol.Messa
 			l.Received = raw.received
 			return l, nil
 		}
+
 		if refused, ok := m.(*protocol.Refused); ok {
 			conn.Close()
 			return nil, &client.RefusedError{Server: addr, Code: refused.Code, Text: refused.Text, Identity: refused.Identity}
 		}
 		err = unexpected(m)
 	}
+
 	conn.Close()
 	return nil, fmt.Errorf("connect to %s: %w", addr, err)
 }

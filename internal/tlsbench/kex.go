@@ -37,24 +37,29 @@ func (k Kex) Exchange() error {
 	if k == P256 {
 		curve = ecdh.P256()
 	}
+
 	ours, ourErr := curve.GenerateKey(nil)
 	theirs, theirErr := curve.GenerateKey(nil)
 	if err := errors.Join(ourErr, theirErr); err != nil {
 		return err
 	}
+
 	_, ourErr = ours.ECDH(theirs.PublicKey())
 	_, theirErr = theirs.ECDH(ours.PublicKey())
 	if err := errors.Join(ourErr, theirErr); err != nil || k != PQ {
 		return err
 	}
+
 	private, err := mlkem.GenerateKey768()
 	if err != nil {
 		return err
 	}
+
 	public, err := mlkem.NewEncapsulationKey768(private.EncapsulationKey().Bytes())
 	if err != nil {
 		return err
 	}
+
 	_, ciphertext := public.Encapsulate()
 	_, err = private.Decapsulate(ciphertext)
 	return err

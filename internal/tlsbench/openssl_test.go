@@ -16,6 +16,7 @@ func TestOpensslResumes(t *testing.T) {
 	if _, err := exec.LookPath("openssl"); err != nil {
 		t.Skip("interoperation: the openssl program is not installed here")
 	}
+
 	n := brokertest.Start(t, brokertest.Options{})
 	f := n.PKI.ClientFiles("orders")
 	session := filepath.Join(t.TempDir(), "session.pem")
@@ -40,15 +41,18 @@ func visit(t *testing.T, addr string, f identitytest.Files, more ...string) (how
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var errors strings.Builder
 	cmd.Stderr = &errors
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	var all strings.Builder
 	for lines := bufio.NewScanner(out); lines.Scan(); {
 		line := lines.Text()
@@ -58,10 +62,12 @@ func visit(t *testing.T, addr string, f identitytest.Files, more ...string) (how
 				how = word
 			}
 		}
+
 		if strings.HasPrefix(line, "Post-Handshake New Session Ticket arrived") {
 			stay.Close()
 		}
 	}
+
 	if err := cmd.Wait(); err != nil && how == "" {
 		t.Fatalf("openssl: %v: %s%s", err, all.String(), errors.String())
 	}

@@ -35,6 +35,7 @@ func New(r prometheus.Registerer) identity.Metrics {
 		listsEnd: auto.NewGauge(prometheus.GaugeOpts{Name: "waxwing_tls_crl_expiry_seconds",
 			Help: "The earliest next update of the revocation lists in use, as Unix time; +Inf if there is none."}),
 	}
+
 	m.reloads.WithLabelValues("ok")
 	m.reloads.WithLabelValues("failed")
 	for port := range identity.KafkaPort + 1 {
@@ -42,6 +43,7 @@ func New(r prometheus.Registerer) identity.Metrics {
 			m.refusals.WithLabelValues(port.String(), string(reason))
 		}
 	}
+
 	m.lists.Store(new([]time.Time))
 	auto.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_tls_expired_crls",
 		Help: "Revocation lists in use that are past their next update."}, m.expiredLists)

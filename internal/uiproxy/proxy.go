@@ -71,15 +71,18 @@ func (p *Proxy) Run(ctx context.Context) error {
 	stopReloading := tick.Start(ctx, func(ctx context.Context) { _ = p.upstream.options.Identity.Run(ctx, nil) })
 	defer stopReloading()
 	defer p.upstream.transport.CloseIdleConnections()
+
 	forward := &httputil.ReverseProxy{Transport: p.upstream.transport, Rewrite: p.upstream.rewrite,
 		ErrorLog: slog.NewLogLogger(slog.DiscardHandler, slog.LevelDebug),
 		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
 			http.Error(w, fmt.Sprintf("no answer from the broker; the outcome of a change is unknown: %v", err),
 				http.StatusBadGateway)
 		}}
+
 	server := &http.Server{Handler: p.guard(http.StripPrefix("/"+p.secret, forward)),
 		ReadHeaderTimeout: time.Minute, IdleTimeout: time.Minute, MaxHeaderBytes: 64 << 10}
 	defer context.AfterFunc(ctx, func() { server.Close() })()
+
 	if err := server.Serve(p.listener); !errors.Is(err, http.ErrServerClosed) {
 		return fmt.Errorf("serve proxy: %w", err)
 	}

@@ -49,6 +49,7 @@ func (u *upstream) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 		}
 		errs = append(errs, err)
 	}
+
 	return nil, fmt.Errorf("%w: %w", ErrUnreachable, errors.Join(errs...))
 }
 
@@ -64,10 +65,12 @@ func (u *upstream) rewrite(r *httputil.ProxyRequest) {
 func (u *upstream) check(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
+
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+u.options.Brokers[0]+"/", nil)
 	if err != nil {
 		return err
 	}
+
 	answer, err := u.transport.RoundTrip(r)
 	if errors.Is(err, ErrUnreachable) || err != nil && ctx.Err() != nil {
 		return err
@@ -75,9 +78,11 @@ func (u *upstream) check(ctx context.Context) error {
 		return fmt.Errorf("%w: %w", ErrRefused, err)
 	}
 	defer answer.Body.Close()
+
 	if answer.StatusCode != http.StatusForbidden {
 		return nil
 	}
+
 	var problem struct{ Detail string }
 	if err := json.NewDecoder(io.LimitReader(answer.Body, 64<<10)).Decode(&problem); err != nil {
 		return ErrRefused

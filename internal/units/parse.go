@@ -20,6 +20,7 @@ func ParseDuration(s string) (time.Duration, error) {
 		days, err = strconv.ParseUint(before, 10, 16)
 		rest = cmp.Or(after, "0")
 	}
+
 	d, restErr := time.ParseDuration(rest)
 	if err != nil || restErr != nil || d < 0 || d > math.MaxInt64-time.Duration(days)*day {
 		return 0, fmt.Errorf("%.64q is not a duration; write 90m, 168h or 7d", s)
@@ -39,6 +40,7 @@ func (d Duration) String() string {
 			return text
 		}
 	}
+
 	text += rest.String()
 	if rest != 0 && rest%time.Minute == 0 {
 		text = strings.TrimSuffix(text, "0s")

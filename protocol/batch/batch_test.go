@@ -28,6 +28,7 @@ func TestRoundTrip(t *testing.T) {
 		{Key: []byte("k"), Headers: batch.Headers{{"a", []byte("1")}, {"ü", []byte("")}},
 			Body: bytes.Repeat([]byte("x"), 70000), TTL: 3 * time.Second},
 	}
+
 	blob := blobOf(rs...)
 	info, err := batch.Scan(blob, batch.DefaultLimits())
 	if err != nil {
@@ -36,11 +37,13 @@ func TestRoundTrip(t *testing.T) {
 	if want := (batch.Info{Count: 3, Flags: batch.HasKeys | batch.HasTTL, MinTTLMs: 3000, Keys: 2}); info != want {
 		t.Errorf("info %+v, want %+v", info, want)
 	}
+
 	meta := batch.Meta{Flags: info.Flags, Partition: 7, BaseOffset: 1000, Count: 3, TimeMs: 1e12, MinTTLMs: 3000,
 		Publisher: "spiffe://td/client/a", SPKI: [32]byte{1}, PolicyVersion: 4, Producer: [16]byte{9}, Epoch: 2,
 		BaseSequence: 55,
 		Origin: &batch.Origin{Topic: "t", Partition: 1, Offset: 5, TimeMs: 6, Publisher: "p", Reason: "r",
 			Count: 3}}
+
 	stored := batch.Append([]byte("before"), &meta, blob)[6:]
 	var got batch.Batch
 	rest, err := batch.Parse(append(stored, "behind"...), &got)
@@ -50,6 +53,7 @@ func TestRoundTrip(t *testing.T) {
 	if d := cmp.Diff(meta, got.Meta); d != "" {
 		t.Error(d)
 	}
+
 	cur := batch.Records(got.Records)
 	for i := range rs {
 		var r batch.Record
@@ -63,6 +67,7 @@ func TestRoundTrip(t *testing.T) {
 			t.Errorf("record %d: %s", i, d)
 		}
 	}
+
 	var r batch.Record
 	if cur.Next(&r) || cur.Err() != nil {
 		t.Error("the walk does not end")
@@ -83,6 +88,7 @@ func TestEveryBitCounts(t *testing.T) {
 		}
 		stored[i/8] ^= 1 << (i % 8)
 	}
+
 	for n := range stored {
 		if _, err := batch.Parse(stored[:n], &out); !errors.Is(err, batch.ErrShort) {
 			t.Fatalf("cut at %d: %v", n, err)
@@ -109,6 +115,7 @@ func TestUnknownHeader(t *testing.T) {
 			t.Errorf("%s: %v, want %v", name, err, c.want)
 		}
 	}
+
 	stored := batch.Append(nil, &batch.Meta{Count: 1}, records)
 	for name, header := range map[string]byte{"a field less": 0x9c, "a field more": 0x9e, "not an array": 0x8d} {
 		bad := bytes.Clone(stored)
@@ -118,6 +125,7 @@ func TestUnknownHeader(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
+
 	stored[0] = 2
 	for want, b := range map[error][]byte{batch.ErrVersion: batch.SealVersion(bytes.Clone(stored), 2),
 		batch.ErrCorrupt: stored, batch.ErrShort: stored[:9]} {

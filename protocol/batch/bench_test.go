@@ -55,6 +55,7 @@ func BenchmarkScanWorst(b *testing.B) {
 	for i := range 128 {
 		r.Headers = append(r.Headers, batch.Header{Name: string([]byte{'a' + byte(i%26), 'a' + byte(i/26)})})
 	}
+
 	one := blobOf(r)
 	blob := bytes.Repeat(one, 1<<20/len(one))
 	b.SetBytes(int64(len(blob)))
@@ -77,6 +78,7 @@ func TestAllocations(t *testing.T) {
 	var out batch.Batch
 	var r batch.Record
 	lim := batch.DefaultLimits()
+
 	for name, f := range map[string]func(){
 		"scan":   func() { _, _ = batch.Scan(blob, lim) },
 		"append": func() { batch.Append(buf, &meta, blob) },

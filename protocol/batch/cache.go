@@ -28,10 +28,12 @@ func (c *UnpackCache) Unpack(b *Batch) error {
 	if !IsCompressed(b.Records) {
 		return nil
 	}
+
 	header := b.Raw[:len(b.Raw)-len(b.Records)]
 	c.mu.Lock()
 	records, ok := c.records[string(header)]
 	c.mu.Unlock()
+
 	if ok {
 		b.Records = records
 		return nil
@@ -39,6 +41,7 @@ func (c *UnpackCache) Unpack(b *Batch) error {
 	if err := b.Unpack(); err != nil {
 		return err
 	}
+
 	c.add(string(header), b.Records)
 	return nil
 }
@@ -46,12 +49,14 @@ func (c *UnpackCache) Unpack(b *Batch) error {
 func (c *UnpackCache) add(header string, records []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if _, ok := c.records[header]; ok {
 		return
 	}
 	if c.records == nil {
 		c.records = map[string][]byte{}
 	}
+
 	c.records[header], c.order, c.bytes = records, append(c.order, header), c.bytes+len(header)+cap(records)
 	most := min(cmp.Or(c.BytesMax, cacheBytes), cacheBytes)
 	for len(c.order) > cacheBatches || len(c.order) > 1 && c.bytes > most {

@@ -21,6 +21,7 @@ func (c *Compressor) Append(dst, blob []byte) ([]byte, bool) {
 		c.encoder, _ = zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1),
 			zstd.WithWindowSize(encoderWindow), zstd.WithLowerEncoderMem(true), zstd.WithEncoderCRC(false))
 	}
+
 	start := len(dst)
 	dst = binary.BigEndian.AppendUint32(append(dst, compressedTag, codecZstd), uint32(len(blob)))
 	dst = c.encoder.EncodeAll(blob, dst)

@@ -39,6 +39,7 @@ func TestCompress(t *testing.T) {
 			t.Errorf("%s does not come back: %v", name, err)
 		}
 	}
+
 	noise := make([]byte, 8<<10)
 	rand.Read(noise)
 	if out, ok := new(batch.Compressor).Append([]byte("x"), blobOf(batch.Record{Body: noise})); ok || len(out) != 1 {
@@ -62,6 +63,7 @@ func TestCompressedVectors(t *testing.T) {
 		all = append(all, map[string]string{"name": c[0], "blob": hex.EncodeToString(blob),
 			"records": hex.EncodeToString(want)})
 	}
+
 	golden(t, "testdata/compressed.json", all)
 }
 
@@ -72,6 +74,7 @@ func TestCompressionBombs(t *testing.T) {
 	}
 	plain := blobOf(batch.Record{Body: make([]byte, 200)})
 	frame := compress(t, plain)[6:]
+
 	// 128 KiB each
 	begin := raw(t, "28b52ffd 00 58")
 	block := raw(t, "020010 00")
@@ -134,13 +137,16 @@ func TestUnpackCache(t *testing.T) {
 		}
 		return &b.Records[0]
 	}
+
 	first := unpack(100)
 	if unpack(101) == first || unpack(100) != first {
 		t.Error("the cache must return the same batch, and no other")
 	}
+
 	for id := range topic.PartitionID(16) {
 		unpack(id)
 	}
+
 	if unpack(100) == first {
 		t.Error("the cache holds more than 16 MiB")
 	}

@@ -46,11 +46,13 @@ func (c *Cursor) decode(r *Record) {
 	if more < 0 {
 		c.c.Fail(codec.ErrCount)
 	}
+
 	r.Key = binOrNil(&c.c)
 	r.Headers = r.Headers[:0]
 	if !c.c.Nil() {
 		c.headers(r)
 	}
+
 	r.Body = binOrNil(&c.c)
 	r.TTL, r.EventTime = 0, time.Time{}
 	if !c.c.Nil() {
@@ -59,6 +61,7 @@ func (c *Cursor) decode(r *Record) {
 	if more > 0 && !c.c.Nil() {
 		r.EventTime = EventTime(c.c.Int())
 	}
+
 	for ; more > 1; more-- { // fields of later versions
 		c.c.Skip()
 	}

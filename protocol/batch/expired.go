@@ -41,6 +41,7 @@ func RemoveExpired(b []byte, nowMs int64, unwanted func(topic []byte) bool) (lef
 		if err != nil {
 			return nil, 0, err
 		}
+
 		if !drop {
 			if at := len(b) - len(rest); at > kept {
 				copy(b[kept:], rest[:size])
@@ -50,6 +51,7 @@ func RemoveExpired(b []byte, nowMs int64, unwanted func(topic []byte) bool) (lef
 		}
 		rest = rest[size:]
 	}
+
 	return b[:kept], records, nil
 }
 
@@ -59,6 +61,7 @@ func droppable(b []byte, nowMs int64, unwanted func([]byte) bool) (size int, cou
 	if size, err = sizeOf(b); err != nil {
 		return 0, 0, false, err
 	}
+
 	m := Batch{}
 	c := codec.NewCursor(b[headerAt:size])
 	compacted := parseHeaderStart(&c, &m.Meta)
@@ -69,6 +72,7 @@ func droppable(b []byte, nowMs int64, unwanted func([]byte) bool) (size int, cou
 	if len(origin) > 0 && unwanted != nil && unwanted(origin) {
 		return size, m.Count, true, nil
 	}
+
 	mayExpire := m.MinTTLMs > 0 && nowMs-m.TimeMs >= int64(m.MinTTLMs)
 	if !mayExpire && !compacted {
 		return size, m.Count, false, nil

@@ -32,6 +32,7 @@ func TestDrop(t *testing.T) {
 	long := living(7, 100)
 	join := func(bs ...[]byte) []byte { return bytes.Join(bs, nil) }
 	all := join(brief, forever, brief, mixed, long, brief)
+
 	for _, c := range []struct {
 		now     int64
 		want    []byte
@@ -49,6 +50,7 @@ func TestDrop(t *testing.T) {
 				c.records)
 		}
 	}
+
 	if got, records, err := batch.RemoveExpired(bytes.Clone(brief), 1010, nil); err != nil || len(got) != 0 ||
 		records != 0 {
 		t.Errorf("nothing should be left: %d bytes, %d records, %v", len(got), records, err)
@@ -66,6 +68,7 @@ func TestDropUnwanted(t *testing.T) {
 		b.Origin = &batch.Origin{Topic: from, Publisher: "q", Reason: "r"}
 		return batch.Append(nil, &b.Meta, b.Records)
 	}
+
 	secret := func(topic []byte) bool { return string(topic) == "secret" }
 	all := bytes.Join([][]byte{moved("secret"), records, moved("open"), moved("secret")}, nil)
 	got, n, err := batch.RemoveExpired(bytes.Clone(all), 0, secret)

@@ -18,12 +18,15 @@ func FuzzScan(f *testing.F) {
 		f.Add(blobOf(c.r))
 		f.Add(compress(f, bytes.Repeat(blobOf(c.r), 20)))
 	}
+
 	for _, c := range refused {
 		f.Add(raw(f, c.blob))
 	}
+
 	if len(records) < 7 || len(refused) < 20 {
 		f.Fatal("the seeds are gone")
 	}
+
 	f.Fuzz(func(t *testing.T, blob []byte) {
 		info, err := batch.Scan(blob, batch.DefaultLimits())
 		blob, _ = batch.Unpack(blob)
@@ -33,6 +36,7 @@ func FuzzScan(f *testing.F) {
 		var again []byte
 		var got batch.Info
 		var times []int64
+
 		for c.Next(&r) {
 			again = batch.AppendRecord(again, &r)
 			got.Count++
@@ -43,6 +47,7 @@ func FuzzScan(f *testing.F) {
 				got.Flags |= batch.HasKeys
 				got.Keys++
 			}
+
 			if ms := uint64(r.TTL.Milliseconds()); ms > 0 {
 				got.Flags |= batch.HasTTL
 				if got.MinTTLMs == 0 || ms < got.MinTTLMs {
@@ -50,15 +55,18 @@ func FuzzScan(f *testing.F) {
 				}
 			}
 		}
+
 		if err != nil {
 			return
 		}
+
 		if len(times) > 0 {
 			got.Flags, got.MaxEventMs = got.Flags|batch.HasEventTime, slices.Max(times)
 			if len(times) < int(got.Count) {
 				got.Flags |= batch.LacksEventTime
 			}
 		}
+
 		if c.Err() != nil || got != info {
 			t.Fatalf("scan says %+v, a reader finds %+v, %v", info, got, c.Err())
 		}
@@ -75,6 +83,7 @@ func FuzzParse(f *testing.F) {
 	for _, m := range metas() {
 		f.Add(batch.Append(nil, &m, blob))
 	}
+
 	f.Add([]byte{2, 0, 0, 0, 10, 0, 0, 0, 0, 0})
 	f.Add([]byte{1, 0xff, 0xff, 0xff, 0xff, 0, 0, 0, 0, 0})
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -96,10 +105,12 @@ func parse(t *testing.T, b []byte) {
 		}
 		return
 	}
+
 	if errPeek != nil || base != out.BaseOffset || count != out.Count || size != len(out.Raw) ||
 		size+len(rest) != len(b) {
 		t.Fatalf("peek says %d %d %d, %v; parse %+v", base, count, size, errPeek, out.Meta)
 	}
+
 	again := batch.Append(nil, &out.Meta, out.Records)
 	if !bytes.Equal(again, out.Raw) {
 		var second batch.Batch

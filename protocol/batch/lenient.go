@@ -45,9 +45,11 @@ func withoutEmptyFields(record []byte) []byte {
 	if c.More() && record[c.Off()] == emptyArray {
 		record[c.Off()] = null
 	}
+
 	for range fields - 1 {
 		c.Skip()
 	}
+
 	if timed && c.Nil() {
 		record[0] = emptyArray | fields
 		return record[:len(record)-1]

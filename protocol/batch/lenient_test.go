@@ -49,12 +49,14 @@ func FuzzScanLenient(f *testing.F) {
 		if err != nil {
 			return
 		}
+
 		plain, err := batch.Unpack(stored)
 		var again []byte
 		var r batch.Record
 		for c := batch.Records(plain); c.Next(&r); info.Count-- {
 			again = batch.AppendRecord(again, &r)
 		}
+
 		if err != nil || info.Count != 0 || !bytes.Equal(again, plain) {
 			t.Fatalf("%x is stored as %x, and read as %x: %v", blob, plain, again, err)
 		}

@@ -120,6 +120,7 @@ func TestTimeToLive(t *testing.T) {
 			t.Errorf("%v becomes %v, want %v: %v", d, r.TTL, want, c.Err())
 		}
 	}
+
 	for _, text := range []string{"94c0c0c400cf000008637bd05af7", "94c0c0c400cfffffffffffffffff", "94c0c0c40000"} {
 		if _, err := batch.Scan(raw(t, text), batch.DefaultLimits()); !errors.Is(err, codec.ErrRange) {
 			t.Errorf("%s: %v", text, err)
@@ -153,6 +154,7 @@ func TestReusedRecord(t *testing.T) {
 	if r.Key != nil || len(r.Headers) != 0 || r.Body != nil || r.TTL != 0 || !r.EventTime.IsZero() {
 		t.Errorf("%+v", r)
 	}
+
 	c.Next(&r)
 	if len(r.Headers) != 1 || r.Headers.Get("c") != "3" {
 		t.Errorf("%+v", r)

@@ -55,6 +55,7 @@ func appendFields(dst []byte, r *Record) []byte {
 			dst = appendBinOrNil(dst, r.Headers[i].Value)
 		}
 	}
+
 	dst = appendBinOrNil(dst, r.Body)
 	if ms := ttlMs(r.TTL); ms > 0 {
 		return codec.AppendUint(dst, ms)
@@ -97,6 +98,7 @@ func Check(r *Record, lim *Limits) error {
 	if len(r.Headers) > lim.Headers() {
 		return &LimitError{"headers", len(r.Headers), lim.Headers()}
 	}
+
 	for _, h := range r.Headers {
 		if !utf8.ValidString(h.Name) {
 			return &FormatError{fmt.Sprintf("header %.64q", h.Name), codec.ErrUTF8}
@@ -105,6 +107,7 @@ func Check(r *Record, lim *Limits) error {
 			return reservedError(h.Name)
 		}
 	}
+
 	if n := MaxRecordLen(r); n > lim.RecordBytes { // the bound can be a few bytes too high: compute the exact length
 		if n = len(AppendRecord(nil, r)); n > lim.RecordBytes {
 			return &LimitError{"record bytes", n, lim.RecordBytes}

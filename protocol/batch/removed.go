@@ -60,6 +60,7 @@ func (m *Meta) eachOf(blob []byte, visit func(at topic.Offset, r *Record, raw []
 			break
 		}
 	}
+
 	return nil
 }
 
@@ -106,6 +107,7 @@ func (r *Remover) Append(dst, batches []byte) (_ []byte, err error) {
 		if b.End() <= r.From {
 			continue
 		}
+
 		before := b.Meta
 		if at := b.expiresMs(); b.BaseOffset < r.From || r.NextRemoved(b.BaseOffset) < b.End() ||
 			at > 0 && at <= r.ExpiredMs {
@@ -113,6 +115,7 @@ func (r *Remover) Append(dst, batches []byte) (_ []byte, err error) {
 				return nil, err
 			}
 		}
+
 		switch {
 		case b.Len() == 0:
 			dst = r.addEmpty(dst, &b.Meta)
@@ -123,6 +126,7 @@ func (r *Remover) Append(dst, batches []byte) (_ []byte, err error) {
 			dst = AppendVersion(r.Flush(dst), b.Version(), &b.Meta, b.Records)
 		}
 	}
+
 	return dst, nil
 }
 
@@ -139,10 +143,12 @@ func (r *Remover) remove(b *Batch) error {
 			all = AppendRecord(all, &Record{})
 		}
 	}
+
 	err := unpacked.Each(func(at topic.Offset, record *Record, raw []byte) bool {
 		if at < base || r.NextRemoved(at) == at || b.Expired(record, r.ExpiredMs) {
 			return true
 		}
+
 		skipTo(at)
 		kept = append(kept, raw...)
 		next = at + 1
@@ -154,6 +160,7 @@ func (r *Remover) remove(b *Batch) error {
 		}
 		return true
 	})
+
 	skipTo(b.End())
 	if IsCompressed(b.Records) && len(kept) > 0 {
 		if r.Compressor == nil {
@@ -163,6 +170,7 @@ func (r *Remover) remove(b *Batch) error {
 			kept = append(packed, repackedMark...)
 		}
 	}
+
 	cut := uint32(base - b.BaseOffset)
 	b.BaseOffset = base
 	b.Count -= cut

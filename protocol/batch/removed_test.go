@@ -56,6 +56,7 @@ func TestRemoverModel(t *testing.T) {
 				want = append(want, topic.Offset(len(want)))
 			}
 		}
+
 		end := topic.Offset(len(want))
 		for range 4 {
 			var gone []topic.Offset
@@ -64,10 +65,12 @@ func TestRemoverModel(t *testing.T) {
 					gone = append(gone, at)
 				}
 			}
+
 			out, err := without(stored, gone...)
 			if err != nil || len(out) > len(stored)+4*int(end)+5*8 {
 				t.Fatalf("%d bytes became %d: %v", len(stored), len(out), err)
 			}
+
 			stored, want = out, slices.DeleteFunc(want, func(at topic.Offset) bool { return slices.Contains(gone, at) })
 			if got := offsetsIn(t, stored, end); !slices.Equal(got, want) {
 				t.Fatalf("records %v, want %v", got, want)
@@ -84,6 +87,7 @@ func offsetsIn(t *rapid.T, stored []byte, end topic.Offset) (list []topic.Offset
 		if err != nil || b.BaseOffset != before.End() || b.TimeMs < before.TimeMs || empty && b.Len() == 0 {
 			t.Fatalf("%+v after %+v: %v", b.Meta, before, err)
 		}
+
 		err = b.Each(func(at topic.Offset, r *batch.Record, _ []byte) bool {
 			list = append(list, at)
 			if !bytes.Equal(r.Body, bodyAt(at)) {
@@ -91,11 +95,13 @@ func offsetsIn(t *rapid.T, stored []byte, end topic.Offset) (list []topic.Offset
 			}
 			return true
 		})
+
 		stored = rest
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if b.End() != end {
 		t.Fatalf("the batches end at %d, want %d", b.End(), end)
 	}
@@ -129,6 +135,7 @@ func TestRemoverCompresses(t *testing.T) {
 	if err != nil || b.BaseOffset != 10 || b.End() != 500 || b.Len() != 489 || !batch.IsCompressed(b.Records) {
 		t.Fatalf("%+v, %v", b.Meta, err)
 	}
+
 	plain, err := batch.Unpack(b.Records)
 	if err != nil || !bytes.HasPrefix(plain, batch.AppendRecord(nil, &batch.Record{Body: bodyAt(10)})) ||
 		bytes.Contains(plain, bodyAt(499)) {
@@ -157,10 +164,12 @@ func FuzzRuns(f *testing.F) {
 		if !runs.Within(math.MaxUint32) {
 			return
 		}
+
 		c, again := runs.From(5), batch.RunBuilder{Base: 5}
 		for at := c.NextIn(0); at != math.MaxInt64; at = c.NextIn(c.NextOut(at)) {
 			again.Add(at, c.NextOut(at))
 		}
+
 		if got := again.Runs(); got.Len() != runs.Len() || !got.Within(math.MaxUint32) || len(got) > len(runs) {
 			t.Errorf("%x became %x", runs, got)
 		}

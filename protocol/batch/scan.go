@@ -91,19 +91,23 @@ func (info *Info) scanRecord(c *codec.Cursor, lim *Limits) error {
 		info.Flags |= HasKeys
 		info.Keys++
 	}
+
 	if !c.Nil() {
 		if err := scanHeaders(c, lim); err != nil {
 			return err
 		}
 	}
+
 	binOrNil(c)
 	if !c.Nil() {
 		info.addTTL(c)
 	}
+
 	var eventMs int64
 	if timed {
 		eventMs = c.Int()
 	}
+
 	info.addEventTime(eventMs, timed)
 	if err := c.Err(); err != nil {
 		return &FormatError{fmt.Sprintf("record %d", info.Count), err}
@@ -133,6 +137,7 @@ func scanHeaders(c *codec.Cursor, lim *Limits) error {
 	if n > lim.Headers() {
 		return &LimitError{"headers", n, lim.Headers()}
 	}
+
 	for range n {
 		name := c.Str(lim.Bytes)
 		if isReserved(name) {

@@ -59,6 +59,7 @@ func (s *Shortener) appendOne(dst, raw []byte) []byte {
 	if len(raw) > shortBytesMax {
 		return append(dst, raw...)
 	}
+
 	c := codec.NewCursor(raw[headerAt:])
 	skipToPublisher(&c)
 	from := headerAt + c.Off()
@@ -66,6 +67,7 @@ func (s *Shortener) appendOne(dst, raw []byte) []byte {
 	if !ok {
 		return append(dst, raw...)
 	}
+
 	at := len(dst)
 	to := from + len(s.Publishers[n])
 	dst = append(slices.Grow(dst, numberBytes)[:at+numberBytes], raw[:from]...)
@@ -80,6 +82,7 @@ func (s *Shortener) find(c *codec.Cursor) (n uint16, ok bool) {
 	if n, ok = s.numbers[string(rest[:min(s.latestBytes, len(rest))])]; ok && c.Err() == nil {
 		return n, true
 	}
+
 	c.Str(publisherBytesMax)
 	c.Fixed(new([32]byte)[:])
 	c.Uint()
@@ -87,6 +90,7 @@ func (s *Shortener) find(c *codec.Cursor) (n uint16, ok bool) {
 	if c.Err() != nil {
 		return 0, false
 	}
+
 	s.latestBytes = len(rest) - len(c.Rest())
 	return s.number(rest[:s.latestBytes])
 }
@@ -120,6 +124,7 @@ func (p Publishers) Parse(b []byte, out *Batch) (rest []byte, err error) {
 		}
 		return rest, err
 	}
+
 	if rest, err = Parse(b, out); err != nil {
 		if size, _ := sizeOf(b); size > 0 {
 			rest = b[size:]
@@ -147,10 +152,12 @@ func (p Publishers) restoreOne(dst, b []byte) (out, rest []byte, err error) {
 		size, err := sizeOf(b)
 		return append(dst, b[:size]...), b[size:], err
 	}
+
 	fields, short, err := p.cutShort(b)
 	if err != nil {
 		return dst, nil, err
 	}
+
 	c := codec.NewCursor(short[headerAt:])
 	skipToPublisher(&c)
 	at := headerAt + c.Off()
@@ -163,11 +170,13 @@ func (p Publishers) cutShort(b []byte) (fields, short []byte, err error) {
 	if len(b) < numberBytes+headerAt {
 		return nil, nil, fmt.Errorf("%w: %d bytes", ErrShort, len(b))
 	}
+
 	n := int(binary.BigEndian.Uint16(b) - shortMark)
 	short = b[numberBytes:]
 	if n >= len(p) {
 		return nil, nil, fmt.Errorf("%w: it names publisher %d of %d", ErrCorrupt, n, len(p))
 	}
+
 	full := binary.BigEndian.Uint32(short[lenAt:])
 	switch size := int(full) - len(p[n]); {
 	case full > shortBytesMax || size <= headerAt:

@@ -38,6 +38,7 @@ func TestShortBatches(t *testing.T) {
 	for producer := range 1000 {
 		many = append(many, storedBy(producer, 1))
 	}
+
 	largest := 4096 - len(storedBy(0, 300)) + 300
 	for name, c := range map[string]struct {
 		batches        [][]byte
@@ -60,6 +61,7 @@ func TestShortBatches(t *testing.T) {
 		if got, err := s.Publishers.Restore(nil, short, len(full)); err != nil || !bytes.Equal(got, full) {
 			t.Errorf("%s: restored %d bytes of %d: %v", name, len(got), len(full), err)
 		}
+
 		_, err := s.Publishers.Restore(nil, short, len(full)-1)
 		if _, limited := errors.AsType[*batch.LimitError](err); !limited {
 			t.Errorf("%s: restored beyond the limit: %v", name, err)
@@ -105,6 +107,7 @@ func FuzzShort(f *testing.F) {
 		f.Add(full, []byte{})
 		f.Add(s.Append(nil, full), s.Publishers[0])
 	}
+
 	f.Fuzz(func(t *testing.T, b, entry []byte) {
 		table := batch.Publishers{entry}
 		parsed, errParse := parseAll(table, b)
@@ -112,6 +115,7 @@ func FuzzShort(f *testing.F) {
 		if errParse == nil && (err != nil || !bytes.Equal(parsed, full)) {
 			t.Fatalf("parsed %x, but restored %x: %v", parsed, full, err)
 		}
+
 		var s batch.Shortener
 		short := s.Append(nil, parsed)
 		if again, err := parseAll(s.Publishers, short); err != nil || !bytes.Equal(again, parsed) {

@@ -137,10 +137,12 @@ func parseStored(b []byte, out *Batch) (rest []byte, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	raw := b[:size:size]
 	if got, want := checksum(raw), binary.BigEndian.Uint32(raw[crcAt:]); got != want {
 		return nil, fmt.Errorf("%w: CRC-32C is %08x, should be %08x", ErrCorrupt, got, want)
 	}
+
 	c := codec.NewCursor(raw[headerAt:])
 	parseHeader(&c, &out.Meta)
 	if err := headerError(&c); err != nil {
@@ -152,6 +154,7 @@ func parseStored(b []byte, out *Batch) (rest []byte, err error) {
 	if out.Records, err = format.Batch.CutTrialField(c.Rest(), raw[0], ErrCorrupt); err != nil {
 		return nil, err
 	}
+
 	out.Raw = raw
 	return b[size:], nil
 }
@@ -168,6 +171,7 @@ func sizeOf(b []byte) (int, error) {
 	if len(b) < headerAt {
 		return 0, fmt.Errorf("%w: %d bytes", ErrShort, len(b))
 	}
+
 	size := binary.BigEndian.Uint32(b[lenAt:])
 	if size <= headerAt {
 		return 0, fmt.Errorf("%w: length %d", ErrCorrupt, size)
@@ -193,10 +197,12 @@ func parseHeader(c *codec.Cursor, m *Meta) {
 	if !c.Nil() {
 		m.Origin = parseOrigin(c)
 	}
+
 	m.MaxEventMs = 0
 	if m.Flags&HasEventTime != 0 {
 		m.MaxEventMs = c.Int()
 	}
+
 	m.Removed = ""
 	if compacted {
 		m.Removed = Runs(c.Bin(math.MaxInt32))
@@ -204,6 +210,7 @@ func parseHeader(c *codec.Cursor, m *Meta) {
 			c.Fail(codec.ErrRange)
 		}
 	}
+
 	if m.Count == 0 || m.BaseOffset > math.MaxInt64-topic.Offset(m.Count) {
 		c.Fail(codec.ErrRange)
 	}
@@ -230,6 +237,7 @@ func parseOrigin(c *codec.Cursor) *Origin {
 	if c.Array(originFields) != originFields {
 		c.Fail(codec.ErrCount)
 	}
+
 	o.Topic = string(c.Str(topic.MaxBytes))
 	o.Partition = uint32(c.UintMax(math.MaxUint32))
 	o.Offset = parseOffset(c)
@@ -250,6 +258,7 @@ func Peek(b []byte) (base topic.Offset, count uint32, size int, err error) {
 	if size, err = sizeOf(b); err != nil {
 		return 0, 0, 0, err
 	}
+
 	c := codec.NewCursor(b[headerAt:size])
 	c.Array(headerFieldsMax)
 	c.Uint()

@@ -64,6 +64,7 @@ func declaredSize(blob []byte) (int, error) {
 	if blob[1] != codecZstd {
 		return 0, badCompression("codec %d is unknown; this version knows %d (zstd)", blob[1], codecZstd)
 	}
+
 	size := int64(binary.BigEndian.Uint32(blob[sizeAt:]))
 	packed := int64(len(blob))
 	if most := min(packed*ratioMax, unpackedBytesMax); size < packed || size > most {
@@ -108,13 +109,16 @@ var (
 func scanCompressed(blob []byte, lim *Limits) (Info, error) {
 	scanSlots <- struct{}{}
 	defer func() { <-scanSlots }()
+
 	buf := scanBuffers.Get().(*[]byte)
 	defer scanBuffers.Put(buf)
+
 	*buf = slices.Grow(*buf, UnpackedLen(blob)+decoderSlack)
 	plain, err := unpackInto(*buf, blob)
 	if err != nil {
 		return Info{}, err
 	}
+
 	info, err := scanPlain(plain, lim)
 	if err == nil && info.MinTTLMs > 0 && allHaveTTL(plain, info.MinTTLMs) {
 		info.Flags |= SameTTL

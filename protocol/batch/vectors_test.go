@@ -110,12 +110,14 @@ func golden(t *testing.T, file string, v any) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	got = append(got, '\n')
 	if *update {
 		if err := os.WriteFile(file, got, 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	want, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
@@ -134,15 +136,18 @@ func TestRecordVectors(t *testing.T) {
 		for _, h := range c.r.Headers {
 			v.Headers = append(v.Headers, wireHeader{h.Name, hexOrNil(h.Value)})
 		}
+
 		if !c.r.EventTime.IsZero() {
 			v.EventMs = new(c.r.EventTime.UnixMilli())
 		}
+
 		var back batch.Record
 		if cursor := batch.Records(blobOf(c.r)); !cursor.Next(&back) || !cmp.Equal(back, c.r) {
 			t.Errorf("%s comes back as %#v: %v", c.name, back, cursor.Err())
 		}
 		all = append(all, v)
 	}
+
 	golden(t, "testdata/records.json", all)
 }
 
@@ -154,9 +159,11 @@ func metas() map[string]batch.Meta {
 	for i := range m.SPKI {
 		m.SPKI[i] = byte(i)
 	}
+
 	for i := range m.Producer {
 		m.Producer[i] = byte(0xa0 + i)
 	}
+
 	full := m
 	full.Epoch, full.BaseSequence = 2, 1<<33
 	full.Origin = &batch.Origin{Topic: "orders.eu", Partition: 3, Offset: 99, TimeMs: 1_788_000_000_000,
@@ -172,6 +179,7 @@ func TestBatchVectors(t *testing.T) {
 	for _, c := range records {
 		blob = append(blob, blobOf(c.r)...)
 	}
+
 	var all []wireBatch
 	for _, name := range []string{"plain", "with origin", "compacted"} {
 		m := metas()[name]
@@ -186,6 +194,7 @@ func TestBatchVectors(t *testing.T) {
 		}
 		all = append(all, inWords(name, &b))
 	}
+
 	golden(t, "testdata/batches.json", all)
 }
 
@@ -198,6 +207,7 @@ func inWords(name string, b *batch.Batch) wireBatch {
 		Epoch:    b.Epoch, Sequence: b.BaseSequence, Records: hex.EncodeToString(b.Records),
 		Bytes: hex.EncodeToString(b.Raw), Removed: hex.EncodeToString([]byte(b.Removed)),
 	}
+
 	if o := b.Origin; o != nil {
 		v.Origin = &wireOrigin{o.Topic, o.Partition, int64(o.Offset), o.TimeMs, o.Publisher,
 			hex.EncodeToString(o.SPKI[:]), o.Reason, o.Count}
@@ -247,6 +257,7 @@ func TestRefused(t *testing.T) {
 		Name string `json:"name"`
 		Blob string `json:"blob"`
 	}
+
 	var all []vector
 	for _, c := range refused {
 		_, err := batch.Scan(raw(t, c.blob), batch.DefaultLimits())
@@ -256,6 +267,7 @@ func TestRefused(t *testing.T) {
 		}
 		all = append(all, vector{c.name, c.blob})
 	}
+
 	golden(t, "testdata/refused.json", all)
 }
 

@@ -25,6 +25,7 @@ func Downgrade(b []byte, version uint8) ([]byte, error) {
 	if version == 0 || version >= format.Batch.Newest() {
 		return b, nil
 	}
+
 	var out []byte
 	var one Batch
 	done := 0 // bytes of b that out stands for
@@ -37,6 +38,7 @@ func Downgrade(b []byte, version uint8) ([]byte, error) {
 			done = at + len(one.Raw)
 		}
 	}
+
 	if done == 0 {
 		return b, nil
 	}

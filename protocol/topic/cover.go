@@ -26,6 +26,7 @@ func covered(q string, by []string) bool {
 	case first == ">":
 		return covered("*", by) && covered("*.>", by)
 	}
+
 	for _, witness := range witnesses(first, by) {
 		var next []string
 		ends := false
@@ -38,10 +39,12 @@ func covered(q string, by []string) bool {
 				ends = true
 			}
 		}
+
 		if more && !covered(rest, next) || !more && !ends {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -55,12 +58,14 @@ func witnesses(segment string, by []string) []string {
 		first, _, _ := cut(p)
 		return !isPrefix(first)
 	})
+
 	switch {
 	case segment != "*" && slices.ContainsFunc(prefixes, func(p string) bool { return begins(segment, p) }):
 		return nil
 	case segment != "*":
 		return []string{segment}
 	}
+
 	if list, finite := outside("", prefixes); finite {
 		return list
 	}
@@ -72,10 +77,12 @@ func outside(start string, prefixes []string) (list []string, finite bool) {
 	if slices.Contains(prefixes, start+"*") {
 		return nil, true
 	}
+
 	prefixes = slices.DeleteFunc(slices.Clone(prefixes), func(p string) bool { return !strings.HasPrefix(p, start) })
 	if len(prefixes) == 0 {
 		return nil, false
 	}
+
 	list = []string{start}
 	for c := range byte(128) {
 		if plain(c) {
@@ -86,5 +93,6 @@ func outside(start string, prefixes []string) (list []string, finite bool) {
 			list = append(list, longer...)
 		}
 	}
+
 	return list, true
 }

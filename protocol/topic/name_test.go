@@ -55,11 +55,13 @@ func TestRefused(t *testing.T) {
 		"a*", "*a", "a.*b", ">a", "a>", "a.b>", "**", ">>", "{name}", "%2e", "..", "a.\xff",
 		strings.Repeat("x", 256), segments(strings.Repeat("x", 50), 6),
 	}
+
 	for _, s := range both {
 		if _, err := topic.ParsePattern(s); !isSyntax(err, "pattern") {
 			t.Errorf("pattern %q: %v", s, err)
 		}
 	}
+
 	for _, s := range append(both, "*", ">", "a.*", "a.>", ">.a", "a.>.b") {
 		if _, err := topic.ParseName(s); !isSyntax(err, "name") {
 			t.Errorf("name %q: %v", s, err)
@@ -83,6 +85,7 @@ func FuzzName(f *testing.F) {
 		if err != nil {
 			return
 		}
+
 		p, err := topic.ParsePattern(s)
 		if err != nil || !p.Match(n) || string(n) != s {
 			t.Fatalf("%q: name %q, pattern %q, %v", s, n, p, err)

@@ -37,6 +37,7 @@ func check(s string, wild bool) string {
 	case s == "." || s == "..":
 		return "is not allowed, because it has a meaning in paths"
 	}
+
 	start := 0
 	for start <= len(s) {
 		end := len(s)
@@ -48,6 +49,7 @@ func check(s string, wild bool) string {
 		}
 		start = end + 1
 	}
+
 	return ""
 }
 
@@ -62,6 +64,7 @@ func checkSegment(seg string, last, wild bool) string {
 		}
 		return ""
 	}
+
 	for i := range len(seg) {
 		if !plain(seg[i]) {
 			return badByte(seg[i], wild)

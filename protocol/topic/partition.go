@@ -19,11 +19,13 @@ func murmur2(key []byte) uint32 {
 		k := binary.LittleEndian.Uint32(key) * m
 		h = h*m ^ (k^k>>24)*m
 	}
+
 	if len(key) > 0 {
 		var rest [4]byte
 		copy(rest[:], key)
 		h = (h ^ binary.LittleEndian.Uint32(rest[:])) * m
 	}
+
 	h = (h ^ h>>13) * m
 	return h ^ h>>15
 }

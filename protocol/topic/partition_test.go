@@ -34,16 +34,19 @@ func TestPartitionVectors(t *testing.T) {
 		}
 		want = append(want, p)
 	}
+
 	got, err := json.MarshalIndent(want, "", " ")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	got = append(got, '\n')
 	if *update {
 		if err := os.WriteFile(file, got, 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	have, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)

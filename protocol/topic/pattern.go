@@ -60,6 +60,7 @@ func match(pattern, name string) bool {
 		if p == ">" {
 			return true
 		}
+
 		n, nRest, nMore := cut(name)
 		if p != n && p != "*" {
 			return begins(n, p)
@@ -85,6 +86,7 @@ func (p Pattern) Overlaps(q Pattern) bool {
 	if a == "" || b == "" {
 		return false
 	}
+
 	for {
 		x, aRest, aMore := cut(a)
 		y, bRest, bMore := cut(b)
@@ -97,6 +99,7 @@ func (p Pattern) Overlaps(q Pattern) bool {
 		if x != y && x != "*" && y != "*" {
 			return false
 		}
+
 		if !aMore || !bMore {
 			return aMore == bMore
 		}

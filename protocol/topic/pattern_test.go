@@ -64,10 +64,12 @@ func TestCovered(t *testing.T) {
 	for n := range 16 {
 		lengths = append(lengths, segments("*", n+1))
 	}
+
 	var initials []string // a prefix for each character
 	for _, c := range "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-" {
 		initials = append(initials, "a."+string(c)+"*")
 	}
+
 	for _, c := range []struct {
 		name, q string
 		by      []string
@@ -114,6 +116,7 @@ func allNames(alphabet []string, longest int) []topic.Name {
 		}
 		level = next
 	}
+
 	return all
 }
 
@@ -150,6 +153,7 @@ func TestAgainstModel(t *testing.T) {
 					rt.Fatalf("%s on %s: %v", p, n, p.Match(n))
 				}
 			}
+
 			in := modelMatch(strings.Split(q.String(), "."), strings.Split(string(n), "."))
 			if got := q.Match(n); got != in {
 				rt.Fatalf("%s on %s: %v", q, n, got)
@@ -157,6 +161,7 @@ func TestAgainstModel(t *testing.T) {
 			if !in {
 				continue
 			}
+
 			inUnion := false
 			for i, p := range by {
 				if modelMatch(strings.Split(p.String(), "."), strings.Split(string(n), ".")) {
@@ -165,9 +170,11 @@ func TestAgainstModel(t *testing.T) {
 			}
 			covered = covered && inUnion
 		}
+
 		if got := topic.Covered(q, by); got != covered {
 			rt.Fatalf("%s by %v: covered %v, the model says %v", q, by, got, covered)
 		}
+
 		for i, p := range by {
 			if q.Overlaps(p) != overlaps[i] || p.Overlaps(q) != overlaps[i] {
 				rt.Fatalf("%s and %s: overlap %v, the model says %v", q, p, q.Overlaps(p), overlaps[i])
@@ -195,6 +202,7 @@ func FuzzPattern(f *testing.F) {
 		if p.Match(n) && q.Match(n) && !p.Overlaps(q) {
 			t.Fatal("both match, yet they do not overlap")
 		}
+
 		if topic.Covered(p, []topic.Pattern{q}) {
 			if p.Match(n) && !q.Match(n) {
 				t.Fatal("covered, yet a name is outside")
@@ -203,6 +211,7 @@ func FuzzPattern(f *testing.F) {
 				t.Fatal("covered, yet no overlap")
 			}
 		}
+
 		if !topic.Covered(p, []topic.Pattern{p}) {
 			t.Fatal("does not cover itself")
 		}

@@ -13,6 +13,7 @@ func (r *Replica) Choose(most int64) *Merge {
 			old = append(old, r.usageWithin(id))
 		}
 	}
+
 	dead := func(i int) bool { return old[i].Live == 0 && (r.Complete || has(r.Sealed, r.Layout.Segments[i])) }
 	for from := range old {
 		to := from
@@ -23,7 +24,9 @@ func (r *Replica) Choose(most int64) *Merge {
 			return &Merge{Output: r.output(r.Layout.Segments[from:to])}
 		}
 	}
+
 	from, to := Run(old, most)
+
 	// There may be time to wait for retention. Only segments of a run are looked at, because that reads their extents.
 	for again := from < to && !r.wasteful(most); again; from, to = Run(old, most) {
 		again = false
@@ -33,6 +36,7 @@ func (r *Replica) Choose(most int64) *Merge {
 			}
 		}
 	}
+
 	return r.MergeOf(r.Layout.Segments[from:min(to, from+InputsMax)])
 }
 
@@ -50,6 +54,7 @@ func (r *Replica) ChooseShort(room uint64) *Merge {
 			least = float64(u.Live) / float64(u.Bytes)
 		}
 	}
+
 	return r.MergeOf(best)
 }
 
@@ -91,6 +96,7 @@ func (r *Replica) ChooseAgain(unavailable func(ID) bool) *Merge {
 	if oldest < 0 || !r.Complete {
 		return nil
 	}
+
 	for _, id := range slices.Backward(lacking[oldest:]) {
 		if !slices.ContainsFunc(overlapping(r.Sealed, id), r.unusable) {
 			if m := r.MergeOf([]ID{id}); m != nil && len(m.Inputs) > 0 && len(m.Inputs) <= InputsMax && m.Valid() {

@@ -60,6 +60,7 @@ func small(old []Usage, most uint64) (from, to int) {
 				end = i + 1
 			}
 		}
+
 		if end > 0 {
 			return from, end
 		}

@@ -137,6 +137,7 @@ func (l Layout) Merged(m *Merge) (Layout, error) {
 	if !m.Valid() {
 		return l, fmt.Errorf("the merge into segment %s is malformed", m.Output)
 	}
+
 	from, to := bounds(l.Segments, m.Output)
 	switch {
 	case m.Output.Generation != l.Generation+1:
@@ -146,12 +147,14 @@ func (l Layout) Merged(m *Merge) (Layout, error) {
 	case !m.Checkpoint && m.Output.Last > Old(l.Segments[len(l.Segments)-1].Last):
 		return l, fmt.Errorf("segment %s would lose a checkpoint that a start may need", m.Output)
 	}
+
 	l.Generation++
 	if len(m.Inputs) == 0 {
 		l.Segments = slices.Concat(l.Segments[:from], l.Segments[to:])
 		l.Merges = slices.DeleteFunc(slices.Clone(l.Merges), func(o Merge) bool { return m.Output.Includes(o.Output) })
 		return l, nil
 	}
+
 	l.Segments = slices.Concat(l.Segments[:from], []ID{m.Output}, l.Segments[to:])
 	l.Merges = slices.Concat(l.Merges[max(len(l.Merges)+1-MergesKept, 0):], []Merge{*m})
 	return l, nil

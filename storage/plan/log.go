@@ -40,6 +40,7 @@ func FitLog(first, last, index, term uint64, termAt func() (uint64, error)) (Fit
 	case first > index:
 		return BeginsLate, nil
 	}
+
 	at, err := termAt()
 	if err == nil && at != term {
 		return OtherTerm, nil

@@ -74,6 +74,7 @@ func TestLog(t *testing.T) {
 			t.Errorf("segment of entries %d to %d, window %d: keep from %d, want %d", c[0], c[1], c[2], got, c[3])
 		}
 	}
+
 	failed := errors.New("the disk says no")
 	for name, c := range map[string]struct {
 		first, last, index, term uint64
@@ -110,6 +111,7 @@ func TestMerge(t *testing.T) {
 	small := u(50, 50)
 	half := u(800, 300)
 	fixed := plan.Usage{Bytes: 800, Live: 100, Fixed: true}
+
 	for name, c := range map[string]struct {
 		old      []plan.Usage
 		from, to int
@@ -134,6 +136,7 @@ func TestMerge(t *testing.T) {
 			t.Errorf("%s: %d to %d, want %d to %d", name, from, to, c.from, c.to)
 		}
 	}
+
 	if plan.Old(1) != 0 || plan.Old(2) != 0 || plan.Old(5) != 3 {
 		t.Error("the newest two are not kept")
 	}
@@ -183,6 +186,7 @@ func TestMergesWaitForRetention(t *testing.T) {
 		for i := range uint64(len(c.live)) {
 			r.Sealed = append(r.Sealed, plan.ID{First: i + 1, Last: i + 1})
 		}
+
 		r.Layout.Segments = r.Sealed
 		merges, sorts := r.Choose(full) != nil, r.ChooseSort(func(plan.ID) bool { return true }) != nil
 		if merges != c.merges || sorts == c.expiring || r.Behind(full) != c.behind {

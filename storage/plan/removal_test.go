@@ -33,6 +33,7 @@ func TestChooseAgainKeepsTombstones(t *testing.T) {
 		if r.Layout, err = r.Layout.Merged(r.ChooseAgain(func(plan.ID) bool { return true })); err != nil {
 			t.Fatal(err)
 		}
+
 		for m := r.NextMerge(); m != nil; m = r.NextMerge() {
 			if m.Tombstones {
 				t.Fatal("the tombstone is removed, but its value is not: the key is back")

@@ -61,6 +61,7 @@ func (r *Replica) pending(tombstonesUpTo uint64) (merges []*Merge, lacking []ID)
 			merges = append(merges, m)
 		}
 	}
+
 	for _, id := range r.Layout.Segments {
 		if id.Last <= r.head() && !has(have, id) && id.includesAll(overlapping(have, id)) {
 			lacking = append(lacking, id)
@@ -137,5 +138,6 @@ func (r *Replica) Repairs(other []ID, inputs bool) (list [][]ID) {
 			}
 		}
 	}
+
 	return list
 }

@@ -23,12 +23,14 @@ func Resolve(found []Folder, listed int) (keep []int) {
 			listed--
 		}
 	}
+
 	rank := func(f Folder) uint64 {
 		if f.Listed && listed == 0 {
 			return math.MaxUint64
 		}
 		return f.Generation
 	}
+
 	slices.SortStableFunc(order, func(i, j int) int { return cmp.Compare(rank(found[j]), rank(found[i])) })
 	var taken []ID
 	for _, i := range order {
@@ -57,6 +59,7 @@ func MissingRange(low, next int64, spans []Span, tail Span) (gap Span, before in
 		}
 		at = s.Next
 	}
+
 	if tail.Base <= at {
 		at = max(at, tail.Next)
 	}

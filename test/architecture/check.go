@@ -25,15 +25,18 @@ func Check(root string) (problems []string, files int, err error) {
 		if !strings.HasSuffix(path, ".go") {
 			return nil
 		}
+
 		files++
 		rel, err := filepath.Rel(root, path)
 		if err != nil {
 			return err
 		}
+
 		src, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
 		if err != nil {
 			return fmt.Errorf("parse %s: %w", rel, err)
 		}
+
 		problems = append(problems, checkFile(filepath.ToSlash(rel), src)...)
 		return nil
 	})
@@ -62,10 +65,12 @@ func checkFile(file string, src *ast.File) []string {
 		return []string{fmt.Sprintf("%s: folder %s has no layer; add it to test/architecture/layers.go",
 			file, dir)}
 	}
+
 	var problems []string
 	if slices.Contains(vague, src.Name.Name) {
 		problems = append(problems, fmt.Sprintf("%s: package name %q says nothing", file, src.Name.Name))
 	}
+
 	test := strings.HasSuffix(file, "_test.go") || isTestPackage(dir)
 	for _, spec := range src.Imports {
 		path, err := strconv.Unquote(spec.Path.Value)
@@ -74,6 +79,7 @@ func checkFile(file string, src *ast.File) []string {
 		}
 		problems = append(problems, checkImport(file, here, path, test)...)
 	}
+
 	problems = append(problems, checkSelectors(file, here, src, test)...)
 	if !test && allowed(here.path, frontEnds) {
 		problems = append(problems, checkFrontEnd(file, src)...)
@@ -94,6 +100,7 @@ func checkImport(file string, here component, path string, test bool) []string {
 	if test {
 		return nil
 	}
+
 	for _, o := range owners {
 		if within(path, o.imports) || strings.HasPrefix(path, o.imports+"/v") {
 			if !allowed(here.path, o.by) {
@@ -102,6 +109,7 @@ func checkImport(file string, here component, path string, test bool) []string {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -117,6 +125,7 @@ func checkLayers(file string, here component, to string, test bool) []string {
 	if test || mayImport(here, there) {
 		return nil
 	}
+
 	return []string{fmt.Sprintf("%s: %s (layer %v) imports %s (layer %v); imports only go down", file, here.path,
 		here.layer, there.path, there.layer)}
 }
@@ -130,14 +139,17 @@ func checkSelectors(file string, here component, src *ast.File, test bool) []str
 		if !ok {
 			return true
 		}
+
 		pkg, ok := sel.X.(*ast.Ident)
 		if !ok || !imported[pkg.Name] {
 			return true
 		}
+
 		name := pkg.Name + "." + sel.Sel.Name
 		if owners := starters[name]; test && owners != nil && !allowed(file, owners) {
 			problems = append(problems, fmt.Sprintf("%s: uses %s; start brokers through %s", file, name, owners[0]))
 		}
+
 		for _, s := range selectors {
 			if !test && s.name == name && !allowed(here.path, s.components) {
 				problems = append(problems, fmt.Sprintf("%s: uses %s, which only %v may", file, name, s.components))
@@ -145,6 +157,7 @@ func checkSelectors(file string, here component, src *ast.File, test bool) []str
 		}
 		return true
 	})
+
 	return problems
 }
 
@@ -161,6 +174,7 @@ func checkFrontEnd(file string, src *ast.File) (problems []string) {
 			name = types.ExprString(n)
 			back = slices.Contains(backTypes, name) || slices.Contains(backMethods, n.Sel.Name)
 		}
+
 		if back {
 			problems = append(problems, fmt.Sprintf("%s: uses %s; a front end must ask session.Access", file, name))
 		}

@@ -29,6 +29,7 @@ func TestPartsGoOnAfterAFailure(t *testing.T) {
 			t.Skip(program, " is not installed")
 		}
 	}
+
 	dir := write(t, map[string]string{"Makefile": "bad:\n\t@false\ngood:\n\t@true\n" +
 		"absent:\n\t@echo SKIP absent: no engine\npartial:\n\t@echo SKIP p TestX: needs root\n"})
 	script, _ := filepath.Abs(filepath.Join(root, ".ci/parts"))
@@ -55,6 +56,7 @@ func TestReportShowsFailuresAndSkips(t *testing.T) {
 		func TestSkips(t *testing.T) { t.Log("hidden"); t.Skip("needs root") }
 		func TestFails(t *testing.T) { t.Run("row", func(t *testing.T) { t.Error("got 1") }) }
 		func TestCrashes(t *testing.T) { go panic("crash"); select {} }`})
+
 	out, err := exec.Command("go", "run", "../harness/report", "go", "test", "-C", dir, "-vet=off").CombinedOutput()
 	want := regexp.MustCompile(`(?s)^SKIP p TestSkips: [^\n]*needs root\n.*got 1.*--- FAIL: TestFails/row.*panic: crash` +
 		`.*\nFAIL\tp\t`)

@@ -16,6 +16,7 @@ func TestClientDependencies(t *testing.T) {
 		"internal/durable", "internal/format", "internal/offsetmap", "internal/tick", "protocol", "internal/codec",
 		"internal/snapshot", "protocol/topic", "internal/units", "internal/recordjson", "internal/principal",
 		"internal/guard", "internal/toolchain"}
+
 	others := []string{"github.com/fsnotify/fsnotify", "github.com/klauspost/compress",
 		"github.com/spiffe/go-spiffe/v2/spiffeid", "github.com/vmihailenco/", "golang.org/x/sys"}
 	for _, p := range listFor(t, runtime.GOOS, runtime.GOARCH, "client") {

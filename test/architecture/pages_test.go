@@ -50,6 +50,7 @@ func TestLinksLeadSomewhere(t *testing.T) {
 			anchors[page+"#"+strings.ReplaceAll(punctuation.ReplaceAllString(strings.ToLower(m[1]), ""), " ", "-")] = true
 		}
 	}
+
 	for page, text := range pages {
 		for _, m := range link.FindAllStringSubmatch(text, -1) {
 			seen++
@@ -62,6 +63,7 @@ func TestLinksLeadSomewhere(t *testing.T) {
 			}
 		}
 	}
+
 	if seen < 200 {
 		t.Errorf("only %d links found", seen)
 	}

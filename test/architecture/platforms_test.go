@@ -23,6 +23,7 @@ func TestOtherPlatforms(t *testing.T) {
 	if lane.RaceDetector() {
 		t.Skip("make architecture runs it, without the race detector")
 	}
+
 	for _, p := range []struct {
 		os, arch, target string
 		supported        bool
@@ -58,6 +59,7 @@ func listFor(t *testing.T, os, arch, target string) (list []listedPackage) {
 	if err != nil {
 		t.Fatal(err, &stderr)
 	}
+
 	for d := json.NewDecoder(bytes.NewReader(out)); d.More(); {
 		var p listedPackage
 		if err := d.Decode(&p); err != nil {
@@ -79,6 +81,7 @@ func typeCheck(list []listedPackage, arch string) (err error) {
 		if p.ImportPath == "unsafe" {
 			continue
 		}
+
 		files := make([]*ast.File, len(p.GoFiles))
 		for i, name := range p.GoFiles {
 			files[i], err = parser.ParseFile(fset, filepath.Join(p.Dir, name), nil, parser.SkipObjectResolution)
@@ -86,11 +89,13 @@ func typeCheck(list []listedPackage, arch string) (err error) {
 				return err
 			}
 		}
+
 		config := types.Config{IgnoreFuncBodies: !p.Module.Main, Sizes: types.SizesFor("gc", arch),
 			Importer: importerFunc(func(path string) *types.Package { return checked[cmp.Or(p.ImportMap[path], path)] })}
 		if checked[p.ImportPath], err = config.Check(p.ImportPath, fset, files, nil); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }

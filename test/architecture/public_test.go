@@ -14,6 +14,7 @@ func TestFewPackagesCanBeImported(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	hidden := regexp.MustCompile(`/internal/|/waxwing/(test|examples)/`)
 	var public []string
 	for path := range strings.FieldsSeq(string(out)) {
@@ -21,6 +22,7 @@ func TestFewPackagesCanBeImported(t *testing.T) {
 			public = append(public, path)
 		}
 	}
+
 	if len(public) < 4 || len(public) > 20 {
 		t.Errorf("%d packages can be imported, want at most 20: %v", len(public), public)
 	}

@@ -29,6 +29,7 @@ func files(t *testing.T, pattern string) iter.Seq2[string, string] {
 	if err != nil {
 		t.Skip("not a git copy: ", err)
 	}
+
 	return func(yield func(string, string) bool) {
 		for path := range strings.FieldsSeq(string(list)) {
 			text, err := os.ReadFile(filepath.Join(root, path))
@@ -54,6 +55,7 @@ func TestLinesAreShort(t *testing.T) {
 			}
 		}
 	}
+
 	if seen < 10_000 {
 		t.Errorf("only %d lines found", seen)
 	}
@@ -72,16 +74,19 @@ func TestCommentsNameWhatExists(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		ast.Inspect(src, func(n ast.Node) bool {
 			if i, ok := n.(*ast.Ident); ok {
 				names[i.Name] = true
 			}
 			return true
 		})
+
 		for _, c := range src.Comments {
 			comments[fset.Position(c.Pos()).String()] = c.Text()
 		}
 	}
+
 	seen := 0
 	for at, text := range comments {
 		for _, m := range mentioned.FindAllStringSubmatch(text, -1) {
@@ -91,6 +96,7 @@ func TestCommentsNameWhatExists(t *testing.T) {
 			}
 		}
 	}
+
 	if seen < 500 {
 		t.Errorf("only %d names found", seen)
 	}
@@ -110,6 +116,7 @@ func TestDocumentsNameWhatExists(t *testing.T) {
 				t.Errorf("%s names %s: %v", document, m[1], err)
 				continue
 			}
+
 			for _, name := range strings.FieldsFunc(m[2], func(r rune) bool { return strings.ContainsRune("`, ", r) }) {
 				if !regexp.MustCompile(`\b` + name + `\b`).Match(code) {
 					t.Errorf("%s: there is no %s in %s", document, name, m[1])
@@ -117,6 +124,7 @@ func TestDocumentsNameWhatExists(t *testing.T) {
 			}
 		}
 	}
+
 	if seen < 50 {
 		t.Errorf("only %d references found", seen)
 	}

@@ -30,14 +30,18 @@ func newBrowser(t *testing.T) *browser {
 	if err != nil {
 		t.Skip("this test needs the Debian package chromium")
 	}
+
 	var console sync.WaitGroup
 	t.Cleanup(console.Wait)
+
 	ctx, stop := chromedp.NewExecAllocator(t.Context(), append(chromedp.DefaultExecAllocatorOptions[:],
 		chromedp.ExecPath(program), chromedp.NoSandbox, chromedp.DisableGPU,
 		chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"))...)
 	t.Cleanup(stop)
+
 	ctx, closeTab := chromedp.NewContext(ctx)
 	t.Cleanup(closeTab)
+
 	b := &browser{t, ctx}
 	b.do(chromedp.EmulateViewport(1280, 800))
 	messages := chromedp.Console(ctx)

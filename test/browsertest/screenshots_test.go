@@ -71,6 +71,7 @@ func startTraffic(b *browser, s *pagetest.Site) {
 	b.must(s.Native("billing").OpenConsumer(ctx, "billing", client.ConsumeOptions{Window: 64}))
 	var traffic sync.WaitGroup
 	b.t.Cleanup(traffic.Wait)
+
 	traffic.Go(func() {
 		for range tick.Every(ctx, time.Second) {
 			for i, r := range pagetest.Orders(rand.N(200)) {

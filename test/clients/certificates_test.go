@@ -30,17 +30,20 @@ func outliveCertificates(s *scene) {
 			s.must(os.Rename(*file, moved))
 			*file = moved
 		}
+
 		agent := exec.CommandContext(s.Context(), s.binary, "cert", "agent")
 		agent.Env, agent.Stderr = o.Environment(), s.Output()
 		s.must(agent.Start())
 		s.Cleanup(func() { _ = agent.Wait() }) // it is killed
 		programs = append(programs, s.start(l, o))
 	}
+
 	expired := time.Now().Add(lifetime + time.Second)
 	l := s.startLoad(programs)
 	tick.Pause(s.ctx, time.Until(expired))
 	l.awaitProgress()
 	l.finish()
+
 	for _, r := range l.readers {
 		// A slow machine may renew too late. Then the connection ends, and records may come again.
 		firsts, handled := s.firstOfEachKey(s.name, r.Language), r.handled.all()
@@ -92,16 +95,19 @@ func revokeKeys(s *scene) {
 		s.awaitCount(p.Name, &read, 1)
 		s.awaitCount(p.Name, &handled, 1)
 	}
+
 	for _, p := range programs {
 		key := hex.EncodeToString(s.firstOfEachKey(s.name, p.Language)[0].PublisherSPKI[:])
 		_, err := s.admin.Revocations().Add(s.ctx, client.Revocation{SPKI: key}, client.RevokeOptions{})
 		s.must(err)
 	}
+
 	for who, call := range calls {
 		if r := call.Wait(s.ctx); r.Code != "revoked" {
 			s.Errorf("the %s has ended with the code %q, want revoked: %v", who, r.Code, r.Err())
 		}
 	}
+
 	for _, w := range l.writers {
 		s.await("the refusal of "+w.label, func() error {
 			if !slices.Contains(w.failed(), "revoked") {
@@ -109,16 +115,19 @@ func revokeKeys(s *scene) {
 			}
 			return nil
 		})
+
 		// If this one were stored, the check would find that nobody has written it.
 		if r := s.do(w.program, publish(s.name, "revoked")); r.Outcome != clients.Rejected || r.Code != "revoked" {
 			s.Errorf("%s published with the outcome %s and the code %q, want rejected and revoked", w.label, r.Outcome, r.Code)
 		}
 		s.must(s.cluster.Issue(ca.Request{Name: s.nameOf(w.program.Language)}))
 	}
+
 	for _, w := range l.writers {
 		w.awaitAck()
 		l.read(w.program)
 	}
+
 	l.awaitProgress()
 	l.finish()
 }

@@ -59,6 +59,7 @@ func (s *scene) startAt(l clients.Language, node string) *clients.Program {
 	if node == relayed {
 		o.Servers = []string{s.relay(o.Servers[0]), s.cluster.Address(follower).Client} // Go would publish to the leader
 	}
+
 	for {
 		p := s.start(l, o)
 		list, _, err := s.admin.Cluster().Clients(s.ctx)
@@ -84,10 +85,12 @@ func (s *scene) relay(server string) string {
 		if err != nil {
 			return
 		}
+
 		go func() {
 			defer node.Close()
 			_, _ = io.Copy(node, program)
 		}()
+
 		for buffer := make([]byte, 32<<10); err == nil; {
 			var n int
 			if n, err = node.Read(buffer); err == nil && !s.muted.Load() {
@@ -95,6 +98,7 @@ func (s *scene) relay(server string) string {
 			}
 		}
 	}
+
 	go func() {
 		for program, err := listener.Accept(); err == nil; program, err = listener.Accept() {
 			go forward(program)
@@ -161,12 +165,14 @@ func outlastTimeouts(l *load) {
 		o.Timeout = timeout
 		impatient = append(impatient, l.write(l.start(language, o), 0))
 	}
+
 	l.awaitProgress()
 	l.signal(syscall.SIGSTOP, "n2", "n3")
 	l.awaitOpen()
 	for _, id := range l.cluster.IDs {
 		l.cluster.Kill(id)
 	}
+
 	for _, w := range impatient {
 		l.await("failures of "+w.label, func() error {
 			if n := len(w.failed()); n <= openMax {
@@ -175,6 +181,7 @@ func outlastTimeouts(l *load) {
 			return nil
 		})
 	}
+
 	l.heal()
 }
 
@@ -183,6 +190,7 @@ func freezePrograms(l *load) {
 	for _, r := range l.readers {
 		l.must(r.Signal(syscall.SIGSTOP))
 	}
+
 	l.cluster.Kill(follower)
 	for _, r := range l.readers {
 		l.await("the group to forget "+r.Name, func() error {
@@ -193,6 +201,7 @@ func freezePrograms(l *load) {
 			return err
 		})
 	}
+
 	l.heal()
 	for _, r := range l.readers {
 		l.must(r.Signal(syscall.SIGCONT))

@@ -26,6 +26,7 @@ func (s *scene) holdRecord(p *clients.Program, spec client.GroupSpec) (worker *c
 		}
 		return clients.Command{Op: clients.Return}
 	})
+
 	s.awaitCount(p.Name, held, 1)
 	return worker, held, func() { close(released) }
 }
@@ -106,6 +107,7 @@ func failDeliveries(s *scene) {
 		s.createTopic(s.name, 1)
 		s.createTopic(dead, 1)
 		s.createGroup(s.name, client.GroupSpec{MaxDeliver: 3, Backoff: []time.Duration{time.Millisecond}, DeadLetter: dead})
+
 		rows := map[string]struct {
 			end      clients.Command
 			attempts uint64
@@ -115,10 +117,12 @@ func failDeliveries(s *scene) {
 			"retries":    {clients.Command{Op: clients.Retry, Reason: reason, Delay: delay.Milliseconds()}, 3},
 			"is refused": {clients.Command{Op: clients.Reject, Reason: reason}, 1},
 		}
+
 		began, offsets := time.Now(), map[string]int64{}
 		for body := range rows {
 			offsets[body] = s.mustDo(reader, publish(s.name, body)).Offset
 		}
+
 		s.mustDo(reader, publish(s.name, "recovers"))
 		var handled, letters inbox
 		s.watch("the worker", p.Consume(s.name, 1, func(r clients.Result) clients.Command {
@@ -130,6 +134,7 @@ func failDeliveries(s *scene) {
 			}
 			return clients.Command{Op: clients.Return}
 		}))
+
 		s.watch("the reader", reader.Subscribe(dead, letters.add))
 		s.awaitSettled(s.name)
 		if took := time.Since(began); took < 2*delay {
@@ -138,6 +143,7 @@ func failDeliveries(s *scene) {
 		if n := len(s.stored(dead)); n != len(rows) || len(handled.all()) < 12 {
 			s.Fatalf("got %d dead letters after %d deliveries, want %d after 12", n, len(handled.all()), len(rows))
 		}
+
 		for _, letter := range s.awaitCount(other.Name, &letters, len(rows)) {
 			body, got := string(letter.Body), *letter.Origin
 			want := clients.Origin{Topic: s.name, Offset: offsets[body], Publisher: s.identityOf(other),

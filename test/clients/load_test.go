@@ -178,6 +178,7 @@ func (w *writer) awaitAck() (r clients.Result) {
 	w.mu.Lock()
 	before := w.begun
 	w.mu.Unlock()
+
 	w.await("an acknowledgement for "+w.label, func() error {
 		w.mu.Lock()
 		defer w.mu.Unlock()
@@ -187,6 +188,7 @@ func (w *writer) awaitAck() (r clients.Result) {
 		}
 		return nil
 	})
+
 	return r
 }
 
@@ -197,8 +199,10 @@ func (l *load) awaitProgress() {
 	for _, w := range l.writers {
 		acks = append(acks, w.awaitAck())
 	}
+
 	l.paused.Store(true)
 	defer l.paused.Store(false)
+
 	for _, r := range l.readers {
 		for who, i := range map[string]*inbox{"subscription": &r.read, "worker": &r.handled} {
 			l.await("the "+who+" of "+r.Name, func() error {
@@ -257,6 +261,7 @@ func (l *load) finish() {
 		logs[partition] = append(logs[partition],
 			history.Record{Offset: m.Offset, Value: string(m.Body), Publisher: m.Publisher})
 	}
+
 	l.Logf("%d records are stored after%s", len(stored), history.Count(ops))
 	for n := range partitions {
 		partition := fmt.Sprint(n)
@@ -266,9 +271,11 @@ func (l *load) finish() {
 			l.Error(v)
 		}
 	}
+
 	for _, r := range l.readers {
 		l.check(r, logs)
 	}
+
 	for _, w := range l.writers {
 		if err := w.program.Close(l.ctx); err != nil {
 			l.Errorf("close %s: %v", w.label, err)
@@ -289,16 +296,20 @@ func (l *load) check(r *reader, logs map[string][]history.Record) {
 		}
 		return nil
 	})
+
 	for _, stop := range r.stops {
 		stop()
 	}
+
 	read, handled := map[string][]history.Record{}, map[history.Place]history.Record{}
 	for _, m := range r.read.all() {
 		read[placeOf(m).Partition] = append(read[placeOf(m).Partition], recordOf(m))
 	}
+
 	for _, m := range r.handled.all() {
 		handled[placeOf(m)] = recordOf(m)
 	}
+
 	for _, partition := range slices.Sorted(maps.Keys(logs)) {
 		for i, want := range logs[partition] {
 			if got := read[partition][i]; got != want {

@@ -52,6 +52,7 @@ func (l Language) Start(o Options) (*Program, error) {
 	if o.Timeout > 0 {
 		args = append(args, fmt.Sprint(o.Timeout.Milliseconds()))
 	}
+
 	p := &Program{Language: l, cmd: exec.Command(l.command[0], args...), done: make(chan struct{}),
 		open: map[int64]*Call{}}
 	p.cmd.Env = o.Environment()
@@ -62,9 +63,11 @@ func (l Language) Start(o Options) (*Program, error) {
 	if err == nil {
 		err = p.cmd.Start()
 	}
+
 	if err != nil {
 		return nil, fmt.Errorf("start the %s program: %w", l.Name, err)
 	}
+
 	p.input = input
 	go p.readLoop(output)
 	return p, nil
@@ -81,12 +84,14 @@ func (p *Program) readLoop(output io.Reader) {
 			p.err = errors.Join(err, p.cmd.Process.Kill(), p.cmd.Wait())
 			return
 		}
+
 		p.mu.Lock()
 		call := p.open[r.ID]
 		if r.Outcome != "" {
 			delete(p.open, r.ID)
 		}
 		p.mu.Unlock()
+
 		switch {
 		case call == nil: // a handler that was called after its worker had ended is never answered
 		case r.Outcome == "":

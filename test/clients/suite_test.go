@@ -27,10 +27,12 @@ func TestClients(t *testing.T) {
 	if !*enabled {
 		t.Skip("`make clients` runs it")
 	}
+
 	s := newSuite(t)
 	for _, f := range faults {
 		s.run(t, f.name, f.test)
 	}
+
 	for _, row := range []struct {
 		name string
 		test func(*scene)
@@ -270,15 +272,18 @@ func (s *scene) watch(who string, call *clients.Call) (stop func()) {
 			}
 		default:
 		}
+
 		if ctx.Err() == nil {
 			s.Errorf("%s has ended: %s %s", who, r.Outcome, r.Error)
 			s.fail()
 		}
 	}()
+
 	s.Cleanup(func() {
 		cancel()
 		<-ended
 	})
+
 	return func() {
 		close(stopping)
 		call.Stop()

@@ -21,6 +21,7 @@ func values() []clients.Record {
 	for i := range binary {
 		binary[i] = byte(i)
 	}
+
 	_, _ = rand.Read(noise)
 	return []clients.Record{
 		{},
@@ -60,6 +61,7 @@ func exchangeValues(s *scene) {
 	records := append(values(), clients.Record{EventTime: 1<<42 + 1}, clients.Record{EventTime: -1001})
 	var publishers []clients.Language // by offset
 	var written []clients.Record
+
 	for _, p := range programs {
 		for _, op := range []clients.Op{clients.Publish, clients.Atomic} {
 			for _, r := range records {
@@ -68,6 +70,7 @@ func exchangeValues(s *scene) {
 			}
 		}
 	}
+
 	for _, p := range programs {
 		var read, handled inbox
 		s.createGroup(s.nameOf(p.Language), client.GroupSpec{})
@@ -99,16 +102,19 @@ func choosePartitions(s *scene) {
 			atomic.Op, keyed.IdempotencyKey = clients.Atomic, fmt.Sprint(n)
 			calls = append(calls, p.Begin(c), p.Begin(atomic), p.Begin(keyed))
 		}
+
 		var got []uint32
 		for _, call := range calls {
 			r := call.Wait(s.ctx)
 			s.must(r.Err())
 			got, used[r.Partition] = append(got, r.Partition), true
 		}
+
 		if slices.Min(got) != slices.Max(got) {
 			s.Fatalf("the key %x went to the partitions %v", key, got)
 		}
 	}
+
 	if len(used) < 2 {
 		s.Errorf("all keys went to %v", used)
 	}
@@ -123,6 +129,7 @@ func repeatWithKeys(s *scene) {
 		p := s.start(l, o)
 		ways = append(ways, func(c clients.Command) clients.Result { return s.do(p, c) })
 	}
+
 	want := 0
 	for first := range ways {
 		for _, c := range []clients.Command{
@@ -137,6 +144,7 @@ func repeatWithKeys(s *scene) {
 			if c.Op == clients.Publish {
 				want++
 			}
+
 			for i, way := range ways {
 				tells := i > 0 || c.Op != clients.Schedule // HTTPS only answers with the same ID
 				if r := way(c); original.Duplicate || r.Duplicate != tells || placeOf(r) != placeOf(original) {
@@ -150,6 +158,7 @@ func repeatWithKeys(s *scene) {
 			}
 		}
 	}
+
 	if got := len(s.stored(s.name)); got != want {
 		s.Errorf("%d records are stored, want %d", got, want)
 	}
@@ -163,6 +172,7 @@ func (s *scene) post(o clients.Options, c clients.Command) (r clients.Result) {
 	if c.Op == clients.Schedule {
 		path, body = fmt.Sprint("/scheduled?due=", c.Delay, "ms"), fmt.Appendf(nil, `{"body":%q}`, c.Body)
 	}
+
 	q, err := http.NewRequestWithContext(s.ctx, "POST",
 		"https://"+s.cluster.Address("n1").HTTPS+"/v1/topics/"+c.Name+path, bytes.NewReader(body))
 	s.must(err)
@@ -173,9 +183,11 @@ func (s *scene) post(o clients.Options, c clients.Command) (r clients.Result) {
 	if c.Partition != nil {
 		q.Header.Set("Waxwing-Partition", fmt.Sprint(*c.Partition))
 	}
+
 	answer, err := (&http.Transport{TLSClientConfig: config, DisableKeepAlives: true}).RoundTrip(q)
 	s.must(err)
 	defer answer.Body.Close()
+
 	s.must(json.NewDecoder(answer.Body).Decode(&r)) // it has the same names
 	r.Outcome = clients.OK
 	if answer.StatusCode >= 300 {
@@ -200,6 +212,7 @@ func delayAndExpire(s *scene) {
 		for _, c := range []clients.Command{expires, lasts, later} {
 			s.mustDo(p, c)
 		}
+
 		var stored []*client.Message
 		s.await("the scheduled record", func() error {
 			if stored = s.stored(s.name); string(stored[len(stored)-1].Body) != "later" {
@@ -207,9 +220,11 @@ func delayAndExpire(s *scene) {
 			}
 			return nil
 		})
+
 		if took := stored[len(stored)-1].Time.Sub(stored[0].Time); took < delay-time.Millisecond {
 			s.Errorf("a delay of %v took %v", delay, took)
 		}
+
 		var read inbox
 		s.watch("the reader", reader.Subscribe(s.name, read.add))
 		for i, m := range s.awaitCount(other.Name, &read, 2)[:2] {
@@ -233,6 +248,7 @@ func answerRequests(s *scene) {
 				}
 				return clients.Command{Op: clients.Return, Record: r.Record}
 			}))
+
 		request := clients.Command{Op: clients.Request, Name: topic}
 		for _, p := range programs {
 			s.await("the responder of "+responder.Name, func() error { return s.do(p, request).Err() })
@@ -242,12 +258,14 @@ func answerRequests(s *scene) {
 				calls := asked.all()
 				s.compare("the responder of "+responder.Name, calls[len(calls)-1], r, p.Language)
 			}
+
 			failing := request
 			failing.Body = []byte("fail")
 			if r := s.do(p, failing); r.Outcome != clients.Unknown || !strings.Contains(r.Error, reason) {
 				s.Errorf("%s got %v from %s, want its failure %q", p.Name, r.Err(), responder.Name, reason)
 			}
 		}
+
 		stop()
 		for _, p := range programs {
 			s.await(p.Name+" to find no responder", func() error {

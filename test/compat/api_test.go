@@ -47,6 +47,7 @@ func loadAPI(t *testing.T, dir string) *api {
 	if err != nil || packages.PrintErrors(loaded) > 0 {
 		t.Fatalf("load %s: %v", dir, err)
 	}
+
 	a := &api{map[string]*types.Package{}, map[string]bool{}, map[*types.Named]bool{}}
 	for _, p := range loaded {
 		for _, name := range p.Types.Scope().Names() {
@@ -56,6 +57,7 @@ func loadAPI(t *testing.T, dir string) *api {
 			}
 		}
 	}
+
 	return a
 }
 
@@ -107,6 +109,7 @@ func (a *api) exposeMembers(t *types.Named) {
 			a.expose(m.Type())
 		}
 	}
+
 	scope := t.Obj().Pkg().Scope()
 	for _, name := range scope.Names() {
 		if c, ok := scope.Lookup(name).(*types.Const); ok && c.Exported() && c.Type() == t {
@@ -126,12 +129,14 @@ func breaches(old, now *api) (list []string) {
 			list = append(list, folder+" is no longer exposed")
 			continue
 		}
+
 		for _, c := range apidiff.Changes(before, after).Changes {
 			if m := subject.FindStringSubmatch(c.Message); !c.Compatible && (m == nil || old.names[folder+"."+m[1]]) {
 				list = append(list, folder+"."+c.Message)
 			}
 		}
 	}
+
 	slices.Sort(list)
 	return list
 }
@@ -176,10 +181,12 @@ func TestBreachesAreSeen(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	added := loadAPI(t, dir)
 	if got := breaches(old, added); got != nil {
 		t.Errorf("additions: %q", got)
 	}
+
 	want := []string{"client.Added: removed", "protocol.(*Token).Added: removed"} // TopicCreate is not exposed
 	if got := breaches(added, old); !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)

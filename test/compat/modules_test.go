@@ -32,6 +32,7 @@ func publish(t *testing.T, proxy, folder, version string) {
 		echo $V >$TO/list; cp go.mod $TO/$V.mod; echo '{"Version": "'$V'"}' >$TO/$V.info`)) {
 		files = append(files, tracked{dir, file})
 	}
+
 	var archive bytes.Buffer
 	err := zip.Create(&archive, module.Version{Path: name, Version: version}, files)
 	if err := cmp.Or(err, os.WriteFile(filepath.Join(to, version+".zip"), archive.Bytes(), 0o600)); err != nil {
@@ -47,14 +48,17 @@ func TestModulesThroughAProxy(t *testing.T) {
 	for _, folder := range append(contribs, ".") {
 		publish(t, proxy, folder, version)
 	}
+
 	others := run(t, root, nil, "echo -n file://$(go env GOMODCACHE)/cache/download,$(go env GOPROXY)")
 	env := []string{"GOPROXY=file://" + proxy + "," + others, "GOSUMDB=off", "GOMODCACHE=" + t.TempDir(), "GOBIN=" + bin,
 		"GOFLAGS=-modcacherw " + os.Getenv("GOFLAGS")}
+
 	// importing returns the go.sum of a program that imports a package.
 	importing := func(t *testing.T, folder string) string {
 		return run(t, t.TempDir(), append(env, "P="+project+"/"+folder), `go mod init example.org/program; go get $P
 			echo 'package main; import _ "'$P'"; func main() {}' >main.go; go mod tidy; go build; cat go.sum`)
 	}
+
 	t.Run("client", func(t *testing.T) {
 		sums := importing(t, "client")
 		if found := regexp.MustCompile(`.*(badger|raft|etcd).*`).FindAllString(sums, -1); found != nil {
@@ -62,9 +66,11 @@ func TestModulesThroughAProxy(t *testing.T) {
 		}
 		t.Logf("go.sum has %d modules", strings.Count(sums, "/go.mod h1:"))
 	})
+
 	for _, folder := range contribs {
 		t.Run(folder, func(t *testing.T) { importing(t, folder) })
 	}
+
 	t.Run("install", func(t *testing.T) {
 		const later = "v0.99.0" // than the source says
 		publish(t, proxy, ".", later)

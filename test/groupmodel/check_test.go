@@ -96,6 +96,7 @@ func (s *scenario) noteErased(g *group, lag, lost uint64) {
 		if !s.mayErase(j.record) || !g.owes(j) {
 			continue
 		}
+
 		least, _ := g.lag(false)
 		if lag < least && (lost > g.lost || g.mayDie(j)) {
 			before := g.lost

@@ -301,21 +301,25 @@ func (m *model) checkWaiting() error {
 	if m.busy > 0 || time.Since(m.readyAt) <= deliveryTime {
 		return nil
 	}
+
 	for _, j := range m.jobs {
 		if !m.owes(j) {
 			continue
 		}
+
 		due := later(j.due, m.readyAt)
 		for _, other := range m.jobs {
 			if m.sameKey(other, j) || m.maxInFlight == 1 {
 				due = later(due, other.due)
 			}
 		}
+
 		if time.Since(due) > deliveryTime {
 			return fmt.Errorf("nothing waits: %v (replayed: %v) has been due for %v, and the members are idle", j,
 				j.replayed, time.Since(due))
 		}
 	}
+
 	return nil
 }
 

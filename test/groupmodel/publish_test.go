@@ -24,12 +24,14 @@ func (s *scenario) drawRecords(count int) (records []*record) {
 			r.badRuns = pick(d, 1, 1, 2, 4)
 			r.workTime = s.ackWait + pick(d, -time.Millisecond, time.Millisecond, s.ackWait)
 		}
+
 		if d.oneIn(30 * count) {
 			// These are the limits of compression, of an exact lag, of a batch, and of an answer to a member.
 			r.size = pick(d, 4<<10, 4<<10, 32<<10, 32<<10, 256<<10, 1<<20) + d.IntN(129) - 64
 		}
 		records = append(records, r)
 	}
+
 	return records
 }
 

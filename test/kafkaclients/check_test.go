@@ -51,6 +51,7 @@ func (c *cell) log(topic string, partition int32) (log []history.Record) {
 		Partition: new(uint32(partition)), StopAtEnd: true})
 	c.must(err)
 	defer sub.Close()
+
 	for m, err := range sub.Messages(c.ctx) {
 		c.must(err)
 		r := driver.Record{Key: m.Key, Value: m.Body, TimeMs: m.EventTime.UnixMilli()}
@@ -59,6 +60,7 @@ func (c *cell) log(topic string, partition int32) (log []history.Record) {
 		}
 		log = append(log, history.Record{Offset: m.Offset, Value: c.value(r), Publisher: m.Publisher})
 	}
+
 	return log
 }
 
@@ -69,6 +71,7 @@ func (c *cell) check(partition int32, processes ...*process) []history.Record {
 	for _, p := range processes {
 		p.kill()
 	}
+
 	name := fmt.Sprint(c.topic, "/", partition)
 	log := c.log(c.topic, partition)
 	ops := c.history.Ops()
@@ -80,6 +83,7 @@ func (c *cell) check(partition int32, processes ...*process) []history.Record {
 			ops = append(ops, op)
 		}
 	}
+
 	all := history.CheckLog(name, log, ops, identityOf)
 	violations := slices.DeleteFunc(all, func(v history.Violation) bool {
 		return mayRepeat && (v.Kind == history.Doubled || v.Kind == history.Reordered && c.library.hasIdempotence())
@@ -87,6 +91,7 @@ func (c *cell) check(partition int32, processes ...*process) []history.Record {
 	if repeated := len(all) - len(violations); repeated > 0 {
 		c.Logf("%d repeated or reordered records of a producer that is not idempotent", repeated)
 	}
+
 	for _, v := range violations[:min(len(violations), 3)] {
 		c.Errorf("%.500s (one of %d violations)", v, len(violations))
 	}
@@ -123,6 +128,7 @@ func (c *cell) reads(p *process, partition int32, log []history.Record) (ops []h
 		if e.Partition != partition {
 			continue
 		}
+
 		r := history.Record{Offset: e.Offset, Value: c.value(e.Record)}
 		if p.job.Action == driver.Join || c.library.rereads && e.Offset < next {
 			next = e.Offset
@@ -130,8 +136,10 @@ func (c *cell) reads(p *process, partition int32, log []history.Record) (ops []h
 		if e.Offset < int64(len(log)) {
 			r.Publisher = log[e.Offset].Publisher // Kafka clients do not see it
 		}
+
 		ops = append(ops, history.Op{Kind: history.Read, Outcome: history.OK, Offset: next, Records: []history.Record{r}})
 		next++
 	}
+
 	return ops
 }

@@ -17,6 +17,7 @@ func (m *matrix) runFailover(t *testing.T, all []library) {
 	killed := make(chan struct{})
 	defer cells.Wait()
 	defer close(killed)
+
 	for _, l := range all {
 		starting.Add(1)
 		started := sync.OnceFunc(starting.Done)
@@ -25,6 +26,7 @@ func (m *matrix) runFailover(t *testing.T, all []library) {
 			m.run(t, l, row{"leader-killed", func(c *cell) { leaderKilled(c, started, killed) }})
 		})
 	}
+
 	starting.Wait()
 	if err := m.killLeader(t); err != nil {
 		t.Error(err)
@@ -37,6 +39,7 @@ func (m *matrix) leader(ctx context.Context) (*launch.Process, error) {
 		if _, err := m.native.Policy().Get(ctx); err != nil { // only answered with a leader
 			return nil, err
 		}
+
 		status, err := m.native.Cluster().Status(ctx)
 		if err != nil {
 			return nil, err
@@ -54,6 +57,7 @@ func (m *matrix) killLeader(t *testing.T) error {
 	if err != nil {
 		return err
 	}
+
 	for _, n := range m.cluster.Processes() {
 		if n != leader {
 			if err := n.Signal(syscall.SIGSTOP); err != nil {
@@ -62,6 +66,7 @@ func (m *matrix) killLeader(t *testing.T) error {
 			defer n.Signal(syscall.SIGCONT)
 		}
 	}
+
 	<-time.After(10 * pace) // the length of the fault: the test holds for any
 	leader.Kill()
 	return nil

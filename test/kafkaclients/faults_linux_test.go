@@ -44,6 +44,7 @@ func rounds() []round {
 			pairs = append(pairs, round{leader, worker, slot, 0}, round{leader, worker, 1 - slot, rand.N(2 * election)})
 		}
 	}
+
 	rand.Shuffle(len(pairs), func(i, j int) { pairs[i], pairs[j] = pairs[j], pairs[i] })
 	each := []round{{spared, zombie, staticSlot, 0}, {killed, killed, staticSlot, time.Second},
 		{paused, paused, dynamicSlot, election}, {cutOff, fenced, staticSlot, election}}
@@ -60,16 +61,19 @@ func TestPipelinesProcessExactlyOnce(t *testing.T) {
 	for _, l := range all {
 		l.need(t, "pipeline")
 	}
+
 	n, m := startNemesis(t)
 	for _, l := range all {
 		n.pipelines = append(n.pipelines, startPipeline(m.newCell(t, l, "pipeline")))
 	}
+
 	n.awaitProgress()
 	for _, r := range rounds() {
 		t.Logf("the leader is %s and worker %d is %s, for %v", r.leader, r.slot, r.worker, r.length)
 		n.inflict(r)
 		n.awaitProgress() // whoever has returned can do harm now
 	}
+
 	for _, p := range n.pipelines {
 		violations, kinds := history.CheckPipeline(p.finish()), map[string]int{}
 		for _, v := range violations {
@@ -121,6 +125,7 @@ func (n *nemesis) inflict(r round) {
 	for _, p := range n.pipelines {
 		defer p.harm(r.worker, r.slot)()
 	}
+
 	switch process := n.cluster.Process(leader); r.leader {
 	case killed:
 		process.Kill()
@@ -134,6 +139,7 @@ func (n *nemesis) inflict(r round) {
 	case cutOff:
 		defer n.Cut(leader)()
 	}
+
 	<-time.After(r.length)
 	if r.length == 0 {
 		n.awaitProgress()
@@ -170,6 +176,7 @@ func (n *nemesis) awaitProgress() {
 	for _, p := range n.pipelines {
 		goals[p] = p.fed.Load()
 	}
+
 	for next := time.Tick(5 * pace); len(goals) > 0; <-next {
 		for p, goal := range goals {
 			if p.reached() > goal {
@@ -180,11 +187,13 @@ func (n *nemesis) awaitProgress() {
 				n.Fatalf("the pipeline of %s is stuck", p.library.name)
 			}
 		}
+
 		for id, node := range n.cluster.Processes() {
 			if id != n.killed && closed(node.Done()) {
 				n.Fatalf("node %s has ended: %v", id, node.WhyEnded())
 			}
 		}
+
 		for _, p := range n.pipelines {
 			for slot, w := range p.workers {
 				if w.ended() && p.ctx.Err() == nil {

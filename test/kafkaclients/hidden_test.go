@@ -32,11 +32,13 @@ func hiddenEnd(c *cell) {
 		}
 		c.await(consumer, "it read the last record", func() bool { return consumer.hasRead(0, want[len(want)-1]) })
 	}
+
 	for _, e := range consumer.all(driver.Read) {
 		if string(e.Value) != "brief" {
 			got = append(got, e.Offset)
 		}
 	}
+
 	if !slices.Equal(got, want) {
 		c.Errorf("the client read the offsets %v, want %v", got, want)
 	}

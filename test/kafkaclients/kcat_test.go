@@ -22,6 +22,7 @@ func kcatCommand(job driver.Job, sample driver.Record) []string {
 	for key, value := range job.Librdkafka {
 		args = append(args, "-X", key+"="+value)
 	}
+
 	const format = "%p %o %T %K %S|%k|%s|%h\n"
 	switch job.Action {
 	case driver.Consume:
@@ -29,15 +30,18 @@ func kcatCommand(job driver.Job, sample driver.Record) []string {
 	case driver.Join:
 		return append(args, "-u", "-f", format, "-G", job.Topic, job.Topic)
 	}
+
 	if !job.Idempotent { // answers are matched to records by counting, so a retry must not be overtaken
 		args = append(args, "-X", "max.in.flight=1")
 	}
+
 	for _, h := range sample.Headers {
 		if h.Value != nil {
 			h.Key += "=" + string(h.Value)
 		}
 		args = append(args, "-H", h.Key)
 	}
+
 	if sample.Value == nil {
 		args = append(args, "-Z")
 	}
@@ -58,6 +62,7 @@ func (*kcatFormat) stdout(line string) (e driver.Event) {
 	if err != nil || len(fields) != 4 {
 		return e
 	}
+
 	e.Kind, e.Key, e.Value = driver.Read, nullIf(keyBytes < 0, fields[1]), nullIf(valueBytes < 0, fields[2])
 	for header := range strings.SplitSeq(fields[3], ",") {
 		if key, value, ok := strings.Cut(header, "="); ok {
@@ -77,6 +82,7 @@ func (k *kcatFormat) stderr(line string) (e driver.Event) {
 	case err != nil:
 		return e
 	}
+
 	e.Kind, e.Number = driver.Answer, k.answers
 	k.answers++
 	return e

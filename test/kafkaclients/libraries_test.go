@@ -43,6 +43,7 @@ func libraries(t *testing.T) []library {
 	if gcc == "" {
 		processtest.Go(t, []string{"CGO_ENABLED=1"}, "build", "-ldflags=-s -w", "-o", dir, "./driver/confluent")
 	}
+
 	return []library{
 		{name: kcat, missing: unlessRuns("kcat", kcat, "-V"),
 			lacks: map[string]string{"timestamp": "kcat cannot set a timestamp",
@@ -96,10 +97,12 @@ func aiokafka(t *testing.T) library {
 	if l.missing != "" {
 		return l
 	}
+
 	cache, err := os.UserCacheDir() // as with Maven and npm, only the first run needs a network
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	wheels := filepath.Join(cache, "waxwing-wheels")
 	install := []string{"-m", "pip", "install", "--no-deps", "--no-index", "--find-links", wheels, "--target", dir,
 		"-r", requirements}
@@ -198,5 +201,6 @@ func librdkafka(job driver.Job) map[string]string {
 			p["group.instance.id"] = job.TransactionalID
 		}
 	}
+
 	return p
 }

@@ -70,12 +70,14 @@ func TestMatrix(t *testing.T) {
 		Policy: []byte(matrixPolicy)})}
 	m.native = m.cluster.Dial(t, m.cluster.ClientOptions(nativeName, 0))
 	var cells sync.WaitGroup
+
 	for _, l := range all {
 		cells.Go(func() { m.run(t, l, shortRows...) })
 		for _, r := range longRows {
 			cells.Go(func() { m.run(t, l, r) })
 		}
 	}
+
 	cells.Wait()
 	m.runFailover(t, all)
 }

@@ -46,12 +46,14 @@ func startPipeline(c *cell) *pipeline {
 		observer: c.kafkaClient(nativeName, kgo.RecordPartitioner(kgo.ManualPartitioner()),
 			kgo.DialTimeout(driver.RequestTimeout), kgo.RequestTimeoutOverhead(driver.RequestTimeout),
 			kgo.ProduceRequestTimeout(time.Second), kgo.MetadataMinAge(driver.Interval), kgo.UnknownTopicRetries(-1))}
+
 	c.create(c.topic, driver.Partitions)
 	for _, topic := range driver.OutputTopics(c.topic) {
 		c.create(topic, driver.Partitions)
 		p.readers = append(p.readers, c.start("reader", driver.Job{Action: driver.Consume, Topic: topic,
 			ReadCommitted: true, LastPartition: driver.Partitions - 1}, driver.Record{}))
 	}
+
 	sub, err := c.native.Subscribe(c.ctx, client.SubscribeOptions{Topics: driver.OutputTopics(c.topic),
 		From: client.Earliest()})
 	c.must(err)
@@ -64,6 +66,7 @@ func startPipeline(c *cell) *pipeline {
 		cancel()
 		loops.Wait()
 	}
+
 	c.Cleanup(p.stop)
 	c.Cleanup(reading.Wait)
 	for slot := range slots {
@@ -112,6 +115,7 @@ func (p *pipeline) observeLoop(ctx context.Context) {
 				after = append(after, w.transactionName(commits[len(commits)-1].Number))
 			}
 		}
+
 		offsets, _ := p.fetchOffsets(ctx, p.observer, driver.Partitions)
 		for partition, offset := range offsets {
 			p.progress = append(p.progress, history.Progress{After: after,
@@ -138,6 +142,7 @@ func (p *pipeline) readLoop(sub *client.Subscription) map[string][]history.Recor
 			}
 		}
 	}
+
 	return read
 }
 
@@ -155,6 +160,7 @@ func (p *pipeline) reached() int64 {
 			}
 		}
 	}
+
 	return slices.Min(next[:])
 }
 
@@ -166,15 +172,18 @@ func (p *pipeline) finish() *history.Pipeline {
 		w.kill()
 		h.Transactions = append(h.Transactions, w.transactions()...)
 	}
+
 	for _, w := range p.workers {
 		for fenced := false; !fenced; p.must(p.ctx.Err()) {
 			_, _, err := p.kafkaClient(w.name, kgo.TransactionalID(w.job.TransactionalID)).ProducerID(p.ctx)
 			fenced = err == nil
 		}
 	}
+
 	for partition, offset := range p.groupOffsets(p.observer, driver.Partitions) {
 		h.Final[partitionName(p.topic, int32(partition))] = max(offset, 0)
 	}
+
 	read := map[string][]history.Record{}
 	for _, r := range p.readers {
 		for partition := range int32(driver.Partitions) {
@@ -187,6 +196,7 @@ func (p *pipeline) finish() *history.Pipeline {
 			}
 		}
 	}
+
 	h.Reads = map[string]map[string][]history.Record{p.library.name: read, nativeName: <-p.nativeRead}
 	p.summarise(h)
 	return h
@@ -198,11 +208,13 @@ func (p *pipeline) summarise(h *history.Pipeline) {
 	for _, t := range h.Transactions {
 		outcomes[t.Outcome]++
 	}
+
 	for _, w := range p.allInstances() {
 		for _, e := range w.all(driver.Failed) {
 			errors[e.Error]++
 		}
 	}
+
 	p.Logf("%s: %d instances, transactions %v, offsets %v", p.library.name, len(p.allInstances()), outcomes, h.Final)
 	for text, n := range errors {
 		p.Logf("%s: %d times: %s", p.library.name, n, text)
@@ -218,20 +230,25 @@ func (p *process) transactions() (list []history.Transaction) {
 		outcomes[e.Number] = history.Rejected
 		inputs[e.Number] = append(inputs[e.Number], driver.Place{Partition: e.Partition, Offset: e.Offset})
 	}
+
 	for _, e := range p.all(driver.Committing) {
 		outcomes[e.Number] = history.Unknown
 	}
+
 	for _, e := range p.all(driver.Committed) {
 		outcomes[e.Number] = history.OK
 	}
+
 	for _, e := range p.all(driver.Aborted) {
 		outcomes[e.Number] = history.Rejected
 	}
+
 	for number := range len(inputs) {
 		t := history.Transaction{Name: p.transactionName(number), Outcome: outcomes[number], Writes: map[string]string{}}
 		for _, in := range inputs[number] {
 			t.Inputs = append(t.Inputs, history.Place{Partition: partitionName(p.job.Topic, in.Partition), Offset: in.Offset})
 		}
+
 		for _, topic := range driver.OutputTopics(p.job.Topic) {
 			for _, o := range driver.Outputs(p.job, number, topic, inputs[number]) {
 				t.Writes[o.Value] = partitionName(o.Topic, o.Partition)
@@ -239,5 +256,6 @@ func (p *process) transactions() (list []history.Transaction) {
 		}
 		list = append(list, t)
 	}
+
 	return list
 }

@@ -69,6 +69,7 @@ func (c *cell) start(role string, job driver.Job, sample driver.Record) *process
 	if c.library.name == kcat {
 		args, p.format = kcatCommand(job, sample), &kcatFormat{}
 	}
+
 	p.cmd = exec.CommandContext(c.ctx, args[0], args[1:]...)
 	c.must(p.run(c.changed))
 	c.Cleanup(func() {
@@ -86,10 +87,12 @@ func (p *process) run(changed chan struct{}) (err error) {
 	if p.input, err = p.cmd.StdinPipe(); err != nil {
 		return err
 	}
+
 	stdout, err := p.cmd.StdoutPipe()
 	if err != nil {
 		return err
 	}
+
 	stderr, err := p.cmd.StderrPipe()
 	if err != nil {
 		return err
@@ -97,6 +100,7 @@ func (p *process) run(changed chan struct{}) (err error) {
 	if err := p.cmd.Start(); err != nil {
 		return err
 	}
+
 	go func() {
 		var readers sync.WaitGroup
 		readers.Go(func() { p.readLoop(stdout, p.format.stdout, changed) })
@@ -106,6 +110,7 @@ func (p *process) run(changed chan struct{}) (err error) {
 		close(p.done)
 		tick.Wake(changed)
 	}()
+
 	return nil
 }
 

@@ -68,6 +68,7 @@ func revoked(c *cell) {
 		_, err := c.native.Revocations().Add(c.ctx, client.Revocation{Identity: identityOf(p.name)}, client.RevokeOptions{})
 		c.must(err)
 	}
+
 	secret, sent := c.publish(c.topic, 0, plain(-1)), len(producer.sent)
 	unrefused := []*process{producer, consumer}
 	c.produceUntil(producer, "the brokers logged their refusals", func() bool {
@@ -77,6 +78,7 @@ func revoked(c *cell) {
 		unrefused = slices.DeleteFunc(unrefused, c.refusalIsLogged)
 		return len(unrefused) == 0 || consumer.hasRead(0, secret)
 	})
+
 	if log := c.check(0, producer, consumer); int64(len(log)) != secret+1 {
 		c.Errorf("the revoked producer wrote %v", log[secret+1:])
 	}

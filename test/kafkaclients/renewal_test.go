@@ -79,9 +79,11 @@ func outlivesCertificate(c *cell) {
 		if time.Until(expiry) > time.Second { // certificates have whole seconds
 			break
 		}
+
 		with.kill()
 		without.kill()
 	}
+
 	c.await(without, "its certificate was refused", failed)
 	if offset := c.awaitNewRecord(with); without.hasRead(0, offset) {
 		c.Error("the consumer without the class has outlived its certificate, too")
@@ -108,6 +110,7 @@ func passesBrokenFiles(c *cell) {
 		if step.broken != nil {
 			c.must(os.WriteFile(step.file, step.broken, 0o600))
 		}
+
 		c.cluster.Kill("n1")
 		c.cluster.Start("n1")
 		c.awaitNewRecord(p)

@@ -45,6 +45,7 @@ func TestMatrixAfterARestore(t *testing.T) {
 	saved, restored := make(chan struct{}), make(chan struct{})
 	defer cells.Wait()
 	defer close(restored)
+
 	for _, l := range all {
 		for _, r := range restoreRows {
 			arrived[0].Add(1)
@@ -58,12 +59,14 @@ func TestMatrixAfterARestore(t *testing.T) {
 						<-[]chan struct{}{saved, restored}[step-1]
 					})
 				}})
+
 				for ; step < len(arrived); step++ { // the cell was skipped, or has failed
 					arrived[step].Done()
 				}
 			})
 		}
 	}
+
 	arrived[0].Wait()
 	var backup bytes.Buffer
 	file, dir := m.cluster.File("backup"), m.cluster.File("data-n1")
@@ -74,10 +77,12 @@ func TestMatrixAfterARestore(t *testing.T) {
 	if err := errors.Join(err, os.WriteFile(file, backup.Bytes(), 0o600), os.RemoveAll(dir)); err != nil {
 		t.Fatal(err)
 	}
+
 	out, err := exec.Command(binary, "snapshot", "restore", file, "--data-dir", dir, "--node-id", "n1").CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
+
 	m.cluster.Start("n1")
 	m.native = m.cluster.Dial(t, m.cluster.ClientOptions(nativeName, 0))
 }
@@ -92,17 +97,20 @@ func restoredReader(c *cell, next func(), action string, notices bool) {
 			return bytes.Equal(e.Value, plain(number).Value)
 		})
 	}
+
 	write := func(from, count int) {
 		for number := range count {
 			c.publish(c.topic, 0, plain(from+number))
 		}
 	}
+
 	catchUp := func(last int, end int64) {
 		c.await(p, "it read the last record", func() bool { return hasRead(last) })
 		for again := time.Tick(driver.Interval); action == driver.Join && c.groupOffsets(observer, 1)[0] != end; {
 			<-again
 		}
 	}
+
 	write(0, kept)
 	catchUp(kept-1, kept)
 	next()
@@ -117,6 +125,7 @@ func restoredReader(c *cell, next func(), action string, notices bool) {
 	if notices { // a member may read on for a moment, before it learns that it has to join again
 		c.await(p, "it went back", func() bool { return hasRead(first + lost - 1) })
 	}
+
 	for number := range added {
 		if want := notices || number >= lost; hasRead(first+number) != want {
 			c.Fatalf("it read new record %d: %v, want %v", number, !want, want)
@@ -132,6 +141,7 @@ func restoredProducer(c *cell, next func()) {
 		sent := len(p.sent)
 		c.produceUntil(p, "its records were answered", func() bool { return p.count(driver.Answer) >= sent+count })
 	}
+
 	produce(kept)
 	next()
 	produce(lost)
@@ -141,6 +151,7 @@ func restoredProducer(c *cell, next func()) {
 	if n := len(p.acknowledged()); n != len(p.sent) {
 		c.Errorf("%d of %d records were acknowledged", n, len(p.sent))
 	}
+
 	log := c.log(c.topic, 0)
 	if len(log) < 2*kept || log[len(log)-1].Value != c.value(p.sent[len(p.sent)-1]) {
 		c.Errorf("the log has %d records, and does not end with the last one", len(log))
@@ -152,6 +163,7 @@ func restoredTransaction(c *cell, next func()) {
 	if c.library.name == kcat {
 		c.Skip("kcat reports a record only when it gets more input, so it has no last one to lose")
 	}
+
 	c.create(c.topic, 1)
 	p := c.start("producer", transacting, plain(0))
 	for number := range 2 {
@@ -159,6 +171,7 @@ func restoredTransaction(c *cell, next func()) {
 		c.await(p, "the record was written", func() bool { return p.count(driver.Answer) > number })
 		next()
 	}
+
 	p.finish()
 	if log := c.log(c.topic, 0); p.count(driver.Failed) == 0 || len(log) > 0 {
 		c.Errorf("the commit ended with %v, and readers get %v", p.all(driver.Failed), log)

@@ -29,15 +29,18 @@ func transaction(c *cell) {
 	producer, consumer := c.start("producer", transacting, plain(0)), c.start("consumer", readingCommitted, plain(0))
 	var want []history.Record
 	wantOffset := int64(-1)
+
 	for _, end := range []string{driver.Abort, driver.Commit, driver.Abort, driver.Abort, driver.Commit, driver.Abort} {
 		var written []history.Record
 		for range 3 {
 			r := plain(len(producer.sent))
 			written = append(written, history.Record{Offset: c.step(producer, r), Value: c.value(r)})
 		}
+
 		if log := c.log(c.topic, 0); len(log) > len(want) {
 			c.Fatalf("the native client read %v before the transaction ended, want at most %v", log, want)
 		}
+
 		c.step(producer, driver.Record{Key: []byte(end)})
 		if end == driver.Commit {
 			want, wantOffset = append(want, written...), int64(len(producer.sent)-1)
@@ -46,6 +49,7 @@ func transaction(c *cell) {
 			c.Errorf("after %s the group is at offset %d, want %d", end, got, wantOffset)
 		}
 	}
+
 	c.checkCommitted(consumer, want)
 }
 
@@ -60,6 +64,7 @@ func fencedTransaction(c *cell) {
 	if len(second.acknowledged()) != 1 || second.count(driver.Failed) > 0 {
 		c.Fatal("the second instance did not commit its record")
 	}
+
 	first.input.Close()
 	c.await(first, "it reported that it is fenced", func() bool { return first.hasReported(producerFenced) })
 	c.checkCommitted(consumer, []history.Record{{Offset: second.acknowledged()[0].Offset, Value: c.value(plain(-2))}})
@@ -87,6 +92,7 @@ func (c *cell) checkCommitted(consumer *process, want []history.Record) {
 	for _, e := range consumer.all(driver.Read) {
 		read[consumer.name] = append(read[consumer.name], history.Record{Offset: e.Offset, Value: c.value(e.Record)})
 	}
+
 	same := func(a, b history.Record) bool { return a.Offset == b.Offset && a.Value == b.Value }
 	for reader, got := range read {
 		if !slices.EqualFunc(got, want, same) {
@@ -124,10 +130,12 @@ func (c *cell) fetchOffsets(ctx context.Context, observer *kgo.Client, partition
 	for p := range partitions {
 		request.Topics[0].Partitions = append(request.Topics[0].Partitions, p)
 	}
+
 	a, err := request.RequestWith(ctx, observer)
 	if err != nil || len(a.Topics) != 1 || a.Topics[0].Partitions[0].ErrorCode != 0 {
 		return nil, fmt.Errorf("fetch offsets: %+v, %v", a, err)
 	}
+
 	offsets := make([]int64, partitions)
 	for _, p := range a.Topics[0].Partitions {
 		offsets[p.Partition] = p.Offset

@@ -87,6 +87,7 @@ func (c *cluster) checkValues() {
 	} {
 		c.run(render + values + " | kubectl apply --dry-run=server --warnings-as-errors -f -")
 	}
+
 	for values, want := range map[string]string{
 		"archive.url=s3://logs":            "archive.recipients",
 		"archive.keep=1d":                  "archive.recipients",

@@ -31,18 +31,22 @@ func startCluster(t *testing.T) *cluster {
 		c.run(filepath.Join(here, "testdata/cluster.sh"))
 		return c
 	}
+
 	if os.Geteuid() != 0 {
 		t.Skip("this needs root")
 	}
+
 	for _, program := range strings.Fields("containerd /usr/lib/cni/ptp catatonit nft ip kcat curl openssl") {
 		if _, err := exec.LookPath(program); err != nil {
 			t.Skipf("this needs the packages that doc.go lists: %v", err)
 		}
 	}
+
 	dir := t.TempDir()
 	if out, err := exec.CommandContext(t.Context(), "testdata/build.sh", dir).CombinedOutput(); err != nil {
 		t.Fatalf("build: %v\n%s", err, out)
 	}
+
 	again := exec.CommandContext(t.Context(), "unshare", "--mount", "--net", "--uts", "--pid", "--mount-proc",
 		"--kill-child", "catatonit", "--", os.Args[0], "-test.v", "-test.timeout=1h", "-test.run=^"+t.Name()+"$")
 	again.Env = []string{dirVariable + "=" + dir, "WAXWING_LANE=3", "HOME=" + dir, "KUBECONFIG=" + dir + "/kubeconfig",

@@ -37,6 +37,7 @@ func (c *cluster) startLoad() *load {
 	if err != nil {
 		c.t.Fatal(err)
 	}
+
 	var publishers, consumer sync.WaitGroup
 	publishing, stop := context.WithCancel(c.t.Context())
 	l := &load{cluster: c, consumed: map[string]bool{}, stopPublishing: func() { stop(); publishers.Wait() }}
@@ -49,6 +50,7 @@ func (c *cluster) startLoad() *load {
 			}
 		})
 	}
+
 	consumer.Go(func() {
 		err := conn.Consume(c.t.Context(), "load", client.ConsumeOptions{}, func(_ context.Context,
 			d *client.Delivery) error {
@@ -61,6 +63,7 @@ func (c *cluster) startLoad() *load {
 			c.t.Errorf("the consumer has ended: %v", err)
 		}
 	})
+
 	return l
 }
 
@@ -91,11 +94,13 @@ func (l *load) step(name string, voters int, script string) {
 		}
 		return nil
 	})
+
 	conn, err := l.dial(l.address("pod/waxwing-0", ".status.podIP"))
 	if err != nil {
 		l.t.Fatal(err)
 	}
 	defer conn.Close(context.Background())
+
 	status, err := conn.Cluster().Status(l.t.Context())
 	voting := 0
 	for _, m := range status.Members {
@@ -103,12 +108,15 @@ func (l *load) step(name string, voters int, script string) {
 			voting++
 		}
 	}
+
 	if err != nil || voting != voters || len(status.Members) != voters {
 		l.t.Fatalf("%s: all pods are ready, but %d of %d members vote; want %d: %v", name, voting, len(status.Members),
 			voters, err)
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	l.t.Logf("%s: %.0f s; longest publish %.1f s; %d acknowledged", name, time.Since(start).Seconds(),
 		l.longest.Seconds(), len(l.acknowledged))
 	l.longest = 0
@@ -127,17 +135,20 @@ func (l *load) check() {
 		}
 		return nil
 	})
+
 	for _, pod := range []string{"pod/waxwing-0", "pod/waxwing-1", "pod/waxwing-2"} {
 		conn, err := l.dial(l.address(pod, ".status.podIP"))
 		if err != nil {
 			l.t.Fatal(err)
 		}
 		defer conn.Close(context.Background())
+
 		sub, err := conn.Subscribe(l.t.Context(),
 			client.SubscribeOptions{Topics: []string{"load"}, From: client.Earliest(), StopAtEnd: true})
 		if err != nil {
 			l.t.Fatal(err)
 		}
+
 		stored := map[string]int{}
 		for m, err := range sub.Messages(l.t.Context()) {
 			if err != nil {
@@ -145,11 +156,13 @@ func (l *load) check() {
 			}
 			stored[string(m.Body)]++
 		}
+
 		for _, body := range l.acknowledged {
 			if stored[body] != 1 {
 				l.t.Fatalf("%s has record %s %d times", pod, body, stored[body])
 			}
 		}
 	}
+
 	l.t.Logf("each node has all %d acknowledged records once, and the group got them", len(l.acknowledged))
 }

@@ -77,6 +77,7 @@ func (c *cluster) clusterOf(pod string, done func(applied, restorable uint64) bo
 		c.t.Fatal(err)
 	}
 	defer conn.Close(c.t.Context())
+
 	var applied uint64
 	c.await("the cluster of "+pod, func() error {
 		status, err := conn.Cluster().Status(c.t.Context())
@@ -89,13 +90,16 @@ func (c *cluster) clusterOf(pod string, done func(applied, restorable uint64) bo
 				applied = m.Applied
 			}
 		}
+
 		archive := status.Archive()
 		if err != nil || voters != 3 || archive == nil || done != nil && !done(applied, archive.Restorable) {
 			return fmt.Errorf("%+v, %+v: %v", status, archive, err)
 		}
+
 		id = status.ID
 		return nil
 	})
+
 	return id
 }
 

@@ -26,19 +26,23 @@ func Load(dir string) ([]Mutant, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var list []Mutant
 	for _, name := range names {
 		text, err := os.ReadFile(name)
 		if err != nil {
 			return nil, err
 		}
+
 		m, err := parse(text)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
+
 		m.File = filepath.Base(name)
 		list = append(list, m)
 	}
+
 	return list, nil
 }
 
@@ -48,6 +52,7 @@ func parse(text []byte) (m Mutant, err error) {
 	if !ok {
 		return m, fmt.Errorf("it has no line that begins with %q", "diff --git")
 	}
+
 	m.patch = append([]byte("diff --git "), patch...)
 	for line := range strings.SplitSeq(strings.TrimSpace(string(head)), "\n") {
 		name, value, _ := strings.Cut(line, ":")
@@ -67,6 +72,7 @@ func parse(text []byte) (m Mutant, err error) {
 			return m, fmt.Errorf("line %q: want Fault, Rows, Test, Lane or Signal", line)
 		}
 	}
+
 	if m.Fault == "" || m.Rows == "" || !strings.HasPrefix(m.Package, "./") || !strings.HasPrefix(m.Test, "Test") {
 		return m, fmt.Errorf("it must say Fault, Rows and Test (./package TestName): %+v", m)
 	}

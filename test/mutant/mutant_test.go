@@ -35,6 +35,7 @@ func TestS03PatchesApply(t *testing.T) {
 		if err := m.Applies(t.Context(), root); err != nil {
 			t.Errorf("make the patch anew: %v", err)
 		}
+
 		name, _, _ := strings.Cut(m.Test, "/")
 		source := testSource(t, m.Package, name)
 		if source == "" {
@@ -55,6 +56,7 @@ func testSource(t *testing.T, dir, test string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, name := range names {
 		b, err := os.ReadFile(name)
 		if err != nil {
@@ -65,6 +67,7 @@ func testSource(t *testing.T, dir, test string) string {
 			return body
 		}
 	}
+
 	return ""
 }
 
@@ -84,6 +87,7 @@ func TestS03Mutants(t *testing.T) {
 			fmt.Fprintf(&table, "%-10s  %-12s  %-58s  %s\n", result, m.Rows, m.Package+" "+m.Test, m.Fault)
 		})
 	}
+
 	t.Logf("the test that answers for each planted fault:\n%s", table.String())
 }
 

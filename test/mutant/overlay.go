@@ -28,13 +28,16 @@ func (m *Mutant) overlay(ctx context.Context, root, dir string) (string, error) 
 			return "", err
 		}
 	}
+
 	if err := m.git(ctx, dir, "apply", "-"); err != nil {
 		return "", err
 	}
+
 	text, err := json.Marshal(map[string]any{"Replace": replace})
 	if err != nil {
 		return "", err
 	}
+
 	file := filepath.Join(dir, "overlay.json")
 	return file, os.WriteFile(file, text, 0o600)
 }

@@ -38,13 +38,16 @@ func (r *Runner) Check(ctx context.Context, m *Mutant) error {
 			return err
 		}
 	}
+
 	if err := r.expect(ctx, m, original, Green); err != nil {
 		return fmt.Errorf("without the fault %w", err)
 	}
+
 	overlay, err := m.overlay(ctx, r.Root, filepath.Join(r.Dir, m.File))
 	if err != nil {
 		return err
 	}
+
 	mutated := filepath.Join(r.Dir, "mutated.test")
 	if err := r.build(ctx, m, mutated, "-overlay", overlay); err != nil {
 		return err
@@ -110,5 +113,6 @@ func (m *Mutant) judge(out string, err error) Verdict {
 	case err == nil:
 		return Missing
 	}
+
 	return Broken
 }

@@ -47,10 +47,12 @@ func checkFields(t *testing.T, path string) {
 		if !ok {
 			continue
 		}
+
 		s, ok := declared.Type.(*ast.StructType)
 		if !ok {
 			continue
 		}
+
 		for _, field := range s.Fields.List {
 			if text := types.ExprString(field.Type); loose.MatchString(text) {
 				t.Errorf("field %v of %s has the type %s, want a named one", field.Names, declared.Name, text)
@@ -67,6 +69,7 @@ func download(t *testing.T, url string, files client.Options) []byte {
 	answer, err := (&http.Client{Transport: &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}}).Get(url)
 	must(t, err)
 	defer answer.Body.Close()
+
 	text, err := io.ReadAll(answer.Body)
 	must(t, err)
 	if answer.StatusCode != http.StatusOK {

@@ -29,6 +29,7 @@ func TestEverythingHasATypeAndAName(t *testing.T) {
 			checkSchema(t, name+"."+property, p)
 		}
 	}
+
 	for _, path := range document.Paths.Map() {
 		for _, o := range path.Operations() {
 			if len(o.Tags) != 1 || o.Tags[0] == "" {
@@ -74,6 +75,7 @@ func TestSettingsComeFromTheTable(t *testing.T) {
 			}
 		}
 	}
+
 	if got := schemas["NewGroup"].Value.Properties["ack_wait"].Value.Default; got != "30s" {
 		t.Errorf("the default of ack_wait is %v, want 30s", got)
 	}

@@ -117,9 +117,11 @@ func (s *site) digestAt(id string, index uint64) string {
 	if head.Point.Index > index {
 		s.t.Fatalf("%s has sealed entry %d, which is after %d", id, head.Point.Index, index)
 	}
+
 	log, err := wal.Open(dir+"/raft", wal.WithMetaStore(metaFile{}))
 	must(s.t, err)
 	defer log.Close()
+
 	for i := head.Point.Index + 1; i <= index; i++ {
 		var l raft.Log
 		must(s.t, log.GetLog(i, &l))
@@ -159,6 +161,7 @@ func (s *site) startLoad(perSecond float64) *load {
 	var running sync.WaitGroup
 	l, futures := &load{stop: func() { cancel(); running.Wait() }}, make(chan *client.Future, 1<<20)
 	s.t.Cleanup(l.stop)
+
 	running.Go(func() {
 		defer close(futures)
 		random := rand.NewChaCha8([32]byte{})
@@ -174,6 +177,7 @@ func (s *site) startLoad(perSecond float64) *load {
 			}
 		}
 	})
+
 	running.Go(func() {
 		for f := range futures {
 			if _, err := f.Wait(ctx); err != nil {
@@ -187,6 +191,7 @@ func (s *site) startLoad(perSecond float64) *load {
 			l.mu.Unlock()
 		}
 	})
+
 	return l
 }
 
@@ -219,12 +224,14 @@ func (s *site) readLoad() (n int) {
 	sub, err := c.Subscribe(s.t.Context(), client.SubscribeOptions{Topics: []string{"load"}, From: client.Earliest()})
 	must(s.t, err)
 	defer sub.Close()
+
 	random, want := rand.NewChaCha8([32]byte{}), make([]byte, recordBytes)
 	for m, err := range sub.Messages(s.t.Context()) {
 		must(s.t, err)
 		if int64(n) == end.Offset {
 			break
 		}
+
 		random.Read(want)
 		binary.BigEndian.PutUint64(want, uint64(n))
 		if !bytes.Equal(m.Body, want) {
@@ -232,6 +239,7 @@ func (s *site) readLoad() (n int) {
 		}
 		n++
 	}
+
 	return n
 }
 
@@ -240,16 +248,19 @@ func (s *site) awaitArchived() {
 	s.t.Helper()
 	c, applied := s.dial(0), uint64(0)
 	defer c.Close(s.t.Context())
+
 	await(s.t, "the archive", func() error {
 		status, err := c.Cluster().Status(s.t.Context())
 		if err != nil {
 			return err
 		}
+
 		for _, m := range status.Members {
 			if applied == 0 && m.ID == status.Leader {
 				applied = m.Applied
 			}
 		}
+
 		a := status.Archive()
 		return unless(a != nil && applied > 0 && a.Restorable >= applied, "it is at %+v, want entry %d", a, applied)
 	})

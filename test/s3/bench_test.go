@@ -28,6 +28,7 @@ func (s *site) flood(topic string, n int) time.Duration {
 		clients[i] = s.dial(leader)
 		defer clients[i].Close(s.t.Context())
 	}
+
 	const different = 1 << 15
 	bodies, begin := buckettest.Random(different*recordBytes), time.Now()
 	var publishing sync.WaitGroup
@@ -41,6 +42,7 @@ func (s *site) flood(topic string, n int) time.Duration {
 			}
 		})
 	}
+
 	publishing.Wait()
 	return time.Since(begin)
 }
@@ -67,15 +69,18 @@ func BenchmarkPublishWithArchive(b *testing.B) {
 	figures := medians{}
 	add := figures.add
 	millions := float64(*records) / 1e6
+
 	run := func(name, url string) (seconds, server float64) {
 		s := startSite(b, binary, 3, url, nil)
 		defer os.RemoveAll(s.Dir)
 		defer s.destroy()
+
 		s.createTopic(s.dial(0), "load", client.TopicSpec{})
 		s.flood("load", 80_000) // warms up
 		if url != "" {
 			s.awaitArchived()
 		}
+
 		nodes := slices.Collect(maps.Values(s.Processes()))
 		nodesBefore, serverBefore := cpuSeconds(b, nodes...), cpuSeconds(b, store.Process)
 		seconds = s.flood("load", *records).Seconds()
@@ -85,10 +90,12 @@ func BenchmarkPublishWithArchive(b *testing.B) {
 			add("behind-s", time.Since(end).Seconds())
 			add("s3-cpu-s", (cpuSeconds(b, store.Process)-serverBefore)/millions)
 		}
+
 		add(name+"-records/s", float64(*records)/seconds)
 		add(name+"-cpu-s", (cpuSeconds(b, nodes...)-nodesBefore)/millions)
 		return seconds, server
 	}
+
 	for b.Loop() {
 		without, _ := run("without", "")
 		with, server := run("with", urlOf(store.newBucket(b, "plain"), store.endpoint))
@@ -122,6 +129,7 @@ func BenchmarkRestore(b *testing.B) {
 		s.flood("load", step)
 		s.awaitArchived() // so that the archive gets no gap
 	}
+
 	s.destroy()
 	must(b, os.RemoveAll(s.File("data-n1")))
 	var serving time.Duration
@@ -135,10 +143,12 @@ func BenchmarkRestore(b *testing.B) {
 		if err != nil || ack.Offset != int64(published) {
 			b.Fatalf("the record after %d: %+v, %v", published, ack, err)
 		}
+
 		restored.destroy()
 		must(b, os.RemoveAll(restored.Dir))
 		b.StartTimer()
 	}
+
 	b.SetBytes(int64(published * recordBytes))
 	b.ReportMetric(serving.Seconds(), "start-s")
 }

@@ -61,10 +61,12 @@ func TestLocksAreExtended(t *testing.T) {
 		for _, spare := range []time.Duration{48 * time.Hour, time.Hour} { // the second call must not shorten it
 			must(t, b.(bucket.Locker).ExtendLocks(t.Context(), []string{"missing", "old"}, spare))
 		}
+
 		if kind != "locked" {
 			must(t, b.Delete(t.Context(), "old"))
 			continue
 		}
+
 		var lock struct{ RetainUntilDate time.Time }
 		must(t, xml.Unmarshal([]byte(s.call(t, "GET", name+"/some/prefix/old?retention", "")), &lock))
 		if left := time.Until(lock.RetainUntilDate); left < 72*time.Hour || left > 120*time.Hour {
@@ -95,11 +97,13 @@ func TestListsPageLazilyWithinTheirPrefix(t *testing.T) {
 		want = append(want, fmt.Sprintf("log/%04d", i))
 		buckettest.Put(t, b, want[i], nil)
 	}
+
 	var requests atomic.Int32
 	p.set(func(*http.Request) fault { requests.Add(1); return none })
 	for range b.List(t.Context(), "", "") {
 		break
 	}
+
 	if got := buckettest.Names(t, b, "", want[1]); !slices.Equal(got, want[2:]) || requests.Load() != 3 {
 		t.Errorf("got %d names with %d requests, want 1003 with 3", len(got), requests.Load())
 	}
@@ -149,6 +153,7 @@ func TestEachRequestMayFailOnce(t *testing.T) {
 				if err := b.Put(t.Context(), name, bytes.NewReader(data)); err != nil && !errors.Is(err, bucket.ErrExists) {
 					t.Errorf("fault %d at request %d: %v", f, victim, err)
 				}
+
 				buckettest.Want(t, b, name, data)
 				must(t, b.Delete(t.Context(), name))
 				if left := buckettest.Names(t, b, "", ""); left != nil {

@@ -102,9 +102,11 @@ func (s *store) call(t testing.TB, method, path, body string, header ...string) 
 	for i := 0; i < len(header); i += 2 {
 		r.Header.Set(header[i], header[i+1])
 	}
+
 	answer, err := http.DefaultClient.Do(signer.SignV4(*r, accessKey, secretKey, "", "us-east-1"))
 	must(t, err)
 	defer answer.Body.Close()
+
 	text, err := io.ReadAll(answer.Body)
 	if err != nil || answer.StatusCode/100 != 2 {
 		t.Fatalf("%s %s: %s %s, %v", method, path, answer.Status, text, err)
@@ -125,6 +127,7 @@ func (s *store) newBucket(t testing.TB, kind string) string {
 			"<Rule><DefaultRetention><Mode>COMPLIANCE</Mode><Days>1</Days></DefaultRetention></Rule>"+
 			"</ObjectLockConfiguration>")
 	}
+
 	return name
 }
 
@@ -166,11 +169,13 @@ func (s *store) startProxy(t testing.TB) *proxy {
 	forward, p := httputil.NewSingleHostReverseProxy(target), &proxy{}
 	forward.ErrorHandler = func(http.ResponseWriter, *http.Request, error) { panic(http.ErrAbortHandler) }
 	p.heal()
+
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		f := (*p.choose.Load())(r)
 		if f != none {
 			p.faults.Add(1)
 		}
+
 		switch f {
 		case damaged:
 			r.Body.Read(make([]byte, 1))
@@ -185,6 +190,7 @@ func (s *store) startProxy(t testing.TB) *proxy {
 		case answerLost, answerHangs:
 			forward.ServeHTTP(httptest.NewRecorder(), r)
 		}
+
 		if f == requestHangs || f == answerHangs {
 			select {
 			case <-r.Context().Done():
@@ -194,6 +200,7 @@ func (s *store) startProxy(t testing.TB) *proxy {
 		panic(http.ErrAbortHandler)
 	}))
 	t.Cleanup(server.Close)
+
 	p.endpoint = server.URL
 	return p
 }

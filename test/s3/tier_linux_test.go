@@ -102,6 +102,7 @@ func readNative(ctx context.Context, c *client.Client, from, end int64, bytes *a
 		return 0, err
 	}
 	defer sub.Close()
+
 	for seen := (checker{next: from}); seen.next < end && err == nil; bytes.Add(oldBytes) {
 		var m *client.Message
 		if m, err = sub.Next(ctx); err == nil {
@@ -111,6 +112,7 @@ func readNative(ctx context.Context, c *client.Client, from, end int64, bytes *a
 			first = time.Since(began)
 		}
 	}
+
 	return first, err
 }
 
@@ -118,6 +120,7 @@ func (s *site) readKafka(id string, end int64) {
 	conn, err := tls.Dial("tcp", s.Address(id).Kafka, s.TLS("tester"))
 	must(s.t, err)
 	defer conn.Close()
+
 	for seen := new(checker); seen.next < end; {
 		q, p := kmsg.NewPtrFetchRequest(), kmsg.NewFetchRequestTopicPartition()
 		p.FetchOffset, p.PartitionMaxBytes = seen.next, 1<<20
@@ -131,6 +134,7 @@ func (s *site) readKafka(id string, end int64) {
 		if _, err := kafkaprobe.ReadAnswer(conn, a); err != nil || a.Topics[0].Partitions[0].ErrorCode != 0 {
 			s.t.Fatalf("fetch at %d: %+v, %v", seen.next, a, err)
 		}
+
 		records, _ := recordbatchtest.Decode(s.t, a.Topics[0].Partitions[0].RecordBatches)
 		for _, r := range records {
 			must(s.t, seen.check(r.Value))
@@ -141,6 +145,7 @@ func (s *site) readKafka(id string, end int64) {
 func (s *site) readHTTPS(id string, end int64) {
 	transport := &http.Transport{TLSClientConfig: s.TLS("tester")}
 	defer transport.CloseIdleConnections()
+
 	var body []byte
 	for seen := new(checker); seen.next < end; {
 		a, err := (&http.Client{Transport: transport}).Get(fmt.Sprintf("https://%s/v1/topics/%s/records?from=%d&limit=10000",
@@ -156,6 +161,7 @@ func (s *site) readHTTPS(id string, end int64) {
 				s.t.Fatalf("record %d: %s: %.300s, %v", seen.next, a.Status, line, err)
 			}
 		}
+
 		a.Body.Close()
 	}
 }
@@ -170,6 +176,7 @@ func TestTierOutlastsABadNetwork(t *testing.T) {
 		}
 		return none
 	})
+
 	s := newSite(t, processtest.Options{Nodes: 3, HTTPS: true, Kafka: true, Binary: processtest.Build(t)},
 		urlOf(store.newBucket(t, "locked"), p.endpoint), map[string]string{"storage.retention_interval": "1s"})
 	s.Start(s.IDs...)
@@ -180,6 +187,7 @@ func TestTierOutlastsABadNetwork(t *testing.T) {
 		s.fill(c, i*each, (i+1)*each)
 		s.awaitTiered(c, oldTopic, 0)
 	}
+
 	_, err := readNative(t.Context(), c, 0, parts*each, new(atomic.Int64))
 	must(t, err)
 	s.readKafka("n2", parts*each)
@@ -196,6 +204,7 @@ func BenchmarkTierCapacity(b *testing.B) {
 	if err := powercut.Missing(b.TempDir()); err != nil {
 		b.Skip(err)
 	}
+
 	dir, cgroups := b.TempDir(), map[string]*processtest.Cgroup{}
 	for _, id := range []string{"n1", "n2", "n3"} {
 		cgroups[id] = processtest.NewCgroup(b, 256<<20)
@@ -203,16 +212,19 @@ func BenchmarkTierCapacity(b *testing.B) {
 		must(b, err)
 		b.Cleanup(func() { must(b, disk.Discard()) })
 	}
+
 	s := newSite(b, processtest.Options{Nodes: 3, HTTPS: true, Kafka: true, Binary: processtest.Build(b), Dir: dir},
 		startStore(b).farBucket(b), map[string]string{"archive.keep": "1m", "cluster.replace_lost_nodes": "true"})
 	for _, id := range s.IDs {
 		s.SpawnWith(id, cgroups[id].Options())
 	}
+
 	s.Await(s.IDs...)
 	c, all := s.dial(slices.Index(s.IDs, s.Leader())), int64(*tierBytes/oldBytes)
 	s.createTopic(c, oldTopic, client.TopicSpec{Tiered: true})
 	timed := func(work func()) float64 { began := time.Now(); work(); return time.Since(began).Seconds() }
 	var publishing float64
+
 	for i, part := range [][2]int64{{0, all / 10}, {all / 10, all}} {
 		publishing += timed(func() { s.fill(c, part[0], part[1]) })
 		local := s.awaitTiered(c, oldTopic, 512<<20).Bytes
@@ -222,16 +234,19 @@ func BenchmarkTierCapacity(b *testing.B) {
 		for _, file := range files {
 			must(b, os.RemoveAll(file))
 		}
+
 		at := []string{"tenth", "all"}[i]
 		b.ReportMetric(timed(func() { s.SpawnWith(id, cgroups[id].Options()); s.Await(id) }), "replace-s-"+at)
 		b.ReportMetric(float64(local>>20), "local-MiB-"+at)
 	}
+
 	megabytes := float64(*tierBytes) / 1e6
 	b.ReportMetric(megabytes/publishing, "publish-MB/s")
 	b.ReportMetric(megabytes/timed(func() {
 		_, err := readNative(b.Context(), c, 0, all, new(atomic.Int64))
 		must(b, err)
 	}), "native-MB/s")
+
 	b.ReportMetric(megabytes/timed(func() { s.readKafka("n2", all) }), "kafka-MB/s")
 	b.ReportMetric(megabytes/timed(func() { s.readHTTPS("n3", all) }), "https-MB/s")
 	b.ReportMetric(0, "ns/op")
@@ -254,6 +269,7 @@ func BenchmarkTierReaders(b *testing.B) {
 	for i := range readers {
 		clients = append(clients, s.dial(i%len(s.IDs)))
 	}
+
 	for round := 0; b.Loop(); round++ {
 		var read atomic.Int64
 		began, from := time.Now(), rand.Int64N(all/2)
@@ -264,6 +280,7 @@ func BenchmarkTierReaders(b *testing.B) {
 		alone := s.p99(c)
 		ctx, stop := context.WithCancel(b.Context())
 		var reading sync.WaitGroup
+
 		for _, c := range clients {
 			reading.Go(func() {
 				for ctx.Err() == nil {
@@ -274,6 +291,7 @@ func BenchmarkTierReaders(b *testing.B) {
 				}
 			})
 		}
+
 		began = time.Now()
 		beside := s.p99(c)
 		stop()
@@ -283,6 +301,7 @@ func BenchmarkTierReaders(b *testing.B) {
 		m.add("p99-beside-ms", beside)
 		m.add("p99-ratio", beside/alone)
 	}
+
 	m.report(b)
 }
 
@@ -300,12 +319,14 @@ func (s *site) p99(c *client.Client) float64 {
 			futures <- c.PublishAsync(s.t.Context(), "load", client.Record{Body: body})
 		}
 	}()
+
 	var took []time.Duration
 	for f := range futures {
 		_, err := f.Wait(s.t.Context())
 		must(s.t, err)
 		took = append(took, time.Since(began)-time.Duration(len(took))*every)
 	}
+
 	slices.Sort(took)
 	return took[count*99/100].Seconds() * 1000
 }
@@ -320,6 +341,7 @@ func BenchmarkPublishWithTier(b *testing.B) {
 		s := startSite(b, binary, 3, store.farBucket(b), map[string]string{"storage.segment_bytes": "64MiB"})
 		defer os.RemoveAll(s.Dir)
 		defer s.destroy()
+
 		c := s.dial(0)
 		s.createTopic(c, "load", spec)
 		s.flood("load", 80_000) // warms up
@@ -334,6 +356,7 @@ func BenchmarkPublishWithTier(b *testing.B) {
 		}
 		return seconds
 	}
+
 	for b.Loop() {
 		without := run("archive", client.TopicSpec{})
 		m.add("rate-ratio", without/run("tier", client.TopicSpec{Tiered: true, LocalAge: time.Second}))

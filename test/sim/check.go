@@ -15,16 +15,19 @@ func (n *node) check(when string) error {
 	if n.applied < uint64(len(n.log)) {
 		return nil
 	}
+
 	var errs []error
 	if n.machine.Digest() != n.model.truth.Digest() {
 		errs = append(errs, errors.New("the state is another than that of a full replay"))
 	}
+
 	view := n.machine.View()
 	live := 0
 	for id, p := range n.model.parts {
 		if p.gone {
 			continue
 		}
+
 		live++
 		got, ok := view.Partition(id)
 		if !ok || got.Low != p.low || got.Next != p.next {
@@ -32,10 +35,12 @@ func (n *node) check(when string) error {
 				p.next))
 			continue
 		}
+
 		if n != n.harmed {
 			errs = append(errs, covered(n.segments(), id, p.low, p.next), n.read(id, p))
 		}
 	}
+
 	if view.PartitionCount() != live {
 		errs = append(errs, fmt.Errorf("%d partitions, want %d", view.PartitionCount(), live))
 	}
@@ -82,6 +87,7 @@ func (n *node) find(id topic.PartitionID, offset topic.Offset) *state.Append {
 		if e == nil || offset < e.base || offset >= e.next {
 			continue
 		}
+
 		for k := range e.batches {
 			if b := &e.batches[k]; offset >= b.Base && offset < b.Base+topic.Offset(b.Count) {
 				return b

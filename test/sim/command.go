@@ -40,6 +40,7 @@ func (m *model) draw(r *rand.Rand) command {
 	case n < 18:
 		return command{what: "rotate", bytes: state.Encode(&state.RotateSegment{Segment: view.Segment()})}
 	}
+
 	return m.drawPublish(r)
 }
 
@@ -96,12 +97,14 @@ func (m *model) drawPublish(r *rand.Rand) command {
 			sequence += uint64(r.IntN(3))
 		}
 	}
+
 	var records []byte
 	for i := range count {
 		records = batch.AppendRecord(records,
 			&batch.Record{Body: fmt.Appendf(nil, "%d of %d by %d: %0*d", sequence+uint64(i), id, producer, r.IntN(200),
 				0)})
 	}
+
 	p := state.Publish{Producer: [16]byte{producer}, Principal: "spiffe://td/client/sim",
 		Batches: []state.PublishBatch{{Partition: id, Sequence: sequence, Info: batch.Info{Count: uint32(count)},
 			Records: records}}}

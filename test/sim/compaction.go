@@ -22,6 +22,7 @@ func (n *node) replica() *plan.Replica {
 			r.Damaged = append(r.Damaged, s.id)
 		}
 	}
+
 	all := n.segments()
 	for id, p := range n.parts {
 		r.Complete = r.Complete && (p.gone || covered(all, id, p.low, p.next) == nil)
@@ -65,23 +66,27 @@ func (w *world) proposeMerge() error {
 	if m == nil {
 		return nil
 	}
+
 	if len(m.Inputs) > 1 && w.fault(2) {
 		w.say("all disks are full")
 		for _, n := range w.nodes {
 			n.full = true
 		}
 	}
+
 	if m == again {
 		w.stats["merges planned again"]++
 	}
 	if _, err := r.Layout.Merged(m); err != nil {
 		return err
 	}
+
 	for _, id := range slices.Sorted(maps.Keys(w.model.parts)) {
 		if !m.Checkpoint && w.model.parts[id].next > 0 {
 			m.Lows = append(m.Lows, plan.Low{Partition: id, Offset: w.leader.low(id)})
 		}
 	}
+
 	return w.commit(command{what: fmt.Sprintf("merge %v into %v", m.Inputs, m.Output),
 		bytes: state.Encode((*state.Merge)(m))})
 }
@@ -94,6 +99,7 @@ func (n *node) compactionStep() error {
 			return nil
 		}
 	}
+
 	for range 1 + n.r.IntN(8) {
 		if done, err := n.runStep(n.compaction); done || err != nil {
 			n.compaction = nil
@@ -103,6 +109,7 @@ func (n *node) compactionStep() error {
 			return n.crash()
 		}
 	}
+
 	return nil
 }
 
@@ -164,6 +171,7 @@ func (n *node) merge(m *plan.Merge) *job {
 		to.chunks = last.chunks
 		n.stats["sorted heads"]++
 	}
+
 	for _, s := range inputs {
 		for id, e := range s.extents {
 			for _, b := range e.batches {
@@ -173,10 +181,12 @@ func (n *node) merge(m *plan.Merge) *job {
 			}
 		}
 	}
+
 	n.stats["merges"]++
 	if len(inputs) > 1 {
 		n.stats["merges of several"]++
 	}
+
 	create := func() error { n.disk.folders = append(n.disk.folders, to); return n.model.record(to) }
 	return &job{fmt.Sprint("merge into ", to.id),
 		slices.Concat([]func() error{create}, n.seals(to), n.replace(n.overlapped(m.Output), to))}

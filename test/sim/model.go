@@ -50,11 +50,13 @@ func (m *model) apply(e *entry, cmds []command) error {
 	if m.effects.SegmentRotated {
 		m.digests[e.index] = m.truth.Digest()
 	}
+
 	for i := range cmds {
 		if err := m.command(&cmds[i], &m.effects.Results[i]); err != nil {
 			return fmt.Errorf("entry %d, command %d (%s): %w", e.index, i, cmds[i].what, err)
 		}
 	}
+
 	for _, a := range m.effects.Appends {
 		p := m.parts[a.Partition]
 		if end := topic.Offset(a.Count); p == nil || a.Base+end > p.next {
@@ -63,6 +65,7 @@ func (m *model) apply(e *entry, cmds []command) error {
 		}
 		p.batches = append(p.batches, a)
 	}
+
 	return nil
 }
 
@@ -103,6 +106,7 @@ func (m *model) publish(cmd *state.Publish, r *state.Result) error {
 	if n := len(past); n > 0 {
 		next = past[n-1].sequence + uint64(past[n-1].count)
 	}
+
 	switch {
 	case p == nil || p.gone:
 		want.Status = state.StatusNotFound
@@ -119,6 +123,7 @@ func (m *model) publish(cmd *state.Publish, r *state.Result) error {
 			}
 		}
 	}
+
 	if r.Status != want.Status || r.Offset != want.Offset {
 		return fmt.Errorf("answered %v at %d, want %v at %d", r.Status, r.Offset, want.Status, want.Offset)
 	}

@@ -57,6 +57,7 @@ func (n *node) follow() error {
 	if n != n.leader && n.slow && n.r.IntN(8) > 0 {
 		return nil
 	}
+
 	_, last := n.disk.bounds()
 	last = max(last, n.head().point)
 	if first, _ := n.leader.disk.bounds(); last+1 < first {
@@ -65,6 +66,7 @@ func (n *node) follow() error {
 			return n.install(n.leader)
 		}
 	}
+
 	n.disk.log = append(n.disk.log, n.log[last:]...)
 	return n.replay(uint64(len(n.log)))
 }
@@ -75,15 +77,18 @@ func (n *node) apply(e *entry) error {
 	if e.data == nil {
 		return nil
 	}
+
 	var effects state.Effects
 	if err := n.machine.Apply(e.index, e.data, &effects); err != nil {
 		return err
 	}
+
 	for _, r := range effects.Results {
 		if r.Status == state.StatusDuplicate {
 			n.stats["repeats"]++
 		}
 	}
+
 	active := n.waiting[len(n.waiting)-1]
 	for i := range effects.Appends {
 		a := &effects.Appends[i]
@@ -95,13 +100,16 @@ func (n *node) apply(e *entry) error {
 		p.next = a.Base + topic.Offset(a.Count)
 		active.add(a)
 	}
+
 	for _, c := range effects.Trimmed {
 		p := n.partOrNew(c.Partition)
 		p.low = max(p.low, c.Low)
 	}
+
 	for _, id := range effects.Dropped {
 		n.partOrNew(id).gone = true
 	}
+
 	if effects.SegmentRotated {
 		return n.rotate(e)
 	}
@@ -168,6 +176,7 @@ func (n *node) sealStep() error {
 			func() error { n.waiting = n.waiting[1:]; n.edit(nil, s); return nil },
 			func() error { return n.compact(s) })}
 	}
+
 	done, err := n.runStep(n.seal)
 	if done {
 		n.seal = nil

@@ -11,6 +11,7 @@ func (n *node) damage() error {
 	if len(n.list) <= 2 || n.harmed != nil && n.harmed != n {
 		return nil
 	}
+
 	n.harmed = n
 	s := n.list[n.r.IntN(len(n.list)-2)]
 	if n.r.IntN(2) == 0 {
@@ -18,6 +19,7 @@ func (n *node) damage() error {
 		s.damaged = true
 		return nil
 	}
+
 	n.say("segment %v is lost", s.id)
 	n.disk.remove(s)
 	return n.crash()
@@ -39,6 +41,7 @@ func (n *node) findRepair(r *plan.Replica) *job {
 	if _, lacking := r.Pending(); len(lacking)+len(r.Damaged) == 0 {
 		return nil
 	}
+
 	var jobs []*job
 	for _, inputs := range []bool{false, true} {
 		for _, other := range n.nodes {
@@ -54,6 +57,7 @@ func (n *node) findRepair(r *plan.Replica) *job {
 			return jobs[n.r.IntN(len(jobs))]
 		}
 	}
+
 	return nil
 }
 

@@ -25,6 +25,7 @@ func TestSim(t *testing.T) {
 		play(t, *seedFlag)
 		return
 	}
+
 	sum := sim.Stats{}
 	n := uint64(lane.Pick(8, 30, 5_000))
 	for seed := uint64(1); seed <= n && !t.Failed(); seed++ {
@@ -32,6 +33,7 @@ func TestSim(t *testing.T) {
 			sum[what] += n
 		}
 	}
+
 	t.Logf("%d schedules: %+v", n, sum)
 	for _, what := range []string{"seals", "merges", "merges of several", "sorted heads", "deletes", "lost heads",
 		"lost manifests", "restores", "repeats", "installs", "fetched outputs"} {
@@ -48,10 +50,12 @@ func play(t *testing.T, seed uint64) sim.Stats {
 	if err == nil {
 		return stats
 	}
+
 	name := filepath.Join(t.ArtifactDir(), "trace.txt")
 	if werr := os.WriteFile(name, []byte(strings.Join(trace, "\n")+"\n"), 0o600); werr != nil {
 		t.Error(werr)
 	}
+
 	t.Errorf("seed %d: %v\nthe last of %d steps (all of them in %s):\n%s\n"+
 		"again: go test ./test/sim -run 'TestSim$' -sim.seed=%d -sim.steps=%d",
 		seed, err, len(trace), name, strings.Join(trace[max(0, len(trace)-25):], "\n"), seed, *stepsFlag)

@@ -19,6 +19,7 @@ func (n *node) crash() error {
 			s.mark = []mark{unsealed, sealed}[n.r.IntN(2)]
 		}
 	}
+
 	switch head := n.head(); {
 	case head.id.Last > max(n.lostHead, n.disk.manifest.installed) && n.seal == nil && n.fault(6):
 		n.say("segment %v is lost", head.id)
@@ -30,12 +31,14 @@ func (n *node) crash() error {
 		n.stats["lost manifests"]++
 		n.disk.manifest.folders = [][]*segment{nil, n.disk.earlier.folders}[n.r.IntN(2)]
 	}
+
 	listed := n.disk.manifest.folders
 	if slices.ContainsFunc(listed, func(s *segment) bool {
 		return s.mark != sealed || !slices.Contains(n.disk.folders, s)
 	}) {
 		listed = nil
 	}
+
 	err := n.start()
 	for _, s := range listed {
 		if !slices.Contains(n.list, s) {
@@ -79,6 +82,7 @@ func (n *node) fit() error {
 	if index > 0 && n.head().id.Last == n.disk.manifest.installed && (first == 0 || first == index+1) {
 		return nil
 	}
+
 	fit, err := plan.FitLog(first, last, index, term, func() (uint64, error) {
 		return n.disk.log[index-first].term,
 			nil
@@ -98,6 +102,7 @@ func (n *node) restore() error {
 		if head.chunks == nil {
 			return fmt.Errorf("segment %v, the newest, has no checkpoint", head.id)
 		}
+
 		m, err := state.Restore(state.Limits{}, func(yield func([]byte, error) bool) {
 			for _, c := range head.chunks {
 				if !yield(c, nil) {
@@ -108,15 +113,18 @@ func (n *node) restore() error {
 		if err != nil {
 			return err
 		}
+
 		if m.Digest() != n.model.digests[head.point] {
 			return fmt.Errorf("the checkpoint of segment %v is not the state after entry %d", head.id,
 				head.point)
 		}
+
 		n.machine = m
 		number = head.id.Last + 1
 		from = head.point + 1
 		n.stats["restores"]++
 	}
+
 	for p := range n.machine.View().Partitions() {
 		for _, s := range n.list {
 			if e := s.extents[p.ID]; e != nil && e.next > p.Next {
@@ -126,6 +134,7 @@ func (n *node) restore() error {
 		}
 		n.parts[p.ID] = &part{low: p.Low, next: p.Next}
 	}
+
 	n.applied = from - 1
 	n.activate(number, from)
 	return nil

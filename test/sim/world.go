@@ -41,9 +41,11 @@ func Run(seed uint64, steps int) (stats Stats, trace []string, err error) {
 		w.nodes = append(w.nodes, w.leader)
 		err = errors.Join(err, w.leader.start())
 	}
+
 	for n := 0; n < steps && err == nil; n++ {
 		err = w.step()
 	}
+
 	if err == nil {
 		err = w.finish()
 	}
@@ -62,6 +64,7 @@ func (w *world) finish() (err error) {
 			err = errors.Join(err, n.follow(), n.sealStep(), n.compactionStep(), w.proposeMerge())
 		}
 	}
+
 	w.harmed = nil
 	want := w.model.truth.View().Layout().Segments
 	for _, n := range w.nodes {
@@ -102,6 +105,7 @@ func (w *world) step() error {
 	case x < 195:
 		return n.check("in between")
 	}
+
 	return n.crash()
 }
 
@@ -138,14 +142,17 @@ func (w *world) commit(cmds ...command) error {
 		w.say("entry %d: %s", e.index, c.what)
 		e.data = state.AppendCommand(e.data, c.bytes)
 	}
+
 	if w.fault(60) {
 		w.say("the power fails before entry %d is durable", e.index)
 		return w.leader.crash()
 	}
+
 	w.log = append(w.log, e)
 	if err := w.model.apply(&e, cmds); err != nil {
 		return err
 	}
+
 	if w.fault(60) {
 		w.say("the power fails before entry %d is applied", e.index)
 		w.leader.disk.log = append(w.leader.disk.log, e)

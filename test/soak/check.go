@@ -22,10 +22,12 @@ func (h *History) Check() []history.Violation {
 	for _, o := range h.Ops {
 		ops[o.Partition] = append(ops[o.Partition], o)
 	}
+
 	c.readers(h)
 	for partition := range logs {
 		ops[partition] = slices.Clip(ops[partition]) // a partition to which nobody wrote is checked, too
 	}
+
 	for _, partition := range slices.Sorted(maps.Keys(ops)) {
 		switch log := logs[partition]; topicOf(partition) {
 		case events:
@@ -38,6 +40,7 @@ func (h *History) Check() []history.Violation {
 			c.latest(partition, ops[partition])
 		}
 	}
+
 	c.deadLetters(logs)
 	outputs := maps.Clone(logs)
 	maps.DeleteFunc(outputs, func(partition string, _ []history.Record) bool {
@@ -72,6 +75,7 @@ func (c *checker) readers(h *History) {
 			c.same(reader, partition, logs[partition], agreed[partition])
 		}
 	}
+
 	for _, e := range h.Excerpts {
 		rest := agreed[e.Partition][search(agreed[e.Partition], e.Records[0].Offset):]
 		c.same(e.Reader, e.Partition, e.Records, rest[:min(len(rest), len(e.Records))])
@@ -119,10 +123,12 @@ func (c *checker) latest(key string, ops []history.Op) {
 			}
 		}
 	}
+
 	for _, o := range ops {
 		if o.Kind != history.Read || o.Outcome != history.OK {
 			continue
 		}
+
 		last := before(o.Call)
 		for _, r := range o.Records {
 			if w, known := writes[r.Value]; !known || w.Outcome == history.OK && w.Offset != r.Offset {
@@ -131,6 +137,7 @@ func (c *checker) latest(key string, ops []history.Op) {
 				c.violation(Stale, key, r.Offset, "%s read %q after %v", o.Client, r.Value, last)
 			}
 		}
+
 		if len(o.Records) == 0 && last != nil && !slices.ContainsFunc(tombstones, func(t history.Op) bool {
 			return t.Call < o.Return && (t.Outcome == history.Unknown || t.Offset >= last.Offset)
 		}) {
@@ -152,6 +159,7 @@ func acknowledgedBefore(ops []history.Op) func(time int64) *history.Op {
 			rising = append(rising, o)
 		}
 	}
+
 	return func(time int64) *history.Op {
 		i, _ := slices.BinarySearchFunc(rising, time, func(o history.Op, t int64) int { return cmp.Compare(o.Return, t) })
 		if i == 0 {
@@ -171,6 +179,7 @@ func (c *checker) deadLetters(logs Logs) {
 			}
 		}
 	}
+
 	partition := partitionName(deadLetters, 0)
 	for _, r := range logs[partition] {
 		if _, rejected := missing[r.Value]; !rejected {
@@ -178,6 +187,7 @@ func (c *checker) deadLetters(logs Logs) {
 		}
 		delete(missing, r.Value)
 	}
+
 	for value, at := range missing {
 		c.violation(history.Lost, at.Partition, at.Offset, "%q was rejected, and is no dead letter", value)
 	}

@@ -41,6 +41,7 @@ func correct() *History {
 		o.Call, o.Return = int64(10*len(h.Ops)), int64(10*len(h.Ops)+5)
 		h.Ops = append(h.Ops, o)
 	}
+
 	for i, value := range []string{"e0", "e77", "e2"} {
 		at := int64(i)
 		add(history.Op{Kind: history.Append, Partition: event0, Value: value, Offset: at})
@@ -49,6 +50,7 @@ func correct() *History {
 			history.GroupEvent{Kind: history.Acked, Offset: at, Outcome: history.Unknown},
 			history.GroupEvent{Kind: history.Floored, Offset: at + 1, Call: 10 * at, Return: 10*at + 5})
 	}
+
 	add(history.Op{Kind: history.Tail, Partition: event0, End: 3})
 	add(history.Op{Kind: history.Append, Partition: tea, Value: "3.20", Offset: 0})
 	add(history.Op{Kind: history.Append, Partition: tea, Value: "3.50", Offset: 1})
@@ -61,6 +63,7 @@ func correct() *History {
 		}
 		h.Transactions = append(h.Transactions, t)
 	}
+
 	transaction("1", history.OK, 0, 1)
 	transaction("2", history.OK, 2)
 	transaction("3", history.Rejected, 2)
@@ -151,6 +154,7 @@ func TestCheckAfterRecovery(t *testing.T) {
 					Groups: map[string][]history.GroupEvent{event0: old.Groups[event0][:6]}},
 				Kept: Logs{event0: {record(1, "e77")}, debit0: {record(0, "d1")}, credit0: {record(0, "c1")},
 					dead0: {record(0, "e77")}}}
+
 			next := &History{Offsets: map[string]int64{event0: 2},
 				Groups: map[string][]history.GroupEvent{event0: {{Kind: history.Floored, Offset: 2}}}}
 			c.doctor(&r, next)

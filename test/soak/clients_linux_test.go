@@ -53,14 +53,17 @@ func (h *httpsClient) do(ctx context.Context, id, call, body string, headers ...
 	if err != nil {
 		return nil, err
 	}
+
 	for i := 0; i < len(headers); i += 2 {
 		r.Header.Set(headers[i], headers[i+1])
 	}
+
 	answer, err := h.http.Do(r)
 	if err != nil {
 		return nil, err
 	}
 	defer answer.Body.Close()
+
 	text, err := io.ReadAll(answer.Body)
 	if err == nil && answer.StatusCode != http.StatusOK {
 		err = fmt.Errorf("%s at %s: %s", call, id, text)
@@ -108,6 +111,7 @@ func (s *site) kafkaOptions(ids []string, more ...kgo.Opt) []kgo.Opt {
 	for _, id := range ids {
 		seeds = append(seeds, s.Address(id).Kafka)
 	}
+
 	dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: requestTimeout}, Config: s.tlsConfig("kafka")}
 	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
 		conn, err := dialer.DialContext(ctx, network, address)
@@ -116,6 +120,7 @@ func (s *site) kafkaOptions(ids []string, more ...kgo.Opt) []kgo.Opt {
 		}
 		return conn, err
 	}
+
 	return append(more, kgo.SeedBrokers(seeds...), kgo.Dialer(dial), kgo.RequestTimeoutOverhead(requestTimeout),
 		kgo.MetadataMinAge(300*time.Millisecond), kgo.MetadataMaxAge(3*time.Second), kgo.FetchMaxWait(time.Second),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0),

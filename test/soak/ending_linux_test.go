@@ -79,9 +79,11 @@ func (l *load) kept(durable *History) Recovery {
 				r.Low[partitionName(info.Name, p.Partition)] = p.Low
 			}
 		}
+
 		r.Kept, err = l.readNode(ctx, standby)
 		return err
 	})
+
 	return r
 }
 
@@ -100,8 +102,10 @@ func (l *load) finish(ids []string) *History {
 			}
 			offsets[p.name()] = p.offset
 		}
+
 		return err
 	})
+
 	l.abortTransactions()
 	for _, id := range ids {
 		l.await("the readers to reach the end of "+id, func(ctx context.Context) error {
@@ -115,6 +119,7 @@ func (l *load) finish(ids []string) *History {
 			return err
 		})
 	}
+
 	l.await("read the prices", l.readTable)
 	l.close()
 	h := l.history()

@@ -33,6 +33,7 @@ func (w *worker) handle(partition string, r history.Record) (action string) {
 	case n < 6:
 		return "nack"
 	}
+
 	g.Begin(w.name, history.Acked)(history.Unknown, r.Offset, 0)
 	if isPoison(r.Value) {
 		return "reject"
@@ -55,11 +56,13 @@ func consumeNative(w *worker) {
 			w.progress(err)
 			continue
 		}
+
 		for ctx := range w.every(200 * time.Millisecond) {
 			deliveries, err := member.Fetch(ctx, 64, time.Second)
 			if err != nil || rand.N(200) == 0 {
 				break
 			}
+
 			w.dawdle()
 			for _, d := range deliveries {
 				switch w.handle(partitionName(d.Topic, d.Partition), recordOf(&d.Message)) {
@@ -73,6 +76,7 @@ func consumeNative(w *worker) {
 				}
 			}
 		}
+
 		go member.Close() // it waits for a cluster that may be down, until the client is closed
 	}
 }
@@ -87,6 +91,7 @@ func consumeHTTPS(w *worker) {
 			w.progress(err)
 			continue
 		}
+
 		w.dawdle()
 		var leases []map[string]string
 		for _, r := range taken[0].Records {
@@ -94,6 +99,7 @@ func consumeHTTPS(w *worker) {
 				leases = append(leases, map[string]string{"lease": r.Lease, "action": action})
 			}
 		}
+
 		if len(leases) > 0 {
 			body, _ := json.Marshal(map[string]any{"leases": leases})
 			_, err = h.do(ctx, w.anyNode(), "POST /v1/groups/"+handlers+"/settle", string(body))
@@ -109,6 +115,7 @@ func transform(w *worker) {
 			kgo.TransactionalID(w.name), kgo.TransactionTimeout(attemptTimeout/2), kgo.InstanceID(w.name),
 			kgo.ConsumeTopics(events), kgo.ConsumerGroup(pipeline), kgo.SessionTimeout(requestTimeout),
 			kgo.RebalanceTimeout(requestTimeout), kgo.HeartbeatInterval(time.Second))...)
+
 		w.must(err)
 		if _, _, err = s.Client().ProducerID(ctx); err == nil {
 			for ctx := range w.every(300 * time.Millisecond) {
@@ -117,6 +124,7 @@ func transform(w *worker) {
 				}
 			}
 		}
+
 		w.progress(err)
 		s.Close()
 	}
@@ -128,14 +136,18 @@ func (w *worker) transact(ctx context.Context, s *kgo.GroupTransactSession) erro
 	if fetches.NumRecords() == 0 {
 		return fetches.Err()
 	}
+
 	t := history.Transaction{Name: unique(w.name), Outcome: history.Rejected, Writes: map[string]string{}}
 	defer func() { w.transaction(t) }()
+
 	for r := range fetches.RecordsAll() {
 		t.Inputs = append(t.Inputs, history.Place{Partition: partitionName(r.Topic, r.Partition), Offset: r.Offset})
 	}
+
 	if err := s.Begin(); err != nil {
 		return err
 	}
+
 	for _, topic := range []string{debits, credits} {
 		var records []*kgo.Record
 		for range 1 + rand.N(6) {
@@ -147,10 +159,12 @@ func (w *worker) transact(ctx context.Context, s *kgo.GroupTransactSession) erro
 		}
 		tick.Pause(ctx, rand.N(200*time.Millisecond)) // so that most faults meet an open transaction
 	}
+
 	n := rand.N(100)
 	if n < 1 {
 		return errAbandoned
 	}
+
 	commit := n >= 15
 	committed, err := s.End(ctx, kgo.TransactionEndTry(commit))
 	switch {

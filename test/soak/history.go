@@ -74,6 +74,7 @@ func (h *History) Recover(r Recovery) (*History, []history.Violation) {
 	for partition, old := range h.agreed() {
 		logs[partition] = slices.Concat(old[:search(old, r.Low[partition])], r.Kept[partition])
 	}
+
 	for partition, kept := range r.Kept {
 		old := h.agreed()[partition]
 		for _, record := range kept {
@@ -82,16 +83,19 @@ func (h *History) Recover(r Recovery) (*History, []history.Violation) {
 			}
 		}
 	}
+
 	next := &History{Follows: map[string]Logs{}, Groups: map[string][]history.GroupEvent{},
 		Ops: recoverOps(h.Ops, r.Durable.Ops, logs), Transactions: slices.Clone(h.Transactions)}
 	for reader := range h.Follows {
 		next.Follows[reader] = logs
 	}
+
 	for i := len(r.Durable.Transactions); i < len(next.Transactions); i++ {
 		if t := &next.Transactions[i]; t.Outcome == history.OK {
 			t.Outcome = history.Unknown
 		}
 	}
+
 	for partition, all := range h.Groups {
 		for i, e := range all {
 			durable := i < len(r.Durable.Groups[partition])
@@ -101,6 +105,7 @@ func (h *History) Recover(r Recovery) (*History, []history.Violation) {
 			}
 		}
 	}
+
 	return next, c.violations
 }
 
@@ -111,6 +116,7 @@ func recoverOps(all, durable []history.Op, logs Logs) (ops []history.Op) {
 	for _, o := range durable {
 		safe[o.Value] = true
 	}
+
 	for _, o := range all {
 		switch {
 		case o.Kind != history.Append:
@@ -124,6 +130,7 @@ func recoverOps(all, durable []history.Op, logs Logs) (ops []history.Op) {
 		}
 		ops = append(ops, o)
 	}
+
 	return ops
 }
 
@@ -136,6 +143,7 @@ func (h *History) Then(next *History) *History {
 		o.Return += later
 		all.Ops = append(all.Ops, o)
 	}
+
 	for partition, list := range next.Groups {
 		for _, e := range list {
 			e.Call += later

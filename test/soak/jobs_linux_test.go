@@ -34,6 +34,7 @@ func writeJobs(w *worker) {
 		} else if n < 3 {
 			body = (2 * ackWait).String()
 		}
+
 		ack, err := w.native["native"].Publish(ctx, jobs, client.Record{Body: []byte(body)})
 		if w.progress(err) {
 			w.jobs.mu.Lock()
@@ -91,8 +92,10 @@ func (l *load) finishJobs() {
 		}
 		return err
 	})
+
 	l.jobs.mu.Lock()
 	defer l.jobs.mu.Unlock()
+
 	for _, offset := range l.jobs.published {
 		if l.jobs.runs[offset] == 0 {
 			l.t.Errorf("job %d is dead or deleted, and no handler has seen it", offset)

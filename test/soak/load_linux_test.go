@@ -104,6 +104,7 @@ func newLoad(s *site, members []string) *load {
 		}
 		l.native[name] = s.dial(name, ids)
 	}
+
 	l.admin = l.native["admin"]
 	l.startPrograms()
 	l.writers.ctx, l.writers.stop = context.WithCancel(s.ctx)
@@ -119,6 +120,7 @@ func (l *load) start(kept Logs) {
 		l.partitions.Store(info.Partitions)
 		return err
 	})
+
 	for _, row := range workloads {
 		stage := &l.readers
 		if row.writes {
@@ -147,6 +149,7 @@ func (l *load) awaitProgress() {
 	for _, w := range l.workers {
 		before = append(before, w.achieved.Load())
 	}
+
 	for i, w := range l.workers {
 		l.await("progress of the "+w.name, func(context.Context) error {
 			if w.achieved.Load() == before[i] {

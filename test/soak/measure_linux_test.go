@@ -47,6 +47,7 @@ func folders(pattern string) func(*site, map[string]float64) float64 {
 				return nil
 			})
 		}
+
 		return size
 	}
 }

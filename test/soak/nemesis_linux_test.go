@@ -50,6 +50,7 @@ func (n *nemesis) run(until time.Time, after func()) {
 		if len(n.deck) == 0 {
 			n.deck = slices.Clone(n.table)
 		}
+
 		i := n.random.IntN(len(n.deck))
 		a := n.deck[i]
 		n.deck = slices.Delete(n.deck, i, i+1)
@@ -116,6 +117,7 @@ func replaceDisk(n *nemesis) {
 	n.kill(id)
 	n.must(os.RemoveAll(n.File("data-" + id)))
 	n.spawn(id)
+
 	n.await("replace "+id, func(ctx context.Context) error {
 		err := n.admin.Cluster().Replace(ctx, id)
 		if status := n.status(); err != nil && len(status.Members) == len(nodes) && disk(status) != old {

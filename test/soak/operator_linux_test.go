@@ -91,12 +91,14 @@ func changeKey(n *nemesis) {
 	id := ""
 	n.awaitMembers(n.admin, nodes, "one key", func(m *client.MemberInfo) bool { return len(m.Keys) == 1 })
 	n.writeKeys(old, key)
+
 	n.awaitMembers(n.admin, nodes, "both keys", func(m *client.MemberInfo) bool {
 		if len(m.Keys) == 2 {
 			id = m.Keys[1]
 		}
 		return len(m.Keys) == 2
 	})
+
 	n.writeKeys(key, old)
 	n.awaitMembers(n.admin, nodes, "the new key", func(m *client.MemberInfo) bool { return slices.Index(m.Keys, id) == 0 })
 	n.erase()
@@ -109,6 +111,7 @@ func changeKey(n *nemesis) {
 			return err
 		})
 	}
+
 	n.writeKeys(key)
 	n.key = key
 }
@@ -194,6 +197,7 @@ func churnTopic(n *nemesis) {
 		_, err := n.admin.Publish(ctx, name, client.Record{Body: []byte(name)})
 		return err
 	})
+
 	n.await("delete "+name, func(ctx context.Context) error {
 		if err := n.admin.Topics().Delete(ctx, name); !errors.Is(err, client.ErrNotFound) {
 			return err

@@ -16,6 +16,7 @@ func (l *load) startPrograms() {
 		log, err := os.OpenFile(l.File("logs/"+language.Name), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 		l.must(err)
 		defer log.Close() // the program has its own descriptor
+
 		p, err := language.Start(clients.Options{Servers: l.servers(l.members), Files: l.FilesOf(language.Name), Log: log})
 		l.must(err)
 		l.t.Cleanup(p.Kill)

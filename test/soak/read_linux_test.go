@@ -30,6 +30,7 @@ func followNative(w *worker) {
 		return err
 	})
 	defer sub.Close()
+
 	for m, err := range sub.Messages(w.until) {
 		if w.until.Err() != nil {
 			return
@@ -48,6 +49,7 @@ func followHTTPS(w *worker) {
 		if !w.progress(err) {
 			continue
 		}
+
 		for _, l := range lines {
 			cursor = l.Cursor
 			if l.Event == "" {
@@ -60,6 +62,7 @@ func followHTTPS(w *worker) {
 func followKafka(w *worker) {
 	c := w.dialKafka(w.members, kgo.ConsumeTopics(followedTopics...))
 	defer c.Close()
+
 	for ctx := range w.every(200 * time.Millisecond) {
 		fetches := c.PollFetches(ctx)
 		w.progress(fetches.Err())
@@ -91,6 +94,7 @@ func (l *load) readNode(ctx context.Context, id string) (Logs, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	logs := Logs{}
 	for _, line := range lines {
 		if partition := line.partition(); line.Event == "" {
@@ -110,6 +114,7 @@ func readEnds(w *worker) {
 		for partition := range w.partitions.Load() {
 			ends = append(ends, w.Tail(id, partitionName(events, partition)))
 		}
+
 		infos, err := decode[struct{ Offsets []client.PartitionInfo }](
 			w.https["https"].do(ctx, id, "GET /v1/topics/"+events, ""))
 		if !w.progress(err) {
@@ -118,6 +123,7 @@ func readEnds(w *worker) {
 		if len(infos[0].Offsets) < len(ends) {
 			w.must(fmt.Errorf("%s shows %d of %d partitions", id, len(infos[0].Offsets), len(ends)))
 		}
+
 		for partition, end := range ends {
 			end(infos[0].Offsets[partition].Next, nil)
 		}
@@ -136,11 +142,13 @@ func (l *load) readTable(ctx context.Context) error {
 	for key := range priceKeys {
 		ends = append(ends, l.ReadNow("a table", partitionName(prices, key), 0))
 	}
+
 	table, err := l.native["guest"].OpenTable(ctx, prices, client.TableOptions{})
 	if err != nil {
 		return err
 	}
 	defer table.Close()
+
 	for key, end := range ends {
 		var records []history.Record
 		if m, ok := table.Get(fmt.Sprint(key)); ok {
@@ -166,6 +174,7 @@ func (l *load) positions(ctx context.Context) (list []position, _ error) {
 	for partition := range l.partitions.Load() {
 		notes = append(notes, l.group(partitionName(events, partition)).Begin("admin", history.Floored))
 	}
+
 	floors := map[string]map[uint32]int64{handlers: {}, pipeline: {}}
 	for group := range floors {
 		info, err := l.admin.Groups().Get(ctx, group)
@@ -176,9 +185,11 @@ func (l *load) positions(ctx context.Context) (list []position, _ error) {
 			floors[group][p.Partition] = p.AckFloor
 		}
 	}
+
 	for partition, note := range notes {
 		note(history.OK, floors[handlers][uint32(partition)], 0)
 	}
+
 	for info, err := range l.admin.Topics().List(ctx, "log.>") {
 		if err != nil {
 			return nil, err
@@ -187,6 +198,7 @@ func (l *load) positions(ctx context.Context) (list []position, _ error) {
 			list = append(list, position{p, info.Name, floors[handlers][p.Partition], floors[pipeline][p.Partition]})
 		}
 	}
+
 	return list, nil
 }
 
@@ -203,6 +215,7 @@ func trim(w *worker) {
 			w.progress(err)
 			continue
 		}
+
 		q, behind := kmsg.NewPtrDeleteRecordsRequest(), false
 		for _, p := range positions {
 			done := w.followed(p.name())
@@ -210,12 +223,14 @@ func trim(w *worker) {
 				done = min(done, p.floor, p.offset)
 				behind = behind || p.Next-done > backlogMax
 			}
+
 			if done-keptRecords > p.Low {
 				q.Topics = append(q.Topics, kmsg.DeleteRecordsRequestTopic{Topic: p.topic,
 					Partitions: []kmsg.DeleteRecordsRequestTopicPartition{
 						{Partition: int32(p.Partition), Offset: done - keptRecords}}})
 			}
 		}
+
 		w.behind.Store(behind)
 		w.progress(w.deleteRecords(ctx, q))
 	}
@@ -225,10 +240,12 @@ func (l *load) deleteRecords(ctx context.Context, q *kmsg.DeleteRecordsRequest) 
 	if len(q.Topics) == 0 {
 		return nil
 	}
+
 	a, err := q.RequestWith(ctx, l.kafka)
 	if err != nil {
 		return err
 	}
+
 	for _, t := range a.Topics {
 		for _, p := range t.Partitions {
 			err = errors.Join(err, kerr.ErrorForCode(p.ErrorCode))

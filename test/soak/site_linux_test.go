@@ -71,6 +71,7 @@ func newSite(t *testing.T) *site {
 			t.Error(err)
 		}
 	})
+
 	s.must(os.Mkdir(dir+"/logs", 0o700)) // everybody watches the folder with the certificates
 	public, err := exec.Command(s.binary, "archive", "keygen", dir+"/archive.key").Output()
 	s.must(err)
@@ -88,6 +89,7 @@ func newSite(t *testing.T) *site {
 			"storage.stall_reject":       patience.String(),
 			"storage.stall_end":          patience.String(),
 		}})
+
 	s.Set(s.issuerSettings())
 	s.Add(standby, voters...)
 	s.standbyConfig, err = os.ReadFile(s.File(standby + ".yaml"))
@@ -100,6 +102,7 @@ func newSite(t *testing.T) *site {
 	for _, id := range nodes {
 		s.issue(ca.Request{Name: id, Role: identity.RoleBroker, DNS: []string{"localhost"}, IPs: []net.IP{{127, 0, 0, 1}}})
 	}
+
 	for _, name := range identities {
 		s.issue(ca.Request{Name: name})
 		s.https[name] = newHTTPSClient(s, name)
@@ -199,6 +202,7 @@ func (s *site) spawn(ids ...string) {
 		s.Log = log
 		s.links.Spawn(id)
 		p := s.Process(id)
+
 		go func() {
 			defer log.Close()
 			err := p.WhyEnded()
@@ -255,6 +259,7 @@ func (s *site) awaitMembers(admin *client.Client, ids []string, what string, ok 
 		if err != nil {
 			return err
 		}
+
 		for _, id := range ids {
 			i := slices.IndexFunc(status.Members, func(m client.MemberInfo) bool { return m.ID == id })
 			if i < 0 {
@@ -263,6 +268,7 @@ func (s *site) awaitMembers(admin *client.Client, ids []string, what string, ok 
 				return fmt.Errorf("%+v", *m)
 			}
 		}
+
 		return nil
 	})
 }

@@ -24,6 +24,7 @@ func TestSoak(t *testing.T) {
 	if *soakTime == 0 {
 		t.Skip("`make soak` runs it")
 	}
+
 	seed := lane.Seed(t)
 	e := endings[rand.New(rand.NewPCG(seed, 0)).IntN(len(endings))]
 	if *soakEnding != "" {
@@ -33,6 +34,7 @@ func TestSoak(t *testing.T) {
 		}
 		e = endings[i]
 	}
+
 	var run sync.WaitGroup
 	run.Go(func() { soak(t, seed, e) }) // site.must ends a goroutine
 	run.Wait()
@@ -93,6 +95,7 @@ func disturb(l *load, seed uint64) {
 				l.measure(measured, quarter)
 			})
 		})
+
 		both.Wait()
 		l.must(l.ctx.Err())
 		l.awaitProgress()
@@ -100,14 +103,17 @@ func disturb(l *load, seed uint64) {
 		metrics = l.measure(measured, quarter)
 		l.logf("quarter %d has ended", quarter+1)
 	}
+
 	l.logf("%v\n%v", disruptor.counts, operator.counts)
 	for _, name := range []string{"waxwing_raft_term", "waxwing_storage_sealed_segments_total",
 		"waxwing_storage_deleted_segments_total", `waxwing_tls_reloads_total{result="ok"}`} {
 		l.logf("%s of %s: %.0f", name, elder, metrics[name])
 	}
+
 	for i := range measured {
 		l.logf("median of each quarter: %v", &measured[i])
 	}
+
 	for _, err := range CheckLevels(measured) {
 		l.t.Error(err)
 	}
@@ -120,10 +126,12 @@ func (s *site) report(of string, l *load, h *History, violations []history.Viola
 			s.logf("%s: %d steps, and %d failed, the last with: %.200s", w.name, w.achieved.Load(), n, w.lastError.Load())
 		}
 	}
+
 	outcomes, kinds := map[history.Outcome]int{}, map[string]int{}
 	for _, t := range h.Transactions {
 		outcomes[t.Outcome]++
 	}
+
 	s.logf("%s:%s; transactions %v", of, history.Count(h.Ops), outcomes)
 	for _, v := range violations {
 		kinds[v.Kind]++
@@ -131,6 +139,7 @@ func (s *site) report(of string, l *load, h *History, violations []history.Viola
 			s.t.Error(v)
 		}
 	}
+
 	if len(violations) > 0 {
 		s.must(fmt.Errorf("violations in %s: %v", of, kinds))
 	}

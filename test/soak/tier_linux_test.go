@@ -49,6 +49,7 @@ func readOld(name string) func(*worker) {
 				w.progress(err)
 				continue
 			}
+
 			p := info.Offsets[0]
 			if kept := info.Bytes + info.TieredBytes; p.Low > 0 && (name == forever || p.Next-p.Low < boundedBytes/2000) ||
 				name == bounded && kept > 100*boundedBytes {
@@ -67,6 +68,7 @@ func (w *worker) readOldFrom(ctx context.Context, name string, at, end int64) er
 		return err
 	}
 	defer sub.Close()
+
 	for end = min(end, at+50); at < end; at++ {
 		m, err := sub.Next(ctx)
 		if _, gap := errors.AsType[*client.GapEvent](err); gap && name == forever || errors.Is(err, client.ErrCorrupt) {
@@ -77,6 +79,7 @@ func (w *worker) readOldFrom(ctx context.Context, name string, at, end int64) er
 			w.must(fmt.Errorf("%s has record %s at %d, where %d should be", name, m.Body, m.Offset, at))
 		}
 	}
+
 	return nil
 }
 
@@ -90,6 +93,7 @@ func (s *site) linkTier(from, to string) {
 				err = os.Link(path, target)
 			}
 		}
+
 		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrExist) {
 			return nil
 		}

@@ -52,8 +52,10 @@ func publishNative(w *worker, identity, topic string, partition uint32, records 
 		futures = append(futures, w.native[identity].PublishAsync(w.ctx, topic,
 			client.Record{Key: []byte(r.key), Body: r.body()}, client.ToPartition(partition)))
 	}
+
 	ctx, cancel := context.WithTimeout(w.ctx, patience)
 	defer cancel()
+
 	for i, f := range futures {
 		ack, err := f.Wait(ctx)
 		records[i].end(ack.Offset, err)
@@ -73,8 +75,10 @@ func publishHTTPS(w *worker, identity, topic string, partition uint32, records [
 		}
 		w.must(json.NewEncoder(&body).Encode(fields))
 	}
+
 	ctx, cancel := context.WithTimeout(w.ctx, attemptTimeout) // the key is remembered for longer
 	defer cancel()
+
 	for range tick.NowAndEvery(ctx, 200*time.Millisecond) {
 		lines, err := decode[line](w.https[identity].do(ctx, w.anyNode(), "POST /v1/topics/"+topic+"/records",
 			body.String(), "Content-Type", "application/x-ndjson", "Idempotency-Key", records[0].value))
@@ -87,6 +91,7 @@ func publishHTTPS(w *worker, identity, topic string, partition uint32, records [
 				complete = false
 			}
 		}
+
 		if complete {
 			return
 		}
@@ -115,12 +120,14 @@ func writeEvents(identity string, publish publisher) func(*worker) {
 			if w.behind.Load() {
 				continue
 			}
+
 			partition, records := rand.N(w.partitions.Load()), make([]*write, 1+rand.N(12))
 			var ends []func(history.Outcome, int64, error)
 			for i := range records {
 				records[i] = &write{key: identity, value: unique(identity)}
 				ends = append(ends, w.Append(writer, partitionName(events, partition), records[i].value))
 			}
+
 			publish(w, identity, events, partition, records)
 			var err error
 			for i, r := range records {
@@ -130,6 +137,7 @@ func writeEvents(identity string, publish publisher) func(*worker) {
 				}
 				err = cmp.Or(err, r.err)
 			}
+
 			if identity == "guest" && errors.Is(err, client.ErrDenied) { // as the policy often says
 				err = nil
 			}
@@ -154,6 +162,7 @@ func writePrices(w *worker) {
 			}
 			records, ends = append(records, r), append(ends, w.Append(w.name, partitionName(prices, r.key), r.value))
 		}
+
 		i := rand.N(len(protocols))
 		publishers[i](w, protocols[i], prices, 0, records)
 		for i, r := range records {

@@ -108,6 +108,7 @@ func TestAbortedAndExpiredRecordsStayHidden(t *testing.T) {
 		if len(f.records) != 1 || string(f.records[0].Value) != "committed" || len(s.node.Replica.View().AbortedSpans()) > 0 {
 			s.t.Errorf("got %+v; the producer had the codes %v", f, codes)
 		}
+
 		if p := s.partition("events"); p.Local() != p.Next-1 {
 			s.t.Errorf("the disk begins at %d, and the open transaction at %d", p.Local(), p.Next-1)
 		}
@@ -125,6 +126,7 @@ func TestOldRecordsBecomeDeadLettersAndAreListed(t *testing.T) {
 			s.create(name, client.TopicSpec{})
 			s.publish(name, 0, 1, 100)
 		}
+
 		s.awaitTiered("events", "other")
 		evict := func() {
 			id := s.partition("other").ID
@@ -133,6 +135,7 @@ func TestOldRecordsBecomeDeadLettersAndAreListed(t *testing.T) {
 			}
 			time.Sleep(time.Second)
 		}
+
 		for group, target := range map[string]string{"copies": "dead", "parks": ""} {
 			d, err := s.join(group, client.GroupSpec{Topics: []string{"events"}, DeadLetter: target}).Next(ctx)
 			s.must(err)
@@ -142,6 +145,7 @@ func TestOldRecordsBecomeDeadLettersAndAreListed(t *testing.T) {
 			if target != "" && s.bucket.reads.Load() == before {
 				s.t.Error("the dead letter was copied without a download")
 			}
+
 			s.awaitTiered("dead")
 			evict()
 			var list []*client.DeadRecord
@@ -149,10 +153,12 @@ func TestOldRecordsBecomeDeadLettersAndAreListed(t *testing.T) {
 				s.must(err)
 				list = append(list, r)
 			}
+
 			if len(list) != 1 || list[0].DeadLetterTopic != target || list[0].Gone {
 				s.t.Fatalf("%s: the dead records are %+v", group, list)
 			}
 		}
+
 		if f := s.fetch(0, "dead")[0]; len(f.records) != 1 || !bytes.Equal(f.records[0].Value, body(0, 100)) {
 			s.t.Errorf("the dead letters are %+v", f)
 		}
@@ -223,6 +229,7 @@ func TestFetchesOutlastASlowBucket(t *testing.T) {
 			s.create(name, client.TopicSpec{})
 			s.publish(name, 0, 10, 100)
 		}
+
 		s.awaitTiered(names...)
 		s.bucket.delay.Store(int64(3 * time.Second))
 		began, before := time.Now(), s.bucket.reads.Load()
@@ -232,6 +239,7 @@ func TestFetchesOutlastASlowBucket(t *testing.T) {
 				got += len(f.records) / 10
 			}
 		}
+
 		if took, reads := time.Since(began), s.bucket.reads.Load()-before; took > 10*time.Second || reads > 3*4 {
 			s.t.Errorf("four partitions took %v and %d requests", took, reads)
 		}
@@ -289,6 +297,7 @@ func TestManyReadersShareASmallCache(t *testing.T) {
 			s.create(names[i], client.TopicSpec{})
 			s.publish(names[i], 0, records, size)
 		}
+
 		s.awaitTiered(names...)
 		info, err := s.native.Topics().Get(s.t.Context(), "t0")
 		s.must(err)
@@ -296,6 +305,7 @@ func TestManyReadersShareASmallCache(t *testing.T) {
 		modest := s.dial("modest")
 		before := s.bucket.bytes.Load()
 		var readers sync.WaitGroup
+
 		for _, name := range names[1:] {
 			readers.Go(func() {
 				if err := read(s.t.Context(), greedy, name, client.Earliest(), 0, records); err != nil {
@@ -303,12 +313,14 @@ func TestManyReadersShareASmallCache(t *testing.T) {
 				}
 			})
 		}
+
 		time.Sleep(3 * latency)
 		began := time.Now()
 		s.must(read(s.t.Context(), modest, "t0", client.Earliest(), 0, 1))
 		if took := time.Since(began); took > 6*latency {
 			s.t.Errorf("another identity waits %v for its first record", took)
 		}
+
 		readers.Wait()
 		if got, stored := s.bucket.bytes.Load()-before, int64((topics+1)*info.TieredBytes); got > stored*3/2 {
 			s.t.Errorf("%d bytes were downloaded to read %d", got, stored)
@@ -329,6 +341,7 @@ func TestASequentialReaderIsReadAhead(t *testing.T) {
 					s.publish("events", i*c.records, (i+1)*c.records, c.size)
 					s.awaitTiered("events")
 				}
+
 				began := time.Now()
 				s.must(read(s.t.Context(), s.native, "events", client.Earliest(), 0, c.objects*c.records))
 				if trips := int(time.Since(began) / latency); trips > c.roundTrips {
@@ -357,6 +370,7 @@ func TestReadersKeepUpWhileRecordsMove(t *testing.T) {
 			})
 			time.Sleep(170 * time.Millisecond)
 		}
+
 		readers.Wait()
 		if p := s.partition("events"); p.Local() < rounds*each/2 {
 			s.t.Errorf("only %d records have moved", p.Local())
@@ -374,9 +388,11 @@ func TestQuotasAndPurgesHoldForTheBucketWithoutAskingIt(t *testing.T) {
 				_, err = s.native.Publish(ctx, "events", client.Record{Body: body(published, 200_000)})
 				s.awaitTiered("events")
 			}
+
 			if !errors.Is(err, client.ErrLimit) {
 				s.t.Fatalf("after %d records: %v", published, err)
 			}
+
 			_, err = s.native.Groups().Create(ctx, "late", client.GroupSpec{Topics: []string{"events"}}, client.Earliest())
 			s.must(err)
 			before := s.bucket.reads.Load()

@@ -90,11 +90,13 @@ func withSite(t *testing.T, o brokertest.Options, cacheBytes int, test func(*sit
 				Recipients: recipients, Keep: time.Hour}
 			o.Replica.RetainEvery, o.Replica.TierCacheBytes = time.Second, cacheBytes
 		}
+
 		s.Cluster = brokertest.StartCluster(t, o)
 		s.node = s.Nodes["n1"]
 		if o.Nodes > 1 {
 			s.node = s.Followers()[0]
 		}
+
 		s.native, s.kafka = s.dial("admin"), kafkatest.Dial(t, s.node, "admin")
 		test(s)
 	})
@@ -162,6 +164,7 @@ func (s *site) awaitTiered(names ...string) {
 			s.must(n.Replica.WaitApplied(s.t.Context(), s.Leader().Replica.View().Applied()))
 			local += n.StoredBytes(topic.Name(names[0]))
 		}
+
 		if local == 0 {
 			names = names[1:]
 		} else if time.Now().After(end) {
@@ -187,11 +190,13 @@ func (s *site) largestObject(name string) (path string) {
 func read(ctx context.Context, c *client.Client, name string, start client.Start, from, end int) error {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Minute)
 	defer cancel()
+
 	sub, err := c.Subscribe(ctx, client.SubscribeOptions{Topics: []string{name}, From: start})
 	if err != nil {
 		return err
 	}
 	defer sub.Close()
+
 	for i := from; i < end; i++ {
 		m, err := sub.Next(ctx)
 		if err != nil {
@@ -201,6 +206,7 @@ func read(ctx context.Context, c *client.Client, name string, start client.Start
 			return fmt.Errorf("got %.20q of %s at offset %d, want record %d", m.Body, m.Publisher, m.Offset, i)
 		}
 	}
+
 	return nil
 }
 
@@ -223,6 +229,7 @@ func (s *site) fetch(offset int64, names ...string) (list []fetched) {
 		p.FetchOffset, p.PartitionMaxBytes = offset, 1<<20
 		q.Topics = append(q.Topics, kmsg.FetchRequestTopic{Topic: name, Partitions: []kmsg.FetchRequestTopicPartition{p}})
 	}
+
 	for _, t := range kafkatest.Do[*kmsg.FetchResponse](s.kafka, q).Topics {
 		records, _ := recordbatchtest.Decode(s.t, t.Partitions[0].RecordBatches)
 		list = append(list, fetched{t.Partitions[0].ErrorCode, t.Partitions[0].LogStartOffset, records})
@@ -254,6 +261,7 @@ func (s *site) consume(k *client.Consumer, name string, n int) {
 	s.t.Helper()
 	ctx, cancel := context.WithTimeout(s.t.Context(), time.Minute)
 	defer cancel()
+
 	for seen := map[int64]bool{}; len(seen) < n; {
 		d, err := k.Next(ctx)
 		if err != nil || d.Topic != name || d.Attempt != 1 || seen[d.Offset] ||

@@ -54,6 +54,7 @@ func (m *LagMeter) candidates(pattern string, visit func(*state.Topic)) {
 	if m.steps >= stepsMax {
 		return
 	}
+
 	wildcard := strings.IndexAny(pattern, "*>")
 	if wildcard < 0 {
 		if t, ok := m.View.Topic(topic.Name(pattern)); ok {
@@ -61,6 +62,7 @@ func (m *LagMeter) candidates(pattern string, visit func(*state.Topic)) {
 		}
 		return
 	}
+
 	m.View.Topics(pattern[:wildcard], func(t *state.Topic) bool {
 		visit(t)
 		m.steps++

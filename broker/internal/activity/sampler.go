@@ -55,6 +55,7 @@ func (s *Sampler) Run(ctx context.Context, view func() *state.View, log *tier.Lo
 		appended(log, t)
 		return true
 	})
+
 	for range tick.Every(ctx, interval) {
 		after, now := view(), time.Now()
 		if seconds := now.Sub(since).Seconds(); seconds >= 1 { // after a pause, two ticks can come at once
@@ -79,9 +80,11 @@ func (s *Sampler) sample(log *tier.Log, groups *group.Coordinators, before, afte
 			next.Bytes[name] = uint64(math.Ceil(float64(appended(log, t)) / seconds))
 		}
 	}
+
 	for _, rate := range next.Rates {
 		sample.In += rate
 	}
+
 	// Appending does not touch the samples that earlier reports show.
 	next.History = append(history[max(0, len(history)+1-samplesMax):], sample)
 	s.report.Store(next)
@@ -117,6 +120,7 @@ func totalLag(view *state.View, groups *group.Coordinators) (total uint64) {
 			break
 		}
 	}
+
 	for g := range view.KafkaGroups("") {
 		lag, _ := meter.KafkaLag(g)
 		total += lag

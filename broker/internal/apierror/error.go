@@ -116,6 +116,7 @@ func From(log *slog.Logger, err error) *Error {
 		format  *batch.FormatError
 		syntax  *topic.SyntaxError
 	)
+
 	switch {
 	case errors.As(err, &known) && errors.As(err, &outcome) && outcome.Outcome == cluster.Unknown: // the session has ended
 		return known.WithOutcome(protocol.OutcomeUnknown)
@@ -135,6 +136,7 @@ func From(log *slog.Logger, err error) *Error {
 	case errors.As(err, &syntax):
 		return Invalid("%v", syntax)
 	}
+
 	incident := rand.Text()[:12]
 	log.Error("internal error", "incident", incident, "error", err)
 	return &Error{code: protocol.CodeInternal,
@@ -153,6 +155,7 @@ func fromOutcome(e *cluster.OutcomeError) *Error {
 		return &Error{code: protocol.CodeUnknownOutcome, outcome: protocol.OutcomeUnknown,
 			text: e.Error() + "; to find out, send it again with the same producer, epoch and sequence"}
 	}
+
 	fail := &Error{outcome: protocol.OutcomeRejected, text: e.Error()}
 	switch {
 	case errors.Is(e, cluster.ErrNotLeader):
@@ -172,6 +175,7 @@ func fromOutcome(e *cluster.OutcomeError) *Error {
 	default:
 		fail.code = protocol.CodeOverloaded
 	}
+
 	return fail
 }
 
@@ -197,10 +201,12 @@ func FromResult(r *state.Result) *Error {
 	if r.Status.Done() {
 		return nil
 	}
+
 	code, ok := statusCodes[r.Status]
 	if !ok {
 		code = protocol.CodeInternal
 	}
+
 	text := r.Text
 	if text == "" {
 		text = r.Status.String()

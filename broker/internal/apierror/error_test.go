@@ -17,6 +17,7 @@ func TestErrorNeverChanges(t *testing.T) {
 			t.Errorf("other packages can set %s", f.Name)
 		}
 	}
+
 	shared := apierror.Invalid("why")
 	before := *shared
 	shared.WithOutcome(protocol.OutcomeUnknown)

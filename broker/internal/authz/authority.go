@@ -136,21 +136,25 @@ func (a *Authority) Started() bool {
 func (a *Authority) Run(ctx context.Context) {
 	var watching sync.WaitGroup
 	defer watching.Wait()
+
 	watching.Go(func() { a.leaderLoop(ctx) })
 	timer := time.NewTimer(0)
 	defer timer.Stop()
+
 	for {
 		select {
 		case <-timer.C:
 		case <-ctx.Done():
 			return
 		}
+
 		a.CatchUp()
 		asked := time.Now()
 		if err := a.options.Replica.ConfirmAuthVersion(ctx, a.Version()); err != nil {
 			timer.Reset(confirmRetry)
 			continue
 		}
+
 		a.confirm(asked)
 		timer.Reset(confirmInterval)
 	}

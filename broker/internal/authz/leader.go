@@ -29,6 +29,7 @@ func (a *Authority) leaderLoop(ctx context.Context) {
 		case l.ID != "":
 			patience = nil
 		}
+
 		select {
 		case <-changed:
 		case <-patience:

@@ -69,11 +69,14 @@ func (a *Authority) CheckDisk(client *identity.Peer) *apierror.Error {
 	if a.begun.Load() {
 		return nil
 	}
+
 	a.syncing.Lock()
 	defer a.syncing.Unlock()
+
 	if a.begun.Load() {
 		return nil
 	}
+
 	a.readDiskLocked()
 	switch {
 	case a.disk.err != nil:
@@ -83,6 +86,7 @@ func (a *Authority) CheckDisk(client *identity.Peer) *apierror.Error {
 	case a.options.Identity.WouldRefuse(a.disk.revocations, client):
 		return apierror.New(protocol.CodeRevoked, string(client.Principal)+" or its certificate is revoked")
 	}
+
 	return nil
 }
 

@@ -43,12 +43,14 @@ func (a *Authority) syncPolicy(d state.PolicyDoc) {
 	if d.Version == a.document.Version && bytes.Equal(d.Document, a.document.Document) {
 		return
 	}
+
 	a.document = d
 	p := policy.DenyAll(0)
 	err := error(nil)
 	if d.Version > 0 { // else the first policy was on the disk, and was never committed
 		p, err = policy.Compile(d.Document, d.Version)
 	}
+
 	if err != nil {
 		err = fmt.Errorf("policy version %d does not compile on this node, everything is denied: %w", d.Version, err)
 		a.options.Logger.Error("policy cannot be used", "error", err)
@@ -56,6 +58,7 @@ func (a *Authority) syncPolicy(d state.PolicyDoc) {
 		a.policy.Store(policy.DenyAll(d.Version))
 		return
 	}
+
 	a.err.Store(nil)
 	a.options.Compiled(p)
 	a.policy.Store(p)

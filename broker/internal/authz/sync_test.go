@@ -15,6 +15,7 @@ func TestA06LostAdmin(t *testing.T) {
 	n := brokertest.Start(t, brokertest.Options{})
 	mallory := n.Dial(t, "mallory") // brokertest.Policy makes everybody an admin
 	syncing := brokertest.Field[sync.Mutex](n.Broker.Authority(), "syncing")
+
 	syncing.Lock() // no new policy is put in force
 	release := syncing.Unlock
 	held := true
@@ -23,12 +24,14 @@ func TestA06LostAdmin(t *testing.T) {
 			release()
 		}
 	}()
+
 	r, _, err := n.Replica.ProposeAndWait(t.Context(),
 		state.Encode(&state.SetPolicy{Expect: 1,
 			Document: []byte(brokertest.PolicyFor("c", "publish", `">"`)), By: "test"}))
 	if err != nil || !r.Status.Done() {
 		t.Fatal(r, err)
 	}
+
 	id := mallory.Send(&protocol.PolicyApply{Expect: r.PolicyVersion, Force: true, Document: []byte(brokertest.Policy)})
 	mallory.Request(&protocol.Ping{Payload: id}) // the request before it was dispatched
 	release()

@@ -186,10 +186,12 @@ func (m *member) Leave(delivered []protocol.HeldRecord) {
 		l.mu.Unlock()
 		return
 	}
+
 	delete(l.members, m.Name)
 	l.table.Keep(m.Name, among(delivered), true, time.Time{})
 	ended := l.table.Leave(time.Now(), m.Name)
 	l.mu.Unlock()
+
 	l.endDeliveries(ended, causeLeft)
 	l.signal()
 }
@@ -202,9 +204,11 @@ func (m *member) suspend(sent func(lease.Record, uint64) bool) {
 	l := m.coordinator
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.members[m.Name] != m || !m.awayUntil.IsZero() {
 		return
 	}
+
 	m.Window, m.node, m.awayUntil = 0, "", time.Now().Add(protocol.RejoinTime)
 	l.table.Keep(m.Name, sent, false, m.awayUntil)
 	if _, active := l.table.Held(m.Name); active == 0 {
@@ -262,17 +266,21 @@ func (c *coordinator) loop() {
 	ahead := &lookahead{downloads: map[topic.PartitionID]*tier.Pending{}}
 	defer watch.cancel()
 	defer ahead.cancel(c.options.Store)
+
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
+
 	for {
 		again, more := c.runOnce(watch, ahead)
 		if !more {
 			return
 		}
+
 		wait := time.Hour
 		if !again.IsZero() {
 			wait = max(time.Until(again), time.Millisecond)
 		}
+
 		timer.Reset(wait)
 		select {
 		case <-c.wake:

@@ -113,6 +113,7 @@ func (c *Coordinators) awaitLeader(ctx context.Context) (_ *leaderLink, ok bool)
 		c.mu.Lock()
 		term, reached := c.term, c.reached
 		c.mu.Unlock()
+
 		if !now.Self {
 			if l := c.leaderLink(); l != nil {
 				return l, true
@@ -120,6 +121,7 @@ func (c *Coordinators) awaitLeader(ctx context.Context) (_ *leaderLink, ok bool)
 		} else if term == now.Term {
 			return nil, true
 		}
+
 		select {
 		case <-changed:
 		case <-reached:
@@ -135,8 +137,10 @@ func (c *Coordinators) followTerm(l leader.Info) {
 	if l.Ready {
 		term = l.Term
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if term != c.term && !c.closed {
 		c.endAllLocked(errNotCoordinator)
 		c.term, c.since, c.sinceMs = term, time.Now(), c.options.Replica.LogTimeMs()
@@ -210,6 +214,7 @@ func (c *Coordinators) Register(g *state.Group, m *Member, held []protocol.HeldR
 		}
 		return nil
 	}
+
 	if l := c.leaderLink(); l != nil {
 		return l.register(g, m, held)
 	}
@@ -221,9 +226,11 @@ func (c *Coordinators) Register(g *state.Group, m *Member, held []protocol.HeldR
 func (c *Coordinators) coordinatorOf(g *state.Group) *coordinator {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.term == 0 {
 		return nil
 	}
+
 	l := c.byGroup[g.ID]
 	if l != nil && l.resets == g.Resets {
 		return l
@@ -231,12 +238,14 @@ func (c *Coordinators) coordinatorOf(g *state.Group) *coordinator {
 	if l != nil {
 		l.close(ErrReset)
 	}
+
 	l = &coordinator{options: &c.options, all: c, name: g.Name, id: g.ID, resets: g.Resets,
 		wake: make(chan struct{}, 1), table: c.newTable(g), members: map[lease.Member]*member{},
 		takers: map[lease.Member]identity.Principal{}}
 	if g.CreatedMs < c.sinceMs { // else nobody can hold a record of it
 		l.leasesFrom = c.since.Add(protocol.RejoinTime) // until then, members register the records that they hold
 	}
+
 	l.restoreDetached(g)
 	c.byGroup[g.ID] = l
 	return l
@@ -247,6 +256,7 @@ func (c *Coordinators) newTable(g *state.Group) *lease.Table {
 	if needsLookahead(&g.Spec) {
 		t = lease.NewMarked(settingsOf(g))
 	}
+
 	t.When = c.timeOfLog
 	t.RemovedBelow = func(id topic.PartitionID) topic.Offset {
 		p, _ := c.options.Replica.View().Partition(id)

@@ -116,6 +116,7 @@ func (c *coordinator) proposeDeadLetters(q *deadLetterRequest) {
 			download.Then(func() { c.queueDeadLetters(q) })
 			return
 		}
+
 		if fail != nil {
 			// The leases go on, so the records are settled later.
 			c.onProposed(q.items, fail, nil, 0)
@@ -228,6 +229,7 @@ func (w *deadLetterWriter) address(s *state.Settlement) error {
 	if w.target == nil || !ok {
 		return nil
 	}
+
 	b, raw, err := w.records.At(s.Partition, s.Offset)
 	switch {
 	case errors.Is(err, storage.ErrTrimmed), errors.Is(err, storage.ErrClosed): // the state knows that it is gone
@@ -239,18 +241,22 @@ func (w *deadLetterWriter) address(s *state.Settlement) error {
 	case err == nil && MovedFrom(b, part.Topic):
 		return nil // dead letters are not copied again: they could go in circles, and would lose their origin
 	}
+
 	var info batch.Info
 	if err == nil {
 		info, err = batch.Scan(raw, batch.Limits{RecordBytes: protocol.RecordBytesMax, Records: 1, Bytes: len(raw)})
 	}
+
 	if err != nil {
 		w.options.Logger.Error("a dead record is parked: it cannot be read", "group", w.group.Name, "topic", part.Topic,
 			"partition", part.Index, "offset", s.Offset, "error", err)
 		return nil
 	}
+
 	if _, full := w.options.Quotas.Admit(w.options.Authority.Policy(), w.target.Name, len(raw)); full {
 		return nil
 	}
+
 	l := s.DeadLetter
 	l.Target, l.Info, l.Records = w.partition(&part, raw), info, bytes.Clone(raw)
 	l.Origin = batch.Origin{Topic: string(part.Topic), Partition: part.Index, Offset: s.Offset, TimeMs: b.TimeMs,

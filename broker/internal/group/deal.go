@@ -35,6 +35,7 @@ func (c *coordinator) dealLocked(now time.Time, view *state.View, wants func(m *
 	if c.table.Ready(now, 1, source) == 0 {
 		return
 	}
+
 	hands, room := c.handsLocked(now, wants)
 	for len(hands) > 0 {
 		share := (c.table.Ready(now, room, source) + len(hands) - 1) / len(hands)
@@ -49,10 +50,12 @@ func (c *coordinator) dealLocked(now time.Time, view *state.View, wants func(m *
 			if h.taker.May == nil {
 				continue // the node that it is connected to ends it
 			}
+
 			h.taker.Room = min(h.room, share, c.mayLeaseLocked(h.member))
 			if h.taker.Room == 0 {
 				continue
 			}
+
 			before := c.table.RecordBytes()
 			got := c.giveLocked(now, h.member, c.table.Take(now, h.taker, source), view)
 			c.spare -= c.table.RecordBytes() - before
@@ -61,6 +64,7 @@ func (c *coordinator) dealLocked(now time.Time, view *state.View, wants func(m *
 				rest = append(rest, h)
 			}
 		}
+
 		hands = rest
 	}
 }
@@ -74,6 +78,7 @@ func (c *coordinator) handsLocked(now time.Time, wants func(m *member, active in
 		if !m.takes() || c.table.Isolated(now, m.Name) {
 			continue
 		}
+
 		held, active := c.table.Held(m.Name)
 		if drains == nil || active < least || active == least && m.turn < drains.turn {
 			drains, least = m, active
@@ -83,9 +88,11 @@ func (c *coordinator) handsLocked(now time.Time, wants func(m *member, active in
 			room += n
 		}
 	}
+
 	for i := range hands {
 		hands[i].taker.Drains = hands[i].demand <= 1 || hands[i].member == drains
 	}
+
 	slices.SortFunc(hands, func(a, b hand) int { return cmp.Compare(a.turn, b.turn) })
 	return hands, room
 }
@@ -95,11 +102,13 @@ func (c *coordinator) giveLocked(now time.Time, m *member, ranges []lease.Range,
 	if len(ranges) == 0 {
 		return 0
 	}
+
 	c.turns++
 	m.turn = c.turns
 	if m.Buffers {
 		c.recallAt = earlier(c.recallAt, now.Add(c.patience(m)))
 	}
+
 	m.Receiver.Leased(ranges, view.Applied())
 	for _, g := range ranges {
 		count += int(g.Count)
@@ -116,6 +125,7 @@ func (c *coordinator) recallLocked(now time.Time) {
 	if c.recallAt.IsZero() || now.Before(c.recallAt) {
 		return
 	}
+
 	c.recallAt = time.Time{}
 	var m *member
 	for h := range c.table.Leases() {
@@ -128,12 +138,14 @@ func (c *coordinator) recallLocked(now time.Time) {
 		if m == nil || !m.takes() {
 			continue
 		}
+
 		if due := h.Since.Add(c.patience(m)); due.After(now) {
 			c.recallAt = earlier(c.recallAt, due)
 		} else {
 			m.recallLocked(now)
 		}
 	}
+
 	if soon := now.Add(horizonMin / 4); !c.recallAt.IsZero() && c.recallAt.Before(soon) { // each look visits all leases
 		c.recallAt = soon
 	}
@@ -159,9 +171,11 @@ func (m *member) Demand(d *protocol.Demand) {
 	l := m.coordinator
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.members[m.Name] != m || !m.Buffers {
 		return
 	}
+
 	m.demand = int(min(d.Records, WindowMax))
 	if d.HasHeld && !m.recalled.IsZero() {
 		m.answered(time.Now())

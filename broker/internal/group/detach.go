@@ -56,6 +56,7 @@ func (m *member) Detach(held []protocol.HeldRecord, done func(int, *apierror.Err
 		done(0, fail)
 		return
 	}
+
 	cmd := state.Encode(&state.DetachLeases{Group: l.name, ID: l.id, Resets: l.resets, Holder: holder, Items: items})
 	l.options.Replica.Propose(cmd, func(r state.Result, _ uint64, err error) {
 		count := 0
@@ -67,6 +68,7 @@ func (m *member) Detach(held []protocol.HeldRecord, done func(int, *apierror.Err
 			count = int(r.Offsets[0])
 			fail = nil
 		}
+
 		l.onDetached(items, count)
 		done(count, fail)
 	})
@@ -76,11 +78,14 @@ func (m *member) Detach(held []protocol.HeldRecord, done func(int, *apierror.Err
 func (m *member) transfer(held []protocol.HeldRecord, to lease.Member) (items []state.Lease, _ *apierror.Error) {
 	l := m.coordinator
 	may := l.allowedPartitions(m.Principal, l.options.Replica.View())
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.closed != nil {
 		return nil, l.closed
 	}
+
 	m.Window = 0
 	l.noteTakerLocked(m.Principal)
 	for _, h := range held {
@@ -93,6 +98,7 @@ func (m *member) transfer(held []protocol.HeldRecord, to lease.Member) (items []
 		}
 		items = append(items, state.Lease{Partition: r.Partition, Offset: r.Offset, Attempt: h.Attempt})
 	}
+
 	return items, nil
 }
 
@@ -100,6 +106,7 @@ func (m *member) transfer(held []protocol.HeldRecord, to lease.Member) (items []
 func (c *coordinator) onDetached(items []state.Lease, count int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	now := time.Now()
 	for i, item := range items {
 		if r := (lease.Record{Partition: item.Partition, Offset: item.Offset}); i < count {
@@ -108,6 +115,7 @@ func (c *coordinator) onDetached(items []state.Lease, count int) {
 			c.table.Return(r)
 		}
 	}
+
 	c.answerRepeatsLocked(errNotHeld) // The take had not even returned these leases.
 	c.signal()
 }

@@ -120,6 +120,7 @@ func (r *LagReader) measure(at lagPosition, cursor *state.Cursor) Lag {
 		part := float64(at.floor-p.Low) / float64(t.End-p.Low)
 		return Lag{Records: cursor.Unsettled(at.floor, end), OldestMs: t.FirstMs + int64(part*float64(t.LastMs-t.FirstMs))}
 	}
+
 	known := r.scans.get(at)
 	s := known
 	switch {
@@ -128,15 +129,18 @@ func (r *LagReader) measure(at lagPosition, cursor *state.Cursor) Lag {
 	case s.Records > 0 && r.nowMs >= s.recountMs && r.mayRead():
 		s = lagScan{next: s.first}
 	}
+
 	for more := true; more && s.next < end && s.bytes < lagCountBytes && r.mayRead(); {
 		more = r.read(&p, &s, at.group, cursor)
 	}
+
 	if s.Records == 0 && s.next >= end { // the next record may come much later
 		s.OldestMs = 0
 	}
 	if s != known && s.next > at.floor {
 		r.scans.set(at, s)
 	}
+
 	s.Records += cursor.Unsettled(s.next, end)
 	return s.Lag
 }
@@ -184,16 +188,19 @@ func (r *LagReader) count(b *batch.Batch, s *lagScan, g *state.Group, cursor *st
 	if g != nil {
 		filters = g.Spec.Filters
 	}
+
 	before := s.Records
 	if before == 0 { // no record that is still to be found is older
 		s.OldestMs, s.recountMs = b.TimeMs, r.nowMs+lagRecount.Milliseconds()
 	}
+
 	add := func(at topic.Offset, record *batch.Record, _ []byte) bool {
 		expires := record.TTL > 0 && !cursor.Redelivered(at)
 		if at < s.next || cursor.Unsettled(at, at+1) == 0 || expires && b.Expired(record, r.nowMs) ||
 			!matches(filters, record.Headers) {
 			return true
 		}
+
 		s.Records++
 		if s.Records == 1 {
 			s.first = at
@@ -206,6 +213,7 @@ func (r *LagReader) count(b *batch.Batch, s *lagScan, g *state.Group, cursor *st
 	if batch.IsCompressed(b.Records) { // a few bytes can hold many records
 		r.bytes += batch.UnpackedLen(b.Records)
 	}
+
 	if b.Len() > 0 && (b.MinTTLMs > 0 || len(filters) > 0) {
 		err = b.Each(add)
 	} else {
@@ -215,9 +223,11 @@ func (r *LagReader) count(b *batch.Batch, s *lagScan, g *state.Group, cursor *st
 			add(at, plain, nil)
 		}
 	}
+
 	if s.Records > before {
 		s.bytes += len(b.Raw)
 	}
+
 	s.next = b.End()
 	return err
 }

@@ -84,9 +84,11 @@ func (l *leaderLink) end() {
 func (l *leaderLink) register(g *state.Group, m *Member, held []protocol.HeldRecord) Registration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.ended {
 		return nil
 	}
+
 	l.last++
 	r := &remoteRegistration{l, l.last, m.Receiver}
 	l.registrations[r.number] = r

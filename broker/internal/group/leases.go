@@ -31,15 +31,19 @@ func (c *Coordinators) localLeases(g *state.Group) (m protocol.GroupMembers) {
 	if !c.options.Replica.IsLeader() {
 		return m
 	}
+
 	l := c.coordinatorOf(g) // it restores the detached leases
 	if l == nil {
 		return m
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.table.InFlight() > 0 && l.closed == nil {
 		l.startLocked(identity.Principal(g.CreatedBy)) // they must expire
 	}
+
 	members := l.describeMembersLocked()
 	m = protocol.GroupMembers{Known: true, InFlight: uint64(l.table.InFlight()), Count: uint64(len(members))}
 	m.List = slices.SortedFunc(maps.Values(members), func(a, b protocol.GroupMember) int {
@@ -50,6 +54,7 @@ func (c *Coordinators) localLeases(g *state.Group) (m protocol.GroupMembers) {
 		return cmp.Or(a.Since.Compare(b.Since), cmp.Compare(a.Partition, b.Partition), cmp.Compare(a.Offset, b.Offset))
 	})
 	view := c.options.Replica.View()
+
 	for _, h := range oldest[:min(len(oldest), protocol.GroupRecordsMax)] {
 		p, _ := view.Partition(h.Partition)
 		m.Work = append(m.Work, protocol.GroupWork{Identity: members[h.Member].Identity, Member: members[h.Member].ID,
@@ -67,9 +72,11 @@ func (c *coordinator) describeMembersLocked() map[lease.Member]protocol.GroupMem
 		list[name] = protocol.GroupMember{ID: hex.EncodeToString(name[:4]), Identity: string(p), Node: node,
 			Held: uint64(held)}
 	}
+
 	for name := range c.table.Holders() {
 		add(name, c.takers[name], "")
 	}
+
 	for name, m := range c.members {
 		add(name, m.Principal, m.node)
 	}

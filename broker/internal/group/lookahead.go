@@ -59,12 +59,14 @@ func (c *coordinator) unmarkedLocked(now time.Time, view *state.View, a *lookahe
 	if !c.table.AwaitsMarks() || len(c.skipped.list) >= state.SettleItemsMax {
 		return r, false
 	}
+
 	for _, m := range c.members {
 		held, active := c.table.Held(m.Name)
 		if !m.takes() || held >= m.Window || c.mayLeaseLocked(m) == 0 ||
 			active >= m.demand && m.prefetch(now, active) <= 0 {
 			continue
 		}
+
 		if may := c.allowedPartitions(m.Principal, view); may != nil {
 			ready := func(id topic.PartitionID) bool { return !a.waits(id) && may(id) }
 			if r, ok = c.table.Unmarked(c.source(view), ready); ok {
@@ -72,6 +74,7 @@ func (c *coordinator) unmarkedLocked(now time.Time, view *state.View, a *lookahe
 			}
 		}
 	}
+
 	return r, false
 }
 
@@ -174,13 +177,16 @@ func (c *coordinator) skipRemoved(buf []byte, r lease.Record) bool {
 	if _, err := batch.Parse(buf, &b); err != nil {
 		return false // marks reports it
 	}
+
 	removed := b.Removed.From(b.BaseOffset)
 	count := uint32(min(removed.NextOut(r.Offset)-r.Offset, skipMax))
 	if count < lookaheadRecords {
 		return false
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.table.Skip(r, count)
 	c.skipped.addRange(r, count, gapReason(&b))
 	c.signal()

@@ -110,6 +110,7 @@ func CheckSettlements(items []protocol.Settlement) *apierror.Error {
 				protocol.SettledMax)
 		}
 	}
+
 	return nil
 }
 

@@ -56,11 +56,13 @@ func (c *coordinator) followTopicsLocked(view *state.View, g *state.Group, watch
 	if same {
 		return nil
 	}
+
 	if c.chargeLocked(count) < 0 && count > len(watch.waiters) {
 		return apierror.Rejected(protocol.CodeLimit, fmt.Sprintf("group %s has %d partitions, and the groups that %s "+
 			"consumes take up its share of the leader's memory; consume fewer groups at a time, give them fewer topics, "+
 			"or give the nodes more memory", c.name, count, c.payer)).WithLimit("group_memory")
 	}
+
 	watch.reset(view, lists)
 	c.table.SetParts(lists, c.source(view))
 	return nil

@@ -72,6 +72,7 @@ func (m *groupMetrics) Collect(ch chan<- prometheus.Metric) {
 		if f.leftOut {
 			continue
 		}
+
 		ch <- prometheus.MustNewConstMetric(m.pending, prometheus.GaugeValue, float64(f.pending), label)
 		ch <- prometheus.MustNewConstMetric(m.retries, prometheus.CounterValue, float64(f.retries), label)
 		ch <- prometheus.MustNewConstMetric(m.dead, prometheus.CounterValue, float64(f.dead), label)
@@ -85,9 +86,11 @@ func (m *groupMetrics) Collect(ch chan<- prometheus.Metric) {
 func (m *groupMetrics) figures() map[string]*groupFigures {
 	view := m.c.options.Replica.View()
 	groups := slices.SortedFunc(view.Groups(""), func(a, b *state.Group) int { return cmp.Compare(a.ID, b.ID) })
+
 	m.c.mu.Lock()
 	tables := maps.Clone(m.c.byGroup)
 	m.c.mu.Unlock()
+
 	figures := map[string]*groupFigures{otherGroups: {}}
 	s := &scrape{LagReader: m.c.LagReader(view), left: groupPartitions}
 	for i, g := range groups {
@@ -96,6 +99,7 @@ func (m *groupMetrics) figures() map[string]*groupFigures {
 			f = &groupFigures{}
 			figures[string(g.Name)] = f
 		}
+
 		s.addGroup(f, g)
 		if l := tables[g.ID]; l != nil {
 			l.mu.Lock()
@@ -104,6 +108,7 @@ func (m *groupMetrics) figures() map[string]*groupFigures {
 			l.mu.Unlock()
 		}
 	}
+
 	s.addKafkaGroups(figures)
 	for _, i := range rand.Perm(len(s.positions)) { // so that busy groups cannot use up the reads of every scrape
 		s.positions[i]()
@@ -119,6 +124,7 @@ func (s *scrape) addKafkaGroups(figures map[string]*groupFigures) {
 			f = &groupFigures{}
 			figures[string(g.Name)] = f
 		}
+
 		for o := range g.Offsets() {
 			s.left--
 			if s.left < 0 {
@@ -147,6 +153,7 @@ func (s *scrape) addGroup(f *groupFigures, g *state.Group) {
 				f.leftOut = true
 				return false
 			}
+
 			if c, ok := s.view.Cursor(g.ID, id); ok {
 				s.positions = append(s.positions, func() { f.addLag(s.Native(g, id), s.nowMs) })
 				f.retries += c.Retries

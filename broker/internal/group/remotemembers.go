@@ -124,14 +124,17 @@ func (r *remoteMembers) join(m *protocol.LeaseJoin) *apierror.Error {
 	if !options.Replica.IsLeader() {
 		return errNotCoordinator
 	}
+
 	group, fail := Current(options.Replica.View(), topic.Name(m.Group), state.GroupID(m.ID), m.Resets)
 	if fail != nil {
 		return fail
 	}
+
 	l := r.coordinators.coordinatorOf(group)
 	if l == nil {
 		return errNotCoordinator
 	}
+
 	member := &member{coordinator: l, node: r.link.Node(), Member: Member{Name: m.Member,
 		Principal: identity.Principal(m.Principal), SPKI: [32]byte(m.SPKI), Window: int(m.Window),
 		Receiver: remoteReceiver{r.link, m.Registration}, Epoch: m.Epoch, Buffers: m.Buffers}}
@@ -157,6 +160,7 @@ func (r *remoteMembers) detach(id uint64, m *protocol.LeaseDetach) {
 	if member == nil {
 		return
 	}
+
 	member.Detach(m.Held, func(count int, fail *apierror.Error) {
 		answer := &protocol.Settled{}
 		if count < all {

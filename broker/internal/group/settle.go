@@ -47,6 +47,7 @@ func (m *member) check(list []protocol.Settlement, answer *protocol.Settled,
 	l := m.coordinator
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	c, fail := l.newCheckLocked(m.Name, m.Principal)
 	switch {
 	case fail != nil:
@@ -54,6 +55,7 @@ func (m *member) check(list []protocol.Settlement, answer *protocol.Settled,
 	case l.members[m.Name] != m:
 		return nil, errReplaced
 	}
+
 	number := uint64(0)
 	_, before := l.table.Held(m.Name)
 	for i := range list {
@@ -62,11 +64,13 @@ func (m *member) check(list []protocol.Settlement, answer *protocol.Settled,
 		}
 		number += uint64(list[i].Count)
 	}
+
 	if _, active := l.table.Held(m.Name); active < before {
 		m.settled(c.now, before-active)
 		m.stalled = false
 		l.signal() // the next record need not wait for the log
 	}
+
 	c.awaitFirstSettlements(answers)
 	return c.items, nil
 }
@@ -171,6 +175,7 @@ func settlementOf(spec *state.GroupSpec, s *protocol.Settlement, r lease.Record)
 	case protocol.SettleRelease:
 		out.Op = state.SettleRelease
 	}
+
 	return out
 }
 
@@ -180,10 +185,12 @@ func (c *coordinator) endDeliveries(ended []lease.Ended, cause string) {
 	if len(ended) == 0 {
 		return
 	}
+
 	g, fail := c.group(c.options.Replica.View())
 	if fail != nil {
 		return
 	}
+
 	for batch := range slices.Chunk(ended, state.SettleItemsMax) {
 		var items []state.Settlement
 		for _, e := range batch {
@@ -197,6 +204,7 @@ func (c *coordinator) endDeliveries(ended []lease.Ended, cause string) {
 			}
 			items = append(items, applyMaxDeliver(&g.Spec, s))
 		}
+
 		c.propose(c.options.Identity.Self().Principal, [32]byte{}, items, func(fail *apierror.Error, _ uint64) {
 			if fail != nil && fail.Code() == protocol.CodeLimit {
 				c.options.Failed(fail)

@@ -32,16 +32,19 @@ func (c *Coordinators) SettleDetached(ctx context.Context, client *identity.Peer
 	m *protocol.TakeSettle) (*protocol.TakeSettled, *apierror.Error) {
 	ctx, cancel := context.WithTimeout(ctx, AnswerTimeout)
 	defer cancel()
+
 	for range tick.NowAndEvery(ctx, RetryDelay) { // the pause after a refused attempt
 		link, ok := c.awaitLeader(ctx)
 		if !ok {
 			break
 		}
+
 		forward := &protocol.PeerTakeSettle{RevocationVer: c.options.Authority.Version().Revocations,
 			Principal: string(client.Principal), SPKI: client.SPKI, Group: m.Group, Items: m.Items}
 		if err := c.options.Identity.Recheck(client); err != nil {
 			return nil, apierror.FromIdentity(err)
 		}
+
 		answer, fail := Await(ctx, func(done func(*protocol.TakeSettled, *apierror.Error)) {
 			if link != nil {
 				link.settleDetached(forward, done)
@@ -53,6 +56,7 @@ func (c *Coordinators) SettleDetached(ctx context.Context, client *identity.Peer
 			return answer, fail
 		}
 	}
+
 	return nil, ErrUnreachable
 }
 
@@ -62,6 +66,7 @@ func Await[T any](ctx context.Context, send func(done func(T, *apierror.Error)))
 		answer T
 		fail   *apierror.Error
 	}
+
 	answered := make(chan result, 1)
 	send(func(answer T, fail *apierror.Error) { answered <- result{answer, fail} })
 	select {
@@ -120,10 +125,12 @@ func (c *Coordinators) newDetachedSettle(m *protocol.PeerTakeSettle) (*detachedS
 	if !c.options.Replica.Leadership().Get().Ready {
 		return nil, errNotCoordinator
 	}
+
 	g, ok := c.options.Replica.View().Group(topic.Name(m.Group))
 	if !ok {
 		return nil, NotFound(topic.Name(m.Group))
 	}
+
 	l := c.coordinatorOf(g)
 	if l == nil {
 		return nil, errNotCoordinator
@@ -145,10 +152,12 @@ func (s *detachedSettle) check(by identity.Principal, list []protocol.TakeSettle
 	l := s.coordinator
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	c, fail := l.newCheckLocked(holderName(by), by)
 	if fail != nil {
 		return fail
 	}
+
 	l.startLocked(by) // restored leases must expire
 	l.noteTakerLocked(by)
 	for i := range list {
@@ -158,6 +167,7 @@ func (s *detachedSettle) check(by identity.Principal, list []protocol.TakeSettle
 			s.counted = append(s.counted, i)
 		}
 	}
+
 	s.items = c.items
 	c.awaitFirstSettlements(s.answers)
 	return nil

@@ -87,12 +87,14 @@ func (c *coordinator) settleSkipped() time.Time {
 		defer c.mu.Unlock()
 		return c.skipped.after
 	}
+
 	n := min(len(c.skipped.list), state.SettleItemsMax)
 	items := c.skipped.list[:n:n]
 	c.skipped.list = c.skipped.list[n:]
 	c.skipped.sending = true
 	c.skipped.after = time.Time{}
 	c.mu.Unlock()
+
 	c.propose(c.options.Identity.Self().Principal, [32]byte{}, items, func(fail *apierror.Error, _ uint64) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -102,5 +104,6 @@ func (c *coordinator) settleSkipped() time.Time {
 		}
 		c.signal()
 	})
+
 	return time.Time{}
 }

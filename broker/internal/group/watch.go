@@ -75,6 +75,7 @@ func (p *partitionWatch) reset(view *state.View, lists [][]topic.PartitionID) {
 			p.waiters = append(p.waiters, w)
 		}
 	}
+
 	p.renew(view, p.waiters)
 }
 

@@ -58,24 +58,28 @@ func (i *Issuer) successor(who identity.ID, presented []*x509.Certificate) (ca.R
 			return ca.Request{}, apierror.From(i.options.Logger, err)
 		}
 	}
+
 	known, recorded := view.Recorded(&described)
 	theft := from.Stolen()
 	genuine := theft.IsZero() || who.Role != identity.RoleBroker && known.SinceMs < theft.UnixMilli()
 	if recorded && genuine || old.Equal(i.options.Identity.Leaf()) {
 		from = from.Adopt(presented[1:]...)
 	}
+
 	r, err := from.Renewal(old)
 	if errors.Is(err, ca.ErrLastDay) {
 		return r, apierror.New(protocol.CodeDenied, err.Error())
 	} else if err != nil {
 		return r, apierror.Invalid("%v", err)
 	}
+
 	r.TTL = min(r.TTL, state.CertificateLifetimeMax)
 	if i.crosses(old) && slices.ContainsFunc(presented[1:], func(c *x509.Certificate) bool {
 		return c.NotBefore.After(config.CA.Issuer().NotBefore)
 	}) {
 		return r, apierror.Invalid("this node issues from an older CA than %s; give it the new issuer.file", old.Issuer)
 	}
+
 	hosts := ca.HostsOf(r.DNS, r.IPs)
 	if len(config.Hosts) == 0 {
 		if recorded { // its hosts were checked when it entered the log
@@ -86,6 +90,7 @@ func (i *Issuer) successor(who identity.ID, presented []*x509.Certificate) (ca.R
 		announced, _, _ := net.SplitHostPort(member.Client)
 		hosts = slices.DeleteFunc(hosts, func(host string) bool { return strings.EqualFold(host, announced) })
 	}
+
 	return r, i.checkHosts(hosts)
 }
 
@@ -117,16 +122,20 @@ func (i *Issuer) check(presented []*x509.Certificate, m *protocol.CertRequest) (
 	if !i.knowsRevocations() {
 		return nil, authz.ErrNoQuorum
 	}
+
 	source := i.options.Identity
 	id, err := source.Renewable(presented)
 	if err != nil {
 		return nil, apierror.FromIdentity(err)
 	}
+
 	// A certificate that is valid until its last day is denied a successor, but still needs the roots.
 	if _, fail := i.successor(id, presented); fail != nil && fail.Code() != protocol.CodeDenied {
 		return nil, fail
 	}
+
 	answer := i.answer(m, nil)
+
 	// A node does not hurry to a root that its clients may not have yet.
 	sameRoot := slices.ContainsFunc(source.RootsOf(presented), func(root *x509.Certificate) bool {
 		return slices.ContainsFunc(source.RootsOf(i.options.Config().CA.Chain()), root.Equal)
@@ -148,6 +157,7 @@ func (i *Issuer) answer(m *protocol.CertRequest, chain []*x509.Certificate) *pro
 	if !i.knowsRevocations() { // a retired root must not return
 		return answer
 	}
+
 	answer.Roots = identity.CertificatesPEM(source.RootsOf(append(i.options.Config().CA.Chain(), source.Chain()...))...)
 	for key := range slices.Chunk(m.Roots, 32) {
 		if len(key) == 32 && source.KeyRevoked([32]byte(key)) {

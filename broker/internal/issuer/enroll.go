@@ -22,10 +22,12 @@ func (i *Issuer) enroll(ctx context.Context, from net.Addr, conn policy.Connecti
 	if fail := i.addresses.allow(host); fail != nil {
 		return nil, fail
 	}
+
 	a, fail := i.catchUp(ctx)
 	if fail != nil {
 		return nil, fail
 	}
+
 	authVersion := a.Version()
 	replica := i.options.Replica
 	token, ok := replica.View().UsableToken(identity.Token{Secret: m.Secret}.Hash(), replica.LogTimeMs())
@@ -39,14 +41,17 @@ func (i *Issuer) enroll(ctx context.Context, from net.Addr, conn policy.Connecti
 		return nil, apierror.New(protocol.CodeDenied, "a key of the CA was stolen, so the token's creator may be forged; "+
 			"create a new token with a certificate of the new CA")
 	}
+
 	r := requestOf(token)
 	if fail := i.checkHosts(ca.HostsOf(r.DNS, r.IPs)); fail != nil {
 		return nil, fail
 	}
+
 	done, fail := i.sign(r, m.CSR)
 	if fail != nil {
 		return nil, fail
 	}
+
 	done.command.Token = token.Hash
 	done.token = token
 	return done, i.record(ctx, authVersion, &done.command)

@@ -52,6 +52,7 @@ func New(o Options) *Issuer {
 		requests: promauto.With(o.Registerer).NewCounterVec(prometheus.CounterOpts{
 			Name: "waxwing_certificate_requests_total", Help: "Enrolments and renewals, by their result."},
 			[]string{"request", "result"})}
+
 	for _, kind := range []string{"enroll", "renew"} {
 		i.requests.WithLabelValues(kind, "ok")
 		for _, code := range protocol.Codes() {
@@ -83,10 +84,12 @@ func (i *Issuer) sign(r ca.Request, csr []byte) (*issued, *apierror.Error) {
 	if err != nil {
 		return nil, apierror.Invalid("certificate signing request: %v", err)
 	}
+
 	chain, err := i.options.Config().CA.Sign(r, key)
 	if err != nil {
 		return nil, apierror.From(i.options.Logger, err)
 	}
+
 	chain = i.options.Identity.WithoutRetired(chain)
 	id, err := i.options.Identity.Renewable(chain)
 	if err != nil {
@@ -140,11 +143,13 @@ func (i *Issuer) report(kind string, done *issued, fail *apierror.Error, attribu
 		i.options.Audit.Info("refused", append(attributes, "code", fail.Code().String(), "reason", fail.Text())...)
 		return
 	}
+
 	c, until := &done.command.Certificate, done.chain[0].NotAfter.UTC().Format(time.RFC3339)
 	i.requests.WithLabelValues(kind, "ok").Inc()
 	if t := done.token; t != nil {
 		attributes = append(attributes, "token", t.ID(), "by", t.Creator.Principal, "by_serial", t.Creator.Serial)
 	}
+
 	i.options.Audit.Info("change", append(attributes, "identity", c.Principal, "serial", c.Serial, "key", c.SPKI,
 		"resource", c.Principal, "detail", "valid until "+until, "outcome", "ok")...)
 	i.options.Logger.Info("certificate issued", "request", kind, "identity", c.Principal, "serial", c.Serial,

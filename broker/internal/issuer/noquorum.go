@@ -27,16 +27,20 @@ func (i *Issuer) allowWithoutQuorum(node string, issuers []*x509.Certificate,
 	if view.Revoked(&c.Previous) {
 		return apierror.New(protocol.CodeRevoked, state.RevokedLineage)
 	}
+
 	for _, issuer := range issuers {
 		if described := Describe("", issuer); view.Revoked(&described) {
 			return apierror.New(protocol.CodeRevoked, "the certificate of its issuer is revoked; get a new certificate")
 		}
 	}
+
 	if own := Describe(i.options.Identity.Self().Principal, i.options.Identity.Leaf()); view.Revoked(&own) {
 		return apierror.New(protocol.CodeNoQuorum, "this node is revoked; ask another issuing node")
 	}
+
 	i.mu.Lock()
 	defer i.mu.Unlock()
+
 	valid := slices.DeleteFunc(slices.Clone(i.unrecorded[node]), func(old *state.IssueCertificate) bool {
 		return old.Certificate.ExpiresMs < time.Now().UnixMilli() || old.Certificate.SPKI == c.Certificate.SPKI
 	})
@@ -44,6 +48,7 @@ func (i *Issuer) allowWithoutQuorum(node string, issuers []*x509.Certificate,
 		return apierror.New(protocol.CodeLimit,
 			"node "+node+" was renewed too often without a quorum; check its clock and its disk")
 	}
+
 	i.unrecorded[node] = append(valid, c)
 	return nil
 }
@@ -74,11 +79,13 @@ func (i *Issuer) recordLate(ctx context.Context, c *state.IssueCertificate) bool
 	if fail != nil {
 		return false
 	}
+
 	r, _, err := i.options.Replica.SubmitAndWait(ctx, a.Version(), state.Encode(c))
 	if err == nil && !r.Status.Done() {
 		i.options.Logger.Warn("a certificate that was renewed without a quorum cannot be recorded",
 			"identity", c.Certificate.Principal, "serial", c.Certificate.Serial, "reason", r.Text)
 	}
+
 	if err == nil && r.Status == state.StatusRevoked { // the old key may be revoked, which does not cover the new one
 		_, _, err = i.options.Replica.SubmitAndWait(ctx, a.Version(), state.Encode(&state.Revoke{
 			By: string(i.options.Identity.Self().Principal),

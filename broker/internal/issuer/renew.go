@@ -36,10 +36,12 @@ func (i *Issuer) renew(ctx context.Context, presented []*x509.Certificate, conn 
 	if fail := i.identities.allow(string(id.Principal)); fail != nil {
 		return nil, fail
 	}
+
 	done, fail := i.signNext(id, presented, csr)
 	if fail != nil {
 		return nil, fail
 	}
+
 	done.command.Previous = Describe(id.Principal, presented[0])
 	a, fail := i.catchUp(ctx)
 	var version cluster.AuthVersion
@@ -49,6 +51,7 @@ func (i *Issuer) renew(ctx context.Context, presented []*x509.Certificate, conn 
 			fail = mayRenew(a.Policy().For(string(id.Principal)), conn)
 		}
 	}
+
 	switch {
 	case fail == nil:
 		if _, err := i.options.Identity.Renewable(presented); err != nil { // the log does not check its issuer
@@ -58,6 +61,7 @@ func (i *Issuer) renew(ctx context.Context, presented []*x509.Certificate, conn 
 	case id.Role == identity.RoleBroker:
 		return done, i.allowWithoutQuorum(id.Node, i.issuersOf(presented), &done.command)
 	}
+
 	return nil, fail
 }
 

@@ -24,12 +24,14 @@ func (i *Issuer) Serve(ctx context.Context, conn *tls.Conn, received func() (evi
 	if received() {
 		return
 	}
+
 	var done *issued
 	kind := "enroll"
 	cs := conn.ConnectionState()
 	if cs.NegotiatedProtocol == identity.ALPNRenew {
 		kind = "renew"
 	}
+
 	kex := policy.Connection{HybridKex: identity.PostQuantum(cs.CurveID)} // no age: renewal is the cure for that
 	switch {
 	case fail != nil:
@@ -42,6 +44,7 @@ func (i *Issuer) Serve(ctx context.Context, conn *tls.Conn, received func() (evi
 	default:
 		done, fail = i.enroll(ctx, conn.RemoteAddr(), kex, m)
 	}
+
 	i.report(kind, done, fail, "port", "client", "remote", conn.RemoteAddr().String())
 	if fail != nil {
 		reply(conn, nil, fail)

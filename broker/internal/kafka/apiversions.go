@@ -23,6 +23,7 @@ func withAPIVersions(calls []api.Call) []api.Call {
 			a.ApiKeys = append(a.ApiKeys,
 				kmsg.ApiVersionsResponseApiKey{ApiKey: int16(c.Key), MinVersion: c.Min, MaxVersion: c.Max})
 		}
+
 		const kip890 = "transaction.version" // at level 2, clients add no partitions, and get an epoch for each transaction
 		const release, level = "metadata.version", api.MetadataVersionLevel
 		a.SupportedFeatures = []kmsg.ApiVersionsResponseSupportedFeature{{Name: kip890, MinVersion: 1, MaxVersion: 2},
@@ -32,6 +33,7 @@ func withAPIVersions(calls []api.Call) []api.Call {
 			{Name: release, MinVersionLevel: level, MaxVersionLevel: level}}
 		a.FinalizedFeaturesEpoch = 0
 	}
+
 	calls = append(calls, api.Call{Key: kmsg.ApiVersions, Keeps: apierror.KeepsMemory, Max: apiVersionsMax,
 		BytesMax: 4 << 10,
 		Handler:  api.Handle(list)})

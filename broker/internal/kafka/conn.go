@@ -53,14 +53,17 @@ func newConn(s *Server, raw net.Conn, t *tls.Conn, opened *mux.Session) *conn {
 func (c *conn) run(ctx context.Context) {
 	stop := context.AfterFunc(ctx, func() { c.Session.End(apierror.ErrShutdown) })
 	defer stop()
+
 	context.AfterFunc(c.Session.Context(), c.close)
 	defer c.close()
+
 	var writer sync.WaitGroup
 	writer.Go(c.writeLoop)
 	fail := apierror.As(c.readLoop())
 	if c.running != nil { // it may wait for long; publishes are completed, because acks=0 does not wait for them
 		c.Session.End(fail)
 	}
+
 	close(c.queue)
 	writer.Wait()
 	c.Session.End(fail)

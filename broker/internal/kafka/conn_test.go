@@ -50,6 +50,7 @@ func TestAnswersKeepTheirOrder(t *testing.T) {
 		for _, q := range []kmsg.Request{&kmsg.ApiVersionsRequest{Version: 99}, find, create, find} {
 			k.Send(q)
 		}
+
 		for _, step := range []struct {
 			q    kmsg.Request
 			want string
@@ -80,6 +81,7 @@ func TestBadRequestsAreLogged(t *testing.T) {
 			wantClosed(t, k, time.Second)
 			log.want(t, "client/a.*"+want)
 		}
+
 		for _, part := range []string{whole[:1], whole[:13]} {
 			k := kafkatest.Dial(t, c.Nodes["n1"], "a")
 			io.WriteString(k.Conn, part)
@@ -117,6 +119,7 @@ func TestLargeRequestGetsAnError(t *testing.T) {
 			}
 			log.want(t, "client/a.*"+want)
 		}
+
 		createSampleTopic(k)
 	})
 }
@@ -143,6 +146,7 @@ func TestWaitingRequestsKeepNoPadding(t *testing.T) {
 		fetch := &kmsg.FetchRequest{Version: 12, MinBytes: 1, MaxWaitMillis: 10_000, Rack: padding,
 			Topics: []kmsg.FetchRequestTopic{{Topic: "empty",
 				Partitions: []kmsg.FetchRequestTopicPartition{{CurrentLeaderEpoch: -1}}}}}
+
 		for _, q := range []kmsg.Request{join, fetch} {
 			before := heap()
 			for i := range 10 {
@@ -151,6 +155,7 @@ func TestWaitingRequestsKeepNoPadding(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+
 			if kept := heap() - before; kept > 5*len(padding) {
 				t.Errorf("ten of %T keep %d MiB", q, kept>>20)
 			}
@@ -173,6 +178,7 @@ func TestRequestsCanNameAllTopics(t *testing.T) {
 			}
 			return a
 		}
+
 		create, metadata := &kmsg.CreateTopicsRequest{Version: 2}, &kmsg.MetadataRequest{Version: 9}
 		fetch, commit := &kmsg.FetchRequest{Version: 8}, &kmsg.OffsetCommitRequest{Version: 8, Group: "g"}
 		offsets, subscription := &kmsg.OffsetFetchRequest{Version: 7, Group: "g"}, kmsg.ConsumerMemberMetadata{}
@@ -186,10 +192,12 @@ func TestRequestsCanNameAllTopics(t *testing.T) {
 				read.Partitions = append(read.Partitions, kmsg.FetchRequestTopicPartition{Partition: p})
 				done.Partitions = append(done.Partitions, kmsg.OffsetCommitRequestTopicPartition{Partition: p, LeaderEpoch: -1})
 			}
+
 			fetch.Topics, commit.Topics = append(fetch.Topics, read), append(commit.Topics, done)
 			offsets.Topics = append(offsets.Topics, kmsg.OffsetFetchRequestTopic{Topic: name, Partitions: []int32{3}})
 			subscription.Topics = append(subscription.Topics, name)
 		}
+
 		do(create)
 		do(metadata)
 		do(fetch)
@@ -221,6 +229,7 @@ func TestSessionsEnd(t *testing.T) {
 		if _, err := c.Native("root").Revocations().Add(t.Context(), entry, client.RevokeOptions{}); err != nil {
 			t.Fatal(err)
 		}
+
 		wantClosed(t, thief, time.Second)
 		log.want(t, "connection closed.*thief.*revoked")
 		wantClosed(t, kafkatest.Dial(t, c.Nodes["n1"], "thief"), time.Second)
@@ -245,12 +254,14 @@ func TestLargeRequestsWaitForTheBudget(t *testing.T) {
 		for range limits.InFlightBytes / len(frame) {
 			kafkatest.DialWith(t, c.Nodes["n1"], cert).Conn.Write(frame[:12])
 		}
+
 		synctest.Wait()
 		waits := func(name string, q kmsg.Request) bool {
 			began := time.Now()
 			kafkatest.Do[kmsg.Response](kafkatest.Dial(t, c.Nodes["n1"], name), q)
 			return time.Since(began) > 10*time.Second
 		}
+
 		other := waits("b", large)
 		small := waits("a", &kmsg.MetadataRequest{})
 		own := waits("a", large)
@@ -276,6 +287,7 @@ func TestClientThatDoesNotReadIsClosed(t *testing.T) {
 				break
 			}
 		}
+
 		<-log.gone
 	})
 }
@@ -293,14 +305,17 @@ func TestBrokersOfACluster(t *testing.T) {
 					t.Errorf("%s has the numbers %d and %d", address, numbers[address], b.NodeID)
 				}
 			}
+
 			if p := a.Topics[0].Partitions[0]; len(a.Brokers) != brokers || len(p.ISR) != brokers || len(p.Replicas) != 3 ||
 				p.Leader != numbers[c.AwaitLeader().KafkaAddr()] {
 				t.Errorf("%s: %s", n.ID, asText(a))
 			}
 		}
+
 		for _, n := range c.Nodes {
 			check(n, 3)
 		}
+
 		second, last := c.Followers()[0], c.Followers()[1]
 		c.Stop(c.Leader().ID)
 		time.Sleep(5 * time.Second)
@@ -323,6 +338,7 @@ func TestStandbyIsNoBroker(t *testing.T) {
 		if _, _, err := c.Leader().Replica.ProposeAndWait(t.Context(), mark); err != nil {
 			t.Fatal(err)
 		}
+
 		time.Sleep(time.Second)
 		for _, n := range c.Nodes {
 			a := kafkatest.Do[*kmsg.MetadataResponse](kafkatest.Dial(t, n, "a"), sample(kmsg.Metadata, 3, 1, 1))

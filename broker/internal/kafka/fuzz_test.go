@@ -58,6 +58,7 @@ func (m *meter) allocated(t *testing.T, frame []byte, patience time.Duration) in
 	if patience > 0 {
 		k.Conn.SetReadDeadline(time.Now().Add(patience))
 	}
+
 	k.Conn.Read(make([]byte, 1))
 	k.Conn.Close()
 	<-m.log.gone

@@ -50,6 +50,7 @@ func (c *conn) readLoop() error {
 			<-c.running
 			c.running = nil
 		}
+
 		e := &exchange{request: &api.Request{Conn: &c.Conn}, correlation: h.correlation}
 		if err := c.read(h, e); err != nil {
 			e.request.Close()
@@ -128,14 +129,17 @@ func (c *conn) read(h header, e *exchange) error {
 		return c.refuseLarge(h, e, h.bodyBytes, h.refuse(protocol.CodeTooLarge,
 			"it has %d bytes, and the limit is %d; send smaller requests", h.bodyBytes, most))
 	}
+
 	e.request.Right = call.Right
 	if err := e.request.ReserveFrame(int(h.bodyBytes)); err != nil {
 		return err
 	}
+
 	body, err := c.readBody(int(h.bodyBytes))
 	if err != nil {
 		return err
 	}
+
 	c.requests++
 	c.received += uint64(headerBytes + len(body))
 	c.Caller().CountRequest("KAFKA_" + h.key.Name())
@@ -143,18 +147,21 @@ func (c *conn) read(h header, e *exchange) error {
 		e.answer = unsupportedAPIVersions()
 		return nil
 	}
+
 	q, entries, err := decode(h, body, e.request)
 	if fail := apierror.As(err); fail != nil && fail.Code() == protocol.CodeTooLarge {
 		return c.refuseLarge(h, e, 0, err)
 	} else if err != nil {
 		return err
 	}
+
 	// ApiVersions needs no right. Clients take a connection that ends at it for a sign of an old broker.
 	if h.key != kmsg.ApiVersions {
 		if err := cmp.Or(c.Session.CheckQuorum(), c.Session.RequireLeader()); err != nil {
 			return err
 		}
 	}
+
 	c.start(call.Handler, e, q, entries)
 	return nil
 }

@@ -35,6 +35,7 @@ func (c *conn) logRefusals(e *exchange) {
 	if key == kmsg.ApiVersions { // its error is part of the negotiation
 		return
 	}
+
 	var seen []int16
 	shapeOf(answer.Type()).errors(answer, "", func(code int16, name, message string) {
 		writes := key == kmsg.Produce || key == kmsg.OffsetCommit || key == kmsg.TxnOffsetCommit
@@ -42,6 +43,7 @@ func (c *conn) logRefusals(e *exchange) {
 		if routine || slices.Contains(seen, code) {
 			return
 		}
+
 		seen = append(seen, code)
 		what := strings.Join(slices.DeleteFunc([]string{key.Name(), session.Printable(e.subject), session.Printable(name)},
 			func(s string) bool { return s == "" }), " ")
@@ -68,6 +70,7 @@ func shapeOf(t reflect.Type) *shape {
 	if s, ok := shapes.Load(t); ok {
 		return s.(*shape)
 	}
+
 	s := &shape{code: -1, message: -1, name: -1}
 	for i := range t.NumField() {
 		switch f := t.Field(i); {
@@ -81,6 +84,7 @@ func shapeOf(t reflect.Type) *shape {
 			s.lists = append(s.lists, list{i, shapeOf(f.Type.Elem())})
 		}
 	}
+
 	shapes.Store(t, s)
 	return s
 }

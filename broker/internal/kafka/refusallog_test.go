@@ -26,6 +26,7 @@ func TestEachRevokedClientOfAHostIsLogged(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer file.Close()
+
 		c := brokertest.StartCluster(t, brokertest.Options{AllPorts: true, Memory: true, Change: func(o *node.Options) {
 			o.Logger = slog.New(slog.NewTextHandler(file, nil))
 		}})
@@ -35,11 +36,13 @@ func TestEachRevokedClientOfAHostIsLogged(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			for range 3 {
 				if _, err := kafkatest.Dial(t, c.Nodes["n1"], name).Conn.Read(make([]byte, 1)); err == nil {
 					t.Fatal("a revoked client got an answer")
 				}
 			}
+
 			synctest.Wait()
 			log, err := os.ReadFile(file.Name())
 			if n := strings.Count(string(log), "reason=revoked identity="+who); err != nil || n != 1 {
@@ -62,16 +65,19 @@ func TestRefusalsAreInTheLogAndInTheReport(t *testing.T) {
 			}
 			return strings.Join(r.Refusals, "\n")
 		}
+
 		createSampleTopic(k)
 		createSampleTopic(k)
 		for _, key := range []kmsg.Key{kmsg.JoinGroup, kmsg.Heartbeat} {
 			kafkatest.Do[kmsg.Response](k, sample(key, 4, 1, 1))
 		}
+
 		kafkatest.Do[kmsg.Response](k, &kmsg.MetadataRequest{Version: 4,
 			Topics: []kmsg.MetadataRequestTopic{{Topic: new("missing")}}})
 		if got := report(); got != "" {
 			t.Errorf("errors that clients expect are refusals: %s", got)
 		}
+
 		commit := sample(kmsg.OffsetCommit, 8, 1, 1).(*kmsg.OffsetCommitRequest)
 		commit.Topics[0].Partitions[0].Metadata = new(strings.Repeat("x", 5000))
 		for pattern, q := range map[string]kmsg.Request{
@@ -95,6 +101,7 @@ func TestRefusalsAreInTheLogAndInTheReport(t *testing.T) {
 				t.Errorf("the report lacks %q: %s", pattern, got)
 			}
 		}
+
 		if r, err := kafkaprobe.Ask(kafkatest.Dial(t, c.Nodes["n1"], "outsider").Conn); err != nil || len(r.Refusals) > 0 {
 			t.Errorf("the report of another identity: %+v, %v", r, err)
 		}

@@ -29,12 +29,15 @@ func rightsPolicy() string {
 			}
 			fmt.Fprintf(&roles, "      - {verbs: [%s], %s}\n", verb, resources)
 		}
+
 		fmt.Fprintf(&bindings, "  - {identity: 'spiffe://test.example/client/%s', roles: [%[1]s]}\n", name)
 	}
+
 	const all = "publish subscribe consume manage transact"
 	for verb := range strings.FieldsSeq(all + " nothing") {
 		add("no-"+verb, strings.Replace(all, verb, "", 1), ">")
 	}
+
 	add("outsider", all, "other.>")
 	return "roles:\n" + roles.String() + "bindings:\n" + bindings.String()
 }
@@ -55,6 +58,7 @@ func TestNoRequestWorksWithoutItsRight(t *testing.T) {
 		for _, v := range []policy.Verb{policy.Publish, policy.Subscribe, policy.Consume, policy.Manage, policy.Transact} {
 			lacking[v] = kafkatest.Dial(t, c.Nodes["n1"], "no-"+v.String())
 		}
+
 		store, _, _ := c.Nodes["n1"].Parts()
 		for call, version := range versions {
 			createSampleTopic(root)
@@ -66,6 +70,7 @@ func TestNoRequestWorksWithoutItsRight(t *testing.T) {
 				}
 				return text
 			}
+
 			text := check("with rights on other names", outsider, !slices.Contains(open, call.Key))
 			if call.Right.Verb == 0 && call.Key != kmsg.ListTransactions && strings.Contains(text, sampleName) {
 				t.Errorf("%s version %d shows a hidden name: %s", call.Key.Name(), version, text)
@@ -92,6 +97,7 @@ func TestHiddenTopicsStayHidden(t *testing.T) {
 		if hidden := asText(kafkatest.Do[kmsg.Response](outsider, byName)); hidden != missing {
 			t.Errorf("a hidden topic is %s, a missing one %s", hidden, missing)
 		}
+
 		id := kafkatest.Do[*kmsg.MetadataResponse](root, byName).Topics[0].TopicID
 		for _, q := range []kmsg.Request{&kmsg.MetadataRequest{}, &kmsg.MetadataRequest{Version: 12},
 			&kmsg.MetadataRequest{Version: 12, Topics: []kmsg.MetadataRequestTopic{{TopicID: id}}},

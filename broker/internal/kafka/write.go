@@ -25,6 +25,7 @@ func (c *conn) writeLoop() {
 		if e.finish != nil {
 			err = e.finish()
 		}
+
 		if err == nil {
 			c.write(e)
 		} else if !errors.Is(err, api.ErrNoAnswer) {
@@ -39,11 +40,14 @@ func (c *conn) write(e *exchange) {
 	if c.Session.Context().Err() != nil {
 		return
 	}
+
 	c.logRefusals(e)
 	frame, free := encode(e)
 	defer free()
+
 	sent := c.Session.CountUnsent(len(frame))
 	defer sent()
+
 	e.answer, e.finish = nil, nil
 	e.request.Release()
 	c.tls.SetWriteDeadline(deadline(len(frame)))

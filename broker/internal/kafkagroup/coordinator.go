@@ -48,13 +48,16 @@ func New(replica Replica, allowed Allowed, memberBytes int, logger *slog.Logger)
 func (c *Coordinator) Lead(ctx context.Context) {
 	var loops sync.WaitGroup
 	defer loops.Wait()
+
 	c.setStart(func(g *group) { loops.Go(func() { g.loop(ctx) }) })
 	defer c.setStart(nil)
+
 	for g := range c.replica.View().KafkaGroups("") {
 		if len(g.Members) > 0 {
 			c.group(g.Name) // its members may never come back
 		}
 	}
+
 	for tick.Pause(ctx, expireEvery) {
 		c.expireOffsets(ctx)
 	}

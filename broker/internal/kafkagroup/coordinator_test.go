@@ -87,6 +87,7 @@ func TestProtocols(t *testing.T) {
 		if a.last.Protocol != "z" || len(b.last.Members) > 0 {
 			f.Errorf("the leader got %+v, another member %+v", a.last, b.last)
 		}
+
 		b.ProtocolType = "connect"
 		f.want(b.join(), kafkagroup.ErrProtocol)
 	})
@@ -160,6 +161,7 @@ func TestFailover(t *testing.T) {
 		if string(b.last.Assignment) != b.ID {
 			f.Errorf("assignment %q", b.last.Assignment)
 		}
+
 		f.stepDown()
 		f.lead()
 		f.pass(sessionTimeout) // nobody asks for the group
@@ -211,6 +213,7 @@ func TestKafkaMembersAreLimited(t *testing.T) {
 			}
 			return n
 		}
+
 		for range 2 {
 			got := fmt.Sprint(accepted("a", 1, 4<<20), accepted("b", 20, 254<<10), accepted("c", 1, 254<<10),
 				accepted("d", 1, 0))
@@ -219,6 +222,7 @@ func TestKafkaMembersAreLimited(t *testing.T) {
 			}
 			f.pass(sessionTimeout)
 		}
+
 		c := f.consumer("", "range")
 		c.SessionTimeoutMs = 1 << 31
 		f.want(c.join(), kafkagroup.ErrSessionTimeout)
@@ -238,6 +242,7 @@ func TestKafkaMembersShareTheMemory(t *testing.T) {
 					break
 				}
 			}
+
 			if got != want {
 				f.Errorf("identity %d has %d members, want %d", i+1, got, want)
 			}

@@ -147,6 +147,7 @@ func (c *consumer) send(request func(context.Context) (kafkagroup.Membership, er
 			return err
 		}
 	}()
+
 	return c.poll()
 }
 

@@ -41,6 +41,7 @@ func (g *group) loop(ctx context.Context) {
 	g.load()
 	recheck := time.NewTicker(recheckEvery)
 	defer recheck.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -107,6 +108,7 @@ func (g *group) store(ctx context.Context, s state.KafkaGeneration, by string) e
 	for _, m := range g.members {
 		m.expires = m.expires.Add(time.Since(began))
 	}
+
 	if err != nil {
 		return ErrNotCoordinator // clients then look for the coordinator and try again
 	}
@@ -125,6 +127,7 @@ func (g *group) nextTimeout() time.Duration {
 	if len(g.members) == 0 && g.rebalancing() {
 		return retryDelay
 	}
+
 	next := sessionTimeoutMax
 	if g.rebalancing() {
 		next = time.Until(g.deadline)
@@ -132,6 +135,7 @@ func (g *group) nextTimeout() time.Duration {
 	if !g.notBefore.IsZero() {
 		next = min(next, time.Until(g.notBefore))
 	}
+
 	for _, m := range slices.Concat(g.members, g.pending) {
 		if m.waiting == nil {
 			next = min(next, time.Until(m.expires))

@@ -62,9 +62,11 @@ func (g *group) join(ctx context.Context, j Join, waiting chan answer) error {
 	case err != nil:
 		return err
 	}
+
 	if err := g.admit(ctx, &j, m); err != nil {
 		return err
 	}
+
 	switch {
 	case m == nil && j.TwoSteps && j.InstanceID == "":
 		g.pending = append(g.pending, g.newMember(j.KafkaMember))
@@ -77,6 +79,7 @@ func (g *group) join(ctx context.Context, j Join, waiting chan answer) error {
 	default:
 		g.rejoin(m, &j, waiting)
 	}
+
 	return nil
 }
 
@@ -92,6 +95,7 @@ func (g *group) admit(ctx context.Context, j *Join, old *member) error {
 	if _, exists := g.stored(); exists {
 		return nil
 	}
+
 	err := g.store(ctx, state.KafkaGeneration{ProtocolType: j.ProtocolType}, j.Principal)
 	if err == nil {
 		j.Created()
@@ -126,6 +130,7 @@ func (g *group) rejoin(m *member, j *Join, waiting chan answer) {
 		waiting <- g.joined(m)
 		return
 	}
+
 	g.rebalance("a member has joined again")
 	m.wait(waiting)
 }
@@ -144,9 +149,11 @@ func (g *group) replace(ctx context.Context, m *member, j *Join, waiting chan an
 		m.wait(waiting)
 		return nil
 	}
+
 	if err := g.store(ctx, g.snapshot(), j.Principal); err != nil {
 		return err
 	}
+
 	a := g.joined(m)
 	a.Assigned = m == g.members[0]
 	if !j.SkipsAssignment {
@@ -154,6 +161,7 @@ func (g *group) replace(ctx context.Context, m *member, j *Join, waiting chan an
 		a.LeaderID = leaderID
 		a.Members = nil
 	}
+
 	waiting <- a
 	return nil
 }

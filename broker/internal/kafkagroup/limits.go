@@ -81,6 +81,7 @@ func (j *Join) check() error {
 		return apierror.Invalid("instance ids and names of protocols must be UTF-8 of at most %d bytes",
 			state.KafkaNameBytesMax)
 	}
+
 	return nil
 }
 
@@ -92,9 +93,11 @@ func (g *group) room(k *state.KafkaMember, old *member) error {
 	for _, m := range all {
 		used += m.bytes
 	}
+
 	if old != nil {
 		growth -= old.bytes
 	}
+
 	switch {
 	case growth <= 0:
 	case old == nil && len(all) >= state.KafkaMembersMax:
@@ -104,5 +107,6 @@ func (g *group) room(k *state.KafkaMember, old *member) error {
 	default:
 		return g.coordinator.memory.room(k.Principal, growth)
 	}
+
 	return nil
 }

@@ -119,12 +119,14 @@ func (g *group) current(ref MemberRef) (*member, error) {
 	case ref.Generation != g.generation:
 		return nil, ErrGeneration
 	}
+
 	if k := m.KafkaMember; !slices.Equal(k.Chain, ref.Chain) && len(ref.Chain) <= state.KafkaChainBytesMax {
 		k.Chain = ref.Chain
 		if g.room(&k, m) == nil { // it has a new certificate, and may revoke the old one
 			g.update(m, k)
 		}
 	}
+
 	m.renew()
 	return m, nil
 }
@@ -149,6 +151,7 @@ func (c *Coordinator) Leave(name topic.Name, ref MemberRef) (owner string, err e
 		if g.remove(ErrUnknownMember, func(other *member) bool { return other == m }) {
 			g.rebalance("a member has left")
 		}
+
 		for _, m := range g.members {
 			named := m.InstanceID == ref.InstanceID && m.InstanceID != "" || ref.InstanceID == "" && m.ID == ref.ID
 			if named && m.Principal != ref.Principal {
@@ -175,6 +178,7 @@ func (c *Coordinator) CommitGeneration(name topic.Name, ref MemberRef, transacti
 		if !ok || g.phase == CompletingRebalance && !transaction {
 			return ErrRebalancing
 		}
+
 		generation = min(stored.Generation, g.generation)
 		return nil
 	})

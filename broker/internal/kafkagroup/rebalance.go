@@ -40,12 +40,14 @@ func (g *group) advance(ctx context.Context) {
 	if len(g.members) > 0 && time.Now().Before(g.notBefore) {
 		return
 	}
+
 	g.notBefore = time.Time{}
 	late := !time.Now().Before(g.deadline)
 	awaited := func(m *member) bool { return m.waiting == nil && (!late || m.InstanceID == "") }
 	if g.phase != PreparingRebalance || slices.ContainsFunc(g.members, awaited) {
 		return
 	}
+
 	if i := slices.IndexFunc(g.members, func(m *member) bool { return m.waiting != nil }); i >= 0 {
 		g.members[0], g.members[i] = g.members[i], g.members[0] // only a member that has joined can lead
 	} else if len(g.members) > 0 {
@@ -53,10 +55,12 @@ func (g *group) advance(ctx context.Context) {
 		g.deadline = g.deadline.Add(retryDelay) // a client may choose a timeout of 1 ms
 		return
 	}
+
 	stored, exists := g.stored()
 	if exists {
 		g.generation = max(g.generation, stored.Generation) // a write of an earlier term may have been late
 	}
+
 	g.generation, g.protocol = g.generation+1, g.vote()
 	if len(g.members) == 0 {
 		if !exists || g.store(ctx, g.snapshot(), stored.CreatedBy) == nil {
@@ -64,6 +68,7 @@ func (g *group) advance(ctx context.Context) {
 		}
 		return
 	}
+
 	g.enter(CompletingRebalance)
 	for _, m := range g.members {
 		m.reply(g.joined(m))
@@ -75,11 +80,13 @@ func (g *group) vote() (winner string) {
 	if len(g.members) == 0 {
 		return ""
 	}
+
 	common := map[string]bool{}
 	votes := map[string]int{}
 	for _, p := range g.members[0].Protocols {
 		common[p.Name] = g.allSupport(p.Name, nil)
 	}
+
 	for _, m := range g.members {
 		if i := slices.IndexFunc(m.Protocols, func(p state.KafkaProtocol) bool { return common[p.Name] }); i >= 0 {
 			name := m.Protocols[i].Name
@@ -89,6 +96,7 @@ func (g *group) vote() (winner string) {
 			}
 		}
 	}
+
 	return winner
 }
 
@@ -147,6 +155,7 @@ func (g *group) sync(ctx context.Context, s Sync, waiting chan answer) error {
 		waiting <- g.answerFor(m)
 		return nil
 	}
+
 	m.wait(waiting)
 	if m != g.members[0] {
 		return nil
@@ -167,12 +176,14 @@ func (g *group) assign(ctx context.Context, s Sync) error {
 			return limitReached(state.KafkaMemberBytesMax, "bytes in the assignment of a member")
 		}
 	}
+
 	if next.Bytes() > generationBytesMax {
 		return limitReached(generationBytesMax, "bytes for the members and assignments of a group")
 	}
 	if err := g.store(ctx, next, s.Principal); err != nil {
 		return err
 	}
+
 	g.phase = Stable
 	for _, m := range g.members {
 		m.Assignment = bytes.Clone(s.Assignments[m.ID])

@@ -16,6 +16,7 @@ func Activity(c *session.Caller) activity.Report {
 	if subject.Has(policy.Observe).Allow {
 		report.History = all.History
 	}
+
 	for name, rate := range all.Rates {
 		if session.MayUse(subject, name) {
 			report.Rates[name] = rate
@@ -41,10 +42,12 @@ func TopicGroups(c *session.Caller, t topic.Name, yield func(GroupLag) bool) {
 		found = found || name == t
 		return name == t
 	}}
+
 	for name, g := range allGroups(view, "") {
 		if g.native != nil && !g.native.Spec.Matches(t) || !session.DescribingGroup.Decide(subject, name).Allow {
 			continue
 		}
+
 		var row GroupLag
 		if found = g.native != nil; found {
 			only := *g.native
@@ -53,9 +56,11 @@ func TopicGroups(c *session.Caller, t topic.Name, yield func(GroupLag) bool) {
 		} else {
 			row.Lag, row.Complete = meter.KafkaLag(g.kafka)
 		}
+
 		if !found {
 			continue
 		}
+
 		row.GroupInfo = g.info(subject, view)
 		if !yield(row) {
 			return
@@ -74,12 +79,14 @@ func GroupLags(c *session.Caller, from string, match func(topic.Name) bool, yiel
 		if !match(name) || !session.DescribingGroup.Decide(subject, name).Allow {
 			continue
 		}
+
 		row := GroupLag{GroupInfo: g.info(subject, view)}
 		if row.Kafka() {
 			row.Lag, row.Complete = meter.KafkaLag(g.kafka)
 		} else {
 			row.Lag, row.Complete = meter.Lag(g.native)
 		}
+
 		if !yield(row) {
 			return
 		}

@@ -31,21 +31,25 @@ func CreateToken(c *session.Caller, auth cluster.AuthVersion, m *protocol.TokenC
 	if d := c.Subject().DecideIssue(id); !d.Allow {
 		return nil, c.Denied(policy.Issue, id, d)
 	}
+
 	if last := ca.LastDay(c.Peer.Leaf); id == string(c.Peer.Principal) && !last.IsZero() &&
 		(spec.LastDay.IsZero() || spec.LastDay.After(last)) {
 		return nil, apierror.Invalid("your certificate ends at %s, so a token for yourself needs that last day, or an "+
 			"earlier one", last.Format(time.RFC3339))
 	}
+
 	if fail = checkToken(spec); fail == nil {
 		fail = checkHosts(c, spec.Hosts)
 	}
 	if fail != nil {
 		return nil, fail
 	}
+
 	root, ok := c.Node.Identity.RootFingerprint()
 	if !ok {
 		return nil, apierror.Invalid("the certificate of this node has expired; connect to another node")
 	}
+
 	t := state.Token{Hash: m.Hash, Principal: id, Hosts: spec.Hosts, LifetimeMs: spec.Lifetime.Milliseconds(),
 		NoRenew: spec.NoRenew, Creator: issuer.Describe(c.Peer.Principal, c.Peer.Leaf),
 		CreatedMs: time.Now().UnixMilli(), ExpiresMs: c.Node.Replica.LogTimeMs() + spec.TTL.Milliseconds()}
@@ -55,10 +59,12 @@ func CreateToken(c *session.Caller, auth cluster.AuthVersion, m *protocol.TokenC
 	} else if len(t.CreatorCAs) == 0 {
 		return nil, apierror.Rejected(protocol.CodeDenied, "your certificate is no longer accepted; connect again")
 	}
+
 	if !spec.LastDay.IsZero() {
 		t.LastDayMs = spec.LastDay.UnixMilli()
 		t.ExpiresMs = min(t.ExpiresMs, t.LastDayMs)
 	}
+
 	r, _, fail := c.Do(auth, state.Encode(&state.CreateToken{Token: t}))
 	if fail != nil {
 		return nil, fail
@@ -76,6 +82,7 @@ func tokenIdentity(m *protocol.TokenSpec, trustDomain string) (string, *apierror
 	default:
 		uri = identity.ClientID(trustDomain, uri)
 	}
+
 	id, err := identity.ParseID(uri, trustDomain)
 	if err != nil {
 		return "", apierror.Invalid("identity %q: %v; use a name, or a SPIFFE ID of %s", m.Identity, err, trustDomain)
@@ -107,6 +114,7 @@ func checkToken(m *protocol.TokenSpec) *apierror.Error {
 	case !m.Broker && len(m.Hosts) > 0:
 		return apierror.Invalid("only a broker's certificate has host names and addresses")
 	}
+
 	for _, host := range m.Hosts {
 		if net.ParseIP(host) == nil && !dnsName.MatchString(host) {
 			return apierror.Invalid("%q is neither a DNS name nor an IP address", host)
@@ -129,12 +137,14 @@ func ListCertificates(c *session.Caller, m *protocol.CertList) (protocol.Message
 			answer.Next = lineage.ID()
 			break
 		}
+
 		for i := range lineage {
 			info := certInfo(view, lineage, i)
 			page.add(info.Identity, info.Issuer, info.By)
 			answer.Entries = append(answer.Entries, info)
 		}
 	}
+
 	return answer, nil
 }
 

@@ -22,6 +22,7 @@ func ensureDeadLetterTopic(c *session.Caller, auth cluster.AuthVersion, name top
 	if fail := c.Require(session.Publishing, name); fail != nil {
 		return fail
 	}
+
 	t, exists := c.Node.Replica.View().Topic(name)
 	spec, auto := c.Node.Authority.Policy().AutoCreate(name)
 	if exists && t.Spec.Compact || !exists && spec.Compact {
@@ -30,11 +31,13 @@ func ensureDeadLetterTopic(c *session.Caller, auth cluster.AuthVersion, name top
 	if exists {
 		return nil
 	}
+
 	if !auto && !c.Subject().Decide(policy.Manage, name).Allow {
 		return apierror.Rejected(protocol.CodeNotFound,
 			fmt.Sprintf("the dead-letter topic %s does not exist, and you may not create it; "+
 				"ask an admin to create it, or choose another topic", name))
 	}
+
 	_, _, fail := c.CreateTopic(auth, name, spec, true)
 	return fail
 }

@@ -136,10 +136,12 @@ func (p *deadLetterPage) partition(ctx context.Context, id topic.PartitionID, fr
 	case part.Topic == p.group.Spec.DeadLetterTopic():
 		return p.addDeadLetters(ctx, &part, cur, max(from, cur.AckFloor))
 	}
+
 	for at, parked := range cur.ParkedFrom(from) {
 		if p.full() {
 			return p.stop(id, at), nil
 		}
+
 		b, raw, err := p.recordAt(ctx, id, at)
 		removed := errors.Is(err, group.ErrCompacted)
 		_, objectIsAway := errors.AsType[*tier.Damage](err)
@@ -150,12 +152,14 @@ func (p *deadLetterPage) partition(ctx context.Context, id topic.PartitionID, fr
 		} else if err != nil {
 			return p.refuse(id, at, p.node.ReadError(id, at, err))
 		}
+
 		p.add(&protocol.DeadRecord{Topic: string(part.Topic), Partition: part.Index, Offset: int64(at),
 			Attempts: parked.Count, Died: codec.TimeOf(parked.AtMs), Reason: parked.Reason, Published: codec.TimeOf(b.TimeMs),
 			Publisher: b.Publisher, PublisherSPKI: hex.EncodeToString(b.SPKI[:]),
 			Gone: removed || !p.group.Spec.Matches(part.Topic),
 			Item: protocol.DeadItem{ID: uint64(id), Offset: int64(at)}}, raw)
 	}
+
 	return false, nil
 }
 

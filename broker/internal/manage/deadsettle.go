@@ -72,6 +72,7 @@ func spansOf(items []protocol.DeadItem) (list []state.Span, deadLetters bool) {
 			at = positionOf(i.DeadLetterID, i.DeadLetterOffset)
 			deadLetters = true
 		}
+
 		if last := len(list) - 1; last >= 0 && list[last].Partition == at.Partition &&
 			list[last].Offset+topic.Offset(list[last].Count) == at.Offset {
 			list[last].Count++

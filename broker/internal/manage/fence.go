@@ -31,6 +31,7 @@ func AddFenceOfNode(ctx context.Context, n *session.Node, node string, m *protoc
 	if fail != nil {
 		return fail.Message()
 	}
+
 	r, index, err := n.Replica.SubmitUnlessRefused(ctx, j, state.Encode(cmd))
 	if err != nil {
 		return apierror.From(n.Logger, err).Message()
@@ -38,6 +39,7 @@ func AddFenceOfNode(ctx context.Context, n *session.Node, node string, m *protoc
 	if fail := apierror.FromResult(&r); fail != nil {
 		return fail.Message()
 	}
+
 	resource, detail := m.AuditDetail()
 	n.Audit.Info("change", "port", "peer", "request", m.Kind().String(), "resource", resource,
 		"detail", detail+", signed by "+cmd.By+", from node "+node, "outcome", "ok")

@@ -25,6 +25,7 @@ func AlterGroup(c *session.Caller, auth cluster.AuthVersion, m *protocol.GroupAl
 	if fail := c.After(protocol.AfterLinearizable); fail != nil {
 		return nil, fail
 	}
+
 	g, ok := c.Node.Replica.View().Group(name)
 	if !ok {
 		return nil, group.NotNative(c.Node.Replica.View(), name)
@@ -32,6 +33,7 @@ func AlterGroup(c *session.Caller, auth cluster.AuthVersion, m *protocol.GroupAl
 	if fail := requireTopics(c, name, m.Spec.Topics); fail != nil {
 		return nil, fail
 	}
+
 	next, err := setting.Group.Alter(&g.Spec, &m.Spec, reset, format.Latest) // before a topic is created
 	if err != nil {
 		return nil, apierror.Invalid("%v", err)
@@ -39,16 +41,19 @@ func AlterGroup(c *session.Caller, auth cluster.AuthVersion, m *protocol.GroupAl
 	if fail := mayAlterGroup(c, g, &next); fail != nil {
 		return nil, fail
 	}
+
 	if m.Spec.DeadLetter != "" || !slices.Equal(next.Topics, g.Spec.Topics) { // new topics bring other dead letters
 		if fail := ensureDeadLetterTopic(c, auth, next.DeadLetterTopic()); fail != nil {
 			return nil, fail
 		}
 	}
+
 	cmd := &state.AlterGroup{Name: name, Spec: m.Spec, Reset: reset, By: string(c.Peer.Principal)}
 	encoded, fail := alterCommand(c, cmd, &next, &g.Spec)
 	if fail != nil {
 		return nil, fail
 	}
+
 	_, index, fail := c.Do(auth, encoded)
 	if fail != nil {
 		return nil, fail

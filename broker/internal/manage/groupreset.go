@@ -68,21 +68,25 @@ func plannedMoves(c *session.Caller, view *state.View, spec *state.GroupSpec, m 
 	if len(ids) > state.PositionsMax {
 		return nil, tooManyPositions()
 	}
+
 	found := c.Starts(m.Start, m.Value, slices.Values(ids))
 	for _, id := range ids {
 		part, _ := view.Partition(id)
 		if fail := c.RequireOnQueue(part.Topic, topic.Name(m.Name)); fail != nil {
 			return nil, fail
 		}
+
 		to, fail := found.Of(part)
 		if fail != nil {
 			return nil, fail
 		}
+
 		starts = append(starts, state.Position{Partition: id, Offset: to})
 		by := int64(to - from(part))
 		plan.Moves = append(plan.Moves, protocol.GroupMove{Topic: string(part.Topic), Partition: part.Index,
 			From: int64(from(part)), To: int64(to), End: int64(part.Next), Again: max(-by, 0), Skipped: max(by, 0)})
 	}
+
 	switch {
 	case len(starts) == 0:
 		return nil,
@@ -93,5 +97,6 @@ func plannedMoves(c *session.Caller, view *state.View, spec *state.GroupSpec, m 
 			apierror.Invalid("an offset needs exactly one partition, but %d are selected; name a topic and a partition",
 				len(starts))
 	}
+
 	return starts, nil
 }

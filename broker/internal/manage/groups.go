@@ -29,6 +29,7 @@ func CreateGroup(c *session.Caller, auth cluster.AuthVersion, m *protocol.GroupC
 	if fail := requireTopics(c, name, m.Spec.Topics); fail != nil {
 		return nil, fail
 	}
+
 	cmd := state.CreateGroup{Name: name, Spec: m.Spec, By: string(c.Peer.Principal)}
 	if fail := startPositions(c, &cmd, m); fail != nil {
 		return nil, fail
@@ -36,10 +37,12 @@ func CreateGroup(c *session.Caller, auth cluster.AuthVersion, m *protocol.GroupC
 	if fail := ensureDeadLetterTopic(c, auth, m.Spec.DeadLetterTopic()); fail != nil {
 		return nil, fail
 	}
+
 	encoded, fail := createCommand(c, &cmd, &complete)
 	if fail != nil {
 		return nil, fail
 	}
+
 	r, index, fail := c.Do(auth, encoded)
 	if fail != nil {
 		return nil, fail
@@ -72,6 +75,7 @@ func missingTopic(c *session.Caller, groupName topic.Name, topics []string) *api
 			return topicNotFound(name).WithOutcome(protocol.OutcomeRejected)
 		}
 	}
+
 	return nil
 }
 
@@ -86,6 +90,7 @@ func startPositions(c *session.Caller, cmd *state.CreateGroup, m *protocol.Group
 		cmd.Start = state.StartAtEarliest
 		return nil
 	}
+
 	view := c.Node.Replica.View()
 	matched := 0
 	starts := c.Starts(m.Start, m.Value, slices.Values(group.Partitions(view, &state.Group{Spec: cmd.Spec})))
@@ -96,6 +101,7 @@ func startPositions(c *session.Caller, cmd *state.CreateGroup, m *protocol.Group
 		} else if m.Start == protocol.StartOffset {
 			return true
 		}
+
 		for _, id := range t.Partitions {
 			p, _ := view.Partition(id)
 			at, wrong := starts.Of(p)
@@ -107,8 +113,10 @@ func startPositions(c *session.Caller, cmd *state.CreateGroup, m *protocol.Group
 				cmd.Starts = append(cmd.Starts, state.Position{Partition: id, Offset: at})
 			}
 		}
+
 		return true
 	})
+
 	switch {
 	case fail != nil:
 		return fail
@@ -117,6 +125,7 @@ func startPositions(c *session.Caller, cmd *state.CreateGroup, m *protocol.Group
 	case len(cmd.Starts) > state.PositionsMax:
 		return tooManyPositions()
 	}
+
 	return nil
 }
 
@@ -142,10 +151,12 @@ func measureGroup(c *session.Caller, name topic.Name) (protocol.Message, *apierr
 	if g, ok := view.KafkaGroup(name); ok {
 		return kafkaGroupAnswer(c, view, g), nil
 	}
+
 	g, ok := view.Group(name)
 	if !ok {
 		return nil, group.NotFound(name)
 	}
+
 	m, fail := groupAnswer(c, 0, false, name)
 	if fail == nil {
 		answer := m.(*protocol.ConsumerGroup)
@@ -155,6 +166,7 @@ func measureGroup(c *session.Caller, name topic.Name) (protocol.Message, *apierr
 		answer.Info.Lag.Dead = countDead(c, view, g, answer.Info.Positions)
 		answer.Info.Members = c.Node.Groups.Leases(c.Context(), g)
 	}
+
 	return m, fail
 }
 
@@ -169,6 +181,7 @@ func countDead(c *session.Caller, view *state.View, g *state.Group, list []proto
 			died += cur.Dead
 		}
 	}
+
 	if t, ok := view.Topic(g.Spec.DeadLetterTopic()); ok && session.MayUse(c.Subject(), t.Name) {
 		for _, id := range t.Partitions {
 			cur, _ := view.Cursor(g.ID, id)
@@ -189,6 +202,7 @@ func ListGroups(c *session.Caller, m *protocol.GroupList) (protocol.Message, *ap
 	subject := c.Subject()
 	view := c.Node.Replica.View()
 	began := time.Now()
+
 	for name, g := range allGroups(view, m.From) {
 		if !session.DescribingGroup.Decide(subject, name).Allow {
 			continue
@@ -197,6 +211,7 @@ func ListGroups(c *session.Caller, m *protocol.GroupList) (protocol.Message, *ap
 			answer.More = true
 			break
 		}
+
 		if !m.Lag {
 			answer.Groups = append(answer.Groups, g.info(subject, view))
 		} else if one, fail := measureGroup(c, name); fail == nil { // else it was just deleted
@@ -208,6 +223,7 @@ func ListGroups(c *session.Caller, m *protocol.GroupList) (protocol.Message, *ap
 			answer.Groups = append(answer.Groups, info)
 		}
 	}
+
 	return answer, nil
 }
 
@@ -247,6 +263,7 @@ func groupAnswer(c *session.Caller, index uint64, created bool, name topic.Name)
 	if !ok {
 		return nil, group.NotFound(name)
 	}
+
 	subject := c.Subject()
 	a := &protocol.ConsumerGroup{Applied: max(index, view.Applied()), Created: created, Info: groupInfo(g)}
 	a.Info.Unattached = unattachedQueues(subject, view, name)
@@ -254,6 +271,7 @@ func groupAnswer(c *session.Caller, index uint64, created bool, name topic.Name)
 		if !session.MayUse(subject, t.Name) {
 			return true
 		}
+
 		for i, id := range t.Partitions {
 			part, _ := view.Partition(id)
 			cur, _ := view.Cursor(g.ID, id)
@@ -264,8 +282,10 @@ func groupAnswer(c *session.Caller, index uint64, created bool, name topic.Name)
 					Lost: cur.Lost, Replayed: uint64(cur.PendingReplayCount()),
 					Expired: cur.Skipped.Expired, Filtered: cur.Skipped.Filtered, Removed: cur.Skipped.Removed})
 		}
+
 		return len(a.Info.Positions) < state.PositionsMax
 	})
+
 	a.Info.Positions = a.Info.Positions[:min(len(a.Info.Positions), state.PositionsMax)]
 	return a, nil
 }
@@ -288,8 +308,10 @@ func measureLag(n *session.Node, view *state.View, list []protocol.GroupPosition
 				p.Oldest, p.AgeMs = codec.TimeOf(lag.OldestMs), max(n.Replica.LogTimeMs()-lag.OldestMs, 0)
 			}
 		}
+
 		sum.Records += p.Pending
 		sum.Seconds = max(sum.Seconds, float64(p.AgeMs)/1000)
 	}
+
 	return sum
 }

@@ -22,18 +22,21 @@ func addWork(c *session.Caller, view *state.View, g *state.Group, info *protocol
 		held[w.GroupRecord] = true
 		return !session.MayUse(subject, topic.Name(w.Topic))
 	})
+
 	consumed := map[topic.PartitionID]bool{}
 	listed := uint64(0)
 	view.TopicsOf(&g.Spec, func(t *state.Topic) bool {
 		if !session.MayUse(subject, t.Name) {
 			return true
 		}
+
 		reasons := subject.DecideGroup(g.Name).Allow && subject.Decide(policy.Consume, t.Name).Allow // they may quote records
 		for i, id := range t.Partitions {
 			info.Scheduled.Count += view.ScheduledFor(id)
 			if reasons {
 				consumed[id], listed = true, listed+view.ScheduledFor(id)
 			}
+
 			cur, _ := view.Cursor(g.ID, id)
 			for at, a := range cur.Attempts() {
 				r := protocol.GroupRetry{Due: codec.TimeOf(a.DueMs), GroupRecord: protocol.GroupRecord{Topic: string(t.Name),
@@ -46,8 +49,10 @@ func addWork(c *session.Caller, view *state.View, g *state.Group, info *protocol
 				}
 			}
 		}
+
 		return true
 	})
+
 	for s := range view.ScheduleByTime() {
 		if uint64(len(info.Scheduled.List)) == min(listed, protocol.GroupRecordsMax) {
 			break

@@ -14,6 +14,7 @@ func checkHosts(c *session.Caller, hosts []string) (fail *apierror.Error) {
 	if len(hosts) == 0 {
 		return nil
 	}
+
 	for _, m := range c.Node.Replica.Members(c.Context()).Members {
 		if m.IssuingCA == "" {
 			continue
@@ -25,5 +26,6 @@ func checkHosts(c *session.Caller, hosts []string) (fail *apierror.Error) {
 		fail = apierror.Invalid("node %s does not certify %s, only %s; add it to issuer.hosts of the issuing nodes", m.ID,
 			host, strings.Join(m.IssuerHosts, " "))
 	}
+
 	return fail
 }

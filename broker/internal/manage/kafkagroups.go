@@ -30,6 +30,7 @@ func allGroups(view *state.View, from string) iter.Seq2[topic.Name, anyGroup] {
 	return func(yield func(topic.Name, anyGroup) bool) {
 		next, stop := iter.Pull(view.KafkaGroups(from))
 		defer stop()
+
 		k, _ := next()
 		more := true
 		for g := range view.Groups(from) {
@@ -40,6 +41,7 @@ func allGroups(view *state.View, from string) iter.Seq2[topic.Name, anyGroup] {
 				return
 			}
 		}
+
 		for ; more && k != nil; k, _ = next() {
 			more = yield(k.Name, anyGroup{kafka: k})
 		}
@@ -81,6 +83,7 @@ func kafkaGroupAnswer(c *session.Caller, view *state.View, g *state.KafkaGroup) 
 		a.Info.Positions = append(a.Info.Positions, protocol.GroupPosition{Topic: string(p.Topic), Partition: p.Index,
 			AckFloor: int64(o.Offset), End: int64(p.Next)})
 	}
+
 	slices.SortFunc(a.Info.Positions, func(a, b protocol.GroupPosition) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	})
@@ -89,6 +92,7 @@ func kafkaGroupAnswer(c *session.Caller, view *state.View, g *state.KafkaGroup) 
 		o, _ := g.Offset(id)
 		return reader.Kafka(o)
 	})
+
 	for _, m := range g.Members[:min(len(g.Members), protocol.GroupMembersMax)] {
 		a.Info.Members.List = append(a.Info.Members.List, protocol.GroupMember{Identity: m.Principal})
 	}
@@ -105,6 +109,7 @@ func resetKafkaGroup(c *session.Caller, auth cluster.AuthVersion, g *state.Kafka
 	if _, err := topic.ParseName(m.Topic); err != nil {
 		spec.Topics = committedTopics(c.Subject(), view, g, state.PositionsMax+1)
 	}
+
 	starts, fail := plannedMoves(c, view, spec, m, plan, func(p state.Partition) topic.Offset {
 		if o, ok := g.Offset(p.ID); ok {
 			return max(o.Offset, p.Low)
@@ -114,16 +119,19 @@ func resetKafkaGroup(c *session.Caller, auth cluster.AuthVersion, g *state.Kafka
 	if fail != nil || m.Dry {
 		return plan, fail
 	}
+
 	cmd := state.CommitOffsets{Group: g.Name, By: string(c.Peer.Principal)}
 	for _, s := range starts {
 		cmd.Offsets = append(cmd.Offsets, state.CommittedOffset{Partition: s.Partition, Offset: s.Offset})
 	}
+
 	if fail := c.AttachKafkaGroup(auth, g.Name, cmd.Offsets); fail != nil {
 		return nil, fail
 	}
 	if _, plan.Applied, fail = c.Do(auth, state.Encode(&state.ResetOffsets{CommitOffsets: cmd})); fail != nil {
 		return nil, fail
 	}
+
 	c.Node.Logger.Info("group reset", "group", g.Name, "by", c.Peer.Principal)
 	return plan, nil
 }

@@ -63,6 +63,7 @@ func changeMembers(c *session.Caller, m *protocol.MemberChange) (protocol.Messag
 		c.Node.Authority.Sync() // this node may have used an old policy
 		return nil, apierror.From(c.Node.Logger, err)
 	}
+
 	c.Node.Logger.Info("cluster changed", "action", actions[m.Action], "node", session.Printable(m.Node), "address",
 		session.Printable(m.Address), "force", m.Force, "by", c.Peer.Principal)
 	return &protocol.OK{Applied: index}, nil

@@ -68,12 +68,14 @@ func policyAt(c *session.Caller, version uint64) (*policy.Policy, *apierror.Erro
 	if c.Node.Authority.Policy().Version() < version {
 		c.Node.Authority.Sync()
 	}
+
 	p := c.Node.Authority.Policy()
 	if p.Version() != version {
 		return nil, apierror.Rejected(protocol.CodeConflict,
 			fmt.Sprintf("the policy has version %d, but the change is for version %d; check what has changed, and "+
 				"apply it again", p.Version(), version))
 	}
+
 	if d := p.For(string(c.Peer.Principal)).Has(policy.Admin); !d.Allow {
 		return nil, c.Denied(policy.Admin, "", d)
 	}
@@ -86,14 +88,17 @@ func checkPolicy(doc []byte, version uint64) (*policy.Policy, *apierror.Error) {
 	if err != nil {
 		return nil, apierror.Rejected(protocol.CodePolicyInvalid, err.Error())
 	}
+
 	failures := p.Test()
 	if len(failures) == 0 {
 		return p, nil
 	}
+
 	var lines []string
 	for _, f := range failures {
 		lines = append(lines, f.String())
 	}
+
 	return nil, apierror.Rejected(protocol.CodePolicyInvalid,
 		fmt.Sprintf("%d of the document's tests fail: %s", len(failures), strings.Join(lines, "; ")))
 }
@@ -107,16 +112,19 @@ func ExplainPolicy(c *session.Caller, m *protocol.PolicyExplain) (protocol.Messa
 		}
 		who = m.Identity
 	}
+
 	verb, err := policy.ParseVerb(m.Action)
 	if err != nil {
 		return nil, apierror.Invalid("%v", err)
 	}
+
 	p := c.Node.Authority.Policy()
 	subject := p.For(who)
 	d, err := subject.Explain(verb, m.Resource)
 	if err != nil {
 		return nil, apierror.Invalid("%v", err)
 	}
+
 	answer := &protocol.Decision{Allow: d.Allow, Rule: d.Rule, Line: uint64(d.Line), Version: d.Version, Reason: d.Reason,
 		Require: subject.Requirements().List()}
 	if d.Allow {

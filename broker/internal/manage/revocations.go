@@ -27,6 +27,7 @@ func Revoke(c *session.Caller, auth cluster.AuthVersion, m *protocol.Revoke) (pr
 	case !m.Since.IsZero() && (!m.Descendants || time.Until(m.Since) > 0):
 		return nil, apierror.Invalid("since must be in the past, and needs descendants")
 	}
+
 	if m.Remove {
 		index, fail := changeRevocations(c, auth, m, entry, 0)
 		if fail != nil {
@@ -34,9 +35,11 @@ func Revoke(c *session.Caller, auth cluster.AuthVersion, m *protocol.Revoke) (pr
 		}
 		return &protocol.Revoked{Applied: index, Seen: true}, nil
 	}
+
 	if fail := c.After(protocol.AfterLinearizable); fail != nil {
 		return nil, fail
 	}
+
 	before := c.Node.Replica.View()
 	voters := c.Node.Replica.Voters()
 	question := &protocol.PeerSeen{Entry: m.Entry, Descendants: m.Descendants, Since: m.Since}
@@ -44,6 +47,7 @@ func Revoke(c *session.Caller, auth cluster.AuthVersion, m *protocol.Revoke) (pr
 	answer.CutsCaller = c.Node.Authority.CutsOff(question, &c.Peer)
 	for (answer.CutsCaller || !leavesMajority(voters, answer)) && next() { // a node that hangs must not delay it
 	}
+
 	var fail *apierror.Error
 	if !m.Force && !m.DryRun {
 		fail = checkLockout(c, voters, answer)
@@ -51,8 +55,10 @@ func Revoke(c *session.Caller, auth cluster.AuthVersion, m *protocol.Revoke) (pr
 	if fail == nil && !m.DryRun {
 		answer.Applied, fail = changeRevocations(c, auth, m, entry, sinceMs)
 	}
+
 	for next() {
 	}
+
 	if fail != nil {
 		return nil, fail
 	}
@@ -68,6 +74,7 @@ func changeRevocations(c *session.Caller, auth cluster.AuthVersion, m *protocol.
 	if m.Descendants {
 		cmd = state.Encode(&state.RevokeSince{Revoke: revoke, SinceMs: sinceMs})
 	}
+
 	before := c.Node.Replica.View().RevocationVersion()
 	r, index, fail := c.Do(auth, cmd)
 	if fail != nil {
@@ -76,10 +83,12 @@ func changeRevocations(c *session.Caller, auth cluster.AuthVersion, m *protocol.
 		}
 		return 0, fail
 	}
+
 	what := "revocation list changed"
 	if r.RevocationVersion == before { // the entry existed already, or there was none to remove
 		what = "revocation list unchanged"
 	}
+
 	c.Node.Logger.Info(what, "removed", m.Remove, "value", session.Printable(entry.Value), "issuer",
 		session.Printable(entry.Issuer), "reason", session.Printable(entry.Reason), "by", c.Peer.Principal)
 	c.Node.Authority.Sync()
@@ -100,6 +109,7 @@ func checkLockout(c *session.Caller, voters []string, effect *protocol.Revoked) 
 	if !effect.CutsCaller && !noMajority {
 		return nil
 	}
+
 	var who []string
 	if effect.CutsCaller {
 		who = append(who, "the certificate of this connection ("+string(c.Peer.Principal)+")")
@@ -107,6 +117,7 @@ func checkLockout(c *session.Caller, voters []string, effect *protocol.Revoked) 
 	if len(effect.CutsNodes) > 0 {
 		who = append(who, "the nodes "+strings.Join(effect.CutsNodes, ", "))
 	}
+
 	text := "this would cut off " + strings.Join(who, " and ")
 	if noMajority {
 		text += ", and leave no majority of nodes that answer"
@@ -125,11 +136,13 @@ func withDescendants(a *protocol.Revoked, before, after *state.View, r *state.Re
 			a.Certificates = append(a.Certificates, info)
 		}
 	}
+
 	for _, t := range tokens {
 		if page.add(t.Principal, t.Creator.Principal) {
 			a.Tokens = append(a.Tokens, pendingToken(t))
 		}
 	}
+
 	a.Omitted = uint32(len(lineages) + len(tokens) - len(a.Certificates) - len(a.Tokens))
 	return a
 }

@@ -18,6 +18,7 @@ func ListScheduled(c *session.Caller, m *protocol.ScheduleList) (protocol.Messag
 			return nil, fail
 		}
 	}
+
 	most := pageOf(m.Max, pageEntriesMax)
 	answer := &protocol.Schedules{}
 	bytes := 0
@@ -30,6 +31,7 @@ func ListScheduled(c *session.Caller, m *protocol.ScheduleList) (protocol.Messag
 			answer.More = true
 			break
 		}
+
 		target, _ := view.Partition(s.Target)
 		bytes += 128 + len(target.Topic) + len(s.By) + len(s.Postponed)
 		answer.Records = append(answer.Records, protocol.ScheduledRecord{ID: uint64(s.ID), Topic: string(target.Topic),
@@ -37,6 +39,7 @@ func ListScheduled(c *session.Caller, m *protocol.ScheduleList) (protocol.Messag
 			Due:       codec.TimeOf(s.DueMs), Created: codec.TimeOf(s.CreatedMs),
 			Publisher: s.By, Postponed: s.Postponed, Next: codec.TimeOf(s.NextMs)})
 	}
+
 	return answer, nil
 }
 

@@ -62,6 +62,7 @@ func (s *Snapshots) Open(_ uint64, m *protocol.SnapshotOpen) (protocol.Message, 
 	} else if err != nil {
 		return nil, apierror.Invalid("recipients: %v", err)
 	}
+
 	select {
 	case c.Node.Snapshots <- struct{}{}:
 	default:
@@ -69,13 +70,16 @@ func (s *Snapshots) Open(_ uint64, m *protocol.SnapshotOpen) (protocol.Message, 
 			fmt.Sprintf("the node has %d open snapshots, which is the limit; try again when one has ended",
 				SnapshotsMax)).WithLimit("snapshots")
 	}
+
 	ctx, cancel := context.WithTimeout(c.Context(), snapshotOpenTimeout)
 	defer cancel()
+
 	export, err := c.Node.Replica.Snapshot(ctx, c.Node.Version)
 	if err != nil {
 		<-c.Node.Snapshots
 		return nil, snapshotError(c, err)
 	}
+
 	head := export.Head()
 	snapshot := &openSnapshot{export: export.Export, stream: export}
 	if export.TieredRecords > 0 && !m.WithoutTier {
@@ -86,14 +90,17 @@ func (s *Snapshots) Open(_ uint64, m *protocol.SnapshotOpen) (protocol.Message, 
 		w := archive.Writer{Cluster: head.Cluster, Node: head.Node, Recipients: recipients, Signer: c.Node.Identity.Signer()}
 		snapshot.stream, err = w.Snapshot(head.Index, export)
 	}
+
 	if err == nil && !s.add(snapshot) {
 		err = storage.ErrClosed
 	}
+
 	if err != nil {
 		export.Close()
 		<-c.Node.Snapshots
 		return nil, snapshotError(c, err)
 	}
+
 	records, bytes := head.Totals()
 	c.Node.Logger.Info("snapshot opened", "by", c.Peer.Principal, "index", head.Index, "segments", len(head.Segments),
 		"bytes", bytes)
@@ -131,6 +138,7 @@ func (s *Snapshots) Read(id uint64, m *protocol.SnapshotRead) (protocol.Message,
 			fmt.Sprintf("this connection has no open snapshot %d; snapshots end with their connection, or when they are "+
 				"not read for %v; open a new one", m.Token, snapshotIdle))
 	}
+
 	last, err := snapshot.send(c, id, m)
 	switch {
 	case err != nil:
@@ -140,6 +148,7 @@ func (s *Snapshots) Read(id uint64, m *protocol.SnapshotRead) (protocol.Message,
 		s.end(snapshot, "whole")
 		return last, nil
 	}
+
 	return nil, nil
 }
 
@@ -149,29 +158,35 @@ func (s *Snapshots) Read(id uint64, m *protocol.SnapshotRead) (protocol.Message,
 func (s *openSnapshot) send(c *session.Caller, id uint64, m *protocol.SnapshotRead) (*protocol.SnapshotData, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.idle.Stop()
 	defer s.idle.Reset(snapshotIdle)
+
 	if m.Offset != s.offset || m.Max == 0 {
 		c.Answer(id, nil,
 			apierror.Invalid("the next offset of the snapshot is %d, so %d bytes at offset %d cannot be read",
 				s.offset, m.Max, m.Offset))
 		return nil, nil
 	}
+
 	if err := c.Output.WaitRoom(c.Context()); err != nil {
 		return nil, err
 	}
+
 	part := &protocol.SnapshotData{Data: make([]byte, min(m.Max, snapshotPartBytes))}
 	n, err := io.ReadFull(s.stream, part.Data)
 	part.Last = errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
 	if err != nil && !part.Last {
 		return nil, err
 	}
+
 	part.Data = part.Data[:n]
 	s.offset += uint64(n)
 	c.Node.Metrics.SnapshotBytes.Add(float64(n))
 	if part.Last {
 		return part, nil
 	}
+
 	c.Answer(id, part, nil)
 	return nil, nil
 }
@@ -191,8 +206,10 @@ func (s *Snapshots) end(snapshot *openSnapshot, why string) {
 		s.mu.Lock()
 		delete(s.open, snapshot.token)
 		s.mu.Unlock()
+
 		snapshot.mu.Lock()
 		defer snapshot.mu.Unlock()
+
 		snapshot.idle.Stop()
 		snapshot.export.Close()
 		<-c.Node.Snapshots
@@ -230,5 +247,6 @@ func snapshotError(c *session.Caller, err error) *apierror.Error {
 			fmt.Sprintf("the active segment was not sealed within %v; nothing was changed; try again",
 				snapshotOpenTimeout))
 	}
+
 	return apierror.From(c.Node.Logger, err)
 }

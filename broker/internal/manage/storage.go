@@ -22,6 +22,7 @@ func StorageStatus(c *session.Caller, m *protocol.StorageStatus) (protocol.Messa
 		Keys: c.Node.Replica.Keys()}}
 	most := pageOf(m.Max, pageEntriesMax)
 	bytes := 0
+
 	for _, st := range log.Status() {
 		if st.First <= m.After {
 			continue
@@ -33,6 +34,7 @@ func StorageStatus(c *session.Caller, m *protocol.StorageStatus) (protocol.Messa
 		bytes += 384 + len(st.Dir) + len(st.Error) + 64*len(st.Files)
 		answer.Info.Segments = append(answer.Info.Segments, st.Info())
 	}
+
 	return answer, nil
 }
 
@@ -50,6 +52,7 @@ func SegmentExtents(c *session.Caller, m *protocol.StorageExtents) (protocol.Mes
 	if err != nil {
 		return nil, storageError(c, err)
 	}
+
 	answer := &protocol.Extents{}
 	most := pageOf(m.Max, extentEntriesMax)
 	for e := range st.Extents.All() {
@@ -63,6 +66,7 @@ func SegmentExtents(c *session.Caller, m *protocol.StorageExtents) (protocol.Mes
 		answer.Extents = append(answer.Extents, protocol.ExtentInfo{Partition: uint64(e.Partition), Base: int64(e.Base),
 			Next: int64(e.Next), Bytes: e.Bytes, First: codec.TimeOf(e.FirstMs), Last: codec.TimeOf(e.LastMs)})
 	}
+
 	return answer, nil
 }
 

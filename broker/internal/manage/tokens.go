@@ -30,6 +30,7 @@ func ListTokens(c *session.Caller, m *protocol.TokenList) (protocol.Message, *ap
 		}
 		answer.Entries = append(answer.Entries, pendingToken(t))
 	}
+
 	return answer, nil
 }
 
@@ -43,6 +44,7 @@ func RemoveToken(c *session.Caller, auth cluster.AuthVersion, m *protocol.TokenR
 	if fail := c.After(protocol.AfterLinearizable); fail != nil {
 		return nil, fail
 	}
+
 	t := c.Node.Replica.View().Token(m.ID)
 	switch {
 	case t == nil || !oversees(c.Subject(), t.Principal):
@@ -52,6 +54,7 @@ func RemoveToken(c *session.Caller, auth cluster.AuthVersion, m *protocol.TokenR
 	case t.Removed:
 		return &protocol.OK{Applied: c.Node.Replica.View().Applied()}, nil
 	}
+
 	_, index, fail := c.Do(auth, state.Encode(&state.RemoveToken{Hash: t.Hash, By: string(c.Peer.Principal)}))
 	if fail != nil {
 		return nil, fail

@@ -23,10 +23,12 @@ func CreateTopic(c *session.Caller, auth cluster.AuthVersion, m *protocol.TopicC
 	if err := setting.Topic.Check(&m.Spec, nil); err != nil {
 		return nil, apierror.Invalid("%v", err)
 	}
+
 	r, index, fail := c.CreateTopic(auth, name, m.Spec, m.IfNotExists)
 	if fail != nil {
 		return nil, fail
 	}
+
 	reviewNow(c, name)
 	return topicAnswer(c, index, r.Created, r.Topic), nil
 }
@@ -58,10 +60,12 @@ func ListTopics(c *session.Caller, m *protocol.TopicList) (protocol.Message, *ap
 	if m.Pattern == "" {
 		m.Pattern = ">"
 	}
+
 	pattern, err := topic.ParsePattern(m.Pattern)
 	if err != nil {
 		return nil, apierror.From(c.Node.Logger, err)
 	}
+
 	most := pageOf(m.Max, pageEntriesMax)
 	answer := &protocol.Topics{}
 	bytes := 0
@@ -74,10 +78,12 @@ func ListTopics(c *session.Caller, m *protocol.TopicList) (protocol.Message, *ap
 			answer.More = true
 			return false
 		}
+
 		bytes += 400 + len(t.Name) + len(t.CreatedBy) + len(t.Spec.KafkaConfigs) + 48*len(t.Partitions)
 		answer.Topics = append(answer.Topics, topicInfo(c, t))
 		return true
 	})
+
 	return answer, nil
 }
 
@@ -133,6 +139,7 @@ func PurgeTopic(c *session.Caller, auth cluster.AuthVersion, m *protocol.TopicPu
 	if fail := c.After(protocol.AfterLinearizable); fail != nil {
 		return nil, fail.WithOutcome(protocol.OutcomeRejected)
 	}
+
 	name := topic.Name(m.Name)
 	view := c.Node.Replica.View()
 	t, ok := view.Topic(name)
@@ -145,14 +152,17 @@ func PurgeTopic(c *session.Caller, auth cluster.AuthVersion, m *protocol.TopicPu
 	if fail := mayDeleteLetters(c, name); fail != nil {
 		return nil, fail
 	}
+
 	trim, fail := trimOf(view, t, m.Below)
 	if fail != nil {
 		return nil, fail
 	}
+
 	_, index, fail := c.Do(auth, state.Encode(&state.PurgeTopic{Name: name, Trim: trim, By: string(c.Peer.Principal)}))
 	if fail != nil {
 		return nil, fail
 	}
+
 	c.Node.Logger.Info("topic purged", "topic", name, "by", c.Peer.Principal)
 	return topicAnswer(c, index, false, t), nil
 }
@@ -165,6 +175,7 @@ func trimOf(view *state.View, t *state.Topic, list []protocol.PurgeBelow) (trim 
 			trim.Offsets = append(trim.Offsets, state.LowOffset{Partition: id, Low: p.Next})
 		}
 	}
+
 	for _, below := range list {
 		if below.Partition >= t.Spec.Partitions {
 			return trim, apierror.New(protocol.CodeNotFound, fmt.Sprintf("topic %s has no partition %d", t.Name, below.Partition))
@@ -176,6 +187,7 @@ func trimOf(view *state.View, t *state.Topic, list []protocol.PurgeBelow) (trim 
 		}
 		trim.Offsets = append(trim.Offsets, state.LowOffset{Partition: p.ID, Low: topic.Offset(below.Offset)})
 	}
+
 	return trim, nil
 }
 
@@ -195,6 +207,7 @@ func topicInfo(c *session.Caller, t *state.Topic) protocol.TopicInfo {
 	info.Bytes, info.TieredBytes = c.Node.Storage.TopicBytes(t)
 	info.BytesPerSecond = recent.Bytes[t.Name]
 	info.RecordsPerSecond = recent.Rates[t.Name]
+
 	for n, id := range t.Partitions {
 		p, _ := view.Partition(id)
 		info.Records += int64(p.Next - p.Low)

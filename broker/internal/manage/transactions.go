@@ -23,6 +23,7 @@ func ListTransactions(c *session.Caller, m *protocol.TransactionList) (protocol.
 		if !c.MaySeeTransaction(t) {
 			continue
 		}
+
 		info := protocol.TransactionInfo{ID: string(t.ID), Identity: t.Owner.Principal,
 			Began: codec.TimeOf(t.ChangedMs), Deadline: codec.TimeOf(t.ChangedMs + t.TimeoutMs)}
 		wanted := m.Topic == ""
@@ -31,6 +32,7 @@ func ListTransactions(c *session.Caller, m *protocol.TransactionList) (protocol.
 			if !ok || at.Offset == state.NoRecords {
 				continue
 			}
+
 			info.Partitions++
 			if name := string(p.Topic); !slices.Contains(info.Topics, name) && session.MayUse(subject, p.Topic) {
 				wanted = wanted || name == m.Topic
@@ -39,6 +41,7 @@ func ListTransactions(c *session.Caller, m *protocol.TransactionList) (protocol.
 				}
 			}
 		}
+
 		if !wanted {
 			continue
 		}
@@ -48,6 +51,7 @@ func ListTransactions(c *session.Caller, m *protocol.TransactionList) (protocol.
 		}
 		answer.Entries = append(answer.Entries, info)
 	}
+
 	return answer, nil
 }
 
@@ -57,10 +61,12 @@ func AbortTransaction(c *session.Caller, auth cluster.AuthVersion, m *protocol.T
 	if fail := c.After(protocol.AfterLinearizable); fail != nil {
 		return nil, fail
 	}
+
 	open := slices.DeleteFunc(slices.Collect(c.Node.Replica.View().TransactionsNamed(topic.Name(m.ID))),
 		func(t *state.Transaction) bool {
 			return t.Phase != state.TransactionOpen || m.Identity != "" && m.Identity != t.Owner.Principal
 		})
+
 	switch {
 	case len(open) == 0:
 		return nil, apierror.Rejected(protocol.CodeNotFound, "no such transaction is open; see: waxwing transaction ls")
@@ -68,10 +74,12 @@ func AbortTransaction(c *session.Caller, auth cluster.AuthVersion, m *protocol.T
 		return nil, apierror.Rejected(protocol.CodeInvalid,
 			fmt.Sprintf("%d identities have an open transaction with this id; name one", len(open)))
 	}
+
 	_, index, fail := c.Do(auth, session.AbortCommand(open[0], string(c.Peer.Principal)))
 	if fail != nil {
 		return nil, fail
 	}
+
 	c.Node.NoteAbort(open[0], "admin")
 	return &protocol.OK{Applied: index}, nil
 }

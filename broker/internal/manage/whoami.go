@@ -21,6 +21,7 @@ func WhoAmI(c *session.Caller, _ *protocol.WhoAmI) (protocol.Message, *apierror.
 		PolicyVersion: c.Node.Authority.Policy().Version(), Node: c.Node.ID, RemoteAddr: c.RemoteAddr,
 		Require: c.Subject().Requirements().List(),
 	}
+
 	for _, r := range c.Subject().Rights() {
 		if len(m.Rights) == rightsMax {
 			break

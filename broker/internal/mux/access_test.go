@@ -30,10 +30,12 @@ func wayBack(t reflect.Type, seen map[reflect.Type]bool) string {
 	if seen[t] {
 		return ""
 	}
+
 	seen[t] = true
 	if slices.Contains(nodeParts, t.String()) {
 		return ", a " + t.String()
 	}
+
 	next := map[string]reflect.Type{}
 	switch t.Kind() {
 	case reflect.Pointer, reflect.Slice, reflect.Map:
@@ -49,9 +51,11 @@ func wayBack(t reflect.Type, seen map[reflect.Type]bool) string {
 			}
 		}
 	}
+
 	for m := range t.Methods() {
 		next["."+m.Name] = m.Type
 	}
+
 	for step, to := range next {
 		if path := wayBack(to, seen); path != "" {
 			return step + path
@@ -70,6 +74,7 @@ func TestRecheckJudgesTheOrigin(t *testing.T) {
 			t.Errorf("from %s: got hidden=%v, %v; want %v", from, hidden, fail, want)
 		}
 	}
+
 	if _, fail := a.Recheck("secret", &batch.Meta{}); fail == nil {
 		t.Error("a topic without the right is not refused")
 	}

@@ -38,9 +38,11 @@ func (s *Session) Send(ctx context.Context, m protocol.Message) (*Pending, error
 		return nil, err
 	}
 	defer s.unlock()
+
 	if s.inner.Caller().Input.AwaitRoom() != nil || ctx.Err() != nil {
 		return nil, s.interrupted(ctx, protocol.OutcomeRejected)
 	}
+
 	id := s.lastID.Add(1)
 	p := &Pending{s: s, answered: make(chan struct{})}
 	s.out.expect(id, p)
@@ -86,10 +88,12 @@ func Wait[A protocol.Message](ctx context.Context, p *Pending) (answer A, err er
 	if !p.wait(ctx) {
 		return answer, p.s.interrupted(ctx, protocol.OutcomeUnknown)
 	}
+
 	m, err := decode(p.frame)
 	if err != nil {
 		return answer, err
 	}
+
 	switch m := m.(type) {
 	case *protocol.Error:
 		return answer, apierror.FromMessage(m)

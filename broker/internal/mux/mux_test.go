@@ -28,10 +28,12 @@ func open(t *testing.T, n *brokertest.Node) *mux.Session {
 		}
 		state.PeerCertificates = append(state.PeerCertificates, cert)
 	}
+
 	peer, err := n.Identity.Peer(state)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s, err := mux.Open(n.Broker, peer, mux.Options{})
 	if err != nil {
 		t.Fatal(err)
@@ -68,6 +70,7 @@ func sendsKeepTheirOrder(t *testing.T, s *mux.Session) {
 		}
 		sent = append(sent, p)
 	}
+
 	for i, p := range slices.Backward(sent) {
 		if a, err := mux.Wait[*protocol.PlainPublished](t.Context(), p); err != nil || a.Offsets[0] != int64(i) {
 			t.Fatalf("publish %d: %+v, %v", i, a, err)
@@ -93,9 +96,11 @@ func slowReaderIsBounded(t *testing.T, s *mux.Session) {
 	if bytes := unsent.Add(0); bytes < 512<<10 || bytes > 2<<20 {
 		t.Errorf("%d bytes count against the identity", bytes)
 	}
+
 	stalled.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
+
 	for next := int64(0); next < records; {
 		m, err := st.Next(ctx)
 		if err != nil {
@@ -104,6 +109,7 @@ func slowReaderIsBounded(t *testing.T, s *mux.Session) {
 		parts := m.(*protocol.Deliver).Parts
 		next = parts[len(parts)-1].Next
 	}
+
 	st.Close()
 	if bytes, open := unsent.Add(0), len(callerOf(s).Streams()); bytes != 0 || open != 0 {
 		t.Errorf("%d bytes and %d streams are left", bytes, open)
@@ -125,10 +131,12 @@ func reservationsShareTheBudget(t *testing.T, s, other *mux.Session) {
 func endDropsQueuedRecords(t *testing.T, s *mux.Session) {
 	st := subscribe(t, s)
 	defer st.Close()
+
 	waiting, err := s.Send(t.Context(), &protocol.TopicGet{Name: "t", After: 1 << 50})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s.End(apierror.New(protocol.CodeRevoked, ""))
 	_, next := st.Next(t.Context())
 	_, before := mux.Wait[protocol.Message](t.Context(), waiting)

@@ -35,9 +35,11 @@ func (o *output) Push(m protocol.Message, id uint64) {
 	if o.ctx.Err() != nil {
 		return
 	}
+
 	frame := encode(m)
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	if p := o.pending[id]; p != nil {
 		delete(o.pending, id)
 		p.frame = frame
@@ -103,9 +105,11 @@ func (o *output) full() <-chan struct{} {
 func (o *output) pop(st *Stream) (frame []byte, wake bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	if len(st.queue) == 0 {
 		return nil, false
 	}
+
 	frame = st.queue[0]
 	st.queue[0] = nil
 	st.queue = st.queue[1:]

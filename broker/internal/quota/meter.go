@@ -52,13 +52,16 @@ func (m *Meter) Wait(rate uint64, t Ticket) time.Duration {
 	if rate == 0 {
 		return 0
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	m.payLocked(rate)
 	debt := float64(min(t, m.taken)) - m.paid // the queue may have become shorter
 	if debt <= 0 {
 		return 0
 	}
+
 	m.throttled = m.paidAt
 	return time.Duration(math.Ceil(min(debt/float64(rate), 3600)*1000)) * time.Millisecond
 }

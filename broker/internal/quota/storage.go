@@ -56,6 +56,7 @@ func (s *Storage) Used(p *policy.Policy, q *policy.StorageQuota, more int) uint6
 	u := s.usageOf(p, q)
 	u.mu.Lock()
 	defer u.mu.Unlock()
+
 	now := time.Now()
 	filled := u.bytes < q.Bytes && u.bytes+u.admitted >= q.Bytes
 	if age := now.Sub(u.at); age >= measureShare*u.took && (filled || age >= measureEvery) {
@@ -63,6 +64,7 @@ func (s *Storage) Used(p *policy.Policy, q *policy.StorageQuota, more int) uint6
 		u.admitted = 0
 		u.at, u.took = now, time.Since(now)
 	}
+
 	u.admitted += uint64(more)
 	return u.bytes
 }

@@ -60,6 +60,7 @@ func (c *Client) request(id uint64, m *protocol.Request) *apierror.Error {
 	if fail := c.caller.Require(session.Publishing, name); fail != nil {
 		return fail
 	}
+
 	timeout := time.Duration(m.TimeoutMs) * time.Millisecond
 	if timeout == 0 || timeout > requestTimeoutMax {
 		return apierror.Invalid("the timeout is %v; it must be from 1 ms to %v", timeout, requestTimeoutMax)
@@ -70,6 +71,7 @@ func (c *Client) request(id uint64, m *protocol.Request) *apierror.Error {
 	if fail := c.reserveRequest(); fail != nil {
 		return fail
 	}
+
 	began := time.Now()
 	q := &pendingRequest{topic: name, until: began.Add(timeout), publisher: string(c.caller.Peer.Principal),
 		spki: c.caller.Peer.SPKI[:], authVersion: authVersion, record: m.Record}
@@ -78,6 +80,7 @@ func (c *Client) request(id uint64, m *protocol.Request) *apierror.Error {
 		c.reply(id, name, r, fail)
 		c.router.node.Metrics.CallSeconds.Observe(time.Since(began).Seconds())
 	}
+
 	fail := c.router.assign(q)
 	if fail != nil {
 		fail = c.router.forwardRequest(q, fail)

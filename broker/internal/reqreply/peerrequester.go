@@ -43,6 +43,7 @@ type peerRequester struct {
 func (rt *Router) Run(ctx context.Context) {
 	var links sync.WaitGroup
 	defer links.Wait()
+
 	links.Go(func() { rt.usageLoop(ctx) })
 	ends := map[peer.Node]context.CancelFunc{}
 	for range tick.NowAndEvery(ctx, peersInterval) {
@@ -53,6 +54,7 @@ func (rt *Router) Run(ctx context.Context) {
 				delete(ends, node)
 			}
 		}
+
 		for _, node := range others {
 			if ends[node] == nil {
 				ctx, cancel := context.WithCancel(ctx)
@@ -76,8 +78,10 @@ func (rt *Router) addPeer(node peer.Node) *peerRequester {
 			rt.node.Logger.Debug("no link for requests", "peer", to.ID, "error", err)
 		},
 		PauseMin: redialPauseMin, PauseMax: redialPauseMax})
+
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
+
 	rt.peers[node.ID] = a
 	return a
 }
@@ -87,15 +91,19 @@ func (r *peerRequester) serve(ctx context.Context, c *peer.Conn) error {
 	l := peer.NewLink(c, peer.LinkOptions{FrameBytesMax: protocol.RequestFrameBytesMax, Independent: true,
 		OnMessage: r.onResponders})
 	rt := r.router
+
 	rt.mu.Lock()
 	r.link, r.entries = l, map[string]*Entry[*peerRequester]{}
 	rt.mu.Unlock()
+
 	err := l.Run(ctx)
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
+
 	for _, entry := range r.entries {
 		rt.peerResponders.Remove(entry)
 	}
+
 	r.link = nil
 	r.entries = nil
 	r.unlinked = time.Now()
@@ -108,9 +116,11 @@ func (r *peerRequester) onResponders(_ uint64, message protocol.Message) error {
 	if !ok {
 		return fmt.Errorf("the other node sent %v", message.Kind())
 	}
+
 	rt := r.router
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
+
 	for _, text := range m.Added {
 		p, err := topic.ParsePattern(text)
 		if err != nil {
@@ -121,6 +131,7 @@ func (r *peerRequester) onResponders(_ uint64, message protocol.Message) error {
 			rt.peerResponders.Add(r.entries[text])
 		}
 	}
+
 	for _, text := range m.Removed {
 		if entry := r.entries[text]; entry != nil {
 			rt.peerResponders.Remove(entry)
@@ -147,9 +158,11 @@ func (rt *Router) forwardRequest(q *pendingRequest, here *apierror.Error) *apier
 		}
 		return here
 	}
+
 	a := entry.Who
 	link := entry.Who.link
 	rt.mu.Unlock()
+
 	w := rt.awaitReply(q)
 	link.Request(&protocol.PeerCall{Topic: string(q.topic), TimeoutMs: q.timeoutMs(), Publisher: q.publisher,
 		SPKI: q.spki, PolicyVer: q.authVersion.Policy, RevocationVer: q.authVersion.Revocations, Record: q.record},
@@ -157,6 +170,7 @@ func (rt *Router) forwardRequest(q *pendingRequest, here *apierror.Error) *apier
 			rt.mu.Lock()
 			rt.peerResponders.Done(entry)
 			rt.mu.Unlock()
+
 			w.timer.Stop()
 			done := rt.takeDone(w)
 			switch {
@@ -167,6 +181,7 @@ func (rt *Router) forwardRequest(q *pendingRequest, here *apierror.Error) *apier
 				done(a.reply(m))
 			}
 		})
+
 	return nil
 }
 

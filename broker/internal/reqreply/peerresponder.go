@@ -30,14 +30,17 @@ func (rt *Router) ServeNode(c *peer.Conn) {
 	l := &peerResponder{router: rt}
 	l.link = peer.NewLink(c, peer.LinkOptions{FrameBytesMax: protocol.RequestFrameBytesMax, Independent: true,
 		OnMessage: l.onMessage})
+
 	rt.mu.Lock()
 	rt.peerLinks[l] = struct{}{}
 	for list := range slices.Chunk(rt.responders.Patterns(), patternsPerFrame) {
 		l.link.Notify(&protocol.Responders{Added: list})
 	}
 	rt.mu.Unlock()
+
 	rt.wakePeer(c.Node()) // it is up; this node may be waiting to reconnect
 	err := l.link.Run(context.Background())
+
 	rt.mu.Lock()
 	delete(rt.peerLinks, l)
 	rt.mu.Unlock()
@@ -121,6 +124,7 @@ func (r *peerResponder) onCall(id uint64, m *protocol.PeerCall) error {
 		r.answer(id, nil, apierror.From(r.router.node.Logger, err))
 		return nil
 	}
+
 	r.router.node.Authority.CatchUp()
 	authVersion := cluster.AuthVersion{Policy: m.PolicyVer, Revocations: m.RevocationVer}
 	if authVersion != r.router.node.Authority.Version() {
@@ -128,6 +132,7 @@ func (r *peerResponder) onCall(id uint64, m *protocol.PeerCall) error {
 			"the nodes do not have the same policy and revocations yet; try again"))
 		return nil
 	}
+
 	timeout := min(time.Duration(m.TimeoutMs)*time.Millisecond, requestTimeoutMax)
 	fail := r.router.assign(&pendingRequest{topic: name, until: time.Now().Add(timeout), publisher: m.Publisher,
 		spki: m.SPKI, authVersion: authVersion, record: m.Record,

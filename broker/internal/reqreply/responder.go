@@ -54,6 +54,7 @@ func (c *Client) Respond(id uint64, m *protocol.Respond) (protocol.Message, *api
 	if m.Window == 0 || m.Window > responderWindowMax {
 		return nil, apierror.Invalid("the window is %d requests; it must be from 1 to %d", m.Window, responderWindowMax)
 	}
+
 	r := &responder{c: c, sub: m.Sub, entry: Entry[*responder]{Pattern: p, Window: int(m.Window)}}
 	r.entry.Who = r
 	if fail := c.caller.AddStream(r.sub, r); fail != nil {
@@ -78,6 +79,7 @@ func (rt *Router) activateResponder(r *responder, id uint64) *apierror.Error {
 		if c.assigned == nil {
 			c.assigned = map[uint64]assignedRequest{}
 		}
+
 		rt.clients[c] = struct{}{}
 		rt.node.Metrics.Responders.Inc()
 		if rt.responders.Add(&r.entry) {
@@ -86,6 +88,7 @@ func (rt *Router) activateResponder(r *responder, id uint64) *apierror.Error {
 		c.caller.Output.Push(&protocol.OK{Applied: rt.node.Replica.View().Applied()}, id)
 	}
 	rt.mu.Unlock()
+
 	switch {
 	case may:
 		return nil
@@ -125,6 +128,7 @@ func (rt *Router) Recheck() {
 	if !changed {
 		return
 	}
+
 	for _, b := range list {
 		c := b.c
 		c.caller.RemoveStream(b.sub, b.responder)
@@ -133,6 +137,7 @@ func (rt *Router) Recheck() {
 			Text:  fail.Text(),
 			Retry: fail.Code().Retryable()}, 0)
 	}
+
 	for _, w := range rt.deniedRequests() {
 		rt.failReply(w, responderDenied(w.topic))
 	}
@@ -142,10 +147,12 @@ func (rt *Router) Recheck() {
 func (rt *Router) deactivateDenied() (list []deniedResponder, changed bool) {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
+
 	version := rt.node.Authority.Policy().Version()
 	if rt.policy == version {
 		return nil, false
 	}
+
 	rt.policy = version
 	for _, entry := range rt.responders.Entries() {
 		r := entry.Who
@@ -161,6 +168,7 @@ func (rt *Router) deactivateDenied() (list []deniedResponder, changed bool) {
 func (rt *Router) deniedRequests() (list []*awaitedReply) {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
+
 	for c := range rt.clients {
 		if len(c.assigned) == 0 {
 			continue
@@ -172,5 +180,6 @@ func (rt *Router) deniedRequests() (list []*awaitedReply) {
 			}
 		}
 	}
+
 	return list
 }

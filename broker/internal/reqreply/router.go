@@ -94,11 +94,13 @@ func noResponderError(name topic.Name, busy bool) *apierror.Error {
 func (rt *Router) assign(q *pendingRequest) *apierror.Error {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
+
 	entry, busy := rt.responders.Pick(q.topic,
 		func(r *responder) Availability { return r.availability(q.topic) })
 	if entry == nil {
 		return noResponderError(q.topic, busy)
 	}
+
 	r, c := entry.Who, entry.Who.c
 	c.lastCall++
 	c.assigned[c.lastCall] = assignedRequest{rt.awaitReply(q), entry}
@@ -147,6 +149,7 @@ func (c *Client) acceptAnswer(m *protocol.Answer) *apierror.Error {
 	if fail := c.checkAnswer(m); fail != nil { // the client may answer the request again
 		return fail
 	}
+
 	rt := c.router
 	rt.mu.Lock()
 	h, ok := c.assigned[m.Call]
@@ -156,23 +159,28 @@ func (c *Client) acceptAnswer(m *protocol.Answer) *apierror.Error {
 			fmt.Sprintf("this connection has no open request %d: it was answered already, or never sent to "+
 				"this connection", m.Call))
 	}
+
 	delete(c.assigned, m.Call)
 	rt.responders.Done(h.entry)
 	rt.mu.Unlock()
+
 	h.timer.Stop()
 	if !time.Now().Before(h.until) {
 		c.router.failReply(h.awaitedReply, replyTimeout()) // the timer may be late, too
 	}
+
 	done := c.router.takeDone(h.awaitedReply)
 	if done == nil {
 		return apierror.Rejected(protocol.CodeTimeout, "the answer is too late: the requester is no longer waiting")
 	}
+
 	c.router.node.Authority.CatchUp()
 	d := c.caller.Subject().Decide(policy.Consume, h.topic)
 	if !d.Allow {
 		done(nil, responderDenied(h.topic))
 		return c.caller.Denied(policy.Consume, string(h.topic), d)
 	}
+
 	done(&protocol.Reply{Responder: string(c.caller.Peer.Principal), SPKI: c.caller.Peer.SPKI[:], PolicyVer: d.Version,
 		Failed: m.Failed, Text: m.Text, Record: m.Record}, nil)
 	return nil
@@ -193,6 +201,7 @@ func (c *Client) checkRecord(record *[]byte) *apierror.Error {
 	if batch.IsCompressed(*record) {
 		return apierror.Invalid("the record of a request or answer cannot be compressed")
 	}
+
 	plain, info, err := batch.ScanLenient(*record, c.router.node.Limits.Batch())
 	*record = plain
 	switch {
@@ -204,6 +213,7 @@ func (c *Client) checkRecord(record *[]byte) *apierror.Error {
 		return apierror.Invalid("a request or answer cannot have a time to live, because it is not stored; set the timeout " +
 			"of the request instead")
 	}
+
 	return nil
 }
 
@@ -223,11 +233,13 @@ func (c *Client) Leave() {
 	inFlight := c.assigned
 	c.assigned = nil
 	rt.mu.Unlock()
+
 	for _, st := range c.caller.Streams() {
 		if r, ok := st.(*responder); ok {
 			r.Unsubscribe(nil)
 		}
 	}
+
 	for _, h := range inFlight {
 		h.timer.Stop()
 		rt.failReply(h.awaitedReply, unanswered(protocol.CodeUnknownOutcome,

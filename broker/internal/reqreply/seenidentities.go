@@ -36,11 +36,14 @@ func (i *seenIdentities) add(p *identity.Peer) {
 		list = append(list, hashOf(protocol.RevokeSPKI, hex.EncodeToString(key[:]), ""),
 			hashOf(protocol.RevokeSerial, identity.SerialText(c.SerialNumber), c.Issuer.String()))
 	}
+
 	i.mu.Lock()
 	defer i.mu.Unlock()
+
 	if len(i.hashes)+len(list) > seenMax {
 		i.hashes = nil
 	}
+
 	for _, h := range list {
 		if i.hashes != nil {
 			i.hashes[h] = struct{}{}
@@ -99,6 +102,7 @@ func (rt *Router) Seen(ctx context.Context, m *protocol.PeerSeen) (all *protocol
 			}
 		}()
 	}
+
 	slices.Sort(all.Silent)
 	return all, func() bool {
 		if left == 0 {

@@ -48,6 +48,7 @@ func (t *Table[W]) Add(e *Entry[W]) (first bool) {
 		}
 		b = n
 	}
+
 	e.at = len(b.entries)
 	b.entries = append(b.entries, e)
 	return len(b.entries) == 1
@@ -68,6 +69,7 @@ func (b *branch[W]) remove(e *Entry[W], path []string) (last bool) {
 		}
 		return last
 	}
+
 	end := len(b.entries) - 1
 	b.entries[e.at] = b.entries[end]
 	b.entries[e.at].at = e.at
@@ -139,6 +141,7 @@ func (p *pick[W]) visit(b *branch[W], name string) {
 	if rest := b.next[">"]; rest != nil {
 		p.compareEntries(rest)
 	}
+
 	seg, left, more := strings.Cut(name, ".")
 	for _, n := range []*branch[W]{b.next[seg], b.next["*"]} {
 		switch {
@@ -157,6 +160,7 @@ func (p *pick[W]) compareEntries(b *branch[W]) {
 	if n == 0 {
 		return
 	}
+
 	b.from = (b.from + 1) % n
 	for i := range n {
 		e := b.entries[(b.from+i)%n]
@@ -164,6 +168,7 @@ func (p *pick[W]) compareEntries(b *branch[W]) {
 		if full && p.busy {
 			continue // it cannot change the result
 		}
+
 		switch availability := p.availability(e.Who); {
 		case availability == Denied:
 		case full || availability == Busy:

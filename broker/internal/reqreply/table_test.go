@@ -35,11 +35,13 @@ func TestFindsWhoMatches(t *testing.T) {
 			}
 			list = append(list, seg)
 		}
+
 		if wild && random.IntN(4) == 0 {
 			list = append(list, ">")
 		}
 		return strings.Join(list, ".")
 	}
+
 	var table reqreply.Table[string]
 	in := map[string][]*reqreply.Entry[string]{} // by pattern
 	count := 0
@@ -63,11 +65,13 @@ func TestFindsWhoMatches(t *testing.T) {
 			}
 			count--
 		}
+
 		n := topic.Name(name(false))
 		there := false
 		for _, entries := range in {
 			there = there || entries[0].Pattern.Match(n)
 		}
+
 		got, busy := table.Pick(n, free)
 		switch {
 		case busy || (got != nil) != there:
@@ -76,6 +80,7 @@ func TestFindsWhoMatches(t *testing.T) {
 			t.Fatalf("step %d: %s was given to %+v", step, n, got)
 		}
 	}
+
 	if patterns := table.Patterns(); len(patterns) != len(in) || len(table.Entries()) != count {
 		t.Errorf("%d patterns and %d entries, want %d and %d", len(patterns), len(table.Entries()), len(in), count)
 	}
@@ -90,15 +95,18 @@ func TestLeastBusy(t *testing.T) {
 	for _, s := range entries {
 		table.Add(s)
 	}
+
 	got := map[string]int{}
 	for range 300 {
 		s, _ := table.Pick("a.b", free)
 		got[s.Who]++
 		table.Done(s)
 	}
+
 	if got["one"] != 100 || got["two"] != 100 || got["three"] != 100 {
 		t.Errorf("one after the other: %v", got)
 	}
+
 	clear(got)
 	for range 30 { // "one" never answers
 		s, _ := table.Pick("a.b", free)
@@ -107,14 +115,17 @@ func TestLeastBusy(t *testing.T) {
 			table.Done(s)
 		}
 	}
+
 	if got["one"] != 1 || got["two"] < 14 || got["three"] < 14 {
 		t.Errorf("with a slow one: %v", got)
 	}
+
 	for range 8 {
 		if s, busy := table.Pick("a.b", free); s == nil || busy {
 			t.Fatal("there was room")
 		}
 	}
+
 	if s, busy := table.Pick("a.b", free); s != nil || !busy {
 		t.Errorf("all are full: %+v, %t", s, busy)
 	}
@@ -132,6 +143,7 @@ func TestManyEntries(t *testing.T) {
 	for i := range 5000 {
 		table.Add(entry(t, fmt.Sprint(i), "a", 1))
 	}
+
 	seen := map[string]bool{}
 	for range 5000 {
 		s, _ := table.Pick("a", free)

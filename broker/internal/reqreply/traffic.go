@@ -36,6 +36,7 @@ func (rt *Router) usageLoop(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
+
 		for list := range slices.Chunk(rt.node.Usage.Drain(), protocol.ClientsMax) {
 			rt.notifyAll(&protocol.PeerUsage{Identities: list})
 		}
@@ -60,6 +61,7 @@ func (c *Client) ListTraffic(_ uint64, m *protocol.TrafficList) (protocol.Messag
 	for i, node := range others {
 		asking.Go(func() { pages[i], _ = c.router.query(c.caller.Context(), node.ID, m).(*protocol.Traffic) })
 	}
+
 	asking.Wait()
 	all := c.router.node.Traffic(m.From)
 	for i, page := range pages {
@@ -67,6 +69,7 @@ func (c *Client) ListTraffic(_ uint64, m *protocol.TrafficList) (protocol.Messag
 			all.Silent = append(all.Silent, others[i].ID)
 			continue
 		}
+
 		all.More = all.More || page.More
 		for _, t := range page.Identities {
 			at, found := slices.BinarySearchFunc(all.Identities, t.Identity,
@@ -75,12 +78,14 @@ func (c *Client) ListTraffic(_ uint64, m *protocol.TrafficList) (protocol.Messag
 				all.Identities = slices.Insert(all.Identities, at, t)
 				continue
 			}
+
 			sum := &all.Identities[at]
 			sum.Connections += t.Connections
 			addFlow(&sum.Publish, t.Publish)
 			addFlow(&sum.Read, t.Read)
 		}
 	}
+
 	if len(all.Identities) > protocol.ClientsMax {
 		all.Identities = all.Identities[:protocol.ClientsMax]
 		all.More = true

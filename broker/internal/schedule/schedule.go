@@ -117,10 +117,12 @@ func (d *Deliverer) dueCommand(view *state.View, r *state.Scheduled, nowMs int64
 		}
 		return state.Encode(&state.PostponeScheduled{ID: r.ID, NextMs: nowMs + heldFor.Milliseconds(), Reason: reason})
 	}
+
 	decision := d.node.Authority.Policy().For(r.By).Decide(policy.Publish, target.Topic)
 	if !decision.Allow {
 		return hold("its publisher no longer has the right to publish to the topic: " + decision.Reason)
 	}
+
 	b, err := d.storedRecord(view.SchedulePartition(), r.At)
 	switch {
 	case err != nil:
@@ -128,6 +130,7 @@ func (d *Deliverer) dueCommand(view *state.View, r *state.Scheduled, nowMs int64
 	case d.node.Replica.View().Revoked(&state.Certificate{Principal: r.By, SPKI: hex.EncodeToString(b.SPKI[:])}):
 		return hold("its publisher was revoked")
 	}
+
 	c := state.PublishScheduled{ID: r.ID, PolicyVersion: decision.Version, SPKI: b.SPKI, Records: b.Records}
 	c.Info.Flags = b.Flags
 	if err := b.Each(func(_ topic.Offset, r *batch.Record, _ []byte) bool {
@@ -136,6 +139,7 @@ func (d *Deliverer) dueCommand(view *state.View, r *state.Scheduled, nowMs int64
 	}); err != nil {
 		return hold(fmt.Sprintf("it cannot be read: %v", err))
 	}
+
 	d.node.Metrics.Scheduled.WithLabelValues("delivered").Inc()
 	return state.Encode(&c)
 }

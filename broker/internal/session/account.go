@@ -78,6 +78,7 @@ func (a *Accounts) connections(p identity.Principal) int {
 func (a *Accounts) Connect(p identity.Principal) (*Account, *apierror.Error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	now := time.Now()
 	account := a.accountLocked(p, now)
 	if !account.connectRate.AllowN(now, 1) {
@@ -86,6 +87,7 @@ func (a *Accounts) Connect(p identity.Principal) (*Account, *apierror.Error) {
 	if most := a.limits.ConnectionsPerIdentity; account.conns >= most {
 		return nil, apierror.LimitReached("connections_per_identity", most)
 	}
+
 	account.conns++
 	return account, nil
 }
@@ -103,11 +105,13 @@ func (a *Accounts) accountLocked(p identity.Principal, now time.Time) *Account {
 			requests: Budget{max: bytes, pool: a.pools.open}, streams: Budget{max: math.MaxInt, pool: a.pools.open},
 			creations: Budget{max: creationsMax}, unpacking: Budget{max: 1},
 			Unsent: newUnsent(int64(bytes), min(a.limits.BatchBytes, UsualBatchBytes), a.pools.unsent)}
+
 		account.failures = rate.NewLimiter(rate.Limit(a.limits.FailuresPerSecond), failuresBurst*a.limits.FailuresPerSecond)
 		account.changes = rate.NewLimiter(rate.Limit(a.limits.ChangesPerDay)/(24*3600), a.limits.ChangesPerDay)
 		account.rates.Store(&rates{})
 		a.byPrincipal[p] = account
 	}
+
 	return account
 }
 

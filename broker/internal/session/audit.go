@@ -60,14 +60,17 @@ func (r Rule) auditChange(c *Caller, m, answer protocol.Message, d policy.Decisi
 	if !r.changes() {
 		return
 	}
+
 	outcome, reason := "ok", ""
 	if fail != nil {
 		outcome, reason = fail.Code().String(), fail.Text()
 	}
+
 	auto, _ := m.(*protocol.TopicCreate)
 	if fail != nil && fail.Code() == protocol.CodeDenied || auto != nil && auto.Auto { // those have lines of their own
 		return
 	}
+
 	resource, detail := describeChange(m)
 	event := eventOf(c, m)
 	if foundExisting(m, answer) {
@@ -75,6 +78,7 @@ func (r Rule) auditChange(c *Caller, m, answer protocol.Message, d policy.Decisi
 	} else if event == audit.Change && (fail == nil || effectOf(fail) != "") {
 		c.countChange()
 	}
+
 	c.Audit(event, "request", m.Kind().String(), "resource", resource, "detail", detail, "decision", "allow",
 		"rule", d.Rule, "line", d.Line, "policy", d.Version, "outcome", outcome, "reason", reason, "effect", effectOf(fail))
 }

@@ -34,9 +34,11 @@ func (w *window) acquire(ctx context.Context, n int) error {
 			return context.Cause(ctx)
 		}
 	}
+
 	if w.budget.TryAcquire(n) {
 		return nil
 	}
+
 	w.full.Inc()
 	err := w.budget.Acquire(ctx, n)
 	if err != nil {
@@ -115,17 +117,20 @@ func (b *Budget) Acquire(ctx context.Context, n int) error {
 	if n > b.max {
 		return ErrBudget
 	}
+
 	t := &budgetWaiter{n, make(chan struct{})}
 	b.mu.Lock()
 	b.waiting = append(b.waiting, t)
 	b.nextLocked()
 	b.mu.Unlock()
+
 	var late <-chan time.Time
 	if b.wait > 0 {
 		timer := time.NewTimer(b.wait)
 		defer timer.Stop()
 		late = timer.C
 	}
+
 	var err error
 	select {
 	case <-t.admitted:
@@ -135,12 +140,15 @@ func (b *Budget) Acquire(ctx context.Context, n int) error {
 	case <-ctx.Done():
 		err = context.Cause(ctx)
 	}
+
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	i := slices.Index(b.waiting, t)
 	if i < 0 { // its turn came at the same moment
 		return nil
 	}
+
 	b.waiting = slices.Delete(b.waiting, i, i+1)
 	b.nextLocked() // a smaller one behind it may fit
 	return err

@@ -18,6 +18,7 @@ func TestBudgetOrder(t *testing.T) {
 		if !b.TryAcquire(90) || b.TryAcquire(11) {
 			t.Fatal("the first publish fits, the second one does not")
 		}
+
 		var mu sync.Mutex
 		var came []int
 		var waiting sync.WaitGroup
@@ -32,9 +33,11 @@ func TestBudgetOrder(t *testing.T) {
 			})
 			synctest.Wait()
 		}
+
 		if b.TryAcquire(1) || len(came) > 0 {
 			t.Errorf("somebody got in before whoever came first: %v", came)
 		}
+
 		b.Release(50) // 40 are left
 		synctest.Wait()
 		b.Release(35)
@@ -42,6 +45,7 @@ func TestBudgetOrder(t *testing.T) {
 		if !slices.Contains(came, 60) || !slices.Contains(came, 5) || len(came) != 2 {
 			t.Errorf("%v came", came)
 		}
+
 		b.Release(65)
 		waiting.Wait()
 	})
@@ -57,6 +61,7 @@ func TestBudgetPatience(t *testing.T) {
 		if err := b.Acquire(t.Context(), 101); !errors.Is(err, ErrBudget) || time.Since(start) != 0 {
 			t.Errorf("what never fits: %v after %v", err, time.Since(start))
 		}
+
 		behind := make(chan time.Duration, 1)
 		time.AfterFunc(time.Millisecond, func() {
 			if err := b.Acquire(t.Context(), 10); err != nil {
@@ -64,17 +69,20 @@ func TestBudgetPatience(t *testing.T) {
 			}
 			behind <- time.Since(start)
 		})
+
 		if err := b.Acquire(t.Context(), 11); !errors.Is(err, ErrBudget) || time.Since(start) != time.Second {
 			t.Errorf("%v after %v", err, time.Since(start))
 		}
 		if took := <-behind; took != time.Second {
 			t.Errorf("the one behind it came after %v", took)
 		}
+
 		ctx, cancel := context.WithCancelCause(t.Context())
 		cancel(errors.New("gone"))
 		if err := b.Acquire(ctx, 10); err == nil || err.Error() != "gone" {
 			t.Error(err)
 		}
+
 		b.Release(100)
 		if !b.TryAcquire(100) {
 			t.Error("those that were refused hold something")

@@ -18,11 +18,14 @@ func (n *Node) register(ctx context.Context, peer identity.Peer, t Transport) (*
 	subject := n.Authority.Policy().For(string(peer.Principal))
 	stranger := peer.Role == identity.RoleClient && n.Authority.Valid() && !subject.HasAnyRight()
 	exempt := peer.Role == identity.RoleBroker || subject.Has(policy.Admin).Allow
+
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	if !n.hasRoomLocked(peer.Principal, stranger, exempt) {
 		return nil, apierror.LimitReached("connections", n.Limits.Connections)
 	}
+
 	account, fail := n.Accounts.Connect(peer.Principal)
 	if fail != nil {
 		return nil, fail
@@ -30,6 +33,7 @@ func (n *Node) register(ctx context.Context, peer identity.Peer, t Transport) (*
 	if n.callers == nil {
 		n.callers = map[*Caller]struct{}{}
 	}
+
 	c := newCaller(ctx, n, peer, account, t)
 	c.stranger = stranger
 	if stranger {
@@ -38,6 +42,7 @@ func (n *Node) register(ctx context.Context, peer identity.Peer, t Transport) (*
 	if rate := c.rates().read.Bytes; rate > 0 { // a new connection does not escape the debt
 		c.readTicket.Store(account.read.Take(rate, 0))
 	}
+
 	c.Input = Input{caller: c, room: make(chan struct{}, 1)}
 	n.lastCaller++
 	c.Lifetime = &Lifetime{caller: c, end: t.End, number: n.lastCaller}
@@ -72,8 +77,10 @@ func (l *Lifetime) Disconnect() {
 	l.expiry.stop()
 	c.removeStreams()
 	n := c.Node
+
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	n.Accounts.Disconnect(c)
 	delete(n.callers, c)
 	if c.stranger {

@@ -28,11 +28,13 @@ func (n *Node) Clients(from uint64) *protocol.Clients {
 	for _, other := range n.Replica.OtherNodes() {
 		page.Others = append(page.Others, other.ID)
 	}
+
 	callers := n.admitted(from)
 	slices.SortFunc(callers, func(a, b *Caller) int { return cmp.Compare(a.Lifetime.number, b.Lifetime.number) })
 	if len(callers) > protocol.ClientsMax {
 		callers, page.Next = callers[:protocol.ClientsMax], callers[protocol.ClientsMax].Lifetime.number
 	}
+
 	for _, c := range callers {
 		page.Clients = append(page.Clients, protocol.ClientInfo{Principal: string(c.Peer.Principal), Node: n.ID,
 			Serial: codec.CutText(c.Peer.Serial, serialDigitsMax), RemoteAddr: c.RemoteAddr, Name: c.Lifetime.client,
@@ -53,6 +55,7 @@ func (n *Node) Traffic(from string) *protocol.Traffic {
 		}
 	}
 	n.Accounts.mu.Unlock()
+
 	page := &protocol.Traffic{}
 	byName := func(a, b *Account) int { return cmp.Compare(a.principal, b.principal) }
 	for _, a := range slices.SortedFunc(maps.Keys(conns), byName) {
@@ -61,14 +64,17 @@ func (n *Node) Traffic(from string) *protocol.Traffic {
 		if t.Connections+t.Publish.Bytes+t.Read.Bytes == 0 {
 			continue
 		}
+
 		page.More = len(page.Identities) == protocol.ClientsMax
 		if page.More {
 			break
 		}
+
 		r := n.ratesOf(a)
 		t.Publish.Quota, t.Read.Quota = r.publish.Bytes, r.read.Bytes
 		page.Identities = append(page.Identities, t)
 	}
+
 	return page
 }
 
@@ -91,6 +97,7 @@ func (e expiryCollector) Collect(to chan<- prometheus.Metric) {
 		at := c.Lifetime.ExpiresMs()
 		soonest[name] = min(at, cmp.Or(soonest[name], at))
 	}
+
 	names := slices.SortedFunc(maps.Keys(soonest), func(a, b string) int {
 		return cmp.Or(cmp.Compare(soonest[a], soonest[b]), cmp.Compare(a, b))
 	})

@@ -22,6 +22,7 @@ func (c *Caller) Do(auth cluster.AuthVersion, cmd []byte) (state.Result, uint64,
 	if err != nil && !errors.Is(err, cluster.ErrStaleAuth) {
 		return r, index, apierror.From(c.Node.Logger, err)
 	}
+
 	if fail := c.After(index); fail != nil {
 		if err != nil {
 			return r, index, apierror.Rejected(fail.Code(), "this node is behind the leader; try again, or ask the leader")
@@ -30,6 +31,7 @@ func (c *Caller) Do(auth cluster.AuthVersion, cmd []byte) (state.Result, uint64,
 			"the leader has made the change, but this node has not applied it in time; check the result later, or "+
 				"ask the leader")
 	}
+
 	if err != nil {
 		return r, index, apierror.From(c.Node.Logger, err)
 	}
@@ -45,18 +47,22 @@ func (c *Caller) After(index uint64) *apierror.Error {
 	if index == 0 {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(c.ctx, afterTimeout)
 	defer cancel()
+
 	if index == protocol.AfterLinearizable {
 		var err error
 		if index, err = c.Node.Replica.ReadIndex(ctx); err != nil {
 			return c.Node.unconfirmed(err)
 		}
 	}
+
 	if err := c.Node.Replica.WaitApplied(ctx, index); err != nil {
 		return apierror.New(protocol.CodeNotCaughtUp,
 			"this node has not applied the index in the request yet; try again, or ask the leader")
 	}
+
 	c.Node.Authority.CatchUp()
 	return nil
 }
@@ -69,9 +75,11 @@ func (n *Node) unconfirmed(err error) *apierror.Error {
 	case errors.Is(err, cluster.ErrMixedVersions):
 		return apierror.From(n.Logger, err)
 	}
+
 	if !errors.Is(err, cluster.ErrUnconfirmed) { // this request stopped waiting for it
 		err = cluster.ErrUnconfirmed
 	}
+
 	return apierror.New(protocol.CodeNoQuorum,
 		fmt.Sprintf("no linearizable answer within %v: %v; try again, connect to another node, "+
 			"or read the local state of this node", afterTimeout, err))

@@ -29,6 +29,7 @@ func (c *Caller) backlogLimit(name topic.Name) (uint64, *quota.Meter) {
 	if rate == 0 {
 		return 0, nil
 	}
+
 	switch t, ok := c.Node.Replica.View().Topic(name); {
 	case !ok || !c.Node.Authority.Policy().For(string(c.Peer.Principal)).Decide(policy.Publish, name).Allow:
 	case t.Spec.Compact:

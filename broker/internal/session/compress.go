@@ -31,9 +31,11 @@ func (idle Compressors) Compress(blob []byte) (_ []byte, tryNext bool) {
 	if len(blob) < compressBytesMin {
 		return blob, true
 	}
+
 	c := <-idle
 	buf := compressBuffers.Get().(*[]byte)
 	defer compressBuffers.Put(buf)
+
 	*buf, tryNext = c.Append((*buf)[:0], blob)
 	idle <- c
 	if tryNext {

@@ -75,6 +75,7 @@ func (c *Caller) Consume(id uint64, m *protocol.Consume) (protocol.Message, *api
 	if m.Window == 0 || m.Window > group.WindowMax {
 		return nil, apierror.Invalid("the window is %d records; it must be from 1 to %d", m.Window, group.WindowMax)
 	}
+
 	g, fail := findGroup(c, name)
 	if fail != nil {
 		return nil, fail
@@ -82,6 +83,7 @@ func (c *Caller) Consume(id uint64, m *protocol.Consume) (protocol.Message, *api
 	if len(m.Held) > 0 && m.Resets != g.Resets {
 		return nil, errHeldBeforeReset
 	}
+
 	k := newConsumer(name, m.Window)
 	k.groupID, k.resets, k.name, k.emit = g.ID, g.Resets, group.NameOf(c.Peer.Principal, m.Member), k.push
 	k.epoch = m.Epoch
@@ -93,6 +95,7 @@ func (c *Caller) Consume(id uint64, m *protocol.Consume) (protocol.Message, *api
 	if fail := k.open(c, m.Sub, k); fail != nil {
 		return nil, fail
 	}
+
 	k.setHeldLocked(m.Held, g.Spec.AckWait)
 	c.Output.Push(&protocol.OK{Applied: c.Node.Replica.View().Applied()}, id)
 	k.start(k.loop)
@@ -150,6 +153,7 @@ func (c *consumer) runOnce() *apierror.Error {
 	if fail := c.attach(c.c); fail != nil {
 		return fail
 	}
+
 	c.sendSettlements()
 	c.giveBackThrottled()
 	for c.sendRecall(); !c.full && c.mayDeliver(); c.sendRecall() {
@@ -157,6 +161,7 @@ func (c *consumer) runOnce() *apierror.Error {
 		if fail := c.c.Require(Consuming, c.group); fail != nil {
 			return fail
 		}
+
 		g, registration, fail := c.next()
 		if fail != nil || registration == nil {
 			return fail
@@ -165,20 +170,24 @@ func (c *consumer) runOnce() *apierror.Error {
 			registration.GiveBack(g.Range, 0)
 			return nil
 		}
+
 		buf, release := c.c.acquireBuffer(c.ctx)
 		if buf == nil {
 			c.putBack(g, registration)
 			return nil
 		}
+
 		fail = c.deliver(&g.Range, registration, buf)
 		c.flush()
 		release()
 		if fail != nil {
 			return fail
 		}
+
 		c.awaitDownload(&g, registration)
 		c.putBack(g, registration)
 	}
+
 	return nil
 }
 
@@ -204,8 +213,10 @@ func (c *consumer) giveBackThrottled() {
 	if c.buffers || c.c.rates().read.Bytes == 0 {
 		return
 	}
+
 	var old []pendingLease
 	var from group.Registration
+
 	c.mu.Lock()
 	if len(c.leases) > 0 && c.membership.registration != nil && time.Since(c.leases[0].since) > c.ackWait()/4 {
 		old = c.leases
@@ -213,6 +224,7 @@ func (c *consumer) giveBackThrottled() {
 		c.leases = nil
 	}
 	c.mu.Unlock()
+
 	for _, g := range old {
 		from.GiveBack(g.Range, 0)
 	}
@@ -329,11 +341,13 @@ func (c *consumer) send(part *state.Partition, b *batch.Batch, g *lease.Range) e
 			m.Count = 0
 		}
 	}
+
 	records := batch.Records(b.Records)
 	var r batch.Record
 	begin := 0 // of m.Records in the batch: what is sent is copied once, into the outbox
 	known, _ := c.c.Node.Replica.View().Cursor(c.groupID, part.ID)
 	removed := b.Removed.From(b.BaseOffset)
+
 	for at := b.BaseOffset; at < b.End() && g.Count > 0; at++ {
 		at = min(removed.NextOut(at), g.Offset)
 		from := len(b.Records) - len(records.Rest())
@@ -344,6 +358,7 @@ func (c *consumer) send(part *state.Partition, b *batch.Batch, g *lease.Range) e
 		if at < g.Offset {
 			continue
 		}
+
 		g.Offset++
 		g.Count--
 		if gone || c.reader.expired(b, &r) && !(known != nil && known.Redelivered(at)) {
@@ -352,12 +367,15 @@ func (c *consumer) send(part *state.Partition, b *batch.Batch, g *lease.Range) e
 				Offset: int64(at), Count: 1, Attempt: g.Attempt, Reason: skipReason(b, gone)})
 			continue
 		}
+
 		if m.Count == 0 {
 			m.Offset, begin = int64(at), from
 		}
+
 		m.Count++
 		m.Records = b.Records[begin : len(b.Records)-len(records.Rest())]
 	}
+
 	flush()
 	for items := range slices.Chunk(expired, protocol.SettlementsMax) {
 		c.settle(items, func(*protocol.Settled, *apierror.Error) {})

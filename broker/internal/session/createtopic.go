@@ -80,24 +80,29 @@ func (ts targets) createMissing(c *Caller, auth cluster.AuthVersion) *apierror.E
 	if topics == 0 {
 		return nil
 	}
+
 	ended := apierror.New(protocol.CodeShutdown, "the session has ended")
 	if c.Account.creations.Acquire(c.ctx, topics) != nil {
 		return ended
 	}
+
 	answered := make(chan struct{})
 	submitCreations(c, auth, list, func() { // also if the client has left
 		auditAutoCreate(c, current, list)
 		c.Account.creations.Release(topics)
 		close(answered)
 	})
+
 	select {
 	case <-answered:
 	case <-c.ctx.Done():
 		return ended
 	}
+
 	if fail := awaitCreations(c, list); fail != nil {
 		return fail
 	}
+
 	for _, cr := range list {
 		cr.fillTargets(ts, c.Node.Replica.View())
 	}
@@ -111,11 +116,13 @@ func (ts targets) creations(c *Caller, p *policy.Policy) (list []*creation, topi
 		if !t.missing() {
 			continue
 		}
+
 		spec, ok := p.AutoCreate(t.name)
 		if !ok {
 			t.fail = topicNotFound(t.name)
 			continue
 		}
+
 		t.fail = c.CheckSettings(t.name, spec)
 		if t.fail != nil {
 			continue
@@ -123,6 +130,7 @@ func (ts targets) creations(c *Caller, p *policy.Policy) (list []*creation, topi
 		if topics%protocol.FramePartitionsMax == 0 {
 			list = append(list, &creation{})
 		}
+
 		cr := list[len(list)-1]
 		cr.names = append(cr.names, t.name)
 		cr.specs = append(cr.specs, spec)
@@ -147,6 +155,7 @@ func submitCreations(c *Caller, auth cluster.AuthVersion, list []*creation, done
 				done()
 			}
 		}
+
 		if r, refused := c.Node.Replica.Refuses(auth, cmd); refused {
 			answer(r, 0, nil)
 		} else {
@@ -164,6 +173,7 @@ func awaitCreations(c *Caller, list []*creation) (fail *apierror.Error) {
 			fail = apierror.From(c.Node.Logger, cr.err)
 		}
 	}
+
 	if behind := c.After(last); behind != nil {
 		return behind
 	}
@@ -200,6 +210,7 @@ func auditAutoCreate(c *Caller, p *policy.Policy, list []*creation) {
 			names = append(names, string(cr.names[i]))
 		}
 	}
+
 	for len(names) > 0 {
 		n := 1
 		for bytes := len(names[0]); n < len(names) && bytes+1+len(names[n]) <= audit.ValueBytesMax; n++ {

@@ -35,6 +35,7 @@ func createSome(c *Caller, r Rule, list []*NewTopic, retry bool) (stale []*NewTo
 	cmd := state.CreateTopics{By: string(c.Peer.Principal), TopicsMax: uint64(lim.Topics),
 		PartitionsMax: uint64(lim.Partitions)}
 	var allowed []*NewTopic
+
 	for _, t := range list {
 		t.decision, t.Fail = r.admit(c, &t.TopicCreate)
 		if t.Fail == nil {
@@ -43,9 +44,11 @@ func createSome(c *Caller, r Rule, list []*NewTopic, retry bool) (stale []*NewTo
 			cmd.Specs = append(cmd.Specs, t.Spec)
 		}
 	}
+
 	if len(allowed) == 0 {
 		return nil
 	}
+
 	result, _, fail := c.Do(j, state.Encode(&cmd))
 	if fail != nil && fail.Code() == protocol.CodeStale && retry {
 		return allowed
@@ -53,6 +56,7 @@ func createSome(c *Caller, r Rule, list []*NewTopic, retry bool) (stale []*NewTo
 	if fail != nil {
 		c.failed(fail)
 	}
+
 	known := fail == nil || !result.Status.Done() // the result says what became of each topic
 	for i, t := range allowed {
 		_, exists := c.Node.Replica.View().Topic(cmd.Names[i])
@@ -65,5 +69,6 @@ func createSome(c *Caller, r Rule, list []*NewTopic, retry bool) (stale []*NewTo
 		}
 		r.auditChange(c, &t.TopicCreate, nil, t.decision, t.Fail)
 	}
+
 	return nil
 }

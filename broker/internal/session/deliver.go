@@ -19,6 +19,7 @@ func (s *subscription) answer(id uint64) {
 			protocol.Assignment{Topic: string(key.name), Partition: key.partition, Incarnation: uint64(key.incarnation),
 				Start: int64(cur.next), End: int64(c.Node.stableEnd(cur.id))})
 	}
+
 	answer.Applied = c.Node.Replica.View().Applied() // read last, so that the index covers the ends
 	c.Output.Push(answer, id)
 	for _, p := range s.staleCursors {
@@ -52,10 +53,12 @@ func (s *subscription) runOnce() *apierror.Error {
 		if fail != nil {
 			return fail
 		}
+
 		buf, release := s.c.acquireBuffer(s.ctx)
 		if buf == nil {
 			return nil
 		}
+
 		served, fail := s.serve(buf)
 		release()
 		if !served || fail != nil {
@@ -107,10 +110,12 @@ func (s *subscription) serve(buffer *[]byte) (served bool, fail *apierror.Error)
 		if cur == nil {
 			break
 		}
+
 		served = true
 		if cur.removed {
 			continue
 		}
+
 		part, fail := s.read(cur, min(most, portion-len(*buffer)), buffer)
 		if fail == apierror.ErrPending {
 			cur.stopPending = s.reader.pending.Then(cur.waiter.Wake)
@@ -119,6 +124,7 @@ func (s *subscription) serve(buffer *[]byte) (served bool, fail *apierror.Error)
 			s.send(&d)
 			return true, s.onReadError(cur, fail)
 		}
+
 		if part.Next <= int64(cur.next) {
 			s.await(cur)
 			continue
@@ -127,6 +133,7 @@ func (s *subscription) serve(buffer *[]byte) (served bool, fail *apierror.Error)
 			s.send(&d)
 			d = delivery{}
 		}
+
 		if s.c.ReadsPlain {
 			before := d.runs
 			if fail := d.runs.add(&s.reader, cur, &part); fail != nil {
@@ -135,12 +142,14 @@ func (s *subscription) serve(buffer *[]byte) (served bool, fail *apierror.Error)
 				return true, s.onReadError(cur, fail)
 			}
 		}
+
 		d.parts = append(d.parts, part)
 		d.cursors = append(d.cursors, cur)
 		d.bytes += partOverheadBytes + len(part.Topic) + len(part.Batches)
 		d.cost.bytes += int64(len(part.Batches))
 		d.cost.records += int64(part.Records)
 	}
+
 	s.send(&d)
 	return served, nil
 }
@@ -156,6 +165,7 @@ func (s *subscription) read(cur *cursor, most int, buffer *[]byte) (protocol.Del
 	} else {
 		stored, next, fail = s.reader.readUnpacked(cur.id, cur.next, most, buffer)
 	}
+
 	if fail == nil && s.lostUntil(cur) > cur.next { // The state is asked last, so it knows all that the read did.
 		fail = errTrimmed
 	}
@@ -163,6 +173,7 @@ func (s *subscription) read(cur *cursor, most int, buffer *[]byte) (protocol.Del
 		s.pause = max(s.pause, s.c.Node.Store.PaceRead(cur.id, cur.next, s.reader.Scanned()))
 		stored, records, fail = s.reader.deliverable(stored)
 	}
+
 	return protocol.DeliverPart{Topic: string(cur.key.name), Partition: cur.key.partition,
 		Incarnation: uint64(cur.key.incarnation), Next: int64(next), End: int64(s.c.Node.stableEnd(cur.id)),
 		Records: records, Batches: stored}, fail
@@ -189,6 +200,7 @@ func (s *subscription) send(d *delivery) {
 	if len(d.parts) == 0 {
 		return
 	}
+
 	n := s.c.Node
 	if s.reader.InForce() {
 		if s.c.ReadsPlain {
@@ -200,12 +212,14 @@ func (s *subscription) send(d *delivery) {
 			}
 			s.c.Output.Deliver(m)
 		}
+
 		s.spend(d.cost)
 		s.c.countDelivered(d.cost)
 		for i, cur := range d.cursors {
 			cur.next = topic.Offset(d.parts[i].Next)
 		}
 	}
+
 	for _, cur := range d.cursors {
 		s.await(cur)
 	}
@@ -234,6 +248,7 @@ func (s *subscription) onReadError(cur *cursor, fail *apierror.Error) *apierror.
 			s.leave(cur)
 			return nil
 		}
+
 		s.c.Output.Push(&protocol.Event{Type: protocol.EventGap, Sub: s.id, Topic: string(cur.key.name),
 			Partition: cur.key.partition, Value: uint64(next), Code: protocol.CodeTrimmed}, 0)
 		cur.next = next
@@ -263,6 +278,7 @@ func (s *subscription) refresh() *apierror.Error {
 	} else if s.generation == view.Generation() {
 		return nil
 	}
+
 	s.generation = view.Generation()
 	s.dropMissing(view)
 	s.join(view)
@@ -277,6 +293,7 @@ func (s *subscription) recheck() *apierror.Error {
 			return s.c.Denied(policy.Subscribe, pattern.String(), d)
 		}
 	}
+
 	for _, cur := range s.cursors {
 		if d := subject.Decide(policy.Subscribe, cur.key.name); !d.Allow {
 			s.remove(cur)
@@ -308,6 +325,7 @@ func (s *subscription) join(view *state.View) {
 		if fail == nil {
 			fail = s.c.follow(1)
 		}
+
 		if fail == nil {
 			s.joinOne(view, key, id)
 		} else {

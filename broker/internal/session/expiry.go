@@ -42,15 +42,19 @@ func (l *Lifetime) enforceRequirements() {
 func (l *Lifetime) scheduleExpiry() *apierror.Error {
 	c := l.caller
 	e := &l.expiry
+
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	if e.stopped {
 		return nil
 	}
+
 	at, fail := ValidUntil(c.Node.admission.Load(), &c.Peer)
 	if fail != nil {
 		return fail
 	}
+
 	e.at = at
 	wait := time.Until(at)
 	if wait > expiryWarning {
@@ -60,9 +64,11 @@ func (l *Lifetime) scheduleExpiry() *apierror.Error {
 		c.Output.Push(&protocol.Event{Type: protocol.EventExpiring, Value: uint64(at.UnixMilli()),
 			Text: "the certificate of this connection expires soon; renew it and reconnect"}, 0)
 	}
+
 	if e.timer != nil {
 		e.timer.Stop()
 	}
+
 	e.timer = time.AfterFunc(wait, l.enforceRequirements)
 	return nil
 }

@@ -104,6 +104,7 @@ func (m *Fetch) Run(a *Access) (release func()) {
 			f.Parts[i].Fetched = Fetched{Fail: fail}
 		}
 	}
+
 	var pause time.Duration
 	for i := range f.Parts {
 		p := &f.Parts[i]
@@ -112,9 +113,11 @@ func (m *Fetch) Run(a *Access) (release func()) {
 		}
 		pause = max(pause, c.Node.Store.PaceRead(p.id, p.Offset, p.passed))
 	}
+
 	if pause > 0 {
 		c.fetchAfter.Store(new(time.Now().Add(pause)))
 	}
+
 	c.countDelivered(f.cost)
 	return f.discard
 }
@@ -125,12 +128,15 @@ func (f *fetching) run() *apierror.Error {
 		return fail
 	}
 	defer c.Account.unfollow(len(f.Parts))
+
 	if fail := f.open(c, rand.Uint64(), f); fail != nil {
 		return fail
 	}
 	defer f.release()
+
 	ctx, cancel := context.WithTimeout(f.ctx, min(f.Wait, fetchWaitMax))
 	defer cancel()
+
 	if after := c.fetchAfter.Swap(nil); after != nil {
 		tick.Pause(f.ctx, time.Until(*after))
 	}
@@ -183,6 +189,7 @@ func (f *fetching) await(ctx context.Context, hasRoom bool) {
 		defer n.Replica.WatchCommits()()
 		defer f.watch()()
 	}
+
 	select {
 	case <-f.wake:
 	case <-ctx.Done():
@@ -208,6 +215,7 @@ func (f *fetching) watch() (stop func()) {
 			}
 		}
 	}
+
 	return func() {
 		for _, w := range waiters {
 			log.RemoveWaiter(w)

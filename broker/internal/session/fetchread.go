@@ -21,6 +21,7 @@ func (f *fetching) attempt() (hadRoom bool) {
 	if buf != nil {
 		defer release()
 	}
+
 	f.reader = f.c.NewReader(policy.Subscribe)
 	f.reader.uncommitted = f.Uncommitted
 	var t *state.Topic
@@ -30,6 +31,7 @@ func (f *fetching) attempt() (hadRoom bool) {
 		if i == 0 || p.Topic != f.Parts[i-1].Topic {
 			t, fail = f.c.readableTopic(f.right, p.Topic)
 		}
+
 		p.Fetched = (Fetched{Fail: fail})
 		if fail == nil {
 			p.Fail = f.readPart(t, p, buf)
@@ -38,6 +40,7 @@ func (f *fetching) attempt() (hadRoom bool) {
 			p.Fail = errBehind
 		}
 	}
+
 	f.batch, f.record = batch.Batch{}, batch.Record{} // they point into the buffer
 	return buf != nil
 }
@@ -48,6 +51,7 @@ func (f *fetching) readPart(t *state.Topic, p *FetchPart, buf *[]byte) *apierror
 	if fail != nil {
 		return fail
 	}
+
 	p.id = partition.ID
 	p.Low = partition.Low
 	p.End = partition.Next
@@ -60,6 +64,7 @@ func (f *fetching) readPart(t *state.Topic, p *FetchPart, buf *[]byte) *apierror
 	if p.Offset < p.Low || p.Offset > p.End {
 		return errOutOfRange
 	}
+
 	f.Encoder.BeginPart(t.Spec.KafkaCompression)
 	p.From = f.Encoder.Len()
 	most := min(p.From+min(p.MaxBytes, fetchBytesMax), f.MaxBytes, fetchBytesMax)
@@ -67,9 +72,11 @@ func (f *fetching) readPart(t *state.Topic, p *FetchPart, buf *[]byte) *apierror
 		fits, fail = f.read(p, buf, most)
 		f.countUnsent()
 	}
+
 	if f.Encoder.Len() == 0 {
 		most = math.MaxInt
 	}
+
 	f.Encoder.EndPart(p.Offset, p.next, most)
 	f.countUnsent()
 	p.To = f.Encoder.Len()
@@ -104,10 +111,12 @@ func (f *fetching) read(p *FetchPart, buf *[]byte, most int) (fits bool, fail *a
 	} else if next <= p.next {
 		return false, fail
 	}
+
 	f.scanned += f.reader.Scanned()
 	if stored, _, fail = f.reader.deliverable(stored); fail != nil {
 		return false, fail
 	}
+
 	for len(stored) > 0 {
 		if stored, fail = f.reader.Parse(stored, &f.batch); fail != nil {
 			return false, fail
@@ -118,6 +127,7 @@ func (f *fetching) read(p *FetchPart, buf *[]byte, most int) (fits bool, fail *a
 		}
 		p.passed += size
 	}
+
 	p.next = next
 	return true, nil
 }
@@ -136,10 +146,12 @@ func (f *fetching) encodeBatch(p *FetchPart, most int) (fits bool, fail *apierro
 	default: // the next fetch needs it again
 		fail = f.reader.unpack(b)
 	}
+
 	f.scanned += max(size-len(b.Raw), 0)
 	if fail != nil {
 		return false, fail
 	}
+
 	records := f.names.Records(b.Records)
 	offsets := b.Offsets()
 	for records.Next(r) {
@@ -153,8 +165,10 @@ func (f *fetching) encodeBatch(p *FetchPart, most int) (fits bool, fail *apierro
 		if !f.Encoder.Add(at, &b.Meta, r, limit) {
 			return false, nil
 		}
+
 		p.next = at + 1
 		f.cost.records++
 	}
+
 	return true, f.reader.damaged(records.Err())
 }

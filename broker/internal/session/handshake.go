@@ -72,20 +72,24 @@ func (c *PendingConn) Handshake(ctx context.Context) *tls.Conn {
 		n.refuseByLimit(c, c.port, string(limit))
 		return nil
 	}
+
 	if err != nil {
 		if !c.Probe(err) {
 			n.refusedInTLS(c.RemoteAddr().String(), c.port, err)
 		}
 		return nil
 	}
+
 	c.Open()
 	if c.port == identity.WebPort { // reading the metric must not change it
 		return t
 	}
+
 	kind := "full"
 	if t.ConnectionState().DidResume {
 		kind = "resumed"
 	}
+
 	n.Metrics.Handshakes.WithLabelValues(kind).Inc()
 	return t
 }

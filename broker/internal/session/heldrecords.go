@@ -34,6 +34,7 @@ type pendingSettlement struct {
 func (c *consumer) hold(m *protocol.Run) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	now := time.Now()
 	if c.held.Len() >= 2*c.window || !c.chargeHeldLocked() {
 		for p, h := range c.held.All() {
@@ -42,6 +43,7 @@ func (c *consumer) hold(m *protocol.Run) {
 			}
 		}
 	}
+
 	until := now.Add(c.ackWait())
 	for i := range int64(m.Count) {
 		c.held.Set(m.ID, m.Offset+i, heldRecord{attempt: m.Attempt, until: until})
@@ -94,9 +96,11 @@ func (c *consumer) sendSettlements() {
 func (c *consumer) nextSettlement() (*pendingSettlement, *membership) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.membership == nil || c.membership.registration == nil || time.Now().Before(c.settleAfter) {
 		return nil, nil
 	}
+
 	for _, w := range c.pending {
 		if w.sentTo != c.membership {
 			w.sentTo = c.membership
@@ -121,6 +125,7 @@ func (c *consumer) onSettled(w *pendingSettlement, p *membership, a *protocol.Se
 		time.AfterFunc(group.RetryDelay, c.Signal)
 		return
 	}
+
 	c.pending = slices.DeleteFunc(c.pending, func(o *pendingSettlement) bool { return o == w })
 	if fail == nil || fail.Code() == protocol.CodeLimit { // the member also loses records that a limit refused
 		c.releaseHeldLocked(w)
@@ -171,6 +176,7 @@ func (c *consumer) close(mayReturn bool) {
 	p, sent, leaving, delivered := c.membership, c.heldLocked(), c.leaving, c.heldByProgram
 	c.membership, c.leases = nil, nil
 	var lost []*pendingSettlement
+
 	c.pending = slices.DeleteFunc(c.pending, func(w *pendingSettlement) bool {
 		if w.sentTo == nil || w.sentTo != p {
 			lost = append(lost, w)
@@ -179,9 +185,11 @@ func (c *consumer) close(mayReturn bool) {
 		return false
 	})
 	c.mu.Unlock()
+
 	for _, w := range lost {
 		w.done(nil, errNotMember)
 	}
+
 	switch {
 	case p == nil || p.registration == nil:
 	case mayReturn && !leaving:

@@ -77,6 +77,7 @@ func (in *Input) acquire(ctx context.Context, budget *Budget, bytes int) (reserv
 	if budget == &c.Node.Accounts.strangers && bytes > budget.max {
 		return 0, 0, errLargeOfStranger
 	}
+
 	bytes = min(bytes, budget.max)
 	if !budget.TryAcquire(bytes) {
 		c.Node.Metrics.Limits.WithLabelValues("in_flight_bytes").Inc()
@@ -86,6 +87,7 @@ func (in *Input) acquire(ctx context.Context, budget *Budget, bytes int) (reserv
 		}
 		waited = time.Since(began)
 	}
+
 	return bytes, waited, nil
 }
 
@@ -111,5 +113,6 @@ func (in *Input) AwaitRoom() error {
 		case <-c.ctx.Done():
 		}
 	}
+
 	return context.Cause(c.ctx)
 }

@@ -88,11 +88,13 @@ func (g *KafkaGroup) auditChange(r Right, kind, detail string, err error) {
 	} else if err != nil {
 		return
 	}
+
 	event := eventRoutine
 	if c := g.caller; r.Verb != policy.Consume || c.changesLeft() > c.Node.Limits.ChangesPerDay/2 {
 		event = audit.Change
 		c.countChange()
 	}
+
 	g.caller.Audit(event, append([]any{"request", kind, "resource", string(g.name), "detail", detail,
 		"decision", "allow", "rule", d.Rule, "line", d.Line, "policy", d.Version}, outcome...)...)
 }
@@ -165,6 +167,7 @@ func (g *KafkaGroup) Leave(ref kafkagroup.MemberRef) error {
 	if fail := g.caller.mayChange(); fail != nil {
 		return fail
 	}
+
 	ref.Principal = owner
 	_, err = groups.Leave(g.name, ref)
 	g.auditChange(ManagingGroup, "LeaveGroup", "member "+cmp.Or(ref.InstanceID, ref.ID)+" of "+owner, err)
@@ -185,6 +188,7 @@ func ListKafkaGroups(a *Access) (list []kafkagroup.Description, err error) {
 	} else if !self {
 		return nil, nil
 	}
+
 	subject := c.Subject()
 	for g := range c.Node.Replica.View().KafkaGroups("") {
 		if DescribingGroup.Decide(subject, g.Name).Allow {
@@ -196,6 +200,7 @@ func ListKafkaGroups(a *Access) (list []kafkagroup.Description, err error) {
 			list = append(list, d)
 		}
 	}
+
 	return list, nil
 }
 

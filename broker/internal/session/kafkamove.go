@@ -35,6 +35,7 @@ func (g *KafkaGroup) AuditMoves(offsets []state.CommittedOffset, before *Outside
 			back = back || ok && o.Offset < old.Offset
 		}
 	}
+
 	audited := len(moves) > 0 && (back || !continues)
 	err := commit()
 	if audited {
@@ -88,6 +89,7 @@ func (g *KafkaGroup) describeMoves(stored *state.KafkaGroup, moves []state.Commi
 			fmt.Fprintf(&text, ", and %d more", len(moves)-i)
 			break
 		}
+
 		p, _ := view.Partition(o.Partition)
 		fmt.Fprintf(&text, ", %s/%d", p.Topic, p.Index)
 		if old, ok := stored.Offset(o.Partition); ok {
@@ -97,5 +99,6 @@ func (g *KafkaGroup) describeMoves(stored *state.KafkaGroup, moves []state.Commi
 			fmt.Fprintf(&text, " to %d", o.Offset)
 		}
 	}
+
 	return strings.TrimPrefix(text.String(), ", ")
 }

@@ -82,10 +82,12 @@ func (g *KafkaGroup) Commit(ref kafkagroup.MemberRef, offsets []state.CommittedO
 	if fail := g.attach(g.topicsOf(offsets), ref.Generation >= 0); fail != nil {
 		return fail
 	}
+
 	r, _, fail := g.caller.doWithSameRights(g.version, state.Encode(cmd))
 	if r.Created {
 		g.auditCreation()
 	}
+
 	switch {
 	case fail == nil:
 		return nil

@@ -65,6 +65,7 @@ func (l *Lifetime) Admit(ctx context.Context, client string, statusOnly bool) *a
 	if fail := l.scheduleExpiry(); fail != nil {
 		return fail
 	}
+
 	l.client = Printable(client)
 	l.admittedMs.Store(time.Now().UnixMilli())
 	return nil

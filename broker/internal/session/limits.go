@@ -132,6 +132,7 @@ func (l *Limits) Problems() []LimitProblem {
 				v.max)})
 		}
 	}
+
 	l = new(l.Fitted())
 	if l.BatchBytes < l.RecordBytes {
 		problems = append(problems, LimitProblem{"limits.batch_bytes",
@@ -139,6 +140,7 @@ func (l *Limits) Problems() []LimitProblem {
 				l.BatchBytes,
 				l.RecordBytes)})
 	}
+
 	if l.WindowBytes < l.BatchBytes || l.InFlightBytes < l.WindowBytes {
 		problems = append(problems, LimitProblem{"limits.window_bytes",
 			fmt.Sprintf("%d; it must be between limits.batch_bytes (%d) and limits.in_flight_bytes (%d)",

@@ -32,20 +32,24 @@ const (
 func (l *LogLimiter) Allow(who, why string) (skipped int, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.seen == nil || len(l.seen) > logKeysMax {
 		l.seen = map[logKey]*logCount{}
 	}
+
 	now := time.Now()
 	all := l.entry(logKey{who: who}, now)
 	if all.lines >= logLinesMax { // no entry for the reason: there may be any number
 		all.skipped++
 		return 0, false
 	}
+
 	one := l.entry(logKey{who, why}, now)
 	if one.lines > 0 {
 		one.skipped++
 		return 0, false
 	}
+
 	one.lines++
 	all.lines++
 	skipped = one.skipped + all.skipped

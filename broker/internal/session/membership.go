@@ -38,9 +38,11 @@ func (m *membership) Leased(ranges []lease.Range, index uint64) {
 func (m *membership) Ended(fail *apierror.Error) {
 	m.k.mu.Lock()
 	defer m.k.mu.Unlock()
+
 	if m.k.membership != m {
 		return
 	}
+
 	// unsent records are leased again
 	m.k.membership = nil
 	m.k.leases = nil
@@ -57,25 +59,31 @@ func (c *consumer) register() *apierror.Error {
 	over := c.ended
 	registered := c.membership != nil
 	c.mu.Unlock()
+
 	if over != nil || registered {
 		return over
 	}
+
 	c.endIfStranded()
 	if wait := time.Until(c.registerAfter); wait > 0 {
 		time.AfterFunc(wait, c.Signal)
 		return nil
 	}
+
 	c.registerAfter = time.Now().Add(group.RetryDelay)
 	g, fail := group.Current(c.c.Node.Replica.View(), c.group, c.groupID, c.resets)
 	if fail != nil { // the client must learn that its leases have ended
 		return fail
 	}
+
 	p := &membership{k: c}
 	held := c.startMembership(p)
 	registration := c.c.Node.Groups.Register(g, &group.Member{Name: c.name, Principal: c.c.Peer.Principal,
 		SPKI: c.c.Peer.SPKI, Window: c.window, Receiver: p, Epoch: c.epoch, Buffers: c.buffers}, held)
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	switch {
 	case c.membership != p: // it has ended already
 	case registration == nil:
@@ -84,6 +92,7 @@ func (c *consumer) register() *apierror.Error {
 	default:
 		p.registration = registration
 	}
+
 	return nil
 }
 

@@ -44,6 +44,7 @@ func NewMetrics(r prometheus.Registerer, n *Node) *Metrics {
 	vector := func(name, help, label string) *prometheus.CounterVec {
 		return auto.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, []string{label})
 	}
+
 	m := &Metrics{
 		Connections: auto.NewGauge(prometheus.GaugeOpts{Name: "waxwing_connections",
 			Help: "Client connections that were welcomed."}),
@@ -74,6 +75,7 @@ func NewMetrics(r prometheus.Registerer, n *Node) *Metrics {
 			Help:    "Time from a client's request to its answer.",
 			Buckets: prometheus.ExponentialBuckets(0.0001, 4, 12)}),
 	}
+
 	ofState := prometheus.NewRegistry()
 	autoOfState := promauto.With(ofState)
 	autoOfState.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_scheduled_records",
@@ -128,6 +130,7 @@ func (m *Metrics) startAtZero() {
 			v.WithLabelValues(label)
 		}
 	}
+
 	start(m.Limits, countedLimits...)
 	start(m.Handshakes, "full", "resumed")
 	start(m.Scheduled, "delivered", "held")
@@ -137,11 +140,13 @@ func (m *Metrics) startAtZero() {
 	for _, reason := range identity.Reasons() {
 		start(m.Refusals, string(reason))
 	}
+
 	for _, code := range protocol.Codes() {
 		start(m.Errors, code.String())
 		start(m.Refusals, code.String())
 		start(m.Calls, code.String())
 	}
+
 	for _, verb := range policy.Verbs() {
 		start(m.Denied, verb.String())
 	}

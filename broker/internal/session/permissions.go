@@ -18,6 +18,7 @@ func (c *Caller) Authorize(r Right, m protocol.Message) (d policy.Decision, fail
 	if create, ok := m.(*protocol.TopicCreate); ok && create.Auto {
 		r = autoCreating
 	}
+
 	for _, text := range namesOf(m) {
 		if d, fail = c.check(r, text); fail != nil {
 			break
@@ -60,6 +61,7 @@ func (c *Caller) Denied(v policy.Verb, resource string, d policy.Decision) *apie
 	if d.Rule != "" {
 		why += fmt.Sprintf(" (%s, line %d)", d.Rule, d.Line)
 	}
+
 	c.Node.noteRefusal(&c.Peer, v.String()+" "+resource+" was denied: "+why)
 	who := string(c.Peer.Principal)
 	if skipped, ok := c.Node.LogLimiter.Allow(who, v.String()+" "+resource); ok {
@@ -85,6 +87,7 @@ func (m Monitors) Decide(peer *identity.Peer, self string) (policy.Decision, *ap
 		return policy.Decision{Allow: self != "" && peer.Node == self,
 			Reason: "a node's own certificate may ask for /livez and /readyz only"}, nil
 	}
+
 	p, fail := m(peer)
 	switch {
 	case fail != nil && fail.Code() == protocol.CodeNoQuorum:
@@ -92,6 +95,7 @@ func (m Monitors) Decide(peer *identity.Peer, self string) (policy.Decision, *ap
 	case fail != nil:
 		return policy.Decision{Reason: fail.Text()}, nil
 	}
+
 	if _, fail := ValidUntil(p, peer); fail != nil {
 		return policy.Decision{Version: p.Version(), Reason: fail.Text()}, nil
 	}

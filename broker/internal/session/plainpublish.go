@@ -17,6 +17,7 @@ func PlainPublish(c *Caller, id uint64, m *protocol.PlainPublish) error {
 		publish.Batches[i] = protocol.PublishBatch{Topic: m.Topic, Incarnation: m.Incarnation, Partition: b.Partition,
 			Count: b.Count, Records: b.Records}
 	}
+
 	size, saved, records := publishSize(publish)
 	size += state.PlainPublishOverheadBytes
 	p := &publication{c: c}
@@ -35,11 +36,13 @@ func (p *publication) answerPlain(r *state.Result, index uint64, fail *apierror.
 	if fail != nil {
 		return nil, fail
 	}
+
 	m := &protocol.PlainPublished{Applied: index, Duplicate: r.Status == state.StatusDuplicate, TimeMs: r.TimeMs,
 		Memo: r.Memo, Offsets: make([]int64, len(r.Batches))}
 	for i := range r.Batches {
 		m.Offsets[i] = int64(r.Batches[i].Offset)
 	}
+
 	for _, n := range p.counts {
 		n.countPublished(p.c.Node.Metrics)
 	}

@@ -16,6 +16,7 @@ func TestPoolIsSharedFairly(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		var greedy sync.WaitGroup
 		var budgets []*Budget
+
 		for range 7 {
 			b := &Budget{max: size, pool: p}
 			budgets = append(budgets, b)
@@ -23,22 +24,26 @@ func TestPoolIsSharedFairly(t *testing.T) {
 				for b.Acquire(ctx, unit) == nil {
 				}
 			})
+
 			synctest.Wait()
 			if b.used == 0 {
 				t.Errorf("identity %d gets nothing at first", len(budgets))
 			}
 		}
+
 		for range size / unit {
 			for _, b := range budgets {
 				b.Release(unit)
 				synctest.Wait()
 			}
 		}
+
 		for i, b := range budgets {
 			if b.used < size/8-unit || b.used > size/8+unit {
 				t.Errorf("identity %d of 7 holds %d of %d", i+1, b.used, size)
 			}
 		}
+
 		cancel()
 		greedy.Wait()
 	})
@@ -54,15 +59,18 @@ func TestPoolBoundsAnyNumberOfIdentities(t *testing.T) {
 				last = b
 			}
 		}
+
 		if used := p.used.Load(); used != 1500 {
 			t.Errorf("1,000 identities hold %d of 1000, want 1500", used)
 		}
+
 		done := make(chan error, 1)
 		go func() { done <- (&Budget{max: 1000, pool: p}).Acquire(t.Context(), 10) }()
 		synctest.Wait()
 		if len(done) > 0 {
 			t.Fatal("a full pool gave more")
 		}
+
 		last.Release(10)
 		if err := <-done; err != nil {
 			t.Error(err)

@@ -70,22 +70,26 @@ func produce(c *Caller, r Right, b *ProduceBatch, done func(Produced)) *apierror
 	if c.paceBacklog(topic.Name(b.Topic), b.Received) != nil { // first, so that other topics do not wait behind it
 		return apierror.ErrShutdown
 	}
+
 	if b.Compress && c.rates().publish.Bytes > 0 { // else all that wait with their small sizes would pass at once
 		if c.Account.unpacking.Acquire(c.ctx, 1) != nil {
 			return apierror.ErrShutdown
 		}
 		defer c.Account.unpacking.Release(1)
 	}
+
 	if c.PacePublish(b.Received) != nil {
 		return apierror.ErrShutdown
 	}
 	defer b.chargeUnpacked(c)
+
 	if !b.Compress {
 		return b.propose(c, r, done)
 	}
 	if fail := b.Request.admit(c); fail != nil {
 		return fail
 	}
+
 	most := b.BytesMax
 	b.BytesMax = min(most, 4*min(c.Node.Limits.BatchBytes,
 		UsualBatchBytes)) // mostly enough, and it leaves room in the window
@@ -106,16 +110,19 @@ func (b *ProduceBatch) propose(c *Caller, r Right, done func(Produced)) *apierro
 	} else if err != nil {
 		return apierror.ErrShutdown
 	}
+
 	p := &publication{c: c, transaction: b.Transaction}
 	cmd, fail := b.check(p, r, j)
 	for tries := 1; fail != nil && fail.Code() == protocol.CodeStale && tries < StaleTries; tries++ { // in auto_create
 		j = n.Authority.Version()
 		cmd, fail = b.check(p, r, j)
 	}
+
 	if fail != nil {
 		c.window.release(overhead + b.BytesMax)
 		return fail
 	}
+
 	encoded, count := b.encode(n.Compressors, &cmd, overhead)
 	c.window.release(b.BytesMax - count.bytes)
 	n.Replica.SubmitRechecked(j, p.recheck, encoded, func(r state.Result, _ uint64, err error) {
@@ -126,11 +133,13 @@ func (b *ProduceBatch) propose(c *Caller, r Right, done func(Produced)) *apierro
 		} else if fail == nil {
 			count.countPublished(n.Metrics)
 		}
+
 		if t := n.Replica.View().TopicByIncarnation(r.Incarnation); t == nil || !t.Spec.AppendTime {
 			r.TimeMs = -1
 		}
 		done(Produced{r.Offset, fail, r.TimeMs})
 	})
+
 	return nil
 }
 
@@ -143,6 +152,7 @@ func (b *ProduceBatch) check(p *publication, r Right, auth cluster.AuthVersion) 
 	if !c.Node.Authority.Valid() {
 		return cmd, authz.ErrNoQuorum
 	}
+
 	ts := targets{{name: topic.Name(b.Topic)}}
 	p.targets = ts
 	cmd = state.Publish{Producer: b.Producer, Principal: string(c.Peer.Principal), SPKI: c.Peer.SPKI,
@@ -153,9 +163,11 @@ func (b *ProduceBatch) check(p *publication, r Right, auth cluster.AuthVersion) 
 	if fail := cmp.Or(ts.createMissing(c, auth), ts.firstError()); fail != nil {
 		return cmd, fail
 	}
+
 	if fail := checkMessageBytes(ts[0].topic, "batch", b.Received); fail != nil {
 		return cmd, fail
 	}
+
 	blobs, err := b.Convert(c.Node.batchLimits(ts[0].topic), ts[0].topic.Spec.Compact)
 	b.unpacked = 0
 	if err != nil {
@@ -164,15 +176,18 @@ func (b *ProduceBatch) check(p *publication, r Right, auth cluster.AuthVersion) 
 		}
 		return cmd, apierror.From(c.Node.Logger, err)
 	}
+
 	for _, blob := range blobs {
 		b.unpacked += len(blob.Records)
 	}
+
 	cmd.Batches = make([]state.PublishBatch, len(blobs))
 	for i := 0; i < len(blobs) && fail == nil; i++ {
 		cmd.Batches[i], fail = checkBatch(c.Node, ts[0].topic, &protocol.PublishBatch{Topic: b.Topic,
 			Partition: b.Partition, Epoch: b.Epoch, Sequence: b.Sequence, Count: blobs[i].Count,
 			Records: blobs[i].Records})
 	}
+
 	if fail == nil {
 		c.auditWrite(ts[0].topic)
 	}
@@ -192,11 +207,13 @@ func (b *ProduceBatch) encode(c Compressors, cmd *state.Publish, overhead int) (
 			compress()
 		}
 	}
+
 	compressing.Wait()
 	size := overhead
 	for i := range cmd.Batches {
 		size += state.BatchOverheadBytes + len(cmd.Batches[i].Records)
 	}
+
 	whole := state.Produce{Oldest: b.Oldest, Adds: b.Adds, Publish: *cmd}
 	if b.Transaction != nil {
 		whole.Transaction = &b.Transaction.ref

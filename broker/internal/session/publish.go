@@ -26,6 +26,7 @@ func (c *Caller) Publish(id uint64, m *protocol.Publish) error {
 		b.Incarnation = c.Welcomed.Incarnation
 		b.Partition = partition
 	}
+
 	size, saved, records := publishSize(m)
 	p := &publication{c: c}
 	return p.propose(id, m, size+saved, records, func(j cluster.AuthVersion) ([]byte, *apierror.Error) {
@@ -73,6 +74,7 @@ func (p *publication) check(auth cluster.AuthVersion, m *protocol.Publish) (cmd 
 	if fail := checkPublishSize(c.Node, m); fail != nil {
 		return cmd, fail
 	}
+
 	p.targets = targetsOf(c.Node.Replica.View(), m.Batches)
 	p.counts = make([]recordCount, 0, len(m.Batches))
 	cmd = state.Publish{Producer: m.Producer, Atomic: m.Atomic, Batches: make([]state.PublishBatch, 0, len(m.Batches))}
@@ -83,25 +85,30 @@ func (p *publication) check(auth cluster.AuthVersion, m *protocol.Publish) (cmd 
 	if fail := p.targets.refuseDeleted(c, m.Batches); fail != nil {
 		return cmd, fail
 	}
+
 	if fail := p.targets.createMissing(c, auth); fail != nil {
 		return cmd, fail
 	}
+
 	for i := range p.targets {
 		t := &p.targets[i]
 		if t.fail != nil {
 			continue
 		}
+
 		var b state.PublishBatch
 		b, t.fail = checkBatch(c.Node, t.topic, &m.Batches[i])
 		if t.fail == nil {
 			t.fail = checkBlob(t.topic, &c.Node.Limits, b.Records)
 		}
+
 		if t.fail == nil {
 			c.auditWrite(t.topic)
 			cmd.Batches = append(cmd.Batches, b)
 			p.counts = append(p.counts, recordCount{int(b.Info.Count), len(b.Records)})
 		}
 	}
+
 	if m.Atomic || len(m.Batches) == 1 {
 		return cmd, p.targets.firstError()
 	}
@@ -117,14 +124,17 @@ func checkPublishSize(n *Node, m *protocol.Publish) *apierror.Error {
 		return apierror.From(n.Logger, &batch.LimitError{What: "batches of an atomic publish", Got: len(m.Batches),
 			Max: protocol.AtomicBatchesMax})
 	}
+
 	bytes := 0
 	most := n.Limits.FrameBytes()
 	if m.Atomic {
 		most = n.Limits.atomicBytes()
 	}
+
 	for i := range m.Batches {
 		bytes += batch.UnpackedLen(m.Batches[i].Records)
 	}
+
 	if bytes > most {
 		return apierror.From(n.Logger, &batch.LimitError{What: "batch bytes", Got: bytes, Max: most})
 	}
@@ -143,6 +153,7 @@ func checkBatch(n *Node, t *state.Topic, m *protocol.PublishBatch) (b state.Publ
 	case m.Expects && m.Expect < 0:
 		return b, apierror.Invalid("the batch expects offset %d, but offsets start at 0", m.Expect)
 	}
+
 	records, info, err := batch.ScanLenient(m.Records, n.batchLimits(t))
 	if err != nil {
 		return b, apierror.From(n.Logger, err)
@@ -153,9 +164,11 @@ func checkBatch(n *Node, t *state.Topic, m *protocol.PublishBatch) (b state.Publ
 	if info.Count != m.Count {
 		return b, apierror.Invalid("the batch has %d records, but the frame says %d", info.Count, m.Count)
 	}
+
 	if fail := n.checkStorage(t.Name, len(records)); fail != nil {
 		return b, fail
 	}
+
 	return state.PublishBatch{Partition: t.Partitions[m.Partition], Incarnation: t.Incarnation, Epoch: m.Epoch,
 		Sequence: m.Sequence, Acked: m.Acked, Expects: m.Expects, Expect: topic.Offset(m.Expect), Info: info,
 		Records: records}, nil
@@ -167,6 +180,7 @@ func (p *publication) answer(r *state.Result, index uint64, fail *apierror.Error
 		fail = apierror.From(p.c.Node.Logger, fmt.Errorf("%d results for %d batches", len(r.Batches), len(p.counts)))
 		fail = fail.WithOutcome(protocol.OutcomeUnknown)
 	}
+
 	if fail != nil {
 		fail = fail.WithPart(r.FailedBatch, r.Offset)
 		if len(p.counts) == len(p.targets) {
@@ -174,6 +188,7 @@ func (p *publication) answer(r *state.Result, index uint64, fail *apierror.Error
 		}
 		p.targets.failRest(fail)
 	}
+
 	m := &protocol.Published{Applied: index, Batches: make([]protocol.PublishedBatch, len(p.targets))}
 	var sum recordCount
 	for i, next := 0, 0; i < len(p.targets); i++ {
@@ -181,6 +196,7 @@ func (p *publication) answer(r *state.Result, index uint64, fail *apierror.Error
 		if t.fail != nil {
 			continue
 		}
+
 		if b := &r.Batches[next]; b.Status.Done() {
 			m.Batches[i] = protocol.PublishedBatch{Incarnation: uint64(t.topic.Incarnation), Offset: int64(b.Offset),
 				TimeMs: b.TimeMs, Duplicate: b.Status == state.StatusDuplicate}
@@ -189,8 +205,10 @@ func (p *publication) answer(r *state.Result, index uint64, fail *apierror.Error
 		} else {
 			t.fail = apierror.FromResult(&state.Result{Status: b.Status, Text: b.Text}).WithPart(uint32(i), b.Offset)
 		}
+
 		next++
 	}
+
 	sum.countPublished(p.c.Node.Metrics)
 	m.Errors = p.targets.errors(p.c)
 	return m, nil
@@ -212,9 +230,11 @@ func (p *publication) propose(id uint64, m *protocol.Publish, size, records int,
 			}
 		}
 	}
+
 	if err := c.PacePublish(min(records, c.Node.Limits.FrameBytes())); err != nil { // more will be refused
 		return err
 	}
+
 	size += len(c.Peer.Principal)
 	if err := c.window.acquire(c.ctx, size); errors.Is(err, ErrBudget) {
 		c.Answer(id, nil, overBudget(c))
@@ -222,17 +242,20 @@ func (p *publication) propose(id uint64, m *protocol.Publish, size, records int,
 	} else if err != nil {
 		return err
 	}
+
 	authVersion := c.Node.Authority.Version()
 	cmd, fail := command(authVersion)
 	for tries := 1; fail != nil && fail.Code() == protocol.CodeStale && tries < StaleTries; tries++ {
 		authVersion = c.Node.Authority.Version()
 		cmd, fail = command(authVersion)
 	}
+
 	if fail != nil {
 		c.window.release(size)
 		c.Answer(id, nil, fail.WithOutcome(protocol.OutcomeRejected))
 		return nil
 	}
+
 	done := func(r state.Result, index uint64, err error) {
 		c.window.release(size)
 		fail := apierror.FromResult(&r)

@@ -72,12 +72,14 @@ func (r *Reader) Read(id topic.PartitionID, from topic.Offset, most int, buf *[]
 	if !r.uncommitted {
 		view = n.Replica.View()
 	}
+
 	var err error
 	*buf, next, r.scanned, err = n.Store.Read(view, string(r.c.Peer.Principal), id, from, most, *buf)
 	r.pending = tier.AsPending(err)
 	if err != nil {
 		return nil, from, n.ReadError(id, from, err)
 	}
+
 	r.partition, r.from, r.nowMs = id, from, n.Replica.LogTimeMs()
 	if len(*buf) > start && !r.offsetsOnly {
 		r.c.auditRead(id)
@@ -162,6 +164,7 @@ func (r *Reader) readUnpacked(id topic.PartitionID, from topic.Offset, most int,
 	var b batch.Batch
 	out := (*buf)[:start]
 	inPlace := true
+
 	for len(rest) > 0 {
 		if rest, fail = r.Parse(rest, &b); fail != nil {
 			break
@@ -170,12 +173,14 @@ func (r *Reader) readUnpacked(id topic.PartitionID, from topic.Offset, most int,
 			out = out[:len(out)+len(b.Raw)]
 			continue
 		}
+
 		size := len(b.Raw) - len(b.Records) + batch.UnpackedLen(b.Records)
 		if len(out) > start && len(out)-start+size > most {
 			next = b.BaseOffset
 			r.scanned = r.scanned - len(b.Raw) - len(rest)
 			break
 		}
+
 		if fail = r.unpack(&b); fail != nil {
 			break
 		}
@@ -185,6 +190,7 @@ func (r *Reader) readUnpacked(id topic.PartitionID, from topic.Offset, most int,
 		}
 		out = batch.AppendVersion(out, b.Version(), &b.Meta, b.Records)
 	}
+
 	*buf = out
 	return out[start:], next, fail
 }
@@ -209,6 +215,7 @@ func (n *Node) ReadError(id topic.PartitionID, at topic.Offset, err error) *apie
 	case !errors.Is(err, storage.ErrCorrupt):
 		return apierror.From(n.Logger, err)
 	}
+
 	p, _ := n.Replica.View().Partition(id)
 	if skipped, ok := n.LogLimiter.Allow(string(p.Topic), fmt.Sprint("corrupt ", p.Index)); ok {
 		n.Logger.Error("delivery stopped: stored data is damaged", "topic", p.Topic, "partition", p.Index, "offset", at,

@@ -36,6 +36,7 @@ func (c *consumer) sendRecall() {
 		c.recalls++
 	}
 	c.mu.Unlock()
+
 	if wanted {
 		c.c.Output.Push(&protocol.Event{Type: protocol.EventRecall, Sub: c.id}, 0)
 	}
@@ -60,10 +61,12 @@ func (c *Caller) Demand(_ uint64, m *protocol.Demand) error {
 func (c *consumer) noteDemand(m *protocol.Demand) (*membership, *protocol.Demand) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	answers := m.HasHeld && c.recalls > 0
 	if answers {
 		c.recalls--
 	}
+
 	p := c.membership
 	d := &protocol.Demand{Records: min(m.Records, uint32(c.window))}
 	switch {
@@ -77,6 +80,7 @@ func (c *consumer) noteDemand(m *protocol.Demand) (*membership, *protocol.Demand
 	case d.Records <= p.demand:
 		return nil, nil
 	}
+
 	p.demand = d.Records
 	return p, d
 }
@@ -94,6 +98,7 @@ func (c *consumer) setHeldLocked(list []protocol.HeldRecord, ackWait time.Durati
 		}
 		c.held.Set(h.ID, h.Offset, record)
 	}
+
 	if !c.chargeHeldLocked() {
 		c.held = offsetmap.Rows[heldRecord]{}
 		c.chargeHeldLocked()

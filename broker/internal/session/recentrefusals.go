@@ -34,13 +34,17 @@ func (n *Node) noteRefusal(peer *identity.Peer, text string) {
 	if peer.Port() != identity.KafkaPort {
 		return
 	}
+
 	text = identity.Printable(text, refusalBytesMax)
 	r := &n.refusals
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if r.byPrincipal == nil || len(r.byPrincipal) >= refusedIdentitiesMax {
 		r.byPrincipal = map[identity.Principal][]refusal{}
 	}
+
 	list := slices.DeleteFunc(r.byPrincipal[peer.Principal], func(old refusal) bool { return old.text == text })
 	if len(list) == refusalsPerIdentity {
 		list = slices.Delete(list, 0, 1)

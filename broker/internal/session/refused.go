@@ -20,6 +20,7 @@ func (n *Node) refusedInTLS(remote string, port identity.Port, err error) {
 	if refused.Reason == identity.ReasonRevoked { // a client that keeps retrying must not hide the others of its host
 		why += " " + refused.Identity
 	}
+
 	if skipped, ok := n.LogLimiter.Allow(host, why); ok {
 		log := n.Logger
 		if port != identity.ClientPort {

@@ -38,9 +38,11 @@ func (c *Caller) Accept(kind protocol.Kind, id uint64) bool {
 			return false
 		}
 	}
+
 	if allowedWithoutQuorum[kind] || c.Node.Authority.Valid() {
 		return true
 	}
+
 	c.Answer(id, nil, authz.ErrNoQuorum.WithOutcome(protocol.OutcomeRejected))
 	return false
 }
@@ -53,6 +55,7 @@ func (r Rule) Serve(c *Caller, id uint64, m protocol.Message, h Handler) error {
 	case <-c.ctx.Done():
 		return c.ctx.Err()
 	}
+
 	c.work.Go(func() {
 		defer func() { <-c.requests }()
 		answer, d, fail := r.handle(c, m, h)
@@ -64,6 +67,7 @@ func (r Rule) Serve(c *Caller, id uint64, m protocol.Message, h Handler) error {
 			c.Answer(id, answer, fail)
 		}
 	})
+
 	return nil
 }
 
@@ -75,11 +79,13 @@ func (r Rule) handle(c *Caller, m protocol.Message, h Handler) (protocol.Message
 			return nil, d, fail
 		}
 	}
+
 	j := c.Node.Authority.Version()
 	d, fail := r.admit(c, m)
 	if fail != nil {
 		return nil, d, fail
 	}
+
 	answer, fail := h(j)
 	return answer, d, fail
 }

@@ -28,6 +28,7 @@ func ValidUntil(p *policy.Policy, peer *identity.Peer) (time.Time, *apierror.Err
 	case err != nil:
 		return end, apierror.New(protocol.CodeDenied, err.Error())
 	}
+
 	if tooOld := peer.Leaf.NotBefore.Add(r.MaxAge()); r.MaxAge() != 0 && tooOld.Before(end) {
 		return tooOld, nil
 	}

@@ -29,12 +29,14 @@ func (c *Caller) ResolveTopics(auth cluster.AuthVersion, m *protocol.TopicResolv
 	for i, name := range m.Names {
 		ts[i].name = topic.Name(name)
 	}
+
 	ts.find(c, Publishing)
 	if m.Create {
 		if fail := ts.createMissing(c, auth); fail != nil {
 			return nil, fail
 		}
 	}
+
 	answer := &protocol.TopicsResolved{Applied: c.Node.Replica.View().Applied(),
 		Topics: make([]protocol.ResolvedTopic, len(ts))}
 	for i := range ts {
@@ -45,9 +47,11 @@ func (c *Caller) ResolveTopics(auth cluster.AuthVersion, m *protocol.TopicResolv
 				Partitions: t.topic.Spec.Partitions}
 		}
 	}
+
 	if len(ts) == 1 && ts[0].fail != nil {
 		return nil, ts[0].fail
 	}
+
 	answer.Errors = ts.errors(c)
 	return answer, nil
 }
@@ -71,11 +75,13 @@ func targetsOf(view *state.View, batches []protocol.PublishBatch) targets {
 		ts[i] = target{name: topic.Name(batches[i].Topic),
 			topic: view.TopicByIncarnation(topic.Incarnation(batches[i].Incarnation))}
 	}
+
 	for i := range ts {
 		if t := ts[i].topic; t != nil {
 			prefetch.Word(uint64(t.Name[0]) + uint64(t.Partitions[0]))
 		}
 	}
+
 	for i := range ts {
 		if t := &ts[i]; t.topic != nil && t.topic.Name != t.name {
 			t.topic = nil
@@ -100,6 +106,7 @@ func (ts targets) find(c *Caller, r Right) (policyVersion uint64) {
 			t.topic, _ = view.Topic(t.name)
 		}
 	}
+
 	return current.Version()
 }
 
@@ -115,18 +122,21 @@ func (ts targets) refuseDeleted(c *Caller, batches []protocol.PublishBatch) *api
 		if _, auto := c.Node.Authority.Policy().AutoCreate(t.name); !auto {
 			continue
 		}
+
 		if !caughtUp { // the topic may be too new for this node
 			if fail := c.After(protocol.AfterLinearizable); fail != nil {
 				return fail
 			}
 			caughtUp = true
 		}
+
 		t.topic, _ = c.Node.Replica.View().Topic(t.name)
 		if t.topic == nil {
 			t.fail = apierror.New(protocol.CodeRecreated,
 				"topic "+string(t.name)+" was deleted; request its description again")
 		}
 	}
+
 	return nil
 }
 

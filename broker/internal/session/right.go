@@ -81,12 +81,14 @@ func (r Right) decideText(s *policy.Subject, text string) (d policy.Decision, er
 		}
 		return s.DecidePattern(r.Verb, p), nil
 	}
+
 	var name topic.Name
 	if r.group {
 		name, err = topic.ParseID(text)
 	} else if r.Verb.HasResource() {
 		name, err = topic.ParseName(text)
 	}
+
 	if err != nil {
 		return d, err
 	}
@@ -131,5 +133,6 @@ func namesOf(m protocol.Message) []string {
 	case protocol.ChangeRequest:
 		name, _ = m.AuditDetail()
 	}
+
 	return []string{name}
 }

@@ -54,6 +54,7 @@ func (r *runs) add(reader *Reader, cur *cursor, part *protocol.DeliverPart) (fai
 			break
 		}
 	}
+
 	return fail
 }
 
@@ -64,11 +65,13 @@ func (r *runs) addBatch(reader *Reader, p *state.Partition, b *batch.Batch, from
 	var names batch.Names
 	records := names.Records(b.Records)
 	offsets := b.Offsets()
+
 	for begin, end := 0, 0; records.Next(&record); end = len(b.Records) - len(records.Rest()) {
 		at := offsets.Next()
 		if at < from || reader.expired(b, &record) {
 			continue
 		}
+
 		if last == nil || last.Offset+int64(last.Count) != int64(at) {
 			if r.full() {
 				return at, nil
@@ -79,9 +82,11 @@ func (r *runs) addBatch(reader *Reader, p *state.Partition, b *batch.Batch, from
 			last.Offset = int64(at)
 			r.overhead += overheadOf(last)
 		}
+
 		last.Count++
 		last.Records = b.Records[begin : len(b.Records)-len(records.Rest())]
 	}
+
 	return -1, records.Err()
 }
 

@@ -18,6 +18,7 @@ func (c *Caller) Schedule(id uint64, p *protocol.Schedule) error {
 	publish := &protocol.Publish{Producer: p.Producer,
 		Batches: []protocol.PublishBatch{{Topic: p.Topic, Partition: p.Partition, Incarnation: p.Incarnation,
 			Epoch: p.Epoch, Sequence: p.Sequence, Count: 1, Records: p.Records}}}
+
 	return pub.propose(id, publish, size, n.bytes, func(j cluster.AuthVersion) ([]byte, *apierror.Error) {
 		return pub.scheduleCommand(j, p, publish, c.Node.Replica.LogTimeMs())
 	}, func(r *state.Result, index uint64, fail *apierror.Error) (protocol.Message, *apierror.Error) {
@@ -43,10 +44,12 @@ func (p *publication) scheduleCommand(auth cluster.AuthVersion, m *protocol.Sche
 		return nil, apierror.Invalid("the delay is %d days, but records can be delayed by at most a year",
 			m.DelayMs/86_400_000)
 	}
+
 	cmd, fail := p.check(auth, publish)
 	if fail != nil {
 		return nil, fail
 	}
+
 	return state.AppendSchedule(nil, &state.Schedule{DueMs: m.DueMs, DelayMs: m.DelayMs, Publish: cmd, Key: m.Key,
 		Digest: m.Digest}), nil
 }

@@ -97,6 +97,7 @@ func (s *stream) Unsubscribe(*protocol.Unsubscribe) {
 func (c *Caller) AddStream(id uint64, st Stream) *apierror.Error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	switch {
 	case c.ctx.Err() != nil:
 		return apierror.ErrShutdown
@@ -107,9 +108,11 @@ func (c *Caller) AddStream(id uint64, st Stream) *apierror.Error {
 	case !c.Account.streams.TryAcquire(streamBytes):
 		return noMemory(c, "subscriptions")
 	}
+
 	if c.streams == nil {
 		c.streams = map[uint64]Stream{}
 	}
+
 	c.streams[id] = st
 	return nil
 }

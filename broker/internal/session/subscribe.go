@@ -21,6 +21,7 @@ func (c *Caller) Subscribe(id uint64, m *protocol.Subscribe) (protocol.Message, 
 	if fail != nil {
 		return nil, fail
 	}
+
 	s := newSubscription(c, m, patterns)
 	if fail := s.begin(m); fail != nil {
 		return nil, fail
@@ -32,6 +33,7 @@ func (c *Caller) Subscribe(id uint64, m *protocol.Subscribe) (protocol.Message, 
 		c.Account.unfollow(len(s.cursors))
 		return nil, fail
 	}
+
 	c.Node.Metrics.Subscriptions.Inc()
 	s.answer(id)
 	s.start(s.loop)
@@ -43,6 +45,7 @@ func (c *Caller) patternsOf(m *protocol.Subscribe) ([]topic.Pattern, *apierror.E
 	if len(m.Patterns) == 0 || len(m.Patterns) > patternsMax {
 		return nil, apierror.Invalid("a subscription must have 1 to %d patterns, not %d", patternsMax, len(m.Patterns))
 	}
+
 	var patterns []topic.Pattern
 	for _, text := range m.Patterns {
 		p, err := topic.ParsePattern(text)
@@ -51,6 +54,7 @@ func (c *Caller) patternsOf(m *protocol.Subscribe) ([]topic.Pattern, *apierror.E
 		}
 		patterns = append(patterns, p)
 	}
+
 	if m.Start > protocol.StartAgo {
 		return nil, apierror.Invalid("unknown start kind %d", m.Start)
 	}
@@ -84,18 +88,22 @@ func (c *Caller) Starts(start protocol.StartKind, value int64, partitions iter.S
 	if start == protocol.StartAgo {
 		start, value = protocol.StartTime, c.Node.Replica.LogTimeMs()-min(max(value, 0), 1<<50)
 	}
+
 	s, view := &Starts{c: c, start: start, value: value}, c.Node.Replica.View()
 	if start != protocol.StartTime || view.Tiering().ID == "" {
 		return s
 	}
+
 	ctx, cancel := c.Patience()
 	defer cancel()
+
 	var searching Searches
 	for id := range partitions {
 		if p, _ := view.Partition(id); p.Tier != nil {
 			searching.Go(func() { _, _ = s.search(ctx, id) }) // Of gets the result
 		}
 	}
+
 	searching.Wait()
 	return s
 }
@@ -131,6 +139,7 @@ func (s *Starts) Of(p state.Partition) (topic.Offset, *apierror.Error) {
 	start := s.start
 	value := s.value
 	end := n.Store.NextOffset(id)
+
 	switch start {
 	case protocol.StartLatest:
 		return n.stableEnd(id), nil
@@ -154,5 +163,6 @@ func (s *Starts) Of(p state.Partition) (topic.Offset, *apierror.Error) {
 		}
 		return topic.Offset(value), nil
 	}
+
 	return 0, apierror.Invalid("unknown start kind %d", start)
 }

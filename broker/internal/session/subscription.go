@@ -87,11 +87,13 @@ func (s *subscription) begin(m *protocol.Subscribe) *apierror.Error {
 		}
 		view = s.c.Node.Replica.View()
 	}
+
 	s.generation, s.reader = view.Generation(), s.c.NewReader(policy.Subscribe)
 	pinned := map[cursorKey]topic.Offset{}
 	for _, p := range m.Cursors {
 		pinned[keyOf(p)] = topic.Offset(p.Offset)
 	}
+
 	var fail *apierror.Error
 	room := s.assignmentRoom(m)
 	starts := s.c.Starts(m.Start, m.Value, func(yield func(topic.PartitionID) bool) {
@@ -101,6 +103,7 @@ func (s *subscription) begin(m *protocol.Subscribe) *apierror.Error {
 			return isPinned || !room.take(key) || yield(id)
 		})
 	})
+
 	s.eachPartition(view, func(key cursorKey, id topic.PartitionID) bool {
 		p, _ := view.Partition(id)
 		at, ok := pinned[key]
@@ -112,6 +115,7 @@ func (s *subscription) begin(m *protocol.Subscribe) *apierror.Error {
 			s.generation = 0 // it resumes: join adds partitions that were created in the meantime
 			return true
 		}
+
 		if !ok {
 			if at, fail = starts.Of(p); fail != nil {
 				return false
@@ -122,9 +126,11 @@ func (s *subscription) begin(m *protocol.Subscribe) *apierror.Error {
 					key.name, at, end))
 			return false
 		}
+
 		s.add(key, id, at)
 		return true
 	})
+
 	s.staleCursors = slices.DeleteFunc(slices.Clone(m.Cursors),
 		func(p protocol.Cursor) bool { return s.cursors[keyOf(p)] != nil })
 	if fail == nil && m.Start == protocol.StartOffset && len(m.Cursors) == 0 && len(s.cursors) != 1 {
@@ -143,6 +149,7 @@ func (s *subscription) ahead(view *state.View, cursors []protocol.Cursor) bool {
 		if name, err := topic.ParseName(p.Topic); err != nil || !subject.Decide(policy.Subscribe, name).Allow {
 			return false
 		}
+
 		t, there := view.Topic(topic.Name(p.Topic))
 		switch {
 		case view.FutureIncarnation(topic.Incarnation(p.Incarnation)):
@@ -150,6 +157,7 @@ func (s *subscription) ahead(view *state.View, cursors []protocol.Cursor) bool {
 		case !there || uint64(t.Incarnation) != p.Incarnation:
 			return false
 		}
+
 		return uint64(p.Partition) >= uint64(len(t.Partitions)) ||
 			topic.Offset(p.Offset) > s.c.Node.Store.NextOffset(t.Partitions[p.Partition])
 	})
@@ -162,6 +170,7 @@ func (s *subscription) eachPartition(view *state.View, f func(cursorKey, topic.P
 		if !subject.Decide(policy.Subscribe, t.Name).Allow {
 			return true
 		}
+
 		for i, id := range t.Partitions {
 			if s.onlyPartition >= 0 && int64(i) != s.onlyPartition {
 				continue
@@ -170,8 +179,10 @@ func (s *subscription) eachPartition(view *state.View, f func(cursorKey, topic.P
 				return false
 			}
 		}
+
 		return true
 	}
+
 	if names, ok := literals(s.patterns); ok {
 		for _, name := range names {
 			if t, there := view.Topic(name); there && !visit(t) {
@@ -180,6 +191,7 @@ func (s *subscription) eachPartition(view *state.View, f func(cursorKey, topic.P
 		}
 		return
 	}
+
 	view.Topics("", func(t *state.Topic) bool { return !s.matches(t.Name) || visit(t) })
 }
 
@@ -259,14 +271,17 @@ func (s *subscription) spend(c credit) {
 func (s *subscription) next(reserved credit) (*cursor, int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if len(s.ready) == 0 || s.bytes <= reserved.bytes || s.records <= reserved.records {
 		return nil, 0
 	}
+
 	cur := s.ready[0]
 	s.ready = s.ready[1:]
 	if len(s.ready) == 0 {
 		s.ready = nil
 	}
+
 	cur.queued = false
 	return cur, int(min(s.bytes-reserved.bytes, deliverBytes))
 }

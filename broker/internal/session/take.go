@@ -32,6 +32,7 @@ func (c *Caller) Take(id uint64, m *protocol.Take) error {
 		c.Answer(id, nil, fail)
 		return nil
 	}
+
 	wait := time.Duration(m.WaitMs) * time.Millisecond
 	t.start(func() {
 		fail := t.run(wait)
@@ -74,11 +75,13 @@ func (t *take) run(wait time.Duration) *apierror.Error {
 	if fail != nil {
 		return fail
 	}
+
 	t.groupID = g.ID
 	t.resets = g.Resets
 	if fail := t.collect(wait); fail != nil || len(t.parts) == 0 {
 		return fail
 	}
+
 	count, fail := t.detach()
 	t.parts = firstRecords(t.parts, count)
 	for i := range t.parts {
@@ -99,9 +102,11 @@ func (t *take) collect(wait time.Duration) *apierror.Error {
 		case fail != nil:
 			return fail
 		}
+
 		if _, idle := t.current(); idle && waited == nil {
 			return nil
 		}
+
 		select {
 		case <-t.wake:
 		case <-waited:
@@ -130,6 +135,7 @@ func (t *take) current() (_ group.Registration, idle bool) {
 // add copies records into the answer until it is full.
 func (t *take) add(m *protocol.Run) {
 	size := overheadOf(m) + len(m.Records)
+
 	// The coordinator leases more than the window if leases expire meanwhile.
 	t.window -= int(m.Count)
 	if t.window < 0 || t.bytes > 0 && t.bytes+size > takenBytesMax {
@@ -138,6 +144,7 @@ func (t *take) add(m *protocol.Run) {
 	if t.full {
 		return
 	}
+
 	part := *m
 	part.Records = bytes.Clone(m.Records)
 	t.parts = append(t.parts, part)
@@ -151,12 +158,14 @@ func (t *take) detach() (int, *apierror.Error) {
 	if registration == nil || t.ctx.Err() != nil {
 		return 0, nil
 	}
+
 	var held []protocol.HeldRecord
 	for _, p := range t.parts {
 		for i := range int64(p.Count) {
 			held = append(held, protocol.HeldRecord{ID: p.ID, Offset: p.Offset + i, Attempt: p.Attempt})
 		}
 	}
+
 	ctx, cancel := context.WithTimeout(t.ctx, group.AnswerTimeout)
 	defer cancel()
 	return group.Await(ctx, func(done func(int, *apierror.Error)) { registration.Detach(held, done) })
@@ -168,6 +177,7 @@ func firstRecords(parts []protocol.Run, count int) []protocol.Run {
 		if count == 0 {
 			return parts[:i]
 		}
+
 		p := &parts[i]
 		if int(p.Count) > count {
 			records := batch.Records(p.Records)
@@ -177,6 +187,7 @@ func firstRecords(parts []protocol.Run, count int) []protocol.Run {
 			}
 			p.Count, p.Records = uint32(count), p.Records[:len(p.Records)-len(records.Rest())]
 		}
+
 		count -= int(p.Count)
 	}
 	return parts

@@ -40,10 +40,12 @@ func (t ReadableTopic) Search(ctx context.Context, index uint32, ms int64, uncom
 	if fail != nil {
 		return -1, -1, fail
 	}
+
 	s := timeSearch{reader: t.caller.NewReader(policy.Subscribe), id: p.ID, first: ms != LargestTimestamp, at: -1, ms: -1}
 	s.reader.offsetsOnly = true
 	s.reader.uncommitted = uncommitted
 	defer func() { t.caller.ChargeRead(int64(max(s.scanned-searchBytesFree, 0))) }()
+
 	spans := t.caller.Node.Store.TimeSpans(p.ID)
 	bounds := []int64{max(ms, 0)}
 	if !s.first { // it tries high bounds first, because they spare it most segments and batches
@@ -52,11 +54,13 @@ func (t ReadableTopic) Search(ctx context.Context, index uint32, ms int64, uncom
 		}
 		slices.Sort(bounds)
 	}
+
 	for _, least := range slices.Backward(slices.Compact(bounds)) {
 		s.least = least
 		for i := 0; i < len(spans) && fail == nil && !s.done(); i++ {
 			fail = s.searchSpan(ctx, spans[i])
 		}
+
 		if fail == errTrimmed { // just now; the client must ask again
 			return -1, -1, errBehind
 		} else if fail != nil {
@@ -65,6 +69,7 @@ func (t ReadableTopic) Search(ctx context.Context, index uint32, ms int64, uncom
 			break
 		}
 	}
+
 	return int64(s.at), s.ms, nil
 }
 

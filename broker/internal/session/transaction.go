@@ -38,6 +38,7 @@ func OpenTransaction(a *Access, id string, producer int64, epoch int16) (*Transa
 	if _, fail := c.check(Transacting, id); fail != nil {
 		return nil, fail
 	}
+
 	t := &Transaction{c, state.TransactionRef{ID: topic.Name(id), By: state.Certificate{
 		Principal: string(c.Peer.Principal), Serial: c.Peer.Serial, Issuer: c.Peer.Issuer,
 		SPKI: hex.EncodeToString(c.Peer.SPKI[:])}}}
@@ -107,6 +108,7 @@ func (t *Transaction) Commit(g *KafkaGroup, ref kafkagroup.MemberRef, offsets []
 	if fail := g.attach(g.topicsOf(offsets), ref.Generation >= 0); fail != nil {
 		return fail
 	}
+
 	r, fail := t.propose(state.Encode(&state.StageOffsets{TransactionRef: t.ref, Adds: adds, Commit: *commit}))
 	switch {
 	case r.Status == state.StatusConflict:
@@ -116,6 +118,7 @@ func (t *Transaction) Commit(g *KafkaGroup, ref kafkagroup.MemberRef, offsets []
 	case r.Created:
 		g.auditCreation()
 	}
+
 	return nil
 }
 
@@ -167,6 +170,7 @@ func (a *Access) Transaction(id string) (found *state.Transaction, _ *apierror.E
 	if fail := a.Check(id); fail != nil {
 		return nil, fail
 	}
+
 	for t := range a.caller.Node.Replica.View().TransactionsNamed(topic.Name(id)) {
 		if t.Owner.Principal == string(a.Peer.Principal) {
 			return t, nil
@@ -175,6 +179,7 @@ func (a *Access) Transaction(id string) (found *state.Transaction, _ *apierror.E
 			found = t
 		}
 	}
+
 	return found, nil
 }
 
@@ -223,6 +228,7 @@ func (n *Node) AbortTransactions(ctx context.Context) {
 		if version != checked {
 			checkedIndex = 0
 		}
+
 		var aborting sync.WaitGroup
 		checked = version
 		upTo := view.Applied()
@@ -240,6 +246,7 @@ func (n *Node) AbortTransactions(ctx context.Context) {
 			default:
 				continue
 			}
+
 			upTo = min(upTo, t.ChangedIndex-1) // the command may fail
 			aborting.Add(1)
 			n.Replica.Propose(AbortCommand(t, ""), func(r state.Result, _ uint64, err error) {
@@ -249,6 +256,7 @@ func (n *Node) AbortTransactions(ctx context.Context) {
 				}
 			})
 		}
+
 		aborting.Wait()
 		checkedIndex = upTo
 	}

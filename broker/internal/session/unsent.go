@@ -23,11 +23,13 @@ func (c *Caller) acquireBuffer(ctx context.Context) (buf *[]byte, release func()
 	case <-ctx.Done():
 		return nil, nil
 	}
+
 	reserved := max(c.Account.Unsent.readBytes, c.Node.Replica.View().LargestBatch())
 	if !c.withinReadQuota() || !c.Output.HasRoom() || !c.Account.Unsent.reserve(c, reserved) {
 		<-c.reads
 		return nil, nil
 	}
+
 	taken := readBuffers.Get().(*[]byte)
 	return taken, func() {
 		if cap(*taken) <= 2*deliverBytes {
@@ -93,11 +95,14 @@ func (u *Unsent) below(m *sendThreshold, c *Caller) bool {
 	if m.hasRoom(u.total.Load()) {
 		return true
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	if m.waiting == nil {
 		m.waiting = map[*Caller]struct{}{}
 	}
+
 	m.waiting[c] = struct{}{}
 	m.waiters.Store(int32(len(m.waiting)))
 	u.pool.await(u)
@@ -134,8 +139,10 @@ func (t *sendThreshold) take(left int64, read int) (woken []*Caller) {
 	if !t.hasRoom(left) {
 		return nil
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	for c := range t.waiting {
 		if !t.hasRoom(left) {
 			break
@@ -144,6 +151,7 @@ func (t *sendThreshold) take(left int64, read int) (woken []*Caller) {
 		delete(t.waiting, c)
 		woken = append(woken, c)
 	}
+
 	t.waiters.Store(int32(len(t.waiting)))
 	return woken
 }

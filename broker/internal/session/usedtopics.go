@@ -31,14 +31,17 @@ const usedWordsMax = 4096
 func (u *usedTopics) first(use usedWord, id uint64) bool {
 	word := usedWord(id/64)*uses + use
 	bit := uint64(1) << (id % 64)
+
 	u.mu.Lock()
 	defer u.mu.Unlock()
+
 	if u.words[word]&bit != 0 {
 		return false
 	}
 	if u.words == nil || len(u.words) >= usedWordsMax {
 		u.words = map[usedWord]uint64{}
 	}
+
 	u.words[word] |= bit
 	return true
 }

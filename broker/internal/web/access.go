@@ -25,10 +25,12 @@ func (s *Server) guard(need access, page http.HandlerFunc) http.HandlerFunc {
 			s.refuse(w, r, &peer, policy.Decision{Reason: err.Error()})
 			return
 		}
+
 		self := ""
 		if need == observersOrSelf {
 			self = s.options.NodeID
 		}
+
 		switch d, unknown := s.options.Monitors.Decide(&peer, self); {
 		case unknown != nil:
 			http.Error(w, unknown.Text()+". The node does not know the policy yet; its own certificate may ask for /livez "+

@@ -95,6 +95,7 @@ func (c *conn) openSession(state tls.ConnectionState) (_ *mux.Session, err error
 	case b == nil:
 		return nil, errStarting
 	}
+
 	return mux.Open(b, c.peer, mux.Options{RemoteAddr: c.RemoteAddr().String(),
 		Client: "https (" + cmp.Or(state.NegotiatedProtocol, identity.ALPNHTTP) + ")"})
 }

@@ -24,6 +24,7 @@ func serveWithDeadlines(h http.Handler, w http.ResponseWriter, r *http.Request) 
 		}
 		return control.SetWriteDeadline(at)
 	}
+
 	out := &timedWriter{ResponseWriter: w, watchdog: watchdog{setDeadline: setDeadlines}}
 	timed := *r
 	timed.Body = in

@@ -38,6 +38,7 @@ func (s *Server) ready(w http.ResponseWriter, r *http.Request) {
 		}
 		fmt.Fprintf(&text, "[+] %s\n", c.Name)
 	}
+
 	if failed > 0 {
 		w.WriteHeader(http.StatusServiceUnavailable)
 	}

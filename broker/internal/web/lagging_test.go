@@ -41,6 +41,7 @@ func TestChangeOnALaggingNode(t *testing.T) {
 			return lossyConn{conn, func() bool { return lagging.Load() == address }}, nil
 		}
 	}
+
 	inBubble(t, brokertest.Options{Nodes: 3, Change: change}, func(t *testing.T, c *brokertest.Cluster) {
 		n := c.Followers()[0]
 		leader, follower := webtest.Dial(t, c.Leader(), "root"), webtest.Dial(t, n, "root")
@@ -48,6 +49,7 @@ func TestChangeOnALaggingNode(t *testing.T) {
 		time.Sleep(time.Second)
 		lagging.Store(n.PeerAddr())
 		defer lagging.Store("")
+
 		noise := make([]byte, 50_000)
 		rand.Read(noise)
 		leader.Do("POST", "/v1/topics/a/records", string(noise)).Want(200)

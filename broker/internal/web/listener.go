@@ -63,11 +63,13 @@ func (l *tlsListener) admit(raw net.Conn) {
 	if b := l.server.options.Broker(); b != nil {
 		admit = b.AdmitHandshake
 	}
+
 	c := newConn(l.server, raw)
 	pending := admit(c, identity.WebPort)
 	if pending == nil {
 		return
 	}
+
 	l.work.Go(func() {
 		if t := pending.Handshake(l.ctx); t != nil && c.open(t.ConnectionState()) {
 			l.work.Go(func() { l.serve(c, t) }) // on a new goroutine, without the large stack of the handshake

@@ -46,10 +46,12 @@ func newTestServer(t *testing.T, checks ...web.Check) *testServer {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	l, err := s.network.Listen(surfaceAddress)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	limits := session.DefaultLimits()
 	limits.HandshakesAtOnce = 32
 	monitors := func(*identity.Peer) (*policy.Policy, *apierror.Error) {
@@ -58,6 +60,7 @@ func newTestServer(t *testing.T, checks ...web.Check) *testServer {
 		}
 		return p, nil
 	}
+
 	server := web.New(web.Options{NodeID: "n1", Identity: s.pki.Source("n1"), Monitors: monitors,
 		Broker: func() *broker.Server { return nil }, Limits: limits, Checks: checks,
 		Gatherer: prometheus.NewRegistry(), Logger: slog.New(slog.NewJSONHandler(&s.log, nil))})
@@ -71,6 +74,7 @@ func newTestServer(t *testing.T, checks ...web.Check) *testServer {
 			t.Error(err)
 		}
 	})
+
 	return s
 }
 
@@ -95,11 +99,13 @@ func (s *testServer) liveAs(cert tls.Certificate) (int, error) {
 		return c, c.Handshake()
 	}}
 	defer transport.CloseIdleConnections()
+
 	answer, err := (&http.Client{Transport: transport}).Get("https://" + surfaceAddress + "/livez")
 	if err != nil {
 		return 0, err
 	}
 	defer answer.Body.Close()
+
 	_, err = io.Copy(io.Discard, answer.Body)
 	return answer.StatusCode, err
 }
@@ -112,25 +118,30 @@ func TestT13StalledCallers(t *testing.T) {
 		if code, err := s.live("ops"); code != 200 || err != nil {
 			t.Fatal(code, err)
 		}
+
 		synctest.Wait() // the handshake has released its slot
 		start := time.Now()
 		var stalled []net.Conn
 		for range 32 {
 			stalled = append(stalled, s.dial())
 		}
+
 		synctest.Wait()
 		if code, err := s.live("ops"); code != 200 || err != nil || time.Since(start) > 0 {
 			t.Errorf("among them: %d, %v, after %v", code, err, time.Since(start))
 		}
+
 		for _, c := range stalled {
 			if n, _ := c.Read(make([]byte, 1)); n > 0 {
 				t.Error("a stalled handshake got bytes")
 			}
 			c.Close()
 		}
+
 		if held := time.Since(start); held != 5*time.Second {
 			t.Errorf("held for %v, want 5 s", held)
 		}
+
 		synctest.Wait()
 		if code, err := s.live("ops"); code != 200 || err != nil {
 			t.Errorf("after them: %d, %v", code, err)
@@ -148,6 +159,7 @@ func TestRefusalsAreBounded(t *testing.T) {
 				t.Fatal(code, err)
 			}
 		}
+
 		time.Sleep(time.Second)
 		s.live("somebody")
 		synctest.Wait()
@@ -172,6 +184,7 @@ func TestPolicyUnknown(t *testing.T) {
 				t.Errorf("%s: %d, %v, want %d", who, code, err, c.want)
 			}
 		}
+
 		s.unknown.Store(false)
 		if code, err := s.live("ops"); code != 200 || err != nil {
 			t.Errorf("with a policy: %d, %v", code, err)

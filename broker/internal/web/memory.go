@@ -41,6 +41,7 @@ func (s *Server) count(c *conn, r *http.Request) (_ http.Handler, release func()
 		}
 		handler = api.Refusal(fail)
 	}
+
 	if !s.refusedBytes.add(c.peer.Principal, bytes, refusedBytesMax) {
 		c.Close()
 		panic(http.ErrAbortHandler)

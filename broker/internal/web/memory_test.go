@@ -29,6 +29,7 @@ func TestRightComesBeforeTheBody(t *testing.T) {
 			if call.Body == nil || call.Right == api.Anybody {
 				continue
 			}
+
 			path := strings.NewReplacer("{topic}", "orders", "{group}", "billing").Replace(cmp.Or(call.Example.Path, call.Path))
 			body, stalled := io.Pipe()
 			q, _ := http.NewRequest(call.Method, h.URL+path, body)
@@ -40,6 +41,7 @@ func TestRightComesBeforeTheBody(t *testing.T) {
 			if a.StatusCode != http.StatusForbidden || time.Since(began) > 0 {
 				t.Errorf("%s: %s after %v, want 403 at once", call.Name, a.Status, time.Since(began))
 			}
+
 			stalled.Close()
 			a.Body.Close()
 		}
@@ -54,11 +56,13 @@ func TestOpenRequestsCountAgainstTheirIdentity(t *testing.T) {
 		o.Limits = node.DefaultLimits()
 		o.Limits.InFlightBytes, o.Limits.WindowBytes = 1<<20, 1<<20
 	}}
+
 	inBubble(t, o, func(t *testing.T, c *brokertest.Cluster) {
 		var headers []string
 		for i := range 480 {
 			headers = append(headers, fmt.Sprint("X-", i), "x")
 		}
+
 		as := func(name string) *webtest.Client { return webtest.Dial(t, c.Nodes["n1"], name) }
 		stalled := as("a")
 		stalled.Transport.HTTP2 = &http.HTTP2Config{MaxReceiveBufferPerStream: 1}
@@ -66,11 +70,13 @@ func TestOpenRequestsCountAgainstTheirIdentity(t *testing.T) {
 		for range 20 {
 			answers = append(answers, stalled.Open("GET", "/v1/whoami", "", headers...))
 		}
+
 		as("a").Do("GET", "/v1/whoami", "", headers...).Want(429, `"code":"overloaded"`, "open requests")
 		as("b").Do("GET", "/v1/whoami", "", headers...).Want(200)
 		for _, a := range answers {
 			a.Body.Close()
 		}
+
 		synctest.Wait()
 		as("a").Do("GET", "/v1/whoami", "", headers...).Want(200)
 	})
@@ -93,20 +99,24 @@ func TestSubscriptionsShareTheMemory(t *testing.T) {
 			_, err := c.Subscribe(t.Context(), client.SubscribeOptions{Topics: []string{"wide"}})
 			return err
 		}
+
 		if _, err := a.Respond(t.Context(), "calls", client.RespondOptions{},
 			func(context.Context, *client.Call) (client.Record, error) { return client.Record{}, nil }); err != nil {
 			t.Fatal(err)
 		}
+
 		var err error
 		for i := 0; i < 40 && err == nil; i++ {
 			err = subscribe(a)
 		}
+
 		if err == nil || !strings.Contains(err.Error(), "their share of the memory (256.0 MiB)") {
 			t.Errorf("40,000 partitions in subscriptions: %v", err)
 		}
 		if err := subscribe(b); err != nil {
 			t.Errorf("another identity: %v", err)
 		}
+
 		a.Close(t.Context())
 		b.Close(t.Context())
 		synctest.Wait()

@@ -33,6 +33,7 @@ func TestProtocols(t *testing.T) {
 			t.Errorf("got %s with ALPN %q, want %s", answer.Proto, alpn, proto)
 		}
 	}
+
 	webtest.Dial(t, c.Nodes["n1"], "a").Do("GET", "/metrics", "").Want(200, "\nwaxwing_connections 3\n")
 	self := webtest.DialWith(t, c.Nodes["n1"], c.PKI.Broker("n1"))
 	self.Do("GET", "/readyz", "").Want(200)

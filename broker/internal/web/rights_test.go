@@ -28,6 +28,7 @@ func rightsPolicy() string {
 			fmt.Fprintf(&p, "      - {verbs: [%s]%s}\n", verb, on[verb])
 		}
 	}
+
 	p.WriteString("bindings:\n")
 	bind("root", verbs...)
 	for i, verb := range verbs {
@@ -54,11 +55,13 @@ func TestEveryCallNeedsItsRight(t *testing.T) {
 		}
 		return clients[name].For(t)
 	}
+
 	root := as(t, "root")
 	root.Do("PUT", "/v1/topics/orders", "").Want(200)
 	root.Do("PUT", "/v1/groups/billing", `{"topics":["orders"]}`).Want(200)
 	root.Do("POST", "/v1/topics/orders/records", "secret").Want(200)
 	root.Do("POST", "/v1/topics/orders/scheduled?due=1h", `{"body":"secret"}`).Want(200)
+
 	for _, call := range web.Calls() {
 		t.Run(call.Name, func(t *testing.T) {
 			sendExample(as(t, "node"), call).Want(403, `"code":"identity"`)
@@ -66,6 +69,7 @@ func TestEveryCallNeedsItsRight(t *testing.T) {
 				sendExample(as(t, "root"), call, "Sec-Fetch-Site", "same-site").Want(403, "another website")
 				sendExample(as(t, "root"), call, "Origin", "https://evil.example").Want(403, "another website")
 			}
+
 			sendExample(as(t, "root"), call, "Sec-Fetch-Site", "cross-site", "Sec-Fetch-Dest", "empty").Want(403)
 			header := sendExample(as(t, "nobody"), call, "Origin", "https://evil.example").Header
 			if origin := header.Get("Access-Control-Allow-Origin"); origin != "" {
@@ -74,6 +78,7 @@ func TestEveryCallNeedsItsRight(t *testing.T) {
 			if strings.HasPrefix(call.Path, "/v1/") {
 				sendExample(as(t, "root"), call, "Sec-Fetch-Site", "same-site", "Sec-Fetch-Dest", "document").Want(403)
 			}
+
 			switch nobody := sendExample(as(t, "nobody"), call); call.Right {
 			case api.Anybody:
 				nobody.Want(200)

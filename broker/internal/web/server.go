@@ -112,6 +112,7 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	s.serving.Lock()
 	defer s.serving.Unlock()
+
 	s.http.BaseContext = func(net.Listener) context.Context { return ctx }
 	g := s.newListener(ctx, l)
 	s.http.ConnContext = g.connContext

@@ -153,6 +153,7 @@ func TestStalledClients(t *testing.T) {
 			fmt.Fprintf(conn, "%s HTTP/1.1\r\nHost: x\r\nContent-Length: 100\r\n\r\n{", call)
 			wantClosedAfter(t, conn, 30*time.Second)
 		}
+
 		root, h2 := webtest.Dial(t, c.Nodes["n1"], "root"), webtest.Dial(t, c.Nodes["n1"], "slow")
 		h2.Transport.HTTP2 = &http.HTTP2Config{MaxReceiveBufferPerStream: 64 << 10}
 		openStream(t, h2)
@@ -178,16 +179,19 @@ func TestSmallBodiesOfUnknownSizeShareTheBudget(t *testing.T) {
 		for _, n := range c.Followers() {
 			c.Peers.Hold(leader.ID, n.ID)
 		}
+
 		var all sync.WaitGroup
 		for range requests {
 			all.Go(func() { h.Do("POST", "/v1/topics/t/records", body, "Content-Encoding", "zstd").Want(200) })
 		}
+
 		synctest.Wait()
 		if used := regexp.MustCompile(`part="receiving"} (.*)`).FindStringSubmatch(root.Do("GET", "/metrics",
 			"").Body); used == nil ||
 			!strings.HasPrefix(used[1], "0.00") {
 			t.Errorf("they use this much of the memory for receiving: %q", used)
 		}
+
 		for _, n := range c.Followers() {
 			c.Peers.Release(leader.ID, n.ID)
 		}

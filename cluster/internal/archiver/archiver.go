@@ -184,10 +184,12 @@ func (a *Archiver) report(ctx context.Context, j job, err error) {
 	if ctx.Err() != nil {
 		return
 	}
+
 	a.mu.Lock()
 	before := a.problems[j]
 	a.problems[j] = err
 	a.mu.Unlock()
+
 	if err != nil && before == nil {
 		a.Logger.Warn("archiving fails", "error", err)
 	} else if err == nil && before != nil {

@@ -82,6 +82,7 @@ func TestAFullLogObjectDoesNotWait(t *testing.T) {
 			_, err := s.client.Publish(t.Context(), "orders", client.Record{Body: body})
 			s.check(err)
 		}
+
 		time.Sleep(100 * time.Millisecond)
 		if s.status().Uploaded < before+8 || time.Since(began) >= time.Second {
 			t.Errorf("%v after 12 MiB, the archive went from entry %d to %+v", time.Since(began), before, s.status())
@@ -103,9 +104,11 @@ func TestObjectsThatVanishAreNoticedAndReplaced(t *testing.T) {
 				if kind == "log" { // one after the base, whose entries the node still has
 					files = files[len(files)-1:]
 				}
+
 				for _, file := range files {
 					s.check(os.Remove(file))
 				}
+
 				time.Sleep(keep / 8) // before the next base is due
 				if status := s.awaitComplete(); status.GapTo.IsZero() == gap {
 					t.Errorf("a gap is wanted: %v; the status is %+v", gap, status)
@@ -130,15 +133,18 @@ func TestFollowersKeepTheLogWhileTheBucketIsDown(t *testing.T) {
 		if status.AgeMs < 5000 || status.Restorable >= first {
 			t.Errorf("the new leader does not know that entry %d is missing for 10 s: %+v", first, status)
 		}
+
 		s.bucket.set(nil)
 		if status := s.awaitComplete(); !status.GapFrom.IsZero() {
 			t.Errorf("there is a gap: %+v", status)
 		}
+
 		s.verify(first)
 		for range 2 {
 			time.Sleep(5 * time.Second)
 			s.rotate()
 		}
+
 		time.Sleep(time.Second)
 		for id, n := range s.Nodes {
 			if oldest := n.Replica.Status().First; oldest <= first {
@@ -274,11 +280,13 @@ func TestAFullBucketKeepsWhatItHas(t *testing.T) {
 			}
 			return r.do()
 		})
+
 		missed := s.publish(1)
 		s.work(2 * keep)
 		if age := s.metric("waxwing_archive_age_seconds"); age < 2*keep.Seconds()-1 {
 			t.Errorf("the age is %v s", age)
 		}
+
 		s.verify(last)
 		s.bucket.set(nil)
 		s.awaitComplete()
@@ -302,6 +310,7 @@ func TestOnlyWhatRestoresNeedIsKept(t *testing.T) {
 			}
 			return r.do()
 		})
+
 		var marks []uint64
 		for i := range 12 {
 			marks = append(marks, s.publish(1))
@@ -315,9 +324,11 @@ func TestOnlyWhatRestoresNeedIsKept(t *testing.T) {
 				s.verify(first)
 			}
 		}
+
 		if _, err := s.catalog().BaseFor(marks[2]); err == nil {
 			t.Errorf("entry %d is kept for more than twice as long as it should", marks[2])
 		}
+
 		s.bucket.set(nil)
 		time.Sleep(keep / 2)
 		s.publish(1)
@@ -336,14 +347,17 @@ func (s *site) wantOnlyOneBase() {
 	if len(bases) != 1 {
 		s.t.Fatalf("the bases are %v", bases)
 	}
+
 	file, err := os.Open(bases[0])
 	s.check(err)
 	defer file.Close()
+
 	base, err := archive.ReadBase(strings.TrimPrefix(bases[0], s.folder+"/"), file, s.Leader().Identity.SignerTrust())
 	s.check(err)
 	if segments := s.objects("segment"); len(segments) != len(base.Segments) {
 		s.t.Errorf("the base names %d segments, and the bucket has %d", len(base.Segments), len(segments))
 	}
+
 	for _, file := range s.objects("log") {
 		if l, _ := archive.ParseLog(file); l.Last <= base.Index {
 			s.t.Errorf("%s is older than base %d", file, base.Index)
@@ -362,6 +376,7 @@ func TestRequestsDoNotGrowWithTheArchive(t *testing.T) {
 			s.work(keep / 2)
 			return s.bucket.take()
 		}
+
 		small := measure()
 		first := s.objects("segment")[0]
 		folder, name := filepath.Split(first)
@@ -369,10 +384,12 @@ func TestRequestsDoNotGrowWithTheArchive(t *testing.T) {
 		for i := range 2500 { // as leaders that were deposed would have left them
 			s.check(os.Link(first, filepath.Join(folder, fmt.Sprint(name, i, archive.WriterSuffix(writer)))))
 		}
+
 		if large := measure(); large["list"] > 2*small["list"] || large["list"] > 100 || large["get"] > 20 ||
 			large["listed"] > 1000 {
 			t.Errorf("requests went from %v to %v", small, large)
 		}
+
 		time.Sleep(2 * keep)
 		s.wantOnlyOneBase()
 	})
@@ -398,6 +415,7 @@ func TestASkippedEntryIsMarked(t *testing.T) {
 		s.awaitComplete()
 		index := s.publish(1)
 		s.awaitComplete()
+
 		entry := func() *archive.Entry {
 			for e, err := range s.catalog().Entries(t.Context(), index-1, index) {
 				s.check(err)
@@ -405,6 +423,7 @@ func TestASkippedEntryIsMarked(t *testing.T) {
 			}
 			panic("the entry is missing")
 		}
+
 		e := entry()
 		s.Stop("n1")
 		logs := s.objects("log") // a real bad entry is never applied, and so never uploaded
@@ -430,19 +449,23 @@ func TestForgedNamesNeitherStopNorDeleteAnything(t *testing.T) {
 		s.work(keep / 2)
 		last, cluster := s.awaitComplete().Restorable, s.Leader().Replica.View().ClusterID()
 		forged := []string{archive.Base{Index: first + 1, From: first + 1, TimeMs: 1, Writer: s.writer()}.Name(cluster)}
+
 		s.bucket.set(func(_ context.Context, r request) error { // so the first base is needed when it is older than keep
 			if r.is("put", "/base/") {
 				return errDown
 			}
 			return r.do()
 		})
+
 		for _, name := range forged {
 			s.check(s.bucket.Bucket.Put(t.Context(), name, strings.NewReader("")))
 		}
+
 		s.work(keep/2 + 6*time.Second)
 		if status := s.status(); status.Restorable < last+10 {
 			t.Errorf("archiving has stopped: %+v", status)
 		}
+
 		for _, name := range forged {
 			s.check(s.bucket.Bucket.Delete(t.Context(), name))
 		}

@@ -45,6 +45,7 @@ func (a *Archiver) baseLoop(ctx context.Context) {
 		if ctx.Err() != nil || !a.baseDue() {
 			continue
 		}
+
 		began := time.Now()
 		u := &baseUpload{Archiver: a, stored: map[plan.ID]archive.Segment{}, task: a.Log.Scheduler().Task(func() bool {
 			return a.current().broken || time.Since(began) > a.baseEvery()/4
@@ -54,6 +55,7 @@ func (a *Archiver) baseLoop(ctx context.Context) {
 		if a.keysDiffer(&last, u.roots) {
 			last.Segments, u.least = nil, a.Applied() // a restore from the new base needs no earlier object
 		}
+
 		for _, s := range last.Segments {
 			u.stored[s.ID] = s
 		}
@@ -101,6 +103,7 @@ func (u *baseUpload) run(ctx context.Context) error {
 		if len(segments) <= 1 || len(segments) >= before {
 			break
 		}
+
 		before = len(segments)
 		for _, s := range segments {
 			err := u.withPin(ctx, func(ctx context.Context, pin *storage.Pin, ids []plan.ID) error {
@@ -114,10 +117,12 @@ func (u *baseUpload) run(ctx context.Context) error {
 			}
 		}
 	}
+
 	p := u.current()
 	if err := u.seal(ctx, max(p.base.Index+1, p.resume, u.least)); err != nil {
 		return err
 	}
+
 	u.bytes = u.storedBytes()
 	return u.withPin(ctx, u.putBase)
 }
@@ -130,6 +135,7 @@ func (u *baseUpload) seal(ctx context.Context, index uint64) error {
 				return err
 			}
 		}
+
 		if head, _ := u.Log.Head(); head.Point.Index >= index {
 			return nil
 		}
@@ -147,10 +153,12 @@ func (u *baseUpload) seal(ctx context.Context, index uint64) error {
 func (u *baseUpload) withPin(ctx context.Context, use func(context.Context, *storage.Pin, []plan.ID) error) error {
 	pin := u.Log.Pin()
 	defer pin.Release()
+
 	ids, ok := pin.Segments()
 	if !ok {
 		return errIncomplete
 	}
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer tick.Start(ctx, func(ctx context.Context) {
@@ -161,6 +169,7 @@ func (u *baseUpload) withPin(ctx context.Context, use func(context.Context, *sto
 			}
 		}
 	})()
+
 	return use(ctx, pin, ids)
 }
 
@@ -174,11 +183,13 @@ func (u *baseUpload) putSegment(ctx context.Context, pin *storage.Pin, id plan.I
 	if _, ok := u.stored[id]; ok {
 		return nil
 	}
+
 	export, err := pin.ExportSegment(id, u.head())
 	if err != nil {
 		return err
 	}
 	defer export.Close()
+
 	at := u.View().Applied() // The writer must not be older than the entry in the name.
 	object, err := u.writer().Segment(id, at, export)
 	if err != nil {
@@ -187,6 +198,7 @@ func (u *baseUpload) putSegment(ctx context.Context, pin *storage.Pin, id plan.I
 	if err := u.put(ctx, object, u.task); err != nil && !errors.Is(err, bucket.ErrExists) { // its name is unique
 		return err
 	}
+
 	u.stored[id] = archive.Segment{ID: id, Name: object.Name, Sum: object.Sum()}
 	return nil
 }
@@ -201,6 +213,7 @@ func (u *baseUpload) putBase(ctx context.Context, pin *storage.Pin, ids []plan.I
 		}
 		b.Segments = append(b.Segments, u.stored[id])
 	}
+
 	u.update(func(p *progress) { p.wanted = b.From })
 	p := u.current()
 	for ; p.uploaded < b.From; p = u.current() {
@@ -208,15 +221,18 @@ func (u *baseUpload) putBase(ctx context.Context, pin *storage.Pin, ids []plan.I
 			return context.Cause(ctx)
 		}
 	}
+
 	b.From, b.TimeMs, b.Mark = p.uploaded, max(b.TimeMs, p.uploadedMs), archive.MarkOf(p.uploaded, p.chain)
 	if len(b.Roots) > 0 {
 		b.Roots[0].Until = b.From
 	}
+
 	export, err := pin.ExportCheckpoint(u.head())
 	if err != nil {
 		return err
 	}
 	defer export.Close()
+
 	b.Index = export.Head().Index
 	if b.Index < p.resume {
 		return errors.New("a base was given up: the log after it has a gap")
@@ -225,6 +241,7 @@ func (u *baseUpload) putBase(ctx context.Context, pin *storage.Pin, ids []plan.I
 		b.GapFromMs = p.gapFromMs
 		b.GapToMs = cmp.Or(p.gapToMs, b.TimeMs)
 	}
+
 	b.Writer = u.View().Writers().Current()
 	object, err := u.writer().Base(b, export)
 	if err == nil {
@@ -237,6 +254,7 @@ func (u *baseUpload) putBase(ctx context.Context, pin *storage.Pin, ids []plan.I
 	if err != nil {
 		return err
 	}
+
 	u.update(func(p *progress) {
 		u.damaged = nil
 		p.lastObject = b.Name(u.cluster())
@@ -251,6 +269,7 @@ func (u *baseUpload) putBase(ctx context.Context, pin *storage.Pin, ids []plan.I
 			p.advance(p.uploadedMs)
 		}
 	})
+
 	u.Logger.Info("base archived", "index", b.Index, "segments", len(b.Segments))
 	return nil
 }

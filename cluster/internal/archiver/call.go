@@ -30,16 +30,19 @@ func (a *Archiver) detach(ctx context.Context, work func() error) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
+
 	done := make(chan error, 1)
 	go func() { // leaks only while the kernel holds it
 		defer func() { <-a.calls }()
 		done <- work()
 	}()
+
 	select {
 	case err := <-done:
 		return err
 	case <-ctx.Done():
 	}
+
 	select {
 	case err := <-done:
 		return cmp.Or(context.Cause(ctx), err)
@@ -66,11 +69,14 @@ func (a *Archiver) read(ctx context.Context, work func(context.Context) error) e
 func (a *Archiver) put(ctx context.Context, object *archive.Sealed, task *background.Task) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	stuck := time.AfterFunc(stuckAfter, func() { cancel(errStuck) })
 	defer stuck.Stop()
+
 	var held atomic.Pointer[archive.Sealed] // a call that is left behind must not keep the object's memory
 	held.Store(object)
 	defer held.Store(nil)
+
 	name, body := object.Name, readFunc(func(b []byte) (int, error) {
 		object := held.Load()
 		if object == nil || ctx.Err() != nil {
@@ -80,6 +86,7 @@ func (a *Archiver) put(ctx context.Context, object *archive.Sealed, task *backgr
 		stuck.Reset(stuckAfter)
 		return object.Read(b)
 	})
+
 	return a.detach(ctx, func() error { return a.Bucket.Put(ctx, name, body) })
 }
 

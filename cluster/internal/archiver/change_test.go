@@ -35,6 +35,7 @@ func TestANewRecipientAloneCanRestore(t *testing.T) {
 		if status := s.awaitComplete(); !status.GapFrom.IsZero() {
 			t.Errorf("there is a gap: %+v", status)
 		}
+
 		time.Sleep(3 * keep / 2)
 		s.awaitComplete()
 		s.wantOnlyOneBase()
@@ -55,6 +56,7 @@ func TestRootsMayChangeFasterThanKeep(t *testing.T) {
 				s.setRoots(roots)
 				time.Sleep(3 * time.Second)
 			}
+
 			s.PKI.Authority = next.Authority
 			s.awaitComplete() // with the new root alone
 			time.Sleep(keep / 4)
@@ -62,9 +64,11 @@ func TestRootsMayChangeFasterThanKeep(t *testing.T) {
 				t.Fatalf("the status is %+v", status)
 			}
 		}
+
 		if _, err := s.catalog().BaseFor(first); err == nil {
 			t.Errorf("entry %d is kept for too long", first)
 		}
+
 		time.Sleep(keep)
 		s.wantOnlyOneBase()
 	})
@@ -147,6 +151,7 @@ func TestAnIdleClusterForgetsWhatItsNodesHaveDeleted(t *testing.T) {
 			s.check(err)
 			time.Sleep(keep / 2)
 		}
+
 		time.Sleep(3 * keep)
 		s.bucket.take()
 		time.Sleep(keep)
@@ -168,12 +173,14 @@ func TestHangingUploadsHoldNoEntries(t *testing.T) {
 			}
 			return r.do()
 		})
+
 		body := make([]byte, 1000<<10)
 		for range 9 {
 			rand.Read(body)
 			_, err := s.client.Publish(t.Context(), "orders", client.Record{Body: body})
 			s.check(err)
 		}
+
 		heapAfter := func(d time.Duration) int64 {
 			time.Sleep(d)
 			var m runtime.MemStats
@@ -181,6 +188,7 @@ func TestHangingUploadsHoldNoEntries(t *testing.T) {
 			runtime.ReadMemStats(&m)
 			return int64(m.HeapAlloc)
 		}
+
 		if before, after := heapAfter(3*time.Minute), heapAfter(8*time.Minute); after-before > 16<<20 {
 			t.Errorf("the heap has grown from %d to %d MiB", before>>20, after>>20)
 		}
@@ -197,12 +205,14 @@ func TestABaseEndsOnAShortDisk(t *testing.T) {
 		_, err := s.client.Topics().Create(t.Context(), "passing", client.TopicSpec{MaxRecords: 8})
 		s.check(err)
 		s.restart()
+
 		s.bucket.set(func(ctx context.Context, r request) error {
 			if r.is("put", "/segment/") && !tick.Pause(ctx, 2500*time.Millisecond) {
 				return context.Cause(ctx)
 			}
 			return r.do()
 		})
+
 		var steady uint64
 		for i := range 24 {
 			_, err := s.client.Publish(t.Context(), "passing", client.Record{Body: []byte("a record")})
@@ -213,9 +223,11 @@ func TestABaseEndsOnAShortDisk(t *testing.T) {
 				steady = s.status().Uploaded
 			}
 		}
+
 		if status := s.status(); status.Base < steady {
 			t.Errorf("there is no base since entry %d: %+v", steady, status)
 		}
+
 		s.bucket.set(nil)
 		s.awaitComplete()
 	})

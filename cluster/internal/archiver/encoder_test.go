@@ -63,6 +63,7 @@ func (s *site) compactCompressedBatch() {
 		records = append(records, client.AtomicRecord{Topic: "table", Record: client.Record{Key: fmt.Append(nil, i/2),
 			Body: fmt.Appendf(nil, "%-200d", random.Uint32())}})
 	}
+
 	_, err = s.client.PublishAtomic(ctx, records...)
 	s.check(err)
 	s.rotate()

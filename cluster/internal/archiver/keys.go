@@ -57,11 +57,13 @@ func (a *Archiver) checkSigners(ctx context.Context, p *progress, view *state.Vi
 	if len(revoked) == 0 {
 		return nil
 	}
+
 	trust := archive.Refusing(a.trustFor(&p.base), revoked...)
 	own := trust.Check(a.Identity.Signer(), a.Node.ID(), time.Now())
 	if refused, ok := errors.AsType[*identity.RefusedError](own); ok && refused.Reason == identity.ReasonRevoked {
 		return errors.New("the certificate of the leader is revoked, so it uploads no entries; give it a new one")
 	}
+
 	check := func(name string, result error) error {
 		err := a.get(ctx, name, func(body io.Reader) error { return archive.CheckHead(name, body, trust) })
 		if errors.Is(err, archive.ErrRevoked) {
@@ -71,16 +73,19 @@ func (a *Archiver) checkSigners(ctx context.Context, p *progress, view *state.Vi
 		}
 		return err
 	}
+
 	after := p.base.Index
 	seen := map[uint64]bool{}
 	if p.broken {
 		after = p.resume
 	}
+
 	if !p.broken || len(p.base.Segments) > 0 { // the next base would take its word for the segments
 		if err := check(p.base.Name(a.cluster()), errBaseRevoked); err != nil {
 			return err
 		}
 	}
+
 	for o, err := range a.Bucket.List(ctx, archive.LogPrefix(a.cluster()), archive.LogsAfter(a.cluster(), after)) {
 		if l, ok := archive.ParseLog(o.Name); ok && l.Last > after && !seen[l.Signer] && a.originOf(o.Name) == ownHistory {
 			seen[l.Signer], err = true, check(o.Name, errSignerRevoked)
@@ -89,5 +94,6 @@ func (a *Archiver) checkSigners(ctx context.Context, p *progress, view *state.Vi
 			return err
 		}
 	}
+
 	return nil
 }

@@ -32,11 +32,13 @@ func (a *Archiver) logLoop(ctx context.Context) error {
 			now := a.NowMs()
 			a.update(func(p *progress) { p.idle = false; p.advance(now) })
 		}
+
 		for !more && time.Since(began) < a.UploadEvery && a.AppliedBytes()-bytes < logBytes && !a.logAwaited() {
 			if !tick.Pause(ctx, logPoll) {
 				return context.Cause(ctx)
 			}
 		}
+
 		began, bytes = time.Now(), a.AppliedBytes()
 		err := a.retry(ctx, uploadingLog, retryMax, func() (err error) { more, err = a.putLog(ctx); return err })
 		if err = cmp.Or(err, context.Cause(ctx)); err != nil {
@@ -64,6 +66,7 @@ func (a *Archiver) putLog(ctx context.Context) (more bool, err error) {
 		}
 		a.update(func(p *progress) { p.revocations = view.RevocationVersion() })
 	}
+
 	entries, timeMs, size, err := a.readLog(p.uploaded+1, applied)
 	if errors.Is(err, raft.ErrLogNotFound) {
 		a.logGap(p.uploaded+1, view.Applied())
@@ -72,9 +75,11 @@ func (a *Archiver) putLog(ctx context.Context) (more bool, err error) {
 	} else if err != nil || len(entries) == 0 {
 		return false, err
 	}
+
 	if timeMs == 0 {
 		timeMs = p.uploadedMs
 	}
+
 	l, object, err := a.writer().Log(entries, timeMs, p.chain)
 	if err == nil {
 		err = a.put(ctx, object, nil)
@@ -85,9 +90,11 @@ func (a *Archiver) putLog(ctx context.Context) (more bool, err error) {
 	if err != nil {
 		return false, err
 	}
+
 	if more = l.Last < applied; more {
 		now = timeMs
 	}
+
 	a.Guard.Uploaded()
 	chain := extend(p.chain, entries)
 	a.update(func(p *progress) {
@@ -98,6 +105,7 @@ func (a *Archiver) putLog(ctx context.Context) (more bool, err error) {
 		p.lastObject = object.Name
 		p.advance(now)
 	})
+
 	return more, nil
 }
 
@@ -136,10 +144,12 @@ func (a *Archiver) readLog(first, last uint64) (entries []archive.Entry, timeMs,
 		if ms := state.EntryTimeMs(l.Data); ms > 0 && l.Type == raft.LogCommand {
 			timeMs = ms
 		}
+
 		entries = append(entries, archive.Entry{Index: index, Term: l.Term, Type: uint8(l.Type), Skipped: a.Skipped(&l),
 			Data: l.Data})
 		size += int64(len(l.Data))
 	}
+
 	// In place of the deleted entry at the sealed point, GetLog returns an empty one.
 	oldest, _, err := a.RaftLog.Bounds()
 	if err == nil && oldest > first {

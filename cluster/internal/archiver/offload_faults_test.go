@@ -55,6 +55,7 @@ func (t tiered) live() {
 		t.fence()
 		ancestors = append(ancestors, a.Cluster)
 	}
+
 	if _, exists := t.view().Topic("b"); exists {
 		t.alter("a", moveSoon)
 		t.alter("b", moveSoon)
@@ -62,6 +63,7 @@ func (t tiered) live() {
 		t.purge("a", 5)
 		t.remove("b")
 	}
+
 	t.until("the purged records to go", func() bool { return t.storedBytes("a") < 2000 })
 	t.awaitSwept(ancestors...)
 }
@@ -88,17 +90,20 @@ func TestTierFaultAtEachStep(t *testing.T) {
 		point string
 		n     int
 	}
+
 	var hits []hit
 	for _, point := range failpoint.Points() {
 		if strings.HasPrefix(point, "tier.") {
 			hits = append(hits, hit{point, 1})
 		}
 	}
+
 	hits = append(hits, hit{"tier.propose", 2}) // the first is that of the marker
 	if lane.Current() >= 3 {
 		hits = append(hits, hit{"tier.data", 3}, hit{"tier.delete", 3}, hit{"tier.propose", 3},
 			hit{"tier.propose", 4}, hit{"tier.propose", 5})
 	}
+
 	for _, h := range hits {
 		for _, action := range []failpoint.Action{failpoint.Error, failpoint.ErrorDone, failpoint.CrashBefore,
 			failpoint.CrashAfter} {
@@ -119,6 +124,7 @@ func faultAtStep(t *testing.T, point string, action failpoint.Action, n int) {
 			t.Fatal(err)
 		}
 	}
+
 	s := siteIn(t, t.TempDir(), t.TempDir(), caDir)
 	s.Start("n1")
 	s.create("a", client.TopicSpec{})
@@ -135,6 +141,7 @@ func faultAtStep(t *testing.T, point string, action failpoint.Action, n int) {
 		old.Stop("n1")
 		s.check(os.RemoveAll(s.path(id)))
 	}
+
 	if action == failpoint.Error || action == failpoint.ErrorDone {
 		failpoint.Arm(point, action, n)
 		defer failpoint.Disarm()
@@ -147,14 +154,17 @@ func faultAtStep(t *testing.T, point string, action failpoint.Action, n int) {
 			child.ProcessState.Sys().(syscall.WaitStatus).Signal() != syscall.SIGKILL {
 			t.Fatalf("the child was not killed: %v\n%s", err, out)
 		}
+
 		time.Sleep(2 * childLives)
 		s.Start("n1")
 	}
+
 	s.guardRestores(nil)
 	s.live()
 	for range n {
 		s.check(failpoint.Step(point, func() error { return nil })) // it fails if the fault was never met
 	}
+
 	s.wantRecords("a", 5, 6)
 	if markers := buckettest.Names(t, s.bucket.Bucket, tier.MarkerName(""), ""); len(markers) != 1 {
 		t.Errorf("the bucket has the markers %q", markers)
@@ -185,6 +195,7 @@ func TestDeposedLeadersLoseNothingAndLeaveNothing(t *testing.T) {
 				}
 				return r.do()
 			})
+
 			s.write("a", 2, 1000)
 			s.until("the request", func() bool { return seen.Load() > step.skip })
 			old := s.AwaitLeader()
@@ -197,6 +208,7 @@ func TestDeposedLeadersLoseNothingAndLeaveNothing(t *testing.T) {
 			s.Nodes[old.ID] = old
 			time.Sleep(5 * time.Second)
 		}
+
 		s.awaitSwept()
 		s.wantRecords("a", 0, 30)
 		if got := buckettest.Names(t, s.bucket.Bucket, doubt.Prefix(id), ""); len(got) > 0 {

@@ -25,6 +25,7 @@ func withSmallDisk(t *testing.T, test func(s tiered, leave func(mib int64))) {
 		t.Skipf("a small file system cannot be mounted here: %v", err)
 	}
 	defer syscall.Unmount(disk, syscall.MNT_DETACH)
+
 	synctest.Test(t, func(t *testing.T) {
 		s := tiered{newSite(t, 0)}
 		s.change = func(o *node.Options) { o.DataDir, o.Storage.GuardBytes = filepath.Join(disk, "data"), 0 }
@@ -32,6 +33,7 @@ func withSmallDisk(t *testing.T, test func(s tiered, leave func(mib int64))) {
 		filler, err := os.Create(filepath.Join(disk, "filler"))
 		s.check(err)
 		defer filler.Close()
+
 		var filled int64
 		test(s, func(mib int64) {
 			time.Sleep(time.Second)
@@ -97,10 +99,12 @@ func TestPublishersThatOutrunTheBucketAreSlowedAndNotRefused(t *testing.T) {
 			}
 			return r.do()
 		})
+
 		for range records {
 			s.write("a", 1, size)
 			time.Sleep(50 * time.Millisecond)
 		}
+
 		if p := s.partition("a"); p.Local() < records/3 {
 			s.t.Errorf("only %d records have moved", p.Local())
 		}

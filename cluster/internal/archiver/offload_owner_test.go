@@ -41,6 +41,7 @@ func TestAnotherBucketGetsNoRecords(t *testing.T) {
 		if got, p := buckettest.Names(t, other, "tier/", ""), s.partition("a"); len(got) > 0 || p.Local() != 20 {
 			t.Errorf("the other bucket has %q, and the partition is %+v", got, p)
 		}
+
 		s.change = nil
 		s.restart()
 		s.awaitMoved("a")
@@ -161,20 +162,24 @@ func TestAFolderThatOnlyTheLeaderSeesGetsNoRecords(t *testing.T) {
 		s.Start(s.IDs...)
 		s.create("a", moveSoon)
 		s.write("a", 5, 1000)
+
 		for range 2 {
 			s.awaitError("only 1 of 3 voters")
 			time.Sleep(keep / 2)
 			s.check(s.client.Cluster().TransferLeader(t.Context(), s.Followers()[0].ID))
 			time.Sleep(time.Second)
 		}
+
 		if p := s.partition("a"); p.Tier != nil {
 			t.Fatalf("the records have moved: %+v", p.Tier)
 		}
+
 		s.change = nil
 		for _, id := range s.IDs {
 			s.Stop(id)
 			s.Start(id)
 		}
+
 		s.awaitMoved("a")
 		s.wantRecords("a", 0, 5)
 	})
@@ -301,6 +306,7 @@ func TestUndoingAFenceNamesWhatIsMissing(t *testing.T) {
 		if text := old.tierStatus().Error; !strings.Contains(text, tier.Prefix(id)) || !strings.Contains(text, "give-up") {
 			t.Errorf("the error is %q", text)
 		}
+
 		old.wantRecords("a", 0, 20)
 		old.purge("b", 20)
 		old.awaitSwept()
@@ -367,9 +373,11 @@ func TestNeededObjectsStayLockedAndLockedGarbageWaits(t *testing.T) {
 				t.Errorf("the lock of %s is extended: %v", name, extended)
 			}
 		}
+
 		if status := s.tierStatus(); status.Error != "" {
 			t.Errorf("the status is %+v", status)
 		}
+
 		s.bucket.set(nil)
 		s.awaitSwept()
 	})
@@ -387,11 +395,13 @@ func TestRecordsStayLocalWhileTheBucketReturnsOtherBytes(t *testing.T) {
 			}
 			return err
 		})
+
 		s.write("a", 5, 1000)
 		s.awaitError("other bytes")
 		if s.partition("a").Tier.End != 20 {
 			t.Errorf("the tier is %+v", s.partition("a").Tier)
 		}
+
 		s.bucket.set(nil)
 		s.awaitMoved("a")
 		s.awaitSwept()
@@ -446,12 +456,14 @@ func TestDamageThatASweepHasFoundStaysReported(t *testing.T) {
 		for i := 0; i < 3000 && !strings.Contains(s.tierStatus().Error, damaged); i++ {
 			time.Sleep(time.Second)
 		}
+
 		for range 60 {
 			time.Sleep(time.Second)
 			if !strings.Contains(s.tierStatus().Error, damaged) {
 				t.Fatalf("the status is %+v", s.tierStatus())
 			}
 		}
+
 		s.check(flip(s.path(damaged)))
 		s.until("the error to end", func() bool { return s.tierStatus().Error == "" })
 	})

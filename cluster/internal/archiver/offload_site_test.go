@@ -125,10 +125,12 @@ func (t tiered) offsets(n *brokertest.Node, name string) (list []topic.Offset) {
 	cert := t.PKI.Client("reader")
 	ctx, cancel := context.WithTimeout(t.t.Context(), time.Minute)
 	defer cancel()
+
 	c, err := client.Dial(ctx, client.Options{CertPEM: cert.CertPEM, KeyPEM: cert.KeyPEM, CAPEM: t.PKI.RootsPEM(),
 		ServerName: "localhost", Dialer: t.DialContext, Servers: []string{n.Addr}})
 	t.check(err)
 	defer c.Close(ctx)
+
 	t.check(c.SubscribeFunc(ctx, client.SubscribeOptions{Topics: []string{name}, From: client.Earliest(), StopAtEnd: true},
 		func(m *client.Message) error {
 			if list = append(list, topic.Offset(m.Offset)); !bytes.Equal(m.Body, bodyAt(name, list[len(list)-1], len(m.Body))) {
@@ -232,6 +234,7 @@ func (t tiered) needed(view *state.View) (names []string) {
 			names = append(names, tier.Name(p.ID, o))
 		}
 	}
+
 	slices.Sort(names)
 	return names
 }
@@ -283,15 +286,18 @@ func (t tiered) guardRestores(fault func(context.Context, request) error) {
 		index uint64
 		at    time.Time
 	}
+
 	var mu sync.Mutex
 	replica, last := t.Leader().Replica, map[string]moment{}
 	look := func(r request) {
 		mu.Lock()
 		defer mu.Unlock()
+
 		view := replica.View()
 		for _, name := range t.needed(view) {
 			last[name] = moment{view.Applied(), time.Now()}
 		}
+
 		if m, was := last[r.name]; was && r.verb == "delete" {
 			for o := range t.bucket.Bucket.List(context.Background(), archive.BasePrefix(view.ClusterID()), "") {
 				if base, ok := archive.ParseBase(o.Name); ok && base.From <= m.index {
@@ -303,6 +309,7 @@ func (t tiered) guardRestores(fault func(context.Context, request) error) {
 			}
 		}
 	}
+
 	look(request{})
 	t.bucket.set(func(ctx context.Context, r request) error {
 		if r.verb == "put" || r.is("delete", "tier/") {
@@ -333,6 +340,7 @@ func (t tiered) restore(oldest bool) tiered {
 	if oldest {
 		o.Index = list[0].Periods[0].First
 	}
+
 	_, err = recovery.RestoreArchive(t.t.Context(), o, recovery.RestoreOptions{Dir: to.data, NodeID: "n1"})
 	t.check(err)
 	to.Start("n1")

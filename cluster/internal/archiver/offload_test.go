@@ -39,6 +39,7 @@ func TestDeletedRecordsLeaveTheBucketInTime(t *testing.T) {
 				t.Errorf("%s has plain text: %v", name, err)
 			}
 		}
+
 		s.purge("a", 25)
 		s.remove("b")
 		time.Sleep(keep - time.Second)
@@ -47,6 +48,7 @@ func TestDeletedRecordsLeaveTheBucketInTime(t *testing.T) {
 		if gone := s.missing(old); len(gone) < len(old) {
 			t.Errorf("only %q of %q are deleted", gone, old)
 		}
+
 		s.awaitSwept()
 		s.wantRecords("a", 25, 30)
 		if s.partition("a").Tier.Bytes > 6500 {
@@ -84,6 +86,7 @@ func TestRetentionRunsForLongWithoutLossOrGarbage(t *testing.T) {
 			s.write("b", 3, 1000)
 			time.Sleep(7 * time.Second)
 		}
+
 		s.until("a to expire", func() bool { return s.partition("a").Low == 140 })
 		s.awaitSwept()
 		s.wantRecords("b", 115, 140)
@@ -106,16 +109,19 @@ func TestRetentionCutsBeforeInAndBehindTheTier(t *testing.T) {
 			"bytes.in":       {client.TopicSpec{MaxBytes: 31 * size}, 7, 9},
 			"bytes.behind":   {client.TopicSpec{MaxBytes: 11 * size}, 26, 29},
 		}
+
 		for name := range cases {
 			s.create(name, moveSoon)
 			s.write(name, 20, size)
 		}
+
 		for name, c := range cases {
 			s.awaitMoved(name)
 			s.alter(name, client.TopicSpec{}, "tiered", "local_age")
 			s.write(name, 20, size)
 			s.alter(name, c.spec)
 		}
+
 		time.Sleep(25 * time.Second)
 		for name, c := range cases {
 			low := s.partition(name).Low
@@ -141,6 +147,7 @@ func TestRetentionByAgeCutsBeforeInAndBehindTheTier(t *testing.T) {
 				written = append(written, time.Now())
 				s.write("a", 1, 100)
 			}
+
 			time.Sleep(time.Second)
 			p := s.partition("a")
 			if low := int(p.Low); low > 0 && time.Since(written[low-1]) < age ||
@@ -188,6 +195,7 @@ func TestRetentionCountsWhatIsReallyLocal(t *testing.T) {
 		for at := range topic.Offset(1000) {
 			s.client.PublishAsync(t.Context(), "a", client.Record{Body: bodyAt("a", 10+at, 20)})
 		}
+
 		s.check(s.client.Flush(t.Context()))
 		time.Sleep(25 * time.Second)
 		s.wantRecords("a", 2, 1010)
@@ -223,6 +231,7 @@ func TestTieringIsTurnedOnForManyRecordsAndOffAgain(t *testing.T) {
 		if s.partition("a").Tier.End != 5 {
 			t.Errorf("with a transaction open at 5, the tier is %+v", s.partition("a").Tier)
 		}
+
 		abort()
 		s.awaitMoved("a")
 		s.alter("a", client.TopicSpec{}, "tiered", "local_age")
@@ -256,6 +265,7 @@ func TestDamageOnTheDiskHoldsUpNoOtherPartition(t *testing.T) {
 				s.check(os.WriteFile(file, bytes.Replace(b, record, make([]byte, len(record)), 1), 0o600))
 			}
 		}
+
 		s.Start("n1")
 		s.alter("a", moveSoon)
 		s.write("b", 5, 1000)
@@ -265,6 +275,7 @@ func TestDamageOnTheDiskHoldsUpNoOtherPartition(t *testing.T) {
 			names, _ := s.stored(s.view().ClusterID())
 			return slices.Equal(names, s.needed(s.view()))
 		})
+
 		if p := s.partition("a"); p.Local() != 2 {
 			t.Errorf("record 2 is damaged, and the tier is %+v", p.Tier)
 		}
@@ -344,6 +355,7 @@ func TestAFailingOffloadIsReportedUntilItWorks(t *testing.T) {
 			}
 			return r.do()
 		})
+
 		failing.Store(true)
 		s.write("a", 1, 1000)
 		s.awaitError("topic a, partition 0")
@@ -353,6 +365,7 @@ func TestAFailingOffloadIsReportedUntilItWorks(t *testing.T) {
 				t.Fatalf("the status is %+v", s.tierStatus())
 			}
 		}
+
 		s.write("b", 1, 1000)
 		s.awaitMoved("b")
 		failing.Store(false)

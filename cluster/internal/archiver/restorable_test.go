@@ -37,6 +37,7 @@ func TestTheHistoriesOfANodeAndItsCopyAreNotMixed(t *testing.T) {
 		both := t.TempDir()
 		s.check(errors.Join(os.CopyFS(data, os.DirFS(s.data)), os.CopyFS(bucket, os.DirFS(s.folder))))
 		var digests []string
+
 		for _, records := range []int{6, 3} {
 			s.check(errors.Join(os.RemoveAll(s.data), os.RemoveAll(s.folder), os.CopyFS(s.data, os.DirFS(data)),
 				os.CopyFS(s.folder, os.DirFS(bucket))))
@@ -46,6 +47,7 @@ func TestTheHistoriesOfANodeAndItsCopyAreNotMixed(t *testing.T) {
 				s.publish(1)
 				time.Sleep(time.Second)
 			}
+
 			o := recovery.ArchiveOptions{Index: s.awaitComplete().Restorable, Catalog: s.catalog()}
 			report, err := recovery.VerifyArchive(t.Context(), o)
 			s.check(err)
@@ -55,17 +57,20 @@ func TestTheHistoriesOfANodeAndItsCopyAreNotMixed(t *testing.T) {
 				s.check(os.CopyFS(both, os.DirFS(s.folder)))
 			}
 		}
+
 		files, err := filepath.Glob(filepath.Join(both, "*", "*", "*"))
 		s.check(err)
 		for _, file := range files {
 			s.check(os.Rename(file, s.folder+strings.TrimPrefix(file, both)))
 		}
+
 		c := s.catalog()
 		_, err = recovery.VerifyArchive(t.Context(), recovery.ArchiveOptions{Catalog: c, Index: c.Newest})
 		choices := regexp.MustCompile(`--history (\w+)`).FindAllStringSubmatch(fmt.Sprint(err), -1)
 		if !errors.Is(err, archive.ErrHistories) || len(choices) != 2 {
 			t.Fatalf("got %v, want two histories", err)
 		}
+
 		for i, choice := range choices {
 			chosen, err := c.Choose(t.Context(), choice[1])
 			s.check(err)
@@ -114,6 +119,7 @@ func TestTheStatusStaysTrueWhenASignerIsRevoked(t *testing.T) {
 				if s.status().Restorable > 0 || !s.status().GapOpen() {
 					t.Errorf("without a new base the status is %+v", s.status())
 				}
+
 				s.restart()
 				s.verifyAlways(2 * time.Second)
 				s.bucket.set(nil)
@@ -193,9 +199,11 @@ func TestDamagedObjectsAreFoundAndUploadedAgain(t *testing.T) {
 				if kind == "base" {
 					return
 				}
+
 				if now := s.objects("segment"); len(now) != len(segments)+2 { // the copy, and one for the new base
 					t.Errorf("the segments were %v, and are %v", segments, now)
 				}
+
 				s.forged = []string{strings.TrimPrefix(file, s.folder+"/")}
 				report, err := recovery.VerifyArchive(t.Context(),
 					recovery.ArchiveOptions{Catalog: s.catalog(), Index: before.Restorable})
@@ -247,6 +255,7 @@ func TestTheIntervalOfUploadsDelaysNothingElse(t *testing.T) {
 		if puts := s.bucket.take()["put"]; puts < 1 || puts > 3 {
 			t.Errorf("%d uploads in two minutes", puts)
 		}
+
 		s.erase()
 		if status := s.awaitComplete(); !status.GapFrom.IsZero() {
 			t.Errorf("erasure has left a gap: %+v", status)
@@ -270,6 +279,7 @@ func TestDestructiveCommandsAreListedWithTheirAuthor(t *testing.T) {
 		for _, c := range changes {
 			got = append(got, c.Action+" "+c.Target+" by "+filepath.Base(c.By))
 		}
+
 		want := []string{"purge a topic orders by orders", "create a group g by orders",
 			"pause or resume a group g by orders", "delete a group g by orders", "begin to erase  by orders"}
 		if !slices.Equal(got, want) {
@@ -290,6 +300,7 @@ func TestAStandbyWithoutTheArchiveIsReported(t *testing.T) {
 			members := s.Leader().Replica.Members(t.Context()).Members
 			return slices.ContainsFunc(members, func(m protocol.MemberInfo) bool { return !m.Voter })
 		})
+
 		s.Stop(id)
 		s.without[id] = true
 		s.Start(id)

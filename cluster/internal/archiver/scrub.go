@@ -37,6 +37,7 @@ func (a *Archiver) scrubLoop(ctx context.Context) error {
 			if n > 0 && !tick.Pause(ctx, pause) {
 				break
 			}
+
 			err := a.retry(ctx, scrubbing, scrubRetryMax, func() error {
 				switch p := a.current(); {
 				case i == len(segments) && !p.broken:
@@ -59,6 +60,7 @@ func (a *Archiver) scrubLoop(ctx context.Context) error {
 func (a *Archiver) scrub(ctx context.Context, name string, check func(io.Reader) error) error {
 	ctx, cancel := context.WithTimeout(ctx, scrubObjectMax)
 	defer cancel()
+
 	err := a.detach(ctx, func() error {
 		return a.get(ctx, name, func(body io.Reader) error {
 			return check(readFunc(func(b []byte) (int, error) {
@@ -71,8 +73,10 @@ func (a *Archiver) scrub(ctx context.Context, name string, check func(io.Reader)
 	if !isUnusable(err) && !errors.Is(err, bucket.ErrNotFound) && !errors.Is(err, format.ErrNewer) {
 		return err
 	}
+
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	a.damaged = append(a.damaged, name)
 	return fmt.Errorf("%w; %w", err, errDamaged)
 }
@@ -96,6 +100,7 @@ func (a *Archiver) extendLocks(ctx context.Context, locker bucket.Locker) error 
 	for _, s := range base.Segments {
 		names = append(names, s.Name)
 	}
+
 	if base.Index > 0 {
 		names = append(names, base.Name(a.cluster()))
 		for o, err := range a.Bucket.List(ctx, archive.LogPrefix(a.cluster()), archive.LogsAfter(a.cluster(), base.Index)) {
@@ -106,5 +111,6 @@ func (a *Archiver) extendLocks(ctx context.Context, locker bucket.Locker) error 
 			}
 		}
 	}
+
 	return locker.ExtendLocks(ctx, names, 2*lockEvery)
 }

@@ -150,6 +150,7 @@ func (s *site) open(nodes int, pki *identitytest.PKI) *site {
 				s.change(o)
 			}
 		}})
+
 	return s
 }
 

@@ -99,12 +99,15 @@ func (a *Archiver) Status() *protocol.ArchiveStatus {
 	if a == nil {
 		return nil
 	}
+
 	now := a.NowMs()
 	leads := a.Node.IsLeader()
+
 	a.mu.Lock()
 	p := a.progress
 	problems := a.problems
 	a.mu.Unlock()
+
 	problem := problems[following]
 	if leads {
 		problem = cmp.Or(problems[:following]...)
@@ -116,6 +119,7 @@ func (a *Archiver) Status() *protocol.ArchiveStatus {
 	} else if problem == nil {
 		return nil
 	}
+
 	s := &protocol.ArchiveStatus{Restorable: p.restorable, RestorableTime: codec.TimeOf(p.restorableMs),
 		Uploaded: p.uploaded, Base: p.base.Index}
 	if p.completeMs > 0 && (!p.idle || p.broken) {
@@ -139,10 +143,12 @@ func (a *Archiver) followLoop(ctx context.Context) {
 		if leader.ID == "" || head.Point.Index <= a.FirstNeeded() && time.Since(asked) < askSeldom {
 			continue
 		}
+
 		answer, err := a.Control.State(ctx, raftnode.Address(leader.ID, leader.Address))
 		if err != nil || answer.Figures.Leader != leader.ID {
 			continue
 		}
+
 		s := answer.Figures.Archive
 		now := a.NowMs()
 		asked = time.Now()
@@ -150,6 +156,7 @@ func (a *Archiver) followLoop(ctx context.Context) {
 			a.report(ctx, following, fmt.Errorf("the leader, %s, does not archive; set archive.url on every node", leader.ID))
 			continue
 		}
+
 		a.report(ctx, following, nil)
 		a.update(func(p *progress) {
 			if p.surveyed {
@@ -186,6 +193,7 @@ func (a *Archiver) compareLoop(ctx context.Context) {
 				problem = cmp.Or(problem, a.compareBucket(ctx, s))
 			}
 		}
+
 		a.report(ctx, comparing, problem)
 	}
 }

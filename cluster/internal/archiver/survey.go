@@ -114,6 +114,7 @@ func (a *Archiver) continueLog(ctx context.Context, p *progress, view *state.Vie
 		}
 		return cmp.Or(a.suspect(ctx, name), errOtherEntries)
 	}
+
 	return err
 }
 
@@ -134,6 +135,7 @@ func (a *Archiver) suspect(ctx context.Context, name string) error {
 func (a *Archiver) dropUnshared(p *progress, view *state.View, all bool) (whole bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	whole = !all && !slices.Contains(a.damaged, p.base.Name(a.cluster()))
 	named := len(p.base.Segments)
 	p.base.Segments = slices.DeleteFunc(slices.Clone(p.base.Segments), func(s archive.Segment) bool {
@@ -163,12 +165,14 @@ func (a *Archiver) newestBase(ctx context.Context) (none archive.Base, _ error) 
 				return none, err
 			}
 		}
+
 		for _, b := range slices.Backward(newest) {
 			if b, err := a.readBase(ctx, b); !a.ignores(err) {
 				return b, err
 			}
 		}
 	}
+
 	return none, nil
 }
 
@@ -200,10 +204,12 @@ func (a *Archiver) logAfter(ctx context.Context, b archive.Base) ([]logEnd, erro
 			}
 			slices.SortFunc(ends, func(a, b logEnd) int { return cmp.Compare(a.Last, b.Last) })
 		}
+
 		if err != nil {
 			return nil, err
 		}
 	}
+
 	return ends, nil
 }
 

@@ -41,6 +41,7 @@ func (a *Archiver) sweepLoop(ctx context.Context) error {
 		}
 		a.report(ctx, sweeping, err)
 	}
+
 	return context.Cause(ctx)
 }
 
@@ -88,9 +89,11 @@ func (s *sweeper) checkNewest(ctx context.Context, p *progress) error {
 	} else if err != nil {
 		return err
 	}
+
 	if err := s.checkSigners(ctx, p, s.View()); err != nil { // an object of a deposed leader may have come late
 		return err
 	}
+
 	ends, err := s.logAfter(ctx, p.base)
 	if err == nil && !p.broken && ends[len(ends)-1].Last < p.uploaded {
 		return fmt.Errorf("entry %d is missing: %w", ends[len(ends)-1].Last+1, errLost)
@@ -104,6 +107,7 @@ func (s *sweeper) listSegments(ctx context.Context, newest archive.Base) (others
 	for _, segment := range newest.Segments {
 		missing[segment.Name] = true
 	}
+
 	last, n := "", 0
 	for o, err := range s.listOwn(ctx, archive.SegmentPrefix(s.cluster()), s.after) {
 		if err != nil {
@@ -112,6 +116,7 @@ func (s *sweeper) listSegments(ctx context.Context, newest archive.Base) (others
 		if !missing[o.Name] {
 			others = append(others, o.Name)
 		}
+
 		delete(missing, o.Name)
 		n++
 		if n == sweepSegments {
@@ -119,14 +124,17 @@ func (s *sweeper) listSegments(ctx context.Context, newest archive.Base) (others
 			break
 		}
 	}
+
 	for name := range missing {
 		if name > s.after && (last == "" || name < last) {
 			return nil, fmt.Errorf("%s: %w", name, errSegmentLost)
 		}
 	}
+
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
+
 	s.after = last
 	return others, nil
 }
@@ -141,6 +149,7 @@ func (s *sweeper) deleteBases(ctx context.Context) (oldest []archive.Base, _ err
 		if ok {
 			b, err = s.readBase(ctx, b)
 		}
+
 		switch {
 		case isUnusable(err):
 			earlier = append(earlier, o.Name)
@@ -154,6 +163,7 @@ func (s *sweeper) deleteBases(ctx context.Context) (oldest []archive.Base, _ err
 		case b.TimeMs > beforeMs:
 			return append(oldest, b), nil
 		}
+
 		for _, name := range slices.Backward(earlier) { // oldest[0] is the last to go
 			if err := s.delete(ctx, name); !errors.Is(err, bucket.ErrLocked) && err != nil {
 				return nil, err
@@ -161,9 +171,11 @@ func (s *sweeper) deleteBases(ctx context.Context) (oldest []archive.Base, _ err
 				return append(oldest, b), nil
 			}
 		}
+
 		oldest = []archive.Base{b}
 		earlier = []string{o.Name}
 	}
+
 	return oldest, nil
 }
 
@@ -193,6 +205,7 @@ func (s *sweeper) deleteSegments(ctx context.Context, names []string, oldest []a
 			named[segment.Name] = true
 		}
 	}
+
 	for _, name := range names {
 		if _, at, ok := archive.ParseSegment(name); ok && at < oldest[0].From && !named[name] {
 			if err := s.delete(ctx, name); err != nil && !errors.Is(err, bucket.ErrLocked) {

@@ -18,11 +18,13 @@ func (c *Cleaner) cleanAborted(ctx context.Context) (err error) {
 	if !c.HasManyAborted() {
 		return nil
 	}
+
 	view := c.View()
 	segments, complete := c.Log.Sealed()
 	if !complete || !c.Log.HasMerged(view.Layout().Generation) { // the segments must be those of the layout
 		return nil
 	}
+
 	spans := view.AbortedSpans()
 	reached := map[topic.PartitionID]topic.Offset{}
 	for _, s := range segments {
@@ -31,15 +33,18 @@ func (c *Cleaner) cleanAborted(ctx context.Context) (err error) {
 			break
 		}
 	}
+
 	var marks []state.Position
 	for id, at := range reached {
 		marks = append(marks, state.Position{Partition: id, Offset: at})
 	}
+
 	for some := range slices.Chunk(marks, state.MarkCleanMax) {
 		if err := c.Propose(ctx, state.Encode(&state.MarkClean{Below: some, Aborted: true})); err != nil {
 			return err
 		}
 	}
+
 	if nowMs := c.NowMs(); err == nil && nowMs >= c.abortedMs && c.HasManyAborted() { // the rest is not sealed
 		c.abortedMs = nowMs + overdueEveryMs
 		return c.Propose(ctx, state.Encode(&state.RotateSegment{Segment: view.Segment()}))
@@ -61,6 +66,7 @@ func (c *Cleaner) removeAborted(ctx context.Context, view *state.View, sealed st
 		if !exists || from >= end {
 			continue
 		}
+
 		reader := &pass{log: c.Log, yield: c.Yield, view: view, part: &partition{Partition: p}}
 		_, err := reader.read(ctx, from, end, func(b *batch.Batch) (bool, error) {
 			if !view.Aborted(&b.Meta) {
@@ -72,13 +78,16 @@ func (c *Cleaner) removeAborted(ctx context.Context, view *state.View, sealed st
 		if err != nil {
 			return err
 		}
+
 		reader.closeList()
 		s.lists = append(s.lists, reader.found...)
 		ends[p.ID] = end
 	}
+
 	if err := c.merge(ctx, &s); err != nil {
 		return err
 	}
+
 	maps.Copy(reached, ends)
 	return nil
 }

@@ -39,18 +39,22 @@ func (c *Cleaner) Backlog(allowedBytes int64) (behind bool, limits map[topic.Nam
 	if len(c.partitions) == 0 {
 		return false, nil
 	}
+
 	segments, complete := c.Log.Sealed()
 	if !complete {
 		return false, nil
 	}
+
 	all := uint64(0)
 	for _, s := range segments {
 		all += s.Bytes
 	}
+
 	if all != c.backlog.of {
 		c.backlog = c.estimate(segments)
 		c.backlog.of = all
 	}
+
 	var stored, waiting float64
 	byCreator := map[string][]*topicBacklog{}
 	for _, t := range c.backlog.topics {
@@ -63,6 +67,7 @@ func (c *Cleaner) Backlog(allowedBytes int64) (behind bool, limits map[topic.Nam
 		}
 		byCreator[t.CreatedBy] = append(byCreator[t.CreatedBy], t)
 	}
+
 	limits = map[topic.Name]uint64{}
 	for _, topics := range byCreator {
 		addLimits(limits, topics, float64(allowedBytes))
@@ -77,10 +82,12 @@ func addLimits(limits map[topic.Name]uint64, topics []*topicBacklog, allowed flo
 	for _, t := range topics {
 		all, dead = all+t.all, dead+t.dead
 	}
+
 	excess := dead/max(all-dead, allowed) - 1
 	if excess <= 0 {
 		return
 	}
+
 	slices.SortFunc(topics, func(a, b *topicBacklog) int { return cmp.Compare(a.dead, b.dead) })
 	spared := 0.0
 	for _, t := range topics {
@@ -100,22 +107,26 @@ func (c *Cleaner) estimate(segments []storage.Sealed) (b backlog) {
 		if !ok {
 			continue
 		}
+
 		t := b.topics[p.Topic]
 		if t == nil {
 			t = &topicBacklog{Topic: view.TopicByIncarnation(now.Incarnation), unread: map[*partition]float64{}}
 			b.topics[p.Topic] = t
 		}
+
 		t.all += float64(c.Log.SealedBytes(p.ID))
 		from := max(p.keysFrom, now.Low)
 		if p.failed || from >= now.Next {
 			continue
 		}
+
 		for _, e := range extentsOf(p, segments, from) {
 			if e.LastMs <= view.ExpiryMs(nowMs, p.spec.MinAge) && e.Next <= view.Stable(p.ID) {
 				t.unread[p] += float64(plan.Live(int64(e.Base), int64(e.Next), int64(from), e.Bytes))
 			}
 		}
 	}
+
 	for _, s := range c.candidates(slices.Collect(maps.Values(c.partitions))) {
 		for _, o := range s.lists {
 			if p := c.partitions[o.Partition]; p != nil && b.topics[p.Topic] != nil && s.isWorthIt() {

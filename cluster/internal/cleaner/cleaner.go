@@ -65,6 +65,7 @@ func (c *Cleaner) Step(ctx context.Context) (more bool, err error) {
 	if len(parts) == 0 {
 		return false, errOthers
 	}
+
 	segments, complete := c.Log.Sealed()
 	errs := []error{errOthers, c.findOverdue(ctx, parts, segments)}
 	held := obsoleteBytes(parts...)
@@ -72,14 +73,17 @@ func (c *Cleaner) Step(ctx context.Context) (more bool, err error) {
 		if held > obsoleteBytesMax || ctx.Err() != nil {
 			break
 		}
+
 		held -= obsoleteBytes(p)
 		err := c.passIfDue(ctx, p, segments, complete)
 		if err != nil && !errors.Is(err, storage.ErrTrimmed) && !errors.Is(err, storage.ErrClosed) {
 			errs = append(errs, fmt.Errorf("topic %s, partition %d: %w", p.Topic, p.Index, err))
 		}
+
 		held += obsoleteBytes(p)
 		more = more || p.windowFull
 	}
+
 	parts = c.refresh() // passes take time
 	err = errors.Join(append(errs, c.rewrite(ctx, parts), c.markClean(ctx, parts))...)
 	c.backlog = backlog{}
@@ -98,6 +102,7 @@ func (c *Cleaner) refresh() []*partition {
 		if !t.Spec.Compact {
 			return true
 		}
+
 		for _, id := range t.Partitions {
 			p := known[id]
 			now, _ := view.Partition(id)
@@ -107,8 +112,10 @@ func (c *Cleaner) refresh() []*partition {
 			p.update(now)
 			c.partitions[id] = p
 		}
+
 		return true
 	})
+
 	return slices.SortedFunc(maps.Values(c.partitions), func(a, b *partition) int {
 		return cmp.Or(cmp.Compare(a.lastPass, b.lastPass), cmp.Compare(a.ID, b.ID))
 	})

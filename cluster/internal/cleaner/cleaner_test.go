@@ -56,6 +56,7 @@ func (w *world) checkRemoved(tombstones bool) {
 					w.t.Fatalf("record %d was removed too early: %+v; its key had %v, and %v are left", at, r, offsets, present)
 				}
 			}
+
 			olderGone = olderGone && r.goneMs != 0 && w.nowMs-r.goneMs >= tombstoneAgeMs
 		}
 	}
@@ -69,6 +70,7 @@ func (w *world) settle() {
 			want = append(want, last)
 		}
 	}
+
 	slices.Sort(want)
 	w.rotate()
 	for i := 0; !slices.Equal(w.offsets(), want); i++ {
@@ -77,6 +79,7 @@ func (w *world) settle() {
 			w.t.Fatalf("records %v are left, want %v", w.offsets(), want)
 		}
 	}
+
 	for i, quiet := 0, 0; quiet < 3; i++ {
 		before := w.machine.View().Applied()
 		w.step(hourMs)
@@ -98,6 +101,7 @@ func TestReplacedTombstoneWaitsForItsMerge(t *testing.T) {
 		w.publish(tombstone("a"))
 		w.rotate()
 	}
+
 	w.publish(value("b"))
 	w.step(minAgeMs)
 	w.refuse = true
@@ -119,6 +123,7 @@ func TestModel(t *testing.T) {
 		step := func(t *rapid.T) {
 			w.step(rapid.SampledFrom([]int64{1, minAgeMs, tombstoneAgeMs - 1, hourMs}).Draw(t, "after"))
 		}
+
 		t.Repeat(map[string]func(*rapid.T){
 			"publish":        publish,
 			"fill a segment": func(t *rapid.T) { publish(t); w.rotate() },
@@ -131,6 +136,7 @@ func TestModel(t *testing.T) {
 					&state.Trim{Offsets: []state.LowOffset{{Partition: partitionID, Low: w.part().Low + 1}}}))
 			},
 		})
+
 		w.settle()
 	})
 }
@@ -209,6 +215,7 @@ func TestRemovalsAreChecked(t *testing.T) {
 			t.Errorf("%+v was accepted", list)
 		}
 	}
+
 	first := plan.Removal{Partition: partitionID, End: 1, Offsets: "\x00\x01"}
 	refused(first, first)
 	refused(plan.Removal{Partition: partitionID, End: 1, Offsets: "\x00\x02"})
@@ -227,9 +234,11 @@ func TestPace(t *testing.T) {
 			w.publish(value("a"))
 			w.rotate()
 		}
+
 		for range 60 {
 			w.step(hourMs / 60)
 		}
+
 		if w.merges != want {
 			t.Errorf("with %d other bytes in each segment: %d merges in an hour, want %d", padding, w.merges, want)
 		}
@@ -245,6 +254,7 @@ func TestOverdueRecordsIgnoreThePace(t *testing.T) {
 		w.publish(value("a"))
 		w.rotate()
 	}
+
 	for _, want := range []int{1, 19} {
 		w.step(3 * minAgeMs)
 		if w.merges != want {
@@ -264,6 +274,7 @@ func TestLongLists(t *testing.T) {
 		}
 		w.publish(records...)
 	}
+
 	w.settle()
 	if w.merges != 2 {
 		t.Errorf("%d merges", w.merges)
@@ -286,6 +297,7 @@ func TestBacklog(t *testing.T) {
 				w.rotate()
 			}
 		}
+
 		want := func(when string, behind, limited bool) uint64 {
 			t.Helper()
 			got, limits := w.cleaner.Backlog(1)
@@ -296,6 +308,7 @@ func TestBacklog(t *testing.T) {
 			}
 			return limit
 		}
+
 		add(2)
 		w.step(minAgeMs)
 		want("after a step", false, false)

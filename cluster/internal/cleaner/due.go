@@ -53,20 +53,24 @@ func (c *Cleaner) findOverdue(ctx context.Context, parts []*partition, segments 
 	if nowMs < c.overdueMs {
 		return nil
 	}
+
 	c.overdueMs = nowMs + overdueEveryMs
 	for _, p := range parts {
 		if p.spec.CompactWithin == 0 || p.cleanBelow() >= p.Next {
 			continue
 		}
+
 		below, failed := c.Log.LowOffsetByAge(p.ID, view.ExpiryMs(nowMs, p.spec.CompactWithin)+1)
 		sealed := p.keysFrom
 		if extents := extentsOf(p, segments, p.keysFrom); len(extents) > 0 {
 			sealed = extents[len(extents)-1].Next
 		}
+
 		p.overdueBelow = below
 		active = active || below > sealed
 		err = cmp.Or(err, failed)
 	}
+
 	if active {
 		return errors.Join(err, c.Propose(ctx, state.Encode(&state.RotateSegment{Segment: view.Segment()})))
 	}
@@ -84,18 +88,22 @@ func (c *Cleaner) passIfDue(ctx context.Context, p *partition, segments []storag
 	if !tombstones && p.keysFrom == p.Next || p.Low < p.ForgottenBelow && !c.Log.HasMerged(p.ForgottenMerges) {
 		return nil
 	}
+
 	extents := extentsOf(p, segments, p.keysFrom)
 	if len(extents) == 0 { // a new leader may still be sealing
 		return nil
 	}
+
 	all := c.Log.SealedBytes(p.ID)
 	if tombstones && (c.Unpaced || c.reads.take(nowMs, all/readBytesPerMs)) {
 		return c.findTombstones(ctx, p, extentsOf(p, segments, p.Low))
 	}
+
 	end, err := c.Log.LowOffsetByAge(p.ID, view.ExpiryMs(nowMs, p.spec.MinAge)+1)
 	if end = min(end, extents[len(extents)-1].Next, view.Stable(p.ID)); err != nil || end <= p.keysFrom {
 		return err
 	}
+
 	unread := bytesFrom(extents, p.keysFrom)
 	doubled := unread-bytesFrom(extents, end) >= all-min(unread, all)
 	urgent := doubled || p.keysFrom < p.overdueBelow

@@ -59,6 +59,7 @@ func (p *pass) run(ctx context.Context, extents []extent, from, end topic.Offset
 	if err != nil || len(p.latest) == 0 && !p.aborted {
 		return end, err
 	}
+
 	from = p.part.Low
 	for _, e := range extents { // reading goes on where it ended, so that a missing segment is an error
 		from, err = p.read(ctx, from, min(e.Next, max(end, p.part.keysFrom)), func(b *batch.Batch) (bool, error) {
@@ -69,6 +70,7 @@ func (p *pass) run(ctx context.Context, extents []extent, from, end topic.Offset
 		}
 		p.closeList()
 	}
+
 	p.part.obsolete = p.found
 	return end, nil
 }
@@ -81,6 +83,7 @@ func (p *pass) readWindow(ctx context.Context, from, end topic.Offset) (topic.Of
 			p.aborted = true
 			return true, nil
 		}
+
 		err := b.Each(func(at topic.Offset, r *batch.Record, _ []byte) bool {
 			if r.Key != nil && (!p.cause.tombstones || r.Body == nil && at < end) {
 				p.latest[hashOf(r.Key)] = at
@@ -88,6 +91,7 @@ func (p *pass) readWindow(ctx context.Context, from, end topic.Offset) (topic.Of
 			}
 			return true
 		})
+
 		if repeated := 1 - float64(len(p.latest)+1)/float64(records+1); repeated > p.part.replacing {
 			p.part.replacing = repeated // long before the pass has ended
 		}
@@ -109,6 +113,7 @@ func (p *pass) read(ctx context.Context, from, end topic.Offset,
 				return 0, err
 			}
 		}
+
 		if rest, err = batch.Parse(rest, &b); err != nil {
 			return 0, fmt.Errorf("offset %d: %w: %w", from, storage.ErrCorrupt, err)
 		}
@@ -116,6 +121,7 @@ func (p *pass) read(ctx context.Context, from, end topic.Offset,
 			return 0, err
 		}
 	}
+
 	return from, nil
 }
 
@@ -137,11 +143,13 @@ func (p *pass) checkBatch(b *batch.Batch, segment uint64) (failed error) {
 				why = why.and(p.cause)
 			}
 		}
+
 		if gone {
 			p.add(at, why, segment)
 		} else {
 			kept += len(raw)
 		}
+
 		p.adjacent = gone
 		some = some || gone
 		return failed == nil

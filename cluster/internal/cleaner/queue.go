@@ -32,6 +32,7 @@ func (c *Cleaner) cleanQueues(ctx context.Context) error {
 	if len(pinned) == 0 {
 		return nil
 	}
+
 	var errs []error
 	segments, _ := c.Log.Sealed()
 	ids := slices.Sorted(maps.Keys(pinned))
@@ -44,11 +45,13 @@ func (c *Cleaner) cleanQueues(ctx context.Context) error {
 			if needed == nil || e.Next <= needed[0].From {
 				continue
 			}
+
 			lists, left := unneeded(&e, needed)
 			had, known := before[key]
 			if !known {
 				had = e.Next - e.Base
 			}
+
 			c.kept[key] = had
 			if left < had && len(lists) > 0 {
 				s.lists = append(s.lists, lists...)
@@ -56,9 +59,11 @@ func (c *Cleaner) cleanQueues(ctx context.Context) error {
 				s.freed += uint64(float64(e.Bytes) * float64(had-left) / float64(had))
 			}
 		}
+
 		if len(s.lists) == 0 || s.Damaged || !s.isWorthIt() && !c.Unpaced {
 			continue
 		}
+
 		if err := c.merge(ctx, &s); err != nil {
 			errs = append(errs, fmt.Errorf("segment %s: %w", s.ID, err))
 		} else {
@@ -66,6 +71,7 @@ func (c *Cleaner) cleanQueues(ctx context.Context) error {
 		}
 		pinned = c.pinnedQueues() // a group may have been created or reset meanwhile
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -93,6 +99,7 @@ func unneeded(e *storage.Extent, needed []state.OffsetRange) (lists []*obsolete,
 		}
 		runs = batch.RunBuilder{Base: end}
 	}
+
 	first := sort.Search(len(needed), func(i int) bool { return needed[i].From > e.Base })
 	for i := max(first, 1); i < len(needed) && needed[i-1].End < e.Next; i++ {
 		from := max(needed[i-1].End, e.Base)
@@ -103,6 +110,7 @@ func unneeded(e *storage.Extent, needed []state.OffsetRange) (lists []*obsolete,
 			flush(end)
 		}
 	}
+
 	flush(e.Next)
 	return lists, left
 }

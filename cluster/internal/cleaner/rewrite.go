@@ -52,6 +52,7 @@ func (c *Cleaner) candidates(parts []*partition) []candidate {
 	for i, s := range segments {
 		all[i] = candidate{Sealed: s, pass: math.MaxUint64}
 	}
+
 	for _, p := range parts {
 		if !complete && slices.ContainsFunc(p.obsolete, func(o *obsolete) bool { return o.tombstones }) {
 			delete(c.partitions, p.ID) // a repair may bring older records back: check again after it
@@ -67,6 +68,7 @@ func (c *Cleaner) candidates(parts []*partition) []candidate {
 			}
 		}
 	}
+
 	all = slices.DeleteFunc(all, func(s candidate) bool { return len(s.lists) == 0 || s.Damaged })
 	slices.SortStableFunc(all, func(a, b candidate) int { return cmp.Compare(a.pass, b.pass) })
 	return all
@@ -86,13 +88,16 @@ func (c *Cleaner) merge(ctx context.Context, s *candidate) error {
 			removals = append(removals, o.Removal)
 			tombstones = tombstones || o.tombstones
 		}
+
 		if err := c.Merge(ctx, s.ID.Last, removals, tombstones); err != nil {
 			return err
 		}
+
 		for range removals {
 			rest[0].merged = true
 			rest = rest[1:]
 		}
 	}
+
 	return nil
 }

@@ -111,6 +111,7 @@ func (w *world) merge(_ context.Context, segment uint64, list plan.Removals, tom
 	if w.refuse {
 		return errRefused
 	}
+
 	w.apply(w.mergeCommand(segment, list, tombstones))
 	merges := w.machine.View().Layout().Merges
 	m := merges[len(merges)-1]

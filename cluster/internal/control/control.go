@@ -33,15 +33,18 @@ func Serve(c *peer.Conn, log *slog.Logger,
 	handle func(ctx context.Context, from *protocol.PeerHello, m protocol.Message) protocol.Message) {
 	ctx, cancel := context.WithTimeout(context.Background(), serveTimeout)
 	defer cancel()
+
 	var link *peer.Link
 	var handling sync.WaitGroup
 	defer handling.Wait()
+
 	asked := false
 	link = peer.NewLink(c, peer.LinkOptions{FrameBytesMax: frameBytesMax,
 		OnMessage: func(id uint64, m protocol.Message) error {
 			if asked {
 				return errors.New("the other node sent a second request")
 			}
+
 			asked = true
 			handling.Go(func() { // the link answers pings meanwhile; these requests keep no bytes of its buffer
 				if answer := handle(ctx, c.Hello(), m); answer != nil {
@@ -51,8 +54,10 @@ func Serve(c *peer.Conn, log *slog.Logger,
 				log.Warn("a link for control ended: unexpected request", "peer", c.Node(), "kind", m.Kind().String())
 				link.Close()
 			})
+
 			return nil
 		}})
+
 	if err := link.Run(ctx); errors.Is(err, protocol.ErrMalformed) {
 		log.Warn("a link for control ended", "peer", c.Node(), "error", err)
 	}
@@ -95,24 +100,29 @@ func Exchange(ctx context.Context, c *peer.Conn, m protocol.Message) (protocol.M
 func (c *Client) State(ctx context.Context, to raft.ServerAddress) (*protocol.NodeState, error) {
 	ctx, cancel := context.WithTimeout(ctx, StatusTimeout)
 	defer cancel()
+
 	conn, err := raftnode.Dial(ctx, c.Links, to, LinkKey)
 	if err != nil {
 		return nil, err
 	}
+
 	// without the time to dial: the answer's clock is compared with it
 	m := protocol.NodeStatus{}
 	sent := time.Now()
 	if c.Node.IsLeader() {
 		m.TimeMs = c.Clock.NowMs()
 	}
+
 	answer, err := Exchange(ctx, conn, &m)
 	if err != nil {
 		return nil, err
 	}
+
 	s, ok := answer.(*protocol.NodeState)
 	if !ok {
 		return nil, fmt.Errorf("node %s answers with %v", conn.Node(), answer.Kind())
 	}
+
 	s.Figures.AheadMs = s.Figures.ClockMs + time.Since(sent).Milliseconds()/2 - c.Clock.NowMs()
 	return s, nil
 }

@@ -118,12 +118,14 @@ func (d *Detector) compare(ctx context.Context) {
 	if q.Index == 0 {
 		return
 	}
+
 	voters := d.options.Node.Voters()
 	others := raftnode.Without(voters, d.options.Node.ID())
 	if l := d.options.Node.Leader().Get().Remote(); l.ID != "" { // after a long absence, no known voter may be left
 		leader := raft.Server{ID: raft.ServerID(l.ID), Address: raftnode.Address(l.ID, l.Address)}
 		others = append(raftnode.Without(others, l.ID), leader)
 	}
+
 	answers := d.voters.ask(ctx, others, q)
 	answered := len(answers) > 0
 	unopposed := len(answers)+1 > len(voters)/2
@@ -136,6 +138,7 @@ func (d *Detector) compare(ctx context.Context) {
 		d.conflict.Store(nil)
 		d.differs.Store(false)
 	}
+
 	if answered {
 		d.compared.Store(q.Index)
 	}
@@ -165,17 +168,20 @@ func (d *Detector) judge(voters int, at *protocol.ChainGet, answers map[string]p
 		place = fmt.Sprint("segment ", at.Segment)
 		valueOf = func(a protocol.ChainAt) uint64 { return a.SegmentChain }
 	}
+
 	self := d.options.Node.ID()
 	own := d.answer(at)
 	if raftnode.Contains(d.options.Node.Voters(), self) {
 		answers[self] = own
 	}
+
 	sides := map[uint64][]string{}
 	for _, node := range slices.Sorted(maps.Keys(answers)) {
 		if a := answers[node]; valueOf(a) != 0 && (at.Index == 0 || a.Index == at.Index) {
 			sides[valueOf(a)] = append(sides[valueOf(a)], node)
 		}
 	}
+
 	conflict := new(fmt.Errorf("%w; up to %s these groups differ: %v", ErrConflict, place,
 		slices.SortedFunc(maps.Values(sides), slices.Compare)))
 	for value, nodes := range sides {
@@ -187,6 +193,7 @@ func (d *Detector) judge(voters int, at *protocol.ChainGet, answers map[string]p
 			defer d.options.Outvoted(fmt.Sprintf("up to %s, %s agree on other entries", place, strings.Join(nodes, " and ")))
 		}
 	}
+
 	d.conflict.Store(conflict)
 	d.report("place", place, "groups", fmt.Sprint(slices.Collect(maps.Values(sides))))
 }

@@ -40,6 +40,7 @@ func (v *voterLinks) ask(ctx context.Context, servers []raft.Server, q *protocol
 	v.keep(ctx, servers)
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
+
 	var mu sync.Mutex
 	var calls sync.WaitGroup
 	answers := map[string]protocol.ChainAt{} // Guarded by mu.
@@ -52,6 +53,7 @@ func (v *voterLinks) ask(ctx context.Context, servers []raft.Server, q *protocol
 			}
 		})
 	}
+
 	calls.Wait()
 	return answers
 }
@@ -68,6 +70,7 @@ func (v *voterLinks) keep(ctx context.Context, servers []raft.Server) {
 		}
 		next[s.Address] = l
 	}
+
 	for address, l := range v.open {
 		if next[address] != l {
 			l.end()
@@ -115,13 +118,16 @@ func (d *Detector) Handle(c *peer.Conn) {
 			if !ok {
 				return fmt.Errorf("the other node sent %v", m.Kind())
 			}
+
 			a := d.answer(q)
 			if a.Index != 0 && a.Index == q.Index && a.Chain != q.Chain && time.Since(reported) > time.Minute {
 				reported = time.Now()
 				d.report("place", fmt.Sprint("entry ", q.Index), "peer", c.Node())
 			}
+
 			link.Reply(id, &a)
 			return nil
 		}})
+
 	_ = link.Run(context.Background()) // the other node opens it again
 }

@@ -58,15 +58,18 @@ func (e *EarlyElection) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
+
 		l := e.Node.Leader().Get()
 		leader, now := l.ID, l.Term
 		if l.Self || !e.isDisconnected(leader) || now == term && time.Now().Before(until) {
 			continue
 		}
+
 		term, until = now, time.Now().Add(earlyPause*e.Timeouts.Election)
 		if !e.awaitSilence(ctx, leader, e.Timeouts.Early/2) {
 			continue
 		}
+
 		rank := time.Duration(e.Rank(leader, time.Until(e.Node.Raft().LastContact().Add(e.Timeouts.Early))))
 		if e.awaitSilence(ctx, leader, e.Timeouts.Early+rank*e.Timeouts.stagger) {
 			e.shortenTimeouts(ctx, leader)
@@ -109,6 +112,7 @@ func (e *EarlyElection) Rank(leader string, wait time.Duration) (rank int) {
 			comesFirst <- last < own || last == own && string(s.ID) < e.Node.ID()
 		})
 	}
+
 	late := time.After(wait)
 	for range others {
 		select {
@@ -120,6 +124,7 @@ func (e *EarlyElection) Rank(leader string, wait time.Duration) (rank int) {
 			return rank
 		}
 	}
+
 	return rank
 }
 
@@ -130,8 +135,10 @@ func (e *EarlyElection) shortenTimeouts(ctx context.Context, leader string) {
 	e.Count.Inc()
 	e.setTimeouts(e.Timeouts.Early)
 	defer e.setTimeouts(e.Timeouts.Election)
+
 	ctx, cancel := context.WithTimeout(ctx, 2*e.Timeouts.Election)
 	defer cancel()
+
 	for l := range e.Node.Leader().Changes(ctx) {
 		if l.ID != "" && l.ID != leader {
 			return

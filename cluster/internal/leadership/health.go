@@ -64,9 +64,11 @@ func (h *HealthMonitor) OtherDisks() (all protocol.NodeFull) {
 	if h == nil || !h.options.Node.IsLeader() {
 		return all
 	}
+
 	servers := h.options.Node.Servers()
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	for _, s := range servers {
 		if d, ok := h.disks[string(s.ID)]; ok && string(s.ID) != h.options.Node.ID() {
 			all.Full = all.Full || d.Full
@@ -75,6 +77,7 @@ func (h *HealthMonitor) OtherDisks() (all protocol.NodeFull) {
 			all.SegmentBytes = min(cmp.Or(all.SegmentBytes, d.SegmentBytes), d.SegmentBytes)
 		}
 	}
+
 	return all
 }
 
@@ -92,6 +95,7 @@ func (h *HealthMonitor) Run(ctx context.Context) {
 			h.reportDisk(ctx, &sent, disk)
 			continue
 		}
+
 		h.countFullDisks(disk)
 		if (stuck || disk.Full) && time.Now().After(retry) {
 			h.transfer(ctx, stuck)
@@ -124,6 +128,7 @@ func (h *HealthMonitor) transfer(ctx context.Context, stuck bool) {
 		return
 	}
 	defer h.options.Lock.Release()
+
 	if err := h.options.Transferer.Transfer(ctx, "", OnlyHealthy); err != nil {
 		h.options.Logger.Error("this node should not lead, and no other can", "reason", why, "error", err)
 		return
@@ -136,6 +141,7 @@ func (h *HealthMonitor) countFullDisks(own protocol.NodeFull) {
 	voters := h.options.Node.Voters()
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	h.disks[h.options.Node.ID()] = own
 	var full []string
 	for _, s := range voters {
@@ -143,6 +149,7 @@ func (h *HealthMonitor) countFullDisks(own protocol.NodeFull) {
 			full = append(full, string(s.ID))
 		}
 	}
+
 	if len(voters)-len(full) > len(voters)/2 {
 		h.full.Store(nil)
 		return

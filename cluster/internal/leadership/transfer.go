@@ -88,14 +88,17 @@ func (t *Transferer) StepDown(ctx context.Context) {
 	if !t.Node.IsLeader() || len(t.otherVoters()) == 0 {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
+
 	for ctx.Err() == nil && t.Node.IsLeader() {
 		if err := t.try(ctx); errors.Is(err, ErrNoVoter) || err != nil && t.Control == nil {
 			t.Logger.Info("leadership is not transferred: no other voter answers")
 			return
 		}
 	}
+
 	for l := range t.Node.Leader().Changes(ctx) {
 		if l.ID != "" && !l.Self {
 			t.Logger.Info("leadership transferred", "leader", l.ID)
@@ -131,14 +134,17 @@ type candidate struct {
 func (t *Transferer) choose(ctx context.Context, node string, which Choice) (raft.Server, error) {
 	var requests sync.WaitGroup
 	defer requests.Wait()
+
 	ctx, cancel := context.WithTimeoutCause(ctx, candidateTimeout,
 		errors.New("it did not get the newest entries in time"))
 	defer cancel()
+
 	voters := slices.DeleteFunc(t.otherVoters(), func(s raft.Server) bool { return node != "" && string(s.ID) != node })
 	answers := make(chan candidate, len(voters))
 	for _, s := range voters {
 		requests.Go(func() { answers <- t.check(ctx, s) })
 	}
+
 	answered := false
 	full := (*raft.Server)(nil)
 	errs := []error(nil)
@@ -153,6 +159,7 @@ func (t *Transferer) choose(ctx context.Context, node string, which Choice) (raf
 		}
 		errs = append(errs, fmt.Errorf("node %s cannot lead: %w", c.ID, c.err))
 	}
+
 	if full != nil && which == AnyVoter {
 		return *full, nil
 	}
@@ -177,9 +184,11 @@ func (t *Transferer) check(ctx context.Context, s raft.Server) (c candidate) {
 	default:
 		c.err = t.awaitEntries(ctx, string(s.ID), last, round)
 	}
+
 	if c.err == nil {
 		c.err = checkDisk(&state.Figures)
 	}
+
 	c.answered = true
 	return c
 }

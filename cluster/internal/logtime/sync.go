@@ -74,6 +74,7 @@ func (s *Synchronizer) Synchronize(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	s.checkWallClock()
 	switch ahead := duration(aheadMs); {
 	case ahead > stepMax:
@@ -86,6 +87,7 @@ func (s *Synchronizer) Synchronize(ctx context.Context) error {
 	case ahead < -stepMax: // running slower for years would not help
 		aheadMs = 0
 	}
+
 	s.options.Clock.slew(aheadMs, syncInterval)
 	return nil
 }
@@ -133,6 +135,7 @@ func (s *Synchronizer) majorityAheadMs(ctx context.Context) (int64, error) {
 	if s.options.AheadMs == nil {
 		return s.OwnAheadMs(), nil
 	}
+
 	var requests sync.WaitGroup
 	var mu sync.Mutex
 	var answers []int64
@@ -142,6 +145,7 @@ func (s *Synchronizer) majorityAheadMs(ctx context.Context) (int64, error) {
 		if votes {
 			voters++
 		}
+
 		requests.Go(func() { // other nodes are asked, too: they learn log time by the request
 			ahead, err := s.aheadMs(ctx, server)
 			mu.Lock()
@@ -151,6 +155,7 @@ func (s *Synchronizer) majorityAheadMs(ctx context.Context) (int64, error) {
 			}
 		})
 	}
+
 	requests.Wait()
 	if len(answers) <= voters/2 {
 		return 0, fmt.Errorf("%d of %d voters reported their time", len(answers), voters)
@@ -196,6 +201,7 @@ func (s *Synchronizer) checkWallClock() {
 	if !changed {
 		return
 	}
+
 	if wrong && ahead > stepMax {
 		s.options.Logger.Warn("log time is far behind the clock of this node; if the cluster was stopped for that long, "+
 			"run: waxwing cluster accept-clock; otherwise set the clock", "ahead", ahead)

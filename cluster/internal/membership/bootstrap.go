@@ -59,6 +59,7 @@ func (b *Bootstrapper) Run(ctx context.Context) {
 			}
 			b.options.Logger.Log(ctx, level, "the cluster has not begun here", "waiting_for", err)
 		}
+
 		if !tick.Pause(ctx, pause) {
 			return
 		}
@@ -78,6 +79,7 @@ func (b *Bootstrapper) try(ctx context.Context) error {
 	if b.options.ReplaceLost && tick.Pause(ctx, bootstrapGrace) { // where disks come and go, all of them may be lost
 		servers, err = b.gather(ctx)
 	}
+
 	if err := cmp.Or(err, ctx.Err()); err != nil {
 		return err
 	}
@@ -87,6 +89,7 @@ func (b *Bootstrapper) try(ctx context.Context) error {
 	if err := b.options.Node.Raft().BootstrapCluster(raft.Configuration{Servers: servers}).Error(); err != nil {
 		return fmt.Errorf("begin the cluster: %w", err)
 	}
+
 	b.options.Logger.Info("the cluster begins", "nodes", len(servers))
 	return nil
 }
@@ -106,6 +109,7 @@ func (b *Bootstrapper) gather(ctx context.Context) ([]raft.Server, error) {
 			servers[i] = raft.Server{ID: raft.ServerID(n.ID), Address: raftnode.DiskAddress(n.ID, disk, n.Address)}
 		})
 	}
+
 	requests.Wait()
 	return servers, errors.Join(errs...)
 }
@@ -117,6 +121,7 @@ func (b *Bootstrapper) checkEmpty(ctx context.Context, n peer.Node) (disk string
 		return "", err
 	}
 	defer c.Close()
+
 	switch c.Hello().Bootstrap {
 	case b.join.digest():
 		return c.Hello().Disk, nil

@@ -71,16 +71,19 @@ func (c *Changer) Change(ctx context.Context, auth propose.AuthVersion, want *pr
 			"this node is alone; to add nodes, list it and them in cluster.join, restart it with the same data folder, "+
 				"and run waxwing cluster join")
 	}
+
 	m := *want
 	m.PolicyVer = auth.Policy
 	m.RevocationVer = auth.Revocations
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
+
 	for {
 		l, changed := c.options.Node.Leader().Watch()
 		if index, err = c.try(ctx, l, &m); !errors.Is(err, propose.ErrNotLeader) {
 			return index, err
 		}
+
 		select {
 		case <-changed:
 		case <-time.After(leaderPause):
@@ -100,6 +103,7 @@ func (c *Changer) try(ctx context.Context, l leader.Info, m *protocol.MemberChan
 	if l.ID == "" {
 		return 0, propose.RejectedBy(propose.ErrNotLeader)
 	}
+
 	answer, err := c.options.Control.Request(ctx, l.ID, l.Address, m)
 	switch {
 	case errors.Is(err, control.ErrSent) && m.Action == protocol.ActionTransfer:
@@ -107,6 +111,7 @@ func (c *Changer) try(ctx context.Context, l leader.Info, m *protocol.MemberChan
 	case err != nil: // the other changes may be repeated
 		return 0, propose.RejectedBy(fmt.Errorf("%w: %w", propose.ErrNotLeader, err))
 	}
+
 	switch a := answer.(type) {
 	case *protocol.OK:
 		return a.Applied, nil
@@ -159,9 +164,11 @@ func (c *Changer) change(ctx context.Context, m *protocol.MemberChange) (uint64,
 		return 0, err
 	}
 	defer c.options.Lock.Release()
+
 	if own, _ := c.options.CurrentAuth(); m.PolicyVer < own.Policy || m.RevocationVer < own.Revocations {
 		return 0, propose.RejectedBy(propose.ErrStaleAuth)
 	}
+
 	switch m.Action {
 	case protocol.ActionJoin, protocol.ActionStandby:
 		return c.join(ctx, m)
@@ -180,6 +187,7 @@ func (c *Changer) change(ctx context.Context, m *protocol.MemberChange) (uint64,
 		}
 		return index, err
 	}
+
 	return 0, refusal(protocol.CodeUnsupported, "this node knows no action %d on members", m.Action)
 }
 
@@ -191,6 +199,7 @@ func (c *Changer) join(ctx context.Context, m *protocol.MemberChange) (uint64, e
 		return 0, refusal(protocol.CodeInvalid, "%q is no HOST:PORT by which other nodes reach node %s", m.Address,
 			m.Node)
 	}
+
 	next, _ := c.options.View().Member(m.Node)
 	if next.Removed && raftnode.Contains(c.options.Node.Servers(), m.Node) {
 		return 0, refusal(protocol.CodeConflict, "node %s is still being removed; try again", m.Node)
@@ -199,6 +208,7 @@ func (c *Changer) join(ctx context.Context, m *protocol.MemberChange) (uint64, e
 		return 0, refusal(protocol.CodeConflict, "node %s is a standby; to move it, add --standby; to let it vote, "+
 			"remove it and join it with an empty data folder", m.Node)
 	}
+
 	list, _ := allMembers(c.options.Node.Servers(), c.options.View())
 	members, disk := 0, ""
 	for _, i := range list {
@@ -211,6 +221,7 @@ func (c *Changer) join(ctx context.Context, m *protocol.MemberChange) (uint64, e
 		}
 		members++
 	}
+
 	if members >= NodesMax {
 		return 0, refusal(protocol.CodeLimit, "the cluster has %d members, which is the most; remove one first",
 			members)
@@ -218,6 +229,7 @@ func (c *Changer) join(ctx context.Context, m *protocol.MemberChange) (uint64, e
 	if err := c.checkJoin(ctx, m, disk); err != nil {
 		return 0, err
 	}
+
 	next.Node = m.Node
 	next.Peer = m.Address
 	cmd := state.Encode(&state.SetMember{Member: next})
@@ -229,6 +241,7 @@ func (c *Changer) join(ctx context.Context, m *protocol.MemberChange) (uint64, e
 	} else if next.Removed {
 		cmd = state.Encode(&state.ReplaceMember{Node: m.Node, Peer: m.Address, By: m.By})
 	}
+
 	index, err := c.propose(ctx, cmd)
 	if err == nil {
 		c.options.Logger.Info("a node may join", "joining", m.Node, "address", m.Address)
@@ -243,11 +256,13 @@ func (c *Changer) checkJoin(ctx context.Context, m *protocol.MemberChange, disk 
 	if m.Node == c.options.Node.ID() {
 		return nil
 	}
+
 	ctx = peer.WithoutFallback(ctx)
 	_, err := c.options.Control.State(ctx, raftnode.DiskAddress(m.Node, disk, m.Address))
 	if isFinal(err) {
 		return refusal(protocol.CodeConflict, "node %s cannot join: %v", m.Node, err)
 	}
+
 	server, votes := raftnode.Find(c.options.Node.Voters(), m.Node)
 	if _, address, _ := raftnode.SplitAddress(server.Address); err != nil && votes && address != m.Address {
 		if _, lost := c.options.Control.State(ctx, server.Address); lost == nil {
@@ -282,6 +297,7 @@ func (c *Changer) propose(ctx context.Context, cmd []byte) (uint64, error) {
 	case !r.Status.Done():
 		return 0, refusal(protocol.CodeConflict, "%s", r.Text)
 	}
+
 	return index, nil
 }
 
@@ -297,23 +313,28 @@ func (c *Changer) remove(ctx context.Context, m *protocol.MemberChange) (uint64,
 	case known && old.Removed && !raftnode.Contains(servers, m.Node):
 		return c.options.View().Applied(), nil
 	}
+
 	if err := c.checkRemove(ctx, m); err != nil {
 		return 0, err
 	}
+
 	if m.Node == c.options.Node.ID() {
 		if err := c.options.Transferer.Transfer(ctx, "", leadership.AnyVoter); err != nil {
 			return 0, refusal(protocol.CodeConflict, "node %s leads, and could not transfer leadership: %v", m.Node, err)
 		}
 		return 0, propose.RejectedBy(propose.ErrNotLeader) // the next leader does it
 	}
+
 	index, err := c.propose(ctx, state.Encode(&state.RemoveMember{Node: m.Node, By: m.By}))
 	if err != nil {
 		return 0, err
 	}
+
 	c.options.Logger.Info("a node is removed", "removed", m.Node, "force", m.Force)
 	for err == nil && raftnode.Contains(c.options.Node.Servers(), m.Node) {
 		err = c.options.Reconciler.reconcile(ctx)
 	}
+
 	if err != nil {
 		c.options.Logger.Warn("the node is to be removed, but still in raft's configuration; it is tried again",
 			"removed", m.Node, "error", err)
@@ -327,6 +348,7 @@ func (c *Changer) checkRemove(ctx context.Context, m *protocol.MemberChange) err
 	if !raftnode.Contains(voters, m.Node) {
 		return nil
 	}
+
 	left := raftnode.Without(voters, m.Node)
 	here := c.countFollowing(ctx, left)
 	switch {
@@ -338,6 +360,7 @@ func (c *Changer) checkRemove(ctx context.Context, m *protocol.MemberChange) err
 			"without node %s the cluster would stop: of the %d members left %d are in contact, and a majority is %d; bring "+
 				"one back first, or force it if you mean it", m.Node, len(left), here, len(left)/2+1)
 	}
+
 	return nil
 }
 
@@ -346,6 +369,7 @@ func (c *Changer) transfer(ctx context.Context, node string) (uint64, error) {
 	if node == c.options.Node.ID() {
 		return c.options.View().Applied(), nil
 	}
+
 	if node != "" {
 		switch server, found := raftnode.Find(c.options.Node.Servers(), node); {
 		case !found:
@@ -356,9 +380,11 @@ func (c *Changer) transfer(ctx context.Context, node string) (uint64, error) {
 			return 0, refusal(protocol.CodeConflict, "node %s does not vote yet, and cannot lead", node)
 		}
 	}
+
 	if err := c.options.Transferer.Transfer(ctx, node, leadership.OnlyHealthy); err != nil {
 		return 0, refusal(protocol.CodeConflict, "the leadership was not transferred: %v", err)
 	}
+
 	c.options.Logger.Info("leadership transferred", "asked_for", node)
 	return c.options.View().Applied(), nil
 }
@@ -377,6 +403,7 @@ func (c *Changer) countFollowing(ctx context.Context, servers []raft.Server) int
 			here[i] = err == nil && state.Figures.Leader == c.options.Node.ID()
 		})
 	}
+
 	requests.Wait()
 	return len(slices.DeleteFunc(here, func(yes bool) bool { return !yes }))
 }

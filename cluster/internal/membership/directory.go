@@ -55,6 +55,7 @@ func (d *Directory) CheckHello(h *protocol.PeerHello) error {
 	if len(servers) == 0 && !peer.IsEmpty(h) {
 		d.join.found.Store(&h.From)
 	}
+
 	m, _ := d.options.View().Member(h.From)
 	server, named := raftnode.Find(servers, h.From)
 	disk := d.diskOf(server)
@@ -63,18 +64,22 @@ func (d *Directory) CheckHello(h *protocol.PeerHello) error {
 			"disk %s of node %s was removed from the cluster, or replaced; the node needs an empty data folder", h.Disk,
 			h.From)}
 	}
+
 	if err := d.checkProgram(h); err != nil {
 		return err
 	}
+
 	member := named && (disk == "" || disk == h.Disk)
 	if named {
 		d.setLost(h.From, !member && peer.IsEmpty(h))
 	}
+
 	if member { // only servers have promised anything
 		if err := d.promises.Check(h); err != nil {
 			return err
 		}
 	}
+
 	switch {
 	case member, d.isDiscovered(h), len(servers) == 0 && d.join.Contains(h.From):
 		d.note(h)
@@ -84,6 +89,7 @@ func (d *Directory) CheckHello(h *protocol.PeerHello) error {
 	case named:
 		return &raftnode.OtherDiskError{Node: h.From, Disk: h.Disk, Empty: peer.IsEmpty(h)}
 	}
+
 	return fmt.Errorf("node %s is no member of the cluster", h.From)
 }
 
@@ -130,15 +136,18 @@ func (d *Directory) Advice() string {
 	if d == nil {
 		return ""
 	}
+
 	voters := d.options.Node.Voters()
 	if node := d.join.Found(); node != "" && d.join.Expect > 0 && len(voters) == 0 {
 		return fmt.Sprintf("node %s has the data of a cluster, so this node begins no other one; if it waits for long, "+
 			"ask that node: waxwing cluster status. If no node has data any more, restart this one to begin anew", node)
 	}
+
 	lost := d.lostOf(voters)
 	if len(lost) == 0 || len(voters)-len(lost) > len(voters)/2 {
 		return ""
 	}
+
 	return fmt.Sprintf("%d of %d voters have lost their disks (%s), so nothing is replaced: the others may lack "+
 		"acknowledged records. If the old disks exist, start the nodes with them. Otherwise stop the node that has most, "+
 		"run 'waxwing cluster recover' on its data folder, start it, and add the others with 'waxwing cluster join'",
@@ -151,12 +160,15 @@ func (d *Directory) note(h *protocol.PeerHello) {
 	if len(h.EncryptionKey) == len(m.EncryptionKey) {
 		m.EncryptionKey = state.EncryptionKey(h.EncryptionKey)
 	}
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	d.versions[h.From] = format.ClusterVersion(h.VersionMax)
 	if d.hellos[h.From] == m {
 		return
 	}
+
 	d.hellos[h.From] = m
 	tick.Wake(d.changed)
 }

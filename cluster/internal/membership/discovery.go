@@ -40,6 +40,7 @@ func (d *Discovery) Run(ctx context.Context) {
 			if d.directory.join.Bootstrap(d.options.Node) != "" {
 				continue
 			}
+
 			err := d.discover(ctx)
 			level := slog.LevelWarn
 			if time.Since(began) < raftlog.StartPatience {
@@ -79,6 +80,7 @@ func (d *Discovery) discover(ctx context.Context) error {
 		}
 		errs = append(errs, err)
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -88,6 +90,7 @@ func (d *Discovery) enter(ctx context.Context, s *protocol.NodeState) error {
 	if len(d.options.Node.Servers()) > 0 {
 		return nil
 	}
+
 	self := d.directory.self
 	var leader string
 	for _, n := range s.Members {
@@ -100,13 +103,16 @@ func (d *Discovery) enter(ctx context.Context, s *protocol.NodeState) error {
 			leader = n.Address
 		}
 	}
+
 	join := &protocol.MemberChange{Action: protocol.ActionJoin, Node: self.Node,
 		Address: d.directory.join.Address(self.Node)}
 	if !d.options.AcceptNew {
 		return fmt.Errorf("it is no member; run: waxwing cluster join %s", raftnode.Address(join.Node, join.Address))
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
+
 	answer, err := d.options.Control.Request(ctx, s.Figures.Leader, leader, join)
 	if refused, ok := answer.(*protocol.Error); ok {
 		return fmt.Errorf("node %s does not add it: %s", s.Figures.Leader, refused.Text)

@@ -43,12 +43,14 @@ func (l *Lister) List(ctx context.Context) *protocol.Cluster {
 	for i := range c.Members {
 		requests.Go(func() { l.fill(ctx, &c.Members[i]) })
 	}
+
 	requests.Wait()
 	end, endMs := uint64(0), int64(0)
 	for i := range c.Members {
 		end = max(end, c.Members[i].Last, c.Members[i].Applied)
 		endMs = max(endMs, c.Members[i].AppliedMs)
 	}
+
 	for i := range c.Members {
 		m := &c.Members[i]
 		if m.ID == c.Leader {
@@ -60,6 +62,7 @@ func (l *Lister) List(ctx context.Context) *protocol.Cluster {
 		if m.Error == "" {
 			m.Lag = end - m.Applied
 		}
+
 		if term := l.options.Node.Leader().Get().Term; !m.Voter && term > 0 && m.Term > term && m.Leader == "" {
 			m.Stuck = fmt.Sprintf("it is in term %d, and refuses the leader of term %d; run 'waxwing cluster "+
 				"transfer-leader', which begins the next term, or replace its disk", m.Term, term)
@@ -68,6 +71,7 @@ func (l *Lister) List(ctx context.Context) *protocol.Cluster {
 			m.BehindMs = endMs - m.AppliedMs
 		}
 	}
+
 	if c.Leader == "" {
 		c.Advice = adviceWithoutLeader(c.Members)
 	}
@@ -90,11 +94,13 @@ func adviceWithoutLeader(members []protocol.MemberInfo) string {
 			silent = append(silent, m.ID)
 		}
 	}
+
 	if answer := voters - len(silent); answer <= voters/2 && len(silent) > 0 {
 		return fmt.Sprintf("%d of %d voters answer, and %d are needed; start %s, or check the network to their peer "+
 			"ports. Only if their disks are lost, see 'waxwing cluster recover --help'", answer, voters, voters/2+1,
 			strings.Join(silent, ", "))
 	}
+
 	return "a majority answers, so an election may be running; if this lasts, check that the voters reach each other's " +
 		"peer ports, and read their logs"
 }
@@ -106,20 +112,24 @@ func (l *Lister) fill(ctx context.Context, m *protocol.MemberInfo) {
 		m.AheadMs = l.sync.OwnAheadMs()
 		return
 	}
+
 	if l.options.Control == nil {
 		m.Error = "no answer: this node runs without cluster.join"
 		return
 	}
+
 	s, err := l.options.Control.State(ctx, raftnode.DiskAddress(m.ID, m.Disk, m.Peer))
 	if _, other := errors.AsType[*raftnode.OtherDiskError](err); other {
 		m.Error = err.Error()
 		return
 	}
+
 	if refused, ok := errors.AsType[*peer.RefusedError](err); ok && refused.Code == protocol.CodeWrongCluster &&
 		m.Role == protocol.MemberStandby {
 		m.Error = fmt.Sprintf("it belongs to another cluster; after a failover to it, stop this one: %v", err)
 		return
 	}
+
 	if err != nil {
 		m.Error = fmt.Sprintf("no answer: %v", err)
 		return
@@ -135,33 +145,40 @@ func allMembers(servers []raft.Server, view *state.View) (list []protocol.Member
 			removed = append(removed, protocol.RemovedMember{ID: m.Node, Removed: codec.TimeOf(m.AtMs)})
 			continue
 		}
+
 		role := protocol.MemberLearner
 		if m.Standby {
 			role = protocol.MemberStandby
 		}
+
 		list = append(list, protocol.MemberInfo{ID: m.Node, Role: role, Peer: m.Peer, Client: m.Client,
 			Disk: m.Disk, Changed: codec.TimeOf(m.AtMs)})
 	}
+
 	for _, s := range servers {
 		if m, _ := view.Member(string(s.ID)); isLeaving(&m, s) {
 			continue
 		}
+
 		at := slices.IndexFunc(list, func(i protocol.MemberInfo) bool { return i.ID == string(s.ID) })
 		if at < 0 {
 			removed = slices.DeleteFunc(removed, func(r protocol.RemovedMember) bool { return r.ID == string(s.ID) })
 			at = len(list)
 			list = append(list, protocol.MemberInfo{ID: string(s.ID), Role: protocol.MemberLearner})
 		}
+
 		m := &list[at]
 		if _, address, err := raftnode.SplitAddress(s.Address); err == nil {
 			m.Peer = address
 		}
+
 		m.Disk = cmp.Or(raftnode.Disk(s.Address), m.Disk)
 		if s.Suffrage == raft.Voter {
 			m.Role = protocol.MemberFollower
 			m.Voter = true
 		}
 	}
+
 	slices.SortFunc(list, func(a, b protocol.MemberInfo) int { return strings.Compare(a.ID, b.ID) })
 	return list, removed
 }

@@ -30,6 +30,7 @@ func (r *Removal) OnRefused(links *peer.Links, node string, refused *peer.Refuse
 	if refused.Code != protocol.CodeOutdated || !raftnode.Contains(r.options.Node.Servers(), node) {
 		return
 	}
+
 	err := fmt.Errorf("%w; node %s says: %s", datadir.ErrOutdated, node, refused.Text)
 	links.Suspend(err) // no vote from now on, even if the rest fails
 	if failed := r.dir.MarkOutdated(refused.Text); failed != nil {
@@ -50,6 +51,7 @@ func (r *Removal) AnnounceStart(ctx context.Context) {
 				announced[s.ID] = err == nil
 			}
 		}
+
 		if len(servers) > 0 && !slices.ContainsFunc(servers, func(s raft.Server) bool { return !announced[s.ID] }) {
 			return
 		}

@@ -66,6 +66,7 @@ func (r *Reconciler) reconcile(ctx context.Context) error {
 	if !r.options.Node.Leader().Get().Ready {
 		return propose.ErrNotLeader
 	}
+
 	servers := r.options.Node.Servers()
 	for _, m := range r.options.View().Members() { // nodes that the state does not know yet are left alone
 		server, found := raftnode.Find(servers, m.Node)
@@ -78,6 +79,7 @@ func (r *Reconciler) reconcile(ctx context.Context) error {
 			return r.add(ctx, m.Node, address, found && server.Suffrage != raft.Voter)
 		}
 	}
+
 	return r.promote(ctx, servers)
 }
 
@@ -140,12 +142,14 @@ func (r *Reconciler) promote(ctx context.Context, servers []raft.Server) error {
 	if term := r.options.Node.Raft().CurrentTerm(); r.caughtUp.term != term {
 		r.caughtUp = nonvoters{term, map[string]time.Time{}}
 	}
+
 	var errs []error
 	for _, s := range servers {
 		if s.Suffrage == raft.Voter || r.options.View().IsStandby(string(s.ID)) {
 			delete(r.caughtUp.since, string(s.ID))
 			continue
 		}
+
 		caughtUp, err := r.isCaughtUp(ctx, s)
 		errs = append(errs, err)
 		since, before := r.caughtUp.since[string(s.ID)]
@@ -159,6 +163,7 @@ func (r *Reconciler) promote(ctx context.Context, servers []raft.Server) error {
 				r.options.Node.Raft().AddVoter(s.ID, s.Address, anyIndex, configureTimeout))
 		}
 	}
+
 	return errors.Join(errs...)
 }
 

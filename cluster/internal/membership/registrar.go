@@ -36,12 +36,14 @@ func (r *Registrar) registerAll(ctx context.Context) (err error) {
 	if r.clock.NowMs() == 0 {
 		return nil
 	}
+
 	var errs []error
 	for _, s := range r.options.Node.Servers() {
 		next, ok := r.directory.latest(string(s.ID))
 		if !ok || cmp.Or(raftnode.Disk(s.Address), next.Disk) != next.Disk {
 			continue
 		}
+
 		if string(s.Address) == r.options.Node.ID() { // it was a single node; the Reconciler gives raft the address
 			next.Peer = r.directory.join.Address(next.Node)
 		} else if _, next.Peer, err = raftnode.SplitAddress(s.Address); err != nil {
@@ -49,6 +51,7 @@ func (r *Registrar) registerAll(ctx context.Context) (err error) {
 		}
 		errs = append(errs, r.register(ctx, next))
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -58,6 +61,7 @@ func (r *Registrar) register(ctx context.Context, next state.Member) error {
 	if old.Removed || old.Retired(next.Disk) {
 		return nil
 	}
+
 	next.Peer = cmp.Or(old.Peer, next.Peer) // raft's follows the state's, see reconcile
 	key := next.EncryptionKey
 	next.AtMs = old.AtMs
@@ -68,9 +72,11 @@ func (r *Registrar) register(ctx context.Context, next state.Member) error {
 	if next != old {
 		cmds = append(cmds, state.Encode(&state.SetMember{Member: next}))
 	}
+
 	if key != (state.EncryptionKey{}) && key != old.EncryptionKey {
 		cmds = append(cmds, state.Encode(&state.SetEncryptionKey{Node: next.Node, Key: key}))
 	}
+
 	for _, cmd := range cmds {
 		r, _, err := r.options.Propose(ctx, cmd)
 		if err == nil && !r.Status.Done() {
@@ -80,5 +86,6 @@ func (r *Registrar) register(ctx context.Context, next state.Member) error {
 			return err
 		}
 	}
+
 	return nil
 }

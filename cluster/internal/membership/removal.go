@@ -56,6 +56,7 @@ func (r *Removal) isRemoved(ctx context.Context) bool {
 	if !raftnode.Contains(servers, r.options.Node.ID()) {
 		return true
 	}
+
 	others := raftnode.Without(r.options.Node.Voters(), r.options.Node.ID())
 	refused := 0
 	for _, s := range others {

@@ -22,6 +22,7 @@ func (c *Changer) replace(ctx context.Context, node, by string) (uint64, error) 
 	if at < 0 {
 		return 0, refusal(protocol.CodeNotFound, "there is no member %s; add it: waxwing cluster join %[1]s@HOST:PORT", node)
 	}
+
 	m := &list[at]
 	err := c.probe(ctx, m)
 	other, lost := errors.AsType[*raftnode.OtherDiskError](err)
@@ -34,9 +35,11 @@ func (c *Changer) replace(ctx context.Context, node, by string) (uint64, error) 
 		return 0, refusal(protocol.CodeConflict, "start node %[1]s with an empty data folder at %[2]s first (%[3]v); "+
 			"for another address, run waxwing cluster remove %[1]s, and then waxwing cluster join", node, m.Peer, err)
 	}
+
 	if err := c.checkReplace(ctx, m, list); err != nil {
 		return 0, err
 	}
+
 	index, err := c.propose(ctx,
 		state.Encode(&state.ReplaceMember{Node: node, Old: m.Disk, Disk: other.Disk, Peer: m.Peer, By: by}))
 	if err == nil {
@@ -59,6 +62,7 @@ func (c *Changer) checkReplace(ctx context.Context, m *protocol.MemberInfo, list
 	if !m.Voter {
 		return nil
 	}
+
 	voters := c.options.Node.Voters()
 	if server, _ := raftnode.Find(voters, m.ID); raftnode.Disk(server.Address) == "" {
 		return refusal(protocol.CodeConflict, "raft's configuration does not name the disk of node %s yet; try again", m.ID)
@@ -67,6 +71,7 @@ func (c *Changer) checkReplace(ctx context.Context, m *protocol.MemberInfo, list
 		return refusal(protocol.CodeConflict, "without node %s only %d of %d voters are in contact; bring one back first",
 			m.ID, here, len(voters))
 	}
+
 	for i := range list {
 		if list[i].Role == protocol.MemberLearner && c.probe(ctx, &list[i]) == nil {
 			return refusal(protocol.CodeConflict, "node %s is catching up; node %s can be replaced once that one votes",
@@ -98,6 +103,7 @@ func (c *Changer) replaceLost(ctx context.Context) error {
 		}
 		errs = append(errs, err)
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -113,10 +119,12 @@ func (c *Changer) OnStranger(ctx context.Context, from *protocol.PeerHello, requ
 		return answerOf(0, err)
 	}
 	defer c.options.Lock.Release()
+
 	list, _ := allMembers(c.options.Node.Servers(), c.options.View())
 	if slices.ContainsFunc(list, func(i protocol.MemberInfo) bool { return i.ID == m.Node }) { // it may not move one
 		return answerOf(0, nil)
 	}
+
 	index, err := c.join(ctx, m)
 	c.audit("cluster.accept_new_nodes", m.Node, m.Address, err)
 	return answerOf(index, err)

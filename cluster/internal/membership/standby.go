@@ -22,6 +22,7 @@ func (c *Changer) prepareStandby(ctx context.Context, node string) error {
 	if !raftnode.Contains(voters, node) {
 		return nil
 	}
+
 	left := slices.DeleteFunc(voters, func(s raft.Server) bool {
 		return string(s.ID) == node || c.options.View().IsStandby(string(s.ID))
 	})
@@ -32,6 +33,7 @@ func (c *Changer) prepareStandby(ctx context.Context, node string) error {
 	if node != c.options.Node.ID() {
 		return nil
 	}
+
 	if err := c.options.Transferer.Transfer(ctx, "", leadership.AnyVoter); err != nil {
 		return refusal(protocol.CodeConflict, "node %s leads, and could not transfer leadership: %v", node, err)
 	}

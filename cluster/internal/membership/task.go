@@ -27,6 +27,7 @@ func (t leaderTask) run(ctx context.Context, o Options) {
 				logged = err.Error()
 				o.Logger.Warn(t.warning, "error", err)
 			}
+
 			select {
 			case <-next:
 			case <-t.wake:

@@ -22,14 +22,18 @@ func each[T any](ctx context.Context, n int, items iter.Seq[T], work func(T) err
 		mu.Lock()
 		down := failures >= max(n, 4)
 		mu.Unlock()
+
 		if down || ctx.Err() != nil {
 			break
 		}
+
 		running.Go(func() {
 			defer func() { <-slots }()
 			err := work(item)
+
 			mu.Lock()
 			defer mu.Unlock()
+
 			first = cmp.Or(first, err)
 			if err == nil {
 				failures = 0
@@ -38,6 +42,7 @@ func each[T any](ctx context.Context, n int, items iter.Seq[T], work func(T) err
 			}
 		})
 	}
+
 	running.Wait()
 	return cmp.Or(context.Cause(ctx), first)
 }

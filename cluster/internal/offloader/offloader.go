@@ -111,6 +111,7 @@ func (o *Offloader) Lead(ctx context.Context) {
 	}()
 	defer tick.Start(ctx, o.sweepLoop)()
 	defer tick.Start(ctx, o.heartbeatLoop)()
+
 	t := &term{Offloader: o}
 	for pause, retry := pollEvery, retryMin; tick.Pause(ctx, pause); {
 		var failed bool
@@ -132,10 +133,12 @@ func (t *term) step(ctx context.Context) (pause time.Duration, failed bool) {
 		return retryMax, false
 	}
 	defer tick.Start(ctx, t.slowPublishers)()
+
 	if time.Since(t.retained) >= t.RetainEvery {
 		t.report(ctx, retaining, t.aside(ctx, t.retain))
 		t.retained = time.Now()
 	}
+
 	began := time.Now()
 	r, planErr := t.plan()
 	pause = max(pollEvery, planPart*time.Since(began))
@@ -145,11 +148,13 @@ func (t *term) step(ctx context.Context) (pause time.Duration, failed bool) {
 	if err != nil {
 		t.looked = time.Time{} // or the next round would lack the overdue records, and seem to succeed
 	}
+
 	if t.markDue() {
 		failed := t.aside(ctx, t.mark)
 		t.report(ctx, marking, failed)
 		err = cmp.Or(err, failed)
 	}
+
 	if moved > 0 || len(t.erasing) > 0 && err == nil {
 		return 0, false
 	}
@@ -167,15 +172,19 @@ func (t *term) offload(ctx context.Context, r round) (int, error) {
 	if len(r.ends) == 0 {
 		return 0, nil
 	}
+
 	t.urgent.Store(r.urgent)
 	defer t.urgent.Store(false)
+
 	if err := t.prepareBucket(ctx); err != nil {
 		return 0, err
 	}
+
 	return t.change(ctx, r.partitions(), func(w *tier.Writer, p *state.Partition) (*state.TierChange, error) {
 		if r.ends[p.ID] <= p.Local() {
 			return nil, nil
 		}
+
 		task := t.Log.Scheduler().Task(t.isBehind)
 		return w.Append(ctx, p, r.ends[p.ID], func(from topic.Offset, most int, dst []byte) ([]byte, error) {
 			task.Yield()
@@ -194,16 +203,19 @@ func (t *term) slowPublishers(ctx context.Context) {
 	if t.stuck.Load() || !tick.Pause(ctx, longStep) {
 		return
 	}
+
 	scheduler := t.Log.Scheduler()
 	for now := range tick.NowAndEvery(ctx, pollEvery) {
 		if now.Sub(t.limitedAt) > 2*background.Lease {
 			t.wanted = 0
 		}
+
 		rate := max(t.Log.Space().Room()/roomSeconds, publishRateMin)
 		t.wanted = max(t.wanted, scheduler.Rate())
 		if float64(rate) > 2*t.wanted {
 			continue
 		}
+
 		t.limitedAt = now
 		t.View().Topics("", func(topic *state.Topic) bool {
 			if topic.Spec.Tiered {
@@ -237,6 +249,7 @@ func (t *term) change(ctx context.Context, ids []topic.PartitionID,
 		if !exists {
 			return nil
 		}
+
 		c, err := of(w, &p)
 		if now, exists := t.View().Partition(id); err != nil && exists && now.Low <= p.Local() { // else a trim came first
 			return fmt.Errorf("topic %s, partition %d: %w", p.Topic, p.Index, err)
@@ -250,9 +263,11 @@ func (t *term) change(ctx context.Context, ids []topic.PartitionID,
 	if len(changes) > 0 { // a mount may have gone meanwhile
 		err = t.Log.Store.CheckMarker(ctx, w.View.Tiering().ID)
 	}
+
 	if err == nil {
 		err = t.confirm(ctx, newObjects(changes))
 	}
+
 	for some := range slices.Chunk(changes, state.TierChangesMax) {
 		if err == nil {
 			var r state.Result
@@ -261,6 +276,7 @@ func (t *term) change(ctx context.Context, ids []topic.PartitionID,
 			applied += int(r.Count)
 		}
 	}
+
 	return applied, cmp.Or(err, failed)
 }
 
@@ -293,10 +309,12 @@ func (o *Offloader) report(ctx context.Context, j job, err error) {
 	if ctx.Err() != nil {
 		return
 	}
+
 	o.mu.Lock()
 	before := o.problems[j]
 	o.problems[j] = err
 	o.mu.Unlock()
+
 	if err != nil && before == nil {
 		o.Logger.Warn("tiering fails", "error", err)
 	} else if err == nil && before != nil {
@@ -319,12 +337,15 @@ func (o *Offloader) Describe(s *protocol.TierStatus) *protocol.TierStatus {
 	if o == nil {
 		return s
 	}
+
 	o.mu.Lock()
 	defer o.mu.Unlock()
+
 	err := cmp.Or(o.problems[:]...)
 	if s == nil && err == nil && len(o.advice) == 0 {
 		return nil
 	}
+
 	s = cmp.Or(s, new(protocol.TierStatus))
 	s.BacklogBytes = o.backlog.Load()
 	s.Advice = o.advice

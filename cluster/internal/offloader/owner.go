@@ -33,6 +33,7 @@ func (o *Offloader) ownership(ctx context.Context) (own ownership, _ error) {
 	if err := o.checkMarker(ctx); err != nil {
 		return own, err
 	}
+
 	switch heir, epoch, err := o.heir(ctx, self); {
 	case err != nil:
 		return own, err
@@ -46,6 +47,7 @@ func (o *Offloader) ownership(ctx context.Context) (own ownership, _ error) {
 			return own, err
 		}
 	}
+
 	own.claimed = []string{self}
 	own.clusters = []string{self}
 	restorable := ""
@@ -53,21 +55,25 @@ func (o *Offloader) ownership(ctx context.Context) (own ownership, _ error) {
 		if slices.Contains(own.claimed, a.Cluster) {
 			continue
 		}
+
 		why, err := o.claim(ctx, view, a, own.claimed)
 		if err != nil {
 			return own, err
 		} else if why == "" {
 			own.claimed = append(own.claimed, a.Cluster)
 		}
+
 		if base, err := o.oldestBase(ctx, a.Cluster); err != nil {
 			return own, err
 		} else if base > 0 && restorable == "" {
 			restorable = a.Cluster
 		}
+
 		if why == "" && restorable != "" {
 			why = fmt.Sprintf("the archive of cluster %s may need them; delete its folder %[1]s/ when you no longer do",
 				restorable)
 		}
+
 		if why == "" {
 			own.clusters = append(own.clusters, a.Cluster)
 		} else if name, err := o.first(ctx, tier.Prefix(a.Cluster)); err != nil {
@@ -77,6 +83,7 @@ func (o *Offloader) ownership(ctx context.Context) (own ownership, _ error) {
 				fmt.Sprintf("the objects of cluster %s, in tier/%[1]s/, are not swept: %s", a.Cluster, why))
 		}
 	}
+
 	return own, nil
 }
 
@@ -101,15 +108,18 @@ func (o *Offloader) claim(ctx context.Context, view *state.View, a *state.Ancest
 		return "this cluster has no fence for it, and can read them only as long as that one keeps them; if this one " +
 			"replaces it, run: waxwing cluster fence --old " + a.Cluster, nil
 	}
+
 	heir, epoch, err := o.heir(ctx, a.Cluster)
 	if err == nil && (heir == "" || epoch < a.Epoch) {
 		if err = o.putClaim(ctx, claimName(a.Cluster, a.Epoch), offers[i].New); err == nil {
 			heir, _, err = o.heir(ctx, a.Cluster)
 		}
 	}
+
 	if err != nil || slices.Contains(claimed, heir) {
 		return "", err
 	}
+
 	return fmt.Sprintf("cluster %.64q has taken them over; if that one is gone for good, delete %s from the bucket", heir,
 		tier.HeirPrefix(a.Cluster)), nil
 }
@@ -137,13 +147,16 @@ func (o *Offloader) heir(ctx context.Context, cluster string) (heir string, _ st
 			return "", 0, err
 		}
 	}
+
 	if name == "" {
 		return "", 0, nil
 	}
+
 	epoch, err := strconv.ParseUint(name[len(prefix):], 10, 32)
 	if err != nil {
 		return "", 0, fmt.Errorf("%.200q is no claim; delete it", name)
 	}
+
 	heir, err = o.readText(ctx, name, 256)
 	return heir, state.Epoch(epoch), err
 }

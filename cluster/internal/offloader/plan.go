@@ -63,11 +63,13 @@ func (t *term) plan() (round, error) {
 		t.freesFrom.Store(0)
 		return round{}, nil
 	}
+
 	segments, _ := t.Log.Sealed()
 	need := t.pressure(view, segments)
 	ids := slices.Sorted(maps.Keys(all))
 	roundBytes := roundSegments * uint64(t.Log.SegmentBytes())
 	var due, backlog uint64
+
 	for _, s := range segments {
 		forSpace := backlog <= sealedBytes/pressurePart && (need == short || s.ID.Last <= plan.Old(view.Segment()-1))
 		fits := due < roundBytes
@@ -79,6 +81,7 @@ func (t *term) plan() (round, error) {
 			} else if s.Damaged {
 				c.limit = min(c.limit, e.Next)
 			}
+
 			bytes := plan.Live(int64(e.Base), int64(e.Next), int64(c.local), e.Bytes)
 			backlog += bytes
 			if fits {
@@ -86,15 +89,18 @@ func (t *term) plan() (round, error) {
 			}
 		}
 	}
+
 	r := round{map[topic.PartitionID]topic.Offset{}, need >= nearlyFull}
 	least := uint64(objectBytesMin)
 	if r.urgent || backlog > due { // those above half of the mean have at least half of the bytes
 		least = min(least, due/uint64(2*len(all)))
 	}
+
 	var err error
 	if backlog == due && time.Since(t.looked) >= t.RetainEvery {
 		t.looked, err = time.Now(), t.addOverdue(r, all, nowMs)
 	}
+
 	for id, c := range all {
 		if c.bytes >= max(least, 1) {
 			r.ends[id] = max(r.ends[id], c.end)
@@ -105,6 +111,7 @@ func (t *term) plan() (round, error) {
 			backlog -= c.bytes
 		}
 	}
+
 	t.backlog.Store(backlog)
 	if need == short && len(r.ends) == 0 {
 		t.freesFrom.Store(view.Segment() + 1)
@@ -139,13 +146,16 @@ func (t *term) pressure(view *state.View, segments []storage.Sealed) pressure {
 	} else if s.Free >= s.Total/2 {
 		return relaxed
 	}
+
 	var all, live uint64
 	for _, segment := range segments {
 		all += segment.Bytes
 	}
+
 	for p := range view.Partitions() {
 		live += t.Log.SealedBytes(p.ID)
 	}
+
 	switch free := s.Free + all - min(live, all); {
 	case free < max(s.Total/4, 2*s.Guard):
 		return nearlyFull

@@ -19,11 +19,13 @@ func (t *term) retain(ctx context.Context) error {
 	if view.Tiering().ID == "" {
 		return nil
 	}
+
 	var due []topic.PartitionID
 	for p := range view.Partitions() {
 		if p.Tier == nil {
 			continue
 		}
+
 		spec := &view.TopicByIncarnation(p.Incarnation).Spec
 		local, tiered := t.Log.PartitionBytes(p.ID)
 		if spec.MaxAge > 0 && p.Tier.FirstMs < view.ExpiryMs(nowMs, spec.MaxAge)-spec.MaxAge.Milliseconds()/slackPart ||
@@ -32,6 +34,7 @@ func (t *term) retain(ctx context.Context) error {
 			due = append(due, p.ID)
 		}
 	}
+
 	_, err := t.change(ctx, due, func(w *tier.Writer, p *state.Partition) (*state.TierChange, error) {
 		if p.Tier == nil {
 			return nil, nil

@@ -207,21 +207,25 @@ func (s *sweep) findMark(ctx context.Context) (spent []uint64, _ error) {
 	if err != nil {
 		return nil, err
 	}
+
 	beforeMs := s.view.ExpiryMs(s.NowMs(), s.Keep)
 	for _, m := range slices.Backward(s.view.Tiering().Marks) {
 		if m.Index > oldest || m.TimeMs > beforeMs {
 			continue
 		}
+
 		spent = append(spent, m.Index)
 		if s.mark != nil {
 			continue
 		}
+
 		if s.marked, err = s.Log.Store.ReadMark(ctx, &m); err == nil {
 			s.mark = &m
 		} else if !errors.Is(err, storage.ErrCorrupt) { // else its objects wait for the next mark
 			return nil, err
 		}
 	}
+
 	return spent, nil
 }
 
@@ -240,6 +244,7 @@ func (s *sweep) listing(ctx context.Context, failed *error) iter.Seq[listed] {
 				tiered = append(tiered, p.ID)
 			}
 		}
+
 		var folders []*folder
 		for _, cluster := range s.line() {
 			next, stop := iter.Pull2(s.Log.Store.Bucket.List(ctx, tier.Prefix(cluster), ""))
@@ -247,23 +252,28 @@ func (s *sweep) listing(ctx context.Context, failed *error) iter.Seq[listed] {
 			folders = append(folders, &folder{next: next})
 			*failed = cmp.Or(*failed, folders[len(folders)-1].advance())
 		}
+
 		for *failed == nil {
 			l := listed{noPartition, map[state.TierObject]int64{}}
 			if len(tiered) > 0 {
 				l.id = tiered[0]
 			}
+
 			for _, f := range folders {
 				l.id = min(l.id, f.id)
 			}
+
 			if len(tiered) > 0 && tiered[0] == l.id {
 				tiered = tiered[1:]
 			}
+
 			for _, f := range folders {
 				for f.id == l.id && l.id != noPartition {
 					l.sizes[f.object] = f.size
 					*failed = cmp.Or(*failed, f.advance())
 				}
 			}
+
 			if *failed != nil || l.id == noPartition || !yield(l) {
 				return
 			}
@@ -289,6 +299,7 @@ func (f *folder) advance() error {
 		if err != nil || !more {
 			return err
 		}
+
 		if id, object, ok := tier.ParseName(o.Name); ok {
 			f.id = id
 			f.object = object
@@ -306,6 +317,7 @@ func (s *sweep) partition(ctx context.Context, l listed) error {
 			needed[m.Part.TierObject] = true
 		}
 	}
+
 	if p, _ := s.view.Partition(l.id); p.Tier != nil {
 		hasLoss, err := s.check(ctx, &p, l, needed)
 		if err != nil {
@@ -316,9 +328,11 @@ func (s *sweep) partition(ctx context.Context, l listed) error {
 			return nil
 		}
 	}
+
 	if s.mark == nil {
 		return nil
 	}
+
 	maps.DeleteFunc(l.sizes, func(o state.TierObject, _ int64) bool {
 		return needed[o] || s.isTooNew(o) || !slices.Contains(s.own.clusters, o.Cluster)
 	})
@@ -333,6 +347,7 @@ func (s *sweep) partition(ctx context.Context, l listed) error {
 		}
 		maps.DeleteFunc(l.sizes, func(o state.TierObject, _ int64) bool { return needed[o] })
 	}
+
 	for some := range slices.Chunk(slices.Collect(maps.Keys(l.sizes)), deleteEach) {
 		if err := s.delete(ctx, l.id, some); err != nil {
 			return err

@@ -49,22 +49,26 @@ func (q *Queue) wake() {
 func (q *Queue) next(ctx context.Context, to leader.Info) []command {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	for ; ctx.Err() == nil && len(q.returned) == 0 && q.options.Leader.Get() == to; q.change.Wait() {
 		// The leader refuses all batches of an old AuthVersion, so one with a newer version must not follow them.
 		if n := len(q.inFlight); !to.Self && n > 0 && len(q.waiting) > 0 && q.waiting[0].auth != q.inFlight[n-1][0].auth {
 			continue
 		}
+
 		var distance time.Duration
 		if !to.Self {
 			distance = q.fastest
 		} else if q.options.Distance != nil {
 			distance = q.options.Distance()
 		}
+
 		beyond := len(q.inFlight) - min(int(distance/distanceStep), stepsMax)
 		if len(q.waiting) > 0 && beyond < smallInFlightMax || q.waitingBytes >= batchBytesMax && beyond < fullInFlightMax {
 			return q.takeLocked(!to.Self)
 		}
 	}
+
 	return nil
 }
 
@@ -79,14 +83,17 @@ func (q *Queue) takeLocked(forwarded bool) []command {
 		}
 		n++
 	}
+
 	if n == 0 {
 		return nil // the next turn rejects that command
 	}
+
 	batch := q.waiting[:n:n]
 	q.waiting = q.waiting[n:]
 	if len(q.waiting) == 0 {
 		q.waiting = nil
 	}
+
 	q.waitingBytes -= sizeOf(batch)
 	q.shortcut.alone = q.bytes == batch[0].size()
 	q.inFlight = append(q.inFlight, batch)
@@ -125,11 +132,13 @@ func (q *Queue) complete(replies []Reply) []completion {
 	list := make([]completion, 0, len(replies))
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	batch := q.inFlight[0]
 	q.inFlight[0] = batch[len(replies):]
 	if len(batch) == len(replies) {
 		q.inFlight = slices.Delete(q.inFlight, 0, 1)
 	}
+
 	for i := range replies {
 		c := &batch[i]
 		c.stale = isRejected(replies[i].Err) && errors.Is(replies[i].Err, ErrStaleAuth)
@@ -137,19 +146,23 @@ func (q *Queue) complete(replies []Reply) []completion {
 			q.returned = append(q.returned, *c)
 			continue
 		}
+
 		for ; c.anyLeader && !c.stale && len(q.returned) > 0; q.returned = q.returned[1:] {
 			q.options.Metrics.rejected.Inc()
 			list = append(list, completion{&q.returned[0], &Reply{Err: RejectedBy(ErrNotLeader)}})
 		}
 		list = append(list, completion{c, &replies[i]})
 	}
+
 	for _, c := range list {
 		q.bytes -= c.size()
 	}
+
 	q.lastAnswer = time.Now()
 	if took := q.lastAnswer.Sub(batch[len(replies)-1].since); q.fastest == 0 || took < q.fastest {
 		q.fastest = max(took, 1)
 	}
+
 	q.change.Broadcast()
 	return list
 }

@@ -23,6 +23,7 @@ func (q *Queue) commitLoop(ctx context.Context) {
 func (q *Queue) commit(ctx context.Context, l leader.Info) {
 	q.takeTurn()
 	defer q.endTurn()
+
 	pending := make(chan func() []Reply, fullInFlightMax+stepsMax)
 	var replies sync.WaitGroup
 	replies.Go(func() {
@@ -30,12 +31,14 @@ func (q *Queue) commit(ctx context.Context, l leader.Info) {
 			q.answer(wait())
 		}
 	})
+
 	send := func(batch []command) { pending <- q.append(ctx, batch) }
 	q.setShortcut(l, send)
 	for batch := range q.batches(ctx, l) {
 		q.shortcut.taken.Wait()
 		send(batch)
 	}
+
 	q.setShortcut(leader.Info{}, nil)
 	q.shortcut.taken.Wait()
 	close(pending)
@@ -70,12 +73,15 @@ func (q *Queue) shortcutLocked(c *command) bool {
 	if auth, _ := q.options.CurrentAuth(); c.anyLeader && c.auth.OlderThan(auth) { // append may wait then
 		return false
 	}
+
 	send := s.send
 	batch := q.takeLocked(false)
 	s.taken.Add(1)
 	q.mu.Unlock()
+
 	send(batch)
 	s.taken.Done()
+
 	q.mu.Lock()
 	return true
 }
@@ -90,6 +96,7 @@ func (q *Queue) append(ctx context.Context, batch []command) (wait func() []Repl
 		for c.recheck != nil && c.auth.OlderThan(auth) && ctx.Err() == nil {
 			c.renew(ctx)
 		}
+
 		if c.anyLeader && c.auth.OlderThan(auth) {
 			replies[i] = Reply{Index: applied, Err: RejectedBy(ErrStaleAuth)}
 		} else if err := q.options.Check(c.data); err != nil {
@@ -98,9 +105,11 @@ func (q *Queue) append(ctx context.Context, batch []command) (wait func() []Repl
 			accepted = append(accepted, c.data)
 		}
 	}
+
 	if len(accepted) == 0 {
 		return func() []Reply { return replies }
 	}
+
 	appended := q.options.Append(accepted)
 	return func() []Reply {
 		results := appended()

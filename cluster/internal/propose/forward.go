@@ -36,14 +36,17 @@ func (q *Queue) forward(ctx context.Context, c *peer.Conn) error {
 	if l.Remote().ID != c.Node() {
 		return ErrNotLeader
 	}
+
 	q.takeTurn()
 	defer q.endTurn()
+
 	err := q.exchange(ctx, c, l)
 	lost := 0
 	for n := q.unanswered(); n > 0; n = q.unanswered() {
 		q.answer(Failed(n, UnknownAfter(ErrLinkLost)))
 		lost += n
 	}
+
 	if lost > 0 {
 		q.options.Metrics.unknown.Add(float64(lost))
 		q.options.Logger.Warn("commands are unknown: the link to the leader was lost after they were sent", "leader",
@@ -60,10 +63,12 @@ func (q *Queue) exchange(ctx context.Context, c *peer.Conn, l leader.Info) error
 	open, end := context.WithCancelCause(context.Background())
 	var work sync.WaitGroup
 	defer work.Wait()
+
 	work.Go(func() { end(link.Run(open)) })
 	work.Go(func() { end(q.awaitSilence(open)) })
 	sending, stop := context.WithCancel(open)
 	defer context.AfterFunc(ctx, stop)()
+
 	for again := true; again; again = q.renewReturned(sending) {
 		for batch := range q.batches(sending, l) {
 			m := protocol.Forward{PolicyVer: batch[0].auth.Policy, RevocationVer: batch[0].auth.Revocations,
@@ -75,8 +80,10 @@ func (q *Queue) exchange(ctx context.Context, c *peer.Conn, l leader.Info) error
 			link.Notify(&m)
 		}
 	}
+
 	draining, cancel := context.WithTimeout(open, drainTimeout)
 	defer cancel()
+
 	q.drain(draining)
 	end(ErrNotLeader)
 	return context.Cause(open)
@@ -96,14 +103,17 @@ func (q *Queue) renewReturned(ctx context.Context) bool {
 	if len(stale()) == 0 {
 		return false
 	}
+
 	q.drain(ctx)
 	list := stale()
 	if len(list) == 0 || ctx.Err() != nil {
 		return false
 	}
+
 	for i := range list { // nothing is in flight, so no answer changes the list
 		list[i].renew(ctx)
 	}
+
 	q.requeue()
 	return true
 }
@@ -117,6 +127,7 @@ func (q *Queue) onForwarded(from string, m protocol.Message) error {
 	if n, left := len(f.Answers), q.unanswered(); n == 0 || n > left {
 		return fmt.Errorf("the leader sent %d answers to %d commands", n, left)
 	}
+
 	replies := make([]Reply, len(f.Answers))
 	for i := range f.Answers {
 		r, err, bad := DecodeAnswer(from, &f.Answers[i])
@@ -128,6 +139,7 @@ func (q *Queue) onForwarded(from string, m protocol.Message) error {
 		}
 		replies[i] = Reply{r, f.Answers[i].Index, err}
 	}
+
 	q.answer(replies)
 	return nil
 }

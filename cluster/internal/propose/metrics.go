@@ -26,6 +26,7 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 		refused: auto.NewCounterVec(prometheus.CounterOpts{Name: "waxwing_forward_refused_total",
 			Help: "Forwarded commands that were refused before they were proposed, by reason."}, []string{"reason"}),
 	}
+
 	m.refused.WithLabelValues(codeOf(nil).String())
 	for _, c := range forwardCodes {
 		m.refused.WithLabelValues(c.code.String())

@@ -97,6 +97,7 @@ func (q *Queue) add(c command) error {
 	c.since = time.Now()
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	for ; ; q.change.Wait() {
 		switch {
 		case q.closed:
@@ -145,6 +146,7 @@ func (q *Queue) expireLoop(ctx context.Context) {
 			}
 			return expired
 		})
+
 		q.endTurn()
 		select {
 		case <-changed:
@@ -190,10 +192,12 @@ func (q *Queue) reject(why error, which func(*command) bool) {
 			kept = append(kept, c)
 		}
 	}
+
 	q.waiting, q.waitingBytes = kept, sizeOf(kept)
 	q.bytes -= sizeOf(rejected)
 	q.change.Broadcast()
 	q.mu.Unlock()
+
 	for _, c := range rejected {
 		if c.anyLeader {
 			q.options.Metrics.rejected.Inc()

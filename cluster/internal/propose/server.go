@@ -67,6 +67,7 @@ func (l *followerLink) onForward(id uint64, m protocol.Message) error {
 	if !ok || id != 0 || len(f.Commands) == 0 {
 		return fmt.Errorf("it sent %v with request ID %d, not a FORWARD with commands and ID 0", m.Kind(), id)
 	}
+
 	s, b := l.server, l.admit(f.Commands)
 	s.Metrics.received.Add(float64(len(f.Commands)))
 	index, refusal := s.refusal(AuthVersion{f.PolicyVer, f.RevocationVer})
@@ -78,6 +79,7 @@ func (l *followerLink) onForward(id uint64, m protocol.Message) error {
 		if err == nil && state.IsPublish(cmd) {
 			err = s.CheckSpace()
 		}
+
 		if err != nil {
 			s.Metrics.refused.WithLabelValues(codeOf(err).String()).Inc()
 			l.reply(b, i, Reply{Index: index, Err: RejectedBy(err)})
@@ -85,6 +87,7 @@ func (l *followerLink) onForward(id uint64, m protocol.Message) error {
 		}
 		s.Propose(cmd, func(r state.Result, index uint64, err error) { l.reply(b, i, Reply{r, index, err}) })
 	}
+
 	return nil
 }
 
@@ -99,11 +102,14 @@ func (l *followerLink) admit(commands [][]byte) *receivedBatch {
 	for _, cmd := range commands {
 		b.bytes += len(cmd) + commandOverhead
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	for l.bytes >= linkBytesMax {
 		l.answered.Wait()
 	}
+
 	l.batches = append(l.batches, b)
 	l.bytes += b.bytes
 	return b

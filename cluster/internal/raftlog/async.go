@@ -52,11 +52,14 @@ func (a *Async) StoreLogs(logs []*raft.Log) error {
 		}
 		return a.LogStore.StoreLogs(logs)
 	}
+
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	if a.err != nil {
 		return a.err
 	}
+
 	a.pending = append(a.pending, logs...)
 	if !a.writing {
 		a.writing = true
@@ -81,9 +84,11 @@ func onlyCommands(logs []*raft.Log) bool {
 func (a *Async) writeLoop() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	for len(a.pending) > 0 && a.err == nil {
 		logs := a.pending
 		a.mu.Unlock()
+
 		err := a.LogStore.StoreLogs(logs)
 		a.mu.Lock()
 		if err != nil {
@@ -94,8 +99,10 @@ func (a *Async) writeLoop() {
 				a.pending = nil
 			}
 		}
+
 		a.change.Broadcast()
 	}
+
 	a.writing = false
 	a.change.Broadcast()
 }
@@ -108,6 +115,7 @@ func (a *Async) GetLog(index uint64, out *raft.Log) error {
 		}
 		return a.LogStore.GetLog(index, out)
 	}
+
 	a.mu.Lock()
 	if len(a.pending) > 0 && index >= a.pending[0].Index && index-a.pending[0].Index < uint64(len(a.pending)) {
 		*out = *a.pending[index-a.pending[0].Index]

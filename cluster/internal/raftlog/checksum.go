@@ -47,6 +47,7 @@ func verify(l *raft.Log) error {
 		return fmt.Errorf("entry %d has format version %d, this program knows %d: a newer program wrote it, or %w",
 			l.Index, head[0], checksumVersion, ErrCorrupt)
 	}
+
 	l.Extensions = head[checksumBytes:]
 	if len(l.Extensions) == 0 {
 		l.Extensions = nil

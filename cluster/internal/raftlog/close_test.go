@@ -20,6 +20,7 @@ import (
 func TestDeleteBeforeDuringClose(t *testing.T) {
 	for round := range lane.Pick(20, 200, 2000) {
 		l := openNew(t)
+
 		// raft-wal begins its next file in the background
 		err := l.StoreLogs([]*raft.Log{{Index: 1, Term: 1}, {Index: 2, Term: 1, Data: make([]byte, 70<<10)}})
 		started, ended := make(chan struct{}), make(chan struct{})
@@ -29,6 +30,7 @@ func TestDeleteBeforeDuringClose(t *testing.T) {
 				runtime.Gosched()
 			}
 		}()
+
 		<-started
 		if err := errors.Join(err, l.Close()); err != nil {
 			t.Fatal(err)
@@ -56,6 +58,7 @@ func TestReadsDuringClose(t *testing.T) {
 				}
 			})
 		}
+
 		started.Wait()
 		if err := errors.Join(err, l.Close()); err != nil {
 			t.Fatal(err)
@@ -86,6 +89,7 @@ func TestInstallOverAnotherTerm(t *testing.T) {
 		if err := errors.Join(err, failed, l.StoreLogs([]*raft.Log{{Index: 1, Term: 1}, {Index: 2, Term: 1}})); err != nil {
 			t.Fatal(err)
 		}
+
 		l.AllowWipe(2)
 		if err := errors.Join(l.DeleteRange(1, 2), l.Close()); ended != restarts {
 			t.Errorf("an install of term %d over term 1: %v; want a restart: %v", term, err, restarts)

@@ -19,25 +19,30 @@ func TestOldEntriesLeaveThePageCache(t *testing.T) {
 	if !dropsPages(t) {
 		t.Skip("the file system of the temporary folder keeps its files in memory")
 	}
+
 	dir := t.TempDir()
 	w, err := raftlog.OpenWAL(dir, fileBytes)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer w.Close()
+
 	for i := range uint64(files * fileBytes / entryBytes) {
 		if err := w.StoreLog(&raft.Log{Index: i + 1, Term: 1, Data: make([]byte, entryBytes)}); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	names, err := filepath.Glob(filepath.Join(dir, "*.wal"))
 	if err != nil || len(names) < files {
 		t.Fatal(names, err)
 	}
+
 	cached := 0
 	for _, name := range names[:files] {
 		cached += cachedBytes(t, name)
 	}
+
 	if cached > 2*fileBytes {
 		t.Errorf("%d bytes of %d are in the page cache", cached, files*fileBytes)
 	}
@@ -65,20 +70,24 @@ func cachedBytes(t *testing.T, name string) (n int) {
 		t.Fatal(err)
 	}
 	defer f.Close()
+
 	info, err := f.Stat()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	mapped, err := unix.Mmap(int(f.Fd()), 0, int(info.Size()), unix.PROT_READ, unix.MAP_SHARED)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer unix.Munmap(mapped)
+
 	pages := make([]byte, len(mapped)/os.Getpagesize()+1)
 	if _, _, errno := unix.Syscall(unix.SYS_MINCORE, uintptr(unsafe.Pointer(&mapped[0])), uintptr(len(mapped)),
 		uintptr(unsafe.Pointer(&pages[0]))); errno != 0 {
 		t.Fatal(errno)
 	}
+
 	for _, page := range pages {
 		n += int(page&1) * os.Getpagesize()
 	}

@@ -23,14 +23,17 @@ func FuzzChecksum(f *testing.F) {
 		data, extensions []byte
 		flip             int
 	}
+
 	seeds := []seed{{1, 1, 0, []byte("data"), nil, -1}, {1 << 60, 7, 3, nil, []byte("own"), -1},
 		{1, 1, 0, []byte("data"), nil, 0}, {5, 2, 0, []byte("x"), []byte("y"), 9}}
 	if len(seeds) != 4 {
 		f.Fatalf("%d seeds", len(seeds))
 	}
+
 	for _, s := range seeds {
 		f.Add(s.index, s.term, s.kind, s.data, s.extensions, s.flip)
 	}
+
 	f.Fuzz(func(t *testing.T, index, term uint64, kind byte, data, extensions []byte, flip int) {
 		l := &raft.Log{Index: index, Term: term, Type: raft.LogType(kind), Data: data, Extensions: extensions}
 		read := *raftlog.WithChecksum(l)
@@ -46,6 +49,7 @@ func FuzzChecksum(f *testing.F) {
 			}
 			return
 		}
+
 		if err := raftlog.Verify(&read); err != nil || !bytes.Equal(read.Data, data) ||
 			!bytes.Equal(read.Extensions, extensions) {
 			t.Errorf("%v, %q and %q", err, read.Data, read.Extensions)
@@ -67,15 +71,18 @@ func FuzzLogFiles(f *testing.F) {
 	if _, err := raftlog.ParseMeta(summed(seeds[1])); err != nil {
 		f.Fatal(err)
 	}
+
 	for _, s := range seeds {
 		f.Add(s)
 	}
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		raftlog.ParseMark(b)
 		if index, err := raftlog.ParseMark(summed(b)); err == nil &&
 			(len(b) != 9 || binary.BigEndian.Uint64(b[1:]) != index) {
 			t.Errorf("the mark %x is read as %d", b, index)
 		}
+
 		raftlog.ParseMeta(b)
 		first, err := raftlog.ParseMeta(summed(b))
 		if err != nil {

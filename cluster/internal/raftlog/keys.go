@@ -74,6 +74,7 @@ func (l *Log) useCurrentKey() error {
 	if l.hasSealer && l.sealer.Key() == l.options.Keys.Current() && !l.sealer.Spent() {
 		return nil
 	}
+
 	l.sealer = l.options.Keys.NewCipher()
 	l.hasSealer = true
 	list, err := readKeys(l.wal.Get)
@@ -83,6 +84,7 @@ func (l *Log) useCurrentKey() error {
 	if list[len(list)-1].Last, err = l.wal.LastIndex(); err != nil {
 		return err
 	}
+
 	text, err := json.Marshal(inFiles(l.options.Dir, append(list, keyUse{Key: l.sealer.Key()})))
 	if err != nil {
 		return err
@@ -97,8 +99,10 @@ func (l *Log) appendEntries(ls []*raft.Log) error {
 	if err := l.useCurrentKey(); err != nil {
 		return err
 	}
+
 	memory := messages.Get().(*[]byte) // raft-wal copies the entries
 	defer messages.Put(memory)
+
 	*memory = (*memory)[:0]
 	toDisk := make([]*raft.Log, len(ls))
 	for i, log := range ls {
@@ -112,6 +116,7 @@ func (l *Log) appendEntries(ls []*raft.Log) error {
 		}
 		toDisk[i] = WithChecksum(log)
 	}
+
 	return l.wal.StoreLogs(toDisk)
 }
 
@@ -121,6 +126,7 @@ func (l *Log) decrypt(log *raft.Log) (err error) {
 	if !ok {
 		return nil
 	}
+
 	c := l.opener.Load()
 	if c == nil || c.Header() != header {
 		if c, err = l.options.Keys.Cipher(header); err != nil {
@@ -128,6 +134,7 @@ func (l *Log) decrypt(log *raft.Log) (err error) {
 		}
 		l.opener.Store(c)
 	}
+
 	log.Extensions = own
 	if len(own) == 0 {
 		log.Extensions = nil

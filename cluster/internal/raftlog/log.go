@@ -150,6 +150,7 @@ func (l *Log) checkSealed(first, last uint64) error {
 	if h.Installed && err == nil {
 		fit, err = l.checkInstalled(fit, first, last, &h)
 	}
+
 	switch {
 	case err != nil:
 		return err
@@ -165,6 +166,7 @@ func (l *Log) checkSealed(first, last uint64) error {
 		return fmt.Errorf("%w: entry %d is of term %d, the segment was sealed in term %d: they do not belong together",
 			ErrCorrupt, at.Index, at.Term, h.Point.Term)
 	}
+
 	return nil
 }
 
@@ -218,6 +220,7 @@ func (l *Log) wipeReplaced(from, to, index uint64) error {
 		return l.fail("wipe", fmt.Errorf("%w: entries %d to %d of %d to %d, after an install up to %d", errNeeded, from,
 			to, first, last, index))
 	}
+
 	var end raft.Log
 	if err := l.GetLog(last, &end); err != nil {
 		return err
@@ -273,12 +276,14 @@ func firstWithin(dir string, bytes int64) (first uint64) {
 		if n, _ := fmt.Sscanf(e.Name(), "%d-%x.wal", &base, &id); n < 2 || err != nil {
 			continue
 		}
+
 		bytes -= info.Size()
 		if bytes < 0 && first > 0 {
 			break
 		}
 		first = base
 	}
+
 	return first
 }
 
@@ -296,6 +301,7 @@ func (l *Log) GetLog(index uint64, out *raft.Log) error {
 	if err != nil {
 		return l.fail("first index", err)
 	}
+
 	if first == 0 || index < first {
 		if h, ok := l.options.Sealed(); ok && index == h.Point.Index {
 			*out = raft.Log{Index: index, Term: h.Point.Term, Type: raft.LogNoop}
@@ -303,6 +309,7 @@ func (l *Log) GetLog(index uint64, out *raft.Log) error {
 		}
 		return raft.ErrLogNotFound
 	}
+
 	err = l.read(index, out)
 	if errors.Is(err, raft.ErrLogNotFound) {
 		return raft.ErrLogNotFound
@@ -313,6 +320,7 @@ func (l *Log) GetLog(index uint64, out *raft.Log) error {
 	if err == nil && out.Index != index {
 		err = fmt.Errorf("%w: entry %d stands in the place of %d", ErrCorrupt, out.Index, index)
 	}
+
 	if err == nil {
 		err = l.decrypt(out)
 	} else if !errors.Is(err, ErrCorrupt) {
@@ -379,6 +387,7 @@ func (l *Log) DeleteRange(from, to uint64) error {
 	if h, ok := l.options.Sealed(); ok && from <= h.Point.Index {
 		return l.fail("delete", fmt.Errorf("%w: entries %d to %d, sealed up to %d", errNeeded, from, to, h.Point.Index))
 	}
+
 	return l.write("delete", "raft.delete", func() error {
 		if err := l.mark.lower(from - min(from, 1)); err != nil {
 			return err

@@ -67,9 +67,11 @@ func (s slogSink) Accept(name string, level hclog.Level, msg string, args ...any
 	case level == hclog.Warn: // a single node starts each election with a warning
 		to = slog.LevelInfo
 	}
+
 	if !s.log.Enabled(context.Background(), to) {
 		return
 	}
+
 	attrs := []any{"component", "raft"}
 	for i := 0; i+1 < len(args); i += 2 {
 		attrs = append(attrs, fmt.Sprint(args[i]), fmt.Sprint(args[i+1]))

@@ -58,6 +58,7 @@ func openMark(dir string) (*mark, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	m := &mark{file: f}
 	if m.index, err = readMark(f); err != nil && !errors.Is(err, ErrIncomplete) {
 		return nil, errors.Join(err, f.Close())
@@ -80,6 +81,7 @@ func readMark(r io.ReaderAt) (uint64, error) {
 	case n != markBytes, b[0] != markVersion, crc32.Checksum(b[:9], castagnoli) != binary.BigEndian.Uint32(b[9:]):
 		return 0, fmt.Errorf("%w: the file %s is damaged (%x): %w", ErrCorrupt, markFile, b[:n], ErrIncomplete)
 	}
+
 	return binary.BigEndian.Uint64(b[1:]), nil
 }
 

@@ -64,6 +64,7 @@ var _ types.MetaStore = (*MetaStore)(nil)
 func (m *MetaStore) Load(dir string) (types.PersistentState, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	m.dir = dir
 	name := filepath.Join(dir, metaFile)
 	text, err := os.ReadFile(name)
@@ -73,6 +74,7 @@ func (m *MetaStore) Load(dir string) (types.PersistentState, error) {
 	case err == nil:
 		m.now, err = parseMeta(text)
 	}
+
 	if err != nil {
 		return types.PersistentState{}, fmt.Errorf("%s: %w", name, err)
 	}
@@ -127,16 +129,19 @@ func (m *MetaStore) writeLocked(next metaContents) error {
 	case m.failed != nil:
 		return fmt.Errorf("refused after an earlier failure: %w", m.failed)
 	}
+
 	text, err := next.append(nil)
 	if err != nil {
 		return err
 	}
+
 	name := filepath.Join(m.dir, metaFile)
 	step := func(point string, do func() error) {
 		if err == nil {
 			err = failpoint.Step(point, do)
 		}
 	}
+
 	step("meta.write", func() error {
 		err := durable.WriteFile(name+".tmp", text)
 		if durable.IsDiskFull(err) && m.reserve.release() {
@@ -144,12 +149,14 @@ func (m *MetaStore) writeLocked(next metaContents) error {
 		}
 		return err
 	})
+
 	step("meta.rename", func() error { return os.Rename(name+".tmp", name) })
 	step("meta.syncdir", func() error { return durable.SyncDir(m.dir) })
 	if err != nil {
 		m.failed = fmt.Errorf("write %s: %w", name, err)
 		return m.failed
 	}
+
 	m.now = next
 	return nil
 }
@@ -190,6 +197,7 @@ func parseMeta(b []byte) (c metaContents, err error) {
 	if len(b) < metaExtra {
 		return c, fmt.Errorf("%w: it has %d bytes", ErrCorrupt, len(b))
 	}
+
 	body := b[:len(b)-4]
 	if got, want := crc32.Checksum(body, castagnoli), binary.BigEndian.Uint32(b[len(body):]); got != want {
 		return c, fmt.Errorf("%w: its CRC-32C is %08x, should be %08x", ErrCorrupt, got, want)
@@ -200,6 +208,7 @@ func parseMeta(b []byte) (c metaContents, err error) {
 	if body[0] != metaVersion {
 		return c, fmt.Errorf("%w: format version %d", ErrCorrupt, body[0])
 	}
+
 	d := json.NewDecoder(bytes.NewReader(body[1:]))
 	d.DisallowUnknownFields()
 	if err := d.Decode(&c); err != nil {

@@ -28,11 +28,13 @@ func Open(o Options) (*Log, error) {
 	if err != nil {
 		return nil, fmt.Errorf("raft log: %w", corrupt(err))
 	}
+
 	s := &Log{options: o, wal: &guardedWAL{wal: w}, endFile: endFile}
 	s.mark, err = openMark(o.Dir)
 	if s.mark == nil {
 		return nil, errors.Join(fmt.Errorf("raft log: %w", err), w.Close())
 	}
+
 	s.markErr = err
 	return s, nil
 }
@@ -66,6 +68,7 @@ func SyncFiles(dir string) error {
 	if err != nil {
 		return err
 	}
+
 	for _, name := range names {
 		f, err := os.Open(name)
 		if err != nil {
@@ -75,5 +78,6 @@ func SyncFiles(dir string) error {
 			return err
 		}
 	}
+
 	return durable.SyncDir(dir)
 }

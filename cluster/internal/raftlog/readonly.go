@@ -24,6 +24,7 @@ func OpenReadOnly(dir string, keys *keyring.Ring, sealed func() (storage.Head, b
 	if err != nil {
 		return nil, corrupt(err)
 	}
+
 	s := &Log{wal: &guardedWAL{wal: w}, readOnly: true,
 		options: Options{Dir: dir, Keys: keys, Sealed: sealed, OnFatal: func(error) {}}}
 	s.mark, s.markErr = loadMark(dir)

@@ -50,13 +50,16 @@ func (r *Reserve) release() bool {
 func (r *Reserve) Refill(s storage.Space) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if r.held || s.Free < s.Guard+reserveSpacing*uint64(r.size) {
 		return nil
 	}
+
 	f, err := os.OpenFile(r.name, os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
 		return fmt.Errorf("reserve of the raft log: %w", err)
 	}
+
 	r.held = true
 	if err := errors.Join(storage.Preallocate(f, 0, r.size), f.Close()); err != nil && !durable.IsDiskFull(err) {
 		return fmt.Errorf("reserve of the raft log: %w", err)

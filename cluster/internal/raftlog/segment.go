@@ -29,6 +29,7 @@ func (f *segmentFile) Append(entries []types.LogEntry) error {
 		info := reflect.ValueOf(w).Elem().FieldByName("info").Addr().UnsafePointer()
 		(*types.SegmentInfo)(info).SizeLimit = 0
 	}
+
 	if err := f.now.Append(entries); err != nil {
 		return err
 	}
@@ -53,6 +54,7 @@ func (f *segmentFile) release(indexStart uint64) {
 	if _, done := f.now.(*fullSegmentFile); done || last == 0 {
 		return
 	}
+
 	info := f.info
 	info.SealTime = time.Now()
 	info.MaxIndex = last
@@ -61,6 +63,7 @@ func (f *segmentFile) release(indexStart uint64) {
 	if err != nil {
 		return
 	}
+
 	f.mu.Lock()
 	w := f.now
 	f.now = &fullSegmentFile{r, last, indexStart}

@@ -20,6 +20,7 @@ func TestFullLogFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer w.Close()
+
 	data := func(i uint64) []byte { return bytes.Repeat([]byte{byte(i)}, entryBytes) }
 	var last atomic.Uint64
 	over, read := make(chan struct{}), make(chan error)
@@ -41,6 +42,7 @@ func TestFullLogFiles(t *testing.T) {
 			}
 		}
 	}()
+
 	before := inUse()
 	for range writes {
 		logs := make([]*raft.Log, entries)
@@ -53,6 +55,7 @@ func TestFullLogFiles(t *testing.T) {
 		}
 		last.Add(entries)
 	}
+
 	close(over)
 	if err := <-read; err != nil {
 		t.Errorf("read while files change: %v", err)
@@ -60,6 +63,7 @@ func TestFullLogFiles(t *testing.T) {
 	if grown := inUse() - before; grown > 4*entries*entryBytes {
 		t.Errorf("after %d files of %d bytes the process has %d bytes more in use", writes, entries*entryBytes, grown)
 	}
+
 	for i := uint64(1); i <= last.Load(); i++ {
 		var l raft.Log
 		if err := w.GetLog(i, &l); err != nil || !bytes.Equal(l.Data, data(i)) {

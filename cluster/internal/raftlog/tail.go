@@ -55,6 +55,7 @@ func (f filer) RecoverTail(info types.SegmentInfo) (types.SegmentWriter, error) 
 	if err != nil {
 		return nil, err
 	}
+
 	sealed, start, err := w.Sealed()
 	if sealed && err == nil {
 		err = &fullTailError{info, w.LastIndex(), start}
@@ -73,6 +74,7 @@ func openWAL(o *Options, endFile *atomic.Bool) (*wal.WAL, error) {
 		return wal.Open(o.Dir, wal.WithLogger(HCLogger(o.Logger)), wal.WithMetaStore(meta),
 			wal.WithSegmentSize(o.FileBytes), wal.WithSegmentFiler(filer{segment.NewFiler(o.Dir, files), endFile}))
 	}
+
 	w, err := open()
 	if tail, ok := errors.AsType[*fullTailError](err); ok {
 		o.Logger.Info("a crash interrupted the rotation of the raft log; it is completed", "first", tail.info.BaseIndex,
@@ -93,10 +95,12 @@ func (m *MetaStore) finishRotation(dir string, tail *fullTailError) error {
 		return err
 	}
 	defer f.Close()
+
 	entries := int(tail.last + 1 - tail.info.BaseIndex)
 	if tail.last == 0 {
 		entries = 0
 	}
+
 	indexed, err := indexEntries(f, tail.indexStart)
 	if err != nil {
 		return fmt.Errorf("%s: %w", name, err)
@@ -104,6 +108,7 @@ func (m *MetaStore) finishRotation(dir string, tail *fullTailError) error {
 	if indexed == entries {
 		return m.rotate(tail)
 	}
+
 	end, err := committedEnd(f, entries)
 	if err == nil {
 		err = errors.Join(f.Truncate(end), f.Sync())
@@ -118,6 +123,7 @@ func (m *MetaStore) finishRotation(dir string, tail *fullTailError) error {
 func (m *MetaStore) rotate(tail *fullTailError) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	next := m.now
 	next.Segments = slices.Clone(m.now.Segments)
 	old := &next.Segments[len(next.Segments)-1]

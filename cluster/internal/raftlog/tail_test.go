@@ -30,6 +30,7 @@ func halfRotated(t *testing.T, dir string) (last uint64) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	meta := filepath.Join(dir, "META")
 	var before []byte
 	for i := uint64(1); len(walFiles(t, dir)) < 2; i++ {
@@ -42,13 +43,16 @@ func halfRotated(t *testing.T, dir string) (last uint64) {
 			}
 		}
 	}
+
 	if err := w.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	files := walFiles(t, dir)
 	if _, err := fmt.Sscanf(filepath.Base(files[1]), "%d-", &last); err != nil {
 		t.Fatal(err)
 	}
+
 	last--
 	if err := os.WriteFile(meta, before, 0o600); err != nil {
 		t.Fatal(err)
@@ -80,12 +84,14 @@ func checkAppendable(t *testing.T, dir string, last uint64) {
 	if got, err := w.LastIndex(); err != nil || got != last {
 		t.Errorf("it ends at %d, %v; want %d", got, err, last)
 	}
+
 	end := 3 * last
 	for i := last + 1; i <= end; i++ {
 		if err := w.StoreLog(walEntry(i)); err != nil {
 			t.Fatalf("append %d: %v", i, err)
 		}
 	}
+
 	check := func(w *wal.WAL) {
 		t.Helper()
 		for i := uint64(1); i <= end; i++ {
@@ -94,10 +100,12 @@ func checkAppendable(t *testing.T, dir string, last uint64) {
 				t.Fatalf("entry %d: %v", i, err)
 			}
 		}
+
 		if err := w.Close(); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	check(w)
 	if w, err = raftlog.OpenWAL(dir, walFileBytes); err != nil {
 		t.Fatal(err)
@@ -120,6 +128,7 @@ func TestHalfRotated(t *testing.T) {
 	if err := w.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	checkAppendable(t, dir, last)
 	if files := walFiles(t, dir); len(files) < 3 {
 		t.Errorf("files %v", files)
@@ -137,6 +146,7 @@ func TestHalfRotatedAndTorn(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	end := len(bytes.TrimRight(whole, "\x00"))
 	write := bytes.LastIndex(whole[:end], walEntry(last).Data) - 13 // where its frame begins
 	for at := write; at < end; at += lane.Pick(97, 23, 1) {
@@ -146,6 +156,7 @@ func TestHalfRotatedAndTorn(t *testing.T) {
 			checkAppendable(t, withFile(t, base, name, torn), last-1)
 		})
 	}
+
 	t.Run("commit", func(t *testing.T) { // complete except for the checksum
 		torn := bytes.Clone(whole)
 		torn[write+200] ^= 1

@@ -78,6 +78,7 @@ func Dial(ctx context.Context, links *peer.Links, to raft.ServerAddress, key pee
 	if err != nil {
 		return nil, err
 	}
+
 	c, err := links.Dial(ctx, node, hostPort, key)
 	if err != nil {
 		return nil, err

@@ -28,18 +28,22 @@ func isFresh(logs raft.LogStore, stable raft.StableStore, sealed func() (storage
 	if _, ok := sealed(); ok {
 		return false, nil // raftlog has checked that log and segments fit
 	}
+
 	last, err := logs.LastIndex()
 	if err != nil || last > 0 {
 		return false, err
 	}
+
 	term, err := stable.GetUint64([]byte(TermKey))
 	if err != nil {
 		return false, err
 	}
+
 	voted, err := stable.GetUint64([]byte(voteTermKey))
 	if err != nil {
 		return false, err
 	}
+
 	switch {
 	case (term > 1 || voted > 0) && singleNode:
 		return false, fmt.Errorf("%w: it is empty, although term %d was reached", raftlog.ErrCorrupt, max(term, voted))

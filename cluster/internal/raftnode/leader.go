@@ -61,6 +61,7 @@ func (n *Node) observe() {
 func (n *Node) announce() {
 	n.announcing.Lock()
 	defer n.announcing.Unlock()
+
 	r := n.Running()
 	var l leader.Info
 	if address, id := r.LeaderWithID(); n.raftLeads() {
@@ -71,6 +72,7 @@ func (n *Node) announce() {
 		_, l.Address, _ = SplitAddress(address)
 		n.suspendElections(false)
 	}
+
 	n.leader.Set(l)
 }
 

@@ -62,6 +62,7 @@ func (n *Node) Advance(request *raft.AppendEntriesRequest) bool {
 	if r == nil || size == 0 || size < cap(request.Entries) {
 		return false
 	}
+
 	previous := request.Entries[size-1]
 	commit := r.CommitIndex()
 	entries := make([]*raft.Log, 0, size)
@@ -72,9 +73,11 @@ func (n *Node) Advance(request *raft.AppendEntriesRequest) bool {
 		}
 		entries = append(entries, l)
 	}
+
 	if len(entries) == 0 || !n.Leads(request.Term) {
 		return false
 	}
+
 	request.PrevLogEntry = previous.Index
 	request.PrevLogTerm = previous.Term
 	request.Entries = entries

@@ -64,6 +64,7 @@ func New(o Options) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	n.logs = cachedLog{cache, o.Log, o.PaceRead}
 	if o.WrapLog != nil {
 		n.logs = o.WrapLog(n.logs)
@@ -83,12 +84,14 @@ func (n *Node) Start(c *raft.Config, fsm raft.FSM, snapshots raft.SnapshotStore,
 	if err != nil {
 		return err
 	}
+
 	if fresh && first != nil {
 		if err := raft.BootstrapCluster(c, n.logs, n.options.Log, snapshots, t,
 			raft.Configuration{Servers: first}); err != nil {
 			return fmt.Errorf("bootstrap: %w", err)
 		}
 	}
+
 	r, err := newRaft(c, fsm, n.logs, votes{OrderVotes(n.options.Log), n}, snapshots, t)
 	if err == nil {
 		n.raft.Store(r)

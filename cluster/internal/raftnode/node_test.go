@@ -25,6 +25,7 @@ func TestForgottenFuture(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for range 30 {
 			if raftnode.AwaitFor(t.Context(), time.Second, r.VerifyLeader()) == nil {
 				t.Error("a stopped node leads")
@@ -66,6 +67,7 @@ func TestCrashDuringAVote(t *testing.T) {
 				_ = store.Set([]byte("LastVoteCand"), []byte(candidate))
 			}
 		}
+
 		term, _ := disk.GetUint64([]byte("LastVoteTerm"))
 		candidate, _ := disk.Get([]byte("LastVoteCand"))
 		if term == 2 && string(candidate) != "b" || writes == 2 && term != 2 {

@@ -24,6 +24,7 @@ func TestBatcher(t *testing.T) {
 			time.Sleep(time.Second)
 			return readindex.Point{Index: mine}, nil
 		})
+
 		var work sync.WaitGroup
 		work.Go(func() { b.Run(ctx) })
 		ask := func(want uint64) {
@@ -33,15 +34,18 @@ func TestBatcher(t *testing.T) {
 				}
 			})
 		}
+
 		ask(1)
 		synctest.Wait()
 		for range 100 {
 			ask(2)
 		}
+
 		time.Sleep(1500 * time.Millisecond)
 		for range 100 {
 			ask(3)
 		}
+
 		time.Sleep(3 * time.Second)
 		cancel()
 		work.Wait()

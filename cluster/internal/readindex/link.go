@@ -52,8 +52,10 @@ func (f *Finder) askRemote(ctx context.Context, node string) (p Point, err error
 	case l.err != nil:
 		return p, l.err
 	}
+
 	ctx, end := context.WithTimeoutCause(ctx, answerTimeout, errNoAnswer)
 	defer end()
+
 	answer, err := l.link.Call(ctx, &protocol.ReadIndex{})
 	switch a := answer.(type) {
 	case *protocol.ReadPoint:
@@ -61,6 +63,7 @@ func (f *Finder) askRemote(ctx context.Context, node string) (p Point, err error
 	case *protocol.Error:
 		return p, fmt.Errorf("node %s: %s", node, a.Text)
 	}
+
 	l.link.Close()
 	if err != nil {
 		return p, fmt.Errorf("node %s: %w", node, err)
@@ -79,6 +82,7 @@ func (f *Finder) Handle(c *peer.Conn) {
 			link.Reply(id, f.answer())
 			return nil
 		}})
+
 	if err := link.Run(context.Background()); !errors.Is(err, peer.ErrClosed) {
 		f.options.Logger.Info("a link for read indexes ended", "peer", c.Node(), "error", err)
 	}

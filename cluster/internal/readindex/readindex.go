@@ -97,6 +97,7 @@ func (f *Finder) findPoint(ctx context.Context) (Point, error) {
 func (f *Finder) askUntilKnown(ctx context.Context) (Point, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, findTimeout, errors.New("it took too long"))
 	defer cancel()
+
 	for {
 		l, changed := f.options.Node.Leader().Watch()
 		point, err := f.ask(ctx, l)
@@ -107,6 +108,7 @@ func (f *Finder) askUntilKnown(ctx context.Context) (Point, error) {
 			return Point{}, propose.RejectedBy(fmt.Errorf(
 				"%w: the leader runs a program that does not serve linearizable reads", propose.ErrMixedVersions))
 		}
+
 		select {
 		case <-changed:
 		case <-time.After(findRetry):
@@ -133,11 +135,13 @@ func (f *Finder) ask(ctx context.Context, l leader.Info) (Point, error) {
 func (f *Finder) confirmPoint(ctx context.Context) (p Point, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, confirmTimeout, errors.New("no majority answered in time"))
 	defer cancel()
+
 	node := f.options.Node
 	term := node.Raft().CurrentTerm()
 	if !node.Leader().AwaitReady(ctx) {
 		return p, propose.ErrNotLeader
 	}
+
 	p.AuthVersion, _ = f.options.CurrentAuth()
 	index := node.CommitIndex()
 	round := f.startRound()
@@ -149,9 +153,11 @@ func (f *Finder) confirmPoint(ctx context.Context) (p Point, err error) {
 			break
 		}
 	}
+
 	if node.Raft().CurrentTerm() != term {
 		return p, propose.ErrNotLeader
 	}
+
 	p.Index = index
 	if f.options.Applied() < index {
 		p.Index = node.LastApplicable(index)

@@ -73,6 +73,7 @@ func (c *Cleaning) reportLocked() bool {
 	if time.Since(c.looked) < backlogEvery {
 		return false
 	}
+
 	c.looked = time.Now()
 	log := c.Merger.Log
 	behind, limits := c.cleaner.Backlog(max(log.SegmentBytes(), storage.SegmentBytesEarly))
@@ -82,6 +83,7 @@ func (c *Cleaning) reportLocked() bool {
 	if c.failed {
 		return false
 	}
+
 	for name, rate := range limits {
 		log.Scheduler().Limit(string(name), rate)
 	}
@@ -92,12 +94,14 @@ func (c *Cleaning) reportLocked() bool {
 func (g *Cleaning) compact(ctx context.Context, unpaced bool) (err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	c := g.prepareLocked()
 	c.Unpaced = unpaced
 	for more := true; more && err == nil && g.leads(); {
 		more, err = c.Step(ctx)
 		g.failed = err != nil
 	}
+
 	if !g.leads() {
 		return nil
 	}

@@ -106,10 +106,12 @@ func (e *Eraser) Run(ctx context.Context) {
 			e.beginForKeys(ctx)
 			continue
 		}
+
 		late := e.Within > 0 && e.ageOf(round.AtMs) >= e.Within/2               // a round for a new key has no deletion
 		if round.Compact || late || age >= e.Within/2+e.Within/erasePacedPart { // somebody has asked, or time is short
 			e.Retention.Log.Scheduler().Hurry()
 		}
+
 		ignore := func(node string) bool { // behind a slow link a standby may never catch up
 			return e.Retention.View().IsStandby(node) && e.Retention.Clock.NowMs()-round.AtMs > standbyEraseTime.Milliseconds()
 		}
@@ -137,6 +139,7 @@ func (e *Eraser) beginForKeys(ctx context.Context) {
 	if len(keys.IDs()) == 0 {
 		return
 	}
+
 	e.Retention.Log.Rekey(math.MaxUint64)
 	if slices.ContainsFunc(e.Trimmer.RaftLog.KeysInUse(), func(id keyring.ID) bool { return id != keys.Current() }) {
 		last := e.Retention.View().Erasure().Index
@@ -163,6 +166,7 @@ func (e *Eraser) Lead(ctx context.Context) {
 		case round.Index > 0 && !round.Done:
 			err = e.erase(ctx, &round)
 		}
+
 		e.setProblem(err)
 		if err != nil && ctx.Err() == nil {
 			e.Retention.Logger.Warn("deleted records were not erased; it is tried again", "error", err)
@@ -191,25 +195,30 @@ func (e *Eraser) erase(ctx context.Context, round *state.Erasure) error {
 			return err
 		}
 	}
+
 	if err := log.WaitSealed(ctx, round.Segment+eraseRotations); err != nil {
 		return err
 	}
+
 	var errs []error
 	if round.Compact {
 		errs = append(errs, e.Cleaning.compact(ctx, true))
 	}
+
 	for from := uint64(1); from <= round.Segment && ctx.Err() == nil; {
 		var next uint64
 		err := e.Cleaning.Merger.rewrite(ctx, func() (m *plan.Merge, err error) {
 			m, next, err = log.PlanErase(from, round.Segment, Readable(view(), round.AtMs))
 			return m, err
 		}, ctx.Err)
+
 		errs = append(errs, err)
 		if err != nil {
 			next = max(next, from+1)
 		}
 		from = next
 	}
+
 	if err := errors.Join(append(errs, ctx.Err())...); err != nil {
 		return err
 	}

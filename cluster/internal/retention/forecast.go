@@ -37,12 +37,15 @@ func (f *Forecast) Expiring() storage.Expiring {
 	view := f.View()
 	nowMs := f.NowMs()
 	compacting := len(f.Limits()) > 0
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	if f.newer.view == nil || nowMs-f.newer.atMs >= sampleMs {
 		f.older = f.newer
 		f.newer = sample{view, nowMs}
 	}
+
 	before := f.older
 	return func(e storage.Extent) bool {
 		p, _ := view.Partition(e.Partition)
@@ -50,10 +53,12 @@ func (f *Forecast) Expiring() storage.Expiring {
 		if t == nil {
 			return false
 		}
+
 		later := float64(p.Next - e.Next) // records after the extent
 		if before.view != nil {
 			later += float64(p.Next-before.view.NextOffset(p.ID)) * forecastMs / float64(nowMs-before.atMs)
 		}
+
 		return t.Spec.Compact && compacting && e.Bytes >= shrinkingBytesMin ||
 			t.Spec.MaxAge > 0 && e.LastMs < view.ExpiryMs(nowMs, t.Spec.MaxAge-forecastMs*time.Millisecond) ||
 			t.Spec.MaxRecords > 0 && later >= float64(t.Spec.MaxRecords) ||

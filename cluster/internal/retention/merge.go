@@ -60,10 +60,12 @@ func (m *Merger) Run(ctx context.Context) {
 					_, err = m.propose(ctx, always(func() *plan.Merge { return m.Log.PlanSort(m.Expiring()) }))
 				}
 			}
+
 			if err != nil && ctx.Err() == nil {
 				m.Logger.Warn("a merge was not proposed; it is tried again", "error", err)
 			}
 		}
+
 		select {
 		case <-m.Log.CompactionSignal():
 		case <-changed:
@@ -97,10 +99,12 @@ func (m *Merger) propose(ctx context.Context, next planner) (*plan.Merge, error)
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
+
 	merge, err := next()
 	if merge == nil || err != nil {
 		return nil, err
 	}
+
 	r, _, err := m.Propose(ctx, state.Encode((*state.Merge)(merge)))
 	switch {
 	case err != nil || r.Status.Done():
@@ -124,6 +128,7 @@ func (m *Merger) rewrite(ctx context.Context, next planner, waiting func() error
 				return err
 			}
 		}
+
 		if err == nil && merge != nil {
 			done, err = m.Log.Merged(merge.Output)
 		}

@@ -65,6 +65,7 @@ func (r *Reclaimer) AwaitSpace() storage.Space {
 		if late == nil {
 			late = time.After(reclaimWaitMax)
 		}
+
 		select {
 		case <-r.nextLook():
 		case <-late:
@@ -86,6 +87,7 @@ func (r *Reclaimer) nextLook() <-chan struct{} {
 func (r *Reclaimer) Run(ctx context.Context) {
 	defer r.endLook()
 	defer r.full.Store(true) // nobody frees space any more
+
 	r.roomAt = time.Now()
 	r.busyAt = time.Now()
 	for next := time.Duration(0); tick.Pause(ctx, next); r.endLook() {
@@ -117,25 +119,30 @@ func (r *Reclaimer) reclaim(ctx context.Context) (busy bool, err error) {
 	if !own.Short() && !others.Short {
 		return false, nil
 	}
+
 	log.Scheduler().Hurry()
 	if h, ok := log.Head(); ok && own.Short() {
 		r.Trimmer.Trim(h) // a full disk seals no segments
 	} else if others.Full {
 		r.Trimmer.TrimAll() // that node may have no room for the entries that it lacks, but for the segments
 	}
+
 	busy = r.Queued() >= reclaimBytesMin && log.Stuck() == nil || log.Freeing() || r.Offloading()
 	if !r.Merger.Node.Leader().Get().Ready {
 		return busy, nil
 	}
+
 	if applied := r.Merger.AppliedBytes(); applied-r.retained >= reclaimBytesMin {
 		err = r.Retention.Apply(ctx)
 		busy = true
 		r.retained = r.Merger.AppliedBytes()
 	}
+
 	worth := uint64(r.Rotator.Segment.Full())
 	if own.Full() || others.Full {
 		worth /= 16
 	}
+
 	if m, failed := r.Merger.propose(ctx, always(log.PlanShort)); m != nil {
 		return true, errors.Join(err, failed)
 	} else if !busy && log.Stuck() == nil && (log.NewestDeadBytes() >= worth || r.isNeeded(others.Refused)) {
@@ -156,6 +163,7 @@ func (r *Reclaimer) judge(busy bool) {
 	if r.Space().Short() {
 		r.Merger.Log.Measure()
 	}
+
 	s := r.Space()
 	now := time.Now()
 	patience := leaderWait
@@ -168,6 +176,7 @@ func (r *Reclaimer) judge(busy bool) {
 	if busy || !s.Full() {
 		r.busyAt = now
 	}
+
 	switch was := r.full.Load(); {
 	case was && !s.Full():
 		r.full.Store(false)

@@ -47,6 +47,7 @@ func (r *Retention) Apply(ctx context.Context) error {
 	if !r.Node.Leader().AwaitReady(ctx) {
 		return nil
 	}
+
 	var errs []error
 	var lows []state.LowOffset
 	propose := func() {
@@ -58,6 +59,7 @@ func (r *Retention) Apply(ctx context.Context) error {
 		}
 		lows = lows[:0]
 	}
+
 	raise := func(p *state.Partition, low topic.Offset) {
 		if low > p.Low {
 			lows = append(lows, state.LowOffset{Partition: p.ID, Low: low})
@@ -66,6 +68,7 @@ func (r *Retention) Apply(ctx context.Context) error {
 			propose()
 		}
 	}
+
 	view := r.View()
 	for _, q := range view.Queues() {
 		for _, id := range q.Partitions {
@@ -73,11 +76,13 @@ func (r *Retention) Apply(ctx context.Context) error {
 			raise(&p, q.Needed(id)[0].From)
 		}
 	}
+
 	nowMs := r.Clock.NowMs()
 	view.Topics("", func(t *state.Topic) bool {
 		if t.Spec.MaxAge == 0 && t.Spec.MaxBytes == 0 && t.Spec.MaxRecords == 0 {
 			return true
 		}
+
 		for _, id := range t.Partitions {
 			p, _ := view.Partition(id)
 			low, err := r.lowOffset(view, &t.Spec, &p, nowMs)
@@ -87,8 +92,10 @@ func (r *Retention) Apply(ctx context.Context) error {
 			}
 			raise(&p, min(low, view.Stable(id))) // no reader has had a chance to get the rest
 		}
+
 		return ctx.Err() == nil
 	})
+
 	propose()
 	return errors.Join(errs...)
 }
@@ -102,6 +109,7 @@ func (r *Retention) lowOffset(view *state.View, spec *state.Spec, p *state.Parti
 	if spec.MaxRecords > 0 && uint64(p.Next-p.Low) > spec.MaxRecords {
 		low = p.Next - topic.Offset(spec.MaxRecords)
 	}
+
 	if beforeMs := view.ExpiryMs(nowMs, spec.MaxAge); spec.MaxAge > 0 && beforeMs > 0 {
 		at, err := r.Log.LowOffsetByAge(p.ID, beforeMs)
 		if err != nil {
@@ -109,6 +117,7 @@ func (r *Retention) lowOffset(view *state.View, spec *state.Spec, p *state.Parti
 		}
 		low = max(low, at)
 	}
+
 	if spec.MaxBytes > 0 {
 		at, err := r.Log.LowOffsetBySize(p.ID, spec.MaxBytes)
 		if err != nil {

@@ -83,6 +83,7 @@ func (s *ActiveSegment) due(age time.Duration, endsEarly func(bytes int64) bool)
 	s.mu.Lock()
 	bytes, full, open := s.bytes, s.full, time.Since(s.since)
 	s.mu.Unlock()
+
 	in = age - open
 	switch {
 	case bytes == 0:
@@ -92,6 +93,7 @@ func (s *ActiveSegment) due(age time.Duration, endsEarly func(bytes int64) bool)
 	case bytes >= storage.SegmentBytesEarly:
 		return open >= earlyAgeMin && endsEarly(bytes), min(in, earlyEvery)
 	}
+
 	return false, in
 }
 
@@ -119,6 +121,7 @@ type Rotator struct {
 func (r *Rotator) Run(ctx context.Context) {
 	timer := time.NewTimer(r.Age)
 	defer timer.Stop()
+
 	for {
 		select {
 		case <-r.Segment.signal:
@@ -126,6 +129,7 @@ func (r *Rotator) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
+
 		now, in := r.Segment.due(r.Age, r.EndsEarly)
 		if now {
 			in = rotateRetry
@@ -133,6 +137,7 @@ func (r *Rotator) Run(ctx context.Context) {
 				r.Logger.Warn("the segment was not rotated; it is tried again", "error", err)
 			}
 		}
+
 		if in > 0 {
 			timer.Reset(in)
 		}

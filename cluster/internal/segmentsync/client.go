@@ -50,6 +50,7 @@ func (c *client) ask(from part, size int64) error {
 			return err
 		}
 	}
+
 	c.out = c.out[:0]
 	end := min(max(size, from.offset+1), from.offset+windowParts*protocol.SegmentPartBytes)
 	for at := from.offset; at < end; at += protocol.SegmentPartBytes {
@@ -57,9 +58,11 @@ func (c *client) ask(from part, size int64) error {
 		c.out = protocol.AppendFrame(c.out, &protocol.SegmentRead{Segment: from.segment, File: from.file,
 			Offset: uint64(at), Max: protocol.SegmentPartBytes}, c.asked)
 	}
+
 	if err := c.conn.SetDeadline(time.Now().Add(linkTimeout)); err != nil {
 		return err
 	}
+
 	_, err := c.conn.Write(c.out)
 	return err
 }
@@ -81,15 +84,18 @@ func (c *client) read(segment, file string, offset, size int64) (*protocol.Segme
 			return nil, err
 		}
 	}
+
 	c.next = part{segment, file, offset + protocol.SegmentPartBytes}
 	body, err := c.receive()
 	if err != nil {
 		return nil, err
 	}
+
 	id, m, err := protocol.Decode(body)
 	if err != nil {
 		return nil, err
 	}
+
 	switch m := m.(type) {
 	case *protocol.SegmentData:
 		if id != c.answered || m.Offset != uint64(offset) {
@@ -104,6 +110,7 @@ func (c *client) read(segment, file string, offset, size int64) (*protocol.Segme
 	case *protocol.Error:
 		return nil, fmt.Errorf("%w: %s (%v)", errMissing, m.Text, m.Code)
 	}
+
 	return nil, fmt.Errorf("asked for a piece of a segment, and got %v", m.Kind())
 }
 
@@ -145,6 +152,7 @@ func (c *client) readFile(segment, file string, maxBytes uint64) (text []byte, e
 		case m.Size > maxBytes || uint64(len(text)+len(m.Data)) > m.Size:
 			return nil, fmt.Errorf("%w: its file %s has %d bytes", storage.ErrWrongSegment, file, m.Size)
 		}
+
 		if text = append(text, m.Data...); uint64(len(text)) == m.Size || len(m.Data) == 0 {
 			return text, nil
 		}
@@ -163,11 +171,13 @@ func (c *client) fetch(ctx context.Context, r *storage.Receiver, want storage.Li
 	if err := r.Begin(text, restart); err != nil {
 		return err
 	}
+
 	for {
 		name, offset, size, more := r.Next()
 		if !more {
 			return r.Finish(ctx)
 		}
+
 		m, err := c.readPart(want.Name(), name, offset, size)
 		if err != nil {
 			return err

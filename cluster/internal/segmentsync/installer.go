@@ -100,6 +100,7 @@ func (in *Installer) checkAhead(index uint64) error {
 	if r == nil {
 		return errors.New("this node has not started yet")
 	}
+
 	known := max(r.AppliedIndex(), r.CommitIndex())
 	h, _ := in.options.Log.Head()
 	_, last, err := in.options.RaftLog.Bounds()
@@ -112,6 +113,7 @@ func (in *Installer) checkAhead(index uint64) error {
 		return fmt.Errorf("%w: entry %d; entry %d is committed, the segments end at entry %d", errBehind, index, known,
 			h.Point.Index)
 	}
+
 	return nil
 }
 
@@ -123,25 +125,31 @@ func (in *Installer) offer(li *storage.Listing) error {
 	if err := in.options.CheckInstall(); err != nil {
 		return fmt.Errorf("install up to entry %d: %w", li.Point.Index, err)
 	}
+
 	var missing []storage.ListedSegment
 	if h, _ := in.options.Log.Head(); h.Point.Index != li.Point.Index {
 		missing = in.options.Log.MissingSegments(li)
 	}
+
 	in.mu.Lock()
 	defer in.mu.Unlock()
+
 	if in.ctx.Err() != nil {
 		return propose.ErrShutdown
 	}
+
 	in.missing = missing
 	if len(missing) == 0 && !in.fetching {
 		in.ready = li
 		return nil
 	}
+
 	in.wanted = li
 	if !in.fetching {
 		in.fetching = true
 		in.work.Go(in.fetchLoop)
 	}
+
 	return fmt.Errorf("install up to entry %d: %w: %d of %d are to come", li.Point.Index, errFetching, len(missing),
 		len(li.Segments))
 }
@@ -202,10 +210,12 @@ func (in *Installer) fetchLoop() {
 		in.mu.Lock()
 		li := in.wanted
 		in.mu.Unlock()
+
 		more, err := in.fetchNext(li)
 		if err != nil {
 			in.options.Logger.Warn("segments are not fetched; it is tried again", "error", err)
 		}
+
 		in.mu.Lock()
 		in.problem = err
 		if err != nil || !more && li == in.wanted {
@@ -229,18 +239,22 @@ func (in *Installer) fetchNext(li *storage.Listing) (bool, error) {
 	if err := in.options.Log.DeleteReceived(li); err != nil {
 		return false, err
 	}
+
 	missing := in.options.Log.MissingSegments(li)
 	in.mu.Lock()
 	in.missing = missing
 	in.mu.Unlock()
+
 	if len(missing) == 0 {
 		return false, nil
 	}
+
 	in.options.TrimLog() // no node can need older entries of one that is this far behind
 	if err := in.options.Log.MakeRoom(li); err != nil {
 		return false, fmt.Errorf("the disk cannot hold the segments of the cluster; enlarge it, or shorten retention: %w",
 			err)
 	}
+
 	in.options.Logger.Info("this node is too far behind the leader's log, or empty: segments are fetched",
 		"up_to", li.Point.Index,
 		"segment", missing[0].Name(), "bytes", missing[0].Disk, "to_come", len(missing))
@@ -248,10 +262,12 @@ func (in *Installer) fetchNext(li *storage.Listing) (bool, error) {
 	if in.far.Load() {
 		errs = make([]error, min(farSegments, len(missing)))
 	}
+
 	var fetching sync.WaitGroup
 	for i := range errs {
 		fetching.Go(func() { errs[i] = in.fetch(missing[i], li) })
 	}
+
 	fetching.Wait()
 	return true, errors.Join(errs...)
 }
@@ -263,12 +279,14 @@ func (in *Installer) fetch(want storage.ListedSegment, li *storage.Listing) erro
 	if err != nil {
 		return err
 	}
+
 	errs := []error{fmt.Errorf("fetch segment %s", want.Name())}
 	for _, restart := range []bool{false, true} {
 		for _, from := range in.options.sources(members.Servers) {
 			if err := in.ctx.Err(); err != nil {
 				return context.Cause(in.ctx)
 			}
+
 			began := time.Now()
 			err := in.options.connect(in.ctx, from, func(c *client) error {
 				in.far.Store(time.Since(began) >= farDial)
@@ -277,11 +295,13 @@ func (in *Installer) fetch(want storage.ListedSegment, li *storage.Listing) erro
 			if err == nil {
 				return nil
 			}
+
 			in.options.Logger.Warn("a segment did not come whole from a node; it is asked for again", "segment", want.Name(),
 				"from", from.ID, "error", err)
 			errs = append(errs, fmt.Errorf("from %s: %w", from.ID, err))
 		}
 	}
+
 	if i := slices.IndexFunc(errs, func(err error) bool { return errors.Is(err, keyring.ErrNoKey) }); i >= 0 {
 		return errs[i]
 	}

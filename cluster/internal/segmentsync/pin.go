@@ -49,6 +49,7 @@ var errOldSnapshot = errors.New("there is a newer snapshot")
 func (p *Pin) open(newest *raft.SnapshotMeta) (*offer, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	switch {
 	case p.closed:
 		return nil, propose.ErrShutdown
@@ -57,12 +58,14 @@ func (p *Pin) open(newest *raft.SnapshotMeta) (*offer, error) {
 	case p.storage == nil:
 		p.beginLocked()
 	}
+
 	pin := p.log.Pin()
 	li, ok := pin.Listing()
 	if !ok || li.Point.Index != newest.Index {
 		pin.Release()
 		return nil, fmt.Errorf("%w: %q", errOldSnapshot, newest.ID)
 	}
+
 	p.storage.Release()
 	p.storage = pin
 	p.offer = &offer{meta: *newest, stream: li.Append(nil)}

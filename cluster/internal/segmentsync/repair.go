@@ -40,8 +40,10 @@ func (r *Repairer) Run(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(r.install.ctx, cancel)()
+
 	timer := time.NewTimer(0)
 	defer timer.Stop()
+
 	compared := time.Now()
 	pause := repairPause
 	for {
@@ -53,12 +55,14 @@ func (r *Repairer) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
+
 		needed := r.needed()
 		due := time.Since(compared) >= r.options.CompareEvery
 		if (needed || due) && !r.install.isInstalling() { // the install replaces what is missing
 			r.round(ctx)
 			compared = time.Now()
 		}
+
 		in := r.options.CompareEvery - time.Since(compared)
 		if needed = r.needed(); needed {
 			in = min(in, pause)
@@ -103,13 +107,16 @@ func (r *Repairer) round(ctx context.Context) {
 		sources = append(sources, source{s, li})
 		listings = append(listings, li)
 	}
+
 	if ctx.Err() != nil {
 		return
 	}
+
 	disputed := r.compare(ctx, sources)
 	if len(errs) == 0 {
 		r.log.NoteUnavailable(listings)
 	}
+
 	for _, inputs := range []bool{false, true} { // the output of a merge is better than its inputs
 		for _, s := range sources {
 			if err := r.repairAllFrom(ctx, s, inputs, disputed); err != nil {
@@ -117,6 +124,7 @@ func (r *Repairer) round(ctx context.Context) {
 			}
 		}
 	}
+
 	if r.needed() && r.log.CheckSegments() != nil && !r.reported && ctx.Err() == nil {
 		r.reported = true
 		r.options.Logger.Error("no node can repair the damage now; it is tried again", "every", repairPauseMax,
@@ -137,6 +145,7 @@ func (r *Repairer) repairAllFrom(ctx context.Context, s source, inputs bool, dis
 		tried[list[i].Want()[0].Name()] = true
 		errs = append(errs, r.repairFrom(ctx, s, list[i], disputed))
 	}
+
 	return errors.Join(errs...)
 }
 
@@ -144,6 +153,7 @@ func (r *Repairer) repairAllFrom(ctx context.Context, s source, inputs bool, dis
 func (r *Repairer) repairFrom(ctx context.Context, s source, repair *storage.Repair, disputed map[string]bool) error {
 	repair.SetRepairing(true)
 	defer repair.SetRepairing(false)
+
 	want := repair.Want()
 	names := make([]string, len(want))
 	for i := range want {
@@ -153,23 +163,27 @@ func (r *Repairer) repairFrom(ctx context.Context, s source, repair *storage.Rep
 				names[i], storage.ErrSegmentsDiffer)
 		}
 	}
+
 	begin := time.Now()
 	err := r.fetch(ctx, s.Server, repair)
 	if err == nil {
 		err = repair.Swap()
 	}
+
 	if err != nil {
 		if !r.reported {
 			r.options.Logger.Warn("segments were not fetched from a node", "segments", names, "from", s.ID, "error", err)
 		}
 		return err
 	}
+
 	r.reported = false
 	text := "damaged or missing segments repaired: their records were fetched from another node, compared, and can be " +
 		"read again"
 	if repair.Routine() {
 		text = "merged segments fetched from another node"
 	}
+
 	r.options.Logger.Info(text, "segments", strings.Join(names, " "), "from", s.ID,
 		"took", time.Since(begin).Round(time.Millisecond))
 	return nil
@@ -186,9 +200,11 @@ func (r *Repairer) fetch(ctx context.Context, from raft.Server, repair *storage.
 			}
 			sealed = append(sealed, text)
 		}
+
 		if err := repair.CheckFits(sealed); err != nil {
 			return err
 		}
+
 		for _, want := range repair.Want() {
 			if repair.Received(want) {
 				continue
@@ -197,6 +213,7 @@ func (r *Repairer) fetch(ctx context.Context, from raft.Server, repair *storage.
 				return err
 			}
 		}
+
 		return nil
 	})
 }
@@ -214,6 +231,7 @@ func (r *Repairer) compare(ctx context.Context, sources []source) (disputed map[
 			if r.differ[key] {
 				continue
 			}
+
 			agree := agreeing(own, sources, &d)
 			st, err := r.log.VerifySegment(ctx, d.Segment, storage.ScrubBytesPerSecondDefault)
 			r.options.Logger.Error("a segment differs from that of another node: one of them is wrong", "segment",
@@ -223,10 +241,12 @@ func (r *Repairer) compare(ctx context.Context, sources []source) (disputed map[
 				"keep the data folders of all nodes, and report it")
 		}
 	}
+
 	r.differ = differ
 	if len(sources) > 0 {
 		r.options.Divergent.WithLabelValues().Set(float64(len(segments)))
 	}
+
 	disputed = map[string]bool{}
 	for i, a := range sources {
 		for _, b := range sources[i+1:] {

@@ -41,16 +41,19 @@ func (s *Server) Handle(node string, c net.Conn) {
 		if err := c.SetDeadline(time.Now().Add(linkTimeout)); err != nil {
 			return
 		}
+
 		body, err := in.Next()
 		if err != nil {
 			return
 		}
+
 		id, m, err := protocol.Decode(body)
 		ask, ok := m.(*protocol.SegmentRead)
 		if err != nil || !ok {
 			s.logger.Warn("a link for segments ended: the other node asked for something else", "error", err)
 			return
 		}
+
 		out = protocol.AppendFrame(out[:0], s.read(node, ask, buf), id)
 		if _, err := c.Write(out); err != nil {
 			return
@@ -63,6 +66,7 @@ func (s *Server) read(node string, ask *protocol.SegmentRead, buf []byte) protoc
 	if ask.Offset > 1<<62 {
 		return &protocol.Error{Code: protocol.CodeNotFound, Text: "no file is that long"}
 	}
+
 	buf = buf[:min(ask.Max, uint64(len(buf)))]
 	if ask.Segment == "" && ask.File == storage.ListingFile {
 		return listingPart(s.log, ask.Offset, buf)
@@ -70,6 +74,7 @@ func (s *Server) read(node string, ask *protocol.SegmentRead, buf []byte) protoc
 	if ask.File != storage.SealedFile { // a node that lacks the key or the space asks for this alone, again and again
 		s.Pin.use(node)
 	}
+
 	n, size, err := s.log.ReadFile(ask.Segment, ask.File, int64(ask.Offset), buf)
 	switch {
 	case errors.Is(err, storage.ErrNoSegment), errors.Is(err, storage.ErrNoFile):
@@ -84,6 +89,7 @@ func (s *Server) read(node string, ask *protocol.SegmentRead, buf []byte) protoc
 			err)
 		return &protocol.Error{Code: protocol.CodeInternal, Text: "look at this node's log"}
 	}
+
 	return &protocol.SegmentData{Size: uint64(size), Offset: ask.Offset, CRC: crc32.Checksum(buf[:n], castagnoli),
 		Data: buf[:n]}
 }

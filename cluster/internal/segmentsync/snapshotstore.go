@@ -41,10 +41,12 @@ func (s SnapshotStore) List() ([]*raft.SnapshotMeta, error) {
 			return []*raft.SnapshotMeta{&m}, nil
 		}
 	}
+
 	h, ok := s.Log.Head()
 	if !ok {
 		return nil, nil
 	}
+
 	m, err := metaOf(&h)
 	if err != nil {
 		return nil, err
@@ -67,6 +69,7 @@ func (s SnapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error
 	if s.Installer != nil && s.Installer.isReady(id) {
 		return &raft.SnapshotMeta{Version: 1, ID: id}, io.NopCloser(bytes.NewReader(nil)), nil
 	}
+
 	list, err := s.List()
 	if err != nil {
 		return nil, nil, err
@@ -77,10 +80,12 @@ func (s SnapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error
 	if s.Installer == nil || s.Installer.options.Node.Running() == nil {
 		return list[0], io.NopCloser(bytes.NewReader(nil)), nil
 	}
+
 	o, err := s.Pin.open(list[0])
 	if err != nil {
 		return nil, nil, err
 	}
+
 	m := o.meta
 	return &m, io.NopCloser(bytes.NewReader(o.stream)), nil
 }

@@ -20,9 +20,11 @@ func Due(now, made, seen time.Time) bool {
 	} {
 		entry = state.AppendCommand(entry, cmd)
 	}
+
 	if err := m.Apply(1, entry, new(state.Effects)); err != nil {
 		panic(err)
 	}
+
 	looked := newestKey{number: 1, since: seen}
 	return looked.due(m.View(), m.View().Members(), true, now, now.UnixMilli())
 }

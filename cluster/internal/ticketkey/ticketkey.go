@@ -52,6 +52,7 @@ func New(o Options) *Manager { return &Manager{options: o} }
 func (m *Manager) Run(ctx context.Context, changed <-chan struct{}) {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
+
 	var newest newestKey
 	logged := ""
 	for {
@@ -60,6 +61,7 @@ func (m *Manager) Run(ctx context.Context, changed <-chan struct{}) {
 			logged = err.Error()
 			m.options.Logger.Warn("no new ticket key was made; it is tried again", "error", err)
 		}
+
 		select {
 		case <-tick.C:
 		case <-changed:
@@ -73,10 +75,12 @@ func (m *Manager) Run(ctx context.Context, changed <-chan struct{}) {
 func (m *Manager) Update() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	v := m.options.View()
 	if v.TicketNumber() == m.number {
 		return
 	}
+
 	m.number = v.TicketNumber()
 	secrets := m.Decrypt(v)
 	m.options.Identity.SetTicketSecrets(secrets)
@@ -92,6 +96,7 @@ func (m *Manager) Decrypt(v *state.View) (secrets []identity.TicketSecret) {
 		if !ok || c.To != m.options.Key.Public() {
 			continue
 		}
+
 		s, err := m.options.Key.Decrypt(ticketInfo(v.ClusterID(), k.Number, c.Node), c.Ciphertext)
 		if err != nil {
 			m.options.Logger.Error("a ticket key was not opened", "number", k.Number, "error", err)
@@ -122,6 +127,7 @@ func (m *Manager) renew(ctx context.Context, newest *newestKey) error {
 	if !m.options.Node.Leader().Get().Ready {
 		return nil
 	}
+
 	v := m.options.View()
 	now := time.Now()
 	readers, all := m.readers(v)
@@ -130,6 +136,7 @@ func (m *Manager) renew(ctx context.Context, newest *newestKey) error {
 		!newest.due(v, readers, all, now, m.options.Clock.NowMs()) {
 		return nil
 	}
+
 	c := state.SetTicketKey{Number: v.TicketNumber() + 1}
 	secret := identity.NewTicketSecret()
 	for _, r := range readers {
@@ -141,6 +148,7 @@ func (m *Manager) renew(ctx context.Context, newest *newestKey) error {
 		}
 		c.Copies = append(c.Copies, state.TicketCopy{Node: r.Node, To: r.EncryptionKey, Ciphertext: ciphertext})
 	}
+
 	r, _, err := m.options.Propose(ctx, state.Encode(&c))
 	if err == nil && r.Status.Done() {
 		m.options.Logger.Info("a new ticket key", "number", c.Number, "nodes", len(c.Copies))
@@ -160,6 +168,7 @@ func (m *Manager) readers(v *state.View) (list []state.Member, all bool) {
 			list = append(list, m)
 		}
 	}
+
 	slices.SortFunc(list, func(a, b state.Member) int { return strings.Compare(a.Node, b.Node) })
 	return list[:min(len(list), state.TicketCopiesMax)], all
 }
@@ -179,6 +188,7 @@ func (k *newestKey) due(v *state.View, readers []state.Member, all bool, now tim
 			return false
 		}
 	}
+
 	if k.lack.IsZero() {
 		k.lack = now
 	}

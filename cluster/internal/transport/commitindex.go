@@ -48,13 +48,16 @@ func (s *commitIndexSender) began(id raft.ServerID, to raft.ServerAddress, r *ra
 	if r.Term == 0 { // of LastIndex
 		return
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	f := s.followers[id]
 	if f == nil || r.Term > f.request.Term {
 		f = &followerCommit{id: id, request: raft.AppendEntriesRequest{RPCHeader: r.RPCHeader, Term: r.Term}}
 		s.followers[id] = f
 	}
+
 	if r.Term == f.request.Term {
 		f.address = to
 		f.request.LeaderCommitIndex = max(f.request.LeaderCommitIndex, r.LeaderCommitIndex)
@@ -67,12 +70,15 @@ func (s *commitIndexSender) ended(id raft.ServerID, r *raft.AppendEntriesRequest
 	if len(r.Entries) == 0 {
 		return
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	f := s.followers[id]
 	if f == nil || r.Term != f.request.Term {
 		return
 	}
+
 	f.busy--
 	if last := r.Entries[len(r.Entries)-1]; acknowledged && last.Index > f.request.PrevLogEntry {
 		f.request.PrevLogEntry = last.Index
@@ -137,6 +143,7 @@ func (s *commitIndexSender) nextLocked(f *followerCommit) bool {
 	if s.closed || r == nil || f.busy > 0 {
 		return false
 	}
+
 	commit := min(s.node.DurableIndex(r.CommitIndex()), f.request.PrevLogEntry)
 	if commit <= f.request.LeaderCommitIndex || r.LastIndex() > f.request.PrevLogEntry {
 		return false
@@ -144,6 +151,7 @@ func (s *commitIndexSender) nextLocked(f *followerCommit) bool {
 	if r.State() != raft.Leader || r.CurrentTerm() != f.request.Term {
 		return false
 	}
+
 	f.request.LeaderCommitIndex = commit
 	return true
 }

@@ -15,11 +15,13 @@ func (t *Transport) onHeartbeat(in *inbound, r raft.RPC) {
 	if !t.checkSender(in.node, r) {
 		return
 	}
+
 	request := r.Command.(*raft.AppendEntriesRequest)
 	if t.options.Node == nil || !t.options.Node.Follows(in.node, request.Term) {
 		t.deliver(r)
 		return
 	}
+
 	self := t.options.Node
 	r.Respond(&raft.AppendEntriesResponse{Term: request.Term, LastLog: self.Raft().LastIndex(), Success: true,
 		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self.ID())}}, nil)

@@ -17,17 +17,21 @@ func (t *Transport) Handle(c *peer.Conn) {
 	if !t.believes(c.Node()) { // raft would decode requests of any size
 		return
 	}
+
 	in := t.from(c.Node())
 	if in == nil {
 		return
 	}
+
 	t.count(in, 1)
 	defer t.count(in, -1)
+
 	select {
 	case in.accept <- l:
 	case <-t.ctx.Done():
 		return
 	}
+
 	select {
 	case <-l.ended:
 	case <-t.ctx.Done():
@@ -74,12 +78,14 @@ type inbound struct {
 func (t *Transport) from(node string) *inbound {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	if t.ctx.Err() != nil {
 		return nil
 	}
 	if in := t.inbound[node]; in != nil {
 		return in
 	}
+
 	in := &inbound{node: node, accept: make(chan net.Conn), heartbeats: make(chan raft.RPC)}
 	in.net = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: streamLayer{t, in.accept},
 		Timeout: rpcTimeout, Logger: t.options.Logger})

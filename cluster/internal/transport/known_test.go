@@ -15,10 +15,12 @@ func TestRetiredDisksSurviveAKill(t *testing.T) {
 	if err := store.Set([]byte(transport.PromisesKey), []byte("{}")); err != nil {
 		t.Fatal(err)
 	}
+
 	before, err := transport.OpenPromises(store)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	before.Remember(transport.Known{Applied: 7, Cluster: "c1", Retired: []string{"n1/old"}})
 	after, err := transport.OpenPromises(store)
 	if err != nil {

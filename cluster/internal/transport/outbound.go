@@ -41,6 +41,7 @@ func (t *Transport) checkAnswer(from raft.ServerID, request, answer any) error {
 	if err := t.intercept(from, request, answer); err != nil {
 		return err
 	}
+
 	var term, answered uint64
 	deposes := false
 	switch a := answer.(type) {
@@ -52,6 +53,7 @@ func (t *Transport) checkAnswer(from raft.ServerID, request, answer any) error {
 		term = request.(*raft.InstallSnapshotRequest).Term
 		answered = a.Term
 	}
+
 	if term > 0 && (deposes || answered > term) && t.options.MayDepose != nil && !t.options.MayDepose(string(from)) {
 		return fmt.Errorf("node %s has no vote, and refuses term %d with term %d", from, term, answered)
 	}

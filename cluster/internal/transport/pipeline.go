@@ -69,10 +69,12 @@ func (t *Transport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddres
 	if t.progress.distanceTo(id) < farMin {
 		return nil, raft.ErrPipelineReplicationNotSupported
 	}
+
 	wire, err := t.NetworkTransport.AppendEntriesPipeline(id, to)
 	if err != nil {
 		return nil, err
 	}
+
 	p := &pipeline{t: t, id: id, to: to, wire: wire, answers: make(chan raft.AppendFuture), closed: make(chan struct{}),
 		service: farMin}
 	p.change = sync.NewCond(&p.mu)
@@ -91,6 +93,7 @@ func (p *pipeline) AppendEntries(request *raft.AppendEntriesRequest, _ *raft.App
 	if distance < farMin/2 && len(request.Entries) == 0 {
 		return nil, errNear
 	}
+
 	for {
 		last, err := p.send(request, distance)
 		if err != nil {
@@ -111,6 +114,7 @@ func (p *pipeline) send(request *raft.AppendEntriesRequest, distance time.Durati
 		p.bytes += bytes
 		err = p.err
 		p.mu.Unlock()
+
 		if err == nil {
 			err = p.t.checkOutgoing(p.id, part)
 		}
@@ -146,17 +150,20 @@ func (p *pipeline) receiveLoop(ctx context.Context) error {
 		case <-ctx.Done():
 			return raft.ErrTransportShutdown
 		}
+
 		if err := f.Error(); err != nil {
 			return err
 		}
 		if err := p.t.checkAnswer(p.id, f.Request(), f.Response()); err != nil {
 			return err
 		}
+
 		p.land(f)
 		select {
 		case p.answers <- f:
 		case <-p.closed:
 		}
+
 		if !f.Response().Success || f.Response().Term != f.Request().Term {
 			return errRefused
 		}
@@ -167,8 +174,10 @@ func (p *pipeline) receiveLoop(ctx context.Context) error {
 func (p *pipeline) land(f raft.AppendFuture) {
 	now := time.Now()
 	distance := p.t.progress.distanceTo(p.id)
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	p.flights[0].end(f.Response(), nil)
 	p.bytes -= p.flights[0].bytes
 	p.flights = slices.Delete(p.flights, 0, 1) // which lets go of its entries
@@ -176,6 +185,7 @@ func (p *pipeline) land(f raft.AppendFuture) {
 		took := min(now.Sub(f.Start())-distance, now.Sub(p.answered)) // it may have waited for the one before
 		p.service += (took - p.service) / 8
 	}
+
 	p.answered = now
 	p.change.Signal()
 }
@@ -197,11 +207,13 @@ func (p *pipeline) Consumer() <-chan raft.AppendFuture { return p.answers }
 func (p *pipeline) Close() error {
 	close(p.closed)
 	defer time.AfterFunc(drainTimeout, func() { p.fail(raft.ErrPipelineShutdown) }).Stop()
+
 	p.mu.Lock()
 	for p.err == nil && len(p.flights) > 0 {
 		p.change.Wait()
 	}
 	p.mu.Unlock()
+
 	p.fail(raft.ErrPipelineShutdown)
 	p.work.Wait()
 	for _, f := range p.flights {

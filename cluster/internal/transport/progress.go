@@ -110,18 +110,22 @@ func (p *Progress) answered(node string, request *raft.AppendEntriesRequest, ans
 		p.metrics.unanswered.Inc()
 		return
 	}
+
 	p.metrics.roundTrip.Observe(took.Seconds())
 	for _, l := range request.Entries {
 		p.metrics.sentBytes.Add(float64(len(l.Data)))
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if request.PrevLogEntry == 0 && len(request.Entries) == 0 {
 		if p.trips[node] == nil {
 			p.trips[node] = new(roundTrips)
 		}
 		p.trips[node].add(took)
 	}
+
 	next := p.nodes[node]
 	next.At = time.Now()
 	next.Last = answer.LastLog
@@ -137,5 +141,6 @@ func (p *Progress) answered(node string, request *raft.AppendEntriesRequest, ans
 			next.round = round
 		}
 	}
+
 	p.nodes[node] = next
 }

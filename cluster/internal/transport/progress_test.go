@@ -23,6 +23,7 @@ func TestDistanceToAMajority(t *testing.T) {
 			}
 			return p.Distance()
 		}
+
 		if d := beat(nil); d != time.Millisecond {
 			t.Errorf("with both nodes: %v", d)
 		}

@@ -101,11 +101,14 @@ func (p *Promises) Check(h *protocol.PeerHello) error {
 	if known, err := p.compare(h); known || err != nil {
 		return err
 	}
+
 	p.saving.Lock()
 	defer p.saving.Unlock()
+
 	if known, err := p.compare(h); known || err != nil { // another link may have been faster
 		return err
 	}
+
 	p.mu.Lock()
 	next := promise{Disk: h.Disk, Starts: h.Start.Number, Run: h.Start.Run}
 	if old := p.nodes[h.From]; old.Disk == h.Disk {
@@ -113,6 +116,7 @@ func (p *Promises) Check(h *protocol.PeerHello) error {
 	} else {
 		p.holdsLocked(anyNode, old.entryID)
 	}
+
 	p.nodes[h.From] = next
 	p.dirty = true
 	p.mu.Unlock()
@@ -123,6 +127,7 @@ func (p *Promises) Check(h *protocol.PeerHello) error {
 func (p *Promises) compare(h *protocol.PeerHello) (known bool, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	old, there := p.nodes[h.From]
 	last := entryID{h.Start.Term, h.Start.Last}
 	switch {
@@ -138,6 +143,7 @@ func (p *Promises) compare(h *protocol.PeerHello) (known bool, err error) {
 			"its raft log ends at entry %d of term %d, and it had entry %d of term %d", last.Index, last.Term,
 			old.Index, old.Term))
 	}
+
 	return false, nil
 }
 
@@ -192,6 +198,7 @@ func (p *Promises) Remember(k Known) {
 		p.nodes[anyNode], p.dirty = n, true
 	}
 	p.mu.Unlock()
+
 	if changed {
 		_ = p.Save() // an error of the store is final, and the store has reported it
 	}

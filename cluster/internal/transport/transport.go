@@ -88,6 +88,7 @@ func New(o Options) *Transport {
 	if o.Metrics == nil {
 		o.Metrics = NewMetrics(nil)
 	}
+
 	t := &Transport{options: o, progress: newProgress(o.Metrics), consumer: make(chan raft.RPC),
 		ended: make(chan struct{}, 1), inbound: map[string]*inbound{}}
 	t.ctx, t.stop = context.WithCancel(context.Background())
@@ -95,6 +96,7 @@ func New(o Options) *Transport {
 		return raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: streamLayer{t: t}, MaxPool: pool,
 			MaxRPCsInFlight: depthMax + 2, Timeout: timeout, Logger: o.Logger}) // so its queues never fill
 	}
+
 	t.NetworkTransport, t.brief = outbound(rpcPool, rpcTimeout), outbound(0, timeoutNowTimeout)
 	if o.Node != nil {
 		t.commits = newCommitIndexSender(o.Node, t.send)
@@ -130,10 +132,12 @@ func parts(request *raft.AppendEntriesRequest) iter.Seq2[*raft.AppendEntriesRequ
 			for ; n < len(rest.Entries) && bytes < partBytes; n++ {
 				bytes += len(rest.Entries[n].Data)
 			}
+
 			part.Entries, rest.Entries = rest.Entries[:n], rest.Entries[n:]
 			if !yield(&part, bytes) || len(rest.Entries) == 0 {
 				return
 			}
+
 			rest.PrevLogEntry = part.Entries[n-1].Index
 			rest.PrevLogTerm = part.Entries[n-1].Term
 		}
@@ -147,6 +151,7 @@ func (t *Transport) begin(id raft.ServerID, to raft.ServerAddress, request *raft
 		request.LeaderCommitIndex = t.options.Node.DurableIndex(request.LeaderCommitIndex)
 		t.commits.began(id, to, request)
 	}
+
 	start := time.Now()
 	round := t.progress.round.Load()
 	return func(answer *raft.AppendEntriesResponse, err error) {
@@ -216,12 +221,15 @@ func (t *Transport) Close() (err error) {
 		err = errors.Join(t.NetworkTransport.Close(), t.brief.Close())
 		t.NetworkTransport.CloseStreams()
 		t.brief.CloseStreams()
+
 		t.mu.Lock()
 		list := t.inbound
 		t.mu.Unlock()
+
 		for _, in := range list {
 			err = errors.Join(err, in.net.Close())
 		}
+
 		if t.commits != nil {
 			t.commits.close()
 		}

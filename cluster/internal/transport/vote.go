@@ -64,6 +64,7 @@ func (t *Transport) checkRequest(node string, r raft.RPC) (ok bool) {
 	case *raft.RequestPreVoteRequest:
 		err = t.checkCandidate(request.LastLogTerm, request.LastLogIndex)
 	}
+
 	if err != nil {
 		r.Respond(nil, err)
 	}

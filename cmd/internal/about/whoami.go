@@ -41,6 +41,7 @@ func identityTable(id *client.Identity) *cli.Table {
 	for _, r := range id.Require {
 		t.Add("require", r)
 	}
+
 	for _, r := range id.Rights {
 		word := "may"
 		if !r.Allow {

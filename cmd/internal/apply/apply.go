@@ -81,6 +81,7 @@ func run(ctx context.Context, a *cli.App, changes []*change, dryRun bool) (err e
 	} else if _, err := io.WriteString(a.Stdout, describe(changes)); err != nil {
 		return fmt.Errorf("nothing was changed, because the changes could not be printed: %w", err)
 	}
+
 	count := cli.Plural(len(changes), "change")
 	switch {
 	case len(changes) == 0:
@@ -94,6 +95,7 @@ func run(ctx context.Context, a *cli.App, changes []*change, dryRun bool) (err e
 			return err
 		}
 	}
+
 	for i, c := range changes {
 		if err := c.do(ctx); err != nil {
 			return fmt.Errorf("stopped after %d of %s; to continue, apply the files again: %w", i, count, err)
@@ -101,6 +103,7 @@ func run(ctx context.Context, a *cli.App, changes []*change, dryRun bool) (err e
 		c.Done = true
 		a.WarnUnattached(&c.group)
 	}
+
 	a.Infof("%s made", count)
 	return nil
 }

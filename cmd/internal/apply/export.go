@@ -36,6 +36,7 @@ func NewExportCommand(a *cli.App) *cobra.Command {
 				return export(ctx, a, c, match)
 			})
 		}}
+
 	c.Flags().StringVar(&match, "match", "", "only topics and groups whose names match this `pattern`, and no policy")
 	return c
 }
@@ -54,6 +55,7 @@ func list(ctx context.Context, c *client.Client) (*resources, error) {
 		}
 		r.topics[t.Name] = t
 	}
+
 	for g, err := range c.Groups().List(ctx) {
 		if err != nil {
 			return nil, err
@@ -79,16 +81,19 @@ func export(ctx context.Context, a *cli.App, c *client.Client, match string) err
 	if err != nil {
 		return err
 	}
+
 	topics := &yaml.Node{Kind: yaml.MappingNode}
 	groups := &yaml.Node{Kind: yaml.MappingNode}
 	for name, t := range matching(have.topics, cmp.Or(match, ">")) {
 		add(topics, name, settingsNode(setting.Topic, &t.TopicSpec))
 	}
+
 	for name, g := range matching(have.groups, cmp.Or(match, ">")) {
 		if !g.Kafka() {
 			add(groups, name, settingsNode(setting.Group, &g.GroupSpec))
 		}
 	}
+
 	file := &yaml.Node{Kind: yaml.MappingNode}
 	add(file, "topics", topics)
 	add(file, "groups", groups)
@@ -102,6 +107,7 @@ func export(ctx context.Context, a *cli.App, c *client.Client, match string) err
 			add(file, "policy", &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Style: yaml.LiteralStyle, Value: p.Document})
 		}
 	}
+
 	text, err := yaml.Dump(file, yaml.WithIndent(2))
 	if err == nil {
 		_, err = a.Stdout.Write(text)
@@ -119,6 +125,7 @@ func settingsNode[S any](table *setting.Table[S], spec *S) *yaml.Node {
 		if v.IsZero() {
 			continue
 		}
+
 		n := &yaml.Node{Kind: yaml.SequenceNode, Style: yaml.FlowStyle}
 		for _, text := range texts(v) {
 			item := &yaml.Node{Kind: yaml.ScalarNode, Value: text}
@@ -127,11 +134,13 @@ func settingsNode[S any](table *setting.Table[S], spec *S) *yaml.Node {
 			}
 			n.Content = append(n.Content, item)
 		}
+
 		if !v.Type.List() {
 			n = n.Content[0]
 		}
 		add(mapping, v.Name, n)
 	}
+
 	return mapping
 }
 

@@ -55,6 +55,7 @@ func readManifest(a *cli.App, paths []string) (*manifest, error) {
 		if err != nil {
 			return nil, cli.UsageError("apply: %w", err)
 		}
+
 		for _, m.file = range files {
 			var text []byte
 			if m.file == "-" {
@@ -63,6 +64,7 @@ func readManifest(a *cli.App, paths []string) (*manifest, error) {
 			} else {
 				text, err = cli.ReadBounded(m.file, fileBytesMax)
 			}
+
 			if len(text) > fileBytesMax {
 				err = fmt.Errorf("%s has more than %v; split it", m.file, cli.Bytes(fileBytesMax))
 			}
@@ -72,6 +74,7 @@ func readManifest(a *cli.App, paths []string) (*manifest, error) {
 			m.readFile(text)
 		}
 	}
+
 	// The policy's own file may lie in one of the folders, and is no manifest.
 	m.problems = slices.DeleteFunc(m.problems, func(p cli.ValueError) bool {
 		return p.At.Text != m.policyAt.Text && cli.SameFile(p.At.Text, m.policyFile)
@@ -98,6 +101,7 @@ func filesOf(path string, above ...fs.FileInfo) (files []string, err error) {
 	case slices.ContainsFunc(above, func(dir fs.FileInfo) bool { return os.SameFile(dir, info) }):
 		return nil, fmt.Errorf("%s is a link to a folder that contains it; delete the link", path)
 	}
+
 	entries, err := os.ReadDir(path)
 	for _, e := range entries {
 		if err == nil && !strings.HasPrefix(e.Name(), ".") {
@@ -138,6 +142,7 @@ func (m *manifest) readFile(text []byte) {
 		m.problem(at, "not valid YAML: %v", err)
 		return
 	}
+
 	for _, d := range documents {
 		for _, root := range d.Content {
 			m.entries(root, "a file", m.readSection)
@@ -153,6 +158,7 @@ func (m *manifest) entries(n *yaml.Node, what string, visit func(key, value *yam
 		}
 		return
 	}
+
 	seen := map[string]bool{}
 	for pair := range slices.Chunk(n.Content, 2) {
 		key := resolved(pair[0])
@@ -192,11 +198,13 @@ func readAll[S any](m *manifest, n *yaml.Node, kind string, table *setting.Table
 			m.problem(d.at, "%s: %v", kind, err)
 			return
 		}
+
 		what := kind + " " + name.Value
 		if first := (*all)[name.Value]; first != nil {
 			m.problem(d.at, "%s is already declared at %v", what, first.at)
 			return
 		}
+
 		(*all)[name.Value] = d
 		m.entries(settings, what, func(key, value *yaml.Node) {
 			v, err := table.Find(&d.spec, key.Value)
@@ -209,6 +217,7 @@ func readAll[S any](m *manifest, n *yaml.Node, kind string, table *setting.Table
 				m.problem(m.origin(key), "%s: %s: %v", what, cli.Printable(key.Value), err)
 			}
 		})
+
 		if err := complete(table, &d.spec); err != nil && len(m.problems) == before {
 			m.problem(d.at, "%s: %v", what, err)
 		}
@@ -233,6 +242,7 @@ func set(v setting.Value, n *yaml.Node) error {
 	} else if v.Type.List() && n.Kind == yaml.SequenceNode {
 		items = n.Content
 	}
+
 	for _, item := range items {
 		if item = resolved(item); item.Kind != yaml.ScalarNode || v.Type.List() && item.Value == "" {
 			return errors.New("a text or a number is expected here")
@@ -241,6 +251,7 @@ func set(v setting.Value, n *yaml.Node) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -269,6 +280,7 @@ func (m *manifest) readPolicy(key, n *yaml.Node) {
 		m.problem(at, "the policy is already declared at %v; a cluster has one", m.policyAt)
 		return
 	}
+
 	m.policyAt = at
 	var err error
 	switch {
@@ -288,6 +300,7 @@ func (m *manifest) readPolicy(key, n *yaml.Node) {
 	default:
 		err = errors.New(`write "policy: {file: PATH}", or "policy: |" with the document indented below it`)
 	}
+
 	if err != nil {
 		m.problem(at, "%v", err)
 	}

@@ -133,6 +133,7 @@ func (p *plan) compareGroup(name string, want *declared[client.GroupSpec]) {
 		p.problem(want.at, "group %s belongs to Kafka clients; choose another name", name)
 		return
 	}
+
 	d, err := compare(setting.Group, &old.GroupSpec, &want.spec, exists)
 	if err != nil {
 		p.problem(want.at, "group %s: %v", name, err)
@@ -140,15 +141,18 @@ func (p *plan) compareGroup(name string, want *declared[client.GroupSpec]) {
 	if len(d.names) == 0 {
 		return
 	}
+
 	for _, t := range topicsOf(&want.spec) {
 		if _, ok := p.topicSpec(t); !ok && !slices.Contains(topicsOf(&old.GroupSpec), t) {
 			p.problem(want.at, "group %s: topic %s does not exist, or you may not see it; declare it", name, t)
 		}
 	}
+
 	c := &change{Action: d.action, Kind: "group", Name: name, Details: d.lines}
 	if len(want.spec.Filters) > 0 {
 		c.check = func(ctx context.Context) error { return p.checkQueues(ctx, name, &old.GroupSpec, &want.spec) }
 	}
+
 	c.do = func(ctx context.Context) (err error) {
 		if exists {
 			c.group, err = p.c.Groups().Alter(ctx, name, d.spec, d.names...)
@@ -160,6 +164,7 @@ func (p *plan) compareGroup(name string, want *declared[client.GroupSpec]) {
 	if d.spec.DeadLetter != "" || len(d.spec.Topics) > 0 {
 		c.deadLetter = want.spec.DeadLetter
 	}
+
 	if spec, _ := p.topicSpec(c.deadLetter); spec.Compact {
 		p.problem(want.at, "group %s: topic %s is compacted, so dead letters would replace each other", name, c.deadLetter)
 	}
@@ -194,6 +199,7 @@ func compare[S any](table *setting.Table[S], old, want *S, exists bool) (d diffe
 	if exists && table.Same(old, want) {
 		return d, nil
 	}
+
 	d.action, d.spec = "create", *want
 	for v := range table.Values(&d.spec) {
 		was, _ := table.Find(old, v.Name)
@@ -207,6 +213,7 @@ func compare[S any](table *setting.Table[S], old, want *S, exists bool) (d diffe
 			d.lines = append(d.lines, v.Name+": "+to)
 		}
 	}
+
 	if exists {
 		d.action = "alter"
 		_, err = table.Alter(old, &d.spec, d.names, format.Latest)
@@ -239,11 +246,13 @@ func (p *plan) prune(pattern string) {
 			}
 		}
 	}
+
 	for name, g := range matching(p.groups, ">") {
 		for _, t := range topicsOf(&g.spec) {
 			usedBy[t] = name
 		}
 	}
+
 	for name, t := range matching(p.have.topics, pattern) {
 		switch {
 		case p.topics == nil || p.topics[name] != nil:
@@ -269,15 +278,18 @@ func (p *plan) checkRights(ctx context.Context, dryRun bool) error {
 			d, _ := p.policy.For(p.me).Explain(verb, resource) // the names were checked
 			return d.Allow
 		}
+
 		var d client.Decision
 		d, err = p.c.Policy().Explain(ctx, "", verb.String(), resource)
 		return d.Allow
 	}
+
 	need := func(c *change, resource string, verbs ...policy.Verb) {
 		if !slices.ContainsFunc(verbs, func(v policy.Verb) bool { return allowed(v, resource) }) {
 			p.problem(cli.Origin{}, "%v: %s needs the right %q on %s", c, p.me, verbs[0], resource)
 		}
 	}
+
 	for _, c := range p.changes {
 		switch {
 		case c.Action == "create" && c.Kind == "group":
@@ -285,6 +297,7 @@ func (p *plan) checkRights(ctx context.Context, dryRun bool) error {
 		case c.Action == "create" && dryRun:
 			need(c, c.Name, policy.Describe, policy.Manage, policy.Subscribe, policy.Publish, policy.Consume)
 		}
+
 		if !dryRun && c.Kind != "policy" {
 			need(c, c.Name, policy.Manage)
 		}
@@ -292,6 +305,7 @@ func (p *plan) checkRights(ctx context.Context, dryRun bool) error {
 			need(c, c.deadLetter, policy.Publish)
 		}
 	}
+
 	if err != nil {
 		return err
 	}

@@ -50,9 +50,11 @@ func locate(a *cli.App, file string, list []string) (conf *config.Config, err er
 			return nil, err
 		}
 	}
+
 	if len(list) == 1 {
 		conf.DataDir = list[0]
 	}
+
 	conf.TLSCA = cmp.Or(a.Flags.CA, conf.TLSCA)
 	if conf.TLSCA == "" {
 		target, err := a.ResolveTarget()
@@ -61,6 +63,7 @@ func locate(a *cli.App, file string, list []string) (conf *config.Config, err er
 		}
 		conf.TLSCA = target.CA.Value
 	}
+
 	if conf.DataDir == "" || conf.TLSCA == "" {
 		return nil, cli.UsageError("audit verify: give the node's data folder and --ca, or its configuration with -c")
 	}
@@ -72,15 +75,18 @@ func verify(a *cli.App, conf *config.Config, known []string) error {
 	if err != nil {
 		return cli.UsageError("%w", err)
 	}
+
 	dir := filepath.Join(conf.DataDir, audit.ChangesDir)
 	if _, err := os.Stat(dir); err != nil {
 		dir = conf.DataDir
 	}
+
 	r, err := audit.Verify(dir, conf.NodeID,
 		identity.SignerTrust{Roots: roots, TrustDomain: conf.TrustDomain, Rules: conf.Identity().Rules}, known)
 	if err != nil {
 		return fmt.Errorf("read the log of changes: %w", err)
 	}
+
 	t := &cli.Table{Head: []string{"NODE", "LINES", "FIRST", "LAST", "HEAD"}}
 	t.Add(r.Node, r.Lines, cli.FormatTime(r.First), cli.FormatTime(r.Last), r.Head)
 	if err := a.Print(r, t); err != nil {
@@ -89,12 +95,15 @@ func verify(a *cli.App, conf *config.Config, known []string) error {
 	if r.Unsigned > 0 {
 		a.Infof("the last %d lines are of commands on the stopped node; its next start signs for them", r.Unsigned)
 	}
+
 	for _, p := range r.Problems {
 		fmt.Fprintln(a.Stderr, cli.Printable(p))
 	}
+
 	if len(r.Problems) > 0 {
 		return fmt.Errorf("the log of changes in %s is not intact; see above, and docs/operations/audit.md", dir)
 	}
+
 	a.Infof("the log of changes is intact")
 	return nil
 }

@@ -86,12 +86,14 @@ func scenario(a *cli.App, s bench.Scenario, short string) *cobra.Command {
 		addJobsOptions(c.Flags(), &o)
 		return c
 	}
+
 	f.add(c.Flags())
 	if s != bench.Sub && s != bench.Group && s != bench.Compression {
 		c.Flags().StringVar(&f.hgrm, "hgrm", "",
 			"write the latencies to `FILE.hgrm`; several histograms go to separate files")
 		c.Flags().StringVar(&f.plot, "plot", "", "plot the latencies by percentile to `FILE` (.svg)")
 	}
+
 	addBenchOptions(c.Flags(), &o, &f)
 	return c
 }
@@ -142,6 +144,7 @@ func addBenchOptions(p *pflag.FlagSet, o *bench.Options, f *runFlags) {
 	if o.Scenario != bench.Group {
 		p.IntVar(&o.Conns, "conns", o.Conns, "number of publishing connections (sub: reading connections)")
 	}
+
 	p.Uint64Var(&o.Seed, "seed", o.Seed, "seed for payloads and sizes")
 	p.IntVar(&o.Runs, "runs", o.Runs, "number of runs; with several, the median, minimum and maximum are shown")
 	retained := o.Scenario == bench.Sub || o.Scenario == bench.Group
@@ -149,21 +152,25 @@ func addBenchOptions(p *pflag.FlagSet, o *bench.Options, f *runFlags) {
 		p.Float64Var(&o.Rate, "rate", o.Rate,
 			"records per second on all connections together; 0 = as fast as they are acknowledged")
 	}
+
 	if o.Scenario == bench.Handshake {
 		f.keyExchanges(p)
 		p.StringSliceVar(&f.reuse, "reuse", []string{"none", "ticket", "conn"},
 			"what to reuse for the next record: none (full handshake), ticket (resumed session), conn (connection)")
 		return
 	}
+
 	if o.Scenario == bench.Connections {
 		return
 	}
+
 	if o.Scenario == bench.Pub || o.Scenario == bench.Latency {
 		p.StringSliceVar(&f.kex, "kex", nil,
 			"key exchanges to compare: pq, x25519, p256; records are then sent one at a time")
 		p.StringSliceVar(&f.reuse, "reuse", nil,
 			"what to reuse for the next record: none (full handshake), ticket (resumed session), conn (connection)")
 	}
+
 	if !retained {
 		p.IntVar(&o.Window, "window", o.Window,
 			"maximum number of unacknowledged records per connection; 1 = wait for each acknowledgement")
@@ -172,6 +179,7 @@ func addBenchOptions(p *pflag.FlagSet, o *bench.Options, f *runFlags) {
 		p.StringVar((*string)(&o.Payload), "payload", string(o.Payload), "content of payloads: random, json or logs")
 		p.BoolVar(&o.DisableCompression, "no-compression", false, "never compress batches")
 	}
+
 	p.Var((*units.Size)(&o.BatchBytes), "batch",
 		"maximum size of a batch in bytes (default: 256 KiB, as in the client)")
 	p.IntVar(&o.Topics, "topics", o.Topics, "number of topics")
@@ -183,6 +191,7 @@ func addBenchOptions(p *pflag.FlagSet, o *bench.Options, f *runFlags) {
 		p.BoolVar(&o.Group, "group", false,
 			"make the subscribers members of one consumer group, which share and acknowledge the records")
 	}
+
 	if o.Scenario == bench.Group {
 		p.IntVar(&o.Members, "members", o.Members, "number of group members, each with its own connection")
 	}
@@ -196,6 +205,7 @@ func (f *runFlags) parse(o *bench.Options) (err error) {
 	if o.SizeDist, err = bench.ParseSizeDist(f.sizeDist); err != nil {
 		return cli.UsageError("--size-dist: %w", err)
 	}
+
 	switch {
 	case len(f.kex)+len(f.reuse) == 0:
 		return nil
@@ -204,9 +214,11 @@ func (f *runFlags) parse(o *bench.Options) (err error) {
 	case len(f.reuse) == 0:
 		f.reuse = []string{"conn"}
 	}
+
 	if o.Kex, err = parseAll("--kex", f.kex, tlsbench.ParseKex); err != nil {
 		return err
 	}
+
 	o.Reuse, err = parseAll("--reuse", f.reuse, tlsbench.ParseReuse)
 	return err
 }
@@ -237,17 +249,20 @@ func runBench(ctx context.Context, a *cli.App, f *runFlags, o bench.Options) (er
 	if err := checkOutput(a); err != nil {
 		return err
 	}
+
 	t, stop, err := openTarget(ctx, a, f, o.Scenario == bench.Handshake)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, stop()) }()
+
 	o.Progress, o.Prompt = progress(a), func(text string) { a.Infof("%s", text) }
 	o.OnMeasuring = func() { // a benchmark that runs this one as its probe waits for this
 		if err := launch.Announce(launch.Ready{PID: os.Getpid()}, a.Env); err != nil {
 			a.Infof("%v", err)
 		}
 	}
+
 	r, err := bench.Run(ctx, t, o)
 	if o.Progress != nil {
 		fmt.Fprint(a.Stderr, "\r\x1b[K")
@@ -258,6 +273,7 @@ func runBench(ctx context.Context, a *cli.App, f *runFlags, o bench.Options) (er
 	if err == nil && ctx.Err() != nil {
 		err = &cli.ExitError{Code: cli.ExitInterrupt, Err: nil}
 	}
+
 	if failed, ok := errors.AsType[*bench.VerificationError](err); ok {
 		return &cli.ExitError{Code: cli.ExitFailure, Err: failed}
 	}
@@ -285,6 +301,7 @@ func writeResult(a *cli.App, o *bench.Options, r *bench.Result) error {
 	case "csv":
 		return r.WriteCSV(a.Stdout)
 	}
+
 	if o.Scenario == bench.Handshake {
 		if err := r.WriteSummary(a.Stdout, o.Kex); err != nil {
 			return err
@@ -295,6 +312,7 @@ func writeResult(a *cli.App, o *bench.Options, r *bench.Result) error {
 		}
 		fmt.Fprintln(a.Stdout)
 	}
+
 	return r.WriteTable(a.Stdout)
 }
 
@@ -318,6 +336,7 @@ func writeFiles(a *cli.App, f *runFlags, r *bench.Result) error {
 		}
 		a.Infof("wrote %s", strings.Join(files, ", "))
 	}
+
 	if f.plot != "" {
 		if err := r.WritePlot(f.plot); err != nil {
 			return fmt.Errorf("--plot: %w", err)

@@ -26,14 +26,17 @@ func startProbe(ctx context.Context, f *runFlags, o client.Options, every time.D
 	for _, s := range o.Servers {
 		args = append(args, "-s", s)
 	}
+
 	if slices.Contains(f.delayOn, "clients") {
 		args = append(args, "--delay", f.delay.String())
 	}
+
 	var out bytes.Buffer
 	p, err := launch.Start(ctx, launch.Options{Args: args, Stdout: &out, OwnGroup: true})
 	if err != nil {
 		return nil, fmt.Errorf("run the probe: %w", err)
 	}
+
 	return func(ctx context.Context) (*bench.Result, error) {
 		ended := p.Stop(ctx) // the exit code is that of an interrupt
 		var r bench.Result

@@ -26,6 +26,7 @@ func newBenchAllCommand(a *cli.App) *cobra.Command {
 	var f runFlags
 	var report string
 	var only []string
+
 	c := &cobra.Command{Use: "all --report DIR",
 		Short: "Run all scenarios and write a report with plots and raw results", Args: cli.Args(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -34,6 +35,7 @@ func newBenchAllCommand(a *cli.App) *cobra.Command {
 			}
 			return runAll(c.Context(), a, &f, base, report, only)
 		}}
+
 	f.target(c.Flags())
 	p := c.Flags()
 	p.StringVar(&report, "report", "", "folder for report.html and raw.json, created if it is missing")
@@ -55,16 +57,19 @@ func plan(base bench.Options, nodes int, only []string) ([]bench.Options, error)
 	if len(only) == 0 {
 		return plan, nil
 	}
+
 	known := map[string]bool{}
 	for _, o := range plan {
 		known[string(o.Scenario)] = true
 	}
+
 	for _, s := range only {
 		if !known[s] {
 			return nil, cli.UsageError("--only %s: a report of %d nodes has %s", s, nodes,
 				strings.Join(slices.Sorted(maps.Keys(known)), ", "))
 		}
 	}
+
 	return slices.DeleteFunc(plan, func(o bench.Options) bool { return !slices.Contains(only, string(o.Scenario)) }),
 		nil
 }
@@ -84,21 +89,25 @@ func runAll(ctx context.Context, a *cli.App, f *runFlags, base bench.Options, re
 	if err := os.MkdirAll(report, 0o755); err != nil {
 		return cli.UsageError("--report: %w", err)
 	}
+
 	t, stop, err := openTarget(ctx, a, f, false)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, stop()) }()
+
 	base.Progress, base.Prompt = progress(a), func(text string) { a.Infof("%s", text) }
 	plan, err := plan(base, len(t.Nodes), only)
 	if err != nil {
 		return err
 	}
+
 	var results []*bench.Result
 	for i, o := range plan {
 		if ctx.Err() != nil {
 			break
 		}
+
 		a.Infof("%d of %d: %s, %d B", i+1, len(plan), o.Scenario, o.Size)
 		r, runErr := bench.Run(ctx, t, o)
 		if r != nil && len(r.Runs) > 0 {
@@ -109,6 +118,7 @@ func runAll(ctx context.Context, a *cli.App, f *runFlags, base bench.Options, re
 			break
 		}
 	}
+
 	if len(results) > 0 {
 		writeErr := bench.WriteReport(report, results)
 		if writeErr != nil {
@@ -116,6 +126,7 @@ func runAll(ctx context.Context, a *cli.App, f *runFlags, base bench.Options, re
 		}
 		a.Infof("wrote %s and %s", filepath.Join(report, bench.ReportPage), filepath.Join(report, bench.ReportRaw))
 	}
+
 	if err == nil && ctx.Err() != nil {
 		err = &cli.ExitError{Code: cli.ExitInterrupt, Err: nil}
 	}
@@ -140,6 +151,7 @@ func newBenchCompareCommand(a *cli.App) *cobra.Command {
 					return cli.UsageError("%w", err)
 				}
 			}
+
 			figures := bench.Compare(both[0], both[1])
 			if len(figures) == 0 {
 				return cli.UsageError("%s and %s have no scenario with the same payload size in common", list[0],

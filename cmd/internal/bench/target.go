@@ -120,6 +120,7 @@ func (f *runFlags) chooseDelayed(handshakes bool) error {
 	if f.delay < 0 || f.delay > delayMax || f.delay == 0 && len(f.delayOn) > 0 {
 		return cli.UsageError("--delay %v: give a round trip of up to %v, such as 10ms", f.delay, delayMax)
 	}
+
 	cluster := f.against == "dev3"
 	if f.delay > 0 && len(f.delayOn) == 0 {
 		if cluster {
@@ -129,6 +130,7 @@ func (f *runFlags) chooseDelayed(handshakes bool) error {
 			f.delayOn = append(f.delayOn, "clients")
 		}
 	}
+
 	for _, on := range f.delayOn {
 		if on != "clients" && (on != "nodes" || !cluster) {
 			return cli.UsageError("--delay-on %s: choose clients, or nodes with --against dev3", on)
@@ -149,6 +151,7 @@ func startBrokers(ctx context.Context, a *cli.App, f *runFlags) (_ *bench.Target
 	default:
 		a.Flags.Context = f.against
 	}
+
 	t, err := contextTarget(a, f)
 	return t, func() error { return nil }, err
 }
@@ -183,15 +186,18 @@ func onThisMachine(servers []string) bool {
 	if err != nil {
 		return false
 	}
+
 	for _, s := range servers {
 		host, _, err := net.SplitHostPort(s)
 		if err != nil {
 			host = s
 		}
+
 		ips, err := net.LookupIP(host)
 		if err != nil {
 			return false
 		}
+
 		for _, ip := range ips {
 			if ip.IsLoopback() {
 				return true
@@ -203,6 +209,7 @@ func onThisMachine(servers []string) bool {
 			}
 		}
 	}
+
 	return false
 }
 
@@ -244,6 +251,7 @@ func fileSystem(dir string) (kind string) {
 	if err != nil {
 		return ""
 	}
+
 	longest := -1
 	for line := range strings.Lines(string(text)) {
 		f := strings.Fields(line)
@@ -262,6 +270,7 @@ func startCluster(ctx context.Context, a *cli.App, f *runFlags, count int) (_ *b
 	if err != nil {
 		return nil, nil, err
 	}
+
 	var nodes []*brokerNode
 	var ports launch.Ports // also reserved while a node is down
 	stopRelays := func() {}
@@ -280,10 +289,12 @@ func startCluster(ctx context.Context, a *cli.App, f *runFlags, count int) (_ *b
 			err = errors.Join(err, stop())
 		}
 	}()
+
 	files, err := dev.Prepare(dir, dev.NodeNames(count))
 	if err != nil {
 		return nil, nil, fmt.Errorf("prepare %s: %w", dir, err)
 	}
+
 	members, err := dev.ReservePorts("127.0.0.1:0", count, &ports)
 	if err == nil && slices.Contains(f.delayOn, "nodes") {
 		stopRelays, err = launch.Delay(f.delay).Separate(members)
@@ -291,11 +302,13 @@ func startCluster(ctx context.Context, a *cli.App, f *runFlags, count int) (_ *b
 	if err != nil {
 		return nil, nil, err
 	}
+
 	for _, m := range members {
 		env := []string{serve.ProfileEnv + "=" + f.profile}
 		for key, value := range settings(dir, m, members, files) {
 			env = append(env, config.Env(key)+"="+value)
 		}
+
 		n := &brokerNode{options: launch.Options{Args: []string{"serve"}, Env: env, OwnGroup: true}}
 		if a.Flags.Verbose {
 			n.options.Stderr = a.Stderr
@@ -305,6 +318,7 @@ func startCluster(ctx context.Context, a *cli.App, f *runFlags, count int) (_ *b
 		}
 		nodes = append(nodes, n)
 	}
+
 	t := &bench.Target{Name: fmt.Sprintf("dev%d: brokers started on this machine", count), Own: true,
 		SameMachine: true, Notes: notesOf(dir)}
 	t.Client, t.StartBaseline = devClientOptions(files), startBaseline(a, files, members[0].ID)
@@ -312,6 +326,7 @@ func startCluster(ctx context.Context, a *cli.App, f *runFlags, count int) (_ *b
 		error) {
 		return startProbe(ctx, f, t.Client, every)
 	}
+
 	for _, n := range nodes { // a node is ready only when a majority runs
 		if err := n.awaitReady(ctx, t.Client); err != nil {
 			return nil, nil, err
@@ -383,25 +398,30 @@ func startInProcess(ctx context.Context, a *cli.App, f *runFlags) (_ *bench.Targ
 	if err != nil {
 		return nil, nil, err
 	}
+
 	remove := func() error { return os.RemoveAll(dir) }
 	files, err := dev.Prepare(dir, dev.NodeNames(1))
 	if err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("prepare %s: %w", dir, err), remove())
 	}
+
 	member := launch.Node{ID: dev.NodeName, Client: "127.0.0.1:0", Peer: "127.0.0.1:0"}
 	c, err := config.Load("", a.Env, settings(dir, member, nil, files))
 	if err != nil {
 		return nil, nil, errors.Join(err, remove())
 	}
+
 	serve.SetGC(a.Env)
 	log := slog.New(slog.DiscardHandler)
 	if a.Flags.Verbose {
 		log = serve.NewLogger(a.Stderr, c.LogFormat, new(slog.LevelVar))
 	}
+
 	n, err := node.Start(context.WithoutCancel(ctx), serve.NodeOptions(a.Version, c, log, serve.FailStop(a, log)))
 	if err != nil {
 		return nil, nil, errors.Join(serve.StartError(err), remove())
 	}
+
 	r := serve.ReadyOf(n, c.NodeID)
 	t := &bench.Target{Name: "self: a broker in the benchmark process", Client: devClientOptions(files), Own: true,
 		SameMachine: true, OneProcess: true, Notes: notesOf(dir)}
@@ -410,6 +430,7 @@ func startInProcess(ctx context.Context, a *cli.App, f *runFlags) (_ *bench.Targ
 	if err != nil {
 		return nil, nil, errors.Join(err, n.Stop(), remove())
 	}
+
 	t.Nodes = []bench.Node{{ID: r.Node, Addr: r.Client, Usage: usageOf(os.Getpid(), m), Handshakes: m.handshakes}}
 	return t, func() error { return errors.Join(n.Stop(), remove()) }, nil
 }

@@ -53,14 +53,17 @@ func (m *metrics) read(ctx context.Context) (map[string]float64, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	answer, err := m.client.Do(request)
 	if err != nil {
 		return nil, fmt.Errorf("read metrics: %w", err)
 	}
 	defer answer.Body.Close()
+
 	if answer.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("read metrics of %s: %s; the identity needs the right observe", m.address, answer.Status)
 	}
+
 	samples := map[string]float64{}
 	lines := bufio.NewScanner(io.LimitReader(answer.Body, metricsBytesMax))
 	for lines.Scan() {
@@ -100,15 +103,18 @@ const trimPause = 20 * time.Millisecond
 func (m *metrics) trimMemory(ctx context.Context, broker *launch.Process) (inUse uint64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, metricsTimeout)
 	defer cancel()
+
 	s, err := m.read(ctx)
 	if err != nil {
 		return 0, err
 	}
+
 	const collections = "go_gc_duration_seconds_count"
 	until := s[collections] + 2
 	if err := broker.Signal(syscall.SIGUSR1); err != nil {
 		return 0, err
 	}
+
 	for {
 		if s, err = m.read(ctx); err != nil {
 			return 0, err

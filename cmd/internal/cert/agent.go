@@ -56,6 +56,7 @@ func runAgent(ctx context.Context, a *cli.App, files []string, f agentFlags) err
 	if f.interval < time.Second {
 		return cli.UsageError("cert agent: --check-interval must be at least 1s")
 	}
+
 	if r := &list[0]; f.pem != "" {
 		if len(list) > 1 || slices.ContainsFunc([]string{r.files.Cert, r.files.Key, r.brokers.CAFile},
 			func(file string) bool { return cli.SameFile(file, f.pem) }) {
@@ -65,6 +66,7 @@ func runAgent(ctx context.Context, a *cli.App, files []string, f agentFlags) err
 			return cli.UsageError("cert agent: --pem: %w", err)
 		}
 	}
+
 	turn := make(chan struct{}, 1) // renewals share the output, and may share a folder
 	var loops sync.WaitGroup
 	for _, r := range list {
@@ -73,6 +75,7 @@ func runAgent(ctx context.Context, a *cli.App, files []string, f agentFlags) err
 			return func(ctx context.Context) error {
 				turn <- struct{}{}
 				defer func() { <-turn }()
+
 				err := step(ctx, a)
 				if now := r.contents(); !bytes.Equal(now, announced) {
 					if err := f.announce(ctx, a, r.files); err != nil {
@@ -84,6 +87,7 @@ func runAgent(ctx context.Context, a *cli.App, files []string, f agentFlags) err
 				return err
 			}
 		}
+
 		failed := func(what string) func(error) {
 			return func(err error) {
 				turn <- struct{}{}
@@ -91,11 +95,13 @@ func runAgent(ctx context.Context, a *cli.App, files []string, f agentFlags) err
 				a.Warnf("%s %s: %v", r.files.Cert, what, err)
 			}
 		}
+
 		atStart := make(chan struct{}, 1)
 		atStart <- struct{}{}
 		loops.Go(func() { renew.Run(ctx, r.files.Cert, inTurn(r.run), failed("was not renewed")) })
 		loops.Go(func() { renew.Watch(ctx, f.interval, atStart, inTurn(r.check), failed("was not checked")) })
 	}
+
 	loops.Wait()
 	return nil
 }
@@ -129,11 +135,14 @@ func (f *agentFlags) announce(ctx context.Context, a *cli.App, files renew.Files
 			return fmt.Errorf("--pem failed: %w", err)
 		}
 	}
+
 	if f.exec == "" {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, execTimeout)
 	defer cancel()
+
 	c := exec.CommandContext(ctx, "sh", "-c", f.exec)
 	c.Stdout = a.Stderr
 	c.Stderr = a.Stderr

@@ -101,8 +101,10 @@ func TestAgentRepeatsFailedCommand(t *testing.T) {
 		if err := issueCert(a, "orders", &issue); err != nil {
 			t.Fatal(err)
 		}
+
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Hour)
 		defer cancel()
+
 		err := runAgent(ctx, a, []string{filepath.Join(dir, "orders.crt")}, agentFlags{pki: issue.pki,
 			interval: 10 * time.Minute, exec: `echo called; ! mkdir "$WAXWING_CHANGED_CERT.tried"`})
 		if out := said.String(); err != nil || strings.Count(out, "called") != 2 || strings.Count(out, "--exec failed") != 1 {

@@ -45,6 +45,7 @@ func newCertIssue(a *cli.App) *cobra.Command {
 		Args:  cli.Args(cobra.ExactArgs(1)), RunE: func(_ *cobra.Command, list []string) error {
 			return issueCert(a, list[0], &f)
 		}}
+
 	p := c.Flags()
 	p.StringVar(&f.pki, "pki", "", "folder of the CA (waxwing pki init)")
 	p.StringVar(&f.id, "id", "",
@@ -65,14 +66,17 @@ func (f *issueFlags) request(name string) (ca.Request, error) {
 	default:
 		return r, cli.UsageError("--role %q: use client or broker", f.role)
 	}
+
 	ttl, err := parseLifetime("--ttl", f.ttl)
 	if err != nil {
 		return r, err
 	}
+
 	r.TTL, r.NoRenew = ttl, f.noRenew
 	if r.LastDay, err = parseLastDay(f.lastDay); err != nil {
 		return r, err
 	}
+
 	for _, text := range f.ips {
 		ip := net.ParseIP(text)
 		if ip == nil {
@@ -80,6 +84,7 @@ func (f *issueFlags) request(name string) (ca.Request, error) {
 		}
 		r.IPs = append(r.IPs, ip)
 	}
+
 	if r.Role == identity.RoleBroker && len(f.dns)+len(f.ips) == 0 {
 		return r,
 			cli.UsageError("a broker's certificate needs its host names or addresses; set --dns or --ip")
@@ -99,14 +104,17 @@ func issueCert(a *cli.App, name string, f *issueFlags) error {
 	if f.pki == "" {
 		return cli.UsageError("cert issue: --pki DIR is required (the folder of the CA)")
 	}
+
 	r, err := f.request(name)
 	if err != nil {
 		return err
 	}
+
 	authority, err := ca.Open(f.pki)
 	if err != nil {
 		return cli.UsageError("%w", err)
 	}
+
 	files, keep, err := f.to.prepare(name)
 	if err != nil {
 		return err
@@ -114,6 +122,7 @@ func issueCert(a *cli.App, name string, f *issueFlags) error {
 	if err := writeRoots(f.to.roots(), authority.Roots(), f.to.force); err != nil || keep {
 		return err
 	}
+
 	i, err := authority.Issue(r)
 	if err != nil {
 		return cli.UsageError("%w", err)

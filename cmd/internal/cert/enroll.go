@@ -43,14 +43,17 @@ func enroll(ctx context.Context, a *cli.App, name, token string, to *destination
 	if err != nil || keep {
 		return err
 	}
+
 	expired := to.ifMissing && !missing(files.Cert)
 	if token == "" && !expired {
 		return cli.UsageError("cert enroll: --token or WAXWING_TOKEN is required; an admin runs 'waxwing token create'")
 	}
+
 	o, err := optionsFor(a, files, to.roots())
 	if err != nil {
 		return err
 	}
+
 	var renewErr error
 	if expired { // the token is probably the one that was used at the first start
 		if renewErr = client.Renew(ctx, o); renewErr == nil {
@@ -59,6 +62,7 @@ func enroll(ctx context.Context, a *cli.App, name, token string, to *destination
 			return fmt.Errorf("renew the expired certificate %s: %w", files.Cert, renewErr)
 		}
 	}
+
 	if err := client.Enroll(ctx, o, token); err != nil {
 		return errors.Join(renewErr, err)
 	}

@@ -48,6 +48,7 @@ func (d *destination) prepare(name string) (f renew.Files, keep bool, err error)
 	case len(have) > 0 && !d.force:
 		return f, false, cli.UsageError("%s exists; use --force to replace it", strings.Join(have, " and "))
 	}
+
 	cli.SetUmask()
 	return f, keep, os.MkdirAll(d.dir, 0o700)
 }
@@ -87,11 +88,13 @@ func printFiles(a *cli.App, f renew.Files, caFile string) error {
 	if err != nil {
 		return err
 	}
+
 	j := &certJSON{"", f.Cert, f.Key, caFile, identity.SerialText(chain[0].SerialNumber),
 		cli.FormatTime(chain[0].NotAfter)}
 	for _, uri := range chain[0].URIs {
 		j.Identity = uri.String()
 	}
+
 	t := &cli.Table{}
 	t.Add("identity", j.Identity)
 	t.Add("cert", j.Cert)
@@ -99,6 +102,7 @@ func printFiles(a *cli.App, f renew.Files, caFile string) error {
 	if j.CA != "" {
 		t.Add("ca", j.CA)
 	}
+
 	t.Add("serial", j.Serial)
 	t.Add("not_after", j.NotAfter)
 	return a.Print(j, t)

@@ -25,6 +25,7 @@ or -c the command verifies the chain, and with --key it checks the private key a
 			if err != nil {
 				return err
 			}
+
 			o.TrustDomain = cmp.Or(trustDomain, o.TrustDomain)
 			r, err := inspect(list[0], o)
 			if err != nil {
@@ -35,6 +36,7 @@ or -c the command verifies the chain, and with --key it checks the private key a
 			}
 			return &cli.ExitError{Code: cli.ExitFailure}
 		}}
+
 	c.Flags().BoolVar(&onlyIdentity, "identity", false, "show only the identity, its role, and the reasons for a refusal")
 	c.Flags().StringVar(&trustDomain, "trust-domain", "", "trust domain of the broker (default: that of the certificate)")
 	c.Flags().StringVarP(&configFile, "config", "c", "",
@@ -51,10 +53,12 @@ func inspectOptions(a *cli.App, certFile, configFile string) (o identity.Options
 		}
 		o = conf.Identity()
 	}
+
 	if a.Flags.CA != "" {
 		o.CAFile = a.Flags.CA
 		o.Provider = nil
 	}
+
 	if a.Flags.Key != "" {
 		target, err := a.ResolveTarget()
 		if err != nil {
@@ -65,6 +69,7 @@ func inspectOptions(a *cli.App, certFile, configFile string) (o identity.Options
 	} else if !cli.SameFile(certFile, o.CertFile) {
 		o.KeyFile = ""
 	}
+
 	return o, nil
 }
 
@@ -87,9 +92,11 @@ func showReport(a *cli.App, r *identity.Report, onlyIdentity bool) error {
 	for _, f := range r.Errors {
 		t.Add("refused", f)
 	}
+
 	if onlyIdentity {
 		return a.Print(r, t)
 	}
+
 	t.Add("subject", r.Subject)
 	t.Add("issuer", r.Issuer)
 	t.Add("serial", r.Serial)

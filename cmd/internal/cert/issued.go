@@ -42,6 +42,7 @@ func printIssued(a *cli.App, list []client.Certificate) error {
 		t.Add(c.Identity, c.Serial, cli.FormatTime(c.NotAfter), status, cli.FormatTime(c.Since),
 			cmp.Or(c.By, "unverified"))
 	}
+
 	return a.Print(append([]client.Certificate{}, list...), t)
 }
 
@@ -82,12 +83,14 @@ func serialOf(files []string, serial string) (number *big.Int, issuer string, er
 	if (len(files) == 0) == (serial == "") {
 		return nil, "", fmt.Errorf("either a certificate file or --serial is required")
 	}
+
 	if serial != "" {
 		if number, ok := new(big.Int).SetString(serial, 16); ok {
 			return number, "", nil
 		}
 		return nil, "", fmt.Errorf("--serial %q is not a hexadecimal number", serial)
 	}
+
 	chain, err := identity.ReadCertificates(files[0])
 	if err != nil {
 		return nil, "", err
@@ -100,6 +103,7 @@ func revokeAtCA(a *cli.App, pki string, number *big.Int, issuer string) error {
 	if err != nil {
 		return cli.UsageError("%w", err)
 	}
+
 	former := func(f ca.Former) bool { return issuer == "" || issuer == f.Subject.String() }
 	if slices.ContainsFunc(authority.Former(), former) {
 		return cli.UsageError("cert revoke: the list cannot revoke certificates of a replaced CA; name the file of one " +
@@ -108,6 +112,7 @@ func revokeAtCA(a *cli.App, pki string, number *big.Int, issuer string) error {
 	if err := authority.Revoke(number); err != nil {
 		return err
 	}
+
 	a.Infof("added serial %s to the revocation list %s", identity.SerialText(number), filepath.Join(pki, ca.CRLFile))
 	return nil
 }
@@ -117,15 +122,18 @@ func withIssuer(ctx context.Context, c *client.Client, r client.Revocation) (cli
 	if r.Issuer != "" {
 		return r, nil
 	}
+
 	list, err := client.Collect(c.Certificates().List(ctx))
 	if err != nil {
 		return r, err
 	}
+
 	i := slices.IndexFunc(list, func(c client.Certificate) bool { return c.Serial == r.Serial })
 	if i < 0 {
 		return r, &cli.ExitError{Code: cli.ExitNotFound, Err: fmt.Errorf("'waxwing cert ls' has no certificate with "+
 			"serial %s; revoke others with 'waxwing revoke add --serial SERIAL --issuer NAME'", r.Serial)}
 	}
+
 	r.Issuer = list[i].Issuer
 	return r, nil
 }

@@ -21,19 +21,23 @@ func NewPKICommand(a *cli.App) *cobra.Command {
 			if err := ca.Hosts(hosts).Check(); err != nil {
 				return cli.UsageError("pki init: --host: %w", err)
 			}
+
 			cli.SetUmask()
 			if ifMissing {
 				if _, err := ca.Open(list[0]); err == nil {
 					return nil
 				}
 			}
+
 			if _, err := ca.Init(list[0], trustDomain, hosts...); err != nil {
 				return err
 			}
+
 			a.Infof("CA for %s in %s: give %s to brokers and clients, keep %s offline",
 				trustDomain, list[0], filepath.Join(list[0], ca.RootsFile), filepath.Join(list[0], ca.RootKeyFile))
 			return nil
 		}}
+
 	c.Flags().StringVar(&trustDomain, "trust-domain", "", "SPIFFE trust domain of all identities")
 	c.Flags().BoolVar(&ifMissing, "if-missing", false, "keep an existing CA without an error")
 	c.Flags().StringArrayVar(&hosts, "host", nil, hostUsage+" (default: any)")
@@ -47,6 +51,7 @@ func NewPKICommand(a *cli.App) *cobra.Command {
 			}
 			return authority.Revoke()
 		}}
+
 	return cli.CommandGroup("pki", "Create and maintain a small certificate authority", c, crl, newPKIExport(a),
 		newPKIRotate(a), newPKIStatus(a), newPKIRetire(a))
 }
@@ -62,6 +67,7 @@ func newPKIExport(a *cli.App) *cobra.Command {
 			if !missing(list[1]) {
 				return cli.UsageError("pki export: %s exists; choose another name", list[1])
 			}
+
 			authority, err := ca.Open(list[0])
 			if err != nil {
 				return cli.UsageError("%w", err)
@@ -69,9 +75,11 @@ func newPKIExport(a *cli.App) *cobra.Command {
 			if err := authority.ExportFile(list[1], passphrase); err != nil {
 				return err
 			}
+
 			a.Infof("on issuing nodes, set issuer.file to %s and issuer.passphrase_file to %s", list[1], passphrase)
 			return nil
 		}}
+
 	c.Flags().StringVar(&passphrase, "passphrase-file", "",
 		"file with the passphrase; if it does not exist, it is created with a random one")
 	return c

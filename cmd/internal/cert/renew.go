@@ -54,6 +54,7 @@ func renewCert(ctx context.Context, a *cli.App, files []string, pki, ttl string)
 			return err
 		}
 	}
+
 	list, err := renewals(a, files, pki, life)
 	if err != nil {
 		return err
@@ -75,14 +76,17 @@ func renewals(a *cli.App, files []string, pki string, life time.Duration) (list 
 		o, err := a.ClientOptions()
 		return []renewal{{renew.Files{Cert: o.CertFile, Key: o.KeyFile}, pki, life, o}}, err
 	}
+
 	for _, file := range files {
 		if _, err := identity.ReadCertificates(file); err != nil {
 			return nil, cli.UsageError("%w", err)
 		}
+
 		r := renewal{files: filesOf(file), pki: pki, life: life}
 		if len(files) == 1 && (a.Flags.Cert == "" || a.Flags.Cert == file) { // else --key belongs to --cert
 			r.files.Key, a.Flags.Cert, a.Flags.Key = cmp.Or(a.Flags.Key, r.files.Key), "", ""
 		}
+
 		roots := filepath.Join(filepath.Dir(file), ca.RootsFile)
 		if a.Flags.CA != "" || missing(roots) {
 			roots = ""
@@ -92,6 +96,7 @@ func renewals(a *cli.App, files []string, pki string, life time.Duration) (list 
 		}
 		list = append(list, r)
 	}
+
 	return list, nil
 }
 
@@ -112,10 +117,12 @@ func (r *renewal) atCA(ctx context.Context, a *cli.App) error {
 	if err != nil {
 		return cli.UsageError("cert renew: %w", err)
 	}
+
 	authority, err := ca.Open(r.pki)
 	if err != nil {
 		return cli.UsageError("%w", err)
 	}
+
 	i, err := authority.Renew(old, r.life)
 	if errors.Is(err, ca.ErrRevoked) || errors.Is(err, ca.ErrLastDay) {
 		return &cli.ExitError{Code: cli.ExitDenied, Err: err}
@@ -126,6 +133,7 @@ func (r *renewal) atCA(ctx context.Context, a *cli.App) error {
 	if err := askRevoked(ctx, a, r.files.Cert, old); err != nil {
 		return err
 	}
+
 	if roots := filepath.Join(filepath.Dir(r.files.Cert), ca.RootsFile); !missing(roots) {
 		if err := renew.UpdateRoots(roots, authority.Roots(), nil); err != nil {
 			return err
@@ -140,10 +148,12 @@ func askRevoked(ctx context.Context, a *cli.App, file string, text []byte) error
 	if r, err := a.ResolveTarget(); err != nil || r.Servers.Value == "" {
 		return err
 	}
+
 	certs, err := identity.ParseCertificates(file, text)
 	if err != nil {
 		return cli.UsageError("cert renew: %w", err)
 	}
+
 	var list []client.Revocation
 	err = a.WithClient(ctx, func(ctx context.Context, c *client.Client) (err error) {
 		list, err = client.Collect(c.Revocations().List(ctx))
@@ -153,6 +163,7 @@ func askRevoked(ctx context.Context, a *cli.App, file string, text []byte) error
 		a.Infof("note: could not check whether %s is revoked at the brokers: %v", file, err)
 		return nil
 	}
+
 	for _, r := range list {
 		if revokes(&r, certs[0]) {
 			return &cli.ExitError{Code: cli.ExitDenied,

@@ -47,6 +47,7 @@ func newRevokeAdd(a *cli.App) *cobra.Command {
 	f.add(c)
 	c.Flags().StringVar(&f.entry.Reason, "reason", "", "reason, shown by 'waxwing revoke ls'")
 	how := addRevokeOptions(c)
+
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		e, err := f.revocation()
 		if err != nil {
@@ -82,11 +83,13 @@ func (o *revokeOptions) run(ctx context.Context, a *cli.App,
 	if o.Since, err = parseSince(o.since); err != nil {
 		return err
 	}
+
 	return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 		e, err := find(ctx, c)
 		if err != nil {
 			return err
 		}
+
 		var foreseen client.Revoked
 		if dry := o.RevokeOptions; o.Force && !o.DryRun { // who cuts off its own connection gets no answer
 			dry.DryRun = true
@@ -94,6 +97,7 @@ func (o *revokeOptions) run(ctx context.Context, a *cli.App,
 				return err
 			}
 		}
+
 		done, err := c.Revocations().Add(ctx, e, o.RevokeOptions)
 		if foreseen.CutsCaller && errors.Is(err, client.ErrRevoked) {
 			done, err = foreseen, nil
@@ -115,6 +119,7 @@ func (o *revokeOptions) report(a *cli.App, r *client.Revoked) error {
 		a.Infof("%s, but no node has seen this identity or key since it started; check the spelling%s", did,
 			silentNodes(r.Silent))
 	}
+
 	cut := r.CutsNodes
 	if r.CutsCaller {
 		cut = append([]string{"your own certificate"}, cut...)
@@ -122,6 +127,7 @@ func (o *revokeOptions) report(a *cli.App, r *client.Revoked) error {
 	if len(cut) > 0 {
 		a.Infof("%s; it cuts off %s. If you are locked out, see: waxwing revoke reset --help", did, strings.Join(cut, ", "))
 	}
+
 	if !o.Descendants {
 		if valid := slices.DeleteFunc(r.Certificates, func(c client.Certificate) bool { return c.Revoked }); len(valid) > 0 {
 			a.Infof("it has authorised %s, which this does not revoke; if it was stolen, repeat with --descendants",
@@ -129,13 +135,16 @@ func (o *revokeOptions) report(a *cli.App, r *client.Revoked) error {
 		}
 		return nil
 	}
+
 	t := &cli.Table{Head: []string{"WHAT", "IDENTITY", "SERIAL OR ID", "BY", "AT"}}
 	for _, c := range r.Certificates {
 		t.Add("certificate", c.Identity, c.Serial, c.By, cli.FormatTime(c.At))
 	}
+
 	for _, k := range r.Tokens {
 		t.Add("token", k.Identity, k.ID, k.By, cli.FormatTime(k.At))
 	}
+
 	a.Infof("%s, with %s", did, cli.Plural(count, "descendant"))
 	if r.Omitted > 0 {
 		a.Infof("%d of them are not listed here; see: waxwing cert ls", r.Omitted)
@@ -163,6 +172,7 @@ func newRevokeRemove(a *cli.App) *cobra.Command {
 				return removeRevocation(ctx, c, e)
 			})
 		}}
+
 	f.add(c)
 	return c
 }
@@ -173,6 +183,7 @@ func removeRevocation(ctx context.Context, c *client.Client, e client.Revocation
 	if err != nil {
 		return err
 	}
+
 	kind, value, _ := e.Target()
 	there := func(r client.Revocation) bool {
 		k, v, _ := r.Target()
@@ -191,6 +202,7 @@ func newRevokeList(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
+
 			t := &cli.Table{Head: []string{"WHAT", "VALUE", "ISSUER", "REASON", "BY", "AT"}}
 			for _, r := range list {
 				what, val := "identity", r.Identity
@@ -201,6 +213,7 @@ func newRevokeList(a *cli.App) *cobra.Command {
 				}
 				t.Add(what, val, cli.OrDash(r.Issuer), cli.OrDash(r.Reason), r.By, cli.FormatTime(r.At))
 			}
+
 			return a.Print(append([]client.Revocation{}, list...), t)
 		})}
 }

@@ -42,10 +42,12 @@ the old one stays valid until 'waxwing pki retire'. docs/runbooks/change-root.md
 			if len(o.Hosts) > 0 && !o.Root {
 				return cli.UsageError("pki rotate: --host needs --root, because the root has the name constraints")
 			}
+
 			keyFile := cmp.Or(o.RootKeyFile, filepath.Join(list[0], ca.RootKeyFile))
 			if err := a.CheckKeyModes(keyFile); err != nil {
 				return err
 			}
+
 			cli.SetUmask()
 			authority, err := ca.Rotate(list[0], o)
 			if err != nil {
@@ -55,9 +57,11 @@ the old one stays valid until 'waxwing pki retire'. docs/runbooks/change-root.md
 				a.Infof("%s now also has the new root's key: replace its copies, and append %s to tls.ca of the "+
 					"issuing nodes", keyFile, filepath.Join(list[0], ca.RootsFile))
 			}
+
 			a.Infof("the issuing CA is now %s; give it to the nodes with 'waxwing pki export'", authority.Issuer().Subject)
 			return nil
 		}}
+
 	p := c.Flags()
 	p.BoolVar(&o.Root, "root", false, "also replace the root")
 	p.BoolVar(&stolen, "stolen", false, "of the old CA's certificates, renew only clients recorded before --since")
@@ -126,10 +130,12 @@ func retire(ctx context.Context, a *cli.App, c *client.Client, authority *ca.Aut
 	for _, f := range authority.Former() {
 		old = append(old, f.Certificate)
 	}
+
 	if len(old) == 0 {
 		return &cli.ExitError{Code: cli.ExitNotFound, Err: fmt.Errorf("pki retire: the folder has no CA that 'waxwing " +
 			"pki rotate' has replaced; revoke any other with 'waxwing revoke add --spki'")}
 	}
+
 	users, err := oldUsers(ctx, c, authority)
 	if err == nil && len(users) > 0 {
 		err = printUsers(a, users)
@@ -140,6 +146,7 @@ func retire(ctx context.Context, a *cli.App, c *client.Client, authority *ca.Aut
 	if len(users) > 0 && !force {
 		return fmt.Errorf("pki retire: the old CA has %d users; wait until they have renewed, or use --force", len(users))
 	}
+
 	for _, cert := range old {
 		// Never forced: cutting off the caller or the cluster is a decision for 'revoke add --force'.
 		_, err := c.Revocations().Add(ctx, client.Revocation{SPKI: fmt.Sprintf("%x", identity.SPKIHash(cert)),
@@ -149,6 +156,7 @@ func retire(ctx context.Context, a *cli.App, c *client.Client, authority *ca.Aut
 		}
 		a.Infof("retired %s", cert.Subject)
 	}
+
 	return authority.Retire()
 }
 
@@ -178,11 +186,13 @@ func oldUsers(ctx context.Context, c *client.Client, authority *ca.Authority) (u
 	if err := cmp.Or(statusErr, clientsErr, err); err != nil {
 		return nil, err
 	}
+
 	current := authority.Issuer().Subject.String()
 	old := func(issuer, serial string) bool { // the certificates of other kinds of CAs are not affected
 		former := func(f ca.Former) bool { return f.Subject.String() == issuer }
 		return issuer != current && (lineage.Marked(serial) || slices.ContainsFunc(authority.Former(), former))
 	}
+
 	for _, m := range status.Members {
 		detail := ""
 		switch {
@@ -197,14 +207,17 @@ func oldUsers(ctx context.Context, c *client.Client, authority *ca.Authority) (u
 		default:
 			continue
 		}
+
 		users = append(users, oldUser{"node", m.ID, detail})
 	}
+
 	for _, conn := range connections {
 		if old(conn.Issuer, conn.Serial) {
 			users = append(users, oldUser{"connection", conn.Principal,
 				fmt.Sprintf("from %s to %s, serial %s of %s", conn.RemoteAddr, conn.Node, conn.Serial, conn.Issuer)})
 		}
 	}
+
 	for i, cert := range issued {
 		renewed := i+1 < len(issued) && lineage.ID(issued[i+1].Serial) == lineage.ID(cert.Serial)
 		if !renewed && !cert.Revoked && time.Now().Before(cert.NotAfter) && old(cert.Issuer, cert.Serial) {

@@ -24,6 +24,7 @@ least one node must have the setting issuer.file.`,
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error { return createToken(c.Context(), a, &f, lifetime) },
 	}
+
 	f.addRole(c)
 	c.Flags().StringVar(&f.id, "identity", "", "name, such as orders, or a full SPIFFE ID")
 	c.Flags().StringVar(&f.ttl, "ttl", "10m", "how long the token can be used, at most 24h")
@@ -39,6 +40,7 @@ func newTokenList(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
+
 			slices.SortFunc(list, func(a, b client.PendingToken) int { return a.At.Compare(b.At) })
 			t := &cli.Table{Head: []string{"ID", "IDENTITY", "EXPIRES", "BY", "AT"}}
 			for _, k := range list {
@@ -59,15 +61,18 @@ func createToken(ctx context.Context, a *cli.App, f *issueFlags, lifetime string
 	if f.id == "" {
 		return cli.UsageError("token create: --identity is required, such as orders")
 	}
+
 	r, err := f.request("")
 	if err != nil {
 		return err
 	}
+
 	spec := client.TokenSpec{Identity: f.id, Broker: r.Role == identity.RoleBroker, Hosts: slices.Concat(f.dns, f.ips),
 		TTL: r.TTL, LastDay: r.LastDay, NoRenew: r.NoRenew}
 	if spec.Lifetime, err = parseLifetime("--cert-ttl", lifetime); err != nil {
 		return err
 	}
+
 	return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 		t, err := c.Certificates().CreateToken(ctx, spec)
 		if err != nil {
@@ -76,6 +81,7 @@ func createToken(ctx context.Context, a *cli.App, f *issueFlags, lifetime string
 		if a.Flags.Output == "json" || a.Flags.Output == "jsonl" {
 			return a.PrintJSON(t)
 		}
+
 		a.Infof("token %s for %s, valid until %s; use it with: waxwing cert enroll --server HOST --token TOKEN",
 			t.ID, t.Identity, cli.FormatTime(t.Expires))
 		_, err = fmt.Fprintln(a.Stdout, t.Text)

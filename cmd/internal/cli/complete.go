@@ -85,6 +85,7 @@ func (a *App) complete(ctx context.Context, typed string, list lister) (names []
 	a.Flags.Quiet = true
 	ctx, cancel := context.WithTimeout(ctx, completionTimeout)
 	defer cancel()
+
 	_ = a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 		return list(ctx, c, func(name string) bool {
 			if strings.HasPrefix(name, typed) {
@@ -93,5 +94,6 @@ func (a *App) complete(ctx context.Context, typed string, list lister) (names []
 			return len(names) < completionsMax
 		})
 	})
+
 	return names, cobra.ShellCompDirectiveNoFileComp
 }

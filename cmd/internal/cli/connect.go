@@ -56,12 +56,15 @@ func (a *App) Connect(ctx context.Context, dial Dial) (*client.Client, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, o.DialTimeout)
 	defer cancel()
+
 	o.Renew = a.Renews()
 	if !o.Renew {
 		a.warnExpiry(o.CertFile)
 	}
+
 	c, err := dial(ctx, o)
 	if o.Renew && err == nil { // it warns only if the renewal has failed
 		a.warnExpiry(o.CertFile)
@@ -84,12 +87,14 @@ func (a *App) ClientOptions() (client.Options, error) {
 	if err != nil {
 		return client.Options{}, err
 	}
+
 	type required struct{ what, value string }
 	needed := []required{{"server (-s)", r.Servers.Value}}
 	if r.WorkloadAPI.Value == "" {
 		needed = append(needed, required{"certificate (--cert)", r.Cert.Value}, required{"private key (--key)", r.Key.Value},
 			required{"CA file (--ca)", r.CA.Value})
 	}
+
 	for _, v := range needed {
 		if v.value == "" {
 			return client.Options{}, UsageError(
@@ -97,10 +102,12 @@ func (a *App) ClientOptions() (client.Options, error) {
 					"'waxwing dev'", v.what)
 		}
 	}
+
 	timeout, err := a.Timeout()
 	if err != nil {
 		return client.Options{}, err
 	}
+
 	o := client.Options{
 		Servers: clientconfig.SplitServers(r.Servers.Value), CertFile: r.Cert.Value, KeyFile: r.Key.Value, CAFile: r.CA.Value,
 		ServerName: r.ServerName.Value, TrustDomain: r.TrustDomain.Value, AnyKeyMode: r.KeyMode.Value == KeyModeAny,

@@ -24,6 +24,7 @@ func TestExpiryWarning(t *testing.T) {
 		f := pki.Save("orders", cert)
 		env := map[string]string{"WAXWING_CONFIG_DIR": t.TempDir(), "WAXWING_SERVER": "broker", "WAXWING_CERT": f.Cert,
 			"WAXWING_KEY": f.Key, "WAXWING_CA": f.CA}
+
 		for _, left := range []time.Duration{21 * time.Hour, 19 * time.Hour} {
 			time.Sleep(time.Until(cert.Leaf.NotAfter) - left)
 			var notes strings.Builder
@@ -52,6 +53,7 @@ func TestSettingsFromEverywhere(t *testing.T) {
 		flags = append(flags, "--"+name, value)
 		env["WAXWING_"+strings.ToUpper(strings.ReplaceAll(name, "-", "_"))] = value
 	}
+
 	app := func(env map[string]string, flags ...string) *App {
 		a, c := &App{Env: func(name string) string { return env[name] }}, &cobra.Command{}
 		a.AddFlags(c)
@@ -60,10 +62,12 @@ func TestSettingsFromEverywhere(t *testing.T) {
 		}
 		return a
 	}
+
 	home := map[string]string{"WAXWING_CONFIG_DIR": t.TempDir()}
 	if err := app(home, flags...).contextAdd("shop", false); err != nil {
 		t.Fatal(err)
 	}
+
 	for from, a := range map[string]*App{"flags": app(nil, flags...), "variables": app(env), "context": app(home)} {
 		if o, err := a.ClientOptions(); err != nil || o.Servers[0] != "a:1" || !reflect.DeepEqual(o.Identity(), want) {
 			t.Errorf("%s: %+v, %v", from, o, err)

@@ -58,6 +58,7 @@ func (a *App) changeContexts(change func(*Contexts) error) error {
 	if err := change(c); err != nil {
 		return contextError(err)
 	}
+
 	name, err := clientconfig.File(a.Env)
 	if err != nil {
 		return err
@@ -65,6 +66,7 @@ func (a *App) changeContexts(change func(*Contexts) error) error {
 	if err := os.MkdirAll(filepath.Dir(name), 0o700); err != nil {
 		return fmt.Errorf("save contexts: %w", err)
 	}
+
 	text, err := json.MarshalIndent(c, "", "  ")
 	if err != nil {
 		return err
@@ -95,15 +97,18 @@ func NewContextCommand(a *App) *cobra.Command {
 		Short: "Add or replace a context (set -s, --cert, --key and --ca), and select it",
 		Args:  Args(cobra.ExactArgs(1)),
 		RunE:  func(_ *cobra.Command, list []string) error { return a.contextAdd(list[0], renews) }}
+
 	add.Flags().BoolVar(&renews, "renew", false, "commands have the brokers renew the certificate when it is due")
 	ls := &cobra.Command{Use: "ls", Short: "List the contexts", Args: Args(cobra.NoArgs),
 		RunE: func(*cobra.Command, []string) error {
 			return a.contextList()
 		}}
+
 	use := &cobra.Command{Use: "use NAME", Short: "Select the context that commands use by default",
 		Args:              Args(cobra.ExactArgs(1)),
 		ValidArgsFunction: a.completeContexts,
 		RunE:              func(_ *cobra.Command, list []string) error { return a.contextUse(list[0]) }}
+
 	show := &cobra.Command{Use: "show [NAME]", Short: "Show the settings in use and where each one comes from",
 		Args: Args(cobra.MaximumNArgs(1)), ValidArgsFunction: a.completeContexts,
 		RunE: func(_ *cobra.Command, list []string) error {
@@ -112,6 +117,7 @@ func NewContextCommand(a *App) *cobra.Command {
 			}
 			return a.contextShow()
 		}}
+
 	rm := &cobra.Command{Use: "rm NAME", Short: "Remove a context", Args: Args(cobra.ExactArgs(1)),
 		ValidArgsFunction: a.completeContexts,
 		RunE:              func(_ *cobra.Command, list []string) error { return a.contextRemove(list[0]) }}
@@ -132,6 +138,7 @@ func (a *App) contextAdd(name string, renews bool) error {
 	if len(f.Servers) == 0 || f.workloadAPI == "" && (f.Cert == "" || f.Key == "" || f.CA == "") {
 		return UsageError("context add: -s, --cert, --key and --ca are required, or -s and --workload-api")
 	}
+
 	e := ContextEntry{Servers: f.Servers, ServerName: f.serverName, TrustDomain: f.trustDomain, KeyMode: f.keyMode,
 		WorkloadAPI: f.workloadAPI, Renew: renews}
 	if f.workloadAPI != "" {
@@ -143,6 +150,7 @@ func (a *App) contextAdd(name string, renews bool) error {
 		}
 		return a.SaveContext(name, e)
 	}
+
 	for _, file := range []struct {
 		from string
 		to   *string
@@ -156,6 +164,7 @@ func (a *App) contextAdd(name string, renews bool) error {
 		}
 		*file.to = path
 	}
+
 	return a.SaveContext(name, e)
 }
 
@@ -164,11 +173,13 @@ func (a *App) contextList() error {
 	if err != nil {
 		return err
 	}
+
 	type row struct {
 		Name    string `json:"name"`
 		Current bool   `json:"current"`
 		ContextEntry
 	}
+
 	rows := []row{}
 	t := &Table{Head: []string{"CURRENT", "NAME", "SERVERS", "CERT"}}
 	for _, name := range slices.Sorted(maps.Keys(c.Named)) {
@@ -180,6 +191,7 @@ func (a *App) contextList() error {
 		}
 		t.Add(mark, r.Name, strings.Join(r.Servers, ","), cmp.Or(r.Cert, r.WorkloadAPI))
 	}
+
 	return a.Print(rows, t)
 }
 
@@ -219,6 +231,7 @@ func (a *App) contextShow() error {
 	if err != nil {
 		return err
 	}
+
 	t := &Table{Head: []string{"SETTING", "VALUE", "ORIGIN"}}
 	for _, row := range []struct {
 		name string

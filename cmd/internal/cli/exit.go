@@ -71,6 +71,7 @@ func ExitCode(ctx context.Context, err error) int {
 		tls     *client.TLSError
 		connect *client.ConnectError
 	)
+
 	switch {
 	case err == nil:
 		return ExitOK
@@ -95,6 +96,7 @@ func ExitCode(ctx context.Context, err error) int {
 	case errors.Is(err, client.ErrTimeout), errors.Is(err, context.DeadlineExceeded):
 		return ExitTimeout
 	}
+
 	return ExitFailure
 }
 

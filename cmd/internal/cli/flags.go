@@ -57,6 +57,7 @@ func (a *App) CheckFlags() error {
 	if f.keyMode != "" && f.keyMode != KeyModeAny && f.keyMode != KeyModePrivate {
 		return UsageError("--key-mode %q: use %s or %s", f.keyMode, KeyModePrivate, KeyModeAny)
 	}
+
 	if _, err := a.Timeout(); err != nil {
 		return err
 	}

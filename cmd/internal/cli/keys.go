@@ -41,6 +41,7 @@ func (s *KeySource) Load(ctx context.Context, ring *keyring.Ring) (changed bool,
 	default:
 		return false, nil
 	}
+
 	if err == nil {
 		changed, err = ring.Set(text)
 	}
@@ -62,6 +63,7 @@ func readKeyFile(name string) ([]byte, error) {
 func runKeyCommand(ctx context.Context, command []string) ([]byte, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, keyCommandTimeout, fmt.Errorf("no end within %v", keyCommandTimeout))
 	defer cancel()
+
 	out := firstBytes{most: keyring.TextBytesMax + 1}
 	problem := firstBytes{most: 1 << 10}
 	c := exec.CommandContext(ctx, command[0], command[1:]...)
@@ -101,6 +103,7 @@ func (a *App) KeyFlag(c *cobra.Command) func() (*keyring.Ring, error) {
 		if err := a.CheckKeyModes(s.File); err != nil {
 			return nil, err
 		}
+
 		ring := new(keyring.Ring)
 		_, err := s.Load(c.Context(), ring)
 		return ring, err

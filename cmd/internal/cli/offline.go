@@ -24,11 +24,13 @@ func (a *App) AuditOffline(dir, node, request, detail string, err error) {
 	if errors.Is(err, format.ErrNewer) { // the command has done nothing, and the folder stays as it is
 		return
 	}
+
 	l := audit.New(audit.Options{Node: node, File: filepath.Join(dir, AuditFile)})
 	outcome, reason := "ok", ""
 	if err != nil {
 		outcome, reason = "failed", err.Error()
 	}
+
 	l.Logger().Info(audit.Change, "port", audit.PortOffline, "user", Operator(), "sudo_user", os.Getenv("SUDO_USER"),
 		"request", request, "resource", dir, "detail", detail, "outcome", outcome, "reason", reason)
 	ended, cancel := context.WithCancel(context.Background())

@@ -46,6 +46,7 @@ func (t *Table) writeFields(w io.Writer) error {
 			}
 			cells[i] = cell(c)
 		}
+
 		if _, err := fmt.Fprintln(w, strings.Join(cells, "\t")); err != nil {
 			return err
 		}
@@ -65,13 +66,16 @@ func (t *Table) write(w io.Writer, width int) error {
 	if len(t.Head) > 0 {
 		rows = append(rows, t.Head)
 	}
+
 	for _, r := range t.rows {
 		rows = append(rows, printable(r))
 	}
+
 	text := align(rows, width)
 	if width > 0 && len(t.Head) > 0 && widest(text) > width {
 		text = align(t.long(), width)
 	}
+
 	_, err := io.WriteString(w, text)
 	return err
 }
@@ -104,6 +108,7 @@ func align(rows [][]string, width int) string {
 			widths[i] = max(widths[i], utf8.RuneCountInString(c)+columnGap)
 		}
 	}
+
 	var text strings.Builder
 	for _, r := range rows {
 		indent := 0
@@ -113,6 +118,7 @@ func align(rows [][]string, width int) string {
 		}
 		fmt.Fprintln(&text, strings.Join(wrap(r[len(r)-1], width-indent), "\n"+strings.Repeat(" ", indent)))
 	}
+
 	return text.String()
 }
 
@@ -219,6 +225,7 @@ func (a *App) Confirm(question string) error {
 	case a.Flags.noInput || !IsTerminal(a.Stdin):
 		return UsageError("not confirmed: %s (use -y to confirm)", question)
 	}
+
 	fmt.Fprintf(a.Stderr, "%s [y/N] ", question)
 	answer, err := bufio.NewReader(a.Stdin).ReadString('\n')
 	if err != nil && err != io.EOF {

@@ -15,12 +15,14 @@ func TestTableFits(t *testing.T) {
 		"node-2  12 B       no answer\\a\n"
 	long := "NODE       node-1\nDISK_FREE  1.5 GiB\nERROR      -\n\n" +
 		"NODE       node-2\nDISK_FREE  12 B\nERROR      no answer\\a\n"
+
 	for width, want := range map[int]string{0: wide, 30: wide, 29: long} {
 		var out strings.Builder
 		if err := table.write(&out, width); err != nil || out.String() != want {
 			t.Errorf("%d columns: %v\n%s", width, err, out.String())
 		}
 	}
+
 	var out strings.Builder
 	if err := table.writeFields(&out); err != nil || out.String() != "node-1\t1610612736\t-\nnode-2\t12\tno answer\\a\n" {
 		t.Errorf("pipe: %v\n%s", err, out.String())

@@ -22,11 +22,13 @@ func TestProgress(t *testing.T) {
 			if _, err := io.ReadAll(p.Reader("reading", strings.NewReader("abc"))); err != nil {
 				t.Fatal(err)
 			}
+
 			time.Sleep(progressInterval)
 			p.Infof("note")
 			time.Sleep(progressInterval)
 			p.Stop()
 		}
+
 		want := "[0s] saving: 1 B of 4 B (25 %\r" + "[0s] reading: 3 B            \r" + "                 \rnote\n" +
 			"[0s] reading: 3 B\r" + "                 \r"
 		if terminal.String() != want || pipe.String() != "note\n" {

@@ -33,6 +33,7 @@ func (s *Settings[S]) AddFlags(c *cobra.Command, table *setting.Table[S], usage 
 		if change && v.Fixed {
 			continue
 		}
+
 		flag := c.Flags().VarPF(settingValue{v, &s.Given}, FlagOf(v.Name), "", text)
 		if v.Type == setting.Bool {
 			flag.NoOptDefVal = "true"

@@ -45,10 +45,12 @@ func (r *Ranges) String() string {
 		case i > 0:
 			b.WriteString(", ")
 		}
+
 		b.WriteString(strconv.Itoa(s[0]))
 		if s[1] > s[0] {
 			b.WriteString("-" + strconv.Itoa(s[1]))
 		}
 	}
+
 	return b.String()
 }

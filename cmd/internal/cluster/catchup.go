@@ -23,8 +23,10 @@ const waitUsage = "wait until the node can vote or, as a standby, has caught up,
 func awaitNode(ctx context.Context, a *cli.App, c *client.Client, node string, standby bool) (err error) {
 	var info client.ClusterInfo
 	defer func() { warnOfKeys(a, info.Members) }()
+
 	progress := a.StartProgress("waiting for node " + node)
 	defer progress.Stop()
+
 	var goal uint64
 	for range tick.Every(ctx, statusInterval) {
 		if info, err = c.Cluster().Status(ctx); err != nil {
@@ -37,6 +39,7 @@ func awaitNode(ctx context.Context, a *cli.App, c *client.Client, node string, s
 			goal = slices.MaxFunc(info.Members,
 				func(x, y client.MemberInfo) int { return cmp.Compare(x.Applied, y.Applied) }).Applied
 		}
+
 		for _, m := range info.Members {
 			switch {
 			case m.ID != node:
@@ -55,5 +58,6 @@ func awaitNode(ctx context.Context, a *cli.App, c *client.Client, node string, s
 			}
 		}
 	}
+
 	return context.Cause(ctx)
 }

@@ -57,16 +57,19 @@ func showClients(a *cli.App, list []client.Connection, traffic []client.Identity
 	for _, i := range traffic {
 		byIdentity[i.Identity] = i
 	}
+
 	for _, c := range list {
 		i := byIdentity[c.Principal]
 		t.Add(c.Principal, c.Node, c.RemoteAddr, cli.OrDash(c.Name), c.Group, c.Expires.UTC().Format(time.RFC3339),
 			cli.Bytes(i.Publish.BytesPerSecond), cli.Bytes(i.Read.BytesPerSecond))
 	}
+
 	for _, i := range traffic {
 		if i.Connections == 0 && i.Publish.BytesPerSecond+i.Read.BytesPerSecond > 0 {
 			t.Add(i.Identity, "-", "-", "-", "-", "-", cli.Bytes(i.Publish.BytesPerSecond), cli.Bytes(i.Read.BytesPerSecond))
 		}
 	}
+
 	if err := a.Print(out, t); err != nil || len(silent) == 0 {
 		return err
 	}

@@ -35,6 +35,7 @@ func statusTable(c *client.ClusterInfo) *cli.Table {
 		if m.ContactMs < 0 {
 			contact = "-"
 		}
+
 		figures := []any{m.Term, m.Applied, m.Lag, behind, cli.Bytes(m.ToFetchBytes), contact, cli.OrDash(m.Version),
 			m.PID, cli.FormatTime(m.CertUntil), cli.Bytes(m.DiskFree), m.AheadMs, clusterVersion(&m)}
 		if m.Error != "" {
@@ -42,6 +43,7 @@ func statusTable(c *client.ClusterInfo) *cli.Table {
 		}
 		t.Add(slices.Concat([]any{m.ID, m.Role}, figures, []any{cli.OrDash(problemsOf(&m))})...)
 	}
+
 	return t
 }
 
@@ -60,11 +62,13 @@ func archiveLine(s *protocol.ArchiveStatus) string {
 		line = fmt.Sprintf("archive: restorable up to entry %d (%s), %.1f s behind", s.Restorable,
 			cli.FormatTime(s.RestorableTime), float64(s.AgeMs)/1000)
 	}
+
 	if s.GapOpen() {
 		line += fmt.Sprintf("; gap since %s", cli.FormatTime(s.GapFrom))
 	} else if !s.GapFrom.IsZero() {
 		line += fmt.Sprintf("; gap from %s to %s", cli.FormatTime(s.GapFrom), cli.FormatTime(s.GapTo))
 	}
+
 	if s.Error != "" {
 		line += "; it fails: " + s.Error
 	}
@@ -78,13 +82,16 @@ func tierLines(s *protocol.TierSummary) []string {
 	if s.HasBacklog {
 		lines[0] += fmt.Sprintf(", %v due to move", cli.Bytes(s.BacklogBytes))
 	}
+
 	for _, problem := range s.Errors {
 		lines = append(lines, "tier: it fails on "+cli.Printable(problem))
 	}
+
 	for _, l := range s.Losses {
 		lines = append(lines, cli.Printable(fmt.Sprintf("tier: cannot be read: %s --partition %d --offsets %d-%d (%s %s)",
 			l.Topic, l.Partition, l.First, l.Last, l.Object, l.Problem)))
 	}
+
 	for _, advice := range s.Advice {
 		lines = append(lines, "tier: "+cli.Printable(advice))
 	}
@@ -151,6 +158,7 @@ func withCluster(ctx context.Context, a *cli.App, tabulate func(*client.ClusterI
 			if err := a.Print(&info, tabulate(&info)); err != nil {
 				return err
 			}
+
 			warnOfKeys(a, info.Members)
 			warnOfFences(a, &info)
 			if s := info.Tier(); s != nil && a.Flags.Output != "json" {
@@ -336,6 +344,7 @@ func afterRemoval(ctx context.Context, a *cli.App, c *client.Client, node string
 		a.Infof("node %[1]s is removed, but not revoked; for that, run: waxwing cluster remove %[1]s --revoke", node)
 		return nil
 	}
+
 	own, err := url.Parse(c.Welcome().Identity)
 	if err == nil {
 		entry := client.Revocation{Identity: "spiffe://" + own.Host + "/broker/" + node, Reason: "removed from the cluster"}
@@ -344,6 +353,7 @@ func afterRemoval(ctx context.Context, a *cli.App, c *client.Client, node string
 	if err != nil {
 		return fmt.Errorf("node %s is removed, but not revoked: %w", node, err)
 	}
+
 	a.Infof("node %s is removed and revoked", node)
 	return nil
 }
@@ -368,9 +378,11 @@ func allBut(info *client.ClusterInfo, keep []string) ([]string, error) {
 			others = append(others, m.ID)
 		}
 	}
+
 	if !voterStays {
 		return nil, cli.UsageError("cluster remove: --all-but names no node that votes; list them: waxwing cluster members")
 	}
+
 	list := slices.Concat(silent, others, leader, asked)
 	for _, name := range keep {
 		if len(list) > 0 && !slices.ContainsFunc(info.Members, func(m protocol.MemberInfo) bool { return m.ID == name }) {

@@ -15,6 +15,7 @@ func TestAllBut(t *testing.T) {
 	for _, id := range []string{"n1", "n2", "n3", "n4", "n5"} {
 		info.Members = append(info.Members, protocol.MemberInfo{ID: id, Voter: true})
 	}
+
 	for keep, want := range map[string]string{
 		"n1,n2":             "n4 n5 n3",
 		"n4,n5":             "n2 n3 n1",

@@ -102,6 +102,7 @@ func (s *setup) setHosts(hosts []string) error {
 		return fmt.Errorf("%d hosts: name an odd number up to %d after DIR; an even number tolerates no more failures "+
 			"than one node fewer", n, cluster.NodesMax)
 	}
+
 	for _, given := range hosts {
 		host := strings.ToLower(given)
 		ip, err := netip.ParseAddr(strings.Trim(host, "[]"))
@@ -109,6 +110,7 @@ func (s *setup) setHosts(hosts []string) error {
 		if err == nil {
 			host = ip.String()
 		}
+
 		switch {
 		case strings.ContainsAny(host, "*/%") || ca.Hosts{host}.Check() != nil || ip.IsUnspecified() || ip.IsMulticast():
 			return fmt.Errorf("%q is not the DNS name or IP address of one host, such as n1.example.org, 10.0.0.1 or "+
@@ -118,8 +120,10 @@ func (s *setup) setHosts(hosts []string) error {
 		case slices.Contains(s.hosts, host):
 			return fmt.Errorf("%s is named twice; each node needs a host of its own", given)
 		}
+
 		s.hosts = append(s.hosts, host)
 	}
+
 	return nil
 }
 
@@ -129,19 +133,23 @@ func createFolder(dir string, fill func(dir string) error) error {
 	if _, err := os.Lstat(dir); err == nil {
 		return exists
 	}
+
 	cli.SetUmask()
 	parent := filepath.Dir(dir)
 	if err := os.MkdirAll(parent, 0o700); err != nil {
 		return err
 	}
+
 	unfinished, err := os.MkdirTemp(parent, ".unfinished-*")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(unfinished)
+
 	if err := fill(unfinished); err != nil {
 		return err
 	}
+
 	err = filepath.WalkDir(unfinished, func(name string, d fs.DirEntry, err error) error {
 		if err != nil || !d.IsDir() {
 			return err
@@ -254,6 +262,7 @@ func (s *setup) configuration(i int) []byte {
 	for _, host := range slices.Concat(s.hosts, s.later) {
 		hosts = append(hosts, fmt.Sprintf("%q", host))
 	}
+
 	id := nodeID(i)
 	tls := path.Join(s.configDir, "tls") + "/"
 	text := fmt.Appendf(nil, nodeConfiguration, id, s.dataDir, s.trustDomain, net.JoinHostPort(s.hosts[i], cli.ClientPort),
@@ -288,11 +297,13 @@ func (s *setup) print(a *cli.App, dir string) error {
 		For    string `json:"for"`
 		Next   string `json:"next"`
 	}
+
 	var list []folder
 	for i, host := range s.hosts {
 		list = append(list, folder{filepath.Join(dir, "hosts", host), nodeID(i),
 			"copy its content to " + s.configDir + " on that host"})
 	}
+
 	list = append(list, folder{filepath.Join(dir, "admin"), "admin", "set WAXWING_CONFIG_DIR to it"},
 		folder{filepath.Join(dir, "pki"), "no host", "take it offline: it has the root's key"})
 	t := &cli.Table{Head: []string{"FOLDER", "FOR", "NEXT"}}

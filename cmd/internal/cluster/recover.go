@@ -82,6 +82,7 @@ func survivorOf(ctx context.Context, a *cli.App, file, dir string, keys *keyring
 		return survivorAt{}, cli.UsageError(
 			"cluster recover: set either -c (the node's configuration) or --data-dir (its data folder)")
 	}
+
 	o := recovery.RecoverOptions{OnFatal: func(err error) {
 		fmt.Fprintf(a.Stderr, "waxwing: recover: %v; check the disk, then run it again\n", err)
 		a.Exit(cli.ExitFailure)
@@ -89,6 +90,7 @@ func survivorOf(ctx context.Context, a *cli.App, file, dir string, keys *keyring
 	if dir != "" {
 		return survivorAt{dir: dir, keys: keys, options: o}, nil
 	}
+
 	c, err := config.Load(file, a.Env, nil)
 	if err == nil && len(keys.IDs()) == 0 {
 		_, err = c.LoadKeys(ctx, keys)
@@ -96,6 +98,7 @@ func survivorOf(ctx context.Context, a *cli.App, file, dir string, keys *keyring
 	if err != nil {
 		return survivorAt{}, err
 	}
+
 	o.SegmentBytes = int64(c.SegmentBytes)
 	o.GuardBytes = uint64(c.GuardBytes)
 	return survivorAt{c.DataDir, c.NodeID, keys, o}, nil
@@ -157,10 +160,12 @@ func survivorJSONOf(dir string, f *recovery.SurvivorReport) *SurvivorJSON {
 	for _, m := range f.Members {
 		j.Members = append(j.Members, foundMemberJSON{m.Node, m.Peer, m.Voter})
 	}
+
 	for _, p := range f.Partitions {
 		j.Records += p.Next - p.First
 		j.Partitions = append(j.Partitions, foundPartJSON(p))
 	}
+
 	slices.SortFunc(j.Partitions, func(a, b foundPartJSON) int {
 		return cmp.Or(strings.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	})
@@ -177,6 +182,7 @@ func (j *SurvivorJSON) table() *cli.Table {
 	if j.Standby {
 		add("standby", "its sealed records were not read; check them later: waxwing storage scrub")
 	}
+
 	add("cluster", "%s", j.Cluster)
 	for _, m := range j.Members {
 		role := "votes"
@@ -185,11 +191,13 @@ func (j *SurvivorJSON) table() *cli.Table {
 		}
 		add("member", "%s at %s, %s", m.ID, m.Peer, role)
 	}
+
 	add("last term", "%d", j.Log.LastTerm)
 	add("last entry", "%d", j.Log.Last)
 	if j.Missing != "" {
 		add("missing", "%s", j.Missing)
 	}
+
 	add("sealed", "up to entry %d (segment %d)", j.Sealed, j.Segment)
 	add("records", "%d in %s", j.Records, cli.Plural(len(j.Partitions), "partition"))
 	for i, p := range j.Partitions {
@@ -207,6 +215,7 @@ func (j *SurvivorJSON) table() *cli.Table {
 			add("partition", "%s/%d: offsets %d to %d", p.Topic, p.Partition, p.First, p.Next-1)
 		}
 	}
+
 	return t
 }
 
@@ -222,10 +231,12 @@ func recover(ctx context.Context, a *cli.App, at survivorAt, dry bool) (err erro
 		return err
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
+
 	if at.node != "" && at.node != s.Report.Node {
 		return cli.UsageError("%s belongs to node %q, but the configuration is for node %q", at.dir, s.Report.Node,
 			at.node)
 	}
+
 	j := survivorJSONOf(at.dir, &s.Report)
 	text := a.Flags.Output != "json"
 	if text || dry {
@@ -233,11 +244,13 @@ func recover(ctx context.Context, a *cli.App, at survivorAt, dry bool) (err erro
 			return err
 		}
 	}
+
 	done := s.Report.State == recovery.RecoveryNotNeeded
 	advise(a, &s.Report)
 	if dry {
 		return nil
 	}
+
 	if !done {
 		if err := a.Confirm(confirmation(&s.Report, j)); err != nil {
 			return err
@@ -248,10 +261,12 @@ func recover(ctx context.Context, a *cli.App, at survivorAt, dry bool) (err erro
 			return err
 		}
 	}
+
 	if !done {
 		j.Recovered = &recoveredJSON{s.Report.Cluster, s.Report.LastTerm, s.Report.Last, s.Report.Descendant}
 		defer losttail.Advise(a, s.Report.Descendant)
 	}
+
 	if !done && len(j.Removed) == 0 {
 		a.Infof("Node %s can start again, with the records above, as the new cluster %s.", j.Node, s.Report.Cluster)
 	} else if !done {
@@ -260,6 +275,7 @@ func recover(ctx context.Context, a *cli.App, at survivorAt, dry bool) (err erro
 			j.Node, s.Report.Cluster, orNobody(j.Removed),
 			map[bool]string{false: "Start it.", true: "If it was running, it starts again now; otherwise start it."}[j.Standby])
 	}
+
 	if !text {
 		return a.PrintJSON(j)
 	}

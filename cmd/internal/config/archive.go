@@ -35,15 +35,18 @@ func (c *configChecker) archive() {
 	if Duration(config.ArchiveCheck) < time.Minute {
 		c.problem("archive.check_every", "%q: it must be a duration of at least one minute, such as 7d", config.ArchiveCheck)
 	}
+
 	if config.ArchiveURL == "" {
 		if len(config.ArchiveKeys) > 0 {
 			c.problem("archive.recipients", "there is no archive without archive.url; set that, or remove this")
 		}
 		return
 	}
+
 	if _, err := bucket.Open(config.ArchiveURL); err != nil {
 		c.problem("archive.url", "%v", err)
 	}
+
 	if len(config.ArchiveKeys) == 0 {
 		c.problem("archive.url", "the archive is always encrypted, so set archive.recipients; 'waxwing archive keygen' "+
 			"makes a key")

@@ -101,6 +101,7 @@ func (c *configChecker) addresses() {
 			c.problem(l.key, "%q: nobody can connect there; give the HOST:PORT by which others reach this node", l.value)
 		}
 	}
+
 	c.kafkaHost()
 }
 
@@ -123,11 +124,13 @@ func (c *configChecker) cluster(misread map[string]bool) {
 		c.problem("cluster.election_timeout", "%q: it must be a duration from %v to %v", config.Election, cluster.ElectionMin,
 			cluster.ElectionMax)
 	}
+
 	c.oneOf("cluster.replace_lost_nodes", config.ReplaceLost, "true", "false")
 	c.oneOf("cluster.accept_new_nodes", config.AcceptNew, "true", "false")
 	if misread["cluster.join"] {
 		return
 	}
+
 	ids := map[string]bool{}
 	for i, item := range config.Join {
 		n, err := ParseNode(item)
@@ -143,6 +146,7 @@ func (c *configChecker) cluster(misread map[string]bool) {
 		}
 		ids[n.ID] = true
 	}
+
 	switch {
 	case config.BootstrapExpect < 0 || config.BootstrapExpect == 1 || config.BootstrapExpect > cluster.NodesMax:
 		c.problem("cluster.bootstrap_expect",
@@ -159,6 +163,7 @@ func (c *configChecker) cluster(misread map[string]bool) {
 			c.problem("cluster.join", "this node, %s, is missing; list it, or set advertise.peer if it joins later", config.NodeID)
 		}
 	}
+
 	if len(config.Join) > 0 && config.ListenPeer == "" {
 		c.problem("listen.peer", "it must not be empty, because the nodes of a cluster connect to each other")
 	}
@@ -192,14 +197,17 @@ func (c *configChecker) identity() {
 			c.problemAt(c.c.itemOrigins[rulesKey][i], rulesKey, "rule %d: %v", i+1, err)
 		}
 	}
+
 	if err := workload.CheckAddress(c.c.WorkloadAPI); c.c.WorkloadAPI != "" && err != nil {
 		c.problem("tls.workload_api", "%v", err)
 	}
+
 	if (c.c.TLSServerCert == "") != (c.c.TLSServerKey == "") {
 		c.problem("tls.server_cert", "set it together with tls.server_key")
 	} else if c.c.TLSServerCert != "" && c.c.WorkloadAPI != "" {
 		c.problem("tls.server_cert", "it cannot be combined with tls.workload_api")
 	}
+
 	c.oneOf("tls.client_usage", c.c.ClientUsage, UsageRequired, UsageOptional)
 	c.oneOf("tls.key_mode", c.c.KeyMode, cli.KeyModePrivate, cli.KeyModeAny)
 	c.oneOf("kafka.publisher_header", c.c.PublisherHeader, "true", "false")
@@ -209,10 +217,12 @@ func (c *configChecker) identity() {
 	if d := Duration(c.c.TransactionMax); d < time.Second || d > state.TransactionTimeoutMax {
 		c.problem("kafka.transaction_timeout_max", "%q: it must be a duration from 1s to 12h", c.c.TransactionMax)
 	}
+
 	c.oneOf("tls.crl_expired", c.c.CRLExpired, CRLAccept, CRLRefuse)
 	if identity.CheckTrustDomain(c.c.TrustDomain) != nil {
 		return // already reported, and every identity would be wrong
 	}
+
 	for i, v := range c.c.Issuers {
 		if err := v.Check(c.c.TrustDomain); err != nil {
 			c.problemAt(c.c.itemOrigins[issuersKey][i], issuersKey, "issuer %d: %v", i+1, err)
@@ -237,11 +247,13 @@ func (c *configChecker) storage() {
 		c.problem("storage.segment_bytes", "%d: it must be from %d to %d, or 0", config.SegmentBytes, storage.SegmentBytesMin,
 			segmentBytesMax)
 	}
+
 	if least := storage.GuardMin(int64(config.SegmentBytes)); config.GuardBytes != 0 && uint64(config.GuardBytes) < least {
 		c.problem("storage.guard_bytes",
 			"%d: it must be at least %d, the space that the raft log and the next segment can need at once, or 0",
 			config.GuardBytes, least)
 	}
+
 	if config.EraseWithin != "off" && Duration(config.EraseWithin) < time.Minute {
 		c.problem("storage.erase_within", "%q: it must be a duration of at least one minute, such as 24h, or off",
 			config.EraseWithin)
@@ -250,6 +262,7 @@ func (c *configChecker) storage() {
 		c.problem("storage.scrub_bytes_per_second", "%d: it must be at least %d", config.ScrubRate,
 			storage.ScrubBytesPerSecondMin)
 	}
+
 	for _, d := range []struct{ key, value string }{{"storage.segment_age", config.SegmentAge},
 		{"storage.retention_interval", config.RetainEvery}, {"storage.stall_reject", config.StallReject},
 		{"storage.stall_end", config.StallEnd}, {"storage.scrub_interval", config.ScrubInterval}} {
@@ -257,6 +270,7 @@ func (c *configChecker) storage() {
 			c.problem(d.key, "%q: it must be a duration of at least one second, such as 30m", d.value)
 		}
 	}
+
 	if Duration(config.StallEnd) < Duration(config.StallReject) {
 		c.problem("storage.stall_end", "%q: it must not be below storage.stall_reject, %s", config.StallEnd, config.StallReject)
 	}

@@ -53,18 +53,22 @@ func NewCommand(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
+
 			if !settingsOnly {
 				_, issuerErr := c.Issuer(nil)
 				if err := errors.Join(checkFiles(a, c), issuerErr, checkPolicyFile(a, c)); err != nil {
 					return err
 				}
 			}
+
 			for _, name := range UnknownVariables(os.Environ()) {
 				a.Warnf("warning: the variable %s is no setting, and has no effect; see: waxwing config init", name)
 			}
+
 			a.Infof("%s: valid", list[0])
 			return nil
 		}}
+
 	check.Flags().BoolVar(&settingsOnly, "settings-only", false, "do not read the files that the configuration names")
 	var f Flags
 	var origins bool
@@ -76,6 +80,7 @@ func NewCommand(a *cli.App) *cobra.Command {
 			}
 			return showConfig(a, c, origins)
 		}}
+
 	f.Add(show)
 	show.Flags().BoolVar(&origins, "origin", false, "show where each value comes from")
 	initialise := &cobra.Command{Use: "init", Short: "Print an example configuration with comments",
@@ -107,10 +112,12 @@ func checkFiles(a *cli.App, c *Config) error {
 	if _, err := c.LoadKeys(context.Background(), new(keyring.Ring)); err != nil {
 		return err
 	}
+
 	host, _, _ := net.SplitHostPort(c.AdvertiseClient) // checked with the rest of the configuration
 	if err := source.CheckHost(host); err != nil {
 		a.Infof("warning: advertise.client: %v", err)
 	}
+
 	host, _, _ = net.SplitHostPort(c.AdvertiseKafka)
 	if err := source.CheckHost(host); err != nil {
 		a.Infof("warning: advertise.kafka: %v", err)
@@ -139,9 +146,11 @@ func showConfig(a *cli.App, c *Config, origins bool) error {
 	for _, s := range c.settings() {
 		rows = append(rows, settingJSON{s.key, s.get(), c.origins[s.key].String()})
 	}
+
 	if len(c.Rules) == 0 {
 		rows = append(rows, settingJSON{rulesKey, "", c.origins[rulesKey].String()})
 	}
+
 	for i, r := range c.Rules {
 		text := r.From + " " + r.Match
 		if r.Node != "" {
@@ -149,17 +158,21 @@ func showConfig(a *cli.App, c *Config, origins bool) error {
 		}
 		rows = append(rows, settingJSON{fmt.Sprintf("%s[%d]", rulesKey, i), text, c.itemOrigins[rulesKey][i].String()})
 	}
+
 	if len(c.Issuers) == 0 {
 		rows = append(rows, settingJSON{issuersKey, "", c.origins[issuersKey].String()})
 	}
+
 	for n, i := range c.Issuers {
 		rows = append(rows, settingJSON{fmt.Sprintf("%s[%d]", issuersKey, n), i.SPKI + " " +
 			strings.Join(i.Identities, " "), c.itemOrigins[issuersKey][n].String()})
 	}
+
 	t := &cli.Table{Head: []string{"KEY", "VALUE"}}
 	if origins {
 		t.Head = append(t.Head, "ORIGIN")
 	}
+
 	for _, r := range rows {
 		cells := []any{r.Key, cli.OrDash(r.Value)}
 		if origins {
@@ -177,6 +190,7 @@ func example() string {
 		"# Check it with: waxwing config check FILE\n")
 	fmt.Fprintf(&b, "\n# format of this file\n%s: %d\n", versionKey, format.Configuration.Newest())
 	section := ""
+
 	for _, s := range Default().settings() {
 		head, name, nested := strings.Cut(s.key, ".")
 		indent := ""
@@ -189,6 +203,7 @@ func example() string {
 			name = s.key
 			b.WriteString("\n")
 		}
+
 		section = head
 		fmt.Fprintf(&b, "%s# %s (%s)\n", indent, s.doc, Env(s.key))
 		switch val := s.get(); {
@@ -200,6 +215,7 @@ func example() string {
 			fmt.Fprintf(&b, "%s# %s: %s\n", indent, name, val)
 		}
 	}
+
 	b.WriteString(exampleRules)
 	return b.String()
 }

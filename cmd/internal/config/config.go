@@ -156,6 +156,7 @@ func (s *setting) set(c *Config, text string, from cli.Origin) error {
 	default:
 		*s.text = text
 	}
+
 	c.origins[s.key] = from
 	return nil
 }

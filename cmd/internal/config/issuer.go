@@ -22,11 +22,13 @@ func (c *configChecker) issuer() {
 	case config.IssuerFile != "" && config.DataDir != "" && inside(config.DataDir, config.IssuerPassphrase):
 		c.problem("issuer.passphrase_file", "it is inside node.data_dir, so each copy of the data would have it; move it")
 	}
+
 	if err := ca.Hosts(config.IssuerHosts).Check(); err != nil {
 		c.problem("issuer.hosts", "%v", err)
 	} else if config.IssuerFile == "" && len(config.IssuerHosts) > 0 {
 		c.problem("issuer.hosts", "issuer.file is missing; only issuing nodes have this setting")
 	}
+
 	for _, address := range config.IssuingNodes {
 		if err := checkAddress(address); err != nil {
 			c.problem("issuer.nodes", "%v", err)
@@ -49,6 +51,7 @@ func (c *Config) Issuer(before *ca.Authority) (*ca.Authority, error) {
 	if c.IssuerFile == "" {
 		return nil, nil
 	}
+
 	passphrase, err := ca.ReadPassphrase(c.IssuerPassphrase)
 	if err == nil && c.KeyMode == cli.KeyModePrivate {
 		err = identity.CheckKeyMode(c.IssuerPassphrase)
@@ -56,10 +59,12 @@ func (c *Config) Issuer(before *ca.Authority) (*ca.Authority, error) {
 	if err != nil {
 		return nil, cli.UsageError("issuer.passphrase_file: %w", err)
 	}
+
 	text, err := os.ReadFile(c.IssuerFile)
 	if err != nil {
 		return nil, cli.UsageError("issuer.file: %w", err)
 	}
+
 	authority, err := before.Reimport(text, passphrase)
 	if err == nil {
 		err = authority.CheckTrusted(c.TrustDomain, c.TLSCA)

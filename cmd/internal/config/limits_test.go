@@ -18,6 +18,7 @@ func TestLimitsAreDocumented(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	tests, defaults := testNames(t), map[string]string{}
 	generated := regexp.MustCompile(`(?s)\| limit \| 256 MiB.*?\n\n`) // TestClusterLimitsAreDocumented checks it
 	for line := range strings.SplitSeq(generated.ReplaceAllString(string(text), ""), "\n") {
@@ -29,23 +30,27 @@ func TestLimitsAreDocumented(t *testing.T) {
 			t.Errorf("not key, default, bound, metric, code, test: %s", line)
 			continue
 		}
+
 		for i := range cells {
 			cells[i] = strings.TrimSpace(cells[i])
 			if cells[i] == "" {
 				t.Errorf("column %d is empty: %s", i+1, line)
 			}
 		}
+
 		defaults[strings.Trim(cells[0], "`")] = cells[1]
 		names := regexp.MustCompile("`(Test\\w+)`").FindAllStringSubmatch(cells[5], -1)
 		if len(names) == 0 {
 			t.Errorf("no test: %s", line)
 		}
+
 		for _, n := range names {
 			if !tests[n[1]] {
 				t.Errorf("there is no test %s", n[1])
 			}
 		}
 	}
+
 	for _, s := range Default().settings() {
 		if !strings.HasPrefix(s.key, "limits.") {
 			continue

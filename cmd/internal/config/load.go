@@ -28,11 +28,13 @@ func Load(file string, env func(string) string, given map[string]string) (*Confi
 		if err := r.readVersion(docs[0].Content[0]); err != nil {
 			return nil, err
 		}
+
 		r.section("", docs[0].Content[0])
 		if len(docs) > 1 {
 			r.problem(&docs[1], "a second YAML document begins here; a configuration must be a single document")
 		}
 	}
+
 	errs := r.errs
 	for _, s := range c.settings() {
 		if text := env(Env(s.key)); text != "" {
@@ -42,10 +44,12 @@ func Load(file string, env func(string) string, given map[string]string) (*Confi
 			errs = append(errs, s.set(c, text, cli.Origin{Text: "flag --" + s.flag()}))
 		}
 	}
+
 	errs = slices.DeleteFunc(append(errs, c.check(r.misread)...), func(err error) bool { return err == nil })
 	if len(errs) == 0 {
 		return c, nil
 	}
+
 	inOrder(errs)
 	return nil, cli.UsageError("the configuration has %s:\n%w", cli.Plural(len(errs), "error"), errors.Join(errs...))
 }
@@ -56,6 +60,7 @@ func readYAML(file string) ([]yaml.Node, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var docs []yaml.Node
 	if err := yaml.Load(text, &docs, yaml.WithAllDocuments()); err != nil {
 		at := cli.Origin{Text: file}
@@ -65,6 +70,7 @@ func readYAML(file string) ([]yaml.Node, error) {
 		}
 		return nil, &cli.ValueError{At: at, Text: fmt.Sprintf("not valid YAML: %v", err)}
 	}
+
 	if len(docs) == 0 || len(docs[0].Content) == 0 {
 		return nil, &cli.ValueError{At: cli.Origin{Text: file}, Text: "the file is empty; see: waxwing config init"}
 	}
@@ -102,6 +108,7 @@ func (r *configReader) section(prefix string, n *yaml.Node) {
 			r.problem(name, "%s is set twice, first in line %d", key, line)
 			continue
 		}
+
 		r.seen[key] = name.Line
 		if !r.ofVersion(key) {
 			r.key(key, name, v)
@@ -119,12 +126,14 @@ func (r *configReader) key(key string, name, v *yaml.Node) {
 		r.issuers(v)
 		return
 	}
+
 	for _, s := range r.c.settings() {
 		if s.key == key {
 			r.setting(&s, v)
 			return
 		}
 	}
+
 	if r.isSection(key) {
 		if v.Kind != yaml.ScalarNode || v.Tag != "!!null" {
 			r.section(key+".", v)
@@ -147,11 +156,13 @@ func (r *configReader) setting(s *setting, v *yaml.Node) {
 		r.list(s, v)
 		return
 	}
+
 	if v.Kind != yaml.ScalarNode {
 		r.misread[s.key] = true
 		r.problem(v, "%s: expected one value", s.key)
 		return
 	}
+
 	text := v.Value
 	if v.Tag == "!!null" {
 		text = ""
@@ -209,12 +220,14 @@ func (r *configReader) entries(key, form string, v *yaml.Node, add func(fields m
 		r.problem(v, "%s: expected a list of %s", key, form)
 		return
 	}
+
 	r.c.origins[key] = r.origin(v)
 	for _, item := range v.Content {
 		if item.Kind != yaml.MappingNode {
 			r.problem(item, "%s: expected %s", key, form)
 			continue
 		}
+
 		fields := map[string]*yaml.Node{}
 		for i := 0; i+1 < len(item.Content); i += 2 {
 			name := item.Content[i]
@@ -224,6 +237,7 @@ func (r *configReader) entries(key, form string, v *yaml.Node, add func(fields m
 			}
 			fields[name.Value] = item.Content[i+1]
 		}
+
 		add(fields)
 		r.c.itemOrigins[key] = append(r.c.itemOrigins[key], r.origin(item))
 	}

@@ -18,6 +18,7 @@ func (r *configReader) readVersion(root *yaml.Node) error {
 		if root.Content[i].Value != versionKey {
 			continue
 		}
+
 		v := root.Content[i+1]
 		version, err := strconv.Atoi(v.Value)
 		if err != nil || version < 1 {

@@ -42,12 +42,15 @@ func checkNodeCount(n int) error {
 func runCluster(ctx context.Context, a *cli.App, o options, files *Files) error {
 	var ports launch.Ports
 	defer ports.Close()
+
 	nodes, err := loadNodes(o.dir, o.listen, o.nodes, &ports)
 	if err != nil {
 		return err
 	}
+
 	running := make([]*launch.Process, 0, o.nodes)
 	defer func() { StopAll(running) }()
+
 	for i, n := range nodes.Nodes {
 		n.Kafka = kafkaAddress(nodes.Nodes[0].Client, i)
 		conf := filepath.Join(o.dir, n.ID+".yaml")
@@ -55,12 +58,14 @@ func runCluster(ctx context.Context, a *cli.App, o options, files *Files) error 
 		if err := writeConfig(conf, settings); err != nil {
 			return err
 		}
+
 		p, err := launch.Spawn(launch.Options{Args: []string{"serve", "-c", conf}, Stderr: a.Stderr})
 		if err != nil {
 			return err
 		}
 		running = append(running, p)
 	}
+
 	for _, p := range running { // a node is ready only once a majority runs
 		if err := p.AwaitReady(ctx); err != nil {
 			if ctx.Err() != nil {
@@ -69,6 +74,7 @@ func runCluster(ctx context.Context, a *cli.App, o options, files *Files) error 
 			return err
 		}
 	}
+
 	if err := introduceCluster(a, o, nodes, running, files); err != nil {
 		return err
 	}
@@ -84,6 +90,7 @@ func watchNodes(ctx context.Context, a *cli.App, nodes *nodeList, running []*lau
 			ended <- i
 		}()
 	}
+
 	for left := len(running); left > 0; {
 		select {
 		case <-ctx.Done():
@@ -96,6 +103,7 @@ func watchNodes(ctx context.Context, a *cli.App, nodes *nodeList, running []*lau
 			}
 		}
 	}
+
 	return &cli.ExitError{Code: cli.ExitFailure, Err: errors.New("every node has ended")}
 }
 
@@ -123,10 +131,12 @@ func introduceCluster(a *cli.App, o options, nodes *nodeList, running []*launch.
 		list = append(list, runningNode{n.ID, running[i].PID(), n.Client, running[i].Ready.HTTPS, kafka[i]})
 		a.Infof("node %s on %s, pid %d", n.ID, n.Client, running[i].PID())
 	}
+
 	text := fmt.Sprintf("%d brokers. ^C stops them all. If you kill one, the others continue.", len(running))
 	if err := f.introduce(a, o, list, text); err != nil {
 		return err
 	}
+
 	return launch.Announce(launch.Ready{PID: os.Getpid(), Node: NodeName, Client: strings.Join(servers, ","),
 		Kafka: strings.Join(kafka, ",")}, a.Env)
 }
@@ -148,6 +158,7 @@ func loadNodes(dir, listen string, count int, ports *launch.Ports) (*nodeList, e
 	case !errors.Is(err, os.ErrNotExist):
 		return nil, err
 	}
+
 	if _, err := os.Stat(filepath.Join(dir, dataDir)); err == nil {
 		return nil, cli.UsageError("%s holds one node, not %d; use another folder", dir, count)
 	}
@@ -169,6 +180,7 @@ func fixedPorts(host, first string, count int) (nodes []launch.Node, err error) 
 	if err != nil {
 		return nil, cli.UsageError("--listen: port %q is not a number", first)
 	}
+
 	for i, id := range NodeNames(count) {
 		n := launch.Node{ID: id}
 		for offset, address := range []*string{&n.Client, &n.Peer, &n.HTTPS} {
@@ -179,8 +191,10 @@ func fixedPorts(host, first string, count int) (nodes []launch.Node, err error) 
 			}
 			l.Close()
 		}
+
 		nodes = append(nodes, n)
 	}
+
 	return nodes, nil
 }
 

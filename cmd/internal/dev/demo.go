@@ -39,20 +39,24 @@ func RunDemo(ctx context.Context, a *cli.App, faults Faults) (err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, demoTimeout,
 		errors.New("the demo took longer than "+demoTimeout.String()))
 	defer cancel()
+
 	cli.SetUmask()
 	dir, err := os.MkdirTemp("", "waxwing-demo-")
 	if err != nil {
 		return err
 	}
+
 	d := &Demo{a: a, faults: faults}
 	defer func() {
 		d.stopBroker()
 		err = errors.Join(err, os.RemoveAll(dir))
 	}()
+
 	start := time.Now()
 	if d.Site, err = launch.NewSite(dir, demoTrustDomain); err != nil {
 		return err
 	}
+
 	for i, s := range Steps {
 		fmt.Fprintf(a.Stdout, "\n%d. %s\n", i+1, s.Title)
 		if err := s.run(d, ctx); err != nil {
@@ -104,6 +108,7 @@ func NewDemoServiceCommands(a *cli.App) []*cobra.Command {
 				return errors.Join(err, json.NewEncoder(a.Stdout).Encode(report))
 			}}
 	}
+
 	orders := service(ordersCommand, func(ctx context.Context, list []string) (any, error) {
 		cfg, err := publish.ParseConfig(list, a.Env)
 		if err != nil {
@@ -111,6 +116,7 @@ func NewDemoServiceCommands(a *cli.App) []*cobra.Command {
 		}
 		return publish.Run(ctx, cfg)
 	})
+
 	billing := service(billingCommand, func(ctx context.Context, list []string) (any, error) {
 		cfg, err := collect.ParseConfig(list, a.Env)
 		if err != nil {

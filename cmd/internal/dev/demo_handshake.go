@@ -18,16 +18,19 @@ func (d *Demo) traceHandshake(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	address := d.broker.Ready.Client
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
 	if err != nil {
 		return err
 	}
+
 	host, _, _ := net.SplitHostPort(address)
 	c, err := tlstrace.Handshake(ctx, conn, source.Config(host))
 	if err != nil {
 		return err
 	}
+
 	shown := map[bool]string{}
 	for i := range c.Trace.Messages {
 		m := &c.Trace.Messages[i]
@@ -35,6 +38,7 @@ func (d *Demo) traceHandshake(ctx context.Context) error {
 		if m.FromClient {
 			from = "service"
 		}
+
 		d.tell("%s: %-20s %5d bytes", from, m.Name, m.Size)
 		for _, f := range m.Fields {
 			if f.Name == "names" && shown[m.FromClient] == "" {
@@ -43,11 +47,13 @@ func (d *Demo) traceHandshake(ctx context.Context) error {
 			}
 		}
 	}
+
 	for fromClient, id := range map[bool]string{true: "client/orders", false: "broker/" + demoNode} {
 		if id = "spiffe://" + demoTrustDomain + "/" + id; !strings.Contains(shown[fromClient], id) {
 			return fmt.Errorf("the certificate is of %q, want %s", shown[fromClient], id)
 		}
 	}
+
 	d.tell("look at it closely: waxwing handshake")
 	d.show("handshake", "%s, %d messages, both certificates checked", c.Trace.Version, len(c.Trace.Messages))
 	return nil

@@ -109,6 +109,7 @@ func (d *Demo) checkCertificates() error {
 		if err != nil {
 			return err
 		}
+
 		r, err := identity.Inspect(name, text, identity.Options{TrustDomain: demoTrustDomain, CAFile: d.File("roots.crt")})
 		if err != nil {
 			return err
@@ -118,6 +119,7 @@ func (d *Demo) checkCertificates() error {
 				want)
 		}
 	}
+
 	d.tell("there are no passwords: the certificate is the account")
 	return nil
 }
@@ -130,10 +132,12 @@ func (d *Demo) startBroker(ctx context.Context) error {
 	if err := d.Configure([]launch.Node{{ID: demoNode, Client: "127.0.0.1:0"}}, settings); err != nil {
 		return err
 	}
+
 	d.injectFault("start")
 	if err := d.launch(ctx); err != nil {
 		return err
 	}
+
 	d.tell("node %s listens on %s (process %d)", d.broker.Ready.Node, d.broker.Ready.Client, d.broker.PID())
 	return nil
 }
@@ -162,6 +166,7 @@ func (d *Demo) service(ctx context.Context, command, name string, report any, mo
 	if err != nil {
 		return err
 	}
+
 	list := append([]string{command, "--server", d.broker.Ready.Client, "--cert", d.File(name + ".crt"), "--key",
 		d.File(name + ".key"), "--ca", d.File("roots.crt"), "--topic", demoTopic}, more...)
 	cmd := exec.CommandContext(ctx, self, list...)
@@ -182,6 +187,7 @@ func (d *Demo) publishOrders(ctx context.Context) error {
 	if err := d.service(ctx, ordersCommand, "orders", &d.Orders, "--count", fmt.Sprint(demoOrders)); err != nil {
 		return err
 	}
+
 	d.injectFault("publish")
 	r := &d.Orders
 	if want := identity.ClientID(demoTrustDomain, "orders"); r.Identity != want || r.Count != demoOrders ||
@@ -189,6 +195,7 @@ func (d *Demo) publishOrders(ctx context.Context) error {
 		return fmt.Errorf("the orders service as %s got offsets %d to %d for %d records, %d duplicates; want %d records "+
 			"from offset 0 as %s", r.Identity, r.FirstOffset, r.LastOffset, r.Count, r.Duplicates, demoOrders, want)
 	}
+
 	d.tell("each was fsynced before it was acknowledged: offsets %d to %d in %d ms", r.FirstOffset, r.LastOffset,
 		r.DurationMs)
 	d.show("published and acknowledged", "%d records in %d ms", r.Count, r.DurationMs)
@@ -200,10 +207,12 @@ func (d *Demo) readOrders(ctx context.Context) error {
 	if err := d.service(ctx, billingCommand, "billing", &d.Billing); err != nil {
 		return err
 	}
+
 	d.injectFault("read")
 	if err := d.compare(&d.Billing); err != nil {
 		return err
 	}
+
 	d.tell("all %d arrived in order and with the same checksum", d.Billing.Count)
 	d.tell("each carries the publisher that the broker verified: %s", d.Billing.Publisher)
 	d.show("read back, in order, unchanged", "%d records in %d ms", d.Billing.Count, d.Billing.DurationMs)
@@ -243,6 +252,7 @@ func (d *Demo) refuseIntruder(ctx context.Context) error {
 		return err
 	}
 	defer c.Close(ctx)
+
 	_, publishErr := c.Publish(ctx, demoTopic, client.Record{Body: []byte("a forged order")})
 	_, subscribeErr := c.Subscribe(ctx, client.SubscribeOptions{Topics: []string{demoTopic}, From: client.Earliest()})
 	for what, err := range map[string]error{"publish": publishErr, "subscribe": subscribeErr} {
@@ -256,6 +266,7 @@ func (d *Demo) refuseIntruder(ctx context.Context) error {
 				denied.Rule, denied.Line, denied.PolicyVersion)
 		}
 	}
+
 	var denied *client.DeniedError
 	errors.As(publishErr, &denied)
 	d.tell("denied, by rule %s in line %d of policy version %d", denied.Rule, denied.Line, denied.PolicyVersion)
@@ -271,16 +282,19 @@ func (d *Demo) refuseStranger(ctx context.Context) (err error) {
 	if err := d.Stranger.Issue(ca.Request{Name: "orders", TTL: time.Hour}); err != nil {
 		return err
 	}
+
 	d.injectFault("stranger")
 	c, err := d.dial(ctx, d.Stranger.FilesOf("orders"), nil)
 	if err == nil {
 		c.Close(ctx)
 		return errors.New("the stranger could connect")
 	}
+
 	var tls *client.TLSError
 	if !errors.As(err, &tls) {
 		return fmt.Errorf("the stranger got %v, want a refusal in TLS", err)
 	}
+
 	d.tell("it claims to be orders, but the TLS handshake fails:")
 	d.tell("%s", tls.What)
 	d.show("stranger", "refused in TLS")
@@ -311,16 +325,19 @@ func (d *Demo) resume(ctx context.Context) error {
 		return err
 	}
 	defer c.Close(ctx)
+
 	if _, err := c.WhoAmI(ctx); err != nil { // the client has received its session ticket by then
 		return err
 	}
 	if d.NoResume {
 		return d.checkResumed(ctx, c)
 	}
+
 	<-connected
 	mu.Lock()
 	last.Close()
 	mu.Unlock()
+
 	select {
 	case <-connected:
 	case <-ctx.Done():
@@ -353,10 +370,12 @@ func (d *Demo) killAndRestart(ctx context.Context) error {
 	if err := d.launch(ctx); err != nil {
 		return err
 	}
+
 	took := time.Since(start)
 	if d.broker.PID() == old {
 		return errors.New("it is the same process")
 	}
+
 	var again collect.Report
 	if err := d.service(ctx, billingCommand, "billing", &again); err != nil {
 		return err
@@ -364,6 +383,7 @@ func (d *Demo) killAndRestart(ctx context.Context) error {
 	if err := d.compare(&again); err != nil {
 		return err
 	}
+
 	d.tell("process %d was killed; process %d serves after %d ms and has all %d records", old, d.broker.PID(),
 		took.Milliseconds(), again.Count)
 	d.show("after kill -9", "%d of %d acknowledged records found", again.Count, d.Orders.Count)

@@ -88,10 +88,12 @@ func runDev(ctx context.Context, a *cli.App, o options) (err error) {
 	if err := errors.Join(checkLoopback(o.listen), checkNodeCount(o.nodes)); err != nil {
 		return err
 	}
+
 	cli.SetUmask()
 	if o.dir, err = folder(o.dir, o.nodes); err != nil {
 		return err
 	}
+
 	files, err := Prepare(o.dir, NodeNames(o.nodes))
 	if err == nil {
 		err = files.prepareArchive(o.dir, o.archive)
@@ -99,11 +101,13 @@ func runDev(ctx context.Context, a *cli.App, o options) (err error) {
 	if err != nil {
 		return fmt.Errorf("prepare %s: %w", o.dir, err)
 	}
+
 	stop, err := files.startRenewal(ctx, a)
 	if err != nil {
 		return err
 	}
 	defer stop()
+
 	if o.nodes > 1 {
 		return runCluster(ctx, a, o, files)
 	}
@@ -119,6 +123,7 @@ func folder(dir string, nodes int) (string, error) {
 	if dir != "" {
 		return filepath.Abs(dir)
 	}
+
 	dir = defaultDir
 	if nodes > 1 {
 		dir += "-" + strconv.Itoa(nodes)
@@ -149,6 +154,7 @@ func serveDev(ctx context.Context, a *cli.App, o options, files *Files) error {
 	if err != nil {
 		return err
 	}
+
 	err = serve.Run(ctx, a, c, func() (*config.Config, error) { return c, nil }, func(n *node.Node) error {
 		return files.introduce(a, o, []runningNode{{NodeName, os.Getpid(), n.ClientAddr(), n.HTTPSAddr(), n.KafkaAddr()}},
 			"Broker on "+n.ClientAddr()+". ^C stops it.")
@@ -181,6 +187,7 @@ func (f *Files) introduce(a *cli.App, o options, nodes []runningNode, text strin
 		servers = append(servers, n.Client)
 		kafka = append(kafka, n.Kafka)
 	}
+
 	program := invocation()
 	if o.noContext {
 		program += fmt.Sprintf(" -s %s --cert %s --key %s --ca %s", strings.Join(servers, ","), quote(f.ClientCert),
@@ -192,14 +199,17 @@ func (f *Files) introduce(a *cli.App, o options, nodes []runningNode, text strin
 			return err
 		}
 	}
+
 	if a.Flags.Output == "json" { // one line, so that a program need not wait for more
 		return json.NewEncoder(a.Stdout).Encode(map[string]any{"servers": servers, "cert": f.ClientCert,
 			"key": f.ClientKey, "ca": f.Roots, "dir": o.dir, "nodes": nodes})
 	}
+
 	kcat, err := f.kcatCommands(strings.Join(kafka, ","))
 	if err != nil {
 		return err
 	}
+
 	a.Infof("Data and certificates are in %s.", filepath.Dir(f.Policy))
 	a.Infof("%s Try in other terminals:", text)
 	curl := fmt.Sprintf("curl --cert %s --key %s --cacert %s %s", quote(f.ClientCert), quote(f.ClientKey), quote(f.Roots),
@@ -266,6 +276,7 @@ func Prepare(dir string, names []string) (*Files, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
+
 	authority, err := ca.Open(pki)
 	if errors.Is(err, os.ErrNotExist) {
 		authority, err = ca.Init(pki, TrustDomain)
@@ -273,6 +284,7 @@ func Prepare(dir string, names []string) (*Files, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	f := &Files{Roots: filepath.Join(pki, ca.RootsFile), Policy: filepath.Join(dir, "policy.yaml"),
 		ClientCert: filepath.Join(pki, clientName+".crt"), ClientKey: filepath.Join(pki, clientName+".key"),
 		Brokers: map[string]renew.Files{}, authority: authority}
@@ -285,6 +297,7 @@ func Prepare(dir string, names []string) (*Files, error) {
 			return nil, err
 		}
 	}
+
 	return f, errors.Join(f.renewClient(context.Background()), writeOnce(f.Policy, policy.Dev(TrustDomain)))
 }
 

@@ -32,6 +32,7 @@ func (f *Files) Settings(dataDir string, n launch.Node, all []launch.Node, verbo
 		"storage.segment_bytes":  strconv.Itoa(segmentBytes),
 		"log.level":              "warn",
 	}
+
 	maps.Copy(s, n.Settings(all))
 	maps.Copy(s, f.archive)
 	if verbose {

@@ -43,6 +43,7 @@ func (e *examination) certificate(context.Context) (string, *problem) {
 	if err != nil {
 		return "", fileProblem(err)
 	}
+
 	e.source = source
 	leaf := source.Leaf()
 	now := time.Now()
@@ -59,6 +60,7 @@ func (e *examination) certificate(context.Context) (string, *problem) {
 		return "", &problem{"your certificate cannot be used by clients, because it lacks the extended key usage clientAuth",
 			"get one with the usage clientAuth"}
 	}
+
 	return fmt.Sprintf("%s, valid until %s", cmp.Or(string(source.Principal()), leaf.Subject.String()),
 		leaf.NotAfter.UTC().Format(time.RFC3339)), nil
 }
@@ -76,6 +78,7 @@ func fileProblem(err error) *problem {
 	case strings.Contains(what, "is not the key of"):
 		return &problem{what, "use the key that was created with this certificate"}
 	}
+
 	return &problem{what, "get the file again from its issuer; 'waxwing cert inspect' shows the content of a certificate"}
 }
 
@@ -86,11 +89,13 @@ func (e *examination) resolve(ctx context.Context) (string, *problem) {
 		host = strings.Trim(address, "[]")
 		port = cli.ClientPort
 	}
+
 	e.host, e.address = host, net.JoinHostPort(host, port)
 	if _, err := net.DefaultResolver.LookupPort(ctx, "tcp", port); err != nil {
 		return "", &problem{fmt.Sprintf("%q has no port: %v", address, err), "write HOST:PORT; clients use port " +
 			cli.ClientPort}
 	}
+
 	list, err := net.DefaultResolver.LookupHost(ctx, host)
 	if err != nil {
 		return "", &problem{err.Error(), "check the name " + host + ", or use an address"}
@@ -122,17 +127,21 @@ func (e *examination) handshake(ctx context.Context) (string, *problem) {
 	if err != nil {
 		return "", &problem{err.Error(), "try again: the broker was there a moment ago"}
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, e.options.DialTimeout)
 	defer cancel()
+
 	c, err := tlstrace.Handshake(ctx, conn, e.source.Config(e.host))
 	if err == nil || errors.Is(err, tlstrace.ErrFIPS) {
 		return c.Trace.Version + ", " + c.Trace.CipherSuite, nil
 	}
+
 	if explained := e.source.Explain(err); explained != nil {
 		next := explained.Next
 		explained.Next = ""
 		return "", &problem{explained.Error(), next}
 	}
+
 	switch {
 	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET):
 		return "", &problem{"the server closed the connection without an answer",
@@ -141,6 +150,7 @@ func (e *examination) handshake(ctx context.Context) (string, *problem) {
 		return "", &problem{"the server accepts connections, but does not answer",
 			"check the port; if it is right, restart the broker"}
 	}
+
 	return "", &problem{err.Error(), "examine the handshake: waxwing handshake"}
 }
 
@@ -166,6 +176,7 @@ func (e *examination) dial(ctx context.Context) (string, *problem) {
 	case err != nil:
 		return "", &problem{err.Error(), "the broker's log has the details"}
 	}
+
 	e.client = c
 	return "welcome", nil
 }
@@ -175,20 +186,24 @@ func (e *examination) rights(ctx context.Context) (string, *problem) {
 	if err != nil {
 		return "", &problem{err.Error(), "try again"}
 	}
+
 	allowed := 0
 	for _, r := range who.Rights {
 		if r.Allow {
 			allowed++
 		}
 	}
+
 	if allowed == 0 {
 		return "", &problem{"the policy gives no rights to " + who.Principal,
 			"ask an admin to add a binding for this identity: docs/guides/policy.md"}
 	}
+
 	for _, wish := range []struct{ verb, topic string }{{"publish", e.publish}, {"subscribe", e.subscribe}} {
 		if wish.topic == "" {
 			continue
 		}
+
 		d, err := e.client.Policy().Explain(ctx, "", wish.verb, wish.topic)
 		if err != nil {
 			return "", &problem{err.Error(), "check the name of the topic"}
@@ -198,6 +213,7 @@ func (e *examination) rights(ctx context.Context) (string, *problem) {
 				"ask an admin for the right"}
 		}
 	}
+
 	finding := fmt.Sprintf("%s has %s", who.Principal, cli.Plural(allowed, "right"))
 	if len(who.Require) > 0 {
 		finding += fmt.Sprintf(" and fulfils the requirements %v", who.Require)
@@ -211,6 +227,7 @@ func (e *examination) tier(ctx context.Context) (string, *problem) {
 	if d, err := e.client.Policy().Explain(ctx, "", "observe", ""); err != nil || !d.Allow {
 		return "", nil
 	}
+
 	info, err := e.client.Cluster().Status(ctx)
 	switch s := info.Tier(); {
 	case err != nil:

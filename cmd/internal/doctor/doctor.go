@@ -79,6 +79,7 @@ node can use the bucket of tiered topics.`,
 			}
 			return nil
 		}}
+
 	c.Flags().StringVar(&e.publish, "publish", "", "also check the right to publish to this `topic`")
 	c.Flags().StringVar(&e.subscribe, "subscribe", "", "also check the right to subscribe to this `topic`")
 	c.Flags().StringVar(&e.kafka, "kafka", "",
@@ -95,10 +96,12 @@ func (e *examination) run(ctx context.Context) (results []result) {
 			_ = e.client.Close(closing) // nothing was sent that could be lost
 		}
 	}()
+
 	for _, c := range checks {
 		if c.name == "kafka" && e.kafka == "" {
 			continue
 		}
+
 		finding, p := c.run(e, ctx)
 		if p != nil {
 			return append(results, result{Check: c.name, Finding: p.what, Next: p.next})
@@ -107,6 +110,7 @@ func (e *examination) run(ctx context.Context) (results []result) {
 			results = append(results, result{Check: c.name, OK: true, Finding: finding})
 		}
 	}
+
 	return results
 }
 
@@ -122,5 +126,6 @@ func show(a *cli.App, results []result) error {
 			t.Add("", "next", r.Next)
 		}
 	}
+
 	return a.Print(results, t)
 }

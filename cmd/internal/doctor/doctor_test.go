@@ -55,10 +55,12 @@ func (f *fixture) odd(s *setup, o identitytest.Odd, chain int) {
 	if err != nil {
 		f.t.Fatal(err)
 	}
+
 	var text []byte
 	for _, one := range cert.Certificate[:chain] {
 		text = append(text, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: one})...)
 	}
+
 	s.cert = f.write("odd.crt", text, 0o600)
 	s.key = f.write("odd.key", pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), 0o600)
 }
@@ -69,6 +71,7 @@ func (c *fixture) serve(f func(net.Conn)) string {
 	if err != nil {
 		c.t.Fatal(err)
 	}
+
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -81,6 +84,7 @@ func (c *fixture) serve(f func(net.Conn)) string {
 			conn.Close()
 		}
 	}()
+
 	c.t.Cleanup(func() { l.Close(); <-done })
 	return l.Addr().String()
 }
@@ -106,6 +110,7 @@ func TestBrokenSetups(t *testing.T) {
 		Policy: brokertest.PolicyFor("orders", "publish", "orders") +
 			`  - {identity: "spiffe://test.example/client/orders", require: {kex: hybrid, max_age: 24h}}`})}
 	name := "spiffe://test.example/client/orders"
+
 	for _, test := range []struct {
 		name  string
 		spoil func(s *setup)
@@ -237,6 +242,7 @@ func examine(t *testing.T, s *setup) (failed verdict, all string) {
 			}
 			return ""
 		}}
+
 	c := doctor.NewCommand(a)
 	a.AddFlags(c)
 	c.SilenceErrors, c.SilenceUsage = true, true
@@ -246,12 +252,14 @@ func examine(t *testing.T, s *setup) (failed verdict, all string) {
 			list = append(list, flag[0], flag[1])
 		}
 	}
+
 	c.SetArgs(append(list, s.more...))
 	err := c.ExecuteContext(t.Context())
 	var verdicts []verdict
 	if json.Unmarshal(out.Bytes(), &verdicts) != nil || len(verdicts) == 0 {
 		t.Fatalf("%v: %s", err, out.String())
 	}
+
 	last := verdicts[len(verdicts)-1]
 	if (err == nil) != last.OK {
 		t.Errorf("exit %v after %+v", err, last)

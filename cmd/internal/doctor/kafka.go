@@ -18,6 +18,7 @@ func (e *examination) kafkaPort(ctx context.Context) (string, *problem) {
 		return "", &problem{e.kafka + ": " + err.Error(),
 			"check that the broker has listen.kafka with this port; if it has, its log has the reason"}
 	}
+
 	var refused []string
 	for _, address := range first.Brokers {
 		report, err := e.askKafka(ctx, address)
@@ -27,6 +28,7 @@ func (e *examination) kafkaPort(ctx context.Context) (string, *problem) {
 		}
 		refused = append(refused, report.Refusals...)
 	}
+
 	if len(refused) > 0 {
 		return "", &problem{"Kafka clients with your identity were refused: " + strings.Join(refused, " | "),
 			"correct the client, or ask an admin; a refusal is shown for 10 minutes, or until the policy changes"}

@@ -40,9 +40,11 @@ func (l *commandLog) apply(kind uint64, entry []byte) state.Result {
 	if r.Status != state.StatusOK {
 		l.t.Errorf("%s: %v: %s", state.Describe(entry).Commands[0], r.Status, r.Text)
 	}
+
 	for _, a := range e.Appends {
 		stored.Write(a.Raw)
 	}
+
 	digest := l.machine.Digest()
 	l.text = fmt.Appendf(l.text, "%d %x %x %08x %x\n", kind, entry, state.AppendResult(nil, &r), stored.Sum32(),
 		digest[:8])
@@ -56,6 +58,7 @@ func (l *commandLog) apply(kind uint64, entry []byte) state.Result {
 	if err != nil || restored.Digest() != digest {
 		l.t.Fatalf("the checkpoint after a command of kind %d is not read as it was written: %v", kind, err)
 	}
+
 	l.machine = restored
 	return r
 }
@@ -139,6 +142,7 @@ func everyCommand(t *testing.T, version format.ClusterVersion) *commandLog {
 		l.attachments()
 		l.skipped(orders)
 	}
+
 	l.do(state.Encode(&state.AdvanceTime{ToMs: firstEntryMs + dayMs/2}))
 	l.recovery()
 	l.do(state.Encode(&state.DeleteGroup{Name: "billing", By: someone}))
@@ -168,6 +172,7 @@ func (l *commandLog) members() {
 		l.do(state.Encode(&state.SetMember{Member: state.Member{Node: n, Disk: "disk-" + n, Peer: n + ":7421",
 			Client: n + ":7420", Software: "1.0"}}))
 	}
+
 	l.do(state.Encode(&state.SetStandby{Node: "n4", Peer: "n4:7421"}))
 	l.do(state.Encode(&state.ReplaceMember{Node: "n3", Old: "disk-n3", Disk: "new", Peer: "n3:7421", By: someone}))
 	l.do(state.Encode(&state.RemoveMember{Node: "n2", By: someone}))
@@ -193,6 +198,7 @@ func (l *commandLog) rights() {
 			Creator: certificate(9, 0), CreatorCAs: [][32]byte{{8}}, CreatedMs: firstEntryMs,
 			ExpiresMs: firstEntryMs + dayMs}}))
 	}
+
 	l.do(state.Encode(&state.IssueCertificate{Token: [32]byte{1}, Certificate: certificate(1, 0)}))
 	l.do(state.Encode(&state.IssueCertificate{Previous: certificate(1, 0), Certificate: certificate(1, 1)}))
 	l.do(state.Encode(&state.RemoveToken{Hash: [32]byte{2}, By: someone}))
@@ -208,16 +214,19 @@ func (l *commandLog) groups(orders, dead topic.PartitionID) {
 		Spec: state.GroupSpec{Topics: []string{"orders", "bills.>"}, Order: protocol.OrderKey, AckWait: time.Minute,
 			MaxDeliver: 5, Backoff: []time.Duration{time.Second, time.Hour}, DeadLetter: "dead", MaxInFlight: 1_000,
 			Filters: []protocol.HeaderFilter{{Name: "region", Value: []byte("eu")}}}}))
+
 	g, ok := l.machine.View().Group("billing")
 	if !ok {
 		l.t.FailNow()
 	}
+
 	l.do(state.Encode(&state.AlterGroup{Name: g.Name, Spec: state.GroupSpec{MaxDeliver: 7}, By: someone,
 		Reset: []string{"max_in_flight"}}))
 	l.do(state.Encode(&state.ResetGroup{Name: g.Name, ID: g.ID, Starts: []state.Position{at(0)}, By: someone}))
 	l.do(state.Encode(&state.DetachLeases{Group: g.Name, ID: g.ID, Resets: 1, Holder: state.HolderOf(someone),
 		Items: []state.Lease{{Partition: orders, Offset: 9, Attempt: 1}}}))
 	letter := publish(0, dead, 1).Batches[0]
+
 	l.do(state.Encode(&state.Settle{Group: g.Name, ID: g.ID, Resets: 1, By: someone, SPKI: [32]byte{3}, PolicyVersion: 1,
 		Items: []state.Settlement{
 			{Op: state.SettleAck, Partition: orders, Offset: 6, Count: 2},
@@ -227,6 +236,7 @@ func (l *commandLog) groups(orders, dead topic.PartitionID) {
 			{Op: state.SettleDead, Partition: orders, Offset: 3, Count: 1, Attempt: 4,
 				DeadLetter: &state.DeadLetter{Reason: "bad", Target: dead, Info: letter.Info, Records: letter.Records,
 					Origin: batch.Origin{Topic: "orders", Offset: 3, TimeMs: 1 << 39, Publisher: someone}}}}}))
+
 	l.do(state.Encode(&state.ReplayDead{Group: g.Name, ID: g.ID, By: someone, Items: []state.ReplayItem{{Record: at(2)}}}))
 	l.do(state.Encode(&state.PurgeDead{Group: g.Name, ID: g.ID, DeadLetter: "dead", By: someone,
 		Items: []state.Span{{Position: state.Position{Partition: dead}, Count: 1}}}))
@@ -247,6 +257,7 @@ func (l *commandLog) schedules(orders topic.PartitionID) {
 		ids = append(ids, l.do(state.AppendSchedule(nil, &state.Schedule{DelayMs: 300, Key: [16]byte{10 + n},
 			Digest: [16]byte{1}, Publish: publish(10+n, orders, 1)})).Offset)
 	}
+
 	b := publish(0, orders, 1).Batches[0]
 	l.do(state.Encode(&state.PublishScheduled{ID: ids[0], PolicyVersion: 1, Info: b.Info, SPKI: [32]byte{4},
 		Records: b.Records}))
@@ -302,6 +313,7 @@ func (l *commandLog) segments(orders, table topic.PartitionID) {
 	for range 4 {
 		l.do(state.Encode(&state.RotateSegment{Segment: l.machine.View().Segment()}))
 	}
+
 	l.do(state.Encode(&state.BeginErase{Compact: true, By: someone}))
 	round := l.machine.View().Applied()
 	var removed batch.RunBuilder
@@ -327,6 +339,7 @@ func (l *commandLog) tiers(orders topic.PartitionID) {
 	if r.Count != 1 {
 		l.t.Errorf("the tier has not changed: %+v", r)
 	}
+
 	l.do(state.Encode(&state.MarkTiers{ID: "marker", Forget: []uint64{1}, Swept: 1,
 		Add: state.TierMark{Index: at + 1, TimeMs: firstEntryMs, Key: state.TierKey{3}, Part: part}}))
 	l.do(state.Encode(&state.GiveUpRecords{Name: "orders", Partition: orders, Range: state.OffsetRange{From: 8, End: 10},

@@ -17,14 +17,17 @@ func (s *site) describe() (b []byte) {
 	for _, r := range view.Revocations() {
 		b = fmt.Appendf(b, "revoked %s by %s: %s\n", r.Value, r.By, r.Reason)
 	}
+
 	for info, err := range s.c.Topics().List(ctx, ">") {
 		b = s.describeTopic(b, must(info, err))
 	}
+
 	for info, err := range s.c.Groups().List(ctx) {
 		if _, kafka := view.KafkaGroup(topic.Name(must(info, err).Name)); !kafka {
 			b = s.describeGroup(b, must(s.c.Groups().Get(ctx, info.Name)))
 		}
 	}
+
 	for _, name := range []topic.Name{"sealed.kafka", "recent.kafka"} {
 		if group, ok := view.KafkaGroup(name); ok {
 			for o := range group.Offsets() {
@@ -32,9 +35,11 @@ func (s *site) describe() (b []byte) {
 			}
 		}
 	}
+
 	if token, ok := view.UsableToken(enrolmentToken().Hash(), view.TimeMs()); ok {
 		b = fmt.Appendln(b, "token for", token.Principal, token.ExpiresMs)
 	}
+
 	for record, err := range s.c.Schedules(ctx, client.SchedulesOptions{All: true}) {
 		b = fmt.Appendf(b, "scheduled %d for %s at %d by %s\n", must(record, err).ID, record.Topic, record.Due.UnixMilli(), record.Publisher)
 	}
@@ -57,8 +62,10 @@ func (s *site) describeTopic(b []byte, info client.TopicInfo) []byte {
 					o.Attempts)
 			}
 		}
+
 		sub.Close()
 	}
+
 	return b
 }
 
@@ -69,10 +76,12 @@ func (s *site) describeGroup(b []byte, info client.GroupInfo) []byte {
 	for _, f := range spec.Filters {
 		b = fmt.Appendf(b, " filter %q=%q\n", f.Name, f.Value)
 	}
+
 	for _, p := range info.Positions {
 		b = fmt.Appendf(b, " %s/%d: ack floor %d, %d pending, %d retries, %d parked\n", p.Topic, p.Partition, p.AckFloor,
 			p.Pending, p.Retries, p.Parked)
 	}
+
 	for d, err := range s.c.Groups().PeekDeadRecords(s.t.Context(), info.Name) {
 		b = fmt.Appendf(b, " dead %d, %s: %s\n", must(d, err).Offset, d.Reason, describeRecord(&d.Record))
 	}

@@ -144,6 +144,7 @@ func (s *site) checkFeatures() {
 	for _, status := range s.Log.Status() {
 		merged = merged || status.First < status.Last
 	}
+
 	for p := range s.Replica.View().Partitions() {
 		var b batch.Batch
 		for at := p.Low; at < p.Next; at = b.End() {
@@ -153,6 +154,7 @@ func (s *site) checkFeatures() {
 			repacked = repacked || !bytes.Equal(batch.Canonical(b.Raw), b.Raw)
 		}
 	}
+
 	if !merged || !compressed || !compacted || !repacked {
 		s.t.Fatalf("merged %v, compressed %v, compacted %v, repacked %v", merged, compressed, compacted, repacked)
 	}

@@ -132,6 +132,7 @@ func checkCluster(t *testing.T, file string) {
 		verifySegments(t, filepath.Join(dir, id), dataKeys())
 		save(filepath.Join(dir, id), "seal.key", sealKey(id))
 	}
+
 	before := auditLines(t, dir)
 	time.Sleep(time.Until(readAt))
 	g := start(t, dir, 3, encrypted)
@@ -196,6 +197,7 @@ func checkArchive(t *testing.T, file string) {
 	if err != nil || len(catalogs) != 1 || len(catalogs[0].Periods) != 1 {
 		t.Fatalf("want one archive without a gap: %+v, %v", catalogs, err)
 	}
+
 	c, dir := catalogs[0], t.TempDir()
 	_, err = recovery.VerifyArchive(t.Context(), recovery.ArchiveOptions{Catalog: c, Index: c.Periods[0].First})
 	accept(t, err)

@@ -57,6 +57,7 @@ func TestU02Golden(t *testing.T) {
 	if *update {
 		write(t, latest)
 	}
+
 	for _, f := range format.All {
 		found := false
 		for _, file := range files {
@@ -66,12 +67,14 @@ func TestU02Golden(t *testing.T) {
 			t.Errorf("no golden file has the format %q", f.Name)
 		}
 	}
+
 	for _, r := range golden.Releases(t) {
 		text, err := os.ReadFile(filepath.Join(filepath.Dir(latest), r.Set, sumsFile))
 		if got := fmt.Sprintf("%x", sha256.Sum256(text)); got != r.Sum {
 			t.Errorf("set %s has changed since release %s: %s has the sum %s (%v)", r.Set, r.Version, sumsFile, got, err)
 		}
 	}
+
 	for v := format.First; v <= format.Latest; v++ {
 		set := golden.Set(t, v)
 		same(t, filepath.Join(set, sumsFile), sums(set))
@@ -96,11 +99,13 @@ func write(t *testing.T, set string) {
 	if isReleased(t, set) {
 		t.Fatalf("%s is released, and cannot be written again; a change of a format needs a new cluster version", set)
 	}
+
 	dir := t.TempDir()
 	for _, step := range []func(*testing.T, string){writeAlone, writeCluster, writeTier, writeCommands, writeFrames,
 		writeSmallFiles} {
 		synctest.Test(t, func(t *testing.T) { step(t, dir) })
 	}
+
 	native.write(t, filepath.Join(dir, "session-go.json"), recordGo)
 	native.write(t, filepath.Join(dir, "session-plain.json"), recordPlain)
 	https.write(t, filepath.Join(dir, "session-https.json"), recordHTTPS)
@@ -110,9 +115,11 @@ func write(t *testing.T, set string) {
 	for _, e := range must(os.ReadDir(dir)) {
 		size += must(e.Info()).Size()
 	}
+
 	if size > setBytesMax || t.Failed() {
 		t.Fatalf("the set was not written; it has %d of at most %d bytes", size, setBytesMax)
 	}
+
 	check(os.RemoveAll(set))
 	check(os.CopyFS(set, os.DirFS(dir)))
 }

@@ -33,6 +33,7 @@ func seededPKI(t *testing.T) *identitytest.PKI {
 			NotBefore: time.Now().AddDate(-1, 0, 0), NotAfter: time.Now().AddDate(1, 0, 0),
 			Key: must(ecdsa.ParseRawPrivateKey(elliptic.P256(), derive(name)))}
 	}
+
 	root, issuing := authority("root"), authority("issuing")
 	issuing.Parent, issuing.ParentKey = identitytest.Mint(t, root).Leaf, root.Key
 	p := identitytest.New(t)
@@ -76,13 +77,16 @@ func archiveKey() *age.X25519Identity {
 			sum ^= g * (top >> i & 1)
 		}
 	}
+
 	for _, c := range []byte(prefix) {
 		add(c >> 5)
 	}
+
 	add(0)
 	for _, c := range []byte(prefix) {
 		add(c & 31)
 	}
+
 	text, key := []byte(prefix+"1"), new(big.Int).SetBytes(derive("archive"))
 	key.Lsh(key, 4) // 52 groups of 5 bits
 	for i := range uint(52) {
@@ -90,9 +94,11 @@ func archiveKey() *age.X25519Identity {
 		add(v)
 		text = append(text, alphabet[v])
 	}
+
 	for range 6 {
 		add(0)
 	}
+
 	for i := range 6 {
 		text = append(text, alphabet[(sum^1)>>(25-5*i)&31])
 	}

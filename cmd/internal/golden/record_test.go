@@ -26,12 +26,14 @@ func recordGo(s *session) {
 	ctx, ended := s.t.Context(), make(chan struct{})
 	listener := must(s.Cluster.Clients.Listen("proxy:7420"))
 	defer listener.Close()
+
 	config := &tls.Config{Certificates: []tls.Certificate{s.PKI.Broker("n1").TLS()},
 		NextProtos: []string{identity.ALPNClient}, ClientAuth: tls.RequireAnyClientCert}
 	go func() {
 		defer close(ended)
 		conn := tls.Server(must(listener.Accept()), config)
 		defer conn.Close()
+
 		go io.Copy(conn, s.conn)
 		for frames := protocol.NewFrameReader(conn, 1<<20); ; {
 			body, err := frames.Next()
@@ -42,12 +44,14 @@ func recordGo(s *session) {
 			s.conn.Write(withLength(body))
 		}
 	}()
+
 	cert := s.PKI.Client("golden")
 	c := must(client.Dial(ctx, client.Options{Servers: []string{s.Addr}, CertPEM: cert.CertPEM, KeyPEM: cert.KeyPEM,
 		CAPEM: s.PKI.RootsPEM(), ServerName: "localhost",
 		Dialer: func(ctx context.Context, network, _ string) (net.Conn, error) {
 			return s.Cluster.DialContext(ctx, network, "proxy:7420")
 		}}))
+
 	must(c.Topics().Create(ctx, "new", client.TopicSpec{MaxAge: time.Hour}))
 	must(c.Publish(ctx, "new", client.Record{Key: []byte("k"), Body: []byte("small")}))
 	must(c.Publish(ctx, "new", client.Record{Body: bytes.Repeat([]byte("compressed "), 1_000)}))
@@ -57,6 +61,7 @@ func recordGo(s *session) {
 	for m, err := range sub.Messages(ctx) {
 		must(m, err)
 	}
+
 	sub.Close()
 	must(c.Groups().Create(ctx, "new", client.GroupSpec{Topics: []string{"sealed.later"}}, client.Earliest()))
 	consumer := must(c.OpenConsumer(ctx, "new", client.ConsumeOptions{}))
@@ -94,6 +99,7 @@ func recordPlain(s *session) {
 	if leased := send(protocol.KindDemand, 0, 2, 1, true, list{}); len(leased) == 0 {
 		s.t.Fatal("the member gets no record")
 	}
+
 	send(protocol.KindSettle, 10, 2, list{list{1, uint64(later.Partitions[0]), 0, 1, 1, false, 0, ""}})
 	send(protocol.KindGroupGet, 11, keys{"name": "new", "after": linearizable})
 }
@@ -106,12 +112,14 @@ func recordHTTPS(s *session) {
 		if field == "" {
 			return ""
 		}
+
 		found := regexp.MustCompile(`"` + field + `": ?"([\w-]+)"`).FindSubmatch(answer)
 		if found == nil {
 			s.t.Fatalf("no %s in\n%s", field, answer)
 		}
 		return string(found[1])
 	}
+
 	call("PUT", "topics/new", `{"partitions":1,"max_age":"7d"}`, "")
 	call("POST", "topics/new/records", `{"order":1}`, "")
 	call("GET", "topics?limit=1&page="+call("GET", "topics?limit=1", "", "next"), "", "")

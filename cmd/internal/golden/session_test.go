@@ -66,9 +66,11 @@ func (p port) open(t *testing.T, file string, variant bool) *session {
 		s.do(state.Encode(&state.Trim{})) // for the index
 		time.Sleep(1234 * time.Millisecond)
 	}
+
 	s.conn = tls.Client(must(s.Cluster.DialContext(t.Context(), "tcp", p.address(s.site))),
 		s.PKI.ClientConfig(s.PKI.Client("golden"), p.alpn...))
 	t.Cleanup(func() { s.conn.Close() })
+
 	accept(t, s.conn.Handshake())
 	return s
 }
@@ -105,6 +107,7 @@ func (p port) write(t *testing.T, file string, record func(*session)) {
 			steps = append(steps, step{Send: request})
 		}
 	})
+
 	for _, variant := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			s := p.open(t, file, variant)
@@ -117,6 +120,7 @@ func (p port) write(t *testing.T, file string, record func(*session)) {
 			}
 		})
 	}
+
 	var text []byte
 	for _, s := range steps {
 		text = append(append(text, must(json.Marshal(s))...), '\n')
@@ -187,6 +191,7 @@ func compare(t *testing.T, where string, want, got any) {
 			return
 		}
 	}
+
 	t.Errorf("%s is %.500s, was %.500s", where, fmt.Sprint(got), fmt.Sprint(want))
 }
 
@@ -221,8 +226,10 @@ func decodeFrames(t *testing.T, _, answers []byte) []any {
 		default:
 			trees = append(trees, tree)
 		}
+
 		answers = answers[end:]
 	}
+
 	return trees
 }
 

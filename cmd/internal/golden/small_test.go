@@ -47,6 +47,7 @@ func checkFrames(t *testing.T, file string) {
 		seen[m.Kind()] = true
 		compare(t, fields[0], frameTree(body), frameTree(protocol.AppendFrame(nil, m, id)[4:]))
 	}
+
 	for _, k := range protocol.Kinds() {
 		if !seen[k] && !isReleased(t, filepath.Dir(file)) { // a new kind needs no new version of the protocol
 			t.Errorf("the set has no frame %s; write it again with -update", k)

@@ -80,6 +80,7 @@ func (f *deadFilter) of(a *cli.App, all iter.Seq2[*client.DeadRecord, error]) it
 				f.offset >= 0 && f.offset != r.Offset:
 				continue
 			}
+
 			n++
 			if !yield(r, nil) || n == f.count {
 				return
@@ -108,10 +109,12 @@ func newDeadList(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
+
 			rows := []protocol.DeadRecord{}
 			for _, r := range records {
 				rows = append(rows, r.DeadRecord)
 			}
+
 			a.Infof("%d dead records", len(rows))
 			t := &cli.Table{Head: []string{"TOPIC", "PARTITION", "OFFSET", "ATTEMPTS", "DIED", "REASON",
 				"PUBLISHER", "DEAD LETTER"}}
@@ -121,6 +124,7 @@ func newDeadList(a *cli.App) *cobra.Command {
 			}
 			return a.Print(rows, t)
 		})}
+
 	f.flags(c)
 	return c
 }
@@ -132,6 +136,7 @@ func newDeadPeek(a *cli.App) *cobra.Command {
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, list []string) error {
 			p := pubsub.NewPrinter(a, true)
 			defer p.Flush()
+
 			for r, err := range f.of(a, c.Groups().PeekDeadRecords(ctx, list[0])) {
 				if err != nil {
 					return err
@@ -142,8 +147,10 @@ func newDeadPeek(a *cli.App) *cobra.Command {
 					return err
 				}
 			}
+
 			return nil
 		})}
+
 	f.flags(c)
 	return c
 }
@@ -182,14 +189,17 @@ func newDeadPurge(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
+
 			if err := a.Confirm(fmt.Sprintf("Purge %d dead records of group %s? This cannot be undone.",
 				len(records),
 				list[0])); err != nil {
 				return err
 			}
+
 			n, err := c.Groups().Purge(ctx, list[0], records...)
 			return errors.Join(counted(a, "purged", n), err)
 		})}
+
 	f.flags(c)
 	return c
 }
@@ -214,6 +224,7 @@ func dead(p *pubsub.Printer, r *client.DeadRecord) error {
 	case "raw":
 		return p.Print(m)
 	}
+
 	fmt.Fprintf(p.Out, "dead since %s after %d deliveries: %s\n", cli.FormatTime(r.Died), r.Attempts,
 		cli.Printable(strings.TrimSpace(r.Reason)))
 	return p.Pretty(m)

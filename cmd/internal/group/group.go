@@ -72,14 +72,17 @@ func newGroupList(a *cli.App) *cobra.Command {
 				if err != nil {
 					return err
 				}
+
 				groups = append(groups, info)
 				var ackWait, paused any = info.AckWait, info.Paused
 				if info.Kafka() {
 					ackWait, paused = "-", "-"
 				}
+
 				t.Add(append([]any{info.Name, strings.Join(info.Topics, " "), ackWait, paused, info.Kind},
 					LagCells(&info)...)...)
 			}
+
 			return a.Print(groups, t)
 		})}
 }
@@ -92,13 +95,16 @@ func newGroupShow(a *cli.App) *cobra.Command {
 			if local {
 				groups = groups.Local()
 			}
+
 			info, err := groups.Get(ctx, list[0])
 			if err != nil {
 				return err
 			}
+
 			a.WarnUnattached(&info)
 			return showMembers(a, &info)
 		})}
+
 	cli.LocalFlag(c, &local)
 	return c
 }

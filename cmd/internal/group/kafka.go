@@ -11,9 +11,11 @@ func showKafkaGroup(a *cli.App, i *client.GroupInfo) error {
 	for _, p := range i.Positions {
 		t.Add(p.Topic, p.Partition, p.AckFloor, p.End, p.Pending)
 	}
+
 	if err := a.Print(i, t); err != nil {
 		return err
 	}
+
 	a.Infof("kind kafka, %d members", i.Members.Count)
 	showLag(a, i.Lag)
 	for _, m := range i.Members.List {

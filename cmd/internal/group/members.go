@@ -23,6 +23,7 @@ func showMembers(a *cli.App, i *client.GroupInfo) error {
 	if err := showGroup(a, i); err != nil {
 		return err
 	}
+
 	a.Infof("kind native")
 	a.Infof("%s", describe(i))
 	showLag(a, i.Lag)
@@ -31,6 +32,7 @@ func showMembers(a *cli.App, i *client.GroupInfo) error {
 	} else {
 		a.Infof("%d members hold %d records", i.Members.Count, i.Members.InFlight)
 	}
+
 	for _, m := range i.Members.List {
 		where := "on " + m.Node
 		if m.Node == "" {
@@ -38,6 +40,7 @@ func showMembers(a *cli.App, i *client.GroupInfo) error {
 		}
 		a.Infof("%s %s holds %d (member %s)", cli.OrDash(m.Identity), where, m.Held, m.ID)
 	}
+
 	showWork(a, i)
 	return nil
 }
@@ -51,15 +54,19 @@ func showWork(a *cli.App, i *client.GroupInfo) {
 		a.Infof("  %s: with %s (member %s) for %v", place(w.GroupRecord), cli.OrDash(w.Identity), w.Member,
 			units.Duration(time.Duration(w.AgeMs)*time.Millisecond))
 	}
+
 	if n := i.Retries.Count; n > 0 {
 		a.Infof("waiting for a retry: %d", n)
 	}
+
 	for _, r := range i.Retries.List {
 		a.Infof("  %s: failed with %q; again from %s", place(r.GroupRecord), r.Reason, cli.FormatTime(r.Due))
 	}
+
 	if n := i.Scheduled.Count; n > 0 {
 		a.Infof("scheduled: %d", n)
 	}
+
 	for _, r := range i.Scheduled.List {
 		a.Infof("  %d for %s/%d: due %s", r.ID, r.Topic, r.Partition, cli.FormatTime(r.Due))
 	}

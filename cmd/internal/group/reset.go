@@ -66,16 +66,19 @@ func reset(ctx context.Context, a *cli.App, c *client.Client, name string, to cl
 	if dry {
 		return showMoves(a, plan.Moves)
 	}
+
 	again := int64(0)
 	skipped := int64(0)
 	for _, m := range plan.Moves {
 		again += m.Again
 		skipped += m.Skipped
 	}
+
 	if err := a.Confirm(fmt.Sprintf("Reset group %s: up to %d records are delivered again, %d are skipped?", name,
 		again, skipped)); err != nil {
 		return err
 	}
+
 	moves, err := c.Groups().Reset(ctx, plan)
 	if err != nil {
 		return err

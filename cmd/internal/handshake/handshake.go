@@ -65,6 +65,7 @@ func (o *options) run(ctx context.Context, a *cli.App, address string) ([]*tlstr
 	if fips140.Enforced() {
 		return nil, tlstrace.ErrFIPS
 	}
+
 	if o.tls12 {
 		if address != "" {
 			return nil, cli.UsageError("--tls12 starts its own server; omit %s", address)
@@ -72,10 +73,12 @@ func (o *options) run(ctx context.Context, a *cli.App, address string) ([]*tlstr
 		c, err := tlstrace.HandshakeTLS12(ctx)
 		return present(c), err
 	}
+
 	address, conf, timeout, err := o.target(a, address)
 	if err != nil {
 		return nil, err
 	}
+
 	conf.ClientSessionCache = tls.NewLRUClientSessionCache(1)
 	first, err := connect(ctx, address, conf, timeout)
 	if err != nil && first != nil && !o.public {
@@ -84,6 +87,7 @@ func (o *options) run(ctx context.Context, a *cli.App, address string) ([]*tlstr
 	if err != nil || !o.resume {
 		return present(first), err
 	}
+
 	second, err := connect(ctx, address, conf, timeout)
 	if err == nil && !second.Trace.Resumed {
 		err = errors.New("the server did not resume the session")
@@ -123,18 +127,22 @@ func (o *options) target(a *cli.App, address string) (string, *tls.Config, time.
 		conf, err := a.IdentityFlags().AnyServerConfig(host)
 		return address, conf, timeout, errors.Join(timeoutErr, err)
 	}
+
 	if address != "" {
 		a.Flags.Servers = []string{address}
 	}
+
 	c, err := a.ClientOptions()
 	if err != nil {
 		return "", nil, 0, fmt.Errorf("%w; %s", err, publicHint)
 	}
+
 	address = c.Servers[0]
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
 		return "", nil, 0, cli.UsageError("%q is not HOST:PORT", address)
 	}
+
 	source, err := identity.OpenClient(c.Identity())
 	if err != nil {
 		return "", nil, 0, err

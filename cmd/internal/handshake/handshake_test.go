@@ -47,20 +47,24 @@ func TestHandshake(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for line := range strings.Lines(out) {
 			if test.flags[0] == "--resume" && len(line) > 80 {
 				t.Errorf("not side by side in 80 columns: %s", line)
 			}
 		}
+
 		for _, w := range test.want {
 			if !strings.Contains(out, w) {
 				t.Errorf("%v: no %q in\n%s", test.flags, w, out)
 			}
 		}
 	}
+
 	if s, err := os.Stat(file); err != nil || s.Mode().Perm() != 0o600 {
 		t.Errorf("the file with the keys: %v, %v", s, err)
 	}
+
 	out, err := run(t, b, "json")
 	var traces []struct{ Messages []struct{ Name string } }
 	if err != nil || json.Unmarshal([]byte(out), &traces) != nil || traces[0].Messages[0].Name != "ClientHello" {
@@ -74,10 +78,12 @@ func TestOtherServer(t *testing.T) {
 	web.TLS = &tls.Config{Certificates: []tls.Certificate{pki.Broker("web").TLS()}, ClientAuth: tls.RequireAnyClientCert}
 	web.StartTLS()
 	defer web.Close()
+
 	b, flags := waxwingtest.New(t), []string{web.Listener.Addr().String(), "--ca", pki.ClientFiles("any").CA}
 	if _, err := run(t, b, "table", flags...); err == nil || !strings.Contains(err.Error(), "add --public") {
 		t.Errorf("taken for a broker: %v", err)
 	}
+
 	out, err := run(t, b, "table", append(flags, "--public")...)
 	if err != nil || !strings.Contains(out, "client/orders") {
 		t.Errorf("%v: %s", err, out)

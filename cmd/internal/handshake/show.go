@@ -72,6 +72,7 @@ func Print(w io.Writer, t *tlstrace.Trace) error {
 		if m.Encrypted {
 			encrypted = ", encrypted"
 		}
+
 		fmt.Fprintf(w, "%9s  %s  %s%s (%d bytes%s)\n", milliseconds(m.At), arrow(m), numbered(t, m), m.Name, m.Size,
 			encrypted)
 		for _, f := range m.Fields {
@@ -79,6 +80,7 @@ func Print(w io.Writer, t *tlstrace.Trace) error {
 		}
 		fmt.Fprintf(w, "%13sproves %s\n", "", m.Proves)
 	}
+
 	_, err := fmt.Fprintf(w, "\n%s, %s: %s\n", t.Version, t.CipherSuite, strings.Join(totals(t), ", "))
 	return err
 }

@@ -57,15 +57,18 @@ func (a *api) call(ctx context.Context, method, path string, body []byte) (answe
 	if err != nil {
 		return answer, err
 	}
+
 	request.Header.Set("Authorization", "Bearer "+a.token)
 	if body != nil {
 		request.Header.Set("Content-Type", "application/apply-patch+yaml")
 	}
+
 	response, err := a.http.Do(request)
 	if err != nil {
 		return answer, err
 	}
 	defer response.Body.Close()
+
 	err = json.NewDecoder(response.Body).Decode(&answer)
 	switch {
 	case response.StatusCode == http.StatusNotFound:
@@ -73,6 +76,7 @@ func (a *api) call(ctx context.Context, method, path string, body []byte) (answe
 	case response.StatusCode >= 300:
 		err = fmt.Errorf("%s: %s", response.Status, answer.Message)
 	}
+
 	if err != nil {
 		return answer, fmt.Errorf("%s %s: %w", method, path, err)
 	}

@@ -19,9 +19,11 @@ func (a *api) checkNoClaims(ctx context.Context, names []string) error {
 			return err
 		}
 	}
+
 	if len(found) == 0 {
 		return nil
 	}
+
 	return fmt.Errorf("nothing is restored, because the volumes of other nodes exist, and these would form a second "+
 		"cluster; restore into another namespace, or give up their data: kubectl delete pvc %s", strings.Join(found, " "))
 }

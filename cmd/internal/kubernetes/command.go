@@ -23,6 +23,7 @@ func NewCommand(a *cli.App) *cobra.Command {
 			s := secrets{api: k, prefix: list[0], create: create, hosts: hosts, infof: a.Infof}
 			return s.update(c.Context(), list[1], list[2:])
 		}}
+
 	certificates.Flags().BoolVar(&create, "create", false, "create the CA if it is missing")
 	certificates.Flags().StringSliceVar(&hosts, "hosts", nil, "what the CA must permit; a new one permits nothing else")
 	claims := &cobra.Command{Use: "delete-claims CLAIM...",
@@ -32,6 +33,7 @@ func NewCommand(a *cli.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
+
 			for _, name := range list {
 				_, err := k.call(c.Context(), http.MethodDelete, "persistentvolumeclaims/"+name, nil)
 				if err != nil && !errors.Is(err, errNotFound) {
@@ -40,6 +42,7 @@ func NewCommand(a *cli.App) *cobra.Command {
 			}
 			return nil
 		}}
+
 	noClaims := &cobra.Command{Use: "no-claims CLAIM...", Short: "Fail if one of these volumes exists",
 		Args: cli.Args(cobra.MinimumNArgs(1)), RunE: func(c *cobra.Command, list []string) error {
 			k, err := openAPI(a.Env)
@@ -48,6 +51,7 @@ func NewCommand(a *cli.App) *cobra.Command {
 			}
 			return k.checkNoClaims(c.Context(), list)
 		}}
+
 	c := cli.CommandGroup("kubernetes", "What the jobs of the Helm chart run", certificates, claims, noClaims)
 	c.Hidden = true
 	return c

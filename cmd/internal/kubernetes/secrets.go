@@ -39,6 +39,7 @@ func (s secrets) update(ctx context.Context, trustDomain string, clients []strin
 		return err
 	}
 	defer os.RemoveAll(dir)
+
 	authority, err := s.load(ctx, "issuer", trustDomain, dir)
 	if errors.Is(err, errNotFound) {
 		if !s.create {
@@ -46,6 +47,7 @@ func (s secrets) update(ctx context.Context, trustDomain string, clients []strin
 		}
 		authority, err = s.createIssuer(ctx, trustDomain, dir)
 	}
+
 	for _, name := range clients {
 		if err == nil {
 			err = s.updateClient(ctx, authority, name)
@@ -61,11 +63,13 @@ func (s secrets) load(ctx context.Context, suffix, trustDomain, dir string) (*ca
 	if err != nil {
 		return nil, err
 	}
+
 	for file, text := range files {
 		if err := os.WriteFile(filepath.Join(dir, filepath.Base(file)), text, 0o600); err != nil {
 			return nil, err
 		}
 	}
+
 	authority, err := ca.Open(dir)
 	if err != nil {
 		return nil, fmt.Errorf("secret %s: %w", name, err)
@@ -100,6 +104,7 @@ func (s secrets) createIssuer(ctx context.Context, trustDomain, dir string) (*ca
 			err = s.store(ctx, "root", dir, ca.RootKeyFile)
 		}
 	}
+
 	if err == nil {
 		err = authority.ExportFile(filepath.Join(dir, issuerFile), filepath.Join(dir, passphraseFile))
 	}
@@ -115,15 +120,18 @@ func (s secrets) updateClient(ctx context.Context, authority *ca.Authority, clie
 	if err != nil && !errors.Is(err, errNotFound) {
 		return err
 	}
+
 	chain, err := identity.ParseCertificates(name, files["tls.crt"])
 	if err == nil && time.Now().Before(renew.DueAt(chain[0])) && chain[0].CheckSignatureFrom(authority.Issuer()) == nil &&
 		bytes.Equal(files["ca.crt"], authority.RootsPEM()) {
 		return nil
 	}
+
 	issued, err := authority.Issue(ca.Request{Name: client})
 	if err != nil {
 		return err
 	}
+
 	s.infof("issuing %s into secret %s, serial %s", issued.ID, name, identity.SerialText(issued.Leaf.SerialNumber))
 	files = map[string][]byte{"tls.crt": issued.CertPEM, "tls.key": issued.KeyPEM, "ca.crt": authority.RootsPEM()}
 	return s.putSecret(ctx, name, files, false)

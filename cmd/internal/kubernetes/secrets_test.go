@@ -37,6 +37,7 @@ func (s *secretStore) RoundTrip(r *http.Request) (*http.Response, error) {
 	case !exists:
 		w.WriteHeader(http.StatusNotFound)
 	}
+
 	err := json.NewEncoder(w).Encode(secret)
 	return w.Result(), err
 }

@@ -35,16 +35,19 @@ cursors, Kafka groups and Kafka consumers that check leader epochs notice that. 
 - Rewind all other readers, or they skip new records: Kafka consumers without a group that use librdkafka before
   2.1, kafka-python 2.0, sarama or kafka-go; groups without a committed offset; programs that store offsets.
   Those that are past these offsets must go back to them, or to a time before %s:`, d.Epoch, cli.FormatTime(d.Time))
+
 	list(a, d.Ends, func(p recovery.PartitionEnd) string { return fmt.Sprintf("%s/%d: %d", p.Topic, p.Partition, p.End) })
 	if d.Retired > 0 {
 		a.Infof("- Restart all transactional producers (%s); they now get a fatal error. Open transactions aborted: %d",
 			cli.Plural(d.Retired, "id"), len(d.Aborted))
 		list(a, d.Aborted, strconv.Quote)
 	}
+
 	a.Infof("See docs/runbooks/lost-tail.md.")
 	if d.Tiered == nil {
 		return
 	}
+
 	a.Infof("")
 	ListTiered(a, "The data folder", d.Tiered)
 	a.Infof(`- Give every node the archive.url of the old cluster, or one with a copy of its folder tier. It must have

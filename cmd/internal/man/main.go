@@ -23,12 +23,14 @@ func run(args []string) error {
 	if len(args) != 2 {
 		return errors.New("usage: man VERSION DIR")
 	}
+
 	version, dir := args[0], args[1]
 	pages := filepath.Join(dir, "man1")
 	completions := filepath.Join(dir, "completions")
 	if err := errors.Join(os.MkdirAll(pages, 0o755), os.MkdirAll(completions, 0o755)); err != nil {
 		return err
 	}
+
 	// The pages must not depend on the environment of whoever builds them.
 	c := root.NewCommand(&cli.App{Version: version, Env: func(string) string { return "" }})
 	c.InitDefaultCompletionCmd()

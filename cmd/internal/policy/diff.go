@@ -12,6 +12,7 @@ func DiffLines(a, b string) []string {
 	if a == b {
 		return []string{}
 	}
+
 	x := strings.Split(a, "\n")
 	y := strings.Split(b, "\n")
 	var head, tail []string
@@ -19,10 +20,12 @@ func DiffLines(a, b string) []string {
 		head = append(head, " "+x[0])
 		x, y = x[1:], y[1:]
 	}
+
 	for len(x) > 0 && len(y) > 0 && x[len(x)-1] == y[len(y)-1] {
 		tail = append(tail, " "+x[len(x)-1])
 		x, y = x[:len(x)-1], y[:len(y)-1]
 	}
+
 	slices.Reverse(tail)
 	return around(slices.Concat(head, changedLines(x, y), tail))
 }
@@ -43,6 +46,7 @@ func changedLines(x, y []string) []string {
 		}
 		return out
 	}
+
 	common := commonLines(x, y)
 	i, j := 0, 0
 	for i < len(x) || j < len(y) {
@@ -58,6 +62,7 @@ func changedLines(x, y []string) []string {
 			j++
 		}
 	}
+
 	return out
 }
 
@@ -67,6 +72,7 @@ func commonLines(x, y []string) [][]int {
 	for i := range table {
 		table[i] = make([]int, len(y)+1)
 	}
+
 	for i, v := range slices.Backward(x) {
 		for j := len(y) - 1; j >= 0; j-- {
 			if v == y[j] {
@@ -76,6 +82,7 @@ func commonLines(x, y []string) [][]int {
 			}
 		}
 	}
+
 	return table
 }
 
@@ -93,6 +100,7 @@ func around(lines []string) []string {
 			keep[k] = true
 		}
 	}
+
 	var out []string
 	for i, l := range lines {
 		switch {
@@ -102,5 +110,6 @@ func around(lines []string) []string {
 			out = append(out, "...")
 		}
 	}
+
 	return out
 }

@@ -27,6 +27,7 @@ func TestDiffLines(t *testing.T) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
+
 	// Two texts whose table would be too large: all lines are removed and added.
 	if got := DiffLines(many("x"), many("y")); len(got) != 6000 || got[0] != "-x" || got[5999] != "+y" {
 		t.Errorf("%d lines", len(got))
@@ -38,12 +39,15 @@ func TestRanges(t *testing.T) {
 	for _, n := range []int{1, 3, 4, 5, 9} {
 		r.Add(n)
 	}
+
 	if r.String() != "1, 3-5, 9" || r.Count != 5 {
 		t.Errorf("%q, %d", &r, r.Count)
 	}
+
 	for n := 11; n < 400; n += 2 {
 		r.Add(n)
 	}
+
 	if text := r.String(); !strings.HasSuffix(text, ", ...") || len(text) > 300 {
 		t.Errorf("%q", text)
 	}

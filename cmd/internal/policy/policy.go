@@ -64,10 +64,12 @@ func Compile(name string, doc []byte) (*policy.Policy, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	failures := p.Test()
 	if len(failures) == 0 {
 		return p, nil
 	}
+
 	var text strings.Builder
 	for _, f := range failures {
 		text.WriteString("\n" + name + ": " + f.String())
@@ -98,20 +100,24 @@ func newPolicyExplain(a *cli.App) *cobra.Command {
 			if _, err := policy.ParseVerb(action); err != nil {
 				return cli.UsageError("policy explain: --action: %w", err)
 			}
+
 			resource := topic + issued
 			if groupName != "" {
 				resource = "group:" + groupName
 			}
+
 			d, err := explain(c.Context(), a, identity, action, resource, file)
 			if err != nil {
 				return err
 			}
+
 			err = a.Print(d, decisionTable(d))
 			if err == nil && !d.Allow {
 				return &cli.ExitError{Code: cli.ExitDenied, Err: nil}
 			}
 			return err
 		}}
+
 	f := c.Flags()
 	f.StringVar(&identity, "identity", "",
 		"identity to check (default: your own; checking others needs the right 'admin')")
@@ -129,6 +135,7 @@ func decisionTable(d *client.Decision) *cli.Table {
 	if d.Allow {
 		word = "allowed"
 	}
+
 	t.Add("decision", word)
 	t.Add("rule", cli.OrDash(d.Rule))
 	t.Add("line", cli.OrDash(d.Line))
@@ -137,6 +144,7 @@ func decisionTable(d *client.Decision) *cli.Table {
 	for _, r := range d.Require {
 		t.Add("require", r)
 	}
+
 	for _, q := range d.Quotas {
 		t.Add("quota", q)
 	}
@@ -161,22 +169,27 @@ func explainOffline(a *cli.App, identity, action, resource, file string) (*clien
 	if identity == "" {
 		return nil, cli.UsageError("policy explain -f: --identity is required")
 	}
+
 	verb, err := policy.ParseVerb(action)
 	if err != nil {
 		return nil, cli.UsageError("policy explain: %w", err)
 	}
+
 	doc, err := readDocument(a, file)
 	if err != nil {
 		return nil, err
 	}
+
 	p, err := parsePolicy(file, doc)
 	if err != nil {
 		return nil, err
 	}
+
 	d, err := p.For(identity).Explain(verb, resource)
 	if err != nil {
 		return nil, cli.UsageError("policy explain: %w", err)
 	}
+
 	out := &client.Decision{Allow: d.Allow, Rule: d.Rule,
 		Line: uint64(d.Line), Version: d.Version, Reason: d.Reason,
 		Require: p.For(identity).Requirements().List()}
@@ -195,10 +208,12 @@ func newPolicyApply(a *cli.App) *cobra.Command {
 			if file == "" {
 				return cli.UsageError("policy apply: -f FILE is required")
 			}
+
 			doc, err := ReadChecked(a, file)
 			if err != nil {
 				return err
 			}
+
 			return a.WithClient(c.Context(), func(ctx context.Context, c *client.Client) error {
 				version := uint64(expect)
 				if expect < 0 {
@@ -208,15 +223,18 @@ func newPolicyApply(a *cli.App) *cobra.Command {
 					}
 					version = now.Version
 				}
+
 				d, err := c.Policy().Apply(ctx, client.PolicyChange{Document: doc, Expect: version, Force: force})
 				if err != nil {
 					return err
 				}
+
 				t := &cli.Table{}
 				t.Add("version", d.Version)
 				return a.Print(d, t)
 			})
 		}}
+
 	c.Flags().StringVarP(&file, "file", "f", "", "policy document; - reads standard input")
 	c.Flags().Int64Var(&expect, "expect", -1,
 		"fail unless this version is in force (default: the version at the start of the command)")
@@ -232,6 +250,7 @@ func newPolicyShow(a *cli.App) *cobra.Command {
 			if local {
 				p = p.Local()
 			}
+
 			d, err := p.Get(ctx)
 			if err != nil {
 				return err
@@ -239,10 +258,12 @@ func newPolicyShow(a *cli.App) *cobra.Command {
 			if a.Flags.Output == "json" {
 				return a.PrintJSON(d)
 			}
+
 			a.Infof("# version %d, by %s, %s", d.Version, cli.Printable(d.ChangedBy), cli.FormatTime(d.Changed))
 			_, err = io.WriteString(a.Stdout, d.Document)
 			return err
 		})}
+
 	cli.LocalFlag(c, &local)
 	return c
 }
@@ -255,10 +276,12 @@ func newPolicyDiff(a *cli.App) *cobra.Command {
 			if file == "" {
 				return cli.UsageError("policy diff: -f FILE is required")
 			}
+
 			doc, err := readDocument(a, file)
 			if err != nil {
 				return err
 			}
+
 			return a.WithClient(c.Context(), func(ctx context.Context, c *client.Client) error {
 				d, err := c.Policy().Get(ctx)
 				if err != nil {
@@ -267,6 +290,7 @@ func newPolicyDiff(a *cli.App) *cobra.Command {
 				return showDiff(a, &diffJSON{d.Version, file, DiffLines(string(d.Document), string(doc))})
 			})
 		}}
+
 	c.Flags().StringVarP(&file, "file", "f", "", "policy document; - reads standard input")
 	return c
 }

@@ -29,10 +29,12 @@ as the user who owns the folder. The new policy names "waxwing policy reset" as 
 			if dir == "" || id == "" || file == "" {
 				return cli.UsageError("policy reset: --data-dir, --node-id and -f are required")
 			}
+
 			doc, err := ReadChecked(a, file)
 			if err != nil {
 				return err
 			}
+
 			keys, err := loadKeys()
 			if err != nil {
 				return err
@@ -43,6 +45,7 @@ as the user who owns the folder. The new policy names "waxwing policy reset" as 
 			if err := a.Confirm("Replace the policy in " + dir + "?"); err != nil {
 				return err
 			}
+
 			cli.SetUmask()
 			err = recovery.ResetPolicy(dir, id, keys, doc)
 			if _, missing := os.Stat(filepath.Join(dir, datadir.NodeFile)); missing == nil {
@@ -51,10 +54,12 @@ as the user who owns the folder. The new policy names "waxwing policy reset" as 
 			if err != nil {
 				return err
 			}
+
 			a.Infof("start node %s: it then replaces the policy", id)
 			return nil
 		},
 	}
+
 	f := c.Flags()
 	f.StringVar(&dir, "data-dir", "", "data folder of the node (node.data_dir)")
 	f.StringVar(&id, "node-id", "", "name of the node (node.id)")

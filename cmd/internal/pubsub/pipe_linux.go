@@ -25,6 +25,7 @@ func awaitReader(ctx context.Context, out io.Writer) error {
 	if info, err := f.Stat(); err != nil || info.Mode()&os.ModeNamedPipe == 0 {
 		return nil
 	}
+
 	for range tick.NowAndEvery(ctx, pipePoll) {
 		// In this order: once the reader has ended, what is unread stays unread.
 		poll := []unix.PollFd{{Fd: int32(f.Fd())}}
@@ -37,5 +38,6 @@ func awaitReader(ctx context.Context, out io.Writer) error {
 			return cli.ErrOutputClosed
 		}
 	}
+
 	return context.Cause(ctx)
 }

@@ -49,6 +49,7 @@ func (p *Printer) Print(m *client.Message) error {
 	default:
 		err = p.Pretty(m)
 	}
+
 	if err == nil && p.live {
 		err = p.Out.Flush()
 	}
@@ -65,6 +66,7 @@ func (p *Printer) Pretty(m *client.Message) error {
 	if p.color {
 		dim, plain = "\x1b[2m", "\x1b[0m"
 	}
+
 	fmt.Fprintf(p.Out, "%s%s/%d@%d %s", dim, m.Topic, m.Partition, m.Offset, cli.FormatTime(m.Time))
 	if m.Key != nil {
 		fmt.Fprintf(p.Out, " key=%s", cli.Printable(string(m.Key)))
@@ -75,11 +77,13 @@ func (p *Printer) Pretty(m *client.Message) error {
 	if m.Body == nil {
 		fmt.Fprint(p.Out, " tombstone")
 	}
+
 	fmt.Fprintf(p.Out, " from %s%s\n", cli.Printable(m.Publisher), plain)
 	if o := m.Origin; o != nil {
 		fmt.Fprintf(p.Out, "%swas %s/%d@%d %s from %s, %d deliveries: %s%s\n", dim, o.Topic, o.Partition, o.Offset,
 			cli.FormatTime(o.Time), cli.Printable(o.Publisher), o.Attempts, cli.Printable(o.Reason), plain)
 	}
+
 	if p.headers {
 		for _, h := range m.Headers {
 			text := cli.Printable(h.Name)
@@ -89,9 +93,11 @@ func (p *Printer) Pretty(m *client.Message) error {
 			fmt.Fprintln(p.Out, dim+text+plain)
 		}
 	}
+
 	if m.Body == nil {
 		return nil
 	}
+
 	_, err := io.WriteString(p.Out, cli.Printable(strings.TrimSuffix(string(m.Body), "\n"))+"\n")
 	return err
 }

@@ -124,6 +124,7 @@ func (o *pubOptions) check(body []string) error {
 	case o.rate < 0:
 		return cli.UsageError("pub: --rate must not be negative")
 	}
+
 	if o.scheduled() {
 		if _, err := o.when(); err != nil {
 			return err
@@ -138,6 +139,7 @@ func (o *pubOptions) record() (client.Record, error) {
 	if o.hasKey {
 		r.Key = []byte(o.key)
 	}
+
 	for _, text := range o.headers {
 		h, err := recordjson.ParseHeader(text)
 		if err != nil {
@@ -145,6 +147,7 @@ func (o *pubOptions) record() (client.Record, error) {
 		}
 		r.Headers = append(r.Headers, h)
 	}
+
 	if o.ttl != "" {
 		d, err := units.ParseDuration(o.ttl)
 		if err != nil || d <= 0 {
@@ -152,6 +155,7 @@ func (o *pubOptions) record() (client.Record, error) {
 		}
 		r.TTL = d
 	}
+
 	if o.eventTime != "" {
 		t, err := recordjson.ParseEventTime(o.eventTime)
 		if err != nil {
@@ -169,6 +173,7 @@ func publish(ctx context.Context, a *cli.App, o *pubOptions, body []string) erro
 		return err
 	}
 	defer in.close()
+
 	var only *client.Future // of the only record, which is sent while connecting
 	dial := func(ctx context.Context, options client.Options) (c *client.Client, err error) {
 		options.DisableCompression = o.plain
@@ -180,6 +185,7 @@ func publish(ctx context.Context, a *cli.App, o *pubOptions, body []string) erro
 		c, only, err = client.DialPublish(ctx, options, o.topic, item.record, item.options()...)
 		return c, err
 	}
+
 	return a.WithDial(ctx, dial, func(ctx context.Context, c *client.Client) error {
 		switch {
 		case o.isAtomic():
@@ -187,6 +193,7 @@ func publish(ctx context.Context, a *cli.App, o *pubOptions, body []string) erro
 		case o.scheduled():
 			return publishScheduled(ctx, a, c, o, in)
 		}
+
 		p := newPublishing(ctx, a, c, o)
 		if only != nil {
 			p.futures <- sent{1, only}
@@ -244,6 +251,7 @@ func (p *publishing) send(ctx context.Context, in *input) error {
 			return nil
 		default:
 		}
+
 		item, err := in.next(ctx)
 		if err != nil || item == nil {
 			return err
@@ -296,10 +304,12 @@ func (p *publishing) finish(ctx context.Context) error {
 		}
 		return p.unprinted
 	}
+
 	code := cli.ExitCode(ctx, p.first)
 	if p.failed.Count+p.acked == 1 && p.unread == 0 {
 		return &cli.ExitError{Code: code, Err: nil} // everything was already printed
 	}
+
 	text := fmt.Sprintf("not acknowledged: %s %s (%d of %d)", p.o.unit(), &p.failed, p.failed.Count,
 		p.failed.Count+p.acked)
 	if p.unread > 0 {

@@ -38,20 +38,24 @@ func publishAtomic(ctx context.Context, a *cli.App, c *client.Client, o *pubOpti
 		if item == nil {
 			break
 		}
+
 		r := client.AtomicRecord{Topic: cmp.Or(item.topic, o.topic), Record: item.record, Options: item.options()}
 		if r.Topic == "" {
 			return cli.UsageError("pub: line %d has no topic; add one to the line, or name a topic for all lines",
 				item.number)
 		}
+
 		records = append(records, r)
 		bytes += len(item.record.Body)
 		if bytes > most {
 			return cli.UsageError("pub: together the records exceed %d bytes; nothing was sent", most)
 		}
 	}
+
 	if len(records) == 0 {
 		return cli.UsageError("pub: the input is empty, so there is nothing to publish")
 	}
+
 	acks, err := c.PublishAtomic(ctx, records...)
 	if err != nil {
 		return err
@@ -60,6 +64,7 @@ func publishAtomic(ctx context.Context, a *cli.App, c *client.Client, o *pubOpti
 		a.Infof("%d acknowledged", len(acks))
 		return nil
 	}
+
 	for i := range acks {
 		if err := printAck(a, &acks[i]); err != nil {
 			return err

@@ -44,6 +44,7 @@ func newInput(a *cli.App, o *pubOptions, body []string) (*input, error) {
 	if err := o.check(body); err != nil {
 		return nil, err
 	}
+
 	base, err := o.record()
 	if err != nil {
 		return nil, err
@@ -62,6 +63,7 @@ func openInput(a *cli.App, o *pubOptions, base client.Record, body []string) (*i
 		}
 		r, in.source = f, f
 	}
+
 	switch {
 	case o.lines:
 		in.read = byLine(r, func(n int, line []byte) (*item, error) {
@@ -87,6 +89,7 @@ func openInput(a *cli.App, o *pubOptions, base client.Record, body []string) (*i
 		base.Body = whole
 		in.read = repeated(item{record: base, partition: o.partition, expect: o.expect}, o.count)
 	}
+
 	return in, nil
 }
 
@@ -140,6 +143,7 @@ func jsonItem(n int, line []byte, base client.Record, o *pubOptions) (*item, err
 	if err != nil {
 		return nil, cli.UsageError("pub: line %d: %w", n, err)
 	}
+
 	i := &item{number: n, record: client.Record(l.Record), topic: string(l.Topic), expect: l.Expect}
 	switch {
 	case o.partition >= 0:
@@ -149,6 +153,7 @@ func jsonItem(n int, line []byte, base client.Record, o *pubOptions) (*item, err
 	default:
 		i.partition = int(l.PartitionIn(o.topic))
 	}
+
 	return i, nil
 }
 
@@ -165,6 +170,7 @@ func (in *input) next(ctx context.Context) (*item, error) {
 			i, err := in.read()
 			got <- result{i, err}
 		}()
+
 		select {
 		case r := <-got:
 			return r.item, r.err
@@ -172,6 +178,7 @@ func (in *input) next(ctx context.Context) (*item, error) {
 			return nil, context.Cause(ctx)
 		}
 	}
+
 	return in.read()
 }
 

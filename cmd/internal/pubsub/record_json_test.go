@@ -20,19 +20,23 @@ func FuzzJSONLines(f *testing.F) {
 		f.Add(batch.AppendRecord(nil, &batch.Record{Key: b, Body: b, TTL: math.MaxInt64,
 			Headers: batch.Headers{{Name: "b", Value: b}, {}, {Name: "b", Value: b}}}))
 	}
+
 	for _, ms := range []int64{0, -1, 1_789_000_000_123, time.Time{}.UnixMilli(), math.MinInt64, math.MaxInt64} {
 		f.Add(batch.AppendRecord(nil, &batch.Record{EventTime: batch.EventTime(ms)}))
 	}
+
 	f.Fuzz(func(t *testing.T, blob []byte) {
 		_, _ = jsonItem(1, blob, client.Record{}, &pubOptions{})
 		var r batch.Record
 		if c := batch.Records(blob); !c.Next(&r) {
 			return
 		}
+
 		line, err := json.Marshal(MessageJSON(&client.Message{Record: client.Record(r)}))
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		back, err := jsonItem(1, line, client.Record{}, &pubOptions{})
 		if err != nil || !bytes.Equal(batch.AppendRecord(nil, &r), batch.AppendRecord(nil, (*batch.Record)(&back.record))) {
 			t.Fatalf("%#v is printed as %s and read as %#v, %v", r, line, back, err)
@@ -56,6 +60,7 @@ func TestHandWrittenLines(t *testing.T) {
 			t.Errorf("%s: %#v, %v", line, got, err)
 		}
 	}
+
 	for line, want := range map[string]string{
 		`{"body":"a","body_base64":"YQ=="}`:    "not both",
 		`{"headers":[{"name":"a","valu":""}]}`: "valu",

@@ -69,6 +69,7 @@ func respond(ctx context.Context, a *cli.App, o *replyOptions, list []string) er
 				if answered.Add(1) == int64(o.count) {
 					defer close(enough)
 				}
+
 				switch {
 				case o.exec != "":
 					out, err := runFor(ctx, o.exec, q, most)
@@ -81,6 +82,7 @@ func respond(ctx context.Context, a *cli.App, o *replyOptions, list []string) er
 		if err != nil {
 			return err
 		}
+
 		a.Infof("answering requests on %s", list[0])
 		select {
 		case <-enough:
@@ -112,6 +114,7 @@ func runFor(ctx context.Context, command string, q *client.Call, most int) ([]by
 	if text := strings.TrimSpace(complaint.text.String()); err != nil && text != "" {
 		err = errors.New(text)
 	}
+
 	if out.over {
 		err = fmt.Errorf("the command printed more than %d bytes", most)
 	}

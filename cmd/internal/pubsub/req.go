@@ -52,10 +52,12 @@ func request(ctx context.Context, a *cli.App, o *pubOptions, body []string) erro
 		return err
 	}
 	defer in.close()
+
 	item, err := in.next(ctx)
 	if err != nil {
 		return err
 	}
+
 	return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 		reply, err := c.Request(ctx, o.topic, item.record)
 		if err != nil {
@@ -74,6 +76,7 @@ func printReply(a *cli.App, r *client.Reply) error {
 		}
 		return err
 	}
+
 	j := recordjson.Reply{Fields: recordjson.FieldsOf((*batch.Record)(&r.Record)), Responder: r.Responder,
 		SPKI: hex.EncodeToString(r.ResponderSPKI[:]), Policy: r.PolicyVersion}
 	e := json.NewEncoder(a.Stdout)

@@ -31,6 +31,7 @@ func (o *pubOptions) when() (client.When, error) {
 		}
 		return client.Delay(d), nil
 	}
+
 	t, err := time.Parse(time.RFC3339Nano, o.at)
 	if err != nil {
 		return client.When{}, cli.UsageError("pub: --at %q: give a time such as 2026-12-24T18:00:00Z", o.at)
@@ -93,6 +94,7 @@ delivered when it was due, HELD shows the reason. The broker retries.`,
 			}
 			return a.Print(list, t)
 		})}
+
 	c.Flags().BoolVar(&all, "all", false, "list the records of all publishers (needs the right 'admin')")
 	return c
 }

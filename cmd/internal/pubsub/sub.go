@@ -133,6 +133,7 @@ func ParseStart(flag, s string) (client.Start, error) {
 	if err != nil {
 		return client.Start{}, cli.UsageError("%s %q: %w", flag, s, err)
 	}
+
 	switch kind {
 	case protocol.StartEarliest:
 		return client.Earliest(), nil
@@ -145,6 +146,7 @@ func ParseStart(flag, s string) (client.Start, error) {
 	case protocol.StartTime:
 		return client.At(time.UnixMilli(value)), nil
 	}
+
 	return client.Latest(), nil
 }
 
@@ -154,6 +156,7 @@ func (o *SubOptions) options() (client.SubscribeOptions, error) {
 	if err != nil {
 		return client.SubscribeOptions{}, err
 	}
+
 	s := client.SubscribeOptions{Topics: o.Topics, From: from, StopAtEnd: o.StopAtEnd, Local: o.local}
 	if o.hasPart {
 		if o.partition < 0 || o.partition > math.MaxInt32 {
@@ -162,6 +165,7 @@ func (o *SubOptions) options() (client.SubscribeOptions, error) {
 		n := uint32(o.partition)
 		s.Partition = &n
 	}
+
 	if o.Count < 0 {
 		return s, cli.UsageError("-n %d: the number must not be negative", o.Count)
 	}
@@ -180,21 +184,26 @@ func Subscribe(ctx context.Context, a *cli.App, o *SubOptions) error {
 	if !slices.Contains([]string{"", "pretty", "raw", "jsonl", "json", "table"}, a.Flags.Output) {
 		return cli.UsageError("-o %q: sub prints pretty, raw or jsonl", a.Flags.Output)
 	}
+
 	return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 		if o.latestByKey {
 			return printLatest(ctx, a, c, o)
 		}
+
 		options.OnEvent = func(e client.Event) { a.Infof("note: %v", e) }
 		ctx, cancel, quiet := o.withIdleTimer(ctx)
 		defer cancel(nil)
+
 		sub, err := c.Subscribe(ctx, options)
 		if err != nil {
 			return err
 		}
 		defer sub.Close()
+
 		if len(sub.Assignments()) == 0 {
 			a.Infof("there is no topic %s yet", strings.Join(o.Topics, " or "))
 		}
+
 		shown, err := print(ctx, a, sub, o, quiet)
 		return ending(ctx, c, err, shown)
 	})

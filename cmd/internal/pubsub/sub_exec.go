@@ -164,14 +164,17 @@ func runWithGrace(ctx, lease context.Context, a *cli.App, o *SubOptions, d *clie
 	working, interrupt := context.WithCancel(lease)
 	defer interrupt()
 	defer context.AfterFunc(ctx, func() { tick.Pause(working, o.grace); interrupt() })()
+
 	c := exec.CommandContext(working, "sh", "-c", o.exec)
 	c.Stdin, c.Stdout, c.Stderr, c.Env, c.WaitDelay = bytes.NewReader(d.Body), a.Stdout, stderr, recordEnv(d), pipeDelay
+
 	// A process group lets signals reach the command's children, but would keep them from using the terminal.
 	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: !cli.IsTerminal(a.Stdin) && !cli.IsTerminal(a.Stderr)}
 	c.Cancel = func() error { return c.Process.Signal(syscall.SIGTERM) }
 	if c.SysProcAttr.Setpgid {
 		c.Cancel = func() error { return syscall.Kill(-c.Process.Pid, syscall.SIGTERM) }
 	}
+
 	err := c.Run()
 	if c.SysProcAttr.Setpgid && c.Process != nil && working.Err() != nil {
 		_ = syscall.Kill(-c.Process.Pid, syscall.SIGKILL) // fails if no child is left
@@ -223,12 +226,15 @@ func headerEnv(headers []client.Header) (env []string) {
 			}
 			return '_'
 		}, h.Name)
+
 		size := len(name) + len(h.Value) + 2
 		if seen[name] || size > left || h.Value == nil || bytes.ContainsRune(h.Value, 0) {
 			continue
 		}
+
 		seen[name], left = true, left-size
 		env = append(env, name+"="+string(h.Value))
 	}
+
 	return env
 }

@@ -59,6 +59,7 @@ func consume(ctx context.Context, a *cli.App, o *SubOptions) error {
 	return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
 		ctx, cancel, quiet := o.withIdleTimer(ctx)
 		defer cancel(nil)
+
 		if o.StopAtEnd {
 			info, err := c.Groups().Get(ctx, o.group)
 			if err != nil {
@@ -66,6 +67,7 @@ func consume(ctx context.Context, a *cli.App, o *SubOptions) error {
 			}
 			go func() { cancel(untilSettled(ctx, c, &info)) }()
 		}
+
 		k, err := c.OpenConsumer(ctx, o.group, client.ConsumeOptions{Window: o.window()})
 		if errors.Is(err, errSettled) {
 			return nil
@@ -73,10 +75,12 @@ func consume(ctx context.Context, a *cli.App, o *SubOptions) error {
 		if err != nil {
 			return err
 		}
+
 		work := handle
 		if o.exec != "" {
 			work = execute
 		}
+
 		shown, err := work(ctx, a, k, o, quiet)
 		if err == nil && ctx.Err() != nil {
 			err = context.Cause(ctx)
@@ -94,21 +98,25 @@ func untilSettled(ctx context.Context, c *client.Client, info *client.GroupInfo)
 		topic     string
 		partition uint32
 	}
+
 	ends := map[partitionKey]int64{}
 	for _, p := range info.Positions {
 		ends[partitionKey{p.Topic, p.Partition}] = p.End
 	}
+
 	for {
 		open := false
 		for _, p := range info.Positions {
 			open = open || p.AckFloor < ends[partitionKey{p.Topic, p.Partition}] || p.Replayed > 0
 		}
+
 		if !open {
 			return errSettled
 		}
 		if !tick.Pause(ctx, endEvery) {
 			return context.Cause(ctx)
 		}
+
 		now, err := c.Groups().Get(ctx, info.Name)
 		if err != nil {
 			return err

@@ -15,16 +15,20 @@ var errEnough = errors.New("enough records")
 func printLatest(ctx context.Context, a *cli.App, c *client.Client, o *SubOptions) error {
 	ctx, cancel, quiet := o.withIdleTimer(ctx)
 	defer cancel(nil)
+
 	p := NewPrinter(a, o.Headers)
 	shown := 0
 	defer p.Flush()
+
 	quiet.Stop() // nothing is printed while the table catches up
 	err := followTable(ctx, a, c, o, quiet, func(m *client.Message) {
 		if ctx.Err() != nil {
 			return
 		}
+
 		quiet.Stop()
 		defer quiet.restart()
+
 		if err := p.Print(m); err != nil {
 			cancel(err)
 		} else {
@@ -47,17 +51,20 @@ func followTable(ctx context.Context, a *cli.App, c *client.Client, o *SubOption
 	if !o.StopAtEnd {
 		options.OnChange = show
 	}
+
 	table, err := c.OpenTable(ctx, o.Topics[0], options)
 	if err != nil {
 		return err
 	}
 	defer table.Close()
+
 	if o.StopAtEnd {
 		for _, m := range table.Snapshot() {
 			show(m)
 		}
 		return context.Cause(ctx)
 	}
+
 	a.Infof("caught up with %s; new records follow", o.Topics[0])
 	quiet.restart()
 	select {

@@ -126,6 +126,7 @@ func addCompletions(a *cli.App, c *cobra.Command) {
 	for _, sub := range c.Commands() {
 		addCompletions(a, sub)
 	}
+
 	usage := strings.Fields(c.Use)
 	if len(usage) > 1 && c.ValidArgsFunction == nil {
 		switch word := strings.Trim(usage[1], "[]."); {
@@ -135,9 +136,11 @@ func addCompletions(a *cli.App, c *cobra.Command) {
 			c.ValidArgsFunction = a.CompleteGroups()
 		}
 	}
+
 	if c.Flags().Lookup("group") != nil {
 		cobra.CheckErr(c.RegisterFlagCompletionFunc("group", a.CompleteGroupFlag()))
 	}
+
 	for _, name := range []string{"from", "to"} {
 		if f := c.Flags().Lookup(name); f != nil && strings.Contains(f.Usage+f.DefValue, "earliest") {
 			cobra.CheckErr(c.RegisterFlagCompletionFunc(name, cli.CompleteWords("earliest", "latest", "-1h", "-1d")))

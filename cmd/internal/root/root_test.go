@@ -29,6 +29,7 @@ func TestGlobalFlagsMeanOneThing(t *testing.T) {
 			check(sub)
 		}
 	}
+
 	check(root)
 	if checked < 100 {
 		t.Errorf("only %d flags were looked at", checked)

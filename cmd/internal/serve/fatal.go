@@ -119,6 +119,7 @@ func StartError(err error) error {
 	if errors.Is(err, datadir.ErrRemoved) {
 		return &cli.ExitError{Code: cli.ExitRemoved, Err: err}
 	}
+
 	switch r := fatalReason(err); {
 	case r.code == cli.ExitConfig: // which main makes of it for serve
 		return &cli.ExitError{Code: cli.ExitUsage, Err: err}
@@ -127,5 +128,6 @@ func StartError(err error) error {
 	case errors.Is(err, syscall.EIO), errors.Is(err, syscall.EROFS), errors.Is(err, cluster.ErrFailed):
 		return &cli.ExitError{Code: cli.ExitRaftLog, Err: err}
 	}
+
 	return err
 }

@@ -74,16 +74,19 @@ func TestFatalOfBadger(t *testing.T) {
 		failed = err
 		runtime.Goexit() // log.Fatal would go on to os.Exit
 	}}
+
 	std := stdlog.New(w, "", 0)
 	std.Print("only a word")
 	if failed != nil || !strings.Contains(log.String(), "only a word") {
 		t.Fatalf("%v, log %q", failed, &log)
 	}
+
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		std.Fatalf("%+v", errors.New("while opening file: too many open files"))
 	}()
+
 	<-done
 	if r := fatalReason(failed); r.code != cli.ExitStorage || !strings.Contains(failed.Error(), "too many open files") {
 		t.Errorf("code %d, %v", r.code, failed)

@@ -32,6 +32,7 @@ func NewHealthcheckCommand(a *cli.App) *cobra.Command {
 			}
 			return nil
 		}}
+
 	f.Add(c)
 	c.Flags().StringVar(&page, "page", "/livez", "/livez (the process runs) or /readyz (it serves clients)")
 	return c
@@ -45,6 +46,7 @@ func healthcheck(ctx context.Context, a *cli.App, c *config.Config, page string)
 	if err != nil {
 		return err
 	}
+
 	host, port, err := net.SplitHostPort(c.ListenHTTPS)
 	if err != nil {
 		return fmt.Errorf("listen.https: %w", err)
@@ -52,6 +54,7 @@ func healthcheck(ctx context.Context, a *cli.App, c *config.Config, page string)
 	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
 		host = "localhost"
 	}
+
 	leaf := source.Leaf()
 	if c.TLSServerCert != "" {
 		chain, err := identity.ReadCertificates(c.TLSServerCert)
@@ -60,23 +63,29 @@ func healthcheck(ctx context.Context, a *cli.App, c *config.Config, page string)
 		}
 		leaf = chain[0]
 	}
+
 	name := host // that the certificate must have: the node's own need not name this address
 	if names := identity.ServerNames(leaf); leaf.VerifyHostname(host) != nil && len(names) > 0 {
 		name = names[0]
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
+
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+net.JoinHostPort(host, port)+page, nil)
 	if err != nil {
 		return err
 	}
+
 	transport := &http.Transport{TLSClientConfig: source.ConfigFor(name, identity.WebPort), ForceAttemptHTTP2: true}
 	defer transport.CloseIdleConnections()
+
 	answer, err := (&http.Client{Transport: transport}).Do(request)
 	if err != nil {
 		return err
 	}
 	defer answer.Body.Close()
+
 	text, err := io.ReadAll(io.LimitReader(answer.Body, 64<<10))
 	if err == nil && answer.StatusCode != http.StatusOK {
 		err = fmt.Errorf("%s: %s: %s", page, answer.Status, text)

@@ -52,6 +52,7 @@ func (k *keyLoader) watch(ctx context.Context) {
 			err = k.loadLocked(ctx, k.config)
 		}
 		k.mu.Unlock()
+
 		if err != nil && err.Error() != reported {
 			k.log.Error("the encryption keys were not reloaded; the previous ones stay in force", "error", err)
 		}

@@ -51,6 +51,7 @@ func limitMemory(bytes int, env func(string) string, log *slog.Logger) int {
 		!errors.Is(err, memlimit.ErrCgroupsNotSupported):
 		log.Info("the memory limit of the cgroup is unknown; if there is one, set node.memory_bytes", "reason", err)
 	}
+
 	if bytes > 0 {
 		log.Info("memory is limited", "bytes", bytes)
 		if env("GOMEMLIMIT") == "" {

@@ -35,6 +35,7 @@ func NodeOptions(version string, c *config.Config, log *slog.Logger, fail func(e
 			StallEnd: config.Duration(c.StallEnd), EraseWithin: config.Duration(c.EraseWithin), Archive: c.Archive()},
 		Peers: peerOptions(c), Limits: c.Limits, Audit: auditOptions(c), Logger: log, OnFatal: fail,
 	}
+
 	o.Kafka.PublisherHeader = c.PublisherHeader == "true"
 	o.Kafka.InitialRebalanceDelay = cmp.Or(config.Duration(c.RebalanceDelay), -1)
 	o.Kafka.TransactionTimeoutMax = config.Duration(c.TransactionMax)
@@ -49,12 +50,14 @@ func peerOptions(c *config.Config) *cluster.PeerOptions {
 	if len(c.Join) == 0 {
 		return nil
 	}
+
 	p := &cluster.PeerOptions{BootstrapExpect: c.BootstrapExpect, Election: config.Duration(c.Election),
 		ReplaceLost: c.ReplaceLost == "true", AcceptNew: c.AcceptNew == "true"}
 	for _, item := range c.Join {
 		member, _ := config.ParseNode(item) // checked with the rest of the configuration
 		p.Join = append(p.Join, member)
 	}
+
 	if !slices.ContainsFunc(p.Join, func(n cluster.Node) bool { return n.ID == c.NodeID }) { // it joins later
 		p.Join = append(p.Join, cluster.Node{ID: c.NodeID, Address: c.AdvertisePeer})
 		p.BootstrapExpect = 0

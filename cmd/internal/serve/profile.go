@@ -35,6 +35,7 @@ func BeginProfiles(dir, name string) (_ *Profiles, err error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, cli.UsageError("folder for profiles: %w", err)
 	}
+
 	p := &Profiles{name: filepath.Join(dir, name)}
 	if p.cpu, err = os.Create(p.file("cpu")); err != nil {
 		return nil, cli.UsageError("folder for profiles: %w", err)
@@ -42,6 +43,7 @@ func BeginProfiles(dir, name string) (_ *Profiles, err error) {
 	if err := pprof.StartCPUProfile(p.cpu); err != nil {
 		return nil, errors.Join(fmt.Errorf("profile: %w", err), p.cpu.Close())
 	}
+
 	runtime.SetMutexProfileFraction(mutexFraction)
 	runtime.SetBlockProfileRate(blockRate)
 	return p, nil
@@ -54,6 +56,7 @@ func (p *Profiles) End() error {
 	if p == nil {
 		return nil
 	}
+
 	pprof.StopCPUProfile()
 	runtime.SetMutexProfileFraction(0)
 	runtime.SetBlockProfileRate(0)
@@ -62,6 +65,7 @@ func (p *Profiles) End() error {
 	for _, kind := range []string{"allocs", "mutex", "block"} {
 		errs = append(errs, p.write(kind))
 	}
+
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("profile: %w", err)
 	}

@@ -63,13 +63,16 @@ func serve(ctx context.Context, a *cli.App, read func() (*config.Config, error))
 		if err == nil {
 			err = Run(ctx, a, c, read, nil)
 		}
+
 		overtaken := again && errors.Is(err, syscall.EWOULDBLOCK) // by the recovery that follows a dry run
 		if !overtaken && !errors.Is(err, errFailover) {
 			return err
 		}
+
 		for tick.Pause(ctx, datadir.FailoverPoll) && datadir.FailoverRuns(c.DataDir) {
 		}
 	}
+
 	return nil
 }
 

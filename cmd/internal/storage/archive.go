@@ -72,11 +72,13 @@ func (f *archiveFlags) catalogs(ctx context.Context, a *cli.App, url string) (li
 	if r.Bucket, err = bucket.Open(url); err != nil {
 		return nil, cli.UsageError("%w", err)
 	}
+
 	if len(f.files) > 0 {
 		if r.Keys, r.Trust, err = f.load(a); err != nil {
 			return nil, err
 		}
 	}
+
 	if list, err = r.Catalogs(ctx, f.cluster); err == nil && len(list) == 0 {
 		problem := "there is no archive at this URL; use the one in archive.url"
 		if f.cluster != "" {
@@ -102,9 +104,11 @@ func (f *archiveFlags) options(c *cobra.Command, a *cli.App, url string) (o reco
 	case at:
 		atMs, err = parseTime("--at", f.at)
 	}
+
 	if err != nil {
 		return o, err
 	}
+
 	list, err := f.catalogs(c.Context(), a, url)
 	if err != nil {
 		return o, err
@@ -116,6 +120,7 @@ func (f *archiveFlags) options(c *cobra.Command, a *cli.App, url string) (o reco
 	if o.Catalog, err = list[0].Choose(c.Context(), f.history); err != nil {
 		return o, err
 	}
+
 	o.TrustRevoked = f.trustRevoked
 	switch {
 	case at:
@@ -128,6 +133,7 @@ func (f *archiveFlags) options(c *cobra.Command, a *cli.App, url string) (o reco
 				o.Catalog.Newest, o.Index)
 		}
 	}
+
 	return o, withAdvice(err)
 }
 
@@ -144,6 +150,7 @@ func startProgress(a *cli.App, o *recovery.ArchiveOptions) *cli.Progress {
 			progress.SetBytes("tier", done, total)
 		}
 	}
+
 	return progress
 }
 

@@ -43,12 +43,14 @@ func (k *keyFlags) load(a *cli.App) (_ archive.Keys, trust identity.SignerTrust,
 			return nil, trust, cli.UsageError("--decrypt-key: %w", err)
 		}
 	}
+
 	conf := &config.Config{}
 	if k.config != "" {
 		if conf, err = config.Load(k.config, a.Env, nil); err != nil {
 			return nil, trust, err
 		}
 	}
+
 	file := cmp.Or(a.Flags.CA, conf.TLSCA)
 	if file == "" {
 		target, err := a.ResolveTarget()
@@ -60,6 +62,7 @@ func (k *keyFlags) load(a *cli.App) (_ archive.Keys, trust identity.SignerTrust,
 				"every client has; give them with --ca")
 		}
 	}
+
 	trust = identity.SignerTrust{TrustDomain: conf.TrustDomain, Rules: conf.Identity().Rules}
 	if trust.Roots, err = identity.ReadCertificates(file); err != nil {
 		return nil, trust, cli.UsageError("%w", err)
@@ -92,6 +95,7 @@ func withAdvice(err error) error {
 		advice = append(advice, "if the root has changed, give --ca a file with the old and the new one",
 			"if the nodes need identity.rules, give their configuration with -c")
 	}
+
 	if named && (advice != nil || errors.Is(err, archive.ErrRevoked) || errors.Is(err, archive.ErrCorrupt) ||
 		errors.Is(err, bucket.ErrNotFound)) {
 		if segment, ok := errors.AsType[*archive.ObjectError](object.Err); ok {
@@ -101,6 +105,7 @@ func withAdvice(err error) error {
 			advice = append(advice, "to do without it, use --ignore "+object.Name)
 		}
 	}
+
 	for _, text := range advice {
 		err = fmt.Errorf("%w; %s", err, text)
 	}
@@ -120,14 +125,17 @@ nothing can be restored. The keys are those of age (age-encryption.org).`,
 			if err != nil {
 				return err
 			}
+
 			f, err := os.OpenFile(list[0], os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 			if err != nil {
 				return cli.UsageError("%w", err)
 			}
+
 			_, err = f.Write(text)
 			if err = errors.Join(err, f.Sync(), f.Close(), durable.SyncDir(filepath.Dir(list[0]))); err != nil {
 				return errors.Join(err, os.Remove(list[0]))
 			}
+
 			t := &cli.Table{}
 			t.Add(public)
 			return a.Print(map[string]string{"file": list[0], "public_key": public}, t)

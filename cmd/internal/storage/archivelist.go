@@ -79,6 +79,7 @@ func eventTable(j *archiveJSON) *cli.Table {
 			t.Add(j.Gaps[i].First, "-", fmt.Sprintf("gap up to entry %d", j.Gaps[i].Last), "-", "-")
 		}
 	}
+
 	return t
 }
 

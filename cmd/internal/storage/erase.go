@@ -32,13 +32,16 @@ func erase(ctx context.Context, a *cli.App, c *client.Client) error {
 	if err != nil {
 		return err
 	}
+
 	progress := a.StartProgress("erasing")
 	defer progress.Stop()
+
 	for range tick.Every(ctx, scrubPollInterval) {
 		info, err := c.Cluster().Status(ctx)
 		if err != nil {
 			return fmt.Errorf("the nodes are erasing, but their progress is unknown: %w", err)
 		}
+
 		waiting := slices.DeleteFunc(slices.Clone(info.Members), func(m client.MemberInfo) bool {
 			return m.Error != "" || m.Erased >= index
 		})
@@ -46,9 +49,11 @@ func erase(ctx context.Context, a *cli.App, c *client.Client) error {
 			progress.Stop()
 			return printErased(a, info.Members)
 		}
+
 		m := slices.MaxFunc(waiting, func(x, y client.MemberInfo) int { return len(x.Stuck) - len(y.Stuck) })
 		progress.Setf("node %s is erasing %s", m.ID, m.Stuck)
 	}
+
 	return context.Cause(ctx)
 }
 
@@ -58,6 +63,7 @@ func printErased(a *cli.App, members []client.MemberInfo) (err error) {
 		Erased bool   `json:"erased"`
 		Error  string `json:"error"`
 	}
+
 	var list []node
 	t := &cli.Table{Head: []string{"NODE", "ERASED", "ERROR"}}
 	for _, m := range members {
@@ -68,5 +74,6 @@ func printErased(a *cli.App, members []client.MemberInfo) (err error) {
 				Err: fmt.Errorf("node %s may still have deleted records; it erases them when it has caught up", m.ID)}
 		}
 	}
+
 	return cmp.Or(a.Print(list, t), err)
 }

@@ -86,6 +86,7 @@ func skipEntry(a *cli.App, dir string, keys *keyring.Ring, index uint64) (err er
 		return err
 	}
 	defer e.Close()
+
 	j := entryOf(e)
 	if err := a.Print(j, j.table()); err != nil {
 		return err
@@ -97,9 +98,11 @@ func skipEntry(a *cli.App, dir string, keys *keyring.Ring, index uint64) (err er
 	if err := a.Confirm(fmt.Sprintf("Skip entry %d and lose everything in it?", index)); err != nil {
 		return err
 	}
+
 	if err := e.Skip(cli.Operator()); err != nil {
 		return err
 	}
+
 	a.AuditOffline(dir, e.Node, "storage skip-entry", fmt.Sprintf("entry %d, sha256 %s", index, j.SHA256), nil)
 	a.Infof("node %s will skip entry %d; run the same command on every other node before any of them starts", e.Node,
 		index)

@@ -84,6 +84,7 @@ func showSnapshot(a *cli.App, j *snapshotJSON) error {
 	if j.NewCluster != "" {
 		t.Add("new cluster", j.NewCluster)
 	}
+
 	t.Add("node", j.Node)
 	t.Add("taken", j.Taken)
 	t.Add("index", j.Index)
@@ -91,6 +92,7 @@ func showSnapshot(a *cli.App, j *snapshotJSON) error {
 	if j.TieredRecords > 0 {
 		t.Add("lacks", cli.Plural(int(j.TieredRecords), "tiered record"))
 	}
+
 	for _, v := range []struct {
 		name  string
 		value *int
@@ -99,9 +101,11 @@ func showSnapshot(a *cli.App, j *snapshotJSON) error {
 			t.Add(v.name, *v.value)
 		}
 	}
+
 	if j.SHA256 != "" {
 		t.Add("sha256", j.SHA256)
 	}
+
 	t.Add("verified", cli.YesNo(j.Verified))
 	for _, s := range j.Segments {
 		t.Add("segment", fmt.Sprintf("%d to %d: entries %d to %d, %d records, %s", s.First, s.Last, s.From,
@@ -164,9 +168,11 @@ func saveSnapshot(ctx context.Context, a *cli.App, c *client.Client, name string
 			return err
 		}
 	}
+
 	cli.SetUmask()
 	progress := a.StartProgress("the broker prepares the backup")
 	defer progress.Stop()
+
 	var saved client.Snapshot
 	fill := func(w io.Writer) (err error) {
 		buffered := bufio.NewWriterSize(w, 1<<20)
@@ -181,6 +187,7 @@ func saveSnapshot(ctx context.Context, a *cli.App, c *client.Client, name string
 		if err := fill(a.Stdout); err != nil {
 			return err
 		}
+
 		progress.Infof("snapshot of cluster %s at index %d: %d records, %s, sha256 %s", saved.Cluster, saved.Index,
 			saved.Records, cli.Bytes(saved.Bytes), cli.Or(saved.SHA256, "unknown, as it is encrypted"))
 		if saved.TieredRecords > 0 {
@@ -188,6 +195,7 @@ func saveSnapshot(ctx context.Context, a *cli.App, c *client.Client, name string
 		}
 		return nil
 	}
+
 	var j *snapshotJSON
 	err := storage.WriteBackup(name, f.force, fill, func(r io.Reader) error {
 		r = progress.Reader("verifying", r)
@@ -201,10 +209,12 @@ func saveSnapshot(ctx context.Context, a *cli.App, c *client.Client, name string
 			}
 			return err
 		}
+
 		report, err := f.verify(ctx, a, r)
 		if err != nil {
 			return err
 		}
+
 		j = reportJSON(name, report)
 		if !encrypted && report.Digest != saved.SHA256 {
 			return fmt.Errorf("%w: the file has sha256 %s, the broker sent %s", snapshot.ErrCorrupt, report.Digest,
@@ -212,6 +222,7 @@ func saveSnapshot(ctx context.Context, a *cli.App, c *client.Client, name string
 		}
 		return nil
 	})
+
 	progress.Stop()
 	if errors.Is(err, storage.ErrExists) {
 		return cli.UsageError("%w", err)
@@ -219,6 +230,7 @@ func saveSnapshot(ctx context.Context, a *cli.App, c *client.Client, name string
 	if err != nil {
 		return err
 	}
+
 	j.Bytes = saved.Bytes
 	j.TieredRecords = saved.TieredRecords
 	return showSnapshot(a, j)
@@ -239,10 +251,12 @@ func (k *keyFlags) decrypt(a *cli.App, in io.Reader) (io.Reader, error) {
 	case len(k.files) == 0:
 		return nil, cli.UsageError("it is encrypted; give its private key with --decrypt-key")
 	}
+
 	keys, trust, err := k.load(a)
 	if err != nil {
 		return nil, err
 	}
+
 	o, err := archive.OpenSnapshot(buffered, &trust)
 	if err == nil {
 		in, err = o.Decrypt(keys)
@@ -271,6 +285,7 @@ func newSnapshotInspect(a *cli.App) *cobra.Command {
 				return cli.UsageError("%w", err)
 			}
 			defer f.Close()
+
 			var r *snapshot.Reader
 			in, err := keys.decrypt(a, f)
 			if err == nil {
@@ -282,6 +297,7 @@ func newSnapshotInspect(a *cli.App) *cobra.Command {
 			return showSnapshot(a, headJSON(list[0], r.Head()))
 		},
 	}
+
 	keys.add(c)
 	return c
 }
@@ -307,6 +323,7 @@ tiered records that the backup lacks. It does not check that the bucket still ha
 				defer f.Close()
 				in = f
 			}
+
 			progress := a.StartProgress("verifying")
 			report, err := keys.verify(c.Context(), a, progress.Reader("verifying", in))
 			progress.Stop()
@@ -319,6 +336,7 @@ tiered records that the backup lacks. It does not check that the bucket still ha
 			return showSnapshot(a, reportJSON(list[0], report))
 		},
 	}
+
 	keys.add(c)
 	return c
 }
@@ -369,20 +387,24 @@ func restoreSnapshot(ctx context.Context, a *cli.App, k *keyFlags, name string, 
 		return cli.UsageError("%w", err)
 	}
 	defer f.Close()
+
 	progress := a.StartProgress("verifying")
 	defer progress.Stop()
+
 	backup := &restoreReader{file: f, open: func(step string) (io.Reader, error) {
 		return k.decrypt(a, progress.Reader(step, f))
 	}}
 	if backup.Reader, err = backup.open("verifying"); err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
+
 	to.File = backup
 	restored, err := recovery.Restore(ctx, to)
 	progress.Stop()
 	if err != nil { // the folder may belong to something else and must not change
 		return fmt.Errorf("%s: %w", name, err)
 	}
+
 	a.AuditOffline(to.Dir, to.NodeID, "snapshot restore", name+" as cluster "+restored.Cluster, nil)
 	j := reportJSON(name, &restored.SnapshotReport)
 	j.NewCluster = restored.Cluster

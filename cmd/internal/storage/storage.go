@@ -47,19 +47,23 @@ func storageStatus(ctx context.Context, a *cli.App, c *client.Client, extents bo
 	if err != nil {
 		return err
 	}
+
 	for i := 0; extents && i < len(info.Segments); i++ {
 		if info.Segments[i].Extents, err = client.Collect(c.Storage().Extents(ctx, info.Segments[i].Name)); err != nil {
 			return err
 		}
 	}
+
 	if err := a.Print(info, segmentTable(info.Segments)); err != nil {
 		return err
 	}
+
 	a.Infof("node %s: %s free of %s, publishes are refused below %s; raft log %d..%d; %d of %d sealed segments "+
 		"wait to be checked, %d damaged",
 		info.Node, cli.Bytes(info.Free), cli.Bytes(info.Total), cli.Bytes(info.Guard),
 		info.LogFirst, info.LogLast, info.Scrub.Due, info.Scrub.Sealed,
 		info.Scrub.Damaged)
+
 	for _, k := range info.Keys {
 		a.Infof("key %s: %s", k.ID, describeKey(&k))
 	}
@@ -72,6 +76,7 @@ func describeKey(k *client.KeyInfo) string {
 	if k.RaftLog {
 		use += " and the raft log"
 	}
+
 	switch {
 	case k.Current:
 		return "current, used by " + use
@@ -82,6 +87,7 @@ func describeKey(k *client.KeyInfo) string {
 	case !k.Given:
 		return "REMOVED TOO EARLY: put it back before a restart; still needed by " + use
 	}
+
 	return "still needed by " + use
 }
 
@@ -112,6 +118,7 @@ Without this command, the node checks each segment once per storage.scrub_interv
 			})
 		},
 	}
+
 	c.Flags().BoolVar(&show, "show", false, "only show the progress of the current check")
 	c.Flags().BoolVar(&wait, "wait", false, "wait until all segments are checked")
 	return c
@@ -125,6 +132,7 @@ func storageScrub(ctx context.Context, a *cli.App, c *client.Client, start, wait
 	if start {
 		first = c.Storage().StartScrub
 	}
+
 	s, err := first(ctx)
 	for err == nil && wait && s.Due > 0 {
 		a.Infof("%d of %d segments left, %s", s.Due, s.Sealed, cli.Bytes(s.DueBytes))
@@ -133,9 +141,11 @@ func storageScrub(ctx context.Context, a *cli.App, c *client.Client, start, wait
 		}
 		s, err = c.Storage().ScrubStatus(ctx)
 	}
+
 	if err != nil {
 		return err
 	}
+
 	t := &cli.Table{Head: []string{"SEALED", "DUE", "DUE_SIZE", "DAMAGED", "READING", "OLDEST", "PER_SECOND"}}
 	t.Add(s.Sealed, s.Due, cli.Bytes(s.DueBytes), s.Damaged, cli.OrDash(s.Segment), cli.FormatTime(s.Oldest),
 		cli.Bytes(s.BytesPerSecond))

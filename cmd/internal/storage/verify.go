@@ -71,10 +71,12 @@ func verifyNode(ctx context.Context, a *cli.App, c *client.Client, perSecond uin
 	if err != nil {
 		return err
 	}
+
 	list := []client.SegmentInfo{}
 	damaged := 0
 	progress := a.StartProgress("verifying")
 	defer progress.Stop()
+
 	for i := range info.Segments {
 		progress.Setf("verifying segment %d of %d", i+1, len(info.Segments))
 		request, cancel := a.SlowRequest(ctx)
@@ -87,18 +89,22 @@ func verifyNode(ctx context.Context, a *cli.App, c *client.Client, perSecond uin
 		if err != nil {
 			return err
 		}
+
 		if s.Error != "" {
 			damaged++
 		}
+
 		progress.Infof("%d of %d: %s %s", i+1, len(info.Segments), s.Name, s.State)
 		list = append(list, s)
 	}
+
 	progress.Stop()
 	out := struct {
 		Node     string               `json:"node"`
 		Damaged  int                  `json:"damaged"`
 		Segments []client.SegmentInfo `json:"segments"`
 	}{info.Node, damaged, list}
+
 	if err := a.Print(out, segmentTable(list)); err != nil || damaged == 0 {
 		return err
 	}
@@ -129,14 +135,17 @@ func verifyFolder(ctx context.Context, a *cli.App, dir string, keys *keyring.Rin
 	if err := cluster.CheckKeys(dir, keys); err != nil {
 		return cli.UsageError("%w", err)
 	}
+
 	lock, err := datadir.LockReadOnly(dir)
 	if err != nil {
 		return err
 	}
 	defer lock.Close()
+
 	out := folderJSON{Dir: dir, Errors: []string{}, Segments: []client.SegmentInfo{}}
 	progress := a.StartProgress("verifying the segments")
 	defer progress.Stop()
+
 	err = storage.Verify(ctx, filepath.Join(dir, "storage"), keys, func(s storage.SegmentStatus) {
 		progress.Infof("%s %s %s", s.Name, s.State, s.Error)
 		out.add(&s)
@@ -144,17 +153,20 @@ func verifyFolder(ctx context.Context, a *cli.App, dir string, keys *keyring.Rin
 	if ctx.Err() != nil || durable.IsShortage(err) {
 		return err
 	}
+
 	head, sealed, err2 := storage.ReadHead(filepath.Join(dir, "storage"), keys)
 	for _, err := range []error{err, err2} {
 		if err != nil {
 			out.Errors = append(out.Errors, fmt.Sprint(err))
 		}
 	}
+
 	progress.Setf("verifying the raft log")
 	r, err := recovery.CheckDataDir(ctx, lock, keys, func() (storage.Head, bool) { return head, sealed })
 	if err != nil {
 		return err
 	}
+
 	progress.Stop()
 	out.report(&r)
 	out.Damaged += len(out.Errors)
@@ -192,6 +204,7 @@ func (f *folderJSON) table() *cli.Table {
 		}
 		return "good"
 	}
+
 	l := &f.Log
 	t.Add("raft log", state(l.Error), fmt.Sprintf("%d..%d", l.First, l.Last),
 		"-", "-", "-", cli.Bytes(l.Bytes), "-", "-", "-", cli.OrDash(l.Error))

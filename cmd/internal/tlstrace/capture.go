@@ -49,15 +49,18 @@ func Handshake(ctx context.Context, conn net.Conn, conf *tls.Config) (*Capture, 
 		// The handshake took at least one round trip, and the server's answer to its end takes another one.
 		err = readRest(session, max(ticketWait, 2*time.Since(began)))
 	}
+
 	c.Segments = r.recorded()
 	if len(c.Segments) == 0 {
 		return nil, err
 	}
+
 	if fips140.Enforced() {
 		state := session.ConnectionState()
 		c.Trace = &Trace{Version: tls.VersionName(state.Version), CipherSuite: tls.CipherSuiteName(state.CipherSuite)}
 		return c, cmp.Or(err, ErrFIPS)
 	}
+
 	var undecoded error
 	c.Trace, undecoded = Decode(c.Segments, c.Secrets)
 	if err != nil {
@@ -94,11 +97,13 @@ func HandshakeTLS12(ctx context.Context) (*Capture, error) {
 	if err != nil {
 		return nil, fmt.Errorf("tls 1.2: %w", err)
 	}
+
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return nil, fmt.Errorf("tls 1.2: %w", err)
 	}
 	defer l.Close()
+
 	served := make(chan error, 1)
 	go func() {
 		conn, err := l.Accept()
@@ -108,10 +113,12 @@ func HandshakeTLS12(ctx context.Context) (*Capture, error) {
 		}
 		served <- err
 	}()
+
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", l.Addr().String())
 	if err != nil {
 		return nil, fmt.Errorf("tls 1.2: %w", err)
 	}
+
 	c, err := Handshake(ctx, conn, client)
 	return c, errors.Join(err, <-served)
 }
@@ -122,14 +129,17 @@ func configsTLS12() (client, server *tls.Config, err error) {
 	if err != nil {
 		return nil, nil, err
 	}
+
 	broker, err := authority.Issue(ca.Request{Name: "server", Role: identity.RoleBroker, DNS: []string{"localhost"}})
 	if err != nil {
 		return nil, nil, err
 	}
+
 	orders, err := authority.Issue(ca.Request{Name: "client"})
 	if err != nil {
 		return nil, nil, err
 	}
+
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(authority.RootsPEM())
 	client = &tls.Config{MinVersion: tls.VersionTLS12, MaxVersion: tls.VersionTLS12, RootCAs: roots,

@@ -87,10 +87,12 @@ func (s *suite) open12(master, clientRandom, serverRandom []byte) (client, serve
 	if master == nil {
 		return nil, nil, errors.New("the master secret is not in the key log")
 	}
+
 	ivBytes := 4
 	if s.chacha {
 		ivBytes = 12
 	}
+
 	block := cryptobyte.String(s.expand12(master, "key expansion", append(serverRandom[:32:32], clientRandom...),
 		2*(s.keyBytes+ivBytes)))
 	var clientKey, serverKey, clientIV, serverIV []byte
@@ -114,6 +116,7 @@ func (s *suite) expand12(secret []byte, label string, seed []byte, size int) (ou
 		}
 		return h.Sum(nil)
 	}
+
 	for a := sum(seed); len(out) < size; a = sum(a) {
 		out = append(out, sum(a, seed)...)
 	}
@@ -125,6 +128,7 @@ func (o *opener) open(kind recordType, header, body []byte) (recordType, []byte,
 	if o.err != nil {
 		return 0, nil, o.err
 	}
+
 	nonce := make([]byte, 12)
 	if o.explicit {
 		if len(body) < 8 {
@@ -138,26 +142,32 @@ func (o *opener) open(kind recordType, header, body []byte) (recordType, []byte,
 			nonce[i] ^= o.iv[i]
 		}
 	}
+
 	if len(body) < o.aead.Overhead() {
 		return 0, nil, errors.New("an encrypted record is too short")
 	}
+
 	extra := header
 	if !o.tls13 {
 		extra = binary.BigEndian.AppendUint64(nil, o.sequence)
 		extra = append(extra, header[:3]...)
 		extra = binary.BigEndian.AppendUint16(extra, uint16(len(body)-o.aead.Overhead()))
 	}
+
 	plain, err := o.aead.Open(nil, nonce, body, extra)
 	if err != nil {
 		return 0, nil, fmt.Errorf("record %d cannot be decrypted: %w", o.sequence, err)
 	}
+
 	o.sequence++
 	if !o.tls13 {
 		return kind, plain, nil
 	}
+
 	for len(plain) > 0 && plain[len(plain)-1] == 0 { // padding
 		plain = plain[:len(plain)-1]
 	}
+
 	if len(plain) == 0 {
 		return 0, nil, errors.New("a record has no type")
 	}

@@ -80,12 +80,14 @@ func Decode(segments []Segment, s *Secrets) (*Trace, error) {
 		if segment.FromClient {
 			side = &d.client
 		}
+
 		side.fromClient = segment.FromClient
 		side.buf = append(side.buf, segment.Data...)
 		if err := d.records(side); err != nil {
 			return d.trace, fmt.Errorf("decode the handshake: %w", err)
 		}
 	}
+
 	return d.trace, nil
 }
 
@@ -121,6 +123,7 @@ func (d *decoder) records(side *direction) error {
 		if len(side.buf) < recordHeaderBytes+size {
 			return nil
 		}
+
 		header := side.buf[:recordHeaderBytes]
 		body := side.buf[recordHeaderBytes : recordHeaderBytes+size]
 		side.buf = side.buf[recordHeaderBytes+size:]
@@ -138,6 +141,7 @@ func (d *decoder) record(side *direction, kind recordType, header, body []byte) 
 			return err
 		}
 	}
+
 	switch kind {
 	case recordChangeCipherSpec:
 		d.changeCipherSpec(side, body)
@@ -149,6 +153,7 @@ func (d *decoder) record(side *direction, kind recordType, header, body []byte) 
 	default:
 		return fmt.Errorf("a record of type %d; this is no TLS", kind)
 	}
+
 	return nil
 }
 
@@ -185,12 +190,14 @@ func (d *decoder) handshake(side *direction, body []byte, encrypted bool) error 
 		if len(side.messages) < 4+size {
 			return nil
 		}
+
 		raw := side.messages[:4+size]
 		side.messages = side.messages[4+size:]
 		if err := d.message(side, raw, encrypted); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 

@@ -98,6 +98,7 @@ func extensions(s *cryptobyte.String) (map[uint16]cryptobyte.String, bool) {
 	if !s.ReadUint16LengthPrefixed(&list) {
 		return nil, false
 	}
+
 	for !list.Empty() {
 		var kind uint16
 		var body cryptobyte.String
@@ -106,6 +107,7 @@ func extensions(s *cryptobyte.String) (map[uint16]cryptobyte.String, bool) {
 		}
 		found[kind] = body
 	}
+
 	return found, true
 }
 
@@ -121,14 +123,17 @@ func clientHello(d *decoder, m *Message, s cryptobyte.String) bool {
 		!s.ReadUint16LengthPrefixed(&ciphers) || !s.ReadUint8LengthPrefixed(&compression) {
 		return false
 	}
+
 	e, ok := extensions(&s)
 	if !ok {
 		return false
 	}
+
 	var versions cryptobyte.String
 	if list := e[extensionSupportedVersions]; list.ReadUint8LengthPrefixed(&versions) {
 		m.add("versions", numbers(versions, func(v uint16) string { return tls.VersionName(v) }))
 	}
+
 	m.add("cipher suites", numbers(ciphers, tls.CipherSuiteName))
 	m.add("server name", serverName(e[extensionServerName]))
 	m.add("protocols (ALPN)", protocols(e[extensionALPN]))
@@ -147,6 +152,7 @@ func serverHello(d *decoder, m *Message, s cryptobyte.String) bool {
 		!s.ReadUint16(&cipher) || !s.Skip(1) {
 		return false
 	}
+
 	e, ok := extensions(&s)
 	if !ok {
 		return false
@@ -154,10 +160,12 @@ func serverHello(d *decoder, m *Message, s cryptobyte.String) bool {
 	if chosen := e[extensionSupportedVersions]; !chosen.Empty() && !chosen.ReadUint16(&version) {
 		return false
 	}
+
 	d.tls13 = version == tls.VersionTLS13
 	if known, ok := suites[cipher]; ok {
 		d.suite = &known
 	}
+
 	_, d.trace.Resumed = e[extensionPreSharedKey]
 	d.trace.Version, d.trace.CipherSuite = tls.VersionName(version), tls.CipherSuiteName(cipher)
 	m.add("version", d.trace.Version)
@@ -170,6 +178,7 @@ func serverHello(d *decoder, m *Message, s cryptobyte.String) bool {
 		m.Name = helloRetryRequest
 		m.Proves = "nothing: the client shall begin again with this key exchange"
 	}
+
 	if d.trace.Resumed {
 		m.add("session", "continued: both sides have its secret, so no certificate is sent")
 	}
@@ -197,11 +206,13 @@ func certificateRequest(d *decoder, m *Message, s cryptobyte.String) bool {
 		!s.ReadUint16LengthPrefixed(&authorities) {
 		return false
 	}
+
 	m.add("signatures", numbers(algorithms, signatureName))
 	issuers := 0
 	for one := cryptobyte.String(nil); authorities.ReadUint16LengthPrefixed(&one); {
 		issuers++
 	}
+
 	m.add("accepted issuers", fmt.Sprint(issuers))
 	return true
 }
@@ -211,11 +222,13 @@ func certificate(d *decoder, m *Message, s cryptobyte.String) bool {
 	if d.tls13 && !s.ReadUint8LengthPrefixed(&context) || !s.ReadUint24LengthPrefixed(&list) {
 		return false
 	}
+
 	for !list.Empty() {
 		var der, more cryptobyte.String
 		if !list.ReadUint24LengthPrefixed(&der) || d.tls13 && !list.ReadUint16LengthPrefixed(&more) {
 			return false
 		}
+
 		c, err := x509.ParseCertificate(der)
 		if err != nil {
 			m.add("certificate", "cannot be read: "+err.Error())
@@ -223,6 +236,7 @@ func certificate(d *decoder, m *Message, s cryptobyte.String) bool {
 		}
 		describe(m, c)
 	}
+
 	if len(m.Fields) == 0 {
 		m.add("certificate", "none")
 		m.Proves = "nothing: this side has no certificate to show"

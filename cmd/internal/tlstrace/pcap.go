@@ -38,6 +38,7 @@ func (c *Capture) WritePcap(w io.Writer) error {
 	if len(c.Segments) == 0 {
 		return errors.New("write pcap: nothing was recorded")
 	}
+
 	p := &pcapWriter{client: c.Client, server: c.Server}
 	p.block(blockSection, binary.LittleEndian.AppendUint64(words(byteOrderMagic, 1), ^uint64(0))) // version 1.0
 	p.block(blockInterface, words(linkRawIP, 0))
@@ -48,12 +49,14 @@ func (c *Capture) WritePcap(w io.Writer) error {
 	p.packet(began, true, tcpSYN, nil)
 	p.packet(began, false, tcpSYN|tcpACK, nil)
 	p.packet(began, true, tcpACK, nil)
+
 	for i := range c.Segments {
 		segment := &c.Segments[i]
 		for data := range slices.Chunk(segment.Data, packetBytesMax) {
 			p.packet(segment.At, segment.FromClient, tcpPSH|tcpACK, data)
 		}
 	}
+
 	p.packet(ended, true, tcpFIN|tcpACK, nil)
 	_, err := w.Write(p.buf.Bytes())
 	return err
@@ -92,6 +95,7 @@ func (p *pcapWriter) packet(at time.Time, fromClient bool, flags byte, data []by
 		to = p.server
 		side = 1
 	}
+
 	tcp := binary.BigEndian.AppendUint16(nil, from.Port())
 	tcp = binary.BigEndian.AppendUint16(tcp, to.Port())
 	tcp = binary.BigEndian.AppendUint32(tcp, p.sequence[side])
@@ -99,6 +103,7 @@ func (p *pcapWriter) packet(at time.Time, fromClient bool, flags byte, data []by
 	if flags&tcpACK == 0 {
 		ack = 0
 	}
+
 	tcp = binary.BigEndian.AppendUint32(tcp, ack)
 	tcp = append(tcp, 5<<4, flags, 0xff, 0xff, 0, 0, 0, 0) // no checksum
 	tcp = append(tcp, data...)
@@ -106,6 +111,7 @@ func (p *pcapWriter) packet(at time.Time, fromClient bool, flags byte, data []by
 	if flags&(tcpSYN|tcpFIN) != 0 {
 		p.sequence[side]++
 	}
+
 	packet := append(ipHeader(from.Addr().Unmap(), to.Addr().Unmap(), len(tcp)), tcp...)
 	micros := uint64(at.UnixMicro())
 	head := words(0, uint32(micros>>32), uint32(micros), uint32(len(packet)), uint32(len(packet)))
@@ -121,6 +127,7 @@ func ipHeader(from, to netip.Addr, size int) []byte {
 		target := to.As16()
 		return append(append(append(h, protocolTCP, 64), source[:]...), target[:]...)
 	}
+
 	h := binary.BigEndian.AppendUint16([]byte{4<<4 | 5, 0}, uint16(20+size))
 	source := from.As4()
 	target := to.As4()

@@ -29,6 +29,7 @@ func serve(t *testing.T, conf *tls.Config) string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -82,6 +83,7 @@ func TestTLS13(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	want := []string{">ClientHello", "<ServerHello", "<ChangeCipherSpec", "<*EncryptedExtensions", "<*CertificateRequest",
 		"<*Certificate", "<*CertificateVerify", "<*Finished", ">ChangeCipherSpec", ">*Certificate", ">*CertificateVerify",
 		">*Finished", "<*NewSessionTicket"}
@@ -91,22 +93,26 @@ func TestTLS13(t *testing.T) {
 	if full.Trace.Resumed || full.Trace.Version != "TLS 1.3" {
 		t.Errorf("%+v", full.Trace)
 	}
+
 	var text strings.Builder
 	for _, m := range full.Trace.Messages {
 		for _, f := range m.Fields {
 			text.WriteString(f.Name + "=" + f.Value + "\n")
 		}
 	}
+
 	for _, part := range []string{"spiffe://test.example/client/orders", "spiffe://test.example/broker/n1",
 		"protocol (ALPN)=" + identity.ALPNClient, "key exchange=X25519MLKEM768"} {
 		if !strings.Contains(text.String(), part) {
 			t.Errorf("no %q in\n%s", part, text.String())
 		}
 	}
+
 	resumed, err := tlstrace.Handshake(t.Context(), dial(t, address), conf)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if got := steps(resumed.Trace); !resumed.Trace.Resumed || slices.Contains(got, "<*Certificate") ||
 		resumed.Trace.Bytes(false) >= full.Trace.Bytes(false) {
 		t.Errorf("resumed %v with %v, %d bytes for %d", resumed.Trace.Resumed, got, resumed.Trace.Bytes(false),
@@ -153,6 +159,7 @@ func TestRefusedFarAway(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer l.Close()
+
 		for name, c := range map[string]struct {
 			client  *ca.Issued
 			refused bool
@@ -166,15 +173,18 @@ func TestRefusedFarAway(t *testing.T) {
 					return
 				}
 				defer conn.Close()
+
 				session := tls.Server(slowConn{conn, 2 * time.Second}, server)
 				if session.Handshake() == nil {
 					identity.Drain(session)
 				}
 			}()
+
 			conn, err := network.DialContext(t.Context(), "", "n1")
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			_, err = tlstrace.Handshake(t.Context(), conn, pki.ClientConfig(c.client, identity.ALPNClient))
 			if (err != nil) != c.refused {
 				t.Errorf("%s: %v", name, err)
@@ -214,6 +224,7 @@ func TestPcap(t *testing.T) {
 	if err != nil {
 		t.Skip("tshark is not installed")
 	}
+
 	pki := identitytest.New(t)
 	address := serve(t, pki.Source("n1").ServerConfig(identity.ClientPort))
 	tls13, err := tlstrace.Handshake(t.Context(), dial(t, address),
@@ -221,6 +232,7 @@ func TestPcap(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, c := range []*tlstrace.Capture{tls13, tls12(t)} {
 		file := filepath.Join(t.TempDir(), "handshake.pcapng")
 		var b bytes.Buffer
@@ -230,12 +242,14 @@ func TestPcap(t *testing.T) {
 		if err := os.WriteFile(file, b.Bytes(), 0o600); err != nil {
 			t.Fatal(err)
 		}
+
 		_, port, _ := net.SplitHostPort(c.Server.String())
 		out, err := exec.CommandContext(context.Background(), tshark, "-r", file, "-d", "tcp.port=="+port+",tls",
 			"-T", "fields", "-e", "tls.handshake.type").Output()
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		got := strings.FieldsFunc(string(out), func(r rune) bool { return r == ',' || r == '\n' })
 		var want []string
 		for _, m := range c.Trace.Messages {
@@ -243,6 +257,7 @@ func TestPcap(t *testing.T) {
 				want = append(want, n)
 			}
 		}
+
 		if !slices.Equal(got, want) {
 			t.Errorf("%s: tshark sees %v, want %v", c.Trace.Version, got, want)
 		}

@@ -31,14 +31,17 @@ right 'observe'. In a pipe or with -o json, it prints all rows, once unless -n i
 			if time.Duration(interval) < 100*time.Millisecond {
 				return cli.UsageError("top: --interval must be at least 100ms")
 			}
+
 			live := cli.IsTerminal(a.Stdout) && a.Flags.Output != "json"
 			if !live {
 				count = max(count, 1)
 			}
+
 			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				return watch(ctx, a, c, time.Duration(interval), count, live)
 			})
 		}}
+
 	c.Flags().Var(&interval, "interval", "time between two updates")
 	c.Flags().UintVarP(&count, "count", "n", 0, "stop after `N` updates")
 	return c
@@ -95,22 +98,27 @@ func load(ctx context.Context, c *client.Client) (v view, err error) {
 	if v.Topics, err = client.Collect(c.Topics().List(ctx, ">")); err != nil {
 		return v, err
 	}
+
 	slices.SortStableFunc(v.Topics, func(a, b client.TopicInfo) int {
 		return cmp.Or(cmp.Compare(b.BytesPerSecond, a.BytesPerSecond), cmp.Compare(b.Bytes, a.Bytes))
 	})
 	if v.Groups, err = client.Collect(c.Groups().ListWithLag(ctx)); err != nil {
 		return v, err
 	}
+
 	slices.SortStableFunc(v.Groups, func(a, b client.GroupInfo) int { return cmp.Compare(b.Lag.Records, a.Lag.Records) })
+
 	// A denied request would be a line in the audit log at each update.
 	if d, err := c.Policy().Explain(ctx, "", "observe", ""); err != nil || !d.Allow {
 		v.note = "identities need the right observe"
 		return v, err
 	}
+
 	v.Traffic, v.Silent, err = c.Cluster().Traffic(ctx)
 	if len(v.Silent) > 0 {
 		v.note = "no answer from " + strings.Join(v.Silent, ", ")
 	}
+
 	slices.SortFunc(v.Traffic, protocol.BusiestFirst)
 	return v, err
 }
@@ -133,20 +141,24 @@ func (v *view) lines(height int) []string {
 		frameLines+min(len(v.Topics), most)+min(len(v.Traffic), most)+min(len(v.Groups), most) > height {
 		most--
 	}
+
 	topics := &cli.Table{Head: []string{"TOPIC", "IN/S", "RECORDS/S", "STORED", "TIERED", "RECORDS"}}
 	for _, t := range v.Topics[:min(len(v.Topics), most)] {
 		topics.Add(t.Name, cli.Bytes(t.BytesPerSecond), fmt.Sprintf("%.1f", t.RecordsPerSecond), cli.Bytes(t.Bytes),
 			cli.Bytes(t.TieredBytes), t.Records)
 	}
+
 	identities := &cli.Table{Head: []string{"IDENTITY", "PUBLISH/S", "READ/S", "CONNS", "THROTTLED"}}
 	for _, t := range v.Traffic[:min(len(v.Traffic), most)] {
 		identities.Add(t.Identity, cli.Bytes(t.Publish.BytesPerSecond), cli.Bytes(t.Read.BytesPerSecond), t.Connections,
 			cli.YesNo(t.Publish.Throttled || t.Read.Throttled))
 	}
+
 	groups := &cli.Table{Head: []string{"GROUP", "LAG", "AGE", "MEMBERS", "DEAD"}}
 	for _, g := range v.Groups[:min(len(v.Groups), most)] {
 		groups.Add(append([]any{g.Name}, group.LagCells(&g)...)...)
 	}
+
 	title := fmt.Sprintf("%s  topics: %d  identities: %d  groups: %d  %s", v.Time.Format(time.TimeOnly), len(v.Topics),
 		len(v.Traffic), len(v.Groups), cli.Printable(v.note))
 	lines := []string{strings.TrimSpace(title)}

@@ -14,10 +14,12 @@ func TestScreenFitsTheTerminal(t *testing.T) {
 	for i := range 100 {
 		v.Topics = append(v.Topics, client.TopicInfo{Name: fmt.Sprint("t", i)})
 	}
+
 	screen := v.screen(60, 24)
 	if strings.Count(screen, "\n") != 23 || !strings.Contains(screen, "\nt14 ") || strings.Contains(screen, "\x1b[2J") {
 		t.Errorf("got %q", screen)
 	}
+
 	for line := range strings.SplitSeq(strings.TrimPrefix(screen, "\x1b[H"), "\x1b[K\n") {
 		if len(line) >= 60 {
 			t.Errorf("too long: %q", line)

@@ -54,12 +54,14 @@ func newTopicCreate(a *cli.App) *cobra.Command {
 				}
 				return showTopic(a, &info)
 			}
+
 			info, err := c.Topics().Create(ctx, list[0], s.Spec)
 			if err != nil {
 				return err
 			}
 			return showTopic(a, &info)
 		})}
+
 	s.AddFlags(c, setting.Topic, usage, false)
 	c.Flags().BoolVar(&ifNotExists, "if-not-exists", false, "succeed if the topic exists, even with other settings")
 	return c
@@ -82,6 +84,7 @@ func newTopicList(a *cli.App) *cobra.Command {
 			if len(list) == 1 {
 				pattern = list[0]
 			}
+
 			topics := []client.TopicInfo{}
 			t := &cli.Table{Head: []string{"NAME", "PARTITIONS", "RECORDS", "MAX AGE", "MAX BYTES IN ALL",
 				"MAX RECORDS IN ALL", "STORED", "TIERED", "IN/S"}}
@@ -94,8 +97,10 @@ func newTopicList(a *cli.App) *cobra.Command {
 					orUnlimited(cli.Bytes(info.MaxBytesTotal)), orUnlimited(info.MaxRecordsTotal), cli.Bytes(info.Bytes),
 					cli.Bytes(info.TieredBytes), cli.Bytes(info.BytesPerSecond))
 			}
+
 			return a.Print(topics, t)
 		})}
+
 	cli.LocalFlag(c, &local)
 	return c
 }
@@ -132,12 +137,14 @@ func newTopicAlter(a *cli.App) *cobra.Command {
 				if info.Compact && (info.MaxAge > 0 || info.MaxBytes > 0) {
 					a.Infof("note: max_age and max_bytes also delete the latest record of a key; set them to 0 to keep all keys")
 				}
+
 				if !info.Tiered && info.TieredBytes > 0 {
 					a.Infof("note: %v of its records stay in the bucket, and readable", cli.Bytes(info.TieredBytes))
 				}
 				return showTopic(a, &info)
 			})
 		}}
+
 	s.AddFlags(c, setting.Topic, usage, true)
 	return c
 }
@@ -217,11 +224,13 @@ func showTopic(a *cli.App, i *client.TopicInfo) error {
 			t.Add(v.Name, v)
 		}
 	}
+
 	t.Add("records", i.Records)
 	t.Add("bytes", cli.Bytes(i.Bytes))
 	if i.Tiered || i.TieredBytes > 0 {
 		t.Add("tiered_bytes", cli.Bytes(i.TieredBytes))
 	}
+
 	t.Add("bytes_per_second", cli.Bytes(i.BytesPerSecond))
 	for _, g := range i.Attached {
 		text := fmt.Sprintf("%s (%s): %d pending, %d dead", g.Name, g.Kind, g.Pending, g.Dead)
@@ -230,9 +239,11 @@ func showTopic(a *cli.App, i *client.TopicInfo) error {
 		}
 		t.Add("attached", text)
 	}
+
 	for _, reason := range i.Kept {
 		t.Add("kept", reason)
 	}
+
 	for _, p := range i.Offsets {
 		text := fmt.Sprintf("offsets %d to %d", p.Low, p.Next)
 		if p.Held > 0 {

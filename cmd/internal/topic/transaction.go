@@ -33,8 +33,10 @@ Those of other identities need the right 'observe' or 'admin'.`,
 				t.Add(i.ID, i.Identity, i.Began.UTC().Format(time.RFC3339), i.Deadline.UTC().Format(time.RFC3339),
 					i.Partitions, strings.Join(i.Topics, ","))
 			}
+
 			return a.Print(list, t)
 		})}
+
 	c.Flags().StringVar(&name, "topic", "", "only those with records in this `topic`")
 	return c
 }

@@ -33,6 +33,7 @@ rights.`,
 			return run(c.Context(), a, o, !noBrowser && cli.IsTerminal(a.Stdout))
 		},
 	}
+
 	c.Flags().StringSliceVar(&o.Brokers, "https", nil,
 		"`HOST:PORT` of a broker's HTTPS listener, repeatable (default: each server, with its port + 2)")
 	c.Flags().IntVar(&o.Port, "port", 0, "local port (default: a free one)")

@@ -46,12 +46,14 @@ func (l *ledger) add(m *client.Message) error {
 	if m.Publisher != l.publisher {
 		return fmt.Errorf("%s: order %d was published by %s, expected %s", at, o.Number, m.Publisher, l.publisher)
 	}
+
 	if err := l.inOrder(m, o); err != nil {
 		return fmt.Errorf("%s: %w", at, err)
 	}
 	if _, seen := l.sums[o.Number]; seen {
 		return fmt.Errorf("%s: order %d came twice", at, o.Number)
 	}
+
 	l.sums[o.Number] = sha256.Sum256(m.Body)
 	l.cents += o.Items * o.Cents
 	return nil

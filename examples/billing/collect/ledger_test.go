@@ -56,6 +56,7 @@ func TestLedgerChecksum(t *testing.T) {
 	if err := l.add(message(0, 0)); err != nil {
 		t.Fatal(err)
 	}
+
 	var report Report
 	if err := l.close(Config{}, &report); err != nil || report.TotalCents != 200 || len(report.Checksum) != 64 {
 		t.Errorf("report %+v, %v", report, err)

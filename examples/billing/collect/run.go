@@ -35,6 +35,7 @@ func Run(ctx context.Context, cfg Config) (Report, error) {
 	if err != nil {
 		return report, err
 	}
+
 	start := time.Now()
 	err = collect(ctx, c, cfg, &report)
 	report.DurationMs = time.Since(start).Milliseconds()
@@ -57,6 +58,7 @@ func collect(ctx context.Context, c *client.Client, cfg Config, report *Report) 
 		return err
 	}
 	defer sub.Close()
+
 	ledger := newLedger(cfg.Publisher)
 	for m, err := range sub.Messages(ctx) {
 		if err != nil {
@@ -65,11 +67,13 @@ func collect(ctx context.Context, c *client.Client, cfg Config, report *Report) 
 		if err := ledger.add(m); err != nil {
 			return err
 		}
+
 		report.count(m)
 		if report.Count == cfg.Count {
 			break
 		}
 	}
+
 	return ledger.close(cfg, report)
 }
 

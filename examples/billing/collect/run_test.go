@@ -22,10 +22,12 @@ func TestOrdersToBilling(t *testing.T) {
 		sent.Identity != "spiffe://test.example/client/orders" || sent.Connections != 1 {
 		t.Errorf("orders: %+v", sent)
 	}
+
 	read := collect.Config{
 		Servers: []string{n.Addr}, CertFile: billing.Cert, KeyFile: billing.Key, CAFile: billing.CA,
 		Publisher: sent.Identity, Checksum: sent.Checksum,
 	}
+
 	for _, read.Count = range []int{0, count} { // existing orders, then a fixed number
 		got, err := collect.Run(t.Context(), read)
 		if err != nil {
@@ -36,6 +38,7 @@ func TestOrdersToBilling(t *testing.T) {
 			t.Errorf("billing: %+v", got)
 		}
 	}
+
 	read.Publisher = "spiffe://test.example/client/intruder"
 	if got, err := collect.Run(t.Context(), read); err == nil || got.Count != 0 {
 		t.Errorf("another publisher was accepted: %+v", got)

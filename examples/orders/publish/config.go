@@ -33,6 +33,7 @@ func ParseConfig(args []string, getenv func(string) string) (Config, error) {
 	if err := fs.Parse(args); err != nil {
 		return cfg, err
 	}
+
 	cfg.Servers = strings.Split(servers, ",")
 	return cfg, nil
 }

@@ -18,6 +18,7 @@ func TestParseConfig(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	want := publish.Config{Servers: []string{"a:1", "b:2"}, CertFile: "flag.crt", KeyFile: "env.key", CAFile: "ca.crt",
 		Topic: "shop", Count: 7}
 	if diff := cmp.Diff(want, cfg); diff != "" {

@@ -44,6 +44,7 @@ func Run(ctx context.Context, cfg Config) (Report, error) {
 	if err != nil {
 		return report, err
 	}
+
 	start := time.Now()
 	err = publishAll(ctx, c, cfg, &report)
 	report.DurationMs = time.Since(start).Milliseconds()
@@ -54,6 +55,7 @@ func Run(ctx context.Context, cfg Config) (Report, error) {
 	if closeErr := c.Close(ctx); err == nil {
 		err = closeErr
 	}
+
 	report.Connections = len(connections)
 	return report, err
 }
@@ -62,6 +64,7 @@ func Run(ctx context.Context, cfg Config) (Report, error) {
 func publishAll(ctx context.Context, c *client.Client, cfg Config, report *Report) error {
 	sum := newChecksum()
 	defer func() { report.Checksum = sum.String() }()
+
 	var waiting []pending
 	for n := range cfg.Count {
 		order := orderNumber(n)
@@ -69,17 +72,20 @@ func publishAll(ctx context.Context, c *client.Client, cfg Config, report *Repor
 		if err != nil {
 			return err
 		}
+
 		waiting = append(waiting, pending{body, c.PublishAsync(ctx, cfg.Topic,
 			client.Record{Key: []byte(order.Customer), Body: body})})
 		if len(waiting) < inFlight {
 			continue
 		}
+
 		half := waiting[:inFlight/2]
 		if err := settle(ctx, half, sum, report); err != nil {
 			return err
 		}
 		waiting = waiting[:copy(waiting, waiting[len(half):])]
 	}
+
 	return settle(ctx, waiting, sum, report)
 }
 

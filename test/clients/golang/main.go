@@ -33,12 +33,14 @@ func main() {
 		must(err)
 		options.RequestTimeout = milliseconds(ms)
 	}
+
 	p := &program{options: options, stops: map[int64]context.CancelFunc{}}
 	for lines := json.NewDecoder(os.Stdin); lines.More(); {
 		var c clients.Command
 		must(lines.Decode(&c))
 		p.begin(c)
 	}
+
 	if p.client != nil {
 		must(p.client.Close(context.Background()))
 	}
@@ -49,6 +51,7 @@ func (p *program) begin(c clients.Command) {
 	if c.ExpectOffset != nil { // PublishAsync does not take it
 		c.Op = clients.Atomic
 	}
+
 	switch c.Op {
 	case clients.Connect:
 		var err error
@@ -99,6 +102,7 @@ func (p *program) call(ctx context.Context, c clients.Command) (clients.Result, 
 		scheduled, err := p.client.Schedule(ctx, c.Name, recordOf(c), client.Delay(milliseconds(c.Delay)))
 		return clients.Result{Offset: int64(scheduled.ID)}, err
 	}
+
 	reply, err := p.client.Request(ctx, c.Name, recordOf(c))
 	if err != nil {
 		return clients.Result{}, err
@@ -118,6 +122,7 @@ func (p *program) stream(ctx context.Context, c clients.Command) error {
 		return p.client.Consume(ctx, c.Name, client.ConsumeOptions{Concurrency: c.Concurrency},
 			func(ctx context.Context, d *client.Delivery) error { return p.consume(ctx, c, d) })
 	}
+
 	responder, err := p.client.Respond(ctx, c.Name, client.RespondOptions{},
 		func(ctx context.Context, call *client.Call) (client.Record, error) {
 			end, err := p.handle(ctx, c, received(&client.Message{Topic: call.Topic, Record: call.Record,
@@ -127,6 +132,7 @@ func (p *program) stream(ctx context.Context, c clients.Command) error {
 	if err != nil {
 		return err
 	}
+
 	select {
 	case <-responder.Done():
 		return responder.Err()
@@ -154,6 +160,7 @@ func (p *program) handle(ctx context.Context, c clients.Command, r clients.Resul
 	ended := make(chan clients.Command, 1)
 	p.handlers.Store(r.Handler, ended)
 	defer p.handlers.Delete(r.Handler)
+
 	p.write(c, r)
 	select {
 	case end := <-ended:
@@ -175,10 +182,12 @@ func (p *program) end(c clients.Command, r clients.Result, err error) {
 	if err != nil {
 		r.Outcome, r.Error = clients.Rejected, err.Error()
 	}
+
 	_, unknown := errors.AsType[*client.UnknownOutcomeError](err)
 	if _, failed := errors.AsType[*client.ResponderError](err); unknown || failed {
 		r.Outcome = clients.Unknown
 	}
+
 	for code, sentinel := range map[string]error{"conflict": client.ErrConflict, "not_found": client.ErrNotFound,
 		"no_responders": client.ErrNoResponders, "revoked": client.ErrRevoked} {
 		if errors.Is(err, sentinel) {

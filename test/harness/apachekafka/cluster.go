@@ -29,16 +29,19 @@ func Start(ctx context.Context, o Options) (processes []*launch.Process, _ error
 	if err != nil {
 		return nil, err
 	}
+
 	for i, n := range o.Nodes {
 		config, err := o.configure(i)
 		if err != nil {
 			return processes, err
 		}
+
 		format := exec.CommandContext(ctx, "java", slices.Concat(QuickJVM, []string{"-cp", classpath,
 			"kafka.tools.StorageTool", "format", "--cluster-id", "d2F4d2luZy1jb21wYXJlcw", "--config", config})...)
 		if out, err := format.CombinedOutput(); err != nil {
 			return processes, fmt.Errorf("format the folder of Kafka's node %s: %w\n%s", n.ID, err, out)
 		}
+
 		p, err := launch.Spawn(launch.Options{Binary: "java", Args: slices.Concat(o.JVM, []string{"-cp", classpath,
 			"-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-Dorg.slf4j.simpleLogger.log.kafka.server.KafkaRaftServer=info",
 			"kafka.Kafka", config})})
@@ -47,6 +50,7 @@ func Start(ctx context.Context, o Options) (processes []*launch.Process, _ error
 		}
 		processes = append(processes, p)
 	}
+
 	for _, p := range processes {
 		const ready = "Kafka Server started"
 		stop := context.AfterFunc(ctx, p.Kill)
@@ -55,6 +59,7 @@ func Start(ctx context.Context, o Options) (processes []*launch.Process, _ error
 			return processes, errors.Join(context.Cause(ctx), fmt.Errorf("a node of Kafka did not start:\n%s", log))
 		}
 	}
+
 	return processes, nil
 }
 

@@ -16,14 +16,17 @@ func Compile(ctx context.Context, dir, classes string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	classpath, err := Classpath(ctx, pom)
 	if err != nil {
 		return "", err
 	}
+
 	sources, err := filepath.Glob(filepath.Join(dir, "*.java"))
 	if len(sources) == 0 {
 		return classpath, err
 	}
+
 	args := slices.Concat([]string{"-J-XX:TieredStopAtLevel=1", "-proc:none", "-cp", classpath, "-d", classes}, sources)
 	if out, err := exec.CommandContext(ctx, "javac", args...).CombinedOutput(); err != nil {
 		return "", fmt.Errorf("javac: %w\n%s", err, out)

@@ -38,15 +38,18 @@ func Classpath(ctx context.Context, pom []byte) (_ string, err error) {
 		return "", err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+
 	if err := os.WriteFile(filepath.Join(dir, "pom.xml"), pom, 0o600); err != nil {
 		return "", err
 	}
+
 	c := exec.CommandContext(ctx, "mvn", "--batch-mode", "--quiet", "-Dmdep.outputFile=classpath",
 		"org.apache.maven.plugins:maven-dependency-plugin:3.8.1:build-classpath")
 	c.Dir, c.Env = dir, append(os.Environ(), "MAVEN_OPTS=-XX:TieredStopAtLevel=1 "+os.Getenv("MAVEN_OPTS"))
 	if out, err := c.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("mvn: %w\n%s", err, out)
 	}
+
 	path, err := os.ReadFile(filepath.Join(dir, "classpath"))
 	return string(path), err
 }

@@ -83,10 +83,12 @@ func NewCluster(t testing.TB, o Options) *Cluster {
 	if o.PKI == nil {
 		o.PKI = identitytest.New(t)
 	}
+
 	c := &Cluster{Nodes: map[string]*Node{}, PKI: o.PKI, t: t, options: o, addresses: map[string]node.Addresses{}}
 	c.Peers.RoundTrip = o.Distance
 	var ports launch.Ports
 	t.Cleanup(ports.Close)
+
 	for i := range max(o.Nodes, 1) {
 		id := fmt.Sprint("n", i+1)
 		c.IDs, c.addresses[id] = append(c.IDs, id), c.reserve(id, &ports)
@@ -106,6 +108,7 @@ func (c *Cluster) reserve(id string, ports *launch.Ports) (a node.Addresses) {
 		}
 		return address
 	}
+
 	a.Client = choose(Address(id))
 	if c.options.Nodes > 0 {
 		a.Peer = choose(id)
@@ -123,6 +126,7 @@ func (c *Cluster) NodeOptions(id string) node.Options {
 		Storage:     storage.Options{GuardBytes: storage.GuardMin(storage.SegmentBytesDefault)},
 		FirstPolicy: func() ([]byte, error) { return []byte(cmp.Or(c.options.Policy, Policy)), nil },
 		OnFatal:     func(err error) { c.t.Errorf("%s: fail-stop: %v", id, err) }}
+
 	o.Kafka.InitialRebalanceDelay = -1
 	dial := c.DialContext
 	if c.options.Memory {
@@ -136,6 +140,7 @@ func (c *Cluster) NodeOptions(id string) node.Options {
 		o.Replica = cluster.Options{StallReject: clustertest.Patience, StallEnd: clustertest.Patience,
 			Election: 10 * time.Millisecond}
 	}
+
 	if c.options.Nodes == 0 {
 		o.Replica.LogFileBytes = 4 << 20 // it starts faster
 	} else {
@@ -146,6 +151,7 @@ func (c *Cluster) NodeOptions(id string) node.Options {
 			o.Peers.Join = append(o.Peers.Join, cluster.Node{ID: other, Address: c.addresses[other].Peer})
 		}
 	}
+
 	if c.options.Change != nil {
 		c.options.Change(&o)
 	}
@@ -174,12 +180,14 @@ func (c *Cluster) Start(ids ...string) {
 		o := c.NodeOptions(id)
 		starting.Go(func() { nodes[i], errs[i] = c.Open(c.t.Context(), o) })
 	}
+
 	starting.Wait()
 	for i, id := range ids {
 		if errs[i] == nil {
 			c.Nodes[id] = nodes[i]
 		}
 	}
+
 	if err := cmp.Or(errs...); err != nil {
 		c.t.Fatalf("start %v: %v", ids, err)
 	}
@@ -271,10 +279,12 @@ func (c *Cluster) Native(name string) *client.Client {
 	for _, n := range c.running() {
 		o.Servers = append(o.Servers, n.Addr)
 	}
+
 	native, err := client.Dial(c.t.Context(), o)
 	if err != nil {
 		c.t.Fatalf("connect as %s: %v", name, err)
 	}
+
 	c.t.Cleanup(func() { native.Close(c.t.Context()) })
 	return native
 }

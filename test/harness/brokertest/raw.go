@@ -128,6 +128,7 @@ func (r *Raw) read() (uint64, protocol.Message, error) {
 		if err != nil {
 			return 0, nil, err
 		}
+
 		id, m, err := protocol.Decode(append([]byte(nil), body...))
 		if _, ping := m.(*protocol.Ping); !ping {
 			return id, m, err
@@ -193,6 +194,7 @@ func (r *Raw) WaitEnd() (last protocol.Message) {
 			last = m
 			continue
 		}
+
 		var timeout net.Error
 		if errors.As(err, &timeout) && timeout.Timeout() {
 			r.t.Fatalf("the broker keeps the connection; last frame %#v", last)

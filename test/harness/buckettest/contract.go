@@ -86,6 +86,7 @@ func oneWriterWins(t *testing.T, b bucket.Bucket, _ int) {
 	for i := range errs {
 		writers.Go(func() { errs[i] = b.Put(t.Context(), "x/y", bytes.NewReader(Random(1000+i))) })
 	}
+
 	writers.Wait()
 	winner := slices.Index(errs, nil)
 	for i, err := range errs {
@@ -125,6 +126,7 @@ func ranges(t *testing.T, b bucket.Bucket, _ int) {
 			t.Errorf("%v: got %q and %v, want %q", r, got, err, want)
 		}
 	}
+
 	for _, r := range [][2]int64{{-1, 1}, {0, -2}, {2, 1<<63 - 1}} {
 		if got, err := Read(t.Context(), b, "x", r[0], r[1]); err == nil {
 			t.Errorf("%v: got %q, want an error", r, got)
@@ -137,6 +139,7 @@ func lists(t *testing.T, b bucket.Bucket, _ int) {
 	for _, name := range slices.Backward(all) {
 		Put(t, b, name, []byte(name))
 	}
+
 	for _, prefix := range []string{"", "a", "a/", "a/b", "a/b/1", "none/", "../"} {
 		for _, after := range append([]string{"", "a/15", "z"}, all...) {
 			want := slices.DeleteFunc(slices.Clone(all), func(name string) bool {
@@ -147,17 +150,20 @@ func lists(t *testing.T, b bucket.Bucket, _ int) {
 			}
 		}
 	}
+
 	for o, err := range b.List(t.Context(), "", "") {
 		if err != nil || o.Size != 3 || o.Modified.IsZero() {
 			t.Errorf("got %+v and %v, want 3 bytes and a time", o, err)
 		}
 		break
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	var last error
 	for _, last = range b.List(ctx, "", "") {
 	}
+
 	if !errors.Is(last, context.Canceled) {
 		t.Errorf("a cancelled list ends with %v", last)
 	}
@@ -174,6 +180,7 @@ func deletes(t *testing.T, b bucket.Bucket, _ int) {
 			t.Errorf("%s: got %v, want ErrNotFound", name, err)
 		}
 	}
+
 	Put(t, b, "a/x", []byte("new"))
 	Want(t, b, "a/x", []byte("new"))
 	Want(t, b, "a/xy", []byte("stays"))
@@ -187,6 +194,7 @@ func names(t *testing.T, b bucket.Bucket, _ int) {
 			t.Errorf("the name %q is accepted", name)
 		}
 	}
+
 	const odd = "a b+c/ä=&?#:"
 	Put(t, b, odd, []byte("odd"))
 	Want(t, b, odd, []byte("odd"))

@@ -36,6 +36,7 @@ func PublishMany(t *testing.T, c *client.Client, n int) (duplicates int) {
 	for i := range n {
 		futures[i] = c.PublishAsync(t.Context(), "orders", client.Record{Body: Body(i)})
 	}
+
 	for i, f := range futures {
 		ack, err := f.Wait(t.Context())
 		if err != nil {
@@ -50,6 +51,7 @@ func PublishMany(t *testing.T, c *client.Client, n int) (duplicates int) {
 			duplicates++
 		}
 	}
+
 	return duplicates
 }
 
@@ -64,6 +66,7 @@ func PublishRounds(t *testing.T, c *client.Client, topics, rounds int, between f
 		}
 		between(round)
 	}
+
 	for i, f := range futures {
 		ack, err := f.Wait(t.Context())
 		if err != nil || ack.Offset != int64(i/topics) || ack.Topic != fmt.Sprint("t.", i%topics) {
@@ -143,8 +146,10 @@ func StartLoad(t *testing.T, c *client.Client) *Load {
 			default:
 			}
 		}
+
 		l.records <- n
 	}()
+
 	return l
 }
 

@@ -61,6 +61,7 @@ func Releases(t testing.TB) (list []Release) {
 			list = append(list, Release{f[0], f[1], f[2], strings.TrimPrefix(f[3], "-")})
 		}
 	}
+
 	return list
 }
 
@@ -78,23 +79,28 @@ func Pack(t testing.TB, dir string) []byte {
 		if err != nil || d.IsDir() || base == "RESERVE" || base == "BALLAST" || base == "LOCK" || base == "seal.key" {
 			return err
 		}
+
 		b, err := os.ReadFile(filepath.Join(dir, path))
 		if err != nil {
 			return err
 		}
+
 		size := len(b)
 		b = bytes.TrimRight(b, "\x00")
 		if filepath.Ext(base) == ".key" || bytes.Contains(b, []byte("-----BEGIN")) {
 			return fmt.Errorf("%s holds a key or certificate", path)
 		}
+
 		h := &tar.Header{Name: path, Mode: 0o600, Size: int64(len(b)),
 			PAXRecords: map[string]string{sizeRecord: strconv.Itoa(size)}}
 		if err := w.WriteHeader(h); err != nil {
 			return err
 		}
+
 		_, err = w.Write(b)
 		return err
 	})
+
 	must(t, errors.Join(err, w.Close(), z.Close()))
 	return packed.Bytes()
 }
@@ -107,11 +113,13 @@ func Unpack(t testing.TB, file string) (dir string) {
 	must(t, err)
 	z, err := gzip.NewReader(bytes.NewReader(packed))
 	must(t, err)
+
 	for r := tar.NewReader(z); ; {
 		h, err := r.Next()
 		if errors.Is(err, io.EOF) {
 			return dir
 		}
+
 		must(t, err)
 		b, err := io.ReadAll(r)
 		size, sizeErr := strconv.ParseInt(h.PAXRecords[sizeRecord], 10, 64)

@@ -92,6 +92,7 @@ func CheckGroup(partition string, end int64, ackWait time.Duration, events []Gro
 			c.violation(Wrong, e.Offset, "%s has a record that is not there", e.Member)
 		}
 	}
+
 	for at, events := range c.of {
 		c.record(int64(at), events)
 	}
@@ -143,6 +144,7 @@ func (c *groupCheck) record(at int64, events []*GroupEvent) {
 			}
 		}
 	}
+
 	switch {
 	case !delivered:
 		c.violation(Passed, at, "no member ever got it")
@@ -159,6 +161,7 @@ func (c *groupCheck) counted(at int64, e *GroupEvent, events []*GroupEvent) {
 			d.Return >= e.Call || e.Return >= d.Return+c.ackWait {
 			continue
 		}
+
 		gone, left := c.left[d.Member]
 		if left && gone <= e.Return {
 			continue

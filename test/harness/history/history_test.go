@@ -195,11 +195,13 @@ func TestFaults(t *testing.T) {
 					t.Errorf("it does not say where and what: %v", f)
 				}
 			}
+
 			for _, k := range c.log {
 				if !slices.Contains(kinds, k) {
 					t.Errorf("found %v, not %q", found, k)
 				}
 			}
+
 			if len(c.log) == 0 && len(found) > 0 {
 				t.Errorf("CheckLog should not see it: %v", found)
 			}
@@ -222,6 +224,7 @@ func TestRandom(t *testing.T) {
 		if ok, _ := history.CheckLinearizable(partition, log, ops, 0); !ok {
 			t.Fatalf("seed %d: not linearizable", seed)
 		}
+
 		last := slices.IndexFunc(ops, func(o history.Op) bool { return o.Kind == history.Tail && o.End > 20 })
 		ops[last].End -= 20 // more than overlap
 		if ok, _ := history.CheckLinearizable(partition, log, ops, 0); ok {
@@ -238,17 +241,20 @@ func simulate(random *rand.Rand) (ops []history.Op, log []history.Record) {
 		end     int64
 		since   int64 // it ended there at some time since then
 	}
+
 	lengths := []int64{0} // of the log, by time
 	for now := int64(100); now < 300_000; now += 500 {
 		for int64(len(lengths)) < now/500 {
 			lengths = append(lengths, int64(len(log)))
 		}
+
 		i := random.IntN(len(clients))
 		c, name := &clients[i], string(rune('a'+i))
 		call, ret := max(c.free+1, now-random.Int64N(1500)), now+random.Int64N(1500)
 		if call > now {
 			continue
 		}
+
 		c.free = ret
 		switch random.IntN(8) {
 		case 0:
@@ -272,6 +278,7 @@ func simulate(random *rand.Rand) (ops []history.Op, log []history.Record) {
 			default:
 				c.end, c.since = int64(len(log)+1), call
 			}
+
 			c.appends++
 			ops = append(ops, o)
 			if happens {
@@ -279,6 +286,7 @@ func simulate(random *rand.Rand) (ops []history.Op, log []history.Record) {
 			}
 		}
 	}
+
 	return ops, log
 }
 
@@ -299,6 +307,7 @@ func TestRecorder(t *testing.T) {
 	if len(ops) != 8 {
 		t.Fatalf("%d operations", len(ops))
 	}
+
 	if o := ops[0]; o.Number != 0 || o.Outcome != history.Unknown || o.Error != "lost" || o.Return < ops[2].Call {
 		t.Errorf("%+v", o)
 	}
@@ -311,6 +320,7 @@ func TestRecorder(t *testing.T) {
 	if o := ops[3]; o.AtLeast != 3 || o.Since != ops[1].Call || o.Outcome != history.Rejected {
 		t.Errorf("%+v", o)
 	}
+
 	if o := ops[4]; o.AtLeast != 0 || o.Since != 0 || o.End != 2 {
 		t.Errorf("%+v", o)
 	}
@@ -323,6 +333,7 @@ func TestRecorder(t *testing.T) {
 	if o := ops[7]; o.Since != ops[6].Call || o.AtLeast != 3 {
 		t.Errorf("%+v", o)
 	}
+
 	if got := history.Count(ops); !strings.Contains(got,
 		"append ok 1 append unknown 1 read ok 4 read rejected 1 tail ok 1") {
 		t.Error(got)

@@ -32,6 +32,7 @@ func operations(partition string, final []Record, ops []Op) (list []porcupine.Op
 	for _, r := range final {
 		at[r.Value] = r.Offset
 	}
+
 	clients := map[string]int{}
 	last := int64(0)
 	for _, o := range ops {
@@ -39,6 +40,7 @@ func operations(partition string, final []Record, ops []Op) (list []porcupine.Op
 		if o.Partition != partition || o.Outcome == Rejected {
 			continue
 		}
+
 		p := porcupine.Operation{Call: o.Call, Return: o.Return}
 		if o.Outcome == Unknown {
 			place, happened := at[o.Value]
@@ -48,17 +50,21 @@ func operations(partition string, final []Record, ops []Op) (list []porcupine.Op
 			o.Offset = place
 			p.Return = math.MaxInt64
 		}
+
 		if o.Kind == Read {
 			p.Call = min(o.Since, o.Call)
 		}
+
 		id, known := clients[o.Client]
 		if !known {
 			id = len(clients)
 			clients[o.Client] = id
 		}
+
 		p.ClientId, p.Input = id, o
 		list = append(list, p)
 	}
+
 	all := Op{Client: "at the end", Kind: Read, Partition: partition, Call: last + 1, Return: last + 2, Outcome: OK,
 		Records: final, End: int64(len(final))}
 	return append(list, porcupine.Operation{ClientId: len(clients), Input: all, Call: all.Call, Return: all.Return})

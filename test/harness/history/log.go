@@ -37,9 +37,11 @@ func CheckLog(partition string, log []Record, ops []Op, publisher func(client st
 			c.wrote[o.Value] = o
 		}
 	}
+
 	for i := range log {
 		c.record(int64(i), &log[i])
 	}
+
 	for i := range ops {
 		switch o := &ops[i]; {
 		case o.Partition != partition || o.Outcome != OK:
@@ -49,6 +51,7 @@ func CheckLog(partition string, log []Record, ops []Op, publisher func(client st
 			c.read(o, log)
 		}
 	}
+
 	return c.violations
 }
 
@@ -70,6 +73,7 @@ func (c *logCheck) record(place int64, r *Record) {
 	if r.Offset != place {
 		c.violation(Skipped, place, "the record there says that its offset is %d", r.Offset)
 	}
+
 	o := c.wrote[r.Value]
 	if o == nil {
 		c.violation(Wrong, place, "nobody wrote %q", r.Value)
@@ -79,6 +83,7 @@ func (c *logCheck) record(place int64, r *Record) {
 		c.violation(Doubled, place, "%q is at offset %d, too", r.Value, first)
 		return
 	}
+
 	c.at[r.Value] = place
 	if o.Outcome == Rejected {
 		c.violation(Refused, place, "%q was rejected: %s", r.Value, o.Error)

@@ -56,6 +56,7 @@ func (o *Op) String() string {
 	case o.Kind == Read:
 		text += fmt.Sprintf(" from %d, at least to %d", o.Offset, o.AtLeast)
 	}
+
 	switch {
 	case o.Outcome != OK:
 		return fmt.Sprintf("%s: %s (%s)", text, o.Outcome, o.Error)

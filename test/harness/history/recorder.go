@@ -56,12 +56,14 @@ func (r *Recorder) ReadNow(client, partition string, from int64) (end func(recor
 func (r *Recorder) read(client, partition string, from int64, now bool) (end func(records []Record, err error)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	s := r.seen[client+" "+partition]
 	op := Op{Client: client, Kind: Read, Partition: partition, Call: r.now(), Offset: from, Since: s.since,
 		AtLeast: s.end}
 	if now {
 		op.Since = op.Call
 	}
+
 	return func(records []Record, err error) {
 		op.Records = records
 		op.End = from + int64(len(records))
@@ -82,6 +84,7 @@ func (r *Recorder) Tail(client, partition string) (end func(offset int64, err er
 func (r *Recorder) end(op Op, partitionEnd int64, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	op.Return = r.now()
 	switch {
 	case err != nil:
@@ -89,9 +92,11 @@ func (r *Recorder) end(op Op, partitionEnd int64, err error) {
 	case op.Outcome == "":
 		op.Outcome = OK
 	}
+
 	if op.Outcome == "" {
 		op.Outcome = Rejected
 	}
+
 	if op.Outcome == OK {
 		since := op.Call
 		if op.Kind == Read { // of a node that may lag
@@ -101,6 +106,7 @@ func (r *Recorder) end(op Op, partitionEnd int64, err error) {
 			r.seen[key] = seen{partitionEnd, since}
 		}
 	}
+
 	r.ops = append(r.ops, op)
 }
 
@@ -119,6 +125,7 @@ func Count(ops []Op) string {
 	for i := range ops {
 		n[[2]string{string(ops[i].Kind), string(ops[i].Outcome)}]++
 	}
+
 	var text strings.Builder
 	for _, k := range []Kind{Append, Read, Tail} {
 		for _, o := range []Outcome{OK, Rejected, Unknown} {

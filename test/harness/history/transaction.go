@@ -55,11 +55,13 @@ func CheckPipeline(h *Pipeline) []Violation {
 			c.committed[t.Name] = t
 		}
 	}
+
 	readers := slices.Sorted(maps.Keys(h.Reads))
 	read := map[string]map[string]bool{}
 	for _, reader := range readers {
 		read[reader] = c.records(reader, h.Reads[reader])
 	}
+
 	var committed []*Transaction
 	for i := range h.Transactions {
 		if t := c.committed[h.Transactions[i].Name]; t != nil {
@@ -69,6 +71,7 @@ func CheckPipeline(h *Pipeline) []Violation {
 			}
 		}
 	}
+
 	c.inputs(committed, h.Final)
 	c.progress(committed, h)
 	return c.violations
@@ -108,12 +111,14 @@ func (c *pipelineCheck) records(reader string, partitions map[string][]Record) m
 			case known && first != r.Offset:
 				c.violation(Diverged, at, "%s read %q, which another reader found at offset %d", reader, r.Value, first)
 			}
+
 			if !known {
 				c.at[r.Value] = r.Offset
 			}
 			read[r.Value], c.committed[t.Name], last = true, t, r.Offset
 		}
 	}
+
 	return read
 }
 
@@ -144,6 +149,7 @@ func (c *pipelineCheck) inputs(committed []*Transaction, final map[string]int64)
 			by[in] = t
 		}
 	}
+
 	for _, partition := range slices.Sorted(maps.Keys(final)) {
 		for offset := range final[partition] {
 			if in := (Place{partition, offset}); by[in] == nil {
@@ -161,10 +167,12 @@ func (c *pipelineCheck) progress(committed []*Transaction, h *Pipeline) {
 			sent[Place{partition, offset}] = true
 		}
 	}
+
 	all := slices.Clone(h.Progress)
 	for _, partition := range slices.Sorted(maps.Keys(h.Final)) {
 		all = append(all, Progress{Place: Place{partition, h.Final[partition]}})
 	}
+
 	for _, p := range all {
 		if p.Offset > 0 && !sent[p.Place] {
 			c.violation(Torn, p.Place, "the group had this offset, which is that of no committed transaction")

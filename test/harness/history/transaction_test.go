@@ -18,11 +18,13 @@ func soundPipeline() *history.Pipeline {
 		}
 		h.Transactions = append(h.Transactions, t)
 	}
+
 	add("first", history.OK, 0, 1)
 	add("aborted", history.Rejected, 2, 3, 4)
 	add("happened", history.Unknown, 2)
 	add("last", history.OK, 3)
 	add("never", history.Unknown, 4)
+
 	for _, reader := range []string{"kafka", "native"} {
 		h.Reads[reader] = map[string][]history.Record{}
 		for _, topic := range []string{"a", "b"} {
@@ -30,6 +32,7 @@ func soundPipeline() *history.Pipeline {
 				{Offset: 4, Value: "happened " + topic}, {Offset: 6, Value: "last " + topic}}
 		}
 	}
+
 	observe(h, 0)
 	observe(h, 2, "first")
 	observe(h, 3, "first")
@@ -52,6 +55,7 @@ func TestCheckPipelineCatchesEachPlantedFault(t *testing.T) {
 			})
 		}
 	}
+
 	for _, c := range []struct {
 		name, want string
 		plant      func(h pipeline)

@@ -38,6 +38,7 @@ func (t *Transactional) Init() int16 {
 		q.ProducerID = t.Producer
 		q.ProducerEpoch = t.Epoch
 	}
+
 	a := Do[*kmsg.InitProducerIDResponse](t.Client, q)
 	if a.ErrorCode == 0 {
 		t.Producer = a.ProducerID

@@ -81,6 +81,7 @@ func (w *writer) Write(b []byte) (int, error) {
 			w.t.Errorf("false alarm, or a fault that logtest.Expect must name: %s", line)
 		}
 	}
+
 	w.rest = w.rest[end:]
 	if w.also == nil {
 		return len(b), nil

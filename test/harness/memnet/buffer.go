@@ -67,6 +67,7 @@ func (b *buffer) read(p []byte, limit *deadline) (int, error) {
 		if limit.passed() {
 			return 0, os.ErrDeadlineExceeded
 		}
+
 		b.mu.Lock()
 		if arrived := b.arrivedLocked(); arrived > 0 && !b.held {
 			n := copy(p, b.data[:arrived])
@@ -75,10 +76,12 @@ func (b *buffer) read(p []byte, limit *deadline) (int, error) {
 			b.mu.Unlock()
 			return n, nil
 		}
+
 		closed := b.closed && !b.held && len(b.data) == 0
 		broken := b.broken
 		change := b.change
 		b.mu.Unlock()
+
 		switch {
 		case broken:
 			return 0, net.ErrClosed
@@ -87,6 +90,7 @@ func (b *buffer) read(p []byte, limit *deadline) (int, error) {
 		case len(p) == 0:
 			return 0, nil
 		}
+
 		if !limit.wait(change) {
 			return 0, os.ErrDeadlineExceeded
 		}
@@ -98,6 +102,7 @@ func (b *buffer) write(p []byte, limit *deadline) (n int, err error) {
 		if limit.passed() {
 			return n, os.ErrDeadlineExceeded
 		}
+
 		b.mu.Lock()
 		switch {
 		case b.closed:
@@ -107,11 +112,13 @@ func (b *buffer) write(p []byte, limit *deadline) (n int, err error) {
 			b.mu.Unlock()
 			return n, io.ErrClosedPipe
 		}
+
 		if room := bufferBytes - b.arrivedLocked(); room > 0 && n < len(p) {
 			chunk := p[n:min(len(p), n+room)]
 			if b.delay > 0 { // what travels takes no room
 				chunk = p[n:]
 			}
+
 			b.data = append(b.data, chunk...)
 			n += len(chunk)
 			if b.delay > 0 {
@@ -119,8 +126,10 @@ func (b *buffer) write(p []byte, limit *deadline) (n int, err error) {
 			}
 			b.signalLocked()
 		}
+
 		change := b.change
 		b.mu.Unlock()
+
 		if n == len(p) {
 			return n, nil
 		}

@@ -23,11 +23,13 @@ func dialed(t *testing.T) (client, server net.Conn) {
 		t.Fatal(err)
 	}
 	defer l.Close()
+
 	accepted := make(chan net.Conn, 1)
 	go func() {
 		c, _ := l.Accept()
 		accepted <- c
 	}()
+
 	client, err = n.DialContext(context.Background(), "tcp", "broker:1")
 	if err != nil {
 		t.Fatal(err)
@@ -43,6 +45,7 @@ func TestBytesArriveInOrderBeyondTheBuffer(t *testing.T) {
 			client.Write(sent)
 			client.Close()
 		}()
+
 		got, err := io.ReadAll(server)
 		if err != nil || !bytes.Equal(got, sent) {
 			t.Fatalf("read %d bytes, err %v, want %d", len(got), err, len(sent))
@@ -58,6 +61,7 @@ func TestDeadlines(t *testing.T) {
 		if _, err := server.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Fatalf("read: %v", err)
 		}
+
 		client.SetWriteDeadline(time.Now().Add(5 * time.Second))
 		if _, err := client.Write(make([]byte, 1<<20)); !errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Fatalf("write to a peer that does not read: %v", err)
@@ -65,6 +69,7 @@ func TestDeadlines(t *testing.T) {
 		if took := time.Since(start); took != 10*time.Second {
 			t.Fatalf("deadlines took %v of virtual time, want 10s", took)
 		}
+
 		server.SetReadDeadline(time.Time{})
 		if _, err := server.Read(make([]byte, 1)); err != nil {
 			t.Fatalf("read after the deadline was lifted: %v", err)
@@ -80,6 +85,7 @@ func TestDeadlineMovedDuringRead(t *testing.T) {
 			_, err := server.Read(make([]byte, 1))
 			done <- err
 		}()
+
 		synctest.Wait()
 		server.SetReadDeadline(time.Now())
 		if err := <-done; !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -99,6 +105,7 @@ func TestClose(t *testing.T) {
 	if _, err := server.Write([]byte("x")); err == nil {
 		t.Fatal("write to a closed peer succeeded")
 	}
+
 	if _, err := client.Read(make([]byte, 1)); !errors.Is(err, net.ErrClosed) {
 		t.Fatalf("read after own close: %v", err)
 	}
@@ -113,6 +120,7 @@ func TestListenerClosed(t *testing.T) {
 	if _, err := n.Listen("a"); err == nil {
 		t.Fatal("one address, two listeners")
 	}
+
 	l.Close()
 	if _, err := l.Accept(); !errors.Is(err, net.ErrClosed) {
 		t.Fatal(err)
@@ -123,6 +131,7 @@ func TestListenerClosed(t *testing.T) {
 	if _, err = n.Listen("a"); err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	if _, err := n.DialContext(ctx, "tcp", "a"); !errors.Is(err, context.Canceled) {
@@ -140,6 +149,7 @@ func TestHold(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer l.Close()
+
 		accepted := make(chan net.Conn, 1)
 		go func() {
 			for {
@@ -150,11 +160,13 @@ func TestHold(t *testing.T) {
 				accepted <- c
 			}
 		}()
+
 		dial := n.From("a")
 		a, err := dial(t.Context(), "tcp", "b:1")
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		b := <-accepted
 		n.Hold("a", "b")
 		a.Write([]byte("late"))
@@ -163,25 +175,31 @@ func TestHold(t *testing.T) {
 		if k, err := a.Read(buf); err != nil || string(buf[:k]) != "soon" {
 			t.Errorf("the open way: %q, %v", buf[:k], err)
 		}
+
 		b.SetReadDeadline(time.Now().Add(time.Minute))
 		if _, err := b.Read(buf); !errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("the held way: %v", err)
 		}
+
 		waiting, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
+
 		if _, err := dial(waiting, "tcp", "b:1"); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("dial: %v", err)
 		}
+
 		n.Release("a", "b")
 		b.SetReadDeadline(time.Time{})
 		if k, err := b.Read(buf); err != nil || string(buf[:k]) != "late" {
 			t.Errorf("released: %q, %v", buf[:k], err)
 		}
+
 		n.Hold("b", "a")
 		b.Close()
 		if _, err := a.Write([]byte("x")); err != nil {
 			t.Errorf("write to an end that is closed and cannot say so: %v", err)
 		}
+
 		n.Release("b", "a")
 		if _, err := a.Write([]byte("x")); err == nil {
 			t.Error("write to an end that is closed")
@@ -189,6 +207,7 @@ func TestHold(t *testing.T) {
 		if _, err := a.Read(buf); err != io.EOF {
 			t.Errorf("read of an end that is closed: %v", err)
 		}
+
 		a.Close()
 		n.Hold("a", "b")
 		dialed := make(chan error, 1)
@@ -199,6 +218,7 @@ func TestHold(t *testing.T) {
 			}
 			dialed <- err
 		}()
+
 		synctest.Wait()
 		n.Release("a", "b")
 		if err := <-dialed; err != nil {

@@ -38,12 +38,14 @@ type pipes struct {
 func (n *Network) Listen(address string) (net.Listener, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	if n.listeners[address] != nil {
 		return nil, fmt.Errorf("listen %s: address already in use", address)
 	}
 	if n.listeners == nil {
 		n.listeners = map[string]*listener{}
 	}
+
 	l := &listener{network: n, address: addr(address), accept: make(chan net.Conn), done: make(chan struct{}),
 		acceptBy: newDeadline()}
 	n.listeners[address] = l
@@ -74,12 +76,15 @@ func (n *Network) From(host string) func(ctx context.Context, network, address s
 		if err := n.awaitOpen(ctx, w); err != nil {
 			return nil, fmt.Errorf("dial %s: %w", address, err)
 		}
+
 		n.mu.Lock()
 		l := n.listeners[address]
 		n.mu.Unlock()
+
 		if l == nil {
 			return nil, fmt.Errorf("dial %s: connection refused", address)
 		}
+
 		there := newBuffer()
 		back := newBuffer()
 		there.delay, back.delay = n.RoundTrip/2, n.RoundTrip/2
@@ -99,8 +104,10 @@ func (n *Network) awaitOpen(ctx context.Context, w way) error {
 		if n.released == nil {
 			n.released = make(chan struct{})
 		}
+
 		released := n.released
 		n.mu.Unlock()
+
 		select {
 		case <-released:
 		case <-ctx.Done():
@@ -128,13 +135,16 @@ func (n *Network) Release(from, to string) { n.set(way{from, to}, false) }
 func (n *Network) set(w way, held bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	if n.held == nil {
 		n.held = map[way]bool{}
 	}
+
 	n.held[w] = held
 	for _, p := range n.pipes {
 		n.applyLocked(p)
 	}
+
 	if !held && n.released != nil {
 		close(n.released)
 		n.released = nil

@@ -46,14 +46,17 @@ func OpenCluster(ctx context.Context, o Options) (c *Cluster, err error) {
 			return nil, err
 		}
 	}
+
 	s, err := o.open(members...)
 	if err != nil {
 		return nil, err
 	}
+
 	c = &Cluster{load: newLoad(ctx), options: o, site: s, random: rand.New(rand.NewPCG(o.Seed, 0))}
 	for _, m := range members {
 		c.servers = append(c.servers, m.Client)
 	}
+
 	if err := c.begin(ctx); err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
@@ -80,13 +83,16 @@ func (c *Cluster) begin(ctx context.Context) (err error) {
 			return err
 		}
 	}
+
 	if err := c.start(ctx); err != nil {
 		return err
 	}
+
 	c.gate.open(anyAddress)
 	if err := c.connect(ctx, c.site, c.servers...); err != nil {
 		return err
 	}
+
 	c.startPublishers(c.options.BodyMax)
 	return nil
 }
@@ -97,6 +103,7 @@ func (c *Cluster) start(ctx context.Context) (err error) {
 	if c.cuts > 0 {
 		under = nil
 	}
+
 	ended := make(chan int, clusterNodes)
 	c.ended = ended
 	for i, d := range c.disks {
@@ -109,6 +116,7 @@ func (c *Cluster) start(ctx context.Context) (err error) {
 			ended <- i
 		}()
 	}
+
 	for _, n := range c.nodes { // no node serves without a majority
 		if err := n.awaitServing(ctx); err != nil {
 			return err
@@ -140,6 +148,7 @@ func (c *Cluster) cut(ctx context.Context, cut *Cut) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
+
 	for _, i := range c.random.Perm(clusterNodes) {
 		// somewhere between two acknowledgements
 		if !tick.Pause(ctx, time.Duration(c.random.Int64N(int64(outage)/clusterNodes))) {
@@ -149,6 +158,7 @@ func (c *Cluster) cut(ctx context.Context, cut *Cut) error {
 			return err
 		}
 	}
+
 	begin := time.Now()
 	c.cuts++
 	var images []string
@@ -158,23 +168,28 @@ func (c *Cluster) cut(ctx context.Context, cut *Cut) error {
 			return err
 		}
 	}
+
 	cut.Copy = time.Since(begin)
 	kept, err := c.keep(images)
 	if err != nil {
 		return err
 	}
+
 	c.gate.open("")
 	if err := c.discard(); err != nil {
 		return err
 	}
+
 	for i, image := range images {
 		if c.disks[i], err = Mount(image, strings.TrimSuffix(image, ".img")); err != nil {
 			return err
 		}
 	}
+
 	if err := kept(c.recover(ctx, cut)); err != nil {
 		return err
 	}
+
 	c.gate.open(anyAddress)
 	return nil
 }
@@ -187,9 +202,11 @@ func (c *Cluster) recover(ctx context.Context, cut *Cut) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, recoverMax, fmt.Errorf("the recovered nodes took longer than %v",
 		recoverMax))
 	defer cancel()
+
 	if err := c.start(ctx); err != nil {
 		return fmt.Errorf("%w: %w", ErrNoStart, err)
 	}
+
 	for i, server := range c.servers {
 		own := *e // each node begins from the first record
 		if err := c.compare(ctx, server, &own); err != nil {
@@ -199,6 +216,7 @@ func (c *Cluster) recover(ctx context.Context, cut *Cut) error {
 			cut.Found = sum(own.next)
 		}
 	}
+
 	return nil
 }
 
@@ -213,9 +231,11 @@ func (c *Cluster) compare(ctx context.Context, server string, e *expectation) er
 		return fmt.Errorf("dial: %w", err)
 	}
 	defer reader.Close(ctx)
+
 	if e.done() == nil {
 		return nil
 	}
+
 	err = reader.SubscribeFunc(ctx, client.SubscribeOptions{Topics: []string{topicName}, From: client.Earliest()},
 		func(m *client.Message) error {
 			if err := e.see(m.Partition, m.Offset, m.Body, m.Publisher, publisherID); err != nil {
@@ -226,6 +246,7 @@ func (c *Cluster) compare(ctx context.Context, server string, e *expectation) er
 			}
 			return nil
 		})
+
 	switch {
 	case errors.Is(err, errSeenAll):
 		return nil
@@ -240,6 +261,7 @@ func (c *Cluster) keep(images []string) (failed func(error) error, err error) {
 	if c.options.Keep == "" {
 		return func(err error) error { return err }, nil
 	}
+
 	var copies []string
 	for i, image := range images {
 		name := fmt.Sprintf("%s/%s-cut%d.img", c.options.Keep, nodeID(i), c.cuts)
@@ -248,6 +270,7 @@ func (c *Cluster) keep(images []string) (failed func(error) error, err error) {
 		}
 		copies = append(copies, name)
 	}
+
 	return func(err error) error {
 		if err != nil {
 			return fmt.Errorf("%w; the images are in %s", err, c.options.Keep)

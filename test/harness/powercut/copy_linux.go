@@ -16,14 +16,17 @@ func copySparse(from, to string) (err error) {
 		return err
 	}
 	defer src.Close()
+
 	dst, err := os.OpenFile(to, os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o600)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, dst.Close()) }()
+
 	if unix.IoctlFileClone(int(dst.Fd()), int(src.Fd())) == nil {
 		return nil
 	}
+
 	info, err := src.Stat()
 	if err != nil {
 		return err
@@ -47,6 +50,7 @@ func copyExtents(src, dst *os.File) error {
 		if end, err = src.Seek(start, unix.SEEK_HOLE); err != nil {
 			return err
 		}
+
 		if err := copyRange(src, dst, start, end-start); err != nil {
 			return err
 		}

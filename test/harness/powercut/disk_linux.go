@@ -31,6 +31,7 @@ func NewDisk(image, dir string, bytes int64) (*Disk, error) {
 	if err := errors.Join(f.Truncate(bytes), f.Close()); err != nil {
 		return nil, fmt.Errorf("new disk: %w", err)
 	}
+
 	// The file is all zeros, so tables and journal need no zeros written.
 	mkfs := exec.Command("mkfs.ext4", "-q", "-F", "-m", "0", "-N", strconv.Itoa(inodes), "-E",
 		"lazy_itable_init=1,lazy_journal_init=1,nodiscard", image)
@@ -48,11 +49,13 @@ func Mount(image, dir string) (*Disk, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("mount image: %w", err)
 	}
+
 	l, err := attach(image)
 	if err != nil {
 		return nil, err
 	}
 	defer l.file.Close() // from here on the mount keeps it
+
 	if err := unix.Mount(l.device, dir, "ext4", unix.MS_NOATIME, mountOptions); err != nil {
 		return nil, fmt.Errorf("mount %s on %s: %w", l.device, dir, err)
 	}
@@ -73,6 +76,7 @@ func (d *Disk) Cut(to string) error {
 		if err := copySparse(d.image, to); err != nil {
 			return fmt.Errorf("copy image: %w", err)
 		}
+
 		after, err := d.loop.counters()
 		if err != nil {
 			return err
@@ -89,6 +93,7 @@ func (d *Disk) Discard() error {
 	if d == nil {
 		return nil
 	}
+
 	shutdown(d.Dir)
 	err := unix.Unmount(d.Dir, 0)
 	if errors.Is(err, unix.EBUSY) {

@@ -17,22 +17,26 @@ func TestCutLosesWhatWasNotSynced(t *testing.T) {
 	if err := Missing(dir); err != nil {
 		t.Skip(err)
 	}
+
 	d, err := NewDisk(filepath.Join(dir, "a.img"), filepath.Join(dir, "a"), 64<<20)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer discard(t, d)
+
 	text := bytes.Repeat([]byte("0123456789abcdef"), 4<<10)
 	write(t, filepath.Join(d.Dir, "synced"), text, true)
 	write(t, filepath.Join(d.Dir, "written"), text, false)
 	if err := d.Cut(filepath.Join(dir, "b.img")); err != nil {
 		t.Fatal(err)
 	}
+
 	cut, err := Mount(filepath.Join(dir, "b.img"), filepath.Join(dir, "b"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer discard(t, cut)
+
 	if got, err := os.ReadFile(filepath.Join(cut.Dir, "synced")); err != nil || !bytes.Equal(got, text) {
 		t.Errorf("synced file: %d bytes, %v", len(got), err)
 	}
@@ -50,6 +54,7 @@ func write(t *testing.T, name string, text []byte, sync bool) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	_, err = f.Write(text)
 	if sync {
 		err = errors.Join(err, f.Sync())
@@ -74,11 +79,13 @@ func TestCopySparse(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer f.Close()
+
 	for _, at := range []int64{0, 1 << 20, 5<<20 + 17} {
 		if _, err := f.WriteAt([]byte("data"), at); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	if err := f.Truncate(8 << 20); err != nil {
 		t.Fatal(err)
 	}
@@ -88,6 +95,7 @@ func TestCopySparse(t *testing.T) {
 	if err := copySparse(from, to); err != nil {
 		t.Fatal(err)
 	}
+
 	want, err := os.ReadFile(from)
 	if err != nil {
 		t.Fatal(err)
@@ -120,6 +128,7 @@ func TestAwaitStop(t *testing.T) {
 	if err := child.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	for range 2 {
 		if err := child.Process.Signal(syscall.SIGSTOP); err != nil {
 			t.Fatal(err)
@@ -131,6 +140,7 @@ func TestAwaitStop(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if err := in.Close(); err != nil {
 		t.Fatal(err)
 	}

@@ -37,6 +37,7 @@ func (g *gate) dial(ctx context.Context, network, asked string) (net.Conn, error
 		if address != "" {
 			return new(net.Dialer).DialContext(ctx, network, address)
 		}
+
 		select {
 		case <-opened:
 		case <-ctx.Done():

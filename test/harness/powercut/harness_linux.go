@@ -50,6 +50,7 @@ func (o *Options) open(nodes ...launch.Node) (*site, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open harness: %w", err)
 	}
+
 	s, err := launch.NewSite(dir, trustDomain)
 	if err != nil {
 		return nil, fmt.Errorf("open harness: %w", err)
@@ -120,16 +121,19 @@ func (h *Harness) cut(ctx context.Context, c *Cut) error {
 	if err := h.await(ctx, c); err != nil {
 		return err
 	}
+
 	h.copies++
 	image := h.site.File(fmt.Sprintf("cut%d.img", h.copies))
 	begin := time.Now()
 	if err := h.machine.disk.Cut(image); err != nil {
 		return err
 	}
+
 	c.Copy = time.Since(begin)
 	if err := h.recover(ctx, c, image); err != nil {
 		return errors.Join(err, h.keep())
 	}
+
 	h.machine.cuts++
 	if c.Adopted {
 		return nil
@@ -145,6 +149,7 @@ func (h *Harness) prepare(ctx context.Context, moment Moment) error {
 	if err := h.machine.discard(); err != nil {
 		return err
 	}
+
 	h.made++
 	var err error
 	if h.machine, err = newMachine(ctx, h.site, fmt.Sprintf("disk%d", h.made), h.options.ImageBytes); err != nil ||
@@ -157,6 +162,7 @@ func (h *Harness) prepare(ctx context.Context, moment Moment) error {
 	if err := h.publish(ctx, moment); err != nil {
 		return err
 	}
+
 	if h.options.Under != nil {
 		h.machine.kill()
 	}
@@ -180,6 +186,7 @@ func (h *Harness) await(ctx context.Context, c *Cut) error {
 	if c.Moment.Point == "" {
 		acks = h.random.Int64N(acksMax)
 	}
+
 	stopped := false
 	var err error
 	if m.node == nil || c.Moment.Point != "" {
@@ -191,9 +198,11 @@ func (h *Harness) await(ctx context.Context, c *Cut) error {
 	if err == nil && !stopped {
 		stopped, err = m.awaitAcks(ctx, acks)
 	}
+
 	if err != nil {
 		return err
 	}
+
 	c.Reached = stopped
 	if stopped {
 		return nil
@@ -214,6 +223,7 @@ func (h *Harness) resumeOrKill(ctx context.Context) error {
 	if err := m.node.resume(); err != nil {
 		return err
 	}
+
 	stopped, err := m.awaitReady(ctx)
 	if stopped && err == nil {
 		err = errors.New("the broker is stopped again")

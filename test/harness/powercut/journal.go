@@ -61,12 +61,14 @@ func (j *journal) published(partition uint32, body []byte) {
 func (j *journal) acknowledged(partition uint32, offset int64) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
+
 	l := &j.parts[partition]
 	want := int64(len(l.offsets))
 	if offset != want {
 		return &LossError{Partition: partition, Offset: want,
 			Text: fmt.Sprintf("record %d was acknowledged at offset %d", want, offset)}
 	}
+
 	l.offsets = append(l.offsets, offset)
 	j.acked++
 	if j.reached != nil && j.acked >= j.target {
@@ -114,6 +116,7 @@ func (e *expectation) see(partition uint32, offset int64, body []byte, publisher
 	if partition >= partitions {
 		return &LossError{Partition: partition, Offset: offset, Text: "there is no such partition"}
 	}
+
 	next := e.next[partition]
 	wrong := func(format string, values ...any) error {
 		return &LossError{Partition: partition, Offset: next, Text: fmt.Sprintf(format, values...)}
@@ -128,6 +131,7 @@ func (e *expectation) see(partition uint32, offset int64, body []byte, publisher
 	case publisher != wanted:
 		return wrong("published by %s, want %s", publisher, wanted)
 	}
+
 	e.next[partition]++
 	return nil
 }

@@ -54,11 +54,13 @@ func look(t *testing.T, got []record) error {
 	for _, body := range []string{"a", "b", "c"} {
 		j.published(1, []byte(body))
 	}
+
 	for offset := range int64(2) {
 		if err := j.acknowledged(1, offset); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	e := j.expect()
 	j.published(1, []byte("d")) // later than the cut
 	for _, r := range got {
@@ -82,6 +84,7 @@ func TestMore(t *testing.T) {
 	if err := j.acknowledged(0, 0); err != nil {
 		t.Fatal(err)
 	}
+
 	reached := j.more(2)
 	for partition := range uint32(2) {
 		select {
@@ -93,5 +96,6 @@ func TestMore(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	<-reached
 }

@@ -28,11 +28,13 @@ func attach(image string) (*loop, error) {
 		return nil, fmt.Errorf("attach image: %w", err)
 	}
 	defer backing.Close()
+
 	control, err := os.OpenFile("/dev/loop-control", os.O_RDWR, 0)
 	if err != nil {
 		return nil, fmt.Errorf("attach image: %w", err)
 	}
 	defer control.Close()
+
 	for range loopTries {
 		n, err := unix.IoctlRetInt(int(control.Fd()), unix.LOOP_CTL_GET_FREE)
 		if err != nil {
@@ -43,6 +45,7 @@ func attach(image string) (*loop, error) {
 			return l, err
 		}
 	}
+
 	return nil, fmt.Errorf("attach image: others took the free loop device %d times", loopTries)
 }
 
@@ -84,6 +87,7 @@ func parseCounters(text string) (counters, error) {
 	if len(fields) < statFields {
 		return counters{}, fmt.Errorf("write counter: %d fields in %q", len(fields), text)
 	}
+
 	var c counters
 	for field, to := range map[int]*uint64{statWrites: &c.writes, statSectors: &c.sectors, statDiscards: &c.discards,
 		statInFlight: &c.inFlight} {
@@ -93,5 +97,6 @@ func parseCounters(text string) (counters, error) {
 		}
 		*to = n
 	}
+
 	return c, nil
 }

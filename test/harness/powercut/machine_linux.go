@@ -58,11 +58,13 @@ func (m *machine) publish(ctx context.Context, bodyMax, entries int) error {
 	if _, err := m.client.Topics().Create(ctx, churnName, client.TopicSpec{MaxBytes: churnKeeps}); err != nil {
 		return fmt.Errorf("create topic: %w", err)
 	}
+
 	for range entries {
 		if _, err := m.client.Publish(ctx, churnName, client.Record{}); err != nil {
 			return fmt.Errorf("fill the raft log: %w", err)
 		}
 	}
+
 	m.publishers.Go(func() { churn(m.ctx, m.client, bodyMax) })
 	m.startPublishers(bodyMax)
 	return nil

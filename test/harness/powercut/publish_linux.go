@@ -29,6 +29,7 @@ func publish(ctx context.Context, c *client.Client, j *journal, partition uint32
 		if len(sent) < inFlight(bodyMax) {
 			continue
 		}
+
 		ack, err := sent[0].Wait(ctx)
 		if ctx.Err() != nil {
 			break
@@ -41,6 +42,7 @@ func publish(ctx context.Context, c *client.Client, j *journal, partition uint32
 		}
 		sent = sent[1:]
 	}
+
 	return nil
 }
 
@@ -95,6 +97,7 @@ func verify(ctx context.Context, c *client.Client, e *expectation) error {
 	if created && e.topic {
 		return &LossError{Text: "the topic is lost"}
 	}
+
 	err = c.SubscribeFunc(ctx, client.SubscribeOptions{Topics: []string{topicName}, From: client.Earliest(),
 		StopAtEnd: true}, func(m *client.Message) error {
 		return e.see(m.Partition, m.Offset, m.Body, m.Publisher, publisherID)
@@ -115,6 +118,7 @@ func publishAfterCut(ctx context.Context, c *client.Client, e *expectation) erro
 		for i := range int64(recordsAfterCut) {
 			c.PublishAsync(ctx, topicName, client.Record{Body: successorBody(from + i)}, client.ToPartition(p))
 		}
+
 		if err := c.Flush(ctx); err != nil {
 			return fmt.Errorf("publish after the cut: %w", err)
 		}
@@ -144,6 +148,7 @@ func readAfterCut(ctx context.Context, c *client.Client, partition uint32, from 
 	if err != nil {
 		return fmt.Errorf("read after the cut: %w", err)
 	}
+
 	if next != from+recordsAfterCut {
 		return &LossError{Partition: partition, Offset: next, Lost: from + recordsAfterCut - next,
 			Text: "records published after the cut are missing"}

@@ -21,6 +21,7 @@ func (h *Harness) recover(ctx context.Context, c *Cut, image string) (err error)
 	ctx, cancel := context.WithTimeoutCause(ctx, recoverMax, fmt.Errorf("the recovered broker took longer than %v",
 		recoverMax))
 	defer cancel()
+
 	e := h.machine.journal.expect()
 	c.Acked = sum(e.acked)
 	disk, err := Mount(image, strings.TrimSuffix(image, filepath.Ext(image)))
@@ -35,10 +36,12 @@ func (h *Harness) recover(ctx context.Context, c *Cut, image string) (err error)
 			err = discarded
 		}
 	}()
+
 	n, err := serve(ctx, h.site, disk)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrNoStart, err)
 	}
+
 	adopt := h.machine.client != nil && h.options.Under == nil && h.random.IntN(2) == 0
 	err = h.compare(ctx, n, e, !adopt)
 	c.Found = sum(e.next)
@@ -47,6 +50,7 @@ func (h *Harness) recover(ctx context.Context, c *Cut, image string) (err error)
 		return h.machine.adopt(disk, n)
 	}
 	defer n.kill()
+
 	if err != nil {
 		return n.explain(err)
 	}

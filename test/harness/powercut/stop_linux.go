@@ -19,6 +19,7 @@ func AwaitStop(pid int) error {
 	if info.Code != codeStopped {
 		return fmt.Errorf("await stop of process %d: it ended (code %d)", pid, info.Code)
 	}
+
 	// Consume the event, so that the next call waits for the next stop.
 	if err := waitid(pid, &info, unix.WSTOPPED|unix.WNOHANG); err != nil {
 		return fmt.Errorf("await stop of process %d: %w", pid, err)

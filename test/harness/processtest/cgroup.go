@@ -17,6 +17,7 @@ type Cgroup struct{ dir string }
 // removed after the processes have ended.
 func NewCgroup(t testing.TB, bytes int) *Cgroup {
 	t.Helper()
+
 	// In version 2, a cgroup with processes can have no children with limits.
 	parent := "/sys/fs/cgroup"
 	limit := "memory.max"
@@ -31,6 +32,7 @@ func NewCgroup(t testing.TB, bytes int) *Cgroup {
 			parent += string(m[1])
 		}
 	}
+
 	dir, err := os.MkdirTemp(parent, "waxwing-")
 	if err != nil {
 		t.Skipf("no memory cgroup can be made here; run the test as root: %v", err)
@@ -40,9 +42,11 @@ func NewCgroup(t testing.TB, bytes int) *Cgroup {
 			t.Error(err)
 		}
 	})
+
 	if err := os.WriteFile(filepath.Join(dir, limit), []byte(strconv.Itoa(bytes)), 0o600); err != nil {
 		t.Skipf("memory cannot be limited here: %v", err)
 	}
+
 	os.WriteFile(filepath.Join(dir, swap), []byte(noSwap), 0o600) // the file is missing if the kernel has no swap
 	return &Cgroup{dir}
 }

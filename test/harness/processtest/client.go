@@ -32,6 +32,7 @@ func (c *Cluster) ClientOptions(name string, first int) client.Options {
 	for i := range c.options.Nodes {
 		o.Servers = append(o.Servers, c.Address(c.IDs[(first+i)%len(c.IDs)]).Client)
 	}
+
 	if c.options.Nodes == 0 {
 		o.Servers, o.Dialer = []string{"localhost:1"}, func(ctx context.Context, network, _ string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, network, c.current.Load().Client)

@@ -66,6 +66,7 @@ func New(t testing.TB, o Options) *Cluster {
 	if o.Authority == nil {
 		o.Authority = identitytest.New(t).Authority
 	}
+
 	c := &Cluster{Site: &launch.Site{Dir: o.Dir, Authority: o.Authority, Policy: o.Policy}, t: t, options: o,
 		addresses: map[string]launch.Node{}, processes: map[string]*launch.Process{}}
 	t.Cleanup(func() {
@@ -74,9 +75,11 @@ func New(t testing.TB, o Options) *Cluster {
 		}
 		c.ports.Close()
 	})
+
 	for i := range max(o.Nodes, 1) {
 		c.IDs = append(c.IDs, fmt.Sprint("n", i+1))
 	}
+
 	must(t, os.WriteFile(c.File(ca.RootsFile), o.Authority.RootsPEM(), 0o600))
 	must(t, c.Configure(nil, nil)) // the policy
 	c.Set(nil)
@@ -87,9 +90,11 @@ func New(t testing.TB, o Options) *Cluster {
 func (c *Cluster) Address(id string) launch.Node {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if n, chosen := c.addresses[id]; chosen {
 		return n
 	}
+
 	choose := func(wanted bool) string {
 		if !wanted {
 			return ""
@@ -100,6 +105,7 @@ func (c *Cluster) Address(id string) launch.Node {
 		must(c.t, err)
 		return address
 	}
+
 	c.addresses[id] = launch.Node{ID: id, Client: choose(true), Peer: choose(true), HTTPS: choose(c.options.HTTPS),
 		Kafka: choose(c.options.Kafka)}
 	return c.addresses[id]
@@ -128,6 +134,7 @@ func (c *Cluster) configure(id string, join []string, more map[string]string) {
 	if c.options.Kafka {
 		settings["kafka.initial_rebalance_delay"] = "0s"
 	}
+
 	maps.Copy(settings, c.options.Settings)
 	maps.Copy(settings, more)
 	var all []launch.Node
@@ -158,16 +165,20 @@ func (c *Cluster) SpawnWith(id string, o launch.Options) *launch.Process {
 	if o.Args == nil {
 		o.Args = c.ServeArgs(id)
 	}
+
 	o.Binary, o.Env = cmp.Or(o.Binary, c.options.Binary), slices.Concat(o.Env, c.options.Env)
 	if c.options.Nodes > 1 {
 		o.Stderr = logtest.Writer(c.t, c.Log)
 	} else {
 		o.Stderr = logtest.PanicWriter(c.t, c.Log)
 	}
+
 	p, err := launch.Spawn(o)
 	must(c.t, err)
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.processes[id] = p
 	return p
 }

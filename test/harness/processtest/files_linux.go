@@ -17,6 +17,7 @@ func LimitFiles(t testing.TB, spare int) (restore func()) {
 			spare--
 		}
 	}
+
 	must(t, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit))
 	restore = func() { must(t, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &before)) }
 	t.Cleanup(restore)

@@ -43,11 +43,13 @@ func NewLinks(t testing.TB, cluster *Cluster, ids ...string) *Links {
 	l := &Links{cluster, map[string]string{}, map[string]*gate{}}
 	var ports launch.Ports
 	t.Cleanup(ports.Close)
+
 	for _, id := range ids {
 		address, err := ports.Reserve("127.0.0.1")
 		must(t, err)
 		l.listen[id], l.gates[id] = address, new(gate)
 	}
+
 	var relays sync.WaitGroup
 	t.Cleanup(func() {
 		for _, id := range ids {
@@ -55,6 +57,7 @@ func NewLinks(t testing.TB, cluster *Cluster, ids ...string) *Links {
 		}
 		relays.Wait()
 	})
+
 	for _, id := range ids {
 		listener, err := net.Listen("tcp", cluster.Address(id).Peer)
 		must(t, err)
@@ -65,6 +68,7 @@ func NewLinks(t testing.TB, cluster *Cluster, ids ...string) *Links {
 			}
 		})
 	}
+
 	return l
 }
 
@@ -96,6 +100,7 @@ func (l *Links) relay(in net.Conn, to string) {
 		return
 	}
 	defer out.Close()
+
 	from := sync.OnceValue(func() string { return l.dialer(in) })
 	var directions sync.WaitGroup
 	for dst, src := range map[net.Conn]net.Conn{in: out, out: in} {
@@ -139,6 +144,7 @@ func (l *Links) dialer(conn net.Conn) string {
 			socket = "socket:[" + f[9] + "]"
 		}
 	}
+
 	for id, p := range l.cluster.Processes() {
 		files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", p.PID()))
 		for _, file := range files {
@@ -147,5 +153,6 @@ func (l *Links) dialer(conn net.Conn) string {
 			}
 		}
 	}
+
 	return ""
 }

@@ -32,9 +32,11 @@ func Encode(b kmsg.RecordBatch, compress func([]byte) []byte, records ...kmsg.Re
 		b.Records = r.AppendTo(b.Records)
 		b.NumRecords++
 	}
+
 	if compress != nil {
 		b.Records = compress(b.Records)
 	}
+
 	b.Magic = 2
 	b.LastOffsetDelta = b.NumRecords - 1
 	raw := b.AppendTo(nil)
@@ -59,6 +61,7 @@ func Decode(t testing.TB, raw []byte) (records []Record, next int64) {
 			next > 0 && b.FirstOffset < next {
 			t.Fatalf("the batch at offset %d is invalid: %v", b.FirstOffset, err)
 		}
+
 		raw = raw[lengthEnd+b.Length:]
 		next = b.FirstOffset + int64(b.LastOffsetDelta) + 1
 		b.Records = decompress(t, b.Attributes&0x07, b.Records)
@@ -68,14 +71,17 @@ func Decode(t testing.TB, raw []byte) (records []Record, next int64) {
 			if err := r.ReadFrom(b.Records[:n+int(size)]); err != nil {
 				t.Fatal(err)
 			}
+
 			b.Records = b.Records[n+int(size):]
 			if b.Attributes&0x20 != 0 { // a control batch
 				continue
 			}
+
 			records = append(records, Record{b.FirstOffset + int64(r.OffsetDelta), b.FirstTimestamp + r.TimestampDelta64,
 				b.Attributes&0x08 != 0, r.Key, r.Value, r.Headers})
 		}
 	}
+
 	return records, next
 }
 
@@ -98,6 +104,7 @@ func decompress(t testing.TB, codec int16, packed []byte) (plain []byte) {
 		defer r.Close()
 		plain, err = io.ReadAll(r)
 	}
+
 	if err != nil {
 		t.Fatalf("codec %d: %v", codec, err)
 	}

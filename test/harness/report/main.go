@@ -65,6 +65,7 @@ func report(w io.Writer, events io.Reader) {
 		case e.Action == "pass", e.Action == "skip", e.Action == "fail" && e.Test == "":
 			held[e.Package] = end(w, e, held[e.Package])
 		}
+
 		if err != nil {
 			return
 		}
@@ -79,6 +80,7 @@ func end(w io.Writer, e event, held []event) []event {
 			own = append(own, h.Output)
 		}
 	}
+
 	switch {
 	case e.Action == "fail":
 		fmt.Fprint(w, strings.Join(own, ""))
@@ -89,5 +91,6 @@ func end(w io.Writer, e event, held []event) []event {
 			fmt.Fprintf(w, "SKIP %s %s: %s\n", path.Base(e.Package), e.Test, strings.TrimSpace(reason))
 		}
 	}
+
 	return slices.DeleteFunc(held, func(h event) bool { return h.Test == e.Test })
 }

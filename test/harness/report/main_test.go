@@ -14,6 +14,7 @@ func TestTimeoutIsShown(t *testing.T) {
 {"Action":"output","Package":"x","Output":"FAIL\tx\t1.016s\n"}
 {"Action":"fail","Package":"x"}
 `
+
 	var out strings.Builder
 	report(&out, strings.NewReader(events))
 	if want := "panic: test timed out after 1s\nFAIL\tx\t1.016s\n"; out.String() != want {

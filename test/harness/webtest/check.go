@@ -32,6 +32,7 @@ var loadDocument = sync.OnceValues(func() (*document, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	d := new(document)
 	err = json.Unmarshal(text, d)
 	for path, operations := range d.Paths {
@@ -49,14 +50,17 @@ func (d *document) schema(r *http.Request, status int, media string) (*schema, e
 	if !found {
 		return d.Components.Schemas["Problem"], nil
 	}
+
 	key := strconv.Itoa(status)
 	if status >= http.StatusBadRequest {
 		key = "default"
 	}
+
 	response, found := d.Paths[path][strings.ToLower(method)].Responses[key]
 	if found && len(response.Content) == 0 && media == "" {
 		return nil, nil
 	}
+
 	for _, name := range []string{media, "*/*"} {
 		if content, ok := response.Content[name]; ok {
 			return content.Schema, nil
@@ -85,11 +89,13 @@ func (c checker) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err != nil || !strings.HasPrefix(r.URL.Path, "/v1/") || r.Method == http.MethodHead {
 		return answer, err
 	}
+
 	report := func(err error) {
 		if err != nil {
 			c.t.Errorf("%s %s does not match the OpenAPI document: %v", r.Method, r.URL.Path, err)
 		}
 	}
+
 	media, _, _ := mime.ParseMediaType(answer.Header.Get("Content-Type"))
 	schema, err := c.document.schema(r, answer.StatusCode, media)
 	report(err)
@@ -121,6 +127,7 @@ func (b *checkedBody) Read(p []byte) (int, error) {
 			b.check(data)
 		}
 	}
+
 	if err == io.EOF && len(b.rest) > 0 {
 		b.check(b.rest)
 		b.rest = nil

@@ -67,13 +67,16 @@ func (c *Client) Open(method, path, body string, headers ...string) *http.Respon
 	if err != nil {
 		c.t.Fatal(err)
 	}
+
 	for pair := range slices.Chunk(headers, 2) {
 		r.Header.Add(pair[0], pair[1])
 	}
+
 	answer, err := c.HTTP.Do(r)
 	if err != nil {
 		c.t.Fatal(err)
 	}
+
 	c.t.Cleanup(func() { answer.Body.Close() })
 	return answer
 }

@@ -59,6 +59,7 @@ func (d *document) validate(s *schema, v any, at string) error {
 	case s.Enum != nil && !slices.Contains(s.Enum, v):
 		return fmt.Errorf("%s is %v, not one of %v", at, v, s.Enum)
 	}
+
 	var errs []error
 	switch v := v.(type) {
 	case float64:
@@ -83,6 +84,7 @@ func (d *document) validate(s *schema, v any, at string) error {
 			errs = append(errs, d.validate(field, value, at+"."+name))
 		}
 	}
+
 	return errors.Join(errs...)
 }
 

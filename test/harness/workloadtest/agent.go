@@ -52,6 +52,7 @@ func (a *Agent) serve() {
 	if err != nil {
 		a.t.Fatal(err)
 	}
+
 	server := grpc.NewServer()
 	workload.RegisterSpiffeWorkloadAPIServer(server, a)
 	var serving sync.WaitGroup
@@ -76,13 +77,16 @@ func (a *Agent) Set(cert tls.Certificate, rootsPEM []byte) {
 	if err := errors.Join(keyErr, rootsErr); err != nil {
 		a.t.Fatal(err)
 	}
+
 	svid := &workload.X509SVID{SpiffeId: cert.Leaf.URIs[0].String(), X509Svid: slices.Concat(cert.Certificate...),
 		X509SvidKey: key}
 	for _, root := range roots {
 		svid.Bundle = append(svid.Bundle, root.Raw...)
 	}
+
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	close(a.changed)
 	a.svid = svid
 	a.changed = make(chan struct{})
@@ -95,12 +99,14 @@ func (a *Agent) FetchX509SVID(_ *workload.X509SVIDRequest,
 		a.mu.Lock()
 		svid, changed := a.svid, a.changed
 		a.mu.Unlock()
+
 		if svid == nil {
 			return status.Error(codes.PermissionDenied, "no identity issued")
 		}
 		if err := stream.Send(&workload.X509SVIDResponse{Svids: []*workload.X509SVID{svid}}); err != nil {
 			return err
 		}
+
 		select {
 		case <-changed:
 		case <-stream.Context().Done():

@@ -130,17 +130,20 @@ func (t Transactor) Run() (err error) {
 				return err
 			}
 		}
+
 		var offset int64
 		if open = string(r.Key) != Commit && string(r.Key) != Abort; open {
 			offset, err = t.Write(r)
 		} else if err = t.AddOffset(int64(number)); err == nil {
 			err = t.End(string(r.Key) == Commit)
 		}
+
 		if err != nil {
 			return err
 		}
 		PrintAnswer(number, offset, nil)
 	}
+
 	if open {
 		return t.End(true)
 	}

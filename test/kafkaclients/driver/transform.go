@@ -64,15 +64,19 @@ func (t Transformer) Run(job Job) error {
 		for err == nil && len(inputs) == 0 {
 			inputs, err = t.Poll()
 		}
+
 		if err != nil {
 			return err
 		}
+
 		for _, in := range inputs {
 			Event{Kind: Took, Number: number, Partition: in.Partition, Offset: in.Offset}.print()
 		}
+
 		if err := t.Begin(); err != nil {
 			return err
 		}
+
 		commit := rand.N(5) > 0
 		for _, topic := range OutputTopics(job.Topic) {
 			if err := t.Write(Outputs(job, number, topic, inputs)); err != nil {
@@ -82,9 +86,11 @@ func (t Transformer) Run(job Job) error {
 			}
 			<-time.After(rand.N(20 * time.Millisecond)) // so that most faults meet an open transaction
 		}
+
 		if commit {
 			Event{Kind: Committing, Number: number}.print()
 		}
+
 		committed, err := t.End(inputs, commit)
 		if err != nil {
 			return err

@@ -37,6 +37,7 @@ func (a answer) differing(b answer) (paths []string) {
 			}
 		}
 	}
+
 	if codes != nil {
 		return codes
 	}

@@ -45,6 +45,7 @@ func startKafka(t *testing.T) *broker {
 	if err := apachekafka.Need(); err != nil {
 		t.Skip(err)
 	}
+
 	c := processtest.New(t, processtest.Options{Nodes: 1}) // for its CA and its ports
 	node := c.Address(c.IDs[0])
 	processes, err := apachekafka.Start(t.Context(), apachekafka.Options{Site: c.Site, Nodes: []launch.Node{node},
@@ -58,9 +59,11 @@ func startKafka(t *testing.T) *broker {
 			"transaction.state.log.num.partitions":                        "1",
 			"transaction.abort.timed.out.transaction.cleanup.interval.ms": "200",
 		}})
+
 	for _, p := range processes {
 		t.Cleanup(p.Kill)
 	}
+
 	must(t, err)
 	return &broker{address: node.Client, tls: c.TLS("a"), lags: true}
 }
@@ -77,11 +80,13 @@ func commonVersions(t *testing.T, brokers ...*broker) map[int16][2]int16 {
 			}
 			versions[k.ApiKey] = [2]int16{max(v[0], k.MinVersion), min(v[1], k.MaxVersion)}
 		}
+
 		s.version = 4
 		b.id = s.send(&kmsg.MetadataRequest{}).(*kmsg.MetadataResponse).Brokers[0].NodeID
 		if b.lags {
 			s.prepareKafka()
 		}
 	}
+
 	return versions
 }

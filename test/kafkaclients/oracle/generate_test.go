@@ -67,12 +67,15 @@ func generate(seed uint64, count int) (all []sequence) {
 		for range moves {
 			text += "; " + strings.ReplaceAll(f.moves[r.IntN(len(f.moves))], "P", fmt.Sprint("t/", r.IntN(3)/2))
 		}
+
 		text = choice.ReplaceAllStringFunc(text+"; "+f.final, func(list string) string {
 			choices := strings.Split(strings.Trim(list, "<>"), "|")
 			return choices[r.IntN(len(choices))]
 		})
+
 		all = append(all, sequence{name: fmt.Sprint(f.name, " ", i), version: f.versions[r.IntN(len(f.versions))],
 			steps: strings.Split(strings.ReplaceAll(text, " ;", ";"), "; "), generated: true})
 	}
+
 	return all
 }

@@ -89,6 +89,7 @@ func (s *side) collect() {
 			waiting = append(waiting, name)
 		}
 	}
+
 	s.answer["waiting"] = fmt.Sprint(waiting)
 }
 
@@ -116,6 +117,7 @@ func (s *side) join(st step) {
 		s.joins++
 		m.id, m.clientID, m.found = "", fmt.Sprint(st.actor, s.joins, "~"), s.group.Members
 	}
+
 	q := s.joinRequest(m, st)
 	s.setVersion(q)
 	if q.MemberID == "" && q.InstanceID == nil && q.Version >= 4 {
@@ -126,6 +128,7 @@ func (s *side) join(st step) {
 			return
 		}
 	}
+
 	s.begin(m, q, map[bool]string{false: "PreparingRebalance"}[st.has("refused")])
 }
 
@@ -136,6 +139,7 @@ func (s *side) joinRequest(m *member, st step) *kmsg.JoinGroupRequest {
 	if m.instance != "" {
 		q.InstanceID = new(m.instance)
 	}
+
 	metadata := kmsg.ConsumerMemberMetadata{Topics: []string{st.topic}, UserData: []byte(st.options["data"])}
 	for name := range strings.SplitSeq(cmp.Or(st.options["protocols"], "range"), ",") {
 		if name != "none" {

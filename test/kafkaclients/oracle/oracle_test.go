@@ -46,6 +46,7 @@ func TestSameAnswersAsKafka(t *testing.T) {
 			}
 		}
 	})
+
 	t.Run("generated", func(t *testing.T) { c.runAll(t, generate(lane.Seed(t), lane.Pick(0, 100, 1000))) })
 }
 
@@ -67,6 +68,7 @@ func readScripts(t *testing.T) (all []sequence) {
 			}
 		}
 	}
+
 	return all
 }
 
@@ -94,6 +96,7 @@ func (c *comparison) runAll(t *testing.T, all []sequence) (selected int) {
 			})
 		})
 	}
+
 	running.Wait()
 	return selected
 }
@@ -117,6 +120,7 @@ func (c *comparison) run(t *testing.T, q sequence) {
 				t.Errorf("step %d differs: %s", i+1, line)
 			}
 		}
+
 		switch {
 		case !forked:
 		case !q.generated && !t.Failed():
@@ -179,11 +183,13 @@ func TestThePageListsTheDifferences(t *testing.T) {
 	for _, item := range regexp.MustCompile(`(?m)^- \*\*(.+?)[.:]?\*\*`).FindAllStringSubmatch(section, -1) {
 		onPage[item[1]] = true
 	}
+
 	for _, d := range differences {
 		if d.page != "" {
 			listed[d.page] = true
 		}
 	}
+
 	if !maps.Equal(onPage, listed) {
 		t.Errorf("docs/guides/kafka.md has\n%q\nwant\n%q", slices.Sorted(maps.Keys(onPage)), slices.Sorted(maps.Keys(listed)))
 	}

@@ -47,6 +47,7 @@ func (s *side) producer(st step) (*producer, epoch) {
 		p = &producer{now: none, before: none, last: map[string]func(){}}
 		s.producers[st.actor] = p
 	}
+
 	e := p.now
 	if st.has("stale") && p.before.id >= 0 {
 		e = p.before
@@ -93,11 +94,13 @@ func (s *side) follow(t *transaction) {
 	if before.State != "Ongoing" || t.described.State == "Ongoing" {
 		return
 	}
+
 	for _, topic := range before.Topics {
 		for _, p := range topic.Partitions {
 			s.meets("a partition without records", topic.Topic == s.prefix+"t" && !t.written[fmt.Sprint(topic.Topic, p)])
 		}
 	}
+
 	for p := range int32(2) {
 		s.note(fmt.Sprint("end", p), s.send(s.listRequest(step{topic: s.prefix + "t", partition: p})))
 	}
@@ -119,6 +122,7 @@ func (s *side) init(st step) {
 		p.transaction = cmp.Or(s.transactions[id], &transaction{id: id, written: map[string]bool{}})
 		s.transactions[id] = p.transaction
 	}
+
 	q := kmsg.NewPtrInitProducerIDRequest()
 	if p.transaction != nil {
 		q.TransactionalID, q.TransactionTimeoutMillis = &p.transaction.id, int32(st.number("timeout", 600_000))
@@ -126,6 +130,7 @@ func (s *side) init(st step) {
 	if st.has("resume") {
 		q.ProducerID, q.ProducerEpoch = e.id, e.number
 	}
+
 	s.do(p, st.verb, q, func(r kmsg.Response) {
 		s.meets("fenced", p.transaction != nil && st.has("resume") && e.number != p.transaction.epoch)
 		if a := r.(*kmsg.InitProducerIDResponse); a.ErrorCode == 0 {
@@ -152,10 +157,12 @@ func (s *side) produce(st step) {
 	if e.id >= 0 {
 		b.FirstSequence = int32(st.number("sequence", max(int(e.sequences[partition])+st.number("skip", 0), 0)))
 	}
+
 	q := &kmsg.ProduceRequest{Acks: int16(st.number("acks", -1)), TimeoutMillis: 60_000}
 	if p.transaction != nil && !st.has("outside") {
 		q.TransactionID, b.Attributes = &p.transaction.id, b.Attributes|0x10
 	}
+
 	q.Topics = []kmsg.ProduceRequestTopic{{Topic: st.topic, Partitions: []kmsg.ProduceRequestTopicPartition{
 		{Partition: st.partition, Records: s.encode(st, b, records)}}}}
 	producer := fmt.Sprintln(partition, e.id)
@@ -170,6 +177,7 @@ func (s *side) produce(st step) {
 		if e.refused[partition] || s.stored[batch] {
 			return
 		}
+
 		s.stored[producer], s.stored[batch] = true, true
 		e.sequences[partition] = (b.FirstSequence + int32(len(records))) & math.MaxInt32
 		if p.transaction != nil {
@@ -193,6 +201,7 @@ func (s *side) newRecords(st step) (records []kmsg.Record) {
 		case "reserved":
 			r.Headers = []kmsg.Header{{Key: "waxwing-mine"}}
 		}
+
 		records = append(records, r)
 	}
 	return records
@@ -210,6 +219,7 @@ func (s *side) encode(st step, b kmsg.RecordBatch, records []kmsg.Record) []byte
 			return packed
 		}
 	}
+
 	raw := recordbatchtest.Encode(b, compress, records...)
 	switch st.options["damage"] {
 	case "checksum":
@@ -219,6 +229,7 @@ func (s *side) encode(st step, b kmsg.RecordBatch, records []kmsg.Record) []byte
 	case "twice":
 		raw = append(raw, raw...)
 	}
+
 	return raw
 }
 

@@ -78,6 +78,7 @@ func (s *side) parse(line string) step {
 			st.options[name] = value
 		}
 	}
+
 	return st
 }
 
@@ -111,6 +112,7 @@ func (s *side) take(line string) answer {
 	if actor, _, _ := strings.Cut(line, " "); s.members[actor] != nil {
 		s.meets(s.group.State, true)
 	}
+
 	if head, fields, ok := strings.Cut(line, " {"); ok {
 		s.ask(s.request(s.keyOf(strings.Fields(head)[0]), "%s", strings.TrimSuffix(fields, "}")))
 	} else if st := s.parse(line); verbs[st.verb] == nil {
@@ -118,6 +120,7 @@ func (s *side) take(line string) answer {
 	} else if m := s.members[st.actor]; m == nil || m.waiting == nil { // a member that waits sends nothing
 		verbs[st.verb](s, st)
 	}
+
 	s.awaitGroup()
 	return s.answer
 }
@@ -175,6 +178,7 @@ func (s *side) send(q kmsg.Request) (a kmsg.Response) {
 		s.broker.verifying.Lock()
 		defer s.broker.verifying.Unlock()
 	}
+
 	s.until(kmsg.NameForKey(q.Key())+" has a final answer", func() bool {
 		var err error
 		if a, err = exchange(s.conn, "test", q); err != nil {

@@ -69,6 +69,7 @@ func (s *side) fetch(st step) {
 		'Partition':%d, 'FetchOffset':%d, 'CurrentLeaderEpoch':%d, 'LastFetchedEpoch':-1, 'LogStartOffset':-1,
 		'PartitionMaxBytes':1000000, 'HighWatermark':%d}]}]`, level, st.topic, st.partition, from, st.number("epoch", -1),
 		int64(math.MaxInt64)))
+
 	got, next := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{Offset: int64(from), IsolationLevel: isolation},
 		&a.(*kmsg.FetchResponse).Topics[0].Partitions[0], kgo.DefaultDecompressor(), nil)
 	var values []string
@@ -81,6 +82,7 @@ func (s *side) fetch(st step) {
 		s.answer[fmt.Sprint(".Record", r.Offset)] = fmt.Sprintf("%#v %t %d %#v %s", r.Key, r.Value == nil, len(r.Value),
 			r.Headers, stamp)
 	}
+
 	s.answer[".Records"], s.answer[".Next"], s.answer[".Err"] = fmt.Sprint(values), fmt.Sprint(next), fmt.Sprint(got.Err)
 }
 

@@ -49,6 +49,7 @@ func (s *side) awaitMetadata() {
 	if !s.broker.lags {
 		return
 	}
+
 	const clock = `'Resources':[{'ResourceType':'topic', 'ResourceName':'clock', `
 	for range 2 {
 		tick := func() int {
@@ -68,6 +69,7 @@ func (s *side) awaitMetadata() {
 				})
 		})
 	}
+
 	s.awaitCoordinator() // it drops the offsets of deleted topics
 }
 
@@ -90,11 +92,13 @@ func (s *side) awaitGroup() {
 	if len(s.members) == 0 {
 		return
 	}
+
 	s.until("each member has its answer, or waits for another member", func() bool {
 		s.collect()
 		if s.broker.lags && (s.group.State == "" || s.group.State == "Dead") {
 			s.awaitCoordinator() // it answers the first join before it shows the group
 		}
+
 		s.group = s.send(s.request(kmsg.DescribeGroups, `'Groups':['$g']`)).(*kmsg.DescribeGroupsResponse).Groups[0]
 		waiting, explained := 0, 0
 		for _, m := range s.members {
@@ -106,7 +110,9 @@ func (s *side) awaitGroup() {
 				explained++
 			}
 		}
+
 		return waiting == 0 || waiting == explained && waiting < len(s.group.Members)
 	})
+
 	s.answer["group"] = s.group.State
 }

@@ -31,6 +31,7 @@ func TestDebeziumCopiesEachRowOnce(t *testing.T) {
 	r.follow(regexp.MustCompile(`"after":\{"id":(\d+)`), "shop.public.orders")
 	start := func() { r.java("org.apache.kafka.connect.cli.ConnectDistributed", "application.properties") }
 	start()
+
 	r.await("Connect had the connector", func() bool {
 		request, err := http.NewRequestWithContext(r.ctx, http.MethodPut, "http://"+rest+"/connectors/shop/config",
 			strings.NewReader(fmt.Sprintf(connector, port)))
@@ -41,12 +42,14 @@ func TestDebeziumCopiesEachRowOnce(t *testing.T) {
 			return false
 		}
 		defer answer.Body.Close()
+
 		if answer.StatusCode == http.StatusBadRequest {
 			_ = answer.Write(t.Output())
 			t.Fatal("Connect refused the connector")
 		}
 		return answer.StatusCode < http.StatusMultipleChoices
 	})
+
 	r.survive(r.kill, start)
 }
 
@@ -65,6 +68,7 @@ func (r *run) startPostgres() (port string, sql func(string)) {
 	if len(installed) == 0 {
 		need(r.T, errors.New("there is no PostgreSQL; apt-get install postgresql"))
 	}
+
 	bin := filepath.Dir(installed[0])
 	dir, err := os.MkdirTemp("", "waxwing-postgres-") // other users cannot enter the folders of the test
 	r.must(err)
@@ -74,6 +78,7 @@ func (r *run) startPostgres() (port string, sql func(string)) {
 		under = []string{"setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "--pdeathsig=keep"}
 		r.must(os.Chown(dir, 65534, 65534))
 	}
+
 	initdb := r.spawn(launch.Options{Binary: filepath.Join(bin, "initdb"), Under: under, Dir: dir,
 		Args: []string{"--pgdata=data", "--username=shop", "--auth=trust", "--no-sync", "--no-locale", "--encoding=UTF8"}})
 	r.must(initdb.Wait())
@@ -84,6 +89,7 @@ func (r *run) startPostgres() (port string, sql func(string)) {
 		_ = server.Signal(os.Interrupt)
 		<-server.Done()
 	})
+
 	server.AwaitLog("ready to accept connections")
 	return port, func(statement string) {
 		psql := exec.CommandContext(r.ctx, filepath.Join(bin, "psql"), "--no-psqlrc", "--command", statement,

@@ -29,14 +29,17 @@ func TestMirrorMakerMovesRecordsAndOffsets(t *testing.T) {
 		return &kgo.Record{Topic: "orders", Partition: int32(number % partitions), Key: text, Value: text,
 			Headers: []kgo.RecordHeader{{Key: "number", Value: text}}, Timestamp: first.Add(time.Duration(number) * pace)}
 	}
+
 	r.feed = func(number int) {
 		written, err := kafka.ProduceSync(r.ctx, input(number)).First()
 		r.must(err)
 		ends[written.Partition] = written.Offset + 1
 	}
+
 	for ; r.fed < partitions; r.fed++ {
 		r.feed(r.fed)
 	}
+
 	r.commit(kafka, ends) // the group exists before MirrorMaker starts
 	start := func() {
 		r.java("org.apache.kafka.connect.mirror.MirrorMaker", "application.properties", "--clusters", "waxwing")
@@ -46,6 +49,7 @@ func TestMirrorMakerMovesRecordsAndOffsets(t *testing.T) {
 		_, err := r.native.Topics().Get(r.ctx, "orders")
 		return err == nil
 	})
+
 	r.follow(firstNumber, "orders")
 	setRetention := kmsg.NewPtrIncrementalAlterConfigsRequest() // it is copied at the second start, if not before
 	setRetention.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{ResourceName: "orders",
@@ -54,6 +58,7 @@ func TestMirrorMakerMovesRecordsAndOffsets(t *testing.T) {
 	_, err := setRetention.RequestWith(r.ctx, kafka)
 	r.must(err)
 	want := map[int32]int64{}
+
 	for number, m := range r.survive(r.kill, start) {
 		in := input(number)
 		got := fmt.Sprintf("%d %s %s %d", m.Partition, m.Key, m.Headers, m.EventTime.UnixMilli())
@@ -65,6 +70,7 @@ func TestMirrorMakerMovesRecordsAndOffsets(t *testing.T) {
 		}
 		want[in.Partition] = m.Offset + 1
 	}
+
 	r.commit(kafka, ends)
 	t.Logf("the group is at %v on Kafka, and must come to %v", ends, want)
 	waxwing := r.dial(r.cluster.TLS("tester"), r.cluster.KafkaAddresses()...)
@@ -87,6 +93,7 @@ func (r *run) startKafka() (address string, _ *kgo.Client) {
 	for _, p := range nodes {
 		r.Cleanup(p.Kill)
 	}
+
 	r.must(err)
 	r.must(site.Issue(ca.Request{Name: "client"}))
 	files := site.FilesOf("client")

@@ -24,12 +24,14 @@ func TestStreamsCountsExactlyOnce(t *testing.T) {
 	outputs := r.survive(r.kill, start)
 	slices.SortFunc(outputs, func(a, b *client.Message) int { return int(a.Offset - b.Offset) })
 	counts := map[string]int{}
+
 	for _, m := range outputs {
 		counts[string(m.Key)]++
 		if want := fmt.Sprintf("%s %d", firstNumber.Find(m.Body), counts[string(m.Key)]); string(m.Body) != want {
 			t.Fatalf("got the order and count %s, want %s", m.Body, want)
 		}
 	}
+
 	if stores, _ := filepath.Glob(r.cluster.File("state/counter/*/rocksdb")); len(stores) == 0 {
 		t.Error("Streams has no store in RocksDB")
 	}
@@ -44,6 +46,7 @@ func TestSpringWritesInvoicesAndDeadLettersExactlyOnce(t *testing.T) {
 	r.follow(firstNumber, "invoices", "orders-dlt")
 	start := func() { r.java("billing.Billing") }
 	start()
+
 	for number, m := range r.survive(r.kill, start) {
 		hasTrace := slices.ContainsFunc(m.Headers, func(h client.Header) bool {
 			return h.Name == "kafka_dlt-exception-stacktrace" && len(h.Value) > 64<<10
@@ -62,6 +65,7 @@ func TestFlinkResumesFromASavepoint(t *testing.T) {
 	r.follow(firstNumber, "copies")
 	start := func() { r.java("Copier", "application.properties") }
 	start()
+
 	r.survive(func() {
 		r.must(os.WriteFile(r.cluster.File("stop"), nil, 0o600))
 		select {

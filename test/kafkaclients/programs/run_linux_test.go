@@ -63,6 +63,7 @@ func newRun(t *testing.T, folder, section string, settings map[string]string) *r
 		r.ctx, cancel = context.WithDeadline(r.ctx, deadline.Add(-10*time.Second))
 		t.Cleanup(cancel)
 	}
+
 	var err error
 	r.classpath, err = apachekafka.Compile(r.ctx, "testdata/"+folder, t.TempDir())
 	r.must(err)
@@ -134,11 +135,13 @@ func (r *run) follow(number *regexp.Regexp, topics ...string) {
 				}
 				return
 			}
+
 			found := number.FindSubmatch(m.Body)
 			if found == nil {
 				r.Errorf("the output %q has no number", m.Body)
 				return
 			}
+
 			n, _ := strconv.Atoi(string(found[1]))
 			r.mu.Lock()
 			r.outputs[n] = append(r.outputs[n], m)
@@ -184,8 +187,10 @@ func (r *run) survive(stop, start func()) (outputs []*client.Message) {
 	r.advance("the second start")
 	r.await("the last output", func() bool { return r.arrived() == r.fed })
 	r.wantNoDenial(r.cluster.IDs...)
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	for number := range r.fed {
 		if n := len(r.outputs[number]); n != 1 {
 			r.Fatalf("input %d has %d outputs, want 1", number, n)

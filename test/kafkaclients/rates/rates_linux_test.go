@@ -61,6 +61,7 @@ func compare(b *testing.B, cluster *processtest.Cluster, grow func([]byte) []byt
 		}
 		c.bodies[i] = c.bodies[i][:recordBytes]
 	}
+
 	for b.Loop() {
 		for _, round := range []func(string){c.nativeRound, c.kafkaRound} {
 			name := fmt.Sprint("t", rand.Uint32())
@@ -70,6 +71,7 @@ func compare(b *testing.B, cluster *processtest.Cluster, grow func([]byte) []byt
 			must(b, c.native.Topics().Delete(b.Context(), name))
 		}
 	}
+
 	c.report("publish", 0.6)
 	c.report("read", 0.4)
 }
@@ -82,6 +84,7 @@ func (c *comparison) nativeRound(name string) {
 		}
 		must(b, c.native.Flush(ctx))
 	})
+
 	c.measure("native read", func() {
 		s, err := c.native.Subscribe(ctx, client.SubscribeOptions{Topics: []string{name}, From: client.Earliest()})
 		must(b, err)
@@ -102,6 +105,7 @@ func (c *comparison) kafkaRound(name string) {
 		must(b, err)
 		return k
 	}
+
 	c.measure("franz-go publish", func() {
 		k := connect(kgo.DefaultProduceTopic(name))
 		defer k.Close()
@@ -111,6 +115,7 @@ func (c *comparison) kafkaRound(name string) {
 		}
 		must(b, all.Err())
 	})
+
 	c.measure("franz-go read", func() {
 		k := connect(kgo.ConsumeTopics(name))
 		defer k.Close()
@@ -127,6 +132,7 @@ func (c *comparison) measure(name string, work func()) {
 	for _, n := range c.cluster.Processes() {
 		nodes = append(nodes, n.PID())
 	}
+
 	debug.FreeOSMemory()
 	self := os.Getpid()
 	nodesCPU := cpuSeconds(nodes...)
@@ -149,6 +155,7 @@ func (c *comparison) medianRate(name string) float64 {
 		slices.Sort(values)
 		m[i] = values[len(values)/2]
 	}
+
 	c.b.Logf("%-16s %8.0f records/s; CPU µs/record: brokers %.2f, client %.2f; MiB: largest broker %.0f, client %.0f",
 		name, m[0], m[1], m[2], m[3], m[4])
 	return m[0]

@@ -23,6 +23,7 @@ func BenchmarkTable(b *testing.B) {
 	for m := range others {
 		table.Take(now, lease.Taker{Name: lease.Member{byte(m + 1)}, Room: window, May: may}, source)
 	}
+
 	me, done := lease.Member{100}, 0
 	b.ReportAllocs()
 	for b.Loop() {
@@ -30,6 +31,7 @@ func BenchmarkTable(b *testing.B) {
 		if done%turn != 1 {
 			continue
 		}
+
 		table.Expire(now)
 		for _, g := range table.Take(now, lease.Taker{Name: me, Room: turn, May: may}, source) {
 			for i := range g.Count {
@@ -40,6 +42,7 @@ func BenchmarkTable(b *testing.B) {
 				table.Done(r, time.Time{})
 			}
 		}
+
 		table.Due(now)
 	}
 }

@@ -74,6 +74,7 @@ func (t *Table) blame(h *held, crashed bool) (counts bool) {
 		h.suspect = true
 		return false
 	}
+
 	h.suspect = crashed || !h.started || h.attempt+1 == t.MaxDeliver
 	return true
 }

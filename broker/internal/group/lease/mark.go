@@ -44,16 +44,19 @@ func (t *Table) Unmarked(src Source, may func(topic.PartitionID) bool) (Record, 
 			p.moveTo(&t.unmarked)
 			continue
 		}
+
 		t.reach(p, c)
 		r := Record{p.id, p.next}
 		if len(p.again) > 0 {
 			r.Offset = p.again[0]
 		}
+
 		if r.Offset >= end { // retention was faster
 			t.unblocked++
 			p.moveTo(&t.ready)
 			continue
 		}
+
 		p.moveTo(&t.unmarked) // one that cannot be read must not hold up the others
 		return r, true
 	}
@@ -94,6 +97,7 @@ func (t *Table) Learn(r Record, marks []Marked) {
 	if p == nil {
 		return
 	}
+
 	for len(p.again) > 0 && p.again[0] >= r.Offset && p.again[0] < r.Offset+topic.Offset(len(marks)) {
 		at := p.again[0]
 		p.again = p.again[1:]
@@ -101,6 +105,7 @@ func (t *Table) Learn(r Record, marks []Marked) {
 			t.unblock(Record{p.id, at}, mark)
 		}
 	}
+
 	if seen := p.next - r.Offset; len(p.marks) == 0 && seen >= 0 && seen < topic.Offset(len(marks)) {
 		p.marks, p.learned = marks[seen:], len(marks)
 		t.marks += p.learned

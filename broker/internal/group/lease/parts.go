@@ -57,11 +57,13 @@ func (t *Table) SetParts(lists [][]topic.PartitionID, src Source) {
 				delete(old, id)
 			}
 		}
+
 		for _, p := range merged {
 			p.merged = merged
 			t.Wake(p.id)
 		}
 	}
+
 	if len(old) > 0 {
 		t.forget(old)
 	}
@@ -72,18 +74,22 @@ func (t *Table) forget(gone map[topic.PartitionID]*part) {
 		t.queued -= p.queued
 		t.marks -= p.learned
 	}
+
 	for _, list := range []*partList{&t.ready, &t.unmarked, &t.full} {
 		*list = slices.DeleteFunc(*list, func(p *part) bool { return gone[p.id] != nil })
 	}
+
 	for p, h := range t.held.All() {
 		if r := recordAt(p); gone[r.Partition] != nil {
 			t.release(r, h)
 		}
 	}
+
 	for _, w := range []*waiting{&t.next, &t.retries, &t.suspects} {
 		*w = slices.DeleteFunc(*w, func(w retry) bool { return gone[w.Partition] != nil })
 		heap.Init(w)
 	}
+
 	maps.DeleteFunc(t.former, func(r Record, _ delivery) bool { return gone[r.Partition] != nil })
 	maps.DeleteFunc(t.queues, func(_ Mark, q []Record) bool { return gone[q[0].Partition] != nil })
 }
@@ -105,12 +111,15 @@ func (t *Table) reach(p *part, c *state.Cursor) {
 		p.again = nil
 		from = 0
 	}
+
 	for len(p.again) > 0 && c.Settled(p.again[0]) { // retention has deleted it
 		p.again = p.again[1:]
 	}
+
 	if from == p.next {
 		return
 	}
+
 	for at := range c.PendingReplays() {
 		switch {
 		case at >= p.next: // it will be delivered anyway

@@ -44,6 +44,7 @@ func (t *Table) settled(r Record, mark Mark) {
 		delete(t.queues, mark)
 		return
 	}
+
 	t.queues[mark] = q[1:]
 	t.unblock(q[1], mark)
 	if p := t.parts[q[1].Partition]; p != nil {

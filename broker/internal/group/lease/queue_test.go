@@ -23,6 +23,7 @@ func TestKeyOrderAhead(t *testing.T) {
 	}
 	looked := 0
 	table.Take(now, lease.Taker{Name: m, Room: 1, May: anywhere}, source)
+
 	for r, ok := table.Unmarked(source, only(1)); ok; r, ok = table.Unmarked(source, only(1)) {
 		table.Learn(r, hot)
 		looked += len(hot)
@@ -31,12 +32,14 @@ func TestKeyOrderAhead(t *testing.T) {
 			t.Fatalf("behind %d records: %+v", looked, got)
 		}
 	}
+
 	if looked < 100_000 || looked > 102_000 {
 		t.Errorf("%d records were looked at, want 100,000", looked)
 	}
 	if r, ok := table.Unmarked(source, only(2)); !ok || r.Partition != 2 {
 		t.Errorf("another partition waits: %+v", r)
 	}
+
 	table.Done(lease.Record{Partition: 1}, time.Time{})
 	got := table.Take(now, lease.Taker{Name: m, Room: 10, May: only(1)}, source)
 	if len(got) != 1 || got[0].Offset != 1 || got[0].Count != 1 {
@@ -52,10 +55,12 @@ func TestIdlePartitionsCostNothing(t *testing.T) {
 			n++
 			return &state.Cursor{}, ends[id], true
 		}
+
 		var lists [][]topic.PartitionID
 		for id := range partitions {
 			lists = append(lists, []topic.PartitionID{topic.PartitionID(id)})
 		}
+
 		table.SetParts(lists, source)
 		m := lease.Taker{Room: 10, May: anywhere}
 		table.Take(time.Time{}, m, source)

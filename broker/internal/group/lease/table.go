@@ -344,6 +344,7 @@ func (t *Table) Settle(now time.Time, m Member, r Record, attempt uint64, c *sta
 	case h.settling:
 		return Settled // already proposed; the first settlement counts
 	}
+
 	t.finish(now, h)
 	h.suspect = false // its member has survived it
 	h.answered = true
@@ -436,6 +437,7 @@ func (t *Table) HeldIn(r Record, count uint32) iter.Seq[Record] {
 			}
 			return
 		}
+
 		for p := range t.held.All() {
 			if h := recordAt(p); h.Partition == r.Partition && h.Offset >= r.Offset && h.Offset < end && !yield(h) {
 				return

@@ -82,10 +82,12 @@ func (f *fixture) settle(r lease.Record, op state.SettleOp, attempt, delayMs uin
 		&state.Settle{Group: "g", ID: 1, Items: []state.Settlement{s}})); res.Status != state.StatusOK {
 		f.t.Fatalf("%+v", res)
 	}
+
 	var due time.Time
 	if op == state.SettleRetry {
 		due = f.now.Add(time.Duration(delayMs) * time.Millisecond)
 	}
+
 	if op == state.SettleRelease {
 		f.table.Return(r)
 		delete(f.has, r)
@@ -120,6 +122,7 @@ func checkLeases(t *testing.T, rules rules) {
 			w.finish()
 		})
 	}
+
 	t.Logf("%d records were taken, %d replayed", taken, replayed)
 	if taken == 0 || replayed == 0 {
 		t.Error("the steps do not reach everything")
@@ -168,6 +171,7 @@ func (f *fixture) take(rt *rapid.T) {
 			case f.now.UnixMilli() < f.cursor().Attempt(r.Offset).DueMs:
 				rt.Fatalf("record %d is delivered before its time", r.Offset)
 			}
+
 			f.inOrder(r.Offset)
 			f.has[r], f.taken[r] = delivery{m, g.Attempt, f.now.Add(ackWait), false}, true
 		}
@@ -187,6 +191,7 @@ func (f *fixture) look(times, n int) {
 		if !ok || !f.rules.keys {
 			return
 		}
+
 		var marks []lease.Marked
 		for i, key := range f.keys[r.Offset:min(int(r.Offset)+n, len(f.keys))] {
 			switch {
@@ -200,6 +205,7 @@ func (f *fixture) look(times, n int) {
 					0)
 			}
 		}
+
 		f.table.Learn(r, marks)
 	}
 }
@@ -209,6 +215,7 @@ func (f *fixture) inOrder(at topic.Offset) {
 	if f.rules.keys && f.keys[at] < 0 {
 		f.t.Fatalf("record %d is for nobody and handed out", at)
 	}
+
 	again := slices.Collect(f.cursor().PendingReplays()) // replayed records are out of order
 	for i := range topic.Offset(len(f.keys)) {
 		same := f.rules.total || f.rules.keys && f.keys[at] > 0 && f.keys[i] == f.keys[at]
@@ -318,6 +325,7 @@ func (f *fixture) lose(rt *rapid.T) {
 	if byMember {
 		f.table.Keep(m, kept, true, time.Time{})
 	}
+
 	for r := range f.taken {
 		d := f.has[r]
 		if kept(r, d.attempt) || d.member != m {
@@ -327,9 +335,11 @@ func (f *fixture) lose(rt *rapid.T) {
 			f.table.GiveBack(f.now, lease.Member{9}, r, d.attempt, 0) // ignored: another member
 			f.table.GiveBack(f.now, m, r, d.attempt, 0)
 		}
+
 		delete(f.taken, r)
 		delete(f.has, r)
 	}
+
 	if want := len(f.taken); f.table.InFlight() != want {
 		rt.Fatalf("%d records are held, want %d", f.table.InFlight(), want)
 	}
@@ -355,6 +365,7 @@ func (f *fixture) failover(rt *rapid.T) {
 	default:
 		f.table = lease.New(ackWait, 0)
 	}
+
 	f.table.SetParts([][]topic.PartitionID{{f.part}}, f.source)
 	f.applySent(rt)
 	has, taken := f.has, f.taken
@@ -375,6 +386,7 @@ func (f *fixture) finish() {
 		if f.cursor().Pending(end) == 0 {
 			return
 		}
+
 		f.now = f.now.Add(time.Minute)
 		f.end(f.table.Expire(f.now))
 		f.look(100, 100)
@@ -386,6 +398,7 @@ func (f *fixture) finish() {
 		}
 		f.applySent(f.t)
 	}
+
 	f.t.Fatalf("%d records are never delivered; the floor is %d of %d", f.cursor().Pending(end), f.cursor().AckFloor,
 		end)
 }
@@ -399,6 +412,7 @@ func TestLateNack(t *testing.T) {
 			w.takeFor(1, 1) // it finds no mark
 			w.look(1, 10)
 		}
+
 		for _, g := range w.takeFor(1, 1) {
 			w.now = w.now.Add(ackWait)
 			w.end(w.table.Expire(w.now))
@@ -411,6 +425,7 @@ func TestLateNack(t *testing.T) {
 			}
 			w.settle(g.Record, state.SettleRetry, g.Attempt, 0)
 		}
+
 		w.finish()
 	})
 }

@@ -37,14 +37,17 @@ func (t *Table) Take(now time.Time, m Taker, src Source) []Range {
 	if t.maxInFlight > 0 {
 		m.Room = min(m.Room, t.maxInFlight-t.held.Len())
 	}
+
 	k := taking{Table: t, Taker: m, src: src, holder: t.holderOf(m.Name)}
 	defer t.dropIfEmpty(k.holder)
+
 	if k.holder.isolated.After(now) {
 		return nil
 	}
 	if t.retryLead < retryLeadMax || t.maxInFlight == 1 { // In strict order, new records never go first.
 		k.takeFailed()
 	}
+
 	k.takeWaiting(&t.next)
 	for n := len(t.ready); n > 0 && len(t.ready) > 0 && k.wantsNew(); n-- {
 		p := t.ready[0]
@@ -53,6 +56,7 @@ func (t *Table) Take(now time.Time, m Taker, src Source) []Range {
 			k.takeNew(p)
 		}
 	}
+
 	if k.Room > 0 && (len(t.unmarked) == 0 || len(k.ranges) == 0) { // no first delivery is left to make way for
 		if len(t.unmarked) == 0 {
 			t.retryLead = 0
@@ -141,6 +145,7 @@ func (t *taking) nextDue(from *waiting) (_ retry, attempt uint64, ok bool) {
 			heap.Push(from, w)
 		}
 	}()
+
 	for len(*from) > 0 && (*from)[0].isDue(t.now, t.src) {
 		w := heap.Pop(from).(retry)
 		c, _, ok := t.src(w.Partition)
@@ -149,6 +154,7 @@ func (t *taking) nextDue(from *waiting) (_ retry, attempt uint64, ok bool) {
 			delete(t.former, w.Record)
 			continue
 		}
+
 		a := c.Attempt(w.Offset)
 		h := t.heldAt(w.Record)
 		switch due := t.dueOf(&a); {
@@ -165,6 +171,7 @@ func (t *taking) nextDue(from *waiting) (_ retry, attempt uint64, ok bool) {
 			return w, a.Count + 1, true
 		}
 	}
+
 	if len(later) > 0 && len(*from) > 0 {
 		t.lookAgain((*from)[0].due)
 	}
@@ -198,6 +205,7 @@ func (t *taking) takeNew(p *part) {
 			}
 		}
 	}
+
 	for t.wantsNew() {
 		switch u := firstOf(list); {
 		case u == nil:
@@ -241,10 +249,12 @@ func (t *taking) takeNext(u *unread) {
 	if u.next < u.markedBelow {
 		mark = u.marks[0].Mark
 	}
+
 	t.pass(u.part, u.next+1)
 	if mark == Skipped || u.cursor.Settled(r.Offset) || t.enqueue(u.part, r.Offset, mark) {
 		return
 	}
+
 	switch a, h := u.cursor.Attempt(r.Offset), t.heldAt(r); {
 	case h != nil:
 		h.mark = mark
@@ -262,6 +272,7 @@ func (t *Table) Ready(now time.Time, most int, src Source) (n int) {
 			n += len(w)
 		}
 	}
+
 	for _, p := range t.ready {
 		if n >= most {
 			break
@@ -279,14 +290,17 @@ func (t *Table) Due(now time.Time) (due time.Time) {
 			due = at
 		}
 	}
+
 	for _, w := range []waiting{t.next, t.retries, t.suspects} {
 		if len(w) > 0 {
 			consider(w[0].due)
 		}
 	}
+
 	for _, h := range t.holders {
 		consider(h.isolated)
 	}
+
 	consider(t.hiddenDue)
 	return due
 }

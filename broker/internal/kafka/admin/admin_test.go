@@ -47,8 +47,10 @@ func (c console) alter(settings string) int16 {
 		case strings.HasSuffix(name, "-"):
 			config.Op = kmsg.IncrementalAlterConfigOpSubtract
 		}
+
 		r.Configs = append(r.Configs, config)
 	}
+
 	return kafkatest.Do[*kmsg.IncrementalAlterConfigsResponse](c.k, &kmsg.IncrementalAlterConfigsRequest{
 		ValidateOnly: c.validate, Resources: []kmsg.IncrementalAlterConfigsRequestResource{r}}).Resources[0].ErrorCode
 }
@@ -141,12 +143,14 @@ func TestConsolesLearnOfACLsVersionAndQuorum(t *testing.T) {
 			deleted.Results[0].ErrorCode != api.SecurityDisabled {
 			t.Errorf("%+v, %+v, %+v", acls, created, deleted)
 		}
+
 		features := kafkatest.Do[*kmsg.ApiVersionsResponse](c.k, &kmsg.ApiVersionsRequest{Version: 3}).FinalizedFeatures
 		if !slices.ContainsFunc(features, func(f kmsg.ApiVersionsResponseFinalizedFeature) bool {
 			return f.Name == "metadata.version"
 		}) {
 			t.Errorf("the features have no version: %+v", features)
 		}
+
 		quorum := kafkatest.Do[*kmsg.DescribeQuorumResponse](c.k, &kmsg.DescribeQuorumRequest{
 			Topics: []kmsg.DescribeQuorumRequestTopic{
 				{Topic: "__cluster_metadata", Partitions: make([]kmsg.DescribeQuorumRequestTopicPartition, 1)}}})

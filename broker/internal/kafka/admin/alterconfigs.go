@@ -38,6 +38,7 @@ func replaceConfigs(ctx context.Context, r *api.Request, q *kmsg.AlterConfigsReq
 			list[i].Configs = append(list[i].Configs, edit{Name: c.Name, Value: c.Value})
 		}
 	}
+
 	none := func(configTable, protocol.TopicSpec) configs { return configs{} }
 	for i, err := range alterAll(ctx, r, list, q.ValidateOnly, none) {
 		done := kmsg.AlterConfigsResponseResource{ResourceType: list[i].ResourceType, ResourceName: list[i].ResourceName}
@@ -60,10 +61,12 @@ func alterAll(ctx context.Context, r *api.Request, list []resource, validateOnly
 		if asked.ResourceType != kmsg.ConfigResourceTypeTopic {
 			return errNotTopic
 		}
+
 		t, err := l.managed(asked.ResourceName)
 		if err = cmp.Or(repeated(asked), err); err != nil {
 			return err
 		}
+
 		set := from(table, t.Spec)
 		again := repeats(asked.Configs, func(e *edit) string { return e.Name })
 		for _, e := range asked.Configs {
@@ -73,6 +76,7 @@ func alterAll(ctx context.Context, r *api.Request, list []resource, validateOnly
 				return err
 			}
 		}
+
 		spec, err := table.write(t.Spec, set)
 		if err != nil || spec == t.Spec {
 			return err
@@ -83,6 +87,7 @@ func alterAll(ctx context.Context, r *api.Request, list []resource, validateOnly
 		}
 		return invalidConfig(err)
 	}
+
 	for i := range list {
 		errs = append(errs, alter(&list[i]))
 	}
@@ -105,6 +110,7 @@ func (t configTable) edit(set configs, e *edit) error {
 		if !isSet {
 			value = c.initial
 		}
+
 		list := strings.Fields(strings.ReplaceAll(value, ",", " "))
 		for item := range strings.SplitSeq(strings.ReplaceAll(*e.Value, " ", ""), ",") {
 			if e.Op == kmsg.IncrementalAlterConfigOpSubtract {

@@ -21,10 +21,12 @@ func describeCluster(_ context.Context, r *api.Request, q *kmsg.DescribeClusterR
 		a.ErrorMessage = new("there are no controllers; ask for brokers")
 		return
 	}
+
 	r.Caller().After(protocol.AfterLinearizable) // if it fails, the node says what it knows
 	if q.IncludeClusterAuthorizedOperations {
 		a.ClusterAuthorizedOperations = api.ClusterOperations
 	}
+
 	brokers := r.Brokers()
 	a.ClusterID, a.ControllerID = r.Caller().ClusterID(), r.LeaderOf(brokers).ID
 	for _, b := range brokers {
@@ -41,12 +43,14 @@ func describeQuorum(_ context.Context, r *api.Request, q *kmsg.DescribeQuorumReq
 		a.ErrorCode = api.UnknownTopicOrPartition
 		return
 	}
+
 	p := kmsg.DescribeQuorumResponseTopicPartition{LeaderID: r.Leader().ID, LeaderEpoch: r.LeaderEpoch(),
 		HighWatermark: -1}
 	for b := range r.Caller().KafkaBrokers {
 		p.CurrentVoters = append(p.CurrentVoters, kmsg.DescribeQuorumResponseTopicPartitionReplicaState{
 			ReplicaID: b.Number, LogEndOffset: -1, LastFetchTimestamp: -1, LastCaughtUpTimestamp: -1})
 	}
+
 	a.Topics = []kmsg.DescribeQuorumResponseTopic{
 		{Topic: metadataLog, Partitions: []kmsg.DescribeQuorumResponseTopicPartition{p}}}
 }

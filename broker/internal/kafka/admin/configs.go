@@ -147,6 +147,7 @@ func (c *topicConfig) parse(value string) (string, error) {
 	case kmsg.ConfigTypeList:
 		text = strings.ReplaceAll(text, " ", "")
 	}
+
 	if c.choices == nil {
 		return "", api.Errorf(api.InvalidConfig, "%s is %.100q; use a number from %d to %d%s", c.name, value, c.least,
 			c.most, c.why)

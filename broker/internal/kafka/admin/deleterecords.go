@@ -32,6 +32,7 @@ func purge(ctx context.Context, r *api.Request, l *lookup,
 	if err == nil && t.Spec.Compact && !newConfigTable(l.caller).read(t.Spec).deletes() {
 		err = errOnlyCompacted
 	}
+
 	m := &protocol.TopicPurge{Name: asked.Topic}
 	errs := make([]error, len(asked.Partitions))
 	for i, p := range asked.Partitions {
@@ -39,20 +40,24 @@ func purge(ctx context.Context, r *api.Request, l *lookup,
 		if errs[i] != nil {
 			continue
 		}
+
 		low, next := l.caller.PartitionRange(t, int(p.Partition))
 		if p.Offset == -1 {
 			p.Offset = next
 		}
+
 		if p.Offset < 0 || p.Offset > next {
 			errs[i] = errBeyondEnd
 		} else if p.Offset > low {
 			m.Below = append(m.Below, protocol.PurgeBelow{Partition: uint32(p.Partition), Offset: p.Offset})
 		}
 	}
+
 	if len(m.Below) > 0 {
 		m.Incarnation = uint64(t.Incarnation)
 		_, err = mux.Call[*protocol.Topic](ctx, r.Session, m)
 	}
+
 	answers := make([]kmsg.DeleteRecordsResponseTopicPartition, len(errs))
 	for i, p := range asked.Partitions {
 		a := &answers[i]
@@ -64,5 +69,6 @@ func purge(ctx context.Context, r *api.Request, l *lookup,
 			a.LowWatermark, _ = l.caller.PartitionRange(t, int(p.Partition))
 		}
 	}
+
 	return answers
 }

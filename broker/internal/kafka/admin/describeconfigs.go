@@ -31,6 +31,7 @@ func describeConfigs(_ context.Context, r *api.Request, q *kmsg.DescribeConfigsR
 	if r.ReserveEntries(resourceEntries*len(q.Resources)) != nil {
 		return
 	}
+
 	l, table := &lookup{caller: r.Caller()}, newConfigTable(r.Caller())
 	answered := map[string]bool{} // the answer is far larger than the question, so a repeated one gets no second
 	topics := map[string]bool{}
@@ -40,6 +41,7 @@ func describeConfigs(_ context.Context, r *api.Request, q *kmsg.DescribeConfigsR
 		if answered[question] {
 			continue
 		}
+
 		answered[question] = true
 		list, err := configsOf(l, table, &asked)
 		if asked.ResourceType == kmsg.ConfigResourceTypeTopic && !topics[asked.ResourceName] {
@@ -50,15 +52,18 @@ func describeConfigs(_ context.Context, r *api.Request, q *kmsg.DescribeConfigsR
 				list, err = nil, errManyOthers
 			}
 		}
+
 		if len(asked.ConfigNames) > 0 {
 			list = slices.DeleteFunc(list, func(c config) bool { return !slices.Contains(asked.ConfigNames, c.Name) })
 		}
+
 		for i, c := range list {
 			if q.IncludeSynonyms { // the only source of a value is the config itself
 				list[i].ConfigSynonyms = []kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{
 					{Name: c.Name, Value: c.Value, Source: c.Source}}
 			}
 		}
+
 		described := kmsg.DescribeConfigsResponseResource{ResourceType: asked.ResourceType,
 			ResourceName: asked.ResourceName, Configs: list}
 		described.ErrorCode, described.ErrorMessage = outcome(err)
@@ -92,6 +97,7 @@ func (t configTable) describe(spec protocol.TopicSpec) []config {
 		}
 		list[i] = newConfig(c.name, c.kind, value, isSet)
 	}
+
 	return list
 }
 

@@ -17,12 +17,14 @@ func describeLogDirs(_ context.Context, r *api.Request, q *kmsg.DescribeLogDirsR
 	if r.ReserveEntries(l.entries()) != nil {
 		return
 	}
+
 	dir := kmsg.NewDescribeLogDirsResponseDir()
 	dir.Dir = "/waxwing" // the real path is not the client's business
 	if total, free, ok := c.DiskBytes(); ok {
 		dir.TotalBytes = total
 		dir.UsableBytes = free
 	}
+
 	wanted := wantedPartitions(q)
 	for t := range c.Topics {
 		sizes := kmsg.DescribeLogDirsResponseDirTopic{Topic: string(t.Name)}
@@ -32,10 +34,12 @@ func describeLogDirs(_ context.Context, r *api.Request, q *kmsg.DescribeLogDirsR
 					Partition: int32(i), Size: c.PartitionBytes(t, i)})
 			}
 		}
+
 		if sizes.Partitions != nil {
 			dir.Topics = append(dir.Topics, sizes)
 		}
 	}
+
 	a.Dirs = append(a.Dirs, dir)
 }
 

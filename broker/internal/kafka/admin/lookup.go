@@ -46,6 +46,7 @@ func (l *lookup) named(text string) (*state.Topic, error) {
 	if fail := l.caller.Check(text); fail != nil {
 		return nil, fail
 	}
+
 	err = l.catchUp()
 	if t := l.caller.Topic(name); t != nil {
 		return t, nil

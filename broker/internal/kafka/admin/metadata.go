@@ -33,17 +33,20 @@ func metadata(ctx context.Context, r *api.Request, q *kmsg.MetadataRequest, a *k
 			entries += len(f.topic.Partitions)
 		}
 	}
+
 	if all {
 		entries = l.entries()
 	}
 	if r.ReserveEntries(entries) != nil {
 		return
 	}
+
 	if all {
 		for t := range l.caller.Topics {
 			list = append(list, found{topic: t})
 		}
 	}
+
 	a.ClusterID = new(r.Caller().ClusterID())
 	partition := describeBrokers(r, a)
 	a.Topics = make([]kmsg.MetadataResponseTopic, len(list))
@@ -54,6 +57,7 @@ func metadata(ctx context.Context, r *api.Request, q *kmsg.MetadataRequest, a *k
 			a.Topics[i].AuthorizedOperations = api.TopicOperations(l.caller, string(f.topic.Name))
 		}
 	}
+
 	if q.IncludeClusterAuthorizedOperations {
 		a.AuthorizedOperations = api.ClusterOperations
 	}
@@ -77,11 +81,13 @@ func findAsked(ctx context.Context, r *api.Request, l *lookup, q *kmsg.MetadataR
 		default:
 			continue
 		}
+
 		if errors.Is(f.err, errUnknownTopic) && (q.AllowAutoTopicCreation || q.Version < 4) {
 			f.topic, f.err = autoCreate(ctx, r, l, *name)
 		}
 		list = append(list, f)
 	}
+
 	return list
 }
 
@@ -120,6 +126,7 @@ func (f found) describe(p kmsg.MetadataResponseTopicPartition) kmsg.MetadataResp
 		}
 		return t
 	}
+
 	t.Topic, t.TopicID = new(string(f.topic.Name)), api.TopicID(f.topic.Incarnation)
 	t.Partitions = make([]kmsg.MetadataResponseTopicPartition, len(f.topic.Partitions))
 	asked := placementOf(f.topic.Spec)
@@ -131,6 +138,7 @@ func (f found) describe(p kmsg.MetadataResponseTopicPartition) kmsg.MetadataResp
 		}
 		t.Partitions[i].Partition = int32(i)
 	}
+
 	return t
 }
 
@@ -140,6 +148,7 @@ func narrow(all kmsg.MetadataResponseTopicPartition, replicas []int32) kmsg.Meta
 	if slices.Equal(replicas, all.Replicas) {
 		return all
 	}
+
 	p := kmsg.MetadataResponseTopicPartition{Leader: all.Leader, LeaderEpoch: all.LeaderEpoch, Replicas: replicas}
 	for _, id := range replicas {
 		if slices.Contains(all.ISR, id) {
@@ -148,6 +157,7 @@ func narrow(all kmsg.MetadataResponseTopicPartition, replicas []int32) kmsg.Meta
 			p.OfflineReplicas = append(p.OfflineReplicas, id)
 		}
 	}
+
 	if len(p.ISR) > 0 {
 		p.Leader = p.ISR[0]
 	}

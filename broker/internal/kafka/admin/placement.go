@@ -74,6 +74,7 @@ func (p placement) in(spec protocol.TopicSpec) (protocol.TopicSpec, error) {
 	} else if p.cycle != nil {
 		pairs = append(pairs, assignmentPrefix+formatCycle(p.cycle))
 	}
+
 	spec.KafkaConfigs = strings.Join(pairs, " ")
 	if setting.Topic.Check(&spec, nil) != nil {
 		return spec, errIrregular

@@ -70,10 +70,12 @@ func reassign(ctx context.Context, r *api.Request, q *kmsg.AlterPartitionAssignm
 				}
 			}
 		}
+
 		var stored error
 		if len(changes) > 0 {
 			stored = place(ctx, r, t, changes)
 		}
+
 		answers := make([]kmsg.AlterPartitionAssignmentsResponseTopicPartition, len(asked.Partitions))
 		for i, p := range asked.Partitions {
 			answers[i].Partition = p.Partition

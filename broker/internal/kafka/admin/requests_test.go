@@ -124,6 +124,7 @@ func TestAuthorizedOperations(t *testing.T) {
   - identity: spiffe://test.example/client/reader
     allow: [{verbs: [subscribe], topics: [orders]}, {verbs: [consume], topics: [orders], groups: [billing]}]
 `
+
 	names := func(bits int32) (list []string) {
 		for op := range kmsg.ACLOperation(31) {
 			if bits&(1<<op) != 0 {
@@ -132,6 +133,7 @@ func TestAuthorizedOperations(t *testing.T) {
 		}
 		return list
 	}
+
 	synctest.Test(t, func(t *testing.T) {
 		n := brokertest.Start(t, brokertest.Options{AllPorts: true, Memory: true, Policy: document})
 		console{k: kafkatest.Dial(t, n, "root"), topic: "orders"}.create(1, 1, "")
@@ -150,6 +152,7 @@ func TestAuthorizedOperations(t *testing.T) {
 			if got := fmt.Sprint(names(m.Topics[0].AuthorizedOperations), names(g.Groups[0].AuthorizedOperations)); got != want {
 				t.Errorf("%s may %s, want %s", who, got, want)
 			}
+
 			if got := fmt.Sprint(names(m.AuthorizedOperations)); got != "[DESCRIBE DESCRIBE_CONFIGS IDEMPOTENT_WRITE]" ||
 				c.ClusterAuthorizedOperations != m.AuthorizedOperations {
 				t.Errorf("on the cluster, %s may %s and %s", who, got, names(c.ClusterAuthorizedOperations))
@@ -173,17 +176,20 @@ func TestNothingToMoveOrElect(t *testing.T) {
 				t.Errorf("the leader is not the preferred one: %+v", p)
 			}
 		}
+
 		var codes []int16
 		for _, a := range kafkatest.Do[*kmsg.ElectLeadersResponse](k, &kmsg.ElectLeadersRequest{Version: 2,
 			Topics: []kmsg.ElectLeadersRequestTopic{{Topic: "orders", Partitions: []int32{0, 3}}}}).Topics[0].Partitions {
 			codes = append(codes, a.ErrorCode)
 		}
+
 		for _, a := range kafkatest.Do[*kmsg.AlterPartitionAssignmentsResponse](k, &kmsg.AlterPartitionAssignmentsRequest{
 			Topics: []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: "orders",
 				Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: p.Replicas},
 					{Partition: 1, Replicas: []int32{7}}, {Partition: 2}, {Partition: 3}}}}}).Topics[0].Partitions {
 			codes = append(codes, a.ErrorCode)
 		}
+
 		moving := kafkatest.Do[*kmsg.ListPartitionReassignmentsResponse](k, &kmsg.ListPartitionReassignmentsRequest{})
 		if got := fmt.Sprint(codes); got != "[84 3 0 39 85 3]" || moving.ErrorCode != 0 || len(moving.Topics) > 0 {
 			t.Errorf("codes %s, reassignments %+v", got, moving)

@@ -80,6 +80,7 @@ func (t configTable) implied(spec protocol.TopicSpec) configs {
 			}
 		}
 	}
+
 	if spec.Compact && (spec.MaxAge > 0 || spec.MaxBytes > 0) {
 		set[cleanupPolicy] = "compact,delete"
 	}
@@ -94,17 +95,21 @@ func (t configTable) read(spec protocol.TopicSpec) configs {
 		name, value, _ := strings.Cut(pair, "=")
 		_ = t.set(all, name, &value) // a native client may have written anything
 	}
+
 	if spec.Tiered { // they were set before a native client turned it on
 		for _, name := range all.againstTiering() {
 			delete(all, name)
 		}
 	}
+
 	if same, err := t.settings(spec, all); err == nil && same == spec {
 		return all
 	}
+
 	for v := range setting.Topic.Values(&spec) {
 		delete(all, v.Kafka)
 	}
+
 	maps.Copy(all, implied)
 	return all
 }
@@ -118,6 +123,7 @@ func (t configTable) set(set configs, name string, value *string) error {
 	case value == nil:
 		return api.Errorf(api.InvalidConfig, "%s is null; give a value, or leave it out", name)
 	}
+
 	text, err := c.parse(*value)
 	if err == nil {
 		set[name] = text
@@ -131,12 +137,14 @@ func (t configTable) settings(spec protocol.TopicSpec, set configs) (protocol.To
 		if v.Kafka == "" {
 			continue
 		}
+
 		text, ok := set[v.Kafka]
 		n, _ := strconv.ParseInt(text, 10, 64)
 		v.Clear()
 		if !ok || n < 0 || !setting.Topic.Applies(&spec, v) {
 			continue
 		}
+
 		switch p := v.Pointer().(type) { // 0 would stand for the default
 		case *bool:
 			*p = strings.Contains(text, whenTrue[v.Kafka])
@@ -152,11 +160,13 @@ func (t configTable) settings(spec protocol.TopicSpec, set configs) (protocol.To
 			}
 		}
 	}
+
 	if !set.deletes() {
 		spec.MaxAge = 0
 		spec.MaxBytes = 0
 		spec.MaxRecords = 0
 	}
+
 	if err := setting.Topic.Complete(&spec, format.Latest); err != nil {
 		return spec, api.Errorf(api.InvalidConfig, "%v", err)
 	}
@@ -182,6 +192,7 @@ func (t configTable) write(spec protocol.TopicSpec, set configs) (protocol.Topic
 				notWithTiering[name]))
 		}
 	}
+
 	implied := t.implied(spec)
 	var rest []string
 	for _, name := range slices.Sorted(maps.Keys(set)) {
@@ -189,6 +200,7 @@ func (t configTable) write(spec protocol.TopicSpec, set configs) (protocol.Topic
 			rest = append(rest, name+"="+set[name])
 		}
 	}
+
 	replicas := placementOf(spec)
 	spec.KafkaConfigs = strings.Join(rest, " ")
 	spec, tooLong := replicas.in(spec)

@@ -62,10 +62,12 @@ func TestDescribeConfigsBoundsItsAnswer(t *testing.T) {
 				kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: c.topic,
 					ConfigNames: []string{fmt.Sprint(i)}})
 		}
+
 		codes := map[int16]int{}
 		for _, r := range kafkatest.Do[*kmsg.DescribeConfigsResponse](c.k, q).Resources {
 			codes[r.ErrorCode]++
 		}
+
 		if codes[0] != 257 || codes[api.InvalidRequest] != 2000-257 {
 			t.Errorf("answers by code: %v", codes)
 		}
@@ -167,12 +169,14 @@ func TestMaxMessageBytes(t *testing.T) {
 		c.create(1, 1, "max.message.bytes=1000")
 		webtest.Dial(t, n, "a").Do("POST", "/v1/topics/orders/records", strings.Repeat("x", 1001),
 			"Content-Type", "text/plain").Want(413, "max_message_bytes")
+
 		for size, want := range map[int]int16{1000: 0, 1001: api.MessageTooLarge} {
 			var raw []byte
 			for value := 0; len(raw) < size; value++ {
 				raw = recordbatchtest.Encode(kmsg.RecordBatch{ProducerID: -1}, nil, kmsg.Record{Value: make([]byte, 400)},
 					kmsg.Record{OffsetDelta: 1, Value: make([]byte, value)})
 			}
+
 			got := kafkatest.Do[*kmsg.ProduceResponse](c.k, &kmsg.ProduceRequest{Version: 9, Acks: -1,
 				Topics: []kmsg.ProduceRequestTopic{{Topic: c.topic,
 					Partitions: []kmsg.ProduceRequestTopicPartition{{Records: raw}}}}}).Topics[0].Partitions[0]
@@ -180,11 +184,13 @@ func TestMaxMessageBytes(t *testing.T) {
 				t.Errorf("a batch of %d bytes: %+v, want code %d", len(raw), got, want)
 			}
 		}
+
 		// A native client cannot know the limit when it makes batches, so it holds for each record.
 		small := client.AtomicRecord{Topic: c.topic, Record: client.Record{Body: make([]byte, 900)}}
 		if _, err := native.PublishAtomic(t.Context(), small, small); err != nil {
 			t.Error(err)
 		}
+
 		_, err := native.Publish(t.Context(), c.topic, client.Record{Body: make([]byte, 1001)})
 		if !strings.Contains(fmt.Sprint(err), "max_message_bytes") {
 			t.Errorf("a record of 1001 bytes: %v", err)
@@ -207,6 +213,7 @@ func TestTimestampsFromTheFutureAreRefused(t *testing.T) {
 				t.Errorf("%v ahead: code %d, and for the native client %v; want code %d", ahead, got.ErrorCode, err, want)
 			}
 		}
+
 		publish(59*time.Minute, 0)
 		publish(61*time.Minute, api.InvalidTimestamp)
 		c.alter("message.timestamp.type=LogAppendTime")
@@ -222,6 +229,7 @@ func TestMaxCompactionLag(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		for _, want := range []string{"oldnew", "new"} {
 			time.Sleep(100 * time.Second)
 			got := ""

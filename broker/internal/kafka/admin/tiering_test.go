@@ -53,6 +53,7 @@ func withTierSite(t *testing.T, old bool, test func(*testing.T, *tierSite)) {
 			s.dir = golden.Unpack(t, filepath.Join(golden.Set(t, format.First), "alone.tar.gz"))
 			time.Sleep(10 * time.Minute)
 		}
+
 		s.cluster = brokertest.NewCluster(t, brokertest.Options{AllPorts: true, Memory: true, Dir: s.dir,
 			Change: func(o *node.Options) { o.Replica.Archive = s.archive }})
 		s.start()
@@ -105,10 +106,12 @@ func (s *tierSite) refused(status int, why string) {
 	s.says(err, why)
 	s.https.Do("PUT", "/v1/topics/new", `{"tiered":true}`).Want(status, why)
 	s.https.Do("PATCH", "/v1/topics/"+s.topic, `{"tiered":true}`).Want(status, why)
+
 	for _, validate := range []bool{true, false} {
 		if code := (console{s.k, s.topic, validate}).alter("remote.storage.enable=true"); code != api.InvalidConfig {
 			s.t.Errorf("Kafka's alter, validate %v: code %d", validate, code)
 		}
+
 		a := kafkatest.Do[*kmsg.CreateTopicsResponse](s.k, &kmsg.CreateTopicsRequest{Version: 7, ValidateOnly: validate,
 			Topics: []kmsg.CreateTopicsRequestTopic{{Topic: "beside", NumPartitions: 1, ReplicationFactor: 1},
 				{Topic: "new", NumPartitions: 1, ReplicationFactor: 1,
@@ -117,6 +120,7 @@ func (s *tierSite) refused(status int, why string) {
 			s.t.Errorf("Kafka's create, validate %v: codes %d and %d", validate, a[0].ErrorCode, a[1].ErrorCode)
 		}
 	}
+
 	if _, err := s.native.Topics().Get(ctx, "new"); !errors.Is(err, client.ErrNotFound) || s.info().TopicSpec != before {
 		s.t.Errorf("something has changed: %v, %+v", err, s.info().TopicSpec)
 	}

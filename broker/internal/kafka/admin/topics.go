@@ -22,11 +22,13 @@ func createTopics(_ context.Context, r *api.Request, q *kmsg.CreateTopicsRequest
 	if r.ReserveEntries(resourceEntries*len(q.Topics)) != nil {
 		return
 	}
+
 	l, table := &lookup{caller: r.Caller()}, newConfigTable(r.Caller())
 	repeated := repeats(q.Topics, func(t *kmsg.CreateTopicsRequestTopic) string { return t.Topic })
 	all := make([]session.NewTopic, len(q.Topics))
 	errs := make([]error, len(q.Topics))
 	var valid []*session.NewTopic
+
 	for i, asked := range q.Topics {
 		all[i].Name = asked.Topic
 		all[i].Spec, errs[i] = newSpec(l, table, &asked)
@@ -35,6 +37,7 @@ func createTopics(_ context.Context, r *api.Request, q *kmsg.CreateTopicsRequest
 			valid = append(valid, &all[i])
 		}
 	}
+
 	l.caller.CreateTopics(valid)
 	for i := range all {
 		t := kmsg.NewCreateTopicsResponseTopic()
@@ -70,16 +73,19 @@ func newSpec(l *lookup, table configTable, t *kmsg.CreateTopicsRequestTopic) (sp
 	if _, err := l.managed(t.Topic); !errors.Is(err, errUnknownTopic) {
 		return spec, cmp.Or(err, errTopicExists)
 	}
+
 	spec, err := partitionsOf(l.caller, t)
 	if err != nil {
 		return spec, err
 	}
+
 	set := configs{}
 	for _, config := range t.Configs {
 		if err := table.set(set, config.Name, config.Value); err != nil {
 			return spec, err
 		}
 	}
+
 	if spec, err = table.write(spec, set); err != nil {
 		return spec, err
 	} else if fail := l.caller.CheckSettings(topic.Name(t.Topic), spec); fail != nil {
@@ -106,6 +112,7 @@ func partitionsOf(c *session.Access, t *kmsg.CreateTopicsRequestTopic) (spec pro
 	case count == 0:
 		return placement{factor: factor}.in(spec)
 	}
+
 	list := make([][]int32, count)
 	for _, p := range t.ReplicaAssignment {
 		if uint(p.Partition) >= uint(count) || list[p.Partition] != nil || checkAssignment(c, p.Replicas) != nil ||
@@ -122,6 +129,7 @@ func deleteTopics(ctx context.Context, r *api.Request, q *kmsg.DeleteTopicsReque
 	for i := range q.TopicNames { // before version 6
 		q.Topics = append(q.Topics, kmsg.DeleteTopicsRequestTopic{Topic: &q.TopicNames[i]})
 	}
+
 	repeated := repeats(q.Topics, func(t *kmsg.DeleteTopicsRequestTopic) string {
 		return *cmp.Or(t.Topic, new("")) + string(t.TopicID[:])
 	})
@@ -143,9 +151,11 @@ func deleteTopic(ctx context.Context, r *api.Request, l *lookup, a *kmsg.DeleteT
 	} else {
 		t, err = l.managed(*a.Topic)
 	}
+
 	if err != nil {
 		return err
 	}
+
 	a.Topic, a.TopicID = new(string(t.Name)), api.TopicID(t.Incarnation)
 	_, err = mux.Call[*protocol.OK](ctx, r.Session,
 		&protocol.TopicDelete{Name: string(t.Name), Incarnation: uint64(t.Incarnation)})
@@ -173,6 +183,7 @@ func growth(r *api.Request, l *lookup, asked *kmsg.CreatePartitionsRequestTopic)
 	if err != nil {
 		return nil, err
 	}
+
 	spec := t.Spec
 	more := int(asked.Count) - len(t.Partitions)
 	spec.Partitions = uint32(asked.Count)
@@ -188,12 +199,14 @@ func growth(r *api.Request, l *lookup, asked *kmsg.CreatePartitionsRequestTopic)
 	case len(asked.Assignment) != more:
 		return nil, errAssignment
 	}
+
 	list := placementOf(spec).list(len(t.Partitions), replicasOf(l.caller, r.Leader().ID))
 	for _, p := range asked.Assignment {
 		if list = append(list, p.Replicas); checkAssignment(l.caller, p.Replicas) != nil || len(p.Replicas) != len(list[0]) {
 			return nil, errAssignment
 		}
 	}
+
 	spec, err = assigned(list).in(spec)
 	return alteration(asked.Topic, t.Spec, spec), err
 }

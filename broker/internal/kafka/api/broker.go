@@ -47,6 +47,7 @@ func (c *Conn) LeaderOf(list []Broker) Broker {
 	if len(list) > 0 {
 		self = list[0]
 	}
+
 	node, leader := c.Caller().Nodes()
 	for _, b := range list {
 		switch b.Node {
@@ -56,5 +57,6 @@ func (c *Conn) LeaderOf(list []Broker) Broker {
 			self = b
 		}
 	}
+
 	return self
 }

@@ -63,6 +63,7 @@ func Code(err error) int16 {
 	if e, ok := errors.AsType[*codeError](err); ok {
 		return e.code
 	}
+
 	switch fail := apierror.As(err); {
 	case fail == nil:
 		return UnknownServerError
@@ -107,6 +108,7 @@ func Text(err error) *string {
 	if isNil(err) {
 		return nil
 	}
+
 	var text string
 	switch fail := apierror.As(err); {
 	case fail == nil:
@@ -117,5 +119,6 @@ func Text(err error) *string {
 	default:
 		text = fail.Text()
 	}
+
 	return new(strings.ToValidUTF8(text[:min(len(text), textBytesMax)], "?"))
 }

@@ -24,6 +24,7 @@ func describeGroups(_ context.Context, r *api.Request, q *kmsg.DescribeGroupsReq
 		if err == nil {
 			d, err = g.Describe()
 		}
+
 		answer := kmsg.NewDescribeGroupsResponseGroup()
 		answer.Group, answer.ErrorCode = name, explain(r, err)
 		answer.State = string(d.Phase)
@@ -34,6 +35,7 @@ func describeGroups(_ context.Context, r *api.Request, q *kmsg.DescribeGroupsReq
 		if err == nil && q.IncludeAuthorizedOperations {
 			answer.AuthorizedOperations = api.GroupOperations(r.Caller(), name)
 		}
+
 		size.add(d.Bytes())
 		if size.tooLarge() {
 			answer.ErrorCode = explain(r, errAnswerSize)
@@ -58,11 +60,13 @@ func describeMembers(c *session.Access, d *kafkagroup.Description) (list []kmsg.
 		case d.ProtocolType == state.ConsumerProtocol:
 			a.ProtocolMetadata, a.MemberAssignment = filterMetadata(metadata, hidden), filterAssignment(m.Assignment, hidden)
 		}
+
 		if d.Phase != kafkagroup.Stable { // the protocol is not settled
 			a.ProtocolMetadata = nil
 		}
 		list = append(list, a)
 	}
+
 	return list
 }
 
@@ -71,9 +75,11 @@ func listGroups(_ context.Context, r *api.Request, q *kmsg.ListGroupsRequest, a 
 	if r.ReserveEntries(len(q.StatesFilter)+r.Caller().KafkaGroupsMax()) != nil {
 		return
 	}
+
 	for i, phase := range q.StatesFilter {
 		q.StatesFilter[i] = strings.ToLower(strings.TrimSpace(phase))
 	}
+
 	slices.Sort(q.StatesFilter)
 	groups, err := session.ListKafkaGroups(r.Caller())
 	a.ErrorCode = explain(r, err)
@@ -82,6 +88,7 @@ func listGroups(_ context.Context, r *api.Request, q *kmsg.ListGroupsRequest, a 
 	if len(q.TypesFilter) > 0 && !slices.ContainsFunc(q.TypesFilter, isClassic) {
 		return
 	}
+
 	for _, g := range groups {
 		if _, ok := slices.BinarySearch(q.StatesFilter, strings.ToLower(string(g.Phase))); ok || len(q.StatesFilter) == 0 {
 			a.Groups = append(a.Groups, kmsg.ListGroupsResponseGroup{Group: string(g.Name), ProtocolType: g.ProtocolType,
@@ -107,16 +114,19 @@ func deleteGroup(ctx context.Context, r *api.Request, text string) int16 {
 	if err != nil {
 		return explain(r, err)
 	}
+
 	if exists, fail := r.Caller().HasKafkaGroup(name); fail != nil {
 		return explain(r, fail)
 	} else if !exists {
 		return api.GroupIDNotFound
 	}
+
 	if g, err := session.OpenKafkaGroup(r.Caller(), text); err == nil {
 		if d, _ := g.Describe(); len(d.Members) > 0 { // those of the first rebalance are not stored yet
 			return explain(r, errNotEmpty)
 		}
 	}
+
 	_, err = mux.Call[*protocol.OK](ctx, r.Session, &protocol.GroupDelete{Name: text})
 	return explain(r, err)
 }

@@ -38,6 +38,7 @@ func code(err error) int16 {
 	if fail := apierror.As(err); fail != nil && requestCodes[fail.Code()] != 0 {
 		return requestCodes[fail.Code()]
 	}
+
 	for known, c := range coordinatorCodes {
 		if errors.Is(err, known) {
 			return c

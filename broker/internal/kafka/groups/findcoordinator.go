@@ -25,9 +25,11 @@ func findCoordinator(_ context.Context, r *api.Request, q *kmsg.FindCoordinatorR
 		}
 		return c
 	}
+
 	for _, key := range distinct(q.CoordinatorKeys) {
 		a.Coordinators = append(a.Coordinators, find(key))
 	}
+
 	if q.Version < 4 {
 		c := find(q.CoordinatorKey)
 		a.ErrorCode = c.ErrorCode

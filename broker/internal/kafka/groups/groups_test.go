@@ -65,6 +65,7 @@ func TestGroups(t *testing.T) {
 		} {
 			step(t, c, ops)
 		}
+
 		c.Stop("n1")
 		for _, text := range []string{`"GROUP_CREATE","resource":"static"`, `"GROUP_CREATE","resource":"large"`,
 			`"GROUP_DELETE","resource":"g"`, `"consume","resource":"group:g","decision":"deny"`} {
@@ -108,6 +109,7 @@ func onlyOwnRights(t *testing.T, c *brokertest.Cluster, _ *client.Client) {
 		want(t, app.offsets(name), "error 29")
 		want(t, app.commit(name, 0, ""), api.TopicAuthorizationFailed)
 	}
+
 	info, err := c.Native("app").Groups().Get(t.Context(), "billing")
 	seen := app.describe().Members[0]
 	for _, text := range []string{string(seen.ProtocolMetadata), string(seen.MemberAssignment), fmt.Sprint(info, err)} {
@@ -115,6 +117,7 @@ func onlyOwnRights(t *testing.T, c *brokertest.Cluster, _ *client.Client) {
 			t.Errorf("app sees %q", text)
 		}
 	}
+
 	want(t, app.commit("orders", 0, ""), api.UnknownMemberID)
 	app.id, app.generation = m.id, m.generation
 	want(t, fmt.Sprint(app.heartbeat(), app.commit("orders", 0, ""), app.leave(), app.join()), "25 25 25 25")
@@ -179,6 +182,7 @@ func overHTTPS(t *testing.T, c *brokertest.Cluster, _ *client.Client) {
 	} {
 		h.Do("GET", path, "").Want(200, texts...)
 	}
+
 	tick.Pause(t.Context(), time.Second)
 	if text := h.Do("GET", "/metrics", "").Want(200).Body; strings.Contains(text, `lag_seconds{group="billing"} 0`+"\n") {
 		t.Error("the lag of the Kafka group has no age")
@@ -242,6 +246,7 @@ func TestFailoverDoesNotRebalance(t *testing.T) {
 			want(t, m.commit("orders", offset, ""), 0)
 			want(t, follower.offsets()+follower.list(), fmt.Sprint("orders=", offset))
 		}
+
 		c.Stop(leader.ID)
 		time.Sleep(5 * time.Second)
 		address, _ := connect(t, other, "app", "billing").find(0)
@@ -292,6 +297,7 @@ func TestAnyTextIsAGroupID(t *testing.T) {
 		document += fmt.Sprintf("  - {identity: spiffe://test.example/client/c%d, allow: [{verbs: [consume], groups: [%q]},"+
 			"{verbs: [manage], topics: [%[2]q]}, {verbs: [subscribe], topics: [orders]}]}\n", i, inPolicy[id])
 	}
+
 	synctest.Test(t, func(t *testing.T) {
 		c, ops := start(t, 0, io.Discard)
 		_, err := ops.Policy().Apply(t.Context(), client.PolicyChange{Expect: 1, Document: []byte(document)})
@@ -304,6 +310,7 @@ func TestAnyTextIsAGroupID(t *testing.T) {
 			for _, m.group = range slices.Delete(slices.Clone(ids), i, i+1) {
 				want(t, fmt.Sprint(m.heartbeat(), m.delete()), "30 30")
 			}
+
 			info, err := ops.Groups().Get(t.Context(), id)
 			want(t, fmt.Sprint(info.Name, err), id+"<nil>")
 			path := "/v1/groups/" + strings.ReplaceAll(url.PathEscape(id), ".", "%2E")
@@ -312,11 +319,13 @@ func TestAnyTextIsAGroupID(t *testing.T) {
 			web.Do("GET", "/group?name="+url.QueryEscape(id), "").Want(200, "<dt>Lag</dt><dd>3<", "Reset…")
 			web.Do("GET", "/reset?group="+url.QueryEscape(id), "").Want(200)
 		}
+
 		web.Do("GET", "/metrics", "").Want(200, `pending_records{group="my group"} 3`, `pending_records{group="line\n"} 3`,
 			`pending_records{group="(others)"} 3`)
 		for i, id := range ids {
 			want(t, connect(t, c.Nodes["n1"], fmt.Sprint("c", i), id).delete(), 0)
 		}
+
 		_, err = ops.Groups().Create(t.Context(), "a b", client.GroupSpec{Topics: []string{"orders"}}, client.Earliest())
 		want(t, errors.Is(err, client.ErrInvalid), true)
 	})
@@ -335,6 +344,7 @@ func TestEveryTopicNameOfKafkaWorks(t *testing.T) {
 			return kafkatest.Do[*kmsg.CreateTopicsResponse](m.Client, &kmsg.CreateTopicsRequest{Topics: []kmsg.
 				CreateTopicsRequestTopic{{Topic: name, NumPartitions: 1, ReplicationFactor: 1}}}).Topics[0].ErrorCode
 		}
+
 		for name, denied := range map[string]bool{"a..b": true, "a.": true, ".x": true, ".a.b": false, "...": false,
 			"a" + strings.Repeat(".a", 16): true, strings.Repeat(".", 249): false} {
 			want(t, create(name)|m.commit(name, 1, ""), 0)
@@ -343,6 +353,7 @@ func TestEveryTopicNameOfKafkaWorks(t *testing.T) {
 			want(t, err, nil)
 			web.Do("GET", "/v1/topics/"+name, "").Want(200, `"name":"`+name+`"`)
 		}
+
 		want(t, fmt.Sprint(create("."), create("..")), "17 17")
 	})
 }

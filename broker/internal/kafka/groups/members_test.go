@@ -104,6 +104,7 @@ func TestManageRemovesMembersOfOthers(t *testing.T) {
 			want(t, a.ErrorCode, 0)
 			return a.Members[0].ErrorCode
 		}
+
 		for _, byInstance := range []bool{true, false} {
 			m.id = ""
 			want(t, m.join("orders"), 0)
@@ -115,6 +116,7 @@ func TestManageRemovesMembersOfOthers(t *testing.T) {
 			want(t, remove("janitor", target), 0)
 			want(t, m.heartbeat(), api.UnknownMemberID)
 		}
+
 		c.Stop("n1")
 		want(t, len(regexp.MustCompile(`janitor.*"LeaveGroup","resource":"billing".*client/app`).
 			FindAllString(auditLog.String(), -1)), 2)

@@ -29,11 +29,13 @@ func joinGroup(ctx context.Context, r *api.Request, q *kmsg.JoinGroupRequest, a 
 		r.Release() // the other members need the budget while this one waits for them; the group counts its metadata
 		m, err = g.Join(ctx, j)
 	}
+
 	a.ErrorCode = explain(r, err)
 	a.MemberID = cmp.Or(m.MemberID, q.MemberID)
 	if err != nil {
 		return
 	}
+
 	a.Generation = int32(m.Generation)
 	a.ProtocolType = &m.ProtocolType
 	a.Protocol = &m.Protocol
@@ -53,6 +55,7 @@ func joinOf(r *api.Request, q *kmsg.JoinGroupRequest) kafkagroup.Join {
 	if q.ProtocolType == state.ConsumerProtocol {
 		j.SameInput = sameTopics
 	}
+
 	j.ID, j.InstanceID, j.ClientID = q.MemberID, text(q.InstanceID), r.ClientID
 	j.SessionTimeoutMs = uint32(q.SessionTimeoutMillis)
 	j.RebalanceTimeoutMs = uint32(max(q.RebalanceTimeoutMillis, 0))
@@ -68,11 +71,13 @@ func syncGroup(ctx context.Context, r *api.Request, q *kmsg.SyncGroupRequest, a 
 	if err != nil {
 		return
 	}
+
 	s := kafkagroup.Sync{MemberRef: memberRef(q.MemberID, q.InstanceID, q.Generation),
 		ProtocolType: text(q.ProtocolType), Protocol: text(q.Protocol), Assignments: map[string][]byte{}}
 	for _, assigned := range q.GroupAssignment {
 		s.Assignments[assigned.MemberID] = assigned.MemberAssignment
 	}
+
 	m, err := g.Sync(ctx, s)
 	a.ErrorCode = explain(r, err)
 	a.MemberAssignment = m.Assignment

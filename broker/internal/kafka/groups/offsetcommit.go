@@ -45,6 +45,7 @@ func txnOffsetCommit(_ context.Context, r *api.Request, q *kmsg.TxnOffsetCommitR
 					LeaderEpoch: p.LeaderEpoch, Metadata: p.Metadata})
 		}
 	}
+
 	var answer kmsg.OffsetCommitResponse
 	t, refusal := r.Transaction(q.TransactionalID, q.ProducerID, q.ProducerEpoch)
 	commit(r, plain, &answer, refusal,
@@ -55,6 +56,7 @@ func txnOffsetCommit(_ context.Context, r *api.Request, q *kmsg.TxnOffsetCommitR
 			}
 			return err
 		})
+
 	a.Topics = make([]kmsg.TxnOffsetCommitResponseTopic, len(answer.Topics))
 	for i, t := range answer.Topics {
 		a.Topics[i].Topic = t.Topic
@@ -72,10 +74,12 @@ func commit(r *api.Request, q *kmsg.OffsetCommitRequest, a *kmsg.OffsetCommitRes
 		a.Topics[i].Topic = t.Topic
 		a.Topics[i].Partitions = make([]kmsg.OffsetCommitResponseTopicPartition, len(t.Partitions))
 	}
+
 	var g *session.KafkaGroup
 	if err == nil {
 		g, err = session.OpenKafkaGroup(r.Caller(), q.Group)
 	}
+
 	storeAll := func(ref kafkagroup.MemberRef, offsets []state.CommittedOffset) error {
 		for some := range slices.Chunk(offsets, offsetsAtOnce) {
 			if err := store(g, ref, some); err != nil {
@@ -93,10 +97,12 @@ func commit(r *api.Request, q *kmsg.OffsetCommitRequest, a *kmsg.OffsetCommitRes
 			err = storeAll(ref, offsets)
 		}
 	}
+
 	outcome := code(err)
 	if outcome == api.GroupMaxSizeReached {
 		outcome = api.InvalidCommitOffsetSize
 	}
+
 	for i, t := range q.Topics {
 		for j, p := range t.Partitions {
 			answer := &a.Topics[i].Partitions[j]
@@ -134,6 +140,7 @@ func checkOffsets(r *api.Request, g *session.KafkaGroup, q *kmsg.OffsetCommitReq
 			}
 		}
 	}
+
 	return offsets
 }
 

@@ -25,10 +25,12 @@ func offsetDelete(_ context.Context, r *api.Request, q *kmsg.OffsetDeleteRequest
 	if err == nil {
 		used, err = usedTopics(g)
 	}
+
 	a.ErrorCode = explain(r, err)
 	if err != nil {
 		return
 	}
+
 	var deleted []topic.PartitionID
 	for _, t := range q.Topics {
 		ids, fail := g.VisiblePartitions(t.Topic)
@@ -46,8 +48,10 @@ func offsetDelete(_ context.Context, r *api.Request, q *kmsg.OffsetDeleteRequest
 				deleted = append(deleted, ids[p.Partition])
 			}
 		}
+
 		a.Topics = append(a.Topics, kmsg.OffsetDeleteResponseTopic{Topic: t.Topic, Partitions: answers})
 	}
+
 	a.ErrorCode = explain(r, g.DeleteOffsets(deleted))
 	if a.ErrorCode != 0 {
 		a.Topics = nil
@@ -65,6 +69,7 @@ func usedTopics(g *session.KafkaGroup) (map[topic.Name]bool, error) {
 	case len(d.Members) > 0 && d.ProtocolType != state.ConsumerProtocol:
 		return nil, errNotEmpty
 	}
+
 	used := map[topic.Name]bool{}
 	for i := range d.Members {
 		for name := range d.Members[i].Topics(d.ProtocolType) {

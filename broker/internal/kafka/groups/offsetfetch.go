@@ -34,6 +34,7 @@ func offsetFetch(_ context.Context, r *api.Request, q *kmsg.OffsetFetchRequest, 
 	if q.Version < 8 {
 		reader.singleGroup(q, a)
 	}
+
 	seen := map[string]bool{}
 	for _, g := range q.Groups {
 		if !seen[g.Group] {
@@ -50,10 +51,12 @@ func (r *offsetReader) singleGroup(q *kmsg.OffsetFetchRequest, a *kmsg.OffsetFet
 	if q.Topics != nil || q.Version < 2 {
 		asked = make([]kmsg.OffsetFetchRequestGroupTopic, len(q.Topics))
 	}
+
 	for i, t := range q.Topics {
 		asked[i].Topic = t.Topic
 		asked[i].Partitions = t.Partitions
 	}
+
 	topics, outcome := r.group(q.Group, asked)
 	a.ErrorCode = outcome
 	if outcome != 0 && q.Version < 2 { // only partitions have error codes
@@ -61,6 +64,7 @@ func (r *offsetReader) singleGroup(q *kmsg.OffsetFetchRequest, a *kmsg.OffsetFet
 			topics = append(topics, withoutOffsets(t, outcome))
 		}
 	}
+
 	a.Topics = make([]kmsg.OffsetFetchResponseTopic, len(topics))
 	for i, t := range topics {
 		a.Topics[i].Topic = t.Topic
@@ -76,15 +80,18 @@ func (r *offsetReader) group(name string, asked []kmsg.OffsetFetchRequestGroupTo
 	if r.unconfirmed != nil {
 		return nil, api.NotCoordinator // all clients try again after this code
 	}
+
 	g, err := session.OpenKafkaGroup(r.caller, name)
 	if err != nil {
 		return nil, explain(r.size.request, err)
 	}
+
 	topics := make([]fetchedTopic, len(asked))
 	stored, visible := g.Stored()
 	for i, t := range asked {
 		topics[i] = r.topic(g, stored, t)
 	}
+
 	if asked == nil {
 		topics = r.allTopics(stored, visible)
 	}
@@ -107,6 +114,7 @@ func (r *offsetReader) topic(g *session.KafkaGroup, stored *state.KafkaGroup,
 		}
 		r.refuseUnstable(stored, ids[p], &t.Partitions[i])
 	}
+
 	return t
 }
 
@@ -121,10 +129,12 @@ func (r *offsetReader) allTopics(stored *state.KafkaGroup,
 			index[p.Topic], topics = len(topics), append(topics, fetchedTopic{Topic: string(p.Topic)})
 			r.size.add(len(p.Topic))
 		}
+
 		t := &topics[index[p.Topic]]
 		t.Partitions = append(t.Partitions, r.partition(int32(p.Index), o))
 		r.refuseUnstable(stored, p.ID, &t.Partitions[len(t.Partitions)-1])
 	}
+
 	return topics
 }
 

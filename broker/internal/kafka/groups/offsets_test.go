@@ -78,6 +78,7 @@ func TestMovingOffsetsFromOutsideIsAudited(t *testing.T) {
 			want(t, tool.commit("orders", offset, ""), 0)
 			time.Sleep(40 * time.Second)
 		}
+
 		time.Sleep(time.Minute)
 		want(t, tool.commit("orders", 5, "")|connect(t, c.Nodes["n1"], "app", "billing").commit("orders", 6, ""), 0)
 		want(t, audited(c, &log, "OffsetCommit"),

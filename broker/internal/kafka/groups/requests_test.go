@@ -73,10 +73,12 @@ func (m *member) join(topics ...string) int16 {
 	} else if a.ErrorCode != 0 {
 		return a.ErrorCode
 	}
+
 	assignment := kmsg.ConsumerMemberAssignment{UserData: fmt.Append(nil, topics)}
 	for _, name := range topics {
 		assignment.Topics = append(assignment.Topics, kmsg.ConsumerMemberAssignmentTopic{Topic: name, Partitions: []int32{0}})
 	}
+
 	own := []kmsg.SyncGroupRequestGroupAssignment{{MemberID: m.id, MemberAssignment: assignment.AppendTo(nil)}}
 	synced := do[*kmsg.SyncGroupResponse](m,
 		&kmsg.SyncGroupRequest{Group: m.group, Generation: m.generation, MemberID: m.id, GroupAssignment: own})
@@ -116,6 +118,7 @@ func (m *member) offsets(topics ...string) string {
 		q.Topics = append(q.Topics, kmsg.OffsetFetchRequestTopic{Topic: name, Partitions: t.Partitions})
 		q.Groups[0].Topics = append(q.Groups[0].Topics, t)
 	}
+
 	a := do[*kmsg.OffsetFetchResponse](m, q)
 	var list []string
 	add := func(topic string, p kmsg.OffsetFetchResponseTopicPartition) {
@@ -124,12 +127,14 @@ func (m *member) offsets(topics ...string) string {
 	for _, t := range a.Topics {
 		add(t.Topic, t.Partitions[0])
 	}
+
 	for _, g := range a.Groups {
 		a.ErrorCode = g.ErrorCode
 		for _, t := range g.Topics {
 			add(t.Topic, kmsg.OffsetFetchResponseTopicPartition(t.Partitions[0]))
 		}
 	}
+
 	if a.ErrorCode != 0 {
 		return fmt.Sprint("error ", a.ErrorCode)
 	}

@@ -56,13 +56,16 @@ func (c *Converter) convert(b *Batch, lim *batch.Limits, most int) ([]protocol.P
 	if len(b.records) > most {
 		return nil, tooLarge(len(b.records), most)
 	}
+
 	plain, err := c.unpacker.unpack(b.compression, b.records, most)
 	if err != nil {
 		return nil, err
 	}
+
 	c.out = slices.Grow(c.out[:0], len(plain)+len(plain)/8)
 	c.blobs = c.blobs[:0]
 	defer c.forgetRecord()
+
 	in := reader{rest: plain}
 	start := 0
 	count := uint32(0)
@@ -70,6 +73,7 @@ func (c *Converter) convert(b *Batch, lim *batch.Limits, most int) ([]protocol.P
 		if err := c.readRecord(in.bytes(), b, lim); err != nil {
 			return nil, &RecordError{i, err}
 		}
+
 		end := len(c.out)
 		c.out = batch.AppendRecord(c.out, &c.record)
 		if len(c.out) > most {
@@ -81,9 +85,11 @@ func (c *Converter) convert(b *Batch, lim *batch.Limits, most int) ([]protocol.P
 		}
 		count++
 	}
+
 	if len(in.rest) > 0 {
 		return nil, invalid("%d bytes follow its %d records", len(in.rest), b.count)
 	}
+
 	c.blobs = append(c.blobs, protocol.PlainBatch{Count: count, Records: c.out[start:]})
 	return c.blobs, nil
 }
@@ -100,18 +106,21 @@ func (c *Converter) readRecord(raw []byte, b *Batch, lim *batch.Limits) error {
 	if len(raw) == 0 {
 		return invalid("it is missing or incomplete")
 	}
+
 	in := reader{rest: raw[1:]}
 	r := &c.record
 	r.EventTime = time.Time{}
 	if ms := b.baseTimeMs + in.varint(); ms != noTime {
 		r.EventTime = batch.EventTime(ms)
 	}
+
 	in.varint() // the broker assigns offsets
 	r.Key, r.Body = in.bytes(), in.bytes()
 	headers := in.varint()
 	if headers > int64(lim.Headers())+1 { // one may be PublisherHeader
 		return &batch.LimitError{What: "headers", Got: int(headers), Max: lim.Headers()}
 	}
+
 	r.Headers = r.Headers[:0]
 	for ; headers > 0 && !in.failed; headers-- {
 		n := len(r.Headers)
@@ -121,6 +130,7 @@ func (c *Converter) readRecord(raw []byte, b *Batch, lim *batch.Limits) error {
 			r.Headers = r.Headers[:n]
 		}
 	}
+
 	if in.failed || headers < 0 || len(in.rest) > 0 {
 		return invalid("its fields do not match its length")
 	}

@@ -82,11 +82,13 @@ func parse(raw []byte) (Batch, error) {
 	case len(raw) < headerBytes || int64(be.Uint32(raw[lengthAt:])) != int64(len(raw)-leaderEpochAt):
 		return Batch{}, invalid("%d bytes are not exactly one batch", len(raw))
 	}
+
 	attributes := be.Uint16(raw[attributesAt:])
 	b := Batch{Producer: int64(be.Uint64(raw[producerAt:])), Epoch: int16(be.Uint16(raw[epochAt:])),
 		Sequence: int32(be.Uint32(raw[sequenceAt:])), compression: attributes & compressionBits,
 		count: int(int32(be.Uint32(raw[countAt:]))), baseTimeMs: int64(be.Uint64(raw[baseTimeAt:])),
 		records: raw[headerBytes:], Transactional: attributes&transactionalBit != 0}
+
 	switch {
 	case be.Uint32(raw[crcAt:]) != crc32.Checksum(raw[attributesAt:], castagnoli):
 		return b, ErrChecksum
@@ -99,6 +101,7 @@ func parse(raw []byte) (Batch, error) {
 	case b.Producer >= 0 && (b.Epoch < 0 || b.Sequence < 0):
 		return b, invalid("it has a producer id, but epoch %d and sequence %d", b.Epoch, b.Sequence)
 	}
+
 	return b, nil
 }
 

@@ -42,6 +42,7 @@ func appendLZ4Frame(dst []byte, in *reader) (_ []byte, err error) {
 	if in.failed || string(head[:4]) != lz4Magic || head[4]&lz4FixedBits != lz4Version {
 		return nil, errLZ4Format
 	}
+
 	flags := head[4]
 	blockMax := 256 << (2 * (head[5] >> 4 & 7))
 	skipIf := func(bit byte, bytes int64) {
@@ -49,6 +50,7 @@ func appendLZ4Frame(dst []byte, in *reader) (_ []byte, err error) {
 			in.take(bytes)
 		}
 	}
+
 	skipIf(lz4ContentSizeBit, 8)
 	for n := lz4Length(in); n != 0; n = lz4Length(in) {
 		if dst, err = appendLZ4Block(dst, in.take(n&^lz4PlainBit), n&lz4PlainBit != 0, blockMax); err != nil {
@@ -56,6 +58,7 @@ func appendLZ4Frame(dst []byte, in *reader) (_ []byte, err error) {
 		}
 		skipIf(lz4BlockChecksumBit, 4)
 	}
+
 	skipIf(lz4ChecksumBit, 4)
 	return dst, nil
 }
@@ -76,6 +79,7 @@ func appendLZ4Block(dst, block []byte, plain bool, blockMax int) ([]byte, error)
 	case plain:
 		return append(dst, block...), nil
 	}
+
 	n, err := lz4.UncompressBlockWithDict(block, room, dst)
 	if err != nil && len(room) < blockMax { // a damaged block has the same error
 		return nil, errTooLarge

@@ -46,6 +46,7 @@ func (p *packer) pack(codec uint16, plain []byte) (_ []byte, err error) {
 		p.out.Grow(s2.MaxEncodedLen(len(plain)))
 		return s2.EncodeSnappy(p.out.AvailableBuffer(), plain), nil
 	}
+
 	w, err := p.begin(codec, len(plain))
 	if err == nil {
 		_, err = w.Write(plain)
@@ -72,10 +73,12 @@ func (p *packer) begin(codec uint16, size int) (_ io.WriteCloser, err error) {
 		p.lz4.Reset(&p.out)
 		return p.lz4, p.lz4.Apply(lz4.BlockSizeOption(lz4.Block64Kb), lz4.ChecksumOption(false))
 	}
+
 	if p.zstd == nil { // only invalid options are an error
 		p.zstd, _ = zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1),
 			zstd.WithWindowSize(packedBytesMax), zstd.WithLowerEncoderMem(true), zstd.WithEncoderCRC(false))
 	}
+
 	p.zstd.ResetContentSize(&p.out, int64(size)) // without the size, kafka-python unpacks at most 1 MiB
 	return p.zstd, nil
 }

@@ -78,10 +78,12 @@ func convert(t *testing.T, c *recordbatch.Converter, raw []byte) (all []byte, _ 
 	if err != nil {
 		return nil, err
 	}
+
 	blobs, err := c.Convert(&b, new(batch.DefaultLimits()), most)
 	for _, blob := range blobs {
 		all = append(all, blob.Records...)
 	}
+
 	if len(all) > b.ConvertedBytes(most) {
 		t.Errorf("%d bytes, but %d were reserved", len(all), b.ConvertedBytes(most))
 	}
@@ -102,10 +104,12 @@ func TestCompressions(t *testing.T) {
 		if _, ok := errors.AsType[*batch.LimitError](err); !ok || after.TotalAlloc-before.TotalAlloc > 8*most {
 			t.Errorf("%s, too large: %v after %d bytes", name, err, after.TotalAlloc-before.TotalAlloc)
 		}
+
 		half := func(b []byte) []byte { b = way.compress(b); return b[:len(b)/2] }
 		if _, err := convert(t, &c, recordbatchtest.Encode(header, half, records...)); err == nil {
 			t.Errorf("%s: half of the bytes are accepted", name)
 		}
+
 		raw := recordbatchtest.Encode(header, way.compress, records...)
 		for _, c := range []*recordbatch.Converter{&c, {}} {
 			if got, err := convert(t, c, raw); err != nil || !bytes.Equal(got, want) {
@@ -140,6 +144,7 @@ func TestLongHeaderNamesAreNotKept(t *testing.T) {
 		headers := append(make([]kmsg.Header, n), kmsg.Header{Key: string(make([]byte, most-1000))})
 		convert(t, &c, recordbatchtest.Encode(kmsg.RecordBatch{}, nil, kmsg.Record{Headers: headers}))
 	}
+
 	runtime.GC()
 	runtime.ReadMemStats(&after)
 	if kept := int64(after.HeapAlloc - before.HeapAlloc); kept > 8*most {
@@ -154,6 +159,7 @@ func TestLinkedLZ4Blocks(t *testing.T) {
 		"\x08\x00\x00\x80" + record + // not compressed
 		"\x0c\x00\x00\x00\x04\x08\x00\x80" + record + // a copy of the block before, and 8 literals
 		"\x00\x00\x00\x00"
+
 	var c recordbatch.Converter
 	want, _ := convert(t, &c, recordbatchtest.Encode(kmsg.RecordBatch{}, nil,
 		slices.Repeat([]kmsg.Record{{Value: []byte("v")}}, 3)...))
@@ -197,6 +203,7 @@ func FuzzConvert(f *testing.F) {
 		raw := recordbatchtest.Encode(kmsg.RecordBatch{}, way.compress, sample, kmsg.Record{}, sample)
 		f.Add(way.codec, int32(3), int64(-1), raw[61:])
 	}
+
 	var c recordbatch.Converter
 	var w recordbatch.Writer
 	f.Fuzz(func(t *testing.T, attributes int16, count int32, ms int64, records []byte) {
@@ -206,6 +213,7 @@ func FuzzConvert(f *testing.F) {
 		if _, invalid := batch.Scan(blob, batch.DefaultLimits()); err != nil || invalid != nil {
 			return
 		}
+
 		const step = 1 << 30
 		write(&w, blob, step)
 		read, _ := recordbatchtest.Decode(t, w.Bytes())
@@ -216,6 +224,7 @@ func FuzzConvert(f *testing.F) {
 			}
 			again = append(again, kmsg.Record{Key: r.Key, Value: r.Value, Headers: r.Headers, TimestampDelta64: r.TimeMs})
 		}
+
 		if got, err := convert(t, &c, recordbatchtest.Encode(kmsg.RecordBatch{}, nil, again...)); !bytes.Equal(got, blob) {
 			t.Fatalf("%x became %x: %v", blob, got, err)
 		}

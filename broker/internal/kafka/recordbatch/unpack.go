@@ -50,6 +50,7 @@ func (u *unpacker) unpack(codec uint16, packed []byte, most int) ([]byte, error)
 	if codec == codecNone {
 		return packed, nil
 	}
+
 	const slack = 129 << 10 // a block of zstd, which takes a full buffer for damaged input
 	for size := max(cap(u.buf)-slack, 4*len(packed), 1<<10); ; size *= 8 {
 		size = min(size, most)
@@ -71,6 +72,7 @@ func (u *unpacker) unpack(codec uint16, packed []byte, most int) ([]byte, error)
 func (u *unpacker) decompress(codec uint16, packed, dst []byte) ([]byte, error) {
 	u.source.Reset(packed)
 	defer u.source.Reset(nil)
+
 	switch codec {
 	case codecGzip:
 		if err := u.gzip.Reset(&u.source); err != nil {
@@ -84,6 +86,7 @@ func (u *unpacker) decompress(codec uint16, packed, dst []byte) ([]byte, error) 
 	case codecZstd:
 		return appendZstd(dst, packed)
 	}
+
 	return nil, fmt.Errorf("compression %d is unknown; use gzip, snappy, lz4 or zstd", codec)
 }
 
@@ -112,6 +115,7 @@ func appendSnappy(dst, packed []byte) (_ []byte, err error) {
 	if len(packed) < xerialHeaderBytes || !bytes.HasPrefix(packed, []byte(xerialMagic)) {
 		return appendSnappyBlock(dst, packed)
 	}
+
 	for packed = packed[xerialHeaderBytes:]; len(packed) > 0 && err == nil; {
 		if len(packed) < 4 || int64(be.Uint32(packed)) > int64(len(packed)-4) {
 			return nil, io.ErrUnexpectedEOF
@@ -120,6 +124,7 @@ func appendSnappy(dst, packed []byte) (_ []byte, err error) {
 		dst, err = appendSnappyBlock(dst, packed[4:end])
 		packed = packed[end:]
 	}
+
 	return dst, err
 }
 

@@ -83,6 +83,7 @@ func (w *Writer) Add(at topic.Offset, m *batch.Meta, r *batch.Record, most int) 
 	} else {
 		most -= headerBytes
 	}
+
 	headers, size := w.measureHeaders(m, r)
 	size += 1 + varintLen(timeDelta) + varintLen(offsetDelta) + fieldLen(r.Key) + fieldLen(r.Body) + varintLen(headers)
 	if len(w.out)+varintLen(int64(size))+size > most {
@@ -92,6 +93,7 @@ func (w *Writer) Add(at topic.Offset, m *batch.Meta, r *batch.Record, most int) 
 		w.begin(openBatch{base: at, baseMs: ms, maxMs: ms, appendTime: appendTime, publisher: m.Publisher,
 			origin: originOf(m)})
 	}
+
 	out := append(binary.AppendVarint(w.out, int64(size)), 0)
 	out = binary.AppendVarint(binary.AppendVarint(out, timeDelta), offsetDelta)
 	out = appendNullable(appendNullable(out, r.Key), r.Body)
@@ -148,6 +150,7 @@ func (w *Writer) EndPart(from, next topic.Offset, most int) {
 		w.begin(marker)
 		w.out = append(w.out, commitMarker...)
 	}
+
 	if w.open.count > 0 {
 		w.finish()
 	}
@@ -177,6 +180,7 @@ func (w *Writer) finish() {
 			attributes = w.codec
 		}
 	}
+
 	raw := w.out[b.start:]
 	be.PutUint64(raw, uint64(b.base))
 	be.PutUint32(raw[lengthAt:], uint32(len(raw)-leaderEpochAt))
@@ -187,6 +191,7 @@ func (w *Writer) finish() {
 	} else if b.control {
 		attributes |= controlBit | transactionalBit
 	}
+
 	be.PutUint16(raw[attributesAt:], attributes)
 	be.PutUint32(raw[lastDeltaAt:], uint32(b.last-b.base))
 	be.PutUint64(raw[baseTimeAt:], uint64(b.baseMs))

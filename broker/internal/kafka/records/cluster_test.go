@@ -31,8 +31,10 @@ func (l *links) install(o *node.Options) {
 		if err != nil {
 			return nil, err
 		}
+
 		l.mu.Lock()
 		defer l.mu.Unlock()
+
 		for _, end := range []string{from, to, "from " + from} {
 			l.conns[end] = append(l.conns[end], conn)
 			if l.isolated == end {
@@ -60,6 +62,7 @@ func TestLeaderIsLost(t *testing.T) {
 		l := &links{conns: map[string][]net.Conn{}}
 		c := brokertest.StartCluster(t, brokertest.Options{AllPorts: true, Nodes: 3, Memory: true, Change: l.install})
 		defer l.isolate("")
+
 		leader := c.AwaitLeader()
 		old, other := kafkatest.Dial(t, leader, "a"), kafkatest.Dial(t, c.Followers()[0], "a")
 		send := func(k *kafkatest.Client, from, end int32) (answers []kmsg.ProduceResponseTopicPartition) {
@@ -73,23 +76,28 @@ func TestLeaderIsLost(t *testing.T) {
 			}
 			return answers
 		}
+
 		send(old, 0, 2)
 		l.isolate(leader.PeerAddr())
 		if a := send(old, 2, 3)[0]; a.ErrorCode != api.NotEnoughReplicasAfterAppend && a.ErrorCode != api.NotEnoughReplicas {
 			t.Errorf("without a majority: %+v", a)
 		}
+
 		for send(other, 0, 5)[4].ErrorCode != 0 {
 			time.Sleep(100 * time.Millisecond)
 		}
+
 		p := fetch(t, other, "t", 5) // a follower may have to catch up first
 		if p.ErrorCode != 0 || listOffset(other, "t", -1).Offset != 5 {
 			t.Errorf("the end of the partition: %+v", p)
 		}
+
 		for i, r := range fetch(t, other, "t", 0).records {
 			if r.Value[0] != byte(i) {
 				t.Errorf("offset %d has record %d", i, r.Value[0])
 			}
 		}
+
 		if q := fetchRequest(5, 1<<20, "t"); old.Send(q) == nil {
 			if a, err := old.Receive(q); err == nil {
 				t.Errorf("the old leader answers %+v", a)
@@ -109,6 +117,7 @@ func TestNodeWithoutLeaderSendsClientsElsewhere(t *testing.T) {
 		waiting.MinBytes, waiting.MaxWaitMillis = 1, 60_000
 		requests := []kmsg.Request{waiting, produceRequest("t", plain(kmsg.Record{})), &kmsg.MetadataRequest{Version: 9},
 			&kmsg.FindCoordinatorRequest{CoordinatorKey: "g"}, &kmsg.HeartbeatRequest{Group: "g", MemberID: "m"}}
+
 		staysUntil := func(q kmsg.Request, end time.Time) bool {
 			for k := kafkatest.Dial(t, leader, "a"); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
 				if k.Send(q) != nil {
@@ -120,6 +129,7 @@ func TestNodeWithoutLeaderSendsClientsElsewhere(t *testing.T) {
 			}
 			return true
 		}
+
 		l.isolate(leader.PeerAddr())
 		var clients sync.WaitGroup
 		for _, q := range requests {
@@ -129,6 +139,7 @@ func TestNodeWithoutLeaderSendsClientsElsewhere(t *testing.T) {
 				}
 			})
 		}
+
 		clients.Wait()
 		kafkatest.Do[*kmsg.ApiVersionsResponse](kafkatest.Dial(t, leader, "a"), &kmsg.ApiVersionsRequest{})
 		l.isolate("")
@@ -145,6 +156,7 @@ func TestNodeThatCannotForwardSendsProducersElsewhere(t *testing.T) {
 		l := &links{conns: map[string][]net.Conn{}}
 		c := brokertest.StartCluster(t, brokertest.Options{AllPorts: true, Nodes: 3, Memory: true, Change: l.install})
 		defer l.isolate("")
+
 		c.AwaitLeader()
 		follower := c.Followers()[0]
 		k := kafkatest.Dial(t, follower, "a")
@@ -171,12 +183,14 @@ func TestBatchesAfterALostOne(t *testing.T) {
 				t.Errorf("sequence %d: code %d, want %d", sequence, a.ErrorCode, code)
 			}
 		}
+
 		want(0, 0)
 		l.isolate(leader.PeerAddr())
 		want(2, api.NotEnoughReplicasAfterAppend)
 		for produce(other, "other", plain(kmsg.Record{})).ErrorCode != 0 {
 			time.Sleep(100 * time.Millisecond)
 		}
+
 		l.isolate("")
 		want(4, api.NotEnoughReplicas)
 		want(6, api.NotEnoughReplicas)
@@ -195,6 +209,7 @@ func TestSmallestNodeLimitsRecords(t *testing.T) {
 					o.Limits.MemoryBytes = 320 << 20
 				}
 			}})
+
 		time.Sleep(time.Minute) // in the bubble; the nodes have registered their memory
 		k := kafkatest.Dial(t, c.Nodes["n1"], "a")
 		for size, want := range map[int]int16{2<<20 - 100: 0, 2 << 20: api.MessageTooLarge} {

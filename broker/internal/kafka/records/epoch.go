@@ -46,6 +46,7 @@ func offsetForLeaderEpoch(_ context.Context, r *api.Request, q *kmsg.OffsetForLe
 			if fail == nil {
 				part, fail = t.Partition(uint32(p.Partition))
 			}
+
 			answer.ErrorCode = cmp.Or(r.Explain(readCode(fail), fail), checkEpoch(r, p.CurrentLeaderEpoch))
 			if answer.ErrorCode == 0 {
 				epoch, end := c.EndOfEpoch(part.ID, p.LeaderEpoch)
@@ -53,6 +54,7 @@ func offsetForLeaderEpoch(_ context.Context, r *api.Request, q *kmsg.OffsetForLe
 				answer.EndOffset = int64(end)
 			}
 		}
+
 		a.Topics = append(a.Topics, kmsg.OffsetForLeaderEpochResponseTopic{Topic: asked.Topic, Partitions: answers})
 	}
 }

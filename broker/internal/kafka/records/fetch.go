@@ -24,6 +24,7 @@ func fetch(_ context.Context, r *api.Request, q *kmsg.FetchRequest, a *kmsg.Fetc
 		a.ErrorCode = api.FetchSessionIDNotFound
 		return
 	}
+
 	w := &recordbatch.Writer{Publisher: r.Options.PublisherHeader, Version: q.Version, LeaderEpoch: r.LeaderEpoch()}
 	f := session.Fetch{MinBytes: int(q.MinBytes), MaxBytes: int(max(q.MaxBytes, 0)), Encoder: w,
 		Wait: time.Duration(q.MaxWaitMillis) * time.Millisecond, Uncommitted: q.IsolationLevel == readUncommitted}
@@ -40,14 +41,17 @@ func fetch(_ context.Context, r *api.Request, q *kmsg.FetchRequest, a *kmsg.Fetc
 				Offset: topic.Offset(p.FetchOffset), MaxBytes: int(max(p.PartitionMaxBytes, 0))})
 		}
 	}
+
 	if r.Padded(len(f.Parts)) { // nothing would count the rest
 		f.Wait = 0
 	}
+
 	r.Release() // the client chooses how long it waits; meanwhile its parts count as positions
 	r.Hold(f.Run(r.Caller()))
 	r.Defer(r.Session.CountUnsent(len(refusals) * api.EntryBytes))
 	a.ThrottleMillis = throttleMillis(r.Caller(), protocol.QuotaRead)
 	parts := f.Parts
+
 	for _, t := range q.Topics {
 		answers := make([]kmsg.FetchResponseTopicPartition, len(t.Partitions))
 		for i, p := range t.Partitions {
@@ -61,6 +65,7 @@ func fetch(_ context.Context, r *api.Request, q *kmsg.FetchRequest, a *kmsg.Fetc
 			r.Explain(answers[i].ErrorCode, parts[0].Fail)
 			parts = parts[1:]
 		}
+
 		a.Topics = append(a.Topics, kmsg.FetchResponseTopic{Topic: t.Topic, Partitions: answers})
 	}
 }

@@ -69,6 +69,7 @@ func TestOneStoredFormat(t *testing.T) {
 			{Body: make([]byte, 8<<10), EventTime: time.UnixMilli(-5), Headers: client.Headers{
 				{Name: "a", Value: []byte{0xff}}, {Name: "", Value: []byte{}}, {Name: "a"}}},
 		}
+
 		kafkas := []kmsg.Record{
 			{TimestampDelta64: -1},
 			{Key: []byte{}, Value: []byte{}},
@@ -76,12 +77,14 @@ func TestOneStoredFormat(t *testing.T) {
 			{Value: make([]byte, 8<<10), TimestampDelta64: -5, Headers: []kmsg.Header{
 				{Key: "a", Value: []byte{0xff}}, {Key: "", Value: []byte{}}, {Key: "a"}}},
 		}
+
 		s.publish("t", natives...)
 		produce(s.kafka, "t", plain(kafkas...))
 		produce(s.kafka, "t", compressed(kafkas...))
 		sub, err := s.native.Subscribe(t.Context(), client.SubscribeOptions{Topics: []string{"t"}, From: client.Earliest()})
 		must(t, err)
 		fetched := fetch(t, s.kafka, "t", 0).records
+
 		for i := range 3 * len(natives) {
 			m, err := sub.Next(t.Context())
 			must(t, err)
@@ -91,6 +94,7 @@ func TestOneStoredFormat(t *testing.T) {
 			if diff := cmp.Diff(natives[i%4], m.Record); diff != "" || strings.HasSuffix(m.Publisher, "/kafka") != (i >= 4) {
 				t.Errorf("native client, record %d of %s: %s", i, m.Publisher, diff)
 			}
+
 			r := kafkas[i%4]
 			want := recordbatchtest.Record{Offset: int64(i), TimeMs: r.TimestampDelta64, Key: r.Key, Value: r.Value,
 				Headers: r.Headers}
@@ -115,6 +119,7 @@ func TestPublisherHeader(t *testing.T) {
 		if a := produce(s.kafka, "copy", plain(kmsg.Record{Headers: want})); a.ErrorCode != 0 {
 			t.Fatalf("the fetched record is refused: %s", *a.ErrorMessage)
 		}
+
 		want[1].Value = []byte("spiffe://test.example/client/kafka")
 		if diff := cmp.Diff(want, fetch(t, s.kafka, "copy", 0).records[0].Headers); diff != "" {
 			t.Error("the copy: ", diff)
@@ -132,6 +137,7 @@ func TestFetchIsCompressedIfTheTopicSaysSo(t *testing.T) {
 			for _, k := range []*kafkatest.Client{s.kafka, s.kafka, other, s.kafka} {
 				produce(k, topic, zstdBatch(values(10, 1000)...))
 			}
+
 			produce(s.kafka, topic, plain(values(600, 1000)...))
 			p := fetch(t, s.kafka, topic, 0)
 			var counts []int32
@@ -143,6 +149,7 @@ func TestFetchIsCompressedIfTheTopicSaysSo(t *testing.T) {
 					t.Errorf("%q: a batch has the attributes %x", name, b.Attributes)
 				}
 			}
+
 			if len(p.records) != 640 || len(p.records[639].Value) != 1000 {
 				t.Errorf("%q: %d records", name, len(p.records))
 			}
@@ -151,6 +158,7 @@ func TestFetchIsCompressedIfTheTopicSaysSo(t *testing.T) {
 					counts)
 			}
 		}
+
 		old := fetchRequest(0, 8<<20, "tzstd")
 		old.Version = 9
 		if p := partsOf(t, kafkatest.Do[kmsg.Response](s.kafka, old))[0]; len(p.RecordBatches) < 640_000 {
@@ -174,17 +182,21 @@ func TestFetchLimitsAndWaits(t *testing.T) {
 				t.Errorf("%+v: %d and %d records, code %d", c, len(p[0].records), len(p[2].records), p[1].ErrorCode)
 			}
 		}
+
 		if p, took := s.poll(1, 10, "a", "b")(); took != 10*time.Second || p[0].ErrorCode != 0 {
 			t.Errorf("without records: %+v after %v", p, took)
 		}
+
 		answer := s.poll(1500, 10, "a", "b")
 		for range 2 {
 			time.Sleep(time.Second)
 			s.publish("b", client.Record{Body: make([]byte, 1000)})
 		}
+
 		if p, took := answer(); took != 2*time.Second || len(p[1].records) != 2 {
 			t.Errorf("with a minimum: %d records after %v", len(p[1].records), took)
 		}
+
 		answer = s.poll(1, 10, "a")
 		must(t, s.native.Topics().Delete(t.Context(), "a"))
 		if p, took := answer(); took != 0 || p[0].ErrorCode != api.UnknownTopicOrPartition {
@@ -206,6 +218,7 @@ func TestFetchPassesExpiredRecords(t *testing.T) {
 		if p, took := s.poll(1, 3, "t")(); len(p[0].records) != 0 || p[0].next != 5 || took > 0 {
 			t.Errorf("only a gap: %+v after %v", p, took)
 		}
+
 		for version, at := range map[int16]int64{4: 2, 10: 2, 11: 4} {
 			q := fetchRequest(3, 1, "t")
 			q.Version = version
@@ -230,6 +243,7 @@ func TestFetchOfACompactedTopic(t *testing.T) {
 		if a := produce(s.kafka, "t", plain(kmsg.Record{})); a.ErrorCode != api.InvalidRecord {
 			t.Errorf("a record without a key: %+v", a)
 		}
+
 		a, b := kmsg.Record{Key: []byte("a"), Value: make([]byte, 4<<10)}, kmsg.Record{Key: []byte("b"), Value: []byte{}}
 		produce(s.kafka, "t", plain(a, a))
 		produce(s.kafka, "t", compressed(a, b, a, a))
@@ -238,6 +252,7 @@ func TestFetchOfACompactedTopic(t *testing.T) {
 			time.Sleep(time.Second)
 			p = fetch(t, s.kafka, "t", 0)
 		}
+
 		if len(p.records) != 2 || p.records[0].Offset != 3 || p.records[1].Offset != 5 || p.next != 6 {
 			t.Errorf("%d records up to %d, code %d", len(p.records), p.next, p.ErrorCode)
 		}
@@ -298,9 +313,11 @@ func TestSlowReadersStayWithinTheirBudget(t *testing.T) {
 		for range 20 {
 			slow = append(slow, kafkatest.Dial(t, s.Nodes["n1"], "kafka"))
 		}
+
 		for _, k := range slow {
 			must(t, k.Send(fetchRequest(0, 8<<20, "t")))
 		}
+
 		synctest.Wait()
 		if held := s.deliveredBytes(); held == 0 || held > 2*o.Limits.InFlightBytes {
 			t.Errorf("the broker has read %d bytes for clients that do not read", held)
@@ -308,10 +325,12 @@ func TestSlowReadersStayWithinTheirBudget(t *testing.T) {
 		if p := fetch(t, kafkatest.Dial(t, s.Nodes["n1"], "other"), "t", 0); len(p.records) != 30 {
 			t.Errorf("another identity got %d records", len(p.records))
 		}
+
 		answer := s.poll(1, 0, "t")
 		for _, k := range slow {
 			k.Conn.NetConn().Close()
 		}
+
 		if p, took := answer(); len(p[0].records) == 0 || took > 0 {
 			t.Errorf("once there is room: %d records after %v", len(p[0].records), took)
 		}
@@ -344,17 +363,20 @@ func TestOffsetsOfATrimmedPartition(t *testing.T) {
 			ms = append(ms, fetch(t, s.kafka, "t", i).records[0].TimeMs)
 			time.Sleep(100 * time.Millisecond)
 		}
+
 		store, _, _ := s.Nodes["n1"].Parts()
 		topic, _ := store.Replica.View().Topic("t")
 		_, _, err := store.Replica.ProposeAndWait(t.Context(),
 			state.Encode(&state.Trim{Offsets: []state.LowOffset{{Partition: topic.Partitions[0], Low: 1}}}))
 		must(t, err)
+
 		for asked, want := range map[int64][]int64{-1: {4, -1}, -2: {1, -1}, -3: {3, ms[3]}, 0: {1, ms[1]},
 			ms[1] + 1: {2, ms[2]}, ms[3] + 1: {-1, -1}} {
 			if a := listOffset(s.kafka, "t", asked); a.ErrorCode != 0 || !slices.Equal([]int64{a.Offset, a.Timestamp}, want) {
 				t.Errorf("time %d: %+v, want %v", asked, a, want)
 			}
 		}
+
 		for _, offset := range []int64{-1, 0, 5} {
 			if p := fetch(t, s.kafka, "t", offset); p.ErrorCode != api.OffsetOutOfRange {
 				t.Errorf("offset %d: %+v", offset, p)

@@ -25,6 +25,7 @@ func (g *gaps) answer(at place, err error) error {
 	if open && next == at.sequence && api.Code(err) == api.OutOfOrderSequenceNumber {
 		err = errAfterGap
 	}
+
 	if at.key != 0 && (api.Temporary(err) || api.Code(err) == api.KafkaStorageError) {
 		if g.next == nil || len(g.next) >= oldestBatchesMax {
 			g.next = map[uint64]int32{}

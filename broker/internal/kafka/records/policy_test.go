@@ -30,6 +30,7 @@ func TestChangeOvertakesWrites(t *testing.T) {
 		return applyPolicy(strings.Replace(brokertest.Policy, "bindings:",
 			"    deny: [{verbs: [publish], topics: ["+name+"]}]\nbindings:", 1))
 	}
+
 	for name, c := range map[string]struct {
 		change            protocol.Message
 		forwarded, denied bool
@@ -49,6 +50,7 @@ func TestChangeOvertakesWrites(t *testing.T) {
 				if c.forwarded {
 					at, held = held[0], held[:1]
 				}
+
 				admin := leader.Dial(t, "admin")
 				k := kafkatest.Dial(t, at, "a")
 				native := at.Dial(t, "a")
@@ -59,6 +61,7 @@ func TestChangeOvertakesWrites(t *testing.T) {
 						synctest.Wait()
 					}
 				}
+
 				receive := func(from, to int) {
 					for i := from; i < to; i++ {
 						a, err := k.Receive(produceRequest("kafka", nil))
@@ -71,20 +74,24 @@ func TestChangeOvertakesWrites(t *testing.T) {
 						}
 					}
 				}
+
 				send(0, 1)
 				receive(0, 1)
 				for _, n := range held {
 					s.Peers.Hold(leader.ID, n.ID)
 				}
+
 				admin.Send(c.change)
 				synctest.Wait()
 				send(1, early)
 				for _, n := range held {
 					s.Peers.Release(leader.ID, n.ID)
 				}
+
 				if _, m := admin.ReceiveID(); m.Kind() == protocol.KindError {
 					t.Fatalf("the change: %+v", m)
 				}
+
 				if c.denied {
 					time.Sleep(time.Second)
 					observer := kafkatest.Dial(t, leader, "b")
@@ -95,6 +102,7 @@ func TestChangeOvertakesWrites(t *testing.T) {
 					}
 					return
 				}
+
 				send(early, writes)
 				receive(1, writes)
 			})

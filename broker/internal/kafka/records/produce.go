@@ -49,6 +49,7 @@ func produce(ctx context.Context, r *api.Request, q *kmsg.ProduceRequest, a *kms
 	for _, t := range q.Topics {
 		batches += len(t.Partitions)
 	}
+
 	p := &producing{r.Caller(), api.ConnState[oldestBatches](r), make(chan outcome, batches), r, q.TransactionID,
 		q.Version, 0}
 	for _, t := range q.Topics {
@@ -65,6 +66,7 @@ func produce(ctx context.Context, r *api.Request, q *kmsg.ProduceRequest, a *kms
 			}
 		}
 	}
+
 	silent := q.Acks == 0
 	return func() error {
 		err := p.finish(ctx, silent)
@@ -118,6 +120,7 @@ func (p *producing) propose(name string, raw []byte, answer *kmsg.ProduceRespons
 			return
 		}
 	}
+
 	if parsed.Producer >= 0 {
 		b.Producer = state.KafkaProducer(parsed.Producer, parsed.Transactional)
 		b.Epoch = uint64(parsed.Epoch)
@@ -125,6 +128,7 @@ func (p *producing) propose(name string, raw []byte, answer *kmsg.ProduceRespons
 		at = place{sequenceKey(&b), parsed.Sequence, parsed.NextSequence()}
 		b.Oldest = p.oldest.add(at.key, b.Sequence)
 	}
+
 	b.BytesMax = parsed.ConvertedBytes(p.caller.Limits.ProduceBytes())
 	var converter *recordbatch.Converter // it is large, so it is not held while the batch waits for the budget
 	var refusal error                    // it is reported only to those who may publish
@@ -136,6 +140,7 @@ func (p *producing) propose(name string, raw []byte, answer *kmsg.ProduceRespons
 		if converter == nil {
 			converter = converters.Get().(*recordbatch.Converter)
 		}
+
 		converter.NeedsKeys = compacted
 		blobs, err := converter.Convert(&parsed, &limits, b.BytesMax)
 		if e, ok := errors.AsType[*recordbatch.RecordError](err); ok {
@@ -143,6 +148,7 @@ func (p *producing) propose(name string, raw []byte, answer *kmsg.ProduceRespons
 		}
 		return blobs, err
 	}
+
 	session.Produce(p.caller, &b, func(r session.Produced) {
 		if r.Fail != nil {
 			p.outcomes <- outcome{answer: answer, err: cmp.Or[error](refusal, r.Fail), place: at}
@@ -188,6 +194,7 @@ func (p *producing) finish(ctx context.Context, silent bool) error {
 			return api.ErrNoAnswer
 		}
 	}
+
 	if silent {
 		return cmp.Or(first, api.ErrNoAnswer)
 	}
@@ -221,5 +228,6 @@ func produceCode(err error) int16 {
 	case fail != nil && api.Code(err) == api.NotEnoughReplicas && slices.Contains(elsewhere, fail.Code()):
 		return api.NotLeaderOrFollower
 	}
+
 	return api.Code(err)
 }

@@ -32,6 +32,7 @@ func TestProduce(t *testing.T) {
 	damaged := numbered(4, 0, two...)
 	damaged[len(damaged)-2]++
 	grown := recordbatchtest.Encode(kmsg.RecordBatch{ProducerID: 5, FirstTimestamp: 1 << 40}, nil, values(70_000, 4)...)
+
 	for _, step := range []struct {
 		name   string
 		raw    []byte
@@ -69,18 +70,21 @@ func TestProduce(t *testing.T) {
 			t.Errorf("%s: %+v, want code %d and offset %d", step.name, a, step.code, step.offset)
 		}
 	}
+
 	if a := produce(kafkatest.Dial(t, c.Nodes["n1"], "b"), "t", numbered(4, 0, two...)); a.BaseOffset != 70_018 {
 		t.Errorf("the same producer id of another identity: %+v", a)
 	}
 	if a := produce(k, "no name", plain(two...)); a.ErrorCode != api.InvalidTopic {
 		t.Errorf("a bad name: %+v", a)
 	}
+
 	silent := produceRequest("t", plain(two...))
 	silent.Acks = 0
 	must(t, k.Send(silent))
 	if p := fetch(t, k, "t", 0); len(p.records) != 70_022 || p.next != 70_022 || p.HighWatermark != p.next {
 		t.Errorf("fetched %d records up to %d, code %d", len(p.records), p.next, p.ErrorCode)
 	}
+
 	initID := func() *kmsg.InitProducerIDResponse {
 		return kafkatest.Do[*kmsg.InitProducerIDResponse](k, &kmsg.InitProducerIDRequest{})
 	}
@@ -117,6 +121,7 @@ func TestDefaultsAcceptWhatKafkaAccepts(t *testing.T) {
 					t.Errorf("%s: another record is fetched", name)
 				}
 			}
+
 			sub, err := s.native.Subscribe(t.Context(), client.SubscribeOptions{Topics: []string{name}, From: client.Earliest()})
 			must(t, err)
 			for range 2 {
@@ -125,11 +130,13 @@ func TestDefaultsAcceptWhatKafkaAccepts(t *testing.T) {
 					t.Fatalf("%s: the native client reads another record, or %v", name, err)
 				}
 			}
+
 			sub.Close()
 			if a := web.Do("GET", "/v1/topics/"+name+"/records", ""); a.Status != 200 || len(a.Body) < 1<<20 {
 				t.Errorf("%s: HTTPS answers %d with %d bytes", name, a.Status, len(a.Body))
 			}
 		}
+
 		if a := produce(s.kafka, "t", compressed(values(6000, 1000)...)); a.ErrorCode != 0 {
 			t.Errorf("6 MB unpacked: code %d, %s", a.ErrorCode, *a.ErrorMessage)
 		}
@@ -145,6 +152,7 @@ func TestRefusalNamesTheRecord(t *testing.T) {
 		if a := produce(s.kafka, "t", compressed(large)); a.ErrorCode != api.MessageTooLarge {
 			t.Errorf("a large record alone: %+v", a)
 		}
+
 		for _, bad := range []kmsg.Record{large, {Headers: []kmsg.Header{{Key: "waxwing-x"}}}} {
 			a := produce(s.kafka, "t", compressed(kmsg.Record{}, kmsg.Record{}, bad, kmsg.Record{}))
 			if a.ErrorCode != api.InvalidRecord || len(a.ErrorRecords) != 1 || a.ErrorRecords[0].RelativeOffset != 2 ||
@@ -164,15 +172,18 @@ func TestUnpackingIsBounded(t *testing.T) {
 		for _, a := range kafkatest.Do[*kmsg.ProduceResponse](s.kafka, q).Topics[0].Partitions {
 			codes[a.ErrorCode]++
 		}
+
 		if codes[0] != 5 || codes[api.NotEnoughReplicas] != 15 {
 			t.Errorf("batches by code: %v, want that 5 are stored and the others may be repeated", codes)
 		}
+
 		refused, began := zstdBatch(values(34, 500_000)...), time.Now()
 		for range 3 {
 			if a := produce(kafkatest.Dial(t, s.Nodes["n1"], "kafka"), "t", refused); a.ErrorCode != api.MessageTooLarge {
 				t.Errorf("17 MB unpacked: %+v", a)
 			}
 		}
+
 		if took := time.Since(began); took < time.Second {
 			t.Errorf("refused batches cost the identity only %v", took)
 		}

@@ -63,6 +63,7 @@ func TestSegmentsKnowTheirLargestTimestamp(t *testing.T) {
 			produce(s.kafka, "t", plain(stamped(1000*i, 1000*i+1)...))
 			time.Sleep(3 * time.Second)
 		}
+
 		parts, _, _ := s.Nodes["n1"].Parts()
 		topic, _ := parts.Replica.View().Topic("t")
 		spans := parts.Log.TimeSpans(topic.Partitions[0])
@@ -83,16 +84,19 @@ func TestLogAppendTime(t *testing.T) {
 		if a := kafkatest.Do[*kmsg.CreateTopicsResponse](s.kafka, q).Topics[0]; a.ErrorCode != 0 {
 			t.Fatalf("create: %+v", a)
 		}
+
 		now := produce(s.kafka, "t", plain(stamped(1000)...)).LogAppendTime
 		s.publish("t", client.Record{EventTime: time.UnixMilli(1000)})
 		alter := &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
 			ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "t",
 			Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{
 				{Name: "message.timestamp.type", Value: new("CreateTime")}}}}}
+
 		kafkatest.Do[*kmsg.IncrementalAlterConfigsResponse](s.kafka, alter)
 		if a := produce(s.kafka, "t", plain(stamped(1000)...)); a.LogAppendTime != -1 {
 			t.Errorf("with CreateTime: %+v", a)
 		}
+
 		for i, r := range fetch(t, s.kafka, "t", 0).records {
 			if r.AppendTime != (i < 2) || i == 0 && r.TimeMs != now || (r.TimeMs == 1000) != (i == 2) {
 				t.Errorf("record %d has the time %d, append time: %t; the answer had %d", i, r.TimeMs, r.AppendTime, now)

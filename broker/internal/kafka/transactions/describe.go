@@ -27,6 +27,7 @@ func listTransactions(_ context.Context, r *api.Request, q *kmsg.ListTransaction
 		a.ErrorCode = api.CoordinatorNotAvailable
 		return
 	}
+
 	wanted := map[string]bool{}
 	for _, name := range q.StateFilters {
 		wanted[name] = true
@@ -34,9 +35,11 @@ func listTransactions(_ context.Context, r *api.Request, q *kmsg.ListTransaction
 			a.UnknownStateFilters = append(a.UnknownStateFilters, name)
 		}
 	}
+
 	if !c.MayHaveLed(time.Minute) {
 		return
 	}
+
 	slices.Sort(q.ProducerIDFilters)
 	nowMs, count := c.LogTimeMs(), 0
 	listed := func(t *state.Transaction) bool {
@@ -44,14 +47,17 @@ func listTransactions(_ context.Context, r *api.Request, q *kmsg.ListTransaction
 		return (named || len(q.ProducerIDFilters) == 0) && (wanted[states[t.Phase]] || len(wanted) == 0) &&
 			(q.DurationFilterMillis < 0 || t.Phase == state.TransactionOpen && nowMs-t.ChangedMs > q.DurationFilterMillis)
 	}
+
 	for t := range c.Transactions { // a list of them would take much memory while the request waits for it
 		if listed(t) {
 			count++
 		}
 	}
+
 	if r.ReserveEntries(count) != nil {
 		return
 	}
+
 	for t := range c.Transactions {
 		if listed(t) {
 			a.TransactionStates = append(a.TransactionStates, kmsg.ListTransactionsResponseTransactionState{
@@ -70,6 +76,7 @@ func describeTransactions(_ context.Context, r *api.Request, q *kmsg.DescribeTra
 		if seen[id] {
 			continue
 		}
+
 		seen[id] = true
 		d := kmsg.DescribeTransactionsResponseTransactionState{TransactionalID: id}
 		switch t, fail := c.Transaction(id); {
@@ -82,6 +89,7 @@ func describeTransactions(_ context.Context, r *api.Request, q *kmsg.DescribeTra
 		default:
 			describe(r, t, &d)
 		}
+
 		a.TransactionStates = append(a.TransactionStates, d)
 	}
 }
@@ -95,6 +103,7 @@ func describe(r *api.Request, t *state.Transaction, d *kmsg.DescribeTransactions
 	if t.Phase == state.TransactionOpen {
 		d.StartTimestamp = t.ChangedMs
 	}
+
 	index := map[string]int{}
 	for p := range r.Caller().PartitionsOf(t) {
 		name := string(p.Topic)
@@ -119,16 +128,19 @@ func describeProducers(_ context.Context, r *api.Request, q *kmsg.DescribeProduc
 			if seen[[2]any{asked.Topic, index}] {
 				continue
 			}
+
 			seen[[2]any{asked.Topic, index}] = true
 			var list []state.ProducerState
 			fail := cmp.Or(behind, refusal)
 			if fail == nil {
 				list, fail = t.Producers(uint32(index))
 			}
+
 			const producersPerEntry = 8
 			if r.ReserveEntries(len(list)/producersPerEntry) != nil {
 				return
 			}
+
 			p := kmsg.DescribeProducersResponseTopicPartition{Partition: index, ErrorCode: api.Code(fail),
 				ErrorMessage: api.Text(fail)}
 			for _, s := range list {
@@ -138,6 +150,7 @@ func describeProducers(_ context.Context, r *api.Request, q *kmsg.DescribeProduc
 			}
 			answer.Partitions = append(answer.Partitions, p)
 		}
+
 		a.Topics = append(a.Topics, answer)
 	}
 }

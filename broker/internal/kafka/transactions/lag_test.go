@@ -38,6 +38,7 @@ func (w *world) wantLag(records, minutes int) {
 		web.Do("GET", "/metrics", "").Want(200, fmt.Sprintf("pending_records{group=%q} %d\n", name, records),
 			fmt.Sprintf("lag_seconds{group=%q} %d", name, 60*minutes))
 	}
+
 	web.Do("GET", "/groups?q=kafka", "").Want(200, fmt.Sprintf(">%d</td>", records))
 }
 
@@ -51,6 +52,7 @@ func TestLagCountsReadableRecords(t *testing.T) {
 			_, err := w.native.Publish(t.Context(), "a", client.Record{Body: []byte("x"), TTL: ttl})
 			want(t, err, nil)
 		}
+
 		w.wantLag(1, 1)
 		p.TimeoutMs = 600_000
 		want(t, p.Init()|p.Produce("a", "1", "2", "3"), 0)
@@ -68,6 +70,7 @@ func TestLagLeavesOutWhatIsFilteredOrSettled(t *testing.T) {
 				client.Earliest())
 			want(t, err, nil)
 		}
+
 		p := w.producer("app", "p")
 		want(t, p.Produce("a", "held", "settled", "last")|p.End(true), 0)
 		consumer, err := w.native.OpenConsumer(ctx, "all", client.ConsumeOptions{})
@@ -79,6 +82,7 @@ func TestLagLeavesOutWhatIsFilteredOrSettled(t *testing.T) {
 				want(t, d.AckSync(ctx), nil)
 			}
 		}
+
 		for name, records := range map[string]uint64{"all": 2, "none": 0} {
 			g, err := w.native.Groups().Get(ctx, name)
 			want(t, err, nil)
@@ -94,6 +98,7 @@ func TestOneMeasurementOfLagReadsALimitedAmount(t *testing.T) {
 		for range 24 {
 			want(t, p.ProduceRecords("a", kmsg.Record{Value: make([]byte, 1_000_000)}), 0)
 		}
+
 		want(t, p.End(false), 0)
 		for _, exact := range []bool{false, true} {
 			g, err := w.native.Groups().Get(t.Context(), "kafka")

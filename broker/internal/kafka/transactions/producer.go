@@ -48,10 +48,12 @@ func initTransactions(r *api.Request, q *kmsg.InitProducerIDRequest, a *kmsg.Ini
 		return api.Errorf(api.InvalidTransactionTimeout, "transaction.timeout.ms is %d; it must be from 1 to %d, "+
 			"which is the broker's setting kafka.transaction_timeout_max", timeout.Milliseconds(), most.Milliseconds())
 	}
+
 	now, fail := t.Init(timeout)
 	if fail != nil {
 		return fail
 	}
+
 	a.ProducerID = now.Producer
 	a.ProducerEpoch = int16(now.Epoch)
 	return nil
@@ -69,9 +71,11 @@ func addPartitions(_ context.Context, r *api.Request, q *kmsg.AddPartitionsToTxn
 		for i, p := range asked.Partitions {
 			answers[i].Partition = p
 		}
+
 		if err != nil {
 			continue
 		}
+
 		ids, fail := t.Partitions(asked.Topic)
 		for i, p := range asked.Partitions {
 			if p >= 0 && int(p) < len(ids) {
@@ -82,9 +86,11 @@ func addPartitions(_ context.Context, r *api.Request, q *kmsg.AddPartitionsToTxn
 			}
 		}
 	}
+
 	if err == nil && outcome == 0 {
 		err = t.Add(added)
 	}
+
 	outcome = cmp.Or(outcome, code(r, err, q.Version >= 2))
 	for _, t := range a.Topics {
 		for i := range t.Partitions {

@@ -36,11 +36,13 @@ func TestOneFetchPassesALimitedAmountOfAbortedRecords(t *testing.T) {
 		for range batches {
 			want(t, p.ProduceRecords("a", kmsg.Record{Value: make([]byte, 1_000_000)}), 0)
 		}
+
 		want(t, p.End(false)|p.Produce("a", "committed")|p.End(true), 0)
 		text, next := fetched(t, kafkatest.Do[*kmsg.FetchResponse](p.Client, fetchRequest("a", 0, 1)))
 		if text != "" || next == 0 || next >= batches {
 			t.Fatalf("the first fetch got %q and went on to offset %d", text, next)
 		}
+
 		text, _ = fetched(t, kafkatest.Do[*kmsg.FetchResponse](p.Client, fetchRequest("a", next, 1)))
 		want(t, text, "41=committed ")
 	})

@@ -33,6 +33,7 @@ func (w *world) loseTail(way string, lost func()) *recovery.Descendant {
 	if way == "snapshot" {
 		backup = w.seal()
 	}
+
 	tick.Pause(t.Context(), time.Second)
 	w.Stop("n1")
 	lost()
@@ -41,6 +42,7 @@ func (w *world) loseTail(way string, lost func()) *recovery.Descendant {
 		w.Kill(id)
 	}
 	defer w.Start("n1")
+
 	if way == "snapshot" {
 		want(t, os.RemoveAll(dir), nil)
 		r, err := recovery.Restore(t.Context(),
@@ -48,6 +50,7 @@ func (w *world) loseTail(way string, lost func()) *recovery.Descendant {
 		want(t, err, nil)
 		return r.Descendant
 	}
+
 	s, err := recovery.OpenSurvivor(t.Context(), dir, nil, func(storage.SegmentStatus) {})
 	want(t, err, nil)
 	want(t, s.Report.Standby, way == "standby")
@@ -87,10 +90,12 @@ func TestNoTransactionSurvivesARecovery(t *testing.T) {
 			k := kafkatest.Dial(t, w.AwaitLeader(), "app")
 			open.Client, idle.Client, done.Client, unanswered.Client = k, k, k, k
 		}
+
 		d := w.loseTail(way, func() {
 			redial()
 			want(t, open.Produce("b", "open-credit")|idle.Add("b")|idle.Produce("b", "open-lost")|done.Init(), 0)
 		})
+
 		want(t, fmt.Sprint(d.Epoch, d.Ends, d.Aborted, d.Retired), "77 [{a 0 3} {b 0 2}] [open] 3")
 		redial()
 		for _, p := range []*kafkatest.Transactional{open, idle, done} {
@@ -99,6 +104,7 @@ func TestNoTransactionSurvivesARecovery(t *testing.T) {
 			want(t, p.Produce("a", "open-late"), api.InvalidProducerIDMapping)
 			want(t, p.Init() != 0, true)
 		}
+
 		want(t, unanswered.End(true), 0)
 		want(t, unanswered.Produce("a", "open-late"), api.InvalidProducerIDMapping)
 		next := w.producer("app", "done") // with the old producer id, it would get the epoch that done got in the tail
@@ -214,6 +220,7 @@ func TestOtherClientsNoticeARecovery(t *testing.T) {
 		want(t, err, nil)
 		consumer, err := reader.OpenConsumer(ctx, "n", client.ConsumeOptions{})
 		want(t, err, nil)
+
 		read := func(last string) (subscribed, consumed map[string]bool) {
 			subscribed, consumed = map[string]bool{}, map[string]bool{}
 			for !subscribed[last] {
@@ -224,6 +231,7 @@ func TestOtherClientsNoticeARecovery(t *testing.T) {
 				want(t, err, nil)
 				subscribed[string(m.Body)] = true
 			}
+
 			for !consumed[last] {
 				d, err := consumer.Next(ctx)
 				want(t, err, nil)
@@ -232,6 +240,7 @@ func TestOtherClientsNoticeARecovery(t *testing.T) {
 			}
 			return subscribed, consumed
 		}
+
 		w.publish("a", "kept")
 		read("kept")
 		var end struct{ Cursor string }
@@ -241,11 +250,13 @@ func TestOtherClientsNoticeARecovery(t *testing.T) {
 			webtest.DialHTTP1(t, w.AwaitLeader(), "reader").Do("GET", "/v1/topics/a/records?from=latest&cursor=", "").
 				Want(200).Decode(&end)
 		})
+
 		writer := w.Native("writer")
 		for _, body := range []string{"new-1", "new-2"} {
 			_, err = writer.Publish(ctx, "a", client.Record{Body: []byte(body)})
 			want(t, err, nil)
 		}
+
 		w.publish("a", "new-3")
 		subscribed, consumed := read("new-3")
 		delete(subscribed, "kept")

@@ -117,11 +117,13 @@ func TestNoDeadLetterOfAnUncommittedRecord(t *testing.T) {
 			liar.Send(&protocol.Settle{Sub: 1,
 				Items: []protocol.Settlement{{Op: protocol.SettleTerm, ID: id, Offset: at, Count: 1, Attempt: 1}}})
 		}
+
 		tick.Pause(t.Context(), 5*time.Second)
 		want(t, w.uncommitted("b"), "")
 		for dead, err := range w.native.Groups().DeadRecords(t.Context(), "g") {
 			want(t, fmt.Sprint(string(dead.Body), err), "<nil>")
 		}
+
 		want(t, p.End(true), 0)
 		consumer, err := w.native.OpenConsumer(t.Context(), "g", client.ConsumeOptions{})
 		want(t, err, nil)
@@ -145,6 +147,7 @@ func TestAbortsDoNotEndTransactionsForEver(t *testing.T) {
 			r := kmsg.Record{Key: []byte(value), Value: []byte(value)}
 			return p.ProduceRecords("a", r) | p.ProduceRecords("b", r)
 		}
+
 		committed, next := "", int64(0)
 		for i := range 12 {
 			want(t, put(fmt.Sprint("aborted-", i))|p.End(false)|put(fmt.Sprint("committed-", i))|p.End(true), 0)
@@ -159,6 +162,7 @@ func TestAbortsDoNotEndTransactionsForEver(t *testing.T) {
 				want(t, fmt.Sprint(strings.Count(lines, "\n"), strings.Count(lines, "aborted-")), "6 0")
 			}
 		}
+
 		w.wantRead("a", committed, next)
 		w.wantRead("b", committed, next)
 	})

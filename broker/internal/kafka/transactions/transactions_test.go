@@ -91,6 +91,7 @@ func (w *world) wantRead(topic, records string, end int64) {
 		native += fmt.Sprintf("%d=%s ", m.Offset, m.Body)
 		return nil
 	})
+
 	want(t, fmt.Sprint(native, err), records+"<nil>")
 	for _, n := range w.Nodes {
 		k := kafkatest.Dial(t, n, "reader")
@@ -156,12 +157,14 @@ func TestWaitingReadersWakeWhenATransactionEnds(t *testing.T) {
 		sub, err := w.native.Subscribe(ctx, client.SubscribeOptions{Topics: []string{"a"}})
 		want(t, err, nil)
 		readers := map[string]func(context.Context) (*client.Message, error){"subscription": sub.Next}
+
 		for name, spec := range map[string]client.GroupSpec{"plain": {}, "ordered": {Order: client.OrderKey}} {
 			spec.Topics = []string{"a"}
 			_, err = w.native.Groups().Create(ctx, name, spec, client.Earliest())
 			want(t, err, nil)
 			consumer, err := w.native.OpenConsumer(ctx, name, client.ConsumeOptions{})
 			want(t, err, nil)
+
 			readers[name] = func(ctx context.Context) (*client.Message, error) {
 				d, err := consumer.Next(ctx)
 				if err != nil {
@@ -170,6 +173,7 @@ func TestWaitingReadersWakeWhenATransactionEnds(t *testing.T) {
 				return &d.Message, d.AckSync(ctx)
 			}
 		}
+
 		for _, c := range []struct {
 			commit       bool
 			from         int64
@@ -180,6 +184,7 @@ func TestWaitingReadersWakeWhenATransactionEnds(t *testing.T) {
 			q := fetchRequest("a", c.from, 1)
 			q.MinBytes, q.MaxWaitMillis = 1, 50_000
 			want(t, k.Send(q), nil)
+
 			drain := func(records string) {
 				for name, next := range readers {
 					wait, cancel := context.WithTimeout(ctx, 3*time.Second)
@@ -189,11 +194,13 @@ func TestWaitingReadersWakeWhenATransactionEnds(t *testing.T) {
 					for ; err == nil; m, err = next(wait) {
 						got.WriteString(string(m.Body) + " ")
 					}
+
 					cancel()
 					want(t, errors.Is(err, context.DeadlineExceeded), true)
 					want(t, got.String(), name+": "+records)
 				}
 			}
+
 			drain("")
 			want(t, p.End(c.commit), 0)
 			began := time.Now()
@@ -203,6 +210,7 @@ func TestWaitingReadersWakeWhenATransactionEnds(t *testing.T) {
 			want(t, fmt.Sprint(text, time.Since(began) < time.Second), c.read+"true")
 			drain(c.native)
 		}
+
 		for _, name := range []string{"plain", "ordered"} {
 			info, err := w.native.Groups().Get(ctx, name)
 			want(t, fmt.Sprint(info.Positions[0].AckFloor, err), "8 <nil>")
@@ -366,6 +374,7 @@ func TestDescribeProducers(t *testing.T) {
 			}).Topics[0].Partitions[0].ActiveProducers
 			return fmt.Sprint(len(list), list[0].ProducerID == p.Producer, list[0].LastSequence, list[0].CurrentTxnStartOffset)
 		}
+
 		want(t, p.Produce("a", "x", "y", "z"), 0)
 		want(t, describe(), "1 true 2 1")
 		want(t, p.End(true), 0)
@@ -488,6 +497,7 @@ func TestListsAreCompleteWhileTheLeaderChanges(t *testing.T) {
 			}
 			return count
 		}
+
 		tick.Pause(t.Context(), 2*time.Minute)
 		first := w.Leader()
 		want(t, listed(w.Followers()...), 0)

@@ -79,6 +79,7 @@ func topics(t *testing.T, h *webtest.Client) {
 	if names := walk(h, "/v1/topics?pattern=t.*&"); !slices.Equal(names, []string{"t.a", "t.b"}) {
 		t.Error(names)
 	}
+
 	var first list
 	h.Do("GET", "/v1/topics?limit=1", "").Decode(&first)
 	h.Do("GET", "/v1/groups?page="+first.Next, "").Want(400, "page token")
@@ -94,6 +95,7 @@ func groups(t *testing.T, h *webtest.Client) {
 			t.Errorf("the setting %s is missing", s.Name)
 		}
 	}
+
 	h.Do("POST", "/v1/topics/g/records", "x").Want(200)
 	h.Do("PUT", "/v1/groups/all", "{"+settings+"}").Want(200, settings)
 	h.Do("PATCH", "/v1/groups/all", `{"max_deliver":0}`).Want(200, `"ack_wait":"7s","max_deliver":0`)
@@ -108,6 +110,7 @@ func groups(t *testing.T, h *webtest.Client) {
 	if names := walk(h, "/v1/groups?"); !slices.Equal(names, []string{"all", "g"}) {
 		t.Error(names)
 	}
+
 	h.Do("DELETE", "/v1/groups/g", "").Want(200)
 	h.Do("GET", "/v1/groups/g", "").Want(404)
 }
@@ -121,11 +124,13 @@ func deadLetters(t *testing.T, h *webtest.Client) {
 		h.Do("POST", group+"/take?wait=1m", "").Want(200, body).Decode(&taken)
 		h.Do("POST", group+"/settle", `{"leases":[{"action":"reject","lease":"`+taken.Records[0].Lease+`"}]}`).Want(200)
 	}
+
 	h.Do("GET", group+"/dead-letters?bodies", "").Want(200, `"body":"first"`, `"body":"second"`)
 	ids := walk(h, group+"/dead-letters?")
 	if len(ids) != 2 {
 		t.Fatal(ids)
 	}
+
 	h.Do("POST", "/v1/groups/other/dead-letters/purge", `{"ids":[`+ids[0]+`]}`).Want(400)
 	h.Do("POST", group+"/dead-letters/purge", `{"ids":[`+ids[0]+`]}`).Want(200, `"count":1`)
 	h.Do("POST", group+"/dead-letters/replay", `{"ids":[`+ids[1]+`]}`).Want(200, `"count":1`)
@@ -163,6 +168,7 @@ func requests(t *testing.T, h *webtest.Client, native *client.Client) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	h.Do("POST", path+"5m", `{"body":"x"}`).Want(200, `"body":"x"`, "client/responder")
 	h.Do("POST", path+"5m", `{"body":"fail"}`).Want(200, `"failed":true`, "sold out")
 	h.Do("POST", path+"20ms", `{"body":"hang"}`).Want(504, `"outcome":"unknown"`, `"retryable":false`)
@@ -184,6 +190,7 @@ func badInput(h *webtest.Client) {
 		part := strings.SplitN(line, " ", 3)
 		h.Do(part[0], part[1], part[2]).Want(400)
 	}
+
 	h.Do("PUT", "/v1/topics/b", strings.Repeat(long, 20)).Want(413)
 }
 

@@ -28,6 +28,7 @@ func saveSnapshot(w http.ResponseWriter, r *api.Request) error {
 	if err != nil {
 		return err
 	}
+
 	connection := r.Session.Context() // a snapshot must be closed even if the request was cancelled
 	opened, err := mux.Call[*protocol.Snapshot](connection, r.Session, &protocol.SnapshotOpen{WithoutTier: withoutTier})
 	if err != nil {

@@ -36,16 +36,19 @@ func listClients(r *api.Request) (p clientPage, err error) {
 	if _, err := readPage(r, &at); err != nil {
 		return p, err
 	}
+
 	p.Items = []protocol.ClientInfo{}
 	if at.Identity == "" {
 		if p, err = listConnections(r, at.ClientList); err != nil || p.Next != "" {
 			return p, err
 		}
 	}
+
 	a, err := mux.Call[*protocol.Traffic](r.Context(), r.Session, &protocol.TrafficList{From: at.Identity})
 	if err != nil {
 		return p, err
 	}
+
 	p.Traffic, p.Silent = a.Identities, slices.Compact(slices.Sorted(slices.Values(append(p.Silent, a.Silent...))))
 	if a.More {
 		p.Next = token(r, pageKind(r), clientPosition{Identity: p.Traffic[len(p.Traffic)-1].Identity})
@@ -59,6 +62,7 @@ func listConnections(r *api.Request, m protocol.ClientList) (p clientPage, err e
 	if err != nil {
 		return p, err
 	}
+
 	p.Items = []protocol.ClientInfo{}
 	for _, node := range slices.Sorted(slices.Values(append(self.Others, self.Node))) {
 		if node < m.Node {
@@ -67,6 +71,7 @@ func listConnections(r *api.Request, m protocol.ClientList) (p clientPage, err e
 		if node > m.Node {
 			m = protocol.ClientList{Node: node}
 		}
+
 		a, err := mux.Call[*protocol.Clients](r.Context(), r.Session, &m)
 		if err != nil {
 			return p, err
@@ -74,11 +79,13 @@ func listConnections(r *api.Request, m protocol.ClientList) (p clientPage, err e
 		if a.Silent {
 			p.Silent = append(p.Silent, a.Node)
 		}
+
 		p.Items = append(p.Items, a.Clients...)
 		if a.Next != 0 {
 			p.Next = token(r, pageKind(r), protocol.ClientList{Node: node, From: a.Next})
 			break
 		}
 	}
+
 	return p, nil
 }

@@ -49,6 +49,7 @@ func listDead(r *api.Request) (none deadPage, err error) {
 	if m.Bodies, err = r.Bool("bodies"); err != nil {
 		return none, err
 	}
+
 	return ask(r, m, func(a *protocol.DeadRecords) deadPage {
 		p := deadPage{Hidden: a.Hidden}
 		p.Items = make([]deadRecord, len(a.Records))
@@ -56,6 +57,7 @@ func listDead(r *api.Request) (none deadPage, err error) {
 			id := token(r, deadKind(r), []any{d.Item.ID, d.Item.Offset, d.Item.DeadLetterID, d.Item.DeadLetterOffset})
 			p.Items[i] = deadRecord{id, d, fieldsOf(d.Encoded)}
 		}
+
 		if a.More { // even after an empty page
 			p.Next = token(r, pageKind(r), []any{a.ID, a.Offset})
 		}
@@ -82,6 +84,7 @@ func settleDead(op uint8) func(*api.Request, *deadIDs) (deadCount, error) {
 			}
 			m.Items = append(m.Items, d)
 		}
+
 		return ask(r, m, func(a *protocol.DeadRecords) deadCount { return deadCount{a.Count} })
 	}
 }

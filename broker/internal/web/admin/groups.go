@@ -106,6 +106,7 @@ func createGroup(r *api.Request, body settingsBody) (none protocol.GroupInfo, er
 	if g.groupChange, _, err = readGroup(body); err != nil {
 		return none, err
 	}
+
 	m := &protocol.GroupCreate{Name: r.PathValue("group"), Spec: g.GroupSpec}
 	if m.Start, m.Value, err = parsePosition("from", cmp.Or(g.From, "earliest")); err != nil {
 		return none, err
@@ -155,12 +156,14 @@ func resetGroup(r *api.Request, to *groupReset) (none resetPlan, err error) {
 	if to.Partition != nil {
 		m.HasPartition, m.Partition = true, *to.Partition
 	}
+
 	plan, err := pass[*protocol.GroupPlan](r, m)
 	if err == nil && !to.DryRun {
 		m.Dry = false
 		m.Resets = plan.Resets
 		plan, err = pass[*protocol.GroupPlan](r, m)
 	}
+
 	if err != nil {
 		return none, err
 	}

@@ -14,6 +14,7 @@ func readRecord(r *api.Request) (*recordjson.Line, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	decoder := recordjson.Decoder{HeadersMax: limits.Headers()}
 	line, err := decoder.Decode(body)
 	switch {

@@ -33,10 +33,12 @@ func sendRequest(r *api.Request) (reply, error) {
 	if err != nil {
 		return reply{}, err
 	}
+
 	line, err := readRecord(r)
 	if err != nil {
 		return reply{}, err
 	}
+
 	m := &protocol.Request{Topic: r.PathValue("topic"), TimeoutMs: uint32(timeout.Milliseconds()),
 		Record: batch.AppendRecord(nil, &line.Record)}
 	return ask(r, m, func(a *protocol.Reply) reply {

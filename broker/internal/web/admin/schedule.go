@@ -49,10 +49,12 @@ func (pool producerPool) schedule(r *api.Request) (*protocol.ScheduledRecord, er
 	} else {
 		return nil, apierror.Invalid("due must be a delay such as 10m, or a time such as 2026-12-24T18:00:00Z")
 	}
+
 	line, err := readRecord(r)
 	if err != nil {
 		return nil, err
 	}
+
 	m.Records = batch.AppendRecord(nil, &line.Record)
 	if key, err := r.IdempotencyKey(); err != nil {
 		return nil, err
@@ -61,11 +63,14 @@ func (pool producerPool) schedule(r *api.Request) (*protocol.ScheduledRecord, er
 		m.Digest = api.DigestOf(fmt.Sprintf("%q due %d %d in %d", m.Topic, m.DueMs, m.DelayMs, line.PartitionIn(m.Topic)),
 			m.Records)
 	}
+
 	if err := choosePartition(r, m, line); err != nil {
 		return nil, err
 	}
+
 	p := pool.get()
 	defer pool.put(p)
+
 	m.Producer, m.Epoch = p.id, p.epoch
 	return ask(r, m, func(a *protocol.Scheduled) *protocol.ScheduledRecord {
 		return &protocol.ScheduledRecord{ID: a.ID, Topic: m.Topic, Partition: m.Partition, Due: codec.TimeOf(a.DueMs).UTC()}
@@ -79,6 +84,7 @@ func choosePartition(r *api.Request, m *protocol.Schedule, line *recordjson.Line
 	if err != nil {
 		return err
 	}
+
 	t := resolved.Topics[0]
 	m.Incarnation = t.Incarnation
 	switch named := line.PartitionIn(m.Topic); {
@@ -91,6 +97,7 @@ func choosePartition(r *api.Request, m *protocol.Schedule, line *recordjson.Line
 	default:
 		m.Partition = rand.N(t.Partitions)
 	}
+
 	return nil
 }
 

@@ -54,5 +54,6 @@ func readSettings[Info, S any](body settingsBody, table *setting.Table[S]) (spec
 			return spec, nil, apierror.Invalid("%v", err)
 		}
 	}
+
 	return spec, names, nil
 }

@@ -36,6 +36,7 @@ func sendBack(t *testing.T, h *webtest.Client) {
 			t.Errorf("%s has become %s", got, after)
 		}
 	}
+
 	plain := strings.Replace(h.Do("GET", "/v1/topics/compacted", "").Body, `"compact":true`, `"compact":false`, 1)
 	h.Do("PATCH", "/v1/topics/compacted", plain).Want(200, `"compact":false,"min_age":"0s","tombstone_age":"0s"`)
 	h.Do("PATCH", "/v1/topics/limited", `{"max_age":""}`).Want(200, `"max_age":"0s"`)
@@ -58,5 +59,6 @@ func sendBack(t *testing.T, h *webtest.Client) {
 		path, body, _ := strings.Cut(line, " ")
 		h.Do("PATCH", "/v1/"+path, body).Want(400, text)
 	}
+
 	h.Do("POST", "/v1/tokens", `{"identity":"a","tll":"1m"}`).Want(400, "tll")
 }

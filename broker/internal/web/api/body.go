@@ -35,6 +35,7 @@ func (r *Request) ReadBody(most int) (body []byte, err error) {
 	case known:
 		size = int(r.ContentLength)
 	}
+
 	r.releaseBody()
 	source := r.Body
 	if r.ContentLength < 0 && r.encoding.open == nil { // most are small, and should not reserve the limit
@@ -46,10 +47,12 @@ func (r *Request) ReadBody(most int) (body []byte, err error) {
 		}
 		source = io.NopCloser(io.MultiReader(bytes.NewReader(head), source))
 	}
+
 	keep, err := r.Session.ReserveAtMost(r.Context(), r.memoryOf(size)+r.encoding.memoryBytes)
 	if err != nil {
 		return nil, err
 	}
+
 	r.release = func() { keep(0) }
 	if known {
 		body = make([]byte, size)
@@ -61,6 +64,7 @@ func (r *Request) ReadBody(most int) (body []byte, err error) {
 		})
 		keep(r.memoryOf(cap(body)))
 	}
+
 	switch _, tooLarge := errors.AsType[*http.MaxBytesError](err); {
 	case tooLarge:
 		return nil, bodyTooLarge(most)
@@ -69,6 +73,7 @@ func (r *Request) ReadBody(most int) (body []byte, err error) {
 	case err != nil:
 		return nil, bodyIncomplete(err)
 	}
+
 	return body, nil
 }
 
@@ -106,6 +111,7 @@ func (r *Request) ReadJSONUpTo(most int, v any) error {
 	if err != nil || len(body) == 0 {
 		return err
 	}
+
 	d := json.NewDecoder(bytes.NewReader(body))
 	d.DisallowUnknownFields()
 	err = guard.Decode(guard.JSON, func() error { return d.Decode(v) })

@@ -71,6 +71,7 @@ func (c *Call) Needs() session.Right {
 		}
 		return session.Describing
 	}
+
 	verb, err := policy.ParseVerb(c.Right)
 	if err != nil {
 		panic("call " + c.Name + ": " + err.Error())

@@ -33,6 +33,7 @@ func WithDocument(calls []Call) []Call {
 			}
 			return err
 		}})
+
 	return calls
 }
 
@@ -48,14 +49,17 @@ func Document(calls []Call) ([]byte, error) {
 		if paths[c.Path] == nil {
 			paths[c.Path] = object{}
 		}
+
 		paths[c.Path][strings.ToLower(c.Method)] = c.operation(d)
 		if !slices.ContainsFunc(tags, func(tag object) bool { return tag["name"] == c.Tag }) {
 			tags = append(tags, object{"name": c.Tag})
 		}
 	}
+
 	if d.err != nil {
 		return nil, fmt.Errorf("describe the calls: %w", d.err)
 	}
+
 	return json.Marshal(document{
 		"openapi": "3.1.0",
 		"info": object{"title": "Waxwing", "version": "1", "description": "The client certificate is the account. " +
@@ -87,6 +91,7 @@ func (c *Call) operation(d *schemas) object {
 		}
 		o["requestBody"] = object{"content": content}
 	}
+
 	return o
 }
 
@@ -98,6 +103,7 @@ func (c *Call) parameters(d *schemas) []object {
 			list = append(list, object{"name": name, "in": "path", "required": true, "schema": d.of("")})
 		}
 	}
+
 	for _, p := range c.Params {
 		if p.Type == nil {
 			p.Type = ""

@@ -70,6 +70,7 @@ func ProblemOf(err error) Problem {
 	case fail.Outcome() == protocol.OutcomeRejected, p.Status < http.StatusInternalServerError:
 		p.Outcome = protocol.OutcomeRejected.String()
 	}
+
 	p.Title = http.StatusText(p.Status)
 	return p
 }
@@ -83,9 +84,11 @@ func (p Problem) write(w http.ResponseWriter, r *http.Request) {
 		}
 		p.Outcome = ""
 	}
+
 	if p.Retryable && w.Header().Get("Retry-After") == "" {
 		w.Header().Set("Retry-After", "1")
 	}
+
 	w.Header().Set("Content-Type", MediaProblem)
 	w.WriteHeader(p.Status)
 	_ = encodeJSON(w, p)

@@ -39,6 +39,7 @@ func (r *Request) authorize() error {
 	if right.Verb == 0 {
 		return nil
 	}
+
 	name := cmp.Or(r.PathValue("topic"), r.PathValue("group"), r.Query("topic"), r.Query("group"), r.Query("name"))
 	if r.Method == http.MethodGet && !r.Caller.Preview(right, name).Allow && r.Session.CheckQuorum() == nil {
 		r.Caller.After(protocol.AfterLinearizable) // reads are linearizable, and the right may be new
@@ -71,12 +72,14 @@ func (r *Request) parseQuery() (err error) {
 	if len(r.query) == 0 {
 		return nil
 	}
+
 	var known []string
 	for _, p := range r.call.Params {
 		if p.in() == "query" {
 			known = append(known, p.Name)
 		}
 	}
+
 	for name := range r.query {
 		if !slices.Contains(known, name) {
 			return apierror.Invalid("unknown parameter %.64q; this call takes %s", name,

@@ -52,16 +52,19 @@ func (rt *Router) serve(c *Call, w http.ResponseWriter, hr *http.Request) {
 		return
 	}
 	defer r.releaseBody()
+
 	out := &response{ResponseWriter: w}
 	err := r.authorize()
 	if err == nil && c.Quota != "" {
 		err = r.checkQuota(w)
 	}
+
 	if err == nil {
 		err = c.Handle(out, r)
 	} else if c.Refuse != nil {
 		err = c.Refuse(out, r, err)
 	}
+
 	switch {
 	case err == nil:
 	case out.begun:
@@ -78,6 +81,7 @@ func (rt *Router) admit(r *Request) (err error) {
 	if r.Session, err = rt.session(r.Request); err != nil {
 		return err
 	}
+
 	caller := r.Session.Caller()
 	caller.Input.AwaitTurn(r.Context())
 	if rt.refusesOrigin(r) {
@@ -87,6 +91,7 @@ func (rt *Router) admit(r *Request) (err error) {
 	if err := r.Session.CheckQuorum(); err != nil && !r.call.NoQuorum {
 		return err
 	}
+
 	var known bool
 	if r.encoding, known = encodingOf(r.Header); !known {
 		return errEncoding

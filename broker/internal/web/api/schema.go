@@ -113,6 +113,7 @@ func (d *schemas) ofType(t reflect.Type) *schema {
 	if schema := d.special(t); schema != nil {
 		return schema
 	}
+
 	switch zero := reflect.Zero(t); {
 	case t.Kind() == reflect.Pointer:
 		return d.ofType(t.Elem())
@@ -137,6 +138,7 @@ func (d *schemas) ofType(t reflect.Type) *schema {
 		s.Required = slices.Compact(s.Required)
 		return d.ref(nameOf(t.Name()), s)
 	}
+
 	d.err = errors.Join(d.err, fmt.Errorf("%v has no schema", t))
 	return &schema{}
 }
@@ -168,12 +170,14 @@ func (s *schemas) property(owner reflect.Type, f reflect.StructField, name strin
 		p = s.tagged(owner, f)
 		always = written
 	}
+
 	if limits := f.Tag.Get("max"); p.Items != nil {
 		items, _, _ := strings.Cut(limits, ",")
 		p.MaxItems, _ = strconv.Atoi(items)
 	} else if p.Type == "string" && p.Encoding == "" {
 		p.MaxLength, _ = strconv.Atoi(limits)
 	}
+
 	// An answer has null for nil. A request offers no null here: generated clients would send it for every field that
 	// their caller leaves out, and so reset settings.
 	k := f.Type.Kind()

@@ -25,6 +25,7 @@ func (s *schemas) setting(owner reflect.Type, f reflect.StructField, name string
 	default:
 		return nil, false
 	}
+
 	p = s.ofType(f.Type)
 	switch {
 	case v.Type == setting.Choice:
@@ -37,9 +38,11 @@ func (s *schemas) setting(owner reflect.Type, f reflect.StructField, name string
 		text := &schema{Type: "string", Description: "Such as 512MiB or 10GB."}
 		p = s.ref("Size", &schema{AnyOf: []*schema{s.ref("Bytes", p), s.ref("SizeText", text)}})
 	}
+
 	if !isDuration(v) && v.Type != setting.Text {
 		p.Maximum = v.Max
 	}
+
 	// Some generated clients send every default. That must not undo a setting, or add one that has no meaning.
 	if s.body == http.MethodPut && v.With == "" && v.Default != "" && v.Set(v.Default) == nil {
 		p.Default = v.Pointer()
@@ -47,6 +50,7 @@ func (s *schemas) setting(owner reflect.Type, f reflect.StructField, name string
 			p.Default = v.Default
 		}
 	}
+
 	p.Description = describeSetting(v)
 	return p, always
 }
@@ -62,6 +66,7 @@ func describeSetting(v setting.Value) string {
 			sentences = append(sentences, sentence)
 		}
 	}
+
 	addIf(v.With != "", "Only with "+v.With+".")
 	addIf(v.Default != "", "Default: "+v.Default+".")
 	addIf(v.Limit, "0 means no limit.")

@@ -46,6 +46,7 @@ func decodeToken(clusterID, kind, text string) ([]byte, error) {
 	if err := format.Token.Check(int(b[0])); err != nil {
 		return nil, apierror.Invalid("the %s cannot be used on this node: %v", kind, err)
 	}
+
 	start := 2 + int(b[1])
 	if from := string(b[2:start]); from != clusterID {
 		return nil, apierror.New(protocol.CodeWrongCluster,

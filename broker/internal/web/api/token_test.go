@@ -15,12 +15,14 @@ func TestTokens(t *testing.T) {
 	if _, err := decodeToken("two", "lease", text); err == nil || ProblemOf(err).Code != "wrong_cluster" {
 		t.Errorf("in another cluster: %v", err)
 	}
+
 	lying := []byte{tokenVersion, 200}
 	lying = binary.BigEndian.AppendUint32(lying, tokenChecksum("lease", lying))
 	bad := []string{encodeToken("one", "page token", nil), base64.RawURLEncoding.EncodeToString(lying)}
 	for i := range text {
 		bad = append(bad, text[:i], text[:i]+"_"+text[i:])
 	}
+
 	for _, text := range bad {
 		if _, err := decodeToken("one", "lease", text); err == nil || ProblemOf(err).Status != 400 {
 			t.Errorf("%q: %v", text, err)

@@ -45,6 +45,7 @@ func createTopic(v *visit) (any, error) {
 			return v.formPage(apierror.Invalid("%s: %v", s.Name, err)), nil
 		}
 	}
+
 	answer, err := call[*protocol.Topic](v, m)
 	if err == nil && !answer.Created {
 		err = apierror.New(protocol.CodeExists, "topic "+m.Name+" exists already; choose another name")
@@ -62,6 +63,7 @@ func publish(v *visit) (any, error) {
 	if key := v.form.Get("key"); key != "" {
 		r.Key = []byte(key)
 	}
+
 	for line := range strings.FieldsFuncSeq(v.text("headers"), func(c rune) bool { return c == '\n' }) {
 		header, value, ok := strings.Cut(line, "=")
 		if most := v.caller.Limits.Headers(); !ok || len(r.Headers) == most {
@@ -69,6 +71,7 @@ func publish(v *visit) (any, error) {
 		}
 		r.Headers = append(r.Headers, batch.Header{Name: header, Value: []byte(value)})
 	}
+
 	partition, offset, err := records.Publish(v.Request, topic.Name(name), r)
 	if err != nil {
 		return v.formPage(err), nil
@@ -101,6 +104,7 @@ func resetGroup(v *visit) (any, error) {
 	if m.Resets, err = strconv.ParseUint(v.form.Get("resets"), 10, 64); err != nil && !m.Dry {
 		return nil, apierror.Invalid("the form does not say which plan it confirms")
 	}
+
 	answer, err := call[*protocol.GroupPlan](v, m)
 	switch {
 	case err != nil:
@@ -108,6 +112,7 @@ func resetGroup(v *visit) (any, error) {
 	case !m.Dry:
 		return v.backToGroup("done", "reset"), nil
 	}
+
 	p := v.formPage(nil)
 	p.Plan = &resetPlan{Resets: answer.Resets}
 	for _, move := range answer.Moves {

@@ -18,10 +18,12 @@ func BenchmarkPages(b *testing.B) {
 	for i := range 100 {
 		s.Group(fmt.Sprint("g", i), fmt.Sprintf("devices.d%05d", i), "")
 	}
+
 	ops := s.Client("ops")
 	for !strings.Contains(get(ops, "").Want(200).Body, "devices.d00000") { // until a sample has found them busy
 		s.ManyTopics(10_000)
 	}
+
 	for _, page := range [][2]string{{"overview", ""}, {"topics", "topics"}, {"search", "topics?q=d09999"},
 		{"topic", "topic?name=devices.d05000"}, {"groups", "groups"}, {"group", "group?name=all"}} {
 		b.Run(page[0], func(b *testing.B) {

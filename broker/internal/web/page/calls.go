@@ -63,6 +63,7 @@ func (r route) call() api.Call {
 	if c.Path == "/" {
 		c.Path = "/{$}"
 	}
+
 	if r.form != "" {
 		c.Method = http.MethodPost
 		c.Body = api.Content{mediaForm: nil}
@@ -70,9 +71,11 @@ func (r route) call() api.Call {
 		c.Example.ContentType = mediaForm
 		c.Example.Body = r.form
 	}
+
 	for name := range strings.FieldsSeq(r.params) {
 		c.Params = append(c.Params, api.Param{Name: name})
 	}
+
 	c.Name = "page " + c.Method + " " + c.Path
 	return c
 }

@@ -35,6 +35,7 @@ func newChart(title string, history []activity.Sample, all ...series) (c history
 		last = history[len(history)-1]
 		minutes = max(1, math.Ceil(last.Time.Sub(history[0].Time).Round(5*time.Second).Minutes()))
 	}
+
 	for _, one := range all {
 		line := chart.Line{Name: one.name}
 		for _, s := range history {
@@ -43,6 +44,7 @@ func newChart(title string, history []activity.Sample, all ...series) (c history
 		}
 		c.Lines, c.Latest = append(c.Lines, line), append(c.Latest, one.value(last))
 	}
+
 	c.Title, c.X, c.Y = title, chart.Axis{Max: minutes}, chart.Linear("", most)
 	return c
 }

@@ -49,11 +49,13 @@ func (p *clientsPage) loadConnected(v *visit) (err error) {
 		} else if rows[key] == nil {
 			rows[key] = &clientRow{ClientInfo: c}
 		}
+
 		row := rows[key]
 		row.Connections++
 		row.PostQuantum = row.PostQuantum && c.PostQuantum
 		row.Nodes = slices.Compact(append(row.Nodes, c.Node))
 	})
+
 	p.ConnectedCount = len(rows)
 	p.Connected = slices.SortedFunc(maps.Values(rows), func(a, b *clientRow) int {
 		return cmp.Or(a.Expires.Compare(b.Expires), cmp.Compare(a.Principal, b.Principal),
@@ -68,11 +70,13 @@ func (p *clientsPage) loadTraffic(v *visit) error {
 		if err != nil {
 			return err
 		}
+
 		for _, t := range answer.Identities {
 			if from = t.Identity; strings.Contains(from, p.Search) && t.Publish.Bytes+t.Read.Bytes > 0 {
 				p.Traffic = append(p.Traffic, t)
 			}
 		}
+
 		slices.SortFunc(p.Traffic, protocol.BusiestFirst)
 		p.Traffic = p.Traffic[:min(len(p.Traffic), listRows)]
 		more = answer.More
@@ -86,12 +90,14 @@ func (p *clientsPage) loadIssued(v *visit) error {
 		if err != nil {
 			return err
 		}
+
 		for _, c := range answer.Entries {
 			if strings.Contains(c.Identity, p.Search) {
 				p.Issued = append(p.Issued, c)
 				p.IssuedCount++
 			}
 		}
+
 		slices.SortStableFunc(p.Issued, func(a, b protocol.CertInfo) int { return a.NotAfter.Compare(b.NotAfter) })
 		p.Issued = p.Issued[:min(len(p.Issued), listRows)]
 		if from = answer.Next; from == "" {
@@ -114,13 +120,16 @@ func eachConnection(v *visit, f func(c protocol.ClientInfo)) (silent []string, e
 		if answer.Silent {
 			silent = append(silent, nodes[i])
 		}
+
 		for _, c := range answer.Clients {
 			f(c)
 		}
+
 		if from = answer.Next; from == 0 {
 			i++
 		}
 	}
+
 	return silent, nil
 }
 

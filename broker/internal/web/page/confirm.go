@@ -25,6 +25,7 @@ func loadConfirm(v *visit) (any, error) {
 	if deadOps[p.Op] == 0 {
 		return nil, apierror.Invalid("op must be replay or purge")
 	}
+
 	if at := v.Query("at"); at != "" {
 		row, err := findDead(v, p.Group, at)
 		if err == nil {
@@ -32,13 +33,16 @@ func loadConfirm(v *visit) (any, error) {
 		}
 		return p, err
 	}
+
 	l, err := listDead(v, protocol.DeadList{Group: p.Group, Max: confirmRecordsMax}, "")
 	if err != nil {
 		return nil, err
 	}
+
 	for _, row := range l.Rows {
 		p.add(&row)
 	}
+
 	p.More = l.Next != ""
 	return p, nil
 }
@@ -62,6 +66,7 @@ func settleDead(v *visit) (any, error) {
 		m.Items = append(m.Items,
 			protocol.DeadItem{ID: uint64(n[0]), Offset: n[1], DeadLetterID: uint64(n[2]), DeadLetterOffset: n[3]})
 	}
+
 	answer, err := call[*protocol.DeadRecords](v, m)
 	if err != nil {
 		return nil, err

@@ -27,6 +27,7 @@ func listDead(v *visit, m protocol.DeadList, position string) (*deadList, error)
 	if err != nil {
 		return nil, err
 	}
+
 	m.ID = uint64(at[0])
 	m.Offset = at[1]
 	l := &deadList{}
@@ -35,17 +36,21 @@ func listDead(v *visit, m protocol.DeadList, position string) (*deadList, error)
 		if err != nil {
 			return nil, err
 		}
+
 		for _, r := range answer.Records {
 			l.Rows = append(l.Rows, newDeadRow(r))
 		}
+
 		l.Hidden = answer.Hidden
 		if !answer.More {
 			return l, nil
 		}
+
 		m.ID = answer.ID
 		m.Offset = answer.Offset
 		m.Max -= uint32(len(answer.Records))
 	}
+
 	l.Next = formatPosition(int64(m.ID), m.Offset)
 	return l, nil
 }
@@ -75,10 +80,12 @@ func loadDeadLetter(v *visit) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var r batch.Record
 	if records := batch.Records(d.Encoded); !records.Next(&r) {
 		return nil, notFound("compaction has removed this record; it can only be purged")
 	}
+
 	p := &recordPage{Topic: d.Topic, Partition: d.Partition, Offset: d.Offset, TimeMs: d.Published.UnixMilli(),
 		Publisher: d.Publisher, Reason: d.Reason, URL: link("dead-letter", "group", group, "at", d.At),
 		Back: link("group", "name", group), Confirm: link("confirm", "group", group, "at", d.At)}

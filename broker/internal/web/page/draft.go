@@ -49,10 +49,12 @@ func submitDraft(v *visit) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	p := &draftPage{Document: v.text("document")}
 	if p.Version, err = strconv.ParseUint(v.form.Get("version"), 10, 64); err != nil {
 		return nil, apierror.Invalid("the form does not say which version of the policy it replaces")
 	}
+
 	p.check(v, current)
 	switch confirmed := v.form.Get("apply"); {
 	case confirmed == "" || p.Checked == "":
@@ -65,6 +67,7 @@ func submitDraft(v *visit) (any, error) {
 		}
 		p.Problem = problemOf(err)
 	}
+
 	return p, nil
 }
 
@@ -72,6 +75,7 @@ func (p *draftPage) check(v *visit, current *policy.Policy) {
 	if current.Version() != p.Version {
 		p.addError(0, "version %d was applied in the meantime; make your changes in a new copy", current.Version())
 	}
+
 	next, err := policy.Compile([]byte(p.Document), p.Version+1)
 	if err != nil {
 		list, _ := errors.AsType[policy.Errors](err)
@@ -80,15 +84,18 @@ func (p *draftPage) check(v *visit, current *policy.Policy) {
 		}
 		return
 	}
+
 	for _, failure := range next.Test() {
 		p.addError(failure.Line, "test fails: %v", failure)
 	}
+
 	if err := next.LocksOut(current, v.frame.Identity, session.Connection(v.caller.Peer)); err != nil {
 		p.addError(0, "%v; only waxwing policy apply --force does that", err)
 	}
 	if len(p.Errors) == 0 {
 		p.Checked = fmt.Sprintf("%x", sha256.Sum256([]byte(p.Document)))
 	}
+
 	identities, missing := connectedIdentities(v)
 	p.Question = newQuestion(v, v.form, identities)
 	p.Connected = len(identities)
@@ -123,6 +130,7 @@ func rulesOf(s *policy.Subject) map[string]bool {
 		}
 		rules[fmt.Sprintf("%s %v %s", effect, r.Verb, r.Pattern)] = true
 	}
+
 	if s.Requirements().HybridKex {
 		rules["require a post-quantum key exchange"] = true
 	}

@@ -26,6 +26,7 @@ func loadGroup(v *visit) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	v.updateLive()
 	v.frame.Title = answer.Info.Name
 	p := &groupPage{GroupInfo: answer.Info, Partitions: len(answer.Info.Positions),
@@ -37,6 +38,7 @@ func loadGroup(v *visit) (any, error) {
 		p.Filtered += at.Filtered
 		p.Removed += at.Removed
 	}
+
 	if len(p.Positions) > listRows {
 		slices.SortStableFunc(p.Positions, func(a, b protocol.GroupPosition) int { return cmp.Compare(b.Pending, a.Pending) })
 		p.Positions = p.Positions[:listRows]

@@ -44,6 +44,7 @@ func (p *jsonParser) value(depth int) *jsonNode {
 	if err != nil || p.nodes > jsonNodesMax || depth > jsonDepthMax {
 		return nil
 	}
+
 	switch token := token.(type) {
 	case json.Delim:
 		return p.container(token, depth)
@@ -52,6 +53,7 @@ func (p *jsonParser) value(depth int) *jsonNode {
 	case nil:
 		return &jsonNode{Text: "null"}
 	}
+
 	return &jsonNode{Text: fmt.Sprint(token)}
 }
 
@@ -64,13 +66,16 @@ func (p *jsonParser) container(open json.Delim, depth int) *jsonNode {
 			token, _ := p.decoder.Token()
 			key = fmt.Sprintf("%q", token)
 		}
+
 		child := p.value(depth + 1)
 		if child == nil {
 			return nil
 		}
+
 		child.Key = key
 		n.Children = append(n.Children, child)
 	}
+
 	end, _ := p.decoder.Token()
 	n.Close = fmt.Sprint(end)
 	return n

@@ -42,12 +42,14 @@ func (m *merger) list() (rows []recordRow, err error) {
 		if err == nil {
 			err = m.fill()
 		}
+
 		var best *cursor
 		for _, c := range m.cursors {
 			if len(c.rows) > 0 && (best == nil || m.forward == (c.rows[0].TimeMs < best.rows[0].TimeMs)) {
 				best = c
 			}
 		}
+
 		if best == nil || err != nil && len(m.text) == 0 {
 			break
 		}
@@ -62,6 +64,7 @@ func (m *merger) fill() error {
 	if m.forward {
 		read = m.readForward
 	}
+
 	for again := true; again; {
 		again = false
 		for _, c := range m.cursors {
@@ -75,6 +78,7 @@ func (m *merger) fill() error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -130,9 +134,11 @@ func (m *merger) position() (position string, older, newer bool) {
 				at++
 			}
 		}
+
 		offsets = append(offsets, at)
 		older = older || at > c.Low
 		newer = newer || at < c.Next
 	}
+
 	return formatPosition(offsets...), older, newer
 }

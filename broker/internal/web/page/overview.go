@@ -56,15 +56,18 @@ func loadOverview(v *visit) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	p := newOverview(v)
 	p.HasTopics = len(first.Topics) > 0
 	report := v.Session.Activity()
 	if p.NodesProblem == nil {
 		p.Charts = charts(report.History, v.frame.Node)
 	}
+
 	for name, rate := range report.Rates {
 		p.Topics.add(name, rate)
 	}
+
 	v.Session.GroupLags("", matcher(""), func(g manage.GroupLag) bool {
 		p.Groups.add(topic.Name(g.Name), float64(g.Lag))
 		p.MoreGroups = !g.Complete
@@ -89,11 +92,13 @@ func newOverview(v *visit) *overviewPage {
 	if p.NodesProblem != nil {
 		return p
 	}
+
 	status, err := call[*protocol.Cluster](v, &protocol.ClusterStatus{})
 	if err != nil {
 		p.NodesProblem = problemOf(err)
 		return p
 	}
+
 	p.Archive, p.Tier, p.Advice = status.Archive(), status.Tier(), status.Advice
 	for _, m := range status.Members {
 		card := nodeCard{m, nodeWarning(&m), 100 * m.DiskFree / max(m.DiskTotal, 1)}

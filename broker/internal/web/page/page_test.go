@@ -50,6 +50,7 @@ func see(t testing.TB, r webtest.Response, status int, texts ...string) string {
 			t.Errorf("want %q in: %.1500s", want, text)
 		}
 	}
+
 	if strings.Contains(r.Body, "<img id=attack") || strings.ContainsAny(r.Body, "\x00\x1b\u202e") {
 		t.Errorf("hostile text is not escaped in: %.1500s", text)
 	}
@@ -79,6 +80,7 @@ func ratesAndLag(t *testing.T, s *pagetest.Site, ops *webtest.Client) {
 	if _, err := s.Ops.Groups().Create(t.Context(), "audit", spec, client.Start{}); err != nil {
 		t.Fatal(err)
 	}
+
 	get(ops, "record?topic=orders.eu").Want(200)
 	time.Sleep(5 * time.Second)
 	synctest.Wait()
@@ -96,13 +98,16 @@ func onlyOwnRights(t *testing.T, s *pagetest.Site, _ *webtest.Client) {
 	if page := see(t, get(billing, "policy"), 200, "allow subscribe orders.>"); strings.Contains(page, "client/ops") {
 		t.Error("the policy page shows another identity")
 	}
+
 	for _, path := range []string{"topic?name=orders.secret", "topic?name=orders.secret&seen=0",
 		"record?topic=orders.secret&as=file"} {
 		see(t, get(billing, path), 403, "bindings[2].deny[0] , line 16")
 	}
+
 	for _, path := range []string{"topic?name=missing", "group?name=audit", "draft", "policy?identity=other"} {
 		see(t, get(billing, path), 403, "Default deny")
 	}
+
 	see(t, get(s.Client("shop"), "record?topic=orders.eu"), 403)
 	see(t, billing.Do("POST", "/confirm?group=billing&op=purge", "items=1.0.0.0"), 403)
 }
@@ -168,6 +173,7 @@ func drafts(t *testing.T, s *pagetest.Site, ops *webtest.Client) {
 		document := strings.NewReplacer(from, to, "\n", "\r\n").Replace(pagetest.Policy)
 		return ops.Do("POST", "/draft", url.Values{"version": {"1"}, "document": {document}, "apply": {apply}}.Encode())
 	}
+
 	see(t, submit("tests:", pagetest.Attack, ""), 200, "cannot be applied", "!Apply to")
 	see(t, submit("[publish]", "[manage]", "x"), 200, "test fails", "!Apply to")
 	see(t, submit("observe, admin", "observe", ""), 200, "lock out", "!Apply to")
@@ -189,6 +195,7 @@ func revoked(t *testing.T, s *pagetest.Site, _ *webtest.Client) {
 	if _, err := s.Ops.Revocations().Add(t.Context(), entry, client.RevokeOptions{}); err != nil {
 		t.Fatal(err)
 	}
+
 	if r, err := billing.HTTP.Get(billing.URL + "/groups"); err == nil { // else the connection has ended already
 		defer r.Body.Close()
 		if r.StatusCode != 403 {
@@ -228,6 +235,7 @@ func TestOverviewShowsTheArchive(t *testing.T) {
 		if err := cmp.Or(bucketErr, keyErr, err); err != nil {
 			t.Fatal(err)
 		}
+
 		s := pagetest.New(t, brokertest.Options{Memory: true, Change: func(o *node.Options) {
 			o.Replica.Archive = &cluster.ArchiveOptions{Bucket: b, Recipients: recipients, Keep: time.Minute}
 		}})
@@ -238,6 +246,7 @@ func TestOverviewShowsTheArchive(t *testing.T) {
 		if err := cmp.Or(os.RemoveAll(folder), os.WriteFile(folder, nil, 0o600)); err != nil {
 			t.Fatal(err)
 		}
+
 		s.Publish("orders.eu", pagetest.Orders(1)...)
 		time.Sleep(5 * time.Second)
 		see(t, get(ops, ""), 200, "Archive Failing", "Behind by 5 s", "not a directory")

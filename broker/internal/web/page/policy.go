@@ -61,11 +61,13 @@ func (q *question) answer(subject *policy.Subject, document string) {
 	if !verb.HasResource() {
 		q.Resource = ""
 	}
+
 	d, err := subject.Explain(verb, q.Resource)
 	q.Error = err
 	if err != nil {
 		return
 	}
+
 	q.Decision = &d
 	if lines := strings.Split(document, "\n"); d.Line > 0 && d.Line <= len(lines) {
 		q.Source = strings.TrimSpace(lines[d.Line-1])
@@ -92,10 +94,12 @@ func loadPolicy(v *visit) (any, error) {
 		q.answer(v.caller.Subject(), "")
 		return &policyPage{Problem: lacks, Question: q}, nil
 	}
+
 	current, compiled, err := currentPolicy(v)
 	if err != nil {
 		return nil, err
 	}
+
 	p := &policyPage{Policy: current, Question: q}
 	q.answer(compiled.For(q.Identity), current.Document)
 	for text := range strings.Lines(current.Document) {

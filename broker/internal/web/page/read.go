@@ -39,29 +39,35 @@ func (t *topicReader) read(partition uint32, from, end int64, f recordFunc) erro
 	v := t.visit
 	stream := v.Session.NewStream()
 	defer stream.Close()
+
 	answer, err := stream.Open(v.ctx, &protocol.Subscribe{Sub: stream.ID, Patterns: []string{t.topic.Name},
 		HasPartition: true, OnlyPartition: partition, CreditBytes: firstCreditBytes, CreditRecords: creditRecords,
 		After: v.caller.Applied(), // a record is known before it is readable
 		Cursors: []protocol.Cursor{{Topic: t.topic.Name, Partition: partition, Incarnation: t.topic.Incarnation,
 			Offset: from}}})
+
 	if s, ok := answer.(*protocol.Subscribed); ok && len(s.Assignments) > 0 {
 		end = min(end, s.Assignments[0].End) // it must not wait for an open transaction
 	}
+
 	r := offsetRange{v.caller, from, end, f}
 	for extra := creditBytes; err == nil && r.from < r.end; extra = 0 {
 		if t.bytes >= readBytesMax {
 			return errReadLimit
 		}
+
 		var m protocol.Message
 		var used int
 		if m, err = t.next(stream); err == nil {
 			used, err = r.take(m)
 		}
+
 		t.bytes += max(used, firstCreditBytes)
 		if err == nil && r.from < r.end {
 			stream.Credit(used + extra)
 		}
 	}
+
 	return err
 }
 
@@ -120,6 +126,7 @@ func (r *offsetRange) takeBatches(batches []byte) (err error) {
 			return r.from < r.end
 		})
 	}
+
 	return err
 }
 
@@ -128,11 +135,13 @@ func (t *topicReader) offsetsAt(unixMs int64, partitions []protocol.PartitionInf
 	stream := t.visit.Session.NewStream()
 	first := partitions[0].Partition
 	defer stream.Close()
+
 	answer, err := stream.Open(t.visit.ctx, &protocol.Subscribe{Sub: stream.ID, Patterns: []string{t.topic.Name},
 		Start: protocol.StartTime, Value: unixMs, HasPartition: len(partitions) == 1, OnlyPartition: first})
 	if err != nil {
 		return nil, err
 	}
+
 	offsets := make([]int64, len(partitions))
 	for _, a := range answer.(*protocol.Subscribed).Assignments {
 		if i := int(a.Partition - first); i < len(offsets) {

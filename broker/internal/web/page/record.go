@@ -50,16 +50,19 @@ func loadRecord(v *visit) (data any, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	name := reader.topic.Name
 	partitions := reader.topic.Offsets
 	partition, err := v.Int("partition", 0, 0, len(partitions)-1)
 	if err != nil {
 		return nil, err
 	}
+
 	offset, err := v.Int("offset", 0, 0, math.MaxInt)
 	if err != nil {
 		return nil, err
 	}
+
 	p := &recordPage{Topic: name, Partition: uint32(partition), Offset: int64(offset), Back: link("topic", "name", name),
 		URL:      link("record", "topic", name, "partition", partition, "offset", offset),
 		Commands: readCommands(v.Host, name, strconv.Itoa(partition), strconv.Itoa(offset), 1)}
@@ -73,6 +76,7 @@ func loadRecord(v *visit) (data any, err error) {
 			return false
 		})
 	}
+
 	if data == nil && err == nil {
 		err = notFound("there is no record at this offset; it may have expired or been deleted")
 	}
@@ -84,6 +88,7 @@ func (p *recordPage) show(r *batch.Record, as string) any {
 	if as == "file" {
 		return download(bytes.Clone(r.Body))
 	}
+
 	p.Key = oneLine(r.Key, 1024)
 	p.TTL = r.TTL
 	p.EventTime = r.EventTime
@@ -91,6 +96,7 @@ func (p *recordPage) show(r *batch.Record, as string) any {
 	for _, h := range r.Headers[:min(len(r.Headers), headersMax)] {
 		p.Headers = append(p.Headers, [2]string{oneLine([]byte(h.Name), 256), oneLine(h.Value, 1024)})
 	}
+
 	p.Bytes, p.Tombstone, p.JSON = uint64(len(r.Body)), r.Body == nil, parseJSON(r.Body)
 	switch {
 	case as == "" && p.JSON != nil:
@@ -101,6 +107,7 @@ func (p *recordPage) show(r *batch.Record, as string) any {
 		p.As, p.Text = "text", visible(r.Body, textBytesMax, "\n\t")
 		p.Shortened = len(p.Text) > textBytesMax
 	}
+
 	return p
 }
 

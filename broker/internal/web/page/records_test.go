@@ -32,12 +32,14 @@ func recordPaging(t *testing.T, s *pagetest.Site, ops *webtest.Client) {
 		s.Publish("paged", part...)
 		time.Sleep(time.Second)
 	}
+
 	backward, forward := follow(ops, "topic?name=paged", "older"), follow(ops, "topic?name=paged&q=0", "newer")
 	slices.Reverse(backward)
 	if !slices.Equal(backward, forward) || len(forward) != 400 ||
 		len(slices.Compact(slices.Sorted(slices.Values(forward)))) != 400 {
 		t.Errorf("want each of 400 records once, and one order; got %d and %d", len(backward), len(forward))
 	}
+
 	see(t, get(ops, "topic?name=paged"), 200, `"id":3`, `!"id":2`)
 	see(t, get(ops, "topic?name=paged&seen=397"), 200, "3 new records")
 }
@@ -49,10 +51,12 @@ func recordSearch(t *testing.T, s *pagetest.Site, ops *webtest.Client) {
 	if got := follow(ops, "topic?name=paged&by=time&q=-1500ms", "newer"); len(got) != 100 {
 		t.Errorf("%d records are that young, want 100", len(got))
 	}
+
 	page := see(t, get(ops, "topic?name=orders.eu&q=8"), 200, `!"id":7`, `"id":8`, "waxwing sub --from 8 -n 2 orders.eu")
 	if got := get(ops, find(page, `/(v1/topics.*?limit=\d+)`)[0]).Want(200).Body; strings.Count(got, "\n") != 2 {
 		t.Errorf("the curl command returns %s", got)
 	}
+
 	s.Publish("expiring", client.Record{Body: []byte("stays")}, client.Record{Body: []byte("goes"), TTL: time.Second})
 	time.Sleep(2 * time.Second)
 	see(t, get(ops, "topic?name=expiring"), 200, "stays", "!goes")
@@ -80,6 +84,7 @@ func hostileRecords(t *testing.T, s *pagetest.Site, ops *webtest.Client) {
 			t.Errorf("download of %s: %v %.100q", path, file.Header, file.Body)
 		}
 	}
+
 	s.Publish("hostile", client.Record{Key: attack})
 	if page := see(t, get(ops, "topic?name=hostile"), 200, "tombstone", "00 ff 3c"); len(page) > 20e3 {
 		t.Errorf("the list has %d bytes", len(page))

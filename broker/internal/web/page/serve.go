@@ -65,11 +65,13 @@ func (r route) serve(w http.ResponseWriter, req *api.Request) error {
 	setSecurityHeaders(w.Header())
 	ctx, cancel := context.WithTimeout(req.Context(), loadTimeout)
 	defer cancel()
+
 	v := newVisit(ctx, req, r.section)
 	data, err := v.load(r)
 	if err != nil {
 		return r.refuse(w, req, err)
 	}
+
 	switch data := data.(type) {
 	case redirect:
 		w.Header().Set("Location", string(data)) // http.Redirect would make it absolute
@@ -79,6 +81,7 @@ func (r route) serve(w http.ResponseWriter, req *api.Request) error {
 		w.Header().Set("Content-Disposition", `attachment; filename="record.bin"`)
 		return v.WriteBody(w, http.StatusOK, "application/octet-stream", data)
 	}
+
 	return v.render(w, cmp.Or(v.status, http.StatusOK), r.template, data)
 }
 

@@ -22,8 +22,10 @@ func visible(text []byte, limit int, keep string) string {
 		default:
 			out.WriteString(strings.Trim(strconv.QuoteRune(r), "'"))
 		}
+
 		text = text[size:]
 	}
+
 	if len(text) > 0 {
 		out.WriteString("…")
 	}
@@ -77,5 +79,6 @@ func hexDump(body []byte) string {
 		}
 		fmt.Fprintf(&out, "%s\n", row)
 	}
+
 	return out.String()
 }

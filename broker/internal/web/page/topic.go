@@ -55,6 +55,7 @@ func loadTopic(v *visit) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	p := &topicPage{topicFacts: factsOf(*reader.topic, v.Session.Activity().Rates),
 		By: v.Query("by"), Search: v.Query("q"), Partition: v.Query("partition")}
 	v.frame.Title, v.frame.Live = p.Name, link("topic", "name", p.Name, "seen", p.Appended)
@@ -66,9 +67,11 @@ func loadTopic(v *visit) (any, error) {
 		}
 		return !p.MoreGroups
 	})
+
 	for _, part := range p.Offsets {
 		p.Held += part.Held
 	}
+
 	if p.Held > 0 {
 		open, err := call[*protocol.Transactions](v, &protocol.TransactionList{Topic: p.Name})
 		if err != nil {
@@ -76,16 +79,19 @@ func loadTopic(v *visit) (any, error) {
 		}
 		p.Transactions = open.Entries[:min(len(open.Entries), listRows)]
 	}
+
 	if at := v.Query("published"); at != "" {
 		if p.Published, err = parsePosition(at, 2); err != nil {
 			return nil, err
 		}
 	}
+
 	if v.Query("seen") != "" { // a live update leaves the list alone
 		seen, err := v.Int("seen", 0, 0, math.MaxInt)
 		p.New = max(0, p.Appended-int64(seen))
 		return p, err
 	}
+
 	p.Problem = v.lacksOn(session.Subscribing, p.Name)
 	if p.Problem != nil {
 		return p, nil
@@ -101,12 +107,14 @@ func (p *topicPage) listRecords(v *visit, reader *topicReader) error {
 	if err != nil {
 		return err
 	}
+
 	p.setLink(m, !m.forward)
 	p.Rows, err = m.list()
 	p.Limited = errors.Is(err, errReadLimit)
 	if err != nil && !p.Limited {
 		return err
 	}
+
 	p.setLink(m, m.forward)
 	p.Commands = p.commands(v.Host)
 	return nil
@@ -120,14 +128,17 @@ func (p *topicPage) newMerger(v *visit, reader *topicReader) (*merger, error) {
 	case "body":
 		m.text = []byte(p.Search)
 	}
+
 	partitions, err := p.choosePartitions(v, m.key)
 	if err != nil {
 		return nil, err
 	}
+
 	offsets, err := p.start(v, reader, partitions)
 	if err != nil {
 		return nil, err
 	}
+
 	m.forward = p.Forward
 	for i, info := range partitions {
 		info.Next -= info.Held
@@ -148,6 +159,7 @@ func (p *topicPage) choosePartitions(v *visit, key string) (_ []protocol.Partiti
 	case count <= mergedPartitionsMax:
 		return p.Offsets, nil
 	}
+
 	if count > 1 {
 		p.Only = strconv.Itoa(only)
 	}
@@ -160,11 +172,13 @@ func (p *topicPage) start(v *visit, reader *topicReader, partitions []protocol.P
 		p.Forward = v.Query("from") != ""
 		return parsePosition(at, len(partitions))
 	}
+
 	search := strings.TrimSpace(p.Search)
 	p.Forward = search != "" && p.By != "key" && p.By != "body"
 	if !p.Forward {
 		return slices.Repeat([]int64{math.MaxInt64}, len(partitions)), nil
 	}
+
 	if p.By == "time" {
 		at, err := parseTime(search)
 		if err != nil {
@@ -172,6 +186,7 @@ func (p *topicPage) start(v *visit, reader *topicReader, partitions []protocol.P
 		}
 		return reader.offsetsAt(at.UnixMilli(), partitions)
 	}
+
 	offset, err := strconv.ParseUint(search, 10, 63)
 	if err != nil {
 		return nil, apierror.Invalid("%.40q is not an offset; write a number, or choose Time, Key or Body", search)
@@ -207,10 +222,12 @@ func (p *topicPage) commands(host string) []string {
 	if len(p.Rows) == 0 {
 		return nil
 	}
+
 	oldest := p.Rows[len(p.Rows)-1]
 	if p.Forward {
 		oldest = p.Rows[0]
 	}
+
 	from := strconv.FormatInt(oldest.Offset, 10)
 	if len(p.Offsets) > 1 && p.Only == "" {
 		from = time.UnixMilli(oldest.TimeMs).UTC().Format(time.RFC3339Nano)

@@ -56,6 +56,7 @@ func loadTopics(v *visit) (any, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		for _, info := range answer.Topics {
 			if match(topic.Name(info.Name)) {
 				if len(p.Rows) == listRows {
@@ -66,6 +67,7 @@ func loadTopics(v *visit) (any, error) {
 			}
 			after = info.Name
 		}
+
 		if !answer.More {
 			return p, nil
 		}

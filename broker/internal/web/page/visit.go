@@ -67,6 +67,7 @@ func (v *visit) load(r route) (any, error) {
 		}
 		defer release()
 	}
+
 	if err := v.checkSession(); err != nil {
 		if r.template == "overview" {
 			return loadNodesOnly(v, err)

@@ -48,6 +48,7 @@ func (c *chunk) add(line int, r *batch.Record, partition int64) {
 		c.refuse(line, fail)
 		return
 	}
+
 	start := len(c.encoded)
 	c.encoded = batch.AppendRecord(c.encoded, r)
 	size := len(c.encoded) - start
@@ -95,9 +96,11 @@ func (c *chunk) finish() []protocol.PlainBatch {
 		c.batches[0].Records = rest
 		return c.batches
 	}
+
 	for i, size := range c.sizes {
 		c.batches[i].Records = make([]byte, 0, size)
 	}
+
 	for _, e := range c.entries {
 		b := &c.batches[e.batch]
 		b.Records = append(b.Records, rest[:e.size]...)
@@ -128,6 +131,7 @@ func (c *chunk) answers(err error) []byte {
 	if c.stored != nil {
 		end = fmt.Appendf(nil, `,"time":"%s","duplicate":%t}`, recordjson.FormatTime(c.stored.TimeMs), c.stored.Duplicate)
 	}
+
 	for _, e := range c.entries {
 		switch {
 		case e.fail != nil:
@@ -139,6 +143,7 @@ func (c *chunk) answers(err error) []byte {
 		}
 		dst = append(dst, '\n')
 	}
+
 	return dst
 }
 

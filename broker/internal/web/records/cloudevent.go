@@ -48,6 +48,7 @@ func (s *single) setStructuredEvent(body []byte) error {
 	if first, _ := d.Token(); first != json.Delim('{') || !json.Valid(body) || !utf8.Valid(body) {
 		return errors.New("a CloudEvent in structured mode must be one JSON object in UTF-8")
 	}
+
 	var data, binary json.RawMessage
 	for d.More() {
 		var value json.RawMessage
@@ -65,10 +66,12 @@ func (s *single) setStructuredEvent(body []byte) error {
 		default:
 			err = s.addAttribute(fmt.Sprint(name), unquote(value))
 		}
+
 		if err != nil {
 			return err
 		}
 	}
+
 	return cmp.Or(s.setData(data, binary), s.finishEvent())
 }
 
@@ -112,6 +115,7 @@ func (s *single) addAttribute(name, value string) (err error) {
 	case "time":
 		s.EventTime, err = recordjson.ParseEventTime(value)
 	}
+
 	switch {
 	case name == "" || strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789") != "":
 		return fmt.Errorf("the name of the CloudEvent attribute %.64q may only have a-z and 0-9", name)
@@ -120,6 +124,7 @@ func (s *single) addAttribute(name, value string) (err error) {
 	case len(s.Headers) >= attributesMax:
 		return fmt.Errorf("a CloudEvent can have %d attributes", attributesMax)
 	}
+
 	s.addHeader(header, value)
 	return err
 }

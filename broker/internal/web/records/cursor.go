@@ -84,6 +84,7 @@ func (c *cursor) token(r *api.Request) (string, error) {
 			return cmp.Or(cmp.Compare(a.incarnation, b.incarnation), cmp.Compare(a.partition, b.partition))
 		})
 	}
+
 	b := binary.BigEndian.AppendUint32(make([]byte, 0, 64), c.scope)
 	previous := uint64(0)
 	for _, p := range c.sorted {
@@ -91,6 +92,7 @@ func (c *cursor) token(r *api.Request) (string, error) {
 		b = binary.AppendUvarint(b, uint64(p.next))
 		previous = p.incarnation
 	}
+
 	if len(b) > cursorBytesMax || len(c.sorted) > protocol.CursorsMax {
 		return "", apierror.New(protocol.CodeTooLarge, fmt.Sprintf(
 			"%d partitions are too many for a cursor or an event id; use a narrower pattern", len(c.sorted)))
@@ -104,16 +106,19 @@ func (c *cursor) parse(r *api.Request, token string) (list []protocol.Cursor, er
 	if err != nil {
 		return nil, err
 	}
+
 	b, ok := bytes.CutPrefix(b, binary.BigEndian.AppendUint32(nil, c.scope))
 	if !ok {
 		return nil, apierror.Invalid("the cursor or event id is from a read of another topic, pattern or partition")
 	}
+
 	number := func(most uint64) uint64 {
 		v, n := binary.Uvarint(b)
 		b = b[max(n, 0):]
 		ok = ok && n > 0 && v <= most
 		return v
 	}
+
 	var last protocol.Cursor
 	for len(b) > 0 {
 		p := protocol.Cursor{Incarnation: last.Incarnation + number(math.MaxUint64-last.Incarnation),
@@ -123,6 +128,7 @@ func (c *cursor) parse(r *api.Request, token string) (list []protocol.Cursor, er
 		}
 		list, last = append(list, p), p
 	}
+
 	return list, nil
 }
 

@@ -19,10 +19,12 @@ func (r *reader) onDeliver(m *protocol.Deliver) (err error) {
 	for i := range m.Parts {
 		size += len(m.Parts[i].Batches)
 	}
+
 	r.stream.Credit(size)
 	for i := 0; i < len(m.Parts) && err == nil; i++ {
 		err = r.writePart(&m.Parts[i])
 	}
+
 	if r.sent > before {
 		r.idleSince = time.Now()
 	}
@@ -34,6 +36,7 @@ func (r *reader) writePart(part *protocol.DeliverPart) (err error) {
 	if p == nil {
 		return fmt.Errorf("a delivery for partition %d of %s, which is not assigned", part.Partition, part.Topic)
 	}
+
 	var b batch.Batch
 	for rest := part.Batches; len(rest) > 0 && r.sent < r.limit; {
 		if rest, err = batch.Parse(rest, &b); err != nil {
@@ -44,6 +47,7 @@ func (r *reader) writePart(part *protocol.DeliverPart) (err error) {
 			return err
 		}
 	}
+
 	if r.sent < r.limit {
 		r.cursor.advance(p, part.Next) // past removed and expired records
 	}
@@ -59,16 +63,19 @@ func (r *reader) writeBatch(name topic.Name, p *progress, b *batch.Batch) error 
 		if offset < p.next || !r.wanted(b, &record) {
 			continue
 		}
+
 		if checkedAt != r.out.writes {
 			if hidden, err := r.recheck(name, b); hidden || err != nil {
 				return err
 			}
 			checkedAt = r.out.writes
 		}
+
 		r.cursor.advance(p, offset+1)
 		r.out.writeRecord(offset, &record)
 		r.sent++
 	}
+
 	if records.Err() != nil {
 		return apierror.Corrupt(name)
 	}

@@ -28,6 +28,7 @@ func (p *publication) publishLines(w http.ResponseWriter) error {
 	if err != nil {
 		return err
 	}
+
 	var failed error
 	var answers []byte
 	var bad badStart
@@ -44,6 +45,7 @@ func (p *publication) publishLines(w http.ResponseWriter) error {
 			bad.add(c)
 			answers = append(answers, c.answers(failed)...)
 		}
+
 		first += text.count
 		if !bad.over {
 			if len(rest) == 0 || bad.count >= chunkLines {
@@ -51,12 +53,14 @@ func (p *publication) publishLines(w http.ResponseWriter) error {
 			}
 			continue
 		}
+
 		w.Header().Set("Content-Type", api.MediaNDJSON)
 		if err := writeCounted(w, p.Session, answers); err != nil {
 			return err
 		}
 		answers = nil
 	}
+
 	return nil
 }
 
@@ -86,6 +90,7 @@ func (p *publication) readLines() ([]byte, error) {
 	if names := namesWithPrefix(p.Header, headerPrefix); len(names) > 0 {
 		return nil, apierror.Invalid("%.64s is for a single record; with NDJSON, set the field in each line", names[0])
 	}
+
 	body, err := p.ReadBody(max(linesBytesMax, 2*p.caller.Limits.RecordBytes))
 	if err != nil {
 		return nil, err
@@ -97,6 +102,7 @@ func (p *publication) readLines() ([]byte, error) {
 		return nil, apierror.New(protocol.CodeOverloaded,
 			"clients of this identity have not read their responses; read them, and try again")
 	}
+
 	if p.key != "" {
 		p.digest = api.DigestOf(string(p.name), body)
 	}

@@ -41,16 +41,19 @@ func startNginx(t *testing.T, program string, n *brokertest.Node) string {
 		t.Fatal(err)
 	}
 	defer l.Close()
+
 	socket, err := l.File()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer socket.Close()
+
 	dir, files := t.TempDir(), n.PKI.ClientFiles("nginx")
 	config := fmt.Appendf(nil, nginxConfig, l.Addr(), n.HTTPSAddr(), files.Cert, files.Key)
 	if err := os.WriteFile(filepath.Join(dir, "nginx.conf"), config, 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	nginx := exec.CommandContext(t.Context(), program, "-p", dir, "-c", "nginx.conf", "-e", "stderr")
 	nginx.Env, nginx.ExtraFiles, nginx.Stderr = []string{"NGINX=3;"}, []*os.File{socket}, t.Output()
 	nginx.Cancel = func() error { return nginx.Process.Signal(syscall.SIGTERM) } // so that it ends its worker
@@ -69,6 +72,7 @@ func TestEventStreamPassesNginx(t *testing.T) {
 	if err != nil {
 		t.Skip("this test needs the Debian package nginx")
 	}
+
 	n := brokertest.Start(t, brokertest.Options{AllPorts: true})
 	direct := webtest.Dial(t, n, "app")
 	direct.Do("PUT", "/v1/topics/t", "").Want(200)
@@ -76,6 +80,7 @@ func TestEventStreamPassesNginx(t *testing.T) {
 	proxied.URL, proxied.HTTP = startNginx(t, program, n), &http.Client{}
 	events := bufio.NewScanner(proxied.Open("GET", pathOf("t")+"?wait=1m", "", "Accept", api.MediaEvents).Body)
 	nextEvent(events) // the position
+
 	for _, body := range []string{"first", "second"} {
 		direct.Do("POST", pathOf("t"), body).Want(200)
 		e := nextEvent(events)

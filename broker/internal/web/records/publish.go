@@ -71,19 +71,23 @@ func (p *publication) store(number int, fill func(*chunk)) (c *chunk, err error)
 		m.Key = api.DigestOf(strconv.Itoa(number), []byte(p.key))
 		keyless = binary.BigEndian.Uint32(m.Key[:])
 	}
+
 	build := func(partitions uint32) *chunk {
 		c := &chunk{caller: p.caller, topic: p.topic, partitions: partitions, keyless: keyless % partitions,
 			open: map[uint32]int{}}
 		fill(c)
 		return c
 	}
+
 	if c = build(uint32(len(p.topic.Partitions))); len(c.batches) == 0 {
 		return c, nil
 	}
+
 	m.Batches, m.Memo = c.finish(), c.layout()
 	for i, compress := 0, true; compress && i < len(m.Batches); i++ {
 		m.Batches[i].Records, compress = p.caller.Compress(m.Batches[i].Records)
 	}
+
 	stored, err := p.send(m)
 	if err != nil {
 		return c, err
@@ -95,6 +99,7 @@ func (p *publication) store(number int, fill func(*chunk)) (c *chunk, err error)
 		return c, apierror.Unknown(protocol.CodeConflict,
 			"an earlier attempt was stored under other limits, so the offsets are unknown; read the topic")
 	}
+
 	c.stored = stored
 	return c, nil
 }

@@ -107,6 +107,7 @@ func (f *fixture) wantNumbered(name string, n int, answers []line) {
 		client.SubscribeOptions{Topics: []string{name}, From: client.Earliest(), StopAtEnd: true})
 	f.must(nil, err)
 	defer sub.Close()
+
 	count := 0
 	for m, err := range sub.Messages(f.t.Context()) {
 		f.must(nil, err)
@@ -116,6 +117,7 @@ func (f *fixture) wantNumbered(name string, n int, answers []line) {
 		}
 		count++
 	}
+
 	if count != n || len(answers) != n {
 		f.t.Fatalf("%d records and %d answers, want %d", count, len(answers), n)
 	}
@@ -136,6 +138,7 @@ func compressedBodies(f *fixture) {
 		w.Close()
 		return b.String()
 	}
+
 	const header = "Content-Encoding"
 	for coding, pack := range map[string]func(string) string{"gzip": gzipped,
 		"ZSTD": func(text string) string { return string(zstd.EncodeTo(nil, []byte(text))) }} {
@@ -150,6 +153,7 @@ func compressedBodies(f *fixture) {
 		f.post(coding, pack("plain"), header, coding).Want(200)
 		f.get(coding, "").Want(200, `"body":"plain"`)
 	}
+
 	const hugeWindow = "\x28\xb5\x2f\xfd\x00\x90\x09\x00\x00x" // 256 MiB, for the text "x"
 	f.post("bad", hugeWindow, header, "zstd").Want(400, "window")
 	for _, coding := range []string{"br", "deflate", "gzip, gzip"} {
@@ -181,6 +185,7 @@ func badRequests(f *fixture) {
 		"Idempotency-Key": strings.Repeat("k", 256), "Content-Type": "application/cloudevents+json"} {
 		f.post("bad", "x", name, value).Want(400, "rejected")
 	}
+
 	f.post("bad.*", "x").Want(400)
 	f.post("bad", "x", "Waxwing-Partition", "1").Want(404)
 	f.post("bad", strings.Repeat("x", 2<<10)).Want(413)
@@ -201,9 +206,11 @@ func badLines(f *fixture) {
 		{"key":"a","body":null}`)) {
 		got = append(got, fmt.Sprint(l.Line, " ", cmp.Or(l.Error.Code, fmt.Sprint(l.Offset))))
 	}
+
 	if strings.Join(got, ", ") != "1 0, 3 invalid, 4 invalid, 5 not_found, 6 too_large, 7 invalid, 8 1" {
 		f.t.Errorf("answers: %q", got)
 	}
+
 	// A long line is a chunk of its own, and no more than one bad line.
 	f.postLines("table", strings.Repeat("x", 600<<10)+"\n"+`{"key":"b"}`).Want(200, `{"line":1,"error"`, `"offset":2`)
 }
@@ -228,6 +235,7 @@ func cloudEvents(f *fixture) {
 		`{"name":"ce_specversion","value":"1.0"},{"name":"ce_time","value":"2026-01-01T00:00:00Z"},` +
 		`{"name":"ce_type","value":"t"},{"name":"content-type","value":"application/x-ndjson"}],"body":"x\n",` +
 		`"event_time":"2026-01-01T00:00:00.000Z"`
+
 	f.postLines("events", "x\n", "ce-specversion", "1.0", "ce-id", "1", "ce-source", "/a%20b", "ce-type", "t",
 		"ce-n", "5", "ce-partitionkey", "k", "ce-time", "2026-01-01T00:00:00Z").Want(200)
 	f.get("events", "").Want(200, want)
@@ -241,6 +249,7 @@ func cloudEvents(f *fixture) {
 		structured(rest).Want(200)
 		f.get("events", "from=tail:1").Want(200, want)
 	}
+
 	for _, rest := range []string{`"id":"2"}`, `"A":1}`, `"a":{}}`, `"data":1,"data_base64":""}`, `"time":"x"}`, `}`} {
 		structured(rest).Want(400)
 	}
@@ -295,6 +304,7 @@ func TestOtherNodesContinue(t *testing.T) {
 		f.cluster.Stop(leader.ID)
 		f.cluster.AwaitLeader()
 		time.Sleep(time.Second)
+
 		for _, n := range f.cluster.Nodes {
 			f.Client = webtest.Dial(f.t, n, "app")
 			f.wantNumbered("t", 9, f.lines(f.postLines("t", numbered(9), "Idempotency-Key", "a")))
@@ -302,6 +312,7 @@ func TestOtherNodesContinue(t *testing.T) {
 				f.t.Errorf("after the cursor: %+v", rest)
 			}
 		}
+
 		f.Client = webtest.Dial(f.t, f.cluster.AwaitLeader(), "app")
 		f.cluster.Stop(f.cluster.Followers()[0].ID)
 		f.post("t", "no majority").Want(504, `"outcome":"unknown"`)

@@ -36,6 +36,7 @@ func parseQuery(r *api.Request) (q query, err error) {
 	if q.pattern, err = topic.ParsePattern(r.PathValue("topic")); err != nil {
 		return q, apierror.Invalid("%v", err)
 	}
+
 	values := r.URL.Query()
 	from := "earliest"
 	wait := time.Duration(0)
@@ -44,6 +45,7 @@ func parseQuery(r *api.Request) (q query, err error) {
 		from = "latest"
 		wait = math.MaxInt64
 	}
+
 	from = cmp.Or(values.Get("from"), from)
 	if q.start, q.startValue, err = position.Parse(from); err != nil {
 		return q, apierror.Invalid("from=%.64q: %.200v", from, err)
@@ -51,6 +53,7 @@ func parseQuery(r *api.Request) (q query, err error) {
 	if values.Has("key") {
 		q.key = []byte(values.Get("key"))
 	}
+
 	q.token, q.wantsCursor = cmp.Or(r.Header.Get(headerLastEventID), values.Get("cursor")), values.Has("cursor")
 	if q.partition, err = r.Int("partition", -1, 0, math.MaxInt32); err != nil {
 		return q, err
@@ -58,6 +61,7 @@ func parseQuery(r *api.Request) (q query, err error) {
 	if q.limit, err = r.Int("limit", math.MaxInt, 1, math.MaxInt); err != nil {
 		return q, err
 	}
+
 	q.wait, err = r.Duration("wait", wait, waitMax)
 	return q, err
 }

@@ -66,6 +66,7 @@ func (w *workload) generate(content string) {
 				body = fmt.Appendf(body, `{"article":"%x","quantity":%d},`, random.Uint64(), random.Uint64()%100)
 			}
 		}
+
 		line, err := json.Marshal(recordjson.FieldsOf(&batch.Record{Body: body[:bodyBytes]}))
 		w.check(err)
 		w.bodies, w.lines = append(w.bodies, body[:bodyBytes]), append(append(w.lines, line...), '\n')
@@ -88,6 +89,7 @@ func (w *workload) compare(name string, records int, native, https func()) {
 				seconds[i] += time.Since(began).Seconds()
 			}
 		}
+
 		b.ReportMetric(0, "ns/op")
 		b.ReportMetric(float64(b.N*records)/seconds[0], "native/s")
 		b.ReportMetric(float64(b.N*records)/seconds[1], "https/s")
@@ -105,12 +107,14 @@ func (w *workload) call(method, query, media string, body []byte, want int) {
 		return
 	}
 	defer response.Body.Close()
+
 	s, got := bufio.NewScanner(response.Body), 0
 	for s.Buffer(make([]byte, min(want*256, 64<<10)), 1<<20); s.Scan(); {
 		if bytes.Contains(s.Bytes(), []byte(`offset":`)) {
 			got++
 		}
 	}
+
 	if got != want {
 		w.b.Errorf("%s: %s with %d records, want %d", method, response.Status, got, want)
 	}

@@ -34,12 +34,15 @@ func read(w http.ResponseWriter, req *api.Request) error {
 	if err != nil {
 		return err
 	}
+
 	r := &reader{Request: req, query: q, stream: req.Session.NewStream(), cursor: newCursor(&q),
 		incarnations: map[string]uint64{}, idleSince: time.Now()}
 	defer r.stream.Close()
+
 	if err := r.subscribe(); err != nil {
 		return err
 	}
+
 	r.out = newOutput(w, req, r.cursor, q.eventStream)
 	r.out.writeID() // a client that loses the connection before the first record continues here
 	if err := r.run(); err != nil {
@@ -61,17 +64,21 @@ func (r *reader) subscribe() error {
 			return err
 		}
 	}
+
 	answer, err := r.stream.Open(r.Context(), m)
 	if err != nil {
 		return err
 	}
+
 	for _, p := range m.Cursors { // one without an assignment is behind until the event comes that its topic is gone
 		r.cursor.add(partitionKey{p.Incarnation, p.Partition}, p.Offset, math.MaxInt64)
 	}
+
 	for _, a := range answer.(*protocol.Subscribed).Assignments {
 		r.incarnations[a.Topic] = a.Incarnation
 		r.cursor.add(partitionKey{a.Incarnation, a.Partition}, a.Start, a.End)
 	}
+
 	if name, ok := r.pattern.Literal(); ok && len(r.incarnations) == 0 {
 		what := "topic " + string(name)
 		if m.HasPartition {
@@ -103,6 +110,7 @@ func (r *reader) run() error {
 		if patience <= 0 {
 			break
 		}
+
 		m, err := r.next(min(patience, r.out.keepAlive()))
 		switch m := m.(type) {
 		case *protocol.Deliver:
@@ -110,6 +118,7 @@ func (r *reader) run() error {
 		case *protocol.Event:
 			r.onEvent(m)
 		}
+
 		if err != nil {
 			return err
 		}
@@ -169,6 +178,7 @@ func (r *reader) onEvent(m *protocol.Event) {
 		e.Event = "limited"
 		e.Partition = nil
 	}
+
 	if e.Event != "" {
 		r.out.writeEvent(&e)
 	}

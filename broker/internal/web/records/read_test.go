@@ -42,9 +42,11 @@ func starts(f *fixture) {
 		"from=" + at: "4", "from=-1s": "4", "key=2": "2", "key=": "", "wait=1h": "1 2 3 4"} {
 		f.wantRead("t", query, want)
 	}
+
 	for _, query := range []string{"from=x", "from=99", "limit=0", "wait=x", "partition=-1", "cursor=x"} {
 		f.get("t", query).Want(400)
 	}
+
 	f.get("missing", "").Want(404)
 	f.get("t", "partition=1").Want(404)
 	f.wantRead("missing.*", "", "")
@@ -121,6 +123,7 @@ func eventStream(f *fixture) {
 	live := open("")
 	id := nextEvent(live)["id"]
 	f.postLines("s.new", numbered(3)).Want(200)
+
 	for i := range 3 {
 		resumed := open(id)
 		nextEvent(resumed)
@@ -130,9 +133,11 @@ func eventStream(f *fixture) {
 			f.t.Fatalf("record %d: live %v, resumed %v", i+1, a, b)
 		}
 	}
+
 	if e := nextEvent(live); len(e) != 1 || e["id"] != id {
 		f.t.Errorf("an idle stream sent %v", e)
 	}
+
 	f.must(nil, f.native.Topics().Delete(f.t.Context(), "s.new"))
 	if e := nextEvent(live); e["event"] != "deleted" {
 		f.t.Errorf("after the deletion: %v", e)
@@ -161,6 +166,7 @@ func TestSlowReader(t *testing.T) {
 		for range batches {
 			f.postLines("big", strings.Repeat(body, each)).Want(200)
 		}
+
 		stop := func(code string, change func()) {
 			before := f.deliveredRecords()
 			response := webtest.DialHTTP1(f.t, f.cluster.Nodes["n1"], code).Open("GET", pathOf("big"), "")
@@ -168,6 +174,7 @@ func TestSlowReader(t *testing.T) {
 			if n := f.deliveredRecords() - before; n != 2*each {
 				f.t.Errorf("%v records were read for a client that takes none", n)
 			}
+
 			change()
 			synctest.Wait()
 			text, err := io.ReadAll(response.Body)
@@ -176,10 +183,12 @@ func TestSlowReader(t *testing.T) {
 				f.t.Errorf("%s: %d records and %v after %q", code, n, err, text[max(len(text)-200, 0):])
 			}
 		}
+
 		stop("revoked", func() {
 			f.must(f.native.Revocations().Add(f.t.Context(),
 				client.Revocation{Identity: "spiffe://test.example/client/revoked"}, client.RevokeOptions{}))
 		})
+
 		f.wantRead("big", "key=none", "") // credit is returned up to the end
 		stop("denied", func() { f.deny("big") })
 	})

@@ -81,10 +81,12 @@ func (p *publication) readSingle(media string) (*single, error) {
 	if media == mediaCloudEvent {
 		most *= 2 // for base64
 	}
+
 	body, err := p.ReadBody(most)
 	if err != nil {
 		return nil, err
 	}
+
 	s := &single{partition: -1, headersMax: p.caller.Limits.Headers()}
 	if err := cmp.Or(s.setContent(p.Header, media, body), s.setFields(p.Header)); err != nil {
 		return nil, badRecord(p.caller, err)

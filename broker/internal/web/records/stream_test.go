@@ -55,6 +55,7 @@ func resumeManyPartitions(f *fixture) {
 		}
 		stream.Body.Close()
 	}
+
 	if len(seen) != records || seen[""] {
 		f.t.Errorf("%d different records of %d", len(seen), records)
 	}
@@ -65,10 +66,12 @@ func stalledReadBlocksNoOther(f *fixture) {
 	for range 2 {
 		f.post("large", strings.Repeat("x", 600_000)).Want(200)
 	}
+
 	h := webtest.Dial(f.t, f.cluster.Nodes["n1"], "stalls")
 	h.Transport.HTTP2 = &http.HTTP2Config{MaxReceiveBufferPerStream: 64 << 10}
 	h.Do("PUT", "/v1/groups/g", `{"topics":["busy"]}`).Want(200)
 	defer h.Open("GET", pathOf("large"), "").Body.Close()
+
 	synctest.Wait()
 	began := time.Now()
 	h.Do("GET", pathOf("busy"), "").Want(200, "found")
@@ -119,6 +122,7 @@ func TestCursorOfTooManyPartitions(t *testing.T) {
 		for i := range 10 {
 			f.create(fmt.Sprint("w.", i), 1_000)
 		}
+
 		cursor := f.wantRead("w.*", "cursor=", "end")
 		stream := f.Open("GET", pathOf("w.*")+"?wait=1s", "", "Accept", api.MediaEvents)
 		f.create("w.more", 1)

@@ -53,6 +53,7 @@ func TestBothProtocolsHaveTheSameRules(t *testing.T) {
 				f.user.Do(http.MethodPatch, "/v1/groups/"+f.name, `{"max_deliver":2,"ack_wait":"10s","backoff":["0s"]}`).Want(200)
 				f.publish("a", "b")
 				l := open(f)
+
 				for step := range strings.SplitSeq(steps, "; ") {
 					if got, ok := f.play(l, strings.Fields(step)); !ok {
 						t.Errorf("%s over %s: %q gives %q", name, over, step, got)
@@ -81,6 +82,7 @@ func (f fixture) play(l leaser, words []string) (got string, ok bool) {
 		}
 		return got, err == nil && strings.Contains(got, rest)
 	}
+
 	counts := l.settle(words[0], words[1])
 	return fmt.Sprint("counts: ", counts), counts == (len(words) == 2)
 }
@@ -142,6 +144,7 @@ func (l nativeLeaser) take(most int) (got []string) {
 			l.held[got[len(got)-1]] = d
 		}
 	}
+
 	l.native.Groups().Pause(l.Context(), l.name)
 	time.Sleep(200 * time.Millisecond) // for the recall
 	return got
@@ -164,6 +167,7 @@ func (l nativeLeaser) settle(action, delivery string) bool {
 	case "release":
 		d.Release()
 	}
+
 	return true
 }
 

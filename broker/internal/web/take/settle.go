@@ -43,6 +43,7 @@ func settle(w http.ResponseWriter, r *api.Request) error {
 	if err != nil {
 		return err
 	}
+
 	m := &protocol.TakeSettle{Group: r.PathValue("group")}
 	results := make([]SettleResult, len(list))
 	var numbers []int // of each item of m in the body
@@ -51,6 +52,7 @@ func settle(w http.ResponseWriter, r *api.Request) error {
 		if err != nil {
 			return apierror.Invalid("leases[%d]: %v", i, err)
 		}
+
 		item, err := withLease(r, s.Lease, action)
 		results[i] = resultOf(err)
 		if err == nil {
@@ -58,10 +60,12 @@ func settle(w http.ResponseWriter, r *api.Request) error {
 			numbers = append(numbers, i)
 		}
 	}
+
 	answer, err := mux.Call[*protocol.TakeSettled](r.Context(), r.Session, m)
 	if err != nil {
 		return err
 	}
+
 	for _, e := range answer.Errors {
 		results[numbers[e.Part]] = resultOf(apierror.FromMessage(&e))
 	}
@@ -99,10 +103,12 @@ func (s *Settlement) parse() (protocol.Settlement, error) {
 	case out.Op != protocol.SettleNack:
 		return out, errors.New("only nack takes a delay")
 	}
+
 	delay, err := units.ParseDuration(s.Delay)
 	if err != nil || delay < 0 {
 		return out, fmt.Errorf("the delay is %.40q; use a duration like 0s, 500ms or 5m", s.Delay)
 	}
+
 	out.HasDelay, out.DelayMs = true, uint64(delay.Milliseconds())
 	return out, nil
 }

@@ -35,26 +35,32 @@ func take(w http.ResponseWriter, r *api.Request) error {
 	if err != nil {
 		return err
 	}
+
 	wait, err := r.Duration("wait", 0, protocol.TakeWaitMsMax*time.Millisecond)
 	if err != nil {
 		return err
 	}
+
 	// With an unread body, an HTTP/1.1 server does not notice that the client has gone.
 	if n, _ := r.Body.Read(make([]byte, 1)); n > 0 {
 		return apierror.Invalid("take has no body; put max and wait into the query")
 	}
+
 	stream := r.Session.NewStream()
 	defer stream.Close() // it ends the wait of a cancelled request
+
 	answer, err := mux.Call[*protocol.Taken](r.Context(), r.Session, &protocol.Take{Sub: stream.ID,
 		Group: r.PathValue("group"), Max: uint32(most), WaitMs: uint64(wait.Milliseconds())})
 	if err != nil {
 		return err
 	}
+
 	unsent := 0
 	for _, p := range answer.Runs {
 		unsent += len(p.Topic) + len(p.Publisher) + len(p.Records)
 	}
 	defer r.Session.CountUnsent(unsent)()
+
 	w.Header().Set("Content-Type", api.MediaJSON)
 	return writeTaken(w, r, answer)
 }
@@ -67,6 +73,7 @@ func writeTaken(w io.Writer, r *api.Request, m *protocol.Taken) (err error) {
 		}
 		return b[:0]
 	}
+
 	encoder := recordjson.Encoder{Drain: write}
 	var record batch.Record
 	out := []byte(`{"records":[`)
@@ -80,21 +87,25 @@ func writeTaken(w io.Writer, r *api.Request, m *protocol.Taken) (err error) {
 			if err != nil {
 				return err
 			}
+
 			if hidden, fail := recheck(r, p, meta); fail != nil {
 				return fail
 			} else if hidden {
 				break
 			}
+
 			l := lease{m.GroupID, m.Resets, p.ID, uint64(at), p.Attempt}
 			out = fmt.Appendf(out, `%s{"lease":%q,"attempt":%d,"ack_wait_ms":%d,`, comma, l.token(r), p.Attempt,
 				m.AckWaitMs)
 			out = write(append(encoder.Append(out, at, &record), '}'))
 			comma = ","
 		}
+
 		if records.Err() != nil {
 			return apierror.Corrupt(topic.Name(p.Topic))
 		}
 	}
+
 	write(append(out, "]}\n"...))
 	return err
 }

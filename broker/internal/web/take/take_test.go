@@ -87,12 +87,14 @@ func (f fixture) settle(want string, list ...take.Settlement) {
 	var answer take.Settled
 	f.post("settle", string(body)).Want(http.StatusOK).Decode(&answer)
 	var got []string
+
 	for _, r := range answer.Results {
 		if r.Error != nil {
 			r.Outcome += ":" + r.Error.Code
 		}
 		got = append(got, r.Outcome)
 	}
+
 	if strings.Join(got, " ") != want {
 		f.Fatalf("settled %v, want %v", got, want)
 	}
@@ -138,12 +140,14 @@ func testBadRequests(f fixture) {
 	for _, query := range []string{"max=0", "max=1001", "wait=2m", "wait=-1s"} {
 		f.post("take?"+query, "").Want(http.StatusBadRequest)
 	}
+
 	f.post("take", `{"max": 5}`).Want(http.StatusBadRequest)
 	const ack = `{"action": "ack"}`
 	for _, list := range []string{`{}`, `1`, "null," + ack, `{"action": "ack", "delay": "1s"}`,
 		`{"action": "nack", "delay": "-1s"}`, `{"action": "ack", "reason": "x"}`, strings.Repeat(ack+",", 1000) + ack} {
 		f.post("settle", `{"leases": [`+list+`]}`).Want(http.StatusBadRequest)
 	}
+
 	f.name = "missing"
 	f.post("take", "").Want(http.StatusNotFound)
 	f.post("settle", `{"leases": []}`).Want(http.StatusNotFound)
@@ -161,6 +165,7 @@ func testCancelled(f fixture) {
 		polling.Wait()
 		f.awaitMembers(0)
 	}
+
 	long := strings.Repeat("\x00ü", 20_000)
 	f.publish(long)
 	f.take("", long+"/1")

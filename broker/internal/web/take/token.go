@@ -26,10 +26,12 @@ func withLease(r *api.Request, token string, s protocol.Settlement) (protocol.Ta
 	if err != nil {
 		return protocol.TakeSettlement{}, err
 	}
+
 	var l lease
 	if codec.Scan(payload, 1) != nil || codec.ReadStruct(payload, l.fields) != nil {
 		return protocol.TakeSettlement{}, apierror.Invalid("the lease is malformed; send it as take returned it")
 	}
+
 	s.ID = l.partition
 	s.Offset = int64(l.offset)
 	s.Count = 1

@@ -36,9 +36,11 @@ func produce(job driver.Job) error {
 	if err != nil {
 		return err
 	}
+
 	var printer, unanswered sync.WaitGroup
 	defer printer.Wait()
 	defer p.Close()
+
 	printer.Go(func() {
 		for event := range p.Events() {
 			switch e := event.(type) {
@@ -50,6 +52,7 @@ func produce(job driver.Job) error {
 			}
 		}
 	})
+
 	for number, r := range driver.Input() {
 		unanswered.Add(1)
 		m := message(job.Topic, r)
@@ -58,6 +61,7 @@ func produce(job driver.Job) error {
 			return err
 		}
 	}
+
 	unanswered.Wait()
 	return nil
 }
@@ -67,6 +71,7 @@ func read(job driver.Job) error {
 	if err != nil {
 		return err
 	}
+
 	if job.Action == driver.Join {
 		err = c.Subscribe(job.Topic, nil)
 	} else {
@@ -76,9 +81,11 @@ func read(job driver.Job) error {
 		}
 		err = c.Assign(all)
 	}
+
 	if err != nil {
 		return err
 	}
+
 	for {
 		m, err := c.ReadMessage(-1)
 		if err != nil {
@@ -95,14 +102,17 @@ func transact(job driver.Job) error {
 	if err != nil {
 		return err
 	}
+
 	ctx := context.Background()
 	if err := p.InitTransactions(ctx); err != nil {
 		return err
 	}
+
 	group, err := kafka.NewTestConsumerGroupMetadata(job.Topic)
 	if err != nil {
 		return err
 	}
+
 	return driver.Transactor{
 		Begin: p.BeginTransaction,
 		Write: func(r driver.Record) (int64, error) {

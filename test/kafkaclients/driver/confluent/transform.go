@@ -29,16 +29,19 @@ func transform(job driver.Job) (err error) {
 	if t.producer, err = kafka.NewProducer(config(job)); err != nil {
 		return err
 	}
+
 	go func() {
 		for range t.producer.Events() { // the calls return the errors that matter
 		}
 	}()
+
 	if err := repeat(t.producer.InitTransactions); err != nil {
 		return err
 	}
 	if t.consumer, err = kafka.NewConsumer(config(job)); err != nil {
 		return err
 	}
+
 	err = t.consumer.Subscribe(job.Topic, func(c *kafka.Consumer, _ kafka.Event) (err error) {
 		t.inputs = nil
 		t.group, err = c.GetConsumerGroupMetadata()
@@ -74,6 +77,7 @@ func (t *transformer) poll() ([]driver.Place, error) {
 			return t.inputs, nil
 		}
 	}
+
 	return t.inputs, nil
 }
 
@@ -86,6 +90,7 @@ func (t *transformer) write(outputs []driver.Output) (err error) {
 			return err
 		}
 	}
+
 	for range outputs {
 		err = cmp.Or(err, (<-answers).(*kafka.Message).TopicPartition.Error)
 	}
@@ -104,6 +109,7 @@ func (t *transformer) end(inputs []driver.Place, commit bool) (bool, error) {
 		at.Offset++
 		next[in.Partition] = at
 	}
+
 	err := repeat(func(ctx context.Context) error {
 		return t.producer.SendOffsetsToTransaction(ctx, slices.Collect(maps.Values(next)), t.group)
 	})
@@ -112,13 +118,16 @@ func (t *transformer) end(inputs []driver.Place, commit bool) (bool, error) {
 			return true, nil
 		}
 	}
+
 	if e, ok := errors.AsType[kafka.Error](err); err != nil && (!ok || !e.TxnRequiresAbort()) {
 		return false, err
 	}
+
 	driver.PrintError(err)
 	if err := repeat(t.producer.AbortTransaction); err != nil {
 		return false, err
 	}
+
 	sought, err := t.consumer.SeekPartitions(slices.Collect(maps.Values(first)))
 	for _, at := range sought {
 		err = cmp.Or(err, at.Error)

@@ -32,11 +32,13 @@ func franzProduce(job driver.Job) error {
 	if !job.Idempotent {
 		options = append(options, kgo.DisableIdempotentWrite())
 	}
+
 	c, err := franzClient(job, options...)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
+
 	for number, r := range driver.Input() {
 		c.Produce(context.Background(), franzRecord(job, r),
 			func(r *kgo.Record, err error) { driver.PrintAnswer(number, r.Offset, err) })
@@ -58,10 +60,12 @@ func franzRead(job driver.Job, options ...kgo.Opt) error {
 	if job.ReadCommitted {
 		options = append(options, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	}
+
 	c, err := franzClient(job, append(options, kgo.ConsumeTopics(job.Topic))...)
 	if err != nil {
 		return err
 	}
+
 	for {
 		fetches := c.PollFetches(context.Background())
 		driver.PrintError(fetches.Err())
@@ -77,6 +81,7 @@ func franzTransact(job driver.Job) error {
 	if err != nil {
 		return err
 	}
+
 	ctx := context.Background()
 	return driver.Transactor{
 		Begin: c.BeginTransaction,
@@ -99,6 +104,7 @@ func franzAddOffset(ctx context.Context, c *kgo.Client, name string, offset int6
 	if q.ProducerID, q.ProducerEpoch, err = c.ProducerID(ctx); err != nil {
 		return err
 	}
+
 	a, err := q.RequestWith(ctx, c)
 	if err != nil {
 		return err
@@ -131,14 +137,17 @@ func franzTransform(job driver.Job) error {
 	if job.Static {
 		options = append(options, kgo.InstanceID(job.TransactionalID))
 	}
+
 	s, err := kgo.NewGroupTransactSession(options...)
 	if err != nil {
 		return err
 	}
+
 	ctx := context.Background()
 	if _, _, err := s.Client().ProducerID(ctx); err != nil { // fences the earlier instance
 		return err
 	}
+
 	return driver.Transformer{
 		Poll: func() (inputs []driver.Place, _ error) {
 			fetches := s.PollRecords(ctx, driver.InputsMax)

@@ -45,10 +45,12 @@ func saramaProduce(job driver.Job) error {
 	if err := config.Producer.Compression.UnmarshalText([]byte(job.Compression)); err != nil {
 		return err
 	}
+
 	p, err := sarama.NewAsyncProducer(job.Brokers, config)
 	if err != nil {
 		return err
 	}
+
 	var unanswered sync.WaitGroup
 	go func() {
 		for m := range p.Successes() {
@@ -56,18 +58,21 @@ func saramaProduce(job driver.Job) error {
 			unanswered.Done()
 		}
 	}()
+
 	go func() {
 		for e := range p.Errors() {
 			driver.PrintAnswer(e.Msg.Metadata.(int), 0, e.Err)
 			unanswered.Done()
 		}
 	}()
+
 	for number, r := range driver.Input() {
 		m := saramaMessage(job, r)
 		m.Metadata = number
 		unanswered.Add(1)
 		p.Input() <- m
 	}
+
 	unanswered.Wait() // an idempotent producer that is closed drops the batches that it would retry
 	return p.Close()
 }
@@ -77,6 +82,7 @@ func saramaConsume(job driver.Job) error {
 	if err != nil {
 		return err
 	}
+
 	for retry := time.Tick(driver.Interval); ; <-retry { // sarama leaves it to the program to wait for an election here
 		partition, err := c.ConsumePartition(job.Topic, 0, sarama.OffsetOldest)
 		if err != nil {
@@ -130,6 +136,7 @@ func saramaTransact(job driver.Job) error {
 	if err != nil {
 		return err
 	}
+
 	config.Producer.Transaction.Retry.Max = driver.Retries // only now, because sarama also retries a denial
 	return driver.Transactor{
 		Begin: p.BeginTxn,

@@ -19,9 +19,11 @@ func segmentioProduce(job driver.Job) error {
 				driver.PrintAnswer(m.WriterData.(int), m.Offset, err)
 			}
 		}}
+
 	if err := w.Compression.UnmarshalText([]byte(job.Compression)); err != nil {
 		return err
 	}
+
 	for number, r := range driver.Input() {
 		err := w.WriteMessages(context.Background(), kafka.Message{Key: r.Key, Value: r.Value,
 			Headers: driver.Headers[kafka.Header](r.Headers), Time: time.UnixMilli(r.TimeMs), WriterData: number})
@@ -39,6 +41,7 @@ func segmentioRead(job driver.Job) error {
 	if job.Action == driver.Join {
 		config.GroupID = job.Topic
 	}
+
 	r := kafka.NewReader(config)
 	for {
 		m, err := r.FetchMessage(context.Background())
@@ -46,6 +49,7 @@ func segmentioRead(job driver.Job) error {
 			driver.PrintError(err)
 			continue
 		}
+
 		driver.PrintRead(int32(m.Partition), m.Offset, driver.Record{Key: m.Key, Value: m.Value,
 			Headers: driver.Headers[driver.Header](m.Headers), TimeMs: m.Time.UnixMilli()})
 		if job.Action == driver.Join {

@@ -48,21 +48,25 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
+
 	if *binary == "" {
 		return errors.New("-binary is missing")
 	}
 	if err := powercut.Missing(*dir); err != nil {
 		return err
 	}
+
 	random := rand.New(rand.NewPCG(*seed, 1))
 	moments, err := schedule(random, points, first)
 	if err != nil {
 		return err
 	}
+
 	h, err := powercut.Open(powercut.Options{Dir: *dir, Start: launch.Options{Binary: *binary, Env: env}, Seed: *seed})
 	if err != nil {
 		return err
 	}
+
 	fmt.Fprintf(out, "%d cuts, seed %d\n", *cuts, *seed)
 	for i := range *cuts {
 		cut, err := h.Cut(ctx, moments[i%len(moments)]())
@@ -86,6 +90,7 @@ func schedule(random *rand.Rand, points, first []string) ([]func() powercut.Mome
 				return nil, fmt.Errorf("point %q: want POINT@HITS", text)
 			}
 		}
+
 		for _, action := range []failpoint.Action{failpoint.StopBefore, failpoint.StopAfter} {
 			moments = append(moments, func() powercut.Moment {
 				return powercut.Moment{Point: name, Action: action, Hit: 1 + random.IntN(hits),
@@ -93,5 +98,6 @@ func schedule(random *rand.Rand, points, first []string) ([]func() powercut.Mome
 			})
 		}
 	}
+
 	return moments, nil
 }
