@@ -245,7 +245,7 @@ func (s *s3) Delete(ctx context.Context, name string) (err error) {
 
 		deleted = o.VersionID
 		err = s.client.RemoveObject(ctx, s.bucket, s.prefix+name, minio.RemoveObjectOptions{VersionID: deleted})
-		if status(err) != 0 && s.isLocked(ctx, s.prefix+name, deleted) {
+		if status(err) != 0 && s.isLocked(ctx, s.prefix+name, deleted, o.LastModified) {
 			return ErrLocked
 		}
 		if deleted == "" || err != nil && status(err) != http.StatusNotFound {
@@ -256,17 +256,40 @@ func (s *s3) Delete(ctx context.Context, name string) (err error) {
 
 // isLocked reports whether a version has a retention or a legal hold. S3 has no error code for a deletion that object
 // lock refuses, and each store has its own words for it.
-func (s *s3) isLocked(ctx context.Context, key, version string) bool {
+func (s *s3) isLocked(ctx context.Context, key, version string, stored time.Time) bool {
 	// S3 takes requests from a client whose clock differs by up to 15 minutes.
 	const clockSkewMax = 15 * time.Minute
 
 	_, until, err := s.client.GetObjectRetention(ctx, s.bucket, key, version)
-	if err == nil && until != nil && time.Since(*until) < clockSkewMax {
+	if err != nil || until == nil {
+		// Some stores, such as versitygw, enforce the bucket's default retention without noting it at the object.
+		until = s.endOfDefaultRetention(ctx, stored)
+	}
+	if until != nil && time.Since(*until) < clockSkewMax {
 		return true
 	}
 
 	hold, err := s.client.GetObjectLegalHold(ctx, s.bucket, key, minio.GetObjectLegalHoldOptions{VersionID: version})
 	return err == nil && hold != nil && *hold == minio.LegalHoldEnabled
+}
+
+// endOfDefaultRetention returns until when the bucket locks an object that was stored at a time. It returns nil if the
+// bucket has no default retention, or does not tell.
+func (s *s3) endOfDefaultRetention(ctx context.Context, stored time.Time) *time.Time {
+	_, _, validity, unit, err := s.client.GetObjectLockConfig(ctx, s.bucket)
+	if err != nil || validity == nil {
+		return nil
+	}
+
+	return new(addValidity(stored, *validity, *unit))
+}
+
+func addValidity(t time.Time, validity uint, unit minio.ValidityUnit) time.Time {
+	if unit == minio.Years {
+		return t.AddDate(int(validity), 0, 0)
+	}
+
+	return t.AddDate(0, 0, int(validity))
 }
 
 // ExtendLocks implements Locker. A lock that is too short gets twice the spare, so that most calls only read it.
@@ -280,11 +303,7 @@ func (s *s3) ExtendLocks(ctx context.Context, names []string, spare time.Duratio
 		return fmt.Errorf("ask for object lock, which needs s3:GetBucketObjectLockConfiguration: %w", s.explain(err))
 	}
 
-	needed := time.Now().Add(spare).AddDate(0, 0, int(*validity))
-	if *unit == minio.Years {
-		needed = time.Now().Add(spare).AddDate(int(*validity), 0, 0)
-	}
-
+	needed := addValidity(time.Now().Add(spare), *validity, *unit)
 	for _, name := range names {
 		own, until, err := s.client.GetObjectRetention(ctx, s.bucket, s.prefix+name, "")
 		if code := status(err); code == http.StatusNotFound || code == http.StatusBadRequest || // it has no lock
