@@ -238,3 +238,18 @@ def test_a_signal_stops_a_worker_that_has_never_had_a_connection(name: str) -> N
         assert "cannot connect" in line(process)
         process.terminate()
         assert process.wait(PATIENCE) == 0
+
+
+@pytest.mark.parametrize("call", ["waxwing_mq.Client().{}", "asyncio.run(waxwing_mq.AsyncClient().{})"])
+def test_a_signal_that_does_not_wake_the_main_thread_stops_a_worker(waxwing: Client, name: str, call: str) -> None:
+    waxwing.publish(name, "one")
+    waxwing.create_group(name, name, start="earliest")
+    consume = f"consume('{name}', handle, handle_signals=True)"
+    source = f"""
+        import asyncio, signal, threading, waxwing_mq
+        def handle(job):
+            threading.Timer(0.5, signal.raise_signal, [signal.SIGTERM]).start()  # The timer's thread gets it.
+        {call.format(consume)}
+    """
+    with running(*program(source)) as process:
+        assert process.wait(PATIENCE) == 0

@@ -6,6 +6,10 @@ from collections.abc import Callable
 from contextlib import suppress
 from time import monotonic
 
+# Python runs signal handlers in the main thread, between two of its steps. A signal that reaches another thread, or
+# that arrives just before the main thread goes to sleep, does not wake it. So no thread sleeps for longer than this.
+SLEEP_SECONDS_MAX = 0.5
+
 
 class Signal:
     """Change the state first, then call notify. A waiter registers before it looks at the state, so no lock is needed.
@@ -41,8 +45,11 @@ class Signal:
             try:
                 if ready():
                     return True
-                if not lock.acquire(timeout=-1 if deadline is None else max(deadline - monotonic(), 0)):
-                    return bool(ready())
+
+                left = SLEEP_SECONDS_MAX if deadline is None else deadline - monotonic()
+                if left <= 0:
+                    return False
+                lock.acquire(timeout=min(left, SLEEP_SECONDS_MAX))
             finally:
                 self._waiters.pop(lock, False)
 

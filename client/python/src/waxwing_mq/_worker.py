@@ -17,6 +17,7 @@ from typing import Any, Generic, TypedDict, TypeVar
 from ._connection import log
 from ._engine import Engine
 from ._scope import Run
+from ._signal import SLEEP_SECONDS_MAX
 from ._stream import Stream
 from .errors import Reject, Retry
 from .records import Duration
@@ -197,7 +198,11 @@ class Worker(Stream, Generic[Job]):
         with self._signals():
             try:
                 self._start_threads(handler, None)
-                self.engine.submit(self.open()).result()
+                opening = self.engine.submit(self.open())
+                opening.add_done_callback(lambda _: self.signal.notify())
+                self.signal.block(opening.done)
+                opening.result()
+
                 self.signal.block(lambda: self.ended)
             finally:
                 self._stop_from_caller()
@@ -208,6 +213,7 @@ class Worker(Stream, Generic[Job]):
     async def run_async(self, handler: Callable[[Job], Any]) -> None:
         _check_handler(handler)
         with self._signals():
+            waker = asyncio.create_task(_wake_for_signals())
             try:
                 if inspect.iscoroutinefunction(handler) or inspect.iscoroutinefunction(type(handler).__call__):
                     for slot in self.slots:
@@ -217,6 +223,7 @@ class Worker(Stream, Generic[Job]):
                 await asyncio.wrap_future(self.engine.submit(self.open()))
                 await self.signal.wait(lambda: self.ended)
             finally:
+                waker.cancel()
                 self._stop_from_caller()
                 await self.signal.wait(lambda: self.ended)
         if self.error:
@@ -258,6 +265,12 @@ def _on_signal(*_: object) -> None:
 def _restore_signals() -> None:
     while _previous:
         signal.signal(*_previous.popitem())
+
+
+async def _wake_for_signals() -> None:
+    """Wakes the event loop now and then, so that Python can run the handler of a signal that has not woken it."""
+    while _signalled:
+        await asyncio.sleep(SLEEP_SECONDS_MAX)
 
 
 async def _awaited(result: Awaitable[Any]) -> Any:
