@@ -101,6 +101,7 @@ var components = []component{
 	{"internal/prefetch", -1},
 	{"internal/principal", -1},
 	{"internal/offsetmap", -1},
+	{"internal/stdlog", -1},
 	{"internal/tick", -1},
 	{"internal/toolchain", -1},
 	{"internal/units", -1},
