@@ -36,6 +36,8 @@ build release fix mutants $(FULL) $(NIGHTLY): export GOTOOLCHAIN := $(TOOLCHAIN)
 # TEST is go test, with a line for each test that was skipped.
 TEST := $(BIN)/report $(GO) test
 
+UNTRACKED := git ls-files --others --exclude-standard
+
 # The race detector leaves out the arithmetic of TLS handshakes, which shares no memory and is a quarter of the time of
 # many tests. Packages that are left out must not use Go's specialized allocators: these do not tell the detector that
 # memory is used anew, so it would report races with the previous owner.
@@ -99,8 +101,10 @@ vet: # it also compiles most of what the other parts need
 demo: ## the README's first command
 	$(GO) run ./cmd/waxwing demo
 
-test: report ## the README's second command
+test: report ## the README's second command; the tests must leave no file in the checkout
+	@$(UNTRACKED) >$(BIN)/untracked
 	$(TEST) -p 3 ./...
+	@$(UNTRACKED) | diff $(BIN)/untracked - || { echo "FAIL: tests have left these files; use t.TempDir"; exit 1; }
 
 smoke: report
 	WAXWING_LANE=2 $(TEST) -timeout 30m -run '^($(SMOKE))$$' ./cmd/waxwing

@@ -107,8 +107,8 @@ func RaftConfig(node string) *raft.Config { return raftConfig(node) }
 const LogWindow = plan.LogWindow
 
 // NewFSM is a state machine on a log, for what raft does with one offline.
-func NewFSM(log *storage.Log) raft.FSM {
-	return &fsm{dir: new(datadir.Dir),
+func NewFSM(dir *datadir.Dir, log *storage.Log) raft.FSM {
+	return &fsm{dir: dir,
 		machine: state.New(state.Limits{}), log: log, active: retention.NewActiveSegment(1 << 40),
 		fail:  func(error) {},
 		clock: new(logtime.Clock), leads: func() bool { return false }}

@@ -15,6 +15,7 @@ import (
 	wal "github.com/hashicorp/raft-wal"
 
 	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -237,9 +238,15 @@ func recoverFails(t *testing.T, c *replicaSet, h storage.Head) {
 	}
 	defer s.Close()
 
+	dir, err := datadir.Lock(t.TempDir(), "n1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer dir.Close()
+
 	_, last := bounds(t, s)
 	_, transport := raft.NewInmemTransport("n1")
-	err = raft.RecoverCluster(cluster.RaftConfig("n1"), cluster.NewFSM(log), s, s, cluster.Snapshots(log), transport,
+	err = raft.RecoverCluster(cluster.RaftConfig("n1"), cluster.NewFSM(dir, log), s, s, cluster.Snapshots(log), transport,
 		raft.Configuration{Servers: c.servers()})
 	if err == nil {
 		t.Error("RecoverCluster worked: it would lose everything behind the sealed point")
