@@ -19,6 +19,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/poll"
 )
 
 // joiner returns the options of a node that joins a cluster: it knows one member.
@@ -75,13 +76,7 @@ func (m *member) voter(id string) bool {
 // eventually waits up to a minute.
 func eventually(t *testing.T, what string, is func() bool) {
 	t.Helper()
-	for range 600 {
-		if is() {
-			return
-		}
-		time.Sleep(100 * time.Millisecond)
-	}
-	t.Fatalf("within a minute not: %s", what)
+	poll.Until(t, what, 100*time.Millisecond, time.Minute, poll.True(is))
 }
 
 // follower is a node that does not lead.

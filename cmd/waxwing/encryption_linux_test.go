@@ -18,8 +18,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
-	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/poll"
 )
 
 func newDataKey() string {
@@ -73,17 +73,21 @@ func (e *encrypted) node(id string) *client.Client {
 func (e *encrypted) awaitKey(old string) (id string) {
 	e.t.Helper()
 	for _, node := range e.IDs {
-		c, end := e.node(node), time.Now().Add(5*time.Minute)
-		for range tick.NowAndEvery(e.t.Context(), 100*time.Millisecond) {
+		c := e.node(node)
+		poll.Until(e.t, "a new key on "+node, 100*time.Millisecond, poll.Timeout, func() error {
 			info, err := c.Storage().Status(e.t.Context())
-			keys := slices.DeleteFunc(info.Keys, func(k client.KeyInfo) bool { return !k.Needed })
-			if err == nil && len(keys) == 1 && keys[0].ID != old {
-				id = keys[0].ID
-				break
-			} else if time.Now().After(end) {
-				e.t.Fatalf("%s needs the keys %+v: %v", node, keys, err)
+			if err != nil {
+				return err
 			}
-		}
+
+			keys := slices.DeleteFunc(info.Keys, func(k client.KeyInfo) bool { return !k.Needed })
+			if len(keys) != 1 || keys[0].ID == old {
+				return fmt.Errorf("it needs the keys %+v", keys)
+			}
+
+			id = keys[0].ID
+			return nil
+		})
 	}
 
 	return id

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/poll"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
 )
 
@@ -104,14 +104,14 @@ func createTopicAndGroup(t *testing.T, c *client.Client, name string, ackWait ti
 
 // awaitSettled asks until a group has settled all records. No event tells a client that.
 func awaitSettled(t *testing.T, c *client.Client, name string) {
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
-	defer cancel()
-	for range tick.NowAndEvery(ctx, 50*time.Millisecond) {
-		if info, err := c.Groups().Get(ctx, name); err == nil && info.Positions[0].Pending == 0 {
-			return
+	t.Helper()
+	poll.Until(t, "group "+name, 50*time.Millisecond, poll.Timeout, func() error {
+		info, err := c.Groups().Get(t.Context(), name)
+		if err == nil && info.Positions[0].Pending != 0 {
+			return fmt.Errorf("%d records are pending, want none", info.Positions[0].Pending)
 		}
-	}
-	t.Fatalf("group %s has not settled all records", name)
+		return err
+	})
 }
 
 // exampleService is a running example.

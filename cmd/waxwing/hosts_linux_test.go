@@ -2,7 +2,6 @@ package main
 
 import (
 	"bufio"
-	"context"
 	"fmt"
 	"net"
 	"os"
@@ -18,7 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/test/harness/poll"
 )
 
 // machines are hosts on one network. Each has its own namespaces for the network, for processes, and for /etc, /usr,
@@ -214,13 +213,11 @@ func (m *machine) sh(script string) string {
 // await repeats a script until it succeeds.
 func (m *machine) await(script string) string {
 	m.t.Helper()
-	ctx, cancel := context.WithTimeout(m.t.Context(), 3*time.Minute)
-	defer cancel()
-	out, err := m.try(script)
-	for err != nil && tick.Pause(ctx, 250*time.Millisecond) {
+	var out string
+	poll.Until(m.t, script, 250*time.Millisecond, 3*time.Minute, func() (err error) {
 		out, err = m.try(script)
-	}
-	m.check(err)
+		return err
+	})
 	return out
 }
 

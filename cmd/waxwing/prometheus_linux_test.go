@@ -24,6 +24,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/renew"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/poll"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
 )
 
@@ -163,16 +164,13 @@ func (m *monitored) await(expr string) {
 
 func (m *monitored) awaitAnswer(expr string, some bool) {
 	m.t.Helper()
-	ctx, cancel := context.WithTimeout(m.t.Context(), 5*time.Minute)
-	defer cancel()
-	var series []any
-	for range tick.NowAndEvery(ctx, 100*time.Millisecond) {
-		var ok bool
-		if series, ok = m.query(expr); ok && len(series) > 0 == some {
-			return
+	poll.Until(m.t, expr, 100*time.Millisecond, poll.Timeout, func() error {
+		series, ok := m.query(expr)
+		if !ok || (len(series) > 0) != some {
+			return fmt.Errorf("it has the series %v; want some: %t", series, some)
 		}
-	}
-	m.t.Fatalf("%s has the series %v", expr, series)
+		return nil
+	})
 }
 
 // ofTheMachine are alerts that a busy or full machine rightly fires.

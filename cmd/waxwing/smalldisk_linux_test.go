@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/harness/lane"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
+	"github.com/waxwing-mq/waxwing/test/harness/poll"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
 )
 
@@ -77,8 +77,7 @@ func (s *smallDisks) fillDisk(id string) (filler string) {
 func (s *smallDisks) awaitMember(id, what string, ok func(*client.MemberInfo) bool) {
 	s.t.Helper()
 	var last client.MemberInfo
-	begin := time.Now()
-	for now := range tick.NowAndEvery(s.t.Context(), 100*time.Millisecond) {
+	poll.Until(s.t, what+" on "+id, 100*time.Millisecond, 3*time.Minute, func() error {
 		info, _ := s.c.Cluster().Status(s.t.Context())
 		for _, m := range info.Members {
 			if m.ID == id {
@@ -87,7 +86,7 @@ func (s *smallDisks) awaitMember(id, what string, ok func(*client.MemberInfo) bo
 		}
 
 		if last.ID == id && last.Error == "" && ok(&last) {
-			return
+			return nil
 		}
 
 		select {
@@ -96,10 +95,8 @@ func (s *smallDisks) awaitMember(id, what string, ok func(*client.MemberInfo) bo
 		default:
 		}
 
-		if now.Sub(begin) > 3*time.Minute {
-			s.t.Fatalf("%s: waited for %s: %+v\n%s", id, what, last, s.Process(id).Log())
-		}
-	}
+		return fmt.Errorf("its status is %+v\n%s", last, s.Process(id).Log())
+	})
 }
 
 func (s *smallDisks) awaitCaughtUp(ids ...string) {

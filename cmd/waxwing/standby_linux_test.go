@@ -13,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/poll"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
 )
 
@@ -60,14 +61,12 @@ func (s *standbyPage) next() (outputs []string) {
 // awaitOffer waits until n4 has noticed that it has no leader.
 func (s *standbyPage) awaitOffer() {
 	s.t.Helper()
-	ctx, cancel := context.WithTimeout(s.t.Context(), 2*time.Minute)
-	defer cancel()
-	for range tick.NowAndEvery(ctx, 50*time.Millisecond) {
-		if _, err := os.Stat(s.path("data-n4/FAILOVER")); err == nil {
-			return
+	poll.Until(s.t, "n4 to offer its folder", 50*time.Millisecond, 2*time.Minute, func() error {
+		if _, err := os.Stat(s.path("data-n4/FAILOVER")); err != nil {
+			return fmt.Errorf("%w\n%s", err, s.Process("n4").Log())
 		}
-	}
-	s.t.Fatalf("n4 does not offer its folder\n%s", s.Process("n4").Log())
+		return nil
+	})
 }
 
 // repeat runs a command until it succeeds, and shows neither a learner nor a node that was too slow to answer.

@@ -22,8 +22,8 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/internal/launch"
-	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/poll"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
 )
 
@@ -168,10 +168,15 @@ func (u *upgrade) command(ctx context.Context, program string, args ...string) *
 // eventually repeats a step that an election or a lagging node can make fail.
 func (u *upgrade) eventually(step func(context.Context) error) {
 	u.t.Helper()
-	ctx, cancel := context.WithTimeout(u.t.Context(), 5*time.Minute)
+	ctx, cancel := context.WithTimeout(u.t.Context(), poll.Timeout)
 	defer cancel()
 
-	for err := step(ctx); err != nil; err = step(ctx) {
+	poll.Until(u.t, "a step of the upgrade", 250*time.Millisecond, poll.Timeout, func() error {
+		err := step(ctx)
+		if err == nil {
+			return nil
+		}
+
 		u.t.Log(err)
 		for _, name := range threeNames {
 			select {
@@ -181,10 +186,8 @@ func (u *upgrade) eventually(step func(context.Context) error) {
 			}
 		}
 
-		if !tick.Pause(ctx, 250*time.Millisecond) {
-			u.t.FailNow()
-		}
-	}
+		return err
+	})
 }
 
 // oldProgramIsRefused tries the old program on everything new: the folder of a stopped node, a backup, a configuration

@@ -12,8 +12,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
-	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/clients"
+	"github.com/waxwing-mq/waxwing/test/harness/poll"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
 )
 
@@ -111,11 +111,7 @@ func (s *scene) must(err error) {
 // await repeats a check until it succeeds.
 func (s *scene) await(what string, check func() error) {
 	s.Helper()
-	for err := check(); err != nil; err = check() {
-		if !tick.Pause(s.ctx, 100*time.Millisecond) {
-			s.Fatalf("waiting for %s: %v", what, err)
-		}
-	}
+	poll.Until(s, what, 100*time.Millisecond, poll.Timeout, check)
 }
 
 // sideBySide runs a test for each language at once, with a scene of its own. other is the next language.

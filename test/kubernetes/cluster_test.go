@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/test/harness/lane"
+	"github.com/waxwing-mq/waxwing/test/harness/poll"
 )
 
 // dirVariable tells the test that it runs in its namespaces, and names its folder.
@@ -91,11 +92,5 @@ func (c *cluster) run(script string) string {
 // await tries something each second, for at most five minutes.
 func (c *cluster) await(what string, try func() error) {
 	c.t.Helper()
-	for end := time.Now().Add(5 * time.Minute); ; <-time.After(time.Second) {
-		if err := try(); err == nil {
-			return
-		} else if time.Now().After(end) {
-			c.t.Fatalf("%s: %v", what, err)
-		}
-	}
+	poll.Until(c.t, what, time.Second, poll.Timeout, try)
 }

@@ -21,6 +21,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/internal/bucket"
 	"github.com/waxwing-mq/waxwing/internal/launch"
+	"github.com/waxwing-mq/waxwing/test/harness/poll"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
 )
 
@@ -215,11 +216,5 @@ func must(t testing.TB, err error) {
 // await tries something until it succeeds, for at most five minutes.
 func await(t testing.TB, what string, try func() error) {
 	t.Helper()
-	for end := time.Now().Add(5 * time.Minute); ; <-time.After(50 * time.Millisecond) {
-		if err := try(); err == nil {
-			return
-		} else if time.Now().After(end) {
-			t.Fatalf("%s: %v", what, err)
-		}
-	}
+	poll.Until(t, what, 50*time.Millisecond, poll.Timeout, try)
 }

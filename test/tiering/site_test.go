@@ -29,6 +29,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
+	"github.com/waxwing-mq/waxwing/test/harness/poll"
 	"github.com/waxwing-mq/waxwing/test/harness/recordbatchtest"
 )
 
@@ -158,18 +159,19 @@ func (s *site) partition(name string) state.Partition {
 // awaitTiered waits until no disk has a record of the topics.
 func (s *site) awaitTiered(names ...string) {
 	s.t.Helper()
-	for end := time.Now().Add(5 * time.Minute); len(names) > 0; time.Sleep(500 * time.Millisecond) {
-		local := uint64(0)
-		for _, n := range s.Nodes {
-			s.must(n.Replica.WaitApplied(s.t.Context(), s.Leader().Replica.View().Applied()))
-			local += n.StoredBytes(topic.Name(names[0]))
-		}
+	for _, name := range names {
+		poll.Until(s.t, "the offload of "+name, 500*time.Millisecond, poll.Timeout, func() error {
+			local := uint64(0)
+			for _, n := range s.Nodes {
+				s.must(n.Replica.WaitApplied(s.t.Context(), s.Leader().Replica.View().Applied()))
+				local += n.StoredBytes(topic.Name(name))
+			}
 
-		if local == 0 {
-			names = names[1:]
-		} else if time.Now().After(end) {
-			s.t.Fatalf("%d bytes of %s are still local: %+v", local, names[0], s.Leader().Replica.TierStatus())
-		}
+			if local > 0 {
+				return fmt.Errorf("%d bytes are still local: %+v", local, s.Leader().Replica.TierStatus())
+			}
+			return nil
+		})
 	}
 }
 

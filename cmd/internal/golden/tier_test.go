@@ -1,6 +1,7 @@
 package golden
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -19,6 +20,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/tier"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/golden"
+	"github.com/waxwing-mq/waxwing/test/harness/poll"
 )
 
 const (
@@ -45,11 +47,12 @@ func bucketIn(dir string) bucket.Bucket { return must(bucket.Open("file://" + di
 // await lets time pass until something is so.
 func (s *site) await(what string, ok func() bool) {
 	s.t.Helper()
-	for end := time.Now().Add(10 * time.Minute); !ok(); time.Sleep(250 * time.Millisecond) {
-		if time.Now().After(end) {
-			s.t.Fatalf("waiting for %s: %+v", what, s.Replica.TierStatus())
+	poll.Until(s.t, what, 250*time.Millisecond, 10*time.Minute, func() error {
+		if !ok() {
+			return fmt.Errorf("the tier has %+v", s.Replica.TierStatus())
 		}
-	}
+		return nil
+	})
 }
 
 func (s *site) tieredPartition() state.Partition {

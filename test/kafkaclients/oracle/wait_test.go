@@ -1,6 +1,7 @@
 package oracle
 
 import (
+	"fmt"
 	"regexp"
 	"slices"
 	"strconv"
@@ -8,18 +9,15 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/waxwing-mq/waxwing/test/harness/poll"
 )
 
 // until asks again and again, because Kafka's protocol announces nothing. No result depends on the pace.
 func (s *side) until(what string, done func() bool) {
-	deadline := time.After(patience)
-	for pause := time.Millisecond; !done(); pause = min(pause*3/2, 100*time.Millisecond) {
-		select {
-		case <-time.After(pause):
-		case <-deadline:
-			s.t.Fatalf("waited in vain until %s; Kafka: %t", what, s.broker.lags)
-		}
-	}
+	s.t.Helper()
+	what = fmt.Sprintf("%s (Kafka: %t)", what, s.broker.lags)
+	poll.Until(s.t, what, 20*time.Millisecond, patience, poll.True(done))
 }
 
 var transientCodes = regexp.MustCompile(

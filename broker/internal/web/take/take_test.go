@@ -14,8 +14,8 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/take"
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/poll"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
@@ -173,12 +173,12 @@ func testCancelled(f fixture) {
 
 // awaitMembers gives up before a long poll ends by itself.
 func (f fixture) awaitMembers(want int) {
-	ctx, cancel := context.WithTimeout(f.Context(), 50*time.Second)
-	defer cancel()
-	for range tick.NowAndEvery(ctx, 5*time.Millisecond) {
-		if g, err := f.native.Groups().Get(ctx, f.name); err == nil && len(g.Members.List) == want {
-			return
+	f.Helper()
+	poll.Until(f, fmt.Sprint(want, " members"), 5*time.Millisecond, 50*time.Second, func() error {
+		g, err := f.native.Groups().Get(f.Context(), f.name)
+		if err == nil && len(g.Members.List) != want {
+			return fmt.Errorf("the group has %d", len(g.Members.List))
 		}
-	}
-	f.Fatalf("the group never had %d members", want)
+		return err
+	})
 }
