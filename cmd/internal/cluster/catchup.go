@@ -18,10 +18,12 @@ const statusInterval = 500 * time.Millisecond
 
 const waitUsage = "wait until the node can vote or, as a standby, has caught up, and show its progress"
 
-// awaitNode shows how a new node catches up, until it can vote. A standby must reach what any node had applied
-// at the first look. With standby, a node that still votes is waited for, too.
+// awaitNode shows the progress of a new node, and returns once it can vote or, as a standby, has caught up. standby
+// says that the node is meant to become a standby, so a vote that it still has does not end the wait.
 func awaitNode(ctx context.Context, a *cli.App, c *client.Client, node string, standby bool) (err error) {
 	var info client.ClusterInfo
+
+	// A missing encryption key would explain a node that never catches up, so warn on every way out.
 	defer func() { warnOfKeys(a, info.Members) }()
 
 	progress := a.StartProgress("waiting for node " + node)
@@ -35,6 +37,8 @@ func awaitNode(ctx context.Context, a *cli.App, c *client.Client, node string, s
 		if slices.ContainsFunc(info.Removed, func(r protocol.RemovedMember) bool { return r.ID == node }) {
 			return fmt.Errorf("node %s was removed in the meantime", node)
 		}
+
+		// The goal of a standby is fixed at the first status. Under load it might never reach a goal that moves.
 		if goal == 0 {
 			goal = slices.MaxFunc(info.Members,
 				func(x, y client.MemberInfo) int { return cmp.Compare(x.Applied, y.Applied) }).Applied

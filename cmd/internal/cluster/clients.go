@@ -45,28 +45,34 @@ If a node does not answer, the clients of the others are listed and the exit cod
 		})}
 }
 
+// showClients prints the connections with the traffic of their identities. silent are the nodes that did not answer; if
+// there are any, it fails after printing.
 func showClients(a *cli.App, list []client.Connection, traffic []client.IdentityTraffic, silent []string) error {
 	slices.SortStableFunc(list, func(a, b client.Connection) int {
 		return cmp.Or(a.Expires.Compare(b.Expires), cmp.Compare(a.Principal, b.Principal))
 	})
+
+	// Appending to empty slices makes the JSON have [] instead of null.
 	out := clientsJSON{append([]client.Connection{}, list...), append([]client.IdentityTraffic{}, traffic...),
 		append([]string{}, silent...)}
 	t := &cli.Table{Head: []string{"IDENTITY", "NODE", "FROM", "VERSION", "KEY_EXCHANGE", "EXPIRES", "PUBLISH/S",
 		"READ/S"}}
 	byIdentity := map[string]client.IdentityTraffic{}
-	for _, i := range traffic {
-		byIdentity[i.Identity] = i
+	for _, rates := range traffic {
+		byIdentity[rates.Identity] = rates
 	}
 
 	for _, c := range list {
-		i := byIdentity[c.Principal]
+		rates := byIdentity[c.Principal]
 		t.Add(c.Principal, c.Node, c.RemoteAddr, cli.OrDash(c.Name), c.Group, c.Expires.UTC().Format(time.RFC3339),
-			cli.Bytes(i.Publish.BytesPerSecond), cli.Bytes(i.Read.BytesPerSecond))
+			cli.Bytes(rates.Publish.BytesPerSecond), cli.Bytes(rates.Read.BytesPerSecond))
 	}
 
-	for _, i := range traffic {
-		if i.Connections == 0 && i.Publish.BytesPerSecond+i.Read.BytesPerSecond > 0 {
-			t.Add(i.Identity, "-", "-", "-", "-", "-", cli.Bytes(i.Publish.BytesPerSecond), cli.Bytes(i.Read.BytesPerSecond))
+	// An identity can have recent traffic without an open connection.
+	for _, rates := range traffic {
+		if rates.Connections == 0 && rates.Publish.BytesPerSecond+rates.Read.BytesPerSecond > 0 {
+			t.Add(rates.Identity, "-", "-", "-", "-", "-",
+				cli.Bytes(rates.Publish.BytesPerSecond), cli.Bytes(rates.Read.BytesPerSecond))
 		}
 	}
 

@@ -17,6 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
+// NewCommand returns `waxwing cluster`.
 func NewCommand(a *cli.App) *cobra.Command {
 	return cli.CommandGroup("cluster", "Set up a cluster, and show, add and remove its nodes", newClusterInit(a),
 		newClusterStatus(a), newClusterMembers(a), newClusterJoin(a), newClusterReplace(a), newClusterRemove(a),
@@ -75,7 +76,7 @@ func archiveLine(s *protocol.ArchiveStatus) string {
 	return line
 }
 
-// tierLines has the sizes, and then a line for each problem.
+// tierLines describes the tier: one line with its sizes, and then one for each problem.
 func tierLines(s *protocol.TierSummary) []string {
 	lines := []string{fmt.Sprintf("tier: %v in the bucket, %v on the disk of %s", cli.Bytes(s.Bytes),
 		cli.Bytes(s.LocalBytes), s.Node)}
@@ -130,7 +131,7 @@ how much of them is in the bucket, on a disk, and due to move, and why the tier 
 
 Exit code 7 means that the connected node knows no leader. The table is printed nevertheless.`,
 		Args: cli.Args(cobra.NoArgs),
-		RunE: func(c *cobra.Command, _ []string) error { return withCluster(c.Context(), a, statusTable) },
+		RunE: func(c *cobra.Command, _ []string) error { return printCluster(c.Context(), a, statusTable) },
 	}
 }
 
@@ -139,16 +140,18 @@ func newClusterMembers(a *cli.App) *cobra.Command {
 		Use:   "members",
 		Short: "List the nodes with their votes, addresses and disks, and the IDs of removed nodes",
 		Args:  cli.Args(cobra.NoArgs),
-		RunE:  func(c *cobra.Command, _ []string) error { return withCluster(c.Context(), a, membersTable) },
+		RunE:  func(c *cobra.Command, _ []string) error { return printCluster(c.Context(), a, membersTable) },
 	}
 }
 
-// withCluster prints the nodes, even without a leader.
-func withCluster(ctx context.Context, a *cli.App, tabulate func(*client.ClusterInfo) *cli.Table) error {
+// printCluster fetches the status of the cluster and prints the table that tabulate makes of it, followed by warnings.
+// It also works without a quorum, when an operator needs it most, and then fails after printing.
+func printCluster(ctx context.Context, a *cli.App, tabulate func(*client.ClusterInfo) *cli.Table) error {
 	dial := func(ctx context.Context, o client.Options) (*client.Client, error) {
 		o.WithoutQuorum = true
 		return client.Dial(ctx, o)
 	}
+
 	return a.WithDial(ctx, dial,
 		func(ctx context.Context, c *client.Client) error {
 			info, err := c.Cluster().Status(ctx)
@@ -175,7 +178,8 @@ func withCluster(ctx context.Context, a *cli.App, tabulate func(*client.ClusterI
 		})
 }
 
-// warnOfKeys names the nodes that could not read the segments of another.
+// warnOfKeys warns of each node that lacks the current encryption key of another node, and so cannot copy its segments.
+// A node's current key is the first in its list.
 func warnOfKeys(a *cli.App, members []client.MemberInfo) {
 	for _, m := range members {
 		i := slices.IndexFunc(members, func(o client.MemberInfo) bool {
@@ -191,6 +195,7 @@ func warnOfKeys(a *cli.App, members []client.MemberInfo) {
 	}
 }
 
+// newClusterJoin returns `waxwing cluster join`. The request only registers the node, which catches up afterwards.
 func newClusterJoin(a *cli.App) *cobra.Command {
 	var wait, standby bool
 	c := &cobra.Command{
@@ -211,11 +216,12 @@ With --standby the node gets all data and never votes, so it can be far away. If
 lost, 'cluster recover' makes it a cluster. A member that votes loses its vote and keeps its data. A
 node stays a standby until it is removed.`,
 		Args: cli.Args(cobra.ExactArgs(1)),
-		RunE: func(c *cobra.Command, list []string) error {
-			n, err := config.ParseNode(list[0])
+		RunE: func(c *cobra.Command, args []string) error {
+			n, err := config.ParseNode(args[0])
 			if err != nil {
 				return cli.UsageError("cluster join: %w", err)
 			}
+
 			return a.WithClient(c.Context(), func(ctx context.Context, c *client.Client) error {
 				join := c.Cluster().Join
 				role := "it votes once it runs and has caught up"
@@ -223,6 +229,8 @@ node stays a standby until it is removed.`,
 					join = c.Cluster().JoinStandby
 					role = "it is a standby"
 				}
+
+				// --timeout limits only this request, not the wait for the node.
 				request, cancel := a.SlowRequest(ctx)
 				defer cancel()
 
@@ -237,6 +245,7 @@ node stays a standby until it is removed.`,
 			})
 		},
 	}
+
 	c.Flags().BoolVar(&wait, "wait", false, waitUsage)
 	c.Flags().BoolVar(&standby, "standby", false, "the node never votes, and no acknowledgement waits for it")
 	return c
@@ -255,25 +264,28 @@ from then on.
 A majority must be in contact without this node, and no other node may be catching up. With
 cluster.replace_lost_nodes the leader does all this by itself.`,
 		Args: cli.Args(cobra.ExactArgs(1)),
-		RunE: a.Connected(func(ctx context.Context, c *client.Client, list []string) error {
+		RunE: a.Connected(func(ctx context.Context, c *client.Client, args []string) error {
 			request, cancel := a.SlowRequest(ctx)
 			defer cancel()
 
-			if err := c.Cluster().Replace(request, list[0]); err != nil {
+			if err := c.Cluster().Replace(request, args[0]); err != nil {
 				return err
 			}
 			a.Infof("node %s is a member with its new disk; it votes once it has caught up, unless it is a standby",
-				list[0])
+				args[0])
 			if !wait {
 				return nil
 			}
-			return awaitNode(ctx, a, c, list[0], false)
+			return awaitNode(ctx, a, c, args[0], false)
 		}),
 	}
+
 	c.Flags().BoolVar(&wait, "wait", false, waitUsage)
 	return c
 }
 
+// newClusterRemove returns `waxwing cluster remove`. With --all-but it removes the nodes one by one, in the order that
+// allBut chooses, and stops at the first failure.
 func newClusterRemove(a *cli.App) *cobra.Command {
 	var force, revoke bool
 	var keep []string
@@ -295,28 +307,31 @@ the cluster would stop. With --force, the node is removed nevertheless, and the 
 without losing anything, once enough of the other nodes are back. The last node in contact cannot be
 removed.`,
 		Args: cli.Args(cobra.MaximumNArgs(1)),
-		RunE: func(c *cobra.Command, list []string) error {
-			if (len(list) > 0) == (len(keep) > 0) {
+		RunE: func(c *cobra.Command, nodes []string) error {
+			if (len(nodes) > 0) == (len(keep) > 0) {
 				return cli.UsageError("cluster remove: name either one node, or the nodes that stay with --all-but")
 			}
-			question := fmt.Sprintf("Remove node %s permanently?", cmp.Or(list...))
+
+			question := fmt.Sprintf("Remove node %s permanently?", cmp.Or(nodes...))
 			if len(keep) > 0 {
 				question = fmt.Sprintf("Remove all nodes except %s permanently?", strings.Join(keep, ", "))
 			}
+
 			return a.WithConfirmation(c.Context(), question, func(ctx context.Context, c *client.Client) error {
 				if len(keep) > 0 {
 					info, err := c.Cluster().Status(ctx)
 					if err != nil {
 						return err
 					}
-					if list, err = allBut(&info, keep); err != nil {
+					if nodes, err = allBut(&info, keep); err != nil {
 						return err
 					}
 				}
-				if len(list) == 0 {
+				if len(nodes) == 0 {
 					a.Infof("there is no other member")
 				}
-				for _, node := range list {
+
+				for _, node := range nodes {
 					request, cancel := a.SlowRequest(ctx)
 					err := c.Cluster().Remove(request, node, client.RemoveOptions{Force: force})
 					cancel()
@@ -331,6 +346,7 @@ removed.`,
 			})
 		},
 	}
+
 	c.Flags().StringSliceVar(&keep, "all-but", nil, "remove every member except these `nodes`")
 	c.Flags().BoolVar(&revoke, "revoke", false, "also revoke the identity of the node")
 	c.Flags().BoolVar(&force, "force", false,
@@ -345,6 +361,7 @@ func afterRemoval(ctx context.Context, a *cli.App, c *client.Client, node string
 		return nil
 	}
 
+	// The node's identity is formed with the trust domain of the caller's own.
 	own, err := url.Parse(c.Welcome().Identity)
 	if err == nil {
 		entry := client.Revocation{Identity: "spiffe://" + own.Host + "/broker/" + node, Reason: "removed from the cluster"}
@@ -384,6 +401,8 @@ func allBut(info *client.ClusterInfo, keep []string) ([]string, error) {
 	}
 
 	list := slices.Concat(silent, others, leader, asked)
+
+	// A misspelt name would remove the very node that should stay. If nothing is removed, it does no harm.
 	for _, name := range keep {
 		if len(list) > 0 && !slices.ContainsFunc(info.Members, func(m protocol.MemberInfo) bool { return m.ID == name }) {
 			return nil, cli.UsageError("cluster remove: --all-but: %q is no member, so nothing was removed; list them: "+
@@ -427,11 +446,11 @@ func newClusterTransfer(a *cli.App) *cobra.Command {
 		Use:   "transfer-leader [NODE]",
 		Short: "Transfer leadership to NODE, or to the node with the newest log",
 		Args:  cli.Args(cobra.MaximumNArgs(1)),
-		RunE: a.Connected(func(ctx context.Context, c *client.Client, list []string) error {
+		RunE: a.Connected(func(ctx context.Context, c *client.Client, args []string) error {
 			request, cancel := a.SlowRequest(ctx)
 			defer cancel()
 
-			err := c.Cluster().TransferLeader(request, cmp.Or(list...))
+			err := c.Cluster().TransferLeader(request, cmp.Or(args...))
 			if _, unknown := errors.AsType[*client.UnknownOutcomeError](err); unknown {
 				return fmt.Errorf("%w; 'waxwing cluster status' shows the leader", err)
 			}

@@ -9,6 +9,8 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 )
 
+// newClusterFence returns `waxwing cluster fence`. A fence keeps an old cluster and its replacement from both taking
+// writes.
 func newClusterFence(a *cli.App) *cobra.Command {
 	var gone bool
 	var old string
@@ -32,6 +34,7 @@ deletes none, even if the statement never reaches it.`,
 				request, cancel := a.SlowRequest(ctx)
 				defer cancel()
 
+				// Without --old, Fence chooses the direct predecessor and returns its ID.
 				var err error
 				if old == "" {
 					old, err = c.Cluster().Fence(request)
@@ -44,6 +47,7 @@ deletes none, even if the statement never reaches it.`,
 				if err != nil {
 					return err
 				}
+
 				a.Infof("cluster %s is fenced as soon as a node or a Go client of this cluster reaches it", old)
 				noteIfTiered(ctx, a, c, "this cluster takes over its tiered records, unless another one has them, or its "+
 					"fence was undone. waxwing cluster status tells, and names what you may then delete in the bucket")
@@ -51,6 +55,7 @@ deletes none, even if the statement never reaches it.`,
 			})
 		},
 	}
+
 	c.Flags().BoolVar(&gone, "gone", false, "the old cluster is destroyed: do not warn that it has not confirmed")
 	c.Flags().StringVar(&old, "old", "", "`ID` of an earlier cluster, after several restores without a fence")
 	return c
@@ -89,7 +94,7 @@ func noteIfTiered(ctx context.Context, a *cli.App, c *client.Client, note string
 	}
 }
 
-// warnOfFences says what the status has about fences.
+// warnOfFences warns if this cluster is fenced, and of each old cluster that has not confirmed its fence.
 func warnOfFences(a *cli.App, info *client.ClusterInfo) {
 	if info.ReplacedBy != "" {
 		a.Infof("this cluster is fenced, and takes no writes: cluster %s replaces it", info.ReplacedBy)

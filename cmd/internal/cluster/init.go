@@ -28,12 +28,13 @@ import (
 // setup describes the cluster that cluster init writes.
 type setup struct {
 	trustDomain        string
-	hosts              []string // of node-1, node-2 and so on
-	later              []string // what the CA may certify besides them
-	configDir, dataDir string   // on the hosts
+	hosts              []string // the hosts of node-1, node-2 and so on
+	extraHosts         []string // further hosts that the CA may certify, from --allow-host
+	configDir, dataDir string   // paths on the hosts, not on this machine
 	ttl, adminTTL      time.Duration
 }
 
+// newClusterInit returns `waxwing cluster init`. It only writes local files, which the operator copies to the hosts.
 func newClusterInit(a *cli.App) *cobra.Command {
 	var s setup
 	var ttl, adminTTL string
@@ -55,15 +56,17 @@ only these hosts and those of --allow-host. docs/operations/cluster.md has all s
 			if err != nil {
 				return cli.UsageError("cluster init: %w", err)
 			}
+
 			dir := filepath.Clean(args[0])
 			if err := createFolder(dir, s.write); err != nil {
 				return fmt.Errorf("cluster init: %w", err)
 			}
 			return s.print(a, dir)
 		}}
+
 	p := c.Flags()
 	p.StringVar(&s.trustDomain, "trust-domain", "", "SPIFFE trust domain of all identities, such as example.org")
-	p.StringArrayVar(&s.later, "allow-host", nil,
+	p.StringArrayVar(&s.extraHosts, "allow-host", nil,
 		"a host name, *.DOMAIN, an IP address or a network that nodes may have later; repeatable")
 	p.StringVar(&s.configDir, "config-dir", "/etc/waxwing", "where each host gets its files")
 	p.StringVar(&s.dataDir, "data-dir", "/var/lib/waxwing", "where each host keeps its records")
@@ -76,7 +79,7 @@ func (s *setup) checkFlags() error {
 	if err := identity.CheckTrustDomain(s.trustDomain); err != nil {
 		return fmt.Errorf("--trust-domain needs a name such as example.org: %w", err)
 	}
-	if err := ca.Hosts(s.later).Check(); err != nil {
+	if err := ca.Hosts(s.extraHosts).Check(); err != nil {
 		return fmt.Errorf("--allow-host: %w", err)
 	}
 	if !path.IsAbs(s.configDir) || !path.IsAbs(s.dataDir) {
@@ -88,7 +91,7 @@ func (s *setup) checkFlags() error {
 	return nil
 }
 
-// setLifetime accepts the lifetimes that brokers renew.
+// setLifetime parses a certificate's lifetime into d. It accepts only lifetimes that brokers can renew.
 func setLifetime(d *time.Duration, flag, text string) (err error) {
 	if *d, err = units.ParseDuration(text); err != nil || *d < 5*time.Second || *d > state.CertificateLifetimeMax {
 		return fmt.Errorf("%s %q: it must be a duration from 5s to 366d", flag, text)
@@ -96,7 +99,7 @@ func setLifetime(d *time.Duration, flag, text string) (err error) {
 	return nil
 }
 
-// setHosts checks the hosts, and spells them as certificates do.
+// setHosts checks the hosts, and stores them in canonical form, so that two spellings of one host are recognised.
 func (s *setup) setHosts(hosts []string) error {
 	if n := len(hosts); n%2 == 0 || n > cluster.NodesMax {
 		return fmt.Errorf("%d hosts: name an odd number up to %d after DIR; an even number tolerates no more failures "+
@@ -111,6 +114,7 @@ func (s *setup) setHosts(hosts []string) error {
 			host = ip.String()
 		}
 
+		// ca.Hosts also accepts wildcards and networks, which do not name a single host.
 		switch {
 		case strings.ContainsAny(host, "*/%") || ca.Hosts{host}.Check() != nil || ip.IsUnspecified() || ip.IsMulticast():
 			return fmt.Errorf("%q is not the DNS name or IP address of one host, such as n1.example.org, 10.0.0.1 or "+
@@ -127,7 +131,8 @@ func (s *setup) setHosts(hosts []string) error {
 	return nil
 }
 
-// createFolder makes a new folder that is complete from its first moment: fill writes into one beside it.
+// createFolder creates dir atomically. fill writes into a temporary folder beside it, which is then renamed. So a
+// failure or a crash never leaves dir with only some of its files.
 func createFolder(dir string, fill func(dir string) error) error {
 	exists := cli.UsageError("%s exists, and nothing was changed; name a new folder", dir)
 	if _, err := os.Lstat(dir); err == nil {
@@ -150,6 +155,7 @@ func createFolder(dir string, fill func(dir string) error) error {
 		return err
 	}
 
+	// Sync every subfolder before the rename, so that no file is missing after a power cut.
 	err = filepath.WalkDir(unfinished, func(name string, d fs.DirEntry, err error) error {
 		if err != nil || !d.IsDir() {
 			return err
@@ -167,14 +173,18 @@ func createFolder(dir string, fill func(dir string) error) error {
 
 func nodeID(i int) string { return fmt.Sprint("node-", i+1) }
 
+// write fills dir with a new CA, a folder for each host, and one for the admin.
 func (s *setup) write(dir string) error {
+	// The folder has private keys, and may lie inside a git repository.
 	if err := ca.WriteFile(filepath.Join(dir, ".gitignore"), []byte("*\n"), 0o600); err != nil {
 		return err
 	}
-	authority, err := ca.Init(filepath.Join(dir, "pki"), s.trustDomain, slices.Concat(s.hosts, s.later)...)
+
+	authority, err := ca.Init(filepath.Join(dir, "pki"), s.trustDomain, slices.Concat(s.hosts, s.extraHosts)...)
 	if err != nil {
 		return err
 	}
+
 	var servers []string
 	for i, host := range s.hosts {
 		if err := s.writeHost(filepath.Join(dir, "hosts", host), authority, i); err != nil {
@@ -182,6 +192,7 @@ func (s *setup) write(dir string) error {
 		}
 		servers = append(servers, net.JoinHostPort(host, cli.ClientPort))
 	}
+
 	admin := filepath.Join(dir, "admin")
 	err = writeIdentity(admin, authority, ca.Request{Name: "admin", TTL: s.adminTTL})
 	if err != nil {
@@ -193,15 +204,18 @@ func (s *setup) write(dir string) error {
 		return err
 	}
 
+	// The paths are relative, so that the context still works after its folder is renamed or copied.
 	return cli.SaveContextIn(admin, "admin",
 		cli.ContextEntry{Servers: servers, Cert: "admin.crt", Key: "admin.key", CA: ca.RootsFile, Renew: true})
 }
 
+// writeHost writes the folder of the i-th host: its certificate, the issuing key, its configuration and the policy.
 func (s *setup) writeHost(dir string, authority *ca.Authority, i int) error {
 	r := ca.Request{Name: nodeID(i), Role: identity.RoleBroker, TTL: s.ttl, DNS: s.hosts[i : i+1]}
 	if ip := net.ParseIP(s.hosts[i]); ip != nil {
 		r.DNS, r.IPs = nil, []net.IP{ip}
 	}
+
 	tls := filepath.Join(dir, "tls")
 	err := writeIdentity(tls, authority, r)
 	if err != nil {
@@ -227,6 +241,7 @@ func writeIdentity(dir string, authority *ca.Authority, r ca.Request) error {
 	if err != nil {
 		return err
 	}
+
 	files := renew.Files{Cert: filepath.Join(dir, r.Name+".crt"), Key: filepath.Join(dir, r.Name+".key")}
 	err = os.MkdirAll(dir, 0o700)
 	if err != nil {
@@ -259,7 +274,7 @@ policy: {file: %q} # only read at the first start
 // configuration returns the waxwing.yaml of a node.
 func (s *setup) configuration(i int) []byte {
 	var hosts []string
-	for _, host := range slices.Concat(s.hosts, s.later) {
+	for _, host := range slices.Concat(s.hosts, s.extraHosts) {
 		hosts = append(hosts, fmt.Sprintf("%q", host))
 	}
 

@@ -19,6 +19,7 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
+// newClusterRecover returns `waxwing cluster recover`. It works on a data folder, and contacts no broker.
 func newClusterRecover(a *cli.App) *cobra.Command {
 	var file, dir string
 	var dry bool
@@ -52,14 +53,17 @@ command is interrupted, no broker starts on the folder until you have run it aga
 			if err != nil {
 				return err
 			}
+
 			o, err := survivorOf(c.Context(), a, file, dir, keys)
 			if err != nil {
 				return err
 			}
+
 			o.options.MinEpoch = minEpoch
-			return recover(c.Context(), a, o, dry)
+			return recoverCluster(c.Context(), a, o, dry)
 		},
 	}
+
 	f := c.Flags()
 	f.StringVarP(&file, "config", "c", "", "configuration file of the node")
 	f.StringVar(&dir, "data-dir", "", "data folder of the node (node.data_dir), if there is no configuration file")
@@ -69,17 +73,18 @@ command is interrupted, no broker starts on the folder until you have run it aga
 	return c
 }
 
-// survivorAt is a data folder and its node.
-type survivorAt struct {
-	dir, node string // node: "" = not checked
-	keys      *keyring.Ring
-	options   recovery.RecoverOptions
+// survivorFolder is the data folder to recover, with everything that is needed to open it.
+type survivorFolder struct {
+	dir     string
+	node    string // the node that the folder must belong to; empty if any will do
+	keys    *keyring.Ring
+	options recovery.RecoverOptions
 }
 
 // survivorOf returns the folder that the flags name.
-func survivorOf(ctx context.Context, a *cli.App, file, dir string, keys *keyring.Ring) (survivorAt, error) {
+func survivorOf(ctx context.Context, a *cli.App, file, dir string, keys *keyring.Ring) (survivorFolder, error) {
 	if (file == "") == (dir == "") {
-		return survivorAt{}, cli.UsageError(
+		return survivorFolder{}, cli.UsageError(
 			"cluster recover: set either -c (the node's configuration) or --data-dir (its data folder)")
 	}
 
@@ -88,38 +93,39 @@ func survivorOf(ctx context.Context, a *cli.App, file, dir string, keys *keyring
 		a.Exit(cli.ExitFailure)
 	}}
 	if dir != "" {
-		return survivorAt{dir: dir, keys: keys, options: o}, nil
+		return survivorFolder{dir: dir, keys: keys, options: o}, nil
 	}
 
+	// Keys from the flag or the environment take precedence over those of the configuration.
 	c, err := config.Load(file, a.Env, nil)
 	if err == nil && len(keys.IDs()) == 0 {
 		_, err = c.LoadKeys(ctx, keys)
 	}
 	if err != nil {
-		return survivorAt{}, err
+		return survivorFolder{}, err
 	}
 
 	o.SegmentBytes = int64(c.SegmentBytes)
 	o.GuardBytes = uint64(c.GuardBytes)
-	return survivorAt{c.DataDir, c.NodeID, keys, o}, nil
+	return survivorFolder{c.DataDir, c.NodeID, keys, o}, nil
 }
 
 // SurvivorJSON is the result of recover, as -o json prints it.
 type SurvivorJSON struct {
 	Dir        string            `json:"dir"`
 	Node       string            `json:"node"`
-	Standby    bool              `json:"standby"` // its sealed records were not read
+	Standby    bool              `json:"standby"` // the node is a standby, so its sealed records were not read
 	State      string            `json:"state"`   // lost, unfinished, shortened or alone
 	Cluster    string            `json:"cluster"`
 	Members    []foundMemberJSON `json:"members"`
 	Removed    []string          `json:"removed"` // nodes whose data folders are refused after a recovery
 	Log        foundLogJSON      `json:"log"`
-	Missing    string            `json:"missing"` // what is missing at the end of the log; "" = nothing known
-	Segment    uint64            `json:"segment"` // newest sealed segment; 0 = none
+	Missing    string            `json:"missing"` // describes the lost end of the log; empty if no loss is known
+	Segment    uint64            `json:"segment"` // the newest sealed segment, or 0
 	Sealed     uint64            `json:"sealed"`  // last entry in a sealed segment
 	Records    int64             `json:"records"`
 	Partitions []foundPartJSON   `json:"partitions"`
-	Recovered  *recoveredJSON    `json:"recovered"` // null: nothing was changed
+	Recovered  *recoveredJSON    `json:"recovered"` // null if nothing was changed
 }
 
 type foundMemberJSON struct {
@@ -139,13 +145,13 @@ type foundPartJSON struct {
 	Partition uint32 `json:"partition"`
 	First     int64  `json:"first"`
 	Next      int64  `json:"next"`
-	Tiered    int64  `json:"tiered,omitempty"` // so many of the first records are only in the bucket
+	Tiered    int64  `json:"tiered,omitempty"` // how many of the first records are only in the bucket
 }
 
 type recoveredJSON struct {
 	Cluster string `json:"cluster"` // the new ID
 	Term    uint64 `json:"term"`
-	Index   uint64 `json:"index"` // of the first entry of the new cluster
+	Index   uint64 `json:"index"` // the first entry of the new cluster
 	*recovery.Descendant
 }
 
@@ -153,15 +159,26 @@ type recoveredJSON struct {
 var states = map[recovery.RecoveryState]string{recovery.MajorityLost: "lost", recovery.RecoveryUnfinished: "unfinished",
 	recovery.LogShortened: "shortened", recovery.RecoveryNotNeeded: "alone"}
 
-func survivorJSONOf(dir string, f *recovery.SurvivorReport) *SurvivorJSON {
-	j := &SurvivorJSON{Dir: dir, Node: f.Node, State: states[f.State], Cluster: f.Cluster, Members: []foundMemberJSON{},
-		Standby: f.Standby, Removed: append([]string{}, f.Removed...), Log: foundLogJSON{f.First, f.Last, f.LastTerm},
-		Missing: f.Missing, Segment: f.Segment, Sealed: f.Sealed, Partitions: []foundPartJSON{}}
-	for _, m := range f.Members {
+func survivorJSONOf(dir string, report *recovery.SurvivorReport) *SurvivorJSON {
+	j := &SurvivorJSON{
+		Dir:        dir,
+		Node:       report.Node,
+		State:      states[report.State],
+		Cluster:    report.Cluster,
+		Members:    []foundMemberJSON{},
+		Standby:    report.Standby,
+		Removed:    append([]string{}, report.Removed...),
+		Log:        foundLogJSON{report.First, report.Last, report.LastTerm},
+		Missing:    report.Missing,
+		Segment:    report.Segment,
+		Sealed:     report.Sealed,
+		Partitions: []foundPartJSON{},
+	}
+	for _, m := range report.Members {
 		j.Members = append(j.Members, foundMemberJSON{m.Node, m.Peer, m.Voter})
 	}
 
-	for _, p := range f.Partitions {
+	for _, p := range report.Partitions {
 		j.Records += p.Next - p.First
 		j.Partitions = append(j.Partitions, foundPartJSON(p))
 	}
@@ -175,6 +192,8 @@ func survivorJSONOf(dir string, f *recovery.SurvivorReport) *SurvivorJSON {
 // partitionsShown limits the partitions in the table; -o json has all.
 const partitionsShown = 50
 
+// table shows what the folder contains. The operator compares the last term and the last entry of several survivors to
+// choose one.
 func (j *SurvivorJSON) table() *cli.Table {
 	t := &cli.Table{}
 	add := func(name string, format string, values ...any) { t.Add(name, fmt.Sprintf(format, values...)) }
@@ -219,72 +238,81 @@ func (j *SurvivorJSON) table() *cli.Table {
 	return t
 }
 
-// recover prints what the folder contains and, after confirmation, makes a cluster of it.
-func recover(ctx context.Context, a *cli.App, at survivorAt, dry bool) (err error) {
+// recoverCluster prints what the folder contains and, after confirmation, makes a new cluster of it.
+func recoverCluster(ctx context.Context, a *cli.App, folder survivorFolder, dry bool) (err error) {
 	cli.SetUmask()
 	progress := a.StartProgress("reading the data folder")
-	s, err := recovery.OpenSurvivor(ctx, at.dir, at.keys, func(st storage.SegmentStatus) {
+	survivor, err := recovery.OpenSurvivor(ctx, folder.dir, folder.keys, func(st storage.SegmentStatus) {
 		progress.Infof("read: %s %s %s", st.Name, st.State, st.Error)
 	})
 	progress.Stop()
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, s.Close()) }()
+	defer func() { err = errors.Join(err, survivor.Close()) }()
 
-	if at.node != "" && at.node != s.Report.Node {
-		return cli.UsageError("%s belongs to node %q, but the configuration is for node %q", at.dir, s.Report.Node,
-			at.node)
+	if folder.node != "" && folder.node != survivor.Report.Node {
+		return cli.UsageError("%s belongs to node %q, but the configuration is for node %q", folder.dir, survivor.Report.Node,
+			folder.node)
 	}
 
-	j := survivorJSONOf(at.dir, &s.Report)
-	text := a.Flags.Output != "json"
-	if text || dry {
-		if err := a.Print(j, j.table()); err != nil {
+	// A person must see the findings before the question. JSON is printed once, at the end, with the outcome.
+	result := survivorJSONOf(folder.dir, &survivor.Report)
+	asText := a.Flags.Output != "json"
+	if asText || dry {
+		if err := a.Print(result, result.table()); err != nil {
 			return err
 		}
 	}
 
-	done := s.Report.State == recovery.RecoveryNotNeeded
-	advise(a, &s.Report)
+	notNeeded := survivor.Report.State == recovery.RecoveryNotNeeded
+	advise(a, &survivor.Report)
 	if dry {
 		return nil
 	}
 
-	if !done {
-		if err := a.Confirm(confirmation(&s.Report, j)); err != nil {
+	if !notNeeded {
+		if err := a.Confirm(confirmation(&survivor.Report, result)); err != nil {
 			return err
 		}
-		err := s.Recover(ctx, at.options)
-		a.AuditOffline(at.dir, j.Node, "cluster recover", "excluded "+orNobody(j.Removed), err)
+		err := survivor.Recover(ctx, folder.options)
+		a.AuditOffline(folder.dir, result.Node, "cluster recover", "excluded "+orNobody(result.Removed), err)
 		if err != nil {
 			return err
 		}
+
+		// Recover has updated the report, which now describes the new cluster.
+		report := &survivor.Report
+		result.Recovered = &recoveredJSON{report.Cluster, report.LastTerm, report.Last, report.Descendant}
+		defer losttail.Advise(a, report.Descendant)
+		adviseAfterRecovery(a, result)
 	}
 
-	if !done {
-		j.Recovered = &recoveredJSON{s.Report.Cluster, s.Report.LastTerm, s.Report.Last, s.Report.Descendant}
-		defer losttail.Advise(a, s.Report.Descendant)
-	}
-
-	if !done && len(j.Removed) == 0 {
-		a.Infof("Node %s can start again, with the records above, as the new cluster %s.", j.Node, s.Report.Cluster)
-	} else if !done {
-		a.Infof("Node %[1]s is now the only member of the new cluster %[2]s. %[4]s Then add the other nodes: "+
-			"waxwing cluster join ID@HOST:PORT. Never start %[3]s again on their old data: empty their data folders.",
-			j.Node, s.Report.Cluster, orNobody(j.Removed),
-			map[bool]string{false: "Start it.", true: "If it was running, it starts again now; otherwise start it."}[j.Standby])
-	}
-
-	if !text {
-		return a.PrintJSON(j)
+	if !asText {
+		return a.PrintJSON(result)
 	}
 	return nil
 }
 
+// adviseAfterRecovery says how to bring the new cluster into service.
+func adviseAfterRecovery(a *cli.App, j *SurvivorJSON) {
+	if len(j.Removed) == 0 {
+		a.Infof("Node %s can start again, with the records above, as the new cluster %s.", j.Node, j.Recovered.Cluster)
+		return
+	}
+
+	start := "Start it."
+	if j.Standby {
+		start = "If it was running, it starts again now; otherwise start it."
+	}
+	a.Infof("Node %[1]s is now the only member of the new cluster %[2]s. %[4]s Then add the other nodes: "+
+		"waxwing cluster join ID@HOST:PORT. Never start %[3]s again on their old data: empty their data folders.",
+		j.Node, j.Recovered.Cluster, orNobody(j.Removed), start)
+}
+
 // confirmation is the question before a recovery.
-func confirmation(f *recovery.SurvivorReport, j *SurvivorJSON) string {
-	if f.State == recovery.LogShortened && len(j.Removed) == 0 {
+func confirmation(report *recovery.SurvivorReport, j *SurvivorJSON) string {
+	if report.State == recovery.LogShortened && len(j.Removed) == 0 {
 		return fmt.Sprintf("Continue node %s with the %d records above? Everything after them is lost permanently.",
 			j.Node, j.Records)
 	}
@@ -295,24 +323,24 @@ func confirmation(f *recovery.SurvivorReport, j *SurvivorJSON) string {
 func orNobody(nodes []string) string { return cmp.Or(strings.Join(nodes, ", "), "nobody") }
 
 // advise explains what the operator can do.
-func advise(a *cli.App, f *recovery.SurvivorReport) {
-	switch f.State {
+func advise(a *cli.App, report *recovery.SurvivorReport) {
+	switch report.State {
 	case recovery.RecoveryNotNeeded:
 		a.Infof("Node %s needs no other node for a majority of cluster %s, so there is nothing to recover. Start it.",
-			f.Node,
-			f.Cluster)
+			report.Node,
+			report.Cluster)
 	case recovery.LogShortened:
 		a.Infof("Node %s is a single node, and the end of its raft log is, or may be, lost. A backup may contain more. "+
-			"Otherwise the node can continue without the missing part, as a new cluster.", f.Node)
+			"Otherwise the node can continue without the missing part, as a new cluster.", report.Node)
 	case recovery.RecoveryUnfinished:
 		a.Infof("An earlier recovery of this folder, to cluster %s with node %s, was interrupted. This command continues it.",
-			f.Cluster, f.Node)
+			report.Cluster, report.Node)
 	default:
 		a.Infof("Everything above is kept, whether or not it was acknowledged. Anything newer that only the other nodes "+
 			"have is lost: records from the ends above on, and changes after entry %d. This node cannot know whether "+
-			"there are any.", f.Last)
+			"there are any.", report.Last)
 		a.Infof("If the disk of another member has survived, run this command there with --dry-run, too. Recover the node "+
 			"with the highest last term or, if that is equal, the highest last entry. This node has term %d, entry %d.",
-			f.LastTerm, f.Last)
+			report.LastTerm, report.Last)
 	}
 }

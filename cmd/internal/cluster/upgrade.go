@@ -11,6 +11,8 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 )
 
+// newClusterFinalize returns `waxwing cluster finalize-upgrade`. It asks for confirmation, because nodes cannot go back
+// to the old program afterwards.
 func newClusterFinalize(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "finalize-upgrade VERSION",
@@ -23,11 +25,12 @@ CLUSTER_VERSION in 'waxwing cluster status' shows the current version, and the o
 ready for. The command fails unless every member answers and is ready; only a standby may be silent.
 It can be repeated.`,
 		Args: cli.Args(cobra.ExactArgs(1)),
-		RunE: func(c *cobra.Command, list []string) error {
-			version, err := strconv.ParseUint(list[0], 10, 8)
+		RunE: func(c *cobra.Command, args []string) error {
+			version, err := strconv.ParseUint(args[0], 10, 8)
 			if err != nil || version == 0 {
-				return cli.UsageError("%q is no cluster version; see CLUSTER_VERSION in: waxwing cluster status", list[0])
+				return cli.UsageError("%q is not a cluster version; see CLUSTER_VERSION in: waxwing cluster status", args[0])
 			}
+
 			question := fmt.Sprintf("Switch to cluster version %d? This cannot be undone.", version)
 			return a.WithConfirmation(c.Context(), question, func(ctx context.Context, c *client.Client) error {
 				request, cancel := a.SlowRequest(ctx)

@@ -1,3 +1,4 @@
-// Package losttail has what the commands share that begin a new cluster from an old one: cluster recover, snapshot
-// restore and archive restore. It changes no data.
+// Package losttail has the flags and the advice that cluster recover, snapshot restore and archive restore share. Each
+// of them creates a new cluster that may lack the newest records of the old one: the lost tail. The package changes no
+// data.
 package losttail

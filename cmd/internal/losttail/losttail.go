@@ -24,10 +24,11 @@ func AddMinEpoch(c *cobra.Command, epoch *state.Epoch) {
 		})
 }
 
-// shown limits the lists; -o json has all.
-const shown = 50
+// itemsShown limits the length of each printed list; -o json has all items.
+const itemsShown = 50
 
-// Advise says what is left to do for the programs that cannot notice the new cluster, and for tiered records.
+// Advise prints what the operator must still do after a recovery or a restore. Some clients cannot notice that the
+// cluster is a new one, and tiered records still lie in the old cluster's bucket.
 func Advise(a *cli.App, d *recovery.Descendant) {
 	a.Infof(`
 The new cluster has leader epoch %d. New records get offsets that lost ones may have had. The Go client, HTTPS
@@ -36,11 +37,13 @@ cursors, Kafka groups and Kafka consumers that check leader epochs notice that. 
   2.1, kafka-python 2.0, sarama or kafka-go; groups without a committed offset; programs that store offsets.
   Those that are past these offsets must go back to them, or to a time before %s:`, d.Epoch, cli.FormatTime(d.Time))
 
-	list(a, d.Ends, func(p recovery.PartitionEnd) string { return fmt.Sprintf("%s/%d: %d", p.Topic, p.Partition, p.End) })
+	printList(a, d.Ends, func(p recovery.PartitionEnd) string {
+		return fmt.Sprintf("%s/%d: %d", p.Topic, p.Partition, p.End)
+	})
 	if d.Retired > 0 {
 		a.Infof("- Restart all transactional producers (%s); they now get a fatal error. Open transactions aborted: %d",
 			cli.Plural(d.Retired, "id"), len(d.Aborted))
-		list(a, d.Aborted, strconv.Quote)
+		printList(a, d.Aborted, strconv.Quote)
 	}
 
 	a.Infof("See docs/runbooks/lost-tail.md.")
@@ -62,16 +65,16 @@ See docs/operations/tiering.md.`, d.Tiered.Marker, cli.FormatTime(d.Time))
 func ListTiered(a *cli.App, what string, t *recovery.Tiered) {
 	a.Infof("%s lacks %s of tiered topics (%v), which only the bucket has:", what, cli.Plural(int(t.Records), "record"),
 		cli.Bytes(t.Bytes))
-	list(a, t.Ranges, func(r recovery.Range) string {
+	printList(a, t.Ranges, func(r recovery.Range) string {
 		return fmt.Sprintf("%s/%d: offsets %d to %d", r.Topic, r.Partition, r.First, r.Last)
 	})
 }
 
-func list[T any](a *cli.App, items []T, line func(T) string) {
-	for _, item := range items[:min(len(items), shown)] {
+func printList[T any](a *cli.App, items []T, line func(T) string) {
+	for _, item := range items[:min(len(items), itemsShown)] {
 		a.Infof("    %s", line(item))
 	}
-	if len(items) > shown {
-		a.Infof("    and %d more", len(items)-shown)
+	if len(items) > itemsShown {
+		a.Infof("    and %d more", len(items)-itemsShown)
 	}
 }
