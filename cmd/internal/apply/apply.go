@@ -14,6 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
+// NewCommand returns `waxwing apply`. It reads the files, plans the changes, checks them, and makes them.
 func NewCommand(a *cli.App) *cobra.Command {
 	var files []string
 	var dryRun, prune bool
@@ -38,26 +39,33 @@ made. Nothing is deleted without --prune.`,
 			case err != nil:
 				return err
 			case prune:
-				match = cmp.Or(match, ">")
+				match = cmp.Or(match, ">") // from here on, an empty match means that nothing is pruned
 			}
+
 			m, err := readManifest(a, files)
 			if err != nil {
 				return err
 			}
+
 			return a.WithClient(c.Context(), func(ctx context.Context, c *client.Client) error {
 				p, err := newPlan(ctx, c, m, match)
-				if err == nil {
-					err = p.checkRights(ctx, dryRun)
-				}
-				if err == nil {
-					err = p.checkWithBroker(ctx)
-				}
 				if err != nil {
 					return err
 				}
+
+				// The changes are separate requests, and a failure would leave the earlier ones in place. So
+				// everything that can be checked is checked before the first one.
+				if err := p.checkRights(ctx, dryRun); err != nil {
+					return err
+				}
+				if err := p.checkWithBroker(ctx); err != nil {
+					return err
+				}
+
 				return run(ctx, a, p.changes, dryRun)
 			})
 		}}
+
 	f := c.Flags()
 	f.StringArrayVarP(&files, "file", "f", nil,
 		"YAML `file`, or a folder with *.yaml and *.yml files; - reads standard input; repeatable")
@@ -74,7 +82,8 @@ func checkMatch(pattern string) error {
 	return nil
 }
 
-// run prints the changes and makes them. JSON comes last, because it says which ones were made.
+// run prints the changes and makes them, in order. With -o json it prints them afterwards, even after a failure,
+// because the JSON says which ones were made.
 func run(ctx context.Context, a *cli.App, changes []*change, dryRun bool) (err error) {
 	if a.Flags.Output == "json" {
 		defer func() { err = cmp.Or(err, a.PrintJSON(append([]*change{}, changes...))) }()
@@ -88,9 +97,10 @@ func run(ctx context.Context, a *cli.App, changes []*change, dryRun bool) (err e
 		a.Infof("the cluster matches the files")
 		return nil
 	case dryRun:
+		// As with diff, exit code 1 tells a script that there is a difference.
 		a.Infof("%s needed; none was made (--dry-run)", count)
 		return &cli.ExitError{Code: cli.ExitFailure}
-	case changes[len(changes)-1].Action == "delete": // deletions come last
+	case changes[len(changes)-1].Action == "delete": // deletions come last, so this finds out if there are any
 		if err := a.Confirm("Make " + count + ", including the deletions?"); err != nil {
 			return err
 		}

@@ -22,6 +22,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
+// NewExportCommand returns `waxwing export`.
 func NewExportCommand(a *cli.App) *cobra.Command {
 	var match string
 	c := &cobra.Command{Use: "export", Short: "Print topics, groups and the policy as a file for 'waxwing apply'",
@@ -47,7 +48,7 @@ type resources struct {
 	groups map[string]client.GroupInfo
 }
 
-func list(ctx context.Context, c *client.Client) (*resources, error) {
+func listResources(ctx context.Context, c *client.Client) (*resources, error) {
 	r := &resources{map[string]client.TopicInfo{}, map[string]client.GroupInfo{}}
 	for t, err := range c.Topics().List(ctx, ">") {
 		if err != nil {
@@ -76,8 +77,10 @@ func matching[T any](all map[string]T, pattern string) iter.Seq2[string, T] {
 	}
 }
 
+// export prints the cluster's topics, groups and policy in the format that apply reads. It builds YAML nodes instead of
+// maps, so that it controls the order and the style of the entries.
 func export(ctx context.Context, a *cli.App, c *client.Client, match string) error {
-	have, err := list(ctx, c)
+	have, err := listResources(ctx, c)
 	if err != nil {
 		return err
 	}
@@ -89,6 +92,7 @@ func export(ctx context.Context, a *cli.App, c *client.Client, match string) err
 	}
 
 	for name, g := range matching(have.groups, cmp.Or(match, ">")) {
+		// Kafka groups are managed by their clients, and apply refuses to declare them.
 		if !g.Kafka() {
 			add(groups, name, settingsNode(setting.Group, &g.GroupSpec))
 		}
@@ -119,6 +123,7 @@ func add(mapping *yaml.Node, key string, value *yaml.Node) {
 	mapping.Content = append(mapping.Content, &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: key}, value)
 }
 
+// settingsNode returns the settings of a topic or group as a YAML mapping. It omits those that are not set.
 func settingsNode[S any](table *setting.Table[S], spec *S) *yaml.Node {
 	mapping := &yaml.Node{Kind: yaml.MappingNode}
 	for v := range table.Values(spec) {
@@ -127,10 +132,10 @@ func settingsNode[S any](table *setting.Table[S], spec *S) *yaml.Node {
 		}
 
 		n := &yaml.Node{Kind: yaml.SequenceNode, Style: yaml.FlowStyle}
-		for _, text := range texts(v) {
+		for _, text := range formatValue(v) {
 			item := &yaml.Node{Kind: yaml.ScalarNode, Value: text}
 			if v.Type == setting.Text || v.Type.List() {
-				item.Tag = "!!str" // a topic may be called null
+				item.Tag = "!!str" // otherwise a topic called "null" would be read back as no value
 			}
 			n.Content = append(n.Content, item)
 		}
@@ -144,8 +149,9 @@ func settingsNode[S any](table *setting.Table[S], spec *S) *yaml.Node {
 	return mapping
 }
 
-// texts returns a value, or each one of a list, so that Set reads exactly the same again.
-func texts(v setting.Value) (list []string) {
+// formatValue formats the value of a setting: one text, or one for each item of a list. Value.Set parses them back into
+// exactly the same value, so applying an export changes nothing.
+func formatValue(v setting.Value) (list []string) {
 	switch p := v.Pointer().(type) {
 	case *[]string:
 		return *p
@@ -156,9 +162,11 @@ func texts(v setting.Value) (list []string) {
 		return list
 	case *[]protocol.HeaderFilter:
 		for _, h := range *p {
+			// NAME=VALUE is easier to read, but cannot express every filter. The others are written as JSON.
 			text := h.Name + "=" + string(h.Value)
 			again := protocol.HeaderFilter{}
-			if again.Set(text) != nil || protocol.CompareFilters(h, again) != 0 || cli.Printable(text) != text {
+			roundTrips := again.Set(text) == nil && protocol.CompareFilters(h, again) == 0
+			if !roundTrips || cli.Printable(text) != text {
 				object, _ := json.Marshal(h) // cannot fail
 				text = string(object)
 			}
@@ -166,6 +174,7 @@ func texts(v setting.Value) (list []string) {
 		}
 		return list
 	case *uint64:
+		// Use the largest unit, from TiB down to KiB, that needs no rounding.
 		for shift := 40; v.Type == setting.Size && shift > 0; shift -= 10 {
 			if *p%(1<<shift) == 0 {
 				return []string{fmt.Sprintf("%d%ciB", *p>>shift, " KMGT"[shift/10])}

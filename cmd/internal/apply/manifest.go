@@ -28,15 +28,17 @@ const fileBytesMax = 64 << 20
 
 // manifest is what all files together declare.
 type manifest struct {
-	topics map[string]*declared[client.TopicSpec] // nil = no file has the key
-	groups map[string]*declared[client.GroupSpec] // nil = no file has the key
+	// A map is nil if no file has that section. --prune then deletes nothing of that kind, whereas an empty section
+	// makes it delete everything.
+	topics map[string]*declared[client.TopicSpec]
+	groups map[string]*declared[client.GroupSpec]
 
-	policy     *policy.Policy // nil = no file has one
-	document   []byte         // of policy
-	policyAt   cli.Origin
-	policyFile string // that holds document, if it has one of its own
+	policy     *policy.Policy // nil if no file declares a policy
+	document   []byte         // the source text of policy
+	policyAt   cli.Origin     // where the policy is declared
+	policyFile string         // the file that holds document; empty if the policy is written inline
 
-	file     string // that is being read
+	file     string // the file that is being read
 	problems []cli.ValueError
 }
 
@@ -44,7 +46,7 @@ type manifest struct {
 type declared[S any] struct {
 	at   cli.Origin
 	spec S
-	from client.Start // of a new group
+	from client.Start // where a group starts to read, if it has to be created
 }
 
 // readManifest reads files, folders and "-". The error lists all problems.
@@ -75,22 +77,27 @@ func readManifest(a *cli.App, paths []string) (*manifest, error) {
 		}
 	}
 
-	// The policy's own file may lie in one of the folders, and is no manifest.
+	// The policy's own file may lie in one of the folders. It was then also read as a manifest, so drop the problems that
+	// this has caused.
 	m.problems = slices.DeleteFunc(m.problems, func(p cli.ValueError) bool {
 		return p.At.Text != m.policyAt.Text && cli.SameFile(p.At.Text, m.policyFile)
 	})
+
 	if len(m.problems) == 0 && m.topics == nil && m.groups == nil && m.policy == nil {
 		return nil, cli.UsageError("apply: there are no topics, groups or policy in %s", strings.Join(paths, ", "))
 	}
 	return m, failure(cli.ExitUsage, m.problems)
 }
 
-// filesOf returns the YAML files in and below a folder, except hidden ones. Any other path stands for itself. Links are
-// followed, since --prune would delete what a skipped folder declares. above are the folders that led here.
-func filesOf(path string, above ...fs.FileInfo) (files []string, err error) {
+// filesOf returns the YAML files in and below a folder, except hidden ones. If the user has named anything but a
+// folder, it returns that path unchecked.
+//
+// Symbolic links are followed, because --prune would delete the topics and groups that a skipped folder declares. To
+// detect cycles, recursive calls pass the folders that led here as ancestors.
+func filesOf(path string, ancestors ...fs.FileInfo) (files []string, err error) {
 	info, err := os.Stat(path)
 	switch {
-	case len(above) == 0 && (path == "-" || err != nil || !info.IsDir()):
+	case len(ancestors) == 0 && (path == "-" || err != nil || !info.IsDir()):
 		return []string{path}, nil
 	case err != nil:
 		return nil, err
@@ -98,19 +105,27 @@ func filesOf(path string, above ...fs.FileInfo) (files []string, err error) {
 		return []string{path}, nil
 	case !info.IsDir():
 		return nil, nil
-	case slices.ContainsFunc(above, func(dir fs.FileInfo) bool { return os.SameFile(dir, info) }):
+	case slices.ContainsFunc(ancestors, func(dir fs.FileInfo) bool { return os.SameFile(dir, info) }):
 		return nil, fmt.Errorf("%s is a link to a folder that contains it; delete the link", path)
 	}
 
 	entries, err := os.ReadDir(path)
-	for _, e := range entries {
-		if err == nil && !strings.HasPrefix(e.Name(), ".") {
-			var more []string
-			more, err = filesOf(filepath.Join(path, e.Name()), append(above, info)...)
-			files = append(files, more...)
-		}
+	if err != nil {
+		return nil, err
 	}
-	return files, err
+
+	for _, e := range entries {
+		if strings.HasPrefix(e.Name(), ".") {
+			continue
+		}
+
+		more, err := filesOf(filepath.Join(path, e.Name()), append(ancestors, info)...)
+		if err != nil {
+			return nil, err
+		}
+		files = append(files, more...)
+	}
+	return files, nil
 }
 
 // failure returns an error that lists problems, or nil if there are none.
@@ -161,17 +176,18 @@ func (m *manifest) entries(n *yaml.Node, what string, visit func(key, value *yam
 
 	seen := map[string]bool{}
 	for pair := range slices.Chunk(n.Content, 2) {
-		key := resolved(pair[0])
+		key := followAlias(pair[0])
 		if seen[key.Value] {
 			m.problem(m.origin(key), "%.64q is given twice", key.Value)
 			continue
 		}
 		seen[key.Value] = true
-		visit(key, resolved(pair[1]))
+		visit(key, followAlias(pair[1]))
 	}
 }
 
-func resolved(n *yaml.Node) *yaml.Node { return cmp.Or(n.Alias, n) }
+// followAlias returns the node that a YAML alias refers to, or n itself if it is not an alias.
+func followAlias(n *yaml.Node) *yaml.Node { return cmp.Or(n.Alias, n) }
 
 func (m *manifest) readSection(key, value *yaml.Node) {
 	switch key.Value {
@@ -188,12 +204,14 @@ func (m *manifest) readSection(key, value *yaml.Node) {
 
 // readAll adds the topics or the groups of one section to all.
 func readAll[S any](m *manifest, n *yaml.Node, kind string, table *setting.Table[S], all *map[string]*declared[S]) {
+	// Even an empty section creates the map: see manifest.topics.
 	if *all == nil {
 		*all = map[string]*declared[S]{}
 	}
+
 	m.entries(n, kind+"s", func(name, settings *yaml.Node) {
 		d := &declared[S]{at: m.origin(name)}
-		before := len(m.problems)
+		problemsBefore := len(m.problems)
 		if _, err := topic.ParseName(name.Value); err != nil {
 			m.problem(d.at, "%s: %v", kind, err)
 			return
@@ -207,6 +225,7 @@ func readAll[S any](m *manifest, n *yaml.Node, kind string, table *setting.Table
 
 		(*all)[name.Value] = d
 		m.entries(settings, what, func(key, value *yaml.Node) {
+			// "from" only applies when a group is created, so it is not in the table of settings.
 			v, err := table.Find(&d.spec, key.Value)
 			if kind == "group" && key.Value == "from" {
 				d.from, err = startOf(value.Value)
@@ -218,7 +237,8 @@ func readAll[S any](m *manifest, n *yaml.Node, kind string, table *setting.Table
 			}
 		})
 
-		if err := complete(table, &d.spec); err != nil && len(m.problems) == before {
+		// If a setting could not be read, an error of the whole spec may only be a consequence of that.
+		if err := complete(table, &d.spec); err != nil && len(m.problems) == problemsBefore {
 			m.problem(d.at, "%s: %v", what, err)
 		}
 	})
@@ -244,7 +264,7 @@ func set(v setting.Value, n *yaml.Node) error {
 	}
 
 	for _, item := range items {
-		if item = resolved(item); item.Kind != yaml.ScalarNode || v.Type.List() && item.Value == "" {
+		if item = followAlias(item); item.Kind != yaml.ScalarNode || v.Type.List() && item.Value == "" {
 			return errors.New("a text or a number is expected here")
 		}
 		if err := v.Set(item.Value); err != nil {
@@ -264,7 +284,9 @@ func complete[S any](table *setting.Table[S], spec *S) error {
 		}
 	case *client.GroupSpec:
 		slices.SortFunc(s.Filters, protocol.CompareFilters)
-		const lengthBytes = 4 // before the body of a frame
+
+		// The protocol's decoder enforces the limits on lengths, so encode the request and decode it again.
+		const lengthBytes = 4
 		frame := protocol.AppendFrame(nil, &protocol.GroupCreate{Spec: *s}, 1)
 		if _, _, err := protocol.Decode(frame[lengthBytes:]); err != nil {
 			return fmt.Errorf("a list or a text is too long: %w", err)
@@ -273,7 +295,8 @@ func complete[S any](table *setting.Table[S], spec *S) error {
 	return table.Complete(spec, format.Latest)
 }
 
-// readPolicy reads the document itself, or {file: PATH}, and runs its tests.
+// readPolicy reads the policy section, which is either the document itself or {file: PATH}, and runs the policy's
+// tests.
 func (m *manifest) readPolicy(key, n *yaml.Node) {
 	at := m.origin(key)
 	if m.policyAt.Text != "" {
@@ -284,10 +307,13 @@ func (m *manifest) readPolicy(key, n *yaml.Node) {
 	m.policyAt = at
 	var err error
 	switch {
-	case n.Kind == yaml.ScalarNode && strings.Contains(n.Value, ":"):
+	case n.Kind == yaml.ScalarNode && strings.Contains(n.Value, ":"): // a text without a colon cannot be a policy
 		m.document = []byte(n.Value)
-		if m.policy, err = policycmd.Compile(m.file, m.document); err != nil { // again, for the file's line numbers
-			err = cmp.Or(errorOf(policycmd.Compile(m.file, []byte(strings.Repeat("\n", n.Line)+n.Value))), err)
+		m.policy, err = policycmd.Compile(m.file, m.document)
+		if err != nil {
+			// Compile it again behind empty lines, so that the error has the line numbers of the enclosing file.
+			padded := strings.Repeat("\n", n.Line) + n.Value
+			err = cmp.Or(errorOf(policycmd.Compile(m.file, []byte(padded))), err)
 		}
 	case n.Kind == yaml.MappingNode && len(n.Content) == 2 && n.Content[0].Value == "file":
 		m.policyFile = n.Content[1].Value

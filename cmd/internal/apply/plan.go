@@ -29,7 +29,7 @@ type change struct {
 	deadLetter string                      // the topic to which the caller must be allowed to publish
 	check      func(context.Context) error // asks the broker whether do would fail; may be nil
 	do         func(context.Context) error
-	group      client.GroupInfo // as do has left it, if the change is one of a group
+	group      client.GroupInfo // for a change of a group: the group after do has run
 }
 
 func (c *change) String() string { return strings.TrimSpace(c.Action + " " + c.Kind + " " + c.Name) }
@@ -37,38 +37,48 @@ func (c *change) String() string { return strings.TrimSpace(c.Action + " " + c.K
 // plan is the difference between a manifest and a cluster. Its changes are in the order in which they must be made.
 type plan struct {
 	*manifest
-	c       *client.Client
-	me      string // the caller's identity
-	have    *resources
-	changes []*change
+	client   *client.Client
+	caller   string // the caller's identity
+	existing *resources
+	changes  []*change
 
-	newTopics, newPartitions uint32 // of the changes so far
+	// The topics and partitions that the changes so far would add. The broker needs them to check its limits, because they
+	// do not exist yet when a later change is checked.
+	newTopics, newPartitions uint32
 }
 
-// newPlan compares. prune is the pattern of the names that may be deleted; "" = none.
+// newPlan compares the manifest with the cluster. prune is the pattern of the names that may be deleted; if it is
+// empty, nothing is deleted.
+//
+// The policy changes first, because it may grant the rights for the rest. Topics come before the groups that consume
+// them, and deletions come last.
 func newPlan(ctx context.Context, c *client.Client, m *manifest, prune string) (p *plan, err error) {
 	me, err := c.WhoAmI(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	p = &plan{manifest: m, c: c, me: me.Principal}
+	p = &plan{manifest: m, client: c, caller: me.Principal}
 	if err := p.comparePolicy(ctx); err != nil {
 		return nil, err
 	}
-	if p.have, err = list(ctx, c); err != nil {
+
+	if p.existing, err = listResources(ctx, c); err != nil {
 		return nil, err
 	}
 	for _, name := range slices.Sorted(maps.Keys(m.topics)) {
 		p.compareTopic(name, m.topics[name])
 	}
+
+	// Groups without filters come first, because a queue accepts a group with filters only once it has one without.
 	groups := slices.Sorted(maps.Keys(m.groups))
-	slices.SortStableFunc(groups, func(a, b string) int { // a queue needs a group without filters first
+	slices.SortStableFunc(groups, func(a, b string) int {
 		return min(len(m.groups[a].spec.Filters), 1) - min(len(m.groups[b].spec.Filters), 1)
 	})
 	for _, name := range groups {
 		p.compareGroup(name, m.groups[name])
 	}
+
 	if prune != "" {
 		p.prune(prune)
 	}
@@ -79,89 +89,108 @@ func (p *plan) comparePolicy(ctx context.Context) error {
 	if p.policy == nil {
 		return nil
 	}
-	now, err := p.c.Policy().Get(ctx)
+	now, err := p.client.Policy().Get(ctx)
 	if lines := policycmd.DiffLines(now.Document, string(p.document)); err == nil && len(lines) > 0 {
 		next := client.PolicyChange{Document: p.document, Expect: now.Version}
 		p.changes = append(p.changes, &change{Action: "alter", Kind: "policy", Details: lines,
-			check: func(ctx context.Context) error { return p.c.Policy().Check(ctx, next) },
-			do:    func(ctx context.Context) error { return errorOf(p.c.Policy().Apply(ctx, next)) }})
+			check: func(ctx context.Context) error { return p.client.Policy().Check(ctx, next) },
+			do:    func(ctx context.Context) error { return errorOf(p.client.Policy().Apply(ctx, next)) }})
 	}
 	return err
 }
 
 func errorOf[T any](_ T, err error) error { return err }
 
+// compareTopic adds the change that creates or alters a topic, if one is needed. If a broker would refuse the change,
+// it records a problem instead.
 func (p *plan) compareTopic(name string, want *declared[client.TopicSpec]) {
-	old, exists := p.have.topics[name]
+	old, exists := p.existing.topics[name]
+
+	// Compaction cannot be turned on for a topic that is, and stays, the dead-letter topic of a group.
 	if exists && want.spec.Compact && !old.Compact {
-		for group, g := range matching(p.have.groups, ">") {
+		for group, g := range matching(p.existing.groups, ">") {
 			if d := p.groups[group]; g.DeadLetter == name && (d == nil || d.spec.DeadLetter == name) {
 				p.problem(want.at, "topic %s has the dead letters of group %s; compacted, they would replace each other",
 					name, group)
 			}
 		}
 	}
-	d, err := compare(setting.Topic, &old.TopicSpec, &want.spec, exists)
+
+	diff, err := compare(setting.Topic, &old.TopicSpec, &want.spec, exists)
 	if err != nil {
 		p.problem(want.at, "topic %s: %v", name, err)
-	} else if err := setting.CheckPartitions(topic.Name(name), old.Partitions, &want.spec); err != nil && exists {
-		p.problem(want.at, "%v", err)
-	} else if len(d.names) > 0 {
-		check := client.TopicCheck{Name: name, Spec: d.spec, Reset: d.names, EarlierTopics: p.newTopics,
-			EarlierPartitions: p.newPartitions}
-		if !exists {
-			p.newTopics++
-		}
-		if !exists || old.CreatedBy == p.me {
-			p.newPartitions += max(want.spec.Partitions, 1) - old.Partitions
-		}
-
-		p.changes = append(p.changes, &change{Action: d.action, Kind: "topic", Name: name, Details: d.lines,
-			check: func(ctx context.Context) error { return p.c.Topics().Check(ctx, check) },
-			do: func(ctx context.Context) error {
-				if exists {
-					return errorOf(p.c.Topics().Alter(ctx, name, d.spec, d.names...))
-				}
-				return errorOf(p.c.Topics().Create(ctx, name, d.spec))
-			}})
+		return
 	}
+	if err := setting.CheckPartitions(topic.Name(name), old.Partitions, &want.spec); err != nil && exists {
+		p.problem(want.at, "%v", err)
+		return
+	}
+	if len(diff.names) == 0 {
+		return
+	}
+
+	check := client.TopicCheck{Name: name, Spec: diff.spec, Reset: diff.names, EarlierTopics: p.newTopics,
+		EarlierPartitions: p.newPartitions}
+	if !exists {
+		p.newTopics++
+	}
+
+	// Partitions count towards the quota of the topic's creator, who may not be the caller.
+	if !exists || old.CreatedBy == p.caller {
+		p.newPartitions += max(want.spec.Partitions, 1) - old.Partitions
+	}
+
+	p.changes = append(p.changes, &change{Action: diff.action, Kind: "topic", Name: name, Details: diff.lines,
+		check: func(ctx context.Context) error { return p.client.Topics().Check(ctx, check) },
+		do: func(ctx context.Context) error {
+			if exists {
+				return errorOf(p.client.Topics().Alter(ctx, name, diff.spec, diff.names...))
+			}
+			return errorOf(p.client.Topics().Create(ctx, name, diff.spec))
+		}})
 }
 
+// compareGroup adds the change that creates or alters a group, if one is needed, and records the problems for which a
+// broker would refuse it.
 func (p *plan) compareGroup(name string, want *declared[client.GroupSpec]) {
-	old, exists := p.have.groups[name]
+	old, exists := p.existing.groups[name]
 	if old.Kafka() {
 		p.problem(want.at, "group %s belongs to Kafka clients; choose another name", name)
 		return
 	}
 
-	d, err := compare(setting.Group, &old.GroupSpec, &want.spec, exists)
+	diff, err := compare(setting.Group, &old.GroupSpec, &want.spec, exists)
 	if err != nil {
 		p.problem(want.at, "group %s: %v", name, err)
 	}
-	if len(d.names) == 0 {
+	if len(diff.names) == 0 {
 		return
 	}
 
+	// Only the topics that are new to the group must exist.
 	for _, t := range topicsOf(&want.spec) {
 		if _, ok := p.topicSpec(t); !ok && !slices.Contains(topicsOf(&old.GroupSpec), t) {
 			p.problem(want.at, "group %s: topic %s does not exist, or you may not see it; declare it", name, t)
 		}
 	}
 
-	c := &change{Action: d.action, Kind: "group", Name: name, Details: d.lines}
+	c := &change{Action: diff.action, Kind: "group", Name: name, Details: diff.lines}
 	if len(want.spec.Filters) > 0 {
 		c.check = func(ctx context.Context) error { return p.checkQueues(ctx, name, &old.GroupSpec, &want.spec) }
 	}
 
 	c.do = func(ctx context.Context) (err error) {
 		if exists {
-			c.group, err = p.c.Groups().Alter(ctx, name, d.spec, d.names...)
+			c.group, err = p.client.Groups().Alter(ctx, name, diff.spec, diff.names...)
 		} else {
-			c.group, err = p.c.Groups().Create(ctx, name, d.spec, want.from)
+			c.group, err = p.client.Groups().Create(ctx, name, diff.spec, want.from)
 		}
 		return err
 	}
-	if d.spec.DeadLetter != "" || len(d.spec.Topics) > 0 {
+
+	// A new dead-letter topic, or a new list of topics, sends other records there than before. Only then is the
+	// dead-letter topic checked, here and in checkRights.
+	if diff.spec.DeadLetter != "" || len(diff.spec.Topics) > 0 {
 		c.deadLetter = want.spec.DeadLetter
 	}
 
@@ -176,7 +205,7 @@ func (p *plan) topicSpec(name string) (client.TopicSpec, bool) {
 	if d := p.topics[name]; d != nil {
 		return d.spec, true
 	}
-	t, exists := p.have.topics[name]
+	t, exists := p.existing.topics[name]
 	return t.TopicSpec, exists
 }
 
@@ -189,21 +218,24 @@ func topicsOf(s *client.GroupSpec) []string {
 
 // difference is the settings in which two specs differ.
 type difference[S any] struct {
-	action       string
-	spec         S // their new values; all others are zero
-	names, lines []string
+	action string   // "create" or "alter"
+	spec   S        // the new values of those settings; all others are zero
+	names  []string // their names
+	lines  []string // a description of each, for the user
 }
 
-// compare returns what turns old into want. The error says why a broker would refuse that.
+// compare returns the settings that must change to turn old into want. The error says why a broker would refuse that
+// change.
 func compare[S any](table *setting.Table[S], old, want *S, exists bool) (d difference[S], err error) {
 	if exists && table.Same(old, want) {
 		return d, nil
 	}
 
+	// Start from all wanted settings, and clear those that stay the same.
 	d.action, d.spec = "create", *want
 	for v := range table.Values(&d.spec) {
 		was, _ := table.Find(old, v.Name)
-		switch from, to := shown(was), shown(v); {
+		switch from, to := displayValue(was), displayValue(v); {
 		case from == to:
 			v.Clear()
 		case exists:
@@ -221,25 +253,29 @@ func compare[S any](table *setting.Table[S], old, want *S, exists bool) (d diffe
 	return d, err
 }
 
-func shown(v setting.Value) string {
+// displayValue formats the value of a setting for the list of changes.
+func displayValue(v setting.Value) string {
 	switch {
 	case v.IsZero() && v.Limit:
 		return "unlimited"
 	case v.IsZero() && v.Type != setting.Bool:
 		return "(not set)"
 	}
-	return strings.Join(texts(v), ", ")
+	return strings.Join(formatValue(v), ", ")
 }
 
-// prune deletes what matches the pattern and is not declared. It leaves a kind alone that no file mentions.
+// prune adds the deletion of each group and topic that matches the pattern and is not declared. It deletes no groups if
+// no file has a section for groups, and likewise for topics.
 func (p *plan) prune(pattern string) {
-	usedBy := map[string]string{} // a group that stays, by topic
-	for name, g := range matching(p.have.groups, ">") {
+	// Groups come first, because a topic is not deleted while a remaining group uses it. usedBy maps each such topic to
+	// one of those groups.
+	usedBy := map[string]string{}
+	for name, g := range matching(p.existing.groups, ">") {
 		switch {
-		case p.groups[name] != nil:
+		case p.groups[name] != nil: // declared: the next loop notes the topics that it will have
 		case !g.Kafka() && p.groups != nil && topic.Match(pattern, topic.Name(name)):
 			p.changes = append(p.changes, &change{Action: "delete", Kind: "group", Name: name,
-				do: func(ctx context.Context) error { return p.c.Groups().Delete(ctx, name) }})
+				do: func(ctx context.Context) error { return p.client.Groups().Delete(ctx, name) }})
 		default:
 			for _, t := range topicsOf(&g.GroupSpec) {
 				usedBy[t] = name
@@ -253,40 +289,46 @@ func (p *plan) prune(pattern string) {
 		}
 	}
 
-	for name, t := range matching(p.have.topics, pattern) {
+	for name, t := range matching(p.existing.topics, pattern) {
 		switch {
-		case p.topics == nil || p.topics[name] != nil:
+		case p.topics == nil || p.topics[name] != nil: // the topic stays
 		case usedBy[name] != "":
 			p.problem(cli.Origin{}, "--prune would delete topic %s, which group %s uses; declare it", name, usedBy[name])
 		default:
 			p.changes = append(p.changes, &change{Action: "delete", Kind: "topic", Name: name,
 				Details: []string{"with " + cli.Plural(int(t.Records), "record")},
-				do:      func(ctx context.Context) error { return p.c.Topics().Delete(ctx, name) }})
+				do:      func(ctx context.Context) error { return p.client.Topics().Delete(ctx, name) }})
 		}
 	}
 }
 
-// checkRights reports the rights that the caller lacks, under the policy of the files if they have one. A dry run only
-// needs to see what the files declare: a list omits everything else, and it would count as missing.
+// checkRights reports the rights that the caller lacks for the changes.
+//
+// A dry run changes nothing, but the caller must be allowed to see the declared topics and groups. The broker omits all
+// others from its lists, so they would wrongly appear as missing.
 func (p *plan) checkRights(ctx context.Context, dryRun bool) error {
+	// After a request has failed, allowed asks nothing more, and err is returned at the end.
 	var err error
 	allowed := func(verb policy.Verb, resource string) bool {
 		if err != nil {
 			return true
 		}
+
+		// A policy in the files is applied first, so that one decides about the other changes.
 		if p.policy != nil {
-			d, _ := p.policy.For(p.me).Explain(verb, resource) // the names were checked
+			d, _ := p.policy.For(p.caller).Explain(verb, resource) // the names were checked
 			return d.Allow
 		}
 
 		var d client.Decision
-		d, err = p.c.Policy().Explain(ctx, "", verb.String(), resource)
+		d, err = p.client.Policy().Explain(ctx, "", verb.String(), resource)
 		return d.Allow
 	}
 
+	// need records a problem unless the caller has at least one of the verbs.
 	need := func(c *change, resource string, verbs ...policy.Verb) {
 		if !slices.ContainsFunc(verbs, func(v policy.Verb) bool { return allowed(v, resource) }) {
-			p.problem(cli.Origin{}, "%v: %s needs the right %q on %s", c, p.me, verbs[0], resource)
+			p.problem(cli.Origin{}, "%v: %s needs the right %q on %s", c, p.caller, verbs[0], resource)
 		}
 	}
 
@@ -320,6 +362,8 @@ func (p *plan) checkWithBroker(ctx context.Context) error {
 		}
 
 		err := c.check(ctx)
+
+		// An old broker cannot check changes in advance. They are then made unchecked.
 		if isUnsupported(err) && !p.brokerChecks(ctx) {
 			return nil
 		}
@@ -331,9 +375,10 @@ func (p *plan) checkWithBroker(ctx context.Context) error {
 	return nil
 }
 
-// brokerChecks tells a broker of 0.1.0, which knows no checks, from one that refuses a setting as unsupported.
+// brokerChecks reports whether the broker can check changes in advance. Version 0.1.0 answers every check with
+// "unsupported", and newer ones use the same code to refuse a single setting.
 func (p *plan) brokerChecks(ctx context.Context) bool {
-	err := p.c.Topics().Check(ctx, client.TopicCheck{}) // Without a name, it is invalid.
+	err := p.client.Topics().Check(ctx, client.TopicCheck{}) // a newer broker answers "invalid": there is no name
 	return !isUnsupported(err)
 }
 

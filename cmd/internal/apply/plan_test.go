@@ -10,7 +10,7 @@ import (
 func TestPruneSparesTopicsOfKafkaGroups(t *testing.T) {
 	g := client.GroupInfo{Kind: protocol.GroupKafka}
 	g.Topics = []string{"orders"}
-	p := &plan{manifest: &manifest{}, have: &resources{topics: map[string]client.TopicInfo{"orders": {}},
+	p := &plan{manifest: &manifest{}, existing: &resources{topics: map[string]client.TopicInfo{"orders": {}},
 		groups: map[string]client.GroupInfo{"billing": g}}}
 	p.readFile([]byte("{topics: {}, groups: {}}"))
 	p.prune(">")

@@ -14,7 +14,7 @@ import (
 // checkQueues refuses a group with filters for a queue that no other group will empty, as a broker would. The broker
 // cannot be asked, because the answer depends on the earlier changes.
 func (p *plan) checkQueues(ctx context.Context, group string, old, want *client.GroupSpec) error {
-	names := slices.AppendSeq(slices.Sorted(maps.Keys(p.topics)), maps.Keys(p.have.topics))
+	names := slices.AppendSeq(slices.Sorted(maps.Keys(p.topics)), maps.Keys(p.existing.topics))
 
 	for _, name := range names {
 		spec, _ := p.topicSpec(name)
@@ -34,7 +34,8 @@ func (p *plan) checkQueues(ctx context.Context, group string, old, want *client.
 	return nil
 }
 
-// mayBeEmptied reports whether a queue may have a group without filters in time. In doubt the broker decides later.
+// mayBeEmptied reports whether a queue may have a group without filters by the time a group with filters is added. In
+// doubt it returns true, and the broker decides when the change is made.
 func (p *plan) mayBeEmptied(ctx context.Context, queue string) (bool, error) {
 	empties := func(g *client.GroupSpec) bool { return len(g.Filters) == 0 && g.Matches(topic.Name(queue)) }
 
@@ -44,23 +45,25 @@ func (p *plan) mayBeEmptied(ctx context.Context, queue string) (bool, error) {
 		}
 	}
 
-	for _, g := range p.have.groups {
+	for _, g := range p.existing.groups {
 		if empties(&g.GroupSpec) {
 			return true, nil
 		}
 	}
 
-	old, exists := p.have.topics[queue]
+	// The caller sees no such group, but may not see all groups. A new topic counts as having none. For a topic that only
+	// now becomes a queue, there is no list of attached groups to ask for.
+	old, exists := p.existing.topics[queue]
 	if !old.Queue {
 		return exists, nil
 	}
 
-	// Only a manager of the queue is told of all its groups, and not by a broker of 0.1.0.
-	manages, err := p.c.Policy().Explain(ctx, "", policy.Manage.String(), queue)
+	// The broker lists all attached groups only for a caller who may manage the queue, and version 0.1.0 never does.
+	manages, err := p.client.Policy().Explain(ctx, "", policy.Manage.String(), queue)
 	if err != nil || !manages.Allow || !p.brokerChecks(ctx) {
 		return true, err
 	}
 
-	info, err := p.c.Topics().Get(ctx, queue)
+	info, err := p.client.Topics().Get(ctx, queue)
 	return len(info.Attached) > 0, err
 }

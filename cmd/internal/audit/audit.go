@@ -17,7 +17,7 @@ import (
 // NewCommand returns waxwing audit.
 func NewCommand(a *cli.App) *cobra.Command {
 	var file string
-	var known []string
+	var knownHashes []string
 	c := &cobra.Command{
 		Use:   "verify [DIR]",
 		Short: "Find changed, removed or reordered lines in a node's log of changes (exit code 1: found)",
@@ -28,22 +28,23 @@ roots, the node's ID and identity.rules are taken from the node's configuration.
 A folder cannot show that all of it was replaced by an older copy, or deleted. To find that too, keep the
 hash that this command prints on another machine, and pass it with --head the next time.`,
 		Args: cli.Args(cobra.MaximumNArgs(1)),
-		RunE: func(_ *cobra.Command, list []string) error {
-			conf, err := locate(a, file, list)
+		RunE: func(_ *cobra.Command, args []string) error {
+			conf, err := locate(a, file, args)
 			if err != nil {
 				return err
 			}
-			return verify(a, conf, known)
+			return verify(a, conf, knownHashes)
 		},
 	}
 	c.Flags().StringVarP(&file, "config", "c", "", "configuration `file` of the node")
-	c.Flags().StringSliceVar(&known, "head", nil,
+	c.Flags().StringSliceVar(&knownHashes, "head", nil,
 		"the log must have the line with this `hash`, from an earlier run or from the node's log; repeatable")
 	return cli.CommandGroup("audit", "Check the audit log of a node", c)
 }
 
-// locate returns the node's configuration, as far as it is known.
-func locate(a *cli.App, file string, list []string) (conf *config.Config, err error) {
+// locate finds the data folder and the root certificates, and returns them in a configuration. The argument and --ca
+// override the configuration file, which is optional. The context is the last resort for the roots.
+func locate(a *cli.App, file string, args []string) (conf *config.Config, err error) {
 	conf = &config.Config{}
 	if file != "" {
 		if conf, err = config.Load(file, a.Env, nil); err != nil {
@@ -51,8 +52,8 @@ func locate(a *cli.App, file string, list []string) (conf *config.Config, err er
 		}
 	}
 
-	if len(list) == 1 {
-		conf.DataDir = list[0]
+	if len(args) == 1 {
+		conf.DataDir = args[0]
 	}
 
 	conf.TLSCA = cmp.Or(a.Flags.CA, conf.TLSCA)
@@ -70,37 +71,41 @@ func locate(a *cli.App, file string, list []string) (conf *config.Config, err er
 	return conf, nil
 }
 
-func verify(a *cli.App, conf *config.Config, known []string) error {
+// verify checks a node's log of changes and prints the result. knownHashes are hashes of lines that the log must
+// contain; they reveal a log that was replaced by an older copy.
+func verify(a *cli.App, conf *config.Config, knownHashes []string) error {
 	roots, err := identity.ReadCertificates(conf.TLSCA)
 	if err != nil {
 		return cli.UsageError("%w", err)
 	}
 
+	// The user may have named the data folder, or the log's folder itself.
 	dir := filepath.Join(conf.DataDir, audit.ChangesDir)
 	if _, err := os.Stat(dir); err != nil {
 		dir = conf.DataDir
 	}
 
-	r, err := audit.Verify(dir, conf.NodeID,
-		identity.SignerTrust{Roots: roots, TrustDomain: conf.TrustDomain, Rules: conf.Identity().Rules}, known)
+	report, err := audit.Verify(dir, conf.NodeID,
+		identity.SignerTrust{Roots: roots, TrustDomain: conf.TrustDomain, Rules: conf.Identity().Rules}, knownHashes)
 	if err != nil {
 		return fmt.Errorf("read the log of changes: %w", err)
 	}
 
 	t := &cli.Table{Head: []string{"NODE", "LINES", "FIRST", "LAST", "HEAD"}}
-	t.Add(r.Node, r.Lines, cli.FormatTime(r.First), cli.FormatTime(r.Last), r.Head)
-	if err := a.Print(r, t); err != nil {
+	t.Add(report.Node, report.Lines, cli.FormatTime(report.First), cli.FormatTime(report.Last), report.Head)
+	if err := a.Print(report, t); err != nil {
 		return err
 	}
-	if r.Unsigned > 0 {
-		a.Infof("the last %d lines are of commands on the stopped node; its next start signs for them", r.Unsigned)
+
+	if report.Unsigned > 0 {
+		a.Infof("the last %d lines are of commands on the stopped node; its next start signs for them", report.Unsigned)
 	}
 
-	for _, p := range r.Problems {
+	for _, p := range report.Problems {
 		fmt.Fprintln(a.Stderr, cli.Printable(p))
 	}
 
-	if len(r.Problems) > 0 {
+	if len(report.Problems) > 0 {
 		return fmt.Errorf("the log of changes in %s is not intact; see above, and docs/operations/audit.md", dir)
 	}
 

@@ -40,14 +40,16 @@ fails, it runs again after the next check.
 If a renewal fails, the command prints the reason and keeps trying.`,
 		RunE: func(c *cobra.Command, files []string) error { return runAgent(c.Context(), a, files, f) },
 	}
-	p := c.Flags()
-	p.StringVar(&f.pki, "pki", "", "folder of the CA (default: ask the brokers)")
-	p.StringVar(&f.exec, "exec", "", "shell command to run after the files have changed")
-	p.StringVar(&f.pem, "pem", "", "also keep the key and the chain in this one file, as Java needs them")
-	p.DurationVar(&f.interval, "check-interval", renew.WatchInterval, "how often to check for a new CA")
+	flags := c.Flags()
+	flags.StringVar(&f.pki, "pki", "", "folder of the CA (default: ask the brokers)")
+	flags.StringVar(&f.exec, "exec", "", "shell command to run after the files have changed")
+	flags.StringVar(&f.pem, "pem", "", "also keep the key and the chain in this one file, as Java needs them")
+	flags.DurationVar(&f.interval, "check-interval", renew.WatchInterval, "how often to check for a new CA")
 	return c
 }
 
+// runAgent keeps certificates current until ctx ends. Each certificate has two loops: one renews it when it is due, and
+// the other checks whether the brokers have a new CA.
 func runAgent(ctx context.Context, a *cli.App, files []string, f agentFlags) error {
 	list, err := renewals(a, files, f.pki, 0)
 	if err != nil {
@@ -57,9 +59,11 @@ func runAgent(ctx context.Context, a *cli.App, files []string, f agentFlags) err
 		return cli.UsageError("cert agent: --check-interval must be at least 1s")
 	}
 
-	if r := &list[0]; f.pem != "" {
-		if len(list) > 1 || slices.ContainsFunc([]string{r.files.Cert, r.files.Key, r.brokers.CAFile},
-			func(file string) bool { return cli.SameFile(file, f.pem) }) {
+	if f.pem != "" {
+		r := &list[0]
+		overwritesInput := slices.ContainsFunc([]string{r.files.Cert, r.files.Key, r.brokers.CAFile},
+			func(file string) bool { return cli.SameFile(file, f.pem) })
+		if len(list) > 1 || overwritesInput {
 			return cli.UsageError("cert agent: --pem needs a file of its own, and works for one certificate")
 		}
 		if err := r.files.Combine(f.pem); err != nil {
@@ -67,16 +71,22 @@ func runAgent(ctx context.Context, a *cli.App, files []string, f agentFlags) err
 		}
 	}
 
-	turn := make(chan struct{}, 1) // renewals share the output, and may share a folder
+	// Only one step runs at a time, because all renewals share the output, and may share a folder.
+	lock := make(chan struct{}, 1)
 	var loops sync.WaitGroup
 	for _, r := range list {
 		announced := r.contents()
-		inTurn := func(step func(context.Context, *cli.App) error) func(context.Context) error {
+
+		// serialized wraps a step, so that it runs under the lock and announces any change of the files.
+		serialized := func(step func(context.Context, *cli.App) error) func(context.Context) error {
 			return func(ctx context.Context) error {
-				turn <- struct{}{}
-				defer func() { <-turn }()
+				lock <- struct{}{}
+				defer func() { <-lock }()
 
 				err := step(ctx, a)
+
+				// Even a step that fails may have changed a file. If the announcement fails, announced keeps its old value, so the
+				// next step tries again.
 				if now := r.contents(); !bytes.Equal(now, announced) {
 					if err := f.announce(ctx, a, r.files); err != nil {
 						a.Warnf("%s has changed, but %v", r.files.Cert, err)
@@ -90,23 +100,25 @@ func runAgent(ctx context.Context, a *cli.App, files []string, f agentFlags) err
 
 		failed := func(what string) func(error) {
 			return func(err error) {
-				turn <- struct{}{}
-				defer func() { <-turn }()
+				lock <- struct{}{}
+				defer func() { <-lock }()
 				a.Warnf("%s %s: %v", r.files.Cert, what, err)
 			}
 		}
 
+		// Check for a new CA at once, not only after the first interval.
 		atStart := make(chan struct{}, 1)
 		atStart <- struct{}{}
-		loops.Go(func() { renew.Run(ctx, r.files.Cert, inTurn(r.run), failed("was not renewed")) })
-		loops.Go(func() { renew.Watch(ctx, f.interval, atStart, inTurn(r.check), failed("was not checked")) })
+		loops.Go(func() { renew.Run(ctx, r.files.Cert, serialized(r.run), failed("was not renewed")) })
+		loops.Go(func() { renew.Watch(ctx, f.interval, atStart, serialized(r.check), failed("was not checked")) })
 	}
 
 	loops.Wait()
 	return nil
 }
 
-// check follows a change of the brokers' CA.
+// check stores the brokers' current roots, and renews the certificate if they have a new CA. With --pki it does
+// nothing.
 func (r *renewal) check(ctx context.Context, a *cli.App) error {
 	if r.pki != "" {
 		return nil
@@ -148,6 +160,8 @@ func (f *agentFlags) announce(ctx context.Context, a *cli.App, files renew.Files
 	c.Stderr = a.Stderr
 	c.WaitDelay = time.Second
 	c.Env = append(os.Environ(), "WAXWING_CHANGED_CERT="+files.Cert)
+
+	// ErrWaitDelay means that the command has succeeded, but a background process keeps its output open.
 	if err := c.Run(); err != nil && !errors.Is(err, exec.ErrWaitDelay) {
 		return fmt.Errorf("--exec failed: %w", err)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/units"
 )
 
+// NewCertCommand returns `waxwing cert`.
 func NewCertCommand(a *cli.App) *cobra.Command {
 	return cli.CommandGroup("cert", "Issue, inspect, renew and revoke certificates", newCertIssue(a), newCertInspect(a),
 		newCertEnroll(a), newCertRenew(a), newCertAgent(a), newCertList(a), newCertRevoke(a))
@@ -30,27 +31,27 @@ type issueFlags struct {
 }
 
 func (f *issueFlags) addRole(c *cobra.Command) {
-	p := c.Flags()
-	p.StringVar(&f.role, "role", "client", "client or broker")
-	p.StringArrayVar(&f.dns, "dns", nil, "host name of a broker, repeatable")
-	p.StringArrayVar(&f.ips, "ip", nil, "IP address of a broker, repeatable")
-	p.StringVar(&f.lastDay, "last-day", "", "neither the certificate nor a renewal is valid after "+lastDayHelp)
-	p.BoolVar(&f.noRenew, "no-renew", false, "the certificate cannot be renewed")
+	flags := c.Flags()
+	flags.StringVar(&f.role, "role", "client", "client or broker")
+	flags.StringArrayVar(&f.dns, "dns", nil, "host name of a broker, repeatable")
+	flags.StringArrayVar(&f.ips, "ip", nil, "IP address of a broker, repeatable")
+	flags.StringVar(&f.lastDay, "last-day", "", "neither the certificate nor a renewal is valid after "+lastDayHelp)
+	flags.BoolVar(&f.noRenew, "no-renew", false, "the certificate cannot be renewed")
 }
 
 func newCertIssue(a *cli.App) *cobra.Command {
 	var f issueFlags
 	c := &cobra.Command{Use: "issue NAME",
 		Short: "Issue a certificate for the identity spiffe://TRUST-DOMAIN/client/NAME or .../broker/NAME",
-		Args:  cli.Args(cobra.ExactArgs(1)), RunE: func(_ *cobra.Command, list []string) error {
-			return issueCert(a, list[0], &f)
+		Args:  cli.Args(cobra.ExactArgs(1)), RunE: func(_ *cobra.Command, args []string) error {
+			return issueCert(a, args[0], &f)
 		}}
 
-	p := c.Flags()
-	p.StringVar(&f.pki, "pki", "", "folder of the CA (waxwing pki init)")
-	p.StringVar(&f.id, "id", "",
+	flags := c.Flags()
+	flags.StringVar(&f.pki, "pki", "", "folder of the CA (waxwing pki init)")
+	flags.StringVar(&f.id, "id", "",
 		"full SPIFFE ID, such as spiffe://TRUST-DOMAIN/ns/NS/sa/SA, instead of the default for NAME")
-	p.StringVar(&f.ttl, "ttl", "30d", "lifetime, such as 24h or 30d")
+	flags.StringVar(&f.ttl, "ttl", "30d", "lifetime, such as 24h or 30d")
 	f.addRole(c)
 	f.to.addFlags(c, "output", "o")
 	return c
@@ -85,6 +86,7 @@ func (f *issueFlags) request(name string) (ca.Request, error) {
 		r.IPs = append(r.IPs, ip)
 	}
 
+	// Clients verify the host name of a broker, so they could not connect to one whose certificate has none.
 	if r.Role == identity.RoleBroker && len(f.dns)+len(f.ips) == 0 {
 		return r,
 			cli.UsageError("a broker's certificate needs its host names or addresses; set --dns or --ip")
@@ -100,6 +102,7 @@ func parseLifetime(flag, text string) (time.Duration, error) {
 	return d, nil
 }
 
+// issueCert issues a certificate from the CA in a local folder, and writes it with its key and the roots.
 func issueCert(a *cli.App, name string, f *issueFlags) error {
 	if f.pki == "" {
 		return cli.UsageError("cert issue: --pki DIR is required (the folder of the CA)")
@@ -119,15 +122,17 @@ func issueCert(a *cli.App, name string, f *issueFlags) error {
 	if err != nil {
 		return err
 	}
+
+	// The roots are brought up to date even if --if-missing keeps the certificate.
 	if err := writeRoots(f.to.roots(), authority.Roots(), f.to.force); err != nil || keep {
 		return err
 	}
 
-	i, err := authority.Issue(r)
+	issued, err := authority.Issue(r)
 	if err != nil {
 		return cli.UsageError("%w", err)
 	}
-	if err := files.Write(i.CertPEM, i.KeyPEM); err != nil {
+	if err := files.Write(issued.CertPEM, issued.KeyPEM); err != nil {
 		return err
 	}
 	return printFiles(a, files, f.to.roots())

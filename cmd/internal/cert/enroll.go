@@ -38,12 +38,15 @@ Keep the certificate current with 'waxwing cert agent'.`,
 	return c
 }
 
+// enroll exchanges a token for a certificate, and writes it with its key, the roots and a context. With --if-missing it
+// can run at every start of a service: it keeps a valid certificate, and renews an expired one.
 func enroll(ctx context.Context, a *cli.App, name, token string, to *destination) error {
 	files, keep, err := to.prepare(name)
 	if err != nil || keep {
 		return err
 	}
 
+	// With --if-missing, prepare has kept any valid certificate. So one that exists has expired.
 	expired := to.ifMissing && !missing(files.Cert)
 	if token == "" && !expired {
 		return cli.UsageError("cert enroll: --token or WAXWING_TOKEN is required; an admin runs 'waxwing token create'")
@@ -54,11 +57,14 @@ func enroll(ctx context.Context, a *cli.App, name, token string, to *destination
 		return err
 	}
 
+	// Try a renewal first. A token works once, and this one was probably spent at the service's first start.
 	var renewErr error
-	if expired { // the token is probably the one that was used at the first start
-		if renewErr = client.Renew(ctx, o); renewErr == nil {
+	if expired {
+		renewErr = client.Renew(ctx, o)
+		if renewErr == nil {
 			return printFiles(a, files, to.roots())
-		} else if token == "" {
+		}
+		if token == "" {
 			return fmt.Errorf("renew the expired certificate %s: %w", files.Cert, renewErr)
 		}
 	}

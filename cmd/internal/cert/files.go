@@ -24,10 +24,10 @@ type destination struct {
 }
 
 func (d *destination) addFlags(c *cobra.Command, dirFlag, shorthand string) {
-	p := c.Flags()
-	p.StringVarP(&d.dir, dirFlag, shorthand, ".", "folder for NAME.crt, NAME.key and "+ca.RootsFile)
-	p.BoolVar(&d.force, "force", false, "replace existing files")
-	p.BoolVar(&d.ifMissing, "if-missing", false,
+	flags := c.Flags()
+	flags.StringVarP(&d.dir, dirFlag, shorthand, ".", "folder for NAME.crt, NAME.key and "+ca.RootsFile)
+	flags.BoolVar(&d.force, "force", false, "replace existing files")
+	flags.BoolVar(&d.ifMissing, "if-missing", false,
 		"keep existing files without an error, unless the certificate has expired")
 }
 
@@ -37,9 +37,9 @@ func (d *destination) roots() string { return filepath.Join(d.dir, ca.RootsFile)
 func (d *destination) prepare(name string) (f renew.Files, keep bool, err error) {
 	f = filesOf(filepath.Join(d.dir, filepath.Base(name)+".crt"))
 	have := slices.DeleteFunc([]string{f.Cert, f.Key}, missing)
-	_, unusable := identity.LoadPair(f.Cert, f.Key) // after a crash, the key may be in NAME.key.new
+	_, loadErr := identity.LoadPair(f.Cert, f.Key) // after a crash, the key may be in NAME.key.new
 	switch {
-	case d.ifMissing && (len(have) == 2 || unusable == nil):
+	case d.ifMissing && (len(have) == 2 || loadErr == nil):
 		chain, err := identity.ReadCertificates(f.Cert)
 		if err != nil {
 			return f, false, cli.UsageError("%w", err)

@@ -20,17 +20,19 @@ func newCertInspect(a *cli.App) *cobra.Command {
 		Short: "Show which identity a broker reads from a certificate, or why it refuses the certificate",
 		Long: `Show which identity a broker reads from a certificate, or why it refuses the certificate. With --ca
 or -c the command verifies the chain, and with --key it checks the private key and its permissions.`,
-		Args: cli.Args(cobra.ExactArgs(1)), RunE: func(_ *cobra.Command, list []string) error {
-			o, err := inspectOptions(a, list[0], configFile)
+		Args: cli.Args(cobra.ExactArgs(1)), RunE: func(_ *cobra.Command, args []string) error {
+			o, err := inspectOptions(a, args[0], configFile)
 			if err != nil {
 				return err
 			}
 
 			o.TrustDomain = cmp.Or(trustDomain, o.TrustDomain)
-			r, err := inspect(list[0], o)
+			r, err := inspect(args[0], o)
 			if err != nil {
 				return cli.UsageError("cert inspect: %w", err)
 			}
+
+			// The report is printed in any case. The exit code says whether a broker would refuse the certificate.
 			if err := showReport(a, &r, onlyIdentity); err != nil || len(r.Errors) == 0 {
 				return err
 			}
@@ -67,6 +69,7 @@ func inspectOptions(a *cli.App, certFile, configFile string) (o identity.Options
 		o.KeyFile = a.Flags.Key
 		o.AnyKeyMode = target.KeyMode.Value == cli.KeyModeAny
 	} else if !cli.SameFile(certFile, o.CertFile) {
+		// The key in the configuration belongs to the node's own certificate, not to this one.
 		o.KeyFile = ""
 	}
 

@@ -46,6 +46,8 @@ func printIssued(a *cli.App, list []client.Certificate) error {
 	return a.Print(append([]client.Certificate{}, list...), t)
 }
 
+// newCertRevoke returns `waxwing cert revoke`. It revokes at the brokers or, with --pki, in the revocation list of a
+// local CA.
 func newCertRevoke(a *cli.App) *cobra.Command {
 	var pki, serial string
 	var how *revokeOptions
@@ -62,16 +64,19 @@ With --pki, it is added to the CA's revocation list crl.pem instead, which broke
 			if err != nil {
 				return cli.UsageError("cert revoke: %w", err)
 			}
+
 			if pki != "" && *how != (revokeOptions{}) {
 				return cli.UsageError("cert revoke: --pki cannot be combined with --force, --descendants, --since or --dry-run")
 			} else if pki != "" {
 				return revokeAtCA(a, pki, number, issuer)
 			}
+
 			return how.run(c.Context(), a, func(ctx context.Context, c *client.Client) (client.Revocation, error) {
 				return withIssuer(ctx, c, client.Revocation{Serial: identity.SerialText(number), Issuer: issuer})
 			})
 		},
 	}
+
 	how = addRevokeOptions(c)
 	c.Flags().StringVar(&pki, "pki", "", "folder of the CA")
 	c.Flags().StringVar(&serial, "serial", "", "serial number, hexadecimal")
@@ -104,6 +109,8 @@ func revokeAtCA(a *cli.App, pki string, number *big.Int, issuer string) error {
 		return cli.UsageError("%w", err)
 	}
 
+	// Only the current CA signs the list. A bare serial number is refused, too, while the folder has a former CA, because
+	// the certificate might be from that one.
 	former := func(f ca.Former) bool { return issuer == "" || issuer == f.Subject.String() }
 	if slices.ContainsFunc(authority.Former(), former) {
 		return cli.UsageError("cert revoke: the list cannot revoke certificates of a replaced CA; name the file of one " +
@@ -117,7 +124,8 @@ func revokeAtCA(a *cli.App, pki string, number *big.Int, issuer string) error {
 	return nil
 }
 
-// withIssuer completes the revocation of a serial number from the list of the brokers.
+// withIssuer fills in the issuer of a revocation that has only a serial number. It looks the number up in the brokers'
+// list of certificates.
 func withIssuer(ctx context.Context, c *client.Client, r client.Revocation) (client.Revocation, error) {
 	if r.Issuer != "" {
 		return r, nil

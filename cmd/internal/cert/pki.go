@@ -9,12 +9,13 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/ca"
 )
 
+// NewPKICommand returns `waxwing pki`. It defines the subcommands init and crl itself.
 func NewPKICommand(a *cli.App) *cobra.Command {
 	var trustDomain string
 	var ifMissing bool
 	var hosts []string
 	c := &cobra.Command{Use: "init DIR", Short: "Create a root CA and an issuing CA in a folder",
-		Args: cli.Args(cobra.ExactArgs(1)), RunE: func(_ *cobra.Command, list []string) error {
+		Args: cli.Args(cobra.ExactArgs(1)), RunE: func(_ *cobra.Command, args []string) error {
 			if trustDomain == "" {
 				return cli.UsageError("pki init: --trust-domain is required, such as example.org")
 			}
@@ -24,31 +25,34 @@ func NewPKICommand(a *cli.App) *cobra.Command {
 
 			cli.SetUmask()
 			if ifMissing {
-				if _, err := ca.Open(list[0]); err == nil {
+				if _, err := ca.Open(args[0]); err == nil {
 					return nil
 				}
 			}
 
-			if _, err := ca.Init(list[0], trustDomain, hosts...); err != nil {
+			if _, err := ca.Init(args[0], trustDomain, hosts...); err != nil {
 				return err
 			}
 
 			a.Infof("CA for %s in %s: give %s to brokers and clients, keep %s offline",
-				trustDomain, list[0], filepath.Join(list[0], ca.RootsFile), filepath.Join(list[0], ca.RootKeyFile))
+				trustDomain, args[0], filepath.Join(args[0], ca.RootsFile), filepath.Join(args[0], ca.RootKeyFile))
 			return nil
 		}}
 
 	c.Flags().StringVar(&trustDomain, "trust-domain", "", "SPIFFE trust domain of all identities")
 	c.Flags().BoolVar(&ifMissing, "if-missing", false, "keep an existing CA without an error")
 	c.Flags().StringArrayVar(&hosts, "host", nil, hostUsage+" (default: any)")
+
 	crl := &cobra.Command{Use: "crl DIR",
 		Short: "Renew the CA's revocation list, which expires after 30 days; brokers read it through tls.crl",
 		Args:  cli.Args(cobra.ExactArgs(1)),
-		RunE: func(_ *cobra.Command, list []string) error {
-			authority, err := ca.Open(list[0])
+		RunE: func(_ *cobra.Command, args []string) error {
+			authority, err := ca.Open(args[0])
 			if err != nil {
 				return cli.UsageError("%w", err)
 			}
+
+			// Without serial numbers, Revoke only signs the list again, with a new expiry.
 			return authority.Revoke()
 		}}
 
@@ -60,23 +64,23 @@ func newPKIExport(a *cli.App) *cobra.Command {
 	var passphrase string
 	c := &cobra.Command{Use: "export DIR FILE --passphrase-file FILE",
 		Short: "Write the encrypted issuing key to a file, for nodes that issue certificates",
-		Args:  cli.Args(cobra.ExactArgs(2)), RunE: func(_ *cobra.Command, list []string) error {
-			if passphrase == "" || filepath.Clean(passphrase) == filepath.Clean(list[1]) {
+		Args:  cli.Args(cobra.ExactArgs(2)), RunE: func(_ *cobra.Command, args []string) error {
+			if passphrase == "" || filepath.Clean(passphrase) == filepath.Clean(args[1]) {
 				return cli.UsageError("pki export: --passphrase-file is required, and must differ from FILE")
 			}
-			if !missing(list[1]) {
-				return cli.UsageError("pki export: %s exists; choose another name", list[1])
+			if !missing(args[1]) {
+				return cli.UsageError("pki export: %s exists; choose another name", args[1])
 			}
 
-			authority, err := ca.Open(list[0])
+			authority, err := ca.Open(args[0])
 			if err != nil {
 				return cli.UsageError("%w", err)
 			}
-			if err := authority.ExportFile(list[1], passphrase); err != nil {
+			if err := authority.ExportFile(args[1], passphrase); err != nil {
 				return err
 			}
 
-			a.Infof("on issuing nodes, set issuer.file to %s and issuer.passphrase_file to %s", list[1], passphrase)
+			a.Infof("on issuing nodes, set issuer.file to %s and issuer.passphrase_file to %s", args[1], passphrase)
 			return nil
 		}}
 

@@ -65,9 +65,9 @@ func renewCert(ctx context.Context, a *cli.App, files []string, pki, ttl string)
 // renewal says how one certificate is renewed.
 type renewal struct {
 	files   renew.Files
-	pki     string         // folder of the CA; "" = ask the brokers
-	life    time.Duration  // with pki; 0 = as before
-	brokers client.Options // without pki
+	pki     string         // the folder of the CA; if it is empty, the brokers renew the certificate
+	life    time.Duration  // the new lifetime, with pki; 0 keeps the previous one
+	brokers client.Options // how to reach the brokers, without pki
 }
 
 // renewals checks the arguments of cert renew and cert agent. Without files it selects the caller's own certificate.
@@ -83,14 +83,21 @@ func renewals(a *cli.App, files []string, pki string, life time.Duration) (list 
 		}
 
 		r := renewal{files: filesOf(file), pki: pki, life: life}
-		if len(files) == 1 && (a.Flags.Cert == "" || a.Flags.Cert == file) { // else --key belongs to --cert
-			r.files.Key, a.Flags.Cert, a.Flags.Key = cmp.Or(a.Flags.Key, r.files.Key), "", ""
+
+		// --key names the key of this file, unless it belongs to another certificate in --cert. The flags are then
+		// cleared, so that checkNotRevoked connects with the identity of the context.
+		if len(files) == 1 && (a.Flags.Cert == "" || a.Flags.Cert == file) {
+			r.files.Key = cmp.Or(a.Flags.Key, r.files.Key)
+			a.Flags.Cert = ""
+			a.Flags.Key = ""
 		}
 
 		roots := filepath.Join(filepath.Dir(file), ca.RootsFile)
 		if a.Flags.CA != "" || missing(roots) {
 			roots = ""
 		}
+
+		// With --pki no broker is needed, so incomplete connection settings are not an error.
 		if r.brokers, err = optionsFor(a, r.files, roots); err != nil && pki == "" {
 			return nil, err
 		}
@@ -112,6 +119,7 @@ func (r *renewal) run(ctx context.Context, a *cli.App) (err error) {
 	return printFiles(a, r.files, "")
 }
 
+// atCA renews the certificate with the CA in the folder r.pki, and replaces its files.
 func (r *renewal) atCA(ctx context.Context, a *cli.App) error {
 	old, err := os.ReadFile(r.files.Cert)
 	if err != nil {
@@ -123,14 +131,17 @@ func (r *renewal) atCA(ctx context.Context, a *cli.App) error {
 		return cli.UsageError("%w", err)
 	}
 
-	i, err := authority.Renew(old, r.life)
+	issued, err := authority.Renew(old, r.life)
 	if errors.Is(err, ca.ErrRevoked) || errors.Is(err, ca.ErrLastDay) {
 		return &cli.ExitError{Code: cli.ExitDenied, Err: err}
 	}
 	if err != nil {
 		return cli.UsageError("%w", err)
 	}
-	if err := askRevoked(ctx, a, r.files.Cert, old); err != nil {
+
+	// The CA knows only its own revocation list. The new certificate is still only in memory, and is dropped if the
+	// brokers have revoked the old one.
+	if err := checkNotRevoked(ctx, a, r.files.Cert, old); err != nil {
 		return err
 	}
 
@@ -139,12 +150,12 @@ func (r *renewal) atCA(ctx context.Context, a *cli.App) error {
 			return err
 		}
 	}
-	return r.files.Write(i.CertPEM, i.KeyPEM)
+	return r.files.Write(issued.CertPEM, issued.KeyPEM)
 }
 
-// askRevoked looks a certificate up in the brokers' revocation list. If no broker can be reached, it prints a note and
-// continues: the caller has the CA's key and may be offline.
-func askRevoked(ctx context.Context, a *cli.App, file string, text []byte) error {
+// checkNotRevoked fails if a certificate is in the brokers' revocation list. If the list cannot be read, it prints a
+// note and succeeds: the caller has the CA's key and may be offline.
+func checkNotRevoked(ctx context.Context, a *cli.App, file string, text []byte) error {
 	if r, err := a.ResolveTarget(); err != nil || r.Servers.Value == "" {
 		return err
 	}

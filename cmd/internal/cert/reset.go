@@ -13,6 +13,8 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 )
 
+// newRevokeReset returns `waxwing revoke reset`. It works on the data folder of a stopped node, because the revocations
+// may keep every admin from connecting.
 func newRevokeReset(a *cli.App) *cobra.Command {
 	var f revokeFlags
 	var dir, id, since string
@@ -30,20 +32,28 @@ step, with all that it has authorised since that time.`,
 			if dir == "" || id == "" || since == "" {
 				return cli.UsageError("revoke reset: --data-dir, --node-id and --since are required")
 			}
+
 			from, err := parseSince(since)
-			if err == nil && f.entry != (client.Revocation{}) {
-				_, err = f.revocation()
-			}
-			if err == nil {
-				err = a.Confirm("Take back all revocations since " + cli.FormatTime(from) + " in " + dir + "?")
-			}
 			if err != nil {
 				return err
 			}
+
+			// Naming a stolen identity, key or certificate is optional.
+			if f.entry != (client.Revocation{}) {
+				if _, err := f.revocation(); err != nil {
+					return err
+				}
+			}
+			if err := a.Confirm("Take back all revocations since " + cli.FormatTime(from) + " in " + dir + "?"); err != nil {
+				return err
+			}
+
 			cli.SetUmask()
 			err = recovery.ResetRevocations(dir, id,
 				&datadir.RevocationReset{SinceMs: from.UnixMilli(), UntilMs: time.Now().UnixMilli(), Revoke: f.entry})
-			if _, missing := os.Stat(filepath.Join(dir, datadir.NodeFile)); missing == nil {
+
+			// A failure is audited, too, but no audit log is created in a folder that is not a node's.
+			if _, statErr := os.Stat(filepath.Join(dir, datadir.NodeFile)); statErr == nil {
 				a.AuditOffline(dir, id, "revoke reset", "since "+cli.FormatTime(from)+" "+f.value(), err)
 			}
 			if err == nil {
@@ -52,6 +62,7 @@ step, with all that it has authorised since that time.`,
 			return err
 		},
 	}
+
 	f.add(c)
 	c.Flags().StringVar(&dir, "data-dir", "", "data folder of the node (node.data_dir)")
 	c.Flags().StringVar(&id, "node-id", "", "name of the node (node.id)")

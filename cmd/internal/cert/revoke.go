@@ -12,6 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 )
 
+// NewRevokeCommand returns `waxwing revoke`.
 func NewRevokeCommand(a *cli.App) *cobra.Command {
 	return cli.CommandGroup("revoke", "Revoke identities, keys and certificates immediately", newRevokeAdd(a),
 		newRevokeList(a), newRevokeRemove(a), newRevokeReset(a))
@@ -21,11 +22,11 @@ func NewRevokeCommand(a *cli.App) *cobra.Command {
 type revokeFlags struct{ entry client.Revocation }
 
 func (f *revokeFlags) add(c *cobra.Command) {
-	p := c.Flags()
-	p.StringVar(&f.entry.Identity, "identity", "", "identity, such as spiffe://example.org/client/orders")
-	p.StringVar(&f.entry.SPKI, "spki", "", "SHA-256 of a public key in hexadecimal, from 'waxwing cert inspect'")
-	p.StringVar(&f.entry.Serial, "serial", "", "serial number of a certificate in hexadecimal; requires --issuer")
-	p.StringVar(&f.entry.Issuer, "issuer", "", "name of the certificate's issuer, from 'waxwing cert inspect'")
+	flags := c.Flags()
+	flags.StringVar(&f.entry.Identity, "identity", "", "identity, such as spiffe://example.org/client/orders")
+	flags.StringVar(&f.entry.SPKI, "spki", "", "SHA-256 of a public key in hexadecimal, from 'waxwing cert inspect'")
+	flags.StringVar(&f.entry.Serial, "serial", "", "serial number of a certificate in hexadecimal; requires --issuer")
+	flags.StringVar(&f.entry.Issuer, "issuer", "", "name of the certificate's issuer, from 'waxwing cert inspect'")
 }
 
 // revocation returns the entry that the flags name. They must name exactly one.
@@ -36,7 +37,7 @@ func (f *revokeFlags) revocation() (client.Revocation, error) {
 	return f.entry, nil
 }
 
-// value returns what the flags name.
+// value returns the identity, key hash or serial number, whichever is set.
 func (f *revokeFlags) value() string { return f.entry.Identity + f.entry.SPKI + f.entry.Serial }
 
 func newRevokeAdd(a *cli.App) *cobra.Command {
@@ -65,16 +66,16 @@ type revokeOptions struct {
 }
 
 func addRevokeOptions(c *cobra.Command) *revokeOptions {
-	o, p := &revokeOptions{}, c.Flags()
-	p.BoolVar(&o.Force, "force", false, "revoke it even if that cuts off you or a majority of the nodes")
-	p.BoolVar(&o.Descendants, "descendants", false,
+	o, flags := &revokeOptions{}, c.Flags()
+	flags.BoolVar(&o.Force, "force", false, "revoke it even if that cuts off you or a majority of the nodes")
+	flags.BoolVar(&o.Descendants, "descendants", false,
 		"also list and revoke the tokens and certificates that it has authorised, and theirs in turn")
-	p.StringVar(&o.since, "since", "", "only descendants that it has authorised since "+sinceHelp)
-	p.BoolVar(&o.DryRun, "dry-run", false, "show who is affected, and revoke nothing")
+	flags.StringVar(&o.since, "since", "", "only descendants that it has authorised since "+sinceHelp)
+	flags.BoolVar(&o.DryRun, "dry-run", false, "show who is affected, and revoke nothing")
 	return o
 }
 
-// run revokes what find returns, and says who is affected.
+// run adds the revocation that find returns, and reports who is affected.
 func (o *revokeOptions) run(ctx context.Context, a *cli.App,
 	find func(context.Context, *client.Client) (client.Revocation, error)) (err error) {
 	if o.since != "" && !o.Descendants {
@@ -85,22 +86,25 @@ func (o *revokeOptions) run(ctx context.Context, a *cli.App,
 	}
 
 	return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-		e, err := find(ctx, c)
+		entry, err := find(ctx, c)
 		if err != nil {
 			return err
 		}
 
-		var foreseen client.Revoked
-		if dry := o.RevokeOptions; o.Force && !o.DryRun { // who cuts off its own connection gets no answer
+		// With --force the caller may revoke itself, and then loses the connection before the answer arrives. A dry run
+		// fetches the answer beforehand.
+		var preview client.Revoked
+		if o.Force && !o.DryRun {
+			dry := o.RevokeOptions
 			dry.DryRun = true
-			if foreseen, err = c.Revocations().Add(ctx, e, dry); err != nil {
+			if preview, err = c.Revocations().Add(ctx, entry, dry); err != nil {
 				return err
 			}
 		}
 
-		done, err := c.Revocations().Add(ctx, e, o.RevokeOptions)
-		if foreseen.CutsCaller && errors.Is(err, client.ErrRevoked) {
-			done, err = foreseen, nil
+		done, err := c.Revocations().Add(ctx, entry, o.RevokeOptions)
+		if preview.CutsCaller && errors.Is(err, client.ErrRevoked) {
+			done, err = preview, nil // being refused as revoked shows that the revocation is in force
 		}
 		if err != nil {
 			return err
@@ -109,23 +113,28 @@ func (o *revokeOptions) run(ctx context.Context, a *cli.App,
 	})
 }
 
+// report prints the effects of a revocation: who loses access, and which descendants exist. Descendants are the tokens
+// and certificates that the revoked identity has authorised, directly or through others.
 func (o *revokeOptions) report(a *cli.App, r *client.Revoked) error {
-	did := "revoked"
+	outcome := "revoked"
 	count := len(r.Certificates) + len(r.Tokens) + int(r.Omitted)
 	if o.DryRun {
-		did = "not revoked in this dry run"
+		outcome = "not revoked in this dry run"
 	}
+
+	// Any name can be revoked, so a typo would otherwise look like success.
 	if !r.Seen && count == 0 {
-		a.Infof("%s, but no node has seen this identity or key since it started; check the spelling%s", did,
+		a.Infof("%s, but no node has seen this identity or key since it started; check the spelling%s", outcome,
 			silentNodes(r.Silent))
 	}
 
-	cut := r.CutsNodes
+	lockedOut := r.CutsNodes
 	if r.CutsCaller {
-		cut = append([]string{"your own certificate"}, cut...)
+		lockedOut = append([]string{"your own certificate"}, lockedOut...)
 	}
-	if len(cut) > 0 {
-		a.Infof("%s; it cuts off %s. If you are locked out, see: waxwing revoke reset --help", did, strings.Join(cut, ", "))
+	if len(lockedOut) > 0 {
+		a.Infof("%s; it cuts off %s. If you are locked out, see: waxwing revoke reset --help", outcome,
+			strings.Join(lockedOut, ", "))
 	}
 
 	if !o.Descendants {
@@ -141,11 +150,11 @@ func (o *revokeOptions) report(a *cli.App, r *client.Revoked) error {
 		t.Add("certificate", c.Identity, c.Serial, c.By, cli.FormatTime(c.At))
 	}
 
-	for _, k := range r.Tokens {
-		t.Add("token", k.Identity, k.ID, k.By, cli.FormatTime(k.At))
+	for _, token := range r.Tokens {
+		t.Add("token", token.Identity, token.ID, token.By, cli.FormatTime(token.At))
 	}
 
-	a.Infof("%s, with %s", did, cli.Plural(count, "descendant"))
+	a.Infof("%s, with %s", outcome, cli.Plural(count, "descendant"))
 	if r.Omitted > 0 {
 		a.Infof("%d of them are not listed here; see: waxwing cert ls", r.Omitted)
 	}

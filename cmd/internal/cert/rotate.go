@@ -21,6 +21,7 @@ import (
 
 const hostUsage = "name constraint: a host name, *.DOMAIN, an IP address or a network that brokers may have; repeatable"
 
+// newPKIRotate returns `waxwing pki rotate`. It only changes the CA's folder, and contacts no broker.
 func newPKIRotate(a *cli.App) *cobra.Command {
 	var o ca.Rotation
 	var stolen bool
@@ -29,7 +30,7 @@ func newPKIRotate(a *cli.App) *cobra.Command {
 		Long: `Replace the issuing CA in a folder, or with --root the root as well. This needs only root.key and
 roots.crt. Nothing changes for a cluster until its nodes load the new CA ('waxwing pki export'), and
 the old one stays valid until 'waxwing pki retire'. docs/runbooks/change-root.md has all steps.`,
-		Args: cli.Args(cobra.ExactArgs(1)), RunE: func(_ *cobra.Command, list []string) (err error) {
+		Args: cli.Args(cobra.ExactArgs(1)), RunE: func(_ *cobra.Command, args []string) (err error) {
 			if stolen != (since != "") {
 				return cli.UsageError("pki rotate: set both --stolen and --since, or neither")
 			}
@@ -43,39 +44,39 @@ the old one stays valid until 'waxwing pki retire'. docs/runbooks/change-root.md
 				return cli.UsageError("pki rotate: --host needs --root, because the root has the name constraints")
 			}
 
-			keyFile := cmp.Or(o.RootKeyFile, filepath.Join(list[0], ca.RootKeyFile))
+			keyFile := cmp.Or(o.RootKeyFile, filepath.Join(args[0], ca.RootKeyFile))
 			if err := a.CheckKeyModes(keyFile); err != nil {
 				return err
 			}
 
 			cli.SetUmask()
-			authority, err := ca.Rotate(list[0], o)
+			authority, err := ca.Rotate(args[0], o)
 			if err != nil {
 				return cli.UsageError("%w", err)
 			}
 			if o.Root {
 				a.Infof("%s now also has the new root's key: replace its copies, and append %s to tls.ca of the "+
-					"issuing nodes", keyFile, filepath.Join(list[0], ca.RootsFile))
+					"issuing nodes", keyFile, filepath.Join(args[0], ca.RootsFile))
 			}
 
 			a.Infof("the issuing CA is now %s; give it to the nodes with 'waxwing pki export'", authority.Issuer().Subject)
 			return nil
 		}}
 
-	p := c.Flags()
-	p.BoolVar(&o.Root, "root", false, "also replace the root")
-	p.BoolVar(&stolen, "stolen", false, "of the old CA's certificates, renew only clients recorded before --since")
-	p.StringVar(&since, "since", "", "the earliest moment of the theft: "+sinceHelp)
-	p.StringVar(&o.RootKeyFile, "root-key", "", "file with the root's key (default: DIR/"+ca.RootKeyFile+")")
-	p.StringArrayVar((*[]string)(&o.Hosts), "host", nil, hostUsage+" (default: as before)")
+	flags := c.Flags()
+	flags.BoolVar(&o.Root, "root", false, "also replace the root")
+	flags.BoolVar(&stolen, "stolen", false, "of the old CA's certificates, renew only clients recorded before --since")
+	flags.StringVar(&since, "since", "", "the earliest moment of the theft: "+sinceHelp)
+	flags.StringVar(&o.RootKeyFile, "root-key", "", "file with the root's key (default: DIR/"+ca.RootKeyFile+")")
+	flags.StringArrayVar((*[]string)(&o.Hosts), "host", nil, hostUsage+" (default: as before)")
 	return c
 }
 
 // withCA runs a command with the public files of the CA in the folder that it names, and with a client.
 func withCA(a *cli.App,
 	run func(context.Context, *client.Client, *ca.Authority) error) func(*cobra.Command, []string) error {
-	return func(c *cobra.Command, list []string) error {
-		authority, err := ca.OpenPublic(list[0])
+	return func(c *cobra.Command, args []string) error {
+		authority, err := ca.OpenPublic(args[0])
 		if err != nil {
 			return cli.UsageError("%w", err)
 		}
@@ -125,6 +126,8 @@ The command is refused while 'waxwing pki status' shows anybody.`,
 	return c
 }
 
+// retire revokes the keys of all replaced roots and issuing CAs at the brokers, and removes them from the CA's folder.
+// Without force, it refuses while anybody still depends on one of them.
 func retire(ctx context.Context, a *cli.App, c *client.Client, authority *ca.Authority, force bool) error {
 	old := slices.Clone(authority.OldRoots())
 	for _, f := range authority.Former() {
@@ -157,6 +160,7 @@ func retire(ctx context.Context, a *cli.App, c *client.Client, authority *ca.Aut
 		a.Infof("retired %s", cert.Subject)
 	}
 
+	// The folder changes last, so that the command can be repeated if a revocation fails.
 	return authority.Retire()
 }
 
@@ -178,7 +182,8 @@ func printUsers(a *cli.App, users []oldUser) error {
 	return a.Print(append([]oldUser{}, users...), t)
 }
 
-// oldUsers asks all nodes. One that does not answer counts as a user.
+// oldUsers lists the nodes, connections and valid certificates that depend on a replaced CA. A node that does not
+// answer is listed, too, because it might.
 func oldUsers(ctx context.Context, c *client.Client, authority *ca.Authority) (users []oldUser, err error) {
 	status, statusErr := c.Cluster().Status(ctx)
 	connections, silent, clientsErr := c.Cluster().Clients(ctx)
@@ -188,7 +193,10 @@ func oldUsers(ctx context.Context, c *client.Client, authority *ca.Authority) (u
 	}
 
 	current := authority.Issuer().Subject.String()
-	old := func(issuer, serial string) bool { // the certificates of other kinds of CAs are not affected
+
+	// Certificates of an external CA are not affected by a rotation. Those of Waxwing's own CA are recognised by the form
+	// of their serial number, or by the name of a former issuer.
+	fromOldCA := func(issuer, serial string) bool {
 		former := func(f ca.Former) bool { return f.Subject.String() == issuer }
 		return issuer != current && (lineage.Marked(serial) || slices.ContainsFunc(authority.Former(), former))
 	}
@@ -200,7 +208,7 @@ func oldUsers(ctx context.Context, c *client.Client, authority *ca.Authority) (u
 			detail = "it does not answer"
 		case m.IssuingCA != "" && m.IssuingCA != current:
 			detail = "it issues from " + m.IssuingCA
-		case old(m.CertIssuer, m.CertSerial):
+		case fromOldCA(m.CertIssuer, m.CertSerial):
 			detail = "its certificate is from " + m.CertIssuer
 		case m.CertIssuer == current && m.CertRoot != authority.Root().Subject.String():
 			detail = "its tls.ca lacks " + authority.Root().Subject.String()
@@ -212,15 +220,16 @@ func oldUsers(ctx context.Context, c *client.Client, authority *ca.Authority) (u
 	}
 
 	for _, conn := range connections {
-		if old(conn.Issuer, conn.Serial) {
+		if fromOldCA(conn.Issuer, conn.Serial) {
 			users = append(users, oldUser{"connection", conn.Principal,
 				fmt.Sprintf("from %s to %s, serial %s of %s", conn.RemoteAddr, conn.Node, conn.Serial, conn.Issuer)})
 		}
 	}
 
+	// In the list, each certificate is followed by its renewals. Only the newest one counts.
 	for i, cert := range issued {
 		renewed := i+1 < len(issued) && lineage.ID(issued[i+1].Serial) == lineage.ID(cert.Serial)
-		if !renewed && !cert.Revoked && time.Now().Before(cert.NotAfter) && old(cert.Issuer, cert.Serial) {
+		if !renewed && !cert.Revoked && time.Now().Before(cert.NotAfter) && fromOldCA(cert.Issuer, cert.Serial) {
 			users = append(users, oldUser{"certificate", cert.Identity,
 				fmt.Sprintf("until %s, serial %s of %s", cli.FormatTime(cert.NotAfter), cert.Serial, cert.Issuer)})
 		}

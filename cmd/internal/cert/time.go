@@ -20,7 +20,7 @@ func parseSince(text string) (time.Time, error) {
 
 const lastDayHelp = "a day in UTC such as 2027-03-31, a time (RFC 3339), or a duration such as 90d"
 
-// parseLastDay reads a time in the future. A day is included. "" is the zero time.
+// parseLastDay reads a time in the future. A date stands for the last second of that day. "" is the zero time.
 func parseLastDay(text string) (time.Time, error) {
 	t, ok := parseTime(text, 24*time.Hour-time.Second, 1)
 	if text != "" && (!ok || !t.After(time.Now())) {
@@ -29,7 +29,8 @@ func parseLastDay(text string) (time.Time, error) {
 	return t, nil
 }
 
-// parseTime reads a time; or a day, to which it adds timeOfDay; or a duration from now, in the direction of sign.
+// parseTime reads a time, a date or a duration. To a date it adds timeOfDay. A duration counts from now: into the
+// future if sign is 1, and into the past if it is -1.
 func parseTime(text string, timeOfDay, sign time.Duration) (t time.Time, ok bool) {
 	if t, err := time.Parse(time.DateOnly, text); err == nil {
 		return t.Add(timeOfDay), true

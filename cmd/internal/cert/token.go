@@ -12,6 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 )
 
+// NewTokenCommand returns `waxwing token`.
 func NewTokenCommand(a *cli.App) *cobra.Command {
 	var f issueFlags
 	var lifetime string
@@ -43,8 +44,8 @@ func newTokenList(a *cli.App) *cobra.Command {
 
 			slices.SortFunc(list, func(a, b client.PendingToken) int { return a.At.Compare(b.At) })
 			t := &cli.Table{Head: []string{"ID", "IDENTITY", "EXPIRES", "BY", "AT"}}
-			for _, k := range list {
-				t.Add(k.ID, k.Identity, cli.FormatTime(k.Expires), k.By, cli.FormatTime(k.At))
+			for _, token := range list {
+				t.Add(token.ID, token.Identity, cli.FormatTime(token.Expires), token.By, cli.FormatTime(token.At))
 			}
 			return a.Print(append([]client.PendingToken{}, list...), t)
 		})}
@@ -57,6 +58,8 @@ func newTokenRemove(a *cli.App) *cobra.Command {
 		})}
 }
 
+// createToken asks the brokers for an enrolment token and prints it. Here f.ttl limits the token, and lifetime is that
+// of the certificate.
 func createToken(ctx context.Context, a *cli.App, f *issueFlags, lifetime string) error {
 	if f.id == "" {
 		return cli.UsageError("token create: --identity is required, such as orders")
@@ -82,6 +85,7 @@ func createToken(ctx context.Context, a *cli.App, f *issueFlags, lifetime string
 			return a.PrintJSON(t)
 		}
 
+		// Only the token goes to standard output, so that a script can capture it.
 		a.Infof("token %s for %s, valid until %s; use it with: waxwing cert enroll --server HOST --token TOKEN",
 			t.ID, t.Identity, cli.FormatTime(t.Expires))
 		_, err = fmt.Fprintln(a.Stdout, t.Text)

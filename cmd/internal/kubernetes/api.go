@@ -42,7 +42,8 @@ func openAPI(env func(string) string) (*api, error) {
 		http: &http.Client{Transport: transport, Timeout: 30 * time.Second}}, nil
 }
 
-// object has the fields that we use of a Secret, and of the Status with which a request fails.
+// object is an answer or a request body. It has the fields that we need from two kinds: a Secret, and the Status that
+// describes a failed request.
 type object struct {
 	APIVersion string            `json:"apiVersion"`
 	Kind       string            `json:"kind"`
@@ -52,6 +53,7 @@ type object struct {
 	Message    string            `json:"message,omitempty"`
 }
 
+// call sends one request to the API server. A body is always a server-side apply. Status 404 returns errNotFound.
 func (a *api) call(ctx context.Context, method, path string, body []byte) (answer object, err error) {
 	request, err := http.NewRequestWithContext(ctx, method, a.base+path, bytes.NewReader(body))
 	if err != nil {
@@ -60,7 +62,7 @@ func (a *api) call(ctx context.Context, method, path string, body []byte) (answe
 
 	request.Header.Set("Authorization", "Bearer "+a.token)
 	if body != nil {
-		request.Header.Set("Content-Type", "application/apply-patch+yaml")
+		request.Header.Set("Content-Type", "application/apply-patch+yaml") // JSON is valid YAML
 	}
 
 	response, err := a.http.Do(request)
@@ -69,6 +71,7 @@ func (a *api) call(ctx context.Context, method, path string, body []byte) (answe
 	}
 	defer response.Body.Close()
 
+	// Decode first, because the body of a failure has its message. The status then outranks an error of decoding.
 	err = json.NewDecoder(response.Body).Decode(&answer)
 	switch {
 	case response.StatusCode == http.StatusNotFound:
@@ -89,7 +92,8 @@ func (a *api) secret(ctx context.Context, name string) (map[string][]byte, error
 	return answer.Data, err
 }
 
-// putSecret creates or replaces a Secret by server-side apply. Unlike POST, a role can limit that to some names.
+// putSecret creates or replaces a Secret by server-side apply. A Kubernetes role can limit that request to certain
+// names, which it cannot do for a POST.
 func (a *api) putSecret(ctx context.Context, name string, files map[string][]byte, immutable bool) error {
 	body, err := json.Marshal(object{APIVersion: "v1", Kind: "Secret", Metadata: map[string]any{"name": name},
 		Immutable: immutable, Data: files})

@@ -8,7 +8,8 @@ import (
 	"strings"
 )
 
-// checkNoClaims fails if one of the claims exists. Nodes on them would form a second cluster beside a restored one.
+// checkNoClaims fails if one of the named persistent volume claims exists. Nodes on those volumes would form a second
+// cluster beside a restored one.
 func (a *api) checkNoClaims(ctx context.Context, names []string) error {
 	var found []string
 	for _, name := range names {

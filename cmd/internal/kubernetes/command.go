@@ -15,27 +15,28 @@ func NewCommand(a *cli.App) *cobra.Command {
 	var hosts []string
 	certificates := &cobra.Command{Use: "certificates PREFIX TRUST-DOMAIN [CLIENT...]",
 		Short: "Issue the certificates of clients into Secrets, unless they are current",
-		Args:  cli.Args(cobra.MinimumNArgs(2)), RunE: func(c *cobra.Command, list []string) error {
-			k, err := openAPI(a.Env)
+		Args:  cli.Args(cobra.MinimumNArgs(2)), RunE: func(c *cobra.Command, args []string) error {
+			kube, err := openAPI(a.Env)
 			if err != nil {
 				return err
 			}
-			s := secrets{api: k, prefix: list[0], create: create, hosts: hosts, infof: a.Infof}
-			return s.update(c.Context(), list[1], list[2:])
+			s := secrets{api: kube, prefix: args[0], create: create, hosts: hosts, infof: a.Infof}
+			return s.update(c.Context(), args[1], args[2:])
 		}}
-
 	certificates.Flags().BoolVar(&create, "create", false, "create the CA if it is missing")
 	certificates.Flags().StringSliceVar(&hosts, "hosts", nil, "what the CA must permit; a new one permits nothing else")
+
 	claims := &cobra.Command{Use: "delete-claims CLAIM...",
 		Short: "Delete the volumes of removed nodes; Kubernetes does that when their pods have ended",
-		Args:  cli.Args(cobra.MinimumNArgs(1)), RunE: func(c *cobra.Command, list []string) error {
-			k, err := openAPI(a.Env)
+		Args:  cli.Args(cobra.MinimumNArgs(1)), RunE: func(c *cobra.Command, args []string) error {
+			kube, err := openAPI(a.Env)
 			if err != nil {
 				return err
 			}
 
-			for _, name := range list {
-				_, err := k.call(c.Context(), http.MethodDelete, "persistentvolumeclaims/"+name, nil)
+			// A claim that is already gone is not an error, so the job can be repeated.
+			for _, name := range args {
+				_, err := kube.call(c.Context(), http.MethodDelete, "persistentvolumeclaims/"+name, nil)
 				if err != nil && !errors.Is(err, errNotFound) {
 					return err
 				}
@@ -44,12 +45,12 @@ func NewCommand(a *cli.App) *cobra.Command {
 		}}
 
 	noClaims := &cobra.Command{Use: "no-claims CLAIM...", Short: "Fail if one of these volumes exists",
-		Args: cli.Args(cobra.MinimumNArgs(1)), RunE: func(c *cobra.Command, list []string) error {
-			k, err := openAPI(a.Env)
+		Args: cli.Args(cobra.MinimumNArgs(1)), RunE: func(c *cobra.Command, args []string) error {
+			kube, err := openAPI(a.Env)
 			if err != nil {
 				return err
 			}
-			return k.checkNoClaims(c.Context(), list)
+			return kube.checkNoClaims(c.Context(), args)
 		}}
 
 	c := cli.CommandGroup("kubernetes", "What the jobs of the Helm chart run", certificates, claims, noClaims)

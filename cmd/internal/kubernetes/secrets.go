@@ -27,12 +27,15 @@ const issuerFile, passphraseFile = "issuer.pem", "passphrase"
 type secrets struct {
 	*api
 	prefix string
-	create bool     // a missing CA; later on, a new one would cut off every node and client
-	hosts  ca.Hosts // of the brokers; the name constraints of a new CA
-	infof  func(format string, values ...any)
+
+	// create allows creating a CA if there is none. In a running cluster, a new CA would lock out all nodes and clients.
+	create bool
+
+	hosts ca.Hosts // the brokers' hosts, which become the name constraints of a new CA
+	infof func(format string, values ...any)
 }
 
-// update creates what is missing, and replaces the certificates of clients that are due or from another CA.
+// update creates the missing Secrets, and replaces client certificates that are due for renewal or from another CA.
 func (s secrets) update(ctx context.Context, trustDomain string, clients []string) error {
 	dir, err := os.MkdirTemp("", "pki")
 	if err != nil {
@@ -43,17 +46,21 @@ func (s secrets) update(ctx context.Context, trustDomain string, clients []strin
 	authority, err := s.load(ctx, "issuer", trustDomain, dir)
 	if errors.Is(err, errNotFound) {
 		if !s.create {
-			return fmt.Errorf("secret %s-issuer is missing; create it from the CA's folder (docs/operations/kubernetes.md)", s.prefix)
+			return fmt.Errorf("secret %s-issuer is missing; create it from the CA's folder (docs/operations/kubernetes.md)",
+				s.prefix)
 		}
 		authority, err = s.createIssuer(ctx, trustDomain, dir)
 	}
+	if err != nil {
+		return err
+	}
 
 	for _, name := range clients {
-		if err == nil {
-			err = s.updateClient(ctx, authority, name)
+		if err := s.updateClient(ctx, authority, name); err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }
 
 // load copies a Secret to dir, and opens the CA there.
@@ -78,14 +85,16 @@ func (s secrets) load(ctx context.Context, suffix, trustDomain, dir string) (*ca
 		return nil, fmt.Errorf("secret %s has a CA for %s, not for %s; set trustDomain to that, or delete the release "+
 			"with its secrets and volumes", name, authority.TrustDomain, trustDomain)
 	}
-	if err := authority.CheckHosts(s.hosts); err != nil { // before an upgrade stops a pod that could not start again
+
+	// Fail here, before an upgrade stops a pod that could not start again with these hosts.
+	if err := authority.CheckHosts(s.hosts); err != nil {
 		return nil, fmt.Errorf("secret %s: %w; other hosts need a new root (docs/operations/kubernetes.md)", name, err)
 	}
 	return authority, nil
 }
 
-// store copies files of dir to a Secret, together with those that every folder of a CA has. The root is immutable, so
-// of two jobs that create one at the same time, one fails.
+// store copies the named files of dir to a Secret, together with the files that every CA has. The root's Secret is
+// immutable: if two jobs create a root at the same time, one of them fails.
 func (s secrets) store(ctx context.Context, suffix, dir string, names ...string) (err error) {
 	files := map[string][]byte{}
 	for _, name := range append(names, ca.RootsFile, ca.CertFile, ca.KeyFile, ca.MetaFile) {
@@ -97,6 +106,7 @@ func (s secrets) store(ctx context.Context, suffix, dir string, names ...string)
 	return s.putSecret(ctx, s.prefix+"-"+suffix, files, suffix == "root")
 }
 
+// createIssuer creates the issuer's Secret from the root's. It creates a root first, unless there is one.
 func (s secrets) createIssuer(ctx context.Context, trustDomain, dir string) (*ca.Authority, error) {
 	authority, err := s.load(ctx, "root", trustDomain, dir)
 	if errors.Is(err, errNotFound) {
@@ -121,6 +131,7 @@ func (s secrets) updateClient(ctx context.Context, authority *ca.Authority, clie
 		return err
 	}
 
+	// Keep a certificate that is not due yet, is from the current CA, and comes with the current roots.
 	chain, err := identity.ParseCertificates(name, files["tls.crt"])
 	if err == nil && time.Now().Before(renew.DueAt(chain[0])) && chain[0].CheckSignatureFrom(authority.Issuer()) == nil &&
 		bytes.Equal(files["ca.crt"], authority.RootsPEM()) {

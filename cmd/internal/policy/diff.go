@@ -13,6 +13,7 @@ func DiffLines(a, b string) []string {
 		return []string{}
 	}
 
+	// Take off the common beginning and end first, because comparing the rest takes quadratic time and memory.
 	x := strings.Split(a, "\n")
 	y := strings.Split(b, "\n")
 	var head, tail []string
@@ -27,7 +28,7 @@ func DiffLines(a, b string) []string {
 	}
 
 	slices.Reverse(tail)
-	return around(slices.Concat(head, changedLines(x, y), tail))
+	return trimContext(slices.Concat(head, changedLines(x, y), tail))
 }
 
 // cellsMax limits the size of the table in commonLines.
@@ -47,6 +48,7 @@ func changedLines(x, y []string) []string {
 		return out
 	}
 
+	// Walk through both texts. Where they differ, advance in the one that leaves more common lines ahead.
 	common := commonLines(x, y)
 	i, j := 0, 0
 	for i < len(x) || j < len(y) {
@@ -89,8 +91,8 @@ func commonLines(x, y []string) [][]int {
 // contextLines is how many equal lines are kept on each side of a change.
 const contextLines = 3
 
-// around drops equal lines that are far from any change.
-func around(lines []string) []string {
+// trimContext drops equal lines that are far from any change.
+func trimContext(lines []string) []string {
 	keep := make([]bool, len(lines))
 	for i, l := range lines {
 		if l[0] == ' ' {

@@ -14,6 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/policy"
 )
 
+// NewCommand returns `waxwing policy`.
 func NewCommand(a *cli.App) *cobra.Command {
 	return cli.CommandGroup("policy", "Show, check, explain and replace the policy", newPolicyCheck(a),
 		newPolicyExplain(a),
@@ -79,15 +80,16 @@ func Compile(name string, doc []byte) (*policy.Policy, error) {
 
 func newPolicyCheck(a *cli.App) *cobra.Command {
 	return &cobra.Command{Use: "check FILE", Short: "Check a policy document and run its tests, without a broker",
-		Args: cli.Args(cobra.ExactArgs(1)), RunE: func(_ *cobra.Command, list []string) error {
-			if _, err := ReadChecked(a, list[0]); err != nil {
+		Args: cli.Args(cobra.ExactArgs(1)), RunE: func(_ *cobra.Command, args []string) error {
+			if _, err := ReadChecked(a, args[0]); err != nil {
 				return err
 			}
-			a.Infof("%s: valid, and its tests pass", list[0])
+			a.Infof("%s: valid, and its tests pass", args[0])
 			return nil
 		}}
 }
 
+// newPolicyExplain returns `waxwing policy explain`. A denial is printed and also sets the exit code, for scripts.
 func newPolicyExplain(a *cli.App) *cobra.Command {
 	var identity, action, topic, groupName, issued, file string
 	verbs := policy.VerbNames()
@@ -101,6 +103,7 @@ func newPolicyExplain(a *cli.App) *cobra.Command {
 				return cli.UsageError("policy explain: --action: %w", err)
 			}
 
+			// An action has one kind of resource, so only one of --topic, --for and --group is expected.
 			resource := topic + issued
 			if groupName != "" {
 				resource = "group:" + groupName
@@ -165,6 +168,8 @@ func explain(ctx context.Context, a *cli.App, identity, action, resource, file s
 	return out, err
 }
 
+// explainOffline evaluates a policy file without a broker. There is no connection to take an identity from, so the
+// caller must name one.
 func explainOffline(a *cli.App, identity, action, resource, file string) (*client.Decision, error) {
 	if identity == "" {
 		return nil, cli.UsageError("policy explain -f: --identity is required")
@@ -180,6 +185,7 @@ func explainOffline(a *cli.App, identity, action, resource, file string) (*clien
 		return nil, err
 	}
 
+	// The document's tests are not run, so a policy whose tests fail can still be explained.
 	p, err := parsePolicy(file, doc)
 	if err != nil {
 		return nil, err
@@ -199,6 +205,7 @@ func explainOffline(a *cli.App, identity, action, resource, file string) (*clien
 	return out, nil
 }
 
+// newPolicyApply returns `waxwing policy apply`.
 func newPolicyApply(a *cli.App) *cobra.Command {
 	var file string
 	var expect int64
@@ -215,6 +222,7 @@ func newPolicyApply(a *cli.App) *cobra.Command {
 			}
 
 			return a.WithClient(c.Context(), func(ctx context.Context, c *client.Client) error {
+				// The broker replaces only the expected version, so that a concurrent change is not overwritten.
 				version := uint64(expect)
 				if expect < 0 {
 					now, err := c.Policy().Get(ctx)
@@ -297,9 +305,9 @@ func newPolicyDiff(a *cli.App) *cobra.Command {
 
 // diffJSON is what policy diff prints.
 type diffJSON struct {
-	Version uint64   `json:"version"` // in force
+	Version uint64   `json:"version"` // the version in force
 	File    string   `json:"file"`
-	Lines   []string `json:"lines"` // "-" = only in force, "+" = only in the file; empty = equal
+	Lines   []string `json:"lines"` // "-" lines are only in force, "+" lines only in the file; empty if equal
 }
 
 func showDiff(a *cli.App, d *diffJSON) error {

@@ -15,6 +15,8 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/keyring"
 )
 
+// newPolicyReset returns `waxwing policy reset`. It works on the data folder of a stopped node, because the policy in
+// force may allow nobody to change it.
 func newPolicyReset(a *cli.App) *cobra.Command {
 	var dir, id, file string
 	var loadKeys func() (*keyring.Ring, error)
@@ -39,7 +41,9 @@ as the user who owns the folder. The new policy names "waxwing policy reset" as 
 			if err != nil {
 				return err
 			}
-			if err := cluster.CheckKeys(dir, keys); err != nil { // the policy names topics
+
+			// A policy names topics, so in an encrypted folder it must be stored with the folder's keys.
+			if err := cluster.CheckKeys(dir, keys); err != nil {
 				return cli.UsageError("%w", err)
 			}
 			if err := a.Confirm("Replace the policy in " + dir + "?"); err != nil {
@@ -48,7 +52,9 @@ as the user who owns the folder. The new policy names "waxwing policy reset" as 
 
 			cli.SetUmask()
 			err = recovery.ResetPolicy(dir, id, keys, doc)
-			if _, missing := os.Stat(filepath.Join(dir, datadir.NodeFile)); missing == nil {
+
+			// A failure is audited, too, but no audit log is created in a folder that is not a node's.
+			if _, statErr := os.Stat(filepath.Join(dir, datadir.NodeFile)); statErr == nil {
 				a.AuditOffline(dir, id, "policy reset", fmt.Sprintf("sha256 %x, from %s", sha256.Sum256(doc), file), err)
 			}
 			if err != nil {
