@@ -18,12 +18,12 @@ func newGroupAlter(a *cli.App) *cobra.Command {
 --topic replaces the whole list of topics, so name each one that the group should consume. The group
 keeps its positions, also in topics that it leaves. It starts at the first record of a topic that is
 new to it.`,
-		Args: cli.Args(cobra.ExactArgs(1)), RunE: func(cmd *cobra.Command, list []string) error {
+		Args: cli.Args(cobra.ExactArgs(1)), RunE: func(cmd *cobra.Command, args []string) error {
 			if len(s.Given) == 0 {
 				return cli.UsageError("group alter: nothing to change; see waxwing group alter --help")
 			}
 			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				info, err := c.Groups().Alter(ctx, list[0], s.Spec, s.Given...)
+				info, err := c.Groups().Alter(ctx, args[0], s.Spec, s.Given...)
 				if err != nil {
 					return err
 				}

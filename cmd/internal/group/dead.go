@@ -17,6 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
 
+// NewDeadCommand returns `waxwing dlq`.
 func NewDeadCommand(a *cli.App) *cobra.Command {
 	return cli.CommandGroup("dlq", "List, replay and purge the dead records of a consumer group",
 		newDeadList(a), newDeadPeek(a), newDeadReplay(a), newDeadPurge(a))
@@ -30,19 +31,21 @@ type deadFilter struct {
 	count     int
 }
 
-func (f *deadFilter) flags(c *cobra.Command) {
+// addFlags adds the filter's flags to c, with a check of their values. The check is stricter for replay and purge,
+// which change the selected records.
+func (f *deadFilter) addFlags(c *cobra.Command) {
 	p := c.Flags()
 	p.StringVar(&f.topic, "topic", "", "only records that the group consumed from this topic")
 	p.IntVar(&f.partition, "partition", -1, "only records of this partition")
 	p.Int64Var(&f.offset, "offset", -1, "only the record with this offset")
 	p.IntVarP(&f.count, "count", "n", 0, "at most `N` records")
 
-	// The help shows no default of 0. It must not offer -1, which stands for a flag that was not given.
+	// -1 stands for a flag that was not given, and the help must not offer it. A default of "0" is not shown.
 	p.Lookup("partition").DefValue = "0"
 	p.Lookup("offset").DefValue = "0"
 
 	c.PreRunE = func(c *cobra.Command, _ []string) error {
-		// Such a value would select every record.
+		// A negative value would select every record.
 		if f.partition < -1 || f.offset < -1 || f.count < 0 {
 			return cli.UsageError("dlq %s: --partition, --offset and -n must not be negative", c.Name())
 		}
@@ -50,7 +53,8 @@ func (f *deadFilter) flags(c *cobra.Command) {
 			return nil
 		}
 
-		// A script whose search has found nothing passes these values, and does not mean to change every record.
+		// These values mean "no filter". A script may pass them when its search has found nothing, and it does not mean to
+		// change every record.
 		for _, unset := range []struct{ flag, value string }{
 			{"topic", ""}, {"partition", "-1"}, {"offset", "-1"}, {"count", "0"},
 		} {
@@ -64,8 +68,8 @@ func (f *deadFilter) flags(c *cobra.Command) {
 	}
 }
 
-// of yields the selected records. If the caller lacks the right to see some of them, it prints a note.
-func (f *deadFilter) of(a *cli.App, all iter.Seq2[*client.DeadRecord, error]) iter.Seq2[*client.DeadRecord, error] {
+// apply yields the records that the filter selects. If the caller lacks the right to see some, it prints a note.
+func (f *deadFilter) apply(a *cli.App, all iter.Seq2[*client.DeadRecord, error]) iter.Seq2[*client.DeadRecord, error] {
 	return func(yield func(*client.DeadRecord, error) bool) {
 		n := 0
 		for r, err := range all {
@@ -89,10 +93,10 @@ func (f *deadFilter) of(a *cli.App, all iter.Seq2[*client.DeadRecord, error]) it
 	}
 }
 
-// collect reads the whole selection first. Records that die later are not part of it.
+// collect reads all selected records into a list, so that a command does not act on records that die while it runs.
 func (f *deadFilter) collect(ctx context.Context, a *cli.App, c *client.Client,
 	group string) (list []*client.DeadRecord, err error) {
-	for r, err := range f.of(a, c.Groups().DeadRecords(ctx, group)) {
+	for r, err := range f.apply(a, c.Groups().DeadRecords(ctx, group)) {
 		if err != nil {
 			return nil, err
 		}
@@ -104,8 +108,8 @@ func (f *deadFilter) collect(ctx context.Context, a *cli.App, c *client.Client,
 func newDeadList(a *cli.App) *cobra.Command {
 	var f deadFilter
 	c := &cobra.Command{Use: "ls GROUP", Short: "List the dead records of a group", Args: cli.Args(cobra.ExactArgs(1)),
-		RunE: a.Connected(func(ctx context.Context, c *client.Client, list []string) error {
-			records, err := f.collect(ctx, a, c, list[0])
+		RunE: a.Connected(func(ctx context.Context, c *client.Client, args []string) error {
+			records, err := f.collect(ctx, a, c, args[0])
 			if err != nil {
 				return err
 			}
@@ -125,7 +129,7 @@ func newDeadList(a *cli.App) *cobra.Command {
 			return a.Print(rows, t)
 		})}
 
-	f.flags(c)
+	f.addFlags(c)
 	return c
 }
 
@@ -133,17 +137,17 @@ func newDeadPeek(a *cli.App) *cobra.Command {
 	var f deadFilter
 	c := &cobra.Command{Use: "peek GROUP", Short: "Print the dead records of a group with their bodies",
 		Args: cli.Args(cobra.ExactArgs(1)),
-		RunE: a.Connected(func(ctx context.Context, c *client.Client, list []string) error {
+		RunE: a.Connected(func(ctx context.Context, c *client.Client, args []string) error {
 			p := pubsub.NewPrinter(a, true)
 			defer p.Flush()
 
-			for r, err := range f.of(a, c.Groups().PeekDeadRecords(ctx, list[0])) {
+			for r, err := range f.apply(a, c.Groups().PeekDeadRecords(ctx, args[0])) {
 				if err != nil {
 					return err
 				}
 				if r.Published.IsZero() {
 					a.Infof("%s/%d@%d is gone: it was compacted away or has expired", r.Topic, r.Partition, r.Offset)
-				} else if err := dead(p, r); err != nil {
+				} else if err := printDead(p, r); err != nil {
 					return err
 				}
 			}
@@ -151,7 +155,7 @@ func newDeadPeek(a *cli.App) *cobra.Command {
 			return nil
 		})}
 
-	f.flags(c)
+	f.addFlags(c)
 	return c
 }
 
@@ -163,19 +167,21 @@ func newDeadReplay(a *cli.App) *cobra.Command {
 deliveries are counted from 1.
 
 A record that is no longer in its topic cannot be replayed. If it has a dead letter, that is kept.`,
-		RunE: a.Connected(func(ctx context.Context, c *client.Client, list []string) error {
-			records, err := f.collect(ctx, a, c, list[0])
+		RunE: a.Connected(func(ctx context.Context, c *client.Client, args []string) error {
+			records, err := f.collect(ctx, a, c, args[0])
 			if err != nil {
 				return err
 			}
-			n, err := c.Groups().Replay(ctx, list[0], records...)
+
+			n, err := c.Groups().Replay(ctx, args[0], records...)
 			if gone := uint64(len(records)) - n; err == nil && gone > 0 {
 				a.Warnf("%d records were not replayed: they are no longer in their topic, or were replayed already",
 					gone)
 			}
-			return errors.Join(counted(a, "replayed", n), err)
+			return errors.Join(printCount(a, "replayed", n), err)
 		})}
-	f.flags(c)
+
+	f.addFlags(c)
 	return c
 }
 
@@ -184,35 +190,35 @@ func newDeadPurge(a *cli.App) *cobra.Command {
 	c := &cobra.Command{Use: "purge GROUP",
 		Short: "Remove records from the list of dead records, and delete their dead letters",
 		Args:  cli.Args(cobra.ExactArgs(1)),
-		RunE: a.Connected(func(ctx context.Context, c *client.Client, list []string) error {
-			records, err := f.collect(ctx, a, c, list[0])
+		RunE: a.Connected(func(ctx context.Context, c *client.Client, args []string) error {
+			records, err := f.collect(ctx, a, c, args[0])
 			if err != nil {
 				return err
 			}
 
 			if err := a.Confirm(fmt.Sprintf("Purge %d dead records of group %s? This cannot be undone.",
 				len(records),
-				list[0])); err != nil {
+				args[0])); err != nil {
 				return err
 			}
 
-			n, err := c.Groups().Purge(ctx, list[0], records...)
-			return errors.Join(counted(a, "purged", n), err)
+			n, err := c.Groups().Purge(ctx, args[0], records...)
+			return errors.Join(printCount(a, "purged", n), err)
 		})}
 
-	f.flags(c)
+	f.addFlags(c)
 	return c
 }
 
-// counted prints how many records were handled.
-func counted(a *cli.App, what string, n uint64) error {
+// printCount prints how many records were handled.
+func printCount(a *cli.App, what string, n uint64) error {
 	t := &cli.Table{}
 	t.Add(what, n)
 	return a.Print(map[string]uint64{what: n}, t)
 }
 
-// dead prints a dead record with its body.
-func dead(p *pubsub.Printer, r *client.DeadRecord) error {
+// printDead prints a dead record with its body.
+func printDead(p *pubsub.Printer, r *client.DeadRecord) error {
 	m := &client.Message{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Time: r.Published,
 		Publisher: r.Publisher, Record: r.Record}
 	switch p.Form {

@@ -12,12 +12,14 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/setting"
 )
 
+// NewCommand returns `waxwing group`.
 func NewCommand(a *cli.App) *cobra.Command {
 	return cli.CommandGroup("group", "Create, list, show, alter, reset, pause and remove consumer groups",
 		newGroupCreate(a), newGroupList(a), newGroupShow(a), newGroupAlter(a), newGroupReset(a), newGroupRemove(a),
 		newGroupPause(a, "pause", true), newGroupPause(a, "resume", false))
 }
 
+// newGroupCreate returns `waxwing group create`. The group's name is the last argument, and a topic may precede it.
 func newGroupCreate(a *cli.App) *cobra.Command {
 	var start string
 	var s cli.Settings[client.GroupSpec]
@@ -29,26 +31,31 @@ fail. Topics must exist, but a pattern may match nothing yet.
 --from sets where the group starts in existing partitions: earliest (default), latest, an OFFSET (if
 there is only one partition), -1h for records of the last hour, or a time such as
 2026-11-24T10:00:00Z. Partitions that are created later are consumed from their first record.`,
-		RunE: func(cmd *cobra.Command, list []string) error {
-			name := list[len(list)-1]
-			if len(list) == 2 {
-				s.Spec.Topics = append(s.Spec.Topics, list[0])
+		RunE: func(cmd *cobra.Command, args []string) error {
+			name := args[len(args)-1]
+			if len(args) == 2 {
+				s.Spec.Topics = append(s.Spec.Topics, args[0])
 			}
 			if len(s.Spec.Topics) == 0 {
 				return cli.UsageError("group create: name at least one topic, with --topic")
 			}
+
 			from, err := pubsub.ParseStart("--from", start)
 			if err != nil {
 				return err
 			}
+
 			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
+				// CreateIfMissing tells whether the group is new, but accepts an existing one with any settings. Create then fails
+				// if those settings differ.
 				info, created, err := c.Groups().CreateIfMissing(ctx, name, s.Spec, from)
-				if err == nil && !created { // other settings are an error
+				if err == nil && !created {
 					info, err = c.Groups().Create(ctx, name, s.Spec, from)
 				}
 				if err != nil {
 					return err
 				}
+
 				if !created {
 					a.Infof("group %s exists already", info.Name)
 				}
@@ -56,6 +63,7 @@ there is only one partition), -1h for records of the last hour, or a time such a
 				return showGroup(a, &info)
 			})
 		}}
+
 	c.Flags().StringVar(&start, "from", "earliest", "where to start: earliest, latest, OFFSET, -1h or a time")
 	s.AddFlags(c, setting.Group, usage, false)
 	return c
@@ -90,13 +98,13 @@ func newGroupList(a *cli.App) *cobra.Command {
 func newGroupShow(a *cli.App) *cobra.Command {
 	var local bool
 	c := &cobra.Command{Use: "show GROUP", Short: "Show a group and its positions", Args: cli.Args(cobra.ExactArgs(1)),
-		RunE: a.Connected(func(ctx context.Context, c *client.Client, list []string) error {
+		RunE: a.Connected(func(ctx context.Context, c *client.Client, args []string) error {
 			groups := c.Groups()
 			if local {
 				groups = groups.Local()
 			}
 
-			info, err := groups.Get(ctx, list[0])
+			info, err := groups.Get(ctx, args[0])
 			if err != nil {
 				return err
 			}
@@ -111,10 +119,10 @@ func newGroupShow(a *cli.App) *cobra.Command {
 
 func newGroupRemove(a *cli.App) *cobra.Command {
 	return &cobra.Command{Use: "rm GROUP", Short: "Delete a group and its positions",
-		Args: cli.Args(cobra.ExactArgs(1)), RunE: func(cmd *cobra.Command, list []string) error {
-			question := "Remove group " + list[0] + " and all its positions?"
+		Args: cli.Args(cobra.ExactArgs(1)), RunE: func(cmd *cobra.Command, args []string) error {
+			question := "Remove group " + args[0] + " and all its positions?"
 			return a.WithConfirmation(cmd.Context(), question, func(ctx context.Context, c *client.Client) error {
-				return c.Groups().Delete(ctx, list[0])
+				return c.Groups().Delete(ctx, args[0])
 			})
 		}}
 }
@@ -127,18 +135,18 @@ func newGroupPause(a *cli.App, word string, paused bool) *cobra.Command {
 		change = (*client.Groups).Resume
 	}
 	return &cobra.Command{Use: word + " GROUP", Short: short, Args: cli.Args(cobra.ExactArgs(1)),
-		RunE: a.Connected(func(ctx context.Context, c *client.Client, list []string) error {
-			_, err := change(c.Groups(), ctx, list[0])
+		RunE: a.Connected(func(ctx context.Context, c *client.Client, args []string) error {
+			_, err := change(c.Groups(), ctx, args[0])
 			return err
 		})}
 }
 
-func showGroup(a *cli.App, i *client.GroupInfo) error {
+func showGroup(a *cli.App, info *client.GroupInfo) error {
 	t := &cli.Table{Head: []string{"TOPIC", "PARTITION", "ACK FLOOR", "END", "PENDING", "RETRIES", "PARKED",
 		"LOST", "EXPIRED", "FILTERED", "REMOVED"}}
-	for _, p := range i.Positions {
+	for _, p := range info.Positions {
 		t.Add(p.Topic, p.Partition, p.AckFloor, p.End, p.Pending, p.Retries, p.Parked, p.Lost,
 			p.Expired, p.Filtered, p.Removed)
 	}
-	return a.Print(i, t)
+	return a.Print(info, t)
 }

@@ -13,27 +13,28 @@ import (
 )
 
 // showMembers prints a group with its lag and its members.
-func showMembers(a *cli.App, i *client.GroupInfo) error {
+func showMembers(a *cli.App, info *client.GroupInfo) error {
 	if a.Flags.Output == "json" {
-		return a.PrintJSON(i)
+		return a.PrintJSON(info)
 	}
-	if i.Kafka() {
-		return showKafkaGroup(a, i)
+	if info.Kafka() {
+		return showKafkaGroup(a, info)
 	}
-	if err := showGroup(a, i); err != nil {
+	if err := showGroup(a, info); err != nil {
 		return err
 	}
 
+	// The details go to standard error, so that a pipe gets only the table of positions.
 	a.Infof("kind native")
-	a.Infof("%s", describe(i))
-	showLag(a, i.Lag)
-	if !i.Members.Known {
+	a.Infof("%s", describe(info))
+	showLag(a, info.Lag)
+	if !info.Members.Known {
 		a.Infof("members are unknown, because the leader did not answer")
 	} else {
-		a.Infof("%d members hold %d records", i.Members.Count, i.Members.InFlight)
+		a.Infof("%d members hold %d records", info.Members.Count, info.Members.InFlight)
 	}
 
-	for _, m := range i.Members.List {
+	for _, m := range info.Members.List {
 		where := "on " + m.Node
 		if m.Node == "" {
 			where = "without a connection"
@@ -41,33 +42,33 @@ func showMembers(a *cli.App, i *client.GroupInfo) error {
 		a.Infof("%s %s holds %d (member %s)", cli.OrDash(m.Identity), where, m.Held, m.ID)
 	}
 
-	showWork(a, i)
+	showWork(a, info)
 	return nil
 }
 
 // showWork prints the records that are being worked on, that wait for a retry, and that are scheduled.
-func showWork(a *cli.App, i *client.GroupInfo) {
+func showWork(a *cli.App, info *client.GroupInfo) {
 	place := func(r protocol.GroupRecord) string {
 		return fmt.Sprintf("%s/%d@%d, delivery %d", r.Topic, r.Partition, r.Offset, r.Attempt)
 	}
-	for _, w := range i.Members.Work {
+	for _, w := range info.Members.Work {
 		a.Infof("  %s: with %s (member %s) for %v", place(w.GroupRecord), cli.OrDash(w.Identity), w.Member,
 			units.Duration(time.Duration(w.AgeMs)*time.Millisecond))
 	}
 
-	if n := i.Retries.Count; n > 0 {
+	if n := info.Retries.Count; n > 0 {
 		a.Infof("waiting for a retry: %d", n)
 	}
 
-	for _, r := range i.Retries.List {
+	for _, r := range info.Retries.List {
 		a.Infof("  %s: failed with %q; again from %s", place(r.GroupRecord), r.Reason, cli.FormatTime(r.Due))
 	}
 
-	if n := i.Scheduled.Count; n > 0 {
+	if n := info.Scheduled.Count; n > 0 {
 		a.Infof("scheduled: %d", n)
 	}
 
-	for _, r := range i.Scheduled.List {
+	for _, r := range info.Scheduled.List {
 		a.Infof("  %d for %s/%d: due %s", r.ID, r.Topic, r.Partition, cli.FormatTime(r.Due))
 	}
 }
@@ -78,26 +79,26 @@ func showLag(a *cli.App, lag *protocol.GroupLag) {
 }
 
 // LagCells returns the cells for the lag of a group, its age, the members and the dead records.
-func LagCells(i *client.GroupInfo) []any {
-	var members, dead any = i.Members.Count, i.Lag.Dead
-	if !i.Members.Known {
+func LagCells(info *client.GroupInfo) []any {
+	var members, dead any = info.Members.Count, info.Lag.Dead
+	if !info.Members.Known {
 		members = "-"
 	}
-	if i.Kafka() {
+	if info.Kafka() {
 		dead = "-"
 	}
-	return []any{i.Lag.Records, units.Duration(time.Duration(i.Lag.Seconds) * time.Second), members, dead}
+	return []any{info.Lag.Records, units.Duration(time.Duration(info.Lag.Seconds) * time.Second), members, dead}
 }
 
 // describe lists the settings that are set.
-func describe(i *client.GroupInfo) string {
+func describe(info *client.GroupInfo) string {
 	var words []string
-	for v := range setting.Group.Values(&i.GroupSpec) {
+	for v := range setting.Group.Values(&info.GroupSpec) {
 		if !v.IsZero() {
 			words = append(words, cli.FlagOf(v.Name)+" "+v.String())
 		}
 	}
-	if i.Paused {
+	if info.Paused {
 		words = append(words, "paused")
 	}
 	return strings.Join(words, ", ")

@@ -12,6 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/pubsub"
 )
 
+// newGroupReset returns `waxwing group reset`.
 func newGroupReset(a *cli.App) *cobra.Command {
 	var to, topic string
 	var partition int
@@ -26,14 +27,17 @@ A Kafka group must have no members: stop its consumers first.
 hour, or a time such as 2026-11-24T10:00:00Z.`,
 		Example: `  waxwing group reset orders.billing --to -1h --dry-run
   waxwing group reset orders.billing --to 4711 --topic orders.eu --partition 0 -y`,
-		RunE: func(cmd *cobra.Command, list []string) error {
+		RunE: func(cmd *cobra.Command, args []string) error {
 			if to == "" {
 				return cli.UsageError("group reset: give the new position with --to")
 			}
+
 			start, err := pubsub.ParseStart("--to", to)
 			if err != nil {
 				return err
 			}
+
+			// Partition 0 exists, so only an absent flag selects all partitions.
 			where := client.GroupReset{To: start, Topic: topic}
 			if cmd.Flags().Changed("partition") {
 				if partition < 0 || partition > math.MaxInt32 {
@@ -42,10 +46,12 @@ hour, or a time such as 2026-11-24T10:00:00Z.`,
 				n := uint32(partition)
 				where.Partition = &n
 			}
+
 			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				return reset(ctx, a, c, list[0], where, dry)
+				return reset(ctx, a, c, args[0], where, dry)
 			})
 		}}
+
 	p := c.Flags()
 	p.StringVar(&to, "to", "", "new position: earliest, latest, OFFSET, -1h or a time")
 	p.StringVar(&topic, "topic", "", "only this topic (default: all topics of the group)")

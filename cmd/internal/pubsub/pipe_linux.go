@@ -27,7 +27,8 @@ func awaitReader(ctx context.Context, out io.Writer) error {
 	}
 
 	for range tick.NowAndEvery(ctx, pipePoll) {
-		// In this order: once the reader has ended, what is unread stays unread.
+		// Check for a closed pipe before counting the unread bytes. In the other order, a reader could read everything and
+		// end in between, and its bytes would count as unread.
 		poll := []unix.PollFd{{Fd: int32(f.Fd())}}
 		_, pollErr := unix.Poll(poll, 0)
 		unread, err := unix.IoctlGetInt(int(f.Fd()), unix.TIOCINQ) // FIONREAD, for a pipe

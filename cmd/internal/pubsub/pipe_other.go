@@ -7,5 +7,5 @@ import (
 	"io"
 )
 
-// awaitReader cannot tell here what the program behind a pipe has read.
+// awaitReader returns at once: only on Linux does it find out how much the program behind a pipe has read.
 func awaitReader(context.Context, io.Writer) error { return nil }

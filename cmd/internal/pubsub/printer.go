@@ -17,14 +17,16 @@ import (
 // Printer prints messages.
 type Printer struct {
 	Out     *bufio.Writer
-	live    bool // flush after each message
-	Form    string
+	live    bool   // flush after each message
+	Form    string // the value of -o
 	headers bool
 	handles bool // also print handles with -o jsonl
 	color   bool
 	JSON    *json.Encoder
 }
 
+// NewPrinter returns a printer for standard output, in the format of -o. With headers, Pretty shows the headers of each
+// message, too.
 func NewPrinter(a *cli.App, headers bool) *Printer {
 	out := bufio.NewWriterSize(a.Stdout, 64<<10)
 	p := &Printer{Out: out, live: true, Form: a.Flags.Output, headers: headers, JSON: json.NewEncoder(out)}
@@ -79,6 +81,8 @@ func (p *Printer) Pretty(m *client.Message) error {
 	}
 
 	fmt.Fprintf(p.Out, " from %s%s\n", cli.Printable(m.Publisher), plain)
+
+	// A dead letter also says where the original record was, and why it failed.
 	if o := m.Origin; o != nil {
 		fmt.Fprintf(p.Out, "%swas %s/%d@%d %s from %s, %d deliveries: %s%s\n", dim, o.Topic, o.Partition, o.Offset,
 			cli.FormatTime(o.Time), cli.Printable(o.Publisher), o.Attempts, cli.Printable(o.Reason), plain)

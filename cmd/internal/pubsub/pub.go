@@ -18,27 +18,28 @@ import (
 
 // pubOptions are the flags of pub.
 type pubOptions struct {
-	topic     string
-	lines     bool
-	jsonl     bool
-	file      string
-	count     int
-	key       string
-	hasKey    bool
-	headers   []string
-	rate      float64
-	ttl       string
-	eventTime string
-	tombstone bool
-	partition int
-	atomic    bool
-	expect    int64
-	delay     string
-	at        string
-	noCreate  bool
-	plain     bool
+	topic         string
+	lines         bool
+	jsonl         bool
+	file          string
+	count         int
+	key           string
+	hasKey        bool
+	headers       []string
+	rate          float64
+	ttl           string
+	eventTime     string
+	tombstone     bool
+	partition     int
+	atomic        bool
+	expect        int64
+	delay         string
+	at            string
+	noCreate      bool
+	noCompression bool
 }
 
+// NewPubCommand returns `waxwing pub`.
 func NewPubCommand(a *cli.App) *cobra.Command {
 	var o pubOptions
 	c := &cobra.Command{
@@ -69,18 +70,19 @@ appear once, or never.`,
   waxwing pub orders.eu 'paid' --expect-offset 17
   waxwing pub --atomic -f bookings.jsonl`,
 		Args: cli.Args(cobra.MaximumNArgs(2)),
-		RunE: func(c *cobra.Command, list []string) error {
+		RunE: func(c *cobra.Command, args []string) error {
 			if c.Flags().Changed("expect-offset") && o.expect < 0 {
 				return cli.UsageError("pub: --expect-offset must not be negative; the first record gets offset 0")
 			}
 
-			o.hasKey = c.Flags().Changed("record-key")
-			if len(list) > 0 {
-				o.topic, list = list[0], list[1:]
+			o.hasKey = c.Flags().Changed("record-key") // an empty key differs from no key
+			if len(args) > 0 {
+				o.topic, args = args[0], args[1:]
 			}
-			return publish(c.Context(), a, &o, list)
+			return publish(c.Context(), a, &o, args)
 		},
 	}
+
 	f := c.Flags()
 	f.BoolVar(&o.lines, "lines", false, "one record per line of input")
 	f.BoolVar(&o.jsonl, "jsonl", false, "one JSON object per line of input")
@@ -97,7 +99,7 @@ appear once, or never.`,
 		"publish all JSON lines or none; each line can have its own topic and expect_offset")
 	f.StringVar(&o.delay, "delay", "", "deliver the records after this delay, such as 10m (see: waxwing schedule ls)")
 	f.StringVar(&o.at, "at", "", "deliver the records at this time, such as 2026-12-24T18:00:00Z")
-	f.BoolVar(&o.plain, "no-compression", false, "never compress batches")
+	f.BoolVar(&o.noCompression, "no-compression", false, "never compress batches")
 	f.BoolVar(&o.noCreate, "no-create", false, "fail if the topic is missing, even if the policy would create it")
 	f.Int64Var(&o.expect, "expect-offset", -1, "publish only if the record gets this offset")
 	f.Lookup("expect-offset").DefValue = "0" // The help then shows no default, instead of one that is refused.
@@ -174,15 +176,18 @@ func publish(ctx context.Context, a *cli.App, o *pubOptions, body []string) erro
 	}
 	defer in.close()
 
-	var only *client.Future // of the only record, which is sent while connecting
+	// A single ordinary record is sent while connecting, without waiting for the broker's first answer. single is then its
+	// future, and the input is used up.
+	var single *client.Future
 	dial := func(ctx context.Context, options client.Options) (c *client.Client, err error) {
-		options.DisableCompression = o.plain
+		options.DisableCompression = o.noCompression
 		options.DisableAutoCreate = o.noCreate
 		if o.stream() || o.count > 1 || o.isAtomic() || o.scheduled() {
 			return client.Dial(ctx, options)
 		}
-		item, _ := in.read() // it is in memory
-		c, only, err = client.DialPublish(ctx, options, o.topic, item.record, item.options()...)
+
+		item, _ := in.read() // cannot fail, because the body is already in memory
+		c, single, err = client.DialPublish(ctx, options, o.topic, item.record, item.options()...)
 		return c, err
 	}
 
@@ -194,32 +199,33 @@ func publish(ctx context.Context, a *cli.App, o *pubOptions, body []string) erro
 			return publishScheduled(ctx, a, c, o, in)
 		}
 
-		p := newPublishing(ctx, a, c, o)
-		if only != nil {
-			p.futures <- sent{1, only}
+		p := newPublisher(ctx, a, c, o)
+		if single != nil {
+			p.futures <- sent{1, single}
 		}
 		return errors.Join(p.send(ctx, in), p.finish(ctx))
 	})
 }
 
-// publishing sends records and collects their acknowledgements, in order.
-type publishing struct {
+// publisher pipelines a publish: send passes records to the client without waiting, while collect awaits their
+// acknowledgements, in order, in another goroutine.
+type publisher struct {
 	a       *cli.App
 	c       *client.Client
 	o       *pubOptions
 	futures chan sent
-	done    chan struct{}
+	done    chan struct{} // closed when collect has returned
 	aborted chan struct{} // closed when further records would fail for the same reason
 
 	// Owned by collect until done is closed.
 	acked     int
-	unprinted error // the first acknowledgement that could not be printed
-	failed    cli.Ranges
-	first     error
-	stop      sync.Once
+	printErr  error      // the first error in printing an acknowledgement
+	failed    cli.Ranges // the numbers of the records that were not acknowledged
+	firstErr  error      // the error of the first of those
+	abortOnce sync.Once  // closes aborted
 
 	// Owned by send until futures is closed.
-	unread int // number of the first record that was not read; 0 = all were read
+	unread int // the number of the first record that was not read after an abort, or 0
 }
 
 // sent is a record that is not acknowledged yet.
@@ -231,20 +237,21 @@ type sent struct {
 // futuresMax limits how many records may wait in collect.
 const futuresMax = 4096
 
-func newPublishing(ctx context.Context, a *cli.App, c *client.Client, o *pubOptions) *publishing {
-	p := &publishing{a: a, c: c, o: o, futures: make(chan sent, futuresMax), done: make(chan struct{}),
+func newPublisher(ctx context.Context, a *cli.App, c *client.Client, o *pubOptions) *publisher {
+	p := &publisher{a: a, c: c, o: o, futures: make(chan sent, futuresMax), done: make(chan struct{}),
 		aborted: make(chan struct{})}
 	go p.collect(ctx)
 	return p
 }
 
 // send publishes the whole input.
-func (p *publishing) send(ctx context.Context, in *input) error {
+func (p *publisher) send(ctx context.Context, in *input) error {
 	defer close(p.futures)
 	limiter := p.o.limiter()
 	for n := 1; ; n++ {
 		select {
 		case <-p.aborted:
+			// Note where the input was left, so that the summary can say which records were not sent.
 			if p.o.stream() || n <= p.o.count {
 				p.unread = n
 			}
@@ -265,7 +272,7 @@ func (p *publishing) send(ctx context.Context, in *input) error {
 
 // collect waits for each acknowledgement, and prints it with -o json. Once ctx has ended, it reports the remaining
 // records as unknown without waiting.
-func (p *publishing) collect(ctx context.Context) {
+func (p *publisher) collect(ctx context.Context) {
 	defer close(p.done)
 	for s := range p.futures {
 		ack, err := s.future.Wait(ctx)
@@ -275,7 +282,7 @@ func (p *publishing) collect(ctx context.Context) {
 		}
 		p.acked++
 		if p.a.Flags.Output == "json" {
-			p.unprinted = cmp.Or(p.unprinted, printAck(p.a, &ack))
+			p.printErr = cmp.Or(p.printErr, printAck(p.a, &ack))
 		}
 	}
 }
@@ -284,11 +291,11 @@ func (p *publishing) collect(ctx context.Context) {
 const failuresShown = 20
 
 // fail counts a failed record. Sending stops unless the error concerns only this record, for example its size.
-func (p *publishing) fail(number int, err error) {
-	p.first = cmp.Or(p.first, err)
+func (p *publisher) fail(number int, err error) {
+	p.firstErr = cmp.Or(p.firstErr, err)
 	p.failed.Add(number)
 	if _, rejected := errors.AsType[*client.RejectedError](err); !rejected {
-		p.stop.Do(func() { close(p.aborted) })
+		p.abortOnce.Do(func() { close(p.aborted) })
 	}
 	if p.failed.Count <= failuresShown {
 		fmt.Fprintf(p.a.Stderr, "waxwing: %s %d was not acknowledged: %v\n", p.o.unit(), number, err)
@@ -296,16 +303,16 @@ func (p *publishing) fail(number int, err error) {
 }
 
 // finish waits for the last acknowledgement and prints a summary. The exit code is that of the first failure.
-func (p *publishing) finish(ctx context.Context) error {
+func (p *publisher) finish(ctx context.Context) error {
 	<-p.done
 	if p.failed.Count == 0 {
 		if p.a.Flags.Output != "json" {
 			p.a.Infof("%d acknowledged", p.acked)
 		}
-		return p.unprinted
+		return p.printErr
 	}
 
-	code := cli.ExitCode(ctx, p.first)
+	code := cli.ExitCode(ctx, p.firstErr)
 	if p.failed.Count+p.acked == 1 && p.unread == 0 {
 		return &cli.ExitError{Code: code, Err: nil} // everything was already printed
 	}

@@ -25,11 +25,12 @@ func (o *pubOptions) checkAtomic() error {
 	return nil
 }
 
-// publishAtomic publishes the whole input atomically.
+// publishAtomic reads the whole input, and publishes it in one request: either all records are stored, or none.
 func publishAtomic(ctx context.Context, a *cli.App, c *client.Client, o *pubOptions, in *input) error {
 	var records []client.AtomicRecord
 	limits := c.Welcome().Limits
-	most := limits.AtomicBytes()
+	limit := limits.AtomicBytes()
+
 	for bytes := 0; ; {
 		item, err := in.next(ctx)
 		if err != nil {
@@ -46,9 +47,12 @@ func publishAtomic(ctx context.Context, a *cli.App, c *client.Client, o *pubOpti
 		}
 
 		records = append(records, r)
+
+		// The bodies are only a part of the request, so this is not the exact limit. It keeps an endless input from filling
+		// the memory.
 		bytes += len(item.record.Body)
-		if bytes > most {
-			return cli.UsageError("pub: together the records exceed %d bytes; nothing was sent", most)
+		if bytes > limit {
+			return cli.UsageError("pub: together the records exceed %d bytes; nothing was sent", limit)
 		}
 	}
 
@@ -60,6 +64,7 @@ func publishAtomic(ctx context.Context, a *cli.App, c *client.Client, o *pubOpti
 	if err != nil {
 		return err
 	}
+
 	if a.Flags.Output != "json" {
 		a.Infof("%d acknowledged", len(acks))
 		return nil

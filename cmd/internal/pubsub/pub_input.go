@@ -22,21 +22,22 @@ const lineBytesMax = protocol.RecordBytesMax*6 + 1<<20
 
 // item is one record to publish.
 type item struct {
-	number    int // of the record or line, starting at 1
+	number    int // the number of the record or line, starting at 1
 	record    client.Record
-	partition int    // -1 = by key
-	topic     string // of a line of --atomic
-	expect    int64  // required offset; -1 = any
+	partition int    // -1 lets the key choose the partition
+	topic     string // the topic that the line names; only --atomic uses it
+	expect    int64  // the offset that the record must get, or -1 for any
 }
 
 // input yields the records of a pub command.
 type input struct {
-	read   func() (*item, error)
-	source io.Closer
+	read   func() (*item, error) // returns nil at the end of the input
+	source io.Closer             // the file of -f, or nil
 }
 
 // newInput checks the flags and opens the input.
 func newInput(a *cli.App, o *pubOptions, body []string) (*input, error) {
+	// The global flag --key is easily mistaken for the key of the record.
 	if _, err := os.Stat(a.Flags.Key); a.Flags.Key != "" && errors.Is(err, os.ErrNotExist) {
 		return nil, cli.UsageError("--key %s: there is no such file of a private key; the key of a record is -k %s",
 			a.Flags.Key, a.Flags.Key)
@@ -52,7 +53,8 @@ func newInput(a *cli.App, o *pubOptions, body []string) (*input, error) {
 	return openInput(a, o, base, body)
 }
 
-// openInput chooses the source: argument, file or standard input, read as a whole or by line.
+// openInput chooses the source: argument, file or standard input. Lines are read later, as they arrive, whereas a
+// single body is read here. base has the key, headers and so on that the flags give to every record.
 func openInput(a *cli.App, o *pubOptions, base client.Record, body []string) (*input, error) {
 	in := &input{}
 	var r io.Reader = a.Stdin
@@ -121,7 +123,7 @@ func repeated(one item, n int) func() (*item, error) {
 }
 
 // byLine yields an item per line, as lines arrive.
-func byLine(r io.Reader, make func(n int, line []byte) (*item, error)) func() (*item, error) {
+func byLine(r io.Reader, parse func(n int, line []byte) (*item, error)) func() (*item, error) {
 	scanner := bufio.NewScanner(r)
 	scanner.Buffer(nil, lineBytesMax)
 	n := 0
@@ -133,7 +135,7 @@ func byLine(r io.Reader, make func(n int, line []byte) (*item, error)) func() (*
 			return nil, scanner.Err()
 		}
 		n++
-		return make(n, bytes.Clone(scanner.Bytes()))
+		return parse(n, bytes.Clone(scanner.Bytes()))
 	}
 }
 
@@ -151,6 +153,7 @@ func jsonItem(n int, line []byte, base client.Record, o *pubOptions) (*item, err
 	case o.atomic:
 		i.partition = int(l.Partition)
 	default:
+		// The line may have been read from another topic, whose partition means nothing in this one.
 		i.partition = int(l.PartitionIn(o.topic))
 	}
 

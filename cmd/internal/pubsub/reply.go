@@ -24,6 +24,7 @@ type replyOptions struct {
 	count    int
 }
 
+// NewReplyCommand returns `waxwing reply`.
 func NewReplyCommand(a *cli.App) *cobra.Command {
 	var o replyOptions
 	c := &cobra.Command{
@@ -41,16 +42,17 @@ This needs the right 'consume' on the topic.`,
 		Example: `  waxwing reply prices.eu 3.20
   waxwing reply 'reports.*' --exec './report.sh' --parallel 2`,
 		Args: cli.Args(cobra.RangeArgs(1, 2)),
-		RunE: func(c *cobra.Command, list []string) error {
+		RunE: func(c *cobra.Command, args []string) error {
 			switch {
-			case o.exec != "" && len(list) > 1:
+			case o.exec != "" && len(args) > 1:
 				return cli.UsageError("reply: give a body or --exec, not both")
 			case o.parallel < 1 || o.count < 0:
 				return cli.UsageError("reply: --parallel must be at least 1, and -n must not be negative")
 			}
-			return respond(c.Context(), a, &o, list)
+			return respond(c.Context(), a, &o, args)
 		},
 	}
+
 	f := c.Flags()
 	f.StringVar(&o.exec, "exec", "", "run this shell command for each request")
 	f.IntVar(&o.parallel, "parallel", 8, "handle up to this many requests at once; further ones go to other responders")
@@ -58,32 +60,33 @@ This needs the right 'consume' on the topic.`,
 	return c
 }
 
-// respond answers requests until ctx ends.
-func respond(ctx context.Context, a *cli.App, o *replyOptions, list []string) error {
+// respond answers requests until ctx ends or -n is reached. args are the topic and, optionally, a fixed answer.
+func respond(ctx context.Context, a *cli.App, o *replyOptions, args []string) error {
 	return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-		most := int(c.Welcome().Limits.RecordBytes)
+		limit := int(c.Welcome().Limits.RecordBytes)
 		enough := make(chan struct{})
 		var answered atomic.Int64
-		r, err := c.Respond(ctx, list[0], client.RespondOptions{Window: o.parallel},
-			func(ctx context.Context, q *client.Call) (client.Record, error) {
+		r, err := c.Respond(ctx, args[0], client.RespondOptions{Window: o.parallel},
+			func(ctx context.Context, call *client.Call) (client.Record, error) {
+				// Handlers run in parallel, but only one sees the count reach -n. Without -n, none does.
 				if answered.Add(1) == int64(o.count) {
 					defer close(enough)
 				}
 
 				switch {
 				case o.exec != "":
-					out, err := runFor(ctx, o.exec, q, most)
+					out, err := runFor(ctx, o.exec, call, limit)
 					return client.Record{Body: out}, err
-				case len(list) > 1:
-					return client.Record{Body: []byte(list[1])}, nil
+				case len(args) > 1:
+					return client.Record{Body: []byte(args[1])}, nil
 				}
-				return q.Record, nil
+				return call.Record, nil
 			})
 		if err != nil {
 			return err
 		}
 
-		a.Infof("answering requests on %s", list[0])
+		a.Infof("answering requests on %s", args[0])
 		select {
 		case <-enough:
 		case <-r.Done():
@@ -100,37 +103,38 @@ const (
 	pipeDelay     = time.Second // how long to wait for background processes that keep its output open
 )
 
-// runFor runs the command for a request and returns its output. Output of more than most bytes is an error.
-func runFor(ctx context.Context, command string, q *client.Call, most int) ([]byte, error) {
-	out := limitedBuffer{most: most}
-	complaint := limitedBuffer{most: errorBytesMax}
+// runFor runs the command for a request and returns its output. Output of more than limit bytes is an error.
+func runFor(ctx context.Context, command string, call *client.Call, limit int) ([]byte, error) {
+	out := limitedBuffer{limit: limit}
+	stderr := limitedBuffer{limit: errorBytesMax}
 	c := exec.CommandContext(ctx, "sh", "-c", command)
-	c.Stdin = bytes.NewReader(q.Body)
+	c.Stdin = bytes.NewReader(call.Body)
 	c.Stdout = &out
-	c.Stderr = &complaint
+	c.Stderr = &stderr
 	c.WaitDelay = pipeDelay
-	c.Env = append(os.Environ(), "WAXWING_TOPIC="+q.Topic, "WAXWING_PUBLISHER="+q.Publisher)
+	c.Env = append(os.Environ(), "WAXWING_TOPIC="+call.Topic, "WAXWING_PUBLISHER="+call.Publisher)
+
 	err := c.Run()
-	if text := strings.TrimSpace(complaint.text.String()); err != nil && text != "" {
+	if text := strings.TrimSpace(stderr.text.String()); err != nil && text != "" {
 		err = errors.New(text)
 	}
 
-	if out.over {
-		err = fmt.Errorf("the command printed more than %d bytes", most)
+	if out.overflowed {
+		err = fmt.Errorf("the command printed more than %d bytes", limit)
 	}
 	return append([]byte{}, out.text.Bytes()...), err // no output is an empty body, not a tombstone
 }
 
-// limitedBuffer is a buffer with a maximum size.
+// limitedBuffer keeps the first limit bytes. It discards the rest without an error, and notes that it did.
 type limitedBuffer struct {
-	text bytes.Buffer
-	most int
-	over bool
+	text       bytes.Buffer
+	limit      int
+	overflowed bool
 }
 
 func (b *limitedBuffer) Write(p []byte) (int, error) {
-	room := b.most - b.text.Len()
-	b.over = b.over || len(p) > room
+	room := b.limit - b.text.Len()
+	b.overflowed = b.overflowed || len(p) > room
 	b.text.Write(p[:min(len(p), room)])
 	return len(p), nil
 }

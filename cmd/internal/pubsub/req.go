@@ -13,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
 
+// NewReqCommand returns `waxwing req`. It builds its record as pub does, and so shares pubOptions.
 func NewReqCommand(a *cli.App) *cobra.Command {
 	var o pubOptions
 	c := &cobra.Command{
@@ -31,11 +32,12 @@ reported an error.`,
 		Example: `  waxwing req prices.eu tea
   waxwing req reports.daily -f query.json --timeout 1m -o json`,
 		Args: cli.Args(cobra.RangeArgs(1, 2)),
-		RunE: func(c *cobra.Command, list []string) error {
-			o.topic, o.hasKey = list[0], c.Flags().Changed("record-key")
-			return request(c.Context(), a, &o, list[1:])
+		RunE: func(c *cobra.Command, args []string) error {
+			o.topic, o.hasKey = args[0], c.Flags().Changed("record-key")
+			return request(c.Context(), a, &o, args[1:])
 		},
 	}
+
 	f := c.Flags()
 	f.StringVarP(&o.file, "file", "f", "", "read the body from a file instead of standard input")
 	f.StringVarP(&o.key, "record-key", "k", "", "key of the request")

@@ -39,7 +39,8 @@ func (o *pubOptions) when() (client.When, error) {
 	return client.DueAt(t), nil
 }
 
-// publishScheduled schedules the records one by one.
+// publishScheduled schedules the records one by one. It stops at the first failure, and the earlier records stay
+// scheduled.
 func publishScheduled(ctx context.Context, a *cli.App, c *client.Client, o *pubOptions, in *input) error {
 	when, err := o.when()
 	if err != nil {
@@ -62,6 +63,7 @@ func publishScheduled(ctx context.Context, a *cli.App, c *client.Client, o *pubO
 		if err != nil {
 			return fmt.Errorf("%s %d: %w", o.unit(), item.number, err)
 		}
+
 		s.Due = s.Due.UTC()
 		if a.Flags.Output != "json" {
 			a.Infof("scheduled as %d for %s", s.ID, s.Due.Format(time.RFC3339))
@@ -71,6 +73,7 @@ func publishScheduled(ctx context.Context, a *cli.App, c *client.Client, o *pubO
 	}
 }
 
+// NewScheduleCommand returns `waxwing schedule`.
 func NewScheduleCommand(a *cli.App) *cobra.Command {
 	return cli.CommandGroup("schedule", "List and cancel scheduled records (pub --delay, --at)", newScheduleList(a),
 		newScheduleCancel(a))
@@ -101,10 +104,10 @@ delivered when it was due, HELD shows the reason. The broker retries.`,
 
 func newScheduleCancel(a *cli.App) *cobra.Command {
 	return &cobra.Command{Use: "cancel ID", Short: "Cancel a scheduled record", Args: cli.Args(cobra.ExactArgs(1)),
-		RunE: func(cmd *cobra.Command, list []string) error {
-			id, err := strconv.ParseUint(list[0], 10, 64)
+		RunE: func(cmd *cobra.Command, args []string) error {
+			id, err := strconv.ParseUint(args[0], 10, 64)
 			if err != nil {
-				return cli.UsageError("schedule cancel %q: give an ID from 'waxwing schedule ls'", list[0])
+				return cli.UsageError("schedule cancel %q: give an ID from 'waxwing schedule ls'", args[0])
 			}
 			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
 				return c.CancelScheduled(ctx, id)

@@ -20,14 +20,14 @@ import (
 
 // SubOptions are the flags of sub.
 type SubOptions struct {
-	Topics    []string
-	From      string
-	Count     int
-	StopAtEnd bool
-	wait      time.Duration
-	Headers   bool
-	partition int
-	hasPart   bool
+	Topics       []string
+	From         string
+	Count        int
+	StopAtEnd    bool
+	wait         time.Duration
+	Headers      bool
+	partition    int
+	hasPartition bool
 
 	local       bool
 	latestByKey bool
@@ -39,6 +39,8 @@ type SubOptions struct {
 	ack         string
 }
 
+// NewSubCommand returns `waxwing sub`. It either subscribes to topics or, with -g, joins a consumer group. Flags that
+// would have no effect in the chosen mode are refused.
 func NewSubCommand(a *cli.App) *cobra.Command {
 	o := SubOptions{grace: client.DefaultConsumeGrace}
 	var wait string
@@ -82,8 +84,8 @@ with --order key, --concurrency never runs two records of one key at the same ti
   waxwing sub logs.app --from -1h -o jsonl
   waxwing sub orders.eu -n 1 --wait 5s`,
 		Args: cli.Args(cobra.ArbitraryArgs),
-		RunE: func(c *cobra.Command, list []string) error {
-			o.Topics, o.hasPart = list, c.Flags().Changed("partition")
+		RunE: func(c *cobra.Command, args []string) error {
+			o.Topics, o.hasPartition = args, c.Flags().Changed("partition")
 			if wait != "" {
 				d, err := units.ParseDuration(wait)
 				if err != nil || d <= 0 {
@@ -91,11 +93,13 @@ with --order key, --concurrency never runs two records of one key at the same ti
 				}
 				o.wait = d
 			}
+
+			choosesPosition := c.Flags().Changed("from") || o.hasPartition || o.local
 			switch {
-			case o.latestByKey && (len(list) != 1 || o.group != "" || c.Flags().Changed("from") || o.hasPart || o.local):
+			case o.latestByKey && (len(args) != 1 || o.group != "" || choosesPosition):
 				return cli.UsageError("sub --latest-by-key reads one whole topic; omit other topics, -g, --from, " +
 					"--partition and --local")
-			case o.group == "" && len(list) == 0:
+			case o.group == "" && len(args) == 0:
 				return cli.UsageError("sub: name at least one topic, or a consumer group with -g")
 			case o.group == "" && (o.exec != "" || c.Flags().Changed("ack")):
 				return cli.UsageError("sub: --exec and --ack require -g")
@@ -103,13 +107,14 @@ with --order key, --concurrency never runs two records of one key at the same ti
 				return cli.UsageError("sub: --grace and --concurrency require --exec")
 			case o.group == "":
 				return Subscribe(c.Context(), a, &o)
-			case len(list) > 0 || c.Flags().Changed("from") || o.hasPart || o.local:
+			case len(args) > 0 || choosesPosition:
 				return cli.UsageError("sub -g: the group defines the topics and positions; omit topics, --from, --partition " +
 					"and --local")
 			}
 			return consume(c.Context(), a, &o)
 		},
 	}
+
 	f := c.Flags()
 	f.StringVarP(&o.group, "group", "g", "", "consume as a member of this consumer group")
 	f.StringVar(&o.exec, "exec", "", "with -g: run this shell command for each record")
@@ -158,7 +163,7 @@ func (o *SubOptions) options() (client.SubscribeOptions, error) {
 	}
 
 	s := client.SubscribeOptions{Topics: o.Topics, From: from, StopAtEnd: o.StopAtEnd, Local: o.local}
-	if o.hasPart {
+	if o.hasPartition {
 		if o.partition < 0 || o.partition > math.MaxInt32 {
 			return s, cli.UsageError("--partition %d: partitions are numbered from 0", o.partition)
 		}
@@ -191,7 +196,7 @@ func Subscribe(ctx context.Context, a *cli.App, o *SubOptions) error {
 		}
 
 		options.OnEvent = func(e client.Event) { a.Infof("note: %v", e) }
-		ctx, cancel, quiet := o.withIdleTimer(ctx)
+		ctx, cancel, idle := o.withIdleTimer(ctx)
 		defer cancel(nil)
 
 		sub, err := c.Subscribe(ctx, options)
@@ -200,31 +205,34 @@ func Subscribe(ctx context.Context, a *cli.App, o *SubOptions) error {
 		}
 		defer sub.Close()
 
+		// This is not an error, because the topic may be created later. But the name may be a typo.
 		if len(sub.Assignments()) == 0 {
 			a.Infof("there is no topic %s yet", strings.Join(o.Topics, " or "))
 		}
 
-		shown, err := print(ctx, a, sub, o, quiet)
-		return ending(ctx, c, err, shown)
+		shown, err := printMessages(ctx, a, sub, o, idle)
+		return finalError(ctx, c, err, shown)
 	})
 }
 
-// print shows messages and counts them.
-func print(ctx context.Context, a *cli.App, sub *client.Subscription, o *SubOptions, quiet *idleTimer) (int, error) {
+// printMessages shows messages and counts them.
+func printMessages(ctx context.Context, a *cli.App, sub *client.Subscription, o *SubOptions,
+	idle *idleTimer) (int, error) {
 	p := NewPrinter(a, o.Headers)
 	defer p.Flush()
+
 	shown := 0
 	for m, err := range sub.Messages(ctx) {
 		if err != nil {
 			return shown, err
 		}
 
-		// Waiting for a slow reader is not waiting for a record.
-		quiet.Stop()
+		// Time spent on a slow reader of the output must not count towards --wait.
+		idle.Stop()
 		if err := p.Print(m); err != nil {
 			return shown, err
 		}
-		quiet.restart()
+		idle.restart()
 
 		shown++
 		if o.Count > 0 && shown == o.Count {
@@ -234,8 +242,9 @@ func print(ctx context.Context, a *cli.App, sub *client.Subscription, o *SubOpti
 	return shown, nil
 }
 
-// ending converts the end of a subscription into an exit code.
-func ending(ctx context.Context, c *client.Client, err error, shown int) error {
+// finalError returns the command's result once a subscription has ended with err. An end through --wait is a success if
+// some records were shown and a broker still answers.
+func finalError(ctx context.Context, c *client.Client, err error, shown int) error {
 	if !errors.Is(context.Cause(ctx), errIdle) {
 		return err
 	}
@@ -268,9 +277,9 @@ type idleTimer struct {
 func (o *SubOptions) withIdleTimer(ctx context.Context) (context.Context, context.CancelCauseFunc, *idleTimer) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	limit := cmp.Or(o.wait, math.MaxInt64)
-	quiet := &idleTimer{time.AfterFunc(limit, func() { cancel(errIdle) }), limit}
-	context.AfterFunc(ctx, func() { quiet.Stop() })
-	return ctx, cancel, quiet
+	idle := &idleTimer{time.AfterFunc(limit, func() { cancel(errIdle) }), limit}
+	context.AfterFunc(ctx, func() { idle.Stop() })
+	return ctx, cancel, idle
 }
 
 func (t *idleTimer) restart() { t.Reset(t.limit) }

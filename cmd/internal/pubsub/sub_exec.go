@@ -25,53 +25,68 @@ import (
 )
 
 const (
-	headerEnvBytes = 32 << 10    // of all headers in a command's environment
-	errorTailBytes = 400         // of a command's standard error; a dead letter keeps 512 bytes
-	signalDelay    = time.Second // between a signal to the command and the same one to this process
+	// headerEnvBytes limits the total size of the headers in a command's environment.
+	headerEnvBytes = 32 << 10
+
+	// errorTailBytes is how much of the end of a command's standard error goes into the reason of a nack. A dead letter
+	// keeps 512 bytes of the reason.
+	errorTailBytes = 400
+
+	// signalDelay is how long to wait for a signal to this process after a command has died of one.
+	signalDelay = time.Second
 )
 
-// execute runs the command for each record, several at once if the options say so. It returns their number.
-func execute(ctx context.Context, a *cli.App, k *client.Consumer, o *SubOptions, quiet *idleTimer) (int, error) {
+// execute runs the command of --exec for each record, up to --concurrency at once. It waits for all commands, and
+// returns how many it has started.
+func execute(ctx context.Context, a *cli.App, consumer *client.Consumer, o *SubOptions, idle *idleTimer) (int, error) {
 	ctx, leave := context.WithCancelCause(ctx)
 	defer leave(nil)
 
 	shared := *a
 	output := new(sync.Mutex)
 	shared.Stdout, shared.Stderr = sharedWriter(output, a.Stdout), sharedWriter(output, a.Stderr)
+
 	var commands sync.WaitGroup
 	defer commands.Wait()
+
+	// The timer of --wait runs only while no command does: a member that works is not idle.
 	var mu sync.Mutex
 	running := 0 // Guarded by mu.
-	count := func(change int) {
+	addRunning := func(change int) {
 		mu.Lock()
 		defer mu.Unlock()
 		running += change
 		if running == 0 {
-			quiet.restart()
+			idle.restart()
 		} else {
-			quiet.Stop() // a member that works is not idle
+			idle.Stop()
 		}
 	}
+
 	var ackFailed atomic.Bool
 	slots := make(chan struct{}, o.concurrency)
-	begun := 0
-	for ; o.Count == 0 || begun < o.Count; begun++ {
+	started := 0
+	for ; o.Count == 0 || started < o.Count; started++ {
+		// Take a slot first, so that no record is taken before a command can start on it.
 		slots <- struct{}{}
-		d, err := k.Next(ctx)
-		if ctx.Err() != nil && err != nil || errors.Is(err, client.ErrClosed) {
+		d, err := consumer.Next(ctx)
+		stopped := ctx.Err() != nil && err != nil
+		if stopped || errors.Is(err, client.ErrClosed) {
 			break
-		} else if err != nil {
-			return begun, err
 		}
-		count(1)
+		if err != nil {
+			return started, err
+		}
+
+		addRunning(1)
 		commands.Go(func() {
-			err := run(ctx, &shared, o, d, leave)
+			err := runAndSettle(ctx, &shared, o, d, leave)
 			if err != nil {
 				shared.Warnf("record %d of %s: %v", d.Offset, d.Topic, err)
 				ackFailed.Store(true)
 			}
 
-			count(-1)
+			addRunning(-1)
 			<-slots
 		})
 	}
@@ -79,9 +94,9 @@ func execute(ctx context.Context, a *cli.App, k *client.Consumer, o *SubOptions,
 
 	// If the group has settled everything, a later delivery has made up for the failure.
 	if ackFailed.Load() && !errors.Is(context.Cause(ctx), errSettled) {
-		return begun, errNotSettled
+		return started, errNotSettled
 	}
-	return begun, nil
+	return started, nil
 }
 
 // sharedWriter returns a writer that several commands can use. A file is passed on as it is.
@@ -103,23 +118,31 @@ func (w lockedWriter) Write(p []byte) (int, error) {
 	return w.next.Write(p)
 }
 
-// run runs the command for a record. The exit code decides between ack and nack, unless ctx or the lease has ended.
-// It returns an error if the command has succeeded and the acknowledgement has not. If standard output has lost its
-// reader, it ends ctx with leave.
-func run(ctx context.Context, a *cli.App, o *SubOptions, d *client.Delivery, leave context.CancelCauseFunc) error {
-	lease, stop := d.KeepAliveContext(context.WithoutCancel(ctx))
-	complaint := tailWriter{next: a.Stderr}
-	err := runWithGrace(ctx, lease, a, o, d, &complaint)
+// runAndSettle runs the command for a record. It acknowledges the record if the command succeeds. Otherwise it nacks
+// the record, or only releases it if ctx or the lease has ended, because then the record is not at fault.
+//
+// It returns an error only if the acknowledgement fails. If standard output has lost its reader, it ends ctx with
+// leave.
+func runAndSettle(ctx context.Context, a *cli.App, o *SubOptions, d *client.Delivery,
+	leave context.CancelCauseFunc) error {
+	// The lease must outlive ctx, because the command may go on for the grace period.
+	lease, stopKeepAlive := d.KeepAliveContext(context.WithoutCancel(ctx))
+	stderr := tailWriter{next: a.Stderr}
+	err := runWithGrace(ctx, lease, a, o, d, &stderr)
 
-	// The exit code does not show this: some programs die of SIGPIPE, and others fail with a code of their own.
+	// The exit code does not reveal a closed output: some programs die of SIGPIPE, and others exit with a code of their
+	// own.
 	if readerHasGone(a.Stdout) {
 		leave(cli.ErrOutputClosed)
 	}
 
+	// The command has died of a signal, which a shell reports as a code above 128. systemd and terminals signal all
+	// processes, in any order, so this one may be next. Wait briefly, or a shutdown would count as a failed delivery.
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && (!exit.Exited() || exit.ExitCode() > 128) {
-		tick.Pause(ctx, signalDelay) // systemd and terminals signal all processes, in any order
+		tick.Pause(ctx, signalDelay)
 	}
-	stop()
+
+	stopKeepAlive()
 	switch {
 	case err == nil:
 		err = d.AckSync(context.WithoutCancel(ctx))
@@ -135,8 +158,8 @@ func run(ctx context.Context, a *cli.App, o *SubOptions, d *client.Delivery, lea
 		d.Release()
 	default:
 		a.Infof("record %d of %s: %s: %v", d.Offset, d.Topic, o.exec, err)
-		d.NackWith(client.NackOptions{Reason: strings.TrimSuffix(fmt.Sprintf("%v: %s", err, bytes.TrimSpace(complaint.tail)),
-			": ")})
+		reason := strings.TrimSuffix(fmt.Sprintf("%v: %s", err, bytes.TrimSpace(stderr.tail)), ": ")
+		d.NackWith(client.NackOptions{Reason: reason})
 	}
 	return nil
 }
@@ -163,10 +186,19 @@ func readerHasGone(out io.Writer) bool {
 func runWithGrace(ctx, lease context.Context, a *cli.App, o *SubOptions, d *client.Delivery, stderr io.Writer) error {
 	working, interrupt := context.WithCancel(lease)
 	defer interrupt()
-	defer context.AfterFunc(ctx, func() { tick.Pause(working, o.grace); interrupt() })()
+
+	cancelGrace := context.AfterFunc(ctx, func() {
+		tick.Pause(working, o.grace)
+		interrupt()
+	})
+	defer cancelGrace()
 
 	c := exec.CommandContext(working, "sh", "-c", o.exec)
-	c.Stdin, c.Stdout, c.Stderr, c.Env, c.WaitDelay = bytes.NewReader(d.Body), a.Stdout, stderr, recordEnv(d), pipeDelay
+	c.Stdin = bytes.NewReader(d.Body)
+	c.Stdout = a.Stdout
+	c.Stderr = stderr
+	c.Env = recordEnv(d)
+	c.WaitDelay = pipeDelay
 
 	// A process group lets signals reach the command's children, but would keep them from using the terminal.
 	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: !cli.IsTerminal(a.Stdin) && !cli.IsTerminal(a.Stderr)}
@@ -176,10 +208,12 @@ func runWithGrace(ctx, lease context.Context, a *cli.App, o *SubOptions, d *clie
 	}
 
 	err := c.Run()
+
+	// Package exec kills only the shell. After an interrupt, its children must not go on working on the record.
 	if c.SysProcAttr.Setpgid && c.Process != nil && working.Err() != nil {
 		_ = syscall.Kill(-c.Process.Pid, syscall.SIGKILL) // fails if no child is left
 	}
-	if errors.Is(err, exec.ErrWaitDelay) { // it has succeeded, and left a process in the background
+	if errors.Is(err, exec.ErrWaitDelay) { // the command has succeeded, but left a process in the background
 		return nil
 	}
 	return err
@@ -194,7 +228,7 @@ type tailWriter struct {
 func (w *tailWriter) Write(p []byte) (int, error) {
 	w.tail = append(w.tail, p...)
 	w.tail = slices.Delete(w.tail, 0, max(len(w.tail)-errorTailBytes, 0))
-	_, _ = w.next.Write(p) // a lost log is no fault of the record
+	_, _ = w.next.Write(p) // a log that cannot be written must not make the record fail
 	return len(p), nil
 }
 
@@ -227,7 +261,7 @@ func headerEnv(headers []client.Header) (env []string) {
 			return '_'
 		}, h.Name)
 
-		size := len(name) + len(h.Value) + 2
+		size := len(name) + len(h.Value) + 2 // with "=" and the final NUL
 		if seen[name] || size > left || h.Value == nil || bytes.ContainsRune(h.Value, 0) {
 			continue
 		}

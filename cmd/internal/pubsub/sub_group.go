@@ -14,8 +14,8 @@ import (
 // errSettled stops a member with --stop-at-end once all records that existed at its start are settled.
 var errSettled = errors.New("everything is settled")
 
-// endEvery is how often --stop-at-end checks the group.
-const endEvery = 250 * time.Millisecond
+// settledPollInterval is how often --stop-at-end checks the group.
+const settledPollInterval = 250 * time.Millisecond
 
 // errNotSettled ends a command that could not settle some records. It has printed each reason before.
 var errNotSettled = errors.New("not every record was settled as asked; the group may deliver some again")
@@ -37,16 +37,16 @@ func (o *SubOptions) checkGroup() error {
 	return nil
 }
 
-// openMax is how many records are printed and not settled with --ack manual and none.
-const openMax = 256
+// unsettledMax limits how many records can be printed but not yet settled, with --ack manual and --ack none.
+const unsettledMax = 256
 
 // window returns how many records the member may hold: no more than it will handle.
 func (o *SubOptions) window() int {
 	window := client.DefaultConsumeWindow
-	if o.exec != "" { // a command takes longer than a delivery
+	if o.exec != "" { // commands are slow compared with deliveries, so fetching ahead would gain little
 		window = o.concurrency
 	} else if o.ack != "auto" {
-		window = openMax
+		window = unsettledMax
 	}
 	return min(cmp.Or(o.Count, window), window)
 }
@@ -57,9 +57,10 @@ func consume(ctx context.Context, a *cli.App, o *SubOptions) error {
 		return err
 	}
 	return a.WithClient(ctx, func(ctx context.Context, c *client.Client) error {
-		ctx, cancel, quiet := o.withIdleTimer(ctx)
+		ctx, cancel, idle := o.withIdleTimer(ctx)
 		defer cancel(nil)
 
+		// Other members may settle the last records, so only the group's positions show when the end is reached.
 		if o.StopAtEnd {
 			info, err := c.Groups().Get(ctx, o.group)
 			if err != nil {
@@ -68,31 +69,32 @@ func consume(ctx context.Context, a *cli.App, o *SubOptions) error {
 			go func() { cancel(untilSettled(ctx, c, &info)) }()
 		}
 
-		k, err := c.OpenConsumer(ctx, o.group, client.ConsumeOptions{Window: o.window()})
+		consumer, err := c.OpenConsumer(ctx, o.group, client.ConsumeOptions{Window: o.window()})
 		if errors.Is(err, errSettled) {
-			return nil
+			return nil // the group had nothing left to do before this member had joined
 		}
 		if err != nil {
 			return err
 		}
 
-		work := handle
+		work := printAndSettle
 		if o.exec != "" {
 			work = execute
 		}
 
-		shown, err := work(ctx, a, k, o, quiet)
+		shown, err := work(ctx, a, consumer, o, idle)
 		if err == nil && ctx.Err() != nil {
 			err = context.Cause(ctx)
 		}
 		if errors.Is(err, errSettled) {
 			err = nil
 		}
-		return errors.Join(ending(ctx, c, err, shown), k.Close())
+		return errors.Join(finalError(ctx, c, err, shown), consumer.Close())
 	})
 }
 
-// untilSettled waits until all records before the ends in info are settled, replayed ones included.
+// untilSettled polls the group until it has settled all records that existed when info was fetched, and then returns
+// errSettled.
 func untilSettled(ctx context.Context, c *client.Client, info *client.GroupInfo) error {
 	type partitionKey struct {
 		topic     string
@@ -105,6 +107,7 @@ func untilSettled(ctx context.Context, c *client.Client, info *client.GroupInfo)
 	}
 
 	for {
+		// A replayed dead record can lie below the ack floor, so those are counted separately.
 		open := false
 		for _, p := range info.Positions {
 			open = open || p.AckFloor < ends[partitionKey{p.Topic, p.Partition}] || p.Replayed > 0
@@ -113,7 +116,7 @@ func untilSettled(ctx context.Context, c *client.Client, info *client.GroupInfo)
 		if !open {
 			return errSettled
 		}
-		if !tick.Pause(ctx, endEvery) {
+		if !tick.Pause(ctx, settledPollInterval) {
 			return context.Cause(ctx)
 		}
 
@@ -125,58 +128,73 @@ func untilSettled(ctx context.Context, c *client.Client, info *client.GroupInfo)
 	}
 }
 
-// handle prints records one by one, settles and counts them.
-func handle(ctx context.Context, a *cli.App, k *client.Consumer, o *SubOptions, quiet *idleTimer) (shown int,
-	err error) {
+// printAndSettle prints the group's records one by one, and settles them as --ack says. It returns how many it has
+// printed.
+func printAndSettle(ctx context.Context, a *cli.App, consumer *client.Consumer, o *SubOptions,
+	idle *idleTimer) (shown int, err error) {
 	p := NewPrinter(a, o.Headers)
 	defer p.Flush()
-	var m *manualAcks
+
+	var manual *manualAcks
 	switch o.ack {
 	case "manual":
-		m = newManualAcks(a)
+		manual = newManualAcks(a)
 		p.handles = true
-		defer m.release()
+		defer manual.release()
+
+		// When standard input ends, nothing more can be settled, so the deliveries stop, too.
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithCancel(ctx)
 		defer cancel()
-		go func() { m.readLoop(ctx); cancel() }()
+		go func() {
+			manual.readLoop(ctx)
+			cancel()
+		}()
 	case "none":
 		a.Infof("nothing is acknowledged: these records will be delivered again, and this counts as a delivery")
 	}
-	for d, err := range k.Deliveries(ctx) {
+
+	for d, err := range consumer.Deliveries(ctx) {
 		if err != nil && ctx.Err() != nil {
-			break
+			break // the caller looks at why ctx has ended
 		}
 		if err != nil {
 			return shown, err
 		}
 
-		// Waiting for a slow reader is not waiting for a record.
-		quiet.Stop()
-		if m != nil {
-			m.hold(d)
+		// Time spent on a slow reader of the output must not count towards --wait.
+		idle.Stop()
+
+		// Register the record before printing it, because its "ack" line may arrive at once.
+		if manual != nil {
+			manual.hold(d)
 		}
+
 		err := p.Print(&d.Message)
 		if err == nil && o.ack == "auto" {
-			err = awaitReader(ctx, a.Stdout) // what waits in a pipe can still be lost
+			// A record that still lies in the pipe is lost if the reader ends, so do not acknowledge it yet.
+			err = awaitReader(ctx, a.Stdout)
 		}
 		if err != nil {
 			d.Release() // the record is not at fault
 			return shown, err
 		}
+
 		if o.ack == "auto" {
 			d.Ack()
 		}
-		quiet.restart()
+		idle.restart()
 
 		shown++
 		if o.Count > 0 && shown == o.Count {
 			break
 		}
 	}
-	if m != nil {
-		m.wait(ctx)
-		return shown, m.outcome()
+
+	// After -n records, the user must still get the chance to settle the last ones.
+	if manual != nil {
+		manual.wait(ctx)
+		return shown, manual.outcome()
 	}
 	return shown, nil
 }

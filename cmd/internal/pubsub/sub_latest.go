@@ -8,44 +8,47 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 )
 
-// errEnough ends a table after -n records.
+// errEnough ends sub --latest-by-key after -n records.
 var errEnough = errors.New("enough records")
 
 // printLatest prints the latest record of each key, and then every new record.
 func printLatest(ctx context.Context, a *cli.App, c *client.Client, o *SubOptions) error {
-	ctx, cancel, quiet := o.withIdleTimer(ctx)
+	ctx, cancel, idle := o.withIdleTimer(ctx)
 	defer cancel(nil)
 
 	p := NewPrinter(a, o.Headers)
 	shown := 0
 	defer p.Flush()
 
-	quiet.Stop() // nothing is printed while the table catches up
-	err := followTable(ctx, a, c, o, quiet, func(m *client.Message) {
+	// Nothing is printed while the client's table catches up, so that time must not count towards --wait.
+	idle.Stop()
+	err := followTable(ctx, a, c, o, idle, func(m *client.Message) {
+		// The table may pass more records after -n is reached or printing has failed.
 		if ctx.Err() != nil {
 			return
 		}
 
-		quiet.Stop()
-		defer quiet.restart()
+		idle.Stop()
+		defer idle.restart()
 
 		if err := p.Print(m); err != nil {
 			cancel(err)
-		} else {
-			shown++
-			if shown == o.Count {
-				cancel(errEnough)
-			}
+			return
+		}
+
+		shown++
+		if shown == o.Count {
+			cancel(errEnough)
 		}
 	})
 	if errors.Is(err, errEnough) {
 		return nil
 	}
-	return ending(ctx, c, err, shown)
+	return finalError(ctx, c, err, shown)
 }
 
 // followTable passes records to show until ctx or the table ends. With --stop-at-end it passes only the current ones.
-func followTable(ctx context.Context, a *cli.App, c *client.Client, o *SubOptions, quiet *idleTimer,
+func followTable(ctx context.Context, a *cli.App, c *client.Client, o *SubOptions, idle *idleTimer,
 	show func(*client.Message)) error {
 	var options client.TableOptions
 	if !o.StopAtEnd {
@@ -66,7 +69,7 @@ func followTable(ctx context.Context, a *cli.App, c *client.Client, o *SubOption
 	}
 
 	a.Infof("caught up with %s; new records follow", o.Topics[0])
-	quiet.restart()
+	idle.restart()
 	select {
 	case <-table.Done():
 		return table.Err()

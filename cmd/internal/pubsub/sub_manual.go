@@ -18,11 +18,11 @@ import (
 // manualAcks settles records according to lines on standard input: see manualUsage.
 type manualAcks struct {
 	a       *cli.App
-	settled chan struct{} // cap 1: a record has left held
+	settled chan struct{} // wakes wait when a record is removed from held; capacity 1
 	failed  atomic.Bool   // a line could not be read or executed
 
 	mu   sync.Mutex
-	held map[string]*client.Delivery // Guarded by mu. By handle.
+	held map[string]*client.Delivery // Guarded by mu. The records that are not settled yet, by handle.
 }
 
 func newManualAcks(a *cli.App) *manualAcks {
@@ -69,14 +69,16 @@ func (m *manualAcks) outcome() error {
 
 const manualUsage = "%q: use ack HANDLE, nack HANDLE [DELAY [REASON]] or term HANDLE REASON"
 
-// settle executes one line.
+// settle executes one line of input. It returns an error if the line is invalid, and the record then stays open.
 func (m *manualAcks) settle(ctx context.Context, line string) error {
 	word, rest, _ := strings.Cut(strings.TrimSpace(line), " ")
 	handle, rest, _ := strings.Cut(strings.TrimSpace(rest), " ")
 	rest = strings.TrimSpace(rest)
+
 	m.mu.Lock()
 	d := m.held[handle]
 	m.mu.Unlock()
+
 	if word == "" {
 		return nil
 	}
@@ -86,6 +88,7 @@ func (m *manualAcks) settle(ctx context.Context, line string) error {
 	if d == nil {
 		return fmt.Errorf("%q: no open record has the handle %q; each record is printed with its handle", line, handle)
 	}
+
 	var err error
 	switch {
 	case word == "ack" && rest == "":
@@ -105,7 +108,8 @@ func (m *manualAcks) settle(ctx context.Context, line string) error {
 		return fmt.Errorf(manualUsage, line)
 	}
 
-	// The command may end as soon as the record is forgotten, so the error comes first.
+	// Report the error here instead of returning it: the command may end as soon as its last record is forgotten, and
+	// would miss the failure.
 	m.report(err)
 	m.forget(handle, d)
 	return nil

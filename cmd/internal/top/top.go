@@ -19,7 +19,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// NewCommand makes the command top.
+// NewCommand returns `waxwing top`.
 func NewCommand(a *cli.App) *cobra.Command {
 	interval := units.Duration(2 * time.Second)
 	count := uint(0)
@@ -47,7 +47,8 @@ right 'observe'. In a pipe or with -o json, it prints all rows, once unless -n i
 	return c
 }
 
-// watch shows count updates; 0 means no end. A live view outlasts errors, because people watch it during failovers.
+// watch shows count updates, or runs until ctx ends if count is 0. A live view redraws the terminal. It shows errors in
+// its title and goes on, because people watch it during failovers.
 func watch(ctx context.Context, a *cli.App, c *client.Client, interval time.Duration, count uint, live bool) error {
 	// An interrupt is the normal end only if no number of updates was asked for.
 	endless := count == 0
@@ -69,12 +70,14 @@ func watch(ctx context.Context, a *cli.App, c *client.Client, interval time.Dura
 				v.note = err.Error()
 			}
 			_, err = io.WriteString(a.Stdout, v.screen(cli.Size(a.Stdout)))
-		case err != nil:
+		case err != nil: // returned below
 		case a.Flags.Output == "json":
 			err = a.PrintJSON(v)
 		default:
 			_, err = io.WriteString(a.Stdout, strings.Join(v.lines(0), "\n")+"\n\n")
 		}
+
+		// A count of 0 wraps around here, and so never runs out.
 		count--
 		if err != nil || count == 0 {
 			return err
@@ -91,9 +94,10 @@ type view struct {
 	Groups  []client.GroupInfo       `json:"groups"`
 	Silent  []string                 `json:"silent_nodes,omitempty"`
 
-	note string
+	note string // shown in the title: an error, or why a part is missing
 }
 
+// load fetches one update. After an error, the view has the parts that were fetched before it.
 func load(ctx context.Context, c *client.Client) (v view, err error) {
 	if v.Topics, err = client.Collect(c.Topics().List(ctx, ">")); err != nil {
 		return v, err
@@ -108,7 +112,7 @@ func load(ctx context.Context, c *client.Client) (v view, err error) {
 
 	slices.SortStableFunc(v.Groups, func(a, b client.GroupInfo) int { return cmp.Compare(b.Lag.Records, a.Lag.Records) })
 
-	// A denied request would be a line in the audit log at each update.
+	// Ask the policy first, because a denied request would leave a line in the audit log at each update.
 	if d, err := c.Policy().Explain(ctx, "", "observe", ""); err != nil || !d.Allow {
 		v.note = "identities need the right observe"
 		return v, err
@@ -133,29 +137,31 @@ func (v *view) screen(width, height int) string {
 	return home + text.String() + clearRest
 }
 
-// lines returns the view in about height lines; 0 means all. Short tables leave their room to the others.
+// lines formats the view in about height lines, or in full if height is 0.
 func (v *view) lines(height int) []string {
 	const frameLines = 7 // the title, and an empty line and a heading for each table
-	most := max(len(v.Topics), len(v.Traffic), len(v.Groups))
-	for height > 0 && most > 1 &&
-		frameLines+min(len(v.Topics), most)+min(len(v.Traffic), most)+min(len(v.Groups), most) > height {
-		most--
+
+	// All tables share one limit of rows, which is lowered until they fit. So short tables leave their room to the others.
+	rowsMax := max(len(v.Topics), len(v.Traffic), len(v.Groups))
+	for height > 0 && rowsMax > 1 &&
+		frameLines+min(len(v.Topics), rowsMax)+min(len(v.Traffic), rowsMax)+min(len(v.Groups), rowsMax) > height {
+		rowsMax--
 	}
 
 	topics := &cli.Table{Head: []string{"TOPIC", "IN/S", "RECORDS/S", "STORED", "TIERED", "RECORDS"}}
-	for _, t := range v.Topics[:min(len(v.Topics), most)] {
+	for _, t := range v.Topics[:min(len(v.Topics), rowsMax)] {
 		topics.Add(t.Name, cli.Bytes(t.BytesPerSecond), fmt.Sprintf("%.1f", t.RecordsPerSecond), cli.Bytes(t.Bytes),
 			cli.Bytes(t.TieredBytes), t.Records)
 	}
 
 	identities := &cli.Table{Head: []string{"IDENTITY", "PUBLISH/S", "READ/S", "CONNS", "THROTTLED"}}
-	for _, t := range v.Traffic[:min(len(v.Traffic), most)] {
+	for _, t := range v.Traffic[:min(len(v.Traffic), rowsMax)] {
 		identities.Add(t.Identity, cli.Bytes(t.Publish.BytesPerSecond), cli.Bytes(t.Read.BytesPerSecond), t.Connections,
 			cli.YesNo(t.Publish.Throttled || t.Read.Throttled))
 	}
 
 	groups := &cli.Table{Head: []string{"GROUP", "LAG", "AGE", "MEMBERS", "DEAD"}}
-	for _, g := range v.Groups[:min(len(v.Groups), most)] {
+	for _, g := range v.Groups[:min(len(v.Groups), rowsMax)] {
 		groups.Add(append([]any{g.Name}, group.LagCells(&g)...)...)
 	}
 

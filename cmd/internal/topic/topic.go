@@ -33,6 +33,7 @@ var usage = map[string]string{
 	"kafka_configs":     "`text` with configs that have no effect, for Kafka clients to read back",
 }
 
+// NewCommand returns `waxwing topic`.
 func NewCommand(a *cli.App) *cobra.Command {
 	return cli.CommandGroup("topic", "Create, list, show, change, purge and remove topics",
 		newTopicCreate(a), newTopicList(a), newTopicShow(a), newTopicAlter(a), newTopicPurge(a), newTopicRemove(a),
@@ -43,9 +44,9 @@ func newTopicCreate(a *cli.App) *cobra.Command {
 	var s cli.Settings[client.TopicSpec]
 	var ifNotExists bool
 	c := &cobra.Command{Use: "create NAME", Short: "Create a topic", Args: cli.Args(cobra.ExactArgs(1)),
-		RunE: a.Connected(func(ctx context.Context, c *client.Client, list []string) error {
+		RunE: a.Connected(func(ctx context.Context, c *client.Client, args []string) error {
 			if ifNotExists {
-				info, created, err := c.Topics().CreateIfMissing(ctx, list[0], s.Spec)
+				info, created, err := c.Topics().CreateIfMissing(ctx, args[0], s.Spec)
 				if err != nil {
 					return err
 				}
@@ -55,7 +56,7 @@ func newTopicCreate(a *cli.App) *cobra.Command {
 				return showTopic(a, &info)
 			}
 
-			info, err := c.Topics().Create(ctx, list[0], s.Spec)
+			info, err := c.Topics().Create(ctx, args[0], s.Spec)
 			if err != nil {
 				return err
 			}
@@ -79,10 +80,10 @@ func newTopicList(a *cli.App) *cobra.Command {
 	var local bool
 	c := &cobra.Command{Use: "ls [PATTERN]", Short: "List the topics that you may use",
 		Args: cli.Args(cobra.MaximumNArgs(1)),
-		RunE: a.Connected(func(ctx context.Context, c *client.Client, list []string) error {
+		RunE: a.Connected(func(ctx context.Context, c *client.Client, args []string) error {
 			pattern := ">"
-			if len(list) == 1 {
-				pattern = list[0]
+			if len(args) == 1 {
+				pattern = args[0]
 			}
 
 			topics := []client.TopicInfo{}
@@ -108,8 +109,8 @@ func newTopicList(a *cli.App) *cobra.Command {
 func newTopicShow(a *cli.App) *cobra.Command {
 	var local bool
 	c := &cobra.Command{Use: "show NAME", Short: "Show one topic", Args: cli.Args(cobra.ExactArgs(1)),
-		RunE: a.Connected(func(ctx context.Context, c *client.Client, list []string) error {
-			info, err := topicsAs(c, local).Get(ctx, list[0])
+		RunE: a.Connected(func(ctx context.Context, c *client.Client, args []string) error {
+			info, err := topicsAs(c, local).Get(ctx, args[0])
 			if err != nil {
 				return err
 			}
@@ -122,22 +123,23 @@ func newTopicShow(a *cli.App) *cobra.Command {
 func newTopicAlter(a *cli.App) *cobra.Command {
 	var s cli.Settings[client.TopicSpec]
 	c := &cobra.Command{Use: "alter NAME", Short: "Change settings of a topic", Args: cli.Args(cobra.ExactArgs(1)),
-		RunE: func(cmd *cobra.Command, list []string) error {
+		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(s.Given) == 0 {
 				return cli.UsageError("topic alter: nothing to change; see waxwing topic alter --help")
 			}
 			return a.WithClient(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-				info, err := c.Topics().Alter(ctx, list[0], s.Spec, s.Given...)
+				info, err := c.Topics().Alter(ctx, args[0], s.Spec, s.Given...)
 				if err != nil {
 					return err
 				}
+
+				// Point out the effects of the settings that are easy to overlook.
 				if s.Spec.Partitions > 0 {
 					a.Infof("note: records with the same key may now go to a different partition than before")
 				}
 				if info.Compact && (info.MaxAge > 0 || info.MaxBytes > 0) {
 					a.Infof("note: max_age and max_bytes also delete the latest record of a key; set them to 0 to keep all keys")
 				}
-
 				if !info.Tiered && info.TieredBytes > 0 {
 					a.Infof("note: %v of its records stay in the bucket, and readable", cli.Bytes(info.TieredBytes))
 				}
@@ -151,10 +153,10 @@ func newTopicAlter(a *cli.App) *cobra.Command {
 
 func newTopicPurge(a *cli.App) *cobra.Command {
 	return &cobra.Command{Use: "purge NAME", Short: "Delete the records of a topic, and keep the topic",
-		Args: cli.Args(cobra.ExactArgs(1)), RunE: func(cmd *cobra.Command, list []string) error {
-			question := "Delete all records of topic " + list[0] + ", also those that groups have not consumed?"
+		Args: cli.Args(cobra.ExactArgs(1)), RunE: func(cmd *cobra.Command, args []string) error {
+			question := "Delete all records of topic " + args[0] + ", also those that groups have not consumed?"
 			return a.WithConfirmation(cmd.Context(), question, func(ctx context.Context, c *client.Client) error {
-				info, err := c.Topics().Purge(ctx, list[0])
+				info, err := c.Topics().Purge(ctx, args[0])
 				if err != nil {
 					return err
 				}
@@ -167,8 +169,8 @@ func newTopicDetach(a *cli.App) *cobra.Command {
 	return &cobra.Command{Use: "detach QUEUE GROUP", Short: "Make a queue stop keeping records for a group",
 		Long: `Make a queue stop keeping records for a group. The queue then deletes what its other groups have
 acknowledged. The group is attached again when an identity with a right on the queue joins or alters it.`,
-		Args: cli.Args(cobra.ExactArgs(2)), RunE: func(cmd *cobra.Command, list []string) error {
-			queue, group := list[0], list[1]
+		Args: cli.Args(cobra.ExactArgs(2)), RunE: func(cmd *cobra.Command, args []string) error {
+			queue, group := args[0], args[1]
 			question := "Let " + queue + " delete records that group " + group + " has not consumed?"
 
 			return a.WithConfirmation(cmd.Context(), question, func(ctx context.Context, c *client.Client) error {
@@ -179,10 +181,10 @@ acknowledged. The group is attached again when an identity with a right on the q
 
 func newTopicRemove(a *cli.App) *cobra.Command {
 	return &cobra.Command{Use: "rm NAME", Short: "Remove a topic and its records", Args: cli.Args(cobra.ExactArgs(1)),
-		RunE: func(cmd *cobra.Command, list []string) error {
-			question := "Remove topic " + list[0] + " and all its records?"
+		RunE: func(cmd *cobra.Command, args []string) error {
+			question := "Remove topic " + args[0] + " and all its records?"
 			return a.WithConfirmation(cmd.Context(), question, func(ctx context.Context, c *client.Client) error {
-				return c.Topics().Delete(ctx, list[0])
+				return c.Topics().Delete(ctx, args[0])
 			})
 		}}
 }
@@ -191,8 +193,8 @@ func newTopicPeek(a *cli.App) *cobra.Command {
 	var n int
 	var from string
 	c := &cobra.Command{Use: "peek NAME", Short: "Read records without changing anything",
-		Args: cli.Args(cobra.ExactArgs(1)), RunE: func(cmd *cobra.Command, list []string) error {
-			o := pubsub.SubOptions{Topics: list, From: from, Count: n, StopAtEnd: true, Headers: true}
+		Args: cli.Args(cobra.ExactArgs(1)), RunE: func(cmd *cobra.Command, args []string) error {
+			o := pubsub.SubOptions{Topics: args, From: from, Count: n, StopAtEnd: true, Headers: true}
 			return pubsub.Subscribe(cmd.Context(), a, &o)
 		}}
 	c.Flags().IntVarP(&n, "count", "n", 10, "at most `N` records")
@@ -200,24 +202,28 @@ func newTopicPeek(a *cli.App) *cobra.Command {
 	return c
 }
 
-func showTopic(a *cli.App, i *client.TopicInfo) error {
+// showTopic prints a topic: its settings, its size, the attached groups if it is a queue, and the offsets of each
+// partition.
+func showTopic(a *cli.App, info *client.TopicInfo) error {
 	t := &cli.Table{}
-	t.Add("name", i.Name)
-	t.Add("incarnation", i.Incarnation)
-	t.Add("created", cli.FormatTime(i.Created)+" by "+i.CreatedBy)
-	for v := range setting.Topic.Values(&i.TopicSpec) {
+	t.Add("name", info.Name)
+	t.Add("incarnation", info.Incarnation)
+	t.Add("created", cli.FormatTime(info.Created)+" by "+info.CreatedBy)
+
+	// The settings come from their table, so a new one needs a case only if its bare value would mislead.
+	for v := range setting.Topic.Values(&info.TopicSpec) {
 		switch {
-		case !setting.Topic.Applies(&i.TopicSpec, v), v.Type == setting.Text && v.IsZero():
+		case !setting.Topic.Applies(&info.TopicSpec, v), v.Type == setting.Text && v.IsZero(): // not shown
 		case v.Limit && v.IsZero():
 			t.Add(v.Name, "unlimited")
 		case v.Name == "local_age" && v.IsZero():
 			t.Add(v.Name, "until a disk is half full")
 		case v.Name == "max_bytes":
-			t.Add(v.Name, cli.Bytes(i.MaxBytes), "per partition")
-			t.Add("max_bytes_total", cli.Bytes(i.MaxBytesTotal))
+			t.Add(v.Name, cli.Bytes(info.MaxBytes), "per partition")
+			t.Add("max_bytes_total", cli.Bytes(info.MaxBytesTotal))
 		case v.Name == "max_records":
-			t.Add(v.Name, i.MaxRecords, "per partition")
-			t.Add("max_records_total", i.MaxRecordsTotal)
+			t.Add(v.Name, info.MaxRecords, "per partition")
+			t.Add("max_records_total", info.MaxRecordsTotal)
 		case v.Type == setting.Bool:
 			t.Add(v.Name, cli.YesNo(!v.IsZero()))
 		default:
@@ -225,14 +231,14 @@ func showTopic(a *cli.App, i *client.TopicInfo) error {
 		}
 	}
 
-	t.Add("records", i.Records)
-	t.Add("bytes", cli.Bytes(i.Bytes))
-	if i.Tiered || i.TieredBytes > 0 {
-		t.Add("tiered_bytes", cli.Bytes(i.TieredBytes))
+	t.Add("records", info.Records)
+	t.Add("bytes", cli.Bytes(info.Bytes))
+	if info.Tiered || info.TieredBytes > 0 {
+		t.Add("tiered_bytes", cli.Bytes(info.TieredBytes))
 	}
 
-	t.Add("bytes_per_second", cli.Bytes(i.BytesPerSecond))
-	for _, g := range i.Attached {
+	t.Add("bytes_per_second", cli.Bytes(info.BytesPerSecond))
+	for _, g := range info.Attached {
 		text := fmt.Sprintf("%s (%s): %d pending, %d dead", g.Name, g.Kind, g.Pending, g.Dead)
 		if !g.Empties {
 			text += "; only holds records back"
@@ -240,18 +246,18 @@ func showTopic(a *cli.App, i *client.TopicInfo) error {
 		t.Add("attached", text)
 	}
 
-	for _, reason := range i.Kept {
+	for _, reason := range info.Kept {
 		t.Add("kept", reason)
 	}
 
-	for _, p := range i.Offsets {
+	for _, p := range info.Offsets {
 		text := fmt.Sprintf("offsets %d to %d", p.Low, p.Next)
 		if p.Held > 0 {
 			text += fmt.Sprintf("; from %d on, readers wait for a transaction (waxwing transaction ls)", p.Next-p.Held)
 		}
 		t.Add(fmt.Sprint("partition ", p.Partition), text)
 	}
-	return a.Print(i, t)
+	return a.Print(info, t)
 }
 
 func orUnlimited[T comparable](limit T) any { return cli.Or(limit, "unlimited") }

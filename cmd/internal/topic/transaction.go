@@ -25,13 +25,13 @@ Those of other identities need the right 'observe' or 'admin'.`,
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, _ []string) error {
 			list := []client.TransactionInfo{}
 			t := &cli.Table{Head: []string{"ID", "IDENTITY", "BEGAN", "DEADLINE", "PARTITIONS", "TOPICS"}}
-			for i, err := range c.Transactions(ctx, name) {
+			for info, err := range c.Transactions(ctx, name) {
 				if err != nil {
 					return err
 				}
-				list = append(list, i)
-				t.Add(i.ID, i.Identity, i.Began.UTC().Format(time.RFC3339), i.Deadline.UTC().Format(time.RFC3339),
-					i.Partitions, strings.Join(i.Topics, ","))
+				list = append(list, info)
+				t.Add(info.ID, info.Identity, info.Began.UTC().Format(time.RFC3339), info.Deadline.UTC().Format(time.RFC3339),
+					info.Partitions, strings.Join(info.Topics, ","))
 			}
 
 			return a.Print(list, t)
