@@ -21,11 +21,15 @@ const baselineCommand = "bench-baseline"
 // baselineMemoryBytes is the size at which that server collects garbage.
 const baselineMemoryBytes = 32 << 20
 
+// NewBaselineCommand returns the hidden command for the plain TLS server with which handshakes are compared.
 func NewBaselineCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{Use: baselineCommand + " CERT KEY CA", Hidden: true, Args: cli.Args(cobra.ExactArgs(3)),
-		RunE: func(c *cobra.Command, list []string) error {
-			debug.SetGCPercent(-1) // its heap is so small that it would collect far more often than a broker
+		RunE: func(c *cobra.Command, args []string) error {
+			// This server's heap is so small that it would collect garbage far more often than a broker does. That would distort
+			// the comparison, so it collects at a fixed size instead.
+			debug.SetGCPercent(-1)
 			debug.SetMemoryLimit(baselineMemoryBytes)
+
 			l, err := net.Listen("tcp", "127.0.0.1:0")
 			if err != nil {
 				return err
@@ -33,11 +37,12 @@ func NewBaselineCommand(a *cli.App) *cobra.Command {
 			if err := launch.Announce(launch.Ready{PID: os.Getpid(), Client: l.Addr().String()}, a.Env); err != nil {
 				return err
 			}
-			return tlsbench.ServeBaseline(c.Context(), l, list[0], list[1], list[2])
+			return tlsbench.ServeBaseline(c.Context(), l, args[0], args[1], args[2])
 		}}
 }
 
-// startBaseline starts the plain TLS server with the certificate of a broker.
+// startBaseline returns a function that starts the plain TLS server with the certificate of a broker. That function
+// returns the server's address, a function that measures its CPU and memory, and one that stops it.
 func startBaseline(a *cli.App, files *dev.Files, node string) func(context.Context) (string,
 	func(context.Context) (bench.Usage, error), func() error, error) {
 	return func(ctx context.Context) (string, func(context.Context) (bench.Usage, error), func() error, error) {

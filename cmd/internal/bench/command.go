@@ -36,6 +36,7 @@ type runFlags struct {
 	delayOn     []string
 }
 
+// NewCommand returns `waxwing bench`, which has a subcommand for each scenario.
 func NewCommand(a *cli.App) *cobra.Command {
 	c := cli.CommandGroup("bench", "Measure the performance of brokers",
 		scenario(a, bench.Pub, "Publish records, then read them all back and verify them"),
@@ -74,15 +75,18 @@ func scenario(a *cli.App, s bench.Scenario, short string) *cobra.Command {
 	var f runFlags
 	c := &cobra.Command{Use: string(s), Short: short, Args: cli.Args(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
+			// Without -v, the handshake scenario prints only a summary, and measures only the first key exchange.
 			o.Brief = s == bench.Handshake && !a.Flags.Verbose && isTable(a)
 			if o.Brief && !c.Flags().Changed("kex") {
 				f.kex = f.kex[:1]
 			}
 			return runBench(c.Context(), a, &f, o)
 		}}
+
+	// The jobs scenario has few flags. It lacks --size-dist, but runFlags.parse still needs a value.
 	if s == bench.Jobs {
 		f.sizeDist = "fixed"
-		f.target(c.Flags())
+		f.addTarget(c.Flags())
 		addJobsOptions(c.Flags(), &o)
 		return c
 	}
@@ -98,64 +102,67 @@ func scenario(a *cli.App, s bench.Scenario, short string) *cobra.Command {
 	return c
 }
 
-func (f *runFlags) add(p *pflag.FlagSet) {
-	f.target(p)
-	p.StringVar(&f.sizeDist, "size-dist", "fixed",
+func (f *runFlags) add(flags *pflag.FlagSet) {
+	f.addTarget(flags)
+	flags.StringVar(&f.sizeDist, "size-dist", "fixed",
 		"distribution of payload sizes: fixed, uniform:MIN-MAX, or exp (exponential with mean --size)")
 }
 
-// target adds the flags that choose the brokers.
-func (f *runFlags) target(p *pflag.FlagSet) {
-	p.StringVar(&f.against, "against", "",
+// addTarget adds the flags that choose the brokers.
+func (f *runFlags) addTarget(flags *pflag.FlagSet) {
+	flags.StringVar(&f.against, "against", "",
 		"brokers to measure: dev1, dev3, self or a context (see 'waxwing bench --help')")
-	p.StringSliceVar(&f.metrics, "metrics", nil,
+	flags.StringSliceVar(&f.metrics, "metrics", nil,
 		"also measure CPU and memory of the existing broker with this HTTPS `HOST:PORT`; repeatable; needs the "+
 			"right 'observe'")
-	p.BoolVar(&f.sameMachine, "same-machine", false,
+	flags.BoolVar(&f.sameMachine, "same-machine", false,
 		"state in the result that the existing brokers share this machine, as containers with addresses of their own do")
-	p.StringVar(&f.profile, "profile", "",
+	flags.StringVar(&f.profile, "profile", "",
 		"folder for pprof profiles (cpu, allocs, mutex, block) of the benchmark and the brokers that it starts")
-	p.StringVar(&f.dir, "dir", "", "folder for the data of the brokers that it starts (default: a temporary folder)")
-	p.Var((*units.Duration)(&f.delay), "delay", "add this round trip to connections, such as 10ms")
-	p.StringSliceVar(&f.delayOn, "delay-on", nil,
+	flags.StringVar(&f.dir, "dir", "", "folder for the data of the brokers that it starts (default: a temporary folder)")
+	flags.Var((*units.Duration)(&f.delay), "delay", "add this round trip to connections, such as 10ms")
+	flags.StringSliceVar(&f.delayOn, "delay-on", nil,
 		"which connections get --delay: nodes (between those of dev3), clients (default: nodes with dev3, else clients; "+
 			"for handshakes also clients)")
 }
 
-// keyExchanges adds the flag for the key exchanges to compare.
-func (f *runFlags) keyExchanges(p *pflag.FlagSet) {
-	p.StringSliceVar(&f.kex, "kex", []string{"pq", "x25519"},
+// addKeyExchanges adds the flag for the key exchanges to compare.
+func (f *runFlags) addKeyExchanges(flags *pflag.FlagSet) {
+	flags.StringSliceVar(&f.kex, "kex", []string{"pq", "x25519"},
 		"key exchanges to compare: pq (X25519MLKEM768), x25519, p256")
 }
 
-func addJobsOptions(p *pflag.FlagSet, o *bench.Options) {
-	p.IntVar(&o.Members, "members", o.Members, "number of workers, each with its own connection")
-	p.Var((*units.Duration)(&o.Duration), "duration", "how much work each worker gets in each mix, on average")
-	p.Uint64Var(&o.Seed, "seed", o.Seed, "seed for the places of the long jobs")
-	p.IntVar(&o.Runs, "runs", o.Runs, "number of runs; with several, the median, minimum and maximum are shown")
+func addJobsOptions(flags *pflag.FlagSet, o *bench.Options) {
+	flags.IntVar(&o.Members, "members", o.Members, "number of workers, each with its own connection")
+	flags.Var((*units.Duration)(&o.Duration), "duration", "how much work each worker gets in each mix, on average")
+	flags.Uint64Var(&o.Seed, "seed", o.Seed, "seed for the places of the long jobs")
+	flags.IntVar(&o.Runs, "runs", o.Runs, "number of runs; with several, the median, minimum and maximum are shown")
 }
 
-func addBenchOptions(p *pflag.FlagSet, o *bench.Options, f *runFlags) {
-	p.Uint64Var(&o.Messages, "msgs", o.Messages,
+// addBenchOptions adds the flags that have an effect in the scenario of o. The current values of o are their defaults.
+func addBenchOptions(flags *pflag.FlagSet, o *bench.Options, f *runFlags) {
+	flags.Uint64Var(&o.Messages, "msgs", o.Messages,
 		"measure `N` records (handshake: connections) instead of --duration; for sub and group: retained records")
-	p.Var((*units.Duration)(&o.Duration), "duration", "length of the measurement")
-	p.Var((*units.Duration)(&o.Warmup), "warmup", "length of the warm-up before the measurement")
-	p.Var((*units.Size)(&o.Size), "size", "payload size in bytes")
+	flags.Var((*units.Duration)(&o.Duration), "duration", "length of the measurement")
+	flags.Var((*units.Duration)(&o.Warmup), "warmup", "length of the warm-up before the measurement")
+	flags.Var((*units.Size)(&o.Size), "size", "payload size in bytes")
 	if o.Scenario != bench.Group {
-		p.IntVar(&o.Conns, "conns", o.Conns, "number of publishing connections (sub: reading connections)")
+		flags.IntVar(&o.Conns, "conns", o.Conns, "number of publishing connections (sub: reading connections)")
 	}
 
-	p.Uint64Var(&o.Seed, "seed", o.Seed, "seed for payloads and sizes")
-	p.IntVar(&o.Runs, "runs", o.Runs, "number of runs; with several, the median, minimum and maximum are shown")
+	flags.Uint64Var(&o.Seed, "seed", o.Seed, "seed for payloads and sizes")
+	flags.IntVar(&o.Runs, "runs", o.Runs, "number of runs; with several, the median, minimum and maximum are shown")
+
+	// These scenarios read records that were published beforehand, so they have no publish rate or window.
 	retained := o.Scenario == bench.Sub || o.Scenario == bench.Group
 	if !retained && o.Scenario != bench.Connections && o.Scenario != bench.Failover {
-		p.Float64Var(&o.Rate, "rate", o.Rate,
+		flags.Float64Var(&o.Rate, "rate", o.Rate,
 			"records per second on all connections together; 0 = as fast as they are acknowledged")
 	}
 
 	if o.Scenario == bench.Handshake {
-		f.keyExchanges(p)
-		p.StringSliceVar(&f.reuse, "reuse", []string{"none", "ticket", "conn"},
+		f.addKeyExchanges(flags)
+		flags.StringSliceVar(&f.reuse, "reuse", []string{"none", "ticket", "conn"},
 			"what to reuse for the next record: none (full handshake), ticket (resumed session), conn (connection)")
 		return
 	}
@@ -165,38 +172,38 @@ func addBenchOptions(p *pflag.FlagSet, o *bench.Options, f *runFlags) {
 	}
 
 	if o.Scenario == bench.Pub || o.Scenario == bench.Latency {
-		p.StringSliceVar(&f.kex, "kex", nil,
+		flags.StringSliceVar(&f.kex, "kex", nil,
 			"key exchanges to compare: pq, x25519, p256; records are then sent one at a time")
-		p.StringSliceVar(&f.reuse, "reuse", nil,
+		flags.StringSliceVar(&f.reuse, "reuse", nil,
 			"what to reuse for the next record: none (full handshake), ticket (resumed session), conn (connection)")
 	}
 
 	if !retained {
-		p.IntVar(&o.Window, "window", o.Window,
+		flags.IntVar(&o.Window, "window", o.Window,
 			"maximum number of unacknowledged records per connection; 1 = wait for each acknowledgement")
 	}
 	if o.Scenario != bench.Compression {
-		p.StringVar((*string)(&o.Payload), "payload", string(o.Payload), "content of payloads: random, json or logs")
-		p.BoolVar(&o.DisableCompression, "no-compression", false, "never compress batches")
+		flags.StringVar((*string)(&o.Payload), "payload", string(o.Payload), "content of payloads: random, json or logs")
+		flags.BoolVar(&o.DisableCompression, "no-compression", false, "never compress batches")
 	}
 
-	p.Var((*units.Size)(&o.BatchBytes), "batch",
+	flags.Var((*units.Size)(&o.BatchBytes), "batch",
 		"maximum size of a batch in bytes (default: 256 KiB, as in the client)")
-	p.IntVar(&o.Topics, "topics", o.Topics, "number of topics")
-	p.IntVar(&o.Partitions, "partitions", o.Partitions, "number of partitions per topic")
+	flags.IntVar(&o.Topics, "topics", o.Topics, "number of topics")
+	flags.IntVar(&o.Partitions, "partitions", o.Partitions, "number of partitions per topic")
 	if o.Scenario == bench.E2E || o.Scenario == bench.Latency || o.Scenario == bench.Fanout {
-		p.IntVar(&o.Members, "members", o.Members, "number of subscribers; each receives all records")
+		flags.IntVar(&o.Members, "members", o.Members, "number of subscribers; each receives all records")
 	}
 	if o.Scenario == bench.E2E {
-		p.BoolVar(&o.Group, "group", false,
+		flags.BoolVar(&o.Group, "group", false,
 			"make the subscribers members of one consumer group, which share and acknowledge the records")
 	}
 
 	if o.Scenario == bench.Group {
-		p.IntVar(&o.Members, "members", o.Members, "number of group members, each with its own connection")
+		flags.IntVar(&o.Members, "members", o.Members, "number of group members, each with its own connection")
 	}
 	if o.Scenario == bench.E2E || o.Scenario == bench.Group {
-		p.IntVar(&o.Hold, "hold", o.Hold, "maximum number of unacknowledged records per group member")
+		flags.IntVar(&o.Hold, "hold", o.Hold, "maximum number of unacknowledged records per group member")
 	}
 }
 
@@ -206,6 +213,7 @@ func (f *runFlags) parse(o *bench.Options) (err error) {
 		return cli.UsageError("--size-dist: %w", err)
 	}
 
+	// If only one of --kex and --reuse is given, the other gets the value of an ordinary client.
 	switch {
 	case len(f.kex)+len(f.reuse) == 0:
 		return nil
@@ -237,6 +245,7 @@ func parseAll[T any](flag string, texts []string, parse func(string) (T, error))
 
 // runBench runs a scenario and prints the result.
 func runBench(ctx context.Context, a *cli.App, f *runFlags, o bench.Options) (err error) {
+	// Check all flags first, so that a mistake does not show only after a long measurement.
 	if err := f.parse(&o); err != nil {
 		return err
 	}
@@ -250,25 +259,29 @@ func runBench(ctx context.Context, a *cli.App, f *runFlags, o bench.Options) (er
 		return err
 	}
 
-	t, stop, err := openTarget(ctx, a, f, o.Scenario == bench.Handshake)
+	target, stop, err := openTarget(ctx, a, f, o.Scenario == bench.Handshake)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, stop()) }()
 
 	o.Progress, o.Prompt = progress(a), func(text string) { a.Infof("%s", text) }
-	o.OnMeasuring = func() { // a benchmark that runs this one as its probe waits for this
+
+	// If this process is the probe of another benchmark, startProbe waits for this announcement.
+	o.OnMeasuring = func() {
 		if err := launch.Announce(launch.Ready{PID: os.Getpid()}, a.Env); err != nil {
 			a.Infof("%v", err)
 		}
 	}
 
-	r, err := bench.Run(ctx, t, o)
+	result, err := bench.Run(ctx, target, o)
 	if o.Progress != nil {
-		fmt.Fprint(a.Stderr, "\r\x1b[K")
+		fmt.Fprint(a.Stderr, "\r\x1b[K") // erase the line of progress
 	}
-	if r != nil && len(r.Runs) > 0 {
-		err = errors.Join(err, writeResult(a, &o, r), writeFiles(a, f, r))
+
+	// The completed runs are printed even after an error or ^C.
+	if result != nil && len(result.Runs) > 0 {
+		err = errors.Join(err, writeResult(a, &o, result), writeFiles(a, f, result))
 	}
 	if err == nil && ctx.Err() != nil {
 		err = &cli.ExitError{Code: cli.ExitInterrupt, Err: nil}

@@ -17,11 +17,12 @@ import (
 // probeTimeMax is how long a probe publishes at most.
 const probeTimeMax = time.Hour
 
-// startProbe runs bench pub in its own process and returns once it measures. stop interrupts it and returns its result.
-func startProbe(ctx context.Context, f *runFlags, o client.Options, every time.Duration) (
+// startProbe starts a probe: `bench pub` in a process of its own, which publishes one record per interval. It returns
+// once the probe is measuring. stop interrupts the probe and returns its result.
+func startProbe(ctx context.Context, f *runFlags, o client.Options, interval time.Duration) (
 	stop func(context.Context) (*bench.Result, error), err error) {
 	args := []string{"bench", "pub", "-q", "-o", "json", "--cert", o.CertFile, "--key", o.KeyFile, "--ca", o.CAFile,
-		"--rate", fmt.Sprint(float64(time.Second) / float64(every)), "--duration", probeTimeMax.String(), "--warmup",
+		"--rate", fmt.Sprint(float64(time.Second) / float64(interval)), "--duration", probeTimeMax.String(), "--warmup",
 		"500ms"}
 	for _, s := range o.Servers {
 		args = append(args, "-s", s)
@@ -38,7 +39,8 @@ func startProbe(ctx context.Context, f *runFlags, o client.Options, every time.D
 	}
 
 	return func(ctx context.Context) (*bench.Result, error) {
-		ended := p.Stop(ctx) // the exit code is that of an interrupt
+		// An interrupted benchmark exits with an error code, so that error matters only if there is no result.
+		ended := p.Stop(ctx)
 		var r bench.Result
 		if err := json.Unmarshal(out.Bytes(), &r); err != nil {
 			return nil, fmt.Errorf("run the probe: %w: %s", errors.Join(ended, err), p.Log())

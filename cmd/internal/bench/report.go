@@ -19,10 +19,15 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/units"
 )
 
+// newBenchAllCommand returns `waxwing bench all`. Its flags fill base, from which bench.Plan derives the options of
+// each scenario.
 func newBenchAllCommand(a *cli.App) *cobra.Command {
 	base := bench.Defaults(bench.Handshake)
-	base.Duration, base.Warmup, base.Runs, base.Conns = 3*time.Second, 500*time.Millisecond, 3,
-		bench.Defaults(bench.Connections).Conns
+	base.Duration = 3 * time.Second
+	base.Warmup = 500 * time.Millisecond
+	base.Runs = 3
+	base.Conns = bench.Defaults(bench.Connections).Conns
+
 	var f runFlags
 	var report string
 	var only []string
@@ -36,22 +41,22 @@ func newBenchAllCommand(a *cli.App) *cobra.Command {
 			return runAll(c.Context(), a, &f, base, report, only)
 		}}
 
-	f.target(c.Flags())
-	p := c.Flags()
-	p.StringVar(&report, "report", "", "folder for report.html and raw.json, created if it is missing")
-	p.Var((*units.Duration)(&base.Duration), "duration", "length of each measurement")
-	p.Var((*units.Duration)(&base.Warmup), "warmup", "length of the warm-up before each measurement")
-	p.IntVar(&base.Runs, "runs", base.Runs, "number of runs of each scenario")
-	p.Uint64Var(&base.Seed, "seed", base.Seed, "seed for payloads and sizes")
-	p.Uint64Var(&base.Messages, "msgs", 0,
+	f.addTarget(c.Flags())
+	flags := c.Flags()
+	flags.StringVar(&report, "report", "", "folder for report.html and raw.json, created if it is missing")
+	flags.Var((*units.Duration)(&base.Duration), "duration", "length of each measurement")
+	flags.Var((*units.Duration)(&base.Warmup), "warmup", "length of the warm-up before each measurement")
+	flags.IntVar(&base.Runs, "runs", base.Runs, "number of runs of each scenario")
+	flags.Uint64Var(&base.Seed, "seed", base.Seed, "seed for payloads and sizes")
+	flags.Uint64Var(&base.Messages, "msgs", 0,
 		"retained records for sub and group (default: 200000, or 128 MiB if that is less)")
-	p.IntVar(&base.Conns, "conns", base.Conns, "number of connections in the scenario 'connections'")
-	f.keyExchanges(p)
-	p.StringSliceVar(&only, "only", nil, "run only these scenarios (default: all)")
+	flags.IntVar(&base.Conns, "conns", base.Conns, "number of connections in the scenario 'connections'")
+	f.addKeyExchanges(flags)
+	flags.StringSliceVar(&only, "only", nil, "run only these scenarios (default: all)")
 	return c
 }
 
-// plan lists what a report measures. only selects scenarios; empty = all.
+// plan lists the measurements of a report. If only is not empty, it selects scenarios by name.
 func plan(base bench.Options, nodes int, only []string) ([]bench.Options, error) {
 	plan := bench.Plan(base, nodes)
 	if len(only) == 0 {
@@ -83,21 +88,23 @@ func runAll(ctx context.Context, a *cli.App, f *runFlags, base bench.Options, re
 	if err := base.Check(); err != nil {
 		return cli.UsageError("%w", err)
 	}
-	if _, err := plan(base, 3, only); err != nil { // before any broker starts
+
+	// Catch a mistake in --only before any broker starts. The real plan needs the number of nodes, and follows below.
+	if _, err := plan(base, 3, only); err != nil {
 		return err
 	}
 	if err := os.MkdirAll(report, 0o755); err != nil {
 		return cli.UsageError("--report: %w", err)
 	}
 
-	t, stop, err := openTarget(ctx, a, f, false)
+	target, stop, err := openTarget(ctx, a, f, false)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, stop()) }()
 
 	base.Progress, base.Prompt = progress(a), func(text string) { a.Infof("%s", text) }
-	plan, err := plan(base, len(t.Nodes), only)
+	plan, err := plan(base, len(target.Nodes), only)
 	if err != nil {
 		return err
 	}
@@ -109,7 +116,7 @@ func runAll(ctx context.Context, a *cli.App, f *runFlags, base bench.Options, re
 		}
 
 		a.Infof("%d of %d: %s, %d B", i+1, len(plan), o.Scenario, o.Size)
-		r, runErr := bench.Run(ctx, t, o)
+		r, runErr := bench.Run(ctx, target, o)
 		if r != nil && len(r.Runs) > 0 {
 			results = append(results, r)
 		}
@@ -140,9 +147,9 @@ func newBenchCompareCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{Use: "compare A.json B.json",
 		Short: "Compare two results from -o json, or the raw.json files of two reports",
 		Args:  cli.Args(cobra.ExactArgs(2)),
-		RunE: func(_ *cobra.Command, list []string) error {
+		RunE: func(_ *cobra.Command, args []string) error {
 			var both [2][]*bench.Result
-			for i, file := range list {
+			for i, file := range args {
 				text, err := cli.ReadBounded(file, resultBytesMax)
 				if err == nil {
 					both[i], err = bench.ParseResults(file, text)
@@ -154,8 +161,8 @@ func newBenchCompareCommand(a *cli.App) *cobra.Command {
 
 			figures := bench.Compare(both[0], both[1])
 			if len(figures) == 0 {
-				return cli.UsageError("%s and %s have no scenario with the same payload size in common", list[0],
-					list[1])
+				return cli.UsageError("%s and %s have no scenario with the same payload size in common", args[0],
+					args[1])
 			}
 			if a.Flags.Output == "json" {
 				return a.PrintJSON(figures)

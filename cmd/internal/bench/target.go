@@ -25,12 +25,16 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
-// openTarget connects to existing brokers or starts new ones. stop ends those it started and removes their data.
+// openTarget connects to existing brokers or starts new ones. The returned function stops the brokers that were
+// started, and removes their data. handshakes says that the scenario measures handshakes.
 func openTarget(ctx context.Context, a *cli.App, f *runFlags, handshakes bool) (*bench.Target, func() error, error) {
-	if f.against == "" && len(a.Flags.Servers) == 0 && a.Flags.Context == "" && a.Env("WAXWING_SERVER") == "" &&
-		a.Env("WAXWING_CONTEXT") == "" {
+	// The current context may be a production cluster, so it gets the load only if the user names it.
+	namedByFlag := f.against != "" || len(a.Flags.Servers) > 0 || a.Flags.Context != ""
+	namedByEnv := a.Env("WAXWING_SERVER") != "" || a.Env("WAXWING_CONTEXT") != ""
+	if !namedByFlag && !namedByEnv {
 		f.against = "dev3"
 	}
+
 	if err := f.chooseDelayed(handshakes); err != nil {
 		return nil, nil, err
 	}
@@ -46,27 +50,30 @@ func openTarget(ctx context.Context, a *cli.App, f *runFlags, handshakes bool) (
 		return nil, nil, err
 	}
 
-	t, stop, err := startBrokers(ctx, a, f)
+	target, stop, err := startBrokers(ctx, a, f)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	if slices.Contains(f.delayOn, "clients") {
-		t.Client.Dialer = launch.Delay(f.delay).Dial
-		t.ClientDelay = f.delay
+		target.Client.Dialer = launch.Delay(f.delay).Dial
+		target.ClientDelay = f.delay
 	}
 	if f.delay > 0 {
-		t.Notes = append(t.Notes, fmt.Sprintf("the connections of %s have an added round trip of %v; the client's process "+
-			"relays them", strings.Join(f.delayOn, " and "), f.delay))
+		target.Notes = append(target.Notes, fmt.Sprintf("the connections of %s have an added round trip of %v; "+
+			"the client's process relays them", strings.Join(f.delayOn, " and "), f.delay))
 	}
+
 	if f.profile == "" {
-		return t, stop, nil
+		return target, stop, nil
 	}
-	t.Notes = append(t.Notes, "profiling was on, which reduces performance")
-	p, err := serve.BeginProfiles(f.profile, "client") // includes a broker in this process
+
+	target.Notes = append(target.Notes, "profiling was on, which reduces performance")
+	p, err := serve.BeginProfiles(f.profile, "client") // with --against self, this also profiles the broker
 	if err != nil {
 		return nil, nil, errors.Join(err, stop())
 	}
-	return t, func() error { return errors.Join(p.End(), stop()) }, nil
+	return target, func() error { return errors.Join(p.End(), stop()) }, nil
 }
 
 // ownTargets describes the values of --against for which the benchmark starts brokers.
@@ -89,6 +96,7 @@ func announceTarget(a *cli.App, f *runFlags) error {
 			a.Infof("to measure existing brokers instead, use --against CONTEXT, or -s HOST:PORT alone")
 		}
 	} else {
+		// Resolve the context on a copy, so that the warnings below still see the user's own --context.
 		chosen := *a
 		chosen.Flags.Context = cmp.Or(f.against, a.Flags.Context)
 		configured, err := chosen.ResolveTarget()
@@ -152,8 +160,8 @@ func startBrokers(ctx context.Context, a *cli.App, f *runFlags) (_ *bench.Target
 		a.Flags.Context = f.against
 	}
 
-	t, err := contextTarget(a, f)
-	return t, func() error { return nil }, err
+	target, err := contextTarget(a, f)
+	return target, func() error { return nil }, err
 }
 
 // contextTarget measures existing brokers, which the context names.
@@ -169,18 +177,18 @@ func contextTarget(a *cli.App, f *runFlags) (*bench.Target, error) {
 		name = strings.Join(o.Servers, ",")
 	}
 
-	t := &bench.Target{Name: name, Client: o, SameMachine: f.sameMachine || onThisMachine(o.Servers)}
+	target := &bench.Target{Name: name, Client: o, SameMachine: f.sameMachine || onThisMachine(o.Servers)}
 	for _, address := range f.metrics {
 		m, err := newMetrics(o, address)
 		if err != nil {
 			return nil, err
 		}
-		t.Nodes = append(t.Nodes, bench.Node{ID: address, Usage: m.usage, Handshakes: m.handshakes})
+		target.Nodes = append(target.Nodes, bench.Node{ID: address, Usage: m.usage, Handshakes: m.handshakes})
 	}
-	return t, nil
+	return target, nil
 }
 
-// onThisMachine reports whether an address belongs to this machine.
+// onThisMachine reports whether any of the servers runs on this machine. If a lookup fails, it assumes that none does.
 func onThisMachine(servers []string) bool {
 	own, err := net.InterfaceAddrs()
 	if err != nil {
@@ -245,25 +253,33 @@ func notesOf(dir string) []string {
 	return notes
 }
 
-// fileSystem returns the file system type of a folder; "" = not known.
+// fileSystem returns the file system type of a folder, or "" if that is not known.
 func fileSystem(dir string) (kind string) {
 	text, err := os.ReadFile("/proc/self/mounts")
 	if err != nil {
 		return ""
 	}
 
+	// Each line has a device, a mount point and a type. The longest mount point that contains dir wins. Among equal ones
+	// the last wins, because it hides the earlier mounts.
 	longest := -1
 	for line := range strings.Lines(string(text)) {
-		f := strings.Fields(line)
-		if len(f) < 3 || len(f[1]) < longest || f[1] != "/" && dir != f[1] && !strings.HasPrefix(dir, f[1]+"/") {
+		fields := strings.Fields(line)
+		if len(fields) < 3 {
 			continue
 		}
-		kind, longest = f[2], len(f[1])
+
+		mountPoint := fields[1]
+		containsDir := mountPoint == "/" || dir == mountPoint || strings.HasPrefix(dir, mountPoint+"/")
+		if containsDir && len(mountPoint) >= longest {
+			kind, longest = fields[2], len(mountPoint)
+		}
 	}
 	return kind
 }
 
-// startCluster starts brokers as processes.
+// startCluster starts count brokers as child processes, in a temporary folder, and waits until they serve. The returned
+// function stops them and removes the folder. After an error, that is already done.
 func startCluster(ctx context.Context, a *cli.App, f *runFlags, count int) (_ *bench.Target, _ func() error,
 	err error) {
 	dir, err := newDir(f)
@@ -272,7 +288,7 @@ func startCluster(ctx context.Context, a *cli.App, f *runFlags, count int) (_ *b
 	}
 
 	var nodes []*brokerNode
-	var ports launch.Ports // also reserved while a node is down
+	var ports launch.Ports // they stay reserved, so that a killed node can restart at the same address
 	stopRelays := func() {}
 	stop := func() error {
 		defer ports.Close()
@@ -295,6 +311,7 @@ func startCluster(ctx context.Context, a *cli.App, f *runFlags, count int) (_ *b
 		return nil, nil, fmt.Errorf("prepare %s: %w", dir, err)
 	}
 
+	// To delay the traffic between the nodes, they reach each other through relays in this process.
 	members, err := dev.ReservePorts("127.0.0.1:0", count, &ports)
 	if err == nil && slices.Contains(f.delayOn, "nodes") {
 		stopRelays, err = launch.Delay(f.delay).Separate(members)
@@ -309,6 +326,7 @@ func startCluster(ctx context.Context, a *cli.App, f *runFlags, count int) (_ *b
 			env = append(env, config.Env(key)+"="+value)
 		}
 
+		// In its own process group a broker does not get the terminal's ^C, so it runs until stop is called.
 		n := &brokerNode{options: launch.Options{Args: []string{"serve"}, Env: env, OwnGroup: true}}
 		if a.Flags.Verbose {
 			n.options.Stderr = a.Stderr
@@ -319,22 +337,23 @@ func startCluster(ctx context.Context, a *cli.App, f *runFlags, count int) (_ *b
 		nodes = append(nodes, n)
 	}
 
-	t := &bench.Target{Name: fmt.Sprintf("dev%d: brokers started on this machine", count), Own: true,
+	target := &bench.Target{Name: fmt.Sprintf("dev%d: brokers started on this machine", count), Own: true,
 		SameMachine: true, Notes: notesOf(dir)}
-	t.Client, t.StartBaseline = devClientOptions(files), startBaseline(a, files, members[0].ID)
-	t.StartProbe = func(ctx context.Context, every time.Duration) (func(context.Context) (*bench.Result, error),
+	target.Client, target.StartBaseline = devClientOptions(files), startBaseline(a, files, members[0].ID)
+	target.StartProbe = func(ctx context.Context, every time.Duration) (func(context.Context) (*bench.Result, error),
 		error) {
-		return startProbe(ctx, f, t.Client, every)
+		return startProbe(ctx, f, target.Client, every)
 	}
 
-	for _, n := range nodes { // a node is ready only when a majority runs
-		if err := n.awaitReady(ctx, t.Client); err != nil {
+	// Wait only after all nodes were started, because a node is not ready until a majority runs.
+	for _, n := range nodes {
+		if err := n.awaitReady(ctx, target.Client); err != nil {
 			return nil, nil, err
 		}
-		t.Client.Servers = append(t.Client.Servers, n.process.Ready.Client)
-		t.Nodes = append(t.Nodes, n.describe(t.Client))
+		target.Client.Servers = append(target.Client.Servers, n.process.Ready.Client)
+		target.Nodes = append(target.Nodes, n.describe(target.Client))
 	}
-	return t, stop, nil
+	return target, stop, nil
 }
 
 // brokerNode is a broker that a bench started and may kill and restart. One goroutine at a time uses it.
@@ -392,7 +411,8 @@ func settings(dir string, n launch.Node, all []launch.Node, f *dev.Files) map[st
 	return s
 }
 
-// startInProcess starts a broker in this process.
+// startInProcess starts a single broker in this process, in a temporary folder. stop ends the broker and removes the
+// folder.
 func startInProcess(ctx context.Context, a *cli.App, f *runFlags) (_ *bench.Target, stop func() error, err error) {
 	dir, err := newDir(f)
 	if err != nil {
@@ -417,20 +437,21 @@ func startInProcess(ctx context.Context, a *cli.App, f *runFlags) (_ *bench.Targ
 		log = serve.NewLogger(a.Stderr, c.LogFormat, new(slog.LevelVar))
 	}
 
+	// ^C ends ctx, but the broker must run until the benchmark has finished and calls stop.
 	n, err := node.Start(context.WithoutCancel(ctx), serve.NodeOptions(a.Version, c, log, serve.FailStop(a, log)))
 	if err != nil {
 		return nil, nil, errors.Join(serve.StartError(err), remove())
 	}
 
 	r := serve.ReadyOf(n, c.NodeID)
-	t := &bench.Target{Name: "self: a broker in the benchmark process", Client: devClientOptions(files), Own: true,
+	target := &bench.Target{Name: "self: a broker in the benchmark process", Client: devClientOptions(files), Own: true,
 		SameMachine: true, OneProcess: true, Notes: notesOf(dir)}
-	t.Client.Servers, t.StartBaseline = []string{r.Client}, startBaseline(a, files, dev.NodeName)
-	m, err := newMetrics(t.Client, r.HTTPS)
+	target.Client.Servers, target.StartBaseline = []string{r.Client}, startBaseline(a, files, dev.NodeName)
+	m, err := newMetrics(target.Client, r.HTTPS)
 	if err != nil {
 		return nil, nil, errors.Join(err, n.Stop(), remove())
 	}
 
-	t.Nodes = []bench.Node{{ID: r.Node, Addr: r.Client, Usage: usageOf(os.Getpid(), m), Handshakes: m.handshakes}}
-	return t, func() error { return errors.Join(n.Stop(), remove()) }, nil
+	target.Nodes = []bench.Node{{ID: r.Node, Addr: r.Client, Usage: usageOf(os.Getpid(), m), Handshakes: m.handshakes}}
+	return target, func() error { return errors.Join(n.Stop(), remove()) }, nil
 }

@@ -75,7 +75,7 @@ func (m *metrics) read(ctx context.Context) (map[string]float64, error) {
 	return samples, lines.Err()
 }
 
-// usage returns what the broker's process has used.
+// usage returns the CPU time and the resident memory of the broker's process.
 func (m *metrics) usage(ctx context.Context) (bench.Usage, error) {
 	s, err := m.read(ctx)
 	if err != nil {
@@ -109,6 +109,7 @@ func (m *metrics) trimMemory(ctx context.Context, broker *launch.Process) (inUse
 		return 0, err
 	}
 
+	// At SIGUSR1 a broker collects garbage twice. A signal has no answer, so watch the counter of collections.
 	const collections = "go_gc_duration_seconds_count"
 	until := s[collections] + 2
 	if err := broker.Signal(syscall.SIGUSR1); err != nil {

@@ -66,10 +66,11 @@ func runCluster(ctx context.Context, a *cli.App, o options, files *Files) error 
 		running = append(running, p)
 	}
 
-	for _, p := range running { // a node is ready only once a majority runs
+	// Wait only after all nodes were started, because a node is not ready until a majority runs.
+	for _, p := range running {
 		if err := p.AwaitReady(ctx); err != nil {
 			if ctx.Err() != nil {
-				return nil
+				return nil // ^C is the normal way to end dev
 			}
 			return err
 		}
@@ -141,7 +142,8 @@ func introduceCluster(a *cli.App, o options, nodes *nodeList, running []*launch.
 		Kafka: strings.Join(kafka, ",")}, a.Env)
 }
 
-// loadNodes reads the nodes of a folder, or chooses the first ones.
+// loadNodes reads the addresses of the nodes from dir. At the first start it chooses and saves them: the nodes remember
+// each other's addresses, so later starts must use the same ones.
 func loadNodes(dir, listen string, count int, ports *launch.Ports) (*nodeList, error) {
 	name := filepath.Join(dir, nodesFile)
 	nodes := &nodeList{}
@@ -159,6 +161,7 @@ func loadNodes(dir, listen string, count int, ports *launch.Ports) (*nodeList, e
 		return nil, err
 	}
 
+	// A single broker writes no list of nodes, but its data folder shows that dir is taken.
 	if _, err := os.Stat(filepath.Join(dir, dataDir)); err == nil {
 		return nil, cli.UsageError("%s holds one node, not %d; use another folder", dir, count)
 	}
@@ -174,7 +177,8 @@ func loadNodes(dir, listen string, count int, ports *launch.Ports) (*nodeList, e
 // portStep is the distance between the client ports of two nodes.
 const portStep = 10
 
-// fixedPorts gives the nodes ports from first on. It checks that they are free, because the folder keeps them.
+// fixedPorts gives each node three consecutive ports, beginning at first and portStep apart. It checks that they are
+// free now, because they are saved and cannot be changed later.
 func fixedPorts(host, first string, count int) (nodes []launch.Node, err error) {
 	port, err := strconv.Atoi(first)
 	if err != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/launch"
 )
 
+// NewDemoCommand returns `waxwing demo`.
 func NewDemoCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "demo",
@@ -31,7 +32,8 @@ that no acknowledged record is lost. The exit code is 0 only if every step succe
 // demoTimeout limits the whole demo.
 const demoTimeout = 5 * time.Minute
 
-// Faults are functions by step with which a test makes the demo fail. Each runs just before the check of its step.
+// Faults lets a test prove that the demo's checks can fail. It maps the name of a step to a function that breaks
+// something just before that step's check.
 type Faults map[string]func(*Demo)
 
 // RunDemo runs the steps in a temporary folder.
@@ -66,10 +68,10 @@ func RunDemo(ctx context.Context, a *cli.App, faults Faults) (err error) {
 	return d.summary(time.Since(start))
 }
 
-// summary is the table at the end.
+// summary prints the table at the end.
 func (d *Demo) summary(took time.Duration) error {
 	fmt.Fprintf(d.a.Stdout, "\nThe demo showed, in %.1f s:\n", took.Seconds())
-	for _, r := range d.shown {
+	for _, r := range d.summaryRows {
 		fmt.Fprintf(d.a.Stdout, "  %-34s %s\n", r[0], r[1])
 	}
 	_, err := fmt.Fprintf(d.a.Stdout, "\nEvery step was checked. Next: waxwing dev\n")
@@ -81,9 +83,9 @@ func (d *Demo) tell(format string, values ...any) {
 	fmt.Fprintf(d.a.Stdout, "   "+format+"\n", values...)
 }
 
-// show adds a line to the table at the end.
-func (d *Demo) show(what, format string, values ...any) {
-	d.shown = append(d.shown, [2]string{what, fmt.Sprintf(format, values...)})
+// addToSummary adds a line to the table at the end.
+func (d *Demo) addToSummary(what, format string, values ...any) {
+	d.summaryRows = append(d.summaryRows, [2]string{what, fmt.Sprintf(format, values...)})
 }
 
 // injectFault runs the injected fault of a step, if a test has set one.
@@ -101,24 +103,24 @@ const (
 
 // NewDemoServiceCommands returns the commands of the example services. They parse their own flags and print a report.
 func NewDemoServiceCommands(a *cli.App) []*cobra.Command {
-	service := func(name string, run func(ctx context.Context, list []string) (any, error)) *cobra.Command {
+	service := func(name string, run func(ctx context.Context, args []string) (any, error)) *cobra.Command {
 		return &cobra.Command{Use: name, Hidden: true, DisableFlagParsing: true,
-			RunE: func(c *cobra.Command, list []string) error {
-				report, err := run(c.Context(), list)
+			RunE: func(c *cobra.Command, args []string) error {
+				report, err := run(c.Context(), args)
 				return errors.Join(err, json.NewEncoder(a.Stdout).Encode(report))
 			}}
 	}
 
-	orders := service(ordersCommand, func(ctx context.Context, list []string) (any, error) {
-		cfg, err := publish.ParseConfig(list, a.Env)
+	orders := service(ordersCommand, func(ctx context.Context, args []string) (any, error) {
+		cfg, err := publish.ParseConfig(args, a.Env)
 		if err != nil {
 			return nil, err
 		}
 		return publish.Run(ctx, cfg)
 	})
 
-	billing := service(billingCommand, func(ctx context.Context, list []string) (any, error) {
-		cfg, err := collect.ParseConfig(list, a.Env)
+	billing := service(billingCommand, func(ctx context.Context, args []string) (any, error) {
+		cfg, err := collect.ParseConfig(args, a.Env)
 		if err != nil {
 			return nil, err
 		}

@@ -31,7 +31,9 @@ func (d *Demo) traceHandshake(ctx context.Context) error {
 		return err
 	}
 
-	shown := map[bool]string{}
+	// namesBySide has the names in the certificate of the client (true) and of the broker (false). Only the first
+	// certificate of each chain counts; the rest are CAs.
+	namesBySide := map[bool]string{}
 	for i := range c.Trace.Messages {
 		m := &c.Trace.Messages[i]
 		from := "broker "
@@ -41,20 +43,21 @@ func (d *Demo) traceHandshake(ctx context.Context) error {
 
 		d.tell("%s: %-20s %5d bytes", from, m.Name, m.Size)
 		for _, f := range m.Fields {
-			if f.Name == "names" && shown[m.FromClient] == "" {
-				shown[m.FromClient] = f.Value
+			if f.Name == "names" && namesBySide[m.FromClient] == "" {
+				namesBySide[m.FromClient] = f.Value
 				d.tell("         of %s", f.Value)
 			}
 		}
 	}
 
+	// Check that each side has shown the expected identity.
 	for fromClient, id := range map[bool]string{true: "client/orders", false: "broker/" + demoNode} {
-		if id = "spiffe://" + demoTrustDomain + "/" + id; !strings.Contains(shown[fromClient], id) {
-			return fmt.Errorf("the certificate is of %q, want %s", shown[fromClient], id)
+		if id = "spiffe://" + demoTrustDomain + "/" + id; !strings.Contains(namesBySide[fromClient], id) {
+			return fmt.Errorf("the certificate is of %q, want %s", namesBySide[fromClient], id)
 		}
 	}
 
 	d.tell("look at it closely: waxwing handshake")
-	d.show("handshake", "%s, %d messages, both certificates checked", c.Trace.Version, len(c.Trace.Messages))
+	d.addToSummary("handshake", "%s, %d messages, both certificates checked", c.Trace.Version, len(c.Trace.Messages))
 	return nil
 }

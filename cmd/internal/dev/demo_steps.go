@@ -56,9 +56,9 @@ const demoIntruderLine = 10
 // Demo is what the steps share.
 type Demo struct {
 	*launch.Site
-	a      *cli.App
-	faults Faults
-	shown  [][2]string
+	a           *cli.App
+	faults      Faults
+	summaryRows [][2]string // the rows of the table at the end: a title and a result
 
 	broker  *launch.Process
 	Orders  publish.Report
@@ -68,7 +68,6 @@ type Demo struct {
 	Intruder string       // client whose certificate the intruder uses
 	Stranger *launch.Site // has the stranger's files
 	NoResume bool         // the client keeps no TLS session
-
 }
 
 // demoStep is one step.
@@ -78,6 +77,7 @@ type demoStep struct {
 	run   func(*Demo, context.Context) error
 }
 
+// Steps are the steps of the demo, in order.
 var Steps = []demoStep{
 	{"certificates", "Certificates give everyone an identity", (*Demo).makeCertificates},
 	{"start", "A broker starts in its own process", (*Demo).startBroker},
@@ -190,15 +190,16 @@ func (d *Demo) publishOrders(ctx context.Context) error {
 
 	d.injectFault("publish")
 	r := &d.Orders
-	if want := identity.ClientID(demoTrustDomain, "orders"); r.Identity != want || r.Count != demoOrders ||
-		r.FirstOffset != 0 || r.LastOffset != demoOrders-1 || r.Duplicates != 0 {
+	want := identity.ClientID(demoTrustDomain, "orders")
+	storedOnce := r.Count == demoOrders && r.FirstOffset == 0 && r.LastOffset == demoOrders-1 && r.Duplicates == 0
+	if r.Identity != want || !storedOnce {
 		return fmt.Errorf("the orders service as %s got offsets %d to %d for %d records, %d duplicates; want %d records "+
 			"from offset 0 as %s", r.Identity, r.FirstOffset, r.LastOffset, r.Count, r.Duplicates, demoOrders, want)
 	}
 
 	d.tell("each was fsynced before it was acknowledged: offsets %d to %d in %d ms", r.FirstOffset, r.LastOffset,
 		r.DurationMs)
-	d.show("published and acknowledged", "%d records in %d ms", r.Count, r.DurationMs)
+	d.addToSummary("published and acknowledged", "%d records in %d ms", r.Count, r.DurationMs)
 	return nil
 }
 
@@ -215,16 +216,16 @@ func (d *Demo) readOrders(ctx context.Context) error {
 
 	d.tell("all %d arrived in order and with the same checksum", d.Billing.Count)
 	d.tell("each carries the publisher that the broker verified: %s", d.Billing.Publisher)
-	d.show("read back, in order, unchanged", "%d records in %d ms", d.Billing.Count, d.Billing.DurationMs)
-	d.show("publisher of each, verified", "%s", d.Billing.Publisher)
+	d.addToSummary("read back, in order, unchanged", "%d records in %d ms", d.Billing.Count, d.Billing.DurationMs)
+	d.addToSummary("publisher of each, verified", "%s", d.Billing.Publisher)
 	return nil
 }
 
 // compare compares the records read with those acknowledged.
 func (d *Demo) compare(r *collect.Report) error {
 	o := &d.Orders
-	if r.Count != o.Count || r.FirstOffset != o.FirstOffset || r.LastOffset != o.LastOffset ||
-		r.Checksum != o.Checksum || r.Publisher != o.Identity {
+	sameRange := r.Count == o.Count && r.FirstOffset == o.FirstOffset && r.LastOffset == o.LastOffset
+	if !sameRange || r.Checksum != o.Checksum || r.Publisher != o.Identity {
 		return fmt.Errorf("read %d records from %d to %d by %s with checksum %s; acknowledged were %d from %d to %d "+
 			"by %s with %s",
 			r.Count, r.FirstOffset, r.LastOffset, r.Publisher, r.Checksum, o.Count, o.FirstOffset, o.LastOffset,
@@ -247,6 +248,8 @@ func (d *Demo) dial(ctx context.Context, own launch.Files, more func(*client.Opt
 func (d *Demo) refuseIntruder(ctx context.Context) error {
 	d.Intruder = "intruder"
 	d.injectFault("intruder")
+
+	// The connection succeeds, because the certificate is valid. Only the requests are denied.
 	c, err := d.dial(ctx, d.FilesOf(d.Intruder), nil)
 	if err != nil {
 		return err
@@ -270,7 +273,7 @@ func (d *Demo) refuseIntruder(ctx context.Context) error {
 	var denied *client.DeniedError
 	errors.As(publishErr, &denied)
 	d.tell("denied, by rule %s in line %d of policy version %d", denied.Rule, denied.Line, denied.PolicyVersion)
-	d.show("intruder", "denied by %s, line %d", denied.Rule, denied.Line)
+	d.addToSummary("intruder", "denied by %s, line %d", denied.Rule, denied.Line)
 	return nil
 }
 
@@ -297,22 +300,24 @@ func (d *Demo) refuseStranger(ctx context.Context) (err error) {
 
 	d.tell("it claims to be orders, but the TLS handshake fails:")
 	d.tell("%s", tls.What)
-	d.show("stranger", "refused in TLS")
+	d.addToSummary("stranger", "refused in TLS")
 	return nil
 }
 
 // resume cuts a connection and checks at both ends that the TLS session was resumed.
 func (d *Demo) resume(ctx context.Context) error {
 	d.injectFault("resume")
+
+	// The dialer remembers the TCP connection, so that it can be closed behind the client's back.
 	var mu sync.Mutex
-	var last net.Conn
+	var lastConn net.Conn
 	connected := make(chan *client.ConnectedEvent, 4)
 	c, err := d.dial(ctx, d.FilesOf("billing"), func(o *client.Options) {
 		o.Dialer = func(ctx context.Context, network, address string) (net.Conn, error) {
 			conn, err := new(net.Dialer).DialContext(ctx, network, address)
 			mu.Lock()
 			defer mu.Unlock()
-			last = conn
+			lastConn = conn
 			return conn, err
 		}
 		o.OnEvent = func(e client.Event) {
@@ -326,16 +331,18 @@ func (d *Demo) resume(ctx context.Context) error {
 	}
 	defer c.Close(ctx)
 
-	if _, err := c.WhoAmI(ctx); err != nil { // the client has received its session ticket by then
+	// The session ticket arrives after the handshake. After one round trip, the client has it.
+	if _, err := c.WhoAmI(ctx); err != nil {
 		return err
 	}
 	if d.NoResume {
-		return d.checkResumed(ctx, c)
+		return d.checkResumed(ctx, c) // for tests: the first connection is not resumed, so this fails
 	}
 
+	// Discard the event of the first connection, close it, and wait until the client has reconnected by itself.
 	<-connected
 	mu.Lock()
-	last.Close()
+	lastConn.Close()
 	mu.Unlock()
 
 	select {
@@ -357,7 +364,7 @@ func (d *Demo) checkResumed(ctx context.Context, c *client.Client) error {
 		return fmt.Errorf("resumed: the client says %v, the broker %v; want both", state.DidResume, who.Resumed)
 	}
 	d.tell("client and broker both say: resumed (%s, %s, key exchange %s)", who.TLSVersion, who.Cipher, who.Group)
-	d.show("reconnect", "TLS session resumed, %s", who.Group)
+	d.addToSummary("reconnect", "TLS session resumed, %s", who.Group)
 	return nil
 }
 
@@ -386,7 +393,7 @@ func (d *Demo) killAndRestart(ctx context.Context) error {
 
 	d.tell("process %d was killed; process %d serves after %d ms and has all %d records", old, d.broker.PID(),
 		took.Milliseconds(), again.Count)
-	d.show("after kill -9", "%d of %d acknowledged records found", again.Count, d.Orders.Count)
-	d.show("restart", "%d ms", took.Milliseconds())
+	d.addToSummary("after kill -9", "%d of %d acknowledged records found", again.Count, d.Orders.Count)
+	d.addToSummary("restart", "%d ms", took.Milliseconds())
 	return nil
 }

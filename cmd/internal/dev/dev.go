@@ -47,6 +47,7 @@ type options struct {
 	archive     bool
 }
 
+// NewCommand returns `waxwing dev`.
 func NewCommand(a *cli.App) *cobra.Command {
 	var o options
 	c := &cobra.Command{
@@ -73,6 +74,7 @@ brokers serve, one line of JSON has their addresses and the files of the client.
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error { return runDev(c.Context(), a, o) },
 	}
+
 	c.Flags().StringVar(&o.dir, "dir", "",
 		"folder for data and certificates (default .waxwing-dev, or .waxwing-dev-NODES)")
 	c.Flags().StringVar(&o.listen, "listen", "127.0.0.1:"+cli.ClientPort,
@@ -108,6 +110,7 @@ func runDev(ctx context.Context, a *cli.App, o options) (err error) {
 	}
 	defer stop()
 
+	// A cluster runs in child processes, so that the user can kill one. A single broker runs in this process.
 	if o.nodes > 1 {
 		return runCluster(ctx, a, o, files)
 	}
@@ -117,8 +120,8 @@ func runDev(ctx context.Context, a *cli.App, o options) (err error) {
 	return serveDev(ctx, a, o, files)
 }
 
-// folder returns the absolute path of dir, or creates the default folder. That is often inside a git repository, which
-// must not get its keys.
+// folder returns the absolute path of dir. If dir is empty, it creates the default folder, with a .gitignore: that
+// folder often lies inside a git repository, and has private keys.
 func folder(dir string, nodes int) (string, error) {
 	if dir != "" {
 		return filepath.Abs(dir)
@@ -145,7 +148,7 @@ func explainPort(err error) error {
 	return err
 }
 
-// serveDev runs the broker.
+// serveDev runs a single broker in this process. Its settings are fixed, and the environment does not change them.
 func serveDev(ctx context.Context, a *cli.App, o options, files *Files) error {
 	self := launch.Node{ID: NodeName, Client: o.listen, Peer: "127.0.0.1:0", HTTPS: cli.HTTPSAddress(o.listen),
 		Kafka: kafkaAddress(o.listen, 0)}
@@ -188,6 +191,7 @@ func (f *Files) introduce(a *cli.App, o options, nodes []runningNode, text strin
 		kafka = append(kafka, n.Kafka)
 	}
 
+	// Without a context, the printed commands need all connection flags.
 	program := invocation()
 	if o.noContext {
 		program += fmt.Sprintf(" -s %s --cert %s --key %s --ca %s", strings.Join(servers, ","), quote(f.ClientCert),
@@ -200,7 +204,8 @@ func (f *Files) introduce(a *cli.App, o options, nodes []runningNode, text strin
 		}
 	}
 
-	if a.Flags.Output == "json" { // one line, so that a program need not wait for more
+	// The JSON is a single line, so that a program can read it while dev keeps running.
+	if a.Flags.Output == "json" {
 		return json.NewEncoder(a.Stdout).Encode(map[string]any{"servers": servers, "cert": f.ClientCert,
 			"key": f.ClientKey, "ca": f.Roots, "dir": o.dir, "nodes": nodes})
 	}
@@ -255,7 +260,7 @@ type Files struct {
 	Issuer, Passphrase    string                 // set by startRenewal
 
 	authority *ca.Authority
-	archive   map[string]string // its settings; set by prepareArchive
+	archive   map[string]string // the settings of the archive; set by prepareArchive
 }
 
 // NodeNames returns the names of count nodes.
@@ -270,7 +275,8 @@ func NodeNames(count int) []string {
 	return names
 }
 
-// Prepare creates missing files and renews certificates that expire soon.
+// Prepare creates the CA, the certificates and the policy for the named nodes in dir. It keeps the files that exist,
+// but replaces certificates that expire soon.
 func Prepare(dir string, names []string) (*Files, error) {
 	pki := filepath.Join(dir, "pki")
 	if err := os.MkdirAll(dir, 0o700); err != nil {

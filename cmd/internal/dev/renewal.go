@@ -18,11 +18,11 @@ func issueIfDue(authority *ca.Authority, r ca.Request, f renew.Files) error {
 	if pair, err := identity.LoadPair(f.Cert, f.Key); err == nil && time.Now().Before(renew.DueAt(pair.Leaf)) {
 		return nil
 	}
-	i, err := authority.Issue(r)
+	issued, err := authority.Issue(r)
 	if err != nil {
 		return err
 	}
-	return f.Write(i.CertPEM, i.KeyPEM)
+	return f.Write(issued.CertPEM, issued.KeyPEM)
 }
 
 // renewClient keeps the developer's certificate valid. The brokers renew their own.

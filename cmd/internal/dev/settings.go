@@ -41,13 +41,15 @@ func (f *Files) Settings(dataDir string, n launch.Node, all []launch.Node, verbo
 	return s
 }
 
-// prepareArchive makes a folder the bucket. Once that is done it needs no flag: it may have the only copy of records.
+// prepareArchive sets up a local folder as the archive's bucket, if that is wanted or the folder exists. An existing
+// bucket is used even without --archive, because it may have the only copy of tiered records.
 func (f *Files) prepareArchive(dir string, wanted bool) error {
 	folder := filepath.Join(dir, "bucket")
 	keyFile := filepath.Join(dir, "archive.key")
 	if _, err := os.Stat(folder); errors.Is(err, os.ErrNotExist) && !wanted {
 		return nil
 	}
+
 	key, _, err := archive.GenerateKey()
 	if err != nil {
 		return err
@@ -63,11 +65,13 @@ func (f *Files) prepareArchive(dir string, wanted bool) error {
 		return err
 	}
 
+	// Read the file back, because writeOnce keeps the key of an earlier start. The file also names the public key.
 	key, err = os.ReadFile(keyFile)
 	public := regexp.MustCompile(`age1\w+`).Find(key)
 	if public == nil {
 		return cmp.Or(err, fmt.Errorf("%s names no public key; delete it, and dev makes a new one", keyFile))
 	}
+
 	f.archive = map[string]string{"archive.url": (&url.URL{Scheme: "file", Path: folder}).String(),
 		"archive.recipients": string(public), "archive.keep": "1h"}
 	return nil

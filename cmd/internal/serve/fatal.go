@@ -26,7 +26,8 @@ type fatalError struct {
 	text string // the log line
 }
 
-// fatalReason maps an error of the disk, the raft log or the segments to its exit code.
+// fatalReason maps an error of the disk, the raft log or the segments to its exit code and log line. An error can match
+// several cases, so the specific causes, such as a full disk, come before the general ones.
 func fatalReason(err error) fatalError {
 	switch {
 	case errors.Is(err, format.ErrNewer):
@@ -46,7 +47,7 @@ func fatalReason(err error) fatalError {
 		return fatalError{cli.ExitUnreadable,
 			"the data folder has lost acknowledged data: start the node with an empty folder, and run waxwing cluster replace"}
 	case errors.Is(err, cluster.ErrCorrupt), errors.Is(err, storage.ErrCorrupt),
-		errors.Is(err, cluster.ErrDiskUnreadable) && !durable.IsShortage(err):
+		errors.Is(err, cluster.ErrDiskUnreadable) && !durable.IsShortage(err): // a shortage may pass, and is no damage
 		return fatalError{cli.ExitUnreadable,
 			"the data on the disk is damaged or unreadable: restore the data folder or replace the disk"}
 	case errors.Is(err, storage.ErrFailed):
@@ -64,13 +65,15 @@ func FailStop(a *cli.App, log *slog.Logger) func(error) {
 	var first sync.Once // later errors may be consequences of the first, so they only wait
 	return func(err error) {
 		first.Do(func() {
-			if a.HangUp != nil { // first, because a process whose disk hangs cannot end
+			// Close the sockets first. A process whose disk hangs cannot end, and its peers would keep waiting.
+			if a.HangUp != nil {
 				a.HangUp()
 			}
+
 			r := fatalReason(err)
-			anyway := time.AfterFunc(logTimeout, func() { a.Exit(r.code) })
+			exitTimer := time.AfterFunc(logTimeout, func() { a.Exit(r.code) })
 			log.Error(r.text, "error", err, "exit_code", r.code)
-			anyway.Stop()
+			exitTimer.Stop()
 			a.Exit(r.code)
 		})
 	}
@@ -121,11 +124,14 @@ func StartError(err error) error {
 	}
 
 	switch r := fatalReason(err); {
-	case r.code == cli.ExitConfig: // which main makes of it for serve
+	// Like every other mistake in the configuration, a missing key is a usage error here. For serve, main turns that into
+	// ExitConfig.
+	case r.code == cli.ExitConfig:
 		return &cli.ExitError{Code: cli.ExitUsage, Err: err}
 	case r.code != cli.ExitRaftLog:
 		return &cli.ExitError{Code: r.code, Err: err}
 	case errors.Is(err, syscall.EIO), errors.Is(err, syscall.EROFS), errors.Is(err, cluster.ErrFailed):
+		// ExitRaftLog is the default of fatalReason. At the start, only these errors deserve it.
 		return &cli.ExitError{Code: cli.ExitRaftLog, Err: err}
 	}
 

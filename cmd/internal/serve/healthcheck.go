@@ -17,6 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/workload"
 )
 
+// NewHealthcheckCommand returns `waxwing healthcheck`.
 func NewHealthcheckCommand(a *cli.App) *cobra.Command {
 	var f config.Flags
 	var page string
@@ -28,7 +29,7 @@ func NewHealthcheckCommand(a *cli.App) *cobra.Command {
 				err = healthcheck(c.Context(), a, conf, page)
 			}
 			if err != nil {
-				return &cli.ExitError{Code: cli.ExitFailure, Err: err} // Docker reserves 2
+				return &cli.ExitError{Code: cli.ExitFailure, Err: err} // never exit code 2, which Docker reserves
 			}
 			return nil
 		}}
@@ -38,10 +39,12 @@ func NewHealthcheckCommand(a *cli.App) *cobra.Command {
 	return c
 }
 
-// healthcheck requests one page and checks the answer.
+// healthcheck requests a health page from the node that c configures, and fails unless the status is 200. It connects
+// with the node's own certificate, so a container needs no other.
 func healthcheck(ctx context.Context, a *cli.App, c *config.Config, page string) error {
+	// If the node has a separate server certificate, its CA is not known here, so that certificate itself is trusted.
 	source, err := identity.OpenClient(identity.ClientOptions{CertFile: c.TLSCert, KeyFile: c.TLSKey,
-		CAFile:      cmp.Or(c.TLSServerCert, c.TLSCA), // the CA of a server certificate is not known here
+		CAFile:      cmp.Or(c.TLSServerCert, c.TLSCA),
 		TrustDomain: c.TrustDomain, AnyKeyMode: c.KeyMode == cli.KeyModeAny, Provider: workload.API(c.WorkloadAPI)})
 	if err != nil {
 		return err
@@ -64,7 +67,8 @@ func healthcheck(ctx context.Context, a *cli.App, c *config.Config, page string)
 		leaf = chain[0]
 	}
 
-	name := host // that the certificate must have: the node's own need not name this address
+	// The node's certificate need not cover the local address. In that case, verify a name that it does have.
+	name := host
 	if names := identity.ServerNames(leaf); leaf.VerifyHostname(host) != nil && len(names) > 0 {
 		name = names[0]
 	}

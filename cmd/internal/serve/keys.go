@@ -21,10 +21,10 @@ type keyLoader struct {
 	log  *slog.Logger
 
 	mu     sync.Mutex
-	config *config.Config // Guarded by mu. The last one whose keys were good.
+	config *config.Config // Guarded by mu. The last configuration whose keys could be loaded.
 }
 
-// load takes the keys of a configuration. After an error, those of the previous one stay.
+// load loads the keys that a configuration names. After an error, the previous keys stay in force.
 func (k *keyLoader) load(ctx context.Context, c *config.Config) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -42,7 +42,7 @@ func (k *keyLoader) loadLocked(ctx context.Context, c *config.Config) error {
 	return err
 }
 
-// watch follows the key file until ctx ends.
+// watch reloads the key file regularly until ctx ends. It logs an error only once while that error persists.
 func (k *keyLoader) watch(ctx context.Context) {
 	var reported string
 	for range tick.Every(ctx, keyFileEvery) {

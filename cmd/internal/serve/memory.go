@@ -14,23 +14,25 @@ import (
 	"github.com/KimMachineGun/automemlimit/memlimit"
 )
 
-// How much garbage is allowed before the collector runs. Most of the heap is usually large blocks without pointers,
-// the newest records. A collection then costs little CPU, so it runs twice as often as by default
-// (BenchmarkSealed/memory). But it must follow every pointer, and with 10,000 partitions that took a tenth of the CPU
-// (BenchmarkTopics). So memory with pointers allows more garbage.
+// These constants say how much garbage may pile up before the collector runs.
+//
+// Most of the heap is usually the newest records, in large blocks without pointers. A collection then costs little CPU,
+// so it runs twice as often as by default (BenchmarkSealed/memory). But the collector must follow every pointer, and
+// with 10,000 partitions that took a tenth of the CPU (BenchmarkTopics). So the more memory has pointers, the more
+// garbage is allowed.
 const (
-	gcPercent = 50 // of the memory in use
+	gcPercent = 50 // the basic allowance, in percent of the memory in use
 
-	pointerBytesFree    = 8 << 20 // memory with pointers that allows no more
-	pointerFactor       = 6
-	pointerGarbageBytes = 192 << 20 // the most that they add
+	pointerBytesFree    = 8 << 20   // this much memory with pointers earns no extra garbage
+	pointerFactor       = 6         // each further byte with pointers allows this many bytes of garbage
+	pointerGarbageBytes = 192 << 20 // the limit of that extra garbage
 )
 
 // With many partitions, the memory in use rises and falls with each write of the segment writer. If the heap followed
 // it, the runtime would return memory to the system and fetch it again every few seconds.
 const (
 	goalKept       = 10 * time.Second // how long the heap may still grow to a size that it has needed
-	keptPercentMax = 300              // the most garbage that this allows
+	keptPercentMax = 300              // the limit of the garbage that this allows, in percent of the memory in use
 )
 
 // SetGC configures the garbage collector, unless the environment does.
@@ -40,15 +42,17 @@ func SetGC(env func(string) string) {
 	}
 }
 
-// limitMemory returns the bytes that the process may use: the lower of the setting and the limit of its cgroup; 0 =
-// any. Go gets three quarters, unless the environment says otherwise. The rest is for the program's code, for sockets,
-// and for pages of files that are not written yet.
+// limitMemory returns the bytes that the process may use: the lower of the setting and the limit of its cgroup, or 0 if
+// there is no limit. The Go runtime gets three quarters of that, unless GOMEMLIMIT is set. The rest is for the
+// program's code, for sockets, and for pages of files that are not written yet.
 func limitMemory(bytes int, env func(string) string, log *slog.Logger) int {
-	switch group, err := memlimit.FromCgroup(); {
-	case err == nil && group <= math.MaxInt:
-		bytes = min(cmp.Or(bytes, math.MaxInt), int(group))
-	case err != nil && bytes == 0 && !errors.Is(err, memlimit.ErrNoLimit) && !errors.Is(err, memlimit.ErrNoCgroup) &&
-		!errors.Is(err, memlimit.ErrCgroupsNotSupported):
+	cgroupBytes, err := memlimit.FromCgroup()
+	unlimited := errors.Is(err, memlimit.ErrNoLimit) || errors.Is(err, memlimit.ErrNoCgroup) ||
+		errors.Is(err, memlimit.ErrCgroupsNotSupported)
+	switch {
+	case err == nil && cgroupBytes <= math.MaxInt:
+		bytes = min(cmp.Or(bytes, math.MaxInt), int(cgroupBytes))
+	case err != nil && bytes == 0 && !unlimited:
 		log.Info("the memory limit of the cgroup is unknown; if there is one, set node.memory_bytes", "reason", err)
 	}
 
@@ -75,12 +79,15 @@ func (t *gcTuner) tune() {
 	heap := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/heap:bytes"},
 		{Name: "/gc/scan/stack:bytes"}}
 	metrics.Read(heap)
-	stacks := heap[2].Value.Uint64() // the percentage applies to them, too
+
+	stacks := heap[2].Value.Uint64() // the runtime counts stacks as memory in use, too
 	percent := t.percentFor(heap[0].Value.Uint64()+stacks, heap[1].Value.Uint64()+stacks, time.Now())
 	if percent != t.percent {
 		t.percent = percent
 		debug.SetGCPercent(percent)
 	}
+
+	// The new object is garbage at once, so its cleanup calls tune again after the next collection.
 	runtime.AddCleanup(new(*byte), (*gcTuner).tune, t)
 }
 
@@ -89,11 +96,15 @@ func (t *gcTuner) tune() {
 func (t *gcTuner) percentFor(live, withPointers uint64, now time.Time) int {
 	const step = 25
 	live = max(live, withPointers, 1)
-	more := min(pointerFactor*(max(withPointers, pointerBytesFree)-pointerBytesFree), pointerGarbageBytes)
-	if goal := live + live*gcPercent/100 + more; goal >= t.goal || more == 0 || now.Sub(t.goalAt) > goalKept {
+	extraGarbage := min(pointerFactor*(max(withPointers, pointerBytesFree)-pointerBytesFree), pointerGarbageBytes)
+
+	// Remember the highest recent goal: see goalKept. A heap with few pointers follows its use at once.
+	goal := live + live*gcPercent/100 + extraGarbage
+	if goal >= t.goal || extraGarbage == 0 || now.Sub(t.goalAt) > goalKept {
 		t.goal, t.goalAt = goal, now
 	}
-	needed := gcPercent + int(100*more/live)
+
+	needed := gcPercent + int(100*extraGarbage/live)
 	kept := min(int(100*(t.goal-live)/live), keptPercentMax)
 	return max(needed, kept) / step * step
 }

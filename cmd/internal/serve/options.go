@@ -37,6 +37,8 @@ func NodeOptions(version string, c *config.Config, log *slog.Logger, fail func(e
 	}
 
 	o.Kafka.PublisherHeader = c.PublisherHeader == "true"
+
+	// In the configuration, 0 means no delay. In the options, 0 means the default, and a negative value means no delay.
 	o.Kafka.InitialRebalanceDelay = cmp.Or(config.Duration(c.RebalanceDelay), -1)
 	o.Kafka.TransactionTimeoutMax = config.Duration(c.TransactionMax)
 	if c.PolicyFile != "" {
@@ -58,7 +60,8 @@ func peerOptions(c *config.Config) *cluster.PeerOptions {
 		p.Join = append(p.Join, member)
 	}
 
-	if !slices.ContainsFunc(p.Join, func(n cluster.Node) bool { return n.ID == c.NodeID }) { // it joins later
+	// A node that cluster.join does not list is not a founder. It joins an existing cluster, and must not bootstrap one.
+	if !slices.ContainsFunc(p.Join, func(n cluster.Node) bool { return n.ID == c.NodeID }) {
 		p.Join = append(p.Join, cluster.Node{ID: c.NodeID, Address: c.AdvertisePeer})
 		p.BootstrapExpect = 0
 	}

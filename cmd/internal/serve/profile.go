@@ -21,13 +21,13 @@ const (
 	blockRate     = 10_000
 )
 
-// Profiles are the running profiles of this process. nil = none.
+// Profiles are the running profiles of this process. A nil pointer is valid, and means that profiling is off.
 type Profiles struct {
 	name string // path of every file, without the extension
 	cpu  *os.File
 }
 
-// BeginProfiles starts profiling. The files are dir/NAME.cpu.pprof and so on; dir "" = no profiles.
+// BeginProfiles starts profiling. The files are dir/NAME.cpu.pprof and so on. If dir is empty, it returns nil.
 func BeginProfiles(dir, name string) (_ *Profiles, err error) {
 	if dir == "" {
 		return nil, nil

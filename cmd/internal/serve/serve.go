@@ -26,6 +26,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/toolchain"
 )
 
+// NewCommand returns `waxwing serve`.
 func NewCommand(a *cli.App) *cobra.Command {
 	var f config.Flags
 	c := &cobra.Command{
@@ -52,23 +53,27 @@ and 2 that it crashed.`,
 	return c
 }
 
-// errFailover ends Run on a standby whose data folder a recovery wants.
+// errFailover ends Run on a standby when `waxwing cluster recover` asks for its data folder.
 var errFailover = errors.New("waxwing cluster recover needs the data folder")
 
 // serve runs a node until ctx ends. A standby stops for a recovery, and then starts again.
 func serve(ctx context.Context, a *cli.App, read func() (*config.Config, error)) error {
-	onSignal(ctx, syscall.SIGHUP, func() {}) // it must never end the process
-	for again := false; ctx.Err() == nil; again = true {
+	// SIGHUP ends a process by default. Catch it also at the times when Run has no handler for it.
+	onSignal(ctx, syscall.SIGHUP, func() {})
+
+	for restarted := false; ctx.Err() == nil; restarted = true {
 		c, err := read()
 		if err == nil {
 			err = Run(ctx, a, c, read, nil)
 		}
 
-		overtaken := again && errors.Is(err, syscall.EWOULDBLOCK) // by the recovery that follows a dry run
-		if !overtaken && !errors.Is(err, errFailover) {
+		// The standby also restarts after a dry run. The real recovery may then lock the data folder first.
+		lockedByRecovery := restarted && errors.Is(err, syscall.EWOULDBLOCK)
+		if !lockedByRecovery && !errors.Is(err, errFailover) {
 			return err
 		}
 
+		// Wait until the recovery has ended.
 		for tick.Pause(ctx, datadir.FailoverPoll) && datadir.FailoverRuns(c.DataDir) {
 		}
 	}
@@ -76,24 +81,31 @@ func serve(ctx context.Context, a *cli.App, read func() (*config.Config, error))
 	return nil
 }
 
-// Run runs a node until ctx ends. reread reads the configuration again at SIGHUP. started is called once the node
-// serves.
+// Run runs a node until ctx ends, the node is removed from its cluster, or a recovery needs its data folder. It sets up
+// the process, the log and the encryption keys, starts the node, and handles signals.
+//
+// reread reads the configuration again at SIGHUP. started, if it is not nil, is called once the node serves.
 func Run(ctx context.Context, a *cli.App, c *config.Config, reread func() (*config.Config, error),
 	started func(*node.Node) error) (err error) {
+	// The broker's files and memory hold keys and records, so keep both from other users.
 	cli.SetUmask()
 	if err := cli.DisableCoreFiles(); err != nil {
 		return fmt.Errorf("switch off core files: %w", err)
 	}
+
 	SetGC(a.Env)
-	p, err := BeginProfiles(a.Env(ProfileEnv), c.NodeID)
+	profiles, err := BeginProfiles(a.Env(ProfileEnv), c.NodeID)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, p.End()) }()
+	defer func() { err = errors.Join(err, profiles.End()) }()
+
 	level := new(slog.LevelVar)
 	_ = level.UnmarshalText([]byte(c.LogLevel)) // checked with the rest of the configuration
 	log := NewLogger(a.Stderr, c.LogFormat, level)
 	fail := FailStop(a, log)
+
+	// Badger reports some fatal errors through the standard logger: see stdLogWriter.
 	stdlog.SetFlags(0)
 	stdlog.SetOutput(stdLogWriter{log, fail})
 
@@ -110,22 +122,28 @@ func Run(ctx context.Context, a *cli.App, c *config.Config, reread func() (*conf
 	if o.Issuer, err = c.Issuer(nil); err != nil {
 		return err
 	}
+
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	o.OnFailover = func() {
 		log.Warn("this standby stops for waxwing cluster recover, and starts again after it")
 		stop(errFailover)
 	}
+
 	keys := &keyLoader{log: log}
 	if err := keys.load(ctx, c); err != nil {
 		return err
 	}
-	defer tick.Start(ctx, keys.watch)()
+	stopWatching := tick.Start(ctx, keys.watch)
+	defer stopWatching()
 	o.Storage.Keys = &keys.ring
-	starting, ready := context.WithCancel(ctx)
-	defer ready()
-	var reloadPending atomic.Bool               // a node that is starting takes only keys, and the rest once it runs
-	onSignal(starting, syscall.SIGHUP, func() { // a node may wait for a key to catch up
+
+	// node.Start may wait for an encryption key that the node needs to catch up, so SIGHUP must load keys during the
+	// start. The rest of such a reload needs the node, and is done once it runs.
+	starting, endStarting := context.WithCancel(ctx)
+	defer endStarting()
+	var reloadPending atomic.Bool
+	onSignal(starting, syscall.SIGHUP, func() {
 		reloadPending.Store(true)
 		c, err := reread()
 		if err == nil {
@@ -135,11 +153,14 @@ func Run(ctx context.Context, a *cli.App, c *config.Config, reread func() (*conf
 			log.Error("reload failed; the previous settings stay in force", "error", err)
 		}
 	})
+
 	n, err := node.Start(ctx, o)
 	if err != nil {
 		return cmp.Or(failoverOf(ctx), StartError(err))
 	}
-	debug.FreeOSMemory() // the replay held a whole segment in memory
+	debug.FreeOSMemory() // replaying the raft log has held a whole segment in memory
+
+	// The lock keeps the pending reload below from overlapping with one after a new signal.
 	var reloading sync.Mutex
 	reload := func() {
 		reloading.Lock()
@@ -160,12 +181,15 @@ func Run(ctx context.Context, a *cli.App, c *config.Config, reread func() (*conf
 		}
 		log.Info("reload")
 	}
+
+	// Install the final handler before removing the one for the start, so that no signal is lost in between.
 	onSignal(ctx, syscall.SIGHUP, reload)
-	ready()
+	endStarting()
 	if reloadPending.Load() {
 		reload()
 	}
 	onSignal(ctx, syscall.SIGUSR1, freeMemory)
+
 	r := ReadyOf(n, c.NodeID)
 	log.Info("serving", "version", a.Version, "node", r.Node, "client", r.Client, "peer", r.Peer, "https", r.HTTPS,
 		"kafka", r.Kafka, "policy", n.PolicyVersion())
@@ -178,12 +202,14 @@ func Run(ctx context.Context, a *cli.App, c *config.Config, reread func() (*conf
 	if err != nil {
 		return errors.Join(err, n.Stop())
 	}
+
 	select {
 	case <-ctx.Done():
 		err = failoverOf(ctx)
 	case <-n.Removed():
 		err = StartError(datadir.ErrRemoved)
 	}
+
 	log.Info("stopping")
 	if stopErr := n.Stop(); stopErr != nil && err == nil {
 		return &cli.ExitError{Code: cli.ExitFailure, Err: fmt.Errorf("stop: %w", stopErr)}
@@ -219,7 +245,7 @@ func onSignal(ctx context.Context, s os.Signal, handle func()) {
 
 // reloadConfig applies the settings that can change while a node runs.
 func reloadConfig(ctx context.Context, n *node.Node, level *slog.LevelVar, keys *keyLoader, c *config.Config) error {
-	listErr := n.SetIssuers(c.Issuers) // first, because it may have to allow the new CA
+	listErr := n.SetIssuers(c.Issuers) // first, because the list may have to allow the new CA
 	authority, err := c.Issuer(n.Issuer())
 	if err == nil {
 		err = n.SetIssuer(authority, c.IssuerHosts)

@@ -10,6 +10,7 @@ import (
 // after its exit until the disk answers, and its sockets with it: clients and other nodes would wait for a broker that
 // is gone. It touches no disk.
 func CloseSockets() {
+	// Listeners (1) come before connections (0), so that a client that loses its connection cannot open a new one.
 	for _, listens := range []int{1, 0} {
 		entries, _ := os.ReadDir("/proc/self/fd")
 		for _, e := range entries {
@@ -20,8 +21,8 @@ func CloseSockets() {
 	}
 }
 
-// isTCP says whether a descriptor is a listener (1) or a connection (0) of TCP. The log may go to a socket of another
-// kind.
+// isTCP reports whether fd is a TCP listener, if listens is 1, or a TCP connection, if it is 0. Unix sockets are
+// excluded, because the log may go to one.
 func isTCP(fd, listens int) bool {
 	address, err := syscall.Getsockname(fd)
 	if err != nil {

@@ -2,5 +2,5 @@
 
 package serve
 
-// CloseSockets is for brokers, which run on Linux.
+// CloseSockets does nothing here. Only brokers need it, and they run on Linux.
 func CloseSockets() {}

@@ -66,7 +66,8 @@ func parseTime(flag, text string) (int64, error) {
 	return 0, cli.UsageError("%s %q: use a time such as 2026-11-24T10:00:00Z, or an age such as -1h", flag, text)
 }
 
-// catalogs lists the selected archives, of which there is at least one.
+// catalogs returns a catalog for each cluster with an archive at url, or only for that of --cluster. It fails if there
+// is none.
 func (f *archiveFlags) catalogs(ctx context.Context, a *cli.App, url string) (list []*archive.Catalog, err error) {
 	r := archive.Reader{Ignore: f.ignore}
 	if r.Bucket, err = bucket.Open(url); err != nil {
@@ -89,7 +90,8 @@ func (f *archiveFlags) catalogs(ctx context.Context, a *cli.App, url string) (li
 	return list, err
 }
 
-// options finds the selected entry.
+// options turns the flags into the options of a restore or a verification. It chooses the cluster, then one history of
+// that cluster, and then the last entry to apply. If there are several clusters or histories, the user must choose.
 func (f *archiveFlags) options(c *cobra.Command, a *cli.App, url string) (o recovery.ArchiveOptions, err error) {
 	at := c.Flags().Changed("at")
 	before := c.Flags().Changed("before")
@@ -117,6 +119,8 @@ func (f *archiveFlags) options(c *cobra.Command, a *cli.App, url string) (o reco
 		return o, cli.UsageError("the bucket has the archives of %d clusters; choose one with --cluster:\n%s", len(list),
 			strings.Join(clusterTable(list).Lines(), "\n"))
 	}
+
+	// A cluster has several histories if a copy of a data folder has written to the same archive.
 	if o.Catalog, err = list[0].Choose(c.Context(), f.history); err != nil {
 		return o, err
 	}
@@ -156,6 +160,7 @@ func startProgress(a *cli.App, o *recovery.ArchiveOptions) *cli.Progress {
 
 // showArchive prints the result of a restore into dir, or of a verification.
 func showArchive(a *cli.App, o recovery.ArchiveOptions, r *recovery.ArchiveReport, dir string) error {
+	// The warnings bypass Infof, so that -q does not hide what a restore loses.
 	if r.RevocationsGap {
 		fmt.Fprintln(a.Stderr, "warning: later entries are missing from the archive; revocations in them are not "+
 			"restored, and changes of the policy are not listed")
@@ -168,6 +173,7 @@ func showArchive(a *cli.App, o recovery.ArchiveOptions, r *recovery.ArchiveRepor
 		fmt.Fprintf(a.Stderr, "warning: a restore loses offsets %d to %d of topic %s, partition %d\n", l.First, l.Last,
 			l.Topic, l.Partition)
 	}
+
 	j := struct {
 		Cluster          string `json:"cluster"`
 		NewCluster       string `json:"new_cluster,omitempty"`
@@ -188,6 +194,7 @@ func showArchive(a *cli.App, o recovery.ArchiveOptions, r *recovery.ArchiveRepor
 		Tier          *recovery.TierReport `json:"tier,omitempty"`
 	}{o.Catalog.Cluster, r.Cluster, dir, r.Resumed, r.Base, o.Index, cli.FormatTime(time.UnixMilli(r.TimeMs)), r.Topics,
 		r.Partitions, r.LaterRevocations, r.RevocationsGap, r.Digest, r.PolicyChanges, r.Lost, r.Descendant, r.Tier}
+
 	t := &cli.Table{}
 	t.Add("cluster", j.Cluster)
 	if j.NewCluster != "" {
@@ -225,6 +232,7 @@ func addTier(a *cli.App, t *cli.Table, r *recovery.TierReport) {
 	}
 }
 
+// newArchiveVerify returns `waxwing archive verify`.
 func newArchiveVerify(a *cli.App) *cobra.Command {
 	var f archiveFlags
 	var sizesOnly bool
@@ -241,14 +249,16 @@ It then downloads and checks all tiered records of that entry, and names those t
 With --tier-sizes-only it reads only the lists of their objects, and checks that each object exists
 and is long enough.`,
 		Args: cli.Args(cobra.ExactArgs(1)),
-		RunE: func(c *cobra.Command, list []string) error {
-			o, err := f.options(c, a, list[0])
+		RunE: func(c *cobra.Command, args []string) error {
+			o, err := f.options(c, a, args[0])
 			if err != nil {
 				return err
 			}
 			if sizesOnly {
 				o.Tier = recovery.TierSizes
 			}
+
+			// If no entry is selected, the question is about the whole archive, so older bases and gaps count, too.
 			whole := f.at == "" && f.before == 0
 			progress := startProgress(a, &o)
 			if whole {
@@ -259,11 +269,15 @@ and is long enough.`,
 				report, err = recovery.VerifyArchive(c.Context(), o)
 			}
 			progress.Stop()
+
+			// An error with a report means that only tiered objects are damaged. The report lists them, so it is printed before
+			// the command fails.
 			if report == nil {
 				return withAdvice(err)
 			} else if err != nil {
 				err = fmt.Errorf("%w; put them back from a copy of the bucket, see docs/runbooks/archive.md", err)
 			}
+
 			if whole {
 				for _, g := range gapsOf(o.Catalog) {
 					fmt.Fprintf(a.Stderr, "warning: entries %d to %d cannot be restored\n", g.First, g.Last)
@@ -272,12 +286,15 @@ and is long enough.`,
 			return cmp.Or(showArchive(a, o, report, ""), err)
 		},
 	}
+
 	f.add(c)
 	f.addEntry(c)
 	c.Flags().BoolVar(&sizesOnly, "tier-sizes-only", false, "do not download tiered records; check the sizes of objects")
 	return c
 }
 
+// newArchiveRestore returns `waxwing archive restore`. Two kinds of keys are involved: --decrypt-key reads the archive,
+// and the keys for encryption at rest protect the new data folder.
 func newArchiveRestore(a *cli.App) *cobra.Command {
 	var f archiveFlags
 	var to recovery.RestoreOptions
@@ -296,28 +313,32 @@ The signatures are checked with the roots of --ca, -c or the context. DIR is enc
 folder must exist. If the restore is interrupted, no broker starts on DIR. Run the command again:
 it keeps the segments that it has.`,
 		Args: cli.Args(cobra.ExactArgs(1)),
-		RunE: func(c *cobra.Command, list []string) error {
+		RunE: func(c *cobra.Command, args []string) error {
 			if to.Dir == "" || to.NodeID == "" {
 				return cli.UsageError("archive restore: --data-dir and --node-id are required")
 			}
 			if err := identity.CheckNode(to.NodeID); err != nil {
 				return cli.UsageError("--node-id %q cannot be part of an identity: %w", to.NodeID, err)
 			}
-			o, err := f.options(c, a, list[0])
+
+			o, err := f.options(c, a, args[0])
 			if err != nil {
 				return err
 			}
 			if to.Keys, err = f.folderKeys(c.Context(), a, loadKeys); err != nil {
 				return err
 			}
+
 			cli.SetUmask()
 			to.Logger = slog.New(slog.NewTextHandler(a.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
 			progress := startProgress(a, &o)
 			report, err := recovery.RestoreArchive(c.Context(), o, to)
 			progress.Stop()
-			if err != nil { // the folder may belong to something else and must not change
+			if err != nil {
+				// A failure is not audited: the folder may belong to something else, and must not change.
 				return withAdvice(err)
 			}
+
 			a.AuditOffline(to.Dir, to.NodeID, "archive restore",
 				fmt.Sprintf("entry %d of cluster %s as cluster %s", o.Index, o.Catalog.Cluster, report.Cluster), nil)
 			a.Infof("restored into %s as cluster %s; start it with: waxwing serve, node.id %s, node.data_dir %s", to.Dir,
@@ -326,6 +347,7 @@ it keeps the segments that it has.`,
 			return showArchive(a, o, report, to.Dir)
 		},
 	}
+
 	f.add(c)
 	f.addEntry(c)
 	c.Flags().StringVar(&to.Dir, "data-dir", "", "data folder to create (node.data_dir)")

@@ -24,7 +24,7 @@ type keyFlags struct {
 	files  []string
 	config string
 
-	keys archive.Keys // from files, which may be pipes and are read once
+	keys archive.Keys // cached, because a file may be a pipe, which can be read only once
 }
 
 func (k *keyFlags) add(c *cobra.Command) {
@@ -33,7 +33,8 @@ func (k *keyFlags) add(c *cobra.Command) {
 		"configuration `file` of a node, for its roots and identity.rules, and in a restore its encryption key")
 }
 
-// load reads the private keys, of which there may be none, and the roots.
+// load returns the private keys that decrypt, if any were given, and the roots and rules that signatures are checked
+// with. The roots come from --ca, else from the configuration, else from the context.
 func (k *keyFlags) load(a *cli.App) (_ archive.Keys, trust identity.SignerTrust, err error) {
 	if k.keys == nil {
 		if err := a.CheckKeyModes(k.files...); err != nil {
@@ -70,10 +71,11 @@ func (k *keyFlags) load(a *cli.App) (_ archive.Keys, trust identity.SignerTrust,
 	return k.keys, trust, nil
 }
 
-// folderKeys returns the keys for a restored folder: those that flag loads, or else those of the configuration.
+// folderKeys returns the keys that encrypt a restored data folder: those from loadFromFlag, or else those of the
+// configuration.
 func (k *keyFlags) folderKeys(ctx context.Context, a *cli.App,
-	flag func() (*keyring.Ring, error)) (*keyring.Ring, error) {
-	ring, err := flag()
+	loadFromFlag func() (*keyring.Ring, error)) (*keyring.Ring, error) {
+	ring, err := loadFromFlag()
 	if err != nil || k.config == "" || len(ring.IDs()) > 0 {
 		return ring, err
 	}
@@ -96,8 +98,10 @@ func withAdvice(err error) error {
 			"if the nodes need identity.rules, give their configuration with -c")
 	}
 
-	if named && (advice != nil || errors.Is(err, archive.ErrRevoked) || errors.Is(err, archive.ErrCorrupt) ||
-		errors.Is(err, bucket.ErrNotFound)) {
+	unusable := errors.Is(err, archive.ErrUntrusted) || errors.Is(err, archive.ErrRevoked) ||
+		errors.Is(err, archive.ErrCorrupt) || errors.Is(err, bucket.ErrNotFound)
+	if named && unusable {
+		// With a nested error, the object is a base, and the fault is in one of its segments.
 		if segment, ok := errors.AsType[*archive.ObjectError](object.Err); ok {
 			advice = append(advice, "to try an older base, use --ignore "+object.Name,
 				"to use a later copy of the segment, or else lose its records, use --ignore "+segment.Name)
@@ -120,25 +124,26 @@ func newArchiveKeygen(a *cli.App) *cobra.Command {
 replaced. The nodes get only the public key. Keep FILE away from them and from the bucket: without it,
 nothing can be restored. The keys are those of age (age-encryption.org).`,
 		Args: cli.Args(cobra.ExactArgs(1)),
-		RunE: func(_ *cobra.Command, list []string) error {
+		RunE: func(_ *cobra.Command, args []string) error {
 			text, public, err := archive.GenerateKey()
 			if err != nil {
 				return err
 			}
 
-			f, err := os.OpenFile(list[0], os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+			f, err := os.OpenFile(args[0], os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 			if err != nil {
 				return cli.UsageError("%w", err)
 			}
 
+			// The private key must be on disk before the public key is printed and anything is encrypted for it.
 			_, err = f.Write(text)
-			if err = errors.Join(err, f.Sync(), f.Close(), durable.SyncDir(filepath.Dir(list[0]))); err != nil {
-				return errors.Join(err, os.Remove(list[0]))
+			if err = errors.Join(err, f.Sync(), f.Close(), durable.SyncDir(filepath.Dir(args[0]))); err != nil {
+				return errors.Join(err, os.Remove(args[0]))
 			}
 
 			t := &cli.Table{}
 			t.Add(public)
-			return a.Print(map[string]string{"file": list[0], "public_key": public}, t)
+			return a.Print(map[string]string{"file": args[0], "public_key": public}, t)
 		},
 	}
 }

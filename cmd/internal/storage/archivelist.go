@@ -83,6 +83,8 @@ func eventTable(j *archiveJSON) *cli.Table {
 	return t
 }
 
+// newArchiveList returns `waxwing archive ls`. It lists the clusters if the bucket has several, and otherwise the
+// periods that can be restored.
 func newArchiveList(a *cli.App) *cobra.Command {
 	var f archiveFlags
 	var since string
@@ -103,10 +105,13 @@ clusters, it lists those instead; choose one with --cluster.`,
 					return err
 				}
 			}
+
 			catalogs, err := f.catalogs(c.Context(), a, args[0])
 			if err != nil {
 				return err
 			}
+
+			// Telling histories apart means reading objects, which needs the key.
 			if len(catalogs) == 1 && len(f.files) > 0 {
 				if catalogs[0], err = catalogs[0].Choose(c.Context(), f.history); err != nil {
 					return err
@@ -114,6 +119,7 @@ clusters, it lists those instead; choose one with --cluster.`,
 			} else if len(catalogs) == 1 && f.history != "" {
 				return cli.UsageError("--history needs --decrypt-key")
 			}
+
 			var list []archiveJSON
 			for _, catalog := range catalogs {
 				list = append(list, describeArchive(catalog))
@@ -122,8 +128,10 @@ clusters, it lists those instead; choose one with --cluster.`,
 				a.Infof("the bucket has the archives of %d clusters; choose one with --cluster", len(list))
 				return a.Print(list, clusterTable(catalogs))
 			}
+
 			switch only := catalogs[0]; {
 			case len(only.Periods) == 0:
+				// Without a period, Latest returns the error that says that nothing can be restored.
 				_, err := only.Latest()
 				return err
 			case len(f.files) == 0:
@@ -139,6 +147,7 @@ clusters, it lists those instead; choose one with --cluster.`,
 			return a.Print(list, eventTable(&list[0]))
 		},
 	}
+
 	f.add(c)
 	c.Flags().StringVar(&since, "since", "", "list only the changes from this `time` on, such as -1h")
 	return c

@@ -27,6 +27,8 @@ The exit code is 1 if a node does not answer. That node erases as soon as it has
 	}
 }
 
+// erase starts an erasure, and polls the nodes until each has erased up to the request's raft index. It does not wait
+// for nodes that do not answer; printErased reports those as a failure.
 func erase(ctx context.Context, a *cli.App, c *client.Client) error {
 	index, err := c.Storage().Erase(ctx)
 	if err != nil {
@@ -50,6 +52,7 @@ func erase(ctx context.Context, a *cli.App, c *client.Client) error {
 			return printErased(a, info.Members)
 		}
 
+		// There is only one line of progress, so prefer a node that says why it is stuck.
 		m := slices.MaxFunc(waiting, func(x, y client.MemberInfo) int { return len(x.Stuck) - len(y.Stuck) })
 		progress.Setf("node %s is erasing %s", m.ID, m.Stuck)
 	}

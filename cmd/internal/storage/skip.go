@@ -11,6 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/keyring"
 )
 
+// newStorageSkip returns `waxwing storage skip-entry`.
 func newStorageSkip(a *cli.App) *cobra.Command {
 	var dir string
 	var index uint64
@@ -31,6 +32,7 @@ when, and each start logs it. See docs/runbooks/bad-entry.md.`,
 			if dir == "" || index == 0 {
 				return cli.UsageError("storage skip-entry: --data-dir and --index are required")
 			}
+
 			keys, err := loadKeys()
 			if err != nil {
 				return err
@@ -38,6 +40,7 @@ when, and each start logs it. See docs/runbooks/bad-entry.md.`,
 			return skipEntry(a, dir, keys, index)
 		},
 	}
+
 	c.Flags().StringVar(&dir, "data-dir", "", "data folder of the node (node.data_dir)")
 	c.Flags().Uint64Var(&index, "index", 0, "index of the entry, from the last line of the node's log")
 	loadKeys = a.KeyFlag(c)
@@ -79,6 +82,8 @@ func (j *entryJSON) table() *cli.Table {
 	return t
 }
 
+// skipEntry shows an entry of a stopped node's raft log and, after confirmation, makes the node skip it. The entry is
+// shown even if it is skipped already, so that the operator can compare its checksum between nodes.
 func skipEntry(a *cli.App, dir string, keys *keyring.Ring, index uint64) (err error) {
 	cli.SetUmask()
 	e, err := recovery.OpenStoppedEntry(dir, keys, index)

@@ -21,6 +21,7 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
+// NewSnapshotCommand returns `waxwing snapshot`.
 func NewSnapshotCommand(a *cli.App) *cobra.Command {
 	return cli.CommandGroup("snapshot", "Back up a running broker, and check and restore backups",
 		newSnapshotSave(a), newSnapshotInspect(a), newSnapshotVerify(a), newSnapshotRestore(a))
@@ -47,8 +48,8 @@ type snapshotJSON struct {
 	NewCluster  string             `json:"new_cluster,omitempty"`
 	DataDir     string             `json:"data_dir,omitempty"`
 
-	TieredRecords uint64               `json:"tiered_records,omitempty"` // that the file lacks
-	Tier          *recovery.Tiered     `json:"tier,omitempty"`           // the same, if it was verified
+	TieredRecords uint64               `json:"tiered_records,omitempty"` // how many records only the bucket has
+	Tier          *recovery.Tiered     `json:"tier,omitempty"`           // their ranges, if the file was verified
 	Recovered     *recovery.Descendant `json:"recovered,omitempty"`
 }
 
@@ -93,6 +94,7 @@ func showSnapshot(a *cli.App, j *snapshotJSON) error {
 		t.Add("lacks", cli.Plural(int(j.TieredRecords), "tiered record"))
 	}
 
+	// These numbers are not in the header, so they are known only if the whole backup was read.
 	for _, v := range []struct {
 		name  string
 		value *int
@@ -122,6 +124,7 @@ type saveFlags struct {
 	recipients  []string
 }
 
+// newSnapshotSave returns `waxwing snapshot save`.
 func newSnapshotSave(a *cli.App) *cobra.Command {
 	var f saveFlags
 	c := &cobra.Command{
@@ -144,10 +147,11 @@ any node does so, for that public key instead. The command then verifies the sig
 its records only with --decrypt-key. It does not verify an encrypted backup that goes to standard
 output.`,
 		Args: cli.Args(cobra.ExactArgs(1)),
-		RunE: a.Connected(func(ctx context.Context, c *client.Client, list []string) error {
-			return saveSnapshot(ctx, a, c, list[0], &f)
+		RunE: a.Connected(func(ctx context.Context, c *client.Client, args []string) error {
+			return saveSnapshot(ctx, a, c, args[0], &f)
 		}),
 	}
+
 	c.Flags().BoolVar(&f.force, "force", false, "replace FILE if it exists")
 	c.Flags().BoolVar(&f.withoutTier, "without-tier", false, "accept that FILE lacks the records that only the bucket has")
 	c.Flags().StringArrayVar(&f.recipients, "recipient", nil,
@@ -156,7 +160,8 @@ output.`,
 	return c
 }
 
-// saveSnapshot writes the backup and prints a summary.
+// saveSnapshot writes a backup to the file name, or to standard output for "-", and prints a summary. A file is read
+// back and verified before it gets its final name.
 func saveSnapshot(ctx context.Context, a *cli.App, c *client.Client, name string, f *saveFlags) error {
 	switch _, err := archive.ParseRecipients(f.recipients); {
 	case len(f.recipients) > 0 && err != nil:
@@ -164,6 +169,7 @@ func saveSnapshot(ctx context.Context, a *cli.App, c *client.Client, name string
 	case len(f.files) > 0 && name == "-":
 		return cli.UsageError("snapshot save: --decrypt-key verifies an encrypted file; it needs a FILE")
 	case len(f.files) > 0:
+		// Find a problem with the keys now, not after the whole download.
 		if _, _, err = f.load(a); err != nil {
 			return err
 		}
@@ -174,17 +180,19 @@ func saveSnapshot(ctx context.Context, a *cli.App, c *client.Client, name string
 	defer progress.Stop()
 
 	var saved client.Snapshot
-	fill := func(w io.Writer) (err error) {
+	download := func(w io.Writer) (err error) {
 		buffered := bufio.NewWriterSize(w, 1<<20)
 		saved, err = c.SaveSnapshot(ctx, buffered, client.SnapshotOptions{Recipients: f.recipients,
 			WithoutTier: f.withoutTier, Progress: func(done, total uint64) { progress.SetBytes("saving", done, total) }})
 		return errors.Join(err, buffered.Flush())
 	}
+
+	// Standard output cannot be read back, and carries the backup. So the summary goes to standard error.
 	if name == "-" {
 		if cli.IsTerminal(a.Stdout) {
 			return cli.UsageError("snapshot save -: standard output is a terminal; redirect it to a file or pipe")
 		}
-		if err := fill(a.Stdout); err != nil {
+		if err := download(a.Stdout); err != nil {
 			return err
 		}
 
@@ -196,14 +204,17 @@ func saveSnapshot(ctx context.Context, a *cli.App, c *client.Client, name string
 		return nil
 	}
 
-	var j *snapshotJSON
-	err := storage.WriteBackup(name, f.force, fill, func(r io.Reader) error {
+	var summary *snapshotJSON
+	err := storage.WriteBackup(name, f.force, download, func(r io.Reader) error {
 		r = progress.Reader("verifying", r)
+
+		// The client learns no digest of an encrypted backup. Without the private key only the signature can be checked, and
+		// reading to the end does that.
 		encrypted := saved.SHA256 == ""
 		if encrypted && len(f.files) == 0 {
 			o, err := archive.OpenSnapshot(r, nil)
 			if err == nil {
-				j = &snapshotJSON{File: name, Cluster: saved.Cluster, Node: o.Node, Index: saved.Index,
+				summary = &snapshotJSON{File: name, Cluster: saved.Cluster, Node: o.Node, Index: saved.Index,
 					Taken: cli.FormatTime(o.Signed), Records: saved.Records}
 				_, err = io.Copy(io.Discard, o)
 			}
@@ -215,7 +226,7 @@ func saveSnapshot(ctx context.Context, a *cli.App, c *client.Client, name string
 			return err
 		}
 
-		j = reportJSON(name, report)
+		summary = reportJSON(name, report)
 		if !encrypted && report.Digest != saved.SHA256 {
 			return fmt.Errorf("%w: the file has sha256 %s, the broker sent %s", snapshot.ErrCorrupt, report.Digest,
 				saved.SHA256)
@@ -231,13 +242,13 @@ func saveSnapshot(ctx context.Context, a *cli.App, c *client.Client, name string
 		return err
 	}
 
-	j.Bytes = saved.Bytes
-	j.TieredRecords = saved.TieredRecords
-	return showSnapshot(a, j)
+	summary.Bytes = saved.Bytes
+	summary.TieredRecords = saved.TieredRecords
+	return showSnapshot(a, summary)
 }
 
-// decrypt returns the content of a backup. With keys, it refuses one that is not encrypted, because anybody could have
-// written that.
+// decrypt returns the plain content of a backup. If keys were given, it refuses a backup that is not encrypted: such a
+// file is not signed either, so anybody could have written it.
 func (k *keyFlags) decrypt(a *cli.App, in io.Reader) (io.Reader, error) {
 	buffered := bufio.NewReader(in)
 	magic, err := buffered.Peek(len(snapshot.EncryptedMagic))
@@ -279,8 +290,8 @@ func newSnapshotInspect(a *cli.App) *cobra.Command {
 		Use:   "inspect FILE",
 		Short: "Show the header of a backup without reading all of it",
 		Args:  cli.Args(cobra.ExactArgs(1)),
-		RunE: func(_ *cobra.Command, list []string) error {
-			f, err := os.Open(list[0])
+		RunE: func(_ *cobra.Command, args []string) error {
+			f, err := os.Open(args[0])
 			if err != nil {
 				return cli.UsageError("%w", err)
 			}
@@ -292,9 +303,9 @@ func newSnapshotInspect(a *cli.App) *cobra.Command {
 				r, err = snapshot.NewReader(in)
 			}
 			if err != nil {
-				return fmt.Errorf("%s: %w", list[0], err)
+				return fmt.Errorf("%s: %w", args[0], err)
 			}
-			return showSnapshot(a, headJSON(list[0], r.Head()))
+			return showSnapshot(a, headJSON(args[0], r.Head()))
 		},
 	}
 
@@ -302,6 +313,7 @@ func newSnapshotInspect(a *cli.App) *cobra.Command {
 	return c
 }
 
+// newSnapshotVerify returns `waxwing snapshot verify`.
 func newSnapshotVerify(a *cli.App) *cobra.Command {
 	var keys keyFlags
 	c := &cobra.Command{
@@ -313,10 +325,10 @@ input. Exit code 0 means that the backup can be restored. An encrypted backup ne
 and its signature is checked with the roots of --ca, -c or the context. The command lists the
 tiered records that the backup lacks. It does not check that the bucket still has them.`,
 		Args: cli.Args(cobra.ExactArgs(1)),
-		RunE: func(c *cobra.Command, list []string) error {
+		RunE: func(c *cobra.Command, args []string) error {
 			in := a.Stdin
-			if list[0] != "-" {
-				f, err := os.Open(list[0])
+			if args[0] != "-" {
+				f, err := os.Open(args[0])
 				if err != nil {
 					return cli.UsageError("%w", err)
 				}
@@ -328,12 +340,12 @@ tiered records that the backup lacks. It does not check that the bucket still ha
 			report, err := keys.verify(c.Context(), a, progress.Reader("verifying", in))
 			progress.Stop()
 			if err != nil {
-				return fmt.Errorf("%s: %w", list[0], err)
+				return fmt.Errorf("%s: %w", args[0], err)
 			}
 			if report.Tiered != nil {
 				losttail.ListTiered(a, "The file", report.Tiered)
 			}
-			return showSnapshot(a, reportJSON(list[0], report))
+			return showSnapshot(a, reportJSON(args[0], report))
 		},
 	}
 
@@ -341,6 +353,8 @@ tiered records that the backup lacks. It does not check that the bucket still ha
 	return c
 }
 
+// newSnapshotRestore returns `waxwing snapshot restore`. Two kinds of keys are involved: --decrypt-key reads the
+// backup, and the keys for encryption at rest protect the new data folder.
 func newSnapshotRestore(a *cli.App) *cobra.Command {
 	var to recovery.RestoreOptions
 	var loadKeys func() (*keyring.Ring, error)
@@ -357,19 +371,21 @@ The command verifies the whole backup before it writes anything. DIR must be emp
 its parent folder must exist. If the restore is interrupted, no broker starts on DIR. Run the
 command again, or delete DIR.`,
 		Args: cli.Args(cobra.ExactArgs(1)),
-		RunE: func(c *cobra.Command, list []string) (err error) {
+		RunE: func(c *cobra.Command, args []string) (err error) {
 			if to.Dir == "" || to.NodeID == "" {
 				return cli.UsageError("snapshot restore: --data-dir and --node-id are required")
 			}
 			if err := identity.CheckNode(to.NodeID); err != nil {
 				return cli.UsageError("--node-id %q cannot be part of an identity: %w", to.NodeID, err)
 			}
+
 			if to.Keys, err = decrypt.folderKeys(c.Context(), a, loadKeys); err != nil {
 				return err
 			}
-			return restoreSnapshot(c.Context(), a, &decrypt, list[0], to)
+			return restoreSnapshot(c.Context(), a, &decrypt, args[0], to)
 		},
 	}
+
 	decrypt.add(c)
 	f := c.Flags()
 	f.StringVar(&to.Dir, "data-dir", "", "data folder to create (node.data_dir)")
@@ -391,6 +407,7 @@ func restoreSnapshot(ctx context.Context, a *cli.App, k *keyFlags, name string, 
 	progress := a.StartProgress("verifying")
 	defer progress.Stop()
 
+	// Restore reads the backup twice: it verifies all of it before it writes anything.
 	backup := &restoreReader{file: f, open: func(step string) (io.Reader, error) {
 		return k.decrypt(a, progress.Reader(step, f))
 	}}
@@ -401,7 +418,8 @@ func restoreSnapshot(ctx context.Context, a *cli.App, k *keyFlags, name string, 
 	to.File = backup
 	restored, err := recovery.Restore(ctx, to)
 	progress.Stop()
-	if err != nil { // the folder may belong to something else and must not change
+	if err != nil {
+		// A failure is not audited: the folder may belong to something else, and must not change.
 		return fmt.Errorf("%s: %w", name, err)
 	}
 
@@ -416,7 +434,8 @@ func restoreSnapshot(ctx context.Context, a *cli.App, k *keyFlags, name string, 
 	return showSnapshot(a, j)
 }
 
-// restoreReader is the content of a file that a restore verifies, and then reads again from its beginning.
+// restoreReader lets a restore read a backup twice. A decrypting reader cannot seek, so Seek rewinds the file and opens
+// a new reader. It works only for a seek to the beginning.
 type restoreReader struct {
 	io.Reader
 	file *os.File

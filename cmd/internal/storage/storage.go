@@ -12,6 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
+// NewCommand returns `waxwing storage`.
 func NewCommand(a *cli.App) *cobra.Command {
 	return cli.CommandGroup("storage", "Inspect and check the data of a node on disk", newStorageStatus(a),
 		newStorageVerify(a), newStorageScrub(a), newStorageErase(a), newStorageSkip(a))
@@ -83,7 +84,7 @@ func describeKey(k *client.KeyInfo) string {
 	case !k.Needed:
 		return "not needed by this node"
 	case k.ID == "none":
-		return "not encrypted yet are " + use
+		return "still unencrypted: " + use
 	case !k.Given:
 		return "REMOVED TOO EARLY: put it back before a restart; still needed by " + use
 	}
@@ -127,6 +128,8 @@ Without this command, the node checks each segment once per storage.scrub_interv
 // scrubPollInterval is how often --wait checks the progress.
 const scrubPollInterval = time.Second
 
+// storageScrub prints the state of the node's scrub. With start it begins a new one first, and with wait it waits for
+// the end.
 func storageScrub(ctx context.Context, a *cli.App, c *client.Client, start, wait bool) error {
 	first := c.Storage().ScrubStatus
 	if start {
@@ -150,6 +153,8 @@ func storageScrub(ctx context.Context, a *cli.App, c *client.Client, start, wait
 	t.Add(s.Sealed, s.Due, cli.Bytes(s.DueBytes), s.Damaged, cli.OrDash(s.Segment), cli.FormatTime(s.Oldest),
 		cli.Bytes(s.BytesPerSecond))
 	err = a.Print(s, t)
+
+	// A command that has only started a scrub has no result yet, so earlier damage does not make it fail.
 	if err == nil && s.Damaged > 0 && (wait || !start) {
 		err = &cli.ExitError{Code: cli.ExitFailure,
 			Err: fmt.Errorf("%d segments are damaged; see: waxwing storage status", s.Damaged)}

@@ -18,14 +18,15 @@ func NewTierCommand(a *cli.App) *cobra.Command {
 		newTierGiveUp(a), newTierRemove(a))
 }
 
+// newTierGiveUp returns `waxwing tier give-up`.
 func newTierGiveUp(a *cli.App) *cobra.Command {
 	var partition uint32
 	var offsets string
 
 	c := &cobra.Command{
 		Use:   "give-up TOPIC --offsets FIRST-LAST",
-		Short: "Declare tiered records lost, so that readers go on behind them",
-		Long: `Declare tiered records lost, so that readers go on behind them. 'waxwing cluster status' lists the
+		Short: "Declare tiered records lost, so that readers continue after them",
+		Long: `Declare tiered records lost, so that readers continue after them. 'waxwing cluster status' lists the
 ranges that cannot be read. If their objects can still arrive, wait instead: this cannot be undone.
 
 The broker refuses a range with a record that it can read. All records before and after the range
@@ -70,6 +71,7 @@ func parseOffsets(text string) (first, last int64, _ error) {
 	return first, last, nil
 }
 
+// newTierRemove returns `waxwing tier rm`.
 func newTierRemove(a *cli.App) *cobra.Command {
 	var withArchive bool
 
@@ -87,6 +89,7 @@ archive.keep, if that is shorter). If the command is interrupted, run it again. 
 		RunE: func(c *cobra.Command, args []string) error {
 			question := "Delete the objects of cluster " + args[0] + " for good?"
 			return a.WithConfirmation(c.Context(), question, func(ctx context.Context, c *client.Client) error {
+				// A failure may come after some objects were deleted. The user is told of those, too.
 				deleted, err := c.Cluster().RemoveObjectsOf(ctx, args[0], withArchive)
 				if err == nil || deleted > 0 {
 					a.Infof("deleted %s", cli.Plural(int(deleted), "object"))
@@ -106,7 +109,7 @@ func newArchiveResume(a *cli.App) *cobra.Command {
 		Use:   "resume",
 		Short: "Let the cluster delete in its bucket again, after a copy of it has run",
 		Long: `A cluster deletes nothing in its bucket once it has found objects under its ID that it has not
-written. Mostly somebody has started a copy of its data folders. Stop that copy for good, or give it
+written. Usually somebody has started a copy of its data folders. Stop that copy for good, or give it
 another archive.url. Then run this command against the cluster that stays.
 
 Never run it against the copy: it would delete tiered records that the original needs.

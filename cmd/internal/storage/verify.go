@@ -19,6 +19,8 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
+// newStorageVerify returns `waxwing storage verify`. It checks the folder of a stopped node itself, or asks a running
+// broker to check its segments.
 func newStorageVerify(a *cli.App) *cobra.Command {
 	var rate string
 	var loadKeys func() (*keyring.Ring, error)
@@ -32,8 +34,8 @@ every entry of the raft log, and node.json. It does not change the folder, and n
 on the folder while it runs. It cannot detect that a whole segment is missing; the node detects this
 at its next start.`,
 		Args: cli.Args(cobra.MaximumNArgs(1)),
-		RunE: func(c *cobra.Command, list []string) error {
-			if len(list) == 1 {
+		RunE: func(c *cobra.Command, args []string) error {
+			if len(args) == 1 {
 				if rate != "" {
 					return cli.UsageError("storage verify DIR: --rate only works without DIR")
 				}
@@ -41,8 +43,9 @@ at its next start.`,
 				if err != nil {
 					return err
 				}
-				return verifyFolder(c.Context(), a, list[0], keys)
+				return verifyFolder(c.Context(), a, args[0], keys)
 			}
+
 			perSecond := uint64(0)
 			if rate != "" {
 				var err error
@@ -50,11 +53,13 @@ at its next start.`,
 					return cli.UsageError("--rate %q: give a number of bytes per second, such as 64MiB", rate)
 				}
 			}
+
 			return a.WithClient(c.Context(), func(ctx context.Context, c *client.Client) error {
 				return verifyNode(ctx, a, c, perSecond)
 			})
 		},
 	}
+
 	c.Flags().StringVar(&rate, "rate", "", "read at most this many bytes per second, such as 64MiB (default: no limit)")
 	loadKeys = a.KeyFlag(c)
 	return c
@@ -65,7 +70,8 @@ func errDamaged(n int) error {
 	return &cli.ExitError{Code: cli.ExitFailure, Err: fmt.Errorf("damage found: %d; see above", n)}
 }
 
-// verifyNode makes a broker read each of its segments.
+// verifyNode makes a running broker check its segments, with one request for each. It goes on after a damaged segment,
+// so that all damage is listed, and fails at the end.
 func verifyNode(ctx context.Context, a *cli.App, c *client.Client, perSecond uint64) error {
 	info, err := c.Storage().Status(ctx)
 	if err != nil {
@@ -116,7 +122,7 @@ type folderJSON struct {
 	Dir      string               `json:"dir"`
 	Node     string               `json:"node"`
 	Damaged  int                  `json:"damaged"`
-	Errors   []string             `json:"errors"` // outside the segments
+	Errors   []string             `json:"errors"` // damage outside the segments
 	Log      folderLogJSON        `json:"log"`
 	Segments []client.SegmentInfo `json:"segments"`
 }
@@ -130,12 +136,15 @@ type folderLogJSON struct {
 	Error   string `json:"error"`
 }
 
-// verifyFolder reads a stopped node's data folder.
+// verifyFolder checks the segments, the raft log and the files of a stopped node, and changes nothing. It goes on after
+// damage, so that all of it is listed, and fails at the end.
 func verifyFolder(ctx context.Context, a *cli.App, dir string, keys *keyring.Ring) error {
+	// Check the keys first, so that a missing key is not reported as damage.
 	if err := cluster.CheckKeys(dir, keys); err != nil {
 		return cli.UsageError("%w", err)
 	}
 
+	// The lock keeps a broker from starting on the folder meanwhile.
 	lock, err := datadir.LockReadOnly(dir)
 	if err != nil {
 		return err
@@ -150,12 +159,16 @@ func verifyFolder(ctx context.Context, a *cli.App, dir string, keys *keyring.Rin
 		progress.Infof("%s %s %s", s.Name, s.State, s.Error)
 		out.add(&s)
 	})
+
+	// An interrupt, or a shortage of memory or file descriptors, says nothing about the data. Any other error counts as
+	// damage.
 	if ctx.Err() != nil || durable.IsShortage(err) {
 		return err
 	}
 
-	head, sealed, err2 := storage.ReadHead(filepath.Join(dir, "storage"), keys)
-	for _, err := range []error{err, err2} {
+	// The check of the raft log needs to know at which entry the sealed segments end.
+	head, sealed, headErr := storage.ReadHead(filepath.Join(dir, "storage"), keys)
+	for _, err := range []error{err, headErr} {
 		if err != nil {
 			out.Errors = append(out.Errors, fmt.Sprint(err))
 		}
