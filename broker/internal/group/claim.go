@@ -7,11 +7,11 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/state"
 )
 
-// claimTime is for how long after an election a member can claim leases from an earlier leader. It is longer than
-// protocol.RejoinTime, because a client tries less often after a long outage, and may bring finished work.
+// claimTime is how long after an election a member can claim leases from an earlier leader. It is longer than
+// protocol.RejoinTime, because a client reconnects less often after a long outage, and may bring finished work.
 const claimTime = 30 * time.Second
 
-// termStart is the state in which this node became the leader.
+// termStart holds the replicated state as it was when this node became the leader.
 type termStart struct {
 	view *state.View
 }

@@ -25,10 +25,10 @@ type coordinator struct {
 	all        *Coordinators
 	name       topic.Name
 	id         state.GroupID
-	resets     uint64
+	resets     uint64        // how often the group had been reset when this coordinator was created
 	leasesFrom time.Time     // no records are leased before this time
-	wake       chan struct{} // cap 1
-	refresh    atomic.Bool   // any partition may have records to replay
+	wake       chan struct{} // wakes the loop; capacity 1
+	refresh    atomic.Bool   // tells the loop to check all partitions, since any may have records to replay
 
 	mu      sync.Mutex
 	closed  *apierror.Error          // Guarded by mu. Why the coordinator has ended.
@@ -39,17 +39,17 @@ type coordinator struct {
 
 	// Guarded by mu.
 	ackWait  time.Duration
-	turns    uint64                              // how often a member has got records
-	recallAt time.Time                           // when to look for records that wait in buffers; zero = never
-	takers   map[lease.Member]identity.Principal // who has detached leases, as far as this leader has seen
+	turns    uint64                              // counts joins and assignments; see member.turn
+	recallAt time.Time                           // when to look for records that wait in buffers; zero means never
+	takers   map[lease.Member]identity.Principal // the identities behind detached leases, as far as known here
 
-	// Guarded by mu.
-	payer     identity.Principal // for whom the loop was started
-	share     Share              // of the payer; nil = the loop was not started
-	charged   int                // bytes
-	spare     int                // bytes for further single records
-	overdrawn bool               // the payer has more than its share
-	idleUntil time.Time
+	// Guarded by mu. The coordinator's memory is charged to one identity; see memory.go.
+	payer     identity.Principal // the identity for which the loop was started
+	share     Share              // the payer's memory account; nil until the loop is started
+	charged   int                // the bytes that are charged to the payer
+	spare     int                // the bytes that the table may still use for records
+	overdrawn bool               // whether the payer uses more than its share
+	idleUntil time.Time          // see idleDeadlineLocked
 
 	deadLetters []*deadLetterRequest // Guarded by mu. deadLetterLoop works on the first, and runs while there is one.
 
@@ -92,6 +92,7 @@ func (c *coordinator) closeLocked(fail *apierror.Error) {
 	if c.closed != nil {
 		return
 	}
+
 	c.closed = fail
 	for _, m := range c.members {
 		m.Receiver.Ended(fail)
@@ -110,50 +111,66 @@ func (c *coordinator) join(m *member, records []protocol.HeldRecord) *apierror.E
 	if fail != nil {
 		return fail
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed != nil {
 		return c.closed
 	}
+
+	// A client raises its epoch when it reconnects. A delayed registration from an old connection must not replace the
+	// newer one.
 	if old := c.members[m.Name]; old != nil && old.Epoch > m.Epoch {
 		return errReplaced
 	} else if old != nil {
 		old.Receiver.Ended(errReplaced)
 	}
+
 	c.turns++
-	m.coordinator, m.turn, c.members[m.Name] = c, c.turns, m
+	m.coordinator = c
+	m.turn = c.turns
+	c.members[m.Name] = m
 	c.configureLocked(g)
 	c.startLocked(m.Principal)
+
+	// Restore the leases that the member claims, as far as the memory allows. The list comes from the client, so each
+	// claim must be permitted and plausible. A record whose claim is ignored is simply delivered again.
 	_, room := c.share(0)
 	now := time.Now()
 	before := c.table.RecordBytes()
-	for _, h := range records {
-		if c.table.RecordBytes()-before > max(room, 0) { // the others are delivered again
+	for _, claim := range records {
+		if c.table.RecordBytes()-before > max(room, 0) {
 			break
 		}
-		id := topic.PartitionID(h.ID)
-		at := topic.Offset(h.Offset)
+
+		id := topic.PartitionID(claim.ID)
+		at := topic.Offset(claim.Offset)
 		p, _ := view.Partition(id)
 		if !g.Spec.Matches(p.Topic) || !subject.Decide(policy.Consume, p.Topic).Allow || at >= view.Stable(id) {
 			continue
 		}
 
 		r := lease.Record{Partition: id, Offset: at}
-		if !c.table.WasLeased(m.Name, r, h.Attempt) && !c.mayInherit(now, g, r, h.Attempt) {
+		if !c.table.WasLeased(m.Name, r, claim.Attempt) && !c.mayInherit(now, g, r, claim.Attempt) {
 			continue
 		}
 
-		// Any other delivery is over or never happened.
-		if cursor, ok := view.Cursor(c.id, id); ok && !cursor.Settled(at) && h.Attempt == cursor.Attempt(at).Count+1 {
-			c.table.Register(now, m.Name, r, h.Attempt, !m.Buffers)
+		// Only the delivery after the last counted one can be in progress. Any other is over or never happened.
+		if cursor, ok := view.Cursor(c.id, id); ok && !cursor.Settled(at) && claim.Attempt == cursor.Attempt(at).Count+1 {
+			c.table.Register(now, m.Name, r, claim.Attempt, !m.Buffers)
 		}
 	}
-	claimed := c.table.RecordBytes() - before // counted now, since more members may come before the loop runs
+
+	// The memory is charged at once, because more members may join before the loop runs.
+	claimed := c.table.RecordBytes() - before
 	c.charged += claimed
 	c.share(claimed)
-	c.table.Keep(m.Name, among(records), false, now.Add(c.ackWait))
+
+	// A member that has reconnected may have leases for records that never reached it. Those are freed.
+	c.table.Reconcile(m.Name, among(records), false, now.Add(c.ackWait))
+
 	if m.Buffers {
-		m.recallLocked(now) // the answer has its demand, and shows how far away it is
+		m.recallLocked(now) // The answer carries the member's demand, and measures the round trip.
 	} else {
 		m.demand = m.Window
 	}
@@ -166,9 +183,9 @@ func (c *coordinator) configureLocked(g *state.Group) {
 	c.table.MaxDeliver = g.Spec.MaxDeliver
 }
 
-// startLocked wakes the loop, or starts it with memory of an identity.
+// startLocked wakes the loop. If the loop is not running yet, it starts it and makes payer pay for its memory.
 func (c *coordinator) startLocked(payer identity.Principal) {
-	c.idleUntil = (time.Time{})
+	c.idleUntil = time.Time{}
 	if c.share == nil {
 		c.payer, c.share = payer, c.options.Share(payer)
 		c.all.work.Go(c.loop)
@@ -180,59 +197,63 @@ var errReplaced = apierror.New(protocol.CodeConflict, "the member has reconnecte
 
 // Leave implements Registration. A member that has reconnected stays.
 func (m *member) Leave(delivered []protocol.HeldRecord) {
-	l := m.coordinator
-	l.mu.Lock()
-	if l.members[m.Name] != m {
-		l.mu.Unlock()
+	coord := m.coordinator
+	coord.mu.Lock()
+	if coord.members[m.Name] != m {
+		coord.mu.Unlock()
 		return
 	}
 
-	delete(l.members, m.Name)
-	l.table.Keep(m.Name, among(delivered), true, time.Time{})
-	ended := l.table.Leave(time.Now(), m.Name)
-	l.mu.Unlock()
+	delete(coord.members, m.Name)
+	coord.table.Reconcile(m.Name, among(delivered), true, time.Time{})
+	ended := coord.table.Leave(time.Now(), m.Name)
+	coord.mu.Unlock()
 
-	l.endDeliveries(ended, causeLeft)
-	l.signal()
+	coord.endDeliveries(ended, causeLeft)
+	coord.signal()
 }
 
 // Suspend implements Registration.
 func (m *member) Suspend(sent []protocol.HeldRecord) { m.suspend(among(sent)) }
 
-// suspend keeps a member's records for it, and leases it no more. Only those for which sent is true can have arrived.
+// suspend stops leasing records to a member, and keeps its leases for protocol.RejoinTime. Records for which sent is
+// false cannot have reached the member, and are freed at once.
 func (m *member) suspend(sent func(lease.Record, uint64) bool) {
-	l := m.coordinator
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	coord := m.coordinator
+	coord.mu.Lock()
+	defer coord.mu.Unlock()
 
-	if l.members[m.Name] != m || !m.awayUntil.IsZero() {
+	if coord.members[m.Name] != m || !m.suspendedUntil.IsZero() {
 		return
 	}
 
-	m.Window, m.node, m.awayUntil = 0, "", time.Now().Add(protocol.RejoinTime)
-	l.table.Keep(m.Name, sent, false, m.awayUntil)
-	if _, active := l.table.Held(m.Name); active == 0 {
-		delete(l.members, m.Name)
+	m.Window = 0
+	m.node = ""
+	m.suspendedUntil = time.Now().Add(protocol.RejoinTime)
+	coord.table.Reconcile(m.Name, sent, false, m.suspendedUntil)
+	if _, active := coord.table.Held(m.Name); active == 0 {
+		delete(coord.members, m.Name)
 	}
-	l.signal()
+	coord.signal()
 }
 
-// removeLostLocked removes the members that have not come back. It returns their records, and when to look again.
-func (c *coordinator) removeLostLocked(now time.Time) (ended []lease.Ended, again time.Time) {
+// removeLostLocked removes the suspended members that have not come back in time. It returns their deliveries, and when
+// the time of the next suspended member runs out.
+func (c *coordinator) removeLostLocked(now time.Time) (ended []lease.Ended, nextRun time.Time) {
 	for name, m := range c.members {
 		switch {
-		case m.awayUntil.IsZero():
-		case m.awayUntil.After(now):
-			again = earlier(again, m.awayUntil)
+		case m.suspendedUntil.IsZero():
+		case m.suspendedUntil.After(now):
+			nextRun = earlier(nextRun, m.suspendedUntil)
 		default:
 			delete(c.members, name)
 			ended = append(ended, c.table.Crash(now, name)...)
 		}
 	}
-	return ended, again
+	return ended, nextRun
 }
 
-// among returns a check for the deliveries in a list.
+// among returns a function that reports whether a delivery (a record and its attempt) is in the list.
 func among(records []protocol.HeldRecord) func(lease.Record, uint64) bool {
 	var claimed offsetmap.Rows[uint64]
 	for _, h := range records {
@@ -245,18 +266,21 @@ func among(records []protocol.HeldRecord) func(lease.Record, uint64) bool {
 }
 
 // GiveBack implements Registration.
-func (m *member) GiveBack(g lease.Range, after time.Duration) {
-	l := m.coordinator
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.members[m.Name] != m {
+func (m *member) GiveBack(leased lease.Range, after time.Duration) {
+	coord := m.coordinator
+	coord.mu.Lock()
+	defer coord.mu.Unlock()
+
+	if coord.members[m.Name] != m {
 		return
 	}
+
 	now := time.Now()
-	for i := range topic.Offset(g.Count) {
-		l.table.GiveBack(now, m.Name, lease.Record{Partition: g.Partition, Offset: g.Offset + i}, g.Attempt, after)
+	for i := range topic.Offset(leased.Count) {
+		r := lease.Record{Partition: leased.Partition, Offset: leased.Offset + i}
+		coord.table.GiveBack(now, m.Name, r, leased.Attempt, after)
 	}
-	l.signal()
+	coord.signal()
 }
 
 // loop leases records until the coordinator ends.
@@ -271,14 +295,15 @@ func (c *coordinator) loop() {
 	defer timer.Stop()
 
 	for {
-		again, more := c.runOnce(watch, ahead)
+		nextRun, more := c.runOnce(watch, ahead)
 		if !more {
 			return
 		}
 
+		// Without a deadline only a signal matters. The minimum keeps a deadline in the past from spinning the loop.
 		wait := time.Hour
-		if !again.IsZero() {
-			wait = max(time.Until(again), time.Millisecond)
+		if !nextRun.IsZero() {
+			wait = max(time.Until(nextRun), time.Millisecond)
 		}
 
 		timer.Reset(wait)
@@ -289,20 +314,29 @@ func (c *coordinator) loop() {
 	}
 }
 
-// runOnce ends expired deliveries, leases records to members, and returns when to run again without a signal.
-func (c *coordinator) runOnce(watch *partitionWatch, ahead *lookahead) (again time.Time, more bool) {
+// runOnce is one round of the loop. It catches up with the replicated state, ends the deliveries that have expired or
+// lost their member, and leases records. It returns when to run again if no signal comes (zero for never), and whether
+// the coordinator is still open.
+func (c *coordinator) runOnce(watch *partitionWatch, ahead *lookahead) (nextRun time.Time, more bool) {
 	c.mu.Lock()
 	now := time.Now()
-	idleUntil := c.idleLocked(now)
+
+	// An idle coordinator has nothing to do until a member joins or its time is up.
+	idleUntil := c.idleDeadlineLocked(now)
 	if c.closed == nil && now.Before(idleUntil) {
 		c.mu.Unlock()
 		return idleUntil, true
 	}
+
+	// The view is read after the wake-ups, so that it has the records that they announce. It is read under the lock,
+	// because the table may know of settlements that an older view lacks.
 	woken := watch.take()
 	refresh := c.refresh.Swap(false)
-	view := c.options.Replica.View() // the table may know of settlements that an older view lacks
+	view := c.options.Replica.View()
+
 	g, fail := c.group(view)
 	if fail == nil && !idleUntil.IsZero() {
+		// The idle time is up. A member that joins just now gets this error, and registers with a new coordinator.
 		fail = errNotCoordinator
 	} else if fail == nil && watch.generation != view.Generation() {
 		fail = c.followTopicsLocked(view, g, watch)
@@ -313,8 +347,12 @@ func (c *coordinator) runOnce(watch *partitionWatch, ahead *lookahead) (again ti
 		c.mu.Unlock()
 		return time.Time{}, false
 	}
+
 	c.configureLocked(g)
 	c.chargeLocked(len(watch.waiters))
+
+	// Tell the table which partitions to look at. A replay appends no record and so wakes no waiter; after a refresh all
+	// partitions are checked.
 	watch.renew(view, woken)
 	if refresh {
 		woken = watch.waiters
@@ -322,47 +360,59 @@ func (c *coordinator) runOnce(watch *partitionWatch, ahead *lookahead) (again ti
 	for _, w := range woken {
 		c.table.Wake(w.Partition)
 	}
-	lost, again := c.removeLostLocked(now)
+
+	// End deliveries before leasing, so that the table knows which members are stalled.
+	lost, nextRun := c.removeLostLocked(now)
 	expired := c.table.Expire(now)
 	for _, e := range expired {
 		if m := c.members[e.Member]; m != nil {
 			m.stalled = true
 		}
 	}
-	c.recallLocked(now)
+
+	c.recallOverdueLocked(now)
+
+	// Other members may have died together with the one that left suspects, so all must show that they are alive.
 	if slices.ContainsFunc(slices.Concat(lost, expired), func(e lease.Ended) bool { return e.Suspect }) {
 		c.recallAllLocked(now)
 	}
-	var blind lease.Record
-	var look bool
+
+	var unscanned lease.Record
+	var needsScan bool
 	switch {
 	case now.Before(c.leasesFrom):
-		again = earlier(again, c.leasesFrom)
+		// After an election, members first register the records that they still hold.
+		nextRun = earlier(nextRun, c.leasesFrom)
 	case g.Paused:
 		c.reportIdleLocked()
 	default:
 		c.table.Sweep(now, c.source(view))
 		unblocked := c.table.Unblocked()
 		c.leaseLocked(now, view)
-		blind, look = c.unmarkedLocked(now, view, ahead)
+		unscanned, needsScan = c.nextUnscannedLocked(now, view, ahead)
 
+		// Records that became ready after the members had their turn need another round. Members hear that there are no
+		// records only if no scan or download may still find some.
 		if c.table.Unblocked() != unblocked {
 			c.signal()
-		} else if !look && !ahead.expects() {
+		} else if !needsScan && !ahead.expectsDownload() {
 			c.reportIdleLocked()
 		}
-		again = earlier(again, c.table.NextSweep())
+		nextRun = earlier(nextRun, c.table.NextSweep())
 	}
-	again = earlier(earlier(again, c.recallAt), earlier(c.table.NextExpiry(), c.table.Due(now)))
-	again = earlier(again, c.idleLocked(now))
-	c.chargeLocked(len(watch.waiters))
+
+	nextRun = earlier(earlier(nextRun, c.recallAt), earlier(c.table.NextExpiry(), c.table.Due(now)))
+	nextRun = earlier(nextRun, c.idleDeadlineLocked(now))
+	c.chargeLocked(len(watch.waiters)) // again, for the new leases
 	c.mu.Unlock()
+
+	// The rest proposes commands and reads records. Both can wait, and both take the lock themselves.
 	c.endDeliveries(lost, causeLost)
 	c.endDeliveries(expired, causeLate)
-	if look {
-		again = earlier(again, c.lookAhead(ahead, g, blind))
+	if needsScan {
+		nextRun = earlier(nextRun, c.lookAhead(ahead, g, unscanned))
 	}
-	return earlier(again, c.settleSkipped()), true
+	return earlier(nextRun, c.settleSkipped()), true
 }
 
 // reportIdleLocked tells each member without leases, once, that there are no records for it.
@@ -401,7 +451,8 @@ func Partitions(view *state.View, g *state.Group) (ids []topic.PartitionID) {
 	return ids
 }
 
-// source reads the state as it is now.
+// source lets the table read the group's cursors from a view. For the table, a partition ends before its first open
+// transaction.
 func (c *coordinator) source(view *state.View) lease.Source {
 	return func(id topic.PartitionID) (*state.Cursor, topic.Offset, bool) {
 		cursor, ok := view.Cursor(c.id, id)

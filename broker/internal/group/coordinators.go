@@ -36,7 +36,7 @@ type Options struct {
 	Reads     *readbudget.Budget
 	Logger    *slog.Logger
 
-	// Share returns the memory of an identity for the groups that it consumes.
+	// Share returns the account to which the memory of an identity's groups is charged.
 	Share func(identity.Principal) Share
 
 	// Failed counts an error that no client gets.
@@ -50,19 +50,19 @@ type Options struct {
 // leader, and otherwise those at the other end of a link to the leader. Their methods may be called by many goroutines.
 type Coordinators struct {
 	options Options
-	work    sync.WaitGroup // loops of coordinators, also those for dead letters
+	work    sync.WaitGroup // the loops of all coordinators, including those for dead letters
 
 	connector  *peer.Reconnector
-	linkNeeded atomic.Bool                // a member wants to register with another node
-	link       atomic.Pointer[leaderLink] // nil = none is open
+	linkNeeded atomic.Bool                // set once this node has needed a coordinator on another node
+	link       atomic.Pointer[leaderLink] // nil while no link is open
 
 	lagScans  lagScans
-	termStart atomic.Pointer[termStart] // nil = no lease of an earlier leader can be claimed
+	termStart atomic.Pointer[termStart] // nil while no lease of an earlier leader can be claimed
 
 	mu      sync.Mutex
 	closed  bool                           // Guarded by mu.
-	term    uint64                         // Guarded by mu. 0 = this node does not lead.
-	since   time.Time                      // Guarded by mu. When that was noticed.
+	term    uint64                         // Guarded by mu. It is 0 while this node does not lead.
+	since   time.Time                      // Guarded by mu. When term last changed.
 	sinceMs int64                          // Guarded by mu. The same, in log time.
 	byGroup map[state.GroupID]*coordinator // Guarded by mu.
 	reached chan struct{}                  // Guarded by mu. Closed and replaced by onConnected.
@@ -143,7 +143,9 @@ func (c *Coordinators) followTerm(l leader.Info) {
 
 	if term != c.term && !c.closed {
 		c.endAllLocked(errNotCoordinator)
-		c.term, c.since, c.sinceMs = term, time.Now(), c.options.Replica.LogTimeMs()
+		c.term = term
+		c.since = time.Now()
+		c.sinceMs = c.options.Replica.LogTimeMs()
 		if term != 0 {
 			c.acceptClaims()
 		}
@@ -152,8 +154,8 @@ func (c *Coordinators) followTerm(l leader.Info) {
 
 // endAllLocked ends and forgets all coordinators.
 func (c *Coordinators) endAllLocked(why *apierror.Error) {
-	for _, l := range c.byGroup {
-		l.close(why)
+	for _, coord := range c.byGroup {
+		coord.close(why)
 	}
 	c.term, c.byGroup = 0, map[state.GroupID]*coordinator{}
 }
@@ -173,22 +175,22 @@ func (c *Coordinators) Close() {
 func (c *Coordinators) Refresh(view *state.View) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for id, l := range c.byGroup {
-		if _, fail := l.group(view); fail != nil {
-			l.close(fail)
+	for id, coord := range c.byGroup {
+		if _, fail := coord.group(view); fail != nil {
+			coord.close(fail)
 			delete(c.byGroup, id)
 		}
-		l.refresh.Store(true)
-		l.signal()
+		coord.refresh.Store(true)
+		coord.signal()
 	}
 }
 
 // forget drops a coordinator that has ended.
-func (c *Coordinators) forget(l *coordinator) {
+func (c *Coordinators) forget(coord *coordinator) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.byGroup[l.id] == l {
-		delete(c.byGroup, l.id)
+	if c.byGroup[coord.id] == coord {
+		delete(c.byGroup, coord.id)
 	}
 }
 
@@ -203,9 +205,11 @@ func (c *Coordinators) Count() int {
 // already holds. It returns nil if the coordinator cannot be reached yet: try again after RetryDelay.
 func (c *Coordinators) Register(g *state.Group, m *Member, held []protocol.HeldRecord) Registration {
 	if c.options.Replica.IsLeader() {
-		if l := c.coordinatorOf(g); l != nil {
-			r := &member{Member: *m, coordinator: l, node: c.options.NodeID}
-			switch l.join(r, held) {
+		if coord := c.coordinatorOf(g); coord != nil {
+			r := &member{Member: *m, coordinator: coord, node: c.options.NodeID}
+
+			// After any other error the member tries again. A replaced member must not.
+			switch coord.join(r, held) {
 			case nil:
 				return r
 			case errReplaced:
@@ -231,36 +235,42 @@ func (c *Coordinators) coordinatorOf(g *state.Group) *coordinator {
 		return nil
 	}
 
-	l := c.byGroup[g.ID]
-	if l != nil && l.resets == g.Resets {
-		return l
+	coord := c.byGroup[g.ID]
+	if coord != nil && coord.resets == g.Resets {
+		return coord
 	}
-	if l != nil {
-		l.close(ErrReset)
+	if coord != nil {
+		// The group was reset, so the old leases and positions mean nothing.
+		coord.close(ErrReset)
 	}
 
-	l = &coordinator{options: &c.options, all: c, name: g.Name, id: g.ID, resets: g.Resets,
+	coord = &coordinator{options: &c.options, all: c, name: g.Name, id: g.ID, resets: g.Resets,
 		wake: make(chan struct{}, 1), table: c.newTable(g), members: map[lease.Member]*member{},
 		takers: map[lease.Member]identity.Principal{}}
-	if g.CreatedMs < c.sinceMs { // else nobody can hold a record of it
-		l.leasesFrom = c.since.Add(protocol.RejoinTime) // until then, members register the records that they hold
+
+	// Members may hold records from an earlier leader, and get time to register them. A group that was created in this
+	// term has no such records.
+	if g.CreatedMs < c.sinceMs {
+		coord.leasesFrom = c.since.Add(protocol.RejoinTime)
 	}
 
-	l.restoreDetached(g)
-	c.byGroup[g.ID] = l
-	return l
+	coord.restoreDetached(g)
+	c.byGroup[g.ID] = coord
+	return coord
 }
 
 func (c *Coordinators) newTable(g *state.Group) *lease.Table {
 	t := lease.New(settingsOf(g))
 	if needsLookahead(&g.Spec) {
-		t = lease.NewMarked(settingsOf(g))
+		t = lease.NewScanning(settingsOf(g))
 	}
 
-	t.When = c.timeOfLog
+	t.LocalTime = c.timeOfLog
 	t.RemovedBelow = func(id topic.PartitionID) topic.Offset {
 		p, _ := c.options.Replica.View().Partition(id)
-		if p.Tier != nil { // so that none is leased while the bucket does not give it
+
+		// Tiered records are scanned as well, so that none is leased while it cannot be downloaded.
+		if p.Tier != nil {
 			return max(p.RemovedBelow, p.Tier.End)
 		}
 		return p.RemovedBelow

@@ -20,18 +20,18 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
-// deadLetterCommandBytes limits a command with dead letters to about the size of a raft entry (docs/internals/design.md section
-// 6).
+// deadLetterCommandBytes limits a command with dead letters to about the size of a raft entry (docs/internals/design.md
+// section 6).
 const deadLetterCommandBytes = 200 << 10
 
 // deadLetterReadBytes limits what is read for one command, so that other readers get their turn.
 const deadLetterReadBytes = 16 << 20
 
-// deadLetterRequest is a list of settlements of which some need a dead letter.
+// deadLetterRequest is a list of settlements, at least one of them for a record that needs a dead letter.
 type deadLetterRequest struct {
 	by      identity.Principal
 	spki    [32]byte
-	items   []state.Settlement // that are not proposed yet
+	items   []state.Settlement // the settlements that are not proposed yet
 	began   time.Time
 	answers *pendingProposals
 }
@@ -41,8 +41,11 @@ type deadLetterWriter struct {
 	options *Options
 	view    *state.View
 	group   *state.Group
-	target  *state.Topic // nil = it is missing or compacted, or the group may not publish there: dead records are parked
 	records RecordReader
+
+	// target is the dead-letter topic. It is nil if the topic is missing or compacted, or if the group may not publish
+	// there. Dead records are then parked.
+	target *state.Topic
 }
 
 // needsDeadLetters reports whether records must be copied for some of the items.
@@ -64,6 +67,7 @@ func (c *coordinator) newDeadLetterWriter() (*deadLetterWriter, *apierror.Error)
 
 	w := &deadLetterWriter{options: c.options, view: view, group: g,
 		records: RecordReader{Log: c.options.Store, View: view, By: g.CreatedBy}}
+
 	// The identity that chose the topic must still have the right to publish there.
 	subject := c.options.Authority.Policy().For(g.DeadLetterBy)
 	t, ok := view.Topic(g.Spec.DeadLetterTopic())
@@ -73,35 +77,35 @@ func (c *coordinator) newDeadLetterWriter() (*deadLetterWriter, *apierror.Error)
 	return w, nil
 }
 
-// queueDeadLetters has a request proposed in the background, after the earlier ones. The caller may be the reader of a
-// link that many members share, which must not wait for memory or the disk. Each item has a lease, which bounds the
-// queue.
-func (c *coordinator) queueDeadLetters(q *deadLetterRequest) {
+// queueDeadLetters queues a request to be proposed in the background, after the earlier ones. The caller may be the
+// reader of a link that many members share, which must not wait for memory or the disk. Each item has a lease, which
+// bounds the queue.
+func (c *coordinator) queueDeadLetters(request *deadLetterRequest) {
 	c.mu.Lock()
 	closed := c.closed
 	if closed == nil {
-		c.deadLetters = append(c.deadLetters, q)
+		c.deadLetters = append(c.deadLetters, request)
 		if len(c.deadLetters) == 1 {
-			c.all.work.Go(func() { c.deadLetterLoop(q) })
+			c.all.work.Go(func() { c.deadLetterLoop(request) })
 		}
 	}
 	c.mu.Unlock()
 
 	if closed != nil {
-		q.answers.take(closed, 0)
+		request.answers.finish(closed, 0)
 	}
 }
 
-// deadLetterLoop proposes the queued requests, of which q is the first, until none is left.
-func (c *coordinator) deadLetterLoop(q *deadLetterRequest) {
-	for q != nil {
-		c.proposeDeadLetters(q)
+// deadLetterLoop proposes the queued requests until none is left. request is the first in the queue.
+func (c *coordinator) deadLetterLoop(request *deadLetterRequest) {
+	for request != nil {
+		c.proposeDeadLetters(request)
 
 		c.mu.Lock()
 		c.deadLetters = slices.Delete(c.deadLetters, 0, 1)
-		q = nil
+		request = nil
 		if len(c.deadLetters) > 0 {
-			q = c.deadLetters[0]
+			request = c.deadLetters[0]
 		}
 		c.mu.Unlock()
 	}
@@ -109,28 +113,28 @@ func (c *coordinator) deadLetterLoop(q *deadLetterRequest) {
 
 // proposeDeadLetters proposes a request in as many commands as it needs. If a record must first come from the bucket,
 // the rest of the request is queued again when the download has ended.
-func (c *coordinator) proposeDeadLetters(q *deadLetterRequest) {
-	for len(q.items) > 0 {
-		download, fail := c.proposeNextDeadLetters(q)
-		if download != nil && time.Since(q.began) < tier.Patience {
-			download.Then(func() { c.queueDeadLetters(q) })
+func (c *coordinator) proposeDeadLetters(request *deadLetterRequest) {
+	for len(request.items) > 0 {
+		download, fail := c.proposeNextDeadLetters(request)
+		if download != nil && time.Since(request.began) < tier.Patience {
+			download.Then(func() { c.queueDeadLetters(request) })
 			return
 		}
 
 		if fail != nil {
-			// The leases go on, so the records are settled later.
-			c.onProposed(q.items, fail, nil, 0)
-			q.answers.take(fail, 0)
+			// The members keep their leases, so the records are settled later or their leases expire.
+			c.onProposed(request.items, fail, nil, 0)
+			request.answers.finish(fail, 0)
 			return
 		}
 	}
-	q.answers.take(nil, 0)
+	request.answers.finish(nil, 0)
 }
 
 // proposeNextDeadLetters proposes the first items of a request as one command, and removes them from it. If it fails
 // because a record is in the bucket, it also returns the download.
-func (c *coordinator) proposeNextDeadLetters(q *deadLetterRequest) (*tier.Pending, *apierror.Error) {
-	// The copies of the records and the encoded command take as much again as the read.
+func (c *coordinator) proposeNextDeadLetters(request *deadLetterRequest) (*tier.Pending, *apierror.Error) {
+	// Reserve twice the size of a read: the copies of the records and the encoded command need memory, too.
 	readBytes := readbudget.ReadBytes(deadLetterCommandBytes, c.options.Replica.View().LargestBatch())
 	memory, fail := c.reserveRead(2 * readBytes)
 	if fail != nil {
@@ -143,22 +147,25 @@ func (c *coordinator) proposeNextDeadLetters(q *deadLetterRequest) (*tier.Pendin
 		return nil, fail
 	}
 
-	count, copiedBytes, err := w.addressFirst(q.items)
+	// If some items are ready, they are proposed and the error is ignored: the next call starts at the failed item.
+	count, copiedBytes, err := w.fillFirst(request.items)
 	if count == 0 {
 		memory.Release()
-		c.options.Store.Prefetch(w.records.By, q.deadRecords)
+
+		// Start the downloads for the other dead records as well, instead of waiting for them one by one.
+		c.options.Store.Prefetch(w.records.By, request.deadRecords)
 		return tier.AsPending(err), apierror.From(c.options.Logger, err)
 	}
 
-	items := q.items[:count]
-	q.items = q.items[count:]
-	q.answers.expect()
-	c.proposeOne(q.by, q.spki, items, func(fail *apierror.Error, index uint64) {
+	items := request.items[:count]
+	request.items = request.items[count:]
+	request.answers.expect()
+	c.proposeOne(request.by, request.spki, items, func(fail *apierror.Error, index uint64) {
 		memory.Release()
-		q.answers.take(fail, index)
+		request.answers.finish(fail, index)
 	})
 
-	// From now on only the command has the records, until it is answered.
+	// The encoded command has its own copy of the records. Only that copy stays reserved until the answer comes.
 	for _, s := range items {
 		if s.Op == state.SettleDead {
 			s.DeadLetter.Records = nil
@@ -177,12 +184,12 @@ func (r *deadLetterRequest) deadRecords(yield func(topic.PartitionID, topic.Offs
 	}
 }
 
-// addressFirst fills in the dead letters of as many items as fit into one command. An error belongs to the next item.
-func (w *deadLetterWriter) addressFirst(items []state.Settlement) (count, copiedBytes int, _ error) {
+// fillFirst fills in the dead letters of as many items as fit into one command. An error is about items[count].
+func (w *deadLetterWriter) fillFirst(items []state.Settlement) (count, copiedBytes int, _ error) {
 	for count < len(items) && copiedBytes < deadLetterCommandBytes && w.records.bytes < deadLetterReadBytes {
 		item := &items[count]
 		if item.Op == state.SettleDead {
-			if err := w.address(item); err != nil {
+			if err := w.fill(item); err != nil {
 				return count, copiedBytes, err
 			}
 			copiedBytes += len(item.DeadLetter.Records)
@@ -192,14 +199,15 @@ func (w *deadLetterWriter) addressFirst(items []state.Settlement) (count, copied
 	return count, copiedBytes, nil
 }
 
-// pendingProposals collects the answers to the commands of one request.
+// pendingProposals collects the results of the commands of one request, and calls done after the last. It is created
+// with open set to 1, for the request itself, so that done is not called while commands are still being added.
 type pendingProposals struct {
 	done func(*apierror.Error, uint64)
 
 	mu    sync.Mutex
 	open  int             // Guarded by mu. Outstanding answers.
-	err   *apierror.Error // Guarded by mu. The first one, or one with an unknown outcome.
-	index uint64          // Guarded by mu. The highest one.
+	err   *apierror.Error // Guarded by mu. The first error, unless a later one has an unknown outcome.
+	index uint64          // Guarded by mu. The highest log index.
 }
 
 func (p *pendingProposals) expect() {
@@ -208,7 +216,8 @@ func (p *pendingProposals) expect() {
 	p.open++
 }
 
-func (p *pendingProposals) take(fail *apierror.Error, index uint64) {
+// finish records one result.
+func (p *pendingProposals) finish(fail *apierror.Error, index uint64) {
 	p.mu.Lock()
 	p.index = max(p.index, index)
 	p.open--
@@ -217,14 +226,16 @@ func (p *pendingProposals) take(fail *apierror.Error, index uint64) {
 	}
 	last := p.open == 0
 	p.mu.Unlock()
+
 	if last {
 		p.done(p.err, p.index)
 	}
 }
 
-// address fills in the dead letter of a record. A record that cannot be copied is parked in its topic, unless the
-// cause is a shortage or the bucket: then address returns the error.
-func (w *deadLetterWriter) address(s *state.Settlement) error {
+// fill copies a dead record into s.DeadLetter. If the record cannot be copied, fill leaves the dead letter without a
+// target and returns nil, which parks the record in its topic. It returns an error only if a later try can succeed:
+// when the node is short of resources, or the record must first come from the bucket.
+func (w *deadLetterWriter) fill(s *state.Settlement) error {
 	part, ok := w.view.Partition(s.Partition)
 	if w.target == nil || !ok {
 		return nil
@@ -232,14 +243,15 @@ func (w *deadLetterWriter) address(s *state.Settlement) error {
 
 	b, raw, err := w.records.At(s.Partition, s.Offset)
 	switch {
-	case errors.Is(err, storage.ErrTrimmed), errors.Is(err, storage.ErrClosed): // the state knows that it is gone
+	case errors.Is(err, storage.ErrTrimmed), errors.Is(err, storage.ErrClosed): // The state knows that the record is gone.
 		return nil
 	case durable.IsShortage(err), tier.AsPending(err) != nil:
 		return err
 	case errors.Is(err, ErrCompacted):
 		return nil
 	case err == nil && MovedFrom(b, part.Topic):
-		return nil // dead letters are not copied again: they could go in circles, and would lose their origin
+		// A dead letter is not copied again: it could circle between topics, and would lose its origin.
+		return nil
 	}
 
 	var info batch.Info
@@ -257,13 +269,17 @@ func (w *deadLetterWriter) address(s *state.Settlement) error {
 		return nil
 	}
 
-	l := s.DeadLetter
-	l.Target, l.Info, l.Records = w.partition(&part, raw), info, bytes.Clone(raw)
-	l.Origin = batch.Origin{Topic: string(part.Topic), Partition: part.Index, Offset: s.Offset, TimeMs: b.TimeMs,
+	deadLetter := s.DeadLetter
+	deadLetter.Target = w.partition(&part, raw)
+	deadLetter.Info = info
+	deadLetter.Records = bytes.Clone(raw) // raw is only valid until the next read.
+	deadLetter.Origin = batch.Origin{Topic: string(part.Topic), Partition: part.Index, Offset: s.Offset, TimeMs: b.TimeMs,
 		Publisher: b.Publisher, SPKI: b.SPKI}
-	if b.Origin != nil { // the broker itself had put it there
-		l.Origin.Publisher = b.Origin.Publisher
-		l.Origin.SPKI = b.Origin.SPKI
+
+	// If the broker itself appended the record, as it does for a delayed one, name the client that published it.
+	if b.Origin != nil {
+		deadLetter.Origin.Publisher = b.Origin.Publisher
+		deadLetter.Origin.SPKI = b.Origin.SPKI
 	}
 	return nil
 }

@@ -23,7 +23,8 @@ var errDetachedMax = apierror.Rejected(protocol.CodeLimit,
 // holderName returns the name under which the table has the detached leases of an identity.
 func holderName(p identity.Principal) lease.Member { return lease.Member(state.HolderOf(string(p))) }
 
-// noteTakerLocked remembers whose name that is, for as long as it has leases.
+// noteTakerLocked remembers the identity behind a holder name, which is a hash, for the list of members. It forgets
+// identities that have no leases left.
 func (c *coordinator) noteTakerLocked(p identity.Principal) {
 	name := holderName(p)
 	if c.takers[name] == "" {
@@ -41,59 +42,65 @@ func (c *coordinator) restoreDetached(g *state.Group) {
 	view := c.options.Replica.View()
 	now := time.Now()
 	for _, id := range Partitions(view, g) {
-		cur, _ := view.Cursor(c.id, id)
-		for at, h := range cur.DetachedLeases() {
-			c.table.Register(now, lease.Member(h), lease.Record{Partition: id, Offset: at}, cur.Attempt(at).Count+1, true)
+		cursor, _ := view.Cursor(c.id, id)
+		for at, h := range cursor.DetachedLeases() {
+			c.table.Register(now, lease.Member(h), lease.Record{Partition: id, Offset: at}, cursor.Attempt(at).Count+1, true)
 		}
 	}
 }
 
 // Detach implements Registration.
 func (m *member) Detach(held []protocol.HeldRecord, done func(int, *apierror.Error)) {
-	l, holder := m.coordinator, state.HolderOf(string(m.Principal))
+	coord, holder := m.coordinator, state.HolderOf(string(m.Principal))
 	items, fail := m.transfer(held, lease.Member(holder))
 	if len(items) == 0 {
 		done(0, fail)
 		return
 	}
 
-	cmd := state.Encode(&state.DetachLeases{Group: l.name, ID: l.id, Resets: l.resets, Holder: holder, Items: items})
-	l.options.Replica.Propose(cmd, func(r state.Result, _ uint64, err error) {
+	cmd := state.Encode(&state.DetachLeases{Group: coord.name, ID: coord.id, Resets: coord.resets,
+		Holder: holder, Items: items})
+	coord.options.Replica.Propose(cmd, func(r state.Result, _ uint64, err error) {
 		count := 0
-		fail := l.proposalError(&r, err)
+		fail := coord.proposalError(&r, err)
 		switch {
 		case fail == nil:
 			count = len(items)
-		case len(r.Offsets) > 0 && r.Offsets[0] > 0: // a limit stopped it there
+		case len(r.Offsets) > 0 && r.Offsets[0] > 0: // A limit was reached after that many leases.
 			count = int(r.Offsets[0])
 			fail = nil
 		}
 
-		l.onDetached(items, count)
+		coord.onDetached(items, count)
 		done(count, fail)
 	})
 }
 
-// transfer moves the member's leases to another name in the table. It stops at the limit, or at a lease that has ended.
+// transfer moves the member's leases to another name in the table, and returns those that it has moved. It stops at
+// DetachedMax, or at a record that the member no longer holds or may not read. It skips none, because the caller learns
+// only how many leases from the start of the list were moved.
 func (m *member) transfer(held []protocol.HeldRecord, to lease.Member) (items []state.Lease, _ *apierror.Error) {
-	l := m.coordinator
-	may := l.allowedPartitions(m.Principal, l.options.Replica.View())
+	coord := m.coordinator
+	mayRead := coord.allowedPartitions(m.Principal, coord.options.Replica.View())
 
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	coord.mu.Lock()
+	defer coord.mu.Unlock()
 
-	if l.closed != nil {
-		return nil, l.closed
+	if coord.closed != nil {
+		return nil, coord.closed
 	}
 
-	m.Window = 0
-	l.noteTakerLocked(m.Principal)
+	m.Window = 0 // The member gets no more records.
+	coord.noteTakerLocked(m.Principal)
 	for _, h := range held {
-		if n, _ := l.table.Held(to); n >= DetachedMax {
+		if n, _ := coord.table.Held(to); n >= DetachedMax {
 			return items, errDetachedMax
 		}
 		r := lease.Record{Partition: topic.PartitionID(h.ID), Offset: topic.Offset(h.Offset)}
-		if may == nil || !may(r.Partition) || !l.table.Transfer(m.Name, to, r, h.Attempt, len(held) == 1) {
+		if mayRead == nil || !mayRead(r.Partition) {
+			break
+		}
+		if moved := coord.table.Transfer(m.Name, to, r, h.Attempt, len(held) == 1); !moved {
 			break
 		}
 		items = append(items, state.Lease{Partition: r.Partition, Offset: r.Offset, Attempt: h.Attempt})
@@ -109,13 +116,15 @@ func (c *coordinator) onDetached(items []state.Lease, count int) {
 
 	now := time.Now()
 	for i, item := range items {
-		if r := (lease.Record{Partition: item.Partition, Offset: item.Offset}); i < count {
-			c.table.Undo(now, r)
+		r := lease.Record{Partition: item.Partition, Offset: item.Offset}
+		if i < count {
+			c.table.Undo(now, r) // The record stops settling, and stays with its new holder.
 		} else {
 			c.table.Return(r)
 		}
 	}
 
-	c.answerRepeatsLocked(errNotHeld) // The take had not even returned these leases.
+	// A settlement that has waited for these records came before the client was given their leases.
+	c.answerRepeatsLocked(errNotHeld)
 	c.signal()
 }

@@ -1,13 +1,54 @@
-// Package group coordinates consumer groups. The leader of the cluster has one coordinator for each group that has
-// members. It leases records to the members, and proposes what they settle to the log. Members are connected to any
-// node: those of other nodes are registered over a link from their node to the leader.
+// Package group coordinates native consumer groups. The leader of the cluster has one coordinator for each group that
+// is in use. It leases records to the members, and proposes their settlements to the log. Members connect to any node,
+// and that node reads their records. Other nodes register their members over one link to the leader.
 //
-// The leases of members are in the leader's memory only. After an election the members register with the new leader,
-// and say which records they hold. A member that loses its connection keeps its records for protocol.RejoinTime.
+// A member gets as many records as its program works on at once, and more only if it is fast (pace.go). Records that it
+// does not start soon are recalled, so that other members can take them.
 //
-// A member gets as many records as its program works on at once, and more only if it is fast (pace.go). Records that
-// it does not start soon are recalled, so that other members can take them.
+// # States of a record
 //
-// A member can detach leases. They then belong to its identity, which can settle them on any connection. Nobody would
-// register them after an election, so they are in the replicated state.
+// Package lease has the details, and chooses the records.
+//
+//	unsettled --assign--> leased --------------> settling --------------> settled
+//	    ^                          settlement,      |       ack or dead
+//	    |                          expiry, or       |       record is
+//	    |                          member gone      |       in the log
+//	    +-------------------------------------------+
+//	            retry or release is in the log
+//
+// # States of a member
+//
+//	                         Recall
+//	Register ---> active ---------------> recalled (gets no records)
+//	               ^ | | <---------------
+//	               | | |     Demand
+//	      Register | | +-------------------------------+
+//	         again | | Suspend: connection lost        | Leave
+//	               | v                                 v
+//	            suspended --------------------------> gone (its records are
+//	       (keeps its records)  protocol.RejoinTime         delivered again)
+//
+// A member with a buffer starts as recalled. A recalled member can leave or be suspended like an active one.
+//
+// # States of a coordinator
+//
+//	          first member              no members
+//	          or lease                  and no leases            idleFor
+//	created ---------------> running -----------------> idle -------------> closed
+//	                                 <-----------------
+//	                                    a member joins
+//
+// A coordinator also closes, from any state, when the leader's term ends or the group is deleted or reset. It is never
+// opened again: its members register with a new coordinator.
+//
+// # Invariants
+//
+//   - A settlement is confirmed only when it is in the log. An extension of a lease writes nothing.
+//   - The leases of members are only in the leader's memory, and are valid for one term. After an election, existing
+//     groups get no new leases for protocol.RejoinTime, so that members can first register the records that they hold.
+//   - A member can detach leases. They then belong to its identity, which can settle them on any connection. Nobody
+//     would register them after an election, so they are in the replicated state.
+//   - A member gets and settles only records that the policy lets its identity consume.
+//   - One command settles a dead record and writes its dead letter, so there is no copy without the settlement.
+//   - The lock of a coordinator is not held while records are read or commands are proposed.
 package group

@@ -14,23 +14,31 @@ import (
 )
 
 const (
-	lagReads      = 256         // of one LagReader
-	lagBytes      = 16 << 20    // that one LagReader reads and unpacks
-	lagCountBytes = 32 << 10    // of one read. Behind so many bytes of readable records, each offset counts as a record
-	lagScansMax   = 32 << 10    // that a node remembers, at 130 bytes each
-	lagRecount    = time.Minute // after which compaction may have removed counted records
-	lagPatience   = time.Second // that one LagReader waits for memory, all its reads together
+	// Limits of one LagReader: its reads, the bytes that it reads and unpacks, and its total wait for memory.
+	lagReadsMax = 256
+	lagBytesMax = 16 << 20
+	lagWaitMax  = time.Second
+
+	// lagCountBytes is the size of one read, and limits exact counting: after this many bytes of readable records,
+	// each further offset counts as one record.
+	lagCountBytes = 32 << 10
+
+	// lagScansMax is how many scans a node remembers, at 130 bytes each.
+	lagScansMax = 32 << 10
+
+	// lagRecount is the age at which a scan is repeated, because compaction may have removed counted records.
+	lagRecount = time.Minute
 )
 
 // Lag is what a group has still to read in one partition. Only readable records count: not the end of a transaction,
 // nor records that are aborted, held up by an open transaction, expired, compacted away or left out by a filter.
 type Lag struct {
 	Records  uint64
-	OldestMs int64 // when the first was appended, in log time; 0 = there is none, or it was not read
+	OldestMs int64 // the log time of the oldest record; 0 if there is none, or if it was not read
 }
 
-// LagReader measures lag in one view, and reads a limited amount for that. Offsets that it does not get to count as
-// records, and the next reader continues there. One goroutine uses it.
+// LagReader measures lag in one view, and reads only a limited amount to do so. Each offset that it has not read counts
+// as one record, and the next reader continues there. It is for use by one goroutine.
 type LagReader struct {
 	view   *state.View
 	store  *tier.Log
@@ -49,20 +57,21 @@ func (c *Coordinators) LagReader(view *state.View) *LagReader {
 		nowMs: c.options.Replica.LogTimeMs()}
 }
 
-// lagPosition is where a group stands. Groups that read all records from the same offset on have the same one.
+// lagPosition is the position of a group in a partition, and the key of a remembered scan. Groups that read all records
+// from the same offset on have the same position, and so share a scan.
 type lagPosition struct {
 	partition topic.PartitionID
 	floor     topic.Offset
-	group     *state.Group // nil unless it has filters, or knows about single records
-	settled   uint64       // above floor
+	group     *state.Group // nil unless the group has filters, retries or settled records above floor
+	settled   uint64       // the number of settled records above floor
 }
 
-// lagScan is what was found between a position and next.
+// lagScan is the lag that was counted from a position up to the offset next.
 type lagScan struct {
 	Lag
-	first, next topic.Offset // first is that of the oldest record, if there is one
-	bytes       int          // of the batches with counted records
-	recountMs   int64        // when a counted record may be gone
+	first, next topic.Offset // first is the offset of the oldest counted record, if there is one
+	bytes       int          // the size of the batches with counted records
+	recountMs   int64        // the log time from which a counted record may be gone
 }
 
 // lagScans remembers the last scans, so that a group that stands still costs few reads.
@@ -81,7 +90,9 @@ func (l *lagScans) set(key lagPosition, s lagScan) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.byKey[key] = s
-	for other := range l.byKey { // any one makes room
+
+	// Evict arbitrary entries while there are too many.
+	for other := range l.byKey {
 		if len(l.byKey) <= lagScansMax {
 			break
 		}
@@ -95,10 +106,12 @@ func (r *LagReader) Native(g *state.Group, id topic.PartitionID) Lag {
 	if !ok {
 		return Lag{}
 	}
+
 	at := lagPosition{partition: id, settled: cursor.SettledCount()}
 	if at.settled > 0 || len(g.Spec.Filters) > 0 || cursor.Retries > 0 {
 		at.group = g
 	}
+
 	lag := r.measure(at, cursor)
 	lag.Records += uint64(cursor.PendingReplayCount())
 	return lag
@@ -109,50 +122,57 @@ func (r *LagReader) Kafka(o *state.CommittedOffset) Lag {
 	return r.measure(lagPosition{partition: o.Partition}, &state.Cursor{AckFloor: o.Offset})
 }
 
-func (r *LagReader) measure(at lagPosition, cursor *state.Cursor) Lag {
-	p, _ := r.view.Partition(at.partition)
-	end := r.view.Stable(at.partition)
-	at.floor = max(cursor.AckFloor, p.Low)
-	if at.floor >= end {
+// measure returns the lag from a cursor to the end of a partition. It counts the first records exactly, continuing the
+// remembered scan of that position, and estimates the rest from offsets.
+func (r *LagReader) measure(position lagPosition, cursor *state.Cursor) Lag {
+	p, _ := r.view.Partition(position.partition)
+	end := r.view.Stable(position.partition)
+	position.floor = max(cursor.AckFloor, p.Low)
+	if position.floor >= end {
 		return Lag{}
 	}
-	if t := p.Tier; t != nil && at.floor < t.End { // a metric must not download, so the time is an estimate
-		part := float64(at.floor-p.Low) / float64(t.End-p.Low)
-		return Lag{Records: cursor.Unsettled(at.floor, end), OldestMs: t.FirstMs + int64(part*float64(t.LastMs-t.FirstMs))}
+
+	// The oldest record is in the bucket. A metric must not cause downloads, so its time is interpolated.
+	if t := p.Tier; t != nil && position.floor < t.End {
+		fraction := float64(position.floor-p.Low) / float64(t.End-p.Low)
+		oldestMs := t.FirstMs + int64(fraction*float64(t.LastMs-t.FirstMs))
+		return Lag{Records: cursor.Unsettled(position.floor, end), OldestMs: oldestMs}
 	}
 
-	known := r.scans.get(at)
-	s := known
+	known := r.scans.get(position)
+	scan := known
 	switch {
-	case s.next <= at.floor || s.next > end: // another reader may have a later view
-		s = lagScan{next: at.floor}
-	case s.Records > 0 && r.nowMs >= s.recountMs && r.mayRead():
-		s = lagScan{next: s.first}
+	case scan.next <= position.floor || scan.next > end: // There is no scan yet, or it was made with a later view.
+		scan = lagScan{next: position.floor}
+	case scan.Records > 0 && r.nowMs >= scan.recountMs && r.mayRead():
+		// Counted records may be gone. There was no readable record before the first, so the recount starts there.
+		scan = lagScan{next: scan.first}
 	}
 
-	for more := true; more && s.next < end && s.bytes < lagCountBytes && r.mayRead(); {
-		more = r.read(&p, &s, at.group, cursor)
+	for more := true; more && scan.next < end && scan.bytes < lagCountBytes && r.mayRead(); {
+		more = r.read(&p, &scan, position.group, cursor)
 	}
 
-	if s.Records == 0 && s.next >= end { // the next record may come much later
-		s.OldestMs = 0
+	// count has noted the time of a batch without readable records. The next record may come much later.
+	if scan.Records == 0 && scan.next >= end {
+		scan.OldestMs = 0
 	}
-	if s != known && s.next > at.floor {
-		r.scans.set(at, s)
+	if scan != known && scan.next > position.floor {
+		r.scans.set(position, scan)
 	}
 
-	s.Records += cursor.Unsettled(s.next, end)
-	return s.Lag
+	scan.Records += cursor.Unsettled(scan.next, end)
+	return scan.Lag
 }
 
 func (r *LagReader) mayRead() bool {
-	return r.reads < lagReads && r.bytes < lagBytes && r.waited < lagPatience
+	return r.reads < lagReadsMax && r.bytes < lagBytesMax && r.waited < lagWaitMax
 }
 
 // reserve waits for the memory of one read. A scrape must not hang on a busy node, so the wait is short.
 func (r *LagReader) reserve() bool {
 	began := time.Now()
-	ctx, cancel := context.WithTimeout(context.Background(), lagPatience-r.waited)
+	ctx, cancel := context.WithTimeout(context.Background(), lagWaitMax-r.waited)
 	defer cancel()
 
 	acquired := r.memory.Acquire(ctx)
@@ -160,8 +180,9 @@ func (r *LagReader) reserve() bool {
 	return acquired
 }
 
-// read continues a scan, and reports whether it got further. Damage is reported by those who deliver the records.
-func (r *LagReader) read(p *state.Partition, s *lagScan, g *state.Group, cursor *state.Cursor) bool {
+// read continues a scan by one read, and reports whether it got further. It drops errors, because the code that
+// delivers the records reports them.
+func (r *LagReader) read(p *state.Partition, scan *lagScan, g *state.Group, cursor *state.Cursor) bool {
 	if !r.reserve() {
 		return false
 	}
@@ -169,48 +190,59 @@ func (r *LagReader) read(p *state.Partition, s *lagScan, g *state.Group, cursor 
 	pooled := readBuffers.Get().(*[]byte)
 	defer readBuffers.Put(pooled)
 
-	from := s.next
+	from := scan.next
 	rest, _, scanned, err := r.store.ReadLocal(r.view, p.ID, from, lagCountBytes, (*pooled)[:0])
 	*pooled = rest
 	r.reads++
 	r.bytes += scanned
-	for b := new(batch.Batch); len(rest) > 0 && err == nil && (s.next == from || r.bytes < lagBytes); {
+
+	// The first batch is counted even beyond the limit of bytes, so that every read makes progress.
+	for b := new(batch.Batch); len(rest) > 0 && err == nil && (scan.next == from || r.bytes < lagBytesMax); {
 		if rest, err = batch.Parse(rest, b); err == nil {
-			err = r.count(b, s, g, cursor)
+			err = r.count(b, scan, g, cursor)
 		}
 	}
-	return err == nil && s.next > from
+	return err == nil && scan.next > from
 }
 
 // count adds the records of a batch to a scan. It unpacks them only if the header does not tell which are readable.
-func (r *LagReader) count(b *batch.Batch, s *lagScan, g *state.Group, cursor *state.Cursor) (err error) {
+func (r *LagReader) count(b *batch.Batch, scan *lagScan, g *state.Group, cursor *state.Cursor) (err error) {
 	var filters []protocol.HeaderFilter
 	if g != nil {
 		filters = g.Spec.Filters
 	}
 
-	before := s.Records
-	if before == 0 { // no record that is still to be found is older
-		s.OldestMs, s.recountMs = b.TimeMs, r.nowMs+lagRecount.Milliseconds()
+	before := scan.Records
+
+	// Until a record is found, the time of this batch is the best estimate: no later record is older.
+	if before == 0 {
+		scan.OldestMs, scan.recountMs = b.TimeMs, r.nowMs+lagRecount.Milliseconds()
 	}
 
 	add := func(at topic.Offset, record *batch.Record, _ []byte) bool {
-		expires := record.TTL > 0 && !cursor.Redelivered(at)
-		if at < s.next || cursor.Unsettled(at, at+1) == 0 || expires && b.Expired(record, r.nowMs) ||
-			!matches(filters, record.Headers) {
+		if at < scan.next || cursor.Unsettled(at, at+1) == 0 {
 			return true
 		}
 
-		s.Records++
-		if s.Records == 1 {
-			s.first = at
+		// A record that was delivered in time is retried even after its TTL.
+		expires := record.TTL > 0 && !cursor.Redelivered(at)
+		expired := expires && b.Expired(record, r.nowMs)
+		if expired || !matches(filters, record.Headers) {
+			return true
+		}
+
+		scan.Records++
+		if scan.Records == 1 {
+			scan.first = at
 		}
 		if expires {
-			s.recountMs = min(s.recountMs, b.TimeMs+record.TTL.Milliseconds())
+			scan.recountMs = min(scan.recountMs, b.TimeMs+record.TTL.Milliseconds())
 		}
 		return true
 	}
-	if batch.IsCompressed(b.Records) { // a few bytes can hold many records
+
+	// A few compressed bytes can hold many records, so the unpacked size counts towards the limit.
+	if batch.IsCompressed(b.Records) {
 		r.bytes += batch.UnpackedLen(b.Records)
 	}
 
@@ -224,10 +256,10 @@ func (r *LagReader) count(b *batch.Batch, s *lagScan, g *state.Group, cursor *st
 		}
 	}
 
-	if s.Records > before {
-		s.bytes += len(b.Raw)
+	if scan.Records > before {
+		scan.bytes += len(b.Raw)
 	}
 
-	s.next = b.End()
+	scan.next = b.End()
 	return err
 }

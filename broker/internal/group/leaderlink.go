@@ -45,7 +45,7 @@ func (c *Coordinators) linkTarget() peer.Node {
 	return peer.Node{}
 }
 
-// leaderLink returns the link to the leader. If there is none, it returns nil and has one opened.
+// leaderLink returns the link to the leader. If there is none, it returns nil, and a link is opened in the background.
 func (c *Coordinators) leaderLink() *leaderLink {
 	l := c.link.Load()
 	if l == nil && !c.linkNeeded.Swap(true) {
@@ -79,8 +79,8 @@ func (l *leaderLink) end() {
 	}
 }
 
-// register registers a member at the leader. The registration is valid until the leader ends it. nil = the link has
-// ended.
+// register registers a member at the leader without waiting for an answer: the registration is valid until the leader
+// ends it. It returns nil if the link has ended.
 func (l *leaderLink) register(g *state.Group, m *Member, held []protocol.HeldRecord) Registration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -112,7 +112,7 @@ func (r *remoteRegistration) Detach(held []protocol.HeldRecord, done func(int, *
 		switch {
 		case fail != nil:
 			done(0, fail)
-		case len(a.Stale) > 0:
+		case len(a.Stale) > 0: // Stale[0] is the index of the first lease that was not moved.
 			done(int(min(a.Stale[0], uint64(len(held)))), nil)
 		default:
 			done(len(held), nil)
@@ -146,20 +146,20 @@ func ask[A protocol.Message](l *leaderLink, m protocol.Message, done func(A, *ap
 }
 
 // GiveBack implements Registration.
-func (r *remoteRegistration) GiveBack(g lease.Range, after time.Duration) {
-	r.leader.link.Notify(&protocol.LeaseReturn{Registration: r.number, Range: toWireRange(g),
+func (r *remoteRegistration) GiveBack(leased lease.Range, after time.Duration) {
+	r.leader.link.Notify(&protocol.LeaseReturn{Registration: r.number, Range: toWireRange(leased),
 		DelayMs: uint64(after.Milliseconds())})
 }
 
 // Leave implements Registration.
 func (r *remoteRegistration) Leave(delivered []protocol.HeldRecord) {
-	r.leader.take(r.number)
+	r.leader.remove(r.number)
 	r.leader.link.Notify(&protocol.LeaseLeave{Registration: r.number, Held: delivered})
 }
 
 // Suspend implements Registration.
 func (r *remoteRegistration) Suspend(sent []protocol.HeldRecord) {
-	r.leader.take(r.number)
+	r.leader.remove(r.number)
 	r.leader.link.Notify(&protocol.LeaseLeave{Registration: r.number, Lost: true, Held: sent})
 }
 
@@ -168,8 +168,9 @@ func (r *remoteRegistration) Demand(d *protocol.Demand) {
 	r.leader.link.Notify(&protocol.Demand{Sub: r.number, Records: d.Records, HasHeld: d.HasHeld, Held: d.Held})
 }
 
-func toWireRange(g lease.Range) protocol.LeasedRange {
-	return protocol.LeasedRange{ID: uint64(g.Partition), Offset: int64(g.Offset), Count: g.Count, Attempt: g.Attempt}
+func toWireRange(leased lease.Range) protocol.LeasedRange {
+	return protocol.LeasedRange{ID: uint64(leased.Partition), Offset: int64(leased.Offset),
+		Count: leased.Count, Attempt: leased.Attempt}
 }
 
 func fromWireRange(r *protocol.LeasedRange) lease.Range {
@@ -183,7 +184,7 @@ func (l *leaderLink) onMessage(_ uint64, m protocol.Message) error {
 	case *protocol.LeaseAssign:
 		r := l.find(m.Registration)
 		if r == nil {
-			return nil
+			return nil // The member has left meanwhile, which frees these records.
 		}
 		ranges := make([]lease.Range, len(m.Ranges))
 		for i := range m.Ranges {
@@ -195,8 +196,8 @@ func (l *leaderLink) onMessage(_ uint64, m protocol.Message) error {
 			r.receiver.Recall()
 		}
 	case *protocol.LeaseEnd:
-		if r := l.take(m.Registration); r != nil {
-			r.Leave(nil) // the leader forgets its number
+		if r := l.remove(m.Registration); r != nil {
+			r.Leave(nil) // The leader keeps the registration's number until this node leaves it.
 			r.receiver.Ended(apierror.New(m.Code, m.Text))
 		}
 	default:
@@ -212,8 +213,8 @@ func (l *leaderLink) find(number uint64) *remoteRegistration {
 	return l.registrations[number]
 }
 
-// take removes a registration and returns it, or nil if there is none.
-func (l *leaderLink) take(number uint64) *remoteRegistration {
+// remove removes a registration and returns it, or nil if there is none.
+func (l *leaderLink) remove(number uint64) *remoteRegistration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	r := l.registrations[number]
@@ -221,7 +222,7 @@ func (l *leaderLink) take(number uint64) *remoteRegistration {
 	return r
 }
 
-// leases asks the leader who holds records of a group. Without an answer nothing is known.
+// leases asks the leader which members hold records of a group. If it gets no answer, Known is false in the result.
 func (l *leaderLink) leases(ctx context.Context, g *state.Group) protocol.GroupMembers {
 	answer, err := l.link.Call(ctx, &protocol.GroupGet{Name: string(g.Name)})
 	if m, ok := answer.(*protocol.ConsumerGroup); ok && err == nil {

@@ -14,7 +14,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-const leasesTimeout = 2 * time.Second // for the leader to say who holds records
+// leasesTimeout is how long Leases waits for the leader.
+const leasesTimeout = 2 * time.Second
 
 // Leases says who holds records of a group. A node that does not lead asks the leader.
 func (c *Coordinators) Leases(ctx context.Context, g *state.Group) protocol.GroupMembers {
@@ -26,42 +27,46 @@ func (c *Coordinators) Leases(ctx context.Context, g *state.Group) protocol.Grou
 	return c.localLeases(g)
 }
 
-// localLeases returns the leases that this node knows as the leader. On another node they are not Known.
-func (c *Coordinators) localLeases(g *state.Group) (m protocol.GroupMembers) {
+// localLeases describes the busiest members and the oldest leases of a group. Only the leader knows them: on another
+// node, Known is false in the result.
+func (c *Coordinators) localLeases(g *state.Group) (result protocol.GroupMembers) {
 	if !c.options.Replica.IsLeader() {
-		return m
+		return result
 	}
 
-	l := c.coordinatorOf(g) // it restores the detached leases
-	if l == nil {
-		return m
+	// A group without members can still have detached leases. Creating its coordinator restores them.
+	coord := c.coordinatorOf(g)
+	if coord == nil {
+		return result
 	}
 
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	coord.mu.Lock()
+	defer coord.mu.Unlock()
 
-	if l.table.InFlight() > 0 && l.closed == nil {
-		l.startLocked(identity.Principal(g.CreatedBy)) // they must expire
+	if coord.table.InFlight() > 0 && coord.closed == nil {
+		coord.startLocked(identity.Principal(g.CreatedBy)) // Restored leases expire only while the loop runs.
 	}
 
-	members := l.describeMembersLocked()
-	m = protocol.GroupMembers{Known: true, InFlight: uint64(l.table.InFlight()), Count: uint64(len(members))}
-	m.List = slices.SortedFunc(maps.Values(members), func(a, b protocol.GroupMember) int {
+	members := coord.describeMembersLocked()
+	result = protocol.GroupMembers{Known: true, InFlight: uint64(coord.table.InFlight()), Count: uint64(len(members))}
+	result.List = slices.SortedFunc(maps.Values(members), func(a, b protocol.GroupMember) int {
 		return cmp.Or(cmp.Compare(b.Held, a.Held), cmp.Compare(a.Identity, b.Identity), cmp.Compare(a.ID, b.ID))
 	})
-	m.List = m.List[:min(len(m.List), protocol.GroupMembersMax)]
-	oldest := slices.SortedFunc(l.table.Leases(), func(a, b lease.Lease) int {
+	result.List = result.List[:min(len(result.List), protocol.GroupMembersMax)]
+
+	oldest := slices.SortedFunc(coord.table.Leases(), func(a, b lease.Lease) int {
 		return cmp.Or(a.Since.Compare(b.Since), cmp.Compare(a.Partition, b.Partition), cmp.Compare(a.Offset, b.Offset))
 	})
 	view := c.options.Replica.View()
 
 	for _, h := range oldest[:min(len(oldest), protocol.GroupRecordsMax)] {
 		p, _ := view.Partition(h.Partition)
-		m.Work = append(m.Work, protocol.GroupWork{Identity: members[h.Member].Identity, Member: members[h.Member].ID,
+		holder := members[h.Member]
+		result.Work = append(result.Work, protocol.GroupWork{Identity: holder.Identity, Member: holder.ID,
 			AgeMs: time.Since(h.Since).Milliseconds(), GroupRecord: protocol.GroupRecord{Topic: string(p.Topic),
 				Partition: p.Index, Offset: int64(h.Offset), Attempt: h.Attempt}})
 	}
-	return m
+	return result
 }
 
 // describeMembersLocked returns the members, and the identities that have detached leases.

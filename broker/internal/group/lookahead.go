@@ -18,10 +18,10 @@ import (
 )
 
 const (
-	lookaheadRecords = 1_024       // read ahead per partition before leasing; 16 bytes each
-	lookaheadShort   = 16          // the same while memory is short
-	lookaheadRetry   = time.Second // after an error
-	lookaheadBytes   = 256 << 10   // of one read
+	lookaheadRecords   = 1_024       // the most records of one scan; each result takes 16 bytes
+	lookaheadLowMemory = 16          // the same while memory is low
+	lookaheadRetry     = time.Second // the pause after an error
+	lookaheadBytes     = 256 << 10   // the size of one read
 )
 
 // needsLookahead reports whether the coordinator must read a group's records before it assigns them.
@@ -29,47 +29,54 @@ func needsLookahead(spec *state.GroupSpec) bool {
 	return spec.Order == protocol.OrderKey || len(spec.Filters) > 0
 }
 
-// lookahead is the state of a coordinator's reads: it decides by keys and headers. The loop owns it.
+// lookahead is the state of a coordinator's scans. A scan reads records before they are leased, to learn their keys and
+// to find those that no member gets. The loop owns this state.
 type lookahead struct {
-	waiter *storage.Waiter // for a record that is not readable yet; nil = none
+	waiter *storage.Waiter // waits for a record that is not readable yet; may be nil
 
-	downloads map[topic.PartitionID]*tier.Pending // for which partitions wait
+	downloads map[topic.PartitionID]*tier.Pending // the downloads that partitions are waiting for
 }
 
-// waits reports whether a partition waits for the bucket.
-func (l *lookahead) waits(id topic.PartitionID) bool {
+// isDownloading reports whether a partition waits for the bucket. It forgets a download that has ended.
+func (l *lookahead) isDownloading(id topic.PartitionID) bool {
 	if p := l.downloads[id]; p != nil && p.IsDone() {
 		delete(l.downloads, id)
 	}
 	return l.downloads[id] != nil
 }
 
-// expects reports whether records are about to arrive from the bucket.
-func (l *lookahead) expects() bool {
+// expectsDownload reports whether records are about to arrive from the bucket.
+func (l *lookahead) expectsDownload() bool {
 	for id, p := range l.downloads {
-		if l.waits(id) && p.Cause == nil {
+		if l.isDownloading(id) && p.Cause == nil {
 			return true
 		}
 	}
 	return false
 }
 
-// unmarkedLocked returns a record that was not read yet and that a member could take.
-func (c *coordinator) unmarkedLocked(now time.Time, view *state.View, a *lookahead) (r lease.Record, ok bool) {
-	if !c.table.AwaitsMarks() || len(c.skipped.list) >= state.SettleItemsMax {
+// nextUnscannedLocked returns the record from which to scan next. It considers only records that some member may read
+// and has room for.
+func (c *coordinator) nextUnscannedLocked(now time.Time, view *state.View, ahead *lookahead) (r lease.Record, ok bool) {
+	// Scanning pauses while a whole command of skipped records waits to be settled, which bounds that list.
+	if !c.table.NeedsScan() || len(c.skipped.list) >= state.SettleItemsMax {
 		return r, false
 	}
 
 	for _, m := range c.members {
 		held, active := c.table.Held(m.Name)
-		if !m.takes() || held >= m.Window || c.mayLeaseLocked(m) == 0 ||
-			active >= m.demand && m.prefetch(now, active) <= 0 {
+		hasRoom := m.canReceive() && held < m.Window && c.affordableLeasesLocked(m) != 0
+		if !hasRoom {
+			continue
+		}
+		wantsMore := active < m.demand || m.prefetch(now, active) > 0
+		if !wantsMore {
 			continue
 		}
 
-		if may := c.allowedPartitions(m.Principal, view); may != nil {
-			ready := func(id topic.PartitionID) bool { return !a.waits(id) && may(id) }
-			if r, ok = c.table.Unmarked(c.source(view), ready); ok {
+		if mayRead := c.allowedPartitions(m.Principal, view); mayRead != nil {
+			ready := func(id topic.PartitionID) bool { return !ahead.isDownloading(id) && mayRead(id) }
+			if r, ok = c.table.NextUnscanned(c.source(view), ready); ok {
 				return r, true
 			}
 		}
@@ -78,10 +85,10 @@ func (c *coordinator) unmarkedLocked(now time.Time, view *state.View, a *lookahe
 	return r, false
 }
 
-// lookAhead reads the records from r on, and marks them in the table. It returns when to read again. Zero means that a
-// signal follows.
-func (c *coordinator) lookAhead(a *lookahead, g *state.Group, r lease.Record) (again time.Time) {
-	a.cancel(c.options.Store)
+// lookAhead scans the records from r on, and passes the results to the table. It waits for memory and for the disk, but
+// not for the bucket. It returns when the loop should try again; zero means that a signal will wake the loop.
+func (c *coordinator) lookAhead(ahead *lookahead, g *state.Group, r lease.Record) (nextRun time.Time) {
+	ahead.cancel(c.options.Store)
 
 	memory, closed := c.reserveRead(readbudget.ReadBytes(lookaheadBytes, c.options.Replica.View().LargestBatch()))
 	if closed != nil {
@@ -95,87 +102,95 @@ func (c *coordinator) lookAhead(a *lookahead, g *state.Group, r lease.Record) (a
 		(*pooled)[:0])
 	*pooled = buf
 	switch pending := tier.AsPending(err); {
-	case pending != nil: // other partitions go on meanwhile
-		a.downloads[r.Partition] = pending
+	case pending != nil:
+		// The loop is woken twice: when the download ends, and now, to scan other partitions meanwhile.
+		ahead.downloads[r.Partition] = pending
 		pending.Then(c.signal)
 		c.signal()
 		return time.Time{}
-	case errors.Is(err, storage.ErrTrimmed), errors.Is(err, storage.ErrClosed): // the state will know
+	case errors.Is(err, storage.ErrTrimmed), errors.Is(err, storage.ErrClosed):
+		// The records are gone, and a later view will show that.
 		return time.Now().Add(RetryDelay)
-	case err == nil && len(buf) == 0: // the state has it before it is readable
-		a.waiter = &storage.Waiter{Partition: r.Partition, From: r.Offset, Wake: c.signal}
-		if !c.options.Store.AddWaiter(a.waiter) {
+	case err == nil && len(buf) == 0:
+		// A record appears in the state shortly before it can be read.
+		ahead.waiter = &storage.Waiter{Partition: r.Partition, From: r.Offset, Wake: c.signal}
+		if !c.options.Store.AddWaiter(ahead.waiter) {
 			c.signal()
 		}
 		return time.Time{}
 	}
+
 	if err == nil && c.skipRemoved(buf, r) {
 		return time.Time{}
 	}
-	var marks []lease.Marked
+
+	var scanned []lease.Scanned
 	var reasons []state.SkipReason
 	if err == nil {
-		marks, reasons, err = c.marks(&g.Spec, buf, r)
+		scanned, reasons, err = c.scanBatches(&g.Spec, buf, r)
 	}
 	if err != nil {
 		c.options.Logger.Error("records of a group cannot be read", "group", c.name, "partition", r.Partition, "offset",
 			r.Offset, "error", err)
 		if errors.Is(err, storage.ErrCorrupt) || errors.Is(err, batch.ErrCorrupt) {
-			c.reportDamage(r.Partition)
+			c.reportCorrupt(r.Partition)
 		}
 		return time.Now().Add(lookaheadRetry)
 	}
+
 	c.mu.Lock()
-	if c.table.Short && len(marks) > lookaheadShort {
-		marks = slices.Clone(marks[:lookaheadShort])
+	if c.table.LowMemory && len(scanned) > lookaheadLowMemory {
+		scanned = slices.Clone(scanned[:lookaheadLowMemory]) // The copy lets the large array be freed.
 	}
-	c.skipExpiredLocked(r, marks, reasons)
-	c.table.Learn(r, marks)
-	c.skipped.add(r, marks, reasons)
+	c.skipExpiredLocked(r, scanned, reasons)
+	c.table.AddScanned(r, scanned)
+	c.skipped.add(r, scanned, reasons)
 	c.mu.Unlock()
 	c.signal()
 	return time.Time{}
 }
 
-// skipExpiredLocked marks the expired records from one record on as skipped, unless they were delivered in time. A
-// settled record keeps its mark, because it may be replayed.
-func (c *coordinator) skipExpiredLocked(from lease.Record, marks []lease.Marked, reasons []state.SkipReason) {
+// skipExpiredLocked marks the expired records of a scan as skipped, unless their first delivery was in time. A settled
+// record keeps its order key, because it may be replayed.
+func (c *coordinator) skipExpiredLocked(from lease.Record, scanned []lease.Scanned, reasons []state.SkipReason) {
 	cursor, ok := c.options.Replica.View().Cursor(c.id, from.Partition)
 	if !ok {
 		return
 	}
 
-	for i := range marks {
+	for i := range scanned {
 		if reasons[i] != state.SkipExpired {
 			continue
 		}
 
 		r := lease.Record{Partition: from.Partition, Offset: from.Offset + topic.Offset(i)}
 		if !cursor.Redelivered(r.Offset) && !cursor.Settled(r.Offset) && !c.table.IsInProgress(r) {
-			marks[i] = lease.Marked{Mark: lease.Skipped}
+			scanned[i] = lease.Scanned{Key: lease.Skipped}
 		}
 	}
 }
 
-// reportDamage ends the members that wait for a damaged partition and hold no records.
-func (c *coordinator) reportDamage(id topic.PartitionID) {
+// reportCorrupt ends the members that wait for a damaged partition and hold no records.
+func (c *coordinator) reportCorrupt(id topic.PartitionID) {
 	view := c.options.Replica.View()
 	part, _ := view.Partition(id)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for name, m := range c.members {
-		if may := c.allowedPartitions(m.Principal, view); may != nil && may(id) && m.Window > 0 && !c.holdsLocked(m) {
+		mayRead := c.allowedPartitions(m.Principal, view)
+		if mayRead != nil && mayRead(id) && m.Window > 0 && !c.holdsLocked(m) {
 			delete(c.members, name)
 			m.Receiver.Ended(apierror.Corrupt(part.Topic))
 		}
 	}
 }
 
-// skipRemoved skips in one step a long run of offsets from r on whose records compaction has removed, if there is one.
+// skipRemoved checks whether compaction has removed more consecutive records from r on than one scan covers. If so, it
+// skips them all in one step, and returns true.
 func (c *coordinator) skipRemoved(buf []byte, r lease.Record) bool {
 	var b batch.Batch
 	if _, err := batch.Parse(buf, &b); err != nil {
-		return false // marks reports it
+		return false // scanBatches reports the error.
 	}
 
 	removed := b.Removed.From(b.BaseOffset)
@@ -200,9 +215,10 @@ func (l *lookahead) cancel(log *tier.Log) {
 	}
 }
 
-// marks returns the marks of the records in buf, from one record on, and for each a reason to skip it. Expired records
-// are left to skipExpiredLocked.
-func (c *coordinator) marks(spec *state.GroupSpec, buf []byte, from lease.Record) (marks []lease.Marked,
+// scanBatches returns one result for each offset in buf, starting at from, up to lookaheadRecords. reasons has the same
+// length, and says why a record is to be skipped. An expired record gets only its reason here: skipExpiredLocked
+// decides about it, because that needs the table.
+func (c *coordinator) scanBatches(spec *state.GroupSpec, buf []byte, from lease.Record) (scanned []lease.Scanned,
 	reasons []state.SkipReason, err error) {
 	view := c.options.Replica.View()
 	part, ok := view.Partition(from.Partition)
@@ -212,15 +228,18 @@ func (c *coordinator) marks(spec *state.GroupSpec, buf []byte, from lease.Record
 	t := view.TopicByIncarnation(part.Incarnation)
 	var b batch.Batch
 
-	// skipTo marks the offsets whose records were removed, and reports whether there is room for more marks.
+	// skipTo adds results for the offsets below at that have no record, and reports whether there is room for more.
 	skipTo := func(at topic.Offset) bool {
-		for len(marks) < lookaheadRecords && from.Offset+topic.Offset(len(marks)) < at {
-			marks = append(marks, lease.Marked{Mark: lease.Skipped})
+		for len(scanned) < lookaheadRecords && from.Offset+topic.Offset(len(scanned)) < at {
+			scanned = append(scanned, lease.Scanned{Key: lease.Skipped})
 			reasons = append(reasons, gapReason(&b))
 		}
-		return len(marks) < lookaheadRecords
+		return len(scanned) < lookaheadRecords
 	}
+
 	now := c.options.Replica.LogTimeMs()
+
+	// b is still the previous batch here, whose last offsets may have no records either.
 	for skipTo(b.End()) && len(buf) > 0 {
 		if buf, err = batch.Parse(buf, &b); err != nil {
 			return nil, nil, err
@@ -238,12 +257,13 @@ func (c *coordinator) marks(spec *state.GroupSpec, buf []byte, from lease.Record
 				return true
 			case !matches(spec.Filters, r.Headers):
 				reason = state.SkipFiltered
-				marks = append(marks, lease.Marked{Mark: lease.Skipped})
+				scanned = append(scanned, lease.Scanned{Key: lease.Skipped})
 			case spec.Order == protocol.OrderKey && r.Key != nil:
+				// After partitions were added, a publisher that has not noticed still uses the key's old partition.
 				moved := len(t.AddedMs) > 0 && topic.PartitionFor(r.Key, t.PartitionsAt(b.TimeMs)) != part.Index
-				marks = append(marks, lease.Marked{Mark: c.table.KeyMark(t.Incarnation, r.Key), Rank: rank(b.TimeMs, moved)})
+				scanned = append(scanned, lease.Scanned{Key: c.table.OrderKeyOf(t.Incarnation, r.Key), Rank: rank(b.TimeMs, moved)})
 			default:
-				marks = append(marks, lease.Marked{Mark: lease.Free})
+				scanned = append(scanned, lease.Scanned{Key: lease.Unordered})
 			}
 			reasons = append(reasons, reason)
 			return true
@@ -252,18 +272,21 @@ func (c *coordinator) marks(spec *state.GroupSpec, buf []byte, from lease.Record
 			return nil, nil, err
 		}
 	}
+
+	// A partition is leased in the order of its offsets, so a record would hold up a later one with a lower rank. Each
+	// record therefore takes the lowest rank that follows it. Records without a key keep rank 0.
 	lowest := int64(math.MaxInt64)
-	for i := len(marks) - 1; i >= 0; i-- { // no record may hold up a later one that has a lower rank
-		if marks[i].Rank > 0 {
-			lowest = min(lowest, marks[i].Rank)
-			marks[i].Rank = lowest
+	for i := len(scanned) - 1; i >= 0; i-- {
+		if scanned[i].Rank > 0 {
+			lowest = min(lowest, scanned[i].Rank)
+			scanned[i].Rank = lowest
 		}
 	}
-	return marks, reasons, nil
+	return scanned, reasons, nil
 }
 
-// rank orders the records of a topic by their append time. Within a millisecond, a record whose key had then moved to
-// another partition comes first.
+// rank orders the records of a topic by their append time. Within one millisecond, a record in the old partition of its
+// key (moved) comes before a record in the new one.
 func rank(timeMs int64, moved bool) int64 {
 	if moved {
 		return 2 * timeMs

@@ -29,8 +29,8 @@ type Member struct {
 	Buffers bool
 }
 
-// NameOf returns the name of a member from the one that it has chosen. No identity can choose that of another one's
-// member, or of a state.Holder.
+// NameOf derives the name of a member from its identity and the name that the client has chosen. Because of the hash,
+// no client can take the name of another identity's member, or of a state.Holder.
 func NameOf(p identity.Principal, chosen [16]byte) lease.Member {
 	sum := sha256.Sum256(append(append([]byte{0}, chosen[:]...), p...))
 	return lease.Member(sum[:])
@@ -42,7 +42,8 @@ type Receiver interface {
 	// A call without ranges says that there are no records for the member now.
 	Leased(ranges []lease.Range, index uint64)
 
-	// Recall asks for the records that the member has not started. It gets no more until Demand has the answer.
+	// Recall asks the member to give back the records that it has not started. The member gets no more records until its
+	// answer arrives through Demand.
 	Recall()
 
 	// Ended says that the registration has ended, and why. If Moved(fail), the member should register again.
@@ -51,18 +52,18 @@ type Receiver interface {
 
 // Registration is a member's entry at the coordinator of its group.
 type Registration interface {
-	// Settle settles records, in the order of calls. done gets the answer once it is in the log. It must not block, and
-	// the answer is valid until it returns.
+	// Settle settles records, in the order of the calls. done gets the answer once the settlements are in the log. done
+	// must not block, and must not keep the answer.
 	Settle(items []protocol.Settlement, done func(*protocol.Settled, *apierror.Error))
 
-	// Detach moves leases to the member's identity, in order, and the member gets no more. Once that is in the log,
-	// done gets the number of leases that were moved. It must not block.
+	// Detach moves leases to the member's identity, in order, and the member gets no more records. Once the move is in the
+	// log, done gets the number of leases that were moved. done must not block.
 	Detach(held []protocol.HeldRecord, done func(int, *apierror.Error))
 
 	// GiveBack returns records that were never sent. They can be leased again after the given time.
 	GiveBack(g lease.Range, after time.Duration)
 
-	// Demand passes on what a member with Buffers wants. An answer to Recall must be that to the latest one.
+	// Demand reports how many records a member with Buffers wants. If it answers a Recall, it must answer the latest.
 	Demand(*protocol.Demand)
 
 	// Suspend ends the registration of a member that may come back within protocol.RejoinTime. It keeps the records
@@ -88,7 +89,7 @@ func NotFound(name topic.Name) *apierror.Error {
 			name))
 }
 
-// NotNative is NotFound, unless the view has a Kafka group of that name.
+// NotNative returns the error for a name that no native group has. It says so if a Kafka group has that name.
 func NotNative(view *state.View, name topic.Name) *apierror.Error {
 	if _, ok := view.KafkaGroup(name); ok {
 		return apierror.FromResult(new(state.NotNative(name)))
@@ -106,8 +107,7 @@ func CheckSettlements(items []protocol.Settlement) *apierror.Error {
 		records += int(items[i].Count)
 		if items[i].Count == 0 || records > protocol.SettledMax {
 			return apierror.Invalid("settlement %d has %d records; each needs at least 1, and all together at most %d",
-				i, items[i].Count,
-				protocol.SettledMax)
+				i, items[i].Count, protocol.SettledMax)
 		}
 	}
 
@@ -121,12 +121,12 @@ type member struct {
 
 	// Guarded by coordinator.mu.
 	pace
-	node      string    // that it is connected to; "" = none
-	awayUntil time.Time // when it counts as lost; zero = it is connected
-	turn      uint64    // coordinator.turns when it last got records
-	idleSent  bool
-	stalled   bool // as in lease.Taker
+	node           string    // the node that the member is connected to; empty while it is suspended
+	suspendedUntil time.Time // when a suspended member counts as lost; zero while it is connected
+	turn           uint64    // coordinator.turns when it joined or last got records; the lowest is served first
+	idleSent       bool      // whether it was told that there are no records
+	stalled        bool      // as in lease.Taker
 }
 
-// takes reports whether the member can get records now.
-func (m *member) takes() bool { return m.Window > 0 && m.recalled.IsZero() }
+// canReceive reports whether the member can get records now.
+func (m *member) canReceive() bool { return m.Window > 0 && m.recalledAt.IsZero() }

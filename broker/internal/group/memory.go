@@ -13,35 +13,46 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// The memory of a running coordinator, of each of its partitions, and what it may always use for single records.
-const coordinatorBytes, partitionBytes, recordsBytesMin = 8 << 10, 500, 8 << 10
+// The memory that is charged for a coordinator.
+const (
+	coordinatorBytes = 8 << 10 // for the running coordinator itself
+	partitionBytes   = 500     // for each of its partitions
+	recordsBytesMin  = 8 << 10 // for individual records; this much is always charged, and always available
+)
 
-// How long a coordinator is kept without members and leases. Only it knows the suspects of a crash, so with these it
-// outlasts the pause before a worker's next start.
+// How long a coordinator is kept without members and leases. Suspects exist only in its memory, so a coordinator
+// with suspects must outlast the pause before a crashed worker is restarted.
 const idleFor, idleForSuspects = time.Minute, time.Hour
 
-// Share counts bytes for an identity, and returns what it holds and how much more it may take. That can be negative.
+// Share charges bytes to an identity, or refunds them if bytes is negative. It returns how much the identity now holds,
+// and how much more it may take. room is negative if the identity is over its share.
 type Share func(bytes int) (held, room int)
 
-// chargeLocked counts what the coordinator holds with so many partitions, and returns the room that is left. Single
-// records only use the first half of a share, so that they keep no other group of the identity from starting.
+// chargeLocked updates the payer's charge to the memory that the coordinator needs with the given number of partitions,
+// and returns the room that the payer has left.
 func (c *coordinator) chargeLocked(partitions int) int {
 	records := c.table.RecordBytes()
 	bytes := coordinatorBytes + partitions*partitionBytes + max(records, recordsBytesMin)
 	held, room := c.share(bytes - c.charged)
 	c.charged = bytes
+
+	// Records may use only the first half of the share, so that they keep no other group of the identity from starting.
+	// The share is held+room, so (room-held)/2 is what remains of that half.
 	c.spare = max((room-held)/2, recordsBytesMin-records)
-	c.table.Short = c.spare < lease.LeaseBytesMax
+	c.table.LowMemory = c.spare < lease.LeaseBytesMax
 	c.overdrawn = room < 0
 	return room
 }
 
-// mayLeaseLocked returns how many more records the memory allows a member. One that has none can always get one.
-// Each take is a new member, so beyond the share it counts with those of its identity.
-func (c *coordinator) mayLeaseLocked(m *member) int {
+// affordableLeasesLocked returns how many more records the memory allows a member. A member without leases can get one
+// even if no memory is spare, so that the group makes progress.
+func (c *coordinator) affordableLeasesLocked(m *member) int {
 	if n := c.spare / lease.LeaseBytesMax; n > 0 || c.holdsLocked(m) {
 		return max(n, 0)
 	}
+
+	// Each take request is a new member without leases, so the exception would have no bound. Once the share is used up,
+	// the detached leases of the identity count as the member's own.
 	if taken, _ := c.table.Held(holderName(m.Principal)); taken > 0 && c.overdrawn {
 		return 0
 	}
@@ -57,6 +68,7 @@ func (c *coordinator) followTopicsLocked(view *state.View, g *state.Group, watch
 		return nil
 	}
 
+	// Only growth is refused. A group that shrinks continues even if the payer is over its share.
 	if c.chargeLocked(count) < 0 && count > len(watch.waiters) {
 		return apierror.Rejected(protocol.CodeLimit, fmt.Sprintf("group %s has %d partitions, and the groups that %s "+
 			"consumes take up its share of the leader's memory; consume fewer groups at a time, give them fewer topics, "+
@@ -64,12 +76,13 @@ func (c *coordinator) followTopicsLocked(view *state.View, g *state.Group, watch
 	}
 
 	watch.reset(view, lists)
-	c.table.SetParts(lists, c.source(view))
+	c.table.SetPartitions(lists, c.source(view))
 	return nil
 }
 
-// idleLocked returns until when a coordinator without members and leases is kept. It is zero if there are some.
-func (c *coordinator) idleLocked(now time.Time) time.Time {
+// idleDeadlineLocked returns when the coordinator ends for lack of members and leases, and starts that countdown if
+// necessary. It returns zero while there are members or leases.
+func (c *coordinator) idleDeadlineLocked(now time.Time) time.Time {
 	switch {
 	case len(c.members)+c.table.InFlight() > 0:
 		c.idleUntil = time.Time{}
@@ -91,7 +104,8 @@ func (c *coordinator) reserveRead(bytes int) (*readbudget.Reservation, *apierror
 	payer := c.payer
 	c.mu.Unlock()
 
-	// The wait needs no deadline: those ahead only wait for the disk and the log, and ended coordinators skip their read.
+	// The wait needs no deadline: the readers ahead in the queue wait only for the disk and the log, and ended
+	// coordinators skip their read.
 	memory := c.options.Reads.For(string(payer), bytes)
 	memory.Acquire(context.Background())
 

@@ -13,14 +13,14 @@ import (
 )
 
 const (
-	groupSeries     = 100        // groups with series of their own: the oldest ones
-	otherGroups     = "(others)" // the label of the rest together, and of a Kafka group with that id
-	groupPartitions = 100_000    // read per scrape; further groups are left out
+	groupSeries     = 100        // how many groups get series of their own, oldest first
+	otherGroups     = "(others)" // the label for the sum of all other groups, and for a Kafka group with that ID
+	groupPartitions = 100_000    // how many partitions one scrape looks at; further groups are left out
 )
 
 // groupMetrics reads the state of groups on each scrape and, on the leader, their leases.
 type groupMetrics struct {
-	c *Coordinators
+	coordinators *Coordinators
 
 	pending, age, inFlight, retries, dead, times *prometheus.Desc
 }
@@ -29,15 +29,15 @@ type groupMetrics struct {
 type groupFigures struct {
 	pending, inFlight, retries, dead uint64
 	times                            settleTimes
-	ageMs                            int64 // of the oldest pending record
-	aged                             bool  // the time of a pending record was read
-	leftOut                          bool  // the scrape did not get to all partitions
+	ageMs                            int64 // the age of the oldest pending record
+	hasAge                           bool  // whether the time of a pending record was read
+	leftOut                          bool  // whether the scrape has left out some partitions
 }
 
 // scrape collects the positions of groups, to measure their lag.
 type scrape struct {
 	*LagReader
-	left      int      // positions that it may still look at
+	left      int      // how many more positions the scrape may look at
 	positions []func() // each adds one lag to its figures
 }
 
@@ -46,7 +46,8 @@ func (c *Coordinators) Collector() prometheus.Collector {
 	desc := func(name, help string) *prometheus.Desc {
 		return prometheus.NewDesc("waxwing_group_"+name, help, []string{"group"}, nil)
 	}
-	return &groupMetrics{c: c, pending: desc("pending_records", "Readable records that a group has not settled."),
+	return &groupMetrics{coordinators: c,
+		pending:  desc("pending_records", "Readable records that a group has not settled."),
 		age:      desc("lag_seconds", "Age of the oldest record that a group has not settled; 0 if there is none."),
 		inFlight: desc("in_flight_records", "Records that members of a group hold; on the leader."),
 		retries:  desc("redeliveries_total", "Deliveries of a group that failed."),
@@ -63,36 +64,37 @@ func (m *groupMetrics) Describe(ch chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (m *groupMetrics) Collect(ch chan<- prometheus.Metric) {
-	_, leads := m.c.options.Replica.Leader()
+	_, leads := m.coordinators.options.Replica.Leader()
 	for label, f := range m.figures() {
 		if leads {
 			ch <- prometheus.MustNewConstMetric(m.inFlight, prometheus.GaugeValue, float64(f.inFlight), label)
 			ch <- prometheus.MustNewConstHistogram(m.times, f.times.count, f.times.seconds, f.times.cumulated(), label)
 		}
 		if f.leftOut {
-			continue
+			continue // A partial sum would be misleading.
 		}
 
 		ch <- prometheus.MustNewConstMetric(m.pending, prometheus.GaugeValue, float64(f.pending), label)
 		ch <- prometheus.MustNewConstMetric(m.retries, prometheus.CounterValue, float64(f.retries), label)
 		ch <- prometheus.MustNewConstMetric(m.dead, prometheus.CounterValue, float64(f.dead), label)
-		if f.pending == 0 || f.aged {
+		if f.pending == 0 || f.hasAge {
 			ch <- prometheus.MustNewConstMetric(m.age, prometheus.GaugeValue, float64(f.ageMs)/1000, label)
 		}
 	}
 }
 
-// figures returns the values of all groups, by label.
+// figures returns the values of all groups, by label. The oldest groups get labels of their own and the rest share one,
+// which bounds the number of series.
 func (m *groupMetrics) figures() map[string]*groupFigures {
-	view := m.c.options.Replica.View()
+	view := m.coordinators.options.Replica.View()
 	groups := slices.SortedFunc(view.Groups(""), func(a, b *state.Group) int { return cmp.Compare(a.ID, b.ID) })
 
-	m.c.mu.Lock()
-	tables := maps.Clone(m.c.byGroup)
-	m.c.mu.Unlock()
+	m.coordinators.mu.Lock()
+	coordinators := maps.Clone(m.coordinators.byGroup)
+	m.coordinators.mu.Unlock()
 
 	figures := map[string]*groupFigures{otherGroups: {}}
-	s := &scrape{LagReader: m.c.LagReader(view), left: groupPartitions}
+	s := &scrape{LagReader: m.coordinators.LagReader(view), left: groupPartitions}
 	for i, g := range groups {
 		f := figures[otherGroups]
 		if i < groupSeries {
@@ -101,22 +103,25 @@ func (m *groupMetrics) figures() map[string]*groupFigures {
 		}
 
 		s.addGroup(f, g)
-		if l := tables[g.ID]; l != nil {
-			l.mu.Lock()
-			f.inFlight += uint64(l.table.InFlight())
-			f.times.add(&l.times)
-			l.mu.Unlock()
+		if coord := coordinators[g.ID]; coord != nil {
+			coord.mu.Lock()
+			f.inFlight += uint64(coord.table.InFlight())
+			f.times.add(&coord.times)
+			coord.mu.Unlock()
 		}
 	}
 
 	s.addKafkaGroups(figures)
-	for _, i := range rand.Perm(len(s.positions)) { // so that busy groups cannot use up the reads of every scrape
+
+	// A scrape has a limited number of reads. The random order keeps the same groups from using them up every time.
+	for _, i := range rand.Perm(len(s.positions)) {
 		s.positions[i]()
 	}
 	return figures
 }
 
-// addKafkaGroups adds the lag of Kafka groups. They get the series that native groups have left, by name.
+// addKafkaGroups adds the lag of Kafka groups. In the order of their names, they get the series that native groups have
+// left over.
 func (s *scrape) addKafkaGroups(figures map[string]*groupFigures) {
 	for g := range s.view.KafkaGroups("") {
 		f := figures[otherGroups]
@@ -140,7 +145,7 @@ func (f *groupFigures) addLag(lag Lag, nowMs int64) {
 	f.pending += lag.Records
 	if lag.OldestMs != 0 {
 		f.ageMs = max(f.ageMs, nowMs-lag.OldestMs)
-		f.aged = true
+		f.hasAge = true
 	}
 }
 
@@ -167,7 +172,7 @@ func (s *scrape) addGroup(f *groupFigures, g *state.Group) {
 // settleBounds are the bounds of the histogram, in seconds.
 var settleBounds = [...]float64{0.001, 0.002, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1, 5}
 
-// settleTimes is how long settlements took.
+// settleTimes is a histogram of how long settlements took.
 type settleTimes struct {
 	count   uint64
 	seconds float64

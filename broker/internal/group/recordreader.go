@@ -15,14 +15,14 @@ import (
 // ErrCompacted means that compaction has removed a record, or that it has expired and was erased.
 var ErrCompacted = errors.New("a later record with the same key has replaced the record, or it has expired")
 
-// RecordReader reads single records. It keeps the batch of the last one, since the next one is often beside it.
+// RecordReader reads single records. It keeps the last batch, because the next record is often in the same one.
 type RecordReader struct {
 	Log   *tier.Log
 	View  *state.View
 	By    string // the identity that reads
 	buf   []byte
-	batch batch.Batch // parsed from buf; Count 0 = none
-	bytes int         // of all batches that were read, unpacked
+	batch batch.Batch // parsed from buf; its Count is 0 if there is none
+	bytes int         // the unpacked size of all batches that were read
 
 	// The records of batch and their offsets, so that many lookups walk through it only once.
 	offsets []topic.Offset
@@ -49,13 +49,16 @@ func (r *RecordReader) At(id topic.PartitionID, at topic.Offset) (*batch.Batch, 
 // BytesRead returns the unpacked size of all batches that were read so far.
 func (r *RecordReader) BytesRead() int { return r.bytes }
 
+// read loads the batch that contains an offset, and indexes its records. After an error no batch is kept.
 func (r *RecordReader) read(id topic.PartitionID, at topic.Offset) error {
 	r.batch = batch.Batch{}
 	r.offsets = nil
 	r.records = nil
+
+	// A read returns at least one whole batch, so a limit of one byte asks for exactly one.
 	buf, _, _, err := r.Log.Read(r.View, r.By, id, at, 1, r.buf[:0])
 	if err != nil {
-		r.buf = nil // The caller may now wait for the bucket, without a reservation.
+		r.buf = nil // The caller may now wait for the bucket, and has no memory reserved meanwhile.
 		return err
 	}
 
@@ -63,6 +66,7 @@ func (r *RecordReader) read(id topic.PartitionID, at topic.Offset) error {
 	if len(buf) == 0 {
 		return fmt.Errorf("%w: record %d of partition %d is not there yet", storage.ErrRange, at, id)
 	}
+
 	_, err = batch.Parse(buf, &r.batch)
 	if err != nil {
 		r.batch.Count = 0

@@ -31,11 +31,11 @@ type remoteReceiver struct {
 	number uint64
 }
 
-// Leased implements Receiver. The members' windows bound what waits here.
+// Leased implements Receiver. The members' windows limit how much can queue up on the link.
 func (r remoteReceiver) Leased(ranges []lease.Range, index uint64) {
 	m := &protocol.LeaseAssign{Registration: r.number, Applied: index}
-	for _, g := range ranges {
-		m.Ranges = append(m.Ranges, toWireRange(g))
+	for _, leased := range ranges {
+		m.Ranges = append(m.Ranges, toWireRange(leased))
 	}
 	r.link.Notify(m)
 }
@@ -59,12 +59,16 @@ func (c *Coordinators) ServeNode(conn *peer.Conn) {
 	err := r.link.Run(context.Background())
 	c.options.Logger.Info("a link to members of groups ended", "peer", conn.Node(), "members", len(r.members), "error",
 		err)
+
+	// It is unknown which records have reached the members, so they keep all their leases.
 	for _, m := range r.members {
 		m.suspend(func(lease.Record, uint64) bool { return true })
 	}
 }
 
-// onMessage handles a message of the other node.
+// onMessage handles a message from the other node. It runs on the link's reader, which all members of that node share,
+// so requests that need the log are answered from callbacks. An error ends the link. Notifications for an unknown
+// registration are ignored: the other node may have sent them before it learned that the join was refused.
 func (r *remoteMembers) onMessage(id uint64, m protocol.Message) error {
 	switch m := m.(type) {
 	case *protocol.LeaseJoin:
@@ -118,6 +122,8 @@ func (r *remoteMembers) join(m *protocol.LeaseJoin) *apierror.Error {
 	if m.Window == 0 || m.Window > WindowMax || len(m.SPKI) != 32 {
 		return apierror.Invalid("invalid window of %d records or key hash of %d bytes", m.Window, len(m.SPKI))
 	}
+
+	// Only the other node has checked the member's certificate, so it must know all revocations that the leader knows.
 	if m.RevocationVer < options.Authority.Version().Revocations {
 		return errRevocationsBehind
 	}
@@ -130,16 +136,18 @@ func (r *remoteMembers) join(m *protocol.LeaseJoin) *apierror.Error {
 		return fail
 	}
 
-	l := r.coordinators.coordinatorOf(group)
-	if l == nil {
+	coord := r.coordinators.coordinatorOf(group)
+	if coord == nil {
 		return errNotCoordinator
 	}
 
-	member := &member{coordinator: l, node: r.link.Node(), Member: Member{Name: m.Member,
+	member := &member{coordinator: coord, node: r.link.Node(), Member: Member{Name: m.Member,
 		Principal: identity.Principal(m.Principal), SPKI: [32]byte(m.SPKI), Window: int(m.Window),
 		Receiver: remoteReceiver{r.link, m.Registration}, Epoch: m.Epoch, Buffers: m.Buffers}}
+
+	// The entry stays even if the join fails. The other node removes it with LeaseLeave.
 	r.members[m.Registration] = member
-	return l.join(member, m.Held)
+	return coord.join(member, m.Held)
 }
 
 // settle passes a member's settlements to the coordinator.
@@ -170,7 +178,7 @@ func (r *remoteMembers) detach(id uint64, m *protocol.LeaseDetach) {
 	})
 }
 
-// requester returns the member that has sent a request. If it returns nil, it has refused the request.
+// requester returns the member that has sent a request. Otherwise it replies with an error, and returns nil.
 func (r *remoteMembers) requester(id, registration, revocationVer uint64) *member {
 	switch member := r.members[registration]; {
 	case member == nil:

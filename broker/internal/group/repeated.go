@@ -13,23 +13,24 @@ type delivery struct {
 	attempt uint64
 }
 
-// repeatedSettlement is a request that has settled deliveries whose first settlement is still on its way into the log.
-// The first one counts, but it may fail, so the request waits for its outcome.
+// repeatedSettlement is a request that settles deliveries again while their first settlement is still on its way into
+// the log. The first one counts, but it may fail, so the request waits for its outcome.
 type repeatedSettlement struct {
 	holder     lease.Member
-	deliveries []delivery // that have no outcome yet
+	deliveries []delivery // the deliveries that have no outcome yet
 	answers    *pendingProposals
 }
 
 // awaitFirstSettlements lets the answer to the checked request wait for the settlements that it repeats.
-func (c *check) awaitFirstSettlements(answers *pendingProposals) {
+func (c *settleCheck) awaitFirstSettlements(answers *pendingProposals) {
 	if len(c.repeats) > 0 {
 		answers.expect()
 		c.repeated = append(c.repeated, &repeatedSettlement{c.holder, c.repeats, answers})
 	}
 }
 
-// answerRepeatsLocked is called when the table has the outcome of a proposal. fail is nil if all of it was stored.
+// answerRepeatsLocked answers the repeated settlements that have nothing left to wait for. It is called when the table
+// has the outcome of a proposal. fail is nil if the whole proposal was stored.
 func (c *coordinator) answerRepeatsLocked(fail *apierror.Error) {
 	c.repeated = slices.DeleteFunc(c.repeated, func(r *repeatedSettlement) bool {
 		before := len(r.deliveries)
@@ -37,12 +38,13 @@ func (c *coordinator) answerRepeatsLocked(fail *apierror.Error) {
 			return c.closed != nil || !c.table.IsSettling(r.holder, d.Record, d.attempt)
 		})
 
+		// The error concerns this request only if the proposal included one of its deliveries.
 		failed := fail != nil && len(r.deliveries) < before
 		if !failed && len(r.deliveries) > 0 {
 			return false
 		}
 
-		r.answers.take(fail, 0)
+		r.answers.finish(fail, 0)
 		return true
 	})
 }

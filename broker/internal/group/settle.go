@@ -34,99 +34,108 @@ func (m *member) Settle(list []protocol.Settlement, done func(*protocol.Settled,
 
 	items, fail := m.check(list, answer, answers)
 	if len(items) == 0 {
-		answers.take(fail, 0)
+		answers.finish(fail, 0)
 		return
 	}
-	m.coordinator.propose(m.Principal, m.SPKI, items, answers.take)
+	m.coordinator.propose(m.Principal, m.SPKI, items, answers.finish)
 }
 
-// check compares settlements with the member's leases, and marks the records whose settlement is to be proposed. It
-// lists the stale ones in answer.
+// check compares settlements with the member's leases. It returns the settlements to propose, whose records are
+// settling from now on, and lists the stale records in answer.
 func (m *member) check(list []protocol.Settlement, answer *protocol.Settled,
 	answers *pendingProposals) ([]state.Settlement, *apierror.Error) {
-	l := m.coordinator
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	coord := m.coordinator
+	coord.mu.Lock()
+	defer coord.mu.Unlock()
 
-	c, fail := l.newCheckLocked(m.Name, m.Principal)
+	check, fail := coord.newCheckLocked(m.Name, m.Principal)
 	switch {
 	case fail != nil:
 		return nil, fail
-	case l.members[m.Name] != m:
+	case coord.members[m.Name] != m:
 		return nil, errReplaced
 	}
 
+	// A settlement covers a range of records. The answer numbers the records across the whole request.
 	number := uint64(0)
-	_, before := l.table.Held(m.Name)
+	_, before := coord.table.Held(m.Name)
 	for i := range list {
-		for _, at := range c.stale(&list[i]) {
+		for _, at := range check.addSettlement(&list[i]) {
 			answer.Stale = append(answer.Stale, number+at)
 		}
 		number += uint64(list[i].Count)
 	}
 
-	if _, active := l.table.Held(m.Name); active < before {
-		m.settled(c.now, before-active)
+	if _, active := coord.table.Held(m.Name); active < before {
+		m.onSettled(check.now, before-active)
 		m.stalled = false
-		l.signal() // the next record need not wait for the log
+		coord.signal() // The member can get its next record before this settlement is in the log.
 	}
 
-	c.awaitFirstSettlements(answers)
-	return c.items, nil
+	check.awaitFirstSettlements(answers)
+	return check.items, nil
 }
 
-// check judges the settlements of one request, whichever protocol has carried it. The coordinator's lock is held.
-type check struct {
+// settleCheck checks the settlements of one request, whichever protocol has carried it. It is used with the
+// coordinator's lock held.
+type settleCheck struct {
 	*coordinator
-	view   *state.View
-	spec   *state.GroupSpec
-	holder lease.Member
-	may    func(topic.PartitionID) bool // nil = none
-	now    time.Time
-	items  []state.Settlement // to propose
+	view    *state.View
+	spec    *state.GroupSpec
+	holder  lease.Member
+	mayRead func(topic.PartitionID) bool // nil if the identity may not consume the group
+	now     time.Time
+	items   []state.Settlement // the settlements to propose
 
-	repeats []delivery // whose first settlement is on its way
+	repeats []delivery // deliveries whose first settlement is on its way into the log
 }
 
-func (c *coordinator) newCheckLocked(holder lease.Member, by identity.Principal) (*check, *apierror.Error) {
+func (c *coordinator) newCheckLocked(holder lease.Member, by identity.Principal) (*settleCheck, *apierror.Error) {
 	view := c.options.Replica.View()
 	g, fail := c.group(view)
 	if fail = cmp.Or(fail, c.closed); fail != nil {
 		return nil, fail
 	}
-	return &check{coordinator: c, view: view, spec: &g.Spec, holder: holder, may: c.allowedPartitions(by, view),
+	return &settleCheck{coordinator: c, view: view, spec: &g.Spec, holder: holder, mayRead: c.allowedPartitions(by, view),
 		now: time.Now()}, nil
 }
 
-// stale takes a settlement, and returns the numbers of its records for which it does not count.
-func (c *check) stale(s *protocol.Settlement) (numbers []uint64) {
+// addSettlement checks each record of a settlement with addRecord. It returns the indexes of the stale records within
+// the settlement.
+func (c *settleCheck) addSettlement(s *protocol.Settlement) (stale []uint64) {
 	id := topic.PartitionID(s.ID)
 	first := topic.Offset(s.Offset)
 	count := topic.Offset(s.Count)
 	part, _ := c.view.Partition(id)
-	cur, ok := c.view.Cursor(c.id, id)
-	ok = ok && c.may != nil && c.may(id) && c.spec.Matches(part.Topic) && s.Attempt > 0 && first >= 0 &&
-		first <= c.view.Stable(id)-count
+	cursor, ok := c.view.Cursor(c.id, id)
+	allowed := ok && c.mayRead != nil && c.mayRead(id) && c.spec.Matches(part.Topic)
+	valid := allowed && s.Attempt > 0 && first >= 0 && first <= c.view.Stable(id)-count
+
 	for at := range count {
-		if !ok || !c.counts(lease.Record{Partition: id, Offset: first + at}, s, cur) {
-			numbers = append(numbers, uint64(at))
+		if !valid || !c.addRecord(lease.Record{Partition: id, Offset: first + at}, s, cursor) {
+			stale = append(stale, uint64(at))
 		}
 	}
-	return numbers
+	return stale
 }
 
-// counts checks one record of a settlement, and adds it to the items to propose. It returns false if the settlement is
-// stale.
-func (c *check) counts(r lease.Record, s *protocol.Settlement, cur *state.Cursor) bool {
-	switch over := s.Attempt <= cur.Attempt(r.Offset).Count; {
-	case over && c.now.Before(c.leasesFrom): // the current holder may not have registered yet
+// addRecord checks one record of a settlement, and adds it to the items to propose. It returns false if the
+// settlement is stale.
+func (c *settleCheck) addRecord(r lease.Record, s *protocol.Settlement, cursor *state.Cursor) bool {
+	over := s.Attempt <= cursor.Attempt(r.Offset).Count // The state has counted this delivery as failed.
+	switch {
+	case over && c.now.Before(c.leasesFrom):
+		// A late settlement counts only if nobody holds the record. Just after an election, the current holder may
+		// not have registered yet.
 		return false
-	case over && s.Op == protocol.SettleRelease: // it has been counted
+	case over && s.Op == protocol.SettleRelease:
+		// A release asks not to count the delivery, and it is too late for that.
 		return false
 	case s.Op == protocol.SettleExtend:
-		return c.table.Extend(c.now, c.holder, r, s.Attempt) || cur.Settled(r.Offset)
+		return c.table.Extend(c.now, c.holder, r, s.Attempt) || cursor.Settled(r.Offset)
 	}
-	switch c.table.Settle(c.now, c.holder, r, s.Attempt, cur) {
+
+	switch c.table.Settle(c.now, c.holder, r, s.Attempt, cursor) {
 	case lease.Stale:
 		return false
 	case lease.Settled:
@@ -134,11 +143,13 @@ func (c *check) counts(r lease.Record, s *protocol.Settlement, cur *state.Cursor
 			c.repeats = append(c.repeats, delivery{r, s.Attempt})
 		}
 	case lease.Accepted:
-		// Expired records come in long runs. A member that wants one record at a time would need a commit for each.
+		// Expired records come in long runs. A member that wants one record at a time would need a commit for each, so the
+		// coordinator scans the next records and skips the expired ones itself.
 		if s.Op == protocol.SettleAck && skipReasonOf(s) == state.SkipExpired {
-			c.table.CheckAhead(r.Partition, lookaheadRecords)
+			c.table.RequireScan(r.Partition, lookaheadRecords)
 		}
 
+		// Consecutive acks become one range, which keeps the command small.
 		last := len(c.items) - 1
 		if s.Op != protocol.SettleAck || last < 0 || !extends(&c.items[last], r, skipReasonOf(s)) {
 			c.items = append(c.items, settlementOf(c.spec, s, r))
@@ -149,7 +160,7 @@ func (c *check) counts(r lease.Record, s *protocol.Settlement, cur *state.Cursor
 	return true
 }
 
-// extends reports whether a record directly follows the acknowledged range s, and is counted like it.
+// extends reports whether a record directly follows the acknowledged range s, and has the same skip reason.
 func extends(s *state.Settlement, r lease.Record, reason state.SkipReason) bool {
 	return s.Op == state.SettleAck && s.Skipped == reason && s.Partition == r.Partition &&
 		s.Offset+topic.Offset(s.Count) == r.Offset
@@ -188,7 +199,7 @@ func (c *coordinator) endDeliveries(ended []lease.Ended, cause string) {
 
 	g, fail := c.group(c.options.Replica.View())
 	if fail != nil {
-		return
+		return // The group was deleted or reset, so its deliveries no longer matter.
 	}
 
 	for batch := range slices.Chunk(ended, state.SettleItemsMax) {
@@ -196,6 +207,8 @@ func (c *coordinator) endDeliveries(ended []lease.Ended, cause string) {
 		for _, e := range batch {
 			s := state.Settlement{Op: state.SettleRetry, Partition: e.Partition, Offset: e.Offset, Count: 1,
 				Attempt: e.Attempt, Reason: cause}
+
+			// Only an expired lease backs off. The records of a member that is gone are delivered again at once.
 			if cause == causeLate {
 				s.DelayMs = backoff(g.Spec.Backoff, e.Attempt)
 			}
@@ -205,6 +218,8 @@ func (c *coordinator) endDeliveries(ended []lease.Ended, cause string) {
 			items = append(items, applyMaxDeliver(&g.Spec, s))
 		}
 
+		// Nothing is retried here: after an error, onProposed restores the leases, and they expire again. No client sees a
+		// refusal by a limit, so it is counted.
 		c.propose(c.options.Identity.Self().Principal, [32]byte{}, items, func(fail *apierror.Error, _ uint64) {
 			if fail != nil && fail.Code() == protocol.CodeLimit {
 				c.options.Failed(fail)
@@ -243,8 +258,8 @@ func applyMaxDeliver(spec *state.GroupSpec, s state.Settlement) state.Settlement
 	return s
 }
 
-// propose proposes settlements that the table has marked, and updates the table with the result. done gets the log
-// index or the error. It must not block.
+// propose proposes settlements whose records are settling or skipped, and updates the table with the result. done gets
+// the log index or the error, and must not block.
 func (c *coordinator) propose(by identity.Principal, spki [32]byte, items []state.Settlement,
 	done func(*apierror.Error, uint64)) {
 	if c.needsDeadLetters(items) {
@@ -296,24 +311,27 @@ const limitedRetryDelay = 10 * time.Second
 // rejected, in ascending order.
 func (c *coordinator) onProposed(items []state.Settlement, fail *apierror.Error, leftOut []topic.Offset,
 	took time.Duration) {
-	ok := fail == nil || len(leftOut) > 0
+	// If a limit has rejected only some settlements, fail is set, but the others were applied.
+	applied := fail == nil || len(leftOut) > 0
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.times.observe(took)
+
 	now := time.Now()
 	for i := range items {
 		s := &items[i]
-		due := time.Time{}
+		due := time.Time{} // Zero tells Done that the record is settled for good.
 		if s.Op == state.SettleRetry {
 			due = now.Add(time.Duration(s.DelayMs) * time.Millisecond)
 		}
 		if len(leftOut) > 0 && leftOut[0] == topic.Offset(i) {
 			leftOut, due = leftOut[1:], now.Add(limitedRetryDelay)
 		}
+
 		for r := range c.table.HeldIn(lease.Record{Partition: s.Partition, Offset: s.Offset}, s.Count) {
 			switch {
-			case !ok:
+			case !applied:
 				c.table.Undo(now, r)
 			case s.Op == state.SettleRelease:
 				c.table.Return(r)
@@ -322,6 +340,7 @@ func (c *coordinator) onProposed(items []state.Settlement, fail *apierror.Error,
 			}
 		}
 	}
+
 	c.answerRepeatsLocked(fail)
 	c.signal()
 }

@@ -27,18 +27,21 @@ var (
 var errNotHeld = apierror.Rejected(protocol.CodeConflict,
 	"this identity does not hold the lease, or the record has been delivered again since")
 
-// SettleDetached settles detached leases of a client, here or on the leader, and waits for the result.
+// SettleDetached settles detached leases of a client, here or on the leader, and waits for the result. While the
+// coordinator is moving to another node, it tries again for up to AnswerTimeout.
 func (c *Coordinators) SettleDetached(ctx context.Context, client *identity.Peer,
 	m *protocol.TakeSettle) (*protocol.TakeSettled, *apierror.Error) {
 	ctx, cancel := context.WithTimeout(ctx, AnswerTimeout)
 	defer cancel()
 
-	for range tick.NowAndEvery(ctx, RetryDelay) { // the pause after a refused attempt
+	for range tick.NowAndEvery(ctx, RetryDelay) {
 		link, ok := c.awaitLeader(ctx)
 		if !ok {
 			break
 		}
 
+		// The version is read before the client is checked again. So the leader can rely on the client having passed at least
+		// the revocations of that version.
 		forward := &protocol.PeerTakeSettle{RevocationVer: c.options.Authority.Version().Revocations,
 			Principal: string(client.Principal), SPKI: client.SPKI, Group: m.Group, Items: m.Items}
 		if err := c.options.Identity.Recheck(client); err != nil {
@@ -52,6 +55,8 @@ func (c *Coordinators) SettleDetached(ctx context.Context, client *identity.Peer
 				c.settleDetached(forward, done)
 			}
 		})
+
+		// An unknown outcome is not retried: the loop could end with ErrUnreachable, which says that nothing was settled.
 		if fail == nil || fail == ErrNoAnswer || !Moved(fail) {
 			return answer, fail
 		}
@@ -67,6 +72,7 @@ func Await[T any](ctx context.Context, send func(done func(T, *apierror.Error)))
 		fail   *apierror.Error
 	}
 
+	// The buffer keeps an answer that comes after ctx has ended from blocking its sender.
 	answered := make(chan result, 1)
 	send(func(answer T, fail *apierror.Error) { answered <- result{answer, fail} })
 	select {
@@ -87,6 +93,7 @@ func (c *Coordinators) settleDetached(m *protocol.PeerTakeSettle, done func(*pro
 		return
 	}
 
+	// A failed proposal may have taken effect in part, so its error is reported for each settlement.
 	s.answers = &pendingProposals{open: 1, done: func(fail *apierror.Error, index uint64) {
 		s.answer.Applied = index
 		if fail != nil {
@@ -100,17 +107,17 @@ func (c *Coordinators) settleDetached(m *protocol.PeerTakeSettle, done func(*pro
 	case fail != nil:
 		done(nil, fail)
 	case len(s.items) == 0:
-		s.answers.take(nil, 0)
+		s.answers.finish(nil, 0)
 	default:
-		s.coordinator.propose(identity.Principal(m.Principal), m.SPKI, s.items, s.answers.take)
+		s.coordinator.propose(identity.Principal(m.Principal), m.SPKI, s.items, s.answers.finish)
 	}
 }
 
 // detachedSettle is one request to settle detached leases.
 type detachedSettle struct {
 	coordinator *coordinator
-	items       []state.Settlement // to propose
-	counted     []int              // the numbers of the settlements of the request that were not refused
+	items       []state.Settlement // the settlements to propose
+	accepted    []int              // the indexes of the request's settlements that were not refused
 	answer      protocol.TakeSettled
 	answers     *pendingProposals
 }
@@ -131,11 +138,11 @@ func (c *Coordinators) newDetachedSettle(m *protocol.PeerTakeSettle) (*detachedS
 		return nil, NotFound(topic.Name(m.Group))
 	}
 
-	l := c.coordinatorOf(g)
-	if l == nil {
+	coord := c.coordinatorOf(g)
+	if coord == nil {
 		return nil, errNotCoordinator
 	}
-	return &detachedSettle{coordinator: l}, nil
+	return &detachedSettle{coordinator: coord}, nil
 }
 
 func checkTakeSettlements(list []protocol.TakeSettlement) *apierror.Error {
@@ -147,29 +154,31 @@ func checkTakeSettlements(list []protocol.TakeSettlement) *apierror.Error {
 	return nil
 }
 
-// check compares settlements with the leases of an identity, and marks the records whose settlement is to be proposed.
+// check compares settlements with the detached leases of an identity. It collects the settlements to propose, whose
+// records are settling from now on, and adds an error to the answer for each refused one.
 func (s *detachedSettle) check(by identity.Principal, list []protocol.TakeSettlement) *apierror.Error {
-	l := s.coordinator
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	coord := s.coordinator
+	coord.mu.Lock()
+	defer coord.mu.Unlock()
 
-	c, fail := l.newCheckLocked(holderName(by), by)
+	check, fail := coord.newCheckLocked(holderName(by), by)
 	if fail != nil {
 		return fail
 	}
 
-	l.startLocked(by) // restored leases must expire
-	l.noteTakerLocked(by)
+	coord.startLocked(by) // Restored leases expire only while the loop runs.
+	coord.noteTakerLocked(by)
 	for i := range list {
-		if list[i].GroupID != uint64(l.id) || list[i].Resets != l.resets || len(c.stale(&list[i].Settlement)) > 0 {
+		sameGroup := list[i].GroupID == uint64(coord.id) && list[i].Resets == coord.resets
+		if !sameGroup || len(check.addSettlement(&list[i].Settlement)) > 0 {
 			s.fail(i, errNotHeld)
 		} else {
-			s.counted = append(s.counted, i)
+			s.accepted = append(s.accepted, i)
 		}
 	}
 
-	s.items = c.items
-	c.awaitFirstSettlements(s.answers)
+	s.items = check.items
+	check.awaitFirstSettlements(s.answers)
 	return nil
 }
 
@@ -180,22 +189,23 @@ func (s *detachedSettle) onFailed(list []protocol.TakeSettlement, fail *apierror
 		fail = ErrNoAnswer
 	}
 	view := s.coordinator.options.Replica.View()
-	for _, i := range s.counted {
+	for _, i := range s.accepted {
 		item := &list[i].Settlement
-		if cur, ok := view.Cursor(s.coordinator.id, topic.PartitionID(item.ID)); !ok || !tookEffect(item, cur) {
+		if cursor, ok := view.Cursor(s.coordinator.id, topic.PartitionID(item.ID)); !ok || !tookEffect(item, cursor) {
 			s.fail(i, fail)
 		}
 	}
 }
 
-func tookEffect(s *protocol.Settlement, cur *state.Cursor) bool {
+// tookEffect reports whether the replicated state shows the result that a settlement asked for.
+func tookEffect(s *protocol.Settlement, cursor *state.Cursor) bool {
 	switch at := topic.Offset(s.Offset); {
-	case s.Op == protocol.SettleExtend || cur.Settled(at):
+	case s.Op == protocol.SettleExtend || cursor.Settled(at):
 		return true
 	case s.Op == protocol.SettleRelease:
-		return !cur.IsDetached(at)
+		return !cursor.IsDetached(at)
 	default:
-		return s.Op == protocol.SettleNack && cur.Attempt(at).Count >= s.Attempt
+		return s.Op == protocol.SettleNack && cursor.Attempt(at).Count >= s.Attempt
 	}
 }
 

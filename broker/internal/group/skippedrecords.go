@@ -16,7 +16,7 @@ import (
 type skippedRecords struct {
 	list    []state.Settlement
 	sending bool
-	after   time.Time // earliest retry after a failed command
+	retryAt time.Time // earliest retry after a failed command
 }
 
 // skipMax is the most records of one range.
@@ -28,7 +28,7 @@ const (
 	ReasonRemoved = "removed"
 )
 
-// skipReasonOf returns what an acknowledgement counts as.
+// skipReasonOf returns why an acknowledgement skips its records, or SkipNone for an ordinary one.
 func skipReasonOf(s *protocol.Settlement) state.SkipReason {
 	switch s.Reason {
 	case ReasonExpired:
@@ -39,7 +39,8 @@ func skipReasonOf(s *protocol.Settlement) state.SkipReason {
 	return state.SkipNone
 }
 
-// gapReason says why offsets of a batch have no record. Those that a transaction has left empty never had one.
+// gapReason says why offsets of a batch have no record. Offsets that a transaction has left empty never had a readable
+// record, so they do not count as removed.
 func gapReason(b *batch.Batch) state.SkipReason {
 	if b.Flags&batch.Void != 0 {
 		return state.SkipNone
@@ -59,10 +60,10 @@ func countsSkipped(items []state.Settlement) (counts bool) {
 	return counts
 }
 
-// add notes the skipped records among the marks from r on. There is a reason for each mark.
-func (s *skippedRecords) add(r lease.Record, marks []lease.Marked, reasons []state.SkipReason) {
-	for i, mark := range marks {
-		if mark.Mark == lease.Skipped {
+// add notes the skipped records of a scan that starts at r. reasons has one entry for each result.
+func (s *skippedRecords) add(r lease.Record, scanned []lease.Scanned, reasons []state.SkipReason) {
+	for i, result := range scanned {
+		if result.Key == lease.Skipped {
 			s.addRange(lease.Record{Partition: r.Partition, Offset: r.Offset + topic.Offset(i)}, 1, reasons[i])
 		}
 	}
@@ -79,20 +80,21 @@ func (s *skippedRecords) addRange(r lease.Record, count uint32, reason state.Ski
 		Skipped: reason})
 }
 
-// settleSkipped settles skipped records, and returns when to try again. Zero means that a signal follows.
+// settleSkipped proposes one command that acknowledges skipped records, so that the ack floor can pass them. It returns
+// when the loop should try again; zero means that the loop can wait for a signal.
 func (c *coordinator) settleSkipped() time.Time {
 	c.mu.Lock()
 	now := time.Now()
-	if len(c.skipped.list) == 0 || c.skipped.sending || now.Before(c.skipped.after) {
+	if len(c.skipped.list) == 0 || c.skipped.sending || now.Before(c.skipped.retryAt) {
 		defer c.mu.Unlock()
-		return c.skipped.after
+		return c.skipped.retryAt
 	}
 
 	n := min(len(c.skipped.list), state.SettleItemsMax)
-	items := c.skipped.list[:n:n]
+	items := c.skipped.list[:n:n] // The capacity keeps the append below from overwriting the rest of the list.
 	c.skipped.list = c.skipped.list[n:]
 	c.skipped.sending = true
-	c.skipped.after = time.Time{}
+	c.skipped.retryAt = time.Time{}
 	c.mu.Unlock()
 
 	c.propose(c.options.Identity.Self().Principal, [32]byte{}, items, func(fail *apierror.Error, _ uint64) {
@@ -100,7 +102,9 @@ func (c *coordinator) settleSkipped() time.Time {
 		defer c.mu.Unlock()
 		c.skipped.sending = false
 		if fail != nil {
-			c.skipped.list, c.skipped.after = append(items, c.skipped.list...), time.Now().Add(lookaheadRetry)
+			// The table has passed these records, so no later scan would find them again.
+			c.skipped.list = append(items, c.skipped.list...)
+			c.skipped.retryAt = time.Now().Add(lookaheadRetry)
 		}
 		c.signal()
 	})

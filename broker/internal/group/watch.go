@@ -17,9 +17,9 @@ type partitionWatch struct {
 	signal func()
 
 	// Owned by the loop.
-	generation uint64 // of topics
+	generation uint64 // the view's generation when the group's topics were last listed
 	waiters    []*storage.Waiter
-	lists      int // in which the partitions of the waiters were given
+	lists      int // the number of lists that reset was given
 
 	mu    sync.Mutex
 	woken []*storage.Waiter // Guarded by mu.
@@ -34,11 +34,11 @@ func (p *partitionWatch) take() []*storage.Waiter {
 	return woken
 }
 
-// renew waits for the records after those in a view.
+// renew registers waiters again, for the records that follow those in the view. A waiter fires only once.
 func (p *partitionWatch) renew(view *state.View, waiters []*storage.Waiter) {
 	for _, w := range waiters {
 		if _, ok := view.Partition(w.Partition); !ok || w.From < 0 {
-			continue
+			continue // The partition was deleted, or the waiter was cancelled.
 		}
 		w.From = view.NextOffset(w.Partition)
 		if !p.store.AddWaiter(w) {
@@ -59,7 +59,7 @@ func (p *partitionWatch) compare(lists [][]topic.PartitionID) (count int, same b
 	return count, same && count == len(p.waiters)
 }
 
-// reset watches other partitions.
+// reset replaces the watched partitions.
 func (p *partitionWatch) reset(view *state.View, lists [][]topic.PartitionID) {
 	p.cancel()
 	p.lists = len(lists)
@@ -88,8 +88,9 @@ func (p *partitionWatch) cancel() {
 	p.waiters = nil
 }
 
-// partitionLists returns the partitions of a group for lease.Table.SetParts. Keys have moved between the partitions of
-// a topic that has grown, so for their order these are read together.
+// partitionLists returns the partitions of a group for lease.Table.SetPartitions. Usually each partition is a list of
+// its own. But adding partitions to a topic moves keys between them, so a group that orders by key reads all partitions
+// of such a topic together.
 func partitionLists(view *state.View, g *state.Group) (lists [][]topic.PartitionID) {
 	view.TopicsOf(&g.Spec, func(t *state.Topic) bool {
 		if len(t.AddedMs) > 0 && g.Spec.Order == protocol.OrderKey {

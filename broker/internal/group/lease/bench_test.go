@@ -19,9 +19,9 @@ func BenchmarkTable(b *testing.B) {
 	now := time.Now()
 	source := func(topic.PartitionID) (*state.Cursor, topic.Offset, bool) { return cursor, 1 << 40, true }
 	may := func(topic.PartitionID) bool { return true }
-	table.SetParts([][]topic.PartitionID{{part}}, source)
+	table.SetPartitions([][]topic.PartitionID{{part}}, source)
 	for m := range others {
-		table.Take(now, lease.Taker{Name: lease.Member{byte(m + 1)}, Room: window, May: may}, source)
+		table.Take(now, lease.Taker{Name: lease.Member{byte(m + 1)}, Room: window, MayRead: may}, source)
 	}
 
 	me, done := lease.Member{100}, 0
@@ -33,7 +33,7 @@ func BenchmarkTable(b *testing.B) {
 		}
 
 		table.Expire(now)
-		for _, g := range table.Take(now, lease.Taker{Name: me, Room: turn, May: may}, source) {
+		for _, g := range table.Take(now, lease.Taker{Name: me, Room: turn, MayRead: may}, source) {
 			for i := range g.Count {
 				r := lease.Record{Partition: part, Offset: g.Offset + topic.Offset(i)}
 				if table.Settle(now, me, r, g.Attempt, cursor) != lease.Accepted {

@@ -10,26 +10,29 @@ type Ended struct {
 	Record
 	Member  Member
 	Attempt uint64
-	Counts  bool // as a failed delivery; otherwise the record is to be returned
-	Suspect bool // it will be delivered alone
+	Counts  bool // It counts as a failed delivery. Otherwise the caller must release the record.
+	Suspect bool // The record will be delivered alone next time.
 }
 
-// Expire marks and returns the records whose leases have expired, in order.
+// Expire ends the deliveries whose leases have expired, and returns them by partition and offset. Their records are
+// settling from now on.
 func (t *Table) Expire(now time.Time) []Ended {
-	if t.ends.IsZero() || t.ends.After(now) {
+	if t.earliestExpiry.IsZero() || t.earliestExpiry.After(now) {
 		return nil
 	}
 
-	silent := map[*holder]bool{}
-	list := t.end(now, func(h *held) bool { return !h.until.After(now) }, func(h *held) bool {
+	silent := map[*holder]bool{} // the members that have let a lease expire
+	isExpired := func(h *heldRecord) bool { return !h.until.After(now) }
+	list := t.endDeliveries(now, isExpired, func(h *heldRecord) bool {
 		silent[h.holder] = true
 		return t.blame(h, false)
 	})
 
-	t.ends = time.Time{}
+	// Extending or ending a lease does not update earliestExpiry, so it is computed again from the remaining leases.
+	t.earliestExpiry = time.Time{}
 	for _, h := range t.held.All() {
 		if !h.settling {
-			t.endAt(h.until)
+			t.noteExpiry(h.until)
 
 			// The leases of a stuck member expire one by one. The last one must not look like its only record.
 			h.inDoubt = h.inDoubt || silent[h.holder]
@@ -38,11 +41,12 @@ func (t *Table) Expire(now time.Time) []Ended {
 	return list
 }
 
-// Leave marks and returns the records that are leased to a member, in order. A program that fails often still leaves
-// in good order, so any of them may be the cause, as after a crash.
+// Leave ends the deliveries to a member that has left, and returns them like Expire. A failing program often still
+// leaves cleanly, so any of its records may be the cause, as after a crash.
 func (t *Table) Leave(now time.Time, m Member) []Ended {
-	return t.end(now, func(h *held) bool { return h.holder.name == m }, func(h *held) bool {
-		// Delivering records alone is slow. If none can die, that is worth it only when they are left behind again.
+	return t.endDeliveries(now, func(h *heldRecord) bool { return h.holder.name == m }, func(h *heldRecord) bool {
+		// Delivering records alone is slow. Without MaxDeliver no record can become dead, so it is worth the time only from a
+		// record's second delivery on.
 		harmless := t.MaxDeliver == 0 && h.attempt == 1
 		if !h.suspect && (harmless || h.isOnly()) {
 			return true
@@ -51,47 +55,64 @@ func (t *Table) Leave(now time.Time, m Member) []Ended {
 	})
 }
 
-// Crash is Leave for a member that has gone without a word.
+// Crash is like Leave, for a member that has lost its connection and has not come back.
 func (t *Table) Crash(now time.Time, m Member) []Ended {
-	return t.end(now, func(h *held) bool { return h.holder.name == m }, func(h *held) bool { return t.blame(h, true) })
+	return t.endDeliveries(now, func(h *heldRecord) bool { return h.holder.name == m }, func(h *heldRecord) bool { return t.blame(h, true) })
 }
 
 // isOnly reports whether the member cannot have been working on another record.
-func (h *held) isOnly() bool { return h.holder.active == 1 && !h.inDoubt }
+func (h *heldRecord) isOnly() bool { return h.holder.active == 1 && !h.inDoubt }
 
-// blame decides whether a delivery counts that has ended unsettled, and whether the record is a suspect from now on. A
-// record dies only if it is known to be the one that its member was working on.
-func (t *Table) blame(h *held, crashed bool) (counts bool) {
+// blame judges a delivery that has ended without a settlement: it reports whether the delivery counts towards
+// MaxDeliver, and sets whether the record is a suspect from now on. crashed is true if the member is gone, and false if
+// only the lease has expired.
+//
+// A poison record must use up its deliveries, but must not take along the records that the member held beside it. So
+// the last delivery, after which a record is dead, counts only if the member is known to have worked on that very
+// record. In doubt the record becomes a suspect, whose next delivery gives a clear answer.
+func (t *Table) blame(h *heldRecord, crashed bool) (counts bool) {
 	only := h.isOnly()
-	switch last := t.MaxDeliver > 0 && h.attempt >= t.MaxDeliver; {
-	case h.toStalled && !h.started: // Its program is probably still stuck in a record whose lease has expired.
+	last := t.MaxDeliver > 0 && h.attempt >= t.MaxDeliver
+
+	switch {
+	case h.toStalled && !h.started:
+		// The program is probably still stuck in an earlier record, and has never seen this one.
 		h.suspect = true
 		return false
 	case h.alone || h.started && only:
+		// No other record can be the cause. If it crashes members, it stays apart from other records.
 		h.suspect = crashed
 		return true
 	case last || !h.started && !only:
+		// The cause is unclear. Either counting would make the record dead, or it may never have left the buffer.
 		h.suspect = true
 		return false
 	}
 
+	// The record is a likely cause, and has deliveries left. If the next one is its last, that one must be alone in order
+	// to count.
 	h.suspect = crashed || !h.started || h.attempt+1 == t.MaxDeliver
 	return true
 }
 
-func (t *Table) end(now time.Time, which, counts func(*held) bool) (list []Ended) {
+// endDeliveries marks the selected leases as settling, and returns them by partition and offset. counts judges each
+// delivery, and may make its record a suspect.
+func (t *Table) endDeliveries(now time.Time, selected, counts func(*heldRecord) bool) (list []Ended) {
 	for p, h := range t.held.All() {
-		if !h.settling && which(h) {
+		if !h.settling && selected(h) {
 			failed := counts(h)
 			list = append(list, Ended{recordAt(p), h.holder.name, h.attempt, failed, h.suspect})
 		}
 	}
+
 	slices.SortFunc(list, func(a, b Ended) int { return a.compare(b.Record) })
-	for _, e := range list { // only now, because blame looks at what else the member holds
+
+	// This needs a second pass, because blame looks at how many active leases the member has.
+	for _, e := range list {
 		t.finish(now, t.heldAt(e.Record))
 	}
 	return list
 }
 
 // NextExpiry returns when the next lease may expire. Zero means never.
-func (t *Table) NextExpiry() time.Time { return t.ends }
+func (t *Table) NextExpiry() time.Time { return t.earliestExpiry }

@@ -6,57 +6,61 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// Limits of the records of a group that wait for earlier records of their key, 16 bytes each. A partition may have as
-// many as are still free of queuedMax, so one alone gets half. Beyond that it is not read until some are settled.
+// Limits on the records of a group that wait for earlier records with their key, at 16 bytes each. A partition may
+// queue as many records as are still free of queuedMax, so a single partition gets half and leaves room for others. A
+// partition at its limit is not read until some records are settled.
 const (
-	queuedMax     = 200_000
-	queuedPartMin = 100
-	queuedShort   = 16 // of a partition, while memory is short
+	queuedMax          = 200_000
+	queuedPartitionMin = 100
+	queuedLowMemory    = 16 // the limit for each partition while memory is low
 )
 
-func (t *Table) isFull(p *part) bool {
-	return p.queued >= max(queuedMax-t.queued, queuedPartMin) || t.Short && p.queued >= queuedShort
+func (t *Table) isFull(p *partition) bool {
+	return p.queued >= max(queuedMax-t.queued, queuedPartitionMin) || t.LowMemory && p.queued >= queuedLowMemory
 }
 
-// enqueue queues a record behind others with the same key, and reports whether there are any.
-func (t *Table) enqueue(p *part, at topic.Offset, mark Mark) bool {
-	if mark < keyMark {
+// enqueue appends a record to the queue of its key, and reports whether it must wait behind other records.
+func (t *Table) enqueue(p *partition, at topic.Offset, orderKey OrderKey) bool {
+	if orderKey < hashedKeyBit {
 		return false
 	}
-	q := t.queues[mark]
-	t.queues[mark] = append(q, Record{p.id, at})
+
+	q := t.queues[orderKey]
+	t.queues[orderKey] = append(q, Record{p.id, at})
 	if len(q) == 0 {
 		return false
 	}
+
 	p.queued++
 	t.queued++
 	return true
 }
 
-// settled releases the next record of a key, if r was the first. A record that is settled out of order is skipped when
-// it becomes the first.
-func (t *Table) settled(r Record, mark Mark) {
-	q := t.queues[mark]
+// unblockNextOfKey is called when r is settled. If r was the first in the queue of its key, the next record becomes
+// ready. A record that is settled out of order stays in the queue, and is skipped when it becomes the first.
+func (t *Table) unblockNextOfKey(r Record, orderKey OrderKey) {
+	q := t.queues[orderKey]
 	switch {
 	case len(q) == 0 || q[0] != r:
 		return
 	case len(q) == 1:
-		delete(t.queues, mark)
+		delete(t.queues, orderKey)
 		return
 	}
 
-	t.queues[mark] = q[1:]
-	t.unblock(q[1], mark)
-	if p := t.parts[q[1].Partition]; p != nil {
+	t.queues[orderKey] = q[1:]
+	t.unblock(q[1], orderKey)
+	if p := t.partitions[q[1].Partition]; p != nil {
 		t.dequeued(p)
 	}
 }
 
-// dequeued lets Take read a full partition again, and from time to time all others, which can use the room as well.
-func (t *Table) dequeued(p *part) {
+// dequeued notes that one record fewer of p is queued, and lets Take read p again if it was full. Other full partitions
+// can use the room as well, but are woken only now and then.
+func (t *Table) dequeued(p *partition) {
 	p.queued--
 	t.queued--
-	if p.in == &t.full {
+	if p.list == &t.full {
 		p.moveTo(&t.ready)
 	}
 	for t.queued%1024 == 0 && len(t.full) > 0 {
@@ -64,9 +68,10 @@ func (t *Table) dequeued(p *part) {
 	}
 }
 
-// again lets a record wait for its next delivery, unless another one of its key is before it.
-func (t *Table) again(in *waiting, w retry) {
-	if q := t.queues[w.mark]; len(q) == 0 || q[0] == w.Record {
+// pushIfFirstOfKey lets a record wait for its next delivery. If another record with its key is ahead of it, the record
+// stays in the queue of the key instead.
+func (t *Table) pushIfFirstOfKey(in *waitingHeap, w waitingRecord) {
+	if q := t.queues[w.orderKey]; len(q) == 0 || q[0] == w.Record {
 		heap.Push(in, w)
 	}
 }

@@ -14,20 +14,20 @@ import (
 // more until one is settled. Other partitions go on.
 func TestKeyOrderAhead(t *testing.T) {
 	now, m := time.UnixMilli(1), lease.Member{1}
-	table := lease.NewMarked(time.Minute, 0)
+	table := lease.NewScanning(time.Minute, 0)
 	source := func(topic.PartitionID) (*state.Cursor, topic.Offset, bool) { return &state.Cursor{}, 1 << 40, true }
-	table.SetParts([][]topic.PartitionID{{1}, {2}}, source)
-	hot := slices.Repeat([]lease.Marked{{Mark: table.KeyMark(1, []byte("hot"))}}, 1_000)
+	table.SetPartitions([][]topic.PartitionID{{1}, {2}}, source)
+	hot := slices.Repeat([]lease.Scanned{{Key: table.OrderKeyOf(1, []byte("hot"))}}, 1_000)
 	only := func(id topic.PartitionID) func(topic.PartitionID) bool {
 		return func(other topic.PartitionID) bool { return other == id }
 	}
 	looked := 0
-	table.Take(now, lease.Taker{Name: m, Room: 1, May: anywhere}, source)
+	table.Take(now, lease.Taker{Name: m, Room: 1, MayRead: anywhere}, source)
 
-	for r, ok := table.Unmarked(source, only(1)); ok; r, ok = table.Unmarked(source, only(1)) {
-		table.Learn(r, hot)
+	for r, ok := table.NextUnscanned(source, only(1)); ok; r, ok = table.NextUnscanned(source, only(1)) {
+		table.AddScanned(r, hot)
 		looked += len(hot)
-		if got := table.Take(now, lease.Taker{Name: m, Room: 10, May: only(1)}, source); len(got) > 1 || len(got) == 1 &&
+		if got := table.Take(now, lease.Taker{Name: m, Room: 10, MayRead: only(1)}, source); len(got) > 1 || len(got) == 1 &&
 			(got[0].Offset != 0 || got[0].Count != 1) {
 			t.Fatalf("behind %d records: %+v", looked, got)
 		}
@@ -36,12 +36,12 @@ func TestKeyOrderAhead(t *testing.T) {
 	if looked < 100_000 || looked > 102_000 {
 		t.Errorf("%d records were looked at, want 100,000", looked)
 	}
-	if r, ok := table.Unmarked(source, only(2)); !ok || r.Partition != 2 {
+	if r, ok := table.NextUnscanned(source, only(2)); !ok || r.Partition != 2 {
 		t.Errorf("another partition waits: %+v", r)
 	}
 
 	table.Done(lease.Record{Partition: 1}, time.Time{})
-	got := table.Take(now, lease.Taker{Name: m, Room: 10, May: only(1)}, source)
+	got := table.Take(now, lease.Taker{Name: m, Room: 10, MayRead: only(1)}, source)
 	if len(got) != 1 || got[0].Offset != 1 || got[0].Count != 1 {
 		t.Errorf("behind the first one: %+v", got)
 	}
@@ -61,8 +61,8 @@ func TestIdlePartitionsCostNothing(t *testing.T) {
 			lists = append(lists, []topic.PartitionID{topic.PartitionID(id)})
 		}
 
-		table.SetParts(lists, source)
-		m := lease.Taker{Room: 10, May: anywhere}
+		table.SetPartitions(lists, source)
+		m := lease.Taker{Room: 10, MayRead: anywhere}
 		table.Take(time.Time{}, m, source)
 		n, ends[0] = 0, 1
 		table.Wake(0)

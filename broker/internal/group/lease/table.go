@@ -31,88 +31,95 @@ type Range struct {
 // deleted.
 type Source func(topic.PartitionID) (c *state.Cursor, end topic.Offset, ok bool)
 
-// held is a leased record.
-type held struct {
+// heldRecord is the lease of one record.
+type heldRecord struct {
 	holder       *holder
 	attempt      uint64
 	since, until time.Time
-	mark         Mark
-	settling     bool // its settlement is proposed
-	started      bool // the member's program is known to have it
-	alone        bool // it was the only record that the member got
-	suspect      bool // it must be delivered alone
-	inDoubt      bool // another lease of its member has expired, and it was not extended since
-	toStalled    bool // its member was Taker.Stalled
-	answered     bool // the settlement that is proposed comes from its member
+	orderKey     OrderKey
+	settling     bool // The end of the delivery, or a transfer, is proposed to the log.
+	started      bool // The member's program is known to have received the record.
+	alone        bool // The record was delivered without any others.
+	suspect      bool // The record must be delivered alone.
+	inDoubt      bool // Another lease of the member has expired, and this one was not extended since.
+	toStalled    bool // The member was stalled when it got the record; see Taker.Stalled.
+	answered     bool // The proposed settlement comes from the member, not from the broker.
 }
 
-// delivery says who has got a record.
+// delivery remembers which member had a record, after the lease has ended.
 type delivery struct {
 	member   Member
 	attempt  uint64
-	answered bool // as in held
+	answered bool // as in heldRecord
 }
 
 // holder is a member that has leases.
 type holder struct {
-	name     Member
-	held     int
-	active   int       // held and not settling
-	isolated time.Time // until then it works on a suspect, and gets nothing else
+	name          Member
+	held          int       // the number of its leases
+	active        int       // the number of its leases that are not settling
+	isolatedUntil time.Time // Until then it works on a suspect, and gets nothing else.
 }
 
-// Table has the leases of one group. It measures elapsed time.
+// Table holds the leases of one group. Its times are those of the node's monotonic clock, not log time.
 type Table struct {
-	When func(logMs int64) time.Time // converts log time to elapsed time; nil = both are the same
-	// RemovedBelow returns the offset below which compaction may have removed records. They need a mark in every table,
-	// so that removed ones are skipped without a lease. nil = none.
+	// LocalTime converts log time to the node's clock. If it is nil, the two are taken to be the same.
+	LocalTime func(logMs int64) time.Time
+
+	// RemovedBelow returns the offset below which compaction may have removed records. Every table has those records
+	// scanned, so that removed ones are skipped without a lease. It may be nil.
 	RemovedBelow func(topic.PartitionID) topic.Offset
-	MaxDeliver   uint64 // of the group
-	Short        bool   // of memory, so only a few records of each partition are queued behind their key
+
+	MaxDeliver uint64 // The group's limit of deliveries for each record; 0 means no limit.
+	LowMemory  bool   // While it is set, each partition queues only a few records behind their keys.
 
 	ackWait     time.Duration
 	maxInFlight int
-	marked      bool // nobody gets a record without a mark
+	scansAll    bool // Every record must be scanned before it is leased.
 	seed        maphash.Seed
 	now         time.Time // the latest time that a caller passed
 
-	parts    map[topic.PartitionID]*part
-	ready    partList // may have new records
-	unmarked partList // wait for Learn
-	full     partList // wait for room in the queues
+	partitions map[topic.PartitionID]*partition
+	ready      partitionList // partitions that may have new records
+	unscanned  partitionList // partitions that wait for AddScanned
+	full       partitionList // partitions that wait for room in the queues
 
-	held    offsetmap.Rows[held]
-	ends    time.Time // no lease expires before this; zero = no leases
-	holders map[Member]*holder
+	held           offsetmap.Rows[heldRecord]
+	earliestExpiry time.Time // No lease expires before this time. It is zero if none can expire.
+	holders        map[Member]*holder
 
-	next      waiting // have not failed: returned, replayed, or first in the queue of their key
-	retries   waiting
-	suspects  waiting
-	former    map[Record]delivery // the last delivery of each retry and suspect, which its member may still settle
-	retryLead time.Duration       // see retryLeadMax
-	hiddenDue time.Time           // when Take can lease a record that is not first in its line
-	unblocked uint64              // see Unblocked
-	sweepAt   time.Time           // see Sweep
+	// The records that wait for a delivery.
+	next     waitingHeap // records that have not failed: returned, replayed, or now first in the queue of their key
+	retries  waitingHeap // records whose delivery has failed
+	suspects waitingHeap // records that must be delivered alone
 
-	// By key: its checked records that may still be unsettled, in order. The first is leased or waiting; the others
-	// follow one by one.
-	queues map[Mark][]Record
-	queued int // behind the first ones
-	marks  int // of all parts
+	lastDelivery map[Record]delivery // for each retry and suspect; its member may still settle it late
+	retryLead    time.Duration       // see retryLeadMax
+	recheckAt    time.Time           // a time for Due that the tops of the heaps do not show
+	unblocked    uint64              // see Unblocked
+	sweepAt      time.Time           // see Sweep
+
+	// queues has, for each key, the scanned records that may still be unsettled, in order. The first is leased or waiting;
+	// the others follow one by one.
+	queues      map[OrderKey][]Record
+	queued      int // the number of records in queues, without the first of each
+	scannedSize int // the sum of scannedSize over all partitions
 }
 
 // New returns an empty table. maxInFlight 0 means no limit. With 1, a failed record is delivered again before any
 // other.
 func New(ackWait time.Duration, maxInFlight int) *Table {
 	return &Table{ackWait: ackWait, maxInFlight: maxInFlight, holders: map[Member]*holder{},
-		former: map[Record]delivery{}}
+		lastDelivery: map[Record]delivery{}}
 }
 
-// NewMarked returns a table that only leases records with a mark (Learn), and those with the same key one after the
-// other.
-func NewMarked(ackWait time.Duration, maxInFlight int) *Table {
+// NewScanning returns a table that leases a record only after it was scanned (AddScanned), and leases records with the
+// same key one after the other.
+func NewScanning(ackWait time.Duration, maxInFlight int) *Table {
 	t := New(ackWait, maxInFlight)
-	t.marked, t.seed, t.queues = true, maphash.MakeSeed(), map[Mark][]Record{}
+	t.scansAll = true
+	t.seed = maphash.MakeSeed()
+	t.queues = map[OrderKey][]Record{}
 	return t
 }
 
@@ -126,7 +133,7 @@ func recordAt(p offsetmap.Place) Record {
 	return Record{topic.PartitionID(p.ID), topic.Offset(p.Offset)}
 }
 
-func (t *Table) heldAt(r Record) *held { return t.held.Get(uint64(r.Partition), int64(r.Offset)) }
+func (t *Table) heldAt(r Record) *heldRecord { return t.held.Get(uint64(r.Partition), int64(r.Offset)) }
 
 func (t *Table) holderOf(m Member) *holder {
 	if t.holders[m] == nil {
@@ -142,21 +149,22 @@ func (t *Table) dropIfEmpty(h *holder) {
 }
 
 // hold adds a lease that is not settling.
-func (t *Table) hold(r Record, h held) {
+func (t *Table) hold(r Record, h heldRecord) {
 	t.held.Set(uint64(r.Partition), int64(r.Offset), h)
 	h.holder.held++
 	h.holder.active++
-	t.endAt(h.until)
+	t.noteExpiry(h.until)
 }
 
-// setSettling takes a record off its member's hands, or gives it back.
-func (h *held) setSettling(settling bool) {
+// setSettling sets h.settling, and keeps the member's number of active leases in step. The member's isolation ends once
+// it has finished its suspect.
+func (h *heldRecord) setSettling(settling bool) {
 	switch {
 	case settling == h.settling:
 	case settling:
 		h.holder.active--
 		if h.holder.active == 0 || h.suspect {
-			h.holder.isolated = time.Time{}
+			h.holder.isolatedUntil = time.Time{}
 		}
 	default:
 		h.holder.active++
@@ -164,8 +172,9 @@ func (h *held) setSettling(settling bool) {
 	h.settling = settling
 }
 
-// finish marks a record as settling, and books the time that its member has spent on it.
-func (t *Table) finish(now time.Time, h *held) {
+// finish marks a record as settling, and accounts for the time that its member has spent on it: retries raise
+// retryLead, and first deliveries lower it.
+func (t *Table) finish(now time.Time, h *heldRecord) {
 	h.setSettling(true)
 	if h.attempt > 1 || h.suspect {
 		t.retryLead += now.Sub(h.since)
@@ -175,17 +184,17 @@ func (t *Table) finish(now time.Time, h *held) {
 }
 
 // release ends a lease. h is not valid afterwards.
-func (t *Table) release(r Record, h *held) {
+func (t *Table) release(r Record, h *heldRecord) {
 	h.setSettling(true)
 	h.holder.held--
 	t.dropIfEmpty(h.holder)
 	t.held.Delete(uint64(r.Partition), int64(r.Offset))
 }
 
-// endAt records when a lease expires.
-func (t *Table) endAt(at time.Time) {
-	if t.ends.IsZero() || at.Before(t.ends) {
-		t.ends = at
+// noteExpiry makes sure that NextExpiry is not later than at.
+func (t *Table) noteExpiry(at time.Time) {
+	if t.earliestExpiry.IsZero() || at.Before(t.earliestExpiry) {
+		t.earliestExpiry = at
 	}
 }
 
@@ -197,9 +206,10 @@ func (t *Table) Held(m Member) (all, active int) {
 	return 0, 0
 }
 
-// IsInProgress reports whether a record is leased, or has failed. The state does not know every such delivery.
+// IsInProgress reports whether a record is leased, or waits after a failed delivery. The replicated state does not know
+// about all such deliveries.
 func (t *Table) IsInProgress(r Record) bool {
-	_, failed := t.former[r]
+	_, failed := t.lastDelivery[r]
 	return failed || t.heldAt(r) != nil
 }
 
@@ -208,19 +218,20 @@ func (t *Table) Holders() iter.Seq[Member] { return maps.Keys(t.holders) }
 
 // Isolated reports whether a member works on a suspect.
 func (t *Table) Isolated(now time.Time, m Member) bool {
-	return t.holders[m] != nil && t.holders[m].isolated.After(now)
+	return t.holders[m] != nil && t.holders[m].isolatedUntil.After(now)
 }
 
 // InFlight returns the number of leased records.
 func (t *Table) InFlight() int { return t.held.Len() }
 
-// About the memory of a lease beside others, and of one that has no neighbour.
+// The approximate memory of a lease among leases of neighbouring offsets, and of a lease without neighbours.
 const leaseBytes, LeaseBytesMax = 160, 1400
 
-// RecordBytes estimates the memory for single records: leased, waiting, queued and marked ones.
+// RecordBytes estimates the memory that the table uses for individual records: leased, waiting, queued and scanned.
 func (t *Table) RecordBytes() int {
-	return max(leaseBytes*t.held.Len(), t.held.Bytes()) +
-		64*(len(t.next)+len(t.retries)+len(t.suspects)+len(t.queues)+len(t.former)) + 16*(t.queued+t.marks)
+	leases := max(leaseBytes*t.held.Len(), t.held.Bytes())
+	entries := len(t.next) + len(t.retries) + len(t.suspects) + len(t.queues) + len(t.lastDelivery)
+	return leases + 64*entries + 16*(t.queued+t.scannedSize)
 }
 
 // HasSuspects reports whether records wait to be delivered alone.
@@ -235,7 +246,7 @@ type Lease struct {
 	Started bool
 }
 
-// Leases yields them in any order.
+// Leases yields the leases that are not settling, in any order.
 func (t *Table) Leases() iter.Seq[Lease] {
 	return func(yield func(Lease) bool) {
 		for p, h := range t.held.All() {
@@ -246,28 +257,30 @@ func (t *Table) Leases() iter.Seq[Lease] {
 	}
 }
 
-// Register adds a lease that a member has from before, unless another member has got the record since.
+// Register adds a lease for a record that a member got earlier, for example from another leader. It does nothing if the
+// record is leased.
 func (t *Table) Register(now time.Time, m Member, r Record, attempt uint64, started bool) {
 	if t.heldAt(r) == nil {
-		t.hold(r, held{holder: t.holderOf(m), attempt: attempt, since: now, until: now.Add(t.ackWait), started: started})
+		t.hold(r, heldRecord{holder: t.holderOf(m), attempt: attempt, since: now, until: now.Add(t.ackWait), started: started})
 	}
 }
 
-// leaseOf returns a delivery if it is leased to a member, and nothing is proposed for it. Otherwise it returns nil.
-func (t *Table) leaseOf(m Member, r Record, attempt uint64) *held {
+// leaseOf returns the lease of a delivery if the member holds it and it is not settling. Otherwise it returns nil.
+func (t *Table) leaseOf(m Member, r Record, attempt uint64) *heldRecord {
 	if h := t.heldAt(r); h != nil && h.holder.name == m && h.attempt == attempt && !h.settling {
 		return h
 	}
 	return nil
 }
 
-// Transfer moves a lease to another member, if from holds it. Like Settle, it marks the record until Return or Undo.
-// alone says that no other record goes with it.
+// Transfer moves a lease to another member, and reports whether from held it. The record is settling until the caller
+// confirms the transfer with Undo, or cancels it with Return. alone says that no other record is transferred with it.
 func (t *Table) Transfer(from, to Member, r Record, attempt uint64, alone bool) bool {
 	h := t.leaseOf(from, r, attempt)
 	if h == nil {
 		return false
 	}
+
 	moved := *h
 	t.release(r, h)
 	moved.holder = t.holderOf(to)
@@ -287,12 +300,13 @@ func (t *Table) GiveBack(now time.Time, m Member, r Record, attempt uint64, dela
 	}
 }
 
-// Keep returns the records of a member for which holds is false. started says what is known of the others. Their
-// leases last at least until the given time.
-func (t *Table) Keep(m Member, holds func(Record, uint64) bool, started bool, until time.Time) {
+// Reconcile compares a member's leases with the records that it really has. Leases for which holds is false end, and do
+// not count as deliveries. The others last at least until the given time, and are marked as started if started is true.
+func (t *Table) Reconcile(m Member, holds func(Record, uint64) bool, started bool, until time.Time) {
 	if t.holders[m] == nil {
 		return
 	}
+
 	for p, h := range t.held.All() {
 		switch r := recordAt(p); {
 		case h.holder.name != m || h.settling:
@@ -317,24 +331,29 @@ const (
 	Stale                   // it is for another delivery of the record
 )
 
-// Settle checks a settlement of a member, and marks the record if the settlement must be proposed.
-func (t *Table) Settle(now time.Time, m Member, r Record, attempt uint64, c *state.Cursor) Verdict {
+// Settle checks a member's settlement of one delivery. If the verdict is Accepted, the record is settling, and the
+// caller must propose the settlement. A settlement that arrives after its lease has expired still counts while nobody
+// holds the record.
+func (t *Table) Settle(now time.Time, m Member, r Record, attempt uint64, cursor *state.Cursor) Verdict {
 	t.now = now
 	h := t.heldAt(r)
 	switch {
-	case c.Settled(r.Offset):
+	case cursor.Settled(r.Offset):
 		if h != nil && !h.settling { // retention deleted it
 			t.Done(r, time.Time{})
 		}
 		return Settled
-	case h == nil && !t.maySettleLate(m, r, attempt, c):
+	case h == nil && !t.maySettleLate(m, r, attempt, cursor):
 		return Stale
-	case h == nil && t.former[r].answered: // The first settlement counts, unless a limit has refused it.
-		if attempt > c.Attempt(r.Offset).Count {
+	case h == nil && t.lastDelivery[r].answered:
+		// The member has settled this delivery before, and the first settlement counts. If the state has not counted
+		// the attempt, a limit has refused that settlement.
+		if attempt > cursor.Attempt(r.Offset).Count {
 			return Stale
 		}
 		return Settled
 	case h == nil:
+		// The settlement is late. A new lease keeps the record from other members while it is proposed.
 		t.Register(now, m, r, attempt, true)
 		h = t.heldAt(r)
 	case h.holder.name != m || h.attempt != attempt:
@@ -346,23 +365,23 @@ func (t *Table) Settle(now time.Time, m Member, r Record, attempt uint64, c *sta
 	}
 
 	t.finish(now, h)
-	h.suspect = false // its member has survived it
+	h.suspect = false // The record has not crashed its member.
 	h.answered = true
 	return Accepted
 }
 
 // WasLeased reports whether the last delivery of a record went to a member, had this number, and ended unsettled.
 func (t *Table) WasLeased(m Member, r Record, attempt uint64) bool {
-	return t.former[r] == delivery{member: m, attempt: attempt}
+	return t.lastDelivery[r] == delivery{member: m, attempt: attempt}
 }
 
-// maySettleLate reports whether a member may settle a record that nobody holds. Of a delivery from before this table,
-// the state only says that it has happened.
-func (t *Table) maySettleLate(m Member, r Record, attempt uint64, c *state.Cursor) bool {
-	if last, known := t.former[r]; known {
+// maySettleLate reports whether a member may settle a record that nobody holds. For a delivery that is older than this
+// table, the state does not say which member got it, so any member may (docs/decisions/0880).
+func (t *Table) maySettleLate(m Member, r Record, attempt uint64, cursor *state.Cursor) bool {
+	if last, known := t.lastDelivery[r]; known {
 		return last.member == m && attempt <= last.attempt
 	}
-	return attempt <= c.Attempt(r.Offset).Count
+	return attempt <= cursor.Attempt(r.Offset).Count
 }
 
 // IsSettling reports whether the end of a member's delivery is proposed, and its outcome is not known yet.
@@ -371,7 +390,7 @@ func (t *Table) IsSettling(m Member, r Record, attempt uint64) bool {
 	return h != nil && h.settling && h.holder.name == m && h.attempt == attempt
 }
 
-// Extend restarts the ack wait of a record.
+// Extend restarts the ack wait of a record, and reports whether the member holds that delivery.
 func (t *Table) Extend(now time.Time, m Member, r Record, attempt uint64) bool {
 	h := t.heldAt(r)
 	if h == nil || h.holder.name != m || h.attempt != attempt {
@@ -390,16 +409,19 @@ func (t *Table) Done(r Record, due time.Time) {
 	if h == nil {
 		return
 	}
-	if h.settling && !due.IsZero() { // Without a settlement, the record has never reached the member.
-		t.former[r] = delivery{h.holder.name, h.attempt, h.answered}
+
+	// Remember the member, which may still settle late. A record that is not settling comes from GiveBack, and has never
+	// reached the member.
+	if h.settling && !due.IsZero() {
+		t.lastDelivery[r] = delivery{h.holder.name, h.attempt, h.answered}
 	}
 
 	switch {
 	case due.IsZero():
-		delete(t.former, r)
-		mark := h.mark
+		delete(t.lastDelivery, r)
+		orderKey := h.orderKey
 		t.release(r, h)
-		t.settled(r, mark)
+		t.unblockNextOfKey(r, orderKey)
 	case h.suspect:
 		t.requeue(&t.suspects, r, h, due)
 	default:
@@ -407,25 +429,31 @@ func (t *Table) Done(r Record, due time.Time) {
 	}
 }
 
-// Return ends a lease whose delivery does not count. The record is leased again before new ones.
+// Return ends a lease whose delivery does not count. The record is leased again before new ones. A suspect stays a
+// suspect.
 func (t *Table) Return(r Record) {
 	if h := t.heldAt(r); h != nil && h.suspect {
-		t.former[r] = delivery{h.holder.name, h.attempt, h.answered}
+		t.lastDelivery[r] = delivery{h.holder.name, h.attempt, h.answered}
 		t.requeue(&t.suspects, r, h, t.now)
 	} else if h != nil {
 		t.requeue(&t.next, r, h, time.Time{})
 	}
 }
 
-func (t *Table) requeue(in *waiting, r Record, h *held, due time.Time) {
-	mark := h.mark
+// requeue ends a lease, and lets its record wait in the given heap.
+func (t *Table) requeue(in *waitingHeap, r Record, h *heldRecord, due time.Time) {
+	orderKey := h.orderKey
 	t.release(r, h)
-	if mark != unknown { // else it is waiting already, or was not checked
-		t.again(in, retry{r, due, mark})
+
+	// A lease without an order key comes from Register. Its record is either in a heap already, or takeNew has yet to
+	// reach it.
+	if orderKey != unknownKey {
+		t.pushIfFirstOfKey(in, waitingRecord{r, due, orderKey})
 	}
 }
 
-// HeldIn returns the leased records among count records from r on. A skipped range may have a billion offsets.
+// HeldIn yields the leased records among count records from r on. A skipped range may have a billion offsets, so it
+// walks through either the range or the leases, whichever is shorter.
 func (t *Table) HeldIn(r Record, count uint32) iter.Seq[Record] {
 	return func(yield func(Record) bool) {
 		end := r.Offset + topic.Offset(count)
@@ -452,6 +480,6 @@ func (t *Table) Undo(now time.Time, r Record) {
 		h.setSettling(false)
 		h.answered = false
 		h.until = now.Add(t.ackWait)
-		t.endAt(h.until)
+		t.noteExpiry(h.until)
 	}
 }

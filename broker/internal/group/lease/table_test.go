@@ -58,17 +58,17 @@ func (f *fixture) apply(cmd []byte) state.Result {
 }
 
 func (f *fixture) source(id topic.PartitionID) (*state.Cursor, topic.Offset, bool) {
-	c, ok := f.m.View().Cursor(1, id)
+	cursor, ok := f.m.View().Cursor(1, id)
 	if !ok {
 		return nil, 0, false
 	}
 	p, _ := f.m.View().Partition(id)
-	return c, p.Next, true
+	return cursor, p.Next, true
 }
 
 func (f *fixture) cursor() *state.Cursor {
-	c, _, _ := f.source(f.part)
-	return c
+	cursor, _, _ := f.source(f.part)
+	return cursor
 }
 
 // settle proposes one settlement and tells the table.
@@ -153,7 +153,7 @@ func (f *fixture) publish(rt *rapid.T) {
 func (f *fixture) take(rt *rapid.T) {
 	m := lease.Member{rapid.ByteRange(1, 3).Draw(rt, "member")}
 	f.look(rapid.IntRange(0, 4).Draw(rt, "looks"), rapid.IntRange(1, 6).Draw(rt, "marks"))
-	taker := lease.Taker{Name: m, Room: rapid.IntRange(0, 4).Draw(rt, "n"), May: anywhere,
+	taker := lease.Taker{Name: m, Room: rapid.IntRange(0, 4).Draw(rt, "n"), MayRead: anywhere,
 		Buffers: rapid.Bool().Draw(rt, "buffers"), Drains: rapid.Bool().Draw(rt, "drains")}
 	for _, g := range f.table.Take(f.now, taker, f.source) {
 		for i := range g.Count {
@@ -181,32 +181,32 @@ func (f *fixture) take(rt *rapid.T) {
 func anywhere(topic.PartitionID) bool { return true }
 
 func (f *fixture) takeFor(member byte, n int) []lease.Range {
-	return f.table.Take(f.now, lease.Taker{Name: lease.Member{member}, Room: n, May: anywhere}, f.source)
+	return f.table.Take(f.now, lease.Taker{Name: lease.Member{member}, Room: n, MayRead: anywhere}, f.source)
 }
 
-// look gives the table up to n marks, a few times. It settles skipped records, as the leader does.
+// look gives the table up to n scan results, a few times. It settles skipped records, as the leader does.
 func (f *fixture) look(times, n int) {
 	for range times {
-		r, ok := f.table.Unmarked(f.source, anywhere)
+		r, ok := f.table.NextUnscanned(f.source, anywhere)
 		if !ok || !f.rules.keys {
 			return
 		}
 
-		var marks []lease.Marked
+		var scanned []lease.Scanned
 		for i, key := range f.keys[r.Offset:min(int(r.Offset)+n, len(f.keys))] {
 			switch {
 			case key > 0:
-				marks = append(marks, lease.Marked{Mark: f.table.KeyMark(1, []byte{byte(key)})})
+				scanned = append(scanned, lease.Scanned{Key: f.table.OrderKeyOf(1, []byte{byte(key)})})
 			case key == 0:
-				marks = append(marks, lease.Marked{Mark: lease.Free})
+				scanned = append(scanned, lease.Scanned{Key: lease.Unordered})
 			default:
-				marks = append(marks, lease.Marked{Mark: lease.Skipped})
+				scanned = append(scanned, lease.Scanned{Key: lease.Skipped})
 				f.settle(lease.Record{Partition: r.Partition, Offset: r.Offset + topic.Offset(i)}, state.SettleAck, 0,
 					0)
 			}
 		}
 
-		f.table.Learn(r, marks)
+		f.table.AddScanned(r, scanned)
 	}
 }
 
@@ -219,8 +219,8 @@ func (f *fixture) inOrder(at topic.Offset) {
 	again := slices.Collect(f.cursor().PendingReplays()) // replayed records are out of order
 	for i := range topic.Offset(len(f.keys)) {
 		same := f.rules.total || f.rules.keys && f.keys[at] > 0 && f.keys[i] == f.keys[at]
-		if r := (lease.Record{Partition: f.part, Offset: i}); !same || i == at || slices.Contains(again, i) ||
-			slices.Contains(again, at) {
+		r := lease.Record{Partition: f.part, Offset: i}
+		if !same || i == at || slices.Contains(again, i) || slices.Contains(again, at) {
 			continue
 		} else if f.taken[r] || f.going[r] || i < at && !f.cursor().Settled(i) {
 			f.t.Fatalf("record %d is handed out, and record %d is not done", at, i)
@@ -323,7 +323,7 @@ func (f *fixture) lose(rt *rapid.T) {
 	kept := func(r lease.Record, attempt uint64) bool { return r.Offset%2 == 0 && f.has[r].attempt == attempt }
 	byMember := rapid.Bool().Draw(rt, "by member")
 	if byMember {
-		f.table.Keep(m, kept, true, time.Time{})
+		f.table.Reconcile(m, kept, true, time.Time{})
 	}
 
 	for r := range f.taken {
@@ -359,20 +359,21 @@ func (f *fixture) end(list []lease.Ended) {
 func (f *fixture) failover(rt *rapid.T) {
 	switch {
 	case f.rules.keys:
-		f.table = lease.NewMarked(ackWait, 0)
+		f.table = lease.NewScanning(ackWait, 0)
 	case f.rules.total:
 		f.table = lease.New(ackWait, 1)
 	default:
 		f.table = lease.New(ackWait, 0)
 	}
 
-	f.table.SetParts([][]topic.PartitionID{{f.part}}, f.source)
+	f.table.SetPartitions([][]topic.PartitionID{{f.part}}, f.source)
 	f.applySent(rt)
 	has, taken := f.has, f.taken
 	f.has, f.taken = map[lease.Record]delivery{}, map[lease.Record]bool{}
 	for i := range f.keys {
 		r := lease.Record{Partition: f.part, Offset: topic.Offset(i)}
-		if d := has[r]; taken[r] && rapid.Bool().Draw(rt, "registers") {
+		if taken[r] && rapid.Bool().Draw(rt, "registers") {
+			d := has[r]
 			f.table.Register(f.now, d.member, r, d.attempt, false)
 			f.has[r], f.taken[r] = delivery{d.member, d.attempt, f.now.Add(ackWait), false}, true
 		}
@@ -409,7 +410,7 @@ func TestLateNack(t *testing.T) {
 		w := newFixture(rt, rules{keys: rapid.Bool().Draw(rt, "keys")})
 		w.publish(rt)
 		if w.rules.keys {
-			w.takeFor(1, 1) // it finds no mark
+			w.takeFor(1, 1) // it finds no scanned record
 			w.look(1, 10)
 		}
 

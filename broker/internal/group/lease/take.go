@@ -9,21 +9,22 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// retryLeadMax is how much more of the members' time retries may get than first deliveries, while there are both.
+// retryLeadMax limits how much more of the members' time retries may get than first deliveries, while both are waiting.
+// If they took turns instead, a few slow retries would starve many fast records.
 const retryLeadMax = time.Second
 
 // Taker is a member that has room for records.
 type Taker struct {
 	Name    Member
-	Room    int
-	May     func(topic.PartitionID) bool // whether it can get the records of a partition
-	Buffers bool                         // the records do not count as started until Keep says so
-	Drains  bool                         // while a suspect waits, it gets nothing until it holds nothing
-	Stalled bool                         // it has let a lease expire, and has settled nothing since
+	Room    int                          // The most records that it takes now.
+	MayRead func(topic.PartitionID) bool // Reports whether it may get the records of a partition.
+	Buffers bool                         // Its records do not count as started until Reconcile or Extend says so.
+	Drains  bool                         // While a suspect waits, it gets nothing until it has finished its records.
+	Stalled bool                         // It has let a lease expire, and has settled nothing since.
 }
 
-// taking is one call of Take.
-type taking struct {
+// takeCall is the state of one call of Take.
+type takeCall struct {
 	*Table
 	Taker
 	src    Source
@@ -31,48 +32,56 @@ type taking struct {
 	ranges []Range
 }
 
-// Take leases records to a member.
-func (t *Table) Take(now time.Time, m Taker, src Source) []Range {
+// Take leases up to taker.Room records to a member, and returns them. Failed records come first, then returned and
+// unblocked ones, then new ones. If failed records have had more than their share of time, they come last.
+func (t *Table) Take(now time.Time, taker Taker, src Source) []Range {
 	t.now = now
 	if t.maxInFlight > 0 {
-		m.Room = min(m.Room, t.maxInFlight-t.held.Len())
+		taker.Room = min(taker.Room, t.maxInFlight-t.held.Len())
 	}
 
-	k := taking{Table: t, Taker: m, src: src, holder: t.holderOf(m.Name)}
-	defer t.dropIfEmpty(k.holder)
+	call := takeCall{Table: t, Taker: taker, src: src, holder: t.holderOf(taker.Name)}
+	defer t.dropIfEmpty(call.holder)
 
-	if k.holder.isolated.After(now) {
+	if call.holder.isolatedUntil.After(now) {
 		return nil
 	}
-	if t.retryLead < retryLeadMax || t.maxInFlight == 1 { // In strict order, new records never go first.
-		k.takeFailed()
+
+	// With one record in flight the order is strict, so new records never overtake a failed one.
+	if t.retryLead < retryLeadMax || t.maxInFlight == 1 {
+		call.takeFailed()
 	}
 
-	k.takeWaiting(&t.next)
-	for n := len(t.ready); n > 0 && len(t.ready) > 0 && k.wantsNew(); n-- {
+	call.takeWaiting(&t.next)
+
+	// Each partition moves to the back of the list when it is visited, so that the partitions take turns.
+	for n := len(t.ready); n > 0 && len(t.ready) > 0 && call.wantsNew(); n-- {
 		p := t.ready[0]
 		p.moveTo(&t.ready)
-		if m.May(p.id) {
-			k.takeNew(p)
+		if taker.MayRead(p.id) {
+			call.takeNew(p)
 		}
 	}
 
-	if k.Room > 0 && (len(t.unmarked) == 0 || len(k.ranges) == 0) { // no first delivery is left to make way for
-		if len(t.unmarked) == 0 {
+	// Room is left, so failed records take nothing away from new ones. But new records may only be waiting for their scan:
+	// then retries keep their lead, and only go to a member that would otherwise get nothing.
+	if call.Room > 0 && (len(t.unscanned) == 0 || len(call.ranges) == 0) {
+		if len(t.unscanned) == 0 {
 			t.retryLead = 0
 		}
-		k.takeFailed()
+		call.takeFailed()
 	}
-	return k.ranges
+	return call.ranges
 }
 
 // wantsNew reports whether a new record may be leased. With maxInFlight 1, records are delivered strictly in order.
-func (t *taking) wantsNew() bool {
+func (t *takeCall) wantsNew() bool {
 	return t.Room > 0 && (t.maxInFlight != 1 || len(t.next)+len(t.retries)+len(t.suspects) == 0)
 }
 
-func (t *taking) give(r Record, attempt uint64, mark Mark) {
-	t.hold(r, held{holder: t.holder, attempt: attempt, since: t.now, until: t.now.Add(t.ackWait), mark: mark,
+// give leases one record to the member, and adds it to the result.
+func (t *takeCall) give(r Record, attempt uint64, orderKey OrderKey) {
+	t.hold(r, heldRecord{holder: t.holder, attempt: attempt, since: t.now, until: t.now.Add(t.ackWait), orderKey: orderKey,
 		started: !t.Buffers, toStalled: t.Stalled})
 	t.Room--
 	if last := len(t.ranges) - 1; last >= 0 && t.ranges[last].follows(r, attempt) {
@@ -87,7 +96,7 @@ func (r *Range) follows(record Record, attempt uint64) bool {
 }
 
 // takeFailed leases one suspect, or else retries that are due.
-func (t *taking) takeFailed() {
+func (t *takeCall) takeFailed() {
 	if t.Room > 0 && (t.holder.active == 0 || t.Drains) {
 		if w, attempt, ok := t.nextDue(&t.suspects); ok {
 			t.takeSuspect(w, attempt)
@@ -96,15 +105,19 @@ func (t *taking) takeFailed() {
 	t.takeWaiting(&t.retries)
 }
 
-func (t *taking) takeSuspect(w retry, attempt uint64) {
+// takeSuspect leases a suspect to the member, or puts it back while the member finishes its other records. That wait is
+// limited; see isolation. Either way the member gets nothing more from this call.
+func (t *takeCall) takeSuspect(w waitingRecord, attempt uint64) {
 	wait := t.isolation(attempt)
 	if overdue := w.due.Add(wait); t.holder.active > 0 && overdue.After(t.now) {
 		heap.Push(&t.suspects, w)
-		t.lookAgain(overdue)
+		t.recheckBy(overdue)
 	} else {
-		t.give(w.Record, attempt, w.mark)
+		t.give(w.Record, attempt, w.orderKey)
 		h := t.heldAt(w.Record)
-		h.suspect, h.alone, t.holder.isolated = true, true, t.now.Add(wait)
+		h.suspect = true
+		h.alone = true
+		t.holder.isolatedUntil = t.now.Add(wait)
 	}
 	t.Room = 0
 }
@@ -115,31 +128,35 @@ const isolationMin = 5 * time.Second
 // isolation returns how long a suspect waits for its member to hold nothing, and how long it then stays alone. That
 // doubles with each delivery. It has no limit for the last one, since the record dies if the member crashes.
 func (t *Table) isolation(attempt uint64) time.Duration {
+	// The bound on attempt keeps the shift from overflowing.
 	if t.MaxDeliver > 0 && attempt >= t.MaxDeliver || attempt > 20 {
 		return math.MaxInt64
 	}
 	return isolationMin << (attempt - 1)
 }
 
-func (t *Table) lookAgain(at time.Time) {
-	if !t.hiddenDue.After(t.now) || at.Before(t.hiddenDue) {
-		t.hiddenDue = at
+// recheckBy makes sure that Due returns no later time than at.
+func (t *Table) recheckBy(at time.Time) {
+	if !t.recheckAt.After(t.now) || at.Before(t.recheckAt) {
+		t.recheckAt = at
 	}
 }
 
-func (t *taking) takeWaiting(from *waiting) {
+func (t *takeCall) takeWaiting(from *waitingHeap) {
 	for t.Room > 0 {
 		w, attempt, ok := t.nextDue(from)
 		if !ok {
 			return
 		}
-		t.give(w.Record, attempt, w.mark)
+		t.give(w.Record, attempt, w.orderKey)
 	}
 }
 
-// nextDue removes the first record that is due and that the member may get. attempt is the number of that delivery.
-func (t *taking) nextDue(from *waiting) (_ retry, attempt uint64, ok bool) {
-	var later []retry
+// nextDue pops the first record that is due and that the member may get. attempt is the number of its next delivery.
+// Entries of the heap can be out of date, so each is checked against the replicated state.
+func (t *takeCall) nextDue(from *waitingHeap) (_ waitingRecord, attempt uint64, ok bool) {
+	// Records that are passed over go back only at the end, or the loop would pop them again.
+	var later []waitingRecord
 	defer func() {
 		for _, w := range later {
 			heap.Push(from, w)
@@ -147,61 +164,65 @@ func (t *taking) nextDue(from *waiting) (_ retry, attempt uint64, ok bool) {
 	}()
 
 	for len(*from) > 0 && (*from)[0].isDue(t.now, t.src) {
-		w := heap.Pop(from).(retry)
-		c, _, ok := t.src(w.Partition)
-		if !ok || c.Settled(w.Offset) {
-			t.settled(w.Record, w.mark)
-			delete(t.former, w.Record)
+		w := heap.Pop(from).(waitingRecord)
+		cursor, _, ok := t.src(w.Partition)
+		if !ok || cursor.Settled(w.Offset) {
+			t.unblockNextOfKey(w.Record, w.orderKey)
+			delete(t.lastDelivery, w.Record)
 			continue
 		}
 
-		a := c.Attempt(w.Offset)
+		attempts := cursor.Attempt(w.Offset)
 		h := t.heldAt(w.Record)
-		switch due := t.dueOf(&a); {
-		case h != nil: // leased before this table existed, or queued twice
-			if h.mark == unknown {
-				h.mark = w.mark
+		switch due := t.dueOf(&attempts); {
+		case h != nil:
+			// The record was leased by Register, or was in a heap twice. With its order key, the lease puts it back
+			// into a heap if it fails.
+			if h.orderKey == unknownKey {
+				h.orderKey = w.orderKey
 			}
-		case due.After(t.now): // postponed again since
-			later = append(later, retry{w.Record, due, w.mark})
-			t.lookAgain(due)
-		case !t.May(w.Partition):
+		case due.After(t.now): // A later settlement has postponed the record again.
+			later = append(later, waitingRecord{w.Record, due, w.orderKey})
+			t.recheckBy(due)
+		case !t.MayRead(w.Partition):
 			later = append(later, w)
 		default:
-			return w, a.Count + 1, true
+			return w, attempts.Count + 1, true
 		}
 	}
 
+	// A record that was passed over may return to the top of the heap, and hide the next due time from Due.
 	if len(later) > 0 && len(*from) > 0 {
-		t.lookAgain((*from)[0].due)
+		t.recheckBy((*from)[0].due)
 	}
-	return retry{}, 0, false
+	return waitingRecord{}, 0, false
 }
 
 // dueOf returns when a record can be delivered again.
 func (t *Table) dueOf(a *state.Attempt) time.Time {
-	if t.When == nil || a.DueMs == 0 {
+	if t.LocalTime == nil || a.DueMs == 0 {
 		return time.UnixMilli(a.DueMs)
 	}
-	return t.When(a.DueMs)
+	return t.LocalTime(a.DueMs)
 }
 
 // unread is a partition with new records.
 type unread struct {
-	*part
-	cursor           *state.Cursor
-	end, markedBelow topic.Offset
+	*partition
+	cursor         *state.Cursor
+	end, scanBelow topic.Offset
 }
 
-// takeNew leases new records of a partition, and of those that are read with it. It takes the partition off the list of
-// ready ones if it must wait, for records or for whichever partition holds it up.
-func (t *taking) takeNew(p *part) {
+// takeNew leases new records of a partition, and of the partitions that are read together with it. If none of them has
+// records left, or the next one must wait for a scan or for room in the queues, p leaves the ready list. The partition
+// that causes the wait returns to that list later, and the others are then read through it.
+func (t *takeCall) takeNew(p *partition) {
 	list := make([]unread, 0, 1)
-	for _, o := range p.merged {
-		if c, end, ok := t.src(o.id); ok {
-			t.reach(o, c)
-			if o.next < end || len(o.again) > 0 {
-				list = append(list, unread{o, c, end, t.markedBelow(o, end)})
+	for _, other := range p.merged {
+		if cursor, end, ok := t.src(other.id); ok {
+			t.syncWithCursor(other, cursor)
+			if other.next < end || len(other.unscannedReplays) > 0 {
+				list = append(list, unread{other, cursor, end, t.scanBelow(other, end)})
 			}
 		}
 	}
@@ -210,10 +231,10 @@ func (t *taking) takeNew(p *part) {
 		switch u := firstOf(list); {
 		case u == nil:
 			p.moveTo(nil)
-		case u.lacksMark():
+		case u.needsScan():
 			p.moveTo(nil)
-			u.moveTo(&t.unmarked)
-		case t.isFull(u.part):
+			u.moveTo(&t.unscanned)
+		case t.isFull(u.partition):
 			p.moveTo(nil)
 			u.moveTo(&t.full)
 		default:
@@ -224,18 +245,19 @@ func (t *taking) takeNew(p *part) {
 	}
 }
 
-func (u *unread) lacksMark() bool {
-	return len(u.again) > 0 || u.next < u.markedBelow && len(u.marks) == 0
+func (u *unread) needsScan() bool {
+	return len(u.unscannedReplays) > 0 || u.next < u.scanBelow && len(u.scanned) == 0
 }
 
-// firstOf returns the partition whose next record comes first, or one for which that is not known yet, or nil.
+// firstOf returns the partition whose next record has the lowest rank, or nil if none has a record. A partition that
+// needs a scan is returned at once, because its next record might be the first.
 func firstOf(list []unread) (first *unread) {
 	for i := range list {
 		switch u := &list[i]; {
-		case u.lacksMark():
+		case u.needsScan():
 			return u
 		case u.next >= u.end:
-		case first == nil || u.marks[0].Rank < first.marks[0].Rank:
+		case first == nil || u.scanned[0].Rank < first.scanned[0].Rank:
 			first = u
 		}
 	}
@@ -243,42 +265,50 @@ func firstOf(list []unread) (first *unread) {
 }
 
 // takeNext leases the next record of a partition, unless it needs no delivery or must wait.
-func (t *taking) takeNext(u *unread) {
+func (t *takeCall) takeNext(u *unread) {
 	r := Record{u.id, u.next}
-	mark := Free
-	if u.next < u.markedBelow {
-		mark = u.marks[0].Mark
+	orderKey := Unordered
+	if u.next < u.scanBelow {
+		orderKey = u.scanned[0].Key
 	}
 
-	t.pass(u.part, u.next+1)
-	if mark == Skipped || u.cursor.Settled(r.Offset) || t.enqueue(u.part, r.Offset, mark) {
+	t.advance(u.partition, u.next+1)
+	if orderKey == Skipped || u.cursor.Settled(r.Offset) {
+		return
+	}
+	if blocked := t.enqueue(u.partition, r.Offset, orderKey); blocked {
 		return
 	}
 
-	switch a, h := u.cursor.Attempt(r.Offset), t.heldAt(r); {
+	// The record is new to this table, but an earlier coordinator may have delivered it. Then a member may still hold it,
+	// or its retry delay may not be over.
+	switch attempts, h := u.cursor.Attempt(r.Offset), t.heldAt(r); {
 	case h != nil:
-		h.mark = mark
-	case a.Count > 0 && t.dueOf(&a).After(t.now):
-		heap.Push(&t.retries, retry{r, t.dueOf(&a), mark})
+		h.orderKey = orderKey
+	case attempts.Count > 0 && t.dueOf(&attempts).After(t.now):
+		heap.Push(&t.retries, waitingRecord{r, t.dueOf(&attempts), orderKey})
 	default:
-		t.give(r, a.Count+1, mark)
+		t.give(r, attempts.Count+1, orderKey)
 	}
 }
 
-// Ready estimates how many records Take could lease now, up to about most. 0 is exact.
-func (t *Table) Ready(now time.Time, most int, src Source) (n int) {
-	for _, w := range []waiting{t.next, t.retries, t.suspects} {
+// Ready estimates how many records Take could lease now, and stops counting at about limit. If it returns 0, there are
+// certainly none.
+func (t *Table) Ready(now time.Time, limit int, src Source) (n int) {
+	for _, w := range []waitingHeap{t.next, t.retries, t.suspects} {
 		if len(w) > 0 && w[0].isDue(now, src) {
 			n += len(w)
 		}
 	}
 
 	for _, p := range t.ready {
-		if n >= most {
+		if n >= limit {
 			break
 		}
 		_, end, _ := src(p.id)
-		n += int(min(max(end-p.next, 1), topic.Offset(most)))
+
+		// A ready partition counts at least once, because it may have replays.
+		n += int(min(max(end-p.next, 1), topic.Offset(limit)))
 	}
 	return n
 }
@@ -291,16 +321,16 @@ func (t *Table) Due(now time.Time) (due time.Time) {
 		}
 	}
 
-	for _, w := range []waiting{t.next, t.retries, t.suspects} {
+	for _, w := range []waitingHeap{t.next, t.retries, t.suspects} {
 		if len(w) > 0 {
 			consider(w[0].due)
 		}
 	}
 
 	for _, h := range t.holders {
-		consider(h.isolated)
+		consider(h.isolatedUntil)
 	}
 
-	consider(t.hiddenDue)
+	consider(t.recheckAt)
 	return due
 }

@@ -14,9 +14,9 @@ import (
 func TestDeletedRetryDoesNotDelayNewRecords(t *testing.T) {
 	cursor := &state.Cursor{}
 	source := func(topic.PartitionID) (*state.Cursor, topic.Offset, bool) { return cursor, 2, true }
-	member := lease.Taker{Name: lease.Member{1}, Room: 1, May: func(topic.PartitionID) bool { return true }}
+	member := lease.Taker{Name: lease.Member{1}, Room: 1, MayRead: func(topic.PartitionID) bool { return true }}
 	table := lease.New(ackWait, 1)
-	table.SetParts([][]topic.PartitionID{{1}}, source)
+	table.SetPartitions([][]topic.PartitionID{{1}}, source)
 	table.Wake(1)
 
 	// The member spends so long on the first record that new ones would have their turn.

@@ -9,21 +9,22 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// sweepEvery is for how long a record that needs no delivery any more can hold up others.
+// sweepEvery is the interval of Sweep. It limits how long a deleted record can hold up others.
 const sweepEvery = 2 * time.Second
 
 // unblock makes a record ready for any member: a replay, or the next record of a key.
-func (t *Table) unblock(r Record, mark Mark) {
-	heap.Push(&t.next, retry{r, t.now, mark})
+func (t *Table) unblock(r Record, orderKey OrderKey) {
+	heap.Push(&t.next, waitingRecord{r, t.now, orderKey})
 	t.unblocked++
 }
 
-// Unblocked returns a number that rises when the table finds records that have become ready. Take and Unmarked can find
-// them after members have had their turn, so the caller must offer records again if the number has risen.
+// Unblocked returns a number that rises when the table finds records that have become ready. Take and NextUnscanned can
+// find them after members have had their turn, so the caller must offer records again if the number has risen.
 func (t *Table) Unblocked() uint64 { return t.unblocked }
 
 // NextSweep returns when to call Sweep. Zero means that no failed record holds up another one.
 func (t *Table) NextSweep() time.Time {
+	// A failed record holds up others only through the queue of its key, or in strict order.
 	if len(t.retries)+len(t.suspects) == 0 || t.queued == 0 && t.maxInFlight != 1 {
 		return time.Time{}
 	}
@@ -44,20 +45,20 @@ func (t *Table) Sweep(now time.Time, src Source) {
 	}
 
 	cursors := map[topic.PartitionID]*state.Cursor{} // After a trim, src makes a copy for each call.
-	forget := func(w retry) bool {
+	forget := func(w waitingRecord) bool {
 		if cursors[w.Partition] == nil {
 			cursors[w.Partition], _, _ = src(w.Partition)
 		}
-		if c := cursors[w.Partition]; c != nil && !c.Settled(w.Offset) {
+		if cursor := cursors[w.Partition]; cursor != nil && !cursor.Settled(w.Offset) {
 			return false
 		}
 
-		t.settled(w.Record, w.mark)
-		delete(t.former, w.Record)
+		t.unblockNextOfKey(w.Record, w.orderKey)
+		delete(t.lastDelivery, w.Record)
 		return true
 	}
 
-	for _, list := range []*waiting{&t.retries, &t.suspects} {
+	for _, list := range []*waitingHeap{&t.retries, &t.suspects} {
 		*list = slices.DeleteFunc(*list, forget)
 		heap.Init(list)
 	}

@@ -5,32 +5,32 @@ import (
 	"time"
 )
 
-// retry is a record that is to be delivered again.
-type retry struct {
+// waitingRecord is a record that can be delivered from a given time on.
+type waitingRecord struct {
 	Record
-	due  time.Time
-	mark Mark
+	due      time.Time
+	orderKey OrderKey
 }
 
 // isDue reports whether the wait is over: its time has come, or the record needs no delivery any more.
-func (r *retry) isDue(now time.Time, src Source) bool {
+func (r *waitingRecord) isDue(now time.Time, src Source) bool {
 	if !r.due.After(now) {
 		return true
 	}
-	c, _, ok := src(r.Partition)
-	return !ok || c.Settled(r.Offset)
+	cursor, _, ok := src(r.Partition)
+	return !ok || cursor.Settled(r.Offset)
 }
 
-// waiting is a heap by time, then by position.
-type waiting []retry
+// waitingHeap orders records by due time, then by partition and offset.
+type waitingHeap []waitingRecord
 
-func (w waiting) Len() int { return len(w) }
-func (w waiting) Less(i, j int) bool {
+func (w waitingHeap) Len() int { return len(w) }
+func (w waitingHeap) Less(i, j int) bool {
 	return cmp.Or(w[i].due.Compare(w[j].due), w[i].compare(w[j].Record)) < 0
 }
-func (w waiting) Swap(i, j int) { w[i], w[j] = w[j], w[i] }
-func (w *waiting) Push(x any)   { *w = append(*w, x.(retry)) }
-func (w *waiting) Pop() any {
+func (w waitingHeap) Swap(i, j int) { w[i], w[j] = w[j], w[i] }
+func (w *waitingHeap) Push(x any)   { *w = append(*w, x.(waitingRecord)) }
+func (w *waitingHeap) Pop() any {
 	last := len(*w) - 1
 	x := (*w)[last]
 	*w = (*w)[:last]

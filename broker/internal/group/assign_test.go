@@ -18,7 +18,7 @@ func TestMembersAroundTheLargestWindow(t *testing.T) {
 			c.table.Register(now, m.Name, lease.Record{Partition: 1, Offset: offset}, 1, true)
 		}
 
-		_, room := c.handsLocked(now, func(*member, int) int { return WindowMax })
+		_, room := c.candidatesLocked(now, func(*member, int) int { return WindowMax })
 		if want := max(WindowMax-leases, 0); room != want {
 			t.Errorf("a member with %d leases has room for %d, want %d", leases, room, want)
 		}

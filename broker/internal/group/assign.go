@@ -1,0 +1,202 @@
+package group
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol"
+)
+
+// leaseLocked leases records: first to members whose programs wait, then into the buffers of fast members.
+func (c *coordinator) leaseLocked(now time.Time, view *state.View) {
+	c.assignLocked(now, view, func(m *member, active int) int { return m.demand - active })
+	c.assignLocked(now, view, func(m *member, active int) int {
+		if !m.Buffers {
+			return 0
+		}
+		return m.prefetch(now, active)
+	})
+}
+
+// candidate is a member that has room for records, during one call of assignLocked.
+type candidate struct {
+	*member
+	taker lease.Taker
+	room  int // how many more records it wants
+}
+
+// assignLocked gives members equal shares of the records that are ready, up to the number that wants returns for each.
+// The member that has waited longest comes first.
+func (c *coordinator) assignLocked(now time.Time, view *state.View, wants func(m *member, active int) int) {
+	source := c.source(view)
+	if c.table.Ready(now, 1, source) == 0 {
+		return
+	}
+
+	candidates, room := c.candidatesLocked(now, wants)
+
+	// Each round divides the remaining records among the remaining candidates. Shares are rounded up, so that records are
+	// assigned even if there are fewer records than candidates.
+	for len(candidates) > 0 {
+		share := (c.table.Ready(now, room, source) + len(candidates) - 1) / len(candidates)
+		rest := candidates[:0]
+		for _, cand := range candidates {
+			if c.table.Ready(now, 1, source) == 0 {
+				return
+			}
+
+			// The policy is looked up only for members that get a turn, and only once.
+			if cand.taker.MayRead == nil {
+				cand.taker.MayRead = c.allowedPartitions(cand.Principal, view)
+			}
+			if cand.taker.MayRead == nil {
+				continue // The member has lost its right to the group. Its own node will end it.
+			}
+
+			cand.taker.Room = min(cand.room, share, c.affordableLeasesLocked(cand.member))
+			if cand.taker.Room == 0 {
+				continue
+			}
+
+			before := c.table.RecordBytes()
+			ranges := c.table.Take(now, cand.taker, source)
+			got := c.giveLocked(now, cand.member, ranges, view)
+			c.spare -= c.table.RecordBytes() - before
+			cand.room -= got
+
+			// If the member got fewer records than it asked for, the table has no more for it.
+			if got == cand.taker.Room && cand.room > 0 {
+				rest = append(rest, cand)
+			}
+		}
+
+		candidates = rest
+	}
+}
+
+// candidatesLocked returns the members that have room, longest waiting first, and the sum of their room.
+func (c *coordinator) candidatesLocked(now time.Time,
+	wants func(m *member, active int) int) (candidates []candidate, room int) {
+	var leastBusy *member
+	leastActive := 0 // Valid once leastBusy is set. Undone settlements can raise it beyond any window.
+	for _, m := range c.members {
+		if !m.canReceive() || c.table.Isolated(now, m.Name) {
+			continue
+		}
+
+		held, active := c.table.Held(m.Name)
+		if leastBusy == nil || active < leastActive || active == leastActive && m.turn < leastBusy.turn {
+			leastBusy, leastActive = m, active
+		}
+		if n := min(wants(m, active), m.Window-held); n > 0 {
+			candidates = append(candidates, candidate{m, lease.Taker{Name: m.Name, Buffers: m.Buffers, Stalled: m.stalled}, n})
+			room += n
+		}
+	}
+
+	// A suspect needs a member that works on nothing else. Draining a member leaves its other handlers idle, so among the
+	// members that work on several records at once, only the least busy one is drained.
+	for i := range candidates {
+		candidates[i].taker.Drains = candidates[i].demand <= 1 || candidates[i].member == leastBusy
+	}
+
+	slices.SortFunc(candidates, func(a, b candidate) int { return cmp.Compare(a.turn, b.turn) })
+	return candidates, room
+}
+
+// giveLocked tells a member of its new leases, and returns their number.
+func (c *coordinator) giveLocked(now time.Time, m *member, ranges []lease.Range, view *state.View) (count int) {
+	if len(ranges) == 0 {
+		return 0
+	}
+
+	c.turns++
+	m.turn = c.turns
+	if m.Buffers {
+		c.recallAt = earlier(c.recallAt, now.Add(c.bufferTimeout(m)))
+	}
+
+	m.Receiver.Leased(ranges, view.Applied())
+	for _, leased := range ranges {
+		count += int(leased.Count)
+	}
+	return count
+}
+
+// bufferTimeout is how long a record may wait in the buffer of a member before it is recalled. It is well below the ack
+// wait, so that the recall comes before the lease expires.
+func (c *coordinator) bufferTimeout(m *member) time.Duration { return min(2*m.horizon(), c.ackWait/4) }
+
+// recallOverdueLocked sends a recall to each member that has had a record for longer than its bufferTimeout, unless the
+// record is known to be started. The member answers with the records that it has started, and loses the others. The
+// coordinator cannot simply take records back, because a job might then run twice.
+func (c *coordinator) recallOverdueLocked(now time.Time) {
+	if c.recallAt.IsZero() || now.Before(c.recallAt) {
+		return
+	}
+
+	c.recallAt = time.Time{}
+	var m *member
+	for h := range c.table.Leases() {
+		if h.Started {
+			continue
+		}
+
+		// Neighbouring leases often belong to the same member, which saves the lookup.
+		if m == nil || m.Name != h.Member {
+			m = c.members[h.Member]
+		}
+		if m == nil || !m.canReceive() {
+			continue
+		}
+
+		if due := h.Since.Add(c.bufferTimeout(m)); due.After(now) {
+			c.recallAt = earlier(c.recallAt, due)
+		} else {
+			m.recallLocked(now)
+		}
+	}
+
+	// Each check visits all leases, so checks must not follow each other too closely.
+	if soon := now.Add(horizonMin / 4); !c.recallAt.IsZero() && c.recallAt.Before(soon) {
+		c.recallAt = soon
+	}
+}
+
+// recallAllLocked recalls all members that have a buffer, so that only those that answer get more records. A dead
+// member must not get a suspect, because the record would be blamed for the failure.
+func (c *coordinator) recallAllLocked(now time.Time) {
+	for _, m := range c.members {
+		if m.Buffers && m.canReceive() {
+			m.recallLocked(now)
+		}
+	}
+}
+
+func (m *member) recallLocked(now time.Time) {
+	m.recalledAt = now
+	m.Receiver.Recall()
+}
+
+// Demand implements Registration.
+func (m *member) Demand(d *protocol.Demand) {
+	coord := m.coordinator
+	coord.mu.Lock()
+	defer coord.mu.Unlock()
+
+	if coord.members[m.Name] != m || !m.Buffers {
+		return
+	}
+
+	m.demand = int(min(d.Records, WindowMax))
+
+	// The answer to a recall lists the records that the program has started. The others go back to the table.
+	if d.HasHeld && !m.recalledAt.IsZero() {
+		m.onRecallAnswered(time.Now())
+		coord.table.Reconcile(m.Name, among(d.Held), true, time.Time{})
+	}
+	coord.signal()
+}
