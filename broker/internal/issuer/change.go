@@ -20,10 +20,11 @@ import (
 // Config is what can change while an issuer runs.
 type Config struct {
 	CA    *ca.Authority
-	Hosts ca.Hosts // issuer.hosts
+	Hosts ca.Hosts // the setting issuer.hosts
 }
 
-// Allowed returns the hosts that a node with this certificate certifies.
+// Allowed returns the hosts for which a node may issue certificates: the configured ones, and those in its own
+// certificate.
 func (c *Config) Allowed(own *x509.Certificate) ca.Hosts {
 	return slices.Concat(c.Hosts, ca.HostsOf(own.DNSNames, own.IPAddresses))
 }
@@ -42,78 +43,87 @@ func (i *Issuer) checkHosts(hosts []string) *apierror.Error {
 	return nil
 }
 
-// successor returns the request for the certificate after presented[0], whose chain is verified. That the chain is
-// trusted does not entitle to a certificate of this CA. It must come from this CA or a former one that is not stolen,
-// or be in the log, or be this node's own. After a theft, only clients count that the log had before it: a thief can
-// forge an admin, and so get anything recorded (docs/decisions/0760).
+// successor checks that presented[0] may be renewed, and describes the certificate that follows it. The caller has
+// verified the chain.
+//
+// A trusted chain alone does not entitle its holder to a certificate from this CA. The old certificate must come from
+// this CA or from a former one that is not stolen, or be recorded in the log, or be this node's own.
 func (i *Issuer) successor(who identity.ID, presented []*x509.Certificate) (ca.Request, *apierror.Error) {
 	config := i.options.Config()
 	old := presented[0]
-	from := config.CA
+	issuingCA := config.CA
 	described := Describe(who.Principal, old)
 	view := i.options.Replica.View()
-	if who.Role == identity.RoleBroker && !i.knowsRevocations() { // it may not have applied its log yet
+
+	// A node may be renewed without a quorum. This node may then not have applied its log, so it reads the log itself.
+	if who.Role == identity.RoleBroker && !i.knowsRevocations() {
 		var err error
 		if view, err = cluster.PreviewRevocations(i.options.Replica); err != nil {
 			return ca.Request{}, apierror.From(i.options.Logger, err)
 		}
 	}
 
+	// After a theft of the CA's key, a record in the log counts only for clients that were recorded before the theft: a
+	// thief can forge an admin, and so get anything recorded (docs/decisions/0760).
 	known, recorded := view.Recorded(&described)
-	theft := from.Stolen()
+	theft := issuingCA.Stolen()
 	genuine := theft.IsZero() || who.Role != identity.RoleBroker && known.SinceMs < theft.UnixMilli()
 	if recorded && genuine || old.Equal(i.options.Identity.Leaf()) {
-		from = from.Adopt(presented[1:]...)
+		issuingCA = issuingCA.Adopt(presented[1:]...)
 	}
 
-	r, err := from.Renewal(old)
+	request, err := issuingCA.Renewal(old)
 	if errors.Is(err, ca.ErrLastDay) {
-		return r, apierror.New(protocol.CodeDenied, err.Error())
+		return request, apierror.New(protocol.CodeDenied, err.Error())
 	} else if err != nil {
-		return r, apierror.Invalid("%v", err)
+		return request, apierror.Invalid("%v", err)
 	}
 
-	r.TTL = min(r.TTL, state.CertificateLifetimeMax)
-	if i.crosses(old) && slices.ContainsFunc(presented[1:], func(c *x509.Certificate) bool {
-		return c.NotBefore.After(config.CA.Issuer().NotBefore)
-	}) {
-		return r, apierror.Invalid("this node issues from an older CA than %s; give it the new issuer.file", old.Issuer)
+	request.TTL = min(request.TTL, state.CertificateLifetimeMax)
+
+	// While the CA is being replaced, a node that still has the old one must not move a certificate back to it.
+	isNewerCA := func(c *x509.Certificate) bool { return c.NotBefore.After(config.CA.Issuer().NotBefore) }
+	if i.changesIssuer(old) && slices.ContainsFunc(presented[1:], isNewerCA) {
+		return request, apierror.Invalid("this node issues from an older CA than %s; give it the new issuer.file", old.Issuer)
 	}
 
-	hosts := ca.HostsOf(r.DNS, r.IPs)
+	// If issuer.hosts is set, it applies to every renewal. Otherwise hosts that the cluster already knows are accepted.
+	hosts := ca.HostsOf(request.DNS, request.IPs)
 	if len(config.Hosts) == 0 {
 		if recorded { // its hosts were checked when it entered the log
-			return r, nil
+			return request, nil
 		}
-		// A node has announced this address itself. Its peer address would not do: a forged admin can set that.
+
+		// A node may keep the client address that it has announced itself. Its peer address proves nothing, because a forged
+		// admin can set that.
 		member, _ := view.Member(who.Node)
 		announced, _, _ := net.SplitHostPort(member.Client)
 		hosts = slices.DeleteFunc(hosts, func(host string) bool { return strings.EqualFold(host, announced) })
 	}
 
-	return r, i.checkHosts(hosts)
+	return request, i.checkHosts(hosts)
 }
 
-// crosses reports whether the renewal of a certificate would have another issuer.
-func (i *Issuer) crosses(old *x509.Certificate) bool {
+// changesIssuer reports whether the renewal of a certificate would have another issuer.
+func (i *Issuer) changesIssuer(old *x509.Certificate) bool {
 	return !bytes.Equal(old.RawIssuer, i.options.Config().CA.Issuer().RawSubject)
 }
 
 // issuersOf returns the CAs that may have signed presented[0].
 func (i *Issuer) issuersOf(presented []*x509.Certificate) []*x509.Certificate {
-	from := i.options.Config().CA
-	list := append(from.Chain(), presented[1:]...)
-	for _, f := range from.Former() {
+	issuingCA := i.options.Config().CA
+	list := append(issuingCA.Chain(), presented[1:]...)
+	for _, f := range issuingCA.Former() {
 		list = append(list, f.Certificate)
 	}
 	return slices.DeleteFunc(list, func(c *x509.Certificate) bool { return presented[0].CheckSignatureFrom(c) != nil })
 }
 
-// mayBeForged reports whether a key was stolen, and the creator of a token is not from the new CA. With a root's key, a
-// thief can make issuing CAs that nobody else knows.
+// mayBeForged reports whether a CA's key was stolen, and the token's creator has no certificate from the new CA. It is
+// not enough to refuse the stolen CA: with a root's key, a thief can make issuing CAs that nobody else knows.
 func (i *Issuer) mayBeForged(t *state.Token) bool {
-	from := i.options.Config().CA
-	return !from.Stolen().IsZero() && !slices.Contains(t.CreatorCAs, identity.SPKIHash(from.Issuer()))
+	issuingCA := i.options.Config().CA
+	return !issuingCA.Stolen().IsZero() && !slices.Contains(t.CreatorCAs, identity.SPKIHash(issuingCA.Issuer()))
 }
 
 // check answers a request without a CSR: it delivers the roots, and says whether to renew now. It changes nothing, and
@@ -136,30 +146,34 @@ func (i *Issuer) check(presented []*x509.Certificate, m *protocol.CertRequest) (
 
 	answer := i.answer(m, nil)
 
-	// A node does not hurry to a root that its clients may not have yet.
+	// A certificate from another CA should be renewed now. But a node is not urged to move to a new root, because its
+	// clients may not trust that root yet.
 	sameRoot := slices.ContainsFunc(source.RootsOf(presented), func(root *x509.Certificate) bool {
 		return slices.ContainsFunc(source.RootsOf(i.options.Config().CA.Chain()), root.Equal)
 	})
-	answer.Renew = i.crosses(presented[0]) && (id.Role != identity.RoleBroker || sameRoot)
+	answer.Renew = i.changesIssuer(presented[0]) && (id.Role != identity.RoleBroker || sameRoot)
 	return answer, nil
 }
 
 func (i *Issuer) knowsRevocations() bool {
-	a := i.options.Authority()
-	return a != nil && a.Valid()
+	authority := i.options.Authority()
+	return authority != nil && authority.Valid()
 }
 
-// answer returns a chain with the roots of the nodes. Other roots of tls.ca may be meant for clients only, so nobody
-// must learn to trust them.
+// answer builds the answer with a chain, the roots that the nodes use, and those of the requester's roots that are
+// retired. It leaves out the other roots of tls.ca: they may be meant only for clients' certificates, so nobody must
+// start to trust them.
 func (i *Issuer) answer(m *protocol.CertRequest, chain []*x509.Certificate) *protocol.CertIssued {
 	source := i.options.Identity
 	answer := &protocol.CertIssued{Chain: identity.CertificatesPEM(chain...)}
-	if !i.knowsRevocations() { // a retired root must not return
+
+	// Without current revocations, this node might hand out a root that has been retired.
+	if !i.knowsRevocations() {
 		return answer
 	}
 
 	answer.Roots = identity.CertificatesPEM(source.RootsOf(append(i.options.Config().CA.Chain(), source.Chain()...))...)
-	for key := range slices.Chunk(m.Roots, 32) {
+	for key := range slices.Chunk(m.Roots, 32) { // m.Roots is a sequence of SHA-256 hashes of keys.
 		if len(key) == 32 && source.KeyRevoked([32]byte(key)) {
 			answer.Retired = append(answer.Retired, key...)
 		}

@@ -18,23 +18,27 @@ import (
 // enroll exchanges a token for the certificate that the token describes.
 func (i *Issuer) enroll(ctx context.Context, from net.Addr, conn policy.Connection,
 	m *protocol.CertRequest) (*issued, *apierror.Error) {
+	// The client has no identity yet, so it is limited by its address.
 	host, _, _ := net.SplitHostPort(from.String())
 	if fail := i.addresses.allow(host); fail != nil {
 		return nil, fail
 	}
 
-	a, fail := i.catchUp(ctx)
+	// The token may just have been created on another node.
+	authority, fail := i.catchUp(ctx)
 	if fail != nil {
 		return nil, fail
 	}
 
-	authVersion := a.Version()
+	authVersion := authority.Version()
 	replica := i.options.Replica
 	token, ok := replica.View().UsableToken(identity.Token{Secret: m.Secret}.Hash(), replica.LogTimeMs())
-	if !ok || !a.Policy().For(token.Creator.Principal).DecideIssue(token.Principal).Allow {
+
+	// The creator must still have the right to issue. All causes get the same text, which reveals nothing about tokens.
+	if !ok || !authority.Policy().For(token.Creator.Principal).DecideIssue(token.Principal).Allow {
 		return nil, apierror.New(protocol.CodeDenied, state.UnusableToken)
 	}
-	if err := a.Policy().For(token.Principal).Requirements().Check(conn); err != nil {
+	if err := authority.Policy().For(token.Principal).Requirements().Check(conn); err != nil {
 		return nil, apierror.New(protocol.CodeDenied, err.Error())
 	}
 	if i.mayBeForged(token) {
@@ -47,14 +51,15 @@ func (i *Issuer) enroll(ctx context.Context, from net.Addr, conn policy.Connecti
 		return nil, fail
 	}
 
-	done, fail := i.sign(r, m.CSR)
+	signed, fail := i.sign(r, m.CSR)
 	if fail != nil {
 		return nil, fail
 	}
 
-	done.command.Token = token.Hash
-	done.token = token
-	return done, i.record(ctx, authVersion, &done.command)
+	// Recording uses up the token. If that fails, the signed certificate never leaves this node.
+	signed.command.Token = token.Hash
+	signed.token = token
+	return signed, i.record(ctx, authVersion, &signed.command)
 }
 
 func requestOf(t *state.Token) ca.Request {

@@ -37,8 +37,8 @@ type Options struct {
 type Issuer struct {
 	options    Options
 	requests   *prometheus.CounterVec
-	addresses  *rateLimiter // of enrolments
-	identities *rateLimiter // of renewals
+	addresses  *rateLimiter // limits enrolments
+	identities *rateLimiter // limits renewals
 
 	mu         sync.Mutex
 	unrecorded map[string][]*state.IssueCertificate // Guarded by mu. Renewals without a quorum, by node.
@@ -53,6 +53,7 @@ func New(o Options) *Issuer {
 			Name: "waxwing_certificate_requests_total", Help: "Enrolments and renewals, by their result."},
 			[]string{"request", "result"})}
 
+	// Create all series, so that they are exported as 0 before the first request.
 	for _, kind := range []string{"enroll", "renew"} {
 		i.requests.WithLabelValues(kind, "ok")
 		for _, code := range protocol.Codes() {
@@ -103,17 +104,24 @@ const quorumTimeout = 3 * time.Second
 
 // catchUp waits until this node has applied everything that was acknowledged before the call.
 func (i *Issuer) catchUp(ctx context.Context) (*authz.Authority, *apierror.Error) {
-	a := i.options.Authority()
-	if a == nil {
+	authority := i.options.Authority()
+	if authority == nil {
 		return nil, authz.ErrNoQuorum
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, quorumTimeout)
 	defer cancel()
-	if index, err := i.options.Replica.ReadIndex(ctx); err != nil || i.options.Replica.WaitApplied(ctx, index) != nil {
+
+	index, err := i.options.Replica.ReadIndex(ctx)
+	if err != nil {
 		return nil, authz.ErrNoQuorum
 	}
-	a.CatchUp()
-	return a, nil
+	if err := i.options.Replica.WaitApplied(ctx, index); err != nil {
+		return nil, authz.ErrNoQuorum
+	}
+
+	authority.CatchUp()
+	return authority, nil
 }
 
 // recordTries is how often a command is sent while its outcome is unknown. A repeat changes nothing.
@@ -127,6 +135,8 @@ func (i *Issuer) record(ctx context.Context, authVersion cluster.AuthVersion,
 		if err == nil {
 			return apierror.FromResult(&r)
 		}
+
+		// Only a rejection of the first try is final. After an unknown outcome, that try may still take effect.
 		if fail := apierror.From(i.options.Logger, err); try == 1 && fail.Outcome() != protocol.OutcomeUnknown {
 			return fail
 		}
@@ -135,8 +145,8 @@ func (i *Issuer) record(ctx context.Context, authVersion cluster.AuthVersion,
 		"the leader did not confirm the certificate; try again, with a new token if this one counts as used")
 }
 
-// report counts a request and writes it into the audit log. attributes say who asked.
-func (i *Issuer) report(kind string, done *issued, fail *apierror.Error, attributes ...any) {
+// report counts a request and writes it into the audit log. attributes describe the requester.
+func (i *Issuer) report(kind string, signed *issued, fail *apierror.Error, attributes ...any) {
 	attributes = append(attributes, "request", kind)
 	if fail != nil {
 		i.requests.WithLabelValues(kind, fail.Code().String()).Inc()
@@ -144,9 +154,9 @@ func (i *Issuer) report(kind string, done *issued, fail *apierror.Error, attribu
 		return
 	}
 
-	c, until := &done.command.Certificate, done.chain[0].NotAfter.UTC().Format(time.RFC3339)
+	c, until := &signed.command.Certificate, signed.chain[0].NotAfter.UTC().Format(time.RFC3339)
 	i.requests.WithLabelValues(kind, "ok").Inc()
-	if t := done.token; t != nil {
+	if t := signed.token; t != nil {
 		attributes = append(attributes, "token", t.ID(), "by", t.Creator.Principal, "by_serial", t.Creator.Serial)
 	}
 

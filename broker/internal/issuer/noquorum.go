@@ -14,7 +14,9 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// allowWithoutQuorum checks the renewal of a node's certificate against this node's disk, and keeps it for Run.
+// allowWithoutQuorum checks the renewal of a node's certificate against the revocations and removals on this node's
+// disk. If it allows the renewal, it keeps the command for Run to record later. Without this exception, nodes with
+// expired certificates could never form a quorum again.
 func (i *Issuer) allowWithoutQuorum(node string, issuers []*x509.Certificate,
 	c *state.IssueCertificate) *apierror.Error {
 	view, err := cluster.PreviewRevocations(i.options.Replica)
@@ -41,6 +43,8 @@ func (i *Issuer) allowWithoutQuorum(node string, issuers []*x509.Certificate,
 	i.mu.Lock()
 	defer i.mu.Unlock()
 
+	// Expired certificates and earlier tries with the same key do not count towards the limit. The list is copied, because
+	// Run reads it without the lock.
 	valid := slices.DeleteFunc(slices.Clone(i.unrecorded[node]), func(old *state.IssueCertificate) bool {
 		return old.Certificate.ExpiresMs < time.Now().UnixMilli() || old.Certificate.SPKI == c.Certificate.SPKI
 	})
@@ -54,11 +58,12 @@ func (i *Issuer) allowWithoutQuorum(node string, issuers []*x509.Certificate,
 }
 
 const (
-	unrecordedMax  = state.LineageMax / 2 // valid certificates of one node
+	unrecordedMax  = state.LineageMax / 2 // the most valid certificates of one node that wait to be recorded
 	recordInterval = time.Second
 )
 
-// Run records the certificates that were renewed without a quorum once there is one, until ctx ends.
+// Run records the certificates that were renewed without a quorum, as soon as there is a quorum again. It runs until
+// ctx ends.
 func (i *Issuer) Run(ctx context.Context) error {
 	for range tick.Every(ctx, recordInterval) {
 		i.mu.Lock()
@@ -73,21 +78,23 @@ func (i *Issuer) Run(ctx context.Context) error {
 	return nil
 }
 
-// recordLate reports whether the log has decided about the certificate.
+// recordLate tries to record a certificate, and reports whether the log has decided about it, for or against.
 func (i *Issuer) recordLate(ctx context.Context, c *state.IssueCertificate) bool {
-	a, fail := i.catchUp(ctx)
+	authority, fail := i.catchUp(ctx)
 	if fail != nil {
 		return false
 	}
 
-	r, _, err := i.options.Replica.SubmitAndWait(ctx, a.Version(), state.Encode(c))
+	r, _, err := i.options.Replica.SubmitAndWait(ctx, authority.Version(), state.Encode(c))
 	if err == nil && !r.Status.Done() {
 		i.options.Logger.Warn("a certificate that was renewed without a quorum cannot be recorded",
 			"identity", c.Certificate.Principal, "serial", c.Certificate.Serial, "reason", r.Text)
 	}
 
-	if err == nil && r.Status == state.StatusRevoked { // the old key may be revoked, which does not cover the new one
-		_, _, err = i.options.Replica.SubmitAndWait(ctx, a.Version(), state.Encode(&state.Revoke{
+	// The old certificate turns out to be revoked, but its successor is already in use. A revocation of the old key does
+	// not cover the new one, so the successor is revoked as well.
+	if err == nil && r.Status == state.StatusRevoked {
+		_, _, err = i.options.Replica.SubmitAndWait(ctx, authority.Version(), state.Encode(&state.Revoke{
 			By: string(i.options.Identity.Self().Principal),
 			Entry: state.Revocation{Kind: state.RevokeSerial, Value: c.Certificate.Serial, Issuer: c.Certificate.Issuer,
 				Reason: "renewal of a revoked certificate"}}))

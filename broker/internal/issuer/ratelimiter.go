@@ -10,7 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// Certificate requests of one address or identity.
+// Limits on the certificate requests of one address or identity.
 const (
 	requestsPerSecond = 2
 	requestsBurst     = 20

@@ -18,12 +18,13 @@ func (i *Issuer) RenewOwn(ctx context.Context, chain []*x509.Certificate,
 	if len(m.CSR) == 0 {
 		return i.check(chain, m)
 	}
-	done, fail := i.renew(ctx, chain, policy.Connection{}, m.CSR)
-	i.report("renew", done, fail)
+
+	signed, fail := i.renew(ctx, chain, policy.Connection{}, m.CSR)
+	i.report("renew", signed, fail)
 	if fail != nil {
 		return nil, fail
 	}
-	return i.answer(m, done.chain), nil
+	return i.answer(m, signed.chain), nil
 }
 
 // renew issues the next certificate of a lineage. The requester has proved that it has the key of presented[0].
@@ -37,29 +38,32 @@ func (i *Issuer) renew(ctx context.Context, presented []*x509.Certificate, conn 
 		return nil, fail
 	}
 
-	done, fail := i.signNext(id, presented, csr)
+	signed, fail := i.signNext(id, presented, csr)
 	if fail != nil {
 		return nil, fail
 	}
 
-	done.command.Previous = Describe(id.Principal, presented[0])
-	a, fail := i.catchUp(ctx)
+	signed.command.Previous = Describe(id.Principal, presented[0])
+
+	// Nodes need no right in the policy, so for a node only a missing quorum can set fail.
+	authority, fail := i.catchUp(ctx)
 	var version cluster.AuthVersion
 	if fail == nil {
-		version = a.Version()
+		version = authority.Version()
 		if id.Role != identity.RoleBroker {
-			fail = mayRenew(a.Policy().For(string(id.Principal)), conn)
+			fail = mayRenew(authority.Policy().For(string(id.Principal)), conn)
 		}
 	}
 
 	switch {
 	case fail == nil:
-		if _, err := i.options.Identity.Renewable(presented); err != nil { // the log does not check its issuer
+		// Check the chain again, now with the latest revocations. The state machine does not check its issuers.
+		if _, err := i.options.Identity.Renewable(presented); err != nil {
 			return nil, apierror.FromIdentity(err)
 		}
-		return done, i.record(ctx, version, &done.command)
+		return signed, i.record(ctx, version, &signed.command)
 	case id.Role == identity.RoleBroker:
-		return done, i.allowWithoutQuorum(id.Node, i.issuersOf(presented), &done.command)
+		return signed, i.allowWithoutQuorum(id.Node, i.issuersOf(presented), &signed.command)
 	}
 
 	return nil, fail
@@ -77,12 +81,15 @@ func mayRenew(s *policy.Subject, conn policy.Connection) *apierror.Error {
 	return nil
 }
 
+// signNext signs the successor of presented[0], unless the issuing CA expires too soon for it to last longer.
 func (i *Issuer) signNext(who identity.ID, presented []*x509.Certificate, csr []byte) (*issued, *apierror.Error) {
 	r, fail := i.successor(who, presented)
 	if fail != nil {
 		return nil, fail
 	}
-	if end := i.options.Config().CA.Issuer().NotAfter; !end.After(presented[0].NotAfter) && !i.crosses(presented[0]) {
+
+	end := i.options.Config().CA.Issuer().NotAfter
+	if !end.After(presented[0].NotAfter) && !i.changesIssuer(presented[0]) {
 		return nil, apierror.Invalid("the issuing CA expires at %s, so a renewal would not last longer; replace the CA "+
 			"as docs/operations/enrolment.md describes", end.UTC().Format(time.RFC3339))
 	}

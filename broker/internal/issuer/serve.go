@@ -21,18 +21,19 @@ const answerTimeout = time.Second
 // caller closes the connection.
 func (i *Issuer) Serve(ctx context.Context, conn *tls.Conn, received func() (evicted bool)) {
 	m, fail := readRequest(conn)
-	if received() {
+	if evicted := received(); evicted {
 		return
 	}
 
-	var done *issued
+	var signed *issued
 	kind := "enroll"
 	cs := conn.ConnectionState()
 	if cs.NegotiatedProtocol == identity.ALPNRenew {
 		kind = "renew"
 	}
 
-	kex := policy.Connection{HybridKex: identity.PostQuantum(cs.CurveID)} // no age: renewal is the cure for that
+	// The age of the certificate is left out: renewing is how a client meets a requirement on that age.
+	connection := policy.Connection{HybridKex: identity.PostQuantum(cs.CurveID)}
 	switch {
 	case fail != nil:
 	case cs.NegotiatedProtocol == identity.ALPNRenew && len(m.CSR) == 0:
@@ -40,19 +41,20 @@ func (i *Issuer) Serve(ctx context.Context, conn *tls.Conn, received func() (evi
 		reply(conn, answer, fail)
 		return
 	case cs.NegotiatedProtocol == identity.ALPNRenew:
-		done, fail = i.renew(ctx, cs.PeerCertificates, kex, m.CSR)
+		signed, fail = i.renew(ctx, cs.PeerCertificates, connection, m.CSR)
 	default:
-		done, fail = i.enroll(ctx, conn.RemoteAddr(), kex, m)
+		signed, fail = i.enroll(ctx, conn.RemoteAddr(), connection, m)
 	}
 
-	i.report(kind, done, fail, "port", "client", "remote", conn.RemoteAddr().String())
+	i.report(kind, signed, fail, "port", "client", "remote", conn.RemoteAddr().String())
 	if fail != nil {
 		reply(conn, nil, fail)
 		return
 	}
-	reply(conn, i.answer(m, done.chain), nil)
+	reply(conn, i.answer(m, signed.chain), nil)
 }
 
+// reply sends the one answer of a connection. It ignores errors, since the connection ends anyway.
 func reply(conn *tls.Conn, answer protocol.Message, fail *apierror.Error) {
 	if fail != nil {
 		answer = &protocol.Refused{Code: fail.Code(), Text: fail.Text()}
@@ -60,21 +62,24 @@ func reply(conn *tls.Conn, answer protocol.Message, fail *apierror.Error) {
 	conn.SetDeadline(time.Now().Add(answerTimeout))
 	conn.Write(protocol.AppendFrame(nil, answer, 0))
 	conn.CloseWrite()
-	identity.Drain(conn)
+	identity.Drain(conn) // Closing with unread bytes would reset the connection, and could discard the answer.
 }
 
 func readRequest(conn *tls.Conn) (*protocol.CertRequest, *apierror.Error) {
 	malformed := func(why any) *apierror.Error {
 		return apierror.New(protocol.CodeMalformed, fmt.Sprintf("expected one CERT_REQUEST: %v", why))
 	}
+
 	frames := protocol.NewFrameReader(conn, protocol.HelloBytesMax)
 	defer frames.Release()
 	body, err := frames.Next()
 	if err != nil {
 		return nil, malformed(err)
 	}
+
+	// The kind is checked first, so that an unknown client can reach no decoder but this one.
 	if kind, _, err := protocol.Peek(body); err != nil || kind != protocol.KindCertRequest {
-		return nil, malformed("got " + kind.String()) // no other decoder sees the bytes of an unknown client
+		return nil, malformed("got " + kind.String())
 	}
 
 	var m protocol.Message

@@ -22,8 +22,8 @@ type Replica interface {
 	ProposeUnlessRefused(ctx context.Context, cmd []byte) (state.Result, uint64, error)
 }
 
-// Allowed reports whether an identity may still be a member of a group, with these Topics. chain is nil if it was
-// checked before.
+// Allowed reports whether an identity may still be a member of a group and read these topics. chain has the member's
+// certificates, or is nil if they need no new check.
 type Allowed func(principal string, chain []byte, group topic.Name, topics iter.Seq[topic.Name]) bool
 
 // Coordinator coordinates all Kafka groups while this node leads. Its methods may be called by many goroutines.
@@ -34,11 +34,11 @@ type Coordinator struct {
 	memory  memory
 
 	mu     sync.Mutex
-	start  func(*group)          // Guarded by mu. Starts the loop of a group; nil = this node does not lead.
-	groups map[topic.Name]*group // Guarded by mu. Those with a loop.
+	start  func(*group)          // Guarded by mu. Starts the loop of a group. It is nil unless this node leads.
+	groups map[topic.Name]*group // Guarded by mu. The groups whose loop is running.
 }
 
-// New makes the coordinator of a node. memberBytes bounds the members of all identities together; 0 = nothing does.
+// New makes the coordinator of a node. memberBytes limits the memory for all members together; 0 means no limit.
 func New(replica Replica, allowed Allowed, memberBytes int, logger *slog.Logger) *Coordinator {
 	return &Coordinator{replica: replica, allowed: allowed, logger: logger, groups: map[topic.Name]*group{},
 		memory: memory{size: memberBytes, byIdentity: map[string]int{}}}
@@ -52,9 +52,10 @@ func (c *Coordinator) Lead(ctx context.Context) {
 	c.setStart(func(g *group) { loops.Go(func() { g.loop(ctx) }) })
 	defer c.setStart(nil)
 
+	// Start the groups that have members now. If those members never come back, only the loop can time them out.
 	for g := range c.replica.View().KafkaGroups("") {
 		if len(g.Members) > 0 {
-			c.group(g.Name) // its members may never come back
+			c.group(g.Name)
 		}
 	}
 
@@ -78,6 +79,7 @@ func (c *Coordinator) setStart(start func(*group)) {
 	c.start = start
 }
 
+// expireOffsets proposes to delete the offsets and groups that have expired.
 func (c *Coordinator) expireOffsets(ctx context.Context) {
 	view := c.replica.View()
 	for g := range view.KafkaGroups("") {
@@ -125,7 +127,7 @@ func (c *Coordinator) do(name topic.Name, run func(context.Context, *group) erro
 		select {
 		case g.calls <- call{run, done}:
 			return <-done
-		case <-g.ended:
+		case <-g.ended: // The loop has just ended. The next round starts a new one, if this node still leads.
 		}
 	}
 	return ErrNotCoordinator
@@ -138,6 +140,7 @@ func (c *Coordinator) await(ctx context.Context, name topic.Name, waiting chan a
 		return a.Membership, a.err
 	case <-ctx.Done():
 	}
+
 	return Membership{}, c.do(name, func(_ context.Context, g *group) error {
 		for _, m := range g.members {
 			if m.waiting == waiting {

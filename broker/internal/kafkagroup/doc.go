@@ -1,16 +1,38 @@
 // Package kafkagroup coordinates the consumer groups of Kafka clients, with Kafka's classic protocol. It runs on the
-// leader.
+// raft leader. The members divide the partitions themselves: one of them, the group leader, gets the metadata of all
+// members and sends back an assignment for each. One such round is a rebalance, and its result is a generation.
 //
-//	Empty --join--> PreparingRebalance --all have joined--> CompletingRebalance --the leader assigns--> Stable
-//	                        ^------------- a member joins, leaves, changes or times out ------------------'
+// # States of a group
 //
-// Invariants:
-//   - A member gets its assignment only after the generation is in the replicated state. The next leader continues
-//     with that generation, and gives each member a whole session timeout.
-//   - Only the identity that has joined can use a member id or an instance id. Package session may remove a member
-//     in the name of its Owner.
+//	      a member joins                     all have joined
+//	Empty -------------> PreparingRebalance ----------------> CompletingRebalance
+//	      <-------------      ^       ^                          |      |
+//	      no member is left   |       +--------- change ---------+      | the group leader's
+//	                          |                                         v assignments are stored
+//	                          +----------------- change ------------- Stable
+//
+// A change is a member that joins, leaves, times out, loses its right or sends other metadata. Both phases of a
+// rebalance have a deadline.
+//
+// # States of a member
+//
+//	      Join without an id           Join with its id           Leave, a timeout,
+//	new -------------------> pending ------------------> member --------------------> removed
+//	 |                                                     ^      or a lost right
+//	 +---------- Join of a static member or old client ----+
+//
+// A static member has an instance id. It may miss a rebalance, and after a restart it takes over its own entry and
+// assignment. All other members are dynamic. A pending member times out like any other.
+//
+// # Invariants
+//
+//   - A member gets its assignment only after the generation is in the replicated state. The next raft leader
+//     continues with that generation, and gives each member a whole session timeout.
+//   - Only the identity that has joined can use a member id or an instance id. The caller may remove a member in the
+//     name of its owner; see Coordinator.Leave.
 //   - One goroutine owns each group that has members.
+//   - A member's session does not time out while it waits for the answer to a join or a sync.
 //
-// The package does not read metadata or assignments, so every assignor works. Package session checks rights and commits
-// offsets; package kafka speaks the protocol.
+// The package passes metadata and assignments on unchanged, so every assignor works. Its caller checks the rights of
+// requests and commits offsets; package kafka speaks the protocol.
 package kafkagroup

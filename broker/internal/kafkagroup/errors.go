@@ -2,7 +2,7 @@ package kafkagroup
 
 import "errors"
 
-// Errors that have a code of their own in Kafka's protocol. Other errors are of type *request.Error.
+// Errors that have a code of their own in Kafka's protocol. Other errors are of type *apierror.Error.
 var (
 	ErrNotCoordinator   = errors.New("this node does not coordinate groups")
 	ErrMemberIDRequired = errors.New("join again with the member id")

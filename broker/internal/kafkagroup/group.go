@@ -16,26 +16,27 @@ const retryDelay = time.Second
 // recheckEvery is how often the rights of members are checked between their requests.
 const recheckEvery = 5 * time.Second
 
-// group is a group that has members or is being asked.
+// group is the live state of a Kafka group. It exists while the group has members, or a request is using it.
 type group struct {
 	coordinator *Coordinator
 	name        topic.Name
 	calls       chan call
 	ended       chan struct{}
-	revoked     chan struct{} // the revocations have changed
+	revoked     chan struct{} // signals that the revocations have changed
 
 	// Owned by loop.
 	phase        Phase
-	deadline     time.Time // of the two phases of a rebalance
+	deadline     time.Time // when the current phase of a rebalance ends
 	notBefore    time.Time // the first rebalance waits for more members until then
 	generation   int
 	protocolType string
 	protocol     string
-	members      []*member // the first one leads
-	pending      []*member // they have got an id, and have not joined with it yet
+	members      []*member // the first one is the group leader
+	pending      []*member // members that were given an id, and have not joined with it yet
 }
 
-// loop serves calls and timeouts until the group is empty or the term ends.
+// loop serves calls and timeouts until the group is empty or the term ends. Any event can complete a rebalance, so
+// advance follows each.
 func (g *group) loop(ctx context.Context) {
 	defer g.end()
 	g.load()
@@ -48,7 +49,7 @@ func (g *group) loop(ctx context.Context) {
 			return
 		case c := <-g.calls:
 			err := c.run(ctx, g)
-			g.advance(ctx)
+			g.advance(ctx) // before the answer, so that the group is stored as empty when the last Leave returns
 			c.done <- err
 		case <-g.revoked:
 			g.removeDenied(true)
@@ -60,6 +61,7 @@ func (g *group) loop(ctx context.Context) {
 			g.expireMembers()
 			g.advance(ctx)
 		}
+
 		if g.phase == Empty && len(g.pending) == 0 {
 			return
 		}
@@ -73,11 +75,13 @@ func (g *group) load() {
 	if !ok {
 		return
 	}
+
 	g.generation = stored.Generation
 	g.protocolType = stored.ProtocolType
 	g.protocol = stored.Protocol
 	for _, m := range stored.Members {
-		g.phase, g.members = Stable, append(g.members, g.newMember(m))
+		g.phase = Stable
+		g.members = append(g.members, g.newMember(m))
 	}
 }
 
@@ -125,7 +129,7 @@ func (g *group) rebalancing() bool {
 // nextTimeout is the time until the next member or the phase expires.
 func (g *group) nextTimeout() time.Duration {
 	if len(g.members) == 0 && g.rebalancing() {
-		return retryDelay
+		return retryDelay // advance could not store that the group is empty.
 	}
 
 	next := sessionTimeoutMax
@@ -162,15 +166,17 @@ func (g *group) expireMembers() {
 	}
 }
 
-// removeDenied frees the partitions of members that have lost their right. A session timeout can take half an hour.
+// removeDenied removes the members that have lost their right, so that others get their partitions. Waiting for the
+// session timeout could take half an hour. Certificates are checked only once, unless allChains is set.
 func (g *group) removeDenied(allChains bool) {
-	if g.remove(ErrUnknownMember, func(m *member) bool {
+	removed := g.remove(ErrUnknownMember, func(m *member) bool {
 		var chain []byte
 		if allChains || !m.checked {
 			chain, m.checked = m.Chain, true
 		}
 		return !g.coordinator.allowed(m.Principal, chain, g.name, m.Topics(g.protocolType))
-	}) {
+	})
+	if removed {
 		g.rebalance("a member has lost its right")
 	}
 }

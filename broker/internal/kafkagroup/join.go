@@ -18,12 +18,14 @@ import (
 // idPrefixBytes is how much of the instance id or client id a member id begins with.
 const idPrefixBytes = 200
 
-// Join asks to become a member, or to take part in a rebalance. The coordinator keeps its protocols.
+// Join asks to become a member, or to take part in a rebalance. The coordinator keeps the slice of protocols, so the
+// caller must not reuse it.
 type Join struct {
 	state.KafkaMember // a new member has no ID
 	ProtocolType      string
 
-	// TwoSteps says that the client understands ErrMemberIDRequired. A join that it repeats then adds no second member.
+	// TwoSteps says that the client understands ErrMemberIDRequired: it first gets an id, and then joins with it. A
+	// repeated join then adds no second member.
 	TwoSteps bool
 
 	// SkipsAssignment says that the client understands Membership.Assigned.
@@ -44,8 +46,10 @@ func (c *Coordinator) Join(ctx context.Context, name topic.Name, j Join) (Member
 	if err := j.check(); err != nil {
 		return Membership{}, err
 	}
+
 	j.ClientID = strings.Clone(codec.CutText(j.ClientID, state.KafkaNameBytesMax))
 	j.RebalanceTimeoutMs = min(cmp.Or(j.RebalanceTimeoutMs, j.SessionTimeoutMs), rebalanceTimeoutMsMax)
+
 	waiting := make(chan answer, 1)
 	if err := c.do(name, func(ctx context.Context, g *group) error { return g.join(ctx, j, waiting) }); err != nil {
 		return Membership{}, err
@@ -53,11 +57,14 @@ func (c *Coordinator) Join(ctx context.Context, name topic.Name, j Join) (Member
 	return c.await(ctx, name, waiting)
 }
 
+// join handles a Join in the group's loop. Unless it returns an error, the answer arrives on waiting: at once, or when
+// the rebalance has collected all members.
 func (g *group) join(ctx context.Context, j Join, waiting chan answer) error {
 	m, err := find(slices.Concat(g.members, g.pending),
 		MemberRef{Principal: j.Principal, ID: j.ID, InstanceID: j.InstanceID})
 	switch {
 	case j.ID == "" && !errors.Is(err, ErrFencedInstance):
+		// A new member gets an id. So does a static member that has restarted; m is then its old entry.
 		j.ID = codec.CutText(cmp.Or(j.InstanceID, j.ClientID), idPrefixBytes) + "-" + rand.Text()
 	case err != nil:
 		return err
@@ -69,9 +76,11 @@ func (g *group) join(ctx context.Context, j Join, waiting chan answer) error {
 
 	switch {
 	case m == nil && j.TwoSteps && j.InstanceID == "":
+		// This is the first of two steps. The member causes no rebalance until it returns with its id.
 		g.pending = append(g.pending, g.newMember(j.KafkaMember))
 		waiting <- answer{Membership{MemberID: j.ID}, ErrMemberIDRequired}
 	case !slices.Contains(g.members, m):
+		// The member is new, or was pending.
 		g.remove(nil, func(pending *member) bool { return pending == m })
 		g.add(&j, waiting)
 	case m.ID != j.ID:
@@ -89,7 +98,7 @@ func (g *group) admit(ctx context.Context, j *Join, old *member) error {
 	if len(g.members) > 0 && j.ProtocolType != g.protocolType || !slices.ContainsFunc(j.Protocols, common) {
 		return ErrProtocol
 	}
-	if err := g.room(&j.KafkaMember, old); err != nil {
+	if err := g.checkRoom(&j.KafkaMember, old); err != nil {
 		return err
 	}
 	if _, exists := g.stored(); exists {
@@ -103,10 +112,14 @@ func (g *group) admit(ctx context.Context, j *Join, old *member) error {
 	return err
 }
 
+// add adds a member, and starts a rebalance.
 func (g *group) add(j *Join, waiting chan answer) {
 	m := g.newMember(j.KafkaMember)
 	g.members = append(g.members, m)
 	g.protocolType = j.ProtocolType
+
+	// Consumers often start together. Each one prolongs the first rebalance, up to its deadline. Otherwise the first
+	// consumer would get every partition.
 	if now := time.Now(); g.phase == Empty || now.Before(g.notBefore) {
 		g.notBefore = now.Add(j.InitialDelay)
 	}
@@ -114,11 +127,12 @@ func (g *group) add(j *Join, waiting chan answer) {
 	if g.notBefore.After(g.deadline) {
 		g.notBefore = g.deadline
 	}
+
 	m.wait(waiting)
 }
 
 // rejoin starts a rebalance, unless the member has only missed the answer to its last join. The leader of a stable
-// group always gets one: it has seen new partitions, for example.
+// group always gets a rebalance: it may have seen new partitions, for example.
 func (g *group) rejoin(m *member, j *Join, waiting chan answer) {
 	same := slices.EqualFunc(m.Protocols, j.Protocols, func(a, b state.KafkaProtocol) bool {
 		return a.Name == b.Name && bytes.Equal(a.Metadata, b.Metadata)
@@ -126,8 +140,9 @@ func (g *group) rejoin(m *member, j *Join, waiting chan answer) {
 	j.InstanceID = m.InstanceID
 	j.Assignment = m.Assignment
 	g.update(m, j.KafkaMember)
+
 	if same && (g.phase == CompletingRebalance || g.phase == Stable && m != g.members[0]) {
-		waiting <- g.joined(m)
+		waiting <- g.joinAnswer(m)
 		return
 	}
 
@@ -136,28 +151,33 @@ func (g *group) rejoin(m *member, j *Join, waiting chan answer) {
 }
 
 // replace gives a static member that has restarted a new member id, and fences the old one. A stable group does not
-// rebalance.
+// rebalance, unless the member now asks for something else.
 func (g *group) replace(ctx context.Context, m *member, j *Join, waiting chan answer) error {
 	before, _ := m.Metadata(g.protocol)
 	now, supported := j.Metadata(g.protocol)
 	leaderID := g.members[0].ID
+
 	m.reply(answer{Membership{MemberID: m.ID}, ErrFencedInstance})
 	j.Assignment = m.Assignment
 	g.update(m, j.KafkaMember)
-	if g.phase != Stable || !supported || g.vote() != g.protocol || !j.SameInput(before, now) {
+
+	keepsAssignment := g.phase == Stable && supported && g.vote() == g.protocol && j.SameInput(before, now)
+	if !keepsAssignment {
 		g.rebalance("a static member has changed")
 		m.wait(waiting)
 		return nil
 	}
 
+	// The state machine checks the member id of each commit, so the new id must be in the log first.
 	if err := g.store(ctx, g.snapshot(), j.Principal); err != nil {
 		return err
 	}
 
-	a := g.joined(m)
+	a := g.joinAnswer(m)
 	a.Assigned = m == g.members[0]
 	if !j.SkipsAssignment {
-		// a restarted leader must not assign, so it sees its old id there
+		// A restarted group leader must not assign again, but this client cannot be told so. It gets its old id as the
+		// leader's, and so acts as an ordinary member.
 		a.LeaderID = leaderID
 		a.Members = nil
 	}

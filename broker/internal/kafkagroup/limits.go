@@ -18,7 +18,8 @@ const (
 	sessionTimeoutMin = time.Second
 	sessionTimeoutMax = 30 * time.Minute
 
-	// A longer one is cut, not refused: it is max.poll.interval.ms, which many programs set as high as they can.
+	// A longer rebalance timeout is shortened, not refused: it is max.poll.interval.ms, which many programs set as high as
+	// they can.
 	rebalanceTimeoutMsMax = 30 * 60 * 1000
 
 	groupBytesMax      = 10 << 20 // the members of a group
@@ -26,10 +27,10 @@ const (
 	identityBytesMax   = 32 << 20 // the members of an identity in all groups, without assignments
 )
 
-// memory counts the bytes of each identity's members. The state has a limit of its own, but a member is there only
-// after a rebalance.
+// memory counts the bytes of each identity's members. The replicated state has a limit of its own, but a member is
+// stored there only after a rebalance.
 type memory struct {
-	size int // for all identities together; 0 = any
+	size int // the limit for all identities together; 0 means no limit
 
 	mu         sync.Mutex
 	all        int            // Guarded by mu.
@@ -37,29 +38,33 @@ type memory struct {
 }
 
 // add changes the count of an identity.
-func (m *memory) add(who string, bytes int) {
+func (m *memory) add(principal string, bytes int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.all += bytes
-	m.byIdentity[who] += bytes
-	if m.byIdentity[who] == 0 {
-		delete(m.byIdentity, who)
+	m.byIdentity[principal] += bytes
+	if m.byIdentity[principal] == 0 {
+		delete(m.byIdentity, principal)
 	}
 }
 
-// room checks that an identity may have more. It may hold as much as it leaves free for others.
-func (m *memory) room(who string, bytes int) error {
+// checkRoom checks that an identity may use this many more bytes. It may hold only as much as it leaves free for
+// others, so one identity cannot take all the memory.
+func (m *memory) checkRoom(principal string, bytes int) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if most := min(identityBytesMax, cmp.Or(m.size, math.MaxInt)-m.all-bytes); m.byIdentity[who]+bytes > most {
-		return limitReached(max(most, 0), "bytes for the members of an identity")
+
+	freeAfter := cmp.Or(m.size, math.MaxInt) - m.all - bytes
+	limit := min(identityBytesMax, freeAfter)
+	if m.byIdentity[principal]+bytes > limit {
+		return limitReached(max(limit, 0), "bytes for the members of an identity")
 	}
 	return nil
 }
 
-func limitReached(most int, what string) error {
+func limitReached(limit int, what string) error {
 	return apierror.Rejected(protocol.CodeLimit,
-		fmt.Sprintf("limit reached: at most %d %s", most, what)).WithLimit("kafka_members")
+		fmt.Sprintf("limit reached: at most %d %s", limit, what)).WithLimit("kafka_members")
 }
 
 // check refuses a join that no group accepts.
@@ -85,10 +90,10 @@ func (j *Join) check() error {
 	return nil
 }
 
-// room checks that a member fits in place of old, which is nil for a new member.
-func (g *group) room(k *state.KafkaMember, old *member) error {
+// checkRoom checks that a member fits in place of old, which is nil for a new member.
+func (g *group) checkRoom(info *state.KafkaMember, old *member) error {
 	all := slices.Concat(g.members, g.pending)
-	growth := k.Bytes()
+	growth := info.Bytes()
 	used := 0
 	for _, m := range all {
 		used += m.bytes
@@ -99,13 +104,13 @@ func (g *group) room(k *state.KafkaMember, old *member) error {
 	}
 
 	switch {
-	case growth <= 0:
+	case growth <= 0: // A member that does not grow always fits.
 	case old == nil && len(all) >= state.KafkaMembersMax:
 		return limitReached(state.KafkaMembersMax, "members of a group")
 	case used+growth > groupBytesMax:
 		return limitReached(groupBytesMax, "bytes for the members of a group")
 	default:
-		return g.coordinator.memory.room(k.Principal, growth)
+		return g.coordinator.memory.checkRoom(info.Principal, growth)
 	}
 
 	return nil

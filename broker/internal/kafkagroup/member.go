@@ -11,8 +11,8 @@ import (
 
 // MemberRef is how a request names its member.
 type MemberRef struct {
-	Principal  string // of the connection
-	Chain      []byte // its certificates
+	Principal  string // the identity of the connection
+	Chain      []byte // the certificates of the connection
 	ID         string
 	InstanceID string
 	Generation int
@@ -20,10 +20,10 @@ type MemberRef struct {
 
 // Membership is what a member learns from a join or a sync.
 type Membership struct {
-	state.KafkaGeneration // with Members only for the leader, after a join
+	state.KafkaGeneration // Members is set only for the group leader, after a join.
 	MemberID, LeaderID    string
 	Assignment            []byte
-	Assigned              bool // the leader must not assign again
+	Assigned              bool // The group leader must not assign again.
 }
 
 type answer struct {
@@ -33,23 +33,23 @@ type answer struct {
 
 type member struct {
 	state.KafkaMember
-	bytes   int         // counted against its identity
-	checked bool        // its Chain was not revoked at the last change of the revocations
-	expires time.Time   // does not count while the member waits
-	waiting chan answer // for its join in PreparingRebalance, for its sync in CompletingRebalance; else nil
+	bytes   int         // the memory that is counted against its identity
+	checked bool        // whether its Chain was checked against the revocations
+	expires time.Time   // the end of its session; ignored while the member waits
+	waiting chan answer // for its open join (PreparingRebalance) or sync (CompletingRebalance), or nil
 }
 
-func (g *group) newMember(k state.KafkaMember) *member {
+func (g *group) newMember(info state.KafkaMember) *member {
 	m := &member{}
-	g.update(m, k)
+	g.update(m, info)
 	return m
 }
 
 // update replaces what is known about a member.
-func (g *group) update(m *member, k state.KafkaMember) {
-	bytes := k.Bytes() - len(k.Assignment)
-	g.coordinator.memory.add(k.Principal, bytes-m.bytes)
-	m.KafkaMember = k
+func (g *group) update(m *member, info state.KafkaMember) {
+	bytes := info.Bytes() - len(info.Assignment)
+	g.coordinator.memory.add(info.Principal, bytes-m.bytes)
+	m.KafkaMember = info
 	m.bytes = bytes
 	m.checked = false
 	m.renew()
@@ -74,7 +74,8 @@ func (m *member) reply(a answer) {
 	}
 }
 
-// remove removes members, and ends their requests with err. It reports whether one of them had joined.
+// remove removes the matching members, and ends their requests with err. It reports whether any of them was a full
+// member, not just pending, so that the group needs a rebalance.
 func (g *group) remove(err error, match func(*member) bool) bool {
 	drop := func(m *member) bool {
 		if !match(m) {
@@ -84,8 +85,10 @@ func (g *group) remove(err error, match func(*member) bool) bool {
 		g.coordinator.memory.add(m.Principal, -m.bytes)
 		return true
 	}
+
 	before := len(g.members)
-	g.members, g.pending = slices.DeleteFunc(g.members, drop), slices.DeleteFunc(g.pending, drop)
+	g.members = slices.DeleteFunc(g.members, drop)
+	g.pending = slices.DeleteFunc(g.pending, drop)
 	return len(g.members) < before
 }
 
@@ -101,7 +104,7 @@ func find(list []*member, ref MemberRef) (*member, error) {
 		case m.InstanceID != ref.InstanceID:
 		case own && (ref.ID == "" || ref.ID == m.ID):
 			return m, nil
-		default:
+		default: // The instance id belongs to another identity, or to another member id.
 			return nil, ErrFencedInstance
 		}
 	}
@@ -120,10 +123,11 @@ func (g *group) current(ref MemberRef) (*member, error) {
 		return nil, ErrGeneration
 	}
 
-	if k := m.KafkaMember; !slices.Equal(k.Chain, ref.Chain) && len(ref.Chain) <= state.KafkaChainBytesMax {
-		k.Chain = ref.Chain
-		if g.room(&k, m) == nil { // it has a new certificate, and may revoke the old one
-			g.update(m, k)
+	// The member has a new certificate. Remember that one, so that revoking the old one does not remove the member.
+	if info := m.KafkaMember; !slices.Equal(info.Chain, ref.Chain) && len(ref.Chain) <= state.KafkaChainBytesMax {
+		info.Chain = ref.Chain
+		if g.checkRoom(&info, m) == nil {
+			g.update(m, info)
 		}
 	}
 
@@ -142,13 +146,12 @@ func (c *Coordinator) Heartbeat(name topic.Name, ref MemberRef) error {
 	})
 }
 
-// Leave removes a member.
-//
-// If the member is one of another identity, it stays, and owner is that identity.
+// Leave removes a member. If the member belongs to another identity, it stays, and owner is that identity.
 func (c *Coordinator) Leave(name topic.Name, ref MemberRef) (owner string, err error) {
 	err = c.do(name, func(_ context.Context, g *group) error {
 		m, err := find(slices.Concat(g.members, g.pending), ref)
-		if g.remove(ErrUnknownMember, func(other *member) bool { return other == m }) {
+		removed := g.remove(ErrUnknownMember, func(other *member) bool { return other == m })
+		if removed {
 			g.rebalance("a member has left")
 		}
 
@@ -164,8 +167,8 @@ func (c *Coordinator) Leave(name topic.Name, ref MemberRef) (owner string, err e
 }
 
 // CommitGeneration checks that a member may commit offsets now, and returns the generation for state.CommitOffsets.
-// That is an earlier one than the member's until its assignments are stored. As in Kafka, only a transaction may commit
-// while the group waits for them.
+// Until the assignments of the member's generation are stored, that is an earlier generation. As in Kafka, only a
+// transaction may commit while the group waits for assignments.
 func (c *Coordinator) CommitGeneration(name topic.Name, ref MemberRef, transaction bool) (generation int, err error) {
 	err = c.do(name, func(_ context.Context, g *group) error {
 		stored, ok := g.stored()
@@ -185,8 +188,8 @@ func (c *Coordinator) CommitGeneration(name topic.Name, ref MemberRef, transacti
 	return generation, err
 }
 
-// CheckOutsider checks that offsets may be committed without a generation: the group must have no members. The stored
-// group has none yet during its first rebalance.
+// CheckOutsider checks that a client that is no member may commit offsets: the group must have no members. The state
+// machine cannot check this alone, because the members of a first rebalance are not stored yet.
 func (c *Coordinator) CheckOutsider(name topic.Name, ref MemberRef) error {
 	return c.do(name, func(_ context.Context, g *group) error {
 		if len(g.members) == 0 {

@@ -15,6 +15,7 @@ func (g *group) rebalance(reason string) {
 	if g.phase == PreparingRebalance {
 		return
 	}
+
 	g.coordinator.logger.Debug("Kafka group rebalances", "group", g.name, "generation", g.generation, "reason", reason)
 	for _, m := range g.members {
 		m.reply(answer{err: ErrRebalancing})
@@ -25,7 +26,7 @@ func (g *group) rebalance(reason string) {
 	g.enter(PreparingRebalance)
 }
 
-// enter begins a phase of a rebalance. It may last as long as the most patient member allows.
+// enter begins a phase of a rebalance. It may last for the longest rebalance timeout of any member.
 func (g *group) enter(p Phase) {
 	var timeoutMs uint32
 	for _, m := range g.members {
@@ -34,11 +35,12 @@ func (g *group) enter(p Phase) {
 	g.phase, g.deadline = p, time.Now().Add(millis(timeoutMs))
 }
 
-// advance begins the next generation once all members have joined. After the deadline it goes on without static
-// members, which get an assignment for what they last asked for.
+// advance begins the next generation once all members have joined, and answers their joins. After the deadline it stops
+// waiting for static members, which get an assignment based on their last metadata. Late dynamic members are removed by
+// expireMembers.
 func (g *group) advance(ctx context.Context) {
 	if len(g.members) > 0 && time.Now().Before(g.notBefore) {
-		return
+		return // The first rebalance is still waiting for more members.
 	}
 
 	g.notBefore = time.Time{}
@@ -51,27 +53,34 @@ func (g *group) advance(ctx context.Context) {
 	if i := slices.IndexFunc(g.members, func(m *member) bool { return m.waiting != nil }); i >= 0 {
 		g.members[0], g.members[i] = g.members[i], g.members[0] // only a member that has joined can lead
 	} else if len(g.members) > 0 {
+		// Only absent static members are left, so nobody could assign. Wait for another period. The added delay keeps the
+		// loop from spinning if a client has chosen a timeout of 1 ms.
 		g.enter(PreparingRebalance)
-		g.deadline = g.deadline.Add(retryDelay) // a client may choose a timeout of 1 ms
+		g.deadline = g.deadline.Add(retryDelay)
 		return
 	}
 
 	stored, exists := g.stored()
 	if exists {
-		g.generation = max(g.generation, stored.Generation) // a write of an earlier term may have been late
+		// A write from an earlier term may have been applied after load.
+		g.generation = max(g.generation, stored.Generation)
 	}
 
-	g.generation, g.protocol = g.generation+1, g.vote()
+	g.generation++
+	g.protocol = g.vote()
 	if len(g.members) == 0 {
-		if !exists || g.store(ctx, g.snapshot(), stored.CreatedBy) == nil {
-			g.phase = Empty
+		if exists {
+			if err := g.store(ctx, g.snapshot(), stored.CreatedBy); err != nil {
+				return // The loop tries again after retryDelay.
+			}
 		}
+		g.phase = Empty
 		return
 	}
 
 	g.enter(CompletingRebalance)
 	for _, m := range g.members {
-		m.reply(g.joined(m))
+		m.reply(g.joinAnswer(m))
 	}
 }
 
@@ -117,8 +126,8 @@ func (g *group) answerFor(m *member) (a answer) {
 	return a
 }
 
-// joined is the answer to a member's join.
-func (g *group) joined(m *member) answer {
+// joinAnswer is the answer to a member's join. Only the group leader gets the list of members.
+func (g *group) joinAnswer(m *member) answer {
 	a := g.answerFor(m)
 	if m == g.members[0] {
 		a.KafkaGeneration = g.snapshot()
@@ -129,8 +138,8 @@ func (g *group) joined(m *member) answer {
 // Sync asks for a member's assignment.
 type Sync struct {
 	MemberRef
-	ProtocolType, Protocol string            // "" = not checked
-	Assignments            map[string][]byte // from the leader, by member id
+	ProtocolType, Protocol string            // not checked if empty
+	Assignments            map[string][]byte // from the group leader, by member id
 }
 
 // Sync waits until the leader's assignments are stored.
@@ -142,6 +151,7 @@ func (c *Coordinator) Sync(ctx context.Context, name topic.Name, s Sync) (Member
 	return c.await(ctx, name, waiting)
 }
 
+// sync handles a Sync in the group's loop. Members wait until the group leader's Sync brings the assignments.
 func (g *group) sync(ctx context.Context, s Sync, waiting chan answer) error {
 	m, err := g.current(s.MemberRef)
 	switch {
@@ -151,7 +161,7 @@ func (g *group) sync(ctx context.Context, s Sync, waiting chan answer) error {
 		return ErrProtocol
 	case g.phase == PreparingRebalance:
 		return ErrRebalancing
-	case g.phase == Stable:
+	case g.phase == Stable: // The group leader was faster.
 		waiting <- g.answerFor(m)
 		return nil
 	}

@@ -24,8 +24,8 @@ type Client struct {
 	router *Router
 	caller *session.Caller
 
-	openRequests atomic.Int64               // requests to others without an answer
-	assigned     map[uint64]assignedRequest // Guarded by Router.mu. Requests of others to answer, by number.
+	openRequests atomic.Int64               // the number of its own requests that are not answered yet
+	assigned     map[uint64]assignedRequest // Guarded by Router.mu. The requests that it must answer, by number.
 	lastCall     uint64                     // Guarded by Router.mu. The last number in assigned.
 	left         bool                       // Guarded by Router.mu. The connection has ended.
 }
@@ -49,10 +49,13 @@ func (c *Client) Request(id uint64, m *protocol.Request) error {
 	return nil
 }
 
-// request returns nil once a responder has the request.
+// request checks a request, and gives it to a responder or to another node. If it returns nil, the requester gets its
+// answer later, through reply. After an error no responder has the request.
 func (c *Client) request(id uint64, m *protocol.Request) *apierror.Error {
+	// The version is read before the right is checked, so it is never newer than the policy that allowed the request.
 	c.router.node.Authority.CatchUp()
 	authVersion := c.router.node.Authority.Version()
+
 	name, err := topic.ParseName(m.Topic)
 	if err != nil {
 		return apierror.From(c.router.node.Logger, err)
@@ -73,20 +76,21 @@ func (c *Client) request(id uint64, m *protocol.Request) *apierror.Error {
 	}
 
 	began := time.Now()
-	q := &pendingRequest{topic: name, until: began.Add(timeout), publisher: string(c.caller.Peer.Principal),
+	request := &pendingRequest{topic: name, until: began.Add(timeout), publisher: string(c.caller.Peer.Principal),
 		spki: c.caller.Peer.SPKI[:], authVersion: authVersion, record: m.Record}
-	q.done = func(r *protocol.Reply, fail *apierror.Error) {
+	request.done = func(r *protocol.Reply, fail *apierror.Error) {
 		c.releaseRequest()
 		c.reply(id, name, r, fail)
 		c.router.node.Metrics.CallSeconds.Observe(time.Since(began).Seconds())
 	}
 
-	fail := c.router.assign(q)
+	// Responders on this node come first. Other nodes are tried only if none here is free.
+	fail := c.router.assign(request)
 	if fail != nil {
-		fail = c.router.forwardRequest(q, fail)
+		fail = c.router.forwardRequest(request, fail)
 	}
 	if fail != nil {
-		c.releaseRequest()
+		c.releaseRequest() // done will not be called.
 	}
 	return fail
 }
@@ -106,10 +110,10 @@ func (c *Client) reserveRequest() *apierror.Error {
 
 // requestLimitError returns the error for a limit of open requests. Its code is overloaded, because the limit is free
 // again when answers arrive.
-func requestLimitError(key, whose string, most int) *apierror.Error {
+func requestLimitError(key, whose string, limit int) *apierror.Error {
 	return apierror.New(protocol.CodeOverloaded,
 		fmt.Sprintf("this %s has %d unanswered requests, which is the limit; try again when some are answered",
-			whose, most)).WithLimit(key)
+			whose, limit)).WithLimit(key)
 }
 
 func (c *Client) releaseRequest() {
@@ -117,7 +121,7 @@ func (c *Client) releaseRequest() {
 	c.caller.Account.OpenRequests.Add(-1)
 }
 
-// reply sends an answer to the requester, if it still has the right to publish and reads what it is sent.
+// reply sends an answer to the requester, unless the requester has lost the right to publish or reads too slowly.
 func (c *Client) reply(id uint64, name topic.Name, r *protocol.Reply, fail *apierror.Error) {
 	if fail == nil {
 		fail = c.mayReceiveReply(name)
@@ -130,7 +134,8 @@ func (c *Client) reply(id uint64, name topic.Name, r *protocol.Reply, fail *apie
 	c.caller.Output.Push(r, id)
 }
 
-// mayReceiveReply returns the reason why an answer is not sent to the requester, or nil.
+// mayReceiveReply returns the reason why an answer is not sent to the requester, or nil. The responder has handled the
+// request by now, so none of these errors may say that it was rejected.
 func (c *Client) mayReceiveReply(name topic.Name) *apierror.Error {
 	if !c.router.node.Authority.Valid() {
 		return unanswered(authz.ErrNoQuorum.Code(), "%s", authz.ErrNoQuorum.Text())

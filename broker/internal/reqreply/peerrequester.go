@@ -34,9 +34,9 @@ type peerRequester struct {
 	node      peer.Node
 	connector *peer.Reconnector
 
-	link     *peer.Link                        // Guarded by Router.mu. nil = none is open.
-	unlinked time.Time                         // Guarded by Router.mu. Since when none is open.
-	entries  map[string]*Entry[*peerRequester] // Guarded by Router.mu. By pattern.
+	link       *peer.Link                        // Guarded by Router.mu. It is nil while no link is open.
+	unlinkedAt time.Time                         // Guarded by Router.mu. Since when no link is open.
+	entries    map[string]*Entry[*peerRequester] // Guarded by Router.mu. By pattern.
 }
 
 // Run keeps links for requests to all other nodes until ctx ends.
@@ -45,22 +45,24 @@ func (rt *Router) Run(ctx context.Context) {
 	defer links.Wait()
 
 	links.Go(func() { rt.usageLoop(ctx) })
-	ends := map[peer.Node]context.CancelFunc{}
+
+	// The key includes the address, so a node that has moved gets a new link.
+	cancels := map[peer.Node]context.CancelFunc{}
 	for range tick.NowAndEvery(ctx, peersInterval) {
 		others := rt.node.Replica.OtherNodes()
-		for node, end := range ends {
+		for node, end := range cancels {
 			if !slices.Contains(others, node) {
 				end()
-				delete(ends, node)
+				delete(cancels, node)
 			}
 		}
 
 		for _, node := range others {
-			if ends[node] == nil {
+			if cancels[node] == nil {
 				ctx, cancel := context.WithCancel(ctx)
-				ends[node] = cancel
-				a := rt.addPeer(node)
-				links.Go(func() { a.connector.Run(ctx) })
+				cancels[node] = cancel
+				requester := rt.addPeer(node)
+				links.Go(func() { requester.connector.Run(ctx) })
 			}
 		}
 	}
@@ -68,12 +70,12 @@ func (rt *Router) Run(ctx context.Context) {
 
 // addPeer makes a requester for a node, or for its new address.
 func (rt *Router) addPeer(node peer.Node) *peerRequester {
-	a := &peerRequester{router: rt, node: node, unlinked: time.Now()}
-	a.connector = peer.NewReconnector(peer.ReconnectorOptions{Target: func() peer.Node { return node },
+	requester := &peerRequester{router: rt, node: node, unlinkedAt: time.Now()}
+	requester.connector = peer.NewReconnector(peer.ReconnectorOptions{Target: func() peer.Node { return node },
 		Dial: func(ctx context.Context, to peer.Node) (*peer.Conn, error) {
 			return rt.node.Replica.OpenLink(ctx, to, protocol.PeerRequest)
 		},
-		Serve: a.serve,
+		Serve: requester.serve,
 		Failed: func(to peer.Node, err error) {
 			rt.node.Logger.Debug("no link for requests", "peer", to.ID, "error", err)
 		},
@@ -82,8 +84,8 @@ func (rt *Router) addPeer(node peer.Node) *peerRequester {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
 
-	rt.peers[node.ID] = a
-	return a
+	rt.peers[node.ID] = requester
+	return requester
 }
 
 // serve uses a link until it ends.
@@ -106,7 +108,7 @@ func (r *peerRequester) serve(ctx context.Context, c *peer.Conn) error {
 
 	r.link = nil
 	r.entries = nil
-	r.unlinked = time.Now()
+	r.unlinkedAt = time.Now()
 	return err
 }
 
@@ -127,7 +129,7 @@ func (r *peerRequester) onResponders(_ uint64, message protocol.Message) error {
 			return err
 		}
 		if r.entries[text] == nil {
-			r.entries[text] = &Entry[*peerRequester]{Who: r, Pattern: p, Window: assignedMax}
+			r.entries[text] = &Entry[*peerRequester]{Responder: r, Pattern: p, Window: assignedMax}
 			rt.peerResponders.Add(r.entries[text])
 		}
 	}
@@ -141,12 +143,12 @@ func (r *peerRequester) onResponders(_ uint64, message protocol.Message) error {
 	return nil
 }
 
-// forwardRequest gives a request to another node that has responders for it. here is the error to return if there is
-// none.
-func (rt *Router) forwardRequest(q *pendingRequest, here *apierror.Error) *apierror.Error {
+// forwardRequest gives a request to another node that has responders for it. localFail says why no responder on this
+// node took the request, and is returned if no other node has responders either.
+func (rt *Router) forwardRequest(request *pendingRequest, localFail *apierror.Error) *apierror.Error {
 	rt.mu.Lock()
-	entry, busy := rt.peerResponders.Pick(q.topic, func(a *peerRequester) Availability {
-		if a.link.QueuedBytes() >= nodeLinkBytes {
+	entry, busy := rt.peerResponders.Pick(request.topic, func(requester *peerRequester) Availability {
+		if requester.link.QueuedBytes() >= nodeLinkBytes {
 			return Busy
 		}
 		return Free
@@ -154,44 +156,47 @@ func (rt *Router) forwardRequest(q *pendingRequest, here *apierror.Error) *apier
 	if entry == nil {
 		rt.mu.Unlock()
 		if busy {
-			return noResponderError(q.topic, true)
+			return noResponderError(request.topic, true)
 		}
-		return here
+		return localFail
 	}
 
-	a := entry.Who
-	link := entry.Who.link
+	// The link is read under the lock, because serve clears it when the link ends.
+	requester := entry.Responder
+	link := entry.Responder.link
 	rt.mu.Unlock()
 
-	w := rt.awaitReply(q)
-	link.Request(&protocol.PeerCall{Topic: string(q.topic), TimeoutMs: q.timeoutMs(), Publisher: q.publisher,
-		SPKI: q.spki, PolicyVer: q.authVersion.Policy, RevocationVer: q.authVersion.Revocations, Record: q.record},
+	awaited := rt.awaitReply(request)
+	link.Request(&protocol.PeerCall{Topic: string(request.topic), TimeoutMs: request.timeoutMs(),
+		Publisher: request.publisher, SPKI: request.spki, PolicyVer: request.authVersion.Policy,
+		RevocationVer: request.authVersion.Revocations, Record: request.record},
 		func(m protocol.Message, err error) {
 			rt.mu.Lock()
 			rt.peerResponders.Done(entry)
 			rt.mu.Unlock()
 
-			w.timer.Stop()
-			done := rt.takeDone(w)
+			awaited.timer.Stop()
+			done := rt.takeDone(awaited)
 			switch {
-			case done == nil:
-			case errors.Is(err, peer.ErrNotSent):
-				done(nil, here)
+			case done == nil: // The request has timed out already.
+			case errors.Is(err, peer.ErrNotSent): // The request never left this node, so it is safe to call it rejected.
+				done(nil, localFail)
 			default:
-				done(a.reply(m))
+				done(requester.reply(m))
 			}
 		})
 
 	return nil
 }
 
-// reply turns the node's answer into the reply to a request, or its error. nil = the link was lost.
+// reply turns the node's answer into the reply to a request, or its error. m is nil if the link was lost.
 func (r *peerRequester) reply(m protocol.Message) (*protocol.Reply, *apierror.Error) {
 	switch m := m.(type) {
 	case *protocol.Reply:
 		return m, nil
 	case *protocol.Error:
-		if m.Code == protocol.CodeNoResponders { // its responders just left; others may exist
+		// That node's responders have just left. Other nodes may still have some, so the client should try again.
+		if m.Code == protocol.CodeNoResponders {
 			return nil, apierror.New(protocol.CodeOverloaded,
 				fmt.Sprintf("the last responder on node %s has just disconnected; try again", r.node.ID)).WithOutcome(m.Outcome)
 		}
@@ -206,7 +211,7 @@ func (r *peerRequester) reply(m protocol.Message) (*protocol.Reply, *apierror.Er
 func (rt *Router) wakePeer(id string) {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
-	if a := rt.peers[id]; a != nil && a.link == nil {
-		a.connector.Wake()
+	if requester := rt.peers[id]; requester != nil && requester.link == nil {
+		requester.connector.Wake()
 	}
 }

@@ -27,27 +27,30 @@ const patternsPerFrame = 1_000
 
 // ServeNode serves the requests that another node sends over a link, until the link ends.
 func (rt *Router) ServeNode(c *peer.Conn) {
-	l := &peerResponder{router: rt}
-	l.link = peer.NewLink(c, peer.LinkOptions{FrameBytesMax: protocol.RequestFrameBytesMax, Independent: true,
-		OnMessage: l.onMessage})
+	remote := &peerResponder{router: rt}
+	remote.link = peer.NewLink(c, peer.LinkOptions{FrameBytesMax: protocol.RequestFrameBytesMax, Independent: true,
+		OnMessage: remote.onMessage})
 
+	// Both steps happen under one lock, so that the other node misses no change after the first list.
 	rt.mu.Lock()
-	rt.peerLinks[l] = struct{}{}
+	rt.peerLinks[remote] = struct{}{}
 	for list := range slices.Chunk(rt.responders.Patterns(), patternsPerFrame) {
-		l.link.Notify(&protocol.Responders{Added: list})
+		remote.link.Notify(&protocol.Responders{Added: list})
 	}
 	rt.mu.Unlock()
 
-	rt.wakePeer(c.Node()) // it is up; this node may be waiting to reconnect
-	err := l.link.Run(context.Background())
+	// The other node is evidently up, so the link in the opposite direction need not wait for its next try.
+	rt.wakePeer(c.Node())
+	err := remote.link.Run(context.Background())
 
 	rt.mu.Lock()
-	delete(rt.peerLinks, l)
+	delete(rt.peerLinks, remote)
 	rt.mu.Unlock()
 	rt.node.Logger.Debug("link for requests ended", "peer", c.Node(), "error", err)
 }
 
-// Announcements wait for announceDelay if the link is congested. They then get more room than answers can fill.
+// Announcements wait for announceDelay if the link is congested. After that they have a higher limit than answers, so
+// that answers cannot keep them waiting for ever.
 const (
 	announceDelay     = 100 * time.Millisecond
 	announceLinkBytes = 2*nodeLinkBytes + protocol.RequestFrameBytesMax
@@ -56,20 +59,20 @@ const (
 // announceLocked tells the other nodes that a pattern was added or removed. Changes that wait for a congested link
 // cancel each other out, so a client cannot pile them up.
 func (rt *Router) announceLocked(pattern string, added bool) {
-	for l := range rt.peerLinks {
-		if l.postponed == nil && l.link.QueuedBytes() < nodeLinkBytes {
-			l.announce(pattern, added)
+	for remote := range rt.peerLinks {
+		if remote.postponed == nil && remote.link.QueuedBytes() < nodeLinkBytes {
+			remote.announce(pattern, added)
 			continue
 		}
 
-		if l.postponed == nil {
-			l.postponed = map[string]bool{}
-			time.AfterFunc(announceDelay, l.announcePostponed)
+		if remote.postponed == nil {
+			remote.postponed = map[string]bool{}
+			time.AfterFunc(announceDelay, remote.announcePostponed)
 		}
-		if _, waits := l.postponed[pattern]; waits {
-			delete(l.postponed, pattern)
+		if _, waits := remote.postponed[pattern]; waits {
+			delete(remote.postponed, pattern)
 		} else {
-			l.postponed[pattern] = added
+			remote.postponed[pattern] = added
 		}
 	}
 }
@@ -125,6 +128,7 @@ func (r *peerResponder) onCall(id uint64, m *protocol.PeerCall) error {
 		return nil
 	}
 
+	// Only the other node has checked the requester. That check counts only if it used the same policy and revocations.
 	r.router.node.Authority.CatchUp()
 	authVersion := cluster.AuthVersion{Policy: m.PolicyVer, Revocations: m.RevocationVer}
 	if authVersion != r.router.node.Authority.Version() {

@@ -16,10 +16,11 @@ const queryTimeout = 2 * time.Second
 func (rt *Router) linkTo(node string) *peer.Link {
 	rt.mu.Lock()
 	var link *peer.Link
-	if a := rt.peers[node]; a != nil {
-		link = a.link
+	if requester := rt.peers[node]; requester != nil {
+		link = requester.link
 	}
 	rt.mu.Unlock()
+
 	if link == nil || link.QueuedBytes() >= nodeLinkBytes {
 		return nil
 	}
@@ -32,6 +33,7 @@ func (rt *Router) query(ctx context.Context, node string, m protocol.Message) pr
 	if link == nil {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	answer, err := link.Call(ctx, m)
@@ -60,13 +62,14 @@ func (r *peerResponder) clients(m *protocol.ClientList) *protocol.Clients {
 	return r.router.node.Clients(m.From)
 }
 
-// lostAfter is longer than a node needs to open its links after a start.
+// lostAfter is how long a node may have no link before it counts as lost. It is longer than a node needs to open its
+// links after a start.
 const lostAfter = 3 * time.Second
 
 // Lost reports whether this node has had no link to another one for lostAfter.
 func (rt *Router) Lost(node string) bool {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
-	a := rt.peers[node]
-	return a != nil && a.link == nil && time.Since(a.unlinked) >= lostAfter
+	requester := rt.peers[node]
+	return requester != nil && requester.link == nil && time.Since(requester.unlinkedAt) >= lostAfter
 }

@@ -15,10 +15,10 @@ const responderQueueBytes = 512 << 10
 
 // responder answers requests over its connection.
 type responder struct {
-	c      *Client
+	client *Client
 	sub    uint64
 	entry  Entry[*responder]
-	listed bool // Guarded by Router.mu. It gets requests.
+	active bool // Guarded by Router.mu. Whether it is in the table, and so gets requests.
 }
 
 // Signal implements session.Stream. The router checks the rights of responders itself.
@@ -26,19 +26,19 @@ func (r *responder) Signal() {}
 
 // Unsubscribe implements Stream. The client may still answer the requests that it has.
 func (r *responder) Unsubscribe(*protocol.Unsubscribe) {
-	r.c.router.deactivateResponder(r)
-	r.c.caller.RemoveStream(r.sub, r)
+	r.client.router.deactivateResponder(r)
+	r.client.caller.RemoveStream(r.sub, r)
 }
 
-// availability reports whether a responder may receive a request on a topic and can take it. Guarded by
-// Router.mu, like everything it reads.
+// availability reports whether a responder may receive a request on a topic and can take it now. The caller holds
+// Router.mu.
 func (r *responder) availability(name topic.Name) Availability {
 	switch {
-	case r.c.left || r.c.caller.Context().Err() != nil: // or is about to leave
+	case r.client.left || r.client.caller.Context().Err() != nil: // The connection has ended, or is about to.
 		return Denied
-	case !r.c.router.node.Authority.Valid() || !r.c.caller.Subject().Decide(policy.Consume, name).Allow:
+	case !r.client.router.node.Authority.Valid() || !r.client.caller.Subject().Decide(policy.Consume, name).Allow:
 		return Denied
-	case len(r.c.assigned) >= assignedMax || !r.c.caller.Output.Below(responderQueueBytes):
+	case len(r.client.assigned) >= assignedMax || !r.client.caller.Output.Below(responderQueueBytes):
 		return Busy
 	}
 	return Free
@@ -55,8 +55,8 @@ func (c *Client) Respond(id uint64, m *protocol.Respond) (protocol.Message, *api
 		return nil, apierror.Invalid("the window is %d requests; it must be from 1 to %d", m.Window, responderWindowMax)
 	}
 
-	r := &responder{c: c, sub: m.Sub, entry: Entry[*responder]{Pattern: p, Window: int(m.Window)}}
-	r.entry.Who = r
+	r := &responder{client: c, sub: m.Sub, entry: Entry[*responder]{Pattern: p, Window: int(m.Window)}}
+	r.entry.Responder = r
 	if fail := c.caller.AddStream(r.sub, r); fail != nil {
 		return nil, fail
 	}
@@ -64,18 +64,18 @@ func (c *Client) Respond(id uint64, m *protocol.Respond) (protocol.Message, *api
 		c.caller.RemoveStream(r.sub, r)
 		return nil, fail
 	}
-	return nil, nil
+	return nil, nil // activateResponder has sent the answer.
 }
 
-// activateResponder lets a responder receive requests. The client gets OK before the first request. The policy is
-// checked again, because a policy change checks only responders that are active.
+// activateResponder lets a responder receive requests, if the policy allows it. The policy is checked under the lock,
+// because Recheck sees only active responders and would otherwise miss this one.
 func (rt *Router) activateResponder(r *responder, id uint64) *apierror.Error {
-	c := r.c
+	c := r.client
 	rt.mu.Lock()
 	d := c.caller.Subject().DecidePattern(policy.Consume, r.entry.Pattern)
-	may := d.Allow && !c.left
-	if may {
-		r.listed = true
+	activated := d.Allow && !c.left
+	if activated {
+		r.active = true
 		if c.assigned == nil {
 			c.assigned = map[uint64]assignedRequest{}
 		}
@@ -85,12 +85,14 @@ func (rt *Router) activateResponder(r *responder, id uint64) *apierror.Error {
 		if rt.responders.Add(&r.entry) {
 			rt.announceLocked(r.entry.Pattern.String(), true)
 		}
+
+		// OK is queued under the lock, so that it reaches the client before the first request.
 		c.caller.Output.Push(&protocol.OK{Applied: rt.node.Replica.View().Applied()}, id)
 	}
 	rt.mu.Unlock()
 
 	switch {
-	case may:
+	case activated:
 		return nil
 	case d.Allow:
 		return apierror.ErrShutdown
@@ -106,10 +108,10 @@ func (rt *Router) deactivateResponder(r *responder) {
 }
 
 func (rt *Router) deactivateResponderLocked(r *responder) {
-	if !r.listed {
+	if !r.active {
 		return
 	}
-	r.listed = false
+	r.active = false
 	rt.node.Metrics.Responders.Dec()
 	if rt.responders.Remove(&r.entry) {
 		rt.announceLocked(r.entry.Pattern.String(), false)
@@ -129,34 +131,35 @@ func (rt *Router) Recheck() {
 		return
 	}
 
-	for _, b := range list {
-		c := b.c
-		c.caller.RemoveStream(b.sub, b.responder)
-		fail := c.caller.Denied(policy.Consume, b.entry.Pattern.String(), b.decision)
-		c.caller.Output.Push(&protocol.Event{Type: protocol.EventSubClosed, Sub: b.sub, Code: fail.Code(),
+	for _, denied := range list {
+		c := denied.client
+		c.caller.RemoveStream(denied.sub, denied.responder)
+		fail := c.caller.Denied(policy.Consume, denied.entry.Pattern.String(), denied.decision)
+		c.caller.Output.Push(&protocol.Event{Type: protocol.EventSubClosed, Sub: denied.sub, Code: fail.Code(),
 			Text:  fail.Text(),
 			Retry: fail.Code().Retryable()}, 0)
 	}
 
-	for _, w := range rt.deniedRequests() {
-		rt.failReply(w, responderDenied(w.topic))
+	for _, awaited := range rt.deniedRequests() {
+		rt.failReply(awaited, responderDenied(awaited.topic))
 	}
 }
 
-// deactivateDenied deactivates the responders that are no longer allowed.
+// deactivateDenied deactivates and returns the responders that are no longer allowed. changed is false if the policy is
+// the same as at the last call.
 func (rt *Router) deactivateDenied() (list []deniedResponder, changed bool) {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
 
 	version := rt.node.Authority.Policy().Version()
-	if rt.policy == version {
+	if rt.policyVersion == version {
 		return nil, false
 	}
 
-	rt.policy = version
+	rt.policyVersion = version
 	for _, entry := range rt.responders.Entries() {
-		r := entry.Who
-		if d := r.c.caller.Subject().DecidePattern(policy.Consume, r.entry.Pattern); !d.Allow {
+		r := entry.Responder
+		if d := r.client.caller.Subject().DecidePattern(policy.Consume, r.entry.Pattern); !d.Allow {
 			rt.deactivateResponderLocked(r)
 			list = append(list, deniedResponder{r, d})
 		}
@@ -174,9 +177,9 @@ func (rt *Router) deniedRequests() (list []*awaitedReply) {
 			continue
 		}
 		subject := c.caller.Subject()
-		for _, h := range c.assigned {
-			if !subject.Decide(policy.Consume, h.topic).Allow {
-				list = append(list, h.awaitedReply)
+		for _, assigned := range c.assigned {
+			if !subject.Decide(policy.Consume, assigned.topic).Allow {
+				list = append(list, assigned.awaitedReply)
 			}
 		}
 	}

@@ -14,19 +14,20 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// Router passes requests between clients. Only the responder has a request: nothing is stored, and no request
-// is given to two responders.
+// Router passes requests between clients. It keeps no copy of a request, and never gives one to two responders.
 type Router struct {
 	node *session.Node
 	seen seenIdentities
 
-	mu         sync.Mutex
-	clients    map[*Client]struct{} // Guarded by mu. Clients that have had a responder.
-	responders Table[*responder]    // Guarded by mu. Of this node.
-	policy     uint64               // Guarded by mu. Version of their last check.
+	mu            sync.Mutex
+	clients       map[*Client]struct{} // Guarded by mu. Clients that have had a responder.
+	responders    Table[*responder]    // Guarded by mu. The responders on this node.
+	policyVersion uint64               // Guarded by mu. The policy against which they were last checked.
+
 	// Guarded by mu. Other nodes, by the patterns that have responders there.
 	peerResponders Table[*peerRequester]
 	peers          map[string]*peerRequester // Guarded by mu. Other nodes, by id.
+
 	// Guarded by mu. Nodes that are told which patterns have responders here.
 	peerLinks map[*peerResponder]struct{}
 }
@@ -61,7 +62,7 @@ type awaitedReply struct {
 	topic topic.Name
 	until time.Time
 	timer *time.Timer
-	done  func(*protocol.Reply, *apierror.Error) // Guarded by Router.mu. nil = the requester no longer waits.
+	done  func(*protocol.Reply, *apierror.Error) // Guarded by Router.mu. It is nil once the requester no longer waits.
 }
 
 // assignedRequest is a request that a responder has. It counts for the responder's window even after the requester's
@@ -83,39 +84,39 @@ func unanswered(code protocol.Code, format string, args ...any) *apierror.Error 
 func noResponderError(name topic.Name, busy bool) *apierror.Error {
 	if busy {
 		return apierror.Rejected(protocol.CodeOverloaded,
-			fmt.Sprintf("all responders for %s are busy; try again, or start more of them",
-				name))
+			fmt.Sprintf("all responders for %s are busy; try again, or start more of them", name))
 	}
 	return apierror.Rejected(protocol.CodeNoResponders,
 		fmt.Sprintf("there is no responder for %s; to start one, run: waxwing reply %s", name, name))
 }
 
 // assign gives a request to a responder on this node. If it returns an error, no responder has the request.
-func (rt *Router) assign(q *pendingRequest) *apierror.Error {
+func (rt *Router) assign(request *pendingRequest) *apierror.Error {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
 
-	entry, busy := rt.responders.Pick(q.topic,
-		func(r *responder) Availability { return r.availability(q.topic) })
+	entry, busy := rt.responders.Pick(request.topic,
+		func(r *responder) Availability { return r.availability(request.topic) })
 	if entry == nil {
-		return noResponderError(q.topic, busy)
+		return noResponderError(request.topic, busy)
 	}
 
-	r, c := entry.Who, entry.Who.c
+	r, c := entry.Responder, entry.Responder.client
 	c.lastCall++
-	c.assigned[c.lastCall] = assignedRequest{rt.awaitReply(q), entry}
-	c.caller.Output.Push(&protocol.Call{Sub: r.sub, Call: c.lastCall, Topic: string(q.topic), TimeoutMs: q.timeoutMs(),
-		Publisher: q.publisher, SPKI: q.spki, PolicyVer: q.authVersion.Policy, Record: q.record}, 0)
+	c.assigned[c.lastCall] = assignedRequest{rt.awaitReply(request), entry}
+	c.caller.Output.Push(&protocol.Call{Sub: r.sub, Call: c.lastCall, Topic: string(request.topic),
+		TimeoutMs: request.timeoutMs(), Publisher: request.publisher, SPKI: request.spki,
+		PolicyVer: request.authVersion.Policy, Record: request.record}, 0)
 	return nil
 }
 
 // awaitReply starts the timeout of a request.
-func (rt *Router) awaitReply(q *pendingRequest) *awaitedReply {
-	w := &awaitedReply{topic: q.topic, until: q.until, done: q.done}
-	w.timer = time.AfterFunc(time.Until(q.until), func() {
-		rt.failReply(w, replyTimeout())
+func (rt *Router) awaitReply(request *pendingRequest) *awaitedReply {
+	awaited := &awaitedReply{topic: request.topic, until: request.until, done: request.done}
+	awaited.timer = time.AfterFunc(time.Until(request.until), func() {
+		rt.failReply(awaited, replyTimeout())
 	})
-	return w
+	return awaited
 }
 
 func replyTimeout() *apierror.Error {
@@ -124,18 +125,19 @@ func replyTimeout() *apierror.Error {
 }
 
 // failReply tells the requester that no reply will come.
-func (rt *Router) failReply(w *awaitedReply, fail *apierror.Error) {
-	if done := rt.takeDone(w); done != nil {
+func (rt *Router) failReply(awaited *awaitedReply, fail *apierror.Error) {
+	if done := rt.takeDone(awaited); done != nil {
 		done(nil, fail)
 	}
 }
 
-// takeDone returns the callback to the first caller, and nil to later ones.
-func (rt *Router) takeDone(w *awaitedReply) func(*protocol.Reply, *apierror.Error) {
+// takeDone returns the callback to the first caller, and nil to later ones. The answer, the timeout and a disconnect
+// can race, and the requester must get exactly one result.
+func (rt *Router) takeDone(awaited *awaitedReply) func(*protocol.Reply, *apierror.Error) {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
-	done := w.done
-	w.done = nil
+	done := awaited.done
+	awaited.done = nil
 	return done
 }
 
@@ -145,14 +147,16 @@ func (c *Client) Answer(id uint64, m *protocol.Answer) error {
 	return nil
 }
 
+// acceptAnswer passes a responder's answer on to the requester. The error is for the responder.
 func (c *Client) acceptAnswer(m *protocol.Answer) *apierror.Error {
-	if fail := c.checkAnswer(m); fail != nil { // the client may answer the request again
+	// An invalid answer leaves the request open, so that the responder can answer again.
+	if fail := c.checkAnswer(m); fail != nil {
 		return fail
 	}
 
 	rt := c.router
 	rt.mu.Lock()
-	h, ok := c.assigned[m.Call]
+	assigned, ok := c.assigned[m.Call]
 	if !ok {
 		rt.mu.Unlock()
 		return apierror.Rejected(protocol.CodeNotFound,
@@ -161,24 +165,27 @@ func (c *Client) acceptAnswer(m *protocol.Answer) *apierror.Error {
 	}
 
 	delete(c.assigned, m.Call)
-	rt.responders.Done(h.entry)
+	rt.responders.Done(assigned.entry)
 	rt.mu.Unlock()
 
-	h.timer.Stop()
-	if !time.Now().Before(h.until) {
-		c.router.failReply(h.awaitedReply, replyTimeout()) // the timer may be late, too
+	assigned.timer.Stop()
+
+	// The deadline decides, even if the timer has not fired yet.
+	if !time.Now().Before(assigned.until) {
+		c.router.failReply(assigned.awaitedReply, replyTimeout())
 	}
 
-	done := c.router.takeDone(h.awaitedReply)
+	done := c.router.takeDone(assigned.awaitedReply)
 	if done == nil {
 		return apierror.Rejected(protocol.CodeTimeout, "the answer is too late: the requester is no longer waiting")
 	}
 
+	// The responder may have lost its right while it worked on the request.
 	c.router.node.Authority.CatchUp()
-	d := c.caller.Subject().Decide(policy.Consume, h.topic)
+	d := c.caller.Subject().Decide(policy.Consume, assigned.topic)
 	if !d.Allow {
-		done(nil, responderDenied(h.topic))
-		return c.caller.Denied(policy.Consume, string(h.topic), d)
+		done(nil, responderDenied(assigned.topic))
+		return c.caller.Denied(policy.Consume, string(assigned.topic), d)
 	}
 
 	done(&protocol.Reply{Responder: string(c.caller.Peer.Principal), SPKI: c.caller.Peer.SPKI[:], PolicyVer: d.Version,
@@ -196,7 +203,8 @@ func (c *Client) checkAnswer(m *protocol.Answer) *apierror.Error {
 	return nil
 }
 
-// checkRecord checks the record of a request or a reply against the limits of all records. It may rewrite it.
+// checkRecord checks the record of a request or a reply against the limits for all records. It may replace *record with
+// its canonical encoding.
 func (c *Client) checkRecord(record *[]byte) *apierror.Error {
 	if batch.IsCompressed(*record) {
 		return apierror.Invalid("the record of a request or answer cannot be compressed")
@@ -228,7 +236,7 @@ func responderDenied(name topic.Name) *apierror.Error {
 func (c *Client) Leave() {
 	rt := c.router
 	rt.mu.Lock()
-	c.left = true // from now on nothing gets an entry
+	c.left = true // From now on the client gets no requests, and activates no responders.
 	delete(rt.clients, c)
 	inFlight := c.assigned
 	c.assigned = nil
@@ -240,9 +248,9 @@ func (c *Client) Leave() {
 		}
 	}
 
-	for _, h := range inFlight {
-		h.timer.Stop()
-		rt.failReply(h.awaitedReply, unanswered(protocol.CodeUnknownOutcome,
+	for _, assigned := range inFlight {
+		assigned.timer.Stop()
+		rt.failReply(assigned.awaitedReply, unanswered(protocol.CodeUnknownOutcome,
 			"the responder disconnected before it answered; it may have handled the request"))
 	}
 }

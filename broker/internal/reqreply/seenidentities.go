@@ -14,12 +14,13 @@ import (
 // Revoking a misspelt identity has no effect, so the admin needs a warning. Each node remembers the identities that it
 // has seen since its start, and the node that handles a revocation asks the others.
 
-const seenMax = 200_000 // identities kept, 8 bytes each; beyond that the node cannot tell
+// seenMax is how many hashes a node keeps, at 8 bytes each. Beyond that, it treats everything as seen.
+const seenMax = 200_000
 
 // seenIdentities are the identities, keys and certificates that have connected to this node.
 type seenIdentities struct {
 	mu     sync.Mutex
-	hashes map[uint64]struct{} // Guarded by mu. nil = there were too many
+	hashes map[uint64]struct{} // Guarded by mu. It is nil once there were too many.
 }
 
 var seenSeed = maphash.MakeSeed()
@@ -29,7 +30,7 @@ func hashOf(what protocol.RevocationKind, value, issuer string) uint64 {
 }
 
 // add notes a client and the intermediate certificates that it has sent.
-func (i *seenIdentities) add(p *identity.Peer) {
+func (s *seenIdentities) add(p *identity.Peer) {
 	list := []uint64{hashOf(protocol.RevokeIdentity, string(p.Principal), "")}
 	for _, c := range p.Presented() {
 		key := identity.SPKIHash(c)
@@ -37,30 +38,31 @@ func (i *seenIdentities) add(p *identity.Peer) {
 			hashOf(protocol.RevokeSerial, identity.SerialText(c.SerialNumber), c.Issuer.String()))
 	}
 
-	i.mu.Lock()
-	defer i.mu.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
 
-	if len(i.hashes)+len(list) > seenMax {
-		i.hashes = nil
+	if len(s.hashes)+len(list) > seenMax {
+		s.hashes = nil
 	}
 
 	for _, h := range list {
-		if i.hashes != nil {
-			i.hashes[h] = struct{}{}
+		if s.hashes != nil {
+			s.hashes[h] = struct{}{}
 		}
 	}
 }
 
-// has reports whether this node has seen what an entry names. If it cannot know, it returns true, so that nobody is
-// warned without reason.
-func (i *seenIdentities) has(e *protocol.Revocation) bool {
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	if i.hashes == nil {
+// has reports whether this node has seen the target of a revocation. If it cannot know, it returns true, so that nobody
+// is warned without reason.
+func (s *seenIdentities) has(e *protocol.Revocation) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.hashes == nil {
 		return true
 	}
+
 	kind, value, _ := e.Target()
-	_, ok := i.hashes[hashOf(kind, value, e.Issuer)]
+	_, ok := s.hashes[hashOf(kind, value, e.Issuer)]
 	return ok
 }
 
@@ -77,12 +79,14 @@ func (rt *Router) seenHere(m *protocol.PeerSeen) *protocol.Revoked {
 	return answer
 }
 
-// Seen asks all nodes whether they have seen the subject of a revocation, and whether it would cut them off. It returns
-// at once, with the other nodes as silent. Each call of next waits for one more answer and adds it. Call it until it
-// returns false.
+// Seen asks all nodes whether they have seen the target of a revocation, and whether it would cut them off. It returns
+// at once, with this node's answer and all other nodes listed as silent. Each call of next waits for one more node, and
+// adds its answer to all. Call next until it returns false.
 func (rt *Router) Seen(ctx context.Context, m *protocol.PeerSeen) (all *protocol.Revoked, next func() bool) {
 	all = rt.seenHere(m)
 	others := rt.node.Replica.OtherNodes()
+
+	// Each goroutine sends a function that merges its answer. next runs it, so only the caller's goroutine touches all.
 	answers := make(chan func(), len(others))
 	left := len(others)
 	for _, node := range others {

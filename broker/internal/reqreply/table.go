@@ -12,13 +12,13 @@ const candidatesMax = 8
 
 // Entry is a responder for the topics of a pattern.
 type Entry[W any] struct {
-	Who     W
-	Pattern topic.Pattern
-	Window  int // maximum number of open requests
+	Responder W
+	Pattern   topic.Pattern
+	Window    int // maximum number of open requests
 
 	inFlight int    // open requests
 	last     uint64 // the table's request count at its latest request
-	at       int    // its index in branch.entries
+	index    int    // its index in branch.entries
 }
 
 // Table finds the responder for a request. The zero value is ready. It is not safe for concurrent use.
@@ -30,8 +30,8 @@ type Table[W any] struct {
 // branch is a tree of patterns, by segment. Wildcards are segments like others.
 type branch[W any] struct {
 	next    map[string]*branch[W]
-	entries []*Entry[W] // of the pattern that ends here
-	from    int         // where the next comparison begins
+	entries []*Entry[W] // the responders for the pattern that ends here
+	from    int         // the index in entries at which the last comparison began
 }
 
 // Add adds an entry and reports whether its pattern is new.
@@ -49,7 +49,7 @@ func (t *Table[W]) Add(e *Entry[W]) (first bool) {
 		b = n
 	}
 
-	e.at = len(b.entries)
+	e.index = len(b.entries)
 	b.entries = append(b.entries, e)
 	return len(b.entries) == 1
 }
@@ -70,9 +70,10 @@ func (b *branch[W]) remove(e *Entry[W], path []string) (last bool) {
 		return last
 	}
 
+	// The last entry fills the gap.
 	end := len(b.entries) - 1
-	b.entries[e.at] = b.entries[end]
-	b.entries[e.at].at = e.at
+	b.entries[e.index] = b.entries[end]
+	b.entries[e.index].index = e.index
 	b.entries[end] = nil
 	b.entries = b.entries[:end]
 	return end == 0
@@ -120,6 +121,7 @@ func (t *Table[W]) Pick(name topic.Name, availability func(W) Availability) (e *
 	if p.best == nil {
 		return nil, p.busy
 	}
+
 	t.turns++
 	p.best.inFlight++
 	p.best.last = t.turns
@@ -154,7 +156,8 @@ func (p *pick[W]) visit(b *branch[W], name string) {
 	}
 }
 
-// compareEntries compares the entries of one pattern, beginning with a different one each time.
+// compareEntries compares up to candidatesMax free entries of one pattern. It begins with a different entry each time,
+// so that all of them get requests.
 func (p *pick[W]) compareEntries(b *branch[W]) {
 	n, seen := len(b.entries), 0
 	if n == 0 {
@@ -169,7 +172,8 @@ func (p *pick[W]) compareEntries(b *branch[W]) {
 			continue // it cannot change the result
 		}
 
-		switch availability := p.availability(e.Who); {
+		// Even a full entry is asked: one that may not receive the request must not count as busy.
+		switch availability := p.availability(e.Responder); {
 		case availability == Denied:
 		case full || availability == Busy:
 			p.busy = true

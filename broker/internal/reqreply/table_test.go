@@ -17,7 +17,7 @@ func entry(t testing.TB, who, pattern string, window int) *reqreply.Entry[string
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &reqreply.Entry[string]{Who: who, Pattern: p, Window: window}
+	return &reqreply.Entry[string]{Responder: who, Pattern: p, Window: window}
 }
 
 func free(string) reqreply.Availability { return reqreply.Free }
@@ -46,7 +46,8 @@ func TestFindsWhoMatches(t *testing.T) {
 	in := map[string][]*reqreply.Entry[string]{} // by pattern
 	count := 0
 	for step := range 20_000 {
-		if p := name(true); random.IntN(2) == 0 {
+		p := name(true)
+		if random.IntN(2) == 0 {
 			s := entry(t, fmt.Sprint(step), p, 1<<30)
 			if first := table.Add(s); first != (len(in[p]) == 0) {
 				t.Fatalf("step %d: %s is new: %t", step, p, first)
@@ -99,7 +100,7 @@ func TestLeastBusy(t *testing.T) {
 	got := map[string]int{}
 	for range 300 {
 		s, _ := table.Pick("a.b", free)
-		got[s.Who]++
+		got[s.Responder]++
 		table.Done(s)
 	}
 
@@ -110,8 +111,8 @@ func TestLeastBusy(t *testing.T) {
 	clear(got)
 	for range 30 { // "one" never answers
 		s, _ := table.Pick("a.b", free)
-		got[s.Who]++
-		if s.Who != "one" {
+		got[s.Responder]++
+		if s.Responder != "one" {
 			table.Done(s)
 		}
 	}
@@ -147,9 +148,9 @@ func TestManyEntries(t *testing.T) {
 	seen := map[string]bool{}
 	for range 5000 {
 		s, _ := table.Pick("a", free)
-		if s == nil || seen[s.Who] {
+		if s == nil || seen[s.Responder] {
 			t.Fatalf("%d of 5000 have one; then %+v", len(seen), s)
 		}
-		seen[s.Who] = true
+		seen[s.Responder] = true
 	}
 }

@@ -16,8 +16,9 @@ import (
 // nothing of its rate while a report is on its way.
 const usageEvery = 50 * time.Millisecond
 
-// usageLoop tells the other nodes what identities with a quota have published here. A node without a link misses that,
-// so the quota then fails open. The same holds for the leader's limits on topics with a backlog.
+// usageLoop tells the other nodes how much the identities with a quota have published here. On the leader, it also
+// sends the rate limits of topics with a backlog. A node without a link misses these reports, and then allows more
+// rather than less.
 func (rt *Router) usageLoop(ctx context.Context) {
 	scheduler := rt.node.Store.Scheduler()
 	for {
@@ -52,8 +53,8 @@ func (rt *Router) notifyAll(m *protocol.PeerUsage) {
 	}
 }
 
-// ListTraffic adds up a page of the traffic of all nodes. Each node returns its first identities, so the first ones of
-// the sum are complete.
+// ListTraffic returns one page of the traffic by identity, summed over all nodes. It lists nodes that do not answer as
+// silent.
 func (c *Client) ListTraffic(_ uint64, m *protocol.TrafficList) (protocol.Message, *apierror.Error) {
 	others := c.router.node.Replica.OtherNodes()
 	pages := make([]*protocol.Traffic, len(others))
@@ -86,6 +87,7 @@ func (c *Client) ListTraffic(_ uint64, m *protocol.TrafficList) (protocol.Messag
 		}
 	}
 
+	// Each node has sent only its first page, sorted by identity. So the sums are complete for one page, but not beyond.
 	if len(all.Identities) > protocol.ClientsMax {
 		all.Identities = all.Identities[:protocol.ClientsMax]
 		all.More = true
