@@ -15,29 +15,32 @@ const apiVersionsMax = 4
 
 // withAPIVersions adds the call that lists all calls, and sorts them by key.
 func withAPIVersions(calls []api.Call) []api.Call {
-	list := func(_ context.Context, _ *api.Request, _ *kmsg.ApiVersionsRequest, a *kmsg.ApiVersionsResponse) {
+	// The handler captures the variable calls, so it also lists the call that is appended below.
+	list := func(_ context.Context, _ *api.Request, _ *kmsg.ApiVersionsRequest, resp *kmsg.ApiVersionsResponse) {
 		for _, c := range calls {
 			if c.ListedFromZero {
 				c.Min = 0
 			}
-			a.ApiKeys = append(a.ApiKeys,
+			resp.ApiKeys = append(resp.ApiKeys,
 				kmsg.ApiVersionsResponseApiKey{ApiKey: int16(c.Key), MinVersion: c.Min, MaxVersion: c.Max})
 		}
 
-		const kip890 = "transaction.version" // at level 2, clients add no partitions, and get an epoch for each transaction
+		// At level 2 of this feature (KIP-890), clients need not add partitions to a transaction first, and get a new epoch
+		// for each transaction.
+		const kip890 = "transaction.version"
 		const release, level = "metadata.version", api.MetadataVersionLevel
-		a.SupportedFeatures = []kmsg.ApiVersionsResponseSupportedFeature{{Name: kip890, MinVersion: 1, MaxVersion: 2},
+		resp.SupportedFeatures = []kmsg.ApiVersionsResponseSupportedFeature{{Name: kip890, MinVersion: 1, MaxVersion: 2},
 			{Name: release, MinVersion: level, MaxVersion: level}}
-		a.FinalizedFeatures = []kmsg.ApiVersionsResponseFinalizedFeature{
+		resp.FinalizedFeatures = []kmsg.ApiVersionsResponseFinalizedFeature{
 			{Name: kip890, MinVersionLevel: 2, MaxVersionLevel: 2},
 			{Name: release, MinVersionLevel: level, MaxVersionLevel: level}}
-		a.FinalizedFeaturesEpoch = 0
+		resp.FinalizedFeaturesEpoch = 0
 	}
 
 	calls = append(calls, api.Call{Key: kmsg.ApiVersions, Keeps: apierror.KeepsMemory, Max: apiVersionsMax,
 		BytesMax: 4 << 10,
 		Handler:  api.Handle(list)})
-	slices.SortFunc(calls, func(a, b api.Call) int { return cmp.Compare(a.Key, b.Key) })
+	slices.SortFunc(calls, func(resp, b api.Call) int { return cmp.Compare(resp.Key, b.Key) })
 	return calls
 }
 

@@ -23,12 +23,12 @@ const pipelineMax = 64
 type conn struct {
 	api.Conn
 	server *Server
-	raw    net.Conn // below tls
+	raw    net.Conn // the connection underneath tls
 	tls    *tls.Conn
 	queue  chan *exchange
 
 	// Owned by readLoop.
-	running            <-chan struct{} // closed when the last request is complete; nil if it is pipelined
+	running            <-chan struct{} // closed when the last request is complete; nil if that request is pipelined
 	requests, received uint64
 
 	// Owned by writeLoop.
@@ -41,7 +41,7 @@ type exchange struct {
 	correlation uint32
 	subject     string // see subjectOf
 	answer      kmsg.Response
-	finish      func() error // completes answer; nil = it is complete
+	finish      func() error // completes answer; nil if it is complete already
 }
 
 func newConn(s *Server, raw net.Conn, t *tls.Conn, opened *mux.Session) *conn {
@@ -60,7 +60,10 @@ func (c *conn) run(ctx context.Context) {
 	var writer sync.WaitGroup
 	writer.Go(c.writeLoop)
 	fail := apierror.As(c.readLoop())
-	if c.running != nil { // it may wait for long; publishes are completed, because acks=0 does not wait for them
+
+	// A request that is not pipelined, such as a Fetch, may wait for a long time, so it is cancelled. Pipelined publishes
+	// are completed first, because a producer with acks=0 disconnects without waiting for them.
+	if c.running != nil {
 		c.Session.End(fail)
 	}
 
@@ -73,8 +76,8 @@ func (c *conn) run(ctx context.Context) {
 	c.Session.Close(session.Traffic{Requests: c.requests, ReceivedBytes: c.received, SentBytes: c.sent})
 }
 
-// close follows the end of the session. A node without a leader resets the connection, so that the client tries another
-// node. If a new connection ends in order, franz-go concludes that it has the wrong settings, and gives up.
+// close closes the connection after the session has ended. A node without a leader resets it, so that the client tries
+// another node. If a new connection is closed cleanly, franz-go concludes that its settings are wrong, and gives up.
 func (c *conn) close() {
 	why := apierror.As(context.Cause(c.Session.Context()))
 	if tcp, ok := c.raw.(*net.TCPConn); ok && why != nil && why.Code() == protocol.CodeNoQuorum {

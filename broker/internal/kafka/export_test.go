@@ -8,7 +8,7 @@ import (
 
 // Scan returns the number of entries in a request's frame, and whether its layout covers exactly its bytes.
 func Scan(q kmsg.Request, frame []byte) (entries int, exact bool) {
-	s := scanner{rest: frame[headerBytes:], version: q.GetVersion(), most: api.EntriesMin}
+	s := scanner{rest: frame[headerBytes:], version: q.GetVersion(), entriesMax: api.EntriesMin}
 	s.header(q.IsFlexible())
 	s.fields(layouts[kmsg.Key(q.Key())])
 	return int(s.entries), !s.failed && len(s.rest) == 0

@@ -42,7 +42,8 @@ func (h header) refuse(code protocol.Code, format string, args ...any) error {
 // readLoop starts requests until the connection ends.
 func (c *conn) readLoop() error {
 	for {
-		h, err := c.readHeader() // also while a request runs, to notice that the client leaves
+		// The header is read even while the last request still runs, to notice when the client disconnects.
+		h, err := c.readHeader()
 		if err != nil {
 			return err
 		}
@@ -60,6 +61,8 @@ func (c *conn) readLoop() error {
 	}
 }
 
+// readHeader waits for the next request. A connection may be idle for any time, so the deadline starts only with the
+// first byte.
 func (c *conn) readHeader() (header, error) {
 	var b [headerBytes]byte
 	c.tls.SetReadDeadline(time.Time{})
@@ -67,6 +70,7 @@ func (c *conn) readHeader() (header, error) {
 	if err == nil && n < len(b) {
 		err = c.readFull(b[n:])
 	}
+
 	order := binary.BigEndian
 	return header{bodyBytes: int64(order.Uint32(b[:])) - 8, key: kmsg.Key(order.Uint16(b[4:])),
 		version: int16(order.Uint16(b[6:])), correlation: order.Uint32(b[8:])}, err
@@ -83,7 +87,9 @@ func (c *conn) readBody(size int) (body []byte, err error) {
 	const firstBytes, growth = 80 << 10, 16 // two steps for the usual request of 1 MiB
 	for step := firstBytes; len(body) < size && err == nil; step = growth * len(body) {
 		larger := make([]byte, min(step, size))
-		body, err = larger, c.readFull(larger[copy(larger, body):])
+		have := copy(larger, body)
+		err = c.readFull(larger[have:])
+		body = larger
 	}
 	return body, err
 }
@@ -103,31 +109,34 @@ func (c *conn) lookUp(h header) (*api.Call, error) {
 	return call, nil
 }
 
-// refuseLarge answers a request that is too large, because clients take a closed connection for a passing fault. That
-// needs an answer with an error for the whole request. unread is the part of the body that has not been read.
+// refuseLarge answers a request that is too large with an error, because clients would treat a closed connection as a
+// temporary fault. That works only if the answer has an error code for the whole request; otherwise it returns why,
+// which ends the connection. unread is how many bytes of the body are still to be skipped.
 func (c *conn) refuseLarge(h header, e *exchange, unread int64, why error) error {
-	a := h.key.Response()
-	a.SetVersion(h.version)
-	if h.key == kmsg.ApiVersions || unread > api.FrameBytesMax || !failWhole(a, api.InvalidRequest) {
+	resp := h.key.Response()
+	resp.SetVersion(h.version)
+	if h.key == kmsg.ApiVersions || unread > api.FrameBytesMax || !failWhole(resp, api.InvalidRequest) {
 		return why
 	}
+
 	c.tls.SetReadDeadline(deadline(int(unread)))
 	_, err := io.CopyN(io.Discard, c.tls, unread)
-	e.answer = a
+	e.answer = resp
 	e.request.Release()
 	e.request.Explain(api.InvalidRequest, why)
 	return err
 }
 
-// read reads the body of a request and starts it.
+// read reads the body of a request, decodes it and starts its handler. Each step reserves its memory before it
+// allocates. An error ends the connection.
 func (c *conn) read(h header, e *exchange) error {
 	call, err := c.lookUp(h)
 	if err != nil {
 		return err
 	}
-	if most := c.BytesMax(call); h.bodyBytes > int64(most) {
+	if limit := c.BytesMax(call); h.bodyBytes > int64(limit) {
 		return c.refuseLarge(h, e, h.bodyBytes, h.refuse(protocol.CodeTooLarge,
-			"it has %d bytes, and the limit is %d; send smaller requests", h.bodyBytes, most))
+			"it has %d bytes, and the limit is %d; send smaller requests", h.bodyBytes, limit))
 	}
 
 	e.request.Right = call.Right
@@ -143,38 +152,39 @@ func (c *conn) read(h header, e *exchange) error {
 	c.requests++
 	c.received += uint64(headerBytes + len(body))
 	c.Caller().CountRequest("KAFKA_" + h.key.Name())
-	if !call.Supports(h.version) {
+	if !call.Supports(h.version) { // lookUp lets only ApiVersions get here.
 		e.answer = unsupportedAPIVersions()
 		return nil
 	}
 
-	q, entries, err := decode(h, body, e.request)
+	req, entries, err := decode(h, body, e.request)
 	if fail := apierror.As(err); fail != nil && fail.Code() == protocol.CodeTooLarge {
 		return c.refuseLarge(h, e, 0, err)
 	} else if err != nil {
 		return err
 	}
 
-	// ApiVersions needs no right. Clients take a connection that ends at it for a sign of an old broker.
+	// ApiVersions is answered even without a leader. It needs no right, and if the connection ended here, clients would
+	// conclude that the broker is too old for this request.
 	if h.key != kmsg.ApiVersions {
 		if err := cmp.Or(c.Session.CheckQuorum(), c.Session.RequireLeader()); err != nil {
 			return err
 		}
 	}
 
-	c.start(call.Handler, e, q, entries)
+	c.start(call.Handler, e, req, entries)
 	return nil
 }
 
 // decode counts the entries of a request, waits until they fit the identity's budget, and decodes them.
 func decode(h header, body []byte, r *api.Request) (_ kmsg.Request, entries int, _ error) {
-	q := h.key.Request()
-	q.SetVersion(h.version)
-	s := scanner{rest: body, version: h.version, most: int64(r.EntriesMax())}
+	req := h.key.Request()
+	req.SetVersion(h.version)
+	s := scanner{rest: body, version: h.version, entriesMax: int64(r.EntriesMax())}
 
 	var fields []byte
 	err := guard.Decode(guard.KafkaRequest, func() error {
-		r.ClientID = s.header(q.IsFlexible())
+		r.ClientID = s.header(req.IsFlexible())
 		fields = s.rest
 		s.fields(layouts[h.key])
 		return nil
@@ -182,9 +192,9 @@ func decode(h header, body []byte, r *api.Request) (_ kmsg.Request, entries int,
 	switch {
 	case err != nil:
 		return nil, 0, h.refuse(protocol.CodeMalformed, "%v", err)
-	case s.entries > s.most:
+	case s.entries > s.entriesMax: // This sets failed too, so it is checked first.
 		return nil, 0, h.refuse(protocol.CodeTooLarge,
-			"it lists more than %d topics, partitions or other entries; send smaller requests", s.most)
+			"it lists more than %d topics, partitions or other entries; send smaller requests", s.entriesMax)
 	case s.failed:
 		return nil, 0, h.refuse(protocol.CodeMalformed, "a field is longer than the request")
 	}
@@ -192,23 +202,27 @@ func decode(h header, body []byte, r *api.Request) (_ kmsg.Request, entries int,
 		return nil, 0, err
 	}
 
-	err = guard.Decode(guard.KafkaRequest, func() error { return q.ReadFrom(fields[:len(fields)-len(s.rest)]) })
+	// kmsg gets only the bytes that the scanner has checked.
+	err = guard.Decode(guard.KafkaRequest, func() error { return req.ReadFrom(fields[:len(fields)-len(s.rest)]) })
 	if err != nil {
 		return nil, 0, h.refuse(protocol.CodeMalformed, "%v", err)
 	}
-	return q, int(s.entries), nil
+	return req, int(s.entries), nil
 }
 
-// start runs the part of a handler that belongs to the reader.
-func (c *conn) start(h api.Handler, e *exchange, q kmsg.Request, entries int) {
+// start runs the first part of a handler, on readLoop. Unless the handler is pipelined, the next request waits until
+// this one is complete.
+func (c *conn) start(h api.Handler, e *exchange, req kmsg.Request, entries int) {
 	r := e.request
-	e.answer, e.subject = q.ResponseKind(), subjectOf(q)
-	e.finish = h.Start(c.Session.Context(), r, q, e.answer)
+	e.answer, e.subject = req.ResponseKind(), subjectOf(req)
+	e.finish = h.Start(c.Session.Context(), r, req, e.answer)
 	if h.Pipelined {
+		// The handler is done with the request's bytes. From now on only the pending answer takes memory.
 		r.Defer(c.Session.CountUnsent(entries * api.EntryBytes))
 		r.Release()
 		return
 	}
+
 	done := make(chan struct{})
 	r.Defer(func() { close(done) })
 	c.running = done

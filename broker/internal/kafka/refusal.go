@@ -15,7 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 )
 
-// routineCodes are the errors that working clients meet and handle. Every other one is a refusal.
+// routineCodes are the errors that healthy clients get and handle. Every other code is logged as a refusal.
 var routineCodes = []int16{
 	api.OffsetOutOfRange, api.UnknownTopicOrPartition, api.UnknownTopicID, api.TopicAlreadyExists, api.GroupIDNotFound,
 	api.LeaderNotAvailable, api.RequestTimedOut, api.NotEnoughReplicas, api.NotEnoughReplicasAfterAppend,
@@ -27,8 +27,8 @@ var routineCodes = []int16{
 	api.TopicAuthorizationFailed, api.GroupAuthorizationFailed, // session has logged these, with the rule
 }
 
-// logRefusals logs the first refusal with each code in an answer, whatever its kind. Most clients hide the reason, and
-// many answers have no field for one.
+// logRefusals logs the first refusal with each code in an answer of any kind. Operators need that, because most clients
+// hide the reason, and many answers have no field for one.
 func (c *conn) logRefusals(e *exchange) {
 	key := kmsg.Key(e.answer.Key())
 	answer := reflect.ValueOf(e.answer).Elem()
@@ -52,7 +52,8 @@ func (c *conn) logRefusals(e *exchange) {
 	})
 }
 
-// shape has the indexes of some fields in a struct of kmsg, which names them alike in all messages. -1 = it has none.
+// shape has the indexes of some fields in a struct of kmsg, which names them alike in all messages. An index is -1 if
+// the struct has no such field.
 type shape struct {
 	code, message, name int
 	lists               []list
@@ -89,32 +90,34 @@ func shapeOf(t reflect.Type) *shape {
 	return s
 }
 
-// errors yields the errors in v, each with the nearest name around it.
+// errors yields the errors in v. Each comes with the name of the innermost topic, group or resource that contains it.
 func (s *shape) errors(v reflect.Value, name string, yield func(code int16, name, message string)) {
 	name = cmp.Or(textOf(v, s.name), name)
 	if s.code >= 0 && v.Field(s.code).Int() != 0 {
 		yield(int16(v.Field(s.code).Int()), name, textOf(v, s.message))
 	}
 	for _, l := range s.lists {
-		for elements, i := v.Field(l.field), 0; i < elements.Len(); i++ {
+		elements := v.Field(l.field)
+		for i := range elements.Len() {
 			l.errors(elements.Index(i), name, yield)
 		}
 	}
 }
 
-// failWhole gives an answer an error for the whole request, if its version has one.
-func failWhole(a kmsg.Response, code int16) bool {
-	v := reflect.ValueOf(a).Elem()
-	without := a.AppendTo(nil)
+// failWhole sets the error code for the whole request, and reports whether the answer's version has such a code. The
+// struct has the fields of all versions, so only a change in the encoding shows that.
+func failWhole(resp kmsg.Response, code int16) bool {
+	v := reflect.ValueOf(resp).Elem()
+	without := resp.AppendTo(nil)
 	if field := shapeOf(v.Type()).code; field >= 0 {
 		v.Field(field).SetInt(int64(code))
 	}
-	return !bytes.Equal(without, a.AppendTo(nil))
+	return !bytes.Equal(without, resp.AppendTo(nil))
 }
 
 // subjectOf returns the group or the transactional id that a request is about, if there is only one.
-func subjectOf(q kmsg.Request) string {
-	v := reflect.ValueOf(q).Elem()
+func subjectOf(req kmsg.Request) string {
+	v := reflect.ValueOf(req).Elem()
 	return textOf(v, shapeOf(v.Type()).name)
 }
 

@@ -5,15 +5,15 @@ import (
 	"math"
 )
 
-// scanner walks over a request and counts its entries, without allocating. kmsg has no such limit, and one byte of a
-// request can cost it a hundred.
+// scanner walks over a request and counts its entries, without allocating. kmsg cannot limit what it allocates, and one
+// byte of a request can cost it a hundred bytes of memory.
 type scanner struct {
-	rest     []byte
-	version  int16
-	flexible bool  // lengths are varints, and each struct ends with tagged fields
-	entries  int64 // elements of arrays, and tagged fields
-	most     int64 // entries
-	failed   bool
+	rest       []byte
+	version    int16
+	flexible   bool  // lengths are varints, and each struct ends with tagged fields
+	entries    int64 // elements of arrays, and tagged fields
+	entriesMax int64 // the most entries that the request may have
+	failed     bool
 }
 
 func (s *scanner) take(n int64) (b []byte) {
@@ -34,7 +34,8 @@ func (s *scanner) varint() int64 {
 	return int64(v)
 }
 
-// length reads a length, which has 2 or 4 bytes before flexible versions. Null is 0.
+// length reads a length: a varint in flexible versions, and otherwise an integer of 2 or 4 bytes. It returns 0 for
+// null.
 func (s *scanner) length(bytes int64) int64 {
 	if s.flexible {
 		return max(s.varint()-1, 0)
@@ -50,7 +51,7 @@ func (s *scanner) length(bytes int64) int64 {
 
 func (s *scanner) count(entries int64) {
 	s.entries += entries
-	s.failed = s.failed || s.entries > s.most
+	s.failed = s.failed || s.entries > s.entriesMax
 }
 
 // header reads the variable part of the request's header, and returns the client id.
@@ -69,14 +70,16 @@ func (s *scanner) fields(list []field) {
 	s.tags()
 }
 
-// tags reads tagged fields. They count more, because kmsg makes a map for them, and they may contain others.
+// tags reads tagged fields. Each counts as two entries, because kmsg makes a map for them, plus one for each byte,
+// because a tagged field may contain further entries.
 func (s *scanner) tags() {
 	if !s.flexible {
 		return
 	}
 	for n := s.varint(); n > 0 && !s.failed; n-- {
-		s.varint()
-		s.count(2 + int64(len(s.take(s.varint()))))
+		s.varint() // the tag
+		value := s.take(s.varint())
+		s.count(2 + int64(len(value)))
 	}
 }
 
@@ -86,13 +89,14 @@ type field func(*scanner)
 func text(s *scanner) { s.take(s.length(2)) }
 func blob(s *scanner) { s.take(s.length(4)) }
 
-// fixed is numbers of so many bytes together.
+// fixed stands for one or more fields of fixed size, with this many bytes in total.
 func fixed(bytes int64) field { return func(s *scanner) { s.take(bytes) } }
 
 func array(element field) field {
 	return func(s *scanner) {
 		n := s.length(4)
-		for s.count(n); n > 0 && !s.failed; n-- {
+		s.count(n)
+		for ; n > 0 && !s.failed; n-- {
 			element(s)
 		}
 	}

@@ -18,7 +18,8 @@ var frames = sync.Pool{New: func() any { return new([]byte) }}
 
 const pooledBytesMax = 8 << 20
 
-// writeLoop completes every request that has started, also after the end of the session.
+// writeLoop completes every request that has started, even after the session has ended, so that each releases its
+// memory.
 func (c *conn) writeLoop() {
 	for e := range c.queue {
 		var err error
@@ -48,6 +49,7 @@ func (c *conn) write(e *exchange) {
 	sent := c.Session.CountUnsent(len(frame))
 	defer sent()
 
+	// The client may read slowly, so everything but the frame is freed before the write.
 	e.answer, e.finish = nil, nil
 	e.request.Release()
 	c.tls.SetWriteDeadline(deadline(len(frame)))
@@ -74,12 +76,14 @@ func encode(e *exchange) (frame []byte, free func()) {
 }
 
 // appendAnswer appends size, correlation id, tags and fields to an empty frame.
-func appendAnswer(frame []byte, correlation uint32, a kmsg.Response) []byte {
+func appendAnswer(frame []byte, correlation uint32, resp kmsg.Response) []byte {
 	frame = binary.BigEndian.AppendUint32(append(frame, 0, 0, 0, 0), correlation)
-	if a.IsFlexible() && a.Key() != int16(kmsg.ApiVersions) {
+
+	// Flexible headers end with tagged fields, here none. ApiVersions keeps the old header, which every client can read.
+	if resp.IsFlexible() && resp.Key() != int16(kmsg.ApiVersions) {
 		frame = append(frame, 0)
 	}
-	frame = a.AppendTo(frame)
+	frame = resp.AppendTo(frame)
 	binary.BigEndian.PutUint32(frame, uint32(len(frame)-4))
 	return frame
 }

@@ -52,9 +52,10 @@ var (
 	errRepeatedConfig = api.Errorf(api.InvalidRequest, "the request names a config more than once")
 )
 
-// alterAll returns the outcome of each resource. from returns the configs that its edits change.
+// alterAll changes the configs of topics, and returns one result for each resource. baseConfigs returns the configs to
+// which the edits are applied: the topic's current ones, or none if the request replaces them all.
 func alterAll(ctx context.Context, r *api.Request, list []resource, validateOnly bool,
-	from func(configTable, protocol.TopicSpec) configs) (errs []error) {
+	baseConfigs func(configTable, protocol.TopicSpec) configs) (errs []error) {
 	l, table := &lookup{caller: r.Caller()}, newConfigTable(r.Caller())
 	repeated := repeats(list, func(r *resource) string { return r.ResourceName })
 	alter := func(asked *resource) error {
@@ -63,16 +64,18 @@ func alterAll(ctx context.Context, r *api.Request, list []resource, validateOnly
 		}
 
 		t, err := l.managed(asked.ResourceName)
-		if err = cmp.Or(repeated(asked), err); err != nil {
+		err = cmp.Or(repeated(asked), err)
+		if err != nil {
 			return err
 		}
 
-		set := from(table, t.Spec)
+		set := baseConfigs(table, t.Spec)
 		again := repeats(asked.Configs, func(e *edit) string { return e.Name })
 		for _, e := range asked.Configs {
 			if again(&e) != nil {
 				return errRepeatedConfig
-			} else if err := table.edit(set, &e); err != nil {
+			}
+			if err := table.edit(set, &e); err != nil {
 				return err
 			}
 		}
@@ -80,7 +83,10 @@ func alterAll(ctx context.Context, r *api.Request, list []resource, validateOnly
 		spec, err := table.write(t.Spec, set)
 		if err != nil || spec == t.Spec {
 			return err
-		} else if !validateOnly {
+		}
+
+		// The change is a native request, so it gets the same checks and the same line in the audit log.
+		if !validateOnly {
 			_, err = mux.Call[*protocol.Topic](ctx, r.Session, alteration(asked.ResourceName, t.Spec, spec))
 		} else if fail := l.caller.CheckSettings(t.Name, spec); fail != nil {
 			err = fail
@@ -94,6 +100,7 @@ func alterAll(ctx context.Context, r *api.Request, list []resource, validateOnly
 	return errs
 }
 
+// edit applies one operation of IncrementalAlterConfigs to set.
 func (t configTable) edit(set configs, e *edit) error {
 	switch c := t.find(e.Name); {
 	case e.Op == kmsg.IncrementalAlterConfigOpDelete:
@@ -101,11 +108,11 @@ func (t configTable) edit(set configs, e *edit) error {
 		return nil
 	case e.Op < 0 || e.Op > kmsg.IncrementalAlterConfigOpSubtract || e.Value == nil:
 		return api.Errorf(api.InvalidRequest, "the change of %.100q has an unknown operation, or no value", e.Name)
-	case e.Op == kmsg.IncrementalAlterConfigOpSet || c == nil:
+	case e.Op == kmsg.IncrementalAlterConfigOpSet || c == nil: // t.set refuses an unknown name.
 		return t.set(set, e.Name, e.Value)
 	case c.kind != kmsg.ConfigTypeList:
 		return api.Errorf(api.InvalidConfig, "%s is not a list; set the whole value", c.name)
-	default:
+	default: // Append to a list, or subtract from it.
 		value, isSet := set[c.name]
 		if !isSet {
 			value = c.initial
@@ -123,7 +130,8 @@ func (t configTable) edit(set configs, e *edit) error {
 	}
 }
 
-// alteration returns the request for a change. It leaves the other settings alone, which may have changed meanwhile.
+// alteration returns the native request that changes a topic from before to after. It names only the settings that
+// differ, because somebody else may have changed the others meanwhile.
 func alteration(name string, before, after protocol.TopicSpec) *protocol.TopicAlter {
 	m := &protocol.TopicAlter{Name: name, Spec: after}
 	for v := range setting.Topic.Values(&m.Spec) {

@@ -42,7 +42,8 @@ func Calls() []api.Call {
 
 func outcome(err error) (int16, *string) { return codeOf(err), api.Text(err) }
 
-// codeOf is api.Code for admin clients, which know a timeout as "it may or may not have happened".
+// codeOf is api.Code for admin clients. Temporary errors become a timeout, which those clients understand as "it may or
+// may not have happened".
 func codeOf(err error) int16 {
 	if api.Temporary(err) {
 		return api.RequestTimedOut

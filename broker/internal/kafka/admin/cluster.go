@@ -22,7 +22,7 @@ func describeCluster(_ context.Context, r *api.Request, q *kmsg.DescribeClusterR
 		return
 	}
 
-	r.Caller().After(protocol.AfterLinearizable) // if it fails, the node says what it knows
+	r.Caller().After(protocol.AfterLinearizable) // If this fails, the node answers from the state that it has.
 	if q.IncludeClusterAuthorizedOperations {
 		a.ClusterAuthorizedOperations = api.ClusterOperations
 	}
@@ -34,8 +34,8 @@ func describeCluster(_ context.Context, r *api.Request, q *kmsg.DescribeClusterR
 	}
 }
 
-// describeQuorum names the voters and their leader. Consoles conclude that there is a ZooKeeper if they cannot ask. How
-// far each node is, is for those who may observe, so it is unknown here.
+// describeQuorum names the voters and their leader. Without this request, consoles conclude that the cluster uses
+// ZooKeeper. The progress of each node needs the right to observe, so it is reported as unknown.
 func describeQuorum(_ context.Context, r *api.Request, q *kmsg.DescribeQuorumRequest, a *kmsg.DescribeQuorumResponse) {
 	const metadataLog = "__cluster_metadata"
 	if len(q.Topics) != 1 || q.Topics[0].Topic != metadataLog || len(q.Topics[0].Partitions) != 1 ||

@@ -19,14 +19,14 @@ const (
 	timestampType = "message.timestamp.type"
 )
 
-// topicConfig is a config of Kafka's topics, with those values that do not promise what Waxwing does not do.
+// topicConfig is a config of Kafka's topics. It accepts only the values whose promise Waxwing can keep.
 type topicConfig struct {
 	name        string
 	kind        kmsg.ConfigType
 	initial     string   // the default
-	least, most int64    // of a number
-	choices     []string // of the other kinds
-	why         string   // Kafka accepts more values, and this is why Waxwing does not
+	least, most int64    // the range of a number
+	choices     []string // the allowed values, for the other kinds
+	why         string   // why Waxwing accepts fewer values than Kafka; appended to the error
 }
 
 func number(name string, kind kmsg.ConfigType, initial, least int64) topicConfig {
@@ -84,7 +84,7 @@ func newConfigTable(c *session.Access) configTable {
 		number("retention.bytes", long, -1, math.MinInt64),
 		number("retention.ms", long, -1, -1),
 
-		// These are always true.
+		// These accept only values that describe what Waxwing does anyway.
 		choice("errors.deadletterqueue.group.enable", flag, "false").because("there are no share groups"),
 		choice("follower.replication.throttled.replicas", kmsg.ConfigTypeList, "", "*").because(notThrottled),
 		choice("leader.replication.throttled.replicas", kmsg.ConfigTypeList, "", "*").because(notThrottled),
@@ -127,7 +127,7 @@ func (t configTable) find(name string) *topicConfig {
 	return nil
 }
 
-// parse checks a value, and returns it as Kafka describes it.
+// parse checks a value, and returns it in the spelling in which Kafka would report it.
 func (c *topicConfig) parse(value string) (string, error) {
 	text := strings.TrimSpace(value)
 	switch c.kind {
@@ -137,7 +137,8 @@ func (c *topicConfig) parse(value string) (string, error) {
 		}
 	case kmsg.ConfigTypeDouble:
 		if x, err := strconv.ParseFloat(text, 64); err == nil && float64(c.least) <= x && x <= float64(c.most) {
-			if text = strconv.FormatFloat(x, 'g', -1, 64); len(text) == 1 {
+			text = strconv.FormatFloat(x, 'g', -1, 64)
+			if len(text) == 1 { // Java prints 0 and 1 as 0.0 and 1.0.
 				text += ".0"
 			}
 			return text, nil
@@ -148,7 +149,7 @@ func (c *topicConfig) parse(value string) (string, error) {
 		text = strings.ReplaceAll(text, " ", "")
 	}
 
-	if c.choices == nil {
+	if c.choices == nil { // A valid number has returned above.
 		return "", api.Errorf(api.InvalidConfig, "%s is %.100q; use a number from %d to %d%s", c.name, value, c.least,
 			c.most, c.why)
 	} else if !slices.Contains(c.choices, text) {

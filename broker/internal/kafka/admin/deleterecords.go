@@ -24,8 +24,8 @@ func deleteRecords(ctx context.Context, r *api.Request, q *kmsg.DeleteRecordsReq
 	}
 }
 
-// purge deletes the oldest records of partitions of one topic. Kafka Streams repeats its request every 30 s, so one
-// that deletes nothing is written to no log.
+// purge deletes the oldest records of some partitions of one topic. Kafka Streams repeats its request every 30 s, so a
+// request that would delete nothing is not passed on, and appears in neither the raft log nor the audit log.
 func purge(ctx context.Context, r *api.Request, l *lookup,
 	asked *kmsg.DeleteRecordsRequestTopic) []kmsg.DeleteRecordsResponseTopicPartition {
 	t, err := l.managed(asked.Topic)
@@ -42,7 +42,7 @@ func purge(ctx context.Context, r *api.Request, l *lookup,
 		}
 
 		low, next := l.caller.PartitionRange(t, int(p.Partition))
-		if p.Offset == -1 {
+		if p.Offset == -1 { // In Kafka's protocol, -1 stands for the end of the partition.
 			p.Offset = next
 		}
 
@@ -54,7 +54,7 @@ func purge(ctx context.Context, r *api.Request, l *lookup,
 	}
 
 	if len(m.Below) > 0 {
-		m.Incarnation = uint64(t.Incarnation)
+		m.Incarnation = uint64(t.Incarnation) // so that a topic that was recreated meanwhile is not purged
 		_, err = mux.Call[*protocol.Topic](ctx, r.Session, m)
 	}
 

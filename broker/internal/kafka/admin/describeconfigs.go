@@ -17,15 +17,18 @@ import (
 
 type config = kmsg.DescribeConfigsResponseResourceConfig
 
-// resourceEntries is what the settings of one resource cost.
+// resourceEntries is how many entries of memory are reserved for the configs of one resource in an answer.
 const resourceEntries = 24
 
-// othersMax limits the answers of one request that the limit on topics does not: for brokers, and for a topic again.
+// othersMax limits how often one request may ask for a broker, or for a topic that it has named before. All other
+// answers are bounded by the number of topics.
 const othersMax = 256
 
 var errManyOthers = api.Errorf(api.InvalidRequest, "a request can ask %d times for a broker or for a topic again",
 	othersMax)
 
+// describeConfigs returns the configs of topics and brokers. Each answer is far larger than its question, so identical
+// questions are answered once, and similar ones are limited by othersMax.
 func describeConfigs(_ context.Context, r *api.Request, q *kmsg.DescribeConfigsRequest,
 	a *kmsg.DescribeConfigsResponse) {
 	if r.ReserveEntries(resourceEntries*len(q.Resources)) != nil {
@@ -33,7 +36,7 @@ func describeConfigs(_ context.Context, r *api.Request, q *kmsg.DescribeConfigsR
 	}
 
 	l, table := &lookup{caller: r.Caller()}, newConfigTable(r.Caller())
-	answered := map[string]bool{} // the answer is far larger than the question, so a repeated one gets no second
+	answered := map[string]bool{}
 	topics := map[string]bool{}
 	others := 0
 	for _, asked := range q.Resources {
@@ -89,7 +92,9 @@ func (t configTable) describe(spec protocol.TopicSpec) []config {
 	list, set := make([]config, len(t)), t.read(spec)
 	for i, c := range t {
 		value, isSet := set[c.name]
-		if c.name == minInSync { // otherwise tools would warn of too few replicas
+
+		// The default must not exceed the topic's replication factor, or tools would warn of too few replicas.
+		if c.name == minInSync {
 			c.initial = strconv.Itoa(placementOf(spec).atMost(int(c.most)))
 		}
 		if !isSet {

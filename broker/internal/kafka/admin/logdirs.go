@@ -19,7 +19,7 @@ func describeLogDirs(_ context.Context, r *api.Request, q *kmsg.DescribeLogDirsR
 	}
 
 	dir := kmsg.NewDescribeLogDirsResponseDir()
-	dir.Dir = "/waxwing" // the real path is not the client's business
+	dir.Dir = "/waxwing" // Clients are not told the real path.
 	if total, free, ok := c.DiskBytes(); ok {
 		dir.TotalBytes = total
 		dir.UsableBytes = free

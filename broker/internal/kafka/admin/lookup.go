@@ -36,8 +36,8 @@ func (l *lookup) entries() (n int) {
 	return n
 }
 
-// named finds a topic on which the caller has the right of the request. Only a node that has caught up
-// says that there is none.
+// named finds a topic by name, if the caller has the request's right on it. A node that cannot catch up still returns a
+// topic that it knows, but never claims that a topic does not exist.
 func (l *lookup) named(text string) (*state.Topic, error) {
 	name, err := api.TopicName(text)
 	if err != nil {
@@ -54,7 +54,7 @@ func (l *lookup) named(text string) (*state.Topic, error) {
 	return nil, cmp.Or(err, errUnknownTopic)
 }
 
-// managed is named for a topic that the caller wants to change, which needs a node that has caught up.
+// managed is like named, for a topic that the caller wants to change. It fails if the node cannot catch up.
 func (l *lookup) managed(text string) (*state.Topic, error) {
 	if err := l.catchUp(); err != nil {
 		return nil, err
@@ -62,7 +62,7 @@ func (l *lookup) managed(text string) (*state.Topic, error) {
 	return l.named(text)
 }
 
-// withID is named for a topic id. The id of a topic that the caller may not use is unknown.
+// withID is like named, for a topic id. A topic that the caller may not use is reported as unknown.
 func (l *lookup) withID(id [16]byte) (*state.Topic, error) {
 	err := l.catchUp()
 	if l.byID == nil {
@@ -71,6 +71,7 @@ func (l *lookup) withID(id [16]byte) (*state.Topic, error) {
 			l.byID[api.TopicID(t.Incarnation)] = t
 		}
 	}
+
 	if t := l.byID[id]; t != nil {
 		return t, nil
 	}
@@ -85,7 +86,7 @@ func checkPartition(t *state.Topic, err error, partition int32) error {
 	return err
 }
 
-// repeats returns a function that gives an error for the names that a request has more than once.
+// repeats returns a function that fails for each element whose name occurs more than once in the list.
 func repeats[T any](list []T, name func(*T) string) func(*T) error {
 	count := map[string]int{}
 	for i := range list {

@@ -21,12 +21,17 @@ type found struct {
 	err   error
 }
 
-// metadata describes brokers and topics. If no leader confirms that this node is current, it says what it knows.
+// metadata describes brokers and topics. It first catches up with the leader, so that a topic that was created on one
+// node is found on the next. If that fails, the node answers from the state that it has.
 func metadata(ctx context.Context, r *api.Request, q *kmsg.MetadataRequest, a *kmsg.MetadataResponse) {
 	l := &lookup{caller: r.Caller()}
 	l.catchUp()
 	list := findAsked(ctx, r, l, q)
+
+	// A null list asks for all topics. Version 0 has no null, and uses the empty list for that.
 	all := q.Topics == nil || q.Version == 0 && len(q.Topics) == 0
+
+	// The answer has an entry for each partition. Its memory is reserved before it is built.
 	entries := 0
 	for _, f := range list {
 		if f.topic != nil {
@@ -82,6 +87,7 @@ func findAsked(ctx context.Context, r *api.Request, l *lookup, q *kmsg.MetadataR
 			continue
 		}
 
+		// Before version 4 the request has no such flag, and always allows creation.
 		if errors.Is(f.err, errUnknownTopic) && (q.AllowAutoTopicCreation || q.Version < 4) {
 			f.topic, f.err = autoCreate(ctx, r, l, *name)
 		}
@@ -102,7 +108,8 @@ func autoCreate(ctx context.Context, r *api.Request, l *lookup, name string) (*s
 	return l.named(name)
 }
 
-// describeBrokers adds the brokers to an answer, and returns where the partitions of this cluster are.
+// describeBrokers adds the brokers to an answer. It returns the template for all partitions: every node is a replica,
+// and those that are not lost are in sync.
 func describeBrokers(r *api.Request, a *kmsg.MetadataResponse) kmsg.MetadataResponseTopicPartition {
 	brokers := r.Brokers()
 	a.ControllerID = r.LeaderOf(brokers).ID
@@ -111,6 +118,7 @@ func describeBrokers(r *api.Request, a *kmsg.MetadataResponse) kmsg.MetadataResp
 		a.Brokers = append(a.Brokers, kmsg.MetadataResponseBroker{NodeID: b.ID, Host: b.Host, Port: b.Port})
 		p.ISR = append(p.ISR, b.ID)
 	}
+
 	p.Replicas = replicasOf(r.Caller(), p.Leader)
 	inSync := func(id int32) bool { return slices.Contains(p.ISR, id) }
 	p.OfflineReplicas = slices.DeleteFunc(slices.Clone(p.Replicas), inSync)
@@ -120,7 +128,9 @@ func describeBrokers(r *api.Request, a *kmsg.MetadataResponse) kmsg.MetadataResp
 func (f found) describe(p kmsg.MetadataResponseTopicPartition) kmsg.MetadataResponseTopic {
 	t := kmsg.NewMetadataResponseTopic()
 	if f.err != nil {
-		t.Topic, t.TopicID, t.ErrorCode = f.asked.Topic, f.asked.TopicID, api.Code(f.err)
+		t.Topic = f.asked.Topic
+		t.TopicID = f.asked.TopicID
+		t.ErrorCode = api.Code(f.err)
 		if api.Temporary(f.err) {
 			t.ErrorCode = api.LeaderNotAvailable
 		}
@@ -129,6 +139,8 @@ func (f found) describe(p kmsg.MetadataResponseTopicPartition) kmsg.MetadataResp
 
 	t.Topic, t.TopicID = new(string(f.topic.Name)), api.TopicID(f.topic.Incarnation)
 	t.Partitions = make([]kmsg.MetadataResponseTopicPartition, len(f.topic.Partitions))
+
+	// The placement repeats, so later partitions share the lists of the first ones.
 	asked := placementOf(f.topic.Spec)
 	for i := range t.Partitions {
 		if period := max(len(asked.cycle), 1); i < period {
@@ -142,8 +154,8 @@ func (f found) describe(p kmsg.MetadataResponseTopicPartition) kmsg.MetadataResp
 	return t
 }
 
-// narrow describes a partition that has only some of all replicas. The first one in sync is named as its leader: any
-// node serves it.
+// narrow describes a partition whose placement names only some of the nodes. The first replica in sync is named as its
+// leader, as tools expect. That works because any node can serve any partition.
 func narrow(all kmsg.MetadataResponseTopicPartition, replicas []int32) kmsg.MetadataResponseTopicPartition {
 	if slices.Equal(replicas, all.Replicas) {
 		return all

@@ -25,7 +25,7 @@ const (
 	replicasMax      = 16 // of a partition in a cycle
 )
 
-// assigned returns the placement with these replicas, by partition.
+// assigned returns the placement for a list of replicas by partition. It keeps only the shortest cycle that repeats.
 func assigned(replicas [][]int32) placement {
 	period := 1
 	for !slices.EqualFunc(replicas[period:], replicas[:len(replicas)-period], slices.Equal) {
@@ -34,7 +34,8 @@ func assigned(replicas [][]int32) placement {
 	return placement{cycle: replicas[:period]}
 }
 
-// placementOf ignores what it cannot read: a native client may have written anything.
+// placementOf reads the placement from a topic's settings. It ignores invalid text, because a native client may have
+// written anything there.
 func placementOf(spec protocol.TopicSpec) (p placement) {
 	for pair := range strings.FieldsSeq(spec.KafkaConfigs) {
 		if text, ok := strings.CutPrefix(pair, factorPrefix); ok {
@@ -52,7 +53,8 @@ func parseCycle(text string) (p placement) {
 		var replicas []int32
 		for number := range strings.SplitSeq(partition, ",") {
 			id, err := strconv.ParseUint(number, 10, 31)
-			if replicas = append(replicas, int32(id)); err != nil || len(replicas) > replicasMax {
+			replicas = append(replicas, int32(id))
+			if err != nil || len(replicas) > replicasMax {
 				return placement{}
 			}
 		}
@@ -64,8 +66,8 @@ func parseCycle(text string) (p placement) {
 var errIrregular = api.Errorf(api.InvalidReplicaAssignment, "the assignment is too long to keep; let it repeat after "+
 	"a few partitions, or give only a replication factor: every node stores every partition anyway")
 
-// in returns spec with this placement instead of its own.
-func (p placement) in(spec protocol.TopicSpec) (protocol.TopicSpec, error) {
+// applyTo returns spec with this placement instead of its own.
+func (p placement) applyTo(spec protocol.TopicSpec) (protocol.TopicSpec, error) {
 	pairs := slices.DeleteFunc(strings.Fields(spec.KafkaConfigs), func(pair string) bool {
 		return strings.HasPrefix(pair, factorPrefix) || strings.HasPrefix(pair, assignmentPrefix)
 	})
@@ -93,7 +95,7 @@ func formatCycle(cycle [][]int32) string {
 	return string(text[:len(text)-1])
 }
 
-// atMost returns the replication factor, unless that is more than nodes.
+// atMost returns the replication factor, limited to the given number of nodes.
 func (p placement) atMost(nodes int) int {
 	if p.cycle != nil {
 		return min(len(p.cycle[0]), nodes)
@@ -101,7 +103,7 @@ func (p placement) atMost(nodes int) int {
 	return min(cmp.Or(p.factor, nodes), nodes)
 }
 
-// replicas returns those of a partition. all are the nodes, with the leader first.
+// replicas returns the replicas of a partition. all lists the nodes, with the leader first.
 func (p placement) replicas(partition int, all []int32) []int32 {
 	if p.cycle != nil {
 		return p.cycle[partition%len(p.cycle)]

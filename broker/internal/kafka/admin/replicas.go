@@ -37,7 +37,8 @@ func electLeaders(_ context.Context, r *api.Request, q *kmsg.ElectLeadersRequest
 	}
 }
 
-// firstOutcome is outcome with a message only for the first partition, so that four bytes cannot ask for a thousand.
+// firstOutcome is like outcome, but gives a message only to the first partition. Otherwise each four bytes of a request
+// could cause a thousand bytes of answer.
 func firstOutcome(position int, err error) (int16, *string) {
 	if position > 0 {
 		return codeOf(err), nil
@@ -49,19 +50,20 @@ func listReassignments(context.Context, *api.Request, *kmsg.ListPartitionReassig
 	*kmsg.ListPartitionReassignmentsResponse) {
 }
 
-// reassign is complete when it is answered.
+// reassign changes which nodes are named as the replicas of partitions. No data moves, so the reassignment is complete
+// when it is answered.
 func reassign(ctx context.Context, r *api.Request, q *kmsg.AlterPartitionAssignmentsRequest,
 	a *kmsg.AlterPartitionAssignmentsResponse) {
 	l := &lookup{caller: r.Caller()}
 	repeated := repeats(q.Topics, func(t *kmsg.AlterPartitionAssignmentsRequestTopic) string { return t.Topic })
 	for _, asked := range q.Topics {
-		t, missing := l.managed(asked.Topic)
-		missing = cmp.Or(missing, repeated(&asked))
+		t, topicErr := l.managed(asked.Topic)
+		topicErr = cmp.Or(topicErr, repeated(&asked))
 		errs := make([]error, len(asked.Partitions))
 		changes := map[int32][]int32{}
 		for i, p := range asked.Partitions {
-			errs[i] = checkPartition(t, missing, p.Partition)
-			if p.Replicas == nil {
+			errs[i] = checkPartition(t, topicErr, p.Partition)
+			if p.Replicas == nil { // This asks to cancel a reassignment.
 				errs[i] = cmp.Or(errs[i], errNotMoving)
 			} else {
 				errs[i] = cmp.Or(errs[i], checkAssignment(l.caller, p.Replicas))
@@ -71,15 +73,16 @@ func reassign(ctx context.Context, r *api.Request, q *kmsg.AlterPartitionAssignm
 			}
 		}
 
-		var stored error
+		// The placement is one setting of the topic, so all valid changes are stored together.
+		var storeErr error
 		if len(changes) > 0 {
-			stored = place(ctx, r, t, changes)
+			storeErr = place(ctx, r, t, changes)
 		}
 
 		answers := make([]kmsg.AlterPartitionAssignmentsResponseTopicPartition, len(asked.Partitions))
 		for i, p := range asked.Partitions {
 			answers[i].Partition = p.Partition
-			answers[i].ErrorCode, answers[i].ErrorMessage = firstOutcome(i, cmp.Or(errs[i], stored))
+			answers[i].ErrorCode, answers[i].ErrorMessage = firstOutcome(i, cmp.Or(errs[i], storeErr))
 		}
 		a.Topics = append(a.Topics, kmsg.AlterPartitionAssignmentsResponseTopic{Topic: asked.Topic, Partitions: answers})
 	}
@@ -93,7 +96,8 @@ func place(ctx context.Context, r *api.Request, t *state.Topic, changes map[int3
 		same = same && slices.Equal(list[partition], replicas)
 		list[partition] = replicas
 	}
-	spec, err := assigned(list).in(t.Spec)
+
+	spec, err := assigned(list).applyTo(t.Spec)
 	if err == nil && !same {
 		_, err = mux.Call[*protocol.Topic](ctx, r.Session, alteration(string(t.Name), t.Spec, spec))
 	}

@@ -26,7 +26,7 @@ func (set configs) deletes() bool {
 	return !ok || strings.Contains(policy, "delete")
 }
 
-// checkLags refuses lags that contradict each other, also before the topic is compacted.
+// checkLags refuses compaction lags that contradict each other, even if the topic is not compacted yet.
 func (set configs) checkLags() error {
 	least, _ := strconv.ParseInt(set["min.compaction.lag.ms"], 10, 64)
 	if most, err := strconv.ParseInt(set["max.compaction.lag.ms"], 10, 64); err == nil && most < least {
@@ -35,7 +35,7 @@ func (set configs) checkLags() error {
 	return nil
 }
 
-// checkLocalRetention refuses, as Kafka does, to keep records on the disks for longer than at all.
+// checkLocalRetention refuses, as Kafka does, a local retention that is longer than the total retention.
 func (set configs) checkLocalRetention(spec protocol.TopicSpec) error {
 	if spec.Tiered && spec.MaxAge > 0 && (spec.LocalAge > spec.MaxAge || set["local.retention.ms"] == "-1") {
 		return api.Errorf(api.InvalidConfig, "local.retention.ms must be at most retention.ms, or -2")
@@ -50,17 +50,17 @@ var notWithTiering = map[string]string{
 	"remote.log.delete.on.disable": "records stay in the bucket until retention or DeleteRecords deletes them",
 }
 
-// againstTiering returns the names of notWithTiering whose values promise something, sorted.
+// againstTiering returns the configs of notWithTiering that are turned on, sorted by name.
 func (set configs) againstTiering() []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(notWithTiering)), func(name string) bool {
 		return set[name] == "" || set[name] == "false" || set[name][0] == '-'
 	})
 }
 
-// whenTrue has the value of each config that stands for a Bool setting.
+// whenTrue has, for each config that stands for a boolean setting, the value that means true.
 var whenTrue = map[string]string{cleanupPolicy: "compact", timestampType: "LogAppendTime", remoteStorage: "true"}
 
-// implied returns the configs that say what the settings of a topic do.
+// implied translates the native settings of a topic into Kafka's configs. It leaves out those that have their default.
 func (t configTable) implied(spec protocol.TopicSpec) configs {
 	set := configs{}
 	for v := range setting.Topic.Values(&spec) {
@@ -87,8 +87,8 @@ func (t configTable) implied(spec protocol.TopicSpec) configs {
 	return set
 }
 
-// read returns the configs of a topic. If a native client has changed a setting since they were set, those that no
-// longer describe the topic are left out.
+// read returns the configs of a topic: those that its settings imply, overlaid with the text that write has kept in
+// KafkaConfigs.
 func (t configTable) read(spec protocol.TopicSpec) configs {
 	implied, all := t.implied(spec), t.implied(spec)
 	for pair := range strings.FieldsSeq(spec.KafkaConfigs) {
@@ -96,16 +96,18 @@ func (t configTable) read(spec protocol.TopicSpec) configs {
 		_ = t.set(all, name, &value) // a native client may have written anything
 	}
 
-	if spec.Tiered { // they were set before a native client turned it on
+	if spec.Tiered { // These may have been set before a native client turned tiering on.
 		for _, name := range all.againstTiering() {
 			delete(all, name)
 		}
 	}
 
+	// The kept text is valid only while it still leads to the topic's settings.
 	if same, err := t.settings(spec, all); err == nil && same == spec {
 		return all
 	}
 
+	// A native client has changed a setting since. Every config that stands for a setting is derived from it again.
 	for v := range setting.Topic.Values(&spec) {
 		delete(all, v.Kafka)
 	}
@@ -131,7 +133,7 @@ func (t configTable) set(set configs, name string, value *string) error {
 	return err
 }
 
-// settings returns spec with the effect of the configs.
+// settings returns spec with the native settings that the configs stand for. It is the reverse of implied.
 func (t configTable) settings(spec protocol.TopicSpec, set configs) (protocol.TopicSpec, error) {
 	for v := range setting.Topic.Values(&spec) {
 		if v.Kafka == "" {
@@ -139,13 +141,16 @@ func (t configTable) settings(spec protocol.TopicSpec, set configs) (protocol.To
 		}
 
 		text, ok := set[v.Kafka]
-		n, _ := strconv.ParseInt(text, 10, 64)
+		n, _ := strconv.ParseInt(text, 10, 64) // n is 0 for a config that is not a number.
+
+		// A config that is missing or negative (Kafka's "no limit") leaves its setting at the default.
 		v.Clear()
 		if !ok || n < 0 || !setting.Topic.Applies(&spec, v) {
 			continue
 		}
 
-		switch p := v.Pointer().(type) { // 0 would stand for the default
+		// A native 0 stands for the default, so Kafka's 0 becomes 1.
+		switch p := v.Pointer().(type) {
 		case *bool:
 			*p = strings.Contains(text, whenTrue[v.Kafka])
 		case *string:
@@ -161,6 +166,7 @@ func (t configTable) settings(spec protocol.TopicSpec, set configs) (protocol.To
 		}
 	}
 
+	// In Kafka, retention has no effect unless the cleanup policy includes delete.
 	if !set.deletes() {
 		spec.MaxAge = 0
 		spec.MaxBytes = 0
@@ -182,7 +188,8 @@ func invalidConfig(err error) error {
 	return err
 }
 
-// write is settings, and keeps in KafkaConfigs what they do not imply.
+// write returns spec with the configs applied. Configs that the resulting settings do not imply are kept as text in
+// KafkaConfigs, so that tools read back exactly what they have set.
 func (t configTable) write(spec protocol.TopicSpec, set configs) (protocol.TopicSpec, error) {
 	wasTiered := spec.Tiered
 	spec, err := t.settings(spec, set)
@@ -201,8 +208,9 @@ func (t configTable) write(spec protocol.TopicSpec, set configs) (protocol.Topic
 		}
 	}
 
+	// The placement is kept in the same text, and must survive its replacement.
 	replicas := placementOf(spec)
 	spec.KafkaConfigs = strings.Join(rest, " ")
-	spec, tooLong := replicas.in(spec)
+	spec, tooLong := replicas.applyTo(spec)
 	return spec, cmp.Or(err, set.checkLags(), set.checkLocalRetention(spec), tooLong)
 }

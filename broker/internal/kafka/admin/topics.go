@@ -18,6 +18,7 @@ import (
 
 var errTopicExists = api.Errorf(api.TopicAlreadyExists, "the topic already exists")
 
+// createTopics checks all topics first, and then creates the valid ones together. Each topic has its own result.
 func createTopics(_ context.Context, r *api.Request, q *kmsg.CreateTopicsRequest, a *kmsg.CreateTopicsResponse) {
 	if r.ReserveEntries(resourceEntries*len(q.Topics)) != nil {
 		return
@@ -45,7 +46,10 @@ func createTopics(_ context.Context, r *api.Request, q *kmsg.CreateTopicsRequest
 		t.ErrorCode, t.ErrorMessage = outcome(cmp.Or[error](errs[i], all[i].Fail))
 		if t.ErrorCode == 0 {
 			describeNew(l.caller, all[i].Spec, &t)
-			if !q.ValidateOnly || i < r.EntriesMax()/resourceEntries { // no limit on topics bounds these
+
+			// Configs make the answer large. The limit on topics bounds those that are created, but not those that are only
+			// validated.
+			if !q.ValidateOnly || i < r.EntriesMax()/resourceEntries {
 				t.Configs = newConfigs(table, all[i].Spec)
 			}
 		}
@@ -110,9 +114,10 @@ func partitionsOf(c *session.Access, t *kmsg.CreateTopicsRequestTopic) (spec pro
 	case t.NumPartitions == 0 || t.NumPartitions < -1 || spec.Partitions > setting.PartitionsMax:
 		return spec, errPartitions
 	case count == 0:
-		return placement{factor: factor}.in(spec)
+		return placement{factor: factor}.applyTo(spec)
 	}
 
+	// Each partition must be assigned exactly once, and all to the same number of replicas.
 	list := make([][]int32, count)
 	for _, p := range t.ReplicaAssignment {
 		if uint(p.Partition) >= uint(count) || list[p.Partition] != nil || checkAssignment(c, p.Replicas) != nil ||
@@ -121,7 +126,7 @@ func partitionsOf(c *session.Access, t *kmsg.CreateTopicsRequestTopic) (spec pro
 		}
 		list[p.Partition] = p.Replicas
 	}
-	return assigned(list).in(spec)
+	return assigned(list).applyTo(spec)
 }
 
 func deleteTopics(ctx context.Context, r *api.Request, q *kmsg.DeleteTopicsRequest, a *kmsg.DeleteTopicsResponse) {
@@ -134,7 +139,8 @@ func deleteTopics(ctx context.Context, r *api.Request, q *kmsg.DeleteTopicsReque
 		return *cmp.Or(t.Topic, new("")) + string(t.TopicID[:])
 	})
 	for _, asked := range q.Topics {
-		t, err := kmsg.DeleteTopicsResponseTopic{Topic: asked.Topic, TopicID: asked.TopicID}, repeated(&asked)
+		t := kmsg.DeleteTopicsResponseTopic{Topic: asked.Topic, TopicID: asked.TopicID}
+		err := repeated(&asked)
 		if err == nil {
 			err = deleteTopic(ctx, r, l, &t)
 		}
@@ -167,8 +173,9 @@ func createPartitions(ctx context.Context, r *api.Request, q *kmsg.CreatePartiti
 	l := &lookup{caller: r.Caller()}
 	repeated := repeats(q.Topics, func(t *kmsg.CreatePartitionsRequestTopic) string { return t.Topic })
 	for _, asked := range q.Topics {
-		change, err := growth(r, l, &asked)
-		if err = cmp.Or(repeated(&asked), err); err == nil && !q.ValidateOnly {
+		change, err := addPartitionsRequest(r, l, &asked)
+		err = cmp.Or(repeated(&asked), err)
+		if err == nil && !q.ValidateOnly {
 			_, err = mux.Call[*protocol.Topic](ctx, r.Session, change)
 		}
 		t := kmsg.CreatePartitionsResponseTopic{Topic: asked.Topic}
@@ -177,8 +184,8 @@ func createPartitions(ctx context.Context, r *api.Request, q *kmsg.CreatePartiti
 	}
 }
 
-// growth checks that a topic can get more partitions, and returns the request for it.
-func growth(r *api.Request, l *lookup, asked *kmsg.CreatePartitionsRequestTopic) (*protocol.TopicAlter, error) {
+// addPartitionsRequest checks that a topic can get more partitions, and returns the request for it.
+func addPartitionsRequest(r *api.Request, l *lookup, asked *kmsg.CreatePartitionsRequestTopic) (*protocol.TopicAlter, error) {
 	t, err := l.managed(asked.Topic)
 	if err != nil {
 		return nil, err
@@ -200,13 +207,15 @@ func growth(r *api.Request, l *lookup, asked *kmsg.CreatePartitionsRequestTopic)
 		return nil, errAssignment
 	}
 
+	// The client assigns only the new partitions, but the placement covers all, so start from the existing ones.
 	list := placementOf(spec).list(len(t.Partitions), replicasOf(l.caller, r.Leader().ID))
 	for _, p := range asked.Assignment {
-		if list = append(list, p.Replicas); checkAssignment(l.caller, p.Replicas) != nil || len(p.Replicas) != len(list[0]) {
+		list = append(list, p.Replicas)
+		if checkAssignment(l.caller, p.Replicas) != nil || len(p.Replicas) != len(list[0]) {
 			return nil, errAssignment
 		}
 	}
 
-	spec, err = assigned(list).in(spec)
+	spec, err = assigned(list).applyTo(spec)
 	return alteration(asked.Topic, t.Spec, spec), err
 }

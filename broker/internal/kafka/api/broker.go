@@ -5,8 +5,8 @@ import (
 	"strconv"
 )
 
-// The release of Kafka that consoles show, by name and as a level of the feature metadata.version: the first with the
-// transactions of KIP-890.
+// The release of Kafka that consoles show, by name and as a level of the feature metadata.version. It is the first
+// release with the transactions of KIP-890.
 const (
 	MetadataVersion      = "4.0-IV3"
 	MetadataVersionLevel = 25
@@ -34,14 +34,15 @@ func (c *Conn) Brokers() (list []Broker) {
 	return list
 }
 
-// LeaderEpoch is that of all partitions, offsets and batches. An election does not change it (docs/decisions/0700).
+// LeaderEpoch returns the leader epoch of all partitions, offsets and batches. A recovery or restore raises it, but an
+// election does not (docs/decisions/0700).
 func (c *Conn) LeaderEpoch() int32 { return int32(c.Caller().Epoch()) }
 
-// Leader is LeaderOf all brokers.
+// Leader returns the broker that clients are told to use; see LeaderOf.
 func (c *Conn) Leader() Broker { return c.LeaderOf(c.Brokers()) }
 
-// LeaderOf returns the raft leader if it is in the list, or else this node, which forwards requests. A standby is
-// not in the list, and names the first node.
+// LeaderOf returns the raft leader if it is in the list, or else this node, which forwards requests. On a standby,
+// which is not in the list either, it returns the first broker.
 func (c *Conn) LeaderOf(list []Broker) Broker {
 	self := Broker{ID: -1}
 	if len(list) > 0 {

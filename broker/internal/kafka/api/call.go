@@ -11,13 +11,13 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 )
 
-// Limits of one request.
+// Limits of one request. An entry is an element of any array in it, such as a topic or a partition.
 const (
 	FrameBytesMax = 100 << 20 // Kafka's default, up to which franz-go and sarama fill a Produce
-	EntriesMin    = 32 << 10  // what every node takes: topics, partitions and other elements of arrays together
+	EntriesMin    = 32 << 10  // the number of entries that even the smallest node accepts
 	EntryBytes    = 512       // the memory that is reserved for an entry and its part of the answer
 
-	listedBytes = 64 // that a request may have for each entry
+	listedBytes = 64 // the bytes that a request may have for each entry
 )
 
 // EntriesMax is how many entries a request may have. As the limits of topics and partitions do, it grows with the
@@ -35,9 +35,9 @@ func (c *Conn) BytesMax(call *Call) int {
 type Call struct {
 	Key            kmsg.Key
 	Keeps          apierror.Keeps
-	Min, Max       int16         // versions
-	ListedFromZero bool          // ApiVersions says that Min is 0
-	BytesMax       int           // 0 = by the limit of entries; see Conn.BytesMax
+	Min, Max       int16         // the supported versions
+	ListedFromZero bool          // ApiVersions reports 0 instead of Min
+	BytesMax       int           // if 0, it follows from the limit on entries; see Conn.BytesMax
 	Right          session.Right // what Request.Caller checks on each name; zero = it needs none
 	Handler        Handler
 }
@@ -46,6 +46,8 @@ type Call struct {
 func (c *Call) Supports(version int16) bool { return c.Min <= version && version <= c.Max }
 
 // Handler fills in the answer to a request. Make one with Handle or Pipeline. ctx ends with the connection.
+//
+// In all handlers, r has the session and the reserved memory, q is the decoded request, and a is the answer to fill in.
 type Handler struct {
 	Start     func(ctx context.Context, r *Request, q kmsg.Request, a kmsg.Response) (finish func() error)
 	Pipelined bool // the next request may start before finish is called

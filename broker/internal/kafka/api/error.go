@@ -100,7 +100,7 @@ func GroupCode(err error) int16 {
 	}
 }
 
-// textBytesMax cuts texts that quote a request.
+// textBytesMax limits the length of an error's text, which may quote the request.
 const textBytesMax = 1024
 
 // Text returns the message of an error, with the rule and line of the policy that refused. It is nil if Code is 0.

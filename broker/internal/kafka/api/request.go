@@ -13,10 +13,12 @@ import (
 type Options struct {
 	PublisherHeader bool // fetched records get the header waxwing-publisher
 
-	// InitialRebalanceDelay is how long an empty group waits for more members after each that joins. 0 = 3 s; negative =
-	// it does not wait.
+	// InitialRebalanceDelay is how long an empty group waits for more members after each one that joins. Zero means 3 s,
+	// and a negative value means no wait.
 	InitialRebalanceDelay time.Duration
-	// TransactionTimeoutMax is at most state.TransactionTimeoutMax; 0 = TransactionTimeoutMaxDefault.
+
+	// TransactionTimeoutMax is the longest timeout that a producer may ask for, at most state.TransactionTimeoutMax. Zero
+	// means TransactionTimeoutMaxDefault.
 	TransactionTimeoutMax time.Duration
 }
 
@@ -31,7 +33,8 @@ type Conn struct {
 // Caller returns the caller of the session.
 func (c *Conn) Caller() *session.Access { return c.Session.Caller() }
 
-// ConnState returns the connection's one value of a type. It begins as zero.
+// ConnState returns the connection's one value of type T, in which a handler keeps state between requests. It begins as
+// the zero value.
 func ConnState[T any](r *Request) *T {
 	v, ok := r.states.Load((*T)(nil))
 	if !ok {
@@ -64,7 +67,7 @@ func (r *Request) Explain(code int16, reason error) int16 {
 	return code
 }
 
-// Reason returns the text of what Explain has kept, or "".
+// Reason returns the text of the reason that Explain has kept for a code, or "".
 func (r *Request) Reason(code int16) string {
 	if text := Text(r.reasons[code]); text != nil {
 		return *text
@@ -87,10 +90,11 @@ func (r *Request) ReserveFrame(bytes int) (err error) {
 	return err
 }
 
-// ReserveEntries waits until so many entries fit the identity's budget, and its clients have read enough of their
-// answers. Calls add up. A handler calls it if its answer has more entries than the request. After an
-// error the session has ended.
+// ReserveEntries waits until n more entries fit the identity's budget, and its clients have read enough of their
+// answers. A handler calls it if its answer has more entries than the request. After an error the session has ended.
 func (r *Request) ReserveEntries(n int) (err error) {
+	// The earlier reservation is given back and the total is taken anew, so that no request holds entries while it waits
+	// for more.
 	release(&r.releaseEntries)
 	in := r.Conn.Caller().Input
 	r.entries += n
@@ -102,7 +106,8 @@ func (r *Request) ReserveEntries(n int) (err error) {
 	return in.AwaitRoom()
 }
 
-// Padded reports whether the request is larger than so many partitions explain, each in a topic of its own.
+// Padded reports whether the request is larger than it needs to be for this many partitions, even if each is in a topic
+// of its own.
 func (r *Request) Padded(partitions int) bool {
 	return r.frameBytes+r.entries*listedBytes > freeBytes+partitions*EntryBytes
 }

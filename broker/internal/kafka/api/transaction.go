@@ -29,8 +29,8 @@ func OfTransactionalID(fail *apierror.Error) error {
 	return fail
 }
 
-// Abortable is for versions that know TRANSACTION_ABORTABLE (KIP-890). If a partition or a group is not in the open
-// transaction, their producer can abort and go on, whereas INVALID_TXN_STATE may end it.
+// Abortable turns INVALID_TXN_STATE into TRANSACTION_ABORTABLE, for versions that know that code (KIP-890). If a
+// partition or a group is not in the open transaction, the producer can then abort and continue instead of failing.
 func Abortable(err error) error {
 	if Code(err) == InvalidTxnState {
 		return &codeError{TransactionAbortable, *Text(err)}
@@ -38,7 +38,8 @@ func Abortable(err error) error {
 	return err
 }
 
-// TransactionCode is Code for a request to the coordinator of a transaction. All of them can be repeated.
+// TransactionCode is Code for a request to the coordinator of a transaction. All such requests are safe to repeat, so
+// temporary errors get a code that makes the client retry.
 func (r *Request) TransactionCode(err error) int16 {
 	if Temporary(err) {
 		return NotCoordinator

@@ -16,6 +16,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
+// describeGroups answers once for each group. Members can have much metadata, so a group that would make the answer too
+// large gets an error instead of its members.
 func describeGroups(_ context.Context, r *api.Request, q *kmsg.DescribeGroupsRequest, a *kmsg.DescribeGroupsResponse) {
 	size := answerSize{request: r}
 	for _, name := range distinct(q.Groups) {
@@ -61,7 +63,7 @@ func describeMembers(c *session.Access, d *kafkagroup.Description) (list []kmsg.
 			a.ProtocolMetadata, a.MemberAssignment = filterMetadata(metadata, hidden), filterAssignment(m.Assignment, hidden)
 		}
 
-		if d.Phase != kafkagroup.Stable { // the protocol is not settled
+		if d.Phase != kafkagroup.Stable { // The protocol may still change.
 			a.ProtocolMetadata = nil
 		}
 		list = append(list, a)
@@ -70,7 +72,7 @@ func describeMembers(c *session.Access, d *kafkagroup.Description) (list []kmsg.
 	return list
 }
 
-// listGroups lists nothing on a follower, because clients ask every node and join the answers.
+// listGroups lists the Kafka groups. A follower lists nothing, because clients ask every node and merge the answers.
 func listGroups(_ context.Context, r *api.Request, q *kmsg.ListGroupsRequest, a *kmsg.ListGroupsResponse) {
 	if r.ReserveEntries(len(q.StatesFilter)+r.Caller().KafkaGroupsMax()) != nil {
 		return

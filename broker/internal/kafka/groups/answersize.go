@@ -3,8 +3,8 @@ package groups
 import "github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 
 const (
-	answerBytesFree = 64 << 10
-	answerBytesStep = api.EntriesMin * api.EntryBytes // it reserves so much at a time
+	answerBytesFree = 64 << 10                        // An answer of up to this size needs no reservation.
+	answerBytesStep = api.EntriesMin * api.EntryBytes // This much is reserved at a time.
 )
 
 var errAnswerSize = api.Errorf(api.InvalidRequest, "the answer would be too large for this node; ask for less")
@@ -21,11 +21,13 @@ func (s *answerSize) add(n int) {
 	if s.bytes > max(answerBytesFree, s.reserved) && !s.tooLarge() {
 		s.reserved += answerBytesStep
 		if s.request.ReserveEntries(api.EntriesMin) != nil {
-			s.bytes += s.most() // the session has ended
+			s.bytes += s.limit() // The session has ended. Counting as too large stops further work.
 		}
 	}
 }
 
-func (s *answerSize) most() int { return max(answerBytesStep, s.request.EntriesMax()*api.EntryBytes/4) }
+func (s *answerSize) limit() int {
+	return max(answerBytesStep, s.request.EntriesMax()*api.EntryBytes/4)
+}
 
-func (s *answerSize) tooLarge() bool { return s.bytes > s.most() }
+func (s *answerSize) tooLarge() bool { return s.bytes > s.limit() }

@@ -25,7 +25,8 @@ func subscribedTopics(metadata []byte) []string {
 
 func sameTopics(a, b []byte) bool { return slices.Equal(subscribedTopics(a), subscribedTopics(b)) }
 
-// filterMetadata keeps only the subscribed topics that are not hidden. The other fields may name topics, too.
+// filterMetadata keeps only the subscribed topics that are not hidden. It drops all other fields, because they may name
+// topics, too.
 func filterMetadata(metadata []byte, hidden func(string) bool) []byte {
 	m := kmsg.ConsumerMemberMetadata{Topics: slices.DeleteFunc(subscribedTopics(metadata), hidden)}
 	return m.AppendTo(nil)

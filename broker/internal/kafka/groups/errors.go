@@ -27,7 +27,8 @@ var requestCodes = map[protocol.Code]int16{
 	protocol.CodeConflict: api.NonEmptyGroup,
 }
 
-// explain is code for an answer that has no field for a message.
+// explain returns Kafka's code for an error, and keeps the error for the log. It is for answers that have no field for
+// a message.
 func explain(r *api.Request, err error) int16 { return r.Explain(code(err), err) }
 
 // code returns Kafka's code for an error about a group.

@@ -15,13 +15,18 @@ const (
 	ofTransaction = 1
 )
 
+// findCoordinator names the raft leader as the coordinator of every group and transaction.
 func findCoordinator(_ context.Context, r *api.Request, q *kmsg.FindCoordinatorRequest,
 	a *kmsg.FindCoordinatorResponse) {
 	leader := r.Leader()
 	find := func(key string) kmsg.FindCoordinatorResponseCoordinator {
 		c := kmsg.FindCoordinatorResponseCoordinator{Key: key, NodeID: leader.ID, Host: leader.Host, Port: leader.Port}
 		if err := checkKey(r, q.CoordinatorType, key); err != nil {
-			c.ErrorCode, c.ErrorMessage, c.NodeID, c.Host, c.Port = code(err), api.Text(err), -1, "", -1
+			c.ErrorCode = code(err)
+			c.ErrorMessage = api.Text(err)
+			c.NodeID = -1
+			c.Host = ""
+			c.Port = -1
 		}
 		return c
 	}
@@ -30,7 +35,7 @@ func findCoordinator(_ context.Context, r *api.Request, q *kmsg.FindCoordinatorR
 		a.Coordinators = append(a.Coordinators, find(key))
 	}
 
-	if q.Version < 4 {
+	if q.Version < 4 { // These versions ask for a single key.
 		c := find(q.CoordinatorKey)
 		a.ErrorCode = c.ErrorCode
 		a.ErrorMessage = c.ErrorMessage

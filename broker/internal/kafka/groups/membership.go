@@ -19,14 +19,17 @@ func memberRef(id string, instanceID *string, generation int32) kafkagroup.Membe
 	return kafkagroup.MemberRef{ID: id, InstanceID: text(instanceID), Generation: int(generation)}
 }
 
+// joinGroup adds a member to a group, and waits until all other members have joined the rebalance.
 func joinGroup(ctx context.Context, r *api.Request, q *kmsg.JoinGroupRequest, a *kmsg.JoinGroupResponse) {
 	var m kafkagroup.Membership
 	g, err := session.OpenKafkaGroup(r.Caller(), q.Group)
 	if err == nil {
 		j := joinOf(r, q)
-		// Its other fields can be large, or point into the frame.
+
+		// The other members may need this request's memory in order to join. So drop the fields that are large or point into
+		// the frame, and release the reservation. The group accounts for its own copy of the metadata.
 		*q = kmsg.JoinGroupRequest{MemberID: q.MemberID}
-		r.Release() // the other members need the budget while this one waits for them; the group counts its metadata
+		r.Release()
 		m, err = g.Join(ctx, j)
 	}
 
@@ -56,10 +59,14 @@ func joinOf(r *api.Request, q *kmsg.JoinGroupRequest) kafkagroup.Join {
 		j.SameInput = sameTopics
 	}
 
-	j.ID, j.InstanceID, j.ClientID = q.MemberID, text(q.InstanceID), r.ClientID
+	j.ID = q.MemberID
+	j.InstanceID = text(q.InstanceID)
+	j.ClientID = r.ClientID
 	j.SessionTimeoutMs = uint32(q.SessionTimeoutMillis)
 	j.RebalanceTimeoutMs = uint32(max(q.RebalanceTimeoutMillis, 0))
-	for _, p := range q.Protocols[:min(len(q.Protocols), state.KafkaProtocolsMax+1)] { // one too many is refused
+
+	// One protocol beyond the limit is enough for the coordinator to refuse the join.
+	for _, p := range q.Protocols[:min(len(q.Protocols), state.KafkaProtocolsMax+1)] {
 		j.Protocols = append(j.Protocols, state.KafkaProtocol{Name: p.Name, Metadata: bytes.Clone(p.Metadata)})
 	}
 	return j

@@ -19,7 +19,8 @@ var (
 		state.KafkaMetadataBytesMax)
 )
 
-// offsetsAtOnce fit into one command with all their metadata. As on Kafka, a commit is atomic only for each partition.
+// offsetsAtOnce is how many offsets fit into one command with all their metadata. A larger commit is split: as on
+// Kafka, a commit is atomic only for each partition.
 const offsetsAtOnce = 3_000
 
 func offsetCommit(_ context.Context, r *api.Request, q *kmsg.OffsetCommitRequest, a *kmsg.OffsetCommitResponse) {
@@ -35,6 +36,7 @@ func offsetCommit(_ context.Context, r *api.Request, q *kmsg.OffsetCommitRequest
 // txnOffsetCommit is offsetCommit for offsets that count once a transaction commits.
 func txnOffsetCommit(_ context.Context, r *api.Request, q *kmsg.TxnOffsetCommitRequest,
 	a *kmsg.TxnOffsetCommitResponse) {
+	// The request is rewritten as an OffsetCommit, and the answer back again, so that both share their checks.
 	plain := &kmsg.OffsetCommitRequest{Group: q.Group, Generation: q.Generation, MemberID: q.MemberID,
 		InstanceID: q.InstanceID, Topics: make([]kmsg.OffsetCommitRequestTopic, len(q.Topics))}
 	for i, t := range q.Topics {
@@ -89,7 +91,11 @@ func commit(r *api.Request, q *kmsg.OffsetCommitRequest, a *kmsg.OffsetCommitRes
 		return nil
 	}
 	if err == nil {
-		switch ref, offsets := memberRef(q.MemberID, q.InstanceID, q.Generation), checkOffsets(r, g, q, a); {
+		// A negative generation means that the client is no member, such as a tool that resets offsets. Its changes
+		// go into the audit log.
+		ref := memberRef(q.MemberID, q.InstanceID, q.Generation)
+		offsets := checkOffsets(r, g, q, a)
+		switch {
 		case len(offsets) == 0:
 		case q.Generation < 0:
 			err = g.AuditMoves(offsets, api.ConnState[session.OutsideCommits](r), func() error { return storeAll(ref, offsets) })
@@ -99,10 +105,11 @@ func commit(r *api.Request, q *kmsg.OffsetCommitRequest, a *kmsg.OffsetCommitRes
 	}
 
 	outcome := code(err)
-	if outcome == api.GroupMaxSizeReached {
+	if outcome == api.GroupMaxSizeReached { // code maps every limit to this, which only suits a join.
 		outcome = api.InvalidCommitOffsetSize
 	}
 
+	// Partitions without an error of their own share the outcome of the request.
 	for i, t := range q.Topics {
 		for j, p := range t.Partitions {
 			answer := &a.Topics[i].Partitions[j]
@@ -144,8 +151,8 @@ func checkOffsets(r *api.Request, g *session.KafkaGroup, q *kmsg.OffsetCommitReq
 	return offsets
 }
 
-// clampOffset moves an offset in a lost tail back to where that begins. Otherwise the group would skip the records that
-// have these offsets now.
+// clampOffset returns the offset to commit. If the consumer has read records that a recovery or restore has lost, that
+// is the first lost offset. Otherwise the group would skip the new records that have these offsets now.
 func clampOffset(r *api.Request, group string, id topic.PartitionID,
 	p *kmsg.OffsetCommitRequestTopicPartition) topic.Offset {
 	c := r.Conn.Caller()

@@ -31,6 +31,7 @@ func offsetDelete(_ context.Context, r *api.Request, q *kmsg.OffsetDeleteRequest
 		return
 	}
 
+	// Each partition gets its own verdict. The permitted ones are then deleted together.
 	var deleted []topic.PartitionID
 	for _, t := range q.Topics {
 		ids, fail := g.VisiblePartitions(t.Topic)
@@ -54,7 +55,7 @@ func offsetDelete(_ context.Context, r *api.Request, q *kmsg.OffsetDeleteRequest
 
 	a.ErrorCode = explain(r, g.DeleteOffsets(deleted))
 	if a.ErrorCode != 0 {
-		a.Topics = nil
+		a.Topics = nil // An error for the whole request replaces the answers for the partitions.
 	}
 }
 
@@ -66,7 +67,7 @@ func usedTopics(g *session.KafkaGroup) (map[topic.Name]bool, error) {
 		return nil, err
 	case d.Phase == kafkagroup.Dead:
 		return nil, errNoGroup
-	case len(d.Members) > 0 && d.ProtocolType != state.ConsumerProtocol:
+	case len(d.Members) > 0 && d.ProtocolType != state.ConsumerProtocol: // Only the metadata of consumers can be read.
 		return nil, errNotEmpty
 	}
 

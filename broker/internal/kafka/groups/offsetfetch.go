@@ -27,7 +27,7 @@ type offsetReader struct {
 	stable      bool // offsets that an open transaction may replace are refused
 }
 
-// offsetFetch is linearizable, on any node.
+// offsetFetch returns committed offsets. It is linearizable, so any node can answer it.
 func offsetFetch(_ context.Context, r *api.Request, q *kmsg.OffsetFetchRequest, a *kmsg.OffsetFetchResponse) {
 	reader := offsetReader{caller: r.Caller(), size: answerSize{request: r}, stable: q.RequireStable,
 		unconfirmed: r.Caller().After(protocol.AfterLinearizable)}
@@ -47,6 +47,7 @@ func offsetFetch(_ context.Context, r *api.Request, q *kmsg.OffsetFetchRequest, 
 
 // singleGroup answers the versions that ask for one group.
 func (r *offsetReader) singleGroup(q *kmsg.OffsetFetchRequest, a *kmsg.OffsetFetchResponse) {
+	// From version 2 on, a null list asks for all topics, so nil and empty must stay distinct.
 	var asked []kmsg.OffsetFetchRequestGroupTopic
 	if q.Topics != nil || q.Version < 2 {
 		asked = make([]kmsg.OffsetFetchRequestGroupTopic, len(q.Topics))
@@ -59,7 +60,7 @@ func (r *offsetReader) singleGroup(q *kmsg.OffsetFetchRequest, a *kmsg.OffsetFet
 
 	topics, outcome := r.group(q.Group, asked)
 	a.ErrorCode = outcome
-	if outcome != 0 && q.Version < 2 { // only partitions have error codes
+	if outcome != 0 && q.Version < 2 { // These versions have error codes only for partitions.
 		for _, t := range asked {
 			topics = append(topics, withoutOffsets(t, outcome))
 		}
@@ -126,7 +127,8 @@ func (r *offsetReader) allTopics(stored *state.KafkaGroup,
 			break
 		}
 		if _, ok := index[p.Topic]; !ok {
-			index[p.Topic], topics = len(topics), append(topics, fetchedTopic{Topic: string(p.Topic)})
+			index[p.Topic] = len(topics)
+			topics = append(topics, fetchedTopic{Topic: string(p.Topic)})
 			r.size.add(len(p.Topic))
 		}
 
@@ -139,8 +141,8 @@ func (r *offsetReader) allTopics(stored *state.KafkaGroup,
 }
 
 func (r *offsetReader) partition(index int32, o *state.CommittedOffset) fetchedPartition {
-	const structs = 64
-	r.size.add(structs + len(o.Metadata))
+	const structBytes = 64
+	r.size.add(structBytes + len(o.Metadata))
 	return fetchedPartition{Partition: index, Offset: int64(o.Offset), LeaderEpoch: int32(r.caller.Epoch()),
 		Metadata: new(string(o.Metadata))}
 }

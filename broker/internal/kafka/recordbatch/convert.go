@@ -12,11 +12,13 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
 
-const blobBytes = 256 << 10 // as the native client builds them
+// blobBytes is the size at which a new blob begins. It matches the batches of the native client.
+const blobBytes = 256 << 10
 
-// Converter converts record batches to blobs. The zero value is ready. One goroutine uses it at a time.
+// Converter converts Kafka's record batches to blobs: runs of records in the native encoding. The zero value is ready.
+// One goroutine uses it at a time.
 type Converter struct {
-	NeedsKeys bool // the topic is compacted; the error then names the first record without a key
+	NeedsKeys bool // Set for a compacted topic: a record without a key is an error.
 
 	unpacker unpacker
 	record   batch.Record
@@ -37,11 +39,11 @@ func (e *RecordError) Error() string {
 
 func (e *RecordError) Unwrap() error { return e.Err }
 
-// Convert returns the records of b in blobs that have at most most bytes together. They are valid until the next call.
-// Each is within the limits. It leaves out PublisherHeader, so that a program may forward what it has fetched.
-func (c *Converter) Convert(b *Batch, lim *batch.Limits, most int) (blobs []protocol.PlainBatch, err error) {
+// Convert returns the records of b as blobs of at most maxBytes in total. Each blob is within the limits, and is valid
+// until the next call. Convert drops PublisherHeader, so that a program may publish the records that it has fetched.
+func (c *Converter) Convert(b *Batch, lim *batch.Limits, maxBytes int) (blobs []protocol.PlainBatch, err error) {
 	err = guard.Decode(guard.KafkaBatch, func() error {
-		blobs, err = c.convert(b, lim, most)
+		blobs, err = c.convert(b, lim, maxBytes)
 		return err
 	})
 	if panicked, ok := errors.AsType[*guard.PanicError](err); ok {
@@ -52,12 +54,13 @@ func (c *Converter) Convert(b *Batch, lim *batch.Limits, most int) (blobs []prot
 	return blobs, err
 }
 
-func (c *Converter) convert(b *Batch, lim *batch.Limits, most int) ([]protocol.PlainBatch, error) {
-	if len(b.records) > most {
-		return nil, tooLarge(len(b.records), most)
+// convert is Convert without the protection against panics. All blobs are written to c.out, one after the other.
+func (c *Converter) convert(b *Batch, lim *batch.Limits, maxBytes int) ([]protocol.PlainBatch, error) {
+	if len(b.records) > maxBytes {
+		return nil, tooLarge(len(b.records), maxBytes)
 	}
 
-	plain, err := c.unpacker.unpack(b.compression, b.records, most)
+	plain, err := c.unpacker.unpack(b.compression, b.records, maxBytes)
 	if err != nil {
 		return nil, err
 	}
@@ -67,8 +70,8 @@ func (c *Converter) convert(b *Batch, lim *batch.Limits, most int) ([]protocol.P
 	defer c.forgetRecord()
 
 	in := reader{rest: plain}
-	start := 0
-	count := uint32(0)
+	start := 0         // where the open blob begins in c.out
+	count := uint32(0) // its number of records
 	for i := range b.count {
 		if err := c.readRecord(in.bytes(), b, lim); err != nil {
 			return nil, &RecordError{i, err}
@@ -76,9 +79,11 @@ func (c *Converter) convert(b *Batch, lim *batch.Limits, most int) ([]protocol.P
 
 		end := len(c.out)
 		c.out = batch.AppendRecord(c.out, &c.record)
-		if len(c.out) > most {
-			return nil, tooLarge(len(c.out), most)
+		if len(c.out) > maxBytes {
+			return nil, tooLarge(len(c.out), maxBytes)
 		}
+
+		// The size of a record is known only once it is encoded. If it does not fit, the blob ends before it.
 		if count > 0 && len(c.out)-start > min(lim.Bytes, blobBytes) || int(count) == lim.Records {
 			c.blobs = append(c.blobs, protocol.PlainBatch{Count: count, Records: c.out[start:end]})
 			start, count = end, 0
@@ -107,20 +112,23 @@ func (c *Converter) readRecord(raw []byte, b *Batch, lim *batch.Limits) error {
 		return invalid("it is missing or incomplete")
 	}
 
-	in := reader{rest: raw[1:]}
+	in := reader{rest: raw[1:]} // The first byte has attributes, which Kafka does not use.
 	r := &c.record
 	r.EventTime = time.Time{}
 	if ms := b.baseTimeMs + in.varint(); ms != noTime {
 		r.EventTime = batch.EventTime(ms)
 	}
 
-	in.varint() // the broker assigns offsets
-	r.Key, r.Body = in.bytes(), in.bytes()
+	in.varint() // Skip the offset delta: the broker assigns offsets.
+	r.Key = in.bytes()
+	r.Body = in.bytes()
+
 	headers := in.varint()
 	if headers > int64(lim.Headers())+1 { // one may be PublisherHeader
 		return &batch.LimitError{What: "headers", Got: int(headers), Max: lim.Headers()}
 	}
 
+	// Headers are read into the slots of the previous record, so that a name that repeats needs no allocation.
 	r.Headers = r.Headers[:0]
 	for ; headers > 0 && !in.failed; headers-- {
 		n := len(r.Headers)
@@ -158,7 +166,7 @@ func (r *reader) varint() int64 {
 
 func (r *reader) bytes() []byte { return r.take(r.varint()) }
 
-// take reads n bytes; -1 = null.
+// take reads n bytes. A length of -1 stands for null, and returns nil.
 func (r *reader) take(n int64) (b []byte) {
 	if n < -1 || n > int64(len(r.rest)) {
 		r.failed = true

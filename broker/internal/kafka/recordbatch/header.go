@@ -51,7 +51,7 @@ var (
 
 // Batch is a record batch from a producer.
 type Batch struct {
-	Producer      int64 // negative = none
+	Producer      int64 // negative if the batch has no producer id
 	Epoch         int16
 	Sequence      int32
 	Transactional bool
@@ -77,6 +77,7 @@ func Parse(raw []byte) (b Batch, err error) {
 
 func parse(raw []byte) (Batch, error) {
 	switch {
+	// Older formats have the magic byte at the same position, but shorter headers, so this check comes first.
 	case len(raw) > magicAt && raw[magicAt] != magic:
 		return Batch{}, invalid("it has format %d; configure the client for Kafka 0.11 or later", raw[magicAt])
 	case len(raw) < headerBytes || int64(be.Uint32(raw[lengthAt:])) != int64(len(raw)-leaderEpochAt):
@@ -114,7 +115,7 @@ func (b *Batch) Count() int { return b.count }
 // Compressed reports whether the producer has compressed the records.
 func (b *Batch) Compressed() bool { return b.compression != 0 }
 
-// ConvertedBytes returns the most that Convert returns under a limit.
+// ConvertedBytes returns an upper bound on the size of the converted records, which is at most limit.
 func (b *Batch) ConvertedBytes(limit int) int {
 	const growthMax = 3 // the smallest record grows most: from 7 to 16 bytes
 	if b.Compressed() {
@@ -127,6 +128,6 @@ func invalid(format string, values ...any) error {
 	return &batch.FormatError{What: "record batch", Err: fmt.Errorf(format, values...)}
 }
 
-func tooLarge(bytes, most int) error {
-	return &batch.LimitError{What: "batch bytes", Got: bytes, Max: most}
+func tooLarge(bytes, maxBytes int) error {
+	return &batch.LimitError{What: "batch bytes", Got: bytes, Max: maxBytes}
 }

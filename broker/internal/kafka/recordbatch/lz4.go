@@ -14,7 +14,7 @@ import (
 //	[length (4), block, [checksum (4)]]..., 0 (4), [checksum (4)]
 const (
 	lz4Magic    = "\x04\x22\x4d\x18"
-	lz4PlainBit = 1 << 31 // of a length: the block is not compressed
+	lz4PlainBit = 1 << 31 // set in the length of a block that is not compressed
 
 	lz4FixedBits        = 0xc3 // version, reserved, dictionary
 	lz4Version          = 0x40
@@ -25,7 +25,8 @@ const (
 
 var errLZ4Format = errors.New("LZ4 must have the standard frame format, without a dictionary")
 
-// appendLZ4 needs no memory but dst. The sender could make lz4.Reader use 16 MiB, and 64 times its input as stack.
+// appendLZ4 decompresses LZ4 frames into dst, and needs no other memory. It avoids lz4.Reader, because a sender could
+// make that use 16 MiB, and 64 times its input as stack.
 func appendLZ4(dst, packed []byte) (_ []byte, err error) {
 	in := reader{rest: packed}
 	for len(in.rest) > 0 && err == nil {
@@ -44,7 +45,7 @@ func appendLZ4Frame(dst []byte, in *reader) (_ []byte, err error) {
 	}
 
 	flags := head[4]
-	blockMax := 256 << (2 * (head[5] >> 4 & 7))
+	blockMax := 256 << (2 * (head[5] >> 4 & 7)) // The codes 4 to 7 stand for 64 KiB, 256 KiB, 1 MiB and 4 MiB.
 	skipIf := func(bit byte, bytes int64) {
 		if flags&bit != 0 {
 			in.take(bytes)
@@ -53,7 +54,9 @@ func appendLZ4Frame(dst []byte, in *reader) (_ []byte, err error) {
 
 	skipIf(lz4ContentSizeBit, 8)
 	for n := lz4Length(in); n != 0; n = lz4Length(in) {
-		if dst, err = appendLZ4Block(dst, in.take(n&^lz4PlainBit), n&lz4PlainBit != 0, blockMax); err != nil {
+		block := in.take(n &^ lz4PlainBit)
+		dst, err = appendLZ4Block(dst, block, n&lz4PlainBit != 0, blockMax)
+		if err != nil {
 			return nil, err
 		}
 		skipIf(lz4BlockChecksumBit, 4)
@@ -64,10 +67,11 @@ func appendLZ4Frame(dst []byte, in *reader) (_ []byte, err error) {
 }
 
 func lz4Length(in *reader) int64 {
-	if b := in.take(4); !in.failed {
-		return int64(binary.LittleEndian.Uint32(b))
+	b := in.take(4)
+	if in.failed {
+		return 0
 	}
-	return 0
+	return int64(binary.LittleEndian.Uint32(b))
 }
 
 // appendLZ4Block appends a block, which may refer to those before it.
@@ -81,7 +85,9 @@ func appendLZ4Block(dst, block []byte, plain bool, blockMax int) ([]byte, error)
 	}
 
 	n, err := lz4.UncompressBlockWithDict(block, room, dst)
-	if err != nil && len(room) < blockMax { // a damaged block has the same error
+
+	// The library has one error for a corrupt block and for too little room. Assume the latter while it is possible.
+	if err != nil && len(room) < blockMax {
 		return nil, errTooLarge
 	}
 	return dst[:len(dst)+n], err

@@ -14,7 +14,7 @@ import (
 // codecs has the compressions by their names in compression.type.
 var codecs = map[string]uint16{"gzip": codecGzip, "snappy": codecSnappy, "lz4": codecLZ4, "zstd": codecZstd}
 
-// Sizes of the records of a batch that is compressed.
+// A batch is compressed only if its records have packedBytesMin, and then takes no more records after packedBytesMax.
 const (
 	packedBytesMin = 128
 	packedBytesMax = 256 << 10 // it may be exceeded by one record
@@ -42,7 +42,8 @@ func packInPlace(codec uint16, plain []byte) []byte {
 }
 
 func (p *packer) pack(codec uint16, plain []byte) (_ []byte, err error) {
-	if codec == codecSnappy { // one block, which clients take as well as the framing of snappy-java
+	// Clients accept one bare block as well as the framing of snappy-java.
+	if codec == codecSnappy {
 		p.out.Grow(s2.MaxEncodedLen(len(plain)))
 		return s2.EncodeSnappy(p.out.AvailableBuffer(), plain), nil
 	}

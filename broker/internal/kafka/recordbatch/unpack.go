@@ -44,22 +44,24 @@ type unpacker struct {
 	gzip   gzip.Reader
 }
 
-// unpack returns at most most bytes, which are valid until the next call. It tries with the buffer that it has, so that
-// a small batch does not allocate the limit.
-func (u *unpacker) unpack(codec uint16, packed []byte, most int) ([]byte, error) {
+// unpack decompresses records, and fails if they have more than maxBytes. The result is valid until the next call. It
+// starts with a small buffer and retries with larger ones, so that a small batch does not allocate the limit.
+func (u *unpacker) unpack(codec uint16, packed []byte, maxBytes int) ([]byte, error) {
 	if codec == codecNone {
 		return packed, nil
 	}
 
-	const slack = 129 << 10 // a block of zstd, which takes a full buffer for damaged input
+	// zstd reports a buffer that fills up within a block as corrupt input. With room for one more block, too much output
+	// shows in the length instead.
+	const slack = 129 << 10
 	for size := max(cap(u.buf)-slack, 4*len(packed), 1<<10); ; size *= 8 {
-		size = min(size, most)
+		size = min(size, maxBytes)
 		u.buf = slices.Grow(u.buf[:0], size+slack)
 		plain, err := u.decompress(codec, packed, u.buf[:0:size+slack])
 		full := len(plain) > size || errors.Is(err, errTooLarge) || errors.Is(err, zstd.ErrDecoderSizeExceeded)
 		switch {
-		case full && size == most:
-			return nil, tooLarge(most+1, most)
+		case full && size == maxBytes:
+			return nil, tooLarge(maxBytes+1, maxBytes)
 		case !full && err != nil:
 			return nil, invalid("decompress: %w", err)
 		case !full:

@@ -20,19 +20,19 @@ var outputs = sync.Pool{New: func() any { return new([]byte) }}
 // and its batch says so. The zero value is ready.
 type Writer struct {
 	Publisher   bool  // each record gets PublisherHeader, which no publisher can set
-	Version     int16 // of the Fetch request
-	LeaderEpoch int32 // of all batches
+	Version     int16 // the version of the Fetch request
+	LeaderEpoch int32 // written into every batch
 
 	out    []byte
 	pooled *[]byte
-	codec  uint16 // of the current part
+	codec  uint16 // the compression for the current partition
 	open   openBatch
 }
 
 // openBatch is the batch whose header is not written yet.
 type openBatch struct {
-	start             int // in the output
-	count             int // 0 = no batch is open
+	start             int // the position of the header in the output
+	count             int // the number of records; 0 if no batch is open
 	base, last        topic.Offset
 	baseMs, maxMs     int64
 	appendTime        bool
@@ -40,15 +40,21 @@ type openBatch struct {
 	publisher, origin string // of the first record
 }
 
-// takes reports whether a record can join the batch. Some clients read both deltas as 32 bits.
-func (b *openBatch) takes(at topic.Offset, ms int64, appendTime bool) bool {
+// accepts reports whether a record can join the batch. Some clients read both deltas as 32 bits.
+func (b *openBatch) accepts(at topic.Offset, ms int64, appendTime bool) bool {
+	if b.count == 0 || at-b.base >= math.MaxInt32 || appendTime != b.appendTime {
+		return false
+	}
+
 	delta := ms - b.baseMs
-	return b.count > 0 && at-b.base < math.MaxInt32 && appendTime == b.appendTime &&
-		(delta == 0 || !appendTime && delta == int64(int32(delta)))
+	if appendTime { // In Kafka's format, all records of a batch have the same append time.
+		return delta == 0
+	}
+	return delta == int64(int32(delta))
 }
 
-// packsWith reports whether a record may be compressed together with the open batch. The size of what is compressed
-// together shows how alike it is, so a publisher could guess at the records of another one (CRIME, CVE-2012-4929).
+// packsWith reports whether a record may be compressed together with the open batch. The compressed size reveals how
+// similar the records are, so one publisher could guess at the records of another (CRIME, CVE-2012-4929).
 func (w *Writer) packsWith(m *batch.Meta) bool {
 	return len(w.out)-w.open.start < packedBytesMax && m.Publisher == w.open.publisher && originOf(m) == w.open.origin
 }
@@ -72,21 +78,23 @@ func (w *Writer) BeginPart(compression string) {
 	}
 }
 
-// Add appends a record, unless the output would then have more than most bytes. Offsets rise within a part.
-func (w *Writer) Add(at topic.Offset, m *batch.Meta, r *batch.Record, most int) bool {
+// Add appends a record and returns true, unless the output would then exceed maxBytes. The records of a partition must
+// be added in the order of their offsets.
+func (w *Writer) Add(at topic.Offset, m *batch.Meta, r *batch.Record, maxBytes int) bool {
 	ms, appendTime := m.Timestamp(r)
 	var timeDelta, offsetDelta int64
-	joins := w.open.takes(at, ms, appendTime) && (w.codec == codecNone || w.packsWith(m))
+	joins := w.open.accepts(at, ms, appendTime) && (w.codec == codecNone || w.packsWith(m))
 	if joins {
 		timeDelta = ms - w.open.baseMs
 		offsetDelta = int64(at - w.open.base)
 	} else {
-		most -= headerBytes
+		maxBytes -= headerBytes // The record needs a new batch.
 	}
 
+	// A record begins with its length, so it is measured before it is written. The 1 is its byte of attributes.
 	headers, size := w.measureHeaders(m, r)
 	size += 1 + varintLen(timeDelta) + varintLen(offsetDelta) + fieldLen(r.Key) + fieldLen(r.Body) + varintLen(headers)
-	if len(w.out)+varintLen(int64(size))+size > most {
+	if len(w.out)+varintLen(int64(size))+size > maxBytes {
 		return false
 	}
 	if !joins {
@@ -94,10 +102,15 @@ func (w *Writer) Add(at topic.Offset, m *batch.Meta, r *batch.Record, most int) 
 			origin: originOf(m)})
 	}
 
-	out := append(binary.AppendVarint(w.out, int64(size)), 0)
-	out = binary.AppendVarint(binary.AppendVarint(out, timeDelta), offsetDelta)
-	out = appendNullable(appendNullable(out, r.Key), r.Body)
-	w.out = w.appendHeaders(binary.AppendVarint(out, headers), m, r)
+	out := binary.AppendVarint(w.out, int64(size))
+	out = append(out, 0) // attributes
+	out = binary.AppendVarint(out, timeDelta)
+	out = binary.AppendVarint(out, offsetDelta)
+	out = appendNullable(out, r.Key)
+	out = appendNullable(out, r.Body)
+	out = binary.AppendVarint(out, headers)
+	w.out = w.appendHeaders(out, m, r)
+
 	w.open.count++
 	w.open.last = at
 	w.open.maxMs = max(w.open.maxMs, ms)
@@ -109,7 +122,8 @@ func (w *Writer) measureHeaders(m *batch.Meta, r *batch.Record) (count int64, si
 		count, size = 1, fieldLen(PublisherHeader)+fieldLen(m.Publisher)
 	}
 	for _, h := range r.Headers {
-		count, size = count+1, size+fieldLen(h.Name)+fieldLen(h.Value)
+		count++
+		size += fieldLen(h.Name) + fieldLen(h.Value)
 	}
 	return count, size
 }
@@ -127,23 +141,24 @@ func (w *Writer) appendHeaders(out []byte, m *batch.Meta, r *batch.Record) []byt
 // commitMarker is the record of a control batch that commits a transaction. With no producer, it commits nothing.
 const commitMarker = "\x20\x00\x00\x00" + "\x08\x00\x00\x00\x01" + "\x0c\x00\x00\x00\x00\x00\x00" + "\x00"
 
-// markerVersion is the version of Fetch from which all known clients keep control batches from their programs.
+// markerVersion is the version of Fetch from which all known clients hide control batches from the application.
 const markerVersion = 11
 
-// EndPart ends the batches of one partition, which has no other records at the offsets from..next-1. If the last of
-// these offsets have no record, it leads the client to next, as far as most bytes allow. Clients fail on empty batches,
-// so it writes a control batch; docs/decisions/0560 says where.
-func (w *Writer) EndPart(from, next topic.Offset, most int) {
+// EndPart ends the batches of one partition, for which the offsets from..next-1 were read. If the last of these offsets
+// have no record, the client must still advance to next, or it would ask for them again. Clients fail on empty batches,
+// so EndPart writes a control batch, if maxBytes allows. docs/decisions/0560 has the details.
+func (w *Writer) EndPart(from, next topic.Offset, maxBytes int) {
 	marker := openBatch{count: 1, base: next - 1, last: next - 1, baseMs: noTime, maxMs: noTime, control: true}
 	hasRecords := w.open.count > 0
 	switch {
-	case next == from || hasRecords && w.open.last == next-1:
-	case hasRecords && w.Version < markerVersion:
+	case next == from || hasRecords && w.open.last == next-1: // There is no gap at the end.
+	case hasRecords && w.Version < markerVersion: // For old clients, the last batch is stretched over the gap.
 		w.open.last = min(next-1, w.open.base+math.MaxInt32-1)
-	case len(w.out)+headerBytes+len(commitMarker) > most:
+	case len(w.out)+headerBytes+len(commitMarker) > maxBytes:
 	case w.Version < markerVersion && next == 1: // kafka-python 2.0 would stay at 0 and ask again without a pause
 	default:
-		if w.Version < markerVersion { // clients skip what lies before the offset that they asked for
+		// Old clients might show the marker as a record. It goes before the offset that they asked for, so they skip it.
+		if w.Version < markerVersion {
 			marker.base = from - 1
 			marker.last = min(next-1, from+math.MaxInt32-2)
 		}
@@ -171,7 +186,7 @@ func (w *Writer) begin(b openBatch) {
 	w.out = append(w.out, header[:]...)
 }
 
-// finish writes the header of the open batch. It has no producer.
+// finish compresses the open batch if that pays off, and writes its header.
 func (w *Writer) finish() {
 	b, attributes := w.open, uint16(0)
 	if records := w.out[b.start+headerBytes:]; w.codec != codecNone && len(records) >= packedBytesMin {
@@ -196,6 +211,8 @@ func (w *Writer) finish() {
 	be.PutUint32(raw[lastDeltaAt:], uint32(b.last-b.base))
 	be.PutUint64(raw[baseTimeAt:], uint64(b.baseMs))
 	be.PutUint64(raw[maxTimeAt:], uint64(b.maxMs))
+
+	// Producer id, epoch and sequence are -1, which means none. The checksum covers them, so it comes last.
 	be.PutUint64(raw[producerAt:], math.MaxUint64)
 	be.PutUint16(raw[epochAt:], math.MaxUint16)
 	be.PutUint32(raw[sequenceAt:], math.MaxUint32)
@@ -219,6 +236,7 @@ func (w *Writer) Reset() {
 	*w = Writer{Publisher: w.Publisher, Version: w.Version, LeaderEpoch: w.LeaderEpoch}
 }
 
+// varintLen is the length of a signed varint: zigzag encoding, 7 bits in each byte, and at least one byte.
 func varintLen(v int64) int { return (bits.Len64(uint64(v<<1^v>>63)|1) + 6) / 7 }
 
 func fieldLen[T string | []byte](v T) int { return varintLen(int64(len(v))) + len(v) }

@@ -11,13 +11,13 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// checkEpoch refuses a client that takes this cluster for an earlier or a later one. It then asks for metadata, and
-// where its epoch ends (KIP-320).
-func checkEpoch(r *api.Request, clients int32) (code int16) {
+// checkEpoch refuses a client whose leader epoch differs from the cluster's, which happens after a recovery or restore.
+// The client then refreshes its metadata, and asks where its epoch ended (KIP-320). A client without an epoch passes.
+func checkEpoch(r *api.Request, clientEpoch int32) (code int16) {
 	switch own := r.LeaderEpoch(); {
-	case clients < int32(state.FirstEpoch) || clients == own:
+	case clientEpoch < int32(state.FirstEpoch) || clientEpoch == own:
 		return 0
-	case clients < own:
+	case clientEpoch < own:
 		return api.FencedLeaderEpoch
 	default:
 		return r.Explain(api.UnknownLeaderEpoch, errLaterEpoch)
@@ -27,8 +27,8 @@ func checkEpoch(r *api.Request, clients int32) (code int16) {
 var errLaterEpoch = api.Errorf(api.UnknownLeaderEpoch, "the client knows a higher leader epoch: it has been connected "+
 	"to a cluster that was recovered or restored later than this one; send it there, or restart it")
 
-// offsetForLeaderEpoch tells a consumer up to which offset this cluster has the records that it has read. It is
-// linearizable: Java asks after every election, and an end that lags would rewind it.
+// offsetForLeaderEpoch tells a consumer up to which offset this cluster has the records that the consumer has read. It
+// is linearizable: the Java client asks after every election, and would rewind if a lagging node named an earlier end.
 func offsetForLeaderEpoch(_ context.Context, r *api.Request, q *kmsg.OffsetForLeaderEpochRequest,
 	a *kmsg.OffsetForLeaderEpochResponse) {
 	c := r.Caller()

@@ -14,8 +14,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// readUncommitted is the isolation level with the records of open and aborted transactions. With any other, they are
-// left out here, so clients need no list of aborted transactions.
+// readUncommitted is the isolation level that includes the records of open and aborted transactions. At any other level
+// the broker leaves them out, so clients need no list of aborted transactions.
 const readUncommitted = 0
 
 // fetch reads records. It opens no fetch session, so every request lists all its partitions.
@@ -28,13 +28,13 @@ func fetch(_ context.Context, r *api.Request, q *kmsg.FetchRequest, a *kmsg.Fetc
 	w := &recordbatch.Writer{Publisher: r.Options.PublisherHeader, Version: q.Version, LeaderEpoch: r.LeaderEpoch()}
 	f := session.Fetch{MinBytes: int(q.MinBytes), MaxBytes: int(max(q.MaxBytes, 0)), Encoder: w,
 		Wait: time.Duration(q.MaxWaitMillis) * time.Millisecond, Uncommitted: q.IsolationLevel == readUncommitted}
-	var refusals []int16 // of each partition; the epoch may change while the fetch waits
+	var refusals []int16 // One code for each partition. They are kept, because the epoch may change during the wait.
 	for _, t := range q.Topics {
 		for _, p := range t.Partitions {
 			code := checkEpoch(r, p.CurrentLeaderEpoch)
 			refusals = append(refusals, code)
 			if code != 0 {
-				f.Wait = 0
+				f.Wait = 0 // The client should see the error at once.
 				continue
 			}
 			f.Parts = append(f.Parts, session.FetchPart{Topic: t.Topic, Partition: uint32(p.Partition),
@@ -42,16 +42,19 @@ func fetch(_ context.Context, r *api.Request, q *kmsg.FetchRequest, a *kmsg.Fetc
 		}
 	}
 
-	if r.Padded(len(f.Parts)) { // nothing would count the rest
+	// While a fetch waits, only its partitions are accounted for. A request with much other data must not wait.
+	if r.Padded(len(f.Parts)) {
 		f.Wait = 0
 	}
 
-	r.Release() // the client chooses how long it waits; meanwhile its parts count as positions
+	// The client chooses how long the fetch waits, so the request must not keep its reservation meanwhile.
+	r.Release()
 	r.Hold(f.Run(r.Caller()))
 	r.Defer(r.Session.CountUnsent(len(refusals) * api.EntryBytes))
 	a.ThrottleMillis = throttleMillis(r.Caller(), protocol.QuotaRead)
-	parts := f.Parts
 
+	// The answer follows the order of the request. f.Parts has only the partitions that were not refused.
+	parts := f.Parts
 	for _, t := range q.Topics {
 		answers := make([]kmsg.FetchResponseTopicPartition, len(t.Partitions))
 		for i, p := range t.Partitions {
@@ -93,7 +96,7 @@ func notFetched(partition int32, code int16) kmsg.FetchResponseTopicPartition {
 	return a
 }
 
-// readCode is api.Code for readers. They retry other errors than producers do.
+// readCode is api.Code for consumers, which retry after different codes than producers do.
 func readCode(fail *apierror.Error) int16 {
 	switch {
 	case api.Temporary(fail):

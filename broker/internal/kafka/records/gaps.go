@@ -2,24 +2,26 @@ package records
 
 import "github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 
-// place is where a batch stands among those of its producer, epoch and partition.
-type place struct {
-	key            uint64 // from sequenceKey; 0 = the batch has no producer
+// batchPosition is the position of a batch among those of its producer, epoch and partition.
+type batchPosition struct {
+	key            uint64 // from sequenceKey; 0 if the batch has no producer
 	sequence, next int32
 }
 
-// gaps keeps a connection from answering "out of order" to the batches that follow one that the producer will repeat.
-// librdkafka 2.0 takes that for a fatal error. Only the goroutine that writes the answers uses it.
+// gaps remembers batches that have failed with an error after which the producer retries. The batches that were already
+// sent behind such a batch are out of order, but librdkafka 2.0 treats that answer as fatal. So they get a temporary
+// error instead. Only the goroutine that writes a connection's answers uses its gaps.
 type gaps struct {
-	next map[uint64]int32 // by key: the sequence after the last batch, if that may be repeated
+	next map[uint64]int32 // by key: the sequence that follows the last batch, if the producer will retry that batch
 }
 
 var errAfterGap = api.Errorf(api.NotEnoughReplicas,
 	"an earlier batch for this partition has failed; send them again in their order")
 
-// answer notes the outcome of a batch, and returns the one to report. A batch that comes again without the earlier one
-// is out of order, so a producer that has given that one up learns that it needs a new epoch.
-func (g *gaps) answer(at place, err error) error {
+// answer notes the outcome of a batch, and returns the error to report. If a batch comes again without the failed one
+// before it, it is reported as out of order. So a producer that has given up on the failed batch learns that it needs a
+// new epoch.
+func (g *gaps) answer(at batchPosition, err error) error {
 	next, open := g.next[at.key]
 	delete(g.next, at.key)
 	if open && next == at.sequence && api.Code(err) == api.OutOfOrderSequenceNumber {

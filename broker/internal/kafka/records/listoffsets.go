@@ -26,7 +26,9 @@ const (
 func listOffsets(ctx context.Context, r *api.Request, q *kmsg.ListOffsetsRequest, a *kmsg.ListOffsetsResponse) {
 	c := r.Caller()
 	behind := c.After(protocol.AfterLinearizable)
-	patience, cancel := context.WithTimeout(ctx, tier.Patience) // clients ask again for the partitions that are left
+
+	// This limits the wait for the bucket. Clients ask again for the partitions that were not answered in time.
+	searchCtx, cancel := context.WithTimeout(ctx, tier.Patience)
 	defer cancel()
 
 	finder := offsetFinder{uncommitted: q.IsolationLevel == readUncommitted, searched: map[topic.PartitionID]bool{}}
@@ -37,10 +39,11 @@ func listOffsets(ctx context.Context, r *api.Request, q *kmsg.ListOffsetsRequest
 		for i, p := range asked.Partitions {
 			answer := &answers[i]
 			answer.Default()
-			answer.Partition, answer.ErrorCode = p.Partition, r.Explain(readCode(cmp.Or(behind, fail)), fail)
+			answer.Partition = p.Partition
+			answer.ErrorCode = r.Explain(readCode(cmp.Or(behind, fail)), fail)
 			answer.ErrorCode = cmp.Or(answer.ErrorCode, checkEpoch(r, p.CurrentLeaderEpoch))
 			if answer.ErrorCode == 0 && ctx.Err() == nil {
-				answer.ErrorCode = finder.find(patience, r, t, p.Timestamp, answer)
+				answer.ErrorCode = finder.find(searchCtx, r, t, p.Timestamp, answer)
 			}
 		}
 
@@ -48,13 +51,14 @@ func listOffsets(ctx context.Context, r *api.Request, q *kmsg.ListOffsetsRequest
 	}
 	finder.wait(r)
 
+	// This needs a second pass, because searches in the bucket have filled in their answers only now.
 	for _, t := range a.Topics {
 		for i := range t.Partitions {
 			answer := &t.Partitions[i]
 			if answer.ErrorCode == 0 && answer.Offset >= 0 {
 				answer.LeaderEpoch = r.LeaderEpoch()
 			}
-			if answer.ErrorCode == api.OffsetNotAvailable && q.Version < 5 { // these clients do not know it
+			if answer.ErrorCode == api.OffsetNotAvailable && q.Version < 5 { // Older clients do not know that code.
 				answer.ErrorCode = api.LeaderNotAvailable
 			}
 		}
@@ -116,6 +120,7 @@ func (f *offsetFinder) search(ctx context.Context, t session.ReadableTopic, p st
 		return outcome.fail
 	}
 
+	// Searches that may need downloads run concurrently.
 	f.outcomes = append(f.outcomes, outcome)
 	f.inBucket.Go(search)
 	return nil

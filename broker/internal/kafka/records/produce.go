@@ -39,10 +39,11 @@ type outcome struct {
 	answer *kmsg.ProduceResponseTopicPartition
 	offset int64
 	err    error
-	place  place
+	place  batchPosition
 }
 
-// produce proposes the batches in order. Whatever acks says, a batch is answered once a majority has stored it.
+// produce proposes the batches in order, and returns a function that waits for their outcomes. So the connection can
+// read the next request meanwhile. Whatever acks says, a batch is answered once a majority has stored it.
 func produce(ctx context.Context, r *api.Request, q *kmsg.ProduceRequest, a *kmsg.ProduceResponse) func() error {
 	batches := 0
 	refusal := checkProduce(q)
@@ -50,8 +51,14 @@ func produce(ctx context.Context, r *api.Request, q *kmsg.ProduceRequest, a *kms
 		batches += len(t.Partitions)
 	}
 
-	p := &producing{r.Caller(), api.ConnState[oldestBatches](r), make(chan outcome, batches), r, q.TransactionID,
-		q.Version, 0}
+	p := &producing{
+		caller:          r.Caller(),
+		oldest:          api.ConnState[oldestBatches](r),
+		outcomes:        make(chan outcome, batches),
+		request:         r,
+		transactionalID: q.TransactionID,
+		version:         q.Version,
+	}
 	for _, t := range q.Topics {
 		answers := make([]kmsg.ProduceResponseTopicPartition, len(t.Partitions))
 		a.Topics = append(a.Topics, kmsg.ProduceResponseTopic{Topic: t.Topic, Partitions: answers})
@@ -67,6 +74,7 @@ func produce(ctx context.Context, r *api.Request, q *kmsg.ProduceRequest, a *kms
 		}
 	}
 
+	// The function below must not refer to the request, whose memory is released before it runs.
 	silent := q.Acks == 0
 	return func() error {
 		err := p.finish(ctx, silent)
@@ -83,7 +91,7 @@ func addLogStarts(c *session.Access, a *kmsg.ProduceResponse) {
 	for _, answer := range a.Topics {
 		t := c.Topic(topic.Name(answer.Topic))
 		for i, p := range answer.Partitions {
-			if p.ErrorCode == 0 && t != nil && int(p.Partition) < len(t.Partitions) { // it may have been replaced since
+			if p.ErrorCode == 0 && t != nil && int(p.Partition) < len(t.Partitions) { // The topic may have been recreated.
 				answer.Partitions[i].LogStartOffset, _ = c.PartitionRange(t, int(p.Partition))
 			}
 		}
@@ -106,16 +114,17 @@ func checkProduce(q *kmsg.ProduceRequest) error {
 	return nil
 }
 
-// propose passes one batch to the session.
+// propose passes one batch on to be stored. Exactly one outcome for it arrives on p.outcomes, now or later.
 func (p *producing) propose(name string, raw []byte, answer *kmsg.ProduceResponseTopicPartition) {
 	parsed, err := recordbatch.Parse(raw)
 	b := session.ProduceBatch{Topic: name, Partition: uint32(answer.Partition), Compress: parsed.Compressed(),
 		Received: len(raw), Request: &p.unpacked}
-	var at place
+	var at batchPosition
 	if parsed.Transactional && err == nil {
-		b.Adds = p.version >= 12 // KIP-890
-		if b.Transaction, err = p.request.Transaction(*cmp.Or(p.transactionalID, new("")), parsed.Producer,
-			parsed.Epoch); err != nil {
+		b.Adds = p.version >= 12 // With KIP-890, a batch adds its partition to the transaction.
+		transactionalID := *cmp.Or(p.transactionalID, new(""))
+		b.Transaction, err = p.request.Transaction(transactionalID, parsed.Producer, parsed.Epoch)
+		if err != nil {
 			p.outcomes <- outcome{answer: answer, err: err}
 			return
 		}
@@ -125,13 +134,16 @@ func (p *producing) propose(name string, raw []byte, answer *kmsg.ProduceRespons
 		b.Producer = state.KafkaProducer(parsed.Producer, parsed.Transactional)
 		b.Epoch = uint64(parsed.Epoch)
 		b.Sequence = uint64(parsed.Sequence)
-		at = place{sequenceKey(&b), parsed.Sequence, parsed.NextSequence()}
+		at = batchPosition{sequenceKey(&b), parsed.Sequence, parsed.NextSequence()}
 		b.Oldest = p.oldest.add(at.key, b.Sequence)
 	}
 
 	b.BytesMax = parsed.ConvertedBytes(p.caller.Limits.ProduceBytes())
-	var converter *recordbatch.Converter // it is large, so it is not held while the batch waits for the budget
-	var refusal error                    // it is reported only to those who may publish
+
+	// Convert is called only after the right to publish is checked and memory is reserved. So only a client that may
+	// publish learns what is wrong with its batch, and a waiting batch holds no converter, which is large.
+	var converter *recordbatch.Converter
+	var refusal error // more precise than the error that the callback below gets
 	b.Convert = func(limits batch.Limits, compacted bool) ([]protocol.PlainBatch, error) {
 		refusal = err
 		if err != nil {
@@ -163,8 +175,9 @@ func (p *producing) propose(name string, raw []byte, answer *kmsg.ProduceRespons
 	}
 }
 
-// refuseRecord names the record in the answer. After MESSAGE_TOO_LARGE, Java splits a batch of several records and
-// sends the parts, without an end if they do not get smaller. So only a record that is alone gets that code.
+// refuseRecord returns the error for a batch with a bad record, and names that record in the answer. After
+// MESSAGE_TOO_LARGE, the Java client splits a batch and sends the parts, endlessly if they do not get smaller. So only
+// a record that is alone in its batch gets that code.
 func refuseRecord(e *recordbatch.RecordError, count int, a *kmsg.ProduceResponseTopicPartition) error {
 	if _, large := errors.AsType[*batch.LimitError](e); large && count == 1 {
 		return api.Errorf(api.MessageTooLarge, "%v", e)
@@ -177,7 +190,8 @@ func refuseRecord(e *recordbatch.RecordError, count int, a *kmsg.ProduceResponse
 	return api.Errorf(api.InvalidRecord, "%v", e)
 }
 
-// finish completes the answer. As in Kafka, a producer that wants none learns of an error by losing its connection.
+// finish waits for all outcomes, and completes the answer. As in Kafka, a producer with acks=0 (silent) gets no answer,
+// and learns of an error by losing its connection.
 func (p *producing) finish(ctx context.Context, silent bool) error {
 	var first error
 	gaps := api.ConnState[gaps](p.request)
@@ -205,16 +219,18 @@ func (o outcome) fill() {
 	a := o.answer
 	a.BaseOffset = o.offset
 	if o.err != nil {
-		a.BaseOffset, a.ErrorCode, a.ErrorMessage = -1, produceCode(o.err), api.Text(o.err)
+		a.BaseOffset = -1
+		a.ErrorCode = produceCode(o.err)
+		a.ErrorMessage = api.Text(o.err)
 	}
 	if a.ErrorCode == api.UnknownProducerID { // with -1, Java would retry for ever
 		a.LogStartOffset = 0
 	}
 }
 
-// elsewhere has the errors that another node may not give. NOT_LEADER_OR_FOLLOWER makes clients look for that node, but
-// it also says that nothing was written.
-var elsewhere = []protocol.Code{protocol.CodeNotLeader, protocol.CodeNoQuorum, protocol.CodeShutdown}
+// tryOtherNodeCodes are the errors after which another node might succeed. NOT_LEADER_OR_FOLLOWER makes clients look
+// for that node. It also says that nothing was written, so it is not used for an unknown outcome.
+var tryOtherNodeCodes = []protocol.Code{protocol.CodeNotLeader, protocol.CodeNoQuorum, protocol.CodeShutdown}
 
 func produceCode(err error) int16 {
 	_, malformed := errors.AsType[*batch.FormatError](err)
@@ -225,7 +241,7 @@ func produceCode(err error) int16 {
 		return api.InvalidRecord
 	case fail != nil && fail.Code() == protocol.CodeConflict:
 		return api.UnknownProducerID
-	case fail != nil && api.Code(err) == api.NotEnoughReplicas && slices.Contains(elsewhere, fail.Code()):
+	case fail != nil && api.Code(err) == api.NotEnoughReplicas && slices.Contains(tryOtherNodeCodes, fail.Code()):
 		return api.NotLeaderOrFollower
 	}
 

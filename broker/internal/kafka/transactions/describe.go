@@ -13,13 +13,12 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// states are Kafka's names of the phases, and then of those that never occur here.
+// states has Kafka's name for each phase of a transaction. The last four never occur here, but are valid in filters.
 var states = []string{state.TransactionEmpty: "Empty", state.TransactionOpen: "Ongoing",
 	state.TransactionCommitted: "CompleteCommit", state.TransactionAborted: "CompleteAbort",
 	"PrepareCommit", "PrepareAbort", "PrepareEpochFence", "Dead"}
 
-// listTransactions is linearizable. Clients ask every broker and join the answers, so only the leader lists anything.
-// It goes on for the time of a client's call after it has lost the lead, or each node could be asked while it follows.
+// listTransactions lists the transactions that match the request's filters. It is linearizable.
 func listTransactions(_ context.Context, r *api.Request, q *kmsg.ListTransactionsRequest,
 	a *kmsg.ListTransactionsResponse) {
 	c := r.Caller()
@@ -36,16 +35,21 @@ func listTransactions(_ context.Context, r *api.Request, q *kmsg.ListTransaction
 		}
 	}
 
+	// Clients ask every broker and merge the answers, so only the leader lists anything. A former leader does so for
+	// another minute, the length of a client's call. Otherwise a client might reach each node while it is a follower.
 	if !c.MayHaveLed(time.Minute) {
 		return
 	}
 
+	// The transactions are visited twice: first to count them, and then, once memory is reserved, to list them.
 	slices.Sort(q.ProducerIDFilters)
 	nowMs, count := c.LogTimeMs(), 0
 	listed := func(t *state.Transaction) bool {
 		_, named := slices.BinarySearch(q.ProducerIDFilters, t.Producer)
-		return (named || len(q.ProducerIDFilters) == 0) && (wanted[states[t.Phase]] || len(wanted) == 0) &&
-			(q.DurationFilterMillis < 0 || t.Phase == state.TransactionOpen && nowMs-t.ChangedMs > q.DurationFilterMillis)
+		producerMatches := named || len(q.ProducerIDFilters) == 0
+		stateMatches := wanted[states[t.Phase]] || len(wanted) == 0
+		openLongEnough := t.Phase == state.TransactionOpen && nowMs-t.ChangedMs > q.DurationFilterMillis
+		return producerMatches && stateMatches && (q.DurationFilterMillis < 0 || openLongEnough)
 	}
 
 	for t := range c.Transactions { // a list of them would take much memory while the request waits for it
@@ -66,7 +70,7 @@ func listTransactions(_ context.Context, r *api.Request, q *kmsg.ListTransaction
 	}
 }
 
-// describeTransactions is linearizable. It answers once for each id.
+// describeTransactions describes transactions by id, and is linearizable. It answers a repeated id only once.
 func describeTransactions(_ context.Context, r *api.Request, q *kmsg.DescribeTransactionsRequest,
 	a *kmsg.DescribeTransactionsResponse) {
 	c := r.Caller()
@@ -115,7 +119,7 @@ func describe(r *api.Request, t *state.Transaction, d *kmsg.DescribeTransactions
 	}
 }
 
-// describeProducers is linearizable. It answers once for each partition.
+// describeProducers lists the producers of partitions, and is linearizable. It answers a repeated partition only once.
 func describeProducers(_ context.Context, r *api.Request, q *kmsg.DescribeProducersRequest,
 	a *kmsg.DescribeProducersResponse) {
 	c := r.Caller()
@@ -136,6 +140,8 @@ func describeProducers(_ context.Context, r *api.Request, q *kmsg.DescribeProduc
 				list, fail = t.Producers(uint32(index))
 			}
 
+			// The answer can be much larger than the request, so it needs more memory. An error means that the session has
+			// ended.
 			const producersPerEntry = 8
 			if r.ReserveEntries(len(list)/producersPerEntry) != nil {
 				return

@@ -22,8 +22,8 @@ func code(r *api.Request, err error, knowsFenced bool) int16 {
 	return c
 }
 
-// initProducerID gives a producer without a transactional id a random id. Such ids belong to an identity, so nothing is
-// stored and no right is needed.
+// initProducerID gives a producer its id. Without a transactional id, that is a random number. Such ids count only
+// within one identity, so nothing is stored and no right is needed.
 func initProducerID(_ context.Context, r *api.Request, q *kmsg.InitProducerIDRequest, a *kmsg.InitProducerIDResponse) {
 	if q.TransactionalID == nil {
 		a.ProducerID = rand.Int64()
@@ -42,7 +42,7 @@ func initTransactions(r *api.Request, q *kmsg.InitProducerIDRequest, a *kmsg.Ini
 	switch most := cmp.Or(r.Options.TransactionTimeoutMax, api.TransactionTimeoutMaxDefault); {
 	case err != nil:
 		return err
-	case q.ProducerID < 0 != (q.ProducerEpoch < 0):
+	case (q.ProducerID < 0) != (q.ProducerEpoch < 0):
 		return api.Errorf(api.InvalidRequest, "send both a producer id and an epoch, or neither")
 	case timeout <= 0 || timeout > most:
 		return api.Errorf(api.InvalidTransactionTimeout, "transaction.timeout.ms is %d; it must be from 1 to %d, "+
@@ -64,7 +64,7 @@ func addPartitions(_ context.Context, r *api.Request, q *kmsg.AddPartitionsToTxn
 	a *kmsg.AddPartitionsToTxnResponse) {
 	t, err := r.Transaction(q.TransactionalID, q.ProducerID, q.ProducerEpoch)
 	var added []topic.PartitionID
-	var outcome int16
+	var outcome int16 // the code for all partitions that have no error of their own
 	for _, asked := range q.Topics {
 		answers := make([]kmsg.AddPartitionsToTxnResponseTopicPartition, len(asked.Partitions))
 		a.Topics = append(a.Topics, kmsg.AddPartitionsToTxnResponseTopic{Topic: asked.Topic, Partitions: answers})
@@ -72,6 +72,7 @@ func addPartitions(_ context.Context, r *api.Request, q *kmsg.AddPartitionsToTxn
 			answers[i].Partition = p
 		}
 
+		// The answer has no code for the whole request, so every partition is listed even after an error.
 		if err != nil {
 			continue
 		}
@@ -112,7 +113,7 @@ func addOffsets(_ context.Context, r *api.Request, q *kmsg.AddOffsetsToTxnReques
 	}
 }
 
-// endTransaction gives clients with KIP-890 a new epoch.
+// endTransaction commits or aborts a transaction. From version 5 on (KIP-890), the producer also gets a new epoch.
 func endTransaction(_ context.Context, r *api.Request, q *kmsg.EndTxnRequest, a *kmsg.EndTxnResponse) {
 	t, err := r.Transaction(q.TransactionalID, q.ProducerID, q.ProducerEpoch)
 	if err == nil {
