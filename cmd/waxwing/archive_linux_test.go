@@ -16,8 +16,8 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
 )
 
-// TestArchivePage follows docs/operations/backup.md: it turns the archive on, loses the node, and undoes a topic rm. The restore
-// is killed twice, and gets the key for its folder only the second time, from a configuration.
+// TestArchivePage follows docs/operations/backup.md: it turns the archive on, loses the node, and undoes a topic rm.
+// The restore is killed twice, and gets the key for its folder only the second time, from a configuration.
 func TestArchivePage(t *testing.T) {
 	lane.Slow(t)
 	t.Parallel()

@@ -8,7 +8,8 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/lane"
 )
 
-// withCompanyCA runs the openssl commands of docs/operations/certificates.md for a node, and then more in the same shell.
+// withCompanyCA runs the openssl commands of docs/operations/certificates.md for a node, and then more in the same
+// shell.
 func withCompanyCA(t *testing.T, node, more string) *pageCommands {
 	t.Helper()
 	if _, err := exec.LookPath("openssl"); err != nil {
@@ -65,8 +66,8 @@ func TestCommonNameBroker(t *testing.T) {
 	}
 }
 
-// certificateSources makes, for each tool of docs/operations/certificates.md that Debian 12 does not package, files with the key
-// type, encoding, names and layout that the tool's documentation describes.
+// certificateSources makes, for each tool of docs/operations/certificates.md that Debian 12 does not package, files
+// with the key type, encoding, names and layout that the tool's documentation describes.
 var certificateSources = []struct{ name, identity, script string }{
 	{"Vault", "dns:vault.services.example.com", `
 		openssl genrsa -traditional -out tls.key 2048

@@ -326,7 +326,8 @@ func TestDevNodes(t *testing.T) {
 	}
 }
 
-// TestDevArchive runs the commands of docs/operations/tiering.md, and reads a tiered record after a start without the flag.
+// TestDevArchive runs the commands of docs/operations/tiering.md, and reads a tiered record after a start without the
+// flag.
 func TestDevArchive(t *testing.T) {
 	lane.Slow(t)
 	page, err := os.ReadFile("../../docs/operations/tiering.md")

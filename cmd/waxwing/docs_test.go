@@ -28,7 +28,8 @@ var testedCommands = []struct {
 	{"README.md", `^(echo .*)?waxwing `, "TestReadmeCommands"},
 	{"docs/guides/getting-started.md", `^waxwing `, "TestReadmeCommands"},
 	{"docs/operations/backup.md", `^waxwing `, "TestReadmeCommands"},
-	{"docs/operations/backup.md", `^\$ (systemctl -H |waxwing .*(n\d\.example\.org|n4\.yaml|cluster status))`, "TestStandbyPage"},
+	{"docs/operations/backup.md", `^\$ (systemctl -H |waxwing .*(n\d\.example\.org|n4\.yaml|cluster status))`,
+		"TestStandbyPage"},
 	{"docs/operations/backup.md", `^\$ waxwing archive `, "TestArchivePage"},
 	{"docs/runbooks/nodes.md", `^\$ waxwing cluster `, "TestR04Processes"},
 	{"docs/runbooks/lost-majority.md", `^\$ waxwing (cluster|serve) `, "TestB04Processes"},
@@ -114,8 +115,8 @@ func TestDevPages(t *testing.T) {
 	}
 }
 
-// TestDocumentedCommands runs all commands of docs/reference/cli.md in order, with real values for the placeholders. Each exit
-// code must match the page.
+// TestDocumentedCommands runs all commands of docs/reference/cli.md in order, with real values for the placeholders.
+// Each exit code must match the page.
 func TestDocumentedCommands(t *testing.T) {
 	lane.Slow(t)
 	t.Parallel()
@@ -140,8 +141,8 @@ func TestDocumentedCommands(t *testing.T) {
 	}
 }
 
-// TestCertificatePage follows docs/operations/certificates.md: a company CA with an intermediate, certificates with DNS names only
-// and with a common name only, and a message from one to the other.
+// TestCertificatePage follows docs/operations/certificates.md: a company CA with an intermediate, certificates with DNS
+// names only and with a common name only, and a message from one to the other.
 func TestCertificatePage(t *testing.T) {
 	lane.Slow(t)
 	const page = "docs/operations/certificates.md"
@@ -186,7 +187,8 @@ func TestApplyPage(t *testing.T) {
 	}
 }
 
-// TestBadEntryPage skips the last entry of a node with the command of docs/runbooks/bad-entry.md, and starts the node again.
+// TestBadEntryPage skips the last entry of a node with the command of docs/runbooks/bad-entry.md, and starts the node
+// again.
 func TestBadEntryPage(t *testing.T) {
 	lane.Slow(t)
 	s, w := newBrokerProcess(t), newPageCommands(t)

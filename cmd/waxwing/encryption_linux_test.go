@@ -118,8 +118,8 @@ func (e *encrypted) fingerprint(dir string) [sha256.Size]byte {
 	return sha256.Sum256(all)
 }
 
-// TestEncryption follows docs/operations/encryption.md: it turns encryption on in a running cluster, changes the key, and turns
-// it off on one node.
+// TestEncryption follows docs/operations/encryption.md: it turns encryption on in a running cluster, changes the key,
+// and turns it off on one node.
 func TestEncryption(t *testing.T) {
 	lane.Slow(t)
 	t.Parallel()

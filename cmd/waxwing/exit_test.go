@@ -132,8 +132,9 @@ func TestInterrupted(t *testing.T) {
 		if err := cmd.Process.Signal(os.Interrupt); err != nil {
 			t.Fatal(err)
 		}
-		if err := cmd.Wait(); cmd.ProcessState.ExitCode() != cli.ExitInterrupt {
-			t.Errorf("%s: exit code %d, %v; it said:\n%s", name, cmd.ProcessState.ExitCode(), err, &said)
+		waitErr := cmd.Wait()
+		if cmd.ProcessState.ExitCode() != cli.ExitInterrupt {
+			t.Errorf("%s: exit code %d, %v; it said:\n%s", name, cmd.ProcessState.ExitCode(), waitErr, &said)
 		}
 	}
 }

@@ -129,28 +129,28 @@ func (m *machines) check(err error) {
 	}
 }
 
-func (s *machines) boot() *machine {
-	first := exec.Command("sh", "-ec", machineScript, "sh", s.path("layers"), s.program, s.path("stand-ins"))
+func (m *machines) boot() *machine {
+	first := exec.Command("sh", "-ec", machineScript, "sh", m.path("layers"), m.program, m.path("stand-ins"))
 	first.SysProcAttr = &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWNET | unix.CLONE_NEWNS | unix.CLONE_NEWPID}
-	first.Stderr = s.t.Output()
+	first.Stderr = m.t.Output()
 	input, err := first.StdinPipe()
-	s.check(err)
+	m.check(err)
 	output, err := first.StdoutPipe()
-	s.check(err)
-	s.check(first.Start())
-	m := &machine{machines: s, pid: first.Process.Pid}
+	m.check(err)
+	m.check(first.Start())
+	booted := &machine{machines: m, pid: first.Process.Pid}
 
-	s.t.Cleanup(func() {
-		if s.t.Failed() {
-			s.t.Logf("the log of a machine:\n%s", m.file("/run/log"))
+	m.t.Cleanup(func() {
+		if m.t.Failed() {
+			m.t.Logf("the log of a machine:\n%s", booted.file("/run/log"))
 		}
 		input.Close() // all its processes end with the first
 		first.Wait()
 	})
 
 	_, err = bufio.NewReader(output).ReadString('\n')
-	s.check(err)
-	return m
+	m.check(err)
+	return booted
 }
 
 // serveDNS answers queries for the IPv4 address of ni.example.org, and knows no other record.

@@ -250,7 +250,8 @@ func TestPrometheus(t *testing.T) {
 			m.awaitAnswer(variables.Replace(target.Expr), !unknownHere(t, name))
 			queries++
 		}
-		if steps := panel.FieldConfig.Defaults.Thresholds.Steps; panel.Options.ColorMode == "background" {
+		if panel.Options.ColorMode == "background" {
+			steps := panel.FieldConfig.Defaults.Thresholds.Steps
 			expr := variables.Replace(panel.Targets[0].Expr)
 			coloured[panel.Title+" "+steps[0].Color] = fmt.Sprintf("(%s) < %v", expr, steps[1].Value)
 			coloured[panel.Title+" "+steps[1].Color] = fmt.Sprintf("(%s) >= %v", expr, steps[1].Value)

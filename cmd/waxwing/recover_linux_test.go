@@ -211,20 +211,20 @@ func loseTheMajority(t *testing.T, some int) {
 }
 
 // publishEverywhere publishes records and waits until every node has applied them.
-func (s *threeNodes) publishEverywhere(c *client.Client, count int) int64 {
-	s.t.Helper()
+func (n *threeNodes) publishEverywhere(c *client.Client, count int) int64 {
+	n.t.Helper()
 	var futures []*client.Future
-	for n := range int64(count) {
-		futures = append(futures, c.PublishAsync(s.t.Context(), journalTopic, client.Record{Body: journalBody(n)}))
+	for i := range int64(count) {
+		futures = append(futures, c.PublishAsync(n.t.Context(), journalTopic, client.Record{Body: journalBody(i)}))
 	}
 
-	for n, f := range futures {
-		if ack, err := f.Wait(s.t.Context()); err != nil || ack.Offset != int64(n) {
-			s.t.Fatalf("record %d: %+v, %v", n, ack, err)
+	for i, f := range futures {
+		if ack, err := f.Wait(n.t.Context()); err != nil || ack.Offset != int64(i) {
+			n.t.Fatalf("record %d: %+v, %v", i, ack, err)
 		}
 	}
 
-	s.status("all have everything", func(c *client.ClusterInfo) bool {
+	n.status("all have everything", func(c *client.ClusterInfo) bool {
 		return len(c.Members) == 3 && !slices.ContainsFunc(c.Members, func(m client.MemberInfo) bool {
 			return m.Error != "" || m.Lag > 0
 		})

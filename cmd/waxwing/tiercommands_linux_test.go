@@ -12,8 +12,8 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/lane"
 )
 
-// TestCommandsTellOfTheTier moves a cluster with tiered records to another bucket, as docs/operations/backup.md says, but first
-// forgets the copy. Then it restores and fences it, and cleans up as docs/runbooks/archive.md says.
+// TestCommandsTellOfTheTier moves a cluster with tiered records to another bucket, as docs/operations/backup.md says,
+// but first forgets the copy. Then it restores and fences it, and cleans up as docs/runbooks/archive.md says.
 func TestCommandsTellOfTheTier(t *testing.T) {
 	lane.Slow(t)
 	t.Parallel()

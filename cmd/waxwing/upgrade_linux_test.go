@@ -27,9 +27,9 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
 )
 
-// TestU01RollingUpgrade follows docs/operations/operations.md while clients of the old version publish and read: to the new
-// program, back, to the new one again, and then the upgrade is finalized. The new program is this source with the tag
-// nextformats. Segments are rotated at every step.
+// TestU01RollingUpgrade follows docs/operations/operations.md while clients of the old version publish and read: to the
+// new program, back, to the new one again, and then the upgrade is finalized. The new program is this source with the
+// tag nextformats. Segments are rotated at every step.
 func TestU01RollingUpgrade(t *testing.T) {
 	lane.Need(t, 2, "U-01")
 	t.Parallel()

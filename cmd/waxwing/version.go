@@ -11,8 +11,8 @@ const release = "v0.2.0-alpha.1"
 // version is set by the linker.
 var version string
 
-// programVersion returns the version that the linker has set, or that `go install` has fetched. A build in a clone has
-// that of its source.
+// programVersion returns the version that the linker has set, or else the one that `go install` has fetched. A plain
+// build in a checkout returns release.
 func programVersion() string {
 	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Sum != "" {
 		return cmp.Or(version, info.Main.Version)

@@ -12,6 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/toolchain"
 )
 
+// NewVersionCommand returns `waxwing version`, which describes this program and needs no broker.
 func NewVersionCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{Use: "version", Short: "Show the version", Args: cli.Args(cobra.NoArgs),
 		RunE: func(*cobra.Command, []string) error {
@@ -29,6 +30,7 @@ func NewVersionCommand(a *cli.App) *cobra.Command {
 				v["warning"] = toolchain.NoHTTP2Reason()
 			}
 
+			// The list gives the rows a fixed order, which the map does not have.
 			t := &cli.Table{}
 			for _, k := range []string{"version", "commit", "go", "platform", "cluster_version_max", "warning"} {
 				if v[k] != "" {

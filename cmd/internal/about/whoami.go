@@ -11,6 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 )
 
+// NewWhoAmICommand returns `waxwing whoami`.
 func NewWhoAmICommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{Use: "whoami", Short: "Show your identity as the broker sees it, and your rights",
 		Args: cli.Args(cobra.NoArgs),
@@ -23,6 +24,7 @@ func NewWhoAmICommand(a *cli.App) *cobra.Command {
 		})}
 }
 
+// identityTable lists the caller's certificate and connection, and then the policy rules that apply to the caller.
 func identityTable(id *client.Identity) *cli.Table {
 	t := &cli.Table{}
 	t.Add("identity", id.Principal)

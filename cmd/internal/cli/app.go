@@ -4,7 +4,7 @@ import "io"
 
 // App holds what every command shares: input, output, environment and the global flags.
 type App struct {
-	Version        string // of the program
+	Version        string // the version of the program
 	Stdin          io.Reader
 	Stdout, Stderr io.Writer
 	Env            func(string) string
@@ -12,10 +12,10 @@ type App struct {
 	Exit           func(code int) // ends the process at once, for fatal errors only
 
 	Flags GlobalFlags
-	Work  Work // of the command that runs
+	Work  Work // the kind of command that is running
 }
 
-// GlobalFlags are the global flags.
+// GlobalFlags are the flags that every command accepts. App.AddFlags describes them.
 type GlobalFlags struct {
 	Context    string
 	Servers    []string

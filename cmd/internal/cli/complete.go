@@ -80,7 +80,8 @@ func (a *App) completeFirst(list lister) Completion {
 	}
 }
 
-// complete asks the broker. Without one there is nothing to offer, and the shell shows no error.
+// complete asks the broker for the names that begin with typed. It ignores errors, which would only disturb the shell's
+// command line.
 func (a *App) complete(ctx context.Context, typed string, list lister) (names []string, _ cobra.ShellCompDirective) {
 	a.Flags.Quiet = true
 	ctx, cancel := context.WithTimeout(ctx, completionTimeout)

@@ -37,8 +37,8 @@ func (a *App) Timeout() (time.Duration, error) {
 	return d, nil
 }
 
-// SlowRequest returns the context for one request that the client allows more time than others, such as a change of
-// members. --timeout limits it nevertheless. WAXWING_TIMEOUT does not, because it is set for ordinary requests.
+// SlowRequest returns the context for a request that may take longer than others, such as a change of members. An
+// explicit --timeout still limits it. WAXWING_TIMEOUT does not, because it is meant for ordinary requests.
 func (a *App) SlowRequest(ctx context.Context) (context.Context, context.CancelFunc) {
 	timeout, err := a.Timeout()
 	if err != nil || a.Flags.timeout == "" {
@@ -66,7 +66,9 @@ func (a *App) Connect(ctx context.Context, dial Dial) (*client.Client, error) {
 	}
 
 	c, err := dial(ctx, o)
-	if o.Renew && err == nil { // it warns only if the renewal has failed
+
+	// Dialling renews a certificate that is due, so this warns only if that renewal has failed.
+	if o.Renew && err == nil {
 		a.warnExpiry(o.CertFile)
 	}
 	if errors.Is(err, client.ErrOptions) {
@@ -75,7 +77,7 @@ func (a *App) Connect(ctx context.Context, dial Dial) (*client.Client, error) {
 	return c, err
 }
 
-// Renews reports whether the certificate is that of a context whose commands renew it.
+// Renews reports whether commands should renew the certificate in use, because its context asks for that.
 func (a *App) Renews() bool {
 	r, err := a.ResolveTarget()
 	return err == nil && r.Renew
@@ -83,16 +85,19 @@ func (a *App) Renews() bool {
 
 // ClientOptions returns the client options from the flags, the environment and the context.
 func (a *App) ClientOptions() (client.Options, error) {
-	r, err := a.ResolveTarget()
+	target, err := a.ResolveTarget()
 	if err != nil {
 		return client.Options{}, err
 	}
 
+	// The Workload API supplies the certificate, the key and the roots, so it needs no files.
 	type required struct{ what, value string }
-	needed := []required{{"server (-s)", r.Servers.Value}}
-	if r.WorkloadAPI.Value == "" {
-		needed = append(needed, required{"certificate (--cert)", r.Cert.Value}, required{"private key (--key)", r.Key.Value},
-			required{"CA file (--ca)", r.CA.Value})
+	needed := []required{{"server (-s)", target.Servers.Value}}
+	if target.WorkloadAPI.Value == "" {
+		needed = append(needed,
+			required{"certificate (--cert)", target.Cert.Value},
+			required{"private key (--key)", target.Key.Value},
+			required{"CA file (--ca)", target.CA.Value})
 	}
 
 	for _, v := range needed {
@@ -109,11 +114,18 @@ func (a *App) ClientOptions() (client.Options, error) {
 	}
 
 	o := client.Options{
-		Servers: clientconfig.SplitServers(r.Servers.Value), CertFile: r.Cert.Value, KeyFile: r.Key.Value, CAFile: r.CA.Value,
-		ServerName: r.ServerName.Value, TrustDomain: r.TrustDomain.Value, AnyKeyMode: r.KeyMode.Value == KeyModeAny,
-		Name: "waxwing/" + a.Version, DialTimeout: timeout, RequestTimeout: timeout,
-		Provider:     workload.API(r.WorkloadAPI.Value),
-		AcceptFenced: true,
+		Servers:        clientconfig.SplitServers(target.Servers.Value),
+		CertFile:       target.Cert.Value,
+		KeyFile:        target.Key.Value,
+		CAFile:         target.CA.Value,
+		ServerName:     target.ServerName.Value,
+		TrustDomain:    target.TrustDomain.Value,
+		AnyKeyMode:     target.KeyMode.Value == KeyModeAny,
+		Name:           "waxwing/" + a.Version,
+		DialTimeout:    timeout,
+		RequestTimeout: timeout,
+		Provider:       workload.API(target.WorkloadAPI.Value),
+		AcceptFenced:   true, // an admin must be able to inspect and unfence a fenced cluster
 	}
 	if a.Flags.Verbose {
 		o.Logger = slog.New(slog.NewTextHandler(a.Stderr, nil))
@@ -121,8 +133,8 @@ func (a *App) ClientOptions() (client.Options, error) {
 	return o, nil
 }
 
-// expiryShare is the part of a certificate's lifetime below which commands warn.
-const expiryShare = 5
+// Commands warn once less than 1/expiryWarningDivisor of a certificate's lifetime is left.
+const expiryWarningDivisor = 5
 
 // warnExpiry warns that the client's certificate expires soon. Problems with the file are reported when it is used.
 func (a *App) warnExpiry(certFile string) {
@@ -131,7 +143,7 @@ func (a *App) warnExpiry(certFile string) {
 		return
 	}
 	leaf := certs[0]
-	if left := time.Until(leaf.NotAfter); left > 0 && left < identity.Lifetime(leaf)/expiryShare {
+	if left := time.Until(leaf.NotAfter); left > 0 && left < identity.Lifetime(leaf)/expiryWarningDivisor {
 		a.Infof("your certificate ends in %v; renew it, for example: waxwing cert renew %s",
 			left.Round(time.Second), certFile)
 	}
@@ -146,7 +158,7 @@ func (a *App) IdentityFlags() *identity.ClientOptions {
 }
 
 // CheckKeyModes refuses files of private keys that all users can read, unless --key-mode or its variable allows that.
-// Whoever opens a file reports that it is missing.
+// It ignores a missing file, which the caller reports when it opens the file.
 func (a *App) CheckKeyModes(files ...string) error {
 	if cmp.Or(a.Flags.keyMode, a.Env("WAXWING_KEY_MODE")) == KeyModeAny {
 		return nil
@@ -186,7 +198,10 @@ func (a *App) WithDial(ctx context.Context, dial Dial, f func(context.Context, *
 	if err != nil {
 		return err
 	}
+
 	err = f(ctx, c)
+
+	// Close cleanly even after ^C has ended ctx.
 	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
 	if closeErr := c.Close(closing); err == nil && closeErr != nil {

@@ -48,8 +48,8 @@ func contextError(err error) error {
 	return UsageError("%w", err)
 }
 
-// changeContexts reads the file, changes its content and replaces it atomically, unless change fails.
-// Only its owner can read it.
+// changeContexts reads the file of contexts, applies change, and replaces the file atomically. If change fails, nothing
+// is written. Only the file's owner can read it.
 func (a *App) changeContexts(change func(*Contexts) error) error {
 	c, err := a.LoadContexts()
 	if err != nil {
@@ -91,14 +91,15 @@ func SaveContextIn(dir, name string, e ContextEntry) error {
 	return there.SaveContext(name, e)
 }
 
+// NewContextCommand returns `waxwing context`. A context is a named set of connection settings in a local file.
 func NewContextCommand(a *App) *cobra.Command {
 	var renews bool
 	add := &cobra.Command{Use: "add NAME",
 		Short: "Add or replace a context (set -s, --cert, --key and --ca), and select it",
 		Args:  Args(cobra.ExactArgs(1)),
-		RunE:  func(_ *cobra.Command, list []string) error { return a.contextAdd(list[0], renews) }}
-
+		RunE:  func(_ *cobra.Command, args []string) error { return a.contextAdd(args[0], renews) }}
 	add.Flags().BoolVar(&renews, "renew", false, "commands have the brokers renew the certificate when it is due")
+
 	ls := &cobra.Command{Use: "ls", Short: "List the contexts", Args: Args(cobra.NoArgs),
 		RunE: func(*cobra.Command, []string) error {
 			return a.contextList()
@@ -107,20 +108,20 @@ func NewContextCommand(a *App) *cobra.Command {
 	use := &cobra.Command{Use: "use NAME", Short: "Select the context that commands use by default",
 		Args:              Args(cobra.ExactArgs(1)),
 		ValidArgsFunction: a.completeContexts,
-		RunE:              func(_ *cobra.Command, list []string) error { return a.contextUse(list[0]) }}
+		RunE:              func(_ *cobra.Command, args []string) error { return a.contextUse(args[0]) }}
 
 	show := &cobra.Command{Use: "show [NAME]", Short: "Show the settings in use and where each one comes from",
 		Args: Args(cobra.MaximumNArgs(1)), ValidArgsFunction: a.completeContexts,
-		RunE: func(_ *cobra.Command, list []string) error {
-			if len(list) == 1 {
-				a.Flags.Context = list[0]
+		RunE: func(_ *cobra.Command, args []string) error {
+			if len(args) == 1 {
+				a.Flags.Context = args[0]
 			}
 			return a.contextShow()
 		}}
 
 	rm := &cobra.Command{Use: "rm NAME", Short: "Remove a context", Args: Args(cobra.ExactArgs(1)),
 		ValidArgsFunction: a.completeContexts,
-		RunE:              func(_ *cobra.Command, list []string) error { return a.contextRemove(list[0]) }}
+		RunE:              func(_ *cobra.Command, args []string) error { return a.contextRemove(args[0]) }}
 	return CommandGroup("context", "Manage named connection settings (servers and certificates)", add, ls, use, show,
 		rm)
 }
@@ -133,9 +134,11 @@ func (a *App) completeContexts(*cobra.Command, []string, string) ([]string, cobr
 	return slices.Sorted(maps.Keys(c.Named)), cobra.ShellCompDirectiveNoFileComp
 }
 
+// contextAdd saves the global connection flags as a context, and selects it.
 func (a *App) contextAdd(name string, renews bool) error {
 	f := &a.Flags
-	if len(f.Servers) == 0 || f.workloadAPI == "" && (f.Cert == "" || f.Key == "" || f.CA == "") {
+	hasIdentity := f.workloadAPI != "" || f.Cert != "" && f.Key != "" && f.CA != ""
+	if len(f.Servers) == 0 || !hasIdentity {
 		return UsageError("context add: -s, --cert, --key and --ca are required, or -s and --workload-api")
 	}
 
@@ -151,6 +154,7 @@ func (a *App) contextAdd(name string, renews bool) error {
 		return a.SaveContext(name, e)
 	}
 
+	// Store absolute paths, so that the context works from any folder.
 	for _, file := range []struct {
 		from string
 		to   *string
@@ -184,12 +188,12 @@ func (a *App) contextList() error {
 	t := &Table{Head: []string{"CURRENT", "NAME", "SERVERS", "CERT"}}
 	for _, name := range slices.Sorted(maps.Keys(c.Named)) {
 		r := row{name, name == c.Current, c.Named[name]}
-		mark := ""
+		star := ""
 		rows = append(rows, r)
 		if r.Current {
-			mark = "*"
+			star = "*"
 		}
-		t.Add(mark, r.Name, strings.Join(r.Servers, ","), cmp.Or(r.Cert, r.WorkloadAPI))
+		t.Add(star, r.Name, strings.Join(r.Servers, ","), cmp.Or(r.Cert, r.WorkloadAPI))
 	}
 
 	return a.Print(rows, t)
@@ -227,7 +231,7 @@ func (a *App) ResolveTarget() (*Target, error) {
 }
 
 func (a *App) contextShow() error {
-	r, err := a.ResolveTarget()
+	target, err := a.ResolveTarget()
 	if err != nil {
 		return err
 	}
@@ -236,9 +240,17 @@ func (a *App) contextShow() error {
 	for _, row := range []struct {
 		name string
 		v    clientconfig.Value
-	}{{"servers", r.Servers}, {"cert", r.Cert}, {"key", r.Key}, {"ca", r.CA}, {"server_name", r.ServerName},
-		{"server_trust_domain", r.TrustDomain}, {"key_mode", r.KeyMode}, {"workload_api", r.WorkloadAPI}} {
+	}{
+		{"servers", target.Servers},
+		{"cert", target.Cert},
+		{"key", target.Key},
+		{"ca", target.CA},
+		{"server_name", target.ServerName},
+		{"server_trust_domain", target.TrustDomain},
+		{"key_mode", target.KeyMode},
+		{"workload_api", target.WorkloadAPI},
+	} {
 		t.Add(row.name, OrDash(row.v.Value), OrDash(row.v.Origin))
 	}
-	return a.Print(r, t)
+	return a.Print(target, t)
 }

@@ -28,14 +28,14 @@ const (
 	ExitFull       = 75 // the broker ended itself or did not start: the disk is full
 	ExitRemoved    = 76 // the broker ended itself or did not start: its node was removed from the cluster
 	ExitNewer      = 77 // the data or the cluster is newer than this program
-	ExitConfig     = 78 // serve did not start: its configuration is wrong. Not 2, with which every Go program crashes
+	ExitConfig     = 78 // serve did not start: its configuration is wrong (not 2, which a Go panic also returns)
 	ExitInterrupt  = 130
 )
 
 // ExitError is an error with its exit code.
 type ExitError struct {
 	Code int
-	Err  error // nil = everything was already printed
+	Err  error // nil if the command has already printed the reason
 }
 
 func (e *ExitError) Error() string {
@@ -72,6 +72,7 @@ func ExitCode(ctx context.Context, err error) int {
 		connect *client.ConnectError
 	)
 
+	// The first match wins. After a signal, an error without a code of its own counts as a result of the interrupt.
 	switch {
 	case err == nil:
 		return ExitOK

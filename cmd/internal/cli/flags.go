@@ -86,8 +86,8 @@ func HelpOrUnknown(c *cobra.Command, args []string) error {
 
 // Args wraps cobra's check of arguments: a wrong number of arguments is a usage error.
 func Args(check cobra.PositionalArgs) cobra.PositionalArgs {
-	return func(c *cobra.Command, list []string) error {
-		if err := check(c, list); err != nil {
+	return func(c *cobra.Command, args []string) error {
+		if err := check(c, args); err != nil {
 			return UsageError("%s: %w; usage: %s", c.CommandPath(), err, c.UseLine())
 		}
 		return nil

@@ -25,7 +25,7 @@ type KeySource struct {
 	Command []string
 }
 
-// Load puts the keys into a ring, and reports whether its list has changed.
+// Load reads the keys into ring, and reports whether they differ from the ones that ring had.
 func (s *KeySource) Load(ctx context.Context, ring *keyring.Ring) (changed bool, err error) {
 	var text []byte
 	var from string
@@ -37,6 +37,7 @@ func (s *KeySource) Load(ctx context.Context, ring *keyring.Ring) (changed bool,
 		from = "the output of encryption.key_command " + s.Command[0]
 		text, err = runKeyCommand(ctx, s.Command)
 	case len(ring.IDs()) > 0:
+		// A running node has reloaded a configuration without keys, but may have data that needs them.
 		return false, UsageError("encryption: the settings were removed; to turn it off, make none the first key")
 	default:
 		return false, nil
@@ -61,34 +62,35 @@ func readKeyFile(name string) ([]byte, error) {
 }
 
 func runKeyCommand(ctx context.Context, command []string) ([]byte, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, keyCommandTimeout, fmt.Errorf("no end within %v", keyCommandTimeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, keyCommandTimeout,
+		fmt.Errorf("the command did not finish within %v", keyCommandTimeout))
 	defer cancel()
 
-	out := firstBytes{most: keyring.TextBytesMax + 1}
-	problem := firstBytes{most: 1 << 10}
+	out := firstBytes{limit: keyring.TextBytesMax + 1}
+	stderr := firstBytes{limit: 1 << 10}
 	c := exec.CommandContext(ctx, command[0], command[1:]...)
 	c.Stdout = &out
-	c.Stderr = &problem
+	c.Stderr = &stderr
 	c.WaitDelay = time.Second
 	if err := c.Run(); err != nil {
-		return nil, fmt.Errorf("%w: %s", errors.Join(context.Cause(ctx), err), bytes.TrimSpace(problem.kept))
+		return nil, fmt.Errorf("%w: %s", errors.Join(context.Cause(ctx), err), bytes.TrimSpace(stderr.kept))
 	}
 	return out.kept, nil
 }
 
 // firstBytes keeps the beginning of what is written to it.
 type firstBytes struct {
-	kept []byte
-	most int
+	kept  []byte
+	limit int
 }
 
-func (w *firstBytes) Write(b []byte) (int, error) {
-	w.kept = append(w.kept, b[:min(len(b), w.most-len(w.kept))]...)
+func (f *firstBytes) Write(b []byte) (int, error) {
+	f.kept = append(f.kept, b[:min(len(b), f.limit-len(f.kept))]...)
 	return len(b), nil
 }
 
-// KeyFlag adds --encryption-key-file to a command that works on a data folder. It returns a function that reads these
-// keys or, without the flag, those that the environment names as it would for a broker.
+// KeyFlag adds --encryption-key-file to a command that works on a data folder. It returns a function that loads the
+// keys. Without the flag, that function uses the same environment variables as a broker.
 func (a *App) KeyFlag(c *cobra.Command) func() (*keyring.Ring, error) {
 	var s KeySource
 	c.Flags().StringVar(&s.File, "encryption-key-file", "",

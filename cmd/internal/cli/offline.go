@@ -33,14 +33,19 @@ func (a *App) AuditOffline(dir, node, request, detail string, err error) {
 
 	l.Logger().Info(audit.Change, "port", audit.PortOffline, "user", Operator(), "sudo_user", os.Getenv("SUDO_USER"),
 		"request", request, "resource", dir, "detail", detail, "outcome", outcome, "reason", reason)
+
+	// With a context that has already ended, Run and RunChanges write the queued line and return.
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()
-	failed := l.Run(ended)
-	if err != nil { // the node may be running
+	auditErr := l.Run(ended)
+
+	// The command may have failed because the node is running. Only the process that holds the data folder may write the
+	// log of changes, so a failure goes only to the activity log.
+	if err != nil {
 		return
 	}
-	if failed = errors.Join(failed, l.RunChanges(ended, filepath.Join(dir, audit.ChangesDir), nil)); failed != nil {
-		fmt.Fprintf(a.Stderr, "warning: %s is done, but missing from the audit log in %s: %v\n", request, dir, failed)
+	if auditErr = errors.Join(auditErr, l.RunChanges(ended, filepath.Join(dir, audit.ChangesDir), nil)); auditErr != nil {
+		fmt.Fprintf(a.Stderr, "warning: %s is done, but missing from the audit log in %s: %v\n", request, dir, auditErr)
 	}
 }
 

@@ -9,7 +9,7 @@ import (
 // Origin says where a value comes from.
 type Origin struct {
 	Text string // "default", "environment X", "flag --x", or the file
-	Line int    // in a file
+	Line int    // the line in the file, or 0
 }
 
 func (o Origin) String() string {
@@ -21,7 +21,7 @@ func (o Origin) String() string {
 
 // ValueError is an invalid value, with the place it comes from.
 type ValueError struct {
-	At   Origin // zero = the problem is not in one value
+	At   Origin // zero if the problem does not belong to a single value
 	Text string
 }
 

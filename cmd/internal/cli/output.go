@@ -73,7 +73,7 @@ func (t *Table) write(w io.Writer, width int) error {
 
 	text := align(rows, width)
 	if width > 0 && len(t.Head) > 0 && widest(text) > width {
-		text = align(t.long(), width)
+		text = align(t.vertical(), width)
 	}
 
 	_, err := io.WriteString(w, text)
@@ -87,8 +87,9 @@ func (t *Table) Lines() []string {
 	return strings.Split(strings.TrimSuffix(text.String(), "\n"), "\n")
 }
 
-// long returns a row for each cell, and an empty one between the rows of the table.
-func (t *Table) long() (rows [][]string) {
+// vertical returns the layout for narrow terminals: each cell gets a line with its column's title, and an empty line
+// separates the rows of the table.
+func (t *Table) vertical() (rows [][]string) {
 	for n, r := range t.rows {
 		if n > 0 {
 			rows = append(rows, []string{""})

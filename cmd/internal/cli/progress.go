@@ -73,7 +73,7 @@ func (p *Progress) SetBytes(step string, done, total uint64) {
 	p.Setf("%s: %v of %v (%d %%)", step, Bytes(done), Bytes(total), done*100/total)
 }
 
-// Infof is App.Infof while the line is shown.
+// Infof erases the line of progress and prints a note, as App.Infof does. The next update draws the line again.
 func (p *Progress) Infof(format string, values ...any) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

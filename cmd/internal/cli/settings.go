@@ -10,7 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/setting"
 )
 
-// singular has the flags that take one value of a list each time.
+// singular maps settings that are lists to their flags. These take one item each time, so their names are singular.
 var singular = map[string]string{"topics": "topic", "filter_headers": "filter-header"}
 
 // FlagOf returns the name of the flag for a setting.
@@ -19,18 +19,18 @@ func FlagOf(name string) string { return cmp.Or(singular[name], strings.ReplaceA
 // Settings collects the flags for the settings in a table.
 type Settings[S any] struct {
 	Spec  S
-	Given []string // names of settings, also of those that were set to zero
+	Given []string // the names of the settings whose flags were given, even with a zero value
 }
 
-// AddFlags adds a flag for each setting, or with change only for those that can change. usage has the help texts, by
-// the name of the setting.
-func (s *Settings[S]) AddFlags(c *cobra.Command, table *setting.Table[S], usage map[string]string, change bool) {
+// AddFlags adds a flag for each setting. With onlyAlterable, it omits those that are fixed at creation. usage has the
+// help texts, by the name of the setting.
+func (s *Settings[S]) AddFlags(c *cobra.Command, table *setting.Table[S], usage map[string]string, onlyAlterable bool) {
 	for v := range table.Values(&s.Spec) {
 		text, ok := usage[v.Name]
 		if !ok {
 			panic("the setting " + v.Name + " has no help text")
 		}
-		if change && v.Fixed {
+		if onlyAlterable && v.Fixed {
 			continue
 		}
 

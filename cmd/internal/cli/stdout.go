@@ -18,14 +18,15 @@ var ErrOutputClosed = errors.New("standard output was closed before everything w
 type Work int
 
 const (
-	// PrintsReport is for a command that prints and ends. It runs on without its reader, because its exit code may be
-	// a verdict, as that of doctor is. It is the zero value because help is printed before any command runs.
+	// PrintsReport is for a command that prints and ends. It continues without its reader, because its exit code may be a
+	// result in itself, as with doctor. It is the zero value because help is printed before any command runs.
 	PrintsReport Work = iota
 
 	// PrintsStream is for a command that prints for as long as somebody reads. Then it ends quietly.
 	PrintsStream
 
-	// Acts is for every other command. It fails, because its output may be the only copy of a token or a backup.
+	// Acts is for every other command. Such a command fails if its reader goes away, because its output may be the only
+	// copy of a token or a backup.
 	Acts
 )
 
@@ -63,7 +64,8 @@ func (w *watchedOutput) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// withOutputError returns the outcome of a command that has returned err, considering what became of its output.
+// withOutputError combines a command's error with any failed write to standard output. For a command that prints a
+// stream, a closed output is a normal end.
 func (a *App) withOutputError(err error) error {
 	if w, ok := a.Stdout.(*watchedOutput); ok && err == nil {
 		w.mu.Lock()

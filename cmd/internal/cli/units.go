@@ -20,27 +20,27 @@ func Plural(n int, noun string) string {
 
 // Ranges collects increasing numbers and formats them as ranges.
 type Ranges struct {
-	Count     int
-	stretches [][2]int // first and last
+	Count  int
+	ranges [][2]int // the first and the last number of each range
 }
 
-// stretchesShown limits how many ranges are printed.
-const stretchesShown = 50
+// rangesShown limits how many ranges are printed.
+const rangesShown = 50
 
 func (r *Ranges) Add(n int) {
 	r.Count++
-	if last := len(r.stretches) - 1; last >= 0 && r.stretches[last][1] == n-1 {
-		r.stretches[last][1] = n
+	if last := len(r.ranges) - 1; last >= 0 && r.ranges[last][1] == n-1 {
+		r.ranges[last][1] = n
 		return
 	}
-	r.stretches = append(r.stretches, [2]int{n, n})
+	r.ranges = append(r.ranges, [2]int{n, n})
 }
 
 func (r *Ranges) String() string {
 	var b strings.Builder
-	for i, s := range r.stretches {
+	for i, s := range r.ranges {
 		switch {
-		case i == stretchesShown:
+		case i == rangesShown:
 			return b.String() + ", ..."
 		case i > 0:
 			b.WriteString(", ")

@@ -21,10 +21,11 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
+// settings checks that the flags, the environment and the context name a server and a certificate.
 func (e *examination) settings(context.Context) (string, *problem) {
 	o, err := e.a.ClientOptions()
 	if err != nil {
-		what, next, _ := strings.Cut(err.Error(), ": ")
+		what, next, _ := strings.Cut(err.Error(), ": ") // the error has the form "problem: advice"
 		return "", &problem{what, cmp.Or(next, "check the settings: waxwing context show")}
 	}
 	e.options = o
@@ -34,10 +35,12 @@ func (e *examination) settings(context.Context) (string, *problem) {
 	return "server " + strings.Join(o.Servers, ", ") + ", certificate " + o.CertFile, nil
 }
 
+// certificate loads the client's certificate, and finds the mistakes that show without a broker. A failed handshake
+// would say less about them.
 func (e *examination) certificate(context.Context) (string, *problem) {
 	source, err := identity.OpenClient(e.options.Identity())
 	if err != nil && e.options.Provider != nil {
-		what, next, _ := strings.Cut(err.Error(), "; ")
+		what, next, _ := strings.Cut(err.Error(), "; ") // the error has the form "problem; advice"
 		return "", &problem{what, cmp.Or(next, "check the agent's log")}
 	}
 	if err != nil {
@@ -82,6 +85,7 @@ func fileProblem(err error) *problem {
 	return &problem{what, "get the file again from its issuer; 'waxwing cert inspect' shows the content of a certificate"}
 }
 
+// resolve looks up the address of the first server. The other servers are not examined.
 func (e *examination) resolve(ctx context.Context) (string, *problem) {
 	address := e.options.Servers[0]
 	host, port, err := net.SplitHostPort(address)
@@ -122,6 +126,7 @@ func (e *examination) tcp(ctx context.Context) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, "tcp", e.address)
 }
 
+// handshake does only the TLS handshake, so that its failures can be told from a refusal by the broker.
 func (e *examination) handshake(ctx context.Context) (string, *problem) {
 	conn, err := e.tcp(ctx)
 	if err != nil {
@@ -131,12 +136,14 @@ func (e *examination) handshake(ctx context.Context) (string, *problem) {
 	ctx, cancel := context.WithTimeout(ctx, e.options.DialTimeout)
 	defer cancel()
 
+	// ErrFIPS means that the handshake has succeeded, and only its recording cannot be decoded.
 	c, err := tlstrace.Handshake(ctx, conn, e.source.Config(e.host))
 	if err == nil || errors.Is(err, tlstrace.ErrFIPS) {
 		return c.Trace.Version + ", " + c.Trace.CipherSuite, nil
 	}
 
 	if explained := e.source.Explain(err); explained != nil {
+		// The advice gets a line of its own, so take it out of the error's text.
 		next := explained.Next
 		explained.Next = ""
 		return "", &problem{explained.Error(), next}
@@ -154,7 +161,7 @@ func (e *examination) handshake(ctx context.Context) (string, *problem) {
 	return "", &problem{err.Error(), "examine the handshake: waxwing handshake"}
 }
 
-// refusals are what to do when the broker refuses a client, by code.
+// refusals has the advice for each code with which a broker refuses a client.
 var refusals = map[protocol.Code]string{
 	protocol.CodeIdentity: "get a client's certificate, or add a rule for yours to identity.rules of the broker",
 	protocol.CodeRevoked:  "get a new certificate, or ask an admin why it was revoked",
@@ -181,6 +188,8 @@ func (e *examination) dial(ctx context.Context) (string, *problem) {
 	return "welcome", nil
 }
 
+// rights checks that the policy allows the caller anything at all, and then the topics of --publish and --subscribe. It
+// only asks the policy, so nothing is published or read.
 func (e *examination) rights(ctx context.Context) (string, *problem) {
 	who, err := e.client.WhoAmI(ctx)
 	if err != nil {
@@ -199,17 +208,17 @@ func (e *examination) rights(ctx context.Context) (string, *problem) {
 			"ask an admin to add a binding for this identity: docs/guides/policy.md"}
 	}
 
-	for _, wish := range []struct{ verb, topic string }{{"publish", e.publish}, {"subscribe", e.subscribe}} {
-		if wish.topic == "" {
+	for _, wanted := range []struct{ verb, topic string }{{"publish", e.publish}, {"subscribe", e.subscribe}} {
+		if wanted.topic == "" {
 			continue
 		}
 
-		d, err := e.client.Policy().Explain(ctx, "", wish.verb, wish.topic)
+		d, err := e.client.Policy().Explain(ctx, "", wanted.verb, wanted.topic)
 		if err != nil {
 			return "", &problem{err.Error(), "check the name of the topic"}
 		}
 		if !d.Allow {
-			return "", &problem{fmt.Sprintf("%s may not %s %s: %s", who.Principal, wish.verb, wish.topic, d.Reason),
+			return "", &problem{fmt.Sprintf("%s may not %s %s: %s", who.Principal, wanted.verb, wanted.topic, d.Reason),
 				"ask an admin for the right"}
 		}
 	}
@@ -221,9 +230,10 @@ func (e *examination) rights(ctx context.Context) (string, *problem) {
 	return finding, nil
 }
 
-// tier finds out why old records do not arrive.
+// tier checks that no node has trouble with the bucket of tiered topics. It is skipped without a tier, or without the
+// right to see the cluster's status.
 func (e *examination) tier(ctx context.Context) (string, *problem) {
-	// A denied request would be a line in the audit log.
+	// Ask the policy first, because a denied request would leave a line in the audit log.
 	if d, err := e.client.Policy().Explain(ctx, "", "observe", ""); err != nil || !d.Allow {
 		return "", nil
 	}

@@ -17,11 +17,11 @@ type problem struct {
 	next string // the one thing to do next
 }
 
-// examination is a connection that is examined, step by step.
+// examination holds the command's flags, and what each check leaves for the later ones.
 type examination struct {
 	a                  *cli.App
-	publish, subscribe string // topics to ask the policy about; "" = none
-	kafka              string // HOST:PORT of a Kafka port; "" = none
+	publish, subscribe string // optional topics to ask the policy about
+	kafka              string // optional HOST:PORT of a Kafka port
 
 	options client.Options
 	source  *identity.ClientSource
@@ -30,8 +30,8 @@ type examination struct {
 	client  *client.Client
 }
 
-// checks are the steps in the order in which a connection takes them. Each returns what it found, or a problem that
-// makes the later ones pointless. One that does not apply returns neither.
+// checks are the steps of connecting, in order. Each returns a finding, or a problem that makes the later checks
+// pointless. A check that does not apply returns neither.
 var checks = []struct {
 	name string
 	run  func(*examination, context.Context) (string, *problem)
@@ -55,7 +55,7 @@ type result struct {
 	Next    string `json:"next,omitempty"`
 }
 
-// NewCommand makes the command.
+// NewCommand returns `waxwing doctor`.
 func NewCommand(a *cli.App) *cobra.Command {
 	e := &examination{a: a}
 	c := &cobra.Command{
@@ -74,6 +74,8 @@ node can use the bucket of tiered topics.`,
 			if err := show(a, results); err != nil {
 				return err
 			}
+
+			// The checks stop at the first failure, so only the last result can be one.
 			if !results[len(results)-1].OK {
 				return &cli.ExitError{Code: cli.ExitFailure}
 			}

@@ -65,11 +65,11 @@ func (f *fixture) odd(s *setup, o identitytest.Odd, chain int) {
 	s.key = f.write("odd.key", pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), 0o600)
 }
 
-// serve accepts connections and gives each to f, until the test ends.
-func (c *fixture) serve(f func(net.Conn)) string {
+// serve accepts connections and gives each to handle, until the test ends.
+func (f *fixture) serve(handle func(net.Conn)) string {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
-		c.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 
 	done := make(chan struct{})
@@ -80,12 +80,12 @@ func (c *fixture) serve(f func(net.Conn)) string {
 			if err != nil {
 				return
 			}
-			f(conn)
+			handle(conn)
 			conn.Close()
 		}
 	}()
 
-	c.t.Cleanup(func() { l.Close(); <-done })
+	f.t.Cleanup(func() { l.Close(); <-done })
 	return l.Addr().String()
 }
 

@@ -39,12 +39,15 @@ func (e *examination) kafkaPort(ctx context.Context) (string, *problem) {
 func (e *examination) askKafka(ctx context.Context, address string) (kafkaprobe.Report, error) {
 	ctx, cancel := context.WithTimeout(ctx, e.options.DialTimeout)
 	defer cancel()
+
 	host, _, _ := net.SplitHostPort(address)
 	dialer := tls.Dialer{Config: e.source.ConfigFor(host, identity.KafkaPort)}
 	conn, err := dialer.DialContext(ctx, "tcp", address)
 	if err != nil {
 		return kafkaprobe.Report{}, err
 	}
+
+	// Ask takes no context, so closing the connection interrupts it. The deferred cancel also triggers this.
 	context.AfterFunc(ctx, func() { conn.Close() })
 	report, err := kafkaprobe.Ask(conn)
 	return report, cmp.Or(ctx.Err(), err)

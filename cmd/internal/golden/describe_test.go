@@ -41,7 +41,8 @@ func (s *site) describe() (b []byte) {
 	}
 
 	for record, err := range s.c.Schedules(ctx, client.SchedulesOptions{All: true}) {
-		b = fmt.Appendf(b, "scheduled %d for %s at %d by %s\n", must(record, err).ID, record.Topic, record.Due.UnixMilli(), record.Publisher)
+		b = fmt.Appendf(b, "scheduled %d for %s at %d by %s\n", must(record, err).ID, record.Topic, record.Due.UnixMilli(),
+			record.Publisher)
 	}
 	return b
 }
@@ -71,8 +72,8 @@ func (s *site) describeTopic(b []byte, info client.TopicInfo) []byte {
 
 func (s *site) describeGroup(b []byte, info client.GroupInfo) []byte {
 	spec := &info.GroupSpec
-	b = fmt.Appendln(b, "group", info.Name, info.Paused, spec.Topics, spec.AckWait, spec.MaxDeliver, spec.Backoff, spec.MaxInFlight,
-		spec.DeadLetter, spec.Order == client.OrderKey)
+	b = fmt.Appendln(b, "group", info.Name, info.Paused, spec.Topics, spec.AckWait, spec.MaxDeliver, spec.Backoff,
+		spec.MaxInFlight, spec.DeadLetter, spec.Order == client.OrderKey)
 	for _, f := range spec.Filters {
 		b = fmt.Appendf(b, " filter %q=%q\n", f.Name, f.Value)
 	}

@@ -26,7 +26,7 @@ type options struct {
 	pcap                  string
 }
 
-// NewCommand makes the command.
+// NewCommand returns `waxwing handshake`.
 func NewCommand(a *cli.App) *cobra.Command {
 	var o options
 	c := &cobra.Command{
@@ -42,13 +42,16 @@ connection after the handshake.`,
   waxwing handshake --public example.com:443 # with a server on the internet
   waxwing handshake --tls12                  # mutual TLS 1.2, between two programs on this machine`,
 		Args: cli.Args(cobra.MaximumNArgs(1)),
-		RunE: func(c *cobra.Command, list []string) error {
-			captures, err := o.run(c.Context(), a, strings.Join(list, ""))
+		RunE: func(c *cobra.Command, args []string) error {
+			captures, err := o.run(c.Context(), a, strings.Join(args, ""))
 			if len(captures) == 0 {
 				return err
 			}
+
+			// A failed handshake is saved and shown, too, as far as it got.
 			return errors.Join(o.save(captures[0]), show(a, captures), err)
 		}}
+
 	c.Flags().BoolVar(&o.tls12, "tls12", false,
 		"show a handshake of mutual TLS 1.2 with a local test server; brokers only support TLS 1.3")
 	c.Flags().BoolVar(&o.resume, "resume", false, "connect twice, and compare the full handshake with the resumed one")
@@ -71,7 +74,7 @@ func (o *options) run(ctx context.Context, a *cli.App, address string) ([]*tlstr
 			return nil, cli.UsageError("--tls12 starts its own server; omit %s", address)
 		}
 		c, err := tlstrace.HandshakeTLS12(ctx)
-		return present(c), err
+		return listOf(c), err
 	}
 
 	address, conf, timeout, err := o.target(a, address)
@@ -79,23 +82,25 @@ func (o *options) run(ctx context.Context, a *cli.App, address string) ([]*tlstr
 		return nil, err
 	}
 
+	// The cache carries the session ticket from the first connection to the second.
 	conf.ClientSessionCache = tls.NewLRUClientSessionCache(1)
 	first, err := connect(ctx, address, conf, timeout)
 	if err != nil && first != nil && !o.public {
 		err = fmt.Errorf("%w; %s", err, publicHint)
 	}
 	if err != nil || !o.resume {
-		return present(first), err
+		return listOf(first), err
 	}
 
 	second, err := connect(ctx, address, conf, timeout)
 	if err == nil && !second.Trace.Resumed {
 		err = errors.New("the server did not resume the session")
 	}
-	return append(present(first), present(second)...), err
+	return append(listOf(first), listOf(second)...), err
 }
 
-func present(c *tlstrace.Capture) []*tlstrace.Capture {
+// listOf returns a list with c, or an empty list if c is nil.
+func listOf(c *tlstrace.Capture) []*tlstrace.Capture {
 	if c == nil {
 		return nil
 	}
@@ -105,10 +110,12 @@ func present(c *tlstrace.Capture) []*tlstrace.Capture {
 func connect(ctx context.Context, address string, conf *tls.Config, timeout time.Duration) (*tlstrace.Capture, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
 	if err != nil {
 		return nil, &cli.ExitError{Code: cli.ExitConnect, Err: err}
 	}
+
 	c, err := tlstrace.Handshake(ctx, conn, conf)
 	if err != nil {
 		err = &cli.ExitError{Code: cli.ExitConnect, Err: fmt.Errorf("handshake with %s: %w", address, err)}
@@ -116,7 +123,8 @@ func connect(ctx context.Context, address string, conf *tls.Config, timeout time
 	return c, err
 }
 
-// target returns where to connect, and how.
+// target returns the address, the TLS configuration and the timeout for the handshake. With --public it ignores the
+// context, so that the certificate meant for brokers is not sent to another server.
 func (o *options) target(a *cli.App, address string) (string, *tls.Config, time.Duration, error) {
 	if o.public {
 		host, _, err := net.SplitHostPort(address)
@@ -155,7 +163,9 @@ func (o *options) save(c *tlstrace.Capture) error {
 	if o.pcap == "" {
 		return nil
 	}
-	f, err := os.OpenFile(o.pcap, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600) // whoever has it can read the connection
+
+	// Only the owner may read the file, because it has the keys that decrypt the connection.
+	f, err := os.OpenFile(o.pcap, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}

@@ -56,7 +56,7 @@ func toJSON(t *tlstrace.Trace) traceJSON {
 	return out
 }
 
-// number is a message's number in the classic description, which is of TLS 1.2.
+// number returns the step number that a message has in the usual diagrams of TLS 1.2, or 0 for other versions.
 func number(t *tlstrace.Trace, m *tlstrace.Message) int {
 	if t.Version != "TLS 1.2" {
 		return 0

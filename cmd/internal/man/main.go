@@ -34,7 +34,7 @@ func run(args []string) error {
 	// The pages must not depend on the environment of whoever builds them.
 	c := root.NewCommand(&cli.App{Version: version, Env: func(string) string { return "" }})
 	c.InitDefaultCompletionCmd()
-	c.DisableAutoGenTag = true // it has today's date
+	c.DisableAutoGenTag = true // the tag has today's date, which would make builds differ
 	script := filepath.Join(completions, "waxwing")
 	return errors.Join(c.GenBashCompletionFileV2(script+".bash", true), c.GenZshCompletionFile(script+".zsh"),
 		c.GenFishCompletionFile(script+".fish", true),

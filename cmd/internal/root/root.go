@@ -52,7 +52,7 @@ Exit codes:
     7 no quorum
    70 to 78 the broker ended itself; the last line of its log has the reason
   130 interrupted`,
-		SilenceErrors: true,
+		SilenceErrors: true, // cli.App.Report prints errors
 		SilenceUsage:  true,
 		Version:       a.Version,
 		PersistentPreRunE: func(c *cobra.Command, _ []string) error {
@@ -71,11 +71,15 @@ Exit codes:
 			}
 			return nil
 		},
+
+		// Accept any arguments, so that HelpOrUnknown can report an unknown command as a usage error.
 		Args: cobra.ArbitraryArgs,
 		RunE: cli.HelpOrUnknown,
 	}
+
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return cli.UsageError("%w", err) })
 	a.AddFlags(root)
+
 	root.AddGroup(&cobra.Group{ID: "use", Title: "Publish and subscribe:"}, &cobra.Group{ID: "admin",
 		Title: "Topics and rights:"},
 		&cobra.Group{ID: "node", Title: "Run a broker:"}, &cobra.Group{ID: "cert", Title: "Certificates:"})
@@ -85,6 +89,7 @@ Exit codes:
 			root.AddCommand(c)
 		}
 	}
+
 	add("use", pubsub.NewPubCommand(a), pubsub.NewSubCommand(a), pubsub.NewReqCommand(a), pubsub.NewReplyCommand(a),
 		ui.NewCommand(a), about.NewWhoAmICommand(a), cli.NewContextCommand(a))
 	add("admin", topic.NewCommand(a), group.NewCommand(a), group.NewDeadCommand(a), pubsub.NewScheduleCommand(a),
@@ -97,15 +102,19 @@ Exit codes:
 		audit.NewCommand(a))
 	add("cert", cert.NewPKICommand(a), cert.NewCertCommand(a), cert.NewTokenCommand(a),
 		handshake.NewCommand(a), doctor.NewCommand(a))
+
 	root.AddCommand(about.NewVersionCommand(a))
 	root.AddCommand(dev.NewDemoServiceCommands(a)...)
 	root.AddCommand(bench.NewBaselineCommand(a), kubernetes.NewCommand(a))
+
+	// These walk the whole tree, so they come last.
 	addAliases(root)
 	addCompletions(a, root)
 	return root
 }
 
-// aliases are the words of nats and rpk, by the name of a command or by its path.
+// aliases are the command names that users know from the tools of NATS (nats) and Redpanda (rpk). The key is the name
+// of one of our commands, or its whole path.
 var aliases = map[string][]string{
 	"ls": {"list"}, "show": {"describe", "info"}, "status": {"describe", "info"}, "create": {"add"},
 	"alter": {"edit", "update"}, "rm": {"delete", "del", "remove"}, "remove": {"delete", "rm"},
@@ -121,7 +130,8 @@ func addAliases(c *cobra.Command) {
 	}
 }
 
-// addCompletions lets the shell complete positions, and topics and groups where a usage asks for one first.
+// addCompletions adds shell completion to c and all its subcommands: for start positions, topics and groups. A
+// command's usage line tells whether its first argument is a topic or a group.
 func addCompletions(a *cli.App, c *cobra.Command) {
 	for _, sub := range c.Commands() {
 		addCompletions(a, sub)

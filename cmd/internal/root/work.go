@@ -9,7 +9,8 @@ import (
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 )
 
-// These commands only print. A word is the name of a command or of its parent, and several words are a whole path.
+// These commands only print. An entry of one word matches a command with that name, and its direct subcommands. An
+// entry of several words is the whole path of a command.
 var (
 	streamCommands = []string{"sub", "peek", "top"}
 	reportCommands = []string{"ls", "show", "status", "members", "inspect", "verify", "check", "diff", "explain",

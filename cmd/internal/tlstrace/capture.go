@@ -17,8 +17,8 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/ca"
 )
 
-// ticketWait is how long a client waits at least after its handshake for what the server still sends: session tickets,
-// or the reason why it refuses the client's certificate.
+// ticketWait is the least time for which a client keeps reading after its handshake. The server may still send session
+// tickets, or the reason why it refuses the client's certificate.
 const ticketWait = 300 * time.Millisecond
 
 // ErrFIPS says that a handshake has succeeded, but that its Trace has no messages.
@@ -38,10 +38,13 @@ type Capture struct {
 // There is a capture whenever the server sent anything, even if the handshake or its decoding failed.
 func Handshake(ctx context.Context, conn net.Conn, conf *tls.Config) (*Capture, error) {
 	defer conn.Close()
+
+	// Record the encrypted bytes below TLS, and collect the secrets with which Decode can decrypt them.
 	r := &recorder{Conn: conn}
 	c := &Capture{Secrets: &Secrets{}, Client: addressOf(conn.LocalAddr()), Server: addressOf(conn.RemoteAddr())}
 	conf = conf.Clone()
 	conf.KeyLogWriter = c.Secrets
+
 	session := tls.Client(r, conf)
 	began := time.Now()
 	err := session.HandshakeContext(ctx)
@@ -61,12 +64,13 @@ func Handshake(ctx context.Context, conn net.Conn, conf *tls.Config) (*Capture, 
 		return c, cmp.Or(err, ErrFIPS)
 	}
 
-	var undecoded error
-	c.Trace, undecoded = Decode(c.Segments, c.Secrets)
+	// A failed handshake is decoded as far as it got. Its own error says more than an error of decoding.
+	var decodeErr error
+	c.Trace, decodeErr = Decode(c.Segments, c.Secrets)
 	if err != nil {
 		return c, err
 	}
-	return c, undecoded
+	return c, decodeErr
 }
 
 // readRest reads what the server sends in the given time after the handshake. In TLS 1.3 the server checks the client's

@@ -67,8 +67,8 @@ func (s *suite) expandLabel(secret []byte, label string, size int) ([]byte, erro
 	return hkdf.Expand(s.hash, secret, string(info.BytesOrPanic()), size)
 }
 
-// open13 makes the opener of a traffic secret (RFC 8446, section 7.3). Without the secret it fails at the first record:
-// a side that refuses the other one never computes the later secrets.
+// open13 makes the opener of a traffic secret (RFC 8446, section 7.3). A missing secret is an error only once a record
+// needs it, because a side that refuses its peer never computes the later secrets.
 func (s *suite) open13(secret []byte) *opener {
 	if secret == nil {
 		return &opener{err: errors.New("the secret for this record is not in the key log")}
@@ -129,12 +129,15 @@ func (o *opener) open(kind recordType, header, body []byte) (recordType, []byte,
 		return 0, nil, o.err
 	}
 
+	// With AES-GCM in TLS 1.2, the nonce is the 4 bytes of the IV and the first 8 of the record (RFC 5288). Otherwise it
+	// is the IV XOR the record's sequence number.
 	nonce := make([]byte, 12)
 	if o.explicit {
 		if len(body) < 8 {
 			return 0, nil, errors.New("an encrypted record is too short")
 		}
-		copy(nonce[copy(nonce, o.iv):], body[:8])
+		n := copy(nonce, o.iv)
+		copy(nonce[n:], body[:8])
 		body = body[8:]
 	} else {
 		binary.BigEndian.PutUint64(nonce[4:], o.sequence)
@@ -147,14 +150,16 @@ func (o *opener) open(kind recordType, header, body []byte) (recordType, []byte,
 		return 0, nil, errors.New("an encrypted record is too short")
 	}
 
-	extra := header
+	// TLS 1.3 authenticates the record's header. TLS 1.2 authenticates the sequence number, the type, the version and the
+	// length of the plaintext.
+	additionalData := header
 	if !o.tls13 {
-		extra = binary.BigEndian.AppendUint64(nil, o.sequence)
-		extra = append(extra, header[:3]...)
-		extra = binary.BigEndian.AppendUint16(extra, uint16(len(body)-o.aead.Overhead()))
+		additionalData = binary.BigEndian.AppendUint64(nil, o.sequence)
+		additionalData = append(additionalData, header[:3]...)
+		additionalData = binary.BigEndian.AppendUint16(additionalData, uint16(len(body)-o.aead.Overhead()))
 	}
 
-	plain, err := o.aead.Open(nil, nonce, body, extra)
+	plain, err := o.aead.Open(nil, nonce, body, additionalData)
 	if err != nil {
 		return 0, nil, fmt.Errorf("record %d cannot be decrypted: %w", o.sequence, err)
 	}
@@ -164,7 +169,8 @@ func (o *opener) open(kind recordType, header, body []byte) (recordType, []byte,
 		return kind, plain, nil
 	}
 
-	for len(plain) > 0 && plain[len(plain)-1] == 0 { // padding
+	// In TLS 1.3 the content is followed by its real type, and then by zeros as padding.
+	for len(plain) > 0 && plain[len(plain)-1] == 0 {
 		plain = plain[:len(plain)-1]
 	}
 

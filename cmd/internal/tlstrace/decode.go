@@ -37,7 +37,7 @@ type Trace struct {
 type Message struct {
 	Name       string // as in the RFC, for example "ClientHello"
 	FromClient bool
-	At         time.Duration // after the first byte
+	At         time.Duration // the time since the first byte of the connection
 	Size       int           // bytes, without the record around it
 	Encrypted  bool
 	Fields     []Field // its contents
@@ -104,21 +104,21 @@ type decoder struct {
 	serverRandom []byte
 }
 
-// direction is what one side sends.
+// direction is the state of decoding the bytes that one side sends.
 type direction struct {
 	fromClient bool
 	buf        []byte  // records that are not complete
 	messages   []byte  // a handshake message that is not complete
-	opener     *opener // nil = not encrypted yet
-	next       *opener // TLS 1.2: after ChangeCipherSpec
+	opener     *opener // nil until this side starts to encrypt
+	next       *opener // in TLS 1.2, the opener that ChangeCipherSpec activates
 }
 
-// records takes the complete records of a direction.
+// records decodes the complete records in a direction's buffer, and leaves an incomplete one there.
 func (d *decoder) records(side *direction) error {
 	for len(side.buf) >= recordHeaderBytes {
 		size := int(binary.BigEndian.Uint16(side.buf[3:]))
 		if size > recordBytesMax {
-			return fmt.Errorf("a record of %d bytes; this is no TLS", size)
+			return fmt.Errorf("a record of %d bytes; this is not TLS", size)
 		}
 		if len(side.buf) < recordHeaderBytes+size {
 			return nil
@@ -135,6 +135,7 @@ func (d *decoder) records(side *direction) error {
 }
 
 func (d *decoder) record(side *direction, kind recordType, header, body []byte) (err error) {
+	// In TLS 1.3, every encrypted record poses as application data.
 	encrypted := side.opener != nil && (!d.tls13 || kind == recordData)
 	if encrypted {
 		if kind, body, err = side.opener.open(kind, header, body); err != nil {
@@ -151,7 +152,7 @@ func (d *decoder) record(side *direction, kind recordType, header, body []byte) 
 		return d.handshake(side, body, encrypted)
 	case recordData:
 	default:
-		return fmt.Errorf("a record of type %d; this is no TLS", kind)
+		return fmt.Errorf("a record of type %d; this is not TLS", kind)
 	}
 
 	return nil
@@ -179,7 +180,8 @@ func (d *decoder) alert(side *direction, body []byte, encrypted bool) {
 		Fields: []Field{{"alert", alert.Error()}}, Proves: "this side has refused the connection"})
 }
 
-// handshake takes the handshake messages of a record; a message may span several records.
+// handshake decodes the handshake messages in a record; a message may span several records. Each one begins with a byte
+// for its type and three for its length.
 func (d *decoder) handshake(side *direction, body []byte, encrypted bool) error {
 	side.messages = append(side.messages, body...)
 	for len(side.messages) >= 4 {
@@ -220,7 +222,7 @@ func (d *decoder) add(side *direction, m Message) {
 	d.trace.Messages = append(d.trace.Messages, m)
 }
 
-// changeKeys follows the keys after a message.
+// changeKeys switches to the keys that apply after a message of this kind.
 func (d *decoder) changeKeys(side *direction, kind messageType, name string) error {
 	switch {
 	case kind == typeServerHello && name != helloRetryRequest:

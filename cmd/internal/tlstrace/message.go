@@ -36,7 +36,8 @@ const helloRetryRequest = "HelloRetryRequest"
 // helloRetryRandom marks a ServerHello as a HelloRetryRequest (RFC 8446, section 4.1.3).
 var helloRetryRandom, _ = hex.DecodeString("cf21ad74e59a6111be1d8c021e65b891c2a211167abb8c5e079e09e2c8a8339c")
 
-// parsers describe each message. fields reads the body; it is false if that is malformed.
+// parsers describe each type of message. fields adds the contents of the body to m, and returns false if the body is
+// malformed.
 var parsers = map[messageType]struct {
 	name, proves string
 	fields       func(d *decoder, m *Message, body cryptobyte.String) bool
@@ -63,8 +64,8 @@ var parsers = map[messageType]struct {
 	typeKeyUpdate: {"KeyUpdate", "nothing: this side uses new keys from now on", noFields},
 }
 
-// classic numbers the messages of mutual TLS 1.2 as most descriptions do, from the client (true) or the server. The
-// rest has no number there.
+// classic has the step numbers that the usual diagrams of mutual TLS 1.2 give to the messages of the client (true) and
+// of the server (false). Other messages have no number.
 var classic = map[bool]map[string]int{
 	true: {"ClientHello": 1, "Certificate": 4, "ClientKeyExchange": 7, "ChangeCipherSpec": 8, "Finished": 9},
 	false: {"ServerHello": 2, "Certificate": 3, "ServerKeyExchange": 5, "ServerHelloDone": 6, "ChangeCipherSpec": 10,
@@ -117,10 +118,17 @@ func (m *Message) add(name, value string) {
 	}
 }
 
+// clientHello lists what the client offers. It keeps the client's random value, under which the key log has the secrets
+// of this connection.
 func clientHello(d *decoder, m *Message, s cryptobyte.String) bool {
+	// The first two bytes are the legacy version.
+	if !s.Skip(2) || !s.ReadBytes(&d.clientRandom, 32) {
+		return false
+	}
+
 	var session, ciphers, compression cryptobyte.String
-	if !s.Skip(2) || !s.ReadBytes(&d.clientRandom, 32) || !s.ReadUint8LengthPrefixed(&session) ||
-		!s.ReadUint16LengthPrefixed(&ciphers) || !s.ReadUint8LengthPrefixed(&compression) {
+	if !s.ReadUint8LengthPrefixed(&session) || !s.ReadUint16LengthPrefixed(&ciphers) ||
+		!s.ReadUint8LengthPrefixed(&compression) {
 		return false
 	}
 
@@ -145,11 +153,15 @@ func clientHello(d *decoder, m *Message, s cryptobyte.String) bool {
 	return true
 }
 
+// serverHello lists what the server has chosen, and gives the decoder the version and the cipher suite for the rest of
+// the connection.
 func serverHello(d *decoder, m *Message, s cryptobyte.String) bool {
 	var version, cipher uint16
 	var session cryptobyte.String
-	if !s.ReadUint16(&version) || !s.ReadBytes(&d.serverRandom, 32) || !s.ReadUint8LengthPrefixed(&session) ||
-		!s.ReadUint16(&cipher) || !s.Skip(1) {
+	if !s.ReadUint16(&version) || !s.ReadBytes(&d.serverRandom, 32) || !s.ReadUint8LengthPrefixed(&session) {
+		return false
+	}
+	if !s.ReadUint16(&cipher) || !s.Skip(1) { // skips the compression method
 		return false
 	}
 
@@ -157,6 +169,8 @@ func serverHello(d *decoder, m *Message, s cryptobyte.String) bool {
 	if !ok {
 		return false
 	}
+
+	// TLS 1.3 claims to be 1.2 in the version field, and has its real version in an extension.
 	if chosen := e[extensionSupportedVersions]; !chosen.Empty() && !chosen.ReadUint16(&version) {
 		return false
 	}
@@ -174,6 +188,8 @@ func serverHello(d *decoder, m *Message, s cryptobyte.String) bool {
 	if share := e[extensionKeyShare]; share.ReadUint16(&group) {
 		m.add("key exchange", groupName(group))
 	}
+
+	// A HelloRetryRequest has no type of its own. It is a ServerHello with a fixed random value.
 	if bytes.Equal(d.serverRandom, helloRetryRandom) {
 		m.Name = helloRetryRequest
 		m.Proves = "nothing: the client shall begin again with this key exchange"
@@ -191,6 +207,8 @@ func encryptedExtensions(_ *decoder, m *Message, s cryptobyte.String) bool {
 	return ok
 }
 
+// certificateRequest lists the signatures and counts the issuers that the server accepts. TLS 1.3 has them in
+// extensions, and TLS 1.2 in fixed fields.
 func certificateRequest(d *decoder, m *Message, s cryptobyte.String) bool {
 	var skipped, algorithms, authorities cryptobyte.String
 	if d.tls13 {
@@ -217,6 +235,8 @@ func certificateRequest(d *decoder, m *Message, s cryptobyte.String) bool {
 	return true
 }
 
+// certificate describes each certificate of a chain. TLS 1.3 adds a context before the list and extensions after each
+// certificate; both are skipped.
 func certificate(d *decoder, m *Message, s cryptobyte.String) bool {
 	var context, list cryptobyte.String
 	if d.tls13 && !s.ReadUint8LengthPrefixed(&context) || !s.ReadUint24LengthPrefixed(&list) {
@@ -288,10 +308,16 @@ func clientKeyExchange(_ *decoder, m *Message, s cryptobyte.String) bool {
 func newSessionTicket(d *decoder, m *Message, s cryptobyte.String) bool {
 	var seconds uint32
 	var nonce, ticket cryptobyte.String
-	if !s.ReadUint32(&seconds) || d.tls13 && (!s.Skip(4) || !s.ReadUint8LengthPrefixed(&nonce)) ||
-		!s.ReadUint16LengthPrefixed(&ticket) {
+	if !s.ReadUint32(&seconds) {
 		return false
 	}
+	if d.tls13 && (!s.Skip(4) || !s.ReadUint8LengthPrefixed(&nonce)) { // skips ticket_age_add
+		return false
+	}
+	if !s.ReadUint16LengthPrefixed(&ticket) {
+		return false
+	}
+
 	m.add("valid for", fmt.Sprintf("%d s", seconds))
 	m.add("ticket", fmt.Sprintf("%d bytes", len(ticket)))
 	return true

@@ -21,7 +21,7 @@ const (
 	linkRawIP      = 101
 	secretsTLS     = 0x544c534b
 
-	packetBytesMax = 32 << 10 // of data in one TCP segment
+	packetBytesMax = 32 << 10 // the most data in one TCP segment
 )
 
 // TCP flags.
@@ -44,6 +44,8 @@ func (c *Capture) WritePcap(w io.Writer) error {
 	p.block(blockInterface, words(linkRawIP, 0))
 	secrets := c.Secrets.Log()
 	p.block(blockSecrets, append(words(secretsTLS, uint32(len(secrets))), secrets...))
+
+	// Only the data was recorded, so invent the TCP handshake before it and the FIN after it.
 	began := c.Segments[0].At
 	ended := c.Segments[len(c.Segments)-1].At
 	p.packet(began, true, tcpSYN, nil)
@@ -66,7 +68,7 @@ func (c *Capture) WritePcap(w io.Writer) error {
 type pcapWriter struct {
 	buf            bytes.Buffer
 	client, server netip.AddrPort
-	sequence       [2]uint32 // of the server, and of the client
+	sequence       [2]uint32 // the next TCP sequence numbers of the server (0) and of the client (1)
 }
 
 func words(list ...uint32) (b []byte) {
@@ -79,7 +81,7 @@ func words(list ...uint32) (b []byte) {
 // block appends a block, padded to 32 bits.
 func (p *pcapWriter) block(kind uint32, body []byte) {
 	body = append(body, make([]byte, -len(body)&3)...)
-	size := uint32(len(body) + 12)
+	size := uint32(len(body) + 12) // with the type, and the size before and after the body
 	p.buf.Write(words(kind, size))
 	p.buf.Write(body)
 	p.buf.Write(words(size))
@@ -105,8 +107,10 @@ func (p *pcapWriter) packet(at time.Time, fromClient bool, flags byte, data []by
 	}
 
 	tcp = binary.BigEndian.AppendUint32(tcp, ack)
-	tcp = append(tcp, 5<<4, flags, 0xff, 0xff, 0, 0, 0, 0) // no checksum
+	tcp = append(tcp, 5<<4, flags, 0xff, 0xff, 0, 0, 0, 0) // header of 5 words, flags, largest window, no checksum
 	tcp = append(tcp, data...)
+
+	// SYN and FIN each use up a sequence number, like a byte of data.
 	p.sequence[side] += uint32(len(data))
 	if flags&(tcpSYN|tcpFIN) != 0 {
 		p.sequence[side]++
@@ -114,6 +118,8 @@ func (p *pcapWriter) packet(at time.Time, fromClient bool, flags byte, data []by
 
 	packet := append(ipHeader(from.Addr().Unmap(), to.Addr().Unmap(), len(tcp)), tcp...)
 	micros := uint64(at.UnixMicro())
+
+	// The block begins with the interface, the time in two halves, and the captured and the original length.
 	head := words(0, uint32(micros>>32), uint32(micros), uint32(len(packet)), uint32(len(packet)))
 	p.block(blockPacket, append(head, packet...))
 }

@@ -32,7 +32,7 @@ func (r *recorder) Read(p []byte) (int, error) {
 
 // Write implements net.Conn.
 func (r *recorder) Write(p []byte) (int, error) {
-	r.add(true, p) // before the other side can answer
+	r.add(true, p) // record it first, so that it comes before the server's answer
 	return r.Conn.Write(p)
 }
 

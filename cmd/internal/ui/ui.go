@@ -19,6 +19,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/uiproxy"
 )
 
+// NewCommand returns `waxwing ui`.
 func NewCommand(a *cli.App) *cobra.Command {
 	var o uiproxy.Options
 	var noBrowser bool
@@ -43,19 +44,26 @@ rights.`,
 	return c
 }
 
+// run serves the broker's web page through a local proxy until ctx ends. The proxy presents the user's certificate, so
+// the browser needs none.
 func run(ctx context.Context, a *cli.App, o uiproxy.Options, browser bool) error {
 	if o.Bind != "" && (net.ParseIP(o.Bind) == nil || o.Port == 0) {
 		return cli.UsageError("ui: --bind needs an IP address, and the published port as --port")
 	}
+
+	// The proxy does not use the Go client, which renews the certificate for other commands. So do that here.
 	if own, err := a.ClientOptions(); err == nil && a.Renews() {
 		again := func(ctx context.Context) error { return client.Renew(ctx, own) }
 		failed := func(err error) { a.Warnf("%s was not renewed: %v", own.CertFile, err) }
-		_, _ = renew.IfDue(ctx, own.CertFile, again) // it may have expired; Run reports a failure
+
+		// The certificate may have expired already, so renew it before connecting. If that fails, Run reports it.
+		_, _ = renew.IfDue(ctx, own.CertFile, again)
 		stop := tick.Start(ctx, func(ctx context.Context) { renew.Run(ctx, own.CertFile, again, failed) })
 		defer stop()
 	}
+
 	if len(o.Brokers) > 0 {
-		a.Flags.Servers = o.Brokers // no other server is needed
+		a.Flags.Servers = o.Brokers // with --https, ClientOptions must not insist on -s
 	}
 	options, err := a.ClientOptions()
 	if err != nil {
@@ -66,6 +74,7 @@ func run(ctx context.Context, a *cli.App, o uiproxy.Options, browser bool) error
 			o.Brokers = append(o.Brokers, cli.HTTPSAddress(server))
 		}
 	}
+
 	if o.Identity, err = identity.OpenClient(options.Identity()); err != nil {
 		return cli.UsageError("%w; see: waxwing context show", err)
 	}
@@ -73,13 +82,14 @@ func run(ctx context.Context, a *cli.App, o uiproxy.Options, browser bool) error
 	if err != nil {
 		return explain(err)
 	}
-	a.Infof("This address works with your rights; keep it to yourself. ^C stops the proxy.")
 
+	a.Infof("This address works with your rights; keep it to yourself. ^C stops the proxy.")
 	_, err = fmt.Fprintln(a.Stdout, p.URL())
 	if err != nil {
 		return err
 	}
 
+	// Other users of the machine can see the browser's command line, so it gets an address that works only once.
 	if browser && openBrowser(p.OneTimeURL()) != nil {
 		a.Infof("Open it in a browser.")
 	}
@@ -97,7 +107,7 @@ func explain(err error) error {
 	return err
 }
 
-// openBrowser does not wait for the browser, and keeps ^C from ending it.
+// openBrowser starts a browser without waiting for it. The browser gets its own session, so that ^C does not end it.
 func openBrowser(url string) error {
 	program := "xdg-open"
 	if runtime.GOOS == "darwin" {
