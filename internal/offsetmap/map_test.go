@@ -9,8 +9,8 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/offsetmap"
 )
 
-// TestRows does the same to rows and to a map.
-func TestRows(t *testing.T) {
+// TestMap applies the same operations to a Map and to a built-in map.
+func TestMap(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var r offsetmap.Rows[int]
 		model := map[offsetmap.Place]int{}
