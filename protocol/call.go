@@ -5,15 +5,15 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// Kinds of messages in this file. A comment names the answer.
+// Kinds of messages in this file.
 const (
-	KindRespond    Kind = 59 // (KindOK)
-	KindRequest    Kind = 60 // (KindReply)
+	KindRespond    Kind = 59 // answered by KindOK
+	KindRequest    Kind = 60 // answered by KindReply
 	KindReply      Kind = 61
-	KindCall       Kind = 62  // broker, request id 0
-	KindAnswer     Kind = 63  // (KindOK)
-	KindResponders Kind = 140 // node, on a link of purpose request, request id 0
-	KindPeerCall   Kind = 141 // node, on a link of purpose request (KindReply)
+	KindCall       Kind = 62  // from the broker, request id 0
+	KindAnswer     Kind = 63  // answered by KindOK
+	KindResponders Kind = 140 // from a node, on a link of purpose request, request id 0
+	KindPeerCall   Kind = 141 // from a node, on a link of purpose request; answered by KindReply
 )
 
 var callKinds = []kindInfo{
@@ -39,7 +39,7 @@ const (
 type Respond struct {
 	Sub     uint64
 	Pattern string
-	Window  uint32 // most requests that it handles at once
+	Window  uint32 // the most requests that the responder handles at once
 }
 
 func (*Respond) Kind() Kind { return KindRespond }
@@ -53,7 +53,7 @@ func (m *Respond) fields(f *codec.Fields) {
 type Request struct {
 	Topic     string
 	TimeoutMs uint32
-	Record    []byte // one record (package batch), bin
+	Record    []byte // one record, encoded as in package batch
 }
 
 func (*Request) Kind() Kind { return KindRequest }
@@ -68,9 +68,9 @@ type Reply struct {
 	Responder string
 	SPKI      []byte
 	PolicyVer uint64
-	Failed    bool   // the responder could not do it; Text says why
-	Text      string // of the responder
-	Record    []byte // one record, bin; empty if Failed
+	Failed    bool   // the responder's handler has failed
+	Text      string // the responder's error message, if Failed is set
+	Record    []byte // one encoded record; empty if Failed is set
 }
 
 func (*Reply) Kind() Kind { return KindReply }
@@ -92,7 +92,7 @@ type Call struct {
 	Publisher string
 	SPKI      []byte
 	PolicyVer uint64
-	Record    []byte // one record, bin
+	Record    []byte // one encoded record
 }
 
 func (*Call) Kind() Kind { return KindCall }
@@ -112,7 +112,7 @@ type Answer struct {
 	Call   uint64
 	Failed bool
 	Text   string // why it failed
-	Record []byte // one record, bin; empty if Failed
+	Record []byte // one encoded record; empty if Failed is set
 }
 
 func (*Answer) Kind() Kind { return KindAnswer }
@@ -142,9 +142,9 @@ type PeerCall struct {
 	TimeoutMs     uint32
 	Publisher     string
 	SPKI          []byte
-	PolicyVer     uint64 // version with which the sender authorized the request
-	RevocationVer uint64 // the same
-	Record        []byte // one record, bin
+	PolicyVer     uint64 // the policy version under which the sender authorized the request
+	RevocationVer uint64 // the version of the revocation list that the sender checked
+	Record        []byte // one encoded record
 }
 
 func (*PeerCall) Kind() Kind { return KindPeerCall }

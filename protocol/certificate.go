@@ -7,17 +7,17 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/codec"
 )
 
-// Kinds of messages in this file. A comment names the answer.
+// Kinds of messages in this file.
 const (
-	KindTokenCreate  Kind = 170 // (KindTokenCreated)
+	KindTokenCreate  Kind = 170 // answered by KindTokenCreated
 	KindTokenCreated Kind = 171
-	KindCertRequest  Kind = 172 // the only request of an enrolment or a renewal (KindCertIssued or KindRefused)
+	KindCertRequest  Kind = 172 // the only request of an enrolment or a renewal; answered by KindCertIssued or KindRefused
 	KindCertIssued   Kind = 173
-	KindCertList     Kind = 174 // (KindCerts)
+	KindCertList     Kind = 174 // answered by KindCerts
 	KindCerts        Kind = 175
-	KindTokenList    Kind = 230 // (KindTokens)
+	KindTokenList    Kind = 230 // answered by KindTokens
 	KindTokens       Kind = 231
-	KindTokenRemove  Kind = 232 // (KindOK)
+	KindTokenRemove  Kind = 232 // answered by KindOK
 )
 
 var certificateKinds = []kindInfo{
@@ -89,7 +89,7 @@ type PendingToken struct {
 // TokenList asks for the tokens that can still be used.
 type TokenList struct {
 	After uint64 `json:"after"`
-	From  string `json:"from" max:"128"` // Next of the previous page; "" = the first page
+	From  string `json:"from" max:"128"` // Next of the previous page; empty for the first page
 }
 
 func (*TokenList) Kind() Kind { return KindTokenList }
@@ -99,7 +99,7 @@ func (m *TokenList) AfterIndex() uint64 { return m.After }
 // Tokens answers TokenList.
 type Tokens struct {
 	Entries []PendingToken `json:"entries"`
-	Next    string         `json:"next"` // "" = this is the last page
+	Next    string         `json:"next"` // empty on the last page
 }
 
 func (*Tokens) Kind() Kind { return KindTokens }
@@ -136,7 +136,7 @@ func (*TokenCreated) Kind() Kind { return KindTokenCreated }
 
 // CertRequest asks an issuing node for a certificate.
 type CertRequest struct {
-	Secret [32]byte // of the token; zero in a renewal
+	Secret [32]byte // the token's secret; zero in a renewal
 	CSR    []byte   // RFC 2986, DER; only its key is used. Empty in a check for a new CA
 	Roots  []byte   // SHA-256 of the key of each root that the client trusts
 }
@@ -150,10 +150,10 @@ func (m *CertRequest) fields(f *codec.Fields) {
 
 // CertIssued answers CertRequest.
 type CertIssued struct {
-	Chain   []byte // PEM: the certificate, then its issuer; empty after a check
+	Chain   []byte // PEM: the certificate, then its issuer; empty if the request had no CSR
 	Roots   []byte // PEM: the roots of the nodes
-	Retired []byte // those of CertRequest.Roots that are revoked
-	Renew   bool   // after a check: the node has a new CA, so renew now
+	Retired []byte // the hashes from CertRequest.Roots whose roots are revoked
+	Renew   bool   // answers a request without a CSR: the node has a new CA, so renew now
 }
 
 func (*CertIssued) Kind() Kind { return KindCertIssued }
@@ -167,7 +167,7 @@ func (m *CertIssued) fields(f *codec.Fields) {
 // CertList asks for the certificates that nodes have issued or renewed.
 type CertList struct {
 	After uint64 `json:"after"`
-	From  string `json:"from" max:"128"` // Next of the previous page; "" = the first page
+	From  string `json:"from" max:"128"` // Next of the previous page; empty for the first page
 }
 
 func (*CertList) Kind() Kind { return KindCertList }
@@ -192,7 +192,7 @@ type CertInfo struct {
 // Certs answers CertList.
 type Certs struct {
 	Entries []CertInfo `json:"entries"`
-	Next    string     `json:"next"` // "" = this is the last page
+	Next    string     `json:"next"` // empty on the last page
 }
 
 func (*Certs) Kind() Kind { return KindCerts }

@@ -2,9 +2,9 @@ package protocol
 
 import "github.com/waxwing-mq/waxwing/internal/codec"
 
-// Kinds of messages in this file. A comment names the answer.
+// Kinds of messages in this file.
 const (
-	KindChainGet Kind = 147 // node, on a link of purpose chain (KindChainAt)
+	KindChainGet Kind = 147 // from a node, on a link of purpose chain; answered by KindChainAt
 	KindChainAt  Kind = 148
 )
 
@@ -13,10 +13,11 @@ var chainKinds = []kindInfo{
 	kindOf[ChainAt]("CHAIN_AT"),
 }
 
-// ChainGet asks a node for the hash of all entries that it has applied up to an entry, and up to the end of a segment.
+// ChainGet asks a node for its running hash over all applied entries, at a raft index and at the end of a segment.
+// Nodes compare these hashes to detect that their replicas have diverged.
 type ChainGet struct {
 	Index   uint64
-	Chain   uint64 // of the asking node, at Index
+	Chain   uint64 // the sender's own hash at Index
 	Segment uint64
 }
 
@@ -25,9 +26,9 @@ func (m *ChainGet) fields(f *codec.Fields) { f.Uints(&m.Index, &m.Chain, &m.Segm
 
 // ChainAt answers ChainGet.
 type ChainAt struct {
-	Index        uint64 // as asked, or the node's last entry if that is earlier; 0 = too long ago
-	Chain        uint64 // at Index
-	SegmentChain uint64 // 0 = not known
+	Index        uint64 // the requested index, or the node's last one if that is lower; 0 if it is too old
+	Chain        uint64 // the hash at Index
+	SegmentChain uint64 // the hash at the end of the segment; 0 if the node does not know it
 }
 
 func (*ChainAt) Kind() Kind               { return KindChainAt }

@@ -1,9 +1,9 @@
 package protocol
 
-// Kinds of messages in this file. A comment names the answer.
+// Kinds of messages in this file.
 const (
-	KindTopicCheck  Kind = 105 // (KindOK)
-	KindPolicyCheck Kind = 106 // (KindOK)
+	KindTopicCheck  Kind = 105 // answered by KindOK
+	KindPolicyCheck Kind = 106 // answered by KindOK
 )
 
 var checkKinds = []kindInfo{
@@ -18,7 +18,7 @@ type TopicCheck struct {
 	Spec  TopicSpec `json:"spec"`
 	Reset []string  `json:"reset" max:"64,64"`
 
-	// What the caller will create before this topic. It counts towards the limits.
+	// How many topics and partitions the caller will create before this topic. They count towards the limits.
 	EarlierTopics     uint32 `json:"earlier_topics"`
 	EarlierPartitions uint32 `json:"earlier_partitions"`
 }

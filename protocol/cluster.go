@@ -9,23 +9,23 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/codec"
 )
 
-// Kinds of messages in this file. A comment names the answer.
+// Kinds of messages in this file.
 const (
-	KindClusterStatus  Kind = 96 // (KindCluster)
+	KindClusterStatus  Kind = 96 // answered by KindCluster
 	KindCluster        Kind = 97
-	KindMemberJoin     Kind = 98  // (KindOK)
-	KindMemberRemove   Kind = 99  // (KindOK)
-	KindLeaderTransfer Kind = 100 // (KindOK)
-	KindClockAccept    Kind = 101 // (KindOK)
-	KindNodeStatus     Kind = 116 // node, on a link of purpose control (KindNodeState)
+	KindMemberJoin     Kind = 98  // answered by KindOK
+	KindMemberRemove   Kind = 99  // answered by KindOK
+	KindLeaderTransfer Kind = 100 // answered by KindOK
+	KindClockAccept    Kind = 101 // answered by KindOK
+	KindNodeStatus     Kind = 116 // from a node, on a link of purpose control; answered by KindNodeState
 	KindNodeState      Kind = 117
-	KindMemberChange   Kind = 118 // node, on a link of purpose control (KindOK)
-	KindReadIndex      Kind = 119 // node, on a link of purpose read (KindReadPoint)
+	KindMemberChange   Kind = 118 // from a node, on a link of purpose control; answered by KindOK
+	KindReadIndex      Kind = 119 // from a node, on a link of purpose read; answered by KindReadPoint
 	KindReadPoint      Kind = 122
-	KindNodeFull       Kind = 146 // node, on a link of purpose control (KindOK)
+	KindNodeFull       Kind = 146 // from a node, on a link of purpose control; answered by KindOK
 
-	KindUpgradeFinalize Kind = 196 // (KindOK)
-	KindMemberReplace   Kind = 199 // (KindOK)
+	KindUpgradeFinalize Kind = 196 // answered by KindOK
+	KindMemberReplace   Kind = 199 // answered by KindOK
 )
 
 var clusterKinds = []kindInfo{
@@ -73,9 +73,9 @@ type MemberRole string
 // Roles.
 const (
 	MemberLeader   MemberRole = "leader"
-	MemberFollower MemberRole = "follower" // it votes
-	MemberLearner  MemberRole = "learner"  // it does not vote yet, or it is not even there yet
-	MemberStandby  MemberRole = "standby"  // it never votes
+	MemberFollower MemberRole = "follower" // votes
+	MemberLearner  MemberRole = "learner"  // does not vote yet, because it is catching up or has not started
+	MemberStandby  MemberRole = "standby"  // gets all data and never votes
 )
 
 // MemberInfo describes a node: what the node that was asked knows, and what the node itself reports.
@@ -160,21 +160,24 @@ type TierStatus struct {
 
 // TierSummary is what all nodes report about the tier.
 type TierSummary struct {
-	TierStatus          // of Node, but with the Losses of all nodes
+	TierStatus          // as Node reports it, but with the Losses of all nodes
 	Node       string   // the leader, or else the first node that reports a tier
 	HasBacklog bool     // BacklogBytes is known
-	Errors     []string // of all nodes, each with the ID of its node
+	Errors     []string // the errors of all nodes, each with the ID of its node
 }
 
-// Tier returns nil if no node reports a tier.
+// Tier combines the nodes' reports about the tier. It returns nil if no node reports one.
 func (c *Cluster) Tier() *TierSummary {
 	var s TierSummary
 	var losses []TierLoss
 	for _, m := range c.Members {
+		// Prefer the leader's report, because only that has the backlog and the advice.
 		if m.Tier != nil && (s.Node == "" || m.ID == c.Leader) {
 			s.TierStatus = *m.Tier
 			s.Node = m.ID
 		}
+
+		// Each node reads the bucket itself, so errors and losses are collected from all.
 		if m.Tier != nil && m.Tier.Error != "" {
 			s.Errors = append(s.Errors, "node "+m.ID+": "+m.Tier.Error)
 			for _, loss := range m.Tier.Losses {
@@ -190,7 +193,9 @@ func (c *Cluster) Tier() *TierSummary {
 	}
 
 	s.Losses = losses
-	s.HasBacklog = s.Node == c.Leader && (s.BacklogBytes > 0 || s.Error == "") // a leader that fails may not have looked
+
+	// A leader with an error may not have measured its backlog, so its 0 means nothing.
+	s.HasBacklog = s.Node == c.Leader && (s.BacklogBytes > 0 || s.Error == "")
 	return &s
 }
 
@@ -224,7 +229,7 @@ func (c *Cluster) Archive() (s *ArchiveStatus) {
 type MemberJoin struct {
 	Node    string `json:"node" max:"128"`
 	Address string `json:"address" max:"512"` // HOST:PORT of its peer port
-	Standby bool   `json:"standby"`           // it never votes; a member loses its vote
+	Standby bool   `json:"standby"`           // the node never votes; an existing member loses its vote
 }
 
 func (*MemberJoin) Kind() Kind { return KindMemberJoin }
@@ -239,7 +244,7 @@ func (m *MemberJoin) AuditDetail() (resource, detail string) {
 // MemberRemove removes a node from the cluster. Its disk is refused for ever. Repeating it changes nothing.
 type MemberRemove struct {
 	Node  string `json:"node" max:"128"`
-	Force bool   `json:"force"` // even if the cluster then stops until others are back
+	Force bool   `json:"force"` // remove it even if the cluster then stops until other nodes are back
 }
 
 func (*MemberRemove) Kind() Kind { return KindMemberRemove }
@@ -260,7 +265,7 @@ func (m *MemberReplace) AuditDetail() (resource, detail string) { return m.Node,
 
 // LeaderTransfer transfers leadership to another node.
 type LeaderTransfer struct {
-	Node string `json:"node" max:"128"` // "" = the node with the most complete log
+	Node string `json:"node" max:"128"` // if empty, the node with the most complete log is chosen
 }
 
 func (*LeaderTransfer) Kind() Kind { return KindLeaderTransfer }
@@ -289,7 +294,7 @@ func (m *UpgradeFinalize) AuditDetail() (resource, detail string) {
 
 // NodeStatus asks a node for its figures.
 type NodeStatus struct {
-	TimeMs int64 // log time, if the leader asks, unix ms; 0 = none
+	TimeMs int64 // the log time in Unix ms if the sender is the leader; otherwise 0
 }
 
 func (*NodeStatus) Kind() Kind               { return KindNodeStatus }
@@ -297,10 +302,10 @@ func (m *NodeStatus) fields(f *codec.Fields) { f.Int(&m.TimeMs) }
 
 // NodeFull tells the leader whether a node has enough disk space for publishes.
 type NodeFull struct {
-	Full         bool   // its disk is below its guard, and it cannot free more
-	Short        bool   // its disk is close to its guard, or below it
-	SegmentBytes int64  // the size of segments that suits its disk
-	Refused      uint64 // the first entry for which it has no room; 0 = none
+	Full         bool   // free space is below the disk guard, and the node cannot free more
+	Short        bool   // free space is close to the disk guard, or below it
+	SegmentBytes int64  // the segment size that suits the node's disk
+	Refused      uint64 // the index of the first entry for which the node has no room, or 0
 }
 
 func (*NodeFull) Kind() Kind { return KindNodeFull }
@@ -314,7 +319,7 @@ func (m *NodeFull) fields(f *codec.Fields) {
 // NodeState answers NodeStatus.
 type NodeState struct {
 	Figures NodeFigures   `json:"figures"`
-	Members []NodeAddress `json:"members"` // of raft's newest configuration there
+	Members []NodeAddress `json:"members"` // the nodes in the sender's newest raft configuration
 }
 
 func (*NodeState) Kind() Kind { return KindNodeState }
@@ -323,7 +328,7 @@ func (*NodeState) Kind() Kind { return KindNodeState }
 type NodeAddress struct {
 	Node    string `json:"node"`
 	Address string `json:"address"`
-	Disk    string `json:"disk"` // "" = not known yet
+	Disk    string `json:"disk"` // the incarnation of its data folder; empty if it is not known yet
 	Voter   bool   `json:"voter"`
 }
 
@@ -341,15 +346,15 @@ const (
 	ActionStandby  MemberAction = 7 // see MemberJoin.Standby
 )
 
-// MemberChange asks the leader for a change that an administrator wants. (KindOK)
+// MemberChange asks the leader for a change that an administrator wants. The answer is OK.
 type MemberChange struct {
-	PolicyVer     uint64 // under which it was allowed
+	PolicyVer     uint64 // the policy version under which the sender authorized the change
 	RevocationVer uint64
 	Action        MemberAction
 	Node          string
 	Address       string
 	Force         bool
-	Version       uint8  // of ActionFinalize
+	Version       uint8  // the new cluster version, for ActionFinalize
 	By            string // the client's identity
 }
 
@@ -366,13 +371,14 @@ func (m *MemberChange) fields(f *codec.Fields) {
 }
 
 // ReadIndex asks the leader for its commit index. A node that has applied that index shows everything that was
-// acknowledged before the request. (KindReadPoint)
+// acknowledged before the request. The answer is ReadPoint.
 type ReadIndex struct{}
 
 func (*ReadIndex) Kind() Kind           { return KindReadIndex }
 func (*ReadIndex) fields(*codec.Fields) {}
 
-// ReadPoint answers ReadIndex. When the request was sent, nobody had been told of newer versions than these.
+// ReadPoint answers ReadIndex. Its versions of the policy and the revocation list include every change that was
+// acknowledged before the request was sent.
 type ReadPoint struct {
 	Applied       uint64 // the read index
 	PolicyVer     uint64

@@ -8,15 +8,15 @@ type Code uint16
 const (
 	CodeInternal       Code = 1  // unexpected; carries an incident id, details are in the broker's log
 	CodeMalformed      Code = 2  // the frame or a field is not what PROTOCOL.md says; the connection ends
-	CodeUnsupported    Code = 3  // unknown kind, version or feature
+	CodeUnsupported    Code = 3  // the kind, version or feature is unknown
 	CodeInvalid        Code = 4  // a well-formed request that makes no sense (bad name, bad option)
 	CodeTooLarge       Code = 5  // a size limit; the text names limit and value
 	CodeLimit          Code = 6  // a count limit or quota; the text names limit and value
 	CodeIdentity       Code = 7  // the certificate maps to no identity, or not to one this port serves
 	CodeRevoked        Code = 8  // identity, key or serial is revoked
-	CodeDenied         Code = 9  // policy says no; Rule, Line and PolicyVersion say which rule
+	CodeDenied         Code = 9  // the policy forbids it; Rule, Line and PolicyVer say which rule
 	CodeNotFound       Code = 10 // no such topic, subscription or entry
-	CodeExists         Code = 11 // already there, with other properties
+	CodeExists         Code = 11 // the resource exists already, with other properties
 	CodeRecreated      Code = 12 // TOPIC_RECREATED: the topic has another incarnation
 	CodeSequence       Code = 13 // producer sequence out of order or out of the window
 	CodeFenced         Code = 14 // a higher producer epoch exists
@@ -25,7 +25,7 @@ const (
 	CodeLockout        Code = 17 // the change would remove the caller's or the last admin; force overrides
 	CodeFull           Code = 18 // disk guard: publishes are refused until space returns
 	CodeOverloaded     Code = 19 // queues are full; try again later
-	CodeNotLeader      Code = 20 // refused before dispatch; nothing was written
+	CodeNotLeader      Code = 20 // this node is not the leader; nothing was written
 	CodeNoQuorum       Code = 21 // no contact to a leader
 	CodeNotCaughtUp    Code = 22 // this node has not applied the asked index in time
 	CodeUnknownOutcome Code = 23 // the write may appear once, or never
@@ -42,7 +42,7 @@ const (
 	CodeNoResponders   Code = 34 // the topic has no responder; nobody got the request
 	CodeMoved          Code = 35 // reserved: another cell owns this topic
 	CodeApart          Code = 36 // reserved: these topics belong to different cells
-	CodeOutdated       Code = 40 // a node whose disk has less than it had promised
+	CodeOutdated       Code = 40 // a node whose disk has lost entries that it had acknowledged
 	CodeOldProgram     Code = 41 // a node whose program is too old for the cluster version
 	CodeRemoved        Code = 47 // a node whose disk was removed from the cluster, or replaced
 )

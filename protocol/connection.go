@@ -6,14 +6,14 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// Kinds of messages in this file. A comment names the answer.
+// Kinds of messages in this file.
 const (
-	KindHello   Kind = 1 // client: first frame (KindWelcome | KindRefused)
+	KindHello   Kind = 1 // from the client: first frame; answered by KindWelcome or KindRefused
 	KindWelcome Kind = 2
 	KindRefused Kind = 3
 	KindError   Kind = 4
-	KindEvent   Kind = 5 // broker, unasked; request id 0
-	KindPing    Kind = 6 // either side (KindPong)
+	KindEvent   Kind = 5 // from the broker, unasked; request id 0
+	KindPing    Kind = 6 // from either side; answered by KindPong
 	KindPong    Kind = 7
 	KindOK      Kind = 8 // answer of requests that carry nothing back but the applied index
 )
@@ -43,7 +43,7 @@ type Hello struct {
 	Versions []uint64 // protocol versions the client speaks, best first, at most 16
 	Client   string   // name and version of the client program, for logs, at most 128 bytes
 	Features []string // at most 32 of at most 64 bytes; unknown ones are ignored
-	Topic    string   // for Welcome to describe; "" = none
+	Topic    string   // a topic that Welcome should describe; may be empty
 }
 
 func (*Hello) Kind() Kind { return KindHello }
@@ -75,10 +75,10 @@ type Welcome struct {
 	Realm     string // reserved: the name of several clusters that act as one; "" = the cluster stands alone
 	Cell      string // reserved: the name of this cluster in its realm
 
-	Topic ResolvedTopic // of Hello.Topic; zero if it is missing or the client may not publish to it
+	Topic ResolvedTopic // describes Hello.Topic; zero if that is missing or the client may not publish to it
 
-	ReplacedBy string  // the cluster that has fenced this one; "" = none
-	Fences     []Fence // to present to the clusters that this one replaces, before using them
+	ReplacedBy string  // the cluster that has fenced this one, if any
+	Fences     []Fence // a client that reaches one of the replaced clusters presents its fence there first
 }
 
 func (*Welcome) Kind() Kind { return KindWelcome }
@@ -96,6 +96,8 @@ func (m *Welcome) fields(f *codec.Fields) {
 	codec.List(f, &m.Features, featuresMax, feature)
 	codec.Str(f, &m.Realm, nameBytes)
 	codec.Str(f, &m.Cell, nameBytes)
+
+	// Older brokers do not send the following fields.
 	if !f.Missing() {
 		f.Struct(m.Topic.fields)
 	}
@@ -121,7 +123,7 @@ type Limits struct {
 	RecordBytes   uint64 // largest encoded record
 	BatchRecords  uint64 // most records of one PUBLISH
 	WindowBytes   uint64 // most publish bytes in flight per connection before the broker stops reading
-	Subscriptions uint64 // per connection
+	Subscriptions uint64 // most subscriptions of one connection
 }
 
 func (m *Limits) fields(f *codec.Fields) {
@@ -137,7 +139,7 @@ func (m *Limits) fields(f *codec.Fields) {
 type Refused struct {
 	Code     Code
 	Text     string
-	Identity string // what the broker saw, "" if nothing
+	Identity string // the identity that the broker saw; empty if it saw none
 	Retry    bool   // as in Error
 }
 
@@ -153,13 +155,13 @@ func (m *Refused) fields(f *codec.Fields) {
 type Error struct {
 	Code      Code
 	Outcome   Outcome
-	Text      string // what, where, what to do next
+	Text      string // the reason and the remedy, for people
 	Incident  string // id to look up in the broker's log (CodeInternal), else ""
-	Rule      string // CodeDenied: the deciding rule, "" = default deny
-	Line      uint64 // CodeDenied: its line in the policy document, 0 = none
-	PolicyVer uint64 // CodeDenied: the version that decided
+	Rule      string // with CodeDenied: the deciding rule; empty if no rule allows the request
+	Line      uint64 // with CodeDenied: the rule's line in the policy document, or 0
+	PolicyVer uint64 // with CodeDenied: the policy version that decided
 	Part      uint32 // the batch of a Publish or the name of a TopicResolve that failed, from 0
-	Next      int64  // CodeConflict of Publish: the partition's next offset
+	Next      int64  // with CodeConflict for a Publish: the partition's next offset
 	Retry     bool   // Code.Retryable as the sender knows it, for receivers that do not know the code
 }
 
@@ -186,21 +188,33 @@ type EventType uint8
 
 // Events.
 const (
-	EventExpiring  EventType = 1 // certificate expires soon; Value = unix ms
-	EventClosing   EventType = 2 // the broker is about to close the connection; Code and Text say why
-	EventLeader    EventType = 3 // Text = advertised client address of the leader
-	EventSubClosed EventType = 4 // subscription Sub ended; Code and Text say why
-	EventGap       EventType = 5 // records of (Topic, Partition) below Value are gone
-	EventRecreated EventType = 6 // Topic was deleted or created again; its partitions left subscription Sub
-	EventPolicy    EventType = 7 // policy version is now Value
-	// a new topic or partition joined subscription Sub; Value = incarnation
+	// EventExpiring warns that the client's certificate expires at Value, in Unix ms.
+	EventExpiring EventType = 1
+	// EventClosing says that the broker is about to close the connection. Code and Text say why.
+	EventClosing EventType = 2
+	// EventLeader has the leader's address for clients in Text.
+	EventLeader EventType = 3
+	// EventSubClosed says that the broker has ended subscription Sub. Code and Text say why.
+	EventSubClosed EventType = 4
+	// EventGap says that the records of Topic and Partition below the offset Value are gone.
+	EventGap EventType = 5
+	// EventRecreated says that Topic was deleted or created again, so its partitions have left subscription Sub.
+	EventRecreated EventType = 6
+	// EventPolicy has the new version of the policy in Value.
+	EventPolicy EventType = 7
+	// EventAssigned says that a new topic or partition has joined subscription Sub. Value is its incarnation.
 	EventAssigned EventType = 8
-	EventDenied   EventType = 9  // policy cut Topic out of subscription Sub
-	EventLimited  EventType = 10 // Value partitions are left out of subscription Sub; Code and Text name the limit
-	// publishes wait for their quota of Value bytes per second; repeated at most once a second
+	// EventDenied says that the policy no longer allows Topic in subscription Sub.
+	EventDenied EventType = 9
+	// EventLimited says that Value partitions are left out of subscription Sub. Code and Text name the limit.
+	EventLimited EventType = 10
+	// EventThrottled says that publishes wait for their quota of Value bytes per second. It comes at most once a
+	// second.
 	EventThrottled EventType = 11
-	EventRecall    EventType = 12 // member Sub must drop the records that it has not started, and answer with Demand
-	// the broker has extended the leases of member Sub itself, because it holds up the requests of the connection
+	// EventRecall tells member Sub to drop the records that it has not started, and to answer with Demand.
+	EventRecall EventType = 12
+	// EventExtended says that the broker has extended the leases of member Sub itself, because it is delaying the
+	// requests of the connection.
 	EventExtended EventType = 13
 )
 

@@ -7,12 +7,12 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// Kinds of messages in this file. A comment names the answer.
+// Kinds of messages in this file.
 const (
 	KindDemand  Kind = 87 // no answer; also from a node, on a link of purpose group
-	KindConsume Kind = 88 // (KindOK)
-	KindLeased  Kind = 89 // broker, request id 0
-	KindSettle  Kind = 90 // (KindSettled)
+	KindConsume Kind = 88 // answered by KindOK
+	KindLeased  Kind = 89 // from the broker, request id 0
+	KindSettle  Kind = 90 // answered by KindSettled
 	KindSettled Kind = 91
 )
 
@@ -26,7 +26,7 @@ var consumeKinds = []kindInfo{
 
 // HeldRecord is a delivery that a member has not settled.
 type HeldRecord struct {
-	ID      uint64 // of the partition
+	ID      uint64 // the partition's ID
 	Offset  int64
 	Attempt uint64
 }
@@ -43,9 +43,9 @@ type Consume struct {
 	Sub    uint64
 	Group  string
 	Member [16]byte
-	Window uint32 // most records that it holds
+	Window uint32 // the most records that the member holds at once
 	Held   []HeldRecord
-	Resets uint64 // as in LEASED; only used if it holds records
+	Resets uint64 // Leased.Resets of the held records; ignored if there are none
 	After  uint64
 	Epoch  uint64 // rises with each Consume of the member, so that an old connection cannot replace a new one
 
@@ -72,10 +72,10 @@ func (m *Consume) AfterIndex() uint64 { return m.After }
 // Demand says how many records the program of a member wants to work on at once. With HasHeld it answers an
 // EventRecall: the member has dropped all records that are not in Held.
 type Demand struct {
-	Sub     uint64 // between nodes: the registration
+	Sub     uint64 // between nodes, this is LeaseJoin.Registration
 	Records uint32
 	HasHeld bool
-	Held    []HeldRecord // started, and not known to be settled
+	Held    []HeldRecord // the records that the program has started, unless they are known to be settled
 }
 
 func (*Demand) Kind() Kind { return KindDemand }
@@ -89,7 +89,7 @@ func (m *Demand) fields(f *codec.Fields) {
 type Leased struct {
 	Sub       uint64
 	Resets    uint64 // how often the group was reset
-	AckWaitMs uint64 // how long it may hold them, unless it asks for more time
+	AckWaitMs uint64 // how long the member may hold the records, unless it extends their leases
 	Runs      []Run
 }
 
@@ -107,15 +107,15 @@ type Run struct {
 	Topic       string
 	Partition   uint32
 	Incarnation uint64
-	ID          uint64 // of the partition
-	Offset      int64  // of the first record
+	ID          uint64 // the partition's ID
+	Offset      int64  // the offset of the first record
 	Count       uint32
 	Attempt     uint64 // number of the delivery in a group, from 1; 0 in a subscription
 	TimeMs      int64
 	Publisher   string
 	SPKI        [32]byte
 	PolicyVer   uint64
-	Origin      []Origin // where the broker has moved the records from; none = they were published here
+	Origin      []Origin // where the broker has moved the records from; empty if they were published here
 	Records     []byte
 }
 
@@ -159,12 +159,11 @@ func (o *Origin) fields(f *codec.Fields) {
 
 // Ways to settle.
 const (
-	SettleAck    uint8 = 1
-	SettleNack   uint8 = 2
-	SettleTerm   uint8 = 3
-	SettleExtend uint8 = 4 // does not settle: restarts the lease
-	// returns the record at once, and this delivery does not count
-	SettleRelease uint8 = 5
+	SettleAck     uint8 = 1 // the record is done
+	SettleNack    uint8 = 2 // the delivery has failed
+	SettleTerm    uint8 = 3 // the record is rejected, and becomes a dead record
+	SettleExtend  uint8 = 4 // does not settle: restarts the lease
+	SettleRelease uint8 = 5 // returns the record at once, and this delivery does not count
 )
 
 // RejoinTime is how long a member keeps its records without a connection, and after an election.
@@ -173,13 +172,13 @@ const RejoinTime = 5 * time.Second
 // Settlement says how consecutive deliveries ended.
 type Settlement struct {
 	Op       uint8
-	ID       uint64 // of the partition
+	ID       uint64 // the partition's ID
 	Offset   int64
 	Count    uint32 // records from Offset on, of the same attempt; at least 1
 	Attempt  uint64
-	HasDelay bool   // SettleNack: DelayMs counts; else the back-off of the group
-	DelayMs  uint64 // SettleNack
-	Reason   string // SettleTerm and SettleNack; between nodes also why a SettleAck skips the records
+	HasDelay bool   // with SettleNack: use DelayMs instead of the group's backoff
+	DelayMs  uint64 // the time until the next delivery
+	Reason   string // for SettleTerm and SettleNack; between nodes, also why a SettleAck skips the records
 }
 
 func (s *Settlement) fields(f *codec.Fields) {
@@ -218,7 +217,7 @@ func (m *Settled) fields(f *codec.Fields) {
 	codec.List(f, &m.Stale, SettledMax, codec.Uint[uint64])
 }
 
-// heldFields visits the last fields of a message that ends a membership. Older programs do not send them.
+// heldFields visits the list of held records at the end of Demand and Unsubscribe. Older programs do not send it.
 func heldFields(f *codec.Fields, has *bool, held *[]HeldRecord) {
 	if !f.Missing() {
 		f.Bool(has)

@@ -5,11 +5,11 @@ import (
 	"time"
 )
 
-// Kinds of messages in this file. A comment names the answer.
+// Kinds of messages in this file.
 const (
-	KindDeadList    Kind = 92 // (KindDeadRecords)
+	KindDeadList    Kind = 92 // answered by KindDeadRecords
 	KindDeadRecords Kind = 93
-	KindDeadSettle  Kind = 94 // (KindDeadRecords)
+	KindDeadSettle  Kind = 94 // answered by KindDeadRecords
 )
 
 var deadKinds = []kindInfo{
@@ -21,10 +21,10 @@ var deadKinds = []kindInfo{
 // DeadList asks for the dead records of a group, from a position on.
 type DeadList struct {
 	Group  string `json:"group" max:"255"`
-	ID     uint64 `json:"id"` // of the partition to continue in; 0 = from the start
+	ID     uint64 `json:"id"` // the ID of the partition to continue in; 0 for the first page
 	Offset int64  `json:"offset"`
-	Max    uint32 `json:"max"`    // 0 = 1000
-	Bodies bool   `json:"bodies"` // with the records themselves
+	Max    uint32 `json:"max"`    // the most records in the answer; 0 means 1000
+	Bodies bool   `json:"bodies"` // include keys, headers and bodies
 	After  uint64 `json:"after"`
 }
 
@@ -54,11 +54,11 @@ type DeadRecord struct {
 // DeadRecords answers DeadList and DeadSettle.
 type DeadRecords struct {
 	Applied uint64       `json:"applied"`
-	Count   uint64       `json:"count"` // of DeadSettle: records that were replayed or purged
+	Count   uint64       `json:"count"` // after DeadSettle: how many records were replayed or purged
 	Records []DeadRecord `json:"records"`
-	Hidden  bool         `json:"hidden"` // there are topics that the client may not consume
+	Hidden  bool         `json:"hidden"` // the list leaves out topics that the client may not consume
 	More    bool         `json:"more"`   // the list continues at ID and Offset
-	ID      uint64       `json:"id"`     // of a partition
+	ID      uint64       `json:"id"`     // a partition's ID
 	Offset  int64        `json:"offset"`
 }
 
@@ -72,9 +72,9 @@ const (
 
 // DeadItem identifies a dead record.
 type DeadItem struct {
-	ID               uint64 `json:"id"` // of the partition; 0 = the topic was deleted or recreated
+	ID               uint64 `json:"id"` // the partition's ID; 0 if the topic was deleted or recreated
 	Offset           int64  `json:"offset"`
-	DeadLetterID     uint64 `json:"dead_letter_id"` // of the partition of the dead letter; 0 = the record is parked
+	DeadLetterID     uint64 `json:"dead_letter_id"` // the ID of the dead letter's partition; 0 for a parked record
 	DeadLetterOffset int64  `json:"dead_letter_offset"`
 }
 

@@ -8,6 +8,16 @@
 // that lists their fields, once for both writing and reading. Management messages have one field, a map, which follows
 // from the tags of their struct: `json` has the key, `max` the limit, and `doc` and `enum` describe a field to users.
 //
+// The comment on a Kind constant names the answer, and the sender if that is not a client. Messages between nodes
+// travel on links, each of which has one PeerPurpose.
+//
+// Some fields have the same meaning in most messages:
+//   - Applied, in an answer, is a raft index that includes the request's effect.
+//   - After, in a read, makes the node wait until it has applied that raft index. See also AfterLinearizable.
+//   - Sub is the number that the client has chosen for a subscription, a group member or a responder.
+//   - SPKI is the SHA-256 of a certificate's public key.
+//   - PolicyVer and RevocationVer are the versions of the policy and the revocation list that allowed a request.
+//
 // Each resource, such as TopicInfo or MemberInfo, is one struct. This protocol, the Go client, the HTTPS API and the
 // command line all use it, with the same names of fields.
 package protocol

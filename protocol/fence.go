@@ -6,11 +6,11 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/codec"
 )
 
-// Kinds of messages in this file. A comment names the answer.
+// Kinds of messages in this file.
 const (
-	KindFence     Kind = 149 // also from the broker, with request ID 0, and on a link of purpose fence (KindOK)
-	KindFenceGone Kind = 150 // (KindOK)
-	KindUnfence   Kind = 151 // (KindOK)
+	KindFence     Kind = 149 // also from the broker, with request ID 0, and on a link of purpose fence; answered by KindOK
+	KindFenceGone Kind = 150 // answered by KindOK
+	KindUnfence   Kind = 151 // answered by KindOK
 )
 
 var fenceKinds = []kindInfo{
@@ -21,7 +21,7 @@ var fenceKinds = []kindInfo{
 
 // Limits of fences.
 const (
-	FencesMax           = 32 // that a cluster or a client keeps
+	FencesMax           = 32 // the most fences that a cluster or a client keeps
 	FenceSignerBytesMax = 32 << 10
 	FenceSignatureMax   = 2 << 10
 )
@@ -30,9 +30,9 @@ const (
 // it on. The old one stops taking writes when it gets it, from anybody.
 type Fence struct {
 	Old, New  string // cluster IDs
-	Epoch     uint32 // of New
+	Epoch     uint32 // the epoch of the new cluster
 	Signer    []byte // the administrator's certificate and its intermediates, in DER
-	Signature []byte // of Statement
+	Signature []byte // the administrator's signature over Statement
 }
 
 func (*Fence) Kind() Kind { return KindFence }
@@ -62,7 +62,8 @@ func (*FenceGone) Kind() Kind { return KindFenceGone }
 // AuditDetail implements ChangeRequest.
 func (m *FenceGone) AuditDetail() (resource, detail string) { return m.Old, "" }
 
-// Unfence lets a fenced cluster serve again. No statement for the cluster that had replaced it counts any more.
+// Unfence lets a fenced cluster serve again. From then on it ignores all fences in favour of the cluster that had
+// replaced it.
 type Unfence struct{}
 
 func (*Unfence) Kind() Kind { return KindUnfence }

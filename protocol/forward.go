@@ -2,9 +2,9 @@ package protocol
 
 import "github.com/waxwing-mq/waxwing/internal/codec"
 
-// Kinds of messages in this file. A comment names the answer.
+// Kinds of messages in this file.
 const (
-	KindForward   Kind = 114 // node: commands for the leader (KindForwarded, one or more)
+	KindForward   Kind = 114 // from a node: commands for the leader; answered by KindForwarded, one or more
 	KindForwarded Kind = 115
 )
 
@@ -18,9 +18,9 @@ const (
 	ForwardCommandsMax = 4096 // commands of one FORWARD
 	ForwardAnswersMax  = 4096 // answers of one FORWARDED
 
-	// the largest possible batch with the other fields of its command
+	// ForwardCommandBytesMax fits the largest possible batch with the other fields of its command.
 	ForwardCommandBytesMax = RecordBytesMax + frameSlack
-	forwardResultBytes     = 512 << 10 // a publish whose batches were all refused
+	forwardResultBytes     = 512 << 10 // fits the result of a publish whose batches were all refused
 
 	// Caps of the frames on a link of purpose forward, in each direction.
 	ForwardFrameBytesMax   = ForwardCommandBytesMax + frameSlack
@@ -28,7 +28,7 @@ const (
 )
 
 // Forward carries commands to the leader, which proposes them in this order. The sender has authorized them under the
-// two versions.
+// given versions of the policy and the revocation list.
 type Forward struct {
 	PolicyVer     uint64
 	RevocationVer uint64
@@ -56,10 +56,10 @@ func (m *Forwarded) fields(f *codec.Fields) {
 
 // ForwardResult is the outcome of one command.
 type ForwardResult struct {
-	Outcome Outcome // OutcomeNone = applied, and Result says how it ended
-	Code    Code    // why not; 0 with OutcomeNone
+	Outcome Outcome // OutcomeNone means that the command was applied, and Result says how it ended
+	Code    Code    // why the command was not applied; 0 with OutcomeNone
 	Text    string
-	Index   uint64 // of its entry; for CodeStale: what the sender must have applied before it reauthorises
+	Index   uint64 // the command's raft index; with CodeStale, the index to apply before authorizing again
 	Result  []byte // as package state encodes it; empty unless applied
 }
 

@@ -14,7 +14,8 @@ type Message interface {
 	Kind() Kind
 }
 
-// positional is a message that is not a management message.
+// positional is a message whose fields are identified by their position in an array. All other messages are management
+// messages, which are maps.
 type positional interface {
 	Message
 	fields(f *codec.Fields) // visits every field, in the order of the wire
@@ -129,7 +130,7 @@ func Decode(body []byte) (uint64, Message, error) {
 	return id, m, nil
 }
 
-// fieldsOf returns what reads the fields of a message.
+// fieldsOf returns the function that decodes the fields of a message into m.
 func fieldsOf(m Message) func(*codec.Fields) {
 	if p, ok := m.(positional); ok {
 		return p.fields
@@ -162,7 +163,7 @@ func decodeFrame(body []byte, want Kind, fields func(*codec.Fields)) (id uint64,
 	return id, nil
 }
 
-// frameFields returns what reads a whole body.
+// frameFields returns the function that decodes a whole body: the kind, the request ID, and then fields.
 func frameFields(want Kind, id *uint64, fields func(*codec.Fields)) func(*codec.Fields) {
 	return func(f *codec.Fields) {
 		f.Struct(func(f *codec.Fields) {

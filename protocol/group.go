@@ -5,17 +5,17 @@ import (
 	"time"
 )
 
-// Kinds of messages in this file. A comment names the answer.
+// Kinds of messages in this file.
 const (
-	KindGroupReset  Kind = 39 // (KindGroupPlan)
-	KindGroupCreate Kind = 40 // (KindGroup)
-	KindGroupGet    Kind = 41 // (KindGroup)
-	KindGroupList   Kind = 42 // (KindGroups)
-	KindGroupPause  Kind = 43 // (KindGroup)
-	KindGroupDelete Kind = 44 // (KindOK)
+	KindGroupReset  Kind = 39 // answered by KindGroupPlan
+	KindGroupCreate Kind = 40 // answered by KindGroup
+	KindGroupGet    Kind = 41 // answered by KindGroup
+	KindGroupList   Kind = 42 // answered by KindGroups
+	KindGroupPause  Kind = 43 // answered by KindGroup
+	KindGroupDelete Kind = 44 // answered by KindOK
 	KindGroup       Kind = 45
 	KindGroups      Kind = 46
-	KindGroupAlter  Kind = 47 // (KindGroup)
+	KindGroupAlter  Kind = 47 // answered by KindGroup
 	KindGroupPlan   Kind = 95
 )
 
@@ -39,7 +39,7 @@ const (
 	SettledMax     = 10_000 // records that a SETTLE may name, all items together
 	HeldMax        = 10_000 // records that a message lists as held by a member
 	leasedBytes    = RecordBytesMax
-	originsMax     = 3 // one, so far
+	originsMax     = 3 // brokers send at most one so far
 )
 
 // GroupCreate creates a group. If a group with the same settings exists, it succeeds. Start and Value are as in
@@ -65,7 +65,8 @@ func (*GroupGet) Kind() Kind { return KindGroupGet }
 
 func (m *GroupGet) AfterIndex() uint64 { return m.After }
 
-// GroupList asks for the groups that the caller may use, sorted by name, after the name From, at most Max (0 = 1000).
+// GroupList asks for the groups that the caller may use, sorted by name. The page begins after the name From, and has
+// at most Max groups, or 1000 if Max is 0.
 type GroupList struct {
 	From  string `json:"from" max:"255"`
 	Max   uint32 `json:"max"`
@@ -190,7 +191,9 @@ func (g GroupInfo) Kafka() bool { return g.Kind == GroupKafka }
 // MarshalJSON writes durations as text, and only the settings that the kind of group has.
 func (g GroupInfo) MarshalJSON() ([]byte, error) {
 	return marshal(&g, func(f *jsonField) bool {
-		return g.Kafka() && f.embedded() && f.Name != "Topics" || f.Name == "Members" && !g.Members.Known
+		nativeSetting := f.embedded() && f.Name != "Topics"
+		unknownMembers := f.Name == "Members" && !g.Members.Known
+		return g.Kafka() && nativeSetting || unknownMembers
 	})
 }
 
@@ -241,7 +244,8 @@ type GroupMember struct {
 	Held     uint64 `json:"held" doc:"Records that it holds."`
 }
 
-// GroupAlter changes the settings that are not zero in Spec. Other settings that Reset names get their defaults.
+// GroupAlter changes the settings that are not zero in Spec. A setting that is zero there and named in Reset gets its
+// default again.
 type GroupAlter struct {
 	Name  string    `json:"name" max:"255"`
 	Spec  GroupSpec `json:"spec"`
@@ -257,13 +261,13 @@ func (m *GroupAlter) AuditDetail() (resource, detail string) {
 // GroupReset moves a group to other positions. Start and Value are as in Subscribe.
 type GroupReset struct {
 	Name         string    `json:"name" max:"255"`
-	Topic        string    `json:"topic" max:"255"` // "" = all of the group
-	HasPartition bool      `json:"has_partition"`   // only Partition
+	Topic        string    `json:"topic" max:"255"` // empty means all topics of the group
+	HasPartition bool      `json:"has_partition"`   // reset only Partition
 	Partition    uint32    `json:"partition"`
 	Start        StartKind `json:"start"`
 	Value        int64     `json:"value"`
 	Dry          bool      `json:"dry"`    // only return the plan
-	Resets       uint64    `json:"resets"` // from the reviewed plan; not for Dry
+	Resets       uint64    `json:"resets"` // GroupPlan.Resets of the dry run; unused with Dry
 }
 
 func (*GroupReset) Kind() Kind { return KindGroupReset }

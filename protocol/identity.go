@@ -2,11 +2,11 @@ package protocol
 
 import "time"
 
-// Kinds of messages in this file. A comment names the answer.
+// Kinds of messages in this file.
 const (
-	KindWhoAmI     Kind = 64 // (KindIdentity)
+	KindWhoAmI     Kind = 64 // answered by KindIdentity
 	KindIdentity   Kind = 65
-	KindClientList Kind = 110 // also from a node, on a link of purpose request (KindClients)
+	KindClientList Kind = 110 // also from a node, on a link of purpose request; answered by KindClients
 	KindClients    Kind = 111
 )
 
@@ -57,7 +57,7 @@ const ClientsMax = 250
 
 // ClientList asks for one page of the client connections of a node.
 type ClientList struct {
-	Node string `json:"node" max:"128"` // "" = the node that gets the request
+	Node string `json:"node" max:"128"` // empty means the node that gets the request
 	From uint64 `json:"from"`           // Next of the previous page, or 0
 }
 
@@ -69,7 +69,7 @@ type Clients struct {
 	Silent  bool         `json:"silent"`  // the node did not answer
 	Others  []string     `json:"others"`  // the other nodes of the cluster
 	Clients []ClientInfo `json:"clients"` // the oldest first
-	Next    uint64       `json:"next"`    // 0 = this is the last page
+	Next    uint64       `json:"next"`    // 0 on the last page
 }
 
 func (*Clients) Kind() Kind { return KindClients }

@@ -21,6 +21,7 @@ type jsonField struct {
 	value    reflect.Value
 }
 
+// jsonFields yields the fields that JSON shows of the struct behind pointer, including those of embedded structs.
 func jsonFields(pointer any) iter.Seq[jsonField] {
 	return func(yield func(jsonField) bool) {
 		v := reflect.ValueOf(pointer).Elem()
@@ -39,7 +40,8 @@ func (f *jsonField) empty() bool {
 
 func (f *jsonField) embedded() bool { return len(f.Index) > 1 }
 
-// pointer returns what package json should write and read. Durations are text there, such as "1m30s".
+// pointer returns a pointer to the field for package json. Durations get a type that is written as text, such as
+// "1m30s".
 func (f *jsonField) pointer() any {
 	switch p := f.value.Addr().Interface().(type) {
 	case *time.Duration:
@@ -77,7 +79,7 @@ func marshal(pointer any, skip func(*jsonField) bool) ([]byte, error) {
 	var text strings.Builder
 	e := json.NewEncoder(&text)
 	separator := ""
-	e.SetEscapeHTML(false) // patterns have >
+	e.SetEscapeHTML(false) // keeps the '>' of patterns readable
 	text.WriteString("{")
 
 	for f := range jsonFields(pointer) {
@@ -91,6 +93,7 @@ func marshal(pointer any, skip func(*jsonField) bool) ([]byte, error) {
 		}
 	}
 
+	// Encode ends each value with a newline. Those inside strings are escaped, so all can be removed.
 	return []byte(strings.ReplaceAll(text.String(), "\n", "") + "}"), nil
 }
 
@@ -111,6 +114,7 @@ func unmarshal(b []byte, pointer any, strict bool) error {
 	}
 
 	if strict && len(members) > 0 {
+		// Name the first field in sorted order, so that the error is always the same.
 		return fmt.Errorf("unknown field %.64q", slices.Min(slices.Collect(maps.Keys(members))))
 	}
 	return nil

@@ -13,9 +13,9 @@ type Kind uint8
 // kindInfo describes a kind.
 type kindInfo struct {
 	kind   Kind
-	name   string         // in PROTOCOL.md
+	name   string         // the name in PROTOCOL.md
 	empty  func() Message // makes an empty message
-	strict bool           // of a management message: an unknown field is an error
+	strict bool           // an unknown field is an error; set for management requests
 }
 
 // pointerTo is a message type.

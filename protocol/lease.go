@@ -5,14 +5,14 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// Kinds of messages in this file. A comment names the answer.
+// Kinds of messages in this file. Nodes send all of them, on a link of purpose group.
 const (
-	KindLeaseJoin   Kind = 128 // node, on a link of purpose group, as all of these
+	KindLeaseJoin   Kind = 128
 	KindLeaseLeave  Kind = 129
-	KindLeaseSettle Kind = 130 // (KindSettled)
+	KindLeaseSettle Kind = 130 // answered by KindSettled
 	KindLeaseReturn Kind = 131
-	KindLeaseAssign Kind = 132 // the leader, request id 0
-	KindLeaseEnd    Kind = 133 // the leader, request id 0
+	KindLeaseAssign Kind = 132 // from the leader, request id 0
+	KindLeaseEnd    Kind = 133 // from the leader, request id 0
 )
 
 var leaseKinds = []kindInfo{
@@ -27,7 +27,7 @@ var leaseKinds = []kindInfo{
 // LeaseFrameBytesMax caps the frames on a link of purpose group, leaseRangesMax the ranges of one LeaseAssign.
 const (
 	LeaseFrameBytesMax = 2 << 20
-	leaseRangesMax     = HeldMax // each has a record, and no member gets more records than this
+	leaseRangesMax     = HeldMax // each range has at least one record, and no member gets more records than this
 )
 
 // leaseListMax is the limit of a list that a follower sends to the leader. A node of release 0.1.0 accepts only sendMax
@@ -44,12 +44,12 @@ func leaseListMax(f *codec.Fields, sendMax int) int {
 // member on this link.
 type LeaseJoin struct {
 	Registration  uint64
-	RevocationVer uint64 // of the list that the client was checked against
+	RevocationVer uint64 // the version of the revocation list that the client was checked against
 	Group         string
-	ID            uint64 // of the group, as the sender has it
+	ID            uint64 // the group's ID, as the sender knows it
 	Resets        uint64
 	Member        [16]byte
-	Principal     string // of the client
+	Principal     string // the client's identity
 	SPKI          []byte
 	Window        uint32
 	Held          []HeldRecord // everything that the member holds
@@ -106,7 +106,7 @@ func (m *LeaseSettle) fields(f *codec.Fields) {
 type LeaseReturn struct {
 	Registration uint64
 	Range        LeasedRange
-	DelayMs      uint64 // before they are leased again
+	DelayMs      uint64 // the time until the records may be leased again
 }
 
 func (*LeaseReturn) Kind() Kind { return KindLeaseReturn }
@@ -118,7 +118,7 @@ func (m *LeaseReturn) fields(f *codec.Fields) {
 
 // LeasedRange is a range of records in a partition.
 type LeasedRange struct {
-	ID      uint64 // of the partition
+	ID      uint64 // the partition's ID
 	Offset  int64
 	Count   uint32
 	Attempt uint64
@@ -131,7 +131,8 @@ func (r *LeasedRange) fields(f *codec.Fields) {
 	codec.Uint(f, &r.Attempt)
 }
 
-// LeaseAssign leases records to a member. The sender must have applied the index Applied before it reads them.
+// LeaseAssign leases records to a member. The member's node must have applied the raft index Applied before it reads
+// them.
 type LeaseAssign struct {
 	Registration uint64
 	Applied      uint64

@@ -49,6 +49,8 @@ func DecodeRequest(body []byte, m Message) error {
 func decodeRequest(body []byte, m Message) error {
 	kind := m.Kind()
 	fields := fieldsOf(m)
+
+	// Most frames are in the canonical encoding already, and need no copy.
 	if _, err := decodeFrame(body, kind, fields); err == nil {
 		return nil
 	}
@@ -58,18 +60,19 @@ func decodeRequest(body []byte, m Message) error {
 		return err
 	}
 
-	reflect.ValueOf(m).Elem().SetZero()
+	reflect.ValueOf(m).Elem().SetZero() // the failed attempt may have set some fields
 	path, err := codec.ReadLenient(body, frameFields(kind, new(uint64), fields))
 	if err == nil {
 		return nil
 	}
 	if _, named := errors.AsType[*codec.FieldError](err); !named {
-		// Without the position, which is one in the rewritten frame.
+		// Unwrapping drops the byte position, which refers to the rewritten frame and would mislead the client.
 		err = &codec.FieldError{Field: fieldName(m, path), Err: cmp.Or(errors.Unwrap(err), err)}
 	}
 	return malformed(kind, err)
 }
 
+// canonical returns a copy of a frame's body in the canonical encoding.
 func canonical(kind Kind, body []byte) ([]byte, error) {
 	out, rest, err := codec.AppendCanonical(make([]byte, 0, len(body)), body)
 	if err == nil && len(rest) > 0 {
@@ -89,7 +92,7 @@ func fieldName(m Message, path []int) (name string) {
 		return ""
 	}
 
-	path[0] -= 2 // kind and request id
+	path[0] -= 2 // the kind and the request ID come before the struct's fields
 	t := reflect.TypeOf(m).Elem()
 	for _, index := range path {
 		if t.Kind() == reflect.Slice {

@@ -10,10 +10,11 @@ const frameSlack = 64 << 10
 // with records follow from it.
 const RecordBytesMax = 16 << 20
 
-// AtomicBytes is the most bytes of all parts of an atomic publish: 1 MiB, or one record of the maximum size.
+// AtomicBytes returns the most bytes that the records of an atomic publish may have together: RecordBytes or 1 MiB,
+// whichever is more, but not more than BatchBytes.
 func (l *Limits) AtomicBytes() int { return int(min(l.BatchBytes, max(atomicBytes, l.RecordBytes))) }
 
-// CursorsMax is how many positions a SUBSCRIBE can have, and how many partitions its answer.
+// CursorsMax is the most cursors in a SUBSCRIBE, and the most partitions in its answer.
 const CursorsMax = 10_000
 
 // HelloBytesMax limits the first frame of a connection, when the broker does not know the client yet.

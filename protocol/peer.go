@@ -6,9 +6,9 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/codec"
 )
 
-// Kinds of messages in this file. A comment names the answer.
+// Kinds of messages in this file.
 const (
-	KindPeerHello   Kind = 112 // node: first frame of a link (KindPeerWelcome | KindRefused)
+	KindPeerHello   Kind = 112 // from a node: first frame of a link; answered by KindPeerWelcome or KindRefused
 	KindPeerWelcome Kind = 113
 )
 
@@ -29,10 +29,12 @@ const (
 	PeerControl  PeerPurpose = 5 // figures of nodes, and changes of members
 	PeerRead     PeerPurpose = 6 // how far the leader has committed, for linearizable reads
 	PeerRequest  PeerPurpose = 7 // requests for responders of another node
-	// carries nothing: while it is open, the leader sends the commit index to the other node at once
+
+	// PeerCommit carries no messages. While it is open, the leader sends the commit index to the other node at once.
 	PeerCommit PeerPurpose = 8
-	PeerChain  PeerPurpose = 9  // hashes of the applied entries
-	PeerFence  PeerPurpose = 10 // one FENCE, from a node of another cluster
+
+	PeerChain PeerPurpose = 9  // hashes of the applied entries
+	PeerFence PeerPurpose = 10 // one FENCE, from a node of another cluster
 )
 
 var purposeNames = [...]string{PeerRaft: "raft", PeerForward: "forward", PeerGroup: "group", PeerSegments: "segments",
@@ -49,10 +51,10 @@ func (p PeerPurpose) String() string {
 
 // PeerHello is the first frame of a link between nodes. The node that connects sends it.
 type PeerHello struct {
-	Versions      []uint64 // of links, best first
-	Cluster       string   // id of the sender's cluster, "" = it belongs to none yet
+	Versions      []uint64 // the versions of the link protocol that the sender speaks, best first
+	Cluster       string   // the ID of the sender's cluster; empty if it belongs to none yet
 	From          string   // the sender's node id; its certificate must say the same
-	To            string   // node id that the sender expects
+	To            string   // the ID of the node that the sender expects to reach
 	Group         string   // raft group
 	Purpose       PeerPurpose
 	Disk          string // incarnation of the sender's data folder
@@ -60,8 +62,8 @@ type PeerHello struct {
 	Features      []string
 	Client        string // HOST:PORT of the sender for clients
 	VersionMax    uint8  // the highest cluster version that the sender's program can work in
-	Bootstrap     string // of a node without a log: which nodes it waits for, as one word; "" = it has a log
-	EncryptionKey []byte // public key that encrypts secrets for the sender, 32 bytes; empty = none
+	Bootstrap     string // one word that identifies the nodes that the sender waits for; empty once it has a log
+	EncryptionKey []byte // the public key for encrypting secrets to the sender: 32 bytes, or empty
 	Start         NodeStart
 }
 
@@ -87,9 +89,9 @@ func (m *PeerHello) fields(f *codec.Fields) {
 // NodeStart describes the disk of a node when its process started. Its numbers never fall, unless the disk was lost,
 // damaged, or replaced by an older copy.
 type NodeStart struct {
-	Number uint64 // how often it was started, this time included
-	Run    string // random, of this process
-	Term   uint64 // of the last entry of its raft log
+	Number uint64 // how often the node was started, this time included
+	Run    string // a random ID of this process
+	Term   uint64 // the term of the last entry in its raft log
 	Last   uint64 // index of that entry
 }
 
@@ -100,7 +102,8 @@ func (s *NodeStart) fields(f *codec.Fields) {
 	codec.Uint(f, &s.Last)
 }
 
-// PeerWelcome answers PeerHello. The messages of the link's purpose follow.
+// PeerWelcome answers PeerHello, and describes the answering node with the same fields. The messages of the link's
+// purpose follow.
 type PeerWelcome struct {
 	Version       uint64
 	Cluster       string

@@ -7,9 +7,9 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// Kinds of messages in this file. A comment names the answer.
+// Kinds of messages in this file.
 const (
-	KindPlainPublish   Kind = 206 // (KindPlainPublished)
+	KindPlainPublish   Kind = 206 // answered by KindPlainPublished
 	KindPlainPublished Kind = 207
 )
 
@@ -22,10 +22,10 @@ var plainPublishKinds = []kindInfo{
 // sequences. Without a Key the broker remembers nothing, and stores a repeat again.
 type PlainPublish struct {
 	Topic       string
-	Incarnation uint64   // 0 = any
-	Key         [16]byte // idempotency key; zero = none
+	Incarnation uint64   // the incarnation that the topic must have; 0 accepts any
+	Key         [16]byte // the idempotency key; zero means none
 	Digest      [16]byte // tells a repeat from another request with the same Key
-	Memo        uint64   // the answer to a repeat has that of the first request
+	Memo        uint64   // any value; the answer to a repeat returns the Memo of the first request
 	Batches     []PlainBatch
 }
 
@@ -58,7 +58,7 @@ type PlainPublished struct {
 	Duplicate bool  // the broker knew the key; the following fields describe the first request
 	TimeMs    int64 // append time, unix ms
 	Memo      uint64
-	Offsets   []int64 // of the first record of each batch
+	Offsets   []int64 // the offset of the first record of each batch
 }
 
 func (*PlainPublished) Kind() Kind { return KindPlainPublished }

@@ -6,11 +6,11 @@ import (
 	"time"
 )
 
-// Kinds of messages in this file. A comment names the answer.
+// Kinds of messages in this file.
 const (
-	KindPolicyGet     Kind = 48 // (KindPolicy)
-	KindPolicyApply   Kind = 49 // (KindPolicy)
-	KindPolicyExplain Kind = 50 // (KindDecision)
+	KindPolicyGet     Kind = 48 // answered by KindPolicy
+	KindPolicyApply   Kind = 49 // answered by KindPolicy
+	KindPolicyExplain Kind = 50 // answered by KindDecision
 	KindPolicy        Kind = 51
 	KindDecision      Kind = 52
 )

@@ -7,12 +7,12 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// Kinds of messages in this file. A comment names the answer.
+// Kinds of messages in this file.
 const (
-	KindPublish   Kind = 16 // (KindPublished)
+	KindPublish   Kind = 16 // answered by KindPublished
 	KindPublished Kind = 17
 
-	KindTopicResolve   Kind = 184 // (KindTopicsResolved)
+	KindTopicResolve   Kind = 184 // answered by KindTopicsResolved
 	KindTopicsResolved Kind = 185
 )
 
@@ -27,7 +27,7 @@ var publishKinds = []kindInfo{
 const (
 	FramePartitionsMax = 1024 // batches of a Publish, parts of a Deliver, and names of a TopicResolve
 	AtomicBatchesMax   = 128
-	atomicBytes        = 1 << 20 // records of all batches together: Limits.AtomicBytes
+	atomicBytes        = 1 << 20 // see Limits.AtomicBytes
 )
 
 // Publish carries batches of one producer for any partitions. They are appended in this order, and each has its own
@@ -49,9 +49,9 @@ func (m *Publish) fields(f *codec.Fields) {
 type PublishBatch struct {
 	Topic       string
 	Partition   uint32
-	Incarnation uint64 // 0 = any; see also IncarnationWelcomed
+	Incarnation uint64 // the incarnation that the topic must have; 0 accepts any. See also IncarnationWelcomed
 	Epoch       uint64
-	Sequence    uint64 // of the first record, counted per producer, partition and epoch from 0
+	Sequence    uint64 // the first record's sequence, counted from 0 per producer, partition and epoch
 	Acked       uint64 // the producer will not repeat records below this sequence
 	Expects     bool   // append only if the first record gets the offset Expect
 	Expect      int64
@@ -73,7 +73,7 @@ func (b *PublishBatch) fields(f *codec.Fields) {
 type Published struct {
 	Applied uint64
 	Batches []PublishedBatch // one for each batch of the request; zero for those in Errors
-	Errors  []Error          // of the batches that failed, by rising Part
+	Errors  []Error          // one for each batch that failed, sorted by Part
 }
 
 func (*Published) Kind() Kind { return KindPublished }
@@ -86,7 +86,7 @@ func (m *Published) fields(f *codec.Fields) {
 // PublishedBatch says where a batch is stored.
 type PublishedBatch struct {
 	Incarnation uint64
-	Offset      int64 // of the first record
+	Offset      int64 // the offset of the first record
 	TimeMs      int64 // append time, unix ms
 	Duplicate   bool  // the broker had this sequence already; Offset is the original one
 }
@@ -98,7 +98,7 @@ func (b *PublishedBatch) fields(f *codec.Fields) {
 	f.Bool(&b.Duplicate)
 }
 
-// TopicResolve asks what a publisher must know about topics.
+// TopicResolve asks for the incarnation and the number of partitions of topics, which a publisher needs.
 type TopicResolve struct {
 	Names  []string
 	Create bool // create missing topics if an auto_create rule covers them
@@ -118,7 +118,7 @@ func (m *TopicResolve) AfterIndex() uint64 { return m.After }
 type TopicsResolved struct {
 	Applied uint64
 	Topics  []ResolvedTopic // one for each name; zero for those in Errors
-	Errors  []Error         // of the names that failed, by rising Part
+	Errors  []Error         // one for each name that failed, sorted by Part
 }
 
 func (*TopicsResolved) Kind() Kind { return KindTopicsResolved }
@@ -137,7 +137,7 @@ type ResolvedTopic struct {
 // A client can publish one batch before it has read Welcome, to the topic that Welcome will describe.
 const (
 	IncarnationWelcomed = codec.SafeIntMax // stands for the incarnation in Welcome.Topic; no topic has it
-	PartitionHashed     = 1 << 31          // with it, the other bits of that batch's partition are a hash
+	PartitionHashed     = 1 << 31          // if this bit is set in that batch's partition, the other bits are a hash
 )
 
 // Route returns the partition for a batch with IncarnationWelcomed: the one that it names, or its hash modulo the

@@ -7,11 +7,11 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/units"
 )
 
-// Kinds of messages in this file. A comment names the answer.
+// Kinds of messages in this file.
 const (
-	KindTrafficList Kind = 160 // also from a node, on a link of purpose request (KindTraffic)
+	KindTrafficList Kind = 160 // also from a node, on a link of purpose request; answered by KindTraffic
 	KindTraffic     Kind = 161
-	KindPeerUsage   Kind = 162 // node, on a link of purpose request; no answer
+	KindPeerUsage   Kind = 162 // from a node, on a link of purpose request; no answer
 )
 
 var quotaKinds = []kindInfo{

@@ -21,9 +21,9 @@ func (e *FrameTooLargeError) Error() string {
 // Sizes of buffers. A reader does not allocate what a frame announces: it takes a larger buffer when the smaller one is
 // full.
 const (
-	idleBytes  = 512       // what an idle connection holds
-	smallBytes = 64 << 10  // the first buffer of a frame that is larger
-	largeBytes = 512 << 10 // the second; beyond it each is twice as large as the one before, and is not pooled
+	idleBytes  = 512       // the only buffer that an idle connection holds
+	smallBytes = 64 << 10  // the first buffer for a larger frame
+	largeBytes = 512 << 10 // the second; further buffers double in size, and are not pooled
 )
 
 // Pools of buffers for frames that are larger than the idle buffer.
@@ -32,18 +32,18 @@ var (
 	largeBodies = sync.Pool{New: func() any { return new([largeBytes]byte) }}
 )
 
-// FrameReader splits a stream into frames. It holds 512 bytes while it is idle, and 64 KiB for a larger frame until
-// those have arrived. Only one goroutine may use it.
+// FrameReader splits a stream into frames. It holds 512 bytes while it is idle, and takes more memory only as the bytes
+// of a frame arrive. Only one goroutine may use it.
 type FrameReader struct {
 	in    *bufio.Reader
 	max   int
-	small *[smallBytes]byte // borrowed, nil when not
-	large *[largeBytes]byte // borrowed, nil when not
+	small *[smallBytes]byte // borrowed from smallBodies, or nil
+	large *[largeBytes]byte // borrowed from largeBodies, or nil
 
-	onPartial func(bytes int) // nil = no callback
+	onPartial func(bytes int) // see OnPartial; may be nil
 	partial   bool            // onPartial was called for a frame that is not yet whole
 
-	onLarge  func(bytes int) error // nil = no callback
+	onLarge  func(bytes int) error // see OnLarge; may be nil
 	wasLarge bool                  // onLarge was called for the frame that was returned last
 }
 
@@ -56,7 +56,7 @@ func NewFrameReader(r io.Reader, max int) *FrameReader {
 // io.EOF between frames and io.ErrUnexpectedEOF within one. After *FrameTooLargeError or an empty frame the reader
 // cannot continue.
 func (r *FrameReader) Next() ([]byte, error) {
-	r.giveBack()
+	r.releaseBuffers() // the previous body is no longer needed, and the next read may wait for long
 	if err := r.begin(); err != nil {
 		return nil, err
 	}
@@ -72,10 +72,10 @@ func (r *FrameReader) Next() ([]byte, error) {
 		return nil, fmt.Errorf("%w: empty frame", ErrMalformed)
 	}
 
-	r.await(int(n))
+	r.notePartial(int(n))
 	body, err := r.body(int(n))
 	if err == io.EOF {
-		err = io.ErrUnexpectedEOF
+		err = io.ErrUnexpectedEOF // the stream has ended after the frame's length
 	}
 	if r.partial {
 		r.partial = false
@@ -89,24 +89,24 @@ func (r *FrameReader) Next() ([]byte, error) {
 // so that a peer which sends half a frame does not block the reader for ever.
 func (r *FrameReader) OnPartial(f func(bytes int)) { r.onPartial = f }
 
-// OnLarge sets a function that is asked before a frame gets more than 64 KiB. It gets the size of the frame, and 0 when
-// the memory is returned. It may wait; its error ends the reader.
+// OnLarge sets a function that can limit the memory for large frames. It is called with the size of a frame of more
+// than 64 KiB before that is read, and with 0 when the memory is returned. It may wait; its error ends the reader.
 func (r *FrameReader) OnLarge(f func(bytes int) error) { r.onLarge = f }
 
-// begin waits for the first byte of a frame.
+// begin waits for the first byte of a frame, so that onPartial is not called for a connection that is merely idle.
 func (r *FrameReader) begin() error {
 	if r.onPartial == nil {
 		return nil
 	}
 	_, err := r.in.Peek(1)
 	if err == nil {
-		r.await(frameHead)
+		r.notePartial(frameHead)
 	}
 	return err
 }
 
-// await calls onPartial if fewer than n bytes are there.
-func (r *FrameReader) await(n int) {
+// notePartial calls onPartial if fewer than n bytes are buffered.
+func (r *FrameReader) notePartial(n int) {
 	if r.onPartial != nil && r.in.Buffered() < n {
 		r.partial = true
 		r.onPartial(n)
@@ -145,14 +145,17 @@ func (r *FrameReader) body(n int) ([]byte, error) {
 		r.wasLarge = true
 	}
 
+	// Grow only when the buffer is full, so that a peer cannot claim memory just by announcing a large frame.
 	r.small = smallBodies.Get().(*[smallBytes]byte)
 	body := r.small[:]
-	for have := 0; ; body = r.grow(body, n) {
-		k, err := io.ReadFull(r.in, body[have:min(n, len(body))])
-		have += k
+	have := 0
+	for {
+		read, err := io.ReadFull(r.in, body[have:min(n, len(body))])
+		have += read
 		if err != nil || have == n {
 			return body[:have:have], err
 		}
+		body = r.grow(body, n)
 	}
 }
 
@@ -172,8 +175,8 @@ func (r *FrameReader) grow(full []byte, n int) []byte {
 // Buffered is the number of bytes that were read from the stream but not returned. If it is 0, Next will wait.
 func (r *FrameReader) Buffered() int { return r.in.Buffered() }
 
-// giveBack returns the buffer of the last frame.
-func (r *FrameReader) giveBack() {
+// releaseBuffers returns the buffers of the last frame to their pools.
+func (r *FrameReader) releaseBuffers() {
 	if r.small != nil {
 		smallBodies.Put(r.small)
 		r.small = nil
@@ -189,7 +192,7 @@ func (r *FrameReader) giveBack() {
 }
 
 // Release returns borrowed memory before a long wait. The last body is then invalid.
-func (r *FrameReader) Release() { r.giveBack() }
+func (r *FrameReader) Release() { r.releaseBuffers() }
 
 // SetMax changes the limit for the following frames.
 func (r *FrameReader) SetMax(max int) { r.max = max }

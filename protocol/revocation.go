@@ -10,13 +10,13 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/principal"
 )
 
-// Kinds of messages in this file. A comment names the answer.
+// Kinds of messages in this file.
 const (
-	KindRevoke      Kind = 56 // add or remove (KindRevoked)
-	KindRevokeList  Kind = 57 // (KindRevocations)
+	KindRevoke      Kind = 56 // add or remove; answered by KindRevoked
+	KindRevokeList  Kind = 57 // answered by KindRevocations
 	KindRevocations Kind = 58
 	KindRevoked     Kind = 123
-	KindPeerSeen    Kind = 124 // node, on a link of purpose request (KindRevoked)
+	KindPeerSeen    Kind = 124 // from a node, on a link of purpose request; answered by KindRevoked
 )
 
 var revocationKinds = []kindInfo{
@@ -71,9 +71,9 @@ type Revoke struct {
 	Force  bool       `json:"force"` // allow cutting off the caller or a majority of the nodes
 	Entry  Revocation `json:"entry"`
 
-	Descendants bool      `json:"descendants"` // also revoke what Entry has authorised, and what that has in turn
-	Since       time.Time `json:"since"`       // Entry has authorised them at this time or later; zero = at any time
-	DryRun      bool      `json:"dry_run"`     // only answer
+	Descendants bool      `json:"descendants"` // also revoke the certificates enrolled with Entry's tokens, and so on
+	Since       time.Time `json:"since"`       // only Entry's tokens from this time on count; zero means all
+	DryRun      bool      `json:"dry_run"`     // report the effect, but change nothing
 }
 
 func (*Revoke) Kind() Kind { return KindRevoke }
@@ -127,7 +127,7 @@ type Revoked struct {
 func (*Revoked) Kind() Kind { return KindRevoked }
 
 // PeerSeen asks another node whether it has seen the identity or certificate of an entry, and whether revoking it would
-// cut the node off. (KindRevoked)
+// cut the node off. The answer is Revoked.
 type PeerSeen struct {
 	Entry       Revocation `json:"entry"`
 	Descendants bool       `json:"descendants"`

@@ -9,13 +9,13 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// Kinds of messages in this file. A comment names the answer.
+// Kinds of messages in this file.
 const (
-	KindSchedule       Kind = 20 // (KindScheduled)
+	KindSchedule       Kind = 20 // answered by KindScheduled
 	KindScheduled      Kind = 21
-	KindScheduleList   Kind = 22 // (KindSchedules)
+	KindScheduleList   Kind = 22 // answered by KindSchedules
 	KindSchedules      Kind = 23
-	KindScheduleCancel Kind = 29 // (KindOK)
+	KindScheduleCancel Kind = 29 // answered by KindOK
 )
 
 var scheduleKinds = []kindInfo{
@@ -32,8 +32,8 @@ type Schedule struct {
 	Topic       string
 	Partition   uint32
 	Incarnation uint64
-	DueMs       int64  // unix ms; 0 = DelayMs counts
-	DelayMs     uint64 // from when the broker gets it
+	DueMs       int64  // the due time in Unix ms; if it is 0, DelayMs applies
+	DelayMs     uint64 // counted from when the broker gets the request
 	Producer    [16]byte
 	Epoch       uint64
 	Sequence    uint64
@@ -59,7 +59,7 @@ func (m *Schedule) fields(f *codec.Fields) {
 // Scheduled answers Schedule.
 type Scheduled struct {
 	ID        uint64
-	DueMs     int64 // 0 with Duplicate: it was delivered, or removed
+	DueMs     int64 // 0 for a duplicate whose record was already published or removed
 	Duplicate bool  // the broker had this sequence or key already
 	Applied   uint64
 }
@@ -72,11 +72,12 @@ func (m *Scheduled) fields(f *codec.Fields) {
 	codec.Uint(f, &m.Applied)
 }
 
-// ScheduleList asks for the scheduled records, by id from From on, at most Max (0 = 1000).
+// ScheduleList asks for the scheduled records, sorted by ID. The page begins at the ID From, and has at most Max
+// records, or 1000 if Max is 0.
 type ScheduleList struct {
 	From  uint64 `json:"from"`
 	Max   uint32 `json:"max"`
-	All   bool   `json:"all"` // of all identities; needs admin
+	All   bool   `json:"all"` // list the records of all identities, which needs the right admin
 	After uint64 `json:"after"`
 }
 

@@ -4,9 +4,9 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/codec"
 )
 
-// Kinds of messages in this file. A comment names the answer.
+// Kinds of messages in this file.
 const (
-	KindSegmentRead Kind = 120 // node, on a link of purpose segments (KindSegmentData)
+	KindSegmentRead Kind = 120 // from a node, on a link of purpose segments; answered by KindSegmentData
 	KindSegmentData Kind = 121
 )
 
@@ -17,7 +17,7 @@ var segmentKinds = []kindInfo{
 
 // Limits of a link of purpose segments.
 const (
-	SegmentPartBytes     = 512 << 10                     // of a file in one SEGMENT_DATA
+	SegmentPartBytes     = 512 << 10                     // the most bytes of a file in one SEGMENT_DATA
 	SegmentFrameBytesMax = SegmentPartBytes + frameSlack // the cap of the frames on such a link
 )
 
@@ -39,7 +39,7 @@ func (m *SegmentRead) fields(f *codec.Fields) {
 
 // SegmentData answers SegmentRead. Data is empty only at or after the file's end.
 type SegmentData struct {
-	Size   uint64 // of the whole file
+	Size   uint64 // the size of the whole file
 	Offset uint64 // as asked for
 	CRC    uint32 // CRC-32C of Data
 	Data   []byte

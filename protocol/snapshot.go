@@ -2,13 +2,13 @@ package protocol
 
 import "github.com/waxwing-mq/waxwing/internal/codec"
 
-// Kinds of messages in this file. A comment names the answer.
+// Kinds of messages in this file.
 const (
-	KindSnapshotOpen  Kind = 80 // (KindSnapshot)
+	KindSnapshotOpen  Kind = 80 // answered by KindSnapshot
 	KindSnapshot      Kind = 81
-	KindSnapshotRead  Kind = 82 // (KindSnapshotData)
+	KindSnapshotRead  Kind = 82 // answered by KindSnapshotData
 	KindSnapshotData  Kind = 83
-	KindSnapshotClose Kind = 84 // (KindOK)
+	KindSnapshotClose Kind = 84 // answered by KindOK
 )
 
 var snapshotKinds = []kindInfo{
@@ -43,9 +43,9 @@ type Snapshot struct {
 	Token   uint64 `json:"token"` // names the snapshot on this connection
 	Index   uint64 `json:"index"` // raft index: everything up to it is in the snapshot
 	Records uint64 `json:"records"`
-	Bytes   uint64 `json:"bytes"` // of stored batches; the stream is somewhat longer
+	Bytes   uint64 `json:"bytes"` // the size of the stored batches; the stream is somewhat longer
 
-	TieredRecords uint64 `json:"tiered_records"` // that it lacks, because only the bucket has them
+	TieredRecords uint64 `json:"tiered_records"` // records that are left out, because only the bucket has them
 }
 
 func (*Snapshot) Kind() Kind { return KindSnapshot }

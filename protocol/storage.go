@@ -5,17 +5,17 @@ import (
 	"time"
 )
 
-// Kinds of messages in this file. A comment names the answer.
+// Kinds of messages in this file.
 const (
-	KindStorageStatus   Kind = 72 // (KindStorage)
+	KindStorageStatus   Kind = 72 // answered by KindStorage
 	KindStorage         Kind = 73
-	KindStorageExtents  Kind = 74 // (KindExtents)
+	KindStorageExtents  Kind = 74 // answered by KindExtents
 	KindExtents         Kind = 75
-	KindStorageVerify   Kind = 76 // (KindStorageVerified)
+	KindStorageVerify   Kind = 76 // answered by KindStorageVerified
 	KindStorageVerified Kind = 77
-	KindStorageScrub    Kind = 78 // (KindStorageScrubbed)
+	KindStorageScrub    Kind = 78 // answered by KindStorageScrubbed
 	KindStorageScrubbed Kind = 79
-	KindStorageErase    Kind = 85 // (KindOK)
+	KindStorageErase    Kind = 85 // answered by KindOK
 )
 
 var storageKinds = []kindInfo{
@@ -30,8 +30,8 @@ var storageKinds = []kindInfo{
 	requestOf[StorageErase]("STORAGE_ERASE"),
 }
 
-// StorageStatus asks for the segments of this node's log, oldest first: those after number After, at most Max (0 = the
-// broker's choice).
+// StorageStatus asks for the segments of this node's log, oldest first. The page begins after the segment number After,
+// and has at most Max segments. If Max is 0, the broker chooses.
 type StorageStatus struct {
 	After uint64 `json:"after"`
 	Max   uint32 `json:"max"`
@@ -112,7 +112,8 @@ type SegmentFile struct {
 	CRC  string `json:"crc32c" doc:"In hexadecimal; empty for files whose batches carry their own."`
 }
 
-// StorageExtents asks what a segment holds of each partition, by partition id, from id From on.
+// StorageExtents asks for the range of records that a segment holds of each partition, sorted by partition ID. The page
+// begins at the ID From.
 type StorageExtents struct {
 	Segment string `json:"segment" max:"64"`
 	From    uint64 `json:"from"`
@@ -139,8 +140,8 @@ type ExtentInfo struct {
 	Last      time.Time `json:"last,omitzero" doc:"Append time of the last batch."`
 }
 
-// StorageVerify asks the node to read a whole segment and compare it with its checksums, at most at BytesPerSecond (0 =
-// no limit). The node handles one such request at a time, and cancels it when its connection ends.
+// StorageVerify asks the node to read a whole segment and compare it with its checksums. BytesPerSecond limits the
+// speed, unless it is 0. The node handles one such request at a time, and cancels it when its connection ends.
 type StorageVerify struct {
 	Segment        string `json:"segment" max:"64"`
 	BytesPerSecond uint64 `json:"bytes_per_second"`

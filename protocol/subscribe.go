@@ -7,14 +7,14 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// Kinds of messages in this file. A comment names the answer.
+// Kinds of messages in this file.
 const (
-	KindSubscribe   Kind = 24 // (KindSubscribed)
+	KindSubscribe   Kind = 24 // answered by KindSubscribed
 	KindSubscribed  Kind = 25
-	KindDeliver     Kind = 26 // broker, request id 0
-	KindRecords     Kind = 30 // broker, request id 0
-	KindCredit      Kind = 27 // client, no answer, request id 0
-	KindUnsubscribe Kind = 28 // (KindOK)
+	KindDeliver     Kind = 26 // from the broker, request id 0
+	KindRecords     Kind = 30 // from the broker, request id 0
+	KindCredit      Kind = 27 // from the client, no answer, request id 0
+	KindUnsubscribe Kind = 28 // answered by KindOK
 )
 
 var subscribeKinds = []kindInfo{
@@ -37,13 +37,13 @@ type StartKind uint8
 const (
 	StartLatest   StartKind = 0
 	StartEarliest StartKind = 1
-	StartOffset   StartKind = 2 // Value = offset; needs exactly one partition
-	StartTime     StartKind = 3 // Value = unix ms: first record appended at or after it
-	StartTail     StartKind = 4 // Value = n: the last n records of each partition
-	StartAgo      StartKind = 5 // Value = ms: first record appended at most that long before the current log time
+	StartOffset   StartKind = 2 // at the offset Value; needs exactly one partition
+	StartTime     StartKind = 3 // at the first record appended at or after Value, in Unix ms
+	StartTail     StartKind = 4 // at the last Value records of each partition
+	StartAgo      StartKind = 5 // at the first record appended at most Value ms before the current log time
 )
 
-// Cursor pins one partition of a subscription to an offset (resume after reconnect).
+// Cursor is the offset at which one partition of a subscription continues after a reconnect.
 type Cursor struct {
 	Topic       string
 	Partition   uint32
@@ -66,7 +66,7 @@ type Subscribe struct {
 	Value         int64
 	CreditBytes   uint64
 	CreditRecords uint64
-	Cursors       []Cursor // override Start for these partitions, at most Limits partitions per subscription
+	Cursors       []Cursor // override Start for these partitions; at most CursorsMax
 	After         uint64   // wait until this index is applied
 	HasPartition  bool
 	OnlyPartition uint32 // with HasPartition: only this partition of the topics
@@ -126,9 +126,11 @@ const (
 // Deliver carries stored batches for some partitions of a subscription.
 type Deliver struct {
 	Sub    uint64
-	TimeMs int64 // log time when it was sent, unix ms: what the time to live of records is compared with
+	TimeMs int64 // the log time of sending, in Unix ms; the client uses it to skip expired records
 	Parts  []DeliverPart
-	// the table for short batches (batch.Publishers); only for clients with FeatureShortBatches
+
+	// Publishers is the table that restores short batches (batch.Publishers). Only clients with FeatureShortBatches get
+	// it.
 	Publishers [][]byte
 }
 
@@ -196,9 +198,9 @@ const FeaturePlain = "plain"
 // Records is Deliver for a client that does not read stored batches. It has only the records that are to be handed out.
 type Records struct {
 	Sub            uint64
-	Bytes, Records uint64 // what it costs in credit
+	Bytes, Records uint64 // the credit that this frame uses up
 	Runs           []Run
-	Positions      []Position // after the runs
+	Positions      []Position // where the partitions stand after these runs
 }
 
 // Position is how far a subscription is in a partition.

@@ -5,14 +5,14 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// Kinds of messages in this file. A comment names the answer.
+// Kinds of messages in this file.
 const (
-	KindTake           Kind = 210 // (KindTaken)
+	KindTake           Kind = 210 // answered by KindTaken
 	KindTaken          Kind = 211
-	KindTakeSettle     Kind = 212 // (KindTakeSettled)
+	KindTakeSettle     Kind = 212 // answered by KindTakeSettled
 	KindTakeSettled    Kind = 213
-	KindLeaseDetach    Kind = 214 // node, on a link of purpose group (KindSettled)
-	KindPeerTakeSettle Kind = 215 // node, on a link of purpose group (KindTakeSettled)
+	KindLeaseDetach    Kind = 214 // from a node, on a link of purpose group; answered by KindSettled
+	KindPeerTakeSettle Kind = 215 // from a node, on a link of purpose group; answered by KindTakeSettled
 )
 
 var takeKinds = []kindInfo{
@@ -35,8 +35,8 @@ const (
 type Take struct {
 	Sub    uint64
 	Group  string
-	Max    uint32 // records
-	WaitMs uint64 // for the first record
+	Max    uint32 // the most records to lease
+	WaitMs uint64 // how long to wait for the first record
 }
 
 func (*Take) Kind() Kind { return KindTake }
@@ -115,7 +115,7 @@ func (m *LeaseDetach) fields(f *codec.Fields) {
 // PeerTakeSettle forwards a TakeSettle to the leader.
 type PeerTakeSettle struct {
 	RevocationVer uint64
-	Principal     string // of the client
+	Principal     string // the client's identity
 	SPKI          [32]byte
 	Group         string
 	Items         []TakeSettlement

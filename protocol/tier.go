@@ -2,13 +2,13 @@ package protocol
 
 import "fmt"
 
-// Kinds of messages in this file. A comment names the answer.
+// Kinds of messages in this file.
 const (
-	KindTierGiveUp    Kind = 152 // (KindOK)
-	KindTierRemove    Kind = 153 // (KindTierRemoved)
+	KindTierGiveUp    Kind = 152 // answered by KindOK
+	KindTierRemove    Kind = 153 // answered by KindTierRemoved
 	KindTierRemoved   Kind = 154
-	KindArchiveResume Kind = 155 // (KindOK)
-	KindTierFind      Kind = 156 // node, on a link of purpose control (KindOK)
+	KindArchiveResume Kind = 155 // answered by KindOK
+	KindTierFind      Kind = 156 // from a node, on a link of purpose control; answered by KindOK
 )
 
 var tierKinds = []kindInfo{
@@ -65,7 +65,7 @@ func (m *TierRemove) AuditDetail() (resource, detail string) {
 
 // TierRemoved answers TierRemove.
 type TierRemoved struct {
-	Objects uint64 `json:"objects"` // that were deleted
+	Objects uint64 `json:"objects"` // how many objects were deleted
 	More    bool   `json:"more"`    // repeat the request for the rest
 }
 

@@ -5,17 +5,17 @@ import (
 	"time"
 )
 
-// Kinds of messages in this file. A comment names the answer.
+// Kinds of messages in this file.
 const (
-	KindTopicCreate Kind = 32 // (KindTopic)
-	KindTopicGet    Kind = 33 // (KindTopic)
-	KindTopicList   Kind = 34 // (KindTopics)
-	KindTopicAlter  Kind = 35 // (KindTopic)
-	KindTopicDelete Kind = 36 // (KindOK)
+	KindTopicCreate Kind = 32 // answered by KindTopic
+	KindTopicGet    Kind = 33 // answered by KindTopic
+	KindTopicList   Kind = 34 // answered by KindTopics
+	KindTopicAlter  Kind = 35 // answered by KindTopic
+	KindTopicDelete Kind = 36 // answered by KindOK
 	KindTopic       Kind = 37
 	KindTopics      Kind = 38
-	KindTopicPurge  Kind = 31  // (KindTopic)
-	KindTopicDetach Kind = 104 // (KindOK)
+	KindTopicPurge  Kind = 31  // answered by KindTopic
+	KindTopicDetach Kind = 104 // answered by KindOK
 )
 
 var topicKinds = []kindInfo{
@@ -35,8 +35,8 @@ type TopicSpec struct {
 	// Partitions is 1 by default. It can only grow, and keys then move to other partitions.
 	Partitions uint32 `json:"partitions"`
 
-	// The oldest records of a partition are deleted beyond these limits. 0 means no limit. MaxBytes and MaxRecords are
-	// per partition, so the topic holds up to Partitions times as much.
+	// The oldest records of a partition are deleted beyond these limits. 0 means no limit, so by default records are kept
+	// for ever. MaxBytes and MaxRecords are per partition, so the topic holds up to Partitions times as much.
 	MaxAge     time.Duration `json:"max_age"`
 	MaxBytes   uint64        `json:"max_bytes"`
 	MaxRecords uint64        `json:"max_records"`
@@ -51,14 +51,17 @@ type TopicSpec struct {
 
 	// AppendTime makes the append time the timestamp that Kafka's clients see in new records (LogAppendTime).
 	AppendTime bool `json:"append_time"`
-	// CompactWithin is the age at which a record has replaced older ones at the latest, give or take a minute. 0 leaves
-	// that to the broker.
+
+	// CompactWithin is the longest time until compaction removes the older records of a new record's key, give or take a
+	// minute. 0 leaves that to the broker.
 	CompactWithin time.Duration `json:"compact_within"`
+
 	// MaxMessageBytes limits an encoded record, or the batch of a Kafka producer as it is sent. The broker's limits apply
 	// as well.
 	MaxMessageBytes uint64 `json:"max_message_bytes"`
-	// KafkaConfigs has no effect. It keeps what Kafka's clients have set and the other settings cannot say, so that they
-	// read it back: NAME=VALUE, separated by spaces.
+
+	// KafkaConfigs has no effect. It keeps the configs from Kafka's clients that have no equivalent here, so that these
+	// clients can read them back: NAME=VALUE, separated by spaces.
 	KafkaConfigs string `json:"kafka_configs" max:"2048"`
 
 	// Queue deletes the records that all attached groups have acknowledged, Kafka's too. Dead records stay until they
@@ -71,8 +74,8 @@ type TopicSpec struct {
 	// KafkaCompression is the codec in which Kafka's clients get the records: gzip, snappy, lz4 or zstd. "" means none.
 	KafkaCompression string `json:"kafka_compression" max:"16"`
 
-	// Tiered moves old records from the disks to the archive's bucket, where readers still get them. Without it, those
-	// that are there stay there.
+	// Tiered moves old records from the disks to the archive's bucket, where readers still get them. If it is turned off
+	// again, the records in the bucket stay there.
 	Tiered bool `json:"tiered"`
 	// LocalAge is the age at which records move. With 0 they move when a disk is half full.
 	LocalAge time.Duration `json:"local_age"`
@@ -107,8 +110,8 @@ func (*TopicGet) Kind() Kind { return KindTopicGet }
 
 func (m *TopicGet) AfterIndex() uint64 { return m.After }
 
-// TopicList asks for the topics that match Pattern and that the caller may see, sorted by name, after the name From, at
-// most Max (0 = 1000).
+// TopicList asks for the topics that match Pattern and that the caller may see, sorted by name. The page begins after
+// the name From, and has at most Max topics, or 1000 if Max is 0.
 type TopicList struct {
 	Pattern string `json:"pattern" max:"255"`
 	From    string `json:"from" max:"255"`
@@ -120,7 +123,8 @@ func (*TopicList) Kind() Kind { return KindTopicList }
 
 func (m *TopicList) AfterIndex() uint64 { return m.After }
 
-// TopicAlter changes the settings that are not zero in Spec. Other settings that Reset names get their defaults.
+// TopicAlter changes the settings that are not zero in Spec. A setting that is zero there and named in Reset gets its
+// default again.
 type TopicAlter struct {
 	Name  string    `json:"name" max:"255"`
 	Spec  TopicSpec `json:"spec"`
@@ -133,7 +137,7 @@ func (m *TopicAlter) AuditDetail() (resource, detail string) {
 	return m.Name, describe(&m.Spec, m.Reset)
 }
 
-// TopicDelete removes a topic and its records. Incarnation 0 = any.
+// TopicDelete removes a topic and its records. Unless Incarnation is 0, the topic must have that incarnation.
 type TopicDelete struct {
 	Name        string `json:"name" max:"255"`
 	Incarnation uint64 `json:"incarnation"`
@@ -146,8 +150,8 @@ func (m *TopicDelete) AuditDetail() (resource, detail string) { return m.Name, "
 // TopicPurge deletes the records of a topic. Its settings, offsets and groups stay.
 type TopicPurge struct {
 	Name        string       `json:"name" max:"255"`
-	Incarnation uint64       `json:"incarnation"`      // 0 = any
-	Below       []PurgeBelow `json:"below" max:"4096"` // only these records; none = all
+	Incarnation uint64       `json:"incarnation"`      // as in TopicDelete
+	Below       []PurgeBelow `json:"below" max:"4096"` // delete only these records; empty means all
 }
 
 // PurgeBelow names the records of a partition that are below an offset.

@@ -2,11 +2,11 @@ package protocol
 
 import "time"
 
-// Kinds of messages in this file. A comment names the answer.
+// Kinds of messages in this file.
 const (
-	KindTransactionList  Kind = 240 // (KindTransactions)
+	KindTransactionList  Kind = 240 // answered by KindTransactions
 	KindTransactions     Kind = 241
-	KindTransactionAbort Kind = 242 // (KindOK)
+	KindTransactionAbort Kind = 242 // answered by KindOK
 )
 
 var transactionKinds = []kindInfo{
@@ -15,11 +15,11 @@ var transactionKinds = []kindInfo{
 	requestOf[TransactionAbort]("TRANSACTION_ABORT"),
 }
 
-// TransactionList asks for the open transactions of Kafka producers, by id and identity: the caller's own, or with the
-// right observe or admin all.
+// TransactionList asks for the open transactions of Kafka producers, sorted by ID and identity. A caller with the right
+// observe or admin sees all of them; others see their own.
 type TransactionList struct {
-	Topic string `json:"topic" max:"255"` // only those with records in it; "" = all
-	From  string `json:"from" max:"2304"` // Transactions.Next
+	Topic string `json:"topic" max:"255"` // if set, only transactions with records in this topic
+	From  string `json:"from" max:"2304"` // Next of the previous page; empty for the first page
 	After uint64 `json:"after"`
 }
 

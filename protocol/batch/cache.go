@@ -14,12 +14,12 @@ const (
 // UnpackCache keeps the batches that were unpacked last. Members of a consumer group often take one batch in many small
 // leases. The zero value is ready, and safe for concurrent use.
 type UnpackCache struct {
-	BytesMax int // lowers the limit of 16 MiB; 0 = it does not. Set it before the first use.
+	BytesMax int // unless 0, it lowers the limit of 16 MiB. Set it before the first use.
 
 	mu sync.Mutex
 	// Guarded by mu.
-	records map[string][]byte // by stored header, which has partition, offset and checksum
-	order   []string          // oldest first
+	records map[string][]byte // the key is the stored header, which has partition, offset and checksum
+	order   []string          // the keys, oldest first
 	bytes   int
 }
 
@@ -38,6 +38,8 @@ func (c *UnpackCache) Unpack(b *Batch) error {
 		b.Records = records
 		return nil
 	}
+
+	// Unpack without the lock. Two readers may then do the same work, and add keeps the first result.
 	if err := b.Unpack(); err != nil {
 		return err
 	}
@@ -46,6 +48,7 @@ func (c *UnpackCache) Unpack(b *Batch) error {
 	return nil
 }
 
+// add stores the records of a batch, and evicts the oldest batches beyond the limits.
 func (c *UnpackCache) add(header string, records []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -57,9 +60,12 @@ func (c *UnpackCache) add(header string, records []byte) {
 		c.records = map[string][]byte{}
 	}
 
-	c.records[header], c.order, c.bytes = records, append(c.order, header), c.bytes+len(header)+cap(records)
-	most := min(cmp.Or(c.BytesMax, cacheBytes), cacheBytes)
-	for len(c.order) > cacheBatches || len(c.order) > 1 && c.bytes > most {
+	c.records[header] = records
+	c.order = append(c.order, header)
+	c.bytes += len(header) + cap(records)
+
+	bytesMax := min(cmp.Or(c.BytesMax, cacheBytes), cacheBytes)
+	for len(c.order) > cacheBatches || len(c.order) > 1 && c.bytes > bytesMax {
 		oldest := c.order[0]
 		c.order = c.order[1:]
 		c.bytes = c.bytes - len(oldest) - cap(c.records[oldest])

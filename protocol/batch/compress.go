@@ -7,7 +7,7 @@ import (
 )
 
 const (
-	encoderWindow  = 256 << 10  // the client's default batch
+	encoderWindow  = 256 << 10  // the size of the client's default batch
 	skippableMagic = 0x184d2a50 // begins a zstd frame that decoders ignore
 )
 
@@ -17,7 +17,9 @@ type Compressor struct{ encoder *zstd.Encoder }
 
 // Append appends the compressed form of a plain blob if that is at least a fifth smaller, and reports whether it did.
 func (c *Compressor) Append(dst, blob []byte) ([]byte, bool) {
-	if c.encoder == nil { // NewWriter fails only for invalid options; TLS and the stored batch have checksums
+	if c.encoder == nil {
+		// NewWriter fails only for invalid options. The CRC of zstd is off, because TLS and the stored batch have their own
+		// checksums.
 		c.encoder, _ = zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1),
 			zstd.WithWindowSize(encoderWindow), zstd.WithLowerEncoderMem(true), zstd.WithEncoderCRC(false))
 	}
@@ -25,9 +27,12 @@ func (c *Compressor) Append(dst, blob []byte) ([]byte, bool) {
 	start := len(dst)
 	dst = binary.BigEndian.AppendUint32(append(dst, compressedTag, codecZstd), uint32(len(blob)))
 	dst = c.encoder.EncodeAll(blob, dst)
-	if short := len(blob)/ratioMax + 1 - (len(dst) - start); short > 0 {
-		dst = appendPadding(dst, short)
+
+	// Readers refuse a blob that unpacks to more than ratioMax times its size, so pad one that compresses better.
+	if missing := len(blob)/ratioMax + 1 - (len(dst) - start); missing > 0 {
+		dst = appendPadding(dst, missing)
 	}
+
 	if len(dst)-start > len(blob)-len(blob)/5 {
 		return dst[:start], false
 	}

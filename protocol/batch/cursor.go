@@ -13,18 +13,18 @@ import (
 // Cursor iterates over the records of a blob. It is safe on any bytes: an error ends the iteration and is returned by
 // Err.
 type Cursor struct {
-	c     codec.Cursor
-	n     int
+	in    codec.Cursor
+	count int    // how many records were read, for error texts
 	names *Names // may be nil
 }
 
 // Records starts at the first record of a plain blob (see Unpack).
-func Records(blob []byte) Cursor { return Cursor{c: codec.NewCursor(blob)} }
+func Records(blob []byte) Cursor { return Cursor{in: codec.NewCursor(blob)} }
 
 // Next decodes the next record into r and reports whether there was one. Key, Body and header values are slices of the
 // blob. It reuses the slice r.Headers, and its names where they are equal.
 func (c *Cursor) Next(r *Record) bool {
-	if !c.c.More() {
+	if !c.in.More() {
 		return false
 	}
 
@@ -33,58 +33,61 @@ func (c *Cursor) Next(r *Record) bool {
 		return nil
 	})
 	if err != nil {
-		c.c.Fail(err)
+		c.in.Fail(err)
 	}
 
-	c.n++
-	return c.c.Err() == nil
+	c.count++
+	return c.in.Err() == nil
 }
 
-// decode reads one record into r.
+// decode reads one record into r. The codec's cursor keeps the first error, so the caller checks only once.
 func (c *Cursor) decode(r *Record) {
-	more := c.c.Array(codec.FieldsMax) - fields
-	if more < 0 {
-		c.c.Fail(codec.ErrCount)
+	extraFields := c.in.Array(codec.FieldsMax) - recordFields
+	if extraFields < 0 {
+		c.in.Fail(codec.ErrCount)
 	}
 
-	r.Key = binOrNil(&c.c)
+	r.Key = binOrNil(&c.in)
 	r.Headers = r.Headers[:0]
-	if !c.c.Nil() {
+	if !c.in.Nil() {
 		c.headers(r)
 	}
 
-	r.Body = binOrNil(&c.c)
+	r.Body = binOrNil(&c.in)
 	r.TTL, r.EventTime = 0, time.Time{}
-	if !c.c.Nil() {
-		r.TTL = time.Duration(c.c.UintMax(ttlMsMax)) * time.Millisecond
+	if !c.in.Nil() {
+		r.TTL = time.Duration(c.in.UintMax(ttlMsMax)) * time.Millisecond
 	}
-	if more > 0 && !c.c.Nil() {
-		r.EventTime = EventTime(c.c.Int())
+	if extraFields > 0 && !c.in.Nil() {
+		r.EventTime = EventTime(c.in.Int())
 	}
 
-	for ; more > 1; more-- { // fields of later versions
-		c.c.Skip()
+	// The first extra field was the event time. Skip those that later versions may add.
+	for ; extraFields > 1; extraFields-- {
+		c.in.Skip()
 	}
 }
 
 // headers reads the list of headers into r.
 func (c *Cursor) headers(r *Record) {
-	n := beginHeaders(&c.c)
-	for i := 0; i < n && c.c.Err() == nil; i++ {
+	n := beginHeaders(&c.in)
+	for i := 0; i < n && c.in.Err() == nil; i++ {
+		// Reslice instead of appending: the slot still has the previous record's name, which is reused if it is equal.
 		r.Headers = slices.Grow(r.Headers, 1)[:i+1]
-		if name := &r.Headers[i].Name; c.names == nil {
-			c.c.StrInto(name, math.MaxInt32)
+		name := &r.Headers[i].Name
+		if c.names == nil {
+			c.in.StrInto(name, math.MaxInt32)
 		} else {
-			c.names.Set(name, c.c.Str(math.MaxInt32))
+			c.names.Set(name, c.in.Str(math.MaxInt32))
 		}
-		r.Headers[i].Value = binOrNil(&c.c)
+		r.Headers[i].Value = binOrNil(&c.in)
 	}
 }
 
 // beginRecord reads the head of a record and reports whether the record has an event time.
 func beginRecord(c *codec.Cursor) (timed bool) {
 	n := c.Array(timedFields)
-	if n < fields {
+	if n < recordFields {
 		c.Fail(codec.ErrCount)
 	}
 	return n == timedFields
@@ -107,12 +110,12 @@ func binOrNil(c *codec.Cursor) []byte {
 }
 
 // Rest returns the part of the blob that was not read.
-func (c *Cursor) Rest() []byte { return c.c.Rest() }
+func (c *Cursor) Rest() []byte { return c.in.Rest() }
 
 // Err is the error that ended the iteration, or nil.
 func (c *Cursor) Err() error {
-	if err := c.c.Err(); err != nil {
-		return &FormatError{fmt.Sprintf("record %d", c.n-1), err}
+	if err := c.in.Err(); err != nil {
+		return &FormatError{fmt.Sprintf("record %d", c.count-1), err}
 	}
 	return nil
 }

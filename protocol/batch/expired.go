@@ -15,15 +15,15 @@ func (m *Meta) Expired(r *Record, nowMs int64) bool {
 	return m.MinTTLMs > 0 && r.TTL > 0 && nowMs-m.TimeMs >= r.TTL.Milliseconds()
 }
 
-// expiresMs returns when the first record of the batch expires; 0 = none does.
+// expiresMs returns when the first record of the batch expires, or 0 if none does.
 func (m *Meta) expiresMs() int64 {
 	if m.MinTTLMs == 0 {
 		return 0
 	}
-	return m.TimeMs + int64(min(m.MinTTLMs, math.MaxInt64/2))
+	return m.TimeMs + int64(min(m.MinTTLMs, math.MaxInt64/2)) // the cap prevents an overflow
 }
 
-// ExpiresMs returns when the first record of a valid stored batch expires (unix ms); 0 = none does.
+// ExpiresMs returns when the first record of a valid stored batch expires, in Unix ms, or 0 if none does.
 func ExpiresMs(stored []byte) int64 {
 	var m Meta
 	c := codec.NewCursor(stored[min(headerAt, len(stored)):])
@@ -31,9 +31,12 @@ func ExpiresMs(stored []byte) int64 {
 	return m.expiresMs()
 }
 
-// RemoveExpired removes from b the batches in which every record has expired at nowMs, and those that were moved here
-// from a topic for which unwanted returns true (nil = none). b must hold complete batches; it is changed in place. A
-// batch with one live record stays complete. records counts what is left. Damaged bytes are an error.
+// RemoveExpired removes from b the batches in which every record has expired at nowMs. A batch with one live record
+// stays complete. If unwanted is not nil, it also removes the batches whose Origin is a topic for which unwanted
+// returns true.
+//
+// b must hold complete batches, and is changed in place. RemoveExpired returns the remaining batches and the number of
+// their records. Damaged bytes are an error.
 func RemoveExpired(b []byte, nowMs int64, unwanted func(topic []byte) bool) (left []byte, records uint32, err error) {
 	rest, kept := b, 0
 	for len(rest) > 0 {
@@ -55,45 +58,47 @@ func RemoveExpired(b []byte, nowMs int64, unwanted func(topic []byte) bool) (lef
 	return b[:kept], records, nil
 }
 
-// droppable returns the size of the first batch of b and whether to remove it. For most batches the header is enough to
-// decide.
+// droppable returns the size and the number of records of the first batch of b, and whether to remove it. For most
+// batches the header is enough to decide, which saves computing the CRC and decoding the records.
 func droppable(b []byte, nowMs int64, unwanted func([]byte) bool) (size int, count uint32, drop bool, err error) {
 	if size, err = sizeOf(b); err != nil {
 		return 0, 0, false, err
 	}
 
-	m := Batch{}
+	parsed := Batch{}
 	c := codec.NewCursor(b[headerAt:size])
-	compacted := parseHeaderStart(&c, &m.Meta)
+	compacted := parseHeaderStart(&c, &parsed.Meta)
 	origin := skipToOrigin(&c)
 	if err := c.Err(); err != nil {
 		return 0, 0, false, fmt.Errorf("%w: header: %w", ErrCorrupt, err)
 	}
 	if len(origin) > 0 && unwanted != nil && unwanted(origin) {
-		return size, m.Count, true, nil
+		return size, parsed.Count, true, nil
 	}
 
-	mayExpire := m.MinTTLMs > 0 && nowMs-m.TimeMs >= int64(m.MinTTLMs)
+	mayExpire := parsed.MinTTLMs > 0 && nowMs-parsed.TimeMs >= int64(parsed.MinTTLMs)
 	if !mayExpire && !compacted {
-		return size, m.Count, false, nil
+		return size, parsed.Count, false, nil
 	}
-	if _, err := Parse(b, &m); err != nil {
+	if _, err := Parse(b, &parsed); err != nil {
 		return 0, 0, false, err
 	}
-	if !compacted { // a client must see that records were removed, even if none is left
-		drop, err = m.allExpired(nowMs)
+
+	// A compacted batch always stays: a client must see that records were removed, even if none is left.
+	if !compacted {
+		drop, err = parsed.allExpired(nowMs)
 	}
-	return size, m.Len(), drop, err
+	return size, parsed.Len(), drop, err
 }
 
-// skipToOrigin reads a header after parseHeaderStart, up to the topic of its origin; nil = it has none.
+// skipToOrigin continues after parseHeaderStart, and returns the topic of the batch's origin, or nil if it has none.
 func skipToOrigin(c *codec.Cursor) []byte {
-	c.Str(publisherBytesMax)
-	c.Bin(32)
-	c.Uint()
-	c.Bin(16)
-	c.Uint()
-	c.Uint()
+	c.Str(publisherBytesMax) // publisher
+	c.Bin(32)                // key hash
+	c.Uint()                 // policy version
+	c.Bin(16)                // producer ID
+	c.Uint()                 // epoch
+	c.Uint()                 // base sequence
 	if c.Nil() {
 		return nil
 	}

@@ -8,18 +8,19 @@ import (
 
 // Limits are the limits that Scan checks.
 type Limits struct {
-	RecordBytes int // one encoded record
-	Records     int // of one blob
-	Bytes       int // of one blob
+	RecordBytes int // the most bytes of one encoded record
+	Records     int // the most records in one blob
+	Bytes       int // the most bytes of one blob, unpacked
 
-	EventMs int64 // the latest event time, in Unix milliseconds; 0 = any
+	EventMs int64 // the latest allowed event time, in Unix milliseconds; 0 means no limit
 }
 
 // DefaultLimits are the limits of docs/internals/design.md section 4.
 func DefaultLimits() Limits { return Limits{RecordBytes: 8 << 20, Records: 65535, Bytes: 8 << 20} }
 
-// Headers is how many headers a record may have: one for every 64 bytes of the largest record, and at least 1,024. An
-// encoded header can have 2 bytes and a decoded one has 40, so a reader needs no more for them than for the record.
+// Headers is how many headers a record may have: one for every 64 bytes of the largest record, and at least 1,024. A
+// header can take as little as 2 bytes when encoded, but takes 40 when decoded. With this limit, a reader needs no more
+// memory for the decoded headers than for the largest record.
 func (l *Limits) Headers() int { return max(l.RecordBytes/64, 1024) }
 
 // ErrEventAhead is the cause of the *FormatError for an event time beyond Limits.EventMs.

@@ -10,16 +10,16 @@ import (
 type Meta struct {
 	Flags         Flags
 	Partition     topic.PartitionID
-	BaseOffset    topic.Offset // of record 0
-	Count         uint32       // of offsets; see Len
+	BaseOffset    topic.Offset // the first offset of the batch
+	Count         uint32       // how many offsets the batch covers, including removed records; see Len
 	TimeMs        int64        // append time, unix ms, never decreasing within a partition
-	MinTTLMs      uint64       // shortest time to live; 0 = no record has one
-	Publisher     string       // verified principal
-	SPKI          [32]byte
-	PolicyVersion uint64 // the policy that allowed it
+	MinTTLMs      uint64       // the shortest time to live; 0 if no record has one
+	Publisher     string       // the publisher's verified identity
+	SPKI          [32]byte     // the SHA-256 of the publisher's public key
+	PolicyVersion uint64       // the version of the policy that allowed the publish
 	Producer      [16]byte
 	Epoch         uint64
-	BaseSequence  uint64 // of record 0
+	BaseSequence  uint64 // the producer's sequence for BaseOffset
 	Origin        *Origin
 	MaxEventMs    int64 // with HasEventTime: no record has a later event time
 	Removed       Runs  // the offsets whose records compaction has removed, counted from BaseOffset

@@ -2,11 +2,11 @@ package batch
 
 import "strings"
 
-// Names makes header names that share their memory, so that not each one is an allocation. It is for readers that do
-// not keep the names. The zero value is ready.
+// Names allocates header names from a shared buffer, which saves an allocation for each. One name keeps the whole
+// buffer alive, so it is for readers that do not keep the names. The zero value is ready.
 type Names struct{ shared strings.Builder }
 
-// Set sets a name, unless it is equal.
+// Set sets *name to a copy of to, unless the two are equal already.
 func (n *Names) Set(name *string, to []byte) {
 	const sharedBytes = 16 << 10
 	if *name == string(to) {
@@ -16,7 +16,7 @@ func (n *Names) Set(name *string, to []byte) {
 	n.shared.Write(to)
 	*name = n.shared.String()[start:]
 	if n.shared.Len() > sharedBytes {
-		n.shared.Reset()
+		n.shared.Reset() // starts a new buffer, so earlier names stay valid
 	}
 }
 

@@ -12,17 +12,17 @@ import (
 // Record is what a client publishes. Nil and empty differ in key, body and header values: copy them with bytes.Clone,
 // which keeps the difference.
 type Record struct {
-	Key       []byte        // nil = no key
+	Key       []byte        // nil means no key
 	Headers   Headers       // in the order sent
-	Body      []byte        // nil = a tombstone
-	TTL       time.Duration // 0 = lives as long as the topic keeps it; whole milliseconds
-	EventTime time.Time     // zero = none; whole milliseconds
+	Body      []byte        // nil makes the record a tombstone
+	TTL       time.Duration // in whole milliseconds; with 0, the record lives as long as the topic keeps it
+	EventTime time.Time     // in whole milliseconds; the zero time means none
 }
 
 const (
-	fields      = 4                                        // length of a record's array
-	timedFields = 5                                        // the same with an event time
-	ttlMsMax    = math.MaxInt64 / uint64(time.Millisecond) // the longest time.Duration
+	recordFields = 4                                        // length of a record's array
+	timedFields  = 5                                        // the same with an event time
+	ttlMsMax     = math.MaxInt64 / uint64(time.Millisecond) // the longest time.Duration
 )
 
 // EventTime converts unix ms to a Record.EventTime. The result is never zero, and its UnixMilli is ms.
@@ -37,7 +37,7 @@ func EventTime(ms int64) time.Time {
 // AppendRecord appends the encoding of r. It checks no limits (see Check), and header names must be valid UTF-8.
 func AppendRecord(dst []byte, r *Record) []byte {
 	if r.EventTime.IsZero() {
-		return appendFields(codec.AppendArray(dst, fields), r)
+		return appendFields(codec.AppendArray(dst, recordFields), r)
 	}
 	dst = appendFields(codec.AppendArray(dst, timedFields), r)
 	return codec.AppendInt(dst, r.EventTime.UnixMilli())
@@ -84,6 +84,8 @@ func ttlMs(d time.Duration) uint64 {
 
 // MaxRecordLen returns an upper bound of the encoded length of r, without encoding it.
 func MaxRecordLen(r *Record) int {
+	// The largest msgpack heads of the array, key, headers and body, then the time to live and the event time. Each header
+	// adds two heads of 5 bytes.
 	const heads = 1 + 5 + 5 + 5 + 9 + 9
 	n := heads + len(r.Key) + len(r.Body)
 	for i := range r.Headers {

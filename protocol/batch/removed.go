@@ -64,13 +64,16 @@ func (m *Meta) eachOf(blob []byte, visit func(at topic.Offset, r *Record, raw []
 	return nil
 }
 
-// withoutRemoved takes the removed records out of a blob that was compressed, and so has all records. It works in
-// place.
+// withoutRemoved takes the removed records out of a blob that has just been unpacked. Such a blob has a record for
+// every offset, unlike one that is stored plain. It works in place.
 func (m *Meta) withoutRemoved(blob []byte) ([]byte, error) {
 	if m.Removed == "" {
 		return blob, nil
 	}
-	all, removed, kept := Meta{Count: m.Count}, m.Removed.From(0), blob[:0]
+
+	all := Meta{Count: m.Count} // without Removed, so that eachOf visits every record
+	removed := m.Removed.From(0)
+	kept := blob[:0]
 	err := all.eachOf(blob, func(at topic.Offset, _ *Record, raw []byte) bool {
 		if !removed.Has(at) {
 			kept = append(kept, raw...)
@@ -83,39 +86,46 @@ func (m *Meta) withoutRemoved(blob []byte) ([]byte, error) {
 // emptyCountMax is the most offsets of one empty batch.
 const emptyCountMax = math.MaxInt32
 
-// Remover rewrites consecutive batches of a partition without some of their records, of which no byte stays. Adjacent
-// batches that have no record left become one. The Canonical form of its output is part of the segment format,
-// because replicas compare it.
+// Remover rewrites consecutive batches of a partition without some of their records. No byte of a removed record stays,
+// and the other records keep their offsets. Adjacent batches that have no record left are merged into one.
+//
+// The Canonical form of its output is part of the segment format, because replicas compare it.
 type Remover struct {
-	// NextRemoved returns the first offset to remove from at on. Calls have ascending offsets.
+	// NextRemoved returns the lowest offset to remove that is not below at. It is called with ascending offsets.
 	NextRemoved func(at topic.Offset) topic.Offset
-	From        topic.Offset // the output begins here, also in the middle of a batch
-	ExpiredMs   int64        // records whose time to live has ended at this time are removed, too; 0 = none
-	Compressor  *Compressor  // nil = it makes one when it needs it
 
-	empty   Meta  // not written yet; Count 0 = none
-	version uint8 // of the last batch that went into empty
+	From       topic.Offset // the output begins at this offset, even in the middle of a batch
+	ExpiredMs  int64        // unless 0, records that have expired at this time are removed, too
+	Compressor *Compressor  // if nil, the Remover makes one when it needs it
+
+	empty   Meta  // the merged empty batch that is not written yet; its Count is 0 if there is none
+	version uint8 // the format version of the last batch that was merged into empty
 }
 
 // Append appends the rewritten form of stored batches. Call Flush after the last ones.
 func (r *Remover) Append(dst, batches []byte) (_ []byte, err error) {
 	var b Batch
 	for len(batches) > 0 {
-		if batches, err = Parse(batches, &b); err != nil {
+		batches, err = Parse(batches, &b)
+		if err != nil {
 			return nil, err
 		}
 		if b.End() <= r.From {
 			continue
 		}
 
+		// Decode the records only if some of them may have to go.
 		before := b.Meta
-		if at := b.expiresMs(); b.BaseOffset < r.From || r.NextRemoved(b.BaseOffset) < b.End() ||
-			at > 0 && at <= r.ExpiredMs {
+		expiresMs := b.expiresMs()
+		hasExpired := expiresMs > 0 && expiresMs <= r.ExpiredMs
+		if b.BaseOffset < r.From || r.NextRemoved(b.BaseOffset) < b.End() || hasExpired {
 			if err := r.remove(&b); err != nil {
 				return nil, err
 			}
 		}
 
+		// An empty batch is held back, so that following ones can be merged into it. Flush writes it before the next batch
+		// with records, which keeps the offsets in order.
 		switch {
 		case b.Len() == 0:
 			dst = r.addEmpty(dst, &b.Meta)
@@ -130,17 +140,23 @@ func (r *Remover) Append(dst, batches []byte) (_ []byte, err error) {
 	return dst, nil
 }
 
-// remove changes b.Meta and b.Records.
+// remove takes the unwanted records out of b. It updates b.Meta and b.Records, but not b.Raw.
 func (r *Remover) remove(b *Batch) error {
-	var kept, all []byte // a compressed blob has all offsets: all has an empty record in the place of each removed one
+	// kept collects the remaining records, as a plain blob has them. A compressed blob must have a record for every
+	// offset, so padded also has an empty record in the place of each removed one.
+	var kept, padded []byte
 	base := max(b.BaseOffset, r.From)
 	minTTLMs := uint64(0)
-	unpacked := *b
+	unpacked := *b // a copy, so that b still shows whether it was compressed
 	removed := RunBuilder{Base: base}
-	next := base
+	next := base // the first offset that is neither kept nor marked as removed yet
+
+	// skipTo marks the offsets from next up to at as removed. That includes those of earlier compactions, which Each does
+	// not visit.
 	skipTo := func(at topic.Offset) {
-		for removed.Add(next, at); next < at && IsCompressed(b.Records); next++ {
-			all = AppendRecord(all, &Record{})
+		removed.Add(next, at)
+		for ; next < at && IsCompressed(b.Records); next++ {
+			padded = AppendRecord(padded, &Record{})
 		}
 	}
 
@@ -153,41 +169,46 @@ func (r *Remover) remove(b *Batch) error {
 		kept = append(kept, raw...)
 		next = at + 1
 		if IsCompressed(b.Records) {
-			all = append(all, raw...)
+			padded = append(padded, raw...)
 		}
+
+		// Find the shortest time to live among the remaining records. A header without one stays so: dead letters keep their
+		// values, but must not expire.
 		if ttl := ttlMs(record.TTL); b.MinTTLMs > 0 && ttl > 0 && (minTTLMs == 0 || ttl < minTTLMs) {
 			minTTLMs = ttl
 		}
 		return true
 	})
-
 	skipTo(b.End())
+
+	// A compressed batch is compressed again, but only if that is smaller than the remaining plain records.
 	if IsCompressed(b.Records) && len(kept) > 0 {
 		if r.Compressor == nil {
 			r.Compressor = new(Compressor)
 		}
-		if packed, ok := r.Compressor.Append(nil, all); ok && len(packed)+len(repackedMark) < len(kept) {
-			kept = append(packed, repackedMark...)
+		if packed, ok := r.Compressor.Append(nil, padded); ok && len(packed)+len(repackedSuffix) < len(kept) {
+			kept = append(packed, repackedSuffix...)
 		}
 	}
 
-	cut := uint32(base - b.BaseOffset)
+	// Offsets below From leave the batch altogether. The sequence moves with the base, so each record keeps its own.
+	trimmed := uint32(base - b.BaseOffset)
 	b.BaseOffset = base
-	b.Count -= cut
-	b.BaseSequence += uint64(cut)
+	b.Count -= trimmed
+	b.BaseSequence += uint64(trimmed)
 	b.Removed = removed.Runs()
 	b.Records = kept
 	b.MinTTLMs = minTTLMs
 	return err
 }
 
-// repackedMark ends a blob that a Remover has compressed. It is an empty skippable frame, so decoders ignore it.
-const repackedMark = "\x51\x2a\x4d\x18\x00\x00\x00\x00"
+// repackedSuffix ends a blob that a Remover has compressed. It is an empty skippable frame, so decoders ignore it.
+const repackedSuffix = "\x51\x2a\x4d\x18\x00\x00\x00\x00"
 
 // Canonical returns the form of a stored batch that is the same on all replicas. That is the batch itself, unless a
 // Remover has compressed it: then it is unpacked, because versions of zstd differ (docs/decisions/0830).
 func Canonical(stored []byte) []byte {
-	if !bytes.HasSuffix(stored, []byte(repackedMark)) {
+	if !bytes.HasSuffix(stored, []byte(repackedSuffix)) {
 		return stored
 	}
 	var b Batch
@@ -197,7 +218,7 @@ func Canonical(stored []byte) []byte {
 	return AppendVersion(nil, b.Version(), &b.Meta, b.Records)
 }
 
-// addEmpty adds a batch to the empty one. That gets the latest time, so times still never decrease.
+// addEmpty merges a batch without records into r.empty. The result gets the latest time, so times still never decrease.
 func (r *Remover) addEmpty(dst []byte, m *Meta) []byte {
 	if m.BaseOffset != r.empty.End() || uint64(r.empty.Count)+uint64(m.Count) > emptyCountMax {
 		dst = r.Flush(dst)
@@ -207,7 +228,7 @@ func (r *Remover) addEmpty(dst []byte, m *Meta) []byte {
 	}
 	r.empty.Count += m.Count
 	r.empty.TimeMs = m.TimeMs
-	r.empty.Flags = r.empty.Flags & m.Flags
+	r.empty.Flags = r.empty.Flags & m.Flags // it stays Void only if all merged batches are
 	return dst
 }
 

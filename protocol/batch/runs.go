@@ -30,7 +30,8 @@ func (r Runs) next() (skip, count uint64, rest Runs) {
 func (r Runs) Within(span uint64) bool {
 	for first := true; r != ""; first = false {
 		skip, count, rest := r.next()
-		if count == 0 || skip == 0 && !first || skip > span || count > span-skip {
+		malformed := count == 0 || skip == 0 && !first
+		if malformed || skip > span || count > span-skip { // skip+count could overflow
 			return false
 		}
 		span, r = span-skip-count, rest
@@ -56,7 +57,7 @@ type RunCursor struct {
 	from, end topic.Offset // the current run
 }
 
-// NextIn returns the first offset from at on that is in the set, or the highest possible offset.
+// NextIn returns the lowest offset in the set that is not below at, or math.MaxInt64 if there is none.
 func (c *RunCursor) NextIn(at topic.Offset) topic.Offset {
 	for c.end <= at || c.from == c.end {
 		if c.rest == "" {
@@ -70,7 +71,7 @@ func (c *RunCursor) NextIn(at topic.Offset) topic.Offset {
 	return max(at, c.from)
 }
 
-// NextOut returns the first offset from at on that is not in the set.
+// NextOut returns the lowest offset outside the set that is not below at.
 func (c *RunCursor) NextOut(at topic.Offset) topic.Offset {
 	if c.Has(at) {
 		return c.end
@@ -85,8 +86,10 @@ func (c *RunCursor) Has(at topic.Offset) bool { return c.NextIn(at) == at }
 type RunBuilder struct {
 	Base topic.Offset
 
-	closed             []byte
-	written, from, end topic.Offset // counted from Base: the end of the closed runs, and the open run
+	// The offsets are counted from Base.
+	closed    []byte       // the encoded runs that cannot grow any more
+	written   topic.Offset // the end of the last closed run
+	from, end topic.Offset // the open run
 }
 
 // Add adds the offsets from..end-1.

@@ -31,10 +31,10 @@ const KnownFlags = HasKeys | HasTTL | SameTTL | Void | HasEventTime | LacksEvent
 type Info struct {
 	Count    uint32
 	Flags    Flags
-	MinTTLMs uint64 // the shortest time to live in it; 0 = no record has one
+	MinTTLMs uint64 // the shortest time to live; 0 if no record has one
 	Keys     uint32 // how many records have a key; commands do not carry this
 
-	MaxEventMs int64 // with HasEventTime: the largest one
+	MaxEventMs int64 // with HasEventTime: the latest event time
 }
 
 // Scan validates a blob from a client, plain or compressed: complete records within lim, and headers with valid names.
@@ -83,7 +83,8 @@ func scanRecords(blob []byte, lim *Limits) (info Info, _ error) {
 	return info, nil
 }
 
-// scanRecord checks the next record and adds it to info.
+// scanRecord checks the next record and adds it to info. It reads key, headers, body, time to live and event time in
+// this order, without copying them.
 func (info *Info) scanRecord(c *codec.Cursor, lim *Limits) error {
 	start := c.Off()
 	timed := beginRecord(c)
@@ -98,7 +99,7 @@ func (info *Info) scanRecord(c *codec.Cursor, lim *Limits) error {
 		}
 	}
 
-	binOrNil(c)
+	binOrNil(c) // the body may be any bytes
 	if !c.Nil() {
 		info.addTTL(c)
 	}
@@ -107,8 +108,9 @@ func (info *Info) scanRecord(c *codec.Cursor, lim *Limits) error {
 	if timed {
 		eventMs = c.Int()
 	}
-
 	info.addEventTime(eventMs, timed)
+
+	// The cursor keeps its first error, so one check covers all reads above.
 	if err := c.Err(); err != nil {
 		return &FormatError{fmt.Sprintf("record %d", info.Count), err}
 	}

@@ -18,7 +18,7 @@ import (
 // These four header fields are entry n of a table (Publishers). Length and CRC stay those of the full batch: a reader
 // puts the fields back, and the CRC then covers them. A full batch starts with its version, which is below 0x80.
 const (
-	shortMark   = 0x8000
+	shortFlag   = 0x8000
 	numberBytes = 2
 
 	fieldsBeforePublisher = 6
@@ -27,7 +27,7 @@ const (
 // Limits of short batches.
 const (
 	shortBytesMax      = 4 << 10  // a larger batch stays full, because it would gain 2 % at most
-	publishersBytesMax = 64 << 10 // of a table; batches of further publishers stay full
+	publishersBytesMax = 64 << 10 // the size of a table; batches of further publishers stay full
 )
 
 // Publishers is the table of short batches. Each entry has the four header fields that they leave out, as msgpack.
@@ -38,7 +38,7 @@ type Shortener struct {
 	Publishers  Publishers // it only grows, and its entries never change
 	numbers     map[string]uint16
 	bytes       int
-	latestBytes int // of the entry that was parsed last
+	latestBytes int // the length of the entry that was parsed last
 }
 
 // Append appends full stored batches to dst, as short ones where it can. dst may be batches[:0]. It does not check the
@@ -55,6 +55,7 @@ func (s *Shortener) Append(dst, batches []byte) []byte {
 	return dst
 }
 
+// appendOne appends one batch. It stays full if it is large or damaged, or if the table has no room for its publisher.
 func (s *Shortener) appendOne(dst, raw []byte) []byte {
 	if len(raw) > shortBytesMax {
 		return append(dst, raw...)
@@ -68,25 +69,27 @@ func (s *Shortener) appendOne(dst, raw []byte) []byte {
 		return append(dst, raw...)
 	}
 
+	// dst and raw may overlap. So move the start of the batch first, and only then write the number in front of it.
 	at := len(dst)
 	to := from + len(s.Publishers[n])
 	dst = append(slices.Grow(dst, numberBytes)[:at+numberBytes], raw[:from]...)
-	binary.BigEndian.PutUint16(dst[at:], shortMark+n) // only now, because raw may have begun here
+	binary.BigEndian.PutUint16(dst[at:], shortFlag+n)
 	return append(dst, raw[to:]...)
 }
 
-// find returns the number of the entry for the fields at c. No entry is the start of another one, so it first tries the
-// length of the latest entry, without parsing.
+// find returns the number of the table entry for the four publisher fields at c, and adds the entry if it is new.
 func (s *Shortener) find(c *codec.Cursor) (n uint16, ok bool) {
+	// First guess that the fields are as long as the last ones, which saves parsing them. A match cannot be wrong, because
+	// no entry is a prefix of another.
 	rest := c.Rest()
 	if n, ok = s.numbers[string(rest[:min(s.latestBytes, len(rest))])]; ok && c.Err() == nil {
 		return n, true
 	}
 
-	c.Str(publisherBytesMax)
-	c.Fixed(new([32]byte)[:])
-	c.Uint()
-	c.Fixed(new([16]byte)[:])
+	c.Str(publisherBytesMax)  // publisher
+	c.Fixed(new([32]byte)[:]) // key hash
+	c.Uint()                  // policy version
+	c.Fixed(new([16]byte)[:]) // producer ID
 	if c.Err() != nil {
 		return 0, false
 	}
@@ -103,23 +106,26 @@ func (s *Shortener) number(fields []byte) (n uint16, ok bool) {
 	if s.numbers == nil {
 		s.numbers = map[string]uint16{}
 	}
+
 	n = uint16(len(s.Publishers))
-	s.numbers[string(fields)], s.bytes = n, s.bytes+len(fields)
+	s.numbers[string(fields)] = n
+	s.bytes += len(fields)
 	s.Publishers = append(s.Publishers, slices.Clone(fields))
 	return n, true
 }
 
-// skipToPublisher reads the header of a batch up to the place where it has or lacks its publisher.
+// skipToPublisher reads a header up to the publisher fields or, in a short batch, to the place where they belong.
 func skipToPublisher(c *codec.Cursor) {
 	c.Array(headerFieldsMax)
 	c.SkipInts(fieldsBeforePublisher)
 }
 
-// Parse is the function Parse for a batch that may be short. The slices in out are valid until it is used again. After
-// an error, rest is what follows according to the length of the batch, or empty if that is impossible.
+// Parse is the function Parse for a batch that may be short. The slices in out are valid until out is used again. After
+// an error, rest has the bytes after the damaged batch, or is empty if its length is unusable.
 func (p Publishers) Parse(b []byte, out *Batch) (rest []byte, err error) {
 	if isShort(b) {
-		if out.restored, rest, err = p.restoreOne(out.restored[:0], b); err == nil {
+		out.restored, rest, err = p.restoreOne(out.restored[:0], b)
+		if err == nil {
 			_, err = Parse(out.restored, out)
 		}
 		return rest, err
@@ -133,18 +139,19 @@ func (p Publishers) Parse(b []byte, out *Batch) (rest []byte, err error) {
 	return rest, err
 }
 
-// Restore appends batches that may be short to dst, in full. It does not check their CRC. If dst would exceed most
-// bytes, the error is a *LimitError; other errors are those of Parse.
-func (p Publishers) Restore(dst, batches []byte, most int) (_ []byte, err error) {
+// Restore appends batches that may be short to dst, in full. It does not check their CRC. If dst would exceed bytesMax,
+// the error is a *LimitError; other errors are those of Parse.
+func (p Publishers) Restore(dst, batches []byte, bytesMax int) (_ []byte, err error) {
 	for len(batches) > 0 && err == nil {
-		if dst, batches, err = p.restoreOne(dst, batches); len(dst) > most {
-			err = &LimitError{"bytes of full batches", len(dst), most}
+		dst, batches, err = p.restoreOne(dst, batches)
+		if len(dst) > bytesMax {
+			err = &LimitError{"bytes of full batches", len(dst), bytesMax}
 		}
 	}
 	return dst, err
 }
 
-func isShort(b []byte) bool { return len(b) > 0 && b[0] >= shortMark>>8 }
+func isShort(b []byte) bool { return len(b) > 0 && b[0] >= shortFlag>>8 }
 
 // restoreOne appends the first batch of b to dst, in full.
 func (p Publishers) restoreOne(dst, b []byte) (out, rest []byte, err error) {
@@ -161,8 +168,11 @@ func (p Publishers) restoreOne(dst, b []byte) (out, rest []byte, err error) {
 	c := codec.NewCursor(short[headerAt:])
 	skipToPublisher(&c)
 	at := headerAt + c.Off()
-	return append(append(append(dst, short[:at]...), fields...), short[at:]...), b[numberBytes+len(short):],
-		headerError(&c)
+
+	dst = append(dst, short[:at]...)
+	dst = append(dst, fields...)
+	dst = append(dst, short[at:]...)
+	return dst, b[numberBytes+len(short):], headerError(&c)
 }
 
 // cutShort returns the entry that the first batch of b refers to, and the batch without its number.
@@ -171,12 +181,13 @@ func (p Publishers) cutShort(b []byte) (fields, short []byte, err error) {
 		return nil, nil, fmt.Errorf("%w: %d bytes", ErrShort, len(b))
 	}
 
-	n := int(binary.BigEndian.Uint16(b) - shortMark)
+	n := int(binary.BigEndian.Uint16(b) - shortFlag)
 	short = b[numberBytes:]
 	if n >= len(p) {
 		return nil, nil, fmt.Errorf("%w: it names publisher %d of %d", ErrCorrupt, n, len(p))
 	}
 
+	// The stored length is that of the full batch, including the fields that are left out.
 	full := binary.BigEndian.Uint32(short[lenAt:])
 	switch size := int(full) - len(p[n]); {
 	case full > shortBytesMax || size <= headerAt:

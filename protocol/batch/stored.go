@@ -13,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
+// The layout of a stored batch; the package comment has the drawing.
 const (
 	lenAt           = 1
 	crcAt           = 5
@@ -33,6 +34,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Overhead is an upper bound of what Append adds to the records of a batch with this meta.
 func Overhead(m *Meta) int {
+	// The two numbers cover the fields of fixed size and the msgpack heads, of the header and of an origin.
 	n := headerAt + 169 + len(m.Publisher) + len(m.Removed)
 	if m.Origin != nil {
 		n += 120 + len(m.Origin.Topic) + len(m.Origin.Publisher) + len(m.Origin.Reason)
@@ -46,16 +48,17 @@ func Append(dst []byte, m *Meta, records []byte) []byte { return AppendVersion(d
 // AppendVersion is Append for any version of the format that this code reads.
 func AppendVersion(dst []byte, version uint8, m *Meta, records []byte) []byte {
 	start := len(dst)
-	dst = append(dst, version, 0, 0, 0, 0, 0, 0, 0, 0)
+	dst = append(dst, version, 0, 0, 0, 0, 0, 0, 0, 0) // length and CRC are filled in below
 	dst = format.Batch.AppendTrialField(appendHeader(dst, m), version)
 	dst = append(dst, records...)
+
 	b := dst[start:]
 	binary.BigEndian.PutUint32(b[lenAt:], uint32(len(b)))
 	binary.BigEndian.PutUint32(b[crcAt:], checksum(b))
 	return dst
 }
 
-// checksum covers everything except itself.
+// checksum returns the CRC of a stored batch, which covers all bytes except the CRC field.
 func checksum(b []byte) uint32 {
 	return crc32.Update(crc32.Checksum(b[:crcAt], castagnoli), castagnoli, b[headerAt:])
 }
@@ -132,6 +135,7 @@ func Parse(b []byte, out *Batch) (rest []byte, err error) {
 	return rest, err
 }
 
+// parseStored is Parse without the guard against panics.
 func parseStored(b []byte, out *Batch) (rest []byte, err error) {
 	size, err := sizeOf(b)
 	if err != nil {
@@ -148,10 +152,14 @@ func parseStored(b []byte, out *Batch) (rest []byte, err error) {
 	if err := headerError(&c); err != nil {
 		return nil, err
 	}
+
+	// The CRC is right, so an unknown flag is no damage: a newer version has written the batch.
 	if out.Flags&^KnownFlags != 0 {
 		return nil, fmt.Errorf("stored batch with flags %#02x: %w", out.Flags, ErrVersion)
 	}
-	if out.Records, err = format.Batch.CutTrialField(c.Rest(), raw[0], ErrCorrupt); err != nil {
+
+	out.Records, err = format.Batch.CutTrialField(c.Rest(), raw[0], ErrCorrupt)
+	if err != nil {
 		return nil, err
 	}
 
@@ -166,7 +174,7 @@ func headerError(c *codec.Cursor) error {
 	return nil
 }
 
-// sizeOf reads version and length.
+// sizeOf returns the length of the first batch of b. It checks that b has all of it, and that its version is known.
 func sizeOf(b []byte) (int, error) {
 	if len(b) < headerAt {
 		return 0, fmt.Errorf("%w: %d bytes", ErrShort, len(b))
@@ -185,6 +193,7 @@ func sizeOf(b []byte) (int, error) {
 	return int(size), nil
 }
 
+// parseHeader reads a whole header into m, and leaves errors in c. Callers reuse m, so absent fields are cleared.
 func parseHeader(c *codec.Cursor, m *Meta) {
 	compacted := parseHeaderStart(c, m)
 	c.StrInto(&m.Publisher, publisherBytesMax)
@@ -205,12 +214,14 @@ func parseHeader(c *codec.Cursor, m *Meta) {
 
 	m.Removed = ""
 	if compacted {
+		// An empty list is never written, and the methods of Runs rely on a valid one.
 		m.Removed = Runs(c.Bin(math.MaxInt32))
 		if m.Removed == "" || !m.Removed.Within(uint64(m.Count)) {
 			c.Fail(codec.ErrRange)
 		}
 	}
 
+	// A batch covers at least one offset, and End must not overflow.
 	if m.Count == 0 || m.BaseOffset > math.MaxInt64-topic.Offset(m.Count) {
 		c.Fail(codec.ErrRange)
 	}
@@ -261,8 +272,8 @@ func Peek(b []byte) (base topic.Offset, count uint32, size int, err error) {
 
 	c := codec.NewCursor(b[headerAt:size])
 	c.Array(headerFieldsMax)
-	c.Uint()
-	c.Uint()
+	c.Uint() // flags
+	c.Uint() // partition ID
 	base = parseOffset(&c)
 	count = uint32(c.UintMax(math.MaxUint32))
 	if err := headerError(&c); err != nil {

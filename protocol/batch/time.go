@@ -30,6 +30,8 @@ func MaxTimestamp(stored []byte) int64 {
 	var m Meta
 	c := codec.NewCursor(stored[min(headerAt, len(stored)):])
 	start := c
+
+	// For most batches, the start of the header is enough.
 	if compacted := parseHeaderStart(&c, &m); compacted || m.Flags&HasEventTime != 0 {
 		parseHeader(&start, &m)
 	}
@@ -38,11 +40,12 @@ func MaxTimestamp(stored []byte) int64 {
 
 // addEventTime notes the event time of the next record, or that it has none.
 func (info *Info) addEventTime(ms int64, timed bool) {
-	switch first := info.Flags&HasEventTime == 0; {
-	case !timed && first:
+	switch noneSoFar := info.Flags&HasEventTime == 0; {
+	case !timed && noneSoFar:
+		// LacksEventTime is set only together with HasEventTime; the last case makes up for it.
 	case !timed:
 		info.Flags |= LacksEventTime
-	case !first:
+	case !noneSoFar:
 		info.MaxEventMs = max(info.MaxEventMs, ms)
 	default:
 		info.Flags = info.Flags | HasEventTime

@@ -67,8 +67,8 @@ func declaredSize(blob []byte) (int, error) {
 
 	size := int64(binary.BigEndian.Uint32(blob[sizeAt:]))
 	packed := int64(len(blob))
-	if most := min(packed*ratioMax, unpackedBytesMax); size < packed || size > most {
-		return 0, badCompression("its unpacked size is %d, and must be from %d to %d", size, packed, most)
+	if sizeMax := min(packed*ratioMax, unpackedBytesMax); size < packed || size > sizeMax {
+		return 0, badCompression("its unpacked size is %d, and must be from %d to %d", size, packed, sizeMax)
 	}
 	return int(size), nil
 }

@@ -19,8 +19,8 @@ func versionError(raw []byte) error {
 	return format.Batch.Check(int(raw[0]))
 }
 
-// Downgrade returns stored batches for a reader that knows the format only up to a version; 0 = any. Newer headers are
-// written again. If there are none, it returns b itself.
+// Downgrade returns the stored batches b for a reader that knows the format only up to version. It rewrites the headers
+// of newer batches. If there are none, or version is 0, it returns b itself.
 func Downgrade(b []byte, version uint8) ([]byte, error) {
 	if version == 0 || version >= format.Batch.Newest() {
 		return b, nil
@@ -28,7 +28,7 @@ func Downgrade(b []byte, version uint8) ([]byte, error) {
 
 	var out []byte
 	var one Batch
-	done := 0 // bytes of b that out stands for
+	done := 0 // out holds the converted form of b[:done]
 	for at := 0; at < len(b); at += len(one.Raw) {
 		if _, err := Parse(b[at:], &one); err != nil {
 			return nil, err

@@ -5,8 +5,9 @@ import (
 	"strings"
 )
 
-// Covered reports whether every name that q matches is matched by at least one of by. q must not be a prefix. The
-// answer is exact, except that it ignores MaxBytes, and takes "", "." and ".." for names.
+// Covered reports whether every name that q matches is matched by at least one pattern of by. q must not be a prefix
+// pattern (see OrPrefix). The answer is exact, except that it ignores MaxBytes, and treats "", "." and ".." as valid
+// names.
 func Covered(q Pattern, by []Pattern) bool {
 	rests := make([]string, 0, len(by))
 	for _, p := range by {
@@ -17,23 +18,28 @@ func Covered(q Pattern, by []Pattern) bool {
 	return q.text == "" || covered(q.text, rests)
 }
 
-// covered takes one segment off q and the patterns.
+// covered is Covered for the texts of patterns. It compares their first segments, and recurses on the rest.
 func covered(q string, by []string) bool {
-	first, rest, more := cut(q)
+	first, rest, more := cutSegment(q)
 	switch {
 	case len(by) == 0 || slices.Contains(by, ">"):
 		return len(by) > 0
 	case first == ">":
+		// ">" stands for exactly one segment, or for more. Different patterns may cover the two cases.
 		return covered("*", by) && covered("*.>", by)
 	}
 
-	for _, witness := range witnesses(first, by) {
-		var next []string
-		ends := false
+	// A wildcard stands for endlessly many segments, but checking a few representatives is enough.
+	for _, value := range representatives(first, by) {
+		var next []string // the rests of the patterns that match this segment and go on
+		ends := false     // a pattern matches this segment and ends with it
 		for _, p := range by {
-			if seg, pRest, pMore := cut(p); seg != witness && seg != "*" {
+			seg, pRest, pMore := cutSegment(p)
+			if seg != value && seg != "*" {
 				continue
-			} else if pMore {
+			}
+
+			if pMore {
 				next = append(next, pRest)
 			} else {
 				ends = true
@@ -48,36 +54,40 @@ func covered(q string, by []string) bool {
 	return true
 }
 
-// fresh stands for a segment that no pattern spells, so that only a wildcard matches it.
-const fresh = "*"
+// otherSegment stands for a segment that no pattern spells out, so that only a wildcard matches it.
+const otherSegment = "*"
 
-// witnesses returns texts for a segment of a query. If names with each of them are covered, all are. It leaves out
-// those that a prefix among the patterns covers, whatever follows.
-func witnesses(segment string, by []string) []string {
+// representatives returns the values to check for one segment of a query: if the names with each of them are covered,
+// all names are. It leaves out values that a prefix pattern matches, because that covers whatever follows.
+func representatives(segment string, by []string) []string {
 	prefixes := slices.DeleteFunc(slices.Clone(by), func(p string) bool {
-		first, _, _ := cut(p)
+		first, _, _ := cutSegment(p)
 		return !isPrefix(first)
 	})
 
 	switch {
-	case segment != "*" && slices.ContainsFunc(prefixes, func(p string) bool { return begins(segment, p) }):
+	case segment != "*" && slices.ContainsFunc(prefixes, func(p string) bool { return matchesPrefix(segment, p) }):
 		return nil
 	case segment != "*":
 		return []string{segment}
 	}
 
-	if list, finite := outside("", prefixes); finite {
+	// Usually the prefixes leave endlessly many segments, so the patterns cannot spell them all out. If they leave only a
+	// finite number, each one has to be checked.
+	if list, finite := unmatchedSegments("", prefixes); finite {
 		return list
 	}
-	return []string{fresh}
+	return []string{otherSegment}
 }
 
-// outside lists the segments that begin with start and with none of the prefixes, if their number is finite.
-func outside(start string, prefixes []string) (list []string, finite bool) {
+// unmatchedSegments lists the segments that begin with start and match none of the prefix patterns. finite is false if
+// there are endlessly many.
+func unmatchedSegments(start string, prefixes []string) (list []string, finite bool) {
 	if slices.Contains(prefixes, start+"*") {
 		return nil, true
 	}
 
+	// Only longer prefixes can still match. Without one, every continuation of start is unmatched.
 	prefixes = slices.DeleteFunc(slices.Clone(prefixes), func(p string) bool { return !strings.HasPrefix(p, start) })
 	if len(prefixes) == 0 {
 		return nil, false
@@ -85,8 +95,8 @@ func outside(start string, prefixes []string) (list []string, finite bool) {
 
 	list = []string{start}
 	for c := range byte(128) {
-		if plain(c) {
-			longer, finite := outside(start+string(c), prefixes)
+		if isNameByte(c) {
+			longer, finite := unmatchedSegments(start+string(c), prefixes)
 			if !finite {
 				return nil, false
 			}

@@ -36,9 +36,12 @@ func ParseIDPattern(s string) (Pattern, error) {
 	if _, err := ParseID(Unescape(s)); err != nil {
 		return Pattern{}, err
 	}
+
 	segments := strings.Split(s, ".")
 	for i, seg := range segments {
-		if wild := seg == "*" || seg == ">" && i == len(segments)-1; !wild && escaper.Replace(Unescape(seg)) != seg {
+		// Text must have its one spelling, so decoding and encoding it again may not change it.
+		wild := seg == "*" || seg == ">" && i == len(segments)-1
+		if !wild && escaper.Replace(Unescape(seg)) != seg {
 			return Pattern{}, &SyntaxError{What: "id pattern", Input: clip(s), Reason: "a wildcard stands for whole " +
 				"segments, and '>' for the last ones; write the characters % * > { } as %25 %2A %3E %7B %7D"}
 		}

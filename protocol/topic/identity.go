@@ -1,7 +1,7 @@
 package topic
 
-// Limits of names that are not topics. All packages use the same limits, so that a name which one of them accepts
-// cannot stop another.
+// Limits of names that are not topics. All packages use the same limits, so that none fails on a name that another has
+// accepted.
 const (
 	PrincipalBytesMax = 2_048 // the identity of a client or node: as long as a SPIFFE ID may be
 	NodeBytesMax      = 128   // the id of a node

@@ -66,7 +66,7 @@ func checkSegment(seg string, last, wild bool) string {
 	}
 
 	for i := range len(seg) {
-		if !plain(seg[i]) {
+		if !isNameByte(seg[i]) {
 			return badByte(seg[i], wild)
 		}
 	}
@@ -84,9 +84,11 @@ func badByte(c byte, wild bool) string {
 	return fmt.Sprintf("has the byte %#02x; segments are of A-Z, a-z, 0-9, '_' and '-'", c)
 }
 
-// plain reports whether c is allowed in a segment.
-func plain(c byte) bool {
-	return 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || c == '_' || c == '-'
+// isNameByte reports whether c is allowed in a segment.
+func isNameByte(c byte) bool {
+	letter := 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z'
+	digit := '0' <= c && c <= '9'
+	return letter || digit || c == '_' || c == '-'
 }
 
 // clip limits how much of the input an error repeats.

@@ -14,9 +14,9 @@ func ParsePattern(s string) (Pattern, error) {
 	return Pattern{s}, nil
 }
 
-// OrPrefix extends ParsePattern or ParseIDPattern by prefixes, which only the policy has. A '*' at the end, behind
-// other text of its segment, stands for any text, even none or one with dots: "billing-*" matches "billing-",
-// "billing-a" and "billing-a.b".
+// OrPrefix wraps ParsePattern or ParseIDPattern so that it also accepts prefix patterns, which only the policy has. A
+// prefix pattern ends with a '*' that follows other text in its segment. That '*' stands for any text, which may be
+// empty or have dots: "billing-*" matches "billing-", "billing-a" and "billing-a.b".
 func OrPrefix(parse func(string) (Pattern, error)) func(string) (Pattern, error) {
 	return func(s string) (Pattern, error) {
 		last := s[strings.LastIndexByte(s, '.')+1:]
@@ -32,8 +32,8 @@ func OrPrefix(parse func(string) (Pattern, error)) func(string) (Pattern, error)
 
 func isPrefix(segment string) bool { return len(segment) > 1 && segment[len(segment)-1] == '*' }
 
-// begins reports whether the segment p is a prefix, and text begins with it.
-func begins(text, p string) bool { return isPrefix(p) && strings.HasPrefix(text, p[:len(p)-1]) }
+// matchesPrefix reports whether the segment p is a prefix pattern that matches text.
+func matchesPrefix(text, p string) bool { return isPrefix(p) && strings.HasPrefix(text, p[:len(p)-1]) }
 
 func (p Pattern) String() string { return p.text }
 
@@ -56,14 +56,14 @@ func match(pattern, name string) bool {
 		return false
 	}
 	for {
-		p, pRest, pMore := cut(pattern)
+		p, pRest, pMore := cutSegment(pattern)
 		if p == ">" {
 			return true
 		}
 
-		n, nRest, nMore := cut(name)
+		n, nRest, nMore := cutSegment(name)
 		if p != n && p != "*" {
-			return begins(n, p)
+			return matchesPrefix(n, p) // a prefix also matches all further segments
 		}
 		if !pMore || !nMore {
 			return pMore == nMore
@@ -72,8 +72,8 @@ func match(pattern, name string) bool {
 	}
 }
 
-// cut splits off the first segment.
-func cut(s string) (seg, rest string, more bool) {
+// cutSegment splits off the first segment.
+func cutSegment(s string) (seg, rest string, more bool) {
 	if before, after, ok := strings.Cut(s, "."); ok {
 		return before, after, true
 	}
@@ -88,12 +88,16 @@ func (p Pattern) Overlaps(q Pattern) bool {
 	}
 
 	for {
-		x, aRest, aMore := cut(a)
-		y, bRest, bMore := cut(b)
+		x, aRest, aMore := cutSegment(a)
+		y, bRest, bMore := cutSegment(b)
 		if x == ">" || y == ">" {
 			return true
 		}
-		if begins(x, y) || begins(y, x) || x == "*" && isPrefix(y) || y == "*" && isPrefix(x) {
+
+		// Like ">", a prefix that matches this segment also matches whatever follows in the other pattern.
+		xMatchesRest := matchesPrefix(y, x) || y == "*" && isPrefix(x)
+		yMatchesRest := matchesPrefix(x, y) || x == "*" && isPrefix(y)
+		if xMatchesRest || yMatchesRest {
 			return true
 		}
 		if x != y && x != "*" && y != "*" {
