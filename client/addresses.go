@@ -17,24 +17,29 @@ func (o *Options) dial(ctx context.Context, address string) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, "tcp", address)
 }
 
-// tryAddresses tries the addresses of a server until one accepts, or fails in a way that ends the attempt. A net.Dialer
-// would stop at the first one that accepts TCP. The address last is tried last.
-func tryAddresses[T any](ctx context.Context, o *Options, server, last string,
+// tryAddresses calls try for each address of a server until one succeeds. A net.Dialer would not do: it stops at the
+// first address that accepts TCP, even if that broker then refuses the client. The address tryLast, if the server has
+// it, comes last.
+func tryAddresses[T any](ctx context.Context, o *Options, server, tryLast string,
 	try func(ctx context.Context, address string) (*T, error)) (*T, error) {
 	addresses, err := o.addressesOf(ctx, server)
 	if err != nil {
 		return nil, &ConnectError{Server: server, Err: err}
 	}
-	if i := slices.Index(addresses, last); i >= 0 {
-		addresses = append(slices.Delete(addresses, i, i+1), last)
+	if i := slices.Index(addresses, tryLast); i >= 0 {
+		addresses = append(slices.Delete(addresses, i, i+1), tryLast)
 	}
 
 	var errs []error
 	for i, address := range addresses {
-		attempt, cancel := share(ctx, len(addresses)-i)
+		attempt, cancel := splitDeadline(ctx, len(addresses)-i)
 		result, err := try(attempt, address)
 		cancel()
-		if _, unknown := errors.AsType[*UnknownOutcomeError](err); err == nil || unknown || final(err) {
+
+		// Another address would repeat a permanent refusal. After an unknown outcome it might store the record of
+		// DialPublish a second time.
+		_, unknown := errors.AsType[*UnknownOutcomeError](err)
+		if err == nil || unknown || isPermanent(err) {
 			return result, err
 		}
 
@@ -47,10 +52,11 @@ func tryAddresses[T any](ctx context.Context, o *Options, server, last string,
 	return nil, joinErrors(errs)
 }
 
-// addressesOf returns the addresses of a server in random order. Those of IPv4 come first, because a broken route of
-// IPv6 often shows only after a timeout. A Dialer may resolve names elsewhere, so it gets the name.
+// addressesOf resolves a server's name, and returns its addresses in random order. IPv4 addresses come first, because a
+// broken IPv6 route often shows only after a timeout. A custom Dialer gets the unresolved name, because it may resolve
+// names itself, as a proxy does.
 func (o *Options) addressesOf(ctx context.Context, server string) (list []string, _ error) {
-	host, port, _ := net.SplitHostPort(server)
+	host, port, _ := net.SplitHostPort(server) // withDefaults has checked the form
 	if _, err := netip.ParseAddr(host); o.Dialer != nil || host == "" || err == nil {
 		return []string{server}, nil
 	}

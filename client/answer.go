@@ -7,14 +7,14 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// verdict is what happens to a rejected batch.
+// verdict is what the producer does with a batch that the broker answered with an error.
 type verdict uint8
 
 const (
-	sendAgain   verdict = iota // it may be in the log: send it again with the same sequences
-	renumber                   // it is not in the log: send it again under a higher epoch
-	failKnown                  // it is not in the log and never will be
-	failUnknown                // the outcome stays unknown
+	sendAgain   verdict = iota // the batch may be in the log: send it again with the same sequences
+	renumber                   // the batch is not in the log: send it again under a higher epoch
+	failKnown                  // the batch is not in the log and never will be: fail it
+	failUnknown                // the client cannot find out whether the batch is in the log: report that
 )
 
 // refusal groups the codes by what a client can do about them.
@@ -45,49 +45,54 @@ func (q *batchQueue) classify(b *pubBatch, m *protocol.Error) verdict {
 	switch {
 	case m.Outcome == protocol.OutcomeUnknown:
 		return sendAgain
-	case isOffsetPassed(b.last):
+	case isOffsetPassed(b.lastErr):
 		return failKnown
 	case b.unknown:
 		return q.classifyUnknown(b, kind)
 	case kind == refusedPermanently, kind == refusedStale && q.atomic:
+		// An atomic batch was built for the old incarnation of its topics, so publishAtomic has to build a new one.
 		return failKnown
 	}
 
 	return renumber
 }
 
-// classifyUnknown decides about a batch whose earlier attempt may be in the log. A refusal of this attempt says nothing
-// about the earlier one, with one exception: a refusal because of its sequence, if sequences before it are known to be
-// missing. Otherwise the broker may just have forgotten the producer.
+// classifyUnknown decides about a refused batch whose earlier attempt may be in the log. In general, a refusal of this
+// attempt says nothing about the earlier one. Even a wrong sequence may only mean that the broker has forgotten the
+// producer.
 func (q *batchQueue) classifyUnknown(b *pubBatch, kind refusal) verdict {
 	switch {
 	case kind == refusedForNow:
 		return sendAgain
 	case kind == refusedSequence && q.gap < b.parts[0].Sequence:
+		// A lower sequence is known to be missing from the log, so the broker cannot have accepted any attempt.
 		return renumber
-	case kind == refusedSequence && q.unresolvedBefore(b):
+	case kind == refusedSequence && q.pendingBefore(b):
+		// The outcome of an earlier batch may still decide this one.
 		return sendAgain
 	}
 	return failUnknown
 }
 
-// takeSentLocked finds the batches that an answer is for. There are none if the producer has left the session.
+// takeSentLocked removes the batches of an answered frame from those in flight, and returns them. It reports false if
+// id is not that of a publish. It returns nil and true if the producer has moved to another session since.
 func (s *session) takeSentLocked(id uint64) ([]*pubBatch, bool) {
 	batches, ok := s.pubs[id]
 	delete(s.pubs, id)
-	s.client.producer.sent -= len(batches)
+	s.client.producer.sentBatches -= len(batches)
 	if s == s.client.producer.sess {
 		s.client.producer.trip.answered(id)
 	}
+
 	s.client.producer.drainedLocked(s)
 	s.client.producer.wakeWriterLocked()
 	return batches, ok
 }
 
-// partErrors are the errors in an answer, for single batches or names of its request.
+// partErrors are the errors for single parts of a request: batches of a PUBLISH, or names of a TOPIC_RESOLVE.
 type partErrors []protocol.Error
 
-// fit reports whether they are for parts below n, in rising order.
+// fit reports whether the errors fit a request of n parts: their part numbers must rise, and be below n.
 func (list partErrors) fit(n int) bool {
 	for i := range list {
 		if int64(list[i].Part) >= int64(n) || i > 0 && list[i].Part <= list[i-1].Part {
@@ -105,8 +110,9 @@ func (list *partErrors) take(part int) (m *protocol.Error) {
 	return m
 }
 
-// errTwin replaces the answer that a batch is a repeat, if this process has never sent it before.
-var errTwin = protocol.Error{Code: protocol.CodeInvalid, Outcome: protocol.OutcomeRejected,
+// errClonedProducer fails a batch that the broker calls a duplicate, although no earlier attempt of this process can be
+// in the log. The broker has then stored other records under these sequences, and an Ack would be false.
+var errClonedProducer = protocol.Error{Code: protocol.CodeInvalid, Outcome: protocol.OutcomeRejected,
 	Text: "a copy of this process has published other records with the same producer ID, as after the restore of a " +
 		"snapshot of its memory; create a new client in each copy"}
 
@@ -118,24 +124,28 @@ func (p *producer) onPublished(s *session, id uint64, m *protocol.Published) err
 
 	batches, ok := s.takeSentLocked(id)
 	if ok && batches == nil {
+		// The producer has left this session, and sends these batches again over the next one.
 		return nil
 	}
 
+	// The answer has one entry for each part. A frame carries either batches of one part each, or a single atomic batch,
+	// so the entries of batch i begin at index i.
 	failures := partErrors(m.Errors)
 	if !ok || len(m.Batches) != len(batches)*len(batches[0].parts) || !failures.fit(len(batches)) {
-		return fmt.Errorf("%w: %d offsets and %d errors, request %d", errUnwelcome, len(m.Batches), len(m.Errors), id)
+		return fmt.Errorf("%w: %d offsets and %d errors, request %d", errUnexpectedAnswer, len(m.Batches), len(m.Errors), id)
 	}
 
 	for i, b := range batches {
 		if failure := failures.take(i); failure != nil {
 			p.rejectLocked(b, failure)
 		} else if m.Batches[i].Duplicate && !b.unknown {
-			p.rejectLocked(b, &errTwin)
+			p.rejectLocked(b, &errClonedProducer)
 		} else {
 			p.acceptLocked(b, m.Batches[i:i+len(b.parts)])
 		}
 	}
 
+	// A rejection may have marked topics as out of date.
 	p.resolveLocked()
 	return nil
 }
@@ -157,22 +167,25 @@ func (p *producer) acceptLocked(b *pubBatch, stored []protocol.PublishedBatch) {
 	if b.done.completed() {
 		return
 	}
+
 	q := b.queue
 	b.stored = append(b.stored, stored...)
 	p.finishLocked(b, nil)
+
 	q.retry.reset()
-	q.settle()
+	q.renumberIfDue()
 	p.offerLocked(q)
 }
 
-// rejectLocked handles the error for a batch, unless it was abandoned.
+// rejectLocked handles the broker's error for a batch: the batch is sent again, is renumbered, or fails. It does
+// nothing if the batch was abandoned, for example after a timeout.
 func (p *producer) rejectLocked(b *pubBatch, m *protocol.Error) {
 	if b.done.completed() {
 		return
 	}
 
 	q, kind := b.queue, refusalOf(m)
-	b.last = b.refusal(p.client.identity(), m)
+	b.lastErr = b.refusal(p.client.identity(), m)
 	switch q.classify(b, m) {
 	case sendAgain:
 		q.setState(b, lost)
@@ -182,23 +195,26 @@ func (p *producer) rejectLocked(b *pubBatch, m *protocol.Error) {
 		q.setState(b, rejected)
 		b.unknown = false
 		q.leaveGap(b)
-		if kind != refusedSequence || b.parts[0].Sequence == 0 { // else it was only rejected because of the one before
+
+		// Back off, unless the batch was rejected only because an earlier one left a gap in the sequences.
+		if kind != refusedSequence || b.parts[0].Sequence == 0 {
 			p.pauseLocked(q)
 		}
 	case failKnown:
 		b.outdated = kind == refusedStale
 		q.leaveGap(b)
-		p.finishLocked(b, b.last)
+		p.finishLocked(b, b.lastErr)
 	case failUnknown:
+		// The client no longer knows which sequence the broker expects, so the next batches need a new epoch.
 		q.renumber = true
-		p.finishLocked(b, b.unknownOutcome(b.last))
+		p.finishLocked(b, b.unknownOutcome(b.lastErr))
 	}
 
 	if kind == refusedStale {
 		p.outdateLocked(b)
 	}
 
-	q.settle()
+	q.renumberIfDue()
 	p.offerLocked(q)
 }
 
@@ -207,12 +223,12 @@ func (p *producer) outdateLocked(b *pubBatch) {
 	for i := range b.parts {
 		if t := p.topics[b.parts[i].Topic]; t != nil && !t.refreshing {
 			t.refreshing = true
-			p.asking = append(p.asking, t)
+			p.toResolve = append(p.toResolve, t)
 		}
 	}
 }
 
-// pauseLocked stops a queue for a while.
+// pauseLocked stops a queue from sending until its next backoff delay has passed.
 func (p *producer) pauseLocked(q *batchQueue) {
 	if q.paused {
 		return

@@ -24,7 +24,8 @@ func (c *Client) after(local bool) uint64 {
 	return c.appliedIn(c.last.welcome.Cluster).Load()
 }
 
-// sawApplied notes how far the log of the session's cluster is applied, so that later reads see it.
+// sawApplied notes the raft index of an answer, unless a higher one is known. Later local reads wait for this index, so
+// the client reads its own writes on any node.
 func (s *session) sawApplied(index uint64) {
 	for {
 		old := s.applied.Load()

@@ -7,7 +7,7 @@ type Assignment struct {
 	Topic       string
 	Partition   uint32
 	Incarnation uint64
-	Next        int64 // next offset that the program will receive from the connection
+	Next        int64 // the next offset expected from the broker; earlier records may still be buffered
 }
 
 // Assignments returns the current partitions of the subscription, in no order.
@@ -20,41 +20,44 @@ func (s *Subscription) Assignments() []Assignment {
 func (s *Subscription) assignmentsLocked() []Assignment {
 	all := make([]Assignment, 0, len(s.parts))
 	for _, p := range s.parts {
-		all = append(all, Assignment{p.topic, p.num, p.inc, p.received})
+		all = append(all, Assignment{p.topic, p.num, p.incarnation, p.received})
 	}
 	return all
 }
 
-// assign adopts the partitions of a SUBSCRIBED.
-func (s *Subscription) assign(sess *session, as []protocol.Assignment) {
+// assign adopts the partitions of a SUBSCRIBED. The first such answer opens the subscription, and fixes the ends for
+// StopAtEnd. Later ones come after a reconnect.
+func (s *Subscription) assign(sess *session, assignments []protocol.Assignment) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	if s.sess != sess {
-		return
+		return // a late answer from a session that the subscription has left
 	}
 
 	s.retry.reset()
 	if s.running {
-		s.reassignLocked(as)
+		s.reassignLocked(assignments)
 		return
 	}
 
 	s.running = true
-	for i := range as {
-		a := &as[i]
-		p := s.joinLocked(a.Topic, a.Partition, a.Incarnation, a.Start)
+	for i := range assignments {
+		a := &assignments[i]
+		p := s.addPartitionLocked(a.Topic, a.Partition, a.Incarnation, a.Start)
 		if s.opts.StopAtEnd {
 			p.stop = a.End
 			if a.Start < a.End {
-				s.unfinished++ // reading has not begun
+				// This field belongs to the reading goroutine, but Subscribe has not returned yet.
+				s.unfinished++
 			}
 			p.finished = a.Start >= a.End
 		}
 
-		if s.start == protocol.StartOffset && s.value < a.Start {
-			p.position = s.value
-			p.received = s.value
+		// The requested offset is already deleted. Report the missing records as a gap.
+		if s.start == protocol.StartOffset && s.startValue < a.Start {
+			p.position = s.startValue
+			p.received = s.startValue
 			s.gapLocked(p, a.Start)
 		}
 	}
@@ -62,15 +65,15 @@ func (s *Subscription) assign(sess *session, as []protocol.Assignment) {
 	closeOnce(s.opened)
 }
 
-// reassignLocked compares what the broker serves after a reconnect with what was
-// subscribed before.
-func (s *Subscription) reassignLocked(as []protocol.Assignment) {
-	served := make(map[string]bool, len(as))
-	for i := range as {
-		a := &as[i]
+// reassignLocked compares the partitions that the broker serves after a reconnect with those from before. It queues an
+// event for everything that happened in between: recreated or deleted topics, deleted records, and new partitions.
+func (s *Subscription) reassignLocked(assignments []protocol.Assignment) {
+	served := make(map[string]bool, len(assignments))
+	for i := range assignments {
+		a := &assignments[i]
 		served[a.Topic] = true
 		p := s.parts[partitionKey{a.Topic, a.Partition}]
-		if p != nil && p.inc != a.Incarnation {
+		if p != nil && p.incarnation != a.Incarnation {
 			s.recreatedLocked(a.Topic)
 			p = nil
 		}
@@ -79,25 +82,27 @@ func (s *Subscription) reassignLocked(as []protocol.Assignment) {
 			continue
 		}
 
-		s.joinLocked(a.Topic, a.Partition, a.Incarnation, a.Start)
+		s.addPartitionLocked(a.Topic, a.Partition, a.Incarnation, a.Start)
 		s.pushLocked(delivery{event: &AssignedEvent{Topic: a.Topic, Partition: a.Partition}})
 	}
 
+	// A topic is gone if the request had a cursor for it and the answer leaves it out.
 	for key, p := range s.parts {
 		if p.listed && !served[key.topic] {
 			s.recreatedLocked(key.topic)
 		}
 	}
 
-	if !s.handedOver {
+	// The move to a connection with a new certificate is no interruption, so the program is not told.
+	if !s.moved {
 		s.pushLocked(delivery{event: &ResumedEvent{}})
 	}
 }
 
-// joinLocked adds a partition. A partition that is created after the subscription does not belong to what StopAtEnd
-// waits for.
-func (s *Subscription) joinLocked(name string, num uint32, inc uint64, start int64) *subPartition {
-	p := &subPartition{topic: name, num: num, inc: inc, received: start, position: start, stop: noStop}
+// addPartitionLocked adds a partition that is read from the offset start. With StopAtEnd it counts as finished, because
+// partitions that are created later are not read; assign sets the ends of the initial ones.
+func (s *Subscription) addPartitionLocked(name string, num uint32, inc uint64, start int64) *subPartition {
+	p := &subPartition{topic: name, num: num, incarnation: inc, received: start, position: start, stop: noStop}
 	if s.opts.StopAtEnd {
 		p.stop, p.finished = 0, true
 	}
@@ -105,11 +110,11 @@ func (s *Subscription) joinLocked(name string, num uint32, inc uint64, start int
 	return p
 }
 
-// leaveLocked removes a partition of this incarnation (0 = any) and tells the reader. The program gets one event, with
-// the topic's last partition.
-func (s *Subscription) leaveLocked(key partitionKey, inc uint64, e Event) {
+// removePartitionLocked removes a partition if it has this incarnation, and tells the reader. Incarnation 0 matches
+// any. The program gets the event e only once for a topic, when its last partition is removed.
+func (s *Subscription) removePartitionLocked(key partitionKey, inc uint64, e Event) {
 	p := s.parts[key]
-	if p == nil || inc != 0 && p.inc != inc {
+	if p == nil || inc != 0 && p.incarnation != inc {
 		return
 	}
 
@@ -120,10 +125,10 @@ func (s *Subscription) leaveLocked(key partitionKey, inc uint64, e Event) {
 			break
 		}
 	}
-	s.pushLocked(delivery{event: e, left: p})
+	s.pushLocked(delivery{event: e, removed: p})
 }
 
-// gapLocked moves a partition forward to offset to, and tells the reader.
+// gapLocked skips the records of a partition below the offset to, and queues a GapEvent if there are any.
 func (s *Subscription) gapLocked(p *subPartition, to int64) {
 	if to <= p.received {
 		return
@@ -133,15 +138,16 @@ func (s *Subscription) gapLocked(p *subPartition, to int64) {
 	p.received = to
 }
 
-// changeClusterLocked puts the cursors of one cluster away and takes out those of another. Offsets of one cluster mean
-// nothing in another, even under the same incarnation: a restored cluster gives them to other records.
+// changeClusterLocked saves the cursors for the cluster that the client has left, and restores those for the cluster
+// that it has reached. Offsets of one cluster mean nothing in another, even under the same incarnation: a restored
+// cluster gives them to other records.
 func (s *Subscription) changeClusterLocked(from, to string) {
 	s.cursors[from] = s.assignmentsLocked()
 	for key := range s.parts {
 		s.recreatedLocked(key.topic)
 	}
 	for _, a := range s.cursors[to] {
-		s.joinLocked(a.Topic, a.Partition, a.Incarnation, a.Next)
+		s.addPartitionLocked(a.Topic, a.Partition, a.Incarnation, a.Next)
 		s.pushLocked(delivery{event: &AssignedEvent{Topic: a.Topic, Partition: a.Partition}})
 	}
 	delete(s.cursors, to)
@@ -162,7 +168,7 @@ func (s *Subscription) dropAll() bool {
 func (s *Subscription) recreatedLocked(name string) {
 	for key := range s.parts {
 		if key.topic == name {
-			s.leaveLocked(key, 0, &RecreatedEvent{Topic: name})
+			s.removePartitionLocked(key, 0, &RecreatedEvent{Topic: name})
 		}
 	}
 }

@@ -12,8 +12,12 @@ import (
 )
 
 const (
-	atomicMax       = 16    // atomic publishes in flight
-	sequenceKeysMax = 1_000 // partitions after which an atomic queue is replaced, so that unused ones are forgotten
+	// atomicMax is the most atomic publishes in flight.
+	atomicMax = 16
+
+	// An atomic queue keeps a sequence for each partition that it has written to. Beyond sequenceKeysMax of them the
+	// queue is replaced, which bounds its memory.
+	sequenceKeysMax = 1_000
 )
 
 // AtomicRecord is one record of an atomic publish.
@@ -23,9 +27,11 @@ type AtomicRecord struct {
 	Options []PublishOption
 }
 
-// PublishAtomic stores all records or none. Readers see them when all of them are durable. They may go to up to 128
-// partitions of any topics that the client may publish to, and fit into the largest record. The acks are in the
-// order of the records.
+// PublishAtomic stores all records or none. Readers see them when all of them are durable. The acks are in the order of
+// the records.
+//
+// The records may go to up to 128 partitions of any topics that the client may publish to. Together they may have
+// Limits.AtomicBytes, which is 8 MiB by default. Up to 16 calls run at once; further ones wait.
 //
 // Errors are those of Publish, and *OffsetError if ExpectOffset does not hold. Retries of the client never store a
 // record twice.
@@ -36,14 +42,13 @@ func (c *Client) PublishAtomic(ctx context.Context, records ...AtomicRecord) ([]
 	}
 	acks := make([]Ack, len(futures))
 	for i := range futures {
-		acks[i], _ = futures[i].outcome()
+		acks[i], _ = futures[i].outcome() // the records share one outcome, which was a success
 	}
 	return acks, nil
 }
 
-// publishAtomic publishes records in a batch of their own, or schedules one. It returns their futures, which are done.
-// If the refusal shows that the client's data about a topic was out of date, it builds the batch again, unless the
-// program expects an offset: that belongs to the old topic.
+// publishAtomic publishes records in a batch of their own, and returns their completed futures. If schedule is not nil,
+// there is one record, and it is scheduled instead.
 func (p *producer) publishAtomic(ctx context.Context, records []AtomicRecord,
 	schedule *protocol.Schedule) ([]Future, error) {
 	if err := checkContext(ctx, "publish", ""); err != nil {
@@ -53,11 +58,12 @@ func (p *producer) publishAtomic(ctx context.Context, records []AtomicRecord,
 	ctx, cancel := p.client.bounded(ctx)
 	defer cancel()
 
+	// Holding a slot guarantees that one of the atomic queues is idle.
 	select {
-	case p.slots <- struct{}{}:
-		defer func() { <-p.slots }()
+	case p.atomicSlots <- struct{}{}:
+		defer func() { <-p.atomicSlots }()
 	case <-ctx.Done():
-		return nil, fmt.Errorf("publish: not sent: %w", ended(ctx))
+		return nil, fmt.Errorf("publish: not sent: %w", contextError(ctx))
 	}
 
 	for wait := (backoff{}); ; {
@@ -66,14 +72,20 @@ func (p *producer) publishAtomic(ctx context.Context, records []AtomicRecord,
 			return nil, err
 		}
 		b.schedule = schedule
-		futures := b.futures
-		if err := p.sendAtomic(ctx, b); !b.outdated || b.expects || sleep(ctx, wait.next()) != nil {
-			return futures, withEnd(ctx, err)
+		futures := b.futures // finishLocked clears the field
+		err = p.sendAtomic(ctx, b)
+
+		// If the client's data about a topic was out of date, build the batch again with fresh data. That would be
+		// wrong if the program expects an offset or incarnation, because these belong to the old topic.
+		rebuild := b.outdated && !b.expects
+		if !rebuild || sleep(ctx, wait.next()) != nil {
+			return futures, withContextError(ctx, err)
 		}
 	}
 }
 
-// buildAtomic sorts records by partition.
+// buildAtomic encodes records into one batch, with a part for each partition. It fails if a record is invalid or the
+// batch exceeds the broker's limits.
 func (p *producer) buildAtomic(ctx context.Context, records []AtomicRecord) (*pubBatch, error) {
 	if len(records) == 0 {
 		return nil, &RejectedError{Op: "publish", Code: protocol.CodeInvalid,
@@ -81,13 +93,16 @@ func (p *producer) buildAtomic(ctx context.Context, records []AtomicRecord) (*pu
 	}
 
 	welcome := p.client.Welcome()
-	most := welcome.Limits.AtomicBytes()
-	b := &pubBatch{producer: p, born: time.Now(), futures: make([]Future, 0, len(records))}
+	bytesMax := welcome.Limits.AtomicBytes()
+
+	// With this capacity, add keeps all futures in one slice, in the order of the records.
+	b := &pubBatch{producer: p, created: time.Now(), futures: make([]Future, 0, len(records))}
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
 	for i := range records {
+		// Choosing a partition needs the number of partitions, so wait until the topic is resolved.
 		t, err := p.topicLocked(records[i].Topic)
 		if err == nil {
 			err = p.awaitTopicLocked(ctx, t)
@@ -99,17 +114,18 @@ func (p *producer) buildAtomic(ctx context.Context, records []AtomicRecord) (*pu
 			return nil, err
 		}
 
-		if len(b.parts) > protocol.AtomicBatchesMax || b.bytes() > most {
+		if len(b.parts) > protocol.AtomicBatchesMax || b.bytes() > bytesMax {
 			return nil, &RejectedError{Op: "publish", Resource: records[0].Topic, Code: protocol.CodeTooLarge,
 				Text: fmt.Sprintf("an atomic publish goes to at most %d partitions, with %d bytes together; nothing was sent",
-					protocol.AtomicBatchesMax, most)}
+					protocol.AtomicBatchesMax, bytesMax)}
 		}
 	}
 
 	return b, nil
 }
 
-// place adds a record to the part of its partition. All records of a topic without a key go to the same one.
+// place adds a record to the part for its partition, and starts that part if needed. Records without a key all go to
+// the topic's sticky partition.
 func (b *pubBatch) place(r *AtomicRecord, t *topicState, limits *batch.Limits) error {
 	opt := optionsOf(r.Options)
 	rec := batch.Record(r.Record)
@@ -130,7 +146,7 @@ func (b *pubBatch) place(r *AtomicRecord, t *topicState, limits *batch.Limits) e
 		func(p protocol.PublishBatch) bool { return p.Partition == n && p.Topic == r.Topic })
 	if at < 0 {
 		at = len(b.parts)
-		b.parts = append(b.parts, protocol.PublishBatch{Topic: r.Topic, Partition: n, Incarnation: t.inc})
+		b.parts = append(b.parts, protocol.PublishBatch{Topic: r.Topic, Partition: n, Incarnation: t.incarnation})
 	}
 	if err := b.expect(&b.parts[at], opt); err != nil {
 		return err
@@ -150,6 +166,7 @@ func (b *pubBatch) expect(p *protocol.PublishBatch, opt PublishOption) error {
 		return nil
 	}
 
+	// The protocol has one expected offset for a part, that of its first record. All its records must agree on it.
 	first := opt.expect - int64(p.Count)
 	if first < 0 || p.Expects && p.Expect != first {
 		return &RejectedError{Op: "publish", Resource: p.Topic, Code: protocol.CodeInvalid,
@@ -174,7 +191,7 @@ func (p *producer) sendAtomic(ctx context.Context, b *pubBatch) error {
 
 	b.queue = p.idleQueueLocked()
 	b.queue.batches = append(b.queue.batches, b)
-	p.used += b.bytes()
+	p.pendingBytes += b.bytes()
 	p.offerLocked(b.queue)
 	p.mu.Unlock()
 
@@ -184,19 +201,22 @@ func (p *producer) sendAtomic(ctx context.Context, b *pubBatch) error {
 	}
 
 	p.mu.Lock()
+
+	// A batch that is still in its queue has no outcome, so ctx has ended.
 	if slices.Contains(b.queue.batches, b) {
 		p.abandonLocked(b, fmt.Errorf("publish %q: %w", b.parts[0].Topic,
-			errors.Join(ended(ctx), b.last, p.client.connectError())))
+			errors.Join(contextError(ctx), b.lastErr, p.client.connectError())))
 	}
 	return b.err
 }
 
-// idleQueueLocked returns the first idle queue, so that few producer IDs are in use. There is one, because the caller
-// has a slot. A queue is replaced if the broker may still get its last batch.
+// idleQueueLocked returns the first idle atomic queue, so that the broker has few producer IDs to remember. One is
+// idle, because the caller holds a slot. A queue is replaced if the broker may still get its last batch, or if it
+// tracks too many sequences.
 func (p *producer) idleQueueLocked() *batchQueue {
-	i := slices.IndexFunc(p.atomic, func(q *batchQueue) bool { return len(q.batches) == 0 })
-	if q := p.atomic[i]; q.renumber || q.paused || len(q.sequences) > sequenceKeysMax {
-		p.atomic[i] = p.newAtomicQueue()
+	i := slices.IndexFunc(p.atomicQueues, func(q *batchQueue) bool { return len(q.batches) == 0 })
+	if q := p.atomicQueues[i]; q.renumber || q.paused || len(q.sequences) > sequenceKeysMax {
+		p.atomicQueues[i] = p.newAtomicQueue()
 	}
-	return p.atomic[i]
+	return p.atomicQueues[i]
 }

@@ -9,11 +9,12 @@ import (
 
 // The rules of sending (docs/internals/design.md sections 4 and 5).
 const (
-	eagerBatches = 4        // fewer in flight than this: send whatever is there
+	eagerBatches = 4        // with fewer batches of a partition in flight, even a small one is sent at once
 	eagerBytes   = 64 << 10 // a batch of this size is sent without waiting
 	inFlightMax  = 64       // the broker remembers this many batches per producer and partition
 )
 
+// noGap is the value of batchQueue.gap while no sequence is known to be missing.
 const noGap = math.MaxUint64
 
 // batchQueue sends batches in order. Each partition has one. Each atomic publish in flight also has one, with its own
@@ -27,31 +28,31 @@ const noGap = math.MaxUint64
 // queue then sends nothing new until every sent batch has its outcome. The remaining batches get new sequences from 0,
 // under a higher epoch that fences the old ones.
 type batchQueue struct {
-	topic      *topicState // of the partition; without a name if atomic is set
-	num        uint32      // of the partition
-	atomic     bool        // for atomic publishes and scheduled records, one at a time
+	topic      *topicState // an atomic queue has a placeholder without a name
+	partition  uint32
+	atomic     bool // the queue sends atomic publishes and scheduled records, one at a time
 	producerID [16]byte
 
-	batches  []*pubBatch // unresolved, in the order of their records
+	batches  []*pubBatch // the batches without an outcome, in the order of their records
 	numbered int         // batches[:numbered] have sequences
-	open     *pubBatch   // the last of batches while records may be added
+	open     *pubBatch   // the last batch while it still takes records, or nil
 
-	sent, lost, rejected int // batches[:numbered] by state
+	sent, lost, rejected int // how many of batches[:numbered] are in each state
 
 	epoch     uint64
-	next      uint64                 // sequence of the next record
-	sequences map[sequenceKey]uint64 // the same for each partition, if atomic is set
-	renumber  bool                   // wait for all answers, then assign new sequences
-	gap       uint64                 // lowest sequence of this epoch known to be in no log, or noGap
+	next      uint64                 // the sequence of the next record
+	sequences map[sequenceKey]uint64 // an atomic queue has the next sequence of each partition here instead
+	renumber  bool                   // once all answers are in, start a new epoch and assign new sequences
+	gap       uint64                 // the lowest sequence of this epoch known not to be in the log, or noGap
 
-	ready  bool // in producer.ready
-	paused bool // until timer resumes it
+	ready  bool // the queue is in producer.ready
+	paused bool // the queue backs off after an error, until timer fires
 	retry  backoff
 	timer  *time.Timer
 }
 
 func newBatchQueue(t *topicState, num uint32, producerID [16]byte, epoch uint64) *batchQueue {
-	return &batchQueue{topic: t, num: num, producerID: producerID, epoch: epoch, gap: noGap}
+	return &batchQueue{topic: t, partition: num, producerID: producerID, epoch: epoch, gap: noGap}
 }
 
 // newAtomicQueue returns a queue with a producer ID of its own.
@@ -69,14 +70,15 @@ func (q *batchQueue) sendable() bool {
 	case q.paused || q.topic.refreshing:
 		return false
 	case q.lost > 0:
-		return true
+		return true // even if renumbering is due, which waits for the outcome of these batches
 	case q.renumber || q.numbered == len(q.batches) || q.sent >= inFlightMax:
 		return false
 	}
 	return q.sent < eagerBatches+q.topic.producer.trip.steps() || q.urgent()
 }
 
-// urgent reports whether the next batch to send gains nothing by waiting. There must be one.
+// urgent reports whether the next batch gains nothing by waiting for more records: it is a repeat, closed, or large
+// enough. The queue must have a batch to send.
 func (q *batchQueue) urgent() bool {
 	return q.lost > 0 || q.batches[q.numbered] != q.open || q.open.bytes() >= eagerBytes
 }
@@ -84,7 +86,7 @@ func (q *batchQueue) urgent() bool {
 // push makes b the open batch.
 func (q *batchQueue) push(b *pubBatch) {
 	b.queue = q
-	b.parts[0].Partition = q.num
+	b.parts[0].Partition = q.partition
 	q.batches = append(q.batches, b)
 	q.open = b
 }
@@ -125,18 +127,20 @@ type sequenceKey struct {
 func (q *batchQueue) number(b *pubBatch) {
 	if !q.atomic {
 		p := &b.parts[0]
-		p.Incarnation = q.topic.inc
+		p.Incarnation = q.topic.incarnation
 		p.Epoch = q.epoch
 		p.Sequence = q.next
-		p.Acked = q.batches[0].parts[0].Sequence
+		p.Acked = q.batches[0].parts[0].Sequence // no batch before the oldest pending one is repeated
 		q.next += uint64(p.Count)
 		return
 	}
+
+	// An atomic batch is alone in its queue, so every earlier sequence has its outcome.
 	for i := range b.parts {
 		p := &b.parts[i]
 		key := sequenceKey{p.Topic, p.Partition, p.Incarnation}
 		if b.schedule != nil {
-			key = sequenceKey{} // scheduled records are counted together
+			key = sequenceKey{} // scheduled records share one sequence, whatever their topic
 		}
 		p.Epoch = q.epoch
 		p.Sequence = q.sequences[key]
@@ -174,7 +178,8 @@ func (q *batchQueue) remove(b *pubBatch) {
 		q.open = nil
 	}
 
-	if i == 0 && len(q.batches) > eagerBatches { // a long queue is not copied; a short one keeps its memory
+	// Reslicing avoids copying a long queue. A short queue is shifted instead, so that it keeps its capacity.
+	if i == 0 && len(q.batches) > eagerBatches {
 		q.batches[0] = nil
 		q.batches = q.batches[1:]
 		return
@@ -182,14 +187,15 @@ func (q *batchQueue) remove(b *pubBatch) {
 	q.batches = slices.Delete(q.batches, i, i+1)
 }
 
-// leaveGap notes that no log has the sequences of b.
+// leaveGap notes that b is not in the log. The broker rejects all later sequences, so the queue must renumber.
 func (q *batchQueue) leaveGap(b *pubBatch) {
 	q.renumber = true
 	q.gap = min(q.gap, b.parts[0].Sequence)
 }
 
-// settle clears the sequences, if renumbering is due and every sent batch has its outcome.
-func (q *batchQueue) settle() {
+// renumberIfDue starts a new epoch if one is needed, and queues the remaining batches to be numbered from 0. It does
+// nothing while a sent batch lacks its outcome: under a new sequence, that batch could be stored twice.
+func (q *batchQueue) renumberIfDue() {
 	if !q.renumber || q.sent+q.lost > 0 {
 		return
 	}
@@ -211,13 +217,13 @@ func (q *batchQueue) connectionLost(err error) {
 	for _, b := range q.batches[:q.numbered] {
 		if b.state == sent {
 			q.setState(b, lost)
-			b.unknown, b.last = true, err
+			b.unknown, b.lastErr = true, err
 		}
 	}
 }
 
-// unresolvedBefore reports whether a batch before b was sent and has no outcome.
-func (q *batchQueue) unresolvedBefore(b *pubBatch) bool {
+// pendingBefore reports whether a batch before b was sent and has no outcome yet.
+func (q *batchQueue) pendingBefore(b *pubBatch) bool {
 	for _, a := range q.batches {
 		if a == b {
 			return false

@@ -8,8 +8,9 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// Certificates handles enrolment tokens and lists issued certificates. Creating a token needs the right "issue" for its
-// identity. The rest sees the identities for which the caller has that right, or all with the right "admin".
+// Certificates handles enrolment tokens and lists issued certificates. Creating a token needs the right "issue" for the
+// token's identity. The other methods see only the identities for which the caller has that right, or all identities if
+// the caller has the right "admin".
 type Certificates struct{ c *Client }
 
 // Certificates returns the part of the client that handles the certificates which brokers issue.
@@ -38,7 +39,7 @@ func (c *Certificates) CreateToken(ctx context.Context, spec TokenSpec) (Token, 
 // PendingToken describes a token without its secret, and says who has created it.
 type PendingToken = protocol.PendingToken
 
-// ListTokens iterates over the tokens that are neither used, removed nor expired. An error ends it.
+// ListTokens iterates over the tokens that are neither used, removed nor expired. An error ends the iteration.
 func (c *Certificates) ListTokens(ctx context.Context) iter.Seq2[PendingToken, error] {
 	return pages(func(from *string) ([]PendingToken, bool, error) {
 		page, err := call[*protocol.Tokens](ctx, c.c, "list tokens", "", again,
@@ -57,7 +58,7 @@ func (c *Certificates) RemoveToken(ctx context.Context, id string) error {
 	if token, err := identity.ParseToken(id); err == nil {
 		id = protocol.TokenID(token.Hash())
 	} else if len(id) != len(protocol.TokenID([32]byte{})) {
-		id = "" // it may be a part of a secret, which must reach no log
+		id = "" // this may be a mistyped token, whose secret must not reach a log
 	}
 	_, err := call[*protocol.OK](ctx, c.c, "remove token", id, again, &protocol.TokenRemove{ID: id})
 	return err
@@ -68,7 +69,7 @@ func (c *Certificates) RemoveToken(ctx context.Context, id string) error {
 type Certificate = protocol.CertInfo
 
 // List iterates over the certificates, each one followed by its renewals. Expired ones disappear after a while. An
-// error ends it.
+// error ends the iteration.
 func (c *Certificates) List(ctx context.Context) iter.Seq2[Certificate, error] {
 	return pages(func(from *string) ([]Certificate, bool, error) {
 		page, err := call[*protocol.Certs](ctx, c.c, "list certificates", "", again,

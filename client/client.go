@@ -20,7 +20,7 @@ import (
 // tickEvery is the interval of checks for silent connections, publish timeouts and old metadata.
 const tickEvery = time.Second
 
-// steadyAfter is how long a connection must last before the next pause is short again.
+// steadyAfter is how long a connection must last to reset the backoff of reconnects.
 const steadyAfter = 5 * time.Second
 
 // Client is one identity's connection to a broker, kept up until Close. It is safe
@@ -29,42 +29,43 @@ const steadyAfter = 5 * time.Second
 // Locks are taken in this order: choosing, the mu of a stream or of the producer, then Client.mu or session.mu. Only
 // choosing is held across I/O or a call into the program.
 type Client struct {
-	opts     Options
-	log      *slog.Logger
-	source   *identity.ClientSource
-	servers  *serverList
-	fences   fenceList
-	producer *producer
-	events   *eventQueue
-	applied  sync.Map      // cluster id -> *atomic.Uint64: see appliedIn
-	sessions atomic.Uint64 // number of the latest session
-	hinted   chan struct{} // cap 1: wakes leaderLoop
-	// one change of the producer's session at a time; taken before all other locks, and held while a session is drained
+	opts           Options
+	log            *slog.Logger
+	source         *identity.ClientSource
+	servers        *serverList
+	fences         fenceList
+	producer       *producer
+	events         *eventQueue
+	applied        sync.Map      // maps a cluster ID to an *atomic.Uint64; see appliedIn
+	sessions       atomic.Uint64 // the number of the latest session
+	wakeLeaderLoop chan struct{} // capacity 1
+
+	// choosing allows one change of the producer's session at a time. It is held while the old session drains.
 	choosing sync.Mutex
 
-	stop context.CancelFunc // ends the loops
-	wg   sync.WaitGroup     // the loops
+	stop context.CancelFunc // ends the goroutines that run has started
+	wg   sync.WaitGroup     // waits for them
 
 	failuresMu sync.Mutex // taken after all other locks
-	// Guarded by failuresMu. These are the failures that nobody has seen.
+	// Guarded by failuresMu. These are the failures that no call has returned to the program yet.
 	failedRecords     failureSet
-	failedHandlers    map[*failureSet]bool         // runs with a failed record; some may have ended
-	strays            map[failureKind]strayFailure // the latest of each kind
+	failedHandlers    map[*failureSet]bool            // handler runs with a failed record; some may have ended
+	unscoped          map[failureKind]unscopedFailure // the latest failure of each kind
 	failedSettlements failureSet
 
 	mu sync.Mutex
 	// Guarded by mu.
 	sess          *session      // nil while disconnected
-	leaderSession *session      // a second one, to the leader, for publishing; nil = the producer shares sess
-	same          string        // leader address that turned out to be the node of sess
-	sameAs        uint64        // the number of sess at that time
+	leaderSession *session      // a second session, for publishing at the leader; nil if sess publishes
+	leaderAlias   string        // an address of the leader that turned out to reach the node of sess
+	aliasSession  uint64        // leaderAlias holds only while sess has this number
 	last          lastSession   // details of the latest session
-	refused       error         // a permanent refusal; cleared by a connect
-	lastErr       error         // why the latest attempt failed
+	refused       error         // a permanent refusal, until the next successful connect
+	lastErr       error         // why the latest connection or attempt failed
 	closed        bool          // Close was called
 	changed       chan struct{} // closed and replaced when sess, refused or closed changes
 	streams       map[uint64]stream
-	lastStream    uint64
+	lastStream    uint64 // the ID of the newest stream
 }
 
 type lastSession struct {
@@ -81,7 +82,7 @@ type lastSession struct {
 // *ConnectError when no broker can be reached.
 func Dial(ctx context.Context, opts Options) (*Client, error) { return dial(ctx, opts, nil) }
 
-// dial is Dial. first may be nil.
+// dial implements Dial and DialPublish. first is the record to send together with HELLO, or nil.
 func dial(ctx context.Context, opts Options, first *firstRecord) (*Client, error) {
 	opts, err := opts.withDefaults()
 	if err != nil {
@@ -96,14 +97,16 @@ func dial(ctx context.Context, opts Options, first *firstRecord) (*Client, error
 	c := newClient(opts, source)
 	if opts.Renew {
 		if err := c.renewBeforeDial(ctx); err != nil {
-			return nil, withEnd(ctx, err)
+			return nil, withContextError(ctx, err)
 		}
 	}
 
 	s, err := c.connect(ctx, first)
 	if err != nil {
-		return nil, withEnd(ctx, err)
+		return nil, withContextError(ctx, err)
 	}
+
+	// The producer must know of the first record before readLoop starts and reads its answer.
 	if first != nil {
 		c.producer.adopt(s, first)
 	}
@@ -112,12 +115,13 @@ func dial(ctx context.Context, opts Options, first *firstRecord) (*Client, error
 	return c, nil
 }
 
+// openSource loads the client's certificate, key and roots. With a Provider it waits for the first certificate.
 func (o *Options) openSource(ctx context.Context) (*identity.ClientSource, error) {
 	own := o.Identity()
 	own.Sessions = true
 	source, err := identity.OpenClientContext(ctx, own)
 	if err != nil && o.Provider != nil && ctx.Err() != nil {
-		return nil, fmt.Errorf("%v: no certificate yet; check its log: %w", o.Provider, ended(ctx))
+		return nil, fmt.Errorf("%v: no certificate yet; check its log: %w", o.Provider, contextError(ctx))
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrOptions, err)
@@ -128,11 +132,11 @@ func (o *Options) openSource(ctx context.Context) (*identity.ClientSource, error
 func newClient(opts Options, source *identity.ClientSource) *Client {
 	c := &Client{
 		opts: opts, log: cmp.Or(opts.Logger, slog.New(slog.DiscardHandler)), source: source,
-		servers: &serverList{addrs: opts.Servers},
-		events:  newEventQueue(opts.OnEvent),
-		changed: make(chan struct{}),
-		hinted:  make(chan struct{}, 1),
-		streams: make(map[uint64]stream),
+		servers:        &serverList{addrs: opts.Servers},
+		events:         newEventQueue(opts.OnEvent),
+		changed:        make(chan struct{}),
+		wakeLeaderLoop: make(chan struct{}, 1),
+		streams:        make(map[uint64]stream),
 	}
 	c.producer = newProducer(c)
 	return c
@@ -163,22 +167,26 @@ func (c *Client) run(s *session) {
 	}
 }
 
-// connectLoop owns the session: it waits for its end and makes the next.
+// connectLoop owns the client's main session. Whenever that ends, it reconnects, until ctx ends.
 func (c *Client) connectLoop(ctx context.Context, s *session) {
 	var wait backoff
 	for s != nil {
 		s = c.followCertificate(ctx, s)
-		c.detach(s, s.waitOr(ctx))
-		if s.useful.Load() || time.Since(s.born) > steadyAfter {
+		err := s.wait(ctx)
+		c.detach(s, err)
+
+		// A successful connect alone does not reset the backoff. Otherwise the client would hammer a broker that accepts
+		// connections and drops them at once.
+		if s.useful.Load() || time.Since(s.created) > steadyAfter {
 			wait.reset()
 		}
 		s = c.reconnect(ctx, &wait)
 	}
 }
 
-// reconnect tries until it has a session, or returns nil when ctx ends. The pause grows until a connection has carried
-// an ack or records.
+// reconnect tries to connect, with growing pauses, until it has a session. It returns nil when ctx ends.
 func (c *Client) reconnect(ctx context.Context, wait *backoff) *session {
+	// A group member keeps its records only if it is back within RejoinTime, so until then the pauses stay short.
 	rejoinBy := time.Now().Add(protocol.RejoinTime)
 	next := func() time.Duration {
 		if time.Now().Before(rejoinBy) && c.holdsRecords() {
@@ -201,7 +209,7 @@ func (c *Client) reconnect(ctx context.Context, wait *backoff) *session {
 	return nil
 }
 
-// attach makes s the current session. Publishes and subscriptions continue over it.
+// attach makes s the main session. The producer, subscriptions, consumers and responders continue over it.
 func (c *Client) attach(s *session) {
 	s.start()
 	c.mu.Lock()
@@ -215,13 +223,16 @@ func (c *Client) attach(s *session) {
 	c.log.Info("connected", "server", s.server, "node", s.welcome.Node, "identity", s.welcome.Identity, "resumed",
 		s.welcome.Resumed)
 	c.events.put(&ConnectedEvent{Server: s.server, Node: s.welcome.Node, Resumed: s.welcome.Resumed})
+
 	c.chooseSession()
-	tick.Wake(c.hinted)
+	tick.Wake(c.wakeLeaderLoop)
+
+	// The broker keeps streams per connection, so each one has to be opened again.
 	for _, sub := range streamsOf[*Subscription](c) {
 		sub.resume(s)
 	}
-	for _, k := range streamsOf[*Consumer](c) {
-		k.attach()
+	for _, consumer := range streamsOf[*Consumer](c) {
+		consumer.attach()
 	}
 	for _, r := range streamsOf[*Responder](c) {
 		r.attach(s)
@@ -238,8 +249,8 @@ func (c *Client) detach(s *session, err error) {
 
 	c.servers.lost(s.server, s.address)
 	c.chooseSession()
-	for _, k := range streamsOf[*Consumer](c) {
-		k.lost(s)
+	for _, consumer := range streamsOf[*Consumer](c) {
+		consumer.onSessionLost(s)
 	}
 
 	if !closed {
@@ -256,7 +267,7 @@ func (c *Client) connectFailed(err error, retry time.Duration) {
 
 	c.mu.Lock()
 	c.lastErr = err
-	if !final(err) {
+	if !isPermanent(err) {
 		c.mu.Unlock()
 		return
 	}
@@ -317,14 +328,15 @@ func (c *Client) onEvent(m *protocol.Event) {
 	case protocol.EventClosing:
 		c.events.put(&ClosingEvent{Reason: m.Text})
 	case protocol.EventLeader:
-		c.hint(m.Text)
+		c.noteLeader(m.Text)
 		c.events.put(&LeaderEvent{Server: m.Text})
 	case protocol.EventPolicy:
 		c.events.put(&PolicyEvent{Version: m.Value})
 	}
 }
 
-// session returns the session in use, waiting for one if there is none.
+// session returns the main session. While there is none it waits, until ctx ends, the client is closed, or a broker
+// refuses it permanently.
 func (c *Client) session(ctx context.Context) (*session, error) {
 	for {
 		c.mu.Lock()
@@ -339,7 +351,7 @@ func (c *Client) session(ctx context.Context) (*session, error) {
 		case closed:
 			return nil, ErrClosed
 		case ctx.Err() != nil:
-			return nil, errors.Join(ended(ctx), lastErr)
+			return nil, errors.Join(contextError(ctx), lastErr) // lastErr tells the caller why there was no connection
 		case s != nil:
 			return s, nil
 		case refused != nil:
@@ -372,12 +384,12 @@ type Limits = protocol.Limits
 
 // Welcome is what a broker has told the client when it connected.
 type Welcome struct {
-	Node, Cluster string    // their IDs
-	Leader        string    // the leader's address for clients; "" = unknown
-	Broker        string    // the version of its program
-	Identity      string    // of the client, as the broker sees it
+	Node, Cluster string    // the IDs of the node and of its cluster
+	Leader        string    // the leader's address for clients; empty if it is unknown
+	Broker        string    // the broker's software version
+	Identity      string    // the client's identity, as the broker sees it
 	Resumed       bool      // the TLS session was resumed
-	Expires       time.Time // of the client's certificate; the broker then ends the connection
+	Expires       time.Time // when the client's certificate expires; the broker then ends the connection
 	Limits        Limits
 	ReplacedBy    string // the cluster that has fenced this one; see Options.AcceptFenced
 }
@@ -406,6 +418,7 @@ func (c *Client) ConnectionState() (tls.ConnectionState, bool) {
 // Close returns an error if a record of PublishAsync or a settlement has failed, however long ago, and no call has
 // returned that failure.
 func (c *Client) Close(ctx context.Context) error {
+	// Begin the reports before waiting, so that a concurrent Flush cannot hide a failure from this call.
 	reportRecords := c.beginReport(&c.failedRecords)
 	reportSettlements := c.beginReport(&c.failedSettlements)
 
@@ -420,12 +433,13 @@ func (c *Client) Close(ctx context.Context) error {
 	}
 	c.mu.Unlock()
 
+	// The connection closes last: consumers and responders need it for their last acknowledgements and replies.
 	c.producer.failAll(ErrClosed)
 	for _, sub := range streamsOf[*Subscription](c) {
 		sub.end(ErrClosed)
 	}
-	for _, k := range streamsOf[*Consumer](c) {
-		err = errors.Join(err, k.closeWithin(ctx))
+	for _, consumer := range streamsOf[*Consumer](c) {
+		err = errors.Join(err, consumer.closeWithin(ctx))
 	}
 	for _, r := range streamsOf[*Responder](c) {
 		err = errors.Join(err, r.closeWithin(ctx))
@@ -433,6 +447,7 @@ func (c *Client) Close(ctx context.Context) error {
 	c.stop()
 	c.wg.Wait()
 
+	// Only the first call reports that it could not wait for everything. Any call reports unseen failures.
 	if !first {
 		err = nil
 	}

@@ -39,9 +39,11 @@ func (c *Cluster) Status(ctx context.Context) (ClusterInfo, error) {
 // changeTimeout bounds a change of members if ctx does not: the leader may have to transfer its leadership first.
 const changeTimeout = 30 * time.Second
 
-// Join adds a node to the cluster. The node votes once it has caught up; a node that was removed needs an empty data
-// folder. For a member it changes the address. It fails with ErrConflict if the node answers and would be refused, or
-// is a standby. Repeating it is harmless. It needs the right "admin".
+// Join adds a node to the cluster. address is the "host:port" of its peer port. The node votes once it has caught up; a
+// node that was removed needs an empty data folder. If the node is a member already, Join changes its address.
+//
+// Join fails with ErrConflict if the node is a standby, or if it is running and the cluster would refuse it. Repeating
+// the call is harmless. It needs the right "admin".
 func (c *Cluster) Join(ctx context.Context, node, address string) error {
 	return c.change(ctx, "cluster join", node, again, &protocol.MemberJoin{Node: node, Address: address})
 }
@@ -55,7 +57,7 @@ func (c *Cluster) JoinStandby(ctx context.Context, node, address string) error {
 
 // RemoveOptions are the options of Cluster.Remove.
 type RemoveOptions struct {
-	Force bool // even if the cluster then stops until other nodes return
+	Force bool // remove the node even if the cluster then stops until other nodes return
 }
 
 // Remove removes a node from the cluster; its data folder is refused for ever. Repeating it is harmless. It needs the
@@ -64,16 +66,17 @@ func (c *Cluster) Remove(ctx context.Context, node string, o RemoveOptions) erro
 	return c.change(ctx, "cluster remove", node, again, &protocol.MemberRemove{Node: node, Force: o.Force})
 }
 
-// Replace makes a member that runs with an empty data folder a new member under its name; the old folder is refused for
-// ever. The node votes once it has caught up, and repeating the call until then is harmless. It fails with ErrConflict
-// if the node does not answer with an empty folder, no majority is in contact without it, or another node is catching
-// up. It needs the right "admin".
+// Replace admits a member again that has lost its disk and now runs with an empty data folder. The old folder is
+// refused for ever. The node votes once it has caught up, and repeating the call until then is harmless.
+//
+// Replace fails with ErrConflict if the node does not answer with an empty folder, if no majority is in contact without
+// it, or if another node is catching up. It needs the right "admin".
 func (c *Cluster) Replace(ctx context.Context, node string) error {
 	return c.change(ctx, "cluster replace", node, again, &protocol.MemberReplace{Node: node})
 }
 
-// TransferLeader transfers leadership to another node; "" is the node with the most complete log. It needs the right
-// "admin".
+// TransferLeader transfers leadership to another node. If node is empty, the one with the most complete log is chosen.
+// It needs the right "admin".
 func (c *Cluster) TransferLeader(ctx context.Context, node string) error {
 	return c.change(ctx, "cluster transfer-leader", node, once, &protocol.LeaderTransfer{Node: node})
 }

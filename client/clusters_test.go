@@ -20,10 +20,10 @@ func (f *fixture) becomeCluster(id string) {
 	<-time.After(time.Minute)
 }
 
-func (w *fixture) answerWith(f func(c *fakeConn, id uint64, m protocol.Message) bool) {
-	w.broker.mu.Lock()
-	defer w.broker.mu.Unlock()
-	w.broker.onFrame = f
+func (f *fixture) answerWith(onFrame func(c *fakeConn, id uint64, m protocol.Message) bool) {
+	f.broker.mu.Lock()
+	defer f.broker.mu.Unlock()
+	f.broker.onFrame = onFrame
 }
 
 // TestStatePerCluster: a client shows its applied index and its cursors only to the cluster that they are from, and
@@ -82,12 +82,12 @@ func TestDeliveriesStayInTheirCluster(t *testing.T) {
 			return true
 		})
 
-		k, err := w.dial().OpenConsumer(t.Context(), "billing", client.ConsumeOptions{})
+		consumer, err := w.dial().OpenConsumer(t.Context(), "billing", client.ConsumeOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
 
-		d, err := k.Next(t.Context())
+		d, err := consumer.Next(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -7,18 +7,21 @@ import (
 
 // When compression is tried.
 const (
-	compressBytesMin = 4 << 10 // for a smaller batch it costs more than it saves
-	skipBatchesMax   = 127     // of a topic whose records do not compress
+	compressBytesMin = 4 << 10 // compressing a smaller batch costs more than it saves
+	skipBatchesMax   = 127     // the most batches skipped between two tries, if a topic's records do not compress
 )
 
 // compressor compresses the batches of one frame at a time. Each session has one.
 type compressor struct {
 	batch.Compressor
-	blobs []byte // of the current frame
+	blobs []byte // the compressed records of the current frame
 }
 
 // compressBackoff skips more of a topic's batches after each one that did not compress. It is guarded by producer.mu.
-type compressBackoff struct{ pause, left uint8 }
+type compressBackoff struct {
+	pause uint8 // how many batches are skipped after the latest try
+	left  uint8 // how many of these are still to come
+}
 
 // due reports whether to try the next batch.
 func (c *compressBackoff) due() bool {
@@ -40,6 +43,7 @@ func (c *compressBackoff) tried(paidOff bool) {
 // compressLocked compresses the records of a frame where that pays off. The batches keep their plain records. mu is
 // released meanwhile, so that the program can go on publishing.
 func (p *producer) compressLocked(c *compressor, m *protocol.Publish, batches []*pubBatch) {
+	// A batch may time out while mu is released. The pin keeps finishLocked from reusing its buffer meanwhile.
 	for _, b := range batches {
 		b.pins++
 	}
@@ -55,13 +59,14 @@ func (p *producer) compressLocked(c *compressor, m *protocol.Publish, batches []
 		if t == nil || !t.compression.due() {
 			continue
 		}
-		p.mu.Unlock()
 
+		p.mu.Unlock()
 		blobs, ok := c.Append(c.blobs, part.Records)
 		p.mu.Lock()
+
 		t.compression.tried(ok)
 		if ok {
-			part.Records = blobs[len(c.blobs):]
+			part.Records = blobs[len(c.blobs):] // part is the frame's copy, so the batch is unchanged
 		}
 		c.blobs = blobs
 	}

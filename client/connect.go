@@ -15,28 +15,35 @@ import (
 // frameBytesMax limits the frames of a broker, whatever it announces.
 const frameBytesMax = 64 << 20
 
-// connect tries each server once and returns the first session. first may be nil.
+// connect tries each server once, and returns a session with the first that accepts the client. first is the record of
+// DialPublish, or nil.
 func (c *Client) connect(ctx context.Context, first *firstRecord) (*session, error) {
 	var errs []error
 	servers := c.servers.order(!c.opts.StayOnServer && c.producer.inUse())
-	for i, fenced := 0, 0; i < len(servers); i++ { // fenced servers come once more, at the end
-		addr := servers[i]
-		attempt, cancel := share(ctx, len(servers)-i)
-		s, err := c.connectTo(attempt, addr, first)
+	fenced := 0 // servers that were appended to the list for a second try
+	for i := 0; i < len(servers); i++ {
+		server := servers[i]
+		attempt, cancel := splitDeadline(ctx, len(servers)-i)
+		s, err := c.connectTo(attempt, server, first)
 		cancel()
-		if err == nil && s.welcome.ReplacedBy != "" && first == nil && i < len(servers)-1-fenced {
+
+		// With AcceptFenced, a fenced cluster is the last resort: try the other servers first, and this one again at
+		// the end. A connection that has carried the first record is kept, because its answer comes there.
+		untriedLeft := i < len(servers)-1-fenced
+		if err == nil && s.welcome.ReplacedBy != "" && first == nil && untriedLeft {
 			s.conn.Close()
-			servers = append(servers, addr)
+			servers = append(servers, server)
 			fenced++
 			continue
 		}
 
 		if err == nil {
-			c.servers.welcomed(addr)
-			c.hint(s.welcome.Leader)
+			c.servers.welcomed(server)
+			c.noteLeader(s.welcome.Leader)
 			return s, nil
 		}
 
+		// The first record may have been stored. Sending it to another server could store it twice.
 		if _, unknown := errors.AsType[*UnknownOutcomeError](err); unknown {
 			return nil, err
 		}
@@ -50,58 +57,64 @@ func (c *Client) connect(ctx context.Context, first *firstRecord) (*session, err
 	return nil, joinErrors(errs)
 }
 
-// shareMin is the minimum time for one attempt, if the deadline allows it.
-const shareMin = 2 * time.Second
+// attemptTimeMin is the minimum time for one attempt, if the deadline allows it.
+const attemptTimeMin = 2 * time.Second
 
-// share divides the time until the deadline of ctx among n servers, so that one that accepts connections and stays
-// silent does not use up the time of the others.
-func share(ctx context.Context, n int) (context.Context, context.CancelFunc) {
+// splitDeadline returns the context for the first of n attempts, with an equal share of the time until the deadline of
+// ctx. So a server that accepts connections and stays silent does not use up the time of the others.
+func splitDeadline(ctx context.Context, n int) (context.Context, context.CancelFunc) {
 	end, ok := ctx.Deadline()
 	if !ok {
 		return context.WithCancel(ctx)
 	}
-	return context.WithTimeout(ctx, max(time.Until(end)/time.Duration(n), shareMin))
+	return context.WithTimeout(ctx, max(time.Until(end)/time.Duration(n), attemptTimeMin))
 }
 
 // connectTo tries each address of a server.
-func (c *Client) connectTo(ctx context.Context, addr string, first *firstRecord) (*session, error) {
-	return tryAddresses(ctx, &c.opts, addr, c.servers.lostAddress(),
+func (c *Client) connectTo(ctx context.Context, server string, first *firstRecord) (*session, error) {
+	return tryAddresses(ctx, &c.opts, server, c.servers.lostAddress(),
 		func(ctx context.Context, address string) (*session, error) {
-			return c.connectAt(ctx, addr, address, first)
+			return c.connectAt(ctx, server, address, first)
 		})
 }
 
-// connectAt makes one attempt: network, TLS, HELLO, WELCOME. In TLS 1.3 the client's handshake succeeds before the
-// broker has checked its certificate, so only WELCOME means success.
-func (c *Client) connectAt(ctx context.Context, addr, address string, first *firstRecord) (*session, error) {
+// connectAt makes one attempt at one address of a server: network, TLS, HELLO, WELCOME. In TLS 1.3 the client's
+// handshake succeeds before the broker has checked its certificate, so only WELCOME means success.
+func (c *Client) connectAt(ctx context.Context, server, address string, first *firstRecord) (*session, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.opts.DialTimeout)
 	defer cancel()
 
 	raw, err := c.opts.dial(ctx, address)
 	if err != nil {
-		return nil, &ConnectError{Server: addr, Err: err}
+		return nil, &ConnectError{Server: server, Err: err}
 	}
 
+	// Note the certificate before the handshake. If it is replaced meanwhile, followCertificate then sees a change.
 	leaf := c.source.Leaf()
-	conn, err := c.source.Handshake(ctx, raw, c.opts.serverName(addr))
+	conn, err := c.source.Handshake(ctx, raw, c.opts.serverName(server))
 	if err != nil {
 		raw.Close()
-		return nil, connectFailed(c.source.Explain, addr, attemptError(ctx, err))
+		return nil, connectFailed(c.source.Explain, server, attemptError(ctx, err))
 	}
-	if first != nil { // only this server can tell what becomes of the record, so it also gets the time of the others
+
+	// Once the first record is sent, no other server can say what became of it. So this attempt also gets the time that
+	// was reserved for the others.
+	if first != nil {
 		ctx, cancel = context.WithTimeout(first.dialing, c.opts.DialTimeout)
 		defer cancel()
 	}
 
+	// Reads and writes take no context, so the end of ctx interrupts them with a deadline in the past.
 	stop := context.AfterFunc(ctx, func() { raw.SetDeadline(time.Unix(1, 0)) })
-	s, err := c.greet(conn, addr, first)
-	if !stop() && err == nil {
-		err = context.Cause(ctx) // the connection's deadline is no longer usable
+	s, err := c.greet(conn, server, first)
+	interrupted := !stop()
+	if interrupted && err == nil {
+		err = context.Cause(ctx) // WELCOME came, but that deadline has made the connection unusable
 	}
 
 	if err != nil {
 		raw.Close()
-		err = connectFailed(c.source.Explain, addr, attemptError(ctx, err))
+		err = connectFailed(c.source.Explain, server, attemptError(ctx, err))
 		if first != nil {
 			err = first.failed(err)
 		}
@@ -123,30 +136,31 @@ func attemptError(ctx context.Context, err error) error {
 	return ctx.Err()
 }
 
-// greet sends HELLO, with first unless that is nil, and waits for WELCOME.
-func (c *Client) greet(conn *tls.Conn, addr string, first *firstRecord) (*session, error) {
+// greet sends HELLO, waits for WELCOME, and returns a session that has not started. If first is not nil, its PUBLISH
+// leaves in the same write as HELLO.
+func (c *Client) greet(conn *tls.Conn, server string, first *firstRecord) (*session, error) {
 	hello := protocol.Hello{Versions: format.Wire.Offer(), Client: c.opts.Name,
 		Features: []string{protocol.FeatureZstd, protocol.FeatureShortBatches}}
 	if c.opts.WithoutQuorum {
 		hello.Features = append(hello.Features, "no_quorum")
 	}
 
-	var behind []byte
+	var publishFrame []byte
 	if first != nil {
-		hello.Topic, behind = first.topic, first.frame(c.producer.id)
+		hello.Topic, publishFrame = first.topic, first.frame(c.producer.id)
 	}
 
-	_, writeErr := conn.Write(append(protocol.AppendFrame(nil, &hello, 0), behind...))
+	_, writeErr := conn.Write(append(protocol.AppendFrame(nil, &hello, 0), publishFrame...))
 
 	// Read even if that failed: the broker may have hung up, and its alert says why.
 	in := &activityReader{Reader: conn}
 	frames := protocol.NewFrameReader(in, frameBytesMax)
-	welcome, err := readWelcome(frames, addr)
+	welcome, err := readWelcome(frames, server)
 	if err != nil {
 		return nil, errors.Join(err, writeErr)
 	}
 
-	s := newSession(c, addr, conn, in, frames, welcome)
+	s := newSession(c, server, conn, in, frames, welcome)
 	return s, c.checkFences(s)
 }
 
@@ -155,7 +169,7 @@ func newSession(c *Client, addr string, conn *tls.Conn, in *activityReader, fram
 	now := time.Now()
 	return &session{
 		client: c, server: addr, conn: conn, state: conn.ConnectionState(), welcome: *w, frames: frames,
-		born: now, in: in, liveness: liveness{heard: now}, number: c.sessions.Add(1),
+		created: now, in: in, liveness: liveness{heard: now}, number: c.sessions.Add(1),
 		wake: make(chan struct{}, 1), done: make(chan struct{}),
 		pending: make(map[uint64]func(protocol.Message, error)),
 		streams: make(map[uint64]stream),
@@ -182,13 +196,15 @@ func readWelcome(frames *protocol.FrameReader, addr string) (*protocol.Welcome, 
 				Text: fmt.Sprintf("the broker chose protocol version %d, this client speaks %d; upgrade the older of the two",
 					m.Version, protocol.Version)}
 		}
+
+		// The producer allocates a queue for each partition, so it does not trust any number.
 		if m.Topic.Partitions > partitionsMax {
-			return nil, fmt.Errorf("%w: a topic of %d partitions", errUnwelcome, m.Topic.Partitions)
+			return nil, fmt.Errorf("%w: a topic of %d partitions", errUnexpectedAnswer, m.Topic.Partitions)
 		}
 		return m, nil
 	case *protocol.Refused:
 		return nil, &RefusedError{Server: addr, Code: m.Code, Text: m.Text, Identity: m.Identity,
-			forGood: !m.Code.Known() && !m.Retry}
+			permanent: !m.Code.Known() && !m.Retry}
 	}
 
 	return nil, fmt.Errorf("the first frame is a %v, not WELCOME; is this a Waxwing client port?", m.Kind())

@@ -15,6 +15,7 @@ type Connection = protocol.ClientInfo
 // Clients lists the client connections of all nodes. It also returns the nodes that did not answer, whose connections
 // are missing. It needs the right "observe".
 func (c *Cluster) Clients(ctx context.Context) (list []Connection, silent []string, err error) {
+	// The first request goes to the connected node, whose answer names the others. Each answer may add requests.
 	for todo := []protocol.ClientList{{}}; len(todo) > 0; todo = todo[1:] {
 		page, err := call[*protocol.Clients](ctx, c.c, "list clients", "", again, &todo[0])
 		if err != nil {

@@ -14,21 +14,24 @@ import (
 )
 
 const (
-	leaveTimeout     = 5 * time.Second // for the answers to the last acknowledgements of Consume
-	interruptTimeout = time.Second     // for a handler whose context has ended
+	leaveTimeout     = 5 * time.Second // how long Consume waits for the answers to its last acknowledgements
+	interruptTimeout = time.Second     // how long a handler keeps its record after its context has ended
 )
 
 // Consume joins a group and calls fn for every record, one at a time unless ConsumeOptions.Concurrency says otherwise.
-// If fn returns nil, the record is acknowledged. After an error it is delivered again after the group's backoff, and
-// Consume continues (ConsumeOptions.OnError). If that was its last delivery, the dead record keeps the text of the
-// error. fn may take as long as it needs: the record stays with this member meanwhile. If it is lost nevertheless, the
-// context of fn ends with the cause ErrLeaseLost (see Delivery.KeepAliveContext), and an error of fn does not count.
-// An acknowledgement that did not count is logged (Options.Logger). The acknowledgement does not wait for records of
-// PublishAsync: fn must return the error of Flush, called with its context.
 //
-// To stop, end ctx. The context of fn has the values of ctx, and ends ConsumeOptions.Grace later. If fn fails after the
-// end of ctx, or ignores the end of its own context for a second, or Client.Close is called meanwhile, the record
-// returns to the group and this delivery does not count. Neither do the records that fn never got.
+// If fn returns nil, the record is acknowledged. If fn returns an error, the record is delivered again after the
+// group's backoff, and Consume continues (see ConsumeOptions.OnError). If that was its last delivery, the dead record
+// keeps the text of the error. The acknowledgement does not wait for records that fn has published with PublishAsync:
+// fn must call Flush with its own context, and return that error.
+//
+// fn may take as long as it needs, because Consume keeps extending the record's lease. If the lease is lost
+// nevertheless, the context of fn ends with the cause ErrLeaseLost (see Delivery.KeepAliveContext), and an error of fn
+// is ignored. An acknowledgement that came too late is logged to Options.Logger.
+//
+// To stop, end ctx. The context of fn has the values of ctx, and ends ConsumeOptions.Grace later. Records that fn never
+// got return to the group, and do not count as delivered. So does the record that fn is working on, if fn fails after
+// the end of ctx, if it ignores the end of its own context for a second, or if Client.Close is called meanwhile.
 //
 // Consume returns with the error of ctx, with an error that ends the membership, or with nil after Client.Close. It
 // first waits for all calls of fn, and then up to 5 s until their acknowledgements are durable. If they are not,
@@ -38,34 +41,37 @@ func (c *Client) Consume(ctx context.Context, group string, o ConsumeOptions,
 	setDefault(&o.Concurrency, 1)
 	setDefault(&o.Window, max(DefaultConsumeWindow, o.Concurrency))
 	if o.Concurrency < 0 || o.Concurrency > o.Window {
-		return fmt.Errorf("%s: %w: Concurrency is %d; it must be from 1 to the Window of %d", where("consume", group),
+		return fmt.Errorf("%s: %w: Concurrency is %d; it must be from 1 to the Window of %d", describeOp("consume", group),
 			ErrOptions, o.Concurrency, o.Window)
 	}
 
-	k, err := c.openConsumer(ctx, group, o.Window, o.Concurrency)
+	consumer, err := c.openConsumer(ctx, group, o.Window, o.Concurrency)
 	if err != nil {
 		return err
 	}
-	defer k.leave()
+	defer consumer.leave()
 
-	w := &workers{Consumer: k, fn: fn, onError: o.OnError}
+	w := &workers{Consumer: consumer, fn: fn, onError: o.OnError}
 	if w.onError == nil {
-		w.onError = k.logFailure
+		w.onError = consumer.logFailure
 	}
 
+	// The end of ctx stops the workers from taking new records. handlerCtx lasts longer, so that running handlers can
+	// finish.
 	ctx, w.stop = context.WithCancel(ctx)
-	working, stop := k.withGrace(ctx, cmp.Or(o.Grace, DefaultConsumeGrace))
+	handlerCtx, stop := consumer.withGrace(ctx, cmp.Or(o.Grace, DefaultConsumeGrace))
 	defer stop()
 	defer w.stop()
 
+	// The calling goroutine is one of the workers.
 	var others sync.WaitGroup
 	for range o.Concurrency - 1 {
-		others.Go(func() { w.run(ctx, working) })
+		others.Go(func() { w.run(ctx, handlerCtx) })
 	}
-
-	w.run(ctx, working)
+	w.run(ctx, handlerCtx)
 	others.Wait()
-	k.markEndSeen(w.err)
+
+	consumer.markEndSeen(w.err)
 	return w.err
 }
 
@@ -76,17 +82,18 @@ type workers struct {
 	onError func(*Delivery, error) error
 	stop    context.CancelFunc
 
-	failing sync.Mutex // held during onError
-	once    sync.Once
-	err     error // why the first worker has ended
+	onErrorMu sync.Mutex // keeps calls of onError from overlapping
+	once      sync.Once
+	err       error // why the first worker has ended
 }
 
 // run handles one record after the other until ctx ends. The first worker that ends stops the others.
-func (w *workers) run(ctx, working context.Context) {
+func (w *workers) run(ctx, handlerCtx context.Context) {
 	var end error
 	for d, err := range w.Deliveries(ctx) {
-		if end = err; end == nil {
-			end = w.handle(ctx, working, d)
+		end = err
+		if end == nil {
+			end = w.handle(ctx, handlerCtx, d)
 		}
 		if end != nil {
 			break
@@ -96,12 +103,14 @@ func (w *workers) run(ctx, working context.Context) {
 	w.stop()
 }
 
-// handle calls the handler, and settles the record. An error ends Consume.
-func (w *workers) handle(ctx, working context.Context, d *Delivery) error {
-	work, stop := d.keepAlive(working, true)
+// handle calls the handler while it keeps the record's lease alive, and then settles the record. It returns an error
+// only if OnError wants Consume to end.
+func (w *workers) handle(ctx, handlerCtx context.Context, d *Delivery) error {
+	leaseCtx, stop := d.keepAlive(handlerCtx, true)
 	defer stop() // also after a panic, which is a failed delivery
 
-	scope := newHandlerScope(work)
+	// The scope lets a Flush in the handler report just the records that this run has published.
+	scope := newHandlerScope(leaseCtx)
 	defer scope.ended.Store(true)
 
 	switch err := w.fn(scope, d); {
@@ -112,14 +121,16 @@ func (w *workers) handle(ctx, working context.Context, d *Delivery) error {
 					"offset", d.Offset, "attempt", d.Attempt)
 			}
 		})
-	case ctx.Err() != nil || work.Err() != nil: // the stop or the lost lease may be the cause
+	case ctx.Err() != nil || leaseCtx.Err() != nil:
+		// The shutdown or the lost lease may have caused the error, so the record is not charged with a failed delivery.
 		d.Release()
 	default:
 		d.NackWith(NackOptions{Reason: err.Error()})
-		w.failing.Lock()
-		defer w.failing.Unlock()
+		w.onErrorMu.Lock()
+		defer w.onErrorMu.Unlock()
 		if err := w.onError(d, err); err != nil {
-			return withEnd(ctx, fmt.Errorf("%s: record %s/%d@%d: %w", w.where(), d.Topic, d.Partition, d.Offset, err))
+			return withContextError(ctx,
+				fmt.Errorf("%s: record %s/%d@%d: %w", w.describe(), d.Topic, d.Partition, d.Offset, err))
 		}
 	}
 	return nil
@@ -131,11 +142,12 @@ func (c *Consumer) logFailure(d *Delivery, err error) error {
 	return nil
 }
 
-// withGrace returns a context that ends later than ctx. If the handler still runs then, the member leaves without it:
-// the process may soon be killed, and a lost connection would count as a failed delivery.
+// withGrace returns the context for handlers, which ends grace after ctx. If a handler still runs interruptTimeout
+// later, the member leaves the group without waiting for it: the process may soon be killed, and a lost connection
+// would count as a failed delivery.
 func (c *Consumer) withGrace(ctx context.Context, grace time.Duration) (_ context.Context, stop func()) {
-	working, interrupt := context.WithCancel(context.WithoutCancel(ctx))
-	return working, tick.Start(context.Background(), func(running context.Context) {
+	handlerCtx, interrupt := context.WithCancel(context.WithoutCancel(ctx))
+	return handlerCtx, tick.Start(context.Background(), func(running context.Context) {
 		select {
 		case <-ctx.Done():
 			tick.Pause(running, grace)
@@ -148,6 +160,7 @@ func (c *Consumer) withGrace(ctx context.Context, grace time.Duration) (_ contex
 	})
 }
 
+// leave ends the membership of Consume. It has its own timeout, because the caller's context has usually ended.
 func (c *Consumer) leave() {
 	ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 	defer cancel()

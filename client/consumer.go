@@ -24,19 +24,23 @@ const (
 
 // ConsumeOptions say how to consume a group.
 type ConsumeOptions struct {
-	// Concurrency is how many handlers Consume runs at once, at most Window; 0 = 1. In a group with OrderKey, they never
-	// work on one key at the same time. OpenConsumer does not use it: there, each waiting call gets records.
+	// Concurrency is how many handlers Consume runs at once, from 1 (the default) to Window. In a group with OrderKey,
+	// they never work on one key at the same time. OpenConsumer ignores it: there, every call of Next or Fetch that waits
+	// gets records.
 	Concurrency int
-	// Window is the most records that the consumer holds, whether or not the program has received them. It seldom needs
-	// to be set: the broker sends ahead only what the program will start within moments, and takes back what it does
-	// not. At most 10,000; 0 = DefaultConsumeWindow.
+
+	// Window is the most records that the consumer holds, whether or not the program has received them. It seldom needs to
+	// be set: the broker sends ahead only as many records as the program will start within moments, and recalls those that
+	// wait too long. The default is DefaultConsumeWindow, and the maximum is 10,000.
 	Window int
+
 	// OnError gets each error of the handler of Consume, after the record was nacked. If it returns nil, Consume
 	// continues; otherwise Consume returns that error. Default: Consume logs a warning and continues. Without
 	// Options.Logger that goes to slog.Default. Calls do not overlap. OpenConsumer does not use it.
 	OnError func(*Delivery, error) error
-	// Grace is how long the handler of Consume may go on after the context of Consume has ended.
-	// 0 = DefaultConsumeGrace; negative = not at all. OpenConsumer does not use it.
+
+	// Grace is how long the handler of Consume may go on after the context of Consume has ended. The default is
+	// DefaultConsumeGrace, and a negative value allows no time. OpenConsumer does not use it.
 	Grace time.Duration
 }
 
@@ -47,42 +51,48 @@ var ErrStaleDelivery = errors.New("the record was delivered again since; this de
 // ErrLeaseLost is the cause with which the context of a handler ends if another member may get its record.
 var ErrLeaseLost = errors.New("the lease of the record is lost; another member may work on it")
 
-// Consumer is a member of a consumer group. If it is back within 5 s after a lost connection, it keeps its records.
-// Any goroutine may call its methods.
+// Consumer is a member of a consumer group. After a lost connection it rejoins by itself, and keeps its records if that
+// takes less than 5 s. It is safe for concurrent use.
 type Consumer struct {
-	client *Client
-	id     uint64
-	group  string
-	member [16]byte
-	window int
-	slots  int           // the most records that the program works on at once
-	opened chan struct{} // closed when the first CONSUME is accepted or the consumer ends
-	wake   chan struct{} // closed and replaced when queue or err changed; guarded by mu
+	client      *Client
+	id          uint64
+	group       string
+	member      [16]byte // a random ID, by which the broker recognises the member after a reconnect
+	window      int
+	concurrency int           // the most records that the program works on at once
+	opened      chan struct{} // closed when the first CONSUME is accepted or the consumer ends
+	wake        chan struct{} // closed and replaced when queue or err changed; guarded by mu
 
-	failures failureSet // of settlements; guarded by Client.failuresMu
+	failures failureSet // failed settlements; guarded by Client.failuresMu
 
 	mu sync.Mutex
-	// Guarded by mu.
-	sess       *session // where it is a member, or asks to be one; nil = nowhere
-	epoch      uint64   // of the last CONSUME
-	cluster    string   // id of the cluster that delivered the held records
-	accepted   bool     // the broker accepted CONSUME on sess
-	retry      backoff
-	held       offsetmap.Rows[*Delivery] // delivered, and not known to be settled
-	queue      []*Delivery               // the held records that the program has not got
-	working    int                       // held records that it has got and not settled
-	wanted     int                       // records that its calls wait for
-	demand     int                       // what the broker was last told
+	// All fields below are guarded by mu.
+
+	// The membership.
+	sess     *session // the session over which CONSUME was sent; nil while there is none
+	epoch    uint64   // rises with each CONSUME, so that an old connection cannot replace a new one
+	cluster  string   // the ID of the cluster that delivered the held records
+	accepted bool     // the broker has accepted CONSUME on sess, so settlements can be sent
+	retry    backoff
+	err      error // why the consumer has ended; nil while it runs
+	refused  error // the broker's latest refusal, which explains a timeout of OpenConsumer
+
+	// The records.
+	held       offsetmap.Rows[*Delivery] // all records that were delivered and are not known to be settled
+	queue      []*Delivery               // the held records that the program has not received yet
+	working    int                       // how many held records the program has received and not settled
+	wanted     int                       // how many records the calls of Next and Fetch are waiting for
+	demand     int                       // the number of records in the latest DEMAND
 	ackWait    time.Duration             // the duration of a lease
 	alive      keepAlive
-	resets     uint64     // resets of the group when it delivered the held records
-	resetCount int        // how often the held records were dropped because of a reset
-	waiting    []settling // not sent
-	inFlight   int        // SETTLE frames without an answer
-	toReport   int        // those of them with a settlement that needsReport
-	unanswered error      // not nil if the consumer has ended without the answer to such a settlement
-	err        error
-	refused    error
+	resets     uint64 // the broker's count of group resets, when it delivered the held records
+	generation int    // rises when the held records are dropped; deliveries of an older generation are stale
+
+	// The settlements.
+	unsent     []settlement
+	inFlight   int   // how many SETTLE frames have no answer yet
+	toReport   int   // how many of these frames have a settlement whose failure must be reported
+	unanswered error // set if the consumer has ended without the answer to such a settlement
 }
 
 // OpenConsumer joins a group. It returns when the broker has accepted the member; any broker can accept members.
@@ -91,61 +101,72 @@ func (c *Client) OpenConsumer(ctx context.Context, group string, o ConsumeOption
 	return c.openConsumer(ctx, group, cmp.Or(o.Window, DefaultConsumeWindow), consumeWindowMax)
 }
 
-func (c *Client) openConsumer(ctx context.Context, group string, window, slots int) (*Consumer, error) {
+// openConsumer joins a group and waits for the broker's answer. The consumer holds at most window records, and the
+// program works on at most concurrency of them at once.
+func (c *Client) openConsumer(ctx context.Context, group string, window, concurrency int) (*Consumer, error) {
 	if err := checkContext(ctx, "consume", group); err != nil {
 		return nil, err
 	}
 
-	k := &Consumer{client: c, group: group, window: window, slots: slots, opened: make(chan struct{}),
+	consumer := &Consumer{client: c, group: group, window: window, concurrency: concurrency, opened: make(chan struct{}),
 		wake: make(chan struct{}), failures: failureSet{parent: &c.failedSettlements}}
-	rand.Read(k.member[:])
-	if _, err := c.register(k, &k.id); err != nil {
-		return nil, fmt.Errorf("%s: %w", k.where(), err)
+	rand.Read(consumer.member[:])
+	if _, err := c.register(consumer, &consumer.id); err != nil {
+		return nil, fmt.Errorf("%s: %w", consumer.describe(), err)
 	}
 
-	k.attach()
+	// Without a connection this does nothing. The consumer is registered, so the next session attaches it.
+	consumer.attach()
 	ctx, cancel := c.bounded(ctx)
 	defer cancel()
 
 	select {
-	case <-k.opened:
+	case <-consumer.opened:
 	case <-ctx.Done():
-		k.mu.Lock()
-		err := errors.Join(k.refused, fmt.Errorf("%s: %w", k.where(), ended(ctx)))
-		k.mu.Unlock()
-		k.end(err)
+		// Temporary refusals are retried. The latest one tells the caller why the time ran out.
+		consumer.mu.Lock()
+		err := errors.Join(consumer.refused, fmt.Errorf("%s: %w", consumer.describe(), contextError(ctx)))
+		consumer.mu.Unlock()
+		consumer.end(err)
 	}
 
-	k.mu.Lock()
-	defer k.mu.Unlock()
+	consumer.mu.Lock()
+	defer consumer.mu.Unlock()
 
-	if k.err != nil {
-		return nil, k.err
+	if consumer.err != nil {
+		return nil, consumer.err
 	}
-	return k, nil
+	return consumer, nil
 }
 
-func (c *Consumer) where() string { return where("consume", c.group) }
+func (c *Consumer) describe() string { return describeOp("consume", c.group) }
 
-// attach makes the consumer a member over the client's connection. That ends its membership over an earlier one.
+// attach sends CONSUME over the client's main session, which replaces a membership over an earlier session. Reconnects
+// and retry timers both call it, so it does nothing if the consumer already uses that session or a newer one.
 func (c *Consumer) attach() {
-	s := c.client.ownSession()
+	s := c.client.mainSession()
 	c.mu.Lock()
 	old := c.sess
 	if c.err != nil || s == nil || old != nil && old.number >= s.number {
 		c.mu.Unlock()
 		return
 	}
-	if c.cluster != "" && c.cluster != s.welcome.Cluster { // the held offsets name other records there
-		defer c.reportForgotten(c.forgetLocked())
+
+	// In another cluster, the held offsets name other records. The settlements are failed after mu is released.
+	if c.cluster != "" && c.cluster != s.welcome.Cluster {
+		unsent := c.forgetLocked()
+		defer c.reportForgotten(unsent)
 	}
 
 	c.sess = s
 	c.accepted = false
 	c.cluster = s.welcome.Cluster
 	c.epoch++
+
+	// CONSUME lists the records that the member keeps, and the broker takes back all others. So this returns the buffered
+	// records, and makes queued releases unnecessary.
 	c.dropQueueLocked(0)
-	c.waiting = withoutReleases(c.waiting)
+	c.unsent = withoutReleases(c.unsent)
 	m := &protocol.Consume{Sub: c.id, Group: c.group, Member: c.member, Window: uint32(c.window), Held: c.heldLocked(),
 		Resets: c.resets, After: c.client.after(true), Epoch: c.epoch, Buffers: true}
 	s.watch(c.id, c)
@@ -157,7 +178,7 @@ func (c *Consumer) attach() {
 	s.send(m, func(m protocol.Message, err error) { c.onConsume(s, m, err) })
 }
 
-// onConsume takes the answer to CONSUME.
+// onConsume handles the answer to CONSUME.
 func (c *Consumer) onConsume(s *session, m protocol.Message, err error) {
 	if e, ok := m.(*protocol.Error); ok {
 		c.onRefused(s, e)
@@ -165,18 +186,19 @@ func (c *Consumer) onConsume(s *session, m protocol.Message, err error) {
 	}
 
 	c.mu.Lock()
-	if err == nil && c.sess == s { // else it is attached again
+	if err == nil && c.sess == s { // otherwise the session was lost or replaced, and attach runs again
 		c.accepted = true
 		c.retry.reset()
 		c.confirmedLocked()
-		c.extendAllLocked() // the answer says which are lost
+		c.extendAllLocked() // the answer says which leases were lost in the meantime
 		closeOnce(c.opened)
 	}
 	c.mu.Unlock()
 	c.send()
 }
 
-// onRefused tries again later, at the leader of that time, or ends the consumer.
+// onRefused handles a broker's refusal or end of the membership. If the reason is temporary, the consumer rejoins after
+// a pause; otherwise it ends.
 func (c *Consumer) onRefused(s *session, e *protocol.Error) {
 	err := translate("consume", c.group, s.welcome.Identity, e)
 	c.mu.Lock()
@@ -189,14 +211,14 @@ func (c *Consumer) onRefused(s *session, e *protocol.Error) {
 	c.refused = err
 	wait := c.retry.next()
 	if c.held.Len() > 0 {
-		wait = min(wait, rejoinPauseMax)
+		wait = min(wait, rejoinPauseMax) // be back before the broker gives the held records to others
 	}
 	c.mu.Unlock()
 
 	s.unwatch(c.id)
 	switch {
 	case e.Code == protocol.CodeConflict:
-		c.forget()
+		c.forget() // the held records are no longer valid, as after a reset of the group
 	case !retryable(e) && e.Code != protocol.CodeNotLeader:
 		c.end(err)
 		return
@@ -212,12 +234,13 @@ func (c *Consumer) forget() {
 	c.reportForgotten(old)
 }
 
-// forgetLocked returns the settlements that were not sent. Report them once mu is released.
-func (c *Consumer) forgetLocked() []settling {
-	old := c.waiting
-	c.resetCount++
+// forgetLocked drops all held records and cancels the work on them. It returns the unsent settlements: pass them to
+// reportForgotten once mu is released.
+func (c *Consumer) forgetLocked() []settlement {
+	old := c.unsent
+	c.generation++
 	c.loseAllLocked()
-	c.waiting = nil
+	c.unsent = nil
 	c.queue = nil
 	c.held = offsetmap.Rows[*Delivery]{}
 	c.working = 0
@@ -225,18 +248,18 @@ func (c *Consumer) forgetLocked() []settling {
 	return old
 }
 
-func (c *Consumer) reportForgotten(old []settling) {
+func (c *Consumer) reportForgotten(old []settlement) {
 	for i := range old {
 		c.reportStale(&old[i])
 	}
 }
 
-func (c *Consumer) reportStale(w *settling) {
-	w.complete(fmt.Errorf("settle record %d of %q: %w", w.item.Offset, c.group, ErrStaleDelivery))
+func (c *Consumer) reportStale(pending *settlement) {
+	pending.complete(fmt.Errorf("settle record %d of %q: %w", pending.item.Offset, c.group, ErrStaleDelivery))
 }
 
-// lost handles the end of a session.
-func (c *Consumer) lost(s *session) {
+// onSessionLost detaches the consumer from a session that has ended, and rejoins if there is a new one already.
+func (c *Consumer) onSessionLost(s *session) {
 	c.mu.Lock()
 	if c.sess == s {
 		c.detachLocked()
@@ -245,14 +268,15 @@ func (c *Consumer) lost(s *session) {
 	c.attach()
 }
 
-// detachLocked notes that the consumer is no member for now. It starts no more records, since it may lose them.
+// detachLocked notes that the consumer is not a member for now. It drops the buffered records, because their leases may
+// be lost. Work on the started ones is cancelled unless the consumer rejoins in time.
 func (c *Consumer) detachLocked() {
 	c.sess, c.accepted = nil, false
 	c.dropQueueLocked(0)
-	c.expectLocked(protocol.RejoinTime)
+	c.expectAnswerLocked(protocol.RejoinTime)
 }
 
-// rejoinPauseMax limits the pauses between attempts to come back while a member can still keep its records.
+// rejoinPauseMax limits the pauses between attempts to rejoin while a member can still keep its records.
 const rejoinPauseMax = 250 * time.Millisecond
 
 func (c *Client) holdsRecords() bool {
@@ -271,8 +295,8 @@ func (c *Consumer) wakeLocked() {
 }
 
 // Close ends the membership. Records that are held but not settled are delivered to other members. Records that Next or
-// Fetch never returned do not count as delivered. Close waits for settlements in flight, at most
-// Options.RequestTimeout. It returns an error if one has failed and Flush has not said so.
+// Fetch never returned do not count as delivered. Close waits for settlements in flight, for at most
+// Options.RequestTimeout. It returns an error if a settlement has failed and Flush has not reported that.
 func (c *Consumer) Close() error {
 	ctx, cancel := c.client.bounded(context.Background())
 	defer cancel()
@@ -285,10 +309,12 @@ func (c *Consumer) Close() error {
 // closeWithin ends the membership, and waits for answers until ctx ends. The caller reports failed settlements.
 func (c *Consumer) closeWithin(ctx context.Context) error {
 	err := c.awaitAnswers(ctx)
-	if s, bye := c.finish(ErrClosed); s != nil {
-		_, _ = s.ask(ctx, bye)
+	if s, unsubscribe := c.finish(ErrClosed); s != nil {
+		_, _ = s.ask(ctx, unsubscribe) // if this fails, the records return when their leases end
 	}
-	c.loseAll() // only now, because ctx may be that of a handler
+
+	// This cancels the handlers' contexts. It comes last, because ctx may be one of them.
+	c.loseAll()
 	return err
 }
 
@@ -315,7 +341,7 @@ func (c *Consumer) Flush(ctx context.Context) error {
 func (c *Consumer) awaitAnswers(ctx context.Context) error {
 	for {
 		c.mu.Lock()
-		idle := c.err != nil || len(c.waiting) == 0 && c.inFlight == 0
+		idle := c.err != nil || len(c.unsent) == 0 && c.inFlight == 0
 		wake := c.wake
 		c.mu.Unlock()
 
@@ -326,20 +352,21 @@ func (c *Consumer) awaitAnswers(ctx context.Context) error {
 		select {
 		case <-wake:
 		case <-ctx.Done():
-			return fmt.Errorf("%s: settlements without an answer: %w", c.where(), ended(ctx))
+			return fmt.Errorf("%s: settlements without an answer: %w", c.describe(), contextError(ctx))
 		}
 	}
 }
 
-// end ends the consumer; the first reason counts.
+// end ends the consumer with an error, without waiting for the broker. Only the first error is kept.
 func (c *Consumer) end(err error) {
-	if s, bye := c.finish(err); s != nil {
-		s.send(bye, func(protocol.Message, error) {})
+	if s, unsubscribe := c.finish(err); s != nil {
+		s.send(unsubscribe, func(protocol.Message, error) {})
 	}
 	c.loseAll()
 }
 
-// finish is end, but the caller tells the broker.
+// finish marks the consumer as ended, and fails its unsent settlements. It returns the UNSUBSCRIBE that the caller must
+// send, and the session for it. The session is nil if there is none, or if the consumer had ended before.
 func (c *Consumer) finish(err error) (*session, *protocol.Unsubscribe) {
 	c.mu.Lock()
 	if c.err != nil {
@@ -348,21 +375,25 @@ func (c *Consumer) finish(err error) (*session, *protocol.Unsubscribe) {
 	}
 
 	c.err = err
-	s, waiting := c.sess, c.waiting
-	if c.toReport > 0 || slices.ContainsFunc(waiting, settling.needsReport) {
+	s, waiting := c.sess, c.unsent
+
+	// The program did not wait for these acks and nacks, so Flush or Close must tell it that they may be lost.
+	if c.toReport > 0 || slices.ContainsFunc(waiting, settlement.needsReport) {
 		c.leaveUnansweredLocked()
 		c.addFailure(c.unanswered)
 	}
 
+	// Only the records that UNSUBSCRIBE lists count as delivered. Leave out those that the program never received, and
+	// those whose handler is interrupted by an orderly close.
 	c.dropQueueLocked(0)
 	for d := range c.alive.records {
-		if d.handled && err == ErrClosed {
+		if d.viaConsume && err == ErrClosed {
 			c.dropLocked(d)
 		}
 	}
 
-	bye := &protocol.Unsubscribe{Sub: c.id, HasHeld: true, Held: c.heldLocked()}
-	c.waiting = nil
+	unsubscribe := &protocol.Unsubscribe{Sub: c.id, HasHeld: true, Held: c.heldLocked()}
+	c.unsent = nil
 	closeOnce(c.opened)
 	c.wakeLocked()
 	c.mu.Unlock()
@@ -375,7 +406,7 @@ func (c *Consumer) finish(err error) (*session, *protocol.Unsubscribe) {
 	if s != nil {
 		s.unwatch(c.id)
 	}
-	return s, bye
+	return s, unsubscribe
 }
 
 // heldLocked lists the records that the consumer holds.
@@ -386,24 +417,25 @@ func (c *Consumer) heldLocked() (list []protocol.HeldRecord) {
 	return list[:min(len(list), consumeWindowMax)] // there are more only if the program lets leases expire
 }
 
-// dropLocked forgets a record, unless it was delivered again.
+// dropLocked forgets a delivery. If a newer delivery of the same record is held, that one stays.
 func (c *Consumer) dropLocked(d *Delivery) {
-	if h := c.held.Get(d.id, d.Offset); h != nil && *h == d {
-		c.held.Delete(d.id, d.Offset)
+	if h := c.held.Get(d.partitionID, d.Offset); h != nil && *h == d {
+		c.held.Delete(d.partitionID, d.Offset)
 	}
 	c.doneLocked(d)
 }
 
-// doneLocked notes that the program no longer has a record to work on.
+// doneLocked notes that the program no longer works on d. Deliveries of an older generation were already taken out of
+// the count.
 func (c *Consumer) doneLocked(d *Delivery) {
-	if d.state == started && d.resetCount == c.resetCount {
+	if d.state == started && d.generation == c.generation {
 		c.working--
 	}
 	d.state = finished
 }
 
-// dropQueueLocked forgets the records that the program has not got, except the first keep. The next list of held
-// records returns them.
+// dropQueueLocked forgets the buffered records, except the first keep. The broker takes them back when they are missing
+// from the next list of held records.
 func (c *Consumer) dropQueueLocked(keep int) {
 	keep = min(keep, len(c.queue))
 	for _, d := range c.queue[keep:] {
@@ -412,25 +444,28 @@ func (c *Consumer) dropQueueLocked(keep int) {
 	c.queue = slices.Clone(c.queue[:keep])
 }
 
-// onRecall returns the records that the program has not got, so that other members can take them.
+// onRecall gives the buffered records back to the broker, so that other members can take them.
 func (c *Consumer) onRecall(s *session) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.err != nil || c.sess != s {
 		return
 	}
-	c.dropQueueLocked(c.wanted) // on a slow link, the recall comes right behind the records that calls wait for
-	c.waiting = withoutReleases(c.waiting)
+
+	// Keep the records that calls are waiting for: on a slow link, the recall arrives right behind them.
+	c.dropQueueLocked(c.wanted)
+	c.unsent = withoutReleases(c.unsent)
 	c.demand = c.working + c.wanted
 	s.sendOneWay(&protocol.Demand{Sub: c.id, Records: uint32(c.demand), HasHeld: true, Held: c.heldLocked()})
 }
 
-// wantLocked notes that a call waits for n more records, and tells the broker if that is more than it knows. A program
-// that collects records asks for twice as many each time.
+// wantLocked notes that a call waits for n more records, and raises the demand at the broker if that is too low.
+// Records in work count twice, so the demand of a program that collects many records before it settles them doubles
+// each time, and needs few round trips.
 func (c *Consumer) wantLocked(n int) {
 	c.wanted += n
 	if c.working+c.wanted > c.demand && c.demand < c.window && c.sess != nil {
-		c.demand = min(2*c.working+c.wanted, c.slots)
+		c.demand = min(2*c.working+c.wanted, c.concurrency)
 		c.sess.sendOneWay(&protocol.Demand{Sub: c.id, Records: uint32(c.demand)})
 	}
 }
@@ -456,48 +491,56 @@ func (c *Consumer) onLeased(s *session, m *protocol.Leased) error {
 	return nil
 }
 
-func (c *Consumer) addRunLocked(m *protocol.Run) error {
-	if c.held.Len()+int(m.Count) > c.window+consumeWindowMax || int(m.Count) > len(m.Records) {
-		return fmt.Errorf("leased: %d records: %w", m.Count, errOvershoot)
+// addRunLocked decodes consecutive records of one batch, and buffers them for the program. An error ends the session.
+func (c *Consumer) addRunLocked(run *protocol.Run) error {
+	// Check the count before allocating for it; a record has at least one byte. The window gets some slack, because
+	// records whose lease has expired are still held here.
+	if c.held.Len()+int(run.Count) > c.window+consumeWindowMax || int(run.Count) > len(run.Records) {
+		return fmt.Errorf("leased: %d records: %w", run.Count, errOvershoot)
 	}
 
+	// The list has at most one origin so far.
 	var origin *Origin
-	for _, o := range m.Origin {
-		origin = &Origin{o.Topic, o.Partition, o.Offset, when(o.TimeMs), o.Publisher, o.SPKI, o.Reason, o.Count}
+	for _, o := range run.Origin {
+		origin = &Origin{o.Topic, o.Partition, o.Offset, timeOf(o.TimeMs), o.Publisher, o.SPKI, o.Reason, o.Count}
 	}
 
-	records := batch.Records(m.Records)
-	deliveries := make([]Delivery, m.Count)
-	for i := range int64(m.Count) {
+	// Decode all records first, so that a corrupt run adds none.
+	records := batch.Records(run.Records)
+	deliveries := make([]Delivery, run.Count)
+	for i := range int64(run.Count) {
 		d := &deliveries[i]
-		*d = Delivery{consumer: c, id: m.ID, resetCount: c.resetCount, Attempt: m.Attempt,
-			Message: Message{Topic: m.Topic, Partition: m.Partition, Incarnation: m.Incarnation, Offset: m.Offset + i,
-				Time: when(m.TimeMs), Publisher: m.Publisher, PublisherSPKI: m.SPKI,
-				PolicyVersion: m.PolicyVer,
+		*d = Delivery{consumer: c, partitionID: run.ID, generation: c.generation, Attempt: run.Attempt,
+			Message: Message{Topic: run.Topic, Partition: run.Partition, Incarnation: run.Incarnation, Offset: run.Offset + i,
+				Time: timeOf(run.TimeMs), Publisher: run.Publisher, PublisherSPKI: run.SPKI,
+				PolicyVersion: run.PolicyVer,
 				Origin:        origin}}
 
 		var r batch.Record
 		if !records.Next(&r) {
-			return fmt.Errorf("leased: %d of %d records: %w", i, m.Count, errors.Join(ErrCorrupt, records.Err()))
+			return fmt.Errorf("leased: %d of %d records: %w", i, run.Count, errors.Join(ErrCorrupt, records.Err()))
 		}
 		d.Record = Record(r)
 	}
 
 	for i := range deliveries {
 		d := &deliveries[i]
-		if old := c.held.Get(d.id, d.Offset); old != nil { // the program gets only the newest delivery
+
+		// A record that is still held was delivered again, so the old lease is over. Only the new delivery counts.
+		if old := c.held.Get(d.partitionID, d.Offset); old != nil {
 			if (*old).state == buffered {
 				c.queue = slices.DeleteFunc(c.queue, func(o *Delivery) bool { return o == *old })
 			}
 			c.loseLocked(*old)
 		}
-		c.held.Set(d.id, d.Offset, d)
+		c.held.Set(d.partitionID, d.Offset, d)
 		c.queue = append(c.queue, d)
 	}
 
 	return nil
 }
 
+// consumeWindowMax is the largest window, and the most records that a list of held records can have.
 const consumeWindowMax = 10_000
 
 // Next returns the next record, waiting for one until ctx ends. Errors: ErrClosed after Close; *DeniedError or
@@ -508,7 +551,8 @@ func (c *Consumer) Next(ctx context.Context) (*Delivery, error) {
 	return one[0], err
 }
 
-// Fetch returns up to n records, as soon as there are some. After wait it returns none.
+// Fetch returns up to n records as soon as there is at least one; n is limited to ConsumeOptions.Window. If none
+// arrives within wait, it returns no records and no error. Errors are those of Next.
 func (c *Consumer) Fetch(ctx context.Context, n int, wait time.Duration) ([]*Delivery, error) {
 	return c.next(ctx, nil, min(max(n, 1), c.window), time.After(wait))
 }
@@ -518,10 +562,13 @@ func (c *Consumer) next(ctx context.Context, list []*Delivery, n int, timeout <-
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
+	// The broker sends records according to the demand, so announce this call for as long as it runs.
 	c.wantLocked(n)
 	defer func() { c.wanted -= n }()
 
-	for late := false; len(c.queue) == 0 && c.err == nil && ctx.Err() == nil; {
+	// After the timeout, look at the queue once more: records may have arrived at the same moment.
+	late := false
+	for len(c.queue) == 0 && c.err == nil && ctx.Err() == nil {
 		if late {
 			return nil, nil
 		}
@@ -538,17 +585,21 @@ func (c *Consumer) next(ctx context.Context, list []*Delivery, n int, timeout <-
 		c.mu.Lock()
 	}
 
+	// A call whose context has ended takes no record, even if some are buffered.
 	if ctx.Err() != nil {
-		return nil, fmt.Errorf("%s: next record: %w", c.where(), ended(ctx))
+		return nil, fmt.Errorf("%s: next record: %w", c.describe(), contextError(ctx))
 	}
 
-	for ; len(list) < n && len(c.queue) > 0; c.queue = c.queue[1:] {
-		list = append(list, c.queue[0])
-		c.queue[0].state = started
-		c.queue[0] = nil
+	for len(list) < n && len(c.queue) > 0 {
+		d := c.queue[0]
+		c.queue[0] = nil // the array must not keep the record alive
+		c.queue = c.queue[1:]
+
+		d.state = started
 		c.working++
+		list = append(list, d)
 	}
-	return list, c.err
+	return list, c.err // with an error the list is empty, because finish has dropped the queue
 }
 
 // Deliveries iterates over the records until ctx ends or the consumer does. Any other end than Close is yielded as an
@@ -567,8 +618,8 @@ func (c *Consumer) Deliveries(ctx context.Context) iter.Seq2[*Delivery, error] {
 	}
 }
 
-// ownSession is the client's own session, which subscriptions and requests use; nil = there is none.
-func (c *Client) ownSession() *session {
+// mainSession returns the session that streams and requests use, or nil while there is none.
+func (c *Client) mainSession() *session {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.sess == nil || c.sess.ended() {

@@ -20,9 +20,9 @@ func withDefaultTimeout(ctx context.Context, d time.Duration) (context.Context, 
 	return context.WithTimeout(ctx, d)
 }
 
-// ended returns nil until ctx ends. Then it returns an error that matches the error and the cause of ctx, and
+// contextError returns nil until ctx ends. Then it returns an error that matches the error and the cause of ctx, and
 // ErrTimeout after a deadline.
-func ended(ctx context.Context) error {
+func contextError(ctx context.Context) error {
 	err := ctx.Err()
 	if err == nil {
 		return nil
@@ -36,11 +36,16 @@ func ended(ctx context.Context) error {
 	return err
 }
 
-// withEnd adds the end of ctx to the error of a call, unless the error has it.
-func withEnd(ctx context.Context, err error) error {
-	end := ended(ctx)
-	if err == nil || end == nil || errors.Is(err, ctx.Err()) && errors.Is(err, context.Cause(ctx)) &&
-		(errors.Is(err, ErrTimeout) || !errors.Is(end, ErrTimeout)) {
+// withContextError makes the error of a call also match contextError, if ctx has ended. A nil error stays nil.
+func withContextError(ctx context.Context, err error) error {
+	end := contextError(ctx)
+	if err == nil || end == nil {
+		return err
+	}
+
+	matchesContext := errors.Is(err, ctx.Err()) && errors.Is(err, context.Cause(ctx))
+	lacksTimeout := errors.Is(end, ErrTimeout) && !errors.Is(err, ErrTimeout)
+	if matchesContext && !lacksTimeout {
 		return err
 	}
 	return fmt.Errorf("%w (%w)", err, end)
@@ -51,7 +56,7 @@ func checkContext(ctx context.Context, op, resource string) error {
 	if ctx.Err() == nil {
 		return nil
 	}
-	return fmt.Errorf("%s: not sent: %w", where(op, resource), ended(ctx))
+	return fmt.Errorf("%s: not sent: %w", describeOp(op, resource), contextError(ctx))
 }
 
 // sleep waits for d or the end of ctx.

@@ -21,8 +21,8 @@ type DeadRecord struct {
 // ErrHidden ends a list of dead records that is incomplete, because the caller may not consume all topics of the group.
 var ErrHidden = errors.New("there may be more in topics that you may not consume")
 
-// DeadRecords iterates over the dead records of a group, without keys, headers and bodies. An error ends it; ErrHidden
-// comes after the last record.
+// DeadRecords iterates over the dead records of a group, without keys, headers and bodies. An error ends the iteration.
+// If the list is incomplete, ErrHidden comes after the last record.
 func (g *Groups) DeadRecords(ctx context.Context, name string) iter.Seq2[*DeadRecord, error] {
 	return g.dead(ctx, name, false)
 }
@@ -32,6 +32,7 @@ func (g *Groups) PeekDeadRecords(ctx context.Context, name string) iter.Seq2[*De
 	return g.dead(ctx, name, true)
 }
 
+// dead iterates over the dead records of a group, and loads them a page at a time.
 func (g *Groups) dead(ctx context.Context, name string, bodies bool) iter.Seq2[*DeadRecord, error] {
 	return func(yield func(*DeadRecord, error) bool) {
 		m := &protocol.DeadList{Group: name, Bodies: bodies}
@@ -57,6 +58,7 @@ func (g *Groups) dead(ctx context.Context, name string, bodies bool) iter.Seq2[*
 			m.Offset = page.Offset
 		}
 
+		// This error comes last, so that the caller still gets all records that it may see.
 		if hidden {
 			yield(nil, fmt.Errorf("dead records of group %q: %w", name, ErrHidden))
 		}
@@ -65,7 +67,7 @@ func (g *Groups) dead(ctx context.Context, name string, bodies bool) iter.Seq2[*
 
 func deadRecord(m *protocol.DeadRecord, body bool) (*DeadRecord, error) {
 	r := &DeadRecord{DeadRecord: *m}
-	if !body || m.Published.IsZero() { // of a compacted record only its place is left
+	if !body || m.Published.IsZero() { // compaction leaves only the position of a record
 		return r, nil
 	}
 	var record batch.Record
@@ -88,12 +90,12 @@ func (g *Groups) Purge(ctx context.Context, name string, records ...*DeadRecord)
 	return g.settleDead(ctx, "purge dead records of group", name, protocol.DeadPurge, records)
 }
 
-// deadItems is the most records of one request.
-const deadItems = 1_000
+// deadItemsMax is the most records that one DEAD_SETTLE can name.
+const deadItemsMax = 1_000
 
 func (g *Groups) settleDead(ctx context.Context, op, name string, what uint8,
 	records []*DeadRecord) (count uint64, err error) {
-	for part := range slices.Chunk(records, deadItems) {
+	for part := range slices.Chunk(records, deadItemsMax) {
 		m := &protocol.DeadSettle{Group: name, Op: what}
 		for _, r := range part {
 			m.Items = append(m.Items, r.Item)

@@ -7,47 +7,48 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// Delivery is a record that this member holds until it settles the record or the lease ends. Settling twice is not an
-// error; the first settlement counts.
+// Delivery is a record that this member holds until it settles the record or the lease ends. To settle it, call Ack,
+// Nack, Term or Release, from any goroutine. Settling twice is not an error; the first settlement counts.
 type Delivery struct {
 	Message
 	// Attempt is the number of this delivery, from 1. A delivery that ends with a failover or with the crash of a member
 	// may not be counted.
 	Attempt uint64
 
-	consumer   *Consumer
-	id         uint64 // of the partition
-	resetCount int    // of the consumer
+	consumer    *Consumer
+	partitionID uint64
+	generation  int // Consumer.generation when the record arrived
 
 	// Guarded by consumer.mu.
-	state   deliveryState
-	handled bool // by Consume
-	settled bool // by the program, so that a further settlement means nothing
+	state      deliveryState
+	viaConsume bool // a handler of Consume got the record
+	settled    bool // the program has settled the record, so a further settlement means nothing
 }
 
 type deliveryState uint8
 
 const (
-	buffered deliveryState = iota
-	started                // the program has got it
-	finished               // the program has settled it, or the lease is over
+	buffered deliveryState = iota // the record waits in Consumer.queue
+	started                       // the program has received it
+	finished                      // the program has settled it, or the lease is over
 )
 
 func (d *Delivery) item(op uint8) protocol.Settlement {
-	return protocol.Settlement{Op: op, ID: d.id, Offset: d.Offset, Count: 1, Attempt: d.Attempt}
+	return protocol.Settlement{Op: op, ID: d.partitionID, Offset: d.Offset, Count: 1, Attempt: d.Attempt}
 }
 
 // Ack acknowledges the record. It does not wait: acks are sent together, and again after a lost connection. If the
 // process ends before that, the record is delivered again.
 func (d *Delivery) Ack() { d.settle(d.item(protocol.SettleAck), nil) }
 
-// AckSync acknowledges the record and waits until that is durable on a majority. ErrStaleDelivery means that the record
-// was delivered again before. If ctx ends first, the outcome is unknown.
+// AckSync acknowledges the record and waits until that is durable on a majority. ErrStaleDelivery means that the
+// acknowledgement came too late, and did not count. If ctx ends first, the error is an *UnknownOutcomeError.
 func (d *Delivery) AckSync(ctx context.Context) error {
 	return d.wait(ctx, d.item(protocol.SettleAck))
 }
 
-// Nack returns the record. It is delivered again, to any member, after the group's backoff.
+// Nack reports that the delivery has failed. The record is delivered again, to any member, after the group's backoff,
+// unless it has reached GroupSpec.MaxDeliver. Like Ack, it does not wait.
 func (d *Delivery) Nack() { d.NackWith(NackOptions{}) }
 
 // NackOptions are the options of Delivery.NackWith.
@@ -57,7 +58,8 @@ type NackOptions struct {
 	// record sees them.
 	Reason string
 
-	Delay *time.Duration // from 0 (at once) to a year; nil = the group's backoff
+	// Delay is the time until the next delivery, from 0 (at once) to a year. If it is nil, the group's backoff applies.
+	Delay *time.Duration
 }
 
 // NackWith is Nack with a reason or another delay.
@@ -81,11 +83,13 @@ func (d *Delivery) Term(ctx context.Context, reason string) error {
 	return d.wait(ctx, item)
 }
 
-// Extend restarts the lease of the record. It waits for the answer.
+// Extend restarts the lease of the record, which then lasts for GroupSpec.AckWait. It waits for the answer, and returns
+// ErrStaleDelivery if the lease is lost. KeepAlive does this repeatedly.
 func (d *Delivery) Extend(ctx context.Context) error {
 	return d.wait(ctx, d.item(protocol.SettleExtend))
 }
 
+// wait sends a settlement and waits for its answer. The settlement stays queued if ctx ends first.
 func (d *Delivery) wait(ctx context.Context, item protocol.Settlement) error {
 	if err := checkContext(ctx, "settle", d.consumer.group); err != nil {
 		return err
@@ -95,11 +99,11 @@ func (d *Delivery) wait(ctx context.Context, item protocol.Settlement) error {
 	defer cancel()
 
 	answer := make(chan error, 1)
-	d.submit(settling{resetCount: d.resetCount, item: item, awaited: true, done: func(err error) { answer <- err }})
+	d.submit(settlement{generation: d.generation, item: item, awaited: true, done: func(err error) { answer <- err }})
 	select {
 	case err := <-answer:
 		return err
 	case <-ctx.Done():
-		return &UnknownOutcomeError{Op: "settle", Resource: d.consumer.group, Err: ended(ctx)}
+		return &UnknownOutcomeError{Op: "settle", Resource: d.consumer.group, Err: contextError(ctx)}
 	}
 }

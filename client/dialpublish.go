@@ -33,15 +33,15 @@ func DialPublish(ctx context.Context, opts Options, topicName string, r Record, 
 
 // firstRecord is a record that is sent with HELLO, before its topic is resolved.
 type firstRecord struct {
-	dialing   context.Context // of all attempts together
+	dialing   context.Context // the context of DialPublish, which spans all attempts
 	topic     string
 	record    batch.Record
 	partition uint32  // see protocol.ResolvedTopic.Route
-	future    *Future // nil = no broker has taken the record, or ever will
+	future    *Future // nil if the broker could not route the record, so it must be published again
 }
 
-// firstBytesMax limits a firstRecord. A broker that refuses the client reads that much before it closes, so the refusal
-// arrives.
+// firstBytesMax limits a firstRecord. A broker that refuses the client still reads that many bytes before it closes the
+// connection. Unread bytes would reset the connection, and the refusal could be lost.
 const firstBytesMax = 16 << 10
 
 // newFirstRecord returns nil if the record must wait for WELCOME.
@@ -53,6 +53,7 @@ func newFirstRecord(ctx context.Context, name string, r batch.Record, opt Publis
 		return nil
 	}
 
+	// The number of partitions is not known yet. So send a hash, from which both sides compute the partition later.
 	f := &firstRecord{dialing: ctx, topic: name, record: r, partition: protocol.PartitionHashed | rand.Uint32()}
 	if opt.hasPartition {
 		f.partition = opt.partition
@@ -71,22 +72,26 @@ func (f *firstRecord) frame(producerID [16]byte) []byte {
 		Records: batch.AppendRecord(nil, &f.record)}}}, firstID)
 }
 
-// failed returns the error of an attempt that has sent the record. A broker reads on only after it has sent WELCOME, so
-// a refusal or a TLS alert in its place proves that the record is not stored.
+// failed returns the error for a failed attempt that has sent the record. A broker handles the record only after it has
+// sent WELCOME. So a refusal or a TLS alert proves that the record is not stored; any other error leaves that open.
 func (f *firstRecord) failed(err error) error {
 	_, refused := errors.AsType[*RefusedError](err)
-	if op, ok := errors.AsType[*net.OpError](err); refused || ok && op.Op == "remote error" {
+	op, ok := errors.AsType[*net.OpError](err)
+	tlsAlert := ok && op.Op == "remote error"
+	if refused || tlsAlert {
 		return err
 	}
 	return &UnknownOutcomeError{Op: "publish", Resource: f.topic, Err: err}
 }
 
-// adopt makes the record an ordinary batch that was sent over s, which has not started yet. Without a route, the
-// broker rejects the record, and nobody needs that answer.
+// adopt registers the first record as an ordinary batch in flight over s, which has not started yet. From then on it is
+// answered, repeated and timed out like any other.
 func (p *producer) adopt(s *session, f *firstRecord) {
 	id := s.ids.Add(firstID)
 	partition, ok := s.welcome.Topic.Route(f.partition)
 	if !ok {
+		// The broker finds no partition either, and rejects the record. Ignore that answer: DialPublish publishes the record
+		// again in the usual way.
 		s.pending[id] = func(protocol.Message, error) {}
 		return
 	}
@@ -97,11 +102,12 @@ func (p *producer) adopt(s *session, f *firstRecord) {
 	t, _ := p.topicLocked(f.topic) // the name is valid, and a new producer refuses nothing
 	p.describeLocked(t, &s.welcome.Topic)
 	p.activateLocked(t)
+
 	b := p.newBatchLocked(t.name, batch.MaxRecordLen(&f.record))
 	q := t.parts[partition]
 	f.future = b.add(0, &f.record)
 	f.future.assign(p.client.scopeOf(f.dialing))
 	q.push(b)
 	s.pubs[id] = []*pubBatch{q.pop()}
-	p.used, p.sent = b.bytes(), 1
+	p.pendingBytes, p.sentBatches = b.bytes(), 1
 }

@@ -34,13 +34,20 @@ func Enroll(ctx context.Context, opts Options, token string) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrOptions, err)
 	}
+
+	// The brokers are verified against the root that the token names. An existing CA file is never overwritten, so it must
+	// have that root, or Dial would fail later.
 	roots, err := identity.ReadCertificates(opts.CAFile)
-	if opts.CAFile == "" || !errors.Is(err, os.ErrNotExist) && t.FindRoot(roots) == nil {
+	exists := !errors.Is(err, os.ErrNotExist)
+	if opts.CAFile == "" || exists && t.FindRoot(roots) == nil {
 		return fmt.Errorf("%w: the CA file %q must be a new file, or have the root that the token names", ErrOptions,
 			opts.CAFile)
 	}
+
 	r := certificateRequest{opts: &opts, secret: t.Secret, config: t.Config}
 	if roots == nil {
+		// The token has only the root's hash; the certificate comes with the handshake. It is saved before the request is
+		// sent, so a failure to write it does not use up the token.
 		r.verified = func(presented []*x509.Certificate) error {
 			root := identity.CertificatesPEM(t.FindRoot(presented))
 			err := durable.ReplaceFile(opts.CAFile, root)
@@ -51,6 +58,7 @@ func Enroll(ctx context.Context, opts Options, token string) error {
 			return os.Chmod(opts.CAFile, 0o644)
 		}
 	}
+
 	return r.holder(ctx).Enroll()
 }
 
@@ -94,7 +102,7 @@ func (o Options) renewal(ctx context.Context) (*renew.Holder, error) {
 }
 
 func (o Options) forCertificateRequest() (Options, error) {
-	o.Renew = true // which needs the same files
+	o.Renew = true // makes withDefaults insist on CertFile and KeyFile
 	return o.withDefaults()
 }
 
@@ -110,7 +118,7 @@ func (c *Client) renewCertificate(ctx context.Context) error {
 // renewBeforeDial renews a certificate that is due, because the program may end before renewLoop does. A failure
 // matters only if the certificate has expired.
 func (c *Client) renewBeforeDial(ctx context.Context) error {
-	ctx, cancel := share(ctx, 2)
+	ctx, cancel := splitDeadline(ctx, 2) // leave half of the time for connecting
 	defer cancel()
 
 	expired := func() bool { return time.Now().After(c.source.Leaf().NotAfter) }
@@ -122,6 +130,8 @@ func (c *Client) renewBeforeDial(ctx context.Context) error {
 		if err == nil || !expired() {
 			return nil
 		}
+
+		// ErrBusy means that somebody else is renewing the same files, so wait for that result.
 		if !errors.Is(err, renew.ErrBusy) || !tick.Pause(ctx, wait.next()) {
 			return fmt.Errorf("renew the expired certificate %s: %w", c.opts.CertFile, err)
 		}
@@ -151,63 +161,69 @@ type certificateRequest struct {
 	verified func(presented []*x509.Certificate) error // called before the request is sent; may be nil
 }
 
-// holder takes the answer of the first server that accepts a request.
+// holder returns the renew.Holder that writes the files. It sends its requests to each server in turn, until one
+// answers or refuses permanently.
 func (r *certificateRequest) holder(ctx context.Context) *renew.Holder {
 	h := &renew.Holder{Files: renew.Files{Cert: r.opts.CertFile, Key: r.opts.KeyFile}, CAFile: r.opts.CAFile,
 		CAPEM: r.opts.CAPEM}
 	h.Ask = func(m *protocol.CertRequest) (*protocol.CertIssued, error) {
 		m.Secret = r.secret
 		var errs []error
-		for i, addr := range r.opts.Servers {
-			attempt, cancel := share(ctx, len(r.opts.Servers)-i)
-			answer, err := tryAddresses(attempt, r.opts, addr, "",
+		for i, server := range r.opts.Servers {
+			attempt, cancel := splitDeadline(ctx, len(r.opts.Servers)-i)
+			answer, err := tryAddresses(attempt, r.opts, server, "",
 				func(ctx context.Context, address string) (*protocol.CertIssued, error) {
-					return r.ask(ctx, addr, address, m)
+					return r.ask(ctx, server, address, m)
 				})
-
 			cancel()
-			if err == nil || final(err) {
+			if err == nil || isPermanent(err) {
 				return answer, err
 			}
 			errs = append(errs, err)
 		}
 
-		return nil, withEnd(ctx, errors.Join(errs...))
+		return nil, withContextError(ctx, errors.Join(errs...))
 	}
 
 	return h
 }
 
-func (r *certificateRequest) ask(ctx context.Context, addr, address string,
+// ask sends the request to one address of a server, over a connection of its own.
+func (r *certificateRequest) ask(ctx context.Context, server, address string,
 	request *protocol.CertRequest) (*protocol.CertIssued, error) {
 	ctx, cancel := context.WithTimeout(ctx, r.opts.DialTimeout)
 	defer cancel()
 
 	raw, err := r.opts.dial(ctx, address)
 	if err != nil {
-		return nil, &ConnectError{Server: addr, Err: err}
+		return nil, &ConnectError{Server: server, Err: err}
 	}
 	defer raw.Close()
-	defer context.AfterFunc(ctx, func() { raw.SetDeadline(time.Unix(1, 0)) })()
 
-	answer, err := r.exchange(tls.Client(raw, r.config(r.opts.serverName(addr))), request)
+	// Reads and writes take no context, so the end of ctx interrupts them with a deadline in the past.
+	stop := context.AfterFunc(ctx, func() { raw.SetDeadline(time.Unix(1, 0)) })
+	defer stop()
+
+	answer, err := r.exchange(tls.Client(raw, r.config(r.opts.serverName(server))), request)
 	if errors.Is(err, ErrNoIssuer) {
-		return nil, fmt.Errorf("%s: %w", addr, err)
+		return nil, fmt.Errorf("%s: %w", server, err)
 	}
 
 	switch m := answer.(type) {
 	case *protocol.CertIssued:
 		return m, nil
 	case *protocol.Refused:
-		return nil, &RefusedError{Server: addr, Code: m.Code, Text: m.Text}
+		return nil, &RefusedError{Server: server, Code: m.Code, Text: m.Text}
 	case nil:
-		return nil, connectFailed(identity.Explain, addr, err)
+		return nil, connectFailed(identity.Explain, server, err)
 	}
 
-	return nil, &ConnectError{Server: addr, Err: fmt.Errorf("unexpected answer %v", answer.Kind())}
+	return nil, &ConnectError{Server: server, Err: fmt.Errorf("unexpected answer %v", answer.Kind())}
 }
 
+// exchange makes the TLS handshake, sends the request, and reads its one answer.
 func (r *certificateRequest) exchange(conn *tls.Conn, request *protocol.CertRequest) (protocol.Message, error) {
+	// Enrolment and renewal have their own ALPN protocols, which a node without an issuing key does not offer.
 	err := conn.Handshake()
 	if identity.IsNoProtocol(err) || err == nil && conn.ConnectionState().NegotiatedProtocol == "" {
 		return nil, ErrNoIssuer

@@ -12,31 +12,48 @@ import (
 
 // Errors to branch on with errors.Is. The typed errors below match them.
 var (
-	// Dial's options, or the files they name, cannot be used
+	// ErrOptions means that the options, or the files that they name, cannot be used.
 	ErrOptions = errors.New("client options")
-	ErrClosed  = errors.New("closed") // the client or subscription was closed
-	// a time limit of the client or the broker was reached
-	ErrTimeout    = errors.New("timed out")
-	ErrDenied     = errors.New("denied by policy")                       // every *DeniedError
-	ErrRevoked    = errors.New("revoked")                                // the identity, key or certificate
-	ErrInvalid    = errors.New("invalid request")                        // a name or value cannot be used
-	ErrNotFound   = errors.New("not found")                              // no such topic, partition or entry
-	ErrExists     = errors.New("already exists")                         // it exists with different settings
-	ErrConflict   = errors.New("changed by someone else meanwhile")      // a compare-and-set failed
-	ErrRecreated  = errors.New("topic was deleted or recreated")         // the topic has another incarnation
-	ErrTooLarge   = errors.New("too large")                              // a size limit
-	ErrLimit      = errors.New("limit reached")                          // a count limit or quota
-	ErrOverloaded = errors.New("broker is overloaded")                   // queues are full; try again later
-	ErrFull       = errors.New("broker's disk is full")                  // publishes are refused until space returns
-	ErrNoQuorum   = errors.New("no quorum")                              // the broker has no contact to a leader
-	ErrPolicy     = errors.New("policy document is not valid")           // it does not compile, or its tests fail
-	ErrLockout    = errors.New("change would lock out an administrator") // use force to override
-	ErrCorrupt    = errors.New("stored data is damaged")                 // nothing was skipped
-
-	ErrNoResponders = errors.New("nobody answers requests there") // nobody got the request
+	// ErrClosed means that the client, or the subscription, consumer, responder or table, was closed.
+	ErrClosed = errors.New("closed")
+	// ErrTimeout means that a time limit of the client, the broker or the context was reached.
+	ErrTimeout = errors.New("timed out")
+	// ErrDenied means that the policy does not allow the request. Every *DeniedError matches it.
+	ErrDenied = errors.New("denied by policy")
+	// ErrRevoked means that the client's identity, key or certificate is revoked.
+	ErrRevoked = errors.New("revoked")
+	// ErrInvalid means that a name or value in the request cannot be used.
+	ErrInvalid = errors.New("invalid request")
+	// ErrNotFound means that the topic, partition, group or entry does not exist.
+	ErrNotFound = errors.New("not found")
+	// ErrExists means that the topic or group to be created exists already.
+	ErrExists = errors.New("already exists")
+	// ErrConflict means that the current state does not allow the change, as when a compare-and-set fails.
+	ErrConflict = errors.New("changed by someone else meanwhile")
+	// ErrRecreated means that the topic was deleted, and perhaps created again with another incarnation.
+	ErrRecreated = errors.New("topic was deleted or recreated")
+	// ErrTooLarge means that a size limit was exceeded.
+	ErrTooLarge = errors.New("too large")
+	// ErrLimit means that a limit on the number of things, or a quota, was reached.
+	ErrLimit = errors.New("limit reached")
+	// ErrOverloaded means that the broker's queues are full. Try again later.
+	ErrOverloaded = errors.New("broker is overloaded")
+	// ErrFull means that the broker refuses publishes until it has disk space again.
+	ErrFull = errors.New("broker's disk is full")
+	// ErrNoQuorum means that the broker has no contact to a leader.
+	ErrNoQuorum = errors.New("no quorum")
+	// ErrPolicy means that a policy document does not compile, or that its tests fail.
+	ErrPolicy = errors.New("policy document is not valid")
+	// ErrLockout means that a change would lock out an administrator, or most nodes. The option Force allows it.
+	ErrLockout = errors.New("change would lock out an administrator")
+	// ErrCorrupt means that records are damaged. Reading stops there; no record is skipped.
+	ErrCorrupt = errors.New("stored data is damaged")
+	// ErrNoResponders means that the topic of a request has no responder, so nobody got the request.
+	ErrNoResponders = errors.New("nobody answers requests there")
 )
 
-// sentinel returns the error that a *RejectedError with this code matches.
+// sentinel returns the error that a *RejectedError or *RefusedError with this code matches, or nil if there is none.
+// Codes that a program would handle alike share one.
 func sentinel(c protocol.Code) error {
 	switch c {
 	case protocol.CodeDenied:
@@ -80,10 +97,10 @@ func sentinel(c protocol.Code) error {
 // TLSError explains a TLS failure: the problem, the certificate, the expected and the actual value, and the remedy.
 type TLSError = identity.TLSError
 
-// DeniedError says that the policy does not allow it, and which rule decided.
+// DeniedError says that the policy does not allow a request, and which rule decided.
 type DeniedError struct {
-	Op            string // what was tried: "publish", "subscribe", ...
-	Resource      string // on what: a topic or pattern, "" for verbs without a resource
+	Op            string // the operation, such as "publish" or "subscribe"
+	Resource      string // its topic, group or pattern; empty if it has none
 	Identity      string // the client's identity as the broker sees it
 	Rule          string // the deciding rule; "" means no rule allows it
 	Line          uint64 // its line in the policy document, 0 if none
@@ -94,7 +111,7 @@ type DeniedError struct {
 // Error says what was denied, to whom, by which rule.
 func (e *DeniedError) Error() string {
 	var b strings.Builder
-	b.WriteString(where(e.Op, e.Resource))
+	b.WriteString(describeOp(e.Op, e.Resource))
 	fmt.Fprintf(&b, ": denied for %s by ", e.Identity)
 	text := e.Text
 	if e.Rule == "" {
@@ -121,16 +138,16 @@ func (e *DeniedError) Is(target error) bool { return target == ErrDenied }
 // RejectedError says that the broker (or the client, before it sent anything) definitely did not carry out the request:
 // a rejected record will never appear.
 type RejectedError struct {
-	Op       string
-	Resource string
+	Op       string // the operation, such as "publish"
+	Resource string // its topic, group or pattern; empty if it has none
 	Code     protocol.Code
-	Text     string // what, where, what to do next
+	Text     string // the reason and the remedy, for people
 	Incident string // id to look up in the broker's log, "" if none
 }
 
 // Error says what was rejected and why.
 func (e *RejectedError) Error() string {
-	s := fmt.Sprintf("%s: rejected (%s)", where(e.Op, e.Resource), e.Code)
+	s := fmt.Sprintf("%s: rejected (%s)", describeOp(e.Op, e.Resource), e.Code)
 	if e.Text != "" {
 		s += ": " + e.Text
 	}
@@ -150,7 +167,7 @@ func (e *RejectedError) Is(target error) bool {
 type OffsetError struct {
 	Topic     string
 	Partition uint32
-	Expected  int64 // of the first record for this partition
+	Expected  int64 // the offset that was expected for the first record to this partition
 	Next      int64 // the partition's next offset
 }
 
@@ -174,7 +191,7 @@ type UnknownOutcomeError struct {
 // Error says which write it was and why its outcome is unknown.
 func (e *UnknownOutcomeError) Error() string {
 	return fmt.Sprintf("%s: outcome unknown (it happened once or not at all; read back before repeating it): %v",
-		where(e.Op, e.Resource), e.Err)
+		describeOp(e.Op, e.Resource), e.Err)
 }
 
 // Unwrap returns the reason.
@@ -187,7 +204,7 @@ type RefusedError struct {
 	Text     string
 	Identity string // the identity that the broker saw, "" if it saw none
 
-	forGood bool // this version does not know the code, and the broker advises against another try
+	permanent bool // this version does not know the code, and the broker advises against another try
 }
 
 // Error says which broker refused whom and why.
@@ -219,8 +236,8 @@ func (e *ConnectError) Error() string {
 // Unwrap returns the network error.
 func (e *ConnectError) Unwrap() error { return e.Err }
 
-// where joins operation and resource for an error text.
-func where(op, resource string) string {
+// describeOp joins an operation and its resource for an error text.
+func describeOp(op, resource string) string {
 	if resource == "" {
 		return op
 	}

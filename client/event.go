@@ -30,7 +30,7 @@ type DisconnectedEvent struct {
 // ConnectFailedEvent says that an attempt to reconnect failed. The client tries again.
 type ConnectFailedEvent struct {
 	Err   error
-	Retry time.Duration // when the next attempt is made
+	Retry time.Duration // the pause before the next attempt
 }
 
 // ExpiringEvent warns that the certificate of this connection expires soon. The broker closes the connection then.
@@ -74,7 +74,7 @@ type ResumedEvent struct{}
 type GapEvent struct {
 	Topic     string
 	Partition uint32
-	From, To  int64 // [From, To) is gone
+	From, To  int64 // the offsets from From to To-1 are gone
 }
 
 // RecreatedEvent says that a topic was deleted or recreated, so its unread records are gone. It is also the error that
@@ -91,10 +91,13 @@ type TopicDeniedEvent struct {
 	Text  string
 }
 
-// LimitedEvent says that a limit of the broker is reached, and what is missing because of it. For a subscription, these
-// are partitions created since; the event is also the error that Next returns when SubscribeOptions.OnEvent is nil,
-// and reading may continue after it. For a consumer group (Options.OnEvent), Partitions is 0, and records that the
-// program settled are delivered again.
+// LimitedEvent says that a limit of the broker is reached.
+//
+// For a subscription, Partitions newly created partitions are left out. The event is also the error that Next returns
+// when SubscribeOptions.OnEvent is nil; reading may continue after it.
+//
+// For a consumer group the event goes to Options.OnEvent, and Partitions is 0. The broker has refused settlements, so
+// their records are delivered again.
 type LimitedEvent struct {
 	Partitions int
 	Text       string

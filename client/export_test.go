@@ -27,7 +27,7 @@ func NewFeed(m *protocol.Deliver) *Feed {
 
 // Next decodes the frame again when its messages are used up.
 func (f *Feed) Next() *Message {
-	if f.sub.left == 0 {
+	if f.sub.recordsLeft == 0 {
 		if _, err := protocol.DecodeDeliver(f.frame, &f.m); err != nil {
 			panic(err)
 		}

@@ -9,20 +9,21 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// failureSet holds failures that have not been reported. It counts them by kind, so it forgets none and its memory is
-// bounded. Client.failuresMu guards all types of this file.
+// failureSet holds the failures that no call has returned to the program yet. It counts them by kind, so it forgets
+// none and its memory is bounded. Client.failuresMu guards all types of this file.
 //
-// The set of a handler or a consumer has a set of the client as its parent, and a failure counts in both. A report to
-// the child removes it from both. A report to the parent leaves it in the child, which must still learn of it.
+// The set of a handler or a consumer has a set of the client as its parent, and a failure counts in both. When the
+// child reports a failure, both forget it. When the parent reports it, the child keeps it, because the handler or
+// consumer must still learn of it.
 type failureSet struct {
 	parent   *failureSet
 	tallies  []*tally
-	reported *tally // the latest report; flushes that were running then return it, too
+	reported *tally // the failure that was reported last; flushes that overlap that report return it, too
 
 	// These matter only in the set of a handler.
 	handler      *handlerScope
 	hasPublished atomic.Bool
-	straysSeen   uint64 // what strayClock was at its latest flush, or when it began
+	unscopedSeen uint64 // the value of unscopedClock at the handler's latest flush, or at its start
 }
 
 // tally is the number of unreported failures of one kind, and the first of them.
@@ -31,7 +32,7 @@ type tally struct {
 	err   error
 	count int
 
-	// The parent's tally that counts the latest of these failures too, and how many of them.
+	// shared is the parent's tally that also counts the latest sharedCount of these failures.
 	shared      *tally
 	sharedCount int
 }
@@ -74,8 +75,11 @@ func (s *failureSet) add(err error, n int) *tally {
 	return t
 }
 
-// report counts all failures as reported, and returns one. An unknown outcome comes first, because it is not safe to
-// repeat the records then. before is what s.reported was when the call began.
+// report empties the set, and returns one error for all its failures. It prefers an unknown outcome, because that tells
+// the program that repeating the records is not safe.
+//
+// before is the value of s.reported when the flush began. If it has changed, a concurrent flush has taken failures that
+// concern this one too, so the same error is returned again.
 func (s *failureSet) report(before *tally) error {
 	var chosen *tally
 	for _, t := range s.tallies {
@@ -98,7 +102,8 @@ func (s *failureSet) report(before *tally) error {
 	return s.reported.err
 }
 
-// beginReport is called before a flush waits. The flush then returns what report returns.
+// beginReport must be called before a flush starts to wait. After waiting, the flush calls report to get its error,
+// including a failure that a concurrent flush has reported in between.
 func (c *Client) beginReport(s *failureSet) (report func() error) {
 	c.failuresMu.Lock()
 	defer c.failuresMu.Unlock()

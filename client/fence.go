@@ -10,10 +10,12 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// Fence declares that this cluster, which was recovered or restored, replaces the one that it comes from, and returns
-// that one's ID. The statement is signed with the client's key. Nodes and Go clients of this cluster carry it to the
-// old one, which then takes no more writes, if the client is an administrator there and its certificate is still valid.
-// Repeating it signs it anew. It needs the rights "admin" and "observe".
+// Fence declares that this cluster replaces the one from which it was recovered or restored, and returns the ID of that
+// old cluster. The statement is signed with the client's key, and the nodes and Go clients of this cluster carry it to
+// the old one. The old cluster then takes no more writes, provided that the signer is an administrator there and its
+// certificate is still valid.
+//
+// Calling Fence again makes a new signature. It needs the rights "admin" and "observe".
 func (c *Cluster) Fence(ctx context.Context) (old string, err error) {
 	info, err := c.Status(ctx)
 	if err != nil {
@@ -40,7 +42,8 @@ func (c *Cluster) FenceAncestor(ctx context.Context, old string) error {
 func (c *Cluster) fence(ctx context.Context, info *ClusterInfo, old string) (err error) {
 	signer := c.c.source.Signer()
 	f := &protocol.Fence{Old: old, New: info.ID, Epoch: info.Epoch, Signer: signer.Bytes()}
-	if f.Signature, err = signer.Sign(f.Statement()); err != nil {
+	f.Signature, err = signer.Sign(f.Statement())
+	if err != nil {
 		return fmt.Errorf("cluster fence: %w", err)
 	}
 
@@ -65,7 +68,7 @@ type fenceList struct {
 	list []protocol.Fence // Guarded by mu. The oldest first.
 }
 
-// add keeps a copy of f, in place of an earlier fence for the same cluster.
+// add keeps a copy of f, in place of an earlier fence for the same cluster. A full list drops its oldest fence.
 func (l *fenceList) add(f protocol.Fence) {
 	f.Signer, f.Signature = bytes.Clone(f.Signer), bytes.Clone(f.Signature)
 	l.mu.Lock()
@@ -84,25 +87,28 @@ func (l *fenceList) of(cluster string) *protocol.Fence {
 	return nil
 }
 
-// checkFences learns the fences of a session that has not started, and presents the one for its cluster. It returns an
-// error if the client must not use that cluster. Only the cluster itself decides whether a fence counts.
+// checkFences returns an error if the cluster of a new session has been replaced, so that the client must not use it.
+// It also remembers the fences in WELCOME, in case the client later reaches one of those old clusters.
 func (c *Client) checkFences(s *session) error {
 	w := &s.welcome
 	for _, f := range w.Fences {
 		c.fences.add(f)
 	}
 
+	// The client knows a fence that this cluster has not seen. Only the cluster can decide whether the signer is one of
+	// its administrators, so ask it.
 	if f := c.fences.of(w.Cluster); f != nil && w.ReplacedBy == "" {
 		switch answer, err := s.present(f); {
 		case err != nil:
 			return err
-		case answer == nil:
+		case answer == nil: // the cluster has accepted the fence
 			return errFenced(s, f.New)
 		case answer.Code != protocol.CodeInvalid && answer.Code != protocol.CodeConflict:
+			// The fence may be valid, so writing to this cluster is not safe.
 			return &RefusedError{Server: s.server, Code: protocol.CodeNoQuorum, Identity: w.Identity,
 				Text: "it cannot decide whether it is fenced: " + answer.Text}
 		default:
-			c.log.Warn("a cluster does not take its fence, and is used", "server", s.server, "reason", answer.Text)
+			c.log.Warn("the cluster rejected its fence, so the client uses it", "server", s.server, "reason", answer.Text)
 		}
 	}
 
@@ -118,7 +124,8 @@ func errFenced(s *session, by string) error {
 			s.welcome.Cluster, by)}
 }
 
-// present sends a fence as the first request, and returns its refusal, or nil.
+// present sends a fence, and returns the broker's refusal, or nil if the fence was accepted. The session's loops have
+// not started, so it uses the connection directly, and skips other frames.
 func (s *session) present(f *protocol.Fence) (*protocol.Error, error) {
 	const requestID = 1
 	if _, err := s.conn.Write(protocol.AppendFrame(nil, f, requestID)); err != nil {
@@ -131,7 +138,8 @@ func (s *session) present(f *protocol.Fence) (*protocol.Error, error) {
 			return nil, fmt.Errorf("present a fence: %w", err)
 		}
 		id, m, err := protocol.Decode(body)
-		if refusal, _ := m.(*protocol.Error); err != nil || id == requestID {
+		if err != nil || id == requestID {
+			refusal, _ := m.(*protocol.Error)
 			return refusal, err
 		}
 	}

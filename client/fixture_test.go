@@ -54,19 +54,19 @@ func (f *fixture) wrapConns(wrap func(net.Conn) net.Conn) {
 }
 
 // dial connects and closes at the end of the test.
-func (w *fixture) dial(change ...func(*client.Options)) *client.Client {
-	w.t.Helper()
-	opts := w.options
-	for _, f := range change {
-		f(&opts)
+func (f *fixture) dial(change ...func(*client.Options)) *client.Client {
+	f.t.Helper()
+	opts := f.options
+	for _, apply := range change {
+		apply(&opts)
 	}
 
 	c, err := client.Dial(context.Background(), opts)
 	if err != nil {
-		w.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 
-	w.t.Cleanup(func() {
+	f.t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		defer cancel()
 		c.Close(ctx)

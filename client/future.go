@@ -11,27 +11,29 @@ import (
 // Future is the pending result of one PublishAsync. Futures of one partition are completed in the order of its records.
 type Future struct {
 	batch *pubBatch
-	index uint32 // position in the part
-	part  uint16 // of the batch
+	index uint32 // the record's position in its part
+	part  uint16 // the index in batch.parts
 
-	// Guarded by Client.failuresMu once the batch is done. Both are false unless it is a record of PublishAsync.
-	unseen        bool // Wait has not returned its failure
-	unseenInScope bool // Wait has not returned its failure in the scope that published it
+	// Guarded by Client.failuresMu once the batch is done. Both are false unless the record is from PublishAsync.
+	unseen        bool // no Wait has returned the record's failure
+	unseenInScope bool // no Wait in the scope that published the record has returned its failure
 }
 
 // Done is closed when the outcome is known; Wait then returns at once.
 func (f *Future) Done() <-chan struct{} { return f.batch.done.channel() }
 
-// Wait returns where the record is, or why it is not there: *DeniedError, *RejectedError, *UnknownOutcomeError, or an
-// error that matches ErrClosed or ErrTimeout. When ctx ends first the error is an *UnknownOutcomeError, because the
-// record is still in flight; Wait may be called again.
+// Wait waits for the record's outcome, and returns its position. Errors are *DeniedError, *RejectedError,
+// *UnknownOutcomeError, or one that matches ErrClosed or ErrTimeout.
+//
+// If ctx ends first, the error is an *UnknownOutcomeError, because the record is still in flight. Wait may be called
+// again, and from several goroutines.
 func (f *Future) Wait(ctx context.Context) (Ack, error) {
 	b := f.batch
 	if !b.done.completed() {
 		select {
 		case <-b.done.channel():
 		case <-ctx.Done():
-			return Ack{}, b.unknownOutcome(errors.Join(ended(ctx), b.lastError()))
+			return Ack{}, b.unknownOutcome(errors.Join(contextError(ctx), b.lastError()))
 		}
 	}
 
@@ -60,11 +62,11 @@ func (f *Future) outcome() (Ack, error) {
 	stored := &b.stored[f.part]
 	return Ack{
 		Topic: p.Topic, Partition: p.Partition, Offset: stored.Offset + int64(f.index),
-		Time: when(stored.TimeMs), Duplicate: stored.Duplicate,
+		Time: timeOf(stored.TimeMs), Duplicate: stored.Duplicate,
 	}, nil
 }
 
-// completion is a channel to be closed, which is made only if somebody waits for it.
+// completion signals that a batch is done. It allocates its channel only if somebody waits.
 type completion struct{ c atomic.Pointer[chan struct{}] }
 
 // closedChannel is the channel of everything that is complete.

@@ -9,9 +9,9 @@ import (
 
 // GroupReset says to which position a group moves.
 type GroupReset struct {
-	To        Start   // an offset needs exactly one partition
-	Topic     string  // only this one; "" = all topics of the group
-	Partition *uint32 // only this one; nil = all
+	To        Start   // the new position; AtOffset needs exactly one partition
+	Topic     string  // reset only this topic; empty means all topics of the group
+	Partition *uint32 // reset only this partition; nil means all
 }
 
 // ResetMove says how a reset moves a group in one partition.
@@ -50,7 +50,9 @@ func (g *Groups) PlanReset(ctx context.Context, name string, to GroupReset) (*Re
 // meantime: plan again.
 func (g *Groups) Reset(ctx context.Context, plan *ResetPlan) ([]ResetMove, error) {
 	m := plan.request
-	if m.Start == protocol.StartAgo { // the same position as when it was planned
+
+	// A relative time must mean the same moment as in the plan.
+	if m.Start == protocol.StartAgo {
 		m.Value += time.Since(plan.planned).Milliseconds()
 	}
 	answer, err := call[*protocol.GroupPlan](ctx, g.c, "reset group", plan.Group, once, &m)

@@ -78,8 +78,8 @@ func (g *Groups) call(ctx context.Context, op, name string, m protocol.Message) 
 	return answer.Info, answer.Created, nil
 }
 
-// Alter changes the settings that are not zero in spec. Other settings that reset names, such as "max_deliver", get
-// their defaults. They apply to the members at once. It returns the group with its new settings.
+// Alter changes the settings that are not zero in spec. To give a setting its default again, name it in reset, such as
+// "max_deliver". The changes apply to the members at once. Alter returns the group with its new settings.
 func (g *Groups) Alter(ctx context.Context, name string, spec GroupSpec, reset ...string) (GroupInfo, error) {
 	info, _, err := g.call(ctx, "alter group", name, &protocol.GroupAlter{Name: name, Spec: spec, Reset: reset})
 	return info, err
@@ -92,7 +92,7 @@ func (g *Groups) Get(ctx context.Context, name string) (GroupInfo, error) {
 }
 
 // List iterates over the groups that the caller may describe, sorted by name. It loads one page at a time. An error
-// ends it.
+// ends the iteration.
 func (g *Groups) List(ctx context.Context) iter.Seq2[GroupInfo, error] { return g.list(ctx, false) }
 
 // ListWithLag is List, and also sets Lag and counts the Members. For each group that costs the broker as much as Get.

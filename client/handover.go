@@ -17,8 +17,8 @@ const retireAfter = 2 * time.Second
 
 var errRetired = errors.New("the client has moved to a connection with its new certificate")
 
-// followCertificate replaces the session whenever the certificate changes. It returns the one in use when that or ctx
-// has ended.
+// followCertificate replaces the session whenever the client's certificate changes. It blocks until the current session
+// or ctx ends, and returns that session.
 func (c *Client) followCertificate(ctx context.Context, s *session) *session {
 	ticker := time.NewTicker(tickEvery)
 	defer ticker.Stop()
@@ -37,6 +37,7 @@ func (c *Client) followCertificate(ctx context.Context, s *session) *session {
 			continue
 		}
 
+		// Connect before giving up the old session, which keeps working if the new certificate is refused.
 		next, err := c.connectAgain(ctx, s)
 		if err != nil {
 			c.log.Warn("the connection keeps its old certificate for now", "server", s.server, "error", err)
@@ -45,41 +46,49 @@ func (c *Client) followCertificate(ctx context.Context, s *session) *session {
 			continue
 		}
 
+		// Retire the old session before attach, so that streams can tell this move from a lost connection.
 		old := s
 		old.retired.Store(true)
 		c.attach(next)
 		c.wg.Go(func() { old.closeWhenIdle(ctx) })
-		s, failures = next, 0
+		s = next
+		failures = 0
 	}
 }
 
 // connectAgain opens a session that can take the place of s. It gives up when s ends.
 func (c *Client) connectAgain(ctx context.Context, s *session) (*session, error) {
 	ctx, cancel := context.WithCancel(ctx)
-	defer tick.Start(ctx, func(ctx context.Context) {
+	stopWatching := tick.Start(ctx, func(ctx context.Context) {
 		select {
 		case <-s.done:
 		case <-ctx.Done():
 		}
 		cancel()
-	})()
+	})
+	defer stopWatching()
 
 	next, err := c.connectAt(ctx, s.server, s.address, nil)
 	if err == nil && (next.welcome.Identity != s.welcome.Identity || next.welcome.Cluster != s.welcome.Cluster) {
 		next.conn.Close()
-		return nil, fmt.Errorf("the new connection is that of %s in cluster %s", next.welcome.Identity, next.welcome.Cluster)
+		return nil, fmt.Errorf("the new connection has another identity or cluster: %s in cluster %s",
+			next.welcome.Identity, next.welcome.Cluster)
 	}
 	return next, err
 }
 
 // closeWhenIdle ends a retired session once nothing uses it, and waits for its loops.
 func (s *session) closeWhenIdle(ctx context.Context) {
-	for last, used := s.ids.Load(), true; used && tick.Pause(ctx, retireAfter); {
+	// The session is idle if no request is open, and none was sent during a whole pause.
+	lastID := s.ids.Load()
+	used := true
+	for used && tick.Pause(ctx, retireAfter) {
 		s.mu.Lock()
-		used = s.err == nil && (len(s.pending) > 0 || s.calls.Load() > 0 || s.ids.Load() != last)
+		used = s.err == nil && (len(s.pending) > 0 || s.calls.Load() > 0 || s.ids.Load() != lastID)
 		s.mu.Unlock()
-		last = s.ids.Load()
+		lastID = s.ids.Load()
 	}
+
 	s.fail(errRetired)
-	_ = s.waitOr(ctx)
+	_ = s.wait(ctx)
 }

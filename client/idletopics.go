@@ -11,7 +11,8 @@ var errIdleTopic = errors.New("the topic was idle")
 // activateLocked notes that a topic has a batch. Timeouts and Flush only look at such topics.
 func (p *producer) activateLocked(t *topicState) {
 	if !t.active {
-		t.active, p.active[t] = true, struct{}{}
+		t.active = true
+		p.active[t] = struct{}{}
 	}
 }
 

@@ -7,15 +7,15 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// keepAliveParts is how often a record's lease is extended per lease period while the program works on it.
-const keepAliveParts = 3
+// extensionsPerLease is how often a record's lease is extended per lease period while the program works on it.
+const extensionsPerLease = 3
 
 // keepAlive extends the leases of the records that the program works on, and notices when they are lost. Consumer.mu
 // guards it.
 type keepAlive struct {
 	records  map[*Delivery]context.CancelCauseFunc
-	extend   *time.Timer // nil = not running
-	deadline time.Time   // by which the broker must answer; zero = nothing is expected
+	extend   *time.Timer // runs extendAll; nil once that has found no records
+	deadline time.Time   // the leases count as lost unless the broker answers by then; zero if no answer is due
 }
 
 // KeepAlive extends the lease of the record repeatedly until stop is called. Use it while the program works on a record
@@ -25,41 +25,50 @@ func (d *Delivery) KeepAlive() (stop func()) {
 	return stop
 }
 
-// KeepAliveContext is KeepAlive, and also returns a context for the work. It ends with ctx, with stop, or with the
-// cause ErrLeaseLost: when the broker says that the lease has ended, when the consumer ends, when it has been without a
-// connection for 5 s, or when the broker has not answered for as long as a lease lasts, and at least 5 s. Call it
-// once for a delivery.
+// KeepAliveContext is KeepAlive, and also returns a context for the work. Call it once for a delivery.
+//
+// The context ends with ctx, or when stop is called. It ends with the cause ErrLeaseLost when
+//   - the broker says that the lease has ended,
+//   - the consumer ends,
+//   - the consumer has had no connection for 5 s, or
+//   - the broker has not answered for as long as a lease lasts, and at least 5 s.
 func (d *Delivery) KeepAliveContext(ctx context.Context) (_ context.Context, stop func()) {
 	return d.keepAlive(ctx, false)
 }
 
-func (d *Delivery) keepAlive(ctx context.Context, handled bool) (_ context.Context, stop func()) {
+// keepAlive implements KeepAliveContext. viaConsume says that the work is a handler of Consume.
+func (d *Delivery) keepAlive(ctx context.Context, viaConsume bool) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	k := d.consumer
+	consumer := d.consumer
 
-	k.mu.Lock()
-	defer k.mu.Unlock()
+	consumer.mu.Lock()
+	defer consumer.mu.Unlock()
 
-	if k.alive.records == nil {
-		k.alive.records = map[*Delivery]context.CancelCauseFunc{}
+	if consumer.alive.records == nil {
+		consumer.alive.records = map[*Delivery]context.CancelCauseFunc{}
 	}
 
-	k.alive.records[d], d.handled = cancel, handled
-	if d.state != started || k.err != nil {
-		k.loseLocked(d)
+	consumer.alive.records[d] = cancel
+	d.viaConsume = viaConsume
+	if d.state != started || consumer.err != nil {
+		consumer.loseLocked(d) // the lease is over already, so the context ends at once
 	}
-	if k.alive.extend == nil {
-		k.alive.extend = time.AfterFunc(max(k.ackWait/keepAliveParts, time.Millisecond), k.extendAll)
+
+	// One timer extends the leases of all records.
+	if consumer.alive.extend == nil {
+		consumer.alive.extend = time.AfterFunc(max(consumer.ackWait/extensionsPerLease, time.Millisecond), consumer.extendAll)
 	}
 
 	return ctx, func() {
 		cancel(nil)
-		k.mu.Lock()
-		defer k.mu.Unlock()
-		delete(k.alive.records, d)
+		consumer.mu.Lock()
+		defer consumer.mu.Unlock()
+		delete(consumer.alive.records, d)
 	}
 }
 
+// setAckWaitLocked notes the duration of a lease. If that has become shorter, the timer could fire too late, so the
+// leases are extended at once.
 func (c *Consumer) setAckWaitLocked(d time.Duration) {
 	if d < c.ackWait && c.alive.extend != nil {
 		c.alive.extend.Reset(0)
@@ -67,13 +76,13 @@ func (c *Consumer) setAckWaitLocked(d time.Duration) {
 	c.ackWait = d
 }
 
-// extendAll runs on a timer, for as long as it finds records.
+// extendAll extends all leases that are kept alive. It restarts its timer until there are none.
 func (c *Consumer) extendAll() {
 	c.mu.Lock()
 	if len(c.alive.records) == 0 {
 		c.alive.extend = nil
 	} else {
-		c.alive.extend.Reset(max(c.ackWait/keepAliveParts, time.Millisecond))
+		c.alive.extend.Reset(max(c.ackWait/extensionsPerLease, time.Millisecond))
 		c.extendAllLocked()
 	}
 	c.mu.Unlock()
@@ -86,14 +95,17 @@ func (c *Consumer) extendAllLocked() {
 	}
 	for d := range c.alive.records {
 		if d.state == started {
-			c.queueLocked(&settling{resetCount: d.resetCount, item: d.item(protocol.SettleExtend)})
-			c.expectLocked(max(c.ackWait-c.ackWait/keepAliveParts, protocol.RejoinTime))
+			c.queueLocked(&settlement{generation: d.generation, item: d.item(protocol.SettleExtend)})
+
+			// One interval of the lease has passed, so the answer must come within the rest.
+			c.expectAnswerLocked(max(c.ackWait-c.ackWait/extensionsPerLease, protocol.RejoinTime))
 		}
 	}
 }
 
-// expectLocked gives up all records unless the broker answers within a time.
-func (c *Consumer) expectLocked(within time.Duration) {
+// expectAnswerLocked cancels the work on all records unless the broker answers within the given time. An earlier
+// deadline stays in force.
+func (c *Consumer) expectAnswerLocked(within time.Duration) {
 	deadline := time.Now().Add(within)
 	if !c.alive.deadline.IsZero() && !c.alive.deadline.After(deadline) {
 		return
@@ -103,21 +115,22 @@ func (c *Consumer) expectLocked(within time.Duration) {
 	time.AfterFunc(within, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if c.alive.deadline.Equal(deadline) {
+		if c.alive.deadline.Equal(deadline) { // otherwise an answer has come, or another deadline applies
 			c.alive.deadline = time.Time{}
 			c.loseAllLocked()
 		}
 	})
 }
 
-// confirmedLocked notes an answer of the broker.
+// confirmedLocked lifts the deadline of expectAnswerLocked, because the broker has answered.
 func (c *Consumer) confirmedLocked() {
 	if c.accepted {
 		c.alive.deadline = time.Time{}
 	}
 }
 
-// onExtended notes that the broker keeps the leases alive while it does not get to the consumer's own extensions.
+// onExtended handles the event that the broker has extended the leases itself, which it does while it delays the
+// requests of this connection. The event counts as an answer.
 func (c *Consumer) onExtended(s *session) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

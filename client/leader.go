@@ -20,7 +20,7 @@ const (
 	// A move waits one to two times this long, to spread out clients and in case another election follows.
 	moveDelay    = 200 * time.Millisecond
 	moveDelayMax = time.Minute // longest pause before retrying an unusable leader
-	drainTimeout = time.Second // batches still unanswered then are sent again elsewhere
+	drainTimeout = time.Second // how long a move waits for answers before it sends the batches again
 )
 
 var errMoved = errors.New("publishing has moved to another connection")
@@ -31,40 +31,45 @@ func moveAfter(failures int) time.Duration {
 	return d + rand.N(d)
 }
 
-// leaderLoop moves the producer to the leader and back until ctx ends.
+// leaderLoop moves the producer to the leader and back until ctx ends. In each round it compares the server that the
+// producer should use with the one that it uses, and takes one step.
 func (c *Client) leaderLoop(ctx context.Context) {
 	var (
-		held     *session // the latest connection to a leader
-		target   string
-		failures int
-		due      time.Time
+		leaderSession *session  // the latest connection to a leader
+		target        string    // the server to move to; empty for the main session
+		failures      int       // failures in a row with this target
+		due           time.Time // the earliest time of the next attempt
 	)
 	for ctx.Err() == nil {
-		if held != nil && held.ended() {
+		// A connection that ended soon counts as a failure, so that the client backs off from an unstable leader.
+		if leaderSession != nil && leaderSession.ended() {
 			failures++
-			if time.Since(held.born) > steadyAfter {
+			if time.Since(leaderSession.created) > steadyAfter {
 				failures = 0
 			}
-			held, due = nil, time.Now().Add(moveAfter(failures))
+			leaderSession = nil
+			due = time.Now().Add(moveAfter(failures))
 		}
 
-		now, at := c.target()
-		if now != target {
-			target, failures, due = now, 0, time.Now().Add(moveAfter(0))
+		wanted, current := c.target()
+		if wanted != target {
+			target = wanted
+			failures = 0
+			due = time.Now().Add(moveAfter(0))
 		}
 
 		wait := time.Until(due)
 		switch {
-		case target == at:
-			wait = time.Hour
+		case target == current:
+			wait = time.Hour // nothing to do until the loop is woken
 		case target == "":
-			c.leaveLeader()
+			c.leaveLeader() // the main session exists already, so this move needs no delay
 			continue
 		case wait <= 0:
 			s, err := c.follow(ctx, target)
-			held = s
+			leaderSession = s
 			if err != nil {
-				c.log.Info("publishing does not move: the leader cannot be used", "leader", target, "error", err)
+				c.log.Info("could not move publishing to the leader", "leader", target, "error", err)
 				failures++
 				due = time.Now().Add(moveAfter(failures))
 			}
@@ -80,15 +85,15 @@ func (c *Client) awaitHint(ctx context.Context, d time.Duration) {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {
-	case <-c.hinted:
+	case <-c.wakeLeaderLoop:
 	case <-t.C:
 	case <-ctx.Done():
 	}
 }
 
-// target returns the server for the producer's own connection, and the server of the existing one. "" means that the
-// producer shares the client's connection. Both are equal if there is nothing to change.
-func (c *Client) target() (target, at string) {
+// target returns the server to which the producer should have its own connection, and the server to which it has one.
+// An empty string stands for the main session. The two are equal if there is nothing to change.
+func (c *Client) target() (target, current string) {
 	leader := c.servers.listedLeader()
 	using := c.producer.inUse()
 
@@ -96,44 +101,49 @@ func (c *Client) target() (target, at string) {
 	defer c.mu.Unlock()
 
 	if c.leaderSession != nil {
-		at = c.leaderSession.server
+		current = c.leaderSession.server
+
+		// Once the main session has moved to a new certificate, this connection must follow. The suffix makes it differ from
+		// every target, so leaderLoop connects again.
 		if leaf := c.source.Leaf(); c.sess != nil && c.sess.leaf.Equal(leaf) && !c.leaderSession.leaf.Equal(leaf) {
-			at += " with the old certificate" // so it is not the target
+			current += " with the old certificate"
 		}
 	}
 
 	switch {
 	case c.opts.StayOnServer:
-		return "", at
+		return "", current
 	case leader == "" || c.sess == nil || !using:
-		return at, at
-	case leader == c.sess.server || leader == c.same && c.sameAs == c.sess.number:
-		return "", at
+		return current, current
+	case leader == c.sess.server || leader == c.leaderAlias && c.aliasSession == c.sess.number:
+		return "", current // the main session is at the leader
 	}
 
-	return leader, at
+	return leader, current
 }
 
-// follow connects to the leader and moves the producer there. If the leader is the node of the client's own connection
-// under another address, it remembers that.
+// follow connects to the leader, moves the producer there, and returns the new session. It returns neither a session
+// nor an error if the address turns out to reach the node of the main session.
 func (c *Client) follow(ctx context.Context, leader string) (*session, error) {
 	s, err := c.connectTo(ctx, leader, nil)
 	if err != nil {
 		return nil, err
 	}
 
+	// The hint may be out of date, so check the node's own WELCOME.
 	c.mu.Lock()
-	home := c.sess
+	mainSession := c.sess
 	old := c.leaderSession
-	same := home != nil && home.welcome.Node == s.welcome.Node
+	same := mainSession != nil && mainSession.welcome.Node == s.welcome.Node
 	switch {
-	case home == nil || home.welcome.Cluster != s.welcome.Cluster:
-		err = errors.New("it is not of the cluster of this connection")
+	case mainSession == nil || mainSession.welcome.Cluster != s.welcome.Cluster:
+		err = errors.New("that node is not in the cluster of the main connection")
 	case same:
-		c.same = leader
-		c.sameAs = home.number
+		// Remember the alias, so that leaderLoop does not dial it again.
+		c.leaderAlias = leader
+		c.aliasSession = mainSession.number
 	case s.welcome.Leader != leader:
-		err = fmt.Errorf("it says that the leader is at %q", s.welcome.Leader)
+		err = fmt.Errorf("that node says that the leader is at %q", s.welcome.Leader)
 	default:
 		c.leaderSession = s
 	}
@@ -144,20 +154,22 @@ func (c *Client) follow(ctx context.Context, leader string) (*session, error) {
 		return nil, err
 	}
 
-	s.publishes = true
+	s.publishOnly = true
 	s.start()
+
+	// chooseSession waits for the answers on the old connection, so that is closed only afterwards.
 	c.chooseSession()
 	if old != nil {
 		old.fail(errMoved)
 	}
 
-	c.wg.Go(func() { c.leaderLost(s, s.waitOr(ctx)) })
+	c.wg.Go(func() { c.leaderLost(s, s.wait(ctx)) })
 	c.log.Info("publishing moved to the leader", "server", s.server, "node", s.welcome.Node)
 	c.events.put(&MovedEvent{Server: s.server, Node: s.welcome.Node})
 	return s, nil
 }
 
-// leaveLeader moves the producer back to the client's own connection.
+// leaveLeader moves the producer back to the main session.
 func (c *Client) leaveLeader() {
 	c.mu.Lock()
 	s := c.leaderSession
@@ -178,12 +190,13 @@ func (c *Client) leaderLost(s *session, err error) {
 	c.mu.Unlock()
 	c.chooseSession()
 	if !errors.Is(err, errMoved) && !errors.Is(err, ErrClosed) {
-		c.log.Info("the connection to the leader was lost; publishing is back", "server", s.server, "error", err)
+		c.log.Info("lost the connection to the leader; publishing uses the main connection again",
+			"server", s.server, "error", err)
 	}
-	tick.Wake(c.hinted)
+	tick.Wake(c.wakeLeaderLoop)
 }
 
-// chooseSession gives the producer its session: the one to the leader, else the client's own.
+// chooseSession gives the producer the session to the leader if there is one, and otherwise the main session.
 func (c *Client) chooseSession() {
 	c.choosing.Lock()
 	defer c.choosing.Unlock()
@@ -196,8 +209,8 @@ func (c *Client) chooseSession() {
 	c.producer.switchSession(s)
 }
 
-// hint remembers who the leader is.
-func (c *Client) hint(leader string) {
+// noteLeader remembers the leader's address, and wakes leaderLoop.
+func (c *Client) noteLeader(leader string) {
 	c.servers.setLeader(leader)
-	tick.Wake(c.hinted)
+	tick.Wake(c.wakeLeaderLoop)
 }

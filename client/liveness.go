@@ -13,19 +13,22 @@ import (
 // to PING does not.
 
 const (
-	answerProbeAfter  = time.Second     // silence before a probe, with an unanswered request or a held record
-	deliverProbeAfter = 5 * time.Second // the same with a subscription, a group member or a responder
-	// How long to wait for the answer. It counts ticks so that time while the client itself was suspended does not
-	// count.
+	// answerProbeAfter is the silence before a probe while a request is unanswered or a member holds records.
+	answerProbeAfter = time.Second
+	// deliverProbeAfter is the silence before a probe while a subscription, a consumer or a responder is open.
+	deliverProbeAfter = 5 * time.Second
+
+	// pongTicks is how long to wait for the answer to a probe. It is counted in ticks of maintainLoop, so that the
+	// broker is not blamed for time in which the client itself was suspended.
 	pongTicks = 4
-	// The same while a member holds records: it must be at another node within protocol.RejoinTime.
+	// holdingPongTicks applies while a member holds records: it must reach another node within protocol.RejoinTime.
 	holdingPongTicks = 2
 )
 
 // activityReader reads from a connection, and notes when any bytes arrive, even part of a large frame.
 type activityReader struct {
 	io.Reader
-	heard atomic.Bool // since the last tick
+	heard atomic.Bool // bytes have arrived since the last tick
 }
 
 func (r *activityReader) Read(b []byte) (int, error) {
@@ -38,27 +41,27 @@ func (r *activityReader) Read(b []byte) (int, error) {
 
 // liveness tracks how long a session has received nothing.
 type liveness struct {
-	heard  time.Time // when it last received something
-	pinged int       // ticks since an unanswered PING, from 1; 0 = there is none
-	taken  uint64    // bytes that the peer had received by then
+	heard      time.Time // when the session last received something
+	pinged     int       // ticks since an unanswered PING, counted from 1; 0 if there is none
+	ackedBytes uint64    // how many bytes the peer's TCP had acknowledged at the last check
 }
 
 // checkLiveness probes a silent connection and closes a dead one, so a blocked Write needs no deadline. A slow broker
 // that still receives the bytes before the PING counts as alive.
 func (s *session) checkLiveness(now time.Time, keepAlive time.Duration) {
-	q := &s.liveness
+	state := &s.liveness
 	switch {
 	case s.in.heard.Swap(false):
-		q.heard, q.pinged = now, 0
-	case q.pinged > pongTicks, q.pinged > holdingPongTicks && s.client.holdsRecords():
+		state.heard, state.pinged = now, 0
+	case state.pinged > pongTicks, state.pinged > holdingPongTicks && s.client.holdsRecords():
 		s.fail(errNoAnswer)
-	case q.pinged > 0 && s.isSending():
-		q.pinged = 1
-	case q.pinged > 0:
-		q.pinged++
-	case now.Sub(q.heard) >= min(keepAlive, s.probeAfter()):
-		s.isSending()
-		q.pinged = 1
+	case state.pinged > 0 && s.isSending():
+		state.pinged = 1 // the PING may still be queued behind other bytes, so start counting again
+	case state.pinged > 0:
+		state.pinged++
+	case now.Sub(state.heard) >= min(keepAlive, s.probeAfter()):
+		s.isSending() // only sets the baseline for the next tick
+		state.pinged = 1
 		s.sendOneWay(&protocol.Ping{Payload: uint64(now.UnixNano())})
 	}
 }
@@ -80,7 +83,7 @@ func (s *session) probeAfter() time.Duration {
 // isSending reports whether the peer has received bytes since the last call and more are queued.
 func (s *session) isSending() bool {
 	taken, more := sendQueue(s.conn.NetConn())
-	progress := more && taken > s.liveness.taken
-	s.liveness.taken = taken
+	progress := more && taken > s.liveness.ackedBytes
+	s.liveness.ackedBytes = taken
 	return progress
 }

@@ -12,7 +12,7 @@ import (
 type Message struct {
 	Topic       string
 	Partition   uint32
-	Incarnation uint64 // of the topic
+	Incarnation uint64 // tells topics of the same name apart
 	Offset      int64
 	Time        time.Time // when the broker appended it
 
@@ -26,8 +26,8 @@ type Message struct {
 	// PolicyVersion is the version of the policy that allowed it.
 	PolicyVersion uint64
 
-	// Origin says where the broker itself moved the record from, as for a dead letter; nil = it was published here. The
-	// Publisher of a dead letter is the member that rejected the record.
+	// Origin says from where the broker has moved the record, as it does with a dead letter. It is nil for a record that
+	// was published directly. The Publisher of a dead letter is the member that rejected the record.
 	Origin *Origin
 }
 
@@ -47,5 +47,5 @@ func originOf(o *batch.Origin) *Origin {
 	if o == nil {
 		return nil
 	}
-	return &Origin{o.Topic, o.Partition, int64(o.Offset), when(o.TimeMs), o.Publisher, o.SPKI, o.Reason, o.Count}
+	return &Origin{o.Topic, o.Partition, int64(o.Offset), timeOf(o.TimeMs), o.Publisher, o.SPKI, o.Reason, o.Count}
 }

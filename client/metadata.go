@@ -17,7 +17,7 @@ import (
 // metadataEvery is how often topics in use are checked for new partitions.
 const metadataEvery = 5 * time.Minute
 
-// resolvesMax is how many TOPIC_RESOLVE are in flight. New topics gather for the next one meanwhile.
+// resolvesMax is the most TOPIC_RESOLVE requests in flight. Further topics wait, and then share one request.
 const resolvesMax = 4
 
 // partitionsMax is the most partitions that a broker may announce for a topic.
@@ -26,23 +26,23 @@ const partitionsMax = 10_000
 // topicState is what the producer knows about a topic. All of it is guarded by
 // producer.mu.
 type topicState struct {
-	producer   *producer
-	name       string
-	known      chan struct{} // closed once refreshing is over or err is set; nil = nobody waits
-	refreshing bool          // the broker is being asked; nothing is sent meanwhile
-	err        error         // the topic cannot be used; it is then forgotten
-	inc        uint64
-	parts      []*batchQueue   // none until it is resolved
-	unrouted   []unroutedBatch // its records until then
-	sticky     uint32          // partition of records without a key
-	retry      backoff
-	active     bool // in producer.active
-	used       bool // since producer.lookedAt
+	producer    *producer
+	name        string
+	known       chan struct{} // closed once refreshing is over or err is set; nil if nobody waits
+	refreshing  bool          // the broker is being asked; nothing is sent meanwhile
+	err         error         // why the producer has dropped the topic
+	incarnation uint64
+	parts       []*batchQueue   // one queue for each partition; empty until the topic is resolved
+	unrouted    []unroutedBatch // records that wait until the topic is resolved
+	sticky      uint32          // modulo len(parts), the partition for records without a key
+	retry       backoff
+	active      bool // the topic is in producer.active
+	used        bool // the topic was used since producer.refreshedAt
 
 	compression compressBackoff
 }
 
-// topicLocked returns a topic. It asks the broker about a new one.
+// topicLocked returns the state of a topic. For a new topic it asks the broker, without waiting for the answer.
 func (p *producer) topicLocked(name string) (*topicState, error) {
 	if t := p.latest; t != nil && t.name == name {
 		t.used = true
@@ -62,8 +62,8 @@ func (p *producer) topicLocked(name string) (*topicState, error) {
 
 	t := &topicState{producer: p, name: name, refreshing: true, used: true, sticky: rand.Uint32()}
 	p.topics[name] = t
-	tick.Wake(p.client.hinted) // the producer now needs to know the leader
-	p.asking = append(p.asking, t)
+	tick.Wake(p.client.wakeLeaderLoop) // the producer now needs to know the leader
+	p.toResolve = append(p.toResolve, t)
 	p.resolveLocked()
 	return t, nil
 }
@@ -75,7 +75,7 @@ func (p *producer) awaitTopicLocked(ctx context.Context, t *topicState) error {
 
 	for t.err == nil && (t.refreshing || len(t.parts) == 0) {
 		if ctx.Err() != nil {
-			return fmt.Errorf("publish %q: not sent, the broker has not described the topic: %w", t.name, ended(ctx))
+			return fmt.Errorf("publish %q: not sent, the broker has not described the topic: %w", t.name, contextError(ctx))
 		}
 		if t.known == nil {
 			t.known = make(chan struct{})
@@ -94,8 +94,8 @@ func (p *producer) awaitTopicLocked(ctx context.Context, t *topicState) error {
 	return t.err
 }
 
-// unresolved yields the topic's batches that have no outcome.
-func (t *topicState) unresolved(yield func(*pubBatch) bool) {
+// pendingBatches yields the topic's batches that have no outcome yet.
+func (t *topicState) pendingBatches(yield func(*pubBatch) bool) {
 	for _, u := range t.unrouted {
 		if !yield(u.batch) {
 			return
@@ -134,7 +134,8 @@ func (t *topicState) pick(key []byte, size int, opt PublishOption) (*batchQueue,
 	return t.parts[t.sticky%count], nil
 }
 
-// choosePartition looks the topic up again if it refuses a partition, because that may have been added since.
+// choosePartition returns the partition that the options or the key determine, if they do. If the requested partition
+// is unknown, it fails, and also looks the topic up again: the partition may have been added since.
 func (t *topicState) choosePartition(key []byte, opt *PublishOption) (n uint32, chosen bool, err error) {
 	n, chosen, err = opt.choosePartition(t.name, key, uint32(len(t.parts)))
 	if s := t.producer.sess; err != nil && s != nil && s.resolves == 0 {
@@ -143,13 +144,13 @@ func (t *topicState) choosePartition(key []byte, opt *PublishOption) (n uint32, 
 	return n, chosen, err
 }
 
-// resolveLocked asks the broker about the topics in p.asking, and lets the policy's auto_create rules make the missing
-// ones. If the connection is lost first, attach asks again.
+// resolveLocked asks the broker about the topics in p.toResolve, and lets the policy's auto_create rules make the
+// missing ones. If the connection is lost first, attach asks again.
 func (p *producer) resolveLocked() {
-	for s := p.sess; s != nil && len(p.asking) > 0 && s.resolves < resolvesMax; {
-		n := min(len(p.asking), protocol.FramePartitionsMax)
-		p.sendResolveLocked(s, p.asking[:n:n], true)
-		p.asking = p.asking[n:]
+	for s := p.sess; s != nil && len(p.toResolve) > 0 && s.resolves < resolvesMax; {
+		n := min(len(p.toResolve), protocol.FramePartitionsMax)
+		p.sendResolveLocked(s, p.toResolve[:n:n], true)
+		p.toResolve = p.toResolve[n:]
 	}
 }
 
@@ -158,17 +159,18 @@ func (p *producer) resolveLocked() {
 func (p *producer) refreshTopics(now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.sess == nil || now.Sub(p.lookedAt) < metadataEvery {
+	if p.sess == nil || now.Sub(p.refreshedAt) < metadataEvery {
 		return
 	}
-	p.lookedAt = now
+	p.refreshedAt = now
 	p.forgetIdleLocked()
 	for topics := range slices.Chunk(slices.Collect(maps.Values(p.topics)), protocol.FramePartitionsMax) {
 		p.sendResolveLocked(p.sess, topics, false)
 	}
 }
 
-// sendResolveLocked sends one request. Unless the topics are needed now, it creates none and ignores errors.
+// sendResolveLocked sends one TOPIC_RESOLVE. needed says that records wait for the answer. Otherwise the request is
+// only a refresh, which creates no topic and ignores errors.
 func (p *producer) sendResolveLocked(s *session, topics []*topicState, needed bool) {
 	m := &protocol.TopicResolve{Names: make([]string, len(topics)), After: s.applied.Load()}
 	if needed && p.client.opts.DisableAutoCreate {
@@ -183,18 +185,22 @@ func (p *producer) sendResolveLocked(s *session, topics []*topicState, needed bo
 
 	s.resolves++
 	s.send(m, func(answer protocol.Message, err error) {
-		if err == nil && !p.onResolved(s, topics, needed, answer) { // with an error, mu may be held
-			s.fail(fmt.Errorf("%w: %v for %d topics", errUnwelcome, answer.Kind(), len(topics)))
+		// If the session has ended, send calls this function at once, while mu is still held. So an error must not lead to
+		// onResolved.
+		if err == nil && !p.onResolved(s, topics, needed, answer) {
+			s.fail(fmt.Errorf("%w: %v for %d topics", errUnexpectedAnswer, answer.Kind(), len(topics)))
 		}
 	})
 }
 
-// onResolved takes the answer to TOPIC_RESOLVE, and reports whether it fits the request.
+// onResolved handles the answer to TOPIC_RESOLVE. It returns false if the answer does not fit the request, which ends
+// the session.
 func (p *producer) onResolved(s *session, topics []*topicState, needed bool, answer protocol.Message) bool {
+	// The answer is either one ERROR for all topics, or a list with an error for each topic that failed.
 	var failures partErrors
-	all, _ := answer.(*protocol.Error)
+	requestErr, _ := answer.(*protocol.Error)
 	m, _ := answer.(*protocol.TopicsResolved)
-	if all == nil {
+	if requestErr == nil {
 		if m == nil || len(m.Topics) != len(topics) || !partErrors(m.Errors).fit(len(topics)) {
 			return false
 		}
@@ -206,8 +212,9 @@ func (p *producer) onResolved(s *session, topics []*topicState, needed bool, ans
 	defer p.mu.Unlock()
 
 	for i, t := range topics {
-		switch failure := cmp.Or(all, failures.take(i)); {
+		switch failure := cmp.Or(requestErr, failures.take(i)); {
 		case t.err != nil, failure != nil && !needed:
+			// The topic was dropped meanwhile, or a mere refresh has failed: nothing changes.
 		case failure != nil:
 			p.resolveFailedLocked(t, failure)
 		case m.Topics[i].Partitions == 0 || m.Topics[i].Partitions > partitionsMax:
@@ -217,12 +224,13 @@ func (p *producer) onResolved(s *session, topics []*topicState, needed bool, ans
 		}
 	}
 
+	// There is room for another request now.
 	s.resolves--
 	p.resolveLocked()
 	return true
 }
 
-// resolveFailedLocked asks again later, or gives the topic up.
+// resolveFailedLocked asks again after a pause if the error is temporary. Otherwise it fails the topic's records.
 func (p *producer) resolveFailedLocked(t *topicState, m *protocol.Error) {
 	if !retryable(m) && m.Outcome != protocol.OutcomeUnknown {
 		p.failTopicLocked(t, translate("publish", t.name, p.client.identity(), m))
@@ -232,7 +240,7 @@ func (p *producer) resolveFailedLocked(t *topicState, m *protocol.Error) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		if t.refreshing && t.err == nil {
-			p.asking = append(p.asking, t)
+			p.toResolve = append(p.toResolve, t)
 			p.resolveLocked()
 		}
 	})
@@ -241,13 +249,15 @@ func (p *producer) resolveFailedLocked(t *topicState, m *protocol.Error) {
 // describeLocked stores the broker's description of a topic. If the topic was recreated with fewer partitions, the
 // batches of the others fail.
 func (p *producer) describeLocked(t *topicState, m *protocol.ResolvedTopic) {
-	if t.inc != m.Incarnation {
+	if t.incarnation != m.Incarnation {
 		t.recreated(m.Incarnation)
 	}
 
-	t.used = t.used || t.refreshing // a call may still wait for this answer
+	// A call may still be waiting for this answer, so the topic must not be dropped as idle before that wakes up.
+	t.used = t.used || t.refreshing
 	t.refreshing = false
 	t.retry.reset()
+
 	n := int(m.Partitions)
 	for len(t.parts) > n {
 		last := t.parts[len(t.parts)-1]
@@ -256,7 +266,7 @@ func (p *producer) describeLocked(t *topicState, m *protocol.ResolvedTopic) {
 	}
 
 	for len(t.parts) < n {
-		t.parts = append(t.parts, newBatchQueue(t, uint32(len(t.parts)), p.id, p.floor))
+		t.parts = append(t.parts, newBatchQueue(t, uint32(len(t.parts)), p.id, p.firstEpoch))
 	}
 
 	p.routeLocked(t)
@@ -266,12 +276,12 @@ func (p *producer) describeLocked(t *topicState, m *protocol.ResolvedTopic) {
 	t.wakeWaiters()
 }
 
-// recreated makes the partitions count from 0 again: their logs are new.
+// recreated adopts a new incarnation of the topic. Its partitions are new, so their sequences must start from 0.
 func (t *topicState) recreated(inc uint64) {
-	t.inc = inc
+	t.incarnation = inc
 	for _, q := range t.parts {
 		q.renumber = true
-		q.settle()
+		q.renumberIfDue()
 	}
 }
 
@@ -292,7 +302,7 @@ func (p *producer) failTopicLocked(t *topicState, err error) {
 // failPartitionLocked fails all batches of the partition. If the partition comes back, it uses a new epoch: with an old
 // sequence, a new record would look like a duplicate.
 func (p *producer) failPartitionLocked(q *batchQueue, err error) {
-	p.floor = max(p.floor, q.epoch+1)
+	p.firstEpoch = max(p.firstEpoch, q.epoch+1)
 	if q.timer != nil {
 		q.timer.Stop()
 	}

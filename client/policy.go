@@ -51,7 +51,7 @@ func (p *Policy) Apply(ctx context.Context, change PolicyChange) (PolicyDocument
 	return value(call[*protocol.Policy](ctx, p.c, "apply policy", "", once, m))
 }
 
-// Check fails as Apply would, and changes nothing. A broker of 0.1.0 rejects it as unsupported.
+// Check fails as Apply would, and changes nothing. A broker of version 0.1.0 rejects it as unsupported.
 func (p *Policy) Check(ctx context.Context, change PolicyChange) error {
 	m := &protocol.PolicyCheck{Expect: change.Expect, Force: change.Force, Document: change.Document}
 	_, err := call[*protocol.OK](ctx, p.c, "check policy", "", again, m)

@@ -11,54 +11,64 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
 
-// Limits of the buffers that are kept for reuse: of all together, and of each.
+// Limits of the record buffers that are kept for reuse.
 const (
-	freeBytesMax     = 32 * DefaultBatchBytes
-	freeBlobBytesMax = 2 * DefaultBatchBytes
+	freeBytesMax     = 32 * DefaultBatchBytes // all buffers together
+	freeBlobBytesMax = 2 * DefaultBatchBytes  // a single buffer
 )
 
 // producer turns records into batches and batches into frames, and keeps each until its outcome is known. The program
 // calls add and publishAtomic, writeLoop calls fill, and readLoop calls onPublished and onRejected.
 type producer struct {
-	client *Client
-	id     [16]byte
-	slots  chan struct{} // one for each atomic publish in flight
+	client      *Client
+	id          [16]byte
+	atomicSlots chan struct{} // a semaphore for the atomic publishes in flight
 
 	mu sync.Mutex
-	// Guarded by mu.
-	sess         *session      // nil while disconnected, or between two
+	// All fields below are guarded by mu.
+
+	// The connection.
+	sess         *session      // nil while disconnected, and during a move to another session
 	drained      chan struct{} // closed when the previous session has no unanswered batches; nil if nobody waits
 	refused      error         // why new records are refused, nil if they are not
 	closed       bool
 	recordLimits batch.Limits
-	window       int  // bytes that may be unresolved
-	used         int  // unresolved bytes
-	single       bool // nothing was unresolved when the latest record was added
-	waiters      []chan struct{}
-	topics       map[string]*topicState
-	active       map[*topicState]struct{} // topics that may have unresolved batches
-	atomic       []*batchQueue            // as many as slots
-	latest       *topicState              // of the latest record: saves the map look-up
-	ready        []*batchQueue            // sendable ones, first come first served
-	sent         int                      // batches in session.pubs
-	trip         roundTrip                // of sess
-	gathered     int                      // about the bytes that were added since ready was empty
-	asking       []*topicState            // to be named in the next TOPIC_RESOLVE
-	unrouted     int                      // batches that wait for their topic to be resolved
-	floor        uint64                   // first epoch of a partition that is new to us
-	free         [][]byte                 // buffers for the records of new batches
-	freeBytes    int                      // their capacity
-	oldest       time.Time                // no unresolved batch was made before it
-	throttled    time.Time                // until when the broker is known to delay publishes for their quota
-	lookedAt     time.Time                // when topics were last checked for new partitions
+
+	// The window, which limits the pending records: those that have no outcome yet.
+	window       int // the most bytes that may be pending
+	pendingBytes int
+	waiters      []chan struct{} // one for each call that waits for room
+	unrouted     int             // how many batches wait for their topic to be resolved
+
+	// The topics.
+	topics      map[string]*topicState
+	active      map[*topicState]struct{} // topics that may have pending batches
+	latest      *topicState              // the topic of the latest record, which saves a map lookup
+	toResolve   []*topicState            // topics for the next TOPIC_RESOLVE
+	refreshedAt time.Time                // when the topics were last checked for new partitions
+	firstEpoch  uint64                   // the epoch of new queues; higher than that of every dropped queue
+
+	// Sending.
+	atomicQueues  []*batchQueue // one for each of atomicSlots
+	ready         []*batchQueue // queues with a batch to send, first come first served
+	sentBatches   int           // how many batches are in session.pubs
+	trip          roundTrip     // the round-trip time of sess
+	gatheredBytes int           // roughly the bytes that were added since ready was last empty
+	single        bool          // nothing was pending when the latest record was added
+	free          [][]byte      // buffers for the records of new batches
+	freeBytes     int           // their total capacity
+
+	// Timeouts.
+	oldest         time.Time // no pending batch is older than this
+	throttledUntil time.Time // until when the broker is known to delay publishes for their quota
 }
 
 func newProducer(c *Client) *producer {
-	p := &producer{client: c, topics: make(map[string]*topicState), window: c.opts.WindowBytes, lookedAt: time.Now(),
-		slots: make(chan struct{}, atomicMax), active: make(map[*topicState]struct{})}
+	p := &producer{client: c, topics: make(map[string]*topicState), window: c.opts.WindowBytes, refreshedAt: time.Now(),
+		atomicSlots: make(chan struct{}, atomicMax), active: make(map[*topicState]struct{})}
 	rand.Read(p.id[:]) // never fails
 	for range atomicMax {
-		p.atomic = append(p.atomic, p.newAtomicQueue())
+		p.atomicQueues = append(p.atomicQueues, p.newAtomicQueue())
 	}
 	return p
 }
@@ -72,17 +82,18 @@ func (p *producer) queues(yield func(*batchQueue) bool) {
 			}
 		}
 	}
-	for _, q := range p.atomic {
+	for _, q := range p.atomicQueues {
 		if !yield(q) {
 			return
 		}
 	}
 }
 
-// add copies the record into the open batch of its partition. It waits only for room in the window.
+// add copies a record into the open batch of its partition, and returns its future. It waits only for room in the
+// window. A failure of the record is counted in scope, which is nil if the caller waits for the outcome itself.
 func (p *producer) add(ctx context.Context, name string, r *batch.Record, opt PublishOption,
 	scope *failureSet) (*Future, error) {
-	n := batch.MaxRecordLen(r)
+	size := batch.MaxRecordLen(r)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
@@ -93,45 +104,56 @@ func (p *producer) add(ctx context.Context, name string, r *batch.Record, opt Pu
 	if err := checkRecord(name, r, &p.recordLimits); err != nil {
 		return nil, err
 	}
-	if err := p.awaitRoomLocked(ctx, name, n); err != nil {
+	if err := p.awaitRoomLocked(ctx, name, size); err != nil {
 		return nil, err
 	}
 
+	// Waiting for room releases mu, so the topic may have been dropped meanwhile. If it was only idle, look it up again.
+	// Otherwise the record fails like the topic's other records.
 	if t.err == errIdleTopic {
-		if t, err = p.topicLocked(name); err != nil {
+		t, err = p.topicLocked(name)
+		if err != nil {
 			return nil, err
 		}
 	}
-
-	if t.err != nil { // forgotten while we waited
+	if t.err != nil {
 		return nil, t.err
 	}
 
-	b, err := p.openBatchLocked(t, r.Key, n, opt)
+	b, err := p.openBatchLocked(t, r.Key, size, opt)
 	if err != nil {
 		return nil, err
 	}
 
 	p.activateLocked(t)
 
-	// The first record of a burst waits for writeLoop, so that others may join it. A program that sent only one last
-	// time probably does so again.
-	alone := p.used == 0 && p.single
-	p.single = p.used == 0
+	// The caller may write a lone record itself, which is faster than waking writeLoop. But the first record of a burst
+	// should wait for writeLoop, so that others can join its batch. Guess from the previous record: if nothing was pending
+	// then either, the program publishes one record at a time.
+	alone := p.pendingBytes == 0 && p.single
+	p.single = p.pendingBytes == 0
+
 	before := b.bytes()
 	f := b.add(0, r)
 	f.assign(scope)
-	p.used += b.bytes() - before
-	if b.queue != nil && !(alone && p.writeAloneLocked(b.queue)) {
-		p.gathered += n
-		p.offerLocked(b.queue)
+	p.pendingBytes += b.bytes() - before
+
+	if b.queue == nil {
+		return f, nil // routeLocked queues the batch once the topic is resolved
 	}
+	if alone && p.writeAloneLocked(b.queue) {
+		return f, nil
+	}
+
+	p.gatheredBytes += size
+	p.offerLocked(b.queue)
 	return f, nil
 }
 
-// awaitRoomLocked waits until n more bytes fit in the window, or the window is empty. mu is released while waiting.
+// awaitRoomLocked waits until n more bytes fit in the window. An empty window takes a record of any size, which could
+// otherwise never be sent. mu is released while waiting.
 func (p *producer) awaitRoomLocked(ctx context.Context, name string, n int) error {
-	for p.refused == nil && p.used > 0 && p.used+p.unrouted*unroutedOverheadBytes+n > p.window {
+	for p.refused == nil && p.pendingBytes > 0 && p.pendingBytes+p.unrouted*unroutedOverheadBytes+n > p.window {
 		room := make(chan struct{})
 		p.waiters = append(p.waiters, room)
 		p.mu.Unlock()
@@ -144,7 +166,7 @@ func (p *producer) awaitRoomLocked(ctx context.Context, name string, n int) erro
 		p.mu.Lock()
 		if ctx.Err() != nil {
 			return fmt.Errorf("publish %q: not sent, the window of %d bytes is full of unacknowledged records: %w",
-				name, p.window, ended(ctx))
+				name, p.window, contextError(ctx))
 		}
 	}
 
@@ -169,16 +191,19 @@ func (p *producer) openBatchLocked(t *topicState, key []byte, n int, opt Publish
 	return q.open, nil
 }
 
-// fitsLocked reports whether a batch takes more records, of n bytes together. b may be nil.
+// fitsLocked reports whether b has room for this many more records, with n bytes in total. A nil batch has none.
 func (p *producer) fitsLocked(b *pubBatch, records uint32, n int) bool {
 	return b != nil && int(b.parts[0].Count+records) <= p.recordLimits.Records &&
 		b.bytes()+n <= min(p.client.opts.BatchBytes, p.recordLimits.Bytes)
 }
 
+// blobLocked returns an empty buffer for records: a free one of any size, or else a new one of n bytes.
 func (p *producer) blobLocked(n int) []byte {
 	if last := len(p.free) - 1; last >= 0 {
 		b := p.free[last]
-		p.free[last], p.free, p.freeBytes = nil, p.free[:last], p.freeBytes-cap(b)
+		p.free[last] = nil
+		p.free = p.free[:last]
+		p.freeBytes -= cap(b)
 		return b
 	}
 	return make([]byte, 0, n)
@@ -191,7 +216,9 @@ func (p *producer) finishLocked(b *pubBatch, err error) {
 	}
 
 	b.err = err
-	p.used -= b.bytes()
+	p.pendingBytes -= b.bytes()
+
+	// Keep the buffers for new batches, unless the compressor is still reading them.
 	for i := range b.parts {
 		blob := &b.parts[i].Records
 		if n := cap(*blob); b.pins == 0 && n > 0 && n <= freeBlobBytesMax && p.freeBytes+n <= freeBytesMax {
@@ -206,7 +233,7 @@ func (p *producer) finishLocked(b *pubBatch, err error) {
 	p.wakeAllLocked()
 }
 
-// attach sends all unresolved batches over a new session.
+// attach sends all pending batches over a new session, and adopts the limits of its broker.
 func (p *producer) attach(s *session) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -217,10 +244,11 @@ func (p *producer) attach(s *session) {
 		p.refused = nil
 	}
 
-	p.asking = nil
+	// Ask again about all topics whose answer may have been lost with the old session.
+	p.toResolve = nil
 	for _, t := range p.topics {
 		if t.refreshing {
-			p.asking = append(p.asking, t)
+			p.toResolve = append(p.toResolve, t)
 		}
 	}
 
@@ -230,11 +258,12 @@ func (p *producer) attach(s *session) {
 	p.resolveLocked()
 }
 
-// switchSession sends batches over s from now on; nil = there is no session. Calls must not overlap.
+// switchSession sends batches over s from now on. With nil, they wait for the next session. Calls must not overlap.
 func (p *producer) switchSession(s *session) {
 	p.mu.Lock()
 	old := p.sess
 	if old == s && !p.closed && s != nil {
+		// The main session may have been refused and accepted again, while the one to the leader lasted.
 		p.refused = nil
 	}
 	p.mu.Unlock()
@@ -253,25 +282,27 @@ func (p *producer) switchSession(s *session) {
 // leave stops using a session. It waits up to drainTimeout for answers. Batches without one are sent again over the
 // next session, and their late answers are ignored.
 func (p *producer) leave(s *session) {
+	// Stop sending. attach builds the list of ready queues again.
 	p.mu.Lock()
 	p.sess = nil
 	for _, q := range p.ready {
 		q.ready = false
 	}
-
 	p.ready = p.ready[:0]
+
 	p.drained = make(chan struct{})
 	drained := p.drained
 	p.drainedLocked(s)
 	p.mu.Unlock()
 
-	late := time.NewTimer(drainTimeout)
-	defer late.Stop()
+	// If the session still works, its answers save sending the batches twice.
+	timeout := time.NewTimer(drainTimeout)
+	defer timeout.Stop()
 
 	select {
 	case <-drained:
 	case <-s.done:
-	case <-late.C:
+	case <-timeout.C:
 	}
 
 	err := s.reason()
@@ -282,7 +313,10 @@ func (p *producer) leave(s *session) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	p.sent, p.trip = 0, roundTrip{}
+	p.sentBatches = 0
+	p.trip = roundTrip{}
+
+	// The IDs stay in the map, so that a late answer is ignored. An unknown ID would end the session.
 	for id := range s.pubs {
 		s.pubs[id] = nil
 	}
@@ -330,7 +364,7 @@ func (p *producer) wakeAllLocked() {
 	p.waiters = p.waiters[:0]
 }
 
-// failAll fails all unresolved batches, and refuses new records until the next attach.
+// failAll fails all pending batches, and refuses new records until the next attach.
 func (p *producer) failAll(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -338,7 +372,7 @@ func (p *producer) failAll(err error) {
 	for _, t := range p.topics {
 		p.failTopicLocked(t, fmt.Errorf("publish %q: %w", t.name, err))
 	}
-	for _, q := range p.atomic {
+	for _, q := range p.atomicQueues {
 		p.failPartitionLocked(q, fmt.Errorf("publish: %w", err))
 	}
 	p.wakeAllLocked()
@@ -346,50 +380,53 @@ func (p *producer) failAll(err error) {
 
 // awaitOutcomes waits until every record that was added before is stored or has failed.
 func (p *producer) awaitOutcomes(ctx context.Context) error {
-	for _, b := range p.unresolved() {
+	for _, b := range p.pendingBatches() {
 		select {
 		case <-b.done.channel():
 		case <-ctx.Done():
-			return ended(ctx)
+			return contextError(ctx)
 		}
 	}
 
-	// Batches that were merged into these complete a moment later, under the same lock.
+	// Batches that were merged into these complete a moment later, before mu is released. Taking mu waits for them.
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return nil
 }
 
-// unresolved returns all batches without an outcome.
-func (p *producer) unresolved() []*pubBatch {
+// pendingBatches returns the batches of all topics that have no outcome yet, and closes the open ones.
+func (p *producer) pendingBatches() []*pubBatch {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.deactivateLocked()
 	var all []*pubBatch
 	for t := range p.active {
-		all = slices.AppendSeq(all, t.unresolved)
+		all = slices.AppendSeq(all, t.pendingBatches)
 		for _, q := range t.parts {
-			q.open = nil // later records are not waited for
+			q.open = nil // later records start a new batch, which this flush does not wait for
 		}
 	}
 	return all
 }
 
-// onThrottled notes that publishes wait for their quota. The broker says so about once a second.
+// onThrottled notes that the broker delays publishes for their quota. The broker repeats that event about once a
+// second, so each one is taken to hold for two.
 func (p *producer) onThrottled() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.throttled = time.Now().Add(2 * time.Second)
+	p.throttledUntil = time.Now().Add(2 * time.Second)
 }
 
-// expire ends batches that are older than the request timeout. It looks at the topics only when one may be that old.
-// Waiting for a quota is no failure, so the time starts again when it ends.
+// expire fails the batches that are older than the request timeout. lastErr says why there is no connection, if there
+// is none.
 func (p *producer) expire(now time.Time, lastErr error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	if limit := p.client.opts.RequestTimeout; limit < 0 || now.Sub(p.oldest) <= limit ||
-		now.Sub(p.throttled) <= limit {
+	// Walk the topics only if some batch may be too old. Waiting for a quota is no failure, so the timeout starts
+	// again when throttling ends.
+	limit := p.client.opts.RequestTimeout
+	if limit < 0 || now.Sub(p.oldest) <= limit || now.Sub(p.throttledUntil) <= limit {
 		return
 	}
 
@@ -400,9 +437,9 @@ func (p *producer) expire(now time.Time, lastErr error) {
 		for _, q := range t.parts {
 			p.expireLocked(q, now, lastErr)
 		}
-		for b := range t.unresolved {
-			if b.born.Before(p.oldest) {
-				p.oldest = b.born
+		for b := range t.pendingBatches {
+			if b.created.Before(p.oldest) {
+				p.oldest = b.created
 			}
 		}
 	}
@@ -410,14 +447,14 @@ func (p *producer) expire(now time.Time, lastErr error) {
 
 func (p *producer) expireLocked(q *batchQueue, now time.Time, lastErr error) {
 	limit := p.client.opts.RequestTimeout
-	for len(q.batches) > 0 && now.Sub(q.batches[0].born) > limit {
+	for len(q.batches) > 0 && now.Sub(q.batches[0].created) > limit {
 		b := q.batches[0]
-		if b.last == nil {
-			b.last = lastErr
+		if b.lastErr == nil {
+			b.lastErr = lastErr
 		}
-		p.abandonLocked(b, fmt.Errorf("publish %q: %w", q.topic.name, timeoutError(limit, b.last)))
+		p.abandonLocked(b, fmt.Errorf("publish %q: %w", q.topic.name, timeoutError(limit, b.lastErr)))
 	}
-	q.settle()
+	q.renumberIfDue()
 	p.offerLocked(q)
 }
 
@@ -428,12 +465,12 @@ func timeoutError(limit time.Duration, last error) error {
 	return fmt.Errorf("%w after %s: %w", ErrTimeout, limit, last)
 }
 
-// abandonLocked ends a batch without waiting for its answer.
+// abandonLocked fails a batch without waiting for its answer. If it may be in the log, its outcome is unknown.
 func (p *producer) abandonLocked(b *pubBatch, err error) {
 	q := b.queue
 	switch {
 	case b.maybeStored():
-		q.renumber = true // the higher epoch fences it
+		q.renumber = true // a higher epoch keeps the batch from being stored after later ones
 		err = b.unknownOutcome(err)
 	case b.state == rejected:
 		q.leaveGap(b)

@@ -29,19 +29,19 @@ type pubBatch struct {
 	// Written before done completes, read after.
 	stored []protocol.PublishedBatch // one for each part
 	err    error
-	scopes []scopeRange // of the records of PublishAsync, in order
+	scopes []scopeRange // which scope has published which records of PublishAsync, in order
 
 	// Guarded by producer.mu.
 	parts    []protocol.PublishBatch
-	schedule *protocol.Schedule // when the one record is due; nil = at once
+	schedule *protocol.Schedule // set if the batch is one scheduled record
 	producer *producer          // never changes
 	queue    *batchQueue        // nil while its topic is not resolved
 	merged   []*pubBatch        // batches whose records were moved into this one
 	futures  []Future
-	born     time.Time
-	last     error // why the latest attempt failed
+	created  time.Time
+	lastErr  error // why the latest attempt failed
 	state    batchState
-	pins     uint8 // writers that read its records without the lock
+	pins     uint8 // how many writers are reading the records without the lock
 	unknown  bool  // an earlier attempt may be in the log
 	expects  bool  // the program expects an offset or incarnation
 	outdated bool  // rejected because the client's data about a topic is out of date
@@ -55,7 +55,7 @@ type pubBatch struct {
 
 // newBatchLocked returns an empty batch of one part, with room for n bytes.
 func (p *producer) newBatchLocked(topicName string, n int) *pubBatch {
-	b := &pubBatch{producer: p, born: time.Now()}
+	b := &pubBatch{producer: p, created: time.Now()}
 	b.parts = b.onePart[:]
 	b.stored = b.oneStored[:0]
 	b.futures = b.twoFutures[:0]
@@ -69,7 +69,7 @@ func (b *pubBatch) add(part int, r *batch.Record) *Future {
 	p := &b.parts[part]
 	p.Records = batch.AppendRecord(p.Records, r)
 	if len(b.futures) == cap(b.futures) {
-		// existing futures keep the full slab alive
+		// Start a new slab instead of growing this one, because callers hold pointers into it.
 		b.futures = make([]Future, 0, min(futuresPerSlab, max(1, int(p.Count))))
 	}
 	b.futures = append(b.futures, Future{batch: b, part: uint16(part), index: p.Count})
@@ -98,7 +98,7 @@ func (b *pubBatch) scheduleRequest() protocol.Message {
 	return &m
 }
 
-// refusal translates an answer that is an error.
+// refusal turns the broker's error for this batch into the error for the program.
 func (b *pubBatch) refusal(identity string, m *protocol.Error) error {
 	if m.Code != protocol.CodeConflict || int(m.Part) >= len(b.parts) {
 		return translate("publish", b.parts[0].Topic, identity, m)
@@ -121,7 +121,7 @@ func (b *pubBatch) lastError() error {
 	mu := &b.producer.mu
 	mu.Lock()
 	defer mu.Unlock()
-	return b.last
+	return b.lastErr
 }
 
 // isOffsetPassed reports whether err proves that no attempt was or will be stored: the partition already continues

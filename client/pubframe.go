@@ -12,19 +12,20 @@ import (
 
 // The rules of filling frames. There is no timer: every answer lets the next frame leave.
 const (
-	eagerFrames        = 8         // fewer in flight than this: send whatever is there; else gather eagerBytes first
-	frameBytes         = 256 << 10 // a larger batch is sent alone
+	eagerFrames        = 8         // with this many frames in flight, the next waits until it has eagerBytes
+	frameBytes         = 256 << 10 // the usual limit of a frame; a larger batch is sent alone
 	batchOverheadBytes = 80        // what a broker counts for a batch, besides its topic's name and its records
 )
 
-// Over a distance, eagerFrames and eagerBatches grow by one for each step of the round trip. So a record need not wait
-// for the answer to earlier ones.
+// For a distant broker, eagerFrames and eagerBatches grow by one for each distanceStep of the round-trip time, by at
+// most stepsMax. So a record need not wait a whole round trip for the answer to earlier ones.
 const distanceStep, stepsMax = 500 * time.Microsecond, 48
 
-// roundTrip is the shortest time in which a session has answered a frame that waited for no other.
+// roundTrip measures the round-trip time of a session. It times only frames that were sent while no other was in
+// flight, and keeps the minimum, so that queueing does not count as distance.
 type roundTrip struct {
-	shortest time.Duration // 0 = not known
-	id       uint64        // of the latest such frame
+	shortest time.Duration // 0 until the first measurement
+	id       uint64        // the request ID of the frame that is being timed
 	sent     time.Time
 }
 
@@ -37,8 +38,8 @@ func (r *roundTrip) answered(id uint64) {
 
 func (r *roundTrip) steps() int { return min(int(r.shortest/distanceStep), stepsMax) }
 
-// sentBatchesMax is about the most batches in flight. More would only wait at the broker; here they grow meanwhile, and
-// a broker's work depends on the number of batches.
+// sentBatchesMax is roughly the most batches in flight. More would only wait at the broker. While they wait in the
+// client they collect more records, which saves work: the broker's cost depends on the number of batches.
 const sentBatchesMax = 2048
 
 // offerLocked puts the queue on the ready list if it has something to send.
@@ -47,7 +48,7 @@ func (p *producer) offerLocked(q *batchQueue) {
 		return
 	}
 	if q.urgent() {
-		p.gathered = eagerBytes
+		p.gatheredBytes = eagerBytes // makes the next frame due at once
 	}
 	if !q.ready {
 		q.ready = true
@@ -58,8 +59,8 @@ func (p *producer) offerLocked(q *batchQueue) {
 
 // frameDueLocked reports whether a frame should be sent now.
 func (p *producer) frameDueLocked() bool {
-	return len(p.ready) > 0 && p.sent < sentBatchesMax &&
-		(len(p.sess.pubs) < eagerFrames+p.trip.steps() || p.gathered >= eagerBytes)
+	return len(p.ready) > 0 && p.sentBatches < sentBatchesMax &&
+		(len(p.sess.pubs) < eagerFrames+p.trip.steps() || p.gatheredBytes >= eagerBytes)
 }
 
 func (p *producer) wakeWriterLocked() {
@@ -68,7 +69,7 @@ func (p *producer) wakeWriterLocked() {
 	}
 }
 
-// fill appends frames until buf is about limit long.
+// fill appends the frames that are due to buf, until that has at least limit bytes.
 func (p *producer) fill(s *session, buf []byte, limit int) []byte {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -83,7 +84,7 @@ func (p *producer) fill(s *session, buf []byte, limit int) []byte {
 // sendLocked notes that batches are in flight, and appends their frame. It may release mu for a while.
 func (p *producer) sendLocked(s *session, buf []byte, batches []*pubBatch) []byte {
 	id := s.ids.Add(1)
-	p.sent += len(batches)
+	p.sentBatches += len(batches)
 	s.pubs[id] = batches
 	if len(s.pubs) == 1 {
 		p.trip.id = id
@@ -98,16 +99,24 @@ func (p *producer) sendLocked(s *session, buf []byte, batches []*pubBatch) []byt
 // aloneBytesMax is the most that writeAloneLocked writes. Its frame fits into the smallest send buffer of a socket.
 const aloneBytesMax = 2 << 10
 
-// writeAloneLocked writes the next batch of q in the caller's goroutine, which saves waking writeLoop, and releases mu
-// meanwhile. It reports false unless the write cannot wait. That is so if the connection is a plain socket, and the
-// broker has answered the last frame that was written: then it has read everything.
+// writeAloneLocked tries to write the next batch of q in the caller's goroutine, which saves waking writeLoop. It
+// reports whether it did, and releases mu during the write.
+//
+// PublishAsync must not block on the network, so it writes only if the socket's send buffer is known to be empty.
 func (p *producer) writeAloneLocked(q *batchQueue) bool {
 	s := p.sess
-	if s == nil || len(s.pubs) > 0 || !q.sendable() || q.peek().bytes() > aloneBytesMax || !s.writing.TryLock() {
+	if s == nil || len(s.pubs) > 0 || !q.sendable() || q.peek().bytes() > aloneBytesMax {
+		return false
+	}
+
+	// writeLoop takes these two locks in the other order, so waiting here could deadlock.
+	if !s.writing.TryLock() {
 		return false
 	}
 	defer s.writing.Unlock()
 
+	// All publishes are answered. If the last frame was one of them, the broker has read everything. A connection other
+	// than a plain socket may block anyway, and queued control frames must go first.
 	if _, plain := s.conn.NetConn().(*net.TCPConn); !plain || !s.batchesLast || s.hasControl() {
 		return false
 	}
@@ -128,6 +137,9 @@ func (p *producer) takeReadyLocked() []*pubBatch {
 	for _, q := range p.ready[:cap(batches)] {
 		if q.sendable() {
 			room -= batchOverheadBytes + len(q.topic.name) + q.peek().bytes()
+
+			// The first batch is always taken, however large it is. An atomic batch has its own producer ID, so it cannot share
+			// a frame.
 			if len(batches) > 0 && (room < 0 || q.atomic || batches[0].queue.atomic) {
 				break
 			}
@@ -139,7 +151,7 @@ func (p *producer) takeReadyLocked() []*pubBatch {
 
 	p.ready = slices.Delete(p.ready, 0, n)
 	if len(p.ready) == 0 {
-		p.gathered = 0
+		p.gatheredBytes = 0
 	}
 	return batches
 }
@@ -164,6 +176,6 @@ func (p *producer) appendFrameLocked(s *session, buf []byte, batches []*pubBatch
 	}
 
 	buf = protocol.AppendFrame(buf, m, id)
-	clear(m.Batches)
+	clear(m.Batches) // the reused message must not keep the records alive
 	return buf
 }

@@ -71,9 +71,11 @@ func (c *Client) enqueue(ctx context.Context, topicName string, r Record, opts [
 // records that were published with such a context. Otherwise the scope is the whole client. A handler still gets its
 // failures after a Flush of the whole client has returned them.
 //
-// Where a failure may be the caller's, Flush returns it. A handler that has not called PublishAsync with its context
-// gets the failures, during its run, of all records without a handler's context. A Flush of the whole client fails for
-// as long as a running handler has a failure that was not returned in its scope.
+// If a handler passes its context to only one of PublishAsync and Flush, Flush rather reports too much than too little:
+//   - If the handler has never called PublishAsync with its context, its Flush returns the failures that happened
+//     during its run to any record published without a handler's context.
+//   - A Flush of the whole client fails for as long as a running handler has a failure that was not returned in that
+//     handler's scope.
 //
 // One error stands for all failures, and is an *UnknownOutcomeError if one of them is. Concurrent calls in one scope
 // all return an error.

@@ -18,18 +18,18 @@ const messagesPerSlab = 64
 // reader is the half of a subscription that belongs to the reading goroutine: it
 // walks from delivery to batch to record. Nothing here locks per record.
 type reader struct {
-	waiting    []delivery // taken from the queue, not yet begun
-	current    delivery   // the one being read
-	rest       []byte     // batches of current that were not begun
-	batch      batch.Batch
-	records    batch.Cursor
-	record     batch.Record
-	offsets    batch.Offsets // of records
-	left       int           // records left in records
-	hasTTL     bool          // records of the batch have a time to live
-	template   Message       // what all messages of the batch share
-	slab       []Message
-	unfinished int // StopAtEnd: partitions that have not reached their end
+	waiting     []delivery // deliveries that were taken from the queue and are not begun
+	current     delivery   // the delivery that is being read
+	rest        []byte     // the batches of current that are not begun
+	batch       batch.Batch
+	records     batch.Cursor
+	record      batch.Record
+	offsets     batch.Offsets // yields the offset of each record
+	recordsLeft int           // how many records of the batch are unread
+	hasTTL      bool          // records of the batch have a time to live
+	template    Message       // what all messages of the batch share
+	slab        []Message
+	unfinished  int // with StopAtEnd, how many partitions have not reached their end
 
 	onDelivered func(delivery) // nil, or called after the last record of each delivery
 }
@@ -51,6 +51,7 @@ func (s *Subscription) Messages(ctx context.Context) iter.Seq2[*Message, error] 
 				continue
 			}
 
+			// An event reports missing records, but the subscription continues after it.
 			if _, goesOn := err.(Event); !goesOn {
 				return
 			}
@@ -79,14 +80,14 @@ func (s *Subscription) Next(ctx context.Context) (*Message, error) {
 }
 
 func (s *Subscription) interrupted(ctx context.Context) error {
-	return fmt.Errorf("%s: next message: %w", s.where(), ended(ctx))
+	return fmt.Errorf("%s: next message: %w", s.describe(), contextError(ctx))
 }
 
 // nextRecord returns the next record of the current batch for the program.
 func (s *Subscription) nextRecord() *Message {
-	for s.left > 0 && s.records.Next(&s.record) {
+	for s.recordsLeft > 0 && s.records.Next(&s.record) {
 		offset := int64(s.offsets.Next())
-		s.left--
+		s.recordsLeft--
 		if s.wanted(offset) {
 			s.current.part.position = offset + 1
 			return s.message(offset)
@@ -95,7 +96,8 @@ func (s *Subscription) nextRecord() *Message {
 	return nil
 }
 
-// wanted skips records that are before the start, after the end, or expired.
+// wanted reports whether the program gets the current record. The broker sends whole batches, so a record may be before
+// the start, after the end, or expired.
 func (s *Subscription) wanted(offset int64) bool {
 	p := s.current.part
 	if offset < p.position || offset >= p.stop {
@@ -106,11 +108,12 @@ func (s *Subscription) wanted(offset int64) bool {
 
 // nowMs returns log time: the delivery's send time plus the time since. It avoids this machine's clock, which may be
 // wrong.
-func (d *delivery) nowMs() int64 { return d.sentMs + time.Since(d.at).Milliseconds() }
+func (d *delivery) nowMs() int64 { return d.sentMs + time.Since(d.arrived).Milliseconds() }
 
+// message builds the Message for the current record. Messages come from slabs, to save allocations.
 func (s *Subscription) message(offset int64) *Message {
 	if len(s.slab) == 0 {
-		s.slab = make([]Message, min(messagesPerSlab, s.left+1))
+		s.slab = make([]Message, min(messagesPerSlab, s.recordsLeft+1))
 	}
 
 	m := &s.slab[0]
@@ -124,15 +127,15 @@ func (s *Subscription) message(offset int64) *Message {
 	return m
 }
 
-// advance moves on to the next batch, or delivery, waiting for one if need be.
+// advance moves on to the next batch, or else to the next delivery, for which it may have to wait.
 func (s *Subscription) advance(ctx context.Context) error {
 	if err := s.checkBatch(); err != nil {
-		return s.broken(err)
+		return s.failCorrupt(err)
 	}
 
 	if len(s.rest) > 0 {
 		if err := s.nextBatch(); err != nil {
-			return s.broken(err)
+			return s.failCorrupt(err)
 		}
 		return nil
 	}
@@ -147,14 +150,14 @@ func (s *Subscription) advance(ctx context.Context) error {
 
 // checkBatch checks that the current batch's records matched its header.
 func (s *Subscription) checkBatch() error {
-	if s.left == 0 {
+	if s.recordsLeft == 0 {
 		return nil
 	}
 	err := s.records.Err()
 	if err == nil {
-		err = fmt.Errorf("%d records are missing", s.left)
+		err = fmt.Errorf("%d records are missing", s.recordsLeft)
 	}
-	s.left = 0
+	s.recordsLeft = 0
 	return err
 }
 
@@ -171,23 +174,23 @@ func (s *Subscription) nextBatch() error {
 	s.rest = rest
 	b, p := &s.batch, s.current.part
 	s.records = batch.Records(b.Records)
-	s.offsets, s.left = b.Offsets(), int(b.Len())
+	s.offsets, s.recordsLeft = b.Offsets(), int(b.Len())
 	s.current.lastMs = b.TimeMs
 	s.current.compacted = s.current.compacted || b.Removed != "" && b.Flags&batch.Void == 0
 	s.hasTTL = b.MinTTLMs > 0
 	s.template = Message{
-		Topic: p.topic, Partition: p.num, Incarnation: p.inc, Time: time.UnixMilli(b.TimeMs),
+		Topic: p.topic, Partition: p.num, Incarnation: p.incarnation, Time: time.UnixMilli(b.TimeMs),
 		Publisher: b.Publisher, PublisherSPKI: b.SPKI, PolicyVersion: b.PolicyVersion, Origin: originOf(b.Origin),
 	}
 	return nil
 }
 
-// broken ends the subscription because it received corrupt records.
-func (s *Subscription) broken(err error) error {
+// failCorrupt ends the subscription because it has received corrupt records, and returns the error for Next.
+func (s *Subscription) failCorrupt(err error) error {
 	p := s.current.part
 	s.rest = nil
 	s.end(fmt.Errorf("%s: partition %d of %q after offset %d: %w: %w; read it from another node or report the incident",
-		s.where(), p.num, p.topic, p.position, ErrCorrupt, err))
+		s.describe(), p.num, p.topic, p.position, ErrCorrupt, err))
 	return s.reason()
 }
 
@@ -206,7 +209,7 @@ func (s *Subscription) finishDelivery() {
 	}
 
 	if d.credit != (credit{}) {
-		s.giveBack(d.credit)
+		s.returnCredit(d.credit)
 	}
 }
 
@@ -217,8 +220,9 @@ func (s *Subscription) finish(p *subPartition) {
 	}
 }
 
-// giveBack grants consumed credit again, in steps of half a window.
-func (s *Subscription) giveBack(c credit) {
+// returnCredit notes that the program has consumed a delivery. The broker gets the credit back only when half a window
+// has collected, which keeps CREDIT frames rare.
+func (s *Subscription) returnCredit(c credit) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.held.bytes -= c.bytes
@@ -232,7 +236,8 @@ func (s *Subscription) giveBack(c credit) {
 	s.returned = credit{}
 }
 
-// nextDelivery begins the next delivery, or waits for one.
+// nextDelivery begins the next delivery, and waits if there is none. If the delivery is an event about missing records,
+// it may return that event as its error; see notify.
 func (s *Subscription) nextDelivery(ctx context.Context) error {
 	for len(s.waiting) == 0 {
 		if err := s.takeQueue(); err != nil {
@@ -254,7 +259,7 @@ func (s *Subscription) nextDelivery(ctx context.Context) error {
 	}
 
 	s.current = s.waiting[0]
-	s.waiting[0] = delivery{}
+	s.waiting[0] = delivery{} // the array must not keep the batches alive
 	s.waiting = s.waiting[1:]
 	s.rest = s.current.batches
 	return s.notify(s.current.event)
@@ -274,8 +279,8 @@ func (s *Subscription) takeQueue() error {
 // notify passes an event to the program: to OnEvent if there is one, else as an error
 // if it means that records are missing.
 func (s *Subscription) notify(e Event) error {
-	if p := s.current.left; p != nil {
-		s.finish(p)
+	if p := s.current.removed; p != nil {
+		s.finish(p) // StopAtEnd must not wait for a partition that is gone
 	}
 	if e == nil {
 		return nil

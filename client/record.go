@@ -21,14 +21,19 @@ type Record struct {
 	// Key chooses the partition: records of one key keep their order. Nil means no
 	// key; an empty key is a key.
 	Key []byte
-	// Headers are sent with the body, at most one for every 64 bytes of the largest record.
+
+	// Headers are sent with the body. A record may have one header for every 64 bytes of Limits.RecordBytes; 1,024 are
+	// always allowed.
 	Headers Headers
+
 	// Body is the payload, any bytes. Nil makes the record a tombstone, which says that its key was deleted; an empty
 	// body is []byte{}. A whole encoded record has at most 8 MiB by default, and less on a node with little memory.
 	Body []byte
+
 	// TTL is how long after it was appended the record is still delivered, in steps of a millisecond. 0 means no limit.
 	// A dead letter keeps the value, but does not expire.
 	TTL time.Duration
+
 	// EventTime is when the event happened, rounded down to a millisecond. The zero time means none. The broker only
 	// carries it: retention, TTL and seeking use the append time.
 	EventTime time.Time

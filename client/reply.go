@@ -35,7 +35,7 @@ type ResponderError struct {
 
 // Error says which responder failed, and on what.
 func (e *ResponderError) Error() string {
-	return fmt.Sprintf("%s: %s answers that it failed: %s", where("request", e.Topic), e.Responder, e.Text)
+	return fmt.Sprintf("%s: %s answers that it failed: %s", describeOp("request", e.Topic), e.Responder, e.Text)
 }
 
 // Request sends a request to a responder of a topic (see Respond) and waits for the reply until ctx ends, or for
@@ -63,7 +63,7 @@ func (c *Client) Request(ctx context.Context, topicName string, r Record) (*Repl
 
 	answer, err := decodeRecord(m.Record, m.SPKI)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", where("request", topicName), err)
+		return nil, fmt.Errorf("%s: %w", describeOp("request", topicName), err)
 	}
 
 	return &Reply{Record: Record(answer), Responder: m.Responder,

@@ -10,12 +10,12 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// repeat says what a lost connection means for a request that was sent.
+// repeat says whether a request may be sent again when its outcome is unknown, as after a lost connection.
 type repeat bool
 
 const (
-	again repeat = true  // a read, or a change that may be made twice: ask again
-	once  repeat = false // a repeat could give a wrong answer, so the outcome is unknown
+	again repeat = true  // the request is a read or an idempotent change, so send it again
+	once  repeat = false // a repeat could act twice or give a wrong answer, so report an unknown outcome
 )
 
 // call sends a request and returns its answer, waiting for a connection if there is none and retrying where that is
@@ -33,7 +33,7 @@ func call[T protocol.Message](ctx context.Context, c *Client, op, resource strin
 
 	t, ok := answer.(T)
 	if !ok {
-		return none, fmt.Errorf("%s: %w: %v", where(op, resource), errUnwelcome, answer.Kind())
+		return none, fmt.Errorf("%s: %w: %v", describeOp(op, resource), errUnexpectedAnswer, answer.Kind())
 	}
 	return t, nil
 }
@@ -52,40 +52,49 @@ func (c *Client) change(ctx context.Context, op, resource string, r repeat, m pr
 	return err
 }
 
-// callLoop is call's loop over attempts.
-func (c *Client) callLoop(ctx context.Context, op, resource string, r repeat,
+// callLoop sends a request until it gets an answer, a final error, or ctx ends. It pauses between the attempts.
+func (c *Client) callLoop(ctx context.Context, op, resource string, mode repeat,
 	m protocol.Message) (protocol.Message, error) {
 	var wait backoff
-	var last error // the broker's answer to the previous attempt
+	var last error // the broker's error for the previous attempt, which explains a later timeout
 	for {
 		s, err := c.session(ctx)
 		if err != nil {
-			return nil, errors.Join(last, fmt.Errorf("%s: %w", where(op, resource), err))
+			return nil, errors.Join(last, fmt.Errorf("%s: %w", describeOp(op, resource), err))
 		}
-		if q, ok := m.(*protocol.Request); ok {
-			q.TimeoutMs = timeLeft(ctx)
+
+		// The broker waits for a responder only as long as the caller does, and that time shrinks with each attempt.
+		if request, ok := m.(*protocol.Request); ok {
+			request.TimeoutMs = timeLeft(ctx)
 		}
 
 		answer, err := s.ask(ctx, m)
 		if err != nil {
-			if r == again && errors.Is(err, errLostRequest) && sleep(ctx, wait.next()) == nil {
+			if mode == again && errors.Is(err, errLostRequest) && sleep(ctx, wait.next()) == nil {
 				continue
 			}
-			return nil, errors.Join(last, lostAnswer(op, resource, r, withEnd(ctx, err)))
+			return nil, errors.Join(last, lostAnswer(op, resource, mode, withContextError(ctx, err)))
 		}
 
-		e, failed := answer.(*protocol.Error)
+		failure, failed := answer.(*protocol.Error)
 		if !failed {
 			return answer, nil
 		}
 
-		err = translate(op, resource, s.welcome.Identity, e)
-		if e.Outcome == protocol.OutcomeUnknown && r == once || !retryable(e) &&
-			e.Outcome != protocol.OutcomeUnknown {
+		err = translate(op, resource, s.welcome.Identity, failure)
+
+		// A request that was definitely rejected is always safe to repeat, if that can help. One that may have been
+		// carried out is repeated only if doing it twice is harmless.
+		tryAgain := retryable(failure)
+		if failure.Outcome == protocol.OutcomeUnknown {
+			tryAgain = mode == again
+		}
+		if !tryAgain {
 			return nil, err
 		}
+
 		if sleep(ctx, wait.next()) != nil {
-			return nil, errors.Join(err, ended(ctx))
+			return nil, errors.Join(err, contextError(ctx))
 		}
 		last = err
 	}
@@ -96,7 +105,7 @@ func lostAnswer(op, resource string, r repeat, err error) error {
 	if r == once {
 		return &UnknownOutcomeError{Op: op, Resource: resource, Err: err}
 	}
-	return fmt.Errorf("%s: %w", where(op, resource), err)
+	return fmt.Errorf("%s: %w", describeOp(op, resource), err)
 }
 
 // ask sends one request over this session and waits for its answer.
@@ -112,9 +121,9 @@ func (s *session) ask(ctx context.Context, m protocol.Message) (protocol.Message
 	case r := <-answer:
 		return r.m, r.err
 	case <-ctx.Done():
-		return nil, ended(ctx)
+		return nil, contextError(ctx)
 	}
 }
 
-// when converts a protocol timestamp.
-func when(ms int64) time.Time { return codec.TimeOf(ms) }
+// timeOf converts a timestamp of the protocol, in Unix milliseconds.
+func timeOf(ms int64) time.Time { return codec.TimeOf(ms) }

@@ -15,8 +15,8 @@ const DefaultRespondWindow = 64
 
 // RespondOptions say how to answer requests.
 type RespondOptions struct {
-	// Window is how many requests are handled at once, each in its own goroutine. Others go to other responders. At
-	// most 10,000; 0 = DefaultRespondWindow.
+	// Window is how many requests are handled at once, each in its own goroutine. Further requests go to other responders.
+	// The default is DefaultRespondWindow, and the maximum is 10,000.
 	Window int
 }
 
@@ -41,21 +41,24 @@ type Responder struct {
 	pattern string
 	window  int
 	handle  func(context.Context, *Call) (Record, error)
-	ctx     context.Context // of the handlers
+	ctx     context.Context // the parent of the handlers' contexts
 	cancel  context.CancelFunc
 	opened  chan struct{} // closed when the first RESPOND is accepted or the responder ends
-	done    chan struct{} // closed at the end
+	done    chan struct{} // closed when the responder has ended
 	calls   sync.WaitGroup
-	slots   chan struct{} // one per running handler; for a moment, two sessions may each send a window
+
+	// slots limits the running handlers to the window. The broker does that too, but for each session, and during a move
+	// there are two.
+	slots chan struct{}
 
 	mu sync.Mutex
 	// Guarded by mu.
-	sess    *session // where it answers, or asks to; nil = nowhere
-	retry   backoff
-	closing bool // it must not be attached again
-	full    bool // it accepts no more requests
-	refused error
-	err     error
+	sess     *session // the session over which RESPOND was sent; nil while there is none
+	retry    backoff
+	closing  bool  // Close has begun, so the responder must not be attached again
+	draining bool  // Close waits for the running handlers, so no new one may start
+	refused  error // the broker's latest refusal, which explains a timeout of Respond
+	err      error // why the responder has ended
 }
 
 // Respond handles the requests on the topics of a pattern. fn returns the reply, or an error, whose text the client
@@ -73,12 +76,14 @@ func (c *Client) Respond(ctx context.Context, pattern string, o RespondOptions,
 	setDefault(&o.Window, DefaultRespondWindow)
 	r := &Responder{client: c, pattern: pattern, window: o.Window, handle: fn, opened: make(chan struct{}),
 		done: make(chan struct{}), slots: make(chan struct{}, max(o.Window, 1))}
+
+	// The responder outlives ctx, which only limits this call.
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	s, err := c.register(r, &r.id)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", r.where(), err)
+		return nil, fmt.Errorf("%s: %w", r.describe(), err)
 	}
-	if s != nil {
+	if s != nil { // otherwise Client.attach does this after the reconnect
 		r.attach(s)
 	}
 
@@ -88,8 +93,9 @@ func (c *Client) Respond(ctx context.Context, pattern string, o RespondOptions,
 	select {
 	case <-r.opened:
 	case <-ctx.Done():
+		// Temporary refusals are retried. The latest one tells the caller why the time ran out.
 		r.mu.Lock()
-		err := errors.Join(r.refused, fmt.Errorf("%s: %w", r.where(), ended(ctx)))
+		err := errors.Join(r.refused, fmt.Errorf("%s: %w", r.describe(), contextError(ctx)))
 		r.mu.Unlock()
 		r.end(err)
 	}
@@ -100,19 +106,21 @@ func (c *Client) Respond(ctx context.Context, pattern string, o RespondOptions,
 	return r, nil
 }
 
-func (r *Responder) where() string { return where("respond", r.pattern) }
+func (r *Responder) describe() string { return describeOp("respond", r.pattern) }
 
 // Done is closed when the responder has ended: by Close, or because it lost its right.
 func (r *Responder) Done() <-chan struct{} { return r.done }
 
-// Err says why the responder has ended: ErrClosed, *DeniedError, or as Dial; nil = it has not.
+// Err returns nil while the responder runs, and then why it has ended: ErrClosed, a *DeniedError, or an error as from
+// Dial.
 func (r *Responder) Err() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.err
 }
 
-// attach asks for requests over a new session.
+// attach registers the responder over a new session. Respond and Client.attach may both call it, so it does nothing if
+// the responder already uses that session or a newer one.
 func (r *Responder) attach(s *session) {
 	r.mu.Lock()
 	if r.err != nil || r.closing || r.sess != nil && r.sess.number >= s.number {
@@ -135,7 +143,9 @@ func (r *Responder) attach(s *session) {
 				closeOnce(r.opened)
 				r.mu.Unlock()
 			}
-			if old != nil { // only now, so that requests find a responder all the time
+
+			// Leave the old session only now, so that requests find a responder throughout the move.
+			if old != nil {
 				old.send(&protocol.Unsubscribe{Sub: r.id}, func(protocol.Message, error) { old.unwatch(r.id) })
 			}
 		})
@@ -167,19 +177,21 @@ func (r *Responder) onRefused(s *session, e *protocol.Error) {
 func (r *Responder) onCall(s *session, m *protocol.Call) error {
 	record, err := decodeRecord(m.Record, m.SPKI)
 	if err != nil {
-		return fmt.Errorf("%s: %w", r.where(), err)
+		return fmt.Errorf("%s: %w", r.describe(), err)
 	}
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	if r.err != nil || r.full {
+	if r.err != nil || r.draining {
 		return nil
 	}
 
 	call := &Call{Topic: m.Topic, Record: Record(record), Publisher: m.Publisher,
 		PublisherSPKI: [32]byte(m.SPKI), PolicyVersion: m.PolicyVer}
 	until := time.Now().Add(time.Duration(m.TimeoutMs) * time.Millisecond)
+
+	// The reply must go over this session, so keep it open even if it is retired meanwhile.
 	s.calls.Add(1)
 	r.calls.Go(func() {
 		defer s.calls.Add(-1)
@@ -190,7 +202,8 @@ func (r *Responder) onCall(s *session, m *protocol.Call) error {
 	return nil
 }
 
-// answer runs the handler and sends what it returns. An answer that cannot be sent becomes a failure that says so.
+// answer runs the handler and sends its reply. If the handler fails or its reply is invalid, for example too large, the
+// requester gets the text of the error.
 func (r *Responder) answer(ctx context.Context, s *session, number uint64, call *Call) {
 	var record Record
 	var err error
@@ -209,9 +222,12 @@ func (r *Responder) answer(ctx context.Context, s *session, number uint64, call 
 		answer.Record, err = encodeRecord("answer", call.Topic, record, &s.welcome.Limits)
 	}
 	if err != nil {
-		answer.Failed, answer.Text, answer.Record = true, err.Error(), nil
+		answer.Failed = true
+		answer.Text = err.Error()
+		answer.Record = nil
 	}
 
+	// Wait until the broker has the reply, so that Close does not end the connection before that.
 	sent := make(chan struct{})
 	s.send(answer, func(protocol.Message, error) { close(sent) })
 	select {
@@ -231,16 +247,18 @@ func (r *Responder) closeWithin(ctx context.Context) error {
 	if r.err != nil {
 		s = nil
 	}
-
 	r.closing = true
 	r.mu.Unlock()
 
-	if s != nil { // all assigned requests arrive before this answer
+	// Stop new requests first. All that the broker has already assigned arrive before its answer, and are still handled.
+	// An error means that the connection or ctx has ended, and closing goes on either way.
+	if s != nil {
 		_, _ = s.ask(ctx, &protocol.Unsubscribe{Sub: r.id})
 	}
 
+	// No handler may be added to r.calls once the wait for it has begun.
 	r.mu.Lock()
-	r.full = true
+	r.draining = true
 	r.mu.Unlock()
 
 	idle := make(chan struct{})
@@ -253,14 +271,14 @@ func (r *Responder) closeWithin(ctx context.Context) error {
 	select {
 	case <-idle:
 	case <-ctx.Done():
-		err = fmt.Errorf("%s: unfinished requests: %w", r.where(), ended(ctx))
+		err = fmt.Errorf("%s: unfinished requests: %w", r.describe(), contextError(ctx))
 	}
 
 	r.end(ErrClosed)
 	return err
 }
 
-// end ends the responder and the contexts of its handlers; the first reason counts.
+// end ends the responder and the contexts of its handlers. Only the first error is kept.
 func (r *Responder) end(err error) {
 	r.mu.Lock()
 	if r.err != nil {
@@ -273,7 +291,7 @@ func (r *Responder) end(err error) {
 	if s != nil {
 		s.unwatch(r.id)
 	}
-	if r.closing { // it is unsubscribed
+	if r.closing { // closeWithin sends the UNSUBSCRIBE
 		s = nil
 	}
 

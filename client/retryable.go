@@ -11,7 +11,7 @@ import (
 //
 // It is false for an *UnknownOutcomeError, because the write could happen twice, and after a cancellation or Close.
 func Retryable(err error) bool {
-	if _, unknown := errors.AsType[*UnknownOutcomeError](err); unknown || final(err) ||
+	if _, unknown := errors.AsType[*UnknownOutcomeError](err); unknown || isPermanent(err) ||
 		errors.Is(err, context.Canceled) || errors.Is(err, ErrClosed) {
 		return false
 	}
@@ -23,6 +23,6 @@ func Retryable(err error) bool {
 	}
 
 	_, unreachable := errors.AsType[*ConnectError](err)
-	return unreachable || errors.Is(err, errLostRequest) || errors.Is(err, ErrTimeout) || errors.Is(err, ErrFull) ||
-		errors.Is(err, ErrNoResponders)
+	noAnswer := unreachable || errors.Is(err, errLostRequest) || errors.Is(err, ErrTimeout)
+	return noAnswer || errors.Is(err, ErrFull) || errors.Is(err, ErrNoResponders)
 }

@@ -11,8 +11,8 @@ import (
 // Revocation names what is revoked: exactly one of an identity, a key, or a certificate by serial and issuer.
 type Revocation = protocol.Revocation
 
-// Revocations manages the replicated revocation list. Get it from
-// Client.Revocations. All of it needs the right "admin".
+// Revocations manages the replicated revocation list. Get it from Client.Revocations. All its requests need the right
+// "admin".
 type Revocations struct {
 	c     *Client
 	local bool
@@ -28,8 +28,9 @@ func (r *Revocations) Local() *Revocations { return &Revocations{r.c, true} }
 type RevokeOptions struct {
 	Force bool // allows cutting off the caller or a majority of the nodes, which otherwise is ErrLockout
 
-	// Descendants also revokes the certificates and removes the tokens that the entry has authorised, and all that
-	// these have authorised in turn. With Since, only what the entry has authorised at that time or later counts.
+	// Descendants also removes the tokens that the revoked party has created, and revokes the certificates that were
+	// enrolled with its tokens. The same then applies to these certificates. If Since is set, only the revoked party's
+	// tokens from that time on count.
 	Descendants bool
 	Since       time.Time
 
@@ -58,7 +59,8 @@ func (r *Revocations) change(ctx context.Context, op string, m *protocol.Revoke)
 	return value(call[*Revoked](ctx, r.c, op, target, again, m))
 }
 
-// List iterates over all entries, with every change that was acknowledged before the call; see Local. An error ends it.
+// List iterates over all entries, with every change that was acknowledged before the call; see Local. An error ends the
+// iteration.
 func (r *Revocations) List(ctx context.Context) iter.Seq2[Revocation, error] {
 	return pages(func(skip *uint32) ([]Revocation, bool, error) {
 		page, err := call[*protocol.Revocations](ctx, r.c, "list revocations", "", again,

@@ -15,10 +15,10 @@ type When struct {
 	delay time.Duration
 }
 
-// Delay is a duration after the broker has received the record.
+// Delay makes a record due d after the broker has received it.
 func Delay(d time.Duration) When { return When{delay: d} }
 
-// DueAt is a time on the leader's clock. A time in the past means at once.
+// DueAt makes a record due at t, by the leader's clock. A time in the past means at once.
 func DueAt(t time.Time) When { return When{at: t} }
 
 // Scheduled is a scheduled record.
@@ -35,7 +35,7 @@ func (c *Client) Schedule(ctx context.Context, topicName string, r Record, at Wh
 	if at.at.IsZero() {
 		m.DelayMs = uint64(max(at.delay.Milliseconds(), 0))
 	} else {
-		m.DueMs = max(at.at.UnixMilli(), 1)
+		m.DueMs = max(at.at.UnixMilli(), 1) // 0 would mean that DelayMs applies
 	}
 
 	if o := optionsOf(opts); o.expects {
@@ -48,16 +48,18 @@ func (c *Client) Schedule(ctx context.Context, topicName string, r Record, at Wh
 		return Scheduled{Topic: topicName}, err
 	}
 
+	// session.onFrame has put the record's ID in the place of the offset, and its due time in that of the append time.
 	done, _ := futures[0].outcome()
 	return Scheduled{ID: uint64(done.Offset), Topic: topicName, Partition: done.Partition, Due: done.Time}, nil
 }
 
 // SchedulesOptions are the options of Client.Schedules.
 type SchedulesOptions struct {
-	All bool // of all publishers, which needs the right "admin"
+	All bool // list the records of all publishers, which needs the right "admin"
 }
 
-// Schedules iterates over the scheduled records of the caller. It loads one page at a time. An error ends it.
+// Schedules iterates over the scheduled records of the caller. It loads one page at a time. An error ends the
+// iteration.
 func (c *Client) Schedules(ctx context.Context, o SchedulesOptions) iter.Seq2[Scheduled, error] {
 	return pages(func(from *uint64) ([]Scheduled, bool, error) {
 		page, err := call[*protocol.Schedules](ctx, c, "list scheduled records", "", again,

@@ -12,7 +12,7 @@ import (
 // apart, so that the flush of another handler neither gets them nor takes them away.
 type handlerScope struct {
 	context.Context
-	began uint64 // what strayClock was when the run began
+	began uint64 // the value of unscopedClock when the run began
 	ended atomic.Bool
 
 	mu       sync.Mutex
@@ -21,17 +21,19 @@ type handlerScope struct {
 
 type scopeKey struct{}
 
-// strayFailure is the failure of a record that was published without a handler's context. It may still be a handler's.
-type strayFailure struct {
+// unscopedFailure is the failure of a record that was published without a handler's context. The record may still be
+// from a handler that used another context.
+type unscopedFailure struct {
 	err error
-	at  uint64 // by strayClock
+	at  uint64 // the value of unscopedClock at the failure
 }
 
-// strayClock numbers stray failures. All clients share it, because a run does not know which of them it will use.
-var strayClock atomic.Uint64
+// unscopedClock numbers unscoped failures, so that a handler can tell which happened during its run. All clients share
+// it, because it is not known in advance through which client a handler publishes.
+var unscopedClock atomic.Uint64
 
 func newHandlerScope(ctx context.Context) *handlerScope {
-	return &handlerScope{Context: ctx, began: strayClock.Load()}
+	return &handlerScope{Context: ctx, began: unscopedClock.Load()}
 }
 
 // Value lets derived contexts find the scope.
@@ -55,20 +57,20 @@ func (c *Client) scopeOf(ctx context.Context) *failureSet {
 		s.failures = map[*Client]*failureSet{}
 	}
 	if s.failures[c] == nil {
-		s.failures[c] = &failureSet{parent: &c.failedRecords, handler: s, straysSeen: s.began}
+		s.failures[c] = &failureSet{parent: &c.failedRecords, handler: s, unscopedSeen: s.began}
 	}
 	return s.failures[c]
 }
 
-// noteFailureLocked keeps a failure for a handler that passes its context to only one of PublishAsync and Flush.
+// noteFailureLocked remembers a failure for adoptFailures.
 func (c *Client) noteFailureLocked(scope *failureSet, err error) {
-	if c.strays == nil {
-		c.strays = map[failureKind]strayFailure{}
+	if c.unscoped == nil {
+		c.unscoped = map[failureKind]unscopedFailure{}
 		c.failedHandlers = map[*failureSet]bool{}
 	}
 
 	if scope.handler == nil {
-		c.strays[kindOfFailure(err)] = strayFailure{err: err, at: strayClock.Add(1)}
+		c.unscoped[kindOfFailure(err)] = unscopedFailure{err: err, at: unscopedClock.Add(1)}
 	} else if !c.failedHandlers[scope] {
 		c.forgetEndedHandlersLocked()
 		c.failedHandlers[scope] = true
@@ -79,7 +81,9 @@ func (c *Client) forgetEndedHandlersLocked() {
 	maps.DeleteFunc(c.failedHandlers, func(s *failureSet, _ bool) bool { return s.handler.ended.Load() })
 }
 
-// adoptFailures adds to a scope that is being flushed those failures of other scopes that may be the caller's.
+// adoptFailures copies failures of other scopes into a scope that is being flushed, if they may concern the caller.
+// That protects a handler that passes its context to only one of PublishAsync and Flush: it would otherwise acknowledge
+// its input although its output is lost.
 func (c *Client) adoptFailures(scope *failureSet) {
 	c.failuresMu.Lock()
 	defer c.failuresMu.Unlock()
@@ -96,12 +100,12 @@ func (c *Client) adoptFailures(scope *failureSet) {
 		}
 
 	case !scope.hasPublished.Load(): // The handler can only be flushing records that have another context.
-		for _, stray := range c.strays {
-			if stray.at > scope.straysSeen {
-				scope.add(stray.err, 1)
+		for _, failure := range c.unscoped {
+			if failure.at > scope.unscopedSeen {
+				scope.add(failure.err, 1)
 			}
 		}
-		scope.straysSeen = strayClock.Load()
+		scope.unscopedSeen = unscopedClock.Load()
 	}
 }
 
@@ -110,10 +114,11 @@ type scopeRange struct {
 	scope      *failureSet
 	first, end uint32
 
-	own, shared *tally // where they were counted when the batch failed
+	own, shared *tally // after a failure, the tallies of the scope and of its parent that count these records
 }
 
-// assign notes who must learn of it if the latest record of its batch fails. A nil scope says that the caller waits.
+// assign notes which scope must be told if the record fails. f must be the latest future of its batch. The scope is nil
+// if the caller waits for the outcome itself.
 func (f *Future) assign(scope *failureSet) {
 	if scope == nil {
 		return
@@ -133,7 +138,7 @@ func (f *Future) assign(scope *failureSet) {
 	b.scopes = append(b.scopes, scopeRange{scope: scope, first: f.index, end: f.index + 1})
 }
 
-// complete wakes those who wait for the batch. It counts failures first, so that no flush misses them.
+// complete wakes the callers that wait for the batch. It counts failures first, so that no flush misses them.
 func (b *pubBatch) complete() {
 	if b.err == nil {
 		clear(b.scopes) // a future must not keep the scopes of other records alive
@@ -153,7 +158,8 @@ func (b *pubBatch) complete() {
 	b.done.complete()
 }
 
-// markSeen notes that Wait returns the record's failure in the scope of ctx.
+// markSeen notes that Wait is returning the record's failure in the scope of ctx, so that Flush and Close need not
+// report it again.
 func (f *Future) markSeen(ctx context.Context) {
 	b := f.batch
 	c := f.batch.producer.client
@@ -170,12 +176,15 @@ func (f *Future) markSeen(ctx context.Context) {
 		return
 	}
 
+	// For the client as a whole, a Wait in any scope is enough. If the tallies differ, the client has already reported the
+	// failure.
 	if f.unseen && r.shared != nil && r.shared == r.own.shared {
 		r.shared.count--
 		r.own.sharedCount--
 	}
 	f.unseen = false
 
+	// A handler's failure stays in its scope until that handler has seen it. An unscoped one may be seen by anybody.
 	if r.scope == caller || r.scope == caller.parent {
 		f.unseenInScope = false
 		r.own.count--

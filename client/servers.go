@@ -36,13 +36,14 @@ func (l *serverList) welcomed(addr string) {
 	l.last = max(0, slices.Index(l.addrs, addr))
 }
 
-// lost selects the next server for the next attempt. The lost one no longer counts as the leader.
-func (l *serverList) lost(addr, address string) {
+// lost notes that the connection to a server has ended. The next attempt begins with the following server, and the lost
+// one no longer counts as the leader.
+func (l *serverList) lost(server, address string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.last = (l.last + 1) % len(l.addrs)
 	l.lostAt = address
-	if l.leader == addr {
+	if l.leader == server {
 		l.leader = ""
 	}
 }

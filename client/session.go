@@ -18,9 +18,9 @@ import (
 const writeBytes = 512 << 10
 
 var (
-	errNoAnswer    = errors.New("the broker is silent: it did not answer a PING in time")
-	errUnwelcome   = errors.New("the broker sent an answer that fits no request")
-	errLostRequest = errors.New("the connection was lost before the answer came")
+	errNoAnswer         = errors.New("the broker is silent: it did not answer a PING in time")
+	errUnexpectedAnswer = errors.New("the broker sent an answer that fits no request")
+	errLostRequest      = errors.New("the connection was lost before the answer came")
 )
 
 // session is one connection that a broker has accepted. It lives from connect to the first error and is never reused.
@@ -28,20 +28,20 @@ var (
 type session struct {
 	client  *Client
 	server  string
-	address string // that was dialled: server, or one address of its name
+	address string // the address that was dialled: server itself, or one that its name resolves to
 	conn    *tls.Conn
 	state   tls.ConnectionState
 	welcome protocol.Welcome
-	leaf    *x509.Certificate // the client's own, when the handshake began
-	born    time.Time
-	number  uint64         // of the client's sessions, rising
+	leaf    *x509.Certificate // the client's certificate when the handshake began
+	created time.Time
+	number  uint64         // a newer session of the client has a higher number
 	applied *atomic.Uint64 // shared by all sessions with this cluster; set by start
 
-	publishes bool // it is the one to the leader, and carries nothing else; written before start
+	publishOnly bool // this is the producer's own session to the leader; set before start
 
 	ids     atomic.Uint64 // last request id
 	in      *activityReader
-	useful  atomic.Bool   // an acknowledgement or records came
+	useful  atomic.Bool   // an acknowledgement or records have arrived, which resets the reconnect backoff
 	retired atomic.Bool   // the client has moved to another session, and this one only finishes its work
 	calls   atomic.Int64  // requests that responders are handling, and snapshots that are being saved
 	wake    chan struct{} // cap 1: there is something to write
@@ -65,7 +65,7 @@ type session struct {
 
 	// Guarded by producer.mu.
 	pubs     map[uint64][]*pubBatch // the batches of each frame without an answer
-	resolves int                    // TOPIC_RESOLVE without an answer
+	resolves int                    // how many TOPIC_RESOLVE requests have no answer yet
 
 	writing sync.Mutex // held from taking frames until they are written
 	// Guarded by writing.
@@ -75,15 +75,16 @@ type session struct {
 	compressor  compressor
 }
 
-// start lets the two loops run; waitOr waits for their end.
+// start starts readLoop and writeLoop.
 func (s *session) start() {
 	s.applied = s.client.appliedIn(s.welcome.Cluster)
 	s.wg.Go(s.readLoop)
 	s.wg.Go(s.writeLoop)
 }
 
-// waitOr returns why the session ended, after both loops have stopped. If ctx ends, it ends the session.
-func (s *session) waitOr(ctx context.Context) error {
+// wait waits until the session has ended and both loops have stopped, and returns the reason. If ctx ends first, it
+// ends the session.
+func (s *session) wait(ctx context.Context) error {
 	select {
 	case <-s.done:
 	case <-ctx.Done():
@@ -95,7 +96,7 @@ func (s *session) waitOr(ctx context.Context) error {
 	return s.err
 }
 
-// ended says whether it has ended.
+// ended reports whether the session has ended.
 func (s *session) ended() bool {
 	select {
 	case <-s.done:
@@ -105,14 +106,14 @@ func (s *session) ended() bool {
 	}
 }
 
-// reason is why the session ended; nil = it has not.
+// reason returns why the session has ended, or nil if it has not.
 func (s *session) reason() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.err
 }
 
-// fail ends the session; the first reason counts. Every pending request is told.
+// fail ends the session, and fails every pending request. Only the first error is kept.
 func (s *session) fail(err error) {
 	s.mu.Lock()
 	if s.err != nil {
@@ -133,7 +134,8 @@ func (s *session) fail(err error) {
 	}
 }
 
-// send queues a request. done is called exactly once, from readLoop or fail, and must not block.
+// send queues a request. done is called exactly once, and must not block. It is called from readLoop or fail, or from
+// send itself if the session has already ended.
 func (s *session) send(m protocol.Message, done func(protocol.Message, error)) {
 	if err := s.enqueue(m, done); err != nil {
 		done(nil, err)
@@ -172,7 +174,8 @@ func (s *session) writeLoop() {
 		s.writing.Lock()
 		buf = s.takeControl(buf[:0])
 		control := len(buf)
-		if buf = s.client.producer.fill(s, buf, writeBytes); len(buf) > 0 {
+		buf = s.client.producer.fill(s, buf, writeBytes)
+		if len(buf) > 0 {
 			s.batchesLast = len(buf) > control
 			s.write(buf)
 		}
@@ -208,7 +211,7 @@ func (s *session) takeControl(buf []byte) []byte {
 	return buf
 }
 
-// readLoop is the only reader.
+// readLoop reads and dispatches frames until the session ends.
 func (s *session) readLoop() {
 	for {
 		body, err := s.frames.Next()
@@ -228,6 +231,8 @@ func (s *session) onFrame(body []byte) error {
 	if err != nil {
 		return err
 	}
+
+	// The two most frequent kinds are decoded into reused messages, to save allocations.
 	if kind == protocol.KindDeliver {
 		s.useful.Store(true)
 		return s.onDeliver(body)
@@ -242,7 +247,8 @@ func (s *session) onFrame(body []byte) error {
 	}
 
 	switch m := m.(type) {
-	case *protocol.Scheduled: // its ID is an offset, too
+	case *protocol.Scheduled:
+		// The producer treats a scheduled record as a batch, with the record's ID in the place of its offset.
 		s.useful.Store(true)
 		return s.client.producer.onPublished(s, id, &protocol.Published{Applied: m.Applied,
 			Batches: []protocol.PublishedBatch{{Offset: int64(m.ID), TimeMs: m.DueMs, Duplicate: m.Duplicate}}})
@@ -254,8 +260,8 @@ func (s *session) onFrame(body []byte) error {
 		s.client.fences.add(*m)
 	case *protocol.Leased:
 		s.useful.Store(true)
-		if k, ok := s.stream(m.Sub).(*Consumer); ok {
-			return k.onLeased(s, m)
+		if consumer, ok := s.stream(m.Sub).(*Consumer); ok {
+			return consumer.onLeased(s, m)
 		}
 	case *protocol.Call:
 		s.useful.Store(true)
@@ -265,6 +271,7 @@ func (s *session) onFrame(body []byte) error {
 	case *protocol.Ping:
 		s.sendOneWay(&protocol.Pong{Payload: m.Payload})
 	case *protocol.Pong:
+		// activityReader has already noted that the broker is alive.
 	default:
 		return s.onAnswer(id, m)
 	}
@@ -283,13 +290,14 @@ func (s *session) onError(id uint64, m *protocol.Error) error {
 	return s.onAnswer(id, m)
 }
 
+// onAnswer passes an answer to the callback of its request.
 func (s *session) onAnswer(id uint64, m protocol.Message) error {
 	s.mu.Lock()
 	done, ok := s.pending[id]
 	delete(s.pending, id)
 	s.mu.Unlock()
 	if !ok {
-		return fmt.Errorf("%w: kind %v, request %d", errUnwelcome, m.Kind(), id)
+		return fmt.Errorf("%w: kind %v, request %d", errUnexpectedAnswer, m.Kind(), id)
 	}
 	s.sawApplied(appliedOf(m))
 	done(m, nil)
@@ -326,19 +334,21 @@ func (s *session) onDeliver(body []byte) error {
 	return err
 }
 
+// onEvent dispatches an EVENT. With Sub 0 it is about the connection, and otherwise about that stream.
 func (s *session) onEvent(m *protocol.Event) {
+	// The client may have several sessions, but the program should get each event once: from the main session.
 	switch {
 	case m.Type == protocol.EventThrottled:
 		s.client.producer.onThrottled()
 		return
 	case m.Sub == 0 && s.retired.Load():
 		return
-	case m.Sub == 0 && !s.publishes:
+	case m.Sub == 0 && !s.publishOnly:
 		s.client.onEvent(m)
 		return
-	case m.Sub == 0: // other events arrive on the client's own connection
+	case m.Sub == 0:
 		if m.Type == protocol.EventLeader {
-			s.client.hint(m.Text)
+			s.client.noteLeader(m.Text)
 		}
 		return
 	}
@@ -357,6 +367,7 @@ func (s *session) onEvent(m *protocol.Event) {
 			st.onExtended(s)
 		}
 	case *Responder:
+		// A responder is moving away from a retired session, and must not end with its old registration.
 		if closed && !s.retired.Load() {
 			st.end(translate("respond", st.pattern, s.welcome.Identity, reason))
 		}

@@ -8,28 +8,28 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// settling is a settlement that has no answer yet.
-type settling struct {
-	resetCount int // of the delivery
+// settlement is an ack, nack, term, release or extension that the broker has not answered yet.
+type settlement struct {
+	generation int // Delivery.generation of its record
 	item       protocol.Settlement
-	done       func(error) // nil if nobody waits
-	awaited    bool        // a call of the program returns the outcome
+	done       func(error) // gets the outcome; may be nil
+	awaited    bool        // the program waits for the outcome, as in AckSync
 }
 
 // needsReport says whether Flush or Close must report it if the settlement fails. A lost extension or release undoes
 // no work.
-func (s settling) needsReport() bool {
+func (s settlement) needsReport() bool {
 	return !s.awaited && s.item.Op != protocol.SettleExtend && s.item.Op != protocol.SettleRelease
 }
 
 // Limits on settlements sent at once.
 const (
-	settleFrames  = 4
-	settleItems   = 500
-	settleRecords = protocol.SettledMax
+	settleFramesMax  = 4                   // SETTLE frames in flight; further settlements collect meanwhile
+	settleItemsMax   = 500                 // settlements in one frame
+	settleRecordsMax = protocol.SettledMax // records in one frame; a settlement can cover many
 )
 
-func (s *settling) complete(err error) {
+func (s *settlement) complete(err error) {
 	if s.done != nil {
 		s.done(err)
 	}
@@ -37,76 +37,92 @@ func (s *settling) complete(err error) {
 
 // settle queues a settlement of a record. done may be nil.
 func (d *Delivery) settle(item protocol.Settlement, done func(error)) {
-	d.submit(settling{resetCount: d.resetCount, item: item, done: done})
+	d.submit(settlement{generation: d.generation, item: item, done: done})
 }
 
-func (d *Delivery) submit(w settling) {
-	k, item := d.consumer, w.item
-	k.mu.Lock()
+// submit updates the state of the delivery, and queues its settlement for the broker. The settlement fails at once if
+// the consumer has ended or the delivery is stale.
+func (d *Delivery) submit(pending settlement) {
+	consumer, item := d.consumer, pending.item
+	consumer.mu.Lock()
 
-	// Consume settles a record when its handler returns. If the handler has released it, that could hit the next
-	// delivery, which has the same number.
-	if d.handled && d.settled && !w.awaited {
-		k.mu.Unlock()
+	// Consume settles a record when its handler returns, even if the handler has done so itself. Ignore the second
+	// settlement: after a release, it could hit the next delivery, which has the same attempt number.
+	if d.viaConsume && d.settled && !pending.awaited {
+		consumer.mu.Unlock()
 		return
 	}
 
-	err := k.err
-	stale := d.resetCount != k.resetCount
-	if err != nil && w.needsReport() && !d.settled && !d.handled { // Consume gives its records back when it ends
-		k.leaveUnansweredLocked()
-		if err != ErrClosed { // after Close the program knows that its records have returned, so only Flush fails
-			k.addFailure(k.unanswered)
+	err := consumer.err
+	stale := d.generation != consumer.generation
+
+	// The consumer has ended, so this ack or nack is lost, and the program must learn of that. Records of Consume are
+	// exempt, because Consume gives them back when it ends.
+	if err != nil && pending.needsReport() && !d.settled && !d.viaConsume {
+		consumer.leaveUnansweredLocked()
+
+		// After Close the program knows that its records have returned, so only Flush fails, and Client.Close does not.
+		if err != ErrClosed {
+			consumer.addFailure(consumer.unanswered)
 		}
 	}
 	d.settled = d.settled || item.Op != protocol.SettleExtend
 
 	switch {
-	case item.Op == protocol.SettleRelease && d.state != started: // it may have come again, with the same number
+	case item.Op == protocol.SettleRelease && d.state != started:
+		// The delivery is over. The record may have come again with the same attempt number, and must not be released.
 		stale = true
 	case item.Op == protocol.SettleRelease:
-		k.dropLocked(d)
+		consumer.dropLocked(d)
 	case item.Op != protocol.SettleExtend:
-		k.doneLocked(d)
+		// The record stays held until the broker answers, so that a reconnect keeps its lease.
+		consumer.doneLocked(d)
 	}
+
 	if err == nil && !stale {
-		k.queueLocked(&w)
+		consumer.queueLocked(&pending)
 	}
-	ready := k.readyLocked()
-	k.mu.Unlock()
+	ready := consumer.readyLocked()
+	consumer.mu.Unlock()
+
+	// Callbacks run without the lock.
 	switch {
 	case err != nil:
-		w.complete(err)
+		pending.complete(err)
 	case stale:
-		k.reportStale(&w)
+		consumer.reportStale(&pending)
 	case ready:
-		k.send()
+		consumer.send()
 	}
 }
 
-func (c *Consumer) queueLocked(w *settling) {
-	if !c.joinLocked(w) {
-		c.waiting = append(c.waiting, *w)
+func (c *Consumer) queueLocked(pending *settlement) {
+	if !c.mergeLocked(pending) {
+		c.unsent = append(c.unsent, *pending)
 	}
 }
 
-// withoutReleases returns the settlements that may be sent after a list of the held records. That has released records
-// by not naming them, and they may come again with the same number.
-func withoutReleases(list []settling) []settling {
-	return slices.DeleteFunc(list, func(w settling) bool { return w.item.Op == protocol.SettleRelease })
+// withoutReleases removes the releases from list. They must not follow a list of held records: that list has already
+// released their records by omitting them. A late release could hit the next delivery, which has the same attempt
+// number.
+func withoutReleases(list []settlement) []settlement {
+	return slices.DeleteFunc(list, func(w settlement) bool { return w.item.Op == protocol.SettleRelease })
 }
 
-// joinLocked merges an ack or an extension with the settlement before it, if their records are consecutive.
-func (c *Consumer) joinLocked(w *settling) bool {
-	if len(c.waiting) == 0 || w.done != nil || w.item.Op != protocol.SettleAck && w.item.Op != protocol.SettleExtend {
+// mergeLocked merges an ack or an extension into the last unsent settlement, if their records are consecutive and
+// neither has a callback. It reports whether it did.
+func (c *Consumer) mergeLocked(pending *settlement) bool {
+	mergeable := pending.item.Op == protocol.SettleAck || pending.item.Op == protocol.SettleExtend
+	if len(c.unsent) == 0 || pending.done != nil || !mergeable {
 		return false
 	}
 
-	last := &c.waiting[len(c.waiting)-1]
+	// Build the item that would continue the last one, and compare all fields at once.
+	last := &c.unsent[len(c.unsent)-1]
 	next := last.item
 	next.Offset += int64(next.Count)
-	next.Count = w.item.Count
-	if last.done != nil || next != w.item || last.item.Count == settleRecords {
+	next.Count = pending.item.Count
+	if last.done != nil || next != pending.item || last.item.Count == settleRecordsMax {
 		return false
 	}
 
@@ -116,7 +132,7 @@ func (c *Consumer) joinLocked(w *settling) bool {
 
 // readyLocked reports whether something can be sent.
 func (c *Consumer) readyLocked() bool {
-	return c.accepted && len(c.waiting) > 0 && c.inFlight < settleFrames
+	return c.accepted && len(c.unsent) > 0 && c.inFlight < settleFramesMax
 }
 
 // send sends queued settlements, a few frames at a time.
@@ -140,26 +156,26 @@ func (c *Consumer) send() {
 }
 
 // nextFrameLocked takes the settlements for the next frame.
-func (c *Consumer) nextFrameLocked() []settling {
+func (c *Consumer) nextFrameLocked() []settlement {
 	n, records := 0, uint32(0)
-	for n < min(len(c.waiting), settleItems) && records+c.waiting[n].item.Count <= settleRecords {
-		records += c.waiting[n].item.Count
+	for n < min(len(c.unsent), settleItemsMax) && records+c.unsent[n].item.Count <= settleRecordsMax {
+		records += c.unsent[n].item.Count
 		n++
 	}
 
-	sent := c.waiting[:n:n]
-	c.waiting = c.waiting[n:]
-	if len(c.waiting) == 0 {
-		c.waiting = nil
+	sent := c.unsent[:n:n]
+	c.unsent = c.unsent[n:]
+	if len(c.unsent) == 0 {
+		c.unsent = nil
 	}
 
 	c.countInFlightLocked(sent, +1)
 	return sent
 }
 
-func (c *Consumer) countInFlightLocked(frame []settling, by int) {
+func (c *Consumer) countInFlightLocked(frame []settlement, by int) {
 	c.inFlight += by
-	if slices.ContainsFunc(frame, settling.needsReport) {
+	if slices.ContainsFunc(frame, settlement.needsReport) {
 		c.toReport += by
 	}
 }
@@ -176,8 +192,8 @@ func (c *Consumer) addFailure(err error) {
 	c.failures.add(err, 1)
 }
 
-// markEndSeen is called with the error of Consume. If that says why the membership has ended, it also stands for the
-// settlements that were lost with it.
+// markEndSeen is called with the error that Consume returns. If that error says why the membership has ended, it also
+// covers the settlements that were lost then, so Client.Close need not report them.
 func (c *Consumer) markEndSeen(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -187,58 +203,68 @@ func (c *Consumer) markEndSeen(err error) {
 	}
 }
 
-// onSettled handles an answer. Settlements that the broker may not have got are sent again, which is harmless.
-func (c *Consumer) onSettled(s *session, sent []settling, m protocol.Message, err error) {
+// onSettled handles the answer m to a SETTLE frame, or the error err if the connection was lost first.
+func (c *Consumer) onSettled(s *session, sent []settlement, m protocol.Message, err error) {
 	failed, _ := m.(*protocol.Error)
-	if err != nil || failed != nil && (retryable(failed) || failed.Outcome == protocol.OutcomeUnknown ||
-		failed.Code == protocol.CodeNotLeader || s.retired.Load()) {
+	temporary := failed != nil && (retryable(failed) || failed.Code == protocol.CodeNotLeader)
+	unknown := failed != nil && failed.Outcome == protocol.OutcomeUnknown
+	moved := failed != nil && s.retired.Load() // the membership has moved to the new session
+	if err != nil || temporary || unknown || moved {
+		// Settling twice is harmless, so repeat the settlements once the consumer has rejoined.
 		c.sendAgain(s, withoutReleases(sent))
 		if failed != nil {
 			c.onRefused(s, failed)
 		}
-		c.send() // it may have another session by now
+		c.send() // the consumer may have another session by now
 		return
 	}
 
 	if failed != nil {
 		err = translate("settle", c.group, s.welcome.Identity, failed)
-		if failed.Code == protocol.CodeLimit { // Nack does not wait for an answer
+		if failed.Code == protocol.CodeLimit { // Nack does not wait for its answer, so tell the program by an event
 			c.client.events.put(&LimitedEvent{Text: err.Error()})
 		}
 	}
 
 	stale := c.staleOf(m)
 	c.forgetSettled(sent, stale, err)
+
+	// The broker numbers the records across all items of the frame. Checking the last record of each item is enough,
+	// because a settlement with a callback has only one.
 	number := uint64(0)
 	for i := range sent {
-		w := &sent[i]
-		number += uint64(w.item.Count)
-		if stale[number-1] { // a settlement with a waiter has one record
-			c.reportStale(w)
+		pending := &sent[i]
+		number += uint64(pending.item.Count)
+		if stale[number-1] {
+			c.reportStale(pending)
 		} else {
-			w.complete(err)
+			pending.complete(err)
 		}
 	}
 
 	c.send()
 }
 
-// sendAgain puts settlements back to the front of the queue, until the consumer is a member again.
-func (c *Consumer) sendAgain(s *session, sent []settling) {
+// sendAgain puts the settlements of a failed frame back at the front of the queue, where they wait until the consumer
+// has rejoined. They fail instead if they are stale by now, or if the consumer has ended.
+func (c *Consumer) sendAgain(s *session, sent []settlement) {
 	c.mu.Lock()
 	c.countInFlightLocked(sent, -1)
-	end, old := c.err, 0
-	for old < len(sent) && sent[old].resetCount != c.resetCount { // the group was reset since; they are in front
-		old++
+	endErr := c.err
+
+	// Settlements from before a reset of the group are stale. They are the oldest, so they come first.
+	staleCount := 0
+	for staleCount < len(sent) && sent[staleCount].generation != c.generation {
+		staleCount++
 	}
 
-	stale := sent[:old]
-	sent = sent[old:]
-	if end == nil {
-		c.waiting = append(sent, c.waiting...)
+	stale := sent[:staleCount]
+	sent = sent[staleCount:]
+	if endErr == nil {
+		c.unsent = append(sent, c.unsent...)
 	}
 	if c.sess == s {
-		c.accepted = false
+		c.accepted = false // send nothing more until the next CONSUME is accepted
 	}
 
 	c.wakeLocked()
@@ -248,41 +274,43 @@ func (c *Consumer) sendAgain(s *session, sent []settling) {
 		c.reportStale(&stale[i])
 	}
 
-	if end != nil {
+	if endErr != nil {
 		for i := range sent {
-			sent[i].complete(end)
+			sent[i].complete(endErr)
 		}
 	}
 }
 
 // forgetSettled forgets the records that are settled, and those whose lease could not be extended. refusal is
 // nil unless the broker has refused the frame.
-func (c *Consumer) forgetSettled(sent []settling, stale map[uint64]bool, refusal error) {
+func (c *Consumer) forgetSettled(sent []settlement, stale map[uint64]bool, refusal error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.countInFlightLocked(sent, -1)
 	c.confirmedLocked()
-	if refusal != nil && c.err == nil && slices.ContainsFunc(sent, settling.needsReport) {
+	if refusal != nil && c.err == nil && slices.ContainsFunc(sent, settlement.needsReport) {
 		c.addFailure(refusal)
 	}
 
 	number := uint64(0)
 	for i := range sent {
 		item := &sent[i].item
-		for at := item.Offset; at < item.Offset+int64(item.Count); at, number = at+1, number+1 {
+		for at := item.Offset; at < item.Offset+int64(item.Count); at++ {
 			switch d := c.held.Get(item.ID, at); {
 			case d == nil || (*d).Attempt != item.Attempt || item.Op == protocol.SettleRelease:
+				// The delivery was dropped already. If the record is held, that is a newer delivery.
 			case item.Op != protocol.SettleExtend && (*d).state == finished:
 				c.dropLocked(*d)
 			case stale[number] && (*d).state == started:
 				c.loseLocked(*d)
 			}
+			number++
 		}
 	}
 	c.wakeLocked()
 }
 
-// staleOf finds the records that did not count by their numbers in the frame.
+// staleOf returns the records whose settlement did not count, by their numbers in the frame.
 func (c *Consumer) staleOf(m protocol.Message) map[uint64]bool {
 	a, ok := m.(*protocol.Settled)
 	if !ok || len(a.Stale) == 0 {

@@ -15,22 +15,22 @@ import (
 
 // Timeouts of snapshot requests, if the caller sets none.
 const (
-	snapshotOpenTimeout = 3 * time.Minute // it seals everything published until now
+	snapshotOpenTimeout = 3 * time.Minute // long, because the broker first seals everything published until now
 	snapshotReadTimeout = time.Minute
 	snapshotPartBytes   = 512 << 10
 )
 
 // Snapshot says what a snapshot holds.
 type Snapshot struct {
-	Cluster string // id
-	Node    string // that made it
+	Cluster string // the ID of the cluster
+	Node    string // the node that made the snapshot
 	Index   uint64 // raft index of the last entry in the snapshot
 	Taken   time.Time
 	Records uint64
-	Bytes   uint64 // of the stream
-	SHA256  string // of what the stream holds, hex; its last 32 bytes. "" if it is encrypted
+	Bytes   uint64 // the length of the stream
+	SHA256  string // the digest that ends the stream, in hexadecimal; empty if the snapshot is encrypted
 
-	// TieredRecords counts the records that it lacks, because only the bucket has them.
+	// TieredRecords counts the records that the snapshot lacks, because only the bucket has them.
 	TieredRecords uint64
 }
 
@@ -62,6 +62,7 @@ func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer, o SnapshotOption
 		return Snapshot{}, fmt.Errorf("save snapshot: %w", err)
 	}
 
+	// The snapshot belongs to this session, so keep that open even if the client moves to a new certificate.
 	s.calls.Add(1)
 	defer s.calls.Add(-1)
 
@@ -71,8 +72,12 @@ func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer, o SnapshotOption
 		return Snapshot{}, fmt.Errorf("save snapshot: %w", err)
 	}
 
-	stream := &snapshotStream{ctx: ctx, session: s, token: opened.Token, about: opened.Bytes, progress: o.Progress}
+	stream := &snapshotStream{ctx: ctx, session: s, token: opened.Token, estimatedBytes: opened.Bytes,
+		progress: o.Progress}
 	saved := Snapshot{Cluster: s.welcome.Cluster, Index: opened.Index, Records: opened.Records}
+
+	// The first bytes show whether the stream is encrypted; the node may do that without being asked. An encrypted stream
+	// can only be copied, while a plain one is checked on its way to w.
 	magic := make([]byte, len(snapshot.EncryptedMagic))
 	_, err = io.ReadFull(stream, magic)
 	switch whole := io.MultiReader(bytes.NewReader(magic), stream); {
@@ -81,15 +86,17 @@ func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer, o SnapshotOption
 		_, err = io.Copy(w, whole)
 		saved.Bytes = stream.offset
 	case len(o.Recipients) > 0:
+		// Encryption was asked for, so no plain byte may reach w.
 		err = errors.New("the broker cannot encrypt snapshots; upgrade it")
 	default:
 		saved, err = stream.check(io.TeeReader(whole, w))
 	}
 
 	if err != nil {
+		// Let the broker free the snapshot now, even if ctx has ended. If this fails, the snapshot ends by itself later.
 		closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 		defer cancel()
-		_, _ = s.ask(closing, &protocol.SnapshotClose{Token: opened.Token}) // or it ends by itself
+		_, _ = s.ask(closing, &protocol.SnapshotClose{Token: opened.Token})
 		return Snapshot{}, fmt.Errorf("save snapshot: %w", err)
 	}
 
@@ -113,22 +120,22 @@ func ask[T protocol.Message](ctx context.Context, s *session, d time.Duration, m
 
 	t, ok := answer.(T)
 	if !ok {
-		return none, fmt.Errorf("%w: %v", errUnwelcome, answer.Kind())
+		return none, fmt.Errorf("%w: %v", errUnexpectedAnswer, answer.Kind())
 	}
 	return t, nil
 }
 
 // snapshotStream reads a snapshot part by part.
 type snapshotStream struct {
-	ctx      context.Context
-	session  *session
-	token    uint64
-	about    uint64
-	progress func(bytes, about uint64)
-	offset   uint64
-	part     []byte // unread rest of the last part
-	last     bool
-	err      error // the first request error
+	ctx            context.Context
+	session        *session
+	token          uint64
+	estimatedBytes uint64
+	progress       func(bytes, about uint64)
+	offset         uint64
+	part           []byte // unread rest of the last part
+	last           bool
+	err            error // the first request error
 }
 
 // Read implements io.Reader.
@@ -148,10 +155,10 @@ func (s *snapshotStream) Read(p []byte) (int, error) {
 		s.part, s.last = m.Data, m.Last
 		s.offset += uint64(len(m.Data))
 		if s.progress != nil {
-			s.progress(s.offset, max(s.about, s.offset))
+			s.progress(s.offset, max(s.estimatedBytes, s.offset))
 		}
 		if len(m.Data) == 0 && !m.Last {
-			return 0, fmt.Errorf("%w: an empty part that is not the last", errUnwelcome)
+			return 0, fmt.Errorf("%w: an empty part that is not the last", errUnexpectedAnswer)
 		}
 	}
 
@@ -160,13 +167,14 @@ func (s *snapshotStream) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// check reads and checks the stream, which comes through in.
+// check reads the whole stream from in, verifies it, and counts its records.
 func (s *snapshotStream) check(in io.Reader) (Snapshot, error) {
 	r, err := snapshot.NewReader(in)
 	records := uint64(0)
 	for err == nil {
 		var c snapshot.Chunk
-		if c, err = r.Next(); err == nil && c.Kind == snapshot.KindValue {
+		c, err = r.Next()
+		if err == nil && c.Kind == snapshot.KindValue {
 			err = countRecords(&c, &records)
 		}
 	}
@@ -186,8 +194,10 @@ func (s *snapshotStream) check(in io.Reader) (Snapshot, error) {
 // countRecords adds the records of a chunk with batches to n.
 func countRecords(c *snapshot.Chunk, n *uint64) error {
 	_, _, value, err := c.Value()
-	for b := new(batch.Batch); err == nil && len(value) > 0; *n += uint64(b.Len()) {
+	b := new(batch.Batch)
+	for err == nil && len(value) > 0 {
 		value, err = batch.Parse(value, b)
+		*n += uint64(b.Len())
 	}
 	return err
 }

@@ -52,5 +52,5 @@ func (s Start) String() string {
 	return "latest"
 }
 
-// wire is the start in SUBSCRIBE.
+// wire returns the start as the protocol encodes it.
 func (s Start) wire() (protocol.StartKind, int64) { return s.kind, s.value }

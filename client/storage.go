@@ -64,8 +64,8 @@ func (s *Storage) Status(ctx context.Context) (StorageInfo, error) {
 	}
 }
 
-// Extents iterates over what a segment holds of each partition. It needs the right "observe". An error ends it;
-// ErrNotFound means that the segment was deleted or merged.
+// Extents iterates over the range of records that a segment holds of each partition. It needs the right "observe". An
+// error ends the iteration; ErrNotFound means that the segment was deleted or merged.
 func (s *Storage) Extents(ctx context.Context, segment string) iter.Seq2[SegmentExtent, error] {
 	return pages(func(from *uint64) ([]SegmentExtent, bool, error) {
 		page, err := call[*protocol.Extents](ctx, s.c, "storage extents", segment, again,
@@ -83,7 +83,7 @@ const verifyTimeout = 30 * time.Minute
 
 // VerifyOptions are the options of Storage.Verify.
 type VerifyOptions struct {
-	BytesPerSecond uint64 // 0 = no limit
+	BytesPerSecond uint64 // limits the speed of reading; 0 means no limit
 }
 
 // Verify reads a whole segment now, and returns the result: Error says what is wrong. A segment that is not sealed is

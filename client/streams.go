@@ -2,7 +2,7 @@ package client
 
 // stream is a subscription, a consumer or a responder. It has a number and survives reconnects.
 type stream interface {
-	// end ends the stream; the first reason counts.
+	// end ends the stream with an error. Only the first error is kept.
 	end(error)
 }
 

@@ -59,9 +59,9 @@ func (c *Client) Subscribe(ctx context.Context, opts SubscribeOptions) (*Subscri
 
 	s, err := c.register(sub, &sub.id)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", sub.where(), err)
+		return nil, fmt.Errorf("%s: %w", sub.describe(), err)
 	}
-	if s != nil { // else attach does it
+	if s != nil { // otherwise Client.attach does this after the reconnect
 		sub.resume(s)
 	}
 	if err := sub.awaitOpen(ctx); err != nil {
@@ -119,7 +119,7 @@ func (s *Subscription) awaitOpen(ctx context.Context) error {
 	case <-s.opened:
 	case <-ctx.Done():
 		s.mu.Lock()
-		err := errors.Join(s.refused, fmt.Errorf("%s: %w", s.where(), ended(ctx)))
+		err := errors.Join(s.refused, fmt.Errorf("%s: %w", s.describe(), contextError(ctx)))
 		s.mu.Unlock()
 		s.abort(err)
 		return err
@@ -128,7 +128,8 @@ func (s *Subscription) awaitOpen(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if s.running { // if it has ended since, Next returns its records before the error
+	// The subscription was opened. If it has ended since, Next returns its records first, and then the error.
+	if s.running {
 		return nil
 	}
 	return s.err

@@ -26,34 +26,34 @@ var errOvershoot = errors.New("the broker delivers far beyond the credit it was 
 // readLoop puts deliveries and events into queue; the reading goroutine takes them out, splits them into messages and
 // gives the credit back.
 type Subscription struct {
-	client *Client
-	id     uint64
-	opts   SubscribeOptions
-	start  protocol.StartKind
-	value  int64
-	opened chan struct{} // closed at the first SUBSCRIBED or the end
-	wake   chan struct{} // cap 1: queue or err changed
+	client     *Client
+	id         uint64
+	opts       SubscribeOptions
+	start      protocol.StartKind
+	startValue int64
+	opened     chan struct{} // closed at the first SUBSCRIBED or the end
+	wake       chan struct{} // cap 1: queue or err changed
 
-	aborted atomic.Bool // after Close: do not even drain the queue
+	aborted atomic.Bool // Next returns the error at once, without the queued messages
 
 	mu sync.Mutex
 	// Guarded by mu.
-	sess       *session
-	running    bool // SUBSCRIBED came once
-	handedOver bool // to sess, without a lost connection
-	retry      backoff
-	parts      map[partitionKey]*subPartition
-	cursors    map[string][]Assignment // by cluster id: where it stood in the clusters that it has left
-	queue      []delivery
-	held       credit // received and not yet consumed
-	returned   credit // consumed and not yet granted again
-	err        error  // why it ended
-	refused    error  // the broker's latest reason for not opening it
+	sess     *session
+	running  bool // the broker has accepted the subscription at least once
+	moved    bool // sess has replaced a working session, because of a new certificate
+	retry    backoff
+	parts    map[partitionKey]*subPartition
+	cursors  map[string][]Assignment // the positions in clusters that the client has left, by cluster ID
+	queue    []delivery
+	held     credit // received and not yet consumed
+	returned credit // consumed and not yet granted again
+	err      error  // why the subscription has ended
+	refused  error  // the broker's latest refusal, which explains a timeout of Subscribe
 
 	reader // owned by the reading goroutine
 }
 
-// credit is what a broker may send.
+// credit is an amount of data that the broker may send ahead of the program.
 type credit struct{ bytes, records int }
 
 type partitionKey struct {
@@ -63,14 +63,15 @@ type partitionKey struct {
 
 // subPartition is one partition of a subscription.
 type subPartition struct {
-	topic string
-	num   uint32
-	inc   uint64
-	stop  int64 // StopAtEnd: first offset that is not delivered, else noStop
+	topic       string
+	num         uint32
+	incarnation uint64
+	stop        int64 // with StopAtEnd, the first offset that is not delivered; otherwise noStop
 
-	received int64 // next offset to be received; guarded by Subscription.mu
-	queued   int   // index of its latest delivery in the queue, unless that was taken; guarded by Subscription.mu
-	listed   bool  // the last SUBSCRIBE had a cursor for it; guarded by Subscription.mu
+	// Guarded by Subscription.mu.
+	received int64 // the next offset expected from the broker
+	queued   int   // the index of its latest delivery in the queue, unless the reader has taken that since
+	listed   bool  // the last SUBSCRIBE had a cursor for this partition
 
 	// Owned by the reading goroutine.
 	position int64 // next offset to be handed out
@@ -83,8 +84,8 @@ const noStop = 1<<63 - 1
 // their first record on, and skips the records it has already seen.
 const (
 	cursorsMax   = 10_000
-	cursorBytes  = 45 // besides the topic's name
-	cursorsSlack = 64 << 10
+	cursorBytes  = 45       // the size of an encoded cursor, without the topic's name
+	cursorsSlack = 64 << 10 // room in the frame for the other fields
 )
 
 // delivery is an element of the queue: batches of a partition, an event, or a partition
@@ -92,16 +93,16 @@ const (
 type delivery struct {
 	part    *subPartition
 	batches []byte
-	next    int64 // position of part after this delivery
-	sentMs  int64 // log time that corresponds to the field at
-	at      time.Time
+	next    int64     // position of part after this delivery
+	sentMs  int64     // the log time at which the broker sent the delivery
+	arrived time.Time // the local time at which it arrived
 	credit  credit
 	event   Event
-	left    *subPartition // partition that has left
+	removed *subPartition // a partition that has left the subscription
 
-	// Of the batches that were begun.
-	lastMs    int64 // append time of the last one
-	compacted bool  // records were removed from one
+	// The reader sets these for Table, from the batches that it has begun.
+	lastMs    int64 // the append time of the last batch
+	compacted bool  // compaction has removed records from one of the batches
 }
 
 func newSubscription(c *Client, opts SubscribeOptions) *Subscription {
@@ -110,13 +111,13 @@ func newSubscription(c *Client, opts SubscribeOptions) *Subscription {
 		opened: make(chan struct{}), wake: make(chan struct{}, 1),
 		parts: make(map[partitionKey]*subPartition), cursors: make(map[string][]Assignment),
 	}
-	s.start, s.value = opts.From.wire()
+	s.start, s.startValue = opts.From.wire()
 	return s
 }
 
-// where names the subscription in error texts.
-func (s *Subscription) where() string {
-	return where("subscribe", s.resource())
+// describe names the subscription in error texts.
+func (s *Subscription) describe() string {
+	return describeOp("subscribe", s.resource())
 }
 
 func (s *Subscription) resource() string { return strings.Join(s.opts.Topics, ",") }
@@ -133,7 +134,7 @@ func (s *Subscription) abort(err error) {
 	s.aborted.Store(true)
 }
 
-// end ends the subscription; the first reason counts. Next returns the queued messages and then err.
+// end ends the subscription. Next returns the queued messages, and then err. Only the first error is kept.
 func (s *Subscription) end(err error) {
 	s.mu.Lock()
 	if s.err != nil {
@@ -167,7 +168,8 @@ func (s *Subscription) resume(sess *session) {
 	}
 
 	old := s.sess
-	s.sess, s.handedOver = sess, old != nil && old.retired.Load()
+	s.sess = sess
+	s.moved = old != nil && old.retired.Load()
 	s.mu.Unlock()
 
 	if old != nil {
@@ -189,10 +191,14 @@ func (s *Subscription) subscribe(sess *session) {
 	sess.send(s.requestLocked(), func(m protocol.Message, _ error) { s.onSubscribed(sess, m) })
 }
 
+// requestLocked builds the SUBSCRIBE. The first one starts as the options say; later ones have a cursor for each
+// partition.
 func (s *Subscription) requestLocked() *protocol.Subscribe {
+	// The request grants the whole window anew, except for what is still buffered. That includes the credit that was
+	// waiting to be returned.
 	s.returned = credit{}
 	m := &protocol.Subscribe{
-		Sub: s.id, Patterns: s.opts.Topics, Start: s.start, Value: s.value,
+		Sub: s.id, Patterns: s.opts.Topics, Start: s.start, Value: s.startValue,
 		CreditBytes:   uint64(max(0, s.opts.WindowBytes-s.held.bytes)),
 		CreditRecords: uint64(max(0, s.opts.WindowRecords-s.held.records)),
 		After:         s.client.after(s.opts.Local || s.running), // a running subscription continues at its cursors
@@ -205,9 +211,12 @@ func (s *Subscription) requestLocked() *protocol.Subscribe {
 		return m
 	}
 
-	// for partitions that were created in the meantime
+	// Start applies to partitions without a cursor. Those were usually created during the interruption, and none of their
+	// records may be missed.
 	m.Start = protocol.StartEarliest
 	m.Value = 0
+
+	// List as many cursors as fit into the frame; see cursorsMax.
 	room := max(int(s.sess.welcome.Limits.FrameBytes), 1<<20) - cursorsSlack
 	for _, p := range s.parts {
 		room -= cursorBytes + len(p.topic)
@@ -216,14 +225,14 @@ func (s *Subscription) requestLocked() *protocol.Subscribe {
 			continue
 		}
 		m.Cursors = append(m.Cursors,
-			protocol.Cursor{Topic: p.topic, Partition: p.num, Incarnation: p.inc, Offset: p.received})
+			protocol.Cursor{Topic: p.topic, Partition: p.num, Incarnation: p.incarnation, Offset: p.received})
 	}
 
 	return m
 }
 
-// onSubscribed takes the answer to SUBSCRIBE. If the connection is lost there is none,
-// and attach asks again. In that case it may run under mu.
+// onSubscribed handles the answer to SUBSCRIBE. If the connection is lost, m is nil, and Client.attach subscribes
+// again. In that case the caller may hold mu, so this function must not take it.
 func (s *Subscription) onSubscribed(sess *session, m protocol.Message) {
 	switch m := m.(type) {
 	case *protocol.Subscribed:
@@ -233,7 +242,8 @@ func (s *Subscription) onSubscribed(sess *session, m protocol.Message) {
 	}
 }
 
-// onRefused decides what a refusal means: try again, or end.
+// onRefused subscribes again if the broker's refusal is temporary or due to outdated cursors. Otherwise it ends the
+// subscription.
 func (s *Subscription) onRefused(sess *session, m *protocol.Error) {
 	s.mu.Lock()
 	if s.sess != sess {
@@ -263,7 +273,8 @@ func (d *delivery) onlyAdvances() bool {
 	return d.part != nil && d.event == nil && d.credit == credit{}
 }
 
-// pushLocked queues a delivery. Those that only advance use no credit, so consecutive ones of a partition are merged.
+// pushLocked queues a delivery for the reader. Deliveries that only advance a partition use no credit, so the window
+// does not limit them. Consecutive ones are merged to keep the queue bounded.
 func (s *Subscription) pushLocked(d delivery) {
 	if p := d.part; p != nil {
 		if d.onlyAdvances() && p.queued < len(s.queue) {
@@ -296,9 +307,10 @@ func (s *Subscription) onDeliver(sess *session, m *protocol.Deliver) error {
 	return nil
 }
 
+// onPartLocked queues the batches of one partition, and counts them against the window. An error ends the session.
 func (s *Subscription) onPartLocked(frame *protocol.Deliver, m *protocol.DeliverPart, now time.Time) error {
 	p := s.parts[partitionKey{m.Topic, m.Partition}]
-	if p == nil || p.inc != m.Incarnation {
+	if p == nil || p.incarnation != m.Incarnation {
 		return fmt.Errorf("deliver: %q partition %d is not part of subscription %d", m.Topic, m.Partition, s.id)
 	}
 
@@ -307,7 +319,7 @@ func (s *Subscription) onPartLocked(frame *protocol.Deliver, m *protocol.Deliver
 		return fmt.Errorf("deliver: %q partition %d: %w", m.Topic, m.Partition, err)
 	}
 
-	d := delivery{part: p, next: m.Next, sentMs: frame.TimeMs, at: now, batches: batches,
+	d := delivery{part: p, next: m.Next, sentMs: frame.TimeMs, arrived: now, batches: batches,
 		credit: credit{len(batches), int(m.Records)}}
 	p.received = max(p.received, m.Next)
 	s.held.bytes += d.credit.bytes
@@ -320,12 +332,13 @@ func (s *Subscription) onPartLocked(frame *protocol.Deliver, m *protocol.Deliver
 	return nil
 }
 
-// fullBatches returns a copy of delivered batches, with the short ones restored, up to most bytes.
-func fullBatches(publishers batch.Publishers, batches []byte, most int) ([]byte, error) {
+// fullBatches returns a copy of delivered batches, with the short ones restored to their full form. Restoring fails
+// beyond bytesMax.
+func fullBatches(publishers batch.Publishers, batches []byte, bytesMax int) ([]byte, error) {
 	if len(publishers) == 0 {
 		return slices.Clone(batches), nil
 	}
-	return publishers.Restore(make([]byte, 0, len(batches)+len(batches)/2), batches, most)
+	return publishers.Restore(make([]byte, 0, len(batches)+len(batches)/2), batches, bytesMax)
 }
 
 // onEvent queues an event in order with the deliveries.
@@ -348,16 +361,16 @@ func (s *Subscription) onEventLocked(m *protocol.Event) {
 			s.gapLocked(p, int64(m.Value))
 		}
 	case protocol.EventRecreated:
-		s.leaveLocked(partitionKey{m.Topic, m.Partition}, m.Value, &RecreatedEvent{Topic: m.Topic})
+		s.removePartitionLocked(partitionKey{m.Topic, m.Partition}, m.Value, &RecreatedEvent{Topic: m.Topic})
 	case protocol.EventDenied:
-		s.leaveLocked(partitionKey{m.Topic, m.Partition}, 0, &TopicDeniedEvent{Topic: m.Topic, Text: m.Text})
+		s.removePartitionLocked(partitionKey{m.Topic, m.Partition}, 0, &TopicDeniedEvent{Topic: m.Topic, Text: m.Text})
 	case protocol.EventLimited:
 		s.pushLocked(delivery{event: &LimitedEvent{Partitions: int(m.Value), Text: m.Text}})
 	case protocol.EventAssigned:
-		if p := s.parts[partitionKey{m.Topic, m.Partition}]; p != nil && p.inc == m.Value {
-			return // the subscription continues after a reconnect, without repeating messages
+		if p := s.parts[partitionKey{m.Topic, m.Partition}]; p != nil && p.incarnation == m.Value {
+			return // already known from before a reconnect; starting at 0 would repeat messages
 		}
-		s.joinLocked(m.Topic, m.Partition, m.Value, 0)
+		s.addPartitionLocked(m.Topic, m.Partition, m.Value, 0)
 		s.pushLocked(delivery{event: &AssignedEvent{Topic: m.Topic, Partition: m.Partition}})
 	}
 }

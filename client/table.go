@@ -103,9 +103,12 @@ func (t *Table) Sync(ctx context.Context) error {
 			return err
 		}
 		if err := t.await(ctx, &info); err != nil {
-			return fmt.Errorf("%s: %w", where("read table", t.topic), err)
+			return fmt.Errorf("%s: %w", describeOp("read table", t.topic), err)
 		}
-		if t.compactedCount() == before { // otherwise a record after these ends may have replaced one before them
+
+		// Compaction may have removed a record in favour of one beyond the ends in info. The table would then lack that key,
+		// so repeat with newer ends until a round has met no removed records.
+		if t.compactedCount() == before {
 			return nil
 		}
 	}

@@ -17,18 +17,20 @@ type tablePosition struct {
 	sinceMs int64
 }
 
-// load reads until the table has caught up.
+// load reads until the table has caught up. It then stops reading, so that OpenTable can pass a stable snapshot to
+// OnChange.
 func (t *Table) load(ctx context.Context) error {
 	t.sub.onDelivered = t.onDelivered
 	t.sub.mu.Lock()
 	for _, p := range t.sub.parts {
-		t.incarnation = p.inc
+		t.incarnation = p.incarnation
 		t.positions[p.num] = tablePosition{next: p.position}
 	}
 	t.sub.mu.Unlock()
-	pause := tick.Start(ctx, func(ctx context.Context) { t.followLoop(ctx, nil) })
+
+	stopFollowing := tick.Start(ctx, func(ctx context.Context) { t.followLoop(ctx, nil) })
 	err := t.Sync(ctx)
-	pause()
+	stopFollowing()
 	return cmp.Or(err, t.Err())
 }
 
@@ -37,7 +39,7 @@ func (t *Table) followLoop(ctx context.Context, onChange func(*Message)) {
 	for ctx.Err() == nil {
 		m, err := t.sub.Next(ctx)
 		gap, isGap := errors.AsType[*GapEvent](err)
-		_, isEvent := err.(Event) // Next returns an event only once
+		_, isEvent := err.(Event) // Next returns an event only once, so handle it even if ctx has ended
 		switch {
 		case isGap:
 			t.onGap(gap, onChange)
@@ -97,7 +99,8 @@ func (t *Table) onDelivered(d delivery) {
 	}
 }
 
-// advance moves the position past a delivery, unless the table may have missed a tombstone in it.
+// advance moves the position past a delivery. It returns false if the table may have missed a tombstone: records were
+// removed from the delivery, and the table is further behind than tombstones are kept.
 func (t *Table) advance(d *delivery) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -142,12 +145,13 @@ func (t *Table) await(ctx context.Context, info *TopicInfo) error {
 		case <-progress:
 		case <-t.done:
 		case <-ctx.Done():
-			return ended(ctx)
+			return contextError(ctx)
 		}
 	}
 }
 
-// behind returns the signal of the next delivery if the table has not reached the ends in info, and still can.
+// behind returns a channel that is closed after the next delivery, if the table has not reached the ends in info. It
+// returns nil if the table has reached them, and an error if it never will.
 func (t *Table) behind(info *TopicInfo) (<-chan struct{}, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -17,11 +17,12 @@ func (c *Cluster) GiveUpRecords(ctx context.Context, topic string, partition uin
 		&protocol.TierGiveUp{Topic: topic, Partition: partition, First: first, Last: last})
 }
 
-// RemoveObjectsOf deletes what another cluster has left in the bucket, and returns the number of objects, also with an
-// error. That cluster must have been restored from this one, or from one that this one has fenced.
+// RemoveObjectsOf deletes the objects that another cluster has left in the bucket. It returns how many it has deleted,
+// even with an error. That cluster must have been restored from this one, or from one that this one has fenced.
 //
-// It fails with ErrConflict if that cluster has written recently, if another one may need its objects, or if it has an
-// archive and withArchive is false. Repeating it goes on where it has stopped. It needs the right "admin".
+// It fails with ErrConflict if that cluster has written recently, if a third cluster may need its objects, or if it has
+// an archive and withArchive is false. A repeated call continues where the last one stopped. It needs the right
+// "admin".
 func (c *Cluster) RemoveObjectsOf(ctx context.Context, cluster string, withArchive bool) (deleted uint64, _ error) {
 	request := &protocol.TierRemove{Cluster: cluster, WithArchive: withArchive}
 
@@ -40,9 +41,9 @@ func (c *Cluster) RemoveObjectsOf(ctx context.Context, cluster string, withArchi
 	}
 }
 
-// ResumeDeletions declares that no other cluster with this one's ID needs the bucket any more. The cluster then deletes
-// what it does not need, including the objects of that one. It fails with ErrConflict if deletions are not stopped. It
-// needs the right "admin", and cluster version 2.
+// ResumeDeletions declares that no other cluster with the same ID needs the bucket any more. This cluster then deletes
+// all objects that it does not need itself, including those of the other cluster. It fails with ErrConflict if
+// deletions are not stopped. It needs the right "admin", and cluster version 2.
 func (c *Cluster) ResumeDeletions(ctx context.Context) error {
 	return c.change(ctx, "archive resume", "", once, &protocol.ArchiveResume{})
 }

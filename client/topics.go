@@ -7,7 +7,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// TopicSpec holds the settings of a topic. A zero value stands for the default.
+// TopicSpec holds the settings of a topic. A zero value stands for the default: one partition, whose records are kept
+// for ever.
 type TopicSpec = protocol.TopicSpec
 
 // PartitionInfo is the range of one partition: its records have offsets from Low up
@@ -51,7 +52,7 @@ func (t *Topics) Get(ctx context.Context, name string) (TopicInfo, error) {
 }
 
 // List iterates over the topics that match the pattern and that the caller may see, in name order, a page at a time.
-// The pattern ">" matches all. An error ends it.
+// The pattern ">" matches all. An error ends the iteration.
 func (t *Topics) List(ctx context.Context, pattern string) iter.Seq2[TopicInfo, error] {
 	return pages(func(from *string) ([]TopicInfo, bool, error) {
 		page, err := call[*protocol.Topics](ctx, t.c, "list topics", pattern, again,

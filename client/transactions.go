@@ -11,8 +11,8 @@ import (
 // partitions that it has written to.
 type TransactionInfo = protocol.TransactionInfo
 
-// Transactions iterates over the open transactions with records in a topic ("" = all), by id. Those of other identities
-// need the right "observe" or "admin". An error ends the iteration.
+// Transactions iterates over the open transactions with records in a topic, sorted by ID. An empty topic stands for all
+// topics. Seeing those of other identities needs the right "observe" or "admin". An error ends the iteration.
 func (c *Client) Transactions(ctx context.Context, topic string) iter.Seq2[TransactionInfo, error] {
 	return pages(func(from *string) ([]TransactionInfo, bool, error) {
 		page, err := call[*protocol.Transactions](ctx, c, "list transactions", topic, again,

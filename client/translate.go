@@ -11,14 +11,14 @@ import (
 // translate turns an ERROR frame into the client's typed error. This and
 // connectFailed are the only places where wire or TLS errors become public ones.
 func translate(op, resource, principal string, m *protocol.Error) error {
-	err := definite(op, resource, principal, m)
+	err := rejectionError(op, resource, principal, m)
 	if m.Outcome == protocol.OutcomeUnknown {
 		return &UnknownOutcomeError{Op: op, Resource: resource, Err: err}
 	}
 	return err
 }
 
-func definite(op, resource, principal string, m *protocol.Error) error {
+func rejectionError(op, resource, principal string, m *protocol.Error) error {
 	if m.Code == protocol.CodeDenied {
 		return &DeniedError{Op: op, Resource: resource, Identity: principal, Rule: m.Rule, Line: m.Line,
 			PolicyVersion: m.PolicyVer, Text: m.Text}
@@ -41,13 +41,14 @@ func connectFailed(explain func(error) *identity.TLSError, server string, err er
 // knows; the code covers reasons that came in an EVENT.
 func retryable(m *protocol.Error) bool { return m.Retry || m.Code.Retryable() }
 
-// final reports whether a refusal needs an administrator to fix it. Calls that wait for a connection then fail.
-func final(err error) bool {
+// isPermanent reports whether err is a refusal of the connection that only an administrator can fix. Calls that wait
+// for a connection then fail.
+func isPermanent(err error) bool {
 	r, ok := errors.AsType[*RefusedError](err)
 	if !ok {
 		return false
 	}
-	if r.forGood {
+	if r.permanent {
 		return true
 	}
 

@@ -38,7 +38,7 @@ func (p *producer) unroutedBatchLocked(t *topicState, key []byte, n int, opt Pub
 func (p *producer) routeLocked(t *topicState) {
 	for _, u := range t.unrouted {
 		b := u.batch
-		p.gathered += b.bytes()
+		p.gatheredBytes += b.bytes()
 		switch q, err := t.pick(u.key, b.bytes(), u.opt); {
 		case err != nil:
 			p.finishLocked(b, err)
@@ -64,7 +64,9 @@ func (p *producer) routeLocked(t *topicState) {
 func (b *pubBatch) merge(other *pubBatch) {
 	to := &b.parts[0]
 	from := &other.parts[0]
-	other.stored = append(other.stored, protocol.PublishedBatch{Offset: int64(to.Count)}) // relative until then
+
+	// The offset is relative to b, until completeWithMerged adds the offset of b.
+	other.stored = append(other.stored, protocol.PublishedBatch{Offset: int64(to.Count)})
 	to.Records = append(to.Records, from.Records...)
 	to.Count += from.Count
 	from.Records = nil
@@ -100,7 +102,7 @@ func (p *producer) failUnroutedLocked(t *topicState, n int, err error) {
 func (p *producer) expireUnroutedLocked(t *topicState, now time.Time, lastErr error) {
 	limit := p.client.opts.RequestTimeout
 	n := 0
-	for n < len(t.unrouted) && now.Sub(t.unrouted[n].batch.born) > limit {
+	for n < len(t.unrouted) && now.Sub(t.unrouted[n].batch.created) > limit {
 		n++
 	}
 	if n == 0 {

@@ -10,18 +10,18 @@ import (
 )
 
 // createClusterGroup makes a topic with records, and a group that consumes it.
-func (s *testCluster) createClusterGroup(records int, spec client.GroupSpec) *client.Client {
-	s.t.Helper()
-	c := s.dial(s.Leader())
-	if _, err := c.Topics().Create(s.t.Context(), "orders", client.TopicSpec{}); err != nil {
-		s.t.Fatal(err)
+func (c *testCluster) createClusterGroup(records int, spec client.GroupSpec) *client.Client {
+	c.t.Helper()
+	cl := c.dial(c.Leader())
+	if _, err := cl.Topics().Create(c.t.Context(), "orders", client.TopicSpec{}); err != nil {
+		c.t.Fatal(err)
 	}
-	publishMany(s.t, c, records)
+	publishMany(c.t, cl, records)
 	spec.Topics = []string{"orders"}
-	if _, err := c.Groups().Create(s.t.Context(), "billing", spec, client.Earliest()); err != nil {
-		s.t.Fatal(err)
+	if _, err := cl.Groups().Create(c.t.Context(), "billing", spec, client.Earliest()); err != nil {
+		c.t.Fatal(err)
 	}
-	return c
+	return cl
 }
 
 // member is a member of the group on a node, whose client stays there.

@@ -173,48 +173,48 @@ func (c *testCluster) moves() (n int) {
 }
 
 // stayed checks that the client still uses its first connection.
-func (s *testCluster) stayed(c *client.Client) {
-	s.t.Helper()
-	if _, err := c.WhoAmI(s.t.Context()); err != nil { // its answer comes after all others
-		s.t.Error(err)
+func (c *testCluster) stayed(cl *client.Client) {
+	c.t.Helper()
+	if _, err := cl.WhoAmI(c.t.Context()); err != nil { // its answer comes after all others
+		c.t.Error(err)
 	}
-	s.moves()
-	for _, e := range s.heard {
+	c.moves()
+	for _, e := range c.heard {
 		if lost, ok := e.(*client.DisconnectedEvent); ok {
-			s.t.Errorf("the client's own connection was lost: %v", lost)
+			c.t.Errorf("the client's own connection was lost: %v", lost)
 		}
 	}
 }
 
 // publish publishes records [from, to), one every 10 ms, and checks that each is acknowledged at its own offset.
-func (s *testCluster) publish(c *client.Client, from, to int) {
-	s.t.Helper()
+func (c *testCluster) publish(cl *client.Client, from, to int) {
+	c.t.Helper()
 	var futures []*client.Future
 	for i := from; i < to; i++ {
-		futures = append(futures, c.PublishAsync(s.t.Context(), "orders", client.Record{Body: body(i)}))
+		futures = append(futures, cl.PublishAsync(c.t.Context(), "orders", client.Record{Body: body(i)}))
 		time.Sleep(10 * time.Millisecond)
 	}
 	for i, f := range futures {
-		if ack, err := f.Wait(s.t.Context()); err != nil || ack.Offset != int64(from+i) {
-			s.t.Fatalf("record %d: %+v, %v", from+i, ack, err)
+		if ack, err := f.Wait(c.t.Context()); err != nil || ack.Offset != int64(from+i) {
+			c.t.Fatalf("record %d: %+v, %v", from+i, ack, err)
 		}
 	}
 }
 
 // holds checks that exactly records 0 to n-1 are stored, in order.
-func (s *testCluster) holds(c *client.Client, n int) {
-	s.t.Helper()
-	sub := subscribe(s.t, c, client.SubscribeOptions{From: client.Earliest(), StopAtEnd: true})
+func (c *testCluster) holds(cl *client.Client, n int) {
+	c.t.Helper()
+	sub := subscribe(c.t, cl, client.SubscribeOptions{From: client.Earliest(), StopAtEnd: true})
 	i := 0
-	for m, err := range sub.Messages(s.t.Context()) {
+	for m, err := range sub.Messages(c.t.Context()) {
 		if err != nil || m.Offset != int64(i) || string(m.Body) != string(body(i)) {
-			s.t.Fatalf("offset %d where record %d should be: %v", m.Offset, i, err)
+			c.t.Fatalf("offset %d where record %d should be: %v", m.Offset, i, err)
 		}
 		i++
 	}
 
 	if i != n {
-		s.t.Errorf("%d records, want %d", i, n)
+		c.t.Errorf("%d records, want %d", i, n)
 	}
 }
 
