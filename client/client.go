@@ -107,7 +107,7 @@ func dial(ctx context.Context, opts Options, first *firstRecord) (*Client, error
 	}
 
 	// The producer must know of the first record before readLoop starts and reads its answer.
-	if first != nil {
+	if first != nil && !first.withheld {
 		c.producer.adopt(s, first)
 	}
 

@@ -84,6 +84,12 @@ func (c *Client) connectAt(ctx context.Context, server, address string, first *f
 	ctx, cancel := context.WithTimeout(ctx, c.opts.DialTimeout)
 	defer cancel()
 
+	// If the client has learned a fence, this server may belong to the replaced cluster, which must not get the record.
+	if first != nil && !c.fences.isEmpty() {
+		first.withheld = true
+		first = nil
+	}
+
 	raw, err := c.opts.dial(ctx, address)
 	if err != nil {
 		return nil, &ConnectError{Server: server, Err: err}

@@ -38,6 +38,7 @@ type firstRecord struct {
 	record    batch.Record
 	partition uint32  // see protocol.ResolvedTopic.Route
 	future    *Future // nil if the broker could not route the record, so it must be published again
+	withheld  bool    // the latest attempt has not sent the record
 }
 
 // firstBytesMax limits a firstRecord. A broker that refuses the client still reads that many bytes before it closes the

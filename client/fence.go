@@ -77,6 +77,12 @@ func (l *fenceList) add(f protocol.Fence) {
 	l.list = append(l.list[max(len(l.list)+1-protocol.FencesMax, 0):], f)
 }
 
+func (l *fenceList) isEmpty() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.list) == 0
+}
+
 // of returns the fence for a cluster, or nil.
 func (l *fenceList) of(cluster string) *protocol.Fence {
 	l.mu.Lock()
