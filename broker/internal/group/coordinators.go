@@ -226,7 +226,7 @@ func (c *Coordinators) Register(g *state.Group, m *Member, held []protocol.HeldR
 }
 
 // coordinatorOf returns the coordinator of a group and creates it if necessary. It is nil if this node is not the
-// leader.
+// leader, or if the group was reset after the caller had read g.
 func (c *Coordinators) coordinatorOf(g *state.Group) *coordinator {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -238,6 +238,9 @@ func (c *Coordinators) coordinatorOf(g *state.Group) *coordinator {
 	coord := c.byGroup[g.ID]
 	if coord != nil && coord.resets == g.Resets {
 		return coord
+	}
+	if coord != nil && coord.resets > g.Resets {
+		return nil
 	}
 	if coord != nil {
 		// The group was reset, so the old leases and positions mean nothing.
