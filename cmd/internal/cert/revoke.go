@@ -165,7 +165,7 @@ func silentNodes(list []string) string {
 	if len(list) == 0 {
 		return ""
 	}
-	return " These nodes did not answer: " + strings.Join(list, ", ")
+	return ". These nodes did not answer: " + strings.Join(list, ", ")
 }
 
 func newRevokeRemove(a *cli.App) *cobra.Command {

@@ -103,7 +103,11 @@ func newPolicyExplain(a *cli.App) *cobra.Command {
 				return cli.UsageError("policy explain: --action: %w", err)
 			}
 
-			// An action has one kind of resource, so only one of --topic, --for and --group is expected.
+			// An action has one kind of resource, so only one of --topic, --for and --group can apply.
+			if topic != "" && issued != "" || groupName != "" && topic+issued != "" {
+				return cli.UsageError("policy explain: give only one of --topic, --group and --for")
+			}
+
 			resource := topic + issued
 			if groupName != "" {
 				resource = "group:" + groupName

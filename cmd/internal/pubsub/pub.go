@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"sync"
 
 	"github.com/spf13/cobra"
@@ -121,6 +122,8 @@ func (o *pubOptions) check(body []string) error {
 		return cli.UsageError("pub: -n must be at least 1, and does not work with --lines, --jsonl or --atomic")
 	case o.tombstone && (input || o.file != "" || len(body) > 0):
 		return cli.UsageError(`pub: --tombstone takes no body and no input; in JSON lines, write "body": null`)
+	case o.partition > math.MaxInt32:
+		return cli.UsageError("pub: --partition %d is too large for any topic", o.partition)
 	case o.partition < -1:
 		return cli.UsageError("pub: --partition must not be negative")
 	case o.rate < 0:

@@ -31,8 +31,9 @@ type item struct {
 
 // input yields the records of a pub command.
 type input struct {
-	read   func() (*item, error) // returns nil at the end of the input
-	source io.Closer             // the file of -f, or nil
+	read    func() (*item, error) // returns nil at the end of the input
+	source  io.Closer             // the file of -f, or nil
+	regular bool                  // source is a regular file, so reading never waits for a writer
 }
 
 // newInput checks the flags and opens the input.
@@ -64,6 +65,9 @@ func openInput(a *cli.App, o *pubOptions, base client.Record, body []string) (*i
 			return nil, cli.UsageError("pub: %w", err)
 		}
 		r, in.source = f, f
+
+		info, err := f.Stat()
+		in.regular = err == nil && info.Mode().IsRegular()
 	}
 
 	switch {
@@ -167,7 +171,7 @@ func (in *input) next(ctx context.Context) (*item, error) {
 		item *item
 		err  error
 	}
-	if in.source == nil { // standard input may block
+	if !in.regular { // standard input and pipes may block
 		got := make(chan result, 1)
 		go func() {
 			i, err := in.read()
