@@ -33,6 +33,7 @@ var Group = newTable("group", checkGroup,
 		Doc: "Deliver only records with all these headers."},
 )
 
+// checkGroup checks the rules that involve several values of a group's settings.
 func checkGroup(s *protocol.GroupSpec) error {
 	if len(s.Topics) == 0 {
 		return errors.New("a group needs a topic")
@@ -48,6 +49,8 @@ func checkGroup(s *protocol.GroupSpec) error {
 		if f.Nil && len(f.Value) > 0 {
 			return fmt.Errorf("header %q cannot be nil and have a value", f.Name)
 		}
+
+		// Table.Same compares encodings, so equal sets of filters must have the same order.
 		if i > 0 && protocol.CompareFilters(f, s.Filters[i-1]) <= 0 {
 			return fmt.Errorf("header %q is listed twice, or the headers are not sorted", f.Name)
 		}

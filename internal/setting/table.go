@@ -15,30 +15,31 @@ import (
 
 // Setting is one row of a table.
 type Setting struct {
-	Number  uint8  // in commands and checkpoints; rising, and never used again
-	Name    string // in every interface; the field of the spec has it as its JSON name
+	Number  uint8  // identifies the setting in commands and checkpoints; rises with each row, never reused
+	Name    string // its name in every interface, and the JSON name of its field in the spec
 	Type    Type
-	Choices []string // of a Choice
-	Default string   // replaces the zero value; "" = none
-	Limit   bool     // 0 means no limit
-	Max     uint64   // of a number, a duration in nanoseconds, or the bytes of a Text; 0 = the most of its type
-	With    string   // an earlier Bool, without which this setting must be zero
-	Fixed   bool     // it cannot change
+	Choices []string // the allowed values, if Type is Choice
+	Default string   // replaces the zero value; empty if there is no default
+	Limit   bool     // The setting is a limit, and its value 0 means unlimited.
+	Max     uint64   // the highest number, nanoseconds, or bytes of a Text; 0 means the maximum of the type
+	With    string   // the name of an earlier Bool setting; unless that is true, this one must be zero
+	Fixed   bool     // The setting cannot change after creation.
 
-	Since format.ClusterVersion // that added it; before, the setting is zero
-	Kafka string                // its name among the configs of a Kafka topic; "" = none
-	Doc   string                // for the OpenAPI document
+	Since format.ClusterVersion // the cluster version that added the setting; in older ones it is zero
+	Kafka string                // its name among the configs of a Kafka topic; empty if it has none
+	Doc   string                // its description in the OpenAPI document
 
-	field int // its index in the spec
+	field int // the index of its field in the spec
 }
 
 // Table has the settings of one kind of resource. S is its spec, a struct with one field for each setting.
 type Table[S any] struct {
 	Rows  []Setting
-	noun  string
-	check func(*S) error // of settings that depend on each other
+	noun  string         // names the resource in error texts
+	check func(*S) error // checks the settings that depend on each other
 }
 
+// newTable matches each row to a field of S. It panics at program start if the rows and the fields differ.
 func newTable[S any](noun string, check func(*S) error, rows ...Setting) *Table[S] {
 	fields := reflect.VisibleFields(reflect.TypeFor[S]())
 	for i := range rows {
@@ -71,6 +72,7 @@ func (t *Table[S]) Find(spec *S, name string) (Value, error) {
 	if i := slices.IndexFunc(t.Rows, func(r Setting) bool { return r.Name == name }); i >= 0 {
 		return t.value(spec, i), nil
 	}
+
 	var names []string
 	for _, r := range t.Rows {
 		names = append(names, r.Name)
@@ -78,7 +80,7 @@ func (t *Table[S]) Find(spec *S, name string) (Value, error) {
 	return Value{}, fmt.Errorf("a %s has no setting %.64q; it has %s", t.noun, name, strings.Join(names, ", "))
 }
 
-// given yields the settings of a change: those that are not zero, and those that reset names.
+// given yields the settings that a request sets: those that are not zero in spec, and those listed in reset.
 func (t *Table[S]) given(spec *S, reset []string) iter.Seq[Value] {
 	return func(yield func(Value) bool) {
 		for v := range t.Values(spec) {
@@ -89,13 +91,15 @@ func (t *Table[S]) given(spec *S, reset []string) iter.Seq[Value] {
 	}
 }
 
-// Check checks each value and name of a request by itself. Only what passes can be stored without a change of meaning.
+// Check checks each value and each name in reset on its own. Call it before you encode a request: encoding could change
+// the meaning of an invalid value, such as a duration below 1ms.
 func (t *Table[S]) Check(spec *S, reset []string) error {
 	for _, name := range reset {
 		if _, err := t.Find(spec, name); err != nil {
 			return err
 		}
 	}
+
 	for v := range t.Values(spec) {
 		if err := v.check(); err != nil {
 			return fmt.Errorf("%s: %w", v.Name, err)
@@ -110,6 +114,7 @@ func (t *Table[S]) CheckChange(spec *S, reset []string, version format.ClusterVe
 	if err := t.Check(spec, reset); err != nil {
 		return nil, err
 	}
+
 	err = fmt.Errorf("there is nothing to change; give at least one setting of the %s", t.noun)
 	for v := range t.given(spec, reset) {
 		err = nil
@@ -139,7 +144,8 @@ func (t *Table[S]) Complete(spec *S, version format.ClusterVersion) error {
 	return t.check(spec)
 }
 
-// Applies reports whether a setting of spec has a meaning; see Setting.With.
+// Applies reports whether a setting has an effect in spec. It has none while the setting that Setting.With names is
+// off.
 func (t *Table[S]) Applies(spec *S, v Value) bool {
 	if v.With == "" {
 		return true
@@ -148,21 +154,25 @@ func (t *Table[S]) Applies(spec *S, v Value) bool {
 	return !with.IsZero()
 }
 
-// Alter returns old with the settings that are not zero in change, and with the defaults of the others that reset
-// names. Settings that lose their meaning are dropped. The result is complete.
+// Alter returns a changed copy of old. Settings that are not zero in change get that value, and other settings listed
+// in reset get their default. Settings that no longer apply are cleared. The result has passed Complete.
 func (t *Table[S]) Alter(old, change *S, reset []string, version format.ClusterVersion) (S, error) {
 	next := *old
+
+	// Setting.With names an earlier row, so Applies already sees the new value of that row.
 	for i := range t.Rows {
 		v := t.value(&next, i)
 		to := t.value(change, i)
 		switch applies := t.Applies(&next, v); {
-		case !applies && to.String() == v.String(): // the change only repeats it
+		case !applies && to.String() == v.String(): // Merely repeating the old value is no error.
 			v.Clear()
 		case !applies, !to.IsZero(), slices.Contains(reset, v.Name):
+			// If the setting does not apply, this clears it, or sets a new value that Complete refuses.
 			v.field.Set(to.field)
 		}
 	}
 
+	// Fixed settings are compared after the defaults are filled in, so that a reset to the same value passes.
 	err := t.Complete(&next, version)
 	for i := range t.Rows {
 		if v := t.value(&next, i); err == nil && v.Fixed && v.String() != t.value(old, i).String() {
@@ -186,9 +196,11 @@ func (t *Table[S]) Since(spec *S, reset []string) (version format.ClusterVersion
 	return version
 }
 
-// Fields visits settings as commands and checkpoints store them: one list of [number, value], by rising number. It has
-// the settings that are not zero. For a change, it also has those in reset, with their zero value; otherwise reset is
-// nil. So a new setting needs no new kind of command, and changes no checkpoint until somebody uses it.
+// Fields encodes or decodes settings as commands and checkpoints store them: a list of [number, value] pairs, sorted by
+// number. Settings that are zero are left out. So a new setting needs no new kind of command, and changes no checkpoint
+// until somebody uses it.
+//
+// reset is nil unless the command alters settings. The settings that it names are stored with their zero value.
 func (t *Table[S]) Fields(f *codec.Fields, spec *S, reset *[]string) {
 	var pairs []Value
 	switch {
@@ -223,6 +235,8 @@ func (t *Table[S]) readPair(f *codec.Fields, spec *S, reset *[]string, last uint
 
 	v := t.value(spec, i)
 	v.visit(f)
+
+	// A stored zero value means a reset, which only a command that alters settings may contain.
 	if v.IsZero() {
 		f.Require(reset != nil, codec.ErrRange)
 		if reset != nil {

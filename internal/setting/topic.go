@@ -47,6 +47,7 @@ var Topic = newTable("topic", checkTopic,
 		Doc: "Records move at this age. Without it, they move when a disk is half full."},
 )
 
+// checkTopic refuses combinations of settings that contradict each other.
 func checkTopic(s *protocol.TopicSpec) error {
 	if s.CompactWithin > 0 && s.CompactWithin < s.MinAge {
 		return errors.New("compact_within (max.compaction.lag.ms) must be at least min_age (min.compaction.lag.ms)")
@@ -60,7 +61,6 @@ func checkTopic(s *protocol.TopicSpec) error {
 	if s.Tiered && s.Queue {
 		return errors.New("a queue deletes what is acknowledged, so it cannot be tiered; use a group on a plain topic")
 	}
-
 	if s.Compact && s.MaxRecords > 0 {
 		return errors.New("max_records counts offsets, so it would delete keys of a compacted topic that has few " +
 			"records; use max_bytes instead")
@@ -68,7 +68,7 @@ func checkTopic(s *protocol.TopicSpec) error {
 	return nil
 }
 
-// CheckPartitions reports whether a topic that has some partitions can get the number in its new settings.
+// CheckPartitions checks that a topic may go from have partitions to the number in its new settings.
 func CheckPartitions(name topic.Name, have uint32, s *protocol.TopicSpec) error {
 	switch want := s.Partitions; {
 	case want < have:

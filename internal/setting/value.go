@@ -39,7 +39,7 @@ const (
 // List reports whether a setting has several values.
 func (t Type) List() bool { return t >= Durations }
 
-// Limits of stored values. Those of requests, in the tags of the specs, must not be higher.
+// Limits of stored values. The limits of requests, which are in the struct tags of the specs, must not be higher.
 const (
 	textBytesMax = 255
 	valuesMax    = 64
@@ -60,8 +60,9 @@ func (v Value) IsZero() bool { return v.field.IsZero() || v.Type.List() && v.fie
 // Clear sets the zero value.
 func (v Value) Clear() { v.field.SetZero() }
 
-// Set reads a value as people write it. For a list it adds one, or several durations that commas separate. The
-// empty text stands for the default.
+// Set parses a value as people write it, and checks it. An empty text clears the setting, which selects its default.
+// For a list, Set appends, so that a flag can be repeated; durations may also be separated by commas. After an error,
+// the field may hold an invalid value.
 func (v Value) Set(text string) (err error) {
 	if text == "" {
 		v.Clear()
@@ -70,7 +71,8 @@ func (v Value) Set(text string) (err error) {
 
 	switch p := v.Pointer().(type) {
 	case *bool:
-		if *p, err = strconv.ParseBool(text); err != nil {
+		*p, err = strconv.ParseBool(text)
+		if err != nil {
 			err = fmt.Errorf("%.64q is neither true nor false", text)
 		}
 	case *uint32, *uint64:
@@ -79,15 +81,16 @@ func (v Value) Set(text string) (err error) {
 		*p, err = units.ParseDuration(text)
 	case *[]time.Duration:
 		for item := range strings.SplitSeq(text, ",") {
-			d, wrong := units.ParseDuration(item)
-			*p, err = append(*p, d), cmp.Or(err, wrong)
+			d, parseErr := units.ParseDuration(item)
+			*p = append(*p, d)
+			err = cmp.Or(err, parseErr)
 		}
 	case *[]string:
 		*p = append(*p, text)
 	case *[]protocol.HeaderFilter:
 		*p = append(*p, protocol.HeaderFilter{})
 		err = (*p)[len(*p)-1].Set(text)
-	default:
+	default: // Text and Choice. A Choice can have its own string type, so this needs reflection.
 		v.field.SetString(text)
 	}
 
@@ -100,9 +103,10 @@ func (v Value) setNumber(text string) error {
 		v.field.SetUint(n)
 		return err
 	}
+
 	n, err := strconv.ParseUint(text, 10, v.field.Type().Bits())
 	if err != nil {
-		return fmt.Errorf("%.64q is not a whole number from 0 to %d", text, v.most())
+		return fmt.Errorf("%.64q is not a whole number from 0 to %d", text, v.maximum())
 	}
 	v.field.SetUint(n)
 	return nil
@@ -116,16 +120,20 @@ func (v Value) SetJSON(value json.RawMessage) error {
 	case bytes.Equal(value, []byte("null")):
 		return nil
 	case v.Type.List():
-		if items = nil; json.Unmarshal(value, &items) != nil || len(items) > valuesMax {
+		items = nil // Otherwise Unmarshal would reuse the first item, and overwrite value.
+		if json.Unmarshal(value, &items) != nil || len(items) > valuesMax {
 			return fmt.Errorf("give an array of at most %d values", valuesMax)
 		}
 	}
 
 	for _, item := range items {
+		// A JSON string is unquoted. For a number or a bool that fails, and Set parses the raw text.
 		text := string(item)
 		if json.Unmarshal(item, &text) != nil && (v.Type == Text || v.Type == Patterns) {
 			return fmt.Errorf("%.64s is not a string", item)
 		}
+
+		// Set would take an empty text as a request to clear the whole list.
 		if v.Type.List() && (text == "" || string(item) == "null") {
 			return errors.New("the array has an empty value")
 		}
@@ -152,13 +160,13 @@ func (v Value) String() string {
 	}
 
 	if v.Type.List() {
-		return text[1 : len(text)-1]
+		return text[1 : len(text)-1] // This drops the brackets that fmt puts around a slice.
 	}
 	return text
 }
 
-// most is the highest number, duration in nanoseconds, or length of a text.
-func (v Value) most() uint64 {
+// maximum returns the highest allowed number, duration in nanoseconds, or length of a text.
+func (v Value) maximum() uint64 {
 	switch v.Type {
 	case Count:
 		return cmp.Or(v.Max, math.MaxUint32)
@@ -168,15 +176,16 @@ func (v Value) most() uint64 {
 	return cmp.Or(v.Max, math.MaxInt64)
 }
 
+// check checks the value against the range or syntax of its type. For a list, it returns the first error.
 func (v Value) check() (err error) {
 	switch v.Type {
 	case Count, Number, Size:
-		if n := v.field.Uint(); n > v.most() {
-			return fmt.Errorf("%d is too much; give at most %d", n, v.most())
+		if n := v.field.Uint(); n > v.maximum() {
+			return fmt.Errorf("%d is too much; give at most %d", n, v.maximum())
 		}
 	case Text:
-		if n := v.field.Len(); uint64(n) > v.most() {
-			return fmt.Errorf("%d bytes are too many; give at most %d", n, v.most())
+		if n := v.field.Len(); uint64(n) > v.maximum() {
+			return fmt.Errorf("%d bytes are too many; give at most %d", n, v.maximum())
 		}
 	case Duration:
 		return v.checkDuration(time.Duration(v.field.Int()))
@@ -190,24 +199,24 @@ func (v Value) check() (err error) {
 		}
 	case Patterns:
 		for _, text := range *v.Pointer().(*[]string) {
-			_, wrong := topic.ParsePattern(text)
-			err = cmp.Or(err, wrong)
+			_, parseErr := topic.ParsePattern(text)
+			err = cmp.Or(err, parseErr)
 		}
 	}
 	return err
 }
 
 func (v Value) checkDuration(d time.Duration) error {
-	switch most := time.Duration(v.most()); {
-	case d != 0 && d < time.Millisecond: // it would be stored as 0, which has another meaning
+	switch limit := time.Duration(v.maximum()); {
+	case d != 0 && d < time.Millisecond: // It would be stored as 0 ms, which has another meaning.
 		return fmt.Errorf("%v is too short; give at least 1ms, or 0s", d)
-	case d > most:
-		return fmt.Errorf("%v is too long; give at most %v", units.Duration(d), units.Duration(most))
+	case d > limit:
+		return fmt.Errorf("%v is too long; give at most %v", units.Duration(d), units.Duration(limit))
 	}
 	return nil
 }
 
-// visit writes or reads the stored value.
+// visit encodes or decodes the stored form of the value.
 func (v Value) visit(f *codec.Fields) {
 	str := func(f *codec.Fields, s *string) { codec.Str(f, s, textBytesMax) }
 	switch p := v.Pointer().(type) {
@@ -229,9 +238,9 @@ func (v Value) visit(f *codec.Fields) {
 			f.Bin(&h.Value, textBytesMax)
 			f.Bool(&h.Nil)
 		})
-	default:
+	default: // Text and Choice. Only decoding may set the field, because other goroutines can be reading the spec.
 		text := v.field.String()
-		codec.Str(f, &text, int(v.most()))
+		codec.Str(f, &text, int(v.maximum()))
 		if f.Reading() {
 			v.field.SetString(text)
 		}
