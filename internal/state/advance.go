@@ -6,8 +6,8 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/codec"
 )
 
-// AdvanceTime moves log time forward to ToMs (unix ms). The leader proposes it after the whole cluster was stopped,
-// when nobody counted the time. Log time never goes back, so a repeat changes nothing.
+// AdvanceTime moves log time forward to ToMs (unix ms). Log time stands still while the whole cluster is stopped, so
+// the leader proposes this command after such a stop. Log time never goes back, so a repeat changes nothing.
 type AdvanceTime struct {
 	ToMs int64
 }
@@ -16,7 +16,7 @@ func (c *AdvanceTime) fields(f *codec.Fields) {
 	codec.UintMax(f, &c.ToMs, timeMsMax)
 }
 
-// Advance is one such step of log time.
+// Advance is one jump of log time, made by an AdvanceTime.
 type Advance struct {
 	AtMs int64 // log time after the step
 	ByMs int64
@@ -33,15 +33,17 @@ func (m *Machine) onAdvanceTime(c *AdvanceTime, _ *Effects) Result {
 	if by <= 0 {
 		return Result{}
 	}
-	if m.next.timeMs > 0 { // else log time only begins
+
+	if m.next.timeMs > 0 { // Otherwise log time begins with this command, and nothing can have aged.
 		m.next.advances = withAdvance(m.next.advances, Advance{AtMs: c.ToMs, ByMs: by})
 		m.producers.postpone(by)
 	}
+
 	m.next.timeMs = c.ToMs
 	return Result{}
 }
 
-// withAdvance returns a new list, because views share the old one.
+// withAdvance returns the list with one more advance. It makes a new list, because views share the old one.
 func withAdvance(old []Advance, a Advance) []Advance {
 	list := append(make([]Advance, 0, len(old)+1), old...)
 	if len(list) == advancesMax {
@@ -71,11 +73,12 @@ func (ps *producers) postpone(byMs int64) {
 	}
 }
 
-// writeAdvances writes no chunk if log time was never advanced.
+// writeAdvances writes the jumps of log time. It writes no chunk if there were none.
 func (c *Checkpoint) writeAdvances(w *chunkWriter) {
 	if len(c.view.advances) == 0 {
 		return
 	}
+
 	w.begin(chunkTime)
 	w.buf = codec.AppendArray(w.buf, 2*len(c.view.advances))
 	for _, a := range c.view.advances {
@@ -83,8 +86,8 @@ func (c *Checkpoint) writeAdvances(w *chunkWriter) {
 	}
 }
 
-// advances reads the only item of the chunk of time.
-func (r *restorer) advances(c *codec.Cursor) error {
+// readAdvances reads the only item of the chunk of time.
+func (r *restorer) readAdvances(c *codec.Cursor) error {
 	v := &r.m.next
 	n := c.Array(2 * advancesMax)
 	if len(v.advances) > 0 || n%2 != 0 || n == 0 {

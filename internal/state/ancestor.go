@@ -9,34 +9,36 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// Epoch tells a cluster from its ancestors: every recovery and restore raises it, and nothing else does. Kafka clients
-// get it as the leader epoch of all partitions (docs/decisions/0700).
+// Epoch distinguishes a cluster from its ancestors. A recovery, a restore or an Unfence raises it; an election does
+// not. Kafka clients get it as the leader epoch of all partitions (docs/decisions/0700).
 type Epoch uint32
 
 const (
 	// FirstEpoch is not 0, because some Kafka clients send 0 when they mean none.
 	FirstEpoch Epoch = 1
-	// RecoverEpochMax is the highest one that a Recover can ask for. It leaves room for later recoveries in 31 bits.
+
+	// RecoverEpochMax is the highest epoch that a Recover can ask for. It leaves room for later recoveries within Kafka's
+	// 31 bits.
 	RecoverEpochMax Epoch = 2_000_000_000
 
-	ancestorsMax = 32 // beyond it, the oldest one is forgotten
+	ancestorsMax = 32 // Beyond this number, the oldest ancestor is forgotten.
 )
 
-// Ancestor is a cluster from which this one was recovered or restored, as of the last entry that both have. It may have
-// had more entries: the lost tail.
+// Ancestor is a cluster from which this one was recovered or restored, as of the last entry that both have. The
+// ancestor may have had later entries, which are called the lost tail.
 type Ancestor struct {
 	Cluster string
 	Epoch   Epoch
 	Index   uint64
 	Chain   Chain
 	TimeMs  int64    // log time, unix ms
-	Members []Member // that were neither removed nor standbys, with only the fields of SetMember
+	Members []Member // its nodes, except removed ones and standbys; only the fields of SetMember are set
 
-	ends []Position // of all its partitions, by id
+	ends []Position // the end offsets of all its partitions, sorted by partition id
 }
 
-// End returns the offset after the last record that this cluster has taken over in a partition, and whether the
-// ancestor had the partition.
+// End returns the offset after the last record of a partition that this cluster has inherited from the ancestor. It
+// returns false if the ancestor did not have the partition.
 func (a *Ancestor) End(id topic.PartitionID) (topic.Offset, bool) {
 	i, ok := slices.BinarySearchFunc(a.ends, id, func(p Position, id topic.PartitionID) int {
 		return cmp.Compare(p.Partition, id)
@@ -69,7 +71,7 @@ func (v *View) EndOfEpoch(id topic.PartitionID, e Epoch) (Epoch, topic.Offset) {
 	return e, 0
 }
 
-// epochOf returns the epoch in which an offset was given out, or would be.
+// epochOf returns the epoch in which an offset was assigned. For a future offset, that is the current epoch.
 func (v *View) epochOf(id topic.PartitionID, at topic.Offset) Epoch {
 	for _, a := range v.ancestors {
 		if end, _ := a.End(id); at < end {
@@ -84,10 +86,10 @@ func (m *Machine) addAncestor() {
 	old := m.View()
 	a := &Ancestor{Cluster: m.next.clusterID, Epoch: m.next.epoch, Index: old.applied, Chain: old.chain,
 		TimeMs: old.timeMs}
-	for k := range old.members.all() {
-		if !k.Removed && !k.Standby {
+	for member := range old.members.all() {
+		if !member.Removed && !member.Standby {
 			a.Members = append(a.Members,
-				Member{Node: k.Node, Disk: k.Disk, Peer: k.Peer, Client: k.Client, Software: k.Software})
+				Member{Node: member.Node, Disk: member.Disk, Peer: member.Peer, Client: member.Client, Software: member.Software})
 		}
 	}
 
@@ -119,8 +121,8 @@ func ancestorEndItem(end *Position) itemFields {
 	return func(f *codec.Fields) { tag(f, ancestorEndTag); end.fields(f) }
 }
 
-// ancestors writes no chunk if there are none.
-func (c *Checkpoint) ancestors(w *chunkWriter) {
+// writeAncestors writes each ancestor, followed by its end offsets. It writes no chunk if there are no ancestors.
+func (c *Checkpoint) writeAncestors(w *chunkWriter) {
 	if len(c.view.ancestors) > 0 {
 		w.begin(chunkAncestors)
 	}
@@ -130,14 +132,17 @@ func (c *Checkpoint) ancestors(w *chunkWriter) {
 	}
 }
 
-// ancestor reads an ancestor, or an end of the last one.
-func (r *restorer) ancestor(c *codec.Cursor) error {
+// readAncestor reads an ancestor, or an end offset of the ancestor that was read last.
+func (r *restorer) readAncestor(c *codec.Cursor) error {
 	v := &r.m.next
 	n := len(v.ancestors)
 	if n == 0 || tagOf(*c) == ancestorTag {
 		a := new(Ancestor)
-		if read(c, a.item) && (n == ancestorsMax || a.Epoch >= v.epoch || n > 0 && a.Epoch <= v.ancestors[n-1].Epoch) {
-			return checkpointError("ancestor %q is out of order, or one too many", a.Cluster)
+		if read(c, a.item) {
+			inOrder := a.Epoch < v.epoch && (n == 0 || a.Epoch > v.ancestors[n-1].Epoch)
+			if n == ancestorsMax || !inOrder {
+				return checkpointError("ancestor %q is out of order, or one too many", a.Cluster)
+			}
 		}
 		v.ancestors = append(v.ancestors, a)
 		return nil

@@ -9,14 +9,17 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// From cluster version 2 on, a queue counts only the groups that are attached to it (docs/decisions/0890).
+// From cluster version 2 on, a queue keeps records only for the groups that are attached to it (docs/decisions/0890).
+// Such a group is said to count for the queue.
 //
-// The state machine knows no policy. So the node that proposes a command lists the queues on which its caller has a
-// right, as of the index that this node has seen. For the groups that exist before a queue does, a review decides:
+// Attaching needs a right on the queue, but the state machine does not evaluate the policy. So the node that proposes a
+// command lists the queues on which its caller has a right, as of the last entry that this node has applied. Groups
+// that are older than a queue are attached by a review, which checks the rights of their past users:
 //
 //	a topic becomes a queue --> unreviewed: deletes nothing --ReviewQueue--> reviewed
 //	                                 ^                                          |
-//	                                 +-- a group's command had not seen it -----+
+//	                                 +------------------------------------------+
+//	                  a command of a matching group was prepared before the queue existed
 
 // attachmentsSince is the first cluster version with attachments.
 const attachmentsSince format.ClusterVersion = 2
@@ -27,10 +30,10 @@ const GroupUsersMax = 1_000
 // Attachment says that a queue keeps its records for a group. It never changes.
 type Attachment struct {
 	Queue, Group topic.Name
-	By           string // who had the right; "" if the group counted before the upgrade was finalized
+	By           string // the identity whose right attached the group; empty if finalizing the upgrade did
 
-	// Subscribers says that identities with only subscribe may commit in this Kafka group. Otherwise they could make the
-	// group skip the jobs of those who may consume.
+	// Subscribers says that identities with only the right subscribe may commit in this Kafka group. It is cleared once a
+	// consumer uses the group, because a subscriber's commit could make the consumers skip jobs.
 	Subscribers bool
 
 	consumers []Holder // The commits of these identities let the queue delete records.
@@ -41,6 +44,7 @@ func (a *Attachment) HasConsumer(principal string) bool {
 	return slices.Contains(a.consumers, HolderOf(principal))
 }
 
+// bytes estimates the memory of the attachment, which may be nil.
 func (a *Attachment) bytes() int {
 	if a == nil {
 		return 0
@@ -51,18 +55,18 @@ func (a *Attachment) bytes() int {
 	return structs + 3*(len(a.Queue)+len(a.Group)) + len(a.By) + len(a.consumers)*len(Holder{})
 }
 
-// queueReview says whether the groups from before a queue are attached to it. It never changes.
+// queueReview says whether the groups that are older than a queue have been attached to it. It never changes.
 type queueReview struct {
 	queue topic.Name
 	since uint64 // the index at which the topic became a queue
-	due   uint64 // a review must have seen this index; 0 if it is reviewed
+	due   uint64 // the index that the proposer of a review must have applied; 0 if no review is due
 }
 
 // groupHistory is what a review needs to know about the past of a group. It never changes.
 type groupHistory struct {
 	group  topic.Name
-	users  []string     // who has joined or altered it, besides its creator; the oldest first
-	topics []topic.Name // to which the last members of an empty Kafka group had subscribed
+	users  []string     // the identities that have joined or altered it, except its creator; the oldest first
+	topics []topic.Name // the subscriptions of the last members of a Kafka group that is empty now
 }
 
 func (h *groupHistory) bytes() (n int) {
@@ -118,7 +122,7 @@ func (a *attachments) put(attachment *Attachment) {
 	a.byGroup.set(namePair(attachment.Group, attachment.Queue), attachment)
 }
 
-// history returns an empty one if the group has none.
+// history returns the history of a group. It is empty, not nil, if nothing is stored.
 func (a *attachments) history(group topic.Name) *groupHistory {
 	if h, ok := a.histories.get(group); ok {
 		return h
@@ -127,7 +131,8 @@ func (a *attachments) history(group topic.Name) *groupHistory {
 	return &groupHistory{group: group}
 }
 
-// HasAttachments reports whether queues count only attached groups. Before that, they count all that match.
+// HasAttachments reports whether queues keep records only for attached groups. In cluster version 1, they keep records
+// for every group that matches.
 func (v *View) HasAttachments() bool { return v.clusterVersion >= attachmentsSince }
 
 // Attachment returns the attachment of a group to a queue, or nil.
@@ -153,7 +158,7 @@ func (v *View) UnreviewedQueues() iter.Seq[topic.Name] {
 	}
 }
 
-// GroupCreator returns who has created a group of either kind. ok is false if there is no such group.
+// GroupCreator returns the identity that created a native or Kafka group. ok is false if there is no such group.
 func (v *View) GroupCreator(name topic.Name) (principal string, ok bool) {
 	if g, ok := v.Group(name); ok {
 		return g.CreatedBy, true
@@ -177,6 +182,7 @@ func (v *View) GroupUsers(name topic.Name) []string {
 
 // QueuesOf returns the queues that a group with these settings consumes, or that get its dead letters.
 func (v *View) QueuesOf(s *GroupSpec) (queues []*Topic) {
+	// Every queue has a review, so a cluster without queues can skip the walk over the topics.
 	if v.HasAttachments() && v.attachments.reviews.len == 0 {
 		return nil
 	}

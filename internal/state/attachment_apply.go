@@ -7,17 +7,17 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// attacher changes the attachments of a machine. Their memory counts for the creator of each group.
+// attacher changes the attachments of a machine. Their memory is charged to the creator of each group.
 type attacher struct{ m *Machine }
 
 // attachPlan is what a command will attach if the limits allow it.
 type attachPlan struct {
 	group   topic.Name
-	spec    *GroupSpec // nil for a Kafka group
-	by      string
-	seen    uint64
-	changed []*Attachment
-	bytes   int // by which the state grows
+	spec    *GroupSpec    // nil for a Kafka group
+	by      string        // the identity that sent the command
+	seen    uint64        // QueueRights.Seen of the command
+	changed []*Attachment // the attachments to add or replace
+	bytes   int           // how much the state will grow
 }
 
 // planAttach works out the attachments that an identity's rights add or change. spec is nil for a Kafka group.
@@ -26,6 +26,7 @@ func (v *View) planAttach(group topic.Name, spec *GroupSpec, by string, rights *
 	isKafka := spec == nil
 
 	for _, right := range rights.Queues {
+		// The proposer made the list from an older state, so the queue or the group may have changed since.
 		queue := v.TopicByIncarnation(right.Queue)
 		if queue == nil || !queue.Spec.Queue {
 			continue
@@ -39,18 +40,23 @@ func (v *View) planAttach(group topic.Name, spec *GroupSpec, by string, rights *
 		if old != nil {
 			next = *old
 		}
+
+		// Once a consumer uses the group, mere subscribers must not commit in it: they could skip its jobs.
 		if right.Consumes && !right.KeepsSubscribers {
 			next.Subscribers = false
 		}
 
-		switch rightChanged := isKafka && next.HasConsumer(by) != right.Consumes; {
+		// Only Kafka groups keep a list of consumers, because they also admit subscribers. The list follows the
+		// identity's current right, in both directions.
+		rightChanged := isKafka && next.HasConsumer(by) != right.Consumes
+		switch {
 		case rightChanged && right.Consumes:
 			next.consumers = withNewest(next.consumers, HolderOf(by))
 		case rightChanged:
 			at := slices.Index(next.consumers, HolderOf(by))
 			next.consumers = slices.Concat(next.consumers[:at], next.consumers[at+1:])
 		case old != nil && old.Subscribers == next.Subscribers:
-			continue
+			continue // The attachment stays as it is.
 		}
 
 		plan.changed = append(plan.changed, &next)
@@ -60,7 +66,7 @@ func (v *View) planAttach(group topic.Name, spec *GroupSpec, by string, rights *
 	return plan
 }
 
-// withNewest returns a copy of a list with one more item, and at most GroupUsersMax.
+// withNewest returns a copy of a list with item appended. It drops the oldest items beyond GroupUsersMax.
 func withNewest[T any](list []T, item T) []T {
 	dropped := max(len(list)+1-GroupUsersMax, 0)
 	return slices.Concat(list[dropped:], []T{item})
@@ -85,7 +91,7 @@ func (c *AttachGroup) Changes(v *View) bool {
 	return isNewUser || len(v.planAttach(c.Group, &g.Spec, c.By, &c.Rights).changed) > 0
 }
 
-// apply carries out a plan for which there is room. Its group must exist by now.
+// apply carries out a plan. The caller has checked the limits, and has stored the group.
 func (a attacher) apply(plan *attachPlan) {
 	view := &a.m.next
 	if !view.HasAttachments() {
@@ -101,7 +107,8 @@ func (a attacher) apply(plan *attachPlan) {
 		return
 	}
 
-	// A queue that the proposer has not seen may have been reviewed without this group or this user.
+	// The proposer could list no right for a queue that it had not seen yet, and that queue's review may have missed this
+	// group or this user. So the review is due again.
 	for _, queue := range view.QueuesOf(plan.spec) {
 		review, _ := view.attachments.reviews.get(queue.Name)
 		if review.since > plan.seen {
@@ -109,6 +116,7 @@ func (a attacher) apply(plan *attachPlan) {
 		}
 	}
 
+	// An altered group is detached from the queues that it no longer uses.
 	for _, attachment := range view.attachments.ofGroup(plan.group) {
 		if !UsesTopic(plan.spec, attachment.Queue) {
 			a.remove(attachment)
@@ -120,24 +128,27 @@ func (a attacher) apply(plan *attachPlan) {
 func (a attacher) applyIfRoom(g *Group, by string, rights *QueueRights) Result {
 	plan := a.m.next.planAttach(g.Name, &g.Spec, by, rights)
 
-	r, ok := a.m.groupBytesRoom(g.CreatedBy, plan.bytes)
-	if ok && !a.m.trial {
+	r, ok := a.m.checkGroupBytes(g.CreatedBy, plan.bytes)
+	if ok && !a.m.dryRun {
 		a.apply(plan)
 	}
 
 	return r
 }
 
+// charge adds bytes, which may be negative, to the memory used by the group's creator.
 func (a attacher) charge(group topic.Name, bytes int) {
 	creator, _ := a.m.next.GroupCreator(group)
 	a.m.usage.groupBytes.add(creator, bytes)
 }
 
-func (a attacher) room(group topic.Name, bytes int) (Result, bool) {
+// checkLimit checks whether the group's creator may use that many more bytes.
+func (a attacher) checkLimit(group topic.Name, bytes int) (Result, bool) {
 	creator, _ := a.m.next.GroupCreator(group)
-	return a.m.groupBytesRoom(creator, bytes)
+	return a.m.checkGroupBytes(creator, bytes)
 }
 
+// put adds or replaces an attachment. It checks no limit.
 func (a attacher) put(attachment *Attachment) {
 	old := a.m.next.Attachment(attachment.Queue, attachment.Group)
 	a.charge(attachment.Group, attachment.bytes()-old.bytes())
@@ -149,7 +160,7 @@ func (a attacher) put(attachment *Attachment) {
 }
 
 // dropOffsetsBeyondTheEnd removes the commits of a Kafka group that cover records which do not exist yet. A queue
-// refuses such commits, but these are from before it was one, or from 0.1.0.
+// refuses such commits, but they may have been made before the topic became a queue, or under release 0.1.0.
 func (a attacher) dropOffsetsBeyondTheEnd(attachment *Attachment) {
 	g, ok := a.m.next.KafkaGroup(attachment.Group)
 	if !ok {
@@ -173,12 +184,12 @@ func (a attacher) remove(attachment *Attachment) {
 	a.m.next.attachments.byGroup.delete(namePair(attachment.Group, attachment.Queue))
 }
 
-// setHistory stores a history if there is room. It refuses nothing, because a group at its limit needs new members to
-// get below it again.
+// setHistory stores a history, or silently keeps the old one if the new one exceeds a limit. It must not fail the
+// command, because a group at its limit needs new members to get below the limit again.
 func (a attacher) setHistory(h *groupHistory) {
 	state := &a.m.next.attachments
 	growth := h.bytes() - state.history(h.group).bytes()
-	if _, ok := a.room(h.group, growth); !ok {
+	if _, ok := a.checkLimit(h.group, growth); !ok {
 		return
 	}
 
@@ -193,7 +204,7 @@ func (a attacher) setHistory(h *groupHistory) {
 // rememberUser notes that an identity has used a group.
 func (a attacher) rememberUser(group topic.Name, principal string) {
 	view := &a.m.next
-	if !view.HasAttachments() || a.m.trial {
+	if !view.HasAttachments() || a.m.dryRun {
 		return
 	}
 
@@ -207,7 +218,7 @@ func (a attacher) rememberUser(group topic.Name, principal string) {
 // rememberMembers notes the members of a Kafka group. If the last ones have just left, it keeps their topics, because
 // a queue may appear while they restart.
 func (a attacher) rememberMembers(g *KafkaGroup, before *KafkaGeneration) {
-	if !a.m.next.HasAttachments() || a.m.trial {
+	if !a.m.next.HasAttachments() || a.m.dryRun {
 		return
 	}
 
@@ -225,7 +236,8 @@ func (a attacher) rememberMembers(g *KafkaGroup, before *KafkaGeneration) {
 	a.setHistory(&history)
 }
 
-// forgetGroup is called before a group of either kind is removed.
+// forgetGroup drops the attachments and the history of a group. Call it before the group is removed, because it looks
+// up the group's creator.
 func (a attacher) forgetGroup(name topic.Name) {
 	for _, attachment := range a.m.next.attachments.ofGroup(name) {
 		a.remove(attachment)
@@ -233,11 +245,12 @@ func (a attacher) forgetGroup(name topic.Name) {
 	a.setHistory(&groupHistory{group: name})
 }
 
-// followTopic is called whenever a topic is created, altered or removed.
+// followTopic makes a review due when a topic becomes a queue, and drops its attachments when it stops being one. It is
+// called whenever a topic is created, altered or removed.
 func (a attacher) followTopic(name topic.Name, isQueue bool) {
 	view := &a.m.next
 	_, wasQueue := view.attachments.reviews.get(name)
-	if !view.HasAttachments() || a.m.trial || isQueue == wasQueue {
+	if !view.HasAttachments() || a.m.dryRun || isQueue == wasQueue {
 		return
 	}
 
@@ -252,8 +265,8 @@ func (a attacher) followTopic(name topic.Name, isQueue bool) {
 	}
 }
 
-// attachAllThatCount is called once, when the cluster gets attachments. No limit applies, because a group that was left
-// out would lose its records.
+// attachAllThatCount attaches every group to the queues that it matches. It is called once, when the cluster moves to
+// the version with attachments. No limit applies, because a group that was left out would lose its records.
 func (a attacher) attachAllThatCount() {
 	view := &a.m.next
 
@@ -292,13 +305,14 @@ func (m *Machine) onAttachGroup(c *AttachGroup, _ *Effects) Result {
 		return attacher{m}.applyIfRoom(g, c.By, &c.Rights)
 	}
 
+	// Without an id, the command is about a Kafka group, which may not exist yet.
 	g, r := m.editKafkaGroup(c.Group, c.By)
 	if g == nil {
 		return r
 	}
 
 	plan := m.next.planAttach(c.Group, nil, c.By, &c.Rights)
-	if r, ok := m.groupBytesRoom(g.CreatedBy, plan.bytes); !ok || m.trial {
+	if r, ok := m.checkGroupBytes(g.CreatedBy, plan.bytes); !ok || m.dryRun {
 		return r
 	}
 
@@ -315,15 +329,17 @@ func (m *Machine) onDetachGroup(c *DetachGroup, _ *Effects) Result {
 			"group %q is not attached to %s; to list its groups, run: waxwing topic show %[2]s", c.Group, c.Queue)}
 	}
 
-	if !m.trial {
+	if !m.dryRun {
 		attacher{m}.remove(a)
 	}
 
 	return Result{}
 }
 
-// onReviewQueue stops at the first group without room. The queue then goes on keeping all its records.
+// onReviewQueue attaches the listed groups, and ends the review with the last command. It stops at the first group that
+// would exceed a limit. The review then stays due, so the queue keeps all its records.
 func (m *Machine) onReviewQueue(c *ReviewQueue, _ *Effects) Result {
+	// A review that was prepared too early may lack a group. It is ignored, and stays due.
 	review, ok := m.next.attachments.reviews.get(c.Queue)
 	if !ok || review.due == 0 || c.Seen < review.due {
 		return Result{}
@@ -335,8 +351,8 @@ func (m *Machine) onReviewQueue(c *ReviewQueue, _ *Effects) Result {
 		}
 
 		a := &Attachment{Queue: c.Queue, Group: g.Group, By: g.By, Subscribers: g.Subscribers}
-		r, ok := attacher{m}.room(g.Group, a.bytes())
-		if !ok || m.trial {
+		r, ok := attacher{m}.checkLimit(g.Group, a.bytes())
+		if !ok || m.dryRun {
 			return r
 		}
 		attacher{m}.put(a)
@@ -349,7 +365,8 @@ func (m *Machine) onReviewQueue(c *ReviewQueue, _ *Effects) Result {
 	return Result{}
 }
 
-// awaitsAttachment is false if the group was attached, altered or replaced since the review looked at it.
+// awaitsAttachment reports whether a reviewed group should still be attached. It is false if the group was attached,
+// altered or replaced since the review looked at it.
 func (v *View) awaitsAttachment(queue topic.Name, reviewed *ReviewedGroup) bool {
 	if g, ok := v.Group(reviewed.Group); ok && !UsesTopic(&g.Spec, queue) {
 		return false

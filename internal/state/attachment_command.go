@@ -13,10 +13,14 @@ const (
 
 // QueueRight says that an identity has a right on a queue.
 type QueueRight struct {
-	Queue    topic.Incarnation
-	Consumes bool // It has consume or manage. Otherwise it has only subscribe, which is enough in a Kafka group.
+	Queue topic.Incarnation
 
-	// KeepsSubscribers says that it acts as the manager of the queue. Any other consumer ends Attachment.Subscribers.
+	// Consumes says that the identity has the right consume or manage. Otherwise it has only subscribe, which is enough
+	// for a Kafka group.
+	Consumes bool
+
+	// KeepsSubscribers says that the identity acts as the manager of the queue. Any other consumer clears
+	// Attachment.Subscribers.
 	KeepsSubscribers bool
 }
 
@@ -101,7 +105,7 @@ func (c *ReviewQueue) fields(f *codec.Fields) {
 	f.Bool(&c.More)
 }
 
-// ReviewedGroup is a group of which a user has a right on the queue.
+// ReviewedGroup is a group to attach, because one of its users has a right on the queue.
 type ReviewedGroup struct {
 	Group       topic.Name
 	By          string // that user

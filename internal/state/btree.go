@@ -10,18 +10,19 @@ import (
 // btreeWidth is the number of keys at which a node is split.
 const btreeWidth = 32
 
-// btree is an ordered map whose copies share their nodes. The zero value is empty.
+// btree is a copy-on-write ordered map: its copies share their nodes. The zero value is empty.
 //
-// Call freeze before you copy it. A change then copies the nodes on its path once, and the copy of the tree keeps the
-// old ones. Nodes are split when they are full, and removed when they are empty.
+// Call freeze before you copy it. The next change then copies the nodes on its path, and the other tree keeps the old
+// ones. Nodes are split when they are full and removed when they are empty, but never merged. docs/decisions/0900 says
+// why this is not a library.
 type btree[K cmp.Ordered, V any] struct {
 	root       *btreeNode[K, V]
 	len        int
-	generation uint64 // nodes of this generation are not shared
+	generation uint64 // Nodes of this generation are not shared, and may change in place.
 }
 
-// btreeNode has a value for each key if it is a leaf. Otherwise child i has the keys from keys[i] on, and keys[0] has
-// no meaning.
+// btreeNode is a leaf, with a value for each key, or an inner node, with a child for each key. Child i holds the keys
+// from keys[i] on. The first child has no lower bound, so keys[0] of an inner node is never compared.
 type btreeNode[K cmp.Ordered, V any] struct {
 	generation uint64
 	keys       []K // shared with older generations, unless it has spare capacity
@@ -34,6 +35,7 @@ func pairKey(a, b uint64) string {
 	return string(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(make([]byte, 0, 16), a), b))
 }
 
+// freeze declares all existing nodes shared, so that they are copied before they change.
 func (b *btree[K, V]) freeze() { b.generation++ }
 
 // childFor returns the number of the child whose range has key.
@@ -50,16 +52,18 @@ func (b *btree[K, V]) get(key K) (value V, ok bool) {
 	if n == nil {
 		return value, false
 	}
+
 	for n.children != nil {
 		n = n.children[n.childFor(key)]
 	}
+
 	if i, found := slices.BinarySearch(n.keys, key); found {
 		return n.values[i], true
 	}
 	return value, false
 }
 
-// first returns the value of the lowest key from a key on.
+// first returns the value of the lowest key that is at least from.
 func (b *btree[K, V]) first(from K) (value V, ok bool) {
 	for _, value := range b.entries(from) {
 		return value, true
@@ -67,7 +71,7 @@ func (b *btree[K, V]) first(from K) (value V, ok bool) {
 	return value, false
 }
 
-// all yields the values in the order of their keys. No key is below the zero value.
+// all yields the values in the order of their keys. It relies on keys never being negative.
 func (b *btree[K, V]) all() iter.Seq[V] { return b.from(*new(K)) }
 
 // from yields the values from a key on, in order.
@@ -101,26 +105,27 @@ func (n *btreeNode[K, V]) ascend(from K, yield func(K, V) bool) (more bool) {
 	return true
 }
 
-// own replaces a shared node by a copy that may change.
+// own returns a node that may change in place. If the node is shared, it first replaces it by a copy.
 func (b *btree[K, V]) own(at **btreeNode[K, V]) *btreeNode[K, V] {
 	if n := *at; n.generation != b.generation {
-		*at = &btreeNode[K, V]{b.generation, slices.Clip(n.keys), withRoom(n.values), withRoom(n.children)}
+		// Replacing a value leaves the keys alone, so they stay shared. Clipping them makes insertKey copy them.
+		*at = &btreeNode[K, V]{b.generation, slices.Clip(n.keys), cloneWithCapacity(n.values), cloneWithCapacity(n.children)}
 	}
 	return *at
 }
 
-// withRoom copies a list of a node, so that it need not be copied again when it grows.
-func withRoom[T any](list []T) []T {
+// cloneWithCapacity copies a list with the capacity of a full node, so that it need not be copied again to grow.
+func cloneWithCapacity[T any](list []T) []T {
 	if list == nil {
 		return nil
 	}
 	return append(make([]T, 0, btreeWidth), list...)
 }
 
-// insertKey inserts a key before number i.
+// insertKey inserts a key at index i.
 func (n *btreeNode[K, V]) insertKey(i int, key K) {
 	if len(n.keys) == cap(n.keys) {
-		n.keys = withRoom(n.keys)
+		n.keys = cloneWithCapacity(n.keys)
 	}
 	n.keys = slices.Insert(n.keys, i, key)
 }
@@ -129,20 +134,21 @@ func (b *btree[K, V]) set(key K, value V) {
 	if b.root == nil {
 		b.root = &btreeNode[K, V]{generation: b.generation}
 	}
+
 	if right := b.setIn(b.own(&b.root), key, value); right != nil {
 		b.root = &btreeNode[K, V]{generation: b.generation, keys: []K{key, right.keys[0]},
 			children: []*btreeNode[K, V]{b.root, right}}
 	}
 }
 
-// append sets a key, and reports whether it comes after all others.
+// append sets a key, and reports whether it is higher than all others. Restore checks the order of items with it.
 func (b *btree[K, V]) append(key K, value V) bool {
 	_, later := b.first(key)
 	b.set(key, value)
 	return !later
 }
 
-// setIn sets a key below n. If n becomes full, it returns a node with the upper half.
+// setIn sets a key in the subtree of n. If n becomes full, it splits n and returns the new node with the upper half.
 func (b *btree[K, V]) setIn(n *btreeNode[K, V], key K, value V) *btreeNode[K, V] {
 	if n.children != nil {
 		i := n.childFor(key)
@@ -167,7 +173,7 @@ func (b *btree[K, V]) setIn(n *btreeNode[K, V], key K, value V) *btreeNode[K, V]
 // cutHalf removes the upper half of a list and returns it.
 func cutHalf[T any](list *[]T) []T {
 	half := len(*list) / 2
-	upper := withRoom((*list)[half:])
+	upper := cloneWithCapacity((*list)[half:])
 	*list = slices.Delete(*list, half, len(*list))
 	return upper
 }
@@ -176,6 +182,7 @@ func (b *btree[K, V]) delete(key K) {
 	if _, ok := b.get(key); !ok {
 		return
 	}
+
 	b.len--
 	if b.deleteIn(b.own(&b.root), key) {
 		b.root = nil
@@ -184,6 +191,7 @@ func (b *btree[K, V]) delete(key K) {
 
 // deleteFunc deletes the values that drop selects.
 func (b *btree[K, V]) deleteFunc(drop func(V) bool) {
+	// Iterate over a frozen copy, because a tree must not change while it is iterated.
 	old := *b
 	b.freeze()
 	for key, value := range old.entries(*new(K)) {
@@ -193,17 +201,22 @@ func (b *btree[K, V]) deleteFunc(drop func(V) bool) {
 	}
 }
 
-// deleteIn deletes a key that is below n, and reports whether n is empty then.
+// deleteIn deletes a key, which must exist in the subtree of n, and reports whether n is empty afterwards.
 func (b *btree[K, V]) deleteIn(n *btreeNode[K, V], key K) (empty bool) {
 	var i int
 	if n.children == nil {
 		i, _ = slices.BinarySearch(n.keys, key)
 		n.values = slices.Delete(n.values, i, i+1)
-	} else if i = n.childFor(key); b.deleteIn(b.own(&n.children[i]), key) {
-		n.children = slices.Delete(n.children, i, i+1)
 	} else {
-		return false
+		i = n.childFor(key)
+		childIsEmpty := b.deleteIn(b.own(&n.children[i]), key)
+		if !childIsEmpty {
+			return false
+		}
+		n.children = slices.Delete(n.children, i, i+1)
 	}
+
+	// The keys may be shared with an older generation, so they must not change in place.
 	n.keys = slices.Concat(n.keys[:i], n.keys[i+1:])
 	return len(n.keys) == 0
 }

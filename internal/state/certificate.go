@@ -11,14 +11,17 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/lineage"
 )
 
-// Certificate describes a certificate by everything that can be revoked.
+// Certificate has the attributes by which a certificate can be revoked.
 type Certificate struct {
 	Principal string
 	Serial    string // lower-case hex
 	Issuer    string // RFC 2253
 	SPKI      string // SHA-256 of the public key, lower-case hex
 	ExpiresMs int64  // unix ms
-	Digest    string // SHA-256 of the whole certificate, lower-case hex; needed only where it is issued or authorises that
+
+	// Digest is the SHA-256 of the whole certificate, in lower-case hex. It is needed only for a certificate that is being
+	// issued, or that authorises issuing one.
+	Digest string
 }
 
 func (c *Certificate) fields(f *codec.Fields) {
@@ -34,12 +37,12 @@ func (c *Certificate) bySerial() Revocation {
 	return Revocation{Kind: RevokeSerial, Value: c.Serial, Issuer: c.Issuer}
 }
 
-// Issued is a certificate of a lineage. Whoever has the CA's key can forge a serial number of any lineage, so a renewal
-// inherits SinceMs and Enrolled only from exactly the certificate that it renews.
+// Issued is a certificate of a lineage. A thief of the CA's key can forge a serial number in any lineage. So a renewal
+// inherits SinceMs and Enrolled only if the renewed certificate equals a recorded one in every field.
 type Issued struct {
 	Certificate
-	SinceMs  int64 // when it, or the first certificate that it renews, entered the log; log time, unix ms
-	Enrolled bool  // that certificate came from a token
+	SinceMs  int64 // when the first certificate in its chain of renewals entered the log; log time, unix ms
+	Enrolled bool  // whether that first certificate was issued for a token
 }
 
 func (c *Issued) fields(f *codec.Fields) {
@@ -56,7 +59,7 @@ const (
 	// LineageMax is how many certificates of a lineage can be valid at once. Regular renewal needs two.
 	LineageMax = 16
 
-	// lineageKept is how long a lineage is remembered after it has expired. It is longer than renewal is possible.
+	// lineageKept is how long a lineage is remembered after it has expired. By then it can no longer be renewed.
 	lineageKept = 31 * 24 * time.Hour
 )
 
@@ -69,11 +72,19 @@ func (l *Lineage) fields(f *codec.Fields) {
 
 // valid reports whether the certificates belong together, and whether each can be revoked.
 func (l Lineage) valid() bool {
-	return len(l) > 0 && !slices.ContainsFunc(l, func(c Issued) bool {
-		serial := c.bySerial()
-		return !lineage.Marked(c.Serial) || serial.problem() != "" || lineage.ID(c.Serial) != l.ID() ||
-			c.Principal != l[0].Principal
-	})
+	if len(l) == 0 {
+		return false
+	}
+
+	for _, cert := range l {
+		serial := cert.bySerial()
+		revocable := lineage.Marked(cert.Serial) && serial.problem() == ""
+		belongs := lineage.ID(cert.Serial) == l.ID() && cert.Principal == l[0].Principal
+		if !revocable || !belongs {
+			return false
+		}
+	}
+	return true
 }
 
 // IssueCertificate records a certificate before its holder gets it. It uses up a token, or renews Previous. A repeat
@@ -90,9 +101,13 @@ func (c *IssueCertificate) fields(f *codec.Fields) {
 	c.Previous.fields(f)
 }
 
+// onIssueCertificate records an enrolment, which uses up a token, or a renewal, which extends a lineage.
 func (m *Machine) onIssueCertificate(c *IssueCertificate, _ *Effects) Result {
 	v := &m.next
 	enrolment := c.Previous == Certificate{}
+
+	// A certificate that was issued outside the cluster is not recorded yet. It enters the lineage together with its first
+	// renewal, and counts as known only from now on.
 	previous, recorded := v.Recorded(&c.Previous)
 	if !recorded {
 		previous = Issued{c.Previous, v.timeMs, enrolment}
@@ -100,11 +115,13 @@ func (m *Machine) onIssueCertificate(c *IssueCertificate, _ *Effects) Result {
 
 	added := Lineage{previous, {c.Certificate, previous.SinceMs, previous.Enrolled}}
 	if enrolment {
-		added = added[1:]
+		added = added[1:] // An enrolment has no previous certificate.
 	}
 	if !added.valid() {
 		return Result{Status: StatusInvalid, Text: "the serial number has no lineage; enrol again"}
 	}
+
+	// Revocation is checked first, so that not even a repeated command succeeds for a revoked certificate.
 	if v.Revoked(&added[0].Certificate) || v.Revoked(&c.Certificate) {
 		return Result{Status: StatusRevoked, Text: RevokedLineage}
 	}
@@ -122,23 +139,26 @@ func (m *Machine) onIssueCertificate(c *IssueCertificate, _ *Effects) Result {
 		return m.extendLineage(known, added)
 	}
 
-	t, ok := v.UsableToken(c.Token, v.timeMs)
-	if !ok || t.Principal != c.Certificate.Principal {
+	token, ok := v.UsableToken(c.Token, v.timeMs)
+	if !ok || token.Principal != c.Certificate.Principal {
 		return Result{Status: StatusDenied, Text: UnusableToken}
 	}
 
+	// The token is used up only if the certificate is recorded. The origin lets RevokeSince find the certificate if the
+	// token's creator is revoked later.
 	r := m.extendLineage(known, added)
 	if r.Status.Done() {
-		used := *t
+		used := *token
 		used.Used = true
 		m.putToken(used)
-		v.origins.set(added.ID(), Origin{added.ID(), t.Creator, t.CreatedMs})
+		v.origins.set(added.ID(), Origin{added.ID(), token.Creator, token.CreatedMs})
 	}
 	return r
 }
 
-// extendLineage adds certificates to a lineage, which may be new. It drops expired ones, and those of earlier attempts
-// with the same key: answers that never reach the holder's disk must not fill the lineage.
+// extendLineage adds certificates to the lineage known, which is nil if it is new. It drops expired certificates, and
+// earlier ones for the same key. A client that fails to save its certificate asks again with that key, and such retries
+// must not fill the lineage.
 func (m *Machine) extendLineage(known, added Lineage) Result {
 	l := slices.DeleteFunc(slices.Clone(known), func(c Issued) bool {
 		return c.ExpiresMs < m.next.timeMs || c.SPKI == added[len(added)-1].SPKI
@@ -149,6 +169,7 @@ func (m *Machine) extendLineage(known, added Lineage) Result {
 		}
 	}
 
+	// Expired lineages are normally dropped when a segment rotates. At the limit, that cannot wait.
 	full := func() bool { return known == nil && m.next.lineages.len >= m.limits.Lineages }
 	if full() {
 		m.dropExpiredLineages()
@@ -169,23 +190,26 @@ func (m *Machine) extendLineage(known, added Lineage) Result {
 	return Result{}
 }
 
+// dropExpiredLineages forgets the lineages that expired more than lineageKept ago. A lineage that has authorised
+// another one stays, so that Descendants can follow the whole chain.
 func (m *Machine) dropExpiredLineages() {
 	kept := func(c Issued) bool { return c.ExpiresMs+lineageKept.Milliseconds() > m.next.timeMs }
 	parents := map[string]bool{}
 	for o := range m.next.origins.all() {
 		parents[lineage.ID(o.By.Serial)] = true
 	}
+
 	m.next.lineages.deleteFunc(func(l Lineage) bool { return !slices.ContainsFunc(l, kept) && !parents[l.ID()] })
 	m.next.origins.deleteFunc(func(o Origin) bool {
-		_, there := m.next.lineages.get(o.Lineage)
-		return !there
+		_, exists := m.next.lineages.get(o.Lineage)
+		return !exists
 	})
 }
 
 // Lineages yields the lineages in the order of their IDs, beginning at from.
 func (v *View) Lineages(from string) iter.Seq[Lineage] { return v.lineages.from(from) }
 
-// RevokedLineage is the answer to a certificate for which Revoked is true.
+// RevokedLineage is the error text for a certificate that View.Revoked reports.
 const RevokedLineage = "this certificate, or an earlier or later renewal of it, is revoked; get a new one with " +
 	"'waxwing cert enroll' or 'waxwing cert issue'"
 
@@ -204,7 +228,8 @@ func (v *View) listed(r Revocation) bool {
 	return ok
 }
 
-// lineageRevoked looks under each issuer of the list, because a lineage continues under the next CA.
+// lineageRevoked reports whether a serial number in the lineage of c is revoked. It looks under every issuer in the
+// revocation list, because a lineage continues under the next CA.
 func (v *View) lineageRevoked(c *Certificate) bool {
 	first := func(from Revocation) (r Revocation) {
 		for r = range v.revocations.from(from.key()) {
@@ -214,6 +239,7 @@ func (v *View) lineageRevoked(c *Certificate) bool {
 	}
 
 	for r := first(Revocation{Kind: RevokeSerial}); r.Kind == RevokeSerial; {
+		// All serial numbers of a lineage begin with its ID, so they are adjacent in the tree.
 		prefix := Revocation{Kind: RevokeSerial, Issuer: r.Issuer, Value: lineage.ID(c.Serial)}
 		for key, found := range v.revocations.entries(prefix.key()) {
 			if !strings.HasPrefix(key, prefix.key()) {
@@ -224,6 +250,7 @@ func (v *View) lineageRevoked(c *Certificate) bool {
 			}
 		}
 
+		// Jump to the next issuer. In a key, byte 0 follows the issuer, so byte 1 sorts after all its entries.
 		r = first(Revocation{Kind: RevokeSerial, Issuer: r.Issuer + "\x01"})
 	}
 
@@ -238,11 +265,12 @@ func (v *View) Recorded(c *Certificate) (Issued, bool) {
 			return issued, true
 		}
 	}
+
 	return Issued{}, false
 }
 
-// RevokedWith returns the entries that are added together with r. For a key, these are the serial numbers of its
-// issued certificates, which revoke their renewals.
+// RevokedWith returns the revocations that are added together with r. Revoking a key also revokes the serial numbers of
+// the certificates issued for it. That covers their renewals, which may have other keys.
 func (v *View) RevokedWith(r *Revocation) (more []Revocation) {
 	if r.Kind != RevokeSPKI {
 		return nil

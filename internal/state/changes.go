@@ -17,11 +17,13 @@ func HasRevocations(b []byte) bool {
 	})
 }
 
+// changeCommands returns the commands of an entry whose kinds are administrative, as far as the entry can be read.
 func changeCommands(b []byte) (list [][]byte) {
 	in, err := openEntry(b)
 	for more := err == nil; more; {
 		var cmd []byte
-		if cmd, more, _ = in.next(); rowOf(cmd).change != nil {
+		cmd, more, _ = in.next()
+		if rowOf(cmd).change != nil {
 			list = append(list, cmd)
 		}
 	}
@@ -41,16 +43,17 @@ const ActionSetPolicy = "set the policy"
 type DescribedChange struct {
 	Action string `json:"action"`
 	Target string `json:"target,omitempty"`
-	By     string `json:"by,omitempty"` // "" = the command does not say
+	By     string `json:"by,omitempty"` // empty if the command names no identity
 }
 
-// DescribeChanges lists the administrative changes of an entry: what somebody may want to undo by a restore.
+// DescribeChanges lists the administrative changes of an entry. An operator may want to restore to a point before one
+// of them.
 func DescribeChanges(b []byte) (list []DescribedChange) {
 	for _, cmd := range changeCommands(b) {
 		h := rowOf(cmd)
 		c := h.empty()
 		if decode(cmd[2:], kind(cmd[1]), c) != nil {
-			continue // it has changed nothing
+			continue // Apply refuses a malformed command, so it has changed nothing.
 		}
 		if d := h.change(c); d != nil {
 			d.Action = cmp.Or(d.Action, h.name)
@@ -65,7 +68,8 @@ func changeOf[T ~string](target T, by string) *DescribedChange {
 	return &DescribedChange{Target: string(target), By: by}
 }
 
-// unlessRoutine is changeOf for a command that is routine unless it names an administrator.
+// unlessRoutine is changeOf for a command that is also part of normal operation. It returns nil unless the command
+// names an administrator.
 func unlessRoutine[T ~string](target T, by string) *DescribedChange {
 	if by == "" {
 		return nil
@@ -87,7 +91,7 @@ func (c *Revoke) describe() *DescribedChange {
 
 func (c *IssueCertificate) describe() *DescribedChange {
 	if c.Previous != (Certificate{}) {
-		return nil // a renewal
+		return nil // A renewal is routine.
 	}
 	return changeOf(c.Certificate.Principal, "")
 }

@@ -17,56 +17,52 @@ import (
 //	| 0x01    |      |       |       |
 //	+---------+------+-------+-------+--
 //
-// in this order of kinds; several chunks of a kind may follow each other:
+// The kinds come in the order below, and several chunks of one kind may follow each other. Kinds marked with * are left
+// out if they would be empty. If a kind has several types of items, each item starts with a tag, shown in brackets.
 //
-//	1 head         one item: indexes, counters, how many items of each kind follow, the chains and the Epoch
-//	2 policy       one item: the document
-//	3 topics       name, incarnation, created, by, settings, partition ids; by name
-//	4 partitions   id, low, next; by id
-//	5 revocations  by key
-//	6 producers    in order of use: 0, principal, id, used; then its windows: 1, partition, epoch, next, batches
-//	48 ancestors   0 and an ancestor, the oldest first; after it 1 and the end of a partition; not there if there are
-//	               none
-//	8 members      by node id, with their former disks if they have any; not there if there are none
-//	47 standbys    node id, in order; not there if there are none
-//	9 tickets      one item: number, how many of both follow; then 0, node, key by node; then 1, number, time, copies,
-//	               the newest first; not there if there are none
-//	10 groups      first one item: the next id, how many groups and positions follow; then 0 and a group, by name; then
-//	               1 and a position, by partition and group, and after it 2 and settled ranges, 3 and an attempt, 4 and
-//	               a parked record, 7 and a detached lease; not there while the next id is 1
-//	11 schedule    first one item: how many follow; then records that wait to be delivered, by id; not there if there are
-//	               none
-//	12 skipped     index and sum of entries that were passed over, by index; not there if there are none
-//	15 time        one item: for each move of log time, the oldest first, the time after it and by how much; not there
-//	               if there were none
-//	16 tokens      enrolment tokens, by hash; not there if there are none
-//	17 lineages    issued certificates with their renewals, by ID; not there if there are none
-//	34 origins     who has authorised a lineage, by its ID; not there if there are none
-//	19 layout      0 and the number of merges; 2 and a recent merge; 1 and a sealed segment, the oldest first; not there
-//	               before the first rotation
-//	24 idempotency hash of the principal, key, digest, memo, time, offsets; the oldest first; not there if there are none
-//	26 kafka       node id and Kafka address, by member number; not there if there are none
-//	28 kafka group 0 and a Kafka group, by name; after it 1 and a member, 2 and a committed offset, 3 and an offset of
-//	               an open transaction, or 4 and 5 for such offsets that empty a queue; not there if there are none
-//	40 transaction 0 and a transactional id, by id and principal; after it 1 and a partition, 2 and a group; not there
-//	               if there are none
-//	41 aborted     partition, producer, first offset, end, principal; not there if there are none
-//	29 erasure     one item; not there before the first deletion or round
-//	33 memory      node id and bytes, in the order of their commands; not there if there are none
-//	55 fencing     one item; not there if there never was a fence
-//	60 tiers       first one item: the Tiering; then a partition id and its tier, by id; not there if nothing was ever
-//	               offloaded
-//	61 queues      name, since when, and whether a review is due; by name; not there if there are none
-//	62 attachments by queue and group; not there if there are none
-//	63 histories   the past users and topics of a group, by name; not there if there are none
-//	64 writers     one item; not there before the first one
-//	7 end          one item: the number of chunks before it
+//	 1 head           one item: indexes, counters, the numbers of items that follow, the chains and the Epoch
+//	 2 policy         one item: the document
+//	 3 topics         name, incarnation, creation time, creator, settings, partition ids; by name
+//	 4 partitions     id, low offset, next offset, progress of compaction; by id
+//	 5 revocations    by key
+//	 6 producers      [0] a producer, the least recently used first; after each, [1] its windows
+//	48 ancestors *    [0] an ancestor, the oldest first; after each, [1] the end offsets of its partitions
+//	 8 members *      by node id, with their former disks if they have any
+//	47 standbys *     node ids, in order
+//	 9 tickets *      a header with the last key number and two counts; [0] the public keys of nodes, by node;
+//	                  [1] the ticket keys, the newest first
+//	10 groups *       a header with the next id and two counts; [0] the groups, by name; [1] the cursors, by partition
+//	                  and group, each followed by its details (checkpoint_group.go); [6] the number of items. The kind
+//	                  is left out only while the next id is 1.
+//	11 schedule *     a header with the count; the scheduled records, by id
+//	12 skipped *      index and checksum of each entry that an operator skipped, by index
+//	15 time *         one item: for each jump of log time, the time after it and its length; the oldest first
+//	16 tokens *       enrolment tokens, by hash
+//	17 lineages *     issued certificates with their renewals, by ID
+//	34 origins *      the certificate that authorised a lineage, by the lineage's ID
+//	19 layout *       [0] the number of merges; [2] the recent merges; [1] the sealed segments, the oldest first
+//	24 idempotency *  hash of the principal, key, digest, memo, time, offsets; the oldest first
+//	26 kafka *        node id and Kafka address, by member number
+//	28 kafka group *  [0] a Kafka group, by name; after each, [1] its members, [2] its committed offsets, and [3] its
+//	                  offsets in open transactions. Offsets that let a queue delete records have [4] and [5] instead.
+//	40 transaction *  [0] a transactional id, by id and principal; after each, [1] its partitions and [2] its groups
+//	41 aborted *      partition, producer, first offset, end, principal
+//	29 erasure *      one item
+//	33 memory *       node id and bytes, in the order of their commands
+//	55 fencing *      one item
+//	60 tiers *        a header with the Tiering; partition ids with their tiers, by id
+//	61 queues *       name, the entry that made it a queue, and whether a review is due; by name
+//	62 attachments *  by queue and group
+//	63 histories *    the past users and topics of a group, by name
+//	64 writers *      one item
+//	 7 end            one item: the number of chunks before it
 //
-// Equal states make equal chunks.
+// Equal states make equal chunks. Digest relies on that.
 
-// CheckpointChunkBytes is where a chunk ends, after the item that reaches it.
+// CheckpointChunkBytes is the target size of a chunk. A chunk ends after the item that reaches this size.
 const CheckpointChunkBytes = 256 << 10
 
+// chunkKind says what a chunk contains. The values are stored; chunkSpecs has their order in a checkpoint.
 type chunkKind byte
 
 const (
@@ -77,12 +73,12 @@ const (
 	chunkRevocations  chunkKind = 5
 	chunkProducers    chunkKind = 6
 	chunkEnd          chunkKind = 7
-	chunkMembers      chunkKind = 8  // comes before the end
-	chunkTickets      chunkKind = 9  // comes before the end; always one chunk
-	chunkGroups       chunkKind = 10 // comes before the end
-	chunkSchedule     chunkKind = 11 // comes before the end
-	chunkSkipped      chunkKind = 12 // comes before the end
-	chunkTime         chunkKind = 15 // comes before the end; always one chunk
+	chunkMembers      chunkKind = 8
+	chunkTickets      chunkKind = 9
+	chunkGroups       chunkKind = 10
+	chunkSchedule     chunkKind = 11
+	chunkSkipped      chunkKind = 12
+	chunkTime         chunkKind = 15
 	chunkTokens       chunkKind = 16
 	chunkLineages     chunkKind = 17
 	chunkLayout       chunkKind = 19
@@ -110,7 +106,7 @@ const (
 	windowTag   = 1
 )
 
-// Tags of items in the chunk of tickets, after its first.
+// Tags of the items that follow the header in the chunk of tickets.
 const (
 	encryptionKeyTag = 0
 	ticketKeyTag     = 1
@@ -139,15 +135,17 @@ type checkpointWindow struct {
 // Checkpoint captures the state after the last entry. Call it from the goroutine that calls Apply. It walks over the
 // producers; their windows are copied only when they change.
 func (m *Machine) Checkpoint() *Checkpoint {
-	m.producers.generation++ // windows of an older one belong to checkpoints, and are copied before they change
+	// A new generation makes all existing windows shared, so Apply copies them before it changes them.
+	m.producers.generation++
 	return m.capture()
 }
 
-// capture is a checkpoint that is valid until the next Apply.
+// capture returns a checkpoint that shares the live windows, and so is valid only until the next Apply.
 func (m *Machine) capture() *Checkpoint {
 	ps := m.producers
 	c := &Checkpoint{view: m.View(), producers: make([]checkpointProducer, 0, len(ps.byKey)),
 		windows: make([]checkpointWindow, 0, ps.windows.all), keys: m.keys.byAge}
+
 	for p := ps.root.oldest(ofAll); p != &ps.root; p = p.links[ofAll].newer {
 		c.producers = append(c.producers, checkpointProducer{p.key, p.usedMs, len(p.windows)})
 		for id, w := range p.windows {
@@ -163,56 +161,70 @@ func (c *Checkpoint) Index() uint64 { return c.view.applied }
 // Segment is the number of the segment that is active after the checkpoint.
 func (c *Checkpoint) Segment() uint64 { return c.view.segment }
 
-// Chunks encodes the checkpoint. A chunk is valid until the next one is made.
+// Chunks encodes the checkpoint. All chunks share one buffer, so each is valid only until the next is yielded.
+//
+// The order of the kinds is part of the format, and must match chunkSpecs. If the caller stops early, the remaining
+// steps still run, but yield nothing.
 func (c *Checkpoint) Chunks() iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
+		// The spare capacity is for the item that crosses the target size.
 		w := chunkWriter{yield: yield, buf: make([]byte, 0, CheckpointChunkBytes+4096),
 			version: format.Checkpoint.At(c.view.clusterVersion)}
+
+		// The head announces the numbers of items, so that Restore notices missing ones.
 		w.begin(chunkHead)
 		v := c.view
 		w.put(v.headItem(&itemCounts{uint64(v.TopicCount()), uint64(v.PartitionCount()), uint64(v.revocations.len),
 			uint64(len(c.producers)), uint64(len(c.windows)), uint64(v.members.len)}))
+
+		// Every checkpoint has these kinds, even if they are empty.
 		w.begin(chunkPolicy)
 		w.put(v.policy.item)
 		w.begin(chunkTopics)
 		v.allTopics(func(t *Topic) bool { return w.add(t.item) })
-		c.parts(&w)
+		c.writePartitions(&w)
 		w.begin(chunkRevocations)
 		addAll(&w, chunkRevocations, v.revocations.all(), func(r Revocation) itemFields { return r.item })
 		c.writeProducers(&w)
-		c.ancestors(&w)
+
+		// The other kinds are written only if they have content. So a new feature changes no checkpoint until it is used.
+		c.writeAncestors(&w)
 		addAll(&w, chunkMembers, v.members.all(), func(m Member) itemFields { return m.item(m.Former != "") })
 		addAll(&w, chunkStandbys, v.standbys, func(node string) itemFields { return standbyItem(&node) })
-		c.tickets(&w)
-		c.groups(&w)
-		c.schedule(&w)
+		c.writeTickets(&w)
+		c.writeGroups(&w)
+		c.writeSchedule(&w)
 		addAll(&w, chunkSkipped, slices.Values(v.skipped), func(s Skipped) itemFields { return s.item })
 		c.writeAdvances(&w)
+
 		addAll(&w, chunkTokens, v.tokens.all(), func(t *Token) itemFields { return t.fields })
 		addAll(&w, chunkLineages, v.Lineages(""), func(l Lineage) itemFields { return l.fields })
 		addAll(&w, chunkOrigins, v.origins.all(), func(o Origin) itemFields { return o.fields })
-		c.layout(&w)
+		c.writeLayout(&w)
 		addAll(&w, chunkIdempotency, slices.Values(c.keys), func(k *idempotencyKey) itemFields { return k.item })
 		addAll(&w, chunkKafka, slices.Values(v.kafkaAddresses), func(a SetKafkaAddress) itemFields { return a.fields })
-		c.kafkaGroups(&w)
-		c.transactions(&w)
+
+		c.writeKafkaGroups(&w)
+		c.writeTransactions(&w)
 		if e := v.erasure; e != (Erasure{}) {
 			w.begin(chunkErasure)
 			w.put(e.fields)
 		}
 
 		addAll(&w, chunkMemory, slices.Values(v.memories), func(s SetMemory) itemFields { return s.fields })
-		c.fencing(&w)
-		c.tiers(&w)
-		c.attachments(&w)
-		c.writers(&w)
+		c.writeFencing(&w)
+		c.writeTiers(&w)
+		c.writeAttachments(&w)
+		c.writeWriters(&w)
+
+		// Beginning the last chunk flushes the previous one, so the count includes it.
 		w.begin(chunkEnd)
 		w.put(numbers(&w.count))
 		w.flush()
 	}
 }
 
-func (c *Checkpoint) parts(w *chunkWriter) {
+func (c *Checkpoint) writePartitions(w *chunkWriter) {
 	w.begin(chunkPartitions)
 	for p := range c.view.Partitions() {
 		if !w.add(p.item) {
@@ -227,6 +239,8 @@ func (c *Checkpoint) writeProducers(w *chunkWriter) {
 	for i := range c.producers {
 		p := &c.producers[i]
 		w.put(p.item)
+
+		// The windows were collected in map order. Sort a copy, because several goroutines may encode one checkpoint.
 		own := slices.Clone(windows[:p.count])
 		windows = windows[p.count:]
 		slices.SortFunc(own, func(a, b checkpointWindow) int { return cmp.Compare(a.partition, b.partition) })
@@ -244,8 +258,8 @@ func (c *Checkpoint) writeProducers(w *chunkWriter) {
 	}
 }
 
-// tickets writes no chunk if it would be empty.
-func (c *Checkpoint) tickets(w *chunkWriter) {
+// writeTickets writes the public keys of the nodes and the ticket keys. It writes no chunk if it would be empty.
+func (c *Checkpoint) writeTickets(w *chunkWriter) {
 	v, members := c.view, c.view.membersWithKeys()
 	if v.ticketNumber == 0 && len(members) == 0 {
 		return
@@ -269,7 +283,7 @@ func (v *View) membersWithKeys() []Member {
 
 const windowItemFields = 5
 
-// appendItem does not use the field visitor, because a checkpoint can have millions of batches.
+// appendItem encodes a window. It avoids the slower field visitor, because a checkpoint can have millions of batches.
 func (w *window) appendItem(dst []byte, id topic.PartitionID) []byte {
 	dst = codec.AppendArray(dst, windowItemFields)
 	dst = codec.AppendUint(dst, windowTag)
@@ -291,12 +305,12 @@ func (w *window) appendItem(dst []byte, id topic.PartitionID) []byte {
 type chunkWriter struct {
 	yield func([]byte) bool
 	buf   []byte
-	kind  chunkKind
-	count uint64
-	items uint64 // that split has seen
-	ended bool
+	kind  chunkKind // the kind of the current chunk
+	count uint64    // the number of chunks yielded so far
+	items uint64    // the number of calls of split; writeGroups counts its items with it
+	ended bool      // The consumer wants no more chunks.
 
-	version uint8 // of the format
+	version uint8 // the version of the checkpoint format
 }
 
 // begin passes on the current chunk and starts one of kind k.
@@ -306,7 +320,8 @@ func (w *chunkWriter) begin(k chunkKind) {
 	w.buf = append(format.Checkpoint.AppendHeader(w.buf[:0], w.version), byte(k))
 }
 
-// split ends the chunk if it is large. It returns whether to go on.
+// split is called after an item, and starts a new chunk if the current one is full. It returns false if the consumer
+// wants no more chunks.
 func (w *chunkWriter) split() bool {
 	w.items++
 	if len(w.buf) >= CheckpointChunkBytes {

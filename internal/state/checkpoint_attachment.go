@@ -24,14 +24,14 @@ func (h *groupHistory) item(f *codec.Fields) {
 	codec.List(f, &h.topics, PositionsMax, func(f *codec.Fields, name *topic.Name) { codec.Str(f, name, topic.MaxBytes) })
 }
 
-func (c *Checkpoint) attachments(w *chunkWriter) {
+func (c *Checkpoint) writeAttachments(w *chunkWriter) {
 	s := &c.view.attachments
 	addAll(w, chunkQueues, s.reviews.all(), func(r *queueReview) itemFields { return r.item })
 	addAll(w, chunkAttachments, s.byQueue.all(), func(a *Attachment) itemFields { return a.item })
 	addAll(w, chunkHistories, s.histories.all(), func(h *groupHistory) itemFields { return h.item })
 }
 
-func (r *restorer) queueReview(c *codec.Cursor) error {
+func (r *restorer) readQueueReview(c *codec.Cursor) error {
 	review := new(queueReview)
 	if !read(c, review.item) {
 		return nil
@@ -47,7 +47,7 @@ func (r *restorer) queueReview(c *codec.Cursor) error {
 	return nil
 }
 
-func (r *restorer) attachment(c *codec.Cursor) error {
+func (r *restorer) readAttachment(c *codec.Cursor) error {
 	a := new(Attachment)
 	if !read(c, a.item) {
 		return nil
@@ -64,7 +64,7 @@ func (r *restorer) attachment(c *codec.Cursor) error {
 	return nil
 }
 
-func (r *restorer) groupHistory(c *codec.Cursor) error {
+func (r *restorer) readGroupHistory(c *codec.Cursor) error {
 	h := new(groupHistory)
 	if !read(c, h.item) {
 		return nil
@@ -80,7 +80,8 @@ func (r *restorer) groupHistory(c *codec.Cursor) error {
 	return nil
 }
 
-// checkQueues fails if a queue has no item, because nothing would say for which groups it keeps its records.
+// checkQueues checks that every queue has a review if the cluster version has attachments, and none otherwise. Without
+// a review, nothing would say for which groups the queue keeps its records.
 func (r *restorer) checkQueues() (err error) {
 	view := &r.m.next
 	view.Topics("", func(t *Topic) bool {

@@ -8,26 +8,28 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// Tags of items in chunks of groups, after their first.
+// Tags of the items that follow the header in the chunks of groups.
 const (
-	groupTag   = 0
-	cursorTag  = 1
-	settledTag = 2 // of the last cursor: pairs of a gap and a length
-	attemptTag = 3 // of the last cursor: offset, count, due, reason
-	parkedTag  = 4 // of the last cursor
-	replayTag  = 5 // of the last cursor, before its attempts
-	countTag   = 6 // the last item: the number of items after the first
-	holderTag  = 7 // of the last cursor: offset and holder of a detached lease
-	letterTag  = 8 // of the last cursor: offset, and the position of its dead letter
+	groupTag  = 0
+	cursorTag = 1
+	countTag  = 6 // the last item: the number of items between the header and it
 
-	skipCountsTag = 9 // of the last cursor, from cluster version 2 on
+	// These items describe the cursor that precedes them.
+	settledTag    = 2 // settled ranges, as pairs of a gap and a length
+	attemptTag    = 3 // a failed delivery: offset, count, due time, reason
+	parkedTag     = 4 // a parked record
+	replayTag     = 5 // a record that will be delivered again; must come before the attempts
+	holderTag     = 7 // offset and holder of a detached lease
+	deadLetterTag = 8 // the offset of a record, and the position of its dead letter
+	skipCountsTag = 9 // the SkipCounts, from cluster version 2 on
 )
 
-// settledItemBytes is where an item of settled ranges ends.
+// settledItemBytes is the size at which an item of settled ranges ends, and the next one begins.
 const settledItemBytes = 64 << 10
 
-// groups writes no chunk if there never was a group: older programs cannot read one.
-func (c *Checkpoint) groups(w *chunkWriter) {
+// writeGroups writes the native groups and their cursors. It writes no chunk while the counter of group ids has its
+// initial value.
+func (c *Checkpoint) writeGroups(w *chunkWriter) {
 	v := c.view
 	if v.nextGroup == 1 {
 		return
@@ -35,14 +37,16 @@ func (c *Checkpoint) groups(w *chunkWriter) {
 
 	w.begin(chunkGroups)
 	w.put(numbers((*uint64)(&v.nextGroup), new(uint64(v.groups.len)), new(uint64(v.cursors.len))))
+
 	w.items = 0
 	addAll(w, chunkGroups, v.Groups(""), func(g *Group) itemFields { return g.item })
 	for key, cur := range v.cursors.entries("") {
 		if w.ended {
 			return
 		}
-		cur.items(w, readCursorKey(key))
+		cur.writeItems(w, readCursorKey(key))
 	}
+
 	w.put(numbers(new(uint64(countTag)), &w.items))
 }
 
@@ -78,7 +82,7 @@ func recordItem(kind uint64, at *topic.Offset, rest itemFields) itemFields {
 	}
 }
 
-func (replayMark) fields(*codec.Fields) {}
+func (pendingReplay) fields(*codec.Fields) {}
 
 func (a *Attempt) fields(f *codec.Fields) {
 	codec.Uint(f, &a.Count)
@@ -100,16 +104,17 @@ func settledItem(packed *[]byte) itemFields {
 	}
 }
 
-// items writes the cursor and what is known of its records.
-func (c *Cursor) items(w *chunkWriter, key cursorKey) {
+// writeItems writes the cursor, and then its state for single records.
+func (c *Cursor) writeItems(w *chunkWriter, key cursorKey) {
 	w.add(c.item(&key))
 	if c.Skipped != (SkipCounts{}) {
 		w.add(c.Skipped.item)
 	}
 
-	c.settledItems(w)
+	// Settled ranges and replays come first. Restore checks each later item against Cursor.Settled, which depends on both.
+	c.writeSettled(w)
 	for at := range c.PendingReplays() {
-		w.add(recordItem(replayTag, &at, replayMark{}.fields))
+		w.add(recordItem(replayTag, &at, pendingReplay{}.fields))
 	}
 
 	for at, a := range c.Attempts() {
@@ -124,13 +129,14 @@ func (c *Cursor) items(w *chunkWriter, key cursorKey) {
 		w.add(recordItem(holderTag, &at, h.fields))
 	}
 
-	for at, l := range c.letters.from(0) {
-		w.add(recordItem(letterTag, &at, l.fields))
+	for at, l := range c.deadLetters.from(0) {
+		w.add(recordItem(deadLetterTag, &at, l.fields))
 	}
 }
 
-// settledItems writes ranges, not the bitmap: equal bitmaps can have different bytes.
-func (c *Cursor) settledItems(w *chunkWriter) {
+// writeSettled writes the settled records as ranges. It does not serialise the bitmap, because equal bitmaps can have
+// different bytes.
+func (c *Cursor) writeSettled(w *chunkWriter) {
 	var packed []byte
 	flush := func() {
 		if len(packed) > 0 {

@@ -17,7 +17,7 @@ func (w *chunkWriter) put(it itemFields) {
 	w.buf = codec.AppendStruct(w.buf, it)
 }
 
-// add is put, but ends the chunk if it is large. It returns whether to go on.
+// add is put, but starts a new chunk if the current one is full. It returns false if the consumer wants no more.
 func (w *chunkWriter) add(it itemFields) bool {
 	w.put(it)
 	return w.split()
@@ -35,7 +35,8 @@ func addAll[T any](w *chunkWriter, k chunkKind, values iter.Seq[T], item func(T)
 	}
 }
 
-// read reads an item, which must have exactly these fields. If it returns false, c has the error.
+// read reads an item, which must have exactly these fields. If it returns false, c holds the error. Its callers then
+// return nil, and restorer.readChunk reports that error.
 func read(c *codec.Cursor, it itemFields) bool {
 	codec.ReadFields(c, func(f *codec.Fields) { f.Exact(it) })
 	return c.Err() == nil

@@ -18,7 +18,7 @@ const (
 	kafkaConsumedStagedTag = 5
 )
 
-// tagField visits the tag of an offset, which also says whether it is consumed.
+// tagField visits the tag of an offset. The choice between the two tags stores CommittedOffset.consumed.
 func (o *CommittedOffset) tagField(f *codec.Fields, plain, consumed uint64) {
 	got := plain
 	if o.consumed {
@@ -59,11 +59,12 @@ func (s *stagedOffset) item(f *codec.Fields) {
 	codec.UintMax(f, &s.producer, math.MaxInt64)
 }
 
-// kafkaGroups writes no chunk if there are no Kafka groups.
-func (c *Checkpoint) kafkaGroups(w *chunkWriter) {
+// writeKafkaGroups writes each Kafka group with its members and offsets. It writes no chunk if there are none.
+func (c *Checkpoint) writeKafkaGroups(w *chunkWriter) {
 	if c.view.kafkaGroups.len > 0 {
 		w.begin(chunkKafkaGroups)
 	}
+
 	for g := range c.view.KafkaGroups("") {
 		if !w.add(g.item) {
 			return
@@ -83,47 +84,52 @@ func (c *Checkpoint) kafkaGroups(w *chunkWriter) {
 	}
 }
 
-// kafkaItem reads a Kafka group, or a member or an offset of the last group.
-func (r *restorer) kafkaItem(c *codec.Cursor) error {
+// readKafkaItem reads a Kafka group, or a member or an offset of the last group.
+func (r *restorer) readKafkaItem(c *codec.Cursor) error {
 	switch t := tagOf(*c); {
 	case t == kafkaGroupTag || r.lastKafka == nil:
-		return r.kafkaGroup(c)
+		return r.readKafkaGroup(c)
 	case t == kafkaMemberTag:
-		return r.kafkaMember(c, r.lastKafka)
+		return r.readKafkaMember(c, r.lastKafka)
 	case t == kafkaStagedTag || t == kafkaConsumedStagedTag:
 		if s := new(stagedOffset); read(c, s.item) {
 			r.lastKafka.stage(s)
 		}
 		return nil
 	}
-	return r.kafkaOffset(c, r.lastKafka)
+	return r.readKafkaOffset(c, r.lastKafka)
 }
 
-func (r *restorer) kafkaGroup(c *codec.Cursor) error {
+func (r *restorer) readKafkaGroup(c *codec.Cursor) error {
 	g := new(KafkaGroup)
 	if !read(c, g.item) {
 		return nil
 	}
+
 	_, err := topic.ParseID(string(g.Name))
-	if _, native := r.m.next.Group(g.Name); err != nil || native || r.lastKafka != nil && g.Name <= r.lastKafka.Name {
+	_, native := r.m.next.Group(g.Name)
+	inOrder := r.lastKafka == nil || g.Name > r.lastKafka.Name
+	if err != nil || native || !inOrder {
 		return checkpointError("the name of Kafka group %q is invalid, in use or out of order", g.Name)
 	}
+
 	r.lastKafka = g
 	r.m.next.kafkaGroups.set(g.Name, g)
 	return nil
 }
 
-func (r *restorer) kafkaMember(c *codec.Cursor, g *KafkaGroup) error {
+func (r *restorer) readKafkaMember(c *codec.Cursor, g *KafkaGroup) error {
 	var m KafkaMember
 	if read(c, m.item) && len(g.Members) == KafkaMembersMax {
 		return checkpointError("Kafka group %q has too many members", g.Name)
 	}
+
 	g.Members = append(g.Members, m)
 	g.bytes += m.Bytes()
 	return nil
 }
 
-func (r *restorer) kafkaOffset(c *codec.Cursor, g *KafkaGroup) error {
+func (r *restorer) readKafkaOffset(c *codec.Cursor, g *KafkaGroup) error {
 	o := new(CommittedOffset)
 	if !read(c, o.item) {
 		return nil
@@ -131,6 +137,7 @@ func (r *restorer) kafkaOffset(c *codec.Cursor, g *KafkaGroup) error {
 	if _, twice := g.Offset(o.Partition); twice || r.m.parts[o.Partition] == nil {
 		return checkpointError("Kafka group %q lists partition %d twice, or it does not exist", g.Name, o.Partition)
 	}
+
 	g.setOffset(o)
 	return nil
 }

@@ -24,8 +24,8 @@ func mergeItem(m *plan.Merge) itemFields {
 	return func(f *codec.Fields) { tag(f, mergeTag); (*Merge)(m).fields(f) }
 }
 
-// layout writes no chunk before the first rotation.
-func (c *Checkpoint) layout(w *chunkWriter) {
+// writeLayout writes the recent merges and the sealed segments. It writes no chunk before the first rotation.
+func (c *Checkpoint) writeLayout(w *chunkWriter) {
 	l := c.view.layout
 	if len(l.Segments) == 0 {
 		return
@@ -42,16 +42,18 @@ func (c *Checkpoint) layout(w *chunkWriter) {
 	}
 }
 
-func (r *restorer) layout(c *codec.Cursor) error {
+func (r *restorer) readLayout(c *codec.Cursor) error {
 	l := &r.m.next.layout
 	switch tagOf(*c) {
 	case generationTag:
 		read(c, generationItem(l))
 	case mergeTag:
 		var m plan.Merge
-		if read(c, mergeItem(&m)) && (!m.Valid() || len(m.Inputs) == 0 || m.Output.Generation > l.Generation ||
-			len(l.Merges) == plan.MergesKept) {
-			return checkpointError("the merge into segment %s is invalid, or one too many", m.Output)
+		if read(c, mergeItem(&m)) {
+			valid := m.Valid() && len(m.Inputs) > 0 && m.Output.Generation <= l.Generation
+			if !valid || len(l.Merges) == plan.MergesKept {
+				return checkpointError("the merge into segment %s is invalid, or one too many", m.Output)
+			}
 		}
 		l.Merges = append(l.Merges, m)
 	default:

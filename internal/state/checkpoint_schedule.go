@@ -18,8 +18,8 @@ func (s *Scheduled) item(f *codec.Fields) {
 	codec.Str(f, &s.Postponed, reasonBytesMax)
 }
 
-// schedule writes no chunk if no record is scheduled.
-func (c *Checkpoint) schedule(w *chunkWriter) {
+// writeSchedule writes the scheduled records. It writes no chunk if there are none.
+func (c *Checkpoint) writeSchedule(w *chunkWriter) {
 	if c.view.ScheduleCount() == 0 {
 		return
 	}
@@ -28,21 +28,25 @@ func (c *Checkpoint) schedule(w *chunkWriter) {
 	addAll(w, chunkSchedule, c.view.Schedule(0), func(s *Scheduled) itemFields { return s.item })
 }
 
-func (r *restorer) scheduleHead(c *codec.Cursor) error {
+func (r *restorer) readScheduleHead(c *codec.Cursor) error {
 	read(c, numbers(&r.wantOptional.scheduled))
 	return nil
 }
 
-func (r *restorer) scheduled(c *codec.Cursor) error {
-	s, v := new(Scheduled), &r.m.next
+func (r *restorer) readScheduled(c *codec.Cursor) error {
+	s := new(Scheduled)
+	v := &r.m.next
 	if !read(c, s.item) {
 		return nil
 	}
 
+	// A requeued record keeps its id and moves to a higher offset, so an id is never ahead of its offset.
 	_, later := v.scheduled.first(s.ID)
+	idFits := !later && !isFutureID(s.ID, v.scheduleID(s.At)+1)
+
 	_, taken := v.scheduledByOffset.get(s.At)
-	if r.home == nil || later || future(s.ID, v.scheduleID(s.At)+1) || s.At < r.home.low ||
-		s.At >= r.home.next || taken || s.By == "" || r.m.parts[s.Target] == nil {
+	stored := r.schedulePart != nil && s.At >= r.schedulePart.low && s.At < r.schedulePart.next && !taken
+	if !idFits || !stored || s.By == "" || r.m.parts[s.Target] == nil {
 		return checkpointError("scheduled record %d is out of order, or is not stored in the schedule", s.ID)
 	}
 

@@ -19,13 +19,13 @@ func (t *Transaction) item(f *codec.Fields) {
 	codec.Str(f, &t.ID, topic.MaxBytes)
 	t.Owner.fields(f)
 	t.ProducerEpoch.fields(f)
-	t.before.fields(f)
+	t.previous.fields(f)
 	codec.UintMax(f, &t.TimeoutMs, uint64(TransactionTimeoutMax.Milliseconds()))
 	codec.UintMax(f, &t.Phase, uint64(TransactionAborted))
 	codec.UintMax(f, &t.ChangedMs, timeMsMax)
 	codec.Uint(f, &t.ChangedIndex)
 	f.Bool(&t.retired)
-	f.Bool(&t.spoiled)
+	f.Bool(&t.abortOnly)
 }
 
 func transactionPartItem(at *Position) itemFields {
@@ -48,8 +48,8 @@ func (r *transactionRange) item(f *codec.Fields) {
 	codec.Str(f, &r.Principal, principalBytesMax)
 }
 
-// transactions writes no chunk that would be empty.
-func (c *Checkpoint) transactions(w *chunkWriter) {
+// writeTransactions writes the transactional ids and the aborted ranges. It writes no chunk that would be empty.
+func (c *Checkpoint) writeTransactions(w *chunkWriter) {
 	if c.view.transactions.len > 0 {
 		w.begin(chunkTransactions)
 	}
@@ -69,12 +69,15 @@ func (c *Checkpoint) transactions(w *chunkWriter) {
 	addAll(w, chunkAborted, c.view.abortedRanges.all(), func(a *transactionRange) itemFields { return a.item })
 }
 
-// transaction reads a transactional id, or a partition or a group of the last one.
-func (r *restorer) transaction(c *codec.Cursor) error {
+// readTransaction reads a transactional id, or a partition or a group of the id that was read last. Only an open
+// transaction can have partitions and groups.
+func (r *restorer) readTransaction(c *codec.Cursor) error {
 	t, ok := r.lastTransaction, true
 	switch tag := tagOf(*c); {
 	case tag == transactionTag || t == nil:
-		if t = new(Transaction); read(c, t.item) {
+		// If the very first item has another tag, reading it as an id fails, as it should.
+		t = new(Transaction)
+		if read(c, t.item) {
 			ok = r.lastTransaction == nil || t.key() > r.lastTransaction.key()
 			r.lastTransaction = t
 			r.m.next.putTransaction(t)
@@ -84,6 +87,8 @@ func (r *restorer) transaction(c *codec.Cursor) error {
 		if read(c, transactionPartItem(&at)) {
 			ok = t.Phase == TransactionOpen && at.Offset >= NoRecords && t.parts.append(at.Partition, at)
 		}
+
+		// The open ranges are not stored, because they follow from the transactions.
 		if at.Offset != NoRecords {
 			r.m.next.addOpen(t, at)
 		}
@@ -100,7 +105,7 @@ func (r *restorer) transaction(c *codec.Cursor) error {
 	return nil
 }
 
-func (r *restorer) aborted(c *codec.Cursor) error {
+func (r *restorer) readAborted(c *codec.Cursor) error {
 	a := new(transactionRange)
 	if read(c, a.item) &&
 		(a.First >= a.End || !r.m.next.abortedRanges.append(abortedKey(a.Partition, a.Producer, a.End), a)) {

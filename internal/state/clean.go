@@ -14,20 +14,23 @@ import (
 
 // Cleaning says how far a partition of a compacted topic has been compacted.
 type Cleaning struct {
-	RemovedBelow topic.Offset // no record from here on has been removed
-	CleanBelow   topic.Offset // below it, each key has at most one record
-	CleanMs      int64        // since this log time; the age of the tombstones below CleanBelow counts from it
+	RemovedBelow topic.Offset // No record at or after this offset has been removed.
+	CleanBelow   topic.Offset // Below this offset, each key has at most one record.
+	CleanMs      int64        // the log time when CleanBelow was set; tombstones below it age from then on
 
-	// The state has forgotten the aborted transactions that end up to ForgottenBelow. Their records are gone from the
-	// segments of a node that has carried out the first ForgottenMerges merges. Other nodes must not read below it.
+	// The state has forgotten the aborted transactions that end at or before ForgottenBelow, because merges have removed
+	// their records. A node that has carried out fewer than ForgottenMerges merges still has these records and cannot hide
+	// them, so it must not read below that offset.
 	ForgottenBelow  topic.Offset
 	ForgottenMerges uint64
 }
 
-// MergesUndone is Cleaning.ForgottenMerges if these merges may have been undone. No node reaches it.
+// MergesUndone is the value of Cleaning.ForgottenMerges if the merges that removed aborted records may have been
+// undone. No node ever reaches this number of merges, so none reads below Cleaning.ForgottenBelow.
 const MergesUndone = math.MaxUint64
 
-// noteUndone handles a merge that takes older segments than the layout has, because no node has the newer ones.
+// noteUndone handles a merge whose inputs are older than the segments in the layout, because no node has the newer
+// ones. Such a merge undoes the merges in between, and can bring back aborted records that the state has forgotten.
 func (m *Machine) noteUndone(c *Merge) {
 	oldest := uint64(MergesUndone)
 	for _, id := range c.Inputs {
@@ -59,8 +62,9 @@ func (c *Cleaning) fields(f *codec.Fields) {
 // MarkClean sets Cleaning.CleanBelow of partitions. Partitions that do not exist are skipped.
 type MarkClean struct {
 	Below []Position
-	// Aborted makes it forget the aborted transactions that end up to the offsets instead. Merges must have removed
-	// their records.
+
+	// If Aborted is set, the command instead forgets the aborted transactions that end at or before the offsets. Merges
+	// must have removed their records.
 	Aborted bool
 }
 
@@ -74,9 +78,14 @@ func (c *MarkClean) fields(f *codec.Fields) {
 
 func (m *Machine) onMarkClean(c *MarkClean, _ *Effects) Result {
 	for _, below := range c.Below {
-		if part := m.parts[below.Partition]; part != nil && c.Aborted {
+		part := m.parts[below.Partition]
+		if part == nil {
+			continue
+		}
+
+		if c.Aborted {
 			m.forgetAborted(part, below.Offset)
-		} else if part != nil {
+		} else {
 			part.cleaning.CleanBelow = min(below.Offset, part.next)
 			part.cleaning.CleanMs = m.next.timeMs
 			m.markDirty(part)
@@ -96,8 +105,8 @@ func removalFields(r *plan.Removal, f *codec.Fields) {
 	}
 }
 
-// checkRemovals refuses to remove records of a topic that is neither compacted nor a queue and has no aborted ones, and
-// scheduled ones.
+// checkRemovals checks that a merge may remove these records. It may remove records from a compacted topic, from a
+// queue, from a partition with aborted transactions, and from the schedule if they are no longer scheduled.
 func (m *Machine) checkRemovals(list plan.Removals) error {
 	for _, r := range list {
 		part := m.parts[r.Partition]
@@ -109,8 +118,12 @@ func (m *Machine) checkRemovals(list plan.Removals) error {
 			if m.next.schedulesAnyOf(&r) {
 				return fmt.Errorf("a record from %d to %d is still scheduled", r.Base, r.End-1)
 			}
-		} else if t, _ := m.next.Topic(part.name); r.End > part.next ||
-			!t.Spec.Compact && !t.Spec.Queue && !m.next.hasAborted(part.id) {
+			continue
+		}
+
+		t, _ := m.next.Topic(part.name)
+		removable := t.Spec.Compact || t.Spec.Queue || m.next.hasAborted(part.id)
+		if r.End > part.next || !removable {
 			return fmt.Errorf("topic %s is not compacted, or partition %d ends before offset %d", t.Name, part.index, r.End)
 		}
 	}

@@ -19,9 +19,11 @@ import (
 //	| 0x01    |      | fields, in the struct's order  |
 //	+---------+------+--------------------------------+
 //
-// A kind never changes its fields, nor the values that they may have: both decide results. A change needs a new kind.
-// Only the settings of topics and groups can be added to: each has a number, and the cluster version that added it.
-// A command carries the version of format.Command that added its kind.
+// The fields of a kind and their allowed values never change, because replicas with different releases must get the
+// same results. A change needs a new kind. The exception is that topics and groups can get new settings: each setting
+// has a number, and names the cluster version that added it.
+//
+// The version byte is the version of format.Command that added the kind.
 
 // kind says what a command does. Values are stable for ever.
 type kind byte
@@ -88,7 +90,7 @@ const (
 	kindResetOffsets      kind = 121
 	kindBeginTiering      kind = 130
 	kindChangeTiers       kind = 131
-	kindMarkTiers         kind = 132
+	kindChangeGCSnapshots kind = 132
 	kindSettleSkipped     kind = 133
 	kindGiveUpRecords     kind = 134
 	kindBeginWriter       kind = 135
@@ -108,15 +110,18 @@ type command interface {
 
 // handler says how the commands of one kind are read and applied.
 type handler struct {
-	name  string         // for people
-	is    reflect.Type   // of its commands
-	empty func() command // makes a command to read into
-	apply func(m *Machine, c command, e *Effects) Result
-	flags flags
-	since format.ClusterVersion // the cluster version that added the kind
+	name        string         // a description for people
+	commandType reflect.Type   // the Go type of the commands
+	empty       func() command // makes a command to read into
+	apply       func(m *Machine, c command, e *Effects) Result
+	flags       flags
+	since       format.ClusterVersion // the cluster version that added the kind
 
-	change func(command) *DescribedChange // of an administrative change; it returns nil if this one is routine
-	node   func(command) string           // of a command in which a node describes itself
+	// change is set for administrative commands, and describes one. It returns nil if that command is routine.
+	change func(command) *DescribedChange
+
+	// node is set for commands in which a node describes itself, and returns the id of that node.
+	node func(command) string
 
 	// Publishes are read in place, without copying anything out of the entry. They have these two instead of empty and
 	// apply.
@@ -128,16 +133,17 @@ type handler struct {
 type flags uint8
 
 const (
-	// tried commands are judged by Try. Their handlers may change the view freely. Before they change the partitions or
-	// the usage, which a trial shares with its machine, they return if Machine.trial is set. Publishes are not tried,
-	// because their outcome depends on earlier ones that are still on their way.
+	// tried marks the commands that Try can check in a dry run. A dry run has its own copy of the view, which handlers may
+	// change freely. But it shares the partitions and the usage with the real machine, so handlers must return before they
+	// change those if Machine.dryRun is set. Publishes are not tried, because their outcome depends on earlier publishes
+	// that are still in flight.
 	tried flags = 1 << iota
 
 	aboutData // see IsAboutData
 )
 
-// handlers is the one table of commands: kind -> type -> apply. A command with which a person destroys or administers
-// something has a row made by change, so that the archive lists it.
+// handlers is the table of all commands, indexed by kind. If people use a command to destroy or administer something,
+// make its row with the function change, so that the archive lists it.
 var handlers = tableOf(map[format.ClusterVersion]map[kind]handler{
 	1: addedInVersion1,
 	2: addedInVersion2,
@@ -161,10 +167,10 @@ func tableOf(versions map[format.ClusterVersion]map[kind]handler) (table [256]ha
 
 // addedInVersion2 has the commands that a cluster refuses until its upgrade from 0.1.0 is finalized.
 var addedInVersion2 = map[kind]handler{
-	kindBeginTiering: handle("begin the tier", (*Machine).onBeginTiering, 0),
-	kindChangeTiers:  handle("change tiers", (*Machine).onChangeTiers, 0),
-	kindMarkTiers:    handle("mark the tiers", (*Machine).onMarkTiers, 0),
-	kindBeginWriter:  handle("begin a writer of the bucket", (*Machine).onBeginWriter, 0),
+	kindBeginTiering:      handle("begin the tier", (*Machine).onBeginTiering, 0),
+	kindChangeTiers:       handle("change tiers", (*Machine).onChangeTiers, 0),
+	kindChangeGCSnapshots: handle("change the GC snapshots of the tier", (*Machine).onChangeGCSnapshots, 0),
+	kindBeginWriter:       handle("begin a writer of the bucket", (*Machine).onBeginWriter, 0),
 	kindGiveUpRecords: change("give up tiered records", (*Machine).onGiveUpRecords, 0,
 		func(c *GiveUpRecords) *DescribedChange { return changeOf(c.Name, c.By) }),
 	kindResumeDeletions: change("resume deletions in the bucket", (*Machine).onResumeDeletions, 0,
@@ -282,7 +288,7 @@ var addedInVersion1 = map[kind]handler{
 		func(c *FinalizeUpgrade) *DescribedChange { return changeOf("", "") }),
 }
 
-// pointerTo is the type of a command.
+// pointerTo constrains a type to be *C and a command, so that generic code can allocate a C.
 type pointerTo[C any] interface {
 	*C
 	command
@@ -291,11 +297,11 @@ type pointerTo[C any] interface {
 // handle makes the row of a command type.
 func handle[C any, P pointerTo[C]](name string, on func(*Machine, P, *Effects) Result, f flags) handler {
 	return handler{
-		name:  name,
-		flags: f,
-		is:    reflect.TypeFor[P](),
-		empty: func() command { return P(new(C)) },
-		apply: func(m *Machine, c command, e *Effects) Result { return on(m, c.(P), e) },
+		name:        name,
+		flags:       f,
+		commandType: reflect.TypeFor[P](),
+		empty:       func() command { return P(new(C)) },
+		apply:       func(m *Machine, c command, e *Effects) Result { return on(m, c.(P), e) },
 	}
 }
 
@@ -327,30 +333,33 @@ func (k kind) version() byte { return format.Command.At(handlers[k].since) }
 // creation of topics and groups. Such a command administers nothing, and deletes nothing that was published.
 func IsAboutData(cmd []byte) bool { return rowOf(cmd).flags&aboutData != 0 }
 
-// NeedsNoVote reports whether a node without a vote may send a command to the leader: one about data, about the node
-// itself, or one that its backups and its encryption keys need. None of them lets it administer the cluster.
+// NeedsNoVote reports whether a non-voting node may send a command to the leader. It may send commands about data,
+// commands about itself, and those that its backups and encryption keys need. None of them administers the cluster.
 func NeedsNoVote(cmd []byte, node string) bool {
 	if k := kind(CommandKind(cmd)); IsAboutData(cmd) || k == kindRotateSegment || k == kindBeginErase {
 		return true
 	}
-	if c := issueOf(cmd); c != nil { // an issuing standby renews its own certificate
+
+	if c := decodeIssue(cmd); c != nil { // A standby that issues certificates renews its own.
 		return c.Previous.Principal == c.Certificate.Principal && pathOf(c.Certificate.Principal) == "broker/"+node
 	}
+
 	described, ok := DescribedNode(cmd)
 	return ok && described == node
 }
 
 // ServesClient reports whether a command is about data, or issues a certificate to a client.
 func ServesClient(cmd []byte) bool {
-	c := issueOf(cmd)
+	c := decodeIssue(cmd)
 	return IsAboutData(cmd) || c != nil && !strings.HasPrefix(pathOf(c.Certificate.Principal), "broker/")
 }
 
-// issueOf returns nil for any other command.
-func issueOf(cmd []byte) *IssueCertificate {
+// decodeIssue decodes an IssueCertificate. It returns nil for a malformed command, or one of another kind.
+func decodeIssue(cmd []byte) *IssueCertificate {
 	if kind(CommandKind(cmd)) != kindIssueCertificate {
 		return nil
 	}
+
 	c := new(IssueCertificate)
 	if decode(cmd[2:], kindIssueCertificate, c) != nil {
 		return nil
@@ -370,6 +379,7 @@ func DescribedNode(cmd []byte) (node string, ok bool) {
 	if h.node == nil {
 		return "", false
 	}
+
 	c := h.empty()
 	if decode(cmd[2:], kind(cmd[1]), c) != nil {
 		return "", false
@@ -390,7 +400,7 @@ func handlerOf(k kind) (*handler, error) {
 
 // Encode encodes a command that has a type in handlers. Publishes have their own functions, such as AppendPublish.
 func Encode(c command) []byte {
-	k := slices.IndexFunc(handlers[:], func(h handler) bool { return h.is == reflect.TypeOf(c) })
+	k := slices.IndexFunc(handlers[:], func(h handler) bool { return h.commandType == reflect.TypeOf(c) })
 	if k < 0 {
 		panic(fmt.Sprintf("%T is not a command", c))
 	}
@@ -409,7 +419,7 @@ func decode(body []byte, k kind, c command) error {
 	return checkClusterVersion(c)
 }
 
-// appendHead starts a publish of n fields.
+// appendHead starts a command of n fields. Only publishes, which are encoded by hand, need it.
 func appendHead(dst []byte, k kind, n int) []byte {
 	return codec.AppendArray(append(dst, k.version(), byte(k)), n)
 }
@@ -432,8 +442,8 @@ func splitHead(cmd []byte) (kind, []byte, error) {
 	return k, cmd[2:], nil
 }
 
-// Check reports whether cmd is a command that Apply can read. The leader asks before it proposes a command, because
-// Apply refuses the others.
+// Check reports whether Apply can read cmd. The leader calls it before it proposes a command, because Apply would
+// refuse a malformed one and stop at a newer one.
 func Check(cmd []byte) error {
 	k, body, err := splitHead(cmd)
 	if err != nil {
@@ -467,9 +477,10 @@ func IsPublish(cmd []byte) bool {
 	return k == kindPublish || k == kindSchedule || k == kindPlainPublish || k == kindProduce
 }
 
-// command applies one command. A command that cannot be read changes nothing and gets StatusInvalid on every node: the
-// checksum of its entry proves that all of them have the same bytes. Only a command of a newer version is an error.
-func (m *Machine) command(cmd []byte, e *Effects) (Result, error) {
+// applyCommand applies one command. A malformed command changes nothing and gets StatusInvalid. That is deterministic,
+// because the checksum of its entry proves that all nodes have the same bytes. Only a command of a newer version is an
+// error, since other nodes may be able to apply it.
+func (m *Machine) applyCommand(cmd []byte, e *Effects) (Result, error) {
 	r, err := m.dispatch(cmd, e)
 	if errors.Is(err, ErrMalformed) {
 		return Result{Status: StatusInvalid, Text: err.Error()}, nil
@@ -477,6 +488,7 @@ func (m *Machine) command(cmd []byte, e *Effects) (Result, error) {
 	return r, err
 }
 
+// dispatch decodes a command and calls the handler of its kind.
 func (m *Machine) dispatch(cmd []byte, e *Effects) (Result, error) {
 	k, body, err := splitHead(cmd)
 	if err != nil {

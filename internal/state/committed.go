@@ -7,8 +7,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// transactionRange has the offsets of a partition between which all batches of a producer belong to one open
-// transaction, or to aborted ones. Batches of other producers may lie between them.
+// transactionRange is a range of offsets in a partition. Within it, all batches of one producer belong to its open
+// transaction, or all belong to aborted ones. The range may also contain batches of other producers.
 type transactionRange struct {
 	Partition  topic.PartitionID
 	Producer   int64
@@ -16,12 +16,14 @@ type transactionRange struct {
 	Principal  string
 }
 
-// abortedKey finds the first range of a producer that ends at or after an offset.
+// abortedKey sorts aborted ranges by partition, producer and end. A search from it finds the producer's first range
+// that ends at or after the offset.
 func abortedKey(id topic.PartitionID, producer int64, end topic.Offset) string {
 	return pairKey(uint64(id), uint64(producer)) + pairKey(0, uint64(end))
 }
 
-// addAborted joins a range to the one before it if it can, so that a producer that only aborts needs no more memory.
+// addAborted stores an aborted range. If the producer's previous range ends where this one begins, the two are joined,
+// so that a producer that only aborts needs no more memory.
 func (m *Machine) addAborted(a *transactionRange) {
 	key := abortedKey(a.Partition, a.Producer, a.First)
 	if before, ok := m.next.abortedRanges.get(key); ok {
@@ -33,9 +35,10 @@ func (m *Machine) addAborted(a *transactionRange) {
 	m.next.abortedRanges.set(abortedKey(a.Partition, a.Producer, a.End), a)
 }
 
-// forgetAborted drops the aborted ranges of a partition that end up to an offset.
+// forgetAborted drops the aborted ranges of a partition that end at or before an offset.
 func (m *Machine) forgetAborted(part *partition, end topic.Offset) {
-	ranges := m.next.abortedRanges // as they were, to walk through
+	// Iterate over a frozen copy, because the loop deletes from the tree.
+	ranges := m.next.abortedRanges
 	m.next.abortedRanges.freeze()
 	for key, a := range ranges.entries(abortedKey(part.id, 0, 0)) {
 		if a.Partition != part.id {
@@ -44,6 +47,8 @@ func (m *Machine) forgetAborted(part *partition, end topic.Offset) {
 		if a.End <= end {
 			m.next.abortedRanges.delete(key)
 			m.usage.transactionBytes.add(a.Principal, -transactionPartBytes)
+
+			// MergesUndone must stay until the disks no longer need the offsets that it protects.
 			c := &part.cleaning
 			if c.ForgottenMerges != MergesUndone || part.local() >= c.ForgottenBelow {
 				c.ForgottenMerges = m.next.layout.Generation
@@ -75,12 +80,12 @@ func (v *View) AbortedSpans() map[topic.PartitionID]OffsetRange {
 	return spans
 }
 
-// HasManyAborted reports whether aborted transactions take half of what one identity may have. Any goroutine may call
-// it.
+// HasManyAborted reports whether the aborted ranges use more than half of the memory that one identity may use for
+// transactions. The cleaner then removes their records. Any goroutine may call it.
 func (m *Machine) HasManyAborted() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.next.abortedRanges.len*transactionPartBytes > half(m.limits.TransactionBytes)/2
+	return m.next.abortedRanges.len*transactionPartBytes > identityLimit(m.limits.TransactionBytes)/2
 }
 
 // addOpen notes the first record of an open transaction in a partition.
@@ -107,15 +112,22 @@ func (v *View) Aborted(b *batch.Meta) bool {
 	if b.Producer != KafkaProducer(id, true) {
 		return false
 	}
+
 	a, ok := v.abortedRanges.first(abortedKey(b.Partition, id, b.BaseOffset+1))
-	return ok && a.Partition == b.Partition && a.Producer == id && a.First <= b.BaseOffset && a.Principal == b.Publisher
+	if !ok {
+		return false
+	}
+
+	sameProducer := a.Partition == b.Partition && a.Producer == id && a.Principal == b.Publisher
+	return sameProducer && a.First <= b.BaseOffset
 }
 
-// Committed is what readers see of the consecutive stored batches in buf[start:], which end at next: nothing from
-// Stable on, and a void batch in the place of each aborted one. It overwrites them, and returns buf and where they end.
+// Committed filters stored batches for a reader that must see only committed records. buf[start:] holds consecutive
+// batches that end at the offset next. Committed cuts them off at Stable, and replaces each aborted batch by a void
+// batch, which has the same offsets but no records. It overwrites buf, and returns it with the new end offset.
 //
-// Take the view before the batches are read. A later one may have forgotten a transaction that retention has deleted.
-// Errors are those of batch.Parse.
+// Take the view before you read the batches. A later view may have forgotten an aborted transaction whose records
+// retention has deleted meanwhile. Errors are those of batch.Parse.
 func (v *View) Committed(id topic.PartitionID, buf []byte, start int, next topic.Offset) ([]byte, topic.Offset, error) {
 	stable := v.Stable(id)
 	aborted := v.hasAborted(id)
@@ -123,6 +135,7 @@ func (v *View) Committed(id topic.PartitionID, buf []byte, start int, next topic
 		return buf, next, nil
 	}
 
+	// Up to the first aborted batch, the output equals the input, and nothing is copied.
 	var b batch.Batch
 	out, inPlace := buf[:start], true
 	for rest := buf[start:]; len(rest) > 0; {
@@ -134,10 +147,12 @@ func (v *View) Committed(id topic.PartitionID, buf []byte, start int, next topic
 		case b.End() > stable:
 			return out, min(b.BaseOffset, stable), nil
 		case aborted && v.Aborted(&b.Meta):
+			// From here on the output differs, and could overwrite input that is not parsed yet.
 			if inPlace {
 				rest = bytes.Clone(rest)
 				inPlace = false
 			}
+
 			void := batch.VoidMeta(b.Count)
 			void.Partition = id
 			void.BaseOffset = b.BaseOffset

@@ -14,29 +14,29 @@ import (
 // Cursor in a View never changes; any number of goroutines may use its methods.
 type Cursor struct {
 	AckFloor topic.Offset
-	Lost     uint64 // records that retention took before they were settled
+	Lost     uint64 // unsettled or parked records that retention deleted, or that were given up in the tier
 	Retries  uint64 // deliveries that failed
 	Dead     uint64 // records that became dead letters or were parked
 	Replays  uint64 // dead records that were replayed
 
 	Skipped SkipCounts // from cluster version 2 on
 
-	start    topic.Offset          // the group has never had the records below it
-	base     topic.Offset          // offset of bit 0 of the bitmap; AckFloor-base fits 32 bits
-	acked    *roaring.Bitmap       // settled records above AckFloor; nil = none
-	ranges   int                   // of neighbours in acked
-	attempts *sparse[Attempt]      // of records that failed and are not settled
-	parked   *sparse[ParkedRecord] // dead records that are not in a dead-letter topic
-	replays  *sparse[replayMark]   // settled records that will be delivered again: AckFloor never falls
-	holders  *sparse[Holder]       // of unsettled records with a detached lease
-	letters  *sparse[letterAt]     // of the records of a queue that became dead letters; some may be settled by now
-	edit     *edit
+	start       topic.Offset           // where the group started; it never got the records below
+	base        topic.Offset           // the offset of bit 0 of acked; AckFloor-base fits in 32 bits
+	acked       *roaring.Bitmap        // the settled records above AckFloor; nil if there are none
+	ranges      int                    // the number of runs of consecutive bits in acked
+	attempts    *sparse[Attempt]       // the unsettled records whose delivery has failed
+	parked      *sparse[ParkedRecord]  // dead records that are not in a dead-letter topic
+	replays     *sparse[pendingReplay] // settled records to deliver again, listed because AckFloor cannot fall
+	holders     *sparse[Holder]        // the unsettled records that have a detached lease
+	deadLetters *sparse[deadLetterRef] // in a queue, the dead letters of its records; some may be settled
+	edit        *edit                  // the token with which this copy changes its sparse maps in place
 }
 
-// replayMark marks a settled record that will be delivered again.
-type replayMark struct{}
+// pendingReplay is the empty value for a settled record that will be delivered again.
+type pendingReplay struct{}
 
-// The approximate memory of a cursor and of what it knows about single records, in bytes.
+// The approximate memory of a cursor, and of one range of settled records, in bytes.
 const (
 	positionBytes = 400
 	rangeBytes    = 8
@@ -44,36 +44,41 @@ const (
 
 func (a Attempt) size() int      { return 40 + len(a.Reason) }
 func (p ParkedRecord) size() int { return 48 + len(p.Reason) }
-func (replayMark) size() int     { return 8 }
+func (pendingReplay) size() int  { return 8 }
 
-// recordBytes is the memory that counts for single records. It depends on nothing but the state.
+// recordBytes estimates the memory of the cursor's state for single records. Limits depend on it, so it uses fixed
+// sizes that are the same on every node.
 func (c *Cursor) recordBytes() int {
 	return rangeBytes*c.ranges + c.attempts.size() + c.parked.size() + c.replays.size() + c.holders.size() +
-		c.letters.size()
+		c.deadLetters.size()
 }
 
 // Attempt describes a record whose delivery failed.
 type Attempt struct {
 	Count  uint64 // deliveries so far
 	DueMs  int64  // not to be delivered again before this log time, unix ms
-	Reason string // of the last failure; may be empty
+	Reason string // why the last delivery failed; may be empty
 }
 
 // ParkedRecord is a dead record that stays in its topic. It counts as settled.
 type ParkedRecord struct {
-	Count  uint64 // deliveries
+	Count  uint64 // the number of deliveries
 	AtMs   int64  // log time, unix ms
 	Reason string
 }
 
-// settledAheadMax is how far above the ack floor a record can be settled.
+// settledAheadMax is how far above the ack floor a record can be settled. The bitmap has only 32-bit positions.
 const settledAheadMax = 1 << 31
 
 // Settled reports whether a record needs no delivery any more.
 func (c *Cursor) Settled(at topic.Offset) bool { return c.settledOnce(at) && !c.isReplay(at) }
 
+// settledOnce reports whether a record has been settled, even if it now waits for a replay.
 func (c *Cursor) settledOnce(at topic.Offset) bool {
-	return at < c.AckFloor || c.acked != nil && at-c.base <= math.MaxUint32 && c.acked.Contains(uint32(at-c.base))
+	if at < c.AckFloor {
+		return true
+	}
+	return c.acked != nil && at-c.base <= math.MaxUint32 && c.acked.Contains(uint32(at-c.base))
 }
 
 // SettledAbove yields the settled records above the ack floor as ranges [from, end), in order.
@@ -154,38 +159,46 @@ func (c *Cursor) Unsettled(from, end topic.Offset) uint64 {
 	return uint64(end-from) - c.acked.CardinalityInRange(uint64(from-c.base), uint64(end-c.base))
 }
 
-// above returns c without the records below low, which retention has deleted. Unsettled and parked ones among them
-// count as lost.
-func (c *Cursor) above(low topic.Offset) *Cursor {
-	if c.AckFloor >= low && !anyBelow(c.attempts, low) && !anyBelow(c.parked, low) && !anyBelow(c.replays, low) &&
-		!anyBelow(c.holders, low) && !anyBelow(c.letters, low) {
+// trimmed returns c without the records below low, which retention has deleted. Unsettled and parked records among them
+// count as lost. Trimming a partition does not update its cursors; this function does so whenever one is read.
+func (c *Cursor) trimmed(low topic.Offset) *Cursor {
+	hasRecordsBelow := anyBelow(c.attempts, low) || anyBelow(c.parked, low) || anyBelow(c.replays, low) ||
+		anyBelow(c.holders, low) || anyBelow(c.deadLetters, low)
+	if c.AckFloor >= low && !hasRecordsBelow {
 		return c
 	}
 
-	n := c.copy()
-	if n.AckFloor < low {
-		n.Lost += uint64(low - n.AckFloor)
-		if n.acked != nil {
-			n.Lost -= n.acked.CardinalityInRange(0, uint64(low-n.base))
+	trimmed := c.copy()
+	if trimmed.AckFloor < low {
+		trimmed.Lost += uint64(low - trimmed.AckFloor)
+		if trimmed.acked != nil {
+			trimmed.Lost -= trimmed.acked.CardinalityInRange(0, uint64(low-trimmed.base))
 		}
-		n.AckFloor = low
-		n.settle(low, low)
-		n.ranges = n.rangesIn(n.AckFloor, math.MaxInt64-1)
+
+		// Settling an empty range drops the bits below the new floor, and raises the floor further if settled records follow
+		// it. That can drop any number of ranges, so they are counted again.
+		trimmed.AckFloor = low
+		trimmed.settle(low, low)
+		trimmed.ranges = trimmed.rangesIn(trimmed.AckFloor, math.MaxInt64-1)
 	}
 
-	n.holders, n.letters = n.holders.without(n.edit, 0, low), n.letters.without(n.edit, 0, low)
-	before := n.parked.len() + n.replays.len()
-	n.attempts, n.parked, n.replays = n.attempts.without(n.edit, 0, low), n.parked.without(n.edit, 0, low),
-		n.replays.without(n.edit, 0, low)
-	n.Lost += uint64(before - n.parked.len() - n.replays.len())
-	return n
+	trimmed.holders = trimmed.holders.without(trimmed.edit, 0, low)
+	trimmed.deadLetters = trimmed.deadLetters.without(trimmed.edit, 0, low)
+	trimmed.attempts = trimmed.attempts.without(trimmed.edit, 0, low)
+
+	// Parked records and pending replays were settled once, so the count above has not included them.
+	before := trimmed.parked.len() + trimmed.replays.len()
+	trimmed.parked = trimmed.parked.without(trimmed.edit, 0, low)
+	trimmed.replays = trimmed.replays.without(trimmed.edit, 0, low)
+	trimmed.Lost += uint64(before - trimmed.parked.len() - trimmed.replays.len())
+	return trimmed
 }
 
 // cloneMu serializes the cloning of bitmaps. With copy-on-write, Clone writes flags into its source, and many readers
 // of a view may copy the same cursor at once. No other operation on a shared bitmap touches those flags.
 var cloneMu sync.Mutex
 
-// copy returns a cursor that the caller may change. It copies containers of the bitmap when they change.
+// copy returns a cursor that the caller may change. The bitmap and the sparse maps are copied lazily, on write.
 func (c *Cursor) copy() *Cursor {
 	n := *c
 	n.edit = new(edit)
@@ -200,13 +213,15 @@ func (c *Cursor) copy() *Cursor {
 // settle marks the records [from, end) as settled and raises the ack floor if possible. c must be a copy.
 func (c *Cursor) settle(from, end topic.Offset) {
 	c.holders = c.holders.without(c.edit, from, end)
+
 	from = max(from, c.AckFloor)
 	switch {
 	case from < end && c.acked == nil && from == c.AckFloor:
+		// Records that are settled in order need no bitmap.
 		c.AckFloor = end
 	case from < end:
-		c.reach(end)
-		c.ranges += 1 - c.rangesIn(from, end)
+		c.extendBitmap(end)
+		c.ranges += 1 - c.rangesIn(from, end) // The new range absorbs all ranges that it touches.
 		c.acked.AddRange(uint64(from-c.base), uint64(end-c.base))
 	}
 
@@ -215,7 +230,9 @@ func (c *Cursor) settle(from, end topic.Offset) {
 		return
 	}
 
-	for from, end := range c.SettledAbove() { // not by NextAbsentValue: it is wrong where a block of 65,536 ends
+	// If the first range begins at the floor, the floor moves to its end. The bitmap's NextAbsentValue is of no use here:
+	// its result is wrong at the end of a block of 65,536 bits.
+	for from, end := range c.SettledAbove() {
 		if from == c.AckFloor {
 			c.AckFloor = end
 			c.ranges--
@@ -230,10 +247,11 @@ func (c *Cursor) rangesIn(from, end topic.Offset) (n int) {
 	has := func(at topic.Offset) bool {
 		return at >= c.base && at-c.base <= math.MaxUint32 && c.acked.Contains(uint32(at-c.base))
 	}
+
 	switch {
 	case c.acked == nil:
 		return 0
-	case end-from == 1 && has(from): // the usual case of one record: nothing is built for it
+	case end-from == 1 && has(from): // A single record is the usual case, and needs no allocation.
 		return 1
 	case end-from == 1:
 		if has(from - 1) {
@@ -245,9 +263,12 @@ func (c *Cursor) rangesIn(from, end topic.Offset) (n int) {
 		return n
 	}
 
-	if from, end := max(from-1, c.base)-c.base, min(end+1-c.base, math.MaxUint32+1); from < end {
+	// Widen the range by one offset on each side, so that it also meets the ranges that only touch it.
+	firstBit := max(from-1, c.base) - c.base
+	endBit := min(end+1-c.base, math.MaxUint32+1)
+	if firstBit < endBit {
 		near := roaring.New()
-		near.AddRange(uint64(from), uint64(end))
+		near.AddRange(uint64(firstBit), uint64(endBit))
 		near.And(c.acked)
 		for range near.Ranges() {
 			n++
@@ -268,11 +289,13 @@ func (c *Cursor) prune() {
 	}
 }
 
-// reach makes room in the bitmap for records below end.
-func (c *Cursor) reach(end topic.Offset) {
+// extendBitmap makes the bitmap able to hold the records below end. If 32 bits do not reach that far, it moves the base
+// up to the ack floor.
+func (c *Cursor) extendBitmap(end topic.Offset) {
 	switch {
 	case c.acked == nil:
-		c.base, c.acked = c.AckFloor, roaring.New()
+		c.base = c.AckFloor
+		c.acked = roaring.New()
 		c.acked.SetCopyOnWrite(true)
 	case end-c.base > math.MaxUint32:
 		c.acked = roaring.AddOffset64(c.acked, -int64(c.AckFloor-c.base))
@@ -281,19 +304,21 @@ func (c *Cursor) reach(end topic.Offset) {
 	}
 }
 
-// retried notes that a delivery of a record failed. c must be a copy.
-func (c *Cursor) retried(at topic.Offset, a Attempt) {
+// noteRetry notes that a delivery of a record failed. It ignores a repeated or late report. c must be a copy.
+func (c *Cursor) noteRetry(at topic.Offset, a Attempt) {
 	if old := c.Attempt(at); c.Settled(at) || old.Count >= a.Count {
 		return
 	}
+
 	c.Retries++
 	c.holders = c.holders.without(c.edit, at, at+1)
 	c.attempts = c.attempts.with(c.edit, at, a)
 }
 
-// forget drops what is known about the settled records [from, end). c must be a copy.
+// forget drops the attempts and pending replays of the settled records [from, end). c must be a copy.
 func (c *Cursor) forget(from, end topic.Offset) {
-	c.attempts, c.replays = c.attempts.without(c.edit, from, end), c.replays.without(c.edit, from, end)
+	c.attempts = c.attempts.without(c.edit, from, end)
+	c.replays = c.replays.without(c.edit, from, end)
 }
 
 // replayParked schedules a parked record for delivery. It returns false if the record is not parked. c must be a copy.
@@ -308,7 +333,7 @@ func (c *Cursor) replayParked(at topic.Offset) bool {
 // replaySettled schedules a settled record for delivery, with its attempts counted from 0. c must be a copy.
 func (c *Cursor) replaySettled(at topic.Offset) {
 	if c.Settled(at) {
-		c.replays = c.replays.with(c.edit, at, replayMark{})
+		c.replays = c.replays.with(c.edit, at, pendingReplay{})
 		c.Replays++
 	}
 }

@@ -8,7 +8,7 @@ import (
 type Described struct {
 	TimeMs   int64
 	Commands []string
-	Err      error // of its frame; nil = it is whole
+	Err      error // why the entry could not be split into commands; nil if it is intact
 }
 
 // Describe says what an entry contains, as far as it can be read.

@@ -3,7 +3,7 @@ package state
 import "crypto/sha256"
 
 // Digest is the SHA-256 of the machine's checkpoint. Equal logs give equal digests on every node. It is for tests and
-// comparisons; call it where Apply is called.
+// comparisons. Call it from the goroutine that calls Apply.
 func (m *Machine) Digest() [32]byte {
 	h := sha256.New()
 	for chunk := range m.capture().Chunks() {

@@ -1,33 +1,95 @@
 // Package state is the replicated state machine: commands in, results out.
 //
-// A raft entry holds a time and many commands. Apply takes the entries in the order of the log. It keeps topics,
-// partitions, producers, consumer groups, members, the policy document, the revocation list and encrypted ticket keys.
-// For each accepted publish it builds the stored batch that storage then keeps.
+// The state holds topics and partitions, producers, consumer groups, transactions, scheduled records, the layout of
+// segments and tiers, the cluster's members, and what decides access: policy, revocations, tokens and ticket keys. It
+// holds no records. For each accepted publish, it builds the stored batch and hands it to storage.
 //
-// Where to look: command.go has the table of commands. A file like settle.go has the structs of a family of commands,
-// settle_apply.go says what they do. View is what others read, Checkpoint what a snapshot contains.
+// # From an entry to its outcome
 //
-// Invariants:
-//   - Deterministic. The same entries give the same results, the same batches and the same Digest on every node,
-//     whatever its clock, configuration, architecture or map order. The only time is that of the entries, and it never
-//     falls.
-//   - Partition ids and incarnations are never reused. Offsets of a partition are dense.
-//   - A (principal, producer, epoch, sequence) is appended at most once while it is among the last WindowBatches
-//     batches of its producer and partition.
+//	raft entry: time, command, command, ...
+//	      |
+//	      v
+//	Machine.Apply   1. advances log time, and expires producers and idempotency keys
+//	      |         2. calls the handler of each command, which changes Machine.next
+//	      |         3. freezes Machine.next, and publishes it
+//	      |
+//	      +--> Effects   a Result for each command                  --> the proposers
+//	      |              batches, trims, rotation of the segment    --> storage
+//	      |              flags that say what has changed            --> watchers
+//	      |
+//	      +--> View      the immutable state after this entry       --> any goroutine
+//	             |
+//	             | Machine.Checkpoint adds producers and idempotency keys, which no view has
+//	             v
+//	         Checkpoint --Chunks--> stored with a sealed segment --Restore--> Machine
+//
+// Views are cheap, because they share their copy-on-write trees (btree.go). So a handler never changes a value that a
+// view can reach: it changes a copy, and stores that.
+//
+// Apply belongs to one goroutine. Any number of goroutines may call View and read its result at the same time.
+//
+// # States of the main objects
+//
+// The offsets of a Partition. All three boundaries only move to the right:
+//
+//	0            Low                     Local()               Next
+//	|-- deleted --|-- only in the bucket --|--- on the disks ---|
+//	             Trim                 ChangeTiers            Publish
+//
+// A record, as the Cursor of a native group sees it. Leases are kept by the coordinator, not here, unless they are
+// detached (lease.go):
+//
+//	SettleRetry
+//	  +-----+
+//	  v     |
+//	 unsettled ------------------------SettleAck------------------------> settled
+//	  ^     |                                                                ^
+//	  |     +--SettleDead--> dead: parked, or has a dead letter --PurgeDead--+
+//	  |                        |
+//	  +-------ReplayDead-------+
+//
+// A Transaction. InitTransactions leads from any phase to empty, and aborts an open transaction on the way:
+//
+//	                                     +--EndTransaction-----------------------------> committed
+//	empty, committed --add or write--> open
+//	or aborted                           +--EndTransaction, AbortTransaction, Recover--> aborted
+//
+// A Scheduled record. PostponeScheduled and RequeueScheduled leave it waiting:
+//
+//	Schedule --> waiting --PublishScheduled--------------> appended to its topic
+//	                +------CancelScheduled, DeleteTopic--> dropped
+//
+// attachment.go shows the states of a queue.
+//
+// # Invariants
+//
+//   - The machine is deterministic. The same entries give the same results, the same batches and the same Digest on
+//     every node, whatever its clock, configuration, architecture or map order. A restored machine behaves like one
+//     that has applied every entry.
+//   - The only clock is log time, which comes from the entries and never falls.
+//   - A view shows all commands of an entry, or none.
+//   - Partition ids and incarnations are never reused. The offsets of a partition are assigned without gaps.
+//   - A (principal, producer, epoch, sequence) is appended at most once while the producer's window on the partition
+//     is remembered. A repeat of a batch in that window, which has up to WindowBatches, gets the original offset.
 //   - A (principal, idempotency key) is appended at most once within IdempotencyTTL.
 //   - One entry publishes a scheduled record and removes it from the schedule.
 //   - One entry appends all batches of an atomic publish, or none.
 //   - One entry ends a transaction, in all its partitions and groups.
 //   - Only a reset lowers a group's ack floor. One entry settles a dead record and appends its dead letter.
-//   - A name belongs to a native group or to a Kafka group. While a Kafka group has members, only they commit offsets.
-//   - Every command except publishes is idempotent or carries a version to compare.
-//   - Everything that clients can make grow is counted per identity (usage.go) and has a limit.
+//   - A name belongs to a native group or to a Kafka group. While a Kafka group has members, only they commit offsets
+//     outside transactions.
+//   - Every command except a publish is safe to repeat, or carries a version to compare.
+//   - Everything that clients can make grow has a limit, and most of it is counted per identity (usage.go).
 //   - Nothing keeps a reference to the bytes of an entry.
 //   - Commands are read strictly. A malformed command is refused; it is never an error or a panic, and needs no more
 //     memory than its own size.
 //
-// Apply belongs to one goroutine. Any number of goroutines may call View and read its result at the same time.
+// # Where to look
+//
+// command.go has the table of commands. A file like settle.go declares a family of commands, and settle_apply.go has
+// their handlers. A method named fields or item lists the fields of a command or a checkpoint item once, for both
+// encoding and decoding (package codec). checkpoint.go describes the format of a checkpoint, and restore.go reads it.
 //
 // The package does no I/O, starts no goroutine, reads no clock and does not know what a policy document means. It
-// relies on the leader to scan records (package batch) and to check the policy before it proposes a command.
+// relies on the proposer of a command to validate records (package batch) and to check the policy.
 package state

@@ -2,27 +2,29 @@ package state
 
 import "github.com/waxwing-mq/waxwing/protocol/topic"
 
-// Result is the answer to one command.
+// Result is the answer to one command. A comment that begins with a kind of command says which commands set the field.
 type Result struct {
 	Status  Status
-	Created bool // create: this command made the topic
-	// publish: of the first record; with StatusConflict: the partition's next offset
-	Offset            topic.Offset
+	Created bool // create: this command created the topic or group
+
+	// Offset is the offset of the first record of a publish. With StatusConflict, it is the partition's next offset.
+	Offset topic.Offset
+
 	TimeMs            int64             // publish: append time, unix ms
-	Incarnation       topic.Incarnation // of the topic that the command applied to
-	PolicyVersion     uint64            // SetPolicy: after the command
-	RevocationVersion uint64            // Revoke: after the command
-	Resets            uint64            // of the group, after the command
-	Count             uint64            // records that were replayed or purged; transactions that ended
-	FailedBatch       uint32            // publish: the number of the batch that made it fail
+	Incarnation       topic.Incarnation // the incarnation of the topic that the command applied to
+	PolicyVersion     uint64            // SetPolicy: the version after the command
+	RevocationVersion uint64            // Revoke: the version after the command
+	Resets            uint64            // Group.Resets after the command
+	Count             uint64            // how many records were replayed or purged, transactions ended, or tiers changed
+	FailedBatch       uint32            // publish: the index of the batch that made it fail
 	DueMs             int64             // Schedule: when the record is due, in log time
-	Memo              uint64            // PlainPublish: of the first command with the key
-	Text              string            // why not, when Status is not done
-	Limit             string            // StatusLimit: which one, as docs/reference/limits.md names it
+	Memo              uint64            // PlainPublish: the Memo of the first command with this idempotency key
+	Text              string            // why the command was refused
+	Limit             string            // with StatusLimit, the name of the limit in docs/reference/limits.md
 	Topic             *Topic            // create and alter: the topic as it is now; read-only
-	Transaction       *Transaction      // as it is now; only on the leader, because AppendResult leaves it out
-	Forgotten         *Transaction      // the id that made room for it; likewise
-	Offsets           []topic.Offset    // positions in the command: of items that Settle left out, or of topics created
+	Transaction       *Transaction      // the transaction after the command; AppendResult leaves it out
+	Forgotten         *Transaction      // the idle id that was evicted for a new one; AppendResult leaves it out
+	Offsets           []topic.Offset    // indexes into the command: the items left out, or the topics created
 	Batches           []BatchResult     // publish: one for each batch
 }
 
@@ -39,7 +41,7 @@ type Append struct {
 	Partition topic.PartitionID
 	Base      topic.Offset
 	Count     uint32
-	Removed   uint32 // of these offsets, those without a record
+	Removed   uint32 // how many of the Count offsets have no record
 	TimeMs    int64
 	Raw       []byte // as batch.Append writes it
 }
@@ -54,7 +56,7 @@ const (
 	ChangedRevocations
 	ChangedMembers
 	ChangedTickets
-	ChangedGroups // created, altered, reset or deleted; settlements do not count
+	ChangedGroups // A group was created, altered, reset or deleted. Settlements do not count.
 )
 
 // Effects collects the results of Apply. Results are in the order of the commands, Appends in the order of the log.
@@ -63,7 +65,7 @@ type Effects struct {
 	Results        []Result
 	Appends        []Append
 	Dropped        []topic.PartitionID // partitions that are gone: their records may be deleted
-	Trimmed        []LowOffset         // partitions whose records the disks need only from there on
+	Trimmed        []LowOffset         // for each of these partitions, the disks may drop the records below Low
 	SegmentRotated bool                // the active segment ends after this entry
 	SegmentsMerged bool                // a merge has changed the layout
 	Change         Change

@@ -24,7 +24,7 @@ const (
 	CommandOverheadBytes = 4 // before each command
 )
 
-// timeMsMax is the end of the year 9999; a later stamp is damage.
+// timeMsMax is the end of the year 9999. A later time stamp is treated as corruption.
 const timeMsMax = 253_402_300_799_999
 
 // Errors of Apply and Check. From Apply they mean that the log is damaged or newer than the program, so the node must
@@ -92,7 +92,8 @@ func (e *entry) next() (cmd []byte, ok bool, err error) {
 		return nil, false, fmt.Errorf("%w: a command claims %d bytes, %d are left", ErrMalformed, n, len(rest))
 	}
 
-	cmd, e.rest = rest[:n:n], rest[n:]
+	cmd = rest[:n:n]
+	e.rest = rest[n:]
 	return cmd, true, nil
 }
 

@@ -8,18 +8,18 @@ import (
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
 
-// Erasure says how far deleted records have been erased from the disks. That happens in rounds: one covers everything
-// that was deleted or had expired when it began (docs/decisions/0452).
+// Erasure says how far deleted records have been erased from the disks. Erasure works in rounds. Each round covers all
+// records that were deleted or had expired when it began (docs/decisions/0452).
 type Erasure struct {
-	DeletedMs int64 // log time of the first deletion since the last round began; 0 = there was none
+	DeletedMs int64 // the log time of the first deletion since the last round began; 0 if there was none
 
-	// The last round.
-	Index   uint64 // of the entry that began it; 0 = there was none
-	Segment uint64 // that ended with this entry
-	AtMs    int64  // log time of this entry
-	SinceMs int64  // of the first deletion that it covers; 0 = none
-	Compact bool   // it first compacts topics, without pacing
-	Done    bool   // the layout has all its merges
+	// The other fields describe the last round.
+	Index   uint64 // the entry that began the round; 0 if there never was a round
+	Segment uint64 // the segment that ended with that entry
+	AtMs    int64  // the log time of that entry
+	SinceMs int64  // the log time of the first deletion that the round covers; 0 if it covers none
+	Compact bool   // The round first compacts topics, without pacing.
+	Done    bool   // All merges of the round are in the layout.
 }
 
 func (e *Erasure) fields(f *codec.Fields) {
@@ -34,14 +34,16 @@ func (e *Erasure) fields(f *codec.Fields) {
 // Erasure returns how far deleted records have been erased.
 func (v *View) Erasure() Erasure { return v.erasure }
 
+// noteDeletion records that there is something for the next round to erase.
 func (m *Machine) noteDeletion() {
 	m.next.erasure.DeletedMs = plan.Earliest(m.next.erasure.DeletedMs, m.next.timeMs)
 }
 
-// BeginErase begins a round of erasure, which replaces one that is not done, and ends the active segment.
+// BeginErase begins a round of erasure, and ends the active segment. The new round takes over the work of an unfinished
+// one.
 type BeginErase struct {
 	Compact bool
-	By      string // "" = the cluster itself
+	By      string // empty if the cluster began the round by itself
 }
 
 // CommandBeginErase is the kind of BeginErase. A file of the raft log ends with its entry.
@@ -53,7 +55,9 @@ func (c *BeginErase) fields(f *codec.Fields) {
 }
 
 func (m *Machine) onBeginErase(c *BeginErase, e *Effects) Result {
-	m.onRotateSegment(&RotateSegment{Segment: m.next.segment}, e) // it is refused only if this entry has done so before
+	// The result does not matter: a rotation is refused only if this entry has ended the segment already.
+	m.onRotateSegment(&RotateSegment{Segment: m.next.segment}, e)
+
 	last := m.next.erasure
 	round := Erasure{Index: m.next.applied, Segment: m.next.segment - 1, AtMs: m.next.timeMs, SinceMs: last.DeletedMs,
 		Compact: c.Compact}
@@ -61,6 +65,7 @@ func (m *Machine) onBeginErase(c *BeginErase, e *Effects) Result {
 		round.SinceMs = plan.Earliest(round.SinceMs, last.SinceMs)
 		round.Compact = c.Compact || last.Compact
 	}
+
 	m.next.erasure = round
 	return Result{}
 }
@@ -79,12 +84,12 @@ func (m *Machine) onEndErase(c *EndErase, _ *Effects) Result {
 	return Result{}
 }
 
-func (r *restorer) erasure(c *codec.Cursor) error {
+func (r *restorer) readErasure(c *codec.Cursor) error {
 	read(c, r.m.next.erasure.fields)
 	return nil
 }
 
-// Local is Partition.Local, or the highest possible offset if it does not exist.
+// Local returns Partition.Local of a partition, or the highest possible offset if the partition does not exist.
 func (v *View) Local(id topic.PartitionID) topic.Offset {
 	if p, ok := v.parts.get(id); ok {
 		return p.Local()

@@ -66,7 +66,7 @@ func RecordBytes(c *Cursor) (kept, anew int) {
 	for _, p := range c.Parked() {
 		anew += p.size()
 	}
-	return c.recordBytes(), anew + c.PendingReplayCount()*replayMark{}.size()
+	return c.recordBytes(), anew + c.PendingReplayCount()*pendingReplay{}.size()
 }
 
 // Sparse is an editable map of per-record state.

@@ -24,10 +24,10 @@ type Group struct {
 	ID           GroupID
 	CreatedMs    int64 // log time, unix ms
 	CreatedBy    string
-	DeadLetterBy string    // who chose the dead-letter topic
+	DeadLetterBy string    // the identity that last chose the dead-letter topic or the consumed topics
 	Spec         GroupSpec // read-only
-	Paused       bool      // nothing is delivered
-	Resets       uint64    // how often its positions were set: a settlement from before does not count
+	Paused       bool      // Nothing is delivered while this is set.
+	Resets       uint64    // counts the resets; a delivery from before a reset cannot be settled
 }
 
 // Position is an offset in a partition.
@@ -49,7 +49,7 @@ type GroupStart uint8
 
 // Starts of groups.
 const (
-	StartAtPositions GroupStart = 0 // at Starts; where it names none, at offset 0
+	StartAtPositions GroupStart = 0 // at CreateGroup.Starts, and at offset 0 in partitions that it does not list
 	StartAtEnd       GroupStart = 1 // after the last record
 	StartAtEarliest  GroupStart = 2 // at the first readable record
 )
@@ -60,9 +60,9 @@ type CreateGroup struct {
 	Name      topic.Name
 	Spec      GroupSpec
 	Start     GroupStart
-	Starts    []Position // StartAtPositions
+	Starts    []Position // used only with StartAtPositions
 	By        string
-	GroupsMax uint64 // the proposing node's limit; 0 = only the machine's
+	GroupsMax uint64 // the proposing node's limit on groups; with 0, only the machine's limit applies
 }
 
 func (c *CreateGroup) fields(f *codec.Fields) {
@@ -105,7 +105,7 @@ func (c *PauseGroup) fields(f *codec.Fields) {
 type ResetGroup struct {
 	Name   topic.Name
 	ID     GroupID
-	Resets uint64 // of the group when the positions were chosen
+	Resets uint64 // Group.Resets at the time when the positions were chosen
 	Starts []Position
 	By     string
 }

@@ -18,8 +18,8 @@ type cursorKey struct {
 	group     GroupID
 }
 
-// inTree sorts cursors by partition, so that all cursors of a partition can be deleted at once.
-func (k cursorKey) inTree() string { return pairKey(uint64(k.partition), uint64(k.group)) }
+// treeKey returns the key in View.cursors. It sorts by partition, so that a partition's cursors are adjacent.
+func (k cursorKey) treeKey() string { return pairKey(uint64(k.partition), uint64(k.group)) }
 
 func readCursorKey(key string) cursorKey {
 	b := []byte(key)
@@ -41,24 +41,27 @@ func (v *View) Cursor(g GroupID, id topic.PartitionID) (c *Cursor, ok bool) {
 	if !ok {
 		return nil, false
 	}
-	if c, ok = v.cursors.get(cursorKey{id, g}.inTree()); !ok {
-		c = &Cursor{} // never touched: from the first record on
+
+	if c, ok = v.cursors.get(cursorKey{id, g}.treeKey()); !ok {
+		c = &Cursor{} // A group without a stored cursor starts at the first record.
 	}
-	return c.above(part.Low), true
+	return c.trimmed(part.Low), true
 }
 
 // TopicsOf yields the topics that a group consumes, by name, until yield returns false.
 func (v *View) TopicsOf(s *GroupSpec, yield func(*Topic) bool) {
 	if names, ok := literals(s.Topics); ok {
 		for _, name := range names {
-			if t, there := v.Topic(name); there && !yield(t) {
+			if t, exists := v.Topic(name); exists && !yield(t) {
 				return
 			}
 		}
 		return
 	}
 
-	prefix := commonPrefix(s.Topics) // so that the topics of other tenants cost nothing
+	// Visit only the names with the patterns' common prefix, so that the topics of other tenants cost nothing. Topics
+	// excludes its starting name, so the walk starts one byte short of the prefix.
+	prefix := commonPrefix(s.Topics)
 	v.Topics(prefix[:max(len(prefix)-1, 0)], func(t *Topic) bool {
 		if !strings.HasPrefix(string(t.Name), prefix) {
 			return string(t.Name) < prefix
@@ -67,12 +70,17 @@ func (v *View) TopicsOf(s *GroupSpec, yield func(*Topic) bool) {
 	})
 }
 
-// commonPrefix returns a text with which all names begin that the patterns match.
+// commonPrefix returns a prefix of every name that the patterns match.
 func commonPrefix(patterns []string) string {
+	// A prefix of both the lowest and the highest pattern is a prefix of all patterns.
 	first := slices.Min(patterns)
 	last := slices.Max(patterns)
+
 	n := 0
-	for n < len(first) && n < len(last) && first[n] == last[n] && first[n] != '*' && first[n] != '>' {
+	for n < len(first) && n < len(last) && first[n] == last[n] {
+		if first[n] == '*' || first[n] == '>' {
+			break
+		}
 		n++
 	}
 	return strings.TrimSuffix(first[:n], ".")
@@ -92,12 +100,14 @@ func literals(patterns []string) ([]topic.Name, bool) {
 	return names, true
 }
 
-// onCreateGroup applies the command of cluster version 1. If it arrives just after the upgrade was finalized, it has
-// seen no queue, so all that match are reviewed again.
+// onCreateGroup applies the command of cluster version 1, which lists no rights on queues. If it arrives just after the
+// upgrade was finalized, all queues that the group matches are therefore reviewed again.
 func (m *Machine) onCreateGroup(c *CreateGroup, e *Effects) Result {
 	return m.onCreateAttachedGroup(&CreateAttachedGroup{CreateGroup: *c}, e)
 }
 
+// onCreateAttachedGroup creates a native group, sets its start positions, and attaches it to queues. All checks come
+// before the first change, so a refused command leaves nothing behind.
 func (m *Machine) onCreateAttachedGroup(c *CreateAttachedGroup, e *Effects) Result {
 	if _, err := topic.ParseName(string(c.Name)); err != nil {
 		return Result{Status: StatusInvalid, Text: err.Error()}
@@ -106,6 +116,8 @@ func (m *Machine) onCreateAttachedGroup(c *CreateAttachedGroup, e *Effects) Resu
 		return Result{Status: StatusInvalid, Text: err.Error()}
 	}
 
+	// Creating the same group again succeeds. It may still attach the group, because this caller can have other rights
+	// than the creator.
 	if g, ok := m.next.Group(c.Name); ok {
 		if setting.Group.Same(&g.Spec, &c.Spec) {
 			return attacher{m}.applyIfRoom(g, c.By, &c.Rights)
@@ -114,22 +126,23 @@ func (m *Machine) onCreateAttachedGroup(c *CreateAttachedGroup, e *Effects) Resu
 			Text: fmt.Sprintf("group %s exists with other settings; alter it, or remove it first", c.Name)}
 	}
 
+	// Native groups and Kafka groups share one namespace.
 	if _, ok := m.next.KafkaGroup(c.Name); ok {
 		return Result{Status: StatusExists,
 			Text: fmt.Sprintf("group %s is a Kafka group; choose another name, or remove it first", c.Name)}
 	}
 
 	all := tighter(m.limits.Groups, c.GroupsMax)
-	if r, ok := m.usage.groups.check(c.By, 1, all, half(all), LimitGroups, "groups"); !ok {
+	if r, ok := m.usage.groups.check(c.By, 1, all, identityLimit(all), LimitGroups, "groups"); !ok {
 		return r
 	}
 	if err := m.next.checkFilters(&c.Spec, &GroupSpec{}, &c.Rights); err != nil {
 		return Result{Status: StatusInvalid, Text: err.Error()}
 	}
 
-	starts := m.starts(&c.CreateGroup)
+	starts := m.startPositions(&c.CreateGroup)
 	plan := m.next.planAttach(c.Name, &c.Spec, c.By, &c.Rights)
-	if r, ok := m.groupBytesRoom(c.By, len(starts)*positionBytes+plan.bytes); !ok || m.trial {
+	if r, ok := m.checkGroupBytes(c.By, len(starts)*positionBytes+plan.bytes); !ok || m.dryRun {
 		return r
 	}
 
@@ -137,15 +150,17 @@ func (m *Machine) onCreateAttachedGroup(c *CreateAttachedGroup, e *Effects) Resu
 		Spec: c.Spec}
 	m.next.nextGroup++
 	m.usage.addGroup(g)
-	m.place(g, starts, true)
+	m.setPositions(g, starts, true)
+
+	// The group is stored before it is attached, because the attacher looks up its creator.
 	m.setGroup(g, e)
 	attacher{m}.apply(plan)
 	return Result{Status: StatusOK, Created: true}
 }
 
-// starts returns the positions of a new group. Offset 0 needs no position, so a wildcard group costs nothing for
-// partitions that others create.
-func (m *Machine) starts(c *CreateGroup) (list []Position) {
+// startPositions returns the positions of a new group. Offset 0 needs no cursor, so a group with wildcards uses no
+// memory for the empty partitions that others create.
+func (m *Machine) startPositions(c *CreateGroup) (list []Position) {
 	if c.Start == StartAtPositions {
 		return c.Starts
 	}
@@ -154,7 +169,8 @@ func (m *Machine) starts(c *CreateGroup) (list []Position) {
 		for _, id := range t.Partitions {
 			at := m.parts[id].low
 			if c.Start == StartAtEnd {
-				at = max(at, m.next.Stable(id)) // or it would get only a part of an open transaction
+				// Start before open transactions. Otherwise the group would get only a part of their records.
+				at = max(at, m.next.Stable(id))
 			}
 			if at > 0 {
 				list = append(list, Position{id, at})
@@ -171,8 +187,9 @@ func (m *Machine) onAlterGroup(c *AlterGroup, e *Effects) Result {
 	return m.onAlterAttachedGroup(&AlterAttachedGroup{AlterGroup: *c}, e)
 }
 
+// onAlterAttachedGroup changes the settings of a group, and adapts its cursors and attachments to them.
 func (m *Machine) onAlterAttachedGroup(c *AlterAttachedGroup, e *Effects) Result {
-	old, r, ok := m.group(c.Name)
+	old, r, ok := m.findGroup(c.Name)
 	if !ok {
 		return r
 	}
@@ -182,25 +199,35 @@ func (m *Machine) onAlterAttachedGroup(c *AlterAttachedGroup, e *Effects) Result
 		return Result{Status: StatusInvalid, Text: err.Error()}
 	}
 
+	// Views share the old group, so a copy is changed. Its memory is charged to the creator, not to the caller.
 	g := *old
 	g.Spec = spec
 	starts := m.addedStarts(old, &g)
 	plan := m.next.planAttach(c.Name, &g.Spec, c.By, &c.Rights)
-	if r, ok := m.groupBytesRoom(old.CreatedBy, m.newPositions(old, starts)*positionBytes+plan.bytes); !ok || m.trial {
+	growth := m.newPositions(old, starts)*positionBytes + plan.bytes
+	if r, ok := m.checkGroupBytes(old.CreatedBy, growth); !ok || m.dryRun {
 		return r
 	}
 
 	attacher{m}.apply(plan)
+
+	// Both settings decide which records reach the dead-letter topic, so the caller becomes responsible for that.
 	newTopics := !slices.Equal(g.Spec.Topics, old.Spec.Topics)
-	if c.Spec.DeadLetter != "" || newTopics { // both decide what the dead-letter topic gets
+	if c.Spec.DeadLetter != "" || newTopics {
 		g.DeadLetterBy = c.By
 	}
 
+	// A group's cursors in its dead-letter topic track which dead letters were replayed or purged. Cursors that were made
+	// for the other purpose would be misread, so they are dropped in both the old and the new topic.
 	if g.Spec.DeadLetter != old.Spec.DeadLetter {
 		m.flushCursors()
-		m.forgetDeadLetters(old)
-		if m.forgetDeadLetters(&g) || g.Spec.DeadLetter != "" && old.Spec.Matches(g.Spec.DeadLetterTopic()) {
-			m.endDeliveries(&g) // it has consumed that topic, and its position there goes back
+		m.dropDeadLetterCursors(old)
+		hadCursors := m.dropDeadLetterCursors(&g)
+
+		// If the group has consumed its new dead-letter topic, its position there has just gone back, as in a reset.
+		wasConsumed := g.Spec.DeadLetter != "" && old.Spec.Matches(g.Spec.DeadLetterTopic())
+		if hadCursors || wasConsumed {
+			m.endDeliveries(&g)
 		}
 	}
 
@@ -213,7 +240,8 @@ func (m *Machine) onAlterAttachedGroup(c *AlterAttachedGroup, e *Effects) Result
 	return r
 }
 
-// addedStarts returns the first readable offsets of the partitions that g consumes and old never did.
+// addedStarts returns the start positions in the partitions that the altered group g consumes for the first time: their
+// first readable offsets. A cursor in the former dead-letter topic does not count as having consumed it.
 func (m *Machine) addedStarts(old, g *Group) (list []Position) {
 	m.next.TopicsOf(&g.Spec, func(t *Topic) bool {
 		if old.Spec.Matches(t.Name) {
@@ -222,7 +250,7 @@ func (m *Machine) addedStarts(old, g *Group) (list []Position) {
 
 		for _, id := range t.Partitions {
 			part := m.parts[id]
-			if _, known := m.peek(old, part); part.low > 0 && (!known || t.Name == old.Spec.DeadLetterTopic()) {
+			if _, known := m.peekCursor(old, part); part.low > 0 && (!known || t.Name == old.Spec.DeadLetterTopic()) {
 				list = append(list, Position{id, part.low})
 			}
 		}
@@ -231,8 +259,8 @@ func (m *Machine) addedStarts(old, g *Group) (list []Position) {
 	return list
 }
 
-// changeTopics gives a group its new topics. It keeps its cursors in those that it leaves, so that it continues there
-// if it gets them back.
+// changeTopics gives a group its new topics. The group keeps its cursors in the topics that it leaves, so that it
+// continues where it stopped if they are added again.
 func (m *Machine) changeTopics(old, g *Group, starts []Position) {
 	m.next.TopicsOf(&old.Spec, func(t *Topic) bool {
 		if !g.Spec.Matches(t.Name) {
@@ -240,12 +268,12 @@ func (m *Machine) changeTopics(old, g *Group, starts []Position) {
 		}
 		return true
 	})
-	m.place(g, starts, true)
+	m.setPositions(g, starts, true)
 	m.next.generation++
 }
 
 func (m *Machine) onPauseGroup(c *PauseGroup, e *Effects) Result {
-	old, r, ok := m.group(c.Name)
+	old, r, ok := m.findGroup(c.Name)
 	if ok && old.Paused != c.Paused {
 		g := *old
 		g.Paused = c.Paused
@@ -254,12 +282,14 @@ func (m *Machine) onPauseGroup(c *PauseGroup, e *Effects) Result {
 	return r
 }
 
+// onResetGroup moves a group to the given positions, and invalidates all its deliveries.
 func (m *Machine) onResetGroup(c *ResetGroup, e *Effects) Result {
 	old, r, ok := m.groupByID(c.Name, c.ID)
 	if !ok {
 		return r
 	}
 
+	// Resets works as a version number. A repeated or concurrent command must not move the group a second time.
 	r.Resets = old.Resets
 	if c.Resets != old.Resets {
 		r.Status = StatusConflict
@@ -267,6 +297,7 @@ func (m *Machine) onResetGroup(c *ResetGroup, e *Effects) Result {
 		return r
 	}
 
+	// A partition that was deleted meanwhile is no error; setPositions skips it.
 	for _, s := range c.Starts {
 		if part := m.parts[s.Partition]; part != nil && !old.Spec.Matches(part.name) {
 			return Result{Status: StatusInvalid,
@@ -274,13 +305,13 @@ func (m *Machine) onResetGroup(c *ResetGroup, e *Effects) Result {
 		}
 	}
 
-	if r, ok := m.positionRoom(old.CreatedBy, m.newPositions(old, c.Starts)); !ok || m.trial {
+	if r, ok := m.checkNewCursors(old.CreatedBy, m.newPositions(old, c.Starts)); !ok || m.dryRun {
 		return r
 	}
 
 	g := *old
 	m.endDeliveries(&g)
-	m.place(&g, c.Starts, false)
+	m.setPositions(&g, c.Starts, false)
 	m.setGroup(&g, e)
 	r.Resets = g.Resets
 	return r
@@ -296,14 +327,16 @@ func (m *Machine) endDeliveries(g *Group) {
 }
 
 func (m *Machine) onDeleteGroup(c *DeleteGroup, e *Effects) Result {
-	g, r, ok := m.group(c.Name)
-	if !ok || m.trial {
+	g, r, ok := m.findGroup(c.Name)
+	if !ok || m.dryRun {
 		return r
 	}
 
 	m.flushCursors()
-	m.next.Topics("", func(t *Topic) bool { // it may have consumed any of them
-		m.forget(g, t)
+
+	// A group keeps its cursors in topics that it has left, so it may have some in any topic.
+	m.next.Topics("", func(t *Topic) bool {
+		m.dropCursors(g, t)
 		return true
 	})
 
@@ -314,27 +347,28 @@ func (m *Machine) onDeleteGroup(c *DeleteGroup, e *Effects) Result {
 	return r
 }
 
-// forget drops the cursors of a group in a topic. The cursors of the current entry must be in the view.
-func (m *Machine) forget(g *Group, t *Topic) (had bool) {
+// dropCursors drops the cursors of a group in a topic, and reports whether it had any. Call flushCursors first, or the
+// cursors that the current entry has changed would come back.
+func (m *Machine) dropCursors(g *Group, t *Topic) (had bool) {
 	for _, id := range t.Partitions {
 		key := cursorKey{id, g.ID}
-		if c, ok := m.next.cursors.get(key.inTree()); ok {
-			m.next.cursors.delete(key.inTree())
-			m.usage.forget(key, c)
+		if c, ok := m.next.cursors.get(key.treeKey()); ok {
+			m.next.cursors.delete(key.treeKey())
+			m.usage.dropCursor(key, c)
 			had = true
 		}
 	}
 	return had
 }
 
-// forgetDeadLetters drops the group's cursors in its dead-letter topic, and reports whether it had any.
-func (m *Machine) forgetDeadLetters(g *Group) bool {
+// dropDeadLetterCursors drops the group's cursors in its dead-letter topic, and reports whether it had any.
+func (m *Machine) dropDeadLetterCursors(g *Group) bool {
 	t, ok := m.next.Topic(g.Spec.DeadLetterTopic())
-	return ok && m.forget(g, t)
+	return ok && m.dropCursors(g, t)
 }
 
-// group finds the group that a command names. If ok is false, r is the answer.
-func (m *Machine) group(name topic.Name) (g *Group, r Result, ok bool) {
+// findGroup finds the group that a command names. If ok is false, r is the answer.
+func (m *Machine) findGroup(name topic.Name) (g *Group, r Result, ok bool) {
 	if g, ok = m.next.Group(name); !ok {
 		if _, ok := m.next.KafkaGroup(name); ok {
 			return nil, NotNative(name), false
@@ -349,46 +383,61 @@ func (m *Machine) setGroup(g *Group, e *Effects) {
 	e.Change |= ChangedGroups
 }
 
-// place sets the positions of a group, limited to the range of each partition. It keeps the counters, and those dead
-// records that the group does not get again from there. fresh says that the partitions are new to the group.
-func (m *Machine) place(g *Group, starts []Position, fresh bool) {
+// setPositions moves the cursors of a group, within the readable range of each partition. It keeps the counters, and
+// the dead records below the new position; those above it will be delivered again anyway. fresh says that the
+// partitions are new to the group.
+func (m *Machine) setPositions(g *Group, starts []Position, fresh bool) {
 	for _, s := range starts {
 		part := m.parts[s.Partition]
 		if part == nil || !g.Spec.Matches(part.name) {
 			continue
 		}
 
-		c := m.cursor(g, part)
+		c := m.editCursor(g, part)
 		floor := min(max(s.Offset, part.low), part.next)
-		if fresh { // records that retention deleted before the group got the topic do not count as lost
-			c.Lost, c.start = 0, floor
+		if fresh { // Records that retention deleted before the group got the topic do not count as lost.
+			c.Lost = 0
+			c.start = floor
 		}
 
-		*c = Cursor{AckFloor: floor, Lost: c.Lost, Retries: c.Retries, Dead: c.Dead, Replays: c.Replays, edit: c.edit,
-			parked: c.parked.without(c.edit, floor, part.next), replays: c.replays.without(c.edit, floor, part.next),
-			letters: c.letters.without(c.edit, floor, part.next), start: min(c.start, floor), Skipped: c.Skipped}
+		*c = Cursor{
+			AckFloor:    floor,
+			Lost:        c.Lost,
+			Retries:     c.Retries,
+			Dead:        c.Dead,
+			Replays:     c.Replays,
+			Skipped:     c.Skipped,
+			start:       min(c.start, floor),
+			parked:      c.parked.without(c.edit, floor, part.next),
+			replays:     c.replays.without(c.edit, floor, part.next),
+			deadLetters: c.deadLetters.without(c.edit, floor, part.next),
+			edit:        c.edit,
+		}
 	}
 }
 
-// peek returns a group's cursor for reading. known is false if the group has none yet.
-func (m *Machine) peek(g *Group, part *partition) (c *Cursor, known bool) {
+// peekCursor returns a group's cursor for reading. known is false if the group has none yet.
+func (m *Machine) peekCursor(g *Group, part *partition) (c *Cursor, known bool) {
 	key := cursorKey{part.id, g.ID}
 	if c = m.changedCursors[key]; c != nil {
 		return c, true
 	}
-	if c, known = m.next.cursors.get(key.inTree()); !known {
+
+	if c, known = m.next.cursors.get(key.treeKey()); !known {
 		c = &Cursor{}
 	}
-	return c.above(part.low), known
+	return c.trimmed(part.low), known
 }
 
-// cursor returns a group's cursor for changes by the current entry. flush puts it into the view.
-func (m *Machine) cursor(g *Group, part *partition) *Cursor {
+// editCursor returns a copy of a group's cursor that the current entry may change. An entry copies each cursor only
+// once; flushCursors puts the copies into the view.
+func (m *Machine) editCursor(g *Group, part *partition) *Cursor {
 	key := cursorKey{part.id, g.ID}
 	if c := m.changedCursors[key]; c != nil {
 		return c
 	}
-	c, _ := m.peek(g, part)
+
+	c, _ := m.peekCursor(g, part)
 	c = c.copy()
 	m.changedCursors[key] = c
 	return c
@@ -399,11 +448,12 @@ func (m *Machine) flushCursors() {
 	if len(m.changedCursors) == 0 {
 		return
 	}
+
 	for key, c := range m.changedCursors {
-		at := key.inTree()
+		at := key.treeKey()
 		old, _ := m.next.cursors.get(at)
 		m.next.cursors.set(at, c)
-		m.usage.replace(key, old, c)
+		m.usage.replaceCursor(key, old, c)
 	}
 	clear(m.changedCursors)
 }

@@ -307,7 +307,8 @@ func (g *naiveGroup) describe() string {
 	var w strings.Builder
 	fmt.Fprintf(&w, "floor=%d lost=%d retries=%d dead=%d", floor, g.lost, g.retries, g.dead)
 	for at := floor; at < g.next; at++ {
-		if from := at; once(at) {
+		if once(at) {
+			from := at
 			for at < g.next && once(at) {
 				at++
 			}

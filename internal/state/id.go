@@ -14,7 +14,7 @@ import "github.com/waxwing-mq/waxwing/protocol/topic"
 const (
 	ClusterNumberMax = 1<<12 - 1
 	idCounterBits    = 40
-	idMax            = 1<<53 - 1 // JSON readers that use doubles keep it exact
+	idMax            = 1<<53 - 1 // the highest integer that is safe for JSON readers that use doubles
 )
 
 // firstID is where the ids of this cluster start.
@@ -28,8 +28,9 @@ func (v *View) setClusterNumber(n uint16) {
 	v.nextGroup = max(v.nextGroup, GroupID(v.firstID()))
 }
 
-// idsSkipped is how far all recoveries up to an epoch have moved the counters. Epochs follow the clock, so two restores
-// of one backup get different ids, too. They use up at most half of a counter.
+// idsSkipped is how far all recoveries up to an epoch have moved the counters: by 256 for each step of the epoch.
+// Epochs follow the clock, so two restores of one backup get different ids. An epoch has 31 bits, so all recoveries
+// together use at most half of a counter.
 func idsSkipped(e Epoch) uint64 { return uint64(e-FirstEpoch) << (idCounterBits - 32) }
 
 // raiseEpoch moves the counters past the ids that lost entries may have given out.
@@ -47,13 +48,13 @@ func (v *View) scheduleID(at topic.Offset) topic.Offset {
 }
 
 // FutureIncarnation reports whether this cluster has yet to give out the incarnation.
-func (v *View) FutureIncarnation(n topic.Incarnation) bool { return future(n, v.nextIncarnation) }
+func (v *View) FutureIncarnation(n topic.Incarnation) bool { return isFutureID(n, v.nextIncarnation) }
 
-// future reports whether a counter that stands at next has yet to give out id. It never gives out the ids of other
-// clusters.
-func future[ID ~uint64 | ~int64](id, next ID) bool {
+// isFutureID reports whether a counter whose next value is next has yet to assign id. That is false for the ids of
+// other clusters.
+func isFutureID[ID ~uint64 | ~int64](id, next ID) bool {
 	return id >= next && id>>idCounterBits == next>>idCounterBits
 }
 
 // validID reports whether this cluster or another one can have given out id.
-func validID[ID ~uint64](id, next ID) bool { return id != 0 && id <= idMax && !future(id, next) }
+func validID[ID ~uint64](id, next ID) bool { return id != 0 && id <= idMax && !isFutureID(id, next) }

@@ -29,7 +29,8 @@ type idempotencyID struct{ principal, key [16]byte }
 
 func (id *idempotencyID) owner() string { return string(id.principal[:]) }
 
-// idempotencyKeys is the set of remembered keys. None is forgotten early: at the limit new ones are refused.
+// idempotencyKeys is the set of remembered keys. No key is forgotten before IdempotencyTTL has passed. At the limit,
+// new keys are refused instead.
 type idempotencyKeys struct {
 	byID    map[idempotencyID]*idempotencyKey
 	byAge   []*idempotencyKey // the oldest first; checkpoints share it, so no element is overwritten
@@ -41,7 +42,8 @@ func newIdempotencyKeys() *idempotencyKeys {
 }
 
 func (ks *idempotencyKeys) add(k *idempotencyKey) {
-	ks.byID[k.id], ks.byAge = k, append(ks.byAge, k)
+	ks.byID[k.id] = k
+	ks.byAge = append(ks.byAge, k)
 	ks.batches.add(k.id.owner(), len(k.offsets))
 }
 
@@ -54,13 +56,14 @@ func (ks *idempotencyKeys) expire(v *View) {
 		ks.batches.add(k.id.owner(), -len(k.offsets))
 		ks.byAge = ks.byAge[1:]
 		if len(ks.byAge) == 0 {
-			*ks = *newIdempotencyKeys() // frees the memory of map and list
+			*ks = *newIdempotencyKeys() // A map never shrinks, so this frees its memory.
 		}
 	}
 }
 
-// once calls store for a command with a key, unless it is a repeat.
-func (m *Machine) once(c *PlainPublish, store func() Result) Result {
+// deduplicate calls store and remembers its result under the command's idempotency key. If the key is known already, it
+// returns the remembered result instead.
+func (m *Machine) deduplicate(c *PlainPublish, store func() Result) Result {
 	hash := sha256.Sum256([]byte(c.Publish.Principal))
 	id := idempotencyID{[16]byte(hash[:]), c.Key}
 	if k := m.keys.byID[id]; k != nil {
@@ -68,12 +71,14 @@ func (m *Machine) once(c *PlainPublish, store func() Result) Result {
 	}
 
 	all := m.limits.IdempotentBatches
-	if most, _, ok := m.keys.batches.room(id.owner(), len(c.Publish.Batches), all, half(all)); !ok {
-		return full(LimitIdempotencyKeys, "at most %d batches with an idempotency key in %v, and %s has %d; try again "+
-			"later, or send more records with each key", most, IdempotencyTTL, c.Publish.Principal,
+	if limit, _, ok := m.keys.batches.allows(id.owner(), len(c.Publish.Batches), all, identityLimit(all)); !ok {
+		return limitReached(LimitIdempotencyKeys,
+			"at most %d batches with an idempotency key in %v, and %s has %d; try again "+
+				"later, or send more records with each key", limit, IdempotencyTTL, c.Publish.Principal,
 			m.keys.batches.of(id.owner()))
 	}
 
+	// Only a success is remembered, so that the client can retry a refused command with the same key.
 	r := store()
 	if r.Status == StatusOK {
 		k := &idempotencyKey{id, c.Digest, cmp.Or(r.Memo, c.Memo), r.TimeMs, make([]topic.Offset, len(r.Batches))}
@@ -91,6 +96,7 @@ func (k *idempotencyKey) repeat(c *PlainPublish) Result {
 		return Result{Status: StatusConflict,
 			Text: "the idempotency key was used for a different request; use a new key for each request"}
 	}
+
 	r := Result{Status: StatusDuplicate, TimeMs: k.timeMs, Memo: k.memo}
 	for _, at := range k.offsets {
 		r.Batches = append(r.Batches, BatchResult{Status: StatusDuplicate, Offset: at, TimeMs: k.timeMs})
@@ -108,15 +114,19 @@ func (k *idempotencyKey) item(f *codec.Fields) {
 		func(f *codec.Fields, at *topic.Offset) { codec.UintMax(f, at, math.MaxInt64) })
 }
 
-func (r *restorer) idempotencyKey(c *codec.Cursor) error {
+func (r *restorer) readIdempotencyKey(c *codec.Cursor) error {
 	k := new(idempotencyKey)
 	ks := r.m.keys
 	if !read(c, k.item) {
 		return nil
 	}
-	if n := len(ks.byAge); ks.byID[k.id] != nil || len(k.offsets) == 0 || n > 0 && k.timeMs < ks.byAge[n-1].timeMs {
+
+	n := len(ks.byAge)
+	inOrder := n == 0 || k.timeMs >= ks.byAge[n-1].timeMs
+	if ks.byID[k.id] != nil || len(k.offsets) == 0 || !inOrder {
 		return checkpointError("idempotency key %x appears twice, has no batch or is out of order", k.id.key)
 	}
+
 	ks.add(k)
 	return nil
 }

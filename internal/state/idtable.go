@@ -2,8 +2,9 @@ package state
 
 const idsPerPage = 256
 
-// idTable maps ids to values, in pages of adjacent ids. A lookup reads only one word that may not be in the processor's
-// cache, and pages are cheap to copy. As with a btree, the zero value is empty; call freeze before you copy it.
+// idTable is a copy-on-write map from ids to values, kept in pages of adjacent ids. The tree of pages is small, so a
+// lookup has at most one likely cache miss, and pages are cheap to copy. As with a btree, the zero value is empty; call
+// freeze before you copy it.
 type idTable[K ~uint64, V comparable] struct {
 	pages btree[K, idPage[V]] // by id / idsPerPage
 }
@@ -25,6 +26,7 @@ func (t *idTable[K, V]) get(id K) (value V) {
 
 // set sets the value of an id; the zero value removes it.
 func (t *idTable[K, V]) set(id K, value V) {
+	// A page of an older generation is shared with a view, and must be copied first.
 	page, ok := t.pages.get(id / idsPerPage)
 	if !ok || page.generation != t.pages.generation {
 		if ok {

@@ -10,7 +10,7 @@ import (
 type Init struct {
 	ClusterID string
 	Number    uint16                // random, 1 to ClusterNumberMax: it decides where ids start
-	Version   format.ClusterVersion // that the cluster begins with
+	Version   format.ClusterVersion // the version that the cluster begins with
 }
 
 func (c *Init) fields(f *codec.Fields) {

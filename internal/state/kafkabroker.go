@@ -7,11 +7,11 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/codec"
 )
 
-// SetKafkaAddress says where a node serves Kafka clients. A node's first one gives it the next member number, which
-// never changes and is never used again.
+// SetKafkaAddress says where a node serves Kafka clients. The first such command for a node gives it the next member
+// number, which never changes and is never reused.
 type SetKafkaAddress struct {
 	Node    string
-	Address string // HOST:PORT; "" = nowhere
+	Address string // HOST:PORT; empty if the node does not serve Kafka clients
 }
 
 func (c *SetKafkaAddress) fields(f *codec.Fields) {
@@ -57,15 +57,17 @@ func (v *View) KafkaBrokers() (list []KafkaBroker) {
 	return list
 }
 
-func (r *restorer) kafkaAddress(c *codec.Cursor) error {
+func (r *restorer) readKafkaAddress(c *codec.Cursor) error {
 	var a SetKafkaAddress
 	if !read(c, a.fields) {
 		return nil
 	}
+
 	v := &r.m.next
 	if a.Node == "" || v.kafkaIndex(a.Node) >= 0 || len(v.kafkaAddresses) >= membersMax {
 		return checkpointError("the Kafka address of node %q has no node, appears twice or is one too many", a.Node)
 	}
+
 	v.kafkaAddresses = append(v.kafkaAddresses, a)
 	return nil
 }

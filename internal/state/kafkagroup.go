@@ -13,15 +13,16 @@ import (
 
 // Limits of the groups of Kafka clients.
 const (
-	KafkaMembersMax       = 1_000    // of one group
-	KafkaProtocolsMax     = 16       // of one member
+	KafkaMembersMax       = 1_000    // members of one group
+	KafkaProtocolsMax     = 16       // protocols of one member
 	KafkaNameBytesMax     = 255      // an id of a member, instance or client; a host; a name of a protocol
 	KafkaMemberBytesMax   = 4 << 20  // the metadata of all protocols of a member; also its assignment
 	KafkaChainBytesMax    = 64 << 10 // the certificates of a member
-	KafkaMetadataBytesMax = 4 << 10  // of a committed offset
+	KafkaMetadataBytesMax = 4 << 10  // the metadata of a committed offset
 )
 
-// Times after which a Kafka group without members forgets. Time in which the whole cluster was stopped does not count.
+// Times after which the state of a Kafka group without members expires. Time in which the whole cluster was stopped
+// does not count.
 const (
 	KafkaOffsetTTL     = 7 * 24 * time.Hour // an offset whose commit names no other time
 	KafkaEmptyGroupTTL = 10 * time.Minute   // the group itself, if it has no offsets
@@ -36,9 +37,9 @@ type KafkaGroup struct {
 	KafkaGeneration
 
 	offsets  btree[topic.PartitionID, *CommittedOffset]
-	staged   btree[string, *stagedOffset]  // by producer and partition
-	unstable btree[topic.PartitionID, int] // how many of these each partition has
-	bytes    int                           // of members and offsets
+	staged   btree[string, *stagedOffset]  // the offsets in open transactions, by producer and partition
+	unstable btree[topic.PartitionID, int] // the number of staged offsets in each partition
+	bytes    int                           // the estimated memory of members and offsets
 }
 
 // KafkaGeneration is the outcome of a rebalance.
@@ -46,7 +47,7 @@ type KafkaGeneration struct {
 	Generation   int
 	ProtocolType string        // "consumer", "connect"
 	Protocol     string        // the assignor
-	Members      []KafkaMember // the first one leads
+	Members      []KafkaMember // The first member is the group's leader.
 }
 
 func (g *KafkaGeneration) headFields(f *codec.Fields) {
@@ -66,9 +67,9 @@ func (g *KafkaGeneration) Bytes() (n int) {
 // KafkaMember is one consumer of a Kafka group.
 type KafkaMember struct {
 	ID                 string
-	InstanceID         string // of a static member
-	Principal          string // nobody else may use the two ids
-	Chain              []byte // its certificates in DER, for a leader that has not seen them
+	InstanceID         string // set for a static member
+	Principal          string // the only identity that may use ID and InstanceID
+	Chain              []byte // its certificates in DER, for a new cluster leader that has not seen them
 	ClientID, Host     string
 	SessionTimeoutMs   uint32
 	RebalanceTimeoutMs uint32
@@ -130,10 +131,10 @@ type CommittedOffset struct {
 	Partition topic.PartitionID
 	Offset    topic.Offset
 	Metadata  []byte
-	TTLMs     uint64 // 0 = KafkaOffsetTTL
+	TTLMs     uint64 // 0 means KafkaOffsetTTL
 
-	timeMs   int64 // of the commit
-	consumed bool  // It is in a queue on which its committer had consume or manage.
+	timeMs   int64 // the log time of the commit
+	consumed bool  // The partition is in a queue, and the committer had the right consume or manage on it.
 }
 
 func (o *CommittedOffset) fields(f *codec.Fields) {
@@ -165,16 +166,17 @@ func (v *View) KafkaGroups(from string) iter.Seq[*KafkaGroup] {
 	return v.kafkaGroups.from(topic.Name(from + "\x00")) // the lowest key after from
 }
 
-// Expired returns the offsets of a group that have expired at a log time, and whether the whole group has. Those in
-// queues do not expire, and neither does an attached group, because they protect records.
+// Expired returns the offsets of a group that have expired at a log time, and whether the whole group has expired.
+// Offsets in queues and attached groups never expire, because they keep queues from deleting records.
 func (v *View) Expired(g *KafkaGroup, nowMs int64) (offsets []*CommittedOffset, whole bool) {
 	if len(g.Members) > 0 {
 		return nil, false
 	}
 
 	for o := range g.Offsets() {
-		if max(o.timeMs, g.ChangedMs) < v.ExpiryMs(nowMs, cmp.Or(codec.DurationOf(o.TTLMs), KafkaOffsetTTL)) &&
-			!v.inQueue(o.Partition) {
+		ttl := cmp.Or(codec.DurationOf(o.TTLMs), KafkaOffsetTTL)
+		idleSinceMs := max(o.timeMs, g.ChangedMs)
+		if idleSinceMs < v.ExpiryMs(nowMs, ttl) && !v.inQueue(o.Partition) {
 			offsets = append(offsets, o)
 		}
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// SetGeneration stores the members of a Kafka group and their assignments. It creates the group if necessary. An older
-// generation than the stored one is fenced.
+// SetGeneration stores the members of a Kafka group and their assignments. It creates the group if necessary. A
+// generation older than the stored one is refused with StatusFenced.
 type SetGeneration struct {
 	Group topic.Name
 	KafkaGeneration
@@ -32,6 +32,7 @@ func (m *Machine) onSetGeneration(c *SetGeneration, _ *Effects) Result {
 	if c.Generation < g.Generation {
 		return Result{Status: StatusFenced, Text: fmt.Sprintf("group %s is at generation %d", g.Name, g.Generation)}
 	}
+
 	g.bytes += c.Bytes() - g.Bytes()
 	before := g.KafkaGeneration
 	g.KafkaGeneration = c.KafkaGeneration
@@ -45,8 +46,8 @@ func (m *Machine) onSetGeneration(c *SetGeneration, _ *Effects) Result {
 	return r
 }
 
-// CommitOffsets sets offsets of a Kafka group. A commit with a member is fenced unless By has that member in the stored
-// generation. One without a member needs a group without members, and creates it if necessary. Offsets of deleted
+// CommitOffsets sets offsets of a Kafka group. If it names a member, that member must be in the stored generation and
+// belong to the identity By. If it names none, the group must be empty, and is created if necessary. Offsets of deleted
 // partitions are left out.
 type CommitOffsets struct {
 	Group      topic.Name
@@ -74,6 +75,8 @@ func (m *Machine) onCommitOffsets(c *CommitOffsets, _ *Effects) Result {
 	case c.Member != "" && !g.hasCommitter(c):
 		return Result{Status: StatusFenced, Text: fmt.Sprintf("group %s has rebalanced; join it again", g.Name)}
 	}
+
+	// g is a copy, so these changes are dropped if setKafkaGroup refuses its new size.
 	for _, o := range c.Offsets {
 		if m.parts[o.Partition] != nil {
 			o.timeMs = m.next.timeMs
@@ -123,7 +126,7 @@ func (m *Machine) onDeleteKafkaGroup(c *DeleteKafkaGroup, _ *Effects) Result {
 		return Result{Status: StatusNotFound, Text: fmt.Sprintf("no Kafka group %q", c.Group)}
 	case len(g.Members) > 0:
 		return g.notEmpty()
-	case m.trial:
+	case m.dryRun:
 		return Result{}
 	}
 
@@ -133,14 +136,14 @@ func (m *Machine) onDeleteKafkaGroup(c *DeleteKafkaGroup, _ *Effects) Result {
 
 	attacher{m}.forgetGroup(g.Name)
 	m.next.kafkaGroups.delete(g.Name)
-	m.usage.kafkaGroup(g, -1)
+	m.usage.countKafkaGroup(g, -1)
 	return Result{}
 }
 
 // DeleteOffsets removes offsets of a Kafka group.
 type DeleteOffsets struct {
 	Group   topic.Name
-	Offsets []CommittedOffset // only their partitions
+	Offsets []CommittedOffset // Only the field Partition is used.
 	By      string
 }
 
@@ -156,7 +159,7 @@ func (m *Machine) onDeleteOffsets(c *DeleteOffsets, _ *Effects) Result {
 		return Result{Status: StatusNotFound, Text: fmt.Sprintf("no Kafka group %q", c.Group)}
 	}
 
-	g = g.without(nil)
+	g = g.clone()
 	for _, asked := range c.Offsets {
 		if o, ok := g.Offset(asked.Partition); ok {
 			g.offsets.delete(o.Partition)
@@ -178,6 +181,7 @@ func (g *KafkaGroup) notEmpty() Result {
 
 // dropCommittedOffsets removes the offsets in a topic from all Kafka groups.
 func (m *Machine) dropCommittedOffsets(t *Topic) {
+	// The groups are stored after the walk, because their tree must not change while it is iterated.
 	var changed []*KafkaGroup
 	first := slices.Min(t.Partitions)
 	last := slices.Max(t.Partitions)
@@ -202,8 +206,9 @@ func (m *Machine) dropCommittedOffsets(t *Topic) {
 // editKafkaGroup returns a copy of a group, or a new group, for setKafkaGroup. If it returns nil, r is the answer.
 func (m *Machine) editKafkaGroup(name topic.Name, by string) (g *KafkaGroup, r Result) {
 	if g, ok := m.next.KafkaGroup(name); ok {
-		return g.without(nil), r
+		return g.clone(), r
 	}
+
 	if _, err := topic.ParseID(string(name)); err != nil {
 		return nil, Result{Status: StatusInvalid, Text: err.Error()}
 	}
@@ -212,7 +217,7 @@ func (m *Machine) editKafkaGroup(name topic.Name, by string) (g *KafkaGroup, r R
 			Text: fmt.Sprintf("group %s is a native group; give the Kafka client another group id", name)}
 	}
 
-	if r, ok := m.usage.groups.check(by, 1, m.limits.Groups, half(m.limits.Groups), LimitGroups, "groups"); !ok {
+	if r, ok := m.usage.groups.check(by, 1, m.limits.Groups, identityLimit(m.limits.Groups), LimitGroups, "groups"); !ok {
 		return nil, r
 	}
 	return &KafkaGroup{Name: name, CreatedMs: m.next.timeMs, CreatedBy: by, ChangedMs: m.next.timeMs}, r
@@ -225,34 +230,41 @@ func (m *Machine) setKafkaGroup(g *KafkaGroup) Result {
 	if exists {
 		growth -= old.bytes
 	}
+
 	if growth > 0 && g.bytes > m.limits.OneGroupBytes {
-		return full(LimitGroupBytes, "at most %d bytes for the members and offsets of group %s",
+		return limitReached(LimitGroupBytes, "at most %d bytes for the members and offsets of group %s",
 			m.limits.OneGroupBytes, g.Name)
 	}
-	if r, ok := m.groupBytesRoom(g.CreatedBy, growth); !ok || m.trial {
+	if r, ok := m.checkGroupBytes(g.CreatedBy, growth); !ok || m.dryRun {
 		return r
 	}
 
-	m.usage.kafkaGroup(g, 1)
+	m.usage.countKafkaGroup(g, 1)
 	if exists {
-		m.usage.kafkaGroup(old, -1)
+		m.usage.countKafkaGroup(old, -1)
 	}
 
 	m.next.kafkaGroups.set(g.Name, g)
 	return Result{Created: !exists}
 }
 
-// without returns a copy of the group that lacks some of its offsets. Changes of the copy leave g as it is.
-func (g *KafkaGroup) without(offsets []*CommittedOffset) *KafkaGroup {
+// clone returns a copy of the group. Changes of the copy leave g as it is.
+func (g *KafkaGroup) clone() *KafkaGroup {
 	c := *g
 	c.offsets.freeze()
 	c.staged.freeze()
 	c.unstable.freeze()
+	return &c
+}
+
+// without returns a clone of the group that lacks some of its offsets.
+func (g *KafkaGroup) without(offsets []*CommittedOffset) *KafkaGroup {
+	c := g.clone()
 	for _, o := range offsets {
 		c.offsets.delete(o.Partition)
 		c.bytes -= o.bytes()
 	}
-	return &c
+	return c
 }
 
 func (g *KafkaGroup) setOffset(o *CommittedOffset) {

@@ -20,27 +20,35 @@ func (m *KafkaMember) Topics(protocolType string) iter.Seq[topic.Name] {
 	}
 }
 
-// eachTopic yields the valid names up to the first malformed field. It returns false if yield does. All versions of
-// both formats begin alike, in big endian; only assignments have partitions:
+// eachTopic yields the valid topic names in a consumer's subscription or assignment, up to the first malformed field.
+// It returns false if yield does. All versions of both formats begin alike, and only assignments have partitions. The
+// numbers below are sizes in bytes; integers are big-endian:
 //
 //	version 2 | count 4 | count times: length 2, name, [count 4, count times: partition 4]
 func eachTopic(b []byte, partitions bool, yield func(topic.Name) bool) bool {
+	// The bytes come from a client, so take returns a short field instead of reading past the end.
 	take := func(n uint64) (field []byte) {
 		n = min(n, uint64(len(b)))
 		field, b = b[:n], b[n:]
 		return field
 	}
+
 	if len(b) < 6 {
 		return true
 	}
 
-	for n := int32(binary.BigEndian.Uint32(take(6)[2:])); n > 0 && len(b) >= 2; n-- {
-		name, err := topic.ParseName(string(take(uint64(binary.BigEndian.Uint16(take(2))))))
+	take(2) // the version
+	count := int32(binary.BigEndian.Uint32(take(4)))
+	for ; count > 0 && len(b) >= 2; count-- {
+		nameBytes := binary.BigEndian.Uint16(take(2))
+		name, err := topic.ParseName(string(take(uint64(nameBytes))))
 		if err == nil && !yield(name) {
 			return false
 		}
+
 		if partitions && len(b) >= 4 {
-			take(4 * uint64(max(int32(binary.BigEndian.Uint32(take(4))), 0)))
+			partitionCount := max(int32(binary.BigEndian.Uint32(take(4))), 0) // A null array has the count -1.
+			take(4 * uint64(partitionCount))
 		}
 	}
 

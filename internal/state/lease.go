@@ -35,7 +35,7 @@ type DetachLeases struct {
 type Lease struct {
 	Partition topic.PartitionID
 	Offset    topic.Offset
-	Attempt   uint64 // from 1
+	Attempt   uint64 // the number of the delivery, from 1
 }
 
 func (c *DetachLeases) fields(f *codec.Fields) {
@@ -59,52 +59,55 @@ func (m *Machine) onDetachLeases(c *DetachLeases, _ *Effects) Result {
 	if !ok {
 		return r
 	}
+
 	for i, l := range c.Items {
-		if full, ok := m.detachLease(g, c.Holder, l); !ok {
-			full.Offsets = []topic.Offset{topic.Offset(i)}
-			return full
+		if refusal, ok := m.detachLease(g, c.Holder, l); !ok {
+			refusal.Offsets = []topic.Offset{topic.Offset(i)}
+			return refusal
 		}
 	}
 	return r
 }
 
-// detachLease records a lease if there is room. It skips a delivery that is over or cannot exist.
+// detachLease records a lease, and returns false if that would exceed a limit. It skips a delivery that is over or
+// cannot exist.
 func (m *Machine) detachLease(g *Group, h Holder, l Lease) (Result, bool) {
 	part := m.parts[l.Partition]
 	if part == nil || !g.Spec.Matches(part.name) || l.Offset >= part.next {
 		return Result{}, true
 	}
 
-	cur, known := m.peek(g, part)
+	cur, known := m.peekCursor(g, part)
 	if cur.Settled(l.Offset) || l.Attempt != cur.Attempt(l.Offset).Count+1 {
 		return Result{}, true
 	}
 
-	records, positions := h.size(), 0
+	recordBytes, cursorBytes := h.size(), 0
 	if l.Offset == cur.AckFloor || cur.Redelivered(l.Offset) {
-		records = 0 // a full group shrinks only when these are settled
+		// These records are exempt from the limit: a full group can shrink only if they are delivered and settled.
+		recordBytes = 0
 	}
 	if !known {
-		positions = positionBytes
+		cursorBytes = positionBytes
 	}
-	if r, ok := m.recordRoom(g, records, positions); !ok {
+	if r, ok := m.reserveGroupBytes(g, recordBytes, cursorBytes); !ok {
 		return r, false
 	}
 
-	cur = m.cursor(g, part)
+	cur = m.editCursor(g, part)
 	cur.holders = cur.holders.with(cur.edit, l.Offset, h)
 	return Result{}, true
 }
 
 // releaseLease ends the detached lease of a record, if it has one.
 func (m *Machine) releaseLease(g *Group, part *partition, at topic.Offset) {
-	if cur, _ := m.peek(g, part); cur.IsDetached(at) {
-		cur = m.cursor(g, part)
+	if cur, _ := m.peekCursor(g, part); cur.IsDetached(at) {
+		cur = m.editCursor(g, part)
 		cur.holders = cur.holders.without(cur.edit, at, at+1)
 	}
 }
 
-// IsDetached reports whether DetachedLeases yields a record.
+// IsDetached reports whether a record has a detached lease.
 func (c *Cursor) IsDetached(at topic.Offset) bool {
 	_, ok := c.holders.get(at)
 	return ok
@@ -113,8 +116,8 @@ func (c *Cursor) IsDetached(at topic.Offset) bool {
 // dropDetachedLeases ends the leases of a group in a topic, because nobody can settle them any more.
 func (m *Machine) dropDetachedLeases(g *Group, t *Topic) {
 	for _, id := range t.Partitions {
-		if cur, _ := m.peek(g, m.parts[id]); cur.holders.len() > 0 {
-			m.cursor(g, m.parts[id]).holders = nil
+		if cur, _ := m.peekCursor(g, m.parts[id]); cur.holders.len() > 0 {
+			m.editCursor(g, m.parts[id]).holders = nil
 		}
 	}
 }

@@ -15,10 +15,11 @@ const WindowBatches = 64
 // ProducerTTL is the log time after which an unused producer is forgotten.
 const ProducerTTL = 24 * time.Hour
 
-// Limits are the ceilings of the machine. They decide results, so they must be the same
-// on every node of a cluster: programs use the zero value, only tests set them. What an
-// operator may configure below them travels inside the commands (CreateTopic.TopicsMax, SetMemory).
-// A zero field means its default.
+// Limits are the ceilings of the machine. A zero field means its default.
+//
+// Limits decide results, so they must be the same on every node of a cluster. Programs therefore use the zero value,
+// and only tests set them. Lower limits that an operator configures travel inside the commands, such as
+// CreateTopic.TopicsMax and SetMemory.
 type Limits struct {
 	Topics          int // topics; default 200,000
 	Partitions      int // partitions of all topics; default 200,000
@@ -30,8 +31,11 @@ type Limits struct {
 	PrincipalProducers int
 
 	Windows int // (producer, partition) pairs remembered; default 250,000, at least Partitions
-	// of all windows; default 4,000,000. Beyond, windows of identities above their equal share stay short
-	Batches     int
+
+	// Batches is how many batches all windows together remember; default 4,000,000. At this limit, the windows of
+	// identities above their equal share stop growing.
+	Batches int
+
 	PolicyBytes int // size of the policy document; default 256 KiB
 	Revocations int // entries of the revocation list; default 65,536
 	Tokens      int // enrolment tokens that have not expired; default 10,000
@@ -42,8 +46,8 @@ type Limits struct {
 	// PrincipalScheduled is how many scheduled records one principal can have; default half of Scheduled.
 	PrincipalScheduled int
 
-	ScheduledBytes          int // of records that wait to be delivered; default 8 GiB
-	PrincipalScheduledBytes int // default 1 GiB
+	ScheduledBytes          int // total size of the scheduled records; default 8 GiB
+	PrincipalScheduledBytes int // the same for one principal; default 1 GiB
 
 	// IdempotentBatches is how many batches are remembered with their idempotency key; default 1,000,000. One principal
 	// can have half of them.
@@ -65,8 +69,8 @@ type Limits struct {
 	GroupBytes, PrincipalGroupBytes, OneGroupBytes int
 }
 
-// withDefaults fills the zero fields. Windows must be large enough for one producer, or a producer could push out
-// itself.
+// withDefaults fills the zero fields. It raises Windows to at least Partitions, or a producer that writes to every
+// partition would evict its own windows.
 func (l Limits) withDefaults() Limits {
 	fill := func(v *int, def int) {
 		if *v <= 0 {
@@ -92,12 +96,13 @@ func (l Limits) withDefaults() Limits {
 	fill(&l.TransactionBytes, 256<<20)
 	fill(&l.GroupParked, 10_000)
 	fill(&l.Scheduled, 1_000_000)
-	fill(&l.PrincipalScheduled, half(l.Scheduled))
+	fill(&l.PrincipalScheduled, identityLimit(l.Scheduled))
 	fill(&l.ScheduledBytes, min(8<<30, math.MaxInt)) // tests also run on 32 bits
 	fill(&l.PrincipalScheduledBytes, 1<<30)
 	fill(&l.GroupBytes, 512<<20)
 	fill(&l.PrincipalGroupBytes, l.GroupBytes/2)
 	fill(&l.OneGroupBytes, 32<<20)
+
 	l.Windows = max(l.Windows, l.Partitions)
 	return l
 }

@@ -13,22 +13,22 @@ import (
 type Machine struct {
 	ceilings Limits
 	view     atomic.Pointer[View] // what View hands out; never changed in place
-	trial    bool                 // it exists only for one call of Try
+	dryRun   bool                 // This machine is a throwaway copy for one call of Try.
 	mu       sync.Mutex           // held by Apply and Adopt, so that Try can read parts and usage
 
 	// Owned by Apply.
 	limits         Limits // the ceilings, fitted to the memory of the nodes
 	next           View   // the view that the current entry builds
 	parts          map[topic.PartitionID]*partition
-	dirty          []*partition // partitions whose numbers changed in this entry
+	dirty          []*partition // the partitions that this entry has changed; see markDirty
 	producers      *producers
 	keys           *idempotencyKeys
 	changedCursors map[cursorKey]*Cursor // changed in this entry, not in the view yet
 	usage          usage
 	rotatedAt      uint64        // the last entry that ended a segment
 	slab           []byte        // memory for the next stored batches
-	decoded        Publish       // memory for the publish that is applied
-	results        []BatchResult // memory for the next results, which are handed out
+	decoded        Publish       // reused for decoding each publish
+	results        []BatchResult // preallocated results that newResults hands out
 }
 
 // partition is the mutable form of a partition; View has copies.
@@ -41,7 +41,7 @@ type partition struct {
 	cleaning    Cleaning
 	tier        *Tier
 	dirty       bool
-	producers   []*producer // those with a window here, in no order
+	producers   []*producer // the producers that have a window on this partition, in no order
 }
 
 // New makes an empty machine. Limits must be equal on every node; the zero value is
@@ -63,7 +63,8 @@ func New(l Limits) *Machine {
 		},
 	}
 
-	m.limits, m.producers = m.ceilings, newProducers(m.ceilings)
+	m.limits = m.ceilings
+	m.producers = newProducers(m.ceilings)
 	m.publishView()
 	return m
 }
@@ -76,6 +77,7 @@ func (m *Machine) View() *View { return m.view.Load() }
 func (m *Machine) Adopt(other *Machine) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	m.next = other.next
 	m.parts = other.parts
 	m.dirty = other.dirty
@@ -86,10 +88,11 @@ func (m *Machine) Adopt(other *Machine) {
 	m.publishView()
 }
 
-// Apply applies the entry at a raft index and adds to e. Indexes rise, with gaps where the log has entries of raft
-// itself. A command that cannot be done is a result, not an error. An error means that the entry is damaged or from a
-// newer version; a part of it may be applied, so the machine must not be used any more and the node stops. The caller
-// may reuse b afterwards.
+// Apply applies the entry b at a raft index, and adds its results and effects to e. Indexes must rise; they have gaps
+// where the log has raft's own entries. The caller may reuse b afterwards.
+//
+// A refused command is a result, not an error. An error means that the entry is corrupt or from a newer version. A part
+// of it may have been applied, so the machine must not be used any more, and the node stops.
 func (m *Machine) Apply(index uint64, b []byte, e *Effects) error {
 	if index <= m.next.applied {
 		return fmt.Errorf("entry %d does not follow entry %d, the last one applied", index, m.next.applied)
@@ -104,7 +107,11 @@ func (m *Machine) Apply(index uint64, b []byte, e *Effects) error {
 	defer m.mu.Unlock()
 
 	m.fitLimits()
-	m.next.applied, m.next.chain = index, m.next.chain.Next(index, b)
+	m.next.applied = index
+	m.next.chain = m.next.chain.Next(index, b)
+
+	// Log time never falls, even if an entry has an earlier stamp. Expiry follows log time instead of a timer, so that
+	// every replica forgets the same things at the same entry.
 	m.next.timeMs = max(m.next.timeMs, in.timeMs)
 	m.producers.expire(m.next.timeMs)
 	m.keys.expire(&m.next)
@@ -118,19 +125,21 @@ func (m *Machine) Apply(index uint64, b []byte, e *Effects) error {
 			break
 		}
 
-		r, err := m.command(cmd, e)
+		r, err := m.applyCommand(cmd, e)
 		if err != nil {
 			return fmt.Errorf("command %d: %w", n, err)
 		}
 		e.Results = append(e.Results, r)
 	}
 
+	// The view is published only now, so readers see all commands of the entry or none.
 	m.flush()
 	m.publishView()
 	return nil
 }
 
-// markDirty notes that the current entry changed part, apart from its next offset.
+// markDirty makes flush copy a changed partition into the view. A new next offset does not need this, because the view
+// keeps those separately.
 func (m *Machine) markDirty(part *partition) {
 	if !part.dirty {
 		part.dirty = true
@@ -142,9 +151,10 @@ func (m *Machine) markDirty(part *partition) {
 func (m *Machine) flush() {
 	m.flushCursors()
 	m.usage.endEntry()
+
 	for _, part := range m.dirty {
 		part.dirty = false
-		if m.parts[part.id] == part {
+		if m.parts[part.id] == part { // The same entry may have deleted the partition.
 			m.next.parts.set(part.id, part.snapshot())
 		}
 	}

@@ -40,8 +40,8 @@ func heapOf[T any](build func() T) (kept T, bytes int) {
 	return kept, int(after.HeapAlloc) - int(before.HeapAlloc)
 }
 
-// TestO06Memory checks the memory bounds of docs/reference/limits.md with the maximum number of topics, partitions, producers and
-// windows.
+// TestO06Memory checks the memory bounds of docs/reference/limits.md with the maximum number of topics, partitions,
+// producers and windows.
 func TestO06Memory(t *testing.T) {
 	lane.Slow(t)
 	n := lane.Pick(10_000, 10_000, 100_000)
@@ -120,8 +120,8 @@ func publishAll(t *testing.T, m *state.Machine, n, index, batches int) {
 	}
 }
 
-// TestO06Checkpoint: this many topics and producers make a checkpoint of the size that docs/reference/limits.md names, which
-// restores to the same state; after it, topics can still be made, altered and deleted.
+// TestO06Checkpoint: this many topics and producers make a checkpoint of the size that docs/reference/limits.md names,
+// which restores to the same state; after it, topics can still be made, altered and deleted.
 func TestO06Checkpoint(t *testing.T) {
 	n := lane.Pick(5_000, 5_000, 100_000)
 	m := crowdedMachine(t, n, 0)

@@ -13,15 +13,15 @@ import (
 // Member is what the state machine knows about a node. Raft itself keeps who votes.
 type Member struct {
 	Node          string        // node id
-	Disk          string        // incarnation of its data folder when it joined; with another one it may not vote
+	Disk          string        // identifies its data folder; with another folder, the node may not vote
 	Peer          string        // HOST:PORT for other nodes
 	Client        string        // HOST:PORT for clients
 	Software      string        // version of its program
 	AtMs          int64         // log time of the last change, unix ms
 	Removed       bool          // a tombstone: only ReplaceMember brings the id back, with another disk
-	Standby       bool          // it must not vote; set by SetStandby, and kept if its disk is replaced
+	Standby       bool          // The node must not vote. Set by SetStandby, and kept if its disk is replaced.
 	Former        string        // its latest disks before Disk, oldest first, separated by spaces
-	EncryptionKey EncryptionKey // with which secrets for it are encrypted; set by SetEncryptionKey
+	EncryptionKey EncryptionKey // the public key that encrypts secrets for the node; set by SetEncryptionKey
 }
 
 // Retired says whether a disk of the node was removed or replaced. Such a disk is never a member again.
@@ -50,7 +50,7 @@ func (c *SetMember) fields(f *codec.Fields) { c.Member.fields(f) }
 // them.
 type RemoveMember struct {
 	Node string
-	By   string // "" = the cluster itself
+	By   string // empty if the cluster acts by itself
 }
 
 func (c *RemoveMember) fields(f *codec.Fields) {
@@ -58,14 +58,14 @@ func (c *RemoveMember) fields(f *codec.Fields) {
 	codec.Str(f, &c.By, principalBytesMax)
 }
 
-// ReplaceMember makes a node a new member, even one that was removed, and retires its disk. Like RemoveMember, it
-// deletes all ticket keys. Repeating it with the same new disk changes nothing.
+// ReplaceMember retires the disk of a node, and lets the node join again with a new disk, even if it was removed. Like
+// RemoveMember, it deletes all ticket keys. Repeating it with the same new disk changes nothing.
 type ReplaceMember struct {
 	Node string
 	Old  string // the disk to retire, if the state does not know it
-	Disk string // the new one; "" = the first that a SetMember names
+	Disk string // the new disk; if empty, the next SetMember names it
 	Peer string
-	By   string // "" = the cluster itself
+	By   string // empty if the cluster acts by itself
 }
 
 func (c *ReplaceMember) fields(f *codec.Fields) {
@@ -86,25 +86,27 @@ const (
 
 func (m *Machine) onSetMember(c *SetMember, e *Effects) Result {
 	next := c.Member
-	old, there := m.next.members.get(next.Node)
+	old, exists := m.next.members.get(next.Node)
 	switch {
 	case next.Node == "":
 		return Result{Status: StatusInvalid, Text: "the node has no id"}
-	case there && old.Removed:
+	case exists && old.Removed:
 		return Result{Status: StatusConflict, Text: fmt.Sprintf("node %s was removed", next.Node)}
-	case there && old.Disk != "" && old.Disk != next.Disk, old.Retired(next.Disk):
+	case exists && old.Disk != "" && old.Disk != next.Disk, old.Retired(next.Disk):
+		// On another disk, the node has lost the votes and entries that raft relies on. It needs a ReplaceMember.
 		return Result{Status: StatusConflict, Text: fmt.Sprintf("node %s is a member with another disk", next.Node)}
-	case !there && m.next.members.len >= membersMax:
+	case !exists && m.next.members.len >= membersMax:
 		return Result{Status: StatusLimit,
 			Text: fmt.Sprintf("at most %d nodes are remembered, removed ones included", membersMax)}
 	}
 
+	// The command does not carry these fields. Copying them also lets the comparison below recognise a repeat.
 	next.AtMs = old.AtMs
 	next.Removed = false
 	next.Former = old.Former
 	next.EncryptionKey = old.EncryptionKey
 	next.Standby = old.Standby
-	if there && next == old {
+	if exists && next == old {
 		return Result{Status: StatusOK}
 	}
 
@@ -113,13 +115,13 @@ func (m *Machine) onSetMember(c *SetMember, e *Effects) Result {
 }
 
 func (m *Machine) onRemoveMember(c *RemoveMember, e *Effects) Result {
-	old, there := m.next.members.get(c.Node)
+	old, exists := m.next.members.get(c.Node)
 	switch {
 	case c.Node == "":
 		return Result{Status: StatusInvalid, Text: "the node has no id"}
-	case there && old.Removed:
+	case exists && old.Removed:
 		return Result{Status: StatusOK}
-	case !there && m.next.members.len >= membersMax:
+	case !exists && m.next.members.len >= membersMax:
 		return Result{Status: StatusLimit,
 			Text: fmt.Sprintf("at most %d nodes are remembered, removed ones included", membersMax)}
 	}
@@ -134,7 +136,7 @@ func (m *Machine) onRemoveMember(c *RemoveMember, e *Effects) Result {
 }
 
 func (m *Machine) onReplaceMember(c *ReplaceMember, e *Effects) Result {
-	old, there := m.next.members.get(c.Node)
+	old, exists := m.next.members.get(c.Node)
 	switch {
 	case c.Node == "":
 		return Result{Status: StatusInvalid, Text: "the node has no id"}
@@ -142,7 +144,7 @@ func (m *Machine) onReplaceMember(c *ReplaceMember, e *Effects) Result {
 		return Result{Status: StatusConflict, Text: fmt.Sprintf("that disk of node %s was removed", c.Node)}
 	case c.Disk != "" && c.Disk == old.Disk:
 		return Result{Status: StatusOK}
-	case !there && m.next.members.len >= membersMax:
+	case !exists && m.next.members.len >= membersMax:
 		return Result{Status: StatusLimit,
 			Text: fmt.Sprintf("at most %d nodes are remembered, removed ones included", membersMax)}
 	}

@@ -10,14 +10,15 @@ import (
 // MemoryBytesFull is the memory with which a node can hold all that the default limits allow.
 const MemoryBytesFull = 8 << 30
 
-// memoryBytesMin is less than any node starts with. A standby that claims even less must not stop the cluster.
+// memoryBytesMin is the least memory that limits are scaled to. No node starts with so little. The floor keeps a
+// standby from stopping the cluster by claiming a tiny size.
 const memoryBytesMin = 128 << 20
 
 // SetMemory says how much memory a node has. Every node holds the whole state, so from the next entry on the limits
-// shrink in proportion to the smallest node. What exists is kept, except producers, which may be forgotten.
+// shrink in proportion to the smallest node. Existing state is kept, except that producers may be evicted.
 type SetMemory struct {
 	Node  string
-	Bytes uint64 // 0 = enough
+	Bytes uint64 // 0 means that the node has enough for the default limits
 }
 
 func (c *SetMemory) fields(f *codec.Fields) {
@@ -35,6 +36,7 @@ func (m *Machine) onSetMemory(c *SetMemory, _ *Effects) Result {
 	case c.Bytes > 0:
 		list = append(list, *c)
 	}
+
 	m.next.memories = list
 	return Result{Status: StatusOK}
 }
@@ -58,12 +60,14 @@ func (v *View) LeastMemory() uint64 {
 	return least
 }
 
-// LargestBatch returns the bytes of the largest blob that was ever stored, unpacked.
+// LargestBatch returns the uncompressed size of the records of the largest batch that was ever stored.
 func (v *View) LargestBatch() int { return v.largestBatch }
 
-// fitLimits sets the limits for the next entry. They follow from the state alone, so no checkpoint has them.
+// fitLimits scales the limits for the next entry to the memory of the smallest node. They can be derived from the
+// state, so checkpoints do not store them.
 func (m *Machine) fitLimits() {
-	l, least := m.ceilings, m.next.LeastMemory()
+	l := m.ceilings
+	least := m.next.LeastMemory()
 	if least < MemoryBytesFull {
 		for _, limit := range []*int{&l.Topics, &l.Partitions, &l.Producers, &l.Windows, &l.Batches, &l.IdempotentBatches,
 			&l.Groups, &l.Scheduled, &l.PrincipalScheduled, &l.GroupBytes, &l.PrincipalGroupBytes, &l.Transactions,
@@ -71,20 +75,27 @@ func (m *Machine) fitLimits() {
 			*limit = max(1, int(uint64(*limit)*least/MemoryBytesFull))
 		}
 	}
-	const idsFull = 2 << 30 // they are small; more of them would only make each checkpoint larger
+
+	// Idle transactional ids are small, so 2 GiB of memory already allow the full number. More of them would only make
+	// each checkpoint larger.
+	const idsFull = 2 << 30
 	l.TransactionalIDs = max(1, int(uint64(l.TransactionalIDs)*min(least, idsFull)/idsFull))
-	m.limits, m.producers.limits = l, l
+
+	m.limits = l
+	m.producers.limits = l
 }
 
-func (r *restorer) memory(c *codec.Cursor) error {
+func (r *restorer) readMemory(c *codec.Cursor) error {
 	var s SetMemory
 	if !read(c, s.fields) {
 		return nil
 	}
+
 	v := &r.m.next
 	if s.Node == "" || s.Bytes == 0 || v.Memory(s.Node) > 0 || len(v.memories) >= membersMax {
 		return checkpointError("the memory of node %q has no node or size, appears twice or is one too many", s.Node)
 	}
+
 	v.memories = append(v.memories, s)
 	return nil
 }

@@ -28,7 +28,10 @@ func (c *Merge) fields(f *codec.Fields) {
 
 func segmentFields(id *plan.ID, f *codec.Fields) { f.Uints(&id.First, &id.Last, &id.Generation) }
 
+// onMerge checks a merge against the current state, because the leader planned it from an older one, and then changes
+// the layout.
 func (m *Machine) onMerge(c *Merge, e *Effects) Result {
+	// A merge drops the records below its low offsets. It must not drop any that the disks still need.
 	for _, low := range c.Lows {
 		if part := m.parts[low.Partition]; part != nil && low.Offset > part.local() {
 			return Result{Status: StatusConflict, Text: fmt.Sprintf("partition %d is readable from offset %d, not %d",
@@ -45,10 +48,15 @@ func (m *Machine) onMerge(c *Merge, e *Effects) Result {
 		return Result{Status: StatusConflict, Text: err.Error()}
 	}
 
-	m.noteUndone(c)
+	m.noteUndone(c) // This needs the old layout.
 	m.noteRemovals(c.Removals)
-	if round := &m.next.erasure; len(c.Removals) > 0 && (round.Done || c.Output.Last > round.Segment) {
-		m.noteDeletion() // the raft log may still have them
+
+	// The raft log may still have the removed records. Unless the running round of erasure covers these segments,
+	// another round is needed.
+	round := &m.next.erasure
+	coveredByRound := !round.Done && c.Output.Last <= round.Segment
+	if len(c.Removals) > 0 && !coveredByRound {
+		m.noteDeletion()
 	}
 
 	m.next.layout = layout

@@ -6,14 +6,14 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/codec"
 )
 
-// PlainPublish appends all its batches or none, for a client that is no producer: no sequence is checked or remembered,
-// and no offset is expected. Several batches may be for one partition.
+// PlainPublish appends all its batches or none, for a client without a producer id, such as an HTTPS client. It checks
+// neither sequences nor expected offsets. Several batches may be for one partition.
 //
 // The Result has Batches, TimeMs and Memo. For a repeat they are those of the first command.
 type PlainPublish struct {
-	Key     [16]byte // an idempotency key of the principal; zero = remember nothing
-	Digest  [16]byte // of the client's request; a repeat must have the same
-	Memo    uint64   // is kept with the key
+	Key     [16]byte // an idempotency key of the principal; zero if repeats need not be detected
+	Digest  [16]byte // a hash of the client's request; a repeat must have the same
+	Memo    uint64   // an opaque value that is kept with the key, and returned to a repeat
 	Publish Publish
 }
 
@@ -61,10 +61,10 @@ func (m *Machine) plainPublish(body []byte, e *Effects) (Result, error) {
 	case c.Key == [16]byte{}:
 		return m.storeAll(&c, e), nil
 	}
-	return m.once(&c, func() Result { return m.storeAll(&c, e) }), nil
+	return m.deduplicate(&c, func() Result { return m.storeAll(&c, e) }), nil
 }
 
-// storeAll checks every batch before it stores the first one.
+// storeAll stores all batches or none: it checks every batch before it stores the first.
 func (m *Machine) storeAll(c *PlainPublish, e *Effects) Result {
 	p := &c.Publish
 	for i := range p.Batches {

@@ -11,8 +11,8 @@ import (
 // PolicyDoc is the policy document as bytes; package policy knows what they mean.
 type PolicyDoc struct {
 	Document []byte // read-only
-	Version  uint64 // from 1; 0 = none was ever set
-	By       string // principal that set it, or what the operator's tool wrote
+	Version  uint64 // counts from 1; 0 if no policy was ever set
+	By       string // the principal that set it, or a text from the operator's offline tool
 	AtMs     int64  // log time, unix ms
 }
 
@@ -32,27 +32,28 @@ func (c *SetPolicy) fields(f *codec.Fields) {
 	codec.Str(f, &c.By, principalBytesMax)
 }
 
-// onSetPolicy compares and sets. A repeat of the command that made the current version gets the same answer.
+// onSetPolicy is a compare-and-set. A repeat of the command that made the current version gets the same answer.
 func (m *Machine) onSetPolicy(c *SetPolicy, e *Effects) Result {
-	now := &m.next.policy
+	current := &m.next.policy
 	if len(c.Document) > m.limits.PolicyBytes {
-		return Result{Status: StatusLimit, PolicyVersion: now.Version,
+		return Result{Status: StatusLimit, PolicyVersion: current.Version,
 			Text: fmt.Sprintf("the policy document has %d bytes; at most %d are allowed", len(c.Document),
 				m.limits.PolicyBytes)}
 	}
 
-	same := now.Version > 0 && now.By == c.By && bytes.Equal(now.Document, c.Document)
-	if same && (c.Reset || now.Version == c.Expect+1) {
-		return Result{Status: StatusOK, PolicyVersion: now.Version}
+	same := current.Version > 0 && current.By == c.By && bytes.Equal(current.Document, c.Document)
+	if same && (c.Reset || current.Version == c.Expect+1) {
+		return Result{Status: StatusOK, PolicyVersion: current.Version}
 	}
 
-	if !c.Reset && c.Expect != now.Version {
-		return Result{Status: StatusConflict, PolicyVersion: now.Version,
-			Text: fmt.Sprintf("the policy has version %d, not %d; look at the change and apply again", now.Version,
+	if !c.Reset && c.Expect != current.Version {
+		return Result{Status: StatusConflict, PolicyVersion: current.Version,
+			Text: fmt.Sprintf("the policy has version %d, not %d; look at the change and apply again", current.Version,
 				c.Expect)}
 	}
 
-	*now = PolicyDoc{Document: bytes.Clone(c.Document), Version: now.Version + 1, By: c.By, AtMs: m.next.timeMs}
+	// The document points into the entry, whose memory the caller of Apply may reuse.
+	*current = PolicyDoc{Document: bytes.Clone(c.Document), Version: current.Version + 1, By: c.By, AtMs: m.next.timeMs}
 	e.Change |= ChangedPolicy
-	return Result{Status: StatusOK, PolicyVersion: now.Version}
+	return Result{Status: StatusOK, PolicyVersion: current.Version}
 }

@@ -13,7 +13,8 @@ func (p *producer) prefetch(batches []PublishBatch) {
 	}
 	for _, w := range windows {
 		if w != nil {
-			prefetch.Word(uint64(w.part.id) + uint64(w.part.next) + uint64(w.at) + uint64(w.few[1].count))
+			// The sum has no meaning. It only reads fields in different parts of the two structs.
+			prefetch.Word(uint64(w.part.id) + uint64(w.part.next) + uint64(w.index) + uint64(w.inline[1].count))
 		}
 	}
 }

@@ -1,18 +1,20 @@
 package state
 
-// PreviewRevocations returns v with the revocations, policy, members and issued certificates of a later entry, and
-// nothing else of it. A node without a quorum cannot apply the end of its log, but must respect what is revoked there.
+// PreviewRevocations returns v with only those commands of a later entry applied that decide access: revocations,
+// policy, members, tokens and issued certificates. A node without a quorum cannot apply the end of its log, but must
+// respect the revocations there.
 func (v *View) PreviewRevocations(l Limits, b []byte) *View {
 	in, err := openEntry(b)
 	for more := err == nil; more; {
 		var cmd []byte
-		cmd, more, _ = in.next() // what Apply cannot read revokes nothing
+		cmd, more, _ = in.next() // An entry that Apply cannot read revokes nothing.
 		switch kind(CommandKind(cmd)) {
 		case kindRevoke, kindRevokeSince, kindRemoveMember, kindReplaceMember, kindCreateToken, kindRemoveToken,
-			kindIssueCertificate, kindSetStandby, kindSetMember, kindSetPolicy: // they use only the view
+			kindIssueCertificate, kindSetStandby, kindSetMember, kindSetPolicy:
+			// These handlers use only the view, so a machine without partitions and producers is enough.
 			m := &Machine{limits: l.withDefaults(), next: *v}
 			m.next.timeMs = max(m.next.timeMs, in.timeMs)
-			_, _ = m.command(cmd, &Effects{})
+			_, _ = m.applyCommand(cmd, &Effects{})
 			m.publishView()
 			v = m.View()
 		}
@@ -21,8 +23,8 @@ func (v *View) PreviewRevocations(l Limits, b []byte) *View {
 	return v
 }
 
-// WithRevocations returns the same state with the revocations of a later one added, and how many these are. Tokens that
-// were used or removed by then are removed.
+// WithRevocations returns the checkpoint with the revocations of a later state added, and their number. It also removes
+// the tokens that were used or removed by then. So a restore to an earlier point undoes neither.
 func (c *Checkpoint) WithRevocations(later *View) (_ *Checkpoint, added int) {
 	with, view := *c, *c.view
 	for r := range later.revocations.all() {
@@ -34,7 +36,9 @@ func (c *Checkpoint) WithRevocations(later *View) (_ *Checkpoint, added int) {
 
 	view.revVersion = max(view.revVersion, later.revVersion)
 	for t := range c.view.tokens.all() {
-		if now, ok := later.tokens.get(string(t.Hash[:])); t.open(view.timeMs) && (!ok || now.Used || now.Removed) {
+		now, ok := later.tokens.get(string(t.Hash[:]))
+		unusableLater := !ok || now.Used || now.Removed
+		if t.open(view.timeMs) && unusableLater {
 			removed := *t
 			removed.Removed = true
 			view.tokens.set(string(t.Hash[:]), &removed)

@@ -9,17 +9,20 @@ import (
 )
 
 // Produce appends one batch of a Kafka producer, whose sequences wrap at 2^31. The batch may be stored in several
-// parts, the Batches of Publish. The first part has partition, epoch and sequence. A zero Producer has no sequence.
+// parts, which are the Batches of Publish. The first part carries partition, epoch and sequence. If the producer id is
+// zero, the producer is not idempotent, and no sequence is checked.
 //
 // The Result has Offset and TimeMs. StatusConflict means that the sequences of an open transaction are forgotten; it
 // can then only be aborted.
 type Produce struct {
-	// Oldest says that the producer has no earlier batch for this partition that may still come. Only then may a
-	// producer that was forgotten continue at any sequence.
+	// Oldest says that no earlier batch of this producer for this partition can still arrive. Only then may a forgotten
+	// producer continue at any sequence.
 	Oldest bool
-	// Transaction is nil outside transactions. Publish must have its KafkaProducer, epoch and principal.
+
+	// Transaction is nil outside transactions. Otherwise Publish must have the transaction's KafkaProducer, epoch and
+	// principal.
 	Transaction *TransactionRef
-	Adds        bool // the partition need not have been added to the transaction (KIP-890)
+	Adds        bool // The command adds the partition to the transaction if necessary (KIP-890).
 	Publish     Publish
 }
 
@@ -27,7 +30,9 @@ const (
 	produceFields = 4
 	sequenceMask  = math.MaxInt32
 
-	produceWindowBatches = 16 // Kafka's clients have at most 5 batches without an answer
+	// produceWindowBatches is how many batches of a Kafka producer are remembered in a partition. Kafka's clients have at
+	// most 5 in flight.
+	produceWindowBatches = 16
 )
 
 // ProduceOverheadBytes is the most that AppendProduce adds to AppendPublish, outside transactions.
@@ -52,7 +57,8 @@ func decodeProduce(body []byte) (p Produce, err error) {
 		c.Fail(codec.ErrCount)
 	}
 
-	p.Oldest, p.Adds = c.Bool(), c.Bool()
+	p.Oldest = c.Bool()
+	p.Adds = c.Bool()
 	if !c.Nil() {
 		p.Transaction, c = readTransactionRef(c)
 	}
@@ -64,7 +70,8 @@ func decodeProduce(body []byte) (p Produce, err error) {
 	return p, err
 }
 
-// readTransactionRef takes a copy of the cursor, so that only batches of transactions allocate one.
+// readTransactionRef reads a TransactionRef, and returns the advanced cursor. The cursor escapes to the heap here, so
+// it is passed by value: batches outside transactions then allocate none.
 func readTransactionRef(c codec.Cursor) (*TransactionRef, codec.Cursor) {
 	ref := new(TransactionRef)
 	read(&c, ref.fields)
@@ -76,23 +83,28 @@ func checkProduce(body []byte) error {
 	return err
 }
 
-// produce applies a Produce.
+// produce applies a Produce. It checks the partition, the transaction and the sequence, and then stores the parts.
 func (m *Machine) produce(body []byte, e *Effects) (Result, error) {
 	c, err := decodeProduce(body)
 	if err != nil {
 		return Result{}, err
 	}
 
+	// The client sent one batch and would repeat it as one, so the producer's window must see the parts as one.
 	whole := c.Publish.Batches[0]
 	for _, b := range c.Publish.Batches[1:] {
 		whole.Info.Count += b.Info.Count
 	}
 
 	part, refusal := m.targetOf(&whole, nil)
+
+	// joined is set only for the transaction's first batch in this partition. It is stored further down, once the batch is
+	// certain to be appended.
 	var joined *Transaction
 	if refusal == nil && c.Transaction != nil {
 		var r Result
-		if joined, r = m.joinTransaction(&c, part); !r.Status.Done() {
+		joined, r = m.joinTransaction(&c, part)
+		if !r.Status.Done() {
 			return r, nil
 		}
 	}
@@ -102,12 +114,14 @@ func (m *Machine) produce(body []byte, e *Effects) (Result, error) {
 	}
 
 	if refusal != nil {
+		// The batch can never be accepted, so a commit would leave the transaction incomplete.
 		if refusal.Status == StatusConflict && c.Transaction != nil {
-			m.spoil(c.Transaction)
+			m.forbidCommit(c.Transaction)
 		}
 		return refusal.result(part, 0), nil
 	}
 
+	// From this offset on, readers of committed records wait until the transaction ends.
 	if joined != nil {
 		m.setTransaction(joined)
 		m.next.addOpen(joined, Position{part.id, part.next})
@@ -122,21 +136,27 @@ func (m *Machine) produce(body []byte, e *Effects) (Result, error) {
 	return r.result(part, 0), nil
 }
 
-// advanceSequence checks the sequence of b. If b is to be stored, it notes b in the producer's window. follows
-// says that a transaction has records in the partition already.
-func (m *Machine) advanceSequence(c *Produce, part *partition, b *PublishBatch, follows bool) (refusal *BatchResult) {
+// advanceSequence checks the sequence of b. If b is to be stored, it records b in the producer's window and returns
+// nil. hasRecords says that the batch's transaction, if there is one, already has records in the partition.
+func (m *Machine) advanceSequence(c *Produce, part *partition, b *PublishBatch,
+	hasRecords bool) (refusal *BatchResult) {
 	key := producerKey{c.Publish.Principal, c.Publish.Producer}
 	p := m.producers.byKey[key]
 	w := p.window(part.id)
 	b.Sequence = w.unwrap(b)
-	if c.Transaction == nil && c.Oldest && w != nil && w.skips(b) && m.next.inherited(part.id, w) {
-		m.producers.dropWindow(p, w) // the batches in between were lost, and librdkafka ends if it learns of a gap
+
+	// After a recovery, a producer may skip sequences once (docs/decisions/0700). The batches in between are lost
+	// anyway, and librdkafka treats a reported gap as fatal.
+	maySkip := c.Transaction == nil && c.Oldest && w != nil
+	if maySkip && w.skips(b) && m.next.inherited(part.id, w) {
+		m.producers.dropWindow(p, w)
 		w = nil
 	}
 
+	// If neither case applies, the producer is new or forgotten, and may start at any sequence.
 	switch {
-	case c.Transaction != nil && (w == nil || w.epoch != b.Epoch) && follows:
-		// A gap or a repeat would go unnoticed, and be committed.
+	case c.Transaction != nil && (w == nil || w.epoch != b.Epoch) && hasRecords:
+		// Without the window, a gap or a repeat would go unnoticed, and be committed.
 		refusal = &BatchResult{Status: StatusConflict, Text: "the sequences of this producer are forgotten; abort"}
 	case w != nil || !c.Oldest:
 		refusal = w.check(b)
@@ -149,13 +169,14 @@ func (m *Machine) advanceSequence(c *Produce, part *partition, b *PublishBatch, 
 		p = m.producers.add(key)
 	}
 
+	// Kafka's clients do not say which answers they have received, so the window keeps a fixed number of batches.
 	b.Acked = w.sequenceOfLast(produceWindowBatches - 1)
-	m.producers.use(p, part, b, m.next.timeMs)
-	p.windows[part.id].next = b.Sequence + uint64(b.Info.Count)
+	m.producers.recordBatch(p, part, b, m.next.timeMs)
+	p.windows[part.id].next = b.Sequence + uint64(b.Info.Count) // A new window may start at any sequence.
 	return nil
 }
 
-// inherited reports whether the last recovery has taken over a partition, and the window has got no batch since then.
+// inherited reports whether a window dates from before the last recovery, and has got no batch since.
 func (v *View) inherited(id topic.PartitionID, w *window) bool {
 	if len(v.ancestors) == 0 {
 		return false
@@ -164,13 +185,14 @@ func (v *View) inherited(id topic.PartitionID, w *window) bool {
 	return had && w.batches[len(w.batches)-1].offset < end
 }
 
-// skips reports whether b comes after batches that the window has not seen.
+// skips reports whether b comes after batches that the window has not seen. Sequences wrap, so a distance of more than
+// half their range counts as behind.
 func (w *window) skips(b *PublishBatch) bool {
 	ahead := (b.Sequence - w.next) & sequenceMask
 	return b.Epoch > w.epoch || b.Epoch == w.epoch && ahead > 0 && ahead <= sequenceMask/2
 }
 
-// unwrap returns the sequence of b as the window counts, which never wraps. w may be nil.
+// unwrap converts the 31-bit sequence of b to the window's 64-bit sequence, which never wraps. w may be nil.
 func (w *window) unwrap(b *PublishBatch) uint64 {
 	if w != nil && w.epoch == b.Epoch {
 		if behind := (w.next - b.Sequence) & sequenceMask; behind <= w.next {

@@ -14,16 +14,16 @@ type producerKey struct {
 type producer struct {
 	key     producerKey
 	owner   *principal
-	usedMs  int64
+	usedMs  int64 // the log time of its last batch
 	windows map[topic.PartitionID]*window
-	links   [orders]link
+	links   [lruLists]link
 }
 
 // principal is an identity that has producers, with their order of use.
 type principal struct {
 	name  string
-	count int
-	root  producer
+	count int      // the number of its producers
+	root  producer // the sentinel of the list of its producers
 }
 
 // window returns the producer's window on a partition, or nil. p may be nil (unknown).
@@ -39,12 +39,12 @@ type producers struct {
 	limits  Limits
 	byKey   map[producerKey]*producer
 	owners  map[string]*principal
-	root    producer // of the order of use of all
-	counts  *shares  // producers
-	windows *shares  // of all producers
-	batches *shares  // of all windows
+	root    producer // the sentinel of the list of all producers
+	counts  *shares  // the number of producers of each identity
+	windows *shares  // the number of windows of each identity
+	batches *shares  // the number of remembered batches of each identity
 
-	generation uint64 // of the newest checkpoint; it shares the windows of older generations
+	generation uint64 // rises with each checkpoint; windows of older generations are shared with checkpoints
 }
 
 func newProducers(l Limits) *producers {
@@ -54,33 +54,34 @@ func newProducers(l Limits) *producers {
 	return ps
 }
 
-// use records an accepted batch of p.
-func (ps *producers) use(p *producer, part *partition, b *PublishBatch, nowMs int64) {
+// recordBatch remembers an accepted batch in the window of p. Call it before the partition's next offset moves.
+func (ps *producers) recordBatch(p *producer, part *partition, b *PublishBatch, nowMs int64) {
 	ps.touch(p, nowMs)
 	w := p.windows[part.id]
 	switch {
 	case w == nil:
 		w = ps.addWindow(p, part)
-	case w.generation != ps.generation:
+	case w.generation != ps.generation: // A checkpoint may still be encoding this window.
 		w = w.clone(ps.generation)
 		p.windows[part.id] = w
 	}
 
+	// If the window has just shrunk, the new batch takes a freed place, and no limit needs checking.
 	before := len(w.batches)
 	w.forgetAcked(b)
 	grow := len(w.batches) < before || ps.roomForBatch(p.owner.name)
-	w.push(sent{offset: part.next, timeMs: nowMs, count: b.Info.Count}, grow)
+	w.push(sentBatch{offset: part.next, timeMs: nowMs, count: b.Info.Count}, grow)
 	ps.batches.add(p.owner.name, len(w.batches)-before)
 }
 
 // roomForBatch reports whether a window of an identity may grow. If not, the window forgets its oldest batch early.
 func (ps *producers) roomForBatch(owner string) bool {
-	_, _, ok := ps.batches.room(owner, 1, ps.limits.Batches, ps.limits.Batches)
+	_, _, ok := ps.batches.allows(owner, 1, ps.limits.Batches, ps.limits.Batches)
 	return ok
 }
 
-// add remembers a new producer. If its principal has too many, the least recently used one of that principal is
-// forgotten; if there are too many in total, one of the principal that has most.
+// add remembers a new producer. If its principal has too many, add evicts that principal's least recently used
+// producer. If there are too many in total, victim chooses one.
 func (ps *producers) add(key producerKey) *producer {
 	if o := ps.owners[key.principal]; o != nil && o.count >= ps.limits.PrincipalProducers {
 		ps.forget(o.root.oldest(ofPrincipal))
@@ -91,20 +92,20 @@ func (ps *producers) add(key producerKey) *producer {
 	return ps.link(key)
 }
 
-// victim chooses the producer to forget when an identity needs room. It belongs to the identity that holds most, which
-// is more than an equal share: an identity never loses a producer to one that holds more.
+// victim chooses the producer to evict when the identity newcomer needs room. It is the least recently used producer of
+// the identity that holds most. So an identity never loses a producer to one that holds more.
 func (ps *producers) victim(held *shares, newcomer string) *producer {
-	who, n := held.most()
+	who, n := held.largest()
 	switch {
 	case held.of(newcomer) >= n:
 		who = newcomer
-	case n == 1: // everybody has one
+	case n == 1: // All identities hold equally little, so age decides.
 		return ps.root.oldest(ofAll)
 	}
 	return ps.owners[who].root.oldest(ofPrincipal)
 }
 
-// link makes a producer, the most recently used one.
+// link creates a producer, and makes it the most recently used one. It checks no limit.
 func (ps *producers) link(key producerKey) *producer {
 	owner := ps.owners[key.principal]
 	if owner == nil {
@@ -122,28 +123,31 @@ func (ps *producers) link(key producerKey) *producer {
 	return p
 }
 
-// addWindow gives p, the most recently used producer, a window on part. If there are too many windows, others are
-// forgotten, or all other windows of p if p itself holds most.
+// addWindow gives p, the most recently used producer, a window on part. If there are too many windows, it evicts other
+// producers. If p itself is the victim, p stays but loses its other windows.
 func (ps *producers) addWindow(p *producer, part *partition) *window {
 	for ps.windows.all >= ps.limits.Windows {
-		v := ps.victim(ps.windows, p.owner.name)
-		if v == p {
+		victim := ps.victim(ps.windows, p.owner.name)
+		if victim == p {
 			ps.dropWindows(p)
 			break
 		}
-		ps.forget(v)
+		ps.forget(victim)
 	}
 
 	w := &window{generation: ps.generation}
-	w.batches = w.few[:0]
+	w.batches = w.inline[:0]
 	ps.linkWindow(p, part, w)
 	return w
 }
 
 // linkWindow makes w the window of p on part.
 func (ps *producers) linkWindow(p *producer, part *partition, w *window) {
-	p.windows[part.id], w.part, w.at = w, part, len(part.producers)
+	p.windows[part.id] = w
+	w.part = part
+	w.index = len(part.producers)
 	part.producers = append(part.producers, p)
+
 	ps.windows.add(p.owner.name, 1)
 	ps.batches.add(p.owner.name, len(w.batches))
 }
@@ -159,10 +163,15 @@ func (ps *producers) dropWindow(p *producer, w *window) {
 	part := w.part
 	ps.windows.add(p.owner.name, -1)
 	ps.batches.add(p.owner.name, -len(w.batches))
+
+	// Remove p from the partition's list in constant time, by moving the last producer into its place.
 	last := len(part.producers) - 1
 	moved := part.producers[last]
-	part.producers[w.at], moved.windows[part.id].at = moved, w.at
-	part.producers[last], part.producers = nil, part.producers[:last]
+	part.producers[w.index] = moved
+	moved.windows[part.id].index = w.index
+	part.producers[last] = nil
+	part.producers = part.producers[:last]
+
 	delete(p.windows, part.id)
 }
 
@@ -172,6 +181,7 @@ func (ps *producers) touch(p *producer, nowMs int64) {
 	if ps.root.newest(ofAll) == p {
 		return
 	}
+
 	p.unlink(ofAll)
 	p.unlink(ofPrincipal)
 	p.linkNewest(&ps.root, ofAll)

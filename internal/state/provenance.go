@@ -7,11 +7,11 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/lineage"
 )
 
-// Origin says who has authorised a lineage that began with a token. It is kept as long as the lineage, and that as
-// long as anything descends from it.
+// Origin names the certificate that authorised a lineage by creating its token. An origin is kept as long as its
+// lineage, and a lineage is kept as long as another one descends from it.
 type Origin struct {
-	Lineage string      // ID
-	By      Certificate // created the token
+	Lineage string      // the ID of the lineage
+	By      Certificate // the certificate that created the token
 	AtMs    int64       // Token.CreatedMs
 }
 
@@ -21,35 +21,43 @@ func (o *Origin) fields(f *codec.Fields) {
 	codec.UintMax(f, &o.AtMs, timeMsMax)
 }
 
-// Origin returns who has authorised a lineage. It is zero if the owner of the CA has issued the first certificate.
+// Origin returns the origin of a lineage. It is zero if the owner of the CA issued the first certificate directly.
 func (v *View) Origin(l Lineage) Origin {
 	o, _ := v.origins.get(l.ID())
 	return o
 }
 
-// Descendants returns the lineages and the unused tokens that what r names has authorised at sinceMs or later, and all
-// that these have authorised in turn. Each lineage comes after its parent.
+// Descendants finds everything that a thief of the identity, key or certificate in r can have obtained. It returns the
+// lineages and unused tokens that the target of r authorised at sinceMs or later, and all that those lineages have
+// authorised in turn. Each lineage comes after its parent.
 func (v *View) Descendants(r *Revocation, sinceMs int64) (lineages []Lineage, tokens []*Token) {
+	// A certificate also matches if r names another renewal in its lineage.
 	named := func(by *Certificate, atMs int64) bool {
 		renewals, _ := v.lineages.get(lineage.ID(by.Serial))
 		return atMs >= sinceMs &&
 			(r.names(*by) || slices.ContainsFunc(renewals, func(c Issued) bool { return r.names(c.Certificate) }))
 	}
 
+	// Collect the direct descendants, and index all other lineages by their parent.
 	var ids []string
 	children := map[string][]string{}
 	for o := range v.origins.all() {
-		if parent := lineage.ID(o.By.Serial); named(&o.By, o.AtMs) {
+		parent := lineage.ID(o.By.Serial)
+		if named(&o.By, o.AtMs) {
 			ids = append(ids, o.Lineage)
 		} else {
 			children[parent] = append(children[parent], o.Lineage)
 		}
 	}
 
+	// Search breadth first, with ids as the queue. Each lineage is in only one of the lists, so it is queued at most once,
+	// and the loop ends.
 	descends := map[string]bool{}
-	for i := 0; i < len(ids); i++ { // each lineage is in one list, so this ends
+	for i := 0; i < len(ids); i++ {
 		l, _ := v.lineages.get(ids[i])
-		lineages, ids, descends[ids[i]] = append(lineages, l), append(ids, children[ids[i]]...), true
+		lineages = append(lineages, l)
+		descends[ids[i]] = true
+		ids = append(ids, children[ids[i]]...)
 	}
 
 	for t := range v.Tokens("", v.timeMs) {
@@ -77,6 +85,7 @@ func (v *View) RevokedBy(r Revocation, descendants bool, sinceMs int64) []Revoca
 	if !descendants {
 		return list
 	}
+
 	lineages, _ := v.Descendants(&r, sinceMs)
 	for _, l := range lineages {
 		entry := l[len(l)-1].bySerial()
@@ -86,12 +95,14 @@ func (v *View) RevokedBy(r Revocation, descendants bool, sinceMs int64) []Revoca
 	return list
 }
 
-// RevokeSince revokes Entry with its Descendants since SinceMs, and removes their tokens. That is one step, so none of
-// them can undo it or create more. Descendants may exceed the limit of the list: otherwise many would be safe.
+// RevokeSince revokes Entry and its Descendants since SinceMs, and removes their tokens. It does so in one step, so
+// that no descendant can undo the revocation or create further ones. It may exceed the limit of the revocation list, or
+// a thief could escape by creating many descendants.
 //
-// With UndoMs, it first takes back the entries that were added from SinceMs to UndoMs, and Entry may name nothing.
+// If UndoMs is set, it first takes back the revocations that were added from SinceMs to UndoMs. Entry may then be
+// empty.
 type RevokeSince struct {
-	Revoke          // without Remove
+	Revoke          // Remove is ignored.
 	SinceMs, UndoMs int64
 }
 

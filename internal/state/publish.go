@@ -16,23 +16,23 @@ import (
 // Publish appends batches of one producer, in order. Before it is proposed, a broker has validated the records with
 // batch.Scan and has checked the policy for every topic.
 //
-// Result.Batches has the outcome of each batch. A command that is atomic or has one batch succeeds or fails as a whole:
-// the Result then also describes the first batch, or only the one that failed, whose number is FailedBatch.
+// Result.Batches has the outcome of each batch. A command that is atomic or has one batch succeeds or fails as a whole.
+// On success, the Result's own fields describe the first batch. On failure, they describe the batch FailedBatch.
 type Publish struct {
 	Producer      [16]byte
 	Principal     string
 	SPKI          [32]byte
 	PolicyVersion uint64
-	Atomic        bool // all batches or none; they are for different partitions
+	Atomic        bool // Append all batches or none. They must be for different partitions.
 	Batches       []PublishBatch
 }
 
 // PublishBatch is one batch for one partition.
 type PublishBatch struct {
 	Partition   topic.PartitionID
-	Incarnation topic.Incarnation // 0 = any
+	Incarnation topic.Incarnation // the expected incarnation of the topic; 0 accepts any
 	Epoch       uint64
-	Sequence    uint64 // of the first record; the first batch of a producer and epoch in a partition has 0
+	Sequence    uint64 // the first record's sequence; each producer and epoch starts at 0 in each partition
 	Acked       uint64 // the producer will not repeat records below this sequence
 	Expects     bool   // append only if the first record gets the offset Expect
 	Expect      topic.Offset
@@ -42,10 +42,11 @@ type PublishBatch struct {
 
 const (
 	publishFields      = 6
-	publishBatchFields = 10 // and the largest event time, if there is one
+	publishBatchFields = 10 // plus one for the largest event time, if the batch has event times
 )
 
-// The most that AppendPublish adds to principal and records: once, and for each batch.
+// Upper bounds for the bytes that AppendPublish adds to the principal and the records: once for the command, and once
+// for each batch. The terms are the largest msgpack sizes of the fields.
 const (
 	PublishOverheadBytes = 2 + 1 + 18 + 3 + 34 + 9 + 1 + 3
 	BatchOverheadBytes   = 1 + 8*9 + 5 + 2 + 5
@@ -113,19 +114,20 @@ func infoFields(f *codec.Fields, info *batch.Info) {
 // countMax limits the records of a batch (docs/internals/design.md section 4).
 const countMax = 65_535
 
-// publishes is memory for checkPublish.
-var publishes = sync.Pool{New: func() any { return new(Publish) }}
+// publishPool lets checkPublish decode without allocating.
+var publishPool = sync.Pool{New: func() any { return new(Publish) }}
 
 func checkPublish(body []byte) error {
-	p := publishes.Get().(*Publish)
+	p := publishPool.Get().(*Publish)
 	err := p.decode(body)
-	clear(p.Batches) // they point into the command
-	publishes.Put(p)
+	clear(p.Batches) // The batches point into the command, which the pool must not keep alive.
+	publishPool.Put(p)
 	return err
 }
 
-// decode reads the fields in place. Unlike other commands it needs no scan first: the cursor checks every field, and
-// the records are not looked at.
+// decode reads a publish without copying its records, which keep pointing into body. It reuses the memory of p. The
+// cursor checks every field and remembers the first error, so one check at the end is enough. The records themselves
+// are not parsed: the proposing broker has validated them.
 func (p *Publish) decode(body []byte) error {
 	c := codec.NewCursor(body)
 	if c.Array(publishFields) != publishFields {
@@ -136,14 +138,16 @@ func (p *Publish) decode(body []byte) error {
 	c.StrInto(&p.Principal, principalBytesMax)
 	c.Fixed(p.SPKI[:])
 	p.PolicyVersion = c.Uint()
-	most := protocol.FramePartitionsMax
+
+	batchesMax := protocol.FramePartitionsMax
 	p.Atomic = c.Bool()
 	if p.Atomic {
-		most = protocol.AtomicBatchesMax
+		batchesMax = protocol.AtomicBatchesMax
 	}
 
-	n := c.Array(most)
-	if n > prefetchBatches { // each batch says where the next one is
+	n := c.Array(batchesMax)
+	if n > prefetchBatches {
+		// Each batch's position depends on the one before it, so the cache misses would otherwise come one by one.
 		prefetch.Bytes(body)
 	}
 
@@ -164,6 +168,7 @@ func (p *Publish) decode(body []byte) error {
 	return nil
 }
 
+// read decodes one batch. b may hold the values of an earlier command, because decode reuses its memory.
 func (b *PublishBatch) read(c *codec.Cursor) {
 	fields := c.Array(publishBatchFields + 1)
 	b.Partition = topic.PartitionID(c.Uint())
@@ -171,6 +176,7 @@ func (b *PublishBatch) read(c *codec.Cursor) {
 	b.Epoch = c.Uint()
 	b.Sequence = c.Uint()
 	b.Acked = c.Uint()
+
 	b.Expects = !c.Nil()
 	if b.Expects {
 		b.Expect = topic.Offset(c.UintMax(math.MaxInt64))
@@ -180,12 +186,15 @@ func (b *PublishBatch) read(c *codec.Cursor) {
 	b.Info.Flags = batch.Flags(c.UintMax(uint64(batch.KnownFlags)))
 	b.Info.MinTTLMs = c.Uint()
 	b.Info.MaxEventMs = 0
+
+	// The flags say whether the optional event time follows. The length of the array must agree with them.
 	if fields != b.fieldCount() {
 		c.Fail(codec.ErrCount)
 	} else if fields > publishBatchFields {
 		b.Info.MaxEventMs = c.Int()
 	}
 
+	// Every record takes at least one byte, so a batch cannot claim more offsets than it has bytes.
 	b.Records = c.Bin(math.MaxInt32)
 	if b.Info.Count == 0 || int(b.Info.Count) > batch.UnpackedLen(b.Records) {
 		c.Fail(codec.ErrRange)

@@ -12,7 +12,7 @@ import (
 // publishing is a Publish while it is applied.
 type publishing struct {
 	*Publish
-	producer *producer // nil until it has a batch in the log
+	producer *producer // nil while the machine does not know the producer
 }
 
 func (m *Machine) beginPublish(c *Publish) publishing {
@@ -21,15 +21,16 @@ func (m *Machine) beginPublish(c *Publish) publishing {
 
 // publish applies a Publish.
 func (m *Machine) publish(body []byte, e *Effects) (Result, error) {
-	defer func() { clear(m.decoded.Batches) }() // they point into the entry
+	defer func() { clear(m.decoded.Batches) }() // The batches point into the entry, which must not be kept.
 	if err := m.decoded.decode(body); err != nil {
 		return Result{}, err
 	}
-	c := m.beginPublish(&m.decoded)
-	if c.Atomic || len(c.Batches) == 1 {
-		return m.publishAll(&c, e), nil
+
+	pub := m.beginPublish(&m.decoded)
+	if pub.Atomic || len(pub.Batches) == 1 {
+		return m.publishAll(&pub, e), nil
 	}
-	return Result{Batches: m.publishEach(&c, e)}, nil
+	return Result{Batches: m.publishEach(&pub, e)}, nil
 }
 
 // newResults returns n empty results. Small commands share an allocation.
@@ -43,75 +44,79 @@ func (m *Machine) newResults(n int) []BatchResult {
 }
 
 // publishEach appends the batches that pass their checks.
-func (m *Machine) publishEach(c *publishing, e *Effects) []BatchResult {
-	results := m.newResults(len(c.Batches))
-	for i := range c.Batches {
+func (m *Machine) publishEach(pub *publishing, e *Effects) []BatchResult {
+	results := m.newResults(len(pub.Batches))
+	for i := range pub.Batches {
 		if i%prefetchBatches == 0 {
-			c.producer.prefetch(c.Batches[i:min(i+prefetchBatches, len(c.Batches))])
+			pub.producer.prefetch(pub.Batches[i:min(i+prefetchBatches, len(pub.Batches))])
 		}
 
-		b := &c.Batches[i]
-		part, refusal := m.checkBatch(c, b)
+		b := &pub.Batches[i]
+		part, refusal := m.checkBatch(pub, b)
 		if refusal == nil {
-			results[i].Offset = m.append(part, c, b, e)
+			results[i].Offset = m.append(part, pub, b, e)
 			results[i].TimeMs = m.next.timeMs
 			continue
 		}
 
 		results[i] = *refusal
 		if refusal.Status == StatusDuplicate {
-			m.producers.touch(c.producer, m.next.timeMs)
+			m.producers.touch(pub.producer, m.next.timeMs)
 		}
 	}
 
 	return results
 }
 
-// publishAll checks every batch before it appends the first one.
-func (m *Machine) publishAll(c *publishing, e *Effects) Result {
-	results := m.newResults(len(c.Batches))
-	known := 0
-	for i := range c.Batches {
+// publishAll appends all batches of a publish, or none. So it checks every batch before it appends the first.
+func (m *Machine) publishAll(pub *publishing, e *Effects) Result {
+	results := m.newResults(len(pub.Batches))
+	duplicates := 0
+	for i := range pub.Batches {
 		r := &results[i]
-		part, refusal := m.checkBatch(c, &c.Batches[i])
+		part, refusal := m.checkBatch(pub, &pub.Batches[i])
 		if refusal != nil {
 			*r = *refusal
 		}
 
+		// A wrong expected offset is reported only after the loop, so that other refusals take precedence. Two batches for
+		// one partition are refused, because the second was checked without the effect of the first.
 		switch {
 		case !r.Status.Done() && r.Status != StatusConflict:
 			return r.result(part, i)
-		case slices.ContainsFunc(c.Batches[:i], func(b PublishBatch) bool { return b.Partition == part.id }):
+		case slices.ContainsFunc(pub.Batches[:i], func(b PublishBatch) bool { return b.Partition == part.id }):
 			return Result{Status: StatusInvalid,
 				Text: fmt.Sprintf("two batches are for partition %d of topic %s; merge them", part.index, part.name)}
 		case r.Status == StatusDuplicate:
-			known++
+			duplicates++
 		}
 	}
 
 	conflict := slices.IndexFunc(results, func(r BatchResult) bool { return r.Status == StatusConflict })
 	switch {
-	case known == len(results):
-		m.producers.touch(c.producer, m.next.timeMs)
-	case known > 0:
+	case duplicates == len(results):
+		// The whole command is a repeat, and the results have the offsets of the first attempt.
+		m.producers.touch(pub.producer, m.next.timeMs)
+	case duplicates > 0:
+		// A true repeat would be a duplicate in every batch. Appending only the rest would not be atomic.
 		return Result{Status: StatusSequence,
-			Text: fmt.Sprintf("%d of %d batches are already in the log, from another request", known, len(results))}
+			Text: fmt.Sprintf("%d of %d batches are already in the log, from another request", duplicates, len(results))}
 	case conflict >= 0:
 		return results[conflict].result(nil, conflict)
 	default:
-		for i := range c.Batches {
-			b := &c.Batches[i]
-			results[i].Offset = m.append(m.parts[b.Partition], c, b, e)
+		for i := range pub.Batches {
+			b := &pub.Batches[i]
+			results[i].Offset = m.append(m.parts[b.Partition], pub, b, e)
 			results[i].TimeMs = m.next.timeMs
 		}
 	}
 
-	all := results[0].result(m.parts[c.Batches[0].Partition], 0)
+	all := results[0].result(m.parts[pub.Batches[0].Partition], 0)
 	all.Batches = results
 	return all
 }
 
-// result makes the outcome of batch number i that of the command. part may be nil.
+// result turns the outcome of the batch at index i into the result of the whole command. part may be nil.
 func (r *BatchResult) result(part *partition, i int) Result {
 	all := Result{Status: r.Status, Offset: r.Offset, TimeMs: r.TimeMs, Text: r.Text, FailedBatch: uint32(i)}
 	if part != nil {
@@ -122,11 +127,13 @@ func (r *BatchResult) result(part *partition, i int) Result {
 
 // checkBatch checks partition, sequence and expected offset. If the batch must not be appended, refusal is its outcome.
 // That includes a duplicate, which counts as a success for its publisher.
-func (m *Machine) checkBatch(c *publishing, b *PublishBatch) (part *partition, refusal *BatchResult) {
-	w := c.producer.window(b.Partition)
-	if part, refusal = m.targetOf(b, w); refusal == nil {
+func (m *Machine) checkBatch(pub *publishing, b *PublishBatch) (part *partition, refusal *BatchResult) {
+	w := pub.producer.window(b.Partition)
+	part, refusal = m.targetOf(b, w)
+	if refusal == nil {
 		refusal = w.check(b)
 	}
+
 	if refusal == nil && b.Expects && b.Expect != part.next {
 		refusal = &BatchResult{Status: StatusConflict, Offset: part.next,
 			Text: fmt.Sprintf("partition %d of topic %s continues at offset %d, not at %d", part.index, part.name,
@@ -135,7 +142,8 @@ func (m *Machine) checkBatch(c *publishing, b *PublishBatch) (part *partition, r
 	return part, refusal
 }
 
-// targetOf finds the partition of a batch, or refuses the batch. w is a window on it, which saves the search, or nil.
+// targetOf finds the partition of a batch, or refuses the batch. w is the producer's window on that partition, or nil.
+// A window saves the map lookup.
 func (m *Machine) targetOf(b *PublishBatch, w *window) (part *partition, refusal *BatchResult) {
 	if w != nil {
 		part = w.part
@@ -153,12 +161,12 @@ func (m *Machine) targetOf(b *PublishBatch, w *window) (part *partition, refusal
 }
 
 // append notes a checked batch in its producer's window, stores it, and returns its first offset.
-func (m *Machine) append(part *partition, c *publishing, b *PublishBatch, e *Effects) topic.Offset {
-	if c.producer == nil {
-		c.producer = m.producers.add(producerKey{c.Principal, c.Producer})
+func (m *Machine) append(part *partition, pub *publishing, b *PublishBatch, e *Effects) topic.Offset {
+	if pub.producer == nil {
+		pub.producer = m.producers.add(producerKey{pub.Principal, pub.Producer})
 	}
-	m.producers.use(c.producer, part, b, m.next.timeMs)
-	return m.storeBatch(part, c.Publish, b, e)
+	m.producers.recordBatch(pub.producer, part, b, m.next.timeMs)
+	return m.storeBatch(part, pub.Publish, b, e)
 }
 
 // storeBatch gives a checked batch its offsets, builds the stored form, and returns the first offset.
@@ -185,6 +193,8 @@ func (m *Machine) store(part *partition, meta *batch.Meta, records []byte, e *Ef
 	meta.Partition = part.id
 	meta.BaseOffset = part.next
 	meta.TimeMs = m.next.timeMs
+
+	// In a topic with the setting append_time, the batch is stored as if its records had no event times.
 	if meta.Flags&batch.HasEventTime != 0 && m.next.TopicByIncarnation(part.incarnation).Spec.AppendTime {
 		meta.Flags &^= batch.HasEventTime | batch.LacksEventTime
 	}
@@ -195,7 +205,7 @@ func (m *Machine) store(part *partition, meta *batch.Meta, records []byte, e *Ef
 		Count:     meta.Count,
 		Removed:   meta.Count - meta.Len(),
 		TimeMs:    meta.TimeMs,
-		Raw:       m.encode(meta, records),
+		Raw:       m.encodeBatch(meta, records),
 	})
 
 	m.next.largestBatch = max(m.next.largestBatch, batch.UnpackedLen(records))
@@ -210,9 +220,9 @@ const (
 	smallBatchBytes = 2 << 10
 )
 
-// encode builds the stored batch. A large one starts in the slab, too, so that it grows into an allocation of the right
-// size that was not zeroed first.
-func (m *Machine) encode(meta *batch.Meta, records []byte) []byte {
+// encodeBatch builds the stored batch. A small batch stays in the slab. A large one starts there, too: append then
+// moves it to an allocation of the right size, which unlike one from make is not zeroed first.
+func (m *Machine) encodeBatch(meta *batch.Meta, records []byte) []byte {
 	if len(m.slab) < smallBatchBytes {
 		m.slab = make([]byte, slabBytes)
 	}

@@ -13,15 +13,15 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// Queue is a topic with the setting Queue, and the groups that count for it (docs/decisions/0740).
+// Queue is a topic with the setting Queue, and the groups for which it keeps records (docs/decisions/0740).
 type Queue struct {
 	*Topic
 	view   *View
-	groups []*Group // also those that have it as their dead-letter topic
+	groups []*Group // includes the groups that use the queue as their dead-letter topic
 	kafka  []*KafkaGroup
 }
 
-// Queues returns the queues that may delete records, by name.
+// Queues returns the queues that may delete records, by name: they await no review, and some group empties them.
 func (v *View) Queues() (list []*Queue) {
 	if !v.HasAttachments() {
 		list = v.queuesWithMatchingGroups()
@@ -59,7 +59,8 @@ func (v *View) Queue(t *Topic) *Queue {
 	return q
 }
 
-// isConsumed reports whether a group can empty the queue. The others only hold records back.
+// isConsumed reports whether any group can empty the queue. Other groups, such as those with filters, only keep records
+// from being deleted.
 func (q *Queue) isConsumed() bool {
 	return slices.ContainsFunc(q.groups, q.emptiedBy) || slices.ContainsFunc(q.kafka, q.emptiedByKafka)
 }
@@ -70,7 +71,9 @@ func (q *Queue) emptiedByKafka(g *KafkaGroup) bool {
 	return !q.view.HasAttachments() || len(q.view.Attachment(q.Name, g.Name).consumers) > 0
 }
 
-// queuesWithMatchingGroups returns all queues as cluster version 1 sees them, in one pass over the groups.
+// queuesWithMatchingGroups returns all queues, each with the groups that consume it or put dead letters into it. In
+// cluster version 1, a queue keeps records for all of these. It makes one pass over the groups, where calling
+// View.Queue would make one for each queue.
 func (v *View) queuesWithMatchingGroups() (list []*Queue) {
 	byName := map[topic.Name]*Queue{}
 	v.Topics("", func(t *Topic) bool {
@@ -88,6 +91,8 @@ func (v *View) queuesWithMatchingGroups() (list []*Queue) {
 		for _, q := range matchingQueues(&g.Spec, list, byName) {
 			q.groups = append(q.groups, g)
 		}
+
+		// A group never consumes its own dead-letter topic, so this does not add it twice.
 		if q := byName[g.Spec.DeadLetterTopic()]; q != nil {
 			q.groups = append(q.groups, g)
 		}
@@ -104,6 +109,7 @@ func (v *View) queuesWithMatchingGroups() (list []*Queue) {
 	return list
 }
 
+// matchingQueues returns the queues that a group consumes. Only a group with wildcards needs a walk over all queues.
 func matchingQueues(s *GroupSpec, all []*Queue, byName map[topic.Name]*Queue) (list []*Queue) {
 	names, ok := literals(s.Topics)
 	if !ok {
@@ -144,7 +150,10 @@ func (g *KafkaGeneration) topics() []topic.Name {
 // Needed returns the records of a partition that must be kept, in order: those that a group has not settled, dead ones
 // that can be replayed, and those that nobody has consumed. The ranges do not touch, and the last one has no end.
 func (q *Queue) Needed(id topic.PartitionID) []OffsetRange {
+	// Nobody has consumed the records of open transactions, or future ones.
 	list := []OffsetRange{{q.view.Stable(id), math.MaxInt64}}
+
+	// A Kafka group needs everything from its committed offset on, or all records if it has committed none.
 	for _, g := range q.kafka {
 		var from topic.Offset
 		if o, ok := g.Offset(id); ok {
@@ -152,14 +161,17 @@ func (q *Queue) Needed(id topic.PartitionID) []OffsetRange {
 		}
 		list = append(list, OffsetRange{from, math.MaxInt64})
 	}
+
 	for _, g := range q.groups {
 		c, _ := q.view.Cursor(g.ID, id)
 		list = q.view.appendNeeded(list, g, c)
 	}
+
 	if r := q.unconsumed(id); r.From < r.End {
 		list = append(list, r)
 	}
 
+	// Merge the ranges that overlap or touch.
 	slices.SortFunc(list, func(a, b OffsetRange) int { return cmp.Compare(a.From, b.From) })
 	merged := list[:1]
 	for _, r := range list[1:] {
@@ -172,8 +184,9 @@ func (q *Queue) Needed(id topic.PartitionID) []OffsetRange {
 	return merged
 }
 
-// unconsumed returns the records of a partition that stay even if no group holds them back: those after the last Kafka
-// commit of a consumer, and before the start of all native groups without filters. The range may be empty.
+// unconsumed returns the records of a partition that nobody has consumed, and that stay even if no group needs them.
+// They lie after the highest Kafka commit of a consumer, and before the start of every native group without filters.
+// The range may be empty.
 func (q *Queue) unconsumed(id topic.PartitionID) OffsetRange {
 	if !q.view.HasAttachments() && len(q.kafka) > 0 { // In cluster version 1, every commit is that of a consumer.
 		return OffsetRange{}
@@ -208,14 +221,14 @@ func (q *Queue) Unconsumed() (count uint64) {
 	return count
 }
 
-// Groups describes the groups that count, and what each of them holds back.
+// Groups describes the groups for which the queue keeps records, and how many records each of them needs.
 func (q *Queue) Groups() (list []protocol.AttachedGroup) {
 	for _, g := range q.groups {
 		info := protocol.AttachedGroup{Name: string(g.Name), Kind: protocol.GroupNative, Empties: q.emptiedBy(g)}
 		for _, id := range q.Partitions {
 			c, _ := q.view.Cursor(g.ID, id)
 			info.Pending += c.Pending(q.view.NextOffset(id))
-			info.Dead += uint64(c.ParkedCount()) + q.view.openLetters(g, c)
+			info.Dead += uint64(c.ParkedCount()) + q.view.replayableCount(g, c)
 		}
 		list = append(list, info)
 	}
@@ -223,6 +236,7 @@ func (q *Queue) Groups() (list []protocol.AttachedGroup) {
 	for _, g := range q.kafka {
 		info := protocol.AttachedGroup{Name: string(g.Name), Kind: protocol.GroupKafka, Empties: q.emptiedByKafka(g)}
 		for _, id := range q.Partitions {
+			// A committed offset may lie outside the partition, on either side.
 			p, _ := q.view.Partition(id)
 			from := p.Low
 			if o, ok := g.Offset(id); ok {
@@ -240,13 +254,14 @@ func (q *Queue) Groups() (list []protocol.AttachedGroup) {
 func (v *View) KeepsOriginals(queue *Topic, g *Group) bool {
 	return slices.ContainsFunc(queue.Partitions, func(id topic.PartitionID) bool {
 		c, _ := v.Cursor(g.ID, id)
-		return v.openLetters(g, c) > 0
+		return v.replayableCount(g, c) > 0
 	})
 }
 
-func (v *View) openLetters(g *Group, c *Cursor) (count uint64) {
-	for _, letter := range c.letters.from(0) {
-		if v.isOpen(g, letter) {
+// replayableCount counts the records of a cursor whose dead letters the group can still replay.
+func (v *View) replayableCount(g *Group, c *Cursor) (count uint64) {
+	for _, ref := range c.deadLetters.from(0) {
+		if v.canReplay(g, ref) {
 			count++
 		}
 	}
@@ -254,6 +269,7 @@ func (v *View) openLetters(g *Group, c *Cursor) (count uint64) {
 	return count
 }
 
+// appendNeeded appends the ranges that a native group still needs in the partition of c. They are not sorted.
 func (v *View) appendNeeded(list []OffsetRange, g *Group, c *Cursor) []OffsetRange {
 	unsettled := c.AckFloor
 	for from, end := range c.SettledAbove() {
@@ -269,25 +285,25 @@ func (v *View) appendNeeded(list []OffsetRange, g *Group, c *Cursor) []OffsetRan
 		list = append(list, OffsetRange{at, at + 1})
 	}
 
-	for at, l := range c.letters.from(0) {
-		if v.isOpen(g, l) {
+	for at, ref := range c.deadLetters.from(0) {
+		if v.canReplay(g, ref) {
 			list = append(list, OffsetRange{at, at + 1})
 		}
 	}
 	return append(list, OffsetRange{unsettled, math.MaxInt64})
 }
 
-// letterAt is the position of a dead letter.
-type letterAt Position
+// deadLetterRef is the position of a dead letter.
+type deadLetterRef Position
 
-func (letterAt) size() int                 { return 24 }
-func (l *letterAt) fields(f *codec.Fields) { (*Position)(l).fields(f) }
+func (deadLetterRef) size() int                 { return 24 }
+func (r *deadLetterRef) fields(f *codec.Fields) { (*Position)(r).fields(f) }
 
-// isOpen reports whether a group can still replay a dead letter.
-func (v *View) isOpen(g *Group, l letterAt) bool {
-	p, _ := v.Partition(l.Partition)
-	c, ok := v.Cursor(g.ID, l.Partition)
-	return ok && p.Topic == g.Spec.DeadLetterTopic() && !c.Settled(l.Offset)
+// canReplay reports whether a group can still replay a dead letter.
+func (v *View) canReplay(g *Group, ref deadLetterRef) bool {
+	p, _ := v.Partition(ref.Partition)
+	c, ok := v.Cursor(g.ID, ref.Partition)
+	return ok && p.Topic == g.Spec.DeadLetterTopic() && !c.Settled(ref.Offset)
 }
 
 func (v *View) inQueue(id topic.PartitionID) bool {
@@ -296,8 +312,9 @@ func (v *View) inQueue(id topic.PartitionID) bool {
 	return ok && t.Spec.Queue
 }
 
-// checkFilters refuses a group with filters that would become the only one of a queue, which would never empty. With
-// attachments it looks only at queues on which the caller has a right, so that a stranger learns nothing.
+// checkFilters refuses a group with filters if no other group empties one of its queues, because that queue would grow
+// for ever. With attachments, it checks only the queues on which the caller has a right, so that the error reveals
+// nothing about other queues.
 func (v *View) checkFilters(s, before *GroupSpec, rights *QueueRights) error {
 	attaches := map[topic.Incarnation]bool{}
 	for _, right := range rights.Queues {
@@ -314,7 +331,8 @@ func (v *View) checkFilters(s, before *GroupSpec, rights *QueueRights) error {
 	return nil
 }
 
-// UnconsumedQueues returns the queues that no group empties, and that are new to a group with filters.
+// UnconsumedQueues returns the queues that no group empties, among those that a group gains when its settings change
+// from before to s. It returns none for a group without filters, which empties its queues itself.
 func (v *View) UnconsumedQueues(s, before *GroupSpec) (queues []*Topic) {
 	if len(s.Filters) == 0 {
 		return nil
@@ -335,47 +353,51 @@ func (v *View) UnconsumedQueues(s, before *GroupSpec) (queues []*Topic) {
 	return queues
 }
 
-// checkNewQueue refuses to make a topic a queue while it may have the originals of dead letters, since only a queue
-// notes where they are.
+// checkNewQueue refuses to turn a topic into a queue while it may hold the originals of dead letters. A replay needs
+// the originals, but only a queue tracks which records they are, so the new queue would delete them.
 func (m *Machine) checkNewQueue(t *Topic) error {
 	for g := range m.next.Groups("") {
-		letters, ok := m.next.Topic(g.Spec.DeadLetterTopic())
+		deadLetterTopic, ok := m.next.Topic(g.Spec.DeadLetterTopic())
 		if !ok || !g.Spec.Matches(t.Name) {
 			continue
 		}
 
-		var dead, open uint64
+		var dead, replayable uint64
 		for _, id := range t.Partitions {
-			c, _ := m.peek(g, m.parts[id])
+			c, _ := m.peekCursor(g, m.parts[id])
 			dead += c.Dead
 		}
 
-		for _, id := range letters.Partitions {
-			c, _ := m.peek(g, m.parts[id])
-			open += c.Pending(m.parts[id].next)
+		for _, id := range deadLetterTopic.Partitions {
+			c, _ := m.peekCursor(g, m.parts[id])
+			replayable += c.Pending(m.parts[id].next)
 		}
 
-		if dead > 0 && open > 0 {
+		if dead > 0 && replayable > 0 {
 			return fmt.Errorf("as a queue, %s would delete the originals of the dead letters of group %s; "+
-				"replay them, or purge the topic %s first", t.Name, g.Name, letters.Name)
+				"replay them, or purge the topic %s first", t.Name, g.Name, deadLetterTopic.Name)
 		}
 	}
 	return nil
 }
 
-// keepOriginal notes the dead letter of a record in a queue, because a replay delivers the original. From time to time
-// it forgets those that are settled, so that each call costs a few steps on average.
-func (m *Machine) keepOriginal(g *Group, cur *Cursor, at topic.Offset, letter letterAt) {
-	if every := uint64(1) << bits.Len(uint(cur.letters.len()/4)); cur.Dead%every == 0 {
+// keepOriginal notes where the dead letter of a queue's record is. The queue then keeps the record, because a replay
+// delivers the original.
+func (m *Machine) keepOriginal(g *Group, cur *Cursor, at topic.Offset, deadLetter deadLetterRef) {
+	// Now and then, drop the references to dead letters that were replayed or purged. The interval is a power of two
+	// above a quarter of their number, so the walk costs each call only a few steps on average.
+	interval := uint64(1) << bits.Len(uint(cur.deadLetters.len()/4))
+	if cur.Dead%interval == 0 {
 		var settled []topic.Offset
-		for at, l := range cur.letters.from(0) {
-			if !m.next.isOpen(g, l) {
+		for at, ref := range cur.deadLetters.from(0) {
+			if !m.next.canReplay(g, ref) {
 				settled = append(settled, at)
 			}
 		}
 		for _, at := range settled {
-			cur.letters = cur.letters.without(cur.edit, at, at+1)
+			cur.deadLetters = cur.deadLetters.without(cur.edit, at, at+1)
 		}
 	}
-	cur.letters = cur.letters.with(cur.edit, at, letter)
+
+	cur.deadLetters = cur.deadLetters.with(cur.edit, at, deadLetter)
 }

@@ -8,9 +8,9 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/codec"
 )
 
-// Recover makes a new cluster, with the id Cluster, out of one whose last entries may be lost. Every way back applies
-// it before the cluster serves (docs/decisions/0700). From is the old cluster id; on another cluster the command
-// changes nothing. It must be the first command of its entry.
+// Recover makes a new cluster, with the id Cluster, out of one whose last entries may be lost. Every kind of recovery
+// and restore applies it before the cluster serves (docs/decisions/0700). From is the old cluster id; on another
+// cluster the command changes nothing. It must be the first command of its entry.
 //
 // The old cluster becomes an Ancestor, and the Epoch rises. Kafka groups lose their members, open transactions are
 // aborted, all transactional ids are retired, and new ids skip those that the lost entries may have given out.
@@ -22,7 +22,7 @@ type Recover struct {
 	Cluster string
 	Node    string
 	Lost    []string // nodes of raft's configuration; the state may not know them
-	Epoch   Epoch    // the new one, unless the old one is as high
+	Epoch   Epoch    // the lowest value for the new epoch, which is always above the old one
 }
 
 func (c *Recover) fields(f *codec.Fields) {
@@ -43,29 +43,33 @@ func IsRecovery(b []byte) bool {
 	return err == nil && ok && CommandKind(cmd) == CommandRecover
 }
 
+// onRecover turns the state into that of a new cluster, as Recover describes.
 func (m *Machine) onRecover(c *Recover, e *Effects) Result {
-	own, there := m.next.members.get(c.Node)
+	own, exists := m.next.members.get(c.Node)
 	switch {
 	case c.Cluster == "" || c.Cluster == c.From:
 		return Result{Status: StatusInvalid, Text: "a recovery needs a new cluster id"}
 	case m.next.clusterID != c.From:
 		return Result{Status: StatusConflict, Text: fmt.Sprintf("this is cluster %s, not %s", m.next.clusterID, c.From)}
-	case there && own.Removed:
+	case exists && own.Removed:
 		return Result{Status: StatusConflict, Text: fmt.Sprintf("node %s was removed", c.Node)}
 	}
 
-	lost, unknown := m.lost(c)
+	lost, unknown := m.lostMembers(c)
 	if m.next.members.len+unknown > membersMax {
 		return Result{Status: StatusLimit,
 			Text: fmt.Sprintf("at most %d nodes are remembered, removed ones included", membersMax)}
 	}
 
+	// The epoch begins before the id and the members change, because it records the old cluster as an ancestor. It must
+	// also exceed the epoch of a cluster that has fenced this one, since clients may come from there.
 	m.beginEpoch(max(c.Epoch, m.next.fencing.epoch+1), e)
 	m.next.clusterID = c.Cluster
-	m.next.fencing = Fencing{Offers: m.next.fencing.Offers}
-	m.dropTickets(e)
-	m.next.writers = Writers{} // They explain objects under the old ID.
+	m.next.fencing = Fencing{Offers: m.next.fencing.Offers} // A fence applies only to the old id.
+	m.dropTickets(e)                                        // The lost nodes know the ticket keys.
+	m.next.writers = Writers{}                              // The writers identify objects under the old id.
 
+	// Tombstones keep the lost nodes, which may have other entries, from joining the new cluster.
 	for _, gone := range lost {
 		gone.Removed = true
 		gone.Standby = false
@@ -73,12 +77,15 @@ func (m *Machine) onRecover(c *Recover, e *Effects) Result {
 		m.putMember(gone, e)
 	}
 
+	// The only member must be able to vote.
 	if own.Standby {
 		own.Standby = false
 		m.putMember(own, e)
 	}
 
-	if v := &m.next; c.Node == "" {
+	// A restore starts on new nodes, which may reuse the old node ids.
+	if c.Node == "" {
+		v := &m.next
 		v.members = btree[string, Member]{}
 		v.ticketNumber = 0
 		v.kafkaAddresses = nil
@@ -89,11 +96,12 @@ func (m *Machine) onRecover(c *Recover, e *Effects) Result {
 	return Result{Status: StatusOK}
 }
 
-// beginEpoch ends all that clients may remember differently, in an epoch that is at least this one.
+// beginEpoch raises the epoch, to least or higher. It ends the memberships in Kafka groups and the transactions,
+// because their clients may remember entries that this cluster does not have.
 func (m *Machine) beginEpoch(least Epoch, e *Effects) {
 	m.addAncestor()
 	m.next.raiseEpoch(max(m.next.epoch+1, least))
-	m.next.tiering.Marks = nil // so that the next sweep checks at once which objects are left
+	m.next.tiering.Marks = nil // The next sweep then checks at once which objects are left.
 	m.endMemberships()
 	m.retireTransactions(e)
 }
@@ -102,7 +110,7 @@ func (m *Machine) beginEpoch(least Epoch, e *Effects) {
 func (m *Machine) endMemberships() {
 	for _, old := range slices.Collect(m.next.KafkaGroups("")) {
 		if len(old.Members) > 0 {
-			g := old.without(nil)
+			g := old.clone()
 			g.bytes -= g.Bytes()
 			g.Generation = min(g.Generation+1, math.MaxInt32)
 			g.Protocol = ""
@@ -113,23 +121,24 @@ func (m *Machine) endMemberships() {
 	}
 }
 
-// retireTransactions aborts the open transactions, and retires all ids. An idle one may have begun a transaction in the
-// lost entries.
+// retireTransactions aborts the open transactions, and retires all transactional ids. Idle ids are included, because
+// they may have begun a transaction in the lost entries.
 func (m *Machine) retireTransactions(e *Effects) {
+	// Iterate over a frozen copy, because the loop changes the trees.
 	before := m.next
 	m.next.freeze()
 	for old := range before.Transactions() {
 		t := *old
 		if old.Phase == TransactionOpen {
-			t = *m.finish(old, TransactionAborted, e)
+			t = *m.finishTransaction(old, TransactionAborted, e)
 		}
 		t.retired = true
 		m.setTransaction(&t)
 	}
 }
 
-// lost returns the nodes that a recovery removes, and how many of them were not known before.
-func (m *Machine) lost(c *Recover) (list []Member, unknown int) {
+// lostMembers returns the nodes that a recovery removes, and how many of them were not known before.
+func (m *Machine) lostMembers(c *Recover) (list []Member, unknown int) {
 	for _, old := range m.next.Members() {
 		if old.Node != c.Node && !old.Removed {
 			list = append(list, old)

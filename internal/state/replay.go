@@ -7,11 +7,10 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// ReplayItem names a dead record that the group will get again. DeadLetter is the dead letter that this settles;
-// without one the record is parked.
+// ReplayItem names a dead record that the group will get again, and its dead letter, which the replay settles.
 type ReplayItem struct {
 	Record     Position
-	DeadLetter Position // Partition 0 = none
+	DeadLetter Position // zero for a parked record, which has no dead letter
 }
 
 func (r *ReplayItem) fields(f *codec.Fields) {
@@ -52,7 +51,7 @@ type PurgeDead struct {
 	Group      topic.Name
 	ID         GroupID
 	Items      []Span
-	DeadLetter topic.Name // the dead-letter topic that By may delete from; "" = none
+	DeadLetter topic.Name // the dead-letter topic, if By may delete from it; otherwise empty
 	By         string
 }
 
@@ -64,9 +63,9 @@ func (c *PurgeDead) fields(f *codec.Fields) {
 	codec.Str(f, &c.By, principalBytesMax)
 }
 
-// groupByID finds the group with this name and id: a new group of the same name is another one.
+// groupByID finds the group with this name and id. It refuses a group that was deleted and created again.
 func (m *Machine) groupByID(name topic.Name, id GroupID) (*Group, Result, bool) {
-	g, r, ok := m.group(name)
+	g, r, ok := m.findGroup(name)
 	if ok && g.ID != id {
 		return nil, Result{Status: StatusConflict,
 			Text: fmt.Sprintf("group %s was deleted and created again; look at it again", name)}, false
@@ -81,23 +80,26 @@ func (m *Machine) onReplayDead(c *ReplayDead, e *Effects) Result {
 		return r
 	}
 
-	more := map[*Cursor]int{}
+	// Check both limits before the first record is replayed. Pending replays have the same limit per partition as parked
+	// records.
+	added := map[*Cursor]int{}
 	for i := range c.Items {
 		part := m.readable(g, c.Items[i].Record)
 		if part == nil {
 			continue
 		}
 
-		cur := m.cursor(g, part)
-		more[cur]++
-		if cur.PendingReplayCount()+more[cur] > m.limits.GroupParked {
-			return full(LimitParked,
+		cur := m.editCursor(g, part)
+		added[cur]++
+		if cur.PendingReplayCount()+added[cur] > m.limits.GroupParked {
+			return limitReached(LimitParked,
 				"at most %d dead records of a partition can be delivered again at once; let the group settle some first",
 				m.limits.GroupParked)
 		}
 	}
 
-	if r, ok := m.recordRoom(g, len(c.Items)*(replayMark{}.size()+rangeBytes), 0); !ok || m.trial {
+	// At worst, each item adds a pending replay, and a settled range in the dead-letter topic.
+	if r, ok := m.reserveGroupBytes(g, len(c.Items)*(pendingReplay{}.size()+rangeBytes), 0); !ok || m.dryRun {
 		return r
 	}
 
@@ -108,7 +110,7 @@ func (m *Machine) onReplayDead(c *ReplayDead, e *Effects) Result {
 	}
 
 	if r.Count > 0 {
-		e.Change |= ChangedGroups // members wait for it
+		e.Change |= ChangedGroups // This wakes the members that wait for records.
 	}
 	return r
 }
@@ -129,12 +131,13 @@ func (m *Machine) replay(g *Group, item *ReplayItem) bool {
 		return false
 	}
 
-	cur := m.cursor(g, part)
+	cur := m.editCursor(g, part)
 	at := item.Record.Offset
 	if item.DeadLetter.Partition == 0 {
 		return cur.replayParked(at)
 	}
 
+	// Settling the dead letter makes the replay idempotent: a repeated command finds it settled.
 	deadLetters := m.parts[item.DeadLetter.Partition]
 	if deadLetters == nil || deadLetters.name != g.Spec.DeadLetterTopic() ||
 		m.settleDeadLetters(g, deadLetters, item.DeadLetter.Offset, 1) == 0 {
@@ -147,39 +150,44 @@ func (m *Machine) replay(g *Group, item *ReplayItem) bool {
 
 // settleDeadLetters settles dead letters and returns how many were not settled before.
 func (m *Machine) settleDeadLetters(g *Group, deadLetters *partition, from topic.Offset, count uint64) uint64 {
-	cur := m.cursor(g, deadLetters)
+	cur := m.editCursor(g, deadLetters)
 	end := min(from+topic.Offset(count), deadLetters.next)
 	if from >= end || end-cur.AckFloor > settledAheadMax {
 		return 0
 	}
+
 	before := uint64(cur.AckFloor) + cur.SettledCount()
 	cur.settle(from, end)
 	return uint64(cur.AckFloor) + cur.SettledCount() - before
 }
 
+// onPurgeDead settles dead letters and forgets parked records. The partition of each item says which of the two it is.
 func (m *Machine) onPurgeDead(c *PurgeDead, e *Effects) Result {
 	g, r, ok := m.groupByID(c.Group, c.ID)
 	if !ok {
 		return r
 	}
+
+	// The caller's right to delete was checked for the topic that the command names, and for no other.
 	if c.DeadLetter != "" && c.DeadLetter != g.Spec.DeadLetterTopic() {
 		return Result{Status: StatusConflict,
 			Text: fmt.Sprintf("group %s has another dead-letter topic by now; look at its dead records again", c.Group)}
 	}
-	if m.trial {
+	if m.dryRun {
 		return r
 	}
 
 	for _, s := range c.Items {
 		part := m.parts[s.Partition]
 		switch {
-		case part == nil:
+		case part == nil: // The topic was deleted meanwhile.
 		case part.name == c.DeadLetter:
 			r.Count += m.settleDeadLetters(g, part, s.Offset, s.Count)
-			m.trim(part, m.cursor(g, part).AckFloor, e)
+			m.trim(part, m.editCursor(g, part).AckFloor, e)
 		default:
-			if cur, _ := m.peek(g, part); cur.ParkedCount() > 0 { // also in a topic that the group has left
-				r.Count += m.cursor(g, part).dropParked(s.Offset, s.Offset+topic.Offset(s.Count))
+			// This also works in a topic that the group has left. Peeking first avoids creating a cursor.
+			if cur, _ := m.peekCursor(g, part); cur.ParkedCount() > 0 {
+				r.Count += m.editCursor(g, part).dropParked(s.Offset, s.Offset+topic.Offset(s.Count))
 			}
 		}
 	}

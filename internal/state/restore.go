@@ -16,24 +16,28 @@ import (
 var ErrCheckpoint = errors.New("the checkpoint is damaged")
 
 // restorer builds a machine from chunks.
+//
+// Its read methods each read one item. They return an error if the item does not fit the state so far. If it cannot be
+// decoded, they return nil, and readChunk finds the error in the codec.Cursor.
 type restorer struct {
 	m            *Machine
 	want         itemCounts
 	wantOptional optionalCounts
-	kind         chunkKind // of the last chunk
-	count        uint64    // chunks so far
+	kind         chunkKind // the kind of the last chunk
+	count        uint64    // the number of chunks read so far
 
-	homes       map[topic.PartitionID]*partition // of partitions that a topic lists and that were not described yet
-	lastName    string
-	lastID      topic.PartitionID
-	lastTier    topic.PartitionID
-	lastKafka   *KafkaGroup
-	lastKeyNode string // of the last encryption key
-	lastStandby string
-	groups      *restoredGroups // nil = none yet
-	home        *partition      // partition of the schedule; nil = none
-	producer    *producer
+	listedParts  map[topic.PartitionID]*partition // all partitions that the topics list
+	schedulePart *partition                       // the partition of the schedule; nil if there is none
+	groups       *restoredGroups                  // nil before the first chunk of groups
 
+	// The last item of each kind. It is needed to check the order, or because the following items belong to it.
+	lastTopic       string
+	lastPartition   topic.PartitionID
+	lastTier        topic.PartitionID
+	lastKafka       *KafkaGroup
+	lastKeyNode     string
+	lastStandby     string
+	lastProducer    *producer
 	lastTransaction *Transaction
 }
 
@@ -43,17 +47,18 @@ type optionalCounts struct{ nodeKeys, ticketKeys, groups, cursors, scheduled uin
 // Restore makes a machine from the chunks of a checkpoint. It checks everything: malformed, missing, misplaced or
 // inconsistent items are an error that wraps ErrCheckpoint, or ErrVersion if a newer program wrote them.
 func Restore(l Limits, chunks iter.Seq2[[]byte, error]) (*Machine, error) {
-	r := &restorer{m: New(l), homes: map[topic.PartitionID]*partition{}}
+	r := &restorer{m: New(l), listedParts: map[topic.PartitionID]*partition{}}
 	var newer error
 	for b, err := range chunks {
 		if err != nil {
 			return nil, err
 		}
 		if newer != nil {
-			continue // a checksum after the last chunk may show that the version byte is only damaged
+			// Read on to the end. A checksum after the last chunk may show that the version byte is corrupt, and not newer.
+			continue
 		}
 
-		if err := r.chunk(b); errors.Is(err, ErrVersion) {
+		if err := r.readChunk(b); errors.Is(err, ErrVersion) {
 			newer = err
 		} else if err != nil {
 			return nil, fmt.Errorf("chunk %d: %w", r.count, err)
@@ -64,7 +69,7 @@ func Restore(l Limits, chunks iter.Seq2[[]byte, error]) (*Machine, error) {
 	if newer != nil {
 		return nil, newer
 	}
-	if err := r.end(); err != nil {
+	if err := r.finish(); err != nil {
 		return nil, err
 	}
 
@@ -76,14 +81,14 @@ func checkpointError(text string, args ...any) error {
 	return fmt.Errorf("%w: %w", ErrCheckpoint, fmt.Errorf(text, args...))
 }
 
-// chunk reads the next chunk.
-func (r *restorer) chunk(b []byte) error {
+// readChunk checks that a chunk may follow the previous one, and reads its items into the machine.
+func (r *restorer) readChunk(b []byte) error {
 	b, err := format.Checkpoint.CutHeader(b, ErrCheckpoint)
 	if err != nil {
 		return err
 	}
 	if len(b) == 0 {
-		return checkpointError("it has no kind")
+		return checkpointError("the chunk has no kind")
 	}
 
 	k := chunkKind(b[0])
@@ -92,8 +97,11 @@ func (r *restorer) chunk(b []byte) error {
 		return checkpointError("kind %d after kind %d", k, r.kind)
 	}
 
-	continued := k == r.kind // it is empty if the last item has just filled the previous chunk
+	// A chunk that continues its kind has no header item. It may even be empty, if the last item happened to fill the
+	// previous chunk.
+	continued := k == r.kind
 	r.kind = k
+
 	c := codec.NewCursor(b[1:])
 	items := 0
 	for c.More() {
@@ -110,7 +118,10 @@ func (r *restorer) chunk(b []byte) error {
 		items++
 	}
 
-	if spec.optional && !continued && items == 0 || !spec.optional && spec.once && items != 1 {
+	// The writer leaves out an optional kind that has no items. Head, policy and end have exactly one item.
+	emptyOptional := spec.optional && !continued && items == 0
+	needsOneItem := !spec.optional && spec.once
+	if emptyOptional || needsOneItem && items != 1 {
 		return checkpointError("kind %d with %d items", k, items)
 	}
 	return nil
@@ -119,46 +130,46 @@ func (r *restorer) chunk(b []byte) error {
 // chunkSpec says how the chunks of one kind are read.
 type chunkSpec struct {
 	kind     chunkKind
-	read     func(*restorer, *codec.Cursor) error // one item
-	first    func(*restorer, *codec.Cursor) error // the first item, if it is different
+	read     func(*restorer, *codec.Cursor) error // reads one item
+	first    func(*restorer, *codec.Cursor) error // reads the header item, if the kind has one
 	optional bool                                 // the kind is left out if it has no items
 	once     bool                                 // there is only one chunk; if it is not optional, it has one item
 }
 
 // chunkSpecs has the kinds in the order of a checkpoint.
 var chunkSpecs = []chunkSpec{
-	{kind: chunkHead, read: (*restorer).head, once: true},
-	{kind: chunkPolicy, read: (*restorer).policy, once: true},
-	{kind: chunkTopics, read: (*restorer).topic},
-	{kind: chunkPartitions, read: (*restorer).partition},
-	{kind: chunkRevocations, read: (*restorer).revocation},
-	{kind: chunkProducers, read: (*restorer).producerItem},
-	{kind: chunkAncestors, read: (*restorer).ancestor, optional: true},
-	{kind: chunkMembers, read: (*restorer).member, optional: true},
-	{kind: chunkStandbys, read: (*restorer).standby, optional: true},
-	{kind: chunkTickets, first: (*restorer).ticketsHead, read: (*restorer).ticket, optional: true, once: true},
-	{kind: chunkGroups, first: (*restorer).groupsHead, read: (*restorer).group, optional: true},
-	{kind: chunkSchedule, first: (*restorer).scheduleHead, read: (*restorer).scheduled, optional: true},
-	{kind: chunkSkipped, read: (*restorer).skipped, optional: true},
-	{kind: chunkTime, read: (*restorer).advances, optional: true, once: true},
-	{kind: chunkTokens, read: (*restorer).token, optional: true},
-	{kind: chunkLineages, read: (*restorer).lineage, optional: true},
-	{kind: chunkOrigins, read: (*restorer).origin, optional: true},
-	{kind: chunkLayout, read: (*restorer).layout, optional: true},
-	{kind: chunkIdempotency, read: (*restorer).idempotencyKey, optional: true},
-	{kind: chunkKafka, read: (*restorer).kafkaAddress, optional: true},
-	{kind: chunkKafkaGroups, read: (*restorer).kafkaItem, optional: true},
-	{kind: chunkTransactions, read: (*restorer).transaction, optional: true},
-	{kind: chunkAborted, read: (*restorer).aborted, optional: true},
-	{kind: chunkErasure, read: (*restorer).erasure, optional: true, once: true},
-	{kind: chunkMemory, read: (*restorer).memory, optional: true},
-	{kind: chunkFencing, read: (*restorer).fencing, optional: true, once: true},
-	{kind: chunkTiers, first: (*restorer).tiering, read: (*restorer).tier, optional: true},
-	{kind: chunkQueues, read: (*restorer).queueReview, optional: true},
-	{kind: chunkAttachments, read: (*restorer).attachment, optional: true},
-	{kind: chunkHistories, read: (*restorer).groupHistory, optional: true},
-	{kind: chunkWriters, read: (*restorer).writers, optional: true, once: true},
-	{kind: chunkEnd, read: (*restorer).last, once: true},
+	{kind: chunkHead, read: (*restorer).readHead, once: true},
+	{kind: chunkPolicy, read: (*restorer).readPolicy, once: true},
+	{kind: chunkTopics, read: (*restorer).readTopic},
+	{kind: chunkPartitions, read: (*restorer).readPartition},
+	{kind: chunkRevocations, read: (*restorer).readRevocation},
+	{kind: chunkProducers, read: (*restorer).readProducerItem},
+	{kind: chunkAncestors, read: (*restorer).readAncestor, optional: true},
+	{kind: chunkMembers, read: (*restorer).readMember, optional: true},
+	{kind: chunkStandbys, read: (*restorer).readStandby, optional: true},
+	{kind: chunkTickets, first: (*restorer).readTicketsHead, read: (*restorer).readTicket, optional: true, once: true},
+	{kind: chunkGroups, first: (*restorer).readGroupsHead, read: (*restorer).readGroupItem, optional: true},
+	{kind: chunkSchedule, first: (*restorer).readScheduleHead, read: (*restorer).readScheduled, optional: true},
+	{kind: chunkSkipped, read: (*restorer).readSkipped, optional: true},
+	{kind: chunkTime, read: (*restorer).readAdvances, optional: true, once: true},
+	{kind: chunkTokens, read: (*restorer).readToken, optional: true},
+	{kind: chunkLineages, read: (*restorer).readLineage, optional: true},
+	{kind: chunkOrigins, read: (*restorer).readOrigin, optional: true},
+	{kind: chunkLayout, read: (*restorer).readLayout, optional: true},
+	{kind: chunkIdempotency, read: (*restorer).readIdempotencyKey, optional: true},
+	{kind: chunkKafka, read: (*restorer).readKafkaAddress, optional: true},
+	{kind: chunkKafkaGroups, read: (*restorer).readKafkaItem, optional: true},
+	{kind: chunkTransactions, read: (*restorer).readTransaction, optional: true},
+	{kind: chunkAborted, read: (*restorer).readAborted, optional: true},
+	{kind: chunkErasure, read: (*restorer).readErasure, optional: true, once: true},
+	{kind: chunkMemory, read: (*restorer).readMemory, optional: true},
+	{kind: chunkFencing, read: (*restorer).readFencing, optional: true, once: true},
+	{kind: chunkTiers, first: (*restorer).readTiering, read: (*restorer).readTier, optional: true},
+	{kind: chunkQueues, read: (*restorer).readQueueReview, optional: true},
+	{kind: chunkAttachments, read: (*restorer).readAttachment, optional: true},
+	{kind: chunkHistories, read: (*restorer).readGroupHistory, optional: true},
+	{kind: chunkWriters, read: (*restorer).readWriters, optional: true, once: true},
+	{kind: chunkEnd, read: (*restorer).readEnd, once: true},
 }
 
 // specAfter returns the spec of kind k, or nil if k may not follow kind last.
@@ -180,7 +191,7 @@ func specAfter(k, last chunkKind) *chunkSpec {
 	return nil
 }
 
-func (r *restorer) head(c *codec.Cursor) error {
+func (r *restorer) readHead(c *codec.Cursor) error {
 	v := &r.m.next
 	if read(c, v.headItem(&r.want)) && (v.segment == 0 || v.applied == 0 || v.clusterVersion == 0) {
 		return checkpointError("entry %d, segment %d, cluster version %d", v.applied, v.segment, v.clusterVersion)
@@ -188,51 +199,54 @@ func (r *restorer) head(c *codec.Cursor) error {
 	return v.clusterVersion.Check()
 }
 
-func (r *restorer) policy(c *codec.Cursor) error {
+func (r *restorer) readPolicy(c *codec.Cursor) error {
 	p := &r.m.next.policy
 	if read(c, p.item) && len(p.Document) > r.m.limits.PolicyBytes {
 		return checkpointError("a policy of %d bytes", len(p.Document))
 	}
-	p.Document = append([]byte(nil), p.Document...)
+
+	p.Document = append([]byte(nil), p.Document...) // The chunk's memory may be reused.
 	return nil
 }
 
-// topic adds a topic and its partitions, whose offsets come later.
-func (r *restorer) topic(c *codec.Cursor) error {
+// readTopic adds a topic and lists its partitions. Their offsets follow in the chunks of partitions.
+func (r *restorer) readTopic(c *codec.Cursor) error {
 	t := new(Topic)
 	if !read(c, t.item) {
 		return nil
 	}
 
+	// The schedule's name is invalid on purpose, so that no client can use it. It has exactly one partition.
 	n := len(t.Partitions)
 	if _, err := topic.ParseName(string(t.Name)); err != nil && (t.Name != scheduleTopic || n != 1) {
 		return checkpointError("%w", err)
 	}
 
 	switch {
-	case string(t.Name) <= r.lastName:
-		return checkpointError("topic %q after %q", t.Name, r.lastName)
+	case string(t.Name) <= r.lastTopic:
+		return checkpointError("topic %q after %q", t.Name, r.lastTopic)
 	case uint32(n) != t.Spec.Partitions || n == 0 || n > r.m.limits.TopicPartitions:
 		return checkpointError("topic %q has %d partitions and settings for %d", t.Name, n, t.Spec.Partitions)
 	case !validID(t.Incarnation, r.m.next.nextIncarnation):
 		return checkpointError("topic %q has incarnation %d, the next is %d", t.Name, t.Incarnation,
 			r.m.next.nextIncarnation)
 	case r.m.next.TopicByIncarnation(t.Incarnation) != nil:
-		return checkpointError("topic %q has incarnation %d, which is another's", t.Name, t.Incarnation)
+		return checkpointError("topic %q has incarnation %d, which belongs to another topic", t.Name, t.Incarnation)
 	}
 
-	r.lastName = string(t.Name)
+	r.lastTopic = string(t.Name)
 	r.m.next.putTopic(t)
 	for i, id := range t.Partitions {
-		if !validID(id, r.m.next.nextPartition) || r.homes[id] != nil {
-			return checkpointError("topic %q lists partition %d, which is another's or was never made", t.Name, id)
+		if !validID(id, r.m.next.nextPartition) || r.listedParts[id] != nil {
+			return checkpointError("topic %q lists partition %d, which belongs to another topic or never existed", t.Name, id)
 		}
-		r.homes[id] = &partition{id: id, incarnation: t.Incarnation, name: t.Name, index: uint32(i)}
+		r.listedParts[id] = &partition{id: id, incarnation: t.Incarnation, name: t.Name, index: uint32(i)}
 	}
 	return nil
 }
 
-func (r *restorer) partition(c *codec.Cursor) error {
+// readPartition sets the offsets of a partition that a topic has listed.
+func (r *restorer) readPartition(c *codec.Cursor) error {
 	var p Partition
 	if !read(c, p.item) {
 		return nil
@@ -241,24 +255,24 @@ func (r *restorer) partition(c *codec.Cursor) error {
 	id := p.ID
 	low := p.Low
 	next := p.Next
-	part := r.homes[id]
-	if part == nil || id <= r.lastID || low > next {
+	part := r.listedParts[id]
+	if part == nil || id <= r.lastPartition || low > next {
 		return checkpointError("partition %d from %d to %d, after partition %d: it has no topic, or it is out of order",
-			id, low, next, r.lastID)
+			id, low, next, r.lastPartition)
 	}
 
-	r.lastID = id
+	r.lastPartition = id
 	part.low = low
 	part.next = next
 	part.cleaning = p.Cleaning
 	r.m.parts[id] = part
 	if part.name == scheduleTopic {
-		r.home = part
+		r.schedulePart = part
 	}
 	return nil
 }
 
-func (r *restorer) revocation(c *codec.Cursor) error {
+func (r *restorer) readRevocation(c *codec.Cursor) error {
 	var v Revocation
 	if !read(c, v.item) {
 		return nil
@@ -269,10 +283,10 @@ func (r *restorer) revocation(c *codec.Cursor) error {
 	return nil
 }
 
-// producerItem reads a producer, or a window of the last producer.
-func (r *restorer) producerItem(c *codec.Cursor) error {
+// readProducerItem reads a producer, or a window of the last producer.
+func (r *restorer) readProducerItem(c *codec.Cursor) error {
 	if tagOf(*c) == windowTag {
-		return r.window(c)
+		return r.readWindow(c)
 	}
 
 	var p checkpointProducer
@@ -285,22 +299,25 @@ func (r *restorer) producerItem(c *codec.Cursor) error {
 		return checkpointError("producer %x of %q appears twice, or is one too many", key.id, key.principal)
 	}
 
-	r.producer = ps.link(key)
-	r.producer.usedMs = p.usedMs
+	r.lastProducer = ps.link(key)
+	r.lastProducer.usedMs = p.usedMs
 	return nil
 }
 
-func (r *restorer) window(c *codec.Cursor) error {
+// readWindow reads a window of the last producer. It is decoded by hand, to match window.appendItem.
+func (r *restorer) readWindow(c *codec.Cursor) error {
 	if c.Array(windowItemFields) != windowItemFields || c.Uint() != windowTag {
 		c.Fail(codec.ErrCount)
 	}
 
 	id := topic.PartitionID(c.Uint())
 	w := &window{epoch: c.Uint(), next: c.Uint()}
+
+	// The batches are one flat array, with three numbers for each.
 	n := c.Array(3 * WindowBatches)
 	for range n / 3 {
 		w.batches = append(w.batches,
-			sent{offset: topic.Offset(c.UintMax(math.MaxInt64)), timeMs: int64(c.UintMax(timeMsMax)),
+			sentBatch{offset: topic.Offset(c.UintMax(math.MaxInt64)), timeMs: int64(c.UintMax(timeMsMax)),
 				count: uint32(c.UintMax(sequenceMask))})
 	}
 
@@ -309,15 +326,16 @@ func (r *restorer) window(c *codec.Cursor) error {
 	}
 
 	part := r.m.parts[id]
-	if part == nil || r.producer == nil || r.producer.windows[id] != nil || n%3 != 0 || n == 0 {
+	wholeBatches := n > 0 && n%3 == 0
+	if part == nil || r.lastProducer == nil || r.lastProducer.windows[id] != nil || !wholeBatches {
 		return checkpointError("a window on partition %d has no partition, no producer, or appears twice", id)
 	}
 
-	r.m.producers.linkWindow(r.producer, part, w)
+	r.m.producers.linkWindow(r.lastProducer, part, w)
 	return nil
 }
 
-func (r *restorer) member(c *codec.Cursor) error {
+func (r *restorer) readMember(c *codec.Cursor) error {
 	var m Member
 	peek := *c
 	hasFormer := peek.Array(codec.FieldsMax) > memberItemFields
@@ -327,16 +345,16 @@ func (r *restorer) member(c *codec.Cursor) error {
 	return nil
 }
 
-func (r *restorer) last(c *codec.Cursor) error {
+func (r *restorer) readEnd(c *codec.Cursor) error {
 	var count uint64
 	if read(c, numbers(&count)) && count != r.count {
-		return checkpointError("it is the end of another number of chunks")
+		return checkpointError("the end chunk counts %d chunks, but %d came before it", count, r.count)
 	}
 	return nil
 }
 
-// end compares the counts and builds the trees.
-func (r *restorer) end() error {
+// finish checks that the checkpoint was complete, and rebuilds the state that is derived from it.
+func (r *restorer) finish() error {
 	if r.kind != chunkEnd {
 		return checkpointError("it ends after %d chunks, in kind %d", r.count, r.kind)
 	}
@@ -347,6 +365,7 @@ func (r *restorer) end() error {
 		return err
 	}
 
+	// Partitions enter the view only now, because a later chunk than their own adds their tiers.
 	v := &r.m.next
 	for id, part := range r.m.parts {
 		v.parts.set(id, part.snapshot())
@@ -357,7 +376,7 @@ func (r *restorer) end() error {
 		return err
 	}
 
-	r.m.usage.count(v)
+	r.m.usage.rebuild(v)
 	return r.checkCounts(v)
 }
 
@@ -369,7 +388,7 @@ func (r *restorer) checkCounts(v *View) error {
 		got, want uint64
 	}{
 		{"topics", uint64(v.topics.len), r.want.topics}, {"partitions", uint64(len(r.m.parts)), r.want.parts},
-		{"partitions of topics", uint64(len(r.homes)), r.want.parts},
+		{"partitions of topics", uint64(len(r.listedParts)), r.want.parts},
 		{"revocations", uint64(v.revocations.len), r.want.revocations},
 		{"producers", uint64(len(ps.byKey)), r.want.producers}, {"windows", uint64(ps.windows.all), r.want.windows},
 		{"nodes", uint64(v.members.len), r.want.members},

@@ -4,7 +4,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/codec"
 )
 
-func (r *restorer) token(c *codec.Cursor) error {
+func (r *restorer) readToken(c *codec.Cursor) error {
 	t := new(Token)
 	if read(c, t.fields) && !r.m.next.tokens.append(string(t.Hash[:]), t) {
 		return checkpointError("the token of %q is out of order", t.Principal)
@@ -12,7 +12,7 @@ func (r *restorer) token(c *codec.Cursor) error {
 	return nil
 }
 
-func (r *restorer) lineage(c *codec.Cursor) error {
+func (r *restorer) readLineage(c *codec.Cursor) error {
 	var l Lineage
 	if read(c, l.fields) && (!l.valid() || !r.m.next.lineages.append(l.ID(), l)) {
 		return checkpointError("a lineage of %d certificates is invalid or out of order", len(l))
@@ -20,7 +20,7 @@ func (r *restorer) lineage(c *codec.Cursor) error {
 	return nil
 }
 
-func (r *restorer) origin(c *codec.Cursor) error {
+func (r *restorer) readOrigin(c *codec.Cursor) error {
 	var o Origin
 	if !read(c, o.fields) {
 		return nil

@@ -10,15 +10,15 @@ import (
 // restoredGroups is the progress of reading the groups.
 type restoredGroups struct {
 	ids     map[GroupID]*Group
-	lastKey cursorKey
-	cursor  *Cursor // of the last item; nil = none yet
-	settled topic.Offset
-	items   uint64
-	counted bool
+	lastKey cursorKey    // the key of cursor
+	cursor  *Cursor      // the cursor that was read last; nil before the first
+	settled topic.Offset // the end of that cursor's last settled range
+	items   uint64       // the number of items after the header
+	counted bool         // The final item, which has the count, was read.
 }
 
-// group reads an item of the chunks of groups.
-func (r *restorer) group(c *codec.Cursor) error {
+// readGroupItem reads an item of the chunks of groups.
+func (r *restorer) readGroupItem(c *codec.Cursor) error {
 	tag := tagOf(*c)
 	switch {
 	case r.groups.counted:
@@ -27,42 +27,42 @@ func (r *restorer) group(c *codec.Cursor) error {
 		var count uint64
 		r.groups.counted = read(c, numbers(&tag, &count)) && count == r.groups.items
 		if !r.groups.counted {
-			return checkpointError("%d items of groups are not all", r.groups.items)
+			return checkpointError("the groups have %d items, but their last item counts %d", r.groups.items, count)
 		}
 		return nil
 	}
 
 	r.groups.items++
-	return r.ofGroup(c, tag)
+	return r.readTaggedGroupItem(c, tag)
 }
 
-// ofGroup reads an item with this tag.
-func (r *restorer) ofGroup(c *codec.Cursor, tag uint64) error {
+// readTaggedGroupItem reads an item with this tag.
+func (r *restorer) readTaggedGroupItem(c *codec.Cursor, tag uint64) error {
 	switch {
 	case tag == groupTag:
-		return r.newGroup(c)
+		return r.readGroup(c)
 	case tag == cursorTag:
-		return r.newCursor(c)
+		return r.readCursor(c)
 	case r.groups.cursor == nil:
-		return checkpointError("item %d of a cursor without a cursor", tag)
+		return checkpointError("an item with tag %d comes before the first cursor", tag)
 	case tag == skipCountsTag:
-		return r.skipCounts(c)
+		return r.readSkipCounts(c)
 	case tag == settledTag:
-		return r.settled(c)
+		return r.readSettled(c)
 	}
-	return r.record(c, tag)
+	return r.readRecordItem(c, tag)
 }
 
-func (r *restorer) groupsHead(c *codec.Cursor) error {
+func (r *restorer) readGroupsHead(c *codec.Cursor) error {
 	r.groups = &restoredGroups{ids: map[GroupID]*Group{}}
 	next := (*uint64)(&r.m.next.nextGroup)
 	if read(c, numbers(next, &r.wantOptional.groups, &r.wantOptional.cursors)) && *next < 2 {
-		return checkpointError("a chunk of groups, and there never was one")
+		return checkpointError("there is a chunk of groups, although no group was ever created")
 	}
 	return nil
 }
 
-func (r *restorer) newGroup(c *codec.Cursor) error {
+func (r *restorer) readGroup(c *codec.Cursor) error {
 	g := new(Group)
 	if !read(c, g.item) {
 		return nil
@@ -70,87 +70,92 @@ func (r *restorer) newGroup(c *codec.Cursor) error {
 	if _, err := topic.ParseName(string(g.Name)); err != nil {
 		return checkpointError("%w", err)
 	}
-	if complete := g.Spec; setting.Group.Complete(&complete, format.First) != nil ||
-		!setting.Group.Same(&complete, &g.Spec) {
+
+	// Stored settings have their defaults filled in, so completing them again must change nothing.
+	complete := g.Spec
+	err := setting.Group.Complete(&complete, format.First)
+	if err != nil || !setting.Group.Same(&complete, &g.Spec) {
 		return checkpointError("group %q: its settings are invalid or incomplete", g.Name)
 	}
 
-	at := r.groups
-	if !validID(g.ID, r.m.next.nextGroup) || at.ids[g.ID] != nil || at.cursor != nil ||
+	groups := r.groups
+	if !validID(g.ID, r.m.next.nextGroup) || groups.ids[g.ID] != nil || groups.cursor != nil ||
 		!r.m.next.groups.append(g.Name, g) {
 		return checkpointError("group %q with id %d: it is out of order, or it is there already", g.Name, g.ID)
 	}
 
-	at.ids[g.ID] = g
+	groups.ids[g.ID] = g
 	return nil
 }
 
-func (r *restorer) newCursor(c *codec.Cursor) error {
+func (r *restorer) readCursor(c *codec.Cursor) error {
 	key := cursorKey{}
 	cur := &Cursor{edit: new(edit)}
 	if !read(c, cur.item(&key)) {
 		return nil
 	}
 
-	at := r.groups
+	groups := r.groups
 	part := r.m.parts[key.partition]
-	g := at.ids[key.group]
-	if part == nil || g == nil || cur.AckFloor > part.next || !r.m.next.cursors.append(key.inTree(), cur) {
+	g := groups.ids[key.group]
+	if part == nil || g == nil || cur.AckFloor > part.next || !r.m.next.cursors.append(key.treeKey(), cur) {
 		return checkpointError("group %d at record %d of partition %d: one of them is not there, or it is out of order",
 			key.group, cur.AckFloor, key.partition)
 	}
 
-	at.lastKey = key
-	at.cursor = cur
-	at.settled = cur.AckFloor
+	groups.lastKey = key
+	groups.cursor = cur
+	groups.settled = cur.AckFloor
 	return nil
 }
 
-// settled reads ranges. They must not touch the ack floor or each other, so that equal states make equal chunks.
-func (r *restorer) settled(c *codec.Cursor) error {
+// readSettled reads settled ranges of the last cursor. They must not touch the ack floor or each other, so that each
+// state has only one encoding.
+func (r *restorer) readSettled(c *codec.Cursor) error {
 	var packed []byte
 	read(c, settledItem(&packed))
 	pairs := codec.NewCursor(packed)
-	at := r.groups
+	groups := r.groups
 	next := r.m.parts[r.groups.lastKey.partition].next
 	if c.Err() == nil && !pairs.More() {
 		return checkpointError("no range of settled records")
 	}
 
 	for pairs.More() {
-		from := at.settled + topic.Offset(pairs.UintMax(settledAheadMax))
+		// Each pair is the gap since the previous range, and the length of this one.
+		from := groups.settled + topic.Offset(pairs.UintMax(settledAheadMax))
 		end := from + topic.Offset(pairs.UintMax(settledAheadMax))
 		if err := pairs.Err(); err != nil {
 			return checkpointError("settled records: %w", err)
 		}
-		if from == at.settled || end == from || end > next || end-at.cursor.AckFloor > settledAheadMax {
+		if from == groups.settled || end == from || end > next || end-groups.cursor.AckFloor > settledAheadMax {
 			return checkpointError("records %d to %d of partition %d cannot be settled after %d", from, end,
-				at.lastKey.partition, at.settled)
+				groups.lastKey.partition, groups.settled)
 		}
 
-		at.cursor.settle(from, end)
-		at.settled = end
+		groups.cursor.settle(from, end)
+		groups.settled = end
 	}
 
 	return nil
 }
 
-// record reads what the last cursor knows about a single record.
-func (r *restorer) record(c *codec.Cursor, tag uint64) error {
+// readRecordItem reads what the last cursor knows about a single record.
+func (r *restorer) readRecordItem(c *codec.Cursor, tag uint64) error {
 	cur := r.groups.cursor
 	next := r.m.parts[r.groups.lastKey.partition].next
 	unsettled := func(at topic.Offset) bool { return !cur.Settled(at) && at < next }
 	switch tag {
 	case replayTag:
-		return readRecord(c, tag, (*replayMark).fields, cur.settledOnce, &cur.replays, cur.edit)
+		return readRecord(c, tag, (*pendingReplay).fields, cur.settledOnce, &cur.replays, cur.edit)
 	case attemptTag:
 		return readRecord(c, tag, (*Attempt).fields, unsettled, &cur.attempts, cur.edit)
 	case parkedTag:
 		return readRecord(c, tag, (*ParkedRecord).fields, cur.Settled, &cur.parked, cur.edit)
 	case holderTag:
 		return readRecord(c, tag, (*Holder).fields, unsettled, &cur.holders, cur.edit)
-	case letterTag:
-		return readRecord(c, tag, (*letterAt).fields, cur.settledOnce, &cur.letters, cur.edit)
+	case deadLetterTag:
+		return readRecord(c, tag, (*deadLetterRef).fields, cur.settledOnce, &cur.deadLetters, cur.edit)
 	}
 
 	c.Fail(codec.ErrCount)
@@ -168,6 +173,7 @@ func readRecord[T sized](c *codec.Cursor, tag uint64, fields func(*T, *codec.Fie
 	if !allowed(at) || (*list).len() > 0 && at <= (*list).last() {
 		return checkpointError("record %d cannot have an item with tag %d, or it is out of order", at, tag)
 	}
+
 	*list = (*list).with(e, at, value)
 	return nil
 }

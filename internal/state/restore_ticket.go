@@ -4,15 +4,15 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/codec"
 )
 
-// ticket reads an item of the chunk of tickets.
-func (r *restorer) ticket(c *codec.Cursor) error {
+// readTicket reads an item of the chunk of tickets.
+func (r *restorer) readTicket(c *codec.Cursor) error {
 	if tagOf(*c) == ticketKeyTag {
-		return r.ticketKey(c)
+		return r.readTicketKey(c)
 	}
-	return r.nodeKey(c)
+	return r.readNodeKey(c)
 }
 
-func (r *restorer) ticketsHead(c *codec.Cursor) error {
+func (r *restorer) readTicketsHead(c *codec.Cursor) error {
 	n := &r.wantOptional
 	number := &r.m.next.ticketNumber
 	if read(c, numbers(number, &n.nodeKeys, &n.ticketKeys)) &&
@@ -22,15 +22,16 @@ func (r *restorer) ticketsHead(c *codec.Cursor) error {
 	return nil
 }
 
-func (r *restorer) nodeKey(c *codec.Cursor) error {
+func (r *restorer) readNodeKey(c *codec.Cursor) error {
 	var k SetEncryptionKey
 	if !read(c, k.item) {
 		return nil
 	}
 
 	v := &r.m.next
-	m, there := v.Member(k.Node)
-	if !there || m.Removed || k.Key == (EncryptionKey{}) || k.Node <= r.lastKeyNode || len(v.tickets) > 0 {
+	m, exists := v.Member(k.Node)
+	inOrder := k.Node > r.lastKeyNode && len(v.tickets) == 0 // The keys of nodes come before the ticket keys.
+	if !exists || m.Removed || k.Key == (EncryptionKey{}) || !inOrder {
 		return checkpointError("a key of node %q, which is not there, or it is out of order", k.Node)
 	}
 
@@ -40,12 +41,13 @@ func (r *restorer) nodeKey(c *codec.Cursor) error {
 	return nil
 }
 
-func (r *restorer) ticketKey(c *codec.Cursor) error {
+func (r *restorer) readTicketKey(c *codec.Cursor) error {
 	var k TicketKey
 	if !read(c, k.item) {
 		return nil
 	}
 
+	// The newest key comes first, so the numbers must fall.
 	before := r.m.next.ticketNumber + 1
 	if n := len(r.m.next.tickets); n > 0 {
 		before = r.m.next.tickets[n-1].Number

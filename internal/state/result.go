@@ -14,9 +14,8 @@ import (
 //	+---------+------------------------------------------------------------------+
 //	| version | msgpack array of 17: status, created, offset, time, incarnation, |
 //	| 0x01    | policy version, revocation version, resets, count, failed batch, |
-//	|         | due time, memo,                                                  |
-//	|         | text, limit, topic: an array of 0 (none) or of a topic's         |
-//	|         | fields, offsets: an array, batches: an array of arrays            |
+//	|         | due time, memo, text, limit, topic (an array of its fields, or   |
+//	|         | an empty one), offsets (an array), batches (an array of arrays)  |
 //	+---------+------------------------------------------------------------------+
 const (
 	resultVersion   = 1
@@ -49,6 +48,7 @@ func (r *Result) fields(f *codec.Fields) {
 	f.Text(&r.Text, resultTextBytes)
 	codec.Str(f, &r.Limit, limitNameBytes)
 
+	// The topic is optional. An empty array stands for nil.
 	f.Exact(func(f *codec.Fields) {
 		if f.Reading() && !f.Missing() {
 			r.Topic = new(Topic)
@@ -78,6 +78,7 @@ func DecodeResult(b []byte) (Result, error) {
 	case b[0] != resultVersion:
 		return Result{}, versionError(b[0])
 	}
+
 	var r Result
 	if err := codec.ReadStruct(b[1:], r.fields); err != nil {
 		return Result{}, fmt.Errorf("%w: result: %w", ErrMalformed, err)

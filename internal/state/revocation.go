@@ -27,14 +27,14 @@ type Revocation struct {
 	Issuer string
 	Reason string
 	By     string // principal that added it
-	AtMs   int64  // by the clock of the node that was asked, as in its audit log; unix ms
+	AtMs   int64  // unix ms by the clock of the node that got the request, so that it matches the audit log
 }
 
 // Revoke adds Entry to the list or removes it. Adding an entry that is on the list, or removing one that is not,
 // succeeds and changes nothing. Adding also adds the entries of View.RevokedWith.
 type Revoke struct {
 	Remove bool
-	Entry  Revocation // By is set by the machine; AtMs, if it is 0, to log time
+	Entry  Revocation // The machine sets Entry.By, and replaces a zero Entry.AtMs by log time.
 	By     string
 }
 
@@ -54,10 +54,10 @@ func (m *Machine) onRevoke(c *Revoke, e *Effects) Result {
 	}
 
 	key := c.Entry.key()
-	_, there := m.next.revocations.get(key)
+	_, exists := m.next.revocations.get(key)
 	added := append(m.next.RevokedWith(&c.Entry), c.Entry)
 	switch {
-	case there == !c.Remove:
+	case exists == !c.Remove: // The list is already as the command wants it.
 		return Result{Status: StatusOK, RevocationVersion: m.next.revVersion}
 	case c.Remove:
 		m.next.revocations.delete(key)
@@ -73,7 +73,8 @@ func (m *Machine) onRevoke(c *Revoke, e *Effects) Result {
 	return Result{Status: StatusOK, RevocationVersion: m.next.revVersion}
 }
 
-// addRevocations adds entries. They replace equal ones, which a thief may have added to make them look harmless.
+// addRevocations adds entries to the list. They replace existing entries for the same target, because a thief may have
+// added those with a reason that looks harmless.
 func (m *Machine) addRevocations(list []Revocation, c *Revoke) {
 	for _, r := range list {
 		r.By = c.By

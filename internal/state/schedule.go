@@ -19,22 +19,24 @@ const ScheduleAheadMax = 366 * 24 * 60 * 60 * 1000
 
 // Scheduled is a scheduled record. It never changes: a change makes a new value.
 type Scheduled struct {
-	ID        topic.Offset // the cluster's first id plus its first offset in the schedule
-	At        topic.Offset // its offset now: a copy of it may have taken its place
+	ID        topic.Offset // derived from its first offset in the schedule; see View.scheduleID
+	At        topic.Offset // its current offset in the schedule, which changes when it is requeued
 	DueMs     int64        // when its publisher wants it to be delivered
 	NextMs    int64        // when delivery is tried: DueMs, or later if it was postponed
 	CreatedMs int64
 	By        string // its publisher
-	Bytes     int    // of the record
+	Bytes     int    // the size of the record
 	Target    topic.PartitionID
-	Postponed string // why it was not delivered when it was due; "" = nothing is wrong
+	Postponed string // why it was not published when it was due; empty if it was never postponed
 }
 
-// Schedule stores one record until it is due. Publish names the target, but Producer, Epoch and Sequence count the
-// scheduled records of the producer. In the result, Offset is the id of the record and DueMs the time when it is due,
-// or 0 if this is a repeat and the record is no longer scheduled.
+// Schedule stores one record until it is due. Publish names the target partition. But its epoch and sequence belong to
+// the schedule: one sequence numbers all scheduled records of a producer, whatever their targets.
+//
+// In the result, Offset is the id of the record and DueMs the time when it is due. DueMs is 0 if the command is a
+// repeat and the record is no longer scheduled.
 type Schedule struct {
-	DueMs   int64  // log time; 0 = DelayMs counts
+	DueMs   int64  // log time; if it is 0, DelayMs applies
 	DelayMs uint64 // after the time of the entry
 	Publish Publish
 
@@ -62,8 +64,8 @@ func (c *PublishScheduled) fields(f *codec.Fields) {
 // CancelScheduled removes a scheduled record.
 type CancelScheduled struct {
 	ID    topic.Offset
-	By    string // its publisher; "" = any publisher
-	Admin string // who has asked, if By is ""
+	By    string // If set, the record must have this publisher.
+	Admin string // the administrator who cancels the record, if By is empty
 }
 
 func (c *CancelScheduled) fields(f *codec.Fields) {
@@ -85,8 +87,8 @@ func (c *PostponeScheduled) fields(f *codec.Fields) {
 	f.Text(&c.Reason, reasonBytesMax)
 }
 
-// RequeueScheduled appends a copy of a scheduled record to the schedule, so that the records before it, which were
-// published long ago, can be deleted.
+// RequeueScheduled moves a scheduled record to the end of the schedule, by appending a copy. The schedule can only be
+// trimmed from the front, so the record would otherwise keep later ones on disk that were published long ago.
 type RequeueScheduled PublishScheduled
 
 func (c *RequeueScheduled) fields(f *codec.Fields) { (*PublishScheduled)(c).fields(f) }
@@ -117,17 +119,22 @@ func checkSchedule(body []byte) error {
 	return err
 }
 
+// decodeSchedule reads a Schedule without copying its record.
 func decodeSchedule(body []byte) (s schedule, err error) {
 	c := codec.NewCursor(body)
 	if c.Array(scheduleFields) != scheduleFields {
 		c.Fail(codec.ErrCount)
 	}
 
-	s.dueMs, s.delayMs = int64(c.UintMax(timeMsMax)), int64(c.UintMax(timeMsMax))
-	if copy(s.key[:], c.Bin(len(s.key)))+copy(s.digest[:], c.Bin(len(s.digest))) != len(s.key)+len(s.digest) {
+	s.dueMs = int64(c.UintMax(timeMsMax))
+	s.delayMs = int64(c.UintMax(timeMsMax))
+	keyBytes := copy(s.key[:], c.Bin(len(s.key)))
+	digestBytes := copy(s.digest[:], c.Bin(len(s.digest)))
+	if keyBytes != len(s.key) || digestBytes != len(s.digest) {
 		c.Fail(codec.ErrShort)
 	}
 
+	// The last field is an encoded Publish, without its version and kind.
 	inner := c.Bin(len(body))
 	if c.Err() == nil && len(c.Rest()) > 0 {
 		c.Fail(codec.ErrTrailing)
@@ -139,6 +146,7 @@ func decodeSchedule(body []byte) (s schedule, err error) {
 		return s, err
 	}
 
+	// Each scheduled record has its own id and can be cancelled alone, so a command carries exactly one.
 	if len(s.Batches) != 1 || s.Batches[0].Info.Count != 1 {
 		return s, fmt.Errorf("%w: several records wait as one", ErrMalformed)
 	}
@@ -158,13 +166,13 @@ func (v *View) Schedule(from topic.Offset) iter.Seq[*Scheduled] {
 	return v.scheduled.from(from)
 }
 
-// ScheduleByTime yields the scheduled records, the one that is tried next first.
+// ScheduleByTime yields the scheduled records in the order of their NextMs.
 func (v *View) ScheduleByTime() iter.Seq[*Scheduled] { return v.due.all() }
 
-// Due returns up to most records to publish at a time, the earliest first.
-func (v *View) Due(nowMs int64, most int) (list []*Scheduled) {
+// Due returns at most limit records that are due at the log time nowMs, the earliest first.
+func (v *View) Due(nowMs int64, limit int) (list []*Scheduled) {
 	for s := range v.due.all() {
-		if s.NextMs > nowMs || len(list) == most {
+		if s.NextMs > nowMs || len(list) == limit {
 			break
 		}
 		list = append(list, s)
@@ -185,7 +193,7 @@ func (s *Scheduled) dueKey() string { return pairKey(uint64(s.NextMs), uint64(s.
 
 // putScheduled adds or replaces a scheduled record.
 func (v *View) putScheduled(s *Scheduled) {
-	if old, there := v.scheduled.get(s.ID); there {
+	if old, exists := v.scheduled.get(s.ID); exists {
 		v.removeScheduled(old)
 	}
 	v.scheduledByOffset.set(s.At, s)
@@ -220,16 +228,17 @@ func (v *View) oldestScheduled() topic.Offset {
 	return math.MaxInt64
 }
 
-// scheduleSlack is how many published records may stay in the schedule, besides as many as are still scheduled.
+// scheduleSlack decides when records are requeued: when the finished records in the schedule outnumber the waiting ones
+// by more than this.
 const scheduleSlack = 1_000
 
-// StaleScheduled returns up to most records to requeue, the oldest first: a record that is due in a year keeps
-// everything that was scheduled after it on the disk.
-func (v *View) StaleScheduled(most int) (list []*Scheduled) {
-	home, _ := v.Partition(v.SchedulePartition())
-	stale := int64(home.Next-home.Low) - 2*int64(v.ScheduleCount()) - scheduleSlack
+// StaleScheduled returns at most limit records to requeue, the oldest first. Without requeueing, a record that is due
+// in a year would keep everything on disk that was scheduled after it.
+func (v *View) StaleScheduled(limit int) (list []*Scheduled) {
+	schedulePart, _ := v.Partition(v.SchedulePartition())
+	stale := int64(schedulePart.Next-schedulePart.Low) - 2*int64(v.ScheduleCount()) - scheduleSlack
 	for s := range v.scheduledByOffset.all() {
-		if int64(len(list)) >= min(stale, int64(most)) {
+		if int64(len(list)) >= min(stale, int64(limit)) {
 			break
 		}
 		list = append(list, s)

@@ -18,7 +18,9 @@ func (m *Machine) schedule(body []byte, e *Effects) (Result, error) {
 		return m.scheduleRecord(&c, e), nil
 	}
 
-	r := m.once(&PlainPublish{Key: c.key, Digest: c.digest, Publish: c.Publish}, func() Result {
+	// An idempotency key remembers the offsets of batches and a memo. So the record's id and due time are passed through
+	// those two fields, and moved back afterwards.
+	r := m.deduplicate(&PlainPublish{Key: c.key, Digest: c.digest, Publish: c.Publish}, func() Result {
 		r := m.scheduleRecord(&c, e)
 		r.Batches = []BatchResult{{Offset: r.Offset}}
 		r.Memo = uint64(r.DueMs)
@@ -29,13 +31,21 @@ func (m *Machine) schedule(body []byte, e *Effects) (Result, error) {
 		r.DueMs = int64(r.Memo)
 	}
 
-	r.Batches, r.Memo = nil, 0
+	r.Batches = nil
+	r.Memo = 0
 	return r, nil
 }
 
+// scheduleRecord appends a record to the partition of the schedule, and indexes it by its due time.
 func (m *Machine) scheduleRecord(c *schedule, e *Effects) Result {
-	home, p, b := m.parts[m.next.SchedulePartition()], m.beginPublish(&c.Publish), &c.Batches[0]
-	if refusal := p.producer.window(m.next.SchedulePartition()).check(b); refusal != nil {
+	schedulePart := m.parts[m.next.SchedulePartition()]
+	p := m.beginPublish(&c.Publish)
+	b := &c.Batches[0]
+
+	// The sequence is checked first, so that a repeat gets its id even if the target is gone or a limit is reached by
+	// now. The window is the one on the schedule, because the record is appended there.
+	w := p.producer.window(m.next.SchedulePartition())
+	if refusal := w.check(b); refusal != nil {
 		r := refusal.result(nil, 0)
 		if r.Status == StatusDuplicate {
 			m.producers.touch(p.producer, m.next.timeMs)
@@ -59,26 +69,28 @@ func (m *Machine) scheduleRecord(c *schedule, e *Effects) Result {
 	if c.dueMs-m.next.timeMs > ScheduleAheadMax {
 		return Result{Status: StatusInvalid, Text: "a record can be scheduled at most a year ahead"}
 	}
+
 	if r, ok := m.usage.scheduled.check(by, 1, m.limits.Scheduled, m.limits.PrincipalScheduled, LimitScheduled,
 		"records that wait to be delivered"); !ok {
 		return r
 	}
-
 	if r, ok := m.usage.scheduledBytes.check(by, len(b.Records), m.limits.ScheduledBytes,
 		m.limits.PrincipalScheduledBytes, LimitScheduledBytes, "bytes of records that wait to be delivered"); !ok {
 		return r
 	}
-	if home == nil {
-		home = m.createSchedulePartition()
+
+	// The first scheduled record creates the partition, but only once nothing can refuse the record.
+	if schedulePart == nil {
+		schedulePart = m.createSchedulePartition()
 	}
 
-	b.Info.MinTTLMs = 0 // the time to live begins when the record is published
-	at := m.append(home, &p, b, e)
+	b.Info.MinTTLMs = 0 // The time to live begins only when the record is published.
+	at := m.append(schedulePart, &p, b, e)
 	s := &Scheduled{ID: m.next.scheduleID(at), At: at, DueMs: c.dueMs, NextMs: c.dueMs, CreatedMs: m.next.timeMs,
 		By: by, Bytes: len(b.Records), Target: target.id}
 	m.next.putScheduled(s)
-	m.usage.schedule(s, 1)
-	return Result{Offset: s.ID, TimeMs: s.CreatedMs, Incarnation: home.incarnation, DueMs: c.dueMs}
+	m.usage.countScheduled(s, 1)
+	return Result{Offset: s.ID, TimeMs: s.CreatedMs, Incarnation: schedulePart.incarnation, DueMs: c.dueMs}
 }
 
 // createSchedulePartition creates the topic of scheduled records. It is not reported as a change, because no client can
@@ -87,7 +99,7 @@ func (m *Machine) createSchedulePartition() *partition {
 	t := &Topic{Name: scheduleTopic, Incarnation: m.next.nextIncarnation, CreatedMs: m.next.timeMs,
 		Spec: Spec{Partitions: 1}}
 	m.next.nextIncarnation++
-	m.grow(t)
+	m.addPartitions(t)
 	m.next.putTopic(t)
 	return m.parts[t.Partitions[0]]
 }
@@ -100,7 +112,7 @@ func (m *Machine) onPublishScheduled(c *PublishScheduled, e *Effects) Result {
 	}
 
 	m.unschedule(s, e)
-	target := m.parts[s.Target]
+	target := m.parts[s.Target] // It exists, because deleting a topic cancels its scheduled records.
 	meta := batch.Meta{Flags: c.Info.Flags, Count: c.Info.Count, MinTTLMs: c.Info.MinTTLMs, Publisher: s.By,
 		SPKI: c.SPKI, PolicyVersion: c.PolicyVersion, MaxEventMs: c.Info.MaxEventMs,
 		Origin: &batch.Origin{Topic: string(target.name), Partition: target.index, Offset: s.ID, TimeMs: s.CreatedMs,
@@ -115,7 +127,7 @@ func (m *Machine) onCancelScheduled(c *CancelScheduled, e *Effects) Result {
 	if !ok || c.By != "" && c.By != s.By {
 		return notScheduled(c.ID)
 	}
-	if !m.trial {
+	if !m.dryRun {
 		m.unschedule(s, e)
 	}
 	return Result{}
@@ -126,10 +138,11 @@ func (m *Machine) onPostponeScheduled(c *PostponeScheduled, _ *Effects) Result {
 	if !ok {
 		return notScheduled(c.ID)
 	}
-	held := *s
-	held.NextMs = c.NextMs
-	held.Postponed = c.Reason
-	m.next.putScheduled(&held)
+
+	postponed := *s
+	postponed.NextMs = c.NextMs
+	postponed.Postponed = c.Reason
+	m.next.putScheduled(&postponed)
 	return Result{}
 }
 
@@ -141,7 +154,7 @@ func notScheduled(id topic.Offset) Result {
 // unschedule removes a record from the schedule.
 func (m *Machine) unschedule(s *Scheduled, e *Effects) {
 	m.next.removeScheduled(s)
-	m.usage.schedule(s, -1)
+	m.usage.countScheduled(s, -1)
 	m.noteDeletion()
 	m.trimSchedule(e)
 }
@@ -159,18 +172,18 @@ func (m *Machine) unscheduleOrphans(e *Effects) {
 	}
 }
 
-// onRequeueScheduled appends a copy of a scheduled record, unless that was done before or the record is no longer
-// scheduled.
+// onRequeueScheduled appends a copy of a record that is still scheduled. A repeat appends another copy, which is
+// harmless: only the newest copy is published.
 func (m *Machine) onRequeueScheduled(c *RequeueScheduled, e *Effects) Result {
 	s, ok := m.next.ScheduledRecord(c.ID)
 	if !ok {
 		return notScheduled(c.ID)
 	}
 
-	home := m.parts[m.next.SchedulePartition()]
+	schedulePart := m.parts[m.next.SchedulePartition()]
 	moved := *s
-	moved.At = home.next
-	m.store(home, &batch.Meta{Flags: c.Info.Flags, Count: c.Info.Count, Publisher: s.By, SPKI: c.SPKI,
+	moved.At = schedulePart.next
+	m.store(schedulePart, &batch.Meta{Flags: c.Info.Flags, Count: c.Info.Count, Publisher: s.By, SPKI: c.SPKI,
 		PolicyVersion: c.PolicyVersion}, c.Records, e)
 	m.next.putScheduled(&moved)
 	m.trimSchedule(e)

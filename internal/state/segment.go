@@ -28,9 +28,11 @@ func (m *Machine) onRotateSegment(c *RotateSegment, e *Effects) Result {
 		r.Status = StatusConflict
 		r.Text = "this entry ends a segment already: the next one would be empty"
 	case c.Segment == m.next.segment:
-		m.dropExpiredTokens() // before the checkpoint
+		// A checkpoint follows this entry, so drop the expired state first.
+		m.dropExpiredTokens()
 		m.dropExpiredLineages()
 		m.dropOldTransactions()
+
 		m.next.layout = m.next.layout.Rotated(m.next.segment)
 		m.next.endSegmentChain()
 		m.next.segment++
@@ -74,7 +76,7 @@ func (m *Machine) onTrim(c *Trim, e *Effects) Result {
 	return Result{}
 }
 
-// PurgeTopic is a Trim of one topic that somebody has asked for.
+// PurgeTopic is a Trim of one topic that a user has requested. Unlike Trim, it is listed as an administrative change.
 type PurgeTopic struct {
 	Name topic.Name
 	Trim
@@ -94,8 +96,11 @@ func (m *Machine) trim(part *partition, low topic.Offset, e *Effects) {
 	if part.name == scheduleTopic {
 		low = min(low, m.next.oldestScheduled())
 	}
-	if low = min(low, part.next); low > part.low {
-		part.low, part.tier = low, part.tier.Trimmed(low)
+
+	low = min(low, part.next)
+	if low > part.low {
+		part.low = low
+		part.tier = part.tier.Trimmed(low)
 		m.noteDeletion()
 		m.markDirty(part)
 		e.Trimmed = append(e.Trimmed, LowOffset{part.id, low})

@@ -13,11 +13,17 @@ type SettleOp byte
 
 // How deliveries end.
 const (
-	SettleAck SettleOp = 1 // done: records Offset to Offset+Count-1
-	// not done, whether refused, expired or left: delivery number Attempt of Count records; again after DelayMs
+	// SettleAck says that the records from Offset to Offset+Count-1 are done.
+	SettleAck SettleOp = 1
+
+	// SettleRetry says that delivery number Attempt of Count records has failed: the member refused them, let their lease
+	// expire, or left. They are delivered again after DelayMs.
 	SettleRetry SettleOp = 2
-	SettleDead  SettleOp = 3 // never to be delivered again: one record
-	// the delivery of one record does not count; this only ends a detached lease
+
+	// SettleDead says that one record must not be delivered again.
+	SettleDead SettleOp = 3
+
+	// SettleRelease ends the detached lease of one record. Its delivery does not count as an attempt.
 	SettleRelease SettleOp = 4
 )
 
@@ -29,12 +35,12 @@ type Settlement struct {
 	Op         SettleOp
 	Partition  topic.PartitionID
 	Offset     topic.Offset
-	Count      uint32 // 1 for SettleDead
-	Attempt    uint64 // number of the delivery, from 1; 0 for SettleAck
-	DelayMs    uint64 // SettleRetry
-	Reason     string // SettleRetry
-	DeadLetter *DeadLetter
-	Skipped    SkipReason // SettleAck; only the command SettleSkipped carries it
+	Count      uint32      // 1 for SettleDead
+	Attempt    uint64      // number of the delivery, from 1; 0 for SettleAck
+	DelayMs    uint64      // only for SettleRetry
+	Reason     string      // only for SettleRetry
+	DeadLetter *DeadLetter // only for SettleDead
+	Skipped    SkipReason  // only for SettleAck in the command SettleSkipped
 }
 
 func (s *Settlement) fields(f *codec.Fields) {
@@ -45,6 +51,7 @@ func (s *Settlement) fields(f *codec.Fields) {
 	codec.Uint(f, &s.Attempt)
 	f.Require(s.Count > 0, codec.ErrCount)
 
+	// The remaining fields depend on the operation.
 	switch s.Op {
 	case SettleAck:
 	case SettleRelease:
@@ -52,7 +59,7 @@ func (s *Settlement) fields(f *codec.Fields) {
 	case SettleRetry:
 		codec.UintMax(f, &s.DelayMs, DelayMsMax)
 		f.Text(&s.Reason, retryReasonBytesMax)
-		f.Require(s.Count <= countMax, codec.ErrCount)
+		f.Require(s.Count <= countMax, codec.ErrCount) // A retry stores state for each record of its range.
 	case SettleDead:
 		if f.Reading() {
 			s.DeadLetter = new(DeadLetter)
@@ -68,7 +75,7 @@ func (s *Settlement) fields(f *codec.Fields) {
 // Without a target, or if Target is no longer in the group's dead-letter topic, the record is parked.
 type DeadLetter struct {
 	Reason  string
-	Target  topic.PartitionID // 0 = none
+	Target  topic.PartitionID // 0 parks the record
 	Info    batch.Info
 	Origin  batch.Origin // Reason and Count are set by the machine
 	Records []byte       // as batch.Scan accepts them
@@ -92,8 +99,8 @@ func (l *DeadLetter) fields(f *codec.Fields) {
 	f.Require(len(l.Records) > 0, codec.ErrShort)
 }
 
-// Settle settles deliveries of a group: all of them, or none with a reason. Records that are settled stay settled;
-// deleted records and partitions are skipped.
+// Settle settles deliveries of a group. An invalid item refuses the whole command; an item that exceeds a limit is left
+// out alone. Records that are settled stay settled, and deleted records and partitions are skipped.
 type Settle struct {
 	Group         topic.Name
 	ID            GroupID

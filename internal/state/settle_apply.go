@@ -17,16 +17,17 @@ func (m *Machine) onSettle(c *Settle, e *Effects) Result {
 	}
 
 	for i := range c.Items {
-		if refusal, ok := m.settleable(g, &c.Items[i]); !ok {
+		if refusal, ok := m.checkSettlement(g, &c.Items[i]); !ok {
 			return refusal
 		}
 	}
 
+	// Go on after an item that exceeds a limit, because later items may need no memory, or free some.
 	for i := range c.Items {
-		if no, ok := m.settleOne(g, c, &c.Items[i], e); !ok {
-			r.Status = no.Status
-			r.Limit = no.Limit
-			r.Text = no.Text
+		if refusal, ok := m.settleOne(g, c, &c.Items[i], e); !ok {
+			r.Status = refusal.Status
+			r.Limit = refusal.Limit
+			r.Text = refusal.Text
 			r.Offsets = append(r.Offsets, topic.Offset(i))
 		}
 	}
@@ -36,9 +37,10 @@ func (m *Machine) onSettle(c *Settle, e *Effects) Result {
 
 // deliveringGroup finds the group that has delivered the records of a command. If ok is false, r is the answer.
 func (m *Machine) deliveringGroup(name topic.Name, id GroupID, resets uint64) (g *Group, r Result, ok bool) {
-	if g, r, ok = m.group(name); !ok {
+	if g, r, ok = m.findGroup(name); !ok {
 		return nil, r, false
 	}
+
 	r.Resets = g.Resets
 	if id != g.ID || resets != g.Resets {
 		r.Status = StatusConflict
@@ -48,12 +50,13 @@ func (m *Machine) deliveringGroup(name topic.Name, id GroupID, resets uint64) (g
 	return g, r, true
 }
 
-// settleable reports whether a settlement makes sense. It counts also if the group has left the topic meanwhile.
-func (m *Machine) settleable(g *Group, s *Settlement) (Result, bool) {
+// checkSettlement checks that a settlement names records that the group can have been given. It is valid even if the
+// group has left the topic meanwhile.
+func (m *Machine) checkSettlement(g *Group, s *Settlement) (Result, bool) {
 	part := m.parts[s.Partition]
 	end := s.Offset + topic.Offset(s.Count)
 	switch {
-	case part == nil:
+	case part == nil: // The topic was deleted, and settleOne skips the item.
 	case strings.HasPrefix(string(part.name), "$") || part.name == g.Spec.DeadLetterTopic():
 		return Result{Status: StatusInvalid,
 			Text: fmt.Sprintf("group %s does not consume topic %s", g.Name, part.name)}, false
@@ -65,40 +68,44 @@ func (m *Machine) settleable(g *Group, s *Settlement) (Result, bool) {
 	return Result{}, true
 }
 
-// settleRoom checks whether the state has room for a settlement. One that makes the state smaller always has room.
-func (m *Machine) settleRoom(g *Group, part *partition, s *Settlement) (Result, bool) {
-	cur, known := m.peek(g, part)
+// reserveForSettlement estimates the memory that a settlement adds, and reserves it if the limits allow. A settlement
+// that adds nothing is never refused for memory, so a full group can always shrink.
+func (m *Machine) reserveForSettlement(g *Group, part *partition, s *Settlement) (Result, bool) {
+	cur, known := m.peekCursor(g, part)
 	end := s.Offset + topic.Offset(s.Count)
-	records := 0
-	positions := 0
+	recordBytes := 0
+	cursorBytes := 0
 	if !known {
-		positions = positionBytes
+		cursorBytes = positionBytes
 	}
 
 	parked := s.Op == SettleDead && m.deadLetterPartition(g, s.DeadLetter) == nil && !cur.Settled(s.Offset)
 	switch {
 	case end-cur.AckFloor > settledAheadMax:
-		return full(LimitGroupBytes, "record %d is not settled; at most %d records after it can be settled first",
+		return limitReached(LimitGroupBytes, "record %d is not settled; at most %d records after it can be settled first",
 			cur.AckFloor, int64(settledAheadMax)), false
 	case parked && cur.ParkedCount() >= m.limits.GroupParked:
-		return full(LimitParked,
+		return limitReached(LimitParked,
 			"at most %d records are parked for a group in a partition; replay or purge them, or give the group a "+
 				"dead-letter topic", m.limits.GroupParked), false
 	case parked:
-		records = ParkedRecord{Reason: s.DeadLetter.Reason}.size()
+		recordBytes = ParkedRecord{Reason: s.DeadLetter.Reason}.size()
 	case s.Op == SettleDead && m.next.inQueue(part.id) && !cur.Redelivered(s.Offset):
-		records = letterAt{}.size()
+		// A queue remembers where the dead letter is. For a redelivered record, that replaces its attempt or replay.
+		recordBytes = deadLetterRef{}.size()
 	case s.Op == SettleRetry && (s.Count > 1 || !cur.Settled(s.Offset) && cur.Attempt(s.Offset).Count == 0):
-		records = int(s.Count) * Attempt{}.size()
+		// Only the first failure of a record adds an attempt. A range is charged in full, without looking at each record.
+		recordBytes = int(s.Count) * Attempt{}.size()
 	}
 
+	// Records that touch neither the ack floor nor another settled range begin a new range.
 	if s.Op != SettleRetry && s.Offset > cur.AckFloor && cur.rangesIn(s.Offset, end) == 0 {
-		records += rangeBytes
+		recordBytes += rangeBytes
 	}
-	return m.recordRoom(g, records, positions)
+	return m.reserveGroupBytes(g, recordBytes, cursorBytes)
 }
 
-// settleOne applies a settlement that makes sense, if there is room for it.
+// settleOne applies a settlement that has passed checkSettlement. It returns false if that would exceed a limit.
 func (m *Machine) settleOne(g *Group, c *Settle, s *Settlement, e *Effects) (Result, bool) {
 	part := m.parts[s.Partition]
 	if part == nil {
@@ -108,24 +115,26 @@ func (m *Machine) settleOne(g *Group, c *Settle, s *Settlement, e *Effects) (Res
 		m.releaseLease(g, part, s.Offset)
 		return Result{}, true
 	}
-	if r, ok := m.settleRoom(g, part, s); !ok {
+	if r, ok := m.reserveForSettlement(g, part, s); !ok {
 		return r, false
 	}
 
-	cur := m.cursor(g, part)
+	cur := m.editCursor(g, part)
 	end := s.Offset + topic.Offset(s.Count)
 	switch s.Op {
 	case SettleAck:
+		// Count before settling, because only records that are still unsettled are counted.
 		if s.Skipped != SkipNone {
 			cur.countSkipped(s.Skipped, OffsetRange{s.Offset, end}, part.tier)
 		}
 	case SettleRetry:
 		a := Attempt{s.Attempt, m.next.timeMs + int64(s.DelayMs), m.reasonIfRoom(g, s)}
 		for at := s.Offset; at < end; at++ {
-			cur.retried(at, a)
+			cur.noteRetry(at, a)
 		}
-		return Result{}, true
+		return Result{}, true // The records stay unsettled.
 	case SettleDead:
+		// A repeated command must not append a second dead letter.
 		if cur.Settled(s.Offset) {
 			return Result{}, true
 		}
@@ -137,14 +146,15 @@ func (m *Machine) settleOne(g *Group, c *Settle, s *Settlement, e *Effects) (Res
 	return Result{}, true
 }
 
-// reasonIfRoom returns the reason for a retry while the group uses little memory, and otherwise "".
+// reasonIfRoom returns the reason for a retry, or "" once the group uses 1/32 of its memory limit. Reasons are only
+// informative, so they must not use up the memory that settlements need.
 func (m *Machine) reasonIfRoom(g *Group, s *Settlement) string {
 	bytes := int(s.Count) * len(s.Reason)
 	u := m.usage.uses[g.ID]
 	if u.records+u.growth+bytes > m.limits.OneGroupBytes/32 {
 		return ""
 	}
-	if _, ok := m.recordRoom(g, bytes, 0); !ok {
+	if _, ok := m.reserveGroupBytes(g, bytes, 0); !ok {
 		return ""
 	}
 	return s.Reason
@@ -159,9 +169,7 @@ func (m *Machine) deadLetterPartition(g *Group, l *DeadLetter) *partition {
 	return nil
 }
 
-// appendDeadLetter appends a dead letter to its topic, or parks the record. A dead letter has the id of its group in
-// place of an epoch, which tells the dead letters of several groups in one topic apart. It does not have the record's
-// time to live.
+// appendDeadLetter appends a dead letter to its topic, or parks the record if there is no such topic.
 func (m *Machine) appendDeadLetter(g *Group, cur *Cursor, c *Settle, s *Settlement, e *Effects) {
 	cur.Dead++
 	target := m.deadLetterPartition(g, s.DeadLetter)
@@ -172,12 +180,15 @@ func (m *Machine) appendDeadLetter(g *Group, cur *Cursor, c *Settle, s *Settleme
 	}
 
 	if m.next.inQueue(s.Partition) {
-		m.keepOriginal(g, cur, s.Offset, letterAt{target.id, target.next})
+		m.keepOriginal(g, cur, s.Offset, deadLetterRef{target.id, target.next})
 	}
 
 	origin := s.DeadLetter.Origin
 	origin.Reason = s.DeadLetter.Reason
 	origin.Count = s.Attempt
+
+	// The epoch field holds the id of the group, which tells apart the dead letters of several groups in one topic. A dead
+	// letter does not inherit the record's time to live.
 	m.store(target, &batch.Meta{Flags: s.DeadLetter.Info.Flags &^ batch.HasTTL, Count: s.DeadLetter.Info.Count,
 		Publisher: c.By, SPKI: c.SPKI, PolicyVersion: c.PolicyVersion, Epoch: uint64(g.ID), Origin: &origin,
 		MaxEventMs: s.DeadLetter.Info.MaxEventMs}, s.DeadLetter.Records, e)

@@ -101,9 +101,9 @@ func (c *Cursor) countSkipped(reason SkipReason, skipped OffsetRange, tier *Tier
 	}
 }
 
-// skipCounts reads the counts of the last cursor. A cursor without counts has no such item, so a checkpoint of cluster
-// version 1 has none.
-func (r *restorer) skipCounts(c *codec.Cursor) error {
+// readSkipCounts reads the counts of the last cursor. A cursor without counts has no such item, so a checkpoint of
+// cluster version 1 has none.
+func (r *restorer) readSkipCounts(c *codec.Cursor) error {
 	var counts, none SkipCounts
 	if !read(c, counts.item) {
 		return nil

@@ -5,71 +5,72 @@ import (
 	"fmt"
 )
 
-// shares counts what identities hold of one kind of state. It follows from the state, so no checkpoint has it. Both
-// rules about limits are here, and both leave an identity alone that is below its equal share:
+// shares counts how much of one kind of state each identity holds. The counts can be derived from the state, so
+// checkpoints do not store them. There are two ways to enforce a limit, and neither affects an identity that is below
+// its equal share:
 //
-//   - State that may be forgotten is taken from the identity that holds most (most).
-//   - Other state is refused to an identity above its equal share, or above the limit of one identity (room).
+//   - State that may be forgotten is evicted from the identity that holds most; see largest.
+//   - Other state is refused to an identity above its equal share, or above the limit for one identity; see allows.
 type shares struct {
-	all   int
-	byWho map[string]*share
-	order largestFirst
+	all         int // the sum over all identities
+	byPrincipal map[string]*share
+	order       largestFirst
 }
 
 // share is what one identity holds.
 type share struct {
-	who string
-	n   int
-	at  int // in the heap
+	principal string
+	n         int
+	index     int // its index in the heap
 }
 
-func newShares() *shares { return &shares{byWho: map[string]*share{}} }
+func newShares() *shares { return &shares{byPrincipal: map[string]*share{}} }
 
-// add changes the count by n.
+// add changes the count of an identity by n, which may be negative.
 func (s *shares) add(who string, n int) {
 	if n == 0 {
 		return
 	}
 
 	s.all += n
-	h := s.byWho[who]
-	if h == nil {
-		h = &share{who: who}
-		s.byWho[who] = h
-		heap.Push(&s.order, h)
+	held := s.byPrincipal[who]
+	if held == nil {
+		held = &share{principal: who}
+		s.byPrincipal[who] = held
+		heap.Push(&s.order, held)
 	}
 
-	h.n += n
-	if h.n > 0 {
-		heap.Fix(&s.order, h.at)
+	held.n += n
+	if held.n > 0 {
+		heap.Fix(&s.order, held.index)
 		return
 	}
 
-	heap.Remove(&s.order, h.at)
-	delete(s.byWho, who)
+	heap.Remove(&s.order, held.index)
+	delete(s.byPrincipal, who)
 }
 
 func (s *shares) of(who string) int {
-	if h := s.byWho[who]; h != nil {
-		return h.n
+	if held := s.byPrincipal[who]; held != nil {
+		return held.n
 	}
 	return 0
 }
 
-// most returns the identity that holds most; of several, the first by name.
-func (s *shares) most() (who string, n int) {
+// largest returns the identity that holds most. In a tie it is the first by name, so that all replicas agree.
+func (s *shares) largest() (who string, n int) {
 	if len(s.order) == 0 {
 		return "", 0
 	}
-	return s.order[0].who, s.order[0].n
+	return s.order[0].principal, s.order[0].n
 }
 
-// room reports whether an identity may have n more, given the total limit all and the per-identity limit each. If not,
-// limit is the limit that was reached, and own says that it is the per-identity one. An identity always gets up to its
-// equal share, so the total can reach twice all.
-func (s *shares) room(who string, n, all, each int) (limit int, own, ok bool) {
+// allows reports whether an identity may have n more, given the total limit all and the per-identity limit each. If
+// not, limit is the limit that was reached, and own says that it is the per-identity one. An identity gets up to its
+// equal share even if others have used up the total, so the sum can exceed all.
+func (s *shares) allows(who string, n, all, each int) (limit int, own, ok bool) {
 	have := s.of(who)
-	holders := len(s.byWho)
+	holders := len(s.byPrincipal)
 	if have == 0 {
 		holders++
 	}
@@ -90,17 +91,17 @@ type largestFirst []*share
 func (l largestFirst) Len() int { return len(l) }
 
 func (l largestFirst) Less(i, j int) bool {
-	return l[i].n > l[j].n || l[i].n == l[j].n && l[i].who < l[j].who
+	return l[i].n > l[j].n || l[i].n == l[j].n && l[i].principal < l[j].principal
 }
 
 func (l largestFirst) Swap(i, j int) {
 	l[i], l[j] = l[j], l[i]
-	l[i].at, l[j].at = i, j
+	l[i].index, l[j].index = i, j
 }
 
 func (l *largestFirst) Push(x any) {
 	h := x.(*share)
-	h.at = len(*l)
+	h.index = len(*l)
 	*l = append(*l, h)
 }
 
@@ -127,23 +128,23 @@ const (
 	LimitTransactionBytes = "transaction_bytes"
 )
 
-// full is the answer when a limit does not allow something.
-func full(limit, format string, args ...any) Result {
+// limitReached returns the result for a command that a limit refuses.
+func limitReached(limit, format string, args ...any) Result {
 	return Result{Status: StatusLimit, Limit: limit, Text: "limit reached: " + fmt.Sprintf(format, args...)}
 }
 
-// check returns the outcome of room as an answer. what names the things that are counted.
+// check is allows, with a refusal as a Result. what names the things that are counted.
 func (s *shares) check(who string, n, all, each int, limit, what string) (Result, bool) {
-	most, own, ok := s.room(who, n, all, each)
+	most, own, ok := s.allows(who, n, all, each)
 	switch {
 	case ok:
 		return Result{}, true
 	case own:
-		return full(limit, "one identity can have %d %s, and %s has %d", most, what, who, s.of(who)), false
+		return limitReached(limit, "one identity can have %d %s, and %s has %d", most, what, who, s.of(who)), false
 	}
-	return full(limit, "at most %d %s", most, what), false
+	return limitReached(limit, "at most %d %s", most, what), false
 }
 
-// half returns the limit for one identity, which leaves room for others. If the total limit is very small, one identity
-// may use all of it.
-func half(all int) int { return max(all/2, min(all, 16)) }
+// identityLimit returns the limit for one identity: half of the total, which leaves room for others. If the total is
+// very small, one identity may use all of it.
+func identityLimit(all int) int { return max(all/2, min(all, 16)) }

@@ -20,7 +20,9 @@ func (m *Machine) Skip(index uint64, b []byte) error {
 	if index <= m.next.applied {
 		return fmt.Errorf("entry %d does not follow entry %d, the last one applied", index, m.next.applied)
 	}
-	m.next.applied, m.next.chain = index, m.next.chain.Next(index, b)
+
+	m.next.applied = index
+	m.next.chain = m.next.chain.Next(index, b)
 	m.next.skipped = append(slices.Clip(m.next.skipped), Skipped{index, sha256.Sum256(b)})
 	m.publishView()
 	return nil
@@ -34,13 +36,18 @@ func (s *Skipped) item(f *codec.Fields) {
 	f.Fixed(s.Sum[:])
 }
 
-func (r *restorer) skipped(c *codec.Cursor) error {
+func (r *restorer) readSkipped(c *codec.Cursor) error {
 	var s Skipped
 	v := &r.m.next
-	if last := len(v.skipped) - 1; read(c, s.item) &&
-		(s.Index == 0 || s.Index > v.applied || last >= 0 && s.Index <= v.skipped[last].Index) {
+
+	var previous uint64
+	if n := len(v.skipped); n > 0 {
+		previous = v.skipped[n-1].Index
+	}
+	if read(c, s.item) && (s.Index <= previous || s.Index > v.applied) {
 		return checkpointError("entry %d was skipped, and it is out of order", s.Index)
 	}
+
 	v.skipped = append(v.skipped, s)
 	return nil
 }

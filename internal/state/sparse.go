@@ -9,10 +9,11 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// sparse maps offsets to values, in sorted chunks, so that a record costs little more than its value. nil is empty. It
-// is immutable, except for the holder of its edit.
+// sparse is a copy-on-write map from offsets to values. It keeps them in sorted chunks, so that a record costs little
+// more than its value. A nil map is empty. Only a caller with the map's edit token changes it in place; any other
+// caller gets a copy.
 type sparse[T sized] struct {
-	chunks [][]item[T] // none is empty, and none changes
+	chunks [][]item[T] // No chunk is empty. Copies of the map share chunks, so a chunk never changes.
 	count  int
 	bytes  int
 	edit   *edit
@@ -26,7 +27,8 @@ type item[T any] struct {
 // sized is a value that knows its approximate size in bytes, including its offset.
 type sized interface{ size() int }
 
-// edit identifies a copy of a cursor. Chunks with the same edit belong to that copy alone and may change in place.
+// edit is a token that identifies one copy of a cursor. A sparse map with this token belongs to that copy alone. The
+// byte is needed because pointers to empty structs may compare equal.
 type edit struct{ _ byte }
 
 // chunkItems is the most records of a chunk.
@@ -46,13 +48,13 @@ func (s *sparse[T]) size() int {
 	return s.bytes
 }
 
-// chunk finds the first chunk that reaches an offset.
+// chunk returns the index of the first chunk whose last offset is at or after at, or the number of chunks.
 func (s *sparse[T]) chunk(at topic.Offset) int {
 	return sort.Search(len(s.chunks), func(i int) bool { c := s.chunks[i]; return c[len(c)-1].at >= at })
 }
 
-// place finds where an offset is in a chunk, or would be.
-func place[T any](chunk []item[T], at topic.Offset) (int, bool) {
+// searchChunk finds where an offset is in a chunk, or would be.
+func searchChunk[T any](chunk []item[T], at topic.Offset) (int, bool) {
 	return slices.BinarySearchFunc(chunk, at, func(i item[T], at topic.Offset) int { return cmp.Compare(i.at, at) })
 }
 
@@ -66,7 +68,7 @@ func (s *sparse[T]) get(at topic.Offset) (v T, ok bool) {
 		return v, false
 	}
 
-	j, ok := place(s.chunks[i], at)
+	j, ok := searchChunk(s.chunks[i], at)
 	if ok {
 		v = s.chunks[i][j].v
 	}
@@ -108,12 +110,16 @@ func (s *sparse[T]) editable(e *edit) *sparse[T] {
 	return &sparse[T]{chunks: slices.Clone(s.chunks), count: s.count, bytes: s.bytes, edit: e}
 }
 
-// with sets the value of a record.
+// with sets the value of a record, and returns the changed map. It replaces the affected chunk instead of changing it,
+// because older views may share the chunk.
 func (s *sparse[T]) with(e *edit, at topic.Offset, v T) *sparse[T] {
 	s = s.editable(e)
 	s.bytes += v.size()
+
+	// An offset after all others goes into the last chunk. If that is full, a new chunk begins instead of a split, so
+	// rising offsets leave full chunks behind.
 	i := s.chunk(at)
-	if i == len(s.chunks) { // after all others
+	if i == len(s.chunks) {
 		i--
 		if i < 0 || len(s.chunks[i]) == chunkItems {
 			s.chunks = append(s.chunks, []item[T]{{at, v}})
@@ -122,52 +128,55 @@ func (s *sparse[T]) with(e *edit, at topic.Offset, v T) *sparse[T] {
 		}
 	}
 
-	c := s.chunks[i]
-	j, ok := place(c, at)
+	chunk := s.chunks[i]
+	j, ok := searchChunk(chunk, at)
 	if ok {
-		s.bytes -= c[j].v.size()
-		c = slices.Clone(c)
-		c[j].v = v
-		s.chunks[i] = c
+		s.bytes -= chunk[j].v.size()
+		chunk = slices.Clone(chunk)
+		chunk[j].v = v
+		s.chunks[i] = chunk
 		return s
 	}
 
 	s.count++
-	c = slices.Concat(c[:j], []item[T]{{at, v}}, c[j:])
-	if len(c) <= chunkItems {
-		s.chunks[i] = c
+	chunk = slices.Concat(chunk[:j], []item[T]{{at, v}}, chunk[j:])
+	if len(chunk) <= chunkItems {
+		s.chunks[i] = chunk
 		return s
 	}
 
-	half := len(c) / 2
-	s.chunks = slices.Replace(s.chunks, i, i+1, slices.Clone(c[:half]), slices.Clone(c[half:]))
+	half := len(chunk) / 2
+	s.chunks = slices.Replace(s.chunks, i, i+1, slices.Clone(chunk[:half]), slices.Clone(chunk[half:]))
 	return s
 }
 
-// without removes the records [from, end).
+// without removes the records [from, end), and returns the changed map, or nil if it is empty. It copies the map only
+// if there is something to remove.
 func (s *sparse[T]) without(e *edit, from, end topic.Offset) *sparse[T] {
 	if s == nil {
 		return nil
 	}
 
-	i := s.chunk(from)
-	k, kept := i, [][]item[T](nil)
-	for ; k < len(s.chunks) && s.chunks[k][0].at < end; k++ {
-		c := s.chunks[k]
-		a, _ := place(c, from)
-		b, _ := place(c, end)
-		if a == b {
-			kept = append(kept, c)
+	// The chunks from first to next-1 overlap the range. kept collects what remains of them.
+	first := s.chunk(from)
+	next := first
+	var kept [][]item[T]
+	for ; next < len(s.chunks) && s.chunks[next][0].at < end; next++ {
+		chunk := s.chunks[next]
+		lo, _ := searchChunk(chunk, from)
+		hi, _ := searchChunk(chunk, end)
+		if lo == hi {
+			kept = append(kept, chunk)
 			continue
 		}
 
 		s = s.editable(e)
-		for _, gone := range c[a:b] {
+		for _, gone := range chunk[lo:hi] {
 			s.bytes -= gone.v.size()
 		}
 
-		s.count -= b - a
-		if left := slices.Concat(c[:a], c[b:]); len(left) > 0 {
+		s.count -= hi - lo
+		if left := slices.Concat(chunk[:lo], chunk[hi:]); len(left) > 0 {
 			kept = append(kept, left)
 		}
 	}
@@ -175,8 +184,8 @@ func (s *sparse[T]) without(e *edit, from, end topic.Offset) *sparse[T] {
 	switch {
 	case s.count == 0:
 		return nil
-	case s.edit == e:
-		s.chunks = slices.Replace(s.chunks, i, k, kept...)
+	case s.edit == e: // Otherwise nothing was removed, and s is still shared.
+		s.chunks = slices.Replace(s.chunks, first, next, kept...)
 	}
 	return s
 }

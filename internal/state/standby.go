@@ -2,8 +2,9 @@ package state
 
 import "github.com/waxwing-mq/waxwing/internal/codec"
 
-// SetStandby adds a node as a standby, even one that was removed, or makes a member one. It also sets the address. The
-// mark ends only when the node is removed or recovered. Repeating it changes nothing.
+// SetStandby adds a node as a standby, even a node that was removed, or turns a member into a standby. It also sets the
+// peer address. A node stays a standby until it is removed, or a cluster is recovered from it. Repeating the command
+// changes nothing.
 type SetStandby struct {
 	Node string
 	Peer string
@@ -24,8 +25,9 @@ func (m *Machine) onSetStandby(c *SetStandby, e *Effects) (r Result) {
 		r = m.onSetMember(&SetMember{Member: next}, e)
 	}
 
-	if next, _ = m.next.Member(c.Node); r.Status.Done() && !next.Standby {
-		if next.EncryptionKey != (EncryptionKey{}) { // it may have copies of the ticket keys
+	next, _ = m.next.Member(c.Node)
+	if r.Status.Done() && !next.Standby {
+		if next.EncryptionKey != (EncryptionKey{}) { // As a voter, the node may have got copies of the ticket keys.
 			m.dropTickets(e)
 		}
 		next.Standby = true
@@ -53,14 +55,14 @@ func standbyItem(node *string) itemFields {
 	return func(f *codec.Fields) { codec.Str(f, node, nodeBytesMax) }
 }
 
-func (r *restorer) standby(c *codec.Cursor) error {
+func (r *restorer) readStandby(c *codec.Cursor) error {
 	var node string
 	if !read(c, standbyItem(&node)) {
 		return nil
 	}
 
-	m, there := r.m.next.Member(node)
-	if !there || m.Removed || node <= r.lastStandby {
+	m, exists := r.m.next.Member(node)
+	if !exists || m.Removed || node <= r.lastStandby {
 		return checkpointError("the standby %q is no member, or out of order", node)
 	}
 

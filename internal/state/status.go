@@ -2,20 +2,20 @@ package state
 
 import "strconv"
 
-// Status says how a command ended. Every status but StatusOK and StatusDuplicate means that nothing was changed, except
-// for Settle and CreateTopics, which can be applied in part.
+// Status says how a command ended. Every status but StatusOK and StatusDuplicate means that the command had no effect.
+// Settle, SettleSkipped, DetachLeases, CreateTopics and ReviewQueue are exceptions: they can be applied in part.
 type Status uint8
 
 // Statuses.
 const (
-	StatusOK            Status = iota // done, or already so
+	StatusOK            Status = iota // done, or the state already was as requested
 	StatusDuplicate                   // publish: these records are in the log already, at Offset
 	StatusNotFound                    // no such topic, partition (it may have been deleted) or entry
 	StatusExists                      // create: a topic of this name with other settings
 	StatusRecreated                   // the topic or partition has another incarnation
 	StatusSequence                    // publish: neither the next sequence nor a repeat inside the window
 	StatusFenced                      // publish: a higher epoch of this producer exists
-	StatusConflict                    // the version to compare is not the current one (Version says which is)
+	StatusConflict                    // the command expects another version, offset or state
 	StatusLimit                       // a count or size limit; Text names it
 	StatusInvalid                     // the command makes no sense; Text says why
 	StatusDenied                      // issue a certificate: the token cannot be used

@@ -8,8 +8,8 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/codec"
 )
 
-// Whoever has a ticket key can forge TLS sessions. So the state holds ticket keys only in encrypted form: one copy for
-// each node, which that node alone can decrypt. Package identity encrypts and decrypts; here they are bytes.
+// A ticket key is enough to forge TLS sessions. So the state holds ticket keys only in encrypted form: one copy for
+// each node, which that node alone can decrypt. Package identity encrypts and decrypts; here they are opaque bytes.
 
 // TicketKeyTTL is the log time after which a ticket key is gone.
 const TicketKeyTTL = 24 * time.Hour
@@ -35,7 +35,7 @@ type TicketKey struct {
 // TicketCopy is a ticket key, encrypted for one node.
 type TicketCopy struct {
 	Node       string
-	To         EncryptionKey // with which it was encrypted
+	To         EncryptionKey // the public key that the copy was encrypted with
 	Ciphertext []byte        // read-only
 }
 
@@ -78,9 +78,9 @@ func (c *SetTicketKey) fields(f *codec.Fields) {
 }
 
 func (m *Machine) onSetEncryptionKey(c *SetEncryptionKey, e *Effects) Result {
-	old, there := m.next.members.get(c.Node)
+	old, exists := m.next.members.get(c.Node)
 	switch {
-	case !there:
+	case !exists:
 		return Result{Status: StatusNotFound, Text: fmt.Sprintf("node %q is not known", c.Node)}
 	case old.Removed:
 		return Result{Status: StatusConflict, Text: fmt.Sprintf("node %s was removed", c.Node)}
@@ -95,11 +95,14 @@ func (m *Machine) onSetEncryptionKey(c *SetEncryptionKey, e *Effects) Result {
 	return Result{Status: StatusOK}
 }
 
+// onSetTicketKey makes a key the newest ticket key.
 func (m *Machine) onSetTicketKey(c *SetTicketKey, e *Effects) Result {
 	var r Result
 	switch {
 	case c.Number != m.next.ticketNumber+1:
-		r.Status, r.Text = StatusConflict, fmt.Sprintf("the last ticket key has number %d", m.next.ticketNumber)
+		// Another key came first, or dropTickets has raised the number since the leader prepared this one.
+		r.Status = StatusConflict
+		r.Text = fmt.Sprintf("the last ticket key has number %d", m.next.ticketNumber)
 		return r
 	case len(c.Copies) == 0:
 		r.Status = StatusInvalid
@@ -107,15 +110,19 @@ func (m *Machine) onSetTicketKey(c *SetTicketKey, e *Effects) Result {
 		return r
 	}
 
+	// A node may have been removed, or have changed its key, since the leader encrypted the copies.
 	for i := range c.Copies {
 		encrypted := &c.Copies[i]
-		if member, _ := m.next.members.get(encrypted.Node); member.Removed ||
-			member.EncryptionKey == (EncryptionKey{}) || member.EncryptionKey != encrypted.To {
-			r.Status, r.Text = StatusConflict, fmt.Sprintf("node %q has no such key", encrypted.Node)
+		member, _ := m.next.members.get(encrypted.Node)
+		hasKey := !member.Removed && member.EncryptionKey != (EncryptionKey{})
+		if !hasKey || member.EncryptionKey != encrypted.To {
+			r.Status = StatusConflict
+			r.Text = fmt.Sprintf("node %q has no such key", encrypted.Node)
 			return r
 		}
 	}
 
+	// Recent keys stay, so that the tickets made with them still work. The list is new, because views share the old one.
 	keys := []TicketKey{{Number: c.Number, AtMs: m.next.timeMs, Copies: c.Copies}}
 	for _, k := range m.next.tickets {
 		if len(keys) < ticketKeysMax && m.next.timeMs-k.AtMs < TicketKeyTTL.Milliseconds() {

@@ -12,35 +12,35 @@ import (
 
 // Limits of the commands of the tier.
 const (
-	TierChangesMax = 1_000 // about 200 KiB
-	TierObjectsMax = 64    // that one change adds
-	TierMarksMax   = 1_100 // one for each day of three years
+	TierChangesMax = 1_000 // changes in one command: about 200 KiB
+	TierObjectsMax = 64    // objects that one change adds
+	TierMarksMax   = 1_100 // enough for one a day for three years
 )
 
 // TierObject names an object of a partition in the bucket. Package tier has the formats.
 type TierObject struct {
-	Cluster string // that wrote it
+	Cluster string // the ID of the cluster that wrote the object
 	At      uint64 // the last entry that its writer had applied
 	Writer  WriterID
 	Random  uint32
 }
 
-// TierPart is a range of an object.
+// ObjectRange is a range of bytes in an object, with their hash.
 type TierPart struct {
 	TierObject
 	Pos, Size int64
 	Sum       [32]byte // SHA-256 of the stored bytes
 }
 
-// Fields visits the part.
-func (p *TierPart) Fields(f *codec.Fields) {
-	codec.Str(f, &p.Cluster, clusterIDBytesMax)
-	codec.Uint(f, &p.At)
-	codec.Uint(f, &p.Writer)
-	codec.Uint(f, &p.Random)
-	codec.UintMax(f, &p.Pos, math.MaxUint32)
-	codec.UintMax(f, &p.Size, math.MaxInt32)
-	f.Fixed(p.Sum[:])
+// Fields encodes or decodes the range.
+func (r *TierPart) Fields(f *codec.Fields) {
+	codec.Str(f, &r.Cluster, clusterIDBytesMax)
+	codec.Uint(f, &r.At)
+	codec.Uint(f, &r.Writer)
+	codec.Uint(f, &r.Random)
+	codec.UintMax(f, &r.Pos, math.MaxUint32)
+	codec.UintMax(f, &r.Size, math.MaxInt32)
+	f.Fixed(r.Sum[:])
 }
 
 // TierKey is the secret from which the keys of objects are derived.
@@ -52,18 +52,18 @@ func (TierKey) Format(f fmt.State, _ rune) { fmt.Fprint(f, "(key)") }
 // MarshalText keeps the key out of logs in JSON.
 func (TierKey) MarshalText() ([]byte, error) { return []byte("(key)"), nil }
 
-// Tier describes the records of a partition that only the bucket has: those from Partition.Low to End-1. Its size has a
-// limit that does not depend on how many they are. It is never changed in place.
+// Tier describes the records of a partition that only the bucket has: those from Partition.Low to End-1. The size of
+// this description is bounded, however many records there are. It is never changed in place.
 type Tier struct {
 	Key     TierKey
 	Links   []TierLink    // the oldest first; there is at least one
-	Lost    []OffsetRange // that an administrator has given up, in order
-	Bytes   uint64        // of stored batches, in whole blocks; too high while Counted differs from Gone
-	Counted topic.Offset  // what Gone returned when Bytes was last counted
+	Lost    []OffsetRange // the ranges that an administrator has given up, in order
+	Bytes   uint64        // the size of the stored batches, in whole blocks; too high while Counted differs from Gone
+	Counted topic.Offset  // the result of Gone when Bytes was last counted
 	FirstMs int64         // no record was appended earlier; log time
 
-	// Replaced has the object from which the first one was copied, if it was. That stays in the bucket for a while, and
-	// stands in if a replica of the bucket lacks the copy.
+	// Replaced is set if the first object was rewritten without its deleted records, and links to the original. The
+	// original stays in the bucket for a while, and is read if a replica of the bucket lacks the copy yet.
 	Replaced []TierLink
 
 	// These follow from Links.
@@ -72,7 +72,7 @@ type Tier struct {
 	MaxMs  int64 // no record has a larger timestamp
 }
 
-// Fields visits the tier.
+// Fields encodes or decodes the tier.
 func (t *Tier) Fields(f *codec.Fields) {
 	f.Fixed(t.Key[:])
 	TierLinksFields(f, &t.Links, TierLinksMax)
@@ -87,7 +87,7 @@ func (t *Tier) Fields(f *codec.Fields) {
 	}
 }
 
-// setLinks sets the links, and all that follows from them.
+// setLinks sets the links, and the fields that are derived from them.
 func (t *Tier) setLinks(links []TierLink) {
 	t.Links = links
 	t.MaxMs = 0
@@ -121,6 +121,8 @@ func (t *Tier) Trimmed(low topic.Offset) *Tier {
 		rest.Replaced = nil
 	}
 
+	// Old objects may have no link. If low lies in such a gap, only the objects up to the previous link are certain to be
+	// gone.
 	if first := &t.Links[kept]; first.Base <= low {
 		rest.Bytes = min(t.Bytes, first.Bytes+t.BytesAfter(first))
 	} else if kept > 0 {
@@ -142,29 +144,32 @@ func (p *partition) local() topic.Offset { return (&Partition{Low: p.low, Tier: 
 
 // Tiering is what a cluster knows about its tier as a whole.
 type Tiering struct {
-	ID      string     // random; an object with this name marks the bucket. "" = nothing was ever offloaded
-	Changed uint64     // the entry of the last ChangeTiers
+	// ID is random, and names the marker object that identifies the bucket. It is empty if nothing was ever offloaded.
+	ID string
+
+	Changed uint64     // the index of the entry with the last ChangeTiers
 	Marks   []TierMark // the oldest first; never changed in place
-	Swept   uint64     // the Index of the last mark after which a sweep has ended
+	Swept   uint64     // the Index of the newest snapshot after which a sweep has finished
 }
 
-// TierMark is a copy, in the bucket, of all tiers as of one entry. No later state needs an object that was begun before
-// that entry, and that the copy does not lead to.
+// GCSnapshot refers to a copy of all tiers as of one entry, which is stored in the bucket for garbage collection. If an
+// object's upload began before that entry and the snapshot does not lead to it, no later state needs the object
+// (docs/decisions/0850).
 type TierMark struct {
-	Index  uint64
+	Index  uint64 // the index of that entry
 	TimeMs int64
 	Key    TierKey
-	Part   TierPart
+	Part   TierPart // where the copy is stored
 }
 
-func (t *TierMark) fields(f *codec.Fields) {
-	codec.Uint(f, &t.Index)
-	codec.UintMax(f, &t.TimeMs, timeMsMax)
-	f.Fixed(t.Key[:])
-	t.Part.Fields(f)
+func (s *TierMark) fields(f *codec.Fields) {
+	codec.Uint(f, &s.Index)
+	codec.UintMax(f, &s.TimeMs, timeMsMax)
+	f.Fixed(s.Key[:])
+	s.Part.Fields(f)
 }
 
-// LastMark returns the newest mark, or the zero value.
+// LastGCSnapshot returns the newest snapshot, or the zero value.
 func (t *Tiering) LastMark() TierMark {
 	if len(t.Marks) == 0 {
 		return TierMark{}
@@ -175,11 +180,12 @@ func (t *Tiering) LastMark() TierMark {
 // Tiering returns the state of the tier as a whole.
 func (v *View) Tiering() *Tiering { return &v.tiering }
 
-// TierBytes returns the size of the records that only the bucket has, and in how many partitions they are.
+// TierBytes returns the size of the records that only the bucket has, and the number of partitions with such records.
 func (v *View) TierBytes() (bytes uint64, partitions int) {
 	if v.tiering.ID == "" {
 		return 0, 0
 	}
+
 	for p := range v.parts.all() {
 		if p.Tier != nil {
 			bytes += p.Tier.Bytes
@@ -189,7 +195,8 @@ func (v *View) TierBytes() (bytes uint64, partitions int) {
 	return bytes, partitions
 }
 
-// BeginTiering ties the cluster to the bucket that has the marker of an ID. It fails while another bucket has records.
+// BeginTiering ties the cluster to the bucket whose marker object has this ID. It fails while records of the cluster
+// are in another bucket.
 type BeginTiering struct{ ID string }
 
 func (c *BeginTiering) fields(f *codec.Fields) { codec.Str(f, &c.ID, clusterIDBytesMax) }
@@ -198,21 +205,23 @@ func (m *Machine) onBeginTiering(c *BeginTiering, _ *Effects) Result {
 	if c.ID == m.next.tiering.ID {
 		return Result{}
 	}
+
 	for _, part := range m.parts {
 		if part.tier != nil {
 			return Result{Status: StatusConflict, Text: "another bucket has records of this cluster"}
 		}
 	}
+
 	m.next.tiering = Tiering{ID: c.ID}
 	return Result{}
 }
 
-// ChangeTiers gives partitions new tiers, whose objects are in the bucket. Where a tier grows, the disks drop the
-// records. A change is left out if its partition is gone, has another tier than expected, or is no longer tiered.
-// Result.Count is the number of the others.
+// ChangeTiers updates the tiers of partitions, after their new objects were uploaded. Where a tier grows, the disks
+// drop the records. A change is left out if its partition is gone, has another tier than expected, or is no longer
+// tiered. Result.Count is the number of changes that were applied.
 type ChangeTiers struct {
-	ID      string // as in Tiering
-	At      uint64 // as in the names of the new objects; the command fails after a later mark
+	ID      string // must equal Tiering.ID
+	At      uint64 // TierObject.At of the new objects; the command fails if a GCSnapshot is newer
 	Changes []TierChange
 }
 
@@ -220,10 +229,11 @@ type ChangeTiers struct {
 type TierChange struct {
 	Partition topic.PartitionID
 	Key       TierKey
-	Before    topic.Offset // the End of the tier that it changes; 0 = there is none
-	Low       topic.Offset // records below it are deleted
+	Before    topic.Offset // the End that the tier must have before the change; 0 if there must be no tier
+	Low       topic.Offset // Records below this offset are deleted.
 
-	// Objects continue the tier. Or there is a single one that begins at Low, and is a copy of Replaced.
+	// Normally, Objects are appended to the tier. If the first object was rewritten instead, Objects has only the copy,
+	// which begins at Low, and Replaced has the original.
 	Objects, Replaced []TierLink
 
 	// The new values of the tier.
@@ -232,7 +242,7 @@ type TierChange struct {
 	FirstMs int64
 }
 
-// Changed returns what becomes of a tier, which may be nil. The result is neither trimmed nor thinned.
+// Changed returns the tier old, which may be nil, with the change applied. The result is neither trimmed nor thinned.
 func (c *TierChange) Changed(old *Tier) *Tier {
 	t := &Tier{Key: c.Key, Bytes: c.Bytes, Counted: c.Counted, FirstMs: c.FirstMs}
 	if old != nil {
@@ -252,6 +262,7 @@ func (c *TierChange) Changed(old *Tier) *Tier {
 	return t
 }
 
+// replacesFirst reports whether the change replaces the tier's first object, instead of appending objects.
 func (c *TierChange) replacesFirst() bool {
 	return len(c.Objects) == 1 && c.Objects[0].Next <= c.Before
 }
@@ -273,6 +284,7 @@ func (c *ChangeTiers) fields(f *codec.Fields) {
 }
 
 func (m *Machine) onChangeTiers(c *ChangeTiers, e *Effects) (r Result) {
+	// An upload that began before the newest GC snapshot is not in it, so a sweep may delete its objects as garbage.
 	if t := &m.next.tiering; c.ID == "" || c.ID != t.ID || c.At < t.LastMark().Index {
 		return Result{Status: StatusConflict, Text: "the objects are in another bucket, or may have been swept"}
 	}
@@ -285,11 +297,13 @@ func (m *Machine) onChangeTiers(c *ChangeTiers, e *Effects) (r Result) {
 			continue
 		}
 
+		// Storage sees an ordinary trim, but the partition's low offset stays: readers get the records from the bucket.
 		changed := change.Changed(part.tier)
 		if changed.End > part.local() {
 			e.Trimmed = append(e.Trimmed, LowOffset{part.id, changed.End})
 		}
 
+		// Retention may have raised the low offset during the upload, so the new tier is trimmed to the current one.
 		m.trim(part, change.Low, e)
 		part.tier = changed.Trimmed(part.low)
 		m.markDirty(part)
@@ -300,16 +314,16 @@ func (m *Machine) onChangeTiers(c *ChangeTiers, e *Effects) (r Result) {
 	return r
 }
 
-// mayChangeTier reports whether a change was made for the tier that the partition has, and leaves no hole in it.
+// mayChangeTier reports whether a change was prepared for the partition's current tier, and leaves no gap in it.
 func (m *Machine) mayChangeTier(part *partition, c *TierChange) bool {
 	switch {
-	case c.Low > part.local():
+	case c.Low > part.local(): // The change would delete records that are only on the disks.
 		return false
 	case part.tier == nil && c.Before != 0:
 		return false
 	case part.tier != nil && (c.Before != part.tier.End || c.Key != part.tier.Key):
 		return false
-	case len(c.Objects) == 0:
+	case len(c.Objects) == 0: // The change only trims the tier, or corrects its size.
 		return part.tier != nil
 	case c.replacesFirst():
 		return c.Objects[0].Base == c.Low && c.Low < c.Objects[0].Next
@@ -323,15 +337,17 @@ func (m *Machine) mayChangeTier(part *partition, c *TierChange) bool {
 		end = object.Next
 	}
 
+	// Records of open transactions must stay on the disks, because their outcome is not known yet.
 	tiered := m.next.TopicByIncarnation(part.incarnation).Spec.Tiered
 	return tiered && end > part.local() && end <= m.next.Stable(part.id)
 }
 
-// MarkTiers adds a mark, unless its Index is 0, and forgets others. It fails if a tier has changed since that entry.
+// ChangeGCSnapshots adds a GCSnapshot, forgets old ones, and records the progress of sweeps. Adding fails if any tier
+// has changed since the snapshot's entry.
 type MarkTiers struct {
-	ID     string // as in Tiering
-	Add    TierMark
-	Forget []uint64 // by Index; the newest one stays
+	ID     string   // must equal Tiering.ID
+	Add    TierMark // ignored if its Index is 0
+	Forget []uint64 // the Index of each snapshot to forget; the newest snapshot always stays
 	Swept  uint64   // raises Tiering.Swept
 }
 
@@ -342,30 +358,35 @@ func (c *MarkTiers) fields(f *codec.Fields) {
 	codec.Uint(f, &c.Swept)
 }
 
-func (m *Machine) onMarkTiers(c *MarkTiers, _ *Effects) Result {
+func (m *Machine) onChangeGCSnapshots(c *MarkTiers, _ *Effects) Result {
 	t := &m.next.tiering
 	last := t.LastMark().Index
-	marks := slices.DeleteFunc(slices.Clone(t.Marks), func(mark TierMark) bool {
-		return mark.Index != last && slices.Contains(c.Forget, mark.Index)
+	snapshots := slices.DeleteFunc(slices.Clone(t.Marks), func(snapshot TierMark) bool {
+		return snapshot.Index != last && slices.Contains(c.Forget, snapshot.Index)
 	})
+
+	// A snapshot from before the last ChangeTiers could lack objects that are in use, and a sweep would delete them.
 	adds := c.Add.Index > 0
-	if c.ID == "" || c.ID != t.ID || adds && (c.Add.Index < t.Changed || c.Add.Index <= last ||
-		c.Add.Index >= m.next.applied || len(marks) == TierMarksMax) {
+	upToDate := c.Add.Index >= t.Changed && c.Add.Index > last && c.Add.Index < m.next.applied
+	mayAdd := upToDate && len(snapshots) != TierMarksMax
+	if c.ID == "" || c.ID != t.ID || adds && !mayAdd {
 		return Result{Status: StatusConflict, Text: "the tier has changed meanwhile"}
-	} else if adds {
-		marks = append(marks, c.Add)
+	}
+	if adds {
+		snapshots = append(snapshots, c.Add)
 	}
 
-	t.Marks = marks
+	t.Marks = snapshots
 	t.Swept = max(t.Swept, min(c.Swept, last))
 	return Result{}
 }
 
-// checkTiered says why a topic cannot have new settings. It has the partitions of its old ones.
+// checkTiered checks a topic's new settings against tiering. partitions are those that the topic has so far.
 func (m *Machine) checkTiered(name topic.Name, partitions []topic.PartitionID, spec *Spec) error {
 	if spec.Tiered && strings.HasPrefix(string(name), "$") {
 		return fmt.Errorf("topic %s belongs to the broker, and cannot be tiered", name)
 	}
+
 	for _, id := range partitions {
 		if (spec.Compact || spec.Queue) && m.parts[id].tier != nil {
 			return fmt.Errorf("topic %s has records in the bucket, so it can be neither compacted nor a queue; purge "+
@@ -385,11 +406,12 @@ func tierItem(id *topic.PartitionID, t *Tier) itemFields {
 	return func(f *codec.Fields) { codec.Uint(f, id); t.Fields(f) }
 }
 
-// tiers writes no chunk if nothing was ever offloaded.
-func (c *Checkpoint) tiers(w *chunkWriter) {
+// writeTiers writes the Tiering and the tier of each partition. It writes no chunk if nothing was ever offloaded.
+func (c *Checkpoint) writeTiers(w *chunkWriter) {
 	if c.view.tiering.ID == "" {
 		return
 	}
+
 	w.begin(chunkTiers)
 	w.put(c.view.tiering.item)
 	for p := range c.view.parts.all() {
@@ -399,23 +421,26 @@ func (c *Checkpoint) tiers(w *chunkWriter) {
 	}
 }
 
-func (r *restorer) tiering(c *codec.Cursor) error {
+func (r *restorer) readTiering(c *codec.Cursor) error {
 	if t := &r.m.next.tiering; read(c, t.item) && t.ID == "" {
 		return checkpointError("the tier has no ID")
 	}
 	return nil
 }
 
-func (r *restorer) tier(c *codec.Cursor) error {
+func (r *restorer) readTier(c *codec.Cursor) error {
 	var id topic.PartitionID
 	t := new(Tier)
 	if !read(c, tierItem(&id, t)) {
 		return nil
 	}
+
 	part := r.m.parts[id]
 	if part == nil || id <= r.lastTier || t.End <= part.low || t.End > part.next {
 		return checkpointError("the tier of partition %d has no partition, does not fit it, or is out of order", id)
 	}
-	part.tier, r.lastTier = t, id
+
+	part.tier = t
+	r.lastTier = id
 	return nil
 }

@@ -8,14 +8,14 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// The tiered partitions share a budget of links, within a range for each of them. A link takes about 100 bytes of a
-// checkpoint.
+// The tiered partitions share a budget of links equally, but each gets from TierLinksMin to TierLinksMax. A link takes
+// about 100 bytes of a checkpoint.
 const (
 	TierLinksMax = 128
 	TierLinksMin = 16
 
 	tierLinksBudget = 32 << 10
-	sparseLinksMax  = 32 // of a partition's links; at most half of them
+	sparseLinksMax  = 32 // the most links that a partition spends on its older objects, and never more than half
 )
 
 // TierLink describes one object with records, and vouches for it with the hash of its table.
@@ -24,19 +24,20 @@ const (
 // repeats the links that the state had when it was written. So the links form a skip list in which many objects lead to
 // each earlier one, and a missing object hides no other (docs/decisions/0850).
 type TierLink struct {
-	Number     uint32       // counts the objects of the tier
+	Number     uint32       // the object's sequence number in the tier
 	Base, Next topic.Offset // the object has the offsets from Base to Next-1
-	Bytes      uint64       // of its stored batches
-	TotalBytes uint64       // of this and all earlier objects, including deleted ones
+	Bytes      uint64       // the size of its stored batches
+	TotalBytes uint64       // the sum of Bytes over this and all earlier objects, including deleted ones
 	LastMs     int64        // the latest append time
 	MaxMs      int64        // the largest timestamp since the link before this one
 	Table      TierPart
 }
 
-// TierLinksFields visits a list of links. It leaves out the cluster of a link if the one before it has the same.
-func TierLinksFields(f *codec.Fields, links *[]TierLink, most int) {
+// TierLinksFields encodes or decodes a list of at most limit links. To save space, a link's cluster ID is stored as
+// empty if it equals that of the previous link.
+func TierLinksFields(f *codec.Fields, links *[]TierLink, limit int) {
 	cluster := ""
-	codec.Packed(f, links, most, func(l *TierLink, f *codec.Fields) {
+	codec.Packed(f, links, limit, func(l *TierLink, f *codec.Fields) {
 		codec.Uint(f, &l.Number)
 		codec.UintMax(f, &l.Base, math.MaxInt64)
 		codec.UintMax(f, &l.Next, math.MaxInt64)
@@ -44,6 +45,7 @@ func TierLinksFields(f *codec.Fields, links *[]TierLink, most int) {
 		codec.UintMax(f, &l.LastMs, timeMsMax)
 		codec.UintMax(f, &l.MaxMs, math.MaxInt64)
 
+		// Work on a copy: encoding must not write to links that views share.
 		table := l.Table
 		if table.Cluster == cluster {
 			table.Cluster = ""
@@ -60,18 +62,18 @@ func TierLinksFields(f *codec.Fields, links *[]TierLink, most int) {
 	})
 }
 
-// Thinned returns the tier with at most so many links. The first link and the newest ones stay. Between them, the
-// distance of the links grows with their age.
-func (t *Tier) Thinned(most int) *Tier {
-	if len(t.Links) <= most {
+// Thinned returns the tier with at most limit links. The first link and the newest ones stay. Between them, the gaps
+// between links grow with their age.
+func (t *Tier) Thinned(limit int) *Tier {
+	if len(t.Links) <= limit {
 		return t
 	}
 
 	links := slices.Clone(t.Links)
-	dense := most - min(most/2, sparseLinksMax)
-	for len(links) > most {
+	dense := limit - min(limit/2, sparseLinksMax)
+	for len(links) > limit {
 		i := leastUsefulLink(links, len(links)-dense)
-		links[i+1].MaxMs = max(links[i+1].MaxMs, links[i].MaxMs)
+		links[i+1].MaxMs = max(links[i+1].MaxMs, links[i].MaxMs) // The next link now covers this object, too.
 		links = slices.Delete(links, i, i+1)
 	}
 
@@ -80,15 +82,17 @@ func (t *Tier) Thinned(most int) *Tier {
 	return &thinned
 }
 
-// leastUsefulLink returns the link from 1 to end-1 that leaves the smallest hole, in relation to its age.
+// leastUsefulLink returns the index, from 1 to end-1, of the link whose removal leaves the smallest gap in relation to
+// its age.
 func leastUsefulLink(links []TierLink, end int) int {
 	newest := links[len(links)-1].Number
-	hole := func(i int) uint64 { return uint64(links[i+1].Number - links[i-1].Number) }
+	gap := func(i int) uint64 { return uint64(links[i+1].Number - links[i-1].Number) }
 	age := func(i int) uint64 { return uint64(newest-links[i+1].Number) + 1 }
 
 	least := 1
 	for i := 2; i < end; i++ {
-		if hole(i)*age(least) < hole(least)*age(i) {
+		// This compares gap/age without dividing.
+		if gap(i)*age(least) < gap(least)*age(i) {
 			least = i
 		}
 	}
@@ -106,9 +110,9 @@ func (m *Machine) thinTiers() {
 	}
 
 	for _, part := range tiered {
-		most := min(max(tierLinksBudget/len(tiered), TierLinksMin), TierLinksMax)
-		if len(part.tier.Links) > most {
-			part.tier = part.tier.Thinned(most)
+		limit := min(max(tierLinksBudget/len(tiered), TierLinksMin), TierLinksMax)
+		if len(part.tier.Links) > limit {
+			part.tier = part.tier.Thinned(limit)
 			m.markDirty(part)
 		}
 	}

@@ -63,10 +63,10 @@ func (t *Tier) Gone(low topic.Offset) topic.Offset {
 	return gone
 }
 
-// GiveUpRecords declares a range of tiered records lost, so that readers pass over it. The proposer has checked that
-// the bucket cannot give any of them.
+// GiveUpRecords declares a range of tiered records lost, so that readers skip it. The proposer has checked that none of
+// them can be read from the bucket.
 type GiveUpRecords struct {
-	Name      topic.Name // for the list of changes
+	Name      topic.Name // used only by DescribeChanges
 	Partition topic.PartitionID
 	Range     OffsetRange
 	By        string
@@ -97,7 +97,7 @@ func (m *Machine) onGiveUpRecords(c *GiveUpRecords, _ *Effects) Result {
 	return Result{}
 }
 
-// withRange returns a copy of sorted ranges with one more. Those that it touches are joined with it.
+// withRange returns a copy of the sorted ranges with one added. Ranges that overlap or touch it are merged with it.
 func withRange(ranges []OffsetRange, added OffsetRange) []OffsetRange {
 	var before, after []OffsetRange
 	for _, r := range ranges {

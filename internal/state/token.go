@@ -22,14 +22,14 @@ const (
 // Token allows one enrolment. Its secret is never in the log.
 type Token struct {
 	Hash       [32]byte // SHA-256 of the secret
-	Principal  string   // of the certificate to issue
+	Principal  string   // the identity of the certificate to issue
 	Hosts      []string // DNS names and IP addresses of a node
-	LifetimeMs int64    // of the certificate to issue
-	LastDayMs  int64    // when it and its renewals end, unix ms; 0 = never
+	LifetimeMs int64    // the lifetime of that certificate
+	LastDayMs  int64    // when the certificate and all its renewals end, unix ms; 0 means never
 	NoRenew    bool
 	Creator    Certificate
-	CreatorCAs [][32]byte // SHA-256 of the keys of its chain, its issuer first
-	CreatedMs  int64      // by the clock of the node, as in its audit log; unix ms
+	CreatorCAs [][32]byte // SHA-256 of each CA key in the creator's chain, starting with its issuer
+	CreatedMs  int64      // unix ms by the clock of the proposing node, so that it matches the audit log
 	ExpiresMs  int64      // log time, unix ms
 	Used       bool
 	Removed    bool
@@ -70,15 +70,19 @@ func (m *Machine) onCreateToken(c *CreateToken, _ *Effects) Result {
 		return Result{TimeMs: old.ExpiresMs}
 	}
 
+	// At the limit, drop the tokens that cannot be used any more. Otherwise the tokens of a revoked thief could block
+	// enrolment for a day.
 	if !m.hasRoomForToken(c.Token.Creator.Principal) {
 		m.dropExpiredTokens()
-		m.next.tokens.deleteFunc(m.next.creatorRevoked) // or a thief could block enrolment for a day
+		m.next.tokens.deleteFunc(m.next.creatorRevoked)
 	}
 	if !m.hasRoomForToken(c.Token.Creator.Principal) {
 		return Result{Status: StatusLimit, Limit: "tokens", Text: fmt.Sprintf("%d of at most %d tokens have not expired "+
 			"yet, and this identity has used its share; wait until some do", m.next.tokens.len, m.limits.Tokens)}
 	}
-	if m.next.Token(c.Token.ID()) != nil { // the creator chooses the hash, and could hide it behind another token
+
+	// The ID is a prefix of the hash, which the creator chooses. With a duplicate ID, a token could hide behind another.
+	if m.next.Token(c.Token.ID()) != nil {
 		return Result{Status: StatusExists, Text: "another token has the same ID; create a new one"}
 	}
 
@@ -86,12 +90,14 @@ func (m *Machine) onCreateToken(c *CreateToken, _ *Effects) Result {
 	return Result{TimeMs: c.Token.ExpiresMs}
 }
 
-// hasRoomForToken reports whether an identity has created fewer tokens than are free. So it leaves half for the others.
+// hasRoomForToken reports whether an identity has fewer tokens than there are free places. So one identity can take at
+// most half of the places that the others leave.
 func (m *Machine) hasRoomForToken(creator string) bool {
 	free := m.limits.Tokens - m.next.tokens.len
-	if free > m.next.tokens.len {
+	if free > m.next.tokens.len { // No identity can have that many, so there is no need to count.
 		return true
 	}
+
 	for t := range m.next.tokens.all() {
 		if t.Creator.Principal == creator {
 			free--
@@ -100,7 +106,8 @@ func (m *Machine) hasRoomForToken(creator string) bool {
 	return free > 0
 }
 
-// RemoveToken makes a token unusable. It stays until it expires, so that a repeated CreateToken cannot bring it back.
+// RemoveToken makes a token unusable. The token stays in the state until it expires, so that a repeated CreateToken
+// cannot bring it back.
 type RemoveToken struct {
 	Hash [32]byte
 	By   string
@@ -111,15 +118,19 @@ func (c *RemoveToken) fields(f *codec.Fields) {
 	codec.Str(f, &c.By, principalBytesMax)
 }
 
-// UsedToken is the answer to removing a token too late.
+// UsedToken is the error text for removing a token that was used already.
 const UsedToken = "the token was used already; find its certificate with 'waxwing cert ls', and revoke that"
 
 func (m *Machine) onRemoveToken(c *RemoveToken, _ *Effects) Result {
-	if t, ok := m.next.tokens.get(string(c.Hash[:])); ok && t.Used {
-		return Result{Status: StatusConflict, Text: UsedToken}
-	} else if ok {
-		m.removeToken(*t)
+	t, ok := m.next.tokens.get(string(c.Hash[:]))
+	if !ok {
+		return Result{}
 	}
+	if t.Used {
+		return Result{Status: StatusConflict, Text: UsedToken}
+	}
+
+	m.removeToken(*t)
 	return Result{}
 }
 
@@ -130,6 +141,7 @@ func (m *Machine) removeToken(t Token) {
 
 // Token finds a token by its ID, or returns nil.
 func (v *View) Token(id string) *Token {
+	// An ID is a prefix of the hash, so only the first token from there on can match. A malformed ID matches none.
 	prefix, _ := hex.DecodeString(id)
 	for t := range v.tokens.from(string(prefix)) {
 		if strings.EqualFold(t.ID(), id) {
@@ -158,7 +170,7 @@ func (m *Machine) dropExpiredTokens() {
 	m.next.tokens.deleteFunc(func(t *Token) bool { return t.ExpiresMs <= m.next.timeMs })
 }
 
-// UnusableToken is the answer to every token that cannot be used.
+// UnusableToken is the error text for every token that cannot be used, whatever the reason.
 const UnusableToken = "the token is unknown, used, removed or expired, or its creator may no longer issue it; get a " +
 	"new one with 'waxwing token create'"
 

@@ -19,8 +19,8 @@ type Topic struct {
 	CreatedMs   int64 // log time, unix ms
 	CreatedBy   string
 	Spec        Spec
-	Partitions  []topic.PartitionID // by number; read-only
-	AddedMs     []int64             // log time of each partition that it got later; read-only
+	Partitions  []topic.PartitionID // in the order of their numbers; read-only
+	AddedMs     []int64             // for each partition added after creation, the log time of that; read-only
 }
 
 // PartitionsAt returns how many partitions the topic had at the end of a millisecond of log time.
@@ -36,7 +36,7 @@ type CreateTopic struct {
 	Spec          Spec
 	IfNotExists   bool
 	By            string
-	TopicsMax     uint64 // the proposing node's limit on topics; 0 = only the machine's
+	TopicsMax     uint64 // the proposing node's limit on topics; with 0, only the machine's limit applies
 	PartitionsMax uint64 // the same for partitions of all topics
 }
 
@@ -74,7 +74,7 @@ func (c *CreateTopics) fields(f *codec.Fields) {
 // same key may then go to another partition.
 type AlterTopic struct {
 	Name          topic.Name
-	Incarnation   topic.Incarnation // 0 = any
+	Incarnation   topic.Incarnation // the expected incarnation; 0 accepts any
 	Spec          Spec
 	Reset         []string
 	By            string
@@ -92,7 +92,7 @@ func (c *AlterTopic) fields(f *codec.Fields) {
 // DeleteTopic removes a topic and its partitions for ever.
 type DeleteTopic struct {
 	Name        topic.Name
-	Incarnation topic.Incarnation // 0 = any
+	Incarnation topic.Incarnation // the expected incarnation; 0 accepts any
 	By          string
 }
 

@@ -9,19 +9,25 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
+// onCreateTopic creates a topic with a new incarnation, which distinguishes it from deleted topics of the same name.
 func (m *Machine) onCreateTopic(c *CreateTopic, e *Effects) Result {
 	if _, err := topic.ParseName(string(c.Name)); err != nil {
 		return Result{Status: StatusInvalid, Text: err.Error()}
 	}
 
+	// The defaults are filled in first, because an existing topic is compared with the complete settings.
 	spec := c.Spec
 	if err := cmp.Or(setting.Topic.Complete(&spec, m.next.clusterVersion), m.checkTiered(c.Name, nil, &spec)); err != nil {
 		return Result{Status: StatusInvalid, Text: err.Error()}
 	}
+
+	// An existing topic is handled before the limits, so that a repeat succeeds even at the limit.
 	if t, ok := m.next.Topic(c.Name); ok {
-		return existing(t, spec, c.IfNotExists)
+		return resultForExisting(t, spec, c.IfNotExists)
 	}
-	if r, ok := m.room(c.By, 1, c.TopicsMax, spec.Partitions, c.PartitionsMax, spec.Partitions); !ok || m.trial {
+
+	r, ok := m.checkTopicLimits(c.By, 1, c.TopicsMax, spec.Partitions, c.PartitionsMax, spec.Partitions)
+	if !ok || m.dryRun {
 		return r
 	}
 
@@ -34,7 +40,7 @@ func (m *Machine) onCreateTopic(c *CreateTopic, e *Effects) Result {
 	}
 
 	m.next.nextIncarnation++
-	m.grow(t)
+	m.addPartitions(t)
 	m.setTopic(t, e)
 	m.next.generation++
 	return Result{Status: StatusOK, Created: true, Incarnation: t.Incarnation, Topic: t}
@@ -54,7 +60,7 @@ func (m *Machine) onCreateTopics(c *CreateTopics, e *Effects) Result {
 			}
 		case r.Created:
 			created = append(created, topic.Offset(i))
-		case r.Topic == nil: // a trial would create it, so the command is not in vain
+		case r.Topic == nil: // A dry run would create this topic, so the command is worth proposing.
 			return r
 		}
 	}
@@ -63,8 +69,8 @@ func (m *Machine) onCreateTopics(c *CreateTopics, e *Effects) Result {
 	return result
 }
 
-// existing answers a command that creates a topic which exists.
-func existing(t *Topic, want Spec, ifNotExists bool) Result {
+// resultForExisting answers a command that creates a topic which exists already.
+func resultForExisting(t *Topic, want Spec, ifNotExists bool) Result {
 	r := Result{Status: StatusOK, Incarnation: t.Incarnation, Topic: t}
 	if !ifNotExists && t.Spec != want {
 		r.Status = StatusExists
@@ -74,9 +80,10 @@ func existing(t *Topic, want Spec, ifNotExists bool) Result {
 	return r
 }
 
-// onAlterTopic applies the change to a copy of the topic.
+// onAlterTopic changes the settings of a topic, and adds partitions if their number grows. It changes a copy, because
+// views share the old topic.
 func (m *Machine) onAlterTopic(c *AlterTopic, e *Effects) Result {
-	old, r, ok := m.lookup(c.Name, c.Incarnation)
+	old, r, ok := m.findTopic(c.Name, c.Incarnation)
 	if !ok {
 		return r
 	}
@@ -91,20 +98,26 @@ func (m *Machine) onAlterTopic(c *AlterTopic, e *Effects) Result {
 
 	err = cmp.Or(err, m.checkTiered(t.Name, t.Partitions, &t.Spec))
 	if err := cmp.Or(err, setting.CheckPartitions(t.Name, have, &t.Spec)); err != nil {
-		r.Status, r.Text = StatusInvalid, err.Error()
+		r.Status = StatusInvalid
+		r.Text = err.Error()
 		return r
 	}
+
+	// A repeat changes nothing, and wakes no watcher.
 	if t.Spec == old.Spec {
 		r.Topic = old
 		return r
 	}
 
+	// New partitions count towards the limits of the topic's creator, not of the caller.
 	if t.Spec.Partitions > have {
-		if r, ok := m.room(old.CreatedBy, 0, 0, t.Spec.Partitions-have, c.PartitionsMax, t.Spec.Partitions); !ok || m.trial {
+		added := t.Spec.Partitions - have
+		if r, ok := m.checkTopicLimits(old.CreatedBy, 0, 0, added, c.PartitionsMax, t.Spec.Partitions); !ok || m.dryRun {
 			return r
 		}
-		m.grow(&t)
-		t.AddedMs = slices.Concat(t.AddedMs, slices.Repeat([]int64{m.next.timeMs}, int(t.Spec.Partitions-have)))
+
+		m.addPartitions(&t)
+		t.AddedMs = slices.Concat(t.AddedMs, slices.Repeat([]int64{m.next.timeMs}, int(added)))
 		m.next.generation++
 	}
 
@@ -113,20 +126,25 @@ func (m *Machine) onAlterTopic(c *AlterTopic, e *Effects) Result {
 	return r
 }
 
+// onDeleteTopic removes a topic with the offsets, attachments, windows, cursors and scheduled records that refer to it.
+// Storage learns from the effects that it may delete the records.
 func (m *Machine) onDeleteTopic(c *DeleteTopic, e *Effects) Result {
-	t, r, ok := m.lookup(c.Name, c.Incarnation)
-	if !ok || m.trial {
+	t, r, ok := m.findTopic(c.Name, c.Incarnation)
+	if !ok || m.dryRun {
 		return r
 	}
 
-	m.dropCommittedOffsets(t)
+	m.dropCommittedOffsets(t) // This looks up the partitions, so it must come before they are deleted.
 	attacher{m}.followTopic(t.Name, false)
 	m.next.topics.delete(t.Name)
 	m.next.incarnations.set(t.Incarnation, nil)
 	m.usage.topics.add(t.CreatedBy, -1)
 	m.usage.partitions.add(t.CreatedBy, -len(t.Partitions))
+
+	// Cursors that this entry has changed must be in the tree, or they would come back when the entry ends. The loop
+	// iterates over a frozen copy, because it deletes from the tree.
 	m.flushCursors()
-	cursors := m.next.cursors // as they were, to walk through
+	cursors := m.next.cursors
 	m.next.cursors.freeze()
 
 	for _, id := range t.Partitions {
@@ -135,12 +153,12 @@ func (m *Machine) onDeleteTopic(c *DeleteTopic, e *Effects) Result {
 		m.next.parts.delete(id)
 		m.next.nextOffsets.set(id, 0)
 
-		// also the groups' cursors in it
-		for key, c := range cursors.entries(cursorKey{partition: id}.inTree()) {
+		// Cursors are sorted by partition, so those of all groups in this partition are adjacent.
+		for key, c := range cursors.entries(cursorKey{partition: id}.treeKey()) {
 			if readCursorKey(key).partition != id {
 				break
 			}
-			m.usage.forget(readCursorKey(key), c)
+			m.usage.dropCursor(readCursorKey(key), c)
 			m.next.cursors.delete(key)
 		}
 	}
@@ -153,13 +171,14 @@ func (m *Machine) onDeleteTopic(c *DeleteTopic, e *Effects) Result {
 	return r
 }
 
-// lookup finds the topic that a command names. If ok is false, r is the answer; otherwise r is an OK that the caller
+// findTopic finds the topic that a command names. If ok is false, r is the answer; otherwise r is an OK that the caller
 // completes.
-func (m *Machine) lookup(name topic.Name, want topic.Incarnation) (t *Topic, r Result, ok bool) {
+func (m *Machine) findTopic(name topic.Name, want topic.Incarnation) (t *Topic, r Result, ok bool) {
 	t, ok = m.next.Topic(name)
 	if !ok {
 		return nil, Result{Status: StatusNotFound, Text: fmt.Sprintf("no topic %q", name)}, false
 	}
+
 	r.Incarnation = t.Incarnation
 	if want != 0 && want != t.Incarnation {
 		r.Status = StatusRecreated
@@ -169,19 +188,23 @@ func (m *Machine) lookup(name topic.Name, want topic.Incarnation) (t *Topic, r R
 	return t, r, true
 }
 
-// room checks the limits before an identity gets topics and partitions. perTopic is the number of partitions that one
-// topic would have. The tighter limit of the proposer's and the machine's counts.
-func (m *Machine) room(by string, topics int, topicsMax uint64, partitions uint32, partitionsMax uint64,
+// checkTopicLimits checks whether an identity may create more topics and partitions. perTopic is the number of
+// partitions that the topic would have. topicsMax and partitionsMax are the proposer's limits, which apply if they are
+// below the machine's.
+func (m *Machine) checkTopicLimits(by string, topics int, topicsMax uint64, partitions uint32, partitionsMax uint64,
 	perTopic uint32) (Result, bool) {
 	all := tighter(m.limits.Topics, topicsMax)
-	if r, ok := m.usage.topics.check(by, topics, all, half(all), LimitTopics, "topics"); !ok {
+	if r, ok := m.usage.topics.check(by, topics, all, identityLimit(all), LimitTopics, "topics"); !ok {
 		return r, false
 	}
+
 	if int64(perTopic) > int64(m.limits.TopicPartitions) {
-		return full(LimitPartitions, "at most %d partitions in a topic", m.limits.TopicPartitions), false
+		return limitReached(LimitPartitions, "at most %d partitions in a topic", m.limits.TopicPartitions), false
 	}
+
 	all = tighter(m.limits.Partitions, partitionsMax)
-	return m.usage.partitions.check(by, int(partitions), all, half(all), LimitPartitions, "partitions in all topics")
+	return m.usage.partitions.check(by, int(partitions), all, identityLimit(all), LimitPartitions,
+		"partitions in all topics")
 }
 
 // tighter returns the smaller limit; 0 means no limit.
@@ -192,8 +215,8 @@ func tighter(ours int, theirs uint64) int {
 	return int(theirs)
 }
 
-// grow creates the partitions that t lacks. They count towards the limits of the identity that created the topic.
-func (m *Machine) grow(t *Topic) {
+// addPartitions creates the partitions that t lacks. They count towards the limits of the topic's creator.
+func (m *Machine) addPartitions(t *Topic) {
 	if len(t.Partitions) == 0 {
 		m.usage.topics.add(t.CreatedBy, 1)
 	}

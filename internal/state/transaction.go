@@ -14,30 +14,33 @@ import (
 
 // Times of transactions, in log time.
 const (
-	// TransactionTimeoutMax is the longest timeout. The sequences of an open transaction outlast it (ProducerTTL).
+	// TransactionTimeoutMax is the longest timeout. It is below ProducerTTL, so the sequences of an open transaction do
+	// not expire.
 	TransactionTimeoutMax = 12 * time.Hour
-	// TransactionalIDTTL is how long an id without an open transaction is remembered at least, while there is room.
+
+	// TransactionalIDTTL is how long an id without an open transaction is remembered, unless a limit evicts it.
 	TransactionalIDTTL = 7 * 24 * time.Hour
 )
 
 // TransactionPhase says what has last happened under a transactional id.
 type TransactionPhase uint8
 
-// Phases. A transaction ends in one entry, so there is none between open and its outcome.
+// Phases. One entry ends a transaction, so there is no phase between open and the outcome.
 const (
-	TransactionEmpty TransactionPhase = iota // the producer has begun none yet
+	TransactionEmpty TransactionPhase = iota // The producer has not begun a transaction yet.
 	TransactionOpen
 	TransactionCommitted
 	TransactionAborted
 )
 
-// ProducerEpoch names one instance of a transactional producer. Producer ids are positive; the zero value is nobody.
+// ProducerEpoch names one instance of a transactional producer. Producer ids are positive, so the zero value names
+// none.
 type ProducerEpoch struct {
 	Producer int64
 	Epoch    int
 }
 
-// epochMax is the highest epoch. Kafka's have 16 bits, and its clients do not use the last one.
+// epochMax is the highest producer epoch. Kafka's epochs have 16 bits, and its clients do not use the highest value.
 const epochMax = math.MaxInt16 - 1
 
 func (p *ProducerEpoch) fields(f *codec.Fields) {
@@ -62,18 +65,23 @@ func kafkaProducerID(producer [16]byte) int64 { return int64(binary.BigEndian.Ui
 type Transaction struct {
 	ID            topic.Name
 	Owner         Certificate // has only the principal, unless a transaction is open
-	ProducerEpoch             // all others are fenced
+	ProducerEpoch             // the current instance; all others are fenced
 	TimeoutMs     int64
 	Phase         TransactionPhase
 	ChangedMs     int64  // log time at which the phase began
-	ChangedIndex  uint64 // and its entry, which tells an open transaction from the next one
+	ChangedIndex  uint64 // the entry at which the phase began; it tells an open transaction from the next one
 
-	// retired says that a recovery may have lost what its producer did last. Only a new producer can use the id.
+	// retired says that a recovery may have lost the producer's last requests. Only a new producer can use the id.
 	retired bool
-	// spoiled says that a batch of the open transaction was refused for good. Not every client aborts then.
-	spoiled bool
 
-	before ProducerEpoch // the same instance, if it may not have learnt of its new epoch yet
+	// abortOnly says that a batch of the open transaction was refused for good. Not every client aborts then, so the
+	// machine refuses the commit.
+	abortOnly bool
+
+	// previous is the producer's epoch before the current one. If the answer with the new epoch was lost, the producer
+	// still uses it, and its retry must not be fenced.
+	previous ProducerEpoch
+
 	parts  btree[topic.PartitionID, Position]
 	groups btree[topic.Name, topic.Name]
 }
@@ -93,7 +101,7 @@ func (t *Transaction) Groups() iter.Seq[topic.Name] { return t.groups.all() }
 
 // Estimates of memory.
 const (
-	transactionPartBytes  = 128 // also of the aborted range that it may become
+	transactionPartBytes  = 128 // a partition of a transaction, or the aborted range that it may become
 	transactionGroupBytes = 64 + topic.MaxBytes
 )
 
@@ -101,7 +109,7 @@ func (t *Transaction) bytes() int {
 	return t.parts.len*transactionPartBytes + t.groups.len*transactionGroupBytes
 }
 
-// transactionKey sorts by id. No principal has the byte 0, so the last one divides the key.
+// transactionKey sorts by id, then by principal. No principal contains the byte 0, so the last 0 separates the two.
 func transactionKey(id topic.Name, principal string) string { return string(id) + "\x00" + principal }
 
 func (t *Transaction) key() string { return transactionKey(t.ID, t.Owner.Principal) }
@@ -114,12 +122,18 @@ func (v *View) Transaction(id topic.Name, principal string) (*Transaction, bool)
 	return nil, false
 }
 
-// TransactionsNamed yields what all identities have under a transactional id.
+// TransactionsNamed yields the Transaction of each identity that uses this transactional id.
 func (v *View) TransactionsNamed(id topic.Name) iter.Seq[*Transaction] {
 	return func(yield func(*Transaction) bool) {
 		prefix := transactionKey(id, "")
 		for key, stored := range v.transactions.entries(prefix) {
-			if !strings.HasPrefix(key, prefix) || key[len(prefix):] == stored.principal() && !yield(v.expand(stored)) {
+			if !strings.HasPrefix(key, prefix) {
+				return
+			}
+
+			// A longer id that contains the byte 0 can have the same prefix.
+			sameID := key[len(prefix):] == stored.principal()
+			if sameID && !yield(v.expand(stored)) {
 				return
 			}
 		}
@@ -137,21 +151,21 @@ func (v *View) Transactions() iter.Seq[*Transaction] {
 	}
 }
 
-// TransactionCounts returns the number of Transactions, of the open ones, and of the aborted ranges of offsets.
+// TransactionCounts returns the numbers of transactional ids, of open transactions, and of aborted ranges.
 func (v *View) TransactionCounts() (ids, open, aborted int) {
 	return v.transactions.len, v.openTransactions.len, v.abortedRanges.len
 }
 
-// OpenTransactions yields those of Transactions that are open, with their keys, from a key on.
+// OpenTransactions yields the open transactions with their keys, starting at the key from.
 func (v *View) OpenTransactions(from string) iter.Seq2[string, *Transaction] {
 	return v.openTransactions.entries(from)
 }
 
-// TransactionRef is who speaks for a transactional id.
+// TransactionRef identifies the sender of a transactional command: its id, its certificate and its producer epoch.
 type TransactionRef struct {
 	ID            topic.Name
 	By            Certificate
-	ProducerEpoch // as the client knows them
+	ProducerEpoch // as the client has sent them
 }
 
 func (r *TransactionRef) fields(f *codec.Fields) {
@@ -164,9 +178,9 @@ func (r *TransactionRef) fields(f *codec.Fields) {
 // Bytes is the most that r adds to a command.
 func (r *TransactionRef) Bytes() int { return 192 + len(r.ID) + len(r.By.Principal) + len(r.By.Issuer) }
 
-// newProducer is the field of a command that has the next producer id, in case that one is needed. The proposer draws
-// it at random.
-func newProducer(f *codec.Fields, id *int64) {
+// newProducerField visits a spare producer id, which the machine uses if the command needs a new one. The proposer
+// draws it at random, because the machine must be deterministic.
+func newProducerField(f *codec.Fields, id *int64) {
 	codec.UintMax(f, id, math.MaxInt64)
 	f.Require(*id > 0, codec.ErrRange)
 }
@@ -182,7 +196,7 @@ type InitTransactions struct {
 
 func (c *InitTransactions) fields(f *codec.Fields) {
 	c.TransactionRef.fields(f)
-	newProducer(f, &c.NewProducer)
+	newProducerField(f, &c.NewProducer)
 	codec.UintMax(f, &c.TimeoutMs, uint64(TransactionTimeoutMax.Milliseconds()))
 }
 
@@ -190,7 +204,7 @@ func (c *InitTransactions) fields(f *codec.Fields) {
 type AddToTransaction struct {
 	TransactionRef
 	Partitions []topic.PartitionID
-	Group      topic.Name // "" = none
+	Group      topic.Name // empty if no group is added
 }
 
 func (c *AddToTransaction) fields(f *codec.Fields) {
@@ -199,11 +213,11 @@ func (c *AddToTransaction) fields(f *codec.Fields) {
 	codec.Str(f, &c.Group, topic.MaxBytes)
 }
 
-// StageOffsets keeps offsets in a Kafka group, until the transaction commits or drops them. It is fenced like
-// CommitOffsets, with StatusConflict; but without a member it also works in a group that has members.
+// StageOffsets stores offsets in a Kafka group that take effect only if the transaction commits. It checks the member
+// as CommitOffsets does, but refuses with StatusConflict. If it names no member, it works even in a group with members.
 type StageOffsets struct {
 	TransactionRef
-	Adds   bool // the group need not have been added (KIP-890)
+	Adds   bool // The command adds the group to the transaction if necessary (KIP-890).
 	Commit CommitOffsets
 }
 
@@ -213,12 +227,13 @@ func (c *StageOffsets) fields(f *codec.Fields) {
 	c.Commit.fields(f)
 }
 
-// EndTransaction commits or aborts the open transaction, in all its partitions and groups. Each partition with records
-// of it gets one more offset, which has no record. A repeat succeeds and changes nothing. The Result has Transaction.
+// EndTransaction commits or aborts the open transaction, in all its partitions and groups. Each partition that the
+// transaction has written to gets a marker: one more offset, without a record. A repeat succeeds and changes nothing.
+// The Result has Transaction.
 type EndTransaction struct {
 	TransactionRef
 	Commit      bool
-	NewEpoch    bool // for the next transaction, so that no late request can reach that (KIP-890)
+	NewEpoch    bool // Raise the epoch, so that no late request can reach the next transaction (KIP-890).
 	NewProducer int64
 }
 
@@ -226,23 +241,23 @@ func (c *EndTransaction) fields(f *codec.Fields) {
 	c.TransactionRef.fields(f)
 	f.Bool(&c.Commit)
 	f.Bool(&c.NewEpoch)
-	newProducer(f, &c.NewProducer)
+	newProducerField(f, &c.NewProducer)
 }
 
 // AbortTransaction aborts an open transaction without its producer, which then needs a new epoch.
 type AbortTransaction struct {
 	ID          topic.Name
 	Principal   string
-	Index       uint64 // its ChangedIndex
+	Index       uint64 // the transaction's ChangedIndex, so that a later transaction is not aborted
 	NewProducer int64
-	By          string // "" = the cluster itself
+	By          string // empty if the cluster acts by itself
 }
 
 func (c *AbortTransaction) fields(f *codec.Fields) {
 	codec.Str(f, &c.ID, topic.MaxBytes)
 	codec.Str(f, &c.Principal, principalBytesMax)
 	codec.Uint(f, &c.Index)
-	newProducer(f, &c.NewProducer)
+	newProducerField(f, &c.NewProducer)
 	codec.Str(f, &c.By, principalBytesMax)
 }
 
@@ -254,11 +269,13 @@ type ProducerState struct {
 	OpenFrom     topic.Offset // the first record of its open transaction, or NoRecords
 }
 
-// KafkaProducers returns those that are remembered in a partition, in no order. Any goroutine may call it.
+// KafkaProducers returns the Kafka producers that are remembered in a partition, in no order. Any goroutine may call
+// it.
 func (m *Machine) KafkaProducers(id topic.PartitionID) (list []ProducerState) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
+	// The map holds each offset plus 1, so that a missing key gives NoRecords below.
 	open := map[[16]byte]topic.Offset{}
 	for at := range m.next.openRanges.from(pairKey(uint64(id), 0)) {
 		if at.Partition != id {
@@ -269,8 +286,12 @@ func (m *Machine) KafkaProducers(id topic.PartitionID) (list []ProducerState) {
 
 	for _, p := range cmp.Or(m.parts[id], &partition{}).producers {
 		if w := p.windows[id]; string(p.key.id[:5]) == "kafka" && len(w.batches) > 0 {
-			list = append(list, ProducerState{ProducerEpoch{kafkaProducerID(p.key.id), int(w.epoch)},
-				int32((w.next - 1) & sequenceMask), w.batches[len(w.batches)-1].timeMs, open[p.key.id] - 1})
+			list = append(list, ProducerState{
+				ProducerEpoch: ProducerEpoch{kafkaProducerID(p.key.id), int(w.epoch)},
+				LastSequence:  int32((w.next - 1) & sequenceMask),
+				LastMs:        w.batches[len(w.batches)-1].timeMs,
+				OpenFrom:      open[p.key.id] - 1,
+			})
 		}
 	}
 	return list

@@ -7,39 +7,44 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
+// onInitTransactions gives a transactional id its next epoch. A new producer sends no producer id, and always takes the
+// id over. A producer that sends its id wants to continue, and may do so only if it is not fenced.
 func (m *Machine) onInitTransactions(c *InitTransactions, e *Effects) Result {
 	old, exists := m.next.Transaction(c.ID, c.By.Principal)
 	var forgotten *Transaction
 	switch {
 	case !exists:
-		if id := m.usage.idleIDs.surplus(c.By.Principal, m.limits.TransactionalIDs); id != nil {
+		// A new id is never refused. At the limit, an old idle id is evicted (docs/decisions/0790).
+		if id := m.usage.idleIDs.victim(c.By.Principal, m.limits.TransactionalIDs); id != nil {
 			forgotten = m.next.expand(id)
 			m.dropTransaction(id)
 		}
 		old = &Transaction{ID: c.ID, Owner: Certificate{Principal: c.By.Principal}}
 	case c.Producer != 0 && old.retired:
 		return old.refuseRetired(StatusFenced)
-	case c.Producer != 0 && c.ProducerEpoch == old.before:
+	case c.Producer != 0 && c.ProducerEpoch == old.previous:
+		// The producer has missed its new epoch, so it gets that one instead of yet another.
 		return Result{Transaction: old}
 	case c.Producer != 0 && c.ProducerEpoch != old.ProducerEpoch:
 		return old.fenced()
 	}
 
-	t := m.finish(old, TransactionEmpty, e)
-	if old.retired { // the lost entries may have given out its next epochs
+	t := m.finishTransaction(old, TransactionEmpty, e)
+	if old.retired { // The lost entries may have assigned further epochs, so a new producer id is needed.
 		t.ProducerEpoch = ProducerEpoch{}
 	}
 
 	t.nextEpoch(c.NewProducer)
-	t.before = c.ProducerEpoch
+	t.previous = c.ProducerEpoch // Only the caller may retry with its old epoch, not a producer that it has fenced.
 	t.TimeoutMs = c.TimeoutMs
 	r := m.setTransaction(t)
 	r.Forgotten = forgotten
 	return r
 }
 
+// nextEpoch raises the epoch. If there is no producer id yet or its epochs are used up, it switches to newProducer.
 func (t *Transaction) nextEpoch(newProducer int64) {
-	t.before = t.ProducerEpoch
+	t.previous = t.ProducerEpoch
 	t.Epoch++
 	if t.Producer == 0 || t.Epoch > epochMax {
 		t.ProducerEpoch = ProducerEpoch{Producer: newProducer}
@@ -64,9 +69,9 @@ func noTransaction(format string, args ...any) Result {
 func (m *Machine) transactionOf(ref *TransactionRef) (t *Transaction, r Result) {
 	t, ok := m.next.Transaction(ref.ID, ref.By.Principal)
 	switch {
-	case ok && t.retired: // not StatusFenced: Flink would ignore that it has lost a transaction
+	case ok && t.retired: // With StatusFenced, Flink would ignore that it has lost a transaction.
 		return nil, t.refuseRetired(StatusNoProducer)
-	case !ok || ref.Producer == 0 || ref.Producer != t.Producer && ref.Producer != t.before.Producer:
+	case !ok || ref.Producer == 0 || ref.Producer != t.Producer && ref.Producer != t.previous.Producer:
 		return nil, Result{Status: StatusNoProducer, Text: fmt.Sprintf(
 			"transactional id %q of this identity does not have producer %d; initialise the producer", ref.ID, ref.Producer)}
 	case ref.ProducerEpoch != t.ProducerEpoch:
@@ -75,8 +80,8 @@ func (m *Machine) transactionOf(ref *TransactionRef) (t *Transaction, r Result) 
 	return t, r
 }
 
-// opened returns an open copy of t, for setTransaction.
-func (m *Machine) opened(t *Transaction, by *Certificate) *Transaction {
+// openCopy returns a copy of t in the phase TransactionOpen, for setTransaction.
+func (m *Machine) openCopy(t *Transaction, by *Certificate) *Transaction {
 	c := *t
 	c.parts.freeze()
 	c.groups.freeze()
@@ -85,22 +90,22 @@ func (m *Machine) opened(t *Transaction, by *Certificate) *Transaction {
 		c.Phase = TransactionOpen
 		c.ChangedMs = m.next.timeMs
 		c.ChangedIndex = m.next.applied
-		c.before = ProducerEpoch{}
+		c.previous = ProducerEpoch{}
 	}
 	return &c
 }
 
-// roomToGrow checks whether an open copy may replace a transaction.
-func (m *Machine) roomToGrow(old, t *Transaction) (Result, bool) {
+// checkTransactionLimits checks whether the limits allow the open copy t to replace old.
+func (m *Machine) checkTransactionLimits(old, t *Transaction) (Result, bool) {
 	if old.Phase != TransactionOpen {
-		if r, ok := m.usage.transactions.check(t.Owner.Principal, 1, m.limits.Transactions, half(m.limits.Transactions),
-			LimitTransactions, "open transactions"); !ok {
+		if r, ok := m.usage.transactions.check(t.Owner.Principal, 1, m.limits.Transactions,
+			identityLimit(m.limits.Transactions), LimitTransactions, "open transactions"); !ok {
 			return r, false
 		}
 	}
 
 	r, ok := m.usage.transactionBytes.check(t.Owner.Principal, t.bytes()-old.bytes(), m.limits.TransactionBytes,
-		half(m.limits.TransactionBytes), LimitTransactionBytes, "bytes for open transactions and aborted ones")
+		identityLimit(m.limits.TransactionBytes), LimitTransactionBytes, "bytes for open transactions and aborted ones")
 	if !ok {
 		r.Text += "; try again in a minute, when the records of aborted ones have been removed"
 	}
@@ -113,7 +118,7 @@ func (m *Machine) onAddToTransaction(c *AddToTransaction, _ *Effects) Result {
 		return r
 	}
 
-	t := m.opened(old, &c.By)
+	t := m.openCopy(old, &c.By)
 	for _, id := range c.Partitions {
 		if _, added := t.parts.get(id); !added && m.parts[id] != nil {
 			t.parts.set(id, Position{id, NoRecords})
@@ -123,29 +128,32 @@ func (m *Machine) onAddToTransaction(c *AddToTransaction, _ *Effects) Result {
 	if c.Group != "" {
 		t.groups.set(c.Group, c.Group)
 	}
-	if r, ok := m.roomToGrow(old, t); !ok {
+	if r, ok := m.checkTransactionLimits(old, t); !ok {
 		return r
 	}
 	return m.setTransaction(t)
 }
 
-// joinTransaction checks a batch of a transaction, apart from its sequence. If the batch is the first one in its
-// partition, changed is the transaction once the batch is stored.
+// joinTransaction checks that a batch may be part of its transaction, but does not check its sequence. For the
+// transaction's first batch in a partition, it returns the changed transaction, which the caller stores with the batch.
+// Otherwise changed is nil.
 func (m *Machine) joinTransaction(c *Produce, part *partition) (changed *Transaction, r Result) {
 	old, r := m.transactionOf(c.Transaction)
 	if old == nil {
 		return nil, r
 	}
 
+	// If a topic was deleted and created again, its partitions have new ids, but the client believes that it has added
+	// them. So a transaction that has lost a partition may write to partitions that were not added.
 	at, added := old.parts.get(part.id)
 	switch {
-	case !added && !c.Adds && !m.hasLostPartition(old): // its topic may have been created again
+	case !added && !c.Adds && !m.hasLostPartition(old):
 		return nil, noTransaction("partition %d of topic %s was not added to the open transaction of %q", part.index,
 			part.name, old.ID)
 	case !added || at.Offset == NoRecords:
-		changed = m.opened(old, &c.Transaction.By)
+		changed = m.openCopy(old, &c.Transaction.By)
 		changed.parts.set(part.id, Position{part.id, part.next})
-		r, _ = m.roomToGrow(old, changed)
+		r, _ = m.checkTransactionLimits(old, changed)
 	}
 
 	return changed, r
@@ -161,15 +169,17 @@ func (m *Machine) hasLostPartition(t *Transaction) bool {
 	return false
 }
 
-// spoil keeps the open transaction of a producer from being committed.
-func (m *Machine) spoil(ref *TransactionRef) {
+// forbidCommit keeps the open transaction of a producer from being committed.
+func (m *Machine) forbidCommit(ref *TransactionRef) {
 	if old, _ := m.transactionOf(ref); old != nil && old.Phase == TransactionOpen {
-		t := m.opened(old, &ref.By)
-		t.spoiled = true
+		t := m.openCopy(old, &ref.By)
+		t.abortOnly = true
 		m.setTransaction(t)
 	}
 }
 
+// onStageOffsets stores the offsets in the group, and the group's name in the transaction. Ending the transaction then
+// commits or drops them.
 func (m *Machine) onStageOffsets(c *StageOffsets, _ *Effects) Result {
 	old, r := m.transactionOf(&c.TransactionRef)
 	if old == nil {
@@ -181,9 +191,10 @@ func (m *Machine) onStageOffsets(c *StageOffsets, _ *Effects) Result {
 		return noTransaction("group %q was not added to the open transaction of %q", name, old.ID)
 	}
 
-	t := m.opened(old, &c.By)
+	// Both t and g are copies. Neither is stored until all checks have passed.
+	t := m.openCopy(old, &c.By)
 	t.groups.set(name, name)
-	if r, ok := m.roomToGrow(old, t); !ok {
+	if r, ok := m.checkTransactionLimits(old, t); !ok {
 		return r
 	}
 
@@ -191,6 +202,8 @@ func (m *Machine) onStageOffsets(c *StageOffsets, _ *Effects) Result {
 	if g == nil {
 		return r
 	}
+
+	// After a rebalance, another member may be processing the same records.
 	if c.Commit.Member != "" && !g.hasCommitter(&c.Commit) {
 		return Result{Status: StatusConflict, Text: fmt.Sprintf("group %q has rebalanced; abort the transaction", name)}
 	}
@@ -201,6 +214,7 @@ func (m *Machine) onStageOffsets(c *StageOffsets, _ *Effects) Result {
 		g.stage(&stagedOffset{o, t.Producer})
 	}
 
+	// A limit can still refuse the group, so it is stored before the transaction.
 	if r = m.setKafkaGroup(g); r.Status.Done() {
 		m.setTransaction(t)
 		attacher{m}.rememberUser(name, c.By.Principal)
@@ -208,6 +222,8 @@ func (m *Machine) onStageOffsets(c *StageOffsets, _ *Effects) Result {
 	return r
 }
 
+// onEndTransaction commits or aborts a transaction. Clients repeat the request if its answer is lost, so it also
+// succeeds if the transaction has already ended in the same way.
 func (m *Machine) onEndTransaction(c *EndTransaction, e *Effects) Result {
 	outcome := TransactionAborted
 	if c.Commit {
@@ -215,12 +231,17 @@ func (m *Machine) onEndTransaction(c *EndTransaction, e *Effects) Result {
 	}
 
 	old, r := m.transactionOf(&c.TransactionRef)
+
+	// With NewEpoch, the first attempt has raised the epoch, so a repeat looks fenced. It is recognised by carrying the
+	// previous epoch.
 	if old == nil && c.NewEpoch && c.Producer != 0 {
-		switch t, ok := m.next.Transaction(c.ID, c.By.Principal); {
-		case !ok || t.before != c.ProducerEpoch || t.Phase == TransactionEmpty:
+		t, ok := m.next.Transaction(c.ID, c.By.Principal)
+		switch {
+		case !ok || t.previous != c.ProducerEpoch || t.Phase == TransactionEmpty:
+			// This is no repeat, so the refusal stands.
 		case t.Phase == outcome:
 			return Result{Transaction: t}
-		default: // not StatusFenced: Flink would ignore that it has lost a transaction
+		default: // With StatusFenced, Flink would ignore that it has lost a transaction.
 			return noTransaction("the transaction of %q has ended the other way", c.ID)
 		}
 	}
@@ -228,16 +249,19 @@ func (m *Machine) onEndTransaction(c *EndTransaction, e *Effects) Result {
 	switch {
 	case old == nil:
 		return r
-	case old.spoiled && c.Commit:
+	case old.abortOnly && c.Commit:
 		return noTransaction("a batch of the transaction of %q was refused, because its sequences are forgotten; abort", c.ID)
-	case old.Phase == TransactionOpen, c.NewEpoch && !c.Commit: // its first batch may still come, and must be fenced
-	case old.Phase == outcome && !c.NewEpoch:
+	case old.Phase == TransactionOpen:
+	// This is the normal case.
+	case c.NewEpoch && !c.Commit:
+		// Nothing is open, but the first batch may still be on its way. The new epoch fences it.
+	case old.Phase == outcome && !c.NewEpoch: // This is a repeat.
 		return Result{Transaction: old}
 	default:
 		return noTransaction("transactional id %q has no open transaction", c.ID)
 	}
 
-	t := m.finish(old, outcome, e)
+	t := m.finishTransaction(old, outcome, e)
 	if c.NewEpoch {
 		t.nextEpoch(c.NewProducer)
 	}
@@ -249,14 +273,16 @@ func (m *Machine) onAbortTransaction(c *AbortTransaction, e *Effects) Result {
 	if !ok || old.Phase != TransactionOpen || old.ChangedIndex != c.Index {
 		return Result{Status: StatusNotFound, Text: fmt.Sprintf("the transaction of %q has ended already", c.ID)}
 	}
-	t := m.finish(old, TransactionAborted, e)
+
+	t := m.finishTransaction(old, TransactionAborted, e)
 	t.nextEpoch(c.NewProducer)
 	return m.setTransaction(t)
 }
 
-// finish ends the open transaction of old, if there is one, and returns a copy in a new phase, for setTransaction. Only
-// TransactionCommitted commits. It needs no room, so it cannot fail.
-func (m *Machine) finish(old *Transaction, phase TransactionPhase, e *Effects) *Transaction {
+// finishTransaction ends the open transaction of old, if there is one, and returns a copy in a new phase, for
+// setTransaction. Every phase but TransactionCommitted aborts. It cannot fail, because the memory for aborted ranges
+// and offsets was charged while the transaction was open.
+func (m *Machine) finishTransaction(old *Transaction, phase TransactionPhase, e *Effects) *Transaction {
 	commit := phase == TransactionCommitted
 	for at := range old.Partitions() {
 		m.next.openRanges.delete(pairKey(uint64(at.Partition), uint64(at.Offset)))
@@ -265,7 +291,8 @@ func (m *Machine) finish(old *Transaction, phase TransactionPhase, e *Effects) *
 			continue
 		}
 
-		m.store(part, new(batch.VoidMeta(1)), nil, e) // it also wakes the readers that the transaction has held up
+		// The marker takes one offset, as in Kafka. Appending it also wakes the readers that wait for the transaction.
+		m.store(part, new(batch.VoidMeta(1)), nil, e)
 		part.cleaning.RemovedBelow = part.next
 		m.markDirty(part)
 		if !commit {
@@ -275,7 +302,7 @@ func (m *Machine) finish(old *Transaction, phase TransactionPhase, e *Effects) *
 
 	for name := range old.Groups() {
 		if g, ok := m.next.KafkaGroup(name); ok {
-			m.setKafkaGroup(m.unstaged(g, old.Producer, commit))
+			m.setKafkaGroup(m.resolveStaged(g, old.Producer, commit))
 		}
 	}
 
@@ -283,7 +310,7 @@ func (m *Machine) finish(old *Transaction, phase TransactionPhase, e *Effects) *
 		TimeoutMs: old.TimeoutMs, Phase: phase, ChangedMs: m.next.timeMs, ChangedIndex: m.next.applied}
 }
 
-// setTransaction adds or replaces a transactional id.
+// setTransaction adds or replaces a transactional id. Result.Count is 1 if that ends a transaction.
 func (m *Machine) setTransaction(t *Transaction) Result {
 	r := Result{Transaction: t}
 	if old, ok := m.next.transactions.get(t.key()); ok {
@@ -293,8 +320,9 @@ func (m *Machine) setTransaction(t *Transaction) Result {
 		}
 	}
 
-	if id := m.next.putTransaction(t); t.Phase == TransactionOpen {
-		m.usage.transaction(t, 1)
+	id := m.next.putTransaction(t)
+	if t.Phase == TransactionOpen {
+		m.usage.countTransaction(t, 1)
 	} else {
 		m.usage.idleIDs.add(id)
 	}
@@ -303,7 +331,7 @@ func (m *Machine) setTransaction(t *Transaction) Result {
 
 func (m *Machine) dropTransaction(id *transactionalID) {
 	if id.phase == TransactionOpen {
-		m.usage.transaction(m.next.expand(id), -1)
+		m.usage.countTransaction(m.next.expand(id), -1)
 		m.next.openTransactions.delete(id.key)
 	} else {
 		m.usage.idleIDs.remove(id)
@@ -311,11 +339,12 @@ func (m *Machine) dropTransaction(id *transactionalID) {
 	m.next.transactions.delete(id.key)
 }
 
-// dropOldTransactions forgets the ids that have been idle for too long or whose identity is revoked, and the aborted
-// ranges without records.
+// dropOldTransactions forgets the idle ids that have expired or whose identity is revoked. It also forgets the aborted
+// ranges whose records are no longer on the disks.
 func (m *Machine) dropOldTransactions() {
-	idle, beforeMs := m.usage.idleIDs.byAge, m.next.ExpiryMs(m.next.timeMs, TransactionalIDTTL)
-	for who := range idle { // their order changes nothing
+	idle := m.usage.idleIDs.byAge
+	beforeMs := m.next.ExpiryMs(m.next.timeMs, TransactionalIDTTL)
+	for who := range idle { // The order of the map does not affect the outcome.
 		for len(idle[who]) > 0 && (idle[who][0].changedMs < beforeMs || m.next.IdentityRevoked(who)) {
 			m.dropTransaction(idle[who][0])
 		}
@@ -365,16 +394,19 @@ func (g *KafkaGroup) Unstable(id topic.PartitionID) bool {
 	return ok
 }
 
-// unstaged returns a copy of a group without the staged offsets of a producer. As in Kafka, a commit does not replace
-// an offset that was sent later.
-func (m *Machine) unstaged(old *KafkaGroup, producer int64, commit bool) *KafkaGroup {
-	g := old.without(nil)
+// resolveStaged returns a copy of a group in which the staged offsets of a producer are committed or dropped. As in
+// Kafka, a staged offset does not replace one that was sent later.
+func (m *Machine) resolveStaged(old *KafkaGroup, producer int64, commit bool) *KafkaGroup {
+	g := old.clone()
 	for s := range old.staged.from(pairKey(uint64(producer), 0)) {
 		if s.producer != producer {
 			break
 		}
 		g.unstage(s)
-		if o, ok := g.Offset(s.Partition); commit && m.parts[s.Partition] != nil && (!ok || o.timeMs <= s.timeMs) {
+
+		current, ok := g.Offset(s.Partition)
+		superseded := ok && current.timeMs > s.timeMs
+		if commit && m.parts[s.Partition] != nil && !superseded {
 			g.setOffset(&s.CommittedOffset)
 		}
 	}

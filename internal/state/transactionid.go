@@ -8,8 +8,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// transactionalID is what stays of a Transaction while none is open: enough to fence its producers, and to repeat its
-// last answer. It has 64 bytes, because Flink leaves one for each checkpoint. It never changes.
+// transactionalID is the compact form of a Transaction. It is enough to fence old producers, and to repeat the last
+// answer. It is kept to 64 bytes, because Flink leaves an idle id behind for each of its checkpoints. It never changes.
 type transactionalID struct {
 	key                      string // transactionKey
 	producer, producerBefore int64
@@ -27,10 +27,10 @@ func (id *transactionalID) compareAge(o *transactionalID) int {
 	return cmp.Or(cmp.Compare(id.changedIndex, o.changedIndex), strings.Compare(id.key, o.key))
 }
 
-// putTransaction stores t. It does not count it.
+// putTransaction stores the compact form of t, and also t itself if it is open. The caller updates the usage.
 func (v *View) putTransaction(t *Transaction) *transactionalID {
-	id := &transactionalID{t.key(), t.Producer, t.before.Producer, t.ChangedMs, t.ChangedIndex, uint32(t.TimeoutMs),
-		int16(t.Epoch), int16(t.before.Epoch), t.Phase, t.retired}
+	id := &transactionalID{t.key(), t.Producer, t.previous.Producer, t.ChangedMs, t.ChangedIndex, uint32(t.TimeoutMs),
+		int16(t.Epoch), int16(t.previous.Epoch), t.Phase, t.retired}
 	v.transactions.set(id.key, id)
 	if t.Phase == TransactionOpen {
 		v.openTransactions.set(id.key, t)
@@ -38,54 +38,56 @@ func (v *View) putTransaction(t *Transaction) *transactionalID {
 	return id
 }
 
-// expand returns what putTransaction was given.
+// expand returns the full Transaction for a compact one.
 func (v *View) expand(id *transactionalID) *Transaction {
 	if id.phase == TransactionOpen {
 		t, _ := v.openTransactions.get(id.key)
 		return t
 	}
+
 	who := id.principal()
 	return &Transaction{ID: topic.Name(id.key[:len(id.key)-len(who)-1]), Owner: Certificate{Principal: who},
 		ProducerEpoch: ProducerEpoch{id.producer, int(id.epoch)}, TimeoutMs: int64(id.timeoutMs), Phase: id.phase,
 		ChangedMs: id.changedMs, ChangedIndex: id.changedIndex, retired: id.retired,
-		before: ProducerEpoch{id.producerBefore, int(id.epochBefore)}}
+		previous: ProducerEpoch{id.producerBefore, int(id.epochBefore)}}
 }
 
-// idleIDs has the transactional ids without an open transaction. It follows from the state.
+// idleIDs indexes the transactional ids that have no open transaction. Restore rebuilds it from the state.
 type idleIDs struct {
 	counts *shares
 	byAge  map[string][]*transactionalID // by principal; the oldest first
 }
 
-func (s *idleIDs) add(id *transactionalID) {
+func (ids *idleIDs) add(id *transactionalID) {
 	who := id.principal()
-	i, _ := slices.BinarySearchFunc(s.byAge[who], id, (*transactionalID).compareAge)
-	s.byAge[who] = slices.Insert(s.byAge[who], i, id)
-	s.counts.add(who, 1)
+	i, _ := slices.BinarySearchFunc(ids.byAge[who], id, (*transactionalID).compareAge)
+	ids.byAge[who] = slices.Insert(ids.byAge[who], i, id)
+	ids.counts.add(who, 1)
 }
 
-func (s *idleIDs) remove(id *transactionalID) {
+func (ids *idleIDs) remove(id *transactionalID) {
 	who := id.principal()
-	list := s.byAge[who]
+	list := ids.byAge[who]
 	switch i, _ := slices.BinarySearchFunc(list, id, (*transactionalID).compareAge); {
 	case len(list) == 1:
-		delete(s.byAge, who)
-	case i == 0: // the usual case must not move the others
-		list[0], s.byAge[who] = nil, list[1:]
+		delete(ids.byAge, who)
+	case i == 0: // Removing the oldest id is the usual case, so it avoids moving the others.
+		list[0] = nil
+		ids.byAge[who] = list[1:]
 	default:
-		s.byAge[who] = slices.Delete(list, i, i+1)
+		ids.byAge[who] = slices.Delete(list, i, i+1)
 	}
-	s.counts.add(who, -1)
+	ids.counts.add(who, -1)
 }
 
-// surplus returns the id that must go before an identity gets another one, or nil. It is the identity's oldest, or the
-// oldest of the identity that has most.
-func (i *idleIDs) surplus(who string, limit int) *transactionalID {
-	if i.counts.of(who) < half(limit) {
-		if i.counts.all < limit {
+// victim returns the id to evict before an identity gets another one, or nil. An identity at its own limit loses its
+// oldest id. At the total limit, the identity with the most ids does.
+func (ids *idleIDs) victim(who string, limit int) *transactionalID {
+	if ids.counts.of(who) < identityLimit(limit) {
+		if ids.counts.all < limit {
 			return nil
 		}
-		who, _ = i.counts.most()
+		who, _ = ids.counts.largest()
 	}
-	return i.byAge[who][0]
+	return ids.byAge[who][0]
 }

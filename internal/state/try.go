@@ -1,18 +1,22 @@
 package state
 
-// Try reports whether a command would be refused as the next entry, at the log time nowMs, and with which result. It
-// changes nothing, and any goroutine may call it.
+// Try is a dry run: it reports whether a command would be refused as the next entry, at the log time nowMs, and with
+// which result. Such a command need not enter the log. Try changes nothing, and any goroutine may call it.
 func (m *Machine) Try(cmd []byte, nowMs int64) (_ Result, refused bool) {
 	if rowOf(cmd).flags&tried == 0 {
 		return Result{}, false
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	trial := &Machine{trial: true, ceilings: m.ceilings, next: *m.View(), parts: m.parts, usage: m.usage,
+
+	// The dry run gets its own view and cursors, but shares the partitions and the usage; see the flag tried.
+	dryRun := &Machine{dryRun: true, ceilings: m.ceilings, next: *m.View(), parts: m.parts, usage: m.usage,
 		producers: &producers{}, changedCursors: map[cursorKey]*Cursor{}}
-	trial.next.timeMs = max(trial.next.timeMs, nowMs)
-	trial.fitLimits()
-	r, err := trial.dispatch(cmd, &Effects{})
+	dryRun.next.timeMs = max(dryRun.next.timeMs, nowMs)
+	dryRun.fitLimits()
+
+	r, err := dryRun.dispatch(cmd, &Effects{})
 	return r, err == nil && !r.Status.Done()
 }
 
@@ -28,6 +32,6 @@ func (m *Machine) TryGrowth(g Growth) (_ Result, refused bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	r, ok := m.room(g.By, int(g.Topics), g.TopicsMax, g.Partitions, g.PartitionsMax, 0)
+	r, ok := m.checkTopicLimits(g.By, int(g.Topics), g.TopicsMax, g.Partitions, g.PartitionsMax, 0)
 	return r, !ok
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/setting"
 )
 
-// FinalizeUpgrade raises the cluster version. From the next command on, every replica writes its formats. The leader
-// proposes it only if every member can read them. Repeating it changes nothing.
+// FinalizeUpgrade raises the cluster version. From the next command on, every replica writes the formats of the new
+// version. The leader proposes it only if every member can read them. Repeating it changes nothing.
 //
 // Its encoding never changes, so that an older program learns why it cannot go on.
 type FinalizeUpgrade struct {
@@ -24,12 +24,13 @@ func (m *Machine) onFinalizeUpgrade(c *FinalizeUpgrade, e *Effects) Result {
 			"the cluster version is %d and cannot go back to %d; restore a backup from before the upgrade",
 			m.next.clusterVersion, c.Version)}
 	}
+
 	m.raiseClusterVersion(c.Version)
-	e.Change |= ChangedMembers // links are checked again
+	e.Change |= ChangedMembers // This makes the node check its links to other nodes again.
 	return Result{}
 }
 
-// raiseClusterVersion also converts the state, if the new version needs that.
+// raiseClusterVersion raises the cluster version, and converts the state if the new version needs that.
 func (m *Machine) raiseClusterVersion(to format.ClusterVersion) {
 	hadAttachments := m.next.HasAttachments()
 	m.next.clusterVersion = max(m.next.clusterVersion, to)
@@ -39,7 +40,7 @@ func (m *Machine) raiseClusterVersion(to format.ClusterVersion) {
 	}
 }
 
-// checkClusterVersion fails for a command that moves the cluster beyond this program.
+// checkClusterVersion fails for a command that sets a cluster version which this program does not know.
 func checkClusterVersion(c command) error {
 	switch c := c.(type) {
 	case *Init:

@@ -2,39 +2,41 @@ package state
 
 import "slices"
 
-// usage says what identities hold of everything that clients can make grow, besides producers. All of it follows from
-// the state.
+// usage counts, for each identity, the state that clients can make grow. Producers and idempotency keys have their own
+// counts. All counts can be derived from the state, so checkpoints do not store them.
 //
-// These callers can make the fields of View and Machine grow, within these limits:
+// This table shows who can make the fields of View and Machine grow, and what limits them:
 //
-//	topics, parts                 who may create topics, or publish under auto_create: Limits.Topics, Partitions
-//	groups                        who may manage groups: Limits.Groups
-//	cursors                       members of groups: Limits.GroupBytes and its neighbours, GroupParked
-//	kafkaGroups                   who may consume: the limits of groups and of cursors
-//	attachments                   who may manage or join groups: Limits.GroupBytes
+//	topics, parts                 creators of topics, and publishers under auto_create: Limits.Topics, Partitions
+//	groups                        managers of groups: Limits.Groups
+//	cursors                       members of groups: Limits.GroupBytes, PrincipalGroupBytes, OneGroupBytes, GroupParked
+//	kafkaGroups                   consumers: the limits of groups and of cursors
+//	attachments                   managers and members of groups: Limits.GroupBytes
 //	scheduled, due                publishers of delayed records: Limits.Scheduled, ScheduledBytes
 //	transactions, their ranges    transactional producers: Limits.Transactions, TransactionalIDs, TransactionBytes
-//	producers                     publishers: Limits.Producers, Windows, Batches; the identity with most loses some
-//	policy, revocations           admins alone: Limits.PolicyBytes, Revocations
-//	members, tickets              nodes and admins alone: membersMax, a few ticket keys
-//	kafkaAddresses, memories      nodes alone: membersMax
-//	moved, dirty, scratch         one entry, which has a size
+//	producers                     publishers: Limits.Producers, Windows, Batches; enforced by eviction
+//	keys                          publishers: Limits.IdempotentBatches
+//	tokens, lineages, origins     creators and users of tokens: Limits.Tokens, Lineages
+//	policy, revocations           only administrators: Limits.PolicyBytes, Revocations
+//	members, tickets              only nodes and administrators: membersMax, ticketKeysMax
+//	kafkaAddresses, memories      only nodes: membersMax
+//	dirty, changedCursors         one entry, whose size is limited
 //
-// The rest are numbers and short texts.
+// Clients cannot make the other fields grow at will.
 type usage struct {
 	topics, partitions, groups, groupBytes, scheduled, scheduledBytes *shares
 	transactions, transactionBytes                                    *shares
 
 	idleIDs idleIDs
 	uses    map[GroupID]*groupUse
-	grown   []*groupUse // by the current entry
+	grown   []*groupUse // the groups for which the current entry has reserved memory
 }
 
 // groupUse is what one group uses of the limits.
 type groupUse struct {
 	owner   string
-	records int // bytes for single records, as of the view
-	growth  int // bytes that the current entry may have added
+	records int // the sum of Cursor.recordBytes over the group's cursors in the view
+	growth  int // the bytes that the current entry has reserved on top of that
 }
 
 func newUsage() usage {
@@ -53,8 +55,8 @@ func (u *usage) dropGroup(g *Group) {
 	delete(u.uses, g.ID)
 }
 
-// replace counts a cursor in place of the old one; old is nil if there was none.
-func (u *usage) replace(key cursorKey, old, c *Cursor) {
+// replaceCursor counts a cursor in place of the old one; old is nil if there was none.
+func (u *usage) replaceCursor(key cursorKey, old, c *Cursor) {
 	use := u.uses[key.group]
 	bytes := c.recordBytes()
 	if old != nil {
@@ -66,8 +68,8 @@ func (u *usage) replace(key cursorKey, old, c *Cursor) {
 	u.groupBytes.add(use.owner, bytes)
 }
 
-// forget stops counting a cursor.
-func (u *usage) forget(key cursorKey, c *Cursor) {
+// dropCursor stops counting a cursor.
+func (u *usage) dropCursor(key cursorKey, c *Cursor) {
 	use := u.uses[key.group]
 	bytes := c.recordBytes()
 	use.records -= bytes
@@ -83,8 +85,9 @@ func (u *usage) endEntry() {
 	u.grown = u.grown[:0]
 }
 
-// count counts everything in a restored state.
-func (u *usage) count(v *View) {
+// rebuild counts everything in a restored state. It must arrive at the counts of a replica that has applied every
+// entry, or the two would refuse different commands. Aborted ranges are counted while they are read.
+func (u *usage) rebuild(v *View) {
 	v.allTopics(func(t *Topic) bool {
 		u.topics.add(t.CreatedBy, 1)
 		u.partitions.add(t.CreatedBy, len(t.Partitions))
@@ -96,7 +99,7 @@ func (u *usage) count(v *View) {
 	}
 
 	for g := range v.KafkaGroups("") {
-		u.kafkaGroup(g, 1)
+		u.countKafkaGroup(g, 1)
 	}
 
 	for a := range v.attachments.byQueue.all() {
@@ -109,46 +112,48 @@ func (u *usage) count(v *View) {
 		u.groupBytes.add(creator, history.bytes())
 	}
 
+	// Cursors come after the groups, because they are charged to the group's entry in uses.
 	for key, c := range v.cursors.entries("") {
-		u.replace(readCursorKey(key), nil, c)
+		u.replaceCursor(readCursorKey(key), nil, c)
 	}
 
 	for s := range v.Schedule(0) {
-		u.schedule(s, 1)
+		u.countScheduled(s, 1)
 	}
 
+	// In the order of age, each idle id is appended to its list, and none has to move.
 	for _, id := range slices.SortedFunc(v.transactions.all(), (*transactionalID).compareAge) {
 		if id.phase == TransactionOpen {
-			u.transaction(v.expand(id), 1)
+			u.countTransaction(v.expand(id), 1)
 		} else {
 			u.idleIDs.add(id)
 		}
 	}
 }
 
-// kafkaGroup counts a Kafka group: n is 1 when it is added, -1 when it is removed.
-func (u *usage) kafkaGroup(g *KafkaGroup, n int) {
+// countKafkaGroup counts a Kafka group: n is 1 when it is added, -1 when it is removed.
+func (u *usage) countKafkaGroup(g *KafkaGroup, n int) {
 	u.groups.add(g.CreatedBy, n)
 	u.groupBytes.add(g.CreatedBy, n*g.bytes)
 }
 
-// transaction counts an open transaction: n is 1 when it is added, -1 when it is removed.
-func (u *usage) transaction(t *Transaction, n int) {
+// countTransaction counts an open transaction: n is 1 when it is added, -1 when it is removed.
+func (u *usage) countTransaction(t *Transaction, n int) {
 	u.transactions.add(t.Owner.Principal, n)
 	u.transactionBytes.add(t.Owner.Principal, n*t.bytes())
 }
 
-// schedule counts a scheduled record: n is 1 when it is added, -1 when it is removed.
-func (u *usage) schedule(s *Scheduled, n int) {
+// countScheduled counts a scheduled record: n is 1 when it is added, -1 when it is removed.
+func (u *usage) countScheduled(s *Scheduled, n int) {
 	u.scheduled.add(s.By, n)
 	u.scheduledBytes.add(s.By, n*s.Bytes)
 }
 
-// newPositions returns in how many of the partitions the group has no cursor yet.
+// newPositions counts the partitions among starts in which the group has no cursor yet.
 func (m *Machine) newPositions(g *Group, starts []Position) (n int) {
 	for _, s := range starts {
 		if part := m.parts[s.Partition]; part != nil {
-			if _, known := m.peek(g, part); !known {
+			if _, known := m.peekCursor(g, part); !known {
 				n++
 			}
 		}
@@ -156,38 +161,39 @@ func (m *Machine) newPositions(g *Group, starts []Position) (n int) {
 	return n
 }
 
-// positionRoom checks whether the groups of an identity may have n more cursors.
-func (m *Machine) positionRoom(by string, n int) (Result, bool) {
-	return m.groupBytesRoom(by, n*positionBytes)
+// checkNewCursors checks whether the groups of an identity may have n more cursors.
+func (m *Machine) checkNewCursors(by string, n int) (Result, bool) {
+	return m.checkGroupBytes(by, n*positionBytes)
 }
 
-// groupBytesRoom checks whether the groups of an identity may use more memory.
-func (m *Machine) groupBytesRoom(by string, bytes int) (Result, bool) {
+// checkGroupBytes checks whether the groups of an identity may use more memory.
+func (m *Machine) checkGroupBytes(by string, bytes int) (Result, bool) {
 	return m.usage.groupBytes.check(by, bytes, m.limits.GroupBytes, m.limits.PrincipalGroupBytes,
 		LimitGroupBytes, "bytes of group state")
 }
 
-// recordRoom checks whether a group may keep more about single records, and cursors in new partitions. If so, the room
-// is reserved until the entry ends.
-func (m *Machine) recordRoom(g *Group, records, positions int) (Result, bool) {
-	u := m.usage.uses[g.ID]
-	switch n := u.growth + records; {
-	case records+positions == 0:
+// reserveGroupBytes checks whether a group may use more memory: recordBytes for single records, and cursorBytes for new
+// cursors. Changed cursors are counted only when the entry ends. So the memory is reserved until then, or the commands
+// of one entry could exceed the limit together.
+func (m *Machine) reserveGroupBytes(g *Group, recordBytes, cursorBytes int) (Result, bool) {
+	use := m.usage.uses[g.ID]
+	switch reserved := use.growth + recordBytes; {
+	case recordBytes+cursorBytes == 0:
 		return Result{}, true
-	case records > 0 && u.records+n > m.limits.OneGroupBytes:
-		return full(LimitGroupBytes,
+	case recordBytes > 0 && use.records+reserved > m.limits.OneGroupBytes:
+		return limitReached(LimitGroupBytes,
 			"at most %d bytes for records of group %s that failed, are parked, or were settled out of order; settle "+
 				"older ones first", m.limits.OneGroupBytes, g.Name), false
 	default:
-		if r, ok := m.groupBytesRoom(u.owner, n+positions); !ok || m.trial {
+		if r, ok := m.checkGroupBytes(use.owner, reserved+cursorBytes); !ok || m.dryRun {
 			return r, ok
 		}
 	}
 
-	if u.growth == 0 {
-		m.usage.grown = append(m.usage.grown, u)
+	if use.growth == 0 {
+		m.usage.grown = append(m.usage.grown, use)
 	}
 
-	u.growth += records + positions
+	use.growth += recordBytes + cursorBytes
 	return Result{}, true
 }

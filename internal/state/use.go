@@ -7,8 +7,8 @@ type Use struct {
 	Limit   string // its name in docs/reference/limits.md
 	Max     int    // for all identities together
 	MaxEach int    // for one identity
-	All     int
-	Most    int // of one identity; 0 if that is not counted
+	All     int    // the amount that all identities use together
+	Most    int    // the largest amount that one identity uses; 0 if that is not counted
 }
 
 // Ratio is 1 when the limit is reached, by all identities or by one.
@@ -16,38 +16,41 @@ func (u Use) Ratio() float64 {
 	return max(float64(u.All)/float64(u.Max), float64(u.Most)/float64(u.MaxEach))
 }
 
-// Uses returns all limits at which the machine refuses commands of any identity. topics and partitions are the limits
-// that this node puts into its commands. Any goroutine may call it.
+// Uses returns the use of each cluster-wide limit that refuses commands. Limits that evict instead are left out. topics
+// and partitions are the limits that this node puts into its commands. Any goroutine may call it.
 func (m *Machine) Uses(topics, partitions int) []Use {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
+	// Apply fits the limits before each entry, so they may not reflect the last entry yet.
 	m.fitLimits()
-	l, h := &m.limits, &m.usage
+	limits := &m.limits
+	used := &m.usage
+
 	of := func(name string, s *shares, all, each int) Use {
-		_, most := s.most()
+		_, most := s.largest()
 		return Use{name, all, min(each, all), s.all, most}
 	}
+	halved := func(name string, s *shares, all int) Use { return of(name, s, all, identityLimit(all)) }
 
-	halved := func(name string, s *shares, all int) Use { return of(name, s, all, half(all)) }
 	return []Use{
-		halved(LimitTopics, h.topics, min(l.Topics, topics)),
-		halved(LimitPartitions, h.partitions, min(l.Partitions, partitions)),
-		halved(LimitGroups, h.groups, l.Groups),
-		of(LimitGroupBytes, h.groupBytes, l.GroupBytes, l.PrincipalGroupBytes),
-		halved(LimitIdempotencyKeys, m.keys.batches, l.IdempotentBatches),
-		of(LimitScheduled, h.scheduled, l.Scheduled, l.PrincipalScheduled),
-		of(LimitScheduledBytes, h.scheduledBytes, l.ScheduledBytes, l.PrincipalScheduledBytes),
-		halved(LimitTransactions, h.transactions, l.Transactions),
-		halved(LimitTransactionBytes, h.transactionBytes, l.TransactionBytes),
-		{"tokens", l.Tokens, half(l.Tokens), m.next.tokens.len,
+		halved(LimitTopics, used.topics, min(limits.Topics, topics)),
+		halved(LimitPartitions, used.partitions, min(limits.Partitions, partitions)),
+		halved(LimitGroups, used.groups, limits.Groups),
+		of(LimitGroupBytes, used.groupBytes, limits.GroupBytes, limits.PrincipalGroupBytes),
+		halved(LimitIdempotencyKeys, m.keys.batches, limits.IdempotentBatches),
+		of(LimitScheduled, used.scheduled, limits.Scheduled, limits.PrincipalScheduled),
+		of(LimitScheduledBytes, used.scheduledBytes, limits.ScheduledBytes, limits.PrincipalScheduledBytes),
+		halved(LimitTransactions, used.transactions, limits.Transactions),
+		halved(LimitTransactionBytes, used.transactionBytes, limits.TransactionBytes),
+		{"tokens", limits.Tokens, identityLimit(limits.Tokens), m.next.tokens.len,
 			mostOf(m.next.tokens.all(), func(t *Token) string { return t.Creator.Principal })},
-		{"certificates", l.Lineages, l.Lineages, m.next.lineages.len, 0},
-		{"revocations", l.Revocations, l.Revocations, m.next.revocations.len, 0},
+		{"certificates", limits.Lineages, limits.Lineages, m.next.lineages.len, 0},
+		{"revocations", limits.Revocations, limits.Revocations, m.next.revocations.len, 0},
 	}
 }
 
-// mostOf returns how many of the items the owner with most has.
+// mostOf returns the largest number of items that have the same owner.
 func mostOf[T any](items iter.Seq[T], owner func(T) string) (most int) {
 	counts := map[string]int{}
 	for item := range items {

@@ -12,61 +12,68 @@ import (
 // View is the state after one raft index. It is immutable: any goroutine may keep and read it, and nobody may change
 // what it returns.
 type View struct {
-	applied         uint64
-	chain           Chain
-	segmentChains   []Chain // the oldest first; never changed in place
-	timeMs          int64
-	advances        []Advance // the oldest first; never changed in place
-	clusterID       string
-	clusterNumber   uint16 // a restore or recovery changes the id, but not the number
-	epoch           Epoch
-	ancestors       []*Ancestor // the oldest first; never changed in place
-	clusterVersion  format.ClusterVersion
-	generation      uint64
-	segment         uint64
-	layout          plan.Layout
-	erasure         Erasure
-	fencing         Fencing
-	tiering         Tiering
-	writers         Writers
+	applied       uint64
+	chain         Chain
+	segmentChains []Chain // the oldest first; never changed in place
+	timeMs        int64
+	advances      []Advance // the oldest first; never changed in place
+
+	clusterID      string
+	clusterNumber  uint16 // a restore or recovery changes the id, but not the number
+	epoch          Epoch
+	ancestors      []*Ancestor // the oldest first; never changed in place
+	clusterVersion format.ClusterVersion
+
+	generation uint64
+	segment    uint64
+	layout     plan.Layout
+	erasure    Erasure
+	fencing    Fencing
+	tiering    Tiering
+	writers    Writers
+
 	nextPartition   topic.PartitionID
 	nextIncarnation topic.Incarnation
 	topics          btree[topic.Name, *Topic]
 	incarnations    idTable[topic.Incarnation, *Topic]
-	parts           btree[topic.PartitionID, *Partition]     // without Next
-	nextOffsets     idTable[topic.PartitionID, topic.Offset] // apart, because every publish changes them
-	policy          PolicyDoc
-	revocations     btree[string, Revocation]
-	revVersion      uint64
-	tokens          btree[string, *Token]  // by hash
-	lineages        btree[string, Lineage] // by ID
-	origins         btree[string, Origin]  // by ID of the lineage
-	members         btree[string, Member]
-	kafkaAddresses  []SetKafkaAddress // by member number - 1; never changed in place
-	memories        []SetMemory       // never changed in place
-	largestBatch    int
-	ticketNumber    uint64
-	nextGroup       GroupID
-	kafkaGroups     btree[topic.Name, *KafkaGroup]
-	groups          btree[topic.Name, *Group]
-	cursors         btree[string, *Cursor] // by cursorKey; none in partitions that a group never touched
-	tickets         []TicketKey            // newest first; never changed in place
-	skipped         []Skipped              // by index; never changed in place
+	parts           btree[topic.PartitionID, *Partition]     // Next is not set here; see nextOffsets
+	nextOffsets     idTable[topic.PartitionID, topic.Offset] // separate from parts, because every publish changes them
+
+	policy      PolicyDoc
+	revocations btree[string, Revocation]
+	revVersion  uint64
+	tokens      btree[string, *Token]  // by hash
+	lineages    btree[string, Lineage] // by ID
+	origins     btree[string, Origin]  // by ID of the lineage
+
+	members        btree[string, Member]
+	kafkaAddresses []SetKafkaAddress // by member number - 1; never changed in place
+	memories       []SetMemory       // never changed in place
+	largestBatch   int
+	ticketNumber   uint64
+
+	nextGroup   GroupID
+	kafkaGroups btree[topic.Name, *KafkaGroup]
+	groups      btree[topic.Name, *Group]
+	cursors     btree[string, *Cursor] // by cursorKey; none in partitions that a group never touched
+	tickets     []TicketKey            // newest first; never changed in place
+	skipped     []Skipped              // by index; never changed in place
 
 	attachments attachments
 
 	scheduled         btree[topic.Offset, *Scheduled]  // by id
 	due               btree[string, *Scheduled]        // by dueKey
 	scheduledByOffset btree[topic.Offset, *Scheduled]  // by At
-	scheduledFor      btree[topic.PartitionID, uint64] // how many, by Target
+	scheduledFor      btree[topic.PartitionID, uint64] // the number of scheduled records for each Target
 
 	transactions     btree[string, *transactionalID]  // by transactionKey
-	openTransactions btree[string, *Transaction]      // the open ones in full
+	openTransactions btree[string, *Transaction]      // the full form of the open transactions
 	openRanges       btree[string, *transactionRange] // by partition and first offset
 	abortedRanges    btree[string, *transactionRange] // by abortedKey
 }
 
-// freeze lets v be copied: later changes of v or of the copy do not reach the other.
+// freeze prepares v for being copied: later changes of v or of the copy do not affect the other. It must list every
+// tree of the view.
 func (v *View) freeze() {
 	v.topics.freeze()
 	v.incarnations.freeze()
@@ -99,7 +106,7 @@ type Partition struct {
 	Index       uint32       // its number in the topic, from 0
 	Low         topic.Offset // first readable offset
 	Next        topic.Offset // offset that the next record gets
-	Tier        *Tier        // nil = the disks have all its records
+	Tier        *Tier        // nil if the disks have all its records
 	Cleaning
 }
 
@@ -112,7 +119,7 @@ func (v *View) TimeMs() int64 { return v.timeMs }
 // ClusterID is the id that Init set, or "".
 func (v *View) ClusterID() string { return v.clusterID }
 
-// Generation changes whenever a topic or partition is created or deleted.
+// Generation changes whenever a topic or partition is created or deleted, or the topics of a group change.
 func (v *View) Generation() uint64 { return v.generation }
 
 // Segment is the number of the active segment of the log, from 1.

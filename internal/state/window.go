@@ -11,29 +11,34 @@ import (
 // Epochs are per partition: a new epoch in one partition fences the old one there, and does not affect batches to other
 // partitions.
 type window struct {
-	part    *partition // no checkpoint reads it
+	part    *partition // Checkpoints do not read this field.
 	epoch   uint64
-	next    uint64 // the sequence that the next batch must carry
-	batches []sent // the oldest first
+	next    uint64      // the sequence that the next batch must carry
+	batches []sentBatch // the oldest first
 
-	// generation of checkpoints in which it was made; a window of an older one is shared with a checkpoint
+	// generation is producers.generation at the time when the window was made. If that has risen since, a checkpoint
+	// shares the window, and it must be cloned before it changes.
 	generation uint64
 
-	at  int     // of its producer in partition.producers; no checkpoint reads it
-	few [2]sent // memory for batches, while they fit
+	// index is the position of the window's producer in partition.producers. Checkpoints do not read it, so it may change
+	// in a shared window.
+	index int
+
+	// inline is the backing array of batches while they fit, which saves an allocation.
+	inline [2]sentBatch
 }
 
 // clone returns a copy that may change.
 func (w *window) clone(generation uint64) *window {
 	c := *w
-	c.batches = append(c.few[:0], w.batches...)
+	c.batches = append(c.inline[:0], w.batches...)
 	c.generation = generation
 	return &c
 }
 
-// sent is one appended batch. Its sequence follows from window.next and the counts after it, because a window has no
-// gaps.
-type sent struct {
+// sentBatch is one appended batch. Its sequence follows from window.next and the counts after it, because a window
+// has no gaps.
+type sentBatch struct {
 	offset topic.Offset
 	timeMs int64
 	count  uint32
@@ -68,20 +73,25 @@ func (w *window) check(b *PublishBatch) (refusal *BatchResult) {
 // forgetAcked forgets the batches that cannot be repeated after b: those of an older epoch, and those below b.Acked.
 func (w *window) forgetAcked(b *PublishBatch) {
 	if b.Epoch > w.epoch {
-		w.epoch, w.next = b.Epoch, 0
+		w.epoch = b.Epoch
+		w.next = 0
 	}
+
+	// Walk back from the newest batch. Afterwards, n is the number of acknowledged batches at the front.
 	n := len(w.batches)
 	for end := w.next; n > 0 && end > b.Acked; n-- {
 		end -= uint64(w.batches[n-1].count)
 	}
 	w.batches = slices.Delete(w.batches, 0, n)
-	if cap(w.batches) > 2*len(w.batches)+4 { // Limits.Batches counts only the length
-		w.batches = append(w.few[:0], w.batches...)
+
+	// Give spare capacity back, because Limits.Batches counts only the length.
+	if cap(w.batches) > 2*len(w.batches)+4 {
+		w.batches = append(w.inline[:0], w.batches...)
 	}
 }
 
 // push remembers an appended batch. Unless grow is set, the window forgets its oldest batch to make room.
-func (w *window) push(s sent, grow bool) {
+func (w *window) push(s sentBatch, grow bool) {
 	if n := len(w.batches); n >= WindowBatches || n > 0 && !grow {
 		w.batches = slices.Delete(w.batches, 0, 1)
 	}
@@ -90,7 +100,7 @@ func (w *window) push(s sent, grow bool) {
 }
 
 // find returns the batch with this base sequence and count.
-func (w *window) find(sequence uint64, count uint32) (sent, bool) {
+func (w *window) find(sequence uint64, count uint32) (sentBatch, bool) {
 	base := w.next
 	for i := len(w.batches) - 1; i >= 0 && base > sequence; i-- {
 		s := w.batches[i]
@@ -99,5 +109,5 @@ func (w *window) find(sequence uint64, count uint32) (sent, bool) {
 			return s, s.count == count
 		}
 	}
-	return sent{}, false
+	return sentBatch{}, false
 }

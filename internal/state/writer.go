@@ -17,7 +17,7 @@ type WriterID uint32
 
 // Writers is what a cluster needs to tell its own objects from those of a copy.
 type Writers struct {
-	Resumed Resumption // the last one
+	Resumed Resumption // the latest resumption
 
 	terms []writerTerm // the oldest first; never changed in place
 }
@@ -28,17 +28,18 @@ type writerTerm struct {
 	since uint64
 }
 
-// Resumption is an administrator's word that this cluster is the only one left with its ID.
+// Resumption records an administrator's statement that no copy of this cluster runs any more, so that deletions in the
+// bucket may resume.
 type Resumption struct {
-	Index    uint64 // of its entry; 0 = there was none
+	Index    uint64 // the index of its entry; 0 if there was no resumption
 	TimeMs   int64  // log time
-	StoredMs int64  // by the clock of the bucket; nobody needs the objects that others have stored until then
+	StoredMs int64  // by the bucket's clock; objects that copies have stored until then are not needed
 }
 
 // Writers returns the writers of the cluster's objects.
 func (v *View) Writers() *Writers { return &v.writers }
 
-// Current returns the ID for new objects. Their names must not mention a later entry than the view has.
+// Current returns the writer ID for new objects. The entry index in their names must not be later than this view.
 func (w *Writers) Current() WriterID {
 	if len(w.terms) == 0 {
 		return 0
@@ -47,7 +48,8 @@ func (w *Writers) Current() WriterID {
 	return w.terms[len(w.terms)-1].id
 }
 
-// Explains reports whether this cluster's history can have written an object whose name has this writer and entry.
+// Explains reports whether this cluster, and not a copy of it, can have written an object whose name has this writer ID
+// and entry index.
 func (w *Writers) Explains(id WriterID, index uint64) bool {
 	if id == w.Current() {
 		return true
@@ -60,6 +62,7 @@ func (w *Writers) Explains(id WriterID, index uint64) bool {
 		}
 	}
 
+	// An object from before the oldest remembered term cannot be checked, and counts as the cluster's own.
 	forgotten := len(w.terms) > 0 && index < w.terms[0].since
 	return forgotten
 }
@@ -110,15 +113,15 @@ func (w *Writers) item(f *codec.Fields) {
 
 func (w *Writers) isEmpty() bool { return len(w.terms) == 0 && w.Resumed.Index == 0 }
 
-// writers writes no chunk if it would be empty.
-func (c *Checkpoint) writers(w *chunkWriter) {
+// writeWriters writes the writer IDs and the last resumption. It writes no chunk if it would be empty.
+func (c *Checkpoint) writeWriters(w *chunkWriter) {
 	if !c.view.writers.isEmpty() {
 		w.begin(chunkWriters)
 		w.put(c.view.writers.item)
 	}
 }
 
-func (r *restorer) writers(c *codec.Cursor) error {
+func (r *restorer) readWriters(c *codec.Cursor) error {
 	writers := &r.m.next.writers
 	if read(c, writers.item) && writers.isEmpty() {
 		return checkpointError("the chunk of writers is empty")
