@@ -116,7 +116,8 @@ func every() [][]byte {
 }
 
 func commandsOfVersion2() [][]byte {
-	part := state.TierPart{TierObject: state.TierObject{Cluster: "cluster-1", At: 1, Random: 1 << 30}, Pos: 300, Size: 9}
+	part := state.TierPart{TierObject: state.TierObject{Cluster: "cluster-1", At: 1, Random: 1 << 30},
+		Pos: 300, Size: 9}
 	return [][]byte{
 		state.Encode(&state.BeginTiering{ID: "marker"}),
 		state.Encode(&state.ChangeTiers{ID: "marker", At: 1, Changes: []state.TierChange{{Partition: 1, Low: 1,

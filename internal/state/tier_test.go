@@ -230,7 +230,8 @@ func (l *tierLog) manyPartitions() (offload func()) {
 	objects := make([]state.TierLink, state.TierLinksMin+2)
 	for i := range objects {
 		objects[i] = state.TierLink{Number: 4000 + uint32(i), Base: topic.Offset(i), Next: topic.Offset(i + 1),
-			Bytes: 1 << 28, TotalBytes: 1 << 40, LastMs: nowMs, MaxMs: nowMs, Table: state.TierPart{Pos: 1 << 28, Size: 1 << 16,
+			Bytes: 1 << 28, TotalBytes: 1 << 40, LastMs: nowMs, MaxMs: nowMs,
+			Table: state.TierPart{Pos: 1 << 28, Size: 1 << 16,
 				TierObject: state.TierObject{Cluster: strings.Repeat("C", 26), At: 1 << 40, Writer: 1 << 31, Random: 1 << 31}}}
 	}
 
