@@ -14,10 +14,13 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
-// Snapshot is the stream of a snapshot.
+// Snapshot is a backup that is ready to be streamed.
 type Snapshot struct {
 	*storage.Export
-	TieredRecords uint64 // that it lacks, because only the bucket has them; counted in the state that it holds
+
+	// TieredRecords counts the records that the snapshot lacks because only the bucket has them. The count comes from the
+	// state inside the snapshot.
+	TieredRecords uint64
 }
 
 // Snapshot ends the active segment and returns all segments up to it as a stream. So it has every record that was
@@ -25,6 +28,7 @@ type Snapshot struct {
 // waits until the segment is sealed. The files of the stream stay until the export is closed.
 func (r *Replica) Snapshot(ctx context.Context, program string) (*Snapshot, error) {
 	defer r.options.Log.PauseCompaction()() // trims after the rotation must not reach the stream
+
 	number, err := r.rotateNow(ctx)
 	if err == nil {
 		err = r.options.Log.WaitSealed(ctx, number)
@@ -36,6 +40,8 @@ func (r *Replica) Snapshot(ctx context.Context, program string) (*Snapshot, erro
 	head := snapshot.Head{Cluster: r.View().ClusterID(), Node: r.options.NodeID, Program: program,
 		TimeMs: time.Now().UnixMilli(), Version: format.Backup.At(r.View().ClusterVersion())}
 	s := new(Snapshot)
+
+	// Which records are readable is decided by the state inside the snapshot, not by this node's newer state.
 	readable := func(chunks iter.Seq2[[]byte, error]) (*storage.Readable, error) {
 		m, err := state.Restore(r.options.Limits, chunks)
 		if err != nil {
@@ -63,8 +69,8 @@ func (r *Replica) ArchiveRecipients() archive.Recipients {
 
 // rotateNow ends the active segment and returns its number. It works on any node.
 func (r *Replica) rotateNow(ctx context.Context) (uint64, error) {
-	// This node may lag. The rotation of a segment that has ended changes nothing, but its index says how far the log
-	// is.
+	// This node may lag, and so may not know which segment is active. Asking to rotate a segment that has already ended
+	// changes nothing, but the index of that command tells this node how far it must catch up.
 	if !r.SingleNode() {
 		auth, _ := r.fsm.authVersion()
 		_, index, err := r.SubmitAndWait(ctx, auth, state.Encode(&state.RotateSegment{}))
@@ -75,6 +81,7 @@ func (r *Replica) rotateNow(ctx context.Context) (uint64, error) {
 			return 0, err
 		}
 	}
+
 	for {
 		number := r.View().Segment()
 		auth, _ := r.fsm.authVersion()
@@ -86,7 +93,8 @@ func (r *Replica) rotateNow(ctx context.Context) (uint64, error) {
 		if err := r.WaitApplied(ctx, index); err != nil || result.Status.Done() {
 			return number, err
 		}
-		// The same entry has already ended the segment before, and one entry rotates only once. Try again in the next
-		// entry.
+
+		// The command shared its entry with the rotation of the previous segment, and an entry rotates only once.
+		// Try again in the next entry.
 	}
 }

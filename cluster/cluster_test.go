@@ -95,54 +95,54 @@ func (c *testCluster) start(id string, change ...func(*cluster.PeerOptions)) *me
 	return m
 }
 
-func (f *testCluster) open(id string, change ...func(*cluster.PeerOptions)) (*member, error) {
+func (c *testCluster) open(id string, change ...func(*cluster.PeerOptions)) (*member, error) {
 	fail := func(err error) {
-		if f.failed != nil {
-			f.failed(id, err)
+		if c.failed != nil {
+			c.failed(id, err)
 			return
 		}
-		f.t.Errorf("%s: fail-stop: %v", id, err)
+		c.t.Errorf("%s: fail-stop: %v", id, err)
 	}
 
-	logger := cmp.Or(f.log, logtest.Logger(f.t, nil).With("node", id))
-	lock, err := datadir.Lock(f.dir(id), id)
+	logger := cmp.Or(c.log, logtest.Logger(c.t, nil).With("node", id))
+	lock, err := datadir.Lock(c.dir(id), id)
 	if err != nil {
 		return nil, err
 	}
 
-	log, err := storage.Open(storage.Options{Dir: filepath.Join(f.dir(id), "storage"), Replicated: true,
-		GuardBytes: max(f.guards[id], storage.GuardMin(storage.SegmentBytesDefault)), QueueBytes: f.queue,
-		Keys: f.keys[id], OnFatal: fail, Logger: logger})
+	log, err := storage.Open(storage.Options{Dir: filepath.Join(c.dir(id), "storage"), Replicated: true,
+		GuardBytes: max(c.guards[id], storage.GuardMin(storage.SegmentBytesDefault)), QueueBytes: c.queue,
+		Keys: c.keys[id], OnFatal: fail, Logger: logger})
 	if err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
 
-	p := f.options(id)
-	for _, c := range change {
-		c(p)
+	p := c.options(id)
+	for _, apply := range change {
+		apply(p)
 	}
 
 	facts := func() cluster.NodeInfo {
 		return cluster.NodeInfo{Software: "test", PID: 7, CertUntil: p.Identity.Status().NotAfter}
 	}
-	if p.Listener, err = f.network.Listen(f.address(id)); err != nil {
+	if p.Listener, err = c.network.Listen(c.address(id)); err != nil {
 		return nil, errors.Join(err, lock.Close(), log.Close())
 	}
 
 	var wall func() time.Time
-	if w := f.wall[id]; w != nil {
+	if w := c.wall[id]; w != nil {
 		wall = w.now
 	}
 
-	g, err := cluster.Open(context.Background(), cluster.Options{WallClock: wall, Dir: f.dir(id), NodeID: id,
-		Lock: lock, Log: log, OnFatal: fail, Peers: p, Logger: logger, NodeInfo: facts, Registerer: f.registry(id)})
+	g, err := cluster.Open(context.Background(), cluster.Options{WallClock: wall, Dir: c.dir(id), NodeID: id,
+		Lock: lock, Log: log, OnFatal: fail, Peers: p, Logger: logger, NodeInfo: facts, Registerer: c.registry(id)})
 	if err != nil {
 		return nil, errors.Join(err, log.Close(), lock.Close(), p.Listener.Close())
 	}
 
 	m := &member{id: raft.ServerID(id), Replica: g, Log: log, lock: lock}
 	m.stop = m.run()
-	f.nodes[id] = m
+	c.nodes[id] = m
 	return m, nil
 }
 

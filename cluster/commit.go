@@ -19,7 +19,7 @@ import (
 // enqueueTimeout is how long raft may take to accept an entry.
 const enqueueTimeout = 5 * time.Second
 
-// appender is the raft log as a destination of the queue.
+// appender writes the commands of the proposal queue to the raft log while this node leads.
 type appender struct {
 	node    *raftnode.Node
 	view    func() *state.View
@@ -38,7 +38,9 @@ func (a *appender) check(cmd []byte) error {
 	if kind == state.CommandRecover {
 		return errRecoverRunning
 	}
-	if err := cmp.Or(a.conflict(), fenced(a.view())); err != nil && state.ServesClient(cmd) { // admins must be able to act
+
+	// A diverged or fenced cluster refuses work on data. Other commands pass, so that admins can repair it.
+	if err := cmp.Or(a.conflict(), fenced(a.view())); err != nil && state.ServesClient(cmd) {
 		return err
 	}
 	if a.view().NeedsUpgrade(cmd) {
@@ -64,6 +66,8 @@ func (a *appender) append(cmds [][]byte) (wait func() []propose.Reply) {
 	entry := raft.Log{}
 	for _, cmd := range cmds {
 		data = state.AppendCommand(data, cmd)
+
+		// The raft log deletes only whole files. Ending the file here lets the erasure delete all earlier entries.
 		if state.CommandKind(cmd) == state.CommandBeginErase {
 			entry.Extensions = []byte(raftlog.EndsFile)
 		}
@@ -72,8 +76,11 @@ func (a *appender) append(cmds [][]byte) (wait func() []propose.Reply) {
 	entry.Data = data
 	a.metrics.commands.Add(float64(len(cmds)))
 	a.metrics.queue.Set(float64(a.queue.Bytes()))
+
 	future := a.node.Raft().ApplyLog(entry, enqueueTimeout)
+
 	return func() []propose.Reply {
+		// raft would wait for ever for a disk that hangs, so a stall ends the wait.
 		if err := raftnode.Await(a.stall.untilStall(), future); err != nil {
 			return propose.Failed(len(cmds), outcomeOf(err))
 		}
@@ -109,7 +116,7 @@ func outcomeOf(err error) error {
 		return propose.UnknownAfter(ErrLeadershipLost)
 	case errors.Is(err, raft.ErrRaftShutdown):
 		return propose.UnknownAfter(ErrShutdown)
-	case errors.Is(err, ErrStalled): // it was handed to raft
+	case errors.Is(err, ErrStalled): // raft already has the entry
 		return propose.UnknownAfter(ErrStalled)
 	}
 	return propose.UnknownAfter(fmt.Errorf("%w: %w", ErrFailed, err))

@@ -312,9 +312,9 @@ func (t tally) add(kind string, o outcome) {
 	t[kind][o]++
 }
 
-func (y tally) print(t *testing.T) {
-	for _, kind := range slices.Sorted(maps.Keys(y)) {
-		t.Logf("%-12s %v", kind, y[kind])
+func (t tally) print(tb testing.TB) {
+	for _, kind := range slices.Sorted(maps.Keys(t)) {
+		tb.Logf("%-12s %v", kind, t[kind])
 	}
 }
 
@@ -336,8 +336,8 @@ func TestD03BitFlips(t *testing.T) {
 		kind := names[i%len(names)]
 		name := kinds[kind][r.IntN(len(kinds[kind]))]
 		at, bit := r.IntN(len(s.files[name].data)), r.IntN(8)
-		if end := len(s.files[name].data); kind == ".vlog" && r.IntN(3) == 0 || kind == "newest .wal" &&
-			r.IntN(2) == 0 {
+		if kind == ".vlog" && r.IntN(3) == 0 || kind == "newest .wal" && r.IntN(2) == 0 {
+			end := len(s.files[name].data)
 			at = end - 1 - r.IntN(min(300, end)) // the checkpoint and the last append are there
 		}
 

@@ -16,8 +16,8 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
-// CheckSpace says why publishes are refused here, or returns nil. A follower leaves that to the leader. While the disk
-// is below its guard and space is being freed, it waits up to 10 s.
+// CheckSpace returns an error if publishes must be refused for lack of disk space. On a follower it returns nil,
+// because the leader decides. While the disk is below its guard and space is being freed, it waits up to 10 s.
 func (r *Replica) CheckSpace() error {
 	if !r.SingleNode() && !r.node.IsLeader() {
 		return nil
@@ -37,8 +37,8 @@ func (r *Replica) CheckSpace() error {
 	return nil
 }
 
-// Erase begins to take all deleted and expired records off the disks, and returns the entry with which that begins. A
-// node has done it when its figure Erased has reached that index.
+// Erase starts removing all deleted and expired records from the disks, and returns the index of its command. A node
+// has finished once protocol.NodeFigures.Erased has reached that index.
 func (r *Replica) Erase(ctx context.Context, auth AuthVersion, by string) (index uint64, err error) {
 	if err := r.eraser.Room(); err != nil {
 		return 0, propose.RejectedBy(fmt.Errorf("%w: node %s: %w", ErrDiskFull, r.options.NodeID, err))
@@ -68,10 +68,13 @@ func (r *Replica) stuck() error {
 }
 
 const (
-	admitBytesMin = 64 << 10 // less in admitWindow is always admitted: it may be the command that frees the disk
+	// admitBytesMin is how much may arrive within admitWindow before the disk is checked. Small entries are always
+	// admitted, because they may carry the command that frees the disk.
+	admitBytesMin = 64 << 10
 	admitWindow   = 50 * time.Millisecond
-	admitEvery    = 10 * time.Millisecond
-	admitWaitMax  = 2 * time.Second
+
+	admitEvery   = 10 * time.Millisecond // interval between checks while the disk has no room
+	admitWaitMax = 2 * time.Second       // how long entries wait for room
 )
 
 // refusal is why a follower has refused entries, and the end of its log at that time.
@@ -80,15 +83,17 @@ type refusal struct {
 	last uint64
 }
 
-// unchecked counts the bytes that were admitted without a look at the disk. A pipeline brings them in small requests.
-type unchecked struct {
+// uncheckedBytes counts the bytes of entries that were admitted without checking the disk. They are summed over a time
+// window, because pipelined replication delivers many bytes in small requests.
+type uncheckedBytes struct {
 	mu    sync.Mutex
 	since time.Time // Guarded by mu.
 	bytes uint64    // Guarded by mu.
 }
 
-// add reports whether they are still few. If not, the count begins again.
-func (u *unchecked) add(bytes uint64) (few bool) {
+// add counts more bytes, and reports whether the sum is still below admitBytesMin. The sum starts again from zero after
+// it has reached that limit, or after admitWindow.
+func (u *uncheckedBytes) add(bytes uint64) (few bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.bytes >= admitBytesMin || time.Since(u.since) > admitWindow {
@@ -98,9 +103,8 @@ func (u *unchecked) add(bytes uint64) (few bool) {
 	return u.bytes < admitBytesMin
 }
 
-// admit keeps the raft log of a follower from filling its disk. It holds entries back while there is no room for them
-// and for those that are not applied yet. Then it refuses them, and the leader sends them again, unless the cluster
-// needs this node to commit them: they would block the commands that free the disk.
+// admit keeps the raft log of a follower from filling its disk. It delays the leader's request for up to admitWaitMax
+// while the disk has no room. After that it returns an error, and the leader sends the entries again later.
 func (r *Replica) admit(ctx context.Context, request *raft.AppendEntriesRequest) (err error) {
 	bytes := uint64(0)
 	entries := request.Entries
@@ -113,6 +117,8 @@ func (r *Replica) admit(ctx context.Context, request *raft.AppendEntriesRequest)
 	}
 
 	for range admitWaitMax / admitEvery {
+		// Entries that are committed but not applied will need space in a segment, too. Their size is estimated from the
+		// average entry of this request. They are in the raft log already, so they count only in part.
 		committed := r.node.CommitIndex()
 		behind := (committed - min(committed, r.fsm.applied())) * (bytes / uint64(len(entries)))
 		if err = r.options.Log.RoomForEntries(bytes + behind/storage.DiskFactor); err == nil {
@@ -123,6 +129,8 @@ func (r *Replica) admit(ctx context.Context, request *raft.AppendEntriesRequest)
 		}
 	}
 
+	// The cluster has not committed these entries without this node, so it may need this node for a majority. Refusing
+	// them would also block the commands that free the disk.
 	if entries[0].Index > request.LeaderCommitIndex {
 		return nil
 	}

@@ -6,24 +6,38 @@
 // the change is visible; a fault of the log or of the state machine ends the process (Options.OnFatal), and nothing is
 // acknowledged after it.
 //
-// Replica connects the parts. Most of them are packages below this one:
+// Replica connects the parts. These packages in cluster/internal replicate commands:
 //
-//	raftnode    hashicorp/raft on this node: its servers, how far the log is committed
-//	leader      who leads: a value that announces its changes
-//	raftlog     the raft log on disk
-//	transport   raft's requests between nodes
-//	propose     the queue of commands, and the way to the leader
-//	membership  joins, removals, the configuration of raft
-//	leadership  transfers, and leaders that cannot do their work
-//	readindex   linearizable reads
-//	segment     copying sealed segments: snapshots, installs, repairs
-//	retention   new segments, limits of topics, trimming the raft log
-//	logtime     the time that stamps entries
-//	ticketkey   keys of TLS session tickets
-//	control     single requests between nodes
-//	peer        links between nodes
-//	datadir     the data folder
-//	recovery    work on stopped nodes
+//	propose      queues commands, and forwards them to the leader
+//	raftnode     runs hashicorp/raft on this node
+//	raftlog      stores the raft log on disk
+//	transport    carries raft's requests between nodes
+//	readindex    makes reads linearizable
+//	logtime      keeps the clock that stamps entries
+//
+// These manage the nodes:
+//
+//	membership   bootstraps a cluster, and adds, replaces and removes nodes
+//	leadership   transfers leadership, and replaces a leader that cannot work
+//	divergence   detects nodes that have applied different entries
+//	ticketkey    shares the keys of TLS session tickets
+//	control      carries single requests between nodes
+//
+// These manage the stored records:
+//
+//	retention    rotates and merges segments, enforces the limits of topics, and trims the raft log
+//	cleaner      finds the records that compacted topics no longer need
+//	segmentsync  copies sealed segments between nodes, to catch up or to repair
+//	archiver     uploads entries and segments to the bucket, for restores
+//	offloader    moves old records of tiered topics to the bucket
+//	doubt        stops deletions in the bucket while they may be unsafe
+//
+// The direct subpackages are also used outside cluster:
+//
+//	leader       says which node leads, and announces changes
+//	peer         opens authenticated links between nodes
+//	datadir      locks and checks the data folder
+//	recovery     checks, recovers and restores stopped nodes
 //
 // Only this package and those below it see types of hashicorp/raft.
 package cluster

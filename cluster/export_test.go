@@ -186,4 +186,4 @@ func (r *Replica) Compact(ctx context.Context) error {
 }
 
 // NewUnchecked returns the method add of a new unchecked.
-func NewUnchecked() func(bytes uint64) bool { return new(unchecked).add }
+func NewUnchecked() func(bytes uint64) bool { return new(uncheckedBytes).add }

@@ -14,10 +14,12 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// A cluster offers the fence of an ancestor to that one's nodes, so often.
+// A fence is an administrator's signed statement that this cluster replaces an older one, its ancestor. The ancestor
+// stops taking writes once it has committed the fence (docs/decisions/0692). The leader keeps offering the fence to the
+// ancestor's nodes until one confirms it.
 const (
 	offerEvery     = time.Second
-	offerGoneEvery = time.Minute
+	offerGoneEvery = time.Minute      // if the ancestor was declared gone, or another cluster answers at its address
 	offerTimeout   = 15 * time.Second // an old node may wait 10 s for a leader
 )
 
@@ -34,7 +36,7 @@ func fenced(v *state.View) error {
 	return nil
 }
 
-// ServeFences has add answer the fences that nodes of other clusters offer.
+// ServeFences registers add as the handler for fences that nodes of other clusters offer to this cluster.
 func (r *Replica) ServeFences(add func(ctx context.Context, node string, f *protocol.Fence) protocol.Message) {
 	handle := func(ctx context.Context, h *protocol.PeerHello, m protocol.Message) protocol.Message {
 		if f, ok := m.(*protocol.Fence); ok && f.Old == r.View().ClusterID() {
@@ -45,7 +47,8 @@ func (r *Replica) ServeFences(add func(ctx context.Context, node string, f *prot
 	r.ServeLinks(protocol.PeerFence, func(c *peer.Conn) { control.Serve(c, r.options.Logger, handle) })
 }
 
-// offerFences runs on the leader until ctx ends. Each old node has its own loop, so that dead ones delay nothing.
+// offerFences starts an offerLoop for each node of each ancestor that has not confirmed its fence. It runs on the
+// leader until ctx ends. Each node has its own loop, so that dead nodes do not delay the others.
 func (r *Replica) offerFences(ctx context.Context) {
 	var work sync.WaitGroup
 	defer work.Wait()
@@ -70,6 +73,7 @@ func (r *Replica) offerFences(ctx context.Context) {
 				}
 			}
 		}
+
 		select {
 		case <-changed:
 		case <-ctx.Done():
@@ -94,10 +98,12 @@ func (r *Replica) offerLoop(ctx context.Context, old string, to Node) {
 		refusal, err := r.offer(ctx, &o.Fence, to)
 		if err == nil && refusal == nil {
 			r.options.Logger.Info("the old cluster is fenced", "old", old, "peer", to.ID)
-			_, _, _ = r.ProposeAndWait(ctx, state.Encode(&state.SettleFence{Old: old})) // or it is offered again
+
+			// If this proposal fails, the fence stays unconfirmed and the next round offers it again.
+			_, _, _ = r.ProposeAndWait(ctx, state.Encode(&state.SettleFence{Old: old}))
 		} else if refusal != nil && refusal.Code != protocol.CodeWrongCluster && refusal.Text != logged {
 			logged = refusal.Text
-			r.options.Logger.Warn("the old cluster does not take its fence", "old", old, "peer", to.ID, "reason", logged)
+			r.options.Logger.Warn("the old cluster refuses the fence", "old", old, "peer", to.ID, "reason", logged)
 		}
 
 		pause := offerEvery
@@ -132,9 +138,12 @@ func (r *Replica) offer(ctx context.Context, f *protocol.Fence, to Node) (refusa
 
 // describeFences completes the status of the cluster.
 func describeFences(c *protocol.Cluster, v *state.View) {
-	c.Epoch, c.ReplacedBy, c.Unfenced = uint32(v.Epoch()), v.Fencing().ReplacedBy, unfenced(v)
+	c.Epoch = uint32(v.Epoch())
+	c.ReplacedBy = v.Fencing().ReplacedBy
+	c.Unfenced = unfenced(v)
+
 	for _, a := range v.Ancestors() {
-		if a.Cluster != c.ID { // as after an unfence
+		if a.Cluster != c.ID { // after an unfence, a cluster is among its own ancestors
 			c.Ancestor = a.Cluster
 		}
 	}

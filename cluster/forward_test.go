@@ -68,15 +68,15 @@ func inForwardNet(t *testing.T, ids []raft.ServerID, test func(t *testing.T, p *
 }
 
 // setUp starts forwarding on a node.
-func (p *forwardNet) setUp(id raft.ServerID, queueBytes int) *forwarder {
-	p.t.Helper()
-	n := &forwarder{p: p, id: id}
-	group := func() *cluster.Replica { return p.nodes[id].Replica }
+func (n *forwardNet) setUp(id raft.ServerID, queueBytes int) *forwarder {
+	n.t.Helper()
+	node := &forwarder{p: n, id: id}
+	group := func() *cluster.Replica { return n.nodes[id].Replica }
 	pass := func(cmd []byte, done propose.Done) { group().Propose(cmd, done) }
 	toGroup := func(cmd []byte, done propose.Done) {
-		n.mu.Lock()
-		f := n.propose
-		n.mu.Unlock()
+		node.mu.Lock()
+		f := node.propose
+		node.mu.Unlock()
 		if f == nil {
 			pass(cmd, done)
 			return
@@ -85,37 +85,37 @@ func (p *forwardNet) setUp(id raft.ServerID, queueBytes int) *forwarder {
 	}
 
 	fresh := func() (propose.AuthVersion, uint64) {
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		return n.auth, group().View().Applied()
+		node.mu.Lock()
+		defer node.mu.Unlock()
+		return node.auth, group().View().Applied()
 	}
 
 	server := forwardServer(toGroup)
-	server.CurrentAuth, server.AwaitReady = fresh, func(context.Context) bool { return n.lead() == nil }
-	n.links = peer.New(peer.Options{Node: string(id), Identity: p.pki.Source(string(id)), Dial: n.dial,
+	server.CurrentAuth, server.AwaitReady = fresh, func(context.Context) bool { return node.lead() == nil }
+	node.links = peer.New(peer.Options{Node: string(id), Identity: n.pki.Source(string(id)), Dial: node.dial,
 		Member:   func(*protocol.PeerHello) error { return nil },
 		Handlers: map[peer.Key]func(*peer.Conn){propose.ForwardLink: server.Handle}})
-	o := queueOptions(&n.source, queueBytes)
-	o.Links, o.CurrentAuth, o.Append = n.links, fresh, appendEach(toGroup)
-	n.Queue = propose.NewQueue(o)
-	l, err := p.network.Listen(address(id))
+	o := queueOptions(&node.source, queueBytes)
+	o.Links, o.CurrentAuth, o.Append = node.links, fresh, appendEach(toGroup)
+	node.Queue = propose.NewQueue(o)
+	l, err := n.network.Listen(address(id))
 	if err != nil {
-		p.t.Fatal(err)
+		n.t.Fatal(err)
 	}
 
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 2)
-	go func() { done <- n.links.Serve(ctx, l) }()
-	go func() { n.Run(ctx); done <- nil }()
-	p.t.Cleanup(func() {
+	go func() { done <- node.links.Serve(ctx, l) }()
+	go func() { node.Run(ctx); done <- nil }()
+	n.t.Cleanup(func() {
 		cancel()
-		if err := errors.Join(n.links.Shutdown(context.Background()), <-done, <-done); err != nil {
-			p.t.Error(err)
+		if err := errors.Join(node.links.Shutdown(context.Background()), <-done, <-done); err != nil {
+			n.t.Error(err)
 		}
 	})
 
-	p.queues[id] = n
-	return n
+	n.queues[id] = node
+	return node
 }
 
 func address(id raft.ServerID) string { return "forwarder-" + string(id) }
@@ -322,12 +322,12 @@ func TestForward(t *testing.T) {
 
 // withhold makes a node propose commands but hold back the answers until release. Answers must come from a goroutine of
 // the replica, so release delivers them in order.
-func (n *forwarder) withhold() (proposed func() int, release func()) {
+func (f *forwarder) withhold() (proposed func() int, release func()) {
 	var mu sync.Mutex
 	var kept []func()
 	count, open := 0, false
-	n.set(func(n *forwarder) {
-		n.propose = func(cmd []byte, done propose.Done, pass func([]byte, propose.Done)) {
+	f.set(func(f *forwarder) {
+		f.propose = func(cmd []byte, done propose.Done, pass func([]byte, propose.Done)) {
 			mu.Lock()
 			count++
 			mu.Unlock()
@@ -348,8 +348,8 @@ func (n *forwarder) withhold() (proposed func() int, release func()) {
 		mu.Lock()
 		defer mu.Unlock()
 		open = true
-		for _, f := range kept {
-			f()
+		for _, answer := range kept {
+			answer()
 		}
 		kept = nil
 	}

@@ -41,29 +41,33 @@ type fsm struct {
 	logger    *slog.Logger
 	log       *storage.Log
 	active    *retention.ActiveSegment
-	installer *segmentsync.Installer // nil = there are no installs
+	installer *segmentsync.Installer // nil if this node installs no snapshots
 	history   divergence.History
 	raftLog   *raftlog.Log
 	metrics   *metrics
-	written   func(index uint64) error // waits until an entry is on this node's disk; nil = it is
-	// called when more entries are committed and on this disk; it does not block. May be nil.
-	committed func()
-	clock     *logtime.Clock
-	leads     func() bool // this node
-	fail      func(error)
+
+	// waitWritten waits until an entry is on this node's disk. It is nil if the raft log writes synchronously.
+	waitWritten func(index uint64) error
+
+	// onCommit is called when more entries are committed and on this disk. It must not block, and may be nil.
+	onCommit func()
+
+	clock *logtime.Clock
+	leads func() bool // reports whether this node is the leader
+	fail  func(error) // ends the process
 
 	// Owned by raft's FSM goroutine.
 	effects  state.Effects
 	batches  []storage.Batch
 	members  raftnode.Members // as of the last entry applied
 	replayed atomic.Uint64    // bytes of entries applied
-	broken   error
+	broken   error            // the first failure; nothing is applied after it
 
 	applying sync.Mutex // held while entries are applied and their batches stored
 
 	mu       sync.Mutex
-	index    uint64                     // Guarded by mu. Applied, with its batches readable.
-	grown    chan struct{}              // Guarded by mu. Closed when index grows; nil = nobody waits.
+	index    uint64                     // Guarded by mu. The last entry that is applied and readable.
+	grown    chan struct{}              // Guarded by mu. Closed when index grows; nil if nobody waits.
 	watchers map[chan struct{}]struct{} // Guarded by mu.
 }
 
@@ -72,11 +76,13 @@ var _ raft.BatchingFSM = (*fsm)(nil)
 // ApplyBatch applies committed entries. Once one fails nothing is applied any more: the process
 // is about to end, and an entry after a missing one must not be seen.
 func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
-	if f.written != nil && len(logs) > 0 && f.broken == nil {
-		f.broken = f.written(logs[len(logs)-1].Index)
+	// A leader writes its log in the background (raftlog.Async), and raft counts that copy before it is durable. Applying
+	// leads to acknowledgements, so it must wait for the write.
+	if f.waitWritten != nil && len(logs) > 0 && f.broken == nil {
+		f.broken = f.waitWritten(logs[len(logs)-1].Index)
 	}
-	if f.committed != nil {
-		f.committed()
+	if f.onCommit != nil {
+		f.onCommit()
 	}
 
 	f.applying.Lock()
@@ -84,25 +90,29 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 
 	answers := make([]any, len(logs))
 	var change state.Change
-	for i, l := range logs {
-		if l.Type == raft.LogConfiguration {
-			f.members = raftnode.Members{Index: l.Index, Encoded: bytes.Clone(l.Data)}
+	for i, entry := range logs {
+		// The next rotation stores raft's configuration with the segment, which serves as raft's snapshot.
+		if entry.Type == raft.LogConfiguration {
+			f.members = raftnode.Members{Index: entry.Index, Encoded: bytes.Clone(entry.Data)}
 			change |= state.ChangedMembers
 		}
-		if l.Type != raft.LogCommand {
+		if entry.Type != raft.LogCommand {
 			continue
 		}
 		if f.broken == nil {
-			f.broken = f.applyOne(l, &change)
+			f.broken = f.applyOne(entry, &change)
 		}
 
 		if f.broken != nil {
 			answers[i] = f.broken
 			continue
 		}
-		answers[i] = applied{l.Index, append([]state.Result(nil), f.effects.Results...)}
+
+		// The results are copied, because the next entry reuses f.effects.
+		answers[i] = applied{entry.Index, append([]state.Result(nil), f.effects.Results...)}
 	}
 
+	// Waiters and watchers are woken once for the whole batch.
 	if f.broken == nil && len(logs) > 0 {
 		f.clock.Applied(f.machine.View().TimeMs(), f.leads())
 		f.advance(logs[len(logs)-1].Index, change)
@@ -114,8 +124,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 func (f *fsm) applyOne(l *raft.Log, change *state.Change) error {
 	f.effects.Reset()
 	err := failpoint.Step("fsm.apply", func() error {
-		return ApplyEntry(f.machine, &f.skipped, l, &f.effects,
-			f.logger)
+		return ApplyEntry(f.machine, &f.skipped, l, &f.effects, f.logger)
 	})
 	if err != nil && !errors.Is(err, state.ErrVersion) {
 		err = fmt.Errorf("%w; no start gets past it: see docs/runbooks/bad-entry.md", err)
@@ -137,6 +146,7 @@ func (f *fsm) applyOne(l *raft.Log, change *state.Change) error {
 
 // store passes the batches of an entry to storage, and rotates the segment after them if the entry says so.
 func (f *fsm) store(l *raft.Log) (err error) {
+	// If the entry has raised the cluster version, the folder must say so before it holds data in newer formats.
 	if err := f.dir.Upgrade(f.machine.View().ClusterVersion()); err != nil {
 		return err
 	}
@@ -145,7 +155,10 @@ func (f *fsm) store(l *raft.Log) (err error) {
 	if f.batches, err = StoreEffects(f.log, f.machine.View(), &f.effects, f.batches); err != nil {
 		return err
 	}
-	if !f.effects.SegmentsMerged || len(f.effects.Results) > 1 { // or an idle cluster would rotate and delete for ever
+
+	// An entry that only merges segments does not count as content of the active segment. Otherwise an idle cluster would
+	// rotate that segment, merge it away with another entry, and so on for ever.
+	if !f.effects.SegmentsMerged || len(f.effects.Results) > 1 {
 		f.active.Add(len(l.Data))
 	}
 	if f.effects.SegmentRotated {
@@ -252,8 +265,8 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) { return nil, raft.ErrNothing
 func (f *fsm) Restore(r io.ReadCloser) error {
 	defer r.Close()
 	if f.installer != nil {
-		if li := f.installer.Take(); li != nil {
-			return f.install(li)
+		if listing := f.installer.Take(); listing != nil {
+			return f.install(listing)
 		}
 	}
 	f.broken = f.restore()
@@ -266,6 +279,7 @@ func (f *fsm) restore() error {
 		return errors.New("restore: there is no sealed segment")
 	}
 
+	// A checkpoint from a newer program is intact, so the advice for a damaged segment does not apply to it.
 	if err := f.restoreFrom(h); errors.Is(err, state.ErrVersion) {
 		return fmt.Errorf("take the state from segment %d: %w", h.Number, err)
 	} else if err != nil {
@@ -276,6 +290,7 @@ func (f *fsm) restore() error {
 	return nil
 }
 
+// restoreFrom loads the state, the partitions and raft's configuration from the newest sealed segment.
 func (f *fsm) restoreFrom(h storage.Head) error {
 	m, err := RestoreState(f.limits, f.log.Checkpoint(), h.Point.Index, h.Number)
 	if err != nil {
@@ -305,16 +320,17 @@ func rangesOf(view *state.View) (list []storage.PartitionRange) {
 
 // install replaces segments, state and members by those of the leader's snapshot, which is ahead of this node. An error
 // before the segments are replaced changes nothing; a later one ends the process.
-func (f *fsm) install(li *storage.Listing) error {
-	if h, ok := f.log.Head(); ok && h.Point.Index == li.Point.Index {
-		f.raftLog.AllowWipe(li.Point.Index)
-		return nil // already installed: the answer was lost
+func (f *fsm) install(listing *storage.Listing) error {
+	// The leader repeats an install if the answer was lost.
+	if h, ok := f.log.Head(); ok && h.Point.Index == listing.Point.Index {
+		f.raftLog.AllowWipe(listing.Point.Index)
+		return nil
 	}
 	if f.broken != nil {
 		return f.broken
 	}
 
-	members, _, err := raftnode.ParseMembers(li.Point.Meta)
+	members, _, err := raftnode.ParseMembers(listing.Point.Meta)
 	if err != nil {
 		return err
 	}
@@ -322,9 +338,10 @@ func (f *fsm) install(li *storage.Listing) error {
 	f.applying.Lock()
 	defer f.applying.Unlock()
 
+	// The new state is built in a separate machine, so that a bad checkpoint leaves the current state untouched.
 	var m *state.Machine
-	err = f.log.Install(li, func(chunks iter.Seq2[[]byte, error]) (ranges []storage.PartitionRange, err error) {
-		if m, err = RestoreState(f.limits, chunks, li.Point.Index, li.Head()); err != nil {
+	err = f.log.Install(listing, func(chunks iter.Seq2[[]byte, error]) (ranges []storage.PartitionRange, err error) {
+		if m, err = RestoreState(f.limits, chunks, listing.Point.Index, listing.Head()); err != nil {
 			return nil, err
 		}
 		return rangesOf(m.View()), f.dir.Upgrade(m.View().ClusterVersion())
@@ -333,18 +350,19 @@ func (f *fsm) install(li *storage.Listing) error {
 		if errors.Is(err, storage.ErrFailed) {
 			f.broken = err
 		}
-		f.logger.Error("install", "error", err)
+		f.logger.Error("installing segments failed", "error", err)
 		return err
 	}
 
-	f.raftLog.AllowWipe(li.Point.Index)
-	f.machine.Adopt(m)
+	// The segments now replace the raft log, which raft empties after this call.
+	f.raftLog.AllowWipe(listing.Point.Index)
+	f.machine.Adopt(m) // other goroutines hold f.machine, so the pointer must stay the same
 	f.history.Reset(m.View())
 	f.log.SetLayout(m.View().Layout())
 	f.clock.Set(f.machine.View().TimeMs())
 	f.members = members
 	f.active.Reset()
-	f.advance(li.Point.Index, ^state.Change(0))
+	f.advance(listing.Point.Index, ^state.Change(0)) // anything may have changed
 	f.metrics.installs.Inc()
 	return nil
 }

@@ -291,7 +291,8 @@ func TestInstallUnderLoad(t *testing.T) {
 				if err := leader.Replica.Rotate(t.Context()); err != nil {
 					t.Fatal(err)
 				}
-				if o := other(c, leader, to); round == 1 {
+				o := other(c, leader, to)
+				if round == 1 {
 					_ = leader.Replica.Raft().LeadershipTransferToServer(o.id, raft.ServerAddress(o.id)).Error()
 				}
 			}

@@ -46,8 +46,8 @@ func (r *Replica) Keys() (list []protocol.KeyInfo) {
 	return list
 }
 
-// oldKeys counts the keys besides the current one that this node's files need. Without those that were removed, it
-// would not start.
+// oldKeys counts the keys besides the current one that this node's files need. removed lists the needed keys that are
+// no longer configured; the node could not restart without them.
 func (r *Replica) oldKeys() (old int, removed []string) {
 	for _, k := range r.Keys() {
 		if k.Needed && !k.Current {
@@ -73,12 +73,14 @@ func (r *Replica) features() []string {
 	return []string{featureEncrypted}
 }
 
-// checkHello adds to Directory.CheckHello that a node without any key takes no entries from one that encrypts. A voter
-// with a log does, or no cluster could turn encryption on node by node.
+// checkHello extends Directory.CheckHello: a node without any key refuses raft links from a node that encrypts, because
+// it would store the records in the clear. A voter that already has a log is exempt. Otherwise no cluster could turn
+// encryption on node by node.
 func (r *Replica) checkHello(h *protocol.PeerHello) error {
 	if err := r.network.directory.CheckHello(h); err != nil || h.Purpose != protocol.PeerRaft {
 		return err
 	}
+
 	serves := raftnode.Contains(r.node.Voters(), r.options.NodeID) && r.node.Raft().LastIndex() > 1
 	keyless := !serves && len(r.options.Log.Keys().IDs()) == 0 && slices.Contains(h.Features, featureEncrypted)
 	r.network.keyless.Store(keyless)

@@ -22,7 +22,7 @@ type brokerLinks struct {
 	handlers map[protocol.PeerPurpose]func(*peer.Conn) // Guarded by mu.
 }
 
-// ServeLinks has h serve the links of a purpose that other nodes open from now on. h owns a link until it returns.
+// ServeLinks registers h for links with purpose p that other nodes open from now on. h owns a link until it returns.
 func (r *Replica) ServeLinks(p protocol.PeerPurpose, h func(*peer.Conn)) {
 	r.brokerLinks.mu.Lock()
 	defer r.brokerLinks.mu.Unlock()
@@ -32,7 +32,7 @@ func (r *Replica) ServeLinks(p protocol.PeerPurpose, h func(*peer.Conn)) {
 	r.brokerLinks.handlers[p] = h
 }
 
-// serve serves a link of such a purpose. Before there is a handler it ends the link, and the other node tries again.
+// serve passes a link to the handler for its purpose. If there is none yet, the link ends and the other node retries.
 func (b *brokerLinks) serve(c *peer.Conn) {
 	b.mu.Lock()
 	h := b.handlers[c.Key().Purpose]

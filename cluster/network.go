@@ -46,18 +46,19 @@ type ChangeError = membership.ChangeError
 // Node is a node and where other nodes reach it.
 type Node = peer.Node
 
-// PeerOptions makes a node one of several.
+// PeerOptions configure a node that is part of a cluster of several nodes.
 type PeerOptions struct {
 	Identity *identity.Source
-	Listener net.Listener // of the peer port; the replica's, which closes it
+	Listener net.Listener // the peer port; the replica closes it
 	Software string       // version of the program, told to others
 	Client   string       // HOST:PORT by which clients reach this node, told to others
 
-	// Join lists nodes, including this one. A node without a log accepts only these nodes and the members that they
-	// name. The Expect nodes that begin a cluster must all list exactly the same nodes; 0 = this node waits to be added
-	// to a cluster. Once the node has a log, it asks them for the members, and tries their addresses if the
-	// recorded ones fail.
-	Join            []Node
+	// Join lists nodes, including this one. A node without a log accepts only these nodes and the members that they name.
+	// Once the node has a log, it asks them for the members, and tries their addresses if the recorded ones fail.
+	Join []Node
+
+	// BootstrapExpect is the number of nodes that form a new cluster. They must all have the same Join list. With 0, this
+	// node waits to be added to an existing cluster.
 	BootstrapExpect int
 
 	// ReplaceLost lets this node, as leader, replace a member that comes back with an empty disk. AcceptNew lets an
@@ -71,7 +72,7 @@ type PeerOptions struct {
 
 	Dial func(ctx context.Context, network, address string) (net.Conn, error) // nil = TCP
 
-	Handshakes *accept.Limiter // of the listener; nil = the default limits
+	Handshakes *accept.Limiter // limits handshakes on the listener; nil means the default limits
 
 	Audit *slog.Logger // logs connections, and changes of members without an admin (package audit)
 
@@ -80,8 +81,9 @@ type PeerOptions struct {
 	intercept  transport.Intercept               // for tests: delays and loses raft's messages
 }
 
-// Bounds of Peers.Election. A leader sends a heartbeat every tenth to fifth of it, and one that has heard nobody for
-// half of it steps down: that half must hold a heartbeat, a round trip, and whatever delays them (docs/decisions/0078).
+// Bounds of PeerOptions.Election. A leader sends a heartbeat every tenth to fifth of the election timeout, and steps
+// down if it has heard no majority for half of it. That half must cover a heartbeat, a round trip and any delays
+// (docs/decisions/0078).
 const (
 	ElectionDefault = time.Second
 	ElectionMin     = 200 * time.Millisecond
@@ -96,6 +98,7 @@ func (p *PeerOptions) latest() uint8 {
 	return uint8(p.versionMax)
 }
 
+// check validates the options of the node self, and sets the default election timeout.
 func (p *PeerOptions) check(self string) error {
 	ids := map[string]bool{}
 	for _, n := range p.Join {
@@ -131,9 +134,9 @@ func (p *PeerOptions) check(self string) error {
 // peers are the other members, and the transport of raft to them.
 type peers struct {
 	transport raft.Transport
-	servers   []raft.Server // the first members, this node among them; nil = they come later
+	servers   []raft.Server // the first members, including this node; nil if they are set later
 
-	// segments opens a link of purpose segments to a node; nil = this node takes no installs.
+	// segments opens a link for copying segments from a node. If it is nil, this node installs no snapshots.
 	segments func(ctx context.Context, to raft.Server) (net.Conn, error)
 }
 
@@ -150,14 +153,14 @@ func singlePeers(c *raft.Config, election time.Duration) *peers {
 	return &peers{transport: transport, servers: []raft.Server{{ID: c.LocalID, Address: address}}}
 }
 
-// network is what a node needs only together with other nodes. On a single node all fields are nil.
+// network holds the parts that deal with other nodes. On a single node all its pointers are nil.
 type network struct {
-	key       *identity.EncryptionKey // of this node
+	key       *identity.EncryptionKey // this node's private key
 	links     *peer.Links
 	control   *control.Client
 	transport *transport.Transport
-	progress  *transport.Progress // of other nodes
-	promises  *transport.Promises // of other nodes
+	progress  *transport.Progress // how far the other nodes have replicated
+	promises  *transport.Promises // what the other nodes must still have after a restart
 	commits   *transport.CommitWatch
 
 	directory    *membership.Directory
@@ -172,14 +175,16 @@ type network struct {
 	early      *leadership.EarlyElection
 	tickets    *ticketkey.Manager
 
-	work sync.WaitGroup // of runNetwork
+	work sync.WaitGroup // the goroutines that runNetwork starts
 }
 
-// connect makes the links to other nodes and what uses them, and sets raft's timeouts.
+// connect builds the links to other nodes and all parts that use them, and sets raft's timeouts in c. It dials and
+// accepts nothing yet, so callbacks may refer to parts that are built further down.
 func (r *Replica) connect(c *raft.Config) (*peers, error) {
 	n := &r.network
 	p := r.options.Peers
 	log := r.options.Logger
+
 	var err error
 	if n.key, err = r.dir.EncryptionKey(log); err != nil {
 		return nil, err
@@ -187,15 +192,21 @@ func (r *Replica) connect(c *raft.Config) (*peers, error) {
 	if n.promises, err = transport.OpenPromises(r.log); err != nil {
 		return nil, err
 	}
+
 	start, err := nodeStart(r.dir, r.log, r.options.Log)
 	if err != nil {
 		return nil, err
 	}
-	public := n.key.Public()
+
 	times := leadership.TimeoutsOf(p.Election)
 	c.HeartbeatTimeout = times.Election
 	c.ElectionTimeout = times.Election
+
+	// raft allows no election timeout below the leader's lease, so the lease must fit the timeout of early elections.
 	c.LeaderLeaseTimeout = times.Early
+
+	// The directory decides which nodes may have a link. The links carry everything else.
+	public := n.key.Public()
 	join := &membership.JoinList{Nodes: p.Join, Expect: p.BootstrapExpect}
 	members := r.memberOptions()
 	n.directory = membership.NewDirectory(members, join, n.promises, state.Member{Node: r.options.NodeID,
@@ -206,23 +217,27 @@ func (r *Replica) connect(c *raft.Config) (*peers, error) {
 		OnRefused: func(node string, err *peer.RefusedError) { n.removal.OnRefused(n.links, node, err) },
 		Cluster:   func() string { return cmp.Or(r.View().ClusterID(), n.promises.Known().Cluster) },
 		Bootstrap: func() string { return join.Bootstrap(r.node) }, Member: r.checkHello, Features: r.features,
-		Handlers: handlers(r), Dial: p.Dial, Logger: log, Audit: p.Audit, Registerer: r.options.Registerer,
+		Handlers: linkHandlers(r), Dial: p.Dial, Logger: log, Audit: p.Audit, Registerer: r.options.Registerer,
 		Handshakes: p.Handshakes, Configured: p.Join})
 	n.control = &control.Client{Links: n.links, Node: r.node, Clock: &r.clock}
+
 	n.transport = transport.New(transport.Options{Links: n.links, Node: r.node, Promises: n.promises,
 		Address: raftnode.Address(r.options.NodeID, join.Address(r.options.NodeID)), Metrics: r.metrics.transport,
-		Believes: n.directory.Believes, MayDepose: n.directory.MayDepose, Admit: r.admit, Intercept: p.intercept,
+		Trusts: n.directory.Trusts, MayDepose: n.directory.MayDepose, Admit: r.admit, Intercept: p.intercept,
 		Logger: c.Logger})
-	n.progress, n.commits = n.transport.Progress(), transport.NewCommitWatch(n.links, r.node.Leader())
-	r.fsm.written = r.node.WaitWritten
-	r.fsm.committed = n.transport.OnCommit
+	n.progress = n.transport.Progress()
+	n.commits = transport.NewCommitWatch(n.links, r.node.Leader())
+	r.fsm.waitWritten = r.node.WaitWritten
+	r.fsm.onCommit = n.transport.OnCommit
 
+	// These parts form or join a cluster, and notice when this node was removed from it.
 	members.Control = n.control
 	n.removal = membership.NewRemoval(members, n.directory, r.dir, r.fail)
 	n.bootstrapper = membership.NewBootstrapper(members, join, n.links, r.dir.Disk())
 	n.discovery = membership.NewDiscovery(members, n.directory)
 	n.registrar = membership.NewRegistrar(members, n.directory, &r.clock, r.changes)
 
+	// These parts watch over a running cluster.
 	r.transferer = &leadership.Transferer{Node: r.node, Control: n.control, Progress: n.progress, Logger: log}
 	n.health = leadership.NewHealthMonitor(leadership.HealthOptions{Node: r.node, Transferer: r.transferer,
 		Control: n.control, Lock: r.changes, Disk: r.disk, Applied: r.fsm.applied, Logger: log})
@@ -233,11 +248,12 @@ func (r *Replica) connect(c *raft.Config) (*peers, error) {
 	n.tickets = ticketkey.New(ticketkey.Options{Node: r.node, View: r.View, Clock: &r.clock,
 		Propose: r.ProposeAndWait, Key: n.key, Identity: p.Identity,
 		Decrypted: r.metrics.tickets, Logger: log})
+
 	return &peers{transport: n.transport, segments: segmentsync.Dialer(n.links)}, nil
 }
 
-// onOutvoted ends a node that has another history than the majority. Its folder stays as it is, because it may have the
-// only copy of acknowledged records.
+// onOutvoted ends a node whose history differs from the majority's. Its data is kept, because it may be the only copy
+// of acknowledged records.
 func (r *Replica) onOutvoted(why string) {
 	err := fmt.Errorf("%w: %s", datadir.ErrDiverged, why)
 	r.network.links.Suspend(err) // no vote from now on, even if the rest fails
@@ -252,31 +268,34 @@ func (r *Replica) memberOptions() membership.Options {
 	o := membership.Options{Node: r.node, View: r.View, Propose: r.ProposeAndWait, Control: r.network.control,
 		Logger: r.options.Logger}
 	if p := r.options.Peers; p != nil {
-		o.ReplaceLost, o.AcceptNew, o.Audit = p.ReplaceLost, p.AcceptNew, cmp.Or(p.Audit, slog.New(slog.DiscardHandler))
+		o.ReplaceLost = p.ReplaceLost
+		o.AcceptNew = p.AcceptNew
+		o.Audit = cmp.Or(p.Audit, slog.New(slog.DiscardHandler))
 	}
 	return o
 }
 
-// handlers serve the links that other nodes open.
-func handlers(g *Replica) map[peer.Key]func(*peer.Conn) {
-	n := &g.network
+// linkHandlers returns the handlers for links that other nodes open. They are closures and not method values, because
+// most of the parts do not exist yet when the links are built.
+func linkHandlers(r *Replica) map[peer.Key]func(*peer.Conn) {
+	n := &r.network
 	list := map[peer.Key]func(*peer.Conn){
 		transport.RaftLink:   func(c *peer.Conn) { n.transport.Handle(c) },
 		transport.CommitLink: func(c *peer.Conn) { n.transport.HandleCommitLink(c) },
-		propose.ForwardLink:  func(c *peer.Conn) { g.forwarded.Handle(c) },
-		segmentsync.LinkKey:  func(c *peer.Conn) { g.segments.Handle(c.Node(), c) },
-		readindex.LinkKey:    func(c *peer.Conn) { g.reads.Handle(c) },
+		propose.ForwardLink:  func(c *peer.Conn) { r.forwarded.Handle(c) },
+		segmentsync.LinkKey:  func(c *peer.Conn) { r.segments.Handle(c.Node(), c) },
+		readindex.LinkKey:    func(c *peer.Conn) { r.reads.Handle(c) },
 		divergence.LinkKey:   func(c *peer.Conn) { n.divergence.Handle(c) },
-		control.LinkKey:      func(c *peer.Conn) { control.Serve(c, g.options.Logger, g.handleControl) },
+		control.LinkKey:      func(c *peer.Conn) { control.Serve(c, r.options.Logger, r.handleControl) },
 	}
 
 	for _, p := range brokerPurposes {
-		list[peer.Key{Group: peer.GroupName, Purpose: p}] = g.brokerLinks.serve
+		list[peer.Key{Group: peer.GroupName, Purpose: p}] = r.brokerLinks.serve
 	}
 	return list
 }
 
-// runNetwork serves other nodes until ctx ends. The caller waits for network.work.
+// runNetwork starts the goroutines that serve other nodes until ctx ends. The caller waits for network.work.
 func (r *Replica) runNetwork(ctx context.Context) {
 	n := &r.network
 	if n.links == nil {
@@ -303,6 +322,7 @@ func (r *Replica) runNetwork(ctx context.Context) {
 		n.work.Go(func() { loop(ctx) })
 	}
 
+	// Each of these two loops needs its own channel, because only one reader gets a signal.
 	n.work.Go(func() {
 		changed, stop := r.WatchMetadata()
 		defer stop()
@@ -325,6 +345,7 @@ func nodeStart(dir *datadir.Dir, log *raftlog.Log, segments *storage.Log) (s pro
 	if err != nil || last <= s.Last {
 		return s, err
 	}
+
 	var l raft.Log
 	err = log.GetLog(last, &l)
 	s.Term, s.Last = l.Term, last

@@ -29,8 +29,9 @@ const (
 	stallEndDefault     = 10 * time.Second
 )
 
-// queueDiskPart limits the queue to a part of the disk, because a segment grows by what waits before its rotation.
-const queueDiskPart = 128
+// queueDiskDivisor limits the proposal queue to 1/128 of the disk. The command that rotates a segment waits in that
+// queue, so a segment can exceed its size by everything that is queued ahead of the command.
+const queueDiskDivisor = 128
 
 // ArchiveOptions say where the archive is, who can read it, and how long it keeps what.
 type ArchiveOptions = archiver.Settings
@@ -42,26 +43,26 @@ const ArchiveKeepMin = archiver.KeepMin
 type Options struct {
 	Dir        string       // data folder of the node; the raft log goes to Dir/raft
 	NodeID     string       // never changes for a data folder
-	Lock       *datadir.Dir // of Dir, which the caller releases; nil = the replica takes and releases it
+	Lock       *datadir.Dir // the lock of Dir, if the caller owns it; if nil, the replica locks Dir itself
 	Log        *storage.Log // where committed batches go
 	Limits     state.Limits
-	QueueBytes int // commands waiting to be proposed; then Propose waits (64 MiB)
+	QueueBytes int // limit for queued commands, beyond which Propose waits (64 MiB)
 
-	// AppendEntries bounds the memory of raft: it sends and caches so many entries at a time, and reads about twice as
-	// many ahead of the state machine. 0 = AppendEntriesDefault, and it reads ahead as far as it likes.
+	// AppendEntries bounds raft's memory. raft sends and caches this many entries at a time, and reads about twice as many
+	// ahead of the state machine. 0 means AppendEntriesDefault, with no limit on reading ahead.
 	AppendEntries int
 	CleanerKeys   int // keys that one pass of compaction remembers (CleanerKeysDefault)
 
 	LogFileBytes int // size of one file of the raft log (storage.LogFileBytes of SegmentBytes)
 
-	// A segment is rotated when it has this many bytes (Log.SegmentBytes) or as many as another node asks for, or this
-	// long after its first entry (an hour).
+	// A segment is rotated when it reaches SegmentBytes (Log.SegmentBytes), or a smaller size that another node asks for.
+	// At the latest, it is rotated SegmentAge (1 h) after its first entry.
 	SegmentBytes int64
 	SegmentAge   time.Duration
 
-	RetainEvery  time.Duration // between two checks of the limits of topics (10 s)
+	RetainEvery  time.Duration // interval for checking the limits of topics (10 s)
 	EraseWithin  time.Duration // deleted records leave the disks within this time; 0 = only on request
-	CompareEvery time.Duration // between two comparisons with what other nodes have sealed (1 h)
+	CompareEvery time.Duration // interval for comparing sealed segments with other nodes (1 h)
 
 	// If a write of the raft log takes longer than the first limit (5 s), new commands are refused and waiting ones are
 	// answered. After the second limit (10 s) the process ends.
@@ -75,11 +76,11 @@ type Options struct {
 
 	Peers    *PeerOptions    // nil = a single node
 	Election time.Duration   // election timeout of a single node (50 ms); PeerOptions has that of a cluster
-	NodeInfo func() NodeInfo // what others may know of the program; nil = nothing
+	NodeInfo func() NodeInfo // describes the running program to other nodes; may be nil
 
 	Archive        *ArchiveOptions // nil = there is no archive
-	TierCacheBytes int             // for records from the bucket (tier.CacheBytesDefault)
-	TierUploads    int             // at a time, each with 12 MiB (TierUploadsDefault)
+	TierCacheBytes int             // size of the cache for records from the bucket (tier.CacheBytesDefault)
+	TierUploads    int             // concurrent uploads, which take 12 MiB each (TierUploadsDefault)
 
 	// Recovering is for cluster/recovery: a pending recovery is no error, and the replica only seals what is in its log.
 	Recovering bool
@@ -87,6 +88,7 @@ type Options struct {
 	peers *peers // for tests: raft's transport and the first members
 }
 
+// setDefaults validates the options and replaces zero values by defaults.
 func (o *Options) setDefaults() error {
 	switch {
 	case o.Dir == "":
@@ -105,13 +107,14 @@ func (o *Options) setDefaults() error {
 		}
 	}
 
-	o.QueueBytes = min(cmp.Or(o.QueueBytes, 64<<20), int(o.Log.Space().Total/queueDiskPart))
+	o.QueueBytes = min(cmp.Or(o.QueueBytes, 64<<20), int(o.Log.Space().Total/queueDiskDivisor))
 	o.SegmentBytes = cmp.Or(o.SegmentBytes, o.Log.SegmentBytes())
 	o.LogFileBytes = cmp.Or(o.LogFileBytes, int(storage.LogFileBytes(o.SegmentBytes)))
 	o.SegmentAge = cmp.Or(o.SegmentAge, segmentAgeDefault)
 	o.RetainEvery = cmp.Or(o.RetainEvery, retainEveryDefault)
 	if o.EraseWithin > 0 {
-		o.RetainEvery = min(o.RetainEvery, o.EraseWithin/6) // records that are too old count as deleted
+		// A record counts as deleted once it is too old, so retention must notice it early in the time for erasing.
+		o.RetainEvery = min(o.RetainEvery, o.EraseWithin/6)
 	}
 
 	o.CompareEvery = cmp.Or(o.CompareEvery, compareEveryDefault)

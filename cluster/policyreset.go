@@ -8,8 +8,8 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/state"
 )
 
-// resetPolicy is a step of the start: it takes the policy of `waxwing policy reset` through the log, like any other
-// change. It is not done while no leader answers.
+// resetPolicy is a startup step. It proposes the policy that `waxwing policy reset` has left in the data folder, like
+// any other change. While no leader answers, done is false and the step is repeated.
 func (r *Replica) resetPolicy(ctx context.Context) (done bool, err error) {
 	reset, err := r.dir.PolicyReset()
 	if reset == nil || r.options.Recovering {
@@ -20,6 +20,8 @@ func (r *Replica) resetPolicy(ctx context.Context) (done bool, err error) {
 	if err != nil {
 		return false, fmt.Errorf("the file of waxwing policy reset: %w", err)
 	}
+
+	// Catch up first, so that the checks below see the current members and policy.
 	if index, err := r.ReadIndex(ctx); err != nil || r.WaitApplied(ctx, index) != nil {
 		return false, nil
 	}
@@ -28,13 +30,17 @@ func (r *Replica) resetPolicy(ctx context.Context) (done bool, err error) {
 		return true, nil
 	}
 
+	// The state machine refuses a document that does not compile, so that error needs no handling here.
 	if p, err := policy.Compile(document, 1); err == nil {
-		if err := r.CheckPolicy(p, p); err != nil { // the way back in needs no archive
+		// Comparing the policy with itself skips the check for an archive: a locked-out admin must not need one.
+		if err := r.CheckPolicy(p, p); err != nil {
 			r.options.Logger.Error("the policy of waxwing policy reset is dropped", "reason", err)
 			return true, r.dir.RemovePolicyReset()
 		}
 	}
 
+	// Store which version the reset replaces before proposing it. If the file survives a crash, a second attempt then
+	// fails instead of undoing later changes.
 	auth, _ := r.fsm.authVersion()
 	if reset.Replaces == nil {
 		reset.Replaces = &auth.Policy
@@ -47,7 +53,7 @@ func (r *Replica) resetPolicy(ctx context.Context) (done bool, err error) {
 		&state.SetPolicy{Expect: *reset.Replaces, Document: document, By: "waxwing policy reset"}))
 	switch {
 	case err != nil || r.WaitApplied(ctx, index) != nil:
-		r.options.Logger.Warn("the policy was not reset yet; it is tried again", "error", err)
+		r.options.Logger.Warn("the policy was not reset yet; retrying", "error", err)
 		return false, nil
 	case result.Status.Done():
 		r.options.Logger.Warn("the policy was replaced by waxwing policy reset", "version", result.PolicyVersion)

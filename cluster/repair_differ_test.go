@@ -23,10 +23,10 @@ type logBuffer struct {
 	out bytes.Buffer // Guarded by mu.
 }
 
-func (s *logBuffer) Write(b []byte) (int, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.out.Write(b)
+func (b *logBuffer) Write(p []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.out.Write(p)
 }
 
 func (b *logBuffer) String() string {

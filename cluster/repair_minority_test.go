@@ -161,33 +161,33 @@ func (m *minority) endBroken(id raft.ServerID) {
 }
 
 // checkRecovers reads and checks everything on a node, waits for its repair, and reads again.
-func (c *minority) checkRecovers(t *testing.T, m *member, what string) outcome {
+func (m *minority) checkRecovers(t *testing.T, node *member, what string) outcome {
 	t.Helper()
-	if err := m.Replica.WaitReady(t.Context()); err != nil {
+	if err := node.Replica.WaitReady(t.Context()); err != nil {
 		t.Fatalf("%s: %v", what, err)
 	}
 
-	before := c.segments.fetched(m.id)
-	if err := readBodies(m.Log, c.p, c.bodies); err != nil && !errors.Is(err, storage.ErrCorrupt) {
+	before := m.segments.fetched(node.id)
+	if err := readBodies(node.Log, m.p, m.bodies); err != nil && !errors.Is(err, storage.ErrCorrupt) {
 		t.Errorf("%s: %v", what, err)
 	}
 
-	for _, s := range m.Log.Status() {
-		if _, err := m.Log.VerifySegment(t.Context(), s.Name, 0); err != nil && !errors.Is(err, storage.ErrNoSegment) {
+	for _, s := range node.Log.Status() {
+		if _, err := node.Log.VerifySegment(t.Context(), s.Name, 0); err != nil && !errors.Is(err, storage.ErrNoSegment) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
 
-	c.repaired(m)
-	if err := readBodies(m.Log, c.p, c.bodies); err != nil {
+	m.repaired(node)
+	if err := readBodies(node.Log, m.p, m.bodies); err != nil {
 		t.Errorf("%s: after the repair: %v", what, err)
 	}
 
-	c.whole(m)
-	if m.Replica.Digest() != c.leader().Replica.Digest() {
+	m.whole(node)
+	if node.Replica.Digest() != m.leader().Replica.Digest() {
 		t.Errorf("%s: another state", what)
 	}
-	if c.segments.fetched(m.id) > before {
+	if m.segments.fetched(node.id) > before {
 		return repairedByPeer
 	}
 	return harmless

@@ -53,8 +53,8 @@ func (s *replicaSet) repaired(m *member) {
 func (s *replicaSet) whole(m *member) {
 	s.t.Helper()
 	for _, status := range m.Log.Status() {
-		if segmentStatus, err := m.Log.VerifySegment(s.t.Context(), status.Name, 0); err != nil || segmentStatus.Error != "" ||
-			segmentStatus.State == storage.StateCorrupt {
+		segmentStatus, err := m.Log.VerifySegment(s.t.Context(), status.Name, 0)
+		if err != nil || segmentStatus.Error != "" || segmentStatus.State == storage.StateCorrupt {
 			s.t.Errorf("%+v, %v", segmentStatus, err)
 		}
 	}

@@ -41,6 +41,7 @@ func ApplyEntry(m *state.Machine, skipped *datadir.SkippedEntries, l *raft.Log, 
 			len(l.Data))
 		return m.Skip(l.Index, l.Data)
 	}
+
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())
@@ -60,8 +61,8 @@ func RestorePartitions(log *storage.Log, view *state.View) error {
 	return nil
 }
 
-// StoreEffects passes all effects of an entry to the log, except a rotation. view is the state after the entry. It
-// returns batches, which is memory for the next call.
+// StoreEffects passes all effects of an entry to the log, except a rotation. view is the state after the entry. batches
+// is a scratch buffer, which is returned for reuse in the next call.
 func StoreEffects(log *storage.Log, view *state.View, e *state.Effects, batches []storage.Batch) ([]storage.Batch,
 	error) {
 	batches = batches[:0]
@@ -73,8 +74,8 @@ func StoreEffects(log *storage.Log, view *state.View, e *state.Effects, batches 
 	if err := log.Append(batches); err != nil {
 		return nil, err
 	}
+	clear(batches) // the buffer must not keep the payloads alive
 
-	clear(batches)
 	for _, c := range e.Trimmed {
 		log.Trim(c.Partition, c.Low)
 	}
@@ -94,6 +95,7 @@ func StoreEffects(log *storage.Log, view *state.View, e *state.Effects, batches 
 // and its followers must not wait for them.
 func (r *Replica) paceRead(index uint64) {
 	if index > r.fsm.applied()+2*uint64(r.options.AppendEntries) && !r.node.Leader().Get().Ready {
+		// Taking the lock is the wait: the state machine holds it while it applies a batch.
 		r.fsm.applying.Lock()
 		defer r.fsm.applying.Unlock()
 	}
@@ -102,19 +104,20 @@ func (r *Replica) paceRead(index uint64) {
 // PreviewRevocations returns the state of a replica with every revocation and removal on its disk, also those that it
 // cannot apply without a quorum. It reads the log after the last applied entry: up to about one segment. A
 // replica that stops returns an *OutcomeError with ErrShutdown.
-func PreviewRevocations(g *Replica) (*state.View, error) {
-	first, last, err := g.log.Bounds()
-	view := g.View() // after the bounds, so that it has the entries that were compacted
+func PreviewRevocations(r *Replica) (*state.View, error) {
+	first, last, err := r.log.Bounds()
+	view := r.View() // after the bounds, so that it has the entries that were compacted
 	for i := max(first, view.Applied()+1); err == nil && i <= last; i++ {
 		var l raft.Log
-		if err = g.log.GetLog(i, &l); err == nil && l.Type == raft.LogCommand && !g.fsm.skipped.Contains(&l) {
-			view = view.PreviewRevocations(g.options.Limits, l.Data)
+		if err = r.log.GetLog(i, &l); err == nil && l.Type == raft.LogCommand && !r.fsm.skipped.Contains(&l) {
+			view = view.PreviewRevocations(r.options.Limits, l.Data)
 		}
 	}
 
-	switch nowFirst, nowLast, _ := g.log.Bounds(); {
-	case errors.Is(err, raft.ErrLogNotFound) && (nowFirst != first || nowLast != last): // compacted, or cut by a leader
-		return PreviewRevocations(g)
+	// An entry may have been trimmed, or truncated by a leader, during the loop. Then start again.
+	switch nowFirst, nowLast, _ := r.log.Bounds(); {
+	case errors.Is(err, raft.ErrLogNotFound) && (nowFirst != first || nowLast != last):
+		return PreviewRevocations(r)
 	case errors.Is(err, raftlog.ErrClosed):
 		return nil, propose.RejectedBy(ErrShutdown)
 	}

@@ -52,7 +52,7 @@ type Replica struct {
 	timeSync *logtime.Synchronizer
 	reads    *readindex.Finder
 
-	segments  *segmentsync.Server // to other nodes
+	segments  *segmentsync.Server // serves sealed segments to other nodes
 	installer *segmentsync.Installer
 	rotator   *retention.Rotator
 	retention *retention.Retention
@@ -62,10 +62,10 @@ type Replica struct {
 	archiver  *archiver.Archiver // nil = there is no archive
 	records   *tier.Log
 	offloader *offloader.Offloader    // nil = there is no archive
-	noRoom    atomic.Pointer[refusal] // the last one
-	unchecked unchecked
+	noRoom    atomic.Pointer[refusal] // the last time that admit refused entries
+	unchecked uncheckedBytes
 
-	revocationReset atomic.Pointer[state.RevokeSince] // of `waxwing revoke reset`, until it is applied
+	revocationReset atomic.Pointer[state.RevokeSince] // left by `waxwing revoke reset`; nil once it is applied
 
 	changes    leadership.Lock // held while this node, as leader, changes members or transfers leadership
 	transferer *leadership.Transferer
@@ -77,7 +77,7 @@ type Replica struct {
 	brokerLinks brokerLinks
 
 	ready    chan struct{} // closed when the log was replayed and the replica can write
-	refused  chan error    // cap 1: why it never will
+	startErr chan error    // cap 1: the error that has ended the start
 	stopped  chan struct{} // closed when Shutdown begins
 	running  chan struct{} // cap 1: full while Run runs, and once the files are closed
 	stopOnce sync.Once
@@ -91,18 +91,19 @@ func Open(ctx context.Context, o Options) (*Replica, error) {
 		return nil, fmt.Errorf("open replica: %w", err)
 	}
 
-	g := &Replica{options: o, metrics: newMetrics(o.Registerer), opened: time.Now(), ready: make(chan struct{}),
-		refused: make(chan error, 1), changes: leadership.NewLock(),
+	r := &Replica{options: o, metrics: newMetrics(o.Registerer), opened: time.Now(), ready: make(chan struct{}),
+		startErr: make(chan error, 1), changes: leadership.NewLock(),
 		stopped: make(chan struct{}), running: make(chan struct{}, 1)}
 	var once sync.Once
-	g.fail = func(err error) { once.Do(func() { o.OnFatal(err) }) }
-	if err := cmp.Or(g.open(), ctx.Err()); err != nil {
-		return nil, errors.Join(fmt.Errorf("open replica: %w", err), g.close())
+	r.fail = func(err error) { once.Do(func() { o.OnFatal(err) }) }
+
+	if err := cmp.Or(r.open(), ctx.Err()); err != nil {
+		return nil, errors.Join(fmt.Errorf("open replica: %w", err), r.close())
 	}
-	return g, nil
+	return r, nil
 }
 
-// open builds the chain folder -> log -> raft.
+// open locks the data folder, opens the raft log in it, and starts raft. After an error, the caller must call close.
 func (r *Replica) open() error {
 	var err error
 	r.dir = r.options.Lock
@@ -122,12 +123,14 @@ func (r *Replica) open() error {
 		return err
 	}
 
-	if r.log, err = raftlog.Open(raftlog.Options{Dir: dir, FileBytes: r.options.LogFileBytes, Reserve: r.reserve,
+	r.log, err = raftlog.Open(raftlog.Options{Dir: dir, FileBytes: r.options.LogFileBytes, Reserve: r.reserve,
 		Sealed: r.options.Log.Head, Keys: r.options.Log.Keys(), Logger: r.options.Logger, OnFatal: r.fail,
-		Room: func() error { return r.options.Log.RoomForEntries(0) }, OnAppend: r.metrics.appended}); err != nil {
+		Room: func() error { return r.options.Log.RoomForEntries(0) }, OnAppend: r.metrics.appended})
+	if err != nil {
 		return err
 	}
 
+	// A log that has lost entries must be refused before raft can vote with it.
 	if err := r.log.CheckAndSync(); err != nil {
 		return err
 	}
@@ -137,6 +140,7 @@ func (r *Replica) open() error {
 		return err
 	}
 
+	// Writing the log in the background only helps a leader that has followers to send to meanwhile.
 	several := r.options.Peers != nil
 	node := raftnode.Options{ID: r.options.NodeID, SingleNode: r.SingleNode(), Log: r.log, Sealed: r.options.Log.Head,
 		AsyncLog: several, CacheEntries: r.options.AppendEntries}
@@ -162,9 +166,10 @@ func (r *Replica) open() error {
 		return err
 	}
 	if registerer := r.options.Registerer; registerer != nil {
-		registerer.MustRegister(newFigures(r))
+		registerer.MustRegister(newCollector(r))
 	}
 
+	// Only cluster/recovery may open a folder whose recovery was interrupted, in order to finish it.
 	pending, err := RecoveryPending(r.log)
 	if pending && !r.options.Recovering {
 		err = fmt.Errorf("the data folder is of node %s: %w", r.options.NodeID, errRecoveryPending)
@@ -175,27 +180,36 @@ func (r *Replica) open() error {
 	return checkServers(&r.options, r.node.Servers())
 }
 
-// startRaft connects the parts and starts raft, which begins a cluster if this is an empty single node. Several empty
-// nodes begin one later (membership.Bootstrapper).
+// startRaft builds and connects the parts of the replica, and then starts raft. raft comes last because it calls the
+// state machine and the installer as soon as it runs. The loops of the parts begin later, in Run.
+//
+// An empty single node becomes a cluster here. Several empty nodes form one later (membership.Bootstrapper).
 func (r *Replica) startRaft() (err error) {
 	conf := raftConfig(r.options.NodeID)
 	conf.MaxAppendEntries = cmp.Or(r.options.AppendEntries, conf.MaxAppendEntries)
 	conf.Logger = raftlog.HCLogger(r.options.Logger)
-	r.transferer = &leadership.Transferer{Node: r.node, Logger: r.options.Logger}
-	p := r.options.peers
+
 	n := &r.network
 	log := r.options.Logger
+
+	// Choose raft's transport: links to real peers, the transport of a test, or one in memory for a single node.
+	// With real peers, connect replaces the transferer. Without peers the parts in n stay nil; the methods of these
+	// parts that are used below accept a nil receiver.
+	r.transferer = &leadership.Transferer{Node: r.node, Logger: r.options.Logger}
+	raftPeers := r.options.peers
 	timeOptions := logtime.Options{Clock: &r.clock, Node: r.node, WallClock: r.options.WallClock,
 		Propose: r.ProposeAndWait, Logger: log}
 	switch {
 	case r.options.Peers != nil:
-		if p, err = r.connect(conf); err != nil {
+		if raftPeers, err = r.connect(conf); err != nil {
 			return err
 		}
 		timeOptions.AheadMs = n.control.ClockAheadMs
-	case p == nil:
-		p = singlePeers(conf, cmp.Or(r.options.Election, singleElection))
+	case raftPeers == nil:
+		raftPeers = singlePeers(conf, cmp.Or(r.options.Election, singleElection))
 	}
+
+	// The write path: the queue gathers commands, and passes them to the appender or forwards them to the leader.
 	appender := &appender{node: r.node, view: r.View, clock: &r.clock, metrics: r.metrics, logger: log,
 		conflict: n.divergence.Conflict}
 	forwarding := propose.NewMetrics(r.options.Registerer)
@@ -208,29 +222,39 @@ func (r *Replica) startRaft() (err error) {
 		Metrics: forwarding, Distance: distance})
 	r.forwarded = propose.ForwardServer{Propose: r.Propose, AwaitReady: r.node.Leader().AwaitReady,
 		CurrentAuth: r.fsm.authVersion, CheckSpace: r.CheckSpace, MayForward: r.mayForward, Logger: log, Metrics: forwarding}
-	r.stall = &stallMonitor{writes: &r.log.Writes, reject: r.options.StallReject, end: r.options.StallEnd,
+
+	// The stall monitor needs the queue, the queue needs the appender, and the appender needs both. So the appender is
+	// completed last.
+	r.stall = &stallMonitor{writes: &r.log.Writes, rejectAfter: r.options.StallReject, exitAfter: r.options.StallEnd,
 		queue: r.queue, links: n.links, stalls: r.metrics.stalls, logger: log, fail: r.fail, raft: r.node.Context()}
 	r.stall.working, r.stall.cancel = context.WithCancelCause(r.stall.raft)
 	appender.queue = r.queue
 	appender.stall = r.stall
+
+	// Log time and linearizable reads.
 	r.timeSync = logtime.NewSynchronizer(timeOptions)
 	r.reads = readindex.New(readindex.Options{Node: r.node, Progress: n.progress, Links: n.links,
 		CurrentAuth: r.fsm.authVersion, Applied: r.fsm.applied, Logger: log, Registerer: r.options.Registerer})
 
+	// Membership.
 	members := r.memberOptions()
-	r.lister = membership.NewLister(members, &r.clock, r.timeSync, r.figures)
+	r.lister = membership.NewLister(members, &r.clock, r.timeSync, r.nodeFigures)
 	r.reconciler = membership.NewReconciler(members, r.transferer, r.changes)
 	r.changer = membership.NewChanger(membership.ChangerOptions{Options: members, CurrentAuth: r.fsm.authVersion,
 		Reconciler: r.reconciler, Transferer: r.transferer, Lock: r.changes, AcceptClocks: r.timeSync.AcceptClocks,
 		Directory: n.directory, Lister: r.lister, Stopped: r.stopped})
 
+	// Sealed segments are raft's snapshots: the log is trimmed after each seal, and a node that is too far behind installs
+	// the leader's segments. Unarchived is a closure because the archiver is built further down.
 	trimmer := &retention.LogTrimmer{Log: r.options.Log, RaftLog: r.log, Node: r.node, Pin: r.segments.Pin,
 		Progress: n.progress, Unarchived: func() uint64 { return r.archiver.FirstNeeded() }}
 	r.installer = segmentsync.NewInstaller(segmentsync.Options{Log: r.options.Log, RaftLog: r.log, Node: r.node,
-		Applied: r.fsm.applied, TrimLog: trimmer.TrimAll, Dial: p.segments, Logger: log,
+		Applied: r.fsm.applied, TrimLog: trimmer.TrimAll, Dial: raftPeers.segments, Logger: log,
 		CheckInstall: n.divergence.CheckInstall, CompareEvery: r.options.CompareEvery, Divergent: r.metrics.divergent})
 	r.fsm.installer = r.installer
 	r.options.Log.OnSeal(trimmer.Trim)
+
+	// Background work on segments: rotating, retention, merging, tiering, freeing a full disk, and erasing.
 	r.rotator = &retention.Rotator{Segment: r.fsm.active, Age: r.options.SegmentAge, Node: r.node, View: r.View,
 		EndsEarly: r.options.Log.EndsEarly, Propose: r.ProposeAndWait, Logger: log}
 	r.retention = &retention.Retention{Log: r.options.Log, Node: r.node, View: r.View, Clock: &r.clock,
@@ -239,7 +263,7 @@ func (r *Replica) startRaft() (err error) {
 		Limits: r.options.Log.Scheduler().PublishLimits}
 	r.merger = &retention.Merger{Log: r.options.Log, Node: r.node, View: r.View, Propose: r.ProposeAndWait,
 		AppliedBytes: r.fsm.replayed.Load, Expiring: forecast.Expiring, Logger: log}
-	r.openTier()
+	r.openTier() // sets r.offloader, which the reclaimer and the archiver use
 	r.reclaimer = &retention.Reclaimer{Retention: r.retention, Merger: r.merger, Rotator: r.rotator, Trimmer: trimmer,
 		Queued: r.queue.Bytes, Others: n.health.OtherDisks, Offloading: r.offloader.Freeing}
 	r.eraser = &retention.Eraser{Within: r.options.EraseWithin, Retention: r.retention, Rotator: r.rotator,
@@ -251,6 +275,7 @@ func (r *Replica) startRaft() (err error) {
 		},
 		Cleaning: &retention.Cleaning{Merger: r.merger, View: r.View, NowMs: r.clock.NowMs, Interval: r.options.RetainEvery,
 			KeysMax: r.options.CleanerKeys, HasManyAborted: func() bool { return r.fsm.machine.HasManyAborted() }}}
+
 	if s := r.options.Archive; s != nil {
 		r.archiver = archiver.New(archiver.Options{Settings: *s, Node: r.node, Control: n.control, Log: r.options.Log,
 			RaftLog: r.log, Skipped: r.fsm.skipped.Contains, Logger: log, View: r.View, NowMs: r.clock.NowMs,
@@ -260,17 +285,17 @@ func (r *Replica) startRaft() (err error) {
 	}
 
 	err = r.node.Start(conf, r.fsm, segmentsync.SnapshotStore{Log: r.options.Log, Installer: r.installer,
-		Pin: r.segments.Pin}, p.transport, p.servers)
+		Pin: r.segments.Pin}, raftPeers.transport, raftPeers.servers)
 	return errors.Join(err, r.fsm.broken) // raft only logs why it could not restore
 }
 
-// raftConfig is docs/internals/design.md section 8.
+// raftConfig returns raft's settings, which docs/internals/design.md section 8 explains.
 func raftConfig(node string) *raft.Config {
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(node)
 	c.MaxAppendEntries = AppendEntriesDefault
 	c.BatchApplyCh = true
-	c.SnapshotThreshold = 1 << 62
+	c.SnapshotThreshold = 1 << 62 // never reached: sealed segments are the snapshots
 	c.SnapshotInterval = 24 * time.Hour
 	c.NoLegacyTelemetry = true
 	c.ShutdownOnRemove = false
@@ -279,6 +304,7 @@ func raftConfig(node string) *raft.Config {
 
 // Run works until ctx ends or Shutdown is called: it proposes queued commands, replays the log and serves other nodes.
 func (r *Replica) Run(ctx context.Context) error {
+	// close waits for this slot, so that it closes no file while a loop still writes.
 	select {
 	case r.running <- struct{}{}:
 		defer func() { <-r.running }()
@@ -287,6 +313,7 @@ func (r *Replica) Run(ctx context.Context) error {
 		return nil
 	}
 
+	// The network has its own context, so that after Shutdown its loops are stopped last.
 	serving, stopServing := context.WithCancel(ctx)
 	r.runNetwork(serving)
 	ctx, stop := context.WithCancel(ctx)
@@ -301,12 +328,13 @@ func (r *Replica) Run(ctx context.Context) error {
 		}
 	})
 
+	// These loops run before the node is ready, because the startup steps already propose and read.
 	wg.Go(func() { r.queue.Run(ctx) })
 	wg.Go(func() { r.stall.run(ctx) })
 	wg.Go(func() { r.reads.Run(ctx) })
 	wg.Go(func() { r.records.Run(ctx) })
 	if !r.options.Recovering {
-		wg.Go(func() { r.reclaimer.Run(ctx) }) // a start may need the space
+		wg.Go(func() { r.reclaimer.Run(ctx) }) // a node that starts on a full disk must free space first
 	}
 
 	start := startup{options: &r.options, single: r.SingleNode(), node: r.node, fsm: r.fsm, propose: r.ProposeAndWait,
@@ -320,13 +348,13 @@ func (r *Replica) Run(ctx context.Context) error {
 
 	err := start.run(ctx)
 	if err != nil {
-		r.refused <- err
+		r.startErr <- err // for WaitReady
 		if ctx.Err() != nil {
 			err = nil // it was stopped while it started
 		}
 	} else {
 		if r.network.tickets != nil {
-			r.network.tickets.Update() // before a client comes back with a ticket
+			r.network.tickets.Update() // load the keys before the first client tries to resume a session
 		}
 		if ctx.Err() == nil {
 			close(r.ready)
@@ -348,7 +376,7 @@ func (r *Replica) runLoops(ctx context.Context, wg *sync.WaitGroup) {
 		return
 	}
 
-	loops := []func(context.Context){r.log.RunMark, r.timeSync.Run, r.rotator.Run, r.retention.Run, r.merger.Run,
+	loops := []func(context.Context){r.log.RunWatermarkSync, r.timeSync.Run, r.rotator.Run, r.retention.Run, r.merger.Run,
 		r.eraser.Cleaning.Run, r.eraser.Run, func(ctx context.Context) { r.node.Leader().Lead(ctx, r.eraser.Lead) }}
 	if r.installer.CanFetch() {
 		loops = append(loops, segmentsync.NewRepairer(r.installer).Run)
@@ -381,16 +409,16 @@ func (r *Replica) WaitApplied(ctx context.Context, index uint64) error {
 }
 
 // ReadIndex returns the entry that a node must have applied so that a read there is linearizable: everything that was
-// acknowledged before the call is at or below it. Calls at the same time share a search. Without a majority it fails
-// within 10 s, with ErrUnconfirmed.
+// acknowledged before the call is at or below it. Concurrent calls share one request to the leader. Without a majority
+// it fails within 10 s, with ErrUnconfirmed.
 func (r *Replica) ReadIndex(ctx context.Context) (uint64, error) {
 	p, err := r.reads.Get(ctx)
 	return p.Index, err
 }
 
-// ConfirmAuthVersion returns nil if no newer policy or revocation list than auth was in force in the cluster at the time
-// of the call, ErrStaleAuth if there was one, and another error if no leader answered in time. A single node only
-// checks that it leads.
+// ConfirmAuthVersion returns nil if auth names the cluster's newest policy and revocation list at the time of the call.
+// It returns ErrStaleAuth if a newer one is in force, and another error if no leader answered in time. A single node
+// only checks that it leads.
 func (r *Replica) ConfirmAuthVersion(ctx context.Context, auth AuthVersion) error {
 	if r.SingleNode() {
 		if !r.node.Leader().AwaitReady(ctx) {
@@ -398,6 +426,7 @@ func (r *Replica) ConfirmAuthVersion(ctx context.Context, auth AuthVersion) erro
 		}
 		return nil
 	}
+
 	p, err := r.reads.Get(ctx)
 	if err == nil && auth.OlderThan(p.AuthVersion) {
 		err = ErrStaleAuth
@@ -430,7 +459,7 @@ func (r *Replica) LogTimeMs() int64 { return r.clock.NowMs() }
 // at View then. Several changes may share a signal. cancel ends it.
 func (r *Replica) WatchMetadata() (changed <-chan struct{}, cancel func()) { return r.fsm.watch() }
 
-// Leadership is the source for who leads.
+// Leadership returns the source that says which node leads.
 func (r *Replica) Leadership() *leader.Source { return r.node.Leader() }
 
 // Leader returns the ID of the leader, "" if there is none, and says whether it is this node.
@@ -442,7 +471,7 @@ func (r *Replica) Leader() (id string, self bool) {
 // IsLeader says whether this node leads and has applied everything that earlier leaders committed. It never waits.
 func (r *Replica) IsLeader() bool { return r.node.Leader().Get().Ready }
 
-// ElectionTimeout is Peers.Election.
+// ElectionTimeout returns PeerOptions.Election, or its default on a single node.
 func (r *Replica) ElectionTimeout() time.Duration {
 	if r.options.Peers == nil {
 		return ElectionDefault
@@ -458,8 +487,8 @@ func (r *Replica) WaitReady(ctx context.Context) error {
 	select {
 	case <-r.ready:
 		return nil
-	case err := <-r.refused:
-		r.refused <- err
+	case err := <-r.startErr:
+		r.startErr <- err // put it back for other callers
 		return err
 	case <-r.Removed():
 		return datadir.ErrRemoved
@@ -476,6 +505,7 @@ func (r *Replica) Shutdown(ctx context.Context) error {
 	r.stopOnce.Do(func() {
 		close(r.stopped)
 		r.queue.Close()
+
 		done := make(chan error, 1)
 		go func() {
 			r.TransferLeadership(ctx)
@@ -491,8 +521,8 @@ func (r *Replica) Shutdown(ctx context.Context) error {
 	return r.stopErr
 }
 
-// ChangeMembers makes the leader change members or transfer leadership. auth are the versions under which the request was
-// allowed. It may be repeated. Errors are *ChangeError and *OutcomeError.
+// ChangeMembers makes the leader change members or transfer leadership. auth names the policy and revocation list that
+// allowed the request. Repeating a request is safe. Errors are *ChangeError and *OutcomeError.
 func (r *Replica) ChangeMembers(ctx context.Context, auth AuthVersion, c *protocol.MemberChange) (index uint64,
 	err error) {
 	return r.changer.Change(ctx, auth, c)
@@ -510,7 +540,7 @@ func (r *Replica) Members(ctx context.Context) *protocol.Cluster {
 // Advice says what an admin must do about lost disks that the cluster cannot replace; "" if there are none.
 func (r *Replica) Advice() string { return r.network.directory.Advice() }
 
-// Votes says whether this node has a vote with its disk.
+// Votes reports whether this node is a voter. A node that has come back with a new disk is not.
 func (r *Replica) Votes() bool {
 	if r.network.directory == nil {
 		return true
@@ -541,7 +571,7 @@ func (r *Replica) Stalled() bool { return r.network.links != nil && r.stall.isSt
 // the new leader, and gives up after 3 s or when ctx ends. Meanwhile this node continues to serve.
 func (r *Replica) TransferLeadership(ctx context.Context) { r.transferer.StepDown(ctx) }
 
-// close ends what open started, in reverse.
+// close ends what open started, in reverse order. Parts are nil if open failed before it built them.
 func (r *Replica) close() error {
 	var errs []error
 	if r.installer != nil {
@@ -550,7 +580,9 @@ func (r *Replica) close() error {
 	if r.segments != nil {
 		r.segments.Close()
 	}
-	if n := &r.network; n.transport != nil { // before raft, which waits for its requests to end
+
+	// raft's shutdown waits for its requests. Closing the links first makes them fail at once.
+	if n := &r.network; n.transport != nil {
 		errs = append(errs, n.transport.Close(), n.links.Shutdown(context.Background()))
 	}
 
@@ -558,7 +590,9 @@ func (r *Replica) close() error {
 		errs = append(errs, r.node.Shutdown())
 	}
 
-	r.running <- struct{}{} // the loops of Run write files, too; raft ended first, because some wait for it
+	// Wait until Run has returned, because its loops write files. raft had to end first: some loops wait for it.
+	r.running <- struct{}{}
+
 	if r.network.promises != nil {
 		errs = append(errs, r.network.promises.Save())
 	}

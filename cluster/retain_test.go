@@ -109,15 +109,15 @@ type tenant struct {
 	next    int
 }
 
-func (w *tenant) round(t *testing.T, n *clustertest.Node) {
-	t.Helper()
-	for range w.records {
-		r, _, err := n.Replica.ProposeAndWait(t.Context(),
-			publish(w.p, 1, uint64(w.next), bytes.Repeat([]byte{byte(w.next), byte(w.next >> 8)}, w.body/2)))
+func (t *tenant) round(test *testing.T, n *clustertest.Node) {
+	test.Helper()
+	for range t.records {
+		r, _, err := n.Replica.ProposeAndWait(test.Context(),
+			publish(t.p, 1, uint64(t.next), bytes.Repeat([]byte{byte(t.next), byte(t.next >> 8)}, t.body/2)))
 		if err != nil || r.Status != state.StatusOK {
-			t.Fatalf("%s: publish: %+v, %v", w.name, r, err)
+			test.Fatalf("%s: publish: %+v, %v", t.name, r, err)
 		}
-		w.next++
+		t.next++
 	}
 }
 

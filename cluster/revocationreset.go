@@ -8,8 +8,9 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/state"
 )
 
-// Revocations returns the entries of a state that are in force on this node: all but those that `waxwing revoke reset`
-// takes back. They may keep the nodes from each other, and so from a quorum that could remove them.
+// Revocations returns the revocations of view that this node enforces: all except those that a pending `waxwing revoke
+// reset` undoes. The reset must take effect before it is committed, because those revocations may keep the nodes from
+// connecting, and so from forming a quorum.
 func (r *Replica) Revocations(view *state.View) []state.Revocation {
 	if reset := r.revocationReset.Load(); reset != nil {
 		return slices.DeleteFunc(view.Revocations(), reset.Undoes)
@@ -21,21 +22,24 @@ func (r *Replica) Revocations(view *state.View) []state.Revocation {
 func (r *Replica) loadRevocationReset() error {
 	reset, err := r.dir.RevocationReset()
 	if reset != nil {
-		entry, _ := state.RevocationOf(&reset.Revoke) // zero if it names nothing
-		entry.AtMs = max(time.Now().UnixMilli(), reset.UntilMs+1)
+		entry, _ := state.RevocationOf(&reset.Revoke)             // zero if it names nothing
+		entry.AtMs = max(time.Now().UnixMilli(), reset.UntilMs+1) // after the undone period, so that a repeat keeps it
 		r.revocationReset.Store(&state.RevokeSince{Revoke: state.Revoke{Entry: entry, By: "waxwing revoke reset"},
 			SinceMs: reset.SinceMs, UndoMs: reset.UntilMs})
 	}
 	return err
 }
 
-// resetRevocations is a step of the start: it takes the command of `waxwing revoke reset` through the log. Each node
-// does that, and a repeat takes nothing else back. It is not done while no leader answers.
+// resetRevocations is a startup step. It proposes the command that `waxwing revoke reset` has left in the data folder.
+// Several nodes may do so, because a repeat undoes nothing more. While no leader answers, done is false and the step is
+// repeated.
 func (r *Replica) resetRevocations(ctx context.Context) (done bool, err error) {
 	reset := r.revocationReset.Load()
 	if reset == nil || r.options.Recovering {
 		return true, nil
 	}
+
+	// Catch up first, so that the state has the current members and revocations.
 	if index, err := r.ReadIndex(ctx); err != nil || r.WaitApplied(ctx, index) != nil {
 		return false, nil
 	}
@@ -45,17 +49,18 @@ func (r *Replica) resetRevocations(ctx context.Context) (done bool, err error) {
 	}
 
 	auth, _ := r.fsm.authVersion()
-	before := r.View().Revocations()
+	before := r.View().Revocations() // kept to log what the reset has undone
 	result, index, err := r.SubmitAndWait(ctx, auth, state.Encode(reset))
 	switch {
 	case err != nil || r.WaitApplied(ctx, index) != nil:
-		r.options.Logger.Warn("the revocations were not reset yet; it is tried again", "error", err)
+		r.options.Logger.Warn("the revocations were not reset yet; retrying", "error", err)
 		return false, nil
 	case !result.Status.Done():
 		r.options.Logger.Error("waxwing revoke reset is dropped", "reason", result.Text)
 		before = nil
 	}
 
+	// The replicated state decides from now on, so Revocations stops filtering.
 	r.revocationReset.Store(nil)
 	for _, e := range before {
 		if reset.Undoes(e) {

@@ -203,8 +203,8 @@ func editLog(t *testing.T, dir string, edit func(*wal.WAL) error) {
 	}
 }
 
-// TestLogDoesNotFit is docs/internals/design.md section 8, rule 8: a raft log that lost entries which the segments have, or that
-// lacks what follows them, refuses to start and says what is missing.
+// TestLogDoesNotFit is docs/internals/design.md section 8, rule 8: a raft log that lost entries which the segments
+// have, or that lacks what follows them, refuses to start and says what is missing.
 func TestLogDoesNotFit(t *testing.T) {
 	lane.Slow(t)
 	for name, c := range map[string]struct {
@@ -279,7 +279,8 @@ func TestHeadDamaged(t *testing.T) {
 	refusedStart(t, dir, "move its folder "+filepath.Dir(name)+" out of the data folder")
 }
 
-// TestSnapshotRules checks the store and the snapshot list against docs/internals/design.md section 8, rules 2 to 5 and 9.
+// TestSnapshotRules checks the store and the snapshot list against docs/internals/design.md section 8, rules 2 to 5 and
+// 9.
 func TestSnapshotRules(t *testing.T) {
 	dir, _, h := sealedNode(t)
 	log, err := storage.Open(storage.Options{Dir: filepath.Join(dir, "storage")})

@@ -11,12 +11,14 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// ErrNoArchive refuses tiering. The state machine cannot, because the archive is a setting of each node.
+// ErrNoArchive refuses tiering on a node without an archive. The state machine cannot check this, because each node has
+// its own archive settings.
 var ErrNoArchive = errors.New("a tiered topic keeps old records in the archive's bucket, but this node has no " +
 	"archive; set archive.url on every node, or start waxwing dev with --archive")
 
-// CheckSettings says why a topic cannot get the settings of a request here: ErrNoArchive, or the cluster version lacks
-// one. A topic that is tiered already needs no archive, so that it can still be changed without one.
+// CheckSettings returns an error if a topic cannot get the settings in spec: a setting needs a newer cluster version,
+// or tiering needs an archive (ErrNoArchive). A topic that is already tiered is exempt from the second check, so that
+// it can still be changed.
 func (r *Replica) CheckSettings(name topic.Name, spec *state.Spec) error {
 	for v := range setting.Topic.Values(spec) {
 		if !v.IsZero() && v.Since > r.View().ClusterVersion() {

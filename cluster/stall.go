@@ -18,24 +18,25 @@ import (
 // stallInterval is how often the running writes are checked. raft itself keeps a leader whose disk hangs forever.
 const stallInterval = time.Second
 
-// stallMonitor watches the running writes of the raft log. If one takes longer than reject, commands are refused:
-// commands that raft has got end as unknown, others as rejected. If one takes longer than end, the process ends. When
-// the write returns before, everything continues. The monitor does not touch the disk itself.
+// stallMonitor detects a disk that hangs, by watching the pending writes of the raft log. If a write takes longer than
+// rejectAfter, commands fail: as unknown if raft already has them, otherwise as rejected. If it takes longer than
+// exitAfter, the process ends. If the write returns before that, the node resumes its work. The monitor never touches
+// the disk itself.
 type stallMonitor struct {
-	writes      *raftlog.PendingWrites
-	reject, end time.Duration
-	queue       *propose.Queue
-	links       *peer.Links // nil = single node
-	stalls      prometheus.Counter
-	logger      *slog.Logger
-	fail        func(error) // ends the process
+	writes                 *raftlog.PendingWrites
+	rejectAfter, exitAfter time.Duration
+	queue                  *propose.Queue
+	links                  *peer.Links // nil = single node
+	stalls                 prometheus.Counter
+	logger                 *slog.Logger
+	fail                   func(error) // ends the process
 
 	raft context.Context // ends when raft has shut down
 
 	mu      sync.Mutex
 	working context.Context         // Guarded by mu. Has ended while the disk does not answer.
-	cancel  context.CancelCauseFunc // Guarded by mu. Of working.
-	is      bool                    // Guarded by mu. The disk does not answer.
+	cancel  context.CancelCauseFunc // Guarded by mu. Ends working.
+	stalled bool                    // Guarded by mu. The disk does not answer.
 }
 
 // untilStall returns a context that ends with ErrStalled when the disk does not answer, or when raft has shut down.
@@ -48,20 +49,20 @@ func (m *stallMonitor) untilStall() context.Context {
 func (m *stallMonitor) isStalled() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.is
+	return m.stalled
 }
 
-// set says whether that is a change.
-func (m *stallMonitor) set(is bool) (changed bool) {
+// set records whether the disk is stalled, and reports whether that has changed.
+func (m *stallMonitor) set(stalled bool) (changed bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	if m.is == is {
+	if m.stalled == stalled {
 		return false
 	}
 
-	m.is = is
-	if is {
+	m.stalled = stalled
+	if stalled {
 		m.cancel(ErrStalled)
 	} else {
 		m.working, m.cancel = context.WithCancelCause(m.raft)
@@ -73,12 +74,13 @@ func (m *stallMonitor) set(is bool) (changed bool) {
 func (m *stallMonitor) run(ctx context.Context) {
 	var took time.Duration
 	for range tick.Every(ctx, stallInterval) {
-		took = min(m.writes.Longest(), took+stallInterval) // time in which the process was paused does not count
-		if took >= m.end {
+		// took grows by at most one interval for each tick, so that a pause of the whole process is not a stall.
+		took = min(m.writes.Longest(), took+stallInterval)
+		if took >= m.exitAfter {
 			m.fail(fmt.Errorf("%w: a write of the raft log has taken %v", ErrStalled, took.Round(time.Second)))
 			return
 		}
-		m.update(took >= m.reject, took)
+		m.update(took >= m.rejectAfter, took)
 	}
 }
 

@@ -111,7 +111,8 @@ func BenchmarkStandbyLag(b *testing.B) {
 	var lags []time.Duration
 	stop := tick.Start(b.Context(), func(ctx context.Context) {
 		for range tick.Every(ctx, 100*time.Millisecond) {
-			if began := time.Now(); s.catchUp(b.Context()) == nil {
+			began := time.Now()
+			if s.catchUp(b.Context()) == nil {
 				lags = append(lags, time.Since(began))
 			}
 		}

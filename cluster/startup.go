@@ -31,7 +31,7 @@ type startup struct {
 
 	resetRevocations, resetPolicy func(context.Context) (done bool, err error)
 
-	goal uint64 // on a follower: the last committed entry when it first heard of one
+	goal uint64 // the entry that a follower must apply: the first commit index that it has learned
 }
 
 // run waits until there is a leader, everything that was committed before is applied, and the cluster has an ID, which
@@ -40,10 +40,12 @@ func (s *startup) run(ctx context.Context) error {
 	tick := time.NewTicker(startupInterval)
 	defer tick.Stop()
 
-	for _, step := range []func(context.Context) (bool, error){s.replayed, s.covered, s.named, s.timed,
-		s.resetRevocations, s.resetPolicy} {
+	// The steps run in order. Each is repeated until it is done, at every tick and every change of the leader.
+	steps := []func(context.Context) (bool, error){s.isReplayed, s.checkCoverage, s.ensureClusterID, s.catchUpLogTime,
+		s.resetRevocations, s.resetPolicy}
+	for _, step := range steps {
 		for {
-			_, changed := s.node.Leader().Watch()
+			_, changed := s.node.Leader().Watch() // before the step, so that no change is missed
 			done, err := step(ctx)
 			if err != nil {
 				return err
@@ -73,21 +75,23 @@ func (s *startup) onBarrierError(err error) {
 	}
 }
 
-// replayed says whether everything that was committed before is applied.
-func (s *startup) replayed(context.Context) (bool, error) {
+// isReplayed says whether everything that was committed before is applied.
+func (s *startup) isReplayed(context.Context) (bool, error) {
 	l := s.node.Leader().Get()
 	if l.Self {
 		return l.Ready, nil
 	}
+
+	// The goal is fixed once. Under load, a follower might never reach a commit index that keeps growing.
 	if s.goal == 0 && l.ID != "" {
 		s.goal = s.node.LastApplicable(s.node.CommitIndex())
 	}
 	return s.goal > 0 && s.fsm.applied() >= s.goal, nil
 }
 
-// covered checks that the message store has every record that the state names.
-func (s *startup) covered(context.Context) (bool, error) {
-	s.fsm.applying.Lock() // nothing may come between the state and the store
+// checkCoverage checks that the message store has every record that the state names.
+func (s *startup) checkCoverage(context.Context) (bool, error) {
+	s.fsm.applying.Lock() // the state and the store must be compared at the same entry
 	defer s.fsm.applying.Unlock()
 
 	view := s.fsm.machine.View()
@@ -118,14 +122,16 @@ func (s *startup) reportMissing(view *state.View) error {
 	return nil
 }
 
-// named says whether the cluster has an ID. The leader gives it one.
-func (s *startup) named(ctx context.Context) (bool, error) {
+// ensureClusterID reports whether the cluster has an ID. If it has none and this node leads, it proposes one.
+func (s *startup) ensureClusterID(ctx context.Context) (bool, error) {
 	if s.fsm.machine.View().ClusterID() != "" {
 		return true, nil
 	}
 	if !s.node.Leader().Get().Ready {
 		return false, nil
 	}
+
+	// The first entry needs log time. If too few voters have answered, the step is repeated.
 	if err := s.timeSync.Begin(ctx); err != nil {
 		return false, nil
 	}
@@ -139,12 +145,12 @@ func (s *startup) named(ctx context.Context) (bool, error) {
 	return err == nil, nil
 }
 
-// timed sets the log time of a single node forward by the time for which it was stopped, before a client sees it. In a
-// cluster the other nodes have counted it.
-func (s *startup) timed(ctx context.Context) (bool, error) {
+// catchUpLogTime advances the log time of a single node by its downtime, before any client sees the time. In a cluster,
+// the other nodes have kept log time running.
+func (s *startup) catchUpLogTime(ctx context.Context) (bool, error) {
 	if s.options.Peers == nil && !s.options.Recovering {
 		if err := s.timeSync.Synchronize(ctx); err != nil {
-			s.options.Logger.Warn("log time goes on from where it was", "error", err)
+			s.options.Logger.Warn("log time was not advanced by the downtime", "error", err)
 		}
 	}
 	return true, nil

@@ -17,15 +17,16 @@ import (
 func (r *Replica) handleControl(ctx context.Context, h *protocol.PeerHello, m protocol.Message) protocol.Message {
 	from := h.From
 	if member, _ := r.network.directory.IsMember(from, h.Disk); !member && m.Kind() != protocol.KindNodeStatus {
-		return r.changer.OnStranger(ctx, h, m)
+		return r.changer.OnNonMember(ctx, h, m)
 	}
 
 	switch m := m.(type) {
 	case *protocol.NodeStatus:
 		r.timeSync.OnLeaderTime(from, m.TimeMs)
-		return &protocol.NodeState{Figures: r.figures(), Members: addresses(r.node.Servers())}
+		return &protocol.NodeState{Figures: r.nodeFigures(), Members: addresses(r.node.Servers())}
 	case *protocol.NodeFull:
-		if r.View().IsStandby(from) { // to free its disk, the leader would cut the log short and slow publishers down
+		// A standby's full disk is ignored. To free it, the leader would trim the log early and slow publishers down.
+		if r.View().IsStandby(from) {
 			m.Full = false
 			m.Short = false
 			m.Refused = 0
@@ -67,26 +68,30 @@ type NodeInfo struct {
 	IssuerHosts                                 []string
 }
 
-// figures returns the current figures of this node.
-func (r *Replica) figures() protocol.NodeFigures {
+// nodeFigures returns what this node reports about itself to other nodes and to `waxwing cluster status`.
+func (r *Replica) nodeFigures() protocol.NodeFigures {
 	status := r.Status()
 	space := r.options.Log.Space()
 	f := protocol.NodeFigures{Leader: status.Leader, Term: status.Term, Applied: status.Applied, Last: status.Last,
 		ContactMs: -1, DiskFree: space.Free, DiskTotal: space.Total, DiskGuard: space.Guard,
 		ClockMs: r.options.WallClock().UnixMilli(), AppliedMs: r.View().TimeMs()}
-	f.ClusterVersion, f.ClusterVersionMax = uint8(r.View().ClusterVersion()), r.options.Peers.latest()
+
+	f.ClusterVersion = uint8(r.View().ClusterVersion())
+	f.ClusterVersionMax = r.options.Peers.latest()
 	f.ToFetch, f.ToFetchBytes, _ = r.installer.Missing()
 	f.Erased, _, _ = r.eraser.Status()
 	for _, id := range r.options.Log.Keys().IDs() {
 		f.Keys = append(f.Keys, id.String())
 	}
 
-	f.Archive, f.ArchiveSettings = r.archiver.Status(), r.archiver.SettingsID()
+	f.Archive = r.archiver.Status()
+	f.ArchiveSettings = r.archiver.SettingsID()
 	f.Tier = r.TierStatus()
 	if r.network.links != nil {
 		f.BreakingLinks = r.network.links.Breaking()
 	}
 
+	// There is room for only one problem. One that blocks the node now comes first.
 	if status.Stuck != nil {
 		f.Stuck = status.Stuck.Error()
 	} else if _, removed := r.oldKeys(); len(removed) > 0 {
@@ -95,6 +100,7 @@ func (r *Replica) figures() protocol.NodeFigures {
 		f.Stuck, _, _ = strings.Cut(err.Error(), "\n")
 	}
 
+	// ContactMs stays -1 if this node has never heard from a leader.
 	switch last := r.node.Raft().LastContact(); {
 	case status.Leader == status.Node:
 		f.ContactMs = 0

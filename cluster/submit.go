@@ -10,14 +10,14 @@ import (
 )
 
 // Submit queues a command (package state) that a client has asked for, and returns; done gets its answer. The command
-// goes to whichever node leads. auth is what the request was allowed under. Answers come in the order of Submit. The
-// replica owns cmd from now on. Submit waits while the queue is full.
+// goes to whichever node leads. auth names the policy and revocation list that allowed the request. Answers come in the
+// order of the calls. The replica owns cmd from now on. Submit waits while the queue is full.
 func (r *Replica) Submit(auth AuthVersion, cmd []byte, done Done) {
 	r.SubmitRechecked(auth, nil, cmd, done)
 }
 
-// SubmitRechecked is Submit for a command that keeps its place if the leader has a newer policy or revocation list,
-// and recheck allows it under these.
+// SubmitRechecked is like Submit. But if the leader has a newer policy or revocation list than auth, recheck is asked
+// again, and a command that is still allowed keeps its place in the queue.
 func (r *Replica) SubmitRechecked(auth AuthVersion, recheck Recheck, cmd []byte, done Done) {
 	switch {
 	case r.network.links == nil:
@@ -55,8 +55,8 @@ func (r *Replica) SubmitAndWait(ctx context.Context, auth AuthVersion, cmd []byt
 	return result, index, err
 }
 
-// certainTimeout is how long Refuses waits for the leader.
-const certainTimeout = 2 * time.Second
+// refusalCheckTimeout is how long Refuses waits for the leader.
+const refusalCheckTimeout = 2 * time.Second
 
 // Refuses reports whether a command is certain to fail, and with which result. Such a command need not enter the log.
 // If the state of this node refuses it, Refuses first waits for everything that was acknowledged before the call. When
@@ -65,16 +65,24 @@ func (r *Replica) Refuses(auth AuthVersion, cmd []byte) (state.Result, bool) {
 	if _, refused := r.fsm.machine.Try(cmd, r.LogTimeMs()); !refused {
 		return state.Result{}, false
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), certainTimeout)
+
+	ctx, cancel := context.WithTimeout(context.Background(), refusalCheckTimeout)
 	defer cancel()
+
 	p, err := r.reads.Get(ctx)
-	if err != nil || !r.SingleNode() && auth.OlderThan(p.AuthVersion) || r.WaitApplied(ctx, p.Index) != nil {
+	if err != nil {
 		return state.Result{}, false
 	}
+	staleAuth := !r.SingleNode() && auth.OlderThan(p.AuthVersion)
+	if staleAuth || r.WaitApplied(ctx, p.Index) != nil {
+		return state.Result{}, false
+	}
+
 	return r.fsm.machine.Try(cmd, r.LogTimeMs())
 }
 
-// SubmitUnlessRefused is SubmitAndWait for a command that may be certain to fail. Its index is 0 then.
+// SubmitUnlessRefused is SubmitAndWait, but keeps a command that is certain to fail out of the log. It then returns
+// index 0.
 func (r *Replica) SubmitUnlessRefused(ctx context.Context, auth AuthVersion, cmd []byte) (state.Result, uint64, error) {
 	if result, refused := r.Refuses(auth, cmd); refused {
 		return result, 0, nil

@@ -41,16 +41,21 @@ func (r *Replica) openTier() {
 		InspectArchive: func(ctx context.Context) error { return r.archiver.Inspect(ctx) }})
 }
 
-// Records returns the log from which clients read: this node's disk, and the tier before it.
+// Records returns the log from which clients read. It covers this node's disk and the older records in the bucket.
 func (r *Replica) Records() *tier.Log { return r.records }
 
 // TierStatus describes the tier as this node sees it. It is nil if there is nothing to say about it.
 func (r *Replica) TierStatus() *protocol.TierStatus {
 	s := r.offloader.Describe(r.records.TierStatus())
-	if a := r.archiver.Status(); s != nil && s.Error == "" && r.archiver.Halted() && a != nil && a.Error != "" {
-		s.Error = "nothing is offloaded until the archive works: " + a.Error
+	archive := r.archiver.Status()
+	if s == nil || s.Error != "" {
+		return s
 	}
-	if s != nil && s.Error == "" && r.offloader != nil && r.IsLeader() {
+
+	archiveFails := archive != nil && archive.Error != ""
+	if r.archiver.Halted() && archiveFails {
+		s.Error = "nothing is offloaded until the archive works: " + archive.Error
+	} else if r.offloader != nil && r.IsLeader() {
 		if stopped := r.offloader.Guard.Problem(); stopped != nil {
 			s.Error = stopped.Error()
 		}
@@ -61,7 +66,7 @@ func (r *Replica) TierStatus() *protocol.TierStatus {
 // findTimeout is how long a node may take to look for some objects.
 const findTimeout = 20 * time.Second
 
-// foundByMajority is offloader.Options.FoundByMajority.
+// foundByMajority returns nil if a majority of the voters finds the named objects in their buckets.
 func (r *Replica) foundByMajority(ctx context.Context, names []string) error {
 	for some := range slices.Chunk(names, protocol.TierFindMax) {
 		if err := r.askVoters(ctx, some); err != nil {
@@ -72,18 +77,19 @@ func (r *Replica) foundByMajority(ctx context.Context, names []string) error {
 	return nil
 }
 
-// askVoters returns as soon as this node and a majority have found the objects.
+// askVoters returns nil as soon as this node and a majority of the voters have found the objects. Each node has its own
+// bucket settings, so this shows that the leader has written to the bucket that the others read.
 func (r *Replica) askVoters(ctx context.Context, names []string) error {
 	var asking sync.WaitGroup
 	defer asking.Wait()
 	ctx, cancel := context.WithTimeout(ctx, findTimeout)
-	defer cancel()
+	defer cancel() // runs before the wait above, and ends the requests to slow voters
 
 	voters := r.node.Voters()
 	answers := make(chan error, len(voters))
 	for _, s := range voters {
 		if string(s.ID) == r.options.NodeID {
-			answers <- nil // This node looks below, also if it has no vote.
+			answers <- nil // this node is checked below, even if it is no voter
 		} else {
 			asking.Go(func() { answers <- r.network.control.Find(ctx, s.Address, names) })
 		}
@@ -111,7 +117,7 @@ func (r *Replica) askVoters(ctx context.Context, names []string) error {
 		found, len(voters), r.options.NodeID, refusal)
 }
 
-// ConfirmLoss returns nil if the cluster's bucket can give none of the records of a range in a partition's tier.
+// ConfirmLoss returns nil if none of the tiered records in a range can be read from the cluster's bucket.
 func (r *Replica) ConfirmLoss(ctx context.Context, p *state.Partition, lost state.OffsetRange) error {
 	if r.offloader == nil {
 		return errNoBucket
@@ -125,15 +131,15 @@ var errNoBucket = errors.New("this node has no archive.url")
 // ErrUnknownCluster says that the bucket has no objects of a cluster.
 var ErrUnknownCluster = offloader.ErrUnknownCluster
 
-// RemoveClusterObjects deletes, for some seconds, objects that a restored cluster has left in the bucket. It reports
-// whether there are more. An *OutcomeError says that the leader has not confirmed the caller's right.
+// RemoveClusterObjects deletes objects that a restored cluster has left in the bucket. It works for a few seconds, and
+// reports whether objects remain. An *OutcomeError says that the leader has not confirmed the caller's right.
 func (r *Replica) RemoveClusterObjects(ctx context.Context, auth AuthVersion, cluster string,
 	withArchive bool) (deleted uint64, more bool, _ error) {
 	if r.offloader == nil {
 		return 0, false, errNoBucket
 	}
 
-	// No command passes the leader, which would refuse one under an old policy.
+	// The leader normally catches an outdated policy when it gets the command. There is no command here, so ask it.
 	if err := r.ConfirmAuthVersion(ctx, auth); err != nil {
 		return 0, false, propose.RejectedBy(err)
 	}

@@ -71,8 +71,8 @@ func (n *tlsNet) wire(node string) *wire {
 	return end
 }
 
-// TestTransportSenders: raft gets a request only if it names the node whose certificate its link has (docs/internals/design.md
-// section 2, rule 5; raft takes any name, and skips its membership check for none).
+// TestTransportSenders: raft gets a request only if it names the node whose certificate its link has
+// (docs/internals/design.md section 2, rule 5; raft takes any name, and skips its membership check for none).
 func TestTransportSenders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTLSNet(t)

@@ -34,17 +34,17 @@ var (
 		"again, or delete the folder")
 )
 
-// MarkRemoved keeps nodes from starting on the folder. If a crash prevents it, the node starts, is refused by all
-// others, and waits: nothing depends on the mark.
-func (d *Dir) MarkRemoved() error { return d.mark(removedFile, "") }
+// MarkRemoved keeps nodes from starting on the folder. Safety does not depend on the file: if a crash loses it, the
+// node starts, is refused by all others, and waits.
+func (d *Dir) MarkRemoved() error { return d.writeBlockingFile(removedFile, "") }
 
 // MarkOutdated keeps nodes from starting on the folder; a recovery may still use it. why is for the operator.
-func (d *Dir) MarkOutdated(why string) error { return d.mark(outdatedFile, why+"\n") }
+func (d *Dir) MarkOutdated(why string) error { return d.writeBlockingFile(outdatedFile, why+"\n") }
 
 // MarkDiverged is like MarkOutdated.
-func (d *Dir) MarkDiverged(why string) error { return d.mark(divergedFile, why+"\n") }
+func (d *Dir) MarkDiverged(why string) error { return d.writeBlockingFile(divergedFile, why+"\n") }
 
-func (d *Dir) mark(name, text string) error {
+func (d *Dir) writeBlockingFile(name, text string) error {
 	return errors.Join(durable.WriteFile(filepath.Join(d.path, name), []byte(text)), durable.SyncDir(d.path))
 }
 
@@ -67,7 +67,7 @@ func (d *Dir) checkOutdated() error {
 	return nil
 }
 
-// AcceptOutdated removes the marks of MarkOutdated and MarkDiverged.
+// AcceptOutdated deletes the files that MarkOutdated and MarkDiverged have written.
 func (d *Dir) AcceptOutdated() error {
 	for _, name := range []string{outdatedFile, divergedFile} {
 		if err := os.Remove(filepath.Join(d.path, name)); err != nil && !errors.Is(err, os.ErrNotExist) {

@@ -39,8 +39,8 @@ func (corruptError) Is(target error) bool { return target == raftlog.ErrCorrupt 
 type nodeInfo struct {
 	Version int      `json:"version"`
 	Node    string   `json:"node"`
-	Disk    string   `json:"disk"`            // incarnation, created with the folder
-	Parts   []string `json:"parts,omitempty"` // that were created, and must be there (parts.go)
+	Disk    string   `json:"disk"`            // random ID, created with the folder
+	Parts   []string `json:"parts,omitempty"` // the parts that were created, and must exist (parts.go)
 
 	Trial bool `json:"added_by_nextformats,omitempty"` // see format.TrialField
 }
@@ -49,7 +49,7 @@ type nodeInfo struct {
 type Dir struct {
 	path   string
 	lock   *os.File
-	offer  *os.File // that LockForRecovery has taken, or nil
+	offer  *os.File // the file FAILOVER if LockForRecovery has locked it, or nil
 	info   nodeInfo
 	starts uint64 // how often the node was started on it, this start included
 }
@@ -60,7 +60,7 @@ func (d *Dir) Path() string { return d.path }
 // Node is the id of the node that owns the folder.
 func (d *Dir) Node() string { return d.info.Node }
 
-// Disk is the incarnation of the folder: random, created with it, never changed.
+// Disk is the random ID of the folder. It is created with the folder and never changes.
 func (d *Dir) Disk() string { return d.info.Disk }
 
 // Starts is how often the node was started on the folder, this start included.
@@ -111,7 +111,8 @@ func LockReadOnly(path string) (*Dir, error) {
 	return lock(path, os.O_RDONLY, unix.LOCK_SH, "a broker uses it; ask that one instead, or stop it first")
 }
 
-// lock opens the file LOCK with flag, and takes a lock of a kind. inUse is the message if another process has one.
+// lock opens the file LOCK with flag, and locks it in the flock mode kind. inUse is the message if another process
+// holds the lock.
 func lock(path string, flag, kind int, inUse string) (*Dir, error) {
 	if err := CheckVersion(path); err != nil {
 		return nil, err
@@ -130,7 +131,7 @@ func lock(path string, flag, kind int, inUse string) (*Dir, error) {
 	return &Dir{path: path, lock: f}, nil
 }
 
-// Load reads whose folder it is, and checks that all of its parts are there.
+// Load reads node.json, and checks that all parts of the folder are there.
 func (d *Dir) Load() (err error) {
 	if d.info, err = readNode(filepath.Join(d.path, NodeFile)); err == nil {
 		_, err = d.checkParts()
@@ -138,13 +139,14 @@ func (d *Dir) Load() (err error) {
 	return err
 }
 
-// LoadNode reads whose folder it is.
+// LoadNode reads node.json, without checking the parts.
 func (d *Dir) LoadNode() (err error) {
 	d.info, err = readNode(filepath.Join(d.path, NodeFile))
 	return err
 }
 
-// check makes sure that the folder is whole and belongs to the node.
+// check makes sure that the folder is complete and belongs to the node, and counts the start. A new folder gets its
+// parts first.
 func (d *Dir) check(node string) error {
 	if err := errors.Join(d.CheckRestored(), d.CheckRemoved(), d.checkOutdated()); err != nil {
 		return err
@@ -168,7 +170,7 @@ func (d *Dir) check(node string) error {
 	return nil
 }
 
-// checkNode compares node.json, or writes it into a new folder.
+// checkNode checks that node.json names the node. In a new folder it writes the file.
 func (d *Dir) checkNode(node string) (err error) {
 	name := filepath.Join(d.path, NodeFile)
 	d.info, err = readNode(name)
@@ -189,7 +191,8 @@ func (d *Dir) checkNode(node string) (err error) {
 	return nil
 }
 
-// newNode begins with the first version: the node may join a cluster that still writes it.
+// newNode returns node.json for a new folder. It has format version 1, because the node may join a cluster that has not
+// been upgraded.
 func newNode(node string) nodeInfo { return nodeInfo{Version: 1, Node: node, Disk: rand.Text()} }
 
 // Upgrade raises the version in node.json, so that older programs refuse the folder before they touch it. Call it
@@ -259,6 +262,7 @@ func writeNode(name string, m nodeInfo) error {
 	if err != nil {
 		return err
 	}
+
 	temporary, dir := name+".tmp", filepath.Dir(name)
 	var steps failpoint.Sequence
 	steps.Step("node.write", func() error { return durable.WriteFile(temporary, append(text, '\n')) })

@@ -5,12 +5,12 @@
 // A folder has:
 //
 //	LOCK        locked while a process uses the folder
-//	node.json   the node's id, and the incarnation of the folder
+//	node.json   the node's id, and the random ID of the folder
 //	seal.key    the node's private encryption key (one of several nodes only)
 //	skip.json   entries of the log that this node skips (rare)
 //	policy-reset.json  a policy that the next start proposes (rare)
 //	FAILOVER    a standby without a leader stops while a recovery locks this file
 //	raft/       package cluster/internal/raftlog
 //	storage/    package storage
-//	REMOVED, OUTDATED, RESTORING   why no node may start here
+//	REMOVED, OUTDATED, DIVERGED, RESTORING   why no node may start here
 package datadir

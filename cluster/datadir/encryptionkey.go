@@ -27,13 +27,14 @@ type encryptionKeyText struct {
 	Key     []byte `json:"key"`
 }
 
-// EncryptionKey reads the node's private encryption key, or makes one.
+// EncryptionKey reads the node's private encryption key. If there is none or it is damaged, it makes a new one. That
+// loses no data, because the key only protects the shared keys of TLS session tickets.
 func (d *Dir) EncryptionKey(log *slog.Logger) (*identity.EncryptionKey, error) {
 	name := filepath.Join(d.path, encryptionKeyFile)
 	k, err := readEncryptionKey(name)
 	switch {
 	case err == nil:
-		return k, d.addParts(encryptionKeyFile)
+		return k, d.addParts(encryptionKeyFile) // in case a crash came between writing the key and listing it
 	case errors.Is(err, format.ErrNewer):
 		return nil, fmt.Errorf("data folder: %w", err)
 	case !errors.Is(err, os.ErrNotExist):
@@ -55,6 +56,7 @@ func (d *Dir) EncryptionKey(log *slog.Logger) (*identity.EncryptionKey, error) {
 		return nil, err
 	}
 
+	// The file is listed in node.json only once it exists: a listed part that is missing stops the next start.
 	err = failpoint.Step("sealkey.write", func() error { return durable.ReplaceFile(name, append(text, '\n')) })
 	if err == nil {
 		err = d.addParts(encryptionKeyFile)

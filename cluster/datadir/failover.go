@@ -18,14 +18,16 @@ import (
 const (
 	failoverFile = "FAILOVER"
 
-	// FailoverPoll is how often each side looks at the other.
+	// FailoverPoll is how often the node and the recovery check each other's lock.
 	FailoverPoll    = 200 * time.Millisecond
 	failoverTimeout = 25 * time.Second // a node stops within 20 s
 )
 
-// OfferFailover makes the offer, or withdraws it. If the disk fails, the operator must stop the node.
+// OfferFailover makes the offer, or withdraws it. Errors are ignored: without an offer, the operator must stop the node
+// by hand.
 func OfferFailover(path string, offer bool) {
-	if name := filepath.Join(path, failoverFile); offer {
+	name := filepath.Join(path, failoverFile)
+	if offer {
 		_ = os.WriteFile(name, nil, 0o600)
 	} else {
 		_ = os.Remove(name)
@@ -42,7 +44,8 @@ func FailoverRuns(path string) bool {
 	return errors.Is(unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB), unix.EWOULDBLOCK)
 }
 
-// LockForRecovery is LockStopped, but takes the offer of a running node, and waits until that has stopped.
+// LockForRecovery is like LockStopped. If a running standby offers its folder, it takes the offer and waits until the
+// node has stopped.
 func LockForRecovery(ctx context.Context, path string) (d *Dir, err error) {
 	offer, err := os.Open(filepath.Join(path, failoverFile))
 	if err != nil {

@@ -43,7 +43,7 @@ var errPart = corruptError("if it is a volume, mount it and start again; if it i
 
 // start is the contents of a file START.
 type start struct {
-	disk   string // incarnation of the data folder
+	disk   string // ID of the data folder
 	starts uint64 // how often the node was started on it
 }
 
@@ -118,6 +118,7 @@ func (d *Dir) makeParts() error {
 			}
 		}
 
+		// START is written last, so that it shows the part to be complete.
 		if err := d.writeStart(name, 0); err != nil {
 			return err
 		}

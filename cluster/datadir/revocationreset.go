@@ -12,11 +12,12 @@ const revocationResetFile = "revocation-reset.json"
 // RevocationReset is what `waxwing revoke reset` has left in the folder of a stopped node. The node proposes it at its
 // next start (docs/decisions/0501).
 type RevocationReset struct {
-	// Entries that were added between these times are taken back. Unix milliseconds.
+	// Revocations that were added between these times are undone. Unix milliseconds.
 	SinceMs int64 `json:"since_ms"`
 	UntilMs int64 `json:"until_ms"`
 
-	Revoke protocol.Revocation `json:"revoke,omitzero"` // is revoked with its descendants since SinceMs; zero = nothing
+	// Revoke, unless it is zero, is revoked together with its descendants since SinceMs.
+	Revoke protocol.Revocation `json:"revoke,omitzero"`
 }
 
 // RevocationReset returns the pending reset, or nil.

@@ -16,9 +16,10 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/durable"
 )
 
-// An entry that no node can apply stops all of them, again at each start. The file skip.json lists the entries that a
-// node skips: an operator writes it, on every node, while the node is stopped (docs/runbooks/bad-entry.md). The log itself does
-// not change. An entry is identified by index, term and checksum, so another entry that takes its place is applied.
+// An entry that no node can apply stops all nodes, and does so again at each start. The file skip.json lists the
+// entries that a node skips. An operator writes it on every node while the node is stopped
+// (docs/runbooks/bad-entry.md). The log itself does not change. An entry is identified by index, term and checksum, so
+// another entry that takes its place is applied.
 const (
 	skipFile    = "skip.json"
 	skipVersion = 1
@@ -31,7 +32,7 @@ type SkippedEntries struct {
 	Entries []SkippedEntry `json:"entries"`
 }
 
-// SkippedEntry is one of them.
+// SkippedEntry identifies one skipped entry, and says who skipped it and when.
 type SkippedEntry struct {
 	Index  uint64    `json:"index"`
 	Term   uint64    `json:"term"`
@@ -78,7 +79,7 @@ func (s *SkippedEntries) Contains(l *raft.Log) bool {
 // Skip adds an entry to skip.json.
 func (d *Dir) Skip(s SkippedEntries, e SkippedEntry) error {
 	if len(s.Entries) == skipsMax {
-		return fmt.Errorf("%s has %d entries, which is the most", skipFile, skipsMax)
+		return fmt.Errorf("%s has %d entries, which is the limit", skipFile, skipsMax)
 	}
 	s.Entries = append(s.Entries, e)
 	text, err := json.MarshalIndent(&s, "", "  ")

@@ -13,10 +13,10 @@ import (
 type Info struct {
 	peer.Node // without an address if it is this node
 	Term      uint64
-	Self      bool // it is this node
+	Self      bool // this node is the leader
 
-	// Ready says that it is this node, and that it has applied everything that earlier leaders committed. Only then may
-	// it decide by its state.
+	// Ready says that this node is the leader, and has applied everything that earlier leaders committed. Only then may it
+	// base decisions on its state.
 	Ready bool
 }
 
@@ -50,7 +50,8 @@ func (s *Source) Set(l Info) {
 	s.current = l
 }
 
-// MayHaveLed reports whether this node leads or has led within a time. After a start it assumes so.
+// MayHaveLed reports whether this node leads, or has led within the given time. Right after a start it returns true,
+// because the node may have led before the restart.
 func (s *Source) MayHaveLed(within time.Duration) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -37,7 +37,7 @@ func (n linkName) String() string {
 // recentBreaks are the last breaks of a link.
 type recentBreaks struct {
 	times [breakingCount]time.Time // the oldest first
-	cause error                    // of the last one
+	cause error                    // why the link broke the last time
 }
 
 // noteBreak records that a link has ended by accident.

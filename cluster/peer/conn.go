@@ -21,7 +21,7 @@ type Conn struct {
 	accepted bool        // Guarded by Links.mu. Counted in Links.accepted.
 	expiry   *time.Timer // Guarded by Links.mu. nil until it is registered.
 	once     sync.Once
-	closed   atomic.Bool // by this node
+	closed   atomic.Bool // this node has called Close
 	closeErr error
 }
 

@@ -31,13 +31,15 @@ func WithoutFallback(ctx context.Context) context.Context {
 func (l *Links) Dial(ctx context.Context, node, address string, key Key) (*Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout+helloTimeout)
 	defer cancel()
+
 	d := &dial{links: l, node: node, given: address, key: key}
 	addresses := []string{address}
 	if key.Purpose != protocol.PeerFence && ctx.Value(noFallback{}) == nil { // a fence goes to another cluster
 		addresses = l.addresses(node, address)
 	}
+
 	if len(addresses) == 1 {
-		return d.at(ctx, address)
+		return d.tryAddress(ctx, address)
 	}
 	return d.race(ctx, addresses)
 }
@@ -61,6 +63,7 @@ func (l *Links) addresses(node, given string) []string {
 		}
 	}
 
+	// The source port of an accepted link is arbitrary, so its host is combined with the given port.
 	if _, port, err := net.SplitHostPort(given); err == nil && l.heard[node] != "" {
 		add(net.JoinHostPort(l.heard[node], port))
 	}
@@ -71,7 +74,7 @@ func (l *Links) addresses(node, given string) []string {
 func (l *Links) rememberLocked(c *Conn) {
 	remote := c.RemoteAddr().String()
 	switch {
-	case c.key.Purpose == protocol.PeerFence:
+	case c.key.Purpose == protocol.PeerFence: // the node is of another cluster, which may use the same names
 	case c.accepted:
 		l.heard[c.Node()], _, _ = net.SplitHostPort(remote)
 	default:
@@ -85,7 +88,7 @@ type dial struct {
 	node    string
 	given   string // the caller's address; the others are fallbacks
 	key     Key
-	reached sync.Map // has each IP:PORT that has accepted a connection
+	reached sync.Map // set of the IP:PORT addresses that have accepted a connection
 }
 
 var errReached = errors.New("another address leads to the same port")
@@ -100,10 +103,12 @@ func (d *dial) race(ctx context.Context, addresses []string) (*Conn, error) {
 	failed := make(chan struct{}, len(addresses))
 	errs := make([]error, len(addresses))
 	var attempts sync.WaitGroup
+
+	// The first address is tried even if ctx has ended, so that there is always an error to return.
 	for i := 0; i == 0 || i < len(addresses) && ctx.Err() == nil; i++ {
 		attempts.Go(func() {
 			var c *Conn
-			c, errs[i] = d.at(ctx, addresses[i])
+			c, errs[i] = d.tryAddress(ctx, addresses[i])
 			if errs[i] != nil {
 				failed <- struct{}{}
 				return
@@ -113,9 +118,10 @@ func (d *dial) race(ctx context.Context, addresses []string) (*Conn, error) {
 			case won <- c:
 				cancel()
 			default:
-				c.Close()
+				c.Close() // another attempt has won
 			}
 		})
+
 		select {
 		case <-failed:
 		case <-time.After(fallbackAfter):
@@ -127,12 +133,13 @@ func (d *dial) race(ctx context.Context, addresses []string) (*Conn, error) {
 	if len(won) > 0 {
 		return <-won, nil
 	}
-	return nil, oneError(errs)
+	return nil, joinDialErrors(errs)
 }
 
-// oneError joins the errors of a race. Callers can branch on that of the first address, and on a node's refusal. Any
-// program may listen at an outdated address, so other errors are only text.
-func oneError(errs []error) error {
+// joinDialErrors joins the errors of a race. It wraps the error of the first address and any refusal by a node, so that
+// callers can branch on them. Other errors are added only as text, because any program may listen at an outdated
+// address.
+func joinDialErrors(errs []error) error {
 	errs = slices.DeleteFunc(errs, func(err error) bool { return err == nil || errors.Is(err, errReached) })
 	all := errs[0]
 	for _, err := range errs[1:] {
@@ -145,8 +152,9 @@ func oneError(errs []error) error {
 	return all
 }
 
-// at opens a link at one address. A name and its IP address get only one handshake.
-func (d *dial) at(ctx context.Context, address string) (*Conn, error) {
+// tryAddress opens a link at one address. If several addresses lead to the same IP and port, such as a host name and
+// its IP address, only the first gets a handshake.
+func (d *dial) tryAddress(ctx context.Context, address string) (*Conn, error) {
 	if _, reached := d.reached.Load(address); reached {
 		return nil, errReached
 	}
@@ -160,6 +168,8 @@ func (d *dial) at(ctx context.Context, address string) (*Conn, error) {
 		return nil, errReached
 	}
 
+	// Closing the connection interrupts the hello when ctx ends. If that has happened, even a link that was just completed
+	// is unusable.
 	stop := context.AfterFunc(ctx, func() { raw.Close() })
 	c, err := d.links.hello(ctx, raw, d.node, d.key, address != d.given)
 	if !stop() && err == nil {

@@ -4,8 +4,7 @@
 // Invariants:
 //
 //   - Both ends check: TLS verifies chain, usage, trust domain, role, revocation and ALPN; PEER_HELLO names both
-//     nodes, and
-//     the sender's name must be its certificate's.
+//     nodes, and the sender's name must match its certificate.
 //   - A handler gets a connection only after that. Only members reach a handler.
 //   - Every link is known: it ends when its certificate does, when it is revoked, when Suspend or Shutdown is called.
 //     hashicorp/raft's NetworkTransport does not close what it accepted; this package does.

@@ -44,7 +44,7 @@ func readHello(t *tls.Conn) (*protocol.PeerHello, uint64, error) {
 var ErrRefusedInTLS = errors.New("the other node refuses this node's certificate; it has expired or is revoked, " +
 	"or that node does not know its authority: its log says which")
 
-// ErrRemoved says that the other node refuses this one as removed, and not the reverse.
+// ErrRemoved says that the other node has refused this one, because this one was removed from the cluster.
 var ErrRemoved = errors.New("this node was removed")
 
 // refusedInTLS explains the alert of a node that refused this one's certificate.
@@ -145,11 +145,11 @@ func (l *Links) checkNode(peer *identity.Peer, h *protocol.PeerHello) error {
 		return &RefusedError{protocol.CodeWrongCluster, fmt.Sprintf("node %s is of cluster %s, this node of %s", h.From,
 			h.Cluster, own)}
 	}
-	return l.member(h)
+	return l.checkMember(h)
 }
 
-// member asks the owner whether a node is a member.
-func (l *Links) member(h *protocol.PeerHello) error {
+// checkMember asks the owner whether a node is a member.
+func (l *Links) checkMember(h *protocol.PeerHello) error {
 	err := l.options.Member(h)
 	if err == nil {
 		return nil
@@ -173,6 +173,9 @@ func (l *Links) refuse(t *tls.Conn, peer *identity.Peer, err error) error {
 	list := append([]any{"port", "peer", "remote", t.RemoteAddr().String()}, peer.Who()...)
 	l.options.Audit.Info("refused", append(list, "code", refused.Code.String(), "reason", err)...)
 	m := protocol.Refused{Code: refused.Code, Text: refused.Text, Identity: string(peer.Principal)}
+
+	// Closing with unread input could reset the connection before the other node has read the refusal. So only the sending
+	// side is closed, and the input is drained.
 	t.SetDeadline(time.Now().Add(refuseTimeout))
 	t.Write(protocol.AppendFrame(nil, &m, 0))
 	t.CloseWrite()

@@ -59,12 +59,12 @@ type Link struct {
 	lastPong time.Time // Owned by readLoop.
 
 	mu      sync.Mutex
-	drained *sync.Cond                // of mu. buffers were taken, or Run is to return.
+	drained *sync.Cond                // Uses mu. Signalled when writeLoop takes the buffers, or the link stops.
 	buffers []*[]byte                 // Guarded by mu. Frames that wait to be sent.
 	queued  int                       // Guarded by mu. Bytes of buffers.
 	ended   bool                      // Guarded by mu.
 	failure error                     // Guarded by mu. Why writeLoop must end the link.
-	lastID  uint64                    // Guarded by mu. Of the last request.
+	lastID  uint64                    // Guarded by mu. The id of the last request.
 	pending map[uint64]pendingRequest // Guarded by mu. Requests without an answer.
 }
 
@@ -80,9 +80,9 @@ type LinkOptions struct {
 	// message that it cannot decode, and a notification that exceeds a limit. Otherwise these end the link.
 	Independent bool
 
-	// QueueBytesMax stops reading while this many bytes wait to be sent, so that a node whose answers are not read gets
-	// no more requests handled. 0 = never. Only the accepting node may set it: if both ends stopped, neither would go
-	// on.
+	// QueueBytesMax pauses reading while this many bytes wait to be sent. A node that does not read its answers then gets
+	// no more requests handled. 0 means no limit. Only the accepting node may set it: if both ends paused, they would
+	// deadlock.
 	QueueBytesMax int
 
 	// OnMessage handles requests and notifications, one after the other. id is what Reply needs; a notification has 0.
@@ -111,7 +111,8 @@ func (l *Link) Node() string { return l.conn.Node() }
 // Close ends the link and makes Run return.
 func (l *Link) Close() { l.conn.Close() }
 
-// QueuedBytes is how much waits to be sent. A sender that can wait or do without should stop at a limit of its own.
+// QueuedBytes returns how many bytes wait to be sent. Sending never blocks, so senders that can wait or drop a message
+// should check this against their own limit.
 func (l *Link) QueuedBytes() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -162,12 +163,13 @@ func (l *Link) Call(ctx context.Context, m protocol.Message) (answer protocol.Me
 		if l.forget(id) {
 			return nil, context.Cause(ctx)
 		}
-		<-answered
+		<-answered // the callback is about to run, and writes the results
 	}
 
 	return answer, err
 }
 
+// request queues a request and registers r for its answer. It returns the request's id, or 0 if the link has ended.
 func (l *Link) request(m protocol.Message, r pendingRequest) (id uint64) {
 	l.mu.Lock()
 	if l.ended {
@@ -214,6 +216,7 @@ func (l *Link) sendLocked(id uint64, m protocol.Message) error {
 	if n := len(l.buffers); n == 0 || len(*l.buffers[n-1]) >= bufferBytes {
 		l.buffers = append(l.buffers, l.spare.Get().(*[]byte))
 	}
+
 	buf := l.buffers[len(l.buffers)-1]
 	extended, err := protocol.AppendCheckedFrame(*buf, m, id, l.options.SendBytesMax)
 	if err != nil {
@@ -232,6 +235,7 @@ func (l *Link) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer context.AfterFunc(ctx, l.stop)()
 
+	// The first failure is the cause. The other loop then fails only because the connection is closed.
 	var first sync.Once
 	fail := func(err error) {
 		first.Do(func() {
@@ -251,6 +255,7 @@ func (l *Link) Run(ctx context.Context) error {
 	if !l.conn.accepted {
 		work.Go(func() { l.pingLoop(ctx) })
 	}
+
 	fail(l.readLoop(ctx))
 	l.Close()
 	work.Wait()
@@ -307,12 +312,14 @@ func (l *Link) writeLoop(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		}
+
 		l.mu.Lock()
 		buffers := l.buffers
 		failure := l.failure
 		l.buffers, l.queued = nil, 0
 		l.drained.Broadcast()
 		l.mu.Unlock()
+
 		if failure != nil {
 			return failure
 		}
@@ -378,6 +385,7 @@ func (l *Link) readLoop(ctx context.Context) error {
 			return err
 		}
 
+		// An idle link should not keep a read buffer.
 		if frames.Buffered() == 0 {
 			frames.Release()
 		}
@@ -411,6 +419,7 @@ func (l *Link) onFrame(body []byte) error {
 		return nil
 	}
 
+	// Only the dialing node sends requests, so on its side every message with an id is an answer.
 	if id != 0 && !l.conn.accepted {
 		return l.onAnswer(id, m, body)
 	}
@@ -420,8 +429,9 @@ func (l *Link) onFrame(body []byte) error {
 	return l.options.OnMessage(id, m)
 }
 
-// onUndecodable lets a message fail alone, if the link can go on without it. A node of release 0.1.0 does not check the
-// limits of what it sends.
+// onUndecodable handles a frame that cannot be decoded. If the link's messages are independent, only that request
+// fails; otherwise the link ends. Such frames can come from release 0.1.0, which does not check the limits of what it
+// sends.
 func (l *Link) onUndecodable(body []byte, cause error) error {
 	_, id, err := protocol.Peek(body)
 	if err != nil || !l.options.Independent {
@@ -430,7 +440,7 @@ func (l *Link) onUndecodable(body []byte, cause error) error {
 
 	l.conn.links.noteRefusedMessage(l.conn, cause)
 	if id == 0 {
-		return nil
+		return nil // nobody waits for the answer to a notification
 	}
 
 	refusal := &protocol.Error{Code: protocol.CodeInvalid, Outcome: protocol.OutcomeRejected,

@@ -28,7 +28,7 @@ const (
 	helloTimeout      = 5 * time.Second
 	refuseTimeout     = time.Second
 	linksPerNodeMax   = 32 // accepted from one node
-	warningsPerSecond = 20 // about strangers
+	warningsPerSecond = 20 // limit for log lines about refused connections and messages
 )
 
 // keepAlive detects within 12 s that the other machine has vanished, even on an idle link.
@@ -40,15 +40,19 @@ type Options struct {
 	Software string // version of the program, told to others
 	Identity *identity.Source
 
-	// Cluster is the id of the cluster, "" while there is none. Disk is the incarnation of the data folder. Bootstrap
-	// is for a node without a log: which nodes it waits for, as one word; "" otherwise.
-	Cluster   func() string
-	Disk      string
+	// Cluster returns the id of the cluster, or "" while there is none.
+	Cluster func() string
+
+	// Disk is the random ID of the data folder.
+	Disk string
+
+	// Bootstrap identifies the list of nodes with which this one wants to form a cluster. It returns "" once the node
+	// has a log.
 	Bootstrap func() string
 
 	Client        string // HOST:PORT by which clients reach this node, told to others
-	VersionMax    uint8  // the highest cluster version that it can work in, told to others
-	EncryptionKey []byte // public key with which secrets for it are encrypted, told to others
+	VersionMax    uint8  // the highest cluster version that this node supports, told to others
+	EncryptionKey []byte // public key for encrypting secrets for this node, told to others
 	Start         protocol.NodeStart
 	Features      func() []string // told to the nodes that it dials; may be nil
 
@@ -146,7 +150,7 @@ func (l *Links) Recheck() {
 	for _, c := range l.list() {
 		err := l.options.Identity.Recheck(&c.peer)
 		if err == nil && c.key.Purpose != protocol.PeerFence {
-			err = l.member(c.hello)
+			err = l.checkMember(c.hello)
 		}
 		if err != nil {
 			l.log.Warn("peer link ended", "peer", c.Node(), "group", c.key.Group, "purpose", c.key.Purpose.String(),
@@ -193,7 +197,8 @@ func (l *Links) Serve(ctx context.Context, listener net.Listener) error {
 	return fmt.Errorf("accept peers: %w", err)
 }
 
-// admit starts a link if there is room for its handshake.
+// admit starts a goroutine that runs the handshake of an accepted connection and then its handler. It closes the
+// connection if too many handshakes are in progress.
 func (l *Links) admit(ctx context.Context, raw net.Conn) {
 	if c, ok := raw.(*net.TCPConn); ok {
 		c.SetKeepAliveConfig(keepAlive)
@@ -201,11 +206,12 @@ func (l *Links) admit(ctx context.Context, raw net.Conn) {
 
 	pending := l.options.Handshakes.Admit(raw)
 	if pending == nil {
-		l.refuseStranger(raw, accept.ErrAtOnce)
+		l.refuseUnauthenticated(raw, accept.ErrAtOnce)
 		raw.Close()
 		return
 	}
 
+	// The lock is held until the goroutine is registered, so that Shutdown either sees it or has prevented it.
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
@@ -222,23 +228,26 @@ func (l *Links) admit(ctx context.Context, raw net.Conn) {
 			raw.Close()
 			return
 		}
-		defer l.record(c, "disconnect")
+		defer l.audit(c, "disconnect")
 		defer c.Close()
 		l.options.Handlers[c.key](c)
 	})
 }
 
-// welcome prepares an accepted connection for its handler.
+// welcome is the accepting side of opening a link. It runs the TLS handshake, checks PEER_HELLO, registers the link and
+// answers with PEER_WELCOME.
 func (l *Links) welcome(ctx context.Context, raw *accept.Conn) (*Conn, error) {
 	defer l.endHandshake(raw)
+
 	t, err := raw.Handshake(ctx, l.options.Identity.ServerConfig(identity.PeerPort))
 	if evicted := raw.Release(); evicted {
-		err = accept.ErrAtOnce
+		err = accept.ErrAtOnce // the limiter has closed this connection to make room for another
 	}
 
 	if err != nil {
+		// A health check that only opens the port is not worth a warning.
 		if !raw.Probe(err) {
-			l.refuseStranger(raw, err)
+			l.refuseUnauthenticated(raw, err)
 		}
 		return nil, err
 	}
@@ -261,7 +270,9 @@ func (l *Links) welcome(ctx context.Context, raw *accept.Conn) (*Conn, error) {
 	if err := l.add(c, true); err != nil {
 		return nil, l.refuse(t, &peer, err)
 	}
-	if err := l.options.Identity.Recheck(&c.peer); err != nil { // it may have been revoked meanwhile
+
+	// Recheck sees only registered links, so it would have missed a revocation since the handshake.
+	if err := l.options.Identity.Recheck(&c.peer); err != nil {
 		c.Close()
 		return nil, err
 	}
@@ -272,12 +283,12 @@ func (l *Links) welcome(ctx context.Context, raw *accept.Conn) (*Conn, error) {
 		return nil, err
 	}
 
-	l.record(c, "connect")
+	l.audit(c, "connect")
 	return c, nil
 }
 
-// refuseStranger counts, audits and logs a connection that did not finish its handshake.
-func (l *Links) refuseStranger(raw net.Conn, err error) {
+// refuseUnauthenticated counts, audits and logs a connection that did not finish its handshake.
+func (l *Links) refuseUnauthenticated(raw net.Conn, err error) {
 	code := "tls"
 	remote := raw.RemoteAddr().String()
 	if _, ok := errors.AsType[accept.LimitError](err); ok {
@@ -290,8 +301,8 @@ func (l *Links) refuseStranger(raw net.Conn, err error) {
 	}
 }
 
-// record writes into the audit log about a link that this node has accepted.
-func (l *Links) record(c *Conn, event string) {
+// audit writes an event of an accepted link to the audit log.
+func (l *Links) audit(c *Conn, event string) {
 	list := append([]any{"port", "peer", "remote", c.RemoteAddr().String()}, c.peer.Who()...)
 	l.options.Audit.Info(event, append(list, "purpose", c.key.Purpose.String())...)
 }
@@ -382,6 +393,7 @@ func (l *Links) Shutdown(ctx context.Context) error {
 	}
 	l.mu.Unlock()
 
+	// Close takes the lock, so the links are closed outside it. No new link is added once closing is set.
 	for _, c := range l.list() {
 		c.Close()
 	}
@@ -400,8 +412,8 @@ func (l *Links) Shutdown(ctx context.Context) error {
 	}
 }
 
-// hello does the TLS handshake on a dialed connection, sends PEER_HELLO and waits for PEER_WELCOME. At a
-// fallback address an empty node does not count: a host that the node has left may have started again.
+// hello is the dialing side of opening a link. It runs the TLS handshake, sends PEER_HELLO, checks PEER_WELCOME and
+// registers the link. fallback says that the address is not the one that the caller of Dial gave.
 func (l *Links) hello(ctx context.Context, raw net.Conn, node string, key Key, fallback bool) (*Conn, error) {
 	guard := identity.Guard(raw)
 	t := tls.Client(guard, l.options.Identity.DialConfig(node))
@@ -424,8 +436,11 @@ func (l *Links) hello(ctx context.Context, raw net.Conn, node string, key Key, f
 		hello.Features = o.Features()
 	}
 
+	// Read even if the write has failed: the other node may have hung up, and its TLS alert says why.
 	writeErr := writeFrame(t, protocol.AppendFrame(nil, hello, 1))
-	w, err := readWelcome(t) // also if that failed: the other node may have hung up, and its alert says so
+	w, err := readWelcome(t)
+
+	// OnRefused can stop this node, so a refusal by another cluster, on a fence link, must not reach it.
 	if refused, ok := errors.AsType[*RefusedError](err); ok && o.OnRefused != nil && key.Purpose != protocol.PeerFence {
 		o.OnRefused(node, refused)
 	}
@@ -433,10 +448,13 @@ func (l *Links) hello(ctx context.Context, raw net.Conn, node string, key Key, f
 		return nil, errors.Join(refusedInTLS(err), writeErr)
 	}
 
+	// The welcome is converted to a hello, so that both ends run the same checks.
 	answer := &protocol.PeerHello{Versions: []uint64{w.Version}, Cluster: w.Cluster, From: w.Node, To: o.Node,
 		Group: key.Group, Purpose: key.Purpose, Disk: w.Disk, Software: w.Software, Features: w.Features,
 		Client: w.Client, VersionMax: w.VersionMax, Bootstrap: w.Bootstrap, EncryptionKey: w.EncryptionKey,
 		Start: w.Start}
+
+	// A host that the node has moved away from may have started again with an empty folder. That is not the node.
 	if fallback && IsEmpty(answer) {
 		return nil, errors.New("a node with this name and an empty data folder runs there")
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// metrics are the counters of the links, of all nodes together; what raft knows of each is in cluster/figures.go.
+// metrics count the links to all nodes together. The metrics for each peer are in cluster/collector.go.
 type metrics struct {
 	links    prometheus.Gauge
 	refusals *prometheus.CounterVec
@@ -28,6 +28,7 @@ func newMetrics(r prometheus.Registerer) *metrics {
 			Help: "Messages between nodes that exceeded a limit or could not be decoded."}, []string{"purpose"}),
 	}
 
+	// Create the series at zero, so that their first increase is visible.
 	for _, purpose := range lastingPurposes {
 		m.breaks.WithLabelValues(purpose.String())
 		m.refusedMessages.WithLabelValues(purpose.String())

@@ -25,8 +25,8 @@ type ReconnectorOptions struct {
 	// Dial opens a link to a node.
 	Dial func(ctx context.Context, to Node) (*Conn, error)
 
-	// Target is the node to which there should be a link now; the zero value: none. After Wake it is asked again: when
-	// the answer has changed, the open link is closed.
+	// Target returns the node to which there should be a link now, or the zero value for none. It is called again after
+	// Wake. If the result has changed, the open link is closed.
 	Target func() Node
 
 	// Serve uses a link until the link fails or ctx ends. The link is closed when Serve returns.
@@ -66,6 +66,8 @@ func (r *Reconnector) Run(ctx context.Context) {
 
 		began := time.Now()
 		err := r.connect(ctx, to)
+
+		// A link that was closed for a new target has not failed, so the new target is dialed at once.
 		if ctx.Err() != nil || o.Target() != to {
 			pause = o.PauseMin
 			continue
@@ -73,6 +75,8 @@ func (r *Reconnector) Run(ctx context.Context) {
 		if o.Failed != nil {
 			o.Failed(to, err)
 		}
+
+		// The back-off grows only while attempts fail quickly.
 		if time.Since(began) > linkTimeout {
 			pause = o.PauseMin
 		}

@@ -25,6 +25,8 @@ func (c *Cleaner) cleanAborted(ctx context.Context) (err error) {
 		return nil
 	}
 
+	// Segments are cleaned oldest first. The loop stops at a failure, because reached must not pass a segment that still
+	// has aborted records.
 	spans := view.AbortedSpans()
 	reached := map[topic.PartitionID]topic.Offset{}
 	for _, s := range segments {
@@ -34,18 +36,20 @@ func (c *Cleaner) cleanAborted(ctx context.Context) (err error) {
 		}
 	}
 
-	var marks []state.Position
+	// Record the progress, even after a failure.
+	var positions []state.Position
 	for id, at := range reached {
-		marks = append(marks, state.Position{Partition: id, Offset: at})
+		positions = append(positions, state.Position{Partition: id, Offset: at})
 	}
 
-	for some := range slices.Chunk(marks, state.MarkCleanMax) {
+	for some := range slices.Chunk(positions, state.MarkCleanMax) {
 		if err := c.Propose(ctx, state.Encode(&state.MarkClean{Below: some, Aborted: true})); err != nil {
 			return err
 		}
 	}
 
-	if nowMs := c.NowMs(); err == nil && nowMs >= c.abortedMs && c.HasManyAborted() { // the rest is not sealed
+	// If many are left, their records are in the active segment. Rotate it, so that a later call can rewrite it.
+	if nowMs := c.NowMs(); err == nil && nowMs >= c.abortedMs && c.HasManyAborted() {
 		c.abortedMs = nowMs + overdueEveryMs
 		return c.Propose(ctx, state.Encode(&state.RotateSegment{Segment: view.Segment()}))
 	}
@@ -67,10 +71,11 @@ func (c *Cleaner) removeAborted(ctx context.Context, view *state.View, sealed st
 			continue
 		}
 
+		// This pass has no window of keys, so it lists only aborted records.
 		reader := &pass{log: c.Log, yield: c.Yield, view: view, part: &partition{Partition: p}}
 		_, err := reader.read(ctx, from, end, func(b *batch.Batch) (bool, error) {
 			if !view.Aborted(&b.Meta) {
-				reader.adjacent = false
+				reader.adjacent = false // this batch stays, so the next run of offsets must not span it
 				return true, nil
 			}
 			return true, reader.checkBatch(b, sealed.ID.Last)

@@ -21,20 +21,21 @@ const (
 
 // backlog estimates the sealed bytes of compacted topics.
 type backlog struct {
-	topics map[topic.Name]*topicBacklog
-	of     uint64 // the size of all segments when it was estimated
+	topics     map[topic.Name]*topicBacklog
+	totalBytes uint64 // the size of all segments when it was estimated
 }
 
 type topicBacklog struct {
 	*state.Topic
-	all    float64
-	found  float64                // obsolete, in segments that are worth rewriting
-	unread map[*partition]float64 // wait for a pass
-	dead   float64                // of found and unread, by the last estimate
+	all    float64                // bytes in sealed segments
+	found  float64                // obsolete bytes in segments that are worth rewriting
+	unread map[*partition]float64 // bytes that no pass has read yet
+	dead   float64                // found, plus the bytes that unread is expected to make obsolete
 }
 
-// Backlog reports whether compaction is behind: more bytes wait for it than it has kept. limits are the bytes per
-// second to which the publishers of some topics should be held. Each creator of topics is allowed allowedBytes.
+// Backlog reports whether compaction is behind: more bytes wait for it than it has kept. limits are the rates, in bytes
+// per second, to which the publishers of some topics should be throttled. Each creator of topics may have a backlog of
+// allowedBytes without being throttled, so one tenant's backlog does not slow the others.
 func (c *Cleaner) Backlog(allowedBytes int64) (behind bool, limits map[topic.Name]uint64) {
 	if len(c.partitions) == 0 {
 		return false, nil
@@ -50,9 +51,10 @@ func (c *Cleaner) Backlog(allowedBytes int64) (behind bool, limits map[topic.Nam
 		all += s.Bytes
 	}
 
-	if all != c.backlog.of {
+	// Backlog is called often, so the estimate is reused until the segments change.
+	if all != c.backlog.totalBytes {
 		c.backlog = c.estimate(segments)
-		c.backlog.of = all
+		c.backlog.totalBytes = all
 	}
 
 	var stored, waiting float64
@@ -61,9 +63,12 @@ func (c *Cleaner) Backlog(allowedBytes int64) (behind bool, limits map[topic.Nam
 		stored += t.all
 		waiting += t.found
 		t.dead = t.found
-		for p, bytes := range t.unread { // the part that replaces others rises while a topic fills; for new keys it is 0
+
+		// Unread records count as far as they are likely to replace others; new keys replace nothing. The measured ratio is
+		// doubled, because it rises while a topic fills.
+		for p, bytes := range t.unread {
 			waiting += bytes
-			t.dead += bytes * min(2*p.replacing, 1)
+			t.dead += bytes * min(2*p.replaceRatio, 1)
 		}
 		byCreator[t.CreatedBy] = append(byCreator[t.CreatedBy], t)
 	}
@@ -80,7 +85,8 @@ func (c *Cleaner) Backlog(allowedBytes int64) (behind bool, limits map[topic.Nam
 func addLimits(limits map[topic.Name]uint64, topics []*topicBacklog, allowed float64) {
 	var all, dead float64
 	for _, t := range topics {
-		all, dead = all+t.all, dead+t.dead
+		all += t.all
+		dead += t.dead
 	}
 
 	excess := dead/max(all-dead, allowed) - 1
@@ -88,6 +94,7 @@ func addLimits(limits map[topic.Name]uint64, topics []*topicBacklog, allowed flo
 		return
 	}
 
+	// Spare the topics with the least obsolete data, up to half of the allowance, and those that are mostly live.
 	slices.SortFunc(topics, func(a, b *topicBacklog) int { return cmp.Compare(a.dead, b.dead) })
 	spared := 0.0
 	for _, t := range topics {
@@ -98,7 +105,8 @@ func addLimits(limits map[topic.Name]uint64, topics []*topicBacklog, allowed flo
 	}
 }
 
-// estimate does not count as unread the records that may not replace others yet, nor a partition whose pass fails.
+// estimate sums the sealed, unread and obsolete bytes of each compacted topic. It counts only work that the cleaner can
+// do now, because throttling publishers would not help with the rest.
 func (c *Cleaner) estimate(segments []storage.Sealed) (b backlog) {
 	view, nowMs := c.View(), c.NowMs()
 	b.topics = map[topic.Name]*topicBacklog{}
@@ -121,6 +129,7 @@ func (c *Cleaner) estimate(segments []storage.Sealed) (b backlog) {
 		}
 
 		for _, e := range extentsOf(p, segments, from) {
+			// Records that are too young, or behind an open transaction, may not replace others yet.
 			if e.LastMs <= view.ExpiryMs(nowMs, p.spec.MinAge) && e.Next <= view.Stable(p.ID) {
 				t.unread[p] += float64(plan.Live(int64(e.Base), int64(e.Next), int64(from), e.Bytes))
 			}

@@ -34,24 +34,24 @@ type Cleaner struct {
 	Merge   func(ctx context.Context, segment uint64, list plan.Removals, tombstones bool) error
 	Yield   func() // called often during a pass; it may call Backlog and Overdue
 	Unpaced bool   // all work is done at once, however little it gains
-	KeysMax int    // of one pass; 0 = KeysMaxDefault
+	KeysMax int    // limit for the keys of one pass; 0 means KeysMaxDefault
 
 	HasManyAborted func() bool // as in state.Machine
 
 	partitions    map[topic.PartitionID]*partition
-	kept          map[queueExtent]topic.Offset // how many of its records the last merge has left
+	kept          map[queueExtent]topic.Offset // records that the last merge has left in each extent of a queue
 	passes        uint64
 	reads, writes pace
-	overdueMs     int64 // when findOverdue looks again
-	abortedMs     int64 // when cleanAborted may end a segment again
+	overdueMs     int64 // log time at which findOverdue checks again
+	abortedMs     int64 // log time at which cleanAborted may rotate again
 	backlog       backlog
 }
 
 // Limits of memory.
 const (
 	KeysMaxDefault   = 800_000  // about 30 MiB
-	windowRecordsMax = 16 << 20 // each adds about a byte to the list of obsolete records, at most
-	obsoleteBytesMax = 32 << 20 // of these lists; beyond it, segments are rewritten although they gain little
+	windowRecordsMax = 16 << 20 // each record adds at most about a byte to the lists of obsolete records
+	obsoleteBytesMax = 32 << 20 // if the lists are larger, segments are rewritten even for little gain
 )
 
 // Reset forgets what the cleaner has found. Call it when another node may have cleaned in the meantime.
@@ -68,25 +68,33 @@ func (c *Cleaner) Step(ctx context.Context) (more bool, err error) {
 
 	segments, complete := c.Log.Sealed()
 	errs := []error{errOthers, c.findOverdue(ctx, parts, segments)}
-	held := obsoleteBytes(parts...)
+
+	// Passes stop when the lists of obsolete records take too much memory. The partitions that are left out come first in
+	// the next step.
+	listBytes := obsoleteBytes(parts...)
 	for _, p := range parts {
-		if held > obsoleteBytesMax || ctx.Err() != nil {
+		if listBytes > obsoleteBytesMax || ctx.Err() != nil {
 			break
 		}
 
-		held -= obsoleteBytes(p)
+		listBytes -= obsoleteBytes(p)
 		err := c.passIfDue(ctx, p, segments, complete)
+
+		// Retention may trim a partition during its pass, and the node may stop. Neither is a failure.
 		if err != nil && !errors.Is(err, storage.ErrTrimmed) && !errors.Is(err, storage.ErrClosed) {
 			errs = append(errs, fmt.Errorf("topic %s, partition %d: %w", p.Topic, p.Index, err))
 		}
 
-		held += obsoleteBytes(p)
+		listBytes += obsoleteBytes(p)
 		more = more || p.windowFull
 	}
 
-	parts = c.refresh() // passes take time
-	err = errors.Join(append(errs, c.rewrite(ctx, parts), c.markClean(ctx, parts))...)
-	c.backlog = backlog{}
+	parts = c.refresh() // topics may have changed during the passes
+	errs = append(errs, c.rewrite(ctx, parts))
+	errs = append(errs, c.markClean(ctx, parts))
+	err = errors.Join(errs...)
+
+	c.backlog = backlog{} // the estimate is outdated
 	return more && err == nil && obsoleteBytes(parts...) <= obsoleteBytesMax, cmp.Or(ctx.Err(), err)
 }
 
@@ -106,7 +114,7 @@ func (c *Cleaner) refresh() []*partition {
 		for _, id := range t.Partitions {
 			p := known[id]
 			now, _ := view.Partition(id)
-			if p == nil || p.spec != t.Spec {
+			if p == nil || p.spec != t.Spec { // findings under other settings may be wrong now
 				p = &partition{spec: t.Spec, keysFrom: now.CleanBelow}
 			}
 			p.update(now)
@@ -121,19 +129,20 @@ func (c *Cleaner) refresh() []*partition {
 	})
 }
 
-// markClean starts the age of more tombstones, in partitions whose previous ones have been found.
+// markClean advances the clean offset of partitions, which starts the ageing of the tombstones below it. A partition
+// has only one such time, so it waits until the tombstones below its previous clean offset have been found.
 func (c *Cleaner) markClean(ctx context.Context, parts []*partition) error {
-	var marks []state.Position
+	var positions []state.Position
 	for _, p := range parts {
 		if below := p.cleanBelow(); !p.hasTombstonesToFind() && below > max(p.CleanBelow, p.Low) {
-			marks = append(marks, state.Position{Partition: p.ID, Offset: below})
+			positions = append(positions, state.Position{Partition: p.ID, Offset: below})
 		}
 	}
-	return c.mark(ctx, marks...)
+	return c.proposeCleanOffsets(ctx, positions...)
 }
 
-func (c *Cleaner) mark(ctx context.Context, marks ...state.Position) error {
-	for some := range slices.Chunk(marks, state.MarkCleanMax) {
+func (c *Cleaner) proposeCleanOffsets(ctx context.Context, positions ...state.Position) error {
+	for some := range slices.Chunk(positions, state.MarkCleanMax) {
 		if err := c.Propose(ctx, state.Encode(&state.MarkClean{Below: some})); err != nil {
 			return err
 		}

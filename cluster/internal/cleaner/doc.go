@@ -5,10 +5,11 @@
 // the partition from its start, and notes every record with a later one as obsolete. The window ends when it has too
 // many keys; the next pass continues there. Obsolete records wait in memory until their segment is worth rewriting.
 //
-// When all records that a window replaces are gone, the command MarkClean notes its end and the time. After the topic's
-// tombstone age, another pass finds the tombstones below that mark. It checks that their keys have no older records.
+// When all records that a window replaces are gone, the command MarkClean stores the window's end as the partition's
+// clean offset, with the time. After the topic's tombstone age, another pass finds the tombstones below that offset. It
+// checks that their keys have no older records.
 //
 // In a queue, it removes the acknowledged records behind one that must be kept. The state knows which these are.
 //
-// Only the marks are durable. A new leader starts from them.
+// Only the clean offsets are durable. A new leader starts from them.
 package cleaner

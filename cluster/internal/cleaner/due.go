@@ -45,11 +45,12 @@ func bytesFrom(extents []extent, from topic.Offset) (n uint64) {
 // overdueEveryMs limits how often topics with a short CompactWithin end a segment, and have others rewritten.
 const overdueEveryMs = 30_000
 
-// findOverdue notes the records that must replace older ones now, and ends the active segment if it has some.
+// findOverdue sets overdueBelow for partitions whose records have waited longer than their topic's CompactWithin. If
+// some of these records are in the active segment, it rotates, because only sealed records replace others.
 func (c *Cleaner) findOverdue(ctx context.Context, parts []*partition, segments []storage.Sealed) (err error) {
 	view := c.View()
 	nowMs := c.NowMs()
-	active := false
+	mustRotate := false
 	if nowMs < c.overdueMs {
 		return nil
 	}
@@ -67,25 +68,32 @@ func (c *Cleaner) findOverdue(ctx context.Context, parts []*partition, segments 
 		}
 
 		p.overdueBelow = below
-		active = active || below > sealed
+		mustRotate = mustRotate || below > sealed
 		err = cmp.Or(err, failed)
 	}
 
-	if active {
+	if mustRotate {
 		return errors.Join(err, c.Propose(ctx, state.Encode(&state.RotateSegment{Segment: view.Segment()})))
 	}
 	return err
 }
 
-// passIfDue makes at most one pass over a partition. Only records in sealed segments replace others, so that the
-// segments alone always have a record of each key, and only committed ones.
+// passIfDue makes at most one pass over a partition: for expired tombstones, or else for replaced records.
 func (c *Cleaner) passIfDue(ctx context.Context, p *partition, segments []storage.Sealed, complete bool) error {
 	view := c.View()
 	nowMs := c.NowMs()
 	behind := p.windowFull
 	p.windowFull = false
+
+	// Tombstones wait while segments are missing, because a repair could bring back older records of their keys.
 	tombstones := complete && p.hasTombstonesToFind() && p.CleanMs <= view.ExpiryMs(nowMs, p.spec.TombstoneAge)
-	if !tombstones && p.keysFrom == p.Next || p.Low < p.ForgottenBelow && !c.Log.HasMerged(p.ForgottenMerges) {
+	if !tombstones && p.keysFrom == p.Next {
+		return nil
+	}
+
+	// The state has forgotten aborted transactions whose records this node has not removed yet. A pass would take
+	// them for committed records.
+	if p.Low < p.ForgottenBelow && !c.Log.HasMerged(p.ForgottenMerges) {
 		return nil
 	}
 
@@ -99,15 +107,21 @@ func (c *Cleaner) passIfDue(ctx context.Context, p *partition, segments []storag
 		return c.findTombstones(ctx, p, extentsOf(p, segments, p.Low))
 	}
 
+	// A record may replace others only if it is older than MinAge, sealed, and not behind an open transaction. So the
+	// sealed segments alone always have a committed record of each key.
 	end, err := c.Log.LowOffsetByAge(p.ID, view.ExpiryMs(nowMs, p.spec.MinAge)+1)
-	if end = min(end, extents[len(extents)-1].Next, view.Stable(p.ID)); err != nil || end <= p.keysFrom {
+	end = min(end, extents[len(extents)-1].Next, view.Stable(p.ID))
+	if err != nil || end <= p.keysFrom {
 		return err
 	}
 
+	// A pass reads the whole partition. That pays off at once if the new records are as large as the old ones. Other
+	// passes, and those that have failed before, wait for the read budget.
 	unread := bytesFrom(extents, p.keysFrom)
 	doubled := unread-bytesFrom(extents, end) >= all-min(unread, all)
 	urgent := doubled || p.keysFrom < p.overdueBelow
-	if c.Unpaced || behind || urgent && !p.failed || c.reads.take(nowMs, all/readBytesPerMs) {
+	skipsBudget := c.Unpaced || behind || urgent && !p.failed
+	if skipsBudget || c.reads.take(nowMs, all/readBytesPerMs) {
 		return c.findReplaced(ctx, p, extentsOf(p, segments, p.Low), end)
 	}
 	return nil
@@ -120,7 +134,7 @@ func (c *Cleaner) findReplaced(ctx context.Context, p *partition, extents []exte
 	p.failed = err != nil
 	if !p.failed {
 		window := bytesFrom(extents, p.keysFrom) - bytesFrom(extents, reached)
-		p.replacing = max(p.freed()-before, 0) / float64(window+1)
+		p.replaceRatio = max(p.freed()-before, 0) / float64(window+1)
 		c.backlog = backlog{}
 		p.keysFrom = reached
 		p.windowFull = reached < end
@@ -128,12 +142,13 @@ func (c *Cleaner) findReplaced(ctx context.Context, p *partition, extents []exte
 	return err
 }
 
-// findTombstones finds the tombstones below the mark. If the mark is wrong, the partition is cleaned from its start.
+// findTombstones finds the tombstones below the clean offset. If one of their keys still has an older record, the clean
+// offset is reset, and the partition is cleaned again from its start.
 func (c *Cleaner) findTombstones(ctx context.Context, p *partition, extents []extent) error {
 	reached, err := c.newPass(p, math.MaxInt64, true).run(ctx, extents, p.tombstonesFrom, p.tombstonesEnd())
 	if errors.Is(err, errNotClean) {
 		delete(c.partitions, p.ID)
-		return c.mark(ctx, state.Position{Partition: p.ID})
+		return c.proposeCleanOffsets(ctx, state.Position{Partition: p.ID})
 	}
 	if err == nil {
 		p.tombstonesFrom = min(reached, p.tombstonesEnd()) // a pass reads whole batches

@@ -18,7 +18,7 @@ type partition struct {
 	overdueBelow   topic.Offset // the records below it are older than the topic's CompactWithin
 	windowFull     bool         // the last window ended early
 	failed         bool         // the last pass ended with an error
-	replacing      float64      // the bytes that the last window made obsolete, as a part of its own
+	replaceRatio   float64      // bytes that the last window made obsolete, divided by its size
 	lastPass       uint64
 	obsolete       []*obsolete // by offset
 }
@@ -34,9 +34,9 @@ type obsolete struct {
 
 // cause says why and since when records are obsolete.
 type cause struct {
-	pass       uint64       // the first one that found some of them
-	window     topic.Offset // the records that replace them are not below this
-	tombstones bool         // some are the last records of their keys
+	pass       uint64       // the first pass that found some of the records
+	window     topic.Offset // lower bound for the offsets of the records that replace them
+	tombstones bool         // some of them are expired tombstones
 }
 
 func (c cause) and(o cause) cause {

@@ -16,11 +16,11 @@ import (
 
 const (
 	readBytes    = 256 << 10
-	listBytesMax = plan.RemovalBytesMax / 8 // of one list, so that several fill a command
+	listBytesMax = plan.RemovalBytesMax / 8 // limit for one list, so that several fit into a command
 )
 
 // errNotClean means that a record has come back: a repair can undo a merge whose output no node has any more.
-var errNotClean = errors.New("a tombstone below the mark has an older record")
+var errNotClean = errors.New("a tombstone below the clean offset has an older record")
 
 // keyHash stands for a key, which may be as large as a record.
 type keyHash [16]byte
@@ -38,11 +38,11 @@ type pass struct {
 	part    *partition
 	cause   cause
 	keysMax int
-	latest  map[keyHash]topic.Offset // of the window
+	latest  map[keyHash]topic.Offset // the latest offset of each key in the window
 	aborted bool                     // the window has aborted records
 	buf     []byte
 
-	earlier      []*obsolete // of earlier passes, not reached yet
+	earlier      []*obsolete // lists from earlier passes that this pass has not reached yet
 	earlierRuns  batch.RunCursor
 	earlierCause cause
 
@@ -92,8 +92,9 @@ func (p *pass) readWindow(ctx context.Context, from, end topic.Offset) (topic.Of
 			return true
 		})
 
-		if repeated := 1 - float64(len(p.latest)+1)/float64(records+1); repeated > p.part.replacing {
-			p.part.replacing = repeated // long before the pass has ended
+		// Keys that repeat within the window give Backlog a first estimate, long before the pass has ended.
+		if repeated := 1 - float64(len(p.latest)+1)/float64(records+1); repeated > p.part.replaceRatio {
+			p.part.replaceRatio = repeated
 		}
 		return len(p.latest) < p.keysMax && records < windowRecordsMax, err
 	})
@@ -108,7 +109,8 @@ func (p *pass) read(ctx context.Context, from, end topic.Offset,
 		if len(rest) == 0 {
 			p.yield()
 			p.buf, _, _, err = p.log.Read(p.part.ID, from, readBytes, p.buf[:0])
-			rest, err = p.buf, cmp.Or(ctx.Err(), err)
+			rest = p.buf
+			err = cmp.Or(ctx.Err(), err)
 			if err != nil {
 				return 0, err
 			}
@@ -125,39 +127,49 @@ func (p *pass) read(ctx context.Context, from, end topic.Offset,
 	return from, nil
 }
 
-// checkBatch notes the obsolete records of a batch.
+// checkBatch adds the obsolete records of a batch to the lists, and estimates how many bytes their removal frees. A
+// record is obsolete if it is aborted, replaced by one in the window, or an expired tombstone.
 func (p *pass) checkBatch(b *batch.Batch, segment uint64) (failed error) {
-	stored, kept, some, aborted := len(b.Records), 0, false, p.view.Aborted(&b.Meta)
+	stored := len(b.Records)
+	aborted := p.view.Aborted(&b.Meta)
+	keptBytes := 0
+	anyObsolete := false
+
 	err := b.Each(func(at topic.Offset, r *batch.Record, raw []byte) bool {
-		why, gone := p.foundEarlier(at)
-		if aborted && !gone && at >= p.part.Low {
-			why, gone = p.cause, true
+		// The lists of this pass replace the earlier ones, so they must include what those have found.
+		why, isObsolete := p.foundEarlier(at)
+		if aborted && !isObsolete && at >= p.part.Low {
+			why, isObsolete = p.cause, true
 		} else if latest, ok := p.latest[hashOf(r.Key)]; ok && !aborted && r.Key != nil && at >= p.part.Low {
 			switch {
 			case p.cause.tombstones && at < latest:
+				// Removing the tombstone would bring this older value back.
 				failed = errNotClean
-			case !gone:
+			case !isObsolete:
 				why = p.cause
-				gone = at < latest || p.cause.tombstones && at == latest
-			case at < latest: // an expired tombstone that waits for its merge keeps this window from being clean
+				isObsolete = at < latest || p.cause.tombstones && at == latest
+			case at < latest:
+				// The record is listed already, perhaps as an expired tombstone. Until it is removed, this window must not count as
+				// clean either.
 				why = why.and(p.cause)
 			}
 		}
 
-		if gone {
+		if isObsolete {
 			p.add(at, why, segment)
 		} else {
-			kept += len(raw)
+			keptBytes += len(raw)
 		}
 
-		p.adjacent = gone
-		some = some || gone
+		p.adjacent = isObsolete
+		anyObsolete = anyObsolete || isObsolete
 		return failed == nil
 	})
-	if some && kept == 0 {
+
+	if anyObsolete && keptBytes == 0 {
 		p.open.bytes += uint64(len(b.Raw))
-	} else if some {
-		p.open.bytes += uint64(max(stored-kept, 0)) // a compressed blob may stay as it is
+	} else if anyObsolete {
+		p.open.bytes += uint64(max(stored-keptBytes, 0)) // a compressed blob may stay as it is
 	}
 	return cmp.Or(err, failed)
 }
@@ -183,8 +195,10 @@ func (p *pass) add(at topic.Offset, why cause, segment uint64) {
 	} else if p.adjacent {
 		from = p.open.End // the offsets in between are removed already, and one run is shorter than two
 	}
+
 	p.offsets.Add(from, at+1)
-	p.open.End, p.open.cause = at+1, p.open.and(why)
+	p.open.End = at + 1
+	p.open.cause = p.open.and(why)
 }
 
 func (p *pass) closeList() {

@@ -28,7 +28,7 @@ const queueListBytes = plan.RemovalBytesMax / 4
 func (c *Cleaner) cleanQueues(ctx context.Context) error {
 	pinned := c.pinnedQueues()
 	before := c.kept
-	c.kept = map[queueExtent]topic.Offset{}
+	c.kept = map[queueExtent]topic.Offset{} // rebuilt in each call, so that deleted extents drop out
 	if len(pinned) == 0 {
 		return nil
 	}
@@ -43,9 +43,11 @@ func (c *Cleaner) cleanQueues(ctx context.Context) error {
 			needed := pinned[e.Partition]
 			key := queueExtent{e.Partition, e.Next}
 			if needed == nil || e.Next <= needed[0].From {
-				continue
+				continue // retention deletes the records before the first needed one
 			}
 
+			// An extent keeps its range of offsets when records are removed. Without the count from the last merge, the same
+			// records would look removable again and again.
 			lists, left := unneeded(&e, needed)
 			had, known := before[key]
 			if !known {
@@ -56,6 +58,8 @@ func (c *Cleaner) cleanQueues(ctx context.Context) error {
 			if left < had && len(lists) > 0 {
 				s.lists = append(s.lists, lists...)
 				after[key] = left
+
+				// The estimate assumes records of equal size.
 				s.freed += uint64(float64(e.Bytes) * float64(had-left) / float64(had))
 			}
 		}
@@ -75,7 +79,7 @@ func (c *Cleaner) cleanQueues(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// pinnedQueues returns what is needed of each partition that has acknowledged records behind one that must be kept.
+// pinnedQueues returns the ranges of offsets that queues still need, for partitions that have gaps between them.
 func (c *Cleaner) pinnedQueues() map[topic.PartitionID][]state.OffsetRange {
 	pinned := map[topic.PartitionID][]state.OffsetRange{}
 	for _, q := range c.View().Queues() {
@@ -100,6 +104,7 @@ func unneeded(e *storage.Extent, needed []state.OffsetRange) (lists []*obsolete,
 		runs = batch.RunBuilder{Base: end}
 	}
 
+	// Visit each gap, from needed[i-1].End to needed[i].From, that overlaps the extent.
 	first := sort.Search(len(needed), func(i int) bool { return needed[i].From > e.Base })
 	for i := max(first, 1); i < len(needed) && needed[i-1].End < e.Next; i++ {
 		from := max(needed[i-1].End, e.Base)

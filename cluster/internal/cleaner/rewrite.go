@@ -13,8 +13,8 @@ import (
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
 
-// A segment is rewritten at once if that frees this part of it, so at most three bytes are written for each freed one.
-const worthPart = 4
+// A segment is rewritten at once if that frees a quarter of it, so at most three bytes are written for each freed one.
+const worthDivisor = 4
 
 // rewriteBytesMin is what a merge costs besides its batches. Without it, tiny segments could be rewritten at any rate.
 const rewriteBytesMin = 256 << 10
@@ -24,11 +24,11 @@ type candidate struct {
 	storage.Sealed
 	lists   []*obsolete
 	freed   uint64
-	overdue bool   // a record that replaces some of them is
-	pass    uint64 // the oldest of the lists
+	overdue bool   // some of the records have been replaced for longer than CompactWithin
+	pass    uint64 // the oldest pass among the lists
 }
 
-func (c *candidate) isWorthIt() bool { return c.freed*worthPart >= c.Bytes }
+func (c *candidate) isWorthIt() bool { return c.freed*worthDivisor >= c.Bytes }
 
 // rewrite merges the segments that are worth it, and as many others as the pace allows.
 func (c *Cleaner) rewrite(ctx context.Context, parts []*partition) error {
@@ -54,12 +54,17 @@ func (c *Cleaner) candidates(parts []*partition) []candidate {
 	}
 
 	for _, p := range parts {
+		// The repair of a missing segment may bring back older records of a tombstone's key. So the findings for this
+		// partition are dropped, and it is read again later.
 		if !complete && slices.ContainsFunc(p.obsolete, func(o *obsolete) bool { return o.tombstones }) {
-			delete(c.partitions, p.ID) // a repair may bring older records back: check again after it
+			delete(c.partitions, p.ID)
 			continue
 		}
+
 		for _, o := range p.obsolete {
-			if i := sort.Search(len(all), func(i int) bool { return all[i].ID.Last >= o.segment }); i < len(all) && !o.merged {
+			// The segment may have been merged since the pass, so find the one that now covers its number.
+			i := sort.Search(len(all), func(i int) bool { return all[i].ID.Last >= o.segment })
+			if i < len(all) && !o.merged {
 				s := &all[i]
 				s.lists = append(s.lists, o)
 				s.freed += o.bytes
@@ -93,6 +98,7 @@ func (c *Cleaner) merge(ctx context.Context, s *candidate) error {
 			return err
 		}
 
+		// Mark the lists after each command, so that a later failure does not repeat them.
 		for range removals {
 			rest[0].merged = true
 			rest = rest[1:]

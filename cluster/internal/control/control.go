@@ -21,14 +21,15 @@ import (
 var LinkKey = peer.Key{Group: peer.GroupName, Purpose: protocol.PeerControl}
 
 const (
-	serveTimeout  = 20 * time.Second // for a request on this side
+	serveTimeout  = 20 * time.Second // how long this node may take to handle a request
 	frameBytesMax = 1 << 20
 
 	// StatusTimeout is how long another node has to send its state.
 	StatusTimeout = 2 * time.Second
 )
 
-// Serve answers the request of a link with the result of handle, which returns nil for a message that it does not know.
+// Serve reads the one request of a link, and answers it with the result of handle. If handle returns nil, the request
+// is unknown and the link is closed.
 func Serve(c *peer.Conn, log *slog.Logger,
 	handle func(ctx context.Context, from *protocol.PeerHello, m protocol.Message) protocol.Message) {
 	ctx, cancel := context.WithTimeout(context.Background(), serveTimeout)
@@ -46,12 +47,15 @@ func Serve(c *peer.Conn, log *slog.Logger,
 			}
 
 			asked = true
-			handling.Go(func() { // the link answers pings meanwhile; these requests keep no bytes of its buffer
+
+			// The handler has its own goroutine, so that the link keeps answering pings. m may outlive this callback, because
+			// control requests do not point into the read buffer.
+			handling.Go(func() {
 				if answer := handle(ctx, c.Hello(), m); answer != nil {
 					link.Reply(id, answer)
 					return
 				}
-				log.Warn("a link for control ended: unexpected request", "peer", c.Node(), "kind", m.Kind().String())
+				log.Warn("a control link ended: unexpected request", "peer", c.Node(), "kind", m.Kind().String())
 				link.Close()
 			})
 
@@ -59,7 +63,7 @@ func Serve(c *peer.Conn, log *slog.Logger,
 		}})
 
 	if err := link.Run(ctx); errors.Is(err, protocol.ErrMalformed) {
-		log.Warn("a link for control ended", "peer", c.Node(), "error", err)
+		log.Warn("a control link ended", "peer", c.Node(), "error", err)
 	}
 }
 
@@ -88,9 +92,11 @@ func Exchange(ctx context.Context, c *peer.Conn, m protocol.Message) (protocol.M
 	link := peer.NewLink(c, peer.LinkOptions{FrameBytesMax: frameBytesMax})
 	ended := make(chan error, 1)
 	go func() { ended <- link.Run(ctx) }()
-	answer, err := link.Call(context.Background(), m) // it ends with the link
+
+	answer, err := link.Call(context.Background(), m) // the link ends with ctx, and that ends the call
 	link.Close()
-	if why := <-ended; err != nil {
+	why := <-ended
+	if err != nil {
 		return nil, fmt.Errorf("node %s: %w: %w", c.Node(), ErrSent, why)
 	}
 	return answer, nil
@@ -106,7 +112,7 @@ func (c *Client) State(ctx context.Context, to raft.ServerAddress) (*protocol.No
 		return nil, err
 	}
 
-	// without the time to dial: the answer's clock is compared with it
+	// The round trip is measured from here, without the time for dialing.
 	m := protocol.NodeStatus{}
 	sent := time.Now()
 	if c.Node.IsLeader() {
@@ -123,6 +129,7 @@ func (c *Client) State(ctx context.Context, to raft.ServerAddress) (*protocol.No
 		return nil, fmt.Errorf("node %s answers with %v", conn.Node(), answer.Kind())
 	}
 
+	// The other node read its clock about half a round trip ago.
 	s.Figures.AheadMs = s.Figures.ClockMs + time.Since(sent).Milliseconds()/2 - c.Clock.NowMs()
 	return s, nil
 }

@@ -38,10 +38,10 @@ type Options struct {
 	Links     *peer.Links
 	View      func() *state.View
 	History   *History
-	Conflicts prometheus.Counter // of comparisons that have found a difference
+	Conflicts prometheus.Counter // counts comparisons that have found a difference
 	Logger    *slog.Logger
 
-	// Outvoted must end this node. A majority of the voters has another history.
+	// Outvoted is called when a majority of the voters has another history. It must end this node.
 	Outvoted func(why string)
 }
 
@@ -51,9 +51,9 @@ type Detector struct {
 	voters  voterLinks
 	wake    chan struct{} // cap 1
 
-	conflict atomic.Pointer[error] // of the last comparison; nil = none, or a majority is on this node's side
+	conflict atomic.Pointer[error] // nil unless nodes differ and no majority agrees with this one
 	compared atomic.Uint64         // this node's last entry at the last comparison that a voter has answered
-	differs  atomic.Bool           // a difference was logged, and no comparison was without one since
+	differs  atomic.Bool           // the current difference has been logged
 }
 
 // New makes a detector.
@@ -98,43 +98,47 @@ func (d *Detector) CheckInstall() error {
 	return d.Conflict()
 }
 
-// question asks for the chain at this node's last entry, and at the end of its last segment.
+// question builds the request for the hash chain at this node's last entry, and at the end of its last segment.
 func (d *Detector) question() *protocol.ChainGet {
 	own := d.options.History.at(math.MaxUint64)
 	view := d.options.View()
 	return &protocol.ChainGet{Index: own.index, Chain: uint64(own.chain), Segment: view.Segment() - 1}
 }
 
-// answer is what this node has at the places of a question.
+// answer returns this node's hash chain at the entry and the segment that q names.
 func (d *Detector) answer(q *protocol.ChainGet) protocol.ChainAt {
 	p := d.options.History.at(q.Index)
 	return protocol.ChainAt{Index: p.index, Chain: uint64(p.chain),
 		SegmentChain: uint64(d.options.View().ChainOfSegment(q.Segment))}
 }
 
-// compare makes one comparison with all voters.
+// compare asks the voters for their hash chains once. If one differs from this node's, judge decides who is right.
 func (d *Detector) compare(ctx context.Context) {
 	q := d.question()
 	if q.Index == 0 {
-		return
+		return // nothing is applied yet
 	}
 
 	voters := d.options.Node.Voters()
 	others := raftnode.Without(voters, d.options.Node.ID())
-	if l := d.options.Node.Leader().Get().Remote(); l.ID != "" { // after a long absence, no known voter may be left
+
+	// Always ask the leader: after a long absence, all voters that this node knows may have been replaced.
+	if l := d.options.Node.Leader().Get().Remote(); l.ID != "" {
 		leader := raft.Server{ID: raft.ServerID(l.ID), Address: raftnode.Address(l.ID, l.Address)}
 		others = append(raftnode.Without(others, l.ID), leader)
 	}
 
 	answers := d.voters.ask(ctx, others, q)
 	answered := len(answers) > 0
-	unopposed := len(answers)+1 > len(voters)/2
+	majorityAnswered := len(answers)+1 > len(voters)/2
 	switch at, differs := d.firstDifference(q, answers); {
 	case differs && at.Index == 0:
+		// The difference is at the end of a segment, for which all answers are comparable already.
 		d.judge(len(voters), at, answers)
 	case differs:
-		d.judge(len(voters), at, d.voters.ask(ctx, others, at)) // all at the same entry, so that they can agree
-	case unopposed: // silence ends no conflict
+		// Nodes that lag have answered for different entries. Ask them all about the same one.
+		d.judge(len(voters), at, d.voters.ask(ctx, others, at))
+	case majorityAnswered: // a conflict does not end just because the other nodes are silent
 		d.conflict.Store(nil)
 		d.differs.Store(false)
 	}
@@ -150,17 +154,23 @@ func (d *Detector) firstDifference(q *protocol.ChainGet, answers map[string]prot
 	at *protocol.ChainGet, differs bool) {
 	for _, a := range answers {
 		own := d.answer(&protocol.ChainGet{Index: a.Index, Segment: q.Segment})
+
+		// A zero means that a node does not know its chain at that place.
+		segmentDiffers := a.SegmentChain != 0 && own.SegmentChain != 0 && a.SegmentChain != own.SegmentChain
+		entryDiffers := a.Index != 0 && a.Index == own.Index && a.Chain != own.Chain
 		switch {
-		case a.SegmentChain != 0 && own.SegmentChain != 0 && a.SegmentChain != own.SegmentChain:
+		case segmentDiffers:
 			return &protocol.ChainGet{Segment: q.Segment}, true
-		case a.Index != 0 && a.Index == own.Index && a.Chain != own.Chain && (at == nil || a.Index < at.Index):
+		case entryDiffers && (at == nil || a.Index < at.Index):
 			at = &protocol.ChainGet{Index: own.Index, Chain: own.Chain}
 		}
 	}
 	return at, at != nil
 }
 
-// judge counts which of so many voters agree at a place.
+// judge groups the nodes by their chain at the entry or segment that at names. If a majority of the voters agrees with
+// this node, the difference is only reported. If a majority agrees on another chain, this node ends. Without a majority
+// the conflict stays, and the leader refuses writes.
 func (d *Detector) judge(voters int, at *protocol.ChainGet, answers map[string]protocol.ChainAt) {
 	place := fmt.Sprint("entry ", at.Index)
 	valueOf := func(a protocol.ChainAt) uint64 { return a.Chain }
@@ -175,6 +185,7 @@ func (d *Detector) judge(voters int, at *protocol.ChainGet, answers map[string]p
 		answers[self] = own
 	}
 
+	// A node that does not know its chain at that place is on no side.
 	sides := map[uint64][]string{}
 	for _, node := range slices.Sorted(maps.Keys(answers)) {
 		if a := answers[node]; valueOf(a) != 0 && (at.Index == 0 || a.Index == at.Index) {
@@ -186,10 +197,11 @@ func (d *Detector) judge(voters int, at *protocol.ChainGet, answers map[string]p
 		slices.SortedFunc(maps.Values(sides), slices.Compare)))
 	for value, nodes := range sides {
 		switch {
-		case len(nodes) <= voters/2:
+		case len(nodes) <= voters/2: // a minority decides nothing
 		case value == valueOf(own):
 			conflict = nil
 		case valueOf(own) != 0:
+			// Deferred, so that the conflict is stored and logged before the node ends.
 			defer d.options.Outvoted(fmt.Sprintf("up to %s, %s agree on other entries", place, strings.Join(nodes, " and ")))
 		}
 	}

@@ -20,18 +20,21 @@ type point struct {
 // goroutines.
 type History struct {
 	mu     sync.Mutex
-	points []point // Guarded by mu. A ring.
-	oldest int     // Guarded by mu. Its position.
+	points []point // Guarded by mu. A ring buffer.
+	oldest int     // Guarded by mu. The position of the oldest point.
 }
 
 // Add notes the state after an entry.
 func (h *History) Add(v *state.View) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if p := (point{v.Applied(), v.Chain()}); len(h.points) < historyEntries {
+
+	p := point{v.Applied(), v.Chain()}
+	if len(h.points) < historyEntries {
 		h.points = append(h.points, p)
 	} else {
-		h.points[h.oldest], h.oldest = p, (h.oldest+1)%historyEntries
+		h.points[h.oldest] = p
+		h.oldest = (h.oldest + 1) % historyEntries
 	}
 }
 
@@ -43,11 +46,12 @@ func (h *History) Reset(v *state.View) {
 	h.oldest = 0
 }
 
-// at returns the chain of all entries up to an index, which it lowers to the last applied entry. The result is zero if
-// that is not known any more.
+// at returns the chain after the entry index, or after the last applied entry if index is beyond it. The result is zero
+// if the entry is too old to be remembered.
 func (h *History) at(index uint64) point {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	nth := func(i int) point { return h.points[(h.oldest+i)%len(h.points)] }
 	switch after := sort.Search(len(h.points), func(i int) bool { return nth(i).index > index }); after {
 	case 0:

@@ -34,8 +34,8 @@ type voterLink struct {
 	end    context.CancelFunc
 }
 
-// ask asks servers at the same time, and returns the answers that have come within answerTimeout, by node. Links stay
-// open until ctx ends, or their server is not asked.
+// ask sends q to all servers at once, and returns the answers that come within answerTimeout, by node. A link stays
+// open until ctx ends, or until a later call leaves its server out.
 func (v *voterLinks) ask(ctx context.Context, servers []raft.Server, q *protocol.ChainGet) map[string]protocol.ChainAt {
 	v.keep(ctx, servers)
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)

@@ -20,7 +20,7 @@ type Timeouts struct {
 	// Early is the same after the leader has closed its links. A leader that does not hear from a majority for this
 	// long steps down.
 	Early   time.Duration
-	stagger time.Duration // between two followers
+	stagger time.Duration // delay between the attempts of two followers
 }
 
 // TimeoutsOf derives the timeouts from an election timeout.
@@ -41,17 +41,19 @@ type EarlyElection struct {
 	Node      *raftnode.Node
 	Transport *transport.Transport
 	Timeouts  Timeouts
-	Count     prometheus.Counter // of early attempts
+	Count     prometheus.Counter // counts early attempts
 	Logger    *slog.Logger
 
-	requests sync.WaitGroup // of Rank
+	requests sync.WaitGroup // the goroutines that Rank starts
 }
 
-// Run waits for closed links until ctx ends.
+// Run watches for the leader's last link to close, and then starts an early election. It returns when ctx ends.
 func (e *EarlyElection) Run(ctx context.Context) {
 	defer e.requests.Wait()
-	var term uint64
-	var until time.Time
+
+	// After one attempt, closed links are ignored for a while in the same term (earlyPause).
+	var triedTerm uint64
+	var ignoreUntil time.Time
 	for {
 		select {
 		case <-e.Transport.Ended():
@@ -60,16 +62,21 @@ func (e *EarlyElection) Run(ctx context.Context) {
 		}
 
 		l := e.Node.Leader().Get()
-		leader, now := l.ID, l.Term
-		if l.Self || !e.isDisconnected(leader) || now == term && time.Now().Before(until) {
+		leader := l.ID
+		triedRecently := l.Term == triedTerm && time.Now().Before(ignoreUntil)
+		if l.Self || !e.isDisconnected(leader) || triedRecently {
 			continue
 		}
 
-		term, until = now, time.Now().Add(earlyPause*e.Timeouts.Election)
+		triedTerm = l.Term
+		ignoreUntil = time.Now().Add(earlyPause * e.Timeouts.Election)
+
+		// A living leader reconnects within the first half of the timeout. The second half is used to find the rank.
 		if !e.awaitSilence(ctx, leader, e.Timeouts.Early/2) {
 			continue
 		}
 
+		// Followers take turns by rank, so that they do not split the vote.
 		rank := time.Duration(e.Rank(leader, time.Until(e.Node.Raft().LastContact().Add(e.Timeouts.Early))))
 		if e.awaitSilence(ctx, leader, e.Timeouts.Early+rank*e.Timeouts.stagger) {
 			e.shortenTimeouts(ctx, leader)
@@ -95,10 +102,12 @@ func (e *EarlyElection) awaitSilence(ctx context.Context, leader string, d time.
 	}
 }
 
-// Rank returns the position of this node among the leader's possible successors, from 0. A node with less of the log
-// comes first, then the lower ID. Pre-vote requires that order: a node refuses others as long as it counts on the
-// leader, which is until its own turn, and it refuses nodes that have less than itself. So the last one is elected at
-// its first attempt. Rank waits for answers no longer than wait.
+// Rank returns this node's position, from 0, in the order in which followers start their elections. A node with a
+// shorter log comes first, then the lower ID. Rank waits at most wait for the other nodes' answers.
+//
+// The best candidate comes last because of pre-vote. A node refuses all candidates until its own timeout has passed,
+// and always refuses those with a shorter log. So the last node finds all others willing, and wins at its first
+// attempt.
 func (e *EarlyElection) Rank(leader string, wait time.Duration) (rank int) {
 	own := e.Node.Raft().LastIndex()
 	others := raftnode.Without(raftnode.Without(e.Node.Voters(), leader), e.Node.ID())
@@ -107,7 +116,7 @@ func (e *EarlyElection) Rank(leader string, wait time.Duration) (rank int) {
 		e.requests.Go(func() {
 			last, err := e.Transport.LastIndex(s)
 			if err != nil {
-				last = own
+				last = own // the ID alone decides
 			}
 			comesFirst <- last < own || last == own && string(s.ID) < e.Node.ID()
 		})

@@ -21,7 +21,7 @@ import (
 const (
 	healthInterval = time.Second
 	transferRetry  = 10 * time.Second // after no other node could take over
-	stuckAfter     = 5 * time.Second  // without applying anything, although something is committed
+	stuckAfter     = 5 * time.Second  // a leader is stuck if it applies no committed entry for this long
 )
 
 // HealthOptions of a HealthMonitor.
@@ -30,7 +30,7 @@ type HealthOptions struct {
 	Transferer *Transferer
 	Control    *control.Client
 	Lock       Lock
-	Disk       func() protocol.NodeFull // of this node
+	Disk       func() protocol.NodeFull // describes this node's disk
 	Applied    func() uint64            // the last entry that the state machine has applied
 	Logger     *slog.Logger
 }
@@ -51,7 +51,8 @@ func NewHealthMonitor(o HealthOptions) *HealthMonitor {
 	return &HealthMonitor{options: o, disks: map[string]protocol.NodeFull{}}
 }
 
-// FullDisks names the nodes whose disks are full, if the others are no majority. Only the leader knows.
+// FullDisks reports whether so many voters have full disks that the rest is no majority, and names them. On a follower
+// it reports false.
 func (h *HealthMonitor) FullDisks() (nodes string, tooMany bool) {
 	if full := h.full.Load(); full != nil {
 		return *full, true
@@ -110,6 +111,8 @@ type applyProgress struct {
 	idle  time.Duration // counted in checks, so that a pause of the process adds nothing
 }
 
+// isStuck is called once in each healthInterval. It reports whether committed entries have waited for stuckAfter
+// without any being applied.
 func (a *applyProgress) isStuck(applied, committed uint64, lastApplicable func(uint64) uint64) bool {
 	a.idle += healthInterval
 	if applied != a.index || lastApplicable(committed) <= applied {
@@ -170,6 +173,7 @@ func (h *HealthMonitor) reportDisk(ctx context.Context, sent *diskReport, disk p
 	if next == *sent || l.Remote().ID == "" {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, control.StatusTimeout)
 	defer cancel()
 	answer, err := h.options.Control.Request(ctx, l.ID, l.Address, &disk)

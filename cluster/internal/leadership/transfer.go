@@ -68,12 +68,12 @@ type Transferer struct {
 	Logger   *slog.Logger
 }
 
-// Transfer makes a node leader; "" = any that can. If none can, nothing changes.
+// Transfer makes node the leader, or any suitable voter if node is "". If none is suitable, nothing changes.
 func (t *Transferer) Transfer(ctx context.Context, node string, which Choice) error {
 	if t.Control == nil {
 		return raftnode.AwaitFor(ctx, transferTimeout, t.Node.Raft().LeadershipTransfer())
 	}
-	to, err := t.choose(ctx, node, which)
+	to, err := t.chooseSuccessor(ctx, node, which)
 	if err != nil {
 		return err
 	}
@@ -118,7 +118,7 @@ func (t *Transferer) try(ctx context.Context) error {
 	if err == nil || errors.Is(err, ErrNoVoter) {
 		return err
 	}
-	t.Logger.Info("leadership was not transferred; it is tried again", "error", err)
+	t.Logger.Info("leadership was not transferred; retrying", "error", err)
 	tick.Pause(ctx, transferPause)
 	return err
 }
@@ -130,14 +130,15 @@ type candidate struct {
 	err      error // why it cannot lead; nil = it can
 }
 
-// choose finds a voter that can lead now: the given one or, without a name, the first that confirms it.
-func (t *Transferer) choose(ctx context.Context, node string, which Choice) (raft.Server, error) {
+// chooseSuccessor finds a voter that can lead now. If node is "", it checks all other voters at once and takes the
+// first that passes. Otherwise it checks only that node.
+func (t *Transferer) chooseSuccessor(ctx context.Context, node string, which Choice) (raft.Server, error) {
 	var requests sync.WaitGroup
 	defer requests.Wait()
 
 	ctx, cancel := context.WithTimeoutCause(ctx, candidateTimeout,
 		errors.New("it did not get the newest entries in time"))
-	defer cancel()
+	defer cancel() // runs before the wait above, and ends the remaining checks
 
 	voters := slices.DeleteFunc(t.otherVoters(), func(s raft.Server) bool { return node != "" && string(s.ID) != node })
 	answers := make(chan candidate, len(voters))
@@ -146,13 +147,14 @@ func (t *Transferer) choose(ctx context.Context, node string, which Choice) (raf
 	}
 
 	answered := false
-	full := (*raft.Server)(nil)
-	errs := []error(nil)
+	var full *raft.Server
+	var errs []error
 	for range voters {
 		c := <-answers
 		if c.err == nil {
 			return c.Server, nil
 		}
+
 		answered = answered || c.answered
 		if errors.Is(c.err, errDiskFull) {
 			full = &c.Server
@@ -160,9 +162,12 @@ func (t *Transferer) choose(ctx context.Context, node string, which Choice) (raf
 		errs = append(errs, fmt.Errorf("node %s cannot lead: %w", c.ID, c.err))
 	}
 
+	// The disk is checked last, so a node with a full disk has passed all other checks.
 	if full != nil && which == AnyVoter {
 		return *full, nil
 	}
+
+	// ErrNoVoter tells StepDown that further attempts are useless.
 	if !answered {
 		errs = append(errs, ErrNoVoter)
 	}
@@ -193,8 +198,9 @@ func (t *Transferer) check(ctx context.Context, s raft.Server) (c candidate) {
 	return c
 }
 
-// awaitEntries waits until a node has the log up to an entry, by its answer to a request of a round. raft sends one at
-// least every tenth of a second, unless it waits after errors: then a transfer would have to wait as well.
+// awaitEntries waits until a node has confirmed the log up to last, in answer to a request of this round or a later
+// one. raft sends a request at least every 100 ms, unless it is backing off after errors. A transfer would then have to
+// wait for the back-off too, so the node is rightly passed over.
 func (t *Transferer) awaitEntries(ctx context.Context, node string, last, round uint64) error {
 	for {
 		if t.Progress.Of(node).Matches(last, t.Node.Raft().CurrentTerm(), round) {

@@ -40,8 +40,8 @@ func (c *Clock) Set(ms int64) {
 	c.ms, c.at = ms, time.Now()
 }
 
-// Applied notes the log time of an entry that was applied. The clock of a leader is ahead of the entries that it
-// applies, and never goes back. That of another node follows.
+// Applied adjusts the clock to the log time of an applied entry. A follower takes that time. A leader's clock is
+// normally ahead of the entries that it applies, and only moves forward.
 func (c *Clock) Applied(ms int64, leads bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -47,7 +47,7 @@ type Synchronizer struct {
 
 	mu         sync.Mutex
 	wrongSince time.Time // Guarded by mu. When the wall clock of this node was first seen wrong; zero = it is right.
-	warned     bool      // Guarded by mu. The log says that it is wrong.
+	warned     bool      // Guarded by mu. A warning about the wall clock was logged.
 }
 
 // NewSynchronizer makes a synchronizer.
@@ -68,7 +68,8 @@ func (s *Synchronizer) Run(ctx context.Context) {
 	})
 }
 
-// Synchronize brings log time nearer to what a majority of the voters' clocks say.
+// Synchronize moves log time towards the wall clocks of a majority of the voters. It jumps only forward; otherwise it
+// lets log time run faster or slower.
 func (s *Synchronizer) Synchronize(ctx context.Context) error {
 	aheadMs, err := s.majorityAheadMs(ctx)
 	if err != nil {
@@ -95,9 +96,9 @@ func (s *Synchronizer) Synchronize(ctx context.Context) error {
 // step sets log time forward, on all nodes.
 func (s *Synchronizer) step(ctx context.Context, byMs int64) (index uint64, err error) {
 	from := s.options.Clock.NowMs()
-	if _, index, err = s.options.Propose(ctx,
-		state.Encode(&state.AdvanceTime{ToMs: from + byMs})); err == nil {
-		s.options.Logger.Info("log time was moved to the time of the clocks: nobody had counted it", "from",
+	_, index, err = s.options.Propose(ctx, state.Encode(&state.AdvanceTime{ToMs: from + byMs}))
+	if err == nil {
+		s.options.Logger.Info("log time jumped forward to match the clocks of the nodes", "from",
 			time.UnixMilli(from).UTC(), "by", time.Duration(byMs)*time.Millisecond)
 	}
 	return index, err
@@ -122,6 +123,8 @@ func (s *Synchronizer) Begin(ctx context.Context) error {
 	if s.options.Clock.NowMs() > 0 {
 		return nil
 	}
+
+	// Log time is still 0, so the distance of the clocks from it is their Unix time.
 	ms, err := s.majorityAheadMs(ctx)
 	if err == nil {
 		s.options.Clock.Set(ms)
@@ -129,8 +132,8 @@ func (s *Synchronizer) Begin(ctx context.Context) error {
 	return err
 }
 
-// majorityAheadMs returns how far a majority of the voters' clocks is ahead of log time, below 0 if they are behind it,
-// and 0 if there is no majority on one side.
+// majorityAheadMs returns how far a majority of the voters' clocks is ahead of log time. The result is negative if a
+// majority is behind, and 0 if neither side has a majority. So a minority of wrong clocks cannot move log time.
 func (s *Synchronizer) majorityAheadMs(ctx context.Context) (int64, error) {
 	if s.options.AheadMs == nil {
 		return s.OwnAheadMs(), nil
@@ -146,7 +149,8 @@ func (s *Synchronizer) majorityAheadMs(ctx context.Context) (int64, error) {
 			voters++
 		}
 
-		requests.Go(func() { // other nodes are asked, too: they learn log time by the request
+		// Nodes without a vote are asked too, because the request tells them log time.
+		requests.Go(func() {
 			ahead, err := s.aheadMs(ctx, server)
 			mu.Lock()
 			defer mu.Unlock()
@@ -160,7 +164,7 @@ func (s *Synchronizer) majorityAheadMs(ctx context.Context) (int64, error) {
 	if len(answers) <= voters/2 {
 		return 0, fmt.Errorf("%d of %d voters reported their time", len(answers), voters)
 	}
-	return agreed(answers, voters), nil
+	return majorityOffset(answers, voters), nil
 }
 
 // aheadMs returns how far the clock of a node is ahead of log time.
@@ -176,8 +180,9 @@ func (s *Synchronizer) OwnAheadMs() int64 {
 	return s.options.WallClock().UnixMilli() - s.options.Clock.NowMs()
 }
 
-// agreed returns the least by which a majority of the voters is ahead, or behind; 0 = no majority is on one side.
-func agreed(ahead []int64, voters int) int64 {
+// majorityOffset returns the largest offset that the clocks of a majority of the voters reach in the same direction, or
+// 0 if neither direction has a majority.
+func majorityOffset(ahead []int64, voters int) int64 {
 	slices.Sort(ahead)
 	majority := voters/2 + 1
 	if least := ahead[len(ahead)-majority]; least > 0 {
@@ -213,23 +218,26 @@ func (s *Synchronizer) checkWallClock() {
 	}
 }
 
-// noteWallClock reports whether a difference has lasted. After a stop of the whole cluster, it is log time that is
-// wrong, until the leader's next comparison sets it.
+// noteWallClock records whether the wall clock differs from log time. The clock counts as wrong only if the difference
+// outlasts the leader's next comparison: after a stop of the whole cluster, log time is the one that is wrong. changed
+// says whether the verdict is new.
 func (s *Synchronizer) noteWallClock(differs bool) (wrong, changed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if !differs {
 		s.wrongSince = time.Time{}
 	} else if s.wrongSince.IsZero() {
 		s.wrongSince = time.Now()
 	}
+
 	wrong = differs && time.Since(s.wrongSince) > 3*syncInterval/2
 	changed = wrong != s.warned
 	s.warned = wrong
 	return wrong, changed
 }
 
-// duration converts a difference of clocks. Its result is at most 34 years.
+// duration converts a difference of clocks. It caps the result at 34 years, so that it cannot overflow.
 func duration(ms int64) time.Duration {
 	return time.Duration(min(max(ms, -1<<40), 1<<40)) * time.Millisecond
 }

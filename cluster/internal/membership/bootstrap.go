@@ -18,7 +18,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// Times between two attempts to begin a cluster: the first, doubled up to the last.
+// The pause between attempts to begin a cluster doubles from bootstrapPause up to bootstrapPauseMax.
 const (
 	bootstrapPause    = 250 * time.Millisecond
 	bootstrapPauseMax = 5 * time.Second
@@ -76,7 +76,10 @@ func (b *Bootstrapper) try(ctx context.Context) error {
 	if first := string(servers[0].ID); first != b.options.Node.ID() {
 		return fmt.Errorf("all nodes are here; node %s begins", first)
 	}
-	if b.options.ReplaceLost && tick.Pause(ctx, bootstrapGrace) { // where disks come and go, all of them may be lost
+
+	// Where lost disks are replaced routinely, all listed nodes may be empty although a cluster exists. Give a surviving
+	// node time to make contact, and check again.
+	if b.options.ReplaceLost && tick.Pause(ctx, bootstrapGrace) {
 		servers, err = b.gather(ctx)
 	}
 
@@ -94,7 +97,7 @@ func (b *Bootstrapper) try(ctx context.Context) error {
 	return nil
 }
 
-// gather returns the first configuration, by ID, if all of its nodes are empty.
+// gather returns raft's first configuration, sorted by ID. It fails unless all nodes of the join list are empty.
 func (b *Bootstrapper) gather(ctx context.Context) ([]raft.Server, error) {
 	nodes := b.join.sorted()
 	servers := make([]raft.Server, len(nodes))

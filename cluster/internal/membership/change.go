@@ -62,8 +62,9 @@ type Changer struct{ options ChangerOptions }
 // NewChanger makes a changer.
 func NewChanger(o ChangerOptions) *Changer { return &Changer{options: o} }
 
-// Change makes a change on the leader. auth are the versions under which the request was allowed. It may be repeated.
-// Errors are *ChangeError and *propose.OutcomeError.
+// Change makes the leader carry out a change, and waits up to changeTimeout for there to be a leader. auth names the
+// policy and revocation list that allowed the request. Repeating a request is safe. Errors are *ChangeError and
+// *propose.OutcomeError.
 func (c *Changer) Change(ctx context.Context, auth propose.AuthVersion, want *protocol.MemberChange) (index uint64,
 	err error) {
 	if c.options.Control == nil && want.Action != protocol.ActionClock && want.Action != protocol.ActionFinalize {
@@ -72,15 +73,18 @@ func (c *Changer) Change(ctx context.Context, auth propose.AuthVersion, want *pr
 				"and run waxwing cluster join")
 	}
 
-	m := *want
-	m.PolicyVer = auth.Policy
-	m.RevocationVer = auth.Revocations
+	// The versions travel with the request, so that the leader can refuse one that an outdated policy has allowed.
+	request := *want
+	request.PolicyVer = auth.Policy
+	request.RevocationVer = auth.Revocations
+
 	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
 	defer cancel()
 
+	// ErrNotLeader means that another attempt is safe. Every other result is final.
 	for {
 		l, changed := c.options.Node.Leader().Watch()
-		if index, err = c.try(ctx, l, &m); !errors.Is(err, propose.ErrNotLeader) {
+		if index, err = c.try(ctx, l, &request); !errors.Is(err, propose.ErrNotLeader) {
 			return index, err
 		}
 
@@ -96,19 +100,20 @@ func (c *Changer) Change(ctx context.Context, auth propose.AuthVersion, want *pr
 }
 
 // try makes a change on the current leader.
-func (c *Changer) try(ctx context.Context, l leader.Info, m *protocol.MemberChange) (uint64, error) {
+func (c *Changer) try(ctx context.Context, l leader.Info, request *protocol.MemberChange) (uint64, error) {
 	if l.Self {
-		return c.change(ctx, m)
+		return c.change(ctx, request)
 	}
 	if l.ID == "" {
 		return 0, propose.RejectedBy(propose.ErrNotLeader)
 	}
 
-	answer, err := c.options.Control.Request(ctx, l.ID, l.Address, m)
+	answer, err := c.options.Control.Request(ctx, l.ID, l.Address, request)
 	switch {
-	case errors.Is(err, control.ErrSent) && m.Action == protocol.ActionTransfer:
+	case errors.Is(err, control.ErrSent) && request.Action == protocol.ActionTransfer:
+		// The leader may have acted, and a repeat could move leadership a second time.
 		return 0, propose.UnknownAfter(err)
-	case err != nil: // the other changes may be repeated
+	case err != nil: // the request did not arrive, or is safe to repeat
 		return 0, propose.RejectedBy(fmt.Errorf("%w: %w", propose.ErrNotLeader, err))
 	}
 
@@ -131,8 +136,8 @@ func changeError(leader string, e *protocol.Error) error {
 }
 
 // OnMemberChange makes a change that another member has forwarded to this one, as leader.
-func (c *Changer) OnMemberChange(ctx context.Context, m *protocol.MemberChange) protocol.Message {
-	return answerOf(c.change(ctx, m))
+func (c *Changer) OnMemberChange(ctx context.Context, request *protocol.MemberChange) protocol.Message {
+	return answerOf(c.change(ctx, request))
 }
 
 // answerOf tells another node how its change has ended.
@@ -158,28 +163,29 @@ func (c *Changer) lock(ctx context.Context) error {
 	return propose.RejectedBy(propose.ErrNotLeader)
 }
 
-// change makes a change on the leader, one at a time.
-func (c *Changer) change(ctx context.Context, m *protocol.MemberChange) (uint64, error) {
+// change carries out a request on the leader. The lock keeps other changes and transfers from invalidating its checks.
+func (c *Changer) change(ctx context.Context, request *protocol.MemberChange) (uint64, error) {
 	if err := c.lock(ctx); err != nil {
 		return 0, err
 	}
 	defer c.options.Lock.Release()
 
-	if own, _ := c.options.CurrentAuth(); m.PolicyVer < own.Policy || m.RevocationVer < own.Revocations {
+	// The versions are compared after the lock is taken, because the policy may have changed during the wait.
+	if own, _ := c.options.CurrentAuth(); request.PolicyVer < own.Policy || request.RevocationVer < own.Revocations {
 		return 0, propose.RejectedBy(propose.ErrStaleAuth)
 	}
 
-	switch m.Action {
+	switch request.Action {
 	case protocol.ActionJoin, protocol.ActionStandby:
-		return c.join(ctx, m)
+		return c.join(ctx, request)
 	case protocol.ActionRemove:
-		return c.remove(ctx, m)
+		return c.remove(ctx, request)
 	case protocol.ActionReplace:
-		return c.replace(ctx, m.Node, m.By)
+		return c.replace(ctx, request.Node, request.By)
 	case protocol.ActionTransfer:
-		return c.transfer(ctx, m.Node)
+		return c.transfer(ctx, request.Node)
 	case protocol.ActionFinalize:
-		return c.finalize(ctx, format.ClusterVersion(m.Version))
+		return c.finalize(ctx, format.ClusterVersion(request.Version))
 	case protocol.ActionClock:
 		index, err := c.options.AcceptClocks(ctx)
 		if _, proposed := errors.AsType[*propose.OutcomeError](err); err != nil && !proposed {
@@ -188,93 +194,104 @@ func (c *Changer) change(ctx context.Context, m *protocol.MemberChange) (uint64,
 		return index, err
 	}
 
-	return 0, refusal(protocol.CodeUnsupported, "this node knows no action %d on members", m.Action)
+	return 0, refusal(protocol.CodeUnsupported, "this node knows no action %d on members", request.Action)
 }
 
-// join adds a node, even one that was removed, or changes the address of a member. With ActionStandby the node
-// becomes a standby.
-func (c *Changer) join(ctx context.Context, m *protocol.MemberChange) (uint64, error) {
-	if host, port, err := net.SplitHostPort(m.Address); err != nil || host == "" || port == "" || port == "0" ||
-		net.ParseIP(host).IsUnspecified() {
-		return 0, refusal(protocol.CodeInvalid, "%q is no HOST:PORT by which other nodes reach node %s", m.Address,
-			m.Node)
+// join adds a node, even one that was removed, or changes the address of a member. With ActionStandby the node becomes
+// a standby. It only changes the replicated state; the Reconciler then updates raft's configuration.
+func (c *Changer) join(ctx context.Context, request *protocol.MemberChange) (uint64, error) {
+	if !isDialable(request.Address) {
+		return 0, refusal(protocol.CodeInvalid, "%q is no HOST:PORT by which other nodes reach node %s", request.Address,
+			request.Node)
 	}
 
-	next, _ := c.options.View().Member(m.Node)
-	if next.Removed && raftnode.Contains(c.options.Node.Servers(), m.Node) {
-		return 0, refusal(protocol.CodeConflict, "node %s is still being removed; try again", m.Node)
+	next, _ := c.options.View().Member(request.Node)
+	if next.Removed && raftnode.Contains(c.options.Node.Servers(), request.Node) {
+		return 0, refusal(protocol.CodeConflict, "node %s is still being removed; try again", request.Node)
 	}
-	if next.Standby && m.Action != protocol.ActionStandby {
+	if next.Standby && request.Action != protocol.ActionStandby {
 		return 0, refusal(protocol.CodeConflict, "node %s is a standby; to move it, add --standby; to let it vote, "+
-			"remove it and join it with an empty data folder", m.Node)
+			"remove it and join it with an empty data folder", request.Node)
 	}
 
+	// The node itself is not counted, so that a member of a full cluster can still change its address.
 	list, _ := allMembers(c.options.Node.Servers(), c.options.View())
 	members, disk := 0, ""
-	for _, i := range list {
+	for _, member := range list {
 		switch {
-		case i.ID == m.Node:
-			disk = i.Disk
+		case member.ID == request.Node:
+			disk = member.Disk
 			continue
-		case i.Peer == m.Address:
-			return 0, refusal(protocol.CodeConflict, "%s is the address of node %s", m.Address, i.ID)
+		case member.Peer == request.Address:
+			return 0, refusal(protocol.CodeConflict, "%s is the address of node %s", request.Address, member.ID)
 		}
 		members++
 	}
 
 	if members >= NodesMax {
-		return 0, refusal(protocol.CodeLimit, "the cluster has %d members, which is the most; remove one first",
+		return 0, refusal(protocol.CodeLimit, "the cluster has %d members, which is the limit; remove one first",
 			members)
 	}
-	if err := c.checkJoin(ctx, m, disk); err != nil {
+	if err := c.checkJoin(ctx, request, disk); err != nil {
 		return 0, err
 	}
 
-	next.Node = m.Node
-	next.Peer = m.Address
+	next.Node = request.Node
+	next.Peer = request.Address
 	cmd := state.Encode(&state.SetMember{Member: next})
-	if m.Action == protocol.ActionStandby {
-		if err := c.prepareStandby(ctx, m.Node); err != nil {
+	if request.Action == protocol.ActionStandby {
+		if err := c.prepareStandby(ctx, request.Node); err != nil {
 			return 0, err
 		}
-		cmd = state.Encode(&state.SetStandby{Node: m.Node, Peer: m.Address})
+		cmd = state.Encode(&state.SetStandby{Node: request.Node, Peer: request.Address})
 	} else if next.Removed {
-		cmd = state.Encode(&state.ReplaceMember{Node: m.Node, Peer: m.Address, By: m.By})
+		// A removed name comes back as a new member, and its old disk stays retired.
+		cmd = state.Encode(&state.ReplaceMember{Node: request.Node, Peer: request.Address, By: request.By})
 	}
 
 	index, err := c.propose(ctx, cmd)
 	if err == nil {
-		c.options.Logger.Info("a node may join", "joining", m.Node, "address", m.Address)
+		c.options.Logger.Info("a node may join", "joining", request.Node, "address", request.Address)
 		c.options.Reconciler.Wake()
 	}
 	return index, err
 }
 
-// checkJoin refuses a node that answers and would not be let in. It also refuses a new address of a voter that answers
-// only at its old one: the other nodes would lose it. disk is that of a member, or "".
-func (c *Changer) checkJoin(ctx context.Context, m *protocol.MemberChange, disk string) error {
-	if m.Node == c.options.Node.ID() {
+// isDialable reports whether an address names a specific host and port, unlike a listen address such as ":0".
+func isDialable(address string) bool {
+	host, port, err := net.SplitHostPort(address)
+	if err != nil {
+		return false
+	}
+	return host != "" && !net.ParseIP(host).IsUnspecified() && port != "" && port != "0"
+}
+
+// checkJoin contacts the node at its new address. It refuses a node that answers but could never get a link; a silent
+// node may be started later. It also refuses to move a voter that answers only at its old address, because the other
+// nodes would lose contact with it. disk is the known disk of a member, or "".
+func (c *Changer) checkJoin(ctx context.Context, request *protocol.MemberChange, disk string) error {
+	if request.Node == c.options.Node.ID() {
 		return nil
 	}
 
 	ctx = peer.WithoutFallback(ctx)
-	_, err := c.options.Control.State(ctx, raftnode.DiskAddress(m.Node, disk, m.Address))
-	if isFinal(err) {
-		return refusal(protocol.CodeConflict, "node %s cannot join: %v", m.Node, err)
+	_, err := c.options.Control.State(ctx, raftnode.DiskAddress(request.Node, disk, request.Address))
+	if isPermanentRefusal(err) {
+		return refusal(protocol.CodeConflict, "node %s cannot join: %v", request.Node, err)
 	}
 
-	server, votes := raftnode.Find(c.options.Node.Voters(), m.Node)
-	if _, address, _ := raftnode.SplitAddress(server.Address); err != nil && votes && address != m.Address {
+	server, votes := raftnode.Find(c.options.Node.Voters(), request.Node)
+	if _, address, _ := raftnode.SplitAddress(server.Address); err != nil && votes && address != request.Address {
 		if _, lost := c.options.Control.State(ctx, server.Address); lost == nil {
-			return refusal(protocol.CodeConflict, "node %s answers at %s, and not at %s (%v); start it there first", m.Node,
-				address, m.Address, err)
+			return refusal(protocol.CodeConflict, "node %s answers at %s, and not at %s (%v); start it there first",
+				request.Node, address, request.Address, err)
 		}
 	}
 	return nil
 }
 
-// isFinal says whether a node has answered a dial, and would get no link even as a member.
-func isFinal(err error) bool {
+// isPermanentRefusal says whether a node has answered a dial, and would get no link even as a member.
+func isPermanentRefusal(err error) bool {
 	if refused, ok := errors.AsType[*peer.RefusedError](err); ok {
 		return slices.Contains([]protocol.Code{protocol.CodeRemoved, protocol.CodeOutdated, protocol.CodeOldProgram,
 			protocol.CodeWrongCluster, protocol.CodeWrongNode, protocol.CodeUnsupported}, refused.Code)
@@ -304,61 +321,66 @@ func (c *Changer) propose(ctx context.Context, cmd []byte) (uint64, error) {
 // remove marks a node as removed in the replicated state, and then removes it from raft's configuration. So every later
 // leader knows what is to be done. Until raft's configuration has changed, the node keeps its vote and its links, since
 // a majority may need it.
-func (c *Changer) remove(ctx context.Context, m *protocol.MemberChange) (uint64, error) {
+func (c *Changer) remove(ctx context.Context, request *protocol.MemberChange) (uint64, error) {
 	servers := c.options.Node.Servers()
-	old, known := c.options.View().Member(m.Node)
+	old, known := c.options.View().Member(request.Node)
 	switch {
-	case !known && !raftnode.Contains(servers, m.Node):
-		return 0, refusal(protocol.CodeNotFound, "there is no member %s; list them: waxwing cluster members", m.Node)
-	case known && old.Removed && !raftnode.Contains(servers, m.Node):
-		return c.options.View().Applied(), nil
+	case !known && !raftnode.Contains(servers, request.Node):
+		return 0, refusal(protocol.CodeNotFound, "there is no member %s; list them: waxwing cluster members", request.Node)
+	case known && old.Removed && !raftnode.Contains(servers, request.Node):
+		return c.options.View().Applied(), nil // a repeated request
 	}
 
-	if err := c.checkRemove(ctx, m); err != nil {
+	if err := c.checkRemove(ctx, request); err != nil {
 		return 0, err
 	}
 
-	if m.Node == c.options.Node.ID() {
+	// A leader does not remove itself. After the transfer, ErrNotLeader makes Change ask the new leader.
+	if request.Node == c.options.Node.ID() {
 		if err := c.options.Transferer.Transfer(ctx, "", leadership.AnyVoter); err != nil {
-			return 0, refusal(protocol.CodeConflict, "node %s leads, and could not transfer leadership: %v", m.Node, err)
+			return 0, refusal(protocol.CodeConflict, "node %s leads, and could not transfer leadership: %v", request.Node, err)
 		}
-		return 0, propose.RejectedBy(propose.ErrNotLeader) // the next leader does it
+		return 0, propose.RejectedBy(propose.ErrNotLeader)
 	}
 
-	index, err := c.propose(ctx, state.Encode(&state.RemoveMember{Node: m.Node, By: m.By}))
+	index, err := c.propose(ctx, state.Encode(&state.RemoveMember{Node: request.Node, By: request.By}))
 	if err != nil {
 		return 0, err
 	}
 
-	c.options.Logger.Info("a node is removed", "removed", m.Node, "force", m.Force)
-	for err == nil && raftnode.Contains(c.options.Node.Servers(), m.Node) {
+	c.options.Logger.Info("a node is removed", "removed", request.Node, "force", request.Force)
+
+	// Each call makes one change, which may be for another node.
+	for err == nil && raftnode.Contains(c.options.Node.Servers(), request.Node) {
 		err = c.options.Reconciler.reconcile(ctx)
 	}
 
+	// The removal is committed, so the request has succeeded. The Reconciler finishes it in the background.
 	if err != nil {
-		c.options.Logger.Warn("the node is to be removed, but still in raft's configuration; it is tried again",
-			"removed", m.Node, "error", err)
+		c.options.Logger.Warn("the node is to be removed, but still in raft's configuration; retrying",
+			"removed", request.Node, "error", err)
 	}
 	return index, nil
 }
 
-// checkRemove refuses a removal that would stop the cluster, unless it is forced, and always one that would end it.
-func (c *Changer) checkRemove(ctx context.Context, m *protocol.MemberChange) error {
+// checkRemove refuses to remove a voter if no majority of the remaining voters is in contact. Force overrides that,
+// unless none of them is in contact.
+func (c *Changer) checkRemove(ctx context.Context, request *protocol.MemberChange) error {
 	voters := c.options.Node.Voters()
-	if !raftnode.Contains(voters, m.Node) {
+	if !raftnode.Contains(voters, request.Node) {
 		return nil
 	}
 
-	left := raftnode.Without(voters, m.Node)
-	here := c.countFollowing(ctx, left)
+	left := raftnode.Without(voters, request.Node)
+	inContact := c.countFollowing(ctx, left)
 	switch {
-	case here == 0:
+	case inContact == 0:
 		return refusal(protocol.CodeConflict, "without node %s no member would be left in contact: nobody could lead",
-			m.Node)
-	case here < len(left)/2+1 && !m.Force:
+			request.Node)
+	case inContact < len(left)/2+1 && !request.Force:
 		return refusal(protocol.CodeConflict,
 			"without node %s the cluster would stop: of the %d members left %d are in contact, and a majority is %d; bring "+
-				"one back first, or force it if you mean it", m.Node, len(left), here, len(left)/2+1)
+				"one back first, or force it if you mean it", request.Node, len(left), inContact, len(left)/2+1)
 	}
 
 	return nil
@@ -391,19 +413,19 @@ func (c *Changer) transfer(ctx context.Context, node string) (uint64, error) {
 
 // countFollowing counts the nodes that answer now and follow this one.
 func (c *Changer) countFollowing(ctx context.Context, servers []raft.Server) int {
-	here := make([]bool, len(servers))
+	inContact := make([]bool, len(servers))
 	var requests sync.WaitGroup
 	for i, s := range servers {
 		if string(s.ID) == c.options.Node.ID() {
-			here[i] = true
+			inContact[i] = true
 			continue
 		}
 		requests.Go(func() {
 			state, err := c.options.Control.FollowerState(ctx, s.Address)
-			here[i] = err == nil && state.Figures.Leader == c.options.Node.ID()
+			inContact[i] = err == nil && state.Figures.Leader == c.options.Node.ID()
 		})
 	}
 
 	requests.Wait()
-	return len(slices.DeleteFunc(here, func(yes bool) bool { return !yes }))
+	return len(slices.DeleteFunc(inContact, func(yes bool) bool { return !yes }))
 }

@@ -26,7 +26,7 @@ const recheckDelay = time.Second
 
 // Directory knows the other nodes: from raft's configuration, the replicated state, and what they say on their links.
 type Directory struct {
-	options  Options // without Control
+	options  Options // Control is nil, because the directory is built before the links
 	join     *JoinList
 	promises *transport.Promises
 	self     state.Member  // this node's own description
@@ -34,10 +34,10 @@ type Directory struct {
 
 	mu         sync.Mutex
 	hellos     map[string]state.Member // Guarded by mu. The hellos of other nodes, by ID; without addresses.
-	discovered hearsay                 // Guarded by mu.
-	lost       map[string]bool         // Guarded by mu. By ID: it was last heard with a new, empty disk.
+	discovered reportedMembers         // Guarded by mu.
+	lost       map[string]bool         // Guarded by mu. The nodes that last connected with a new, empty disk.
 
-	versions map[string]format.ClusterVersion // Guarded by mu. The highest that each node can work in.
+	versions map[string]format.ClusterVersion // Guarded by mu. The highest version that each node supports.
 }
 
 // NewDirectory makes a directory. self describes this node.
@@ -46,20 +46,23 @@ func NewDirectory(o Options, join *JoinList, promises *transport.Promises, self 
 		hellos: map[string]state.Member{}, lost: map[string]bool{}, versions: map[string]format.ClusterVersion{}}
 }
 
-// CheckHello says why a node may not have a link to this one, or nil (docs/internals/design.md section 2, rule 5). Its name and
-// its disk must be in raft's newest configuration, or a member must have named them. A removed node may keep its links
-// as long as raft counts its vote. A node without a log accepts the nodes of its join list. Nodes that are no members
-// (yet) may only ask who belongs to the cluster, and must be known by name unless new nodes are accepted.
+// CheckHello returns an error if a node may not have a link to this one (docs/internals/design.md section 2, rule 5).
+// The node's name and disk must be in raft's newest configuration, or a member must have named them. While this node
+// has no log, it also accepts the nodes of its join list.
 func (d *Directory) CheckHello(h *protocol.PeerHello) error {
+	// An empty node that meets a node with data must never form a second cluster.
 	servers := d.options.Node.Servers()
 	if len(servers) == 0 && !peer.IsEmpty(h) {
 		d.join.found.Store(&h.From)
 	}
 
+	// A retired disk is refused only once it has left raft's configuration, because a majority may need its vote until
+	// then. The promises remember retired disks that the state lacks right after a restart.
 	m, _ := d.options.View().Member(h.From)
 	server, named := raftnode.Find(servers, h.From)
 	disk := d.diskOf(server)
-	if disk != h.Disk && (m.Retired(h.Disk) || slices.Contains(d.promises.Known().Retired, h.From+"/"+h.Disk)) {
+	retired := m.Retired(h.Disk) || slices.Contains(d.promises.Known().Retired, h.From+"/"+h.Disk)
+	if disk != h.Disk && retired {
 		return &peer.RefusedError{Code: protocol.CodeRemoved, Text: fmt.Sprintf(
 			"disk %s of node %s was removed from the cluster, or replaced; the node needs an empty data folder", h.Disk,
 			h.From)}
@@ -69,22 +72,26 @@ func (d *Directory) CheckHello(h *protocol.PeerHello) error {
 		return err
 	}
 
+	// A known name with a new, empty disk is noted, so that the leader can replace it.
 	member := named && (disk == "" || disk == h.Disk)
 	if named {
 		d.setLost(h.From, !member && peer.IsEmpty(h))
 	}
 
-	if member { // only servers have promised anything
+	// A member must still have everything that it has acknowledged.
+	if member {
 		if err := d.promises.Check(h); err != nil {
 			return err
 		}
 	}
 
+	// Some non-members get a control link, on which they can only ask for the status or ask to join.
+	mayAsk := named || d.join.Contains(h.From) || d.options.AcceptNew && peer.IsEmpty(h)
 	switch {
 	case member, d.isDiscovered(h), len(servers) == 0 && d.join.Contains(h.From):
-		d.note(h)
+		d.recordHello(h)
 		return nil
-	case h.Purpose == protocol.PeerControl && (named || d.join.Contains(h.From) || d.options.AcceptNew && peer.IsEmpty(h)):
+	case h.Purpose == protocol.PeerControl && mayAsk:
 		return nil
 	case named:
 		return &raftnode.OtherDiskError{Node: h.From, Disk: h.Disk, Empty: peer.IsEmpty(h)}
@@ -154,8 +161,8 @@ func (d *Directory) Advice() string {
 		len(lost), len(voters), strings.Join(lost, ", "))
 }
 
-// note stores a node's description of itself.
-func (d *Directory) note(h *protocol.PeerHello) {
+// recordHello stores a node's description of itself.
+func (d *Directory) recordHello(h *protocol.PeerHello) {
 	m := state.Member{Node: h.From, Disk: h.Disk, Client: h.Client, Software: h.Software}
 	if len(h.EncryptionKey) == len(m.EncryptionKey) {
 		m.EncryptionKey = state.EncryptionKey(h.EncryptionKey)
@@ -186,33 +193,33 @@ func (d *Directory) latest(node string) (state.Member, bool) {
 
 // isDiscovered says whether another member has named a node with its disk.
 func (d *Directory) isDiscovered(h *protocol.PeerHello) bool {
-	return slices.ContainsFunc(d.heard(), func(n protocol.NodeAddress) bool {
+	return slices.ContainsFunc(d.reported(), func(n protocol.NodeAddress) bool {
 		return n.Node == h.From && cmp.Or(n.Disk, h.Disk) == h.Disk
 	})
 }
 
 // setDiscovered stores the members that another member has named.
-func (d *Directory) setDiscovered(h hearsay) {
+func (d *Directory) setDiscovered(h reportedMembers) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.discovered = h
 }
 
-// candidates returns the other nodes that this one has heard of, and believes.
+// candidates returns the other nodes that this one knows of and trusts. Discovery asks them for the members.
 func (d *Directory) candidates() (list []peer.Node) {
 	servers := raftnode.Nodes(d.options.Node.Servers())
-	for _, n := range d.heard() {
+	for _, n := range d.reported() {
 		servers = append(servers, peer.Node{ID: n.Node, Address: n.Address})
 	}
 	for _, n := range slices.Concat(servers, d.join.Nodes) {
-		if n.ID != d.self.Node && !slices.Contains(list, n) && d.Believes(n.ID) {
+		if n.ID != d.self.Node && !slices.Contains(list, n) && d.Trusts(n.ID) {
 			list = append(list, n)
 		}
 	}
 	return list
 }
 
-// remember keeps what links need of the state for the next start.
+// remember stores the cluster's ID and the retired disks, so that links can be checked right after a restart.
 func (d *Directory) remember() {
 	view := d.options.View()
 	k := transport.Known{Applied: view.Applied(), Cluster: view.ClusterID()}

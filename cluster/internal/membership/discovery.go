@@ -38,12 +38,12 @@ func (d *Discovery) Run(ctx context.Context) {
 		began := time.Now()
 		for l.ID == "" && tick.Pause(ctx, discoveryInterval) && source.Get() == l {
 			if d.directory.join.Bootstrap(d.options.Node) != "" {
-				continue
+				continue // the Bootstrapper is still waiting to form the cluster
 			}
 
 			err := d.discover(ctx)
 			level := slog.LevelWarn
-			if time.Since(began) < raftlog.StartPatience {
+			if time.Since(began) < raftlog.StartGracePeriod {
 				level = slog.LevelInfo
 			}
 			if text := fmt.Sprint(level, d.advice(), err); err != nil && ctx.Err() == nil && text != logged {
@@ -75,8 +75,8 @@ func (d *Discovery) discover(ctx context.Context) error {
 			err = fmt.Errorf("node %s hears of no leader either", n.ID)
 		}
 		if err == nil {
-			d.directory.setDiscovered(hearsay{n.ID, max(s.Figures.Last, s.Figures.Applied), s.Members})
-			return d.enter(ctx, s)
+			d.directory.setDiscovered(reportedMembers{n.ID, max(s.Figures.Last, s.Figures.Applied), s.Members})
+			return d.requestJoin(ctx, s)
 		}
 		errs = append(errs, err)
 	}
@@ -84,11 +84,11 @@ func (d *Discovery) discover(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// enter says what keeps an empty node out of a cluster that has a leader. If new nodes are accepted, it asks the leader
-// to add this one.
-func (d *Discovery) enter(ctx context.Context, s *protocol.NodeState) error {
+// requestJoin is called with the state of a node that knows a leader. If this node is empty and no member, it asks the
+// leader to add it, provided that new nodes are accepted. The error tells the operator what keeps this node out.
+func (d *Discovery) requestJoin(ctx context.Context, s *protocol.NodeState) error {
 	if len(d.options.Node.Servers()) > 0 {
-		return nil
+		return nil // this node has a log, so it has joined before
 	}
 
 	self := d.directory.self
@@ -98,7 +98,7 @@ func (d *Discovery) enter(ctx context.Context, s *protocol.NodeState) error {
 		case n.Node == self.Node && n.Disk != "" && n.Disk != self.Disk:
 			return &raftnode.OtherDiskError{Node: self.Node, Disk: self.Disk, Empty: true}
 		case n.Node == self.Node:
-			return nil
+			return nil // already added; the leader will make contact
 		case n.Node == s.Figures.Leader:
 			leader = n.Address
 		}

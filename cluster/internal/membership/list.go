@@ -24,7 +24,7 @@ type Lister struct {
 	options Options
 	clock   *logtime.Clock
 	sync    *logtime.Synchronizer
-	figures func() protocol.NodeFigures // of this node
+	figures func() protocol.NodeFigures // returns this node's own figures
 }
 
 // NewLister makes a lister.
@@ -39,12 +39,14 @@ func (l *Lister) List(ctx context.Context) *protocol.Cluster {
 	c := &protocol.Cluster{ID: l.options.View().ClusterID(), Node: l.options.Node.ID()}
 	c.Members, c.Removed = allMembers(l.options.Node.Servers(), l.options.View())
 	c.Leader = l.options.Node.Leader().Get().ID
+
 	var requests sync.WaitGroup
 	for i := range c.Members {
 		requests.Go(func() { l.fill(ctx, &c.Members[i]) })
 	}
-
 	requests.Wait()
+
+	// Lag is measured against the node that is furthest ahead, so that it can be shown without a leader.
 	end, endMs := uint64(0), int64(0)
 	for i := range c.Members {
 		end = max(end, c.Members[i].Last, c.Members[i].Applied)
@@ -63,6 +65,8 @@ func (l *Lister) List(ctx context.Context) *protocol.Cluster {
 			m.Lag = end - m.Applied
 		}
 
+		// A standby cannot depose the leader. If its term is higher, it stays behind until the next election
+		// (docs/decisions/0690).
 		if term := l.options.Node.Leader().Get().Term; !m.Voter && term > 0 && m.Term > term && m.Leader == "" {
 			m.Stuck = fmt.Sprintf("it is in term %d, and refuses the leader of term %d; run 'waxwing cluster "+
 				"transfer-leader', which begins the next term, or replace its disk", m.Term, term)
@@ -105,7 +109,7 @@ func adviceWithoutLeader(members []protocol.MemberInfo) string {
 		"peer ports, and read their logs"
 }
 
-// fill asks a node for its figures.
+// fill asks a member for its figures and stores them in m. If that fails, m.Error says why.
 func (l *Lister) fill(ctx context.Context, m *protocol.MemberInfo) {
 	if m.ID == l.options.Node.ID() {
 		m.NodeFigures = l.figures()
@@ -118,6 +122,7 @@ func (l *Lister) fill(ctx context.Context, m *protocol.MemberInfo) {
 		return
 	}
 
+	// A node with another disk or cluster has answered, so those errors must not read "no answer".
 	s, err := l.options.Control.State(ctx, raftnode.DiskAddress(m.ID, m.Disk, m.Peer))
 	if _, other := errors.AsType[*raftnode.OtherDiskError](err); other {
 		m.Error = err.Error()
@@ -137,7 +142,8 @@ func (l *Lister) fill(ctx context.Context, m *protocol.MemberInfo) {
 	m.NodeFigures = s.Figures
 }
 
-// allMembers lists the nodes in raft's configuration and in the replicated state, by ID.
+// allMembers merges the nodes of the replicated state and of raft's configuration, sorted by ID. The two differ while a
+// change is in progress, and while the state catches up after a start.
 func allMembers(servers []raft.Server, view *state.View) (list []protocol.MemberInfo,
 	removed []protocol.RemovedMember) {
 	for _, m := range view.Members() {
@@ -155,6 +161,7 @@ func allMembers(servers []raft.Server, view *state.View) (list []protocol.Member
 			Disk: m.Disk, Changed: codec.TimeOf(m.AtMs)})
 	}
 
+	// raft's configuration is what is in effect, so it decides the address, the disk and the vote.
 	for _, s := range servers {
 		if m, _ := view.Member(string(s.ID)); isLeaving(&m, s) {
 			continue
@@ -162,6 +169,7 @@ func allMembers(servers []raft.Server, view *state.View) (list []protocol.Member
 
 		at := slices.IndexFunc(list, func(i protocol.MemberInfo) bool { return i.ID == string(s.ID) })
 		if at < 0 {
+			// The state does not know this server yet, or only knows that an earlier disk of its name was removed.
 			removed = slices.DeleteFunc(removed, func(r protocol.RemovedMember) bool { return r.ID == string(s.ID) })
 			at = len(list)
 			list = append(list, protocol.MemberInfo{ID: string(s.ID), Role: protocol.MemberLearner})

@@ -17,7 +17,8 @@ type Options struct {
 	Control *control.Client                                                     // nil = single node
 	Logger  *slog.Logger
 
-	// What the leader does without an admin, and where it reports that (package audit).
+	// ReplaceLost and AcceptNew let the leader change members without an admin; see cluster.PeerOptions. Audit logs these
+	// changes.
 	ReplaceLost, AcceptNew bool
 	Audit                  *slog.Logger
 }

@@ -15,18 +15,21 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// OnRefused ends this node when a voter says that it has lost data. One is enough: the others may not know.
-// It also ends a node whose program is too old for the cluster. links are those of this node.
+// OnRefused handles another node's refusal of a link. It ends this node if a trusted node says that this one has lost
+// data, or that its program is too old. One such node is enough, because the others may not know. links are this node's
+// links.
 func (r *Removal) OnRefused(links *peer.Links, node string, refused *peer.RefusedError) {
-	if !r.directory.Believes(node) {
+	if !r.directory.Trusts(node) {
 		return
 	}
+
 	if refused.Code == protocol.CodeOldProgram {
 		r.fail(fmt.Errorf("read the log of node %s: %s: %w", node, refused.Text, format.ErrNewer))
 	}
-	if refused.Code == protocol.CodeRemoved && !r.told.Swap(true) {
+	if refused.Code == protocol.CodeRemoved && !r.refusedAsRemoved.Swap(true) {
 		r.options.Logger.Warn("another node refuses this one", "peer", node, "reason", refused.Text)
 	}
+
 	if refused.Code != protocol.CodeOutdated || !raftnode.Contains(r.options.Node.Servers(), node) {
 		return
 	}

@@ -28,8 +28,8 @@ const (
 // Bounds of one change of raft's configuration.
 const (
 	configureTimeout = 5 * time.Second
-	notifyTimeout    = 3 * time.Second        // for a node that is removed to learn it
-	notifyPause      = 100 * time.Millisecond // between two checks of that
+	notifyTimeout    = 3 * time.Second        // how long the leader waits for a node to learn of its removal
+	notifyPause      = 100 * time.Millisecond // interval for asking that node
 )
 
 // Reconciler makes raft's configuration follow the replicated state, while this node leads.
@@ -50,15 +50,15 @@ func NewReconciler(o Options, t *leadership.Transferer, lock leadership.Lock) *R
 // Run reconciles until ctx ends.
 func (r *Reconciler) Run(ctx context.Context) {
 	leaderTask{r.lock, r.wake, r.reconcile,
-		"raft's configuration does not follow the members yet; it is tried again"}.run(ctx, r.options)
+		"raft's configuration does not follow the members yet; retrying"}.run(ctx, r.options)
 }
 
 // Wake makes Run reconcile now.
 func (r *Reconciler) Wake() { tick.Wake(r.wake) }
 
-// anyIndex makes a change without the condition that raft's configuration is still that of an index: raft does not say
-// which it has (GetConfiguration().Index() is always 0). If another leader has changed it since this one read it, the
-// next pass corrects it: the state decides, and it is the same for both.
+// anyIndex makes a change of raft's configuration unconditional. A conditional change needs the index of the current
+// configuration, which raft does not reveal (GetConfiguration().Index() is always 0). If another leader has changed the
+// configuration meanwhile, the next pass corrects the result, because both leaders follow the same state.
 const anyIndex = 0
 
 // reconcile makes at most one change to raft's configuration. The caller holds the lock.
@@ -75,7 +75,7 @@ func (r *Reconciler) reconcile(ctx context.Context) error {
 			return r.remove(ctx, server)
 		case found && m.Standby && server.Suffrage == raft.Voter:
 			return r.demote(ctx, server)
-		case !m.Removed && m.Peer != "" && server.Address != address: // a member keeps its vote
+		case !m.Removed && m.Peer != "" && server.Address != address: // new or moved; a moved voter keeps its vote
 			return r.add(ctx, m.Node, address, found && server.Suffrage != raft.Voter)
 		}
 	}
@@ -118,7 +118,8 @@ func (r *Reconciler) awaitChange(ctx context.Context, what, node string, f raft.
 	return nil
 }
 
-// notifyRemoved waits until a node knows that it is removed, if it answers. Then it can log that, and end.
+// notifyRemoved waits briefly until a node has applied its own removal, so that it can log that and exit. Once it has
+// left raft's configuration, it gets no more entries.
 func (r *Reconciler) notifyRemoved(ctx context.Context, server raft.Server) {
 	ctx, cancel := context.WithTimeout(ctx, notifyTimeout)
 	defer cancel()
@@ -137,8 +138,10 @@ type nonvoters struct {
 	since map[string]time.Time
 }
 
-// promote makes one nonvoter that has caught up a voter, unless it is a standby.
+// promote gives a vote to at most one nonvoter that has stayed caught up for promoteAfter. A voter that lags would slow
+// commits down. Standbys are never promoted.
 func (r *Reconciler) promote(ctx context.Context, servers []raft.Server) error {
+	// Observations from an earlier term have gaps, so they do not count.
 	if term := r.options.Node.Raft().CurrentTerm(); r.caughtUp.term != term {
 		r.caughtUp = nonvoters{term, map[string]time.Time{}}
 	}
@@ -173,11 +176,15 @@ func (r *Reconciler) isCaughtUp(ctx context.Context, s raft.Server) (bool, error
 	if m, known := r.options.View().Member(string(s.ID)); !known || m.Removed || raftnode.Disk(s.Address) == "" {
 		return false, nil
 	}
+
 	last := r.options.Node.Raft().LastIndex()
-	answer, err := r.options.Control.State(peer.WithoutFallback(ctx), s.Address) // a voter needs a true address
+
+	// No fallback: before a node votes, all others must be able to reach it at its recorded address.
+	answer, err := r.options.Control.State(peer.WithoutFallback(ctx), s.Address)
 	if err != nil {
 		return false, fmt.Errorf("node %s does not vote yet: %w", s.ID, err)
 	}
+
 	f := &answer.Figures
 	return f.Leader == r.options.Node.ID() && f.ToFetch == 0 && f.Applied+promoteLag >= last, nil
 }

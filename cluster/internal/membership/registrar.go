@@ -28,20 +28,20 @@ func NewRegistrar(o Options, d *Directory, c *logtime.Clock, lock leadership.Loc
 // Run registers nodes until ctx ends.
 func (r *Registrar) Run(ctx context.Context) {
 	leaderTask{r.lock, r.directory.changed, r.registerAll,
-		"what other nodes say of themselves was not noted; it is tried again"}.run(ctx, r.options)
+		"registering the details of nodes failed; retrying"}.run(ctx, r.options)
 }
 
 // registerAll registers the nodes in raft's configuration.
 func (r *Registrar) registerAll(ctx context.Context) (err error) {
 	if r.clock.NowMs() == 0 {
-		return nil
+		return nil // a new cluster can write no entry before log time has begun
 	}
 
 	var errs []error
 	for _, s := range r.options.Node.Servers() {
 		next, ok := r.directory.latest(string(s.ID))
 		if !ok || cmp.Or(raftnode.Disk(s.Address), next.Disk) != next.Disk {
-			continue
+			continue // no hello yet, or one from another disk
 		}
 
 		if string(s.Address) == r.options.Node.ID() { // it was a single node; the Reconciler gives raft the address
@@ -55,19 +55,24 @@ func (r *Registrar) registerAll(ctx context.Context) (err error) {
 	return errors.Join(errs...)
 }
 
-// register proposes a node's description if it has changed.
+// register proposes the parts of a node's description that differ from the replicated state.
 func (r *Registrar) register(ctx context.Context, next state.Member) error {
 	old, _ := r.options.View().Member(next.Node)
 	if old.Removed || old.Retired(next.Disk) {
 		return nil
 	}
 
-	next.Peer = cmp.Or(old.Peer, next.Peer) // raft's follows the state's, see reconcile
+	// The recorded address wins, because an admin may just have changed it, and raft's configuration follows later.
+	next.Peer = cmp.Or(old.Peer, next.Peer)
+
+	// Take over the fields that a hello does not decide, so that the comparison sees only real changes. The key has a
+	// command of its own.
 	key := next.EncryptionKey
 	next.AtMs = old.AtMs
 	next.Standby = old.Standby
 	next.Former = old.Former
 	next.EncryptionKey = old.EncryptionKey
+
 	var cmds [][]byte
 	if next != old {
 		cmds = append(cmds, state.Encode(&state.SetMember{Member: next}))
@@ -78,9 +83,9 @@ func (r *Registrar) register(ctx context.Context, next state.Member) error {
 	}
 
 	for _, cmd := range cmds {
-		r, _, err := r.options.Propose(ctx, cmd)
-		if err == nil && !r.Status.Done() {
-			err = fmt.Errorf("node %s: %s", next.Node, r.Text)
+		result, _, err := r.options.Propose(ctx, cmd)
+		if err == nil && !result.Status.Done() {
+			err = fmt.Errorf("node %s: %s", next.Node, result.Text)
 		}
 		if err != nil {
 			return err

@@ -13,12 +13,12 @@ import (
 
 // Removal notices that this node was removed from the cluster, or that it has lost data.
 type Removal struct {
-	options   Options
-	directory *Directory
-	dir       *datadir.Dir
-	fail      func(error) // ends the process
-	removed   chan struct{}
-	told      atomic.Bool // another node has refused this one as removed
+	options          Options
+	directory        *Directory
+	dir              *datadir.Dir
+	fail             func(error) // ends the process
+	removed          chan struct{}
+	refusedAsRemoved atomic.Bool // another node has refused this one as removed
 }
 
 // NewRemoval makes a removal.
@@ -29,16 +29,14 @@ func NewRemoval(o Options, d *Directory, dir *datadir.Dir, fail func(error)) *Re
 // Removed is closed when this node knows that it was removed, and should end.
 func (r *Removal) Removed() <-chan struct{} { return r.removed }
 
-// Run waits until this node knows that it was removed: the replicated state has retired its disk, and raft's
-// configuration does not name it. From then on no other node needs it. Other nodes refuse it as removed once
-// their own configuration is without it. If this node has missed only the configuration, one of them is enough; if it
-// has missed both, it takes a majority of the voters.
+// Run waits until this node knows that it was removed. It then marks the data folder, and closes Removed.
 func (r *Removal) Run(ctx context.Context) {
 	for !r.isRemoved(ctx) {
 		if !tick.Pause(ctx, reconcileInterval) {
 			return
 		}
 	}
+
 	r.options.Logger.Warn("removed", "error", datadir.ErrRemoved)
 	if err := r.dir.MarkRemoved(); err != nil {
 		r.options.Logger.Warn("the data folder could not be marked as that of a removed node", "error", err)
@@ -46,17 +44,21 @@ func (r *Removal) Run(ctx context.Context) {
 	close(r.removed)
 }
 
+// isRemoved reports whether the cluster has removed this node and no longer needs its vote. Normally the state has
+// retired its disk, and raft's configuration has dropped it.
 func (r *Removal) isRemoved(ctx context.Context) bool {
 	m, _ := r.options.View().Member(r.options.Node.ID())
 	servers := r.options.Node.Servers()
 	retired := m.Retired(r.dir.Disk())
-	if !retired && !r.told.Load() {
+	if !retired && !r.refusedAsRemoved.Load() {
 		return false
 	}
 	if !raftnode.Contains(servers, r.options.Node.ID()) {
 		return true
 	}
 
+	// This node may have missed the new configuration, so it asks whether the voters refuse it as removed. One refusal is
+	// enough if its own state has the removal. Otherwise it takes a majority.
 	others := raftnode.Without(r.options.Node.Voters(), r.options.Node.ID())
 	refused := 0
 	for _, s := range others {

@@ -13,9 +13,9 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// replace makes a node that answers with an empty disk at the address of its member a new member. That is one command
-// in the log. The Reconciler of this leader or a later one then removes the old disk from raft's configuration, adds
-// the new one without a vote, and promotes it unless it is a standby.
+// replace replaces the lost disk of a member by the empty disk with which the node now answers. That is one command in
+// the log. The Reconciler of this leader or a later one then removes the old disk from raft's configuration, adds the
+// new one without a vote, and promotes it unless it is a standby.
 func (c *Changer) replace(ctx context.Context, node, by string) (uint64, error) {
 	list, _ := allMembers(c.options.Node.Servers(), c.options.View())
 	at := slices.IndexFunc(list, func(m protocol.MemberInfo) bool { return m.ID == node })
@@ -23,11 +23,12 @@ func (c *Changer) replace(ctx context.Context, node, by string) (uint64, error) 
 		return 0, refusal(protocol.CodeNotFound, "there is no member %s; add it: waxwing cluster join %[1]s@HOST:PORT", node)
 	}
 
+	// Only an answer with an empty disk proves the loss. A silent node may come back with its data.
 	m := &list[at]
 	err := c.probe(ctx, m)
 	other, lost := errors.AsType[*raftnode.OtherDiskError](err)
 	switch {
-	case err == nil && !m.Voter: // a repeat
+	case err == nil && !m.Voter: // a repeated request: the new disk is already catching up
 		return c.options.View().Applied(), nil
 	case err == nil:
 		return 0, refusal(protocol.CodeConflict, "node %s has its disk and votes; there is nothing to replace", node)
@@ -67,9 +68,9 @@ func (c *Changer) checkReplace(ctx context.Context, m *protocol.MemberInfo, list
 	if server, _ := raftnode.Find(voters, m.ID); raftnode.Disk(server.Address) == "" {
 		return refusal(protocol.CodeConflict, "raft's configuration does not name the disk of node %s yet; try again", m.ID)
 	}
-	if here := c.countFollowing(ctx, raftnode.Without(voters, m.ID)); here <= len(voters)/2 {
+	if inContact := c.countFollowing(ctx, raftnode.Without(voters, m.ID)); inContact <= len(voters)/2 {
 		return refusal(protocol.CodeConflict, "without node %s only %d of %d voters are in contact; bring one back first",
-			m.ID, here, len(voters))
+			m.ID, inContact, len(voters))
 	}
 
 	for i := range list {
@@ -89,7 +90,8 @@ func (c *Changer) Run(ctx context.Context) {
 	}
 }
 
-// replaceLost tries to replace the nodes that were heard with an empty disk. If they stay, they are heard again.
+// replaceLost tries to replace the members that have connected with an empty disk. It clears their flags first; a node
+// that still needs replacing sets its flag again with its next link.
 func (c *Changer) replaceLost(ctx context.Context) error {
 	var errs []error
 	for _, node := range c.options.Directory.lostOf(c.options.Node.Servers()) {
@@ -107,21 +109,25 @@ func (c *Changer) replaceLost(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// OnStranger answers a node that is no member. If new nodes are accepted, an empty one may add itself, and nothing
-// else.
-func (c *Changer) OnStranger(ctx context.Context, from *protocol.PeerHello, request protocol.Message) protocol.Message {
+// OnNonMember answers a request from a node that is no member. If new nodes are accepted, an empty node may add itself.
+// Everything else is refused.
+func (c *Changer) OnNonMember(ctx context.Context, from *protocol.PeerHello,
+	request protocol.Message) protocol.Message {
 	m, ok := request.(*protocol.MemberChange)
-	if !ok || m.Action != protocol.ActionJoin || m.Node != from.From || !c.options.AcceptNew || !peer.IsEmpty(from) {
+	addsItself := ok && m.Action == protocol.ActionJoin && m.Node == from.From
+	if !addsItself || !c.options.AcceptNew || !peer.IsEmpty(from) {
 		return &protocol.Error{Code: protocol.CodeNotMember,
 			Text: fmt.Sprintf("node %s is no member of the cluster", from.From)}
 	}
+
 	if err := c.lock(ctx); err != nil {
 		return answerOf(0, err)
 	}
 	defer c.options.Lock.Release()
 
+	// For a known name, join would change the member's address. Only an admin may do that.
 	list, _ := allMembers(c.options.Node.Servers(), c.options.View())
-	if slices.ContainsFunc(list, func(i protocol.MemberInfo) bool { return i.ID == m.Node }) { // it may not move one
+	if slices.ContainsFunc(list, func(i protocol.MemberInfo) bool { return i.ID == m.Node }) {
 		return answerOf(0, nil)
 	}
 

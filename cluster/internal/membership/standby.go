@@ -12,11 +12,11 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// A standby is a member with a mark in the replicated state. The Reconciler gives it no vote, and takes the one that it
-// has (docs/decisions/0665).
+// A standby is a member whose Standby flag is set in the replicated state. The Reconciler never promotes it, and
+// demotes it if it is a voter (docs/decisions/0665).
 
-// prepareStandby refuses to take the vote of a node without which the cluster would stop. If that node leads, the next
-// leader continues.
+// prepareStandby checks that the cluster keeps a majority without the vote of a node. If that node is this leader, it
+// transfers leadership and returns ErrNotLeader, so that the request goes to the next leader.
 func (c *Changer) prepareStandby(ctx context.Context, node string) error {
 	voters := c.options.Node.Voters()
 	if !raftnode.Contains(voters, node) {
@@ -26,9 +26,9 @@ func (c *Changer) prepareStandby(ctx context.Context, node string) error {
 	left := slices.DeleteFunc(voters, func(s raft.Server) bool {
 		return string(s.ID) == node || c.options.View().IsStandby(string(s.ID))
 	})
-	if here := c.countFollowing(ctx, left); here <= len(left)/2 {
+	if inContact := c.countFollowing(ctx, left); inContact <= len(left)/2 {
 		return refusal(protocol.CodeConflict, "without the vote of node %s the cluster would stop: %d of %d other voters "+
-			"are in contact; add one or bring one back first", node, here, len(left))
+			"are in contact; add one or bring one back first", node, inContact, len(left))
 	}
 	if node != c.options.Node.ID() {
 		return nil

@@ -8,25 +8,27 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// hearsay is the members as another node has named them.
-type hearsay struct {
+// reportedMembers is the list of members that another node has reported.
+type reportedMembers struct {
 	from    string
 	last    uint64 // the end of that node's log
 	members []protocol.NodeAddress
 }
 
-// Believes says whether the word of another node counts here: whether it may lead this node, stop it, or tell it who
-// the members are (docs/decisions/0690). That takes a vote, by this node's log or by the word of a node that it
-// believes. The join list speaks only for nodes of which the log says nothing.
-func (d *Directory) Believes(node string) bool {
+// Trusts reports whether another node may lead this node, stop it, or tell it who the members are
+// (docs/decisions/0690). Only voters are trusted, according to this node's log or to the report of a trusted node.
+func (d *Directory) Trusts(node string) bool {
 	servers := d.options.Node.Servers()
 	if _, voter := d.IsMember(node, ""); voter {
 		return true
 	}
-	heard := d.heard()
+
+	heard := d.reported()
 	if i := slices.IndexFunc(heard, func(n protocol.NodeAddress) bool { return n.Node == node }); i >= 0 {
 		return heard[i].Voter
 	}
+
+	// A joining node cannot know the voters yet. Otherwise the join list vouches for nodes that the log does not name.
 	return !d.isExcluded(node) && (d.isJoining() || d.join.Contains(node) && !raftnode.Contains(servers, node))
 }
 
@@ -38,9 +40,9 @@ func (d *Directory) MayAdminister(node string) bool {
 	return voter && !m.Standby && !m.Removed
 }
 
-// MayDepose says whether a node's higher term counts with the leader: that of a voter, or of a node that is to become
-// one. A new disk raises its term while it replays a configuration in which it votes alone, and catches up only after
-// the others have followed.
+// MayDepose reports whether a node's higher term may make the leader step down. That is true of voters, and of nodes
+// that will become voters: a new disk may raise its term while it replays an old configuration in which it is the only
+// voter, and then cannot catch up until the others have adopted that term.
 func (d *Directory) MayDepose(node string) bool {
 	m, _ := d.options.View().Member(node)
 	member, voter := d.IsMember(node, "")
@@ -65,8 +67,9 @@ func (d *Directory) isExcluded(node string) bool {
 	return m.Removed || retired && !raftnode.Contains(d.options.Node.Servers(), node)
 }
 
-// heard returns the members that another node has named, until this node's own log says as much.
-func (d *Directory) heard() []protocol.NodeAddress {
+// reported returns the members that another node has reported. It returns nil once this node's own log is as new as the
+// report, or if the reporting node is a standby or was removed.
+func (d *Directory) reported() []protocol.NodeAddress {
 	d.mu.Lock()
 	h := d.discovered
 	d.mu.Unlock()

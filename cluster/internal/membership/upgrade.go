@@ -28,7 +28,7 @@ func (c *Changer) finalize(ctx context.Context, version format.ClusterVersion) (
 func notReadyFor(version format.ClusterVersion, members []protocol.MemberInfo) (reasons []string) {
 	for _, m := range members {
 		if m.Error != "" && m.Role == protocol.MemberStandby {
-			continue // nobody needs it, and with an old program it stops with its data intact
+			continue // no majority needs a standby, and with an old program it stops with its data intact
 		}
 		switch {
 		case m.Error != "":

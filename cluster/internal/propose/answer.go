@@ -8,7 +8,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// This file is the only place where outcomes become frames between nodes, and frames outcomes.
+// This file is the only place that converts between outcomes and the frames that carry them between nodes.
 
 // forwardCodes are the reasons of a rejection on a link, the most specific first.
 var forwardCodes = []struct {
@@ -25,7 +25,7 @@ var forwardCodes = []struct {
 	{ErrOverloaded, protocol.CodeOverloaded},
 }
 
-// EncodeAnswer is the answer to a command on its way to the node that forwarded it.
+// EncodeAnswer encodes the answer to a command for the node that forwarded it.
 func EncodeAnswer(r *state.Result, index uint64, err error) protocol.ForwardResult {
 	if err == nil {
 		return protocol.ForwardResult{Index: index, Result: state.AppendResult(nil, r)}
@@ -55,13 +55,13 @@ func reason(err error) string {
 	return err.Error()
 }
 
-// DecodeAnswer is the reverse of EncodeAnswer, on the node that forwarded the command to leader. bad says that
-// the answer makes no sense.
-func DecodeAnswer(leader string, a *protocol.ForwardResult) (r state.Result, err, bad error) {
+// DecodeAnswer is the reverse of EncodeAnswer, on the node that forwarded the command to leader. err is the error of
+// the command; decodeErr says that the answer itself is invalid.
+func DecodeAnswer(leader string, a *protocol.ForwardResult) (r state.Result, err, decodeErr error) {
 	switch a.Outcome {
 	case protocol.OutcomeNone:
-		r, bad = state.DecodeResult(a.Result)
-		return r, nil, bad
+		r, decodeErr = state.DecodeResult(a.Result)
+		return r, nil, decodeErr
 	case protocol.OutcomeRejected:
 		return r, RejectedBy(leaderError(leader, a)), nil
 	case protocol.OutcomeUnknown:
@@ -73,7 +73,7 @@ func DecodeAnswer(leader string, a *protocol.ForwardResult) (r state.Result, err
 // remoteError is a reason that another node gave.
 type remoteError struct {
 	text   string
-	reason error // what to branch on
+	reason error // the sentinel for errors.Is
 }
 
 func (e *remoteError) Error() string { return e.text }

@@ -17,8 +17,9 @@ const (
 	smallInFlightMax = 4         // batches of any size leave while fewer are in flight
 	fullInFlightMax  = 16        // full batches leave while fewer are in flight
 
-	// Over a distance both limits grow by one for each step of the round trip, so that a command need not wait for an
-	// answer to earlier ones. Each small batch costs all nodes CPU time, so the steps are no shorter.
+	// On a slow network both limits grow by one for each distanceStep of the round trip, so that a command need not wait
+	// for the answers to earlier ones. A shorter step would allow more small batches, and each costs all nodes CPU time
+	// (docs/decisions/0590).
 	distanceStep = 350 * time.Microsecond
 	stepsMax     = 48
 
@@ -26,8 +27,8 @@ const (
 	commandOverhead = batchBytesMax / protocol.ForwardCommandsMax
 )
 
-// batches yields the batches for a leader, until it changes, it returns a command or ctx ends. The caller has the turn,
-// and must answer each command.
+// batches yields the batches for one leader. It ends when the leader changes, when the leader hands a command back, or
+// when ctx ends. The caller must hold the turn, and must answer each command.
 func (q *Queue) batches(ctx context.Context, to leader.Info) iter.Seq[[]command] {
 	return func(yield func([]command) bool) {
 		defer context.AfterFunc(ctx, q.wake)()
@@ -45,7 +46,8 @@ func (q *Queue) wake() {
 	q.change.Broadcast()
 }
 
-// next waits until a batch may leave. This is the whole rule of group commit; there is no timer.
+// next waits until a batch may be sent, and takes it. It returns nil when batches must end. This is the whole rule of
+// group commit, which needs no timer: only a few batches may be in flight, and commands gather while they wait.
 func (q *Queue) next(ctx context.Context, to leader.Info) []command {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -63,8 +65,11 @@ func (q *Queue) next(ctx context.Context, to leader.Info) []command {
 			distance = q.options.Distance()
 		}
 
-		beyond := len(q.inFlight) - min(int(distance/distanceStep), stepsMax)
-		if len(q.waiting) > 0 && beyond < smallInFlightMax || q.waitingBytes >= batchBytesMax && beyond < fullInFlightMax {
+		// Batches that the round trip accounts for do not count against the limits.
+		counted := len(q.inFlight) - min(int(distance/distanceStep), stepsMax)
+		maySendAny := len(q.waiting) > 0 && counted < smallInFlightMax
+		maySendFull := q.waitingBytes >= batchBytesMax && counted < fullInFlightMax
+		if maySendAny || maySendFull {
 			return q.takeLocked(!to.Self)
 		}
 	}
@@ -78,27 +83,29 @@ func (q *Queue) takeLocked(forwarded bool) []command {
 	n, size := 0, 0
 	for _, c := range q.waiting {
 		size += c.size()
-		if n > 0 && size > batchBytesMax || forwarded && (!c.anyLeader || c.auth != q.waiting[0].auth) {
+		tooLarge := n > 0 && size > batchBytesMax // the first command is taken, whatever its size
+		cannotForward := forwarded && (!c.anyLeader || c.auth != q.waiting[0].auth)
+		if tooLarge || cannotForward {
 			break
 		}
 		n++
 	}
 
 	if n == 0 {
-		return nil // the next turn rejects that command
+		return nil // the first command is only for this node; takeTurn rejects it
 	}
 
 	batch := q.waiting[:n:n]
 	q.waiting = q.waiting[n:]
 	if len(q.waiting) == 0 {
-		q.waiting = nil
+		q.waiting = nil // lets the array be collected with the batch
 	}
 
 	q.waitingBytes -= sizeOf(batch)
-	q.shortcut.alone = q.bytes == batch[0].size()
+	q.fastPath.alone = q.bytes == batch[0].size()
 	q.inFlight = append(q.inFlight, batch)
 	if len(q.inFlight) == 1 {
-		q.lastAnswer = time.Now()
+		q.lastAnswer = time.Now() // the leader's time to answer starts now (awaitSilence)
 	}
 	return batch
 }
@@ -126,8 +133,8 @@ type completion struct {
 	*Reply
 }
 
-// complete pairs commands in flight with their replies, but keeps those that may be sent again. If a later
-// command may be in the log, the order is lost, so the returned commands are rejected.
+// complete pairs the next commands in flight with their replies, and returns those that are finished. A command that
+// may be sent again goes to q.returned instead. The caller runs the callbacks, outside the lock.
 func (q *Queue) complete(replies []Reply) []completion {
 	list := make([]completion, 0, len(replies))
 	q.mu.Lock()
@@ -142,11 +149,14 @@ func (q *Queue) complete(replies []Reply) []completion {
 	for i := range replies {
 		c := &batch[i]
 		c.stale = isRejected(replies[i].Err) && errors.Is(replies[i].Err, ErrStaleAuth)
-		if c.anyLeader && notLeader(replies[i].Err) || c.stale && c.recheck != nil {
+		retryAtNextLeader := c.anyLeader && notLeader(replies[i].Err)
+		retryAfterRecheck := c.stale && c.recheck != nil
+		if retryAtNextLeader || retryAfterRecheck {
 			q.returned = append(q.returned, *c)
 			continue
 		}
 
+		// This command may be in the log. Sending earlier ones again would put them after it, so they fail instead.
 		for ; c.anyLeader && !c.stale && len(q.returned) > 0; q.returned = q.returned[1:] {
 			q.options.Metrics.rejected.Inc()
 			list = append(list, completion{&q.returned[0], &Reply{Err: RejectedBy(ErrNotLeader)}})
@@ -158,9 +168,10 @@ func (q *Queue) complete(replies []Reply) []completion {
 		q.bytes -= c.size()
 	}
 
+	// The fastest answer estimates the round trip. A mean would include the time spent in queues.
 	q.lastAnswer = time.Now()
 	if took := q.lastAnswer.Sub(batch[len(replies)-1].since); q.fastest == 0 || took < q.fastest {
-		q.fastest = max(took, 1)
+		q.fastest = max(took, 1) // 0 would mean that there was no answer yet
 	}
 
 	q.change.Broadcast()

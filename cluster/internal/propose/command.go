@@ -26,8 +26,8 @@ func (v AuthVersion) OlderThan(now AuthVersion) bool {
 // decided again.
 type Done func(r state.Result, index uint64, err error)
 
-// Recheck decides on a request again, under the versions that are in force on this node, and returns these. It must
-// not block. Any goroutine may call it until the command is answered.
+// Recheck authorizes a request again under the policy and revocation list that are now in force on this node, and
+// returns their versions. It must not block. Any goroutine may call it until the command is answered.
 type Recheck func() (_ AuthVersion, allowed bool)
 
 // Reply is the answer to one command: the arguments of Done.
@@ -45,19 +45,21 @@ type command struct {
 	data      []byte // encoded by package state
 	done      Done
 	since     time.Time
-	anyLeader bool        // from Submit; else only this node may append it
-	auth      AuthVersion // with anyLeader
-	recheck   Recheck     // nil = it fails if the leader has newer versions
-	stale     bool        // the leader has returned it for that reason
+	anyLeader bool        // set by Submit; if false, only this node may append the command
+	auth      AuthVersion // valid only if anyLeader is set
+	recheck   Recheck     // if nil, the command fails when the leader has a newer AuthVersion
+	stale     bool        // the leader has rejected it with ErrStaleAuth
 }
 
-// recheckPause is the time between two looks at whether this node has put newer versions in force.
+// recheckPause is the interval at which renew checks whether this node has a newer AuthVersion.
 const recheckPause = 2 * time.Millisecond
 
-// renew gives the command the next versions that this node puts in force. If they forbid it, or do not come in time,
-// it keeps the old ones and loses its recheck, so that the leader rejects it in its turn.
+// renew waits until this node has a newer AuthVersion, and authorizes the command under it. If the command is now
+// forbidden, or no newer version comes in time, it keeps its old version and loses its recheck. The leader then rejects
+// it, which keeps the answers in order.
 func (c *command) renew(ctx context.Context) {
-	for c.stale = false; c.recheck != nil && ctx.Err() == nil; tick.Pause(ctx, recheckPause) {
+	c.stale = false
+	for ; c.recheck != nil && ctx.Err() == nil; tick.Pause(ctx, recheckPause) {
 		switch now, allowed := c.recheck(); {
 		case allowed && c.auth.OlderThan(now):
 			c.auth = now

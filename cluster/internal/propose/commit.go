@@ -24,6 +24,7 @@ func (q *Queue) commit(ctx context.Context, l leader.Info) {
 	q.takeTurn()
 	defer q.endTurn()
 
+	// The channel has room for every batch that may be in flight, so sending never blocks.
 	pending := make(chan func() []Reply, fullInFlightMax+stepsMax)
 	var replies sync.WaitGroup
 	replies.Go(func() {
@@ -33,54 +34,58 @@ func (q *Queue) commit(ctx context.Context, l leader.Info) {
 	})
 
 	send := func(batch []command) { pending <- q.append(ctx, batch) }
-	q.setShortcut(l, send)
+	q.setFastPath(l, send)
 	for batch := range q.batches(ctx, l) {
-		q.shortcut.taken.Wait()
+		q.fastPath.taken.Wait() // a batch must not overtake a command on the fast path
 		send(batch)
 	}
 
-	q.setShortcut(leader.Info{}, nil)
-	q.shortcut.taken.Wait()
+	// A goroutine on the fast path may still send to pending, so wait for it before closing the channel.
+	q.setFastPath(leader.Info{}, nil)
+	q.fastPath.taken.Wait()
 	close(pending)
 	replies.Wait()
 }
 
-// shortcut lets the goroutine that submits a publish append it, if the queue is idle. That saves waking another.
-type shortcut struct {
-	taken sync.WaitGroup // until the command is appended; the next batch must not overtake it
+// fastPath lets the goroutine that submits a publish append it, if the queue is idle. That saves waking commitLoop.
+type fastPath struct {
+	taken sync.WaitGroup // held while a submitter appends its command
 
 	// Guarded by Queue.mu.
 	leader leader.Info
-	send   func([]command) // nil = this node does not append now
+	send   func([]command) // nil while this node does not append
 	alone  bool            // the last batch was the only command in the queue
 }
 
-func (q *Queue) setShortcut(l leader.Info, send func([]command)) {
+func (q *Queue) setFastPath(l leader.Info, send func([]command)) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.shortcut.leader = l
-	q.shortcut.send = send
+	q.fastPath.leader = l
+	q.fastPath.send = send
 }
 
-// shortcutLocked appends the command that was just added, if it may, and releases mu meanwhile. The command before it
-// must have been alone, too: otherwise the first of each burst would cost an fsync of its own.
-func (q *Queue) shortcutLocked(c *command) bool {
-	s := &q.shortcut
-	if s.send == nil || !s.alone || q.bytes != c.size() || !state.IsPublish(c.data) ||
-		q.options.Leader.Get() != s.leader {
-		return false
-	}
-	if auth, _ := q.options.CurrentAuth(); c.anyLeader && c.auth.OlderThan(auth) { // append may wait then
+// tryFastPathLocked appends the command that was just added, if it is a publish and alone in the queue, and reports
+// whether it did. It releases mu meanwhile. The previous command must have been alone, too: otherwise the first command
+// of each burst would cost an fsync of its own.
+func (q *Queue) tryFastPathLocked(c *command) bool {
+	fast := &q.fastPath
+	idle := fast.alone && q.bytes == c.size()
+	if fast.send == nil || !idle || !state.IsPublish(c.data) || q.options.Leader.Get() != fast.leader {
 		return false
 	}
 
-	send := s.send
+	// For a stale command, append may wait for a newer policy. The submitter should not.
+	if auth, _ := q.options.CurrentAuth(); c.anyLeader && c.auth.OlderThan(auth) {
+		return false
+	}
+
+	send := fast.send
 	batch := q.takeLocked(false)
-	s.taken.Add(1)
+	fast.taken.Add(1)
 	q.mu.Unlock()
 
 	send(batch)
-	s.taken.Done()
+	fast.taken.Done()
 
 	q.mu.Lock()
 	return true
@@ -93,6 +98,9 @@ func (q *Queue) append(ctx context.Context, batch []command) (wait func() []Repl
 	accepted := make([][]byte, 0, len(batch))
 	for i := range batch {
 		c := &batch[i]
+
+		// The whole batch waits while a stale command is authorized again, so that no later command overtakes it
+		// (docs/decisions/0562).
 		for c.recheck != nil && c.auth.OlderThan(auth) && ctx.Err() == nil {
 			c.renew(ctx)
 		}
@@ -112,6 +120,7 @@ func (q *Queue) append(ctx context.Context, batch []command) (wait func() []Repl
 
 	appended := q.options.Append(accepted)
 	return func() []Reply {
+		// There are results only for the accepted commands. They fill the gaps between the rejections, in order.
 		results := appended()
 		for i := range replies {
 			if replies[i].Err == nil {

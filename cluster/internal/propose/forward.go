@@ -55,20 +55,24 @@ func (q *Queue) forward(ctx context.Context, c *peer.Conn) error {
 	return err
 }
 
-// exchange sends batches and reads answers. The link outlasts ctx by up to drainTimeout.
+// exchange sends batches to the leader and reads its answers, until the leader changes, the link fails or ctx ends. It
+// returns why the link has ended.
 func (q *Queue) exchange(ctx context.Context, c *peer.Conn, l leader.Info) error {
 	link := peer.NewLink(c, peer.LinkOptions{FrameBytesMax: protocol.ForwardedFrameBytesMax,
 		SendBytesMax: protocol.ForwardFrameBytesMax,
 		OnMessage:    func(_ uint64, m protocol.Message) error { return q.onForwarded(l.ID, m) }})
-	open, end := context.WithCancelCause(context.Background())
+
+	// The link does not end with ctx; only sending does. Answers that are on their way can then still arrive.
+	linkCtx, endLink := context.WithCancelCause(context.Background())
 	var work sync.WaitGroup
 	defer work.Wait()
 
-	work.Go(func() { end(link.Run(open)) })
-	work.Go(func() { end(q.awaitSilence(open)) })
-	sending, stop := context.WithCancel(open)
+	work.Go(func() { endLink(link.Run(linkCtx)) })
+	work.Go(func() { endLink(q.awaitSilence(linkCtx)) })
+	sending, stop := context.WithCancel(linkCtx)
 	defer context.AfterFunc(ctx, stop)()
 
+	// batches also ends when the leader returns commands as stale. Once they are authorized again, sending resumes.
 	for again := true; again; again = q.renewReturned(sending) {
 		for batch := range q.batches(sending, l) {
 			m := protocol.Forward{PolicyVer: batch[0].auth.Policy, RevocationVer: batch[0].auth.Revocations,
@@ -81,16 +85,17 @@ func (q *Queue) exchange(ctx context.Context, c *peer.Conn, l leader.Info) error
 		}
 	}
 
-	draining, cancel := context.WithTimeout(open, drainTimeout)
+	// Give the leader a moment to answer the commands in flight. Otherwise their outcome would be unknown.
+	draining, cancel := context.WithTimeout(linkCtx, drainTimeout)
 	defer cancel()
 
 	q.drain(draining)
-	end(ErrNotLeader)
-	return context.Cause(open)
+	endLink(ErrNotLeader)
+	return context.Cause(linkCtx)
 }
 
-// renewReturned checks the commands again that the leader has returned as stale, and queues them in their old place.
-// It reports false if the turn has ended for another reason.
+// renewReturned authorizes the commands again that the leader has returned as stale, and puts them back at the front of
+// the queue. It reports false if sending has stopped for another reason.
 func (q *Queue) renewReturned(ctx context.Context) bool {
 	stale := func() []command {
 		q.mu.Lock()
@@ -104,6 +109,7 @@ func (q *Queue) renewReturned(ctx context.Context) bool {
 		return false
 	}
 
+	// All batches in flight have the same AuthVersion, so the leader returns them too. Wait for them, to keep the order.
 	q.drain(ctx)
 	list := stale()
 	if len(list) == 0 || ctx.Err() != nil {
@@ -130,9 +136,9 @@ func (q *Queue) onForwarded(from string, m protocol.Message) error {
 
 	replies := make([]Reply, len(f.Answers))
 	for i := range f.Answers {
-		r, err, bad := DecodeAnswer(from, &f.Answers[i])
-		if bad != nil {
-			return fmt.Errorf("answer %d: %w", i, bad)
+		r, err, decodeErr := DecodeAnswer(from, &f.Answers[i])
+		if decodeErr != nil {
+			return fmt.Errorf("answer %d: %w", i, decodeErr)
 		}
 		if errors.Is(err, ErrShutdown) && isRejected(err) { // the leader stops: the next one may take the command
 			err = RejectedBy(fmt.Errorf("%w: %w", ErrNotLeader, err))
@@ -144,12 +150,14 @@ func (q *Queue) onForwarded(from string, m protocol.Message) error {
 	return nil
 }
 
-// awaitSilence returns an error when the leader has owed an answer for leaderWait. It may answer pings all the same.
+// awaitSilence returns an error once the leader has owed an answer for leaderWait. The link's own timeout is not
+// enough, because a leader that is stuck may still answer pings.
 func (q *Queue) awaitSilence(ctx context.Context) error {
 	for left := leaderWait; left > 0; {
 		if !tick.Pause(ctx, left) {
 			return nil
 		}
+
 		q.mu.Lock()
 		left = leaderWait
 		if len(q.inFlight) > 0 {

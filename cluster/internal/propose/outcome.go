@@ -35,7 +35,7 @@ var (
 	ErrDiskFull       = errors.New("no room for publishes")
 	ErrRefused        = errors.New("the leader refused the command")
 
-	// A node that runs an older program would have to stop.
+	// ErrMixedVersions refuses a command that would stop a node with an older program.
 	ErrMixedVersions = errors.New("this needs a newer cluster version; upgrade all nodes, then finalize the upgrade")
 )
 
@@ -48,5 +48,8 @@ type OutcomeError struct {
 func (e *OutcomeError) Error() string { return fmt.Sprintf("%v (%v)", e.Err, e.Outcome) }
 func (e *OutcomeError) Unwrap() error { return e.Err }
 
-func RejectedBy(err error) error   { return &OutcomeError{Rejected, err} }
+// RejectedBy returns an *OutcomeError for a command that will never be applied, because of err.
+func RejectedBy(err error) error { return &OutcomeError{Rejected, err} }
+
+// UnknownAfter returns an *OutcomeError for a command that may or may not be applied, because of err.
 func UnknownAfter(err error) error { return &OutcomeError{Unknown, err} }

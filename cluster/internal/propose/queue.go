@@ -32,10 +32,10 @@ type Options struct {
 	// CurrentAuth returns this node's current AuthVersion, and the last entry that it has applied.
 	CurrentAuth func() (AuthVersion, uint64)
 
-	// Distance returns the round trip from this node, as leader, to a majority; nil = there is none.
+	// Distance returns the round trip from this node, as leader, to a majority. It is nil on a single node.
 	Distance func() time.Duration
 
-	BytesMax int // of commands without an answer; then Submit and Propose wait
+	BytesMax int // limit for all unanswered commands, beyond which Submit and Propose wait
 	Logger   *slog.Logger
 	Metrics  *Metrics
 }
@@ -54,12 +54,12 @@ type Queue struct {
 	inFlight     [][]command // batches that have left, without the commands that were answered
 	returned     []command   // refused by a node that does not lead, or as stale: they go back to the front
 	waitingBytes int
-	bytes        int           // of all three
-	lastAnswer   time.Time     // or when a batch left while none was in flight
-	fastest      time.Duration // of the answers in this turn, from the call of Submit; 0 = none yet
+	bytes        int           // size of waiting, inFlight and returned together
+	lastAnswer   time.Time     // time of the last answer, or of the first batch after an idle period
+	fastest      time.Duration // shortest time from Submit to answer in this turn; 0 before the first
 	closed       bool
 
-	shortcut shortcut
+	fastPath fastPath
 }
 
 // NewQueue makes a queue; Run keeps it going.
@@ -92,7 +92,7 @@ func (q *Queue) Propose(cmd []byte, done Done) {
 	}
 }
 
-// add waits while the queue is full.
+// add queues a command, and waits while the queue is full. An empty queue takes a command of any size.
 func (q *Queue) add(c command) error {
 	c.since = time.Now()
 	q.mu.Lock()
@@ -108,7 +108,7 @@ func (q *Queue) add(c command) error {
 			q.waiting = append(q.waiting, c)
 			q.waitingBytes += c.size()
 			q.bytes += c.size()
-			if !q.shortcutLocked(&c) {
+			if !q.tryFastPathLocked(&c) {
 				q.change.Broadcast()
 			}
 			return nil
@@ -126,13 +126,15 @@ func (q *Queue) Run(ctx context.Context) {
 	if q.options.Links != nil {
 		destinations.Go(func() { q.forwardLoop(ctx) })
 	}
+
 	q.expireLoop(ctx)
 	q.Close()
 	destinations.Wait()
 	q.RejectWaiting(ErrShutdown)
 }
 
-// expireLoop rejects commands that find no destination. It takes a turn like one, so that answers keep their order.
+// expireLoop rejects commands that have waited leaderWait for a leader. It takes the turn like a destination, so it
+// runs only while there is none, and answers keep their order.
 func (q *Queue) expireLoop(ctx context.Context) {
 	for {
 		_, changed := q.options.Leader.Watch()
@@ -157,7 +159,8 @@ func (q *Queue) expireLoop(ctx context.Context) {
 	}
 }
 
-// takeTurn waits until the previous destination has answered everything.
+// takeTurn makes the caller the only destination of the queue. It waits until the previous one has answered everything,
+// and rejects the commands that this node can no longer append.
 func (q *Queue) takeTurn() {
 	q.turn <- struct{}{}
 	q.mu.Lock()
@@ -181,7 +184,7 @@ func (q *Queue) requeue() {
 	q.returned = nil
 }
 
-// reject answers some of the waiting commands.
+// reject removes the waiting commands that which selects, and rejects them. Their callbacks run outside the lock.
 func (q *Queue) reject(why error, which func(*command) bool) {
 	var rejected, kept []command
 	q.mu.Lock()
@@ -209,7 +212,7 @@ func (q *Queue) reject(why error, which func(*command) bool) {
 // RejectWaiting rejects the commands that have not left.
 func (q *Queue) RejectWaiting(why error) { q.reject(why, func(*command) bool { return true }) }
 
-// Withdraw rejects the command that was submitted in this very slice, unless it has left.
+// Withdraw rejects a command unless it has been sent. cmd must be the same slice that was submitted, not a copy.
 func (q *Queue) Withdraw(cmd []byte, why error) {
 	q.reject(why, func(c *command) bool { return len(cmd) > 0 && len(c.data) > 0 && &c.data[0] == &cmd[0] })
 }
@@ -222,7 +225,7 @@ func (q *Queue) Close() {
 	q.change.Broadcast()
 }
 
-// Bytes is how much waits for the log of this node.
+// Bytes returns the size of the commands that wait for this node's log. On a follower it is 0.
 func (q *Queue) Bytes() int {
 	if !q.options.Leader.Get().Self {
 		return 0

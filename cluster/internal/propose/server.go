@@ -40,7 +40,7 @@ type followerLink struct {
 	mu       sync.Mutex
 	answered *sync.Cond
 	batches  []*receivedBatch // Guarded by mu. In order; not yet answered.
-	bytes    int              // Guarded by mu. Of batches.
+	bytes    int              // Guarded by mu. The total size of batches.
 }
 
 // receivedBatch collects the replies to a FORWARD.
@@ -68,9 +68,12 @@ func (l *followerLink) onForward(id uint64, m protocol.Message) error {
 		return fmt.Errorf("it sent %v with request ID %d, not a FORWARD with commands and ID 0", m.Kind(), id)
 	}
 
-	s, b := l.server, l.admit(f.Commands)
+	s := l.server
+	b := l.admit(f.Commands) // while this waits, the link is not read, which slows the follower down
 	s.Metrics.received.Add(float64(len(f.Commands)))
-	index, refusal := s.refusal(AuthVersion{f.PolicyVer, f.RevocationVer})
+
+	// A refused command gets a reply like any other, because the follower matches answers to commands by their order.
+	index, refusal := s.checkBatch(AuthVersion{f.PolicyVer, f.RevocationVer})
 	for i, cmd := range f.Commands {
 		err := refusal
 		if node := l.link.Node(); err == nil && !s.MayForward(node, cmd) {
@@ -115,10 +118,12 @@ func (l *followerLink) admit(commands [][]byte) *receivedBatch {
 	return b
 }
 
-// refusal is why a batch is not proposed; nil = it is.
-func (s *ForwardServer) refusal(auth AuthVersion) (index uint64, err error) {
+// checkBatch returns an error if a whole batch must be refused: this node does not lead, or auth is outdated. In the
+// second case, index is the entry that the follower must apply before it authorizes the commands again.
+func (s *ForwardServer) checkBatch(auth AuthVersion) (index uint64, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second) // then the other node tries again
 	defer cancel()
+
 	if !s.AwaitReady(ctx) {
 		return 0, ErrNotLeader
 	}
@@ -133,8 +138,10 @@ func (s *ForwardServer) refusal(auth AuthVersion) (index uint64, err error) {
 func (l *followerLink) reply(b *receivedBatch, i int, r Reply) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	b.replies[i] = r
 	b.missing--
+
 	for ; len(l.batches) > 0 && l.batches[0].missing == 0; l.batches = l.batches[1:] {
 		l.send(l.batches[0].replies)
 		l.bytes -= l.batches[0].bytes

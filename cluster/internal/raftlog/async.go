@@ -86,6 +86,8 @@ func (a *Async) writeLoop() {
 	defer a.mu.Unlock()
 
 	for len(a.pending) > 0 && a.err == nil {
+		// The lock is released during the write, so that raft can queue more entries for the next sync. These entries stay
+		// pending until they are durable, because GetLog and WaitWritten look for them there.
 		logs := a.pending
 		a.mu.Unlock()
 
@@ -96,7 +98,7 @@ func (a *Async) writeLoop() {
 		} else {
 			a.pending = a.pending[len(logs):]
 			if len(a.pending) == 0 {
-				a.pending = nil
+				a.pending = nil // lets the written entries be collected
 			}
 		}
 

@@ -91,7 +91,8 @@ func TestInstallOverAnotherTerm(t *testing.T) {
 		}
 
 		l.AllowWipe(2)
-		if err := errors.Join(l.DeleteRange(1, 2), l.Close()); ended != restarts {
+		err = errors.Join(l.DeleteRange(1, 2), l.Close())
+		if ended != restarts {
 			t.Errorf("an install of term %d over term 1: %v; want a restart: %v", term, err, restarts)
 		}
 	}

@@ -3,7 +3,7 @@
 //
 //   - a CRC-32C for each entry, checked on every read (checksum.go);
 //   - encryption of each entry (keys.go);
-//   - a record of the last durable entry, so that a log that lost its end is noticed (mark.go);
+//   - a watermark of the last durable entry, so that a log that lost its end is noticed (watermark.go);
 //   - a file of its own for term, vote and the list of log files, instead of bbolt (meta.go);
 //   - the completion of a rotation that a crash interrupted (tail.go);
 //   - disk space in reserve, so that a full disk can still be trimmed (reserve.go).

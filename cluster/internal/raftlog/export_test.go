@@ -24,7 +24,7 @@ func OpenPlainWAL(dir string) (*wal.WAL, error) {
 func Verify(l *raft.Log) error { return verify(l) }
 
 // ParseMark reads a file MARK.
-func ParseMark(b []byte) (uint64, error) { return readMark(bytes.NewReader(b)) }
+func ParseMark(b []byte) (uint64, error) { return readWatermark(bytes.NewReader(b)) }
 
 // ParseMeta reads a file META, and encodes it again.
 func ParseMeta(b []byte) (again []byte, err error) {

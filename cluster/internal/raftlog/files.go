@@ -113,7 +113,7 @@ func (f *writableFile) ReadAt(b []byte, at int64) (int, error) {
 	return n, unreadable(err)
 }
 
-// unreadable does not wrap io.EOF: raft-wal compares it.
+// unreadable wraps a read error in ErrDiskUnreadable. It leaves io.EOF alone, because raft-wal compares it with ==.
 func unreadable(err error) error {
 	if err == nil || errors.Is(err, io.EOF) {
 		return err

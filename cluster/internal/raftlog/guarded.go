@@ -7,8 +7,9 @@ import (
 	wal "github.com/hashicorp/raft-wal"
 )
 
-// guardedWAL keeps every call of raft-wal apart from its Close. raft-wal checks that it is open and then loads its
-// state, and panics if Close has emptied that in between. Storage and some goroutines of raft use the log at any time.
+// guardedWAL keeps calls of raft-wal from running at the same time as its Close. raft-wal checks that it is open and
+// then loads its state, and panics if Close has cleared the state in between. Storage and some goroutines of raft may
+// use the log at any time.
 type guardedWAL struct {
 	closing sync.RWMutex
 	wal     *wal.WAL

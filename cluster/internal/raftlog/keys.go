@@ -13,10 +13,11 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/keyring"
 )
 
-// An encrypted entry has its cipher's header before its own extensions, and a message as its data. The checksum covers
-// both. The message is bound to index, term, type and extensions.
+// An encrypted entry has its cipher's header before its own extensions, and the ciphertext as its data. The checksum
+// covers both. The ciphertext is bound to index, term, type and extensions.
 //
-// META lists the keys that entries were written with, so that a start knows them without reading the log.
+// Under keysName, META lists the keys that entries were written with, so that a start knows them without reading the
+// log.
 const keysName = "EncryptionKeys"
 
 // keyUse is one element of that list. The last one is the key of the newest entries, and has no end.
@@ -37,8 +38,8 @@ func readKeys(get func([]byte) ([]byte, error)) (list []keyUse, err error) {
 	return list, err
 }
 
-// inFiles returns the elements whose entries may still be in a file, even if they were deleted.
-func inFiles(dir string, list []keyUse) []keyUse {
+// keysInFiles returns the keys of list whose entries may still be in a file, even if the entries were deleted.
+func keysInFiles(dir string, list []keyUse) []keyUse {
 	first := firstWithin(dir, math.MaxInt64)
 	for len(list) > 1 && list[0].Last < max(first, 1) {
 		list = list[1:]
@@ -52,7 +53,7 @@ func CheckKeys(dir string, keys *keyring.Ring) error {
 	meta := &MetaStore{readOnly: true}
 	_, _ = meta.Load(dir)
 	list, _ := readKeys(meta.GetStable)
-	for _, use := range inFiles(dir, list) {
+	for _, use := range keysInFiles(dir, list) {
 		if err := keys.Check(use.Key); err != nil {
 			return fmt.Errorf("%s: %w", dir, err)
 		}
@@ -63,56 +64,58 @@ func CheckKeys(dir string, keys *keyring.Ring) error {
 // KeysInUse returns the keys of the log's files, the newest last. The zero ID stands for entries without encryption.
 func (l *Log) KeysInUse() (ids []keyring.ID) {
 	list, _ := readKeys(l.wal.Get) // it fails only after Close
-	for _, use := range inFiles(l.options.Dir, list) {
+	for _, use := range keysInFiles(l.options.Dir, list) {
 		ids = append(ids, use.Key)
 	}
 	return ids
 }
 
-// useCurrentKey makes s.sealer a cipher of the current key. If that is a new one, it stores the list first.
+// useCurrentKey makes l.encrypter a cipher of the current key. A new key is recorded in META before any entry uses it.
 func (l *Log) useCurrentKey() error {
-	if l.hasSealer && l.sealer.Key() == l.options.Keys.Current() && !l.sealer.Spent() {
+	if l.hasEncrypter && l.encrypter.Key() == l.options.Keys.Current() && !l.encrypter.Spent() {
 		return nil
 	}
 
-	l.sealer = l.options.Keys.NewCipher()
-	l.hasSealer = true
+	l.encrypter = l.options.Keys.NewCipher()
+	l.hasEncrypter = true
+
 	list, err := readKeys(l.wal.Get)
-	if err != nil || list[len(list)-1].Key == l.sealer.Key() {
+	if err != nil || list[len(list)-1].Key == l.encrypter.Key() {
 		return err
 	}
 	if list[len(list)-1].Last, err = l.wal.LastIndex(); err != nil {
 		return err
 	}
 
-	text, err := json.Marshal(inFiles(l.options.Dir, append(list, keyUse{Key: l.sealer.Key()})))
+	text, err := json.Marshal(keysInFiles(l.options.Dir, append(list, keyUse{Key: l.encrypter.Key()})))
 	if err != nil {
 		return err
 	}
 	return l.wal.Set([]byte(keysName), text)
 }
 
-var messages = sync.Pool{New: func() any { return new([]byte) }}
+// ciphertextBuffers holds scratch memory for appendEntries.
+var ciphertextBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // appendEntries writes entries with the current key and their checksums.
-func (l *Log) appendEntries(ls []*raft.Log) error {
+func (l *Log) appendEntries(entries []*raft.Log) error {
 	if err := l.useCurrentKey(); err != nil {
 		return err
 	}
 
-	memory := messages.Get().(*[]byte) // raft-wal copies the entries
-	defer messages.Put(memory)
+	memory := ciphertextBuffers.Get().(*[]byte) // raft-wal copies the entries
+	defer ciphertextBuffers.Put(memory)
 
 	*memory = (*memory)[:0]
-	toDisk := make([]*raft.Log, len(ls))
-	for i, log := range ls {
-		if l.sealer != nil {
-			sealed := *log
-			header := l.sealer.Header()
+	toDisk := make([]*raft.Log, len(entries))
+	for i, log := range entries {
+		if l.encrypter != nil {
+			encrypted := *log // a copy, because raft still uses the plain entry
+			header := l.encrypter.Header()
 			start := len(*memory)
-			*memory = l.sealer.Seal(*memory, log.Data, place(log))
-			sealed.Extensions, sealed.Data = slices.Concat(header[:], log.Extensions), (*memory)[start:]
-			log = &sealed
+			*memory = l.encrypter.Seal(*memory, log.Data, associatedData(log))
+			encrypted.Extensions, encrypted.Data = slices.Concat(header[:], log.Extensions), (*memory)[start:]
+			log = &encrypted
 		}
 		toDisk[i] = WithChecksum(log)
 	}
@@ -127,26 +130,28 @@ func (l *Log) decrypt(log *raft.Log) (err error) {
 		return nil
 	}
 
-	c := l.opener.Load()
+	// Consecutive entries mostly share a cipher, so the last one is cached.
+	c := l.decrypter.Load()
 	if c == nil || c.Header() != header {
 		if c, err = l.options.Keys.Cipher(header); err != nil {
 			return err
 		}
-		l.opener.Store(c)
+		l.decrypter.Store(c)
 	}
 
 	log.Extensions = own
 	if len(own) == 0 {
 		log.Extensions = nil
 	}
-	if log.Data, err = c.Open(log.Data[:0], log.Data, place(log)); err != nil {
+	if log.Data, err = c.Open(log.Data[:0], log.Data, associatedData(log)); err != nil {
 		return fmt.Errorf("%w: entry %d: %w", ErrCorrupt, log.Index, err)
 	}
 	return nil
 }
 
-// place returns everything that matters in an entry, except its data.
-func place(l *raft.Log) []byte {
+// associatedData returns the fields to which an entry's ciphertext is bound, so that it cannot be moved to another
+// entry.
+func associatedData(l *raft.Log) []byte {
 	b := binary.BigEndian.AppendUint64(make([]byte, 0, 24), l.Index)
 	return append(append(binary.BigEndian.AppendUint64(b, l.Term), byte(l.Type)), l.Extensions...)
 }

@@ -38,7 +38,7 @@ type Options struct {
 	FileBytes int           // size of one file; 0 = raft-wal's default
 	Reserve   *Reserve      // nil = none
 	Keys      *keyring.Ring // new entries are encrypted with the current one; nil = none
-	Room      func() error  // says why a file must not end early (EndsFile); nil = it may
+	Room      func() error  // fails if the disk has no room to end a file early (EndsFile); may be nil
 
 	// Sealed is the newest sealed segment of the message store. The log must fit to it, and entries up to it are
 	// deleted by DeleteBefore only.
@@ -52,24 +52,25 @@ type Options struct {
 // Log is the log and stable store that raft uses. raft itself goes on after some failures; here each one is final,
 // because a failed fsync must never be repeated.
 type Log struct {
-	options  Options
-	wal      *guardedWAL
-	mark     *mark // the entry that the log must reach at the next start
-	markErr  error // why the mark is unusable; nil = it is usable
-	readOnly bool  // the log of a stopped node: nothing may be written
+	options      Options
+	wal          *guardedWAL
+	watermark    *watermark // the entry that the log must reach at the next start
+	watermarkErr error      // why the watermark is unusable, or nil
+	readOnly     bool       // the log of a stopped node: nothing may be written
 
 	Writes PendingWrites
 
 	endFile *atomic.Bool // the next append ends its file
 
-	opener    atomic.Pointer[keyring.Cipher] // of the last encrypted entry that was read
-	sealer    *keyring.Cipher                // Owned by StoreLogs.
-	hasSealer bool                           // Owned by StoreLogs.
+	decrypter    atomic.Pointer[keyring.Cipher] // the cipher of the last encrypted entry that was read
+	encrypter    *keyring.Cipher                // Owned by StoreLogs. nil without encryption.
+	hasEncrypter bool                           // Owned by StoreLogs.
 
 	trimming sync.Mutex // held by DeleteBefore, which several goroutines call
 
 	failed atomic.Pointer[error] // the first failure; nothing is written after it
-	// an install replaced the entries up to here, and raft is about to empty the log; 0 = none
+
+	// replacedTo is the last entry that an install has replaced, while raft is about to empty the log. Otherwise it is 0.
 	replacedTo atomic.Uint64
 }
 
@@ -101,18 +102,18 @@ func (l *Log) write(operation, point string, step func() error) error {
 	return l.fail(operation, failpoint.Step(point, step))
 }
 
-// Check compares the bounds of the log with the newest sealed segment (docs/internals/design.md section 8, rule 8) and with the
-// mark, before raft uses it. Only DeleteBefore deletes entries, and raft itself those that were never committed.
+// Check makes sure that the log has lost no entries, before raft uses it. It compares the bounds of the log with the
+// newest sealed segment (docs/internals/design.md section 8, rule 8) and with the watermark.
 func (l *Log) Check() error {
 	first, last, err := l.Bounds()
 	if err == nil {
 		err = l.checkSealed(first, last)
 	}
 	if err == nil {
-		err = l.markErr
+		err = l.watermarkErr
 	}
 	if err == nil {
-		err = l.mark.check(last)
+		err = l.watermark.check(last)
 	}
 	return err
 }
@@ -120,26 +121,27 @@ func (l *Log) Check() error {
 // AcceptLoss makes Check succeed although entries at the end of the log are missing. The file MARK changes with the
 // next append or ExpectLast, not before.
 func (l *Log) AcceptLoss() (err error) {
-	if l.mark.file == nil {
-		l.mark.file, err = os.OpenFile(filepath.Join(l.options.Dir, markFile), os.O_CREATE|os.O_RDWR, 0o600)
+	if l.watermark.file == nil {
+		l.watermark.file, err = os.OpenFile(filepath.Join(l.options.Dir, watermarkFile), os.O_CREATE|os.O_RDWR, 0o600)
 	}
-	if err == nil && l.markErr != nil {
-		err = l.mark.file.Truncate(0)
+	if err == nil && l.watermarkErr != nil {
+		err = l.watermark.file.Truncate(0)
 	}
-	l.mark.index, l.markErr = 0, nil
+	l.watermark.index, l.watermarkErr = 0, nil
 	return err
 }
 
 // ExpectLast notes that the log must reach an entry at the next start.
-func (l *Log) ExpectLast(index uint64) error { return l.mark.raise(index) }
+func (l *Log) ExpectLast(index uint64) error { return l.watermark.raise(index) }
 
 // ExpectedLast is the entry that the log must reach; 0 = unknown.
-func (l *Log) ExpectedLast() uint64 { return l.mark.index }
+func (l *Log) ExpectedLast() uint64 { return l.watermark.index }
 
-// SyncMark makes durable which entry the log must reach, if that has changed. Appends do not wait for it.
-func (l *Log) SyncMark() error { return l.fail("sync the mark", l.mark.sync()) }
+// SyncWatermark makes the watermark durable, if it has changed. Appends do not wait for it.
+func (l *Log) SyncWatermark() error { return l.fail("sync the watermark", l.watermark.sync()) }
 
-// checkSealed compares the bounds with the newest sealed segment.
+// checkSealed returns an error unless the log continues the newest sealed segment: it must contain the entry at which
+// the segment ends, with the same term.
 func (l *Log) checkSealed(first, last uint64) error {
 	h, _ := l.options.Sealed()
 	var at raft.Log
@@ -170,10 +172,10 @@ func (l *Log) checkSealed(first, last uint64) error {
 	return nil
 }
 
-// checkInstalled is for a newest segment that came from another node (docs/internals/design.md section 8, rule 8). The log may
-// begin right after it, or be empty. A log that ends before it, or has another entry there, is from before the install:
-// the node crashed before raft emptied the log. No vote depends on its entries, since the leader had everything that
-// was committed up to the segment.
+// checkInstalled corrects fit if the newest segment came from another node (docs/internals/design.md section 8, rule
+// 8). The log may then begin right after the segment, or be empty. A log that ends earlier, or has another term there,
+// dates from before the install: the node crashed before raft emptied it. Emptying it now is safe, because the segments
+// have everything that was committed up to that point.
 func (l *Log) checkInstalled(fit plan.Fit, first, last uint64, h *storage.Head) (plan.Fit, error) {
 	switch {
 	case fit == plan.BeginsLate && first == h.Point.Index+1, last == 0:
@@ -186,10 +188,10 @@ func (l *Log) checkInstalled(fit plan.Fit, first, last uint64, h *storage.Head) 
 	return fit, nil
 }
 
-// wipe empties the log. The mark is lowered first: otherwise it would miss the entries.
+// wipe empties the log. The watermark is lowered first, or a start after a crash would report the entries as lost.
 func (l *Log) wipe(first, last uint64) error {
 	return l.write("wipe", "raft.wipe", func() error {
-		if err := l.mark.lower(0); err != nil || last == 0 {
+		if err := l.watermark.lower(0); err != nil || last == 0 {
 			return err
 		}
 		return l.wal.DeleteRange(first, last)
@@ -221,6 +223,7 @@ func (l *Log) wipeReplaced(from, to, index uint64) error {
 			to, first, last, index))
 	}
 
+	// Read the last entry before it is gone: its term decides whether raft must restart.
 	var end raft.Log
 	if err := l.GetLog(last, &end); err != nil {
 		return err
@@ -246,7 +249,8 @@ func (l *Log) Bounds() (first, last uint64, err error) {
 func (l *Log) Contains(index uint64) bool {
 	first, last, err := l.Bounds()
 	h, _ := l.options.Sealed()
-	return err == nil && (first > 0 && first <= index && index <= last || index == h.Point.Index)
+	inLog := first > 0 && first <= index && index <= last
+	return err == nil && (inLog || index == h.Point.Index)
 }
 
 // DeleteBefore deletes the entries below index. A log that was closed, because the node stops, stays as it is: the next
@@ -264,8 +268,8 @@ func (l *Log) DeleteBefore(index uint64) error {
 	return l.write("compact", "raft.compact", func() error { return l.wal.DeleteRange(first, index-1) })
 }
 
-// FirstWithin returns the entry that began the newest files that take at most this much disk space, and at least the
-// last file. Deleted entries count while their file is there.
+// FirstWithin returns the first index in the newest files that together take at most the given bytes. The last file is
+// always included. Deleted entries count while their file exists.
 func (l *Log) FirstWithin(bytes int64) uint64 { return firstWithin(l.options.Dir, bytes) }
 
 func firstWithin(dir string, bytes int64) (first uint64) {
@@ -321,6 +325,7 @@ func (l *Log) GetLog(index uint64, out *raft.Log) error {
 		err = fmt.Errorf("%w: entry %d stands in the place of %d", ErrCorrupt, out.Index, index)
 	}
 
+	// read and verify report damage as ErrCorrupt. Any other error is a failure to read the disk.
 	if err == nil {
 		err = l.decrypt(out)
 	} else if !errors.Is(err, ErrCorrupt) {
@@ -345,32 +350,35 @@ func (l *Log) read(index uint64, out *raft.Log) (err error) {
 
 func (l *Log) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Log{log}) }
 
-// EndsFile, as the extensions of an entry, makes it the last of its file on every node. Only whole files are deleted.
-// A node that has no room for another file passes it over.
+// EndsFile, as the extensions of an entry, makes that entry the last of its file on every node. Erasure needs this,
+// because only whole files are deleted. A node that has no room for another file ignores it.
 const EndsFile = "\x01"
 
 // StoreLogs appends and syncs: the one fsync before an acknowledgement.
-func (l *Log) StoreLogs(ls []*raft.Log) error {
-	if i := slices.IndexFunc(ls, func(log *raft.Log) bool { return string(log.Extensions) == EndsFile }); i >= 0 {
-		if i+1 < len(ls) {
-			err := l.StoreLogs(ls[:i+1])
+func (l *Log) StoreLogs(entries []*raft.Log) error {
+	// A file can end only after a whole append, so the entries are split after one that must end its file.
+	if i := slices.IndexFunc(entries, func(log *raft.Log) bool { return string(log.Extensions) == EndsFile }); i >= 0 {
+		if i+1 < len(entries) {
+			err := l.StoreLogs(entries[:i+1])
 			if err != nil {
 				return err
 			}
 
-			return l.StoreLogs(ls[i+1:])
+			return l.StoreLogs(entries[i+1:])
 		}
 		l.endFile.Store(l.options.Room == nil || l.options.Room() == nil)
 	}
+
 	start := time.Now()
 	err := l.write("append", "raft.append", func() error {
-		if err := l.appendEntries(ls); err != nil || len(ls) == 0 {
+		if err := l.appendEntries(entries); err != nil || len(entries) == 0 {
 			return err
 		}
-		return l.mark.raise(ls[len(ls)-1].Index)
+		return l.watermark.raise(entries[len(entries)-1].Index)
 	})
+
 	if l.options.OnAppend != nil {
-		l.options.OnAppend(ls, time.Since(start))
+		l.options.OnAppend(entries, time.Since(start))
 	}
 	return err
 }
@@ -378,8 +386,9 @@ func (l *Log) StoreLogs(ls []*raft.Log) error {
 // errNeeded refuses a deletion that only DeleteBefore may do.
 var errNeeded = errors.New("raft wants to delete entries that the sealed segments need")
 
-// DeleteRange is called by raft: it deletes entries that were never committed, or empties the log after an install. A
-// deletion that reaches down to the sealed point would lose acknowledged entries (docs/internals/design.md section 8, rule 5).
+// DeleteRange is called by raft to delete entries that were never committed, or to empty the log after an install. Any
+// other deletion that reaches down to the sealed point is fatal, because it would lose acknowledged entries
+// (docs/internals/design.md section 8, rule 5).
 func (l *Log) DeleteRange(from, to uint64) error {
 	if index := l.replacedTo.Swap(0); index > 0 {
 		return l.wipeReplaced(from, to, index)
@@ -389,7 +398,7 @@ func (l *Log) DeleteRange(from, to uint64) error {
 	}
 
 	return l.write("delete", "raft.delete", func() error {
-		if err := l.mark.lower(from - min(from, 1)); err != nil {
+		if err := l.watermark.lower(from - min(from, 1)); err != nil {
 			return err
 		}
 		return l.wal.DeleteRange(from, to)
@@ -418,5 +427,5 @@ func (l *Log) GetUint64(key []byte) (uint64, error) {
 
 // Close closes the log.
 func (l *Log) Close() error {
-	return errors.Join(l.wal.Close(), l.mark.close())
+	return errors.Join(l.wal.Close(), l.watermark.close())
 }

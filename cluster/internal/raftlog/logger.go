@@ -20,9 +20,9 @@ func HCLogger(log *slog.Logger) hclog.Logger {
 	return l
 }
 
-// StartPatience is how long missing nodes and a missing leader are no reason for a warning. Nodes never start at the
-// same moment, and an election takes seconds.
-const StartPatience = 10 * time.Second
+// StartGracePeriod is how long after a start missing nodes and a missing leader cause no warning. Nodes never start at
+// the same moment, and an election takes seconds.
+const StartGracePeriod = 10 * time.Second
 
 // Fetching is in the error with which a node declines a snapshot while it fetches the segments. That is the normal
 // course of a catch-up. The leader only gets the text.
@@ -31,11 +31,11 @@ const Fetching = "segments are being fetched"
 // Comparing is the error with which a node declines a snapshot until it has compared its history, which is normal too.
 const Comparing = "the history of this node is being compared first"
 
-// NearAgain is the error with which a pipeline ends that is no longer needed.
+// NearAgain is the error that ends a replication pipeline once the round trip to the follower is short again.
 const NearAgain = "the node is near again"
 
-// aboutLinks is what raft logs as an error whenever another node restarts, takes over or catches up.
-var aboutLinks = []string{"failed to appendEntries to", "failed to heartbeat to", "failed to make requestVote RPC",
+// routineErrors are the messages that raft logs as errors whenever another node restarts, takes over or catches up.
+var routineErrors = []string{"failed to appendEntries to", "failed to heartbeat to", "failed to make requestVote RPC",
 	"failed to decode incoming command", "failed to flush response", "failed to accept connection",
 	"failed to install snapshot", "failed to send snapshot to", "failed to copy snapshot",
 	"failed to receive whole snapshot", "failed to create snapshot to install", "failed to open snapshot",
@@ -48,18 +48,19 @@ type slogSink struct {
 	began time.Time
 }
 
-// Accept takes one line. Operators rarely want to read what raft logs at level info.
+// Accept passes one line to slog, mostly at a lower level. raft logs many normal events as errors, and operators rarely
+// want to read its info lines.
 func (s slogSink) Accept(name string, level hclog.Level, msg string, args ...any) {
 	to := slog.LevelDebug
 	switch {
-	case level >= hclog.Error && strings.Contains(fmt.Sprint(args...), NearAgain):
+	case level >= hclog.Error && strings.Contains(fmt.Sprint(args...), NearAgain): // stays at debug
 	case level >= hclog.Error && strings.Contains(fmt.Sprint(args...), Fetching),
 		level >= hclog.Error && strings.Contains(fmt.Sprint(args...), Comparing):
 		to = slog.LevelInfo
-	case level >= hclog.Error && slices.Contains(aboutLinks, msg),
+	case level >= hclog.Error && slices.Contains(routineErrors, msg),
 		msg == "failed to get log" && slices.Contains(args, any(raft.ErrLogNotFound)): // a follower needs a snapshot
 		to = slog.LevelWarn
-		if time.Since(s.began) < StartPatience {
+		if time.Since(s.began) < StartGracePeriod {
 			to = slog.LevelInfo
 		}
 	case level >= hclog.Error:

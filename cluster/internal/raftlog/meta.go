@@ -51,10 +51,10 @@ type MetaStore struct {
 	readOnly bool
 	reserve  *Reserve // released when the disk is full; nil = there is none
 
-	mu     sync.Mutex
-	dir    string       // Guarded by mu. Set by Load.
-	now    metaContents // Guarded by mu. The contents of the file.
-	failed error        // Guarded by mu. The first failed write; the contents are unknown after it.
+	mu       sync.Mutex
+	dir      string       // Guarded by mu. Set by Load.
+	contents metaContents // Guarded by mu. The contents of the file.
+	failed   error        // Guarded by mu. The first failed write; the contents are unknown after it.
 }
 
 var _ types.MetaStore = (*MetaStore)(nil)
@@ -72,13 +72,13 @@ func (m *MetaStore) Load(dir string) (types.PersistentState, error) {
 	case errors.Is(err, os.ErrNotExist):
 		err = m.checkNew()
 	case err == nil:
-		m.now, err = parseMeta(text)
+		m.contents, err = parseMeta(text)
 	}
 
 	if err != nil {
 		return types.PersistentState{}, fmt.Errorf("%s: %w", name, err)
 	}
-	return types.PersistentState{NextSegmentID: m.now.NextSegmentID, Segments: m.now.Segments}, nil
+	return types.PersistentState{NextSegmentID: m.contents.NextSegmentID, Segments: m.contents.Segments}, nil
 }
 
 // checkNew makes sure that a folder without META is empty.
@@ -94,15 +94,15 @@ func (m *MetaStore) checkNew() error {
 func (m *MetaStore) CommitState(s types.PersistentState) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.writeLocked(metaContents{NextSegmentID: s.NextSegmentID, Segments: s.Segments, Stable: m.now.Stable})
+	return m.writeLocked(metaContents{NextSegmentID: s.NextSegmentID, Segments: s.Segments, Stable: m.contents.Stable})
 }
 
 // GetStable returns nil for a key that was never set.
 func (m *MetaStore) GetStable(key []byte) ([]byte, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if i, ok := m.now.find(key); ok {
-		return bytes.Clone(m.now.Stable[i].Value), nil
+	if i, ok := m.contents.find(key); ok {
+		return bytes.Clone(m.contents.Stable[i].Value), nil
 	}
 	return nil, nil
 }
@@ -111,8 +111,8 @@ func (m *MetaStore) GetStable(key []byte) ([]byte, error) {
 func (m *MetaStore) SetStable(key, value []byte) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	next := m.now
-	next.Stable = slices.Clone(m.now.Stable)
+	next := m.contents
+	next.Stable = slices.Clone(m.contents.Stable)
 	next.set(key, value)
 	return m.writeLocked(next)
 }
@@ -120,11 +120,12 @@ func (m *MetaStore) SetStable(key, value []byte) error {
 // Close implements types.MetaStore; nothing is open.
 func (m *MetaStore) Close() error { return nil }
 
-// writeLocked replaces the file.
+// writeLocked replaces the file atomically. After one failure it refuses all writes, because nobody knows which version
+// the disk then holds.
 func (m *MetaStore) writeLocked(next metaContents) error {
 	switch {
-	case m.readOnly: // a start would write it
-		m.now = next
+	case m.readOnly: // raft-wal changes its state while it opens a log; keep that in memory
+		m.contents = next
 		return nil
 	case m.failed != nil:
 		return fmt.Errorf("refused after an earlier failure: %w", m.failed)
@@ -142,6 +143,7 @@ func (m *MetaStore) writeLocked(next metaContents) error {
 		}
 	}
 
+	// Votes and trims must be stored even on a full disk, so the reserve is given up for them.
 	step("meta.write", func() error {
 		err := durable.WriteFile(name+".tmp", text)
 		if durable.IsDiskFull(err) && m.reserve.release() {
@@ -157,7 +159,7 @@ func (m *MetaStore) writeLocked(next metaContents) error {
 		return m.failed
 	}
 
-	m.now = next
+	m.contents = next
 	return nil
 }
 

@@ -13,7 +13,9 @@ import (
 )
 
 // Create prepares the folder of a log that has no entries yet.
-func Create(dir string) error { return durable.ReplaceFile(filepath.Join(dir, markFile), markText(0)) }
+func Create(dir string) error {
+	return durable.ReplaceFile(filepath.Join(dir, watermarkFile), encodeWatermark(0))
+}
 
 // Exists says whether a folder has a log that was opened before.
 func Exists(dir string) bool {
@@ -29,14 +31,14 @@ func Open(o Options) (*Log, error) {
 		return nil, fmt.Errorf("raft log: %w", corrupt(err))
 	}
 
-	s := &Log{options: o, wal: &guardedWAL{wal: w}, endFile: endFile}
-	s.mark, err = openMark(o.Dir)
-	if s.mark == nil {
+	l := &Log{options: o, wal: &guardedWAL{wal: w}, endFile: endFile}
+	l.watermark, err = openWatermark(o.Dir)
+	if l.watermark == nil {
 		return nil, errors.Join(fmt.Errorf("raft log: %w", err), w.Close())
 	}
 
-	s.markErr = err
-	return s, nil
+	l.watermarkErr = err // reported by Check, so that a recovery can call AcceptLoss first
+	return l, nil
 }
 
 // corrupt converts raft-wal's errors about damage to ErrCorrupt.
@@ -57,7 +59,7 @@ func (l *Log) CheckAndSync() error {
 	}
 	last, err := l.LastIndex()
 	if err == nil {
-		err = l.mark.raise(last)
+		err = l.watermark.raise(last)
 	}
 	return err
 }

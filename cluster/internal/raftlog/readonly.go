@@ -25,26 +25,26 @@ func OpenReadOnly(dir string, keys *keyring.Ring, sealed func() (storage.Head, b
 		return nil, corrupt(err)
 	}
 
-	s := &Log{wal: &guardedWAL{wal: w}, readOnly: true,
+	l := &Log{wal: &guardedWAL{wal: w}, readOnly: true,
 		options: Options{Dir: dir, Keys: keys, Sealed: sealed, OnFatal: func(error) {}}}
-	s.mark, s.markErr = loadMark(dir)
-	if s.mark == nil {
-		return nil, errors.Join(s.markErr, w.Close())
+	l.watermark, l.watermarkErr = loadWatermark(dir)
+	if l.watermark == nil {
+		return nil, errors.Join(l.watermarkErr, w.Close())
 	}
-	return s, nil
+	return l, nil
 }
 
-// loadMark is openMark without an open file.
-func loadMark(dir string) (*mark, error) {
-	b, err := os.ReadFile(filepath.Join(dir, markFile))
+// loadWatermark is openWatermark without an open file.
+func loadWatermark(dir string) (*watermark, error) {
+	b, err := os.ReadFile(filepath.Join(dir, watermarkFile))
 	if errors.Is(err, os.ErrNotExist) {
-		return new(mark), errMarkMissing
+		return new(watermark), errWatermarkMissing
 	}
 	if err != nil {
 		return nil, err
 	}
-	m := new(mark)
-	m.index, err = readMark(bytes.NewReader(b))
+	m := new(watermark)
+	m.index, err = readWatermark(bytes.NewReader(b))
 	return m, err
 }
 

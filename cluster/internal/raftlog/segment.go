@@ -17,23 +17,24 @@ type segmentFile struct {
 	info  types.SegmentInfo
 
 	// raft-wal calls Append, Sealed and ForceSeal one at a time, but GetLog and LastIndex at any time.
-	mu  sync.RWMutex        // held during reads on purpose: the writer's file is closed when nobody reads it
-	now types.SegmentWriter // Guarded by mu. Changed by Append and ForceSeal.
+	mu     sync.RWMutex        // held during reads on purpose: the writer's file is closed when nobody reads it
+	writer types.SegmentWriter // Guarded by mu. Changed by Append and ForceSeal.
 }
 
 // Append implements types.SegmentWriter.
 func (f *segmentFile) Append(entries []types.LogEntry) error {
-	if w, ok := f.now.(*segment.Writer); ok && f.files.endFile.Swap(false) {
-		// raft-wal cannot be asked to end a file. ForceSeal would write the index apart from the entries, and a start
-		// could not tell whether it is torn. So the file is made to be full.
+	if w, ok := f.writer.(*segment.Writer); ok && f.files.endFile.Swap(false) {
+		// raft-wal cannot be asked to end a file. ForceSeal would write the index separately from the entries, and a start
+		// could not tell whether it is torn. So the writer's private size limit is set to 0, which makes this append fill the
+		// file.
 		info := reflect.ValueOf(w).Elem().FieldByName("info").Addr().UnsafePointer()
 		(*types.SegmentInfo)(info).SizeLimit = 0
 	}
 
-	if err := f.now.Append(entries); err != nil {
+	if err := f.writer.Append(entries); err != nil {
 		return err
 	}
-	if full, start, err := f.now.Sealed(); full && err == nil {
+	if full, start, err := f.writer.Sealed(); full && err == nil {
 		f.release(start)
 	}
 	return nil
@@ -41,7 +42,7 @@ func (f *segmentFile) Append(entries []types.LogEntry) error {
 
 // ForceSeal implements types.SegmentWriter.
 func (f *segmentFile) ForceSeal() (uint64, error) {
-	start, err := f.now.ForceSeal()
+	start, err := f.writer.ForceSeal()
 	if err == nil {
 		f.release(start)
 	}
@@ -50,8 +51,8 @@ func (f *segmentFile) ForceSeal() (uint64, error) {
 
 // release replaces the writer by a reader. If the reader cannot be opened the writer stays, which can read too.
 func (f *segmentFile) release(indexStart uint64) {
-	last := f.now.LastIndex()
-	if _, done := f.now.(*fullSegmentFile); done || last == 0 {
+	last := f.writer.LastIndex()
+	if _, done := f.writer.(*fullSegmentFile); done || last == 0 {
 		return
 	}
 
@@ -65,34 +66,34 @@ func (f *segmentFile) release(indexStart uint64) {
 	}
 
 	f.mu.Lock()
-	w := f.now
-	f.now = &fullSegmentFile{r, last, indexStart}
+	w := f.writer
+	f.writer = &fullSegmentFile{r, last, indexStart}
 	f.mu.Unlock()
 	_ = w.Close() // everything in it is synced
 }
 
 // Sealed implements types.SegmentWriter.
-func (f *segmentFile) Sealed() (bool, uint64, error) { return f.now.Sealed() }
+func (f *segmentFile) Sealed() (bool, uint64, error) { return f.writer.Sealed() }
 
 // GetLog implements types.SegmentReader.
 func (f *segmentFile) GetLog(index uint64) (*types.PooledBuffer, error) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	return f.now.GetLog(index)
+	return f.writer.GetLog(index)
 }
 
 // LastIndex implements types.SegmentWriter.
 func (f *segmentFile) LastIndex() uint64 {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	return f.now.LastIndex()
+	return f.writer.LastIndex()
 }
 
 // Close implements io.Closer.
 func (f *segmentFile) Close() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.now.Close()
+	return f.writer.Close()
 }
 
 // fullSegmentFile behaves like the writer of a full file.

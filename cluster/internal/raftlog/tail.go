@@ -25,7 +25,7 @@ import (
 // fullTailError says that the last file is full: it has an index.
 type fullTailError struct {
 	info       types.SegmentInfo
-	last       uint64 // last entry that counts
+	last       uint64 // last entry that raft-wal has recovered; 0 if there is none
 	indexStart uint64
 }
 
@@ -46,10 +46,10 @@ func (f filer) Create(info types.SegmentInfo) (types.SegmentWriter, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &segmentFile{files: f, info: info, now: w}, nil
+	return &segmentFile{files: f, info: info, writer: w}, nil
 }
 
-// RecoverTail fails with a *fullTailError.
+// RecoverTail implements types.SegmentFiler. It returns a *fullTailError if the last file is full.
 func (f filer) RecoverTail(info types.SegmentInfo) (types.SegmentWriter, error) {
 	w, err := f.SegmentFiler.RecoverTail(info)
 	if err != nil {
@@ -63,7 +63,7 @@ func (f filer) RecoverTail(info types.SegmentInfo) (types.SegmentWriter, error) 
 	if err != nil {
 		return nil, errors.Join(err, w.Close())
 	}
-	return &segmentFile{files: f, info: info, now: w}, nil
+	return &segmentFile{files: f, info: info, writer: w}, nil
 }
 
 // openWAL opens raft-wal, and completes a rotation that a crash interrupted.
@@ -86,8 +86,8 @@ func openWAL(o *Options, endFile *atomic.Bool) (*wal.WAL, error) {
 	return w, err
 }
 
-// finishRotation lists the next file, as raft-wal was about to. If the last entries do not count, because their write
-// was torn, neither does the index that was written with them: it is cut off, and the file stays open.
+// finishRotation repairs a last file that has an index, but is still open in META. Normally it lists the next file, as
+// raft-wal was about to. If the last write was torn, it truncates that write instead, and the file stays open.
 func (m *MetaStore) finishRotation(dir string, tail *fullTailError) error {
 	name := filepath.Join(dir, segment.FileName(tail.info))
 	f, err := os.OpenFile(name, os.O_RDWR, 0)
@@ -105,10 +105,13 @@ func (m *MetaStore) finishRotation(dir string, tail *fullTailError) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
+
+	// If the index lists exactly the entries that raft-wal has recovered, the last write was complete.
 	if indexed == entries {
 		return m.rotate(tail)
 	}
 
+	// Otherwise the index was written together with entries that were lost. They were never synced or acknowledged.
 	end, err := committedEnd(f, entries)
 	if err == nil {
 		err = errors.Join(f.Truncate(end), f.Sync())
@@ -124,8 +127,8 @@ func (m *MetaStore) rotate(tail *fullTailError) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	next := m.now
-	next.Segments = slices.Clone(m.now.Segments)
+	next := m.contents
+	next.Segments = slices.Clone(m.contents.Segments)
 	old := &next.Segments[len(next.Segments)-1]
 	old.SealTime = time.Now()
 	old.MaxIndex = tail.last
@@ -164,6 +167,7 @@ func committedEnd(f io.ReaderAt, entries int) (int64, error) {
 	if entries == 0 {
 		return 0, nil
 	}
+
 	for at := int64(walHeaderBytes); ; {
 		kind, bytes, err := frameAt(f, at)
 		switch {
@@ -171,7 +175,7 @@ func committedEnd(f io.ReaderAt, entries int) (int64, error) {
 			return 0, err
 		case kind == segment.FrameEntry:
 			entries--
-			at += walFrameBytes + (int64(bytes)+walFrameBytes-1)/walFrameBytes*walFrameBytes
+			at += walFrameBytes + (int64(bytes)+walFrameBytes-1)/walFrameBytes*walFrameBytes // header, padded payload
 		case kind == segment.FrameCommit && entries == 0:
 			return at + walFrameBytes, nil
 		case kind == segment.FrameCommit:

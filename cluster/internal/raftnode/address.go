@@ -29,7 +29,8 @@ func DiskAddress(node, disk, hostPort string) raft.ServerAddress {
 // SplitAddress is the reverse of Address.
 func SplitAddress(a raft.ServerAddress) (node, hostPort string, err error) {
 	member, hostPort, ok := strings.Cut(string(a), "@")
-	if node, _, _ = strings.Cut(member, "/"); !ok || node == "" {
+	node, _, _ = strings.Cut(member, "/")
+	if !ok || node == "" {
 		return "", "", fmt.Errorf("%q is no address of a node; it looks like NODE@HOST:PORT", a)
 	}
 	return node, hostPort, nil

@@ -17,14 +17,10 @@ const (
 	voteTermKey = "LastVoteTerm"
 )
 
-// isFresh says whether this node has no log yet, so that a cluster can begin with it.
-//
-// raft's bootstrap first stores term 1 and then the first entry. After a crash in between, raft would take the node for
-// a member of an existing cluster and wait forever. isFresh resets such a term; nobody voted in it. If a single node
-// has a later term and no log, its log was lost. One of several nodes may have voted before it got its first entry. If
-// there are sealed segments, an install has emptied the log.
+// isFresh reports whether this node has no log yet, so that a cluster can begin with it.
 func isFresh(logs raft.LogStore, stable raft.StableStore, sealed func() (storage.Head, bool), singleNode bool) (bool,
 	error) {
+	// With sealed segments the node has a history, even if an install has emptied its log.
 	if _, ok := sealed(); ok {
 		return false, nil // raftlog has checked that log and segments fit
 	}
@@ -46,34 +42,37 @@ func isFresh(logs raft.LogStore, stable raft.StableStore, sealed func() (storage
 
 	switch {
 	case (term > 1 || voted > 0) && singleNode:
+		// One of several nodes may vote before it gets its first entry. A single node cannot, so its log was lost.
 		return false, fmt.Errorf("%w: it is empty, although term %d was reached", raftlog.ErrCorrupt, max(term, voted))
 	case term == 1 && voted == 0:
+		// raft's bootstrap stores term 1 and then the first entry. After a crash in between, raft would take the node for a
+		// member of an existing cluster and wait for ever. Nobody has voted in that term, so it can be reset.
 		return true, stable.SetUint64([]byte(TermKey), 0)
 	}
 	return true, nil
 }
 
-// votes is raft's stable store. It keeps a node that lacks committed entries from electing itself alone: a new disk
-// replays old configurations, and one of them may have its name as the only voter. If there are more voters, the
-// transport refuses to ask them.
-type votes struct {
+// selfVoteGuard wraps raft's stable store. It keeps a node that lacks committed entries from electing itself, by
+// refusing to store its vote. A new disk replays old configurations, and one of them may have its name as the only
+// voter. If there are more voters, the transport refuses to ask them.
+type selfVoteGuard struct {
 	raft.StableStore
 	node *Node
 }
 
-func (v votes) SetUint64(key []byte, value uint64) error {
-	if n := v.node; string(key) == voteTermKey && n.options.Committed != nil {
+func (g selfVoteGuard) SetUint64(key []byte, value uint64) error {
+	if n := g.node; string(key) == voteTermKey && n.options.Committed != nil {
 		if voters := n.Voters(); len(voters) == 1 && Contains(voters, n.ID()) &&
 			n.Raft().LastIndex() < n.options.Committed() {
 			n.suspendElections(true)
 			return errors.New("this node lacks entries that are known to be committed")
 		}
 	}
-	return v.StableStore.SetUint64(key, value)
+	return g.StableStore.SetUint64(key, value)
 }
 
-// suspendElections makes a candidate wait for a leader, or ends that. Each attempt raises its term, and each higher
-// term costs the other nodes an election.
+// suspendElections stops this node from repeating elections until it hears of a leader, or allows them again. Each
+// attempt would raise its term, and each higher term costs the other nodes an election.
 func (n *Node) suspendElections(suspend bool) {
 	const never = 24 * time.Hour
 	r := n.Running()
@@ -82,6 +81,6 @@ func (n *Node) suspendElections(suspend bool) {
 		if suspend {
 			c.ElectionTimeout = never
 		}
-		_ = r.ReloadConfig(c) // it only requires that the election timeout is not the shorter one
+		_ = r.ReloadConfig(c) // cannot fail: the election timeout is not below the heartbeat timeout
 	}
 }

@@ -17,17 +17,17 @@ const barrierRetry = 50 * time.Millisecond
 // transferTimeMax is longer than raft's sender can take to end a transfer: one request and one back-off.
 const transferTimeMax = 30 * time.Second
 
-// ErrStuckTransfer is hashicorp/raft#696.
+// ErrStuckTransfer says that a transfer of leadership never ended (hashicorp/raft#696). Only a restart helps.
 var ErrStuckTransfer = errors.New("raft is stuck in a transfer of leadership, and refuses every entry; " +
 	"start the node again, nothing is lost")
 
-// Leader is the source for who leads.
+// Leader returns the source that says which node leads.
 func (n *Node) Leader() *leader.Source { return &n.leader }
 
 // IsLeader says whether this node leads, Ready or not. It never waits.
 func (n *Node) IsLeader() bool { return n.leader.Get().Self }
 
-// raftLeads asks raft itself.
+// raftLeads is IsLeader, but asks raft itself and not the announced value.
 func (n *Node) raftLeads() bool {
 	r := n.Running()
 	return r != nil && r.State() == raft.Leader
@@ -64,8 +64,11 @@ func (n *Node) announce() {
 
 	r := n.Running()
 	var l leader.Info
-	if address, id := r.LeaderWithID(); n.raftLeads() {
-		l.ID, l.Term, l.Self = n.ID(), r.CurrentTerm(), true
+	address, id := r.LeaderWithID()
+	if n.raftLeads() {
+		l.ID = n.ID()
+		l.Term = r.CurrentTerm()
+		l.Self = true
 		l.Ready = n.readyTerm.Load() == l.Term
 	} else if id != "" && string(id) != n.ID() {
 		l.ID, l.Term = string(id), r.CurrentTerm()
@@ -76,8 +79,8 @@ func (n *Node) announce() {
 	n.leader.Set(l)
 }
 
-// Run makes this node Ready after each election that it wins, until ctx ends: it waits for a barrier, an entry that is
-// applied after all earlier ones. failed gets the errors of barriers. Run returns nil or
+// Run makes this node Ready after each election that it wins, until ctx ends. For that it waits for a barrier, an entry
+// that is applied after all earlier ones. A barrier that fails is reported to failed, and repeated. Run returns nil or
 // ErrStuckTransfer.
 func (n *Node) Run(ctx context.Context, failed func(error)) error {
 	for l := range n.leader.Changes(ctx) {

@@ -39,7 +39,8 @@ func (n *Node) WaitWritten(index uint64) error {
 	return n.async.WaitWritten(index)
 }
 
-// LastApplicable returns the last entry up to an index that the state machine gets to see; 0 = there is none.
+// LastApplicable returns the last entry up to index that reaches the state machine, or 0 if there is none. raft keeps
+// its no-ops and barriers to itself, so waiting until one of those is applied could take for ever.
 func (n *Node) LastApplicable(index uint64) uint64 {
 	for ; index > 0; index-- {
 		var l raft.Log
@@ -54,11 +55,13 @@ func (n *Node) LastApplicable(index uint64) uint64 {
 	return 0
 }
 
-// Advance turns a full request of this leader into the one that follows it; raft gives Entries the capacity of
-// MaxAppendEntries. It reports false and changes nothing if there is none, or it cannot be read.
+// Advance turns a full request of this leader into the request for the following entries. It reports false and changes
+// nothing if there are none, or they cannot be read.
 func (n *Node) Advance(request *raft.AppendEntriesRequest) bool {
 	r := n.Running()
 	size := len(request.Entries)
+
+	// raft gives Entries the capacity MaxAppendEntries. A request that is not full has reached the end of the log.
 	if r == nil || size == 0 || size < cap(request.Entries) {
 		return false
 	}
@@ -74,6 +77,7 @@ func (n *Node) Advance(request *raft.AppendEntriesRequest) bool {
 		entries = append(entries, l)
 	}
 
+	// Leadership is checked after the reads: a deposed leader may have read the entries of its successor.
 	if len(entries) == 0 || !n.Leads(request.Term) {
 		return false
 	}

@@ -32,7 +32,7 @@ type Options struct {
 	AsyncLog bool
 
 	CacheEntries int                // how many of the newest entries are sent to followers from memory
-	PaceRead     func(index uint64) // may wait before raft reads an entry; nil = it never does
+	PaceRead     func(index uint64) // called before raft reads an entry, and may block; may be nil
 
 	// Committed returns an index that is known to be committed. It may be nil.
 	Committed func() uint64
@@ -80,19 +80,20 @@ func New(o Options) (*Node, error) {
 func (n *Node) Start(c *raft.Config, fsm raft.FSM, snapshots raft.SnapshotStore, t raft.Transport,
 	first []raft.Server) error {
 	defer close(n.started)
+
 	fresh, err := isFresh(n.logs, n.options.Log, n.options.Sealed, n.options.SingleNode)
 	if err != nil {
 		return err
 	}
 
 	if fresh && first != nil {
-		if err := raft.BootstrapCluster(c, n.logs, n.options.Log, snapshots, t,
-			raft.Configuration{Servers: first}); err != nil {
+		err := raft.BootstrapCluster(c, n.logs, n.options.Log, snapshots, t, raft.Configuration{Servers: first})
+		if err != nil {
 			return fmt.Errorf("bootstrap: %w", err)
 		}
 	}
 
-	r, err := newRaft(c, fsm, n.logs, votes{OrderVotes(n.options.Log), n}, snapshots, t)
+	r, err := newRaft(c, fsm, n.logs, selfVoteGuard{OrderVotes(n.options.Log), n}, snapshots, t)
 	if err == nil {
 		n.raft.Store(r)
 		n.observe()
@@ -161,6 +162,7 @@ func Await(ctx context.Context, f raft.Future) error {
 		pending.FieldByName("ShutdownCh").Set(reflect.ValueOf(interrupt))
 		defer context.AfterFunc(ctx, func() { close(interrupt) })()
 	}
+
 	err := f.Error()
 	if errors.Is(err, raft.ErrRaftShutdown) && ctx.Err() != nil {
 		return context.Cause(ctx)

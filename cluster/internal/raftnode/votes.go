@@ -12,7 +12,7 @@ func OrderVotes(s raft.StableStore) raft.StableStore { return &orderedVotes{Stab
 
 type orderedVotes struct {
 	raft.StableStore
-	term uint64 // Owned by raft's main loop. Of the vote that is being stored.
+	term uint64 // Owned by raft's main loop. The vote's term, held back until its candidate is stored.
 }
 
 func (v *orderedVotes) SetUint64(key []byte, value uint64) error {

@@ -11,7 +11,7 @@ import (
 // Batcher answers many callers with one search. A caller that comes while a search runs waits for the next one, so
 // every answer was found after the call began. Its methods may be used by many goroutines, but Run by one.
 type Batcher struct {
-	find func(ctx context.Context) (Point, error) // one search; it ends within limits of its own
+	find func(ctx context.Context) (Point, error) // makes one search; it must have its own timeout
 	wake chan struct{}                            // cap 1: somebody waits
 
 	mu     sync.Mutex
@@ -75,11 +75,13 @@ func (b *Batcher) Run(ctx context.Context) {
 		case <-ctx.Done():
 			continue
 		}
+
 		if s := b.take(false); s != nil {
 			s.point, s.err = b.find(ctx)
 			close(s.done)
 		}
 	}
+
 	if last := b.take(true); last != nil {
 		last.err = propose.ErrShutdown
 		close(last.done)

@@ -64,6 +64,7 @@ func (f *Finder) askRemote(ctx context.Context, node string) (p Point, err error
 		return p, fmt.Errorf("node %s: %s", node, a.Text)
 	}
 
+	// The link is silent or broken. Closing it makes the reconnector open a new one.
 	l.link.Close()
 	if err != nil {
 		return p, fmt.Errorf("node %s: %w", node, err)

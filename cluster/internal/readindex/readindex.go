@@ -63,7 +63,9 @@ func New(o Options) *Finder {
 	for _, result := range []string{"found", "failed"} {
 		f.searches.WithLabelValues(result)
 	}
-	f.find, f.confirm = NewBatcher(f.findPoint), NewBatcher(f.confirmPoint)
+
+	f.find = NewBatcher(f.findPoint)
+	f.confirm = NewBatcher(f.confirmPoint)
 	return f
 }
 
@@ -129,15 +131,16 @@ func (f *Finder) ask(ctx context.Context, l leader.Info) (Point, error) {
 	return Point{}, errors.New("this node knows of no leader")
 }
 
-// confirmPoint finds the read index on the leader: its commit index at a time after the call, at which a majority
-// followed it. A Ready leader has applied everything that earlier leaders committed, and what it has
-// acknowledged.
+// confirmPoint finds the read index on the leader. It reads the commit index, and then confirms that a majority still
+// follows this node. So no other leader can have acknowledged anything beyond that index before the call.
 func (f *Finder) confirmPoint(ctx context.Context) (p Point, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, confirmTimeout, errors.New("no majority answered in time"))
 	defer cancel()
 
 	node := f.options.Node
 	term := node.Raft().CurrentTerm()
+
+	// Until a new leader is Ready, its commit index may lack entries that earlier leaders have committed.
 	if !node.Leader().AwaitReady(ctx) {
 		return p, propose.ErrNotLeader
 	}
@@ -145,6 +148,9 @@ func (f *Finder) confirmPoint(ctx context.Context) (p Point, err error) {
 	p.AuthVersion, _ = f.options.CurrentAuth()
 	index := node.CommitIndex()
 	round := f.startRound()
+
+	// VerifyLeader sends heartbeats at once, but may succeed on older answers. Repeat it until a majority has answered
+	// requests of this round.
 	for {
 		if err := raftnode.AwaitFor(ctx, confirmTimeout, node.Raft().VerifyLeader()); err != nil {
 			return p, fmt.Errorf("%w: %w", propose.ErrNotLeader, err)
@@ -158,6 +164,7 @@ func (f *Finder) confirmPoint(ctx context.Context) (p Point, err error) {
 		return p, propose.ErrNotLeader
 	}
 
+	// The index may be that of a no-op or barrier, which no state machine sees. Readers must not wait for it.
 	p.Index = index
 	if f.options.Applied() < index {
 		p.Index = node.LastApplicable(index)

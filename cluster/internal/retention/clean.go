@@ -13,10 +13,11 @@ import (
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
 
-// mergePoll is how often the cleaner looks whether a merge has ended.
+// mergePoll is the interval for checking whether a merge has ended.
 const mergePoll = 50 * time.Millisecond
 
-// backlogEvery is how often the leader looks whether compaction is behind. It is well below background.Lease.
+// backlogEvery is how often the leader checks whether compaction is behind. It is well below background.Lease, so that
+// limits on publishers are renewed before they expire.
 const backlogEvery = 250 * time.Millisecond
 
 var errNotLeader = errors.New("this node no longer leads")
@@ -32,12 +33,12 @@ type Cleaning struct {
 	KeysMax        int
 	HasManyAborted func() bool
 
-	mu      sync.Mutex // held during passes
-	cleaner cleaner.Cleaner
-	term    uint64    // Guarded by mu. What the cleaner has found is valid only in this term.
-	failed  bool      // Guarded by mu. The last step did, so slowing publishers would not help.
-	looked  time.Time // Guarded by mu. At the backlog.
-	segment uint64    // Guarded by mu. The active one, when the cleaner last looked for new topics.
+	mu         sync.Mutex // held during passes
+	cleaner    cleaner.Cleaner
+	term       uint64    // Guarded by mu. What the cleaner has found is valid only in this term.
+	failed     bool      // Guarded by mu. The last step failed, so throttling publishers would not help.
+	reportedAt time.Time // Guarded by mu. When the backlog was last reported.
+	segment    uint64    // Guarded by mu. The active segment at the last search for new topics.
 }
 
 // Run compacts at intervals, and at once while it is behind, until ctx ends.
@@ -50,17 +51,19 @@ func (c *Cleaning) Run(ctx context.Context) {
 			continue
 		}
 		if err := c.compact(ctx, false); err != nil && ctx.Err() == nil {
-			c.Merger.Logger.Warn("a topic was not compacted; it is tried again", "error", err)
+			c.Merger.Logger.Warn("a topic was not compacted; retrying", "error", err)
 		}
 	}
 }
 
-// isBehind is reportLocked between steps. If the eraser compacts, that reports by itself.
+// isBehind calls reportLocked between steps. It does not wait for the lock: if the eraser is compacting, its pass
+// reports the backlog.
 func (c *Cleaning) isBehind() bool {
 	if !c.Merger.Node.Leader().Get().Ready || !c.mu.TryLock() {
 		return false
 	}
 	defer c.mu.Unlock()
+
 	if segment := c.View().Segment(); segment != c.segment {
 		c.segment = segment
 		c.prepareLocked().Refresh()
@@ -70,11 +73,11 @@ func (c *Cleaning) isBehind() bool {
 
 // reportLocked tells the scheduler about the backlog, and reports whether the next step should begin at once.
 func (c *Cleaning) reportLocked() bool {
-	if time.Since(c.looked) < backlogEvery {
+	if time.Since(c.reportedAt) < backlogEvery {
 		return false
 	}
 
-	c.looked = time.Now()
+	c.reportedAt = time.Now()
 	log := c.Merger.Log
 	behind, limits := c.cleaner.Backlog(max(log.SegmentBytes(), storage.SegmentBytesEarly))
 	if behind || c.cleaner.Overdue() {
@@ -91,38 +94,46 @@ func (c *Cleaning) reportLocked() bool {
 }
 
 // compact makes the passes and merges that are due, as long as this node leads.
-func (g *Cleaning) compact(ctx context.Context, unpaced bool) (err error) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+func (c *Cleaning) compact(ctx context.Context, unpaced bool) (err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 
-	c := g.prepareLocked()
-	c.Unpaced = unpaced
-	for more := true; more && err == nil && g.leads(); {
-		more, err = c.Step(ctx)
-		g.failed = err != nil
+	worker := c.prepareLocked()
+	worker.Unpaced = unpaced
+	for more := true; more && err == nil && c.leads(); {
+		more, err = worker.Step(ctx)
+		c.failed = err != nil
 	}
 
-	if !g.leads() {
-		return nil
+	if !c.leads() {
+		return nil // errors are expected after a loss of leadership
 	}
 	return err
 }
 
 // prepareLocked returns the cleaner for this term.
-func (g *Cleaning) prepareLocked() *cleaner.Cleaner {
-	c, task := &g.cleaner, g.Merger.Log.Scheduler().Task(nil)
-	c.Log = g.Merger.Log
-	c.View = g.View
-	c.NowMs = g.NowMs
-	c.Propose = g.propose
-	c.Merge = g.merge
-	c.KeysMax, c.Yield = g.KeysMax, func() { g.reportLocked(); task.Yield() }
-	c.HasManyAborted = g.HasManyAborted
-	if term := g.Merger.Node.Leader().Get().Term; term != g.term {
-		g.term, g.failed = term, false
-		c.Reset()
+func (c *Cleaning) prepareLocked() *cleaner.Cleaner {
+	worker := &c.cleaner
+	worker.Log = c.Merger.Log
+	worker.View = c.View
+	worker.NowMs = c.NowMs
+	worker.Propose = c.propose
+	worker.Merge = c.merge
+	worker.KeysMax = c.KeysMax
+	worker.HasManyAborted = c.HasManyAborted
+
+	task := c.Merger.Log.Scheduler().Task(nil)
+	worker.Yield = func() {
+		c.reportLocked()
+		task.Yield()
 	}
-	return c
+
+	// Another leader may have compacted since the last term.
+	if term := c.Merger.Node.Leader().Get().Term; term != c.term {
+		c.term, c.failed = term, false
+		worker.Reset()
+	}
+	return worker
 }
 
 func (c *Cleaning) leads() bool {

@@ -1,5 +1,10 @@
-// Package retention bounds what a node keeps: it starts new segments (Rotator), applies the limits of topics
-// (Retention), and trims the raft log when segments are sealed (LogTrimmer).
+// Package retention bounds what a node keeps on its disk:
+//
+//   - Rotator starts new segments, and Merger merges and deletes old ones.
+//   - Retention applies the limits of topics, and Cleaning compacts topics by key.
+//   - LogTrimmer trims the raft log when segments are sealed.
+//   - Reclaimer frees space at once when a disk is nearly full.
+//   - Eraser removes the bytes of deleted records within a deadline.
 //
 // What all nodes must do at the same entry is proposed by the leader. Each node trims its raft log by itself.
 package retention

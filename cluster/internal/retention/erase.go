@@ -17,31 +17,31 @@ import (
 )
 
 const (
-	eraseEvery = 500 * time.Millisecond // between two looks at what is to be erased
+	eraseEvery = 500 * time.Millisecond // interval for checking what must be erased
 	eraseRetry = 10 * time.Second       // after a round has failed
 
-	// eraseRotations is how many segments follow the one that ends when a round begins. Then that one may be rewritten,
-	// and the raft log may lose its entries.
+	// eraseRotations is how many more segments are sealed after the one that a round ends. Only then may that segment be
+	// rewritten, and its entries be deleted from the raft log.
 	eraseRotations = 2
 
-	erasePacedPart   = 32 // of Eraser.Within, in which a round yields to the foreground
-	eraseArchivePart = 4  // and in which it waits for the archive
+	erasePacedDivisor   = 32 // a round yields to publishers for 1/32 of Eraser.Within
+	eraseArchiveDivisor = 4  // a round waits for the archive for 1/4 of Eraser.Within
 )
 
 // Eraser takes deleted and expired records off the disks, in rounds (docs/decisions/0452). The leader begins a round,
 // and proposes its merges. Every node then deletes its raft log up to there, and finds out when it is done.
 type Eraser struct {
-	Within       time.Duration // since a deletion; 0 = rounds begin only on request
+	Within       time.Duration // deadline after a deletion; with 0, rounds begin only on request
 	Retention    *Retention
 	Cleaning     *Cleaning
 	Rotator      *Rotator
 	Trimmer      *LogTrimmer
-	DeleteUnused func() bool                                 // segment.Installer.DeleteUnused
+	DeleteUnused func() bool                                 // segmentsync.Installer.DeleteUnused
 	Submit       func(ctx context.Context, cmd []byte) error // to whichever node leads
 
 	mu      sync.Mutex
 	erased  uint64 // Guarded by mu. The entry that began the last round that this node has completed.
-	sinceMs int64  // Guarded by mu. The first deletion in the rounds after it.
+	sinceMs int64  // Guarded by mu. Time of the oldest deletion in the rounds after it.
 	problem error  // Guarded by mu. Why the round of this leader does not end.
 }
 
@@ -73,12 +73,12 @@ func (e *Eraser) ageOf(deletedMs int64) time.Duration {
 // Late reports whether this node has not completed the last round, and cannot wait for the archive any longer.
 func (e *Eraser) Late() bool {
 	round := e.Retention.View().Erasure()
-	patience := followerEraseTime
-	if !round.Compact { // nobody has asked for it
-		patience = max(patience, e.Within/eraseArchivePart)
+	waitMax := followerEraseTime
+	if !round.Compact { // only a round that an admin has requested compacts
+		waitMax = max(waitMax, e.Within/eraseArchiveDivisor)
 	}
 	erased, _, _ := e.Status()
-	return erased < round.Index && e.Retention.Clock.NowMs()-round.AtMs >= patience.Milliseconds()
+	return erased < round.Index && e.Retention.Clock.NowMs()-round.AtMs >= waitMax.Milliseconds()
 }
 
 // Room says why the disk has no room for a round, which needs a file of the raft log and new segments, or returns nil.
@@ -97,7 +97,8 @@ func (e *Eraser) begin(ctx context.Context) error {
 	return e.Submit(ctx, state.Encode(&state.BeginErase{}))
 }
 
-// Run does this node's part of the rounds until ctx ends.
+// Run does this node's part of each round, until ctx ends. It deletes the raft log up to the round's entry, and records
+// the round as erased once no file on this node holds the deleted records.
 func (e *Eraser) Run(ctx context.Context) {
 	for range tick.Every(ctx, eraseEvery) {
 		round := e.Retention.View().Erasure()
@@ -107,23 +108,33 @@ func (e *Eraser) Run(ctx context.Context) {
 			continue
 		}
 
-		late := e.Within > 0 && e.ageOf(round.AtMs) >= e.Within/2               // a round for a new key has no deletion
-		if round.Compact || late || age >= e.Within/2+e.Within/erasePacedPart { // somebody has asked, or time is short
+		// Work at full speed if an admin has requested the round, or time is short. A round normally begins when half
+		// of Within has passed. A round for a new key has no deletion, so its own age counts.
+		roundIsOld := e.Within > 0 && e.ageOf(round.AtMs) >= e.Within/2
+		deletionIsOld := age >= e.Within/2+e.Within/erasePacedDivisor
+		if round.Compact || roundIsOld || deletionIsOld {
 			e.Retention.Log.Scheduler().Hurry()
 		}
 
-		ignore := func(node string) bool { // behind a slow link a standby may never catch up
+		// A standby behind a slow link may never catch up, so the log is kept for it only briefly.
+		ignore := func(node string) bool {
 			return e.Retention.View().IsStandby(node) && e.Retention.Clock.NowMs()-round.AtMs > standbyEraseTime.Milliseconds()
 		}
-		switch deleted, gone := e.Trimmer.trimErased(round.Index, e.Late(), ignore); {
+
+		deleted, gone := e.Trimmer.trimErased(round.Index, e.Late(), ignore)
+		switch {
 		case !round.Done || !deleted:
-		case !gone: // the disk was too full to end the file when the round began
+		// The leader is still merging, or the entries are still needed.
+		case !gone:
+			// The entries share a file with later ones, because the disk was too full to end the file when the round
+			// began. If that lasts, a new round ends the file.
 			if tick.Pause(ctx, eraseRetry) && e.Retention.View().Erasure().Index == round.Index {
 				if _, gone = e.Trimmer.trimErased(round.Index, e.Late(), ignore); !gone {
-					_ = e.begin(ctx) // or the next time
+					_ = e.begin(ctx) // after an error, a later tick tries again
 				}
 			}
 		case !e.Retention.Log.Rekey(round.Segment) && e.Retention.Log.FollowsLayout(round.Segment) && e.DeleteUnused():
+			// No segment has an old key, all merges are done here, and no fetched copy is left.
 			e.mu.Lock()
 			e.erased = round.Index
 			e.sinceMs = 0
@@ -132,8 +143,9 @@ func (e *Eraser) Run(ctx context.Context) {
 	}
 }
 
-// beginForKeys begins a round if the raft log has entries without the current encryption key. The round takes them
-// away, and seals the segment that has the same key. Storage rewrites sealed segments by itself.
+// beginForKeys begins a round if the raft log has entries that are not encrypted with the current key. The round
+// deletes these entries, and seals the active segment, which has the old key too. Storage rewrites sealed segments by
+// itself.
 func (e *Eraser) beginForKeys(ctx context.Context) {
 	keys := e.Retention.Log.Keys()
 	if len(keys.IDs()) == 0 {
@@ -144,10 +156,12 @@ func (e *Eraser) beginForKeys(ctx context.Context) {
 	if slices.ContainsFunc(e.Trimmer.RaftLog.KeysInUse(), func(id keyring.ID) bool { return id != keys.Current() }) {
 		last := e.Retention.View().Erasure().Index
 		err := e.begin(ctx)
-		for err == nil && e.Retention.View().Erasure().Index == last && tick.Pause(ctx, mergePoll) { // a follower is late
+
+		// A follower applies the command a little later. Wait for that, or the next tick would begin another round.
+		for err == nil && e.Retention.View().Erasure().Index == last && tick.Pause(ctx, mergePoll) {
 		}
 		if err != nil && ctx.Err() == nil {
-			e.Retention.Logger.Warn("data with an old encryption key is not rewritten yet; it is tried again", "error", err)
+			e.Retention.Logger.Warn("data with an old encryption key is not rewritten yet; retrying", "error", err)
 			tick.Pause(ctx, eraseRetry)
 		}
 	}
@@ -169,7 +183,7 @@ func (e *Eraser) Lead(ctx context.Context) {
 
 		e.setProblem(err)
 		if err != nil && ctx.Err() == nil {
-			e.Retention.Logger.Warn("deleted records were not erased; it is tried again", "error", err)
+			e.Retention.Logger.Warn("deleted records were not erased; retrying", "error", err)
 			tick.Pause(ctx, eraseRetry)
 		}
 	}
@@ -184,14 +198,18 @@ func (e *Eraser) setProblem(err error) {
 	}
 }
 
-// erase proposes the rest of a round. A segment that fails does not stop the others.
+// erase carries out the leader's part of a round: it rewrites every segment that holds unreadable records, and then
+// proposes the end of the round. It can be repeated, so a new leader continues the round.
 func (e *Eraser) erase(ctx context.Context, round *state.Erasure) error {
 	log := e.Retention.Log
 	view := e.Retention.View
+
+	// The newest segments cannot be rewritten, so push the round's last segment back.
 	for ctx.Err() == nil && view().Segment() <= round.Segment+eraseRotations {
 		if err := e.Room(); err != nil {
 			return err
-		} else if err := e.Rotator.Rotate(ctx); err != nil {
+		}
+		if err := e.Rotator.Rotate(ctx); err != nil {
 			return err
 		}
 	}
@@ -212,6 +230,7 @@ func (e *Eraser) erase(ctx context.Context, round *state.Erasure) error {
 			return m, err
 		}, ctx.Err)
 
+		// Skip a segment that fails, so that the others are still erased. The round then stays open.
 		errs = append(errs, err)
 		if err != nil {
 			next = max(next, from+1)

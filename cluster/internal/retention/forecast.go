@@ -32,7 +32,8 @@ type sample struct {
 	atMs int64
 }
 
-// Expiring returns the forecast for this moment. Call it about every 10 s, or more often.
+// Expiring returns a function that predicts whether an extent will soon be deleted, so that merges do not rewrite it in
+// vain. A wrong prediction only delays a merge. Call Expiring at least about every 10 s.
 func (f *Forecast) Expiring() storage.Expiring {
 	view := f.View()
 	nowMs := f.NowMs()
@@ -41,6 +42,7 @@ func (f *Forecast) Expiring() storage.Expiring {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
+	// With two samples, growth is always measured over at least sampleMs.
 	if f.newer.view == nil || nowMs-f.newer.atMs >= sampleMs {
 		f.older = f.newer
 		f.newer = sample{view, nowMs}
@@ -54,14 +56,17 @@ func (f *Forecast) Expiring() storage.Expiring {
 			return false
 		}
 
-		later := float64(p.Next - e.Next) // records after the extent
+		// Count the records after the extent, including those expected within forecastMs.
+		later := float64(p.Next - e.Next)
 		if before.view != nil {
 			later += float64(p.Next-before.view.NextOffset(p.ID)) * forecastMs / float64(nowMs-before.atMs)
 		}
 
-		return t.Spec.Compact && compacting && e.Bytes >= shrinkingBytesMin ||
-			t.Spec.MaxAge > 0 && e.LastMs < view.ExpiryMs(nowMs, t.Spec.MaxAge-forecastMs*time.Millisecond) ||
-			t.Spec.MaxRecords > 0 && later >= float64(t.Spec.MaxRecords) ||
-			t.Spec.MaxBytes > 0 && later*float64(e.Bytes)/float64(e.Next-e.Base) >= float64(t.Spec.MaxBytes)
+		// The limit on bytes assumes that later records are as large as those of the extent.
+		shrinks := t.Spec.Compact && compacting && e.Bytes >= shrinkingBytesMin
+		tooOld := t.Spec.MaxAge > 0 && e.LastMs < view.ExpiryMs(nowMs, t.Spec.MaxAge-forecastMs*time.Millisecond)
+		tooMany := t.Spec.MaxRecords > 0 && later >= float64(t.Spec.MaxRecords)
+		tooLarge := t.Spec.MaxBytes > 0 && later*float64(e.Bytes)/float64(e.Next-e.Base) >= float64(t.Spec.MaxBytes)
+		return shrinks || tooOld || tooMany || tooLarge
 	}
 }

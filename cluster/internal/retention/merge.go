@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	mergeRetry = 10 * time.Second // between two plans if nothing happens
+	mergeRetry = 10 * time.Second // interval for planning if nothing wakes the merger
 
 	// Sorting only makes reads faster, so it waits while the foreground is busy, but not longer than sortDelayMax.
 	busyBytesPerSecond = 4 << 20
@@ -30,46 +30,52 @@ type Merger struct {
 	Node         *raftnode.Node
 	View         func() *state.View
 	Propose      ProposeFunc
-	AppliedBytes func() uint64           // of all entries so far
+	AppliedBytes func() uint64           // total size of the entries applied so far
 	Expiring     func() storage.Expiring // Forecast.Expiring
 	Logger       *slog.Logger
 
-	once     sync.Once
-	planning chan struct{} // cap 1. Full from a plan until its command is applied: each merge takes the next number.
+	once sync.Once
+
+	// planning is a lock that is held from planning a merge until its command is applied. Each merge takes the next
+	// generation number, so two plans made at once would collide.
+	planning chan struct{}
 }
 
-// Run proposes merges until ctx ends.
+// Run proposes merges while this node leads, until ctx ends. Merges that free space come first. If there is none, it
+// sorts a segment by topic.
 func (m *Merger) Run(ctx context.Context) {
-	var unsorted time.Time // since when a sort waits; zero = none does
+	var sortPendingSince time.Time // when a sort first became possible; zero if none is pending
 	for ctx.Err() == nil {
 		leader, changed := m.Node.Leader().Watch()
-		again := mergeRetry
+		pause := mergeRetry
 		if leader.Ready {
 			proposed, err := m.Step(ctx)
 			if err == nil && !proposed {
-				switch merge, waited := m.Log.PlanSort(m.Expiring()), time.Since(unsorted); {
+				// A sort waits at least a second, and up to sortDelayMax while publishers are busy.
+				switch merge, waited := m.Log.PlanSort(m.Expiring()), time.Since(sortPendingSince); {
 				case merge == nil:
-					unsorted = time.Time{}
-				case unsorted.IsZero():
-					unsorted = time.Now()
-					again = time.Second
+					sortPendingSince = time.Time{}
+				case sortPendingSince.IsZero():
+					sortPendingSince = time.Now()
+					pause = time.Second
 				case waited < time.Second || waited < sortDelayMax && m.Log.Scheduler().Rate() >= busyBytesPerSecond:
-					again = time.Second
+					pause = time.Second
 				default:
-					unsorted = time.Time{}
+					// Plan again under the lock, because the layout may have changed.
+					sortPendingSince = time.Time{}
 					_, err = m.propose(ctx, always(func() *plan.Merge { return m.Log.PlanSort(m.Expiring()) }))
 				}
 			}
 
 			if err != nil && ctx.Err() == nil {
-				m.Logger.Warn("a merge was not proposed; it is tried again", "error", err)
+				m.Logger.Warn("a merge was not proposed; retrying", "error", err)
 			}
 		}
 
 		select {
 		case <-m.Log.CompactionSignal():
 		case <-changed:
-		case <-time.After(again):
+		case <-time.After(pause):
 		case <-ctx.Done():
 		}
 	}
@@ -81,16 +87,16 @@ func (m *Merger) Step(ctx context.Context) (bool, error) {
 	return merge != nil, err
 }
 
-// planner plans a merge on the current layout; nil = there is nothing to do. With storage.ErrTryLater it must wait for
-// another merge.
+// planner plans a merge on the current layout, or returns nil if there is nothing to do. It returns storage.ErrTryLater
+// if another merge must finish first.
 type planner func() (*plan.Merge, error)
 
 func always(next func() *plan.Merge) planner {
 	return func() (*plan.Merge, error) { return next(), nil }
 }
 
-// propose plans a merge and proposes it. It returns storage.ErrTryLater if another merge was first after all: one whose
-// outcome was unknown.
+// propose plans a merge and proposes it. It returns storage.ErrTryLater if another merge has taken its generation
+// number. Despite the lock, an earlier proposal with an unknown outcome can do that.
 func (m *Merger) propose(ctx context.Context, next planner) (*plan.Merge, error) {
 	m.once.Do(func() { m.planning = make(chan struct{}, 1) })
 	select {
@@ -115,12 +121,12 @@ func (m *Merger) propose(ctx context.Context, next planner) (*plan.Merge, error)
 	return merge, errors.New(r.Text)
 }
 
-// rewrite is propose that waits for its turn, and until this node has carried the merge out. It calls waiting now and
-// then, which may end it with an error.
+// rewrite is like propose, but retries after storage.ErrTryLater, and waits until this node has carried out the merge.
+// It calls waiting at each poll, and gives up if that returns an error.
 func (m *Merger) rewrite(ctx context.Context, next planner, waiting func() error) error {
 	var merge *plan.Merge
 	for {
-		err, done := waiting(), false
+		err := waiting()
 		if err == nil && merge == nil {
 			if merge, err = m.propose(ctx, next); errors.Is(err, storage.ErrTryLater) {
 				merge, err = nil, nil
@@ -129,6 +135,7 @@ func (m *Merger) rewrite(ctx context.Context, next planner, waiting func() error
 			}
 		}
 
+		done := false
 		if err == nil && merge != nil {
 			done, err = m.Log.Merged(merge.Output)
 		}

@@ -13,10 +13,10 @@ import (
 )
 
 const (
-	reclaimEvery     = 250 * time.Millisecond // between two looks at the disk
-	reclaimBusyEvery = 10 * time.Millisecond  // the same while space is being freed
-	reclaimWaitMax   = 10 * time.Second       // how long publishes wait for that
-	leaderWait       = 50 * time.Millisecond  // a few looks, so that the leader has tried everything
+	reclaimEvery     = 250 * time.Millisecond // interval for checking the disk
+	reclaimBusyEvery = 10 * time.Millisecond  // the interval while space is being freed
+	reclaimWaitMax   = 10 * time.Second       // how long publishes wait for space
+	leaderWait       = 50 * time.Millisecond  // a leader's disk is full after this long without progress
 	followerWait     = 3 * time.Second        // how long a follower gives the leader to free its disk
 	reclaimBytesMin  = 256 << 10              // less is not worth waiting for
 )
@@ -40,8 +40,8 @@ type Reclaimer struct {
 
 	full atomic.Bool
 
-	mu     sync.Mutex
-	looked chan struct{} // Guarded by mu. Closed after the next look; nil = nobody waits.
+	mu      sync.Mutex
+	checked chan struct{} // Guarded by mu. Closed after the next check; nil if nobody waits.
 }
 
 // Space returns the free disk space for publishes: as last measured, less what was written since and what is queued.
@@ -67,85 +67,95 @@ func (r *Reclaimer) AwaitSpace() storage.Space {
 		}
 
 		select {
-		case <-r.nextLook():
+		case <-r.nextCheck():
 		case <-late:
 			return s
 		}
 	}
 }
 
-func (r *Reclaimer) nextLook() <-chan struct{} {
+func (r *Reclaimer) nextCheck() <-chan struct{} {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.looked == nil {
-		r.looked = make(chan struct{})
+	if r.checked == nil {
+		r.checked = make(chan struct{})
 	}
-	return r.looked
+	return r.checked
 }
 
 // Run watches the disks until ctx ends.
 func (r *Reclaimer) Run(ctx context.Context) {
-	defer r.endLook()
+	defer r.endCheck()
 	defer r.full.Store(true) // nobody frees space any more
 
 	r.roomAt = time.Now()
 	r.busyAt = time.Now()
-	for next := time.Duration(0); tick.Pause(ctx, next); r.endLook() {
+	for next := time.Duration(0); tick.Pause(ctx, next); r.endCheck() {
 		next = reclaimEvery
 		busy, err := r.reclaim(ctx)
 		if err != nil && ctx.Err() == nil {
-			r.Merger.Logger.Debug("disk space was not freed; it is tried again", "error", err)
+			r.Merger.Logger.Debug("disk space was not freed; retrying", "error", err)
 		}
-		r.judge(busy)
+		r.updateFull(busy)
 		if (busy || r.Space().Full()) && !r.full.Load() {
 			next = reclaimBusyEvery
 		}
 	}
 }
 
-func (r *Reclaimer) endLook() {
+func (r *Reclaimer) endCheck() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.looked != nil {
-		close(r.looked)
-		r.looked = nil
+	if r.checked != nil {
+		close(r.checked)
+		r.checked = nil
 	}
 }
 
 // reclaim takes the next step if a disk is short of space, and reports whether more space may become free.
 func (r *Reclaimer) reclaim(ctx context.Context) (busy bool, err error) {
-	log, own, others := r.Merger.Log, r.Space(), r.Others()
+	log := r.Merger.Log
+	own := r.Space()
+	others := r.Others()
 	r.Rotator.Segment.Limit(others.SegmentBytes)
 	if !own.Short() && !others.Short {
 		return false, nil
 	}
 
 	log.Scheduler().Hurry()
+
+	// The raft log is normally trimmed after a seal, but a full disk seals nothing.
 	if h, ok := log.Head(); ok && own.Short() {
-		r.Trimmer.Trim(h) // a full disk seals no segments
+		r.Trimmer.Trim(h)
 	} else if others.Full {
-		r.Trimmer.TrimAll() // that node may have no room for the entries that it lacks, but for the segments
+		// The full node may have no room for the entries that it lacks. Without them it gets segments, which may fit.
+		r.Trimmer.TrimAll()
 	}
 
+	// Queued commands count as progress, because Space has reserved room for them.
 	busy = r.Queued() >= reclaimBytesMin && log.Stuck() == nil || log.Freeing() || r.Offloading()
 	if !r.Merger.Node.Leader().Get().Ready {
-		return busy, nil
+		return busy, nil // the remaining steps need commands
 	}
 
+	// Retention runs ahead of its interval, but only if enough has been written since the last time.
 	if applied := r.Merger.AppliedBytes(); applied-r.retained >= reclaimBytesMin {
 		err = r.Retention.Apply(ctx)
 		busy = true
 		r.retained = r.Merger.AppliedBytes()
 	}
 
-	worth := uint64(r.Rotator.Segment.Full())
+	// Deleted records in the newest segments can be freed only after a rotation. That is worth it for a whole segment of
+	// them, or for much less if a disk is already full.
+	deadBytesMin := uint64(r.Rotator.Segment.Full())
 	if own.Full() || others.Full {
-		worth /= 16
+		deadBytesMin /= 16
 	}
 
 	if m, failed := r.Merger.propose(ctx, always(log.PlanShort)); m != nil {
 		return true, errors.Join(err, failed)
-	} else if !busy && log.Stuck() == nil && (log.NewestDeadBytes() >= worth || r.isNeeded(others.Refused)) {
+	}
+	if !busy && log.Stuck() == nil && (log.NewestDeadBytes() >= deadBytesMin || r.isNeeded(others.Refused)) {
 		return true, errors.Join(err, r.Rotator.Rotate(ctx))
 	}
 	return busy, err
@@ -158,18 +168,20 @@ func (r *Reclaimer) isNeeded(entry uint64) bool {
 	return entry > 0 && entry >= h.From && entry <= r.Merger.Node.CommitIndex()
 }
 
-// judge decides whether the disk is full, and logs when that changes.
-func (r *Reclaimer) judge(busy bool) {
+// updateFull decides whether the disk counts as full, and logs when that changes. A disk below its guard is full once
+// freeing has stopped making progress, or after reclaimWaitMax. busy says that space is still being freed.
+func (r *Reclaimer) updateFull(busy bool) {
 	if r.Space().Short() {
-		r.Merger.Log.Measure()
+		r.Merger.Log.Measure() // the estimate does not include space that was just freed
 	}
 
 	s := r.Space()
 	now := time.Now()
-	patience := leaderWait
+	waitMax := leaderWait
 	if !r.Merger.Node.IsLeader() {
-		patience = followerWait
+		waitMax = followerWait // a follower depends on the leader's commands
 	}
+
 	if !s.Full() {
 		r.roomAt = now
 	}
@@ -181,7 +193,7 @@ func (r *Reclaimer) judge(busy bool) {
 	case was && !s.Full():
 		r.full.Store(false)
 		r.Merger.Logger.Info("the disk is above its guard again", "free_bytes", s.Free, "guard_bytes", s.Guard)
-	case !was && (now.Sub(r.busyAt) > patience || now.Sub(r.roomAt) > reclaimWaitMax):
+	case !was && (now.Sub(r.busyAt) > waitMax || now.Sub(r.roomAt) > reclaimWaitMax):
 		r.full.Store(true)
 		r.Merger.Logger.Error("the disk is below its guard: publishes are refused", "free_bytes", s.Free, "guard_bytes",
 			s.Guard, "total_bytes", s.Total)

@@ -33,7 +33,7 @@ type Retention struct {
 func (r *Retention) Run(ctx context.Context) {
 	for range tick.Every(ctx, r.Interval) {
 		if err := r.Apply(ctx); err != nil {
-			r.Logger.Warn("retention", "error", err)
+			r.Logger.Warn("applying retention failed", "error", err)
 		}
 		if err := r.Reserve.Refill(r.Log.Space()); err != nil {
 			r.Logger.Warn("a full disk may end this node", "error", err)
@@ -48,6 +48,7 @@ func (r *Retention) Apply(ctx context.Context) error {
 		return nil
 	}
 
+	// Many partitions share one command. raise collects their offsets, and proposes whenever a command is full.
 	var errs []error
 	var lows []state.LowOffset
 	propose := func() {
@@ -69,6 +70,7 @@ func (r *Retention) Apply(ctx context.Context) error {
 		}
 	}
 
+	// A queue drops everything before the first record that it still needs.
 	view := r.View()
 	for _, q := range view.Queues() {
 		for _, id := range q.Partitions {
@@ -90,7 +92,9 @@ func (r *Retention) Apply(ctx context.Context) error {
 				errs = append(errs, fmt.Errorf("topic %s: %w", t.Name, err))
 				continue
 			}
-			raise(&p, min(low, view.Stable(id))) // no reader has had a chance to get the rest
+
+			// Keep the records from the first open transaction on: no reader has had a chance to get them.
+			raise(&p, min(low, view.Stable(id)))
 		}
 
 		return ctx.Err() == nil
@@ -100,7 +104,7 @@ func (r *Retention) Apply(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// lowOffset returns the first offset that a topic's limits keep.
+// lowOffset returns the first offset that a topic's limits keep. The strictest limit wins.
 func (r *Retention) lowOffset(view *state.View, spec *state.Spec, p *state.Partition, nowMs int64) (low topic.Offset,
 	err error) {
 	if p.Low == p.Next {

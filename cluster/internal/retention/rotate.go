@@ -18,27 +18,27 @@ type ProposeFunc func(ctx context.Context, cmd []byte) (state.Result, uint64, er
 // ActiveSegment knows the size and the age of the active segment. The state machine updates it, and the Rotator reads
 // it.
 type ActiveSegment struct {
-	most   int64         // bytes with which the segment is full on this node
-	signal chan struct{} // cap 1: the first entry has come, the segment may end early, or it is full
+	ownLimit int64         // this node's own limit for the size of a segment
+	signal   chan struct{} // cap 1: the first entry has come, the segment may end early, or it is full
 
 	mu    sync.Mutex
-	full  int64     // Guarded by mu. The least of all nodes.
-	bytes int64     // Guarded by mu. Of the segment's entries.
+	full  int64     // Guarded by mu. The smallest limit of all nodes.
+	bytes int64     // Guarded by mu. The size of the segment's entries.
 	since time.Time // Guarded by mu. When the first of them came.
 }
 
 // NewActiveSegment makes an empty segment that is full with the given size.
 func NewActiveSegment(full int64) *ActiveSegment {
-	return &ActiveSegment{most: full, full: full, signal: make(chan struct{}, 1)}
+	return &ActiveSegment{ownLimit: full, full: full, signal: make(chan struct{}, 1)}
 }
 
 // Limit sets the smallest size of segments that another node has asked for; 0 = none has.
 func (s *ActiveSegment) Limit(bytes int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.full = s.most
+	s.full = s.ownLimit
 	if bytes > 0 {
-		s.full = min(s.most, max(bytes, storage.SegmentBytesMin))
+		s.full = min(s.ownLimit, max(bytes, storage.SegmentBytesMin))
 	}
 }
 
@@ -53,11 +53,13 @@ func (s *ActiveSegment) Full() int64 {
 func (s *ActiveSegment) Add(bytes int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	first := s.bytes == 0
 	small := s.bytes < storage.SegmentBytesEarly
 	if first {
 		s.since = time.Now()
 	}
+
 	s.bytes += int64(bytes)
 	if first || s.bytes >= s.full || small && s.bytes >= storage.SegmentBytesEarly {
 		tick.Wake(s.signal)
@@ -78,10 +80,13 @@ func (s *ActiveSegment) Empty() bool {
 	return s.bytes == 0
 }
 
-// due says whether the segment must be rotated and, if not, when to look again; 0 = it is empty.
+// due reports whether the segment must be rotated now and, if not, when to check again. For an empty segment that time
+// is 0, because its first entry sends a signal.
 func (s *ActiveSegment) due(age time.Duration, endsEarly func(bytes int64) bool) (now bool, in time.Duration) {
 	s.mu.Lock()
-	bytes, full, open := s.bytes, s.full, time.Since(s.since)
+	bytes := s.bytes
+	full := s.full
+	open := time.Since(s.since)
 	s.mu.Unlock()
 
 	in = age - open
@@ -99,7 +104,7 @@ func (s *ActiveSegment) due(age time.Duration, endsEarly func(bytes int64) bool)
 
 const (
 	earlyAgeMin = 2 * time.Second // so that the fastest publishers get full segments, which cost less
-	earlyEvery  = time.Second     // between two looks whether a segment ends early
+	earlyEvery  = time.Second     // interval for checking whether a segment should end early
 )
 
 // rotateRetry is the time until a leader that could not rotate tries again.
@@ -132,9 +137,9 @@ func (r *Rotator) Run(ctx context.Context) {
 
 		now, in := r.Segment.due(r.Age, r.EndsEarly)
 		if now {
-			in = rotateRetry
+			in = rotateRetry // also on a follower, which may become the leader
 			if err := r.Rotate(ctx); err != nil {
-				r.Logger.Warn("the segment was not rotated; it is tried again", "error", err)
+				r.Logger.Warn("the segment was not rotated; retrying", "error", err)
 			}
 		}
 

@@ -16,12 +16,15 @@ import (
 // segments that one of them copies, and from the last entry that one of them has. So they can continue from the log,
 // whatever is published meanwhile. Within the same limits, every node keeps the entries that the archive lacks.
 const (
-	followerLogBytes    = 2 << 30          // of the log at most, but in any case the log of followerLogSegments
-	followerLogSegments = 8                //
-	followerLogDiskPart = 8                // and never more than this part of the disk
-	followerLogTime     = time.Minute      // since a follower got entries; later it may need segments
-	followerEraseTime   = 15 * time.Second // the same for entries with deleted records
-	standbyEraseTime    = 15 * time.Second // since a round of erasure began; later nothing is kept for a standby
+	// The log that is kept for others is limited to followerLogBytes or to followerLogSegments segments, whichever is
+	// more. It never takes more than an eighth of the disk.
+	followerLogBytes       = 2 << 30
+	followerLogSegments    = 8
+	followerLogDiskDivisor = 8
+
+	followerLogTime   = time.Minute      // nothing is kept for a follower that has got no entries for this long
+	followerEraseTime = 15 * time.Second // the same, for entries that must be erased
+	standbyEraseTime  = 15 * time.Second // how long a round of erasure keeps entries for a standby
 )
 
 // LogTrimmer deletes the raft log that sealed segments replace.
@@ -29,8 +32,8 @@ type LogTrimmer struct {
 	Log      *storage.Log
 	RaftLog  *raftlog.Log
 	Node     *raftnode.Node
-	Pin      *segmentsync.Pin    // of segments that other nodes copy
-	Progress *transport.Progress // of other nodes; nil = single node
+	Pin      *segmentsync.Pin    // protects the segments that other nodes copy
+	Progress *transport.Progress // nil on a single node
 
 	Unarchived func() uint64 // archiver.Archiver.FirstNeeded
 }
@@ -44,14 +47,15 @@ func (t *LogTrimmer) Trim(h storage.Head) {
 		t.TrimAll()
 		return
 	}
+
 	keep := t.keepForFollowers(plan.KeepLog(h.From, h.Point.Index, plan.LogWindow), followerLogTime, nobody)
-	most := min(max(followerLogBytes, followerLogSegments*t.Log.SegmentBytes()), int64(space.Total/followerLogDiskPart))
+	most := min(max(followerLogBytes, followerLogSegments*t.Log.SegmentBytes()), int64(space.Total/followerLogDiskDivisor))
 	t.deleteBefore(max(min(keep, t.Unarchived()), t.RaftLog.FirstWithin(most)))
 }
 
-// trimErased deletes the entries up to an index, as far as no node needs them that is catching up right now. Unless it
-// is late, it waits for the archive, too. It says whether they are deleted, and whether their files are gone. Nodes
-// that ignore selects do not count.
+// trimErased deletes the entries up to index, except those that a node needs which is catching up right now. Nodes that
+// ignore selects do not count. Unless late is set, it also keeps the entries that the archive lacks. It reports whether
+// the entries are deleted, and whether their files are gone too.
 func (t *LogTrimmer) trimErased(index uint64, late bool, ignore func(node string) bool) (deleted, gone bool) {
 	t.Pin.ReleaseIdle(followerEraseTime, ignore)
 	keep := t.keepForFollowers(index+1, followerEraseTime, ignore)
@@ -59,6 +63,7 @@ func (t *LogTrimmer) trimErased(index uint64, late bool, ignore func(node string
 		keep = min(keep, t.Unarchived())
 	}
 	t.deleteBefore(keep)
+
 	first, _, err := t.RaftLog.Bounds()
 	deleted = err == nil && (first == 0 || first > index)
 	return deleted, deleted && (first == 0 || t.RaftLog.FirstWithin(math.MaxInt64) > index)
@@ -73,16 +78,18 @@ func (t *LogTrimmer) deleteBefore(keep uint64) {
 	if !ok {
 		return
 	}
+
 	keep = min(keep, plan.KeepLog(h.From, h.Point.Index, 0))
 	if from, ok := t.Log.RepairLogStart(); ok {
 		keep = min(keep, max(from, 2)-1) // a damaged segment is filled again from here
 	}
+
 	t.Pin.Trim(keep)                 // before the entries go: raft would offer the same segments again and again
 	_ = t.RaftLog.DeleteBefore(keep) // the log is closed, or the error was reported and the process ends
 }
 
-// keepForFollowers lowers keep to the first entry that a node needs which copies segments, or which got entries within
-// the given time.
+// keepForFollowers lowers keep to the first entry that another node needs. It considers nodes that are copying
+// segments, and followers that have got entries within the given time.
 func (t *LogTrimmer) keepForFollowers(keep uint64, within time.Duration, ignore func(node string) bool) uint64 {
 	if first := t.Pin.FirstEntry(); first > 0 {
 		keep = min(keep, first)

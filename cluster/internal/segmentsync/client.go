@@ -23,7 +23,7 @@ type client struct {
 	out  []byte
 
 	asked, answered uint64 // IDs of the last request, and of the last answer that was read
-	next            part   // what the next answer is about, if one is to come
+	next            part   // the part that the next pending answer carries
 }
 
 // part is a place in a file of a segment.
@@ -39,11 +39,11 @@ const windowParts = 32
 // errDamaged says that a part arrived damaged; errMissing that the other node has no such segment.
 var (
 	errDamaged = errors.New("a piece of a segment arrived damaged")
-	errMissing = errors.New("the other node has not got it")
+	errMissing = errors.New("the other node cannot provide the file")
 )
 
-// ask asks for a part and for those that follow it, up to the size of the file; 0 = it is not known. It first drops the
-// answers to earlier requests.
+// ask requests a window of parts, beginning at from. size is the size of the file; with 0, only one part is requested.
+// Answers to earlier requests are discarded first.
 func (c *client) ask(from part, size int64) error {
 	for c.answered < c.asked {
 		if _, err := c.receive(); err != nil {
@@ -76,9 +76,10 @@ func (c *client) receive() ([]byte, error) {
 	return c.in.Next()
 }
 
-// read reads a part of a file of this size; 0 = it is not known. After any error but errDamaged the link cannot be used
-// any more.
+// read returns the part of a file at offset, and checks its CRC. size is the size of the file, or 0 if it is not known.
+// After any error but errDamaged the link cannot be used any more.
 func (c *client) read(segment, file string, offset, size int64) (*protocol.SegmentData, error) {
+	// When a file is read in order, the part has usually been requested already, with an earlier window.
 	if want := (part{segment, file, offset}); c.answered == c.asked || c.next != want {
 		if err := c.ask(want, size); err != nil {
 			return nil, err
@@ -153,17 +154,21 @@ func (c *client) readFile(segment, file string, maxBytes uint64) (text []byte, e
 			return nil, fmt.Errorf("%w: its file %s has %d bytes", storage.ErrWrongSegment, file, m.Size)
 		}
 
-		if text = append(text, m.Data...); uint64(len(text)) == m.Size || len(m.Data) == 0 {
+		text = append(text, m.Data...)
+		if uint64(len(text)) == m.Size || len(m.Data) == 0 {
 			return text, nil
 		}
 	}
 }
 
-// fetch copies a segment. It continues an earlier fetch. If the part that is here came from a node with another layout
-// of the segment, fetch returns storage.ErrOtherSource, or with restart begins again.
+// fetch copies a segment, and resumes a partial copy if there is one. The files of a segment can differ between nodes.
+// If the partial copy does not fit this node's files, fetch begins again if restart is set, and otherwise returns
+// storage.ErrOtherSource.
 func (c *client) fetch(ctx context.Context, r *storage.Receiver, want storage.ListedSegment,
 	restart bool) (err error) {
 	defer func() { err = errors.Join(err, r.Close()) }()
+
+	// The segment's description comes first, because it tells the receiver which files to expect.
 	text, err := c.sealedFile(want.Name())
 	if err != nil {
 		return err
@@ -182,7 +187,9 @@ func (c *client) fetch(ctx context.Context, r *storage.Receiver, want storage.Li
 		if err != nil {
 			return err
 		}
-		if m.Size != uint64(size) || offset+int64(len(m.Data)) > size || len(m.Data) == 0 && offset < size {
+		overruns := offset+int64(len(m.Data)) > size
+		endsEarly := len(m.Data) == 0 && offset < size
+		if m.Size != uint64(size) || overruns || endsEarly {
 			return fmt.Errorf("%w: file %s has %d bytes, should have %d", storage.ErrWrongSegment, name, m.Size, size)
 		}
 		if err := r.Write(ctx, name, offset, m.Data); err != nil {

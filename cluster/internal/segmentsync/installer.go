@@ -35,18 +35,18 @@ type Options struct {
 	Dial   func(ctx context.Context, to raft.Server) (net.Conn, error)
 	Logger *slog.Logger
 
-	CompareEvery time.Duration        // between two comparisons of sealed segments with those of other nodes
+	CompareEvery time.Duration        // interval for comparing sealed segments with other nodes
 	Divergent    *prometheus.GaugeVec // segments that differ
 }
 
-// Installer brings this node up to date when it is too far behind the leader's raft log. raft sends a list of sealed
-// segments. raft stands still while it receives a snapshot, so the missing segments are fetched in the background, and
-// until they are here each attempt of the leader is refused at once (docs/internals/design.md section 8, rule 7). The attempt
-// that finds all of them makes the list ready, and the state machine installs it (Take).
+// Installer brings this node up to date when it is too far behind the leader's raft log. The leader's snapshot is a
+// list of sealed segments. raft stands still while it receives a snapshot, so the missing segments are fetched in the
+// background, and each attempt of the leader is refused until they are here (docs/internals/design.md section 8, rule
+// 7). The attempt that finds all of them makes the list ready, and the state machine installs it (Take).
 type Installer struct {
 	options Options
 
-	ctx  context.Context // of the fetch; it ends with Close
+	ctx  context.Context // bounds all fetches; it ends with Close
 	stop context.CancelCauseFunc
 	work sync.WaitGroup
 
@@ -56,7 +56,7 @@ type Installer struct {
 	wanted   *storage.Listing        // Guarded by mu. The newest list that is being fetched.
 	fetching bool                    // Guarded by mu. fetchLoop runs.
 	missing  []storage.ListedSegment // Guarded by mu. Segments of the list that are not here.
-	problem  error                   // Guarded by mu. Why the last attempt to fetch has failed; nil = it has not.
+	problem  error                   // Guarded by mu. The error of the last fetch, or nil.
 	ready    *storage.Listing        // Guarded by mu. All of it is here, and raft is about to restore from it.
 }
 
@@ -117,18 +117,20 @@ func (in *Installer) checkAhead(index uint64) error {
 	return nil
 }
 
-// offer makes a list of segments ready to be installed, or starts to fetch those that are missing.
-func (in *Installer) offer(li *storage.Listing) error {
-	if err := in.checkAhead(li.Point.Index); err != nil {
+// offer handles the leader's list of segments. If all of them are here, it makes the list ready for Take and returns
+// nil. Otherwise it starts fetching them and returns an error, so that raft goes on and the leader tries again.
+func (in *Installer) offer(listing *storage.Listing) error {
+	if err := in.checkAhead(listing.Point.Index); err != nil {
 		return err
 	}
 	if err := in.options.CheckInstall(); err != nil {
-		return fmt.Errorf("install up to entry %d: %w", li.Point.Index, err)
+		return fmt.Errorf("install up to entry %d: %w", listing.Point.Index, err)
 	}
 
+	// If the newest segment already ends at that entry, the leader repeats a finished install, and nothing is missing.
 	var missing []storage.ListedSegment
-	if h, _ := in.options.Log.Head(); h.Point.Index != li.Point.Index {
-		missing = in.options.Log.MissingSegments(li)
+	if h, _ := in.options.Log.Head(); h.Point.Index != listing.Point.Index {
+		missing = in.options.Log.MissingSegments(listing)
 	}
 
 	in.mu.Lock()
@@ -138,20 +140,21 @@ func (in *Installer) offer(li *storage.Listing) error {
 		return propose.ErrShutdown
 	}
 
+	// A running fetchLoop may still add or delete received segments, so an install also waits for its end.
 	in.missing = missing
 	if len(missing) == 0 && !in.fetching {
-		in.ready = li
+		in.ready = listing
 		return nil
 	}
 
-	in.wanted = li
+	in.wanted = listing
 	if !in.fetching {
 		in.fetching = true
 		in.work.Go(in.fetchLoop)
 	}
 
-	return fmt.Errorf("install up to entry %d: %w: %d of %d are to come", li.Point.Index, errFetching, len(missing),
-		len(li.Segments))
+	return fmt.Errorf("install up to entry %d: %w: %d of %d are to come", listing.Point.Index, errFetching, len(missing),
+		len(listing.Segments))
 }
 
 // Missing returns how much this node must fetch before it can follow the log, and what keeps it from doing so.
@@ -198,9 +201,9 @@ func (in *Installer) isReady(id string) bool {
 func (in *Installer) Take() *storage.Listing {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	li := in.ready
+	listing := in.ready
 	in.ready = nil
-	return li
+	return listing
 }
 
 // fetchLoop fetches the missing segments of the newest list. After an error it ends, and the leader's next attempt
@@ -208,17 +211,19 @@ func (in *Installer) Take() *storage.Listing {
 func (in *Installer) fetchLoop() {
 	for {
 		in.mu.Lock()
-		li := in.wanted
+		listing := in.wanted
 		in.mu.Unlock()
 
-		more, err := in.fetchNext(li)
+		more, err := in.fetchNext(listing)
 		if err != nil {
-			in.options.Logger.Warn("segments are not fetched; it is tried again", "error", err)
+			in.options.Logger.Warn("segments are not fetched; retrying", "error", err)
 		}
 
 		in.mu.Lock()
 		in.problem = err
-		if err != nil || !more && li == in.wanted {
+
+		// A list that has arrived meanwhile needs another round, even if the old one is complete.
+		if err != nil || !more && listing == in.wanted {
 			in.fetching = false
 			in.mu.Unlock()
 			return
@@ -230,17 +235,19 @@ func (in *Installer) fetchLoop() {
 // From a far node several segments are fetched at once. So the link is busy while one of them waits for round trips or
 // is read back, and the window of a single TCP connection is not the limit.
 const (
-	farDial     = 50 * time.Millisecond // to open a link, which takes three round trips
+	farDial     = 50 * time.Millisecond // a node is far if opening a link, three round trips, takes this long
 	farSegments = 4
 )
 
-// fetchNext fetches the first missing segments, and says whether there were any.
-func (in *Installer) fetchNext(li *storage.Listing) (bool, error) {
-	if err := in.options.Log.DeleteReceived(li); err != nil {
+// fetchNext fetches the first missing segment of a list, or several from a far node. It reports whether any was
+// missing.
+func (in *Installer) fetchNext(listing *storage.Listing) (bool, error) {
+	// Segments that were received for an earlier list, and are not in this one, only take space.
+	if err := in.options.Log.DeleteReceived(listing); err != nil {
 		return false, err
 	}
 
-	missing := in.options.Log.MissingSegments(li)
+	missing := in.options.Log.MissingSegments(listing)
 	in.mu.Lock()
 	in.missing = missing
 	in.mu.Unlock()
@@ -249,15 +256,17 @@ func (in *Installer) fetchNext(li *storage.Listing) (bool, error) {
 		return false, nil
 	}
 
-	in.options.TrimLog() // no node can need older entries of one that is this far behind
-	if err := in.options.Log.MakeRoom(li); err != nil {
+	// No other node needs old entries from a node that is this far behind, so they can make room.
+	in.options.TrimLog()
+	if err := in.options.Log.MakeRoom(listing); err != nil {
 		return false, fmt.Errorf("the disk cannot hold the segments of the cluster; enlarge it, or shorten retention: %w",
 			err)
 	}
 
 	in.options.Logger.Info("this node is too far behind the leader's log, or empty: segments are fetched",
-		"up_to", li.Point.Index,
+		"up_to", listing.Point.Index,
 		"segment", missing[0].Name(), "bytes", missing[0].Disk, "to_come", len(missing))
+
 	errs := make([]error, 1)
 	if in.far.Load() {
 		errs = make([]error, min(farSegments, len(missing)))
@@ -265,17 +274,18 @@ func (in *Installer) fetchNext(li *storage.Listing) (bool, error) {
 
 	var fetching sync.WaitGroup
 	for i := range errs {
-		fetching.Go(func() { errs[i] = in.fetch(missing[i], li) })
+		fetching.Go(func() { errs[i] = in.fetch(missing[i], listing) })
 	}
 
 	fetching.Wait()
 	return true, errors.Join(errs...)
 }
 
-// fetch copies a segment from the leader or, if that fails, from any other member. The first round continues the part
-// that is here, the second round begins again.
-func (in *Installer) fetch(want storage.ListedSegment, li *storage.Listing) error {
-	_, members, err := raftnode.ParseMembers(li.Point.Meta)
+// fetch copies a segment from the leader or, if that fails, from any other member. It first tries to resume a partial
+// copy from each of them, and only then starts from scratch.
+func (in *Installer) fetch(want storage.ListedSegment, listing *storage.Listing) error {
+	// The members come from the list, because this node's own configuration may be outdated or empty.
+	_, members, err := raftnode.ParseMembers(listing.Point.Meta)
 	if err != nil {
 		return err
 	}
@@ -296,12 +306,13 @@ func (in *Installer) fetch(want storage.ListedSegment, li *storage.Listing) erro
 				return nil
 			}
 
-			in.options.Logger.Warn("a segment did not come whole from a node; it is asked for again", "segment", want.Name(),
+			in.options.Logger.Warn("fetching a segment from a node failed; retrying", "segment", want.Name(),
 				"from", from.ID, "error", err)
 			errs = append(errs, fmt.Errorf("from %s: %w", from.ID, err))
 		}
 	}
 
+	// A missing key is something that the operator must fix, so it is reported alone.
 	if i := slices.IndexFunc(errs, func(err error) bool { return errors.Is(err, keyring.ErrNoKey) }); i >= 0 {
 		return errs[i]
 	}

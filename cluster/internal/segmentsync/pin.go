@@ -27,12 +27,12 @@ type Pin struct {
 	mu      sync.Mutex
 	storage *storage.Pin // Guarded by mu. nil = nobody copies.
 	offer   *offer       // Guarded by mu. nil = no list was offered since the pin began, or it was withdrawn.
-	first   uint64       // Guarded by mu. The end of the first list that was offered since; 0 = none was.
+	first   uint64       // Guarded by mu. The first raft entry that copying nodes need, or 0.
 	inUse   bool         // Guarded by mu. A node copies: the offer stays.
 	timer   *time.Timer  // Guarded by mu.
 	closed  bool         // Guarded by mu.
 
-	usedAt map[string]time.Time // Guarded by mu. Of the last request of each node.
+	usedAt map[string]time.Time // Guarded by mu. When each node last asked for a segment.
 }
 
 // offer is a snapshot that was offered to other nodes. It never changes.
@@ -53,22 +53,23 @@ func (p *Pin) open(newest *raft.SnapshotMeta) (*offer, error) {
 	switch {
 	case p.closed:
 		return nil, propose.ErrShutdown
-	case p.offer != nil && p.offer.meta.ID == newest.ID && !p.storage.Repaired():
+	case p.offer != nil && p.offer.meta.ID == newest.ID && !p.storage.Repaired(): // after a repair, offer a new list
 		return p.offer, nil
 	case p.storage == nil:
 		p.beginLocked()
 	}
 
+	// Take the new pin before releasing the old one, so that no segment is unprotected in between.
 	pin := p.log.Pin()
-	li, ok := pin.Listing()
-	if !ok || li.Point.Index != newest.Index {
+	listing, ok := pin.Listing()
+	if !ok || listing.Point.Index != newest.Index {
 		pin.Release()
 		return nil, fmt.Errorf("%w: %q", errOldSnapshot, newest.ID)
 	}
 
 	p.storage.Release()
 	p.storage = pin
-	p.offer = &offer{meta: *newest, stream: li.Append(nil)}
+	p.offer = &offer{meta: *newest, stream: listing.Append(nil)}
 	p.offer.meta.Size = int64(len(p.offer.stream))
 	if p.first == 0 {
 		p.first = newest.Index
@@ -131,7 +132,7 @@ func (p *Pin) close() {
 	p.closed = true
 }
 
-// current returns the offer from which a node copies; nil = none does.
+// current returns the offer that some node is copying, or nil.
 func (p *Pin) current() *offer {
 	p.mu.Lock()
 	defer p.mu.Unlock()

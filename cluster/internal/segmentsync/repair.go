@@ -13,7 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
-// Times between two attempts at a repair with which no node could help: the first, doubled up to the last.
+// While no node can help with a repair, the pause between attempts doubles from repairPause up to repairPauseMax.
 const (
 	repairPause    = 10 * time.Second
 	repairPauseMax = 5 * time.Minute
@@ -26,8 +26,8 @@ type Repairer struct {
 	install *Installer
 	log     *storage.Log
 
-	reported bool            // that no node can help now
-	differ   map[string]bool // segment and node that were reported to differ
+	reported bool            // the log already says that no node can help
+	differ   map[string]bool // the pairs of segment and node whose difference was logged
 }
 
 // NewRepairer makes a repairer that has the options of an installer. The installer must be able to fetch.
@@ -49,7 +49,7 @@ func (r *Repairer) Run(ctx context.Context) {
 	for {
 		select {
 		case <-timer.C:
-		case <-r.log.RepairSignal():
+		case <-r.log.RepairSignal(): // new damage: try at once, and report it anew
 			r.reported = false
 			pause = repairPause
 		case <-ctx.Done():
@@ -63,12 +63,13 @@ func (r *Repairer) Run(ctx context.Context) {
 			compared = time.Now()
 		}
 
-		in := r.options.CompareEvery - time.Since(compared)
-		if needed = r.needed(); needed {
-			in = min(in, pause)
+		// Sleep until the next comparison, or for the back-off if damage remains.
+		wait := r.options.CompareEvery - time.Since(compared)
+		if r.needed() {
+			wait = min(wait, pause)
 			pause = min(2*pause, repairPauseMax)
 		}
-		timer.Reset(max(in, 0))
+		timer.Reset(max(wait, 0))
 	}
 }
 
@@ -98,14 +99,17 @@ func (r *Repairer) round(ctx context.Context) {
 	var listings []*storage.Listing
 	var errs []error
 	for _, s := range r.options.sources(r.options.Node.Servers()) {
-		var li *storage.Listing
-		err := r.options.connect(ctx, s, func(c *client) (err error) { li, err = c.listing(); return err })
+		var listing *storage.Listing
+		err := r.options.connect(ctx, s, func(c *client) (err error) {
+			listing, err = c.listing()
+			return err
+		})
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", s.ID, err))
 			continue
 		}
-		sources = append(sources, source{s, li})
-		listings = append(listings, li)
+		sources = append(sources, source{s, listing})
+		listings = append(listings, listing)
 	}
 
 	if ctx.Err() != nil {
@@ -113,11 +117,14 @@ func (r *Repairer) round(ctx context.Context) {
 	}
 
 	disputed := r.compare(ctx, sources)
+
+	// Only if all members have answered is it certain that none of them has a segment.
 	if len(errs) == 0 {
 		r.log.NoteUnavailable(listings)
 	}
 
-	for _, inputs := range []bool{false, true} { // the output of a merge is better than its inputs
+	// Ask all members for the output of a merge first. Only then fall back on its inputs, which must be merged again.
+	for _, inputs := range []bool{false, true} {
 		for _, s := range sources {
 			if err := r.repairAllFrom(ctx, s, inputs, disputed); err != nil {
 				errs = append(errs, fmt.Errorf("%s: %w", s.ID, err))
@@ -127,7 +134,7 @@ func (r *Repairer) round(ctx context.Context) {
 
 	if r.needed() && r.log.CheckSegments() != nil && !r.reported && ctx.Err() == nil {
 		r.reported = true
-		r.options.Logger.Error("no node can repair the damage now; it is tried again", "every", repairPauseMax,
+		r.options.Logger.Error("no node can repair the damage now; retrying", "every", repairPauseMax,
 			"damage", r.log.CheckSegments(), "error", errors.Join(errs...))
 	}
 }
@@ -149,7 +156,8 @@ func (r *Repairer) repairAllFrom(ctx context.Context, s source, inputs bool, dis
 	return errors.Join(errs...)
 }
 
-// repairFrom makes a repair with the segments of a member.
+// repairFrom fetches the segments of one repair from a member, and swaps them in. disputed names the segments in which
+// other nodes differ from each other.
 func (r *Repairer) repairFrom(ctx context.Context, s source, repair *storage.Repair, disputed map[string]bool) error {
 	repair.SetRepairing(true)
 	defer repair.SetRepairing(false)
@@ -158,6 +166,8 @@ func (r *Repairer) repairFrom(ctx context.Context, s source, repair *storage.Rep
 	names := make([]string, len(want))
 	for i := range want {
 		names[i] = want[i].Name()
+
+		// Without a copy of its own to compare with, this node cannot tell which of the other nodes is right.
 		if _, err := r.log.Segment(names[i]); err != nil && disputed[names[i]] {
 			return fmt.Errorf("segment %s: %w: two other nodes have other batches in it, and this one has none",
 				names[i], storage.ErrSegmentsDiffer)
@@ -192,6 +202,7 @@ func (r *Repairer) repairFrom(ctx context.Context, s source, repair *storage.Rep
 // fetch copies the segments that a repair needs and that are not here yet.
 func (r *Repairer) fetch(ctx context.Context, from raft.Server, repair *storage.Repair) error {
 	return r.options.connect(ctx, from, func(c *client) error {
+		// Check the small descriptions first, so that nothing large is copied for a repair that cannot work.
 		var sealed [][]byte
 		for _, want := range repair.Want() {
 			text, err := c.sealedFile(want.Name())
@@ -218,8 +229,9 @@ func (r *Repairer) fetch(ctx context.Context, from raft.Server, repair *storage.
 	})
 }
 
-// compare reports segments that hold the same entries and other batches than on another node. It reads such a segment
-// of this node again; if it is damaged, it gets repaired. It returns the segments in which two other nodes differ.
+// compare logs segments that cover the same entries as on another node, but have different content. It returns the
+// segments in which two other nodes differ from each other. Intact copies are never replaced: a difference means a bug,
+// and a repair would destroy the evidence (docs/decisions/0095).
 func (r *Repairer) compare(ctx context.Context, sources []source) (disputed map[string]bool) {
 	own, _ := r.log.Listing()
 	differ := map[string]bool{}
@@ -227,12 +239,15 @@ func (r *Repairer) compare(ctx context.Context, sources []source) (disputed map[
 	for _, s := range sources {
 		for _, d := range own.Differences(s.listing) {
 			key := d.Segment + " " + string(s.ID)
-			differ[key], segments[d.Segment] = true, true
+			differ[key] = true
+			segments[d.Segment] = true
 			if r.differ[key] {
-				continue
+				continue // logged in an earlier round
 			}
 
 			agree := agreeing(own, sources, &d)
+
+			// Read the local copy again. If it turns out to be damaged, it gets repaired.
 			st, err := r.log.VerifySegment(ctx, d.Segment, storage.ScrubBytesPerSecondDefault)
 			r.options.Logger.Error("a segment differs from that of another node: one of them is wrong", "segment",
 				d.Segment, "state_differs", d.States, "digest", d.Own.String(), "node", s.ID, "its_digest",
@@ -243,7 +258,7 @@ func (r *Repairer) compare(ctx context.Context, sources []source) (disputed map[
 	}
 
 	r.differ = differ
-	if len(sources) > 0 {
+	if len(sources) > 0 { // without a comparison, a zero would claim that all is well
 		r.options.Divergent.WithLabelValues().Set(float64(len(segments)))
 	}
 

@@ -18,7 +18,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Server sends sealed segments to other nodes.
 type Server struct {
-	Pin *Pin // what other nodes copy now
+	Pin *Pin // protects the segments that other nodes are copying
 
 	log    *storage.Log
 	logger *slog.Logger
@@ -37,6 +37,8 @@ func (s *Server) Handle(node string, c net.Conn) {
 	in := protocol.NewFrameReader(c, protocol.SegmentFrameBytesMax)
 	buf := make([]byte, protocol.SegmentPartBytes)
 	var out []byte
+
+	// Network errors need no log line here: the other node reports them, and tries again.
 	for {
 		if err := c.SetDeadline(time.Now().Add(linkTimeout)); err != nil {
 			return
@@ -61,9 +63,9 @@ func (s *Server) Handle(node string, c net.Conn) {
 	}
 }
 
-// read reads the part of a file that was asked for.
+// read answers one request with a part of a file, or with an error. The answer points into buf.
 func (s *Server) read(node string, ask *protocol.SegmentRead, buf []byte) protocol.Message {
-	if ask.Offset > 1<<62 {
+	if ask.Offset > 1<<62 { // the offset must fit into an int64
 		return &protocol.Error{Code: protocol.CodeNotFound, Text: "no file is that long"}
 	}
 
@@ -71,7 +73,10 @@ func (s *Server) read(node string, ask *protocol.SegmentRead, buf []byte) protoc
 	if ask.Segment == "" && ask.File == storage.ListingFile {
 		return listingPart(s.log, ask.Offset, buf)
 	}
-	if ask.File != storage.SealedFile { // a node that lacks the key or the space asks for this alone, again and again
+
+	// A node that lacks the key or the space asks only for the description, again and again. That must not keep the
+	// segments pinned for ever.
+	if ask.File != storage.SealedFile {
 		s.Pin.use(node)
 	}
 
@@ -79,7 +84,7 @@ func (s *Server) read(node string, ask *protocol.SegmentRead, buf []byte) protoc
 	switch {
 	case errors.Is(err, storage.ErrNoSegment), errors.Is(err, storage.ErrNoFile):
 		return &protocol.Error{Code: protocol.CodeNotFound, Text: err.Error()}
-	case errors.Is(err, storage.ErrKnownCorrupt):
+	case errors.Is(err, storage.ErrKnownCorrupt): // already reported when it was found
 		return &protocol.Error{Code: protocol.CodeCorrupt, Text: err.Error()}
 	case errors.Is(err, storage.ErrCorrupt):
 		s.logger.Error("a segment that another node wants cannot be read", "segment", ask.Segment, "error", err)
@@ -97,11 +102,11 @@ func (s *Server) read(node string, ask *protocol.SegmentRead, buf []byte) protoc
 // listingPart reads a part of the list of sealed segments. If the list changes between two parts, its checksum does not
 // match.
 func listingPart(log *storage.Log, offset uint64, buf []byte) protocol.Message {
-	li, ok := log.Listing()
+	listing, ok := log.Listing()
 	if !ok {
 		return &protocol.Error{Code: protocol.CodeNotFound, Text: "nothing is sealed yet"}
 	}
-	all := li.Append(nil)
+	all := listing.Append(nil)
 	n := copy(buf, all[min(offset, uint64(len(all))):])
 	return &protocol.SegmentData{Size: uint64(len(all)), Offset: offset, CRC: crc32.Checksum(buf[:n], castagnoli),
 		Data: buf[:n]}

@@ -33,13 +33,15 @@ func (s *sink) Cancel() error { return nil }
 
 // Close returns nil only if every segment is here and was read back from the disk.
 func (s *sink) Close() error {
-	li, err := storage.ParseListing(s.stream)
+	listing, err := storage.ParseListing(s.stream)
 	if err != nil {
 		return fmt.Errorf("install up to entry %d: %w", s.index, err)
 	}
-	if li.Point.Index != s.index || li.Point.Term != s.term || !bytes.Equal(li.Point.Meta, s.members.Append(nil)) {
+
+	end := listing.Point
+	if end.Index != s.index || end.Term != s.term || !bytes.Equal(end.Meta, s.members.Append(nil)) {
 		return fmt.Errorf("install up to entry %d, term %d: %w: it is of entry %d, term %d, or of other members",
-			s.index, s.term, storage.ErrListingCorrupt, li.Point.Index, li.Point.Term)
+			s.index, s.term, storage.ErrListingCorrupt, end.Index, end.Term)
 	}
-	return s.in.offer(li)
+	return s.in.offer(listing)
 }

@@ -16,12 +16,12 @@ import (
 var errNoInstall = errors.New("this node takes no snapshots: it is a single node")
 
 // SnapshotStore shows raft the newest sealed segment as its only snapshot, with the members as of its end. raft never
-// takes a snapshot itself (docs/internals/design.md section 8, rules 2 and 3). The stream of a snapshot is a list of segments,
-// never their contents.
+// takes a snapshot itself (docs/internals/design.md section 8, rules 2 and 3). The stream of a snapshot is a list of
+// segments, never their contents.
 type SnapshotStore struct {
 	Log       *storage.Log
 	Installer *Installer // nil = snapshots are neither sent nor received
-	Pin       *Pin       // of what other nodes copy; nil as well
+	Pin       *Pin       // protects what other nodes copy; nil if Installer is nil
 }
 
 // Create begins an install. raft calls it for nothing else.
@@ -77,7 +77,7 @@ func (s SnapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error
 	if len(list) == 0 || list[0].ID != id {
 		return nil, nil, fmt.Errorf("there is no sealed segment %q", id)
 	}
-	if s.Installer == nil || s.Installer.options.Node.Running() == nil {
+	if s.Installer == nil || s.Installer.options.Node.Running() == nil { // raft restores its own state at a start
 		return list[0], io.NopCloser(bytes.NewReader(nil)), nil
 	}
 

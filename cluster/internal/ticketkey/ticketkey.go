@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	keyInterval = 12 * time.Hour // between two keys; each decrypts tickets for state.TicketKeyTTL
+	keyInterval = 12 * time.Hour // how often a new key is made; each decrypts tickets for state.TicketKeyTTL
 
 	// retryInterval is the time between two keys that are made because a node could not decrypt the newest. A new key
 	// waits this long for nodes whose encryption key is not known yet.
@@ -31,7 +31,7 @@ type Options struct {
 	View      func() *state.View
 	Clock     *logtime.Clock
 	Propose   func(ctx context.Context, cmd []byte) (state.Result, uint64, error)
-	Key       *identity.EncryptionKey // of this node
+	Key       *identity.EncryptionKey // this node's private key
 	Identity  *identity.Source        // uses the secrets
 	Decrypted prometheus.Gauge        // keys that this node has decrypted
 	Logger    *slog.Logger
@@ -59,7 +59,7 @@ func (m *Manager) Run(ctx context.Context, changed <-chan struct{}) {
 		m.Update()
 		if err := m.renew(ctx, &newest); err != nil && ctx.Err() == nil && err.Error() != logged {
 			logged = err.Error()
-			m.options.Logger.Warn("no new ticket key was made; it is tried again", "error", err)
+			m.options.Logger.Warn("no new ticket key was made; retrying", "error", err)
 		}
 
 		select {
@@ -99,7 +99,7 @@ func (m *Manager) Decrypt(v *state.View) (secrets []identity.TicketSecret) {
 
 		s, err := m.options.Key.Decrypt(ticketInfo(v.ClusterID(), k.Number, c.Node), c.Ciphertext)
 		if err != nil {
-			m.options.Logger.Error("a ticket key was not opened", "number", k.Number, "error", err)
+			m.options.Logger.Error("decrypting a ticket key failed", "number", k.Number, "error", err)
 			continue
 		}
 		secrets = append(secrets, s)
@@ -114,13 +114,15 @@ func ticketInfo(cluster string, number uint64, node string) []byte {
 
 // newestKey is what the leader remembers of the newest key.
 type newestKey struct {
-	number uint64
-	since  time.Time // when this node saw it first: the key also ages by this, in case log time was wrong
-	lack   time.Time // since when a key is due that not all nodes could decrypt; zero = none is
+	number      uint64
+	since       time.Time // when this node saw it first: the key also ages by this, in case log time was wrong
+	wantedSince time.Time // since when a new key is wanted because a node has none; zero otherwise
 }
 
-// renew makes a new key if one is due, while this node leads.
+// renew proposes a new ticket key if one is due and this node leads. The secret is encrypted for each node separately,
+// so that the log and backups never hold it in the clear.
 func (m *Manager) renew(ctx context.Context, newest *newestKey) error {
+	// Followers track the key's age too, because they may become the leader.
 	if n := m.options.View().TicketNumber(); n != newest.number {
 		*newest = newestKey{number: n, since: time.Now()}
 	}
@@ -130,16 +132,17 @@ func (m *Manager) renew(ctx context.Context, newest *newestKey) error {
 
 	v := m.options.View()
 	now := time.Now()
-	readers, all := m.readers(v)
-	if v.ClusterID() == "" || !slices.ContainsFunc(readers,
-		func(r state.Member) bool { return r.Node == m.options.Node.ID() }) ||
-		!newest.due(v, readers, all, now, m.options.Clock.NowMs()) {
+	recipients, all := m.recipients(v)
+
+	// The copies are bound to the cluster's ID, and the leader waits until its own encryption key is registered.
+	includesSelf := slices.ContainsFunc(recipients, func(r state.Member) bool { return r.Node == m.options.Node.ID() })
+	if v.ClusterID() == "" || !includesSelf || !newest.due(v, recipients, all, now, m.options.Clock.NowMs()) {
 		return nil
 	}
 
 	c := state.SetTicketKey{Number: v.TicketNumber() + 1}
 	secret := identity.NewTicketSecret()
-	for _, r := range readers {
+	for _, r := range recipients {
 		ciphertext, err := identity.Encrypt(r.EncryptionKey, ticketInfo(v.ClusterID(), c.Number, r.Node), secret)
 		if err != nil {
 			m.options.Logger.Warn("the encryption key of a node is unusable; it gets no ticket key", "node",
@@ -153,11 +156,12 @@ func (m *Manager) renew(ctx context.Context, newest *newestKey) error {
 	if err == nil && r.Status.Done() {
 		m.options.Logger.Info("a new ticket key", "number", c.Number, "nodes", len(c.Copies))
 	}
-	return err // without success the members have changed meanwhile; the next call sees them
+	return err // a refused command is no error: the members have changed, and the next call sees that
 }
 
-// readers returns the nodes that get a copy. all says whether no node that should get one is missing.
-func (m *Manager) readers(v *state.View) (list []state.Member, all bool) {
+// recipients returns the nodes that get a copy of a new key. all is false if a node is left out only because its
+// encryption key is not known yet.
+func (m *Manager) recipients(v *state.View) (list []state.Member, all bool) {
 	all = true
 	for _, s := range m.options.Node.Servers() {
 		switch m, _ := v.Member(string(s.ID)); {
@@ -173,15 +177,15 @@ func (m *Manager) readers(v *state.View) (list []state.Member, all bool) {
 	return list[:min(len(list), state.TicketCopiesMax)], all
 }
 
-// due says whether a new key must be made now.
-func (k *newestKey) due(v *state.View, readers []state.Member, all bool, now time.Time, logMs int64) bool {
+// due reports whether a new key must be made now: there is none, the newest is too old, or a node has no copy of it.
+func (k *newestKey) due(v *state.View, recipients []state.Member, all bool, now time.Time, logMs int64) bool {
 	keys := v.TicketKeys()
 	if len(keys) > 0 {
 		if now.Sub(k.since) >= keyInterval || logMs-keys[0].AtMs >= keyInterval.Milliseconds() {
 			return true
 		}
-		if !slices.ContainsFunc(readers, func(r state.Member) bool { return lacks(&keys[0], r) }) {
-			k.lack = time.Time{}
+		if !slices.ContainsFunc(recipients, func(r state.Member) bool { return lacks(&keys[0], r) }) {
+			k.wantedSince = time.Time{}
 			return false
 		}
 		if now.Sub(k.since) < retryInterval {
@@ -189,10 +193,11 @@ func (k *newestKey) due(v *state.View, readers []state.Member, all bool, now tim
 		}
 	}
 
-	if k.lack.IsZero() {
-		k.lack = now
+	// Wait a while for nodes whose encryption key is not known yet, so that one new key serves them all.
+	if k.wantedSince.IsZero() {
+		k.wantedSince = now
 	}
-	return all || now.Sub(k.lack) >= retryInterval
+	return all || now.Sub(k.wantedSince) >= retryInterval
 }
 
 // lacks says whether a node could have a copy of a key and has none.

@@ -24,7 +24,7 @@ type commitIndexSender struct {
 
 	mu        sync.Mutex
 	closed    bool                              // Guarded by mu.
-	followers map[raft.ServerID]*followerCommit // Guarded by mu. As many as raft ever sent to.
+	followers map[raft.ServerID]*followerCommit // Guarded by mu. Entries are never deleted.
 	listening map[raft.ServerID]int             // Guarded by mu. Open links with CommitLink, by node.
 }
 
@@ -45,7 +45,7 @@ type followerCommit struct {
 
 // began notes a request that raft is about to send.
 func (s *commitIndexSender) began(id raft.ServerID, to raft.ServerAddress, r *raft.AppendEntriesRequest) {
-	if r.Term == 0 { // of LastIndex
+	if r.Term == 0 { // a query by Transport.LastIndex, not a request of a leader
 		return
 	}
 
@@ -122,6 +122,7 @@ func (s *commitIndexSender) wakeLocked(f *followerCommit) {
 func (s *commitIndexSender) sendLoop(f *followerCommit) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for more := true; more; {
 		to, request := f.address, f.request
 		s.mu.Unlock()
@@ -145,6 +146,8 @@ func (s *commitIndexSender) nextLocked(f *followerCommit) bool {
 	}
 
 	commit := min(s.node.DurableIndex(r.CommitIndex()), f.request.PrevLogEntry)
+
+	// If the log has more entries for the follower, raft sends them now, together with the commit index.
 	if commit <= f.request.LeaderCommitIndex || r.LastIndex() > f.request.PrevLogEntry {
 		return false
 	}

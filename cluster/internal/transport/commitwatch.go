@@ -19,7 +19,7 @@ var CommitLink = peer.Key{Group: peer.GroupName, Purpose: protocol.PeerCommit}
 
 const (
 	commitLinkIdle  = 10 * time.Second // a link stays open for this long after the last reader
-	commitLinkPause = time.Second      // after a failure; meanwhile raft sends the commit index, later
+	commitLinkPause = time.Second      // after a failure; until then the commit index comes with raft's delay
 )
 
 // CommitWatch keeps a link to the leader open while readers wait on this node.
@@ -29,7 +29,7 @@ type CommitWatch struct {
 	idle   *time.Timer // wakes link when it may be closed
 
 	mu      sync.Mutex
-	waiting int       // Guarded by mu. Readers.
+	waiting int       // Guarded by mu. The number of waiting readers.
 	last    time.Time // Guarded by mu. When the latest reader came or went.
 }
 
@@ -60,7 +60,7 @@ func (w *CommitWatch) count(by int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.waiting += by
-	if by > 0 && time.Since(w.last) >= commitLinkIdle { // else there is a link
+	if by > 0 && time.Since(w.last) >= commitLinkIdle { // after a more recent reader, the link is still open
 		w.link.Wake()
 	}
 	w.last = time.Now()

@@ -6,11 +6,12 @@ import "github.com/hashicorp/raft"
 // receives a heartbeat of a later term and then a late vote would lead that term, too (hashicorp/raft#695).
 func (t *Transport) SetHeartbeatHandler(func(raft.RPC)) {}
 
-// onHeartbeat serves a heartbeat on the goroutine of its link. Only raft's main loop may act on it, but that also waits
-// for the disk, and a leader steps down if its heartbeats are answered late. So the transport answers those that
-// would change nothing, and gives the main loop a copy to reset the election timer.
+// onHeartbeat serves a heartbeat on the goroutine of its link. Only raft's main loop may act on a heartbeat. But that
+// loop also waits for the disk, and a leader steps down if its heartbeats are answered late. So the transport itself
+// answers heartbeats that would change nothing, and gives the main loop a copy to reset the election timer.
 //
-// The answer is true when the term is read: raft raises its term before it votes for another node.
+// This is safe because raft raises its term before it votes for another node: if the term is still the leader's, this
+// node has not helped to elect a successor.
 func (t *Transport) onHeartbeat(in *inbound, r raft.RPC) {
 	if !t.checkSender(in.node, r) {
 		return
@@ -25,9 +26,10 @@ func (t *Transport) onHeartbeat(in *inbound, r raft.RPC) {
 	self := t.options.Node
 	r.Respond(&raft.AppendEntriesResponse{Term: request.Term, LastLog: self.Raft().LastIndex(), Success: true,
 		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self.ID())}}, nil)
+
 	select {
 	case in.heartbeats <- raft.RPC{Command: request, RespChan: make(chan raft.RPCResponse, 1)}:
-	default: // one is waiting
+	default: // an earlier copy is still waiting, and resets the timer as well
 	}
 }
 

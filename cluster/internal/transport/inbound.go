@@ -13,12 +13,14 @@ import (
 
 // Handle serves a link that another node has opened for raft, until it ends.
 func (t *Transport) Handle(c *peer.Conn) {
-	l := &served{Conn: c, ended: make(chan struct{})}
-	if !t.believes(c.Node()) { // raft would decode requests of any size
+	l := &inboundConn{Conn: c, ended: make(chan struct{})}
+
+	// Refuse before raft reads from the link, because raft would decode requests of any size.
+	if !t.trusts(c.Node()) {
 		return
 	}
 
-	in := t.from(c.Node())
+	in := t.inboundFrom(c.Node())
 	if in == nil {
 		return
 	}
@@ -32,6 +34,7 @@ func (t *Transport) Handle(c *peer.Conn) {
 		return
 	}
 
+	// raft now serves the link in a goroutine of its own. Returning would close the link, so wait.
 	select {
 	case <-l.ended:
 	case <-t.ctx.Done():
@@ -69,13 +72,13 @@ type inbound struct {
 	node       string
 	accept     chan net.Conn
 	net        *raft.NetworkTransport
-	heartbeats chan raft.RPC // unbuffered: heartbeatLoop holds the one that waits
+	heartbeats chan raft.RPC // unbuffered, so at most one copy waits, in heartbeatLoop
 	open       int           // Guarded by Transport.mu. Links that are served.
 }
 
-// from returns the inbound transport of a node, or nil if t is closed. There are as many as nodes that were ever
-// admitted.
-func (t *Transport) from(node string) *inbound {
+// inboundFrom returns the inbound transport of a node, and creates it at first use. It returns nil if t is closed.
+// Inbound transports last until Close.
+func (t *Transport) inboundFrom(node string) *inbound {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
@@ -124,13 +127,13 @@ var (
 	errNoVote = errors.New("the sender is not known to have a vote")
 )
 
-// checkSender says whether a request names the node that sent it, and that node is believed. Otherwise it answers the
+// checkSender reports whether a request names the node that sent it, and that node is trusted. Otherwise it answers the
 // request with an error.
 func (t *Transport) checkSender(node string, r raft.RPC) bool {
 	switch named, ok := r.Command.(raft.WithRPCHeader); {
 	case !ok || string(named.GetRPCHeader().ID) != node:
 		r.Respond(nil, errForged)
-	case !t.believes(node):
+	case !t.trusts(node):
 		r.Respond(nil, errNoVote)
 	default:
 		return true
@@ -138,18 +141,18 @@ func (t *Transport) checkSender(node string, r raft.RPC) bool {
 	return false
 }
 
-func (t *Transport) believes(node string) bool {
-	return t.options.Believes == nil || t.options.Believes(node)
+func (t *Transport) trusts(node string) bool {
+	return t.options.Trusts == nil || t.options.Trusts(node)
 }
 
-// served is an inbound link. ended is closed when raft has closed it.
-type served struct {
+// inboundConn is a link that raft has accepted. ended is closed when raft has closed it.
+type inboundConn struct {
 	*peer.Conn
 	once  sync.Once
 	ended chan struct{}
 }
 
-func (s *served) Close() error {
-	s.once.Do(func() { close(s.ended) })
-	return s.Conn.Close()
+func (c *inboundConn) Close() error {
+	c.once.Do(func() { close(c.ended) })
+	return c.Conn.Close()
 }

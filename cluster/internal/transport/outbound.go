@@ -23,20 +23,22 @@ var errDeposed = errors.New("this node no longer leads the term of the request")
 // checkOutgoing refuses the request of a leader that was deposed. raft's senders outlive their term, and would send the
 // entries and the commit index of the next leader under the old term.
 func (t *Transport) checkOutgoing(to raft.ServerID, request any) error {
-	var term uint64 // 0 = any node may send it
+	var term uint64 // stays 0 for requests that any node may send
 	switch r := request.(type) {
 	case *raft.AppendEntriesRequest:
 		term = r.Term
 	case *raft.InstallSnapshotRequest:
 		term = r.Term
 	}
+
 	if term > 0 && t.options.Node != nil && !t.options.Node.Leads(term) {
 		return errDeposed
 	}
 	return t.intercept(to, request, nil)
 }
 
-// checkAnswer keeps from raft what would make the leader step down, unless Options.MayDepose (hashicorp/raft#525).
+// checkAnswer turns an answer that would make this leader step down into an error, unless Options.MayDepose allows its
+// sender that. raft itself would let any standby depose the leader (hashicorp/raft#525).
 func (t *Transport) checkAnswer(from raft.ServerID, request, answer any) error {
 	if err := t.intercept(from, request, answer); err != nil {
 		return err
@@ -54,7 +56,8 @@ func (t *Transport) checkAnswer(from raft.ServerID, request, answer any) error {
 		answered = a.Term
 	}
 
-	if term > 0 && (deposes || answered > term) && t.options.MayDepose != nil && !t.options.MayDepose(string(from)) {
+	wouldStepDown := term > 0 && (deposes || answered > term)
+	if wouldStepDown && t.options.MayDepose != nil && !t.options.MayDepose(string(from)) {
 		return fmt.Errorf("node %s has no vote, and refuses term %d with term %d", from, term, answered)
 	}
 	return nil

@@ -14,11 +14,12 @@ import (
 )
 
 const (
-	// farMin is the distance from which requests are pipelined. Nearer than that, one request at a time costs less: the
-	// entries that gather meanwhile share an fsync.
+	// farMin is the round trip ("distance") from which requests to a follower are pipelined. Below it, one request at a
+	// time costs less, because the entries that gather meanwhile share an fsync.
 	farMin = 500 * time.Microsecond
 
-	depthMax = 32 // requests in flight to one follower; their entries have at most partBytes, and one more part
+	// depthMax limits the requests in flight to one follower. Sending also pauses once their entries reach partBytes.
+	depthMax = 32
 
 	drainTimeout = 500 * time.Millisecond // for the answers that are on their way when raft closes a pipeline
 )
@@ -49,17 +50,17 @@ type pipeline struct {
 	stop    context.CancelFunc
 	work    sync.WaitGroup
 
-	mu       sync.Mutex
-	change   *sync.Cond
-	flights  []flight      // Guarded by mu. In order.
-	bytes    int           // Guarded by mu. Of flights.
-	service  time.Duration // Guarded by mu. Moving average of what a request takes besides the distance.
-	answered time.Time     // Guarded by mu. Of the last answer.
-	err      error         // Guarded by mu. Why it has ended.
+	mu          sync.Mutex
+	change      *sync.Cond
+	inFlight    []pendingRequest // Guarded by mu. In order.
+	bytes       int              // Guarded by mu. The size of the entries in inFlight.
+	serviceTime time.Duration    // Guarded by mu. Moving average of the follower's time for one request.
+	answered    time.Time        // Guarded by mu. When the last answer came.
+	err         error            // Guarded by mu. Why the pipeline has ended.
 }
 
-// flight is a request without an answer.
-type flight struct {
+// pendingRequest is a request without an answer.
+type pendingRequest struct {
 	end   func(*raft.AppendEntriesResponse, error)
 	bytes int
 }
@@ -76,7 +77,7 @@ func (t *Transport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddres
 	}
 
 	p := &pipeline{t: t, id: id, to: to, wire: wire, answers: make(chan raft.AppendFuture), closed: make(chan struct{}),
-		service: farMin}
+		serviceTime: farMin}
 	p.change = sync.NewCond(&p.mu)
 	ctx, stop := context.WithCancel(t.ctx)
 	p.stop = stop
@@ -85,11 +86,13 @@ func (t *Transport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddres
 }
 
 // AppendEntries sends a request, and returns when the next one may follow. Answers come through Consumer, one for each
-// part. If the request is full, the entries that follow it are sent as well. They replace those of the request, from
-// which raft learns where to go on.
+// part. If the request is full, the following entries of the log are sent as well. The request is changed to hold the
+// last of them, because raft reads from it where to continue.
 func (p *pipeline) AppendEntries(request *raft.AppendEntriesRequest, _ *raft.AppendEntriesResponse) (
 	raft.AppendFuture, error) {
 	distance := p.t.progress.distanceTo(p.id)
+
+	// Leave the pipeline only at half of farMin, so that a follower near the limit does not switch back and forth.
 	if distance < farMin/2 && len(request.Entries) == 0 {
 		return nil, errNear
 	}
@@ -106,11 +109,13 @@ func (p *pipeline) AppendEntries(request *raft.AppendEntriesRequest, _ *raft.App
 	}
 }
 
+// send sends a request in parts, and waits for room after each. It returns the future of the last part.
 func (p *pipeline) send(request *raft.AppendEntriesRequest, distance time.Duration) (last raft.AppendFuture,
 	err error) {
 	for part, bytes := range parts(request) {
+		// Register the part before it is sent, because its answer may come at once.
 		p.mu.Lock()
-		p.flights = append(p.flights, flight{p.t.begin(p.id, p.to, part), bytes})
+		p.inFlight = append(p.inFlight, pendingRequest{p.t.begin(p.id, p.to, part), bytes})
 		p.bytes += bytes
 		err = p.err
 		p.mu.Unlock()
@@ -131,10 +136,12 @@ func (p *pipeline) send(request *raft.AppendEntriesRequest, distance time.Durati
 	return last, nil
 }
 
+// awaitRoom waits until another request may be sent. The limit is what the follower serves in one round trip, plus two.
+// More requests would only queue there, and each would cost an fsync.
 func (p *pipeline) awaitRoom(distance time.Duration) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for p.err == nil && (len(p.flights) >= min(2+int(distance/max(p.service, 1)), depthMax) || p.bytes >= partBytes) {
+	for p.err == nil && (len(p.inFlight) >= min(2+int(distance/max(p.serviceTime, 1)), depthMax) || p.bytes >= partBytes) {
 		p.change.Wait()
 	}
 	return p.err
@@ -158,32 +165,34 @@ func (p *pipeline) receiveLoop(ctx context.Context) error {
 			return err
 		}
 
-		p.land(f)
+		p.onAnswer(f)
 		select {
 		case p.answers <- f:
 		case <-p.closed:
 		}
 
+		// raft must see a refusal, so it was passed on above. It takes no answers after that.
 		if !f.Response().Success || f.Response().Term != f.Request().Term {
 			return errRefused
 		}
 	}
 }
 
-// land notes the answer to the oldest request.
-func (p *pipeline) land(f raft.AppendFuture) {
+// onAnswer notes the answer to the oldest request.
+func (p *pipeline) onAnswer(f raft.AppendFuture) {
 	now := time.Now()
 	distance := p.t.progress.distanceTo(p.id)
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	p.flights[0].end(f.Response(), nil)
-	p.bytes -= p.flights[0].bytes
-	p.flights = slices.Delete(p.flights, 0, 1) // which lets go of its entries
+	p.inFlight[0].end(f.Response(), nil)
+	p.bytes -= p.inFlight[0].bytes
+	p.inFlight = slices.Delete(p.inFlight, 0, 1) // unlike reslicing, this releases the entries
 	if len(f.Request().Entries) > 0 {
-		took := min(now.Sub(f.Start())-distance, now.Sub(p.answered)) // it may have waited for the one before
-		p.service += (took - p.service) / 8
+		// The request may have queued behind the previous one. Then the gap between their answers is the better measure.
+		took := min(now.Sub(f.Start())-distance, now.Sub(p.answered))
+		p.serviceTime += (took - p.serviceTime) / 8 // a new sample weighs an eighth
 	}
 
 	p.answered = now
@@ -209,14 +218,14 @@ func (p *pipeline) Close() error {
 	defer time.AfterFunc(drainTimeout, func() { p.fail(raft.ErrPipelineShutdown) }).Stop()
 
 	p.mu.Lock()
-	for p.err == nil && len(p.flights) > 0 {
+	for p.err == nil && len(p.inFlight) > 0 {
 		p.change.Wait()
 	}
 	p.mu.Unlock()
 
 	p.fail(raft.ErrPipelineShutdown)
 	p.work.Wait()
-	for _, f := range p.flights {
+	for _, f := range p.inFlight {
 		f.end(nil, raft.ErrPipelineShutdown)
 	}
 	return nil

@@ -17,15 +17,15 @@ type Progress struct {
 	metrics *Metrics
 	round   atomic.Uint64 // a request belongs to the round in which it was sent
 
-	majority atomic.Int64 // Distance
+	majority atomic.Int64 // the value of Distance
 
 	mu    sync.Mutex
-	nodes map[string]NodeProgress // Guarded by mu. As many as raft ever sent to.
-	trips map[string]*roundTrips  // Guarded by mu. The same.
+	nodes map[string]NodeProgress // Guarded by mu. Entries are never deleted.
+	trips map[string]*roundTrips  // Guarded by mu. Entries are never deleted.
 }
 
-// roundTrips are the times of the last heartbeats to a node, of some seconds. The shortest one is its distance: the
-// others have also waited for a processor or a link.
+// roundTrips are the round-trip times of the last heartbeats to a node, which cover a few seconds. The shortest one is
+// the node's distance, because the others also include waiting for a processor or a link.
 type roundTrips struct {
 	times    [64]time.Duration
 	count    int
@@ -35,7 +35,7 @@ type roundTrips struct {
 func (r *roundTrips) add(took time.Duration) {
 	r.times[r.count%len(r.times)] = took
 	r.count++
-	if r.count >= 3 { // the first ones open links
+	if r.count >= 3 { // the first heartbeats include the time to open a link
 		r.distance = slices.Min(r.times[:min(r.count, len(r.times))])
 	}
 }
@@ -50,11 +50,11 @@ func (p *Progress) distanceTo(id raft.ServerID) time.Duration {
 	return 0
 }
 
-// Distance is the round trip of the network in which this node, while it leads, reaches a majority; 0 = not known.
+// Distance returns the network round trip within which this leader reaches a majority, or 0 if it is not known.
 func (p *Progress) Distance() time.Duration { return time.Duration(p.majority.Load()) }
 
-// findMajority sets Distance from the voters that have answered within a second.
-func (p *Progress) findMajority(voters []raft.Server) {
+// updateDistance sets Distance from the voters that have answered within a second.
+func (p *Progress) updateDistance(voters []raft.Server) {
 	distances := []time.Duration{0} // this node
 	for _, s := range voters {
 		if time.Since(p.Of(string(s.ID)).At) < time.Second {
@@ -67,15 +67,15 @@ func (p *Progress) findMajority(voters []raft.Server) {
 
 // NodeProgress is what a node has answered.
 type NodeProgress struct {
-	At   time.Time // of the last answer
+	At   time.Time // when the last answer came
 	Last uint64    // last entry in its log before the last request; heartbeats keep it current
 
 	// The newest term and round in which the node followed this one. Both only grow, although answers may arrive out of
 	// order.
 	term, round uint64
 
-	// The last answer to a request that carried entries or looked for the end of the log that both nodes share: up to
-	// Match the node's log is the same as this one's. Heartbeats say nothing about that.
+	// Up to Match, the node's log is known to equal this node's. These fields come from the last successful request that
+	// was not a heartbeat, because heartbeats do not compare logs.
 	Match                 uint64
 	MatchAt               time.Time
 	matchTerm, matchRound uint64
@@ -103,8 +103,9 @@ func (p *Progress) Of(node string) NodeProgress {
 	return p.nodes[node]
 }
 
-// answered notes the answer to a request that was sent in a round and took a time.
-func (p *Progress) answered(node string, request *raft.AppendEntriesRequest, answer *raft.AppendEntriesResponse,
+// recordAnswer updates the metrics and the node's progress with the answer to a request. round is the round in which
+// the request was sent, and took is its round trip.
+func (p *Progress) recordAnswer(node string, request *raft.AppendEntriesRequest, answer *raft.AppendEntriesResponse,
 	round uint64, took time.Duration, err error) {
 	if err != nil {
 		p.metrics.unanswered.Inc()
@@ -119,7 +120,9 @@ func (p *Progress) answered(node string, request *raft.AppendEntriesRequest, ans
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	if request.PrevLogEntry == 0 && len(request.Entries) == 0 {
+	// Only heartbeats measure the network alone. Other requests also wait for the follower's disk.
+	isHeartbeat := request.PrevLogEntry == 0 && len(request.Entries) == 0
+	if isHeartbeat {
 		if p.trips[node] == nil {
 			p.trips[node] = new(roundTrips)
 		}
@@ -130,12 +133,14 @@ func (p *Progress) answered(node string, request *raft.AppendEntriesRequest, ans
 	next.At = time.Now()
 	next.Last = answer.LastLog
 	if answer.Success && answer.Term == request.Term {
-		if request.PrevLogEntry > 0 || len(request.Entries) > 0 {
+		if !isHeartbeat {
 			next.Match = request.PrevLogEntry + uint64(len(request.Entries))
 			next.MatchAt = next.At
 			next.matchTerm = request.Term
 			next.matchRound = round
 		}
+
+		// Heartbeats and entries travel on different links, so an older answer can arrive later.
 		if request.Term > next.term || request.Term == next.term && round > next.round {
 			next.term = request.Term
 			next.round = round

@@ -17,9 +17,9 @@ func TestDistanceToAMajority(t *testing.T) {
 		beat := func(near error) time.Duration {
 			for i := range time.Duration(20) {
 				time.Sleep(100 * time.Millisecond)
-				p.answered("near", &raft.AppendEntriesRequest{}, &raft.AppendEntriesResponse{}, 0, (1+i)*time.Millisecond, near)
-				p.answered("far", &raft.AppendEntriesRequest{}, &raft.AppendEntriesResponse{}, 0, 30*time.Millisecond, nil)
-				p.findMajority([]raft.Server{{ID: "self"}, {ID: "near"}, {ID: "far"}})
+				p.recordAnswer("near", &raft.AppendEntriesRequest{}, &raft.AppendEntriesResponse{}, 0, (1+i)*time.Millisecond, near)
+				p.recordAnswer("far", &raft.AppendEntriesRequest{}, &raft.AppendEntriesResponse{}, 0, 30*time.Millisecond, nil)
+				p.updateDistance([]raft.Server{{ID: "self"}, {ID: "near"}, {ID: "far"}})
 			}
 			return p.Distance()
 		}

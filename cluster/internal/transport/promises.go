@@ -34,25 +34,25 @@ const PromisesKey = "Promises"
 
 // promise is the least that another node must still have when it opens a link.
 type promise struct {
-	Disk   string // incarnation of its data folder
-	Starts uint64
-	Run    string // of its last start
+	Disk   string // ID of the node's data folder
+	Starts uint64 // how often the node was started
+	Run    string // random name of its last start
 	entryID
 
-	Known *Known `json:",omitempty"` // only of anyNode
+	Known *Known `json:",omitempty"` // set only under the name anyNode
 }
 
-// Known is what a node must not forget when it starts again, although its state is then only as new as its last
-// segment.
+// Known holds the facts from the replicated state that a node needs for checking links right after a restart. The state
+// itself is then only as new as the last sealed segment.
 type Known struct {
-	Applied uint64   // the state was that of this entry
-	Cluster string   // its id
+	Applied uint64   // the entry at which these facts were taken
+	Cluster string   // the cluster's ID
 	Retired []string // the disks that were removed or replaced, as NODE/DISK
 }
 
 // entryID identifies an entry of the raft log.
 type entryID struct {
-	Term  uint64 // or a lower one: a follower may not know the term
+	Term  uint64 // a lower bound, because a follower may not know the exact term
 	Index uint64
 }
 
@@ -69,8 +69,8 @@ type Promises struct {
 	saving sync.Mutex // one write at a time; held while taking mu
 
 	mu    sync.Mutex
-	nodes map[string]promise // Guarded by mu. By id; as many as members ever were.
-	dirty bool               // Guarded by mu. The stable store has less.
+	nodes map[string]promise // Guarded by mu. By node ID; entries are never deleted.
+	dirty bool               // Guarded by mu. nodes has changes that are not stored yet.
 
 	ofNewestTerm entryID // Guarded by mu. The first entry that a request has shown to be of its sender's term.
 }
@@ -83,7 +83,7 @@ func OpenPromises(store raft.StableStore) (*Promises, error) {
 		err = json.Unmarshal(text, &p.nodes)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("what other nodes have promised: %w", err)
+		return nil, fmt.Errorf("read the promises of other nodes: %w", err)
 	}
 	return p, nil
 }
@@ -95,8 +95,9 @@ func (p *Promises) Disk(node string) string {
 	return p.nodes[node].Disk
 }
 
-// Check checks a member's hello when a link begins. It stores a new start of the member before it returns. The caller
-// has checked the disk: another one is a new member, which has promised nothing.
+// Check refuses a member whose hello shows less than it has promised. If the member has restarted, Check stores the new
+// start before it returns. The caller has already accepted the disk, so a different disk is a new member that has
+// promised nothing.
 func (p *Promises) Check(h *protocol.PeerHello) error {
 	if known, err := p.compare(h); known || err != nil {
 		return err
@@ -114,7 +115,8 @@ func (p *Promises) Check(h *protocol.PeerHello) error {
 	if old := p.nodes[h.From]; old.Disk == h.Disk {
 		next.entryID = old.entryID
 	} else {
-		p.holdsLocked(anyNode, old.entryID)
+		// The old disk's promise ends, but its entry is still known to be committed, and candidates must have it.
+		p.recordEntryLocked(anyNode, old.entryID)
 	}
 
 	p.nodes[h.From] = next
@@ -156,14 +158,14 @@ func outdated(node, why string) error {
 			"majority, waxwing cluster recover makes a cluster of the one that has most", node, why, node)}
 }
 
-// holds notes that a node has a committed entry on its disk.
-func (p *Promises) holds(node string, e entryID) {
+// recordEntry notes that a node has a committed entry on its disk.
+func (p *Promises) recordEntry(node string, e entryID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.holdsLocked(node, e)
+	p.recordEntryLocked(node, e)
 }
 
-func (p *Promises) holdsLocked(node string, e entryID) {
+func (p *Promises) recordEntryLocked(node string, e entryID) {
 	old, known := p.nodes[node]
 	if next := old.max(e); (known || node == anyNode) && next != old.entryID {
 		old.entryID = next
@@ -172,15 +174,15 @@ func (p *Promises) holdsLocked(node string, e entryID) {
 	}
 }
 
-// anyNode is the name under which Promises keeps committed entries that no promise of a member may cover.
+// anyNode is a pseudo node ID. Its promise keeps the newest entry that is known to be committed, whichever node has it.
 const anyNode = ""
 
 // onCommitted notes that a leader calls an entry committed. The first one is stored at once: a new disk must not act
 // on the old configurations that it is about to replay, not even after a crash.
 func (p *Promises) onCommitted(leader string, e entryID) error {
 	first := e.Index > 0 && p.CommittedIndex() == 0
-	p.holds(leader, e)
-	p.holds(anyNode, e)
+	p.recordEntry(leader, e)
+	p.recordEntry(anyNode, e)
 	if first {
 		return p.Save()
 	}
@@ -231,7 +233,8 @@ func (p *Promises) Save() error {
 	return p.saveLocked()
 }
 
-// saveLocked needs saving. It does not hold mu while it writes, so that holds never waits for the disk.
+// saveLocked must be called with p.saving held. It does not hold mu while it writes, so that replication never waits
+// for this write.
 func (p *Promises) saveLocked() error {
 	p.mu.Lock()
 	text, err := json.Marshal(p.nodes)
@@ -271,8 +274,8 @@ func committedBy(r *raft.AppendEntriesRequest) (e entryID) {
 	return e
 }
 
-// withTerm completes a committed entry that is older than what its request contains, as in a pipeline: once an entry
-// is of the sender's own term, all later ones are.
+// withTerm fills in the term of a committed entry e that lies before the entries of the request, as is usual in a
+// pipeline. Once an entry is known to be of the sender's term, all later entries are too.
 func (p *Promises) withTerm(r *raft.AppendEntriesRequest, e entryID) entryID {
 	p.mu.Lock()
 	defer p.mu.Unlock()

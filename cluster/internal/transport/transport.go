@@ -22,7 +22,7 @@ const (
 	rpcTimeout = 10 * time.Second
 	rpcPool    = 3 // idle links kept for each node
 
-	partBytes = 8 << 20 // of entries; a request ends with the entry that reaches it
+	partBytes = 8 << 20 // a request is split after the entry with which it reaches this size
 
 	timeoutNowTimeout = 2 * time.Second // for a TimeoutNow request: the leader takes no writes until it is answered
 )
@@ -35,14 +35,14 @@ type Options struct {
 	Links    *peer.Links
 	Address  raft.ServerAddress // of this node
 	Node     *raftnode.Node     // nil = the transport does not check or send commit indexes of its own (tests)
-	Promises *Promises          // of other nodes; nil = each of them may lead (tests)
+	Promises *Promises          // if nil, candidates are not checked (tests)
 	Metrics  *Metrics           // nil = none
 	Logger   hclog.Logger
 
-	// Believes says whether raft may get the requests of a node. nil = those of every node (tests).
-	Believes func(node string) bool
+	// Trusts reports whether raft may get the requests of a node. If it is nil, all nodes are trusted (tests).
+	Trusts func(node string) bool
 
-	// MayDepose says whether a node's refusal may make this leader step down. nil = that of every node (tests).
+	// MayDepose reports whether a node's refusal may make this leader step down. If it is nil, any node's may (tests).
 	MayDepose func(node string) bool
 
 	// Admit is called before raft gets entries from the leader. It may wait, and its error refuses them. nil = no check.
@@ -92,12 +92,15 @@ func New(o Options) *Transport {
 	t := &Transport{options: o, progress: newProgress(o.Metrics), consumer: make(chan raft.RPC),
 		ended: make(chan struct{}, 1), inbound: map[string]*inbound{}}
 	t.ctx, t.stop = context.WithCancel(context.Background())
+
+	// MaxRPCsInFlight is above depthMax, so that the queues of raft's own pipeline never fill and block the sender.
 	outbound := func(pool int, timeout time.Duration) *raft.NetworkTransport {
 		return raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: streamLayer{t: t}, MaxPool: pool,
-			MaxRPCsInFlight: depthMax + 2, Timeout: timeout, Logger: o.Logger}) // so its queues never fill
+			MaxRPCsInFlight: depthMax + 2, Timeout: timeout, Logger: o.Logger})
 	}
 
-	t.NetworkTransport, t.brief = outbound(rpcPool, rpcTimeout), outbound(0, timeoutNowTimeout)
+	t.NetworkTransport = outbound(rpcPool, rpcTimeout)
+	t.brief = outbound(0, timeoutNowTimeout)
 	if o.Node != nil {
 		t.commits = newCommitIndexSender(o.Node, t.send)
 	}
@@ -121,8 +124,8 @@ func (t *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, reque
 	return err
 }
 
-// parts yields a request as one or more, with the bytes of their entries. raft limits only the number of entries, and
-// the other node may have less memory than this one.
+// parts splits a request into parts of about partBytes, and yields each with the size of its entries. raft limits only
+// the number of entries, and the other node may have less memory than this one.
 func parts(request *raft.AppendEntriesRequest) iter.Seq2[*raft.AppendEntriesRequest, int] {
 	return func(yield func(*raft.AppendEntriesRequest, int) bool) {
 		for rest := *request; ; {
@@ -148,6 +151,7 @@ func parts(request *raft.AppendEntriesRequest) iter.Seq2[*raft.AppendEntriesRequ
 func (t *Transport) begin(id raft.ServerID, to raft.ServerAddress, request *raft.AppendEntriesRequest) (
 	end func(*raft.AppendEntriesResponse, error)) {
 	if t.commits != nil {
+		// A follower must not learn of a commit that is not yet on the leader's disk (raftlog.Async).
 		request.LeaderCommitIndex = t.options.Node.DurableIndex(request.LeaderCommitIndex)
 		t.commits.began(id, to, request)
 	}
@@ -155,7 +159,7 @@ func (t *Transport) begin(id raft.ServerID, to raft.ServerAddress, request *raft
 	start := time.Now()
 	round := t.progress.round.Load()
 	return func(answer *raft.AppendEntriesResponse, err error) {
-		t.note(id, request, answer, start, round, err)
+		t.recordAnswer(id, request, answer, start, round, err)
 		if t.commits != nil {
 			t.commits.ended(id, request, err == nil && answer.Success && answer.Term == request.Term)
 		}
@@ -170,19 +174,19 @@ func (t *Transport) send(id raft.ServerID, to raft.ServerAddress, request *raft.
 	err := t.exchange(id, request, answer, func() error {
 		return t.NetworkTransport.AppendEntries(id, to, request, answer)
 	})
-	t.note(id, request, answer, start, round, err)
+	t.recordAnswer(id, request, answer, start, round, err)
 	return err
 }
 
-// note notes the answer to a request that was sent at a time and in a round.
-func (t *Transport) note(id raft.ServerID, request *raft.AppendEntriesRequest, answer *raft.AppendEntriesResponse,
-	start time.Time, round uint64, err error) {
-	t.progress.answered(string(id), request, answer, round, time.Since(start), err)
+// recordAnswer updates the follower's progress and promise. start and round say when the request was sent.
+func (t *Transport) recordAnswer(id raft.ServerID, request *raft.AppendEntriesRequest,
+	answer *raft.AppendEntriesResponse, start time.Time, round uint64, err error) {
+	t.progress.recordAnswer(string(id), request, answer, round, time.Since(start), err)
 	if t.options.Promises != nil && err == nil && answer.Success {
-		t.options.Promises.holds(string(id), t.options.Promises.withTerm(request, heldAfter(request)))
+		t.options.Promises.recordEntry(string(id), t.options.Promises.withTerm(request, heldAfter(request)))
 	}
 	if t.options.Node != nil && request.PrevLogEntry == 0 { // a heartbeat
-		t.progress.findMajority(t.options.Node.Voters())
+		t.progress.updateDistance(t.options.Node.Voters())
 	}
 }
 

@@ -41,8 +41,9 @@ func (t *Transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, requ
 	})
 }
 
-// checkRequest notes what a request tells about its sender. It refuses requests for a vote if the candidate lacks
-// committed entries, and entries that Options.Admit refuses. The result says whether raft gets the request.
+// checkRequest reports whether raft may get a request, and otherwise answers it with an error. It refuses votes for a
+// candidate that lacks committed entries, and entries that Options.Admit refuses. It also records which entries the
+// leader calls committed.
 func (t *Transport) checkRequest(node string, r raft.RPC) (ok bool) {
 	var err error
 	switch request := r.Command.(type) {
@@ -53,9 +54,11 @@ func (t *Transport) checkRequest(node string, r raft.RPC) (ok bool) {
 		if err == nil && t.options.Admit != nil && len(request.Entries) > 0 {
 			err = t.options.Admit(t.ctx, request)
 		}
+
 		// raft would commit up to its own last entry, although those after the request may be from a deposed leader.
 		request.LeaderCommitIndex = min(request.LeaderCommitIndex, request.PrevLogEntry+uint64(len(request.Entries)))
-	case *raft.TimeoutNowRequest: // it has no term, and may come late
+	case *raft.TimeoutNowRequest:
+		// This request carries no term, so raft would also obey one that arrives late from a former leader.
 		if n := t.options.Node; n != nil && (n.Leader().Get().ID != node || !raftnode.Contains(n.Voters(), n.ID())) {
 			err = errors.New("only the leader may make a voter a candidate")
 		}

@@ -6,9 +6,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// figures are the metrics that are computed on demand.
-type figures struct {
-	g *Replica
+// collector reports the metrics that are computed at each scrape.
+type collector struct {
+	replica *Replica
 
 	leads, term, applyLag, leaderContact, peerContact, peerLag, clockAhead, unerased, full *prometheus.Desc
 
@@ -17,10 +17,10 @@ type figures struct {
 	tierBytes, tierLocal, tierBacklog, tierFailing, tierFailures, tierDown, tierUp *prometheus.Desc
 }
 
-var _ prometheus.Collector = (*figures)(nil)
+var _ prometheus.Collector = (*collector)(nil)
 
-func newFigures(g *Replica) *figures {
-	return &figures{g: g,
+func newCollector(replica *Replica) *collector {
+	return &collector{replica: replica,
 		leads: prometheus.NewDesc("waxwing_raft_leader", "1 while this node leads.", nil, nil),
 		term: prometheus.NewDesc("waxwing_raft_term", "Term of the raft group: each election is a new one.",
 			nil, nil),
@@ -63,83 +63,91 @@ func newFigures(g *Replica) *figures {
 	}
 }
 
-// Describe lists them.
-func (f *figures) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{f.leads, f.term, f.applyLag, f.leaderContact, f.peerContact, f.peerLag,
-		f.clockAhead, f.unerased, f.full, f.archiveAge, f.archiveGap, f.archiveFailing, f.oldKeys, f.removedKeys,
-		f.unfenced, f.tierBytes, f.tierLocal, f.tierBacklog, f.tierFailing, f.tierFailures, f.tierDown, f.tierUp} {
+// Describe implements prometheus.Collector.
+func (c *collector) Describe(ch chan<- *prometheus.Desc) {
+	for _, d := range []*prometheus.Desc{c.leads, c.term, c.applyLag, c.leaderContact, c.peerContact, c.peerLag,
+		c.clockAhead, c.unerased, c.full, c.archiveAge, c.archiveGap, c.archiveFailing, c.oldKeys, c.removedKeys,
+		c.unfenced, c.tierBytes, c.tierLocal, c.tierBacklog, c.tierFailing, c.tierFailures, c.tierDown, c.tierUp} {
 		ch <- d
 	}
 }
 
-// Collect looks them up, and leaves out those that this node does not know. There are none before raft has started.
-func (f *figures) Collect(ch chan<- prometheus.Metric) {
-	g := f.g
-	if g.node.Running() == nil {
+// Collect implements prometheus.Collector. It omits a metric whose value this node does not know, because a zero would
+// look like a measurement. It reports nothing before raft has started.
+func (c *collector) Collect(ch chan<- prometheus.Metric) {
+	replica := c.replica
+	if replica.node.Running() == nil {
 		return
 	}
 
 	gauge := func(d *prometheus.Desc, v float64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, v, labels...)
 	}
-	status := g.Status()
-	leads := g.node.IsLeader()
-	gauge(f.term, float64(status.Term))
-	gauge(f.leads, map[bool]float64{true: 1}[leads])
-	gauge(f.full, map[bool]float64{true: 1}[g.reclaimer.Full()])
-	old, removed := g.oldKeys()
-	gauge(f.oldKeys, float64(old))
-	gauge(f.removedKeys, float64(len(removed)))
-	if status.Ready { // before, log time and the state are those of an old checkpoint
-		gauge(f.clockAhead, float64(g.timeSync.OwnAheadMs())/1000)
-		_, age, _ := g.eraser.Status()
-		gauge(f.unerased, age.Seconds())
-		f.collectTier(ch, status.Leader != "", leads)
+
+	status := replica.Status()
+	leads := replica.node.IsLeader()
+	gauge(c.term, float64(status.Term))
+	gauge(c.leads, float64(oneIf(leads)))
+	gauge(c.full, float64(oneIf(replica.reclaimer.Full())))
+
+	old, removed := replica.oldKeys()
+	gauge(c.oldKeys, float64(old))
+	gauge(c.removedKeys, float64(len(removed)))
+
+	// Until the node is ready, log time and the state are those of an old checkpoint.
+	if status.Ready {
+		gauge(c.clockAhead, float64(replica.timeSync.OwnAheadMs())/1000)
+		_, age, _ := replica.eraser.Status()
+		gauge(c.unerased, age.Seconds())
+		c.collectTier(ch, status.Leader != "", leads)
 	}
 
 	if status.Ready && status.Leader != "" {
-		gauge(f.unfenced, float64(len(unfenced(g.View()))))
+		gauge(c.unfenced, float64(len(unfenced(replica.View()))))
 	}
 
 	if status.Leader != "" {
-		committed := g.node.LastApplicable(g.node.CommitIndex())
-		applied := g.fsm.applied()
-		gauge(f.applyLag, float64(max(committed, applied)-applied))
+		committed := replica.node.LastApplicable(replica.node.CommitIndex())
+		applied := replica.fsm.applied()
+		gauge(c.applyLag, float64(max(committed, applied)-applied))
 	}
 
-	if s := g.archiver.Status(); s != nil {
-		gauge(f.archiveFailing, map[bool]float64{true: 1}[s.Error != ""])
+	if s := replica.archiver.Status(); s != nil {
+		gauge(c.archiveFailing, float64(oneIf(s.Error != "")))
 		if leads && s.Restorable > 0 {
-			gauge(f.archiveAge, float64(s.AgeMs)/1000)
+			gauge(c.archiveAge, float64(s.AgeMs)/1000)
 		}
 		if leads && s.GapOpen() {
-			gauge(f.archiveGap, float64(g.clock.NowMs())/1000)
+			gauge(c.archiveGap, float64(replica.clock.NowMs())/1000)
 		} else if leads && s.Restorable > 0 {
-			gauge(f.archiveGap, float64(max(s.GapTo.UnixMilli(), 0))/1000)
+			gauge(c.archiveGap, float64(max(s.GapTo.UnixMilli(), 0))/1000)
 		}
 	}
 
-	followed := later(g.node.Raft().LastContact(), g.opened) // on a leader: shortly before it was elected
+	// On a leader, the last contact with a leader was shortly before its own election. Below, that time stands in for
+	// peers that have not answered since.
+	followed := later(replica.node.Raft().LastContact(), replica.opened)
 	if !leads {
-		gauge(f.leaderContact, time.Since(followed).Seconds())
+		gauge(c.leaderContact, time.Since(followed).Seconds())
 		return
 	}
 
-	gauge(f.leaderContact, 0)
-	for _, s := range g.node.Servers() {
-		if node := string(s.ID); node != g.options.NodeID && g.network.progress != nil {
-			p := g.network.progress.Of(node)
-			gauge(f.peerContact, time.Since(later(p.At, followed)).Seconds(), node)
+	gauge(c.leaderContact, 0)
+	for _, s := range replica.node.Servers() {
+		if node := string(s.ID); node != replica.options.NodeID && replica.network.progress != nil {
+			p := replica.network.progress.Of(node)
+			gauge(c.peerContact, time.Since(later(p.At, followed)).Seconds(), node)
 			if p.Follows(status.Term, 0) {
-				gauge(f.peerLag, float64(max(status.Last, p.Last)-p.Last), node)
+				gauge(c.peerLag, float64(max(status.Last, p.Last)-p.Last), node)
 			}
 		}
 	}
 }
 
-// collectTier asks no bucket. Without a leader, the state may be too old to say what the bucket has.
-func (f *figures) collectTier(ch chan<- prometheus.Metric, hasLeader, leads bool) {
-	g, s := f.g, f.g.TierStatus()
+// collectTier reports the metrics of tiering, without a request to the bucket. It omits the tier's size while there is
+// no leader, because the state may then be outdated.
+func (c *collector) collectTier(ch chan<- prometheus.Metric, hasLeader, leads bool) {
+	replica, s := c.replica, c.replica.TierStatus()
 	if s == nil {
 		return
 	}
@@ -147,19 +155,28 @@ func (f *figures) collectTier(ch chan<- prometheus.Metric, hasLeader, leads bool
 	send := func(d *prometheus.Desc, kind prometheus.ValueType, v uint64) {
 		ch <- prometheus.MustNewConstMetric(d, kind, float64(v))
 	}
-	down, up := g.records.Store.Transferred()
-	send(f.tierDown, prometheus.CounterValue, down)
-	send(f.tierUp, prometheus.CounterValue, up)
-	send(f.tierFailures, prometheus.CounterValue, g.records.Failures())
-	send(f.tierFailing, prometheus.GaugeValue, map[bool]uint64{true: 1}[s.Error != ""])
-	send(f.tierLocal, prometheus.GaugeValue, s.LocalBytes)
+
+	down, up := replica.records.Store.Transferred()
+	send(c.tierDown, prometheus.CounterValue, down)
+	send(c.tierUp, prometheus.CounterValue, up)
+	send(c.tierFailures, prometheus.CounterValue, replica.records.Failures())
+	send(c.tierFailing, prometheus.GaugeValue, oneIf(s.Error != ""))
+	send(c.tierLocal, prometheus.GaugeValue, s.LocalBytes)
 	if hasLeader {
-		send(f.tierBytes, prometheus.GaugeValue, s.Bytes)
+		send(c.tierBytes, prometheus.GaugeValue, s.Bytes)
 	}
 
-	if leads && g.offloader != nil && !g.archiver.Halted() {
-		send(f.tierBacklog, prometheus.GaugeValue, s.BacklogBytes)
+	if leads && replica.offloader != nil && !replica.archiver.Halted() {
+		send(c.tierBacklog, prometheus.GaugeValue, s.BacklogBytes)
 	}
+}
+
+// oneIf converts a condition to the value of a gauge.
+func oneIf(condition bool) uint64 {
+	if condition {
+		return 1
+	}
+	return 0
 }
 
 func later(a, b time.Time) time.Time {
