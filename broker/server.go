@@ -18,6 +18,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
 	"github.com/waxwing-mq/waxwing/broker/internal/issuer"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafkasession"
 	"github.com/waxwing-mq/waxwing/broker/internal/manage"
 	"github.com/waxwing-mq/waxwing/broker/internal/quota"
 	"github.com/waxwing-mq/waxwing/broker/internal/reqreply"
@@ -101,7 +102,7 @@ func New(o Options) (*Server, error) {
 		Share:  n.Accounts.GroupShare,
 		Failed: func(fail *apierror.Error) { n.Metrics.Failed(fail) }})
 
-	n.KafkaGroups = kafkagroup.New(o.Replica, n.MayStayMember, o.Limits.MemoryBytes/32, o.Logger)
+	n.KafkaGroups = kafkagroup.New(o.Replica, kafkasession.MayStayMember(n), o.Limits.MemoryBytes/32, o.Logger)
 	n.Metrics = session.NewMetrics(o.Registerer, n)
 	for kind := range requests {
 		n.Metrics.Requests.WithLabelValues(kind.String())
@@ -144,7 +145,8 @@ func (s *Server) Run(ctx context.Context) error {
 
 	work.Go(func() { s.node.Groups.Run(ctx) })
 	work.Go(func() { s.node.Replica.Leadership().Lead(ctx, s.node.KafkaGroups.Lead) })
-	work.Go(func() { s.node.Replica.Leadership().Lead(ctx, s.node.AbortTransactions) })
+	abortTransactions := func(ctx context.Context) { kafkasession.AbortTransactions(ctx, s.node) }
+	work.Go(func() { s.node.Replica.Leadership().Lead(ctx, abortTransactions) })
 	work.Go(func() { s.node.Replica.Leadership().Lead(ctx, s.node.ReviewQueues) })
 	work.Go(func() { s.calls.Run(ctx) })
 	work.Go(func() { s.node.Activity.Run(ctx, s.node.Replica.View, s.node.Store, s.node.Groups) })

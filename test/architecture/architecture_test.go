@@ -46,6 +46,8 @@ func TestArchitectureSeesFaults(t *testing.T) {
 			`package admin; import _ "github.com/waxwing-mq/waxwing/storage"`, "uses storage; a front end"},
 		"front end holds a caller": {"broker/internal/web/page/x.go", `package page; var c *session.Caller`,
 			"uses session.Caller; a front end"},
+		"front end unwraps its access": {"broker/internal/kafka/x.go", `package kafka; var f = session.CallerOf`,
+			"uses session.CallerOf; a front end"},
 		"front end asks the server": {"broker/internal/web/x.go", `package web; var p = server.Authority().Policy()`,
 			"uses server.Authority; a front end"},
 		"vague name": {"broker/util/x.go", `package util`, "says nothing"},

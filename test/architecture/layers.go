@@ -73,6 +73,7 @@ var components = []component{
 	{"broker/internal/issuer", 3.3},
 	{"broker/internal/activity", 3.4},
 	{"broker/internal/session", 3.5},
+	{"broker/internal/kafkasession", 3.55},
 	{"broker/internal/manage", 3.6},
 	{"broker/internal/reqreply", 3.6},
 	{"broker/internal/schedule", 3.6},
@@ -174,7 +175,7 @@ var frontEnds = []string{"broker/internal/web", "broker/internal/kafka"}
 // What front ends must not use, because it leads to the replica, the store or the policy in force.
 var (
 	backPackages = []string{"cluster", "storage", "broker/internal/authz", "broker/internal/group"}
-	backTypes    = []string{"session.Caller", "session.Node", "broker.Session", "state.View"}
+	backTypes    = []string{"session.Caller", "session.CallerOf", "session.Node", "broker.Session", "state.View"}
 	backMethods  = []string{"Authority", "Connect"} // of broker.Server
 )
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafkasession"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/codec"
@@ -59,7 +60,7 @@ func (g anyGroup) info(subject *policy.Subject, view *state.View) protocol.Group
 
 // committedTopics returns up to most topics in which a group has offsets that the subject may see.
 func committedTopics(subject *policy.Subject, view *state.View, g *state.KafkaGroup, most int) (names []string) {
-	for p := range session.VisibleOffsets(subject, view, g) {
+	for p := range kafkasession.VisibleOffsets(subject, view, g) {
 		if i, found := slices.BinarySearch(names, string(p.Topic)); !found {
 			names = slices.Insert(names, i, string(p.Topic))
 		}
@@ -76,7 +77,7 @@ func kafkaGroupAnswer(c *session.Caller, view *state.View, g *state.KafkaGroup) 
 	a := &protocol.ConsumerGroup{Applied: view.Applied(), Info: anyGroup{kafka: g}.info(subject, view)}
 	a.Info.Unattached = unattachedQueues(subject, view, g.Name)
 	a.Info.Members = protocol.GroupMembers{Known: true, Count: uint64(len(g.Members))}
-	for p, o := range session.VisibleOffsets(subject, view, g) {
+	for p, o := range kafkasession.VisibleOffsets(subject, view, g) {
 		if len(a.Info.Positions) == state.PositionsMax {
 			break
 		}
@@ -125,7 +126,7 @@ func resetKafkaGroup(c *session.Caller, auth cluster.AuthVersion, g *state.Kafka
 		cmd.Offsets = append(cmd.Offsets, state.CommittedOffset{Partition: s.Partition, Offset: s.Offset})
 	}
 
-	if fail := c.AttachKafkaGroup(auth, g.Name, cmd.Offsets); fail != nil {
+	if fail := kafkasession.AttachGroup(c, auth, g.Name, cmd.Offsets); fail != nil {
 		return nil, fail
 	}
 	if _, plan.Applied, fail = c.Do(auth, state.Encode(&state.ResetOffsets{CommitOffsets: cmd})); fail != nil {

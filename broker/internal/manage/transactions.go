@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafkasession"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/codec"
@@ -20,7 +21,7 @@ func ListTransactions(c *session.Caller, m *protocol.TransactionList) (protocol.
 	subject := c.Subject()
 	page := pageSize{}
 	for key, t := range view.OpenTransactions(m.From) {
-		if !c.MaySeeTransaction(t) {
+		if !kafkasession.MaySeeTransaction(c, t) {
 			continue
 		}
 
@@ -75,11 +76,11 @@ func AbortTransaction(c *session.Caller, auth cluster.AuthVersion, m *protocol.T
 			fmt.Sprintf("%d identities have an open transaction with this id; name one", len(open)))
 	}
 
-	_, index, fail := c.Do(auth, session.AbortCommand(open[0], string(c.Peer.Principal)))
+	_, index, fail := c.Do(auth, kafkasession.AbortCommand(open[0], string(c.Peer.Principal)))
 	if fail != nil {
 		return nil, fail
 	}
 
-	c.Node.NoteAbort(open[0], "admin")
+	kafkasession.NoteAbort(c.Node, open[0], "admin")
 	return &protocol.OK{Applied: index}, nil
 }

@@ -196,3 +196,7 @@ func (a *Access) KafkaBrokers(yield func(b state.KafkaBroker, lost bool) bool) {
 		}
 	}
 }
+
+// CallerOf returns the caller behind an Access, and the right that its request needs. It is meant for package
+// kafkasession. Front ends must not call it, which test/architecture enforces.
+func CallerOf(a *Access) (*Caller, Right) { return a.caller, a.right }

@@ -26,7 +26,7 @@ type Account struct {
 
 	rates           atomic.Pointer[rates] // never nil
 	published, read quota.Meter
-	unpacked        quota.Meter // of Kafka batches, beyond freeRatio
+	Unpacked        quota.Meter // of Kafka batches, beyond freeRatio
 	compacted       quota.Meter // of publishes to compacted topics, while compaction is behind
 	tiered          quota.Meter // the same for tiered topics
 
@@ -39,7 +39,7 @@ type Account struct {
 	decoded   Budget // requests and answers that a front end holds in a form that is larger than on the wire
 	publishes Budget // unanswered publishes
 	creations Budget // counts topics, not bytes, that auto_create rules are making
-	unpacking Budget // counts the one compressed Kafka batch whose full size the publish quota does not know yet
+	Unpacking Budget // counts the one compressed Kafka batch whose full size the publish quota does not know yet
 	requests  Budget // open requests of a front end that reads several at once
 	streams   Budget // open streams, and their positions
 }
@@ -103,7 +103,7 @@ func (a *Accounts) accountLocked(p identity.Principal, now time.Time) *Account {
 			publishes: Budget{max: bytes, wait: budgetWait, pool: a.pools.publishes},
 			receiving: Budget{max: bytes, pool: a.pools.receiving}, decoded: Budget{max: bytes, pool: a.pools.decoded},
 			requests: Budget{max: bytes, pool: a.pools.open}, streams: Budget{max: math.MaxInt, pool: a.pools.open},
-			creations: Budget{max: creationsMax}, unpacking: Budget{max: 1},
+			creations: Budget{max: creationsMax}, Unpacking: Budget{max: 1},
 			Unsent: newUnsent(int64(bytes), min(a.limits.BatchBytes, UsualBatchBytes), a.pools.unsent)}
 
 		account.failures = rate.NewLimiter(rate.Limit(a.limits.FailuresPerSecond), failuresBurst*a.limits.FailuresPerSecond)

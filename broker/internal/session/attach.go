@@ -1,14 +1,11 @@
 package session
 
 import (
-	"iter"
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
-	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -25,10 +22,10 @@ func rightOnQueue(subject *policy.Subject, queue topic.Name, isKafka bool) (atta
 
 // QueueRights lists the queues to which the caller may attach a native group with these settings.
 func (c *Caller) QueueRights(view *state.View, spec *state.GroupSpec) state.QueueRights {
-	return c.rightsAmong(view, view.QueuesOf(spec), false)
+	return c.QueueRightsAmong(view, view.QueuesOf(spec), false)
 }
 
-func (c *Caller) rightsAmong(view *state.View, queues []*state.Topic, isKafka bool) state.QueueRights {
+func (c *Caller) QueueRightsAmong(view *state.View, queues []*state.Topic, isKafka bool) state.QueueRights {
 	subject := c.Subject()
 	rights := state.QueueRights{Seen: view.Applied()}
 
@@ -103,55 +100,4 @@ func (c *consumer) attach(caller *Caller) *apierror.Error {
 	}
 
 	return nil
-}
-
-// attach attaches the Kafka group to those of the topics that are queues on which the caller has a right.
-func (g *KafkaGroup) attach(topics iter.Seq[topic.Name], asMember bool) *apierror.Error {
-	c := g.caller
-	view := c.Node.Replica.View()
-
-	found := map[topic.Name]bool{}
-	for name := range topics {
-		if t, ok := view.Topic(name); ok && t.Spec.Queue {
-			found[name] = true
-		}
-	}
-	queues := view.QueuesAmong(slices.Sorted(maps.Keys(found)))
-
-	cmd := &state.AttachGroup{Group: g.name, By: string(c.Peer.Principal), Rights: c.rightsAmong(view, queues, true)}
-
-	// A manager who moves a group from outside must not lock out its subscribers.
-	for i, right := range cmd.Rights.Queues {
-		queue := view.TopicByIncarnation(right.Queue)
-		cmd.Rights.Queues[i].KeepsSubscribers = !asMember && Managing.Decide(c.Subject(), queue.Name).Allow
-	}
-
-	if !cmd.Changes(view) {
-		return nil
-	}
-
-	r, _, fail := c.doWithSameRights(g.version, state.Encode(cmd))
-	if r.Created {
-		g.auditCreation()
-	}
-
-	return fail
-}
-
-// topicsOf yields the topic of each offset.
-func (g *KafkaGroup) topicsOf(offsets []state.CommittedOffset) iter.Seq[topic.Name] {
-	return func(yield func(topic.Name) bool) {
-		view := g.caller.Node.Replica.View()
-		for _, o := range offsets {
-			if p, ok := view.Partition(o.Partition); ok && !yield(p.Topic) {
-				return
-			}
-		}
-	}
-}
-
-// AttachKafkaGroup precedes a reset of a Kafka group, so that the caller's rights count as they do in a commit.
-func (c *Caller) AttachKafkaGroup(auth cluster.AuthVersion, name topic.Name, to []state.CommittedOffset) *apierror.Error {
-	g := &KafkaGroup{caller: c, name: name, version: auth}
-	return g.attach(g.topicsOf(to), false)
 }

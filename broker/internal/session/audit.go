@@ -117,8 +117,8 @@ func (c *Caller) changesLeft() int {
 	return int(c.Account.changes.Tokens())
 }
 
-// mayChange fails if the identity has made too many changes.
-func (c *Caller) mayChange() *apierror.Error {
+// MayChange fails if the identity has made too many changes.
+func (c *Caller) MayChange() *apierror.Error {
 	if c.changesLeft() > 0 {
 		return nil
 	}
@@ -163,4 +163,15 @@ func describeChange(m protocol.Message) (resource, detail string) {
 		return change.AuditDetail()
 	}
 	return "", ""
+}
+
+// CountGroupChange counts a change that the caller has made to a Kafka group under a right, and returns the event for
+// its audit line. A consumer is never refused for making too many changes. Instead, its changes are logged as routine,
+// and not counted, once its identity has used half of its daily limit.
+func (c *Caller) CountGroupChange(r Right) (event string) {
+	if r.Verb != policy.Consume || c.changesLeft() > c.Node.Limits.ChangesPerDay/2 {
+		c.countChange()
+		return audit.Change
+	}
+	return eventRoutine
 }

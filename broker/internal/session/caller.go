@@ -41,7 +41,7 @@ type Caller struct {
 
 	toldThrottled time.Time                 // Owned by whoever passes requests to the session.
 	readTicket    atomic.Int64              // a quota.Ticket: the next delivery waits for it
-	fetchAfter    atomic.Pointer[time.Time] // the next Fetch waits for it; see storage.Log.PaceRead
+	FetchAfter    atomic.Pointer[time.Time] // the next Fetch waits for it; see storage.Log.PaceRead
 	readTimer     atomic.Bool               // a timer will wake the streams
 
 	mu      sync.Mutex
@@ -85,7 +85,7 @@ func (c *Caller) Subject() *policy.Subject {
 // Answer sends the answer to a request: the message, or the error.
 func (c *Caller) Answer(id uint64, m protocol.Message, fail *apierror.Error) {
 	if fail != nil {
-		c.failed(fail)
+		c.CountFailure(fail)
 		c.Output.Push(fail.Message(), id)
 		return
 	}

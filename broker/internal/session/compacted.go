@@ -40,8 +40,8 @@ func (c *Caller) backlogLimit(name topic.Name) (uint64, *quota.Meter) {
 	return 0, nil
 }
 
-// paceBacklog is PacePublish for backlogLimit.
-func (c *Caller) paceBacklog(name topic.Name, bytes int) error {
+// PaceBacklog is PacePublish for backlogLimit.
+func (c *Caller) PaceBacklog(name topic.Name, bytes int) error {
 	rate, meter := c.backlogLimit(name)
 	if rate == 0 {
 		return nil

@@ -171,7 +171,7 @@ func (c *consumer) runOnce() *apierror.Error {
 			return nil
 		}
 
-		buf, release := c.c.acquireBuffer(c.ctx)
+		buf, release := c.c.AcquireBuffer(c.ctx)
 		if buf == nil {
 			c.putBack(g, registration)
 			return nil
@@ -194,7 +194,7 @@ func (c *consumer) runOnce() *apierror.Error {
 // awaitDownload waits briefly if the records of a lease are on their way from the bucket. If they do not come, it gives
 // the lease back, which does not count as a delivery.
 func (c *consumer) awaitDownload(g *pendingLease, registration group.Registration) {
-	p := c.reader.pending
+	p := c.reader.Pending
 	if p == nil || g.Count == 0 {
 		return
 	}
@@ -279,19 +279,19 @@ func (c *consumer) deliver(g *lease.Range, registration group.Registration, buff
 		return nil
 	}
 	*buffer = (*buffer)[:0]
-	stored, _, fail := c.reader.Read(g.Partition, g.Offset, c.c.portion(deliverBytes), buffer)
+	stored, _, fail := c.reader.Read(g.Partition, g.Offset, c.c.DeliveryBytes(ReadBytes), buffer)
 	switch {
 	case !c.reader.InForce():
 		giveBack(g.Count, 0)
 		return nil
 	case fail == apierror.ErrPending:
 		return nil
-	case fail == errTrimmed, fail == errGone, fail == nil && len(stored) == 0: // the state and the store will agree
+	case fail == ErrTrimmed, fail == errGone, fail == nil && len(stored) == 0: // the state and the store will agree
 		giveBack(g.Count, group.RetryDelay)
 		return nil
 	}
 	var b batch.Batch
-	for unpacked := 0; len(stored) > 0 && g.Count > 0 && unpacked < deliverBytes; {
+	for unpacked := 0; len(stored) > 0 && g.Count > 0 && unpacked < ReadBytes; {
 		if stored, fail = c.reader.Parse(stored, &b); fail != nil {
 			break
 		}
@@ -299,11 +299,11 @@ func (c *consumer) deliver(g *lease.Range, registration group.Registration, buff
 			giveBack(uint32(b.End()-g.Offset), refusedDelay)
 			continue
 		}
-		if fail = c.reader.unpack(&b); fail != nil {
+		if fail = c.reader.Unpack(&b); fail != nil {
 			break
 		}
 		unpacked += len(b.Records)
-		fail = c.reader.damaged(c.send(&part, &b, g))
+		fail = c.reader.Corrupt(c.send(&part, &b, g))
 		if fail != nil {
 			break
 		}
@@ -361,7 +361,7 @@ func (c *consumer) send(part *state.Partition, b *batch.Batch, g *lease.Range) e
 
 		g.Offset++
 		g.Count--
-		if gone || c.reader.expired(b, &r) && !(known != nil && known.Redelivered(at)) {
+		if gone || c.reader.Expired(b, &r) && !(known != nil && known.Redelivered(at)) {
 			flush()
 			expired = append(expired, protocol.Settlement{Op: protocol.SettleAck, ID: uint64(part.ID),
 				Offset: int64(at), Count: 1, Attempt: g.Attempt, Reason: skipReason(b, gone)})
@@ -423,7 +423,7 @@ func (c *consumer) flush() {
 }
 
 func (c *consumer) countDelivered(m *protocol.Run) {
-	c.c.countDelivered(credit{records: int64(m.Count), bytes: int64(len(m.Records))})
+	c.c.CountDelivered(int64(m.Count), int64(len(m.Records)))
 }
 
 // Settle takes a member's settlements and answers once they are in the log. It runs in the reader, because the first

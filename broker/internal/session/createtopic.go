@@ -119,7 +119,7 @@ func (ts targets) creations(c *Caller, p *policy.Policy) (list []*creation, topi
 
 		spec, ok := p.AutoCreate(t.name)
 		if !ok {
-			t.fail = topicNotFound(t.name)
+			t.fail = TopicNotFound(t.name)
 			continue
 		}
 
@@ -222,7 +222,7 @@ func auditAutoCreate(c *Caller, p *policy.Policy, list []*creation) {
 	}
 }
 
-func topicNotFound(name topic.Name) *apierror.Error {
+func TopicNotFound(name topic.Name) *apierror.Error {
 	return apierror.New(protocol.CodeNotFound,
 		fmt.Sprintf("topic %s does not exist, and the policy has no auto_create rule for it; create it first",
 			name))

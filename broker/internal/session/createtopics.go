@@ -54,7 +54,7 @@ func createSome(c *Caller, r Rule, list []*NewTopic, retry bool) (stale []*NewTo
 		return allowed
 	}
 	if fail != nil {
-		c.failed(fail)
+		c.CountFailure(fail)
 	}
 
 	known := fail == nil || !result.Status.Done() // the result says what became of each topic

@@ -17,7 +17,7 @@ func (s *subscription) answer(id uint64) {
 	for key, cur := range s.cursors {
 		answer.Assignments = append(answer.Assignments,
 			protocol.Assignment{Topic: string(key.name), Partition: key.partition, Incarnation: uint64(key.incarnation),
-				Start: int64(cur.next), End: int64(c.Node.stableEnd(cur.id))})
+				Start: int64(cur.next), End: int64(c.Node.StableEnd(cur.id))})
 	}
 
 	answer.Applied = c.Node.Replica.View().Applied() // read last, so that the index covers the ends
@@ -40,7 +40,7 @@ func (s *subscription) loop() {
 	for _, cur := range s.cursors {
 		s.stopWaiting(cur)
 	}
-	s.c.Account.unfollow(len(s.cursors))
+	s.c.Account.ReleasePositions(len(s.cursors))
 	s.c.Node.Metrics.Subscriptions.Dec()
 }
 
@@ -54,7 +54,7 @@ func (s *subscription) runOnce() *apierror.Error {
 			return fail
 		}
 
-		buf, release := s.c.acquireBuffer(s.ctx)
+		buf, release := s.c.AcquireBuffer(s.ctx)
 		if buf == nil {
 			return nil
 		}
@@ -74,7 +74,7 @@ func (s *subscription) runOnce() *apierror.Error {
 
 // await queues the cursor once its partition has a new record.
 func (s *subscription) await(cur *cursor) {
-	cur.waiter.From = s.c.Node.wakeFrom(cur.id, cur.next)
+	cur.waiter.From = s.c.Node.WakeFrom(cur.id, cur.next)
 	if !s.c.Node.Store.AddWaiter(&cur.waiter) {
 		s.enqueue(cur)
 	}
@@ -104,7 +104,7 @@ type delivery struct {
 func (s *subscription) serve(buffer *[]byte) (served bool, fail *apierror.Error) {
 	var d delivery
 	*buffer = (*buffer)[:0]
-	portion := s.c.portion(deliverBytes)
+	portion := s.c.DeliveryBytes(ReadBytes)
 	for len(d.parts) < protocol.FramePartitionsMax && max(d.bytes, len(*buffer)) < portion/2 && !d.runs.full() {
 		cur, most := s.next(d.cost)
 		if cur == nil {
@@ -118,7 +118,7 @@ func (s *subscription) serve(buffer *[]byte) (served bool, fail *apierror.Error)
 
 		part, fail := s.read(cur, min(most, portion-len(*buffer)), buffer)
 		if fail == apierror.ErrPending {
-			cur.stopPending = s.reader.pending.Then(cur.waiter.Wake)
+			cur.stopPending = s.reader.Pending.Then(cur.waiter.Wake)
 			continue
 		} else if fail != nil {
 			s.send(&d)
@@ -129,7 +129,7 @@ func (s *subscription) serve(buffer *[]byte) (served bool, fail *apierror.Error)
 			s.await(cur)
 			continue
 		}
-		if len(part.Batches) > deliverBytes { // it may need a whole frame
+		if len(part.Batches) > ReadBytes { // it may need a whole frame
 			s.send(&d)
 			d = delivery{}
 		}
@@ -167,15 +167,15 @@ func (s *subscription) read(cur *cursor, most int, buffer *[]byte) (protocol.Del
 	}
 
 	if fail == nil && s.lostUntil(cur) > cur.next { // The state is asked last, so it knows all that the read did.
-		fail = errTrimmed
+		fail = ErrTrimmed
 	}
 	if fail == nil { // if nothing is left, the client still learns the next offset
 		s.pause = max(s.pause, s.c.Node.Store.PaceRead(cur.id, cur.next, s.reader.Scanned()))
-		stored, records, fail = s.reader.deliverable(stored)
+		stored, records, fail = s.reader.Deliverable(stored)
 	}
 
 	return protocol.DeliverPart{Topic: string(cur.key.name), Partition: cur.key.partition,
-		Incarnation: uint64(cur.key.incarnation), Next: int64(next), End: int64(s.c.Node.stableEnd(cur.id)),
+		Incarnation: uint64(cur.key.incarnation), Next: int64(next), End: int64(s.c.Node.StableEnd(cur.id)),
 		Records: records, Batches: stored}, fail
 }
 
@@ -214,7 +214,7 @@ func (s *subscription) send(d *delivery) {
 		}
 
 		s.spend(d.cost)
-		s.c.countDelivered(d.cost)
+		s.c.CountDelivered(d.cost.records, d.cost.bytes)
 		for i, cur := range d.cursors {
 			cur.next = topic.Offset(d.parts[i].Next)
 		}
@@ -241,7 +241,7 @@ func (s *subscription) onReadError(cur *cursor, fail *apierror.Error) *apierror.
 	case errGone:
 		s.leave(cur)
 		return nil
-	case errTrimmed:
+	case ErrTrimmed:
 		p, _ := s.c.Node.Replica.View().Partition(cur.id)
 		next := max(p.Low, s.lostUntil(cur))
 		if next <= cur.next { // its topic was deleted just now
@@ -323,7 +323,7 @@ func (s *subscription) join(view *state.View) {
 			return true
 		}
 		if fail == nil {
-			fail = s.c.follow(1)
+			fail = s.c.ReservePositions(1)
 		}
 
 		if fail == nil {

@@ -14,8 +14,8 @@ const (
 	failurePauseMax = time.Second // so that pings and heartbeats still arrive in time
 )
 
-// failed counts a request error. If it is the client's fault, it counts against the identity's rate.
-func (c *Caller) failed(fail *apierror.Error) {
+// CountFailure counts a request error. If it is the client's fault, it counts against the identity's rate.
+func (c *Caller) CountFailure(fail *apierror.Error) {
 	c.Node.Metrics.Failed(fail)
 	code := fail.Code()
 	if code != protocol.CodeDenied && !code.Retryable() && fail.Outcome() != protocol.OutcomeUnknown {

@@ -184,3 +184,9 @@ func (l *Limits) Wire() protocol.Limits {
 		BatchRecords: recordsMax, WindowBytes: uint64(l.WindowBytes), Subscriptions: uint64(l.Subscriptions),
 	}
 }
+
+// ProduceBytes limits the records of a Kafka batch. It is more than BatchBytes, because records grow when they are
+// converted, and some clients limit only the compressed size.
+func (l *Limits) ProduceBytes() int {
+	return max(l.BatchBytes, min(16*l.BatchBytes, l.InFlightBytes/2, protocol.RecordBytesMax))
+}

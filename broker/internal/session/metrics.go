@@ -162,3 +162,12 @@ func (m *Metrics) Failed(fail *apierror.Error) {
 		m.Limits.WithLabelValues(fail.Limit()).Inc()
 	}
 }
+
+// oldestTransaction returns the age of the oldest open transaction in seconds, or 0.
+func (n *Node) oldestTransaction() (seconds float64) {
+	nowMs := n.Replica.LogTimeMs()
+	for _, t := range n.Replica.View().OpenTransactions("") {
+		seconds = max(seconds, float64(nowMs-t.ChangedMs)/1000)
+	}
+	return seconds
+}

@@ -12,8 +12,8 @@ const PartitionsPerIdentity = 500_000
 // The memory of a stream with its goroutine, and of its position in a partition.
 const streamBytes, positionBytes = 8 << 10, 300
 
-// follow reserves positions in n more partitions, or returns the limit that is reached.
-func (c *Caller) follow(n int) (fail *apierror.Error) {
+// ReservePositions reserves positions in n more partitions, or returns the limit that is reached.
+func (c *Caller) ReservePositions(n int) (fail *apierror.Error) {
 	switch a := c.Account; {
 	case a.Partitions.Add(int64(n)) > PartitionsPerIdentity:
 		fail = apierror.LimitReached("partitions_per_identity", PartitionsPerIdentity)
@@ -26,7 +26,7 @@ func (c *Caller) follow(n int) (fail *apierror.Error) {
 	return fail
 }
 
-func (a *Account) unfollow(n int) {
+func (a *Account) ReleasePositions(n int) {
 	a.Partitions.Add(int64(-n))
 	a.streams.Release(n * positionBytes)
 }

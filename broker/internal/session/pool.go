@@ -83,7 +83,7 @@ type poolWaiter interface {
 	admit()
 }
 
-// hasRoom reports whether an identity that holds own bytes may take more. Identities that keep what they took can fill
+// HasRoom reports whether an identity that holds own bytes may take more. Identities that keep what they took can fill
 // the pool, so half as much again is kept for those that hold little.
 func (p *pool) hasRoom(own int64) bool {
 	if p == nil {
@@ -93,7 +93,7 @@ func (p *pool) hasRoom(own int64) bool {
 	return own < p.size-used || own < p.size/64 && used < p.size*3/2
 }
 
-// hasRoomFor is hasRoom for n bytes. Large amounts stay out of what is kept for those that hold little, because a
+// hasRoomFor is HasRoom for n bytes. Large amounts stay out of what is kept for those that hold little, because a
 // client can claim a length and then send nothing.
 func (p *pool) hasRoomFor(own, n int64) bool {
 	if !p.hasRoom(own) {
@@ -102,7 +102,7 @@ func (p *pool) hasRoomFor(own, n int64) bool {
 	return p == nil || n <= p.size/4 || p.used.Load()+min(n, p.size) <= p.size*5/4
 }
 
-// hasRoomForAnswers is hasRoom for what clients need to make progress. It never stops one that holds little.
+// hasRoomForAnswers is HasRoom for what clients need to make progress. It never stops one that holds little.
 func (p *pool) hasRoomForAnswers(own int64) bool {
 	return p == nil || own < 2*p.size-p.used.Load() || own < p.size/64
 }

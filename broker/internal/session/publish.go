@@ -57,7 +57,7 @@ type publication struct {
 	targets targets       // one for each batch; those without an error are in the command
 	counts  []recordCount // one for each batch of the command
 
-	transaction *Transaction // of a Kafka producer; nil = none
+	transactionID topic.Name // Empty unless the records belong to a Kafka transaction.
 }
 
 // recordCount is the size of a batch, for the metrics.
@@ -225,7 +225,7 @@ func (p *publication) propose(id uint64, m *protocol.Publish, size, records int,
 	for i := range m.Batches {
 		if b := &m.Batches[i]; c.Node.Store.Scheduler().PublishLimit(b.Topic) > 0 {
 			bytes := min(batch.UnpackedLen(b.Records), c.Node.Limits.FrameBytes())
-			if err := c.paceBacklog(topic.Name(b.Topic), bytes); err != nil {
+			if err := c.PaceBacklog(topic.Name(b.Topic), bytes); err != nil {
 				return err
 			}
 		}

@@ -140,7 +140,7 @@ func (c *Caller) AwaitRead(most int) (int, *apierror.Error) {
 	for ticket := c.readTicket.Load(); ; {
 		wait := c.Account.read.Wait(c.rates().read.Bytes, ticket)
 		if wait == 0 {
-			return c.portion(most), nil
+			return c.DeliveryBytes(most), nil
 		}
 		if !tick.Pause(c.ctx, min(wait, quotaRecheck)) {
 			return 0, apierror.ErrShutdown
@@ -148,8 +148,8 @@ func (c *Caller) AwaitRead(most int) (int, *apierror.Error) {
 	}
 }
 
-// portion returns how many of most bytes one delivery should have, so that a low quota gives no long pauses.
-func (c *Caller) portion(most int) int {
+// DeliveryBytes returns how many of most bytes one delivery should have, so that a low quota gives no long pauses.
+func (c *Caller) DeliveryBytes(most int) int {
 	if rate := c.rates().read.Bytes; rate > 0 {
 		return min(most, int(min(max(rate/portionsPerSecond, portionMin), math.MaxInt32)))
 	}
@@ -197,4 +197,17 @@ func (n *Node) checkStorage(name topic.Name, bytes int) *apierror.Error {
 func quotaError(code protocol.Code, version uint64, q policy.Quota, text string) *apierror.Error {
 	return apierror.Rejected(code, text).WithLimit(q.Name + "_quota").
 		WithDecision(policy.Decision{Rule: q.Rule, Line: int(q.Line), Version: version})
+}
+
+// HasPublishQuota reports whether the policy limits the rate at which the caller's identity publishes.
+func (c *Caller) HasPublishQuota() bool { return c.rates().publish.Bytes > 0 }
+
+// ChargeGrowth charges the bytes by which a batch has grown since PaceBacklog and PacePublish counted it. It does not
+// wait: the next publish pays the debt.
+func (c *Caller) ChargeGrowth(name topic.Name, bytes int) {
+	c.chargePublish(bytes)
+	c.Account.published.Count(int64(bytes))
+	if rate, meter := c.backlogLimit(name); rate > 0 {
+		meter.Take(rate, int64(bytes))
+	}
 }

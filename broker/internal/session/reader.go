@@ -18,9 +18,9 @@ import (
 )
 
 var (
-	errTrimmed = apierror.New(protocol.CodeTrimmed, "retention has deleted the records at this offset")
+	ErrTrimmed = apierror.New(protocol.CodeTrimmed, "retention has deleted the records at this offset")
 	errGone    = apierror.New(protocol.CodeNotCaughtUp, "the topic was deleted, or the node is stopping; try again")
-	errBehind  = apierror.New(protocol.CodeNotCaughtUp,
+	ErrBehind  = apierror.New(protocol.CodeNotCaughtUp,
 		"this node does not have the offset, and may be behind; try again, or ask the leader")
 )
 
@@ -31,15 +31,15 @@ type Reader struct {
 	verb   policy.Verb
 	policy *policy.Policy
 
-	uncommitted bool // the caller also gets the records of open and aborted transactions
-	offsetsOnly bool // the caller gets no records, so the audit log gets no line
+	Uncommitted bool // the caller also gets the records of open and aborted transactions
+	OffsetsOnly bool // the caller gets no records, so the audit log gets no line
 
 	// Of the last read.
 	partition topic.PartitionID
 	from      topic.Offset
 	nowMs     int64 // log time
 	scanned   int
-	pending   *tier.Pending // if it has failed with apierror.ErrPending
+	Pending   *tier.Pending // if it has failed with apierror.ErrPending
 }
 
 // NewReader returns a reader for a caller that reads with the right subscribe or consume.
@@ -69,19 +69,19 @@ func (r *Reader) Read(id topic.PartitionID, from topic.Offset, most int, buf *[]
 	next topic.Offset, fail *apierror.Error) {
 	n, start := r.c.Node, len(*buf)
 	var view *state.View
-	if !r.uncommitted {
+	if !r.Uncommitted {
 		view = n.Replica.View()
 	}
 
 	var err error
 	*buf, next, r.scanned, err = n.Store.Read(view, string(r.c.Peer.Principal), id, from, most, *buf)
-	r.pending = tier.AsPending(err)
+	r.Pending = tier.AsPending(err)
 	if err != nil {
 		return nil, from, n.ReadError(id, from, err)
 	}
 
 	r.partition, r.from, r.nowMs = id, from, n.Replica.LogTimeMs()
-	if len(*buf) > start && !r.offsetsOnly {
+	if len(*buf) > start && !r.OffsetsOnly {
 		r.c.auditRead(id)
 	}
 	return (*buf)[start:], next, nil
@@ -97,12 +97,12 @@ func (r *Reader) ReadWaiting(ctx context.Context, id topic.PartitionID, from top
 		}
 
 		stored, next, fail = r.Read(id, from, most, new([]byte))
-		if r.pending == nil {
+		if r.Pending == nil {
 			return stored, next, fail
 		}
 
 		memory.Release()
-		if r.pending.Cause != nil || !r.pending.Wait(ctx) {
+		if r.Pending.Cause != nil || !r.Pending.Wait(ctx) {
 			return nil, next, fail
 		}
 	}
@@ -116,14 +116,14 @@ func (c *Caller) Patience() (context.Context, context.CancelFunc) {
 // Scanned returns the stored bytes that the last Read has passed, which is more than it returns if some are aborted.
 func (r *Reader) Scanned() int { return r.scanned }
 
-// stableEnd is the offset up to which this node can read committed records of a partition now.
-func (n *Node) stableEnd(id topic.PartitionID) topic.Offset {
+// StableEnd is the offset up to which this node can read committed records of a partition now.
+func (n *Node) StableEnd(id topic.PartitionID) topic.Offset {
 	return min(n.Store.NextOffset(id), n.Replica.View().Stable(id))
 }
 
-// wakeFrom is the storage.Waiter.From of a reader of committed records. One that an open transaction holds up looks
+// WakeFrom is the storage.Waiter.From of a reader of committed records. One that an open transaction holds up looks
 // again after each append, because the end of a transaction is one.
-func (n *Node) wakeFrom(id topic.PartitionID, next topic.Offset) topic.Offset {
+func (n *Node) WakeFrom(id topic.PartitionID, next topic.Offset) topic.Offset {
 	if view := n.Replica.View(); view.Stable(id) <= next {
 		return max(next, view.NextOffset(id))
 	}
@@ -133,27 +133,27 @@ func (n *Node) wakeFrom(id topic.PartitionID, next topic.Offset) topic.Offset {
 // Parse is batch.Parse for what Read has returned.
 func (r *Reader) Parse(stored []byte, b *batch.Batch) (rest []byte, _ *apierror.Error) {
 	rest, err := batch.Parse(stored, b)
-	return rest, r.damaged(err)
+	return rest, r.Corrupt(err)
 }
 
-// unpack decompresses a batch through the cache of the node.
-func (r *Reader) unpack(b *batch.Batch) *apierror.Error {
-	return r.damaged(r.c.Node.Unpacked.Unpack(b))
+// Unpack decompresses a batch through the cache of the node.
+func (r *Reader) Unpack(b *batch.Batch) *apierror.Error {
+	return r.Corrupt(r.c.Node.Unpacked.Unpack(b))
 }
 
-// expired reports whether the time to live of a record had ended when it was read.
-func (r *Reader) expired(b *batch.Batch, record *batch.Record) bool {
+// Expired reports whether the time to live of a record had ended when it was read.
+func (r *Reader) Expired(b *batch.Batch, record *batch.Record) bool {
 	return b.Expired(record, r.nowMs)
 }
 
-// deliverable removes, in place, the batches that Hides hides and those in which every record has expired. It mostly
+// Deliverable removes, in place, the batches that Hides hides and those in which every record has expired. It mostly
 // reads only their headers. The rest is in a format that the caller knows.
-func (r *Reader) deliverable(stored []byte) (left []byte, records uint32, _ *apierror.Error) {
+func (r *Reader) Deliverable(stored []byte) (left []byte, records uint32, _ *apierror.Error) {
 	left, records, err := batch.RemoveExpired(stored, r.nowMs, func(from []byte) bool { return !r.May(topic.Name(from)) })
 	if err == nil {
 		left, err = batch.Downgrade(left, r.c.BatchVersion)
 	}
-	return left, records, r.damaged(err)
+	return left, records, r.Corrupt(err)
 }
 
 // readUnpacked is Read for a client without compression.
@@ -181,7 +181,7 @@ func (r *Reader) readUnpacked(id topic.PartitionID, from topic.Offset, most int,
 			break
 		}
 
-		if fail = r.unpack(&b); fail != nil {
+		if fail = r.Unpack(&b); fail != nil {
 			break
 		}
 		if inPlace { // out is about to overwrite the rest
@@ -195,8 +195,8 @@ func (r *Reader) readUnpacked(id topic.PartitionID, from topic.Offset, most int,
 	return out[start:], next, fail
 }
 
-// damaged converts an error of package batch about the last read. It returns nil for nil.
-func (r *Reader) damaged(err error) *apierror.Error {
+// Corrupt converts an error of package batch about the last read. It returns nil for nil.
+func (r *Reader) Corrupt(err error) *apierror.Error {
 	if err == nil {
 		return nil
 	}
@@ -207,11 +207,11 @@ func (r *Reader) damaged(err error) *apierror.Error {
 func (n *Node) ReadError(id topic.PartitionID, at topic.Offset, err error) *apierror.Error {
 	switch {
 	case errors.Is(err, storage.ErrTrimmed):
-		return errTrimmed
+		return ErrTrimmed
 	case errors.Is(err, storage.ErrClosed):
 		return errGone
 	case errors.Is(err, storage.ErrRange):
-		return errBehind
+		return ErrBehind
 	case !errors.Is(err, storage.ErrCorrupt):
 		return apierror.From(n.Logger, err)
 	}
@@ -231,11 +231,11 @@ func (a *Access) Recheck(name topic.Name, b *batch.Meta) (hidden bool, _ *apierr
 	return r.Hides(b), a.caller.Require(Right{Verb: a.right.Verb}, name)
 }
 
-// countDelivered counts records that are sent to a caller.
-func (c *Caller) countDelivered(cost credit) {
+// CountDelivered counts records that are sent to a caller.
+func (c *Caller) CountDelivered(records, size int64) {
 	n := c.Node
-	c.ChargeRead(cost.bytes)
-	n.Metrics.Delivered.Add(float64(cost.records))
-	n.Metrics.DeliveredBytes.Add(float64(cost.bytes))
-	n.Activity.Delivered.Add(cost.records)
+	c.ChargeRead(size)
+	n.Metrics.Delivered.Add(float64(records))
+	n.Metrics.DeliveredBytes.Add(float64(size))
+	n.Activity.Delivered.Add(records)
 }

@@ -28,7 +28,7 @@ func (c *Caller) stillAccepted() (cluster.AuthVersion, bool) {
 func (p *publication) recheck() (cluster.AuthVersion, bool) {
 	j, accepted := p.c.stillAccepted()
 	subject := p.c.Subject()
-	if p.transaction != nil && !Transacting.Decide(subject, p.transaction.ref.ID).Allow {
+	if p.transactionID != "" && !Transacting.Decide(subject, p.transactionID).Allow {
 		return j, false
 	}
 	return j, accepted && !slices.ContainsFunc(p.targets, func(t target) bool {
@@ -36,9 +36,9 @@ func (p *publication) recheck() (cluster.AuthVersion, bool) {
 	})
 }
 
-// doWithSameRights is Do for a request that is not handled again if the leader has newer versions. It repeats the
+// DoWithSameRights is Do for a request that is not handled again if the leader has newer versions. It repeats the
 // command as long as these leave the caller the same rights.
-func (c *Caller) doWithSameRights(auth cluster.AuthVersion, cmd []byte) (state.Result, uint64, *apierror.Error) {
+func (c *Caller) DoWithSameRights(auth cluster.AuthVersion, cmd []byte) (state.Result, uint64, *apierror.Error) {
 	before := c.Node.Authority.Policy()
 	for known, tries := before.Version() == auth.Policy, 1; ; tries++ {
 		r, index, fail := c.Do(auth, cmd)

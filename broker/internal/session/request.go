@@ -94,7 +94,7 @@ func (r Rule) handle(c *Caller, m protocol.Message, h Handler) (protocol.Message
 func (r Rule) admit(c *Caller, m protocol.Message) (policy.Decision, *apierror.Error) {
 	d, fail := c.Authorize(r.Right, m)
 	if fail == nil && r.changes() && eventOf(c, m) == audit.Change && !c.exists(m) {
-		fail = c.mayChange()
+		fail = c.MayChange()
 	}
 	return d, fail
 }

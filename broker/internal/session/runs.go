@@ -48,7 +48,7 @@ func (r *runs) add(reader *Reader, cur *cursor, part *protocol.DeliverPart) (fai
 			break
 		}
 		left, err := r.addBatch(reader, &p, &b, cur.next)
-		fail = reader.damaged(err)
+		fail = reader.Corrupt(err)
 		if left >= 0 {
 			part.Next = int64(left)
 			break
@@ -68,7 +68,7 @@ func (r *runs) addBatch(reader *Reader, p *state.Partition, b *batch.Batch, from
 
 	for begin, end := 0, 0; records.Next(&record); end = len(b.Records) - len(records.Rest()) {
 		at := offsets.Next()
-		if at < from || reader.expired(b, &record) {
+		if at < from || reader.Expired(b, &record) {
 			continue
 		}
 

@@ -74,7 +74,7 @@ func (s *stream) repeat(step func() *apierror.Error) *apierror.Error {
 
 // mayDeliver reports whether records may be sent now. If not, a signal follows when they may.
 func (s *stream) mayDeliver() bool {
-	return s.ctx.Err() == nil && s.c.Node.Authority.Valid() && s.c.hasRoom()
+	return s.ctx.Err() == nil && s.c.Node.Authority.Valid() && s.c.HasRoom()
 }
 
 // report tells the client why the broker has ended the stream.

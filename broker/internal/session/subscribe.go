@@ -26,11 +26,11 @@ func (c *Caller) Subscribe(id uint64, m *protocol.Subscribe) (protocol.Message, 
 	if fail := s.begin(m); fail != nil {
 		return nil, fail
 	}
-	if fail := c.follow(len(s.cursors)); fail != nil {
+	if fail := c.ReservePositions(len(s.cursors)); fail != nil {
 		return nil, fail
 	}
 	if fail := s.open(c, m.Sub, s); fail != nil {
-		c.Account.unfollow(len(s.cursors))
+		c.Account.ReleasePositions(len(s.cursors))
 		return nil, fail
 	}
 
@@ -142,14 +142,14 @@ func (s *Starts) Of(p state.Partition) (topic.Offset, *apierror.Error) {
 
 	switch start {
 	case protocol.StartLatest:
-		return n.stableEnd(id), nil
+		return n.StableEnd(id), nil
 	case protocol.StartEarliest:
 		return p.Low, nil
 	case protocol.StartTail:
 		if value < 0 {
 			return 0, apierror.Invalid("cannot start at the last %d records; the number must be positive", value)
 		}
-		return max(p.Low, n.stableEnd(id)-topic.Offset(value)), nil
+		return max(p.Low, n.StableEnd(id)-topic.Offset(value)), nil
 	case protocol.StartTime:
 		at, err := s.search(s.c.ctx, id)
 		if err != nil {

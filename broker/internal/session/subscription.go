@@ -15,8 +15,8 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
-// deliverBytes is about how much one DELIVER frame carries; a larger batch is sent alone.
-const deliverBytes = 256 << 10
+// ReadBytes is about how much one DELIVER frame carries; a larger batch is sent alone.
+const ReadBytes = 256 << 10
 
 // subscription delivers the records of its partitions, as far as its credit goes. Its loop is one
 // goroutine; what it waits for (records, credit, room, changes) arrives as a signal.
@@ -233,7 +233,7 @@ func (s *subscription) remove(cur *cursor) {
 	cur.removed = true
 	s.stopWaiting(cur)
 	delete(s.cursors, cur.key)
-	s.c.Account.unfollow(1)
+	s.c.Account.ReleasePositions(1)
 }
 
 // enqueue puts a cursor that has records into the queue. It is called by the log, too.
@@ -283,5 +283,5 @@ func (s *subscription) next(reserved credit) (*cursor, int) {
 	}
 
 	cur.queued = false
-	return cur, int(min(s.bytes-reserved.bytes, deliverBytes))
+	return cur, int(min(s.bytes-reserved.bytes, ReadBytes))
 }

@@ -14,10 +14,10 @@ const readsMax = 2
 // readBuffers holds buffers for deliveries until they are in the outbox.
 var readBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
-// acquireBuffer waits for a free read slot and returns a buffer for a delivery. It returns nil if ctx has ended, the
+// AcquireBuffer waits for a free read slot and returns a buffer for a delivery. It returns nil if ctx has ended, the
 // outbox is full or the read quota is used up. The connection's subscriptions are then woken when there is space. The
 // caller must call release if it gets a buffer.
-func (c *Caller) acquireBuffer(ctx context.Context) (buf *[]byte, release func()) {
+func (c *Caller) AcquireBuffer(ctx context.Context) (buf *[]byte, release func()) {
 	select {
 	case c.reads <- struct{}{}:
 	case <-ctx.Done():
@@ -32,7 +32,7 @@ func (c *Caller) acquireBuffer(ctx context.Context) (buf *[]byte, release func()
 
 	taken := readBuffers.Get().(*[]byte)
 	return taken, func() {
-		if cap(*taken) <= 2*deliverBytes {
+		if cap(*taken) <= 2*ReadBytes {
 			readBuffers.Put(taken)
 		}
 		c.Account.Unsent.Sent(reserved)
@@ -40,8 +40,8 @@ func (c *Caller) acquireBuffer(ctx context.Context) (buf *[]byte, release func()
 	}
 }
 
-// hasRoom reports whether a subscription may deliver. If not, it is woken when there is space.
-func (c *Caller) hasRoom() bool {
+// HasRoom reports whether a subscription may deliver. If not, it is woken when there is space.
+func (c *Caller) HasRoom() bool {
 	return c.withinReadQuota() && c.Output.HasRoom() && c.Account.Unsent.below(&c.Account.Unsent.deliveries, c)
 }
 

@@ -4,16 +4,16 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
-	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafkasession"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // TransactionTimeoutMaxDefault is what Flink asks for.
 const TransactionTimeoutMaxDefault = time.Hour
 
-// Transaction is session.OpenTransaction, with errors for Code.
-func (r *Request) Transaction(id string, producer int64, epoch int16) (*session.Transaction, error) {
-	t, fail := session.OpenTransaction(r.Caller(), id, producer, epoch)
+// Transaction is kafkasession.OpenTransaction, with errors for Code.
+func (r *Request) Transaction(id string, producer int64, epoch int16) (*kafkasession.Transaction, error) {
+	t, fail := kafkasession.OpenTransaction(r.Caller(), id, producer, epoch)
 	return t, OfTransactionalID(fail)
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafkasession"
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/internal/state"
@@ -22,7 +23,7 @@ func describeGroups(_ context.Context, r *api.Request, q *kmsg.DescribeGroupsReq
 	size := answerSize{request: r}
 	for _, name := range distinct(q.Groups) {
 		var d kafkagroup.Description
-		g, err := session.OpenKafkaGroup(r.Caller(), name)
+		g, err := kafkasession.OpenGroup(r.Caller(), name)
 		if err == nil {
 			d, err = g.Describe()
 		}
@@ -74,7 +75,7 @@ func describeMembers(c *session.Access, d *kafkagroup.Description) (list []kmsg.
 
 // listGroups lists the Kafka groups. A follower lists nothing, because clients ask every node and merge the answers.
 func listGroups(_ context.Context, r *api.Request, q *kmsg.ListGroupsRequest, a *kmsg.ListGroupsResponse) {
-	if r.ReserveEntries(len(q.StatesFilter)+r.Caller().KafkaGroupsMax()) != nil {
+	if r.ReserveEntries(len(q.StatesFilter)+kafkasession.GroupsMax(r.Caller())) != nil {
 		return
 	}
 
@@ -83,7 +84,7 @@ func listGroups(_ context.Context, r *api.Request, q *kmsg.ListGroupsRequest, a 
 	}
 
 	slices.Sort(q.StatesFilter)
-	groups, err := session.ListKafkaGroups(r.Caller())
+	groups, err := kafkasession.ListGroups(r.Caller())
 	a.ErrorCode = explain(r, err)
 	const groupType = "classic"
 	isClassic := func(name string) bool { return strings.EqualFold(name, groupType) }
@@ -117,13 +118,13 @@ func deleteGroup(ctx context.Context, r *api.Request, text string) int16 {
 		return explain(r, err)
 	}
 
-	if exists, fail := r.Caller().HasKafkaGroup(name); fail != nil {
+	if exists, fail := kafkasession.HasGroup(r.Caller(), name); fail != nil {
 		return explain(r, fail)
 	} else if !exists {
 		return api.GroupIDNotFound
 	}
 
-	if g, err := session.OpenKafkaGroup(r.Caller(), text); err == nil {
+	if g, err := kafkasession.OpenGroup(r.Caller(), text); err == nil {
 		if d, _ := g.Describe(); len(d.Members) > 0 { // those of the first rebalance are not stored yet
 			return explain(r, errNotEmpty)
 		}

@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafkasession"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 )
 
@@ -48,7 +49,7 @@ func findCoordinator(_ context.Context, r *api.Request, q *kmsg.FindCoordinatorR
 func checkKey(r *api.Request, keyType int8, key string) error {
 	switch keyType {
 	case ofGroup:
-		_, err := session.OpenKafkaGroup(r.Caller(), key)
+		_, err := kafkasession.OpenGroup(r.Caller(), key)
 		return err
 	case ofTransaction:
 		return api.OfTransactionalID(r.Caller().For(session.DescribingTransaction).Check(key))

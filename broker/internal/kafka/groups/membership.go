@@ -11,7 +11,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
-	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafkasession"
 	"github.com/waxwing-mq/waxwing/internal/state"
 )
 
@@ -22,7 +22,7 @@ func memberRef(id string, instanceID *string, generation int32) kafkagroup.Membe
 // joinGroup adds a member to a group, and waits until all other members have joined the rebalance.
 func joinGroup(ctx context.Context, r *api.Request, q *kmsg.JoinGroupRequest, a *kmsg.JoinGroupResponse) {
 	var m kafkagroup.Membership
-	g, err := session.OpenKafkaGroup(r.Caller(), q.Group)
+	g, err := kafkasession.OpenGroup(r.Caller(), q.Group)
 	if err == nil {
 		j := joinOf(r, q)
 
@@ -73,7 +73,7 @@ func joinOf(r *api.Request, q *kmsg.JoinGroupRequest) kafkagroup.Join {
 }
 
 func syncGroup(ctx context.Context, r *api.Request, q *kmsg.SyncGroupRequest, a *kmsg.SyncGroupResponse) {
-	g, err := session.OpenKafkaGroup(r.Caller(), q.Group)
+	g, err := kafkasession.OpenGroup(r.Caller(), q.Group)
 	a.ErrorCode = explain(r, err)
 	if err != nil {
 		return
@@ -92,7 +92,7 @@ func syncGroup(ctx context.Context, r *api.Request, q *kmsg.SyncGroupRequest, a 
 }
 
 func heartbeat(_ context.Context, r *api.Request, q *kmsg.HeartbeatRequest, a *kmsg.HeartbeatResponse) {
-	g, err := session.OpenKafkaGroup(r.Caller(), q.Group)
+	g, err := kafkasession.OpenGroup(r.Caller(), q.Group)
 	if err == nil {
 		err = g.Heartbeat(memberRef(q.MemberID, q.InstanceID, q.Generation))
 	}
@@ -100,7 +100,7 @@ func heartbeat(_ context.Context, r *api.Request, q *kmsg.HeartbeatRequest, a *k
 }
 
 func leaveGroup(_ context.Context, r *api.Request, q *kmsg.LeaveGroupRequest, a *kmsg.LeaveGroupResponse) {
-	g, err := session.OpenKafkaGroup(r.Caller(), q.Group)
+	g, err := kafkasession.OpenGroup(r.Caller(), q.Group)
 	switch {
 	case err != nil:
 		a.ErrorCode = explain(r, err)
@@ -113,7 +113,7 @@ func leaveGroup(_ context.Context, r *api.Request, q *kmsg.LeaveGroupRequest, a 
 	}
 }
 
-func leaveAll(r *api.Request, g *session.KafkaGroup,
+func leaveAll(r *api.Request, g *kafkasession.Group,
 	members []kmsg.LeaveGroupRequestMember) ([]kmsg.LeaveGroupResponseMember, int16) {
 	var left []kmsg.LeaveGroupResponseMember
 	for _, m := range members {

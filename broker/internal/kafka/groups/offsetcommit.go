@@ -8,6 +8,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafkasession"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -24,7 +25,7 @@ var (
 const offsetsAtOnce = 3_000
 
 func offsetCommit(_ context.Context, r *api.Request, q *kmsg.OffsetCommitRequest, a *kmsg.OffsetCommitResponse) {
-	commit(r, q, a, nil, func(g *session.KafkaGroup, m kafkagroup.MemberRef, offsets []state.CommittedOffset) error {
+	commit(r, q, a, nil, func(g *kafkasession.Group, m kafkagroup.MemberRef, offsets []state.CommittedOffset) error {
 		err := g.Commit(m, offsets)
 		if m.Generation < 0 && code(err) == api.UnknownMemberID { // otherwise this code is routine
 			r.Caller().LogRefused("OffsetCommit "+session.Printable(q.Group)+" from outside was refused", errNotEmpty.Error())
@@ -51,7 +52,7 @@ func txnOffsetCommit(_ context.Context, r *api.Request, q *kmsg.TxnOffsetCommitR
 	var answer kmsg.OffsetCommitResponse
 	t, refusal := r.Transaction(q.TransactionalID, q.ProducerID, q.ProducerEpoch)
 	commit(r, plain, &answer, refusal,
-		func(g *session.KafkaGroup, m kafkagroup.MemberRef, offsets []state.CommittedOffset) error {
+		func(g *kafkasession.Group, m kafkagroup.MemberRef, offsets []state.CommittedOffset) error {
 			err := t.Commit(g, m, offsets, q.Version >= 5)
 			if q.Version >= 4 {
 				return api.Abortable(err)
@@ -70,16 +71,16 @@ func txnOffsetCommit(_ context.Context, r *api.Request, q *kmsg.TxnOffsetCommitR
 
 // commit passes the valid offsets of a request to store, unless err has refused the request already.
 func commit(r *api.Request, q *kmsg.OffsetCommitRequest, a *kmsg.OffsetCommitResponse, err error,
-	store func(*session.KafkaGroup, kafkagroup.MemberRef, []state.CommittedOffset) error) {
+	store func(*kafkasession.Group, kafkagroup.MemberRef, []state.CommittedOffset) error) {
 	a.Topics = make([]kmsg.OffsetCommitResponseTopic, len(q.Topics))
 	for i, t := range q.Topics {
 		a.Topics[i].Topic = t.Topic
 		a.Topics[i].Partitions = make([]kmsg.OffsetCommitResponseTopicPartition, len(t.Partitions))
 	}
 
-	var g *session.KafkaGroup
+	var g *kafkasession.Group
 	if err == nil {
-		g, err = session.OpenKafkaGroup(r.Caller(), q.Group)
+		g, err = kafkasession.OpenGroup(r.Caller(), q.Group)
 	}
 
 	storeAll := func(ref kafkagroup.MemberRef, offsets []state.CommittedOffset) error {
@@ -98,7 +99,7 @@ func commit(r *api.Request, q *kmsg.OffsetCommitRequest, a *kmsg.OffsetCommitRes
 		switch {
 		case len(offsets) == 0:
 		case q.Generation < 0:
-			err = g.AuditMoves(offsets, api.ConnState[session.OutsideCommits](r), func() error { return storeAll(ref, offsets) })
+			err = g.AuditMoves(offsets, api.ConnState[kafkasession.OutsideCommits](r), func() error { return storeAll(ref, offsets) })
 		default:
 			err = storeAll(ref, offsets)
 		}
@@ -122,7 +123,7 @@ func commit(r *api.Request, q *kmsg.OffsetCommitRequest, a *kmsg.OffsetCommitRes
 }
 
 // checkOffsets returns the offsets that can be committed, and writes the errors of the others into the answer.
-func checkOffsets(r *api.Request, g *session.KafkaGroup, q *kmsg.OffsetCommitRequest,
+func checkOffsets(r *api.Request, g *kafkasession.Group, q *kmsg.OffsetCommitRequest,
 	a *kmsg.OffsetCommitResponse) (offsets []state.CommittedOffset) {
 	ttlMs := uint64(min(max(q.RetentionTimeMillis, 0), state.DelayMsMax))
 	for i, t := range q.Topics {

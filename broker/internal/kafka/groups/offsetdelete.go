@@ -7,7 +7,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
-	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafkasession"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -21,7 +21,7 @@ var (
 // offsetDelete removes offsets in the topics that no member uses.
 func offsetDelete(_ context.Context, r *api.Request, q *kmsg.OffsetDeleteRequest, a *kmsg.OffsetDeleteResponse) {
 	var used map[topic.Name]bool
-	g, err := session.OpenKafkaGroup(r.Caller(), q.Group)
+	g, err := kafkasession.OpenGroup(r.Caller(), q.Group)
 	if err == nil {
 		used, err = usedTopics(g)
 	}
@@ -60,7 +60,7 @@ func offsetDelete(_ context.Context, r *api.Request, q *kmsg.OffsetDeleteRequest
 }
 
 // usedTopics returns the topics of a group's members. Only those of consumers are known.
-func usedTopics(g *session.KafkaGroup) (map[topic.Name]bool, error) {
+func usedTopics(g *kafkasession.Group) (map[topic.Name]bool, error) {
 	d, err := g.Describe()
 	switch {
 	case err != nil:

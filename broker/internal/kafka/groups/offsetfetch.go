@@ -8,6 +8,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafkasession"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -82,7 +83,7 @@ func (r *offsetReader) group(name string, asked []kmsg.OffsetFetchRequestGroupTo
 		return nil, api.NotCoordinator // all clients try again after this code
 	}
 
-	g, err := session.OpenKafkaGroup(r.caller, name)
+	g, err := kafkasession.OpenGroup(r.caller, name)
 	if err != nil {
 		return nil, explain(r.size.request, err)
 	}
@@ -102,7 +103,7 @@ func (r *offsetReader) group(name string, asked []kmsg.OffsetFetchRequestGroupTo
 	return topics, 0
 }
 
-func (r *offsetReader) topic(g *session.KafkaGroup, stored *state.KafkaGroup,
+func (r *offsetReader) topic(g *kafkasession.Group, stored *state.KafkaGroup,
 	asked kmsg.OffsetFetchRequestGroupTopic) fetchedTopic {
 	ids, fail := g.VisiblePartitions(asked.Topic)
 	t := withoutOffsets(asked, api.Code(fail))

@@ -1,3 +1,3 @@
 // Package records serves Kafka's Produce, InitProducerId, Fetch and ListOffsets. It only translates: rights, limits and
-// outcomes are those of session.Produce and session.Fetch, and package recordbatch converts the records.
+// outcomes are those of kafkasession.Produce and kafkasession.Fetch, and package recordbatch converts the records.
 package records

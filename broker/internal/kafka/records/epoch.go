@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafkasession"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -34,7 +35,7 @@ func offsetForLeaderEpoch(_ context.Context, r *api.Request, q *kmsg.OffsetForLe
 	c := r.Caller()
 	behind := c.After(protocol.AfterLinearizable)
 	for _, asked := range q.Topics {
-		t, refusal := c.ReadableTopic(asked.Topic)
+		t, refusal := kafkasession.OpenTopic(c, asked.Topic)
 		answers := make([]kmsg.OffsetForLeaderEpochResponseTopicPartition, len(asked.Partitions))
 		for i, p := range asked.Partitions {
 			answer := &answers[i]

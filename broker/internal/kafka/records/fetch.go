@@ -9,7 +9,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/recordbatch"
-	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafkasession"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -26,7 +26,7 @@ func fetch(_ context.Context, r *api.Request, q *kmsg.FetchRequest, a *kmsg.Fetc
 	}
 
 	w := &recordbatch.Writer{Publisher: r.Options.PublisherHeader, Version: q.Version, LeaderEpoch: r.LeaderEpoch()}
-	f := session.Fetch{MinBytes: int(q.MinBytes), MaxBytes: int(max(q.MaxBytes, 0)), Encoder: w,
+	f := kafkasession.Fetch{MinBytes: int(q.MinBytes), MaxBytes: int(max(q.MaxBytes, 0)), Encoder: w,
 		Wait: time.Duration(q.MaxWaitMillis) * time.Millisecond, Uncommitted: q.IsolationLevel == readUncommitted}
 	var refusals []int16 // One code for each partition. They are kept, because the epoch may change during the wait.
 	for _, t := range q.Topics {
@@ -37,7 +37,7 @@ func fetch(_ context.Context, r *api.Request, q *kmsg.FetchRequest, a *kmsg.Fetc
 				f.Wait = 0 // The client should see the error at once.
 				continue
 			}
-			f.Parts = append(f.Parts, session.FetchPart{Topic: t.Topic, Partition: uint32(p.Partition),
+			f.Parts = append(f.Parts, kafkasession.FetchPart{Topic: t.Topic, Partition: uint32(p.Partition),
 				Offset: topic.Offset(p.FetchOffset), MaxBytes: int(max(p.PartitionMaxBytes, 0))})
 		}
 	}
@@ -73,7 +73,7 @@ func fetch(_ context.Context, r *api.Request, q *kmsg.FetchRequest, a *kmsg.Fetc
 	}
 }
 
-func fetched(p *session.FetchPart, output []byte) kmsg.FetchResponseTopicPartition {
+func fetched(p *kafkasession.FetchPart, output []byte) kmsg.FetchResponseTopicPartition {
 	a := notFetched(int32(p.Partition), readCode(p.Fail))
 	if p.Fail != nil {
 		return a

@@ -8,6 +8,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafkasession"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/internal/tier"
@@ -33,7 +34,7 @@ func listOffsets(ctx context.Context, r *api.Request, q *kmsg.ListOffsetsRequest
 
 	finder := offsetFinder{uncommitted: q.IsolationLevel == readUncommitted, searched: map[topic.PartitionID]bool{}}
 	for _, asked := range q.Topics {
-		t, fail := c.ReadableTopic(asked.Topic)
+		t, fail := kafkasession.OpenTopic(c, asked.Topic)
 		answers := make([]offsetAnswer, len(asked.Partitions))
 
 		for i, p := range asked.Partitions {
@@ -82,7 +83,7 @@ type searchOutcome struct {
 }
 
 // find fills in the answer for one partition. If that needs the bucket, it is complete only after wait.
-func (f *offsetFinder) find(ctx context.Context, r *api.Request, t session.ReadableTopic, ms int64,
+func (f *offsetFinder) find(ctx context.Context, r *api.Request, t kafkasession.ReadableTopic, ms int64,
 	a *offsetAnswer) (code int16) {
 	p, fail := t.Partition(uint32(a.Partition))
 	switch {
@@ -96,7 +97,7 @@ func (f *offsetFinder) find(ctx context.Context, r *api.Request, t session.Reada
 	case ms < timeMax || f.searched[p.ID]:
 		return api.InvalidRequest
 	case ms == timeMax:
-		fail = f.search(ctx, t, p, session.LargestTimestamp, a)
+		fail = f.search(ctx, t, p, kafkasession.LargestTimestamp, a)
 	default:
 		fail = f.search(ctx, t, p, ms, a)
 	}
@@ -104,7 +105,7 @@ func (f *offsetFinder) find(ctx context.Context, r *api.Request, t session.Reada
 	return r.Explain(readCode(fail), fail)
 }
 
-func (f *offsetFinder) search(ctx context.Context, t session.ReadableTopic, p state.Partition, ms int64,
+func (f *offsetFinder) search(ctx context.Context, t kafkasession.ReadableTopic, p state.Partition, ms int64,
 	a *offsetAnswer) *apierror.Error {
 	if len(f.searched) == 0 {
 		if fail := t.AwaitSearch(); fail != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/recordbatch"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafkasession"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -32,7 +33,7 @@ type producing struct {
 	transactionalID *string
 	version         int16
 
-	unpacked session.Unpacked
+	unpacked kafkasession.Unpacked
 }
 
 type outcome struct {
@@ -117,7 +118,7 @@ func checkProduce(q *kmsg.ProduceRequest) error {
 // propose passes one batch on to be stored. Exactly one outcome for it arrives on p.outcomes, now or later.
 func (p *producing) propose(name string, raw []byte, answer *kmsg.ProduceResponseTopicPartition) {
 	parsed, err := recordbatch.Parse(raw)
-	b := session.ProduceBatch{Topic: name, Partition: uint32(answer.Partition), Compress: parsed.Compressed(),
+	b := kafkasession.ProduceBatch{Topic: name, Partition: uint32(answer.Partition), Compress: parsed.Compressed(),
 		Received: len(raw), Request: &p.unpacked}
 	var at batchPosition
 	if parsed.Transactional && err == nil {
@@ -161,7 +162,7 @@ func (p *producing) propose(name string, raw []byte, answer *kmsg.ProduceRespons
 		return blobs, err
 	}
 
-	session.Produce(p.caller, &b, func(r session.Produced) {
+	kafkasession.Produce(p.caller, &b, func(r kafkasession.Produced) {
 		if r.Fail != nil {
 			p.outcomes <- outcome{answer: answer, err: cmp.Or[error](refusal, r.Fail), place: at}
 			return

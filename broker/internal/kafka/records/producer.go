@@ -4,7 +4,7 @@ import (
 	"hash/maphash"
 	"sync"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafkasession"
 )
 
 // oldestBatchesMax limits oldestBatches. Beyond it, a producer that the cluster has forgotten must start at 0.
@@ -20,7 +20,7 @@ type oldestBatches struct {
 var seed = maphash.MakeSeed()
 
 // sequenceKey is a hash, so that long names take no memory.
-func sequenceKey(b *session.ProduceBatch) uint64 {
+func sequenceKey(b *kafkasession.ProduceBatch) uint64 {
 	return maphash.Comparable(seed, struct {
 		topic     string
 		partition uint32

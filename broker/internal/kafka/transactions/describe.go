@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafkasession"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -52,7 +53,7 @@ func listTransactions(_ context.Context, r *api.Request, q *kmsg.ListTransaction
 		return producerMatches && stateMatches && (q.DurationFilterMillis < 0 || openLongEnough)
 	}
 
-	for t := range c.Transactions { // a list of them would take much memory while the request waits for it
+	for t := range kafkasession.Transactions(c) { // a list of them would take much memory while the request waits for it
 		if listed(t) {
 			count++
 		}
@@ -62,7 +63,7 @@ func listTransactions(_ context.Context, r *api.Request, q *kmsg.ListTransaction
 		return
 	}
 
-	for t := range c.Transactions {
+	for t := range kafkasession.Transactions(c) {
 		if listed(t) {
 			a.TransactionStates = append(a.TransactionStates, kmsg.ListTransactionsResponseTransactionState{
 				TransactionalID: string(t.ID), ProducerID: t.Producer, TransactionState: states[t.Phase]})
@@ -83,7 +84,7 @@ func describeTransactions(_ context.Context, r *api.Request, q *kmsg.DescribeTra
 
 		seen[id] = true
 		d := kmsg.DescribeTransactionsResponseTransactionState{TransactionalID: id}
-		switch t, fail := c.Transaction(id); {
+		switch t, fail := kafkasession.FindTransaction(c, id); {
 		case fail != nil || behind != nil:
 			d.ErrorCode = r.TransactionCode(api.OfTransactionalID(cmp.Or(fail, behind)))
 		case t == nil:
@@ -109,7 +110,7 @@ func describe(r *api.Request, t *state.Transaction, d *kmsg.DescribeTransactions
 	}
 
 	index := map[string]int{}
-	for p := range r.Caller().PartitionsOf(t) {
+	for p := range kafkasession.PartitionsOf(r.Caller(), t) {
 		name := string(p.Topic)
 		if _, ok := index[name]; !ok {
 			index[name] = len(d.Topics)
@@ -126,7 +127,7 @@ func describeProducers(_ context.Context, r *api.Request, q *kmsg.DescribeProduc
 	seen := map[[2]any]bool{}
 	behind := c.After(protocol.AfterLinearizable)
 	for _, asked := range q.Topics {
-		t, refusal := c.ReadableTopic(asked.Topic)
+		t, refusal := kafkasession.OpenTopic(c, asked.Topic)
 		answer := kmsg.DescribeProducersResponseTopic{Topic: asked.Topic}
 		for _, index := range asked.Partitions {
 			if seen[[2]any{asked.Topic, index}] {

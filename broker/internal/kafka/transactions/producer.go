@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
-	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafkasession"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -106,7 +106,7 @@ func addOffsets(_ context.Context, r *api.Request, q *kmsg.AddOffsetsToTxnReques
 	if err != nil {
 		return
 	}
-	g, err := session.OpenKafkaGroup(r.Caller(), q.Group)
+	g, err := kafkasession.OpenGroup(r.Caller(), q.Group)
 	a.ErrorCode = r.Explain(api.GroupCode(err), err)
 	if err == nil {
 		a.ErrorCode = code(r, t.AddGroup(g), q.Version >= 2)

@@ -1,12 +1,11 @@
-package session
+package kafkasession
 
 import (
-	"cmp"
-	"errors"
 	"sync"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/authz"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -45,37 +44,31 @@ type Produced struct {
 	AppendMs int64 // -1 unless the topic has the setting append_time
 }
 
-// ProduceBytes limits the records of a ProduceBatch. It is more than BatchBytes, because records grow when they are
-// converted, and some clients limit only the compressed size.
-func (l *Limits) ProduceBytes() int {
-	return max(l.BatchBytes, min(16*l.BatchBytes, l.InFlightBytes/2, protocol.RecordBytesMax))
-}
-
 // Produce is Caller.Publish for a Kafka producer. It calls done once, from any goroutine; done must not block.
-func Produce(a *Access, b *ProduceBatch, done func(Produced)) {
-	c := a.caller
+func Produce(a *session.Access, b *ProduceBatch, done func(Produced)) {
+	c, right := session.CallerOf(a)
 	answer := func(p Produced) {
 		if p.Fail != nil {
-			c.failed(p.Fail)
+			c.CountFailure(p.Fail)
 		}
 		done(p)
 	}
-	if fail := produce(c, a.right, b, answer); fail != nil {
+	if fail := produce(c, right, b, answer); fail != nil {
 		answer(Produced{Fail: fail.WithOutcome(protocol.OutcomeRejected)})
 	}
 }
 
 // produce either returns an error or proposes the batch.
-func produce(c *Caller, r Right, b *ProduceBatch, done func(Produced)) *apierror.Error {
-	if c.paceBacklog(topic.Name(b.Topic), b.Received) != nil { // first, so that other topics do not wait behind it
+func produce(c *session.Caller, r session.Right, b *ProduceBatch, done func(Produced)) *apierror.Error {
+	if c.PaceBacklog(topic.Name(b.Topic), b.Received) != nil { // first, so that other topics do not wait behind it
 		return apierror.ErrShutdown
 	}
 
-	if b.Compress && c.rates().publish.Bytes > 0 { // else all that wait with their small sizes would pass at once
-		if c.Account.unpacking.Acquire(c.ctx, 1) != nil {
+	if b.Compress && c.HasPublishQuota() { // else all that wait with their small sizes would pass at once
+		if c.Account.Unpacking.Acquire(c.Context(), 1) != nil {
 			return apierror.ErrShutdown
 		}
-		defer c.Account.unpacking.Release(1)
+		defer c.Account.Unpacking.Release(1)
 	}
 
 	if c.PacePublish(b.Received) != nil {
@@ -92,7 +85,7 @@ func produce(c *Caller, r Right, b *ProduceBatch, done func(Produced)) *apierror
 
 	most := b.BytesMax
 	b.BytesMax = min(most, 4*min(c.Node.Limits.BatchBytes,
-		UsualBatchBytes)) // mostly enough, and it leaves room in the window
+		session.UsualBatchBytes)) // mostly enough, and it leaves room in the window
 	fail := b.propose(c, r, done)
 	if fail != nil && fail.Code() == protocol.CodeTooLarge && b.unpacked == b.BytesMax && b.BytesMax < most {
 		b.BytesMax = most
@@ -102,36 +95,40 @@ func produce(c *Caller, r Right, b *ProduceBatch, done func(Produced)) *apierror
 }
 
 // propose reserves BytesMax, and either returns an error or proposes the batch.
-func (b *ProduceBatch) propose(c *Caller, r Right, done func(Produced)) *apierror.Error {
+func (b *ProduceBatch) propose(c *session.Caller, r session.Right, done func(Produced)) *apierror.Error {
 	n, j := c.Node, c.Node.Authority.Version()
 	overhead := state.ProduceOverheadBytes + state.PublishOverheadBytes + len(c.Peer.Principal)
-	if err := c.window.acquire(c.ctx, overhead+b.BytesMax); errors.Is(err, ErrBudget) {
-		return overBudget(c)
-	} else if err != nil {
-		return apierror.ErrShutdown
+
+	var transactionID topic.Name
+	if b.Transaction != nil {
+		transactionID = b.Transaction.ref.ID
+	}
+	p := c.NewTopicPublish(transactionID)
+	if fail := p.Reserve(overhead + b.BytesMax); fail != nil {
+		return fail
 	}
 
-	p := &publication{c: c, transaction: b.Transaction}
-	cmd, fail := b.check(p, r, j)
-	for tries := 1; fail != nil && fail.Code() == protocol.CodeStale && tries < StaleTries; tries++ { // in auto_create
+	cmd, fail := b.check(c, p, r, j)
+	for tries := 1; fail != nil && fail.Code() == protocol.CodeStale && tries < session.StaleTries; tries++ { // in auto_create
 		j = n.Authority.Version()
-		cmd, fail = b.check(p, r, j)
+		cmd, fail = b.check(c, p, r, j)
 	}
 
 	if fail != nil {
-		c.window.release(overhead + b.BytesMax)
+		p.Release(overhead + b.BytesMax)
 		return fail
 	}
 
 	encoded, count := b.encode(n.Compressors, &cmd, overhead)
-	c.window.release(b.BytesMax - count.bytes)
-	n.Replica.SubmitRechecked(j, p.recheck, encoded, func(r state.Result, _ uint64, err error) {
-		c.window.release(overhead + count.bytes)
+	p.Release(b.BytesMax - count.bytes)
+	n.Replica.SubmitRechecked(j, p.Recheck, encoded, func(r state.Result, _ uint64, err error) {
+		p.Release(overhead + count.bytes)
 		fail := apierror.FromResult(&r)
 		if err != nil {
 			fail = apierror.From(n.Logger, err)
 		} else if fail == nil {
-			count.countPublished(n.Metrics)
+			n.Metrics.Published.Add(float64(count.records))
+			n.Metrics.PublishedBytes.Add(float64(count.bytes))
 		}
 
 		if t := n.Replica.View().TopicByIncarnation(r.Incarnation); t == nil || !t.Spec.AppendTime {
@@ -144,31 +141,22 @@ func (b *ProduceBatch) propose(c *Caller, r Right, done func(Produced)) *apierro
 }
 
 // check makes the checks of a publish, and returns the command.
-func (b *ProduceBatch) check(p *publication, r Right, auth cluster.AuthVersion) (cmd state.Publish, fail *apierror.Error) {
-	c := p.c
-	if c.ctx.Err() != nil { // a revocation ends the session, also in the middle of a request
+func (b *ProduceBatch) check(c *session.Caller, p *session.TopicPublish, r session.Right,
+	auth cluster.AuthVersion) (cmd state.Publish, fail *apierror.Error) {
+	if c.Context().Err() != nil { // a revocation ends the session, also in the middle of a request
 		return cmd, apierror.ErrShutdown
 	}
 	if !c.Node.Authority.Valid() {
 		return cmd, authz.ErrNoQuorum
 	}
 
-	ts := targets{{name: topic.Name(b.Topic)}}
-	p.targets = ts
-	cmd = state.Publish{Producer: b.Producer, Principal: string(c.Peer.Principal), SPKI: c.Peer.SPKI,
-		PolicyVersion: ts.find(c, r)}
-	if err := c.Node.Replica.CheckSpace(); err != nil {
-		ts.failRest(apierror.New(protocol.CodeFull, err.Error()))
-	}
-	if fail := cmp.Or(ts.createMissing(c, auth), ts.firstError()); fail != nil {
+	cmd = state.Publish{Producer: b.Producer, Principal: string(c.Peer.Principal), SPKI: c.Peer.SPKI}
+	cmd.PolicyVersion, fail = p.Resolve(topic.Name(b.Topic), r, auth, b.Received)
+	if fail != nil {
 		return cmd, fail
 	}
 
-	if fail := checkMessageBytes(ts[0].topic, "batch", b.Received); fail != nil {
-		return cmd, fail
-	}
-
-	blobs, err := b.Convert(c.Node.batchLimits(ts[0].topic), ts[0].topic.Spec.Compact)
+	blobs, err := b.Convert(p.Limits())
 	b.unpacked = 0
 	if err != nil {
 		if b.Compress { // it is unknown how far it got
@@ -181,21 +169,16 @@ func (b *ProduceBatch) check(p *publication, r Right, auth cluster.AuthVersion) 
 		b.unpacked += len(blob.Records)
 	}
 
-	cmd.Batches = make([]state.PublishBatch, len(blobs))
-	for i := 0; i < len(blobs) && fail == nil; i++ {
-		cmd.Batches[i], fail = checkBatch(c.Node, ts[0].topic, &protocol.PublishBatch{Topic: b.Topic,
-			Partition: b.Partition, Epoch: b.Epoch, Sequence: b.Sequence, Count: blobs[i].Count,
-			Records: blobs[i].Records})
-	}
-
-	if fail == nil {
-		c.auditWrite(ts[0].topic)
-	}
+	header := protocol.PublishBatch{Topic: b.Topic, Partition: b.Partition, Epoch: b.Epoch, Sequence: b.Sequence}
+	cmd.Batches, fail = p.CheckBlobs(header, blobs)
 	return cmd, fail
 }
 
+// recordCount is a number of records and their size.
+type recordCount struct{ records, bytes int }
+
 // encode returns the encoded command, and the size of its plain records.
-func (b *ProduceBatch) encode(c Compressors, cmd *state.Publish, overhead int) (_ []byte, count recordCount) {
+func (b *ProduceBatch) encode(c session.Compressors, cmd *state.Publish, overhead int) (_ []byte, count recordCount) {
 	var compressing sync.WaitGroup // it is most of the work of a connection, so it gets the other cores
 	for i := range cmd.Batches {
 		part := &cmd.Batches[i]

@@ -1,4 +1,4 @@
-package session
+package kafkasession
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/authz"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/internal/tier"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -76,28 +77,32 @@ type FetchEncoder interface {
 // fetching is a Fetch while it runs. It is a Stream, so that it learns of a new policy and of room in the budget.
 type fetching struct {
 	*Fetch
-	stream
-	right     Right
+	c         *session.Caller
+	wake      chan struct{} // has room for one signal
+	right     session.Right
 	confirmed bool // this node has tried to catch up since the fetch began
 	behind    bool // and has failed
 
 	// Of the current attempt.
-	reader  Reader
-	cost    credit // its bytes count as unsent
+	reader  session.Reader
+	cost    recordCount // its bytes count as unsent
 	scanned int
 	batch   batch.Batch
 	record  batch.Record
 	names   batch.Names
 }
 
-// Unsubscribe implements Stream. No client knows the number of a fetch.
+// Signal implements session.Stream.
+func (f *fetching) Signal() { tick.Wake(f.wake) }
+
+// Unsubscribe implements session.Stream. No client knows the number of a fetch.
 func (f *fetching) Unsubscribe(*protocol.Unsubscribe) {}
 
 // Run fills in the outcomes. The output counts against the identity's budget until release frees it.
-func (m *Fetch) Run(a *Access) (release func()) {
-	c := a.caller
-	m.MaxBytes = c.portion(m.MaxBytes)
-	f := &fetching{Fetch: m, stream: stream{c: c}, right: a.right}
+func (m *Fetch) Run(a *session.Access) (release func()) {
+	c, right := session.CallerOf(a)
+	m.MaxBytes = c.DeliveryBytes(m.MaxBytes)
+	f := &fetching{Fetch: m, c: c, wake: make(chan struct{}, 1), right: right}
 	if fail := f.run(); fail != nil {
 		f.discard()
 		for i := range f.Parts {
@@ -115,30 +120,31 @@ func (m *Fetch) Run(a *Access) (release func()) {
 	}
 
 	if pause > 0 {
-		c.fetchAfter.Store(new(time.Now().Add(pause)))
+		c.FetchAfter.Store(new(time.Now().Add(pause)))
 	}
 
-	c.countDelivered(f.cost)
+	c.CountDelivered(int64(f.cost.records), int64(f.cost.bytes))
 	return f.discard
 }
 
 func (f *fetching) run() *apierror.Error {
 	c := f.c
-	if fail := c.follow(len(f.Parts)); fail != nil {
+	if fail := c.ReservePositions(len(f.Parts)); fail != nil {
 		return fail
 	}
-	defer c.Account.unfollow(len(f.Parts))
+	defer c.Account.ReleasePositions(len(f.Parts))
 
-	if fail := f.open(c, rand.Uint64(), f); fail != nil {
+	id := rand.Uint64()
+	if fail := c.AddStream(id, f); fail != nil {
 		return fail
 	}
-	defer f.release()
+	defer c.RemoveStream(id, f)
 
-	ctx, cancel := context.WithTimeout(f.ctx, min(f.Wait, fetchWaitMax))
+	ctx, cancel := context.WithTimeout(c.Context(), min(f.Wait, fetchWaitMax))
 	defer cancel()
 
-	if after := c.fetchAfter.Swap(nil); after != nil {
-		tick.Pause(f.ctx, time.Until(*after))
+	if after := c.FetchAfter.Swap(nil); after != nil {
+		tick.Pause(c.Context(), time.Until(*after))
 	}
 	return f.poll(ctx)
 }
@@ -150,7 +156,7 @@ func (f *fetching) poll(ctx context.Context) *apierror.Error {
 		hadRoom := f.attempt()
 		inForce := f.reader.InForce()
 		switch {
-		case c.ctx.Err() != nil:
+		case c.Context().Err() != nil:
 			return apierror.ErrShutdown
 		case !c.Node.Authority.Valid():
 			return authz.ErrNoQuorum
@@ -174,7 +180,7 @@ func (p FetchPart) mayBeStale() bool {
 
 // enough reports whether waiting would not improve the answer.
 func (f *fetching) enough() bool {
-	return f.cost.bytes >= int64(f.MinBytes) ||
+	return f.cost.bytes >= f.MinBytes ||
 		slices.ContainsFunc(f.Parts, func(p FetchPart) bool { return p.Fail != nil || f.scanned > 0 && p.next < p.until })
 }
 
@@ -208,7 +214,7 @@ func (f *fetching) watch() (stop func()) {
 		} else if waiters[p.id] == nil {
 			waiters[p.id] = &storage.Waiter{Partition: p.id, From: p.next, Wake: signal}
 			if !f.Uncommitted {
-				waiters[p.id].From = f.c.Node.wakeFrom(p.id, p.next)
+				waiters[p.id].From = f.c.Node.WakeFrom(p.id, p.next)
 			}
 			if !log.AddWaiter(waiters[p.id]) {
 				signal()
@@ -229,6 +235,6 @@ func (f *fetching) watch() (stop func()) {
 // discard frees what the last attempt has read.
 func (f *fetching) discard() {
 	f.Encoder.Reset()
-	f.c.Account.Unsent.Sent(int(f.cost.bytes))
-	f.cost, f.scanned = credit{}, 0
+	f.c.Account.Unsent.Sent(f.cost.bytes)
+	f.cost, f.scanned = recordCount{}, 0
 }

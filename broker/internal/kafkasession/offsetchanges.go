@@ -1,4 +1,4 @@
-package session
+package kafkasession
 
 import (
 	"fmt"
@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/internal/audit"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -24,7 +25,7 @@ const outsidePause = time.Minute
 // AuditMoves runs a commit from outside the group, and audits the offsets that it moves. Consumers that assign
 // partitions to themselves commit like this all the time. So while a connection keeps moving forward, only its first
 // move is audited.
-func (g *KafkaGroup) AuditMoves(offsets []state.CommittedOffset, before *OutsideCommits, commit func() error) error {
+func (g *Group) AuditMoves(offsets []state.CommittedOffset, before *OutsideCommits, commit func() error) error {
 	stored, _ := g.Stored()
 	continues := before.group == g.name && time.Since(before.last) <= outsidePause
 	var moves []state.CommittedOffset
@@ -39,7 +40,7 @@ func (g *KafkaGroup) AuditMoves(offsets []state.CommittedOffset, before *Outside
 	audited := len(moves) > 0 && (back || !continues)
 	err := commit()
 	if audited {
-		g.auditChange(Consuming, "OffsetCommit", g.describeMoves(stored, moves, true), err)
+		g.auditChange(session.Consuming, "OffsetCommit", g.describeMoves(stored, moves, true), err)
 	}
 	if err == nil && (audited || continues) {
 		*before = OutsideCommits{g.name, time.Now()}
@@ -48,7 +49,7 @@ func (g *KafkaGroup) AuditMoves(offsets []state.CommittedOffset, before *Outside
 }
 
 // DeleteOffsets removes the offsets in partitions that VisiblePartitions has returned.
-func (g *KafkaGroup) DeleteOffsets(ids []topic.PartitionID) (err error) {
+func (g *Group) DeleteOffsets(ids []topic.PartitionID) (err error) {
 	stored, _ := g.Stored()
 	var old []state.CommittedOffset
 	slices.Sort(ids)
@@ -61,7 +62,7 @@ func (g *KafkaGroup) DeleteOffsets(ids []topic.PartitionID) (err error) {
 		return nil
 	} else if len(old) > state.PositionsMax {
 		return apierror.Invalid("one request can delete %d offsets; delete fewer at a time", state.PositionsMax)
-	} else if fail := g.caller.mayChange(); fail != nil {
+	} else if fail := g.caller.MayChange(); fail != nil {
 		return fail
 	}
 
@@ -76,12 +77,12 @@ func (g *KafkaGroup) DeleteOffsets(ids []topic.PartitionID) (err error) {
 	if _, _, fail := g.caller.Do(g.version, cmd); fail != nil {
 		err = fail
 	}
-	g.auditChange(ManagingGroup, "OffsetDelete", g.describeMoves(stored, old, false), err)
+	g.auditChange(session.ManagingGroup, "OffsetDelete", g.describeMoves(stored, old, false), err)
 	return err
 }
 
 // describeMoves lists as many partitions as a line of the audit log has room for.
-func (g *KafkaGroup) describeMoves(stored *state.KafkaGroup, moves []state.CommittedOffset, withTarget bool) string {
+func (g *Group) describeMoves(stored *state.KafkaGroup, moves []state.CommittedOffset, withTarget bool) string {
 	var text strings.Builder
 	view := g.caller.Node.Replica.View()
 	for i, o := range moves {

@@ -1,7 +1,8 @@
-package session
+package kafkasession
 
 import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -22,29 +23,25 @@ type Unpacked int
 
 // admit refuses a compressed batch if its request has unpacked too much, and else waits until the identity has paid for
 // its earlier ones. The first batch of a request is never refused, so a client that repeats the others gets ahead.
-func (u Unpacked) admit(c *Caller) *apierror.Error {
+func (u Unpacked) admit(c *session.Caller) *apierror.Error {
 	if int(u) >= c.Node.Limits.ProduceBytes() {
 		return errUnpacksTooMuch
 	}
-	meter := &c.Account.unpacked
+	meter := &c.Account.Unpacked
 	wait := meter.Wait(excessBytesPerSecond, meter.Take(excessBytesPerSecond, 0))
-	if wait > 0 && !tick.Pause(c.ctx, wait) {
+	if wait > 0 && !tick.Pause(c.Context(), wait) {
 		return apierror.ErrShutdown
 	}
 	return nil
 }
 
 // chargeUnpacked charges what a batch has grown by to its request and its identity, also if it was refused afterwards.
-func (b *ProduceBatch) chargeUnpacked(c *Caller) {
+func (b *ProduceBatch) chargeUnpacked(c *session.Caller) {
 	if more := b.unpacked - b.Received; more > 0 {
-		c.chargePublish(more)
-		c.Account.published.Count(int64(more))
-		if rate, meter := c.backlogLimit(topic.Name(b.Topic)); rate > 0 {
-			meter.Take(rate, int64(more))
-		}
+		c.ChargeGrowth(topic.Name(b.Topic), more)
 	}
 	if excess := b.unpacked - freeRatio*b.Received; excess > 0 {
 		*b.Request += Unpacked(excess)
-		c.Account.unpacked.Take(excessBytesPerSecond, int64(excess))
+		c.Account.Unpacked.Take(excessBytesPerSecond, int64(excess))
 	}
 }

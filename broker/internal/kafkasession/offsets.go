@@ -1,4 +1,4 @@
-package session
+package kafkasession
 
 import (
 	"fmt"
@@ -6,6 +6,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -13,9 +14,9 @@ import (
 )
 
 // CommitPartitions returns the partitions of a topic in which the caller may commit offsets. A missing topic has none.
-func (g *KafkaGroup) CommitPartitions(text string) ([]topic.PartitionID, *apierror.Error) {
-	return g.caller.partitionsOf(text, func(name topic.Name) *apierror.Error {
-		if fail := g.caller.Require(Subscribing, name); fail != nil {
+func (g *Group) CommitPartitions(text string) ([]topic.PartitionID, *apierror.Error) {
+	return partitionsOf(g.caller, text, func(name topic.Name) *apierror.Error {
+		if fail := g.caller.Require(session.Subscribing, name); fail != nil {
 			return fail
 		}
 		if fail := g.notDenied(name); fail != nil {
@@ -26,7 +27,7 @@ func (g *KafkaGroup) CommitPartitions(text string) ([]topic.PartitionID, *apierr
 }
 
 // CheckOffset refuses an offset beyond the end of a queue, because it would cover jobs that do not exist yet.
-func (g *KafkaGroup) CheckOffset(id topic.PartitionID, offset topic.Offset) *apierror.Error {
+func (g *Group) CheckOffset(id topic.PartitionID, offset topic.Offset) *apierror.Error {
 	replica := g.caller.Node.Replica
 	view := replica.View()
 	p, ok := view.Partition(id)
@@ -52,11 +53,11 @@ func (g *KafkaGroup) CheckOffset(id topic.PartitionID, offset topic.Offset) *api
 }
 
 // VisiblePartitions is CommitPartitions for a caller that only reads offsets.
-func (g *KafkaGroup) VisiblePartitions(text string) ([]topic.PartitionID, *apierror.Error) {
-	return g.caller.partitionsOf(text, func(name topic.Name) *apierror.Error { return g.caller.Require(Describing, name) })
+func (g *Group) VisiblePartitions(text string) ([]topic.PartitionID, *apierror.Error) {
+	return partitionsOf(g.caller, text, func(name topic.Name) *apierror.Error { return g.caller.Require(session.Describing, name) })
 }
 
-func (c *Caller) partitionsOf(text string, check func(topic.Name) *apierror.Error) ([]topic.PartitionID,
+func partitionsOf(c *session.Caller, text string, check func(topic.Name) *apierror.Error) ([]topic.PartitionID,
 	*apierror.Error) {
 	name, err := topic.ParseName(text)
 	if err != nil {
@@ -71,7 +72,7 @@ func (c *Caller) partitionsOf(text string, check func(topic.Name) *apierror.Erro
 
 // Commit stores offsets in partitions that CommitPartitions has returned. A negative generation says that the caller is
 // no member; the group must then have none.
-func (g *KafkaGroup) Commit(ref kafkagroup.MemberRef, offsets []state.CommittedOffset) error {
+func (g *Group) Commit(ref kafkagroup.MemberRef, offsets []state.CommittedOffset) error {
 	cmd, err := g.commitCommand(ref, offsets, false)
 	if err == nil && ref.Generation < 0 {
 		err = g.caller.Node.KafkaGroups.CheckOutsider(g.name, g.own(ref))
@@ -83,7 +84,7 @@ func (g *KafkaGroup) Commit(ref kafkagroup.MemberRef, offsets []state.CommittedO
 		return fail
 	}
 
-	r, _, fail := g.caller.doWithSameRights(g.version, state.Encode(cmd))
+	r, _, fail := g.caller.DoWithSameRights(g.version, state.Encode(cmd))
 	if r.Created {
 		g.auditCreation()
 	}
@@ -96,12 +97,12 @@ func (g *KafkaGroup) Commit(ref kafkagroup.MemberRef, offsets []state.CommittedO
 	case fail.Code() == protocol.CodeConflict:
 		return kafkagroup.ErrUnknownMember
 	default:
-		g.caller.failed(fail)
+		g.caller.CountFailure(fail)
 		return fail
 	}
 }
 
-func (g *KafkaGroup) commitCommand(ref kafkagroup.MemberRef, offsets []state.CommittedOffset, transaction bool) (
+func (g *Group) commitCommand(ref kafkagroup.MemberRef, offsets []state.CommittedOffset, transaction bool) (
 	cmd *state.CommitOffsets, err error) {
 	cmd = &state.CommitOffsets{Group: g.name, Offsets: offsets, By: string(g.caller.Peer.Principal)}
 	if ref.Generation >= 0 {
@@ -112,7 +113,7 @@ func (g *KafkaGroup) commitCommand(ref kafkagroup.MemberRef, offsets []state.Com
 }
 
 // Stored returns the group as this node has it, and its VisibleOffsets. A missing group is an empty one.
-func (g *KafkaGroup) Stored() (*state.KafkaGroup, iter.Seq2[state.Partition, *state.CommittedOffset]) {
+func (g *Group) Stored() (*state.KafkaGroup, iter.Seq2[state.Partition, *state.CommittedOffset]) {
 	view := g.caller.Node.Replica.View()
 	stored, ok := view.KafkaGroup(g.name)
 	if !ok {
@@ -126,7 +127,7 @@ func VisibleOffsets(subject *policy.Subject, view *state.View,
 	g *state.KafkaGroup) iter.Seq2[state.Partition, *state.CommittedOffset] {
 	return func(yield func(state.Partition, *state.CommittedOffset) bool) {
 		for o := range g.Offsets() {
-			if p, _ := view.Partition(o.Partition); MayUse(subject, p.Topic) && !yield(p, o) {
+			if p, _ := view.Partition(o.Partition); session.MayUse(subject, p.Topic) && !yield(p, o) {
 				return
 			}
 		}

@@ -1,10 +1,11 @@
-package session
+package kafkasession
 
 import (
 	"context"
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -17,7 +18,7 @@ import (
 const searchBytesMax = 1 << 30
 
 // searchBytesFree is what a search may read before it counts against the read quota. Most searches need less.
-const searchBytesFree = 2 * deliverBytes
+const searchBytesFree = 2 * session.ReadBytes
 
 var errSearchTooLong = apierror.New(protocol.CodeLimit, "the search by time has passed 1 GiB of records that have "+
 	"expired, were aborted or are hidden; search for a later time, or run: waxwing storage erase")
@@ -41,9 +42,10 @@ func (t ReadableTopic) Search(ctx context.Context, index uint32, ms int64, uncom
 		return -1, -1, fail
 	}
 
-	s := timeSearch{reader: t.caller.NewReader(policy.Subscribe), id: p.ID, first: ms != LargestTimestamp, at: -1, ms: -1}
-	s.reader.offsetsOnly = true
-	s.reader.uncommitted = uncommitted
+	s := timeSearch{caller: t.caller, reader: t.caller.NewReader(policy.Subscribe), id: p.ID,
+		first: ms != LargestTimestamp, at: -1, ms: -1}
+	s.reader.OffsetsOnly = true
+	s.reader.Uncommitted = uncommitted
 	defer func() { t.caller.ChargeRead(int64(max(s.scanned-searchBytesFree, 0))) }()
 
 	spans := t.caller.Node.Store.TimeSpans(p.ID)
@@ -61,8 +63,8 @@ func (t ReadableTopic) Search(ctx context.Context, index uint32, ms int64, uncom
 			fail = s.searchSpan(ctx, spans[i])
 		}
 
-		if fail == errTrimmed { // just now; the client must ask again
-			return -1, -1, errBehind
+		if fail == session.ErrTrimmed { // just now; the client must ask again
+			return -1, -1, session.ErrBehind
 		} else if fail != nil {
 			return -1, -1, fail
 		} else if s.at >= 0 {
@@ -75,7 +77,8 @@ func (t ReadableTopic) Search(ctx context.Context, index uint32, ms int64, uncom
 
 // timeSearch looks for records whose timestamp is at least least. Each match raises that bound.
 type timeSearch struct {
-	reader Reader
+	caller *session.Caller
+	reader session.Reader
 	id     topic.PartitionID
 	first  bool // the first match ends it
 	least  int64
@@ -89,15 +92,15 @@ type timeSearch struct {
 func (s *timeSearch) done() bool { return s.at >= 0 && (s.first || s.least < 0) } // the bound can overflow
 
 func (s *timeSearch) searchSpan(ctx context.Context, span storage.TimeSpan) *apierror.Error {
-	n := s.reader.c.Node
-	memory := s.reader.c.ReadReservation(deliverBytes)
+	n := s.caller.Node
+	memory := s.caller.ReadReservation(session.ReadBytes)
 	defer memory.Release()
 
 	for from := span.Base; from < span.Next && span.MaxMs >= s.least && !s.done(); {
 		// Other readers get their turn between two steps. In the bucket, SearchFrom reads no records, but may wait long.
 		memory.Release()
 		p, _ := n.Replica.View().Partition(s.id)
-		if from >= p.Local() && !memory.Acquire(s.reader.c.ctx) {
+		if from >= p.Local() && !memory.Acquire(s.caller.Context()) {
 			return apierror.ErrShutdown
 		}
 
@@ -107,17 +110,17 @@ func (s *timeSearch) searchSpan(ctx context.Context, span storage.TimeSpan) *api
 			return n.ReadError(s.id, span.Base, err)
 		} else if from >= span.Next {
 			break
-		} else if s.reader.c.ctx.Err() != nil {
+		} else if s.caller.Context().Err() != nil {
 			return apierror.ErrShutdown
 		} else if s.scanned > searchBytesMax {
 			return errSearchTooLong
 		}
-		stored, next, fail := s.reader.ReadWaiting(ctx, s.id, from, deliverBytes, memory)
+		stored, next, fail := s.reader.ReadWaiting(ctx, s.id, from, session.ReadBytes, memory)
 		if next <= from {
 			return fail
 		}
 		s.scanned += s.reader.Scanned()
-		stored, _, fail = s.reader.deliverable(stored)
+		stored, _, fail = s.reader.Deliverable(stored)
 		for len(stored) > 0 && fail == nil && !s.done() {
 			if stored, fail = s.reader.Parse(stored, &b); fail == nil && b.MaxTimestamp() >= s.least {
 				fail = s.searchBatch(&b, from)
@@ -133,8 +136,8 @@ func (s *timeSearch) searchSpan(ctx context.Context, span storage.TimeSpan) *api
 
 func (s *timeSearch) searchBatch(b *batch.Batch, from topic.Offset) *apierror.Error {
 	s.scanned += batch.UnpackedLen(b.Records) - len(b.Records)
-	return s.reader.damaged(b.Each(func(at topic.Offset, r *batch.Record, _ []byte) bool {
-		if ms, _ := b.Timestamp(r); at >= from && ms >= s.least && !s.reader.expired(b, r) {
+	return s.reader.Corrupt(b.Each(func(at topic.Offset, r *batch.Record, _ []byte) bool {
+		if ms, _ := b.Timestamp(r); at >= from && ms >= s.least && !s.reader.Expired(b, r) {
 			s.at, s.ms, s.least = at, ms, ms+1
 		}
 		return !s.done()

@@ -1,4 +1,4 @@
-package session
+package kafkasession
 
 import (
 	"context"
@@ -13,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/authz"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
@@ -25,17 +26,17 @@ import (
 // Its methods work only on the leader. A node that forwarded them could deliver a request long after its client has
 // given up, for example after a pause, and so end the client's next transaction halfway.
 type Transaction struct {
-	caller *Caller
+	caller *session.Caller
 	ref    state.TransactionRef
 }
 
 // OpenTransaction checks the right on a transactional id. producer and epoch are negative if the client has none.
-func OpenTransaction(a *Access, id string, producer int64, epoch int16) (*Transaction, *apierror.Error) {
-	c := a.caller
+func OpenTransaction(a *session.Access, id string, producer int64, epoch int16) (*Transaction, *apierror.Error) {
+	c, _ := session.CallerOf(a)
 	if !c.Node.Authority.Valid() {
 		return nil, authz.ErrNoQuorum
 	}
-	if _, fail := c.check(Transacting, id); fail != nil {
+	if fail := a.For(session.Transacting).Check(id); fail != nil {
 		return nil, fail
 	}
 
@@ -52,13 +53,13 @@ func newProducerID() int64 { return 1 + rand.Int64N(math.MaxInt64) }
 
 func (t *Transaction) propose(cmd []byte) (state.Result, *apierror.Error) {
 	c := t.caller
-	r, _, err := c.Node.Replica.ProposeAndWait(c.ctx, cmd)
+	r, _, err := c.Node.Replica.ProposeAndWait(c.Context(), cmd)
 	fail := apierror.FromResult(&r)
 	if err != nil {
 		fail = apierror.From(c.Node.Logger, err)
 	}
 	if fail != nil {
-		c.failed(fail)
+		c.CountFailure(fail)
 	}
 	return r, fail
 }
@@ -69,14 +70,14 @@ func (t *Transaction) Init(timeout time.Duration) (*state.Transaction, *apierror
 		TimeoutMs: timeout.Milliseconds()}))
 	t.count(&r, "fenced")
 	if r.Forgotten != nil {
-		t.caller.Node.noteForgotten(r.Forgotten)
+		noteForgotten(t.caller.Node, r.Forgotten)
 	}
 	return r.Transaction, fail
 }
 
 // Partitions returns the partitions of a topic that the caller may add. A missing topic has none.
 func (t *Transaction) Partitions(text string) ([]topic.PartitionID, *apierror.Error) {
-	return t.caller.partitionsOf(text, func(name topic.Name) *apierror.Error { return t.caller.Require(Publishing, name) })
+	return partitionsOf(t.caller, text, func(name topic.Name) *apierror.Error { return t.caller.Require(session.Publishing, name) })
 }
 
 // Add adds partitions from Partitions to the transaction, and opens it if necessary.
@@ -90,13 +91,13 @@ func (t *Transaction) Add(partitions []topic.PartitionID) *apierror.Error {
 }
 
 // AddGroup is Add for a group.
-func (t *Transaction) AddGroup(g *KafkaGroup) *apierror.Error {
+func (t *Transaction) AddGroup(g *Group) *apierror.Error {
 	_, fail := t.propose(state.Encode(&state.AddToTransaction{TransactionRef: t.ref, Group: g.name}))
 	return fail
 }
 
-// Commit is KafkaGroup.Commit for offsets that count once the transaction commits; see state.StageOffsets.
-func (t *Transaction) Commit(g *KafkaGroup, ref kafkagroup.MemberRef, offsets []state.CommittedOffset,
+// Commit is Group.Commit for offsets that count once the transaction commits; see state.StageOffsets.
+func (t *Transaction) Commit(g *Group, ref kafkagroup.MemberRef, offsets []state.CommittedOffset,
 	adds bool) error {
 	commit, err := g.commitCommand(ref, offsets, true)
 	if err == kafkagroup.ErrRebalancing { // transactional producers do not expect it
@@ -139,43 +140,38 @@ func (t *Transaction) count(r *state.Result, outcome string) {
 	t.caller.Node.Metrics.Transactions.WithLabelValues(outcome).Add(float64(r.Count))
 }
 
-// oldestTransaction returns the age of the oldest open transaction in seconds, or 0.
-func (n *Node) oldestTransaction() (seconds float64) {
-	nowMs := n.Replica.LogTimeMs()
-	for _, t := range n.Replica.View().OpenTransactions("") {
-		seconds = max(seconds, float64(nowMs-t.ChangedMs)/1000)
-	}
-	return seconds
-}
-
 // MaySeeTransaction reports whether a transactional id is the caller's own, or the caller has observe or admin.
-func (c *Caller) MaySeeTransaction(t *state.Transaction) bool {
+func MaySeeTransaction(c *session.Caller, t *state.Transaction) bool {
 	s := c.Subject()
-	return t.Owner.Principal == string(c.Peer.Principal) && Transacting.Decide(s, t.ID).Allow ||
+	return t.Owner.Principal == string(c.Peer.Principal) && session.Transacting.Decide(s, t.ID).Allow ||
 		s.Has(policy.Observe).Allow || s.Has(policy.Admin).Allow
 }
 
 // Transactions yields the transactional ids that the caller may see.
-func (a *Access) Transactions(yield func(*state.Transaction) bool) {
-	for t := range a.caller.Node.Replica.View().Transactions() {
-		if a.caller.MaySeeTransaction(t) && !yield(t) {
-			return
+func Transactions(a *session.Access) iter.Seq[*state.Transaction] {
+	c, _ := session.CallerOf(a)
+	return func(yield func(*state.Transaction) bool) {
+		for t := range c.Node.Replica.View().Transactions() {
+			if MaySeeTransaction(c, t) && !yield(t) {
+				return
+			}
 		}
 	}
 }
 
-// Transaction checks the right of the request on a transactional id. It returns the caller's own, or else that of
+// FindTransaction checks the right of the request on a transactional id. It returns the caller's own, or else that of
 // another identity which the caller may see, an open one first; nil = there is none.
-func (a *Access) Transaction(id string) (found *state.Transaction, _ *apierror.Error) {
+func FindTransaction(a *session.Access, id string) (found *state.Transaction, _ *apierror.Error) {
 	if fail := a.Check(id); fail != nil {
 		return nil, fail
 	}
 
-	for t := range a.caller.Node.Replica.View().TransactionsNamed(topic.Name(id)) {
+	c, _ := session.CallerOf(a)
+	for t := range c.Node.Replica.View().TransactionsNamed(topic.Name(id)) {
 		if t.Owner.Principal == string(a.Peer.Principal) {
 			return t, nil
 		}
-		if a.caller.MaySeeTransaction(t) && (found == nil || t.Phase == state.TransactionOpen) {
+		if MaySeeTransaction(c, t) && (found == nil || t.Phase == state.TransactionOpen) {
 			found = t
 		}
 	}
@@ -184,12 +180,13 @@ func (a *Access) Transaction(id string) (found *state.Transaction, _ *apierror.E
 }
 
 // PartitionsOf yields the partitions of a transaction in the topics that the caller may use.
-func (a *Access) PartitionsOf(t *state.Transaction) iter.Seq[state.Partition] {
+func PartitionsOf(a *session.Access, t *state.Transaction) iter.Seq[state.Partition] {
+	c, _ := session.CallerOf(a)
 	return func(yield func(state.Partition) bool) {
-		view := a.caller.Node.Replica.View()
+		view := c.Node.Replica.View()
 		subject := a.Subject()
 		for at := range t.Partitions() {
-			if p, ok := view.Partition(at.Partition); ok && MayUse(subject, p.Topic) && !yield(p) {
+			if p, ok := view.Partition(at.Partition); ok && session.MayUse(subject, p.Topic) && !yield(p) {
 				return
 			}
 		}
@@ -217,7 +214,7 @@ const abortEvery = time.Second
 
 // AbortTransactions runs for one term of the leader. It aborts the transactions that have timed out, and those whose
 // producer is revoked or has lost its right.
-func (n *Node) AbortTransactions(ctx context.Context) {
+func AbortTransactions(ctx context.Context, n *session.Node) {
 	var checked cluster.AuthVersion // under it, all transactions up to checkedIndex were allowed
 	var checkedIndex uint64
 	for range tick.Every(ctx, abortEvery) {
@@ -241,7 +238,7 @@ func (n *Node) AbortTransactions(ctx context.Context) {
 				continue
 			case view.Revoked(&t.Owner):
 				reason = "revoked"
-			case !Transacting.Decide(n.Authority.Policy().For(t.Owner.Principal), t.ID).Allow:
+			case !session.Transacting.Decide(n.Authority.Policy().For(t.Owner.Principal), t.ID).Allow:
 				reason = "denied"
 			default:
 				continue
@@ -252,7 +249,7 @@ func (n *Node) AbortTransactions(ctx context.Context) {
 			n.Replica.Propose(AbortCommand(t, ""), func(r state.Result, _ uint64, err error) {
 				defer aborting.Done()
 				if err == nil && r.Status.Done() {
-					n.NoteAbort(t, reason)
+					NoteAbort(n, t, reason)
 				}
 			})
 		}
@@ -263,7 +260,7 @@ func (n *Node) AbortTransactions(ctx context.Context) {
 }
 
 // noteForgotten counts and logs that a transactional id has made room for another one.
-func (n *Node) noteForgotten(t *state.Transaction) {
+func noteForgotten(n *session.Node, t *state.Transaction) {
 	n.Metrics.ForgottenIDs.Inc()
 	if skipped, ok := n.LogLimiter.Allow(t.Owner.Principal, "transactional id forgotten"); ok {
 		n.Logger.Warn("transactional id forgotten", "transactional_id", t.ID, "identity", t.Owner.Principal,
@@ -272,7 +269,7 @@ func (n *Node) noteForgotten(t *state.Transaction) {
 }
 
 // NoteAbort counts and logs that the broker has aborted a transaction.
-func (n *Node) NoteAbort(t *state.Transaction, reason string) {
+func NoteAbort(n *session.Node, t *state.Transaction, reason string) {
 	n.Metrics.Transactions.WithLabelValues(reason).Inc()
 	if skipped, ok := n.LogLimiter.Allow(t.Owner.Principal, "transaction "+reason); ok {
 		n.Logger.Warn("transaction aborted", "transactional_id", t.ID, "identity", t.Owner.Principal, "reason", reason,

@@ -1,10 +1,11 @@
-package session
+package kafkasession
 
 import (
 	"math"
 	"sync"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/internal/policy"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -17,19 +18,19 @@ var unpackBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // attempt gives each part an outcome. It reads records only if the budget has room, and reports whether it had.
 func (f *fetching) attempt() (hadRoom bool) {
-	buf, release := f.c.acquireBuffer(f.c.ctx)
+	buf, release := f.c.AcquireBuffer(f.c.Context())
 	if buf != nil {
 		defer release()
 	}
 
 	f.reader = f.c.NewReader(policy.Subscribe)
-	f.reader.uncommitted = f.Uncommitted
+	f.reader.Uncommitted = f.Uncommitted
 	var t *state.Topic
 	var fail *apierror.Error
 	for i := range f.Parts {
 		p := &f.Parts[i]
 		if i == 0 || p.Topic != f.Parts[i-1].Topic {
-			t, fail = f.c.readableTopic(f.right, p.Topic)
+			t, fail = readableTopic(f.c, f.right, p.Topic)
 		}
 
 		p.Fetched = (Fetched{Fail: fail})
@@ -37,7 +38,7 @@ func (f *fetching) attempt() (hadRoom bool) {
 			p.Fail = f.readPart(t, p, buf)
 		}
 		if f.behind && p.mayBeStale() {
-			p.Fail = errBehind
+			p.Fail = session.ErrBehind
 		}
 	}
 
@@ -47,7 +48,7 @@ func (f *fetching) attempt() (hadRoom bool) {
 
 // readPart encodes the records of a part, as far as they fit. buf may be nil.
 func (f *fetching) readPart(t *state.Topic, p *FetchPart, buf *[]byte) *apierror.Error {
-	partition, fail := f.c.Node.readable(t, p.Partition)
+	partition, fail := readable(f.c.Node, t, p.Partition)
 	if fail != nil {
 		return fail
 	}
@@ -92,20 +93,20 @@ func (f *fetching) readPart(t *state.Topic, p *FetchPart, buf *[]byte) *apierror
 
 // mayRead reports whether the limits allow another read.
 func (f *fetching) mayRead(most int) bool {
-	return f.scanned < fetchScanBytesMax && (f.cost.records == 0 || f.Encoder.Len() < most && f.c.hasRoom())
+	return f.scanned < fetchScanBytesMax && (f.cost.records == 0 || f.Encoder.Len() < most && f.c.HasRoom())
 }
 
 func (f *fetching) countUnsent() {
-	bytes := int64(f.Encoder.Len())
-	f.c.Account.Unsent.Add(int(bytes - f.cost.bytes))
+	bytes := f.Encoder.Len()
+	f.c.Account.Unsent.Add(bytes - f.cost.bytes)
 	f.cost.bytes = bytes
 }
 
 // read encodes the next stored batches of a part, and reports whether all of them did fit.
 func (f *fetching) read(p *FetchPart, buf *[]byte, most int) (fits bool, fail *apierror.Error) {
 	*buf = (*buf)[:0]
-	stored, next, fail := f.reader.Read(p.id, p.next, min(most-f.Encoder.Len(), deliverBytes), buf)
-	p.pending = f.reader.pending
+	stored, next, fail := f.reader.Read(p.id, p.next, min(most-f.Encoder.Len(), session.ReadBytes), buf)
+	p.pending = f.reader.Pending
 	if p.pending != nil {
 		return false, nil
 	} else if next <= p.next {
@@ -113,7 +114,7 @@ func (f *fetching) read(p *FetchPart, buf *[]byte, most int) (fits bool, fail *a
 	}
 
 	f.scanned += f.reader.Scanned()
-	if stored, _, fail = f.reader.deliverable(stored); fail != nil {
+	if stored, _, fail = f.reader.Deliverable(stored); fail != nil {
 		return false, fail
 	}
 
@@ -140,11 +141,11 @@ func (f *fetching) encodeBatch(p *FetchPart, most int) (fits bool, fail *apierro
 	case f.Encoder.Len()+size <= most:
 		buf := unpackBuffers.Get().(*[]byte)
 		defer unpackBuffers.Put(buf)
-		fail = f.reader.damaged(b.UnpackInto(buf))
+		fail = f.reader.Corrupt(b.UnpackInto(buf))
 	case p.next > p.Offset: // the next fetch takes it whole
 		return false, nil
 	default: // the next fetch needs it again
-		fail = f.reader.unpack(b)
+		fail = f.reader.Unpack(b)
 	}
 
 	f.scanned += max(size-len(b.Raw), 0)
@@ -156,7 +157,7 @@ func (f *fetching) encodeBatch(p *FetchPart, most int) (fits bool, fail *apierro
 	offsets := b.Offsets()
 	for records.Next(r) {
 		at, limit := offsets.Next(), most
-		if at < p.next || f.reader.expired(b, r) {
+		if at < p.next || f.reader.Expired(b, r) {
 			continue
 		}
 		if f.cost.records == 0 {
@@ -170,5 +171,5 @@ func (f *fetching) encodeBatch(p *FetchPart, most int) (fits bool, fail *apierro
 		f.cost.records++
 	}
 
-	return true, f.reader.damaged(records.Err())
+	return true, f.reader.Corrupt(records.Err())
 }

@@ -1,16 +1,17 @@
-package session
+package kafkasession
 
 import (
 	"fmt"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/internal/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // readableTopic checks a right on a topic, and looks it up on this node.
-func (c *Caller) readableTopic(r Right, text string) (*state.Topic, *apierror.Error) {
+func readableTopic(c *session.Caller, r session.Right, text string) (*state.Topic, *apierror.Error) {
 	name, err := topic.ParseName(text)
 	if err != nil {
 		return nil, apierror.From(c.Node.Logger, err)
@@ -21,11 +22,11 @@ func (c *Caller) readableTopic(r Right, text string) (*state.Topic, *apierror.Er
 	if t, ok := c.Node.Replica.View().Topic(name); ok {
 		return t, nil
 	}
-	return nil, topicNotFound(name)
+	return nil, session.TopicNotFound(name)
 }
 
 // readable returns a partition of a topic, with the offsets that this node can read now.
-func (n *Node) readable(t *state.Topic, partition uint32) (state.Partition, *apierror.Error) {
+func readable(n *session.Node, t *state.Topic, partition uint32) (state.Partition, *apierror.Error) {
 	if uint64(partition) < uint64(len(t.Partitions)) {
 		if p, ok := n.Replica.View().Partition(t.Partitions[partition]); ok {
 			p.Next = n.Store.NextOffset(p.ID)
@@ -38,22 +39,23 @@ func (n *Node) readable(t *state.Topic, partition uint32) (state.Partition, *api
 
 // ReadableTopic is a topic whose offsets the caller may ask for.
 type ReadableTopic struct {
-	caller *Caller
+	caller *session.Caller
 	topic  *state.Topic
 }
 
-// ReadableTopic checks the right of the request on a topic, and looks it up on this node.
-func (a *Access) ReadableTopic(text string) (ReadableTopic, *apierror.Error) {
-	t, fail := a.caller.readableTopic(a.right, text)
-	return ReadableTopic{a.caller, t}, fail
+// OpenTopic checks the right of the request on a topic, and looks it up on this node.
+func OpenTopic(a *session.Access, text string) (ReadableTopic, *apierror.Error) {
+	c, right := session.CallerOf(a)
+	t, fail := readableTopic(c, right, text)
+	return ReadableTopic{c, t}, fail
 }
 
 // Partition returns a partition, with the offsets that this node can read now.
 func (t ReadableTopic) Partition(index uint32) (state.Partition, *apierror.Error) {
-	return t.caller.Node.readable(t.topic, index)
+	return readable(t.caller.Node, t.topic, index)
 }
 
 // Stable returns the last stable offset of a partition that exists.
 func (t ReadableTopic) Stable(index uint32) topic.Offset {
-	return t.caller.Node.stableEnd(t.topic.Partitions[index])
+	return t.caller.Node.StableEnd(t.topic.Partitions[index])
 }

@@ -1,4 +1,4 @@
-package session
+package kafkasession
 
 import (
 	"cmp"
@@ -9,6 +9,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/authz"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/internal/audit"
 	"github.com/waxwing-mq/waxwing/internal/policy"
@@ -17,11 +18,11 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// KafkaGroup is a caller's access to a Kafka group, for one request. Its methods act as the caller's identity, whatever
+// Group is a caller's access to a Kafka group, for one request. Its methods act as the caller's identity, whatever
 // their arguments say. Errors are those of package kafkagroup.
-type KafkaGroup struct {
-	caller  *Caller
-	right   Right
+type Group struct {
+	caller  *session.Caller
+	right   session.Right
 	name    topic.Name
 	version cluster.AuthVersion // under which the request was authorised
 
@@ -30,20 +31,22 @@ type KafkaGroup struct {
 	catchUpError *apierror.Error
 }
 
-// OpenKafkaGroup checks the right of the request on a group, which need not exist. A bad name is a *topic.SyntaxError.
-func OpenKafkaGroup(a *Access, text string) (*KafkaGroup, error) {
+// OpenGroup checks the right of the request on a group, which need not exist. A bad name is a *topic.SyntaxError.
+func OpenGroup(a *session.Access, text string) (*Group, error) {
 	name, err := topic.ParseID(text)
 	if err != nil {
 		return nil, err
 	}
-	g := &KafkaGroup{caller: a.caller, right: a.right, name: name, version: a.caller.Node.Authority.Version()}
+
+	c, right := session.CallerOf(a)
+	g := &Group{caller: c, right: right, name: name, version: c.Node.Authority.Version()}
 	if err := g.allowed(); err != nil {
 		return nil, err
 	}
 	return g, nil
 }
 
-func (g *KafkaGroup) allowed() error {
+func (g *Group) allowed() error {
 	if !g.caller.Node.Authority.Valid() {
 		return authz.ErrNoQuorum
 	}
@@ -53,34 +56,36 @@ func (g *KafkaGroup) allowed() error {
 	return nil
 }
 
-// MayStayMember is kafkagroup.Allowed. A member need not be connected.
-func (n *Node) MayStayMember(principal string, chain []byte, group topic.Name, topics iter.Seq[topic.Name]) bool {
-	subject := n.Authority.Policy().For(principal)
-	for name := range topics {
-		if subject.Decide(policy.Consume, name).Reason == policy.ReasonDenied {
-			return false
+// MayStayMember returns the check with which the coordinator removes members that have lost their rights.
+func MayStayMember(n *session.Node) kafkagroup.Allowed {
+	return func(principal string, chain []byte, group topic.Name, topics iter.Seq[topic.Name]) bool {
+		subject := n.Authority.Policy().For(principal)
+		for name := range topics {
+			if subject.Decide(policy.Consume, name).Reason == policy.ReasonDenied {
+				return false
+			}
 		}
+		return subject.DecideGroup(group).Allow && !n.Replica.View().IdentityRevoked(principal) &&
+			(chain == nil || !n.Identity.Revoked(chain))
 	}
-	return subject.DecideGroup(group).Allow && !n.Replica.View().IdentityRevoked(principal) &&
-		(chain == nil || !n.Identity.Revoked(chain))
 }
 
 // notDenied fails if a deny rule keeps the caller from consuming a topic. It needs no allow rule, because members of
 // Kafka groups read with subscribe.
-func (g *KafkaGroup) notDenied(name topic.Name) *apierror.Error {
+func (g *Group) notDenied(name topic.Name) *apierror.Error {
 	if d := g.caller.Subject().Decide(policy.Consume, name); d.Reason == policy.ReasonDenied {
 		return g.caller.Denied(policy.Consume, string(name), d)
 	}
 	return nil
 }
 
-func (g *KafkaGroup) auditCreation() {
-	g.auditChange(Consuming, protocol.KindGroupCreate.String(), "Kafka group", nil)
+func (g *Group) auditCreation() {
+	g.auditChange(session.Consuming, protocol.KindGroupCreate.String(), "Kafka group", nil)
 }
 
 // auditChange logs a change of the group under a right, unless err says that it was not made. Consumers are never
 // refused: what they do is routine once their identity has made half of its changes.
-func (g *KafkaGroup) auditChange(r Right, kind, detail string, err error) {
+func (g *Group) auditChange(r session.Right, kind, detail string, err error) {
 	d := r.Decide(g.caller.Subject(), g.name)
 	outcome := []any{"outcome", "ok"}
 	if fail := apierror.As(err); fail != nil && fail.Outcome() == protocol.OutcomeUnknown {
@@ -89,23 +94,18 @@ func (g *KafkaGroup) auditChange(r Right, kind, detail string, err error) {
 		return
 	}
 
-	event := eventRoutine
-	if c := g.caller; r.Verb != policy.Consume || c.changesLeft() > c.Node.Limits.ChangesPerDay/2 {
-		event = audit.Change
-		c.countChange()
-	}
-
+	event := g.caller.CountGroupChange(r)
 	g.caller.Audit(event, append([]any{"request", kind, "resource", string(g.name), "detail", detail,
 		"decision", "allow", "rule", d.Rule, "line", d.Line, "policy", d.Version}, outcome...)...)
 }
 
-func (g *KafkaGroup) own(ref kafkagroup.MemberRef) kafkagroup.MemberRef {
+func (g *Group) own(ref kafkagroup.MemberRef) kafkagroup.MemberRef {
 	ref.Principal, ref.Chain = string(g.caller.Peer.Principal), g.caller.Peer.Chain()
 	return ref
 }
 
 // Join makes the caller a member; see kafkagroup.Coordinator.Join.
-func (g *KafkaGroup) Join(ctx context.Context, j kafkagroup.Join) (kafkagroup.Membership, error) {
+func (g *Group) Join(ctx context.Context, j kafkagroup.Join) (kafkagroup.Membership, error) {
 	for name := range j.KafkaMember.Topics(j.ProtocolType) {
 		if fail := g.notDenied(name); fail != nil {
 			return kafkagroup.Membership{}, fail
@@ -123,7 +123,7 @@ func (g *KafkaGroup) Join(ctx context.Context, j kafkagroup.Join) (kafkagroup.Me
 }
 
 // Sync waits for a member's assignment.
-func (g *KafkaGroup) Sync(ctx context.Context, s kafkagroup.Sync) (kafkagroup.Membership, error) {
+func (g *Group) Sync(ctx context.Context, s kafkagroup.Sync) (kafkagroup.Membership, error) {
 	s.MemberRef = g.own(s.MemberRef)
 	m, err := g.afterWaiting(g.caller.Node.KafkaGroups.Sync(ctx, g.name, s))
 	assigned := (&state.KafkaMember{Assignment: m.Assignment}).Topics(m.ProtocolType)
@@ -142,47 +142,47 @@ func (g *KafkaGroup) Sync(ctx context.Context, s kafkagroup.Sync) (kafkagroup.Me
 }
 
 // afterWaiting checks the right again, because a rebalance can take minutes.
-func (g *KafkaGroup) afterWaiting(m kafkagroup.Membership, err error) (kafkagroup.Membership, error) {
+func (g *Group) afterWaiting(m kafkagroup.Membership, err error) (kafkagroup.Membership, error) {
 	if err := g.allowed(); err != nil {
 		return kafkagroup.Membership{}, err
 	}
 	if fail := apierror.As(err); fail != nil {
-		g.caller.failed(fail)
+		g.caller.CountFailure(fail)
 	}
 	return m, err
 }
 
 // Heartbeat keeps a member in the group.
-func (g *KafkaGroup) Heartbeat(ref kafkagroup.MemberRef) error {
+func (g *Group) Heartbeat(ref kafkagroup.MemberRef) error {
 	return g.caller.Node.KafkaGroups.Heartbeat(g.name, g.own(ref))
 }
 
 // Leave removes a member of the caller's identity or, with the right manage, of any.
-func (g *KafkaGroup) Leave(ref kafkagroup.MemberRef) error {
+func (g *Group) Leave(ref kafkagroup.MemberRef) error {
 	groups, ref := g.caller.Node.KafkaGroups, g.own(ref)
 	owner, err := groups.Leave(g.name, ref)
-	if owner == "" || !ManagingGroup.Decide(g.caller.Subject(), g.name).Allow {
+	if owner == "" || !session.ManagingGroup.Decide(g.caller.Subject(), g.name).Allow {
 		return err
 	}
-	if fail := g.caller.mayChange(); fail != nil {
+	if fail := g.caller.MayChange(); fail != nil {
 		return fail
 	}
 
 	ref.Principal = owner
 	_, err = groups.Leave(g.name, ref)
-	g.auditChange(ManagingGroup, "LeaveGroup", "member "+cmp.Or(ref.InstanceID, ref.ID)+" of "+owner, err)
+	g.auditChange(session.ManagingGroup, "LeaveGroup", "member "+cmp.Or(ref.InstanceID, ref.ID)+" of "+owner, err)
 	return err
 }
 
 // Describe returns the phase and the members. Their metadata and assignments may name topics that the caller must not
 // see; only the front end can read them.
-func (g *KafkaGroup) Describe() (kafkagroup.Description, error) {
+func (g *Group) Describe() (kafkagroup.Description, error) {
 	return g.caller.Node.KafkaGroups.Describe(g.name)
 }
 
-// ListKafkaGroups returns the Kafka groups that this node coordinates and the caller may describe, without members.
-func ListKafkaGroups(a *Access) (list []kafkagroup.Description, err error) {
-	c := a.caller
+// ListGroups returns the Kafka groups that this node coordinates and the caller may describe, without members.
+func ListGroups(a *session.Access) (list []kafkagroup.Description, err error) {
+	c, _ := session.CallerOf(a)
 	if id, self := c.Node.Replica.Leader(); id == "" || !c.Node.Authority.Valid() {
 		return nil, authz.ErrNoQuorum
 	} else if !self {
@@ -191,7 +191,7 @@ func ListKafkaGroups(a *Access) (list []kafkagroup.Description, err error) {
 
 	subject := c.Subject()
 	for g := range c.Node.Replica.View().KafkaGroups("") {
-		if DescribingGroup.Decide(subject, g.Name).Allow {
+		if session.DescribingGroup.Decide(subject, g.Name).Allow {
 			d, err := c.Node.KafkaGroups.Describe(g.Name)
 			if err != nil {
 				return nil, authz.ErrNoQuorum
@@ -204,14 +204,18 @@ func ListKafkaGroups(a *Access) (list []kafkagroup.Description, err error) {
 	return list, nil
 }
 
-// KafkaGroupsMax is the most groups that ListKafkaGroups would return now. It is for reserving memory.
-func (a *Access) KafkaGroupsMax() int { return a.caller.Node.Replica.View().KafkaGroupCount() }
+// GroupsMax is the most groups that ListGroups would return now. It is for reserving memory.
+func GroupsMax(a *session.Access) int {
+	c, _ := session.CallerOf(a)
+	return c.Node.Replica.View().KafkaGroupCount()
+}
 
-// HasKafkaGroup checks the right of the request on a name, and reports whether a Kafka group has it.
-func (a *Access) HasKafkaGroup(name topic.Name) (exists bool, _ *apierror.Error) {
-	if fail := a.caller.Require(a.right, name); fail != nil {
+// HasGroup checks the right of the request on a name, and reports whether a Kafka group has it.
+func HasGroup(a *session.Access, name topic.Name) (exists bool, _ *apierror.Error) {
+	c, right := session.CallerOf(a)
+	if fail := c.Require(right, name); fail != nil {
 		return false, fail
 	}
-	_, exists = a.caller.Node.Replica.View().KafkaGroup(name)
+	_, exists = c.Node.Replica.View().KafkaGroup(name)
 	return exists, nil
 }

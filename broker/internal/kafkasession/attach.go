@@ -1,0 +1,64 @@
+package kafkasession
+
+import (
+	"iter"
+	"maps"
+	"slices"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/cluster"
+	"github.com/waxwing-mq/waxwing/internal/state"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
+)
+
+// attach attaches the Kafka group to those of the topics that are queues on which the caller has a right.
+func (g *Group) attach(topics iter.Seq[topic.Name], asMember bool) *apierror.Error {
+	c := g.caller
+	view := c.Node.Replica.View()
+
+	found := map[topic.Name]bool{}
+	for name := range topics {
+		if t, ok := view.Topic(name); ok && t.Spec.Queue {
+			found[name] = true
+		}
+	}
+	queues := view.QueuesAmong(slices.Sorted(maps.Keys(found)))
+
+	cmd := &state.AttachGroup{Group: g.name, By: string(c.Peer.Principal), Rights: c.QueueRightsAmong(view, queues, true)}
+
+	// A manager who moves a group from outside must not lock out its subscribers.
+	for i, right := range cmd.Rights.Queues {
+		queue := view.TopicByIncarnation(right.Queue)
+		cmd.Rights.Queues[i].KeepsSubscribers = !asMember && session.Managing.Decide(c.Subject(), queue.Name).Allow
+	}
+
+	if !cmd.Changes(view) {
+		return nil
+	}
+
+	r, _, fail := c.DoWithSameRights(g.version, state.Encode(cmd))
+	if r.Created {
+		g.auditCreation()
+	}
+
+	return fail
+}
+
+// topicsOf yields the topic of each offset.
+func (g *Group) topicsOf(offsets []state.CommittedOffset) iter.Seq[topic.Name] {
+	return func(yield func(topic.Name) bool) {
+		view := g.caller.Node.Replica.View()
+		for _, o := range offsets {
+			if p, ok := view.Partition(o.Partition); ok && !yield(p.Topic) {
+				return
+			}
+		}
+	}
+}
+
+// AttachGroup precedes a reset of a Kafka group, so that the caller's rights count as they do in a commit.
+func AttachGroup(c *session.Caller, auth cluster.AuthVersion, name topic.Name, to []state.CommittedOffset) *apierror.Error {
+	g := &Group{caller: c, name: name, version: auth}
+	return g.attach(g.topicsOf(to), false)
+}
