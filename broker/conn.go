@@ -21,13 +21,15 @@ import (
 const (
 	writeTimeout = 30 * time.Second // a client that reads nothing for this long is disconnected
 	writePiece   = 64 << 10         // bytes that the client must read in that time
-	// applies three times: to the current write, to the last frame, and to the client's close
+
+	// finishTimeout limits each step at the end of a connection: the current write, the last frame, and the wait for the
+	// client to close.
 	finishTimeout = 300 * time.Millisecond
 )
 
 // conn is one connection of a client that speaks the Waxwing protocol.
 type conn struct {
-	s       *Server
+	server  *Server
 	tls     *tls.Conn
 	peer    identity.Peer
 	caller  *session.Caller
@@ -35,7 +37,9 @@ type conn struct {
 	ctx     context.Context
 	cancel  context.CancelCauseFunc
 	out     outbox
-	// deadline for the current write when the connection ends; written before ctx is cancelled, read after
+
+	// endBy is the deadline for the current write when the connection ends. It needs no lock, because it is written before
+	// ctx is cancelled, and read only afterwards.
 	endBy time.Time
 	work  sync.WaitGroup
 
@@ -44,7 +48,7 @@ type conn struct {
 
 	// Owned by readLoop.
 	frames     *protocol.FrameReader
-	frameBegan time.Time // start of the incomplete frame
+	frameBegan time.Time // when the first byte of the incomplete frame arrived
 	keepAlive  keepAlive // runs while a frame blocks the reader
 
 	ending sync.Mutex
@@ -54,7 +58,7 @@ type conn struct {
 // newConn builds a connection; serve runs it.
 func (s *Server) newConn(t *tls.Conn, peer identity.Peer) *conn {
 	c := &conn{
-		s: s, tls: t, peer: peer,
+		server: s, tls: t, peer: peer,
 		out:    newOutbox(),
 		frames: protocol.NewFrameReader(t, protocol.HelloBytesMax),
 	}
@@ -65,7 +69,8 @@ func (s *Server) newConn(t *tls.Conn, peer identity.Peer) *conn {
 // addConn opens the session of a connection and registers it, or returns why it is refused.
 func (s *Server) addConn(c *conn) (fail *apierror.Error) {
 	t := session.Transport{RemoteAddr: c.tls.RemoteAddr().String(), Output: &c.out, End: c.finish}
-	if c.session, fail = s.Connect(c.ctx, c.peer, t); fail != nil {
+	c.session, fail = s.Connect(c.ctx, c.peer, t)
+	if fail != nil {
 		return fail
 	}
 
@@ -75,7 +80,7 @@ func (s *Server) addConn(c *conn) (fail *apierror.Error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if s.closing {
+	if s.closing { // Shutdown has listed the connections already, and would miss this one.
 		c.caller.Lifetime.Disconnect()
 		return apierror.ErrShutdown
 	}
@@ -95,10 +100,11 @@ func (s *Server) removeConn(c *conn) {
 // Time limits for the rest of a frame. They stop clients that send byte by byte, but allow slow networks.
 const (
 	frameTimeout       = 5 * time.Second
-	frameBytesPerSlice = 64 << 10 // each such part adds a second
+	frameBytesPerSlice = 64 << 10 // A frame gets one more second for each slice of this size.
 )
 
-// onPartialFrame bounds how long a frame may take, from its first byte.
+// onPartialFrame sets the read deadline for an incomplete frame of the given size, counted from its first byte. A size
+// of 0 clears the deadline, because a connection may be idle between frames.
 func (c *conn) onPartialFrame(bytes int) {
 	var until time.Time
 	switch {
@@ -116,8 +122,8 @@ func (c *conn) onPartialFrame(bytes int) {
 	c.keepEndDeadlines()
 }
 
-// onLargeFrame reserves a large frame in the identity's budget before memory is allocated; 0 releases it. Waiting does
-// not count against the client's deadline.
+// onLargeFrame reserves a large frame in the identity's budget before memory is allocated for it. A size of 0 ends the
+// reservation. The time spent waiting does not count against the client's deadline.
 func (c *conn) onLargeFrame(bytes int) error {
 	if bytes == 0 {
 		c.caller.Input.Release()
@@ -149,7 +155,7 @@ func (c *conn) keepEndDeadlines() {
 	}
 }
 
-// endDeadlines stops the reader and gives the writer, also a write under way, time for a last frame.
+// endDeadlines stops the reader at once, and gives a write that is under way until endBy.
 func (c *conn) endDeadlines() {
 	c.tls.SetWriteDeadline(c.endBy)
 	c.tls.SetReadDeadline(time.Now()) // no frame is dispatched any more
@@ -164,6 +170,7 @@ func (c *conn) serve(ctx context.Context) {
 	c.work.Go(c.writeLoop)
 	err := c.readLoop()
 	c.frames.Release()
+
 	c.finish(apierror.As(err))
 	c.session.Finish(func() session.Traffic {
 		c.work.Wait()
@@ -171,6 +178,8 @@ func (c *conn) serve(ctx context.Context) {
 	})
 
 	c.out.end()
+
+	// Closing a socket with unread bytes resets it, and the client might never see the last frame.
 	c.tls.SetReadDeadline(time.Now().Add(finishTimeout))
 	identity.Drain(c.tls)
 }
@@ -187,11 +196,12 @@ func (c *conn) readLoop() error {
 			return frameError(err)
 		}
 
+		// Each of the next steps can block, which slows the client down through TCP. It gets PINGs meanwhile.
 		c.keepAlive.begin(c)
 		if err := c.out.awaitRoom(c.ctx); err != nil {
 			return err
 		}
-		if err := c.caller.Input.AwaitRoom(); err != nil { // also drops the buffered frames of a disconnected client
+		if err := c.caller.Input.AwaitRoom(); err != nil { // This also fails once the session has ended.
 			return err
 		}
 
@@ -202,7 +212,7 @@ func (c *conn) readLoop() error {
 		}
 
 		c.keepAlive.end()
-		if c.frames.Buffered() == 0 {
+		if c.frames.Buffered() == 0 { // An idle connection keeps no read buffer.
 			c.frames.Release()
 		}
 	}
@@ -236,17 +246,17 @@ func (c *conn) writeLoop() {
 			return
 		}
 
-		buf, wanted := c.out.take()
+		buf, streamsWait := c.out.take()
 		if err := c.write(buf); err != nil {
 			c.finish(nil)
 			return
 		}
 
 		c.out.giveBack(buf)
-		if c.out.finished() {
+		if c.out.finished() { // The outbox has ended, and its last frame is written.
 			c.finish(nil)
 		}
-		if wanted {
+		if streamsWait { // Streams have stopped because the outbox was full.
 			c.caller.WakeStreams()
 		}
 	}
@@ -291,13 +301,13 @@ func (c *conn) reportWriteTimeout(err error) {
 	if !errors.As(err, &timeout) || !timeout.Timeout() || c.ctx.Err() != nil {
 		return
 	}
-	c.s.node.Metrics.Limits.WithLabelValues("write_timeout").Inc()
-	c.s.node.Logger.Warn("client disconnected: it does not read", "identity", c.peer.Principal,
+	c.server.node.Metrics.Limits.WithLabelValues("write_timeout").Inc()
+	c.server.node.Logger.Warn("client disconnected: it does not read", "identity", c.peer.Principal,
 		"remote", c.tls.RemoteAddr().String(), "for", writeTimeout)
 }
 
-// finish ends the connection and its requests, and sends the client the error, if any. Queued frames are sent only when
-// the node shuts down. When finish returns, ctx has ended.
+// finish ends the connection and its requests, and sends the client the error, if any. Only the first call counts. When
+// finish returns, ctx has ended.
 func (c *conn) finish(fail *apierror.Error) {
 	c.ending.Lock()
 	defer c.ending.Unlock()
@@ -307,7 +317,7 @@ func (c *conn) finish(fail *apierror.Error) {
 	}
 
 	c.ended = true
-	if fail == nil {
+	if fail == nil { // The client has left, or nothing more can be written.
 		c.closeSocket()
 		c.endBy = time.Now()
 		c.cancel(io.EOF)
@@ -316,12 +326,16 @@ func (c *conn) finish(fail *apierror.Error) {
 
 	event := &protocol.Event{Type: protocol.EventClosing, Code: fail.Code(), Text: fail.Text(),
 		Retry: fail.Code().Retryable()}
+
+	// At a shutdown the client still gets its queued answers. Otherwise they are dropped, because the client may have lost
+	// the right to them.
 	if fail.Code() == protocol.CodeShutdown {
-		c.out.finishWith(event)
+		c.out.appendAndEnd(event)
 	} else {
-		c.out.endWith(event)
+		c.out.replaceAndEnd(event)
 	}
 
+	// The order matters; see keepEndDeadlines.
 	c.endBy = time.Now().Add(finishTimeout)
 	c.cancel(fail)
 	c.endDeadlines()

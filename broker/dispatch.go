@@ -20,7 +20,7 @@ func (c *conn) dispatch(body []byte) error {
 	var m protocol.Message
 	if kind == protocol.KindPublish {
 		publish := publishes.Get().(*protocol.Publish)
-		defer recycle(publish)
+		defer recycle(publish) // Publish runs inline, and has copied the records when Handle returns.
 		m = publish
 	} else if _, ok := requests[kind]; ok {
 		m = protocol.New(kind)
@@ -28,8 +28,10 @@ func (c *conn) dispatch(body []byte) error {
 		return c.session.unknownKind(kind, id)
 	}
 
+	// A bad field or a panic of the decoder leaves the framing intact, so the connection can go on after an error answer.
+	// A frame with the id 0 cannot be answered, so it ends the connection.
 	err = protocol.DecodeRequest(body, m)
-	if wrong, ok := errors.AsType[*codec.FieldError](err); ok && id != 0 { // the connection can go on after an answer
+	if wrong, ok := errors.AsType[*codec.FieldError](err); ok && id != 0 {
 		c.caller.Answer(id, nil, badField(wrong))
 		return nil
 	}
@@ -40,10 +42,11 @@ func (c *conn) dispatch(body []byte) error {
 	if err != nil {
 		return malformed(err)
 	}
+
 	return c.session.Handle(id, m)
 }
 
-// publishes are decoded into reused memory. Connections share it, so that idle ones hold none.
+// publishes holds messages into which PUBLISH frames are decoded. Connections share it, so that idle ones hold none.
 var publishes = sync.Pool{New: func() any { return new(protocol.Publish) }}
 
 // recycle returns m to publishes, without its references to the frame.

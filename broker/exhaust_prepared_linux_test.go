@@ -123,9 +123,9 @@ func (c *conversation) send(m protocol.Message) {
 func nextFrame[M any](c *conversation) *M {
 	for c.err == nil {
 		for i, m := range c.received {
-			if wanted, ok := any(m).(*M); ok {
+			if streamsWait, ok := any(m).(*M); ok {
 				c.received = slices.Delete(c.received, i, i+1)
-				return wanted
+				return streamsWait
 			}
 		}
 		c.err = c.receive()

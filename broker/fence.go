@@ -7,7 +7,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// fencing is what a node has told its clients about fences. Owned by Run.
+// fencing is what a node has told its clients about fences. A fence is a signed statement that one cluster replaces
+// another, which must then stop serving. Owned by Run.
 type fencing struct {
 	offered []protocol.Fence
 	fenced  bool

@@ -17,6 +17,7 @@ type keepAlive struct {
 	timer *time.Timer
 }
 
+// begin starts the timer. It runs for every frame, so the timer is reused.
 func (a *keepAlive) begin(c *conn) {
 	a.on.Store(true)
 	if a.timer != nil {
@@ -24,11 +25,13 @@ func (a *keepAlive) begin(c *conn) {
 		return
 	}
 
+	// The callback reads a.timer, so it must wait until that is assigned.
 	made := make(chan struct{})
 	a.timer = time.AfterFunc(keepAliveInterval, func() {
 		<-made
 		if a.on.Load() {
-			if c.out.Below(writePiece) { // A client that does not read its answers holds itself up.
+			// If the client does not read its answers, the delay is its own fault, and its leases may expire.
+			if c.out.Below(writePiece) {
 				c.caller.KeepLeases()
 			}
 			c.out.Push(&protocol.Ping{}, 0)

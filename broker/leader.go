@@ -9,14 +9,17 @@ import (
 // Every node serves clients; what they write goes to the leader.
 
 const (
-	servingEvery = 100 * time.Millisecond // how often a node checks that its authority and its disk let it serve
-	quorumWait   = 10 * time.Second       // stop serving after this long without a leader (docs/internals/design.md section 3)
+	// servingEvery is how often a node checks that its policy is recent enough, and that its disk answers.
+	servingEvery = 100 * time.Millisecond
+
+	// quorumWait is how long a node serves clients without a leader; see docs/internals/design.md, section 3.
+	quorumWait = 10 * time.Second
 )
 
 // leadership is what a node knows of the leader. Owned by Run.
 type leadership struct {
 	changed   <-chan struct{}  // closed when the leader changes
-	lost      <-chan time.Time // fires after quorumWait without a leader; nil = there is one
+	lost      <-chan time.Time // fires after quorumWait without a leader; nil while there is one
 	announced string           // the leader last announced to clients
 	refuses   bool             // this node serves nobody
 }
@@ -38,6 +41,7 @@ func (s *Server) followLeader(l *leadership) {
 	} else if l.lost == nil {
 		l.lost = time.After(quorumWait)
 	}
+
 	if now := s.leader(); now != "" && now != l.announced {
 		l.announced = now
 		s.eachConn(func(c *conn) { c.out.Push(&protocol.Event{Type: protocol.EventLeader, Text: now}, 0) })
@@ -51,7 +55,7 @@ func (s *Server) checkAuthority(l *leadership) {
 		l.refuses = refuses
 		s.node.Logger.Warn("clients are served", "now", !refuses, "leader_known", l.lost == nil)
 	}
-	if refuses { // includes clients that connected meanwhile
+	if refuses { // Do this at every check, to include clients that have connected meanwhile.
 		s.node.EndWithoutQuorum()
 	}
 }

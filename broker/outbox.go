@@ -11,26 +11,26 @@ import (
 
 // Sizes of an outbox.
 const (
-	outboxDeliver = 512 << 10 // above it subscriptions wait
-	outboxAnswers = 1 << 20   // above it the reader accepts no requests
-	outboxKeep    = 4 << 10   // what an idle connection keeps of its buffers
-	outboxStep    = 16 << 10  // bytes are charged to the identity in steps of this size
+	outboxDeliver = 512 << 10 // With this many queued bytes, subscriptions wait.
+	outboxAnswers = 1 << 20   // With this many queued bytes, no more requests are read.
+	outboxKeep    = 4 << 10   // The largest buffer that an idle connection keeps.
+	outboxStep    = 16 << 10  // Bytes are charged to the identity in steps of at least this size.
 )
 
 // outbox holds the frames that wait to be sent on a connection. Any goroutine may append. writeLoop takes everything
 // at once, so a burst of answers is one write.
 type outbox struct {
-	wake  chan struct{} // cap 1
-	taken chan struct{} // cap 1: wakes the reader that waits for space
+	wake  chan struct{} // wakes writeLoop
+	taken chan struct{} // wakes the reader that waits for space
 
 	mu      sync.Mutex
 	buf     []byte          // Guarded by mu.
 	spare   []byte          // Guarded by mu. Buffer that writeLoop gave back.
 	waiting bool            // Guarded by mu. A subscription waits for room.
 	stopped bool            // Guarded by mu. The reader waits for room.
-	drained chan struct{}   // Guarded by mu. Closed by take; nil = nobody waits in WaitRoom.
+	drained chan struct{}   // Guarded by mu. Closed by take. It is nil if nobody waits in WaitRoom.
 	ended   bool            // Guarded by mu. No more frames are accepted.
-	shared  *session.Unsent // Guarded by mu, and set once. Of the identity; nil = nobody counts yet.
+	shared  *session.Unsent // Guarded by mu, and set once. The identity's count, or nil before countIn.
 	counted int             // Guarded by mu. Bytes of buf counted in shared.
 	writing int             // Guarded by mu. The same for the buffer that is being written.
 }
@@ -39,13 +39,14 @@ func newOutbox() outbox {
 	return outbox{wake: make(chan struct{}, 1), taken: make(chan struct{}, 1)}
 }
 
-// Push appends a frame and wakes the writer. It sends no message that the client would have to refuse: an error
-// replaces such an answer. Any other such message would leave a gap in a stream, so it ends the connection.
+// Push appends a frame and wakes the writer. A message that the client could not accept, for example because it is too
+// large, is replaced by an error. If that message was not an answer (id 0), its loss would leave a gap in a stream, so
+// the connection ends too.
 func (o *outbox) Push(m protocol.Message, id uint64) {
 	o.mu.Lock()
 	if !o.ended {
 		var err error
-		o.buf, err = protocol.AppendCheckedFrame(o.room(), m, id, protocol.BrokerFrameBytesMax)
+		o.buf, err = protocol.AppendCheckedFrame(o.bufferLocked(), m, id, protocol.BrokerFrameBytesMax)
 		if err != nil {
 			o.buf = protocol.AppendFrame(o.buf, protocol.UnsentAnswer(err), id)
 			o.ended = id == 0
@@ -78,8 +79,8 @@ func (o *outbox) countLocked() {
 	}
 }
 
-// room is the buffer to append to.
-func (o *outbox) room() []byte {
+// bufferLocked returns the buffer to append to. It reuses the spare one if there is none.
+func (o *outbox) bufferLocked() []byte {
 	if o.buf == nil && o.spare != nil {
 		o.buf, o.spare = o.spare[:0], nil
 	}
@@ -89,8 +90,8 @@ func (o *outbox) room() []byte {
 // Deliver appends a DELIVER frame.
 func (o *outbox) Deliver(m *protocol.Deliver) { o.Push(m, 0) }
 
-// endWith replaces all waiting frames by one, and accepts no more.
-func (o *outbox) endWith(m protocol.Message) {
+// replaceAndEnd replaces all waiting frames by one, and accepts no more.
+func (o *outbox) replaceAndEnd(m protocol.Message) {
 	o.mu.Lock()
 	if !o.ended {
 		o.buf = protocol.AppendFrame(nil, m, 0)
@@ -100,11 +101,11 @@ func (o *outbox) endWith(m protocol.Message) {
 	tick.Wake(o.wake)
 }
 
-// finishWith appends one frame, and accepts no more.
-func (o *outbox) finishWith(m protocol.Message) {
+// appendAndEnd appends one frame, and accepts no more.
+func (o *outbox) appendAndEnd(m protocol.Message) {
 	o.mu.Lock()
 	if !o.ended {
-		o.buf = protocol.AppendFrame(o.room(), m, 0)
+		o.buf = protocol.AppendFrame(o.bufferLocked(), m, 0)
 		o.ended = true
 	}
 	o.mu.Unlock()
@@ -124,6 +125,7 @@ func (o *outbox) end() {
 	o.sent(counted)
 }
 
+// sent subtracts bytes from the identity's count. That wakes other connections, so call it without mu.
 func (o *outbox) sent(counted int) {
 	if counted > 0 {
 		o.shared.Sent(counted)
@@ -189,13 +191,17 @@ func (o *outbox) WaitRoom(ctx context.Context) error {
 }
 
 // take returns all waiting frames, and whether a subscription waits for space.
-func (o *outbox) take() (buf []byte, wanted bool) {
+func (o *outbox) take() (buf []byte, streamsWait bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
 	buf, o.buf = o.buf, nil
-	o.counted, o.writing = 0, o.writing+o.counted
-	wanted = o.waiting
+
+	// The bytes stay charged to the identity until they are written; see giveBack.
+	o.writing += o.counted
+	o.counted = 0
+
+	streamsWait = o.waiting
 	o.waiting = false
 	if o.stopped {
 		o.stopped = false
@@ -205,7 +211,7 @@ func (o *outbox) take() (buf []byte, wanted bool) {
 		close(o.drained)
 		o.drained = nil
 	}
-	return buf, wanted
+	return buf, streamsWait
 }
 
 // giveBack returns a buffer for the next burst. An idle connection keeps only a small one.

@@ -351,7 +351,8 @@ func needsOtherVerbs(op sameOperation, overKafka bool) bool {
 	return ok && create.Auto // publish is enough
 }
 
-// TestEveryRowIsCompared keeps new requests from escaping the comparison, and docs/guides/policy.md from missing a difference.
+// TestEveryRowIsCompared keeps new requests from escaping the comparison, and docs/guides/policy.md from missing
+// a difference.
 func TestEveryRowIsCompared(t *testing.T) {
 	compared, differences := map[string]bool{}, slices.Clone(limitDifferences)
 	for _, op := range sameOperations(t) {

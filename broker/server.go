@@ -34,14 +34,14 @@ import (
 // Options are the parts of a node that the broker works with.
 type Options struct {
 	NodeID          string
-	Version         string // of the program, told to clients
+	Version         string // the version of the program, which clients are told
 	AdvertiseClient string // HOST:PORT by which clients reach this node
 	Replica         *cluster.Replica
 	Identity        *identity.Source
 	Issuer          *issuer.Issuer // required if Identity has the option Issues
 	Limits          session.Limits // zero = session.DefaultLimits
 	Logger          *slog.Logger
-	Audit           *slog.Logger // who did what: package audit
+	Audit           *slog.Logger // writes the audit log; see package audit
 	Registerer      prometheus.Registerer
 	Waiting         func() error // says what the node waits for before Begin
 }
@@ -60,7 +60,7 @@ type Server struct {
 	conns     map[*conn]struct{}        // Guarded by mu.
 }
 
-// New builds a server. Until Begin it only tells the status of the cluster.
+// New builds a server. Until Begin, it answers only requests for the status of the cluster.
 func New(o Options) (*Server, error) {
 	if o.Limits == (session.Limits{}) {
 		o.Limits = session.DefaultLimits()
@@ -71,16 +71,28 @@ func New(o Options) (*Server, error) {
 
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	o.Audit = cmp.Or(o.Audit, slog.New(slog.DiscardHandler))
-	n := &session.Node{ID: o.NodeID, Version: o.Version, Replica: o.Replica, Store: o.Replica.Records(),
-		Identity: o.Identity,
-		Limits:   o.Limits, Accounts: session.NewAccounts(o.Limits, o.Registerer),
-		Snapshots: make(chan struct{}, manage.SnapshotsMax),
-		Issuer:    o.Issuer, Handshakes: session.NewHandshakes(o.Limits), Compressors: session.NewCompressors(),
-		Usage: quota.NewUsage(), Storage: &quota.Storage{View: o.Replica.View, Log: o.Replica.Records()},
-		Logger: o.Logger, LogLimiter: &session.LogLimiter{}, Audit: o.Audit}
 
+	n := &session.Node{
+		ID:          o.NodeID,
+		Version:     o.Version,
+		Replica:     o.Replica,
+		Store:       o.Replica.Records(),
+		Identity:    o.Identity,
+		Limits:      o.Limits,
+		Accounts:    session.NewAccounts(o.Limits, o.Registerer),
+		Snapshots:   make(chan struct{}, manage.SnapshotsMax),
+		Issuer:      o.Issuer,
+		Handshakes:  session.NewHandshakes(o.Limits),
+		Compressors: session.NewCompressors(),
+		Usage:       quota.NewUsage(),
+		Storage:     &quota.Storage{View: o.Replica.View, Log: o.Replica.Records()},
+		Logger:      o.Logger,
+		LogLimiter:  &session.LogLimiter{},
+		Audit:       o.Audit,
+	}
 	n.Reads = session.NewReadBudget(o.Limits, o.Registerer)
 	n.Unpacked.BytesMax = o.Limits.MemoryBytes / 64
+
 	s := &Server{
 		node:            n,
 		advertiseClient: o.AdvertiseClient,
@@ -88,6 +100,8 @@ func New(o Options) (*Server, error) {
 		conns:           map[*conn]struct{}{},
 	}
 
+	// The parts refer to each other. The callbacks use fields that are set below, which is safe because none of them runs
+	// before New has returned.
 	n.Authority = authz.New(authz.Options{Replica: o.Replica, Identity: o.Identity, Logger: o.Logger,
 		Revoked: n.Recheck, Restored: n.WakeStreams, Compiled: n.EnforceRequirements, Waiting: o.Waiting,
 		Synced: func(view *state.View) {
@@ -105,12 +119,14 @@ func New(o Options) (*Server, error) {
 	n.KafkaGroups = kafkagroup.New(o.Replica, kafkasession.MayStayMember(n), o.Limits.MemoryBytes/32, o.Logger)
 	n.Metrics = session.NewMetrics(o.Registerer, n)
 	for kind := range requests {
-		n.Metrics.Requests.WithLabelValues(kind.String())
+		n.Metrics.Requests.WithLabelValues(kind.String()) // Let the series start at 0.
 	}
 
 	s.calls = reqreply.NewRouter(n)
 	n.Seen = s.calls.Seen
 	n.Lost = s.calls.Lost
+
+	// Admission needs a policy from the start, and Compiled reports only later ones.
 	n.EnforceRequirements(n.Authority.Policy())
 	return s, nil
 }
@@ -129,20 +145,22 @@ func (s *Server) Begin() {
 // Authority returns the policy and the revocation list in force.
 func (s *Server) Authority() *authz.Authority { return s.node.Authority }
 
-// Run follows policy, topics, revocations and certificates until ctx ends.
+// Run runs the background work of the broker until ctx ends. Its own loop applies changes of the leader, policy,
+// topics, revocations and certificates to the open sessions.
 func (s *Server) Run(ctx context.Context) error {
 	changed, cancel := s.node.Replica.WatchMetadata()
 	defer cancel()
 
-	trust, cancelTrust := s.node.Identity.Changed()
+	trustChanged, cancelTrust := s.node.Identity.Changed()
 	defer cancelTrust()
 
-	look := time.NewTicker(servingEvery)
-	defer look.Stop()
+	servingCheck := time.NewTicker(servingEvery)
+	defer servingCheck.Stop()
 
 	var work sync.WaitGroup
 	defer work.Wait()
 
+	// Lead runs a function only while this node is the leader.
 	work.Go(func() { s.node.Groups.Run(ctx) })
 	work.Go(func() { s.node.Replica.Leadership().Lead(ctx, s.node.KafkaGroups.Lead) })
 	abortTransactions := func(ctx context.Context) { kafkasession.AbortTransactions(ctx, s.node) }
@@ -151,8 +169,10 @@ func (s *Server) Run(ctx context.Context) error {
 	work.Go(func() { s.calls.Run(ctx) })
 	work.Go(func() { s.node.Activity.Run(ctx, s.node.Replica.View, s.node.Store, s.node.Groups) })
 	work.Go(func() { s.node.Authority.Run(ctx) })
-	l := leadership{announced: s.leader()}
-	s.followLeader(&l)
+
+	// The watches above report only later changes, so apply the current state once.
+	leader := leadership{announced: s.leader()}
+	s.followLeader(&leader)
 	s.node.Authority.Sync()
 	var fences fencing
 	s.followFences(&fences)
@@ -162,19 +182,19 @@ func (s *Server) Run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-l.changed:
-			s.followLeader(&l)
-		case <-l.lost: // require a new confirmation once there is a leader again
+		case <-leader.changed:
+			s.followLeader(&leader)
+		case <-leader.lost: // No leader for quorumWait: stop serving until one confirms the policy again.
 			s.node.Authority.Expire()
-			s.checkAuthority(&l)
-		case <-look.C:
-			s.checkAuthority(&l)
+			s.checkAuthority(&leader)
+		case <-servingCheck.C:
+			s.checkAuthority(&leader)
 			s.node.EndIfStalled()
 		case <-changed:
 			s.node.Authority.Sync()
-			s.followLeader(&l)
+			s.followLeader(&leader)
 			s.followFences(&fences)
-		case <-trust:
+		case <-trustChanged: // The trusted CAs or their revocation lists may have changed.
 			s.node.Recheck()
 		}
 	}
@@ -201,6 +221,7 @@ func (s *Server) admit(ctx context.Context, raw net.Conn) {
 		return
 	}
 
+	// The lock keeps a connection from starting after Shutdown has begun to wait for them.
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -240,6 +261,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	conns := slices.Collect(maps.Keys(s.conns))
 	s.mu.Unlock()
 
+	// A node transfers leadership before it stops, so clients can go straight to the new leader.
 	leader := s.leader()
 	for _, c := range conns {
 		if leader != "" && leader != s.advertiseClient {
@@ -253,7 +275,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 		s.connections.Wait()
 		close(done)
 	}()
-	defer s.node.Groups.Close()
+	defer s.node.Groups.Close() // It runs last, because members leave their groups when their connections end.
 
 	select {
 	case <-done:

@@ -14,7 +14,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// Session joins a caller to the request table. It is all that a front end needs, whatever protocol it speaks:
+// Session connects a caller to the request table. It is all that a front end needs, whatever protocol it speaks. A
+// front end makes these calls, in this order:
 //
 //	Server.AdmitHandshake, PendingConn.Handshake, identity.Source.Peer, Server.Connect, Lifetime.Admit, Lifetime.Begin
 //	for each request: Input.Reserve if it is large, Input.AwaitRoom, Handle, Input.Release
@@ -45,7 +46,7 @@ func (s *Server) Refused(remote string, peer *identity.Peer, fail *apierror.Erro
 	s.node.Refused(remote, peer, fail)
 }
 
-// ExpectRequest lets the counter of a front end's own kind of request start at 0.
+// ExpectRequest creates the counter for a kind of request that only one front end has, so that it starts at 0.
 func (s *Server) ExpectRequest(kind string) { s.node.Metrics.Requests.WithLabelValues(kind) }
 
 // Caller returns the caller of the session.
@@ -54,26 +55,26 @@ func (s *Session) Caller() *session.Caller { return s.caller }
 // Handle runs a request, whose answer goes to the session's Output under id. Call it from one goroutine. It blocks
 // while the caller is at a limit. After an error the front end must end the session.
 func (s *Session) Handle(id uint64, m protocol.Message) error {
-	r, ok := requests[m.Kind()]
+	op, ok := requests[m.Kind()]
 	switch {
 	case !ok:
 		return s.unknownKind(m.Kind(), id)
 	case !s.caller.Accept(m.Kind(), id):
 		return nil
-	case r.inline != nil:
-		if _, fail := s.caller.Authorize(r.right, m); fail != nil {
+	case op.inline != nil:
+		if _, fail := s.caller.Authorize(op.right, m); fail != nil {
 			s.caller.Answer(id, nil, fail)
 			return nil
 		}
-		return r.inline(s, id, m)
+		return op.inline(s, id, m)
 	}
 
-	return session.Rule{Right: r.right, Logged: r.logged}.Serve(s.caller, id, m,
-		func(j cluster.AuthVersion) (protocol.Message, *apierror.Error) { return r.handle(s, id, j, m) })
+	return session.Rule{Right: op.right, Logged: op.logged}.Serve(s.caller, id, m,
+		func(auth cluster.AuthVersion) (protocol.Message, *apierror.Error) { return op.handle(s, id, auth, m) })
 }
 
-// unknownKind answers a kind that clients do not send. A kind of a later version gets an error answer; a frame that
-// only brokers send ends the connection.
+// unknownKind handles a frame whose kind is not in the table. A kind of a later version gets an error answer. A kind
+// that only brokers send ends the connection.
 func (s *Session) unknownKind(kind protocol.Kind, id uint64) error {
 	if kind.Known() {
 		return apierror.New(protocol.CodeMalformed, fmt.Sprintf("clients must not send a %v frame", kind))

@@ -17,15 +17,16 @@ var (
 	publishing  = session.Publishing
 	subscribing = session.Subscribing
 	consuming   = session.Consuming
-	managing    = session.Managing // TOPIC_CREATE with auto: publish is enough
+	managing    = session.Managing // For TOPIC_CREATE with auto, publish is enough.
 	observing   = session.Right{Verb: policy.Observe}
 	admin       = session.Right{Verb: policy.Admin}
 	backup      = session.Right{Verb: policy.Backup}
-	issuing     = session.Right{Verb: policy.Issue} // the handler checks the identity
+	issuing     = session.Right{Verb: policy.Issue} // The handler checks for which identity the caller may issue.
 	overseeing  = session.Overseeing
 )
 
-// What requests make a node keep. Members of groups keep records, because these can become dead letters.
+// Short names for the resources that a request can make a node keep; see apierror.Keeps. Requests of group members
+// count as records, because they can cause dead letters.
 const memory, records, change = apierror.KeepsMemory, apierror.KeepsRecords, apierror.KeepsChange
 
 const always, never = session.LoggedAlways, session.LoggedNever
@@ -41,7 +42,8 @@ type operation struct {
 
 type inlineHandler func(c *Session, id uint64, m protocol.Message) error
 
-type handler func(c *Session, id uint64, j cluster.AuthVersion, m protocol.Message) (protocol.Message, *apierror.Error)
+type handler func(s *Session, id uint64, auth cluster.AuthVersion,
+	m protocol.Message) (protocol.Message, *apierror.Error)
 
 // requests is the one table of what clients may send: kind -> right -> handler. A handler runs only if
 // the caller has the right, so the names in its request are valid.
@@ -53,10 +55,8 @@ var requests = map[protocol.Kind]operation{
 	protocol.KindSchedule: {keeps: records, right: publishing, inline: inline(callerOf, (*session.Caller).Schedule)},
 	protocol.KindCredit:   {keeps: memory, right: anybody, inline: inline(callerOf, (*session.Caller).Credit)},
 	protocol.KindPing:     {keeps: memory, right: anybody, inline: inline(callerOf, onPing)},
-	protocol.KindPong: {keeps: memory, right: anybody, inline: func(*Session, uint64,
-		protocol.Message) error {
-		return nil
-	}},
+	protocol.KindPong: {keeps: memory, right: anybody,
+		inline: func(*Session, uint64, protocol.Message) error { return nil }},
 	protocol.KindSubscribe: {keeps: memory, right: subscribing,
 		handle: onWithID(callerOf, (*session.Caller).Subscribe)},
 	protocol.KindUnsubscribe:   {keeps: records, right: anybody, handle: on((*session.Caller).CloseStream)},
@@ -87,7 +87,7 @@ var requests = map[protocol.Kind]operation{
 		(*manage.Snapshots).Close)},
 
 	protocol.KindScheduleList: {keeps: memory, right: anybody, handle: on(manage.ListScheduled)},
-	// only the caller's own
+	// Without admin, a caller can cancel only its own records.
 	protocol.KindScheduleCancel: {keeps: change, right: anybody, logged: always,
 		handle: onWithAuthVersion(manage.CancelScheduled)},
 
@@ -111,8 +111,9 @@ var requests = map[protocol.Kind]operation{
 	protocol.KindTakeSettle: {keeps: records, right: consuming, handle: on((*session.Caller).SettleTaken)},
 
 	protocol.KindRequest: {keeps: memory, right: publishing, inline: inline(callsOf, (*reqreply.Client).Request)},
-	protocol.KindRespond: {keeps: memory, right: session.Responding, handle: onWithID(callsOf, (*reqreply.Client).Respond)},
-	// answers a request assigned to the caller; the right is checked again
+	protocol.KindRespond: {keeps: memory, right: session.Responding,
+		handle: onWithID(callsOf, (*reqreply.Client).Respond)},
+	// ANSWER is for a request that was assigned to the caller. The handler checks the right again.
 	protocol.KindAnswer: {keeps: memory, right: anybody, inline: inline(callsOf, (*reqreply.Client).Answer)},
 
 	protocol.KindClusterStatus: {keeps: memory, right: observing, handle: on(manage.ClusterStatus)},
@@ -127,8 +128,9 @@ var requests = map[protocol.Kind]operation{
 	protocol.KindClockAccept:     {keeps: change, right: admin, handle: on(manage.AcceptClock)},
 	protocol.KindUpgradeFinalize: {keeps: change, right: admin, handle: on(manage.FinalizeUpgrade)},
 
+	// Anybody may present a fence, because it is signed by an admin.
 	protocol.KindFence: {keeps: change, right: anybody, logged: always, handle: onWithAuthVersion(manage.AddFence)},
-	// it is signed
+
 	protocol.KindFenceGone: {keeps: change, right: admin, handle: onWithAuthVersion(manage.FenceGone)},
 	protocol.KindUnfence:   {keeps: change, right: admin, handle: onWithAuthVersion(manage.Unfence)},
 
@@ -138,42 +140,42 @@ var requests = map[protocol.Kind]operation{
 
 	protocol.KindStorageStatus:  {keeps: memory, right: observing, handle: on(manage.StorageStatus)},
 	protocol.KindStorageExtents: {keeps: memory, right: observing, handle: on(manage.SegmentExtents)},
-	protocol.KindStorageVerify:  {keeps: change, right: admin, handle: on(manage.VerifySegment)}, // it loads the disk
+	protocol.KindStorageVerify:  {keeps: change, right: admin, handle: on(manage.VerifySegment)}, // It strains the disk.
 	protocol.KindStorageScrub:   {keeps: change, right: admin, handle: on(manage.Scrub)},
 	protocol.KindStorageErase:   {keeps: change, right: admin, handle: on(manage.Erase)},
 }
 
 // on adapts a handler of one message type to the table.
 func on[M protocol.Message](h func(*session.Caller, M) (protocol.Message, *apierror.Error)) handler {
-	return func(c *Session, _ uint64, _ cluster.AuthVersion, m protocol.Message) (protocol.Message, *apierror.Error) {
-		return h(c.caller, m.(M))
+	return func(s *Session, _ uint64, _ cluster.AuthVersion, m protocol.Message) (protocol.Message, *apierror.Error) {
+		return h(s.caller, m.(M))
 	}
 }
 
 // onWithAuthVersion is like on, for a handler that proposes a command, which carries the version that authorised it.
 func onWithAuthVersion[M protocol.Message](
 	h func(*session.Caller, cluster.AuthVersion, M) (protocol.Message, *apierror.Error)) handler {
-	return func(c *Session, _ uint64, j cluster.AuthVersion, m protocol.Message) (protocol.Message, *apierror.Error) {
-		return h(c.caller, j, m.(M))
+	return func(s *Session, _ uint64, auth cluster.AuthVersion, m protocol.Message) (protocol.Message, *apierror.Error) {
+		return h(s.caller, auth, m.(M))
 	}
 }
 
-// onWithID is like on, for a handler that answers by itself. part returns the part of the connection that it belongs
-// to.
+// onWithID is like on, for a handler that needs the request's id to answer by itself. part selects the handler's
+// receiver from the session.
 func onWithID[P any, M protocol.Message](part func(*Session) P,
 	h func(P, uint64, M) (protocol.Message, *apierror.Error)) handler {
-	return func(c *Session, id uint64, _ cluster.AuthVersion, m protocol.Message) (protocol.Message, *apierror.Error) {
-		return h(part(c), id, m.(M))
+	return func(s *Session, id uint64, _ cluster.AuthVersion, m protocol.Message) (protocol.Message, *apierror.Error) {
+		return h(part(s), id, m.(M))
 	}
 }
 
-func callerOf(c *Session) *session.Caller      { return c.caller }
-func callsOf(c *Session) *reqreply.Client      { return c.calls }
-func snapshotsOf(c *Session) *manage.Snapshots { return c.snapshots }
+func callerOf(s *Session) *session.Caller      { return s.caller }
+func callsOf(s *Session) *reqreply.Client      { return s.calls }
+func snapshotsOf(s *Session) *manage.Snapshots { return s.snapshots }
 
 // inline adapts a handler that runs in the reader to the table. part is as for onWithID.
 func inline[P any, M protocol.Message](part func(*Session) P, h func(P, uint64, M) error) inlineHandler {
-	return func(c *Session, id uint64, m protocol.Message) error { return h(part(c), id, m.(M)) }
+	return func(s *Session, id uint64, m protocol.Message) error { return h(part(s), id, m.(M)) }
 }
 
 // onPing answers at once.

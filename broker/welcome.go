@@ -21,8 +21,8 @@ const (
 	refuseTimeout = time.Second
 )
 
-// welcome takes a connection from its first byte to WELCOME. It is served on a goroutine of its own: a handshake takes
-// a large stack, which the goroutine that reads frames would keep for as long as the connection lives.
+// welcome takes a connection from its first byte to WELCOME, and then serves it on a new goroutine. The handshake needs
+// a large stack, which would otherwise stay allocated for as long as the connection lives.
 func (s *Server) welcome(ctx context.Context, raw *session.PendingConn) {
 	growStack(0)
 	c := s.greet(ctx, raw)
@@ -50,6 +50,7 @@ func (s *Server) greet(ctx context.Context, raw *session.PendingConn) *conn {
 		return nil
 	}
 
+	// Register the connection before HELLO, so that it counts against the identity's limits while the client is silent.
 	c := s.newConn(t, peer)
 	if fail := s.addConn(c); fail != nil {
 		s.refuse(t, &peer, fail)
@@ -83,6 +84,8 @@ func (s *Server) refuse(t *tls.Conn, peer *identity.Peer, fail *apierror.Error) 
 	sendRefusal(t, peer, fail)
 }
 
+// sendRefusal sends REFUSED. It ignores errors, because the connection is closed in any case. It reads what the client
+// has sent, or closing would reset the connection and might discard the frame.
 func sendRefusal(t *tls.Conn, peer *identity.Peer, fail *apierror.Error) {
 	m := protocol.Refused{Code: fail.Code(), Text: fail.Text(), Identity: string(peer.Principal),
 		Retry: fail.Code().Retryable()}
@@ -92,7 +95,7 @@ func sendRefusal(t *tls.Conn, peer *identity.Peer, fail *apierror.Error) {
 	identity.Drain(t)
 }
 
-// hello reads HELLO and answers WELCOME.
+// hello reads HELLO, chooses the protocol version and the features, has the caller admitted, and answers WELCOME.
 func (c *conn) hello() *apierror.Error {
 	c.tls.SetDeadline(time.Now().Add(helloTimeout))
 	defer c.noDeadline()
@@ -105,8 +108,7 @@ func (c *conn) hello() *apierror.Error {
 
 	kind, id, err := protocol.PeekRequest(body)
 	if err != nil || kind != protocol.KindHello {
-		return apierror.New(protocol.CodeMalformed, fmt.Sprintf("the first frame must be HELLO, not %v",
-			kind))
+		return apierror.New(protocol.CodeMalformed, fmt.Sprintf("the first frame must be HELLO, not %v", kind))
 	}
 
 	hello := new(protocol.Hello)
@@ -125,17 +127,21 @@ func (c *conn) hello() *apierror.Error {
 	c.caller.ReadsZstd = slices.Contains(hello.Features, protocol.FeatureZstd)
 	c.caller.ReadsShort = slices.Contains(hello.Features, protocol.FeatureShortBatches)
 	c.caller.BatchVersion = format.BatchFor(version)
+
+	// Admit waits for a node that is still starting.
 	statusOnly := slices.Contains(hello.Features, noQuorumFeature)
 	ctx, cancel := context.WithTimeout(c.ctx, helloTimeout)
 	defer cancel()
-
 	if fail := c.caller.Lifetime.Admit(ctx, hello.Client, statusOnly); fail != nil {
 		return fail
 	}
 
+	// Describing the client's first topic in WELCOME saves it a round trip before it publishes.
 	c.caller.Welcomed = c.caller.DescribeQuietly(topic.Name(hello.Topic))
+
+	// Admit may have used up the first deadline. Only an admitted client may send frames of full size.
 	c.tls.SetDeadline(time.Now().Add(helloTimeout))
-	c.frames.SetMax(c.s.node.Limits.FrameBytes())
+	c.frames.SetMax(c.server.node.Limits.FrameBytes())
 	if _, err := c.tls.Write(protocol.AppendFrame(nil, c.welcomeMessage(version, statusOnly), id)); err != nil {
 		return malformed(err)
 	}
@@ -143,7 +149,7 @@ func (c *conn) hello() *apierror.Error {
 }
 
 func (c *conn) welcomeMessage(version uint64, statusOnly bool) *protocol.Welcome {
-	s := c.s
+	s := c.server
 	var features []string
 	if statusOnly {
 		features = []string{noQuorumFeature}
@@ -154,7 +160,6 @@ func (c *conn) welcomeMessage(version uint64, statusOnly bool) *protocol.Welcome
 	if c.caller.ReadsPlain {
 		features = append(features, protocol.FeaturePlain)
 	}
-
 	if c.caller.ReadsShort {
 		features = append(features, protocol.FeatureShortBatches)
 	}

@@ -12,13 +12,13 @@ import (
 // ClientAddr is where the node listens for clients, HOST:PORT.
 func (n *Node) ClientAddr() string { return addr(n.listeners.client) }
 
-// PeerAddr is where it listens for other nodes; "" = nowhere.
+// PeerAddr is where the node listens for other nodes, or "" if it does not.
 func (n *Node) PeerAddr() string { return addr(n.listeners.peer) }
 
-// HTTPSAddr is where it serves the HTTPS API, metrics and health; "" = nowhere.
+// HTTPSAddr is where the node serves the HTTPS API, metrics and health, or "" if it does not.
 func (n *Node) HTTPSAddr() string { return addr(n.listeners.https) }
 
-// KafkaAddr is where it listens for Kafka clients; "" = nowhere.
+// KafkaAddr is where the node listens for Kafka clients, or "" if it does not.
 func (n *Node) KafkaAddr() string { return addr(n.listeners.kafka) }
 
 func addr(l net.Listener) string {
@@ -33,7 +33,7 @@ func (n *Node) Parts() (*Store, *broker.Server, *prometheus.Registry) {
 	return n.store, n.broker, n.registry
 }
 
-// PolicyVersion is the version of the policy in force; 0 = none.
+// PolicyVersion is the version of the policy in force, or 0 if there is none.
 func (n *Node) PolicyVersion() uint64 { return n.broker.Authority().Policy().Version() }
 
 // Removed is closed when the cluster has removed this node, which then must end.

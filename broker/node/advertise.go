@@ -7,12 +7,12 @@ import (
 	"strings"
 )
 
-// defaultAddress returns where clients reach a node without Options.AdvertiseClient. They check the host against its
-// certificate, so one that the certificate names comes first.
+// defaultAddress returns the address to advertise to clients if Options.AdvertiseClient is not set. Clients check the
+// host against the node's certificate, so it prefers a host that the certificate names.
 func (n *Node) defaultAddress() string {
 	bound := n.listeners.client.Addr().String()
 	host, port, err := net.SplitHostPort(bound)
-	if err != nil { // a network in memory
+	if err != nil { // The in-memory network of tests has no ports.
 		return bound
 	}
 
@@ -26,7 +26,8 @@ func (n *Node) defaultAddress() string {
 	return net.JoinHostPort(hosts[max(i, 0)], port)
 }
 
-// ownHosts returns the hosts of a node that listens on all addresses, the likeliest first.
+// ownHosts returns the hosts under which a node that listens on all addresses may be reached, the likeliest first: its
+// host in cluster.join, then the names in its certificate, and last the name of the machine.
 func (n *Node) ownHosts() []string {
 	var joined, own, others, loopback []string
 	if n.options.Peers != nil {
@@ -46,7 +47,7 @@ func (n *Node) ownHosts() []string {
 		switch label, _, _ := strings.Cut(host, "."); {
 		case host == "localhost" || net.ParseIP(host).IsLoopback():
 			loopback = append(loopback, host)
-		case label == n.options.ID || label == machine: // other names may be those of all nodes
+		case label == n.options.ID || label == machine: // Other names may be shared by all nodes.
 			own = append(own, host)
 		case !strings.Contains(host, "*") && !strings.HasPrefix(host, "cn:"):
 			others = append(others, host)

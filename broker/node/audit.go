@@ -17,7 +17,7 @@ const auditFlushTimeout = 2 * time.Second
 type auditLog struct {
 	log    *audit.Log
 	logger *slog.Logger
-	stops  []func() // of the goroutines that write
+	stops  []func() // Each stops one of the goroutines that write.
 }
 
 // startAudit starts the goroutine that writes the activity log.
@@ -26,10 +26,12 @@ func (n *Node) startAudit() {
 		n.audit.logger = slog.New(slog.DiscardHandler)
 		return
 	}
+
 	o := *n.options.Audit
 	o.Node = n.options.ID
 	o.Logger = n.log
 	o.Registerer = n.registry
+
 	n.audit.log = audit.New(o)
 	n.audit.logger = n.audit.log.Logger()
 	n.runAudit(n.audit.log.Run)

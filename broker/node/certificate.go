@@ -26,6 +26,8 @@ func (n *Node) startRenewal(ctx, background context.Context) error {
 		n.issuer = issuer.New(issuer.Options{Config: n.issuing.Load, Identity: n.identity, Replica: n.store.Replica,
 			Authority: n.authority, Logger: n.log, Audit: n.audit.logger, Registerer: n.registry})
 		n.run("issuer", func() error { return n.issuer.Run(background) })
+
+		// A failed renewal is fatal only if the certificate has expired. Otherwise the loop below tries again.
 		_, err := renew.IfDue(ctx, file, n.renewCertificate)
 		if err != nil && !errors.Is(err, renew.ErrBusy) && n.certificateError() != nil {
 			return optionsError{fmt.Errorf("renew the expired certificate %s: %w", file, err)}
@@ -77,15 +79,17 @@ func (n *Node) Issuer() *ca.Authority {
 	return nil
 }
 
-// withCA adds which CAs the node uses.
+// withCA adds the node's certificate and its CAs to info.
 func (n *Node) withCA(info cluster.NodeInfo) cluster.NodeInfo {
 	leaf := n.identity.Leaf()
-	info.CertSerial, info.CertIssuer = identity.SerialText(leaf.SerialNumber), leaf.Issuer.String()
+	info.CertSerial = identity.SerialText(leaf.SerialNumber)
+	info.CertIssuer = leaf.Issuer.String()
 	if root := n.identity.Root(); root != nil {
 		info.CertRoot = root.Subject.String()
 	}
 	if config := n.issuing.Load(); config != nil {
-		info.IssuingCA, info.IssuerHosts = config.CA.Issuer().Subject.String(), config.Allowed(leaf)
+		info.IssuingCA = config.CA.Issuer().Subject.String()
+		info.IssuerHosts = config.Allowed(leaf)
 	}
 	return info
 }
@@ -120,6 +124,7 @@ func (n *Node) afterRenewal(renewed bool, err error) error {
 	return cmp.Or(err, n.identity.Reload()) // one of the files may have changed despite an error
 }
 
+// atOwnIssuer returns a holder that renews the node's certificate at the node's own issuer, without a connection.
 func (n *Node) atOwnIssuer(ctx context.Context) *renew.Holder {
 	own := &n.options.Identity
 	return &renew.Holder{Files: renew.Files{Cert: own.CertFile, Key: own.KeyFile}, CAFile: own.CAFile,
@@ -136,6 +141,7 @@ func (n *Node) atOwnIssuer(ctx context.Context) *renew.Holder {
 		}}
 }
 
+// atIssuingNodes returns the client options with which the node renews its certificate at other nodes.
 func (n *Node) atIssuingNodes() client.Options {
 	own := &n.options.Identity
 	o := client.Options{Servers: n.options.IssuingNodes, CertFile: own.CertFile, KeyFile: own.KeyFile,

@@ -14,7 +14,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// checks are the conditions of readiness. HTTPS serves before the other parts exist, so each check looks for its part.
+// checks returns the conditions of readiness. HTTPS serves before the other parts exist, so each check must cope with a
+// missing part.
 func (n *Node) checks() []web.Check {
 	return []web.Check{
 		{Name: "replica", Func: func(context.Context) error { return n.replicaError() }},
@@ -23,19 +24,19 @@ func (n *Node) checks() []web.Check {
 			if s := n.opened.Load(); s != nil {
 				return s.Log.CheckSegments()
 			}
-			return nil // "replica" reports it
+			return nil // The check "replica" reports this.
 		}},
 		{Name: "policy", Func: func(context.Context) error {
 			if a := n.authority(); a != nil {
 				return a.PolicyError()
 			}
-			return nil // "clients" reports it
+			return nil // The check "clients" reports this.
 		}},
 		{Name: "certificate", Func: func(context.Context) error { return n.certificateError() }},
 	}
 }
 
-// replicaError says what the replica waits for, and what to do. Once it was ready, an election is no reason.
+// replicaError says what the replica waits for, and what the operator can do. It returns nil if the replica is ready.
 func (n *Node) replicaError() error {
 	store := n.opened.Load()
 	a := n.authority()
@@ -43,31 +44,35 @@ func (n *Node) replicaError() error {
 		return errors.New("storage and the raft log are being opened")
 	}
 
-	s := store.Replica.Status()
-	member := s.Ready && (store.Replica.Votes() || store.Replica.View().IsStandby(s.Node))
+	status := store.Replica.Status()
+	member := status.Ready && (store.Replica.Votes() || store.Replica.View().IsStandby(status.Node))
+
+	// A member stays ready during an election. A missing leader counts only once the node has stopped serving clients.
+	stoppedServing := a != nil && !a.Valid() && a.Started()
 	switch advice := store.Replica.Advice(); {
-	case member && (a == nil || a.Valid() || !a.Started()):
+	case member && !stoppedServing:
 		return nil
-	case s.Leader == "" && advice != "":
+	case status.Leader == "" && advice != "":
 		return errors.New("no leader: " + advice)
-	case s.Leader == "" && s.Last == 0:
+	case status.Leader == "" && status.Last == 0:
 		return errors.New("the log is empty: the node waits for the others of cluster.join, or to be added to a " +
 			"cluster; start them all, or run 'waxwing cluster join'; its own log names the nodes that it cannot reach")
-	case s.Leader == "" && n.options.Peers != nil:
+	case status.Leader == "" && n.options.Peers != nil:
 		return errors.New("no leader: a majority of the voters must run and reach each other's peer port; " +
 			"'waxwing cluster status' shows which do not answer")
-	case s.Stuck != nil:
-		return fmt.Errorf("the node cannot catch up: %w", s.Stuck)
-	case !s.Ready:
+	case status.Stuck != nil:
+		return fmt.Errorf("the node cannot catch up: %w", status.Stuck)
+	case !status.Ready:
 		return errors.New("the log is being replayed; 'waxwing cluster status' shows the progress")
 	case !member:
 		return errors.New("the node does not vote yet: it is catching up; 'waxwing cluster status' shows the progress")
 	}
 
-	return nil // "clients" reports it
+	return nil // The replica is fine. The check "clients" reports why the node does not serve.
 }
 
-// clientsError says why clients are not served. An election is no reason: writes wait up to 10 s for a leader.
+// clientsError says why clients are not served. An election does not count, because writes wait up to 10 s for a
+// leader.
 func (n *Node) clientsError() error {
 	if a := n.authority(); a != nil {
 		return cmp.Or(a.Quorum(), n.opened.Load().Replica.Fenced())

@@ -24,7 +24,7 @@ func (n *Node) serveKafka(ctx, background context.Context) error {
 	return nil
 }
 
-// advertisedKafka is where Kafka clients reach this node; "" = nowhere.
+// advertisedKafka is where Kafka clients reach this node, or "" if it has no Kafka port.
 func (n *Node) advertisedKafka() string {
 	if n.listeners.kafka == nil {
 		return ""
@@ -58,7 +58,7 @@ func (n *Node) registerKafka(ctx context.Context) error {
 	return n.register(ctx, "the Kafka address", state.Encode(c), func() bool { return n.registeredKafka() == c.Address })
 }
 
-// register submits a command about this node, unless the state already has what it says. It tries until ctx ends.
+// register submits a command about this node until registered reports that the state has it, or ctx ends.
 func (n *Node) register(ctx context.Context, what string, cmd []byte, registered func() bool) error {
 	for replica := n.store.Replica; !registered(); {
 		r, index, err := replica.SubmitAndWait(ctx, n.broker.Authority().Version(), cmd)

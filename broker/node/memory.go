@@ -13,35 +13,39 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
-// fitMemory lowers caches, queues and limits to their parts of Limits.MemoryBytes. docs/reference/limits.md has the table.
+// fitMemory lowers caches, queues and limits to their shares of Limits.MemoryBytes. It never raises one. Each has a
+// fixed share, so that no stage can use up the memory that the next one needs. docs/reference/limits.md has the table,
+// and docs/decisions/0460 the reasons.
 func (o *Options) fitMemory() error {
 	o.Limits = o.Limits.Fitted()
 	l := &o.Limits
-	all := o.Limits.MemoryBytes
-	if all == 0 {
+	memory := o.Limits.MemoryBytes
+	if memory == 0 {
 		return nil
 	}
 
-	if least := l.LeastMemory(); all < least {
+	if least := l.LeastMemory(); memory < least {
 		return optionsError{fmt.Errorf("the node may use %v of memory, but needs %v with limits.batch_bytes of %v; "+
 			"raise the memory limit of its container or service, and node.memory_bytes if that is set",
-			units.Bytes(all), units.Bytes(least), units.Bytes(l.BatchBytes))}
+			units.Bytes(memory), units.Bytes(least), units.Bytes(l.BatchBytes))}
 	}
 
 	s, r := &o.Storage, &o.Replica
-	s.TailBytes = min(cmp.Or(s.TailBytes, storage.TailBytesDefault), int64(all/16))
-	s.QueueBytes = min(cmp.Or(s.QueueBytes, storage.QueueBytesDefault), int64(all/10))
-	s.OpenSegments = min(storage.OpenSegmentsDefault, all/(4<<20))
-	s.MappedBytes = min(storage.MappedBytesDefault, 16*int64(all))
-	s.IndexBytes = min(storage.IndexBytesDefault, int64(all/32))
-	s.SealAtOnce = all < 1<<30
-	r.AppendEntries = min(cluster.AppendEntriesDefault, all/32/session.UsualBatchBytes, all/16/l.BatchBytes)
-	r.CleanerKeys = min(cluster.CleanerKeysDefault, all/1024)
-	r.TierCacheBytes = min(tier.CacheBytesDefault, all/16)
-	r.TierUploads = min(cluster.TierUploadsDefault, max(all/(128<<20), 1))
-	l.Connections = min(l.Connections, all/(256<<10))
-	l.ConnectionsPerIdentity = min(l.ConnectionsPerIdentity, all/(512<<10))
-	l.HandshakesAtOnce = min(l.HandshakesAtOnce, all/(2<<20))
+	s.TailBytes = min(cmp.Or(s.TailBytes, storage.TailBytesDefault), int64(memory/16))
+	s.QueueBytes = min(cmp.Or(s.QueueBytes, storage.QueueBytesDefault), int64(memory/10))
+	s.OpenSegments = min(storage.OpenSegmentsDefault, memory/(4<<20))
+	s.MappedBytes = min(storage.MappedBytesDefault, 16*int64(memory))
+	s.IndexBytes = min(storage.IndexBytesDefault, int64(memory/32))
+	s.SealAtOnce = memory < 1<<30 // Each segment that waits to be sealed takes 10 to 20 MiB.
+
+	r.AppendEntries = min(cluster.AppendEntriesDefault, memory/32/session.UsualBatchBytes, memory/16/l.BatchBytes)
+	r.CleanerKeys = min(cluster.CleanerKeysDefault, memory/1024)
+	r.TierCacheBytes = min(tier.CacheBytesDefault, memory/16)
+	r.TierUploads = min(cluster.TierUploadsDefault, max(memory/(128<<20), 1))
+
+	l.Connections = min(l.Connections, memory/(256<<10)) // four for each MiB
+	l.ConnectionsPerIdentity = min(l.ConnectionsPerIdentity, memory/(512<<10))
+	l.HandshakesAtOnce = min(l.HandshakesAtOnce, memory/(2<<20))
 	return nil
 }
 
@@ -49,7 +53,7 @@ func (o *Options) fitMemory() error {
 // their limits for topics, producers and groups at the same entry.
 func (n *Node) registerMemory(ctx context.Context) error {
 	c := &state.SetMemory{Node: n.options.ID, Bytes: uint64(n.options.Limits.MemoryBytes)}
-	if c.Bytes >= state.MemoryBytesFull {
+	if c.Bytes >= state.MemoryBytesFull { // This much memory lowers no limit, so it counts as unlimited.
 		c.Bytes = 0
 	}
 	return n.register(ctx, "the memory limit", state.Encode(c),

@@ -47,21 +47,21 @@ type Node struct {
 	identity *identity.Source
 	store    *Store
 	broker   *broker.Server
-	issuer   *issuer.Issuer // nil = the node has no issuing key
+	issuer   *issuer.Issuer // nil if the node has no issuing key
 	web      *web.Server
 	refuser  *peer.Links // tells other nodes that this one is alone
 	audit    auditLog
 
-	issuing atomic.Pointer[issuer.Config] // of issuer
-	checkCA chan struct{}                 // wakes the check for a new CA; nil = the node does not renew
+	issuing atomic.Pointer[issuer.Config] // the current configuration of issuer
+	checkCA chan struct{}                 // wakes the check for a new CA; nil if the node does not renew
 
-	// HTTPS serves before these parts exist, and sees them here.
+	// HTTPS serves before store and broker exist, so it reads them through these pointers.
 	opened  atomic.Pointer[Store]
 	serving atomic.Pointer[broker.Server]
 
 	listeners  listeners
 	advertised string // where clients reach this node
-	stopKafka  func() // ends its connections and waits for them; nil = it does not run
+	stopKafka  func() // ends Kafka's connections and waits for them; nil if Kafka is not served
 	stopPanics func() // ends the reports of panics
 	work       sync.WaitGroup
 	cancel     context.CancelFunc
@@ -74,9 +74,9 @@ type Node struct {
 var heapLive = collectors.GoRuntimeMetricsRule{Matcher: regexp.MustCompile(`^/gc/heap/live:bytes$`)}
 
 const (
-	stopTimeout   = 10 * time.Second // for clients to leave
-	closeTimeout  = 10 * time.Second // after that, for the disk
-	replayTimeout = 10 * time.Minute // of a single node; the nodes of a cluster wait for each other without limit
+	stopTimeout   = 10 * time.Second // how long Stop waits for clients to leave
+	closeTimeout  = 10 * time.Second // how much longer it waits for the disk
+	replayTimeout = 10 * time.Minute // applies to a single node; the nodes of a cluster wait without limit
 )
 
 // Start starts every part and returns once the node serves clients. If a part fails, it stops those before it.
@@ -100,7 +100,8 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 		}
 	}()
 
-	if err := os.MkdirAll(o.DataDir, 0o700); err != nil { // the audit log is in it, too
+	// Check the folder before anything writes to it, including the audit log.
+	if err := os.MkdirAll(o.DataDir, 0o700); err != nil {
 		return nil, optionsError{fmt.Errorf("node.data_dir: %w", err)}
 	}
 	if err := datadir.CheckVersion(o.DataDir); err != nil {
@@ -119,6 +120,8 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 	}
 
 	n.advertised = cmp.Or(o.AdvertiseClient, n.defaultAddress())
+
+	// ctx limits only the start. The parts run until Stop, which ends them in the right order.
 	background, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	n.cancel = cancel
 	if o.Source == nil {
@@ -131,6 +134,7 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 		return nil, err
 	}
 
+	// The broker exists before the replay, so that a node without a majority can still report its status.
 	accept, err := n.openBroker(background)
 	if err != nil {
 		return nil, err
@@ -142,6 +146,7 @@ func Start(ctx context.Context, o Options) (_ *Node, err error) {
 		return nil, err
 	}
 
+	// Ready waits until the leader has confirmed this node's policy and revocations, which needs the running broker.
 	n.runBroker(background)
 	accept()
 	if err := n.broker.Authority().Ready(ctx); err != nil {
@@ -165,24 +170,35 @@ func (n *Node) openIdentity() (err error) {
 	if n.identity != nil {
 		return nil
 	}
+
 	o := n.options.Identity
-	o.Node, o.Logger, o.Metrics = n.options.ID, n.log, tlsmetrics.New(n.registry)
-	o.Issues, o.Renews = n.options.Issuer != nil, n.options.renews()
-	if n.identity, err = identity.Open(o); err != nil && o.Provider == nil { // an agent may only be late
+	o.Node = n.options.ID
+	o.Logger = n.log
+	o.Metrics = tlsmetrics.New(n.registry)
+	o.Issues = n.options.Issuer != nil
+	o.Renews = n.options.renews()
+
+	// A bad file is a mistake in the options. The agent behind a provider may only be late, so a restart can help.
+	n.identity, err = identity.Open(o)
+	if err != nil && o.Provider == nil {
 		return optionsError{err}
 	}
 	return err
 }
 
-// listen opens the ports first: an address in use must not cost a replay.
+// listen opens the ports. It runs early, so that an address in use is reported before a long replay of the log.
 func (n *Node) listen() (err error) {
 	l := &n.listeners
 	at := n.options.Listen
 	for _, port := range []struct {
 		name, address string
 		to            *net.Listener
-	}{{"listen.client", at.Client, &l.client}, {"listen.peer", at.Peer, &l.peer}, {"listen.https", at.HTTPS,
-		&l.https}, {"listen.kafka", at.Kafka, &l.kafka}} {
+	}{
+		{"listen.client", at.Client, &l.client},
+		{"listen.peer", at.Peer, &l.peer},
+		{"listen.https", at.HTTPS, &l.https},
+		{"listen.kafka", at.Kafka, &l.kafka},
+	} {
 		if port.address == "" {
 			continue
 		}
@@ -205,45 +221,53 @@ func (n *Node) serveHTTPS(background context.Context) {
 	n.run("https", func() error { return n.web.Serve(background, n.listeners.https) })
 }
 
-// startStore opens storage and replica.
+// startStore opens storage and replica, and starts their background work.
 func (n *Node) startStore(ctx, background context.Context) (err error) {
-	s := n.options.Storage
-	r := n.options.Replica
-	s.Replicated = n.options.Peers != nil
-	s.Logger = n.log
-	s.Registerer = n.registry
-	s.OnFatal = n.options.OnFatal
-	r.Dir = n.options.DataDir
-	r.NodeID = n.options.ID
-	r.Logger = n.log
-	r.Registerer = n.registry
-	r.OnFatal = n.options.OnFatal
-	r.Peers = n.peers()
-	r.NodeInfo = n.info
-	if r.Archive != nil {
-		archive := *r.Archive
-		archive.Identity, archive.Program, r.Archive = n.identity, n.options.Version, &archive
+	storageOptions := n.options.Storage
+	storageOptions.Replicated = n.options.Peers != nil
+	storageOptions.Logger = n.log
+	storageOptions.Registerer = n.registry
+	storageOptions.OnFatal = n.options.OnFatal
+
+	replicaOptions := n.options.Replica
+	replicaOptions.Dir = n.options.DataDir
+	replicaOptions.NodeID = n.options.ID
+	replicaOptions.Logger = n.log
+	replicaOptions.Registerer = n.registry
+	replicaOptions.OnFatal = n.options.OnFatal
+	replicaOptions.Peers = n.peers()
+	replicaOptions.NodeInfo = n.info
+	if replicaOptions.Archive != nil {
+		archive := *replicaOptions.Archive // Change a copy, not the caller's options.
+		archive.Identity = n.identity
+		archive.Program = n.options.Version
+		replicaOptions.Archive = &archive
 	}
 
-	if n.store, err = OpenStore(ctx, s, r); err != nil {
+	n.store, err = OpenStore(ctx, storageOptions, replicaOptions)
+	if err != nil {
 		return err
 	}
 
 	n.opened.Store(n.store)
 	n.startAuditOfChanges()
+
+	// Renew before the store runs and opens links, because other nodes would refuse an expired certificate. The store must
+	// run even after an error, because Stop needs it.
 	err = n.startRenewal(ctx, background)
-	n.work.Go(func() { n.store.Run(background) }) // also after an error, because Stop needs it
+	n.work.Go(func() { n.store.Run(background) })
 	if err != nil {
 		return err
 	}
+
 	if n.options.OnFailover != nil && n.options.Peers != nil {
 		n.work.Go(func() { n.failoverLoop(background) })
 	}
 	return nil
 }
 
-// failoverLoop offers the data folder to a recovery while this node has no vote and knows no leader. It cannot ask for
-// the mark of a standby, because a node that has started without a leader has not applied its log.
+// failoverLoop offers the data folder to a recovery while this node has no vote and knows no leader. It cannot ask the
+// state whether the node is a standby, because a node that has started without a leader has not applied its log.
 func (n *Node) failoverLoop(ctx context.Context) {
 	dir := n.options.DataDir
 	replica := n.store.Replica
@@ -268,7 +292,7 @@ func (n *Node) awaitReplay(ctx context.Context) error {
 	return n.store.Replica.WaitReady(ctx)
 }
 
-// peers completes the options of a cluster; nil = the node is alone.
+// peers returns the complete options for links to other nodes, or nil for a single node.
 func (n *Node) peers() *cluster.PeerOptions {
 	if n.options.Peers == nil {
 		return nil
@@ -289,8 +313,8 @@ func (n *Node) info() cluster.NodeInfo {
 		CertUntil: n.identity.Status().NotAfter})
 }
 
-// statusAfter is when a node that starts and finds no leader accepts clients, so that it can tell its status. Otherwise
-// it lets them wait, because their handshakes cannot be resumed until it has the ticket keys.
+// statusAfter is how long a starting node waits for a leader before it accepts clients anyway, to report its status.
+// With a leader it lets clients wait longer, because it cannot resume their TLS sessions until it has the ticket keys.
 const statusAfter = 3 * time.Second
 
 // openBroker makes the broker. It accepts clients when accept is called, or when they have waited long enough.
@@ -307,7 +331,7 @@ func (n *Node) openBroker(background context.Context) (accept func(), err error)
 	waiting, accept := context.WithCancel(background)
 	n.run("clients", func() error {
 		if tick.Pause(waiting, statusAfter) && n.store.Replica.Status().Leader != "" {
-			tick.Pause(waiting, authz.StartPatience-statusAfter)
+			tick.Pause(waiting, authz.StartTimeout-statusAfter)
 		}
 		return n.broker.Serve(background, n.listeners.client)
 	})
@@ -318,7 +342,7 @@ func (n *Node) openBroker(background context.Context) (accept func(), err error)
 func (n *Node) runBroker(background context.Context) {
 	n.broker.Begin()
 	n.run("broker", func() error { return n.broker.Run(background) })
-	if n.listeners.peer != nil && n.options.Peers == nil { // else the replica has the listener
+	if n.listeners.peer != nil && n.options.Peers == nil { // In a cluster, the replica uses the listener.
 		n.refuser = n.newRefuser()
 		n.run("peer links", func() error { return n.refuser.Run(background) })
 		n.run("peers", func() error { return n.refuser.Serve(background, n.listeners.peer) })
@@ -327,7 +351,7 @@ func (n *Node) runBroker(background context.Context) {
 
 var errSingleNode = errors.New("this node is not part of a cluster: it was started without cluster.join")
 
-// newRefuser answers other nodes of a single node's cluster: none is a member.
+// newRefuser returns the links of a single node. They refuse every other node, and tell it why.
 func (n *Node) newRefuser() *peer.Links {
 	return peer.New(peer.Options{Node: n.options.ID, Software: n.options.Version, Identity: n.identity,
 		Cluster: func() string { return n.store.Replica.View().ClusterID() },
@@ -365,13 +389,18 @@ func (n *Node) Shutdown(ctx context.Context) error {
 	return n.stopErr
 }
 
+// stop stops the parts from the front ends down to the disk. Any part may be missing, because Start also stops a node
+// that has failed halfway.
 func (n *Node) stop(ctx context.Context) error {
 	defer n.stopPanics()
 
 	var errs []error
+
+	// Transfer leadership while clients are still served, so that their publishes go on to the next leader.
 	if n.broker != nil {
-		n.store.Replica.TransferLeadership(ctx) // while clients are served: their publishes go to the next leader
+		n.store.Replica.TransferLeadership(ctx)
 	}
+
 	if n.stopKafka != nil {
 		n.stopKafka()
 	}
@@ -384,9 +413,12 @@ func (n *Node) stop(ctx context.Context) error {
 	if n.refuser != nil {
 		errs = append(errs, n.refuser.Shutdown(ctx))
 	}
+
+	// ctx limits only the wait for clients. The replica shuts down properly even if that time is over.
 	if n.store != nil {
 		errs = append(errs, n.store.Replica.Shutdown(context.WithoutCancel(ctx)))
 	}
+
 	for _, l := range []net.Listener{n.listeners.client, n.listeners.peer, n.listeners.https, n.listeners.kafka} {
 		if l != nil {
 			l.Close()
@@ -396,7 +428,9 @@ func (n *Node) stop(ctx context.Context) error {
 		n.cancel()
 	}
 	n.work.Wait()
-	n.audit.stop() // while the node holds its data folder
+
+	// The audit log writes into the data folder, so it must stop before the store gives up the lock.
+	n.audit.stop()
 	if n.store != nil {
 		errs = append(errs, n.store.close())
 	}

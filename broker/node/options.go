@@ -20,26 +20,27 @@ import (
 type Options struct {
 	ID      string // last segment of the node's certificate
 	DataDir string // created if it is missing
-	Version string // of the program, as clients and other nodes see it
+	Version string // the version of the program, as clients and other nodes see it
 
 	Listen          Addresses
-	AdvertiseClient string // HOST:PORT by which clients reach the node; "" = a host that it listens on
-	AdvertiseKafka  string // the same for Kafka clients; "" = its Kafka port at the host for other clients
+	AdvertiseClient string // HOST:PORT by which clients reach the node. The default is a host that it listens on.
+	AdvertiseKafka  string // The same for Kafka clients. The default is the host for other clients.
 
 	Identity identity.Options     // certificate files
 	Storage  storage.Options      // sizes and rates
 	Replica  cluster.Options      // times and limits
 	Peers    *cluster.PeerOptions // the other nodes; nil = the node is alone
-	Limits   Limits               // of clients
+	Limits   Limits               // what clients may use
 	Kafka    api.Options          // settings for Kafka clients
 	Audit    *audit.Options       // nil = no audit log
 
 	// With either of these, the node renews its certificate files.
-	Issuer       *ca.Authority // the node issues and renews certificates; nil = it does not
-	IssuingNodes []string      // client addresses of nodes that do, for a node that does not
+	Issuer       *ca.Authority // If it is set, the node issues and renews certificates itself.
+	IssuingNodes []string      // The client addresses of issuing nodes, for a node without Issuer.
 
-	// IssuerHosts are the hosts that Issuer certifies, besides those of the node's own certificate. If there are none,
-	// a renewal also keeps the hosts that the log has, and the one that its node advertises to clients.
+	// IssuerHosts are the hosts that Issuer certifies, besides those in the node's own certificate. If the list is empty,
+	// a renewal may also keep the hosts that the log has recorded, and the host that the renewing node advertises to
+	// clients.
 	IssuerHosts ca.Hosts
 
 	// Tests with virtual time can use neither sockets nor file watches, so they set these two.
@@ -50,9 +51,11 @@ type Options struct {
 	FirstPolicy func() ([]byte, error)
 
 	Logger *slog.Logger // nil = no log
+
 	// OnFatal is called when the node must end at once: its disk failed, and nothing may be acknowledged any more.
 	OnFatal func(error)
-	// OnFailover is called when a recovery waits for this standby to stop; nil = only an operator stops it.
+
+	// OnFailover is called when a recovery waits for this standby to stop. If it is nil, only an operator stops the node.
 	OnFailover func()
 }
 
@@ -82,5 +85,5 @@ type optionsError struct{ error }
 func (e optionsError) Unwrap() error        { return e.error }
 func (e optionsError) Is(target error) bool { return target == ErrOptions }
 
-// listeners are the open ports of a node; nil = none.
+// listeners are the open ports of a node. A port that is not configured is nil.
 type listeners struct{ client, peer, https, kafka net.Listener }

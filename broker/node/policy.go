@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	policyTimeout = 30 * time.Second       // for another node to set the first policy
-	policyRetry   = 100 * time.Millisecond // between two attempts of the leader
+	policyTimeout = 30 * time.Second       // how long a node waits for the leader to set the first policy
+	policyRetry   = 100 * time.Millisecond // the pause between two attempts of the leader
 )
 
 // ensurePolicy sets the first policy. In a cluster only the leader can; the other nodes wait for it up to
@@ -34,6 +34,8 @@ func (n *Node) ensurePolicy(ctx context.Context) error {
 		if _, notLeader := errors.AsType[*cluster.OutcomeError](err); !notLeader || n.options.Peers == nil {
 			return err
 		}
+
+		// This node leads, but its proposal has failed. No event need follow, so try again after a pause.
 		if leader.Self && tick.Pause(waiting, policyRetry) {
 			continue
 		}
@@ -43,7 +45,7 @@ func (n *Node) ensurePolicy(ctx context.Context) error {
 		case <-applied:
 		case <-waiting.Done():
 			n.log.Warn("the leader has set no policy yet: the node denies everything until there is one")
-			return context.Cause(ctx)
+			return context.Cause(ctx) // It is nil after a mere timeout, so the node starts without a policy.
 		}
 	}
 }
@@ -59,7 +61,8 @@ func (n *Node) setFirstPolicy(ctx context.Context) error {
 		return err
 	}
 
-	if p, err := policy.Compile(doc, 1); err == nil && n.store.Replica.Leadership().Get().Self { // a follower may lag
+	// Only the leader checks the policy against the cluster, because a follower's state may be behind.
+	if p, err := policy.Compile(doc, 1); err == nil && n.store.Replica.Leadership().Get().Self {
 		if err := n.store.Replica.CheckPolicy(p, nil); err != nil {
 			return optionsError{fmt.Errorf("policy.file: %w", err)}
 		}

@@ -74,7 +74,8 @@ func TestStopWithHungDisk(t *testing.T) {
 	}
 
 	failpoint.Disarm()
-	if err := n.Shutdown(t.Context()); isLocked(o.DataDir) {
+	err = n.Shutdown(t.Context())
+	if isLocked(o.DataDir) {
 		t.Errorf("the folder stays locked after the disk has answered: %v", err)
 	}
 }

@@ -26,7 +26,8 @@ type Store struct {
 // OpenStore locks the data folder o.Dir, and opens the segments and the replica in it. The replica is usable once its
 // WaitReady returns, for which Run must be running.
 func OpenStore(ctx context.Context, s storage.Options, o cluster.Options) (*Store, error) {
-	lock, err := datadir.Lock(o.Dir, o.NodeID) // first: storage deletes unsealed segments when it opens
+	// Take the lock first, because storage deletes unsealed segments when it opens.
+	lock, err := datadir.Lock(o.Dir, o.NodeID)
 	if err != nil {
 		return nil, err
 	}

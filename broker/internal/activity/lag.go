@@ -15,7 +15,7 @@ const stepsMax = 200_000
 // LagMeter counts the records that groups have not settled.
 type LagMeter struct {
 	View    *state.View
-	Reader  *group.LagReader      // of View
+	Reader  *group.LagReader      // must belong to View
 	Include func(topic.Name) bool // which topics count
 
 	steps int
@@ -25,6 +25,7 @@ type LagMeter struct {
 func (m *LagMeter) Lag(g *state.Group) (lag uint64, complete bool) {
 	for i, pattern := range g.Spec.Topics {
 		m.candidates(pattern, func(t *state.Topic) {
+			// A topic that several patterns match counts only for the first of them.
 			first := slices.IndexFunc(g.Spec.Topics, func(p string) bool { return topic.Match(p, t.Name) })
 			if first == i && m.Include(t.Name) {
 				lag += m.topicLag(g, t)
@@ -48,7 +49,7 @@ func (m *LagMeter) KafkaLag(g *state.KafkaGroup) (lag uint64, complete bool) {
 	return lag, m.steps < stepsMax
 }
 
-// candidates visits the topics that begin like a pattern.
+// candidates visits the topics that may match a pattern, judging by the text before its first wildcard.
 func (m *LagMeter) candidates(pattern string, visit func(*state.Topic)) {
 	m.steps++
 	if m.steps >= stepsMax {

@@ -23,7 +23,7 @@ type Sample struct {
 	Time time.Time
 	In   float64 // records per second that the cluster appended
 	Out  float64 // records per second that this node delivered
-	Lag  uint64  // of all groups that one LagMeter can measure
+	Lag  uint64  // the total lag of as many groups as one LagMeter can measure
 }
 
 // Report is the recent activity. Nobody may change what it refers to.
@@ -51,7 +51,9 @@ func (s *Sampler) Report() Report {
 // Run takes samples until ctx ends.
 func (s *Sampler) Run(ctx context.Context, view func() *state.View, log *tier.Log, groups *group.Coordinators) {
 	before, since := view(), time.Now()
-	before.Topics("", func(t *state.Topic) bool { // the start has appended the raft log again
+
+	// Discard the bytes counted so far. They come from replaying the raft log, and are not traffic.
+	before.Topics("", func(t *state.Topic) bool {
 		appended(log, t)
 		return true
 	})
@@ -65,15 +67,17 @@ func (s *Sampler) Run(ctx context.Context, view func() *state.View, log *tier.Lo
 	}
 }
 
+// sample publishes a new report, with a sample for the interval between two views.
 func (s *Sampler) sample(log *tier.Log, groups *group.Coordinators, before, after *state.View, now time.Time,
 	seconds float64) {
 	history := s.Report().History
 	next := &Report{}
 	sample := Sample{Time: now, Out: float64(s.Delivered.Swap(0)) / seconds}
-	if len(history) > 0 && before.Applied() == after.Applied() {
+	if len(history) > 0 && before.Applied() == after.Applied() { // Nothing was applied, so skip the costly measuring.
 		sample.Lag = history[len(history)-1].Lag
 	} else {
-		next.Rates, sample.Lag = rates(before, after, seconds), totalLag(after, groups)
+		next.Rates = rates(before, after, seconds)
+		sample.Lag = totalLag(after, groups)
 		next.Bytes = make(map[topic.Name]uint64, len(next.Rates))
 		for name := range next.Rates {
 			t, _ := after.Topic(name)

@@ -29,7 +29,7 @@ type Error struct {
 	incident string
 	part     uint32
 	next     int64
-	status   state.Status // of FromResult
+	status   state.Status // set only by FromResult
 }
 
 // New returns an error that does not say whether the request took effect.
@@ -74,7 +74,7 @@ func (fail *Error) WithDecision(d policy.Decision) *Error {
 	return &with
 }
 
-// WithPart names the batch of a publish that failed, and the offset that it would get if it expects another one.
+// WithPart names the batch of a publish that has failed. If the batch expected a wrong offset, next is the right one.
 func (fail *Error) WithPart(part uint32, next topic.Offset) *Error {
 	with := *fail
 	with.part = part
@@ -82,13 +82,16 @@ func (fail *Error) WithPart(part uint32, next topic.Offset) *Error {
 	return &with
 }
 
+// ErrShutdown is the error of a request whose node is stopping, or whose session has ended.
 var ErrShutdown = &Error{code: protocol.CodeShutdown,
 	text: "the node is stopping; connect to another node, or try again"}
 
-// ErrPending answers a tier.Pending. The cause is for the log and the status, because it names the bucket.
+// ErrPending is the client's error for a tier.Pending. It omits the cause, which would name the bucket. The log and the
+// status have it.
 var ErrPending = Rejected(protocol.CodeNotCaughtUp,
 	"the records are not deleted, but this node cannot read them yet: the bucket may be down; try again")
 
+// Invalid returns the error for a request that is wrong in itself.
 func Invalid(format string, args ...any) *Error {
 	return &Error{code: protocol.CodeInvalid, text: fmt.Sprintf(format, args...)}
 }
@@ -118,9 +121,10 @@ func From(log *slog.Logger, err error) *Error {
 	)
 
 	switch {
-	case errors.As(err, &known) && errors.As(err, &outcome) && outcome.Outcome == cluster.Unknown: // the session has ended
+	case errors.As(err, &known) && errors.As(err, &outcome) && outcome.Outcome == cluster.Unknown:
+		// The session has ended while a command was under way. Keep the reason, but the command may take effect.
 		return known.WithOutcome(protocol.OutcomeUnknown)
-	case known != nil:
+	case known != nil: // The first case has set it.
 		return known
 	case errors.As(err, &outcome):
 		return fromOutcome(outcome)
@@ -149,7 +153,8 @@ var recordLimits = map[string]string{
 	"headers": "record_bytes",
 }
 
-// fromOutcome distinguishes commands that were rejected from those whose outcome is unknown.
+// fromOutcome converts the error of a command that has no result. An unknown outcome stays unknown whatever its cause.
+// For a rejected command, the cause decides the code.
 func fromOutcome(e *cluster.OutcomeError) *Error {
 	if e.Outcome == cluster.Unknown {
 		return &Error{code: protocol.CodeUnknownOutcome, outcome: protocol.OutcomeUnknown,
@@ -172,7 +177,7 @@ func fromOutcome(e *cluster.OutcomeError) *Error {
 		fail.code = protocol.CodeInvalid
 	case errors.Is(e, cluster.ErrShutdown):
 		fail.code = protocol.CodeShutdown
-	default:
+	default: // The command had no effect, so use a code that lets the client try again.
 		fail.code = protocol.CodeOverloaded
 	}
 

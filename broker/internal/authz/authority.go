@@ -54,21 +54,21 @@ type Options struct {
 type Authority struct {
 	options Options
 	policy  atomic.Pointer[policy.Policy]
-	err     atomic.Pointer[error] // why the policy in the state does not compile; nil = it does
+	err     atomic.Pointer[error] // why the policy in the state does not compile, or nil
 	revoked atomic.Uint64         // version of the revocation list that every connection was checked against
 
 	created   time.Time
 	begun     atomic.Bool               // see Begin
 	ready     chan struct{}             // closed at the first confirmation
-	confirmed atomic.Pointer[time.Time] // when the last confirmation was requested; nil = it does not count any more
-	single    bool                      // the only node: nobody else changes anything
+	confirmed atomic.Pointer[time.Time] // when the last confirmation was requested; nil at first and after Expire
+	single    bool                      // A single node cannot miss a change, so its confirmation never ages.
 
-	led    atomic.Pointer[context.Context] // see Led
-	endLed func()                          // Owned by leaderLoop.
+	leaderCtx       atomic.Pointer[context.Context] // see LeaderContext
+	cancelLeaderCtx func()                          // Owned by leaderLoop.
 
 	syncing     sync.Mutex      // One Sync at a time.
 	revocations uint64          // Guarded by syncing. Version of the list that identity has.
-	document    state.PolicyDoc // Guarded by syncing. Of policy.
+	document    state.PolicyDoc // Guarded by syncing. The source of the policy in force.
 	disk        onDisk          // Guarded by syncing.
 }
 
@@ -76,15 +76,15 @@ type Authority struct {
 func New(o Options) *Authority {
 	a := &Authority{options: o, created: time.Now(), ready: make(chan struct{}), single: o.Replica.SingleNode()}
 	a.policy.Store(policy.DenyAll(0))
-	a.renewLed()
+	a.renewLeaderContext()
 	return a
 }
 
 // Policy is the compiled policy in force.
 func (a *Authority) Policy() *policy.Policy { return a.policy.Load() }
 
-// PolicyError says why the policy in the state cannot be used on this node. Everything is then denied. nil = it is in
-// force.
+// PolicyError says why the policy in the state cannot be used on this node. Everything is then denied. It returns nil
+// if that policy is in force.
 func (a *Authority) PolicyError() error {
 	if err := a.err.Load(); err != nil {
 		return *err
@@ -149,6 +149,9 @@ func (a *Authority) Run(ctx context.Context) {
 		}
 
 		a.CatchUp()
+
+		// A confirmation counts from the time of the question. An answer that was delayed, or a pause of this process, must
+		// not make old versions look recent.
 		asked := time.Now()
 		if err := a.options.Replica.ConfirmAuthVersion(ctx, a.Version()); err != nil {
 			timer.Reset(confirmRetry)

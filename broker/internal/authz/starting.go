@@ -12,8 +12,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// StartPatience is how long clients wait for a node that starts. Then they are told why it does not serve.
-const StartPatience = 10 * time.Second
+// StartTimeout is how long clients wait for a starting node. Then they are told why it does not serve.
+const StartTimeout = 10 * time.Second
 
 // diskInterval is the least time between two reads of the log. One can take a second, and any client can cause it.
 const diskInterval = 5 * time.Second
@@ -21,8 +21,9 @@ const diskInterval = 5 * time.Second
 // onDisk is what a starting node last read in its log.
 type onDisk struct {
 	at         time.Time
-	term, last uint64 // of the log then
-	// The revocations apply to clients only. They may be outdated, and must not keep away the nodes that can tell.
+	term, last uint64 // the term and the last index of the log at that time
+
+	// The revocations apply to clients only. They may be outdated, and must not lock out the nodes that have newer ones.
 	revocations identity.Revocations
 	err         error
 }
@@ -38,19 +39,21 @@ func (a *Authority) Begin() {
 // Begun reports whether Begin has returned.
 func (a *Authority) Begun() bool { return a.begun.Load() }
 
-// Await returns nil if the node serves clients, or else their refusal. It waits for a node that is about to serve,
-// or that has started less than StartPatience ago, at most until ctx ends. If the node has a policy, only a client
-// with the right observe learns what it waits for.
+// Await returns nil if the node serves clients, or else the error with which to refuse the client. It waits, at most
+// until ctx ends, for a node that is about to serve or has started less than StartTimeout ago. If the node has a
+// policy, only a client with the right observe learns what the node waits for.
 func (a *Authority) Await(ctx context.Context, client *identity.Peer) *apierror.Error {
-	if (a.begun.Load() || time.Since(a.created) < StartPatience) && a.Ready(ctx) == nil && a.Valid() {
+	worthWaiting := a.begun.Load() || time.Since(a.created) < StartTimeout
+	if worthWaiting && a.Ready(ctx) == nil && a.Valid() {
 		return nil
 	}
 	if a.begun.Load() {
 		return ErrNoQuorum
 	}
+
 	fail := a.CheckDisk(client)
 	if p := a.Policy(); p.Version() > 0 && (fail != nil || !p.For(string(client.Principal)).Has(policy.Observe).Allow) {
-		return ErrNoQuorum // also if it is revoked: the disk may be outdated
+		return ErrNoQuorum // Even a revoked client is told to try again, because the disk may be outdated.
 	}
 	return notYet(a.options.Waiting())
 }
@@ -73,7 +76,7 @@ func (a *Authority) CheckDisk(client *identity.Peer) *apierror.Error {
 	a.syncing.Lock()
 	defer a.syncing.Unlock()
 
-	if a.begun.Load() {
+	if a.begun.Load() { // Begin ran during the wait for the lock. The disk must not replace its policy.
 		return nil
 	}
 
@@ -90,12 +93,15 @@ func (a *Authority) CheckDisk(client *identity.Peer) *apierror.Error {
 	return nil
 }
 
+// readDiskLocked reads the policy and the revocations from the raft log, unless the log is unchanged or was read
+// recently.
 func (a *Authority) readDiskLocked() {
 	s := a.options.Replica.Status()
 	d := &a.disk
 	if unchanged := d.err == nil && s.Term == d.term && s.Last == d.last; unchanged || time.Since(d.at) < diskInterval {
 		return
 	}
+
 	view, err := cluster.PreviewRevocations(a.options.Replica)
 	*d = onDisk{at: time.Now(), term: s.Term, last: s.Last, err: err}
 	if err == nil {

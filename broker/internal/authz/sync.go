@@ -30,24 +30,27 @@ func (a *Authority) syncLocked() {
 // CatchUp is Sync if the state holds something that is not in force yet. Call it between reading records and sending
 // them: if changed is true, the right to them may have ended, and it must be checked again.
 func (a *Authority) CatchUp() (changed bool) {
-	if view := a.options.Replica.View(); a.Policy().Version() >= view.Policy().Version &&
-		a.revoked.Load() >= view.RevocationVersion() {
-		return !a.Valid()
+	view := a.options.Replica.View()
+	upToDate := a.Policy().Version() >= view.Policy().Version && a.revoked.Load() >= view.RevocationVersion()
+	if upToDate {
+		return !a.Valid() // Without a recent confirmation, the leader may have a change that this node lacks.
 	}
+
 	a.Sync()
 	return true
 }
 
 // syncPolicy compiles a new document. If it does not compile on this node, everything is denied.
 func (a *Authority) syncPolicy(d state.PolicyDoc) {
+	// The version alone is not enough: a policy from the disk may never have been committed.
 	if d.Version == a.document.Version && bytes.Equal(d.Document, a.document.Document) {
 		return
 	}
 
 	a.document = d
 	p := policy.DenyAll(0)
-	err := error(nil)
-	if d.Version > 0 { // else the first policy was on the disk, and was never committed
+	var err error
+	if d.Version > 0 { // Version 0 replaces a first policy that was on the disk, but was never committed.
 		p, err = policy.Compile(d.Document, d.Version)
 	}
 
@@ -70,15 +73,19 @@ func (a *Authority) syncRevocations(view *state.View) {
 	if view.RevocationVersion() <= a.revocations {
 		return
 	}
+
 	a.revocations = view.RevocationVersion()
 	list := revocationsOf(a.options.Replica.Revocations(view))
 	list.Version = a.revocations
 	a.options.Identity.SetRevocations(list)
+
+	// End the revoked connections before Version reports the new list, or their commands could carry that version.
 	a.options.Revoked()
 	a.revoked.Store(a.revocations)
 }
 
-// CutsOff reports whether a revocation would end the connection of a client or, for nil, the links of this node.
+// CutsOff reports whether a revocation would end the connection of a client. If client is nil, it reports whether the
+// revocation would end the links of this node.
 func (a *Authority) CutsOff(m *protocol.PeerSeen, client *identity.Peer) bool {
 	entry, err := state.RevocationOf(&m.Entry)
 	if err != nil {

@@ -12,7 +12,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// attach attaches the Kafka group to those of the topics that are queues on which the caller has a right.
+// attach attaches the group to the queues among the topics, so that they keep their records for it. It skips queues on
+// which the caller has no right. asMember is false if the caller acts from outside the group.
 func (g *Group) attach(topics iter.Seq[topic.Name], asMember bool) *apierror.Error {
 	c := g.caller
 	view := c.Node.Replica.View()
@@ -33,6 +34,7 @@ func (g *Group) attach(topics iter.Seq[topic.Name], asMember bool) *apierror.Err
 		cmd.Rights.Queues[i].KeepsSubscribers = !asMember && session.Managing.Decide(c.Subject(), queue.Name).Allow
 	}
 
+	// This runs for every commit, and the group is nearly always attached already.
 	if !cmd.Changes(view) {
 		return nil
 	}
@@ -57,8 +59,10 @@ func (g *Group) topicsOf(offsets []state.CommittedOffset) iter.Seq[topic.Name] {
 	}
 }
 
-// AttachGroup precedes a reset of a Kafka group, so that the caller's rights count as they do in a commit.
-func AttachGroup(c *session.Caller, auth cluster.AuthVersion, name topic.Name, to []state.CommittedOffset) *apierror.Error {
+// AttachGroup attaches a Kafka group to the queues of some offsets. Call it before a reset of the group, so that the
+// caller's rights count as they do in a commit.
+func AttachGroup(c *session.Caller, auth cluster.AuthVersion, name topic.Name,
+	to []state.CommittedOffset) *apierror.Error {
 	g := &Group{caller: c, name: name, version: auth}
 	return g.attach(g.topicsOf(to), false)
 }

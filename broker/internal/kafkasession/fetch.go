@@ -19,22 +19,22 @@ import (
 
 // Limits of a Fetch.
 const (
-	fetchBytesMax     = 4 << 20  // of the answer, unless its only record is larger
-	fetchScanBytesMax = 32 << 20 // that one attempt looks at, including records that it leaves out
+	fetchBytesMax     = 4 << 20  // the size of the answer, unless its only record is larger
+	fetchScanBytesMax = 32 << 20 // the bytes that one attempt looks at, including records that it leaves out
 	fetchWaitMax      = time.Minute
-	fetchPause        = 50 * time.Millisecond // before it reads again what was too little
+	fetchPause        = 50 * time.Millisecond // the least time between attempts that have found too few bytes
 )
 
 // Fetch reads from given offsets once, for a client that keeps its own positions. It has the rights and the memory
 // budget of a subscription. Each part has its own outcome.
 type Fetch struct {
 	Parts    []FetchPart
-	MinBytes int // it waits for so many bytes, unless a part fails or no more fit
-	MaxBytes int // the first record is returned even if it exceeds this or the limit of its part
+	MinBytes int // The fetch waits for this many bytes, unless a part fails or no more fit.
+	MaxBytes int // The first record is returned even if it exceeds this or the limit of its part.
 	Wait     time.Duration
 	Encoder  FetchEncoder
 
-	Uncommitted bool // it also returns the records of open and aborted transactions
+	Uncommitted bool // Also return the records of open and aborted transactions.
 }
 
 // FetchPart is one partition of a Fetch.
@@ -46,30 +46,35 @@ type FetchPart struct {
 	Fetched
 }
 
-// Fetched is the outcome of a FetchPart. CodeOutOfRange and CodeNotFound are linearizable.
+// Fetched is the outcome of a FetchPart. CodeOutOfRange and CodeNotFound are only reported after this node has caught
+// up with the leader.
 type Fetched struct {
 	Fail     *apierror.Error
-	Low, End topic.Offset // of the partition
+	Low, End topic.Offset // the first and the next offset of the partition
 	Stable   topic.Offset // see state.View.Stable
-	From, To int          // its bytes in the output of the encoder
+	From, To int          // the range of this part's bytes in the output of the encoder
 
 	id      topic.PartitionID
-	next    topic.Offset  // after the last one that was read
-	until   topic.Offset  // End or Stable
-	pending *tier.Pending // its next records are on their way from the bucket
-	passed  int           // stored bytes of the batches that it has read to their end
+	next    topic.Offset  // the offset at which reading continues
+	until   topic.Offset  // where reading stops: End or Stable
+	pending *tier.Pending // set while the next records are on their way from the bucket
+	passed  int           // the stored bytes of the batches that were read completely
 }
 
 // FetchEncoder writes the records of all parts into one output.
 type FetchEncoder interface {
 	// BeginPart begins the records of a partition. compression is the setting kafka_compression of its topic.
 	BeginPart(compression string)
-	// Add appends a record, unless the output would then have more than most bytes.
-	Add(at topic.Offset, m *batch.Meta, r *batch.Record, most int) bool
-	// EndPart ends a part that has all records of the offsets from..next-1. The output stays within most bytes.
-	EndPart(from, next topic.Offset, most int)
+
+	// Add appends a record, unless the output would then exceed maxBytes.
+	Add(at topic.Offset, m *batch.Meta, r *batch.Record, maxBytes int) bool
+
+	// EndPart ends a part that has all records of the offsets from..next-1. The output stays within maxBytes.
+	EndPart(from, next topic.Offset, maxBytes int)
+
 	// Len is the length of the output. Within a part it can shrink.
 	Len() int
+
 	// Reset frees the output.
 	Reset()
 }
@@ -77,15 +82,15 @@ type FetchEncoder interface {
 // fetching is a Fetch while it runs. It is a Stream, so that it learns of a new policy and of room in the budget.
 type fetching struct {
 	*Fetch
-	c         *session.Caller
-	wake      chan struct{} // has room for one signal
-	right     session.Right
-	confirmed bool // this node has tried to catch up since the fetch began
-	behind    bool // and has failed
+	caller       *session.Caller
+	wake         chan struct{} // has room for one signal
+	right        session.Right
+	triedCatchUp bool // This node has tried to catch up with the leader since the fetch began.
+	behind       bool // Catching up has failed.
 
-	// Of the current attempt.
+	// These fields belong to the current attempt.
 	reader  session.Reader
-	cost    recordCount // its bytes count as unsent
+	cost    recordCount // the encoded records, whose bytes are charged to Account.Unsent
 	scanned int
 	batch   batch.Batch
 	record  batch.Record
@@ -99,20 +104,22 @@ func (f *fetching) Signal() { tick.Wake(f.wake) }
 func (f *fetching) Unsubscribe(*protocol.Unsubscribe) {}
 
 // Run fills in the outcomes. The output counts against the identity's budget until release frees it.
-func (m *Fetch) Run(a *session.Access) (release func()) {
+func (f *Fetch) Run(a *session.Access) (release func()) {
 	c, right := session.CallerOf(a)
-	m.MaxBytes = c.DeliveryBytes(m.MaxBytes)
-	f := &fetching{Fetch: m, c: c, wake: make(chan struct{}, 1), right: right}
-	if fail := f.run(); fail != nil {
-		f.discard()
-		for i := range f.Parts {
-			f.Parts[i].Fetched = Fetched{Fail: fail}
+	f.MaxBytes = c.LimitDelivery(f.MaxBytes)
+	running := &fetching{Fetch: f, caller: c, wake: make(chan struct{}, 1), right: right}
+	if fail := running.run(); fail != nil {
+		running.discard()
+		for i := range running.Parts {
+			running.Parts[i].Fetched = Fetched{Fail: fail}
 		}
 	}
 
+	// The store slows down readers of old records. The next fetch takes the pause, so these records are not held in memory
+	// meanwhile.
 	var pause time.Duration
-	for i := range f.Parts {
-		p := &f.Parts[i]
+	for i := range running.Parts {
+		p := &running.Parts[i]
 		if p.Fail != nil {
 			c.Node.Metrics.Failed(p.Fail)
 		}
@@ -123,12 +130,13 @@ func (m *Fetch) Run(a *session.Access) (release func()) {
 		c.FetchAfter.Store(new(time.Now().Add(pause)))
 	}
 
-	c.CountDelivered(int64(f.cost.records), int64(f.cost.bytes))
-	return f.discard
+	c.CountDelivered(int64(running.cost.records), int64(running.cost.bytes))
+	return running.discard
 }
 
+// run registers the fetch under the limits of a subscription, and polls. An error applies to all parts.
 func (f *fetching) run() *apierror.Error {
-	c := f.c
+	c := f.caller
 	if fail := c.ReservePositions(len(f.Parts)); fail != nil {
 		return fail
 	}
@@ -151,7 +159,7 @@ func (f *fetching) run() *apierror.Error {
 
 // poll reads until the answer is good enough, or ctx has ended. It keeps no records while it waits.
 func (f *fetching) poll(ctx context.Context) *apierror.Error {
-	c := f.c
+	c := f.caller
 	for {
 		hadRoom := f.attempt()
 		inForce := f.reader.InForce()
@@ -160,11 +168,14 @@ func (f *fetching) poll(ctx context.Context) *apierror.Error {
 			return apierror.ErrShutdown
 		case !c.Node.Authority.Valid():
 			return authz.ErrNoQuorum
-		case !inForce:
+		case !inForce: // The policy has changed during the read.
 			f.discard()
-		case !f.confirmed && slices.ContainsFunc(f.Parts, FetchPart.mayBeStale):
+		case !f.triedCatchUp && slices.ContainsFunc(f.Parts, FetchPart.mayBeStale):
+			// The client may come from a node that is ahead of this one, and would reset its position after such an error. So
+			// catch up once, and try again.
 			f.discard()
-			f.confirmed, f.behind = true, c.After(protocol.AfterLinearizable) != nil
+			f.triedCatchUp = true
+			f.behind = c.After(protocol.AfterLinearizable) != nil
 		case ctx.Err() != nil || f.enough():
 			return nil
 		default:
@@ -180,14 +191,21 @@ func (p FetchPart) mayBeStale() bool {
 
 // enough reports whether waiting would not improve the answer.
 func (f *fetching) enough() bool {
-	return f.cost.bytes >= f.MinBytes ||
-		slices.ContainsFunc(f.Parts, func(p FetchPart) bool { return p.Fail != nil || f.scanned > 0 && p.next < p.until })
+	if f.cost.bytes >= f.MinBytes {
+		return true
+	}
+	return slices.ContainsFunc(f.Parts, func(p FetchPart) bool {
+		stoppedEarly := f.scanned > 0 && p.next < p.until // More records exist than the attempt could return.
+		return p.Fail != nil || stoppedEarly
+	})
 }
 
 // await waits for a signal, and for new records if there is room for them.
 func (f *fetching) await(ctx context.Context, hasRoom bool) {
-	n, scanned := f.c.Node, f.scanned
+	n, scanned := f.caller.Node, f.scanned
 	f.discard()
+
+	// The next attempt reads the same records again, so do not start one for each new record.
 	if scanned > 0 {
 		tick.Pause(ctx, fetchPause)
 	}
@@ -202,9 +220,9 @@ func (f *fetching) await(ctx context.Context, hasRoom bool) {
 	}
 }
 
-// watch has the fetch signalled when a partition gets a record, until stop is called.
+// watch signals the fetch when a partition gets a record or its download ends, until stop is called.
 func (f *fetching) watch() (stop func()) {
-	log := f.c.Node.Store
+	log := f.caller.Node.Store
 	signal := f.Signal
 	waiters := make(map[topic.PartitionID]*storage.Waiter, len(f.Parts)) // a request may repeat a partition
 	var downloads []func() bool
@@ -214,9 +232,9 @@ func (f *fetching) watch() (stop func()) {
 		} else if waiters[p.id] == nil {
 			waiters[p.id] = &storage.Waiter{Partition: p.id, From: p.next, Wake: signal}
 			if !f.Uncommitted {
-				waiters[p.id].From = f.c.Node.WakeFrom(p.id, p.next)
+				waiters[p.id].From = f.caller.Node.WakeFrom(p.id, p.next)
 			}
-			if !log.AddWaiter(waiters[p.id]) {
+			if !log.AddWaiter(waiters[p.id]) { // A record has arrived since the attempt.
 				signal()
 			}
 		}
@@ -235,6 +253,6 @@ func (f *fetching) watch() (stop func()) {
 // discard frees what the last attempt has read.
 func (f *fetching) discard() {
 	f.Encoder.Reset()
-	f.c.Account.Unsent.Sent(f.cost.bytes)
+	f.caller.Account.Unsent.Sent(f.cost.bytes)
 	f.cost, f.scanned = recordCount{}, 0
 }

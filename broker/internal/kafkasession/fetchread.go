@@ -18,22 +18,24 @@ var unpackBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // attempt gives each part an outcome. It reads records only if the budget has room, and reports whether it had.
 func (f *fetching) attempt() (hadRoom bool) {
-	buf, release := f.c.AcquireBuffer(f.c.Context())
+	buf, release := f.caller.AcquireBuffer(f.caller.Context())
 	if buf != nil {
 		defer release()
 	}
 
-	f.reader = f.c.NewReader(policy.Subscribe)
+	f.reader = f.caller.NewReader(policy.Subscribe)
 	f.reader.Uncommitted = f.Uncommitted
+
+	// A request lists the partitions of a topic together, so one check of the right covers them.
 	var t *state.Topic
 	var fail *apierror.Error
 	for i := range f.Parts {
 		p := &f.Parts[i]
 		if i == 0 || p.Topic != f.Parts[i-1].Topic {
-			t, fail = readableTopic(f.c, f.right, p.Topic)
+			t, fail = readableTopic(f.caller, f.right, p.Topic)
 		}
 
-		p.Fetched = (Fetched{Fail: fail})
+		p.Fetched = Fetched{Fail: fail}
 		if fail == nil {
 			p.Fail = f.readPart(t, p, buf)
 		}
@@ -42,13 +44,14 @@ func (f *fetching) attempt() (hadRoom bool) {
 		}
 	}
 
-	f.batch, f.record = batch.Batch{}, batch.Record{} // they point into the buffer
+	f.batch, f.record = batch.Batch{}, batch.Record{} // They point into the buffer, which is released now.
 	return buf != nil
 }
 
-// readPart encodes the records of a part, as far as they fit. buf may be nil.
+// readPart sets the offsets of a part, and encodes as many of its records as fit. If buf is nil, the budget has no
+// room, and no records are read.
 func (f *fetching) readPart(t *state.Topic, p *FetchPart, buf *[]byte) *apierror.Error {
-	partition, fail := readable(f.c.Node, t, p.Partition)
+	partition, fail := readablePartition(f.caller.Node, t, p.Partition)
 	if fail != nil {
 		return fail
 	}
@@ -57,7 +60,7 @@ func (f *fetching) readPart(t *state.Topic, p *FetchPart, buf *[]byte) *apierror
 	p.Low = partition.Low
 	p.End = partition.Next
 	p.next = p.Offset
-	p.Stable = min(p.End, f.c.Node.Replica.View().Stable(p.id))
+	p.Stable = min(p.End, f.caller.Node.Replica.View().Stable(p.id))
 	p.until = p.Stable
 	if f.Uncommitted {
 		p.until = p.End
@@ -68,48 +71,58 @@ func (f *fetching) readPart(t *state.Topic, p *FetchPart, buf *[]byte) *apierror
 
 	f.Encoder.BeginPart(t.Spec.KafkaCompression)
 	p.From = f.Encoder.Len()
-	most := min(p.From+min(p.MaxBytes, fetchBytesMax), f.MaxBytes, fetchBytesMax)
-	for fits := buf != nil; fits && fail == nil && p.next < p.until && f.mayRead(most); {
-		fits, fail = f.read(p, buf, most)
+
+	// The limit applies to the whole output, which includes the earlier parts.
+	maxBytes := min(p.From+min(p.MaxBytes, fetchBytesMax), f.MaxBytes, fetchBytesMax)
+	for fits := buf != nil; fits && fail == nil && p.next < p.until && f.mayRead(maxBytes); {
+		fits, fail = f.read(p, buf, maxBytes)
 		f.countUnsent()
 	}
 
+	// If all records were left out, the encoder must still be able to move the client past them, whatever the limit.
 	if f.Encoder.Len() == 0 {
-		most = math.MaxInt
+		maxBytes = math.MaxInt
 	}
 
-	f.Encoder.EndPart(p.Offset, p.next, most)
+	f.Encoder.EndPart(p.Offset, p.next, maxBytes)
 	f.countUnsent()
 	p.To = f.Encoder.Len()
+
+	// Records may have arrived, or a transaction may have ended, during the read. The reported ends must not be below the
+	// records that are returned.
 	p.End = max(p.End, p.next)
-	if !f.Uncommitted && p.next > p.Offset { // a transaction may have ended meanwhile
+	if !f.Uncommitted && p.next > p.Offset {
 		p.Stable = max(p.Stable, p.next)
 	}
-	if p.next > p.Offset { // the next fetch meets the error
+
+	// Return the records that were read before an error. The next fetch runs into the error again.
+	if p.next > p.Offset {
 		return nil
 	}
 	return fail
 }
 
 // mayRead reports whether the limits allow another read.
-func (f *fetching) mayRead(most int) bool {
-	return f.scanned < fetchScanBytesMax && (f.cost.records == 0 || f.Encoder.Len() < most && f.c.HasRoom())
+func (f *fetching) mayRead(maxBytes int) bool {
+	return f.scanned < fetchScanBytesMax && (f.cost.records == 0 || f.Encoder.Len() < maxBytes && f.caller.HasRoom())
 }
 
+// countUnsent charges the growth of the output to the identity.
 func (f *fetching) countUnsent() {
 	bytes := f.Encoder.Len()
-	f.c.Account.Unsent.Add(bytes - f.cost.bytes)
+	f.caller.Account.Unsent.Add(bytes - f.cost.bytes)
 	f.cost.bytes = bytes
 }
 
-// read encodes the next stored batches of a part, and reports whether all of them did fit.
-func (f *fetching) read(p *FetchPart, buf *[]byte, most int) (fits bool, fail *apierror.Error) {
+// read encodes the next stored batches of a part, and reports whether all of them fit.
+func (f *fetching) read(p *FetchPart, buf *[]byte, maxBytes int) (fits bool, fail *apierror.Error) {
 	*buf = (*buf)[:0]
-	stored, next, fail := f.reader.Read(p.id, p.next, min(most-f.Encoder.Len(), session.ReadBytes), buf)
+	stored, next, fail := f.reader.Read(p.id, p.next, min(maxBytes-f.Encoder.Len(), session.DeliverBytes), buf)
 	p.pending = f.reader.Pending
-	if p.pending != nil {
+	if p.pending != nil { // Not an error: the fetch can wait for the download.
 		return false, nil
-	} else if next <= p.next {
+	}
+	if next <= p.next {
 		return false, fail
 	}
 
@@ -123,32 +136,35 @@ func (f *fetching) read(p *FetchPart, buf *[]byte, most int) (fits bool, fail *a
 			return false, fail
 		}
 		size := len(f.batch.Raw)
-		if fits, fail = f.encodeBatch(p, most); !fits || fail != nil {
+		if fits, fail = f.encodeBatch(p, maxBytes); !fits || fail != nil {
 			return false, fail
 		}
 		p.passed += size
 	}
 
-	p.next = next
+	p.next = next // This also skips the records at the end that were left out.
 	return true, nil
 }
 
-// encodeBatch encodes the records of f.batch from p.next on that have not expired.
-func (f *fetching) encodeBatch(p *FetchPart, most int) (fits bool, fail *apierror.Error) {
+// encodeBatch encodes the unexpired records of f.batch from p.next on, and reports whether all of them fit.
+func (f *fetching) encodeBatch(p *FetchPart, maxBytes int) (fits bool, fail *apierror.Error) {
 	b, r := &f.batch, &f.record
 	size := batch.UnpackedLen(b.Records)
 	switch {
-	case f.Encoder.Len()+size <= most:
+	case f.Encoder.Len()+size <= maxBytes:
+		// The batch is expected to fit, so this client needs it only once, and a temporary buffer is enough.
 		buf := unpackBuffers.Get().(*[]byte)
 		defer unpackBuffers.Put(buf)
 		fail = f.reader.Corrupt(b.UnpackInto(buf))
-	case p.next > p.Offset: // the next fetch takes it whole
+	case p.next > p.Offset:
+		// The part has advanced already. Leave the whole batch to the next fetch, instead of unpacking it twice.
 		return false, nil
-	default: // the next fetch needs it again
+	default:
+		// The batch must be split over several fetches, so unpack it through the node's cache.
 		fail = f.reader.Unpack(b)
 	}
 
-	f.scanned += max(size-len(b.Raw), 0)
+	f.scanned += max(size-len(b.Raw), 0) // Unpacking counts as work, too.
 	if fail != nil {
 		return false, fail
 	}
@@ -156,10 +172,12 @@ func (f *fetching) encodeBatch(p *FetchPart, most int) (fits bool, fail *apierro
 	records := f.names.Records(b.Records)
 	offsets := b.Offsets()
 	for records.Next(r) {
-		at, limit := offsets.Next(), most
+		at, limit := offsets.Next(), maxBytes
 		if at < p.next || f.reader.Expired(b, r) {
 			continue
 		}
+
+		// The first record ignores the limit, or a large record would block the client for ever.
 		if f.cost.records == 0 {
 			limit = math.MaxInt
 		}

@@ -24,7 +24,7 @@ type Group struct {
 	caller  *session.Caller
 	right   session.Right
 	name    topic.Name
-	version cluster.AuthVersion // under which the request was authorised
+	version cluster.AuthVersion // the version under which the request was authorised
 
 	// One request waits for the leader at most once, however many offsets it has.
 	caughtUp     bool
@@ -56,7 +56,8 @@ func (g *Group) allowed() error {
 	return nil
 }
 
-// MayStayMember returns the check with which the coordinator removes members that have lost their rights.
+// MayStayMember returns the check with which the coordinator removes members that are revoked or have lost their
+// rights. It needs no Caller, because a member need not be connected.
 func MayStayMember(n *session.Node) kafkagroup.Allowed {
 	return func(principal string, chain []byte, group topic.Name, topics iter.Seq[topic.Name]) bool {
 		subject := n.Authority.Policy().For(principal)
@@ -83,10 +84,9 @@ func (g *Group) auditCreation() {
 	g.auditChange(session.Consuming, protocol.KindGroupCreate.String(), "Kafka group", nil)
 }
 
-// auditChange logs a change of the group under a right, unless err says that it was not made. Consumers are never
-// refused: what they do is routine once their identity has made half of its changes.
-func (g *Group) auditChange(r session.Right, kind, detail string, err error) {
-	d := r.Decide(g.caller.Subject(), g.name)
+// auditChange audits a change of the group that was made under the right right, unless err says that it was not made.
+func (g *Group) auditChange(right session.Right, kind, detail string, err error) {
+	d := right.Decide(g.caller.Subject(), g.name)
 	outcome := []any{"outcome", "ok"}
 	if fail := apierror.As(err); fail != nil && fail.Outcome() == protocol.OutcomeUnknown {
 		outcome = []any{"outcome", fail.Code().String(), "effect", audit.EffectUnknown}
@@ -94,12 +94,13 @@ func (g *Group) auditChange(r session.Right, kind, detail string, err error) {
 		return
 	}
 
-	event := g.caller.CountGroupChange(r)
+	event := g.caller.CountGroupChange(right)
 	g.caller.Audit(event, append([]any{"request", kind, "resource", string(g.name), "detail", detail,
 		"decision", "allow", "rule", d.Rule, "line", d.Line, "policy", d.Version}, outcome...)...)
 }
 
-func (g *Group) own(ref kafkagroup.MemberRef) kafkagroup.MemberRef {
+// withIdentity puts the caller's identity into ref, so that a client cannot act as another identity's member.
+func (g *Group) withIdentity(ref kafkagroup.MemberRef) kafkagroup.MemberRef {
 	ref.Principal, ref.Chain = string(g.caller.Peer.Principal), g.caller.Peer.Chain()
 	return ref
 }
@@ -117,15 +118,19 @@ func (g *Group) Join(ctx context.Context, j kafkagroup.Join) (kafkagroup.Members
 		return kafkagroup.Membership{}, fail
 	}
 
-	j.Principal, j.Chain, j.Created = string(g.caller.Peer.Principal), g.caller.Peer.Chain(), g.auditCreation
+	j.Principal = string(g.caller.Peer.Principal)
+	j.Chain = g.caller.Peer.Chain()
+	j.Created = g.auditCreation
 	j.Host, _, _ = net.SplitHostPort(g.caller.RemoteAddr)
 	return g.afterWaiting(g.caller.Node.KafkaGroups.Join(ctx, g.name, j))
 }
 
 // Sync waits for a member's assignment.
 func (g *Group) Sync(ctx context.Context, s kafkagroup.Sync) (kafkagroup.Membership, error) {
-	s.MemberRef = g.own(s.MemberRef)
+	s.MemberRef = g.withIdentity(s.MemberRef)
 	m, err := g.afterWaiting(g.caller.Node.KafkaGroups.Sync(ctx, g.name, s))
+
+	// Another member computes the assignment, so it can have topics that Join has not checked.
 	assigned := (&state.KafkaMember{Assignment: m.Assignment}).Topics(m.ProtocolType)
 	for name := range assigned {
 		if fail := g.notDenied(name); fail != nil {
@@ -154,12 +159,15 @@ func (g *Group) afterWaiting(m kafkagroup.Membership, err error) (kafkagroup.Mem
 
 // Heartbeat keeps a member in the group.
 func (g *Group) Heartbeat(ref kafkagroup.MemberRef) error {
-	return g.caller.Node.KafkaGroups.Heartbeat(g.name, g.own(ref))
+	return g.caller.Node.KafkaGroups.Heartbeat(g.name, g.withIdentity(ref))
 }
 
-// Leave removes a member of the caller's identity or, with the right manage, of any.
+// Leave removes a member of the caller's identity. With the right manage, it removes a member of any identity.
 func (g *Group) Leave(ref kafkagroup.MemberRef) error {
-	groups, ref := g.caller.Node.KafkaGroups, g.own(ref)
+	groups := g.caller.Node.KafkaGroups
+	ref = g.withIdentity(ref)
+
+	// If the member belongs to another identity, it stays, and owner names that identity.
 	owner, err := groups.Leave(g.name, ref)
 	if owner == "" || !session.ManagingGroup.Decide(g.caller.Subject(), g.name).Allow {
 		return err
@@ -175,7 +183,7 @@ func (g *Group) Leave(ref kafkagroup.MemberRef) error {
 }
 
 // Describe returns the phase and the members. Their metadata and assignments may name topics that the caller must not
-// see; only the front end can read them.
+// see. The front end has to filter these, because only it can decode them.
 func (g *Group) Describe() (kafkagroup.Description, error) {
 	return g.caller.Node.KafkaGroups.Describe(g.name)
 }
@@ -186,7 +194,7 @@ func ListGroups(a *session.Access) (list []kafkagroup.Description, err error) {
 	if id, self := c.Node.Replica.Leader(); id == "" || !c.Node.Authority.Valid() {
 		return nil, authz.ErrNoQuorum
 	} else if !self {
-		return nil, nil
+		return nil, nil // The leader coordinates all groups.
 	}
 
 	subject := c.Subject()

@@ -13,7 +13,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// OutsideCommits remembers the last audited commits of a connection. The zero value has none.
+// OutsideCommits remembers the last commit that a connection has made without being a member of the group; see
+// AuditMoves. The zero value is ready to use.
 type OutsideCommits struct {
 	group topic.Name
 	last  time.Time
@@ -28,6 +29,7 @@ const outsidePause = time.Minute
 func (g *Group) AuditMoves(offsets []state.CommittedOffset, before *OutsideCommits, commit func() error) error {
 	stored, _ := g.Stored()
 	continues := before.group == g.name && time.Since(before.last) <= outsidePause
+
 	var moves []state.CommittedOffset
 	back := false
 	for _, o := range offsets {
@@ -58,15 +60,19 @@ func (g *Group) DeleteOffsets(ids []topic.PartitionID) (err error) {
 			old = append(old, state.CommittedOffset{Partition: id})
 		}
 	}
+
 	if len(old) == 0 {
 		return nil
-	} else if len(old) > state.PositionsMax {
+	}
+	if len(old) > state.PositionsMax {
 		return apierror.Invalid("one request can delete %d offsets; delete fewer at a time", state.PositionsMax)
-	} else if fail := g.caller.MayChange(); fail != nil {
+	}
+	if fail := g.caller.MayChange(); fail != nil {
 		return fail
 	}
 
-	// Most consumers without an offset begin at the end, so this is a reset.
+	// Most consumers without an offset begin at the end. So deleting an offset skips jobs as a reset does, and needs the
+	// same right.
 	for name := range g.topicsOf(old) {
 		if fail := g.caller.RequireOnQueue(name, g.name); fail != nil {
 			return fail

@@ -54,9 +54,13 @@ func (g *Group) CheckOffset(id topic.PartitionID, offset topic.Offset) *apierror
 
 // VisiblePartitions is CommitPartitions for a caller that only reads offsets.
 func (g *Group) VisiblePartitions(text string) ([]topic.PartitionID, *apierror.Error) {
-	return partitionsOf(g.caller, text, func(name topic.Name) *apierror.Error { return g.caller.Require(session.Describing, name) })
+	return partitionsOf(g.caller, text, func(name topic.Name) *apierror.Error {
+		return g.caller.Require(session.Describing, name)
+	})
 }
 
+// partitionsOf returns the partitions of a topic if check allows it. An invalid or missing topic has none. check runs
+// for a missing topic too, so that a denial does not reveal whether the topic exists.
 func partitionsOf(c *session.Caller, text string, check func(topic.Name) *apierror.Error) ([]topic.PartitionID,
 	*apierror.Error) {
 	name, err := topic.ParseName(text)
@@ -71,11 +75,11 @@ func partitionsOf(c *session.Caller, text string, check func(topic.Name) *apierr
 }
 
 // Commit stores offsets in partitions that CommitPartitions has returned. A negative generation says that the caller is
-// no member; the group must then have none.
+// not a member, which is allowed only while the group has no members.
 func (g *Group) Commit(ref kafkagroup.MemberRef, offsets []state.CommittedOffset) error {
 	cmd, err := g.commitCommand(ref, offsets, false)
 	if err == nil && ref.Generation < 0 {
-		err = g.caller.Node.KafkaGroups.CheckOutsider(g.name, g.own(ref))
+		err = g.caller.Node.KafkaGroups.CheckOutsider(g.name, g.withIdentity(ref))
 	}
 	if err != nil {
 		return err
@@ -89,6 +93,8 @@ func (g *Group) Commit(ref kafkagroup.MemberRef, offsets []state.CommittedOffset
 		g.auditCreation()
 	}
 
+	// The group may have changed since the coordinator's check, so the state machine checks again. Translate its refusals
+	// into the errors that Kafka clients expect.
 	switch {
 	case fail == nil:
 		return nil
@@ -102,12 +108,13 @@ func (g *Group) Commit(ref kafkagroup.MemberRef, offsets []state.CommittedOffset
 	}
 }
 
+// commitCommand returns the command that stores offsets. For a member, the coordinator checks the generation first.
 func (g *Group) commitCommand(ref kafkagroup.MemberRef, offsets []state.CommittedOffset, transaction bool) (
 	cmd *state.CommitOffsets, err error) {
 	cmd = &state.CommitOffsets{Group: g.name, Offsets: offsets, By: string(g.caller.Peer.Principal)}
 	if ref.Generation >= 0 {
 		cmd.Member = ref.ID
-		cmd.Generation, err = g.caller.Node.KafkaGroups.CommitGeneration(g.name, g.own(ref), transaction)
+		cmd.Generation, err = g.caller.Node.KafkaGroups.CommitGeneration(g.name, g.withIdentity(ref), transaction)
 	}
 	return cmd, err
 }

@@ -17,23 +17,23 @@ import (
 type ProduceBatch struct {
 	Topic     string
 	Partition uint32
-	Producer  [16]byte // zero = repeats are not recognised
+	Producer  [16]byte // If it is zero, duplicates are not detected.
 	Epoch     uint64
 	Sequence  uint64
 	Oldest    bool
-	Compress  bool // store the records compressed, if that pays off
+	Compress  bool // The batch arrived compressed. Store it compressed, if that pays off.
 
-	Transaction *Transaction // nil = none
-	Adds        bool         // the partition joins it
+	Transaction *Transaction // It is nil outside a transaction.
+	Adds        bool         // The batch also adds its partition to the transaction.
 
 	// Convert returns the records as plain blobs of at most BytesMax bytes together. It is called once the caller has
 	// the right to publish, and these bytes fit its budget. If they are too few, it may be called again with more.
 	Convert  func(limits batch.Limits, compacted bool) ([]protocol.PlainBatch, error)
-	BytesMax int // at most Limits.ProduceBytes
-	Received int // its bytes in the request
-	Request  *Unpacked
+	BytesMax int       // at most Limits.ProduceBytes
+	Received int       // the size of the batch in the request
+	Request  *Unpacked // shared by all batches of the request
 
-	unpacked int // by the last call of Convert; BytesMax if that failed
+	unpacked int // The bytes that Convert last returned, or BytesMax if it failed on a compressed batch.
 }
 
 // Produced says where a ProduceBatch is stored, or why it is not.
@@ -58,13 +58,16 @@ func Produce(a *session.Access, b *ProduceBatch, done func(Produced)) {
 	}
 }
 
-// produce either returns an error or proposes the batch.
-func produce(c *session.Caller, r session.Right, b *ProduceBatch, done func(Produced)) *apierror.Error {
-	if c.PaceBacklog(topic.Name(b.Topic), b.Received) != nil { // first, so that other topics do not wait behind it
+// produce waits for the rate limits, and proposes the batch. It either returns an error or has done called.
+func produce(c *session.Caller, right session.Right, b *ProduceBatch, done func(Produced)) *apierror.Error {
+	// Wait for the topic's backlog before taking Unpacking, so that batches for other topics do not wait behind this one.
+	if c.PaceBacklog(topic.Name(b.Topic), b.Received) != nil {
 		return apierror.ErrShutdown
 	}
 
-	if b.Compress && c.HasPublishQuota() { // else all that wait with their small sizes would pass at once
+	// The quota learns the true size of a compressed batch only after unpacking. So such batches pass one at a time.
+	// Otherwise all that are waiting would pass at once, on their small compressed sizes.
+	if b.Compress && c.HasPublishQuota() {
 		if c.Account.Unpacking.Acquire(c.Context(), 1) != nil {
 			return apierror.ErrShutdown
 		}
@@ -77,26 +80,30 @@ func produce(c *session.Caller, r session.Right, b *ProduceBatch, done func(Prod
 	defer b.chargeUnpacked(c)
 
 	if !b.Compress {
-		return b.propose(c, r, done)
+		return b.propose(c, right, done)
 	}
 	if fail := b.Request.admit(c); fail != nil {
 		return fail
 	}
 
-	most := b.BytesMax
-	b.BytesMax = min(most, 4*min(c.Node.Limits.BatchBytes,
-		session.UsualBatchBytes)) // mostly enough, and it leaves room in the window
-	fail := b.propose(c, r, done)
-	if fail != nil && fail.Code() == protocol.CodeTooLarge && b.unpacked == b.BytesMax && b.BytesMax < most {
-		b.BytesMax = most
-		return b.propose(c, r, done)
+	// The unpacked size is unknown, and reserving the maximum would fill the window. So try a reservation that is mostly
+	// enough, and repeat with the maximum if the records have outgrown it.
+	maxBytes := b.BytesMax
+	b.BytesMax = min(maxBytes, 4*min(c.Node.Limits.BatchBytes, session.UsualBatchBytes))
+	fail := b.propose(c, right, done)
+	outgrown := fail != nil && fail.Code() == protocol.CodeTooLarge && b.unpacked == b.BytesMax
+	if outgrown && b.BytesMax < maxBytes {
+		b.BytesMax = maxBytes
+		return b.propose(c, right, done)
 	}
 	return fail
 }
 
-// propose reserves BytesMax, and either returns an error or proposes the batch.
-func (b *ProduceBatch) propose(c *session.Caller, r session.Right, done func(Produced)) *apierror.Error {
-	n, j := c.Node, c.Node.Authority.Version()
+// propose reserves BytesMax, converts and checks the batch, and submits it. It either returns an error or has done
+// called with the outcome.
+func (b *ProduceBatch) propose(c *session.Caller, right session.Right, done func(Produced)) *apierror.Error {
+	n := c.Node
+	auth := n.Authority.Version()
 	overhead := state.ProduceOverheadBytes + state.PublishOverheadBytes + len(c.Peer.Principal)
 
 	var transactionID topic.Name
@@ -108,10 +115,11 @@ func (b *ProduceBatch) propose(c *session.Caller, r session.Right, done func(Pro
 		return fail
 	}
 
-	cmd, fail := b.check(c, p, r, j)
-	for tries := 1; fail != nil && fail.Code() == protocol.CodeStale && tries < session.StaleTries; tries++ { // in auto_create
-		j = n.Authority.Version()
-		cmd, fail = b.check(c, p, r, j)
+	// CodeStale comes from the automatic creation of the topic, which is worth another try.
+	cmd, fail := b.check(c, p, right, auth)
+	for tries := 1; fail != nil && fail.Code() == protocol.CodeStale && tries < session.StaleTries; tries++ {
+		auth = n.Authority.Version()
+		cmd, fail = b.check(c, p, right, auth)
 	}
 
 	if fail != nil {
@@ -119,9 +127,11 @@ func (b *ProduceBatch) propose(c *session.Caller, r session.Right, done func(Pro
 		return fail
 	}
 
+	// Now the size is known. Free the unused part of the reservation at once, and the rest with the answer.
 	encoded, count := b.encode(n.Compressors, &cmd, overhead)
 	p.Release(b.BytesMax - count.bytes)
-	n.Replica.SubmitRechecked(j, p.Recheck, encoded, func(r state.Result, _ uint64, err error) {
+
+	n.Replica.SubmitRechecked(auth, p.Recheck, encoded, func(r state.Result, _ uint64, err error) {
 		p.Release(overhead + count.bytes)
 		fail := apierror.FromResult(&r)
 		if err != nil {
@@ -131,6 +141,7 @@ func (b *ProduceBatch) propose(c *session.Caller, r session.Right, done func(Pro
 			n.Metrics.PublishedBytes.Add(float64(count.bytes))
 		}
 
+		// In Kafka's protocol, -1 says that the records keep the producer's timestamps.
 		if t := n.Replica.View().TopicByIncarnation(r.Incarnation); t == nil || !t.Spec.AppendTime {
 			r.TimeMs = -1
 		}
@@ -140,10 +151,11 @@ func (b *ProduceBatch) propose(c *session.Caller, r session.Right, done func(Pro
 	return nil
 }
 
-// check makes the checks of a publish, and returns the command.
-func (b *ProduceBatch) check(c *session.Caller, p *session.TopicPublish, r session.Right,
+// check makes the checks of a publish, converts the records, and returns the command. The right is checked first, so
+// that a denied caller cannot make the node unpack anything.
+func (b *ProduceBatch) check(c *session.Caller, p *session.TopicPublish, right session.Right,
 	auth cluster.AuthVersion) (cmd state.Publish, fail *apierror.Error) {
-	if c.Context().Err() != nil { // a revocation ends the session, also in the middle of a request
+	if c.Context().Err() != nil { // A revocation ends the session, even between the batches of one request.
 		return cmd, apierror.ErrShutdown
 	}
 	if !c.Node.Authority.Valid() {
@@ -151,7 +163,7 @@ func (b *ProduceBatch) check(c *session.Caller, p *session.TopicPublish, r sessi
 	}
 
 	cmd = state.Publish{Producer: b.Producer, Principal: string(c.Peer.Principal), SPKI: c.Peer.SPKI}
-	cmd.PolicyVersion, fail = p.Resolve(topic.Name(b.Topic), r, auth, b.Received)
+	cmd.PolicyVersion, fail = p.Resolve(topic.Name(b.Topic), right, auth, b.Received)
 	if fail != nil {
 		return cmd, fail
 	}
@@ -159,7 +171,7 @@ func (b *ProduceBatch) check(c *session.Caller, p *session.TopicPublish, r sessi
 	blobs, err := b.Convert(p.Limits())
 	b.unpacked = 0
 	if err != nil {
-		if b.Compress { // it is unknown how far it got
+		if b.Compress { // It is unknown how much was unpacked, so charge the maximum.
 			b.unpacked = b.BytesMax
 		}
 		return cmd, apierror.From(c.Node.Logger, err)
@@ -179,19 +191,23 @@ type recordCount struct{ records, bytes int }
 
 // encode returns the encoded command, and the size of its plain records.
 func (b *ProduceBatch) encode(c session.Compressors, cmd *state.Publish, overhead int) (_ []byte, count recordCount) {
-	var compressing sync.WaitGroup // it is most of the work of a connection, so it gets the other cores
+	// Compression is most of the work of a connection, so it is spread over the cores. This goroutine takes the last blob
+	// itself, so a single blob needs no other goroutine.
+	var compressing sync.WaitGroup
 	for i := range cmd.Batches {
 		part := &cmd.Batches[i]
 		count.records += int(part.Info.Count)
 		count.bytes += len(part.Records)
-		if compress := func() { part.Records, _ = c.Compress(part.Records) }; b.Compress && i < len(cmd.Batches)-1 {
+
+		compress := func() { part.Records, _ = c.Compress(part.Records) }
+		if b.Compress && i < len(cmd.Batches)-1 {
 			compressing.Go(compress)
 		} else if b.Compress {
 			compress()
 		}
 	}
-
 	compressing.Wait()
+
 	size := overhead
 	for i := range cmd.Batches {
 		size += state.BatchOverheadBytes + len(cmd.Batches[i].Records)

@@ -11,12 +11,12 @@ import (
 )
 
 // readableTopic checks a right on a topic, and looks it up on this node.
-func readableTopic(c *session.Caller, r session.Right, text string) (*state.Topic, *apierror.Error) {
+func readableTopic(c *session.Caller, right session.Right, text string) (*state.Topic, *apierror.Error) {
 	name, err := topic.ParseName(text)
 	if err != nil {
 		return nil, apierror.From(c.Node.Logger, err)
 	}
-	if fail := c.Require(r, name); fail != nil {
+	if fail := c.Require(right, name); fail != nil {
 		return nil, fail
 	}
 	if t, ok := c.Node.Replica.View().Topic(name); ok {
@@ -25,8 +25,8 @@ func readableTopic(c *session.Caller, r session.Right, text string) (*state.Topi
 	return nil, session.TopicNotFound(name)
 }
 
-// readable returns a partition of a topic, with the offsets that this node can read now.
-func readable(n *session.Node, t *state.Topic, partition uint32) (state.Partition, *apierror.Error) {
+// readablePartition returns a partition of a topic, with the offsets that this node can read now.
+func readablePartition(n *session.Node, t *state.Topic, partition uint32) (state.Partition, *apierror.Error) {
 	if uint64(partition) < uint64(len(t.Partitions)) {
 		if p, ok := n.Replica.View().Partition(t.Partitions[partition]); ok {
 			p.Next = n.Store.NextOffset(p.ID)
@@ -52,7 +52,7 @@ func OpenTopic(a *session.Access, text string) (ReadableTopic, *apierror.Error) 
 
 // Partition returns a partition, with the offsets that this node can read now.
 func (t ReadableTopic) Partition(index uint32) (state.Partition, *apierror.Error) {
-	return readable(t.caller.Node, t.topic, index)
+	return readablePartition(t.caller.Node, t.topic, index)
 }
 
 // Stable returns the last stable offset of a partition that exists.

@@ -18,7 +18,7 @@ import (
 const searchBytesMax = 1 << 30
 
 // searchBytesFree is what a search may read before it counts against the read quota. Most searches need less.
-const searchBytesFree = 2 * session.ReadBytes
+const searchBytesFree = 2 * session.DeliverBytes
 
 var errSearchTooLong = apierror.New(protocol.CodeLimit, "the search by time has passed 1 GiB of records that have "+
 	"expired, were aborted or are hidden; search for a later time, or run: waxwing storage erase")
@@ -48,26 +48,31 @@ func (t ReadableTopic) Search(ctx context.Context, index uint32, ms int64, uncom
 	s.reader.Uncommitted = uncommitted
 	defer func() { t.caller.ChargeRead(int64(max(s.scanned-searchBytesFree, 0))) }()
 
+	// A search for a time has one lower bound. A search for the largest timestamp tries the maximum of each span as its
+	// bound, the highest first, because a high bound skips most segments and batches. It needs a lower bound only if the
+	// records above have expired, were aborted or are hidden.
 	spans := t.caller.Node.Store.TimeSpans(p.ID)
 	bounds := []int64{max(ms, 0)}
-	if !s.first { // it tries high bounds first, because they spare it most segments and batches
+	if !s.first {
 		for _, span := range spans {
 			bounds = append(bounds, span.MaxMs)
 		}
 		slices.Sort(bounds)
 	}
 
-	for _, least := range slices.Backward(slices.Compact(bounds)) {
-		s.least = least
+	for _, minMs := range slices.Backward(slices.Compact(bounds)) {
+		s.minMs = minMs
 		for i := 0; i < len(spans) && fail == nil && !s.done(); i++ {
 			fail = s.searchSpan(ctx, spans[i])
 		}
 
-		if fail == session.ErrTrimmed { // just now; the client must ask again
+		if fail == session.ErrTrimmed { // Retention has deleted the span just now, so the client must ask again.
 			return -1, -1, session.ErrBehind
-		} else if fail != nil {
+		}
+		if fail != nil {
 			return -1, -1, fail
-		} else if s.at >= 0 {
+		}
+		if s.at >= 0 {
 			break
 		}
 	}
@@ -75,54 +80,65 @@ func (t ReadableTopic) Search(ctx context.Context, index uint32, ms int64, uncom
 	return int64(s.at), s.ms, nil
 }
 
-// timeSearch looks for records whose timestamp is at least least. Each match raises that bound.
+// timeSearch looks for records whose timestamp is at least minMs. Each match raises that bound, so the last match has
+// the largest timestamp.
 type timeSearch struct {
 	caller *session.Caller
 	reader session.Reader
 	id     topic.PartitionID
-	first  bool // the first match ends it
-	least  int64
+	first  bool // The first match ends the search.
+	minMs  int64
 
-	at topic.Offset // of the last match; -1 = none
-	ms int64
+	at topic.Offset // the offset of the last match, or -1
+	ms int64        // the timestamp of the last match, or -1
 
 	scanned int
 }
 
-func (s *timeSearch) done() bool { return s.at >= 0 && (s.first || s.least < 0) } // the bound can overflow
+// done reports whether the search can stop. A negative bound has overflowed, so the match has the largest possible
+// timestamp.
+func (s *timeSearch) done() bool { return s.at >= 0 && (s.first || s.minMs < 0) }
 
+// searchSpan searches one span of the partition. In each step the store skips to the next batch that may match, and the
+// records from there on are read and compared.
 func (s *timeSearch) searchSpan(ctx context.Context, span storage.TimeSpan) *apierror.Error {
 	n := s.caller.Node
-	memory := s.caller.ReadReservation(session.ReadBytes)
+	memory := s.caller.ReadReservation(session.DeliverBytes)
 	defer memory.Release()
 
-	for from := span.Base; from < span.Next && span.MaxMs >= s.least && !s.done(); {
-		// Other readers get their turn between two steps. In the bucket, SearchFrom reads no records, but may wait long.
+	for from := span.Base; from < span.Next && span.MaxMs >= s.minMs && !s.done(); {
+		// Release the memory between two steps, so that other readers get their turn. SearchFrom needs it only on disk. In
+		// the bucket it reads no records, but may wait for long.
 		memory.Release()
 		p, _ := n.Replica.View().Partition(s.id)
 		if from >= p.Local() && !memory.Acquire(s.caller.Context()) {
 			return apierror.ErrShutdown
 		}
 
-		var b batch.Batch
 		var err error
-		if from, err = n.Store.SearchFrom(ctx, s.id, span, from, s.least); err != nil {
+		from, err = n.Store.SearchFrom(ctx, s.id, span, from, s.minMs)
+		switch {
+		case err != nil:
 			return n.ReadError(s.id, span.Base, err)
-		} else if from >= span.Next {
-			break
-		} else if s.caller.Context().Err() != nil {
+		case from >= span.Next:
+			return nil
+		case s.caller.Context().Err() != nil:
 			return apierror.ErrShutdown
-		} else if s.scanned > searchBytesMax {
+		case s.scanned > searchBytesMax:
 			return errSearchTooLong
 		}
-		stored, next, fail := s.reader.ReadWaiting(ctx, s.id, from, session.ReadBytes, memory)
-		if next <= from {
+
+		stored, next, fail := s.reader.ReadWaiting(ctx, s.id, from, session.DeliverBytes, memory)
+		if next <= from { // The read has failed, or has reached an open transaction.
 			return fail
 		}
 		s.scanned += s.reader.Scanned()
+
+		var b batch.Batch
 		stored, _, fail = s.reader.Deliverable(stored)
 		for len(stored) > 0 && fail == nil && !s.done() {
-			if stored, fail = s.reader.Parse(stored, &b); fail == nil && b.MaxTimestamp() >= s.least {
+			stored, fail = s.reader.Parse(stored, &b)
+			if fail == nil && b.MaxTimestamp() >= s.minMs {
 				fail = s.searchBatch(&b, from)
 			}
 		}
@@ -137,8 +153,9 @@ func (s *timeSearch) searchSpan(ctx context.Context, span storage.TimeSpan) *api
 func (s *timeSearch) searchBatch(b *batch.Batch, from topic.Offset) *apierror.Error {
 	s.scanned += batch.UnpackedLen(b.Records) - len(b.Records)
 	return s.reader.Corrupt(b.Each(func(at topic.Offset, r *batch.Record, _ []byte) bool {
-		if ms, _ := b.Timestamp(r); at >= from && ms >= s.least && !s.reader.Expired(b, r) {
-			s.at, s.ms, s.least = at, ms, ms+1
+		if ms, _ := b.Timestamp(r); at >= from && ms >= s.minMs && !s.reader.Expired(b, r) {
+			s.at, s.ms = at, ms
+			s.minMs = ms + 1
 		}
 		return !s.done()
 	}))

@@ -51,6 +51,7 @@ func OpenTransaction(a *session.Access, id string, producer int64, epoch int16) 
 
 func newProducerID() int64 { return 1 + rand.Int64N(math.MaxInt64) }
 
+// propose proposes a command and waits for its result. It never forwards to another node; see Transaction.
 func (t *Transaction) propose(cmd []byte) (state.Result, *apierror.Error) {
 	c := t.caller
 	r, _, err := c.Node.Replica.ProposeAndWait(c.Context(), cmd)
@@ -77,7 +78,9 @@ func (t *Transaction) Init(timeout time.Duration) (*state.Transaction, *apierror
 
 // Partitions returns the partitions of a topic that the caller may add. A missing topic has none.
 func (t *Transaction) Partitions(text string) ([]topic.PartitionID, *apierror.Error) {
-	return partitionsOf(t.caller, text, func(name topic.Name) *apierror.Error { return t.caller.Require(session.Publishing, name) })
+	return partitionsOf(t.caller, text, func(name topic.Name) *apierror.Error {
+		return t.caller.Require(session.Publishing, name)
+	})
 }
 
 // Add adds partitions from Partitions to the transaction, and opens it if necessary.
@@ -96,11 +99,12 @@ func (t *Transaction) AddGroup(g *Group) *apierror.Error {
 	return fail
 }
 
-// Commit is Group.Commit for offsets that count once the transaction commits; see state.StageOffsets.
+// Commit stages offsets of a group, which take effect when the transaction commits; see state.StageOffsets. With adds,
+// it also adds the group to the transaction.
 func (t *Transaction) Commit(g *Group, ref kafkagroup.MemberRef, offsets []state.CommittedOffset,
 	adds bool) error {
 	commit, err := g.commitCommand(ref, offsets, true)
-	if err == kafkagroup.ErrRebalancing { // transactional producers do not expect it
+	if err == kafkagroup.ErrRebalancing { // Transactional producers do not expect this error.
 		err = kafkagroup.ErrGeneration
 	}
 	if err != nil {
@@ -159,8 +163,9 @@ func Transactions(a *session.Access) iter.Seq[*state.Transaction] {
 	}
 }
 
-// FindTransaction checks the right of the request on a transactional id. It returns the caller's own, or else that of
-// another identity which the caller may see, an open one first; nil = there is none.
+// FindTransaction checks the right of the request on a transactional id, and looks it up. Several identities can use
+// the same id. It prefers the caller's own, then an open one that the caller may see, then any that it may see. It
+// returns nil if there is none.
 func FindTransaction(a *session.Access, id string) (found *state.Transaction, _ *apierror.Error) {
 	if fail := a.Check(id); fail != nil {
 		return nil, fail
@@ -215,8 +220,11 @@ const abortEvery = time.Second
 // AbortTransactions runs for one term of the leader. It aborts the transactions that have timed out, and those whose
 // producer is revoked or has lost its right.
 func AbortTransactions(ctx context.Context, n *session.Node) {
-	var checked cluster.AuthVersion // under it, all transactions up to checkedIndex were allowed
+	// Rights are not checked again every second: all transactions up to checkedIndex were allowed under the version
+	// checked. A new policy or revocation starts over.
+	var checked cluster.AuthVersion
 	var checkedIndex uint64
+
 	for range tick.Every(ctx, abortEvery) {
 		n.Authority.CatchUp()
 		version := n.Authority.Version()
@@ -244,7 +252,7 @@ func AbortTransactions(ctx context.Context, n *session.Node) {
 				continue
 			}
 
-			upTo = min(upTo, t.ChangedIndex-1) // the command may fail
+			upTo = min(upTo, t.ChangedIndex-1) // The abort may fail, so the next round must check this one again.
 			aborting.Add(1)
 			n.Replica.Propose(AbortCommand(t, ""), func(r state.Result, _ uint64, err error) {
 				defer aborting.Done()
@@ -254,6 +262,7 @@ func AbortTransactions(ctx context.Context, n *session.Node) {
 			})
 		}
 
+		// Wait, so that the next round does not propose the same aborts again.
 		aborting.Wait()
 		checkedIndex = upTo
 	}

@@ -8,8 +8,9 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// Kafka's batches may be compressed at any ratio, so a few bytes can cause much work. What they unpack to beyond the
-// ratio that native clients may use is limited for each request, and for each identity by a rate.
+// Kafka's batches may be compressed at any ratio, so a few bytes can cause much work. A batch may unpack to freeRatio
+// times its size, as those of native clients may. The excess is limited for each request, and by a rate for each
+// identity.
 const (
 	freeRatio            = 32
 	excessBytesPerSecond = 32 << 20
@@ -21,8 +22,9 @@ var errUnpacksTooMuch = apierror.New(protocol.CodeOverloaded, "the earlier batch
 // Unpacked counts the bytes that the batches of one request have unpacked to beyond freeRatio.
 type Unpacked int
 
-// admit refuses a compressed batch if its request has unpacked too much, and else waits until the identity has paid for
-// its earlier ones. The first batch of a request is never refused, so a client that repeats the others gets ahead.
+// admit refuses a compressed batch if its request has unpacked too much already. Otherwise it waits until the
+// identity's rate has covered the earlier excess. The first batch of a request is never refused, so a client that
+// repeats the others makes progress.
 func (u Unpacked) admit(c *session.Caller) *apierror.Error {
 	if int(u) >= c.Node.Limits.ProduceBytes() {
 		return errUnpacksTooMuch
@@ -35,7 +37,8 @@ func (u Unpacked) admit(c *session.Caller) *apierror.Error {
 	return nil
 }
 
-// chargeUnpacked charges what a batch has grown by to its request and its identity, also if it was refused afterwards.
+// chargeUnpacked charges the growth of a batch to its request and its identity, even if the batch was refused
+// afterwards.
 func (b *ProduceBatch) chargeUnpacked(c *session.Caller) {
 	if more := b.unpacked - b.Received; more > 0 {
 		c.ChargeGrowth(topic.Name(b.Topic), more)

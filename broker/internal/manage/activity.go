@@ -29,14 +29,16 @@ func Activity(c *session.Caller) activity.Report {
 type GroupLag struct {
 	protocol.GroupInfo
 	Lag      uint64
-	Complete bool // else there were too many partitions, and the lag may be higher
+	Complete bool // If it is false, there were too many partitions to measure, and the lag may be higher.
 }
 
-// TopicGroups measures the lag in one topic of the groups that consume it and that the caller may describe, by name. It
-// ends when yield returns false.
+// TopicGroups yields the groups that consume a topic, with their lag in that topic, sorted by name. It omits groups
+// that the caller may not describe, and ends when yield returns false.
 func TopicGroups(c *session.Caller, t topic.Name, yield func(GroupLag) bool) {
 	view := c.Node.Replica.View()
 	subject := c.Subject()
+
+	// A Kafka group has no list of topics. It consumes t if measuring it comes across an offset in t.
 	found := false
 	meter := activity.LagMeter{View: view, Reader: c.Node.Groups.LagReader(view), Include: func(name topic.Name) bool {
 		found = found || name == t
@@ -49,7 +51,8 @@ func TopicGroups(c *session.Caller, t topic.Name, yield func(GroupLag) bool) {
 		}
 
 		var row GroupLag
-		if found = g.native != nil; found {
+		found = g.native != nil
+		if found {
 			only := *g.native
 			only.Spec.Topics = []string{string(t)} // its patterns may match many topics
 			row.Lag, row.Complete = meter.Lag(&only)

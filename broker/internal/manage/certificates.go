@@ -20,7 +20,8 @@ import (
 )
 
 // CreateToken registers an enrolment token. Any node can; only issuing nodes accept it later.
-func CreateToken(c *session.Caller, auth cluster.AuthVersion, m *protocol.TokenCreate) (protocol.Message, *apierror.Error) {
+func CreateToken(c *session.Caller, auth cluster.AuthVersion,
+	m *protocol.TokenCreate) (protocol.Message, *apierror.Error) {
 	spec := &m.Spec
 	spec.TTL = cmp.Or(spec.TTL, 10*time.Minute)
 	spec.Lifetime = cmp.Or(spec.Lifetime, 30*24*time.Hour)
@@ -32,40 +33,45 @@ func CreateToken(c *session.Caller, auth cluster.AuthVersion, m *protocol.TokenC
 		return nil, c.Denied(policy.Issue, id, d)
 	}
 
-	if last := ca.LastDay(c.Peer.Leaf); id == string(c.Peer.Principal) && !last.IsZero() &&
-		(spec.LastDay.IsZero() || spec.LastDay.After(last)) {
+	// A caller must not get past the last day of its own certificate by enrolling itself again.
+	last := ca.LastDay(c.Peer.Leaf)
+	outlastsCaller := !last.IsZero() && (spec.LastDay.IsZero() || spec.LastDay.After(last))
+	if id == string(c.Peer.Principal) && outlastsCaller {
 		return nil, apierror.Invalid("your certificate ends at %s, so a token for yourself needs that last day, or an "+
 			"earlier one", last.Format(time.RFC3339))
 	}
 
-	if fail = checkToken(spec); fail == nil {
-		fail = checkHosts(c, spec.Hosts)
+	if fail := checkToken(spec); fail != nil {
+		return nil, fail
 	}
-	if fail != nil {
+	if fail := checkHosts(c, spec.Hosts); fail != nil {
 		return nil, fail
 	}
 
+	// The new client has no CA file yet. It recognises the cluster by this fingerprint.
 	root, ok := c.Node.Identity.RootFingerprint()
 	if !ok {
 		return nil, apierror.Invalid("the certificate of this node has expired; connect to another node")
 	}
 
-	t := state.Token{Hash: m.Hash, Principal: id, Hosts: spec.Hosts, LifetimeMs: spec.Lifetime.Milliseconds(),
+	// Only the hash of the token's secret is stored. The creator and its CAs are recorded, so that revoking any of them
+	// also makes the token unusable.
+	token := state.Token{Hash: m.Hash, Principal: id, Hosts: spec.Hosts, LifetimeMs: spec.Lifetime.Milliseconds(),
 		NoRenew: spec.NoRenew, Creator: issuer.Describe(c.Peer.Principal, c.Peer.Leaf),
 		CreatedMs: time.Now().UnixMilli(), ExpiresMs: c.Node.Replica.LogTimeMs() + spec.TTL.Milliseconds()}
-	t.CreatorCAs = c.Node.Identity.Authorities(&c.Peer)
-	if len(t.CreatorCAs) > state.TokenCAsMax {
+	token.CreatorCAs = c.Node.Identity.Authorities(&c.Peer)
+	if len(token.CreatorCAs) > state.TokenCAsMax {
 		return nil, apierror.Invalid("your certificate has more than %d CAs above it; use another one", state.TokenCAsMax)
-	} else if len(t.CreatorCAs) == 0 {
+	} else if len(token.CreatorCAs) == 0 {
 		return nil, apierror.Rejected(protocol.CodeDenied, "your certificate is no longer accepted; connect again")
 	}
 
 	if !spec.LastDay.IsZero() {
-		t.LastDayMs = spec.LastDay.UnixMilli()
-		t.ExpiresMs = min(t.ExpiresMs, t.LastDayMs)
+		token.LastDayMs = spec.LastDay.UnixMilli()
+		token.ExpiresMs = min(token.ExpiresMs, token.LastDayMs)
 	}
 
-	r, _, fail := c.Do(auth, state.Encode(&state.CreateToken{Token: t}))
+	r, _, fail := c.Do(auth, state.Encode(&state.CreateToken{Token: token}))
 	if fail != nil {
 		return nil, fail
 	}
@@ -76,7 +82,7 @@ func CreateToken(c *session.Caller, auth cluster.AuthVersion, m *protocol.TokenC
 func tokenIdentity(m *protocol.TokenSpec, trustDomain string) (string, *apierror.Error) {
 	uri := m.Identity
 	switch {
-	case strings.Contains(uri, ":"):
+	case strings.Contains(uri, ":"): // It is a full ID already.
 	case m.Broker:
 		uri = identity.BrokerID(trustDomain, uri)
 	default:
@@ -100,6 +106,7 @@ const (
 
 var dnsName = regexp.MustCompile(`^([A-Za-z0-9_-]{1,63}\.)*[A-Za-z0-9_-]{1,63}$`)
 
+// checkToken checks the times and the hosts of a new token.
 func checkToken(m *protocol.TokenSpec) *apierror.Error {
 	switch {
 	case m.TTL < time.Second || m.TTL > state.TokenTTLMax:
@@ -133,7 +140,7 @@ func ListCertificates(c *session.Caller, m *protocol.CertList) (protocol.Message
 		if !oversees(subject, lineage[0].Principal) {
 			continue
 		}
-		if page.full() {
+		if page.full() { // A lineage, which is a certificate with its renewals, is never split between pages.
 			answer.Next = lineage.ID()
 			break
 		}

@@ -11,7 +11,10 @@ import (
 )
 
 // CheckTopic fails as CreateTopic would, or as AlterTopic would if the topic exists. It changes nothing.
-func CheckTopic(c *session.Caller, auth cluster.AuthVersion, m *protocol.TopicCheck) (protocol.Message, *apierror.Error) {
+func CheckTopic(c *session.Caller, auth cluster.AuthVersion,
+	m *protocol.TopicCheck) (protocol.Message, *apierror.Error) {
+	// A client may check several changes before it makes any. It passes what the earlier ones would add, so that the
+	// limits are checked for their sum.
 	growth := state.Growth{By: string(c.Peer.Principal), Topics: m.EarlierTopics, Partitions: m.EarlierPartitions,
 		TopicsMax: uint64(c.Node.Limits.Topics), PartitionsMax: uint64(c.Node.Limits.Partitions)}
 
@@ -30,6 +33,7 @@ func CheckTopic(c *session.Caller, auth cluster.AuthVersion, m *protocol.TopicCh
 		return nil, fail
 	}
 
+	// A change that adds nothing is allowed even if a limit is exceeded already.
 	grows := growth.Partitions != m.EarlierPartitions
 	if r, refused := c.Node.Replica.RefusesGrowth(growth); grows && refused {
 		return nil, apierror.FromResult(&r)

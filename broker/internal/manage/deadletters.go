@@ -12,6 +12,7 @@ import (
 )
 
 // ensureDeadLetterTopic checks that the client may publish to a dead-letter topic, and creates the topic if necessary.
+// Without that check, a group would let its manager write to any topic. An empty name means that the group has none.
 func ensureDeadLetterTopic(c *session.Caller, auth cluster.AuthVersion, name topic.Name) *apierror.Error {
 	if name == "" {
 		return nil

@@ -23,11 +23,11 @@ import (
 // Limits of one answer to DEAD_LIST. The client asks again for the rest.
 const (
 	deadPageMax   = 1_000
-	deadBodiesMax = 512 << 10 // or one larger record
-	deadReadBytes = 256 << 10 // per read of the dead-letter topic
-	deadScanBytes = 4 << 20   // of the dead-letter topic, which other groups may share
+	deadBodiesMax = 512 << 10 // the size of the answer, which its last record may exceed
+	deadReadBytes = 256 << 10 // the size of one read of the dead-letter topic
+	deadScanBytes = 4 << 20   // the bytes scanned in a partition of that topic, which other groups may share
 
-	deadOriginalsBytes = 64 << 20 // of the batches with the originals, so that other readers get their turn
+	deadOriginalsBytes = 64 << 20 // the bytes read for original records, so that other readers get their turn
 )
 
 // deadLetterPage fills one answer to DEAD_LIST.
@@ -40,55 +40,63 @@ type deadLetterPage struct {
 	caller  *session.Caller
 	memory  *readbudget.Reservation // held from the first read on, except while the page waits for the bucket
 
-	later   []topic.PartitionID // the partitions after the current one
-	letters []byte              // the dead letters after the current one that are read already
+	later       []topic.PartitionID // the partitions after the current one
+	deadLetters []byte              // the dead letters after the current one that are read already
 
 	answer          *protocol.DeadRecords
-	most            int
+	recordsMax      int
 	bodies          bool
 	bytes, bytesMax int
 }
 
-// ListDeadRecords shows the dead records of a group, a page at a time: partition after partition, by id.
+// ListDeadRecords returns one page of the dead records of a group, ordered by partition id and offset. A dead record is
+// either parked in its own topic, or was copied to the dead-letter topic.
 func ListDeadRecords(c *session.Caller, m *protocol.DeadList) (protocol.Message, *apierror.Error) {
+	// Bodies are records, so they count against the read quota.
 	bytesMax := deadBodiesMax
 	if m.Bodies {
 		var fail *apierror.Error
 		if bytesMax, fail = c.AwaitRead(bytesMax); fail != nil {
 			return nil, fail
 		}
-		if fail := c.Require(session.Consuming, topic.Name(m.Group)); fail != nil { // the right may have ended meanwhile
+		if fail := c.Require(session.Consuming, topic.Name(m.Group)); fail != nil { // The right may have ended meanwhile.
 			return nil, fail
 		}
 	}
+
 	name := topic.Name(m.Group)
 	view := c.Node.Replica.View()
 	g, ok := view.Group(name)
 	if !ok {
 		return nil, group.NotNative(c.Node.Replica.View(), name)
 	}
-	if fail := c.After(view.Applied()); fail != nil { // a record is known before it is readable
+	if fail := c.After(view.Applied()); fail != nil { // The state shows a record before the store can read it.
 		return nil, fail
 	}
-	ctx, cancel := c.Patience()
+
+	ctx, cancel := c.BucketContext()
 	defer cancel()
 
 	// A page reads dead letters and their originals, so it may have two batches at once.
 	memory := c.ReadReservation(deadReadBytes + bytesMax + view.LargestBatch())
 	defer memory.Release()
 
-	p := &deadLetterPage{node: c.Node, view: view, group: g, reader: c.NewReader(policy.Consume),
+	page := &deadLetterPage{node: c.Node, view: view, group: g, reader: c.NewReader(policy.Consume),
 		caller: c, memory: memory,
 		records: group.RecordReader{Log: c.Node.Store, View: view, By: string(c.Peer.Principal)},
-		answer:  &protocol.DeadRecords{}, most: pageOf(m.Max, deadPageMax), bodies: m.Bodies, bytesMax: bytesMax}
-	for _, text := range g.Spec.Topics { // whether or not there is such a topic, or a dead record
+		answer:  &protocol.DeadRecords{}, recordsMax: pageOf(m.Max, deadPageMax), bodies: m.Bodies, bytesMax: bytesMax}
+
+	// Hidden depends on the patterns alone, so it does not reveal whether a forbidden topic or a dead record exists.
+	for _, text := range g.Spec.Topics {
 		if pattern, err := topic.ParsePattern(text); err != nil || !c.Subject().DecidePattern(policy.Consume, pattern).Allow {
-			p.answer.Hidden = true
+			page.answer.Hidden = true
 		}
 	}
+
+	// m.ID and m.Offset say where the previous page has ended.
 	partitions := deadPartitions(view, g)
 	for i, id := range partitions {
-		p.later = partitions[i+1:]
+		page.later = partitions[i+1:]
 		from := topic.Offset(0)
 		switch {
 		case uint64(id) < m.ID:
@@ -96,24 +104,26 @@ func ListDeadRecords(c *session.Caller, m *protocol.DeadList) (protocol.Message,
 		case uint64(id) == m.ID:
 			from = topic.Offset(m.Offset)
 		}
-		if more, fail := p.partition(ctx, id, from); fail != nil {
+		if more, fail := page.addPartition(ctx, id, from); fail != nil {
 			return nil, fail
 		} else if more {
 			break
 		}
 	}
-	if !p.reader.InForce() {
+
+	// CodeStale makes the session handle the request again, under the new policy.
+	if !page.reader.InForce() {
 		return nil, apierror.Rejected(protocol.CodeStale, "the policy has changed meanwhile; try again")
 	}
 	if m.Bodies {
-		c.ChargeRead(int64(p.bytes))
+		c.ChargeRead(int64(page.bytes))
 	}
-	return p.answer, nil
+	return page.answer, nil
 }
 
 // deadPartitions returns the partitions in which a group can have dead records, by id.
 func deadPartitions(view *state.View, g *state.Group) (ids []topic.PartitionID) {
-	view.Topics("", func(t *state.Topic) bool { // also those that it has left
+	view.Topics("", func(t *state.Topic) bool { // Look at all topics, because the group may have left some.
 		for _, id := range t.Partitions {
 			if cur, _ := view.Cursor(g.ID, id); cur.ParkedCount() > 0 || t.Name == g.Spec.DeadLetterTopic() {
 				ids = append(ids, id)
@@ -125,8 +135,8 @@ func deadPartitions(view *state.View, g *state.Group) (ids []topic.PartitionID) 
 	return ids
 }
 
-// partition adds a partition's dead records, and reports whether the page is full.
-func (p *deadLetterPage) partition(ctx context.Context, id topic.PartitionID, from topic.Offset) (full bool,
+// addPartition adds a partition's dead records, and reports whether the page is full.
+func (p *deadLetterPage) addPartition(ctx context.Context, id topic.PartitionID, from topic.Offset) (full bool,
 	fail *apierror.Error) {
 	part, _ := p.view.Partition(id)
 	cur, _ := p.view.Cursor(p.group.ID, id)
@@ -144,13 +154,14 @@ func (p *deadLetterPage) partition(ctx context.Context, id topic.PartitionID, fr
 
 		b, raw, err := p.recordAt(ctx, id, at)
 		removed := errors.Is(err, group.ErrCompacted)
-		_, objectIsAway := errors.AsType[*tier.Damage](err)
-		if errors.Is(err, storage.ErrTrimmed) {
+		_, objectDamaged := errors.AsType[*tier.Damage](err)
+		if errors.Is(err, storage.ErrTrimmed) { // Retention has deleted the record since the view was taken.
 			continue
-		} else if removed || objectIsAway && !p.bodies {
-			b = new(batch.Batch) // it is listed, so that it can be purged
+		}
+		if removed || objectDamaged && !p.bodies {
+			b = new(batch.Batch) // List the record without its content, so that it can be purged.
 		} else if err != nil {
-			return p.refuse(id, at, p.node.ReadError(id, at, err))
+			return p.stopAtError(id, at, p.node.ReadError(id, at, err))
 		}
 
 		p.add(&protocol.DeadRecord{Topic: string(part.Topic), Partition: part.Index, Offset: int64(at),
@@ -163,24 +174,28 @@ func (p *deadLetterPage) partition(ctx context.Context, id topic.PartitionID, fr
 	return false, nil
 }
 
-// addDeadLetters adds the group's own dead letters of a partition.
+// addDeadLetters adds the group's unsettled dead letters in one partition of the dead-letter topic, and reports whether
+// the page is full. Other groups and publishers may use the topic too, so it has to scan and filter.
 func (p *deadLetterPage) addDeadLetters(ctx context.Context, part *state.Partition, cur *state.Cursor,
 	from topic.Offset) (full bool, fail *apierror.Error) {
 	p.node.Store.Prefetch(p.records.By, p.upcoming)
-	defer func() { p.letters = nil }()
+	defer func() { p.deadLetters = nil }()
 
 	var rest []byte
 	for seen := 0; from < part.Next; {
 		if seen > deadScanBytes {
 			return p.stop(part.ID, from), nil
 		}
+
 		rest, _, fail = p.reader.ReadWaiting(ctx, part.ID, from, deadReadBytes, p.memory)
 		if fail != nil && fail.Code() != protocol.CodeTrimmed {
-			return p.refuse(part.ID, from, fail)
+			return p.stopAtError(part.ID, from, fail)
 		} else if len(rest) == 0 {
-			return false, nil // trimmed just now: the next request sees it
+			return false, nil // The partition was trimmed just now. The next request sees its new start.
 		}
-		for seen += p.reader.Scanned(); len(rest) > 0; {
+
+		seen += p.reader.Scanned()
+		for len(rest) > 0 {
 			var b batch.Batch
 			if rest, fail = p.reader.Parse(rest, &b); fail != nil {
 				return false, fail
@@ -190,9 +205,11 @@ func (p *deadLetterPage) addDeadLetters(ctx context.Context, part *state.Partiti
 				return p.stop(part.ID, from), nil
 			}
 			from = b.End()
-			if group.MovedFrom(&b, part.Topic) && state.GroupID(b.Epoch) == p.group.ID &&
-				!cur.Settled(b.BaseOffset) && !p.reader.Hides(&b.Meta) {
-				p.letters = rest
+
+			// Each dead letter is a batch of its own, whose epoch is the id of the group that wrote it.
+			ofThisGroup := group.MovedFrom(&b, part.Topic) && state.GroupID(b.Epoch) == p.group.ID
+			if ofThisGroup && !cur.Settled(b.BaseOffset) && !p.reader.Hides(&b.Meta) {
+				p.deadLetters = rest // for upcoming
 				p.addDeadLetter(ctx, part, &b)
 			}
 		}
@@ -200,6 +217,7 @@ func (p *deadLetterPage) addDeadLetters(ctx context.Context, part *state.Partiti
 	return false, nil
 }
 
+// addDeadLetter adds one dead letter. It is Gone unless its original still exists in a topic of the group.
 func (p *deadLetterPage) addDeadLetter(ctx context.Context, part *state.Partition, b *batch.Batch) {
 	o := b.Origin
 	r := &protocol.DeadRecord{Topic: o.Topic, Partition: o.Partition, Offset: int64(o.Offset), Attempts: o.Count,
@@ -208,25 +226,26 @@ func (p *deadLetterPage) addDeadLetter(ctx context.Context, part *state.Partitio
 		Item: protocol.DeadItem{Offset: int64(o.Offset), DeadLetterID: uint64(part.ID),
 			DeadLetterOffset: int64(b.BaseOffset)}}
 	if from, ok := p.originOf(b); ok && o.Offset >= from.Low && !p.isRemoved(ctx, &from, b) {
-		r.Item.ID, r.Gone = uint64(from.ID), !p.group.Spec.Matches(from.Topic)
+		r.Item.ID = uint64(from.ID)
+		r.Gone = !p.group.Spec.Matches(from.Topic)
 	}
 	p.add(r, b.Records)
 }
 
 // isRemoved reports whether the original of a dead letter was compacted away, or has expired and was erased.
-func (p *deadLetterPage) isRemoved(ctx context.Context, part *state.Partition, letter *batch.Batch) bool {
-	if !mayBeRemoved(part, letter) {
+func (p *deadLetterPage) isRemoved(ctx context.Context, part *state.Partition, deadLetter *batch.Batch) bool {
+	if !mayBeRemoved(part, deadLetter) {
 		return false
 	}
-	_, _, err := p.recordAt(ctx, part.ID, letter.Origin.Offset)
+	_, _, err := p.recordAt(ctx, part.ID, deadLetter.Origin.Offset)
 	return errors.Is(err, group.ErrCompacted)
 }
 
-// mayBeRemoved reports whether only a read tells if the original of a dead letter still exists.
-func mayBeRemoved(part *state.Partition, letter *batch.Batch) bool {
+// mayBeRemoved reports whether the original of a dead letter could have been removed. Only then must it be read.
+func mayBeRemoved(part *state.Partition, deadLetter *batch.Batch) bool {
 	var r batch.Record
-	records := batch.Records(letter.Records)
-	at := letter.Origin.Offset
+	records := batch.Records(deadLetter.Records)
+	at := deadLetter.Origin.Offset
 
 	return at < part.RemovedBelow || part.Tier.IsLost(at) || !records.Next(&r) || r.TTL > 0
 }
@@ -234,12 +253,13 @@ func mayBeRemoved(part *state.Partition, letter *batch.Batch) bool {
 // prefetchMax is how many partitions a page looks ahead.
 const prefetchMax = 64
 
-// upcoming yields records of other partitions that the page is likely to read next.
+// upcoming yields the records that the page is likely to read next, so that the tier can download them in parallel: the
+// originals of the next dead letters, and the first dead record of each later partition.
 func (p *deadLetterPage) upcoming(yield func(topic.PartitionID, topic.Offset) bool) {
-	var letter batch.Batch
-	for rest, err := batch.Parse(p.letters, &letter); err == nil; rest, err = batch.Parse(rest, &letter) {
-		from, ok := p.originOf(&letter)
-		if ok && mayBeRemoved(&from, &letter) && !yield(from.ID, letter.Origin.Offset) {
+	var deadLetter batch.Batch
+	for rest, err := batch.Parse(p.deadLetters, &deadLetter); err == nil; rest, err = batch.Parse(rest, &deadLetter) {
+		from, ok := p.originOf(&deadLetter)
+		if ok && mayBeRemoved(&from, &deadLetter) && !yield(from.ID, deadLetter.Origin.Offset) {
 			return
 		}
 	}
@@ -259,8 +279,8 @@ func (p *deadLetterPage) upcoming(yield func(topic.PartitionID, topic.Offset) bo
 }
 
 // originOf returns the partition that a dead letter comes from, unless its topic was deleted since.
-func (p *deadLetterPage) originOf(letter *batch.Batch) (state.Partition, bool) {
-	o := letter.Origin
+func (p *deadLetterPage) originOf(deadLetter *batch.Batch) (state.Partition, bool) {
+	o := deadLetter.Origin
 	if o == nil {
 		return state.Partition{}, false
 	}
@@ -273,7 +293,7 @@ func (p *deadLetterPage) originOf(letter *batch.Batch) (state.Partition, bool) {
 	return p.view.Partition(t.Partitions[o.Partition])
 }
 
-// recordAt is group.RecordReader.At that waits for the bucket.
+// recordAt reads one record. If that is in the bucket, it waits for the download without holding memory.
 func (p *deadLetterPage) recordAt(ctx context.Context, id topic.PartitionID, at topic.Offset) (b *batch.Batch,
 	raw []byte, err error) {
 	err = tier.Await(ctx, func() error {
@@ -295,23 +315,27 @@ func (p *deadLetterPage) add(r *protocol.DeadRecord, raw []byte) {
 	if p.bodies {
 		r.Encoded = slices.Clone(raw)
 	}
+
+	// The constant estimates the fields of fixed size.
 	p.bytes += len(r.Encoded) + len(r.Reason) + len(r.Publisher) + len(r.Topic) + len(r.DeadLetterTopic) + 320
 	p.answer.Records = append(p.answer.Records, *r)
 }
 
 func (p *deadLetterPage) full() bool {
-	return len(p.answer.Records) >= p.most || p.bytes >= p.bytesMax || p.records.BytesRead() >= deadOriginalsBytes
+	return len(p.answer.Records) >= p.recordsMax || p.bytes >= p.bytesMax || p.records.BytesRead() >= deadOriginalsBytes
 }
 
-// refuse ends the page before a record that cannot be read. Only a page that begins there fails.
-func (p *deadLetterPage) refuse(id topic.PartitionID, at topic.Offset, fail *apierror.Error) (bool, *apierror.Error) {
+// stopAtError ends the page before a record that cannot be read. Only a page that begins there fails, so the client
+// gets all records before it.
+func (p *deadLetterPage) stopAtError(id topic.PartitionID, at topic.Offset,
+	fail *apierror.Error) (bool, *apierror.Error) {
 	if len(p.answer.Records) > 0 {
 		return p.stop(id, at), nil
 	}
 	return false, fail
 }
 
-// stop says where the next page begins.
+// stop notes where the next page begins. It always returns true, for "the page is full".
 func (p *deadLetterPage) stop(id topic.PartitionID, at topic.Offset) bool {
 	p.answer.More = true
 	p.answer.ID = uint64(id)

@@ -16,7 +16,7 @@ func SettleDeadRecords(c *session.Caller, auth cluster.AuthVersion, m *protocol.
 	*apierror.Error) {
 	name := topic.Name(m.Group)
 
-	// This node must know which queues count the group.
+	// The rights depend on which queues keep records for the group, so this node needs the latest state.
 	if fail := c.After(protocol.AfterLinearizable); fail != nil {
 		return nil, fail.WithOutcome(protocol.OutcomeRejected)
 	}
@@ -28,6 +28,7 @@ func SettleDeadRecords(c *session.Caller, auth cluster.AuthVersion, m *protocol.
 	case len(m.Items) == 0:
 		return nil, apierror.Invalid("the request names no dead records")
 	}
+
 	var cmd []byte
 	switch m.Op {
 	case protocol.DeadReplay:
@@ -36,7 +37,7 @@ func SettleDeadRecords(c *session.Caller, auth cluster.AuthVersion, m *protocol.
 	case protocol.DeadPurge:
 		spans, deadLetters := spansOf(m.Items)
 		purge := state.PurgeDead{Group: name, ID: g.ID, Items: spans, By: string(c.Peer.Principal)}
-		if deadLetters { // they are deleted from a topic
+		if deadLetters { // Purging deletes them from the dead-letter topic, which needs a right on that topic.
 			if fail := c.Require(session.Managing, g.Spec.DeadLetterTopic()); fail != nil {
 				return nil, fail
 			}
@@ -46,9 +47,11 @@ func SettleDeadRecords(c *session.Caller, auth cluster.AuthVersion, m *protocol.
 	default:
 		return nil, apierror.Invalid("unknown operation %d for dead records; 1 replays them, 2 purges them", m.Op)
 	}
+
 	if fail := maySettleDead(c, g, m); fail != nil {
 		return nil, fail
 	}
+
 	r, index, fail := c.Do(auth, cmd)
 	if fail != nil {
 		return nil, fail

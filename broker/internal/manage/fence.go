@@ -11,8 +11,9 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// AddFence takes the fence of this cluster from any client: its signature is the authority. It keeps one for an
-// ancestor only if the signer brings it, because every client knows the earlier ones.
+// AddFence accepts a fence against this cluster from any client, because the admin's signature authorises it. A fence
+// against an ancestor of this cluster is accepted only from its signer, because every client knows the earlier ones and
+// could present them again.
 func AddFence(c *session.Caller, auth cluster.AuthVersion, m *protocol.Fence) (protocol.Message, *apierror.Error) {
 	cmd, fail := checkFence(c.Node, m)
 	if fail != nil {
@@ -26,13 +27,13 @@ func AddFence(c *session.Caller, auth cluster.AuthVersion, m *protocol.Fence) (p
 
 // AddFenceOfNode is AddFence for a node of the cluster that replaces this one.
 func AddFenceOfNode(ctx context.Context, n *session.Node, node string, m *protocol.Fence) protocol.Message {
-	j := n.Authority.Version()
+	auth := n.Authority.Version()
 	cmd, fail := checkFence(n, m)
 	if fail != nil {
 		return fail.Message()
 	}
 
-	r, index, err := n.Replica.SubmitUnlessRefused(ctx, j, state.Encode(cmd))
+	r, index, err := n.Replica.SubmitUnlessRefused(ctx, auth, state.Encode(cmd))
 	if err != nil {
 		return apierror.From(n.Logger, err).Message()
 	}

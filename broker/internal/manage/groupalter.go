@@ -15,9 +15,10 @@ import (
 )
 
 // AlterGroup changes settings of a group. They apply to its members immediately.
-func AlterGroup(c *session.Caller, auth cluster.AuthVersion, m *protocol.GroupAlter) (protocol.Message, *apierror.Error) {
+func AlterGroup(c *session.Caller, auth cluster.AuthVersion,
+	m *protocol.GroupAlter) (protocol.Message, *apierror.Error) {
 	name := topic.Name(m.Name)
-	slices.SortFunc(m.Spec.Filters, protocol.CompareFilters)
+	slices.SortFunc(m.Spec.Filters, protocol.CompareFilters) // The order of filters must not make settings differ.
 	reset, err := setting.Group.CheckChange(&m.Spec, m.Reset, c.Node.Replica.View().ClusterVersion())
 	if err != nil {
 		return nil, apierror.Invalid("%v", err)
@@ -34,7 +35,9 @@ func AlterGroup(c *session.Caller, auth cluster.AuthVersion, m *protocol.GroupAl
 		return nil, fail
 	}
 
-	next, err := setting.Group.Alter(&g.Spec, &m.Spec, reset, format.Latest) // before a topic is created
+	// Compute the new settings here, although the state machine does it again. The rights depend on them, and an invalid
+	// change must fail before a dead-letter topic is created.
+	next, err := setting.Group.Alter(&g.Spec, &m.Spec, reset, format.Latest)
 	if err != nil {
 		return nil, apierror.Invalid("%v", err)
 	}
@@ -42,7 +45,8 @@ func AlterGroup(c *session.Caller, auth cluster.AuthVersion, m *protocol.GroupAl
 		return nil, fail
 	}
 
-	if m.Spec.DeadLetter != "" || !slices.Equal(next.Topics, g.Spec.Topics) { // new topics bring other dead letters
+	// New topics send other records to the dead-letter topic, so they too need the right to publish there.
+	if m.Spec.DeadLetter != "" || !slices.Equal(next.Topics, g.Spec.Topics) {
 		if fail := ensureDeadLetterTopic(c, auth, next.DeadLetterTopic()); fail != nil {
 			return nil, fail
 		}

@@ -13,7 +13,8 @@ import (
 )
 
 // ResetGroup moves a group to another position, or returns what such a move would change.
-func ResetGroup(c *session.Caller, auth cluster.AuthVersion, m *protocol.GroupReset) (protocol.Message, *apierror.Error) {
+func ResetGroup(c *session.Caller, auth cluster.AuthVersion,
+	m *protocol.GroupReset) (protocol.Message, *apierror.Error) {
 	name := topic.Name(m.Name)
 
 	// This node must know the latest records, and which topics are queues.
@@ -29,6 +30,7 @@ func ResetGroup(c *session.Caller, auth cluster.AuthVersion, m *protocol.GroupRe
 	if !ok {
 		return nil, group.NotFound(name)
 	}
+
 	plan := &protocol.GroupPlan{Resets: g.Resets}
 	starts, fail := plannedMoves(c, view, &g.Spec, m, plan, func(p state.Partition) topic.Offset {
 		cur, _ := view.Cursor(g.ID, p.ID)
@@ -37,19 +39,23 @@ func ResetGroup(c *session.Caller, auth cluster.AuthVersion, m *protocol.GroupRe
 	if fail != nil || m.Dry {
 		return plan, fail
 	}
+
+	// The id and the reset count make the command fail if the group was replaced or reset meanwhile.
 	r, index, fail := c.Do(auth, state.Encode(&state.ResetGroup{Name: name, ID: g.ID, Resets: m.Resets,
 		Starts: starts, By: string(c.Peer.Principal)}))
 	if fail != nil {
 		return nil, fail
 	}
+
 	c.Node.Logger.Info("group reset", "group", name, "by", c.Peer.Principal)
 	plan.Applied = index
 	plan.Resets = r.Resets
 	return plan, nil
 }
 
-// plannedMoves adds the new position of each selected partition to the plan. It omits topics that the client may not
-// see. from returns the old position.
+// plannedMoves computes the new position of each partition that the request selects. It adds the moves to the plan for
+// the client, and returns the positions for the command. It omits topics that the client may not see. from returns the
+// old position in a partition.
 func plannedMoves(c *session.Caller, view *state.View, spec *state.GroupSpec, m *protocol.GroupReset,
 	plan *protocol.GroupPlan, from func(state.Partition) topic.Offset) (starts []state.Position, fail *apierror.Error) {
 	subject := c.Subject()
@@ -72,6 +78,8 @@ func plannedMoves(c *session.Caller, view *state.View, spec *state.GroupSpec, m 
 	found := c.Starts(m.Start, m.Value, slices.Values(ids))
 	for _, id := range ids {
 		part, _ := view.Partition(id)
+
+		// A queue deletes the records that its groups have passed, so a reset needs a right on the queue.
 		if fail := c.RequireOnQueue(part.Topic, topic.Name(m.Name)); fail != nil {
 			return nil, fail
 		}
@@ -82,9 +90,9 @@ func plannedMoves(c *session.Caller, view *state.View, spec *state.GroupSpec, m 
 		}
 
 		starts = append(starts, state.Position{Partition: id, Offset: to})
-		by := int64(to - from(part))
+		distance := int64(to - from(part))
 		plan.Moves = append(plan.Moves, protocol.GroupMove{Topic: string(part.Topic), Partition: part.Index,
-			From: int64(from(part)), To: int64(to), End: int64(part.Next), Again: max(-by, 0), Skipped: max(by, 0)})
+			From: int64(from(part)), To: int64(to), End: int64(part.Next), Again: max(-distance, 0), Skipped: max(distance, 0)})
 	}
 
 	switch {

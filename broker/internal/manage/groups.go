@@ -19,10 +19,14 @@ import (
 )
 
 // CreateGroup creates a group. It succeeds if the group exists with the same settings.
-func CreateGroup(c *session.Caller, auth cluster.AuthVersion, m *protocol.GroupCreate) (protocol.Message, *apierror.Error) {
+func CreateGroup(c *session.Caller, auth cluster.AuthVersion,
+	m *protocol.GroupCreate) (protocol.Message, *apierror.Error) {
 	name := topic.Name(m.Name)
-	slices.SortFunc(m.Spec.Filters, protocol.CompareFilters)
-	complete := m.Spec // the state machine fills in the defaults of the cluster version
+	slices.SortFunc(m.Spec.Filters, protocol.CompareFilters) // The order of filters must not make settings differ.
+
+	// Check a copy with the defaults filled in. The command keeps the settings as given, because the state machine fills
+	// in the defaults of the cluster's version.
+	complete := m.Spec
 	if err := setting.Group.Complete(&complete, format.Latest); err != nil {
 		return nil, apierror.Invalid("%v", err)
 	}
@@ -95,8 +99,11 @@ func startPositions(c *session.Caller, cmd *state.CreateGroup, m *protocol.Group
 	matched := 0
 	starts := c.Starts(m.Start, m.Value, slices.Values(group.Partitions(view, &state.Group{Spec: cmd.Spec})))
 	view.TopicsOf(&cmd.Spec, func(t *state.Topic) bool {
-		known := session.MayUse(c.Subject(), t.Name) // otherwise an error would reveal that the topic exists
-		if known {
+		// Topics that the caller may not see get positions too. But they are not counted and their errors are ignored,
+		// because an error would reveal that they exist. The exception is a bucket that does not answer, where another try
+		// finds the right position.
+		visible := session.MayUse(c.Subject(), t.Name)
+		if visible {
 			matched += len(t.Partitions)
 		} else if m.Start == protocol.StartOffset {
 			return true
@@ -104,12 +111,12 @@ func startPositions(c *session.Caller, cmd *state.CreateGroup, m *protocol.Group
 
 		for _, id := range t.Partitions {
 			p, _ := view.Partition(id)
-			at, wrong := starts.Of(p)
-			if wrong != nil && (known || wrong == apierror.ErrPending) {
-				fail = wrong
+			at, startFail := starts.Of(p)
+			if startFail != nil && (visible || startFail == apierror.ErrPending) {
+				fail = startFail
 				return false
 			}
-			if wrong == nil && at > 0 {
+			if startFail == nil && at > 0 { // A partition without a position starts at its first record.
 				cmd.Starts = append(cmd.Starts, state.Position{Partition: id, Offset: at})
 			}
 		}
@@ -135,7 +142,7 @@ func tooManyPositions() *apierror.Error {
 			"record, and then reset one topic at a time", state.PositionsMax)).WithLimit("group_partitions")
 }
 
-// GetGroup shows a group, its positions, and the records that are on their way.
+// GetGroup shows a group, its positions, and its leased, retried and scheduled records.
 func GetGroup(c *session.Caller, q *protocol.GroupGet) (protocol.Message, *apierror.Error) {
 	m, fail := measureGroup(c, topic.Name(q.Name))
 	view := c.Node.Replica.View()
@@ -171,7 +178,7 @@ func measureGroup(c *session.Caller, name topic.Name) (protocol.Message, *apierr
 }
 
 // countDead counts the parked records of a group and its dead letters, without reading them. Other groups may share the
-// dead-letter topic, so it counts at most as many letters as the group has written and not settled.
+// dead-letter topic, so it counts at most as many dead letters as the group has written and not settled.
 func countDead(c *session.Caller, view *state.View, g *state.Group, list []protocol.GroupPosition) uint64 {
 	var parked, died, pending, settled uint64
 	for _, p := range list {
@@ -189,15 +196,17 @@ func countDead(c *session.Caller, view *state.View, g *state.Group, list []proto
 			settled += uint64(cur.AckFloor) + cur.SettledCount() - min(cur.Lost, uint64(cur.AckFloor))
 		}
 	}
-	return parked + min(pending, died-min(died, parked+settled))
+
+	ownUnsettled := died - min(died, parked+settled)
+	return parked + min(pending, ownUnsettled)
 }
 
-// measuringMax is the time after which a page of groups with their lag ends. Each group may have many partitions.
+// measuringMax limits the time for one page of groups with their lag. Each group may have many partitions.
 const measuringMax = time.Second
 
 // ListGroups lists the groups that the client may describe, a page at a time.
 func ListGroups(c *session.Caller, m *protocol.GroupList) (protocol.Message, *apierror.Error) {
-	most := pageOf(m.Max, pageEntriesMax)
+	limit := pageOf(m.Max, pageEntriesMax)
 	answer := &protocol.ConsumerGroups{}
 	subject := c.Subject()
 	view := c.Node.Replica.View()
@@ -207,14 +216,18 @@ func ListGroups(c *session.Caller, m *protocol.GroupList) (protocol.Message, *ap
 		if !session.DescribingGroup.Decide(subject, name).Allow {
 			continue
 		}
-		if len(answer.Groups) == most || m.Lag && len(answer.Groups) > 0 && time.Since(began) > measuringMax {
+
+		// A page has at least one group, so that the client always advances.
+		outOfTime := m.Lag && len(answer.Groups) > 0 && time.Since(began) > measuringMax
+		if len(answer.Groups) == limit || outOfTime {
 			answer.More = true
 			break
 		}
 
 		if !m.Lag {
 			answer.Groups = append(answer.Groups, g.info(subject, view))
-		} else if one, fail := measureGroup(c, name); fail == nil { // else it was just deleted
+		} else if one, fail := measureGroup(c, name); fail == nil { // It fails if the group was just deleted.
+			// A list has only the totals of each group.
 			info := one.(*protocol.ConsumerGroup).Info
 			info.Positions = nil
 			info.Members.List = nil
@@ -228,9 +241,11 @@ func ListGroups(c *session.Caller, m *protocol.GroupList) (protocol.Message, *ap
 }
 
 // PauseGroup stops or resumes deliveries.
-func PauseGroup(c *session.Caller, auth cluster.AuthVersion, m *protocol.GroupPause) (protocol.Message, *apierror.Error) {
+func PauseGroup(c *session.Caller, auth cluster.AuthVersion,
+	m *protocol.GroupPause) (protocol.Message, *apierror.Error) {
 	name := topic.Name(m.Name)
-	_, index, fail := c.Do(auth, state.Encode(&state.PauseGroup{Name: name, Paused: m.Paused, By: string(c.Peer.Principal)}))
+	cmd := &state.PauseGroup{Name: name, Paused: m.Paused, By: string(c.Peer.Principal)}
+	_, index, fail := c.Do(auth, state.Encode(cmd))
 	if fail != nil {
 		return nil, fail
 	}
@@ -238,7 +253,8 @@ func PauseGroup(c *session.Caller, auth cluster.AuthVersion, m *protocol.GroupPa
 }
 
 // DeleteGroup removes a group. A Kafka group must have no members.
-func DeleteGroup(c *session.Caller, auth cluster.AuthVersion, m *protocol.GroupDelete) (protocol.Message, *apierror.Error) {
+func DeleteGroup(c *session.Caller, auth cluster.AuthVersion,
+	m *protocol.GroupDelete) (protocol.Message, *apierror.Error) {
 	name := topic.Name(m.Name)
 	if fail := mayRemoveGroup(c, name); fail != nil {
 		return nil, fail
@@ -248,10 +264,12 @@ func DeleteGroup(c *session.Caller, auth cluster.AuthVersion, m *protocol.GroupD
 	if _, ok := c.Node.Replica.View().KafkaGroup(name); ok {
 		cmd = state.Encode(&state.DeleteKafkaGroup{Group: name, By: string(c.Peer.Principal)})
 	}
+
 	_, index, fail := c.Do(auth, cmd)
 	if fail != nil {
 		return nil, fail
 	}
+
 	c.Node.Logger.Info("group deleted", "group", name, "by", c.Peer.Principal)
 	return &protocol.OK{Applied: index}, nil
 }
@@ -286,6 +304,7 @@ func groupAnswer(c *session.Caller, index uint64, created bool, name topic.Name)
 		return len(a.Info.Positions) < state.PositionsMax
 	})
 
+	// The loop stops only between topics, so the last one may have exceeded the limit.
 	a.Info.Positions = a.Info.Positions[:min(len(a.Info.Positions), state.PositionsMax)]
 	return a, nil
 }
@@ -299,7 +318,10 @@ func groupInfo(g *state.Group) protocol.GroupInfo {
 func measureLag(n *session.Node, view *state.View, list []protocol.GroupPosition,
 	measure func(topic.PartitionID) group.Lag) *protocol.GroupLag {
 	sum := &protocol.GroupLag{}
-	for _, i := range rand.Perm(len(list)) { // so that busy partitions cannot use up the reads of every answer
+
+	// One answer may read only a limited amount. A random order keeps the same busy partitions from using it up every
+	// time.
+	for _, i := range rand.Perm(len(list)) {
 		p := &list[i]
 		if t, ok := view.Topic(topic.Name(p.Topic)); ok && int(p.Partition) < len(t.Partitions) {
 			lag := measure(t.Partitions[p.Partition])

@@ -12,10 +12,13 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// addWork adds the retries and the scheduled records of a group, for the topics that the caller may see. It removes the
-// leases in other topics.
+// addWork adds the retries and the scheduled records of a group to info, for the topics that the caller may see. It
+// also removes the leases in other topics from info.
 func addWork(c *session.Caller, view *state.View, g *state.Group, info *protocol.GroupInfo) {
 	subject := c.Subject()
+
+	// A retry that a member is working on must not be listed as waiting too. Its lease has the number of the current
+	// attempt, while the state has that of the previous one.
 	held := map[protocol.GroupRecord]bool{}
 	info.Members.Work = slices.DeleteFunc(info.Members.Work, func(w protocol.GroupWork) bool {
 		w.Attempt--
@@ -24,24 +27,26 @@ func addWork(c *session.Caller, view *state.View, g *state.Group, info *protocol
 	})
 
 	consumed := map[topic.PartitionID]bool{}
-	listed := uint64(0)
+	listable := uint64(0)
 	view.TopicsOf(&g.Spec, func(t *state.Topic) bool {
 		if !session.MayUse(subject, t.Name) {
 			return true
 		}
 
-		reasons := subject.DecideGroup(g.Name).Allow && subject.Decide(policy.Consume, t.Name).Allow // they may quote records
+		// Reasons may quote records, so only a consumer sees them, and the list of scheduled records. Others get counts.
+		mayConsume := subject.DecideGroup(g.Name).Allow && subject.Decide(policy.Consume, t.Name).Allow
 		for i, id := range t.Partitions {
 			info.Scheduled.Count += view.ScheduledFor(id)
-			if reasons {
-				consumed[id], listed = true, listed+view.ScheduledFor(id)
+			if mayConsume {
+				consumed[id] = true
+				listable += view.ScheduledFor(id)
 			}
 
 			cur, _ := view.Cursor(g.ID, id)
 			for at, a := range cur.Attempts() {
 				r := protocol.GroupRetry{Due: codec.TimeOf(a.DueMs), GroupRecord: protocol.GroupRecord{Topic: string(t.Name),
 					Partition: uint32(i), Offset: int64(at), Attempt: a.Count}}
-				if reasons {
+				if mayConsume {
 					r.Reason = a.Reason
 				}
 				if !held[r.GroupRecord] {
@@ -53,8 +58,9 @@ func addWork(c *session.Caller, view *state.View, g *state.Group, info *protocol
 		return true
 	})
 
+	// The schedule has the records of all topics, so stop as soon as all of this group's are found.
 	for s := range view.ScheduleByTime() {
-		if uint64(len(info.Scheduled.List)) == min(listed, protocol.GroupRecordsMax) {
+		if uint64(len(info.Scheduled.List)) == min(listable, protocol.GroupRecordsMax) {
 			break
 		}
 		if consumed[s.Target] {

@@ -32,6 +32,7 @@ func allGroups(view *state.View, from string) iter.Seq2[topic.Name, anyGroup] {
 		next, stop := iter.Pull(view.KafkaGroups(from))
 		defer stop()
 
+		// Merge the two sorted sequences.
 		k, _ := next()
 		more := true
 		for g := range view.Groups(from) {
@@ -58,13 +59,13 @@ func (g anyGroup) info(subject *policy.Subject, view *state.View) protocol.Group
 		GroupSpec: protocol.GroupSpec{Topics: committedTopics(subject, view, g.kafka, kafkaTopicsShown)}}
 }
 
-// committedTopics returns up to most topics in which a group has offsets that the subject may see.
-func committedTopics(subject *policy.Subject, view *state.View, g *state.KafkaGroup, most int) (names []string) {
+// committedTopics returns the topics in which a group has offsets that the subject may see, up to the limit.
+func committedTopics(subject *policy.Subject, view *state.View, g *state.KafkaGroup, limit int) (names []string) {
 	for p := range kafkasession.VisibleOffsets(subject, view, g) {
 		if i, found := slices.BinarySearch(names, string(p.Topic)); !found {
 			names = slices.Insert(names, i, string(p.Topic))
 		}
-		if len(names) == most {
+		if len(names) == limit {
 			break
 		}
 	}
@@ -100,14 +101,15 @@ func kafkaGroupAnswer(c *session.Caller, view *state.View, g *state.KafkaGroup) 
 	return a
 }
 
-// resetKafkaGroup commits offsets in the topic that m names, or else in the topics that have some. The group must have
-// no members, because they keep their positions in memory.
+// resetKafkaGroup commits offsets in the topic that m names, or else in all topics in which the group has offsets. The
+// group must have no members, because they keep their positions in memory.
 func resetKafkaGroup(c *session.Caller, auth cluster.AuthVersion, g *state.KafkaGroup,
 	m *protocol.GroupReset) (protocol.Message, *apierror.Error) {
 	view := c.Node.Replica.View()
 	plan := &protocol.GroupPlan{Kafka: true}
 	spec := &state.GroupSpec{Topics: []string{m.Topic}}
 	if _, err := topic.ParseName(m.Topic); err != nil {
+		// One more than the limit makes plannedMoves refuse, instead of resetting only some topics.
 		spec.Topics = committedTopics(c.Subject(), view, g, state.PositionsMax+1)
 	}
 

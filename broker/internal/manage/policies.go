@@ -22,7 +22,8 @@ func GetPolicy(c *session.Caller, _ *protocol.PolicyGet) (protocol.Message, *api
 
 // ApplyPolicy replaces the policy. It compiles the document and runs its tests first, so an invalid one is never
 // proposed.
-func ApplyPolicy(c *session.Caller, auth cluster.AuthVersion, m *protocol.PolicyApply) (protocol.Message, *apierror.Error) {
+func ApplyPolicy(c *session.Caller, auth cluster.AuthVersion,
+	m *protocol.PolicyApply) (protocol.Message, *apierror.Error) {
 	if fail := checkPolicyChange(c, m); fail != nil {
 		return nil, fail
 	}
@@ -32,13 +33,14 @@ func ApplyPolicy(c *session.Caller, auth cluster.AuthVersion, m *protocol.Policy
 	if fail != nil {
 		return nil, fail
 	}
+
 	c.Node.Logger.Info("policy applied", "version", r.PolicyVersion, "by", c.Peer.Principal, "forced", m.Force)
 	c.Node.Authority.Sync()
 	return &protocol.Policy{Applied: index, Version: r.PolicyVersion, ChangedBy: string(c.Peer.Principal),
 		Document: string(m.Document)}, nil
 }
 
-// checkPolicyChange says why a document cannot replace the policy.
+// checkPolicyChange fails if a document is invalid, does not suit the cluster, or would lock the caller out.
 func checkPolicyChange(c *session.Caller, m *protocol.PolicyApply) *apierror.Error {
 	next, fail := checkPolicy(m.Document, m.Expect+1)
 	if fail != nil {

@@ -14,11 +14,12 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// attachmentsShown is how many groups the description of a queue lists, and how many queues that of a group.
+// attachmentsShown limits the groups in the description of a queue, and the queues in the description of a group.
 const attachmentsShown = 250
 
 // DetachGroup makes a queue stop keeping records for a group.
-func DetachGroup(c *session.Caller, auth cluster.AuthVersion, m *protocol.TopicDetach) (protocol.Message, *apierror.Error) {
+func DetachGroup(c *session.Caller, auth cluster.AuthVersion,
+	m *protocol.TopicDetach) (protocol.Message, *apierror.Error) {
 	if fail := c.After(protocol.AfterLinearizable); fail != nil {
 		return nil, fail.WithOutcome(protocol.OutcomeRejected)
 	}
@@ -67,7 +68,8 @@ func alterCommand(c *session.Caller, cmd *state.AlterGroup, next, before *state.
 	return state.Encode(cmd), refuseHiddenQueues(c, next, before)
 }
 
-// refuseHiddenQueues anticipates a refusal of cluster version 1, whose text would tell a stranger the name of a queue.
+// refuseHiddenQueues refuses a group that the state machine of cluster version 1 would refuse with the name of a queue
+// that the caller may not see. Its own error names no queue.
 func refuseHiddenQueues(c *session.Caller, next, before *state.GroupSpec) *apierror.Error {
 	if len(next.Filters) == 0 {
 		return nil
@@ -85,7 +87,7 @@ func refuseHiddenQueues(c *session.Caller, next, before *state.GroupSpec) *apier
 	return nil
 }
 
-// requireOnQueues checks the caller's right on each queue that counts a group, if affects selects it.
+// requireOnQueues checks the caller's right on each queue that keeps records for a group, if affects selects it.
 func requireOnQueues(c *session.Caller, group topic.Name, affects func(queue topic.Name) bool) *apierror.Error {
 	for _, queue := range c.Node.Replica.View().CountingQueues(group) {
 		if !affects(queue.Name) {
@@ -99,13 +101,15 @@ func requireOnQueues(c *session.Caller, group topic.Name, affects func(queue top
 	return nil
 }
 
-// mayRemoveGroup checks the rights on the queues that would delete what only this group still needs.
+// mayRemoveGroup checks the caller's rights on the queues of a group. Without the group, they would delete the records
+// that only it still needs.
 func mayRemoveGroup(c *session.Caller, name topic.Name) *apierror.Error {
 	if fail := c.After(protocol.AfterLinearizable); fail != nil {
 		return fail.WithOutcome(protocol.OutcomeRejected)
 	}
 
-	// Without attachments a stranger's group counts, too. Its creator must be able to take it away.
+	// Before attachments, a queue keeps records even for a group whose creator has no right on the queue. That creator
+	// must be able to remove the group.
 	view := c.Node.Replica.View()
 	creator, _ := view.GroupCreator(name)
 	if !view.HasAttachments() && creator == string(c.Peer.Principal) {
@@ -115,8 +119,8 @@ func mayRemoveGroup(c *session.Caller, name topic.Name) *apierror.Error {
 	return requireOnQueues(c, name, func(topic.Name) bool { return true })
 }
 
-// mayAlterGroup checks the rights on the queues of which a change gives up records. The dead-letter topic decides
-// how long the originals of dead letters are kept. Filters need no check, because they never change.
+// mayAlterGroup checks the caller's rights on the queues that could delete records because of a change. The dead-letter
+// topic decides how long the originals of dead letters are kept. Filters need no check, because they never change.
 func mayAlterGroup(c *session.Caller, g *state.Group, next *state.GroupSpec) *apierror.Error {
 	movesDeadLetters := g.Spec.DeadLetter != next.DeadLetter
 
@@ -126,8 +130,9 @@ func mayAlterGroup(c *session.Caller, g *state.Group, next *state.GroupSpec) *ap
 	})
 }
 
-// mayDeleteLetters checks the rights on the queues that keep dead records for as long as a topic has their letters.
-func mayDeleteLetters(c *session.Caller, name topic.Name) *apierror.Error {
+// mayDeleteDeadLetters checks the caller's rights before a topic is purged or deleted. If it is a dead-letter topic,
+// queues keep the originals of its dead letters, and would delete them too.
+func mayDeleteDeadLetters(c *session.Caller, name topic.Name) *apierror.Error {
 	view := c.Node.Replica.View()
 
 	for g := range view.Groups("") {
@@ -152,15 +157,15 @@ func mayDeleteLetters(c *session.Caller, name topic.Name) *apierror.Error {
 func maySettleDead(c *session.Caller, g *state.Group, m *protocol.DeadSettle) *apierror.Error {
 	view := c.Node.Replica.View()
 	purged := map[topic.Name]bool{}
-	settlesLetters := false
+	settlesDeadLetters := false
 
 	for _, item := range m.Items {
 		p, _ := view.Partition(topic.PartitionID(item.ID))
 		purged[p.Topic] = m.Op == protocol.DeadPurge
-		settlesLetters = settlesLetters || item.DeadLetterID != 0
+		settlesDeadLetters = settlesDeadLetters || item.DeadLetterID != 0
 	}
 
-	return requireOnQueues(c, g.Name, func(queue topic.Name) bool { return settlesLetters || purged[queue] })
+	return requireOnQueues(c, g.Name, func(queue topic.Name) bool { return settlesDeadLetters || purged[queue] })
 }
 
 // unattachedQueues names the queues that a group matches without being attached, as far as the subject may know them.
@@ -189,6 +194,8 @@ func describeQueue(c *session.Caller, info *protocol.TopicInfo) {
 
 	queue := view.Queue(t)
 	groups := queue.Groups()
+
+	// The groups that make the queue keep the most records come first, because the list may be cut off.
 	slices.SortStableFunc(groups, func(a, b protocol.AttachedGroup) int {
 		return cmp.Compare(b.Pending+b.Dead, a.Pending+a.Dead)
 	})
@@ -210,7 +217,8 @@ func describeQueue(c *session.Caller, info *protocol.TopicInfo) {
 	info.Kept = whyKept(view, queue, groups, mayKnow)
 }
 
-// whyKept explains why a queue keeps records.
+// whyKept explains why a queue keeps records. Each reason begins with how many records it applies to. Only the group
+// with the most is named, and only if mayKnow allows it.
 func whyKept(view *state.View, queue *state.Queue, groups []protocol.AttachedGroup,
 	mayKnow func(group string) bool) (reasons []string) {
 	switch {

@@ -12,7 +12,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// Revoke adds or removes an entry of the revocation list.
+// Revoke adds or removes an entry of the revocation list. Before it adds one, it asks all nodes for the effect. Unless
+// it is forced, it refuses an entry that would lock out the caller or leave the cluster without a majority.
 func Revoke(c *session.Caller, auth cluster.AuthVersion, m *protocol.Revoke) (protocol.Message, *apierror.Error) {
 	entry, err := state.RevocationOf(&m.Entry)
 	sinceMs := max(m.Since.UnixMilli(), 0)
@@ -28,6 +29,7 @@ func Revoke(c *session.Caller, auth cluster.AuthVersion, m *protocol.Revoke) (pr
 		return nil, apierror.Invalid("since must be in the past, and needs descendants")
 	}
 
+	// Removing an entry cannot lock anybody out.
 	if m.Remove {
 		index, fail := changeRevocations(c, auth, m, entry, 0)
 		if fail != nil {
@@ -45,7 +47,12 @@ func Revoke(c *session.Caller, auth cluster.AuthVersion, m *protocol.Revoke) (pr
 	question := &protocol.PeerSeen{Entry: m.Entry, Descendants: m.Descendants, Since: m.Since}
 	answer, next := c.Node.Seen(c.Context(), question)
 	answer.CutsCaller = c.Node.Authority.CutsOff(question, &c.Peer)
-	for (answer.CutsCaller || !leavesMajority(voters, answer)) && next() { // a node that hangs must not delay it
+
+	// Collect answers only until the revocation is known to be safe, so that a node that hangs does not delay it.
+	for answer.CutsCaller || !leavesMajority(voters, answer) {
+		if !next() {
+			break
+		}
 	}
 
 	var fail *apierror.Error
@@ -56,6 +63,7 @@ func Revoke(c *session.Caller, auth cluster.AuthVersion, m *protocol.Revoke) (pr
 		answer.Applied, fail = changeRevocations(c, auth, m, entry, sinceMs)
 	}
 
+	// The revocation is decided. Now wait for the remaining nodes, to complete the answer.
 	for next() {
 	}
 
@@ -65,7 +73,7 @@ func Revoke(c *session.Caller, auth cluster.AuthVersion, m *protocol.Revoke) (pr
 	return withDescendants(answer, before, c.Node.Replica.View(), &entry, sinceMs), nil
 }
 
-// changeRevocations takes a request through the log, and puts the new list in force on this node.
+// changeRevocations commits the change that m asks for, and puts the new list in force on this node.
 func changeRevocations(c *session.Caller, auth cluster.AuthVersion, m *protocol.Revoke, entry state.Revocation,
 	sinceMs int64) (index uint64, fail *apierror.Error) {
 	entry.AtMs = time.Now().UnixMilli()
@@ -125,7 +133,8 @@ func checkLockout(c *session.Caller, voters []string, effect *protocol.Revoked) 
 	return apierror.Rejected(protocol.CodeLockout, text+"; nothing was revoked; use force to do it nevertheless")
 }
 
-// withDescendants lists what descends from an entry. The tokens are those from before it was revoked.
+// withDescendants adds the certificates and tokens that descend from an entry to the answer, as far as they fit. It
+// takes the tokens from the view before the revocation, because the revocation may have ended them.
 func withDescendants(a *protocol.Revoked, before, after *state.View, r *state.Revocation,
 	sinceMs int64) *protocol.Revoked {
 	lineages, _ := after.Descendants(r, sinceMs)
@@ -162,7 +171,7 @@ func (p *pageSize) full() bool { return p.entries >= pageEntriesMax || p.bytes >
 func (p *pageSize) add(texts ...string) (fits bool) {
 	fits = !p.full()
 	p.entries++
-	p.bytes += 256
+	p.bytes += 256 // an estimate for the fields of fixed size
 	for _, text := range texts {
 		p.bytes += len(text)
 	}

@@ -19,21 +19,21 @@ func ListScheduled(c *session.Caller, m *protocol.ScheduleList) (protocol.Messag
 		}
 	}
 
-	most := pageOf(m.Max, pageEntriesMax)
+	limit := pageOf(m.Max, pageEntriesMax)
 	answer := &protocol.Schedules{}
 	bytes := 0
 	view := c.Node.Replica.View()
-	for s := range view.Schedule(topic.Offset(min(m.From, 1<<62))) {
+	for s := range view.Schedule(topic.Offset(min(m.From, 1<<62))) { // The bound keeps the offset positive.
 		if !m.All && s.By != string(c.Peer.Principal) {
 			continue
 		}
-		if len(answer.Records) == most || bytes > pageBytesMax {
+		if len(answer.Records) == limit || bytes > pageBytesMax {
 			answer.More = true
 			break
 		}
 
 		target, _ := view.Partition(s.Target)
-		bytes += 128 + len(target.Topic) + len(s.By) + len(s.Postponed)
+		bytes += 128 + len(target.Topic) + len(s.By) + len(s.Postponed) // An estimate, so that the page fits a frame.
 		answer.Records = append(answer.Records, protocol.ScheduledRecord{ID: uint64(s.ID), Topic: string(target.Topic),
 			Partition: target.Index,
 			Due:       codec.TimeOf(s.DueMs), Created: codec.TimeOf(s.CreatedMs),
@@ -48,12 +48,14 @@ func CancelScheduled(c *session.Caller, auth cluster.AuthVersion, m *protocol.Sc
 	*apierror.Error) {
 	cmd := state.CancelScheduled{ID: topic.Offset(min(m.ID, 1<<62)), By: string(c.Peer.Principal)}
 	if c.Subject().Has(policy.Admin).Allow {
-		cmd.By, cmd.Admin = "", cmd.By
+		cmd.By, cmd.Admin = "", cmd.By // Without By, the command cancels a record of any publisher.
 	}
+
 	_, index, fail := c.Do(auth, state.Encode(&cmd))
 	if fail != nil {
 		return nil, fail
 	}
+
 	c.Node.Logger.Info("scheduled record removed", "id", m.ID, "by", c.Peer.Principal)
 	return &protocol.OK{Applied: index}, nil
 }

@@ -45,7 +45,7 @@ func NewSnapshots(c *session.Caller) *Snapshots {
 type openSnapshot struct {
 	token uint64
 	idle  *time.Timer
-	once  sync.Once // of end
+	once  sync.Once // makes Snapshots.end run only once
 
 	mu     sync.Mutex // held while a part is read and put in the outbox
 	export *storage.Export
@@ -56,6 +56,8 @@ type openSnapshot struct {
 // Open starts a new segment, and opens a snapshot of everything before it.
 func (s *Snapshots) Open(_ uint64, m *protocol.SnapshotOpen) (protocol.Message, *apierror.Error) {
 	c := s.caller
+
+	// Without recipients in the request, the snapshot is encrypted for those of the archive, if there are any.
 	recipients, err := archive.ParseRecipients(m.Recipients)
 	if len(m.Recipients) == 0 {
 		recipients = c.Node.Replica.ArchiveRecipients()
@@ -63,6 +65,7 @@ func (s *Snapshots) Open(_ uint64, m *protocol.SnapshotOpen) (protocol.Message, 
 		return nil, apierror.Invalid("recipients: %v", err)
 	}
 
+	// Take one of the node's slots. Every failure below must free it; after success, end does that.
 	select {
 	case c.Node.Snapshots <- struct{}{}:
 	default:
@@ -82,6 +85,8 @@ func (s *Snapshots) Open(_ uint64, m *protocol.SnapshotOpen) (protocol.Message, 
 
 	head := export.Head()
 	snapshot := &openSnapshot{export: export.Export, stream: export}
+
+	// A backup must not silently lack records.
 	if export.TieredRecords > 0 && !m.WithoutTier {
 		err = apierror.Invalid("a snapshot would lack the tiered records that only the bucket has (%d); use the "+
 			"archive, or accept that with 'waxwing snapshot save --without-tier' (HTTPS: ?without_tier). A client "+
@@ -145,7 +150,7 @@ func (s *Snapshots) Read(id uint64, m *protocol.SnapshotRead) (protocol.Message,
 		s.end(snapshot, "it could not be read")
 		return nil, snapshotError(c, err)
 	case last != nil:
-		s.end(snapshot, "whole")
+		s.end(snapshot, "it was read completely")
 		return last, nil
 	}
 
@@ -153,15 +158,17 @@ func (s *Snapshots) Read(id uint64, m *protocol.SnapshotRead) (protocol.Message,
 }
 
 // send answers a SNAPSHOT_READ. It first waits for space in the outbox, and holds the snapshot's lock until the answer
-// is there. So parts are sent in order, and no faster than the client reads them. It returns the last part instead,
-// so that the snapshot has ended when the client has it.
+// is queued. So parts are sent in order, and no faster than the client reads them. It does not send the last part, but
+// returns it, so that Read can end the snapshot before the client has that part.
 func (s *openSnapshot) send(c *session.Caller, id uint64, m *protocol.SnapshotRead) (*protocol.SnapshotData, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
+	// The snapshot is not idle while this read waits.
 	s.idle.Stop()
 	defer s.idle.Reset(snapshotIdle)
 
+	// The stream cannot seek. A wrong request is answered here, because a returned error would end the snapshot.
 	if m.Offset != s.offset || m.Max == 0 {
 		c.Answer(id, nil,
 			apierror.Invalid("the next offset of the snapshot is %d, so %d bytes at offset %d cannot be read",
@@ -213,8 +220,8 @@ func (s *Snapshots) end(snapshot *openSnapshot, why string) {
 		snapshot.idle.Stop()
 		snapshot.export.Close()
 		<-c.Node.Snapshots
-		c.Node.Logger.Info("snapshot ended", "by", c.Peer.Principal, "index", snapshot.export.Head().Index, "sent_bytes", snapshot.offset,
-			"why", why)
+		c.Node.Logger.Info("snapshot ended", "by", c.Peer.Principal, "index", snapshot.export.Head().Index,
+			"sent_bytes", snapshot.offset, "why", why)
 	})
 }
 
@@ -235,7 +242,7 @@ func snapshotError(c *session.Caller, err error) *apierror.Error {
 	var outcome *cluster.OutcomeError
 	switch {
 	case errors.Is(err, storage.ErrCorrupt):
-		c.Node.Logger.Error("snapshot met damaged data", "error", err)
+		c.Node.Logger.Error("snapshot failed: stored data is damaged", "error", err)
 		return apierror.New(protocol.CodeCorrupt,
 			"stored data is damaged, so the snapshot is incomplete; the broker's log has the location")
 	case errors.Is(err, storage.ErrInstalled):

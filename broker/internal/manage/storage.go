@@ -20,18 +20,18 @@ func StorageStatus(c *session.Caller, m *protocol.StorageStatus) (protocol.Messa
 	answer := &protocol.Storage{Info: protocol.StorageInfo{Node: c.Node.ID, LogFirst: replica.First, LogLast: replica.Last,
 		Scrub: scrubInfo(log.ScrubStatus()), Free: space.Free, Total: space.Total, Guard: space.Guard,
 		Keys: c.Node.Replica.Keys()}}
-	most := pageOf(m.Max, pageEntriesMax)
+	limit := pageOf(m.Max, pageEntriesMax)
 	bytes := 0
 
 	for _, st := range log.Status() {
 		if st.First <= m.After {
 			continue
 		}
-		if len(answer.Info.Segments) == most || bytes > pageBytesMax {
+		if len(answer.Info.Segments) == limit || bytes > pageBytesMax {
 			answer.More = true
 			break
 		}
-		bytes += 384 + len(st.Dir) + len(st.Error) + 64*len(st.Files)
+		bytes += 384 + len(st.Dir) + len(st.Error) + 64*len(st.Files) // An estimate, so that the page fits a frame.
 		answer.Info.Segments = append(answer.Info.Segments, st.Info())
 	}
 
@@ -39,9 +39,9 @@ func StorageStatus(c *session.Caller, m *protocol.StorageStatus) (protocol.Messa
 }
 
 // pageOf returns the number of entries in a page. asked is the number in the request; 0 means the maximum.
-func pageOf(asked uint32, most int) int {
-	if asked == 0 || int64(asked) > int64(most) {
-		return most
+func pageOf(asked uint32, limit int) int {
+	if asked == 0 || int64(asked) > int64(limit) {
+		return limit
 	}
 	return int(asked)
 }
@@ -54,12 +54,12 @@ func SegmentExtents(c *session.Caller, m *protocol.StorageExtents) (protocol.Mes
 	}
 
 	answer := &protocol.Extents{}
-	most := pageOf(m.Max, extentEntriesMax)
+	limit := pageOf(m.Max, extentEntriesMax)
 	for e := range st.Extents.All() {
 		if uint64(e.Partition) < m.From {
 			continue
 		}
-		if len(answer.Extents) == most {
+		if len(answer.Extents) == limit {
 			answer.More = true
 			break
 		}
@@ -78,6 +78,7 @@ func VerifySegment(c *session.Caller, m *protocol.StorageVerify) (protocol.Messa
 			perSecond,
 			storage.ScrubBytesPerSecondMin)
 	}
+
 	st, err := c.Node.Store.VerifySegment(c.Context(), m.Segment, perSecond)
 	if err != nil {
 		return nil, storageError(c, err)
@@ -89,7 +90,7 @@ func VerifySegment(c *session.Caller, m *protocol.StorageVerify) (protocol.Messa
 func Scrub(c *session.Caller, m *protocol.StorageScrub) (protocol.Message, *apierror.Error) {
 	if m.Start {
 		c.Node.Store.Scrub()
-		c.Node.Logger.Info("scrub of all sealed segments asked for", "by", c.Peer.Principal)
+		c.Node.Logger.Info("scrub of all sealed segments requested", "by", c.Peer.Principal)
 	}
 	return &protocol.StorageScrubbed{Scrub: scrubInfo(c.Node.Store.ScrubStatus())}, nil
 }

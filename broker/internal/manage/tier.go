@@ -33,8 +33,8 @@ func GiveUpRecords(c *session.Caller, auth cluster.AuthVersion, m *protocol.Tier
 		&state.GiveUpRecords{Name: p.Topic, Partition: p.ID, Range: lost, By: string(c.Peer.Principal)}))
 }
 
-// tieredPartition returns the partition of a request, if its tier has the offsets. Retention may have deleted the first
-// of them since the administrator has looked.
+// tieredPartition returns the partition of a request, if the requested offsets are in the bucket. The range may begin
+// below the partition's first offset, because retention may have deleted records since the administrator has looked.
 func tieredPartition(c *session.Caller, m *protocol.TierGiveUp) (p state.Partition, _ *apierror.Error) {
 	name, err := topic.ParseName(m.Topic)
 	if err != nil {
@@ -53,7 +53,7 @@ func tieredPartition(c *session.Caller, m *protocol.TierGiveUp) (p state.Partiti
 	p, _ = view.Partition(t.Partitions[m.Partition])
 	switch {
 	case m.First < 0 || m.Last < m.First:
-		return p, apierror.Invalid("%d-%d is no range of offsets", m.First, m.Last)
+		return p, apierror.Invalid("%d-%d is not a range of offsets", m.First, m.Last)
 	case p.Tier == nil:
 		return p, apierror.Rejected(protocol.CodeOutOfRange, "this partition has no records in the bucket")
 	case m.Last < int64(p.Low) || m.Last >= int64(p.Tier.End):
@@ -73,7 +73,8 @@ func RemoveClusterObjects(c *session.Caller, auth cluster.AuthVersion, m *protoc
 
 	deleted, more, err := c.Node.Replica.RemoveClusterObjects(c.Context(), auth, m.Cluster, m.WithArchive)
 	if deleted > 0 {
-		// The audit log must show these deletions as done. The next request meets the error again.
+		// Report success despite an error, because the audit log must show these deletions as done. The next request runs
+		// into the error again.
 		return &protocol.TierRemoved{Objects: deleted, More: more || err != nil}, nil
 	}
 	if _, fromLeader := errors.AsType[*cluster.OutcomeError](err); fromLeader {
@@ -86,7 +87,8 @@ func RemoveClusterObjects(c *session.Caller, auth cluster.AuthVersion, m *protoc
 	return &protocol.TierRemoved{}, nil
 }
 
-// ResumeDeletions lets the cluster delete in its bucket again, after it has met objects of another one with its ID.
+// ResumeDeletions lets the cluster delete objects in its bucket again. It has stopped that when it found objects of
+// another cluster with the same ID.
 func ResumeDeletions(c *session.Caller, auth cluster.AuthVersion, _ *protocol.ArchiveResume) (protocol.Message,
 	*apierror.Error) {
 	if fail := c.After(protocol.AfterLinearizable); fail != nil {

@@ -40,7 +40,8 @@ func pendingToken(t *state.Token) protocol.PendingToken {
 }
 
 // RemoveToken makes a token unusable.
-func RemoveToken(c *session.Caller, auth cluster.AuthVersion, m *protocol.TokenRemove) (protocol.Message, *apierror.Error) {
+func RemoveToken(c *session.Caller, auth cluster.AuthVersion,
+	m *protocol.TokenRemove) (protocol.Message, *apierror.Error) {
 	if fail := c.After(protocol.AfterLinearizable); fail != nil {
 		return nil, fail
 	}

@@ -15,7 +15,8 @@ import (
 )
 
 // CreateTopic creates a topic, or returns the existing one if the request allows that.
-func CreateTopic(c *session.Caller, auth cluster.AuthVersion, m *protocol.TopicCreate) (protocol.Message, *apierror.Error) {
+func CreateTopic(c *session.Caller, auth cluster.AuthVersion,
+	m *protocol.TopicCreate) (protocol.Message, *apierror.Error) {
 	name := topic.Name(m.Name)
 	if m.Auto {
 		return createAutomatically(c, auth, name)
@@ -34,7 +35,8 @@ func CreateTopic(c *session.Caller, auth cluster.AuthVersion, m *protocol.TopicC
 }
 
 // createAutomatically creates a missing topic if an auto_create rule of the policy covers it.
-func createAutomatically(c *session.Caller, auth cluster.AuthVersion, name topic.Name) (protocol.Message, *apierror.Error) {
+func createAutomatically(c *session.Caller, auth cluster.AuthVersion,
+	name topic.Name) (protocol.Message, *apierror.Error) {
 	if t, ok := c.Node.Replica.View().Topic(name); ok {
 		return topicAnswer(c, 0, false, t), nil
 	}
@@ -66,7 +68,7 @@ func ListTopics(c *session.Caller, m *protocol.TopicList) (protocol.Message, *ap
 		return nil, apierror.From(c.Node.Logger, err)
 	}
 
-	most := pageOf(m.Max, pageEntriesMax)
+	limit := pageOf(m.Max, pageEntriesMax)
 	answer := &protocol.Topics{}
 	bytes := 0
 	subject := c.Subject()
@@ -74,11 +76,12 @@ func ListTopics(c *session.Caller, m *protocol.TopicList) (protocol.Message, *ap
 		if !pattern.Match(t.Name) || !session.MayUse(subject, t.Name) {
 			return true
 		}
-		if len(answer.Topics) == most || bytes > pageBytesMax {
+		if len(answer.Topics) == limit || bytes > pageBytesMax {
 			answer.More = true
 			return false
 		}
 
+		// Estimate the encoded size, so that the page fits a frame even if topics have many partitions.
 		bytes += 400 + len(t.Name) + len(t.CreatedBy) + len(t.Spec.KafkaConfigs) + 48*len(t.Partitions)
 		answer.Topics = append(answer.Topics, topicInfo(c, t))
 		return true
@@ -88,7 +91,8 @@ func ListTopics(c *session.Caller, m *protocol.TopicList) (protocol.Message, *ap
 }
 
 // AlterTopic changes settings.
-func AlterTopic(c *session.Caller, auth cluster.AuthVersion, m *protocol.TopicAlter) (protocol.Message, *apierror.Error) {
+func AlterTopic(c *session.Caller, auth cluster.AuthVersion,
+	m *protocol.TopicAlter) (protocol.Message, *apierror.Error) {
 	cmd, fail := alteration(c, m)
 	if fail != nil {
 		return nil, fail
@@ -120,22 +124,27 @@ func alteration(c *session.Caller, m *protocol.TopicAlter) ([]byte, *apierror.Er
 }
 
 // DeleteTopic removes a topic.
-func DeleteTopic(c *session.Caller, auth cluster.AuthVersion, m *protocol.TopicDelete) (protocol.Message, *apierror.Error) {
+func DeleteTopic(c *session.Caller, auth cluster.AuthVersion,
+	m *protocol.TopicDelete) (protocol.Message, *apierror.Error) {
 	name := topic.Name(m.Name)
-	if fail := mayDeleteLetters(c, name); fail != nil {
+	if fail := mayDeleteDeadLetters(c, name); fail != nil {
 		return nil, fail
 	}
+
 	_, index, fail := c.Do(auth, state.Encode(
 		&state.DeleteTopic{Name: name, Incarnation: topic.Incarnation(m.Incarnation), By: string(c.Peer.Principal)}))
 	if fail != nil {
 		return nil, fail
 	}
+
 	c.Node.Logger.Info("topic deleted", "topic", name, "by", c.Peer.Principal)
 	return &protocol.OK{Applied: index}, nil
 }
 
 // PurgeTopic deletes the records that were acknowledged before the request.
-func PurgeTopic(c *session.Caller, auth cluster.AuthVersion, m *protocol.TopicPurge) (protocol.Message, *apierror.Error) {
+func PurgeTopic(c *session.Caller, auth cluster.AuthVersion,
+	m *protocol.TopicPurge) (protocol.Message, *apierror.Error) {
+	// The ends of the partitions are taken from this node, so it must have every acknowledged record.
 	if fail := c.After(protocol.AfterLinearizable); fail != nil {
 		return nil, fail.WithOutcome(protocol.OutcomeRejected)
 	}
@@ -149,7 +158,7 @@ func PurgeTopic(c *session.Caller, auth cluster.AuthVersion, m *protocol.TopicPu
 	if m.Incarnation != 0 && topic.Incarnation(m.Incarnation) != t.Incarnation {
 		return nil, apierror.New(protocol.CodeRecreated, "topic "+m.Name+" was deleted and created again")
 	}
-	if fail := mayDeleteLetters(c, name); fail != nil {
+	if fail := mayDeleteDeadLetters(c, name); fail != nil {
 		return nil, fail
 	}
 
@@ -167,7 +176,7 @@ func PurgeTopic(c *session.Caller, auth cluster.AuthVersion, m *protocol.TopicPu
 	return topicAnswer(c, index, false, t), nil
 }
 
-// trimOf returns the command for a purge.
+// trimOf returns the new first offsets for a purge. An empty list purges all records of all partitions.
 func trimOf(view *state.View, t *state.Topic, list []protocol.PurgeBelow) (trim state.Trim, _ *apierror.Error) {
 	if len(list) == 0 {
 		for _, id := range t.Partitions {
@@ -178,7 +187,8 @@ func trimOf(view *state.View, t *state.Topic, list []protocol.PurgeBelow) (trim 
 
 	for _, below := range list {
 		if below.Partition >= t.Spec.Partitions {
-			return trim, apierror.New(protocol.CodeNotFound, fmt.Sprintf("topic %s has no partition %d", t.Name, below.Partition))
+			return trim, apierror.New(protocol.CodeNotFound,
+				fmt.Sprintf("topic %s has no partition %d", t.Name, below.Partition))
 		}
 		p, _ := view.Partition(t.Partitions[below.Partition])
 		if below.Offset < 0 || below.Offset > int64(p.Next) {

@@ -27,10 +27,12 @@ func ListTransactions(c *session.Caller, m *protocol.TransactionList) (protocol.
 
 		info := protocol.TransactionInfo{ID: string(t.ID), Identity: t.Owner.Principal,
 			Began: codec.TimeOf(t.ChangedMs), Deadline: codec.TimeOf(t.ChangedMs + t.TimeoutMs)}
+
+		// Only topics that the caller may see are named or match m.Topic, so the filter cannot reveal other topics.
 		wanted := m.Topic == ""
 		for at := range t.Partitions() {
 			p, ok := view.Partition(at.Partition)
-			if !ok || at.Offset == state.NoRecords {
+			if !ok || at.Offset == state.NoRecords { // The partition was deleted, or was added without being written.
 				continue
 			}
 
@@ -63,6 +65,7 @@ func AbortTransaction(c *session.Caller, auth cluster.AuthVersion, m *protocol.T
 		return nil, fail
 	}
 
+	// Several identities can use the same transactional id.
 	open := slices.DeleteFunc(slices.Collect(c.Node.Replica.View().TransactionsNamed(topic.Name(m.ID))),
 		func(t *state.Transaction) bool {
 			return t.Phase != state.TransactionOpen || m.Identity != "" && m.Identity != t.Owner.Principal

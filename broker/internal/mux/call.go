@@ -12,7 +12,7 @@ import (
 
 // Pending is a request that was sent. Nobody has to wait for its answer.
 type Pending struct {
-	s        *Session
+	session  *Session
 	answered chan struct{}
 	frame    []byte // set before answered is closed
 }
@@ -44,7 +44,7 @@ func (s *Session) Send(ctx context.Context, m protocol.Message) (*Pending, error
 	}
 
 	id := s.lastID.Add(1)
-	p := &Pending{s: s, answered: make(chan struct{})}
+	p := &Pending{session: s, answered: make(chan struct{})}
 	s.out.expect(id, p)
 	if err := s.inner.Handle(id, m); err != nil {
 		s.End(apierror.As(err))
@@ -53,8 +53,8 @@ func (s *Session) Send(ctx context.Context, m protocol.Message) (*Pending, error
 	return p, nil
 }
 
-// checked returns a request as it would arrive from a native client. Handlers rely on the decoder's limits for the
-// lengths of names and lists.
+// checked encodes and decodes a request, so that it is as it would arrive from a native client. Handlers rely on the
+// decoder's limits for the lengths of names and lists.
 func checked(m protocol.Message) (protocol.Message, error) {
 	decoded, err := decode(encode(m))
 	if wrong, ok := errors.AsType[*codec.FieldError](err); ok {
@@ -67,6 +67,8 @@ func checked(m protocol.Message) (protocol.Message, error) {
 	return decoded, nil
 }
 
+// lock takes the turn to send, because broker.Session handles one request at a time. It fails if ctx or the session
+// ends.
 func (s *Session) lock(ctx context.Context) error {
 	select {
 	case s.sending <- struct{}{}:
@@ -86,7 +88,7 @@ func (s *Session) unlock() { <-s.sending }
 // outcome is unknown.
 func Wait[A protocol.Message](ctx context.Context, p *Pending) (answer A, err error) {
 	if !p.wait(ctx) {
-		return answer, p.s.interrupted(ctx, protocol.OutcomeUnknown)
+		return answer, p.session.interrupted(ctx, protocol.OutcomeUnknown)
 	}
 
 	m, err := decode(p.frame)
@@ -108,8 +110,10 @@ func (p *Pending) wait(ctx context.Context) bool {
 	select {
 	case <-p.answered:
 	case <-ctx.Done():
-	case <-p.s.ctx.Done():
+	case <-p.session.ctx.Done():
 	}
+
+	// If several cases were ready, the answer wins.
 	select {
 	case <-p.answered:
 		return true
@@ -118,7 +122,7 @@ func (p *Pending) wait(ctx context.Context) bool {
 	}
 }
 
-// encode makes a copy of a message whose size is known.
+// encode returns a message as a frame without its length. That copies the message, and gives it a size to count.
 func encode(m protocol.Message) []byte {
 	const lengthBytes = 4
 	return protocol.AppendFrame(nil, m, 0)[lengthBytes:]

@@ -14,14 +14,14 @@ const queuedBytesMax = 512 << 10
 
 // output implements session.Output. It passes answers to their requests, and records and events to their streams.
 type output struct {
-	ctx context.Context // of the session; nothing is passed on after its end
+	ctx context.Context // The session's context. Nothing is passed on after its end.
 
 	mu sync.Mutex
 	// Guarded by mu.
 	pending map[uint64]*Pending
 	streams map[uint64]*Stream
 	queued  int           // bytes in the queues of all streams
-	drained chan struct{} // closed when there is room again; nil = no stream is full
+	drained chan struct{} // closed when there is room again; nil while no stream is full
 }
 
 func (o *output) expect(id uint64, p *Pending) {
@@ -30,13 +30,13 @@ func (o *output) expect(id uint64, p *Pending) {
 	o.pending[id] = p
 }
 
-// Push implements session.Output.
+// Push implements session.Output. It drops a message that belongs to no open request or stream.
 func (o *output) Push(m protocol.Message, id uint64) {
 	if o.ctx.Err() != nil {
 		return
 	}
 
-	frame := encode(m)
+	frame := encode(m) // The sender may reuse m afterwards.
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
@@ -115,7 +115,9 @@ func (o *output) pop(st *Stream) (frame []byte, wake bool) {
 	st.queue = st.queue[1:]
 	st.queued -= len(frame)
 	o.queued -= len(frame)
-	if wake = o.drained != nil && !o.anyFullLocked(); wake {
+
+	wake = o.drained != nil && !o.anyFullLocked()
+	if wake {
 		close(o.drained)
 		o.drained = nil
 	}
@@ -131,7 +133,8 @@ func (o *output) anyFullLocked() bool {
 	return false
 }
 
-// fullLocked does not count the newest frame, because one large batch may exceed any credit.
+// fullLocked reports whether the stream has too many queued bytes. It does not count the newest frame, because one
+// large batch may exceed any credit.
 func (st *Stream) fullLocked() bool {
 	return len(st.queue) > 0 && st.queued-len(st.queue[len(st.queue)-1]) >= queuedBytesMax
 }

@@ -33,8 +33,8 @@ type Session struct {
 	cancel     context.CancelCauseFunc
 	statusOnly bool
 	watching   sync.Once     // for RequireLeader
-	sending    chan struct{} // cap 1: held while a request is passed to inner
-	lastID     atomic.Uint64 // of requests and streams
+	sending    chan struct{} // a lock that is held while a request is passed to inner
+	lastID     atomic.Uint64 // the last id given to a request or a stream
 	out        output
 }
 
@@ -43,11 +43,13 @@ func Open(server *broker.Server, peer identity.Peer, o Options) (*Session, error
 	s := &Session{sending: make(chan struct{}, 1), statusOnly: !server.Authority().Valid()}
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
 	s.out = output{ctx: s.ctx, pending: map[uint64]*Pending{}, streams: map[uint64]*Stream{}}
+
 	if fail := s.connect(server, peer, o); fail != nil {
 		s.End(fail)
 		server.Refused(o.RemoteAddr, &peer, fail)
 		return nil, fail
 	}
+
 	s.access = s.inner.Caller().Access()
 	s.inner.Caller().Lifetime.Begin()
 	return s, nil
@@ -67,7 +69,7 @@ func (s *Session) connect(server *broker.Server, peer identity.Peer, o Options) 
 // Caller returns what a front end may use of the session's caller.
 func (s *Session) Caller() *session.Access { return s.access }
 
-// Activity is manage.Activity.
+// Activity returns the recent rates that the caller may see; see manage.Activity.
 func (s *Session) Activity() activity.Report { return manage.Activity(s.inner.Caller()) }
 
 // TopicGroups is manage.TopicGroups for the caller, who must have a right on the topic.
@@ -75,7 +77,7 @@ func (s *Session) TopicGroups(t topic.Name, yield func(manage.GroupLag) bool) {
 	manage.TopicGroups(s.inner.Caller(), t, yield)
 }
 
-// GroupLags is manage.GroupLags.
+// GroupLags yields the lag of the groups that the caller may see; see manage.GroupLags.
 func (s *Session) GroupLags(from string, match func(topic.Name) bool, yield func(manage.GroupLag) bool) {
 	manage.GroupLags(s.inner.Caller(), from, match, yield)
 }
@@ -95,15 +97,15 @@ func (s *Session) CheckQuorum() error {
 	return nil
 }
 
-// RequireLeader fails on a node without a leader; see authz.Authority.Led. Once it has succeeded, the session ends
-// when the node loses its leader.
+// RequireLeader fails on a node without a leader; see authz.Authority.LeaderContext. Once it has succeeded, the session
+// ends when the node loses its leader.
 func (s *Session) RequireLeader() error {
-	led := s.inner.Caller().Node.Authority.Led()
-	if led.Err() != nil {
+	leaderCtx := s.inner.Caller().Node.Authority.LeaderContext()
+	if leaderCtx.Err() != nil {
 		return authz.ErrNoLeader
 	}
 	s.watching.Do(func() {
-		stop := context.AfterFunc(led, func() { s.End(authz.ErrNoLeader) })
+		stop := context.AfterFunc(leaderCtx, func() { s.End(authz.ErrNoLeader) })
 		context.AfterFunc(s.ctx, func() { stop() })
 	})
 	return nil
@@ -136,7 +138,8 @@ func (s *Session) Reserve(ctx context.Context, bytes int) (release func(), err e
 	return func() { keep(0) }, nil
 }
 
-// ReserveAtMost is Reserve for a request of unknown size. keep lowers the reservation, and 0 ends it.
+// ReserveAtMost is Reserve for a request of unknown size. keep(n) lowers the reservation to n bytes, so keep(0) ends
+// it.
 func (s *Session) ReserveAtMost(ctx context.Context, bytes int) (keep func(bytes int), err error) {
 	if keep, err = s.inner.Caller().Input.Acquire(ctx, bytes); err != nil {
 		return nil, s.interrupted(ctx, protocol.OutcomeRejected)

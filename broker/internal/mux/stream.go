@@ -12,9 +12,9 @@ import (
 type Stream struct {
 	ID uint64 // for the field Sub of its messages
 
-	s       *Session
+	session *Session
 	unsent  *session.Unsent
-	wake    chan struct{} // cap 1
+	wake    chan struct{} // signals a new frame in queue
 	opening *Pending
 	current int      // bytes of the message that Next returned last
 	queue   [][]byte // Guarded by output.mu.
@@ -23,7 +23,7 @@ type Stream struct {
 
 // NewStream makes a stream with a new ID.
 func (s *Session) NewStream() *Stream {
-	st := &Stream{ID: s.lastID.Add(1), s: s, unsent: s.inner.Caller().Account.Unsent, wake: make(chan struct{}, 1)}
+	st := &Stream{ID: s.lastID.Add(1), session: s, unsent: s.inner.Caller().Account.Unsent, wake: make(chan struct{}, 1)}
 	s.out.mu.Lock()
 	defer s.out.mu.Unlock()
 	s.out.streams[st.ID] = st
@@ -32,7 +32,7 @@ func (s *Session) NewStream() *Stream {
 
 // Open sends the SUBSCRIBE or CONSUME of the stream and returns the answer.
 func (st *Stream) Open(ctx context.Context, m protocol.Message) (_ protocol.Message, err error) {
-	if st.opening, err = st.s.Send(ctx, m); err != nil {
+	if st.opening, err = st.session.Send(ctx, m); err != nil {
 		return nil, err
 	}
 	return Wait[protocol.Message](ctx, st.opening)
@@ -42,7 +42,7 @@ func (st *Stream) Open(ctx context.Context, m protocol.Message) (_ protocol.Mess
 // until the next call. If the broker has ended the stream or the session, Next returns the reason. ctx only limits the
 // waiting.
 func (st *Stream) Next(ctx context.Context) (protocol.Message, error) {
-	for st.s.ctx.Err() == nil {
+	for st.session.ctx.Err() == nil {
 		if frame := st.advance(); frame != nil {
 			m, err := decode(frame)
 			if e, ok := m.(*protocol.Event); ok && e.Type == protocol.EventSubClosed {
@@ -52,12 +52,12 @@ func (st *Stream) Next(ctx context.Context) (protocol.Message, error) {
 		}
 		select {
 		case <-st.wake:
-		case <-st.s.ctx.Done():
+		case <-st.session.ctx.Done():
 		case <-ctx.Done():
-			return nil, st.s.interrupted(ctx, protocol.OutcomeNone)
+			return nil, st.session.interrupted(ctx, protocol.OutcomeNone)
 		}
 	}
-	return nil, st.s.interrupted(ctx, protocol.OutcomeNone)
+	return nil, st.session.interrupted(ctx, protocol.OutcomeNone)
 }
 
 // advance releases the current frame and returns the next one, or nil.
@@ -65,9 +65,9 @@ func (st *Stream) advance() []byte {
 	if st.current > 0 {
 		st.unsent.Sent(st.current)
 	}
-	frame, wake := st.s.out.pop(st)
+	frame, wake := st.session.out.pop(st)
 	if wake {
-		st.s.inner.Caller().WakeStreams()
+		st.session.inner.Caller().WakeStreams()
 	}
 	st.current = len(frame)
 	return frame
@@ -76,13 +76,13 @@ func (st *Stream) advance() []byte {
 // Credit lets a subscription deliver more bytes. It does not wait behind requests, which may themselves wait until this
 // stream is read.
 func (st *Stream) Credit(bytes int) {
-	st.s.inner.Caller().Credit(0, &protocol.Credit{Sub: st.ID, Bytes: uint64(bytes)})
+	st.session.inner.Caller().Credit(0, &protocol.Credit{Sub: st.ID, Bytes: uint64(bytes)})
 }
 
 // Buffered returns how many messages Next can return without waiting.
 func (st *Stream) Buffered() int {
-	st.s.out.mu.Lock()
-	defer st.s.out.mu.Unlock()
+	st.session.out.mu.Lock()
+	defer st.session.out.mu.Unlock()
 	return len(st.queue)
 }
 
@@ -92,14 +92,17 @@ func (st *Stream) Close() { st.CloseWith(&protocol.Unsubscribe{}) }
 // CloseWith is Close for a member that lists the records which it holds. It sets m.Sub.
 func (st *Stream) CloseWith(m *protocol.Unsubscribe) {
 	m.Sub = st.ID
-	st.s.inner.Caller().CloseStream(m)
-	if st.opening != nil { // the stream may not be open yet
-		st.opening.wait(st.s.ctx)
-		st.s.inner.Caller().CloseStream(m)
+	st.session.inner.Caller().CloseStream(m)
+	if st.opening != nil { // The opening request may still be running, and would leave the stream open.
+		st.opening.wait(st.session.ctx)
+		st.session.inner.Caller().CloseStream(m)
 	}
-	st.s.out.mu.Lock()
-	delete(st.s.out.streams, st.ID)
-	st.s.out.mu.Unlock()
+
+	st.session.out.mu.Lock()
+	delete(st.session.out.streams, st.ID)
+	st.session.out.mu.Unlock()
+
+	// Drop the queued frames, so that they no longer count against the identity.
 	for st.advance() != nil {
 	}
 }

@@ -1,6 +1,6 @@
 // Package quota measures what the quotas of the policy limit: the traffic of an identity, and the stored bytes of
 // topics.
 //
-// It starts no goroutines and makes nobody wait. Package session does that, and package reqreply tells the other nodes what
-// was published here. docs/decisions/0520 has the reasons.
+// It starts no goroutines and makes nobody wait. Package session does the waiting, and package reqreply tells the other
+// nodes what was published here. docs/decisions/0520 has the reasons.
 package quota

@@ -12,8 +12,8 @@ const (
 	// Burst is how much of its rate an idle identity may use at once.
 	Burst = 250 * time.Millisecond
 
-	windowSeconds = 5           // over which traffic is averaged
-	idleAfter     = time.Minute // without traffic, a meter may be forgotten
+	windowSeconds = 5           // Traffic is averaged over this many seconds.
+	idleAfter     = time.Minute // A meter may be forgotten after this long without traffic.
 )
 
 // Ticket is a place in the queue of a Meter: the bytes that were taken before it.
@@ -27,8 +27,8 @@ type Ticket = int64
 type Meter struct {
 	mu sync.Mutex
 	// Guarded by mu.
-	taken     Ticket
-	paid      float64 // at most a burst more than taken
+	taken     Ticket  // all bytes taken so far
+	paid      float64 // the bytes that the rate has covered by paidAt; at most a burst more than taken
 	paidAt    time.Time
 	throttled time.Time // when somebody last had to wait
 	total     uint64
@@ -36,8 +36,8 @@ type Meter struct {
 	seconds   [windowSeconds + 1]uint64 // bytes by Unix second; a ring that ends at newest
 }
 
-// Take takes bytes, and returns the ticket from before. Negative bytes are given back. They shorten the queue and
-// pay nothing, or those ahead would get their turns early.
+// Take adds bytes to the queue, and returns the ticket at which they begin. A negative number gives bytes back. That
+// shortens the queue instead of counting as paid, or the callers ahead would get their turns early.
 func (m *Meter) Take(rate uint64, bytes int64) Ticket {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -57,7 +57,7 @@ func (m *Meter) Wait(rate uint64, t Ticket) time.Duration {
 	defer m.mu.Unlock()
 
 	m.payLocked(rate)
-	debt := float64(min(t, m.taken)) - m.paid // the queue may have become shorter
+	debt := float64(min(t, m.taken)) - m.paid // Bytes may have been given back since the ticket was issued.
 	if debt <= 0 {
 		return 0
 	}
@@ -66,6 +66,7 @@ func (m *Meter) Wait(rate uint64, t Ticket) time.Duration {
 	return time.Duration(math.Ceil(min(debt/float64(rate), 3600)*1000)) * time.Millisecond
 }
 
+// payLocked credits the bytes that the rate has covered since the last call.
 func (m *Meter) payLocked(rate uint64) {
 	now := time.Now()
 	m.paid = min(m.paid+float64(rate)*now.Sub(m.paidAt).Seconds(), float64(m.taken)+float64(rate)*Burst.Seconds())
@@ -76,10 +77,13 @@ func (m *Meter) payLocked(rate uint64) {
 func (m *Meter) Count(bytes int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
+	// Clear the slots of the seconds that have begun since the last count.
 	now := time.Now().Unix()
 	for s := max(m.newest+1, now-windowSeconds); s <= now; s++ {
 		*m.secondLocked(s) = 0
 	}
+
 	m.newest = now
 	*m.secondLocked(now) += uint64(bytes)
 	m.total += uint64(bytes)
@@ -91,6 +95,7 @@ func (m *Meter) secondLocked(unix int64) *uint64 { return &m.seconds[uint64(unix
 func (m *Meter) Flow() protocol.Flow {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	now := time.Now()
 	recent := uint64(0)
 	for s := now.Unix() - windowSeconds; s < now.Unix() && s <= m.newest; s++ {

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	measureEvery = 250 * time.Millisecond
-	measureShare = 20 // measuring one quota takes at most a twentieth of the time, however many partitions it has
+	measureEvery       = 250 * time.Millisecond
+	measureTimeDivisor = 20 // measuring one quota takes at most a twentieth of the time, however many partitions it has
 )
 
 // Storage knows how full the storage quotas are. Every node stores every topic, so it only looks at this node. It
@@ -23,7 +23,7 @@ type Storage struct {
 	Log  *tier.Log
 
 	mu     sync.Mutex
-	policy *policy.Policy                  // Guarded by mu. That of usages.
+	policy *policy.Policy                  // Guarded by mu. The policy to which usages belongs.
 	usages map[*policy.StorageQuota]*usage // Guarded by mu.
 }
 
@@ -32,7 +32,7 @@ type usage struct {
 	mu sync.Mutex
 	// Guarded by mu.
 	bytes    uint64
-	admitted uint64 // since then
+	admitted uint64 // the bytes admitted since the measurement
 	at       time.Time
 	took     time.Duration
 }
@@ -50,8 +50,9 @@ func (s *Storage) Admit(p *policy.Policy, name topic.Name, bytes int) (_ policy.
 	return policy.Quota{}, false
 }
 
-// Used returns the stored bytes of a quota's topics, before more are added. Those may never be stored, or be
-// compressed, so they only bring the next measurement forward.
+// Used returns the stored bytes of a quota's topics, and notes that more bytes are about to be added. These may be
+// compressed or never be stored, so they do not count as used. They only cause an earlier measurement if they could
+// fill the quota.
 func (s *Storage) Used(p *policy.Policy, q *policy.StorageQuota, more int) uint64 {
 	u := s.usageOf(p, q)
 	u.mu.Lock()
@@ -59,7 +60,7 @@ func (s *Storage) Used(p *policy.Policy, q *policy.StorageQuota, more int) uint6
 
 	now := time.Now()
 	filled := u.bytes < q.Bytes && u.bytes+u.admitted >= q.Bytes
-	if age := now.Sub(u.at); age >= measureShare*u.took && (filled || age >= measureEvery) {
+	if age := now.Sub(u.at); age >= measureTimeDivisor*u.took && (filled || age >= measureEvery) {
 		u.bytes = s.measure(q)
 		u.admitted = 0
 		u.at, u.took = now, time.Since(now)
@@ -81,6 +82,7 @@ func (s *Storage) usageOf(p *policy.Policy, q *policy.StorageQuota) *usage {
 	return s.usages[q]
 }
 
+// measure sums up the topics of a quota. It visits only the range of names that have the quota's prefix.
 func (s *Storage) measure(q *policy.StorageQuota) (bytes uint64) {
 	before := q.Prefix[:max(len(q.Prefix)-1, 0)] // Topics begins after this name
 	s.View().Topics(before, func(t *state.Topic) bool {

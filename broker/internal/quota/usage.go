@@ -10,7 +10,7 @@ import (
 // Usage collects what identities with a quota publish on this node, until the other nodes are told. Many goroutines may
 // use it.
 type Usage struct {
-	Added chan struct{} // cap 1: there is something to drain
+	Added chan struct{} // signals that there is something to drain
 
 	mu    sync.Mutex
 	bytes map[string]int64 // Guarded by mu. By identity.

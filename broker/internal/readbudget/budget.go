@@ -8,8 +8,8 @@ import (
 
 // A budget has a sixteenth of the node's memory, up to a size that keeps many cores busy.
 const (
-	memoryPart = 16
-	bytesMax   = 256 << 20
+	memoryDivisor = 16
+	bytesMax      = 256 << 20
 )
 
 // Budget is the memory that a node has for its own reads. Many goroutines may use it.
@@ -24,11 +24,11 @@ type Budget struct {
 	turns   []string                  // the owners that wait, the next one first
 }
 
-// New returns the budget of a node with so much memory. 0 means that the node has no limit.
+// New returns the budget of a node with the given memory. 0 means that the node has no limit.
 func New(memoryBytes int) *Budget {
 	size := bytesMax
 	if memoryBytes > 0 {
-		size = min(memoryBytes/memoryPart, bytesMax)
+		size = min(memoryBytes/memoryDivisor, bytesMax)
 	}
 	return &Budget{size: size, held: map[string]int{}, waiting: map[string][]*Reservation{}}
 }
@@ -40,8 +40,8 @@ func (b *Budget) UsedRatio() float64 {
 	return float64(b.used) / float64(b.size)
 }
 
-// ReadBytes is the memory for a read that asks for so many bytes. A read returns whole batches, so it may get the
-// largest one, and may have to unpack it.
+// ReadBytes returns the memory to reserve for a read of asked bytes. A read returns whole batches, so it may get the
+// largest one on top, and may have to unpack that.
 func ReadBytes(asked, largestBatch int) int { return asked + 2*largestBatch }
 
 // Reservation is a claim to some bytes of a budget. It can be acquired and released many times, by one reader.
@@ -50,7 +50,7 @@ type Reservation struct {
 	owner   string
 	bytes   int
 	held    int           // Guarded by budget.mu.
-	granted chan struct{} // cap 1
+	granted chan struct{} // gets one signal when the bytes are granted
 }
 
 // For returns a reservation that holds nothing yet. The owner is an identity, or a task of the node. No reservation
@@ -68,6 +68,7 @@ func (r *Reservation) Acquire(ctx context.Context) bool {
 		return true
 	}
 
+	// Always go through the queue, so that nobody overtakes an owner whose turn it is.
 	if len(b.waiting[r.owner]) == 0 {
 		b.turns = append(b.turns, r.owner)
 	}
@@ -84,11 +85,11 @@ func (r *Reservation) Acquire(ctx context.Context) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	select {
-	case <-r.granted: // Its turn came at the same moment.
+	case <-r.granted: // The bytes were granted just as ctx ended.
 		return true
 	default:
 		b.dequeueLocked(r)
-		b.grantLocked()
+		b.grantLocked() // This reservation may have blocked smaller ones.
 		return false
 	}
 }
@@ -119,7 +120,7 @@ func (b *Budget) grantLocked() {
 
 		owner := b.turns[turn]
 		next := b.waiting[owner][0]
-		if b.used+next.bytes > b.size {
+		if b.used+next.bytes > b.size { // Do not try the next owner, or small reservations could starve a large one.
 			return
 		}
 

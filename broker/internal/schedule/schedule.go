@@ -18,9 +18,9 @@ import (
 
 // Delivery of records that are due.
 const (
-	dueEvery  = 100 * time.Millisecond // how often the leader checks
-	dueAtOnce = 256                    // records in flight at once
-	heldFor   = 10 * time.Minute       // until a record that was not allowed, or could not be read, is tried again
+	dueEvery    = 100 * time.Millisecond // how often the leader checks
+	dueAtOnce   = 256                    // records in flight at once
+	postponeFor = 10 * time.Minute       // the delay before a record that was not allowed or not readable is tried again
 )
 
 // Deliverer publishes delayed records when they are due.
@@ -37,18 +37,23 @@ func (d *Deliverer) deliverLoop(ctx context.Context) {
 	for range tick.Every(ctx, dueEvery) {
 		for ctx.Err() == nil && d.deliverDue(ctx, d.node.Replica.LogTimeMs()) {
 		}
-		d.moveStuck(ctx)
+		d.requeueStale(ctx)
 	}
 }
 
 // deliverDue delivers some of the records due at a log time. It returns true if nothing failed and more may be due.
 func (d *Deliverer) deliverDue(ctx context.Context, nowMs int64) (more bool) {
+	// A policy that does not compile denies everything, and would postpone every record.
 	if d.node.Authority.PolicyError() != nil {
 		return false
 	}
+
 	d.node.Authority.CatchUp()
 	view := d.node.Replica.View()
 	list := view.Due(nowMs, dueAtOnce)
+
+	// Submit all commands before waiting, so that they can share raft entries. The channel has room for every answer, so
+	// no callback blocks.
 	answers := make(chan bool, dueAtOnce)
 	for _, r := range list {
 		memory := d.reservationFor(r)
@@ -63,9 +68,12 @@ func (d *Deliverer) deliverDue(ctx context.Context, nowMs int64) (more bool) {
 			answers <- err == nil
 		})
 	}
+
+	// Wait for all answers, or the next round would propose the same records again.
 	more = len(list) == dueAtOnce
 	for range list {
-		more = <-answers && more
+		succeeded := <-answers
+		more = more && succeeded
 	}
 	return more
 }
@@ -79,11 +87,13 @@ func (d *Deliverer) reservationFor(r *state.Scheduled) *readbudget.Reservation {
 // movedAtOnce is how many records are moved together; each may be as large as a record can be.
 const movedAtOnce = 16
 
-// moveStuck copies long-waiting records forward, away from records that were already delivered.
-func (d *Deliverer) moveStuck(ctx context.Context) {
+// requeueStale copies records with a long delay to the end of the schedule's partition. Otherwise a record that is due
+// in a year would keep all later ones on disk, although they were delivered.
+func (d *Deliverer) requeueStale(ctx context.Context) {
 	view := d.node.Replica.View()
 	var moving sync.WaitGroup
 	defer moving.Wait()
+
 	for _, r := range view.StaleScheduled(movedAtOnce) {
 		memory := d.reservationFor(r)
 		if !memory.Acquire(ctx) {
@@ -95,10 +105,11 @@ func (d *Deliverer) moveStuck(ctx context.Context) {
 			memory.Release()
 			return // its delivery will report the error
 		}
-		c := state.RequeueScheduled{ID: r.ID, PolicyVersion: b.PolicyVersion, SPKI: b.SPKI, Records: b.Records}
-		c.Info.Flags = b.Flags
+
+		cmd := state.RequeueScheduled{ID: r.ID, PolicyVersion: b.PolicyVersion, SPKI: b.SPKI, Records: b.Records}
+		cmd.Info.Flags = b.Flags
 		moving.Add(1)
-		d.node.Replica.Submit(d.node.Authority.Version(), state.Encode(&c), func(state.Result, uint64, error) {
+		d.node.Replica.Submit(d.node.Authority.Version(), state.Encode(&cmd), func(state.Result, uint64, error) {
 			memory.Release()
 			moving.Done()
 		})
@@ -109,49 +120,52 @@ func (d *Deliverer) moveStuck(ctx context.Context) {
 // record is held back, and the publisher and admins can still see it.
 func (d *Deliverer) dueCommand(view *state.View, r *state.Scheduled, nowMs int64) []byte {
 	target, _ := view.Partition(r.Target) // deleting a topic takes its records off the schedule
-	hold := func(reason string) []byte {
+	postpone := func(reason string) []byte {
 		d.node.Metrics.Scheduled.WithLabelValues("held").Inc()
 		if skipped, ok := d.node.LogLimiter.Allow(r.By, "scheduled "+string(target.Topic)); ok {
 			d.node.Logger.Warn("scheduled record held", "id", r.ID, "topic", target.Topic, "publisher", r.By, "reason", reason,
 				"suppressed", skipped)
 		}
-		return state.Encode(&state.PostponeScheduled{ID: r.ID, NextMs: nowMs + heldFor.Milliseconds(), Reason: reason})
+		return state.Encode(&state.PostponeScheduled{ID: r.ID, NextMs: nowMs + postponeFor.Milliseconds(), Reason: reason})
 	}
 
 	decision := d.node.Authority.Policy().For(r.By).Decide(policy.Publish, target.Topic)
 	if !decision.Allow {
-		return hold("its publisher no longer has the right to publish to the topic: " + decision.Reason)
+		return postpone("its publisher no longer has the right to publish to the topic: " + decision.Reason)
 	}
 
 	b, err := d.storedRecord(view.SchedulePartition(), r.At)
 	switch {
 	case err != nil:
-		return hold(fmt.Sprintf("it cannot be read: %v", err))
+		return postpone(fmt.Sprintf("it cannot be read: %v", err))
 	case d.node.Replica.View().Revoked(&state.Certificate{Principal: r.By, SPKI: hex.EncodeToString(b.SPKI[:])}):
-		return hold("its publisher was revoked")
+		return postpone("its publisher was revoked")
 	}
 
-	c := state.PublishScheduled{ID: r.ID, PolicyVersion: decision.Version, SPKI: b.SPKI, Records: b.Records}
-	c.Info.Flags = b.Flags
+	cmd := state.PublishScheduled{ID: r.ID, PolicyVersion: decision.Version, SPKI: b.SPKI, Records: b.Records}
+	cmd.Info.Flags = b.Flags
+
+	// The batch has a single record. The command needs its time to live and its event time.
 	if err := b.Each(func(_ topic.Offset, r *batch.Record, _ []byte) bool {
-		c.Info.MinTTLMs, c.Info.MaxEventMs = uint64(r.TTL.Milliseconds()), r.EventTime.UnixMilli()
+		cmd.Info.MinTTLMs = uint64(r.TTL.Milliseconds())
+		cmd.Info.MaxEventMs = r.EventTime.UnixMilli()
 		return false
 	}); err != nil {
-		return hold(fmt.Sprintf("it cannot be read: %v", err))
+		return postpone(fmt.Sprintf("it cannot be read: %v", err))
 	}
 
 	d.node.Metrics.Scheduled.WithLabelValues("delivered").Inc()
-	return state.Encode(&c)
+	return state.Encode(&cmd)
 }
 
 // storedRecord reads a scheduled record.
-func (d *Deliverer) storedRecord(home topic.PartitionID, at topic.Offset) (b batch.Batch, err error) {
-	raw, _, _, err := d.node.Store.Read(nil, "", home, at, 1, nil)
+func (d *Deliverer) storedRecord(partition topic.PartitionID, at topic.Offset) (b batch.Batch, err error) {
+	raw, _, _, err := d.node.Store.Read(nil, "", partition, at, 1, nil)
 	if err != nil {
 		return b, err
 	}
 	if _, err = batch.Parse(raw, &b); err == nil && b.BaseOffset != at {
-		err = fmt.Errorf("record %d stands in its place", b.BaseOffset)
+		err = fmt.Errorf("the read has returned record %d instead", b.BaseOffset)
 	}
 	return b, err
 }

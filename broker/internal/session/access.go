@@ -12,11 +12,11 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// Access is all that HTTPS and Kafka get of a caller, besides its requests. It does not lead to the replica, the store
-// or the policy, so a front end cannot forget a check.
+// Access is the restricted view of a Caller that the HTTPS and Kafka front ends get. It does not lead to the replica,
+// the store or the policy, so a front end cannot forget a check.
 type Access struct {
 	Peer   *identity.Peer // read-only
-	Limits *Limits        // of the node; read-only
+	Limits *Limits        // The limits of the node; read-only.
 	Input  *Input
 
 	caller *Caller
@@ -31,7 +31,8 @@ func (c *Caller) Access() *Access {
 // Subject is what the current policy says about the caller, and about nobody else.
 func (a *Access) Subject() *policy.Subject { return a.caller.Subject() }
 
-// For returns the access of one request. All its checks are for the right in the request's row of the table.
+// For returns a copy of the access for one request. All checks of the copy use r, which is the right that the table of
+// requests lists for that request.
 func (a Access) For(r Right) *Access {
 	a.right = r
 	return &a
@@ -49,10 +50,10 @@ func (a *Access) Preview(r Right, name string) policy.Decision {
 	return d
 }
 
-// After is Caller.After.
+// After waits until this node has applied an index; see Caller.After.
 func (a *Access) After(index uint64) *apierror.Error { return a.caller.After(index) }
 
-// Audit is Caller.Audit.
+// Audit writes a line about the caller into the audit log.
 func (a *Access) Audit(event string, attributes ...any) { a.caller.Audit(event, attributes...) }
 
 // ExpiresMs is when the session ends at the latest, in Unix milliseconds.
@@ -66,7 +67,7 @@ func (a *Access) RequestError(err error) *apierror.Error {
 	return apierror.From(a.caller.Node.Logger, err)
 }
 
-// CountRequest counts a request that is no message of package protocol.
+// CountRequest counts a request that has no message type in package protocol. Caller.Accept counts the others.
 func (a *Access) CountRequest(kind string) {
 	a.caller.Node.Metrics.Requests.WithLabelValues(kind).Inc()
 }
@@ -74,7 +75,7 @@ func (a *Access) CountRequest(kind string) {
 // CountFailure counts an error that the front end has found.
 func (a *Access) CountFailure(fail *apierror.Error) { a.caller.Node.Metrics.Failed(fail) }
 
-// Compress is Compressors.Compress.
+// Compress compresses records in place if that pays off; see Compressors.Compress.
 func (a *Access) Compress(records []byte) ([]byte, bool) {
 	return a.caller.Node.Compressors.Compress(records)
 }
@@ -117,26 +118,28 @@ func (a *Access) AutoCreates(name topic.Name) bool {
 	return ok && autoCreating.Decide(a.Subject(), name).Allow
 }
 
-// PartitionBytes is the size on this node's disk of a partition of a topic from Topic or Topics.
+// PartitionBytes returns the size of a partition on this node's disk. t must come from Topic or Topics, which check the
+// caller's right.
 func (a *Access) PartitionBytes(t *state.Topic, partition int) int64 {
 	local, _ := a.caller.Node.Store.PartitionBytes(t.Partitions[partition])
 	return int64(local)
 }
 
-// PartitionRange is the first and the next offset of a partition of a topic from Topic or Topics.
+// PartitionRange returns the first and the next offset of a partition. t must come from Topic or Topics.
 func (a *Access) PartitionRange(t *state.Topic, partition int) (low, next int64) {
 	p, _ := a.caller.Node.Replica.View().Partition(t.Partitions[partition])
 	return int64(p.Low), int64(p.Next)
 }
 
-// EndOfEpoch is state.View.EndOfEpoch for a partition on which the caller has a right. A client that names no epoch
-// means the current one. The end is at least the first offset, or clients might skip to the latest one.
-func (a *Access) EndOfEpoch(id topic.PartitionID, clients int32) (state.Epoch, topic.Offset) {
+// EndOfEpoch returns where a leader epoch ends in a partition; see state.View.EndOfEpoch. The right on the partition
+// must have been checked. A client that names no epoch means the current one. The result is never below the partition's
+// first offset, because clients might then skip to the latest offset.
+func (a *Access) EndOfEpoch(id topic.PartitionID, clientEpoch int32) (state.Epoch, topic.Offset) {
 	view := a.caller.Node.Replica.View()
-	if clients < int32(state.FirstEpoch) {
-		clients = int32(view.Epoch())
+	if clientEpoch < int32(state.FirstEpoch) {
+		clientEpoch = int32(view.Epoch())
 	}
-	epoch, end := view.EndOfEpoch(id, state.Epoch(clients))
+	epoch, end := view.EndOfEpoch(id, state.Epoch(clientEpoch))
 	p, _ := view.Partition(id)
 	return epoch, max(end, p.Low)
 }
@@ -150,12 +153,12 @@ func (a *Access) DiskBytes() (total, free int64, ok bool) {
 	return int64(space.Total), int64(space.Free), true
 }
 
-// Every caller may know what follows.
+// The following methods check no right, because every caller may know their results.
 
 // ClusterID names the cluster.
 func (a *Access) ClusterID() string { return a.caller.Node.Replica.View().ClusterID() }
 
-// Epoch is that of the cluster.
+// Epoch returns the current epoch of the cluster.
 func (a *Access) Epoch() state.Epoch { return a.caller.Node.Replica.View().Epoch() }
 
 // Nodes names this node, and the leader if it is known.
@@ -164,7 +167,7 @@ func (a *Access) Nodes() (self, leader string) {
 	return a.caller.Node.ID, leader
 }
 
-// MayHaveLed is leader.Source.MayHaveLed.
+// MayHaveLed reports whether this node may have been the leader recently; see leader.Source.MayHaveLed.
 func (a *Access) MayHaveLed(within time.Duration) bool {
 	return a.caller.Node.Replica.Leadership().MayHaveLed(within)
 }

@@ -15,44 +15,45 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 )
 
-// Account is shared by all connections of one identity. It is kept after the last one has ended until the limit on the
-// connection rate has recovered, its traffic is no longer recent, and its quotas have no debt.
+// Account holds the quotas and budgets that all connections of one identity share. It outlives the last connection
+// until its rate limits have recovered, its traffic is no longer recent, and its quotas have no debt. Otherwise a
+// client could reset them by reconnecting.
 type Account struct {
 	principal   identity.Principal
 	conns       int           // Guarded by Accounts.mu.
-	connectRate *rate.Limiter // of connections
-	failures    *rate.Limiter // of failed requests
-	changes     *rate.Limiter // of lines in the log of changes, which only time shortens
+	connectRate *rate.Limiter // Limits new connections.
+	failures    *rate.Limiter // Limits failed requests.
+	changes     *rate.Limiter // Limits lines in the audit log of changes, which is trimmed by age only.
 
-	rates           atomic.Pointer[rates] // never nil
+	rates           atomic.Pointer[rates] // Caches the quotas of the policy. It is never nil.
 	published, read quota.Meter
-	Unpacked        quota.Meter // of Kafka batches, beyond freeRatio
-	compacted       quota.Meter // of publishes to compacted topics, while compaction is behind
-	tiered          quota.Meter // the same for tiered topics
+	Unpacked        quota.Meter // Meters what Kafka batches unpack to beyond the usual compression ratio.
+	compacted       quota.Meter // Meters publishes to compacted topics while compaction is behind.
+	tiered          quota.Meter // Meters publishes to tiered topics while tiering is behind.
 
 	Unsent       *Unsent      // bytes that clients have not read yet
-	OpenRequests atomic.Int64 // requests to others without an answer
-	Partitions   atomic.Int64 // in which subscriptions have a position
-	groups       atomic.Int64 // bytes of the coordinators that were started for it, on the leader
+	OpenRequests atomic.Int64 // requests to responders that have no answer yet
+	Partitions   atomic.Int64 // partitions in which subscriptions have a position
+	groups       atomic.Int64 // on the leader: bytes of the group coordinators that this identity has started
 
 	receiving Budget // large requests that are being received
 	decoded   Budget // requests and answers that a front end holds in a form that is larger than on the wire
 	publishes Budget // unanswered publishes
-	creations Budget // counts topics, not bytes, that auto_create rules are making
-	Unpacking Budget // counts the one compressed Kafka batch whose full size the publish quota does not know yet
+	creations Budget // topics that auto_create rules are creating; it counts topics, not bytes
+	Unpacking Budget // a lock: under a publish quota, one compressed Kafka batch is unpacked at a time
 	requests  Budget // open requests of a front end that reads several at once
 	streams   Budget // open streams, and their positions
 }
 
 // Accounts are the accounts of all identities that are connected to a node.
 type Accounts struct {
-	limits    Limits
-	pools     pools
-	strangers Budget // large requests that all identities without any right are sending
+	limits       Limits
+	pools        pools
+	unprivileged Budget // Replaces Account.receiving for all identities without any right together.
 
 	mu          sync.Mutex
 	byPrincipal map[identity.Principal]*Account // Guarded by mu.
-	sweepAt     int                             // Guarded by mu. The number of accounts at which some are forgotten.
+	sweepAt     int                             // Guarded by mu. The number of accounts that triggers the next sweep.
 }
 
 // accountsKept is the number of accounts at which the node first looks for accounts to forget.
@@ -61,7 +62,7 @@ const accountsKept = 1024
 // NewAccounts makes the accounts of a node. r may be nil.
 func NewAccounts(l Limits, r prometheus.Registerer) *Accounts {
 	p := newPools(&l, r)
-	return &Accounts{limits: l, pools: p, strangers: Budget{max: 2 * (UsualBatchBytes + frameSlack), pool: p.receiving},
+	return &Accounts{limits: l, pools: p, unprivileged: Budget{max: 2 * (UsualBatchBytes + frameSlack), pool: p.receiving},
 		byPrincipal: map[identity.Principal]*Account{}, sweepAt: accountsKept}
 }
 
@@ -94,28 +95,35 @@ func (a *Accounts) Connect(p identity.Principal) (*Account, *apierror.Error) {
 
 // accountLocked returns the account of an identity. It makes one if there is none.
 func (a *Accounts) accountLocked(p identity.Principal, now time.Time) *Account {
-	account := a.byPrincipal[p]
-	if account == nil {
-		a.sweepLocked(now)
-		most := a.limits.ConnectsPerSecond
-		bytes := a.limits.InFlightBytes
-		account = &Account{principal: p, connectRate: rate.NewLimiter(rate.Limit(most), most),
-			publishes: Budget{max: bytes, wait: budgetWait, pool: a.pools.publishes},
-			receiving: Budget{max: bytes, pool: a.pools.receiving}, decoded: Budget{max: bytes, pool: a.pools.decoded},
-			requests: Budget{max: bytes, pool: a.pools.open}, streams: Budget{max: math.MaxInt, pool: a.pools.open},
-			creations: Budget{max: creationsMax}, Unpacking: Budget{max: 1},
-			Unsent: newUnsent(int64(bytes), min(a.limits.BatchBytes, UsualBatchBytes), a.pools.unsent)}
-
-		account.failures = rate.NewLimiter(rate.Limit(a.limits.FailuresPerSecond), failuresBurst*a.limits.FailuresPerSecond)
-		account.changes = rate.NewLimiter(rate.Limit(a.limits.ChangesPerDay)/(24*3600), a.limits.ChangesPerDay)
-		account.rates.Store(&rates{})
-		a.byPrincipal[p] = account
+	if account := a.byPrincipal[p]; account != nil {
+		return account
 	}
+	a.sweepLocked(now)
 
+	limits := &a.limits
+	bytes := limits.InFlightBytes
+	account := &Account{
+		principal:   p,
+		connectRate: rate.NewLimiter(rate.Limit(limits.ConnectsPerSecond), limits.ConnectsPerSecond),
+		failures:    rate.NewLimiter(rate.Limit(limits.FailuresPerSecond), failuresBurst*limits.FailuresPerSecond),
+		changes:     rate.NewLimiter(rate.Limit(limits.ChangesPerDay)/(24*3600), limits.ChangesPerDay),
+
+		publishes: Budget{max: bytes, wait: budgetWait, pool: a.pools.publishes},
+		receiving: Budget{max: bytes, pool: a.pools.receiving},
+		decoded:   Budget{max: bytes, pool: a.pools.decoded},
+		requests:  Budget{max: bytes, pool: a.pools.open},
+		streams:   Budget{max: math.MaxInt, pool: a.pools.open},
+		creations: Budget{max: creationsMax},
+		Unpacking: Budget{max: 1},
+		Unsent:    newUnsent(int64(bytes), min(limits.BatchBytes, UsualBatchBytes), a.pools.unsent),
+	}
+	account.rates.Store(&rates{})
+
+	a.byPrincipal[p] = account
 	return account
 }
 
-// groupsBytesMax bounds Account.groups on a node with any memory.
+// groupsBytesMax bounds Account.groups, however much memory the node has.
 const groupsBytesMax = 256 << 20
 
 // GroupShare implements group.Options.Share. The identity may be connected to another node.
@@ -138,7 +146,7 @@ func (a *Accounts) Disconnect(c *Caller) {
 	c.Account.Unsent.forget(c)
 }
 
-// Sweep forgets the accounts that can be forgotten at a time, and returns how many are left.
+// Sweep forgets the accounts that are idle at the time now, and returns how many accounts are left.
 func (a *Accounts) Sweep(now time.Time) int {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -147,18 +155,28 @@ func (a *Accounts) Sweep(now time.Time) int {
 	return len(a.byPrincipal)
 }
 
-// sweepLocked forgets accounts without connections whose rate limit has recovered. The next sweep comes when the
-// number of accounts has doubled, so the cost per connection is small.
+// sweepLocked forgets idle accounts. It runs only when the number of accounts has doubled since the last sweep, so the
+// cost per connection is small.
 func (a *Accounts) sweepLocked(now time.Time) {
 	if len(a.byPrincipal) < a.sweepAt {
 		return
 	}
 	for id, account := range a.byPrincipal {
-		if r := account.rates.Load(); account.conns == 0 && account.connectRate.TokensAt(now) >= float64(account.connectRate.Burst()) &&
-			account.changes.TokensAt(now) >= float64(account.changes.Burst()) && account.published.Idle(r.publish.Bytes, now) &&
-			account.read.Idle(r.read.Bytes, now) && account.groups.Load() == 0 {
+		if account.idleLocked(now) {
 			delete(a.byPrincipal, id)
 		}
 	}
 	a.sweepAt = max(accountsKept, 2*len(a.byPrincipal))
+}
+
+// idleLocked reports whether the account can be forgotten without letting its identity escape a limit.
+func (a *Account) idleLocked(now time.Time) bool {
+	if a.conns != 0 || a.groups.Load() != 0 {
+		return false
+	}
+
+	recovered := a.connectRate.TokensAt(now) >= float64(a.connectRate.Burst()) &&
+		a.changes.TokensAt(now) >= float64(a.changes.Burst())
+	quotas := a.rates.Load()
+	return recovered && a.published.Idle(quotas.publish.Bytes, now) && a.read.Idle(quotas.read.Bytes, now)
 }

@@ -25,6 +25,7 @@ func (c *Caller) QueueRights(view *state.View, spec *state.GroupSpec) state.Queu
 	return c.QueueRightsAmong(view, view.QueuesOf(spec), false)
 }
 
+// QueueRightsAmong lists those of the queues to which the caller may attach a native group, or a Kafka group.
 func (c *Caller) QueueRightsAmong(view *state.View, queues []*state.Topic, isKafka bool) state.QueueRights {
 	subject := c.Subject()
 	rights := state.QueueRights{Seen: view.Applied()}
@@ -46,7 +47,8 @@ func (c *Caller) RequireOnQueue(name, groupName topic.Name) *apierror.Error {
 		return nil
 	}
 
-	// The commits of a subscriber delete nothing, so it may move a Kafka group unless that belongs to consumers.
+	// Commits by subscribers delete nothing. So the right subscribe is enough to move a Kafka group, unless the group is
+	// attached as one of consumers.
 	right := EmptyingQueue
 	_, isNative := view.Group(groupName)
 	attachment := view.Attachment(name, groupName)
@@ -68,8 +70,9 @@ func (c *Caller) RequireOnQueue(name, groupName topic.Name) *apierror.Error {
 	return c.Denied(right.Verb, queue, decision)
 }
 
-// attach attaches the consumer's group to the queues on which its identity has the right. It does so again under each
-// new policy, which may have granted more, and when the group gets other topics.
+// attach attaches the consumer's group to the queues on which its identity has the right, so that they keep their
+// records until the group has settled them. It does so again under each new policy, which may have granted more, and
+// when the group gets other topics. Only a limit makes it fail.
 func (c *consumer) attach(caller *Caller) *apierror.Error {
 	version := caller.Node.Authority.Version()
 	view := caller.Node.Replica.View()
@@ -84,7 +87,8 @@ func (c *consumer) attach(caller *Caller) *apierror.Error {
 		return nil
 	}
 
-	cmd := &state.AttachGroup{Group: g.Name, ID: g.ID, By: string(caller.Peer.Principal), Rights: caller.QueueRights(view, &g.Spec)}
+	cmd := &state.AttachGroup{Group: g.Name, ID: g.ID, By: string(caller.Peer.Principal),
+		Rights: caller.QueueRights(view, &g.Spec)}
 	if cmd.Changes(view) {
 		_, _, fail = caller.Do(version, state.Encode(cmd))
 	}
@@ -95,7 +99,9 @@ func (c *consumer) attach(caller *Caller) *apierror.Error {
 		c.attachedSpec = &g.Spec
 	case fail.Code() == protocol.CodeLimit:
 		return fail
-	case c.c != nil: // A member outlasts an election, so its loop tries again.
+	case c.caller != nil:
+		// A member must survive errors such as an election, so its loop tries again. A stream that is not open yet has no
+		// caller, and needs no signal: its loop calls attach when it starts.
 		time.AfterFunc(group.RetryDelay, c.Signal)
 	}
 

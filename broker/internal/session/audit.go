@@ -50,9 +50,9 @@ type Logged uint8
 
 // Values of Logged.
 const (
-	LoggedByRight Logged = iota
+	LoggedByRight Logged = iota // The request is logged if it needs manage, admin or backup.
 	LoggedAlways
-	LoggedNever // it only reads
+	LoggedNever // The request only reads.
 )
 
 // auditChange writes the outcome of an administrative request. Denied writes the denials.
@@ -66,11 +66,14 @@ func (r Rule) auditChange(c *Caller, m, answer protocol.Message, d policy.Decisi
 		outcome, reason = fail.Code().String(), fail.Text()
 	}
 
+	// Denied and auditAutoCreate write lines of their own.
 	auto, _ := m.(*protocol.TopicCreate)
-	if fail != nil && fail.Code() == protocol.CodeDenied || auto != nil && auto.Auto { // those have lines of their own
+	denied := fail != nil && fail.Code() == protocol.CodeDenied
+	if denied || auto != nil && auto.Auto {
 		return
 	}
 
+	// Only a request that has changed something, or may have, counts against the identity's daily limit.
 	resource, detail := describeChange(m)
 	event := eventOf(c, m)
 	if foundExisting(m, answer) {
@@ -83,10 +86,11 @@ func (r Rule) auditChange(c *Caller, m, answer protocol.Message, d policy.Decisi
 		"rule", d.Rule, "line", d.Line, "policy", d.Version, "outcome", outcome, "reason", reason, "effect", effectOf(fail))
 }
 
-// eventRoutine is the event of an administrative request that is only in the activity log.
+// eventRoutine is the event of an administrative request that goes to the activity log, but not to the log of changes.
 const eventRoutine = "routine"
 
-// foundExisting reports whether a request has created nothing. Programs send those at each start.
+// foundExisting reports whether a request to create a topic or group found that it exists. Programs send such requests
+// at each start.
 func foundExisting(m, answer protocol.Message) bool {
 	switch a := answer.(type) {
 	case *protocol.Topic:
@@ -97,7 +101,7 @@ func foundExisting(m, answer protocol.Message) bool {
 	return false
 }
 
-// exists reports whether a request creates what is there already.
+// exists reports whether m asks to create a topic or group that exists already.
 func (c *Caller) exists(m protocol.Message) (ok bool) {
 	switch m := m.(type) {
 	case *protocol.TopicCreate:
@@ -108,8 +112,8 @@ func (c *Caller) exists(m protocol.Message) (ok bool) {
 	return ok
 }
 
-// changesLeft returns how many more lines the identity may add to the log of changes now. It is negative after many
-// requests at once.
+// changesLeft returns how many more lines the identity may add to the log of changes now. It can be negative, because
+// concurrent requests are all checked before any of them is counted.
 func (c *Caller) changesLeft() int {
 	if c.Subject().Has(policy.Admin).Allow {
 		return math.MaxInt
@@ -138,8 +142,9 @@ func (c *Caller) countChange() {
 // repartitionTopic matches the topics from which each instance of Kafka Streams deletes records every 30 s.
 var repartitionTopic = regexp.MustCompile(`-(repartition|subscription-(registration|response)(-\d+)?-topic)$`)
 
-// eventOf keeps publishers that cancel their own records, and Kafka Streams, out of the log of changes, which only time
-// may shorten.
+// eventOf returns the audit event of an administrative request. The log of changes is trimmed by age only, so two
+// frequent requests stay out of it: publishers that cancel their own scheduled records, and the purges of Kafka
+// Streams.
 func eventOf(c *Caller, m protocol.Message) string {
 	if m.Kind() == protocol.KindScheduleCancel && !c.Subject().Has(policy.Admin).Allow {
 		return "cancel"
@@ -150,7 +155,8 @@ func eventOf(c *Caller, m protocol.Message) string {
 	return audit.Change
 }
 
-// effectOf marks a failed request that may have taken effect, for example because its client left before the answer.
+// effectOf returns audit.EffectUnknown for a failed request that may have taken effect, for example because its client
+// left before the answer. Otherwise it returns "".
 func effectOf(fail *apierror.Error) string {
 	if fail != nil && (fail.Outcome() == protocol.OutcomeUnknown || fail.Code() == protocol.CodeInternal) {
 		return audit.EffectUnknown

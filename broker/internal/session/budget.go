@@ -12,8 +12,8 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
-// window bounds the bytes of a connection's publishes that are not answered: by a limit of its own, and by the budget
-// of its identity. The reader waits in it, so TCP slows the client down.
+// window bounds the bytes of a connection's unanswered publishes, by a limit of its own and by the budget of the
+// identity. The goroutine that reads requests waits for it, so TCP slows the client down.
 type window struct {
 	max    int
 	budget *Budget
@@ -21,7 +21,7 @@ type window struct {
 
 	mu    sync.Mutex
 	used  int           // Guarded by mu.
-	freed chan struct{} // cap 1
+	freed chan struct{} // Signals that used has fallen. It holds one signal.
 }
 
 // acquire waits until n bytes fit the window, and then the budget. A publish larger than the window fits an empty one.
@@ -89,13 +89,13 @@ type Budget struct {
 	waiting []*budgetWaiter // Guarded by mu.
 }
 
-// budgetWaiter is a publish that waits.
+// budgetWaiter is a call of Acquire that waits.
 type budgetWaiter struct {
 	bytes    int
 	admitted chan struct{} // closed when its bytes are reserved
 }
 
-// TryAcquire takes n bytes if they are free and no other publish waits.
+// TryAcquire takes n bytes if they are free and nobody waits.
 func (b *Budget) TryAcquire(n int) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -118,24 +118,25 @@ func (b *Budget) Acquire(ctx context.Context, n int) error {
 		return ErrBudget
 	}
 
-	t := &budgetWaiter{n, make(chan struct{})}
+	// Join the queue even if the bytes are free, so that small requests cannot starve a large one that came earlier.
+	waiter := &budgetWaiter{n, make(chan struct{})}
 	b.mu.Lock()
-	b.waiting = append(b.waiting, t)
-	b.nextLocked()
+	b.waiting = append(b.waiting, waiter)
+	b.admitLocked()
 	b.mu.Unlock()
 
-	var late <-chan time.Time
+	var timeout <-chan time.Time
 	if b.wait > 0 {
 		timer := time.NewTimer(b.wait)
 		defer timer.Stop()
-		late = timer.C
+		timeout = timer.C
 	}
 
 	var err error
 	select {
-	case <-t.admitted:
+	case <-waiter.admitted:
 		return nil
-	case <-late:
+	case <-timeout:
 		err = ErrBudget
 	case <-ctx.Done():
 		err = context.Cause(ctx)
@@ -144,34 +145,36 @@ func (b *Budget) Acquire(ctx context.Context, n int) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
-	i := slices.Index(b.waiting, t)
-	if i < 0 { // its turn came at the same moment
+	i := slices.Index(b.waiting, waiter)
+	if i < 0 { // The bytes were reserved just as the wait ended, so an error would leak them.
 		return nil
 	}
 
 	b.waiting = slices.Delete(b.waiting, i, i+1)
-	b.nextLocked() // a smaller one behind it may fit
+	b.admitLocked() // A smaller request behind this one may fit.
 	return err
 }
 
 // Release gives n bytes back.
 func (b *Budget) Release(n int) {
-	defer b.pool.wake()
+	defer b.pool.wake() // It must run after the unlock, because it locks the waiting budgets.
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.used -= n
 	b.pool.add(-n)
-	b.nextLocked()
+	b.admitLocked()
 }
 
+// admit implements poolWaiter.
 func (b *Budget) admit() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.nextLocked()
+	b.admitLocked()
 }
 
-// nextLocked admits waiting publishes, in order.
-func (b *Budget) nextLocked() {
+// admitLocked admits the waiters that fit, in order of arrival.
+func (b *Budget) admitLocked() {
+	// Register with the pool before checking for room, so that a release by another identity is not missed.
 	if len(b.waiting) > 0 {
 		b.pool.await(b)
 	}

@@ -22,33 +22,40 @@ type Caller struct {
 	Input      Input
 	Output     Output
 	Lifetime   *Lifetime
-	ReadsZstd  bool // else its subscriptions get batches unpacked; set before its first request
-	ReadsShort bool // else its subscriptions get every batch in full; set before its first request
-	ReadsPlain bool // subscriptions send it protocol.Records
 
-	BatchVersion uint8 // the newest format of stored batches that it reads; 0 = any. Set before the first request.
+	// The front end sets these fields before the first request.
+	ReadsZstd    bool                   // The client can decompress batches. Otherwise its subscriptions unpack them.
+	ReadsShort   bool                   // The client understands batches that share their publishers; see shorten.
+	ReadsPlain   bool                   // The client wants protocol.Records instead of stored batches.
+	BatchVersion uint8                  // The newest batch format that the client understands, or 0 for any.
+	Welcomed     protocol.ResolvedTopic // The topic that WELCOME has described to the client.
 
-	Welcomed protocol.ResolvedTopic // as in its WELCOME; set before its first request
+	unprivileged bool // The identity had no right at all when it connected.
+	ctx          context.Context
+	window       window         // Limits the bytes of unanswered publishes.
+	reads        chan struct{}  // Holds one element for each delivery that is being read.
+	requests     chan struct{}  // Holds one element for each request that is being handled.
+	work         sync.WaitGroup // Counts the goroutines of requests and streams.
+	used         usedTopics
+	accepted     atomic.Pointer[cluster.AuthVersion] // The last version under which stillAccepted succeeded.
 
-	stranger bool // its identity had no right when it connected
-	ctx      context.Context
-	window   window         // of publishes without an answer
-	reads    chan struct{}  // one per delivery that is being read
-	requests chan struct{}  // one per request that is being handled
-	work     sync.WaitGroup // requests, and loops of streams
-	used     usedTopics
-	accepted atomic.Pointer[cluster.AuthVersion] // under which stillAccepted last said yes
+	// toldThrottled is when the client last got EventThrottled. Owned by the goroutine that reads requests.
+	toldThrottled time.Time
 
-	toldThrottled time.Time                 // Owned by whoever passes requests to the session.
-	readTicket    atomic.Int64              // a quota.Ticket: the next delivery waits for it
-	FetchAfter    atomic.Pointer[time.Time] // the next Fetch waits for it; see storage.Log.PaceRead
-	readTimer     atomic.Bool               // a timer will wake the streams
+	// readTicket is the quota.Ticket that the next delivery waits for.
+	readTicket atomic.Int64
+
+	// FetchAfter is the earliest time for the next Kafka fetch; see storage.Log.PaceRead.
+	FetchAfter atomic.Pointer[time.Time]
+
+	// readTimer is set while a timer is running that will wake the streams to check the read quota again.
+	readTimer atomic.Bool
 
 	mu      sync.Mutex
-	streams map[uint64]Stream // Guarded by mu. By the client's number.
+	streams map[uint64]Stream // Guarded by mu. The key is the number that the client chose.
 }
 
-// Output takes what is sent to a caller. Only WaitRoom blocks.
+// Output queues the messages for a client. Each front end implements it. Only WaitRoom blocks.
 type Output interface {
 	// Push sends an answer to the request with this id, or an event if id is 0.
 	Push(m protocol.Message, id uint64)

@@ -15,14 +15,15 @@ import (
 
 // register adds a caller, or returns the limit that is reached.
 func (n *Node) register(ctx context.Context, peer identity.Peer, t Transport) (*Caller, *apierror.Error) {
+	// A node without a valid policy cannot tell who has no right, so it calls nobody unprivileged.
 	subject := n.Authority.Policy().For(string(peer.Principal))
-	stranger := peer.Role == identity.RoleClient && n.Authority.Valid() && !subject.HasAnyRight()
+	unprivileged := peer.Role == identity.RoleClient && n.Authority.Valid() && !subject.HasAnyRight()
 	exempt := peer.Role == identity.RoleBroker || subject.Has(policy.Admin).Allow
 
 	n.mu.Lock()
 	defer n.mu.Unlock()
 
-	if !n.hasRoomLocked(peer.Principal, stranger, exempt) {
+	if !n.hasRoomLocked(peer.Principal, unprivileged, exempt) {
 		return nil, apierror.LimitReached("connections", n.Limits.Connections)
 	}
 
@@ -35,11 +36,13 @@ func (n *Node) register(ctx context.Context, peer identity.Peer, t Transport) (*
 	}
 
 	c := newCaller(ctx, n, peer, account, t)
-	c.stranger = stranger
-	if stranger {
-		n.strangers++
+	c.unprivileged = unprivileged
+	if unprivileged {
+		n.unprivileged++
 	}
-	if rate := c.rates().read.Bytes; rate > 0 { // a new connection does not escape the debt
+
+	// A new connection waits for the read debt of its identity, or clients could escape the quota by reconnecting.
+	if rate := c.rates().read.Bytes; rate > 0 {
 		c.readTicket.Store(account.read.Take(rate, 0))
 	}
 
@@ -53,21 +56,21 @@ func (n *Node) register(ctx context.Context, peer identity.Peer, t Transport) (*
 
 // Shares of Limits.Connections.
 const (
-	strangersPart      = 16 // for all identities without any right together
-	connectionsReserve = 16 // beyond the limit, so that an admin can revoke and a health check passes
+	unprivilegedDivisor = 16 // All identities without any right together get 1/16 of the limit.
+	connectionsReserve  = 16 // Admins and nodes may exceed the limit by this, to revoke and to check health.
 )
 
-// hasRoomLocked reports whether an identity may have another connection. In the last quarter of the limit, it must have
-// fewer than are free, so that a few identities cannot take all.
-func (n *Node) hasRoomLocked(p identity.Principal, stranger, exempt bool) bool {
-	most := n.Limits.Connections
-	switch free := most - len(n.callers); {
+// hasRoomLocked reports whether an identity may open another connection. Once three quarters of the limit are in use,
+// the identity must have fewer connections than are free, so that a few identities cannot take all.
+func (n *Node) hasRoomLocked(p identity.Principal, unprivileged, exempt bool) bool {
+	limit := n.Limits.Connections
+	switch free := limit - len(n.callers); {
 	case exempt:
 		return free > -connectionsReserve
-	case stranger && n.strangers > most/strangersPart:
+	case unprivileged && n.unprivileged > limit/unprivilegedDivisor:
 		return false
 	default:
-		return free > most/4 || n.Accounts.connections(p) < free
+		return free > limit/4 || n.Accounts.connections(p) < free
 	}
 }
 
@@ -83,8 +86,8 @@ func (l *Lifetime) Disconnect() {
 
 	n.Accounts.Disconnect(c)
 	delete(n.callers, c)
-	if c.stranger {
-		n.strangers--
+	if c.unprivileged {
+		n.unprivileged--
 	}
 	n.Metrics.Connections.Set(float64(len(n.callers)))
 }
@@ -128,7 +131,7 @@ func errFenced(why error) *apierror.Error { return apierror.New(protocol.CodeNoQ
 // EndFenced ends all sessions if this cluster is fenced. Administrators can connect again.
 func (n *Node) EndFenced() {
 	if why := n.Replica.Fenced(); why != nil {
-		n.Logger.Warn("clients are sent away", "reason", why)
+		n.Logger.Warn("disconnecting all clients", "reason", why)
 		for _, c := range n.Callers() {
 			c.Lifetime.end(errFenced(why))
 		}

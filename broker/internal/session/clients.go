@@ -12,7 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// admitted returns the admitted callers, from a number on.
+// admitted returns the admitted callers whose Lifetime.number is at least from.
 func (n *Node) admitted(from uint64) []*Caller {
 	return slices.DeleteFunc(n.Callers(), func(c *Caller) bool {
 		return c.Lifetime.number < from || c.Lifetime.admittedMs.Load() == 0
@@ -22,7 +22,7 @@ func (n *Node) admitted(from uint64) []*Caller {
 // These keep a page of clients within a frame, whatever their certificates contain.
 const serialDigitsMax, issuerBytesMax = 128, 512
 
-// Clients describes the connections of this node, from a number on.
+// Clients returns one page of this node's connections, starting at the connection number from.
 func (n *Node) Clients(from uint64) *protocol.Clients {
 	page := &protocol.Clients{Node: n.ID}
 	for _, other := range n.Replica.OtherNodes() {
@@ -32,7 +32,8 @@ func (n *Node) Clients(from uint64) *protocol.Clients {
 	callers := n.admitted(from)
 	slices.SortFunc(callers, func(a, b *Caller) int { return cmp.Compare(a.Lifetime.number, b.Lifetime.number) })
 	if len(callers) > protocol.ClientsMax {
-		callers, page.Next = callers[:protocol.ClientsMax], callers[protocol.ClientsMax].Lifetime.number
+		page.Next = callers[protocol.ClientsMax].Lifetime.number
+		callers = callers[:protocol.ClientsMax]
 	}
 
 	for _, c := range callers {
@@ -45,8 +46,10 @@ func (n *Node) Clients(from uint64) *protocol.Clients {
 	return page
 }
 
-// Traffic describes the identities after from that are connected to this node, or have published or read here.
+// Traffic returns one page of the identities that are connected to this node, or have published or read here. The page
+// is sorted by name, and starts after the name from.
 func (n *Node) Traffic(from string) *protocol.Traffic {
+	// Every new connection needs this lock, so only copy under it, and sort afterwards.
 	conns := map[*Account]int{}
 	n.Accounts.mu.Lock()
 	for id, a := range n.Accounts.byPrincipal {
@@ -61,6 +64,8 @@ func (n *Node) Traffic(from string) *protocol.Traffic {
 	for _, a := range slices.SortedFunc(maps.Keys(conns), byName) {
 		t := protocol.IdentityTraffic{Identity: string(a.principal), Connections: uint64(conns[a]),
 			Publish: a.published.Flow(), Read: a.read.Flow()}
+
+		// An account can exist without any traffic here, for example because another node has reported its usage.
 		if t.Connections+t.Publish.Bytes+t.Read.Bytes == 0 {
 			continue
 		}

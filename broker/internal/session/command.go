@@ -23,11 +23,15 @@ func (c *Caller) Do(auth cluster.AuthVersion, cmd []byte) (state.Result, uint64,
 		return r, index, apierror.From(c.Node.Logger, err)
 	}
 
+	// Wait even if the leader has refused the command as stale. This node then has the newer policy when the request is
+	// tried again.
 	if fail := c.After(index); fail != nil {
 		if err != nil {
 			return r, index, apierror.Rejected(fail.Code(), "this node is behind the leader; try again, or ask the leader")
 		}
-		return r, index, apierror.Unknown(fail.Code(), // or clients would repeat it
+
+		// The outcome must not be "rejected", or clients would repeat the change.
+		return r, index, apierror.Unknown(fail.Code(),
 			"the leader has made the change, but this node has not applied it in time; check the result later, or "+
 				"ask the leader")
 	}
@@ -76,7 +80,7 @@ func (n *Node) unconfirmed(err error) *apierror.Error {
 		return apierror.From(n.Logger, err)
 	}
 
-	if !errors.Is(err, cluster.ErrUnconfirmed) { // this request stopped waiting for it
+	if !errors.Is(err, cluster.ErrUnconfirmed) { // The request's own context ended first.
 		err = cluster.ErrUnconfirmed
 	}
 

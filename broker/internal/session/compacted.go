@@ -22,8 +22,9 @@ func checkCompacted(t *state.Topic, info batch.Info) *apierror.Error {
 	return nil
 }
 
-// backlogLimit returns the rate that holds for a topic while its compaction or tiering is behind, and its meter;
-// 0 = none. Other topics have none, and neither has a caller without the right, who must not learn of the topic.
+// backlogLimit returns the publish rate to which a topic is limited while its compaction or tiering is behind, and the
+// meter that enforces it. The rate is 0 if there is no limit. It is also 0 for a caller that may not publish to the
+// topic, because a delay would reveal that the topic exists.
 func (c *Caller) backlogLimit(name topic.Name) (uint64, *quota.Meter) {
 	rate := c.Node.Store.Scheduler().PublishLimit(string(name))
 	if rate == 0 {
@@ -40,16 +41,19 @@ func (c *Caller) backlogLimit(name topic.Name) (uint64, *quota.Meter) {
 	return 0, nil
 }
 
-// PaceBacklog is PacePublish for backlogLimit.
+// PaceBacklog slows a publisher down while the compaction or tiering of its topic is behind. It waits as PacePublish
+// does. An error means that the session has ended.
 func (c *Caller) PaceBacklog(name topic.Name, bytes int) error {
 	rate, meter := c.backlogLimit(name)
 	if rate == 0 {
 		return nil
 	}
+
 	limit := "compaction_backlog"
 	if meter == &c.Account.tiered {
 		limit = "tier_backlog"
 	}
+
 	rateNow := func() uint64 { rate, _ := c.backlogLimit(name); return rate }
 	return c.awaitTurn(meter, meter.Take(rate, int64(bytes)), rateNow, limit)
 }

@@ -19,25 +19,26 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// consumer is a member of a consumer group on its connection. It reads the records that it was leased and sends them.
-// It registers with the coordinator of its group, wherever that is, and registers again when the coordinator moves.
-// Its loop is one goroutine.
+// consumer is a member of a consumer group, on the node to which its client is connected. The group's coordinator,
+// which runs on the leader, leases ranges of offsets to it. The consumer reads those records from its own node, sends
+// them to the client, and passes the client's settlements (such as acks and nacks) back. It registers again whenever
+// the coordinator moves. Its loop is one goroutine.
 type consumer struct {
 	stream
 	group       topic.Name
 	groupID     state.GroupID
 	name        lease.Member
-	window      int
+	window      int // how many records the member may hold at once
 	epoch       uint64
-	buffers     bool
+	buffers     bool          // the client buffers records, and answers recalls
 	resets      uint64        // the group's reset count when this member joined
 	settleSlots chan struct{} // one per SETTLE without an answer
 
-	emit func(*protocol.Run) // gets the records, which are valid until the buffer is released
+	emit func(*protocol.Run) // Receives the records to send. They are valid until the read buffer is released.
 
 	// Owned by loop.
 	reader        Reader
-	runs          []protocol.Run   // that push has collected for the next frame
+	runs          []protocol.Run   // the records that push has collected for the next frame
 	full          bool             // emit accepts no more records
 	registerAfter time.Time        // earliest time of the next registration
 	attachedUnder uint64           // the version of the policy under which attach has succeeded
@@ -46,19 +47,20 @@ type consumer struct {
 	sending sync.Mutex // keeps the client's settlements in order
 
 	mu         sync.Mutex
-	membership *membership                // Guarded by mu. nil = not registered.
-	leases     []pendingLease             // Guarded by mu. Not sent; no more records than the window.
-	held       offsetmap.Rows[heldRecord] // Guarded by mu.
-	heldBytes  int                        // Guarded by mu. Of held, as counted in Account.streams.
-	pending    []*pendingSettlement       // Guarded by mu. Without an answer.
-	// Guarded by mu. The client is leaving, and has listed the records that its program got:
-	leaving         bool
-	heldByProgram   []protocol.HeldRecord
+	membership *membership                // Guarded by mu. It is nil while the consumer is not registered.
+	leases     []pendingLease             // Guarded by mu. Leased, but not sent yet; at most window records.
+	held       offsetmap.Rows[heldRecord] // Guarded by mu. Sent to the client, but not settled yet.
+	heldBytes  int                        // Guarded by mu. The memory of held, as charged to Account.streams.
+	pending    []*pendingSettlement       // Guarded by mu. Settlements that the coordinator has not answered.
+
+	leaving       bool                  // Guarded by mu. The client has unsubscribed.
+	heldByProgram []protocol.HeldRecord // Guarded by mu. The records that its program had received by then.
+
 	settleAfter     time.Time       // Guarded by mu. Earliest time to send settlements again.
 	ended           *apierror.Error // Guarded by mu. Why the membership ended.
 	closed          bool            // Guarded by mu. The loop has ended.
 	registeredUntil time.Time       // Guarded by mu. When its last registration ended, or when it was opened.
-	recalls         int             // Guarded by mu. Sent to the client, and not answered.
+	recalls         int             // Guarded by mu. The number of recalls that the client has not answered.
 	keepAfter       time.Time       // Guarded by mu. Earliest time for keepLeases to look at held again.
 }
 
@@ -69,7 +71,8 @@ type pendingLease struct {
 	since time.Time
 }
 
-// Consume makes the client a member of a group, at any node.
+// Consume makes the client a member of a group. It works on any node. On success it sends the answer itself, so that
+// the answer precedes the first records, and returns nil.
 func (c *Caller) Consume(id uint64, m *protocol.Consume) (protocol.Message, *apierror.Error) {
 	name := topic.Name(m.Group)
 	if m.Window == 0 || m.Window > group.WindowMax {
@@ -80,25 +83,31 @@ func (c *Caller) Consume(id uint64, m *protocol.Consume) (protocol.Message, *api
 	if fail != nil {
 		return nil, fail
 	}
+
+	// A client that reconnects lists the records that it still holds. A reset of the group has ended those leases.
 	if len(m.Held) > 0 && m.Resets != g.Resets {
 		return nil, errHeldBeforeReset
 	}
 
-	k := newConsumer(name, m.Window)
-	k.groupID, k.resets, k.name, k.emit = g.ID, g.Resets, group.NameOf(c.Peer.Principal, m.Member), k.push
-	k.epoch = m.Epoch
-	k.buffers = m.Buffers
-	k.registeredUntil = time.Now()
-	if fail := k.attach(c); fail != nil {
+	member := newConsumer(name, m.Window)
+	member.groupID = g.ID
+	member.resets = g.Resets
+	member.name = group.NameOf(c.Peer.Principal, m.Member)
+	member.emit = member.push
+	member.epoch = m.Epoch
+	member.buffers = m.Buffers
+	member.registeredUntil = time.Now()
+
+	if fail := member.attach(c); fail != nil {
 		return nil, fail
 	}
-	if fail := k.open(c, m.Sub, k); fail != nil {
+	if fail := member.open(c, m.Sub, member); fail != nil {
 		return nil, fail
 	}
 
-	k.setHeldLocked(m.Held, g.Spec.AckWait)
+	member.setHeldLocked(m.Held, g.Spec.AckWait)
 	c.Output.Push(&protocol.OK{Applied: c.Node.Replica.View().Applied()}, id)
-	k.start(k.loop)
+	member.start(member.loop)
 	return nil, nil
 }
 
@@ -106,9 +115,10 @@ func newConsumer(name topic.Name, window uint32) *consumer {
 	return &consumer{group: name, window: int(window), settleSlots: make(chan struct{}, settlesMax)}
 }
 
+// findGroup returns a native group. It catches up with the leader before it reports the group as missing.
 func findGroup(c *Caller, name topic.Name) (*state.Group, *apierror.Error) {
 	g, ok := c.Node.Replica.View().Group(name)
-	if !ok { // another node may have made it a moment ago
+	if !ok { // The group may have been created through another node a moment ago.
 		if fail := c.After(protocol.AfterLinearizable); fail != nil {
 			return nil, fail
 		}
@@ -132,85 +142,99 @@ func (c *consumer) Unsubscribe(m *protocol.Unsubscribe) {
 func (c *consumer) loop() {
 	fail := c.repeat(c.runOnce)
 	c.close(c.mayReturn(fail))
-	// After a conflict the member has come back over another connection.
+
+	// A conflict means that the member has come back over another connection, so the client needs no event.
 	if fail != nil && fail.Code() != protocol.CodeConflict {
 		c.report(fail)
 	}
 }
 
-// mayReturn reports whether a member that has ended for this reason, or with its connection, could come back.
+// mayReturn reports whether the member could reconnect and keep its records. It cannot if it is revoked or has lost its
+// right. fail is why the member has ended, or nil if it has left or lost its connection.
 func (c *consumer) mayReturn(fail *apierror.Error) bool {
-	refused, _ := errors.AsType[*identity.RefusedError](c.c.Node.Identity.Recheck(&c.c.Peer))
+	refused, _ := errors.AsType[*identity.RefusedError](c.caller.Node.Identity.Recheck(&c.caller.Peer))
 	return (refused == nil || refused.Reason != identity.ReasonRevoked) &&
 		(fail == nil || fail.Code() != protocol.CodeDenied)
 }
 
-// runOnce registers the consumer if necessary, and sends leased records while the outbox has space.
+// runOnce registers the consumer if necessary, and sends leased records while the outbox has space. It runs after every
+// signal. An error ends the membership.
 func (c *consumer) runOnce() *apierror.Error {
 	if fail := c.register(); fail != nil {
 		return fail
 	}
-	if fail := c.attach(c.c); fail != nil {
+	if fail := c.attach(c.caller); fail != nil {
 		return fail
 	}
 
 	c.sendSettlements()
 	c.giveBackThrottled()
-	for c.sendRecall(); !c.full && c.mayDeliver(); c.sendRecall() {
-		c.reader = c.c.NewReader(policy.Consume) // first, so that InForce covers the right to the group
-		if fail := c.c.Require(Consuming, c.group); fail != nil {
+
+	for {
+		// A recall must reach the client even if there is no room for records.
+		c.sendRecall()
+		if c.full || !c.mayDeliver() {
+			return nil
+		}
+
+		// Make the reader before the check, so that its InForce also notices a change of the right to the group.
+		c.reader = c.caller.NewReader(policy.Consume)
+		if fail := c.caller.Require(Consuming, c.group); fail != nil {
 			return fail
 		}
 
-		g, registration, fail := c.next()
+		leased, registration, fail := c.next()
 		if fail != nil || registration == nil {
 			return fail
 		}
-		if err := c.c.Node.Replica.WaitApplied(c.ctx, g.index); err != nil {
-			registration.GiveBack(g.Range, 0)
+
+		// The lease comes from the leader, so this node may not have the records yet.
+		if err := c.caller.Node.Replica.WaitApplied(c.ctx, leased.index); err != nil {
+			registration.GiveBack(leased.Range, 0)
 			return nil
 		}
 
-		buf, release := c.c.AcquireBuffer(c.ctx)
+		buf, release := c.caller.AcquireBuffer(c.ctx)
 		if buf == nil {
-			c.putBack(g, registration)
+			c.putBack(leased, registration)
 			return nil
 		}
 
-		fail = c.deliver(&g.Range, registration, buf)
-		c.flush()
+		fail = c.deliver(&leased.Range, registration, buf)
+		c.flush() // The runs point into buf, so they must be sent before it is released.
 		release()
 		if fail != nil {
 			return fail
 		}
 
-		c.awaitDownload(&g, registration)
-		c.putBack(g, registration)
+		// One read may not cover the whole lease. The rest goes back to the front of the queue.
+		c.awaitDownload(&leased, registration)
+		c.putBack(leased, registration)
 	}
-
-	return nil
 }
 
 // awaitDownload waits briefly if the records of a lease are on their way from the bucket. If they do not come, it gives
 // the lease back, which does not count as a delivery.
-func (c *consumer) awaitDownload(g *pendingLease, registration group.Registration) {
+func (c *consumer) awaitDownload(leased *pendingLease, registration group.Registration) {
 	p := c.reader.Pending
-	if p == nil || g.Count == 0 {
+	if p == nil || leased.Count == 0 {
 		return
 	}
-	ctx, cancel := context.WithDeadline(c.ctx, g.since.Add(min(refusedDelay, c.ackWait()/4)))
+
+	// Wait for a small part of the lease only, so that the client has time left to handle the records.
+	ctx, cancel := context.WithDeadline(c.ctx, leased.since.Add(min(refusedDelay, c.ackWait()/4)))
 	defer cancel()
 	if p.Cause != nil || !p.Wait(ctx) {
-		registration.GiveBack(g.Range, refusedDelay)
-		g.Count = 0
+		registration.GiveBack(leased.Range, refusedDelay)
+		leased.Count = 0
 	}
 }
 
-// giveBackThrottled returns the leases that have waited for the read quota for a quarter of their time. If they
-// expired, they would count as failed deliveries. The coordinator leases them again. A member with a buffer gets a
-// recall instead.
+// giveBackThrottled gives the unsent leases back once the oldest has waited for the read quota for a quarter of its
+// time. If they expired here, they would count as failed deliveries. The coordinator leases them again. A member with a
+// buffer gets a recall instead.
 func (c *consumer) giveBackThrottled() {
-	if c.buffers || c.c.rates().read.Bytes == 0 {
+	if c.buffers || c.caller.rates().read.Bytes == 0 {
 		return
 	}
 
@@ -225,85 +249,94 @@ func (c *consumer) giveBackThrottled() {
 	}
 	c.mu.Unlock()
 
-	for _, g := range old {
-		from.GiveBack(g.Range, 0)
+	// The coordinator calls the consumer with its own lock held, so it must not be called under mu.
+	for _, leased := range old {
+		from.GiveBack(leased.Range, 0)
 	}
 }
 
 // next takes the oldest lease and its registration. It returns a nil registration if there is none.
-func (c *consumer) next() (g pendingLease, from group.Registration, fail *apierror.Error) {
+func (c *consumer) next() (leased pendingLease, from group.Registration, fail *apierror.Error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.ended != nil || len(c.leases) == 0 || c.membership.registration == nil {
-		return g, nil, c.ended
+		return leased, nil, c.ended
 	}
-	g = c.leases[0]
+	leased = c.leases[0]
 	c.leases = c.leases[1:]
 	if len(c.leases) == 0 {
 		c.leases = nil
 	}
-	return g, c.membership.registration, nil
+	return leased, c.membership.registration, nil
 }
 
-// putBack keeps the rest of a lease until there is space for more. After the registration has ended, the coordinator
-// leases it again.
-func (c *consumer) putBack(g pendingLease, from group.Registration) {
+// putBack returns the unsent rest of a lease to the front of the queue. If the registration has ended meanwhile, the
+// rest is dropped, and the coordinator leases it again.
+func (c *consumer) putBack(leased pendingLease, from group.Registration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if g.Count > 0 && c.membership != nil && c.membership.registration == from {
-		c.leases = slices.Insert(c.leases, 0, g)
+	if leased.Count > 0 && c.membership != nil && c.membership.registration == from {
+		c.leases = slices.Insert(c.leases, 0, leased)
 	}
 }
 
 // ackWait is how long the client may hold a record, according to this node's state.
 func (c *consumer) ackWait() time.Duration {
-	g, ok := c.c.Node.Replica.View().Group(c.group)
+	g, ok := c.caller.Node.Replica.View().Group(c.group)
 	if !ok {
 		return 0
 	}
 	return g.Spec.AckWait
 }
 
-// deliver sends the first records of a lease, as many as one read returns, and removes them from it.
-func (c *consumer) deliver(g *lease.Range, registration group.Registration, buffer *[]byte) *apierror.Error {
+// deliver sends the first records of a lease, as many as one read returns, and removes them from the lease. Records
+// that this member cannot get go back to the coordinator, which does not count that as a delivery.
+func (c *consumer) deliver(leased *lease.Range, registration group.Registration, buffer *[]byte) *apierror.Error {
+	// giveBack returns the first count records of the lease. They are leased again after a delay.
 	giveBack := func(count uint32, after time.Duration) {
-		first := *g
-		first.Count = min(count, g.Count)
-		g.Offset += topic.Offset(first.Count)
-		g.Count -= first.Count
+		first := *leased
+		first.Count = min(count, leased.Count)
+		leased.Offset += topic.Offset(first.Count)
+		leased.Count -= first.Count
 		registration.GiveBack(first, after)
 	}
-	part, ok := c.c.Node.Replica.View().Partition(g.Partition)
+
+	part, ok := c.caller.Node.Replica.View().Partition(leased.Partition)
 	if !ok || !c.reader.May(part.Topic) {
-		giveBack(g.Count, group.RetryDelay)
+		giveBack(leased.Count, group.RetryDelay)
 		return nil
 	}
+
 	*buffer = (*buffer)[:0]
-	stored, _, fail := c.reader.Read(g.Partition, g.Offset, c.c.DeliveryBytes(ReadBytes), buffer)
+	stored, _, fail := c.reader.Read(leased.Partition, leased.Offset, c.caller.LimitDelivery(DeliverBytes), buffer)
 	switch {
-	case !c.reader.InForce():
-		giveBack(g.Count, 0)
+	case !c.reader.InForce(): // The policy has changed during the read.
+		giveBack(leased.Count, 0)
 		return nil
-	case fail == apierror.ErrPending:
+	case fail == apierror.ErrPending: // The records are in the bucket; see awaitDownload.
 		return nil
-	case fail == ErrTrimmed, fail == errGone, fail == nil && len(stored) == 0: // the state and the store will agree
-		giveBack(g.Count, group.RetryDelay)
+	case fail == ErrTrimmed, fail == errGone, fail == nil && len(stored) == 0:
+		// The store lacks records that the coordinator's state still had. The two will agree in a moment.
+		giveBack(leased.Count, group.RetryDelay)
 		return nil
 	}
+
+	// The read has limited only the stored bytes. Compressed batches grow, so limit the unpacked bytes too.
 	var b batch.Batch
-	for unpacked := 0; len(stored) > 0 && g.Count > 0 && unpacked < ReadBytes; {
+	for unpacked := 0; len(stored) > 0 && leased.Count > 0 && unpacked < DeliverBytes; {
 		if stored, fail = c.reader.Parse(stored, &b); fail != nil {
 			break
 		}
-		if c.reader.Hides(&b.Meta) { // another member may read it
-			giveBack(uint32(b.End()-g.Offset), refusedDelay)
+		if c.reader.Hides(&b.Meta) { // Another member may have the right to this dead letter.
+			giveBack(uint32(b.End()-leased.Offset), refusedDelay)
 			continue
 		}
+
 		if fail = c.reader.Unpack(&b); fail != nil {
 			break
 		}
 		unpacked += len(b.Records)
-		fail = c.reader.Corrupt(c.send(&part, &b, g))
+		fail = c.reader.Corrupt(c.send(&part, &b, leased))
 		if fail != nil {
 			break
 		}
@@ -311,15 +344,15 @@ func (c *consumer) deliver(g *lease.Range, registration group.Registration, buff
 
 	if fail != nil && fail.Code() == protocol.CodeCorrupt {
 		// All leased records of a batch that cannot be unpacked go back at once, so that it is not tried for each of them.
-		giveBack(uint32(max(b.End()-g.Offset, 1)), refusedDelay)
-		if g.Count > 0 || c.busy() { // An error now would end the leases of intact records.
+		giveBack(uint32(max(b.End()-leased.Offset, 1)), refusedDelay)
+		if leased.Count > 0 || c.busy() { // An error now would end the leases of intact records.
 			return nil
 		}
 	}
 	return fail
 }
 
-// refusedDelay is when a record that this member could not get is leased again.
+// refusedDelay is how long the coordinator waits before it leases a record again that this member could not get.
 const refusedDelay = time.Second
 
 // busy reports whether the member has leases, sent or not.
@@ -329,61 +362,67 @@ func (c *consumer) busy() bool {
 	return len(c.leases) > 0 || c.held.Len() > 0
 }
 
-// send sends the leased records of one batch and removes them from the lease. Records that have expired, or that
-// compaction has removed, are settled instead.
-func (c *consumer) send(part *state.Partition, b *batch.Batch, g *lease.Range) error {
-	var expired []protocol.Settlement
-	m := newRun(part, b)
-	m.Attempt = g.Attempt
+// send sends the leased records of one batch and removes them from the lease. The broker itself acknowledges records
+// that have expired or that compaction has removed, so that the group does not wait for them. Each such record ends a
+// run, because a run has consecutive offsets.
+func (c *consumer) send(part *state.Partition, b *batch.Batch, leased *lease.Range) error {
+	var skipped []protocol.Settlement
+	run := newRun(part, b)
+	run.Attempt = leased.Attempt
 	flush := func() {
-		if m.Count > 0 {
-			c.emit(&m)
-			m.Count = 0
+		if run.Count > 0 {
+			c.emit(&run)
+			run.Count = 0
 		}
 	}
 
 	records := batch.Records(b.Records)
 	var r batch.Record
-	begin := 0 // of m.Records in the batch: what is sent is copied once, into the outbox
-	known, _ := c.c.Node.Replica.View().Cursor(c.groupID, part.ID)
+	begin := 0 // Where the run starts in b.Records. The run points there, so only the outbox copies it.
+	groupCursor, _ := c.caller.Node.Replica.View().Cursor(c.groupID, part.ID)
 	removed := b.Removed.From(b.BaseOffset)
 
-	for at := b.BaseOffset; at < b.End() && g.Count > 0; at++ {
-		at = min(removed.NextOut(at), g.Offset)
+	for at := b.BaseOffset; at < b.End() && leased.Count > 0; at++ {
+		// Records have no index, so those before the lease are decoded and skipped. Removed offsets have no record. They are
+		// jumped over before the lease, but visited within it, because they must be settled.
+		at = min(removed.NextOut(at), leased.Offset)
 		from := len(b.Records) - len(records.Rest())
 		gone := removed.Has(at)
 		if !gone && !records.Next(&r) {
 			break
 		}
-		if at < g.Offset {
+		if at < leased.Offset {
 			continue
 		}
 
-		g.Offset++
-		g.Count--
-		if gone || c.reader.Expired(b, &r) && !(known != nil && known.Redelivered(at)) {
+		leased.Offset++
+		leased.Count--
+
+		// The time to live applies only to the first delivery. A record must not vanish while it is retried.
+		if gone || c.reader.Expired(b, &r) && !(groupCursor != nil && groupCursor.Redelivered(at)) {
 			flush()
-			expired = append(expired, protocol.Settlement{Op: protocol.SettleAck, ID: uint64(part.ID),
-				Offset: int64(at), Count: 1, Attempt: g.Attempt, Reason: skipReason(b, gone)})
+			skipped = append(skipped, protocol.Settlement{Op: protocol.SettleAck, ID: uint64(part.ID),
+				Offset: int64(at), Count: 1, Attempt: leased.Attempt, Reason: skipReason(b, gone)})
 			continue
 		}
 
-		if m.Count == 0 {
-			m.Offset, begin = int64(at), from
+		if run.Count == 0 {
+			run.Offset, begin = int64(at), from
 		}
 
-		m.Count++
-		m.Records = b.Records[begin : len(b.Records)-len(records.Rest())]
+		run.Count++
+		run.Records = b.Records[begin : len(b.Records)-len(records.Rest())]
 	}
 
 	flush()
-	for items := range slices.Chunk(expired, protocol.SettlementsMax) {
+	for items := range slices.Chunk(skipped, protocol.SettlementsMax) {
 		c.settle(items, func(*protocol.Settled, *apierror.Error) {})
 	}
 	return records.Err()
 }
 
-// skipReason tells the coordinator how to count a record of a batch that is gone, or else has expired.
+// skipReason tells the coordinator how to count a record that was not sent. gone says that the record was removed from
+// its batch; otherwise it has expired.
 func skipReason(b *batch.Batch, gone bool) string {
 	switch {
 	case !gone:
@@ -414,26 +453,28 @@ func (c *consumer) push(m *protocol.Run) {
 	}
 }
 
+// flush sends the runs that push has collected.
 func (c *consumer) flush() {
 	if len(c.runs) > 0 {
-		c.c.Output.Push(&protocol.Leased{Sub: c.id, Resets: c.resets, AckWaitMs: uint64(c.ackWait().Milliseconds()),
+		c.caller.Output.Push(&protocol.Leased{Sub: c.id, Resets: c.resets, AckWaitMs: uint64(c.ackWait().Milliseconds()),
 			Runs: c.runs}, 0)
 		c.runs = nil
 	}
 }
 
 func (c *consumer) countDelivered(m *protocol.Run) {
-	c.c.CountDelivered(int64(m.Count), int64(len(m.Records)))
+	c.caller.CountDelivered(int64(m.Count), int64(len(m.Records)))
 }
 
-// Settle takes a member's settlements and answers once they are in the log. It runs in the reader, because the first
-// settlement of a delivery counts.
+// Settle handles a member's settlements, and answers once they are in the log. It runs in the goroutine that reads
+// requests, because order matters: only the first settlement of a delivery counts.
 func (c *Caller) Settle(id uint64, settle *protocol.Settle) error {
 	if fail := group.CheckSettlements(settle.Items); fail != nil {
 		c.Answer(id, nil, fail)
 		return nil
 	}
-	k, ok := c.Stream(settle.Sub).(*consumer)
+
+	member, ok := c.Stream(settle.Sub).(*consumer)
 	if !ok {
 		c.Answer(id, nil, errNotMember)
 		return nil
@@ -442,15 +483,16 @@ func (c *Caller) Settle(id uint64, settle *protocol.Settle) error {
 		dropSkipReason(&settle.Items[i])
 	}
 
+	// Blocking here stops reading from the client, which bounds the memory of unanswered settlements.
 	select {
-	case k.settleSlots <- struct{}{}:
-	case <-k.ctx.Done():
+	case member.settleSlots <- struct{}{}:
+	case <-member.ctx.Done():
 	}
-	k.settle(settle.Items, func(answer *protocol.Settled, fail *apierror.Error) {
+	member.settle(settle.Items, func(answer *protocol.Settled, fail *apierror.Error) {
 		c.Answer(id, answer, fail)
 		select {
-		case <-k.settleSlots:
-		default: // the membership had already ended
+		case <-member.settleSlots:
+		default: // The membership had ended, so this request took no slot.
 		}
 	})
 	return nil

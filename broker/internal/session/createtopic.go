@@ -20,7 +20,7 @@ import (
 func (c *Caller) CheckSettings(name topic.Name, spec state.Spec) *apierror.Error {
 	err := c.Node.Replica.CheckSettings(name, &spec)
 	if err != nil && !errors.Is(err, cluster.ErrNoArchive) && c.After(protocol.AfterLinearizable) == nil {
-		err = c.Node.Replica.CheckSettings(name, &spec) // the upgrade may just have been finalized
+		err = c.Node.Replica.CheckSettings(name, &spec) // The cluster's upgrade may just have been finalized.
 	}
 	if errors.Is(err, cluster.ErrNoArchive) {
 		return apierror.Rejected(protocol.CodeInvalid, err.Error())
@@ -30,14 +30,14 @@ func (c *Caller) CheckSettings(name topic.Name, spec state.Spec) *apierror.Error
 	return nil
 }
 
-// CheckSettings is Caller.CheckSettings.
+// CheckSettings refuses settings of a topic that cannot work in this cluster.
 func (a *Access) CheckSettings(name topic.Name, spec state.Spec) *apierror.Error {
 	return a.caller.CheckSettings(name, spec)
 }
 
 // CreateTopic creates a topic. Check the right first.
-func (c *Caller) CreateTopic(auth cluster.AuthVersion, name topic.Name, spec state.Spec, ifNotExists bool) (state.Result,
-	uint64, *apierror.Error) {
+func (c *Caller) CreateTopic(auth cluster.AuthVersion, name topic.Name, spec state.Spec,
+	ifNotExists bool) (state.Result, uint64, *apierror.Error) {
 	if _, exists := c.Node.Replica.View().Topic(name); !exists {
 		if fail := c.CheckSettings(name, spec); fail != nil {
 			return state.Result{}, 0, fail
@@ -49,7 +49,8 @@ func (c *Caller) CreateTopic(auth cluster.AuthVersion, name topic.Name, spec sta
 }
 
 // AutoCreate creates a missing topic if an auto_create rule of the policy covers it. Check the right first.
-func (c *Caller) AutoCreate(auth cluster.AuthVersion, name topic.Name) (t *state.Topic, created bool, _ *apierror.Error) {
+func (c *Caller) AutoCreate(auth cluster.AuthVersion,
+	name topic.Name) (t *state.Topic, created bool, _ *apierror.Error) {
 	ts := targets{{name: name}}
 	if fail := cmp.Or(ts.createMissing(c, auth), ts.firstError()); fail != nil {
 		return nil, false, fail
@@ -63,9 +64,12 @@ const creationsMax = 4 * protocol.FramePartitionsMax
 
 // creation is a command that creates topics, and its answer.
 type creation struct {
-	names     []topic.Name
-	specs     []state.Spec
-	positions []int // of the names among the targets; pointers would keep all targets in memory until the answer
+	names []topic.Name
+	specs []state.Spec
+
+	// positions has the index of each name among the targets. Pointers would keep all targets in memory until the answer
+	// arrives.
+	positions []int
 
 	result state.Result
 	index  uint64
@@ -73,7 +77,7 @@ type creation struct {
 }
 
 // createMissing creates the missing topics that an auto_create rule covers, and waits until this node has them.
-// Afterwards none is missing, unless it returns an error, which applies to the whole request.
+// Afterwards each target has a topic or an error of its own. A returned error applies to the whole request.
 func (ts targets) createMissing(c *Caller, auth cluster.AuthVersion) *apierror.Error {
 	current := c.Node.Authority.Policy()
 	list, topics := ts.creations(c, current)
@@ -86,8 +90,10 @@ func (ts targets) createMissing(c *Caller, auth cluster.AuthVersion) *apierror.E
 		return ended
 	}
 
+	// The commands go on if the client leaves. So the callback, which always runs, writes the audit lines and frees the
+	// budget.
 	answered := make(chan struct{})
-	submitCreations(c, auth, list, func() { // also if the client has left
+	submitCreations(c, auth, list, func() {
 		auditAutoCreate(c, current, list)
 		c.Account.creations.Release(topics)
 		close(answered)
@@ -109,7 +115,8 @@ func (ts targets) createMissing(c *Caller, auth cluster.AuthVersion) *apierror.E
 	return nil
 }
 
-// creations lists the missing targets with the settings that auto_create gives them. The others get an error.
+// creations plans the commands that create the missing targets, with the settings of their auto_create rules, and
+// counts their topics. A missing target that cannot be created gets an error.
 func (ts targets) creations(c *Caller, p *policy.Policy) (list []*creation, topics int) {
 	for i := range ts {
 		t := &ts[i]
@@ -127,6 +134,8 @@ func (ts targets) creations(c *Caller, p *policy.Policy) (list []*creation, topi
 		if t.fail != nil {
 			continue
 		}
+
+		// Begin another command when the last one is full.
 		if topics%protocol.FramePartitionsMax == 0 {
 			list = append(list, &creation{})
 		}
@@ -156,6 +165,7 @@ func submitCreations(c *Caller, auth cluster.AuthVersion, list []*creation, done
 			}
 		}
 
+		// A command that is certain to fail, for example at the limit of topics, need not enter the log.
 		if r, refused := c.Node.Replica.Refuses(auth, cmd); refused {
 			answer(r, 0, nil)
 		} else {
@@ -177,6 +187,9 @@ func awaitCreations(c *Caller, list []*creation) (fail *apierror.Error) {
 	if behind := c.After(last); behind != nil {
 		return behind
 	}
+
+	// An unknown outcome would tell the client that its records may be stored. Creating a topic is safe to repeat, so
+	// report an error that leads to another try.
 	if fail != nil && fail.Outcome() == protocol.OutcomeUnknown {
 		return apierror.New(protocol.CodeStale,
 			"it is unknown whether a topic was created; no records were published; try again")
@@ -184,8 +197,9 @@ func awaitCreations(c *Caller, list []*creation) (fail *apierror.Error) {
 	return fail
 }
 
-// fillTargets gives each target its topic or an error. The view has the command applied.
+// fillTargets gives each target of the creation its topic or an error. The view must include the command.
 func (cr *creation) fillTargets(ts targets, view *state.View) {
+	// For this command, Offsets lists the positions of the names that were created.
 	for _, i := range cr.result.Offsets {
 		ts[cr.positions[i]].created = true
 	}
@@ -202,7 +216,8 @@ func (cr *creation) fillTargets(ts targets, view *state.View) {
 	}
 }
 
-// auditAutoCreate names many topics in each line, so that a burst does not overflow the audit log's queue.
+// auditAutoCreate audits the topics that were created. It puts many names into each line, so that a burst does not
+// overflow the audit log's queue.
 func auditAutoCreate(c *Caller, p *policy.Policy, list []*creation) {
 	var names []string
 	for _, cr := range list {
@@ -222,6 +237,7 @@ func auditAutoCreate(c *Caller, p *policy.Policy, list []*creation) {
 	}
 }
 
+// TopicNotFound returns the error for a topic that does not exist.
 func TopicNotFound(name topic.Name) *apierror.Error {
 	return apierror.New(protocol.CodeNotFound,
 		fmt.Sprintf("topic %s does not exist, and the policy has no auto_create rule for it; create it first",

@@ -10,16 +10,17 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// NewTopic is a request whose settings passed the checks of package setting and CheckSettings, and its outcome.
+// NewTopic is one topic for CreateTopics to create, with its outcome. Its settings must have passed the checks of
+// package setting and of CheckSettings.
 type NewTopic struct {
 	protocol.TopicCreate
-	Fail *apierror.Error // CodeExists, too, if the topic exists with the same settings
+	Fail *apierror.Error // An existing topic gives CodeExists, even if its settings are the same.
 
 	decision policy.Decision
 }
 
-// CreateTopics creates topics with one command, unless they are very many. Each needs the right, and gets the line in
-// the audit log, that it would as a request of its own.
+// CreateTopics creates topics with as few commands as possible. Each topic is authorised and audited as if it had a
+// request of its own.
 func (a *Access) CreateTopics(list []*NewTopic) {
 	for some := range slices.Chunk(list, protocol.FramePartitionsMax) {
 		for tries := 1; len(some) > 0; tries++ {
@@ -28,9 +29,10 @@ func (a *Access) CreateTopics(list []*NewTopic) {
 	}
 }
 
-// createSome submits one command. With retry, it returns the topics that must be checked against a newer policy.
+// createSome creates the allowed topics of the list with one command, and sets the outcome of each topic. If retry is
+// set and the leader has a newer policy, it returns the topics that must be authorised again instead.
 func createSome(c *Caller, r Rule, list []*NewTopic, retry bool) (stale []*NewTopic) {
-	j := c.Node.Authority.Version()
+	auth := c.Node.Authority.Version()
 	lim := &c.Node.Limits
 	cmd := state.CreateTopics{By: string(c.Peer.Principal), TopicsMax: uint64(lim.Topics),
 		PartitionsMax: uint64(lim.Partitions)}
@@ -49,7 +51,7 @@ func createSome(c *Caller, r Rule, list []*NewTopic, retry bool) (stale []*NewTo
 		return nil
 	}
 
-	result, _, fail := c.Do(j, state.Encode(&cmd))
+	result, _, fail := c.Do(auth, state.Encode(&cmd))
 	if fail != nil && fail.Code() == protocol.CodeStale && retry {
 		return allowed
 	}
@@ -57,7 +59,9 @@ func createSome(c *Caller, r Rule, list []*NewTopic, retry bool) (stale []*NewTo
 		c.CountFailure(fail)
 	}
 
-	known := fail == nil || !result.Status.Done() // the result says what became of each topic
+	// A command that the state machine has refused may still have created some topics: result.Offsets lists their
+	// positions in the command. After any other error, such as a timeout, all topics get that error.
+	known := fail == nil || !result.Status.Done()
 	for i, t := range allowed {
 		_, exists := c.Node.Replica.View().Topic(cmd.Names[i])
 		switch _, created := slices.BinarySearch(result.Offsets, topic.Offset(i)); {

@@ -10,9 +10,9 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// answer queues SUBSCRIBED.
+// answer queues SUBSCRIBED, followed by an event for each cursor of the request whose topic is gone.
 func (s *subscription) answer(id uint64) {
-	c := s.c
+	c := s.caller
 	answer := &protocol.Subscribed{}
 	for key, cur := range s.cursors {
 		answer.Assignments = append(answer.Assignments,
@@ -40,8 +40,8 @@ func (s *subscription) loop() {
 	for _, cur := range s.cursors {
 		s.stopWaiting(cur)
 	}
-	s.c.Account.ReleasePositions(len(s.cursors))
-	s.c.Node.Metrics.Subscriptions.Dec()
+	s.caller.Account.ReleasePositions(len(s.cursors))
+	s.caller.Node.Metrics.Subscriptions.Dec()
 }
 
 // runOnce applies changes of policy and topics, and delivers records as long as the outbox has space. A client that
@@ -54,7 +54,7 @@ func (s *subscription) runOnce() *apierror.Error {
 			return fail
 		}
 
-		buf, release := s.c.AcquireBuffer(s.ctx)
+		buf, release := s.caller.AcquireBuffer(s.ctx)
 		if buf == nil {
 			return nil
 		}
@@ -64,6 +64,8 @@ func (s *subscription) runOnce() *apierror.Error {
 		if !served || fail != nil {
 			return fail
 		}
+
+		// The store slows down readers of old records. Wait only now, when the buffer is free for other streams.
 		if s.pause > 0 {
 			tick.Pause(s.ctx, s.pause)
 			s.pause = 0
@@ -74,14 +76,14 @@ func (s *subscription) runOnce() *apierror.Error {
 
 // await queues the cursor once its partition has a new record.
 func (s *subscription) await(cur *cursor) {
-	cur.waiter.From = s.c.Node.WakeFrom(cur.id, cur.next)
-	if !s.c.Node.Store.AddWaiter(&cur.waiter) {
+	cur.waiter.From = s.caller.Node.WakeFrom(cur.id, cur.next)
+	if !s.caller.Node.Store.AddWaiter(&cur.waiter) {
 		s.enqueue(cur)
 	}
 }
 
 func (s *subscription) stopWaiting(cur *cursor) {
-	s.c.Node.Store.RemoveWaiter(&cur.waiter)
+	s.caller.Node.Store.RemoveWaiter(&cur.waiter)
 	if cur.stopPending != nil {
 		cur.stopPending()
 	}
@@ -94,47 +96,52 @@ const partOverheadBytes = 48
 type delivery struct {
 	parts   []protocol.DeliverPart
 	cursors []*cursor // one for each part
-	bytes   int       // of the frame
+	bytes   int       // the size of the frame
 	cost    credit
-	runs    runs // for a client that ReadsPlain
+	runs    runs // used only if Caller.ReadsPlain is set
 }
 
-// serve fills one frame from the partitions that have records, and reports whether there were any. It reads each
-// partition once, so that the partition's events and records keep their order.
+// serve fills one frame from the partitions that have records, sends it, and reports whether any partition was ready.
+// It reads each partition at most once, so that the partition's events and records keep their order.
 func (s *subscription) serve(buffer *[]byte) (served bool, fail *apierror.Error) {
 	var d delivery
 	*buffer = (*buffer)[:0]
-	portion := s.c.DeliveryBytes(ReadBytes)
-	for len(d.parts) < protocol.FramePartitionsMax && max(d.bytes, len(*buffer)) < portion/2 && !d.runs.full() {
-		cur, most := s.next(d.cost)
+	frameBytes := s.caller.LimitDelivery(DeliverBytes)
+
+	// Stop once the frame is half full, so that each read has at least the other half.
+	for len(d.parts) < protocol.FramePartitionsMax && max(d.bytes, len(*buffer)) < frameBytes/2 && !d.runs.full() {
+		cur, maxBytes := s.next(d.cost)
 		if cur == nil {
 			break
 		}
 
 		served = true
-		if cur.removed {
+		if cur.removed { // The cursor was removed while it was queued.
 			continue
 		}
 
-		part, fail := s.read(cur, min(most, portion-len(*buffer)), buffer)
+		part, fail := s.read(cur, min(maxBytes, frameBytes-len(*buffer)), buffer)
 		if fail == apierror.ErrPending {
+			// The records are in the bucket. Serve other partitions until the download queues this one again.
 			cur.stopPending = s.reader.Pending.Then(cur.waiter.Wake)
 			continue
-		} else if fail != nil {
-			s.send(&d)
+		}
+		if fail != nil {
+			s.send(&d) // The parts that were read before are intact.
 			return true, s.onReadError(cur, fail)
 		}
 
+		// Nothing is readable yet, for example because a transaction is open.
 		if part.Next <= int64(cur.next) {
 			s.await(cur)
 			continue
 		}
-		if len(part.Batches) > ReadBytes { // it may need a whole frame
+		if len(part.Batches) > DeliverBytes { // A large batch may need a whole frame, so send the others first.
 			s.send(&d)
 			d = delivery{}
 		}
 
-		if s.c.ReadsPlain {
+		if s.caller.ReadsPlain {
 			before := d.runs
 			if fail := d.runs.add(&s.reader, cur, &part); fail != nil {
 				d.runs = before
@@ -154,34 +161,39 @@ func (s *subscription) serve(buffer *[]byte) (served bool, fail *apierror.Error)
 	return served, nil
 }
 
-// read appends the next batches of a partition to buffer.
-func (s *subscription) read(cur *cursor, most int, buffer *[]byte) (protocol.DeliverPart, *apierror.Error) {
+// read appends the next batches of a partition to buffer, and returns them as a part of a frame.
+func (s *subscription) read(cur *cursor, maxBytes int, buffer *[]byte) (protocol.DeliverPart, *apierror.Error) {
 	var stored []byte
 	var next topic.Offset
 	var records uint32
 	var fail *apierror.Error
-	if s.c.ReadsZstd && !s.c.ReadsPlain {
-		stored, next, fail = s.reader.Read(cur.id, cur.next, most, buffer)
+	if s.caller.ReadsZstd && !s.caller.ReadsPlain {
+		stored, next, fail = s.reader.Read(cur.id, cur.next, maxBytes, buffer)
 	} else {
-		stored, next, fail = s.reader.readUnpacked(cur.id, cur.next, most, buffer)
+		stored, next, fail = s.reader.readUnpacked(cur.id, cur.next, maxBytes, buffer)
 	}
 
-	if fail == nil && s.lostUntil(cur) > cur.next { // The state is asked last, so it knows all that the read did.
+	// The client must be told of lost records. Ask the state after the read, so that it knows every loss that the read has
+	// skipped.
+	if fail == nil && s.lostUntil(cur) > cur.next {
 		fail = ErrTrimmed
 	}
-	if fail == nil { // if nothing is left, the client still learns the next offset
-		s.pause = max(s.pause, s.c.Node.Store.PaceRead(cur.id, cur.next, s.reader.Scanned()))
+
+	// The part is sent even if all its batches are left out, so that the client learns the next offset.
+	if fail == nil {
+		s.pause = max(s.pause, s.caller.Node.Store.PaceRead(cur.id, cur.next, s.reader.Scanned()))
 		stored, records, fail = s.reader.Deliverable(stored)
 	}
 
 	return protocol.DeliverPart{Topic: string(cur.key.name), Partition: cur.key.partition,
-		Incarnation: uint64(cur.key.incarnation), Next: int64(next), End: int64(s.c.Node.StableEnd(cur.id)),
+		Incarnation: uint64(cur.key.incarnation), Next: int64(next), End: int64(s.caller.Node.StableEnd(cur.id)),
 		Records: records, Batches: stored}, fail
 }
 
-// lostUntil returns the end of the records that were given up, if the cursor is among them. Otherwise it returns 0.
+// lostUntil returns the end of the range of tiered records that were declared lost, if the cursor is in such a range.
+// Otherwise it returns 0.
 func (s *subscription) lostUntil(cur *cursor) topic.Offset {
-	view := s.c.Node.Replica.View()
+	view := s.caller.Node.Replica.View()
 	if view.Tiering().ID == "" {
 		return 0
 	}
@@ -194,32 +206,34 @@ func (s *subscription) lostUntil(cur *cursor) topic.Offset {
 	return 0
 }
 
-// send sends a frame, and puts its partitions at the end of the queue. If the right to the records may have ended since
-// it was checked, they are read again after the next check.
+// send sends a frame, advances its cursors, and lets them wait for more records. If the policy has changed since the
+// records were read, it sends nothing and leaves the cursors where they are, so the records are read again under the
+// new policy.
 func (s *subscription) send(d *delivery) {
 	if len(d.parts) == 0 {
 		return
 	}
 
-	n := s.c.Node
+	n := s.caller.Node
 	if s.reader.InForce() {
-		if s.c.ReadsPlain {
-			s.c.Output.Push(d.runs.frame(s.id, d.parts, d.cost), 0)
+		if s.caller.ReadsPlain {
+			s.caller.Output.Push(d.runs.frame(s.id, d.parts, d.cost), 0)
 		} else {
 			m := &protocol.Deliver{Sub: s.id, TimeMs: n.Replica.LogTimeMs(), Parts: d.parts}
-			if s.c.ReadsShort && d.cost.records > 1 {
+			if s.caller.ReadsShort && d.cost.records > 1 {
 				shorten(m)
 			}
-			s.c.Output.Deliver(m)
+			s.caller.Output.Deliver(m)
 		}
 
 		s.spend(d.cost)
-		s.c.CountDelivered(d.cost.records, d.cost.bytes)
+		s.caller.CountDelivered(d.cost.records, d.cost.bytes)
 		for i, cur := range d.cursors {
 			cur.next = topic.Offset(d.parts[i].Next)
 		}
 	}
 
+	// A cursor that has more records goes to the end of the queue, so the partitions take turns.
 	for _, cur := range d.cursors {
 		s.await(cur)
 	}
@@ -235,21 +249,22 @@ func shorten(m *protocol.Deliver) {
 	m.Publishers = s.Publishers
 }
 
-// onReadError returns the error of a read if it ends the subscription.
+// onReadError handles a failed read. A deleted topic and trimmed records become events, and the subscription goes on.
+// Any other error is returned, and ends the subscription.
 func (s *subscription) onReadError(cur *cursor, fail *apierror.Error) *apierror.Error {
 	switch fail {
 	case errGone:
 		s.leave(cur)
 		return nil
 	case ErrTrimmed:
-		p, _ := s.c.Node.Replica.View().Partition(cur.id)
+		p, _ := s.caller.Node.Replica.View().Partition(cur.id)
 		next := max(p.Low, s.lostUntil(cur))
-		if next <= cur.next { // its topic was deleted just now
+		if next <= cur.next { // The topic was deleted just now.
 			s.leave(cur)
 			return nil
 		}
 
-		s.c.Output.Push(&protocol.Event{Type: protocol.EventGap, Sub: s.id, Topic: string(cur.key.name),
+		s.caller.Output.Push(&protocol.Event{Type: protocol.EventGap, Sub: s.id, Topic: string(cur.key.name),
 			Partition: cur.key.partition, Value: uint64(next), Code: protocol.CodeTrimmed}, 0)
 		cur.next = next
 		s.await(cur)
@@ -261,15 +276,15 @@ func (s *subscription) onReadError(cur *cursor, fail *apierror.Error) *apierror.
 // leave drops a partition whose topic is gone.
 func (s *subscription) leave(cur *cursor) {
 	s.remove(cur)
-	s.c.Output.Push(&protocol.Event{Type: protocol.EventRecreated, Sub: s.id, Topic: string(cur.key.name),
+	s.caller.Output.Push(&protocol.Event{Type: protocol.EventRecreated, Sub: s.id, Topic: string(cur.key.name),
 		Partition: cur.key.partition, Value: uint64(cur.key.incarnation), Code: protocol.CodeRecreated,
 		Text: "the topic was deleted"}, 0)
 }
 
 // refresh applies changes of the policy and the topics.
 func (s *subscription) refresh() *apierror.Error {
-	view := s.c.Node.Replica.View()
-	current := s.c.NewReader(policy.Subscribe)
+	view := s.caller.Node.Replica.View()
+	current := s.caller.NewReader(policy.Subscribe)
 	if s.reader.policy != current.policy {
 		s.reader = current
 		if fail := s.recheck(); fail != nil {
@@ -290,14 +305,14 @@ func (s *subscription) recheck() *apierror.Error {
 	subject := s.reader.subject()
 	for _, pattern := range s.patterns {
 		if d := subject.DecidePattern(policy.Subscribe, pattern); !d.Allow {
-			return s.c.Denied(policy.Subscribe, pattern.String(), d)
+			return s.caller.Denied(policy.Subscribe, pattern.String(), d)
 		}
 	}
 
 	for _, cur := range s.cursors {
 		if d := subject.Decide(policy.Subscribe, cur.key.name); !d.Allow {
 			s.remove(cur)
-			s.c.Output.Push(&protocol.Event{Type: protocol.EventDenied, Sub: s.id, Topic: string(cur.key.name),
+			s.caller.Output.Push(&protocol.Event{Type: protocol.EventDenied, Sub: s.id, Topic: string(cur.key.name),
 				Partition: cur.key.partition, Code: protocol.CodeDenied, Text: d.Reason}, 0)
 		}
 	}
@@ -322,8 +337,10 @@ func (s *subscription) join(view *state.View) {
 		if s.cursors[key] != nil {
 			return true
 		}
+
+		// After the first refusal, only count the remaining partitions.
 		if fail == nil {
-			fail = s.c.ReservePositions(1)
+			fail = s.caller.ReservePositions(1)
 		}
 
 		if fail == nil {
@@ -333,21 +350,24 @@ func (s *subscription) join(view *state.View) {
 		}
 		return true
 	})
+
+	// This runs after every change of topics, so tell the client only when the number has grown.
 	if leftOut > s.leftOut {
-		s.c.Node.Metrics.Failed(fail)
-		s.c.Output.Push(&protocol.Event{Type: protocol.EventLimited, Sub: s.id, Value: uint64(leftOut), Code: fail.Code(),
-			Text: fail.Text()}, 0)
+		s.caller.Node.Metrics.Failed(fail)
+		s.caller.Output.Push(&protocol.Event{Type: protocol.EventLimited, Sub: s.id, Value: uint64(leftOut),
+			Code: fail.Code(), Text: fail.Text()}, 0)
 	}
 	s.leftOut = leftOut
 }
 
+// joinOne adds one partition at its first record, and tells the client.
 func (s *subscription) joinOne(view *state.View, key cursorKey, id topic.PartitionID) {
 	p, _ := view.Partition(id)
 	s.add(key, id, p.Low)
-	s.c.Output.Push(&protocol.Event{Type: protocol.EventAssigned, Sub: s.id, Topic: string(key.name),
+	s.caller.Output.Push(&protocol.Event{Type: protocol.EventAssigned, Sub: s.id, Topic: string(key.name),
 		Partition: key.partition, Value: uint64(key.incarnation)}, 0)
-	if p.Low > 0 { // its client may have read some of it before it was disconnected
-		s.c.Output.Push(&protocol.Event{Type: protocol.EventGap, Sub: s.id, Topic: string(key.name),
+	if p.Low > 0 { // Report a gap: the client may have read part of the partition before it was disconnected.
+		s.caller.Output.Push(&protocol.Event{Type: protocol.EventGap, Sub: s.id, Topic: string(key.name),
 			Partition: key.partition, Value: uint64(p.Low), Code: protocol.CodeTrimmed}, 0)
 	}
 	s.await(s.cursors[key])

@@ -38,7 +38,7 @@ func (l *Lifetime) enforceRequirements() {
 }
 
 // scheduleExpiry sets the timer of a connection, and sends the warning if it is due. It fails if the connection must
-// end now.
+// end now. It runs at admission, for each new policy, and when the timer fires.
 func (l *Lifetime) scheduleExpiry() *apierror.Error {
 	c := l.caller
 	e := &l.expiry
@@ -55,6 +55,8 @@ func (l *Lifetime) scheduleExpiry() *apierror.Error {
 		return fail
 	}
 
+	// One timer serves twice. It first fires when the warning is due, and then at the expiry, when ValidUntil fails. A new
+	// policy can move the expiry, and only then is the client warned again.
 	e.at = at
 	wait := time.Until(at)
 	if wait > expiryWarning {

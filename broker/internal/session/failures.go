@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	failuresBurst   = 10          // seconds of Limits.FailuresPerSecond that an identity may use at once
-	failurePauseMax = time.Second // so that pings and heartbeats still arrive in time
+	failuresBurst   = 10          // An identity may use this many seconds of Limits.FailuresPerSecond at once.
+	failurePauseMax = time.Second // Pauses are short, so that pings and heartbeats still arrive in time.
 )
 
 // CountFailure counts a request error. If it is the client's fault, it counts against the identity's rate.
@@ -24,10 +24,12 @@ func (c *Caller) CountFailure(fail *apierror.Error) {
 }
 
 // chargeFailure delays the next request of this connection if the identity fails too often. Its other connections go
-// on, so a thief cannot hold up the owner of the identity.
+// on, so somebody with a stolen certificate cannot slow down the rightful owner.
 func (c *Caller) chargeFailure() {
 	failures := c.Account.failures
 	now := time.Now()
+
+	// Negative tokens are debt. Stop adding to it at the longest pause, so that the identity recovers quickly.
 	pause := failurePauseMax
 	if -failures.TokensAt(now) < float64(failures.Limit())*failurePauseMax.Seconds() {
 		pause = failures.ReserveN(now, 1).DelayFrom(now)
@@ -38,7 +40,7 @@ func (c *Caller) chargeFailure() {
 	}
 }
 
-// AwaitTurn waits for the delay that failed requests have earned, or until ctx ends. Any goroutine may call it.
+// AwaitTurn waits out the delay that chargeFailure has set, or until ctx ends. Any goroutine may call it.
 func (in *Input) AwaitTurn(ctx context.Context) {
 	if at := in.notBefore.Load(); at != nil {
 		tick.Pause(ctx, time.Until(*at))

@@ -61,10 +61,14 @@ func (n *Node) AdmitHandshake(raw net.Conn, port identity.Port) *PendingConn {
 func (c *PendingConn) Handshake(ctx context.Context) *tls.Conn {
 	n := c.node
 	t, err := c.Conn.Handshake(ctx, n.Identity.ServerConfig(c.port))
+
+	// A client that enrolls or renews gets no session. The issuer serves it, and frees its slot in the limiter.
 	if err == nil && identity.IsCertificateRequest(t.ConnectionState().NegotiatedProtocol) {
 		n.Issuer.Serve(ctx, t, c.Release)
 		return nil
 	}
+
+	// If the limiter has evicted the connection to make room for another one, that is the real cause of any error.
 	if evicted := c.Release(); evicted {
 		err = accept.ErrAtOnce
 	}
@@ -74,14 +78,14 @@ func (c *PendingConn) Handshake(ctx context.Context) *tls.Conn {
 	}
 
 	if err != nil {
-		if !c.Probe(err) {
+		if !c.Probe(err) { // A mere check whether the port is open is not logged as a refusal.
 			n.refusedInTLS(c.RemoteAddr().String(), c.port, err)
 		}
 		return nil
 	}
 
 	c.Open()
-	if c.port == identity.WebPort { // reading the metric must not change it
+	if c.port == identity.WebPort { // Metrics are scraped on this port, and scraping must not change them.
 		return t
 	}
 

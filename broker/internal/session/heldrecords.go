@@ -17,20 +17,20 @@ const settlesMax = 16
 type heldRecord struct {
 	attempt   uint64
 	until     time.Time     // approximate end of its lease
-	prolonged time.Duration // by the broker, since the client last extended it
+	prolonged time.Duration // how much keepLeases has added since the client last extended the lease
 }
 
 // pendingSettlement is a SETTLE request of the client without an answer.
 type pendingSettlement struct {
 	items  []protocol.Settlement
 	done   func(*protocol.Settled, *apierror.Error)
-	sentTo *membership // Guarded by consumer.mu. Where it was sent; nil = not sent yet.
+	sentTo *membership // Guarded by consumer.mu. The registration that got it, or nil if it is unsent.
 
-	byBroker bool // It has the extensions of keepLeases.
+	byBroker bool // The items are extensions that keepLeases has made.
 }
 
-// hold notes the records of a delivery. Records that expired are forgotten when a client holds twice its window, or
-// memory is short.
+// hold remembers the records of a delivery until they are settled. Records whose lease has expired are forgotten when
+// the client holds twice its window, or when memory is short.
 func (c *consumer) hold(m *protocol.Run) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -50,23 +50,26 @@ func (c *consumer) hold(m *protocol.Run) {
 	}
 }
 
-// chargeHeldLocked counts the memory of the held records, and reports whether the identity has that much.
+// chargeHeldLocked brings the identity's budget up to date with the memory of the held records. It returns false if the
+// budget has no room for them.
 func (c *consumer) chargeHeldLocked() bool {
-	bytes := c.held.Bytes() / streamBytes * streamBytes
+	bytes := c.held.Bytes() / streamBytes * streamBytes // Round down, so that the shared budget is rarely touched.
 	if c.closed {
 		bytes = 0
 	}
+
 	if bytes < c.heldBytes {
-		c.c.Account.streams.Release(c.heldBytes - bytes)
-	} else if bytes > c.heldBytes && !c.c.Account.streams.TryAcquire(bytes-c.heldBytes) {
+		c.caller.Account.streams.Release(c.heldBytes - bytes)
+	} else if bytes > c.heldBytes && !c.caller.Account.streams.TryAcquire(bytes-c.heldBytes) {
 		return false
 	}
+
 	c.heldBytes = bytes
 	return true
 }
 
-// settle passes on what the client settles, in order. done gets the answer once it is in the log, whichever node leads
-// by then.
+// settle passes settlements on to the coordinator, in order. done gets the answer once they are in the log, whichever
+// node leads by then.
 func (c *consumer) settle(items []protocol.Settlement, done func(*protocol.Settled, *apierror.Error)) {
 	c.mu.Lock()
 	if c.closed {
@@ -74,6 +77,7 @@ func (c *consumer) settle(items []protocol.Settlement, done func(*protocol.Settl
 		done(nil, errNotMember)
 		return
 	}
+
 	c.pending = append(c.pending, &pendingSettlement{items: items, done: done})
 	c.mu.Unlock()
 	c.sendSettlements()
@@ -85,14 +89,18 @@ func (c *consumer) sendSettlements() {
 	c.sending.Lock()
 	defer c.sending.Unlock()
 	for {
-		w, p := c.nextSettlement()
-		if w == nil {
+		settlement, joined := c.nextSettlement()
+		if settlement == nil {
 			return
 		}
-		p.registration.Settle(w.items, func(a *protocol.Settled, fail *apierror.Error) { c.onSettled(w, p, a, fail) })
+		joined.registration.Settle(settlement.items, func(a *protocol.Settled, fail *apierror.Error) {
+			c.onSettled(settlement, joined, a, fail)
+		})
 	}
 }
 
+// nextSettlement returns the oldest settlement that the current registration has not got, and notes it as sent. So a
+// new registration gets all unanswered settlements again. It returns nil if none can be sent now.
 func (c *consumer) nextSettlement() (*pendingSettlement, *membership) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -101,10 +109,10 @@ func (c *consumer) nextSettlement() (*pendingSettlement, *membership) {
 		return nil, nil
 	}
 
-	for _, w := range c.pending {
-		if w.sentTo != c.membership {
-			w.sentTo = c.membership
-			return w, c.membership
+	for _, settlement := range c.pending {
+		if settlement.sentTo != c.membership {
+			settlement.sentTo = c.membership
+			return settlement, c.membership
 		}
 	}
 	return nil, nil
@@ -112,37 +120,42 @@ func (c *consumer) nextSettlement() (*pendingSettlement, *membership) {
 
 // onSettled takes the coordinator's answer. If the coordinator has moved, the settlement is sent again: settling twice
 // changes nothing.
-func (c *consumer) onSettled(w *pendingSettlement, p *membership, a *protocol.Settled, fail *apierror.Error) {
+func (c *consumer) onSettled(settlement *pendingSettlement, joined *membership, answer *protocol.Settled,
+	fail *apierror.Error) {
 	c.mu.Lock()
 	switch {
-	case w.sentTo != p || !slices.Contains(c.pending, w): // it was sent elsewhere since
+	case settlement.sentTo != joined || !slices.Contains(c.pending, settlement):
+		// The settlement was sent elsewhere since, or has been answered.
 		c.mu.Unlock()
 		return
 	case fail != nil && group.Moved(fail) && !c.closed:
-		// a node takes a moment to see that it does not lead any more
-		w.sentTo, c.settleAfter = nil, time.Now().Add(group.RetryDelay)
+		// Wait before the retry, because a node takes a moment to see that it does not lead any more.
+		settlement.sentTo = nil
+		c.settleAfter = time.Now().Add(group.RetryDelay)
 		c.mu.Unlock()
 		time.AfterFunc(group.RetryDelay, c.Signal)
 		return
 	}
 
-	c.pending = slices.DeleteFunc(c.pending, func(o *pendingSettlement) bool { return o == w })
-	if fail == nil || fail.Code() == protocol.CodeLimit { // the member also loses records that a limit refused
-		c.releaseHeldLocked(w)
+	c.pending = slices.DeleteFunc(c.pending, func(o *pendingSettlement) bool { return o == settlement })
+	if fail == nil || fail.Code() == protocol.CodeLimit { // The member also loses records that a limit has refused.
+		c.releaseHeldLocked(settlement)
 		c.chargeHeldLocked()
 	}
 	c.mu.Unlock()
-	w.done(a, fail)
+	settlement.done(answer, fail)
 }
 
-func (c *consumer) releaseHeldLocked(w *pendingSettlement) {
+// releaseHeldLocked applies an answered settlement to the held records. Extensions move the end of a lease, and all
+// other operations remove the record.
+func (c *consumer) releaseHeldLocked(settlement *pendingSettlement) {
 	until := time.Now().Add(c.ackWait())
-	for i := range w.items {
-		s := &w.items[i]
+	for i := range settlement.items {
+		s := &settlement.items[i]
 		for at := s.Offset; at < s.Offset+int64(s.Count); at++ {
 			switch h := c.held.Get(s.ID, at); {
-			case h == nil || h.attempt != s.Attempt:
-			case w.byBroker:
+			case h == nil || h.attempt != s.Attempt: // The settlement is about another delivery.
+			case settlement.byBroker:
 				h.prolonged += until.Sub(h.until)
 				h.until = until
 			case s.Op == protocol.SettleExtend:
@@ -167,34 +180,39 @@ func (c *consumer) clientLeaves(m *protocol.Unsubscribe) {
 	}
 }
 
-// close ends the membership on this connection. Only the records that a client has left with count as delivered. One
-// that may return keeps those that were sent. Settlements that the coordinator has not received fail.
+// close ends the membership on this connection. If the client has only lost its connection and may return, the
+// coordinator keeps the records that were sent for it. Otherwise the member leaves, and only the records that the
+// client has listed when it unsubscribed count as delivered. Settlements that the coordinator has not received fail.
 func (c *consumer) close(mayReturn bool) {
 	c.mu.Lock()
 	c.closed = true
 	c.chargeHeldLocked()
-	p, sent, leaving, delivered := c.membership, c.heldLocked(), c.leaving, c.heldByProgram
+	joined := c.membership
+	sent := c.heldLocked()
+	leaving := c.leaving
+	delivered := c.heldByProgram
 	c.membership, c.leases = nil, nil
-	var lost []*pendingSettlement
 
-	c.pending = slices.DeleteFunc(c.pending, func(w *pendingSettlement) bool {
-		if w.sentTo == nil || w.sentTo != p {
-			lost = append(lost, w)
+	// Settlements that the current registration has got stay pending, because their answers will still come.
+	var lost []*pendingSettlement
+	c.pending = slices.DeleteFunc(c.pending, func(settlement *pendingSettlement) bool {
+		if settlement.sentTo == nil || settlement.sentTo != joined {
+			lost = append(lost, settlement)
 			return true
 		}
 		return false
 	})
 	c.mu.Unlock()
 
-	for _, w := range lost {
-		w.done(nil, errNotMember)
+	for _, settlement := range lost {
+		settlement.done(nil, errNotMember)
 	}
 
 	switch {
-	case p == nil || p.registration == nil:
+	case joined == nil || joined.registration == nil:
 	case mayReturn && !leaving:
-		p.registration.Suspend(sent)
+		joined.registration.Suspend(sent)
 	default:
-		p.registration.Leave(delivered)
+		joined.registration.Leave(delivered)
 	}
 }

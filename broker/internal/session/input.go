@@ -13,11 +13,12 @@ import (
 // connections together. Only the goroutine that reads requests may use it. An error means that the session has ended.
 type Input struct {
 	caller   *Caller
-	room     chan struct{} // cap 1: the identity may get answers again
-	reserved int           // bytes of the current request
-	from     *Budget       // of reserved
+	room     chan struct{} // Signals that the identity has room for answers again.
+	reserved int           // The bytes that are reserved for the current request.
+	from     *Budget       // The budget in which they are reserved.
 
-	notBefore atomic.Pointer[time.Time] // of the next request, after too many have failed; nil = at once
+	// notBefore is the earliest time for the next request after too many have failed. It is nil if there is no delay.
+	notBefore atomic.Pointer[time.Time]
 }
 
 // Reserve waits until a large request fits the identity's budget, and returns how long that took. Call it before
@@ -28,8 +29,8 @@ func (in *Input) Reserve(bytes int) (waited time.Duration, err error) {
 	return waited, err
 }
 
-// Acquire is Reserve for a front end that reads several requests at once. Any goroutine may call it. keep lowers the
-// reservation to so many bytes, and 0 ends it.
+// Acquire is Reserve for a front end that reads several requests at once. Any goroutine may call it. keep(n) lowers the
+// reservation to n bytes, so keep(0) ends it.
 func (in *Input) Acquire(ctx context.Context, bytes int) (keep func(bytes int), err error) {
 	budget := in.receiving()
 	reserved, _, err := in.acquire(ctx, budget, bytes)
@@ -41,10 +42,11 @@ func (in *Input) Acquire(ctx context.Context, bytes int) (keep func(bytes int), 
 	}, err
 }
 
-// receiving returns the budget for a large request. It asks the policy each time, because a connection outlives it.
+// receiving returns the budget for a large request. It asks the policy each time, because the rights can change during
+// a connection.
 func (in *Input) receiving() *Budget {
 	if !in.caller.Subject().HasAnyRight() {
-		return &in.caller.Node.Accounts.strangers
+		return &in.caller.Node.Accounts.unprivileged
 	}
 	return &in.caller.Account.receiving
 }
@@ -60,7 +62,8 @@ func (in *Input) AcquireDecoded(ctx context.Context, bytes int) (release func(),
 // the memory is in use already. Any goroutine may call it.
 func (in *Input) Open(bytes int) (release func(), fail *apierror.Error) {
 	c := in.caller
-	if bytes = min(bytes, c.Account.requests.max); !c.Account.requests.TryAcquire(bytes) {
+	bytes = min(bytes, c.Account.requests.max)
+	if !c.Account.requests.TryAcquire(bytes) {
 		fail = noMemory(c, "open requests").WithLimit("in_flight_bytes")
 		c.Node.Metrics.Failed(fail)
 		return nil, fail
@@ -68,14 +71,16 @@ func (in *Input) Open(bytes int) (release func(), fail *apierror.Error) {
 	return func() { c.Account.requests.Release(bytes) }, nil
 }
 
-var errLargeOfStranger = apierror.Rejected(protocol.CodeDenied,
+var errLargeWithoutRight = apierror.Rejected(protocol.CodeDenied,
 	"this identity has no right, so it may not send large requests; see 'waxwing whoami'")
 
+// acquire waits for bytes in a budget. A request that is larger than the budget reserves all of it, unless its identity
+// has no right.
 func (in *Input) acquire(ctx context.Context, budget *Budget, bytes int) (reserved int, waited time.Duration,
 	err error) {
 	c := in.caller
-	if budget == &c.Node.Accounts.strangers && bytes > budget.max {
-		return 0, 0, errLargeOfStranger
+	if budget == &c.Node.Accounts.unprivileged && bytes > budget.max {
+		return 0, 0, errLargeWithoutRight
 	}
 
 	bytes = min(bytes, budget.max)
@@ -99,8 +104,8 @@ func (in *Input) Release() {
 	}
 }
 
-// AwaitRoom is AwaitTurn, and waits while the identity's clients have too many bytes left to read. Call it before a
-// request is decoded.
+// AwaitRoom calls AwaitTurn, and then waits while the identity's clients have too many bytes left to read. Call it
+// before a request is decoded.
 func (in *Input) AwaitRoom() error {
 	c := in.caller
 	in.AwaitTurn(c.ctx)

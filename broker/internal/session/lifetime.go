@@ -15,13 +15,13 @@ import (
 type Lifetime struct {
 	caller     *Caller
 	end        func(*apierror.Error)
-	statusOnly atomic.Bool // it stays connected while the node has no quorum
-	refused    sync.Once   // logs why its certificate is not accepted any more
+	statusOnly atomic.Bool // The caller stays connected while the node has no quorum.
+	refused    sync.Once   // Makes refuse log only once.
 	began      time.Time
 	expiry     expiry
 	number     uint64       // rises with each caller of the node
 	client     string       // the program's name, as it calls itself
-	admittedMs atomic.Int64 // Unix time; 0 = not yet. Once it is set, client does not change.
+	admittedMs atomic.Int64 // Unix time of admission, or 0 before. Once it is set, client does not change.
 }
 
 // Transport is a front end's side of a session.
@@ -43,7 +43,9 @@ func (n *Node) Connect(ctx context.Context, peer identity.Peer, t Transport) (*C
 	if fail != nil {
 		return nil, fail
 	}
-	if err := n.Identity.Recheck(&c.Peer); err != nil { // a revocation since the handshake missed this caller
+
+	// A revocation between the handshake and the registration has missed this caller. Node.Recheck sees later ones.
+	if err := n.Identity.Recheck(&c.Peer); err != nil {
 		c.Lifetime.Disconnect()
 		return nil, apierror.FromIdentity(err)
 	}
@@ -58,10 +60,13 @@ func (l *Lifetime) Admit(ctx context.Context, client string, statusOnly bool) *a
 	if fail := l.checkQuorum(ctx); fail != nil {
 		return fail
 	}
+
+	// A fenced cluster has been replaced by another one. Only admins and observers may still connect.
 	if s, err := c.Subject(), c.Node.Replica.Fenced(); err != nil && !s.Has(policy.Admin).Allow &&
 		!s.Has(policy.Observe).Allow {
 		return errFenced(err)
 	}
+
 	if fail := l.scheduleExpiry(); fail != nil {
 		return fail
 	}
@@ -98,7 +103,8 @@ func (l *Lifetime) refuse(fail *apierror.Error, reason, detail string) {
 	l.end(fail)
 }
 
-// Finish follows Begin once the context has ended. It waits for all requests and streams.
+// Finish waits for all requests and streams, and audits the end of the session. Call it after Begin, once the context
+// has ended.
 func (l *Lifetime) Finish(t Traffic) {
 	c := l.caller
 	c.work.Wait()

@@ -17,22 +17,22 @@ type Limits struct {
 	RecordBytes int // one encoded record
 	BatchBytes  int // the record blob of one PUBLISH
 
-	Connections            int // of all clients together
+	Connections            int // connections of all clients together
 	ConnectionsPerIdentity int
 	ConnectsPerSecond      int // connections that one identity opens
 	InFlightBytes          int // publishes of one identity that are not yet answered
 	WindowBytes            int // the same per connection; beyond it the broker stops reading
-	HandshakesAtOnce       int // of each port
-	HandshakesPerSecond    int // of each port
+	HandshakesAtOnce       int // unfinished handshakes on each port
+	HandshakesPerSecond    int // new handshakes on each port
 	FailuresPerSecond      int // failed requests of one identity; beyond it the connections that fail are slowed down
 	ChangesPerDay          int // lines that one identity without admin adds to the log of changes
 
-	Subscriptions             int // of one connection
+	Subscriptions             int // streams of one connection
 	PartitionsPerSubscription int
 	Topics                    int
-	Partitions                int // of all topics together
+	Partitions                int // partitions of all topics together
 
-	MemoryBytes int // of the whole node; all identities together get parts of it. 0 = no limit.
+	MemoryBytes int // The memory of the whole node, or 0 for no limit. See pools for the clients' part.
 }
 
 // DefaultLimits are the limits of a broker that is not configured otherwise.
@@ -57,8 +57,8 @@ func DefaultLimits() Limits {
 	}
 }
 
-// UsualBatchBytes is the size of a batch that every node takes. What reserves memory before it knows a size begins
-// with it.
+// UsualBatchBytes is a batch size that every node accepts, however little memory it has. Code that must reserve memory
+// before it knows the size of a batch starts from this value.
 const UsualBatchBytes = 1 << 20
 
 // The least memory of a node: a fixed part, and room for some of the largest batches in each queue.
@@ -72,12 +72,13 @@ func (l *Limits) LeastMemory() int {
 	return memoryFixedBytes + memoryBatches*max(l.BatchBytes, UsualBatchBytes)
 }
 
-// batchBytesFor is the largest batch for a node with so much memory; 0 = enough.
+// batchBytesFor returns the largest batch that a node with this much memory can handle. A memory of 0 means no limit.
 func batchBytesFor(memory int) int {
 	return max((cmp.Or(memory, math.MaxInt)-memoryFixedBytes)/memoryBatches, UsualBatchBytes)
 }
 
-// Fitted lowers the sizes of batches and records to what the other limits allow, where they have their defaults.
+// Fitted lowers BatchBytes and RecordBytes to what the other limits allow. It changes only values that are still the
+// defaults.
 func (l Limits) Fitted() Limits {
 	initial := batch.DefaultLimits()
 	if l.BatchBytes == initial.Bytes {
@@ -133,6 +134,8 @@ func (l *Limits) Problems() []LimitProblem {
 		}
 	}
 
+	// Compare the values that will be in force, so that an operator who lowers one limit is not blamed for the defaults of
+	// others.
 	l = new(l.Fitted())
 	if l.BatchBytes < l.RecordBytes {
 		problems = append(problems, LimitProblem{"limits.batch_bytes",
@@ -158,7 +161,7 @@ func (l *Limits) FrameBytes() int {
 }
 
 // RequestBytes is the largest request that the memory of the node allows, in any protocol.
-func (l *Limits) RequestBytes() int { return cmp.Or(l.MemoryBytes/receivingPart, math.MaxInt) }
+func (l *Limits) RequestBytes() int { return cmp.Or(l.MemoryBytes/receivingDivisor, math.MaxInt) }
 
 // Batch returns the limits of a record blob.
 func (l *Limits) Batch() batch.Limits {
@@ -168,7 +171,7 @@ func (l *Limits) Batch() batch.Limits {
 // Headers is how many headers a record may have.
 func (l *Limits) Headers() int { return new(l.Batch()).Headers() }
 
-// atomicBytes is what the parts of an atomic publish may hold together.
+// atomicBytes is the limit for all batches of an atomic publish together.
 func (l *Limits) atomicBytes() int {
 	w := l.Wire()
 	return w.AtomicBytes()

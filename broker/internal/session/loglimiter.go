@@ -17,15 +17,15 @@ type LogLimiter struct {
 type logKey struct{ who, why string }
 
 type logCount struct {
-	since   time.Time // of the period
-	lines   int       // written in it
-	skipped int       // suppressed since the last line
+	since   time.Time // the start of the current period
+	lines   int       // lines written in this period
+	skipped int       // lines suppressed since the last written one
 }
 
 const (
 	logPeriod   = time.Second
-	logKeysMax  = 4096 // beyond it all counts are reset
-	logLinesMax = 20   // of one identity in a period, whatever the reasons
+	logKeysMax  = 4096 // With more keys than this, all counts are reset.
+	logLinesMax = 20   // The lines that one identity may cause in a period, whatever the reasons.
 )
 
 // Allow reports whether a line may be written, and how many were suppressed before it.
@@ -37,9 +37,11 @@ func (l *LogLimiter) Allow(who, why string) (skipped int, ok bool) {
 		l.seen = map[logKey]*logCount{}
 	}
 
+	// Check the total first, and make no entry for the reason if it is exceeded: a client can produce any number of
+	// different reasons.
 	now := time.Now()
 	all := l.entry(logKey{who: who}, now)
-	if all.lines >= logLinesMax { // no entry for the reason: there may be any number
+	if all.lines >= logLinesMax {
 		all.skipped++
 		return 0, false
 	}

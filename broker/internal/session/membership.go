@@ -12,108 +12,112 @@ import (
 
 // membership is one registration of a consumer. Messages of an earlier registration are ignored.
 type membership struct {
-	k            *consumer
-	registration group.Registration // Guarded by consumer.mu. nil until it is there.
+	consumer     *consumer
+	registration group.Registration // Guarded by consumer.mu. It is nil until Register has returned.
 	idle         bool               // Guarded by consumer.mu. The coordinator had no records for it at some time.
 	recall       recallState        // Guarded by consumer.mu.
-	demand       uint32             // Guarded by consumer.mu. The last one that the coordinator was told.
+	demand       uint32             // Guarded by consumer.mu. The last demand that the coordinator was told.
 }
 
 // Leased implements group.Receiver.
 func (m *membership) Leased(ranges []lease.Range, index uint64) {
-	m.k.mu.Lock()
-	defer m.k.mu.Unlock()
-	if m.k.membership != m {
+	m.consumer.mu.Lock()
+	defer m.consumer.mu.Unlock()
+	if m.consumer.membership != m {
 		return
 	}
 	m.idle = m.idle || len(ranges) == 0
 	now := time.Now()
-	for _, g := range ranges {
-		m.k.leases = append(m.k.leases, pendingLease{g, index, now})
+	for _, leased := range ranges {
+		m.consumer.leases = append(m.consumer.leases, pendingLease{leased, index, now})
 	}
-	m.k.Signal()
+	m.consumer.Signal()
 }
 
 // Ended implements group.Receiver. If the coordinator has moved to another node, the consumer registers there.
 func (m *membership) Ended(fail *apierror.Error) {
-	m.k.mu.Lock()
-	defer m.k.mu.Unlock()
+	m.consumer.mu.Lock()
+	defer m.consumer.mu.Unlock()
 
-	if m.k.membership != m {
+	if m.consumer.membership != m {
 		return
 	}
 
-	// unsent records are leased again
-	m.k.membership = nil
-	m.k.leases = nil
-	m.k.registeredUntil = time.Now()
+	// Drop the unsent leases. The coordinator leases their records again.
+	m.consumer.membership = nil
+	m.consumer.leases = nil
+	m.consumer.registeredUntil = time.Now()
 	if !group.Moved(fail) {
-		m.k.ended = fail
+		m.consumer.ended = fail
 	}
-	m.k.Signal()
+	m.consumer.Signal()
 }
 
-// register registers the consumer with the coordinator, unless it is registered. Only loop calls it.
+// register registers the consumer with the coordinator, unless it is registered. If no coordinator can be reached, it
+// returns nil, and a timer signals the consumer to try again. An error ends the membership. Only runOnce calls it.
 func (c *consumer) register() *apierror.Error {
 	c.mu.Lock()
-	over := c.ended
+	ended := c.ended
 	registered := c.membership != nil
 	c.mu.Unlock()
 
-	if over != nil || registered {
-		return over
+	if ended != nil || registered {
+		return ended
 	}
 
-	c.endIfStranded()
+	c.endIfLeaderUnreachable()
 	if wait := time.Until(c.registerAfter); wait > 0 {
 		time.AfterFunc(wait, c.Signal)
 		return nil
 	}
 
 	c.registerAfter = time.Now().Add(group.RetryDelay)
-	g, fail := group.Current(c.c.Node.Replica.View(), c.group, c.groupID, c.resets)
-	if fail != nil { // the client must learn that its leases have ended
+	g, fail := group.Current(c.caller.Node.Replica.View(), c.group, c.groupID, c.resets)
+	if fail != nil { // The group was reset or removed. The client must learn that its leases have ended.
 		return fail
 	}
 
-	p := &membership{k: c}
-	held := c.startMembership(p)
-	registration := c.c.Node.Groups.Register(g, &group.Member{Name: c.name, Principal: c.c.Peer.Principal,
-		SPKI: c.c.Peer.SPKI, Window: c.window, Receiver: p, Epoch: c.epoch, Buffers: c.buffers}, held)
+	// The coordinator may call Leased or Ended before Register returns. So the membership must be current by then, and mu
+	// must not be held. The held records let a new coordinator restore the member's leases.
+	joined := &membership{consumer: c}
+	held := c.startMembership(joined)
+	registration := c.caller.Node.Groups.Register(g, &group.Member{Name: c.name, Principal: c.caller.Peer.Principal,
+		SPKI: c.caller.Peer.SPKI, Window: c.window, Receiver: joined, Epoch: c.epoch, Buffers: c.buffers}, held)
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
 	switch {
-	case c.membership != p: // it has ended already
-	case registration == nil:
+	case c.membership != joined: // Ended was called already.
+	case registration == nil: // There is no coordinator at the moment.
 		c.membership = nil
 		time.AfterFunc(group.RetryDelay, c.Signal)
 	default:
-		p.registration = registration
+		joined.registration = registration
 	}
 
 	return nil
 }
 
-var errStranded = apierror.New(protocol.CodeNoQuorum,
+var errLeaderUnreachable = apierror.New(protocol.CodeNoQuorum,
 	"this node cannot reach the leader; connect to another one, so that your group keeps your records for you")
 
-// endIfStranded sends a client to another node while it can still keep its records there.
-func (c *consumer) endIfStranded() {
+// endIfLeaderUnreachable disconnects a client that holds records when this node has been without a coordinator for half
+// of protocol.RejoinTime. The client has the other half to register through another node and keep its records.
+func (c *consumer) endIfLeaderUnreachable() {
 	c.mu.Lock()
-	stranded := c.buffers && c.held.Len() > 0 && time.Since(c.registeredUntil) > protocol.RejoinTime/2
+	overdue := c.buffers && c.held.Len() > 0 && time.Since(c.registeredUntil) > protocol.RejoinTime/2
 	c.mu.Unlock()
-	if stranded {
-		c.c.Lifetime.end(errStranded)
+	if overdue {
+		c.caller.Lifetime.end(errLeaderUnreachable)
 	}
 }
 
-// startMembership makes p the current registration, and lists the records that the consumer holds.
-func (c *consumer) startMembership(p *membership) []protocol.HeldRecord {
+// startMembership makes a membership the current one, and lists the records that the consumer holds.
+func (c *consumer) startMembership(joined *membership) []protocol.HeldRecord {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.membership = p
+	c.membership = joined
 	c.settleAfter = time.Time{}
 	return c.heldLocked()
 }

@@ -12,7 +12,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
 
-// RecordBytes is the largest record that may be stored. The smallest node decides, because every node holds it.
+// RecordBytes is the size of the largest record that may be stored. The node with the least memory decides, because
+// every node must hold each record.
 func (a *Access) RecordBytes() int { return a.caller.Node.recordBytes() }
 
 func (n *Node) recordBytes() int {
@@ -38,7 +39,9 @@ func checkMessageBytes(t *state.Topic, what string, bytes int) *apierror.Error {
 	return nil
 }
 
-// checkEachRecord is checkMessageBytes for valid records. check is batch.Scan or batch.Check with its first argument.
+// checkEachRecord applies a topic's max_message_bytes to each of some records, which must be valid otherwise. check
+// runs batch.Scan or batch.Check on the records with the given limits. That second pass is made only if the topic's
+// limit is below the node's.
 func checkEachRecord(t *state.Topic, limits batch.Limits, check func(batch.Limits) error) *apierror.Error {
 	most := t.Spec.MaxMessageBytes
 	if most == 0 || most >= uint64(limits.RecordBytes) {

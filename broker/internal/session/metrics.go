@@ -76,25 +76,28 @@ func NewMetrics(r prometheus.Registerer, n *Node) *Metrics {
 			Buckets: prometheus.ExponentialBuckets(0.0001, 4, 12)}),
 	}
 
-	ofState := prometheus.NewRegistry()
-	autoOfState := promauto.With(ofState)
-	autoOfState.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_scheduled_records",
+	// Metrics of the replicated state have a registry of their own, so that whileServing can leave them all out.
+	stateRegistry := prometheus.NewRegistry()
+	stateMetrics := promauto.With(stateRegistry)
+	stateMetrics.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_scheduled_records",
 		Help: "Records that wait to be delivered."},
 		func() float64 { return float64(n.Replica.View().ScheduleCount()) })
-	autoOfState.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_transactions_open", Help: "Open transactions."},
+	stateMetrics.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_transactions_open", Help: "Open transactions."},
 		func() float64 { _, open, _ := n.Replica.View().TransactionCounts(); return float64(open) })
-	autoOfState.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_transactions_aborted_ranges",
+	stateMetrics.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_transactions_aborted_ranges",
 		Help: "Partitions of aborted transactions whose records are not deleted yet."},
 		func() float64 { _, _, aborted := n.Replica.View().TransactionCounts(); return float64(aborted) })
-	autoOfState.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_transaction_oldest_seconds",
+	stateMetrics.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_transaction_oldest_seconds",
 		Help: "Age of the oldest open transaction."}, n.oldestTransaction)
+
 	auto.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_snapshots",
 		Help: "Open snapshots. Their records keep their disk space."},
 		func() float64 { return float64(len(n.Snapshots)) })
+
 	m.startAtZero()
 	if r != nil {
-		ofState.MustRegister(n.Groups.Collector(), usesCollector{n})
-		r.MustRegister(expiryCollector{n}, whileServing{ofState, n})
+		stateRegistry.MustRegister(n.Groups.Collector(), usesCollector{n})
+		r.MustRegister(expiryCollector{n}, whileServing{stateRegistry, n})
 	}
 	return m
 }
@@ -123,7 +126,8 @@ var countedLimits = []string{
 	"transactions", "transaction_bytes", "compaction_backlog", "tier_backlog", "group_memory", "changes_per_day",
 }
 
-// startAtZero creates every series. Prometheus does not see the first increase of one that appears with it.
+// startAtZero creates every series with the value 0. Prometheus would not see the first increase of a series that
+// appears only with that increase.
 func (m *Metrics) startAtZero() {
 	start := func(v *prometheus.CounterVec, labels ...string) {
 		for _, label := range labels {

@@ -24,17 +24,17 @@ import (
 // Node is what the callers of one node share.
 type Node struct {
 	ID          string
-	Version     string // of the program
+	Version     string // The version of the program.
 	Replica     *cluster.Replica
 	Store       *tier.Log
 	Identity    *identity.Source
-	Issuer      *issuer.Issuer // nil = this node issues no certificates
+	Issuer      *issuer.Issuer // It is nil if this node issues no certificates.
 	Handshakes  Handshakes
 	Authority   *authz.Authority
 	Groups      *group.Coordinators
 	KafkaGroups *kafkagroup.Coordinator
 	Limits      Limits
-	Snapshots   chan struct{} // one for each open snapshot; its capacity is their limit
+	Snapshots   chan struct{} // Holds one element for each open snapshot, and so limits their number.
 	Accounts    *Accounts
 	Reads       *readbudget.Budget
 	Usage       *quota.Usage
@@ -45,7 +45,7 @@ type Node struct {
 	Metrics     *Metrics
 	Logger      *slog.Logger
 	LogLimiter  *LogLimiter
-	Audit       *slog.Logger // who did what: package audit
+	Audit       *slog.Logger // Writes the audit log; see package audit.
 
 	// Seen asks all nodes whether they have seen the subject of a revocation, and whether it would cut them off. Each
 	// call of next adds the answer of one more node. Call it until it returns false.
@@ -55,10 +55,10 @@ type Node struct {
 	Lost func(node string) bool
 
 	refusals  recentRefusals
-	admission atomic.Pointer[policy.Policy] // whose requirements callers must fulfil
+	admission atomic.Pointer[policy.Policy] // The policy whose requirements connections must meet.
 
-	mu         sync.Mutex
-	lastCaller uint64               // Guarded by mu.
-	callers    map[*Caller]struct{} // Guarded by mu.
-	strangers  int                  // Guarded by mu. Callers whose identity has no right.
+	mu           sync.Mutex
+	lastCaller   uint64               // Guarded by mu. The Lifetime.number of the newest caller.
+	callers      map[*Caller]struct{} // Guarded by mu.
+	unprivileged int                  // Guarded by mu. Callers whose identity has no right.
 }

@@ -26,6 +26,7 @@ func (c *Caller) ReservePositions(n int) (fail *apierror.Error) {
 	return fail
 }
 
+// ReleasePositions undoes Caller.ReservePositions.
 func (a *Account) ReleasePositions(n int) {
 	a.Partitions.Add(int64(-n))
 	a.streams.Release(n * positionBytes)
@@ -35,19 +36,20 @@ func (a *Account) ReleasePositions(n int) {
 type assignmentsRoom struct{ count, bytes int }
 
 const (
-	assignmentsBytes = 1 << 20
-	assignmentBytes  = 45 // besides the name
+	assignmentsBytes = 1 << 20 // the limit for all assignments of a SUBSCRIBED
+	assignmentBytes  = 45      // the size of one assignment without its topic's name
 )
 
 // assignmentRoom is the space in SUBSCRIBED for partitions that the client has no position in.
 func (s *subscription) assignmentRoom(m *protocol.Subscribe) *assignmentsRoom {
-	r := &assignmentsRoom{s.c.Node.Limits.PartitionsPerSubscription - len(m.Cursors), assignmentsBytes}
+	r := &assignmentsRoom{s.caller.Node.Limits.PartitionsPerSubscription - len(m.Cursors), assignmentsBytes}
 	for i := range m.Cursors {
 		r.bytes -= assignmentBytes + len(m.Cursors[i].Topic)
 	}
 	return r
 }
 
+// take counts one more assignment, and reports whether it fits.
 func (r *assignmentsRoom) take(key cursorKey) bool {
 	r.count--
 	r.bytes -= assignmentBytes + len(key.name)

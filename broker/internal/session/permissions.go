@@ -10,7 +10,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// Authorize checks the right of a request's row on all names in the request. The decision is for the audit log.
+// Authorize checks the right that the table of requests lists for m, on every name in m. It returns the decision for
+// the audit log.
 func (c *Caller) Authorize(r Right, m protocol.Message) (d policy.Decision, fail *apierror.Error) {
 	if r.Verb == 0 {
 		return policy.Decision{Version: c.Node.Authority.Policy().Version()}, nil
@@ -39,7 +40,8 @@ func (c *Caller) check(r Right, text string) (policy.Decision, *apierror.Error) 
 	return d, nil
 }
 
-// Require checks a right besides that of the request's row, or checks that one again.
+// Require checks a right on a name. Handlers use it for rights beyond the one in the table of requests, and to check
+// that one again later.
 func (c *Caller) Require(r Right, name topic.Name) *apierror.Error {
 	if d := r.Decide(c.Subject(), name); !d.Allow {
 		return c.Denied(r.Verb, r.resource(string(name)), d)
@@ -50,19 +52,20 @@ func (c *Caller) Require(r Right, name topic.Name) *apierror.Error {
 // Has is Require for a verb without a resource.
 func (c *Caller) Has(v policy.Verb) *apierror.Error { return c.Require(Right{Verb: v}, "") }
 
-// Denied makes the answer to a request without the right, and logs it. It is the same whether or not
-// the name exists. Rule, line and version are fields of the answer.
+// Denied counts, audits and logs a denial, and returns the error for the client. The error is the same whether or not
+// the resource exists. It carries the rule, the line and the version of the policy as fields.
 func (c *Caller) Denied(v policy.Verb, resource string, d policy.Decision) *apierror.Error {
 	c.Node.Metrics.Denied.WithLabelValues(v.String()).Inc()
 	c.Audit("denied", "verb", v.String(), "resource", resource, "decision", "deny",
 		"rule", d.Rule, "line", d.Line, "policy", d.Version, "reason", d.Reason)
 	c.chargeFailure()
+
 	why := d.Reason
 	if d.Rule != "" {
 		why += fmt.Sprintf(" (%s, line %d)", d.Rule, d.Line)
 	}
-
 	c.Node.noteRefusal(&c.Peer, v.String()+" "+resource+" was denied: "+why)
+
 	who := string(c.Peer.Principal)
 	if skipped, ok := c.Node.LogLimiter.Allow(who, v.String()+" "+resource); ok {
 		c.Node.Logger.Warn("denied", "identity", who, "verb", v.String(), "resource", Printable(resource), "rule", d.Rule,
@@ -80,8 +83,9 @@ func MayUse(subject *policy.Subject, name topic.Name) bool {
 // while it serves no sessions. The function returns the policy for a client, or why there is none.
 type Monitors func(client *identity.Peer) (*policy.Policy, *apierror.Error)
 
-// Decide decides on a request of a client, or of a node. Only the node with the ID self is allowed; "" = none is. It
-// fails while the node knows no policy.
+// Decide decides whether a peer may read metrics or health. A client needs the right observe. A node's certificate is
+// allowed only if it belongs to the node self, so an empty self allows no node. Decide fails while this node knows no
+// policy.
 func (m Monitors) Decide(peer *identity.Peer, self string) (policy.Decision, *apierror.Error) {
 	if peer.Role == identity.RoleBroker {
 		return policy.Decision{Allow: self != "" && peer.Node == self,

@@ -10,7 +10,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
 
-// PlainPublish is Caller.Publish for a client that is no producer. It has the same checks and limits.
+// PlainPublish is Caller.Publish for a client that does not number its batches, such as an HTTPS client. It has the
+// same checks and limits, but one refused batch fails the whole request.
 func PlainPublish(c *Caller, id uint64, m *protocol.PlainPublish) error {
 	publish := &protocol.Publish{Batches: make([]protocol.PublishBatch, len(m.Batches))}
 	for i, b := range m.Batches {
@@ -18,11 +19,11 @@ func PlainPublish(c *Caller, id uint64, m *protocol.PlainPublish) error {
 			Count: b.Count, Records: b.Records}
 	}
 
-	size, saved, records := publishSize(publish)
+	size, saved, recordBytes := publishSize(publish)
 	size += state.PlainPublishOverheadBytes
-	p := &publication{c: c}
-	return p.propose(id, publish, size+saved, records, func(j cluster.AuthVersion) ([]byte, *apierror.Error) {
-		cmd, fail := p.check(j, publish)
+	p := &publication{caller: c}
+	return p.propose(id, publish, size+saved, recordBytes, func(auth cluster.AuthVersion) ([]byte, *apierror.Error) {
+		cmd, fail := p.check(auth, publish)
 		if fail = cmp.Or(fail, p.targets.firstError()); fail != nil {
 			return nil, fail
 		}
@@ -31,6 +32,7 @@ func PlainPublish(c *Caller, id uint64, m *protocol.PlainPublish) error {
 	}, p.answerPlain)
 }
 
+// answerPlain makes the answer to a PlainPublish from the result of its command.
 func (p *publication) answerPlain(r *state.Result, index uint64, fail *apierror.Error) (protocol.Message,
 	*apierror.Error) {
 	if fail != nil {
@@ -44,7 +46,7 @@ func (p *publication) answerPlain(r *state.Result, index uint64, fail *apierror.
 	}
 
 	for _, n := range p.counts {
-		n.countPublished(p.c.Node.Metrics)
+		n.countPublished(p.caller.Node.Metrics)
 	}
 	return m, nil
 }
@@ -56,6 +58,7 @@ func (a *Access) CheckRecord(t *state.Topic, r *batch.Record) *apierror.Error {
 	if err := batch.Check(r, &limits); err != nil {
 		return a.RequestError(err)
 	}
+
 	info := batch.Info{Count: 1, MinTTLMs: uint64(r.TTL.Milliseconds())}
 	if r.Key != nil {
 		info.Keys = 1

@@ -15,20 +15,22 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// pools divide the memory that a node has for its clients. They are separate because a request holds bytes of one while
-// it waits for another. Without a memory limit all are nil.
+// pools divide the memory that a node has for its clients. They are separate because a request holds bytes of one pool
+// while it waits for another, so a single pool could deadlock. Without a memory limit all are nil.
 type pools struct{ receiving, decoded, publishes, unsent, open, groups *pool }
 
 func newPools(l *Limits, r prometheus.Registerer) pools {
 	if l.MemoryBytes == 0 {
 		return pools{}
 	}
-	part := func(name string, n int) *pool {
-		p := &pool{size: int64(l.MemoryBytes / n)}
+
+	part := func(name string, divisor int) *pool {
+		p := &pool{size: int64(l.MemoryBytes / divisor)}
 		registerUsedRatio(r, name, func() float64 { return float64(p.used.Load()) / float64(p.size) })
 		return p
 	}
-	return pools{receiving: part("receiving", receivingPart), decoded: part("decoded", 64),
+
+	return pools{receiving: part("receiving", receivingDivisor), decoded: part("decoded", 64),
 		publishes: part("publishes", 32), unsent: part("unsent", 16), open: part("open", 16), groups: part("groups", 16)}
 }
 
@@ -41,7 +43,8 @@ func NewReadBudget(l Limits, r prometheus.Registerer) *readbudget.Budget {
 	return budget
 }
 
-// ReadReservation returns a reservation for reads of so many bytes that the node makes to answer the caller.
+// ReadReservation returns a reservation of memory for reads of the given size that the node makes to answer the caller,
+// such as searches.
 func (c *Caller) ReadReservation(bytes int) *readbudget.Reservation {
 	largest := c.Node.Replica.View().LargestBatch()
 	return c.Node.Reads.For(string(c.Peer.Principal), readbudget.ReadBytes(bytes, largest))
@@ -53,7 +56,8 @@ func registerUsedRatio(r prometheus.Registerer, part string, ratio func() float6
 		ConstLabels: prometheus.Labels{"part": part}}, ratio)
 }
 
-const receivingPart = 16
+// receivingDivisor gives 1/16 of the node's memory to requests that are being received.
+const receivingDivisor = 16
 
 // noMemory is the error for something that is refused because a pool, or the identity's part of it, is used up.
 func noMemory(c *Caller, what string) *apierror.Error {
@@ -79,12 +83,12 @@ type pool struct {
 
 // poolWaiter is the account of one identity in a pool.
 type poolWaiter interface {
-	// admit lets those go on that have room now. If others are left, it calls await again.
+	// admit wakes the account's waiters that have room now. If others are left, it calls await again.
 	admit()
 }
 
-// HasRoom reports whether an identity that holds own bytes may take more. Identities that keep what they took can fill
-// the pool, so half as much again is kept for those that hold little.
+// hasRoom reports whether an identity that holds own bytes may take more. Identities that never give anything back can
+// fill the pool. So there is a reserve of half the pool's size for identities that hold less than 1/64 of it.
 func (p *pool) hasRoom(own int64) bool {
 	if p == nil {
 		return true
@@ -93,8 +97,8 @@ func (p *pool) hasRoom(own int64) bool {
 	return own < p.size-used || own < p.size/64 && used < p.size*3/2
 }
 
-// hasRoomFor is HasRoom for n bytes. Large amounts stay out of what is kept for those that hold little, because a
-// client can claim a length and then send nothing.
+// hasRoomFor is hasRoom for a request of n bytes. A request for more than a quarter of the pool may use only the first
+// half of the reserve, because a client can announce a large frame and then send nothing.
 func (p *pool) hasRoomFor(own, n int64) bool {
 	if !p.hasRoom(own) {
 		return false
@@ -102,7 +106,8 @@ func (p *pool) hasRoomFor(own, n int64) bool {
 	return p == nil || n <= p.size/4 || p.used.Load()+min(n, p.size) <= p.size*5/4
 }
 
-// hasRoomForAnswers is HasRoom for what clients need to make progress. It never stops one that holds little.
+// hasRoomForAnswers is hasRoom for answers, which clients need to make progress. It allows twice the pool's size, and
+// never stops an identity that holds little.
 func (p *pool) hasRoomForAnswers(own int64) bool {
 	return p == nil || own < 2*p.size-p.used.Load() || own < p.size/64
 }
@@ -113,6 +118,8 @@ func (p *pool) room(own int64) int64 {
 		return math.MaxInt64
 	}
 	used := p.used.Load()
+
+	// Each byte taken also lowers what is free, hence the half. The second term is the reserve of hasRoom.
 	return max((p.size-used-own)/2, min(p.size/64-own, p.size*3/2-used))
 }
 
@@ -123,7 +130,7 @@ func (p *pool) add(n int) {
 	}
 }
 
-// await has w called by the next wake. The caller must check for room again afterwards.
+// await makes the next wake call w.admit. The caller must check for room again afterwards.
 func (p *pool) await(w poolWaiter) {
 	if p == nil {
 		return

@@ -16,7 +16,8 @@ import (
 // many bytes without an answer; an error ends the connection. m and its records may be reused when it returns.
 func (c *Caller) Publish(id uint64, m *protocol.Publish) error {
 	if len(m.Batches) == 1 && m.Batches[0].Incarnation == protocol.IncarnationWelcomed {
-		// The client finds the partition from WELCOME too, so it does not matter what the topic is like by now.
+		// The client sent this batch before it had read WELCOME, so it could not choose the partition. Both sides derive the
+		// partition from WELCOME, and so agree even if the topic has changed since.
 		b := &m.Batches[0]
 		partition, ok := c.Welcomed.Route(b.Partition)
 		if !ok {
@@ -27,10 +28,10 @@ func (c *Caller) Publish(id uint64, m *protocol.Publish) error {
 		b.Partition = partition
 	}
 
-	size, saved, records := publishSize(m)
-	p := &publication{c: c}
-	return p.propose(id, m, size+saved, records, func(j cluster.AuthVersion) ([]byte, *apierror.Error) {
-		cmd, fail := p.check(j, m)
+	size, saved, recordBytes := publishSize(m)
+	p := &publication{caller: c}
+	return p.propose(id, m, size+saved, recordBytes, func(auth cluster.AuthVersion) ([]byte, *apierror.Error) {
+		cmd, fail := p.check(auth, m)
 		if fail != nil || len(cmd.Batches) == 0 {
 			return nil, fail
 		}
@@ -38,22 +39,23 @@ func (c *Caller) Publish(id uint64, m *protocol.Publish) error {
 	}, p.answer)
 }
 
-// publishSize returns the most that the command takes without its principal, and what compression has saved. Both
-// count against window and budget. The bytes of the unpacked records count against the quota.
-func publishSize(m *protocol.Publish) (size, saved, records int) {
+// publishSize returns three sizes in bytes. size is the upper bound of the encoded command without its principal, and
+// saved is what compression has saved; their sum counts against window and budget. recordBytes is the size of the
+// unpacked records, which counts against the quota.
+func publishSize(m *protocol.Publish) (size, saved, recordBytes int) {
 	size = state.PublishOverheadBytes
 	for i := range m.Batches {
 		size += state.BatchOverheadBytes + len(m.Batches[i].Topic) + len(m.Batches[i].Records)
 		unpacked := batch.UnpackedLen(m.Batches[i].Records)
 		saved = saved + unpacked - len(m.Batches[i].Records)
-		records += unpacked
+		recordBytes += unpacked
 	}
-	return size, saved, records
+	return size, saved, recordBytes
 }
 
 // publication is a publish between its checks and its answer.
 type publication struct {
-	c       *Caller
+	caller  *Caller
 	targets targets       // one for each batch; those without an error are in the command
 	counts  []recordCount // one for each batch of the command
 
@@ -68,9 +70,10 @@ func (c recordCount) countPublished(m *Metrics) {
 	m.PublishedBytes.Add(float64(c.bytes))
 }
 
-// check returns the command for the batches that pass all checks. An error refuses all batches.
+// check returns the command for the batches that pass all checks. The error of a single batch is kept in its target. A
+// returned error refuses all batches.
 func (p *publication) check(auth cluster.AuthVersion, m *protocol.Publish) (cmd state.Publish, fail *apierror.Error) {
-	c := p.c
+	c := p.caller
 	if fail := checkPublishSize(c.Node, m); fail != nil {
 		return cmd, fail
 	}
@@ -78,14 +81,18 @@ func (p *publication) check(auth cluster.AuthVersion, m *protocol.Publish) (cmd 
 	p.targets = targetsOf(c.Node.Replica.View(), m.Batches)
 	p.counts = make([]recordCount, 0, len(m.Batches))
 	cmd = state.Publish{Producer: m.Producer, Atomic: m.Atomic, Batches: make([]state.PublishBatch, 0, len(m.Batches))}
-	cmd.Principal, cmd.SPKI, cmd.PolicyVersion = string(c.Peer.Principal), c.Peer.SPKI, p.targets.find(c, Publishing)
+	cmd.Principal = string(c.Peer.Principal)
+	cmd.SPKI = c.Peer.SPKI
+
+	// Each step skips the targets that have failed. Rights come first, so that a denied caller learns nothing else, and
+	// no topic is created for a batch that is denied or finds the disk full.
+	cmd.PolicyVersion = p.targets.find(c, Publishing)
 	if err := c.Node.Replica.CheckSpace(); err != nil {
 		p.targets.failRest(apierror.New(protocol.CodeFull, err.Error()))
 	}
 	if fail := p.targets.refuseDeleted(c, m.Batches); fail != nil {
 		return cmd, fail
 	}
-
 	if fail := p.targets.createMissing(c, auth); fail != nil {
 		return cmd, fail
 	}
@@ -109,6 +116,7 @@ func (p *publication) check(auth cluster.AuthVersion, m *protocol.Publish) (cmd 
 		}
 	}
 
+	// An atomic publish fails as a whole. So does a single batch, which needs no list of outcomes.
 	if m.Atomic || len(m.Batches) == 1 {
 		return cmd, p.targets.firstError()
 	}
@@ -126,22 +134,22 @@ func checkPublishSize(n *Node, m *protocol.Publish) *apierror.Error {
 	}
 
 	bytes := 0
-	most := n.Limits.FrameBytes()
+	maxBytes := n.Limits.FrameBytes()
 	if m.Atomic {
-		most = n.Limits.atomicBytes()
+		maxBytes = n.Limits.atomicBytes()
 	}
 
 	for i := range m.Batches {
 		bytes += batch.UnpackedLen(m.Batches[i].Records)
 	}
 
-	if bytes > most {
-		return apierror.From(n.Logger, &batch.LimitError{What: "batch bytes", Got: bytes, Max: most})
+	if bytes > maxBytes {
+		return apierror.From(n.Logger, &batch.LimitError{What: "batch bytes", Got: bytes, Max: maxBytes})
 	}
 	return nil
 }
 
-// checkBatch finds the partition of a batch and scans its records.
+// checkBatch finds the partition of a batch, validates its records, and returns the batch for the command.
 func checkBatch(n *Node, t *state.Topic, m *protocol.PublishBatch) (b state.PublishBatch, fail *apierror.Error) {
 	switch {
 	case m.Incarnation != 0 && topic.Incarnation(m.Incarnation) != t.Incarnation:
@@ -165,6 +173,7 @@ func checkBatch(n *Node, t *state.Topic, m *protocol.PublishBatch) (b state.Publ
 		return b, apierror.Invalid("the batch has %d records, but the frame says %d", info.Count, m.Count)
 	}
 
+	// This check comes last, because it counts the bytes against the storage quota.
 	if fail := n.checkStorage(t.Name, len(records)); fail != nil {
 		return b, fail
 	}
@@ -174,21 +183,25 @@ func checkBatch(n *Node, t *state.Topic, m *protocol.PublishBatch) (b state.Publ
 		Records: records}, nil
 }
 
-// answer joins the outcomes of the command with those of the batches that were refused before.
+// answer makes the answer to a publish. It merges the results of the command with the errors of the batches that check
+// has refused. fail is the error of the command as a whole.
 func (p *publication) answer(r *state.Result, index uint64, fail *apierror.Error) (protocol.Message, *apierror.Error) {
 	if fail == nil && len(r.Batches) != len(p.counts) {
-		fail = apierror.From(p.c.Node.Logger, fmt.Errorf("%d results for %d batches", len(r.Batches), len(p.counts)))
+		fail = apierror.From(p.caller.Node.Logger, fmt.Errorf("%d results for %d batches", len(r.Batches), len(p.counts)))
 		fail = fail.WithOutcome(protocol.OutcomeUnknown)
 	}
 
 	if fail != nil {
 		fail = fail.WithPart(r.FailedBatch, r.Offset)
+
+		// If all batches were in the command, one error says it all. Otherwise the refused ones keep their own errors.
 		if len(p.counts) == len(p.targets) {
 			return nil, fail
 		}
 		p.targets.failRest(fail)
 	}
 
+	// i counts the batches of the request, and next counts those of the command, which lacks the refused ones.
 	m := &protocol.Published{Applied: index, Batches: make([]protocol.PublishedBatch, len(p.targets))}
 	var sum recordCount
 	for i, next := 0, 0; i < len(p.targets); i++ {
@@ -209,19 +222,21 @@ func (p *publication) answer(r *state.Result, index uint64, fail *apierror.Error
 		next++
 	}
 
-	sum.countPublished(p.c.Node.Metrics)
-	m.Errors = p.targets.errors(p.c)
+	sum.countPublished(p.caller.Node.Metrics)
+	m.Errors = p.targets.errors(p.caller)
 	return m, nil
 }
 
-// propose proposes what a caller publishes, and answers when it is committed. command checks the request and encodes
-// it; nil means that nothing is left to propose. answer gets the outcome. size is the most that the command takes,
-// without the principal, and records are the bytes for the quota. propose waits only for a backlog, the quota and the
-// window, so that the publishes of a connection keep their order.
-func (p *publication) propose(id uint64, m *protocol.Publish, size, records int,
+// propose is the common path of native and HTTPS publishes. It waits for the rate limits and the window, submits the
+// command, and has the client answered when that is committed. It runs in the goroutine that reads requests, so the
+// publishes of a connection keep their order, and it does not wait for the commit. An error ends the connection.
+//
+// command checks the request and encodes it, or returns nil if nothing is left to propose. answer converts the outcome
+// for the client. size is reserved in the window, and recordBytes counts against the quota.
+func (p *publication) propose(id uint64, m *protocol.Publish, size, recordBytes int,
 	command func(cluster.AuthVersion) ([]byte, *apierror.Error),
 	answer func(*state.Result, uint64, *apierror.Error) (protocol.Message, *apierror.Error)) error {
-	c := p.c
+	c := p.caller
 	for i := range m.Batches {
 		if b := &m.Batches[i]; c.Node.Store.Scheduler().PublishLimit(b.Topic) > 0 {
 			bytes := min(batch.UnpackedLen(b.Records), c.Node.Limits.FrameBytes())
@@ -231,7 +246,8 @@ func (p *publication) propose(id uint64, m *protocol.Publish, size, records int,
 		}
 	}
 
-	if err := c.PacePublish(min(records, c.Node.Limits.FrameBytes())); err != nil { // more will be refused
+	// The size is only what the client claims. More than a frame will be refused, so it is not charged.
+	if err := c.PacePublish(min(recordBytes, c.Node.Limits.FrameBytes())); err != nil {
 		return err
 	}
 
@@ -243,6 +259,8 @@ func (p *publication) propose(id uint64, m *protocol.Publish, size, records int,
 		return err
 	}
 
+	// Check the rights only now, because the policy may have changed during the waits. CodeStale comes from the automatic
+	// creation of a topic, which is worth another try.
 	authVersion := c.Node.Authority.Version()
 	cmd, fail := command(authVersion)
 	for tries := 1; fail != nil && fail.Code() == protocol.CodeStale && tries < StaleTries; tries++ {
@@ -261,6 +279,7 @@ func (p *publication) propose(id uint64, m *protocol.Publish, size, records int,
 		fail := apierror.FromResult(&r)
 		if err != nil {
 			fail = apierror.From(c.Node.Logger, err)
+
 		}
 		m, fail := answer(&r, index, fail)
 		c.Answer(id, m, fail)

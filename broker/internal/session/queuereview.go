@@ -14,7 +14,8 @@ import (
 // reviewEvery is how often the leader looks for queues that await a review.
 const reviewEvery = 2 * time.Second
 
-// ReviewQueues reviews new queues until ctx ends. It runs on the leader, for those that no request has reviewed.
+// ReviewQueues calls ReviewQueue for new queues until ctx ends. It runs on the leader, and covers the queues that were
+// not reviewed by the request that made them.
 func (n *Node) ReviewQueues(ctx context.Context) {
 	for range tick.Every(ctx, reviewEvery) {
 		for queue := range n.Replica.View().UnreviewedQueues() {
@@ -26,8 +27,11 @@ func (n *Node) ReviewQueues(ctx context.Context) {
 	}
 }
 
-// ReviewQueue attaches the matching groups of which a user has a right on a new queue. It returns the index of the last
-// command, or 0 if it has failed. The queue then keeps all its records, and the leader tries again.
+// ReviewQueue attaches existing groups to a new queue. A group is attached if it matches the queue and one of its users
+// has a right on the queue. The state machine cannot decide that, because it does not evaluate the policy.
+//
+// ReviewQueue returns the index of the last command, or 0 if it has failed. The queue then keeps all its records, and
+// the leader tries again.
 func (n *Node) ReviewQueue(ctx context.Context, queue topic.Name) (index uint64) {
 	n.Authority.CatchUp()
 	version := n.Authority.Version()
@@ -38,6 +42,7 @@ func (n *Node) ReviewQueue(ctx context.Context, queue topic.Name) (index uint64)
 		return 0
 	}
 
+	// The last command ends the review, so one is sent even if there are no groups.
 	groups := entitledGroups(n.Authority.Policy(), view, queue)
 	for {
 		count := min(len(groups), state.ReviewedGroupsMax)
@@ -63,7 +68,8 @@ func (n *Node) ReviewQueue(ctx context.Context, queue topic.Name) (index uint64)
 	}
 }
 
-// entitledGroups returns the matching groups that are not attached yet, and of which a user has a right on the queue.
+// entitledGroups returns the groups to attach to a queue: they match it, are not attached yet, and have a user with a
+// right on it.
 func entitledGroups(p *policy.Policy, view *state.View, queue topic.Name) (list []state.ReviewedGroup) {
 	for _, name := range view.MatchingGroups(queue) {
 		if view.Attachment(queue, name) != nil {

@@ -18,10 +18,10 @@ import (
 
 const (
 	quotaRecheck   = 250 * time.Millisecond // how often a waiting caller looks for a new quota
-	throttledEvery = time.Second            // how often it is told that it waits
+	throttledEvery = time.Second            // how often a waiting client gets EventThrottled
 
-	portionsPerSecond = 10 // deliveries into which a read quota is divided
-	portionMin        = 4 << 10
+	deliveriesPerSecond = 10      // A read quota is spread over this many deliveries per second.
+	deliveryBytesMin    = 4 << 10 // No quota limits a delivery to fewer bytes.
 )
 
 // rates are the quotas of an identity in one version of the policy.
@@ -48,16 +48,18 @@ func (c *Caller) rates() *rates { return c.Node.ratesOf(c.Account) }
 // quota. The goroutine that reads requests calls it, so TCP slows the client down. An error means that the session has
 // ended.
 func (c *Caller) PacePublish(bytes int) error {
-	meter, rate := &c.Account.published, func() uint64 { return c.rates().publish.Bytes }
+	meter := &c.Account.published
+	rate := func() uint64 { return c.rates().publish.Bytes }
 	if err := c.awaitTurn(meter, c.chargePublish(bytes), rate, "publish_quota"); err != nil {
-		c.chargePublish(-bytes)
+		c.chargePublish(-bytes) // Nothing was published, so refund the bytes.
 		return err
 	}
 	meter.Count(int64(bytes))
 	return nil
 }
 
-// awaitTurn waits until a ticket of a publish is paid for, at a rate that may change. It counts the wait as a limit.
+// awaitTurn waits until the meter has reached the ticket of a publish. It waits in short steps, because the rate may
+// change meanwhile. limit is the label under which the metrics count the wait.
 func (c *Caller) awaitTurn(meter *quota.Meter, ticket quota.Ticket, rateNow func() uint64, limit string) error {
 	for first := true; ; first = false {
 		rate := rateNow()
@@ -73,6 +75,7 @@ func (c *Caller) awaitTurn(meter *quota.Meter, ticket quota.Ticket, rateNow func
 			c.Output.Push(&protocol.Event{Type: protocol.EventThrottled, Value: rate}, 0)
 		}
 
+		// The client's acks and extensions are stuck behind this publish, so its leases must not run out.
 		keepAgain := c.KeepLeases()
 		if !tick.Pause(c.ctx, min(wait, quotaRecheck, keepAgain)) {
 			return context.Cause(c.ctx)
@@ -90,8 +93,9 @@ func (c *Caller) chargePublish(bytes int) quota.Ticket {
 	return c.Account.published.Take(rate, int64(bytes))
 }
 
-// ChargeUsage takes what was published on another node from the quotas on this one. That includes identities which are
-// not connected here, or they could escape their debts by changing the node. It also adopts the leader's limits.
+// ChargeUsage charges bytes that were published on another node to the quotas on this one. That includes identities
+// which are not connected here, or they could escape their debts by changing the node. It also adopts the leader's
+// publish limits for topics with a backlog.
 func (n *Node) ChargeUsage(m *protocol.PeerUsage) {
 	for _, l := range m.Compacted {
 		n.Store.Scheduler().Limit(l.Topic, l.BytesPerSecond)
@@ -106,8 +110,8 @@ func (n *Node) ChargeUsage(m *protocol.PeerUsage) {
 	}
 }
 
-// ChargeRead counts bytes that are sent to the caller. It gets more once its identity has paid for everything up to
-// these, so the connections of an identity take turns.
+// ChargeRead counts bytes that are sent to the caller. The caller gets its next delivery once the identity's quota has
+// covered these bytes and all earlier ones, so the connections of an identity take turns.
 func (c *Caller) ChargeRead(bytes int64) {
 	c.Account.read.Count(bytes)
 	if rate := c.rates().read.Bytes; rate > 0 && bytes > 0 {
@@ -118,6 +122,7 @@ func (c *Caller) ChargeRead(bytes int64) {
 	}
 }
 
+// readWait returns how long the read quota delays the caller's next delivery.
 func (c *Caller) readWait() time.Duration {
 	return c.Account.read.Wait(c.rates().read.Bytes, c.readTicket.Load())
 }
@@ -134,13 +139,13 @@ func (c *Caller) withinReadQuota() bool {
 	return wait == 0
 }
 
-// AwaitRead waits for the read quota, for a request whose answer has records. It returns how many of most bytes the
-// answer should have. Pass its size to ChargeRead.
-func (c *Caller) AwaitRead(most int) (int, *apierror.Error) {
+// AwaitRead waits for the read quota, for a request whose answer has records. It returns the size that the answer
+// should have, at most maxBytes. Pass the actual size to ChargeRead.
+func (c *Caller) AwaitRead(maxBytes int) (int, *apierror.Error) {
 	for ticket := c.readTicket.Load(); ; {
 		wait := c.Account.read.Wait(c.rates().read.Bytes, ticket)
 		if wait == 0 {
-			return c.DeliveryBytes(most), nil
+			return c.LimitDelivery(maxBytes), nil
 		}
 		if !tick.Pause(c.ctx, min(wait, quotaRecheck)) {
 			return 0, apierror.ErrShutdown
@@ -148,12 +153,13 @@ func (c *Caller) AwaitRead(most int) (int, *apierror.Error) {
 	}
 }
 
-// DeliveryBytes returns how many of most bytes one delivery should have, so that a low quota gives no long pauses.
-func (c *Caller) DeliveryBytes(most int) int {
+// LimitDelivery lowers the size of a delivery under a low read quota, so that the client gets small deliveries often
+// instead of large ones with long pauses.
+func (c *Caller) LimitDelivery(maxBytes int) int {
 	if rate := c.rates().read.Bytes; rate > 0 {
-		return min(most, int(min(max(rate/portionsPerSecond, portionMin), math.MaxInt32)))
+		return min(maxBytes, int(min(max(rate/deliveriesPerSecond, deliveryBytesMin), math.MaxInt32)))
 	}
-	return most
+	return maxBytes
 }
 
 // Throttle returns the caller's quota of a name, "publish" or "read", and how long it would make the caller wait now.
@@ -170,10 +176,11 @@ func (a *Access) Throttle(name string) (policy.Quota, time.Duration) {
 	return r.publish, meter.Wait(r.publish.Bytes, meter.Take(r.publish.Bytes, 0))
 }
 
-// CheckQuota is for a front end that refuses a request rather than let it wait for longer than patience.
-func (a *Access) CheckQuota(name string, patience time.Duration) (wait time.Duration, _ *apierror.Error) {
+// CheckQuota fails if a quota would make the caller wait for longer than maxWait. It is for a front end that prefers to
+// refuse such a request.
+func (a *Access) CheckQuota(name string, maxWait time.Duration) (wait time.Duration, _ *apierror.Error) {
 	q, wait := a.Throttle(name)
-	if wait <= patience {
+	if wait <= maxWait {
 		return 0, nil
 	}
 	fail := quotaError(protocol.CodeOverloaded, a.caller.rates().version, q,

@@ -17,6 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
+// Errors of reads.
 var (
 	ErrTrimmed = apierror.New(protocol.CodeTrimmed, "retention has deleted the records at this offset")
 	errGone    = apierror.New(protocol.CodeNotCaughtUp, "the topic was deleted, or the node is stopping; try again")
@@ -24,30 +25,31 @@ var (
 		"this node does not have the offset, and may be behind; try again, or ask the leader")
 )
 
-// Reader is how stored records get to a caller, whoever delivers them. It judges by the policy that was in force when
-// it was made, so records may only be sent if InForce still holds after they were read. One goroutine uses it.
+// Reader reads stored records for a caller. Subscriptions, consumers and Kafka fetches all use it. It decides by the
+// policy that was in force when it was made, so records may only be sent if InForce still holds after they were read.
+// One goroutine uses it.
 type Reader struct {
-	c      *Caller
+	caller *Caller
 	verb   policy.Verb
 	policy *policy.Policy
 
 	Uncommitted bool // the caller also gets the records of open and aborted transactions
 	OffsetsOnly bool // the caller gets no records, so the audit log gets no line
 
-	// Of the last read.
+	// These fields describe the last read.
 	partition topic.PartitionID
 	from      topic.Offset
 	nowMs     int64 // log time
 	scanned   int
-	Pending   *tier.Pending // if it has failed with apierror.ErrPending
+	Pending   *tier.Pending // the download to wait for, if the read has failed with apierror.ErrPending
 }
 
 // NewReader returns a reader for a caller that reads with the right subscribe or consume.
 func (c *Caller) NewReader(v policy.Verb) Reader {
-	return Reader{c: c, verb: v, policy: c.Node.Authority.Policy()}
+	return Reader{caller: c, verb: v, policy: c.Node.Authority.Policy()}
 }
 
-func (r *Reader) subject() *policy.Subject { return r.policy.For(string(r.c.Peer.Principal)) }
+func (r *Reader) subject() *policy.Subject { return r.policy.For(string(r.caller.Peer.Principal)) }
 
 // May reports whether the caller may read the records of a topic.
 func (r *Reader) May(name topic.Name) bool { return r.subject().Decide(r.verb, name).Allow }
@@ -59,44 +61,50 @@ func (r *Reader) Hides(b *batch.Meta) bool {
 
 // InForce reports whether the records that were read may be sent. If not, the right to them may have ended since.
 func (r *Reader) InForce() bool {
-	a := r.c.Node.Authority
+	a := r.caller.Node.Authority
 	return !a.CatchUp() && a.Policy() == r.policy
 }
 
-// Read appends batches to *buf and returns them, with the offset at which to continue; see tier.Log.Read. It
-// returns only what is committed; see state.View.Committed.
-func (r *Reader) Read(id topic.PartitionID, from topic.Offset, most int, buf *[]byte) (stored []byte,
+// Read appends batches to *buf and returns them, with the offset at which to continue; see tier.Log.Read. Unless
+// Uncommitted is set, it returns only committed records; see state.View.Committed.
+func (r *Reader) Read(id topic.PartitionID, from topic.Offset, maxBytes int, buf *[]byte) (stored []byte,
 	next topic.Offset, fail *apierror.Error) {
-	n, start := r.c.Node, len(*buf)
+	n := r.caller.Node
+	start := len(*buf)
+
+	// The store needs the view to hide open and aborted transactions. Without one it returns everything.
 	var view *state.View
 	if !r.Uncommitted {
 		view = n.Replica.View()
 	}
 
 	var err error
-	*buf, next, r.scanned, err = n.Store.Read(view, string(r.c.Peer.Principal), id, from, most, *buf)
+	*buf, next, r.scanned, err = n.Store.Read(view, string(r.caller.Peer.Principal), id, from, maxBytes, *buf)
 	r.Pending = tier.AsPending(err)
 	if err != nil {
 		return nil, from, n.ReadError(id, from, err)
 	}
 
-	r.partition, r.from, r.nowMs = id, from, n.Replica.LogTimeMs()
+	r.partition = id
+	r.from = from
+	r.nowMs = n.Replica.LogTimeMs()
 	if len(*buf) > start && !r.OffsetsOnly {
-		r.c.auditRead(id)
+		r.caller.auditRead(id)
 	}
 	return (*buf)[start:], next, nil
 }
 
-// ReadWaiting is Read that waits for the bucket, until that fails or ctx ends. It acquires memory before it
-// reads, and gives it up while it waits. The caller releases it when it is done with the records.
-func (r *Reader) ReadWaiting(ctx context.Context, id topic.PartitionID, from topic.Offset, most int,
+// ReadWaiting is like Read, but waits for records in the bucket until the download fails or ctx ends. It acquires
+// memory before it reads, and releases it while it waits. The caller must release the memory when it is done with the
+// records.
+func (r *Reader) ReadWaiting(ctx context.Context, id topic.PartitionID, from topic.Offset, maxBytes int,
 	memory *readbudget.Reservation) (stored []byte, next topic.Offset, fail *apierror.Error) {
 	for {
-		if !memory.Acquire(r.c.ctx) {
+		if !memory.Acquire(r.caller.ctx) {
 			return nil, from, apierror.ErrShutdown
 		}
 
-		stored, next, fail = r.Read(id, from, most, new([]byte))
+		stored, next, fail = r.Read(id, from, maxBytes, new([]byte))
 		if r.Pending == nil {
 			return stored, next, fail
 		}
@@ -108,12 +116,13 @@ func (r *Reader) ReadWaiting(ctx context.Context, id topic.PartitionID, from top
 	}
 }
 
-// Patience returns the context in which one request waits for the bucket.
-func (c *Caller) Patience() (context.Context, context.CancelFunc) {
+// BucketContext returns a context that limits how long one request waits for the bucket.
+func (c *Caller) BucketContext() (context.Context, context.CancelFunc) {
 	return context.WithTimeout(c.ctx, tier.Patience)
 }
 
-// Scanned returns the stored bytes that the last Read has passed, which is more than it returns if some are aborted.
+// Scanned returns how many stored bytes the last Read has looked at. That includes aborted batches, which Read does not
+// return.
 func (r *Reader) Scanned() int { return r.scanned }
 
 // StableEnd is the offset up to which this node can read committed records of a partition now.
@@ -121,8 +130,9 @@ func (n *Node) StableEnd(id topic.PartitionID) topic.Offset {
 	return min(n.Store.NextOffset(id), n.Replica.View().Stable(id))
 }
 
-// WakeFrom is the storage.Waiter.From of a reader of committed records. One that an open transaction holds up looks
-// again after each append, because the end of a transaction is one.
+// WakeFrom returns the storage.Waiter.From for a reader of committed records that continues at next. If an open
+// transaction blocks the reader, the record at next exists already. The reader then waits for the next append instead,
+// because the end of a transaction is an append.
 func (n *Node) WakeFrom(id topic.PartitionID, next topic.Offset) topic.Offset {
 	if view := n.Replica.View(); view.Stable(id) <= next {
 		return max(next, view.NextOffset(id))
@@ -138,7 +148,7 @@ func (r *Reader) Parse(stored []byte, b *batch.Batch) (rest []byte, _ *apierror.
 
 // Unpack decompresses a batch through the cache of the node.
 func (r *Reader) Unpack(b *batch.Batch) *apierror.Error {
-	return r.Corrupt(r.c.Node.Unpacked.Unpack(b))
+	return r.Corrupt(r.caller.Node.Unpacked.Unpack(b))
 }
 
 // Expired reports whether the time to live of a record had ended when it was read.
@@ -146,21 +156,25 @@ func (r *Reader) Expired(b *batch.Batch, record *batch.Record) bool {
 	return b.Expired(record, r.nowMs)
 }
 
-// Deliverable removes, in place, the batches that Hides hides and those in which every record has expired. It mostly
-// reads only their headers. The rest is in a format that the caller knows.
+// Deliverable removes, in place, the batches that the caller must not get: hidden dead letters (see Hides), and batches
+// in which every record has expired. It mostly reads only their headers. It converts the remaining batches to a format
+// that the client knows.
 func (r *Reader) Deliverable(stored []byte) (left []byte, records uint32, _ *apierror.Error) {
 	left, records, err := batch.RemoveExpired(stored, r.nowMs, func(from []byte) bool { return !r.May(topic.Name(from)) })
 	if err == nil {
-		left, err = batch.Downgrade(left, r.c.BatchVersion)
+		left, err = batch.Downgrade(left, r.caller.BatchVersion)
 	}
 	return left, records, r.Corrupt(err)
 }
 
-// readUnpacked is Read for a client without compression.
-func (r *Reader) readUnpacked(id topic.PartitionID, from topic.Offset, most int, buf *[]byte) (_ []byte,
+// readUnpacked is like Read, but decompresses the batches, for a client that cannot.
+func (r *Reader) readUnpacked(id topic.PartitionID, from topic.Offset, maxBytes int, buf *[]byte) (_ []byte,
 	next topic.Offset, fail *apierror.Error) {
 	start := len(*buf)
-	rest, next, fail := r.Read(id, from, most, buf)
+	rest, next, fail := r.Read(id, from, maxBytes, buf)
+
+	// out and rest share the buffer. Until the first compressed batch, out only grows over the batches where they are, and
+	// nothing is copied.
 	var b batch.Batch
 	out := (*buf)[:start]
 	inPlace := true
@@ -174,8 +188,9 @@ func (r *Reader) readUnpacked(id topic.PartitionID, from topic.Offset, most int,
 			continue
 		}
 
+		// Leave a batch that does not fit for the next read. The first one is always taken, so that the reader advances.
 		size := len(b.Raw) - len(b.Records) + batch.UnpackedLen(b.Records)
-		if len(out) > start && len(out)-start+size > most {
+		if len(out) > start && len(out)-start+size > maxBytes {
 			next = b.BaseOffset
 			r.scanned = r.scanned - len(b.Raw) - len(rest)
 			break
@@ -184,7 +199,7 @@ func (r *Reader) readUnpacked(id topic.PartitionID, from topic.Offset, most int,
 		if fail = r.Unpack(&b); fail != nil {
 			break
 		}
-		if inPlace { // out is about to overwrite the rest
+		if inPlace { // The unpacked batch is about to overwrite the batches behind it.
 			rest = bytes.Clone(rest)
 			inPlace = false
 		}
@@ -195,12 +210,12 @@ func (r *Reader) readUnpacked(id topic.PartitionID, from topic.Offset, most int,
 	return out[start:], next, fail
 }
 
-// Corrupt converts an error of package batch about the last read. It returns nil for nil.
+// Corrupt reports an error of package batch as corruption of the records of the last read. It returns nil for nil.
 func (r *Reader) Corrupt(err error) *apierror.Error {
 	if err == nil {
 		return nil
 	}
-	return r.c.Node.ReadError(r.partition, r.from, fmt.Errorf("%w: %w", storage.ErrCorrupt, err))
+	return r.caller.Node.ReadError(r.partition, r.from, fmt.Errorf("%w: %w", storage.ErrCorrupt, err))
 }
 
 // ReadError converts an error of the store for a caller. Damage is logged with its location.
@@ -224,8 +239,8 @@ func (n *Node) ReadError(id topic.PartitionID, at topic.Offset, err error) *apie
 	return apierror.Corrupt(p.Topic)
 }
 
-// Recheck is for a front end whose slow client has made a delivered batch wait. It fails if the right to the topic has
-// ended, and reports whether the batch must be left out by now.
+// Recheck checks the rights on a batch again after it has waited in a front end for a slow client. It fails if the
+// right to the topic has ended, and reports whether the batch must be left out by now.
 func (a *Access) Recheck(name topic.Name, b *batch.Meta) (hidden bool, _ *apierror.Error) {
 	r := a.caller.NewReader(a.right.Verb)
 	return r.Hides(b), a.caller.Require(Right{Verb: a.right.Verb}, name)

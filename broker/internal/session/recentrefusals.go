@@ -13,7 +13,7 @@ import (
 const (
 	refusalAgeMax        = 10 * time.Minute
 	refusalsPerIdentity  = 8
-	refusedIdentitiesMax = 4096 // beyond it all are forgotten
+	refusedIdentitiesMax = 4096 // With more identities than this, all are forgotten.
 	refusalBytesMax      = 512
 )
 
@@ -45,6 +45,7 @@ func (n *Node) noteRefusal(peer *identity.Peer, text string) {
 		r.byPrincipal = map[identity.Principal][]refusal{}
 	}
 
+	// A repeated refusal replaces its earlier copy, so that a client that retries does not push out the others.
 	list := slices.DeleteFunc(r.byPrincipal[peer.Principal], func(old refusal) bool { return old.text == text })
 	if len(list) == refusalsPerIdentity {
 		list = slices.Delete(list, 0, 1)

@@ -10,44 +10,54 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// stillAccepted returns the versions in force, and whether they accept the caller's certificate and connection. It does
-// not ask whether the session has ended: a publisher that wants no answer may have left.
+// stillAccepted returns the current version of policy and revocations, and whether they accept the caller's certificate
+// and connection. It ignores whether the session has ended, because a publisher that wants no answer may have left.
 func (c *Caller) stillAccepted() (cluster.AuthVersion, bool) {
-	n, j := c.Node, c.Node.Authority.Version()
-	if known := c.accepted.Load(); known != nil && *known == j {
-		return j, true
+	n := c.Node
+	auth := n.Authority.Version()
+	if known := c.accepted.Load(); known != nil && *known == auth {
+		return auth, true
 	}
+
 	if _, fail := ValidUntil(n.Authority.Policy(), &c.Peer); fail != nil || n.Identity.Recheck(&c.Peer) != nil {
-		return j, false
+		return auth, false
 	}
-	c.accepted.Store(&j)
-	return j, true
+
+	c.accepted.Store(&auth)
+	return auth, true
 }
 
-// recheck is the cluster.Recheck of a publish to the targets that have no error.
+// recheck implements cluster.Recheck. When the leader has a newer policy or revocation list, it reports whether these
+// still allow every batch in the command.
 func (p *publication) recheck() (cluster.AuthVersion, bool) {
-	j, accepted := p.c.stillAccepted()
-	subject := p.c.Subject()
+	auth, accepted := p.caller.stillAccepted()
+	subject := p.caller.Subject()
 	if p.transactionID != "" && !Transacting.Decide(subject, p.transactionID).Allow {
-		return j, false
+		return auth, false
 	}
-	return j, accepted && !slices.ContainsFunc(p.targets, func(t target) bool {
+	return auth, accepted && !slices.ContainsFunc(p.targets, func(t target) bool {
 		return t.fail == nil && !Publishing.Decide(subject, t.topic.Name).Allow
 	})
 }
 
-// DoWithSameRights is Do for a request that is not handled again if the leader has newer versions. It repeats the
-// command as long as these leave the caller the same rights.
+// DoWithSameRights is Do for a request that cannot be authorised again from the start. If the leader refuses the
+// command as stale, it repeats the command, provided that the newer policy gives the caller exactly the same rights.
 func (c *Caller) DoWithSameRights(auth cluster.AuthVersion, cmd []byte) (state.Result, uint64, *apierror.Error) {
 	before := c.Node.Authority.Policy()
-	for known, tries := before.Version() == auth.Policy, 1; ; tries++ {
+	// If the policy has changed since auth, the rights that allowed the request are not known any more.
+	rightsKnown := before.Version() == auth.Policy
+
+	for tries := 1; ; tries++ {
 		r, index, fail := c.Do(auth, cmd)
-		if fail == nil || fail.Code() != protocol.CodeStale || !known || tries == StaleTries {
+		stale := fail != nil && fail.Code() == protocol.CodeStale
+		if !stale || !rightsKnown || tries == StaleTries {
 			return r, index, fail
 		}
+
 		var accepted bool
-		if auth, accepted = c.stillAccepted(); !accepted || !slices.EqualFunc(c.Subject().Rights(),
-			before.For(string(c.Peer.Principal)).Rights(), sameRight) {
+		auth, accepted = c.stillAccepted()
+		oldRights := before.For(string(c.Peer.Principal)).Rights()
+		if !accepted || !slices.EqualFunc(c.Subject().Rights(), oldRights, sameRight) {
 			return r, index, fail
 		}
 	}

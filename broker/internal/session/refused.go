@@ -15,9 +15,12 @@ func (n *Node) refusedInTLS(remote string, port identity.Port, err error) {
 	n.Metrics.Refused(reason)
 	n.Audit.Info("refused", "port", port.String(), "remote", remote, "code", "tls",
 		"reason", reason, "detail", refused.Detail, "claimed", refused.Identity)
+
+	// The claimed identity is not verified, so log lines are limited by host. Revoked identities are counted apart, so
+	// that one that keeps retrying does not hide the others on its host.
 	host, _, _ := net.SplitHostPort(remote)
 	why := port.String() + " " + reason
-	if refused.Reason == identity.ReasonRevoked { // a client that keeps retrying must not hide the others of its host
+	if refused.Reason == identity.ReasonRevoked {
 		why += " " + refused.Identity
 	}
 
@@ -39,7 +42,9 @@ func (n *Node) Refused(remote string, peer *identity.Peer, fail *apierror.Error)
 	who := string(peer.Principal)
 	n.Audit.Info("refused", append(peer.Who(), "port", peer.Port().String(), "remote", remote,
 		"code", fail.Code().String(), "reason", fail.Text())...)
-	if fail.Code() == protocol.CodeNoQuorum && !n.Authority.Started() { // that is part of every start
+
+	// Every node refuses clients while it starts, which deserves no warning.
+	if fail.Code() == protocol.CodeNoQuorum && !n.Authority.Started() {
 		return
 	}
 	if skipped, ok := n.LogLimiter.Allow(who, fail.Code().String()); ok {
@@ -60,7 +65,8 @@ func (n *Node) refuseByLimit(raw net.Conn, port identity.Port, limit string) {
 	raw.Close()
 }
 
-// LogClosed logs why the broker has ended a Kafka connection. If trying again does not help, RecentRefusals has it too.
+// LogClosed logs why the broker has ended a Kafka connection. Unless the reason is temporary, it is also kept for
+// RecentRefusals.
 func (a *Access) LogClosed(fail *apierror.Error, temporary bool) {
 	n := a.caller.Node
 	who := string(a.Peer.Principal)

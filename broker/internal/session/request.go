@@ -18,9 +18,9 @@ type Rule struct {
 	Logged Logged
 }
 
-// Handler does the work of one request, which was authorised under version j. If it returns neither an answer nor an
-// error, it has answered by itself.
-type Handler func(j cluster.AuthVersion) (protocol.Message, *apierror.Error)
+// Handler does the work of one request, which was authorised under the version auth. If it returns neither an answer
+// nor an error, it has answered by itself.
+type Handler func(auth cluster.AuthVersion) (protocol.Message, *apierror.Error)
 
 // allowedWithoutQuorum are the requests that a status-only caller may send while the node serves nobody. CREDIT and
 // DEMAND have no answer, and get no delivery then.
@@ -32,7 +32,10 @@ var allowedWithoutQuorum = map[protocol.Kind]bool{
 // Accept counts a request and reports whether this node may serve it now. If not, Accept has answered it.
 func (c *Caller) Accept(kind protocol.Kind, id uint64) bool {
 	c.Node.Metrics.Requests.WithLabelValues(kind.String()).Inc()
-	if kind == protocol.KindClusterStatus { // the disk may have changed since the caller was admitted
+
+	// The status is served without a quorum, under the policy and revocations on this node's disk. These may have changed
+	// since the caller was admitted.
+	if kind == protocol.KindClusterStatus {
 		if fail := c.Node.Authority.CheckDisk(&c.Peer); fail != nil {
 			c.Answer(id, nil, fail)
 			return false
@@ -58,10 +61,13 @@ func (r Rule) Serve(c *Caller, id uint64, m protocol.Message, h Handler) error {
 
 	c.work.Go(func() {
 		defer func() { <-c.requests }()
+
+		// After CodeStale this node has caught up, so the next try is authorised under the leader's policy.
 		answer, d, fail := r.handle(c, m, h)
 		for tries := 1; fail != nil && fail.Code() == protocol.CodeStale && tries < StaleTries; tries++ {
 			answer, d, fail = r.handle(c, m, h)
 		}
+
 		r.auditChange(c, m, answer, d, fail)
 		if answer != nil || fail != nil {
 			c.Answer(id, answer, fail)
@@ -80,17 +86,18 @@ func (r Rule) handle(c *Caller, m protocol.Message, h Handler) (protocol.Message
 		}
 	}
 
-	j := c.Node.Authority.Version()
+	// Take the version before the check. If the policy changes in between, the command is then refused as stale.
+	auth := c.Node.Authority.Version()
 	d, fail := r.admit(c, m)
 	if fail != nil {
 		return nil, d, fail
 	}
 
-	answer, fail := h(j)
+	answer, fail := h(auth)
 	return answer, d, fail
 }
 
-// admit authorises a request, and checks that the caller may make another change if it is one.
+// admit authorises a request. If the request is a change, it also checks the identity's daily limit of changes.
 func (r Rule) admit(c *Caller, m protocol.Message) (policy.Decision, *apierror.Error) {
 	d, fail := c.Authorize(r.Right, m)
 	if fail == nil && r.changes() && eventOf(c, m) == audit.Change && !c.exists(m) {

@@ -15,7 +15,7 @@ type target struct {
 	topic *state.Topic
 	fail  *apierror.Error
 
-	created bool // by this request
+	created bool // This request has created the topic.
 }
 
 func (t *target) missing() bool { return t.topic == nil && t.fail == nil }
@@ -23,7 +23,8 @@ func (t *target) missing() bool { return t.topic == nil && t.fail == nil }
 // targets are the topics of one request, in its order.
 type targets []target
 
-// ResolveTopics describes topics to a publisher. Each name has its own outcome.
+// ResolveTopics tells a publisher the incarnation and the number of partitions of each topic. With m.Create, it first
+// creates the missing topics that an auto_create rule covers. Each name has its own outcome.
 func (c *Caller) ResolveTopics(auth cluster.AuthVersion, m *protocol.TopicResolve) (protocol.Message, *apierror.Error) {
 	ts := make(targets, len(m.Names))
 	for i, name := range m.Names {
@@ -48,6 +49,7 @@ func (c *Caller) ResolveTopics(auth cluster.AuthVersion, m *protocol.TopicResolv
 		}
 	}
 
+	// A request for a single topic fails as a whole, like a publish of a single batch.
 	if len(ts) == 1 && ts[0].fail != nil {
 		return nil, ts[0].fail
 	}
@@ -76,12 +78,14 @@ func targetsOf(view *state.View, batches []protocol.PublishBatch) targets {
 			topic: view.TopicByIncarnation(topic.Incarnation(batches[i].Incarnation))}
 	}
 
+	// Touch all topics in a loop of its own, so that their cache misses overlap.
 	for i := range ts {
 		if t := ts[i].topic; t != nil {
 			prefetch.Word(uint64(t.Name[0]) + uint64(t.Partitions[0]))
 		}
 	}
 
+	// Rights are checked on the name, so an incarnation of another topic must not be used.
 	for i := range ts {
 		if t := &ts[i]; t.topic != nil && t.topic.Name != t.name {
 			t.topic = nil
@@ -123,7 +127,7 @@ func (ts targets) refuseDeleted(c *Caller, batches []protocol.PublishBatch) *api
 			continue
 		}
 
-		if !caughtUp { // the topic may be too new for this node
+		if !caughtUp { // The topic may not be deleted, but too new for this node.
 			if fail := c.After(protocol.AfterLinearizable); fail != nil {
 				return fail
 			}

@@ -6,14 +6,14 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// Right is what a request needs. Each row in the tables of requests has one, in all three protocols. The zero value
-// marks a request that needs none; a check of it always fails.
+// Right is the permission that a request needs. Each row in the tables of requests has one, in all three protocols. The
+// zero value stands for a request that needs no right. Authorize skips it, and any other check of it fails.
 type Right struct {
-	Verb policy.Verb   // a denial names it
-	Or   []policy.Verb // each of these is enough, too
+	Verb policy.Verb   // The main verb, which a denial names.
+	Or   []policy.Verb // Each of these verbs is enough, too.
 
-	group   bool // the name is any id; it is among the groups of the rules, if the verb has groups
-	pattern bool // the name may have wildcards
+	group   bool // The name is a group or a transactional id. Verbs with groups match it against those.
+	pattern bool // The name may have wildcards.
 }
 
 // The rights on topics and groups. A verb without a resource is Right{Verb: v}.
@@ -34,18 +34,25 @@ var (
 	Transacting           = Right{Verb: policy.Transact, group: true}
 	DescribingTransaction = Right{Verb: policy.Transact, Or: []policy.Verb{policy.Observe, policy.Admin}, group: true}
 
-	// Whoever may use a topic or group must be able to see it.
+	// Describing lets a caller see a topic. Whoever may use a topic or group must be able to see it.
 	Describing = Right{Verb: policy.Describe,
 		Or: []policy.Verb{policy.Subscribe, policy.Publish, policy.Manage, policy.Consume}}
-	// Checking a change of a topic. An admin may ask before it applies the policy that gives it a right there.
-	Checking        = Right{Verb: policy.Describe, Or: append([]policy.Verb{policy.Admin}, Describing.Or...)}
+
+	// Checking allows a dry run of a change to a topic. An admin may ask before it applies the policy that gives it a
+	// right on the topic.
+	Checking = Right{Verb: policy.Describe, Or: append([]policy.Verb{policy.Admin}, Describing.Or...)}
+
 	DescribingGroup = Right{Verb: policy.Describe, Or: []policy.Verb{policy.Consume}, group: true}
-	// FindingGroup precedes every other request of a Kafka client about a group.
+
+	// FindingGroup is for finding the coordinator, which a Kafka client does before any other request about a group.
 	FindingGroup = Right{Verb: policy.Describe, Or: []policy.Verb{policy.Consume, policy.Manage}, group: true}
-	// ListingOffsets precedes a Kafka client's first fetch. Some clients report only its denial to their program.
+
+	// ListingOffsets is for the request that precedes a Kafka client's first fetch. Its denial names subscribe, because
+	// some clients report only this denial to their program.
 	ListingOffsets = Right{Verb: policy.Subscribe, Or: []policy.Verb{policy.Describe}}
 
-	// Overseeing tokens and certificates. With issue alone, the handler sees to those of the identities that it names.
+	// Overseeing is for tokens and certificates. If the caller has only issue, the handler restricts it to the identities
+	// for which it may issue.
 	Overseeing = Right{Verb: policy.Admin, Or: []policy.Verb{policy.Issue}}
 
 	autoCreating = Right{Verb: policy.Publish, Or: []policy.Verb{policy.Manage}}
@@ -95,7 +102,7 @@ func (r Right) decideText(s *policy.Subject, text string) (d policy.Decision, er
 	return r.Decide(s, name), nil
 }
 
-// resource is a name as denials and `policy explain` write it.
+// resource formats a name as denials and `policy explain` show it.
 func (r Right) resource(name string) string {
 	switch {
 	case !r.Verb.HasResource():
@@ -106,12 +113,15 @@ func (r Right) resource(name string) string {
 	return name
 }
 
-// namesOf returns the names on which a request needs its right. A kind that is missing here gets an invalid name.
+// namesOf returns the names on which a request needs its right. A kind that is missing here gets the empty name, which
+// is invalid. So a forgotten case refuses the request instead of allowing it.
 func namesOf(m protocol.Message) []string {
 	var name string
 	switch m := m.(type) {
 	case *protocol.Publish, *protocol.PlainPublish, *protocol.Schedule, *protocol.TopicResolve, *protocol.Request:
-		return nil // each topic has its own outcome, and is checked under the policy version that its record gets
+		// The handlers check these: each topic has its own outcome, and must be checked under the version of the policy that
+		// is stored with its records.
+		return nil
 	case *protocol.Subscribe:
 		return m.Patterns
 	case *protocol.Respond:

@@ -8,7 +8,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// runBytes is about what a run takes besides its texts and records.
+// runBytes is the approximate size of a run without its strings and records. A run is a sequence of records of one
+// batch with consecutive offsets.
 const runBytes = 128
 
 // newRun returns a run of a batch, without records.
@@ -22,7 +23,7 @@ func newRun(p *state.Partition, b *batch.Batch) protocol.Run {
 	return r
 }
 
-// overheadOf returns what a run takes besides its records.
+// overheadOf returns the approximate size of a run without its records.
 func overheadOf(r *protocol.Run) int {
 	size := runBytes + len(r.Topic) + len(r.Publisher)
 	for _, o := range r.Origin {
@@ -39,7 +40,8 @@ type runs struct {
 
 func (r *runs) full() bool { return r.overhead >= protocol.RunsMax*runBytes }
 
-// add adds the records of a part from the cursor on, and lowers part.Next if some do not fit. Its batches are plain.
+// add adds the records of a part from the cursor on, and lowers part.Next if some do not fit. The batches of the part
+// must be uncompressed.
 func (r *runs) add(reader *Reader, cur *cursor, part *protocol.DeliverPart) (fail *apierror.Error) {
 	p := state.Partition{ID: cur.id, Topic: cur.key.name, Index: cur.key.partition, Incarnation: cur.key.incarnation}
 	var b batch.Batch
@@ -58,7 +60,8 @@ func (r *runs) add(reader *Reader, cur *cursor, part *protocol.DeliverPart) (fai
 	return fail
 }
 
-// addBatch returns the offset of the first record that did not fit, or -1.
+// addBatch adds the unexpired records of a batch, starting at the offset from. It returns the offset of the first
+// record that did not fit, or -1 if all did.
 func (r *runs) addBatch(reader *Reader, p *state.Partition, b *batch.Batch, from topic.Offset) (topic.Offset, error) {
 	var record batch.Record
 	var last *protocol.Run
@@ -66,12 +69,15 @@ func (r *runs) addBatch(reader *Reader, p *state.Partition, b *batch.Batch, from
 	records := names.Records(b.Records)
 	offsets := b.Offsets()
 
+	// A run points into b.Records, so nothing is copied. begin is the byte at which the current run starts, and end is the
+	// byte at which the previous record ended.
 	for begin, end := 0, 0; records.Next(&record); end = len(b.Records) - len(records.Rest()) {
 		at := offsets.Next()
 		if at < from || reader.Expired(b, &record) {
 			continue
 		}
 
+		// A run has only its first offset and a count, so each gap in the offsets needs a new run.
 		if last == nil || last.Offset+int64(last.Count) != int64(at) {
 			if r.full() {
 				return at, nil

@@ -14,13 +14,13 @@ import (
 func (c *Caller) Schedule(id uint64, p *protocol.Schedule) error {
 	n := recordCount{1, len(p.Records)}
 	size := state.ScheduleOverheadBytes + n.bytes
-	pub := &publication{c: c}
+	pub := &publication{caller: c}
 	publish := &protocol.Publish{Producer: p.Producer,
 		Batches: []protocol.PublishBatch{{Topic: p.Topic, Partition: p.Partition, Incarnation: p.Incarnation,
 			Epoch: p.Epoch, Sequence: p.Sequence, Count: 1, Records: p.Records}}}
 
-	return pub.propose(id, publish, size, n.bytes, func(j cluster.AuthVersion) ([]byte, *apierror.Error) {
-		return pub.scheduleCommand(j, p, publish, c.Node.Replica.LogTimeMs())
+	return pub.propose(id, publish, size, n.bytes, func(auth cluster.AuthVersion) ([]byte, *apierror.Error) {
+		return pub.scheduleCommand(auth, p, publish, c.Node.Replica.LogTimeMs())
 	}, func(r *state.Result, index uint64, fail *apierror.Error) (protocol.Message, *apierror.Error) {
 		if fail != nil {
 			return nil, fail
@@ -31,6 +31,7 @@ func (c *Caller) Schedule(id uint64, p *protocol.Schedule) error {
 	})
 }
 
+// scheduleCommand checks the due time and the record, and encodes the command. publish is m as an ordinary publish.
 func (p *publication) scheduleCommand(auth cluster.AuthVersion, m *protocol.Schedule, publish *protocol.Publish,
 	nowMs int64) ([]byte, *apierror.Error) {
 	if batch.IsCompressed(m.Records) {

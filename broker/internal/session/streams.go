@@ -19,21 +19,21 @@ type Stream interface {
 	Unsubscribe(m *protocol.Unsubscribe)
 }
 
-// stream is the life cycle of a Stream that reads records. Only open derives a context from the connection's, and
-// whatever follows it ends in release, so that no request leaves anything behind.
+// stream is the life cycle that subscriptions and consumers share. open derives a context from the connection's, and
+// every path after it must end in release, or the context would leak until the connection ends.
 type stream struct {
-	c      *Caller
+	caller *Caller
 	id     uint64
 	self   Stream
 	ctx    context.Context
 	cancel context.CancelFunc
-	wake   chan struct{} // cap 1
+	wake   chan struct{} // holds at most one signal
 	done   chan struct{} // closed when the work of start has ended
 }
 
-// open registers self, which contains s. Unless it fails, start or release must follow.
+// open registers self, which embeds s. Unless it fails, start or release must follow.
 func (s *stream) open(c *Caller, id uint64, self Stream) *apierror.Error {
-	*s = stream{c: c, id: id, self: self, wake: make(chan struct{}, 1), done: make(chan struct{})}
+	*s = stream{caller: c, id: id, self: self, wake: make(chan struct{}, 1), done: make(chan struct{})}
 	s.ctx, s.cancel = context.WithCancel(c.ctx)
 	fail := c.AddStream(id, self)
 	if fail != nil {
@@ -45,15 +45,17 @@ func (s *stream) open(c *Caller, id uint64, self Stream) *apierror.Error {
 // release frees the context and the number. It may be called again.
 func (s *stream) release() {
 	s.cancel()
-	s.c.RemoveStream(s.id, s.self)
+	s.caller.RemoveStream(s.id, s.self)
 }
 
 // start runs the work of the stream in the background, and then releases the stream.
 func (s *stream) start(work func()) {
-	s.c.work.Go(func() {
+	s.caller.work.Go(func() {
 		defer close(s.done)
 		defer s.release()
-		defer s.c.Node.Replica.WatchCommits()()
+
+		// While the stream runs, the leader tells this node of commits at once, so records are delivered without delay.
+		defer s.caller.Node.Replica.WatchCommits()()
 		work()
 	})
 }
@@ -74,13 +76,13 @@ func (s *stream) repeat(step func() *apierror.Error) *apierror.Error {
 
 // mayDeliver reports whether records may be sent now. If not, a signal follows when they may.
 func (s *stream) mayDeliver() bool {
-	return s.ctx.Err() == nil && s.c.Node.Authority.Valid() && s.c.HasRoom()
+	return s.ctx.Err() == nil && s.caller.Node.Authority.Valid() && s.caller.HasRoom()
 }
 
 // report tells the client why the broker has ended the stream.
 func (s *stream) report(fail *apierror.Error) {
-	s.c.Node.Metrics.Failed(fail)
-	s.c.Output.Push(&protocol.Event{Type: protocol.EventSubClosed, Sub: s.id, Code: fail.Code(), Text: fail.Text(),
+	s.caller.Node.Metrics.Failed(fail)
+	s.caller.Output.Push(&protocol.Event{Type: protocol.EventSubClosed, Sub: s.id, Code: fail.Code(), Text: fail.Text(),
 		Retry: fail.Code().Retryable()}, 0)
 }
 

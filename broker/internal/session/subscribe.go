@@ -71,10 +71,10 @@ func (c *Caller) Credit(_ uint64, credit *protocol.Credit) error {
 
 // Starts knows where a new subscription, or a new group, begins in each partition.
 type Starts struct {
-	c     *Caller
-	start protocol.StartKind
-	value int64
-	found sync.Map // of startFound, by partition
+	caller *Caller
+	start  protocol.StartKind
+	value  int64
+	found  sync.Map // maps each searched topic.PartitionID to its startFound
 }
 
 type startFound struct {
@@ -82,25 +82,27 @@ type startFound struct {
 	err error
 }
 
-// Starts returns the starts of a request. If that names a time, it searches those of the partitions that have records
-// in the bucket side by side.
+// Starts prepares the start offsets of a request. For a start by time, it searches all tiered partitions in parallel
+// now, so that the request does not wait for the bucket once for each partition.
 func (c *Caller) Starts(start protocol.StartKind, value int64, partitions iter.Seq[topic.PartitionID]) *Starts {
 	if start == protocol.StartAgo {
-		start, value = protocol.StartTime, c.Node.Replica.LogTimeMs()-min(max(value, 0), 1<<50)
+		start = protocol.StartTime
+		value = c.Node.Replica.LogTimeMs() - min(max(value, 0), 1<<50) // The bounds prevent an overflow.
 	}
 
-	s, view := &Starts{c: c, start: start, value: value}, c.Node.Replica.View()
+	s := &Starts{caller: c, start: start, value: value}
+	view := c.Node.Replica.View()
 	if start != protocol.StartTime || view.Tiering().ID == "" {
 		return s
 	}
 
-	ctx, cancel := c.Patience()
+	ctx, cancel := c.BucketContext()
 	defer cancel()
 
 	var searching Searches
 	for id := range partitions {
 		if p, _ := view.Partition(id); p.Tier != nil {
-			searching.Go(func() { _, _ = s.search(ctx, id) }) // Of gets the result
+			searching.Go(func() { _, _ = s.search(ctx, id) }) // The result is kept for Of.
 		}
 	}
 
@@ -108,6 +110,7 @@ func (c *Caller) Starts(start protocol.StartKind, value int64, partitions iter.S
 	return s
 }
 
+// search returns the offset of the start time in a partition, and caches the result.
 func (s *Starts) search(ctx context.Context, id topic.PartitionID) (topic.Offset, error) {
 	found, ok := s.found.Load(id)
 	if !ok {
@@ -120,21 +123,21 @@ func (s *Starts) search(ctx context.Context, id topic.PartitionID) (topic.Offset
 // offsetAt searches a partition for the start time. A search on disk reads whole batches, so it reserves memory. One in
 // the bucket waits for room in the cache of the tier instead.
 func (s *Starts) offsetAt(ctx context.Context, id topic.PartitionID) (topic.Offset, error) {
-	p, _ := s.c.Node.Replica.View().Partition(id)
+	p, _ := s.caller.Node.Replica.View().Partition(id)
 	if p.Tier == nil || s.value > p.Tier.LastMs {
-		memory := s.c.ReadReservation(0)
-		if !memory.Acquire(s.c.ctx) {
+		memory := s.caller.ReadReservation(0)
+		if !memory.Acquire(s.caller.ctx) {
 			return 0, apierror.ErrShutdown
 		}
 		defer memory.Release()
 	}
 
-	return s.c.Node.Store.OffsetAt(ctx, string(s.c.Peer.Principal), id, s.value)
+	return s.caller.Node.Store.OffsetAt(ctx, string(s.caller.Peer.Principal), id, s.value)
 }
 
-// Of returns the start in a partition.
+// Of returns the start offset in a partition.
 func (s *Starts) Of(p state.Partition) (topic.Offset, *apierror.Error) {
-	n := s.c.Node
+	n := s.caller.Node
 	id := p.ID
 	start := s.start
 	value := s.value
@@ -142,6 +145,7 @@ func (s *Starts) Of(p state.Partition) (topic.Offset, *apierror.Error) {
 
 	switch start {
 	case protocol.StartLatest:
+		// Start before any open transaction, so that its records are delivered if it commits.
 		return n.StableEnd(id), nil
 	case protocol.StartEarliest:
 		return p.Low, nil
@@ -151,12 +155,13 @@ func (s *Starts) Of(p state.Partition) (topic.Offset, *apierror.Error) {
 		}
 		return max(p.Low, n.StableEnd(id)-topic.Offset(value)), nil
 	case protocol.StartTime:
-		at, err := s.search(s.c.ctx, id)
+		at, err := s.search(s.caller.ctx, id)
 		if err != nil {
 			return 0, n.ReadError(id, p.Low, err)
 		}
 		return max(p.Low, at), nil
 	case protocol.StartOffset:
+		// An offset below p.Low is accepted. A subscription reports the deleted records as a gap.
 		if at := topic.Offset(value); at < 0 || at > end {
 			return 0, apierror.New(protocol.CodeOutOfRange,
 				fmt.Sprintf("offset %d is outside the partition, which has offsets %d to %d", value, p.Low, end))

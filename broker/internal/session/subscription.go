@@ -15,8 +15,8 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
-// ReadBytes is about how much one DELIVER frame carries; a larger batch is sent alone.
-const ReadBytes = 256 << 10
+// DeliverBytes is about how much one DELIVER frame carries; a larger batch is sent alone.
+const DeliverBytes = 256 << 10
 
 // subscription delivers the records of its partitions, as far as its credit goes. Its loop is one
 // goroutine; what it waits for (records, credit, room, changes) arrives as a signal.
@@ -27,16 +27,16 @@ type subscription struct {
 
 	// Owned by loop.
 	cursors      map[cursorKey]*cursor
-	generation   uint64            // of topics, as last seen
-	reader       Reader            // with the policy as last seen
+	generation   uint64            // the state.View.Generation at which the topics were last matched
+	reader       Reader            // has the policy against which the cursors were last checked
 	staleCursors []protocol.Cursor // cursors of SUBSCRIBE whose partition is gone
 	leftOut      int               // partitions left out by the identity's limit
-	pause        time.Duration     // after the current delivery; see storage.Log.PaceRead
+	pause        time.Duration     // how long to wait after the current delivery; see storage.Log.PaceRead
 
 	mu      sync.Mutex
 	ready   []*cursor // Guarded by mu. Cursors with records, each once, served from the front.
-	bytes   int64     // Guarded by mu. Credit; may go below 0 by one batch.
-	records int64     // Guarded by mu.
+	bytes   int64     // Guarded by mu. The credit in bytes. One batch may take it below 0.
+	records int64     // Guarded by mu. The credit in records.
 }
 
 // cursorKey is one partition of one incarnation.
@@ -64,7 +64,7 @@ type cursor struct {
 
 func newSubscription(c *Caller, m *protocol.Subscribe, patterns []topic.Pattern) *subscription {
 	s := &subscription{
-		stream: stream{c: c}, patterns: patterns, onlyPartition: -1,
+		stream: stream{caller: c}, patterns: patterns, onlyPartition: -1,
 		cursors: map[cursorKey]*cursor{},
 		bytes:   clampCredit(m.CreditBytes), records: clampCredit(m.CreditRecords),
 	}
@@ -77,42 +77,52 @@ func newSubscription(c *Caller, m *protocol.Subscribe, patterns []topic.Pattern)
 // clampCredit keeps sums of credit inside int64.
 func clampCredit(n uint64) int64 { return int64(min(n, math.MaxInt64/4)) }
 
-// begin finds the partitions of a new subscription and their start offsets.
+// begin finds the partitions of a new subscription and their start offsets. A client that resumes sends cursors with
+// its positions. All other partitions start where m.Start says.
 func (s *subscription) begin(m *protocol.Subscribe) *apierror.Error {
-	view := s.c.Node.Replica.View()
+	view := s.caller.Node.Replica.View()
 	if s.ahead(view, m.Cursors) {
-		if !s.c.Node.Replica.IsLeader() {
+		if !s.caller.Node.Replica.IsLeader() {
 			return apierror.New(protocol.CodeNotCaughtUp,
 				"this node has not applied the position of a cursor yet; try again, or ask the leader")
 		}
-		view = s.c.Node.Replica.View()
+
+		// No node is ahead of the leader, so here the cursors are wrong, unless the view was just outdated.
+		view = s.caller.Node.Replica.View()
 	}
 
-	s.generation, s.reader = view.Generation(), s.c.NewReader(policy.Subscribe)
-	pinned := map[cursorKey]topic.Offset{}
+	s.generation = view.Generation()
+	s.reader = s.caller.NewReader(policy.Subscribe)
+
+	resumeAt := map[cursorKey]topic.Offset{}
 	for _, p := range m.Cursors {
-		pinned[keyOf(p)] = topic.Offset(p.Offset)
+		resumeAt[keyOf(p)] = topic.Offset(p.Offset)
 	}
 
-	var fail *apierror.Error
-	room := s.assignmentRoom(m)
-	starts := s.c.Starts(m.Start, m.Value, func(yield func(topic.PartitionID) bool) {
+	// The first pass only lists the partitions that need a start, so that Starts can search them in parallel.
+	starts := s.caller.Starts(m.Start, m.Value, func(yield func(topic.PartitionID) bool) {
 		room := s.assignmentRoom(m)
 		s.eachPartition(view, func(key cursorKey, id topic.PartitionID) bool {
-			_, isPinned := pinned[key]
-			return isPinned || !room.take(key) || yield(id)
+			_, resumes := resumeAt[key]
+			return resumes || !room.take(key) || yield(id)
 		})
 	})
 
+	// The second pass makes the cursors. SUBSCRIBED must list them all, which limits their number.
+	var fail *apierror.Error
+	room := s.assignmentRoom(m)
 	s.eachPartition(view, func(key cursorKey, id topic.PartitionID) bool {
 		p, _ := view.Partition(id)
-		at, ok := pinned[key]
+		at, ok := resumeAt[key]
 		if !ok && !room.take(key) {
 			if len(m.Cursors) == 0 {
-				fail = apierror.LimitReached("partitions_per_subscription", s.c.Node.Limits.PartitionsPerSubscription)
+				fail = apierror.LimitReached("partitions_per_subscription", s.caller.Node.Limits.PartitionsPerSubscription)
 				return false
 			}
-			s.generation = 0 // it resumes: join adds partitions that were created in the meantime
+
+			// A subscription that resumes must not fail because others have created partitions meanwhile. Resetting the
+			// generation makes refresh add them later.
+			s.generation = 0
 			return true
 		}
 
@@ -120,7 +130,7 @@ func (s *subscription) begin(m *protocol.Subscribe) *apierror.Error {
 			if at, fail = starts.Of(p); fail != nil {
 				return false
 			}
-		} else if end := s.c.Node.Store.NextOffset(id); at < 0 || at > end {
+		} else if end := s.caller.Node.Store.NextOffset(id); at < 0 || at > end {
 			fail = apierror.New(protocol.CodeOutOfRange,
 				fmt.Sprintf("the cursor for %s has offset %d, which is beyond the end of the partition, %d",
 					key.name, at, end))
@@ -131,8 +141,10 @@ func (s *subscription) begin(m *protocol.Subscribe) *apierror.Error {
 		return true
 	})
 
+	// The client's remaining cursors match no partition any more. The method answer reports them.
 	s.staleCursors = slices.DeleteFunc(slices.Clone(m.Cursors),
 		func(p protocol.Cursor) bool { return s.cursors[keyOf(p)] != nil })
+
 	if fail == nil && m.Start == protocol.StartOffset && len(m.Cursors) == 0 && len(s.cursors) != 1 {
 		fail = apierror.Invalid("a start offset needs exactly one partition, but the subscription has %d; name a topic and "+
 			"a partition", len(s.cursors))
@@ -144,7 +156,7 @@ func (s *subscription) begin(m *protocol.Subscribe) *apierror.Error {
 // was connected to a node that has applied more entries. It ignores topics that the client may not read, because the
 // answer would reveal whether they exist.
 func (s *subscription) ahead(view *state.View, cursors []protocol.Cursor) bool {
-	subject := s.c.Subject()
+	subject := s.caller.Subject()
 	return slices.ContainsFunc(cursors, func(p protocol.Cursor) bool {
 		if name, err := topic.ParseName(p.Topic); err != nil || !subject.Decide(policy.Subscribe, name).Allow {
 			return false
@@ -159,11 +171,11 @@ func (s *subscription) ahead(view *state.View, cursors []protocol.Cursor) bool {
 		}
 
 		return uint64(p.Partition) >= uint64(len(t.Partitions)) ||
-			topic.Offset(p.Offset) > s.c.Node.Store.NextOffset(t.Partitions[p.Partition])
+			topic.Offset(p.Offset) > s.caller.Node.Store.NextOffset(t.Partitions[p.Partition])
 	})
 }
 
-// eachPartition calls f for the partitions that patterns match and the policy allows.
+// eachPartition calls f for the partitions that the patterns match and the policy allows, until f returns false.
 func (s *subscription) eachPartition(view *state.View, f func(cursorKey, topic.PartitionID) bool) {
 	subject := s.reader.subject()
 	visit := func(t *state.Topic) bool {
@@ -183,6 +195,7 @@ func (s *subscription) eachPartition(view *state.View, f func(cursorKey, topic.P
 		return true
 	}
 
+	// Without wildcards, look the names up instead of scanning all topics.
 	if names, ok := literals(s.patterns); ok {
 		for _, name := range names {
 			if t, there := view.Topic(name); there && !visit(t) {
@@ -217,7 +230,7 @@ func (s *subscription) matches(name topic.Name) bool {
 	return false
 }
 
-// add makes a cursor; a partition that two patterns match has one.
+// add makes a cursor for a partition, unless it has one because two patterns match it.
 func (s *subscription) add(key cursorKey, id topic.PartitionID, at topic.Offset) bool {
 	if s.cursors[key] != nil {
 		return false
@@ -233,10 +246,10 @@ func (s *subscription) remove(cur *cursor) {
 	cur.removed = true
 	s.stopWaiting(cur)
 	delete(s.cursors, cur.key)
-	s.c.Account.ReleasePositions(1)
+	s.caller.Account.ReleasePositions(1)
 }
 
-// enqueue puts a cursor that has records into the queue. It is called by the log, too.
+// enqueue puts a cursor that has records into the queue. The store calls it too, from other goroutines.
 func (s *subscription) enqueue(cur *cursor) {
 	s.mu.Lock()
 	if !cur.queued {
@@ -267,7 +280,8 @@ func (s *subscription) spend(c credit) {
 	s.records -= c.records
 }
 
-// next returns the cursor to serve and how many bytes it may have, or nil. reserved is not spent yet, but will be.
+// next removes the first ready cursor from the queue, and returns it with the bytes that it may read. It returns nil if
+// none is ready or the credit is used up. reserved is the credit that the unsent frame will cost.
 func (s *subscription) next(reserved credit) (*cursor, int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -283,5 +297,5 @@ func (s *subscription) next(reserved credit) (*cursor, int) {
 	}
 
 	cur.queued = false
-	return cur, int(min(s.bytes-reserved.bytes, ReadBytes))
+	return cur, int(min(s.bytes-reserved.bytes, DeliverBytes))
 }

@@ -13,16 +13,17 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-const takenBytesMax = 1 << 20 // of an answer, unless its first part is larger
+// takenBytesMax limits the records of an answer, unless its first run alone is larger.
+const takenBytesMax = 1 << 20
 
-// take is a member of a group for one request. It collects the records that it is leased, detaches their leases, and
-// leaves.
+// take is a member of a group for the time of one request. It collects the records that are leased to it, and leaves.
+// Before that it detaches their leases: it moves them to the identity, which can settle them on any connection.
 type take struct {
 	*consumer
 
 	// Owned by run.
 	parts []protocol.Run
-	bytes int // of parts; they count as unsent
+	bytes int // the size of parts, which is charged to Account.Unsent
 }
 
 // Take leases records of a group to the caller's identity. While it waits for them, it is a stream of the caller.
@@ -68,10 +69,11 @@ func newTake(c *Caller, m *protocol.Take) (*take, *apierror.Error) {
 	return t, t.open(c, m.Sub, t)
 }
 
-// run leaves the records for the answer in parts. Other records that it was leased do not count as delivered.
+// run collects the records for the answer in t.parts. Records that were leased but are not in the answer do not count
+// as delivered.
 func (t *take) run(wait time.Duration) *apierror.Error {
 	defer t.close(false)
-	g, fail := findGroup(t.c, t.group)
+	g, fail := findGroup(t.caller, t.group)
 	if fail != nil {
 		return fail
 	}
@@ -82,6 +84,7 @@ func (t *take) run(wait time.Duration) *apierror.Error {
 		return fail
 	}
 
+	// The client must only get records whose leases it can settle.
 	count, fail := t.detach()
 	t.parts = firstRecords(t.parts, count)
 	for i := range t.parts {
@@ -97,12 +100,14 @@ func (t *take) collect(wait time.Duration) *apierror.Error {
 	timeout := time.After(wait + group.AnswerTimeout)
 	for {
 		switch fail := t.runOnce(); {
-		case len(t.parts) > 0 && (fail == nil || fail.Code() == protocol.CodeCorrupt): // a later take meets the damage
+		case len(t.parts) > 0 && (fail == nil || fail.Code() == protocol.CodeCorrupt):
+			// Return the intact records. A later take runs into the corrupt ones.
 			return nil
 		case fail != nil:
 			return fail
 		}
 
+		// Even a take that does not want to wait needs the coordinator's first answer, or it would never get a record.
 		if _, idle := t.current(); idle && waited == nil {
 			return nil
 		}
@@ -112,7 +117,7 @@ func (t *take) collect(wait time.Duration) *apierror.Error {
 		case <-waited:
 			waited = nil
 		case <-timeout:
-			if t.c.readWait() > 0 {
+			if t.caller.readWait() > 0 { // The read quota has caused the delay, not the coordinator.
 				return nil
 			}
 			return group.ErrUnreachable
@@ -149,7 +154,7 @@ func (t *take) add(m *protocol.Run) {
 	part.Records = bytes.Clone(m.Records)
 	t.parts = append(t.parts, part)
 	t.bytes += size
-	t.c.Account.Unsent.Add(size)
+	t.caller.Account.Unsent.Add(size)
 }
 
 // detach moves the leases of the collected records to the identity, and returns how many it has moved.

@@ -18,12 +18,12 @@ type TopicPublish struct{ publication publication }
 
 // NewTopicPublish begins a publish. transactionID is empty unless the records belong to a transaction.
 func (c *Caller) NewTopicPublish(transactionID topic.Name) *TopicPublish {
-	return &TopicPublish{publication{c: c, transactionID: transactionID}}
+	return &TopicPublish{publication{caller: c, transactionID: transactionID}}
 }
 
 // Reserve waits until the bytes fit the window of the connection and the budget of its identity.
 func (p *TopicPublish) Reserve(bytes int) *apierror.Error {
-	c := p.publication.c
+	c := p.publication.caller
 	switch err := c.window.acquire(c.ctx, bytes); {
 	case errors.Is(err, ErrBudget):
 		return overBudget(c)
@@ -34,13 +34,13 @@ func (p *TopicPublish) Reserve(bytes int) *apierror.Error {
 }
 
 // Release frees some or all of the reserved bytes.
-func (p *TopicPublish) Release(bytes int) { p.publication.c.window.release(bytes) }
+func (p *TopicPublish) Release(bytes int) { p.publication.caller.window.release(bytes) }
 
 // Resolve makes the checks that need no records, and creates the topic if an auto_create rule covers it. receivedBytes
 // is the size of the batch in the request. Resolve returns the version of the policy that has decided on the right.
 func (p *TopicPublish) Resolve(name topic.Name, right Right, auth cluster.AuthVersion,
 	receivedBytes int) (policyVersion uint64, _ *apierror.Error) {
-	c := p.publication.c
+	c := p.publication.caller
 	ts := targets{{name: name}}
 	p.publication.targets = ts
 
@@ -58,14 +58,14 @@ func (p *TopicPublish) Resolve(name topic.Name, right Right, auth cluster.AuthVe
 // Limits returns the limits for the records of the resolved topic, and whether the topic is compacted.
 func (p *TopicPublish) Limits() (_ batch.Limits, compacted bool) {
 	t := p.publication.targets[0].topic
-	return p.publication.c.Node.batchLimits(t), t.Spec.Compact
+	return p.publication.caller.Node.batchLimits(t), t.Spec.Compact
 }
 
 // CheckBlobs checks records for the resolved topic, and returns one batch of the command for each blob. header has the
 // fields that all batches share. If all blobs pass, the write is audited.
 func (p *TopicPublish) CheckBlobs(header protocol.PublishBatch, blobs []protocol.PlainBatch) (
 	batches []state.PublishBatch, fail *apierror.Error) {
-	c := p.publication.c
+	c := p.publication.caller
 	t := p.publication.targets[0].topic
 
 	batches = make([]state.PublishBatch, len(blobs))

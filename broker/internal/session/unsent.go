@@ -24,6 +24,7 @@ func (c *Caller) AcquireBuffer(ctx context.Context) (buf *[]byte, release func()
 		return nil, nil
 	}
 
+	// The size of a read is not known before, and a read returns at least one whole batch.
 	reserved := max(c.Account.Unsent.readBytes, c.Node.Replica.View().LargestBatch())
 	if !c.withinReadQuota() || !c.Output.HasRoom() || !c.Account.Unsent.reserve(c, reserved) {
 		<-c.reads
@@ -32,7 +33,7 @@ func (c *Caller) AcquireBuffer(ctx context.Context) (buf *[]byte, release func()
 
 	taken := readBuffers.Get().(*[]byte)
 	return taken, func() {
-		if cap(*taken) <= 2*ReadBytes {
+		if cap(*taken) <= 2*DeliverBytes { // Do not keep a buffer that a large batch has grown.
 			readBuffers.Put(taken)
 		}
 		c.Account.Unsent.Sent(reserved)
@@ -54,7 +55,7 @@ func (c *Caller) wake() {
 // Unsent counts what the connections of one identity have to send. It bounds the memory that clients can use by
 // not reading, however many connections they open.
 type Unsent struct {
-	readBytes int          // the least that a read reserves; it reserves the largest stored batch
+	readBytes int          // The least that a read reserves. It reserves more if a larger batch is stored.
 	total     atomic.Int64 // queued bytes, plus what the reads in progress have reserved
 	pool      *pool        // bounds the counts of all identities together
 
@@ -69,11 +70,12 @@ type sendThreshold struct {
 	waiting map[*Caller]struct{} // Guarded by mu.
 }
 
-// newUnsent makes a count that stops deliveries at most bytes, and requests, which need less memory, at twice as many.
-func newUnsent(most int64, read int, p *pool) *Unsent {
-	return &Unsent{readBytes: read, pool: p,
-		deliveries: sendThreshold{hasRoom: func(n int64) bool { return n < most && p.hasRoom(n) }},
-		answers:    sendThreshold{hasRoom: func(n int64) bool { return n < 2*most && p.hasRoomForAnswers(n) }}}
+// newUnsent makes the count of one identity. Deliveries stop at maxBytes. Requests, whose answers need less memory,
+// stop at twice that.
+func newUnsent(maxBytes int64, readBytes int, p *pool) *Unsent {
+	return &Unsent{readBytes: readBytes, pool: p,
+		deliveries: sendThreshold{hasRoom: func(n int64) bool { return n < maxBytes && p.hasRoom(n) }},
+		answers:    sendThreshold{hasRoom: func(n int64) bool { return n < 2*maxBytes && p.hasRoomForAnswers(n) }}}
 }
 
 // reserve reserves bytes for a read, or has the connection woken later.
@@ -91,22 +93,24 @@ func (u *Unsent) reserve(c *Caller, bytes int) bool {
 func (u *Unsent) Full() bool { return !u.answers.hasRoom(u.total.Load()) }
 
 // below reports whether fewer bytes wait than the threshold. If not, the connection is woken later.
-func (u *Unsent) below(m *sendThreshold, c *Caller) bool {
-	if m.hasRoom(u.total.Load()) {
+func (u *Unsent) below(threshold *sendThreshold, c *Caller) bool {
+	if threshold.hasRoom(u.total.Load()) {
 		return true
 	}
 
-	m.mu.Lock()
-	defer m.mu.Unlock()
+	threshold.mu.Lock()
+	defer threshold.mu.Unlock()
 
-	if m.waiting == nil {
-		m.waiting = map[*Caller]struct{}{}
+	if threshold.waiting == nil {
+		threshold.waiting = map[*Caller]struct{}{}
 	}
 
-	m.waiting[c] = struct{}{}
-	m.waiters.Store(int32(len(m.waiting)))
+	threshold.waiting[c] = struct{}{}
+	threshold.waiters.Store(int32(len(threshold.waiting)))
 	u.pool.await(u)
-	return m.hasRoom(u.total.Load()) // if it was freed meanwhile, nobody may come to wake it
+
+	// Check again: if bytes were freed before c was registered, nobody may come to wake it.
+	return threshold.hasRoom(u.total.Load())
 }
 
 // Add counts bytes that wait to be sent.
@@ -122,21 +126,23 @@ func (u *Unsent) Sent(n int) {
 	u.pool.wake()
 }
 
+// admit implements poolWaiter.
 func (u *Unsent) admit() {
-	for _, m := range []*sendThreshold{&u.deliveries, &u.answers} {
-		if m.waiters.Load() == 0 {
+	for _, threshold := range []*sendThreshold{&u.deliveries, &u.answers} {
+		if threshold.waiters.Load() == 0 {
 			continue
 		}
 		u.pool.await(u)
-		for _, c := range m.take(u.total.Load(), u.readBytes) {
+		for _, c := range threshold.take(u.total.Load(), u.readBytes) {
 			c.wake()
 		}
 	}
 }
 
-// take returns the connections to wake when left bytes remain. Each may read one batch.
-func (t *sendThreshold) take(left int64, read int) (woken []*Caller) {
-	if !t.hasRoom(left) {
+// take removes and returns the connections to wake while unsent bytes are queued. It expects each to read readBytes,
+// and wakes only as many as fit.
+func (t *sendThreshold) take(unsent int64, readBytes int) (woken []*Caller) {
+	if !t.hasRoom(unsent) {
 		return nil
 	}
 
@@ -144,10 +150,10 @@ func (t *sendThreshold) take(left int64, read int) (woken []*Caller) {
 	defer t.mu.Unlock()
 
 	for c := range t.waiting {
-		if !t.hasRoom(left) {
+		if !t.hasRoom(unsent) {
 			break
 		}
-		left += int64(read)
+		unsent += int64(readBytes)
 		delete(t.waiting, c)
 		woken = append(woken, c)
 	}
@@ -158,9 +164,9 @@ func (t *sendThreshold) take(left int64, read int) (woken []*Caller) {
 
 // forget removes a connection that has ended.
 func (u *Unsent) forget(c *Caller) {
-	for _, m := range []*sendThreshold{&u.deliveries, &u.answers} {
-		m.mu.Lock()
-		delete(m.waiting, c)
-		m.mu.Unlock()
+	for _, threshold := range []*sendThreshold{&u.deliveries, &u.answers} {
+		threshold.mu.Lock()
+		delete(threshold.waiting, c)
+		threshold.mu.Unlock()
 	}
 }

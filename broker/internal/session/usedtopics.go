@@ -8,20 +8,22 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// usedTopics remembers what a connection has read and written, so that the audit log gets one line for each.
+// usedTopics remembers which topics a connection has read and written, so that the audit log gets only one line for
+// each. It is a sparse bit set.
 type usedTopics struct {
 	mu    sync.Mutex
 	words map[usedWord]uint64 // Guarded by mu. One bit for each id.
 }
 
-type usedWord uint64 // id/64 and the use
+// usedWord is the key of one word of the bit set. It combines id/64 with the kind of use.
+type usedWord uint64
 
-// The uses of an id.
+// The kinds of use. An id is a partition id or the incarnation of a topic.
 const (
 	partitionRead usedWord = iota
 	topicRead
 	topicWritten
-	uses
+	uses // The number of kinds.
 )
 
 // usedWordsMax is enough for all topics and partitions unless their ids are far apart. Beyond it, lines are repeated.
@@ -46,7 +48,8 @@ func (u *usedTopics) first(use usedWord, id uint64) bool {
 	return true
 }
 
-// auditRead is called whenever records are read for the caller.
+// auditRead audits the connection's first read of a topic. It is called for every read, so it remembers partitions too,
+// which saves looking up their topic.
 func (c *Caller) auditRead(id topic.PartitionID) {
 	if !c.used.first(partitionRead, uint64(id)) {
 		return
@@ -56,7 +59,7 @@ func (c *Caller) auditRead(id topic.PartitionID) {
 	}
 }
 
-// auditWrite is called for each batch that has passed its checks.
+// auditWrite audits the connection's first write to a topic. It is called for each batch that has passed its checks.
 func (c *Caller) auditWrite(t *state.Topic) {
 	if c.used.first(topicWritten, uint64(t.Incarnation)) {
 		c.Audit(audit.Write, "resource", string(t.Name))

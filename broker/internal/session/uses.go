@@ -6,17 +6,19 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/state"
 )
 
-// Uses returns how much is used of the limits of the cluster, and of the connections of this node.
+// Uses returns the current use of each limit of the cluster, and of this node's limit on connections.
 func (n *Node) Uses() []state.Use {
 	l := &n.Limits
 	connections := state.Use{Limit: "connections", Max: l.Connections, MaxEach: min(l.ConnectionsPerIdentity,
 		l.Connections)}
+
 	n.Accounts.mu.Lock()
 	for _, a := range n.Accounts.byPrincipal {
 		connections.All += a.conns
 		connections.Most = max(connections.Most, a.conns)
 	}
 	n.Accounts.mu.Unlock()
+
 	return append(n.Replica.Uses(l.Topics, l.Partitions), connections)
 }
 

@@ -99,7 +99,8 @@ func commit(r *api.Request, q *kmsg.OffsetCommitRequest, a *kmsg.OffsetCommitRes
 		switch {
 		case len(offsets) == 0:
 		case q.Generation < 0:
-			err = g.AuditMoves(offsets, api.ConnState[kafkasession.OutsideCommits](r), func() error { return storeAll(ref, offsets) })
+			err = g.AuditMoves(offsets, api.ConnState[kafkasession.OutsideCommits](r),
+				func() error { return storeAll(ref, offsets) })
 		default:
 			err = storeAll(ref, offsets)
 		}

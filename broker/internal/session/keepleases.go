@@ -8,17 +8,18 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// heldUpMax is by how much the broker prolongs a lease without an extension from its member. It needs a limit because
-// it cannot tell whether a member whose requests it does not read is still working.
-const heldUpMax = 5 * time.Minute
+// prolongMax is the most that the broker adds to a lease without an extension from the member. A limit is needed
+// because the broker cannot tell whether a member is still working while it does not read the member's requests.
+const prolongMax = 5 * time.Minute
 
-// KeepLeases extends the leases of the caller's members for them. Call it while the broker does not read the caller's
-// requests, since their extensions and settlements may be among these. It returns when to call it again.
+// KeepLeases extends the leases of the caller's group members on their behalf. Call it while the broker does not read
+// the caller's requests, because the members' own extensions and settlements may be among the unread ones. It returns
+// how soon to call it again.
 func (c *Caller) KeepLeases() (again time.Duration) {
 	again = time.Second
 	for _, st := range c.Streams() {
-		if k, ok := st.(*consumer); ok {
-			again = min(again, k.keepLeases())
+		if member, ok := st.(*consumer); ok {
+			again = min(again, member.keepLeases())
 		}
 	}
 	return again
@@ -31,17 +32,20 @@ func (c *consumer) keepLeases() (again time.Duration) {
 	now := time.Now()
 
 	c.mu.Lock()
-	unanswered := slices.ContainsFunc(c.pending, func(w *pendingSettlement) bool { return w.byBroker })
+
+	// Only one round of extensions is under way at a time, so that they cannot pile up while the leader is slow.
+	unanswered := slices.ContainsFunc(c.pending, func(settlement *pendingSettlement) bool { return settlement.byBroker })
 	if c.closed || unanswered || now.Before(c.keepAfter) {
 		c.mu.Unlock()
 		return again
 	}
 	c.keepAfter = now.Add(again)
 
-	// A younger lease is left alone: an extension marks the record as started, and it would never be recalled.
+	// Extend a lease only after a quarter of its time: an extension marks the record as started, and such a record is
+	// never recalled.
 	var due []protocol.Settlement
 	for p, h := range c.held.All() {
-		if h.prolonged < heldUpMax && h.until.Sub(now) < ackWait-ackWait/4 {
+		if h.prolonged < prolongMax && h.until.Sub(now) < ackWait-ackWait/4 {
 			due = append(due, protocol.Settlement{Op: protocol.SettleExtend, ID: p.ID, Offset: p.Offset, Count: 1,
 				Attempt: h.attempt})
 		}
@@ -51,7 +55,7 @@ func (c *consumer) keepLeases() (again time.Duration) {
 		// Without the event, the client would give up its work because its own extensions get no answer.
 		done := func(answer *protocol.Settled, fail *apierror.Error) {
 			if fail == nil && len(answer.Stale) < len(items) {
-				c.c.Output.Push(&protocol.Event{Type: protocol.EventExtended, Sub: c.id}, 0)
+				c.caller.Output.Push(&protocol.Event{Type: protocol.EventExtended, Sub: c.id}, 0)
 			}
 		}
 		c.pending = append(c.pending, &pendingSettlement{items: items, done: done, byBroker: true})
