@@ -9,15 +9,16 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/policy"
 )
 
-// access says who may read a page.
+// access says who may read a monitoring endpoint: /metrics, /livez or /readyz.
 type access uint8
 
 const (
 	observers       access = iota // clients with the right observe
-	observersOrSelf               // also this node itself
+	observersOrSelf               // those clients, and callers with this node's own certificate
 )
 
-// guard wraps a page so that only callers with access reach it.
+// guard wraps a monitoring endpoint so that only callers with access reach it. It checks the certificate and the policy
+// for each request, because the connection may have no session that would do so.
 func (s *Server) guard(need access, page http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		peer, err := s.options.Identity.Peer(*r.TLS)
@@ -26,33 +27,36 @@ func (s *Server) guard(need access, page http.HandlerFunc) http.HandlerFunc {
 			return
 		}
 
-		self := ""
+		self := "" // the ID of the one node that may call, if any
 		if need == observersOrSelf {
 			self = s.options.NodeID
 		}
 
-		switch d, unknown := s.options.Monitors.Decide(&peer, self); {
-		case unknown != nil:
-			http.Error(w, unknown.Text()+". The node does not know the policy yet; its own certificate may ask for /livez "+
+		decision, noPolicy := s.options.Monitors.Decide(&peer, self)
+		switch {
+		case noPolicy != nil:
+			http.Error(w, noPolicy.Text()+". The node does not know the policy yet; its own certificate may ask for /livez "+
 				"and /readyz", http.StatusServiceUnavailable)
-		case !d.Allow:
-			s.refuse(w, r, &peer, d)
+		case !decision.Allow:
+			s.refuse(w, r, &peer, decision)
 		default:
 			page(w, r)
 		}
 	}
 }
 
-// refuse answers 403 and logs it.
+// refuse answers 403, and writes the denial to the audit log and to the node's log.
 func (s *Server) refuse(w http.ResponseWriter, r *http.Request, peer *identity.Peer, d policy.Decision) {
 	reason := d.Reason
 	who := identity.Printable(cmp.Or(string(peer.Principal), "unknown"), 256)
-	list := append([]any{"port", "https", "remote", r.RemoteAddr}, peer.Who()...)
-	list = append(list, "verb", policy.Observe.String(), "resource", r.URL.Path, "decision", "deny",
+
+	attributes := append([]any{"port", "https", "remote", r.RemoteAddr}, peer.Who()...)
+	attributes = append(attributes, "verb", policy.Observe.String(), "resource", r.URL.Path, "decision", "deny",
 		"rule", d.Rule, "line", d.Line, "policy", d.Version, "reason", reason)
-	s.options.Audit.Info("denied", list...)
+	s.options.Audit.Info("denied", attributes...)
 	s.refused.warn(s.options.Logger, "https request denied", "identity", who, "path", identity.Printable(r.URL.Path,
 		256), "remote", r.RemoteAddr, "reason", identity.Printable(reason, 512))
+
 	if d.Reason == policy.ReasonNoRule || d.Reason == policy.ReasonNoBinding {
 		reason += "; ask an admin for the right observe"
 	}

@@ -10,7 +10,8 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/web/take"
 )
 
-// Calls returns the table of calls, for one server.
+// Calls returns the table of all API calls and web pages. Each server needs its own table, because some handlers keep
+// state.
 func Calls() []api.Call {
 	return api.WithDocument(slices.Concat(admin.Calls(), records.Calls(), take.Calls(), page.Calls()))
 }

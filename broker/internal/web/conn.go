@@ -18,7 +18,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// lastAnswerTimeout is how long a connection outlives its session, so that open requests can tell why they end.
+// lastAnswerTimeout is how long a connection outlives its session, so that open requests can tell the client why they
+// end.
 const lastAnswerTimeout = time.Second
 
 var (
@@ -29,7 +30,7 @@ var (
 	errClosed = apierror.New(protocol.CodeShutdown, "the connection is closed")
 )
 
-// conn is one connection, below TLS.
+// conn is one TCP connection, below TLS. It counts the traffic and owns the connection's session.
 type conn struct {
 	net.Conn
 	server     *Server
@@ -69,13 +70,15 @@ func (c *conn) Close() error {
 	return c.Conn.Close()
 }
 
-// open tries to open a session after the handshake, and reports whether the connection may be served.
+// open tries to open a session after the handshake, and reports whether the connection may be served. A connection
+// without a session is served too, so that it can get health, metrics or the reason for the refusal.
 func (c *conn) open(state tls.ConnectionState) bool {
 	c.began = time.Now()
 	c.session, c.refusal = c.openSession(state)
 	if c.session != nil {
 		return true
 	}
+
 	if !c.server.sessionless.add(c.peer.Principal, 1, sessionlessMax) {
 		c.audit("refused", "code", "limit", "reason", "connections without a session")
 		return false
@@ -100,13 +103,13 @@ func (c *conn) openSession(state tls.ConnectionState) (_ *mux.Session, err error
 		Client: "https (" + cmp.Or(state.NegotiatedProtocol, identity.ALPNHTTP) + ")"})
 }
 
-// audit writes a line about a connection without a session. A session writes its own.
+// audit writes an audit line about a connection without a session. A session writes its own lines.
 func (c *conn) audit(event string, attributes ...any) {
 	where := []any{"port", identity.WebPort.String(), "remote", c.RemoteAddr().String()}
 	c.server.options.Audit.Info(event, slices.Concat(where, c.peer.Who(), attributes)...)
 }
 
-// awaitEnd returns when the connection is closed, or must be. ctx ends when the node stops.
+// awaitEnd returns when the connection is closed, or when it is time to close it. ctx ends when the node stops.
 func (c *conn) awaitEnd(ctx context.Context) {
 	if c.session == nil {
 		select {
@@ -122,6 +125,8 @@ func (c *conn) awaitEnd(ctx context.Context) {
 			c.session.End(apierror.ErrShutdown)
 		}
 	}
+
+	// Give open requests a moment to send their last answers.
 	select {
 	case <-c.closed:
 	case <-time.After(lastAnswerTimeout):
@@ -136,6 +141,8 @@ func (c *conn) finish() {
 		c.audit("disconnect", "seconds", time.Since(c.began).Round(time.Millisecond).Seconds())
 		return
 	}
+
+	// Ending the session cancels the running handlers. The lock then waits until they have all returned.
 	c.session.End(nil)
 	c.handlers.Lock()
 	defer c.handlers.Unlock()
@@ -158,7 +165,7 @@ func (c *conn) requestContext(ctx context.Context) context.Context {
 
 func connOf(r *http.Request) *conn { return r.Context().Value(connKey{}).(*conn) }
 
-// sessionOf returns the session of a request's connection, or why it has none or has ended.
+// sessionOf returns the session of a request's connection. The error says why there is no session, or why it has ended.
 func sessionOf(r *http.Request) (*mux.Session, error) {
 	c := connOf(r)
 	if c.session == nil {

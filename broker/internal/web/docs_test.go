@@ -22,8 +22,8 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
-// TestHTTPPage runs all commands of docs/guides/http.md in one shell, against three nodes. The first block reaches a node
-// directly. The others pass a proxy, which checks the responses and notes the calls.
+// TestHTTPPage runs all commands of docs/guides/http.md in one shell, against three nodes. The first block reaches a
+// node directly. The others pass a proxy, which checks the responses and notes the calls.
 func TestHTTPPage(t *testing.T) {
 	lane.Slow(t)
 	for _, tool := range []string{"bash", "curl", "jq"} {

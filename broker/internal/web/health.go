@@ -10,7 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 )
 
-// routes adds metrics and health to the table of calls.
+// routes returns the router for the table of calls, with the endpoints for metrics and health added.
 func (s *Server) routes() http.Handler {
 	metrics := promhttp.HandlerFor(s.options.Gatherer, promhttp.HandlerOpts{MaxRequestsInFlight: 4})
 	routes := api.NewRouter(Calls(), sessionOf)
@@ -26,7 +26,7 @@ func live(w http.ResponseWriter, _ *http.Request) {
 	fmt.Fprintln(w, "ok")
 }
 
-// ready runs every check. ?verbose shows the result of each.
+// ready runs every readiness check. It lists their results if one fails, or if the query has the parameter verbose.
 func (s *Server) ready(w http.ResponseWriter, r *http.Request) {
 	var text strings.Builder
 	failed := 0

@@ -19,15 +19,15 @@ type tlsListener struct {
 	ctx      context.Context // ends when the listener is closed, and with it all sessions
 	cancel   context.CancelFunc
 	accepted chan *tls.Conn
-	failed   chan error // cap 1: why the port accepts no more
-	conns    sync.Map   // *tls.Conn -> *conn
+	failed   chan error // cap 1: the error that has ended the accept loop
+	conns    sync.Map   // *tls.Conn -> *conn, until connContext takes the entry
 	work     sync.WaitGroup
 }
 
 func (s *Server) newListener(ctx context.Context, l net.Listener) *tlsListener {
-	g := &tlsListener{server: s, tcp: l, accepted: make(chan *tls.Conn), failed: make(chan error, 1)}
-	g.ctx, g.cancel = context.WithCancel(ctx)
-	return g
+	listener := &tlsListener{server: s, tcp: l, accepted: make(chan *tls.Conn), failed: make(chan error, 1)}
+	listener.ctx, listener.cancel = context.WithCancel(ctx)
+	return listener
 }
 
 // Accept returns the next connection whose handshake has succeeded.
@@ -51,7 +51,7 @@ func (l *tlsListener) Close() error {
 	return l.tcp.Close()
 }
 
-// acceptLoop accepts connections until the port is closed or fails, and then waits for them.
+// acceptLoop accepts connections until the port is closed or fails. It then waits until those connections have ended.
 func (l *tlsListener) acceptLoop() {
 	defer l.work.Wait()
 	l.failed <- accept.Loop(l.ctx, l.tcp, l.server.options.Logger.With("listener", "https"), l.admit)
@@ -82,7 +82,7 @@ func (l *tlsListener) admit(raw net.Conn) {
 // serve passes a connection to http.Server and waits for its end.
 func (l *tlsListener) serve(c *conn, t *tls.Conn) {
 	defer c.finish()
-	t.SetDeadline(time.Time{})
+	t.SetDeadline(time.Time{}) // clear the deadline of the handshake
 	l.conns.Store(t, c)
 	select {
 	case l.accepted <- t:

@@ -6,13 +6,14 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
 )
 
-// What package http holds for an open request, besides the text of its headers and its unread body.
+// Estimates of the memory that net/http needs for an open request, besides the header text and the unread body.
 const (
-	requestBytes     = 16 << 10 // with its goroutine and its buffers
+	requestBytes     = 16 << 10 // includes the request's goroutine and buffers
 	headerEntryBytes = 128
 )
 
-// refusedBytesMax bounds the open requests of an identity that no session counts. They only wait for their answers.
+// refusedBytesMax limits the memory of an identity's open requests that no session accounts for: refused requests, and
+// those on connections without a session. Such requests only wait until the client reads the answer.
 const refusedBytesMax = 2 << 20
 
 // memoryOf estimates the memory of a request before its handler runs.
@@ -23,15 +24,18 @@ func memoryOf(r *http.Request) int {
 			bytes += headerEntryBytes + len(name) + len(value)
 		}
 	}
+
+	// net/http buffers up to one flow-control window of the body before the handler reads any of it.
 	if r.ContentLength < 0 || len(r.Trailer) > 0 {
 		return bytes + streamWindowBytes
 	}
 	return bytes + int(min(r.ContentLength, streamWindowBytes))
 }
 
-// count counts a request against its identity until release is called. It returns the handler for the request, which
-// refuses it if the identity has too many. If the identity does not even read those answers, the connection is closed.
-func (s *Server) count(c *conn, r *http.Request) (_ http.Handler, release func()) {
+// reserveMemory counts the memory of a request against its identity until release is called. It returns the handler for
+// the request: the router, or a refusal if the identity has too many open requests. If the identity does not even read
+// the refusals, reserveMemory closes the connection and aborts the request.
+func (s *Server) reserveMemory(c *conn, r *http.Request) (_ http.Handler, release func()) {
 	handler := s.router
 	bytes := memoryOf(r)
 	if c.session != nil {

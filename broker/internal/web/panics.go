@@ -9,8 +9,8 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/guard"
 )
 
-// handlerBoundary takes the place of the recovery in net/http, which goes on after any panic. That is safe while a
-// handler translates messages. But handlers also call into sessions and storage, where a panic must stop the node.
+// handlerBoundary replaces the recovery of net/http, which continues after any panic. Continuing is safe while a
+// handler only translates messages. But handlers also call into sessions and storage, where a panic must stop the node.
 var handlerBoundary = guard.Boundary{
 	Decoder: guard.HTTP,
 	Abort:   http.ErrAbortHandler,
@@ -29,10 +29,12 @@ func (s *Server) handleGuarded(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// recoveredByHTTP matches the message of net/http about a panic while it parsed a request: its value, and its stack.
+// recoveredByHTTP matches the line that net/http logs after a panic in its own request parser. The two groups are the
+// panic's value and its stack.
 var recoveredByHTTP = regexp.MustCompile(`(?s)^http2?: panic serving \S*: ([^\n]*)\n(.*)`)
 
-// errorLog receives the messages of net/http. All but panics have the level debug, because clients can cause them.
+// errorLog receives the log lines of net/http. It reports panics, and logs everything else at the level debug, because
+// any client can cause such lines.
 type errorLog struct{ logger *slog.Logger }
 
 func (l errorLog) Write(message []byte) (int, error) {

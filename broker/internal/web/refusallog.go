@@ -13,7 +13,7 @@ type refusalLog struct {
 	suppressed atomic.Int64
 }
 
-// refusalsPerSecond is how many lines are written at most.
+// refusalsPerSecond is the most lines about refusals that are logged in a second.
 const refusalsPerSecond = 20
 
 func newRefusalLog() *refusalLog {

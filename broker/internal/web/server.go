@@ -27,24 +27,24 @@ const (
 	headerBytes   = 64 << 10
 )
 
-// Limits of an HTTP/2 connection. Its window is the sum of those of its streams, so that requests which wait for the
-// identity's budget cannot block the body of another one.
+// Limits of an HTTP/2 connection. The connection's flow-control window is the sum of the windows of its streams, so
+// that requests which wait for the identity's memory budget cannot block the body of another request.
 const (
 	streamsMax        = 32
 	streamWindowBytes = 64 << 10
 )
 
-// Options are the parts of a node that the pages show.
+// Options are the parts of the node that the server uses.
 type Options struct {
 	NodeID   string // this node's own certificate may read health
 	Identity *identity.Source
 	Monitors session.Monitors
 	Broker   func() *broker.Server // returns nil while the node starts
-	Limits   session.Limits        // of handshakes while the node starts; zero = the defaults
+	Limits   session.Limits        // limits handshakes while the node starts; zero means the defaults
 	Gatherer prometheus.Gatherer
 	Checks   []Check // readiness, in the order they are shown
 	Logger   *slog.Logger
-	Audit    *slog.Logger // who did what: package audit
+	Audit    *slog.Logger // the audit log; see package audit
 }
 
 // Check is one condition of readiness. Func must be fast: every request calls it, on many goroutines.
@@ -59,24 +59,26 @@ type Server struct {
 	http         *http.Server
 	router       http.Handler
 	refused      *refusalLog
-	admit        session.Admission // until there is a broker
-	sessionless  identityCounts    // of connections
-	refusedBytes identityCounts    // of open requests that no session counts
-	serving      sync.Mutex        // held by Serve
+	admit        session.Admission // admits handshakes until the broker has started
+	sessionless  identityCounts    // connections without a session
+	refusedBytes identityCounts    // memory of the open requests that no session accounts for
+	serving      sync.Mutex        // held by Serve, so that Shutdown can wait for it
 }
 
 // New builds a server; it opens nothing.
 func New(o Options) *Server {
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	o.Audit = cmp.Or(o.Audit, slog.New(slog.DiscardHandler))
+
 	s := &Server{options: o, refused: newRefusalLog()}
 	s.router = s.routes()
 	s.admit = session.AdmitWhileStarting(o.Identity, o.Limits, o.Logger, o.Audit)
-	s.sessionless.counts, s.refusedBytes.counts = map[identity.Principal]int{}, map[identity.Principal]int{}
+	s.sessionless.counts = map[identity.Principal]int{}
+	s.refusedBytes.counts = map[identity.Principal]int{}
 
 	protocols := new(http.Protocols)
 	protocols.SetHTTP1(true)
-	protocols.SetHTTP2(toolchain.ServesHTTP2())
+	protocols.SetHTTP2(toolchain.ServesHTTP2()) // off if this Go's HTTP/2 server is known to be unsafe
 
 	s.http = &http.Server{
 		Protocols:         protocols,
@@ -93,16 +95,20 @@ func New(o Options) *Server {
 	return s
 }
 
-// handle serves one request. If its connection cannot serve every call, the client is told to open a new one.
+// handle serves one request.
 func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 	c := connOf(r)
 	c.handlers.RLock()
 	defer c.handlers.RUnlock()
 	c.requests.Add(1)
+
+	// A connection gets its session only once, after the handshake. If that session is missing, has ended or may only ask
+	// for the status, the client needs a new connection.
 	if open, err := sessionOf(r); err != nil || open.StatusOnly() {
 		w.Header().Set("Connection", "close")
 	}
-	handler, release := s.count(c, r)
+
+	handler, release := s.reserveMemory(c, r)
 	defer release()
 	serveWithDeadlines(handler, w, r)
 }
@@ -114,13 +120,15 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 	defer s.serving.Unlock()
 
 	s.http.BaseContext = func(net.Listener) context.Context { return ctx }
-	g := s.newListener(ctx, l)
-	s.http.ConnContext = g.connContext
+	listener := s.newListener(ctx, l)
+	s.http.ConnContext = listener.connContext
+
 	var accepting sync.WaitGroup
-	accepting.Go(g.acceptLoop)
-	err := s.http.Serve(g)
-	g.Close()
+	accepting.Go(listener.acceptLoop)
+	err := s.http.Serve(listener)
+	listener.Close()
 	accepting.Wait()
+
 	if !errors.Is(err, http.ErrServerClosed) {
 		return fmt.Errorf("serve https: %w", err)
 	}
@@ -133,6 +141,8 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	if err != nil {
 		err = errors.Join(fmt.Errorf("shut down https: %w", err), s.http.Close())
 	}
+
+	// Wait for Serve, which returns once all sessions have ended.
 	s.serving.Lock()
 	defer s.serving.Unlock()
 	return err

@@ -139,7 +139,8 @@ func wantClosedAfter(t *testing.T, conn net.Conn, want time.Duration) {
 	t.Helper()
 	began := time.Now()
 	conn.SetDeadline(began.Add(5 * time.Minute))
-	if text, _ := io.ReadAll(conn); time.Since(began).Truncate(time.Second) != want {
+	text, _ := io.ReadAll(conn)
+	if time.Since(began).Truncate(time.Second) != want {
 		t.Errorf("closed after %v, want %v: %s", time.Since(began), want, text)
 	}
 }

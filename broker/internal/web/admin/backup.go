@@ -29,7 +29,8 @@ func saveSnapshot(w http.ResponseWriter, r *api.Request) error {
 		return err
 	}
 
-	connection := r.Session.Context() // a snapshot must be closed even if the request was cancelled
+	// Open and close with the session's context: the snapshot must be closed even if the request is cancelled.
+	connection := r.Session.Context()
 	opened, err := mux.Call[*protocol.Snapshot](connection, r.Session, &protocol.SnapshotOpen{WithoutTier: withoutTier})
 	if err != nil {
 		return err

@@ -20,10 +20,10 @@ func Calls() []api.Call {
 		api.Tagged("storage", slices.Concat(storageCalls(), backupCalls())))
 }
 
-// bodyBytesMax limits a JSON body. The largest has the ids of 1,000 dead records.
+// bodyBytesMax limits a JSON body. The largest valid body has the ids of 1,000 dead records.
 const bodyBytesMax = 160 << 10
 
-// jsonCall completes a call whose handler returns its answer.
+// jsonCall sets Handle and Answer of a call from a function whose result is sent as JSON.
 func jsonCall[A any](handle func(*api.Request) (A, error), c api.Call) api.Call {
 	c.Answer = api.JSON(*new(A))
 	c.Handle = func(w http.ResponseWriter, r *api.Request) error {
@@ -57,8 +57,8 @@ func ask[M protocol.Message, A any](r *api.Request, m protocol.Message, convert 
 	return convert(answer), nil
 }
 
-// pass is ask for an answer that needs no conversion.
-func pass[M protocol.Message](r *api.Request, m protocol.Message) (M, error) {
+// askUnconverted is ask for an answer that needs no conversion.
+func askUnconverted[M protocol.Message](r *api.Request, m protocol.Message) (M, error) {
 	return mux.Call[M](r.Context(), r.Session, m)
 }
 

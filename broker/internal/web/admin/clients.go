@@ -25,19 +25,22 @@ type clientPage struct {
 	Silent  []string                   `json:"silent_nodes,omitempty" doc:"Nodes that did not answer, and are left out."`
 }
 
-// clientPosition is where a page begins: among the connections, or after an identity of the traffic.
+// clientPosition is the payload of a page token. If Identity is empty, the page begins among the connections. Otherwise
+// it begins in the traffic list, after that identity.
 type clientPosition struct {
 	protocol.ClientList
 	Identity string
 }
 
+// listClients pages through two lists in turn: the connections, and then the traffic of each identity. The traffic
+// begins on the page that has the last connections.
 func listClients(r *api.Request) (p clientPage, err error) {
 	var at clientPosition
 	if _, err := readPage(r, &at); err != nil {
 		return p, err
 	}
 
-	p.Items = []protocol.ClientInfo{}
+	p.Items = []protocol.ClientInfo{} // an empty list in JSON, not null
 	if at.Identity == "" {
 		if p, err = listConnections(r, at.ClientList); err != nil || p.Next != "" {
 			return p, err
@@ -49,15 +52,19 @@ func listClients(r *api.Request) (p clientPage, err error) {
 		return p, err
 	}
 
-	p.Traffic, p.Silent = a.Identities, slices.Compact(slices.Sorted(slices.Values(append(p.Silent, a.Silent...))))
+	p.Traffic = a.Identities
+	silent := append(p.Silent, a.Silent...)
+	p.Silent = slices.Compact(slices.Sorted(slices.Values(silent)))
 	if a.More {
 		p.Next = token(r, pageKind(r), clientPosition{Identity: p.Traffic[len(p.Traffic)-1].Identity})
 	}
 	return p, nil
 }
 
-// listConnections asks the nodes in the order of their ids, so that any node can continue the list.
+// listConnections returns one page of connections, from the position in m on. It asks the nodes in the order of their
+// ids, so that any node can continue the list.
 func listConnections(r *api.Request, m protocol.ClientList) (p clientPage, err error) {
+	// This request only fetches the ids of the nodes. It starts beyond the last connection, so it lists none.
 	self, err := mux.Call[*protocol.Clients](r.Context(), r.Session, &protocol.ClientList{From: math.MaxInt64})
 	if err != nil {
 		return p, err
@@ -66,7 +73,7 @@ func listConnections(r *api.Request, m protocol.ClientList) (p clientPage, err e
 	p.Items = []protocol.ClientInfo{}
 	for _, node := range slices.Sorted(slices.Values(append(self.Others, self.Node))) {
 		if node < m.Node {
-			continue
+			continue // an earlier page has listed this node
 		}
 		if node > m.Node {
 			m = protocol.ClientList{Node: node}
@@ -81,7 +88,7 @@ func listConnections(r *api.Request, m protocol.ClientList) (p clientPage, err e
 		}
 
 		p.Items = append(p.Items, a.Clients...)
-		if a.Next != 0 {
+		if a.Next != 0 { // the node has more connections than fit into one answer
 			p.Next = token(r, pageKind(r), protocol.ClientList{Node: node, From: a.Next})
 			break
 		}

@@ -38,7 +38,7 @@ func clusterCalls() []api.Call {
 }
 
 func getCluster(r *api.Request) (*protocol.Cluster, error) {
-	return pass[*protocol.Cluster](r, &protocol.ClusterStatus{})
+	return askUnconverted[*protocol.Cluster](r, &protocol.ClusterStatus{})
 }
 
 type newMember struct {

@@ -38,7 +38,7 @@ type deadPage struct {
 	Hidden bool `json:"hidden" doc:"There may be more in topics that you may not consume."`
 }
 
-// deadKind makes an id valid for one group only.
+// deadKind returns the token kind for the ids of dead records. It names the group, so an id is valid only there.
 func deadKind(r *api.Request) string { return "id of a dead record of " + r.PathValue("group") }
 
 func listDead(r *api.Request) (none deadPage, err error) {

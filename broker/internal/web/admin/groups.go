@@ -76,7 +76,7 @@ type newGroup struct {
 	From string `json:"from,omitempty" doc:"earliest (default), latest, an offset, -1h or a time."`
 }
 
-// readGroup returns a body with the settings of a group, and the names of those that it has.
+// readGroup returns the group settings in a body, and the names of the settings that the body mentions.
 func readGroup(body settingsBody) (c groupChange, names []string, err error) {
 	kind := protocol.GroupNative
 	if err := cmp.Or(body.take("paused", &c.Paused), body.take("kind", &kind)); err != nil {
@@ -148,6 +148,7 @@ type resetPlan struct {
 	Moves []protocol.GroupMove `json:"moves"`
 }
 
+// resetGroup moves a group to another position, or only returns the plan for that.
 func resetGroup(r *api.Request, to *groupReset) (none resetPlan, err error) {
 	m := &protocol.GroupReset{Name: r.PathValue("group"), Topic: to.Topic, Dry: true}
 	if m.Start, m.Value, err = parsePosition("to", to.To); err != nil {
@@ -157,11 +158,12 @@ func resetGroup(r *api.Request, to *groupReset) (none resetPlan, err error) {
 		m.HasPartition, m.Partition = true, *to.Partition
 	}
 
-	plan, err := pass[*protocol.GroupPlan](r, m)
+	// A reset must quote the group's count of resets from a plan, so there is always a dry run first.
+	plan, err := askUnconverted[*protocol.GroupPlan](r, m)
 	if err == nil && !to.DryRun {
 		m.Dry = false
 		m.Resets = plan.Resets
-		plan, err = pass[*protocol.GroupPlan](r, m)
+		plan, err = askUnconverted[*protocol.GroupPlan](r, m)
 	}
 
 	if err != nil {

@@ -23,10 +23,10 @@ type page[T any] struct {
 	Next  string `json:"next,omitempty" doc:"For the parameter page. It is missing at the end of the list."`
 }
 
-// readPage returns the parameter limit. If the request has a page token, it decodes the position in it into at.
-func readPage(r *api.Request, at any) (limit uint32, err error) {
+// readPage returns the parameter limit. If the request has a page token, it decodes the token's payload into position.
+func readPage(r *api.Request, position any) (limit uint32, err error) {
 	if text := r.Query(pageParam.Name); text != "" {
-		if err := parseToken(r, pageKind(r), text, at); err != nil {
+		if err := parseToken(r, pageKind(r), text, position); err != nil {
 			return 0, err
 		}
 	}
@@ -43,10 +43,10 @@ func pageOf[T any](r *api.Request, items []T, more bool, after func(last *T) any
 	return p
 }
 
-// pageKind makes a page token valid for one list only.
+// pageKind returns the token kind for page tokens. It names the path, so a token is valid only for its own list.
 func pageKind(r *api.Request) string { return pageToken + " of " + r.URL.Path }
 
-// token makes a token of strings and numbers.
+// token makes a token whose payload is v in JSON. v holds only strings and numbers, so encoding cannot fail.
 func token(r *api.Request, kind string, v any) string {
 	payload, _ := json.Marshal(v)
 	return r.Token(kind, payload)

@@ -39,11 +39,11 @@ func policyCalls() []api.Call {
 }
 
 func whoAmI(r *api.Request) (*protocol.Identity, error) {
-	return pass[*protocol.Identity](r, &protocol.WhoAmI{})
+	return askUnconverted[*protocol.Identity](r, &protocol.WhoAmI{})
 }
 
 func getPolicy(r *api.Request) (*protocol.Policy, error) {
-	return pass[*protocol.Policy](r, &protocol.PolicyGet{After: protocol.AfterLinearizable})
+	return askUnconverted[*protocol.Policy](r, &protocol.PolicyGet{After: protocol.AfterLinearizable})
 }
 
 func applyPolicy(r *api.Request) (none *protocol.Policy, err error) {
@@ -57,10 +57,10 @@ func applyPolicy(r *api.Request) (none *protocol.Policy, err error) {
 	if m.Document, err = r.ReadBody(policyBytesMax); err != nil {
 		return none, err
 	}
-	return pass[*protocol.Policy](r, m)
+	return askUnconverted[*protocol.Policy](r, m)
 }
 
 func explainPolicy(r *api.Request) (*protocol.Decision, error) {
 	m := &protocol.PolicyExplain{Identity: r.Query("identity"), Action: r.Query("action"), Resource: r.Query("resource")}
-	return pass[*protocol.Decision](r, m)
+	return askUnconverted[*protocol.Decision](r, m)
 }

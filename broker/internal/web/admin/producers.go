@@ -5,7 +5,8 @@ import "crypto/rand"
 // producersKept is how many idle producers a node keeps.
 const producersKept = 256
 
-// producer numbers scheduled records. It sends one record in each epoch, so the cluster takes none for a repeat.
+// producer is the producer id under which a record is scheduled. Each record gets a new epoch, so the cluster never
+// mistakes it for a duplicate.
 type producer struct {
 	id    [16]byte
 	epoch uint64

@@ -26,7 +26,7 @@ func readRecord(r *api.Request) (*recordjson.Line, error) {
 	return line, nil
 }
 
-// fieldsOf converts one encoded record that the broker has checked, or none.
+// fieldsOf returns the JSON form of one encoded record that the broker has checked. For no record it returns no fields.
 func fieldsOf(encoded []byte) recordjson.Fields {
 	var record batch.Record
 	if records := batch.Records(encoded); !records.Next(&record) {

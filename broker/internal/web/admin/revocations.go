@@ -33,7 +33,7 @@ type newRevocation struct {
 }
 
 func addRevocation(r *api.Request, body *newRevocation) (*protocol.Revoked, error) {
-	return pass[*protocol.Revoked](r, &protocol.Revoke{Entry: body.Revocation, Force: body.Force,
+	return askUnconverted[*protocol.Revoked](r, &protocol.Revoke{Entry: body.Revocation, Force: body.Force,
 		Descendants: body.Descendants, Since: body.Since, DryRun: body.DryRun})
 }
 

@@ -40,10 +40,11 @@ func scheduleCalls() []api.Call {
 	}
 }
 
+// schedule has the record in the body published later. The parameter due is a time or a delay.
 func (pool producerPool) schedule(r *api.Request) (*protocol.ScheduledRecord, error) {
 	m := &protocol.Schedule{Topic: r.PathValue("topic")}
 	if at, err := time.Parse(time.RFC3339Nano, r.Query("due")); err == nil {
-		m.DueMs = max(at.UnixMilli(), 1)
+		m.DueMs = max(at.UnixMilli(), 1) // 0 would mean that DelayMs applies
 	} else if delay, err := units.ParseDuration(r.Query("due")); err == nil {
 		m.DelayMs = uint64(delay.Milliseconds())
 	} else {
@@ -54,11 +55,14 @@ func (pool producerPool) schedule(r *api.Request) (*protocol.ScheduledRecord, er
 	if err != nil {
 		return nil, err
 	}
-
 	m.Records = batch.AppendRecord(nil, &line.Record)
-	if key, err := r.IdempotencyKey(); err != nil {
+
+	key, err := r.IdempotencyKey()
+	if err != nil {
 		return nil, err
-	} else if key != "" {
+	}
+	if key != "" {
+		// The digest covers the request as the client wrote it, so a later repeat with the same delay still matches.
 		m.Key = api.DigestOf("0", []byte(key))
 		m.Digest = api.DigestOf(fmt.Sprintf("%q due %d %d in %d", m.Topic, m.DueMs, m.DelayMs, line.PartitionIn(m.Topic)),
 			m.Records)
@@ -77,7 +81,8 @@ func (pool producerPool) schedule(r *api.Request) (*protocol.ScheduledRecord, er
 	})
 }
 
-// choosePartition takes the partition that the record names, or that of its key, or any.
+// choosePartition resolves the topic and sets the partition in m: the one that the record names, else the one for its
+// key, else any.
 func choosePartition(r *api.Request, m *protocol.Schedule, line *recordjson.Line) error {
 	resolved, err := mux.Call[*protocol.TopicsResolved](r.Context(), r.Session,
 		&protocol.TopicResolve{Names: []string{m.Topic}, Create: true, After: protocol.AfterLinearizable})
@@ -92,7 +97,7 @@ func choosePartition(r *api.Request, m *protocol.Schedule, line *recordjson.Line
 		m.Partition = uint32(min(named, math.MaxUint32))
 	case line.Key != nil:
 		m.Partition = topic.PartitionFor(line.Key, t.Partitions)
-	case m.Key != [16]byte{}: // a repeat must get the same answer
+	case m.Key != [16]byte{}: // a repeat with the same idempotency key must report the same partition
 		m.Partition = topic.PartitionFor(m.Key[:], t.Partitions)
 	default:
 		m.Partition = rand.N(t.Partitions)

@@ -16,14 +16,14 @@ import (
 // settingsBody is the body of a call that creates or changes a topic or a group.
 type settingsBody map[string]json.RawMessage
 
-// settingsCall is jsonBodyCall for a body with settings. The type of described stands for it in the OpenAPI document.
+// settingsCall is jsonBodyCall for a body with settings. The OpenAPI document shows the type of described as the body.
 func settingsCall[A any](handle func(*api.Request, settingsBody) (A, error), described any, c api.Call) api.Call {
 	c = jsonBodyCall(func(r *api.Request, body *settingsBody) (A, error) { return handle(r, *body) }, c)
 	c.Body = api.JSON(described)
 	return c
 }
 
-// take reads a member that is no setting, if the body has it, and removes it.
+// take decodes a JSON member that is not a setting into v, if the body has it, and removes it from the body.
 func (b settingsBody) take(name string, v any) error {
 	text, ok := b[name]
 	delete(b, name)
@@ -42,11 +42,13 @@ func readSettings[Info, S any](body settingsBody, table *setting.Table[S]) (spec
 		limit, isTotal := strings.CutSuffix(name, "_total")
 		switch {
 		case err == nil:
-			names, err = append(names, name), v.SetJSON(body[name])
+			names = append(names, name)
+			err = v.SetJSON(body[name])
 			if err != nil {
 				return spec, nil, apierror.Invalid("%s: %.200s", name, err)
 			}
 		case isTotal && body[limit] == nil:
+			// The answer of a GET has the total beside its setting. A total alone is an attempt to set it.
 			return spec, nil, apierror.Invalid("%s only shows a total; set %s, which is per partition", name, limit)
 		case !slices.ContainsFunc(described, func(f reflect.StructField) bool {
 			return !f.Anonymous && codec.TagName(f) == name

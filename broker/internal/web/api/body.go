@@ -16,58 +16,65 @@ import (
 // jsonBytesMax limits the body that ReadJSON reads.
 const jsonBytesMax = 2 << 20
 
-// smallBodyBytes is the part of a body that counts with its open request.
+// smallBodyBytes is how much of a body may be read without a reservation. The server has already counted that much as
+// memory of the open request.
 const smallBodyBytes = 64 << 10
 
 // bodyCopies is how often a record is copied on its way from a body to the log.
 const bodyCopies = 3
 
-// ReadBody reads and decompresses a body of at most this many bytes. It counts against the identity until the handler
-// returns.
-func (r *Request) ReadBody(most int) (body []byte, err error) {
-	size := most
-	known := r.ContentLength > 0 && r.encoding.open == nil
+// ReadBody reads and decompresses a body of at most bytesMax bytes. It first waits until the identity's memory budget
+// has room for the body. The reservation lasts until the handler returns.
+func (r *Request) ReadBody(bytesMax int) (body []byte, err error) {
+	size := bytesMax // the worst case, for a body that is compressed or has no Content-Length
+	sizeKnown := r.ContentLength > 0 && r.encoding.open == nil
 	switch {
 	case r.ContentLength == 0:
 		return nil, nil
-	case r.ContentLength > int64(most):
-		return nil, bodyTooLarge(most)
-	case known:
+	case r.ContentLength > int64(bytesMax):
+		return nil, bodyTooLarge(bytesMax)
+	case sizeKnown:
 		size = int(r.ContentLength)
 	}
 
 	r.releaseBody()
+
 	source := r.Body
-	if r.ContentLength < 0 && r.encoding.open == nil { // most are small, and should not reserve the limit
+
+	// Most bodies without a Content-Length are small, and should not reserve memory for the limit. So read the start
+	// first, and reserve only if more may follow.
+	if r.ContentLength < 0 && r.encoding.open == nil {
 		head, err := io.ReadAll(io.LimitReader(source, smallBodyBytes))
 		if err != nil {
 			return nil, bodyIncomplete(err)
-		} else if len(head) < min(smallBodyBytes, most) {
+		}
+		if len(head) < min(smallBodyBytes, bytesMax) {
 			return head, nil
 		}
 		source = io.NopCloser(io.MultiReader(bytes.NewReader(head), source))
 	}
 
-	keep, err := r.Session.ReserveAtMost(r.Context(), r.memoryOf(size)+r.encoding.memoryBytes)
+	keepReserved, err := r.Session.ReserveAtMost(r.Context(), r.memoryOf(size)+r.encoding.memoryBytes)
 	if err != nil {
 		return nil, err
 	}
+	r.release = func() { keepReserved(0) }
 
-	r.release = func() { keep(0) }
-	if known {
+	if sizeKnown {
 		body = make([]byte, size)
 		_, err = io.ReadFull(r.Body, body)
 	} else {
 		err = guard.Decode(guard.HTTPBody, func() error {
-			body, err = r.encoding.readAll(source, most)
+			body, err = r.encoding.readAll(source, bytesMax)
 			return err
 		})
-		keep(r.memoryOf(cap(body)))
+		keepReserved(r.memoryOf(cap(body))) // the size is known now, so give back the rest of the reservation
 	}
 
-	switch _, tooLarge := errors.AsType[*http.MaxBytesError](err); {
+	_, tooLarge := errors.AsType[*http.MaxBytesError](err)
+	switch {
 	case tooLarge:
-		return nil, bodyTooLarge(most)
+		return nil, bodyTooLarge(bytesMax)
 	case err != nil && r.encoding.open != nil:
 		return nil, apierror.Invalid("the body cannot be decompressed: %v; check its Content-Encoding", err)
 	case err != nil:
@@ -77,7 +84,8 @@ func (r *Request) ReadBody(most int) (body []byte, err error) {
 	return body, nil
 }
 
-// memoryOf returns what a body takes until it is stored.
+// memoryOf returns the memory that a body of this size needs until its records are stored. The copies count only if the
+// node has a memory limit.
 func (r *Request) memoryOf(bytes int) int {
 	if l := r.Session.Caller().Limits; l.MemoryBytes > 0 { // a handler converts up to a batch at a time
 		return bytes + bodyCopies*min(bytes, l.BatchBytes)
@@ -89,9 +97,9 @@ func bodyIncomplete(err error) error {
 	return apierror.Invalid("the body is incomplete: %v; send the request again", err)
 }
 
-func bodyTooLarge(most int) error {
+func bodyTooLarge(bytesMax int) error {
 	return apierror.Rejected(protocol.CodeTooLarge,
-		fmt.Sprintf("the body has more than %d bytes, which is the limit of this call; send less", most))
+		fmt.Sprintf("the body has more than %d bytes, which is the limit of this call; send less", bytesMax))
 }
 
 func (r *Request) releaseBody() {
@@ -106,8 +114,8 @@ func (r *Request) releaseBody() {
 func (r *Request) ReadJSON(v any) error { return r.ReadJSONUpTo(jsonBytesMax, v) }
 
 // ReadJSONUpTo is ReadJSON with another limit in bytes.
-func (r *Request) ReadJSONUpTo(most int, v any) error {
-	body, err := r.ReadBody(most)
+func (r *Request) ReadJSONUpTo(bytesMax int, v any) error {
+	body, err := r.ReadBody(bytesMax)
 	if err != nil || len(body) == 0 {
 		return err
 	}

@@ -1,5 +1,6 @@
-// Package api is what all calls of the HTTPS API share: the form of the table of calls, routing, reading requests,
-// errors, opaque tokens and the OpenAPI document. The calls are in the packages beside it.
+// Package api has the code that all calls of the HTTPS API share: the type of the table of calls, routing, reading
+// requests, errors, opaque tokens and the OpenAPI document. The calls are in the packages beside it.
 //
-// It checks no rights. A handler translates its request into messages for the session, which decides.
+// The package decides no rights itself. The router asks the session for the right of a call, and a handler translates
+// its request into messages for the session, which checks them like those of a native client.
 package api

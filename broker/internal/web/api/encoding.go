@@ -20,8 +20,8 @@ var errEncoding = apierror.Rejected(protocol.CodeUnsupported,
 
 // coding is a value of Content-Encoding.
 type coding struct {
-	open        func(io.Reader) (io.ReadCloser, error) // nil = the body is not compressed
-	memoryBytes int                                    // that a decoder needs at most
+	open        func(io.Reader) (io.ReadCloser, error) // nil if the body is not compressed
+	memoryBytes int                                    // the most memory that the decoder needs
 }
 
 var (
@@ -44,10 +44,10 @@ func openZstd(r io.Reader) (io.ReadCloser, error) {
 	return d.IOReadCloser(), nil
 }
 
-// readAll decodes a body of unknown size. It returns an *http.MaxBytesError if that has more than most bytes, before or
-// after decoding.
-func (c coding) readAll(body io.ReadCloser, most int) ([]byte, error) {
-	body = http.MaxBytesReader(nil, body, int64(most))
+// readAll decodes a body of unknown size. It returns an *http.MaxBytesError if the body has more than bytesMax bytes,
+// before or after decoding.
+func (c coding) readAll(body io.ReadCloser, bytesMax int) ([]byte, error) {
+	body = http.MaxBytesReader(nil, body, int64(bytesMax))
 	if c.open == nil {
 		return io.ReadAll(body)
 	}
@@ -56,5 +56,5 @@ func (c coding) readAll(body io.ReadCloser, most int) ([]byte, error) {
 		return nil, err
 	}
 	defer plain.Close()
-	return io.ReadAll(http.MaxBytesReader(nil, plain, int64(most)))
+	return io.ReadAll(http.MaxBytesReader(nil, plain, int64(bytesMax)))
 }

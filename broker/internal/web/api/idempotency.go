@@ -24,7 +24,7 @@ func (r *Request) IdempotencyKey() (string, error) {
 	return keys[0], nil
 }
 
-// DigestOf hashes a label without a line break, and content.
+// DigestOf hashes a label together with content. The label must not contain a line break, which separates the two.
 func DigestOf(label string, content []byte) [16]byte {
 	h := sha256.New()
 	h.Write([]byte(label + "\n"))

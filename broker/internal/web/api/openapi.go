@@ -21,6 +21,7 @@ type document object
 
 // WithDocument adds the call that serves the OpenAPI document of a table.
 func WithDocument(calls []Call) []Call {
+	// The document is built on first use. By then calls includes the call below, so the document lists itself.
 	encode := sync.OnceValues(func() ([]byte, error) { return Document(calls) })
 	calls = append(slices.Clip(calls), Call{Name: "getOpenAPI", Method: "GET", Keeps: apierror.KeepsMemory,
 		Path: documentPath, Right: Anybody,
@@ -37,9 +38,10 @@ func WithDocument(calls []Call) []Call {
 	return calls
 }
 
-// Document returns the OpenAPI 3.1 document of a table.
+// Document returns the OpenAPI 3.1 document of a table of calls. It leaves out the web pages.
 func Document(calls []Call) ([]byte, error) {
-	d := &schemas{named: map[string]*schema{}}
+	// Describing the operations collects the named schemas, and any errors, in components.
+	components := &schemas{named: map[string]*schema{}}
 	paths := map[string]object{}
 	tags := []object{}
 	for _, c := range calls {
@@ -50,14 +52,14 @@ func Document(calls []Call) ([]byte, error) {
 			paths[c.Path] = object{}
 		}
 
-		paths[c.Path][strings.ToLower(c.Method)] = c.operation(d)
+		paths[c.Path][strings.ToLower(c.Method)] = c.operation(components)
 		if !slices.ContainsFunc(tags, func(tag object) bool { return tag["name"] == c.Tag }) {
 			tags = append(tags, object{"name": c.Tag})
 		}
 	}
 
-	if d.err != nil {
-		return nil, fmt.Errorf("describe the calls: %w", d.err)
+	if components.err != nil {
+		return nil, fmt.Errorf("describe the calls: %w", components.err)
 	}
 
 	return json.Marshal(document{
@@ -69,23 +71,25 @@ func Document(calls []Call) ([]byte, error) {
 		"paths":    paths,
 		"components": object{
 			"securitySchemes": object{"certificate": object{"type": "mutualTLS"}},
-			"schemas":         d.named,
+			"schemas":         components.named,
 		},
 	})
 }
 
-func (c *Call) operation(d *schemas) object {
-	problem := Content{MediaProblem: Problem{}}.describe(d)
+// operation returns the OpenAPI operation object of the call.
+func (c *Call) operation(components *schemas) object {
+	problem := Content{MediaProblem: Problem{}}.describe(components)
 	o := object{"operationId": c.Name, "summary": c.Summary, "tags": []string{c.Tag}, "x-right": c.Right,
-		"parameters": c.parameters(d),
+		"parameters": c.parameters(components),
 		"responses": object{
-			strconv.Itoa(c.status()): object{"description": "Done.", "content": c.Answer.describe(d)},
+			strconv.Itoa(c.status()): object{"description": "Done.", "content": c.Answer.describe(components)},
 			"default":                object{"description": "An error.", "content": problem},
 		}}
+
 	if c.Body != nil {
-		d.body = c.Method
-		content := c.Body.describe(d)
-		d.body = ""
+		components.bodyMethod = c.Method
+		content := c.Body.describe(components)
+		components.bodyMethod = ""
 		if media := content[MediaJSON]; media != nil && json.Valid([]byte(c.Example.Body)) {
 			media["example"] = json.RawMessage(c.Example.Body)
 		}
@@ -95,12 +99,13 @@ func (c *Call) operation(d *schemas) object {
 	return o
 }
 
-func (c *Call) parameters(d *schemas) []object {
+// parameters describes the call's Params, and the placeholders in its path that have no Param.
+func (c *Call) parameters(components *schemas) []object {
 	list := []object{}
 	for segment := range strings.SplitSeq(c.Path, "/") {
 		name := strings.Trim(segment, "{}")
 		if name != segment && !slices.ContainsFunc(c.Params, func(p Param) bool { return p.Name == name }) {
-			list = append(list, object{"name": name, "in": "path", "required": true, "schema": d.of("")})
+			list = append(list, object{"name": name, "in": "path", "required": true, "schema": components.of("")})
 		}
 	}
 
@@ -109,17 +114,17 @@ func (c *Call) parameters(d *schemas) []object {
 			p.Type = ""
 		}
 		list = append(list, object{"name": p.Name, "in": p.in(), "required": p.Required, "description": p.Doc,
-			"schema": d.of(p.Type)})
+			"schema": components.of(p.Type)})
 	}
 	return list
 }
 
-func (c Content) describe(d *schemas) map[string]object {
+func (c Content) describe(components *schemas) map[string]object {
 	content := map[string]object{}
 	for media, v := range c {
 		content[media] = object{}
 		if v != nil {
-			content[media]["schema"] = d.of(v)
+			content[media]["schema"] = components.of(v)
 		}
 	}
 	return content

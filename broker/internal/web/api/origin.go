@@ -10,10 +10,11 @@ import (
 var errCrossOrigin = apierror.New(protocol.CodeDenied,
 	"a browser sent this request for another website, which may only link to the web page")
 
-// refusesOrigin reports whether a browser has sent a request for another website, other than a link to a page. Reads
-// are refused, too. The website could not see the answer, but it could time it: a read with key and wait ends at once
-// only if the key exists.
+// refusesOrigin reports whether a browser has sent the request on behalf of another website. Only following a link to a
+// web page is allowed. Reads are refused, too. The website could not see the answer, but it could time it: a read with
+// the parameters key and wait ends at once only if the key exists.
 func (rt *Router) refusesOrigin(r *Request) bool {
 	isLink := r.Header.Get("Sec-Fetch-Dest") == "document" && r.call.isPage()
-	return rt.origins.Check(r.Request) != nil || strings.HasSuffix(r.Header.Get("Sec-Fetch-Site"), "-site") && !isLink
+	fromOtherSite := strings.HasSuffix(r.Header.Get("Sec-Fetch-Site"), "-site") // cross-site or same-site
+	return rt.origins.Check(r.Request) != nil || fromOtherSite && !isLink
 }

@@ -64,9 +64,12 @@ func ProblemOf(err error) Problem {
 	p := Problem{Status: cmp.Or(statuses[fail.Code()], http.StatusInternalServerError), Detail: fail.Text(),
 		Code: fail.Code().String(), Retryable: fail.Code().Retryable(), Rule: fail.Decision().Rule,
 		Line: fail.Decision().Line, PolicyVersion: fail.Decision().Version}
+
 	switch {
 	case fail.Outcome() == protocol.OutcomeUnknown:
-		p.Status, p.Outcome, p.Retryable = http.StatusGatewayTimeout, fail.Outcome().String(), false
+		p.Status = http.StatusGatewayTimeout
+		p.Outcome = fail.Outcome().String()
+		p.Retryable = false // a repeat could take effect a second time
 	case fail.Outcome() == protocol.OutcomeRejected, p.Status < http.StatusInternalServerError:
 		p.Outcome = protocol.OutcomeRejected.String()
 	}
@@ -77,7 +80,8 @@ func ProblemOf(err error) Problem {
 
 // write sends the problem as the response.
 func (p Problem) write(w http.ResponseWriter, r *http.Request) {
-	if r.Method == http.MethodGet { // a read has no outcome
+	// A read changes nothing, so it has no outcome. If the outcome was unknown, use the status of the error code.
+	if r.Method == http.MethodGet {
 		code, _ := protocol.ParseCode(p.Code)
 		if p.Status == http.StatusGatewayTimeout {
 			p = ProblemOf(apierror.New(code, p.Detail))
@@ -94,7 +98,7 @@ func (p Problem) write(w http.ResponseWriter, r *http.Request) {
 	_ = encodeJSON(w, p)
 }
 
-// encodeJSON leaves ">" as it is, because patterns are full of it.
+// encodeJSON writes v without HTML escapes, because topic patterns are full of ">".
 func encodeJSON(w io.Writer, v any) error {
 	e := json.NewEncoder(w)
 	e.SetEscapeHTML(false)

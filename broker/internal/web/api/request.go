@@ -28,11 +28,11 @@ type Request struct {
 	call     *Call
 	query    url.Values
 	encoding coding
-	release  func() // of the body's reservation; nil = there is none
+	release  func() // ends the memory reservation of the body; nil if there is none
 }
 
-// authorize checks the right of the call on the topic or group that the request names. No call has two of these
-// parameters.
+// authorize checks the right of the call on the topic or group that the request names. If the path names both, the
+// right is checked on the topic.
 func (r *Request) authorize() error {
 	right := r.call.Needs()
 	r.Caller = r.Session.Caller().For(right)
@@ -41,9 +41,13 @@ func (r *Request) authorize() error {
 	}
 
 	name := cmp.Or(r.PathValue("topic"), r.PathValue("group"), r.Query("topic"), r.Query("group"), r.Query("name"))
+
+	// Reads are linearizable, and the right may come from a policy that this node has not applied yet. So catch up before
+	// denying a read.
 	if r.Method == http.MethodGet && !r.Caller.Preview(right, name).Allow && r.Session.CheckQuorum() == nil {
-		r.Caller.After(protocol.AfterLinearizable) // reads are linearizable, and the right may be new
+		r.Caller.After(protocol.AfterLinearizable)
 	}
+
 	if fail := r.Caller.Check(name); fail != nil {
 		r.Caller.CountFailure(fail)
 		return fail
@@ -51,12 +55,13 @@ func (r *Request) authorize() error {
 	return nil
 }
 
-// quotaPatience is the longest wait for a quota with which a call still begins. Once it has begun, it is only slowed.
-const quotaPatience = time.Second
+// quotaWaitMax is the longest wait for a quota that a new call accepts. If the wait would be longer, the call is
+// refused. A call that has begun is only slowed down.
+const quotaWaitMax = time.Second
 
-// checkQuota refuses a call before its body is read, and says when to repeat it.
+// checkQuota refuses a call that is over its quota before the body is read. Retry-After says when to repeat it.
 func (r *Request) checkQuota(w http.ResponseWriter) error {
-	wait, fail := r.Caller.CheckQuota(r.call.Quota, quotaPatience)
+	wait, fail := r.Caller.CheckQuota(r.call.Quota, quotaWaitMax)
 	if fail == nil {
 		return nil
 	}
@@ -92,10 +97,10 @@ func (r *Request) parseQuery() (err error) {
 // Query returns a query parameter, or "".
 func (r *Request) Query(name string) string { return r.query.Get(name) }
 
-// Int returns a query parameter that is a whole number, or missing if there is none.
-func (r *Request) Int(name string, missing, least, most int) (int, error) {
+// Int returns a query parameter that is a whole number from least to most, or fallback if the query lacks it.
+func (r *Request) Int(name string, fallback, least, most int) (int, error) {
 	if r.Query(name) == "" {
-		return missing, nil
+		return fallback, nil
 	}
 	n, err := strconv.Atoi(r.Query(name))
 	if err != nil || n < least || n > most {
@@ -104,10 +109,10 @@ func (r *Request) Int(name string, missing, least, most int) (int, error) {
 	return n, nil
 }
 
-// Duration returns a query parameter such as 500ms or 30s, or missing if there is none.
-func (r *Request) Duration(name string, missing, most time.Duration) (time.Duration, error) {
+// Duration returns a query parameter such as 500ms or 30s, or fallback if the query lacks it.
+func (r *Request) Duration(name string, fallback, most time.Duration) (time.Duration, error) {
 	if r.Query(name) == "" {
-		return missing, nil
+		return fallback, nil
 	}
 	d, err := units.ParseDuration(r.Query(name))
 	if err != nil || d < 0 || d > most {

@@ -39,11 +39,13 @@ func (rt *Router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	rt.routes.ServeHTTP(w, r)
 }
 
+// serve runs one call. It admits the request, checks the right and the quota, runs the handler, and turns an error into
+// a response.
 func (rt *Router) serve(c *Call, w http.ResponseWriter, hr *http.Request) {
 	r := &Request{Request: hr, call: c}
 	if err := rt.admit(r); err != nil {
 		p := ProblemOf(err)
-		p.Outcome = protocol.OutcomeRejected.String()
+		p.Outcome = protocol.OutcomeRejected.String() // no handler has run, so nothing has taken effect
 		if errors.Is(err, errEncoding) {
 			w.Header().Set("Accept-Encoding", "gzip, zstd")
 			p.Status, p.Title = http.StatusUnsupportedMediaType, http.StatusText(http.StatusUnsupportedMediaType)
@@ -68,22 +70,24 @@ func (rt *Router) serve(c *Call, w http.ResponseWriter, hr *http.Request) {
 	switch {
 	case err == nil:
 	case out.begun:
-		panic(http.ErrAbortHandler) // the client must not take the response for complete
+		// The status has been sent. Only an abort keeps the client from taking the response for complete.
+		panic(http.ErrAbortHandler)
 	case apierror.As(err) == nil && hr.Context().Err() != nil:
-		panic(http.ErrAbortHandler) // the connection has ended, which is no incident
+		// The request was cancelled, which is no internal error, and nobody would read an answer.
+		panic(http.ErrAbortHandler)
 	default:
 		ProblemOf(r.Session.Caller().RequestError(err)).write(w, hr)
 	}
 }
 
-// admit completes a request, or returns why its handler must not run.
+// admit fills in the session, encoding and query of a request, or returns why its handler must not run.
 func (rt *Router) admit(r *Request) (err error) {
 	if r.Session, err = rt.session(r.Request); err != nil {
 		return err
 	}
 
 	caller := r.Session.Caller()
-	caller.Input.AwaitTurn(r.Context())
+	caller.Input.AwaitTurn(r.Context()) // delays a caller whose earlier requests have failed
 	if rt.refusesOrigin(r) {
 		caller.Audit("denied", "resource", r.call.Name, "decision", "deny", "reason", errCrossOrigin.Text())
 		return errCrossOrigin

@@ -38,31 +38,35 @@ type schema struct {
 
 // schemas derives schemas from Go types, which must not be recursive. Objects and enums become named components.
 type schemas struct {
-	named map[string]*schema
-	body  string // the method of the request whose body is being described; "" = it is no request body
-	err   error
+	named      map[string]*schema
+	bodyMethod string // while a request body is being described, the method of that request; otherwise ""
+	err        error
 }
 
-// ref makes s a component and returns a reference to it.
-func (d *schemas) ref(name string, s *schema) *schema {
-	if other := d.named[name]; name == "" || other != nil && !reflect.DeepEqual(other, s) {
-		d.err = errors.Join(d.err, fmt.Errorf("a schema needs a name of its own, not %q", name))
+// ref registers a schema as a named component and returns a reference to it. Two different schemas with the same name
+// are an error.
+func (s *schemas) ref(name string, component *schema) *schema {
+	if other := s.named[name]; name == "" || other != nil && !reflect.DeepEqual(other, component) {
+		s.err = errors.Join(s.err, fmt.Errorf("a schema needs a name of its own, not %q", name))
 	}
-	d.named[name] = s
+	s.named[name] = component
 	return &schema{Ref: "#/components/schemas/" + name}
 }
 
-// renamed has the components for which nameOf finds no good name. Generated code has a Client of its own.
+// renamed overrides the names that nameOf would give to some components. "Client", for example, would collide with the
+// type of that name in generated clients.
 var renamed = map[string]string{"Cert": "Certificate", "Client": "ClientConnection", "Fields": "NewRecord",
 	"Order": "GroupOrder", "ReadEventEvent": "ReadEventKind"}
 
-// nameOf makes Topic of TopicInfo, TopicSettings of TopicSpec, and TopicPage of page[protocol.TopicInfo].
+// nameOf derives a component's name from a Go name: TopicInfo becomes Topic, TopicSpec becomes TopicSettings, and
+// page[protocol.TopicInfo] becomes TopicPage.
 func nameOf(goName string) string {
 	if generic, argument, ok := strings.Cut(strings.TrimSuffix(goName, "]"), "["); ok {
 		return nameOf(argument[strings.LastIndex(argument, ".")+1:]) + nameOf(generic)
 	}
+
 	name := strings.TrimSuffix(goName, "Info")
-	first := min(len(goName), 1)
+	first := min(len(goName), 1) // an unnamed type has no first letter
 	if resource, ok := strings.CutSuffix(name, "Spec"); ok {
 		name = resource + "Settings"
 	}
@@ -71,16 +75,16 @@ func nameOf(goName string) string {
 }
 
 // of describes the JSON form of the type of v.
-func (d *schemas) of(v any) *schema {
+func (s *schemas) of(v any) *schema {
 	choices, ok := v.(oneOf)
 	if !ok {
-		return d.ofType(reflect.TypeOf(v))
+		return s.ofType(reflect.TypeOf(v))
 	}
-	s := &schema{}
+	union := &schema{}
 	for _, choice := range choices.values {
-		s.AnyOf = append(s.AnyOf, d.of(choice))
+		union.AnyOf = append(union.AnyOf, s.of(choice))
 	}
-	return d.ref(choices.name, s)
+	return s.ref(choices.name, union)
 }
 
 // special describes the types whose JSON form does not follow from their kind. For the others it returns nil.
@@ -109,14 +113,16 @@ func (s *schemas) special(t reflect.Type) *schema {
 	return nil
 }
 
-func (d *schemas) ofType(t reflect.Type) *schema {
-	if schema := d.special(t); schema != nil {
+// ofType describes the JSON form of a Go type. A struct becomes a named component, and the result refers to it. For a
+// type without a JSON form, ofType records an error in s.err.
+func (s *schemas) ofType(t reflect.Type) *schema {
+	if schema := s.special(t); schema != nil {
 		return schema
 	}
 
 	switch zero := reflect.Zero(t); {
 	case t.Kind() == reflect.Pointer:
-		return d.ofType(t.Elem())
+		return s.ofType(t.Elem())
 	case t.Kind() == reflect.String:
 		return &schema{Type: "string"}
 	case t.Kind() == reflect.Bool:
@@ -128,78 +134,86 @@ func (d *schemas) ofType(t reflect.Type) *schema {
 	case zero.CanFloat():
 		return &schema{Type: "number", Format: "double"}
 	case t.Kind() == reflect.Slice, t.Kind() == reflect.Array:
-		return &schema{Type: "array", Items: d.ofType(t.Elem())}
+		return &schema{Type: "array", Items: s.ofType(t.Elem())}
 	case t.Kind() == reflect.Map:
-		return &schema{Type: "object", Values: d.ofType(t.Elem())}
+		return &schema{Type: "object", Values: s.ofType(t.Elem())}
 	case t.Kind() == reflect.Struct:
-		s := &schema{Type: "object", Properties: map[string]*schema{}}
-		d.addFields(s, t, true)
-		slices.Sort(s.Required)
-		s.Required = slices.Compact(s.Required)
-		return d.ref(nameOf(t.Name()), s)
+		result := &schema{Type: "object", Properties: map[string]*schema{}}
+		s.addFields(result, t, true)
+		slices.Sort(result.Required)
+		result.Required = slices.Compact(result.Required) // a struct and one that it embeds may have the same field
+		return s.ref(nameOf(t.Name()), result)
 	}
 
-	d.err = errors.Join(d.err, fmt.Errorf("%v has no schema", t))
+	s.err = errors.Join(s.err, fmt.Errorf("%v has no schema", t))
 	return &schema{}
 }
 
 // addFields adds the fields of a struct, and those of the structs that it embeds.
-func (d *schemas) addFields(s *schema, t reflect.Type, required bool) {
+func (s *schemas) addFields(into *schema, t reflect.Type, required bool) {
 	for f := range t.Fields() {
 		name, options, _ := strings.Cut(f.Tag.Get("json"), ",")
 		switch embedded := f.Anonymous && name == ""; {
 		case embedded && f.Type.Kind() == reflect.Pointer:
-			d.addFields(s, f.Type.Elem(), false)
-		case embedded: // a member that does not answer has no figures
-			d.addFields(s, f.Type, required && f.Type != reflect.TypeFor[protocol.NodeFigures]())
+			// An embedded pointer may be nil, so none of its fields is required.
+			s.addFields(into, f.Type.Elem(), false)
+		case embedded:
+			// The figures of a node are optional too: they are missing if the node does not answer.
+			s.addFields(into, f.Type, required && f.Type != reflect.TypeFor[protocol.NodeFigures]())
 		case f.IsExported() && name != "-":
 			name = cmp.Or(name, f.Name)
-			p, always := d.property(t, f, name, !strings.Contains(options, "omit"))
-			s.Properties[name] = p
+			property, always := s.property(t, f, name, !strings.Contains(options, "omit"))
+			into.Properties[name] = property
 			if required && always {
-				s.Required = append(s.Required, name)
+				into.Required = append(into.Required, name)
 			}
 		}
 	}
 }
 
-// property describes a field, and reports whether it is always there.
+// property describes a field, and reports whether the JSON always has it. written says that the field's tag has no
+// option to omit it.
 func (s *schemas) property(owner reflect.Type, f reflect.StructField, name string, written bool) (*schema, bool) {
-	p, always := s.setting(owner, f, name)
-	if p == nil {
-		p = s.tagged(owner, f)
+	property, always := s.setting(owner, f, name)
+	if property == nil {
+		property = s.tagged(owner, f)
 		always = written
 	}
 
-	if limits := f.Tag.Get("max"); p.Items != nil {
+	// The tag max limits the length of a string or a list. Without the tag Atoi returns 0, which is left out.
+	limits := f.Tag.Get("max")
+	if property.Items != nil {
 		items, _, _ := strings.Cut(limits, ",")
-		p.MaxItems, _ = strconv.Atoi(items)
-	} else if p.Type == "string" && p.Encoding == "" {
-		p.MaxLength, _ = strconv.Atoi(limits)
+		property.MaxItems, _ = strconv.Atoi(items)
+	} else if property.Type == "string" && property.Encoding == "" {
+		property.MaxLength, _ = strconv.Atoi(limits)
 	}
 
-	// An answer has null for nil. A request offers no null here: generated clients would send it for every field that
-	// their caller leaves out, and so reset settings.
+	// In an answer, a nil field is null. The schema of a request offers no null: generated clients would send it for every
+	// field that their caller leaves out, and so reset settings.
 	k := f.Type.Kind()
-	if written && s.body == "" && (k == reflect.Pointer || k == reflect.Slice || k == reflect.Map) {
-		p = orNull(p)
+	canBeNil := k == reflect.Pointer || k == reflect.Slice || k == reflect.Map
+	if written && s.bodyMethod == "" && canBeNil {
+		property = orNull(property)
 	}
-	return p, always
+	return property, always
 }
 
 // tagged describes a field by its type and its tags.
 func (s *schemas) tagged(owner reflect.Type, f reflect.StructField) *schema {
-	p := s.ofType(f.Type)
+	property := s.ofType(f.Type)
 	if values := f.Tag.Get("enum"); values != "" {
-		p = s.fieldEnum(owner, f, strings.Split(values, ","))
+		property = s.fieldEnum(owner, f, strings.Split(values, ","))
 	} else if owner == reflect.TypeFor[Problem]() && f.Name == "Code" {
-		p = s.enum("ErrorCode", namesOf(protocol.Codes()))
+		property = s.enum("ErrorCode", namesOf(protocol.Codes()))
 	}
-	p.Description, p.Format = f.Tag.Get("doc"), cmp.Or(f.Tag.Get("format"), p.Format)
-	return p
+	property.Description = f.Tag.Get("doc")
+	property.Format = cmp.Or(f.Tag.Get("format"), property.Format)
+	return property
 }
 
-// fieldEnum names an enum after the type of its field. For a plain string it takes the struct and the field.
+// fieldEnum describes an enum, and names it after the field's type. If that type is a plain string, the name is made
+// from the names of the struct and the field.
 func (s *schemas) fieldEnum(owner reflect.Type, f reflect.StructField, values []string) *schema {
 	if f.Type.PkgPath() == "" {
 		return s.enum(nameOf(nameOf(owner.Name())+f.Name), values)

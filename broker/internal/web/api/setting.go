@@ -11,48 +11,53 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// setting describes a field of the spec of a topic or a group by its row in the table, and reports whether it is always
-// there. For the fields of other structs it returns nil.
-func (s *schemas) setting(owner reflect.Type, f reflect.StructField, name string) (p *schema, always bool) {
+// setting describes a field of protocol.TopicSpec or protocol.GroupSpec from its row in the table of settings, and
+// reports whether the JSON always has the field. For the fields of other structs it returns nil.
+func (s *schemas) setting(owner reflect.Type, f reflect.StructField, name string) (property *schema, always bool) {
 	var v setting.Value
 	switch spec := reflect.New(owner).Interface().(type) {
 	case *protocol.TopicSpec:
 		v, _ = setting.Topic.Find(spec, name)
-		always = s.body == ""
+		always = s.bodyMethod == "" // an answer has every setting, but a request may omit any
 	case *protocol.GroupSpec:
 		v, _ = setting.Group.Find(spec, name)
-		always = name == "topics" && s.body != http.MethodPatch // a Kafka group has no other settings
+
+		// Only topics is always there, because a Kafka group has no other settings. A PATCH may omit even that.
+		always = name == "topics" && s.bodyMethod != http.MethodPatch
 	default:
 		return nil, false
 	}
 
-	p = s.ofType(f.Type)
+	property = s.ofType(f.Type)
 	switch {
 	case v.Type == setting.Choice:
 		choices := v.Choices
-		if v.Default == "" { // then it may have none
+		if v.Default == "" { // a choice without a default may be unset
 			choices = append([]string{""}, choices...)
 		}
-		p = s.fieldEnum(owner, f, choices)
-	case v.Type == setting.Size && s.body != "":
+		property = s.fieldEnum(owner, f, choices)
+	case v.Type == setting.Size && s.bodyMethod != "":
+		// A request may give a size as text. An answer always has a number.
 		text := &schema{Type: "string", Description: "Such as 512MiB or 10GB."}
-		p = s.ref("Size", &schema{AnyOf: []*schema{s.ref("Bytes", p), s.ref("SizeText", text)}})
+		property = s.ref("Size", &schema{AnyOf: []*schema{s.ref("Bytes", property), s.ref("SizeText", text)}})
 	}
 
+	// Durations and texts are strings in JSON, so a numeric maximum does not apply to them.
 	if !isDuration(v) && v.Type != setting.Text {
-		p.Maximum = v.Max
+		property.Maximum = v.Max
 	}
 
-	// Some generated clients send every default. That must not undo a setting, or add one that has no meaning.
-	if s.body == http.MethodPut && v.With == "" && v.Default != "" && v.Set(v.Default) == nil {
-		p.Default = v.Pointer()
+	// Some generated clients send every default. In a PATCH that would undo a setting, so only a PUT has defaults. A
+	// setting that is valid only together with another one has none either.
+	if s.bodyMethod == http.MethodPut && v.With == "" && v.Default != "" && v.Set(v.Default) == nil {
+		property.Default = v.Pointer()
 		if isDuration(v) {
-			p.Default = v.Default
+			property.Default = v.Default
 		}
 	}
 
-	p.Description = describeSetting(v)
-	return p, always
+	property.Description = describeSetting(v)
+	return property, always
 }
 
 func isDuration(v setting.Value) bool {

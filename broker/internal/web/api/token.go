@@ -32,15 +32,19 @@ func (r *Request) clusterID() string { return r.Session.Caller().ClusterID() }
 
 func encodeToken(clusterID, kind string, payload []byte) string {
 	b := make([]byte, 0, 2+len(clusterID)+len(payload)+crc32.Size)
-	b = append(append(append(b, tokenVersion, byte(len(clusterID))), clusterID...), payload...)
-	return base64.RawURLEncoding.EncodeToString(binary.BigEndian.AppendUint32(b, tokenChecksum(kind, b)))
+	b = append(b, tokenVersion, byte(len(clusterID)))
+	b = append(b, clusterID...)
+	b = append(b, payload...)
+	b = binary.BigEndian.AppendUint32(b, tokenChecksum(kind, b))
+	return base64.RawURLEncoding.EncodeToString(b)
 }
 
+// decodeToken returns the payload of a token. The checksum covers the kind, so a token of another kind is invalid.
 func decodeToken(clusterID, kind, text string) ([]byte, error) {
 	b, err := base64.RawURLEncoding.DecodeString(text)
 	end := len(b) - crc32.Size
-	if err != nil || end < 2 || b[0] == 0 || 2+int(b[1]) > end ||
-		binary.BigEndian.Uint32(b[end:]) != tokenChecksum(kind, b[:end]) {
+	wellFormed := err == nil && end >= 2 && b[0] != 0 && 2+int(b[1]) <= end
+	if !wellFormed || binary.BigEndian.Uint32(b[end:]) != tokenChecksum(kind, b[:end]) {
 		return nil, apierror.Invalid("%.32q is no valid %s; send it back exactly as you got it", text, kind)
 	}
 	if err := format.Token.Check(int(b[0])); err != nil {

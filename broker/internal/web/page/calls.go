@@ -13,12 +13,12 @@ const mediaForm = "application/x-www-form-urlencoded"
 // route is one page.
 type route struct {
 	template string
-	section  string // of the navigation
+	section  string // the entry of the navigation that the page belongs to
 	right    string // without it the whole page is refused
-	params   string // of the query
-	example  string // a URL; the path is that of the page
-	form     string // an example of the body; only pages for POST have one
-	load     func(*visit) (any, error)
+	params   string // the names of the query parameters, separated by spaces
+	example  string // an example URL, which also defines the page's path
+	form     string // an example body; a route that has one is a POST
+	load     func(*pageRequest) (any, error)
 }
 
 var routes = []route{
@@ -55,13 +55,14 @@ func Calls() []api.Call {
 	return calls
 }
 
+// call converts the route to a row of the table of calls.
 func (r route) call() api.Call {
-	// Without a quorum, a page explains that in HTML: see visit.load.
+	// Without a quorum, a page explains that in HTML: see pageRequest.load.
 	c := api.Call{Method: http.MethodGet, Right: r.right, NoQuorum: true, Example: api.Example{Path: r.example},
 		Keeps: apierror.KeepsMemory, Handle: r.serve, Refuse: r.refuse}
 	c.Path, _, _ = strings.Cut(r.example, "?")
 	if c.Path == "/" {
-		c.Path = "/{$}"
+		c.Path = "/{$}" // "/" alone would match every path
 	}
 
 	if r.form != "" {

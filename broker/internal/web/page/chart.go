@@ -11,7 +11,7 @@ import (
 // historyChart shows the last minutes. Its horizontal axis grows with the history.
 type historyChart struct {
 	chart.Chart
-	Latest []float64 // of each line
+	Latest []float64 // the latest value of each line
 }
 
 // series is a line of a historyChart.
@@ -30,7 +30,7 @@ func charts(history []activity.Sample, node string) []historyChart {
 
 func newChart(title string, history []activity.Sample, all ...series) (c historyChart) {
 	var last activity.Sample
-	minutes, most := 1.0, 10.0
+	minutes, most := 1.0, 10.0 // the least extent of the two axes
 	if len(history) > 0 {
 		last = history[len(history)-1]
 		minutes = max(1, math.Ceil(last.Time.Sub(history[0].Time).Round(5*time.Second).Minutes()))
@@ -42,9 +42,12 @@ func newChart(title string, history []activity.Sample, all ...series) (c history
 			line.Points = append(line.Points, chart.Point{X: minutes - last.Time.Sub(s.Time).Minutes(), Y: one.value(s)})
 			most = max(most, one.value(s))
 		}
-		c.Lines, c.Latest = append(c.Lines, line), append(c.Latest, one.value(last))
+		c.Lines = append(c.Lines, line)
+		c.Latest = append(c.Latest, one.value(last))
 	}
 
-	c.Title, c.X, c.Y = title, chart.Axis{Max: minutes}, chart.Linear("", most)
+	c.Title = title
+	c.X = chart.Axis{Max: minutes}
+	c.Y = chart.Linear("", most)
 	return c
 }

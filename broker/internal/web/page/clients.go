@@ -13,47 +13,49 @@ import (
 type clientsPage struct {
 	Search                          string
 	Connected                       []*clientRow
-	Traffic                         []protocol.IdentityTraffic // the busiest
+	Traffic                         []protocol.IdentityTraffic // the busiest identities
 	Issued                          []protocol.CertInfo
 	ConnectedCount, IssuedCount     int
 	ConnectedProblem, IssuedProblem *problem
-	Silent                          []string // nodes
+	Silent                          []string // nodes that did not answer
 }
 
 // clientRow is a certificate with its connections.
 type clientRow struct {
-	protocol.ClientInfo // of the first connection; PostQuantum is about all
+	protocol.ClientInfo // describes the first connection, but PostQuantum is true only if it is for all
 	Connections         int
 	Nodes               []string
 }
 
-func loadClients(v *visit) (_ any, err error) {
-	v.updateLive()
-	p := &clientsPage{Search: v.Query("q"), ConnectedProblem: v.lacks(policy.Observe),
-		IssuedProblem: v.lacks(policy.Admin)}
+func loadClients(req *pageRequest) (_ any, err error) {
+	req.updateLive()
+	p := &clientsPage{Search: req.Query("q"), ConnectedProblem: req.lacks(policy.Observe),
+		IssuedProblem: req.lacks(policy.Admin)}
 	if p.ConnectedProblem == nil {
-		err = cmp.Or(p.loadConnected(v), p.loadTraffic(v))
+		err = cmp.Or(p.loadConnected(req), p.loadTraffic(req))
 	}
 	if p.IssuedProblem == nil && err == nil {
-		err = p.loadIssued(v)
+		err = p.loadIssued(req)
 	}
 	return p, err
 }
 
-func (p *clientsPage) loadConnected(v *visit) (err error) {
+// loadConnected groups the connections by certificate, and lists the certificates that expire first.
+func (p *clientsPage) loadConnected(req *pageRequest) (err error) {
 	rows := map[[2]string]*clientRow{}
-	p.Silent, err = eachConnection(v, func(c protocol.ClientInfo) {
+	p.Silent, err = eachConnection(req, func(c protocol.ClientInfo) {
 		key := [2]string{c.Principal, c.Serial}
 		if !strings.Contains(c.Principal, p.Search) {
 			return
-		} else if rows[key] == nil {
+		}
+		if rows[key] == nil {
 			rows[key] = &clientRow{ClientInfo: c}
 		}
 
 		row := rows[key]
 		row.Connections++
 		row.PostQuantum = row.PostQuantum && c.PostQuantum
-		row.Nodes = slices.Compact(append(row.Nodes, c.Node))
+		row.Nodes = slices.Compact(append(row.Nodes, c.Node)) // connections come node by node, so repeats are adjacent
 	})
 
 	p.ConnectedCount = len(rows)
@@ -64,15 +66,17 @@ func (p *clientsPage) loadConnected(v *visit) (err error) {
 	return err
 }
 
-func (p *clientsPage) loadTraffic(v *visit) error {
+// loadTraffic lists the busiest identities that match the search.
+func (p *clientsPage) loadTraffic(req *pageRequest) error {
 	for from, more := "", true; more; {
-		answer, err := call[*protocol.Traffic](v, &protocol.TrafficList{From: from})
+		answer, err := call[*protocol.Traffic](req, &protocol.TrafficList{From: from})
 		if err != nil {
 			return err
 		}
 
 		for _, t := range answer.Identities {
-			if from = t.Identity; strings.Contains(from, p.Search) && t.Publish.Bytes+t.Read.Bytes > 0 {
+			from = t.Identity
+			if strings.Contains(t.Identity, p.Search) && t.Publish.Bytes+t.Read.Bytes > 0 {
 				p.Traffic = append(p.Traffic, t)
 			}
 		}
@@ -84,9 +88,10 @@ func (p *clientsPage) loadTraffic(v *visit) error {
 	return nil
 }
 
-func (p *clientsPage) loadIssued(v *visit) error {
+// loadIssued lists the issued certificates that match the search and expire first.
+func (p *clientsPage) loadIssued(req *pageRequest) error {
 	for from := ""; ; {
-		answer, err := call[*protocol.Certs](v, &protocol.CertList{From: from})
+		answer, err := call[*protocol.Certs](req, &protocol.CertList{From: from})
 		if err != nil {
 			return err
 		}
@@ -107,14 +112,14 @@ func (p *clientsPage) loadIssued(v *visit) error {
 }
 
 // eachConnection passes the connections of one node after the other to f, and returns the nodes that do not answer.
-func eachConnection(v *visit, f func(c protocol.ClientInfo)) (silent []string, err error) {
-	nodes := []string{v.frame.Node}
+func eachConnection(req *pageRequest, f func(c protocol.ClientInfo)) (silent []string, err error) {
+	nodes := []string{req.frame.Node}
 	for i, from := 0, uint64(0); i < len(nodes); {
-		answer, err := call[*protocol.Clients](v, &protocol.ClientList{Node: nodes[i], From: from})
+		answer, err := call[*protocol.Clients](req, &protocol.ClientList{Node: nodes[i], From: from})
 		if err != nil {
 			return nil, err
 		}
-		if i == 0 && from == 0 {
+		if i == 0 && from == 0 { // the first answer, from this node, names the other nodes
 			nodes = append(nodes, answer.Others...)
 		}
 		if answer.Silent {
@@ -125,7 +130,8 @@ func eachConnection(v *visit, f func(c protocol.ClientInfo)) (silent []string, e
 			f(c)
 		}
 
-		if from = answer.Next; from == 0 {
+		from = answer.Next
+		if from == 0 { // this node's list is complete
 			i++
 		}
 	}
@@ -134,11 +140,11 @@ func eachConnection(v *visit, f func(c protocol.ClientInfo)) (silent []string, e
 }
 
 // connectedIdentities returns each identity once, sorted. The problem says why some may be missing.
-func connectedIdentities(v *visit) ([]string, *problem) {
-	seen := map[string]bool{v.frame.Identity: true}
-	missing := v.lacks(policy.Observe)
+func connectedIdentities(req *pageRequest) ([]string, *problem) {
+	seen := map[string]bool{req.frame.Identity: true}
+	missing := req.lacks(policy.Observe)
 	if missing == nil {
-		silent, err := eachConnection(v, func(c protocol.ClientInfo) { seen[c.Principal] = true })
+		silent, err := eachConnection(req, func(c protocol.ClientInfo) { seen[c.Principal] = true })
 		if err != nil {
 			missing = problemOf(err)
 		} else if len(silent) > 0 {

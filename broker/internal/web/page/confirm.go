@@ -7,7 +7,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// confirmRecordsMax is what one DEAD_SETTLE takes.
+// confirmRecordsMax is the most records that one DEAD_SETTLE request accepts.
 const confirmRecordsMax = 1_000
 
 var deadOps = map[string]uint8{"replay": protocol.DeadReplay, "purge": protocol.DeadPurge}
@@ -16,25 +16,27 @@ var deadOps = map[string]uint8{"replay": protocol.DeadReplay, "purge": protocol.
 type confirmPage struct {
 	Group, Op string
 	Items     []string
-	Gone      int // cannot be replayed
+	Gone      int // how many records no longer exist, and so cannot be replayed
 	More      bool
 }
 
-func loadConfirm(v *visit) (any, error) {
-	p := &confirmPage{Group: v.Query("group"), Op: v.Query("op")}
+// loadConfirm collects the dead records to confirm: the one that the parameter at names, or else the group's first
+// confirmRecordsMax.
+func loadConfirm(req *pageRequest) (any, error) {
+	p := &confirmPage{Group: req.Query("group"), Op: req.Query("op")}
 	if deadOps[p.Op] == 0 {
 		return nil, apierror.Invalid("op must be replay or purge")
 	}
 
-	if at := v.Query("at"); at != "" {
-		row, err := findDead(v, p.Group, at)
+	if at := req.Query("at"); at != "" {
+		row, err := findDead(req, p.Group, at)
 		if err == nil {
 			p.add(row)
 		}
 		return p, err
 	}
 
-	l, err := listDead(v, protocol.DeadList{Group: p.Group, Max: confirmRecordsMax}, "")
+	l, err := listDead(req, protocol.DeadList{Group: p.Group, Max: confirmRecordsMax}, "")
 	if err != nil {
 		return nil, err
 	}
@@ -56,9 +58,9 @@ func (p *confirmPage) add(r *deadRow) {
 	p.Items = append(p.Items, formatPosition(int64(i.ID), i.Offset, int64(i.DeadLetterID), i.DeadLetterOffset))
 }
 
-func settleDead(v *visit) (any, error) {
-	m := &protocol.DeadSettle{Group: v.Query("group"), Op: deadOps[v.Query("op")]}
-	for _, item := range strings.SplitN(v.form.Get("items"), " ", confirmRecordsMax) {
+func settleDead(req *pageRequest) (any, error) {
+	m := &protocol.DeadSettle{Group: req.Query("group"), Op: deadOps[req.Query("op")]}
+	for _, item := range strings.SplitN(req.form.Get("items"), " ", confirmRecordsMax) {
 		n, err := parsePosition(item, 4)
 		if err != nil {
 			return nil, err
@@ -67,9 +69,9 @@ func settleDead(v *visit) (any, error) {
 			protocol.DeadItem{ID: uint64(n[0]), Offset: n[1], DeadLetterID: uint64(n[2]), DeadLetterOffset: n[3]})
 	}
 
-	answer, err := call[*protocol.DeadRecords](v, m)
+	answer, err := call[*protocol.DeadRecords](req, m)
 	if err != nil {
 		return nil, err
 	}
-	return v.backToGroup("done", v.Query("op"), "count", answer.Count), nil
+	return req.backToGroup("done", req.Query("op"), "count", answer.Count), nil
 }

@@ -7,12 +7,13 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
 
-// deadRequestsMax limits the search in a dead-letter topic that other groups have filled.
+// deadRequestsMax limits the requests for one list. A dead-letter topic may be full of other groups' records, so a
+// request may find few records or none.
 const deadRequestsMax = 16
 
 type deadList struct {
 	Rows   []deadRow
-	Next   string // position; "" = there are no more
+	Next   string // the position at which the list continues; "" at its end
 	Hidden bool   // the caller may not consume all topics of the group
 }
 
@@ -21,8 +22,9 @@ type deadRow struct {
 	At string // its position in the list
 }
 
-// listDead returns up to m.Max dead records from a position on; "" is the start.
-func listDead(v *visit, m protocol.DeadList, position string) (*deadList, error) {
+// listDead returns up to m.Max dead records from a position on. The empty position is the start. After deadRequestsMax
+// requests it returns the records found so far, with the position at which to continue.
+func listDead(req *pageRequest, m protocol.DeadList, position string) (*deadList, error) {
 	at, err := parsePosition(cmp.Or(position, "0.0"), 2)
 	if err != nil {
 		return nil, err
@@ -32,7 +34,7 @@ func listDead(v *visit, m protocol.DeadList, position string) (*deadList, error)
 	m.Offset = at[1]
 	l := &deadList{}
 	for i := 0; i < deadRequestsMax && m.Max > 0; i++ {
-		answer, err := call[*protocol.DeadRecords](v, new(m))
+		answer, err := call[*protocol.DeadRecords](req, new(m))
 		if err != nil {
 			return nil, err
 		}
@@ -55,6 +57,8 @@ func listDead(v *visit, m protocol.DeadList, position string) (*deadList, error)
 	return l, nil
 }
 
+// newDeadRow adds the position: a dead letter is listed by its place in the dead-letter topic, a parked record by its
+// place in its own topic.
 func newDeadRow(r protocol.DeadRecord) deadRow {
 	if r.Item.DeadLetterID != 0 {
 		return deadRow{r, formatPosition(int64(r.Item.DeadLetterID), r.Item.DeadLetterOffset)}
@@ -63,8 +67,8 @@ func newDeadRow(r protocol.DeadRecord) deadRow {
 }
 
 // findDead returns the dead record at exactly this position, with its body.
-func findDead(v *visit, group, position string) (*deadRow, error) {
-	l, err := listDead(v, protocol.DeadList{Group: group, Max: 1, Bodies: true}, position)
+func findDead(req *pageRequest, group, position string) (*deadRow, error) {
+	l, err := listDead(req, protocol.DeadList{Group: group, Max: 1, Bodies: true}, position)
 	if err != nil {
 		return nil, err
 	}
@@ -74,9 +78,9 @@ func findDead(v *visit, group, position string) (*deadRow, error) {
 	return &l.Rows[0], nil
 }
 
-func loadDeadLetter(v *visit) (any, error) {
-	group := v.Query("group")
-	d, err := findDead(v, group, v.Query("at"))
+func loadDeadLetter(req *pageRequest) (any, error) {
+	group := req.Query("group")
+	d, err := findDead(req, group, req.Query("at"))
 	if err != nil {
 		return nil, err
 	}
@@ -89,5 +93,5 @@ func loadDeadLetter(v *visit) (any, error) {
 	p := &recordPage{Topic: d.Topic, Partition: d.Partition, Offset: d.Offset, TimeMs: d.Published.UnixMilli(),
 		Publisher: d.Publisher, Reason: d.Reason, URL: link("dead-letter", "group", group, "at", d.At),
 		Back: link("group", "name", group), Confirm: link("confirm", "group", group, "at", d.At)}
-	return p.show(&r, v.Query("as")), nil
+	return p.show(&r, req.Query("as")), nil
 }

@@ -18,15 +18,15 @@ import (
 // draftPage is a changed copy of the policy. It lives only in the browser's form.
 type draftPage struct {
 	Document string
-	Version  uint64 // that it replaces
-	Checked  string // hash of the document, if it may be applied
+	Version  uint64 // the version of the policy that the draft replaces
+	Checked  string // hash of the document if it has passed the check, else ""
 	Errors   policy.Errors
-	Problem  *problem  // of applying it
-	Question *question // nil = the document does not compile, or was not checked yet
+	Problem  *problem  // why the draft was not applied
+	Question *question // nil if the document does not compile, or was not checked yet
 
 	Changes            []change
-	Changed, Connected int // identities
-	Missing            *problem
+	Changed, Connected int      // numbers of identities
+	Missing            *problem // why some connected identities may be missing
 }
 
 // change is how the rules of one identity differ.
@@ -35,8 +35,8 @@ type change struct {
 	Added, Removed []string
 }
 
-func newDraft(v *visit) (any, error) {
-	current, _, err := currentPolicy(v)
+func newDraft(req *pageRequest) (any, error) {
+	current, _, err := currentPolicy(req)
 	if err != nil {
 		return nil, err
 	}
@@ -44,24 +44,24 @@ func newDraft(v *visit) (any, error) {
 }
 
 // submitDraft checks a document. It applies one only if the caller has seen the check of exactly this text.
-func submitDraft(v *visit) (any, error) {
-	_, current, err := currentPolicy(v)
+func submitDraft(req *pageRequest) (any, error) {
+	_, current, err := currentPolicy(req)
 	if err != nil {
 		return nil, err
 	}
 
-	p := &draftPage{Document: v.text("document")}
-	if p.Version, err = strconv.ParseUint(v.form.Get("version"), 10, 64); err != nil {
+	p := &draftPage{Document: req.text("document")}
+	if p.Version, err = strconv.ParseUint(req.form.Get("version"), 10, 64); err != nil {
 		return nil, apierror.Invalid("the form does not say which version of the policy it replaces")
 	}
 
-	p.check(v, current)
-	switch confirmed := v.form.Get("apply"); {
-	case confirmed == "" || p.Checked == "":
+	p.check(req, current)
+	switch confirmed := req.form.Get("apply"); {
+	case confirmed == "" || p.Checked == "": // the caller only wants the check, or the check has failed
 	case confirmed != p.Checked:
 		p.Problem = &problem{Title: "Not applied", Text: "You changed the document after the check. Review it again."}
 	default:
-		_, err := call[*protocol.Policy](v, &protocol.PolicyApply{Expect: p.Version, Document: []byte(p.Document)})
+		_, err := call[*protocol.Policy](req, &protocol.PolicyApply{Expect: p.Version, Document: []byte(p.Document)})
 		if err == nil {
 			return redirect("policy"), nil
 		}
@@ -71,7 +71,9 @@ func submitDraft(v *visit) (any, error) {
 	return p, nil
 }
 
-func (p *draftPage) check(v *visit, current *policy.Policy) {
+// check fills the page with the draft's errors: a version conflict, compile errors, failed tests and a lockout. If the
+// draft compiles, check also shows how the rules of the connected identities would change.
+func (p *draftPage) check(req *pageRequest, current *policy.Policy) {
 	if current.Version() != p.Version {
 		p.addError(0, "version %d was applied in the meantime; make your changes in a new copy", current.Version())
 	}
@@ -89,15 +91,17 @@ func (p *draftPage) check(v *visit, current *policy.Policy) {
 		p.addError(failure.Line, "test fails: %v", failure)
 	}
 
-	if err := next.LocksOut(current, v.frame.Identity, session.Connection(v.caller.Peer)); err != nil {
+	if err := next.LocksOut(current, req.frame.Identity, session.Connection(req.caller.Peer)); err != nil {
 		p.addError(0, "%v; only waxwing policy apply --force does that", err)
 	}
+
+	// The form sends this hash back to apply the draft, which shows that the text is the one that was checked.
 	if len(p.Errors) == 0 {
 		p.Checked = fmt.Sprintf("%x", sha256.Sum256([]byte(p.Document)))
 	}
 
-	identities, missing := connectedIdentities(v)
-	p.Question = newQuestion(v, v.form, identities)
+	identities, missing := connectedIdentities(req)
+	p.Question = newQuestion(req, req.form, identities)
 	p.Connected = len(identities)
 	p.Missing = missing
 	p.Question.answer(next.For(p.Question.Identity), p.Document)
@@ -120,7 +124,7 @@ func (p *draftPage) compare(identity string, before, after map[string]bool) {
 	}
 }
 
-// rulesOf returns the rules and requirements of an identity, without their places in the document.
+// rulesOf returns the rules and requirements of an identity. It omits their lines, so that moving a rule is no change.
 func rulesOf(s *policy.Subject) map[string]bool {
 	rules := map[string]bool{}
 	for _, r := range s.Rights() {

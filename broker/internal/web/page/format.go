@@ -13,7 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/units"
 )
 
-// functions are what templates can call.
+// functions are the helpers that templates can call.
 var functions = template.FuncMap{
 	"number": number, "plural": plural, "rate": rate, "link": link, "short": shortIdentity, "join": strings.Join,
 	"relative": relative, "soon": expiresSoon, "verbs": policy.Verbs,

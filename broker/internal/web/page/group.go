@@ -12,25 +12,28 @@ import (
 type groupPage struct {
 	protocol.GroupInfo
 	LagMax, Lost uint64
-	Partitions   int // Positions has those with the most lag
+	Partitions   int // the number of all partitions; Positions keeps only those with the most lag
 	Dead         *deadList
-	Done         string // what the caller has just confirmed
-	Count        int
+	Done         string // the action that the caller has just confirmed
+	Count        int    // how many records that action has affected
 	MayManage    bool
 
 	Expired, Filtered, Removed uint64
 }
 
-func loadGroup(v *visit) (any, error) {
-	answer, err := call[*protocol.ConsumerGroup](v, &protocol.GroupGet{Name: v.Query("name")})
+// loadGroup loads the page of a group: its positions, and its dead records if the caller may consume them.
+func loadGroup(req *pageRequest) (any, error) {
+	answer, err := call[*protocol.ConsumerGroup](req, &protocol.GroupGet{Name: req.Query("name")})
 	if err != nil {
 		return nil, err
 	}
 
-	v.updateLive()
-	v.frame.Title = answer.Info.Name
+	req.updateLive()
+	req.frame.Title = answer.Info.Name
 	p := &groupPage{GroupInfo: answer.Info, Partitions: len(answer.Info.Positions),
-		Done: v.Query("done"), MayManage: v.lacksOn(session.ManagingGroup, answer.Info.Name) == nil}
+		Done: req.Query("done"), MayManage: req.lacksOn(session.ManagingGroup, answer.Info.Name) == nil}
+
+	// The totals cover all partitions, so add them up before the list is shortened.
 	for _, at := range p.Positions {
 		p.LagMax = max(p.LagMax, at.Pending)
 		p.Lost += at.Lost
@@ -43,11 +46,12 @@ func loadGroup(v *visit) (any, error) {
 		slices.SortStableFunc(p.Positions, func(a, b protocol.GroupPosition) int { return cmp.Compare(b.Pending, a.Pending) })
 		p.Positions = p.Positions[:listRows]
 	}
-	if p.Count, err = v.Int("count", 0, 0, math.MaxInt); err != nil {
+
+	if p.Count, err = req.Int("count", 0, 0, math.MaxInt); err != nil {
 		return nil, err
 	}
-	if !p.Kafka() && v.lacksOn(session.Consuming, p.Name) == nil {
-		p.Dead, err = listDead(v, protocol.DeadList{Group: p.Name, Max: recordRows}, v.Query("at"))
+	if !p.Kafka() && req.lacksOn(session.Consuming, p.Name) == nil {
+		p.Dead, err = listDead(req, protocol.DeadList{Group: p.Name, Max: recordRows}, req.Query("at"))
 	}
 	return p, err
 }

@@ -7,7 +7,7 @@ import (
 	"strconv"
 )
 
-// A larger document is shown as text.
+// A document beyond one of these limits is shown as text, not as a tree.
 const (
 	jsonBytesMax = 128 << 10
 	jsonNodesMax = 2_000

@@ -20,13 +20,13 @@ type overviewPage struct {
 	Unhealthy      int
 	Advice         string // what to do about a cluster without a leader
 	NodesProblem   *problem
-	Archive        *protocol.ArchiveStatus // nil = there is none
-	Tier           *protocol.TierSummary   // the same
-	Unavailable    *problem                // why there is nothing but the nodes
+	Archive        *protocol.ArchiveStatus // nil if the cluster has no archive
+	Tier           *protocol.TierSummary   // nil if the cluster has no tier
+	Unavailable    *problem                // why the page shows only the nodes
 	Charts         []historyChart
 	HasTopics      bool
 	Topics, Groups ranking
-	MoreGroups     bool // some were not measured
+	MoreGroups     bool // the lag of some groups was not measured
 }
 
 type nodeCard struct {
@@ -51,24 +51,24 @@ func (r *ranking) add(name topic.Name, value float64) {
 	*r = slices.Insert(*r, at, entry)[:min(len(*r)+1, rankingRows)]
 }
 
-func loadOverview(v *visit) (any, error) {
-	first, err := call[*protocol.Topics](v, &protocol.TopicList{Max: 1})
+func loadOverview(req *pageRequest) (any, error) {
+	first, err := call[*protocol.Topics](req, &protocol.TopicList{Max: 1})
 	if err != nil {
 		return nil, err
 	}
 
-	p := newOverview(v)
+	p := newOverview(req)
 	p.HasTopics = len(first.Topics) > 0
-	report := v.Session.Activity()
+	report := req.Session.Activity()
 	if p.NodesProblem == nil {
-		p.Charts = charts(report.History, v.frame.Node)
+		p.Charts = charts(report.History, req.frame.Node)
 	}
 
 	for name, rate := range report.Rates {
 		p.Topics.add(name, rate)
 	}
 
-	v.Session.GroupLags("", matcher(""), func(g manage.GroupLag) bool {
+	req.Session.GroupLags("", matcher(""), func(g manage.GroupLag) bool {
 		p.Groups.add(topic.Name(g.Name), float64(g.Lag))
 		p.MoreGroups = !g.Complete
 		return g.Complete
@@ -77,8 +77,8 @@ func loadOverview(v *visit) (any, error) {
 }
 
 // loadNodesOnly is the overview of a node that serves no clients.
-func loadNodesOnly(v *visit, why error) (any, error) {
-	p := newOverview(v)
+func loadNodesOnly(req *pageRequest, why error) (any, error) {
+	p := newOverview(req)
 	if p.NodesProblem != nil {
 		return nil, why
 	}
@@ -86,20 +86,22 @@ func loadNodesOnly(v *visit, why error) (any, error) {
 	return p, nil
 }
 
-func newOverview(v *visit) *overviewPage {
-	v.updateLive()
-	p := &overviewPage{NodesProblem: v.lacks(policy.Observe)}
+func newOverview(req *pageRequest) *overviewPage {
+	req.updateLive()
+	p := &overviewPage{NodesProblem: req.lacks(policy.Observe)}
 	if p.NodesProblem != nil {
 		return p
 	}
 
-	status, err := call[*protocol.Cluster](v, &protocol.ClusterStatus{})
+	status, err := call[*protocol.Cluster](req, &protocol.ClusterStatus{})
 	if err != nil {
 		p.NodesProblem = problemOf(err)
 		return p
 	}
 
-	p.Archive, p.Tier, p.Advice = status.Archive(), status.Tier(), status.Advice
+	p.Archive = status.Archive()
+	p.Tier = status.Tier()
+	p.Advice = status.Advice
 	for _, m := range status.Members {
 		card := nodeCard{m, nodeWarning(&m), 100 * m.DiskFree / max(m.DiskTotal, 1)}
 		p.Nodes = append(p.Nodes, card)

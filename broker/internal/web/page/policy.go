@@ -14,7 +14,7 @@ import (
 const suggestionsMax = 500
 
 type policyPage struct {
-	*protocol.Policy // nil with Problem
+	*protocol.Policy // nil if Problem is set
 	Problem          *problem
 	Lines            []policyLine
 	Question         *question
@@ -26,24 +26,24 @@ type policyLine struct {
 	Decides bool
 }
 
-// question is the form of the simulator, with its answer.
+// question is the form of the policy simulator, with its answer.
 type question struct {
 	Identity, Verb, Resource string
-	Identities               []string // to pick from
-	Own                      bool     // the field stays empty, so that the browser offers all identities
+	Identities               []string // suggestions for the field Identity
+	Own                      bool     // Identity is the caller; its input stays empty, to offer all identities
 	HasDocument              bool
 	Decision                 *policy.Decision
-	Source                   string // the line that decides
+	Source                   string // the text of the policy's line that decides
 	Error                    error
 	Rights                   []policy.Right
 	MoreRights               int
 	Requirements             policy.Requirements
 }
 
-func newQuestion(v *visit, form url.Values, identities []string) *question {
-	q := &question{Identity: cmp.Or(strings.TrimSpace(form.Get("identity")), v.frame.Identity), Verb: form.Get("verb"),
+func newQuestion(req *pageRequest, form url.Values, identities []string) *question {
+	q := &question{Identity: cmp.Or(strings.TrimSpace(form.Get("identity")), req.frame.Identity), Verb: form.Get("verb"),
 		Resource: strings.TrimSpace(form.Get("resource")), Identities: identities[:min(len(identities), suggestionsMax)]}
-	q.Own = q.Identity == v.frame.Identity
+	q.Own = q.Identity == req.frame.Identity
 	return q
 }
 
@@ -54,6 +54,7 @@ func (q *question) answer(subject *policy.Subject, document string) {
 	q.MoreRights = max(0, len(rights)-suggestionsMax)
 	q.Requirements = subject.Requirements()
 	q.HasDocument = document != ""
+
 	verb, err := policy.ParseVerb(q.Verb)
 	if err != nil || verb.HasResource() && q.Resource == "" {
 		return
@@ -74,9 +75,9 @@ func (q *question) answer(subject *policy.Subject, document string) {
 	}
 }
 
-// currentPolicy needs the right admin.
-func currentPolicy(v *visit) (*protocol.Policy, *policy.Policy, error) {
-	answer, err := call[*protocol.Policy](v, &protocol.PolicyGet{})
+// currentPolicy fetches and compiles the policy in force. The caller needs the right admin.
+func currentPolicy(req *pageRequest) (*protocol.Policy, *policy.Policy, error) {
+	answer, err := call[*protocol.Policy](req, &protocol.PolicyGet{})
 	if err != nil {
 		return nil, nil, err
 	}
@@ -87,15 +88,17 @@ func currentPolicy(v *visit) (*protocol.Policy, *policy.Policy, error) {
 	return answer, compiled, nil
 }
 
-func loadPolicy(v *visit) (any, error) {
-	identities, _ := connectedIdentities(v)
-	q := newQuestion(v, v.URL.Query(), identities)
-	if lacks := v.lacks(policy.Admin); lacks != nil && q.Own {
-		q.answer(v.caller.Subject(), "")
+func loadPolicy(req *pageRequest) (any, error) {
+	identities, _ := connectedIdentities(req)
+	q := newQuestion(req, req.URL.Query(), identities)
+
+	// Without admin, a caller may ask about its own rights, but does not see the document.
+	if lacks := req.lacks(policy.Admin); lacks != nil && q.Own {
+		q.answer(req.caller.Subject(), "")
 		return &policyPage{Problem: lacks, Question: q}, nil
 	}
 
-	current, compiled, err := currentPolicy(v)
+	current, compiled, err := currentPolicy(req)
 	if err != nil {
 		return nil, err
 	}

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	readBytesMax     = 64 << 20 // for one page
+	readBytesMax     = 64 << 20 // the most bytes that are read for one page
 	firstCreditBytes = 16 << 10
 	creditBytes      = 256 << 10
 	creditRecords    = 1 << 40 // only bytes limit a read
@@ -26,31 +26,34 @@ var errReadLimit = errors.New("the page has read as much as it may")
 
 // topicReader reads ranges of a topic, each through a subscription of the caller.
 type topicReader struct {
-	visit *visit
-	topic *protocol.TopicInfo
-	bytes int // read so far
+	request *pageRequest
+	topic   *protocol.TopicInfo
+	bytes   int // read so far
 }
 
 // recordFunc gets a record that is valid during the call, and returns whether it wants more.
 type recordFunc func(offset int64, b *batch.Meta, r *batch.Record) bool
 
-// read passes the records from..end-1 of a partition to f.
+// read passes the records from..end-1 of a partition to f, until f returns false. It returns errReadLimit once the page
+// has read readBytesMax.
 func (t *topicReader) read(partition uint32, from, end int64, f recordFunc) error {
-	v := t.visit
-	stream := v.Session.NewStream()
+	req := t.request
+	stream := req.Session.NewStream()
 	defer stream.Close()
 
-	answer, err := stream.Open(v.ctx, &protocol.Subscribe{Sub: stream.ID, Patterns: []string{t.topic.Name},
+	answer, err := stream.Open(req.ctx, &protocol.Subscribe{Sub: stream.ID, Patterns: []string{t.topic.Name},
 		HasPartition: true, OnlyPartition: partition, CreditBytes: firstCreditBytes, CreditRecords: creditRecords,
-		After: v.caller.Applied(), // a record is known before it is readable
+		After: req.caller.Applied(), // the topic's offsets can show a record before it is readable
 		Cursors: []protocol.Cursor{{Topic: t.topic.Name, Partition: partition, Incarnation: t.topic.Incarnation,
 			Offset: from}}})
 
 	if s, ok := answer.(*protocol.Subscribed); ok && len(s.Assignments) > 0 {
-		end = min(end, s.Assignments[0].End) // it must not wait for an open transaction
+		end = min(end, s.Assignments[0].End) // do not wait for records behind an open transaction
 	}
 
-	r := offsetRange{v.caller, from, end, f}
+	// The subscription starts with little credit, since a short range needs no more. If the first message does not
+	// complete the range, the credit grows once by creditBytes. After that only used credit is returned.
+	r := offsetRange{req.caller, from, end, f}
 	for extra := creditBytes; err == nil && r.from < r.end; extra = 0 {
 		if t.bytes >= readBytesMax {
 			return errReadLimit
@@ -58,11 +61,12 @@ func (t *topicReader) read(partition uint32, from, end int64, f recordFunc) erro
 
 		var m protocol.Message
 		var used int
-		if m, err = t.next(stream); err == nil {
+		m, err = t.next(stream)
+		if err == nil {
 			used, err = r.take(m)
 		}
 
-		t.bytes += max(used, firstCreditBytes)
+		t.bytes += max(used, firstCreditBytes) // with a minimum, the limit also bounds the number of reads
 		if err == nil && r.from < r.end {
 			stream.Credit(used + extra)
 		}
@@ -74,9 +78,9 @@ func (t *topicReader) read(partition uint32, from, end int64, f recordFunc) erro
 // next waits for a message. A bucket that is down must not hold up the rest of the page for long.
 func (t *topicReader) next(stream *mux.Stream) (protocol.Message, error) {
 	if t.topic.TieredBytes == 0 {
-		return stream.Next(t.visit.ctx)
+		return stream.Next(t.request.ctx)
 	}
-	ctx, cancel := tick.WithTimeout(t.visit.ctx, bucketWait, apierror.ErrPending)
+	ctx, cancel := tick.WithTimeout(t.request.ctx, bucketWait, apierror.ErrPending)
 	defer cancel()
 	m, err := stream.Next(ctx)
 	if err != nil && errors.Is(context.Cause(ctx), apierror.ErrPending) {
@@ -85,7 +89,7 @@ func (t *topicReader) next(stream *mux.Stream) (protocol.Message, error) {
 	return m, err
 }
 
-// offsetRange is what a read still waits for.
+// offsetRange holds the offsets that a read still waits for. The read is complete when from reaches end.
 type offsetRange struct {
 	caller    *session.Access
 	from, end int64
@@ -120,7 +124,12 @@ func (r *offsetRange) takeBatches(batches []byte) (err error) {
 		}
 		err = b.Each(func(offset topic.Offset, record *batch.Record, _ []byte) bool {
 			at := int64(offset)
-			if at >= r.end || at >= r.from && !r.caller.Expired(&b.Meta, record) && !r.f(at, &b.Meta, record) {
+			inRange := at >= r.from && at < r.end
+			more := at < r.end
+			if inRange && !r.caller.Expired(&b.Meta, record) {
+				more = r.f(at, &b.Meta, record)
+			}
+			if !more {
 				r.from = r.end
 			}
 			return r.from < r.end
@@ -130,13 +139,14 @@ func (r *offsetRange) takeBatches(batches []byte) (err error) {
 	return err
 }
 
-// offsetsAt returns the first offset at or after a time, for partitions that are all or one of the topic's.
+// offsetsAt returns each partition's first offset at or after a time. partitions must be either all partitions of the
+// topic, or a single one. The subscription gets no credit, because only its start offsets are needed.
 func (t *topicReader) offsetsAt(unixMs int64, partitions []protocol.PartitionInfo) ([]int64, error) {
-	stream := t.visit.Session.NewStream()
+	stream := t.request.Session.NewStream()
 	first := partitions[0].Partition
 	defer stream.Close()
 
-	answer, err := stream.Open(t.visit.ctx, &protocol.Subscribe{Sub: stream.ID, Patterns: []string{t.topic.Name},
+	answer, err := stream.Open(t.request.ctx, &protocol.Subscribe{Sub: stream.ID, Patterns: []string{t.topic.Name},
 		Start: protocol.StartTime, Value: unixMs, HasPartition: len(partitions) == 1, OnlyPartition: first})
 	if err != nil {
 		return nil, err

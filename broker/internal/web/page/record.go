@@ -25,9 +25,9 @@ type recordPage struct {
 	Partition      uint32
 	Offset, TimeMs int64
 	Publisher      string
-	PolicyVersion  uint64 // 0 = not known
+	PolicyVersion  uint64 // 0 if it is not known
 	Origin         *batch.Origin
-	Reason         string // why it is dead
+	Reason         string // for a dead record, why it was given up
 	URL, Back      string
 	Confirm        string // URL for replay and purge
 	Commands       []string
@@ -45,34 +45,37 @@ type recordPage struct {
 	Shortened   bool
 }
 
-func loadRecord(v *visit) (data any, err error) {
-	reader, err := readableTopic(v, v.Query("topic"))
+// loadRecord loads the page of one record, or its body as a download.
+func loadRecord(req *pageRequest) (data any, err error) {
+	reader, err := readableTopic(req, req.Query("topic"))
 	if err != nil {
 		return nil, err
 	}
 
 	name := reader.topic.Name
 	partitions := reader.topic.Offsets
-	partition, err := v.Int("partition", 0, 0, len(partitions)-1)
+	partition, err := req.Int("partition", 0, 0, len(partitions)-1)
 	if err != nil {
 		return nil, err
 	}
 
-	offset, err := v.Int("offset", 0, 0, math.MaxInt)
+	offset, err := req.Int("offset", 0, 0, math.MaxInt)
 	if err != nil {
 		return nil, err
 	}
 
 	p := &recordPage{Topic: name, Partition: uint32(partition), Offset: int64(offset), Back: link("topic", "name", name),
 		URL:      link("record", "topic", name, "partition", partition, "offset", offset),
-		Commands: readCommands(v.Host, name, strconv.Itoa(partition), strconv.Itoa(offset), 1)}
+		Commands: readCommands(req.Host, name, strconv.Itoa(partition), strconv.Itoa(offset), 1)}
+
+	// If the offset is beyond the end, or its record has expired or was deleted, data stays nil.
 	if p.Offset < partitions[partition].Next {
 		err = reader.read(p.Partition, p.Offset, p.Offset+1, func(_ int64, b *batch.Meta, r *batch.Record) bool {
 			p.TimeMs = b.TimeMs
 			p.Publisher = b.Publisher
 			p.PolicyVersion = b.PolicyVersion
 			p.Origin = b.Origin
-			data = p.show(r, v.Query("as"))
+			data = p.show(r, req.Query("as"))
 			return false
 		})
 	}
@@ -83,10 +86,11 @@ func loadRecord(v *visit) (data any, err error) {
 	return data, err
 }
 
-// show returns the page with a record's contents, or its body as a download.
+// show returns the page with a record's contents, or its body as a download. as is "file", "hex" or "text". If it is
+// empty, show chooses the form that suits the body.
 func (p *recordPage) show(r *batch.Record, as string) any {
 	if as == "file" {
-		return download(bytes.Clone(r.Body))
+		return download(bytes.Clone(r.Body)) // the record is valid only during the read
 	}
 
 	p.Key = oneLine(r.Key, 1024)
@@ -97,14 +101,19 @@ func (p *recordPage) show(r *batch.Record, as string) any {
 		p.Headers = append(p.Headers, [2]string{oneLine([]byte(h.Name), 256), oneLine(h.Value, 1024)})
 	}
 
-	p.Bytes, p.Tombstone, p.JSON = uint64(len(r.Body)), r.Body == nil, parseJSON(r.Body)
+	p.Bytes = uint64(len(r.Body))
+	p.Tombstone = r.Body == nil
+	p.JSON = parseJSON(r.Body)
 	switch {
 	case as == "" && p.JSON != nil:
 		p.As = "json"
 	case as == "hex", as == "" && isBinary(r.Body):
-		p.As, p.Text, p.Shortened = "hex", hexDump(r.Body[:min(len(r.Body), hexBytesMax)]), len(r.Body) > hexBytesMax
+		p.As = "hex"
+		p.Text = hexDump(r.Body[:min(len(r.Body), hexBytesMax)])
+		p.Shortened = len(r.Body) > hexBytesMax
 	default:
-		p.As, p.Text = "text", visible(r.Body, textBytesMax, "\n\t")
+		p.As = "text"
+		p.Text = visible(r.Body, textBytesMax, "\n\t")
 		p.Shortened = len(p.Text) > textBytesMax
 	}
 
@@ -117,7 +126,7 @@ func readCommands(host, name, partition, from string, count int) []string {
 	if partition != "" {
 		flags += " --partition " + partition
 	}
-	if strings.HasPrefix(name, "-") {
+	if strings.HasPrefix(name, "-") { // the name would be read as a flag
 		flags += " --"
 	}
 	url := link("https://"+host+"/v1/topics/"+name+"/records", "partition", partition, "from", from, "limit", count)

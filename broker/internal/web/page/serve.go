@@ -32,7 +32,7 @@ const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 
 	"connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'; " +
 	"require-trusted-types-for 'script'; trusted-types 'none'"
 
-// Answers that are no HTML.
+// The load function of a route returns one of these types for an answer that is not HTML.
 type (
 	redirect string // a relative URL
 	download []byte
@@ -52,7 +52,9 @@ func problemOf(err error) *problem {
 	switch fail := apierror.As(err); {
 	case fail == nil:
 	case fail.Code() == protocol.CodeDenied:
-		p.Title, p.Denied, p.Decision = "The policy denies this", true, fail.Decision()
+		p.Title = "The policy denies this"
+		p.Denied = true
+		p.Decision = fail.Decision()
 	case fail.Outcome() == protocol.OutcomeUnknown:
 		p.Title = "The outcome is unknown"
 	}
@@ -61,15 +63,15 @@ func problemOf(err error) *problem {
 
 func notFound(text string) error { return apierror.New(protocol.CodeNotFound, text) }
 
-func (r route) serve(w http.ResponseWriter, req *api.Request) error {
+func (r route) serve(w http.ResponseWriter, apiRequest *api.Request) error {
 	setSecurityHeaders(w.Header())
-	ctx, cancel := context.WithTimeout(req.Context(), loadTimeout)
+	ctx, cancel := context.WithTimeout(apiRequest.Context(), loadTimeout)
 	defer cancel()
 
-	v := newVisit(ctx, req, r.section)
-	data, err := v.load(r)
+	req := newPageRequest(ctx, apiRequest, r.section)
+	data, err := req.load(r)
 	if err != nil {
-		return r.refuse(w, req, err)
+		return r.refuse(w, apiRequest, err)
 	}
 
 	switch data := data.(type) {
@@ -79,17 +81,17 @@ func (r route) serve(w http.ResponseWriter, req *api.Request) error {
 		return nil
 	case download:
 		w.Header().Set("Content-Disposition", `attachment; filename="record.bin"`)
-		return v.WriteBody(w, http.StatusOK, "application/octet-stream", data)
+		return req.WriteBody(w, http.StatusOK, "application/octet-stream", data)
 	}
 
-	return v.render(w, cmp.Or(v.status, http.StatusOK), r.template, data)
+	return req.render(w, cmp.Or(req.status, http.StatusOK), r.template, data)
 }
 
 // refuse shows an error in place of the page.
-func (r route) refuse(w http.ResponseWriter, req *api.Request, err error) error {
+func (r route) refuse(w http.ResponseWriter, apiRequest *api.Request, err error) error {
 	setSecurityHeaders(w.Header())
 	p := problemOf(err)
-	return newVisit(req.Context(), req, r.section).render(w, p.status, "error", p)
+	return newPageRequest(apiRequest.Context(), apiRequest, r.section).render(w, p.status, "error", p)
 }
 
 // setSecurityHeaders adds to the headers of api.Router.
@@ -99,13 +101,13 @@ func setSecurityHeaders(h http.Header) {
 	h.Set("Cross-Origin-Opener-Policy", "same-origin")
 }
 
-func (v *visit) render(w http.ResponseWriter, status int, name string, data any) error {
+func (req *pageRequest) render(w http.ResponseWriter, status int, name string, data any) error {
 	var html bytes.Buffer
-	v.frame.Page = data
-	if err := templates().ExecuteTemplate(&html, name+".html", &v.frame); err != nil {
+	req.frame.Page = data
+	if err := templates().ExecuteTemplate(&html, name+".html", &req.frame); err != nil {
 		return fmt.Errorf("render page: %w", err)
 	}
-	return v.WriteBody(w, status, "text/html; charset=utf-8", html.Bytes())
+	return req.WriteBody(w, status, "text/html; charset=utf-8", html.Bytes())
 }
 
 func serveFile(w http.ResponseWriter, r *api.Request) error {

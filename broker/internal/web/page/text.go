@@ -8,8 +8,8 @@ import (
 	"unicode/utf8"
 )
 
-// visible returns about limit bytes of a text. It escapes what a reader could not see and what would reorder the text
-// around it, except for the characters in keep.
+// visible returns about limit bytes of a text. It escapes invisible characters and those that would reorder the text
+// around them, except for the characters in keep.
 func visible(text []byte, limit int, keep string) string {
 	var out strings.Builder
 	for len(text) > 0 && out.Len() < limit {
@@ -34,7 +34,8 @@ func visible(text []byte, limit int, keep string) string {
 
 func oneLine(text []byte, limit int) string { return visible(text, limit, "") }
 
-// isBinary guesses from the first bytes.
+// isBinary guesses from the first bytes whether a body is binary. It decodes a few bytes more than it judges, so that a
+// character that is cut in two does not count as invalid.
 func isBinary(body []byte) bool {
 	const probeBytes = 512
 	for i, r := range string(body[:min(len(body), probeBytes+utf8.UTFMax)]) {
@@ -53,7 +54,7 @@ func preview(body []byte) string {
 	return oneLine(bytes.Join(bytes.Fields(body[:min(len(body), 1024)]), []byte(" ")), 160)
 }
 
-// previewAt is preview from shortly before a position on.
+// previewAt returns a preview that starts shortly before the byte at, so that it shows a match of a search.
 func previewAt(body []byte, at int) string {
 	const before = 16
 	if at <= 2*before {

@@ -22,9 +22,9 @@ const mergedPartitionsMax = 64
 
 type topicPage struct {
 	topicFacts
-	By, Search, Partition string // the form
-	Only                  string // the one partition that is listed; "" = all
-	New                   int64  // records since the list was made
+	By, Search, Partition string // the fields of the search form
+	Only                  string // the one partition that is listed, or "" if all are
+	New                   int64  // how many records were appended since the list was made
 	Problem               *problem
 	Rows                  []recordRow
 	Forward               bool
@@ -36,31 +36,36 @@ type topicPage struct {
 	Groups       []manage.GroupLag
 	MoreGroups   bool
 	MayPublish   bool
-	Held         int64                      // records behind open transactions
-	Transactions []protocol.TransactionInfo // some of those that hold them
+	Held         int64                      // how many records wait behind open transactions
+	Transactions []protocol.TransactionInfo // some of those transactions
 	Published    []int64                    // partition and offset of the record that the caller has just published
 }
 
-// readableTopic describes a topic. Reading its records needs subscribe.
-func readableTopic(v *visit, name string) (*topicReader, error) {
-	answer, err := call[*protocol.Topic](v, &protocol.TopicGet{Name: name})
+// readableTopic looks up a topic and returns a reader for it. Only reading its records needs the right subscribe.
+func readableTopic(req *pageRequest, name string) (*topicReader, error) {
+	answer, err := call[*protocol.Topic](req, &protocol.TopicGet{Name: name})
 	if err != nil {
 		return nil, err
 	}
-	return &topicReader{visit: v, topic: &answer.Info}, nil
+	return &topicReader{request: req, topic: &answer.Info}, nil
 }
 
-func loadTopic(v *visit) (any, error) {
-	reader, err := readableTopic(v, v.Query("name"))
+// loadTopic loads the page of a topic: its figures, groups and open transactions, and a list of records. If the records
+// cannot be read, the rest of the page is still shown.
+func loadTopic(req *pageRequest) (any, error) {
+	reader, err := readableTopic(req, req.Query("name"))
 	if err != nil {
 		return nil, err
 	}
 
-	p := &topicPage{topicFacts: factsOf(*reader.topic, v.Session.Activity().Rates),
-		By: v.Query("by"), Search: v.Query("q"), Partition: v.Query("partition")}
-	v.frame.Title, v.frame.Live = p.Name, link("topic", "name", p.Name, "seen", p.Appended)
-	p.Listed, p.MayPublish = p.Offsets[:min(len(p.Offsets), listRows)], v.lacksOn(session.Publishing, p.Name) == nil
-	v.Session.TopicGroups(topic.Name(p.Name), func(g manage.GroupLag) bool {
+	p := &topicPage{topicFacts: factsOf(*reader.topic, req.Session.Activity().Rates),
+		By: req.Query("by"), Search: req.Query("q"), Partition: req.Query("partition")}
+	req.frame.Title = p.Name
+	req.frame.Live = link("topic", "name", p.Name, "seen", p.Appended)
+	p.Listed = p.Offsets[:min(len(p.Offsets), listRows)]
+	p.MayPublish = req.lacksOn(session.Publishing, p.Name) == nil
+
+	req.Session.TopicGroups(topic.Name(p.Name), func(g manage.GroupLag) bool {
 		p.MoreGroups = len(p.Groups) == listRows
 		if !p.MoreGroups {
 			p.Groups = append(p.Groups, g)
@@ -73,41 +78,45 @@ func loadTopic(v *visit) (any, error) {
 	}
 
 	if p.Held > 0 {
-		open, err := call[*protocol.Transactions](v, &protocol.TransactionList{Topic: p.Name})
+		open, err := call[*protocol.Transactions](req, &protocol.TransactionList{Topic: p.Name})
 		if err != nil {
 			return nil, err
 		}
 		p.Transactions = open.Entries[:min(len(open.Entries), listRows)]
 	}
 
-	if at := v.Query("published"); at != "" {
+	// The publish form redirects here with the position of the new record.
+	if at := req.Query("published"); at != "" {
 		if p.Published, err = parsePosition(at, 2); err != nil {
 			return nil, err
 		}
 	}
 
-	if v.Query("seen") != "" { // a live update leaves the list alone
-		seen, err := v.Int("seen", 0, 0, math.MaxInt)
+	// A live update does not list the records again. It only counts the new ones: seen is the number of records that had
+	// been appended when the page was first loaded.
+	if req.Query("seen") != "" {
+		seen, err := req.Int("seen", 0, 0, math.MaxInt)
 		p.New = max(0, p.Appended-int64(seen))
 		return p, err
 	}
 
-	p.Problem = v.lacksOn(session.Subscribing, p.Name)
+	p.Problem = req.lacksOn(session.Subscribing, p.Name)
 	if p.Problem != nil {
 		return p, nil
 	}
-	if err := p.listRecords(v, reader); err != nil {
+	if err := p.listRecords(req, reader); err != nil {
 		p.Problem = problemOf(err)
 	}
 	return p, nil
 }
 
-func (p *topicPage) listRecords(v *visit, reader *topicReader) error {
-	m, err := p.newMerger(v, reader)
+func (p *topicPage) listRecords(req *pageRequest, reader *topicReader) error {
+	m, err := p.newMerger(req, reader)
 	if err != nil {
 		return err
 	}
 
+	// The link back starts where this list begins, and the link onward where it ends.
 	p.setLink(m, !m.forward)
 	p.Rows, err = m.list()
 	p.Limited = errors.Is(err, errReadLimit)
@@ -116,11 +125,12 @@ func (p *topicPage) listRecords(v *visit, reader *topicReader) error {
 	}
 
 	p.setLink(m, m.forward)
-	p.Commands = p.commands(v.Host)
+	p.Commands = p.commands(req.Host)
 	return nil
 }
 
-func (p *topicPage) newMerger(v *visit, reader *topicReader) (*merger, error) {
+// newMerger makes the merger for the page's search, with a cursor at the start position in each chosen partition.
+func (p *topicPage) newMerger(req *pageRequest, reader *topicReader) (*merger, error) {
 	m := &merger{reader: reader}
 	switch p.By {
 	case "key":
@@ -129,29 +139,31 @@ func (p *topicPage) newMerger(v *visit, reader *topicReader) (*merger, error) {
 		m.text = []byte(p.Search)
 	}
 
-	partitions, err := p.choosePartitions(v, m.key)
+	partitions, err := p.choosePartitions(req, m.key)
 	if err != nil {
 		return nil, err
 	}
 
-	offsets, err := p.start(v, reader, partitions)
+	offsets, err := p.start(req, reader, partitions)
 	if err != nil {
 		return nil, err
 	}
 
 	m.forward = p.Forward
 	for i, info := range partitions {
-		info.Next -= info.Held
+		info.Next -= info.Held // records behind an open transaction cannot be read yet
 		m.cursors = append(m.cursors, &cursor{PartitionInfo: info, at: min(max(offsets[i], info.Low), info.Next)})
 	}
 	return m, nil
 }
 
-func (p *topicPage) choosePartitions(v *visit, key string) (_ []protocol.PartitionInfo, err error) {
+// choosePartitions returns the partitions to list: the one that the form names, else the one of the key that is
+// searched for, else all. If there are too many to merge, it returns only partition 0.
+func (p *topicPage) choosePartitions(req *pageRequest, key string) (_ []protocol.PartitionInfo, err error) {
 	only, count := 0, len(p.Offsets)
 	switch {
 	case p.Partition != "":
-		if only, err = v.Int("partition", 0, 0, count-1); err != nil {
+		if only, err = req.Int("partition", 0, 0, count-1); err != nil {
 			return nil, err
 		}
 	case key != "":
@@ -167,12 +179,14 @@ func (p *topicPage) choosePartitions(v *visit, key string) (_ []protocol.Partiti
 }
 
 // start sets the direction of the list, and returns where it starts in each partition.
-func (p *topicPage) start(v *visit, reader *topicReader, partitions []protocol.PartitionInfo) ([]int64, error) {
-	if at := cmp.Or(v.Query("from"), v.Query("before")); at != "" {
-		p.Forward = v.Query("from") != ""
+func (p *topicPage) start(req *pageRequest, reader *topicReader, partitions []protocol.PartitionInfo) ([]int64, error) {
+	// The links to newer and older records carry a position.
+	if at := cmp.Or(req.Query("from"), req.Query("before")); at != "" {
+		p.Forward = req.Query("from") != ""
 		return parsePosition(at, len(partitions))
 	}
 
+	// A search for an offset or a time lists forward from there. Every other list goes backward from the end.
 	search := strings.TrimSpace(p.Search)
 	p.Forward = search != "" && p.By != "key" && p.By != "body"
 	if !p.Forward {
@@ -217,7 +231,7 @@ func (p *topicPage) setLink(m *merger, forward bool) {
 	}
 }
 
-// commands read from the oldest record of the list.
+// commands returns shell commands that read the topic from the oldest listed record on.
 func (p *topicPage) commands(host string) []string {
 	if len(p.Rows) == 0 {
 		return nil
@@ -229,7 +243,7 @@ func (p *topicPage) commands(host string) []string {
 	}
 
 	from := strconv.FormatInt(oldest.Offset, 10)
-	if len(p.Offsets) > 1 && p.Only == "" {
+	if len(p.Offsets) > 1 && p.Only == "" { // an offset means nothing across partitions
 		from = time.UnixMilli(oldest.TimeMs).UTC().Format(time.RFC3339Nano)
 	}
 	return readCommands(host, p.Name, p.Only, from, len(p.Rows))

@@ -14,7 +14,7 @@ const listRows = 100
 type list[Row any] struct {
 	Search string
 	Rows   []Row
-	Next   string // URL; "" = this is the last page
+	Next   string // the URL of the next page; "" on the last page
 }
 
 // matcher finds names by a pattern with wildcards, or by a part of the name.
@@ -46,20 +46,22 @@ type topicsPage struct {
 	MayCreate bool
 }
 
-func loadTopics(v *visit) (any, error) {
-	v.updateLive()
-	p := &topicsPage{list[topicFacts]{Search: v.Query("q")}, v.managesAny()}
+// loadTopics lists the topics that match the search. A search may be any part of a name, which TOPIC_LIST cannot filter
+// by, so loadTopics pages through the topics until it has enough matches.
+func loadTopics(req *pageRequest) (any, error) {
+	req.updateLive()
+	p := &topicsPage{list[topicFacts]{Search: req.Query("q")}, req.managesAny()}
 	match := matcher(p.Search)
-	rates := v.Session.Activity().Rates
-	for after := v.Query("after"); ; {
-		answer, err := call[*protocol.Topics](v, &protocol.TopicList{From: after})
+	rates := req.Session.Activity().Rates
+	for after := req.Query("after"); ; {
+		answer, err := call[*protocol.Topics](req, &protocol.TopicList{From: after})
 		if err != nil {
 			return nil, err
 		}
 
 		for _, info := range answer.Topics {
 			if match(topic.Name(info.Name)) {
-				if len(p.Rows) == listRows {
+				if len(p.Rows) == listRows { // one more match shows that there is a next page
 					p.Next = link("topics", "q", p.Search, "after", after)
 					return p, nil
 				}

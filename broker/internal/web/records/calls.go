@@ -77,7 +77,7 @@ type FailedLine struct {
 	Error api.Problem `json:"error"`
 }
 
-// ReadEvent is what a reader gets besides records.
+// ReadEvent is a line or event of a read that is not a record: a notice, an error, or the end.
 type ReadEvent struct {
 	Event     string       `json:"event" enum:"gap,deleted,denied,limited,error,end"`
 	Topic     string       `json:"topic,omitempty"`

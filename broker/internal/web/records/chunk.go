@@ -27,24 +27,27 @@ type chunk struct {
 	entries []entry
 	encoded []byte // the valid records, in the order of entries
 	batches []protocol.PlainBatch
-	sizes   []int          // of batches, in bytes
-	open    map[uint32]int // the last batch of each partition
-	stored  *protocol.PlainPublished
+	sizes   []int          // the size of each batch, in bytes
+	open    map[uint32]int // for each partition, the index of its last batch
+
+	// stored is the broker's answer. It is nil until the records are stored.
+	stored *protocol.PlainPublished
 }
 
 // entry is one record of a chunk.
 type entry struct {
-	line  int             // 0 = the body is the record
-	fail  *apierror.Error // why it is in no batch
-	batch int
-	index uint32 // in the batch
-	size  int
+	line  int             // the line of the request, from 1; 0 if the whole body is the record
+	fail  *apierror.Error // why the record was refused; it is then in no batch
+	batch int             // index in chunk.batches
+	index uint32          // position of the record in its batch
+	size  int             // bytes in chunk.encoded
 }
 
 // add adds a record, or notes why it is refused. A negative partition leaves the choice to the key.
 func (c *chunk) add(line int, r *batch.Record, partition int64) {
 	n, fail := c.choosePartition(r.Key, partition)
-	if fail = cmp.Or(fail, c.caller.CheckRecord(c.topic, r)); fail != nil {
+	fail = cmp.Or(fail, c.caller.CheckRecord(c.topic, r))
+	if fail != nil {
 		c.refuse(line, fail)
 		return
 	}
@@ -76,7 +79,7 @@ func (c *chunk) choosePartition(key []byte, named int64) (uint32, *apierror.Erro
 	return c.keyless, nil
 }
 
-// batchFor returns the number of a batch of the partition that has room for size bytes.
+// batchFor returns the index of the partition's last batch. If that has no room for size bytes, it starts a new one.
 func (c *chunk) batchFor(partition uint32, size int) int {
 	i, ok := c.open[partition]
 	if !ok || c.sizes[i]+size > c.caller.Limits.BatchBytes {
@@ -88,7 +91,7 @@ func (c *chunk) batchFor(partition uint32, size int) int {
 	return i
 }
 
-// finish returns the batches with their records.
+// finish distributes the encoded records over their batches, and returns the batches. A single batch needs no copy.
 func (c *chunk) finish() []protocol.PlainBatch {
 	rest := c.encoded
 	c.encoded = nil
@@ -109,12 +112,14 @@ func (c *chunk) finish() []protocol.PlainBatch {
 	return c.batches
 }
 
-// layout is the number of partitions, and a checksum of the batches' partitions and counts. The cluster keeps it with
-// an idempotency key, so that any node can tell which record a remembered offset belongs to.
+// layout sums up how the records are spread over batches. The high 32 bits are the topic's number of partitions, and
+// the low 32 bits are a checksum of each batch's partition and count. The cluster keeps the layout with the idempotency
+// key, so that any node can tell which record a remembered offset belongs to.
 func (c *chunk) layout() uint64 {
 	var shape []byte
 	for _, b := range c.batches {
-		shape = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(shape, b.Partition), b.Count)
+		shape = binary.BigEndian.AppendUint32(shape, b.Partition)
+		shape = binary.BigEndian.AppendUint32(shape, b.Count)
 	}
 	return uint64(c.partitions)<<32 | uint64(crc32.ChecksumIEEE(shape))
 }
@@ -127,7 +132,7 @@ const ackBytes = 120
 // answers returns an Ack or a FailedLine for each entry. err is the error of the whole chunk, or nil.
 func (c *chunk) answers(err error) []byte {
 	dst := make([]byte, 0, len(c.entries)*(ackBytes+len(c.topic.Name)))
-	var end []byte // of every Ack
+	var end []byte // the end of the JSON, which is the same for every Ack
 	if c.stored != nil {
 		end = fmt.Appendf(nil, `,"time":"%s","duplicate":%t}`, recordjson.FormatTime(c.stored.TimeMs), c.stored.Duplicate)
 	}
@@ -147,6 +152,7 @@ func (c *chunk) answers(err error) []byte {
 	return dst
 }
 
+// beginAck appends the JSON of an Ack up to and including the offset.
 func (c *chunk) beginAck(dst []byte, e *entry) []byte {
 	dst = append(dst, '{')
 	if e.line > 0 {

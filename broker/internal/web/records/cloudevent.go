@@ -23,15 +23,16 @@ import (
 const (
 	mediaCloudEvent = "application/cloudevents+json"
 	attributePrefix = "ce_"
-	attributesMax   = 1024 // each is compared with those before it
+	attributesMax   = 1024 // bounds the check for duplicates, whose cost is quadratic
 )
 
 func isBinaryEvent(h http.Header) bool { return h["Ce-Specversion"] != nil }
 
+// setBinaryEvent reads a CloudEvent in binary mode, whose attributes are request headers.
 func (s *single) setBinaryEvent(h http.Header) error {
 	for _, name := range namesWithPrefix(h, "Ce-") {
 		for _, value := range h[name] {
-			// The binding encodes values, but several SDKs do not, and send a % as it is.
+			// The binding requires percent-encoding, but several SDKs send a % as it is. So keep a value that does not decode.
 			if decoded, err := url.PathUnescape(value); err == nil {
 				value = decoded
 			}
@@ -43,12 +44,14 @@ func (s *single) setBinaryEvent(h http.Header) error {
 	return s.finishEvent()
 }
 
+// setStructuredEvent reads a CloudEvent in structured mode: one JSON object with the attributes and the data.
 func (s *single) setStructuredEvent(body []byte) error {
 	d := json.NewDecoder(bytes.NewReader(body))
 	if first, _ := d.Token(); first != json.Delim('{') || !json.Valid(body) || !utf8.Valid(body) {
 		return errors.New("a CloudEvent in structured mode must be one JSON object in UTF-8")
 	}
 
+	// The data is converted last. Its meaning depends on the attribute datacontenttype, which may follow it.
 	var data, binary json.RawMessage
 	for d.More() {
 		var value json.RawMessage
@@ -58,7 +61,7 @@ func (s *single) setStructuredEvent(body []byte) error {
 		case err != nil:
 		case name == "data":
 			data = value
-		case string(value) == "null":
+		case string(value) == "null": // counts as absent; only for data is null a value
 		case name == "data_base64":
 			binary = value
 		case value[0] == '{' || value[0] == '[':
@@ -85,7 +88,7 @@ func (s *single) setData(data, binary json.RawMessage) (err error) {
 			return fmt.Errorf("data_base64: %w", err)
 		}
 	case data == nil:
-	case media == "":
+	case media == "": // without a content type, the data is JSON
 		s.Body = data
 		s.Headers.Set(contentType, api.MediaJSON)
 	case strings.HasSuffix(media, "/json") || strings.HasSuffix(media, "+json"):
@@ -104,6 +107,7 @@ func unquote(value json.RawMessage) (text string) {
 	return text
 }
 
+// addAttribute adds an attribute as a record header. partitionkey and time also set the record's key and event time.
 func (s *single) addAttribute(name, value string) (err error) {
 	header := attributePrefix + name
 	switch name {

@@ -38,16 +38,16 @@ type partitionKey struct {
 // progress is the position of a reader in one partition.
 type progress struct {
 	partitionKey
-	next int64
-	end  int64 // of the partition when the read began
+	next int64 // the next offset to send
+	end  int64 // the end of the partition when the read began
 }
 
 // cursor is the position of a reader in all its partitions.
 type cursor struct {
-	scope  uint32 // a cursor only continues a read of the same partitions
+	scope  uint32 // checksum of the query's pattern and partition; a token is valid only for the same ones
 	byKey  map[partitionKey]*progress
-	sorted []*progress // nil after a change of byKey
-	behind int         // partitions that have not reached their end
+	sorted []*progress // the values of byKey in the order of a token; nil after a change of byKey
+	behind int         // how many partitions have not reached their end
 }
 
 func newCursor(q *query) *cursor {
@@ -57,7 +57,8 @@ func newCursor(q *query) *cursor {
 
 func (c *cursor) add(key partitionKey, next, end int64) {
 	c.remove(key)
-	c.byKey[key], c.sorted = &progress{key, next, end}, nil
+	c.byKey[key] = &progress{key, next, end}
+	c.sorted = nil
 	if next < end {
 		c.behind++
 	}
@@ -65,7 +66,7 @@ func (c *cursor) add(key partitionKey, next, end int64) {
 
 func (c *cursor) remove(key partitionKey) {
 	if p := c.byKey[key]; p != nil {
-		c.advance(p, p.end)
+		c.advance(p, p.end) // so that the partition no longer counts as behind
 		delete(c.byKey, key)
 		c.sorted = nil
 	}
@@ -78,6 +79,7 @@ func (c *cursor) advance(p *progress, next int64) {
 	p.next = max(p.next, next)
 }
 
+// token encodes all positions, in the format that is drawn above.
 func (c *cursor) token(r *api.Request) (string, error) {
 	if c.sorted == nil {
 		c.sorted = slices.SortedFunc(maps.Values(c.byKey), func(a, b *progress) int {
@@ -88,7 +90,8 @@ func (c *cursor) token(r *api.Request) (string, error) {
 	b := binary.BigEndian.AppendUint32(make([]byte, 0, 64), c.scope)
 	previous := uint64(0)
 	for _, p := range c.sorted {
-		b = binary.AppendUvarint(binary.AppendUvarint(b, p.incarnation-previous), uint64(p.partition))
+		b = binary.AppendUvarint(b, p.incarnation-previous)
+		b = binary.AppendUvarint(b, uint64(p.partition))
 		b = binary.AppendUvarint(b, uint64(p.next))
 		previous = p.incarnation
 	}
@@ -112,6 +115,7 @@ func (c *cursor) parse(r *api.Request, token string) (list []protocol.Cursor, er
 		return nil, apierror.Invalid("the cursor or event id is from a read of another topic, pattern or partition")
 	}
 
+	// number reads the next varint. If that is malformed or larger than most, it clears ok.
 	number := func(most uint64) uint64 {
 		v, n := binary.Uvarint(b)
 		b = b[max(n, 0):]
@@ -123,17 +127,21 @@ func (c *cursor) parse(r *api.Request, token string) (list []protocol.Cursor, er
 	for len(b) > 0 {
 		p := protocol.Cursor{Incarnation: last.Incarnation + number(math.MaxUint64-last.Incarnation),
 			Partition: uint32(number(math.MaxUint32)), Offset: int64(number(math.MaxInt64))}
-		if !ok || len(b) > cursorBytesMax || p.Incarnation == last.Incarnation && p.Partition <= last.Partition {
+
+		// A client can forge a token. Demanding a strictly ascending order keeps it from naming a partition twice.
+		outOfOrder := p.Incarnation == last.Incarnation && p.Partition <= last.Partition
+		if !ok || len(b) > cursorBytesMax || outOfOrder {
 			return nil, apierror.Invalid("the cursor or event id is damaged; send it as you got it")
 		}
-		list, last = append(list, p), p
+		list = append(list, p)
+		last = p
 	}
 
 	return list, nil
 }
 
-// nameTopics fills in the topics of positions. For a pattern it drops those that are gone or that the caller may not
-// read, so a forged cursor reveals no name.
+// nameTopics fills in the topic name of each position. For a wildcard pattern it drops the topics that are deleted or
+// that the caller may not read, so a forged cursor reveals no name.
 func nameTopics(c *session.Access, pattern topic.Pattern, list []protocol.Cursor) []protocol.Cursor {
 	var names map[uint64]topic.Name
 	literal, isLiteral := pattern.Literal()

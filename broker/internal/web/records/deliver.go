@@ -13,7 +13,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// onDeliver writes the records of a delivery. The subscription reads the next one meanwhile.
+// onDeliver writes the records of a delivery. It returns the credit first, so that the subscription can read the next
+// delivery meanwhile.
 func (r *reader) onDeliver(m *protocol.Deliver) (err error) {
 	size, before := 0, r.sent
 	for i := range m.Parts {
@@ -31,6 +32,7 @@ func (r *reader) onDeliver(m *protocol.Deliver) (err error) {
 	return err
 }
 
+// writePart writes the delivered batches of one partition, up to the limit of the read.
 func (r *reader) writePart(part *protocol.DeliverPart) (err error) {
 	p := r.cursor.byKey[partitionKey{part.Incarnation, part.Partition}]
 	if p == nil {
@@ -48,12 +50,15 @@ func (r *reader) writePart(part *protocol.DeliverPart) (err error) {
 		}
 	}
 
+	// Move past removed, expired and unwanted records. At the limit, the cursor must stay right after the last record that
+	// was sent.
 	if r.sent < r.limit {
-		r.cursor.advance(p, part.Next) // past removed and expired records
+		r.cursor.advance(p, part.Next)
 	}
 	return nil
 }
 
+// writeBatch writes the records of a batch that the query asks for, from the reader's position on.
 func (r *reader) writeBatch(name topic.Name, p *progress, b *batch.Batch) error {
 	var record batch.Record
 	records := batch.Records(b.Records)
@@ -64,6 +69,7 @@ func (r *reader) writeBatch(name topic.Name, p *progress, b *batch.Batch) error 
 			continue
 		}
 
+		// Check the rights before the first record, and again after each write to the client, which may have blocked.
 		if checkedAt != r.out.writes {
 			if hidden, err := r.recheck(name, b); hidden || err != nil {
 				return err
@@ -71,7 +77,7 @@ func (r *reader) writeBatch(name topic.Name, p *progress, b *batch.Batch) error 
 			checkedAt = r.out.writes
 		}
 
-		r.cursor.advance(p, offset+1)
+		r.cursor.advance(p, offset+1) // first, because the record's event id must point past it
 		r.out.writeRecord(offset, &record)
 		r.sent++
 	}
@@ -89,8 +95,8 @@ func (r *reader) wanted(b *batch.Batch, record *batch.Record) bool {
 	return !r.Session.Caller().Expired(&b.Meta, record)
 }
 
-// recheck is asked after each write. The subscription has checked the rights, but a slow client can make a delivery
-// wait long after that.
+// recheck checks the session and the rights again. The subscription has checked them, but a slow client can make a
+// delivery wait long after that. hidden says that the batch must now be left out.
 func (r *reader) recheck(name topic.Name, b *batch.Batch) (hidden bool, err error) {
 	if err := cmp.Or(context.Cause(r.Session.Context()), r.out.err); err != nil {
 		return false, err

@@ -11,45 +11,48 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// linesBytesMax limits a body of lines, unless records may have more than half of it.
+// linesBytesMax limits an NDJSON body. If twice the largest record is more, that is the limit instead.
 const linesBytesMax = 16 << 20
 
-// The most text that becomes one chunk; a longer line is alone. Never change them: each chunk has an idempotency key of
-// its own, so all nodes must split a repeat at the same lines.
+// A chunk has at most this many lines and bytes, except that a longer line is a chunk of its own. Never change these
+// values: each chunk has its own idempotency key, so all nodes must split a repeated request at the same lines.
 const (
 	chunkLines = 1024
 	chunkBytes = 512 << 10
 )
 
-// publishLines stores one chunk after the other. It sends none after one that has failed, so records keep their order.
-// The response begins only when a line is stored, so that a request without effect gets the status of an error.
+// publishLines publishes an NDJSON body chunk by chunk, and answers each line. After a chunk has failed it sends no
+// more, so records keep their order. The response begins only once a line is stored, so that a request without effect
+// gets an error status.
 func (p *publication) publishLines(w http.ResponseWriter) error {
 	rest, err := p.readLines()
 	if err != nil {
 		return err
 	}
 
-	var failed error
+	var failed error // the error of the chunk that has failed
 	var answers []byte
-	var bad badStart
-	for first := 1; len(rest) > 0; {
+	var refusals leadingRefusals
+	for firstLine := 1; len(rest) > 0; {
 		var text lines
-		text, rest = cutLines(rest, first)
+		text, rest = cutLines(rest, firstLine)
 		if failed != nil {
 			answers = text.unsent(failed)
 		} else {
 			var c *chunk
-			if c, failed = p.store(first, text.fill); failed != nil && !bad.over {
+			c, failed = p.store(firstLine, text.fill)
+			if failed != nil && !refusals.anyStored {
 				return failed
 			}
-			bad.add(c)
+			refusals.add(c)
 			answers = append(answers, c.answers(failed)...)
 		}
+		firstLine += text.count
 
-		first += text.count
-		if !bad.over {
-			if len(rest) == 0 || bad.count >= chunkLines {
-				return bad.error()
+		// As long as every line was refused, hold the answers back: writing them would send the status 200.
+		if !refusals.anyStored {
+			if len(rest) == 0 || refusals.count >= chunkLines {
+				return refusals.error()
 			}
 			continue
 		}
@@ -64,25 +67,25 @@ func (p *publication) publishLines(w http.ResponseWriter) error {
 	return nil
 }
 
-// badStart is the bad lines of a request before anything is stored. Their answers wait in memory, so a request is given
-// up after chunkLines of them.
-type badStart struct {
-	over  bool // a line is stored
-	count int
-	first entry
+// leadingRefusals tracks the refused lines at the start of a request, before any line is stored. Their answers wait in
+// memory, so the request fails after chunkLines of them.
+type leadingRefusals struct {
+	anyStored bool // a line has been stored; the other fields then no longer matter
+	count     int
+	first     entry
 }
 
-func (b *badStart) add(c *chunk) {
-	if b.count == 0 && len(c.entries) > 0 {
-		b.first = c.entries[0]
+func (r *leadingRefusals) add(c *chunk) {
+	if r.count == 0 && len(c.entries) > 0 {
+		r.first = c.entries[0]
 	}
-	b.over = b.over || c.stored != nil
-	b.count += len(c.entries)
+	r.anyStored = r.anyStored || c.stored != nil
+	r.count += len(c.entries)
 }
 
-func (b *badStart) error() error {
-	return apierror.Rejected(b.first.fail.Code(),
-		fmt.Sprintf("no line was stored (%d refused); line %d: %s", b.count, b.first.line, b.first.fail.Text()))
+func (r *leadingRefusals) error() error {
+	return apierror.Rejected(r.first.fail.Code(),
+		fmt.Sprintf("no line was stored (%d refused); line %d: %s", r.count, r.first.line, r.first.fail.Text()))
 }
 
 // readLines reads the whole body before anything is stored, because many clients read no answer while they send.
@@ -98,7 +101,9 @@ func (p *publication) readLines() ([]byte, error) {
 	if len(bytes.TrimSpace(body)) == 0 {
 		return nil, apierror.Invalid(`the body is empty; send a line such as {"body":"TEXT"} for each record`)
 	}
-	if p.caller.UnsentFull() { // the answers to bad lines are larger than the lines
+
+	// The answers to bad lines are larger than the lines, so a client that reads none could fill the memory.
+	if p.caller.UnsentFull() {
 		return nil, apierror.New(protocol.CodeOverloaded,
 			"clients of this identity have not read their responses; read them, and try again")
 	}
@@ -115,6 +120,7 @@ type lines struct {
 	first, count int
 }
 
+// cutLines splits the next chunk off the body. first is the number of its first line.
 func cutLines(body []byte, first int) (l lines, rest []byte) {
 	size, count := 0, 0
 	for line := range bytes.Lines(body) {
@@ -138,6 +144,7 @@ func (l lines) all(yield func(int, []byte) bool) {
 	}
 }
 
+// fill decodes the lines and adds each to the chunk, as a record or as a refusal.
 func (l lines) fill(c *chunk) {
 	c.entries = make([]entry, 0, l.count)
 	c.encoded = make([]byte, 0, min(len(l.text), chunkBytes))
@@ -154,7 +161,8 @@ func (l lines) fill(c *chunk) {
 	}
 }
 
-// unsent answers the lines after a chunk that has failed.
+// unsent answers the lines after a chunk that has failed. They were never sent, so they are rejected even if the
+// outcome of that chunk is unknown.
 func (l lines) unsent(failed error) (dst []byte) {
 	code := protocol.CodeNoQuorum
 	if fail := apierror.As(failed); fail != nil && fail.Outcome() == protocol.OutcomeRejected {

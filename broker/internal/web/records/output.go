@@ -17,11 +17,11 @@ const (
 	// writeBytes is how much output is gathered for one write. With one more record it mostly fits four TLS records.
 	writeBytes = 62 << 10
 
-	// partitionsPerID bounds the cost of event ids, which grow with the partitions. Up to this many, every record has
-	// an id. With N times as many, every Nth has one.
+	// partitionsPerID bounds the cost of event ids, whose size grows with the number of partitions. With up to this many
+	// partitions, every record has an id. With N times as many, every Nth record has one.
 	partitionsPerID = 256
 
-	// silenceMax is how long an event stream is silent at most.
+	// silenceMax is the longest time for which an event stream sends nothing.
 	silenceMax = 15 * time.Second
 )
 
@@ -33,7 +33,7 @@ type output struct {
 	eventStream bool
 	encoder     recordjson.Encoder
 	buf         []byte
-	writes      int
+	writes      int // writes to the client so far; after the first, the status is sent
 	wroteAt     time.Time
 	withoutID   int // records since the last id
 	err         error
@@ -51,7 +51,7 @@ func newOutput(w http.ResponseWriter, r *api.Request, c *cursor, eventStream boo
 	return o
 }
 
-// writeRecord writes a record of the encoder's batch. The cursor must be past it.
+// writeRecord writes a record of the encoder's current batch. The cursor must already be past the record.
 func (o *output) writeRecord(offset int64, r *batch.Record) {
 	if o.eventStream {
 		o.withoutID++
@@ -60,7 +60,10 @@ func (o *output) writeRecord(offset int64, r *batch.Record) {
 		}
 		o.buf = append(o.buf, "data: "...)
 	}
-	o.buf = append(o.encoder.Append(append(o.buf, '{'), offset, r), '}')
+
+	o.buf = append(o.buf, '{')
+	o.buf = o.encoder.Append(o.buf, offset, r)
+	o.buf = append(o.buf, '}')
 	o.endLine()
 }
 
@@ -79,7 +82,7 @@ func (o *output) endLine() {
 	o.buf = o.drain(append(o.buf, '\n'))
 }
 
-// writeID gives an event stream its position, without an event.
+// writeID adds the current position to an event stream, as an id without an event.
 func (o *output) writeID() {
 	if o.eventStream {
 		o.appendID()
@@ -87,8 +90,8 @@ func (o *output) writeID() {
 	}
 }
 
-// keepAlive sends the position after a silence, also if records come that the reader does not want. It returns the time
-// until it must be called again.
+// keepAlive sends the position if nothing was written for silenceMax. That also happens while the query filters out all
+// records that arrive. It returns the time until it must be called again.
 func (o *output) keepAlive() time.Duration {
 	if left := silenceMax - time.Since(o.wroteAt); left > 0 {
 		return left
@@ -104,7 +107,9 @@ func (o *output) appendID() {
 		o.err = o.fail(err)
 		return
 	}
-	o.buf = append(append(append(o.buf, "id: "...), token...), '\n')
+	o.buf = append(o.buf, "id: "...)
+	o.buf = append(o.buf, token...)
+	o.buf = append(o.buf, '\n')
 	o.withoutID = 0
 }
 
@@ -125,14 +130,14 @@ func (o *output) write(buf []byte) {
 	}
 }
 
-// flush sends everything to the client. A reader that may be idle now keeps no buffer.
+// flush sends all output to the client. A reader that has caught up may be idle for long, so it drops its buffer.
 func (o *output) flush() {
 	o.write(o.buf)
 	o.buf = o.buf[:0]
 	if o.cursor.behind == 0 {
 		o.buf = nil
 	}
-	if o.err == nil && o.writes > 0 {
+	if o.err == nil && o.writes > 0 { // flushing earlier would send the status 200, although an error may follow
 		o.err = http.NewResponseController(o.w).Flush()
 	}
 }

@@ -18,14 +18,14 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// publication is one POST.
+// publication is the state of one publish request.
 type publication struct {
 	*api.Request
 	caller *session.Access
 	name   topic.Name
-	topic  *state.Topic // after resolve
-	key    string       // idempotency key; "" = none
-	digest [16]byte     // of the request, if it has a key
+	topic  *state.Topic // set by resolve
+	key    string       // the idempotency key, or "" if the request has none
+	digest [16]byte     // hash of the request's content; set only with a key
 }
 
 func publish(w http.ResponseWriter, r *api.Request) error {
@@ -40,19 +40,21 @@ func publish(w http.ResponseWriter, r *api.Request) error {
 	return rejected(p.publishSingle(w, media))
 }
 
-// begin checks what it can before the body is read.
+// begin reads the topic's name and the idempotency key, so that a bad key is refused before the body is read.
 func (p *publication) begin() (err error) {
 	p.name = topic.Name(p.PathValue("topic"))
 	p.key, err = p.IdempotencyKey()
 	return err
 }
 
-// resolve finds the topic. Another node may just have created it, or an auto_create rule may cover it.
+// resolve finds the topic. If this node does not know it, resolve asks the cluster: another node may just have created
+// the topic, or an auto_create rule may cover it.
 func (p *publication) resolve() error {
 	p.topic = p.caller.Topic(p.name)
 	if p.topic != nil {
 		return nil
 	}
+
 	_, err := mux.Call[*protocol.TopicsResolved](p.Context(), p.Session,
 		&protocol.TopicResolve{Names: []string{string(p.name)}, Create: true, After: protocol.AfterLinearizable})
 	p.topic = p.caller.Topic(p.name)
@@ -62,10 +64,13 @@ func (p *publication) resolve() error {
 	return err
 }
 
-// store stores the valid records of a chunk, all or none. fill adds the records, and must always add the same. number
-// tells the chunks of a request apart.
+// store stores the valid records of a chunk, all or none. fill adds the records. It may be called twice, and must add
+// the same records each time. number tells the chunks of a request apart, and gives each its own idempotency key.
 func (p *publication) store(number int, fill func(*chunk)) (c *chunk, err error) {
 	m := &protocol.PlainPublish{Topic: string(p.name), Incarnation: uint64(p.topic.Incarnation), Digest: p.digest}
+
+	// Records without a key all go to one random partition. With an idempotency key the partition is derived from that
+	// key, so that a repeated request builds the same batches.
 	keyless := rand.Uint32()
 	if p.key != "" {
 		m.Key = api.DigestOf(strconv.Itoa(number), []byte(p.key))
@@ -79,11 +84,15 @@ func (p *publication) store(number int, fill func(*chunk)) (c *chunk, err error)
 		return c
 	}
 
-	if c = build(uint32(len(p.topic.Partitions))); len(c.batches) == 0 {
+	c = build(uint32(len(p.topic.Partitions)))
+	if len(c.batches) == 0 { // no record is valid
 		return c, nil
 	}
 
-	m.Batches, m.Memo = c.finish(), c.layout()
+	m.Batches = c.finish()
+	m.Memo = c.layout()
+
+	// Stop at the first batch that does not shrink, because the others are probably alike.
 	for i, compress := 0, true; compress && i < len(m.Batches); i++ {
 		m.Batches[i].Records, compress = p.caller.Compress(m.Batches[i].Records)
 	}
@@ -92,7 +101,10 @@ func (p *publication) store(number int, fill func(*chunk)) (c *chunk, err error)
 	if err != nil {
 		return c, err
 	}
-	if stored.Memo != m.Memo { // a repeat, and the topic has got more partitions since the first attempt
+
+	// For a repeated request, the cluster returns the layout and the offsets of the first attempt. If the topic has gained
+	// partitions since then, rebuild the chunk as it was, to match each record with its offset.
+	if stored.Memo != m.Memo {
 		c = build(partitionsOf(stored.Memo))
 	}
 	if stored.Memo != c.layout() || len(stored.Offsets) != len(c.batches) {
@@ -104,7 +116,8 @@ func (p *publication) store(number int, fill func(*chunk)) (c *chunk, err error)
 	return c, nil
 }
 
-// send waits for the outcome of m. If the leader has a newer policy, this node catches up and decides again.
+// send sends m and waits for its outcome. If the leader refuses m because it has a newer policy, this node catches up
+// and sends m again, which checks the rights under that policy.
 func (p *publication) send(m *protocol.PlainPublish) (*protocol.PlainPublished, error) {
 	for tries := 1; ; tries++ {
 		stored, err := mux.Call[*protocol.PlainPublished](p.Context(), p.Session, m)
@@ -122,7 +135,8 @@ func (p *publication) send(m *protocol.PlainPublish) (*protocol.PlainPublished, 
 	}
 }
 
-// rejected gives an outcome to an error that came before anything was sent. The errors of send have their own.
+// rejected sets the outcome "rejected" on a request error that has no outcome. Such an error arose before anything was
+// sent, because the errors of send always have one.
 func rejected(err error) error {
 	fail := apierror.As(err)
 	if fail == nil || fail.Outcome() != protocol.OutcomeNone {

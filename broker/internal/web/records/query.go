@@ -18,13 +18,13 @@ const (
 	waitMax           = time.Hour
 )
 
-// query is what a GET asks for.
+// query holds the parameters of a read.
 type query struct {
 	pattern     topic.Pattern
-	partition   int // -1 = all
+	partition   int // -1 means all partitions
 	start       protocol.StartKind
 	startValue  int64
-	key         []byte // nil = any
+	key         []byte // only records with this key are sent; nil means all records
 	limit       int
 	wait        time.Duration
 	eventStream bool
@@ -32,11 +32,13 @@ type query struct {
 	wantsCursor bool
 }
 
+// parseQuery reads the parameters of a read from the path, the query and the request headers.
 func parseQuery(r *api.Request) (q query, err error) {
 	if q.pattern, err = topic.ParsePattern(r.PathValue("topic")); err != nil {
 		return q, apierror.Invalid("%v", err)
 	}
 
+	// By default, a plain read returns the stored records and ends. An event stream follows new records for ever.
 	values := r.URL.Query()
 	from := "earliest"
 	wait := time.Duration(0)
@@ -54,7 +56,10 @@ func parseQuery(r *api.Request) (q query, err error) {
 		q.key = []byte(values.Get("key"))
 	}
 
-	q.token, q.wantsCursor = cmp.Or(r.Header.Get(headerLastEventID), values.Get("cursor")), values.Has("cursor")
+	// An event stream reconnects with its original URL, so the header is newer than a cursor in the query.
+	q.token = cmp.Or(r.Header.Get(headerLastEventID), values.Get("cursor"))
+	q.wantsCursor = values.Has("cursor")
+
 	if q.partition, err = r.Int("partition", -1, 0, math.MaxInt32); err != nil {
 		return q, err
 	}

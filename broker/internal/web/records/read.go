@@ -17,18 +17,19 @@ import (
 // creditBytes is how much a subscription may deliver ahead of the response.
 const creditBytes = 128 << 10
 
-// reader is one GET.
+// reader is the state of one read request.
 type reader struct {
 	*api.Request
 	query
 	stream       *mux.Stream
 	cursor       *cursor
-	incarnations map[string]uint64 // by topic; not all events have it
+	incarnations map[string]uint64 // by topic name, because some events name only the topic
 	out          *output
-	sent         int       // records
+	sent         int       // how many records were sent
 	idleSince    time.Time // when the last record was sent, or the read began
 }
 
+// read serves a read: it opens a subscription, and writes its records as lines or as an event stream.
 func read(w http.ResponseWriter, req *api.Request) error {
 	q, err := parseQuery(req)
 	if err != nil {
@@ -54,7 +55,8 @@ func read(w http.ResponseWriter, req *api.Request) error {
 	return r.out.end(q.wantsCursor)
 }
 
-// subscribe opens the subscription. It sees every record that was acknowledged before, by any node.
+// subscribe opens the subscription and fills the cursor with its partitions. The subscription sees every record that
+// any node has acknowledged before.
 func (r *reader) subscribe() error {
 	m := &protocol.Subscribe{Sub: r.stream.ID, Patterns: []string{r.pattern.String()}, Start: r.start,
 		Value: r.startValue, CreditBytes: creditBytes, CreditRecords: math.MaxUint64, After: protocol.AfterLinearizable,
@@ -70,7 +72,9 @@ func (r *reader) subscribe() error {
 		return err
 	}
 
-	for _, p := range m.Cursors { // one without an assignment is behind until the event comes that its topic is gone
+	// Add the token's partitions with an end that is never reached. The assignments below replace those that still exist.
+	// Any other stays behind, which keeps the read open until the event arrives that its topic is deleted.
+	for _, p := range m.Cursors {
 		r.cursor.add(partitionKey{p.Incarnation, p.Partition}, p.Offset, math.MaxInt64)
 	}
 
@@ -79,6 +83,7 @@ func (r *reader) subscribe() error {
 		r.cursor.add(partitionKey{a.Incarnation, a.Partition}, a.Start, a.End)
 	}
 
+	// A wildcard may match nothing, but a topic that is asked for by name must exist.
 	if name, ok := r.pattern.Literal(); ok && len(r.incarnations) == 0 {
 		what := "topic " + string(name)
 		if m.HasPartition {
@@ -95,23 +100,29 @@ func (r *reader) resume(m *protocol.Subscribe) error {
 	if err != nil {
 		return err
 	}
+
 	caller := r.Session.Caller()
-	if fail := caller.After(m.After); fail != nil { // this node must know the topics of the token
+
+	// Catch up first. Otherwise this node might not know a topic of the token, and would drop its positions.
+	if fail := caller.After(m.After); fail != nil {
 		return fail
 	}
-	m.Start, m.After, m.Cursors = protocol.StartEarliest, 0, nameTopics(caller, r.pattern, list)
+
+	m.Start = protocol.StartEarliest
+	m.After = 0 // the node has just caught up
+	m.Cursors = nameTopics(caller, r.pattern, list)
 	return nil
 }
 
 // run writes deliveries and events until the read is complete.
 func (r *reader) run() error {
 	for r.sent < r.limit && r.out.err == nil && r.Method != http.MethodHead {
-		patience := r.patience()
-		if patience <= 0 {
+		waitLeft := r.waitLeft()
+		if waitLeft <= 0 {
 			break
 		}
 
-		m, err := r.next(min(patience, r.out.keepAlive()))
+		m, err := r.next(min(waitLeft, r.out.keepAlive()))
 		switch m := m.(type) {
 		case *protocol.Deliver:
 			err = r.onDeliver(m)
@@ -126,12 +137,12 @@ func (r *reader) run() error {
 	return r.out.err
 }
 
-// patience is how long the read still waits for the subscription.
-func (r *reader) patience() time.Duration {
+// waitLeft returns how much longer the read waits for the subscription.
+func (r *reader) waitLeft() time.Duration {
 	switch {
-	case r.cursor.behind > 0:
+	case r.cursor.behind > 0: // records that were stored when the read began are still to come
 		return math.MaxInt64
-	case r.sent > 0 && !r.eventStream:
+	case r.sent > 0 && !r.eventStream: // a plain read waits only for its first record
 		return 0
 	}
 	return r.wait - time.Since(r.idleSince)
@@ -139,7 +150,7 @@ func (r *reader) patience() time.Duration {
 
 // next returns the next message of the subscription, or nil if none comes in time.
 func (r *reader) next(timeout time.Duration) (protocol.Message, error) {
-	if r.stream.Buffered() == 0 {
+	if r.stream.Buffered() == 0 { // about to wait, so the client gets the output so far
 		r.out.flush()
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), timeout)
@@ -151,21 +162,25 @@ func (r *reader) next(timeout time.Duration) (protocol.Message, error) {
 	return m, err
 }
 
-// onEvent follows a change of the subscription's partitions, and tells the client if it misses records.
+// onEvent updates the cursor when the subscription's partitions change, and tells the client if it misses records.
 func (r *reader) onEvent(m *protocol.Event) {
 	key := partitionKey{r.incarnations[m.Topic], m.Partition}
 	e := ReadEvent{Topic: m.Topic, Partition: &m.Partition, Detail: m.Text}
 	switch m.Type {
 	case protocol.EventAssigned:
+		// A new topic or partition has joined, and Value is the incarnation. The client misses nothing, so it gets no event.
+		// The end is 0, because the read does not wait for a partition that is newer than itself.
 		r.incarnations[m.Topic] = m.Value
 		r.cursor.add(partitionKey{m.Value, m.Partition}, 0, 0)
 	case protocol.EventGap:
+		// The records below the offset in Value are gone.
 		if p := r.cursor.byKey[key]; p != nil {
 			r.cursor.advance(p, int64(m.Value))
 		}
 		e.Event = "gap"
 		e.Next = int64(m.Value)
 	case protocol.EventRecreated:
+		// Value is the deleted incarnation. If a new topic of the same name is assigned already, its entry must stay.
 		r.cursor.remove(partitionKey{m.Value, m.Partition})
 		if key.incarnation == m.Value {
 			delete(r.incarnations, m.Topic)

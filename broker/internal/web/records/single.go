@@ -23,19 +23,19 @@ const (
 	headerKey       = "Waxwing-Key"
 	headerKeyBase64 = "Waxwing-Key-Base64"
 	headerHeaders   = "Waxwing-Headers"
-	headerOneHeader = "Waxwing-Header-" // and its name
+	headerOneHeader = "Waxwing-Header-" // followed by the name of a record header
 	headerEventTime = "Waxwing-Event-Time"
 	headerTTL       = "Waxwing-Ttl"
 	headerPartition = "Waxwing-Partition"
 )
 
-// contentType is the header of a record that has the type of its body.
+// contentType names the record header that holds the media type of the body.
 const contentType = "content-type"
 
 // single is the only record of a request.
 type single struct {
 	batch.Record
-	partition  int64 // -1 = by key
+	partition  int64 // -1 leaves the choice to the key
 	headersMax int
 }
 
@@ -61,8 +61,8 @@ func (p *publication) storeOne(r *batch.Record, partition int64) (*chunk, error)
 	return c, err
 }
 
-// Publish stores one record for a call that has the right to, and returns where. This node can then serve it, unless it
-// is far behind.
+// Publish stores one record for a call that has the right to publish, and returns its position. It waits until this
+// node can serve the record, unless the node is far behind.
 func Publish(r *api.Request, name topic.Name, record *batch.Record) (partition uint32, offset int64, err error) {
 	p := &publication{Request: r, caller: r.Session.Caller(), name: name}
 	if err := p.resolve(); err != nil {
@@ -76,10 +76,11 @@ func Publish(r *api.Request, name topic.Name, record *batch.Record) (partition u
 	return c.batches[0].Partition, c.stored.Offsets[0], nil
 }
 
+// readSingle builds the record from the body and the request headers, and then resolves the topic.
 func (p *publication) readSingle(media string) (*single, error) {
 	most := p.caller.Limits.RecordBytes
 	if media == mediaCloudEvent {
-		most *= 2 // for base64
+		most *= 2 // the data may be in base64, which is longer
 	}
 
 	body, err := p.ReadBody(most)
@@ -91,7 +92,7 @@ func (p *publication) readSingle(media string) (*single, error) {
 	if err := cmp.Or(s.setContent(p.Header, media, body), s.setFields(p.Header)); err != nil {
 		return nil, badRecord(p.caller, err)
 	}
-	if s.Body == nil { // an empty body deletes no key
+	if s.Body == nil { // nil would be a tombstone, and an empty body must not delete a key
 		s.Body = []byte{}
 	}
 	if p.key != "" {
@@ -158,7 +159,8 @@ func (s *single) setField(name, value string) (err error) {
 	return err
 }
 
-// namesWithPrefix returns names of request headers. They are sorted, so that a repeat makes the same record.
+// namesWithPrefix returns the names of the request headers with a prefix. They are sorted, so that a repeated request
+// makes the same record.
 func namesWithPrefix(h http.Header, prefix string) (names []string) {
 	for name := range h {
 		if strings.HasPrefix(name, prefix) {

@@ -38,6 +38,8 @@ type SettleResult struct {
 	Error   *api.Problem `json:"error,omitempty"`
 }
 
+// settle sends the settlements in the body as one TAKE_SETTLE, and answers with a result for each. An invalid action
+// fails the whole request. An invalid lease token fails only its own settlement, which is not sent.
 func settle(w http.ResponseWriter, r *api.Request) error {
 	list, err := readSettlements(r)
 	if err != nil {
@@ -46,7 +48,7 @@ func settle(w http.ResponseWriter, r *api.Request) error {
 
 	m := &protocol.TakeSettle{Group: r.PathValue("group")}
 	results := make([]SettleResult, len(list))
-	var numbers []int // of each item of m in the body
+	var bodyIndexes []int // for each item of m, its index in the body
 	for i, s := range list {
 		action, err := s.parse()
 		if err != nil {
@@ -57,7 +59,7 @@ func settle(w http.ResponseWriter, r *api.Request) error {
 		results[i] = resultOf(err)
 		if err == nil {
 			m.Items = append(m.Items, item)
-			numbers = append(numbers, i)
+			bodyIndexes = append(bodyIndexes, i)
 		}
 	}
 
@@ -66,13 +68,15 @@ func settle(w http.ResponseWriter, r *api.Request) error {
 		return err
 	}
 
+	// The answer lists only the failures. All other items keep the result "done".
 	for _, e := range answer.Errors {
-		results[numbers[e.Part]] = resultOf(apierror.FromMessage(&e))
+		results[bodyIndexes[e.Part]] = resultOf(apierror.FromMessage(&e))
 	}
 	return r.WriteJSON(w, Settled{results})
 }
 
-// readSettlements reads a Settlements into an array, so that a long list allocates no more than a full one.
+// readSettlements reads a body of type Settlements. It decodes into an array, so that a list beyond the limit allocates
+// no more than a full one.
 func readSettlements(r *api.Request) ([]*Settlement, error) {
 	var body struct {
 		Leases [protocol.TakeMax + 1]*Settlement `json:"leases"`
@@ -80,6 +84,9 @@ func readSettlements(r *api.Request) ([]*Settlement, error) {
 	if err := r.ReadJSON(&body); err != nil {
 		return nil, err
 	}
+
+	// The array has one spare element, so an array without a nil means that the list is too long. An element after the
+	// first nil means that the list contains a null.
 	end := slices.Index(body.Leases[:], nil)
 	if end < 0 || slices.ContainsFunc(body.Leases[end:], func(s *Settlement) bool { return s != nil }) {
 		return nil, apierror.Invalid("leases must be a list of at most %d objects", protocol.TakeMax)

@@ -30,6 +30,7 @@ type Delivery struct {
 	recordjson.Record
 }
 
+// take leases records of a consumer group to the caller. If there are none, it waits as long as the query says.
 func take(w http.ResponseWriter, r *api.Request) error {
 	most, err := r.Int("max", 1, 1, protocol.TakeMax)
 	if err != nil {
@@ -41,13 +42,13 @@ func take(w http.ResponseWriter, r *api.Request) error {
 		return err
 	}
 
-	// With an unread body, an HTTP/1.1 server does not notice that the client has gone.
+	// Refuse a body: while it is unread, an HTTP/1.1 server does not notice that the client has gone.
 	if n, _ := r.Body.Read(make([]byte, 1)); n > 0 {
 		return apierror.Invalid("take has no body; put max and wait into the query")
 	}
 
 	stream := r.Session.NewStream()
-	defer stream.Close() // it ends the wait of a cancelled request
+	defer stream.Close() // ends the broker's wait if the request is cancelled
 
 	answer, err := mux.Call[*protocol.Taken](r.Context(), r.Session, &protocol.Take{Sub: stream.ID,
 		Group: r.PathValue("group"), Max: uint32(most), WaitMs: uint64(wait.Milliseconds())})
@@ -55,6 +56,7 @@ func take(w http.ResponseWriter, r *api.Request) error {
 		return err
 	}
 
+	// The records stay in memory until the client has read them, so they count against its identity that long.
 	unsent := 0
 	for _, p := range answer.Runs {
 		unsent += len(p.Topic) + len(p.Publisher) + len(p.Records)
@@ -65,8 +67,9 @@ func take(w http.ResponseWriter, r *api.Request) error {
 	return writeTaken(w, r, answer)
 }
 
-// writeTaken writes the JSON of a Taken in pieces, because it can be six times as large as the records.
+// writeTaken writes the JSON of a Taken in pieces, because escapes can make it six times as large as the records.
 func writeTaken(w io.Writer, r *api.Request, m *protocol.Taken) (err error) {
+	// write sends b and returns the emptied buffer. It keeps its first error in err, and sends nothing after that.
 	write := func(b []byte) []byte {
 		if err = cmp.Or(err, context.Cause(r.Context())); err == nil {
 			_, err = w.Write(b)
@@ -79,30 +82,33 @@ func writeTaken(w io.Writer, r *api.Request, m *protocol.Taken) (err error) {
 	out := []byte(`{"records":[`)
 	comma := ""
 	for i := range m.Runs {
-		p := &m.Runs[i]
-		meta := metaOf(p)
-		encoder.Begin(p.Topic, p.Partition, meta)
-		records := batch.Records(p.Records)
-		for at := p.Offset; records.Next(&record); at++ {
+		run := &m.Runs[i]
+		meta := metaOf(run)
+		encoder.Begin(run.Topic, run.Partition, meta)
+		records := batch.Records(run.Records)
+		for offset := run.Offset; records.Next(&record); offset++ {
 			if err != nil {
 				return err
 			}
 
-			if hidden, fail := recheck(r, p, meta); fail != nil {
+			hidden, fail := recheck(r, run, meta)
+			if fail != nil {
 				return fail
-			} else if hidden {
-				break
+			}
+			if hidden {
+				break // all records of a run share meta, so the rest is hidden too
 			}
 
-			l := lease{m.GroupID, m.Resets, p.ID, uint64(at), p.Attempt}
-			out = fmt.Appendf(out, `%s{"lease":%q,"attempt":%d,"ack_wait_ms":%d,`, comma, l.token(r), p.Attempt,
+			l := lease{m.GroupID, m.Resets, run.ID, uint64(offset), run.Attempt}
+			out = fmt.Appendf(out, `%s{"lease":%q,"attempt":%d,"ack_wait_ms":%d,`, comma, l.token(r), run.Attempt,
 				m.AckWaitMs)
-			out = write(append(encoder.Append(out, at, &record), '}'))
+			out = encoder.Append(out, offset, &record)
+			out = write(append(out, '}'))
 			comma = ","
 		}
 
 		if records.Err() != nil {
-			return apierror.Corrupt(topic.Name(p.Topic))
+			return apierror.Corrupt(topic.Name(run.Topic))
 		}
 	}
 
@@ -110,17 +116,18 @@ func writeTaken(w io.Writer, r *api.Request, m *protocol.Taken) (err error) {
 	return err
 }
 
-// recheck checks the rights again, because a slow client can make an answer last for minutes.
-func recheck(r *api.Request, p *protocol.Run, meta *batch.Meta) (hidden bool, _ *apierror.Error) {
+// recheck checks the rights again, because a slow client can make an answer last for minutes. hidden says that the
+// records of the run must now be left out.
+func recheck(r *api.Request, run *protocol.Run, meta *batch.Meta) (hidden bool, _ *apierror.Error) {
 	if fail := r.Caller.Check(r.PathValue("group")); fail != nil {
 		return false, fail
 	}
-	return r.Caller.Recheck(topic.Name(p.Topic), meta)
+	return r.Caller.Recheck(topic.Name(run.Topic), meta)
 }
 
-func metaOf(p *protocol.Run) *batch.Meta {
-	m := &batch.Meta{TimeMs: p.TimeMs, Publisher: p.Publisher, SPKI: p.SPKI, PolicyVersion: p.PolicyVer}
-	for _, o := range p.Origin {
+func metaOf(run *protocol.Run) *batch.Meta {
+	m := &batch.Meta{TimeMs: run.TimeMs, Publisher: run.Publisher, SPKI: run.SPKI, PolicyVersion: run.PolicyVer}
+	for _, o := range run.Origin {
 		m.Origin = &batch.Origin{Topic: o.Topic, Partition: o.Partition, Offset: topic.Offset(o.Offset),
 			TimeMs: o.TimeMs, Publisher: o.Publisher, SPKI: o.SPKI, Reason: o.Reason, Count: o.Count}
 	}

@@ -9,7 +9,8 @@ import (
 
 const tokenKind = "lease"
 
-// lease is the payload of a token. It names a delivery and proves nothing: the coordinator knows who holds it.
+// lease is the payload of a lease token. It only identifies a delivery and grants nothing: the coordinator knows who
+// holds the lease.
 type lease struct{ group, resets, partition, offset, attempt uint64 }
 
 func (l *lease) fields(f *codec.Fields) {
