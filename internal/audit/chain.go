@@ -13,34 +13,34 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/durable"
 )
 
-// tailBytes is more than the longest line.
+// tailBytes is how much of a file's end is read to find its last line. No line is that long.
 const tailBytes = 1 << 20
 
-// chain writes the log of changes.
+// chain writes the log of changes, in which each line has the hash of the line before it.
 type chain struct {
 	log    *Log
 	dir    string
-	source *identity.Source // nil = lines are not signed
+	source *identity.Source // nil if lines are not signed
 
-	opened  bool
-	end     chainEnd
-	found   *foundHead
-	expired time.Time
-	waiting [][]byte // taken from the queue, and not on the disk yet
-	stale   bool     // the head is behind
+	opened    bool
+	end       chainEnd
+	found     *foundHead // the head that was on the disk at the start, if its signature was valid
+	expired   time.Time  // lines before this time may have been deleted
+	waiting   [][]byte   // lines that were taken from the queue, and are not on the disk yet
+	headStale bool       // the head file does not name the last line yet
 }
 
-// chainEnd is what the next line follows.
+// chainEnd describes the last line of the chain, which the next line links to.
 type chainEnd struct {
 	seq    uint64
 	hash   string
 	file   string
-	signer *identity.Signer // nil = this process has signed nothing yet
+	signer *identity.Signer // nil until this process has signed a line
 }
 
-// RunChanges writes the log of changes into dir until ctx ends, and then the rest of the queue. After an error it tries
-// again every second. Only the process that holds the data folder may run it. A command that works on a stopped node
-// has no source; the node's next start signs for its lines.
+// RunChanges writes the log of changes into dir until ctx ends, and then writes the rest of the queue. After an error
+// it tries again every second. Only the process that holds the data folder may run it. A command that works on a
+// stopped node passes a nil source. Its lines are unsigned until the node's next start chains a signed line to them.
 func (l *Log) RunChanges(ctx context.Context, dir string, source *identity.Source) error {
 	c := &chain{log: l, dir: dir, source: source}
 	ticker := time.NewTicker(period)
@@ -49,12 +49,12 @@ func (l *Log) RunChanges(ctx context.Context, dir string, source *identity.Sourc
 	for failed := false; ctx.Err() == nil; {
 		err := c.flush()
 		filled := l.changes.filled
-		if failed != (err != nil) {
+		if failed != (err != nil) { // log only when writing begins to fail, and when it recovers
 			failed = !failed
 			l.options.Logger.Error("audit log", "changes_wait", failed, "folder", dir, "error", err)
 		}
 		if failed {
-			filled = nil
+			filled = nil // retry at the next tick, not for every new line
 		}
 
 		select {
@@ -64,7 +64,8 @@ func (l *Log) RunChanges(ctx context.Context, dir string, source *identity.Sourc
 		}
 	}
 
-	if len(c.waiting) > 0 { // a flush takes nothing from the queue while these wait
+	// A flush takes nothing from the queue while the lines of a failed write are waiting, so two may be needed.
+	if len(c.waiting) > 0 {
 		_ = c.flush()
 	}
 	return c.flush()
@@ -78,9 +79,11 @@ func (c *chain) flush() error {
 		}
 	}
 
+	// Take new lines only when the previous ones are written. While the disk fails, the queue's limit bounds the memory.
 	if len(c.waiting) == 0 {
 		var lost int
-		if c.waiting, lost = c.log.changes.take(); lost > 0 {
+		c.waiting, lost = c.log.changes.take()
+		if lost > 0 {
 			c.waiting = append(c.waiting, c.log.line(eventLost, "count", lost))
 		}
 	}
@@ -89,37 +92,39 @@ func (c *chain) flush() error {
 	if c.source != nil {
 		signer = c.source.Signer()
 	}
-	if err := c.append(signer); err != nil || !c.stale {
+	if err := c.append(signer); err != nil || !c.headStale {
 		return err
 	}
 	return c.writeHead()
 }
 
-// open finds the end of the chain. It repairs nothing but a torn last line: what somebody did to the files while the
-// node was stopped must remain for Verify to find.
+// open finds the end of the chain. It repairs nothing but a torn last line: if somebody has changed the files while the
+// node was stopped, Verify must still find that.
 func (c *chain) open() error {
 	if err := os.MkdirAll(c.dir, 0o700); err != nil {
 		return err
 	}
 
+	// Search backward for the last line, because the newest file may have no whole line.
 	names, err := dayFiles(c.dir)
 	var last []byte
 	for i := len(names) - 1; i >= 0 && last == nil && err == nil; i-- {
 		c.end.file = names[i]
 		last, err = lastLine(filepath.Join(c.dir, names[i]))
 	}
-
 	if err != nil {
 		return err
 	}
 
+	// A missing or invalid head does not stop the node. The start line then names no head, which Verify reports.
 	head, signer, err := readHead(c.dir)
 	if err != nil && err != errBadHead && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
 	if signer != nil && c.source != nil {
-		c.expired, c.found = head.Chain.Expired, &foundHead{head.Chain.Seq, head.Chain.Prev, signer.Key(),
-			c.source.SignerTrust().Check(signer, c.log.options.Node, head.Time) == nil}
+		c.expired = head.Chain.Expired
+		trusted := c.source.SignerTrust().Check(signer, c.log.options.Node, head.Time) == nil
+		c.found = &foundHead{Seq: head.Chain.Seq, Hash: head.Chain.Prev, Key: signer.Key(), Trusted: trusted}
 	}
 
 	var e entry
@@ -128,12 +133,15 @@ func (c *chain) open() error {
 		c.end.hash = hashOf(last)
 	}
 
+	// After a crash the head may be behind the lines. If it is ahead, lines were removed, and continuing from its number
+	// leaves a gap that shows this.
 	c.end.seq = max(e.Chain.Seq, head.Chain.Seq)
 	c.opened = true
 	return nil
 }
 
-// lastLine returns the last whole line of a file, or nil. It cuts off what a crash has left of a later one.
+// lastLine returns the last whole line of a file, or nil. If a crash has left a partial line after it, lastLine
+// truncates the file there.
 func lastLine(name string) ([]byte, error) {
 	f, err := os.OpenFile(name, os.O_RDWR, 0)
 	if err != nil {
@@ -162,17 +170,19 @@ func lastLine(name string) ([]byte, error) {
 	return tail[bytes.LastIndexByte(tail[:end-1], '\n')+1 : end], err
 }
 
-// append writes the waiting lines, after a line about the signer if that is new.
+// append links and signs the waiting lines, and writes them with one fsync. If the signer is new, a line that announces
+// it comes first.
 func (c *chain) append(signer *identity.Signer) error {
 	lines := c.waiting
-	end := c.end
+	end := c.end // a copy, so that a failed write can be repeated from the same state
 	next := link{}
 
-	// the clock may have gone back
+	// Never return to an earlier day's file, even if the clock has gone back.
 	end.file = max(end.file, time.Now().UTC().Format(dayFile))
 	end.signer = signer
-	isNew := signer != nil && !signer.Equal(c.end.signer)
-	if isNew {
+
+	newSigner := signer != nil && !signer.Equal(c.end.signer)
+	if newSigner {
 		event := eventSigner
 		if c.end.signer == nil {
 			event = eventStart
@@ -184,7 +194,9 @@ func (c *chain) append(signer *identity.Signer) error {
 	if len(lines) == 0 {
 		return nil
 	}
-	if isNew || signer != nil && end.file != c.end.file {
+
+	// The first line of each file repeats the certificate, so that the file can be verified after older ones are deleted.
+	if newSigner || signer != nil && end.file != c.end.file {
 		next.Signer = signer.Bytes()
 	}
 
@@ -196,7 +208,11 @@ func (c *chain) append(signer *identity.Signer) error {
 		if err != nil {
 			return err
 		}
-		text, end.seq, end.hash, next = append(text, line...), next.Seq, hashOf(line), link{}
+
+		text = append(text, line...)
+		end.seq = next.Seq
+		end.hash = hashOf(line)
+		next = link{} // only the first line has the signer and the head that was found
 	}
 
 	out := file{name: filepath.Join(c.dir, end.file), sync: true} // opened each time, in case it was replaced
@@ -207,16 +223,18 @@ func (c *chain) append(signer *identity.Signer) error {
 	_ = out.close() // the lines are synced
 	c.end = end
 	c.waiting = nil
-	c.stale = signer != nil
+	c.headStale = signer != nil // without a signer, no head can be written
 	return nil
 }
 
-// writeHead signs where the log ends, and then deletes the files that the head declares expired.
+// writeHead signs where the log ends, and then deletes the files that the head declares expired. In the other order, a
+// crash would leave a log that looks as if somebody had removed lines.
 func (c *chain) writeHead() error {
 	names, err := dayFiles(c.dir)
 	if err != nil {
 		return err
 	}
+
 	old := c.expire(names)
 	head, err := chained(c.log.line(eventHead),
 		link{Seq: c.end.seq, Prev: c.end.hash, Signer: c.end.signer.Bytes(), Expired: c.expired}, c.end.signer)
@@ -229,10 +247,10 @@ func (c *chain) writeHead() error {
 		return err
 	}
 
-	c.stale = false
+	c.headStale = false
 	c.log.options.Logger.Info("audit log signed", "seq", c.end.seq, "head", c.end.hash)
 
-	// Deleting a file after an older one has stayed would leave a gap in the chain.
+	// Stop at the first error: deleting a file while an older one remains would leave a gap in the chain.
 	for _, name := range names[:old] {
 		err = os.Remove(filepath.Join(c.dir, name))
 		if err != nil {
@@ -242,16 +260,18 @@ func (c *chain) writeHead() error {
 	return nil
 }
 
-// expire returns how many of the files can go. The newest expired file that ends with a signed line stays, to prove
-// that nothing newer is missing.
+// expire returns how many of the oldest files can be deleted, and advances c.expired. The newest expired file that ends
+// with a signed line stays, to prove that nothing newer is missing.
 func (c *chain) expire(names []string) (old int) {
 	for i := 1; i < len(names) && c.log.options.ChangesAge > 0; i++ {
 		day, _ := time.Parse(dayFile, names[i])
-		if day = day.AddDate(0, 0, 1); time.Since(day) < c.log.options.ChangesAge {
+		dayEnd := day.AddDate(0, 0, 1)
+		if time.Since(dayEnd) < c.log.options.ChangesAge {
 			break
 		}
 		if last, _ := lastLine(filepath.Join(c.dir, names[i])); bytes.Contains(last, []byte(sigField)) {
-			old, c.expired = i, day
+			old = i
+			c.expired = dayEnd
 		}
 	}
 	return old

@@ -21,7 +21,8 @@ import (
 //	head.json                {"event":"head", "chain":{"seq":7, "prev":SHA-256 of line 7, ...}, "sig":BASE64}
 //
 // A hash covers a line without its line break. A signature covers the line up to the comma before "sig". The head says
-// where the log ends. It is replaced, and never copied into a line, so the folder has no head for a shorter log.
+// where the log ends. Each head replaces the previous one, and its signature is never copied into a line. So somebody
+// who cuts off the end of the log finds no older head in the folder that would fit the rest.
 const (
 	ChangesDir = "audit" // in the data folder
 	headFile   = "head.json"
@@ -32,30 +33,35 @@ const (
 // Events that the log of changes writes about itself.
 const (
 	eventStart  = "start"  // the node has started, and says which head it found
-	eventSigner = "signer" // it has a new certificate
+	eventSigner = "signer" // the node has a new certificate
 	eventHead   = "head"
 	eventLost   = "lost"
 )
 
 // link is the place of a line in the chain.
 type link struct {
-	Version int        `json:"version,omitempty"` // in the head: of format.AuditLog; none = 1
-	Seq     uint64     `json:"seq"`               // from 1
-	Prev    string     `json:"prev,omitempty"`
-	Signer  []byte     `json:"signer,omitempty"` // if it is new, at a start, in the first line of a file, and in the head
-	Found   *foundHead `json:"found,omitempty"`  // at a start, unless there was no head with a valid signature
-	Expired time.Time  `json:"expired,omitzero"` // in the head: older lines may have been deleted
+	Version int    `json:"version,omitempty"` // only in the head: the version of format.AuditLog; 1 if missing
+	Seq     uint64 `json:"seq"`               // the number of the line, from 1
+	Prev    string `json:"prev,omitempty"`    // the hash of the previous line
+
+	// Signer has the signer's certificate. It is set at a start, for a new signer, in the first line of a file, and in
+	// the head.
+	Signer []byte `json:"signer,omitempty"`
+	// Found is set at a start, unless the node found no head with a valid signature.
+	Found *foundHead `json:"found,omitempty"`
+	// Expired is set only in the head. Lines before this time may have been deleted.
+	Expired time.Time `json:"expired,omitzero"`
 }
 
-// foundHead is what a head says, and who signed it.
+// foundHead describes the head that a starting node has found: where the log ended, and which key signed that.
 type foundHead struct {
 	Seq     uint64 `json:"seq"`
 	Hash    string `json:"hash"`
 	Key     string `json:"key"`
-	Trusted bool   `json:"trusted"` // by the roots of its finder, which Verify may not have any more
+	Trusted bool   `json:"trusted"` // the node trusted the signer then; Verify may no longer have that root
 }
 
-// entry is what the chain needs of a line.
+// entry holds the fields of a line that are needed to continue or verify the chain.
 type entry struct {
 	Time              time.Time
 	Event, Node, Port string
@@ -87,14 +93,15 @@ func (e *entry) signedBy(signer *identity.Signer, line []byte) bool {
 	return ok && signer != nil && signer.Signed(statement, e.Sig)
 }
 
-// readHead reads the head and checks its signature, but not its signer.
+// readHead reads the head and checks its signature. It does not check whether the signer is trusted.
 func readHead(dir string) (e entry, signer *identity.Signer, err error) {
 	line, err := os.ReadFile(filepath.Join(dir, headFile))
 	if err != nil {
 		return e, nil, err
 	}
 	if json.Unmarshal(line, &e) == nil && e.Event == eventHead {
-		if signer, _ = identity.ParseSigner(e.Chain.Signer); e.signedBy(signer, line) {
+		signer, _ = identity.ParseSigner(e.Chain.Signer) // signedBy refuses a nil signer
+		if e.signedBy(signer, line) {
 			return e, signer, nil
 		}
 	}

@@ -9,16 +9,16 @@ import (
 
 // file is the audit file. After an error the next line opens it again.
 type file struct {
-	name   string
-	most   int64
-	writer io.Writer // instead of a file
-	sync   bool      // each write is durable
+	name     string
+	bytesMax int64     // the size at which the file is rotated; 0 means never
+	writer   io.Writer // if set, lines go here instead of into a file
+	sync     bool      // each write is durable
 
 	f    *os.File
 	size int64
 }
 
-// write appends a line. If only half of it was written, the next line starts on a new one.
+// write appends a line. If the write fails, it removes the part that was written and closes the file.
 func (f *file) write(line []byte) error {
 	if f.writer != nil {
 		_, err := f.writer.Write(line)
@@ -45,7 +45,7 @@ func (f *file) write(line []byte) error {
 
 // open opens the file if necessary, and rotates it if more bytes would exceed the limit.
 func (f *file) open(more int64) (err error) {
-	if f.f != nil && f.most > 0 && f.size > 0 && f.size+more > f.most {
+	if f.f != nil && f.bytesMax > 0 && f.size > 0 && f.size+more > f.bytesMax {
 		if err := errors.Join(f.close(), os.Rename(f.name, f.name+".1")); err != nil {
 			return fmt.Errorf("rotate: %w", err)
 		}

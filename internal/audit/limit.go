@@ -11,11 +11,12 @@ import (
 
 const (
 	period     = time.Second
-	linesMax   = 20   // for one event of one identity in a period; further ones are counted
-	callersMax = 4096 // counted separately in a period
+	linesMax   = 20   // lines per event, identity and period; further lines are only counted
+	callersMax = 4096 // callers that are counted separately in a period; the rest share one count
 )
 
-// An identity's first line about a topic is never suppressed, so that it cannot hide one topic behind others.
+// An identity's first line about a topic in each usesPeriod is never suppressed. Otherwise the identity could hide its
+// use of one topic behind a flood of lines about others.
 const (
 	usesMax    = 1 << 17 // pairs of identity and topic that are remembered; beyond it all are forgotten
 	usesPeriod = time.Minute
@@ -23,11 +24,16 @@ const (
 
 // Events and values that decide where a line goes.
 const (
-	Change        = "change"  // with the outcome ok or an unknown effect it is never suppressed, and is in both logs
-	EffectUnknown = "unknown" // the attribute effect of a Change that has failed, but may have been made
-	PortOffline   = "offline" // the attribute port of a command on a stopped node
+	// Change is the event of a request that changes something. If its outcome is ok or its effect is unknown, the line
+	// goes to both logs and is never suppressed.
+	Change = "change"
+	// EffectUnknown is the attribute effect of a Change that has failed, but may have been made.
+	EffectUnknown = "unknown"
+	// PortOffline is the attribute port of a command that works on a stopped node.
+	PortOffline = "offline"
 
-	Read, Write = "read", "write" // a connection begins to use the topic in the attribute resource
+	// Read and Write are the events of a connection that begins to use the topic in the attribute resource.
+	Read, Write = "read", "write"
 )
 
 // limitedHandler sends changes to their log, and suppresses other lines which one caller repeats too often.
@@ -41,10 +47,11 @@ func (h *limitedHandler) Handle(ctx context.Context, r slog.Record) error {
 	if r.Message == Change && (attribute(&r, "outcome") == "ok" || attribute(&r, "effect") == EffectUnknown) {
 		return h.changes.Handle(ctx, r)
 	}
-	k := keyOf(&r)
+
+	key := keyOf(&r)
 	repeats := &h.log.repeats
-	first := (k.event == Read || k.event == Write) && repeats.firstUse(k, attribute(&r, "resource"), r.Time)
-	if !first && !repeats.allow(k, r.Time) {
+	first := (key.event == Read || key.event == Write) && repeats.firstUse(key, attribute(&r, "resource"), r.Time)
+	if !first && !repeats.allow(key, r.Time) {
 		return nil
 	}
 	return h.Handler.Handle(ctx, r)
@@ -70,19 +77,20 @@ func (h *limitedHandler) WithGroup(name string) slog.Handler {
 	return &limitedHandler{h.log, h.Handler.WithGroup(name), h.changes.WithGroup(name)}
 }
 
-// caller is an identity, or a host if there is none.
+// caller is the key by which lines are counted: an event with an identity, or with the remote host if the line has no
+// identity.
 type caller struct{ event, identity, remote string }
 
 func keyOf(r *slog.Record) caller {
-	k := caller{event: r.Message, identity: attribute(r, "identity")}
-	if k.identity != "" {
-		return k
+	key := caller{event: r.Message, identity: attribute(r, "identity")}
+	if key.identity != "" {
+		return key
 	}
-	k.remote = attribute(r, "remote")
-	if host, _, err := net.SplitHostPort(k.remote); err == nil {
-		k.remote = host
+	key.remote = attribute(r, "remote")
+	if host, _, err := net.SplitHostPort(key.remote); err == nil {
+		key.remote = host
 	}
-	return k
+	return key
 }
 
 // repeatCounter counts the lines of each caller.
@@ -96,22 +104,25 @@ type repeatCounter struct {
 }
 
 // firstUse reports whether a caller has had no recent line about a topic.
-func (r *repeatCounter) firstUse(k caller, topic string, now time.Time) bool {
+func (r *repeatCounter) firstUse(key caller, topic string, now time.Time) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if len(r.uses) >= usesMax || now.Sub(r.usesSince) >= usesPeriod {
-		r.uses, r.usesSince, r.seed = map[uint64]bool{}, now, maphash.MakeSeed()
+		r.uses = map[uint64]bool{}
+		r.usesSince = now
+		r.seed = maphash.MakeSeed()
 	}
-	use := maphash.Comparable(r.seed, [...]string{k.event, k.identity, topic})
+
+	use := maphash.Comparable(r.seed, [...]string{key.event, key.identity, topic})
 	known := r.uses[use]
 	r.uses[use] = true
 	return !known
 }
 
 type callerCount struct {
-	since time.Time
-	lines int // written in the period
-	count int // left out
+	since      time.Time
+	lines      int // lines that were written in the period
+	suppressed int // lines that were suppressed
 }
 
 // suppressed says how many lines of a caller were suppressed.
@@ -120,8 +131,8 @@ type suppressed struct {
 	count int
 }
 
-// allow reports whether a line may be written.
-func (r *repeatCounter) allow(k caller, now time.Time) bool {
+// allow counts a line, and reports whether it may be written.
+func (r *repeatCounter) allow(key caller, now time.Time) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -129,21 +140,21 @@ func (r *repeatCounter) allow(k caller, now time.Time) bool {
 		r.seen = map[caller]*callerCount{}
 	}
 
-	t := r.seen[k]
-	if t == nil && len(r.seen) >= callersMax {
-		k = caller{event: k.event, identity: "(others)"}
-		t = r.seen[k]
+	counts := r.seen[key]
+	if counts == nil && len(r.seen) >= callersMax { // keep the map bounded, however many callers there are
+		key = caller{event: key.event, identity: "(others)"}
+		counts = r.seen[key]
 	}
-	if t == nil {
-		t = &callerCount{since: now}
-		r.seen[k] = t
+	if counts == nil {
+		counts = &callerCount{since: now}
+		r.seen[key] = counts
 	}
-	if t.lines >= linesMax {
-		t.count++
+	if counts.lines >= linesMax {
+		counts.suppressed++
 		return false
 	}
 
-	t.lines++
+	counts.lines++
 	return true
 }
 
@@ -152,14 +163,14 @@ func (r *repeatCounter) take(now time.Time) (list []suppressed) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	for k, t := range r.seen {
-		if now.Sub(t.since) < period {
+	for key, counts := range r.seen {
+		if now.Sub(counts.since) < period {
 			continue
 		}
-		if t.count > 0 {
-			list = append(list, suppressed{k, t.count})
+		if counts.suppressed > 0 {
+			list = append(list, suppressed{key, counts.suppressed})
 		}
-		delete(r.seen, k)
+		delete(r.seen, key)
 	}
 
 	return list

@@ -21,11 +21,11 @@ const ValueBytesMax = 1 << 10
 // Options of a Log.
 type Options struct {
 	Node     string    // written into every line
-	File     string    // created if it is missing, else appended to; "" = use Writer
-	BytesMax int64     // a larger file is renamed to FILE.1, which replaces the previous one; 0 = no limit
+	File     string    // created if it is missing, else appended to; leave it empty to use Writer
+	BytesMax int64     // a larger file is renamed to FILE.1, which replaces the previous one; 0 means no limit
 	Writer   io.Writer // used instead of a file
 
-	ChangesAge time.Duration // for which the log of changes keeps a line at least; 0 = for ever
+	ChangesAge time.Duration // the least time for which the log of changes keeps a line; 0 means for ever
 
 	Logger     *slog.Logger // for errors of the audit log itself
 	Registerer prometheus.Registerer
@@ -41,7 +41,7 @@ type Log struct {
 
 	// Owned by Run.
 	out    file
-	lost   int  // lines that the file does not mention yet
+	lost   int  // lost lines that are not reported in the file yet
 	failed bool // the last line could not be written
 }
 
@@ -52,12 +52,13 @@ func New(o Options) *Log {
 	l.lines = promauto.With(o.Registerer).NewCounterVec(prometheus.CounterOpts{
 		Name: "waxwing_audit_lines_total", Help: "Lines of the audit log, by what became of them."}, []string{"result"})
 	for _, result := range []string{"written", "repeated", "lost"} {
-		l.lines.WithLabelValues(result)
+		l.lines.WithLabelValues(result) // so that the metric is exported while it is still 0
 	}
 
-	l.out = file{name: o.File, most: o.BytesMax, writer: o.Writer}
+	l.out = file{name: o.File, bytesMax: o.BytesMax, writer: o.Writer}
 	for _, q := range []*queue{&l.activity, &l.changes} {
-		q.filled, q.dropped = make(chan struct{}, 1), l.lines.WithLabelValues("lost")
+		q.filled = make(chan struct{}, 1)
+		q.dropped = l.lines.WithLabelValues("lost")
 	}
 	return l
 }
@@ -68,12 +69,12 @@ func (l *Log) Logger() *slog.Logger {
 }
 
 func (l *Log) handler(w io.Writer) slog.Handler {
-	h := slog.NewJSONHandler(w, &slog.HandlerOptions{Level: slog.LevelDebug, ReplaceAttr: plain})
+	h := slog.NewJSONHandler(w, &slog.HandlerOptions{Level: slog.LevelDebug, ReplaceAttr: cleanAttribute})
 	return h.WithAttrs([]slog.Attr{slog.String("node", l.options.Node)})
 }
 
-// plain renames the message to "event", drops the level and empty values, and escapes unprintable text.
-func plain(_ []string, a slog.Attr) slog.Attr {
+// cleanAttribute renames the message to "event", drops the level and empty values, and escapes unprintable text.
+func cleanAttribute(_ []string, a slog.Attr) slog.Attr {
 	switch a.Key {
 	case slog.LevelKey:
 		return slog.Attr{}
@@ -109,7 +110,7 @@ func (l *Log) Run(ctx context.Context) error {
 			l.writeSuppressed(now)
 		case <-ctx.Done():
 			l.writeQueued()
-			l.writeSuppressed(time.Now().Add(period))
+			l.writeSuppressed(time.Now().Add(period)) // includes the periods that have not ended yet
 			return l.out.close()
 		}
 	}
@@ -131,7 +132,7 @@ func (l *Log) writeSuppressed(now time.Time) {
 	}
 }
 
-// line writes a line about the log itself.
+// line formats a line about the log itself.
 func (l *Log) line(event string, attributes ...any) []byte {
 	var buf bytes.Buffer
 	slog.New(l.handler(&buf)).Info(event, attributes...)
@@ -150,7 +151,7 @@ func (l *Log) write(line []byte) {
 	if err == nil {
 		err = l.out.write(line)
 	}
-	if failed := err != nil; failed != l.failed {
+	if failed := err != nil; failed != l.failed { // log only when writing begins to fail, and when it recovers
 		l.failed = failed
 		l.options.Logger.Error("audit log", "lines_are_lost", failed, "file", l.options.File, "error", err)
 	}

@@ -28,32 +28,35 @@ type Report struct {
 	First    time.Time `json:"first,omitzero"`
 	Last     time.Time `json:"last,omitzero"`
 	Head     string    `json:"head"`     // the hash of the last line
-	Unsigned int       `json:"unsigned"` // the last lines, if they are of commands on the stopped node
-	Problems []string  `json:"problems"` // none = the log is as the node wrote it
+	Unsigned int       `json:"unsigned"` // how many lines at the end are from commands on the stopped node
+	Problems []string  `json:"problems"` // empty if the log is as the node wrote it
 }
 
 // verifier reads the lines in order.
 type verifier struct {
 	Report
 	trust    identity.SignerTrust
-	expired  time.Time
-	place    string // of the current line
+	expired  time.Time // the head says that lines before this time may have been deleted
+	place    string    // the file and line that problems are reported for
 	firstSeq uint64
 	seq      uint64
-	hashes   map[string]bool
+	hashes   map[string]bool // the hashes of all lines so far
 	signer   *identity.Signer
 	refusal  error           // why signer is not trusted
-	trusted  map[string]bool // keys
+	trusted  map[string]bool // the keys of the trusted signers so far
 
-	// A signer may be of a root that has been replaced. Its lines are in doubt until a trusted one continues them.
-	doubt    string // the problem, if none does
-	doubtSeq uint64 // the last line in doubt
+	// An untrusted signer may only belong to a root that has since been replaced. Its lines are in doubt until a trusted
+	// signer continues the chain.
+	doubt    string
+	doubtSeq uint64 // the number of the last line in doubt
 }
 
-// Verify checks the log of changes in a folder, also while its node runs. node may be "" for any. known are hashes of
-// lines that the log must have. An error means that the log could not be read.
+// Verify checks the log of changes in a folder, even while its node runs. If node is empty, the log may be any node's.
+// known are hashes of lines that the log must have. An error means that the log could not be read; signs of tampering
+// are in the report.
 func Verify(dir, node string, trust identity.SignerTrust, known []string) (Report, error) {
-	head, headSigner, headErr := readHead(dir) // first, so that the files have all that it names
+	// Read the head first. A running node writes lines before their head, so the files then have every line up to it.
+	head, headSigner, headErr := readHead(dir)
 	names, err := dayFiles(dir)
 	if err = cmp.Or(err, format.AuditLog.Check(head.Chain.Version)); err != nil {
 		return Report{}, err
@@ -67,18 +70,20 @@ func Verify(dir, node string, trust identity.SignerTrust, known []string) (Repor
 		}
 	}
 
+	// The hash chain cannot show that lines were cut off at the end. The signed head does.
 	v.place = headFile
 	if headErr == nil {
 		headErr = trust.Check(headSigner, v.Node, head.Time)
 	}
-
 	if headErr != nil {
 		v.problem("the end of the log cannot be checked: %v", headErr)
 	} else if !v.hashes[head.Chain.Prev] {
 		v.problem("the log went up to seq %d, but that line was removed or changed", head.Chain.Seq)
 	}
 
-	v.endDoubt(0)
+	v.endDoubt(0) // no trusted signer follows any more
+
+	// An older copy of the whole folder passes all checks so far. Only hashes that were kept elsewhere reveal it.
 	v.place = dir
 	for _, hash := range known {
 		if !v.hashes[hash] {
@@ -94,6 +99,7 @@ func (v *verifier) problem(format string, values ...any) {
 	}
 }
 
+// file checks each line of a day's file. Only the newest file may end with a partial line.
 func (v *verifier) file(name string, newest bool) error {
 	f, err := os.Open(name)
 	if err != nil {
@@ -129,7 +135,7 @@ func (v *verifier) line(line []byte) {
 	}
 
 	switch seq := e.Chain.Seq; {
-	case v.Lines == 0:
+	case v.Lines == 0: // older files may have expired; checkSigned checks whether the log may begin here
 		v.Node = cmp.Or(v.Node, e.Node)
 		v.First = e.Time
 		v.firstSeq = seq
@@ -143,19 +149,22 @@ func (v *verifier) line(line []byte) {
 		v.problem("the node could not record some changes here, because its disk failed or hung")
 	}
 
+	// A command on a stopped node cannot sign. The next signed line covers its lines through the hash chain.
 	if e.Port == PortOffline && hasOfflineKeys(line) {
 		v.Unsigned++
 	} else {
-		v.signed(&e, line)
+		v.checkSigned(&e, line)
 	}
 
 	v.Lines++
-	v.seq, v.Head, v.Last = e.Chain.Seq, hashOf(line), e.Time
+	v.seq = e.Chain.Seq
+	v.Head = hashOf(line)
+	v.Last = e.Time
 	v.hashes[v.Head] = true
 }
 
-// hasOfflineKeys reports whether a line has only keys that an offline command writes, each once. Nobody has signed it,
-// so it must not be able to look like a line of the node, to any reader of JSON.
+// hasOfflineKeys reports whether a line has only keys that an offline command writes, each once. Anybody could have
+// added such an unsigned line, so no JSON parser may be able to take it for a line of the node.
 func hasOfflineKeys(line []byte) bool {
 	left := strings.Fields("time event node port user sudo_user request resource detail outcome reason chain")
 	in := json.NewDecoder(bytes.NewReader(line))
@@ -172,10 +181,14 @@ func hasOfflineKeys(line []byte) bool {
 	return true
 }
 
-func (v *verifier) signed(e *entry, line []byte) {
+// checkSigned checks a line that must be signed, and tracks whether its signer is trusted.
+func (v *verifier) checkSigned(e *entry, line []byte) {
 	first := v.signer == nil
+
+	// Only some lines carry a certificate. It applies to the following lines, too.
 	if signer, err := identity.ParseSigner(e.Chain.Signer); err == nil {
-		v.signer, v.refusal = signer, v.trust.Check(signer, v.Node, e.Time)
+		v.signer = signer
+		v.refusal = v.trust.Check(signer, v.Node, e.Time)
 		if v.refusal == nil {
 			v.trusted[signer.Key()] = true
 		}
@@ -185,13 +198,20 @@ func (v *verifier) signed(e *entry, line []byte) {
 		v.problem("the line was changed or inserted: its signature is wrong")
 		return
 	}
+
+	// The node keeps one expired file with a signed line. So a log that has lost its first lines by expiry still begins
+	// before the time in v.expired.
 	if first && v.firstSeq > 1 && !e.Time.Before(v.expired) {
 		v.problem("the log begins at seq %d, but the lines before had not expired: they were removed or moved", v.firstSeq)
 	}
-	if e.Event == eventStart && (!first || e.Chain.Found != nil && e.Chain.Found.Seq >= v.firstSeq) {
-		v.start(e.Chain.Found)
+
+	// Skip a start at the beginning of the log if it found no head, or a head whose line has expired since.
+	foundHeadInLog := e.Chain.Found != nil && e.Chain.Found.Seq >= v.firstSeq
+	if e.Event == eventStart && (!first || foundHeadInLog) {
+		v.checkStart(e.Chain.Found)
 	}
 
+	// Through the hash chain, a trusted signature also vouches for the lines before it.
 	v.Unsigned = 0
 	if v.refusal == nil {
 		v.doubt = ""
@@ -203,8 +223,9 @@ func (v *verifier) signed(e *entry, line []byte) {
 		"add the old root to the trusted ones): %v", v.place, v.refusal))
 }
 
-// start compares the log with the head that a starting node has found. The node does not vouch for anything else.
-func (v *verifier) start(found *foundHead) {
+// checkStart compares the log with the head that a starting node has found. The node vouches only for the lines up to
+// that head, because anybody may have changed the files while it was stopped.
+func (v *verifier) checkStart(found *foundHead) {
 	var vouched uint64
 	switch {
 	case found == nil:
@@ -220,7 +241,7 @@ func (v *verifier) start(found *foundHead) {
 	v.endDoubt(vouched)
 }
 
-// endDoubt reports the lines in doubt if some are after seq.
+// endDoubt reports the lines in doubt as a problem, unless all of them are at or before seq.
 func (v *verifier) endDoubt(seq uint64) {
 	if v.doubt != "" && v.doubtSeq > seq {
 		v.Problems = append(v.Problems, v.doubt)

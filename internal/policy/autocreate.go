@@ -20,9 +20,13 @@ type Spec = protocol.TopicSpec
 type autoRule struct {
 	topics []topic.Pattern
 	spec   Spec
-	since  format.ClusterVersion // of the newest setting that it names; an older program refuses also its zero value
+
+	// since is the cluster version of the newest setting that the rule names. The value does not matter: an older program
+	// refuses the key even with a zero value.
+	since format.ClusterVersion
 }
 
+// autoCreate reads the auto_create rules. Each has topic patterns, and any settings of a topic.
 func (p *parser) autoCreate(n *yaml.Node) {
 	p.list(n, "auto_create", autoCreateMax, func(_ int, item *yaml.Node) {
 		a := autoRule{spec: Spec{Partitions: 1}}
@@ -36,7 +40,8 @@ func (p *parser) autoCreate(n *yaml.Node) {
 		}
 
 		p.fields(item, "an auto_create rule", fields...)
-		if complete := a.spec; len(p.problems) == before {
+		if len(p.problems) == before {
+			complete := a.spec // check a copy, so that the rule keeps only the settings that it names
 			if err := setting.Topic.Complete(&complete, format.Latest); err != nil {
 				p.problem(item, "%s", err)
 			}

@@ -17,7 +17,7 @@ func (c *cache) get(key string) *Subject {
 	return c.subjects[key]
 }
 
-// put adds a subject. A shared subject is counted where it is shared.
+// put adds a subject. shared says that another cache already counts the subject's patterns, so it weighs only 1 here.
 func (c *cache) put(key string, s *Subject, shared bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

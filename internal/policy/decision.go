@@ -3,13 +3,13 @@ package policy
 // Decision says whether an action is allowed, and which rule decided. Decisions are comparable.
 type Decision struct {
 	Allow   bool
-	Rule    string // like "roles.publisher.allow[0]"; "" = no rule matched: default deny
-	Line    int    // of the rule in the document; 0 = none
-	Version uint64 // of the policy
+	Rule    string // like "roles.publisher.allow[0]"; empty if no rule matched, which denies
+	Line    int    // the rule's line in the document, or 0 without a rule
+	Version uint64 // the version of the policy
 	Reason  string // one of the Reason constants
 }
 
-// Reasons.
+// Values of Decision.Reason.
 const (
 	ReasonAllowed   = "an allow rule matches"
 	ReasonCombined  = "allow rules cover it together"
@@ -24,7 +24,7 @@ const (
 type Right struct {
 	Allow   bool
 	Verb    Verb
-	Pattern string // topics; "group:" and groups; identities; "" for a verb without a resource
+	Pattern string // a pattern of topics or identities, or of groups after "group:"; empty for a verb without a resource
 	Rule    string
 	Line    int
 }

@@ -1,10 +1,10 @@
 // Package policy decides whether a principal may use a verb on a resource, and reports which rule decides.
 //
-// A policy is one YAML document (docs/guides/policy.md). Compile accepts it completely or not at all, and reports every error
-// with its line.
+// A policy is one YAML document (docs/guides/policy.md). Compile accepts it completely or not at all, and reports every
+// error with its line.
 //
 // Invariants:
-//   - Default deny: what no rule allows is denied, and an empty or missing document denies everything.
+//   - Default deny: an action is denied unless a rule allows it. An empty or missing document denies everything.
 //   - Deny rules override allow rules, regardless of order, role and binding.
 //   - A pattern (a wildcard subscription) is allowed only if the allow rules together cover every name that it matches.
 //     If a deny rule matches some of these names, each name is decided at delivery.

@@ -7,7 +7,7 @@ type document struct {
 	auto     []autoRule
 	tests    []testCase
 	quotas   quotas
-	require  Requirements // of every identity
+	require  Requirements // applies to every identity
 }
 
 // role is a named list of rules.
@@ -16,30 +16,30 @@ type role struct {
 	require Requirements
 }
 
-// rule allows or denies verbs on what its templates match.
+// rule allows or denies verbs on the resources that its templates match.
 type rule struct {
 	allow  bool
 	verbs  verbSet
-	topics []template
+	topics []template // for Transact, these are transactional ids
 	groups []template
 
-	identities []identityPattern // of Issue
+	identities []identityPattern // only for Issue
 
-	order int // in the document
-	on    Decision
+	order    int      // the rule's position among all rules of the document
+	decision Decision // the result when this rule decides
 }
 
 // patterns is how many patterns the rule has.
 func (r *rule) patterns() int { return len(r.topics) + len(r.groups) + len(r.identities) }
 
-// binding gives the identities that match its pattern the rules of its roles and its own.
+// binding gives rules to the identities that match its pattern: its own rules, and those of its roles.
 type binding struct {
 	line     int
 	identity identityPattern
 	roles    []roleRef
 	rules    []*rule      // its own, then those of its roles
 	require  Requirements // its own and those of its roles
-	index    int          // in the document
+	index    int          // the binding's position in the document
 	captures bool         // some rule uses a capture
 }
 
@@ -49,7 +49,7 @@ type roleRef struct {
 	line int
 }
 
-// patterns is how many patterns an identity gets by this binding (at least 1).
+// patterns returns how many patterns the binding gives to an identity, plus 1 for the binding itself.
 func (b *binding) patterns() int {
 	n := 1
 	for _, r := range b.rules {

@@ -8,7 +8,7 @@ import (
 
 // Error is one error in a document.
 type Error struct {
-	Line int // from 1; 0 = the document as a whole
+	Line int // counted from 1; 0 means the document as a whole
 	Text string
 }
 

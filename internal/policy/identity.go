@@ -13,9 +13,9 @@ import (
 type identityPattern struct {
 	text    string
 	scheme  string
-	parts   []string // without the tail; captures as they were written
+	parts   []string // the segments as they were written, without a final '>'
 	tail    bool     // ends in '>'
-	literal bool
+	literal bool     // has no wildcard or capture, so it matches one identity
 }
 
 // capture is one segment of a principal, with the name that the pattern gives it.
@@ -46,6 +46,8 @@ func parseIdentity(s string) (identityPattern, error) {
 	return p, err
 }
 
+// parsePattern checks a pattern of identities and splits it into segments. Unlike parseIdentity it accepts the
+// identities of brokers, which rules for Issue may name.
 func parsePattern(s string) (identityPattern, error) {
 	if len(s) > identityBytesMax {
 		return identityPattern{}, fmt.Errorf("identity has %d bytes; at most %d are allowed", len(s), identityBytesMax)
@@ -64,25 +66,26 @@ func parsePattern(s string) (identityPattern, error) {
 		p.literal = false
 	}
 
-	var names []string
+	var names []string // the captures so far
 	for _, seg := range p.parts {
-		name, ok, err := parseCapture(seg)
+		name, isCapture, err := parseCapture(seg)
 		switch {
 		case err != nil:
 			return identityPattern{}, err
-		case ok && slices.Contains(names, name):
+		case isCapture && slices.Contains(names, name):
 			return identityPattern{}, fmt.Errorf("the identity captures {%s} twice", name)
-		case ok:
+		case isCapture:
 			names = append(names, name)
 		}
 
-		if ok || seg == "*" {
+		if isCapture || seg == "*" {
 			p.literal = false
 		} else if err := checkLiteral(seg, scheme); err != nil {
 			return identityPattern{}, err
 		}
 	}
 
+	// Package principal checks the syntax of every scheme except SPIFFE.
 	if scheme == principal.SPIFFE {
 		return p, p.checkSPIFFE()
 	}
@@ -103,7 +106,9 @@ func checkLiteral(seg, scheme string) error {
 
 	for i := range len(seg) {
 		c := seg[i]
-		if c < ' ' || c == 0x7f || scheme == "spiffe://" && c != '.' && !safeByte(c) {
+		isControl := c < ' ' || c == 0x7f
+		invalidInSPIFFE := scheme == "spiffe://" && c != '.' && !safeByte(c)
+		if isControl || invalidInSPIFFE {
 			return fmt.Errorf("identity segment %.64q has the byte %#02x, which identities of this type cannot contain",
 				seg, c)
 		}
@@ -130,7 +135,7 @@ func (p *identityPattern) checkSPIFFE() error {
 	return nil
 }
 
-// match reports whether the principal matches, and what was captured.
+// match reports whether the principal matches, and returns the captured segments.
 func (p *identityPattern) match(id string) (caps captures, ok bool) {
 	ok = principal.Match(p.text, id, func(name, value string) { caps = append(caps, capture{name, value}) })
 	return caps, ok

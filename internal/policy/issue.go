@@ -10,7 +10,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// issueGrant is one identity pattern of a rule for Issue. Its captures stand for those of the binding.
+// issueGrant is one identity pattern of a rule for Issue. A {name} in the pattern matches only the text that the
+// binding has captured under that name.
 type issueGrant struct {
 	rule     *rule
 	pattern  *identityPattern
@@ -33,8 +34,8 @@ func (p *parser) identities(n *yaml.Node, r *rule) {
 	})
 }
 
-// DecideIssue decides whether the subject may have a certificate issued for an identity. A node has all data, so only
-// a pattern that spells out "broker" allows one.
+// DecideIssue decides whether the subject may have a certificate issued for an identity. A node can read all data, so a
+// node's identity is allowed only by a pattern that spells out "broker". Deny rules need not spell it out.
 func (s *Subject) DecideIssue(id string) Decision {
 	var best hit
 	for _, g := range s.issues {
@@ -60,13 +61,15 @@ func (g *issueGrant) text() string {
 	return text
 }
 
-// HasAnyRight reports whether the subject may do anything: whether the deny rules leave something of an allow rule. For
-// a wildcard it asks about a name that no rule has.
+// HasAnyRight reports whether the subject may do anything at all, that is, whether some allow rule is not fully
+// cancelled by deny rules.
 func (s *Subject) HasAnyRight() bool {
-	s.asked.Do(func() { s.hasAnyRight = s.findRight() })
+	s.anyRightOnce.Do(func() { s.hasAnyRight = s.findRight() })
 	return s.hasAnyRight
 }
 
+// findRight looks for one allowed action. For each allow rule it makes up a sample name, with a segment that no rule
+// names in place of each wildcard. Only a deny rule with a wildcard can match such a name.
 func (s *Subject) findRight() bool {
 	for _, r := range s.Rights() {
 		if !r.Allow {
@@ -78,14 +81,18 @@ func (s *Subject) findRight() bool {
 			separator = "/"
 		}
 
-		for n := range witnessTail {
+		// Try several lengths for '>', because deny rules with '*' may cover only some of them.
+		for n := range sampleTailMax {
 			const fresh = "-" + freshSegment // a denied prefix such as "a*" must not cover it
 			tail := strings.Repeat("_"+separator, n) + fresh
-			witness := strings.NewReplacer("*", fresh, ">", tail).Replace(r.Pattern)
-			if r.Verb != Issue && r.Verb != Manage { // their resources are patterns
-				witness = topic.Unescape(witness)
+			sample := strings.NewReplacer("*", fresh, ">", tail).Replace(r.Pattern)
+			if r.Verb != Issue && r.Verb != Manage { // Explain takes a pattern for these two verbs, so their escapes stay
+				sample = topic.Unescape(sample)
 			}
-			if d, err := s.Explain(r.Verb, witness); d.Allow || err != nil && n == 0 { // err: no room for the witness
+
+			// If even the shortest sample is too long to be a name, assume that the rule allows something.
+			d, err := s.Explain(r.Verb, sample)
+			if d.Allow || err != nil && n == 0 {
 				return true
 			}
 		}

@@ -20,5 +20,5 @@ const (
 	partitionsMax    = 4_096 // of an auto-created topic
 )
 
-// cacheWeightMax bounds the cache of subjects, in patterns held (one more per subject).
+// cacheWeightMax bounds a cache of subjects. Each subject weighs 1, plus the number of its patterns.
 const cacheWeightMax = 200_000

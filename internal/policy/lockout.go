@@ -8,33 +8,33 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/principal"
 )
 
-// LocksOut returns an error if replacing old (nil = there was none) by p would leave the cluster without an
-// administrator, would take the verb admin from the caller ("" = an operator's tool), or would refuse the caller's
-// connection. The error wraps ErrLockout.
+// LocksOut returns an error if replacing old by p would leave the cluster without an administrator, would take the verb
+// admin from the caller, or would refuse the caller's connection. The error wraps ErrLockout. old is nil if there was
+// no policy, and caller is empty for an operator's tool.
 func (p *Policy) LocksOut(old *Policy, caller string, c Connection) error {
 	if !p.hasAdmin() {
 		return fmt.Errorf("%w: no identity would have the right 'admin'", ErrLockout)
 	}
-	had := caller != "" && old != nil && old.For(caller).Has(Admin).Allow
-	if d := p.For(caller).Has(Admin); had && !d.Allow {
+
+	wasAdmin := caller != "" && old != nil && old.For(caller).Has(Admin).Allow
+	if d := p.For(caller).Has(Admin); wasAdmin && !d.Allow {
 		return fmt.Errorf("%w: you (%s) would lose the right 'admin' (%s)", ErrLockout, caller, d.Reason)
 	}
-	if err := p.For(caller).Requirements().Check(c); had && err != nil {
+	if err := p.For(caller).Requirements().Check(c); wasAdmin && err != nil {
 		return fmt.Errorf("%w: your own connection would be refused (%w)", ErrLockout, err)
 	}
 	return nil
 }
 
-// hasAdmin reports whether some identity has admin. Only bindings that allow it can give
-// it. For a pattern it asks about an identity that no rule names: if that is denied, all
-// that match are.
+// hasAdmin reports whether some identity has admin. It looks only at bindings that allow admin. For a binding with
+// wildcards it tests a sample identity that no rule names: if that is denied, so is every identity that matches.
 func (p *Policy) hasAdmin() bool {
 	for id, bs := range p.literal {
 		if slices.ContainsFunc(bs, allowsAdmin) && p.For(id).Has(Admin).Allow {
 			return true
 		}
 	}
-	for _, b := range p.wild {
+	for _, b := range p.wildcard {
 		if allowsAdmin(b) && p.anyAdmin(&b.identity) {
 			return true
 		}
@@ -45,27 +45,27 @@ func (p *Policy) hasAdmin() bool {
 // freshSegment stands for a segment that no document contains. It can be captured safely.
 const freshSegment = "any-identity-that-no-rule-names"
 
-// witnessTail is how many segments a witness has behind '>', at most. A document that
-// denies all of these lengths and allows longer ones counts as locked out.
-const witnessTail = 8
+// sampleTailMax is the most segments that a sample name has in place of '>'. A document that denies all of these
+// lengths and allows only longer ones counts as locked out.
+const sampleTailMax = 8
 
-// anyAdmin asks about witnesses of an identity pattern, one per length.
+// anyAdmin reports whether a sample identity that matches the pattern has admin. For '>' it tries each length.
 func (p *Policy) anyAdmin(id *identityPattern) bool {
-	witness := make([]string, len(id.parts), len(id.parts)+witnessTail)
+	sample := make([]string, len(id.parts), len(id.parts)+sampleTailMax)
 	for i, seg := range id.parts {
 		if seg == "*" || strings.HasPrefix(seg, "{") {
 			seg = freshSegment
 		}
-		witness[i] = seg
+		sample[i] = seg
 	}
 
 	if !id.tail {
-		return p.isAdmin(id.scheme, witness)
+		return p.isAdmin(id.scheme, sample)
 	}
 
-	for range witnessTail {
-		witness = append(witness, freshSegment)
-		if p.isAdmin(id.scheme, witness) {
+	for range sampleTailMax {
+		sample = append(sample, freshSegment)
+		if p.isAdmin(id.scheme, sample) {
 			return true
 		}
 	}

@@ -10,11 +10,14 @@ import (
 )
 
 // parser reads a document from YAML nodes. It names rules by their position.
+//
+// Many of its methods note the number of problems before they read an item, and check the item as a whole only if that
+// number is unchanged. One mistake then causes one error.
 type parser struct {
 	reader
 	doc      document
-	rules    int
-	patterns int
+	rules    int // how many rules were read so far
+	patterns int // how many patterns were read so far
 }
 
 // parse reads and checks a whole document. The error is Errors.
@@ -64,7 +67,7 @@ func (p *parser) roles(n *yaml.Node) {
 	})
 }
 
-// allowDeny are the fields of whatever holds rules.
+// allowDeny returns the fields allow and deny, which roles and bindings both have.
 func (p *parser) allowDeny(place string, into *[]*rule) []field {
 	return []field{
 		{"allow", func(n *yaml.Node) { p.ruleList(n, place+".allow", true, into) }},
@@ -78,14 +81,17 @@ func (p *parser) ruleList(n *yaml.Node, place string, allow bool, into *[]*rule)
 	})
 }
 
+// rule reads and checks one rule. place is its name in decisions, such as "roles.publisher.allow[0]".
 func (p *parser) rule(n *yaml.Node, place string, allow bool) *rule {
 	p.rules++
 	r := &rule{allow: allow, order: p.rules,
-		on: Decision{Allow: allow, Rule: place, Line: n.Line, Reason: ReasonDenied}}
+		decision: Decision{Allow: allow, Rule: place, Line: n.Line, Reason: ReasonDenied}}
 	if allow {
-		r.on.Reason = ReasonAllowed
+		r.decision.Reason = ReasonAllowed
 	}
 
+	// Topics and transactional ids are parsed afterwards. How they are read depends on the verbs, which may come later in
+	// the mapping.
 	before := len(p.problems)
 	var topics, ids *yaml.Node
 	p.fields(n, "a rule",
@@ -98,6 +104,7 @@ func (p *parser) rule(n *yaml.Node, place string, allow bool) *rule {
 
 	switch {
 	case ids != nil || r.verbs.has(Transact):
+		// The ids are kept in r.topics, so the rule cannot have topics or other verbs as well.
 		if ids != nil {
 			p.templates(ids, "transactional_ids", idPatterns, &r.topics)
 		}
@@ -105,7 +112,7 @@ func (p *parser) rule(n *yaml.Node, place string, allow bool) *rule {
 			p.problem(n, "transact needs a rule of its own, such as {verbs: [transact], transactional_ids: [\"orders.>\"]}")
 		}
 	case topics == nil:
-	case r.verbs == 1<<Manage: // it finds groups among its topics
+	case r.verbs == 1<<Manage: // manage matches groups against its topics too, and group names have the grammar of ids
 		p.templates(topics, "topics", idPatterns, &r.topics)
 	default:
 		p.templates(topics, "topics", namePatterns, &r.topics)
@@ -114,7 +121,7 @@ func (p *parser) rule(n *yaml.Node, place string, allow bool) *rule {
 	if len(p.problems) == before {
 		p.checkRule(n, r)
 	}
-	if p.rules == rulesMax+1 {
+	if p.rules == rulesMax+1 { // report only the first rule beyond the limit
 		p.problem(n, "the document has more than %d rules", rulesMax)
 	}
 	return r

@@ -10,26 +10,27 @@ func (s *Subject) DecidePattern(v Verb, p topic.Pattern) Decision {
 		return s.Decide(v, name)
 	}
 	if !v.HasResource() {
-		return s.none
+		return s.defaultDeny
 	}
 	if deny, _ := s.covering(v, p, false); deny != nil {
-		return deny.on
+		return deny.decision
 	}
 
 	allow, alone := s.covering(v, p, true)
 	if allow == nil {
-		return s.partly(v, p)
+		return s.denyUncovered(v, p)
 	}
 
-	d := allow.on
+	d := allow.decision
 	if !alone {
 		d.Reason = ReasonCombined
 	}
 	return d
 }
 
-// covering returns the first rule (allow or deny) with a pattern that covers p alone,
-// or, if all such rules cover it together, the first that overlaps it; else nil.
+// covering finds out whether the allow rules cover p, or the deny rules if allow is false. It returns the first rule
+// that covers p alone. If the rules cover p only together, it returns the first that overlaps p. Otherwise it returns
+// nil.
 func (s *Subject) covering(v Verb, p topic.Pattern, allow bool) (r *rule, alone bool) {
 	var union []topic.Pattern
 	var first *rule
@@ -52,9 +53,10 @@ func (s *Subject) covering(v Verb, p topic.Pattern, allow bool) (r *rule, alone 
 	return nil, false
 }
 
-// partly is the denial of a pattern that the allow rules do not cover.
-func (s *Subject) partly(v Verb, p topic.Pattern) Decision {
-	d := s.none
+// denyUncovered returns the denial of a pattern that the allow rules do not cover. The reason says if they cover a
+// part.
+func (s *Subject) denyUncovered(v Verb, p topic.Pattern) Decision {
+	d := s.defaultDeny
 	for _, g := range s.grants {
 		if !g.group && g.rule.allow && g.rule.verbs.has(v) && g.pattern.Overlaps(p) {
 			d.Reason = ReasonPartly

@@ -16,11 +16,11 @@ type Policy struct {
 	auto     []autoRule
 	tests    []testCase
 	quotas   quotas
-	literal  map[string][]*binding // by the one identity they match
-	wild     []*binding
-	nobody   *Subject // for identities that no binding matches
-	subjects cache    // by principal
-	shared   cache    // by set of bindings
+	literal  map[string][]*binding // bindings without wildcards, by the one identity that they match
+	wildcard []*binding            // bindings with wildcards or captures
+	nobody   *Subject              // for identities that no binding matches
+	subjects cache                 // by principal
+	shared   cache                 // by set of bindings
 }
 
 // Compile compiles a document. Decisions contain its version. The error is of type Errors and contains all errors.
@@ -41,15 +41,18 @@ func Compile(doc []byte, version uint64) (*Policy, error) {
 		nobody:  noSubject(version, ReasonNoBinding),
 	}
 
+	// The document's requirements apply even without a binding. resolve copies them from here to every subject.
 	p.nobody.require = d.require
+
+	// Index the literal bindings, so that only those with wildcards must be tried one by one.
 	for _, b := range d.bindings {
 		for _, r := range b.rules {
-			r.on.Version = version
+			r.decision.Version = version
 		}
 		if b.identity.literal {
 			p.literal[b.identity.text] = append(p.literal[b.identity.text], b)
 		} else {
-			p.wild = append(p.wild, b)
+			p.wildcard = append(p.wildcard, b)
 		}
 	}
 
@@ -85,7 +88,7 @@ type match struct {
 
 // matches lists the bindings that apply to a principal.
 func (p *Policy) matches(id string) []match {
-	id = principal.Fold(id) // as somebody has typed it for Explain
+	id = principal.Fold(id) // an identity that a person has typed for Explain may have capitals
 	if isBroker(id) {
 		return nil
 	}
@@ -95,7 +98,7 @@ func (p *Policy) matches(id string) []match {
 		ms = append(ms, match{b, nil})
 	}
 
-	for _, b := range p.wild {
+	for _, b := range p.wildcard {
 		if caps, ok := b.identity.match(id); ok {
 			ms = append(ms, match{b, caps})
 		}
@@ -103,8 +106,8 @@ func (p *Policy) matches(id string) []match {
 	return ms
 }
 
-// resolve builds the subject of a principal. Principals with the same bindings share
-// one subject, unless it depends on what they captured.
+// resolve builds the subject of a principal. Principals with the same bindings share one subject, unless the subject
+// depends on captured segments.
 func (p *Policy) resolve(principal string) (s *Subject, shared bool) {
 	ms := p.matches(principal)
 	if len(ms) == 0 {
@@ -117,7 +120,7 @@ func (p *Policy) resolve(principal string) (s *Subject, shared bool) {
 	}
 
 	s = noSubject(p.version, ReasonNoRule)
-	s.require = p.nobody.require // those of the document
+	s.require = p.nobody.require // the requirements of the whole document
 	for _, m := range ms {
 		s.bind(m.binding, m.captured)
 	}
@@ -129,7 +132,8 @@ func (p *Policy) resolve(principal string) (s *Subject, shared bool) {
 	return s, key != ""
 }
 
-// sharedKey names a set of bindings; "" if the captures count.
+// sharedKey returns the cache key of a set of bindings. It returns "" if the subject cannot be shared, because a rule
+// uses a capture or because an unsafe capture disables the allow rules.
 func sharedKey(ms []match) string {
 	var key []byte
 	for _, m := range ms {

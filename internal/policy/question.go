@@ -8,8 +8,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// groupPrefix marks a group where a resource is written as text. It is not in the
-// grammar of topics.
+// groupPrefix comes before a group's name where a resource is written as text. No topic name can begin with it.
 const groupPrefix = "group:"
 
 // question is a verb and a resource.
@@ -17,8 +16,8 @@ type question struct {
 	verb    Verb
 	pattern topic.Pattern // without wildcard it is a name
 	group   topic.Name
-	id      string     // of Issue
-	name    topic.Name // of Transact
+	id      string     // the identity, for Issue
+	name    topic.Name // the transactional id, for Transact
 }
 
 // Explain decides on a resource as text: a topic, a pattern, "group:" and a group, an identity for Issue, an
@@ -46,14 +45,15 @@ func (q *question) ask(s *Subject) Decision {
 	return s.DecidePattern(q.verb, q.pattern)
 }
 
-// parseQuestion reads the resource of a verb.
+// parseQuestion parses a resource in the grammar that its verb uses; see Subject.Explain.
 func parseQuestion(v Verb, resource string) (q question, err error) {
 	q.verb = v
 	group, isGroup := strings.CutPrefix(resource, groupPrefix)
 	switch {
 	case v == Issue:
 		var id identityPattern
-		if id, err = parsePattern(resource); resource == "" || err == nil && !id.literal {
+		id, err = parsePattern(resource)
+		if resource == "" || err == nil && !id.literal {
 			err = errors.New("issue needs the identity of the certificate, without wildcard or capture")
 		}
 		q.id = resource
@@ -68,7 +68,7 @@ func parseQuestion(v Verb, resource string) (q question, err error) {
 		err = fmt.Errorf("only consume and describe have groups, not %s", v)
 	case isGroup:
 		q.group, err = topic.ParseID(group)
-	case v == Manage:
+	case v == Manage: // the resource may be a group's name, which has the grammar of ids
 		q.pattern, err = topic.ParseIDPattern(resource)
 	default:
 		q.pattern, err = topic.ParsePattern(resource)

@@ -26,7 +26,7 @@ type rateRule struct {
 // StorageQuota limits the stored bytes of some topics together.
 type StorageQuota struct {
 	Quota
-	Prefix string // of all names that it covers
+	Prefix string // every name that the quota covers begins with this
 
 	topics []topic.Pattern
 }
@@ -40,7 +40,10 @@ func (q *StorageQuota) Covers(name topic.Name) bool {
 type quotas struct {
 	rates   []rateRule
 	storage []*StorageQuota
-	byStart map[string][]*StorageQuota // by the first segment of their topics; "" = it is not always the same
+
+	// byStart indexes the storage quotas by the first segment of their topics. A quota without a single first segment is
+	// under "".
+	byStart map[string][]*StorageQuota
 }
 
 // Rate returns the quota "publish" or "read" of a principal: that of the first matching rule that has one. It looks at
@@ -64,7 +67,7 @@ func (p *Policy) StorageQuotas(list []*StorageQuota, name topic.Name) []*Storage
 				list = append(list, q)
 			}
 		}
-		if start == "" { // the name begins with a dot
+		if start == "" { // the name begins with a dot, so both keys are the same
 			break
 		}
 	}
@@ -93,6 +96,7 @@ func (p *Policy) Quotas(id string, v Verb, resource string, used func(*StorageQu
 	return list
 }
 
+// quotas reads the list of quotas. An item limits either the rates of identities or the storage of topics.
 func (p *parser) quotas(n *yaml.Node) {
 	p.doc.quotas.byStart = map[string][]*StorageQuota{}
 	p.list(n, "quotas", quotasMax, func(i int, item *yaml.Node) {
@@ -107,7 +111,7 @@ func (p *parser) quotas(n *yaml.Node) {
 			return
 		}
 
-		if !fit(limits, id.text != "", len(topics) > 0) {
+		if !limitsFitTarget(limits, id.text != "", len(topics) > 0) {
 			p.problem(item, "a quota needs either identity with publish or read, or topics with storage")
 			return
 		}
@@ -123,13 +127,14 @@ func (p *parser) quotas(n *yaml.Node) {
 	})
 }
 
-// fit reports whether there are limits, and they are either rates of an identity or the storage of topics.
-func fit(limits []Quota, identity, topics bool) bool {
+// limitsFitTarget reports whether there are limits, and they are either all rates of an identity or the storage of
+// topics. identity and topics say which of these the item names.
+func limitsFitTarget(limits []Quota, identity, topics bool) bool {
 	return len(limits) > 0 && identity != topics &&
 		!slices.ContainsFunc(limits, func(q Quota) bool { return (q.Name == protocol.QuotaStorage) != topics })
 }
 
-// limits are the fields with the values of a quota, or of its test.
+// limits returns the fields publish, read and storage, which quotas and their tests both have.
 func (p *parser) limits(into *[]Quota) (fields []field) {
 	for _, name := range []string{protocol.QuotaPublish, protocol.QuotaRead, protocol.QuotaStorage} {
 		fields = append(fields, field{name, func(n *yaml.Node) {
@@ -156,9 +161,10 @@ func parseLimit(name, text string) (uint64, error) {
 	return bytes, nil
 }
 
-// addRate refuses a rate that can never apply, because an earlier rule matches all its identities.
+// addRate adds a rate quota. It refuses one that can never apply, because an earlier rule matches all its identities.
 func (p *parser) addRate(q Quota, id identityPattern) {
 	for _, r := range p.doc.quotas.rates {
+		// Match takes the new pattern for an identity. A '*' would match its '>', although it covers less.
 		if r.Name == q.Name && (r.identity.tail || !id.tail) && principal.Match(r.identity.text, id.text, nil) {
 			p.problemAt(int(q.Line), "%s has no effect: %s in line %d matches first; move this rule above it", q.Name,
 				r.Rule, r.Line)
@@ -168,12 +174,14 @@ func (p *parser) addRate(q Quota, id identityPattern) {
 	p.doc.quotas.rates = append(p.doc.quotas.rates, rateRule{q, id})
 }
 
+// addStorage adds a storage quota, and indexes it by the first segment of its topics.
 func (p *parser) addStorage(limit Quota, topics []topic.Pattern) {
 	if limit.Bytes == 0 {
 		p.problemAt(int(limit.Line), "storage: unlimited has no effect, because every quota that covers a topic applies")
 		return
 	}
 
+	// Shorten the prefix until it has no wildcard and all patterns begin with it.
 	q := &StorageQuota{Quota: limit, Prefix: topics[0].String(), topics: topics}
 	for _, t := range topics {
 		for strings.ContainsAny(q.Prefix, "*>") || !strings.HasPrefix(t.String(), q.Prefix) {

@@ -57,8 +57,8 @@ func (r *reader) fields(n *yaml.Node, what string, known ...field) {
 	})
 }
 
-// mapping calls each for every key of a mapping, once.
-func (r *reader) mapping(n *yaml.Node, what string, each func(key string, at, value *yaml.Node)) {
+// mapping calls each for every key of a mapping. It reports and skips keys that are repeated or not text.
+func (r *reader) mapping(n *yaml.Node, what string, each func(key string, keyNode, value *yaml.Node)) {
 	if !r.plain(n) {
 		return
 	}
@@ -67,21 +67,21 @@ func (r *reader) mapping(n *yaml.Node, what string, each func(key string, at, va
 		return
 	}
 
-	seen := map[string]int{}
-	for i := 0; i+1 < len(n.Content); i += 2 {
-		at := n.Content[i]
+	seen := map[string]int{}                   // the line of each key
+	for i := 0; i+1 < len(n.Content); i += 2 { // keys and values alternate
+		keyNode := n.Content[i]
 		value := n.Content[i+1]
-		if at.Kind != yaml.ScalarNode || at.Value == "" {
-			r.problem(at, "a key in %s must be text", what)
+		if keyNode.Kind != yaml.ScalarNode || keyNode.Value == "" {
+			r.problem(keyNode, "a key in %s must be text", what)
 			continue
 		}
-		if line, twice := seen[at.Value]; twice {
-			r.problem(at, "key %.64q in %s is set twice, first in line %d", at.Value, what, line)
+		if line, twice := seen[keyNode.Value]; twice {
+			r.problem(keyNode, "key %.64q in %s is set twice, first in line %d", keyNode.Value, what, line)
 			continue
 		}
 
-		seen[at.Value] = at.Line
-		each(at.Value, at, value)
+		seen[keyNode.Value] = keyNode.Line
+		each(keyNode.Value, keyNode, value)
 	}
 }
 

@@ -14,12 +14,12 @@ import (
 // Requirements are what every connection of an identity must fulfil. The zero value requires nothing.
 type Requirements struct {
 	HybridKex  bool   // the key exchange must be hybrid post-quantum
-	KexLine    uint64 // where the document says so
-	MaxAgeMs   uint64 // of the certificate, from the start of its validity; 0 = any
+	KexLine    uint64 // the line of the document that requires it
+	MaxAgeMs   uint64 // the highest age of the certificate, from the start of its validity; 0 means no limit
 	MaxAgeLine uint64
 }
 
-// Connection is what Requirements look at.
+// Connection holds the properties of a connection that Requirements are checked against.
 type Connection struct {
 	HybridKex      bool
 	CertificateAge time.Duration
@@ -35,7 +35,7 @@ var (
 // do not include them: whoever accepts a connection must check them.
 func (s *Subject) Requirements() Requirements { return s.require }
 
-// MaxAge is the age at which a certificate is no longer accepted; 0 = any age is accepted.
+// MaxAge is the age at which a certificate is no longer accepted, or 0 if any age is accepted.
 func (r Requirements) MaxAge() time.Duration { return time.Duration(r.MaxAgeMs) * time.Millisecond }
 
 // List returns the requirements that are set.

@@ -2,15 +2,16 @@ package policy
 
 import "slices"
 
-// resolve ties bindings to their roles once the whole document is read, and checks what
-// can only be seen then.
+// resolve ties bindings to their roles once the whole document is read. It then checks their captures, and how many
+// patterns one identity can get.
 func (p *parser) resolve() {
+	// In the worst case, an identity matches its literal bindings and every binding with a wildcard.
 	literal := map[string]int{}
 	wild := 0
 	for _, b := range p.doc.bindings {
 		p.resolveRoles(b)
 		if b.identity.text == "" {
-			continue
+			continue // the missing or invalid identity is already reported
 		}
 
 		p.checkCaptures(b)
@@ -29,7 +30,8 @@ func (p *parser) resolve() {
 	p.checkWorst(wild, literal)
 }
 
-// checkWorst bounds the literal bindings together with the wildcard ones behind them.
+// checkWorst repeats the check of resolve with the final counts. That catches a literal binding which exceeds the limit
+// only together with wildcard bindings that come later in the document.
 func (p *parser) checkWorst(wild int, literal map[string]int) {
 	for _, n := range literal {
 		if wild+n > perSubjectMax {
@@ -51,8 +53,8 @@ func (p *parser) resolveRoles(b *binding) {
 	}
 }
 
-// checkCaptures refuses a template whose capture the binding's identity does not make,
-// and notes whether there is any.
+// checkCaptures reports a rule that uses a capture which the binding's identity does not define. It also sets
+// b.captures.
 func (p *parser) checkCaptures(b *binding) {
 	names := b.identity.captureNames()
 	for _, r := range b.rules {
@@ -68,8 +70,8 @@ func (p *parser) checkCaptures(b *binding) {
 		b.captures = b.captures || len(uses) > 0
 		for _, use := range uses {
 			if !slices.Contains(names, use) {
-				p.problemAt(b.line, "%s uses {%s} (line %d), which the identity %.128q does not capture", r.on.Rule,
-					use, r.on.Line, b.identity.text)
+				p.problemAt(b.line, "%s uses {%s} (line %d), which the identity %.128q does not capture", r.decision.Rule,
+					use, r.decision.Line, b.identity.text)
 				return
 			}
 		}

@@ -9,17 +9,17 @@ import (
 
 // Subject has the rules of a policy for one principal.
 type Subject struct {
-	none   Decision // when no rule matches
-	topics [verbEnd]node
-	groups [verbEnd]node
-	plain  [verbEnd]hit // verbs without a resource
-	grants []grant      // by document order
-	issues []issueGrant
+	defaultDeny Decision // the decision when no rule matches
+	topics      [verbEnd]node
+	groups      [verbEnd]node
+	plain       [verbEnd]hit // verbs without a resource
+	grants      []grant      // by document order
+	issues      []issueGrant
 
 	require Requirements
 
-	asked       sync.Once
-	hasAnyRight bool // set by asked
+	anyRightOnce sync.Once
+	hasAnyRight  bool // computed on first use
 }
 
 // grant is one pattern of one rule.
@@ -34,13 +34,13 @@ func (g *grant) has(v Verb) bool {
 	return g.rule.verbs.has(v) && v.HasResource() && (!g.group || v.HasGroups())
 }
 
-// noSubject may do nothing.
+// noSubject returns a subject without rules, which is denied everything for this reason.
 func noSubject(version uint64, reason string) *Subject {
-	return &Subject{none: Decision{Version: version, Reason: reason}}
+	return &Subject{defaultDeny: Decision{Version: version, Reason: reason}}
 }
 
-// bind adds the rules of a binding. If a captured segment is not valid in a topic, the binding allows nothing. Its
-// denies still apply, and those with a capture deny everything with the same prefix.
+// bind adds the rules of a binding. If a captured segment is not valid in a topic, the binding allows nothing. Its deny
+// rules still apply, and a pattern with that capture denies every name that matches its part before the captures.
 func (s *Subject) bind(b *binding, caps captures) {
 	s.require.tighten(b.require)
 	safe := caps.safe()
@@ -60,16 +60,18 @@ func (s *Subject) bind(b *binding, caps captures) {
 // addPlain adds the verbs of a rule that have no resource.
 func (s *Subject) addPlain(r *rule) {
 	for _, v := range Verbs() {
+		// A deny rule for Issue excludes only the identities that it names, so it must not deny the verb as a whole.
 		if r.verbs.has(v) && !v.HasResource() && (v != Issue || r.allow) {
 			s.plain[v].add(r)
 		}
 	}
 }
 
+// addPatterns fills in the captures of a rule's templates, and inserts the patterns into the trie of each of its verbs.
 func (s *Subject) addPatterns(r *rule, ts []template, caps captures, group bool) {
 	for i := range ts {
 		pattern, ok := ts[i].fill(caps)
-		if r.allow && !ok {
+		if r.allow && !ok { // the fallback pattern is wider, which is safe only for a deny rule
 			continue
 		}
 
@@ -96,7 +98,7 @@ func (s *Subject) sort() {
 // matching rule in the document, or the first matching deny rule if there is one.
 func (s *Subject) Decide(v Verb, name topic.Name) Decision {
 	if !v.HasResource() || name == "" {
-		return s.none
+		return s.defaultDeny
 	}
 	return s.decide(&s.topics[v], name)
 }
@@ -108,7 +110,7 @@ func (s *Subject) DecideGroup(group topic.Name) Decision { return s.DecideOnGrou
 // DecideOnGroup is DecideGroup for any verb that has groups.
 func (s *Subject) DecideOnGroup(v Verb, group topic.Name) Decision {
 	if !v.HasGroups() || group == "" {
-		return s.none
+		return s.defaultDeny
 	}
 	return s.decide(&s.groups[v], group)
 }
@@ -123,17 +125,17 @@ func (s *Subject) decide(n *node, name topic.Name) Decision {
 func (s *Subject) verdict(h *hit) Decision {
 	switch {
 	case h.deny != nil:
-		return h.deny.on
+		return h.deny.decision
 	case h.allow != nil:
-		return h.allow.on
+		return h.allow.decision
 	}
-	return s.none
+	return s.defaultDeny
 }
 
 // Has decides on a verb without a resource. For Issue it says whether a rule allows any identity; see DecideIssue.
 func (s *Subject) Has(v Verb) Decision {
 	if v >= verbEnd {
-		return s.none
+		return s.defaultDeny
 	}
 	return s.verdict(&s.plain[v])
 }
@@ -153,22 +155,22 @@ func (s *Subject) Rights() []Right {
 	}
 
 	for _, g := range s.issues {
-		on := &g.rule.on
-		rights = append(rights, Right{on.Allow, Issue, g.text(), on.Rule, on.Line})
+		decision := &g.rule.decision
+		rights = append(rights, Right{decision.Allow, Issue, g.text(), decision.Rule, decision.Line})
 	}
 	return rights
 }
 
-// rights is one line per verb.
+// rights returns one Right for each verb of the grant.
 func (g *grant) rights() []Right {
-	on, pattern := &g.rule.on, g.pattern.String()
+	decision, pattern := &g.rule.decision, g.pattern.String()
 	if g.group {
 		pattern = groupPrefix + pattern
 	}
 	var rights []Right
 	for _, v := range Verbs() {
 		if g.has(v) {
-			rights = append(rights, Right{on.Allow, v, pattern, on.Rule, on.Line})
+			rights = append(rights, Right{decision.Allow, v, pattern, decision.Rule, decision.Line})
 		}
 	}
 	return rights

@@ -30,9 +30,9 @@ type TestFailure struct {
 	Line     int
 	Identity string
 	Test     string // as written, like "publish orders.eu"
-	Want     bool   // it is listed under can
+	Want     bool   // true if the test is listed under can, false under cannot
 	Got      Decision
-	Quota    Quota // in place of Want and Got: what applies to Identity, which may then be a topic
+	Quota    Quota // for a quota test, in place of Want and Got: the quota that applies; Identity may then be a topic
 }
 
 func (f TestFailure) String() string {
@@ -89,19 +89,19 @@ func (p *parser) tests(n *yaml.Node) {
 		}
 
 		checks += len(t.checks)
-		if checks > checksMax && checks-len(t.checks) <= checksMax {
+		if checks > checksMax && checks-len(t.checks) <= checksMax { // report only the test that crosses the limit
 			p.problem(item, "the document has more than %d lines of can and cannot", checksMax)
 		}
 		p.doc.tests = append(p.doc.tests, t)
 	})
 }
 
-// complete reports whether the test asks something, and names whom it asks about.
+// complete reports whether the test checks something, and names the identity or topic that its checks need.
 func (t *testCase) complete() bool {
 	if len(t.checks) > 0 && (t.identity == "" || t.topic != "") {
 		return false
 	}
-	return len(t.checks) > 0 && len(t.quotas) == 0 || fit(t.quotas, t.identity != "", t.topic != "")
+	return len(t.checks) > 0 && len(t.quotas) == 0 || limitsFitTarget(t.quotas, t.identity != "", t.topic != "")
 }
 
 // testIdentity reads an identity without wildcards.
@@ -115,6 +115,7 @@ func (p *parser) testIdentity(n *yaml.Node, into *string) {
 	}
 }
 
+// checks reads the lines under can or cannot, such as "publish orders.eu".
 func (p *parser) checks(n *yaml.Node, what string, want bool, t *testCase) {
 	p.list(n, what, checksMax, func(_ int, item *yaml.Node) {
 		s, ok := p.text(item, "a line of "+what)
@@ -124,13 +125,16 @@ func (p *parser) checks(n *yaml.Node, what string, want bool, t *testCase) {
 
 		verb, resource, _ := strings.Cut(s, " ")
 		v, err := ParseVerb(verb)
-		if err == nil {
-			var q question
-			if q, err = parseQuestion(v, resource); err == nil {
-				t.checks = append(t.checks, check{s, item.Line, want, q})
-				return
-			}
+		if err != nil {
+			p.problem(item, "%s", err)
+			return
 		}
-		p.problem(item, "%s", err)
+
+		q, err := parseQuestion(v, resource)
+		if err != nil {
+			p.problem(item, "%s", err)
+			return
+		}
+		t.checks = append(t.checks, check{s, item.Line, want, q})
 	})
 }

@@ -10,17 +10,18 @@ import (
 // template is a topic pattern that may have captures: whole segments like {name}.
 type template struct {
 	text    string
-	uses    []string      // names of the captures; none = pattern is final
-	pattern topic.Pattern // final, or with '>' from the first capture on
+	uses    []string      // the names of the captures
+	pattern topic.Pattern // without captures, the pattern itself; with captures, the fallback that fill describes
 	parse   grammar
 }
 
 // grammar parses patterns.
 type grammar func(string) (topic.Pattern, error)
 
-// The grammars of a document.
+// namePatterns parses patterns of topic names. idPatterns parses those of groups and transactional ids.
 var namePatterns, idPatterns grammar = topic.OrPrefix(topic.ParsePattern), topic.OrPrefix(topic.ParseIDPattern)
 
+// template parses a pattern that may have captures.
 func (parse grammar) template(s string) (template, error) {
 	if !strings.ContainsAny(s, "{}") {
 		p, err := parse(s)
@@ -30,9 +31,10 @@ func (parse grammar) template(s string) (template, error) {
 		return template{}, fmt.Errorf("pattern of %d bytes is too long", len(s))
 	}
 
+	// The captured values are not known yet, so check the syntax with '*' in place of each capture.
 	t := template{text: s, parse: parse}
 	segments := strings.Split(s, ".")
-	first := -1
+	first := -1 // the index of the first capture
 	for i, seg := range segments {
 		name, ok, err := parseCapture(seg)
 		if err != nil {
@@ -52,6 +54,7 @@ func (parse grammar) template(s string) (template, error) {
 		return template{}, err
 	}
 
+	// Prepare the fallback for a value that cannot be filled in: everything from the first capture on becomes '>'.
 	var err error
 	t.pattern, err = parse(strings.Join(append(segments[:first], ">"), "."))
 	return t, err
@@ -59,8 +62,9 @@ func (parse grammar) template(s string) (template, error) {
 
 func (t template) endsWithDot() bool { return strings.HasSuffix(t.text, ".") }
 
-// fill replaces the captures. If ok is false, one of them cannot be part of a topic. The pattern then matches
-// everything that starts like the template; that is right for a deny and must not be used for an allow.
+// fill replaces the captures by their values. If a value cannot be part of a topic, ok is false and p is a fallback
+// that matches everything that starts like the template. That is right for a deny rule, and must not be used for an
+// allow rule.
 func (t *template) fill(caps captures) (p topic.Pattern, ok bool) {
 	if len(t.uses) == 0 {
 		return t.pattern, true
@@ -116,5 +120,7 @@ func safeSegment(s string) bool {
 }
 
 func safeByte(c byte) bool {
-	return 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || c == '_' || c == '-'
+	isLetter := 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z'
+	isDigit := '0' <= c && c <= '9'
+	return isLetter || isDigit || c == '_' || c == '-'
 }

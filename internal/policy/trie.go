@@ -10,7 +10,7 @@ import (
 // per byte where there are prefixes, however many patterns there are.
 type node struct {
 	children map[string]*node // by literal segment
-	prefixes map[string]*hit  // patterns that end in a prefix here, by its text
+	prefixes map[string]*hit  // patterns that end here in a prefix such as "app-*", by the text before the '*'
 	star     *node            // after '*'
 	end      hit              // patterns that end here
 	tail     hit              // patterns that end in '>' here
@@ -21,7 +21,7 @@ type hit struct {
 	allow, deny *rule
 }
 
-// add keeps r if it comes before what is there.
+// add keeps r if it comes earlier in the document than the allow or deny rule that h holds.
 func (h *hit) add(r *rule) {
 	place := &h.deny
 	if r.allow {
@@ -81,15 +81,15 @@ func (n *node) child(seg string) *node {
 	}
 
 	seg = topic.Unescape(seg)
-	kid := n.children[seg]
-	if kid == nil {
-		kid = &node{}
+	child := n.children[seg]
+	if child == nil {
+		child = &node{}
 		if n.children == nil {
 			n.children = map[string]*node{}
 		}
-		n.children[seg] = kid
+		n.children[seg] = child
 	}
-	return kid
+	return child
 }
 
 // find merges the hits of all patterns that match the rest of a name. Wildcards are not among the children, so
@@ -103,8 +103,8 @@ func (n *node) find(rest string, best *hit) {
 		}
 	}
 
-	if kid := n.children[seg]; kid != nil {
-		kid.descend(rest, more, best)
+	if child := n.children[seg]; child != nil {
+		child.descend(rest, more, best)
 	}
 	if n.star != nil {
 		n.star.descend(rest, more, best)

@@ -53,22 +53,26 @@ func separator(scheme string, index int) string {
 	return "/"
 }
 
-// Match compares an identity with a pattern, byte for byte. In the pattern, '*' is any segment, {name} is any segment
-// and captures it, and '>' at the end is one or more segments. If one of them is all that follows dns:, email: or cn:,
-// it is the whole name. Match calls capture, unless it is nil, before it knows the result. It does not allocate.
+// Match compares an identity with a pattern, byte for byte. In the pattern, '*' matches any segment, {name} matches any
+// segment and captures it, and '>' at the end matches one or more segments. A wildcard that stands alone after dns:,
+// email: or cn: matches the whole name.
+//
+// Match calls capture, unless it is nil, for each capture that it passes, even if the match fails later. It does not
+// allocate.
 func Match(pattern, id string, capture func(name, value string)) bool {
 	scheme, pattern := cutScheme(pattern)
-	rest, ok := strings.CutPrefix(id, scheme)
-	for i := 0; ok; i++ {
-		want, next, more := strings.Cut(pattern, separator(scheme, i))
-		if want == ">" && !more {
+	rest, idHasMore := strings.CutPrefix(id, scheme)
+	for i := 0; idHasMore; i++ {
+		want, next, patternHasMore := strings.Cut(pattern, separator(scheme, i))
+		if want == ">" && !patternHasMore {
 			return rest != ""
 		}
 
+		// A pattern of a single segment is compared with the whole name, so the identity is not split then.
 		got := rest
-		ok = false
-		if i > 0 || more {
-			got, rest, ok = strings.Cut(rest, separator(scheme, i))
+		idHasMore = false
+		if i > 0 || patternHasMore {
+			got, rest, idHasMore = strings.Cut(rest, separator(scheme, i))
 		}
 		if got == "" || got != want && !isWildcard(want) {
 			return false
@@ -78,8 +82,8 @@ func Match(pattern, id string, capture func(name, value string)) bool {
 		}
 
 		pattern = next
-		if !more {
-			return !ok
+		if !patternHasMore {
+			return !idHasMore // the pattern has ended, so the identity must end too
 		}
 	}
 
@@ -109,16 +113,16 @@ func Fold(id string) string {
 
 const nameBytes = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-_"
 
-// CheckName returns why a text that begins with dns:, email: or cn: is no identity.
+// CheckName returns an error if a text that begins with dns:, email: or cn: is not a valid identity.
 func CheckName(id string) error {
 	scheme, segments := Split(id)
-	if scheme == CN {
+	if scheme == CN { // check word by word, so that an extra space shows up as an empty word
 		segments = strings.Split(id[len(CN):], " ")
 	}
 
 	bad := slices.ContainsFunc(segments, func(s string) bool {
 		if scheme == CN {
-			s = strings.ReplaceAll(s, "@", ".")
+			s = strings.ReplaceAll(s, "@", ".") // only a common name may contain '@'
 		}
 		return s == "" || strings.Trim(s, nameBytes) != ""
 	})
@@ -148,6 +152,7 @@ func CheckPattern(pattern string) error {
 		return nil
 	}
 
+	// Put a valid label in place of each wildcard, and check the result as a name.
 	for i, s := range segments {
 		if isWildcard(s) {
 			segments[i] = "x"
