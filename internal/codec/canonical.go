@@ -6,18 +6,18 @@ import (
 	"slices"
 )
 
-// SafeIntMax is the largest integer that JavaScript, and any float of 64 bits, tells from its neighbours.
+// SafeIntMax is the largest integer that a 64-bit float, and so JavaScript, can tell from its neighbours.
 const SafeIntMax = 1<<53 - 1
 
 // undefined is how msgpackr writes JavaScript's undefined.
 const undefined = "\xd4\x00\x00"
 
-// AppendCanonical appends the first value of b in the one encoding of the subset, and returns the rest of b. It takes
-// what stock libraries write: integers and lengths of any width and sign, whole floats up to SafeIntMax, and
-// JavaScript's undefined, which removes its pair from a map and is nil elsewhere.
+// AppendCanonical appends the first value of b in its canonical encoding (see the package comment), and returns the
+// rest of b. It accepts the forms that common msgpack libraries write: integers and lengths of any width and sign,
+// whole floats up to SafeIntMax, and JavaScript's undefined, which removes its pair from a map and is nil elsewhere.
 //
-// It only changes forms. Other floats, repeated keys and text that is not UTF-8 stay, for the reader to refuse. The
-// result is less than twice as long as the value.
+// It changes only the encoding of values. Other floats, repeated keys and text that is not UTF-8 are copied, and the
+// reader refuses them later. The result is less than twice as long as the input value.
 func AppendCanonical(dst, b []byte) (out, rest []byte, err error) {
 	r := rewriter{Cursor: NewCursor(b), out: dst}
 	r.value(DepthMax)
@@ -38,18 +38,18 @@ func (r *rewriter) skipUndefined() bool {
 	return found
 }
 
-// value rewrites a value that may have so many levels of arrays and maps.
+// value rewrites the next value. levels is how deep arrays and maps may still be nested.
 func (r *rewriter) value(levels int) {
 	if r.skipUndefined() {
 		r.out = AppendNil(r.out)
 		return
 	}
 
-	h, err := readHead(r.b, r.off)
+	h, err := readHeader(r.b, r.off)
 	switch nested := h.class == classArray || h.class == classMap; {
-	case err != nil && !errors.Is(err, ErrMinimal):
+	case err != nil && !errors.Is(err, ErrMinimal): // a form that is too long is what the rewriter repairs
 		r.Fail(err)
-	case h.class >= classStr && h.arg > uint64(len(r.b)-h.next):
+	case h.class >= classStr && h.arg > uint64(len(r.b)-h.next): // every element takes at least one byte
 		r.Fail(ErrShort)
 	case nested && levels == 0:
 		r.Fail(ErrDepth)
@@ -61,7 +61,7 @@ func (r *rewriter) value(levels int) {
 	}
 }
 
-func (r *rewriter) scalar(h head) {
+func (r *rewriter) scalar(h header) {
 	encoded := r.b[r.off:h.next]
 	r.off = h.next
 	switch n, whole := wholeFloat(h, encoded); {
@@ -82,7 +82,7 @@ func (r *rewriter) scalar(h head) {
 	}
 }
 
-func wholeFloat(h head, encoded []byte) (_ int64, whole bool) {
+func wholeFloat(h header, encoded []byte) (_ int64, whole bool) {
 	if h.class != classFloat {
 		return 0, false
 	}
@@ -94,7 +94,8 @@ func wholeFloat(h head, encoded []byte) (_ int64, whole bool) {
 	return int64(x), x == math.Trunc(x) && math.Abs(x) <= SafeIntMax
 }
 
-func (r *rewriter) container(h head, levels int) {
+// container rewrites the contents of an array or a map whose header has been read.
+func (r *rewriter) container(h header, levels int) {
 	if h.class == classArray {
 		r.out = AppendArray(r.out, int(h.arg))
 		for n := h.arg; n > 0 && r.err == nil; n-- {
@@ -103,6 +104,7 @@ func (r *rewriter) container(h head, levels int) {
 		return
 	}
 
+	// Pairs with an undefined value are dropped, so the count is known, and the header inserted, only at the end.
 	start, pairs := len(r.out), 0
 	for n := h.arg; n > 0 && r.err == nil; n-- {
 		key := len(r.out)

@@ -38,53 +38,56 @@ func (c *Cursor) Fail(err error) {
 	}
 }
 
-// head reads a header of the wanted class.
-func (c *Cursor) head(want class) (head, bool) {
+// peekHeader decodes the next header, which must be of the wanted class. It does not advance the cursor.
+func (c *Cursor) peekHeader(want class) (header, bool) {
 	if c.err != nil {
-		return head{}, false
+		return header{}, false
 	}
 
-	h, err := readHead(c.b, c.off)
+	h, err := readHeader(c.b, c.off)
 	if err == nil && h.class != want {
 		err = ErrType
 	}
 	if err != nil {
 		c.Fail(err)
-		return head{}, false
+		return header{}, false
 	}
 	return h, true
 }
 
-// length returns the length of the next str, bin, array or map, and the offset after its head. It does not move on.
+// length returns the length of the next str, bin, array or map, and the offset after its header. It does not advance
+// the cursor.
 func (c *Cursor) length(want class) (n uint64, next int, ok bool) {
-	if c.err == nil && len(c.b)-c.off > 4 { // the fast path, for valid heads
+	// The fast path loads four bytes and shifts out those that are not part of the length. Invalid headers, and those near
+	// the end of the input, take the general path below.
+	if c.err == nil && len(c.b)-c.off > 4 {
 		f := &lengthForms[c.b[c.off]]
 		n = uint64(binary.BigEndian.Uint32(c.b[c.off+1:]))>>(32-8*f.size) | uint64(f.fixed)
 		if f.class == want && n >= uint64(f.least) {
 			return n, c.off + 1 + int(f.size), true
 		}
 	}
-	h, ok := c.head(want)
+	h, ok := c.peekHeader(want)
 	return h.arg, h.next, ok
 }
 
-// Array reads the head of an array of at most most values.
-func (c *Cursor) Array(most int) int { return c.count(classArray, most, 1) }
+// Array reads the header of an array of at most limit values, and returns their number.
+func (c *Cursor) Array(limit int) int { return c.count(classArray, limit, 1) }
 
-// Map reads the head of a map of at most most pairs.
-func (c *Cursor) Map(most int) int { return c.count(classMap, most, 2) }
+// Map reads the header of a map of at most limit pairs, and returns their number.
+func (c *Cursor) Map(limit int) int { return c.count(classMap, limit, 2) }
 
-func (c *Cursor) count(want class, most, valuesEach int) int {
+func (c *Cursor) count(want class, limit, valuesEach int) int {
 	n, next, ok := c.length(want)
 	if !ok {
 		return 0
 	}
 
 	switch {
-	case n > uint64(most):
-		c.Fail(tooMany(n, most, "values"))
+	case n > uint64(limit):
+		c.Fail(tooMany(n, limit, "values"))
 		return 0
-	case n*uint64(valuesEach) > uint64(len(c.b)-next):
+	case n*uint64(valuesEach) > uint64(len(c.b)-next): // every value takes at least one byte
 		c.Fail(ErrCount)
 		return 0
 	}
@@ -95,23 +98,25 @@ func (c *Cursor) count(want class, most, valuesEach int) int {
 
 // Uint reads an integer that is not negative.
 func (c *Cursor) Uint() uint64 {
-	if c.err == nil && len(c.b)-c.off > 8 { // the fast path, for valid integers
+	// The fast path loads eight bytes and shifts out those that are not part of the integer. Invalid integers, and those
+	// near the end of the input, take the general path below, which reports the errors.
+	if c.err == nil && len(c.b)-c.off > 8 {
 		first := c.b[c.off]
-		if first < fixMap {
+		if first < fixMap { // values below 128 are their own first byte
 			c.off++
 			return uint64(first)
 		}
 
 		if first >= tagU8 && first <= tagU64 {
 			t := &tags[first-tagNil]
-			if v := binary.BigEndian.Uint64(c.b[c.off+1:]) >> (64 - 8*t.size); v >= t.least {
+			if v := binary.BigEndian.Uint64(c.b[c.off+1:]) >> (64 - 8*t.size); v >= t.least { // the form is the shortest
 				c.off += 1 + int(t.size)
 				return v
 			}
 		}
 	}
 
-	h, ok := c.head(classInt)
+	h, ok := c.peekHeader(classInt)
 	if !ok {
 		return 0
 	}
@@ -124,12 +129,12 @@ func (c *Cursor) Uint() uint64 {
 	return h.arg
 }
 
-// UintMax reads an integer from 0 to most.
-func (c *Cursor) UintMax(most uint64) uint64 {
+// UintMax reads an integer from 0 to limit.
+func (c *Cursor) UintMax(limit uint64) uint64 {
 	at := c.off
 	v := c.Uint()
-	if v > most {
-		c.off = at
+	if v > limit {
+		c.off = at // so that the error names the start of the value
 		c.Fail(ErrRange)
 		return 0
 	}
@@ -141,7 +146,7 @@ func (c *Cursor) Int() int64 {
 	if c.off < len(c.b) && c.b[c.off] <= tagU64 { // negative integers have higher first bytes
 		return int64(c.UintMax(math.MaxInt64))
 	}
-	h, ok := c.head(classInt)
+	h, ok := c.peekHeader(classInt)
 	if !ok {
 		return 0
 	}
@@ -149,27 +154,28 @@ func (c *Cursor) Int() int64 {
 	return int64(h.arg)
 }
 
-// SkipInts reads n integers without their values. It may not check that they have the shortest form.
+// SkipInts skips n integers. Its fast path does not check that they have the shortest form.
 func (c *Cursor) SkipInts(n int) {
 	off := c.off
 	for ; n > 0 && c.err == nil && len(c.b)-off > 8; n-- {
 		if first := c.b[off]; first < fixMap {
 			off++
 		} else if first >= tagU8 && first <= tagU64 {
-			off += 1 + 1<<(first-tagU8)
+			off += 1 + 1<<(first-tagU8) // the tag, and 1, 2, 4 or 8 bytes
 		} else {
 			break
 		}
 	}
 
-	for c.off = off; n > 0; n-- {
+	c.off = off
+	for ; n > 0; n-- {
 		c.Int()
 	}
 }
 
 // Bool reads a bool.
 func (c *Cursor) Bool() bool {
-	h, ok := c.head(classBool)
+	h, ok := c.peekHeader(classBool)
 	if !ok {
 		return false
 	}
@@ -186,10 +192,10 @@ func (c *Cursor) Nil() bool {
 	return true
 }
 
-// Str reads a str of at most most bytes.
-func (c *Cursor) Str(most int) []byte {
+// Str reads a str of at most limit bytes.
+func (c *Cursor) Str(limit int) []byte {
 	at := c.off
-	s := c.bytes(classStr, most)
+	s := c.bytes(classStr, limit)
 	if !utf8.Valid(s) {
 		c.off = at
 		c.Fail(ErrUTF8)
@@ -198,12 +204,12 @@ func (c *Cursor) Str(most int) []byte {
 	return s
 }
 
-// Bin reads a bin of at most most bytes.
-func (c *Cursor) Bin(most int) []byte { return c.bytes(classBin, most) }
+// Bin reads a bin of at most limit bytes.
+func (c *Cursor) Bin(limit int) []byte { return c.bytes(classBin, limit) }
 
-// StrInto reads a str of at most most bytes into *s. It allocates only if the string changes.
-func (c *Cursor) StrInto(s *string, most int) {
-	if b := c.Str(most); *s != string(b) {
+// StrInto reads a str of at most limit bytes into *s. It allocates only if the string changes.
+func (c *Cursor) StrInto(s *string, limit int) {
+	if b := c.Str(limit); *s != string(b) {
 		*s = string(b)
 	}
 }
@@ -218,13 +224,13 @@ func (c *Cursor) Fixed(dst []byte) {
 	copy(dst, b)
 }
 
-func (c *Cursor) bytes(want class, most int) []byte {
+func (c *Cursor) bytes(want class, limit int) []byte {
 	n, next, ok := c.length(want)
 	switch {
 	case !ok:
 		return nil
-	case n > uint64(most):
-		c.Fail(tooMany(n, most, "bytes"))
+	case n > uint64(limit):
+		c.Fail(tooMany(n, limit, "bytes"))
 		return nil
 	case n > uint64(len(c.b)-next):
 		c.Fail(ErrShort)

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// TestFastPaths compares the fast paths of Cursor with readHead: for every first byte, with arguments at the limits of
+// TestFastPaths compares Cursor's fast paths with readHeader: for every first byte, with arguments at the limits of
 // each form.
 func TestFastPaths(t *testing.T) {
 	for first := range 256 {
@@ -21,7 +21,7 @@ func TestFastPaths(t *testing.T) {
 }
 
 func compareFastPaths(t *testing.T, b []byte) {
-	h, err := readHead(b, 0)
+	h, err := readHeader(b, 0)
 	for _, want := range []class{classStr, classBin, classArray, classMap} {
 		c := NewCursor(b)
 		n, next, ok := c.length(want)

@@ -15,20 +15,22 @@ const FieldsMax = 64
 // Fields visits the fields of a message, in the order of the encoding, to write or to read them. A message lists its
 // fields in one method that takes a *Fields, and that list serves both directions.
 type Fields struct {
-	reading bool
-	out     []byte // what was written
-	in      Cursor // what is read
-	n       int    // fields visited in the current array
-	have    int    // fields that the array has, when reading
+	reading   bool
+	out       []byte // the output, when writing
+	in        Cursor // the input, when reading
+	visited   int    // fields visited in the current array
+	available int    // fields that the current array has, when reading; math.MaxInt in a list or outside any array
 
-	path []int // with ReadLenient: the number of the current field in each open struct; it stays after an error
+	// path is nil except under ReadLenient. It holds the index of the current field in each open struct. It stops changing
+	// at the first error, and so locates the wrong field.
+	path []int
 
 	checking bool  // AppendChecked is writing
 	exceeded error // the first limit of the reader that a written field exceeds
 }
 
-// visitors are reused. A *Fields is passed to functions that the compiler does not know, so each new one would be an
-// allocation.
+// visitors is a pool of Fields. A *Fields is passed to function values and so escapes to the heap. Without the pool,
+// each message would allocate one.
 var visitors = sync.Pool{New: func() any { return new(Fields) }}
 
 // AppendFields appends the fields that visit lists.
@@ -57,17 +59,17 @@ func AppendChecked(dst []byte, visit func(*Fields)) ([]byte, error) {
 	return out, nil
 }
 
-// checkLimit notes that the field which is being written is larger than the reader allows.
-func (f *Fields) checkLimit(what string, size, most uint64) {
-	if size > most && f.checking && f.exceeded == nil {
-		f.exceeded = fmt.Errorf("%s is %d, and the limit is %d", what, size, most)
+// checkLimit records an error for AppendChecked if the field that is being written is larger than the reader allows.
+func (f *Fields) checkLimit(what string, size, limit uint64) {
+	if size > limit && f.checking && f.exceeded == nil {
+		f.exceeded = fmt.Errorf("%s is %d, and the limit is %d", what, size, limit)
 	}
 }
 
 // ReadFields reads the fields that visit lists.
 func ReadFields(c *Cursor, visit func(*Fields)) {
 	f := visitors.Get().(*Fields)
-	*f = Fields{reading: true, in: *c, have: math.MaxInt}
+	*f = Fields{reading: true, in: *c, available: math.MaxInt}
 	visit(f)
 	*c = f.in
 	*f = Fields{}
@@ -89,8 +91,8 @@ func ReadAll(b []byte, visit func(*Fields)) error {
 	return c.Err()
 }
 
-// ReadLenient is ReadAll for what a client has sent: it cuts and repairs texts for people. After an error, path has the
-// index of the wrong field in each struct around it, the outermost first.
+// ReadLenient is ReadAll for a client's bytes. It shortens and repairs the fields that Text visits, instead of refusing
+// them. After an error, path has the index of the wrong field in each struct around it, the outermost first.
 func ReadLenient(b []byte, visit func(*Fields)) (path []int, err error) {
 	err = ReadAll(b, func(f *Fields) {
 		f.path = []int{}
@@ -100,7 +102,7 @@ func ReadLenient(b []byte, visit func(*Fields)) (path []int, err error) {
 	return path, err
 }
 
-// tracing reports whether path follows the fields.
+// tracing reports whether f.path must be kept up to date.
 func (f *Fields) tracing() bool { return f.path != nil && f.in.err == nil }
 
 // ReadStruct reads what AppendStruct wrote. Additional fields or bytes are an error.
@@ -122,10 +124,13 @@ func (f *Fields) Uints(list ...*uint64) {
 // returns their number.
 func (f *Fields) Struct(visit func(*Fields)) (skipped int) {
 	f.next()
-	n, have := f.n, f.have
-	f.n = 0
+
+	// Structs nest, so save the counters of the enclosing array, and restore them at the end.
+	outerVisited, outerAvailable := f.visited, f.available
+	f.visited = 0
+
 	if f.reading {
-		f.have = f.in.Array(FieldsMax)
+		f.available = f.in.Array(FieldsMax)
 		if f.tracing() {
 			f.path = append(f.path, 0)
 		}
@@ -135,20 +140,21 @@ func (f *Fields) Struct(visit func(*Fields)) (skipped int) {
 			f.path = f.path[:len(f.path)-1]
 		}
 
-		skipped = max(f.have-f.n, 0)
+		skipped = max(f.available-f.visited, 0)
 		if f.in.Err() == nil {
 			for range skipped {
 				f.in.Skip()
 			}
 		}
 	} else {
+		// The number of fields is known only after the visit, so reserve a byte for the header and fill it in then.
 		at := len(f.out)
 		f.out = append(f.out, 0)
 		visit(f)
-		f.out = setCount(f.out, at, f.n)
+		f.out = setCount(f.out, at, f.visited)
 	}
 
-	f.n, f.have = n, have
+	f.visited, f.available = outerVisited, outerAvailable
 	return skipped
 }
 
@@ -158,19 +164,23 @@ func setCount(b []byte, at, n int) []byte {
 		b[at] = fixArray | byte(n)
 		return b
 	}
+
+	// From 16 values on, the header takes three bytes, so move the values by two.
 	b = append(b, 0, 0)
 	copy(b[at+3:], b[at+1:])
-	b[at], b[at+1], b[at+2] = tagArr16, byte(n>>8), byte(n)
+	b[at] = tagArr16
+	b[at+1] = byte(n >> 8)
+	b[at+2] = byte(n)
 	return b
 }
 
 // next counts a field. Reading fails if the array has no more.
 func (f *Fields) next() {
-	if f.tracing() && f.have != math.MaxInt { // not the values of a list
-		f.path[len(f.path)-1] = f.n
+	if f.tracing() && f.available != math.MaxInt { // the path counts the fields of structs, not the values of lists
+		f.path[len(f.path)-1] = f.visited
 	}
-	f.n++
-	if f.reading && f.n > f.have {
+	f.visited++
+	if f.reading && f.visited > f.available {
 		f.in.Fail(limitError("it is missing"))
 	}
 }
@@ -179,7 +189,7 @@ func (f *Fields) next() {
 func (f *Fields) Reading() bool { return f.reading }
 
 // Missing reports whether the array that is read has no more fields, because an older version sent it.
-func (f *Fields) Missing() bool { return f.reading && f.n == f.have }
+func (f *Fields) Missing() bool { return f.reading && f.visited == f.available }
 
 // Require makes reading fail with err unless ok.
 func (f *Fields) Require(ok bool, err error) {
@@ -191,15 +201,15 @@ func (f *Fields) Require(ok bool, err error) {
 // Uint visits an unsigned integer of any width.
 func Uint[T ~uint8 | ~uint16 | ~uint32 | ~uint64](f *Fields, v *T) { UintMax(f, v, uint64(^T(0))) }
 
-// UintMax visits an integer from 0 to most. The reader and AppendChecked check the limit.
-func UintMax[T ~uint8 | ~uint16 | ~uint32 | ~uint64 | ~int | ~int64](f *Fields, v *T, most uint64) {
+// UintMax visits an integer from 0 to limit. The reader and AppendChecked check the limit.
+func UintMax[T ~uint8 | ~uint16 | ~uint32 | ~uint64 | ~int | ~int64](f *Fields, v *T, limit uint64) {
 	f.next()
 	if !f.reading {
-		f.checkLimit("a number", uint64(*v), most)
+		f.checkLimit("a number", uint64(*v), limit)
 		f.out = AppendUint(f.out, uint64(*v))
 		return
 	}
-	*v = T(f.in.UintMax(most))
+	*v = T(f.in.UintMax(limit))
 }
 
 // Int visits a signed integer.
@@ -222,68 +232,68 @@ func (f *Fields) Bool(v *bool) {
 	*v = f.in.Bool()
 }
 
-// Str visits a name or an identifier. The writer never cuts it, because a part of a name is another name; the reader
-// refuses more than most bytes.
-func Str[T ~string](f *Fields, v *T, most int) {
+// Str visits a name or an identifier. The writer never shortens it, because a part of a name is another name. The
+// reader refuses more than limit bytes.
+func Str[T ~string](f *Fields, v *T, limit int) {
 	f.next()
 	if !f.reading {
 		text := validText(string(*v))
-		f.checkLimit("the length of a name", uint64(len(text)), uint64(most))
+		f.checkLimit("the length of a name", uint64(len(text)), uint64(limit))
 		f.out = AppendStr(f.out, text)
 		return
 	}
-	if b := f.in.Str(most); string(*v) != string(b) { // where values repeat nothing is allocated
+	if b := f.in.Str(limit); string(*v) != string(b) { // a reused struct with the same value needs no allocation
 		*v = T(b)
 	}
 }
 
-// Text visits a text for people. The writer cuts it to most bytes.
-func (f *Fields) Text(v *string, most int) {
+// Text visits a text for people, such as a reason. The writer and ReadLenient shorten it to limit bytes.
+func (f *Fields) Text(v *string, limit int) {
 	switch {
 	case !f.reading:
 		f.next()
-		f.out = AppendStr(f.out, CutText(*v, most))
+		f.out = AppendStr(f.out, CutText(*v, limit))
 	case f.path == nil:
-		Str(f, v, most)
+		Str(f, v, limit)
 	default:
 		f.next()
 		text := f.in.bytes(classStr, math.MaxInt32)
-		*v = CutText(string(text[:min(len(text), most+utf8.UTFMax)]), most)
+		*v = CutText(string(text[:min(len(text), limit+utf8.UTFMax)]), limit)
 	}
 }
 
 // validText replaces bytes that are not valid UTF-8, which a reader would refuse.
 func validText(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }
 
-// CutText keeps as many whole characters of s as fit into most bytes.
-func CutText(s string, most int) string {
+// CutText keeps as many whole characters of s as fit into limit bytes.
+func CutText(s string, limit int) string {
 	s = validText(s)
-	if len(s) <= most {
+	if len(s) <= limit {
 		return s
 	}
-	for most > 0 && !utf8.RuneStart(s[most]) {
-		most--
+	for limit > 0 && !utf8.RuneStart(s[limit]) {
+		limit--
 	}
-	return s[:most]
+	return s[:limit]
 }
 
 // Bin visits bytes. The reader copies them.
-func (f *Fields) Bin(v *[]byte, most int) {
-	f.BinInPlace(v, most)
+func (f *Fields) Bin(v *[]byte, limit int) {
+	f.BinInPlace(v, limit)
 	if f.reading {
 		*v = append([]byte{}, *v...)
 	}
 }
 
 // BinInPlace visits bytes. The reader gets a slice of its input.
-func (f *Fields) BinInPlace(v *[]byte, most int) {
+func (f *Fields) BinInPlace(v *[]byte, limit int) {
 	f.next()
 	if !f.reading {
-		f.checkLimit("the size of a binary field", uint64(len(*v)), uint64(most))
+		f.checkLimit("the size of a binary field", uint64(len(*v)), uint64(limit))
 		f.out = AppendBin(f.out, *v)
 		return
 	}
-	*v = f.in.Bin(most)
+	*v = f.in.Bin(limit)
 }
 
 // Fixed visits exactly len(v) bytes.
@@ -296,42 +306,44 @@ func (f *Fields) Fixed(v []byte) {
 	f.in.Fixed(v)
 }
 
-// Structs visits an array of at most most structs.
-func Structs[T any](f *Fields, vs *[]T, most int, visit func(*T, *Fields)) {
-	List(f, vs, most, func(f *Fields, v *T) { f.Struct(func(f *Fields) { visit(v, f) }) })
+// Structs visits an array of at most limit structs.
+func Structs[T any](f *Fields, vs *[]T, limit int, visit func(*T, *Fields)) {
+	List(f, vs, limit, func(f *Fields, v *T) { f.Struct(func(f *Fields) { visit(v, f) }) })
 }
 
 // ReusedStructs is Structs for frequent messages. The reader overwrites the structs that *vs has room for, so visit
 // must set every field.
-func ReusedStructs[T any](f *Fields, vs *[]T, most int, visit func(*T, *Fields)) {
+func ReusedStructs[T any](f *Fields, vs *[]T, limit int, visit func(*T, *Fields)) {
 	if !f.reading {
-		Structs(f, vs, most, visit)
+		Structs(f, vs, limit, visit)
 		return
 	}
 
 	f.next()
-	n, have := f.n, f.have
-	f.have, *vs = math.MaxInt, (*vs)[:0]
-	for i, count := 0, f.in.Array(most); i < count && f.in.Err() == nil; i++ {
+	outerVisited, outerAvailable := f.visited, f.available
+	f.available = math.MaxInt
+	*vs = (*vs)[:0]
+	for i, count := 0, f.in.Array(limit); i < count && f.in.Err() == nil; i++ {
 		*vs = slices.Grow(*vs, 1)[:i+1]
 		f.Struct(func(f *Fields) { visit(&(*vs)[i], f) })
 	}
-	f.n, f.have = n, have
+	f.visited, f.available = outerVisited, outerAvailable
 }
 
-// List visits an array of at most most values. The reader allocates as values arrive, so a false count costs no memory.
-func List[T any](f *Fields, vs *[]T, most int, visit func(*Fields, *T)) {
+// List visits an array of at most limit values. The reader allocates as values arrive, so a false count costs no
+// memory.
+func List[T any](f *Fields, vs *[]T, limit int, visit func(*Fields, *T)) {
 	f.next()
-	n, have := f.n, f.have
+	outerVisited, outerAvailable := f.visited, f.available // the whole list counts as one field of the enclosing struct
 	if !f.reading {
-		f.checkLimit("the length of a list", uint64(len(*vs)), uint64(most))
+		f.checkLimit("the length of a list", uint64(len(*vs)), uint64(limit))
 		f.out = AppendArray(f.out, len(*vs))
 		for i := range *vs {
 			visit(f, &(*vs)[i])
 		}
 	} else {
-		count := f.in.Array(most)
-		f.have = math.MaxInt
+		count := f.in.Array(limit)
+		f.available = math.MaxInt
 		*vs = nil
 		for range count {
 			if f.in.Err() != nil {
@@ -342,18 +354,19 @@ func List[T any](f *Fields, vs *[]T, most int, visit func(*Fields, *T)) {
 		}
 	}
 
-	f.n, f.have = n, have
+	f.visited, f.available = outerVisited, outerAvailable
 }
 
-// Packed visits a list of at most most items that is stored as one bin, which contains the fields of all items.
-func Packed[T any](f *Fields, vs *[]T, most int, visit func(*T, *Fields)) {
+// Packed visits a list of at most limit items that is stored as one bin. The bin holds the fields of all items in a
+// row, without a count or a header for each item, so the reader takes items until the bin ends.
+func Packed[T any](f *Fields, vs *[]T, limit int, visit func(*T, *Fields)) {
 	if !f.reading {
 		packed := AppendFields(nil, func(f *Fields) {
 			for i := range *vs {
 				visit(&(*vs)[i], f)
 			}
 		})
-		f.checkLimit("the length of a list", uint64(len(*vs)), uint64(most))
+		f.checkLimit("the length of a list", uint64(len(*vs)), uint64(limit))
 		f.BinInPlace(&packed, math.MaxInt32)
 		return
 	}
@@ -364,7 +377,7 @@ func Packed[T any](f *Fields, vs *[]T, most int, visit func(*T, *Fields)) {
 	items := NewCursor(packed)
 	ReadFields(&items, func(f *Fields) {
 		for f.in.More() {
-			if len(*vs) == most {
+			if len(*vs) == limit {
 				f.in.Fail(ErrCount)
 				return
 			}
@@ -373,6 +386,7 @@ func Packed[T any](f *Fields, vs *[]T, most int, visit func(*T, *Fields)) {
 		}
 	})
 
+	// The items have a cursor of their own, so pass its error on to the message's cursor.
 	if err := items.Err(); err != nil {
 		f.in.Fail(err)
 	}

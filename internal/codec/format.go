@@ -47,7 +47,7 @@ var (
 	ErrRange     = errors.New("msgpack value is out of the field's range")
 )
 
-// class is the shape of a value.
+// class is the type of a value. The order matters: the classes from classStr on have a length or a count.
 type class uint8
 
 const (
@@ -64,32 +64,33 @@ const (
 	classMap   // arg holds the count of pairs
 )
 
-// head is the decoded header of a value: its class, its argument, and where its contents start.
-type head struct {
+// header is the decoded start of a value: its class, its argument, and where its contents start.
+type header struct {
 	class class
 	neg   bool // classInt: arg is the two's complement of a negative number
 	arg   uint64
-	next  int // offset of the first byte after the head
+	next  int // offset of the first byte after the header
 }
 
-// readHead decodes the head at b[off:], checking minimal form but no contents. With ErrMinimal the head is valid.
-func readHead(b []byte, off int) (head, error) {
+// readHeader decodes the header at b[off:]. It checks for the shortest form, but does not look at the contents. If the
+// error is ErrMinimal, the returned header is still valid.
+func readHeader(b []byte, off int) (header, error) {
 	if off >= len(b) {
-		return head{}, ErrShort
+		return header{}, ErrShort
 	}
 
 	c := b[off]
 	switch {
 	case c < fixMap:
-		return head{class: classInt, arg: uint64(c), next: off + 1}, nil
+		return header{class: classInt, arg: uint64(c), next: off + 1}, nil
 	case c < fixArray:
-		return head{class: classMap, arg: uint64(c & 0x0f), next: off + 1}, nil
+		return header{class: classMap, arg: uint64(c & 0x0f), next: off + 1}, nil
 	case c < fixStr:
-		return head{class: classArray, arg: uint64(c & 0x0f), next: off + 1}, nil
+		return header{class: classArray, arg: uint64(c & 0x0f), next: off + 1}, nil
 	case c < tagNil:
-		return head{class: classStr, arg: uint64(c & 0x1f), next: off + 1}, nil
+		return header{class: classStr, arg: uint64(c & 0x1f), next: off + 1}, nil
 	case c >= fixNeg:
-		return head{class: classInt, neg: true, arg: uint64(int64(int8(c))), next: off + 1}, nil
+		return header{class: classInt, neg: true, arg: uint64(int64(int8(c))), next: off + 1}, nil
 	}
 
 	return readTagged(b, off, tags[c-tagNil])
@@ -146,9 +147,10 @@ type lengthForm struct {
 	least uint32 // smallest length that needs this form
 }
 
+// lengthForms is indexed by the first byte. It is derived from readHeader, so that the two paths agree.
 var lengthForms = func() (forms [256]lengthForm) {
 	for first := range forms {
-		h, err := readHead([]byte{byte(first), 0xff, 0xff, 0xff, 0xff}, 0)
+		h, err := readHeader([]byte{byte(first), 0xff, 0xff, 0xff, 0xff}, 0)
 		switch {
 		case err != nil || h.class < classStr:
 		case first < tagNil:
@@ -161,9 +163,10 @@ var lengthForms = func() (forms [256]lengthForm) {
 	return forms
 }()
 
-// readTagged decodes the argument behind a tag byte.
-func readTagged(b []byte, off int, t tag) (head, error) {
-	h := head{class: t.class, next: off + 1}
+// readTagged decodes a header whose first byte is in the table tags. Its argument, a value or a length, follows that
+// byte.
+func readTagged(b []byte, off int, t tag) (header, error) {
+	h := header{class: t.class, next: off + 1}
 	switch t.class {
 	case classBad:
 		return h, ErrType
@@ -181,43 +184,45 @@ func readTagged(b []byte, off int, t tag) (head, error) {
 	}
 
 	h.next += int(t.size)
-	if t.class == classFloat {
+	if t.class == classFloat { // floats have no shortest form, and callers read the bits themselves
 		return h, nil
 	}
 
 	h.arg = bigEndian(b[off+1 : h.next])
 	if t.signed {
-		return signedHead(h, t.size)
+		return signedHeader(h, t.size)
 	}
-	if h.arg < t.least {
+	if h.arg < t.least { // a shorter form could hold the argument
 		return h, ErrMinimal
 	}
 	return h, nil
 }
 
-// timestampHeads are how the three forms of the timestamp extension begin, by their size.
+// timestampHeads lists the three forms of the timestamp extension: their first bytes, and the size of the data after
+// them.
 var timestampHeads = [...]struct {
 	head string
 	size int
 }{{"\xd6\xff", 4}, {"\xd7\xff", 8}, {"\xc7\x0c\xff", 12}}
 
 // readTimestamp reads a whole extension value, which must be a timestamp.
-func readTimestamp(b []byte, off int) (head, error) {
+func readTimestamp(b []byte, off int) (header, error) {
 	for _, form := range timestampHeads {
 		if end := off + len(form.head); end <= len(b) && string(b[off:end]) == form.head {
 			if end+form.size > len(b) {
-				return head{}, ErrShort
+				return header{}, ErrShort
 			}
-			return head{class: classTime, next: end + form.size}, nil
+			return header{class: classTime, next: end + form.size}, nil
 		}
 	}
-	return head{}, ErrExt
+	return header{}, ErrExt
 }
 
-// signedHead finishes an int8..int64, which in shortest form is always negative.
-func signedHead(h head, size uint8) (head, error) {
+// signedHeader completes the header of an int8 to int64. Such a form is the shortest only for a negative number that
+// the next smaller form cannot hold.
+func signedHeader(h header, size uint8) (header, error) {
 	shift := 64 - 8*uint(size)
-	v := int64(h.arg<<shift) >> shift
+	v := int64(h.arg<<shift) >> shift // extend the sign
 	least := [...]int64{1: -1 << 5, 2: -1 << 7, 4: -1 << 15, 8: -1 << 31}[size]
 	h.neg, h.arg = v < 0, uint64(v)
 	if v >= least {

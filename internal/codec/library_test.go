@@ -63,8 +63,8 @@ func classOf(c byte) class {
 	return tags[c-tagNil].class
 }
 
-// Array reads the head of an array of at most most values.
-func (d *Decoder) Array(most int) int {
+// Array reads the head of an array of at most limit values.
+func (d *Decoder) Array(limit int) int {
 	if !d.is(classArray) {
 		return 0
 	}
@@ -74,7 +74,7 @@ func (d *Decoder) Array(most int) int {
 	case err != nil:
 		d.Fail(err)
 		return 0
-	case n > most:
+	case n > limit:
 		d.Fail(ErrCount)
 		return 0
 	}
@@ -82,8 +82,8 @@ func (d *Decoder) Array(most int) int {
 	return n
 }
 
-// Uint reads an integer from 0 to most.
-func (d *Decoder) Uint(most uint64) uint64 {
+// Uint reads an integer from 0 to limit.
+func (d *Decoder) Uint(limit uint64) uint64 {
 	if !d.is(classInt) {
 		return 0
 	}
@@ -95,7 +95,7 @@ func (d *Decoder) Uint(most uint64) uint64 {
 	v, err := d.lib.DecodeUint64()
 	if err != nil {
 		d.Fail(err)
-	} else if v > most {
+	} else if v > limit {
 		d.Fail(ErrRange)
 	}
 
@@ -122,13 +122,13 @@ func (d *Decoder) Int() int64 {
 	return v
 }
 
-// Str reads a str of at most most bytes.
-func (d *Decoder) Str(most int) string { return string(d.bytes(classStr, most)) }
+// Str reads a str of at most limit bytes.
+func (d *Decoder) Str(limit int) string { return string(d.bytes(classStr, limit)) }
 
-// Bin reads a bin of at most most bytes into memory of its own.
-func (d *Decoder) Bin(most int) []byte { return d.bytes(classBin, most) }
+// Bin reads a bin of at most limit bytes into memory of its own.
+func (d *Decoder) Bin(limit int) []byte { return d.bytes(classBin, limit) }
 
-func (d *Decoder) bytes(want class, most int) []byte {
+func (d *Decoder) bytes(want class, limit int) []byte {
 	if !d.is(want) {
 		return nil
 	}
@@ -138,7 +138,7 @@ func (d *Decoder) bytes(want class, most int) []byte {
 	case err != nil:
 		d.Fail(err)
 		return nil
-	case n > most:
+	case n > limit:
 		d.Fail(ErrCount)
 		return nil
 	case n > d.in.Len():

@@ -17,7 +17,7 @@ import (
 // tree reads any value of the subset with a Cursor into plain Go values: nil, bool, int64,
 // uint64 (above int64), string, []byte, []any, map[string]any.
 func tree(c *codec.Cursor) any {
-	const most = math.MaxInt32
+	const limit = math.MaxInt32
 	next := c.Rest()
 	if c.Err() != nil || len(next) == 0 {
 		c.Fail(codec.ErrShort)
@@ -30,19 +30,19 @@ func tree(c *codec.Cursor) any {
 	case b == 0xc2, b == 0xc3:
 		return c.Bool()
 	case b >= 0xd9 && b <= 0xdb, b >= 0xa0 && b < 0xc0:
-		return string(c.Str(most))
+		return string(c.Str(limit))
 	case b >= 0xc4 && b <= 0xc6:
-		return c.Bin(most)
+		return c.Bin(limit)
 	case b&0xf0 == 0x90, b == 0xdc, b == 0xdd:
 		list := []any{}
-		for range c.Array(most) {
+		for range c.Array(limit) {
 			list = append(list, tree(c))
 		}
 		return list
 	case b&0xf0 == 0x80, b == 0xde, b == 0xdf:
 		object := map[string]any{}
-		for range c.Map(most) {
-			key := string(c.Str(most))
+		for range c.Map(limit) {
+			key := string(c.Str(limit))
 			object[key] = tree(c)
 		}
 		return object
@@ -236,7 +236,7 @@ func TestWritersAgree(t *testing.T) {
 
 // TestReadersAgree reads each accepted value with the cursor and with the decoder, as every type.
 func TestReadersAgree(t *testing.T) {
-	const most = 1 << 20
+	const limit = 1 << 20
 	for _, s := range accepted {
 		b := raw(t, s)
 		for name, read := range map[string]func(*codec.Cursor, *codec.Decoder) (any, any){
@@ -244,12 +244,12 @@ func TestReadersAgree(t *testing.T) {
 			"small": func(c *codec.Cursor, d *codec.Decoder) (any, any) { return c.UintMax(200), d.Uint(200) },
 			"int":   func(c *codec.Cursor, d *codec.Decoder) (any, any) { return c.Int(), d.Int() },
 			"bool":  func(c *codec.Cursor, d *codec.Decoder) (any, any) { return c.Bool(), d.Bool() },
-			"str":   func(c *codec.Cursor, d *codec.Decoder) (any, any) { return string(c.Str(most)), d.Str(most) },
+			"str":   func(c *codec.Cursor, d *codec.Decoder) (any, any) { return string(c.Str(limit)), d.Str(limit) },
 			"bin": func(c *codec.Cursor, d *codec.Decoder) (any, any) {
-				return string(c.Bin(most)),
-					string(d.Bin(most))
+				return string(c.Bin(limit)),
+					string(d.Bin(limit))
 			},
-			"array": func(c *codec.Cursor, d *codec.Decoder) (any, any) { return c.Array(most), d.Array(most) },
+			"array": func(c *codec.Cursor, d *codec.Decoder) (any, any) { return c.Array(limit), d.Array(limit) },
 		} {
 			c, d := codec.NewCursor(b), codec.NewDecoder(b)
 			x, y := read(&c, d)

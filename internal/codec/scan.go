@@ -9,7 +9,7 @@ import (
 // Limits of a scan.
 const (
 	DepthMax    = 8  // arrays and maps inside each other, on the wire
-	mapPairsMax = 64 // pairs of one map; finding duplicate keys costs their square
+	mapPairsMax = 64 // pairs of one map; the search for duplicate keys is quadratic
 )
 
 // Scan checks that b is exactly one value of the subset (see the package comment), nested at most depthMax deep. It is
@@ -25,12 +25,12 @@ func Scan(b []byte, depthMax int) error {
 	return nil
 }
 
-// open is an array or map that is not complete yet.
-type open struct {
-	left    uint64 // values to come; keys count
+// openContainer is an array or map that is not scanned to its end yet.
+type openContainer struct {
+	left    uint64 // values still to come, including the keys of a map
 	isMap   bool
-	keysAt  int // index in keys of this map's first key
-	isValue bool
+	keysAt  int  // index in keys of this map's first key
+	isValue bool // the map's next element is a value, not a key
 }
 
 // span is the position of a key in the input.
@@ -38,15 +38,16 @@ type span struct{ from, to int }
 
 // ScanPrefix is Scan for the first value of b. It returns where that value ends, or the position of the error.
 func ScanPrefix(b []byte, depthMax int) (next int, err error) {
+	// These arrays stay on the goroutine's stack, so an ordinary message needs no allocation.
 	var (
-		stackRoom [DepthMax]open
+		stackRoom [DepthMax]openContainer
 		keyRoom   [64]span
 	)
 
-	stack := stackRoom[:0]
-	keys := keyRoom[:0]
+	stack := stackRoom[:0] // the containers around the current value, the innermost last
+	keys := keyRoom[:0]    // the keys so far of all open maps, for finding duplicates
 	for off := 0; ; {
-		h, err := readHead(b, off)
+		h, err := readHeader(b, off)
 		if err != nil {
 			return off, err
 		}
@@ -68,6 +69,7 @@ func ScanPrefix(b []byte, depthMax int) (next int, err error) {
 			stack = append(stack, opened(h, len(keys)))
 		}
 
+		// Close every container that this value has completed, and forget the keys of the maps among them.
 		for len(stack) > 0 && stack[len(stack)-1].left == 0 {
 			if top := stack[len(stack)-1]; top.isMap {
 				keys = keys[:top.keysAt]
@@ -82,22 +84,23 @@ func ScanPrefix(b []byte, depthMax int) (next int, err error) {
 }
 
 // opened starts counting the values of an array or map.
-func opened(h head, keysAt int) open {
+func opened(h header, keysAt int) openContainer {
 	if h.class == classMap {
-		return open{left: 2 * h.arg, isMap: true, keysAt: keysAt}
+		return openContainer{left: 2 * h.arg, isMap: true, keysAt: keysAt}
 	}
-	return open{left: h.arg}
+	return openContainer{left: h.arg}
 }
 
-// enter counts one value of the container, and checks it if it is a key.
-func (o *open) enter(b []byte, off int, h head, keys []span) ([]span, error) {
+// enter counts one element of the container. If the element is a map's key, it must be a str that the map does not have
+// yet, and enter appends it to keys.
+func (o *openContainer) enter(b []byte, off int, h header, keys []span) ([]span, error) {
 	o.left--
 	if !o.isMap {
 		return keys, nil
 	}
 
 	o.isValue = !o.isValue
-	if !o.isValue {
+	if !o.isValue { // a key comes next, so this element is a value
 		return keys, nil
 	}
 	if h.class != classStr {
@@ -107,6 +110,7 @@ func (o *open) enter(b []byte, off int, h head, keys []span) ([]span, error) {
 		return keys, ErrShort
 	}
 
+	// A key has only one encoding, so comparing the encoded bytes is enough.
 	key := span{off, h.next + int(h.arg)}
 	for _, k := range keys[o.keysAt:] {
 		if bytes.Equal(b[k.from:k.to], b[key.from:key.to]) {
@@ -116,8 +120,9 @@ func (o *open) enter(b []byte, off int, h head, keys []span) ([]span, error) {
 	return append(keys, key), nil
 }
 
-// scanBody checks what follows a head and returns where it ends.
-func scanBody(b []byte, h head) (int, error) {
+// scanBody checks the contents of a str or a bin, and returns where they end. For an array or a map it only checks that
+// the count is possible, at one byte or more for each element. The caller scans the elements.
+func scanBody(b []byte, h header) (int, error) {
 	left := uint64(len(b) - h.next)
 	switch h.class {
 	case classStr:

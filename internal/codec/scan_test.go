@@ -152,20 +152,20 @@ func TestLengthBombs(t *testing.T) {
 
 // readAnything tries each typed read of both readers on b, unscanned.
 func readAnything(b []byte) {
-	const most = 1 << 30
+	const limit = 1 << 30
 	for _, read := range []func(*codec.Cursor){
-		func(c *codec.Cursor) { c.Str(most) }, func(c *codec.Cursor) { c.Bin(most) },
-		func(c *codec.Cursor) { c.Array(most) },
-		func(c *codec.Cursor) { c.Map(most) }, func(c *codec.Cursor) { c.Skip() },
-		func(c *codec.Cursor) { c.StrInto(new(string), most) },
+		func(c *codec.Cursor) { c.Str(limit) }, func(c *codec.Cursor) { c.Bin(limit) },
+		func(c *codec.Cursor) { c.Array(limit) },
+		func(c *codec.Cursor) { c.Map(limit) }, func(c *codec.Cursor) { c.Skip() },
+		func(c *codec.Cursor) { c.StrInto(new(string), limit) },
 	} {
 		c := codec.NewCursor(b)
 		read(&c)
 	}
 
 	for _, read := range []func(*codec.Decoder){
-		func(d *codec.Decoder) { d.Str(most) }, func(d *codec.Decoder) { d.Bin(most) },
-		func(d *codec.Decoder) { d.Array(most) },
+		func(d *codec.Decoder) { d.Str(limit) }, func(d *codec.Decoder) { d.Bin(limit) },
+		func(d *codec.Decoder) { d.Array(limit) },
 	} {
 		read(codec.NewDecoder(b))
 	}

@@ -11,7 +11,8 @@ import (
 	"sync"
 )
 
-// The lists of a tagged message may take this much memory. One byte can stand for an empty struct of hundreds.
+// The decoded lists of a tagged message may take budgetBytes of memory, plus budgetPerByte for each byte of the
+// message. They need a limit because one byte, an empty map, can decode to a struct of hundreds of bytes.
 const (
 	budgetBytes   = 256 << 10
 	budgetPerByte = 16
@@ -22,7 +23,7 @@ var ErrUnknownField = errors.New("this version has no such field")
 
 // FieldError says which field of a tagged message is wrong.
 type FieldError struct {
-	Field string // the innermost key; "" = the message as a whole
+	Field string // the innermost key; empty if the message as a whole is wrong
 	Err   error
 }
 
@@ -35,15 +36,16 @@ func (e *FieldError) Error() string {
 
 func (e *FieldError) Unwrap() error { return e.Err }
 
-// shape is what a field accepts. The library is more lenient: it cuts integers to their field, reads a bin as a str and
-// an array as a struct, and allocates a list before it has seen a value.
+// shape describes the encodings that a field accepts. Messages are checked against it because the msgpack library is
+// too lenient: it truncates integers to fit their field, reads a bin as a str and an array as a struct, and allocates a
+// list before it has seen a value.
 type shape struct {
 	typ    reflect.Type
-	most   int               // bytes or values
-	elem   *shape            // of a list
-	fields map[string]*shape // of a struct; nil for a key that must not be used
+	limit  int               // the most bytes of a string, or values of a list
+	elem   *shape            // for a list, the shape of its values
+	fields map[string]*shape // for a struct, its fields by key; a nil shape forbids the key
 
-	durations bool // it is or contains a time.Duration
+	durations bool // the type is or contains a time.Duration
 }
 
 var shapes sync.Map // by reflect.Type
@@ -56,15 +58,17 @@ func shapeOf(t reflect.Type) *shape {
 	return s.(*shape)
 }
 
+// newShape builds the shape of a type. limits is the field's tag max: the first number limits the field itself, and the
+// rest applies to the values of a list. Byte slices and times count as single values.
 func newShape(t reflect.Type, limits string) *shape {
 	if t.Kind() == reflect.Pointer {
 		t = t.Elem()
 	}
 
-	s := &shape{typ: t, most: math.MaxInt32, durations: t == durationType}
-	most, inner, _ := strings.Cut(limits, ",")
-	if n, err := strconv.Atoi(most); err == nil {
-		s.most = n
+	s := &shape{typ: t, limit: math.MaxInt32, durations: t == durationType}
+	limit, inner, _ := strings.Cut(limits, ",")
+	if n, err := strconv.Atoi(limit); err == nil {
+		s.limit = n
 	}
 
 	switch {
@@ -78,7 +82,8 @@ func newShape(t reflect.Type, limits string) *shape {
 				s.fields[f.Name] = nil // the library would decode the embedded struct from it, unchecked
 			} else {
 				field := newShape(f.Type, f.Tag.Get("max"))
-				s.fields[TagName(f)], s.durations = field, s.durations || field.durations
+				s.fields[TagName(f)] = field
+				s.durations = s.durations || field.durations
 			}
 		}
 	}
@@ -95,10 +100,12 @@ func TagName(f reflect.StructField) string {
 // checker compares an encoding with a shape.
 type checker struct {
 	Cursor
-	strict bool
-	budget int // bytes
+	strict bool // unknown keys are errors
+	budget int  // bytes of memory that are left for decoded lists
 }
 
+// check reads the next value, and checks that it fits the type and the limit of s. The reads of the cursor do the
+// checking, so most of their results are dropped.
 func (c *checker) check(s *shape) *FieldError {
 	switch t, zero := s.typ, reflect.Zero(s.typ); {
 	case s.fields != nil:
@@ -106,17 +113,17 @@ func (c *checker) check(s *shape) *FieldError {
 	case s.elem != nil:
 		return c.checkList(s)
 	case t.Kind() == reflect.String:
-		c.limit(len(c.Str(math.MaxInt32)), s.most, "bytes")
-	case t.Kind() == reflect.Slice:
-		c.limit(len(c.Bin(math.MaxInt32)), s.most, "bytes")
-	case t.Kind() == reflect.Array:
+		c.limit(len(c.Str(math.MaxInt32)), s.limit, "bytes")
+	case t.Kind() == reflect.Slice: // a byte slice; other slices have s.elem
+		c.limit(len(c.Bin(math.MaxInt32)), s.limit, "bytes")
+	case t.Kind() == reflect.Array: // a byte array, such as a hash
 		if len(c.Bin(t.Len())) != t.Len() {
 			c.Fail(ErrCount)
 		}
 	case t.Kind() == reflect.Bool:
 		c.Bool()
 	case zero.CanUint():
-		c.UintMax(math.MaxUint64 >> (64 - t.Bits()))
+		c.UintMax(math.MaxUint64 >> (64 - t.Bits())) // the largest value of the type
 	case t == durationType:
 		c.Int()
 		if c.err != nil {
@@ -128,7 +135,7 @@ func (c *checker) check(s *shape) *FieldError {
 		}
 	case zero.CanFloat():
 		c.checkFloat()
-	default:
+	default: // only time.Time is left
 		c.checkTime()
 	}
 	return c.result()
@@ -155,7 +162,7 @@ func (c *checker) checkStruct(s *shape) *FieldError {
 
 func (c *checker) checkList(s *shape) *FieldError {
 	n := c.Array(math.MaxInt32)
-	c.limit(n, s.most, "values")
+	c.limit(n, s.limit, "values")
 	c.budget -= n * int(s.typ.Elem().Size())
 	if c.budget < 0 {
 		c.Fail(ErrCount)
@@ -171,8 +178,8 @@ func (c *checker) checkList(s *shape) *FieldError {
 
 // checkFloat accepts a finite float of 64 bits.
 func (c *checker) checkFloat() {
-	const exponent = 0x7ff << 52
-	if h, ok := c.head(classFloat); ok {
+	const exponent = 0x7ff << 52 // all these bits are set in infinities and NaN
+	if h, ok := c.peekHeader(classFloat); ok {
 		if c.b[c.off] != tagF64 || bigEndian(c.b[c.off+1:h.next])&exponent == exponent {
 			c.Fail(ErrRange)
 		}
@@ -188,16 +195,16 @@ const (
 
 // checkTime accepts a timestamp from secondsMin to secondsMax, with less than a second of nanoseconds.
 func (c *checker) checkTime() {
-	h, ok := c.head(classTime)
+	h, ok := c.peekHeader(classTime)
 	if !ok {
 		return
 	}
 
 	var seconds, nanoseconds int64 // the seconds of the two short forms are always in range
 	switch b := c.b[c.off:h.next]; len(b) {
-	case 2 + 8:
+	case 2 + 8: // 30 bits of nanoseconds, then 34 bits of seconds
 		nanoseconds = int64(bigEndian(b[2:]) >> 34)
-	case 3 + 12:
+	case 3 + 12: // 32 bits of nanoseconds, then 64 bits of seconds
 		nanoseconds, seconds = int64(bigEndian(b[3:7])), int64(bigEndian(b[7:]))
 	}
 
@@ -213,13 +220,13 @@ type limitError string
 func (e limitError) Error() string { return string(e) }
 func (limitError) Unwrap() error   { return ErrCount }
 
-func tooMany(n uint64, most int, unit string) error {
-	return limitError(fmt.Sprintf("it has %d %s; give at most %d", n, unit, most))
+func tooMany(n uint64, limit int, unit string) error {
+	return limitError(fmt.Sprintf("it has %d %s; give at most %d", n, unit, limit))
 }
 
-func (c *checker) limit(n, most int, unit string) {
-	if n > most && c.err == nil {
-		c.err = tooMany(uint64(n), most, unit)
+func (c *checker) limit(n, limit int, unit string) {
+	if n > limit && c.err == nil {
+		c.err = tooMany(uint64(n), limit, unit)
 	}
 }
 

@@ -27,7 +27,8 @@ func (f *Fields) Tagged(v any, strict bool) {
 		start := len(f.out)
 		f.out = appendTagged(f.out, v)
 		if s := shapeOf(reflect.TypeOf(v).Elem()); s.durations {
-			f.out = rescale(f.out[:start], new(NewCursor(bytes.Clone(f.out[start:]))), s, appendMilliseconds)
+			encoded := NewCursor(bytes.Clone(f.out[start:])) // a copy, because rescale overwrites these bytes
+			f.out = rescale(f.out[:start], &encoded, s, appendMilliseconds)
 		}
 		if f.checking && f.exceeded == nil {
 			f.exceeded = checkTagged(f.out[start:], shapeOf(reflect.TypeOf(v).Elem()), strict)
@@ -44,7 +45,10 @@ func (f *Fields) Tagged(v any, strict bool) {
 
 func appendTagged(dst []byte, v any) []byte {
 	out := encodeTagged(dst, v)
-	if errors.Is(Scan(out[len(dst):], DepthMax), ErrUTF8) { // rare, so v is not searched for them, nor changed
+
+	// Invalid UTF-8 is rare, so look for it in the output instead of searching v. Decoding repairs the strings in a copy,
+	// which leaves v unchanged.
+	if errors.Is(Scan(out[len(dst):], DepthMax), ErrUTF8) {
 		repaired := reflect.New(reflect.TypeOf(v).Elem()).Interface()
 		if decodeTagged(out[len(dst):], repaired) == nil {
 			return encodeTagged(dst, repaired)
@@ -102,8 +106,8 @@ func decodeTagged(b []byte, v any) error {
 	return nil
 }
 
-// rescale copies a valid value and converts its durations. The library takes them for integers, and could only be told
-// otherwise for the whole program.
+// rescale copies a valid value and converts its durations between nanoseconds and milliseconds. The msgpack library
+// treats a duration as an integer, and that could be changed only for the whole program.
 func rescale(dst []byte, c *Cursor, s *shape, convert func([]byte, int64) []byte) []byte {
 	switch start := c.off; {
 	case s == nil || !s.durations:
@@ -111,12 +115,14 @@ func rescale(dst []byte, c *Cursor, s *shape, convert func([]byte, int64) []byte
 		return append(dst, c.b[start:c.off]...)
 	case s.elem != nil:
 		n := c.Array(math.MaxInt32)
-		for dst = AppendArray(dst, n); n > 0; n-- {
+		dst = AppendArray(dst, n)
+		for range n {
 			dst = rescale(dst, c, s.elem, convert)
 		}
 	case s.fields != nil:
 		n := c.Map(mapPairsMax)
-		for dst = AppendMap(dst, n); n > 0; n-- {
+		dst = AppendMap(dst, n)
+		for range n {
 			key := string(c.Str(math.MaxInt32))
 			dst = rescale(AppendStr(dst, key), c, s.fields[key], convert)
 		}
@@ -126,7 +132,8 @@ func rescale(dst []byte, c *Cursor, s *shape, convert func([]byte, int64) []byte
 	return dst
 }
 
-// appendMilliseconds writes less than one as a fraction, which the reader refuses: 0 would stand for a default.
+// appendMilliseconds appends a duration in whole milliseconds. Rounding a shorter duration to 0 would silently select a
+// default, so it is written as a fraction, which the reader refuses.
 func appendMilliseconds(dst []byte, nanoseconds int64) []byte {
 	if ms := time.Duration(nanoseconds).Milliseconds(); ms != 0 || nanoseconds == 0 {
 		return AppendInt(dst, ms)
@@ -143,7 +150,8 @@ func appendNanoseconds(dst []byte, ms int64) []byte {
 
 var timeType, durationType = reflect.TypeFor[time.Time](), reflect.TypeFor[time.Duration]()
 
-// normalize makes a value the same in every time zone, and fit for JSON.
+// normalize prepares a decoded value for JSON: strings become valid UTF-8, nil lists become empty, and times become
+// whole milliseconds in UTC.
 func normalize(v reflect.Value) {
 	switch kind := v.Kind(); {
 	case kind == reflect.String:

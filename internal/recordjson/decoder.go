@@ -14,9 +14,9 @@ import (
 // Line is a record to publish.
 type Line struct {
 	batch.Record
-	Topic     []byte // where a reader found it, or the target of an atomic publish
-	Partition int64  // -1 = not given
-	Expect    int64  // the offset that it must get; -1 = any
+	Topic     []byte // the topic that the record was read from, or the target of an atomic publish
+	Partition int64  // -1 if the line names none
+	Expect    int64  // the offset that the record must get, or -1 for any
 }
 
 // PartitionIn returns the partition that l names for a topic, or -1. The partition that a record had in another topic
@@ -31,7 +31,7 @@ func (l *Line) PartitionIn(topic string) int64 {
 // Decoder reads records to publish. It refuses unknown members, and ignores those of Record that the broker sets.
 type Decoder struct {
 	Defaults   batch.Record // for members that a line lacks, except the body; a line adds its headers to these
-	HeadersMax int          // of one record; 0 = any number
+	HeadersMax int          // the most headers of one record; 0 means no limit
 
 	scanner
 	line      Line
@@ -47,7 +47,7 @@ type bytesMember struct {
 // Decode reads one object. The result shares memory with text, and is valid until the next call.
 func (d *Decoder) Decode(text []byte) (*Line, error) {
 	err := guard.Decode(guard.JSON, func() error { return d.decodeLine(text) })
-	if guard.Panicked(err) {
+	if guard.Panicked(err) { // the panic may have left the buffers in any state
 		*d = Decoder{Defaults: d.Defaults, HeadersMax: d.HeadersMax}
 	}
 	return &d.line, err
@@ -57,14 +57,18 @@ func (d *Decoder) decodeLine(text []byte) error {
 	d.begin(text)
 	l := &d.line
 	headers := append(d.line.Headers[:0], d.Defaults.Headers...)
-	*l, d.key, d.body = Line{Record: d.Defaults, Partition: -1, Expect: -1}, bytesMember{}, bytesMember{}
+	*l = Line{Record: d.Defaults, Partition: -1, Expect: -1}
+	d.key = bytesMember{}
+	d.body = bytesMember{}
 	l.Headers = headers
+
 	d.object(d.member)
 	l.Key = d.either("key", &d.key, l.Key)
-	l.Body = d.either("body", &d.body, []byte{}) // a forgotten body deletes no key
+	l.Body = d.either("body", &d.body, []byte{}) // a missing body is empty; nil would be a tombstone
 	return d.end()
 }
 
+// member reads the value of one member of a record's object. An error gets the member's name as its prefix.
 func (d *Decoder) member(name []byte) {
 	switch l := &d.line; string(name) {
 	case "key":
@@ -77,7 +81,7 @@ func (d *Decoder) member(name []byte) {
 		d.body.binary = d.binary()
 	case "headers":
 		d.headers()
-		return
+		return // addHeader names the header in its errors
 	case "ttl":
 		parseInto(d, &l.TTL, ParseTTL)
 	case "event_time":
@@ -89,6 +93,7 @@ func (d *Decoder) member(name []byte) {
 	case "expect_offset":
 		l.Expect = d.natural(math.MaxInt64)
 	case "handle", "offset", "time", "publisher", "publisher_spki", "policy_version":
+		// These members and origin are in the output of a read. They are skipped, so that it can be published again.
 		d.scalar()
 	case "origin":
 		if !d.null() {
@@ -98,6 +103,7 @@ func (d *Decoder) member(name []byte) {
 		d.fail(fmt.Errorf(`unknown field %.64q; a record looks like {"key":"K","body":"TEXT"}`, name))
 		return
 	}
+
 	if d.err != nil {
 		d.err = fmt.Errorf("%s: %w", name, d.err)
 	}
@@ -124,13 +130,13 @@ func (d *Decoder) binary() []byte {
 	d.fail(err)
 	d.buf = buf
 	if len(buf) == start {
-		return []byte{}
+		return []byte{} // not nil, which stands for null
 	}
 	return buf[start:]
 }
 
-// either returns the value of a pair of members, or missing if both are missing.
-func (d *Decoder) either(name string, m *bytesMember, missing []byte) []byte {
+// either returns the value of NAME or NAME_base64. It returns nil if NAME is null, and fallback if both are missing.
+func (d *Decoder) either(name string, m *bytesMember, fallback []byte) []byte {
 	switch {
 	case m.text != nil && m.binary != nil:
 		d.fail(errors.New(name + ": give it as text or as base64, not both"))
@@ -139,7 +145,7 @@ func (d *Decoder) either(name string, m *bytesMember, missing []byte) []byte {
 	case m.present || m.binary != nil:
 		return m.binary
 	}
-	return missing
+	return fallback
 }
 
 // headers reads a list of Header, or the shorter {"NAME": "VALUE", ...}.
@@ -180,9 +186,9 @@ func (d *Decoder) header() (h batch.Header) {
 	return h
 }
 
-// ParseHeaders reads the value of the member "headers", which may have at most that many.
-func ParseHeaders(text string, most int) (batch.Headers, error) {
-	d := Decoder{HeadersMax: most}
+// ParseHeaders reads the value of the member "headers". It refuses more than headersMax headers.
+func ParseHeaders(text string, headersMax int) (batch.Headers, error) {
+	d := Decoder{HeadersMax: headersMax}
 	d.begin([]byte(text))
 	d.headers()
 	err := d.end()

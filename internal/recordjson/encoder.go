@@ -15,13 +15,13 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
 
-// Encoder writes the records of stored batches. It encodes what they share only once.
+// Encoder writes the records of stored batches. It encodes the members that a batch's records share only once.
 type Encoder struct {
 	// Drain may write the output so far, and returns the buffer to continue in. If it is set, it is called between the
 	// pieces of a long value, whose escapes could take six times its size.
 	Drain func(dst []byte) []byte
 
-	beforeOffset, afterOffset, afterFields []byte
+	beforeOffset, afterOffset, afterFields []byte // the shared JSON, set by Begin
 }
 
 // Begin starts a batch.
@@ -29,7 +29,11 @@ func (e *Encoder) Begin(topic string, partition uint32, m *batch.Meta) {
 	b := AppendString(append(e.beforeOffset[:0], `"topic":`...), topic)
 	b = strconv.AppendUint(append(b, `,"partition":`...), uint64(partition), 10)
 	e.beforeOffset = append(b, `,"offset":`...)
-	e.afterOffset = append(m.Time().UTC().AppendFormat(append(e.afterOffset[:0], `,"time":"`...), timeLayout), '"')
+
+	b = append(e.afterOffset[:0], `,"time":"`...)
+	b = m.Time().UTC().AppendFormat(b, timeLayout)
+	e.afterOffset = append(b, '"')
+
 	b = AppendString(append(e.afterFields[:0], `,"publisher":`...), m.Publisher)
 	b = hex.AppendEncode(append(b, `,"publisher_spki":"`...), m.SPKI[:])
 	b = strconv.AppendUint(append(b, `","policy_version":`...), m.PolicyVersion, 10)
@@ -42,7 +46,9 @@ func (e *Encoder) Begin(topic string, partition uint32, m *batch.Meta) {
 
 // Append appends the members of a Record, without the braces around them.
 func (e *Encoder) Append(dst []byte, offset int64, r *batch.Record) []byte {
-	dst = append(strconv.AppendInt(append(dst, e.beforeOffset...), offset, 10), e.afterOffset...)
+	dst = append(dst, e.beforeOffset...)
+	dst = strconv.AppendInt(dst, offset, 10)
+	dst = append(dst, e.afterOffset...)
 	if r.Key != nil {
 		dst = e.appendBytes(append(dst, `,"key`...), r.Key)
 	}
@@ -67,13 +73,14 @@ func (e *Encoder) appendHeaders(dst []byte, headers batch.Headers) []byte {
 		dst = AppendString(append(dst, `{"name":`...), h.Name)
 		dst = append(e.appendBytes(append(dst, `,"value`...), h.Value), "},"...)
 	}
-	return append(dst[:len(dst)-1], ']')
+	return append(dst[:len(dst)-1], ']') // replaces the last comma
 }
 
 // pieceBytes is a multiple of 3, so that base64 pads only the last piece.
 const pieceBytes = 12 << 10
 
-// appendBytes completes a member whose name dst ends with.
+// appendBytes completes a member. dst must end with the member's name without the closing quote, because the name gets
+// the suffix _base64 if b is not valid UTF-8.
 func (e *Encoder) appendBytes(dst, b []byte) []byte {
 	if b == nil {
 		return append(dst, `":null`...)
@@ -89,7 +96,7 @@ func (e *Encoder) appendBytes(dst, b []byte) []byte {
 	dst = append(dst, `":"`...)
 	for e.Drain != nil && len(b) > pieceBytes {
 		n := pieceBytes
-		for isText && !utf8.RuneStart(b[n]) {
+		for isText && !utf8.RuneStart(b[n]) { // do not split a character
 			n--
 		}
 		dst = e.Drain(encode(dst, b[:n]))
@@ -104,12 +111,13 @@ func AppendString(dst []byte, s string) []byte {
 	return append(appendText(append(dst, '"'), []byte(s)), '"')
 }
 
-// The characters that have a short escape, and its letter.
+// The characters that have a short escape, and at the same index the letter of that escape.
 const (
 	escaped       = "\"\\\b\f\n\r\t/"
 	escapeLetters = `"\bfnrt/`
 )
 
+// appendText appends text with the escapes of a JSON string, but without the quotes around it.
 func appendText(dst, text []byte) []byte {
 	for {
 		n := plainPrefix(text)
@@ -129,7 +137,7 @@ func appendText(dst, text []byte) []byte {
 	}
 }
 
-// widths has the bytes that a printable ASCII character takes in a string. It is 0 for all others.
+// widths says how many bytes a printable ASCII character takes in a JSON string. It is 0 for all other bytes.
 var widths = func() (w [256]uint8) {
 	for c := ' '; c < utf8.RuneSelf; c++ {
 		w[c] = 1
@@ -148,6 +156,8 @@ func appendQuoted(dst, text []byte) ([]byte, int) {
 		if width == 0 {
 			return dst[:end], i
 		}
+
+		// Always write a backslash. A character of width 1 overwrites it.
 		dst[end] = '\\'
 		end += width
 		dst[end-1] = c
@@ -174,12 +184,14 @@ func plainPrefix(b []byte) int {
 	rest := b
 	for ; len(rest) >= 8; rest = rest[8:] {
 		w := binary.LittleEndian.Uint64(rest)
+
+		// The four terms find a byte that is not ASCII, a control character, a quote and a backslash.
 		if found := (w | (w - ones*' ') | (w ^ ones*'"' - ones) | (w ^ ones*'\\' - ones)) & (ones * 0x80); found != 0 {
 			return len(b) - len(rest) + bits.TrailingZeros64(found)/8
 		}
 	}
 
-	for len(rest) > 0 && rest[0] >= ' ' && rest[0] < utf8.RuneSelf && rest[0] != '"' && rest[0] != '\\' {
+	for len(rest) > 0 && widths[rest[0]] == 1 {
 		rest = rest[1:]
 	}
 	return len(b) - len(rest)

@@ -64,23 +64,23 @@ type Fields struct {
 type EventTime any
 
 // FieldsOf returns the fields of a record. They share no memory with it.
-func FieldsOf(r *batch.Record) (j Fields) {
+func FieldsOf(r *batch.Record) (fields Fields) {
 	if r.Key != nil {
-		j.Key, j.KeyBase64 = textOrBase64(r.Key)
+		fields.Key, fields.KeyBase64 = textOrBase64(r.Key)
 	}
 
 	for _, h := range r.Headers {
-		j.Headers = append(j.Headers, HeaderOf(h))
+		fields.Headers = append(fields.Headers, HeaderOf(h))
 	}
 
-	j.Body, j.BodyBase64 = textOrBase64(r.Body)
+	fields.Body, fields.BodyBase64 = textOrBase64(r.Body)
 	if r.TTL > 0 {
-		j.TTL = r.TTL.String()
+		fields.TTL = r.TTL.String()
 	}
 	if !r.EventTime.IsZero() {
-		j.EventTime = FormatEventTime(r.EventTime)
+		fields.EventTime = FormatEventTime(r.EventTime)
 	}
-	return j
+	return fields
 }
 
 // Header is one header of a record.
@@ -124,7 +124,7 @@ func (t *Text) UnmarshalJSON(b []byte) error {
 	return json.Unmarshal(b, &t.text)
 }
 
-// textOrBase64 returns b for one of the members NAME and NAME_base64.
+// textOrBase64 returns the values of the members NAME and NAME_base64 for b. Only one of them is set.
 func textOrBase64(b []byte) (Text, []byte) {
 	switch {
 	case b == nil:

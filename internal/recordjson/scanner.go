@@ -14,15 +14,15 @@ import (
 // scanner reads JSON values from one line. After the first error it reads nothing more. Package json is too slow for
 // streams of records, and allocates many times the size of a hostile line.
 type scanner struct {
-	size int    // of the line
+	size int    // the length of the line
 	rest []byte // not read yet
-	buf  []byte // strings that had escapes, or were base64
+	buf  []byte // holds the decoded strings that cannot be slices of the line
 	err  error
 }
 
 func (s *scanner) begin(line []byte) { *s = scanner{size: len(line), rest: line, buf: s.buf[:0]} }
 
-// end returns the error of the line.
+// end checks that only white space is left, and returns the first error of the line.
 func (s *scanner) end() error {
 	s.peek()
 	if len(s.rest) > 0 {
@@ -144,6 +144,8 @@ func (s *scanner) text() []byte {
 		s.expected("a string")
 	}
 
+	// Each round reads a run of plain ASCII, and then one other character. A string that is a single run needs no copy.
+	// Any other is put together in buf.
 	for start := len(s.buf); s.err == nil; s.character() {
 		n := plainPrefix(s.rest)
 		text := s.rest[:n:n]
@@ -162,7 +164,7 @@ func (s *scanner) text() []byte {
 	return nil
 }
 
-// character reads a character that plainPrefix stops at into buf.
+// character decodes one character that plainPrefix stops at, and appends it to buf.
 func (s *scanner) character() {
 	switch r, size := utf8.DecodeRune(s.rest); {
 	case size > 1:

@@ -23,8 +23,8 @@ import (
 //	| kind | len u32 | crc u32 | len bytes     |
 //	+------+---------+---------+---------------+
 //
-// crc is CRC-32C of the chunk's number in the stream (8 bytes, the head is 0), its kind, its len and its bytes: a chunk
-// in another place does not fit. Their order:
+// crc is CRC-32C of the chunk's number in the stream (8 bytes, the head is 0), its kind, its len and its bytes. So a
+// chunk that is moved to another place fails its checksum. The kinds of chunks, in their order:
 //
 //	1 head     once: where the snapshot comes from, and the list of its segments (Head)
 //	2 segment  begins a segment: its description, as package storage encodes it
@@ -38,10 +38,10 @@ const (
 	// EncryptedMagic begins a snapshot in the envelope of package archive, and every other object of that package.
 	EncryptedMagic = "WAXARCH"
 
-	magicBytes = len(magic) + 1
-	chunkHead  = 9
-	valueHead  = 16
-	endBytes   = 8 + 32
+	magicBytes       = len(magic) + 1
+	chunkHeaderBytes = 9
+	valueHeaderBytes = 16
+	endBytes         = 8 + 32
 )
 
 // Kind says what a chunk is.
@@ -60,7 +60,7 @@ const (
 // ChunkBytesMax bounds a chunk: the description of a segment with a million partitions is below it.
 const ChunkBytesMax = 64 << 20
 
-// Errors about a stream. Errors wrap them.
+// The errors of a Reader about the contents of a stream wrap one of these.
 var (
 	ErrNotSnapshot = errors.New("this is no snapshot of waxwing")
 	ErrNewer       = format.ErrNewer
@@ -69,7 +69,7 @@ var (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// checksum is the crc of a chunk; head is its kind and len.
+// checksum computes the crc of a chunk. head holds the chunk's kind and len.
 func checksum(number uint64, head, payload []byte) uint32 {
 	var at [8]byte
 	binary.BigEndian.PutUint64(at[:], number)

@@ -12,25 +12,25 @@ import (
 // Head says where a snapshot comes from and what it holds. It is encoded as a msgpack array of its fields, in their
 // order; the segments are one bin.
 type Head struct {
-	Cluster  string // id of the cluster; a restored one gets another
-	Node     string // that the snapshot was taken from
+	Cluster  string // the id of the cluster; a restored cluster gets a new id
+	Node     string // the node that the snapshot was taken from
 	Program  string // version of the program that wrote it
 	Index    uint64 // raft index of the last entry in it
-	Term     uint64 // of that entry
+	Term     uint64 // raft term of that entry
 	TimeMs   int64  // when it was taken, unix ms
 	Segments []Segment
 
-	Version uint8 // of the format: the byte after the magic. For a writer, 0 stands for 1.
+	Version uint8 // the format version, which is the byte after the magic; a Writer takes 0 for 1
 }
 
-// Segment is a line of the list of segments.
+// Segment describes one segment of a snapshot.
 type Segment struct {
 	First   uint64 `json:"first"` // First to Last are the segment numbers that it covers
 	Last    uint64 `json:"last"`
 	From    uint64 `json:"from_index"` // From to Index are the raft indexes that it covers
 	Index   uint64 `json:"index"`
-	Records uint64 `json:"records"` // on the node; the snapshot leaves out those that are deleted
-	Bytes   uint64 `json:"bytes"`   // of stored batches
+	Records uint64 `json:"records"` // as counted on the node; the snapshot leaves out deleted records
+	Bytes   uint64 `json:"bytes"`   // the size of the stored batches
 }
 
 const textMax = 128
@@ -85,8 +85,9 @@ func (h *Head) check() error {
 	}
 
 	for i, s := range h.Segments {
-		if s.First == 0 || s.First > s.Last || s.From > s.Index || i > 0 &&
-			(s.First <= h.Segments[i-1].Last || s.From <= h.Segments[i-1].Index) {
+		invalid := s.First == 0 || s.First > s.Last || s.From > s.Index
+		outOfOrder := i > 0 && (s.First <= h.Segments[i-1].Last || s.From <= h.Segments[i-1].Index)
+		if invalid || outOfOrder {
 			return fmt.Errorf("head: %w: segment %d covers the numbers %d to %d and entries %d to %d", ErrCorrupt, i, s.First,
 				s.Last, s.From, s.Index)
 		}

@@ -23,11 +23,11 @@ type Chunk struct {
 
 // Value splits a chunk of KindValue.
 func (c *Chunk) Value() (id topic.PartitionID, base topic.Offset, value []byte, err error) {
-	if len(c.Payload) <= valueHead {
+	if len(c.Payload) <= valueHeaderBytes {
 		return 0, 0, nil, fmt.Errorf("%w: a value of %d bytes", ErrCorrupt, len(c.Payload))
 	}
 	return topic.PartitionID(binary.BigEndian.Uint64(c.Payload)), topic.Offset(binary.BigEndian.Uint64(c.Payload[8:])),
-		c.Payload[valueHead:], nil
+		c.Payload[valueHeaderBytes:], nil
 }
 
 // ValueChunk is the inverse of Chunk.Value.
@@ -47,16 +47,16 @@ type Source interface {
 type Reader struct {
 	in     io.Reader
 	head   *Head
-	number uint64
+	number uint64 // the number of the next chunk
 	sum    hash.Hash
 	buf    bytes.Buffer
 	digest [sha256.Size]byte
 	err    error
 
-	version uint8 // of the format
+	version uint8 // the format version
 }
 
-// readBytes is what a reader asks for at once.
+// readBytes is the size of a Reader's input buffer.
 const readBytes = 256 << 10
 
 // NewReader reads magic, version and head.
@@ -147,9 +147,9 @@ func (r *Reader) end(payload []byte) error {
 	return io.EOF
 }
 
-// chunk reads one chunk and checks its crc.
+// chunk reads one chunk, checks its crc, and adds it to the hash of the stream.
 func (r *Reader) chunk() (Chunk, error) {
-	var head [chunkHead]byte
+	var head [chunkHeaderBytes]byte
 	if _, err := io.ReadFull(r.in, head[:]); err != nil {
 		return Chunk{}, cutShort(err, r.number)
 	}
@@ -159,8 +159,9 @@ func (r *Reader) chunk() (Chunk, error) {
 		return Chunk{}, fmt.Errorf("%w: chunk %d says that it has %d bytes", ErrCorrupt, r.number, size)
 	}
 
+	// The size is not verified yet. The buffer grows only as bytes arrive, so a false size costs no memory.
 	r.buf.Reset()
-	if _, err := io.CopyN(&r.buf, r.in, size); err != nil { // grows as bytes come
+	if _, err := io.CopyN(&r.buf, r.in, size); err != nil {
 		return Chunk{}, cutShort(err, r.number)
 	}
 
@@ -168,6 +169,8 @@ func (r *Reader) chunk() (Chunk, error) {
 	if got, want := checksum(r.number, head[:5], payload), binary.BigEndian.Uint32(head[5:]); got != want {
 		return Chunk{}, fmt.Errorf("%w: CRC-32C of chunk %d is %08x, should be %08x", ErrCorrupt, r.number, got, want)
 	}
+
+	// The digest in the end chunk covers everything before that chunk, so take it before the chunk is hashed.
 	if Kind(head[0]) == KindEnd {
 		r.sum.Sum(r.digest[:0])
 	}
@@ -178,7 +181,7 @@ func (r *Reader) chunk() (Chunk, error) {
 	return Chunk{Kind: Kind(head[0]), Payload: payload}, nil
 }
 
-// cutShort says that the stream ended in a chunk.
+// cutShort turns an early end of the stream into ErrCorrupt. It returns other errors unchanged.
 func cutShort(err error, number uint64) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return fmt.Errorf("%w: it ends in chunk %d", ErrCorrupt, number)

@@ -15,9 +15,9 @@ import (
 type Writer struct {
 	Indexed bool // End adds an index of the values; they must be those of one segment
 
-	number   uint64 // of the next chunk
-	position uint64 // where it begins
-	marks    marks
+	number   uint64 // the number of the next chunk
+	position uint64 // where the next chunk begins in the stream
+	entries  indexEntries
 	sum      hash.Hash
 }
 
@@ -34,13 +34,13 @@ func (w *Writer) Begin(dst []byte, h *Head) []byte {
 // Chunk appends a chunk whose payload is the parts, at most ChunkBytesMax bytes together.
 func (w *Writer) Chunk(dst []byte, k Kind, parts ...[]byte) []byte {
 	start := len(dst)
-	dst = append(dst, make([]byte, chunkHead)...)
+	dst = append(dst, make([]byte, chunkHeaderBytes)...)
 	for _, part := range parts {
 		dst = append(dst, part...)
 	}
 
-	head := dst[start : start+chunkHead]
-	payload := dst[start+chunkHead:]
+	head := dst[start : start+chunkHeaderBytes]
+	payload := dst[start+chunkHeaderBytes:]
 	head[0] = byte(k)
 	binary.BigEndian.PutUint32(head[1:], uint32(len(payload)))
 	binary.BigEndian.PutUint32(head[5:], checksum(w.number, head[:5], payload))
@@ -53,9 +53,9 @@ func (w *Writer) Chunk(dst []byte, k Kind, parts ...[]byte) []byte {
 // Value appends a chunk of whole stored batches.
 func (w *Writer) Value(dst []byte, id topic.PartitionID, base topic.Offset, value []byte) []byte {
 	if w.Indexed {
-		w.mark(id, base)
+		w.addIndexEntry(id, base)
 	}
-	head := binary.BigEndian.AppendUint64(make([]byte, 0, valueHead), uint64(id))
+	head := binary.BigEndian.AppendUint64(make([]byte, 0, valueHeaderBytes), uint64(id))
 	return w.Chunk(dst, KindValue, binary.BigEndian.AppendUint64(head, uint64(base)), value)
 }
 
