@@ -10,7 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
-// retryPause gives the machine time when it has run out of file descriptors.
+// retryPause is the wait after a failed Accept, for example when the process has run out of file descriptors.
 const retryPause = 50 * time.Millisecond
 
 // Loop passes each new connection to admit, which must not block. It logs network errors and tries again. It returns
@@ -22,7 +22,9 @@ func Loop(ctx context.Context, l net.Listener, log *slog.Logger, admit func(net.
 			admit(raw)
 			continue
 		}
-		if _, network := errors.AsType[net.Error](err); !network || errors.Is(err, net.ErrClosed) || ctx.Err() != nil {
+
+		_, isNetworkError := errors.AsType[net.Error](err)
+		if !isNetworkError || errors.Is(err, net.ErrClosed) || ctx.Err() != nil {
 			return err
 		}
 

@@ -25,14 +25,15 @@ const (
 )
 
 const (
-	handshakeTimeout = 5 * time.Second // for the client's part
+	handshakeTimeout = 5 * time.Second // does not include the wait for a slot
 
-	// evictAfter is how long an answered handshake must have waited for its client before a new connection from the
-	// same host may replace it. A client that is far away, or busy, has answered by then.
+	// evictAfter is how long a handshake must have waited for its client before any new connection may replace it. Even a
+	// client that is far away, or busy, has answered by then.
 	evictAfter = time.Second
 
-	// shares is the number of groups into which hosts are hashed, so that strangers cannot make a Limiter grow.
-	shares = 128
+	// hostGroupCount is the number of groups into which hosts are hashed. It is fixed, so that unauthenticated clients
+	// cannot make a Limiter grow.
+	hostGroupCount = 128
 )
 
 // LimitError names the limit that has ended a handshake.
@@ -51,21 +52,21 @@ func (e LimitError) Error() string { return "the limit limits." + string(e) + " 
 // connected clients and to raft: a leader whose heartbeats are late loses its role.
 type Limiter struct {
 	Slots chan struct{} // one per handshake that is being processed; served in order
-	max   int
+	max   int           // the most pending handshakes
 	rate  *rate.Limiter
 	seed  maphash.Seed
 
 	mu      sync.Mutex
 	pending int // Guarded by mu. Handshakes under way.
-	shares  [shares]share
+	groups  [hostGroupCount]hostGroup
 }
 
-// share is what some hosts have of a port.
-type share struct {
-	rate *rate.Limiter // their equal part of the port's rate, which others cannot use up
-	turn chan struct{} // cap 1: held by the one handshake that waits for a slot
+// hostGroup holds the limits and the pending handshakes of the hosts with the same hash.
+type hostGroup struct {
+	rate *rate.Limiter // the group's equal part of the port's rate, which other groups cannot use up
+	turn chan struct{} // cap 1: held by the group's one handshake that waits for a slot
 
-	phases [phases]list.List // Guarded by Limiter.mu. Their pending handshakes, the oldest first.
+	phases [phaseCount]list.List // Guarded by Limiter.mu. The pending handshakes in each phase, the oldest first.
 }
 
 // phase is how far a handshake has got.
@@ -73,49 +74,50 @@ type phase uint8
 
 const (
 	silent   phase = iota // the client has not sent its first message
-	answered              // the next message is the client's
-	queued                // it waits for a slot, or has one
-	phases
+	answered              // the server has answered, and waits for the client
+	queued                // the handshake waits for a slot, or has one; this comes before answered
+	phaseCount
 )
 
-func (s *share) len() int {
-	return s.phases[silent].Len() + s.phases[answered].Len() + s.phases[queued].Len()
+func (g *hostGroup) len() int {
+	return g.phases[silent].Len() + g.phases[answered].Len() + g.phases[queued].Len()
 }
 
 // NewLimiter makes the limiter of one port.
 func NewLimiter(atOnce, perSecond int) *Limiter {
 	l := &Limiter{Slots: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)), max: atOnce,
 		rate: rate.NewLimiter(rate.Limit(perSecond), perSecond), seed: maphash.MakeSeed()}
-	for i := range l.shares {
-		s := &l.shares[i]
-		s.rate = rate.NewLimiter(rate.Limit(perSecond/shares), perSecond/shares)
-		s.turn = make(chan struct{}, 1)
+	for i := range l.groups {
+		g := &l.groups[i]
+		g.rate = rate.NewLimiter(rate.Limit(perSecond/hostGroupCount), perSecond/hostGroupCount)
+		g.turn = make(chan struct{}, 1)
 	}
 	return l
 }
 
-// shareOf returns the share of a host. An IPv6 host often has a whole /64.
-func (l *Limiter) shareOf(remote net.Addr) *share {
+// groupOf returns the group of a host. Only the first 64 bits of an IPv6 address count, because one host often has a
+// whole /64.
+func (l *Limiter) groupOf(remote net.Addr) *hostGroup {
 	address, _ := netip.ParseAddrPort(remote.String())
 	host := address.Addr().As16()
 	if address.Addr().Unmap().Is6() {
 		clear(host[8:])
 	}
-	return &l.shares[maphash.Bytes(l.seed, host[:])%shares]
+	return &l.groups[maphash.Bytes(l.seed, host[:])%hostGroupCount]
 }
 
 // Admit lets a connection begin its handshake, and sets its deadline. It does not block. At the limit it evicts another
-// handshake, or returns nil if none deserves that. The caller must call Release.
+// handshake, or returns nil if none may be evicted. The caller must call Release on the result.
 func (l *Limiter) Admit(raw net.Conn) *Conn {
 	now := time.Now()
-	c := &Conn{GuardConn: identity.Guard(raw), limiter: l, share: l.shareOf(raw.RemoteAddr()),
+	c := &Conn{GuardConn: identity.Guard(raw), limiter: l, group: l.groupOf(raw.RemoteAddr()),
 		deadline: now.Add(handshakeTimeout), evicted: make(chan struct{})}
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
 	if l.pending >= l.max {
-		victim := l.victimLocked(c.share, now)
+		victim := l.victimLocked(c.group, now)
 		if victim == nil {
 			return nil
 		}
@@ -129,30 +131,32 @@ func (l *Limiter) Admit(raw net.Conn) *Conn {
 	return c
 }
 
-// victimLocked chooses the handshake that makes room for one of own: the one whose client is latest, else one of a host
-// that has far more than own, else one of own that has cost nothing yet.
-func (l *Limiter) victimLocked(own *share, now time.Time) (late *Conn) {
-	most := own
-	for i := range l.shares {
-		s := &l.shares[i]
-		if s.len() > most.len() {
-			most = s
+// victimLocked chooses the handshake to evict for a new connection of the group own, or returns nil. It prefers:
+//  1. the handshake that has waited longest for its client, if that is evictAfter or more;
+//  2. a handshake of the largest group, if that group has more than twice as many as own;
+//  3. a handshake of own whose client has sent nothing, and which has therefore cost no work yet.
+func (l *Limiter) victimLocked(own *hostGroup, now time.Time) (late *Conn) {
+	largest := own
+	for i := range l.groups {
+		g := &l.groups[i]
+		if g.len() > largest.len() {
+			largest = g
 		}
-		for _, c := range []*Conn{s.oldest(silent), s.oldest(answered)} {
+		for _, c := range []*Conn{g.oldest(silent), g.oldest(answered)} {
 			if c != nil && now.Sub(c.since) >= evictAfter && (late == nil || c.since.Before(late.since)) {
 				late = c
 			}
 		}
 	}
 
-	if most.len() > 2*own.len()+1 {
-		return cmp.Or(late, most.oldest(silent), most.oldest(queued), most.oldest(answered))
+	if largest.len() > 2*own.len()+1 {
+		return cmp.Or(late, largest.oldest(silent), largest.oldest(queued), largest.oldest(answered))
 	}
 	return cmp.Or(late, own.oldest(silent))
 }
 
-func (s *share) oldest(p phase) *Conn {
-	if first := s.phases[p].Front(); first != nil {
+func (g *hostGroup) oldest(p phase) *Conn {
+	if first := g.phases[p].Front(); first != nil {
 		return first.Value.(*Conn)
 	}
 	return nil
@@ -162,23 +166,25 @@ func (s *share) oldest(p phase) *Conn {
 type Conn struct {
 	*identity.GuardConn
 	limiter  *Limiter
-	share    *share
+	group    *hostGroup
 	hasSlot  bool          // owned by the goroutine of the handshake
-	deadline time.Time     // the client's
+	deadline time.Time     // when the client's time is up, not counting the wait for a slot
 	evicted  chan struct{} // closed when another connection has replaced it
 
 	phase phase         // Guarded by Limiter.mu.
 	since time.Time     // Guarded by Limiter.mu. When the phase began.
-	entry *list.Element // Guarded by Limiter.mu. In the list of the phase; nil = it is not pending any more.
+	entry *list.Element // Guarded by Limiter.mu. Its element in the phase's list; nil once it is not pending.
 }
 
 // handshakeBoundary covers package tls, which parses the messages and certificates of strangers. It does not cover the
 // callbacks of the config, which change limiters and caches.
 var handshakeBoundary = guard.Boundary{Decoder: guard.TLS, Stateless: []string{"internal/accept.(*Conn).Handshake."}}
 
-// Handshake does the server's part of TLS with a config of identity.Source. The connection stays within the limits, and
-// keeps its deadline, until the caller ends that. An error is a LimitError, a *guard.PanicError, or one of package tls.
+// Handshake does the server's part of TLS with a config of identity.Source. Afterwards the connection still counts
+// against the limits until Release, and keeps its deadline until the caller clears it. An error is a LimitError, a
+// *guard.PanicError, or an error of package tls.
 func (c *Conn) Handshake(ctx context.Context, conf *tls.Config) (*tls.Conn, error) {
+	// Package tls calls GetConfigForClient after the client's first message, and before the expensive cryptography.
 	next := conf.GetConfigForClient
 	conf.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		if err := c.awaitSlot(ctx); err != nil {
@@ -191,35 +197,41 @@ func (c *Conn) Handshake(ctx context.Context, conf *tls.Config) (*tls.Conn, erro
 	t := tls.Server(c, conf)
 	err := handshakeBoundary.Run(func() error { return t.HandshakeContext(ctx) })
 	select {
-	case <-c.evicted:
+	case <-c.evicted: // eviction closes the connection, so err would hide the real cause
 		return nil, ErrAtOnce
 	default:
 		return t, err
 	}
 }
 
-// awaitSlot follows the client's first message. Until then the connection has cost only memory.
+// awaitSlot applies the rate limits and waits for a slot. It runs after the client's first message, because until then
+// the connection has cost only memory.
 func (c *Conn) awaitSlot(ctx context.Context) error {
-	if ofPort, ofHost := c.limiter.rate.Allow(), c.share.rate.Allow(); !ofPort && !ofHost {
+	// Both rates are charged, and either one is enough. So a flood that uses up the port's rate leaves other hosts theirs.
+	portAllows := c.limiter.rate.Allow()
+	groupAllows := c.group.rate.Allow()
+	if !portAllows && !groupAllows {
 		return ErrPerSecond
 	}
 
+	// Only one handshake of each group waits for a slot at a time, so the groups take turns.
 	c.advance(queued)
 	began := time.Now()
-	if err := c.take(ctx, c.share.turn); err != nil {
+	if err := c.acquire(ctx, c.group.turn); err != nil {
 		return err
 	}
 
-	err := c.take(ctx, c.limiter.Slots)
-	<-c.share.turn
+	err := c.acquire(ctx, c.limiter.Slots)
+	<-c.group.turn
 	c.hasSlot = err == nil
-	c.SetDeadline(c.deadline.Add(time.Since(began))) // time in the queue is not the client's
+	c.SetDeadline(c.deadline.Add(time.Since(began))) // the wait in the queue does not count against the client
 	return err
 }
 
-func (c *Conn) take(ctx context.Context, from chan<- struct{}) error {
+// acquire waits for room in a semaphore, unless the connection is evicted or ctx ends first.
+func (c *Conn) acquire(ctx context.Context, semaphore chan<- struct{}) error {
 	select {
-	case from <- struct{}{}:
+	case semaphore <- struct{}{}:
 		return nil
 	case <-c.evicted:
 		return ErrAtOnce
@@ -228,7 +240,8 @@ func (c *Conn) take(ctx context.Context, from chan<- struct{}) error {
 	}
 }
 
-// Write releases the slot: the expensive part is done, and the next message is the client's.
+// Write releases the slot before the server's first answer. The expensive part is done by then, and the handshake waits
+// for the client next.
 func (c *Conn) Write(p []byte) (int, error) {
 	if c.hasSlot {
 		c.releaseSlot()
@@ -252,7 +265,9 @@ func (c *Conn) advance(p phase) {
 }
 
 func (c *Conn) enterLocked(p phase) {
-	c.phase, c.since, c.entry = p, time.Now(), c.share.phases[p].PushBack(c)
+	c.phase = p
+	c.since = time.Now()
+	c.entry = c.group.phases[p].PushBack(c)
 	c.limiter.pending++
 }
 
@@ -260,13 +275,14 @@ func (c *Conn) leaveLocked() (wasPending bool) {
 	if c.entry == nil {
 		return false
 	}
-	c.share.phases[c.phase].Remove(c.entry)
+	c.group.phases[c.phase].Remove(c.entry)
 	c.entry = nil
 	c.limiter.pending--
 	return true
 }
 
-// Release ends the handshake's part in the limits, and reports whether the connection was evicted. Call it once.
+// Release stops counting the handshake against the limits, and reports whether the connection was evicted. Call it
+// once.
 func (c *Conn) Release() (evicted bool) {
 	if c.hasSlot {
 		c.releaseSlot()

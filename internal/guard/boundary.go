@@ -45,7 +45,7 @@ func (b *Boundary) Run(run func() error) (err error) {
 // deferred function runs.
 func (b *Boundary) onlyStatelessInterrupted() bool {
 	callers := make([]uintptr, 64)
-	for runtime.Callers(0, callers) == len(callers) {
+	for runtime.Callers(0, callers) == len(callers) { // a full buffer may have cut off frames
 		callers = make([]uintptr, 2*len(callers))
 	}
 

@@ -93,7 +93,7 @@ func crash(value, stack string) {
 	select {}
 }
 
-// observers is a set of *func(*PanicError). It belongs to the process, because decoders do not know whom they work for.
+// observers is a set of *func(*PanicError). It is global, because a decoder does not know which node it works for.
 var observers sync.Map
 
 // Observe calls observe for every recovered panic of the process, on the goroutine that panicked, until stop is called.

@@ -23,8 +23,8 @@ import (
 
 // Options say where a proxy listens and forwards to.
 type Options struct {
-	Port     int      // on 127.0.0.1; 0 = a free one
-	Bind     string   // the IP address to listen on instead, where 127.0.0.1:Port is forwarded to it; "" = none
+	Port     int      // the port on 127.0.0.1; 0 chooses a free one
+	Bind     string   // an optional IP address to listen on instead; 127.0.0.1:Port must be forwarded to it
 	Brokers  []string // HOST:PORT of their HTTPS listeners, at least one; the first that answers is used
 	Identity *identity.ClientSource
 }
@@ -34,8 +34,8 @@ type Proxy struct {
 	listener net.Listener
 	upstream *upstream
 	secret   string
-	oneTime  string      // is exchanged for the secret
-	used     atomic.Bool // oneTime
+	oneTime  string      // a second secret, which can be exchanged for the first one once
+	used     atomic.Bool // oneTime has been exchanged
 }
 
 // Open checks that a broker accepts the certificate, and starts to listen.
@@ -53,7 +53,8 @@ func Open(ctx context.Context, o Options) (_ *Proxy, err error) {
 
 const loopback = "127.0.0.1"
 
-// host is the only one that browsers may use, because the secret must not cross a network in plain text.
+// host returns the only Host that browsers may use. It is the loopback address even with Options.Bind, because the
+// secret must not cross a network in plain text.
 func (p *Proxy) host() string {
 	return loopback + ":" + strconv.Itoa(p.listener.Addr().(*net.TCPAddr).Port)
 }
@@ -89,6 +90,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 	return nil
 }
 
+// guard passes on only the requests that meet the conditions in the package comment.
 func (p *Proxy) guard(next http.Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		first, _, hasSlash := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
@@ -100,6 +102,7 @@ func (p *Proxy) guard(next http.Handler) http.HandlerFunc {
 		case equal(first, p.secret) && hasSlash:
 			next.ServeHTTP(w, r)
 		case equal(first, p.secret), equal(first, p.oneTime) && !p.used.Swap(true):
+			// The page's links are relative, so even the right secret needs a redirect if the slash after it is missing.
 			http.Redirect(w, r, p.URL(), http.StatusSeeOther)
 		default:
 			http.Error(w, "wrong or used secret; open the address that waxwing ui has printed", http.StatusForbidden)

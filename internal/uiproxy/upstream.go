@@ -55,13 +55,16 @@ func (u *upstream) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 
 // rewrite addresses a request to the broker, which must see neither the secret nor the cookies of other local programs.
 func (u *upstream) rewrite(r *httputil.ProxyRequest) {
-	r.Out.URL.Scheme, r.Out.URL.Host, r.Out.Host = "https", u.options.Brokers[0], ""
+	r.Out.URL.Scheme = "https"
+	r.Out.URL.Host = u.options.Brokers[0] // dial ignores this address, and tries all brokers
+	r.Out.Host = ""
 	for _, name := range []string{"Referer", "Origin", "Cookie", "Authorization"} {
 		r.Out.Header.Del(name)
 	}
 }
 
-// check requests the first page. A broker that is not ready passes, because the page then explains why.
+// check requests the start page, to find out whether a broker accepts the certificate. A broker that is not ready
+// passes the check, because its page explains the problem.
 func (u *upstream) check(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
@@ -74,7 +77,10 @@ func (u *upstream) check(ctx context.Context) error {
 	answer, err := u.transport.RoundTrip(r)
 	if errors.Is(err, ErrUnreachable) || err != nil && ctx.Err() != nil {
 		return err
-	} else if err != nil { // in TLS 1.3, the client finishes its handshake before the broker checks it
+	}
+	if err != nil {
+		// In TLS 1.3 the client finishes its handshake before the broker checks the certificate. So a refusal shows up
+		// as an error after a successful dial.
 		return fmt.Errorf("%w: %w", ErrRefused, err)
 	}
 	defer answer.Body.Close()
