@@ -196,6 +196,28 @@ func TestInstallInterrupted(t *testing.T) {
 	})
 }
 
+// If the node spins, virtual time stands still, and the test hangs.
+func TestANodeDoesNotSpinWhenAComparisonIsDueDuringAnInstall(t *testing.T) {
+	lane.Slow(t)
+	inReplicaSet(t, three, func(t *testing.T, c *replicaSet) {
+		p := createTopic(t, c.leader().Replica, "orders")
+		id := c.followers()[0].id
+		c.away(t, p, id, 0, 2)
+
+		c.stop(id)
+		c.change = func(o *cluster.Options) { o.CompareEvery = time.Second }
+		to := c.start(id)
+
+		// No segment gets through, so the install lasts.
+		c.segments.setWrap(func(_ raft.ServerID, conn net.Conn) net.Conn { return &limitedConn{conn, new(atomic.Int64)} })
+		c.heal()
+		time.Sleep(30 * time.Second)
+
+		c.segments.setWrap(func(_ raft.ServerID, conn net.Conn) net.Conn { return conn })
+		c.settle(to)
+	})
+}
+
 // corruptingConn flips a bit in the n-th large read.
 type corruptingConn struct {
 	net.Conn

@@ -61,6 +61,8 @@ func (r *Repairer) Run(ctx context.Context) {
 		if (needed || due) && !r.install.isInstalling() { // the install replaces what is missing
 			r.round(ctx)
 			compared = time.Now()
+		} else if due {
+			compared = time.Now() // Skip this comparison, or the loop would spin until the install ends.
 		}
 
 		// Sleep until the next comparison, or for the back-off if damage remains.
