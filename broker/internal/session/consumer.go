@@ -105,7 +105,11 @@ func (c *Caller) Consume(id uint64, m *protocol.Consume) (protocol.Message, *api
 		return nil, fail
 	}
 
+	// The stream is registered by now, so other goroutines can reach the member.
+	member.mu.Lock()
 	member.setHeldLocked(m.Held, g.Spec.AckWait)
+	member.mu.Unlock()
+
 	c.Output.Push(&protocol.OK{Applied: c.Node.Replica.View().Applied()}, id)
 	member.start(member.loop)
 	return nil, nil
