@@ -1,6 +1,7 @@
 package mux_test
 
 import (
+	"errors"
 	"fmt"
 	"reflect"
 	"slices"
@@ -13,7 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 )
 
-var nodeParts = []string{"cluster.Replica", "storage.Log", "state.View", "authority.Authority", "policy.Policy"}
+var nodeParts = []string{"cluster.Replica", "storage.Log", "state.View", "authz.Authority", "policy.Policy"}
 
 // TestAccessLeadsNowhere: no field or result that a front end can reach from its session is a part of the node.
 func TestAccessLeadsNowhere(t *testing.T) {
@@ -80,5 +81,13 @@ func TestRecheckJudgesTheOrigin(t *testing.T) {
 	}
 	if a.For(session.Right{}).Check("open") == nil {
 		t.Error("a check passes although the row of the request has no right")
+	}
+}
+
+func TestALargeRequestWithoutAnyRightIsDeniedAndNotTimedOut(t *testing.T) {
+	n := brokertest.Start(t, brokertest.Options{Policy: brokertest.PolicyFor("other", "subscribe", "open")})
+
+	if _, err := open(t, n).Reserve(t.Context(), 8<<20); !errors.Is(err, session.ErrLargeWithoutRight) {
+		t.Errorf("got %v, want a denial", err)
 	}
 }

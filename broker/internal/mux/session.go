@@ -141,7 +141,11 @@ func (s *Session) Reserve(ctx context.Context, bytes int) (release func(), err e
 // ReserveAtMost is Reserve for a request of unknown size. keep(n) lowers the reservation to n bytes, so keep(0) ends
 // it.
 func (s *Session) ReserveAtMost(ctx context.Context, bytes int) (keep func(bytes int), err error) {
-	if keep, err = s.inner.Caller().Input.Acquire(ctx, bytes); err != nil {
+	keep, err = s.inner.Caller().Input.Acquire(ctx, bytes)
+	if errors.Is(err, session.ErrLargeWithoutRight) {
+		return nil, err
+	}
+	if err != nil {
 		return nil, s.interrupted(ctx, protocol.OutcomeRejected)
 	}
 	return keep, nil

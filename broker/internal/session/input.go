@@ -71,7 +71,8 @@ func (in *Input) Open(bytes int) (release func(), fail *apierror.Error) {
 	return func() { c.Account.requests.Release(bytes) }, nil
 }
 
-var errLargeWithoutRight = apierror.Rejected(protocol.CodeDenied,
+// ErrLargeWithoutRight refuses a request that exceeds the budget which all identities without a right share.
+var ErrLargeWithoutRight = apierror.Rejected(protocol.CodeDenied,
 	"this identity has no right, so it may not send large requests; see 'waxwing whoami'")
 
 // acquire waits for bytes in a budget. A request that is larger than the budget reserves all of it, unless its identity
@@ -80,7 +81,7 @@ func (in *Input) acquire(ctx context.Context, budget *Budget, bytes int) (reserv
 	err error) {
 	c := in.caller
 	if budget == &c.Node.Accounts.unprivileged && bytes > budget.max {
-		return 0, 0, errLargeWithoutRight
+		return 0, 0, ErrLargeWithoutRight
 	}
 
 	bytes = min(bytes, budget.max)
