@@ -108,3 +108,18 @@ func TestGroupRemembersItsLastUsers(t *testing.T) {
 	}
 	l.restart(state.Limits{})
 }
+
+func TestAKafkaGroupWithoutOffsetsKeepsItsTopicsThroughARecovery(t *testing.T) {
+	l := numbered(t, 1)
+	l.want(state.StatusOK, finalize)
+
+	subscription := state.KafkaProtocol{Name: "range", Metadata: []byte("\x00\x00\x00\x00\x00\x01\x00\x01q")}
+	member := state.KafkaMember{ID: "m", Principal: "p", Protocols: []state.KafkaProtocol{subscription}}
+	l.want(state.StatusOK, state.Encode(&state.SetGeneration{Group: "g", By: "p", KafkaGeneration: state.KafkaGeneration{
+		Generation: 1, ProtocolType: "consumer", Protocol: "range", Members: []state.KafkaMember{member}}}))
+
+	l.recover(100)
+	if got := l.m.View().MatchingGroups("q"); len(got) != 1 {
+		t.Errorf("the groups of the topic are %v, want g", got)
+	}
+}

@@ -90,17 +90,22 @@ func wantTopics(t *testing.T, v *state.View, ends map[topic.Name]topic.Offset) {
 func TestEveryTreeOfAViewIsFrozen(t *testing.T) {
 	l, trees := newLog(t, state.Limits{}), 0
 	l.create("t", 1)
-	for field, value := range reflect.ValueOf(l.m.View()).Elem().Fields() {
-		if strings.HasPrefix(field.Type.Name(), "idTable[") {
-			value = value.FieldByName("pages")
-		}
-		if strings.HasPrefix(value.Type().Name(), "btree[") {
+
+	var visit func(name string, value reflect.Value)
+	visit = func(name string, value reflect.Value) {
+		switch {
+		case strings.HasPrefix(value.Type().Name(), "btree["):
 			trees++
 			if value.FieldByName("generation").IsZero() {
-				t.Errorf("View.freeze leaves out %s", field.Name)
+				t.Errorf("View.freeze leaves out %s", name)
+			}
+		case value.Kind() == reflect.Struct:
+			for field, inner := range value.Fields() {
+				visit(name+"."+field.Name, inner)
 			}
 		}
 	}
+	visit("View", reflect.ValueOf(l.m.View()).Elem())
 
 	if trees == 0 {
 		t.Error("found no tree in a view")

@@ -117,6 +117,7 @@ func (m *Machine) endMemberships() {
 			g.Members = nil
 			g.ChangedMs = m.next.timeMs
 			m.setKafkaGroup(g)
+			attacher{m}.rememberMembers(g, &old.KafkaGeneration)
 		}
 	}
 }
