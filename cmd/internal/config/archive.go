@@ -14,18 +14,26 @@ func (c *Config) Archive() *cluster.ArchiveOptions {
 	if c.ArchiveURL == "" {
 		return nil
 	}
+
 	o := &cluster.ArchiveOptions{Keep: Duration(c.ArchiveKeep), UploadEvery: Duration(c.ArchiveUpload),
 		CheckEvery: Duration(c.ArchiveCheck)}
-	o.URL, _, _ = strings.Cut(c.ArchiveURL, "?") // each node may reach the store in its own way
+
+	// Nodes compare this URL with each other. Its parameters are left out, because each node may reach the store in its
+	// own way.
+	o.URL, _, _ = strings.Cut(c.ArchiveURL, "?")
 	o.URL = strings.TrimRight(o.URL, "/")
+
+	// Load has already reported the errors of these two calls.
 	o.Bucket, _ = bucket.Open(c.ArchiveURL)
 	o.Recipients, _ = archive.ParseRecipients(c.ArchiveKeys)
+
 	return o
 }
 
-// archive makes no request: a node must start while the bucket is down.
+// archive checks the settings of the archive. It sends no request, because a node must be able to start while the
+// bucket is down.
 func (c *configChecker) archive() {
-	config := c.c
+	config := c.config
 	if Duration(config.ArchiveKeep) < cluster.ArchiveKeepMin {
 		c.problem("archive.keep", "%q: it must be a duration of at least one minute, such as 7d", config.ArchiveKeep)
 	}
@@ -33,7 +41,8 @@ func (c *configChecker) archive() {
 		c.problem("archive.upload_every", "%q: it must be a duration from 100ms to 1m", config.ArchiveUpload)
 	}
 	if Duration(config.ArchiveCheck) < time.Minute {
-		c.problem("archive.check_every", "%q: it must be a duration of at least one minute, such as 7d", config.ArchiveCheck)
+		c.problem("archive.check_every", "%q: it must be a duration of at least one minute, such as 7d",
+			config.ArchiveCheck)
 	}
 
 	if config.ArchiveURL == "" {

@@ -25,6 +25,8 @@ type Flags struct {
 	flags *pflag.FlagSet
 }
 
+// Add registers the flags with a command. They have no defaults, because only a flag that was given may override the
+// file and the environment.
 func (f *Flags) Add(c *cobra.Command) {
 	f.flags = c.Flags()
 	f.flags.StringVarP(&f.file, "config", "c", "", "configuration file, YAML")
@@ -44,6 +46,7 @@ func (f *Flags) Load(env func(string) string) (*Config, error) {
 	return Load(f.file, env, given)
 }
 
+// NewCommand returns `waxwing config`, with its subcommands check, show and init.
 func NewCommand(a *cli.App) *cobra.Command {
 	var settingsOnly bool
 	check := &cobra.Command{Use: "check FILE",
@@ -55,6 +58,7 @@ func NewCommand(a *cli.App) *cobra.Command {
 			}
 
 			if !settingsOnly {
+				// All three checks run, so that one call shows all problems.
 				_, issuerErr := c.Issuer(nil)
 				if err := errors.Join(checkFiles(a, c), issuerErr, checkPolicyFile(a, c)); err != nil {
 					return err
@@ -68,8 +72,8 @@ func NewCommand(a *cli.App) *cobra.Command {
 			a.Infof("%s: valid", list[0])
 			return nil
 		}}
-
 	check.Flags().BoolVar(&settingsOnly, "settings-only", false, "do not read the files that the configuration names")
+
 	var f Flags
 	var origins bool
 	show := &cobra.Command{Use: "show", Short: "Show the configuration that 'waxwing serve' would use",
@@ -80,15 +84,16 @@ func NewCommand(a *cli.App) *cobra.Command {
 			}
 			return showConfig(a, c, origins)
 		}}
-
 	f.Add(show)
 	show.Flags().BoolVar(&origins, "origin", false, "show where each value comes from")
+
 	initialise := &cobra.Command{Use: "init", Short: "Print an example configuration with comments",
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(*cobra.Command, []string) error {
 			_, err := fmt.Fprint(a.Stdout, example())
 			return err
 		}}
+
 	return cli.CommandGroup("config", "Check, show and create broker configurations", check, show, initialise)
 }
 
@@ -100,7 +105,8 @@ func (c *Config) Identity() identity.Options {
 		ServerCertFile: c.TLSServerCert, ServerKeyFile: c.TLSServerKey, ClientUsageOptional: c.ClientUsage == UsageOptional}
 }
 
-// checkFiles reads the certificate files as a start would, and checks the names that clients look for.
+// checkFiles reads the certificates and encryption keys as a starting node would. It warns if the certificate lacks an
+// advertised host, because clients check that name.
 func checkFiles(a *cli.App, c *Config) error {
 	source, err := identity.Open(c.Identity())
 	if err == nil {
@@ -109,6 +115,7 @@ func checkFiles(a *cli.App, c *Config) error {
 	if err != nil {
 		return cli.UsageError("%w", err)
 	}
+
 	if _, err := c.LoadKeys(context.Background(), new(keyring.Ring)); err != nil {
 		return err
 	}
@@ -141,12 +148,15 @@ type settingJSON struct {
 	Origin string `json:"origin"`
 }
 
+// showConfig prints the value of every key. JSON always says where a value comes from; the table does so only with
+// origins.
 func showConfig(a *cli.App, c *Config, origins bool) error {
 	rows := []settingJSON{}
 	for _, s := range c.settings() {
 		rows = append(rows, settingJSON{s.key, s.get(), c.origins[s.key].String()})
 	}
 
+	// Rules and issuers are not in the table of settings. Each gets a row, and an empty list gets an empty row.
 	if len(c.Rules) == 0 {
 		rows = append(rows, settingJSON{rulesKey, "", c.origins[rulesKey].String()})
 	}
@@ -163,9 +173,9 @@ func showConfig(a *cli.App, c *Config, origins bool) error {
 		rows = append(rows, settingJSON{issuersKey, "", c.origins[issuersKey].String()})
 	}
 
-	for n, i := range c.Issuers {
-		rows = append(rows, settingJSON{fmt.Sprintf("%s[%d]", issuersKey, n), i.SPKI + " " +
-			strings.Join(i.Identities, " "), c.itemOrigins[issuersKey][n].String()})
+	for i, issuer := range c.Issuers {
+		text := issuer.SPKI + " " + strings.Join(issuer.Identities, " ")
+		rows = append(rows, settingJSON{fmt.Sprintf("%s[%d]", issuersKey, i), text, c.itemOrigins[issuersKey][i].String()})
 	}
 
 	t := &cli.Table{Head: []string{"KEY", "VALUE"}}
@@ -189,8 +199,9 @@ func example() string {
 	b.WriteString("# Configuration of a Waxwing broker. Precedence: flag, environment, this file, default.\n" +
 		"# Check it with: waxwing config check FILE\n")
 	fmt.Fprintf(&b, "\n# format of this file\n%s: %d\n", versionKey, format.Configuration.Newest())
-	section := ""
 
+	// The keys of a section follow each other in the table, so each heading is written once.
+	section := ""
 	for _, s := range Default().settings() {
 		head, name, nested := strings.Cut(s.key, ".")
 		indent := ""
@@ -203,8 +214,9 @@ func example() string {
 			name = s.key
 			b.WriteString("\n")
 		}
-
 		section = head
+
+		// Optional keys are commented out. They show their default, or an example if they have none.
 		fmt.Fprintf(&b, "%s# %s (%s)\n", indent, s.doc, Env(s.key))
 		switch val := s.get(); {
 		case s.required:

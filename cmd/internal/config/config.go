@@ -63,7 +63,7 @@ type Config struct {
 	ScrubRate        int
 	ScrubInterval    string
 	ArchiveURL       string
-	ArchiveKeys      []string // public
+	ArchiveKeys      []string // the public keys of archive.recipients
 	ArchiveKeep      string
 	ArchiveUpload    string
 	ArchiveCheck     string
@@ -73,20 +73,20 @@ type Config struct {
 	AuditBytes       int
 	AuditChangesAge  string
 
-	origins     map[string]cli.Origin   // by key
-	itemOrigins map[string][]cli.Origin // of a list, by key: one for each item
+	origins     map[string]cli.Origin   // where the value of each key was set
+	itemOrigins map[string][]cli.Origin // where each item of a list was set, by the key of the list
 }
 
 // setting is one key. Either text, number or list points to its field in a Config.
 type setting struct {
-	key      string
-	doc      string
-	def      string
-	required bool
-	example  string // for config init, where def is empty
-	text     *string
-	number   *int
-	list     *[]string
+	key         string
+	doc         string
+	defaultText string // the default of a text; the function Default sets those of numbers
+	required    bool
+	example     string // the value that `config init` shows if there is no default
+	text        *string
+	number      *int
+	list        *[]string
 }
 
 // segmentBytesMax keeps Badger's value log below its limit of 2 GiB.
@@ -119,7 +119,7 @@ const (
 // Env returns the name of the environment variable of a key.
 func Env(key string) string { return "WAXWING_" + strings.ToUpper(strings.ReplaceAll(key, ".", "_")) }
 
-// flag is the name of the flag.
+// flag returns the name of the key's flag: node-data-dir for node.data_dir.
 func (s *setting) flag() string { return strings.NewReplacer(".", "-", "_", "-").Replace(s.key) }
 
 // get returns the value as text.
@@ -137,6 +137,7 @@ func (s *setting) get() string {
 func (s *setting) set(c *Config, text string, from cli.Origin) error {
 	switch {
 	case s.number != nil && strings.Contains(s.key, "_bytes") && !strings.HasPrefix(text, "-"):
+		// A size may have a unit. A negative one is parsed as a number below, and left to the check of its key.
 		if err := (*units.Size)(s.number).Set(text); err != nil {
 			return &cli.ValueError{At: from, Text: fmt.Sprintf("%s: %v", s.key, err)}
 		}
@@ -147,7 +148,9 @@ func (s *setting) set(c *Config, text string, from cli.Origin) error {
 		}
 		*s.number = n
 	case s.list != nil:
-		*s.list, c.itemOrigins[s.key] = nil, nil
+		// The new list replaces one from an earlier source, such as the file.
+		*s.list = nil
+		c.itemOrigins[s.key] = nil
 		for item := range strings.SplitSeq(text, ",") {
 			if item = strings.TrimSpace(item); item != "" {
 				s.add(c, item, from)
@@ -163,7 +166,8 @@ func (s *setting) set(c *Config, text string, from cli.Origin) error {
 
 // add appends an item to a list.
 func (s *setting) add(c *Config, item string, from cli.Origin) {
-	*s.list, c.itemOrigins[s.key] = append(*s.list, item), append(c.itemOrigins[s.key], from)
+	*s.list = append(*s.list, item)
+	c.itemOrigins[s.key] = append(c.itemOrigins[s.key], from)
 }
 
 // Default returns the default configuration.
@@ -172,10 +176,11 @@ func Default() *Config {
 		ScrubRate: storage.ScrubBytesPerSecondDefault, AuditBytes: cli.AuditBytesDefault,
 		origins:     map[string]cli.Origin{rulesKey: {Text: "default"}, issuersKey: {Text: "default"}},
 		itemOrigins: map[string][]cli.Origin{}}
+
 	for _, s := range c.settings() {
 		c.origins[s.key] = cli.Origin{Text: "default"}
 		if s.text != nil {
-			*s.text = s.def
+			*s.text = s.defaultText
 		}
 	}
 	return c

@@ -9,7 +9,7 @@ import (
 )
 
 func (c *configChecker) encryption() {
-	switch config := c.c; {
+	switch config := c.config; {
 	case config.Keys.File != "" && len(config.Keys.Command) > 0:
 		c.problem("encryption.key_command", "encryption.key_file is set, too; remove one of them")
 	case config.Keys.File != "" && config.DataDir != "" && inside(config.DataDir, config.Keys.File):
@@ -17,7 +17,7 @@ func (c *configChecker) encryption() {
 	}
 }
 
-// LoadKeys puts the node's keys into a ring, and reports whether its list has changed.
+// LoadKeys puts the node's encryption keys into a key ring, and reports whether the ring's keys have changed.
 func (c *Config) LoadKeys(ctx context.Context, ring *keyring.Ring) (changed bool, err error) {
 	if c.Keys.File != "" && c.KeyMode == cli.KeyModePrivate {
 		if err := identity.CheckKeyMode(c.Keys.File); err != nil {

@@ -6,11 +6,12 @@ import (
 	"strings"
 )
 
-// reloadable are the settings that a running node takes over at SIGHUP, besides identity.issuers.
+// reloadable lists the keys that a running node reloads at SIGHUP, besides identity.issuers.
 var reloadable = []string{"log.level", "issuer.file", "issuer.passphrase_file", "issuer.hosts", "encryption.key_file",
 	"encryption.key_command"}
 
-// NeedRestart returns the keys that differ in next, and that a node which has started with c cannot reload.
+// NeedRestart compares c, with which the node has started, with next. It returns the changed keys that SIGHUP does not
+// reload.
 func (c *Config) NeedRestart(next *Config) (keys []string) {
 	wanted := next.settings()
 	for i, s := range c.settings() {

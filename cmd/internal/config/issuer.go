@@ -11,7 +11,7 @@ import (
 
 // issuer checks the settings for issuing and renewing certificates.
 func (c *configChecker) issuer() {
-	config := c.c
+	config := c.config
 	switch {
 	case config.WorkloadAPI != "" && config.renews():
 		c.problem("tls.workload_api", "its agent issues and renews certificates; remove the settings of issuer")
@@ -36,8 +36,10 @@ func (c *configChecker) issuer() {
 	}
 }
 
+// renews reports whether the node renews its own certificate, by itself or at an issuing node.
 func (c *Config) renews() bool { return c.IssuerFile != "" || len(c.IssuingNodes) > 0 }
 
+// inside reports whether file is in or below dir, after following symbolic links.
 func inside(dir, file string) bool {
 	dir, _ = filepath.Abs(dir)
 	file, _ = filepath.Abs(file)

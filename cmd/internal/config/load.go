@@ -19,7 +19,7 @@ const bytesMax = 1 << 20
 // the flags that were set, by key.
 func Load(file string, env func(string) string, given map[string]string) (*Config, error) {
 	c := Default()
-	r := &configReader{c: c, file: file, seen: map[string]int{}, misread: map[string]bool{}}
+	r := &configReader{config: c, file: file, seen: map[string]int{}, unreadable: map[string]bool{}}
 	if file != "" {
 		docs, err := readYAML(file)
 		if err != nil { // further errors would only be consequences of this one
@@ -45,12 +45,13 @@ func Load(file string, env func(string) string, given map[string]string) (*Confi
 		}
 	}
 
-	errs = slices.DeleteFunc(append(errs, c.check(r.misread)...), func(err error) bool { return err == nil })
+	// The calls of set above have appended nil for each valid value.
+	errs = slices.DeleteFunc(append(errs, c.check(r.unreadable)...), func(err error) bool { return err == nil })
 	if len(errs) == 0 {
 		return c, nil
 	}
 
-	inOrder(errs)
+	sortByLine(errs)
 	return nil, cli.UsageError("the configuration has %s:\n%w", cli.Plural(len(errs), "error"), errors.Join(errs...))
 }
 
@@ -79,13 +80,13 @@ func readYAML(file string) ([]yaml.Node, error) {
 
 // configReader walks a YAML document.
 type configReader struct {
-	c    *Config
-	file string
-	seen map[string]int // line of each key
-	errs []error
+	config *Config
+	file   string
+	seen   map[string]int // line of each key
+	errs   []error
 
-	version uint8           // of the format; 0 = the file does not say
-	misread map[string]bool // keys whose value could not be read
+	version    uint8           // the version of the file's format, or 0 if the file names none
+	unreadable map[string]bool // keys whose value could not be read
 }
 
 func (r *configReader) origin(n *yaml.Node) cli.Origin { return cli.Origin{Text: r.file, Line: n.Line} }
@@ -100,9 +101,11 @@ func (r *configReader) section(prefix string, n *yaml.Node) {
 		r.problem(n, "%s: expected keys and values", strings.TrimSuffix("the file."+prefix, "."))
 		return
 	}
+
+	// The YAML library stores a mapping as one list: key, value, key, value.
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		name := n.Content[i]
-		v := n.Content[i+1]
+		value := n.Content[i+1]
 		key := prefix + name.Value
 		if line, ok := r.seen[key]; ok {
 			r.problem(name, "%s is set twice, first in line %d", key, line)
@@ -110,119 +113,125 @@ func (r *configReader) section(prefix string, n *yaml.Node) {
 		}
 
 		r.seen[key] = name.Line
-		if !r.ofVersion(key) {
-			r.key(key, name, v)
+		if !r.isFormatKey(key) {
+			r.key(key, name, value)
 		}
 	}
 }
 
 // key reads one key: a list of rules, a setting, or a section of settings.
-func (r *configReader) key(key string, name, v *yaml.Node) {
+func (r *configReader) key(key string, name, value *yaml.Node) {
 	switch key {
 	case rulesKey:
-		r.rules(v)
+		r.rules(value)
 		return
 	case issuersKey:
-		r.issuers(v)
+		r.issuers(value)
 		return
 	}
 
-	for _, s := range r.c.settings() {
+	for _, s := range r.config.settings() {
 		if s.key == key {
-			r.setting(&s, v)
+			r.setting(&s, value)
 			return
 		}
 	}
 
 	if r.isSection(key) {
-		if v.Kind != yaml.ScalarNode || v.Tag != "!!null" {
-			r.section(key+".", v)
+		// A section whose keys are all commented out, as `config init` writes them, is null.
+		if value.Kind != yaml.ScalarNode || value.Tag != "!!null" {
+			r.section(key+".", value)
 		}
 		return
 	}
-	r.problem(name, "unknown key %s%s", key, similar(key))
+
+	r.problem(name, "unknown key %s%s", key, suggestKey(key))
 }
 
+// isSection reports whether key has other keys below it, as tls has.
 func (r *configReader) isSection(key string) bool {
 	if strings.HasPrefix(rulesKey, key+".") {
 		return true
 	}
-	return slices.ContainsFunc(r.c.settings(), func(s setting) bool { return strings.HasPrefix(s.key, key+".") })
+	return slices.ContainsFunc(r.config.settings(), func(s setting) bool { return strings.HasPrefix(s.key, key+".") })
 }
 
 // setting reads a scalar or a list of scalars.
-func (r *configReader) setting(s *setting, v *yaml.Node) {
-	if s.list != nil && v.Kind == yaml.SequenceNode {
-		r.list(s, v)
+func (r *configReader) setting(s *setting, value *yaml.Node) {
+	if s.list != nil && value.Kind == yaml.SequenceNode {
+		r.list(s, value)
 		return
 	}
 
-	if v.Kind != yaml.ScalarNode {
-		r.misread[s.key] = true
-		r.problem(v, "%s: expected one value", s.key)
+	if value.Kind != yaml.ScalarNode {
+		r.unreadable[s.key] = true
+		r.problem(value, "%s: expected one value", s.key)
 		return
 	}
 
-	text := v.Value
-	if v.Tag == "!!null" {
+	text := value.Value
+	if value.Tag == "!!null" {
 		text = ""
 	}
 	if text == "" && s.number != nil {
-		r.problem(v, "%s: expected a number", s.key)
+		r.problem(value, "%s: expected a number", s.key)
 		return
 	}
-	if err := s.set(r.c, text, r.origin(v)); err != nil {
+	if err := s.set(r.config, text, r.origin(value)); err != nil {
 		r.errs = append(r.errs, err)
 	}
 }
 
 // list reads a sequence of scalars.
-func (r *configReader) list(s *setting, v *yaml.Node) {
-	*s.list, r.c.itemOrigins[s.key] = nil, nil
-	r.c.origins[s.key] = r.origin(v)
-	for _, item := range v.Content {
+func (r *configReader) list(s *setting, value *yaml.Node) {
+	*s.list = nil
+	r.config.itemOrigins[s.key] = nil
+	r.config.origins[s.key] = r.origin(value)
+
+	for _, item := range value.Content {
 		if item.Kind != yaml.ScalarNode || item.Value == "" {
-			r.misread[s.key] = true
+			r.unreadable[s.key] = true
 			r.problem(item, "%s: expected a list of values", s.key)
 			continue
 		}
-		s.add(r.c, item.Value, r.origin(item))
+		s.add(r.config, item.Value, r.origin(item))
 	}
 }
 
 // rules reads identity.rules.
-func (r *configReader) rules(v *yaml.Node) {
-	r.entries(rulesKey, "{from: dns|email|cn, match: NAME, node: ID}", v,
+func (r *configReader) rules(value *yaml.Node) {
+	r.entries(rulesKey, "{from: dns|email|cn, match: NAME, node: ID}", value,
 		func(fields map[string]*yaml.Node) {
-			r.c.Rules = append(r.c.Rules, identity.Rule{From: r.text(fields["from"]), Match: r.text(fields["match"]),
+			r.config.Rules = append(r.config.Rules, identity.Rule{From: r.text(fields["from"]), Match: r.text(fields["match"]),
 				Node: r.text(fields["node"])})
 		}, "from", "match", "node")
 }
 
 // issuers reads identity.issuers.
-func (r *configReader) issuers(v *yaml.Node) {
-	r.entries(issuersKey, "{spki: HASH, identities: [PATTERN, ...]}", v,
+func (r *configReader) issuers(value *yaml.Node) {
+	r.entries(issuersKey, "{spki: HASH, identities: [PATTERN, ...]}", value,
 		func(fields map[string]*yaml.Node) {
-			i := identity.Issuer{SPKI: r.text(fields["spki"])}
+			issuer := identity.Issuer{SPKI: r.text(fields["spki"])}
 			if list := fields["identities"]; list != nil {
 				for _, pattern := range list.Content {
-					i.Identities = append(i.Identities, r.text(pattern))
+					issuer.Identities = append(issuer.Identities, r.text(pattern))
 				}
 			}
-			r.c.Issuers = append(r.c.Issuers, i)
+			r.config.Issuers = append(r.config.Issuers, issuer)
 		}, "spki", "identities")
 }
 
-// entries reads a list of mappings with known keys.
-func (r *configReader) entries(key, form string, v *yaml.Node, add func(fields map[string]*yaml.Node),
+// entries reads a list of mappings, and calls add with the fields of each. known lists the valid field names, and form
+// shows a valid entry in errors.
+func (r *configReader) entries(key, form string, value *yaml.Node, add func(fields map[string]*yaml.Node),
 	known ...string) {
-	if v.Kind != yaml.SequenceNode {
-		r.problem(v, "%s: expected a list of %s", key, form)
+	if value.Kind != yaml.SequenceNode {
+		r.problem(value, "%s: expected a list of %s", key, form)
 		return
 	}
 
-	r.c.origins[key] = r.origin(v)
-	for _, item := range v.Content {
+	r.config.origins[key] = r.origin(value)
+	for _, item := range value.Content {
 		if item.Kind != yaml.MappingNode {
 			r.problem(item, "%s: expected %s", key, form)
 			continue
@@ -238,21 +247,22 @@ func (r *configReader) entries(key, form string, v *yaml.Node, add func(fields m
 			fields[name.Value] = item.Content[i+1]
 		}
 
+		// The checks find the line of an entry by its index, so both lists must grow together.
 		add(fields)
-		r.c.itemOrigins[key] = append(r.c.itemOrigins[key], r.origin(item))
+		r.config.itemOrigins[key] = append(r.config.itemOrigins[key], r.origin(item))
 	}
 }
 
 // text returns the value of a scalar, or "". The checks report a missing value.
-func (r *configReader) text(v *yaml.Node) string {
-	if v == nil || v.Kind != yaml.ScalarNode {
+func (r *configReader) text(value *yaml.Node) string {
+	if value == nil || value.Kind != yaml.ScalarNode {
 		return ""
 	}
-	return v.Value
+	return value.Value
 }
 
-// similar suggests a key with the same last word.
-func similar(key string) string {
+// suggestKey returns a hint for an unknown key: a known key with the same last word, if there is one.
+func suggestKey(key string) string {
 	last := key[strings.LastIndexByte(key, '.')+1:]
 	for _, s := range Default().settings() {
 		if strings.HasSuffix(s.key, "."+last) || strings.HasSuffix(s.key, "_"+last) {

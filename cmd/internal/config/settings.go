@@ -25,12 +25,12 @@ func (c *Config) nodeSettings() []setting {
 				"of the node's cgroup applies if it is lower, or if this is 0."},
 		{key: "trust_domain", text: &c.TrustDomain, required: true, example: "example.org",
 			doc: "SPIFFE trust domain. Certificates from other trust domains are refused."},
-		{key: "listen.client", text: &c.ListenClient, def: ":7420",
+		{key: "listen.client", text: &c.ListenClient, defaultText: ":7420",
 			doc: "Address for clients."},
-		{key: "listen.peer", text: &c.ListenPeer, def: ":7421",
+		{key: "listen.peer", text: &c.ListenPeer, defaultText: ":7421",
 			doc: "Address for other nodes; empty = none. A single node refuses all connections there."},
-		{key: "listen.https", text: &c.ListenHTTPS, def: ":7422",
-			doc: "Address for metrics and health checks, over mutual TLS; empty = none."},
+		{key: "listen.https", text: &c.ListenHTTPS, defaultText: ":7422",
+			doc: "Address for the HTTPS API, the web page, metrics and health checks, over mutual TLS; empty = none."},
 		{key: "listen.kafka", text: &c.ListenKafka, example: "0.0.0.0:9093",
 			doc: "Address for Kafka clients, over mutual TLS; empty = none."},
 		{key: "advertise.client", text: &c.AdvertiseClient, example: "node-1.example.org:7420",
@@ -41,15 +41,15 @@ func (c *Config) nodeSettings() []setting {
 		{key: "advertise.kafka", text: &c.AdvertiseKafka, example: "node-1.example.org:9093",
 			doc: "HOST:PORT at which Kafka clients reach this node (default: listen.kafka, with the host of " +
 				"advertise.client)."},
-		{key: "kafka.publisher_header", text: &c.PublisherHeader, def: "false",
+		{key: "kafka.publisher_header", text: &c.PublisherHeader, defaultText: "false",
 			doc: "true: Kafka clients get each record with the header waxwing-publisher, the verified identity of its " +
 				"publisher. It must be the same on every node."},
-		{key: "kafka.initial_rebalance_delay", text: &c.RebalanceDelay, def: "3s",
+		{key: "kafka.initial_rebalance_delay", text: &c.RebalanceDelay, defaultText: "3s",
 			doc: "How long an empty Kafka group waits for more members after each one that joins, so that consumers " +
 				"which start together need one rebalance. 0s = it does not wait."},
-		{key: "kafka.transaction_timeout_max", text: &c.TransactionMax, def: "1h",
-			doc: "Longest transaction.timeout.ms that a Kafka producer may ask for, up to 12h. So long can it hold up the " +
-				"readers of its partitions."},
+		{key: "kafka.transaction_timeout_max", text: &c.TransactionMax, defaultText: "1h",
+			doc: "Longest transaction.timeout.ms that a Kafka producer may ask for, up to 12h. An open transaction " +
+				"delays the readers of its partitions."},
 		{key: "cluster.bootstrap_expect", number: &c.BootstrapExpect,
 			doc: "Number of nodes that form a new cluster: as many as cluster.join lists. 0 = a single node or, with " +
 				"cluster.join, a node that joins an existing cluster. Ignored once the node has data."},
@@ -58,13 +58,13 @@ func (c *Config) nodeSettings() []setting {
 			doc: "Nodes that form a new cluster, including this one, as ID@HOST:PORT with their peer ports. The list is the " +
 				"same on every node. A node that joins later lists itself and at least one member. With " +
 				"advertise.peer it may leave itself out; it then ignores cluster.bootstrap_expect."},
-		{key: "cluster.replace_lost_nodes", text: &c.ReplaceLost, def: "false",
+		{key: "cluster.replace_lost_nodes", text: &c.ReplaceLost, defaultText: "false",
 			doc: "true: a member that comes back with an empty data folder is replaced without 'waxwing cluster replace'. " +
 				"It must be the same on every node."},
-		{key: "cluster.accept_new_nodes", text: &c.AcceptNew, def: "false",
+		{key: "cluster.accept_new_nodes", text: &c.AcceptNew, defaultText: "false",
 			doc: "true: a node with an empty data folder and a broker's certificate joins without 'waxwing cluster join', " +
 				"even if its name was removed before. It must be the same on every node."},
-		{key: "cluster.election_timeout", text: &c.Election, def: cluster.ElectionDefault.String(),
+		{key: "cluster.election_timeout", text: &c.Election, defaultText: cluster.ElectionDefault.String(),
 			doc: "Nodes elect a new leader when they have not heard from the leader for this long, or for half of it if the " +
 				"leader's process has ended. It must be the same on every node. Increase it if the nodes are far apart."},
 	}
@@ -82,10 +82,10 @@ func (c *Config) securitySettings() []setting {
 				"tls.cert needs only clientAuth."},
 		{key: "tls.server_key", text: &c.TLSServerKey, example: "/etc/waxwing/public.key",
 			doc: "Private key of tls.server_cert, PEM."},
-		{key: "tls.client_usage", text: &c.ClientUsage, def: UsageRequired,
+		{key: "tls.client_usage", text: &c.ClientUsage, defaultText: UsageRequired,
 			doc: "required: a client's certificate needs the extended key usage clientAuth. optional: it may also have " +
-				"none, or any, so a server's certificate of that shape is a client's too."},
-		{key: "tls.key_mode", text: &c.KeyMode, def: cli.KeyModePrivate,
+				"no usage, or the usage 'any'; a server's certificate of that kind then works as a client's."},
+		{key: "tls.key_mode", text: &c.KeyMode, defaultText: cli.KeyModePrivate,
 			doc: "private: only the owner and group may be able to read the key file. any: all users may, as containers " +
 				"often mount it."},
 		{key: "tls.ca", text: &c.TLSCA, required: true, example: "/etc/waxwing/roots.crt",
@@ -93,9 +93,9 @@ func (c *Config) securitySettings() []setting {
 		{key: "tls.workload_api", text: &c.WorkloadAPI, example: "unix:///run/spire/agent.sock",
 			doc: "Address of a SPIFFE Workload API, such as a SPIRE agent. It replaces tls.cert, tls.key and tls.ca."},
 		{key: "tls.crl", text: &c.TLSCRL, example: "/etc/waxwing/crl.pem",
-			doc: "Revocation lists of these CAs and of the issuers below them, PEM or DER. Like the certificates, they are " +
+			doc: "Revocation lists of the roots and of the issuers below them, PEM or DER. Like the certificates, they are " +
 				"reloaded when the file changes."},
-		{key: "tls.crl_expired", text: &c.CRLExpired, def: CRLAccept,
+		{key: "tls.crl_expired", text: &c.CRLExpired, defaultText: CRLAccept,
 			doc: "Whether to accept or refuse clients while a revocation list of their issuer is out of date (past its " +
 				"next update)."},
 		{key: "issuer.file", text: &c.IssuerFile, example: "/etc/waxwing/issuer.pem",
@@ -139,15 +139,15 @@ func (c *Config) limitSettings() []setting {
 		{key: "limits.failures_per_second", number: &c.Limits.FailuresPerSecond,
 			doc: "Failed requests of one identity per second, beyond which the connections that send them are slowed down."},
 		{key: "limits.changes_per_day", number: &c.Limits.ChangesPerDay,
-			doc: "Changes that one identity without admin can make per day, such as of topics and groups."},
+			doc: "Maximum number of changes, such as new topics, by one identity without admin, per day and node."},
 		{key: "limits.subscriptions", number: &c.Limits.Subscriptions,
-			doc: "Maximum number of subscriptions of one connection."},
+			doc: "Maximum number of subscriptions, group memberships and responders of one connection."},
 		{key: "limits.partitions_per_subscription", number: &c.Limits.PartitionsPerSubscription,
 			doc: "Maximum number of partitions that a new subscription can match."},
 		{key: "limits.topics", number: &c.Limits.Topics,
-			doc: "Maximum number of topics."},
+			doc: "Maximum number of topics. One identity may create half of them."},
 		{key: "limits.partitions", number: &c.Limits.Partitions,
-			doc: "Maximum number of partitions of all topics together."},
+			doc: "Maximum number of partitions of all topics together. One identity may create half of them."},
 	}
 }
 
@@ -155,26 +155,26 @@ func (c *Config) storageSettings() []setting {
 	return []setting{
 		{key: "storage.segment_bytes", number: &c.SegmentBytes,
 			doc: "A segment is sealed, and the next one started, at this size. A starting node replays about one segment. " +
-				"0 = a 64th of the disk, from 4 to 256 MiB, but from 64 MiB on at most a 16th of what is retained. " +
+				"0 = a 64th of the disk, from 4 to 256 MiB; above 64 MiB, at most a 16th of the retained data. " +
 				"A cluster uses the smallest size of its nodes."},
-		{key: "storage.segment_age", text: &c.SegmentAge, def: "1h",
+		{key: "storage.segment_age", text: &c.SegmentAge, defaultText: "1h",
 			doc: "A segment that contains data is sealed after this time, even if it is small."},
-		{key: "storage.retention_interval", text: &c.RetainEvery, def: "10s",
+		{key: "storage.retention_interval", text: &c.RetainEvery, defaultText: "10s",
 			doc: "How often the limits of topics (age, bytes, records) are applied."},
-		{key: "storage.erase_within", text: &c.EraseWithin, def: "24h",
+		{key: "storage.erase_within", text: &c.EraseWithin, defaultText: "24h",
 			doc: "Deleted, expired and compacted records leave the disks of all running nodes within this time: at least 1m, " +
 				"or off. Segments that have such records are rewritten up to twice in this time."},
 		{key: "storage.guard_bytes", number: &c.GuardBytes,
 			doc: "Publishes are refused when less than this is free on the disk. 0 = a tenth of the disk, but at least three " +
 				"segments plus the space that the raft log and the segments need."},
-		{key: "storage.stall_reject", text: &c.StallReject, def: "5s",
+		{key: "storage.stall_reject", text: &c.StallReject, defaultText: "5s",
 			doc: "When a write to the raft log takes longer than this, publishes are refused until it has finished."},
-		{key: "storage.stall_end", text: &c.StallEnd, def: "10s",
+		{key: "storage.stall_end", text: &c.StallEnd, defaultText: "10s",
 			doc: "When a write to the raft log takes longer than this, the broker exits. Increase it for disks that " +
 				"sometimes pause."},
 		{key: "storage.scrub_bytes_per_second", number: &c.ScrubRate,
 			doc: "Maximum rate at which sealed segments are read in the background to check them."},
-		{key: "storage.scrub_interval", text: &c.ScrubInterval, def: "24h",
+		{key: "storage.scrub_interval", text: &c.ScrubInterval, defaultText: "24h",
 			doc: "How often each sealed segment is checked. A restart does not reset the schedule."},
 		{key: "encryption.key_file", text: &c.Keys.File, example: "/etc/waxwing/data.keys",
 			doc: "Encrypts the data folder: a file with one key of 32 bytes in base64 on each line, the current one first. " +
@@ -190,34 +190,34 @@ func (c *Config) archiveSettings() []setting {
 		{key: "archive.url", text: &c.ArchiveURL, example: "s3://bucket/prefix",
 			doc: "Where the leader keeps a continuous archive: s3://BUCKET/PREFIX, or file:///FOLDER that all nodes share; " +
 				"empty = none. It must be the same on every node. Credentials for S3 come from the usual AWS variables, " +
-				"files or roles. Its folder tier has the only copy of tiered records, so another URL needs a copy of that."},
+				"files or roles. Before you change it, copy its folder tier/, which has the only copy of tiered records."},
 		{key: "archive.recipients", list: &c.ArchiveKeys, example: "[age1...]",
-			doc: "Public keys of age for which the archive is encrypted. Each of their private keys can restore it; keep " +
+			doc: "Public age keys for which the archive is encrypted. Each of their private keys can restore it; keep " +
 				"those off the nodes."},
-		{key: "archive.keep", text: &c.ArchiveKeep, def: "7d",
+		{key: "archive.keep", text: &c.ArchiveKeep, defaultText: "7d",
 			doc: "How far back the archive can restore, at least 1m. Older objects are deleted, so deleted records stay in " +
 				"the archive for about this long."},
-		{key: "archive.upload_every", text: &c.ArchiveUpload, def: "1s",
+		{key: "archive.upload_every", text: &c.ArchiveUpload, defaultText: "1s",
 			doc: "How often the leader uploads new entries, 100ms to 1m. A restore loses up to this much. Each upload " +
 				"is a request that the store may charge for: 2.6 million a month at 1s."},
-		{key: "archive.check_every", text: &c.ArchiveCheck, def: "7d",
-			doc: "In this time the leader downloads and checks all archived segments that it still needs, at up to " +
+		{key: "archive.check_every", text: &c.ArchiveCheck, defaultText: "7d",
+			doc: "How often the leader downloads and checks all archived segments that it still needs, at up to " +
 				"8 MiB/s; at least 1m."},
 	}
 }
 
 func (c *Config) logSettings() []setting {
 	return []setting{
-		{key: "log.level", text: &c.LogLevel, def: "info",
+		{key: "log.level", text: &c.LogLevel, defaultText: "info",
 			doc: "Log level: debug, info, warn or error."},
-		{key: "log.format", text: &c.LogFormat, def: "auto",
+		{key: "log.format", text: &c.LogFormat, defaultText: "auto",
 			doc: "Log format: text, json, or auto (text on a terminal, JSON otherwise)."},
 		{key: "audit.file", text: &c.AuditFile, example: "/var/log/waxwing/audit.log",
 			doc: "Audit log in JSON lines: a file (default: audit.log in node.data_dir), stderr, or off."},
 		{key: "audit.file_bytes", number: &c.AuditBytes,
 			doc: "When the audit file reaches this size, it is renamed to FILE.1 and replaces the previous FILE.1. 0 = never; " +
 				"use this with logrotate (SIGHUP reopens the file)."},
-		{key: "audit.changes_max_age", text: &c.AuditChangesAge, def: "400d",
+		{key: "audit.changes_max_age", text: &c.AuditChangesAge, defaultText: "400d",
 			doc: "How long the signed log of changes (audit/ in node.data_dir) keeps a line, or forever. It has no size limit."},
 	}
 }

@@ -12,17 +12,18 @@ import (
 // versionKey names the format of a configuration file. A file without it has version 1.
 const versionKey = "version"
 
-// readVersion comes before all other keys, because those of a newer file would look like mistakes.
+// readVersion checks the version of the file's format. It runs first, because the keys of a newer file would otherwise
+// be reported as mistakes.
 func (r *configReader) readVersion(root *yaml.Node) error {
 	for i := 0; root.Kind == yaml.MappingNode && i+1 < len(root.Content); i += 2 {
 		if root.Content[i].Value != versionKey {
 			continue
 		}
 
-		v := root.Content[i+1]
-		version, err := strconv.Atoi(v.Value)
+		value := root.Content[i+1]
+		version, err := strconv.Atoi(value.Value)
 		if err != nil || version < 1 {
-			r.problem(v, "%s: expected a number, at least 1", versionKey)
+			r.problem(value, "%s: expected a number, at least 1", versionKey)
 		} else if err := format.Configuration.Check(version); err != nil {
 			return cli.UsageError("%s: %w", r.file, err)
 		}
@@ -31,7 +32,7 @@ func (r *configReader) readVersion(root *yaml.Node) error {
 	return nil
 }
 
-// ofVersion reports whether a key belongs to the version of the file, and is no setting.
-func (r *configReader) ofVersion(key string) bool {
+// isFormatKey reports whether a key describes the file's format instead of a setting.
+func (r *configReader) isFormatKey(key string) bool {
 	return key == versionKey || key == format.TrialField && format.Configuration.HasTrialField(r.version)
 }
