@@ -14,7 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/lane"
 )
 
-// boundary is a limit that one request can reach. The values are the defaults in docs/reference/limits.md.
+// boundary is a limit that one request can reach. The values are the defaults in docs/internals/limits.md.
 type boundary struct {
 	name    string
 	limit   int

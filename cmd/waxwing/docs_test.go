@@ -53,6 +53,9 @@ var testedCommands = []struct {
 	{"docs/guides/tls.md", `^waxwing `, "TestDevPages"},
 	{"docs/guides/compacted-topics.md", `^waxwing `, "TestDevPages"},
 	{"docs/guides/work-queues.md", `^waxwing `, "TestDevPages"},
+	{"docs/guides/reading.md", `^waxwing `, "TestGuides"},
+	{"docs/guides/requests.md", `^waxwing `, "TestGuides"},
+	{"docs/guides/topics.md", `^waxwing `, "TestGuides"},
 	{"docs/operations/tiering.md", `^waxwing topic `, "TestDevArchive"},
 	{"docs/guides/policy.md", `^\$ waxwing `, "TestDevPages"},
 }

@@ -341,7 +341,7 @@ func TestMetricsAreDocumented(t *testing.T) {
 	}
 
 	// Prometheus does not see the first increase of a counter that appears with it.
-	limits, err := os.ReadFile("../../docs/reference/limits.md")
+	limits, err := os.ReadFile("../../docs/internals/limits.md")
 	if err != nil {
 		t.Fatal(err)
 	}

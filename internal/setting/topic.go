@@ -36,7 +36,7 @@ var Topic = newTable("topic", checkTopic,
 	Setting{Number: 11, Name: "kafka_configs", Type: Text, Max: 2048, Since: 1,
 		Doc: "Configs without an effect that Kafka's clients have set, and read back."},
 	Setting{Number: 12, Name: "queue", Type: Bool, Since: 1,
-		Doc: "Delete the records that all groups of the topic have acknowledged."},
+		Doc: "Delete the records that all attached groups have acknowledged."},
 	Setting{Number: 13, Name: "max_event_ahead", Type: Duration, Limit: true, Since: 1,
 		Kafka: "message.timestamp.after.max.ms", Doc: "Records whose event time is further in the future are refused."},
 	Setting{Number: 14, Name: "kafka_compression", Type: Choice, Choices: []string{"gzip", "snappy", "lz4", "zstd"},
@@ -44,7 +44,7 @@ var Topic = newTable("topic", checkTopic,
 	Setting{Number: 15, Name: "tiered", Type: Bool, Since: 2, Kafka: "remote.storage.enable",
 		Doc: "Move old records to the archive's bucket, where readers still get them."},
 	Setting{Number: 16, Name: "local_age", Type: Duration, With: "tiered", Since: 2, Kafka: "local.retention.ms",
-		Doc: "Records move at this age. Without it, they move when a disk is half full."},
+		Doc: "Records move to the bucket at this age. Without it, they move when a disk is half full."},
 )
 
 // checkTopic refuses combinations of settings that contradict each other.

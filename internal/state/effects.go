@@ -20,7 +20,7 @@ type Result struct {
 	DueMs             int64             // Schedule: when the record is due, in log time
 	Memo              uint64            // PlainPublish: the Memo of the first command with this idempotency key
 	Text              string            // why the command was refused
-	Limit             string            // with StatusLimit, the name of the limit in docs/reference/limits.md
+	Limit             string            // with StatusLimit, the name of the limit in docs/internals/limits.md
 	Topic             *Topic            // create and alter: the topic as it is now; read-only
 	Transaction       *Transaction      // the transaction after the command; AppendResult leaves it out
 	Forgotten         *Transaction      // the idle id that was evicted for a new one; AppendResult leaves it out

@@ -283,7 +283,7 @@ func manyGroups(t testing.TB, n int) *log {
 }
 
 // TestManyGroups (O-06): what an entry costs does not grow with the number of groups, and a group takes no more memory
-// than docs/reference/limits.md says.
+// than docs/internals/limits.md says.
 func TestManyGroups(t *testing.T) {
 	const few = 10
 	many := lane.Pick(2_000, 10_000, 10_000)
@@ -307,7 +307,7 @@ func TestManyGroups(t *testing.T) {
 	}
 
 	if bytes > many*groupMemory+memoryConstantly {
-		t.Errorf("a group takes %d bytes, docs/reference/limits.md says at most %d", bytes/many, groupMemory)
+		t.Errorf("a group takes %d bytes, docs/internals/limits.md says at most %d", bytes/many, groupMemory)
 	} else {
 		t.Logf("a group takes %d bytes, at most %d are promised", bytes/many, groupMemory)
 	}
@@ -318,7 +318,7 @@ func TestManyGroups(t *testing.T) {
 	}
 
 	if size > many*groupDisk+memoryConstantly {
-		t.Errorf("a group takes %d bytes of a checkpoint, docs/reference/limits.md says at most %d", size/many, groupDisk)
+		t.Errorf("a group takes %d bytes of a checkpoint, docs/internals/limits.md says at most %d", size/many, groupDisk)
 	}
 }
 

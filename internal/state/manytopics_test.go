@@ -13,7 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/lane"
 )
 
-// What docs/reference/limits.md promises: the maximum bytes in memory and in a checkpoint.
+// What docs/internals/limits.md promises: the maximum bytes in memory and in a checkpoint.
 const (
 	topicMemory      = 1_600 // with its first partition
 	partitionMemory  = 900   // each further one
@@ -40,7 +40,7 @@ func heapOf[T any](build func() T) (kept T, bytes int) {
 	return kept, int(after.HeapAlloc) - int(before.HeapAlloc)
 }
 
-// TestO06Memory checks the memory bounds of docs/reference/limits.md with the maximum number of topics, partitions,
+// TestO06Memory checks the memory bounds of docs/internals/limits.md with the maximum number of topics, partitions,
 // producers and windows.
 func TestO06Memory(t *testing.T) {
 	lane.Slow(t)
@@ -62,7 +62,7 @@ func TestO06Memory(t *testing.T) {
 			topicMemory + partitionMemory + producerMemory + windowMemory + 11*batchMemory},
 	} {
 		if c.got > n*c.most+memoryConstantly {
-			t.Errorf("a %s takes %d bytes, docs/reference/limits.md says at most %d", what, per(c.got), c.most)
+			t.Errorf("a %s takes %d bytes, docs/internals/limits.md says at most %d", what, per(c.got), c.most)
 		} else {
 			t.Logf("a %s takes %d bytes, at most %d are promised", what, per(c.got), c.most)
 		}
@@ -120,7 +120,7 @@ func publishAll(t *testing.T, m *state.Machine, n, index, batches int) {
 	}
 }
 
-// TestO06Checkpoint: this many topics and producers make a checkpoint of the size that docs/reference/limits.md names,
+// TestO06Checkpoint: this many topics and producers make a checkpoint of the size that docs/internals/limits.md names,
 // which restores to the same state; after it, topics can still be made, altered and deleted.
 func TestO06Checkpoint(t *testing.T) {
 	n := lane.Pick(5_000, 5_000, 100_000)
@@ -148,7 +148,7 @@ func TestO06Checkpoint(t *testing.T) {
 	t.Logf("%d topics and producers: checkpoint of %d bytes (%d each) in %d chunks, captured in %v, restored in %v", n,
 		size, size/n, len(list), captured, time.Since(start))
 	if most := n * (topicDisk + producerDisk); size > most {
-		t.Errorf("the checkpoint has %d bytes, docs/reference/limits.md says at most %d", size, most)
+		t.Errorf("the checkpoint has %d bytes, docs/internals/limits.md says at most %d", size, most)
 	}
 	if restored.Digest() != m.Digest() {
 		t.Error("the checkpoint restores to another state")
@@ -167,9 +167,9 @@ func TestO06Checkpoint(t *testing.T) {
 	}
 }
 
-// TestO06Documented: the numbers above are those of docs/reference/limits.md.
+// TestO06Documented: the numbers above are those of docs/internals/limits.md.
 func TestO06Documented(t *testing.T) {
-	text, err := os.ReadFile("../../docs/reference/limits.md")
+	text, err := os.ReadFile("../../docs/internals/limits.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -183,7 +183,7 @@ func TestO06Documented(t *testing.T) {
 		"- a batch in a window, of the last 64: 48 in memory, ",
 	} {
 		if !strings.Contains(string(text), line) {
-			t.Errorf("docs/reference/limits.md does not have %q", line)
+			t.Errorf("docs/internals/limits.md does not have %q", line)
 		}
 	}
 }

@@ -113,7 +113,7 @@ func (l *largestFirst) Pop() any {
 	return h
 }
 
-// Names of limits in Result.Limit, as in docs/reference/limits.md.
+// Names of limits in Result.Limit, as in docs/internals/limits.md.
 const (
 	LimitTopics         = "topics"
 	LimitPartitions     = "partitions"

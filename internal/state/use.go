@@ -4,7 +4,7 @@ import "iter"
 
 // Use says how much is used of one limit of the whole cluster.
 type Use struct {
-	Limit   string // its name in docs/reference/limits.md
+	Limit   string // its name in docs/internals/limits.md
 	Max     int    // for all identities together
 	MaxEach int    // for one identity
 	All     int    // the amount that all identities use together

@@ -11,7 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
 
-// Limits bound what clients can make the broker hold. docs/reference/limits.md has the table: key, default,
+// Limits bound what clients can make the broker hold. docs/internals/limits.md has the table: key, default,
 // metric, code and test of each.
 type Limits struct {
 	RecordBytes int // one encoded record

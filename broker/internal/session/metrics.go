@@ -115,7 +115,7 @@ func (w whileServing) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-// countedLimits are the labels of Metrics.Limits. A test compares them with docs/reference/limits.md.
+// countedLimits are the labels of Metrics.Limits. A test compares them with docs/internals/limits.md.
 var countedLimits = []string{
 	"record_bytes", "batch_bytes", "batch_records", "frame_bytes",
 	"connections", "connections_per_identity", "connects_per_second", "failures_per_second", "write_timeout",

@@ -16,9 +16,7 @@ from support import PATIENCE, Proxy, bodies, line, numbers, program, running, se
 from waxwing_mq import Client
 
 PACKAGE = Path(__file__).parents[1]
-WORKER, PUBLISH, SUBSCRIBE, REQUEST, WEB, TEST = re.findall(
-    r"```python\n(.*?)```", (PACKAGE / "README.md").read_text(), re.DOTALL
-)
+WORKER, PUBLISH, WEB, TEST = re.findall(r"```python\n(.*?)```", (PACKAGE / "README.md").read_text(), re.DOTALL)
 
 
 def run(*command: str | Path, cwd: Path | None = None) -> subprocess.CompletedProcess[str]:
@@ -179,8 +177,6 @@ def test_the_readme_runs_in_a_fresh_environment(waxwing: Client, tmp_path: Path)
         worker.terminate()
         assert (worker.communicate(timeout=PATIENCE), worker.returncode) == (("", ""), 0)
     settled(waxwing, "billing")
-    assert re.findall(r"click \d+", run(python, "-c", SUBSCRIBE).stdout) == ["click 9998", "click 9999"]
-    assert run(python, "-c", REQUEST).stdout == "HELLO\n"
 
 
 def test_the_test_of_the_readme_passes(tmp_path: Path) -> None:

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { after } from "node:test";
 import { build } from "esbuild";
 import { startBroker } from "waxwing-mq/testing";
-import { cli, clientOf, exec, fill, node, root, settled, test } from "./support.mjs";
+import { clientOf, exec, fill, node, root, settled, test } from "./support.mjs";
 
 const cwd = mkdtempSync(join(tmpdir(), "waxwing-project-"));
 after(() => rmSync(cwd, { recursive: true }));
@@ -27,18 +27,8 @@ async function succeeds(child) {
 }
 
 test("the examples of the README run", async (t) => {
-  await cli(broker, "topic", "create", "orders");
-  await cli(broker, "group", "create", "billing", "--topic", "orders");
   const examples = [...readFileSync(join(root, "README.md"), "utf8").matchAll(/```js\n(.*?)```/gs)].map((m) => m[1]);
-  const outputs = [
-    /^stored at offset 0$/,
-    /^all published$/,
-    /^billing order 17 of spiffe:/,
-    /^read {"id":17} from shop$/,
-    /^a pen costs 3$/,
-    /^listening on \d+$/,
-    /^connected as spiffe:/,
-  ];
+  const outputs = [/^all published$/, /^listening on \d+$/, /^connected as spiffe:/];
   assert.equal(examples.length, outputs.length);
   for (const [i, source] of examples.entries()) {
     const child = node(t, [write(`example${i}.mjs`, source)], { ...broker.env, PORT: "0" }, cwd);
@@ -53,7 +43,7 @@ test("the examples of the README run", async (t) => {
 const frontWorker = /```ts\n(.*?)```/s.exec(readFileSync(join(root, "../../README.md"), "utf8"))[1];
 
 test("the worker of the project's README runs", async (t) => {
-  const own = await startBroker(); // the other README has a group of the same name
+  const own = await startBroker(); // the other README has a topic of the same name
   t.after(own.stop);
   const client = clientOf(t, own);
   await client.publish("orders", "3 apples");

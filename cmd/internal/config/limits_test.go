@@ -6,22 +6,22 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
 )
 
-// TestLimitsAreDocumented checks docs/reference/limits.md against the configuration and the tests: each key is there with its
-// default, and each row names tests that exist.
+// TestLimitsAreDocumented checks docs/internals/limits.md against the configuration and the tests: each key is there
+// with its default, and each row names tests that exist.
 func TestLimitsAreDocumented(t *testing.T) {
-	text, err := os.ReadFile("../../../docs/reference/limits.md")
+	text, err := os.ReadFile("../../../docs/internals/limits.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 
 	tests, defaults := testNames(t), map[string]string{}
-	generated := regexp.MustCompile(`(?s)\| limit \| 256 MiB.*?\n\n`) // TestClusterLimitsAreDocumented checks it
-	for line := range strings.SplitSeq(generated.ReplaceAllString(string(text), ""), "\n") {
+	for line := range strings.SplitSeq(string(text), "\n") {
 		cells := strings.Split(strings.Trim(line, "| "), "|")
 		if !strings.HasPrefix(line, "|") || strings.HasPrefix(line, "|---") || strings.TrimSpace(cells[0]) == "key" {
 			continue
@@ -57,6 +57,27 @@ func TestLimitsAreDocumented(t *testing.T) {
 		}
 		if want := readable(*s.number, strings.HasSuffix(s.key, "_bytes")); defaults[s.key] != want {
 			t.Errorf("%s: the default is %s, the page says %q", s.key, want, defaults[s.key])
+		}
+	}
+}
+
+// TestBothPagesOfLimitsAgree: each number in the tables for users is in a row of the catalogue, together with the other
+// numbers and the name in its row.
+func TestBothPagesOfLimitsAgree(t *testing.T) {
+	page, pageErr := os.ReadFile("../../../docs/reference/limits.md")
+	catalogue, err := os.ReadFile("../../../docs/internals/limits.md")
+	if pageErr != nil || err != nil {
+		t.Fatal(pageErr, err)
+	}
+
+	fact := regexp.MustCompile("`[\\w.]+`|\\d+(,\\d+)*( [KMG]iB)?")
+	for _, row := range regexp.MustCompile(`(?m)^\|[^|\n]+\|[^|\n]+\|$`).FindAllString(string(page), -1) {
+		agreeing := strings.Split(string(catalogue), "\n")
+		for _, want := range fact.FindAllString(row, -1) {
+			agreeing = slices.DeleteFunc(agreeing, func(line string) bool { return !strings.Contains(line, want) })
+		}
+		if len(agreeing) == 0 {
+			t.Errorf("no row of the catalogue agrees with %s", row)
 		}
 	}
 }
